@@ -120,11 +120,11 @@ func newPrefixSet(flag string, words []string, log *zap.Logger) (prefixSet, erro
 }
 
 // contains reports whether the set contains a, which must be unmapped. Its zone is ignored.
-func (l prefixSet) contains(a netip.Addr) bool {
-	if l.fixed.Contains(a) {
+func (s prefixSet) contains(a netip.Addr) bool {
+	if s.fixed.Contains(a) {
 		return true
 	}
-	for _, f := range l.files {
+	for _, f := range s.files {
 		if f.Get().Contains(a) {
 			return true
 		}
@@ -132,9 +132,9 @@ func (l prefixSet) contains(a netip.Addr) bool {
 	return false
 }
 
-func (l prefixSet) len() int {
-	n := l.fixed.Size()
-	for _, f := range l.files {
+func (s prefixSet) len() int {
+	n := s.fixed.Size()
+	for _, f := range s.files {
 		n += f.Get().Size()
 	}
 	return n

@@ -158,11 +158,11 @@ func (g *Gate) listStreams(w http.ResponseWriter, r *http.Request) {
 	}{all[:min(limit, len(all))], len(all), len(all) > limit})
 }
 
-func (l *viewerSlotTable) streamStatuses() []streamStatus {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	all := make([]streamStatus, 0, len(l.streams))
-	for path, s := range l.streams {
+func (st *viewerSlotTable) streamStatuses() []streamStatus {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	all := make([]streamStatus, 0, len(st.streams))
+	for path, s := range st.streams {
 		all = append(all, streamStatus{path, s.viewers, s.rate})
 	}
 	return all

@@ -166,18 +166,18 @@ type offenseCounter struct {
 	current, previous int32
 }
 
-func (s offenseCounter) add(now time.Time) offenseCounter {
-	switch d := now.Sub(s.start); {
+func (c offenseCounter) add(now time.Time) offenseCounter {
+	switch d := now.Sub(c.start); {
 	case d >= 2*offenseWindow:
-		s = offenseCounter{start: now}
+		c = offenseCounter{start: now}
 	case d >= offenseWindow:
-		s = offenseCounter{start: s.start.Add(offenseWindow), previous: s.current}
+		c = offenseCounter{start: c.start.Add(offenseWindow), previous: c.current}
 	}
-	s.current++
-	return s
+	c.current++
+	return c
 }
 
-func (s offenseCounter) sum(now time.Time) float64 {
-	left := 1 - float64(now.Sub(s.start))/float64(offenseWindow)
-	return float64(s.current) + float64(s.previous)*max(left, 0)
+func (c offenseCounter) sum(now time.Time) float64 {
+	left := 1 - float64(now.Sub(c.start))/float64(offenseWindow)
+	return float64(c.current) + float64(c.previous)*max(left, 0)
 }

@@ -89,14 +89,14 @@ type peerBanMessage struct {
 	bans []banMessageEntry
 }
 
-func (s *banGossiper) publish(now time.Time) {
-	since := now.Sub(s.publishedAt)
-	if !(s.bans.hasChanged() && since >= bansMinInterval || s.hadBans && since >= bansRefreshInterval) {
+func (g *banGossiper) publish(now time.Time) {
+	since := now.Sub(g.publishedAt)
+	if !(g.bans.hasChanged() && since >= bansMinInterval || g.hadBans && since >= bansRefreshInterval) {
 		return
 	}
-	bans := s.bans.snapshot(now)
-	s.peers.Tell(bansTopic, encodeBans(s.boot, bans), bansTTL)
-	s.publishedAt, s.hadBans = now, len(bans) > 0
+	bans := g.bans.snapshot(now)
+	g.peers.Tell(bansTopic, encodeBans(g.boot, bans), bansTTL)
+	g.publishedAt, g.hadBans = now, len(bans) > 0
 }
 
 func (b *banTable) hasChanged() bool {
@@ -107,22 +107,22 @@ func (b *banTable) hasChanged() bool {
 
 // receive decodes the ban messages of other nodes that have changed, and forgets those of nodes that have stopped
 // publishing. Package cluster limits the number of messages.
-func (s *banGossiper) receive(now time.Time) {
+func (g *banGossiper) receive(now time.Time) {
 	all, changed := map[string]peerBanMessage{}, false
-	for name, b := range s.peers.Told(bansTopic) {
-		h := s.received[name]
+	for name, b := range g.peers.Told(bansTopic) {
+		h := g.received[name]
 		if h.at.IsZero() || h.body != string(b) {
 			changed = true
 			h = peerBanMessage{body: string(b), at: now}
-			if boot, bans, ok := decodeBans(b); ok && boot != s.boot {
+			if boot, bans, ok := decodeBans(b); ok && boot != g.boot {
 				h.bans = bans
 			}
 		}
 		all[name] = h
 	}
-	if changed || len(all) != len(s.received) {
-		s.received = all
-		s.bans.setRemote(all)
+	if changed || len(all) != len(g.received) {
+		g.received = all
+		g.bans.setRemote(all)
 	}
 }
 

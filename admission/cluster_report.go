@@ -64,17 +64,17 @@ func insertTop[T any](top []T, c T, order func(a, b T) int) []T {
 
 // report returns this edge's current usage. It includes up to counts viewer counts, for the busiest streams and users.
 // It lists streams only if there is a per-stream limit, and users only if there is a per-user limit.
-func (l *viewerSlotTable) report(counts int) *usageReport {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	g := &usageReport{len(l.slots), max(l.reserved, l.egress), make([]viewerCount, 0, counts)}
-	if l.limit(countByStream) > 0 {
-		for name, s := range l.streams {
+func (st *viewerSlotTable) report(counts int) *usageReport {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	g := &usageReport{len(st.slots), max(st.reserved, st.egress), make([]viewerCount, 0, counts)}
+	if st.limit(countByStream) > 0 {
+		for name, s := range st.streams {
 			g.counts = insertTop(g.counts, viewerCount{countByStream, name, s.viewers}, compareCounts)
 		}
 	}
-	if l.limit(countBySubject) > 0 {
-		for name, n := range l.subjects {
+	if st.limit(countBySubject) > 0 {
+		for name, n := range st.subjects {
 			g.counts = insertTop(g.counts, viewerCount{countBySubject, name, n}, compareCounts)
 		}
 	}
@@ -82,15 +82,15 @@ func (l *viewerSlotTable) report(counts int) *usageReport {
 }
 
 // limit returns the lowest viewer limit per stream (countByStream) or per user (countBySubject), or 0 if there is none.
-// l.mu must be held.
-func (l *viewerSlotTable) limit(of byte) int {
+// st.mu must be held.
+func (st *viewerSlotTable) limit(of byte) int {
 	switch {
 	case of == countByStream:
-		return l.o.PerStream
-	case l.minSubjectLimit == 0 || l.o.PerSubject > 0 && l.o.PerSubject < l.minSubjectLimit:
-		return l.o.PerSubject
+		return st.o.PerStream
+	case st.minSubjectLimit == 0 || st.o.PerSubject > 0 && st.o.PerSubject < st.minSubjectLimit:
+		return st.o.PerSubject
 	}
-	return l.minSubjectLimit
+	return st.minSubjectLimit
 }
 
 // hasDrifted reports whether a usage figure has changed enough since it was published to justify an early report. The
@@ -102,51 +102,51 @@ func hasDrifted[T int | proxy.BitRate](published, current, unit, limit T) bool {
 
 // hasDrifted compares the last published usage report, g, with the current one. It reports whether any figure has
 // changed enough to publish a new report early.
-func (l *viewerSlotTable) hasDrifted(g, is *usageReport) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if hasDrifted(g.viewers, is.viewers, 1, l.o.Viewers) || hasDrifted(g.need, is.need, l.o.Assume, l.o.Bandwidth) {
+func (st *viewerSlotTable) hasDrifted(g, is *usageReport) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if hasDrifted(g.viewers, is.viewers, 1, st.o.Viewers) || hasDrifted(g.need, is.need, st.o.Assume, st.o.Bandwidth) {
 		return true
 	}
 	return slices.ContainsFunc(g.counts, func(c viewerCount) bool {
-		return hasDrifted(c.viewers, l.currentCount(c), 1, l.limit(c.kind))
+		return hasDrifted(c.viewers, st.currentCount(c), 1, st.limit(c.kind))
 	}) ||
 		slices.ContainsFunc(is.counts, func(c viewerCount) bool {
-			return hasDrifted(g.count(c), c.viewers, 1, l.limit(c.kind))
+			return hasDrifted(g.count(c), c.viewers, 1, st.limit(c.kind))
 		})
 }
 
-// currentCount returns the current number of viewers of the stream or user of c. l.mu must be held.
-func (l *viewerSlotTable) currentCount(c viewerCount) int {
+// currentCount returns the current number of viewers of the stream or user of c. st.mu must be held.
+func (st *viewerSlotTable) currentCount(c viewerCount) int {
 	if c.kind == countByStream {
-		return l.streamViewers(c.name)
+		return st.streamViewers(c.name)
 	}
-	return l.subjects[c.name]
+	return st.subjects[c.name]
 }
 
 // count returns the number of viewers that the report lists for the stream or user of c. A full report may have had no
 // room for it, so count then returns c.viewers, capped at the report's smallest count. With 0, a stream that ties for
 // last place would always look changed and trigger needless reports.
-func (g *usageReport) count(c viewerCount) int {
-	for _, t := range g.counts {
+func (r *usageReport) count(c viewerCount) int {
+	for _, t := range r.counts {
 		if t.kind == c.kind && t.name == c.name {
 			return t.viewers
 		}
 	}
-	if n := len(g.counts); n > 0 && n == cap(g.counts) {
-		return min(g.counts[n-1].viewers, c.viewers)
+	if n := len(r.counts); n > 0 && n == cap(r.counts) {
+		return min(r.counts[n-1].viewers, c.viewers)
 	}
 	return 0
 }
 
 // encode returns the report as a gossip message. The message includes boot, the ID of this process, so that the sender
 // can recognize its own messages.
-func (g *usageReport) encode(boot uint64) []byte {
+func (r *usageReport) encode(boot uint64) []byte {
 	b := append(make([]byte, 0, maxGossipSize), reportVersion)
 	b = binary.BigEndian.AppendUint64(b, boot)
-	b = binary.BigEndian.AppendUint32(b, uint32(g.viewers))
-	b = binary.BigEndian.AppendUint64(b, uint64(g.need))
-	for _, c := range g.counts {
+	b = binary.BigEndian.AppendUint32(b, uint32(r.viewers))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.need))
+	for _, c := range r.counts {
 		b = append(b, c.kind)
 		b = binary.BigEndian.AppendUint64(b, hashName(c.name))
 		b = binary.BigEndian.AppendUint32(b, uint32(c.viewers))
@@ -166,25 +166,25 @@ type usagePublisher struct {
 }
 
 // publishIfDue publishes a report every refreshInterval, or after publishInterval if usage has drifted.
-func (t *usagePublisher) publishIfDue(now time.Time) {
-	due := t.last == nil || now.Sub(t.publishedAt) >= refreshInterval
-	if !due && (!t.changed || now.Sub(t.checkedAt) < publishInterval) {
+func (p *usagePublisher) publishIfDue(now time.Time) {
+	due := p.last == nil || now.Sub(p.publishedAt) >= refreshInterval
+	if !due && (!p.changed || now.Sub(p.checkedAt) < publishInterval) {
 		return
 	}
-	t.checkedAt, t.changed = now, false
-	if g := t.slots.report(countsPerReport(t.slots.edges())); due || t.slots.hasDrifted(t.last, g) {
-		t.publish(g)
-		t.publishedAt, t.last = now, g
+	p.checkedAt, p.changed = now, false
+	if g := p.slots.report(countsPerReport(p.slots.edges())); due || p.slots.hasDrifted(p.last, g) {
+		p.publish(g)
+		p.publishedAt, p.last = now, g
 	}
 }
 
-func (t *usagePublisher) publish(g *usageReport) {
-	t.peers.Tell(usageTopic, g.encode(t.boot), reportTTL)
+func (p *usagePublisher) publish(g *usageReport) {
+	p.peers.Tell(usageTopic, g.encode(p.boot), reportTTL)
 }
 
 // edges returns the number of edges that publish reports, including this one.
-func (l *viewerSlotTable) edges() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.remote.edges + 1
+func (st *viewerSlotTable) edges() int {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.remote.edges + 1
 }

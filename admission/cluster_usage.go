@@ -51,11 +51,11 @@ type clusterUsage struct {
 	counts         map[usageReportKey]int // only the busiest streams and users of each edge
 }
 
-func (a *clusterUsage) count(of byte, name string) int {
-	if len(a.counts) == 0 || name == "" {
+func (u *clusterUsage) count(of byte, name string) int {
+	if len(u.counts) == 0 || name == "" {
 		return 0
 	}
-	return a.counts[usageReportKey{of, hashName(name)}]
+	return u.counts[usageReportKey{of, hashName(name)}]
 }
 
 func hashName(name string) uint64 {
@@ -65,49 +65,49 @@ func hashName(name string) uint64 {
 
 // add adds one usage report, unless it is malformed or this node's own. Implausible numbers are capped, to limit the
 // damage that a faulty edge can do.
-func (a *clusterUsage) add(b []byte, boot uint64) {
+func (u *clusterUsage) add(b []byte, boot uint64) {
 	if len(b) < reportHeaderLen || b[0] != reportVersion || binary.BigEndian.Uint64(b[1:]) == boot {
 		return
 	}
-	a.edges++
-	a.viewers += int(min(binary.BigEndian.Uint32(b[9:]), 1<<24))
-	a.need += proxy.BitRate(min(binary.BigEndian.Uint64(b[13:]), 1<<42))
+	u.edges++
+	u.viewers += int(min(binary.BigEndian.Uint32(b[9:]), 1<<24))
+	u.need += proxy.BitRate(min(binary.BigEndian.Uint64(b[13:]), 1<<42))
 	for b = b[reportHeaderLen:]; len(b) >= reportCountLen; b = b[reportCountLen:] {
-		if a.counts == nil {
-			a.counts = map[usageReportKey]int{}
+		if u.counts == nil {
+			u.counts = map[usageReportKey]int{}
 		}
-		a.counts[usageReportKey{b[0], binary.BigEndian.Uint64(b[1:])}] += int(min(binary.BigEndian.Uint32(b[9:]),
+		u.counts[usageReportKey{b[0], binary.BigEndian.Uint64(b[1:])}] += int(min(binary.BigEndian.Uint32(b[9:]),
 			1<<24))
 	}
 }
 
 // gossip publishes and receives usage reports until ctx is done. It then publishes an empty report.
-func (l *viewerSlotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
-	t := &usagePublisher{slots: l, peers: peers, boot: boot}
+func (st *viewerSlotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
+	t := &usagePublisher{slots: st, peers: peers, boot: boot}
 	defer t.publish(&usageReport{})
 	tick := time.NewTicker(receiveInterval)
 	defer tick.Stop()
-	l.receive(peers, boot)
+	st.receive(peers, boot)
 	for {
 		t.publishIfDue(time.Now())
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.changes:
+		case <-st.changes:
 			t.changed = true
 		case <-tick.C:
-			l.receive(peers, boot)
+			st.receive(peers, boot)
 		}
 	}
 }
 
-// receive replaces l.remote with the sum of the other edges' current reports.
-func (l *viewerSlotTable) receive(peers proxy.Peers, boot uint64) {
+// receive replaces st.remote with the sum of the other edges' current reports.
+func (st *viewerSlotTable) receive(peers proxy.Peers, boot uint64) {
 	others := &clusterUsage{}
 	for _, b := range peers.Told(usageTopic) {
 		others.add(b, boot)
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.remote = others
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.remote = others
 }

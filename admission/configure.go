@@ -79,10 +79,10 @@ func (g *Gate) Configure(o Options) error {
 	return nil
 }
 
-func (l *viewerSlotTable) configure(o *Options) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.o = o
+func (st *viewerSlotTable) configure(o *Options) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.o = o
 }
 
 // policyGracePeriod is how long a replaced policy keeps running, so that checks in progress can finish. It exceeds the
@@ -143,10 +143,10 @@ type reloadableHandler struct {
 	disconnected func(*proxy.Viewer)
 }
 
-func (c *reloadableHandler) Store(h proxy.Handler) { c.current.Store(&h) }
+func (rh *reloadableHandler) Store(h proxy.Handler) { rh.current.Store(&h) }
 
 // ServeHTTP implements proxy.Handler.
-func (c *reloadableHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (rh *reloadableHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer func() {
 		if r.Context().Err() == nil {
 			return
@@ -154,15 +154,15 @@ func (c *reloadableHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		if t := h.Get("Content-Type"); h.Get("Content-Length") == "" &&
 			(isMedia(t) || strings.HasPrefix(t, "multipart/x-mixed")) {
-			c.disconnected(proxy.ViewerFrom(r.Context()))
+			rh.disconnected(proxy.ViewerFrom(r.Context()))
 		}
 	}()
-	(*c.current.Load()).ServeHTTP(w, r)
+	(*rh.current.Load()).ServeHTTP(w, r)
 }
 
 // ServeRTSP implements proxy.Handler.
-func (c *reloadableHandler) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn) {
-	(*c.current.Load()).ServeRTSP(ctx, conn)
+func (rh *reloadableHandler) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn) {
+	(*rh.current.Load()).ServeRTSP(ctx, conn)
 }
 
 // A reloadableFastHandler is a reloadableHandler that also offers the proxy.FastHandler fast path.
@@ -171,6 +171,6 @@ type reloadableFastHandler struct{ *reloadableHandler }
 var _ proxy.FastHandler = reloadableFastHandler{}
 
 // Hit implements proxy.FastHandler.
-func (c reloadableFastHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
-	return (*c.current.Load()).(proxy.FastHandler).Hit(p)
+func (h reloadableFastHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+	return (*h.current.Load()).(proxy.FastHandler).Hit(p)
 }

@@ -20,10 +20,10 @@ func newLimitExemptAddrs(trusted []netip.Prefix, edge func(netip.Addr) bool) *li
 }
 
 // contains reports whether an address is currently exempt. Cluster membership can change at any time.
-func (s *limitExemptAddrs) contains(a netip.Addr) bool {
-	if s == nil {
+func (l *limitExemptAddrs) contains(a netip.Addr) bool {
+	if l == nil {
 		return false
 	}
 	a = a.Unmap().WithZone("")
-	return s.trusted.Contains(a) || s.edge != nil && s.edge(a)
+	return l.trusted.Contains(a) || l.edge != nil && l.edge(a)
 }

@@ -11,14 +11,14 @@ import (
 type StringList []string
 
 // Set implements flag.Value.
-func (w *StringList) Set(s string) error {
+func (l *StringList) Set(s string) error {
 	words := strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
-	*w = append((*w)[:len(*w):len(*w)], words...)
+	*l = append((*l)[:len(*l):len(*l)], words...)
 	return nil
 }
 
 // String implements flag.Value.
-func (w *StringList) String() string { return strings.Join(*w, ",") }
+func (l *StringList) String() string { return strings.Join(*l, ",") }
 
 // Classes is a flag that lists priority classes, sorted by descending share.
 type Classes []Class

@@ -28,10 +28,10 @@ type viewerStatus struct {
 }
 
 // status returns the admin API entry for the slot. The slot table's mutex must be held.
-func (p *viewerSlot) status() viewerStatus {
-	s := viewerStatus{ID: formatID(p.id), Address: p.addr.String(), User: p.subject, Path: p.stream, Protocol: "rtsp",
-		Since: p.since, Bytes: p.total + p.sent.Load()}
-	if p.key != (httpSlotKey{}) {
+func (v *viewerSlot) status() viewerStatus {
+	s := viewerStatus{ID: formatID(v.id), Address: v.addr.String(), User: v.subject, Path: v.stream, Protocol: "rtsp",
+		Since: v.since, Bytes: v.total + v.sent.Load()}
+	if v.key != (httpSlotKey{}) {
 		s.Protocol = "http"
 	}
 	return s
@@ -50,21 +50,21 @@ type viewerFilter struct {
 	path   string // matches this path and everything below it
 }
 
-func (w *viewerFilter) matches(p *viewerSlot) bool {
-	return (!w.prefix.IsValid() || w.prefix.Contains(p.addr.Unmap().WithZone(""))) &&
-		(w.user == "" || w.user == p.subject) &&
-		(w.path == "" || credentials.PathPrefixes{w.path}.Allows(p.stream))
+func (f *viewerFilter) matches(p *viewerSlot) bool {
+	return (!f.prefix.IsValid() || f.prefix.Contains(p.addr.Unmap().WithZone(""))) &&
+		(f.user == "" || f.user == p.subject) &&
+		(f.path == "" || credentials.PathPrefixes{f.path}.Allows(p.stream))
 }
 
 // list returns up to limit viewers that match w, newest first, and the total number of matches.
-func (l *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int) {
-	l.mu.Lock()
-	all := slices.Clone(l.slots)
-	l.mu.Unlock()
+func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int) {
+	st.mu.Lock()
+	all := slices.Clone(st.slots)
+	st.mu.Unlock()
 	all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return !w.matches(p) }) // reads only immutable fields
 	slices.SortFunc(all, func(a, b *viewerSlot) int { return cmp.Compare(b.id, a.id) })
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	list = []viewerStatus{}
 	for _, p := range all[:min(limit, len(all))] {
 		list = append(list, p.status())
@@ -74,27 +74,27 @@ func (l *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus, 
 
 // kick frees the slot with the given ID and blocks its viewer from that stream until the given time, because players
 // reconnect immediately. It returns the connections and responses that the caller must end.
-func (l *viewerSlotTable) kick(id string, until time.Time) (viewer viewerStatus, served []proxy.Stopper, ok bool) {
+func (st *viewerSlotTable) kick(id string, until time.Time) (viewer viewerStatus, served []proxy.Stopper, ok bool) {
 	n, err := strconv.ParseUint(id, 36, 64)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	i := slices.IndexFunc(l.slots, func(p *viewerSlot) bool { return p.id == n })
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	i := slices.IndexFunc(st.slots, func(p *viewerSlot) bool { return p.id == n })
 	if err != nil || i < 0 {
 		return viewer, nil, false
 	}
-	p := l.slots[i]
+	p := st.slots[i]
 	if p.served != nil {
 		served = append(served, p.served)
 	}
 	for v := p.requests; v != nil; v = v.next {
 		served = append(served, v.served)
 	}
-	if l.kicked == nil {
-		l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
+	if st.kicked == nil {
+		st.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	}
-	l.kicked.Add(p.kickKey(), until)
+	st.kicked.Add(p.kickKey(), until)
 	viewer = p.status()
-	l.remove(p)
+	st.remove(p)
 	return viewer, served, true
 }
 
@@ -103,12 +103,12 @@ func (id *viewerIdentity) kickKey() httpSlotKey {
 	return httpSlotKey{addr: id.client, subject: id.subject, stream: id.stream}
 }
 
-// checkKicked returns a refusal if the viewer was kicked and is still blocked. l.mu must be held.
-func (l *viewerSlotTable) checkKicked(id *viewerIdentity, now time.Time) error {
-	if l.kicked == nil {
+// checkKicked returns a refusal if the viewer was kicked and is still blocked. st.mu must be held.
+func (st *viewerSlotTable) checkKicked(id *viewerIdentity, now time.Time) error {
+	if st.kicked == nil {
 		return nil
 	}
-	if until, ok := l.kicked.Peek(id.kickKey()); ok && now.Before(until) {
+	if until, ok := st.kicked.Peek(id.kickKey()); ok && now.Before(until) {
 		return &proxy.Refusal{Reason: proxy.Banned, RetryAfter: until.Sub(now), Err: errKicked}
 	}
 	return nil

@@ -40,45 +40,45 @@ func newMiddleware(next proxy.Handler, o *Options, s *urlStreamIndex, watches fu
 }
 
 // ServeRTSP implements proxy.Handler. RTSP connections pass through unchanged.
-func (w *middleware) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) { w.next.ServeRTSP(ctx, c) }
+func (m *middleware) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) { m.next.ServeRTSP(ctx, c) }
 
 // ServeHTTP implements proxy.Handler.
-func (w *middleware) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
+func (m *middleware) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	if proxy.ViewerFrom(r.Context()).Recorded {
 		a := &vodOnlyWriter{ResponseWriter: rw, req: r}
 		defer a.recoverAbort()
 		rw = a
 	}
-	if token := w.playlistToken(proxy.ViewerFrom(r.Context()), r.URL.Path); token != "" {
-		w.serveWithToken(rw, r, token)
+	if token := m.playlistToken(proxy.ViewerFrom(r.Context()), r.URL.Path); token != "" {
+		m.serveWithToken(rw, r, token)
 		return
 	}
-	w.serve(rw, r)
+	m.serve(rw, r)
 }
 
-func (w *middleware) serve(rw http.ResponseWriter, r *http.Request) {
-	a := w.newWriter(rw, r)
+func (m *middleware) serve(rw http.ResponseWriter, r *http.Request) {
+	a := m.newWriter(rw, r)
 	if a == nil {
-		w.next.ServeHTTP(rw, r)
+		m.next.ServeHTTP(rw, r)
 		return
 	}
-	w.next.ServeHTTP(a, r) // a panic skips finish, so that a truncated playlist is not parsed
+	m.next.ServeHTTP(a, r) // a panic skips finish, so that a truncated playlist is not parsed
 	a.finish()
 }
 
 // newWriter returns a responseWriter for the request, or nil if the response needs no processing.
-func (w *middleware) newWriter(rw http.ResponseWriter, r *http.Request) *responseWriter {
+func (m *middleware) newWriter(rw http.ResponseWriter, r *http.Request) *responseWriter {
 	k := playlist.Of(r.URL.Path)
 	if k.IsStreamResource() || k == playlist.Asset {
 		return nil
 	}
 	v, get := proxy.ViewerFrom(r.Context()), r.Method == http.MethodGet
-	parsePlaylist, canPace, cookie := get && k.IsManifest(), get && w.canPace(v, k), cookieFor(w.cookie, v, k)
+	parsePlaylist, canPace, cookie := get && k.IsManifest(), get && m.canPace(v, k), cookieFor(m.cookie, v, k)
 	if !parsePlaylist && !canPace && cookie == nil {
 		return nil
 	}
 	return &responseWriter{
-		ResponseWriter: rw, middleware: w, rc: http.NewResponseController(rw), req: r,
+		ResponseWriter: rw, middleware: m, rc: http.NewResponseController(rw), req: r,
 		kind: k, path: r.URL.Path, parsePlaylist: parsePlaylist, canPace: canPace, cookie: cookie,
 	}
 }
@@ -87,9 +87,9 @@ func (w *middleware) newWriter(rw http.ResponseWriter, r *http.Request) *respons
 // final decision from the response header. A numbered file such as clip7.mp4 is a segment, not a download, if the
 // viewer is playing the stream in its folder. Requests from other edges are not paced, because they pace their own
 // viewers.
-func (w *middleware) canPace(v *proxy.Viewer, k playlist.Kind) bool {
-	return w.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer &&
-		!(k == playlist.Numbered && w.isPlaying(v))
+func (m *middleware) canPace(v *proxy.Viewer, k playlist.Kind) bool {
+	return m.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer &&
+		!(k == playlist.Numbered && m.isPlaying(v))
 }
 
 // A fastMiddleware is a middleware that also offers the proxy.FastHandler fast path.
@@ -102,11 +102,11 @@ var _ proxy.FastHandler = (*fastMiddleware)(nil)
 
 // Hit implements proxy.FastHandler. It declines responses that need pacing, a cookie, a token or a check for live
 // content. A cached playlist needs no parsing, because it went through ServeHTTP when it was fetched.
-func (w *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+func (m *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	k := playlist.Of(p.Path)
-	if p.Viewer.Recorded || !p.Head && w.canPace(p.Viewer, k) || cookieFor(w.cookie, p.Viewer, k) != nil ||
-		w.playlistToken(p.Viewer, p.Path) != "" {
+	if p.Viewer.Recorded || !p.Head && m.canPace(p.Viewer, k) || cookieFor(m.cookie, p.Viewer, k) != nil ||
+		m.playlistToken(p.Viewer, p.Path) != "" {
 		return nil
 	}
-	return w.hitter.Hit(p)
+	return m.hitter.Hit(p)
 }

@@ -65,11 +65,11 @@ func newLoadShedder(o *Options, log *zap.Logger) *loadShedder {
 }
 
 // run samples resource usage once a second until ctx is done.
-func (p *loadShedder) run(ctx context.Context) {
+func (ls *loadShedder) run(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
-		p.update(time.Now())
+		ls.update(time.Now())
 		select {
 		case <-ctx.Done():
 			return
@@ -78,68 +78,68 @@ func (p *loadShedder) run(ctx context.Context) {
 	}
 }
 
-func (p *loadShedder) update(now time.Time) {
-	if o := p.newOptions.Swap(nil); o != nil {
+func (ls *loadShedder) update(now time.Time) {
+	if o := ls.newOptions.Swap(nil); o != nil {
 		for i, percent := range []int{o.ShedCPU, o.ShedMemory, o.ShedFiles} {
-			p.limits[i].limit = float64(percent)
-			p.limits[i].over = p.limits[i].over && percent > 0
+			ls.limits[i].limit = float64(percent)
+			ls.limits[i].over = ls.limits[i].over && percent > 0
 		}
 	}
-	l := p.measure(now)
-	p.last.Store(&l)
+	l := ls.measure(now)
+	ls.last.Store(&l)
 	msg := ""
-	for _, w := range p.limits {
+	for _, w := range ls.limits {
 		percent := w.usage(l)
 		if w.cross(percent) {
-			p.logTransition(w, percent)
+			ls.logTransition(w, percent)
 		}
 		if w.over && msg == "" {
 			msg = fmt.Sprintf("%s at %.0f %% of at most %.0f", w.resource, percent, w.limit)
 		}
 	}
-	p.set(msg, now)
+	ls.set(msg, now)
 }
 
 // cross compares a new usage measurement with the threshold, and reports whether the resource has become overloaded or
 // has recovered.
-func (w *overloadThreshold) cross(percent float64) bool {
-	prev := w.over
+func (t *overloadThreshold) cross(percent float64) bool {
+	prev := t.over
 	switch {
-	case w.limit == 0:
-	case percent >= w.limit:
-		w.over = true
-	case percent <= w.limit-min(shedHysteresis, w.limit/2):
-		w.over = false
+	case t.limit == 0:
+	case percent >= t.limit:
+		t.over = true
+	case percent <= t.limit-min(shedHysteresis, t.limit/2):
+		t.over = false
 	}
-	return w.over != prev
+	return t.over != prev
 }
 
-func (p *loadShedder) logTransition(w *overloadThreshold, percent float64) {
+func (ls *loadShedder) logTransition(w *overloadThreshold, percent float64) {
 	what := []zap.Field{
 		zap.String("of", w.resource), zap.Float64("percent", math.Round(percent)), zap.Float64("limit", w.limit),
 	}
 	if w.over {
-		p.log.Warn("overloaded, new viewers are refused", what...)
+		ls.log.Warn("overloaded, new viewers are refused", what...)
 	} else {
-		p.log.Info("no longer overloaded", what...)
+		ls.log.Info("no longer overloaded", what...)
 	}
 }
 
-func (p *loadShedder) set(msg string, now time.Time) {
+func (ls *loadShedder) set(msg string, now time.Time) {
 	if msg == "" {
-		p.state.Store(nil)
+		ls.state.Store(nil)
 		return
 	}
 	since := now
-	if s := p.state.Load(); s != nil {
+	if s := ls.state.Load(); s != nil {
 		since = s.since
 	}
-	p.state.Store(&overloadState{since, msg})
+	ls.state.Store(&overloadState{since, msg})
 }
 
 // check returns a refusal while the node is overloaded.
-func (p *loadShedder) check() error {
-	s := p.state.Load()
+func (ls *loadShedder) check() error {
+	s := ls.state.Load()
 	if s == nil {
 		return nil
 	}
@@ -147,8 +147,8 @@ func (p *loadShedder) check() error {
 }
 
 // ready returns an error once the node has been overloaded for unreadyDelay.
-func (p *loadShedder) ready() error {
-	if s := p.state.Load(); s != nil && time.Since(s.since) > unreadyDelay {
+func (ls *loadShedder) ready() error {
+	if s := ls.state.Load(); s != nil && time.Since(s.since) > unreadyDelay {
 		return fmt.Errorf("overloaded: %s", s.reason)
 	}
 	return nil
@@ -163,12 +163,12 @@ type overloadStatus struct {
 	Why      string   `json:"why,omitempty"`
 }
 
-func (p *loadShedder) status() overloadStatus {
+func (ls *loadShedder) status() overloadStatus {
 	var st overloadStatus
-	if l := p.last.Load(); l != nil {
+	if l := ls.last.Load(); l != nil {
 		st.CPU, st.Memory, st.Files = roundPercent(l.cpu), roundPercent(l.memory), roundPercent(l.files)
 	}
-	if s := p.state.Load(); s != nil {
+	if s := ls.state.Load(); s != nil {
 		st.Shedding, st.Why = true, s.reason
 	}
 	return st

@@ -13,11 +13,11 @@ import (
 type cgroupStats struct{ cgroup.Group }
 
 // cpuQuota returns the number of CPUs that the cgroup may use, or +Inf if it has no quota.
-func (g cgroupStats) cpuQuota() float64 {
+func (s cgroupStats) cpuQuota() float64 {
 	n := math.Inf(1)
-	for dir := range g.Dirs() {
+	for dir := range s.Dirs() {
 		var quota, period float64
-		if g.V1 {
+		if s.V1 {
 			quota, period = readNumber(dir+"/cpu.cfs_quota_us"), readNumber(dir+"/cpu.cfs_period_us")
 		} else if f := strings.Fields(readFile(dir + "/cpu.max")); len(f) == 2 {
 			quota, period = parseNumber(f[0]), parseNumber(f[1])
@@ -31,15 +31,15 @@ func (g cgroupStats) cpuQuota() float64 {
 
 // memory returns the usage as a percentage of the nearest memory limit, of this cgroup or an ancestor. It returns
 // unknown if no limit is below the machine's memory.
-func (g cgroupStats) memory(machine float64) float64 {
+func (s cgroupStats) memory(machine float64) float64 {
 	name := "/memory.max"
-	if g.V1 {
+	if s.V1 {
 		name = "/memory.limit_in_bytes"
 	}
-	for dir := range g.Dirs() {
+	for dir := range s.Dirs() {
 		limit := readNumber(dir + name)
 		if limit > 0 && (machine == 0 || limit < machine) {
-			return 100 * g.used(dir) / limit
+			return 100 * s.used(dir) / limit
 		}
 	}
 	return unknown
@@ -47,9 +47,9 @@ func (g cgroupStats) memory(machine float64) float64 {
 
 // used returns the cgroup's memory usage without the page cache, which the kernel can reclaim. Active file pages are
 // excluded too, or a node that serves from its disk cache would always look full.
-func (g cgroupStats) used(dir string) float64 {
+func (s cgroupStats) used(dir string) float64 {
 	name, prefix := "/memory.current", ""
-	if g.V1 {
+	if s.V1 {
 		name, prefix = "/memory.usage_in_bytes", "total_"
 	}
 	stat := readFile(dir + "/memory.stat")

@@ -36,13 +36,13 @@ func newSampler() func(time.Time) resourceUtilization {
 
 // cpuPercent returns the CPU usage relative to GOMAXPROCS, or to the cgroup quota if that is lower. The runtime rounds
 // the quota up, and to at least 2.
-func (m *resourceSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
+func (s *resourceSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
 		return unknown
 	}
 	used := time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	return m.cpu.add(cpuTimeSample{now, used}, min(float64(runtime.GOMAXPROCS(0)), g.cpuQuota()))
+	return s.cpu.add(cpuTimeSample{now, used}, min(float64(runtime.GOMAXPROCS(0)), g.cpuQuota()))
 }
 
 // A cpuSampleWindow holds the CPU time samples of the last five seconds, plus the one before.
@@ -73,29 +73,29 @@ func (w *cpuSampleWindow) add(t cpuTimeSample, procs float64) float64 {
 }
 
 // memory returns the memory usage in percent: of the cgroup limit, or without one, RSS relative to physical memory.
-func (m *resourceSampler) memory(g cgroupStats) float64 {
-	if percent := g.memory(m.totalMemory); percent >= 0 {
+func (s *resourceSampler) memory(g cgroupStats) float64 {
+	if percent := g.memory(s.totalMemory); percent >= 0 {
 		return percent
 	}
 	f := strings.Fields(readFile("/proc/self/statm")) // the second field is RSS in pages; see proc_pid_statm(5)
-	if len(f) < 2 || m.totalMemory == 0 {
+	if len(f) < 2 || s.totalMemory == 0 {
 		return unknown
 	}
-	return 100 * parseNumber(f[1]) * float64(os.Getpagesize()) / m.totalMemory
+	return 100 * parseNumber(f[1]) * float64(os.Getpagesize()) / s.totalMemory
 }
 
-func (m *resourceSampler) files(now time.Time) float64 {
+func (s *resourceSampler) files(now time.Time) float64 {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || limit.Cur == 0 {
 		return unknown
 	}
-	if m.open < manyFiles || now.Sub(m.counted) >= manyFilesInterval {
-		m.open, m.counted = openFiles(), now
+	if s.open < manyFiles || now.Sub(s.counted) >= manyFilesInterval {
+		s.open, s.counted = openFiles(), now
 	}
-	if m.open == 0 {
+	if s.open == 0 {
 		return unknown
 	}
-	return 100 * float64(m.open) / float64(limit.Cur)
+	return 100 * float64(s.open) / float64(limit.Cur)
 }
 
 // openFiles returns the number of open file descriptors, or 0 if unknown. Since Linux 6.2 that is the size of

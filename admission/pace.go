@@ -78,25 +78,25 @@ func (p *downloadPacer) take(n int64) (int64, time.Duration) {
 // waitForChunk waits until some of n bytes may be written, and returns how many. It fails if the client disconnects.
 // The write deadline is suspended meanwhile, because the delay is not the client's fault, and because an HTTP/2
 // deadline ends the stream even between writes.
-func (a *responseWriter) waitForChunk(n int64) (int64, error) {
-	n, wait := a.pacer.take(n)
+func (w *responseWriter) waitForChunk(n int64) (int64, error) {
+	n, wait := w.pacer.take(n)
 	if wait <= 0 {
 		return n, nil
 	}
 	began := time.Now()
-	a.setDeadline(time.Time{})
-	ctx := a.req.Context()
+	w.setDeadline(time.Time{})
+	ctx := w.req.Context()
 	proxy.Sleep(ctx, wait)
-	if !a.deadline.IsZero() {
-		a.deadline = a.deadline.Add(time.Since(began))
+	if !w.deadline.IsZero() {
+		w.deadline = w.deadline.Add(time.Since(began))
 	}
-	a.setDeadline(a.deadline)
+	w.setDeadline(w.deadline)
 	return n, ctx.Err()
 }
 
-func (a *responseWriter) setDeadline(t time.Time) {
-	if !a.deadline.IsZero() {
+func (w *responseWriter) setDeadline(t time.Time) {
+	if !w.deadline.IsZero() {
 		// In-process requests do not support deadlines, and need none.
-		_ = a.rc.SetWriteDeadline(t)
+		_ = w.rc.SetWriteDeadline(t)
 	}
 }

@@ -118,14 +118,14 @@ const maxRewriteSize = 1 << 20
 
 // playlistToken returns the token to add to the URIs of the requested playlist, or "". A token is added only if it came
 // in the playlist's own URL.
-func (w *middleware) playlistToken(v *proxy.Viewer, path string) string {
-	if w.tokenParam == "" || !strings.HasSuffix(strings.ToLower(path), ".m3u8") && !isMPD(path) {
+func (m *middleware) playlistToken(v *proxy.Viewer, path string) string {
+	if m.tokenParam == "" || !strings.HasSuffix(strings.ToLower(path), ".m3u8") && !isMPD(path) {
 		return ""
 	}
 	g, ok := v.Grant.(*credentials.Grant)
 	if _, query, _ := strings.Cut(v.Target, "?"); !ok || g == nil || g.Token == "" {
 		return ""
-	} else if shown, _ := credentials.TokenFromQuery(query, w.tokenParams, false); shown != g.Token {
+	} else if shown, _ := credentials.TokenFromQuery(query, m.tokenParams, false); shown != g.Token {
 		return ""
 	}
 	return g.Token
@@ -134,18 +134,18 @@ func (w *middleware) playlistToken(v *proxy.Viewer, path string) string {
 func isMPD(path string) bool { return strings.HasSuffix(strings.ToLower(path), ".mpd") }
 
 // serveWithToken requests the playlist whole and uncompressed from the next handler, and adds token to its URIs.
-func (w *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, token string) {
+func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, token string) {
 	r = r.Clone(r.Context())
 	for _, name := range []string{"Accept-Encoding", "Range", "If-Range"} {
 		r.Header.Del(name)
 	}
 	c := &playlistTokenInjector{
-		ResponseWriter: rw, name: w.tokenParam, token: token, head: r.Method == http.MethodHead, rewrite: addTokenToHLS,
+		ResponseWriter: rw, name: m.tokenParam, token: token, head: r.Method == http.MethodHead, rewrite: addTokenToHLS,
 	}
 	if isMPD(r.URL.Path) {
 		c.rewrite, c.passOversized = addTokenToMPD, true
 	}
-	w.serve(c, r)
+	m.serve(c, r)
 	c.finish()
 }
 
@@ -163,20 +163,20 @@ type playlistTokenInjector struct {
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.
-func (c *playlistTokenInjector) Unwrap() http.ResponseWriter { return c.ResponseWriter }
+func (i *playlistTokenInjector) Unwrap() http.ResponseWriter { return i.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter. It removes the validators and length of a body that will be rewritten.
-func (c *playlistTokenInjector) WriteHeader(code int) {
-	if code < http.StatusOK || c.wroteHeader {
-		c.ResponseWriter.WriteHeader(code)
+func (i *playlistTokenInjector) WriteHeader(code int) {
+	if code < http.StatusOK || i.wroteHeader {
+		i.ResponseWriter.WriteHeader(code)
 		return
 	}
-	c.wroteHeader = true
-	h := c.Header()
+	i.wroteHeader = true
+	h := i.Header()
 	length, err := strconv.ParseInt(h.Get("Content-Length"), 10, 64)
-	c.buffering = code == http.StatusOK && h.Get("Content-Encoding") == "" && (err != nil || length <= maxRewriteSize)
-	if !c.buffering {
-		c.ResponseWriter.WriteHeader(code)
+	i.buffering = code == http.StatusOK && h.Get("Content-Encoding") == "" && (err != nil || length <= maxRewriteSize)
+	if !i.buffering {
+		i.ResponseWriter.WriteHeader(code)
 		return
 	}
 	for _, name := range []string{
@@ -185,47 +185,47 @@ func (c *playlistTokenInjector) WriteHeader(code int) {
 		h.Del(name)
 	}
 	markPrivate(h)
-	if c.head {
-		c.ResponseWriter.WriteHeader(code)
+	if i.head {
+		i.ResponseWriter.WriteHeader(code)
 	}
 }
 
 // Write implements io.Writer.
-func (c *playlistTokenInjector) Write(b []byte) (int, error) {
-	if !c.wroteHeader {
-		c.WriteHeader(http.StatusOK)
+func (i *playlistTokenInjector) Write(b []byte) (int, error) {
+	if !i.wroteHeader {
+		i.WriteHeader(http.StatusOK)
 	}
 	switch {
-	case !c.buffering:
-		return c.ResponseWriter.Write(b)
-	case len(c.buf)+len(b) > maxRewriteSize && c.passOversized && !c.head:
-		c.buffering = false
-		c.ResponseWriter.WriteHeader(http.StatusOK)
-		if _, err := c.ResponseWriter.Write(c.buf); err != nil {
+	case !i.buffering:
+		return i.ResponseWriter.Write(b)
+	case len(i.buf)+len(b) > maxRewriteSize && i.passOversized && !i.head:
+		i.buffering = false
+		i.ResponseWriter.WriteHeader(http.StatusOK)
+		if _, err := i.ResponseWriter.Write(i.buf); err != nil {
 			return 0, err
 		}
-		return c.ResponseWriter.Write(b)
-	case len(c.buf)+len(b) > maxRewriteSize:
+		return i.ResponseWriter.Write(b)
+	case len(i.buf)+len(b) > maxRewriteSize:
 		return 0, http.ErrContentLength // Content-Length was missing or too small; the response is aborted
 	}
-	c.buf = append(c.buf, b...)
+	i.buf = append(i.buf, b...)
 	return len(b), nil
 }
 
 // FlushError flushes the response unless it is being buffered. http.ResponseController calls it.
-func (c *playlistTokenInjector) FlushError() error {
-	if c.buffering {
+func (i *playlistTokenInjector) FlushError() error {
+	if i.buffering {
 		return nil
 	}
-	return http.NewResponseController(c.ResponseWriter).Flush()
+	return http.NewResponseController(i.ResponseWriter).Flush()
 }
 
-func (c *playlistTokenInjector) finish() {
-	if !c.buffering || c.head {
+func (i *playlistTokenInjector) finish() {
+	if !i.buffering || i.head {
 		return
 	}
-	text := c.rewrite(c.buf, c.name, c.token)
-	c.Header().Set("Content-Length", strconv.Itoa(len(text)))
-	c.ResponseWriter.WriteHeader(http.StatusOK)
-	c.ResponseWriter.Write(text) //nolint:errcheck // the client has disconnected
+	text := i.rewrite(i.buf, i.name, i.token)
+	i.Header().Set("Content-Length", strconv.Itoa(len(text)))
+	i.ResponseWriter.WriteHeader(http.StatusOK)
+	i.ResponseWriter.Write(text) //nolint:errcheck // the client has disconnected
 }

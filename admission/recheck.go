@@ -64,22 +64,22 @@ func (g *Gate) recheckViewers() {
 	}
 }
 
-func (l *viewerSlotTable) len() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.slots)
+func (st *viewerSlotTable) len() int {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return len(st.slots)
 }
 
 // recheckBatch checks whether the viewers in the last recheckBatchSize of the first n slots are still allowed. For
 // those that are not, it frees idle HTTP slots and returns the sessions and responses that the caller must end.
 // Iterating backward is safe because a removed slot is replaced by the last one, which has been checked.
-func (l *viewerSlotTable) recheckBatch(
+func (st *viewerSlotTable) recheckBatch(
 	n int, isAllowed func(w *admittedViewer, subject string) bool,
 ) (served []proxy.Stopper) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n = min(n, len(l.slots))
-	for _, p := range slices.Backward(l.slots[max(n-recheckBatchSize, 0):n]) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	n = min(n, len(st.slots))
+	for _, p := range slices.Backward(st.slots[max(n-recheckBatchSize, 0):n]) {
 		for v := p.requests; v != nil; v = v.next {
 			if !isAllowed(&v.admittedViewer, p.subject) {
 				served = append(served, v.served)
@@ -88,7 +88,7 @@ func (l *viewerSlotTable) recheckBatch(
 		switch {
 		case p.key != (httpSlotKey{}) && p.open > 0, isAllowed(&p.admittedViewer, p.subject):
 		case p.key != (httpSlotKey{}):
-			l.remove(p)
+			st.remove(p)
 		case p.served != nil:
 			served = append(served, p.served)
 		}

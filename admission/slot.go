@@ -59,26 +59,26 @@ type httpSlotKey struct {
 var _ proxy.Ticket = (*viewerSlot)(nil)
 
 // Declare implements proxy.Ticket. A rate of 0 reserves the bitrate measured for other viewers of the stream.
-func (p *viewerSlot) Declare(rate proxy.BitRate) error { return p.table.declare(p, rate) }
+func (v *viewerSlot) Declare(rate proxy.BitRate) error { return v.table.declare(v, rate) }
 
 // Sent implements proxy.Ticket.
-func (p *viewerSlot) Sent(n int) { p.sent.Add(int64(n)) }
+func (v *viewerSlot) Sent(n int) { v.sent.Add(int64(n)) }
 
 // Failed implements proxy.Ticket.
-func (p *viewerSlot) Failed() {
-	p.table.mu.Lock()
-	defer p.table.mu.Unlock()
-	p.failed++
+func (v *viewerSlot) Failed() {
+	v.table.mu.Lock()
+	defer v.table.mu.Unlock()
+	v.failed++
 }
 
 // Close implements proxy.Ticket. An RTSP slot is freed immediately. An HTTP slot is kept for Options.Window if any of
 // its requests has succeeded.
-func (p *viewerSlot) Close() {
-	if p.key != (httpSlotKey{}) {
-		p.table.endRequest(p)
+func (v *viewerSlot) Close() {
+	if v.key != (httpSlotKey{}) {
+		v.table.endRequest(v)
 		return
 	}
-	p.table.release(p)
+	v.table.release(v)
 }
 
 // A connectionTicket is the ticket of a response that lasts as long as its connection. No further request follows, so
@@ -112,17 +112,17 @@ type requestTicket struct {
 var _ proxy.Ticket = (*requestTicket)(nil)
 
 // ticket returns the ticket for one session or request on the slot.
-func (p *viewerSlot) ticket(req admittedViewer) proxy.Ticket {
-	if req.served == nil || p.key == (httpSlotKey{}) {
-		return p
+func (v *viewerSlot) ticket(req admittedViewer) proxy.Ticket {
+	if req.served == nil || v.key == (httpSlotKey{}) {
+		return v
 	}
-	t := &requestTicket{viewerSlot: p, admittedViewer: req}
-	p.table.mu.Lock()
-	defer p.table.mu.Unlock()
-	if t.next = p.requests; t.next != nil {
+	t := &requestTicket{viewerSlot: v, admittedViewer: req}
+	v.table.mu.Lock()
+	defer v.table.mu.Unlock()
+	if t.next = v.requests; t.next != nil {
 		t.next.prev = t
 	}
-	p.requests = t
+	v.requests = t
 	return t
 }
 

@@ -13,31 +13,31 @@ import (
 const egressSmoothing = 3
 
 // sample measures the bytes sent during the last sampleInterval, and frees expired HTTP slots.
-func (l *viewerSlotTable) sample(now time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.expireIdle(now)
+func (st *viewerSlotTable) sample(now time.Time) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.expireIdle(now)
 	var bytes int64
-	for _, p := range l.slots {
+	for _, p := range st.slots {
 		n := p.sent.Swap(0)
 		p.total += n
 		if p.download {
-			l.sampleDownload(p, n)
+			st.sampleDownload(p, n)
 			continue
 		}
 		bytes += n
 		if p.meter.add(n, p.key != (httpSlotKey{})) {
-			l.setMeasured(p, p.meter.rate())
+			st.setMeasured(p, p.meter.rate())
 		}
 	}
-	l.egress += (proxy.BitRate(float64(bytes*8)/sampleInterval.Seconds()) - l.egress) / egressSmoothing
+	st.egress += (proxy.BitRate(float64(bytes*8)/sampleInterval.Seconds()) - st.egress) / egressSmoothing
 }
 
-// setMeasured replaces a slot's reservation with its measured bitrate, and updates the average of its stream. l.mu must
-// be held.
-func (l *viewerSlotTable) setMeasured(p *viewerSlot, rate proxy.BitRate) {
-	l.reserve(p, rate)
-	s := l.streams[p.stream]
+// setMeasured replaces a slot's reservation with its measured bitrate, and updates the average of its stream. st.mu
+// must be held.
+func (st *viewerSlotTable) setMeasured(p *viewerSlot, rate proxy.BitRate) {
+	st.reserve(p, rate)
+	s := st.streams[p.stream]
 	if s.rate == 0 {
 		s.rate = rate
 	}
@@ -48,41 +48,41 @@ func (l *viewerSlotTable) setMeasured(p *viewerSlot, rate proxy.BitRate) {
 const downloadShare = 4
 
 // requestRate returns the bandwidth to reserve for an HTTP viewer with an open request. Downloads ignore the measured
-// bitrate of the stream. l.mu must be held.
-func (l *viewerSlotTable) requestRate(id *viewerIdentity) proxy.BitRate {
+// bitrate of the stream. st.mu must be held.
+func (st *viewerSlotTable) requestRate(id *viewerIdentity) proxy.BitRate {
 	if !id.download {
-		return l.estimateRate(id.stream, id.rate)
+		return st.estimateRate(id.stream, id.rate)
 	}
-	rate := cmp.Or(l.o.Pace, id.rate, l.o.Assume)
-	if limit := l.bandwidthLimit(id.class); limit > 0 {
+	rate := cmp.Or(st.o.Pace, id.rate, st.o.Assume)
+	if limit := st.bandwidthLimit(id.class); limit > 0 {
 		rate = min(rate, limit/downloadShare)
 	}
 	return rate
 }
 
 // sampleDownload records the bytes sent to a download in the last interval. If the download is slower than the
-// bandwidth reserved for it, the reservation drops to the measured rate. l.mu must be held.
-func (l *viewerSlotTable) sampleDownload(p *viewerSlot, bytes int64) {
+// bandwidth reserved for it, the reservation drops to the measured rate. st.mu must be held.
+func (st *viewerSlotTable) sampleDownload(p *viewerSlot, bytes int64) {
 	if p.open > 0 && p.meter.add(bytes, true) {
-		l.reserve(p, min(p.meter.rate(), l.requestRate(&p.viewerIdentity)))
+		st.reserve(p, min(p.meter.rate(), st.requestRate(&p.viewerIdentity)))
 	}
 }
 
 // promote reclassifies a viewer that has only downloaded files as a stream viewer, when it requests a playlist or
-// segment. It fails if there is not enough bandwidth for the stream. l.mu must be held.
-func (l *viewerSlotTable) promote(p *viewerSlot, id *viewerIdentity) error {
+// segment. It fails if there is not enough bandwidth for the stream. st.mu must be held.
+func (st *viewerSlotTable) promote(p *viewerSlot, id *viewerIdentity) error {
 	if !p.download || id.download {
 		return nil
 	}
-	rate := l.requestRate(id)
-	if err := l.checkBandwidth(p.class, p.reserved, rate); err != nil {
+	rate := st.requestRate(id)
+	if err := st.checkBandwidth(p.class, p.reserved, rate); err != nil {
 		return err
 	}
 	p.download, p.rate, p.meter = false, id.rate, bitrateMeter{}
 	p.total += p.sent.Swap(0) // earlier bytes were downloads and must not be measured
-	l.reserve(p, rate)
+	st.reserve(p, rate)
 	p.estimated = id.rate == 0
-	l.notify()
+	st.notify()
 	return nil
 }
 

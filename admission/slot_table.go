@@ -57,124 +57,124 @@ func newSlotTable(o *Options, begin func(netip.Addr) error) *viewerSlotTable {
 // reuse counts a new request on the slot that an HTTP viewer already holds. estimated is true if the slot's reserved
 // bandwidth is only an estimate. p is nil if there is no slot, or if the viewer has only downloaded files so far and
 // now requests a playlist or segment (see promote).
-func (l *viewerSlotTable) reuse(id *viewerIdentity) (p *viewerSlot, estimated bool) {
+func (st *viewerSlotTable) reuse(id *viewerIdentity) (p *viewerSlot, estimated bool) {
 	if id.key == (httpSlotKey{}) {
 		return nil, false
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if p = l.http[id.key]; p == nil || p.download && !id.download {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if p = st.http[id.key]; p == nil || p.download && !id.download {
 		return nil, false
 	}
-	l.beginRequest(p)
+	st.beginRequest(p)
 	p.playlist = p.playlist || id.playlist
 	return p, p.estimated
 }
 
 // correctEstimate replaces the estimated bandwidth reserved for a slot with the stream's declared bitrate. The total
 // may then exceed the bandwidth limit. In that case this viewer stays, and new viewers are refused.
-func (l *viewerSlotTable) correctEstimate(p *viewerSlot, rate proxy.BitRate) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (st *viewerSlotTable) correctEstimate(p *viewerSlot, rate proxy.BitRate) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	if !p.released && p.estimated && rate > 0 {
-		l.reserve(p, rate)
+		st.reserve(p, rate)
 	}
 }
 
-// reserve sets the bandwidth reserved for a slot. l.mu must be held.
-func (l *viewerSlotTable) reserve(p *viewerSlot, rate proxy.BitRate) {
-	l.reserved += rate - p.reserved
+// reserve sets the bandwidth reserved for a slot. st.mu must be held.
+func (st *viewerSlotTable) reserve(p *viewerSlot, rate proxy.BitRate) {
+	st.reserved += rate - p.reserved
 	p.reserved, p.estimated = rate, false
 }
 
 // admit returns the viewer's existing slot, or takes a new one.
-func (l *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now time.Time) (*viewerSlot, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now time.Time) (*viewerSlot, error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	isHTTP := id.key != (httpSlotKey{})
 	if isHTTP {
-		if p := l.http[id.key]; p != nil {
-			if err := l.promote(p, id); err != nil {
+		if p := st.http[id.key]; p != nil {
+			if err := st.promote(p, id); err != nil {
 				return nil, err
 			}
-			l.beginRequest(p)
+			st.beginRequest(p)
 			p.playlist = p.playlist || id.playlist
 			return p, nil
 		}
 	}
-	l.expireIdle(now)
-	if err := l.checkKicked(id, now); err != nil {
+	st.expireIdle(now)
+	if err := st.checkKicked(id, now); err != nil {
 		return nil, err
 	}
-	if err := l.checkLimits(id); err != nil {
+	if err := st.checkLimits(id); err != nil {
 		return nil, err
 	}
-	if isHTTP && len(l.http) >= maxHTTPSlots && !l.evictOldest() {
+	if isHTTP && len(st.http) >= maxHTTPSlots && !st.evictOldest() {
 		return nil, refuseAtLimit(proxy.Full, "HTTP viewer table is full")
 	}
-	if l.checkNew != nil {
-		if err := l.checkNew(id.client); err != nil {
+	if st.checkNew != nil {
+		if err := st.checkNew(id.client); err != nil {
 			return nil, err
 		}
 	}
-	return l.add(*id, req, now), nil
+	return st.add(*id, req, now), nil
 }
 
 // hasSlot reports whether an HTTP viewer holds a slot.
-func (l *viewerSlotTable) hasSlot(k httpSlotKey) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.http[k] != nil
+func (st *viewerSlotTable) hasSlot(k httpSlotKey) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.http[k] != nil
 }
 
 // isPlaying reports whether an HTTP viewer holds a slot and has requested a playlist or segment.
-func (l *viewerSlotTable) isPlaying(k httpSlotKey) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	p := l.http[k]
+func (st *viewerSlotTable) isPlaying(k httpSlotKey) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	p := st.http[k]
 	return p != nil && !p.download
 }
 
 // hasClient reports whether a client holds any slot.
-func (l *viewerSlotTable) hasClient(client netip.Addr) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.clients[client] > 0
+func (st *viewerSlotTable) hasClient(client netip.Addr) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.clients[client] > 0
 }
 
 // checkLimits returns a refusal if a new viewer would exceed a limit. The per-client and per-user limits come first,
-// because the viewer can do something about those. l.mu must be held.
-func (l *viewerSlotTable) checkLimits(id *viewerIdentity) error {
-	o, a := l.o, l.remote
-	subject := l.subjects[id.subject] + a.count(countBySubject, id.subject)
+// because the viewer can do something about those. st.mu must be held.
+func (st *viewerSlotTable) checkLimits(id *viewerIdentity) error {
+	o, a := st.o, st.remote
+	subject := st.subjects[id.subject] + a.count(countBySubject, id.subject)
 	share := func(n int) int { return int(o.Classes.share(id.class, int64(n))) }
 	switch {
 	case id.subject != "" && isAtLimit(subject, o.PerSubject), id.subject != "" && isAtLimit(subject, id.max):
 		return refuseAtLimit(proxy.TooMany, "per-user viewer limit reached")
-	case isAtLimit(l.clients[id.client], o.PerClient):
+	case isAtLimit(st.clients[id.client], o.PerClient):
 		return refuseAtLimit(proxy.TooMany, "per-client viewer limit reached (-admission.per-client)")
-	case isAtLimit(l.streamViewers(id.stream)+a.count(countByStream, id.stream), share(o.PerStream)):
+	case isAtLimit(st.streamViewers(id.stream)+a.count(countByStream, id.stream), share(o.PerStream)):
 		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
-	case isAtLimit(len(l.slots)+a.viewers, share(o.Viewers)):
+	case isAtLimit(len(st.slots)+a.viewers, share(o.Viewers)):
 		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.max-viewers)")
 	}
 	if id.key == (httpSlotKey{}) {
-		return l.checkBandwidth(id.class, 0, 0) // an RTSP session declares its bitrate later
+		return st.checkBandwidth(id.class, 0, 0) // an RTSP session declares its bitrate later
 	}
-	return l.checkBandwidth(id.class, 0, l.requestRate(id))
+	return st.checkBandwidth(id.class, 0, st.requestRate(id))
 }
 
 // isAtLimit reports whether n has reached limit. A limit of 0 means none.
 func isAtLimit(n, limit int) bool { return limit > 0 && n >= limit }
 
 // checkBandwidth returns a refusal if a reservation cannot change from prev to next. When the limit is used up, it
-// refuses even a viewer whose bitrate is still unknown. l.mu must be held.
-func (l *viewerSlotTable) checkBandwidth(class string, prev, next proxy.BitRate) error {
-	limit := l.bandwidthLimit(class)
+// refuses even a viewer whose bitrate is still unknown. st.mu must be held.
+func (st *viewerSlotTable) checkBandwidth(class string, prev, next proxy.BitRate) error {
+	limit := st.bandwidthLimit(class)
 	if limit == 0 {
 		return nil
 	}
-	others := max(l.reserved, l.egress) - prev + l.remote.need
+	others := max(st.reserved, st.egress) - prev + st.remote.need
 	if others >= limit || others+next > limit {
 		return refuseAtLimit(proxy.NoBandwidth, "bandwidth limit reached (-admission.bandwidth)")
 	}
@@ -182,51 +182,51 @@ func (l *viewerSlotTable) checkBandwidth(class string, prev, next proxy.BitRate)
 }
 
 // bandwidthLimit returns the bandwidth that a class may use, or 0 if there is no limit.
-func (l *viewerSlotTable) bandwidthLimit(class string) proxy.BitRate {
-	return proxy.BitRate(l.o.Classes.share(class, int64(l.o.Bandwidth)))
+func (st *viewerSlotTable) bandwidthLimit(class string) proxy.BitRate {
+	return proxy.BitRate(st.o.Classes.share(class, int64(st.o.Bandwidth)))
 }
 
-// streamViewers returns the number of local viewers of a stream. l.mu must be held.
-func (l *viewerSlotTable) streamViewers(stream string) int {
-	if s := l.streams[stream]; s != nil {
+// streamViewers returns the number of local viewers of a stream. st.mu must be held.
+func (st *viewerSlotTable) streamViewers(stream string) int {
+	if s := st.streams[stream]; s != nil {
 		return s.viewers
 	}
 	return 0
 }
 
-// estimateRate returns rate if it is known, or else the measured bitrate of the stream, or else Options.Assume. l.mu
+// estimateRate returns rate if it is known, or else the measured bitrate of the stream, or else Options.Assume. st.mu
 // must be held.
-func (l *viewerSlotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRate {
+func (st *viewerSlotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRate {
 	if rate > 0 {
 		return rate
 	}
-	if s := l.streams[stream]; s != nil && s.rate > 0 {
+	if s := st.streams[stream]; s != nil && s.rate > 0 {
 		return s.rate
 	}
-	return l.o.Assume
+	return st.o.Assume
 }
 
-// add creates a slot. It clones the strings that it keeps, which would otherwise pin the whole request in memory. l.mu
+// add creates a slot. It clones the strings that it keeps, which would otherwise pin the whole request in memory. st.mu
 // must be held.
-func (l *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *viewerSlot {
-	l.lastID++
+func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *viewerSlot {
+	st.lastID++
 	id.stream, id.subject = strings.Clone(id.stream), strings.Clone(id.subject)
 	p := &viewerSlot{
-		table: l, viewerIdentity: id, admittedViewer: req, id: l.lastID, since: now,
-		estimated: id.rate == 0 && !id.download, index: len(l.slots),
+		table: st, viewerIdentity: id, admittedViewer: req, id: st.lastID, since: now,
+		estimated: id.rate == 0 && !id.download, index: len(st.slots),
 	}
 	if id.key != (httpSlotKey{}) {
-		p.reserved = l.requestRate(&id)
+		p.reserved = st.requestRate(&id)
 	}
-	l.slots = append(l.slots, p)
-	l.reserved += p.reserved
-	l.clients[p.client]++
-	if l.streams[p.stream] == nil {
-		l.streams[p.stream] = &streamUsage{}
+	st.slots = append(st.slots, p)
+	st.reserved += p.reserved
+	st.clients[p.client]++
+	if st.streams[p.stream] == nil {
+		st.streams[p.stream] = &streamUsage{}
 	}
-	l.streams[p.stream].viewers++
+	st.streams[p.stream].viewers++
 	if p.subject != "" {
-		l.subjects[p.subject]++
+		st.subjects[p.subject]++
 	}
 	if p.key != (httpSlotKey{}) {
 		p.served = nil // an HTTP slot tracks this per request, in requestTicket
@@ -234,75 +234,75 @@ func (l *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.Ti
 		if p.key.subject != "" {
 			p.key.subject = p.subject
 		}
-		l.http[p.key], p.open = p, 1
+		st.http[p.key], p.open = p, 1
 	}
-	if p.max > 0 && (l.minSubjectLimit == 0 || p.max < l.minSubjectLimit) {
-		l.minSubjectLimit = p.max
+	if p.max > 0 && (st.minSubjectLimit == 0 || p.max < st.minSubjectLimit) {
+		st.minSubjectLimit = p.max
 	}
-	l.notify()
+	st.notify()
 	return p
 }
 
 // notify signals the usage publisher that counts have changed. It never blocks.
-func (l *viewerSlotTable) notify() {
+func (st *viewerSlotTable) notify() {
 	select {
-	case l.changes <- struct{}{}:
+	case st.changes <- struct{}{}:
 	default:
 	}
 }
 
 // release frees a slot. Releasing it again does nothing.
-func (l *viewerSlotTable) release(p *viewerSlot) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.remove(p)
+func (st *viewerSlotTable) release(p *viewerSlot) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.remove(p)
 }
 
-// remove frees a viewer's slot, as release does. l.mu must be held.
-func (l *viewerSlotTable) remove(p *viewerSlot) {
+// remove frees a viewer's slot, as release does. st.mu must be held.
+func (st *viewerSlotTable) remove(p *viewerSlot) {
 	if p.released {
 		return
 	}
 	p.released = true
-	last := l.slots[len(l.slots)-1]
-	l.slots[p.index], last.index = last, p.index
-	l.slots[len(l.slots)-1] = nil
-	l.slots = l.slots[:len(l.slots)-1]
-	l.reserved -= p.reserved
-	if l.clients[p.client]--; l.clients[p.client] == 0 {
-		delete(l.clients, p.client)
+	last := st.slots[len(st.slots)-1]
+	st.slots[p.index], last.index = last, p.index
+	st.slots[len(st.slots)-1] = nil
+	st.slots = st.slots[:len(st.slots)-1]
+	st.reserved -= p.reserved
+	if st.clients[p.client]--; st.clients[p.client] == 0 {
+		delete(st.clients, p.client)
 	}
-	if l.streams[p.stream].viewers--; l.streams[p.stream].viewers == 0 {
-		delete(l.streams, p.stream)
+	if st.streams[p.stream].viewers--; st.streams[p.stream].viewers == 0 {
+		delete(st.streams, p.stream)
 	}
 	if p.subject != "" {
-		if l.subjects[p.subject]--; l.subjects[p.subject] == 0 {
-			delete(l.subjects, p.subject)
+		if st.subjects[p.subject]--; st.subjects[p.subject] == 0 {
+			delete(st.subjects, p.subject)
 		}
 	}
 	if p.key != (httpSlotKey{}) {
-		delete(l.http, p.key)
+		delete(st.http, p.key)
 		p.unlink()
 	}
-	l.notify()
+	st.notify()
 }
 
 // declare reserves bandwidth for slot p at its stream's declared bitrate, or at an estimate if rate is 0. It returns a
 // refusal if that would exceed the bandwidth limit.
-func (l *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (st *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	declared := withOverhead(rate)
-	rate = l.estimateRate(p.stream, declared)
+	rate = st.estimateRate(p.stream, declared)
 	if p.released || p.meter.n > 0 { // a measurement takes precedence
 		return nil
 	}
-	if err := l.checkBandwidth(p.class, p.reserved, rate); err != nil {
+	if err := st.checkBandwidth(p.class, p.reserved, rate); err != nil {
 		return err
 	}
-	l.reserve(p, rate)
+	st.reserve(p, rate)
 	p.estimated = declared == 0
-	l.notify()
+	st.notify()
 	return nil
 }
 
@@ -313,26 +313,26 @@ func withOverhead(rate proxy.BitRate) proxy.BitRate { return rate + rate/10 }
 // require l.mu, except for endRequest.
 
 // beginRequest counts an open request on an HTTP slot.
-func (l *viewerSlotTable) beginRequest(p *viewerSlot) {
+func (st *viewerSlotTable) beginRequest(p *viewerSlot) {
 	if p.open++; p.open > 1 {
 		return
 	}
 	p.unlink()
 	if p.download {
-		l.reserve(p, l.requestRate(&p.viewerIdentity))
-		l.notify()
+		st.reserve(p, st.requestRate(&p.viewerIdentity))
+		st.notify()
 	}
 }
 
 // endRequest records that a request on an HTTP slot has ended. Calling it too often is harmless: the slot only expires
 // earlier.
-func (l *viewerSlotTable) endRequest(p *viewerSlot) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.endRequestLocked(p)
+func (st *viewerSlotTable) endRequest(p *viewerSlot) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.endRequestLocked(p)
 }
 
-func (l *viewerSlotTable) endRequestLocked(p *viewerSlot) {
+func (st *viewerSlotTable) endRequestLocked(p *viewerSlot) {
 	if p.released || p.open == 0 {
 		return
 	}
@@ -345,38 +345,38 @@ func (l *viewerSlotTable) endRequestLocked(p *viewerSlot) {
 		return
 	}
 	if !p.succeeded { // a client that has only received errors must not keep a slot
-		l.remove(p)
+		st.remove(p)
 		return
 	}
 	if p.download { // the download is over, and the next one may have another bitrate
-		l.reserve(p, 0)
+		st.reserve(p, 0)
 		p.meter = bitrateMeter{}
-		l.notify()
+		st.notify()
 	}
 	p.seen = time.Now()
-	p.prev, p.next = &l.idle, l.idle.next
+	p.prev, p.next = &st.idle, st.idle.next
 	p.prev.next, p.next.prev = p, p
 }
 
-func (p *viewerSlot) unlink() {
-	if p.next != nil {
-		p.prev.next, p.next.prev = p.next, p.prev
-		p.prev, p.next = nil, nil
+func (v *viewerSlot) unlink() {
+	if v.next != nil {
+		v.prev.next, v.next.prev = v.next, v.prev
+		v.prev, v.next = nil, nil
 	}
 }
 
 // expireIdle frees the HTTP slots that have been idle for Options.Window.
-func (l *viewerSlotTable) expireIdle(now time.Time) {
-	for p := l.idle.prev; p != &l.idle && now.Sub(p.seen) >= l.o.Window; p = l.idle.prev {
-		l.remove(p)
+func (st *viewerSlotTable) expireIdle(now time.Time) {
+	for p := st.idle.prev; p != &st.idle && now.Sub(p.seen) >= st.o.Window; p = st.idle.prev {
+		st.remove(p)
 	}
 }
 
 // evictOldest frees the longest-idle HTTP slot, and reports whether there was one.
-func (l *viewerSlotTable) evictOldest() bool {
-	if l.idle.prev == &l.idle {
+func (st *viewerSlotTable) evictOldest() bool {
+	if st.idle.prev == &st.idle {
 		return false
 	}
-	l.remove(l.idle.prev)
+	st.remove(st.idle.prev)
 	return true
 }

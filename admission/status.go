@@ -124,18 +124,19 @@ func (g *Gate) Status() any {
 	return s
 }
 
-func (l *viewerSlotTable) status() gateStatus {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	s := gateStatus{Viewers: len(l.slots), HTTP: len(l.http), RTSP: len(l.slots) - len(l.http),
-		Clients: len(l.clients), Streams: len(l.streams), Subjects: len(l.subjects), Needed: l.reserved, Sent: l.egress}
-	if len(l.o.Classes) > 0 {
+func (st *viewerSlotTable) status() gateStatus {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	s := gateStatus{Viewers: len(st.slots), HTTP: len(st.http), RTSP: len(st.slots) - len(st.http),
+		Clients: len(st.clients), Streams: len(st.streams), Subjects: len(st.subjects),
+		Needed: st.reserved, Sent: st.egress}
+	if len(st.o.Classes) > 0 {
 		s.Classes = map[string]int{}
-		for _, p := range l.slots {
-			s.Classes[l.o.Classes.nameOf(p.class)]++
+		for _, p := range st.slots {
+			s.Classes[st.o.Classes.nameOf(p.class)]++
 		}
 	}
-	if a := l.remote; a.edges > 0 {
+	if a := st.remote; a.edges > 0 {
 		s.Others = &clusterStatus{a.edges, a.viewers, a.need}
 	}
 	return s

@@ -176,42 +176,42 @@ type playlistReferences struct {
 }
 
 // addHLS adds the variants, renditions and segments of an HLS playlist.
-func (l *playlistReferences) addHLS(h *playlist.HLS) {
+func (r *playlistReferences) addHLS(h *playlist.HLS) {
 	for _, v := range h.Variants {
 		if v.Rendition {
-			l.add(v.URI, renditionRate)
+			r.add(v.URI, renditionRate)
 		} else {
-			l.add(v.URI, proxy.BitRate(v.Bandwidth))
+			r.add(v.URI, proxy.BitRate(v.Bandwidth))
 		}
 	}
 	for _, s := range h.Segments {
-		l.add(s.URI, 0)
+		r.add(s.URI, 0)
 	}
 }
 
 // addMPD adds the folders and bandwidth of a DASH manifest.
-func (l *playlistReferences) addMPD(d *playlist.DASH) {
-	l.highest = max(l.highest, proxy.BitRate(d.Bandwidth))
+func (r *playlistReferences) addMPD(d *playlist.DASH) {
+	r.highest = max(r.highest, proxy.BitRate(d.Bandwidth))
 	for _, folder := range d.Folders {
-		l.add(folder+"segment", 0)
+		r.add(folder+"segment", 0)
 	}
 }
 
 // add adds one URI with its declared bitrate.
-func (l *playlistReferences) add(uri string, rate proxy.BitRate) {
-	l.highest = max(l.highest, rate)
+func (r *playlistReferences) add(uri string, rate proxy.BitRate) {
+	r.highest = max(r.highest, rate)
 	if rate == 0 && !strings.Contains(uri, "/") {
 		return // the common case: a segment in the playlist's own folder
 	}
-	path, ok := l.resolve(uri)
+	path, ok := r.resolve(uri)
 	if !ok {
 		return
 	}
 	if rate != 0 {
-		setMax(l.variants, path, rate)
+		setMax(r.variants, path, rate)
 	}
-	if folder := folderOf(path); folder != l.folder {
-		setMax(l.folders, folder, rate)
+	if folder := folderOf(path); folder != r.folder {
+		setMax(r.folders, folder, rate)
 	}
 }
 
@@ -225,7 +225,7 @@ func setMax(m map[string]proxy.BitRate, key string, rate proxy.BitRate) {
 
 // resolve returns the canonical path of a URI, or false if it is on another host or outside the playlist's folder. URIs
 // that contain ".." are rejected.
-func (l *playlistReferences) resolve(uri string) (path string, ok bool) {
+func (r *playlistReferences) resolve(uri string) (path string, ok bool) {
 	if i := strings.IndexAny(uri, "?#"); i >= 0 {
 		uri = uri[:i]
 	}
@@ -233,7 +233,7 @@ func (l *playlistReferences) resolve(uri string) (path string, ok bool) {
 	if uri == "" || strings.Contains(first, ":") || strings.HasPrefix(uri, "//") {
 		return "", false
 	}
-	below := strings.TrimSuffix(l.folder, "/") + "/"
+	below := strings.TrimSuffix(r.folder, "/") + "/"
 	path, err := proxy.CleanPath(uri)
 	if err != nil {
 		return "", false

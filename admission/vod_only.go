@@ -23,25 +23,25 @@ type vodOnlyWriter struct {
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.
-func (a *vodOnlyWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (w *vodOnlyWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *vodOnlyWriter) WriteHeader(code int) {
-	if a.wroteHeader || code < http.StatusOK {
-		a.ResponseWriter.WriteHeader(code)
+func (w *vodOnlyWriter) WriteHeader(code int) {
+	if w.wroteHeader || code < http.StatusOK {
+		w.ResponseWriter.WriteHeader(code)
 		return
 	}
-	a.wroteHeader = true
-	if a.refused = a.mayBeLive(code); !a.refused {
-		a.ResponseWriter.WriteHeader(code)
+	w.wroteHeader = true
+	if w.refused = w.mayBeLive(code); !w.refused {
+		w.ResponseWriter.WriteHeader(code)
 		return
 	}
-	clear(a.Header())
-	refuse(proxy.Forbidden, errLive.Error()).WriteHTTP(a.ResponseWriter)
+	clear(w.Header())
+	refuse(proxy.Forbidden, errLive.Error()).WriteHTTP(w.ResponseWriter)
 }
 
-func (a *vodOnlyWriter) mayBeLive(code int) bool {
-	h := a.Header()
+func (w *vodOnlyWriter) mayBeLive(code int) bool {
+	h := w.Header()
 	if code != http.StatusOK && code != http.StatusPartialContent {
 		return false
 	}
@@ -49,14 +49,14 @@ func (a *vodOnlyWriter) mayBeLive(code int) bool {
 		return true
 	}
 	written, err := http.ParseTime(h.Get("Last-Modified"))
-	return playlist.Of(a.req.URL.Path) == playlist.Numbered && (err != nil || time.Since(written) < liveFileAge)
+	return playlist.Of(w.req.URL.Path) == playlist.Numbered && (err != nil || time.Since(written) < liveFileAge)
 }
 
 // recoverAbort recovers from http.ErrAbortHandler after the writer has replaced a response with 403, so that the client
 // receives the 403. Handlers panic with it because they take the failed Write for a disconnect. recoverAbort must be
 // deferred directly.
-func (a *vodOnlyWriter) recoverAbort() {
-	if !a.refused {
+func (w *vodOnlyWriter) recoverAbort() {
+	if !w.refused {
 		return
 	}
 	if p := recover(); p != nil && p != http.ErrAbortHandler {
@@ -65,23 +65,23 @@ func (a *vodOnlyWriter) recoverAbort() {
 }
 
 // Write implements io.Writer.
-func (a *vodOnlyWriter) Write(b []byte) (int, error) {
-	if !a.wroteHeader {
-		a.WriteHeader(http.StatusOK)
+func (w *vodOnlyWriter) Write(b []byte) (int, error) {
+	if !w.wroteHeader {
+		w.WriteHeader(http.StatusOK)
 	}
-	if a.refused {
+	if w.refused {
 		return 0, errLive
 	}
-	return a.ResponseWriter.Write(b)
+	return w.ResponseWriter.Write(b)
 }
 
 // FlushError flushes the response. http.ResponseController calls it.
-func (a *vodOnlyWriter) FlushError() error {
-	if !a.wroteHeader {
-		a.WriteHeader(http.StatusOK)
+func (w *vodOnlyWriter) FlushError() error {
+	if !w.wroteHeader {
+		w.WriteHeader(http.StatusOK)
 	}
-	if a.refused {
+	if w.refused {
 		return errLive
 	}
-	return http.NewResponseController(a.ResponseWriter).Flush()
+	return http.NewResponseController(w.ResponseWriter).Flush()
 }

@@ -106,19 +106,19 @@ type ConsumedCredentials struct {
 }
 
 // Strip returns a raw query without the consumed parameters.
-func (t *ConsumedCredentials) Strip(query string) string {
-	if t == nil {
+func (c *ConsumedCredentials) Strip(query string) string {
+	if c == nil {
 		return query
 	}
-	return strip(query, "&", t.Parameters)
+	return strip(query, "&", c.Parameters)
 }
 
 // StripCookie returns a Cookie header without the consumed cookie.
-func (t *ConsumedCredentials) StripCookie(cookie string) string {
-	if t == nil || t.Cookie == "" {
+func (c *ConsumedCredentials) StripCookie(cookie string) string {
+	if c == nil || c.Cookie == "" {
 		return cookie
 	}
-	return strip(cookie, ";", []string{t.Cookie})
+	return strip(cookie, ";", []string{c.Cookie})
 }
 
 func strip(s, sep string, names []string) string {
@@ -150,18 +150,18 @@ func hasName(pair string, names []string) bool {
 
 // StripRequest removes the consumed credentials from an RTSP request. It keeps the track control that some players
 // append to the query of a SETUP, as in "?token=x/trackID=0".
-func (t *ConsumedCredentials) StripRequest(req *wire.Request) {
-	if t == nil {
+func (c *ConsumedCredentials) StripRequest(req *wire.Request) {
+	if c == nil {
 		return
 	}
-	req.Header = slices.DeleteFunc(req.Header, t.consumesHeader)
+	req.Header = slices.DeleteFunc(req.Header, c.consumesHeader)
 	for i, f := range req.Header {
 		if strings.EqualFold(f.Name, "Referer") {
 			req.Header[i].Value, _, _ = strings.Cut(f.Value, "?")
 		}
 	}
 	base, query, _ := strings.Cut(req.URL, "?")
-	if !containsAny(query, "&", t.Parameters) {
+	if !containsAny(query, "&", c.Parameters) {
 		return
 	}
 	control := ""
@@ -170,7 +170,7 @@ func (t *ConsumedCredentials) StripRequest(req *wire.Request) {
 			control = req.URL[len(base)+1+i:]
 		}
 	}
-	if query = t.Strip(query); query != "" {
+	if query = c.Strip(query); query != "" {
 		query = "?" + query
 	}
 	req.URL = base + query + control
@@ -178,12 +178,12 @@ func (t *ConsumedCredentials) StripRequest(req *wire.Request) {
 
 // consumesHeader reports whether f is an Authorization header that must be removed from an RTSP request. If admission
 // control took a token from the query of an earlier request, any bearer token is removed too.
-func (t *ConsumedCredentials) consumesHeader(f wire.Field) bool {
+func (c *ConsumedCredentials) consumesHeader(f wire.Field) bool {
 	if !strings.EqualFold(f.Name, "Authorization") {
 		return false
 	}
 	scheme, _, _ := strings.Cut(f.Value, " ")
-	return t.Authorization || len(t.Parameters) > 0 && strings.EqualFold(scheme, "Bearer")
+	return c.Authorization || len(c.Parameters) > 0 && strings.EqualFold(scheme, "Bearer")
 }
 
 // Open is an Admitter that admits every client.

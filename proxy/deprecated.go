@@ -58,7 +58,7 @@ type Chooser = PathAuthorizer
 type Names = LabelLimiter
 
 // Deprecated: Use [LabelLimiter.Label].
-func (n *LabelLimiter) Of(name string) string { return n.Label(name) }
+func (l *LabelLimiter) Of(name string) string { return l.Label(name) }
 
 // Deprecated: Use [MaxLabelValues].
 const MaxNames = MaxLabelValues

@@ -31,12 +31,12 @@ type FastRequest struct {
 }
 
 // RawPath returns the equivalent of URL.RawPath. It is rarely needed, and so is computed on demand.
-func (p *FastRequest) RawPath() string {
-	if !p.Raw {
+func (r *FastRequest) RawPath() string {
+	if !r.Raw {
 		return ""
 	}
-	original, _, _ := strings.Cut(p.Viewer.Target, "?")
-	return RawPath(&url.URL{RawPath: original}, p.Path)
+	original, _, _ := strings.Cut(r.Viewer.Target, "?")
+	return RawPath(&url.URL{RawPath: original}, r.Path)
 }
 
 // A FastResponse is an encoded HTTP response from a FastHandler. The caller of Hit writes Header and Body to the

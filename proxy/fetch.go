@@ -23,12 +23,12 @@ type handlerTransport struct {
 	log *zap.Logger
 }
 
-func (f handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+func (t handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(req.Context())
 	pr, pw := io.Pipe()
 	w := &pipeResponseWriter{header: http.Header{}, body: pw, started: make(chan struct{})}
 	stop := context.AfterFunc(req.Context(), func() { pw.CloseWithError(req.Context().Err()) })
-	go f.serve(w, req.Clone(ctx))
+	go t.serve(w, req.Clone(ctx))
 	select {
 	case <-w.started:
 	case <-ctx.Done():
@@ -42,11 +42,11 @@ func (f handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-func (f handlerTransport) serve(w *pipeResponseWriter, req *http.Request) {
+func (t handlerTransport) serve(w *pipeResponseWriter, req *http.Request) {
 	defer func() {
 		if p := recover(); p != nil { // as in net/http, the client sees a truncated response
 			if p != http.ErrAbortHandler { //nolint:errorlint // net/http compares it the same way
-				ReportPanic(f.log, ScopeHTTP, p) //nolint:errcheck // the client sees a truncated body
+				ReportPanic(t.log, ScopeHTTP, p) //nolint:errcheck // the client sees a truncated body
 			}
 			w.WriteHeader(http.StatusInternalServerError)
 			w.body.CloseWithError(io.ErrUnexpectedEOF)
@@ -59,7 +59,7 @@ func (f handlerTransport) serve(w *pipeResponseWriter, req *http.Request) {
 		req.Body = http.NoBody // server requests always have a body
 	}
 	defer req.Body.Close() //nolint:errcheck // required of a RoundTripper
-	f.h.ServeHTTP(w, req)
+	t.h.ServeHTTP(w, req)
 }
 
 // A pipeResponseWriter is the http.ResponseWriter of Fetch. Only the handler's goroutine writes to it. RoundTrip reads

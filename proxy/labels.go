@@ -23,19 +23,19 @@ type LabelLimiter struct {
 // Label returns the metric label value for a path or origin that comes from a request rather than from the
 // configuration. It returns RedactPath(name) for the first MaxLabelValues distinct names, and OverflowLabel for all
 // others.
-func (n *LabelLimiter) Label(name string) string {
+func (l *LabelLimiter) Label(name string) string {
 	name = RedactPath(name)
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	switch {
-	case n.assigned[name]:
+	case l.assigned[name]:
 		return name
-	case len(n.assigned) >= MaxLabelValues:
+	case len(l.assigned) >= MaxLabelValues:
 		return OverflowLabel
-	case n.assigned == nil:
-		n.assigned = map[string]bool{}
+	case l.assigned == nil:
+		l.assigned = map[string]bool{}
 	}
-	n.assigned[name] = true
+	l.assigned[name] = true
 	return name
 }
 

@@ -27,20 +27,20 @@ func ParseQueryFilter(list, defaults string) (p QueryFilter) {
 
 // Strip returns query without the matching parameters. The others keep their bytes and their order, because the query
 // may be signed.
-func (p QueryFilter) Strip(query string) string {
-	if query == "" || len(p) == 0 {
+func (f QueryFilter) Strip(query string) string {
+	if query == "" || len(f) == 0 {
 		return query
 	}
 	for param := range strings.SplitSeq(query, "&") {
-		if p.Has(param) {
-			return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), p.Has), "&")
+		if f.Has(param) {
+			return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), f.Has), "&")
 		}
 	}
 	return query
 }
 
 // Has reports whether the filter matches a parameter, given as "name" or "name=value".
-func (p QueryFilter) Has(param string) bool {
+func (f QueryFilter) Has(param string) bool {
 	name, _, _ := strings.Cut(param, "=")
 	if strings.ContainsAny(name, "%+") {
 		if plain, err := url.QueryUnescape(name); err == nil {
@@ -48,7 +48,7 @@ func (p QueryFilter) Has(param string) bool {
 		}
 	}
 	name = strings.ToLower(name)
-	return name != "" && slices.ContainsFunc(p, func(pattern string) bool {
+	return name != "" && slices.ContainsFunc(f, func(pattern string) bool {
 		prefix, isWildcard := strings.CutSuffix(pattern, "*")
 		return name == pattern || isWildcard && strings.HasPrefix(name, prefix)
 	})

@@ -35,10 +35,10 @@ type DescribeResult struct {
 }
 
 // Close closes the origin connection. It does nothing on a nil DescribeResult.
-func (f *DescribeResult) Close() {
-	if f != nil {
-		f.Conn.Close()
-		f.Link.Close()
+func (r *DescribeResult) Close() {
+	if r != nil {
+		r.Conn.Close()
+		r.Link.Close()
 	}
 }
 

@@ -126,16 +126,16 @@ type authResult struct {
 }
 
 // accept records the result of one source, and reports whether its grant covers the request.
-func (t *authResult) accept(g *Grant, err error) bool {
+func (r *authResult) accept(g *Grant, err error) bool {
 	if err == nil {
-		t.access, err = g.access(t.v, t.now)
+		r.access, err = g.access(r.v, r.now)
 	}
 	if err == nil {
-		t.grant = g
+		r.grant = g
 		return true
 	}
-	if t.refusal == nil || refusalWeight(err) > refusalWeight(t.refusal) {
-		t.refusal = err
+	if r.refusal == nil || refusalWeight(err) > refusalWeight(r.refusal) {
+		r.refusal = err
 	}
 	return false
 }

@@ -36,8 +36,8 @@ type pathScope interface {
 type PathPrefixes []string
 
 // Allows reports whether path equals one of the prefixes or lies below it.
-func (u PathPrefixes) Allows(path string) bool {
-	for _, p := range u {
+func (pp PathPrefixes) Allows(path string) bool {
+	for _, p := range pp {
 		if p == "/" || path == p || len(path) > len(p) && path[len(p)] == '/' && strings.HasPrefix(path, p) {
 			return true
 		}
@@ -47,8 +47,8 @@ func (u PathPrefixes) Allows(path string) bool {
 
 // allowsStream reports whether the prefixes cover either the stream or the URL path at which it is requested. A grant
 // for /cam.ts thus allows the stream /cam, but only at the URL /cam.ts.
-func (u PathPrefixes) allowsStream(stream, path string) bool {
-	return u.Allows(stream) || u.Allows(path)
+func (pp PathPrefixes) allowsStream(stream, path string) bool {
+	return pp.Allows(stream) || pp.Allows(path)
 }
 
 // A fileOrStreamAccess says whether a grant allows a request as a file, as a stream, or as both. The two can differ,

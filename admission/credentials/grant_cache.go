@@ -54,45 +54,45 @@ func credentialHash(k credentialKind, text string) [sha256.Size]byte {
 
 // get returns the cached grant, or nil. epoch changes whenever the cache is cleared; after a miss, the caller passes it
 // to add.
-func (t *grantCache) get(id [sha256.Size]byte, now time.Time) (g *Grant, epoch uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	r, ok := t.lru.Get(id)
+func (c *grantCache) get(id [sha256.Size]byte, now time.Time) (g *Grant, epoch uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r, ok := c.lru.Get(id)
 	if !ok {
-		return nil, t.epoch
+		return nil, c.epoch
 	}
 	if !now.Before(r.until) {
-		t.lru.Remove(id)
-		return nil, t.epoch
+		c.lru.Remove(id)
+		return nil, c.epoch
 	}
-	return r.grant, t.epoch
+	return r.grant, c.epoch
 }
 
 // add caches a grant, unless the cache has been cleared since get returned epoch. In that case the grant may have been
 // verified with a revoked key.
-func (t *grantCache) add(id [sha256.Size]byte, g *Grant, now time.Time, epoch uint64) {
+func (c *grantCache) add(id [sha256.Size]byte, g *Grant, now time.Time, epoch uint64) {
 	until := now.Add(grantCacheTTL)
 	if !g.Until.IsZero() && g.Until.Before(until) {
 		until = g.Until
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if epoch == t.epoch {
-		t.lru.Add(id, grantCacheEntry{g, until})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if epoch == c.epoch {
+		c.lru.Add(id, grantCacheEntry{g, until})
 	}
 }
 
 // clear empties the cache.
-func (t *grantCache) clear() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.lru.Purge()
-	t.epoch++
+func (c *grantCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lru.Purge()
+	c.epoch++
 }
 
 // len returns the number of cached entries.
-func (t *grantCache) len() int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.lru.Len()
+func (c *grantCache) len() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lru.Len()
 }

@@ -46,14 +46,14 @@ type hookRequest struct {
 }
 
 // keyFields returns the fields that the hook's decision and the resulting grant depend on.
-func (q *hookRequest) keyFields() [10]string {
+func (r *hookRequest) keyFields() [10]string {
 	return [...]string{
-		q.IP, q.User, q.Password, q.Token, q.Action, q.Path, q.Protocol, q.Query, q.UserAgent, q.grantPath,
+		r.IP, r.User, r.Password, r.Token, r.Action, r.Path, r.Protocol, r.Query, r.UserAgent, r.grantPath,
 	}
 }
 
-func (q *hookRequest) size() (n int) {
-	for _, s := range q.keyFields() {
+func (r *hookRequest) size() (n int) {
+	for _, s := range r.keyFields() {
 		n += len(s)
 	}
 	return n
@@ -61,11 +61,11 @@ func (q *hookRequest) size() (n int) {
 
 // cacheKey returns the key under which the hook's result is cached. It ignores tracking parameters in the query,
 // although the hook receives them.
-func (q *hookRequest) cacheKey() [sha256.Size]byte {
+func (r *hookRequest) cacheKey() [sha256.Size]byte {
 	var buf [1024]byte
 	b := buf[:0]
-	texts := q.keyFields()
-	texts[7] = withoutTracking(q.Query)
+	texts := r.keyFields()
+	texts[7] = withoutTracking(r.Query)
 	for _, s := range texts {
 		b = binary.AppendUvarint(b, uint64(len(s)))
 		b = append(b, s...)
@@ -74,13 +74,13 @@ func (q *hookRequest) cacheKey() [sha256.Size]byte {
 }
 
 // hasCredentials reports whether the viewer presented a user name, password or token.
-func (q *hookRequest) hasCredentials() bool { return q.User != "" || q.Password != "" || q.Token != "" }
+func (r *hookRequest) hasCredentials() bool { return r.User != "" || r.Password != "" || r.Token != "" }
 
 // grant returns the grant for an approved request. It covers only the requested path.
-func (q *hookRequest) grant() *Grant {
-	path := cmp.Or(q.grantPath, "/"+q.Path)
-	g := &Grant{scope: hookPathScope(path), Token: q.Token}
-	if q.Token != "" {
+func (r *hookRequest) grant() *Grant {
+	path := cmp.Or(r.grantPath, "/"+r.Path)
+	g := &Grant{scope: hookPathScope(path), Token: r.Token}
+	if r.Token != "" {
 		g.Path = path
 	}
 	return g

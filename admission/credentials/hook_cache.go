@@ -23,12 +23,12 @@ type hookResult struct {
 
 // result returns the grant if the auth hook allowed the viewer. Otherwise it returns a copy of the refusal, so that
 // callers can add WWW-Authenticate challenges to it.
-func (a *hookResult) result() (*Grant, error) {
-	if a.refusal != nil {
-		no := *a.refusal
+func (r *hookResult) result() (*Grant, error) {
+	if r.refusal != nil {
+		no := *r.refusal
 		return nil, &no
 	}
-	return a.grant, nil
+	return r.grant, nil
 }
 
 // A hookCache caches hook results. Approvals and denials have separate LRU tables, so that password guessing cannot

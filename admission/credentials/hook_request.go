@@ -164,12 +164,12 @@ func hookDenial(status int, q *hookRequest) *hookResult {
 }
 
 // redact returns a hook response body as one printable line for the log, without any credentials that it echoes.
-func (q *hookRequest) redact(respBody []byte) string {
+func (r *hookRequest) redact(respBody []byte) string {
 	if len(respBody) == maxHookBody {
 		return "" // a secret cut off at the end would not be matched
 	}
 	text := keepPrintable(string(respBody))
-	for _, s := range q.secrets() {
+	for _, s := range r.secrets() {
 		text = strings.ReplaceAll(text, s, "…")
 	}
 	return strings.ToValidUTF8(text[:min(len(text), maxLoggedHookBody)], "")
@@ -186,9 +186,9 @@ func keepPrintable(s string) string {
 
 // secrets returns the strings that must not be logged, raw and JSON-escaped. The longest come first, since one may
 // contain another. All query values are included, because a hook may use its own token parameters.
-func (q *hookRequest) secrets() []string {
-	secrets := []string{q.Password, q.Token}
-	for pair := range strings.SplitSeq(q.Query, "&") {
+func (r *hookRequest) secrets() []string {
+	secrets := []string{r.Password, r.Token}
+	for pair := range strings.SplitSeq(r.Query, "&") {
 		_, value, _ := strings.Cut(pair, "=")
 		secrets = append(secrets, value)
 		if plain, err := url.QueryUnescape(value); err == nil {

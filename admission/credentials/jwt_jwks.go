@@ -74,93 +74,93 @@ func newJWKSFetcher(text string, algorithms []string, log *zap.Logger) (*jwksFet
 }
 
 // get returns the current keys, or nil before the first successful fetch.
-func (s *jwksFetcher) get() jwtKeys {
-	if keys := s.keys.Load(); keys != nil {
+func (f *jwksFetcher) get() jwtKeys {
+	if keys := f.keys.Load(); keys != nil {
 		return *keys
 	}
 	return nil
 }
 
 // lastError returns the reason why no keys are available.
-func (s *jwksFetcher) lastError() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.err != nil {
-		return fmt.Errorf("fetch JWKS from %s: %w", proxy.Redact(s.url), s.err)
+func (f *jwksFetcher) lastError() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.err != nil {
+		return fmt.Errorf("fetch JWKS from %s: %w", proxy.Redact(f.url), f.err)
 	}
 	return errJWTNoKeys
 }
 
-// run fetches the keys periodically until ctx is done. It returns immediately if s is nil.
-func (s *jwksFetcher) run(ctx context.Context) {
-	if s == nil {
+// run fetches the keys periodically until ctx is done. It returns immediately if f is nil.
+func (f *jwksFetcher) run(ctx context.Context) {
+	if f == nil {
 		return
 	}
-	defer close(s.ended)
+	defer close(f.ended)
 	for retry := jwksRetryMin; ctx.Err() == nil; {
-		s.begin()
-		err := s.fetch(ctx)
-		s.end(ctx, err)
+		f.begin()
+		err := f.fetch(ctx)
+		f.end(ctx, err)
 		pause := jwksInterval
 		if err != nil {
 			pause, retry = retry, min(2*retry, jwksRetryMax)
 		} else {
 			retry = jwksRetryMin
 		}
-		s.sleep(ctx, pause)
+		f.sleep(ctx, pause)
 	}
 }
 
-func (s *jwksFetcher) sleep(ctx context.Context, d time.Duration) {
+func (f *jwksFetcher) sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-ctx.Done():
-	case <-s.wake:
+	case <-f.wake:
 	case <-t.C:
 	}
 }
 
 // begin records that a JWKS fetch has started. Pending and new calls of refresh wait for this fetch instead of starting
 // another.
-func (s *jwksFetcher) begin() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.began = time.Now()
-	if s.done == nil {
-		s.done = make(chan struct{})
+func (f *jwksFetcher) begin() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.began = time.Now()
+	if f.done == nil {
+		f.done = make(chan struct{})
 	}
 	select {
-	case <-s.wake: // this fetch satisfies a pending request
+	case <-f.wake: // this fetch satisfies a pending request
 	default:
 	}
 }
 
-func (s *jwksFetcher) end(ctx context.Context, err error) {
+func (f *jwksFetcher) end(ctx context.Context, err error) {
 	if ctx.Err() != nil {
-		return // waiters return when s.ended is closed
+		return // waiters return when f.ended is closed
 	}
-	s.mu.Lock()
-	before := s.err
-	s.err = err
-	close(s.done)
-	s.done = nil
-	s.mu.Unlock()
-	switch where := zap.String("url", proxy.Redact(s.url)); {
+	f.mu.Lock()
+	before := f.err
+	f.err = err
+	close(f.done)
+	f.done = nil
+	f.mu.Unlock()
+	switch where := zap.String("url", proxy.Redact(f.url)); {
 	case err != nil && before == nil:
-		s.log.Warn("JWKS fetch failed", where, zap.Error(err))
+		f.log.Warn("JWKS fetch failed", where, zap.Error(err))
 	case err == nil && before != nil:
-		s.log.Info("JWKS fetch has recovered", where)
+		f.log.Info("JWKS fetch has recovered", where)
 	}
 }
 
 // refresh requests a fetch, waits for it, and reports whether it has finished. It starts no fetch within
 // jwksMinInterval of the previous one.
-func (s *jwksFetcher) refresh() bool {
-	if s == nil {
+func (f *jwksFetcher) refresh() bool {
+	if f == nil {
 		return false
 	}
-	done := s.requestFetch()
+	done := f.requestFetch()
 	if done == nil {
 		return false
 	}
@@ -169,34 +169,34 @@ func (s *jwksFetcher) refresh() bool {
 	select {
 	case <-done:
 		return true
-	case <-s.ended:
+	case <-f.ended:
 	case <-timer.C:
 	}
 	return false
 }
 
-func (s *jwksFetcher) requestFetch() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.done == nil {
-		if time.Since(s.began) < jwksMinInterval {
+func (f *jwksFetcher) requestFetch() <-chan struct{} {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.done == nil {
+		if time.Since(f.began) < jwksMinInterval {
 			return nil
 		}
-		s.done = make(chan struct{})
+		f.done = make(chan struct{})
 		select {
-		case s.wake <- struct{}{}:
+		case f.wake <- struct{}{}:
 		default:
 		}
 	}
-	return s.done
+	return f.done
 }
 
 // fetch downloads and installs the keys. Its errors contain no credentials.
-func (s *jwksFetcher) fetch(ctx context.Context) (err error) {
-	defer proxy.Recover(s.log, proxy.ScopeAuth, func(e error) { err = e })
+func (f *jwksFetcher) fetch(ctx context.Context) (err error) {
+	defer proxy.Recover(f.log, proxy.ScopeAuth, func(e error) { err = e })
 	ctx, cancel := context.WithTimeout(ctx, jwksTimeout)
 	defer cancel()
-	text, err := s.download(ctx)
+	text, err := f.download(ctx)
 	if err != nil {
 		return withoutURL(err)
 	}
@@ -204,25 +204,25 @@ func (s *jwksFetcher) fetch(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.keys.Store(&keys)
-	if bytes.Equal(text, s.text) {
+	f.keys.Store(&keys)
+	if bytes.Equal(text, f.text) {
 		return nil
 	}
-	s.text = text
-	s.log.Info("JWKS loaded", zap.String("url", proxy.Redact(s.url)), zap.Int("keys", len(keys)))
-	if s.changed != nil {
-		s.changed()
+	f.text = text
+	f.log.Info("JWKS loaded", zap.String("url", proxy.Redact(f.url)), zap.Int("keys", len(keys)))
+	if f.changed != nil {
+		f.changed()
 	}
 	return nil
 }
 
-func (s *jwksFetcher) download(ctx context.Context) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url.String(), nil)
+func (f *jwksFetcher) download(ctx context.Context) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, f.url.String(), nil)
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Accept", "application/jwk-set+json, application/json") // RFC 7517 §8.5
-	res, err := s.client.Do(req)
+	res, err := f.client.Do(req)
 	if err != nil {
 		return nil, err
 	}

@@ -127,24 +127,24 @@ func parsePermission(name string) pathScope {
 // A singleStreamScope is a scope that covers one stream, and the playlists and segments in its folder.
 type singleStreamScope string
 
-func (n singleStreamScope) Allows(p string) bool {
-	return p == string(n) || path.Dir(p) == string(n) && isStreamFile(p)
+func (s singleStreamScope) Allows(p string) bool {
+	return p == string(s) || path.Dir(p) == string(s) && isStreamFile(p)
 }
 
-func (n singleStreamScope) allowsStream(stream, _ string) bool { return stream == string(n) }
+func (s singleStreamScope) allowsStream(stream, _ string) bool { return stream == string(s) }
 
 // A streamRegexpScope is a scope that covers the streams whose names match a regular expression, and their playlists
 // and segments. Names are matched without the leading slash.
 type streamRegexpScope struct{ *regexp.Regexp }
 
-func (m streamRegexpScope) Allows(p string) bool {
-	if m.MatchString(strings.TrimPrefix(p, "/")) {
+func (s streamRegexpScope) Allows(p string) bool {
+	if s.MatchString(strings.TrimPrefix(p, "/")) {
 		return true
 	}
 	dir := path.Dir(p)
-	return isStreamFile(p) && dir != "/" && m.MatchString(strings.TrimPrefix(dir, "/"))
+	return isStreamFile(p) && dir != "/" && s.MatchString(strings.TrimPrefix(dir, "/"))
 }
 
-func (m streamRegexpScope) allowsStream(stream, _ string) bool {
-	return m.MatchString(strings.TrimPrefix(stream, "/"))
+func (s streamRegexpScope) allowsStream(stream, _ string) bool {
+	return s.MatchString(strings.TrimPrefix(stream, "/"))
 }

@@ -39,32 +39,32 @@ func newPasswordCache() *passwordCache {
 }
 
 // get returns the cached result for a login. ok is false if there is none.
-func (k *passwordCache) get(id [sha256.Size]byte, now time.Time) (correct, ok bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if r, ok := k.correct.Get(id); ok && now.Before(r.until) {
+func (c *passwordCache) get(id [sha256.Size]byte, now time.Time) (correct, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r, ok := c.correct.Get(id); ok && now.Before(r.until) {
 		if r.until = now.Add(correctPasswordTTL); r.until.After(r.deadline) {
 			r.until = r.deadline
 		}
 		return true, true
 	}
-	until, ok := k.wrong.Get(id)
+	until, ok := c.wrong.Get(id)
 	return false, ok && now.Before(until)
 }
 
-func (k *passwordCache) add(id [sha256.Size]byte, correct bool, now time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (c *passwordCache) add(id [sha256.Size]byte, correct bool, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if correct {
-		k.correct.Add(id, &passwordCacheEntry{now.Add(correctPasswordTTL), now.Add(maxPasswordTTL)})
+		c.correct.Add(id, &passwordCacheEntry{now.Add(correctPasswordTTL), now.Add(maxPasswordTTL)})
 		return
 	}
-	k.wrong.Add(id, now.Add(wrongPasswordTTL))
+	c.wrong.Add(id, now.Add(wrongPasswordTTL))
 }
 
 // len returns the number of cached entries.
-func (k *passwordCache) len() int {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.correct.Len() + k.wrong.Len()
+func (c *passwordCache) len() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.correct.Len() + c.wrong.Len()
 }

@@ -98,23 +98,23 @@ func TokenFromCookie(header, name string) string {
 }
 
 // parseAuthorization parses an Authorization header (RFC 9110 §11.6.2). A malformed header counts as no credentials.
-func (s *requestCredentials) parseAuthorization(header string) {
+func (c *requestCredentials) parseAuthorization(header string) {
 	scheme, text, _ := strings.Cut(header, " ")
 	text = strings.Trim(text, " ")
 	switch {
 	case strings.EqualFold(scheme, "Bearer"):
-		s.token, s.tokenInHeader = text, text != ""
+		c.token, c.tokenInHeader = text, text != ""
 	case len(header) > maxAuthorization:
 	case strings.EqualFold(scheme, "Digest"):
-		s.digest = true
+		c.digest = true
 	case strings.EqualFold(scheme, "Basic"):
-		s.readBasic(text)
+		c.readBasic(text)
 	}
 }
 
 // readBasic decodes Basic credentials (RFC 7617 §2). Players that cannot send a token any other way pass it as the user
 // name or password.
-func (s *requestCredentials) readBasic(text string) {
+func (c *requestCredentials) readBasic(text string) {
 	plain, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
 		return
@@ -123,12 +123,12 @@ func (s *requestCredentials) readBasic(text string) {
 	if !ok || len(user) > maxToken || len(password) > maxToken {
 		return
 	}
-	s.basic, s.user, s.password = true, user, password
+	c.basic, c.user, c.password = true, user, password
 	switch {
 	case looksLikeToken(password):
-		s.token, s.tokenInHeader = password, true
+		c.token, c.tokenInHeader = password, true
 	case looksLikeToken(user):
-		s.token, s.tokenInHeader = user, true
+		c.token, c.tokenInHeader = user, true
 	}
 }
 

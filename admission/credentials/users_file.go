@@ -70,9 +70,9 @@ func parseUsers(text []byte, realm string, classes []string, queue *passwordHash
 // decoy returns a password hash to check when the user is unknown, so that timing does not reveal which users exist. n,
 // a hash of the user name, selects the decoy. Decoys vary in cost as the real hashes do, because a single decoy would
 // reveal the users whose hashes cost more or less. Reloading the users file changes the decoy of only a few names.
-func (l *usersFileVersion) decoy(n uint64) passwordHash {
-	i, _ := bits.Mul64(n, uint64(len(l.decoys)))
-	return l.decoys[i]
+func (v *usersFileVersion) decoy(n uint64) passwordHash {
+	i, _ := bits.Mul64(n, uint64(len(v.decoys)))
+	return v.decoys[i]
 }
 
 // A userParser parses the lines of the users file.
@@ -81,7 +81,7 @@ type userParser struct {
 	classes []string
 }
 
-func (r userParser) user(line string) (name string, u *user, err error) {
+func (up userParser) user(line string) (name string, u *user, err error) {
 	name, rest, ok := strings.Cut(line, ":")
 	name, rest = strings.TrimSpace(name), strings.TrimSpace(rest)
 	if !ok || name == "" {
@@ -95,22 +95,22 @@ func (r userParser) user(line string) (name string, u *user, err error) {
 	}
 	u = &user{grant: &Grant{Subject: name, Listed: true}}
 	var options string
-	if ha1, ok := strings.CutPrefix(rest, r.realm+":"); ok {
+	if ha1, ok := strings.CutPrefix(rest, up.realm+":"); ok {
 		if ha1, options = cutBlank(ha1); !isHA1(ha1) {
 			return "", nil, errors.New("expected 32 hexadecimal digits after the realm, as htdigest writes")
 		}
 		u.ha1 = strings.ToLower(ha1)
-		u.hash = htdigestHash{name + ":" + r.realm + ":", u.ha1}
-		return name, u, r.options(u.grant, options)
+		u.hash = htdigestHash{name + ":" + up.realm + ":", u.ha1}
+		return name, u, up.options(u.grant, options)
 	}
 	if isOtherRealm(rest) {
-		return "", nil, fmt.Errorf("htdigest entry is for another realm than %q: see -admission.realm", r.realm)
+		return "", nil, fmt.Errorf("htdigest entry is for another realm than %q: see -admission.realm", up.realm)
 	}
 	rest, options = cutBlank(rest)
 	if u.hash, err = parsePasswordHash(rest); err != nil {
 		return "", nil, err
 	}
-	return name, u, r.options(u.grant, options)
+	return name, u, up.options(u.grant, options)
 }
 
 // isOtherRealm reports whether rest has the htdigest form "realm:HA1", with any realm.
@@ -142,14 +142,14 @@ func cutBlank(s string) (before, after string) {
 
 // options parses user options such as "class=gold max=2 path=/live path=/vod" into g. A space in a path is written as
 // %20.
-func (r userParser) options(g *Grant, s string) error {
+func (up userParser) options(g *Grant, s string) error {
 	var paths PathPrefixes
 	for n, option := range strings.Fields(s) {
 		name, value, _ := strings.Cut(option, "=")
 		var err error
 		switch name {
 		case "class":
-			g.class, err = r.class(g.class, value)
+			g.class, err = up.class(g.class, value)
 		case "max":
 			g.Max, err = parseMax(g.Max, value)
 		case "path":
@@ -170,11 +170,11 @@ func (r userParser) options(g *Grant, s string) error {
 }
 
 // class validates a class= option. Any name is accepted if no classes are configured.
-func (r userParser) class(was, value string) (string, error) {
+func (up userParser) class(was, value string) (string, error) {
 	if was != "" || value == "" {
 		return "", errors.New("class= must appear once and have a name")
 	}
-	if len(r.classes) > 0 && !slices.Contains(r.classes, value) {
+	if len(up.classes) > 0 && !slices.Contains(up.classes, value) {
 		return "", errors.New("class is not in -admission.class")
 	}
 	return value, nil

@@ -114,7 +114,7 @@ type healthCheckConnID struct {
 	to   uint16
 }
 
-func (o *healthCheckConnTracker) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (h *healthCheckConnTracker) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
@@ -123,31 +123,31 @@ func (o *healthCheckConnTracker) dial(ctx context.Context, network, addr string)
 	p := healthCheckConnID{
 		netip.AddrPortFrom(at.Addr().Unmap().WithZone(""), at.Port()), uint16(c.RemoteAddr().(*net.TCPAddr).Port),
 	}
-	o.set(p, time.Time{})
-	return &healthCheckConn{c, o, p}, nil
+	h.set(p, time.Time{})
+	return &healthCheckConn{c, h, p}, nil
 }
 
-func (o *healthCheckConnTracker) set(p healthCheckConnID, closed time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.closed == nil {
-		o.closed = map[healthCheckConnID]time.Time{}
+func (h *healthCheckConnTracker) set(p healthCheckConnID, closed time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.closed == nil {
+		h.closed = map[healthCheckConnID]time.Time{}
 	}
-	o.closed[p] = closed
+	h.closed[p] = closed
 }
 
-func (o *healthCheckConnTracker) has(p healthCheckConnID) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	_, ok := o.closed[p]
+func (h *healthCheckConnTracker) has(p healthCheckConnID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	_, ok := h.closed[p]
 	return ok
 }
 
 // prune forgets the probe connections that were closed before t.
-func (o *healthCheckConnTracker) prune(t time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	maps.DeleteFunc(o.closed, func(_ healthCheckConnID, closed time.Time) bool {
+func (h *healthCheckConnTracker) prune(t time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	maps.DeleteFunc(h.closed, func(_ healthCheckConnID, closed time.Time) bool {
 		return !closed.IsZero() && closed.Before(t)
 	})
 }

@@ -94,7 +94,7 @@ var (
 )
 
 // Set implements [flag.Value].
-func (w *listFlag) Set(s string) error {
+func (f *listFlag) Set(s string) error {
 	next := nextAddress
 	switch {
 	case strings.HasPrefix(s, "/"):
@@ -102,9 +102,9 @@ func (w *listFlag) Set(s string) error {
 	case strings.Contains(s, "/"):
 		next = nextProbe
 	}
-	*w = append(*w, strings.Fields(next.ReplaceAllString(s, " $1"))...)
+	*f = append(*f, strings.Fields(next.ReplaceAllString(s, " $1"))...)
 	return nil
 }
 
 // String implements [flag.Value].
-func (w *listFlag) String() string { return strings.Join(*w, " ") }
+func (f *listFlag) String() string { return strings.Join(*f, " ") }

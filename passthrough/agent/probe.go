@@ -45,17 +45,17 @@ func newMonitoredService(s Service, index int, p health.Probe, rise int) *monito
 	return w
 }
 
-func (w *monitoredService) isHealthy() bool { return !w.health.Down }
+func (m *monitoredService) isHealthy() bool { return !m.health.Down }
 
 // problem describes why the service is unhealthy. It is empty for a healthy service.
-func (w *monitoredService) problem() string {
+func (m *monitoredService) problem() string {
 	switch {
-	case w.isHealthy():
+	case m.isHealthy():
 		return ""
-	case !w.health.Known:
+	case !m.health.Known:
 		return "has not been probed yet"
 	}
-	return "is unhealthy: " + w.lastErr
+	return "is unhealthy: " + m.lastErr
 }
 
 // probeLoop probes a service until ctx is done.

@@ -68,14 +68,14 @@ func (a *Agent) Status() any {
 }
 
 // status returns the service's entry for the status page. Agent.mu must be held.
-func (w *monitoredService) status() ServiceStatus {
+func (m *monitoredService) status() ServiceStatus {
 	s := ServiceStatus{
-		Proto: w.Proto, Addr: w.Addr, State: health.Idle, Since: w.since, Sessions: w.connections,
-		LastError: w.lastErr, LastErrorAt: w.lastErrAt, Probe: w.kind, Probes: w.probes, Failures: w.failures,
-		Took: w.probeDuration.Seconds(),
+		Proto: m.Proto, Addr: m.Addr, State: health.Idle, Since: m.since, Sessions: m.connections,
+		LastError: m.lastErr, LastErrorAt: m.lastErrAt, Probe: m.kind, Probes: m.probes, Failures: m.failures,
+		Took: m.probeDuration.Seconds(),
 	}
-	if w.health.Known {
-		s.State = w.health.State()
+	if m.health.Known {
+		s.State = m.health.State()
 	}
 	return s
 }

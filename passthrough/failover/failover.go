@@ -49,9 +49,9 @@ func Flag(fs *flag.FlagSet, f *Kinds) {
 }
 
 // Set implements [flag.Value].
-func (f *Kinds) Set(s string) error {
+func (k *Kinds) Set(s string) error {
 	if s == "off" {
-		*f = Kinds(s)
+		*k = Kinds(s)
 		return nil
 	}
 	for kind := range strings.SplitSeq(s, ",") {
@@ -59,21 +59,21 @@ func (f *Kinds) Set(s string) error {
 			return errors.New("must be a comma-separated list of live, vod and http, or off")
 		}
 	}
-	*f = Kinds(s)
+	*k = Kinds(s)
 	return nil
 }
 
 // String implements [flag.Value].
-func (f *Kinds) String() string {
-	if f == nil || *f == "" {
+func (k *Kinds) String() string {
+	if k == nil || *k == "" {
 		return string(defaultKinds)
 	}
-	return string(*f)
+	return string(*k)
 }
 
 // Has reports whether failover is enabled for kind, which is "live", "vod" or "http".
-func (f *Kinds) Has(kind string) bool {
-	for one := range strings.SplitSeq(f.String(), ",") {
+func (k *Kinds) Has(kind string) bool {
+	for one := range strings.SplitSeq(k.String(), ",") {
 		if one == kind {
 			return true
 		}

@@ -117,15 +117,15 @@ type playlistProgress struct {
 	since    time.Time
 }
 
-func (m *playlistProgress) advance(pl mediaPlaylist, now time.Time) error {
+func (p *playlistProgress) advance(pl mediaPlaylist, now time.Time) error {
 	if pl.ended {
 		return nil
 	}
-	if m.since.IsZero() || m.sequence != pl.sequence || m.last != pl.last {
-		*m = playlistProgress{pl.sequence, pl.last, now}
+	if p.since.IsZero() || p.sequence != pl.sequence || p.last != pl.last {
+		*p = playlistProgress{pl.sequence, pl.last, now}
 		return nil
 	}
-	if stuck := now.Sub(m.since); stuck > max(3*pl.target, staleAfter) {
+	if stuck := now.Sub(p.since); stuck > max(3*pl.target, staleAfter) {
 		return fmt.Errorf("the playlist has not advanced for %v", stuck.Round(time.Second))
 	}
 	return nil

@@ -27,65 +27,65 @@ const maxReportInterval = 3 * time.Second
 const fullLoad = 0.95
 
 // update applies the latest discovery data.
-func (a *reportedOriginState) update(f report.DiscoveredOrigin, now time.Time) {
-	a.node, a.capacity = f.Node, f.Capacity
-	a.draining, a.unreachable, a.unhealthy = f.Draining || f.Gone, f.Silent, f.Unwell
+func (r *reportedOriginState) update(f report.DiscoveredOrigin, now time.Time) {
+	r.node, r.capacity = f.Node, f.Capacity
+	r.draining, r.unreachable, r.unhealthy = f.Draining || f.Gone, f.Silent, f.Unwell
 	switch {
 	case f.Report == nil || f.Report.Uncounted:
-		a.hasCount = false
-	case !a.hasCount || *f.Report != a.report || now.Sub(a.reportedAt) >= maxReportInterval:
-		// a.opened counts the sessions opened since the last report, so only a new report may reset it. The same report
+		r.hasCount = false
+	case !r.hasCount || *f.Report != r.report || now.Sub(r.reportedAt) >= maxReportInterval:
+		// r.opened counts the sessions opened since the last report, so only a new report may reset it. The same report
 		// can be passed in repeatedly; it is known to be new only if it differs or enough time has passed.
-		a.report, a.hasCount, a.reportedAt, a.opened = *f.Report, true, now, 0
+		r.report, r.hasCount, r.reportedAt, r.opened = *f.Report, true, now, 0
 	}
-	if a.report.Load = 0; f.Report != nil {
-		a.report.Load = f.Report.Load
+	if r.report.Load = 0; f.Report != nil {
+		r.report.Load = f.Report.Load
 	}
 }
 
 // load returns the origin's session count across all edges. ok is false if the count is unknown.
-func (a *reportedOriginState) load() (n int, ok bool) {
-	return a.report.Sessions + a.opened, a.hasCount
+func (r *reportedOriginState) load() (n int, ok bool) {
+	return r.report.Sessions + r.opened, r.hasCount
 }
 
 // rejectsSessions reports whether the origin is draining or its agent considers it unhealthy.
-func (a *reportedOriginState) rejectsSessions() bool { return a.isDraining() || a.unhealthy }
+func (r *reportedOriginState) rejectsSessions() bool { return r.isDraining() || r.unhealthy }
 
 // isDraining reports whether the agent or an operator has taken the origin out of rotation.
-func (a *reportedOriginState) isDraining() bool { return a.draining || a.adminDrain }
+func (r *reportedOriginState) isDraining() bool { return r.draining || r.adminDrain }
 
 // isDeprioritized reports whether the origin should get new sessions only when no other origin can take them.
-func (a *reportedOriginState) isDeprioritized() bool {
-	return a.unreachable || a.node != "" && a.report.Load >= fullLoad
+func (r *reportedOriginState) isDeprioritized() bool {
+	return r.unreachable || r.node != "" && r.report.Load >= fullLoad
 }
 
 // label returns the state as shown in the status and the log, or "" if there is nothing to show.
-func (a *reportedOriginState) label() string {
+func (r *reportedOriginState) label() string {
 	switch {
-	case a.adminDrain:
+	case r.adminDrain:
 		return "draining"
-	case a.node == "":
+	case r.node == "":
 		return ""
-	case a.draining:
+	case r.draining:
 		return "draining"
-	case a.unhealthy:
+	case r.unhealthy:
 		return "unwell"
-	case a.unreachable:
+	case r.unreachable:
 		return "silent"
 	}
 	return "ready"
 }
 
 // fillStatus copies the agent's data into s.
-func (a *reportedOriginState) fillStatus(s *OriginStatus, now time.Time) {
-	s.Agent, s.Word = a.node, a.label()
-	if a.node == "" {
+func (r *reportedOriginState) fillStatus(s *OriginStatus, now time.Time) {
+	s.Agent, s.Word = r.node, r.label()
+	if r.node == "" {
 		return
 	}
-	load := a.report.Load
+	load := r.report.Load
 	s.Load = &load
-	if a.hasCount {
-		n := a.report.Sessions
-		s.Counted, s.Reported = &n, now.Sub(a.reportedAt).Seconds()
+	if r.hasCount {
+		n := r.report.Sessions
+		s.Counted, s.Reported = &n, now.Sub(r.reportedAt).Seconds()
 	}
 }

@@ -112,34 +112,34 @@ func missingScheme(raw string) error {
 	return errNoScheme
 }
 
-func (s *originConfig) hostport() string { return net.JoinHostPort(s.url.Hostname(), s.port) }
-func (s *originConfig) isHTTP() bool     { return proxy.Schemes[s.url.Scheme].HTTP }
-func (s *originConfig) isProbed() bool   { return s.probe.Kind != "off" }
-func (s *originConfig) isTLS() bool      { return proxy.Schemes[s.url.Scheme].TLS }
+func (c *originConfig) hostport() string { return net.JoinHostPort(c.url.Hostname(), c.port) }
+func (c *originConfig) isHTTP() bool     { return proxy.Schemes[c.url.Scheme].HTTP }
+func (c *originConfig) isProbed() bool   { return c.probe.Kind != "off" }
+func (c *originConfig) isTLS() bool      { return proxy.Schemes[c.url.Scheme].TLS }
 
 // finishOrigin applies the checks and defaults that are specific to -origin.
-func (s *originConfig) finishOrigin(raw string) (problems []error) {
-	if ext := path.Ext(s.url.Path); ext == ".m3u8" || ext == ".mpd" {
+func (c *originConfig) finishOrigin(raw string) (problems []error) {
+	if ext := path.Ext(c.url.Path); ext == ".m3u8" || ext == ".mpd" {
 		problems = append(problems,
 			errors.New("an origin is a server, not a playlist; use -source to pull one stream"))
 	}
 	raw, _, _ = strings.Cut(raw, "#")
-	if s.url.RawQuery != "" || s.url.ForceQuery || strings.Contains(s.url.EscapedPath(), "@") ||
+	if c.url.RawQuery != "" || c.url.ForceQuery || strings.Contains(c.url.EscapedPath(), "@") ||
 		strings.HasSuffix(raw, "?") {
 		problems = append(problems,
 			errors.New("the base path must not contain ? or @ (in credentials, write ? @ / as %3F %40 %2F)"))
 	}
-	if s.probe.Kind == "describe" && s.probe.Path == "" {
+	if c.probe.Kind == "describe" && c.probe.Path == "" {
 		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
 	}
-	if s.always {
+	if c.always {
 		problems = append(problems, errors.New("always: only valid for -source"))
 	}
-	if s.url.Fragment != "" {
+	if c.url.Fragment != "" {
 		problems = append(problems, errors.New("program: only valid for -source"))
 	}
-	if len(s.paths) == 0 {
-		s.paths = []string{"/"}
+	if len(c.paths) == 0 {
+		c.paths = []string{"/"}
 	}
 	return problems
 }
@@ -147,8 +147,8 @@ func (s *originConfig) finishOrigin(raw string) (problems []error) {
 // repeatableOptions lists the options that may appear more than once.
 var repeatableOptions = []string{"path", "header"}
 
-func (s *originConfig) readOptions(options string) (problems []error) {
-	s.probe = s.defaultProbe()
+func (c *originConfig) readOptions(options string) (problems []error) {
+	c.probe = c.defaultProbe()
 	for option := range strings.SplitSeq(options, ",") {
 		name, value, hasValue := strings.Cut(option, "=")
 		if name = strings.TrimSpace(name); name == "" && !hasValue {
@@ -158,48 +158,48 @@ func (s *originConfig) readOptions(options string) (problems []error) {
 		switch {
 		case err != nil:
 			err = errors.New("write a literal % as %25")
-		case slices.Contains(s.given, name) && !slices.Contains(repeatableOptions, name):
+		case slices.Contains(c.given, name) && !slices.Contains(repeatableOptions, name):
 			err = errors.New("given twice")
 		default:
-			err = s.setOption(name, value, hasValue)
+			err = c.setOption(name, value, hasValue)
 		}
-		s.given = append(s.given, name)
+		c.given = append(c.given, name)
 		if err != nil {
 			problems = append(problems, fmt.Errorf("%s: %w", optionName(name), err))
 		}
 	}
-	if err := s.trust.check(s.isTLS()); err != nil {
+	if err := c.trust.check(c.isTLS()); err != nil {
 		problems = append(problems, err)
 	}
 	return problems
 }
 
 // setOption applies one option. Its errors do not quote the value, which may be a secret header.
-func (s *originConfig) setOption(name, value string, hasValue bool) (err error) {
+func (c *originConfig) setOption(name, value string, hasValue bool) (err error) {
 	switch name {
 	case "always":
 		if hasValue {
 			return errors.New("takes no value")
 		}
-		s.always = true
+		c.always = true
 	case "weight":
-		s.weight, err = parseCount(value, 1000)
+		c.weight, err = parseCount(value, 1000)
 	case "max":
-		s.max, err = parseCount(value, 1e6)
+		c.max, err = parseCount(value, 1e6)
 	case "path":
-		err = s.addPath(value)
+		err = c.addPath(value)
 	case "header":
-		err = s.addHeader(value)
+		err = c.addHeader(value)
 	case "interface":
-		err = s.setInterface(value)
+		err = c.setInterface(value)
 	case "program":
-		err = s.setProgram(value)
+		err = c.setProgram(value)
 	case "ca":
-		err = s.trust.readCA(value)
+		err = c.trust.readCA(value)
 	case "fingerprint":
-		err = s.trust.readFingerprint(value)
+		err = c.trust.readFingerprint(value)
 	case "probe":
-		err = s.setProbe(value)
+		err = c.setProbe(value)
 	default:
 		return errors.New("unknown option; use weight, path, max, ca, fingerprint, header, probe, " +
 			"always, interface or program")
@@ -224,15 +224,15 @@ func parseCount(value string, limit int) (int, error) {
 	return n, nil
 }
 
-func (s *originConfig) addPath(value string) error {
+func (c *originConfig) addPath(value string) error {
 	path, err := proxy.CleanPath((&url.URL{Path: value}).EscapedPath())
 	if err != nil || !strings.HasPrefix(value, "/") {
 		return errors.New("must be a path like /vod/")
 	}
-	if slices.Contains(s.paths, path) {
+	if slices.Contains(c.paths, path) {
 		return errors.New("duplicate path")
 	}
-	s.paths = append(s.paths, path)
+	c.paths = append(c.paths, path)
 	return nil
 }
 
@@ -241,21 +241,21 @@ var hopByHopHeaders = []string{
 	"Connection", "Content-Length", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 }
 
-func (s *originConfig) addHeader(value string) error {
+func (c *originConfig) addHeader(value string) error {
 	name, content, ok := strings.Cut(value, ":")
 	name, content = http.CanonicalHeaderKey(strings.TrimSpace(name)), strings.Trim(content, " \t")
 	switch {
-	case !s.isHTTP():
+	case !c.isHTTP():
 		return errors.New("only for http:// and https://")
 	case !ok || !isToken(name) || strings.ContainsFunc(content, isControl):
 		return errors.New("must be Name: value")
 	case slices.Contains(hopByHopHeaders, name):
 		return errors.New("hop-by-hop headers cannot be set")
 	}
-	if s.header == nil {
-		s.header = http.Header{}
+	if c.header == nil {
+		c.header = http.Header{}
 	}
-	s.header.Add(name, content)
+	c.header.Add(name, content)
 	return nil
 }
 
@@ -268,21 +268,21 @@ func isToken(s string) bool {
 	})
 }
 
-func (s *originConfig) setProbe(value string) error {
+func (c *originConfig) setProbe(value string) error {
 	if value == "off" {
-		s.probe = health.Probe{Kind: value}
+		c.probe = health.Probe{Kind: value}
 		return nil
 	}
 	p, err := health.ParseProbe(value)
 	if err != nil {
 		return err
 	}
-	if !s.isDialed() {
+	if !c.isDialed() {
 		return errors.New("this source has no server to probe")
 	}
-	if p.Kind != "tcp" && p.IsHTTP() != s.isHTTP() {
-		return fmt.Errorf("the %s probe does not apply to %s://", p.Kind, s.url.Scheme)
+	if p.Kind != "tcp" && p.IsHTTP() != c.isHTTP() {
+		return fmt.Errorf("the %s probe does not apply to %s://", p.Kind, c.url.Scheme)
 	}
-	s.probe = p
+	c.probe = p
 	return nil
 }

@@ -75,15 +75,15 @@ func (t *tlsVerifyPolicy) verify(cs tls.ConnectionState) error {
 }
 
 // tlsConfig returns a new TLS configuration for the origin, or nil if it uses plaintext.
-func (s *originConfig) tlsConfig() *tls.Config {
-	if !s.isTLS() {
+func (c *originConfig) tlsConfig() *tls.Config {
+	if !c.isTLS() {
 		return nil
 	}
-	host, _, _ := strings.Cut(s.url.Hostname(), "%") // certificates do not contain IPv6 zones
-	cfg := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, RootCAs: s.trust.roots}
-	if s.trust.fingerprint != nil {
+	host, _, _ := strings.Cut(c.url.Hostname(), "%") // certificates do not contain IPv6 zones
+	cfg := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, RootCAs: c.trust.roots}
+	if c.trust.fingerprint != nil {
 		cfg.InsecureSkipVerify = true // VerifyConnection checks the fingerprint instead
-		cfg.VerifyConnection = s.trust.verify
+		cfg.VerifyConnection = c.trust.verify
 	}
 	return cfg
 }

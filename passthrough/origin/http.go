@@ -207,9 +207,9 @@ func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 
 // httpURL returns the URL to request from this origin for u. It appends the path with its original escaping. A source
 // always uses its own URL.
-func (s *originConfig) httpURL(u *url.URL) *url.URL {
-	out := *s.url
-	if s.source == "" {
+func (c *originConfig) httpURL(u *url.URL) *url.URL {
+	out := *c.url
+	if c.source == "" {
 		proxy.SetPath(&out, strings.TrimSuffix(out.EscapedPath(), "/")+proxy.OriginalPath(u))
 	}
 	return &out

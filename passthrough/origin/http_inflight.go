@@ -96,14 +96,14 @@ type upgradedBody struct {
 	*inflightRequest
 }
 
-func (s *upgradedBody) Close() error {
-	defer s.end()
-	return s.ReadWriteCloser.Close()
+func (b *upgradedBody) Close() error {
+	defer b.end()
+	return b.ReadWriteCloser.Close()
 }
 
 // CloseWrite lets a proxy forward a half-close.
-func (s *upgradedBody) CloseWrite() error {
-	if c, ok := s.ReadWriteCloser.(interface{ CloseWrite() error }); ok {
+func (b *upgradedBody) CloseWrite() error {
+	if c, ok := b.ReadWriteCloser.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()
 	}
 	return http.ErrNotSupported
@@ -146,22 +146,22 @@ func (r *inflightRequest) startTimer(limit time.Duration) *pausableHeaderTimer {
 	return &pausableHeaderTimer{timeout: limit, timer: time.AfterFunc(limit, r.timeOut)}
 }
 
-func (c *pausableHeaderTimer) stop(over bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.timer != nil {
-		c.timer.Stop()
+func (t *pausableHeaderTimer) stop(over bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.timer != nil {
+		t.timer.Stop()
 	}
 	if over {
-		c.timer = nil
+		t.timer = nil
 	}
 }
 
-func (c *pausableHeaderTimer) restart() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.timer != nil {
-		c.timer.Reset(c.timeout)
+func (t *pausableHeaderTimer) restart() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.timer != nil {
+		t.timer.Reset(t.timeout)
 	}
 }
 

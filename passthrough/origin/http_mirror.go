@@ -48,23 +48,23 @@ func clientKey(req *http.Request) string {
 
 // mirrorOf returns the name of the origin on which the download in req began. It returns "" if that is unknown or
 // several origins have the same version.
-func (m *httpStreamTracker) mirrorOf(req *http.Request) string {
+func (t *httpStreamTracker) mirrorOf(req *http.Request) string {
 	r, ok := downloadOf(req)
 	if !ok {
 		return ""
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	name, _ := m.mirrors.Get(m.downloadID(r))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	name, _ := t.mirrors.Get(t.downloadID(r))
 	return name
 }
 
-func (m *httpStreamTracker) downloadID(r rangeDownloadKey) uint64 {
-	return m.id(resourceKey{path: r.path, query: r.tag})
+func (t *httpStreamTracker) downloadID(r rangeDownloadKey) uint64 {
+	return t.id(resourceKey{path: r.path, query: r.tag})
 }
 
 // recordDownload records which origin served the file in res.
-func (m *httpStreamTracker) recordDownload(req *http.Request, res *http.Response, o *origin) {
+func (t *httpStreamTracker) recordDownload(req *http.Request, res *http.Response, o *origin) {
 	if req.Method != http.MethodGet ||
 		res.StatusCode != http.StatusOK && res.StatusCode != http.StatusPartialContent || res.ContentLength <= 0 {
 		return
@@ -73,19 +73,19 @@ func (m *httpStreamTracker) recordDownload(req *http.Request, res *http.Response
 		return // segments are not fetched in ranges, and would evict all other entries
 	}
 	path := proxy.OriginalPath(req.URL)
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, is := range []string{res.Header.Get("Etag"), res.Header.Get("Last-Modified")} {
-		id, name := m.downloadID(rangeDownloadKey{path, is}), o.name
-		if old, ok := m.mirrors.Get(id); ok && old != name {
+		id, name := t.downloadID(rangeDownloadKey{path, is}), o.name
+		if old, ok := t.mirrors.Get(id); ok && old != name {
 			name = "" // both origins have this version, so either may continue
 		}
 		if is != "" {
-			m.mirrors.Add(id, name)
+			t.mirrors.Add(id, name)
 		}
 	}
 	if by := clientKey(req); by != "" {
-		m.mirrors.Add(m.downloadID(rangeDownloadKey{path, by}), o.name)
+		t.mirrors.Add(t.downloadID(rangeDownloadKey{path, by}), o.name)
 	}
 }
 

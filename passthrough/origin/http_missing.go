@@ -23,9 +23,9 @@ type retryBudget struct {
 }
 
 // refill adds the tokens that have accrued since the last call.
-func (u *retryBudget) refill(now time.Time) {
-	u.tokens = min(retryBurst, u.tokens+retryRate*max(0, now.Sub(u.at).Seconds()))
-	u.at = now
+func (b *retryBudget) refill(now time.Time) {
+	b.tokens = min(retryBurst, b.tokens+retryRate*max(0, now.Sub(b.at).Seconds()))
+	b.at = now
 }
 
 // budgetOf returns the pool's refilled budget, which starts out full. httpStreamTracker.mu must be held.
@@ -39,21 +39,21 @@ func (*httpStreamTracker) budgetOf(p *pool, now time.Time) *retryBudget {
 }
 
 // earn adds retryRatio tokens to the retry budget of p. It is called for each regular request.
-func (m *httpStreamTracker) earn(p *pool, now time.Time) { m.credit(p, retryRatio, now) }
+func (t *httpStreamTracker) earn(p *pool, now time.Time) { t.credit(p, retryRatio, now) }
 
 // credit adds n tokens to the retry budget of p.
-func (m *httpStreamTracker) credit(p *pool, n float64, now time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	u := m.budgetOf(p, now)
+func (t *httpStreamTracker) credit(p *pool, n float64, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u := t.budgetOf(p, now)
 	u.tokens = min(retryBurst, u.tokens+n)
 }
 
 // spend takes one token from the retry budget of p, and reports whether there was one.
-func (m *httpStreamTracker) spend(p *pool, now time.Time) (ok bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	u := m.budgetOf(p, now)
+func (t *httpStreamTracker) spend(p *pool, now time.Time) (ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u := t.budgetOf(p, now)
 	if ok = u.tokens >= 1; ok {
 		u.tokens--
 	}

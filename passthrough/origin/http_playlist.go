@@ -120,11 +120,11 @@ type timeoutReader struct {
 	timeout time.Duration
 }
 
-func (w *timeoutReader) Read(p []byte) (int, error) {
-	if w.request != nil {
-		defer time.AfterFunc(w.timeout, w.request.timeOut).Stop()
+func (r *timeoutReader) Read(p []byte) (int, error) {
+	if r.request != nil {
+		defer time.AfterFunc(r.timeout, r.request.timeOut).Stop()
 	}
-	return w.Reader.Read(p)
+	return r.Reader.Read(p)
 }
 
 // maxTargetDuration caps a playlist's target duration, so that a bogus value cannot keep a stale playlist in use for

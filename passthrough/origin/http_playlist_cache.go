@@ -36,37 +36,37 @@ type cachedPlaylist struct {
 
 // cachePlaylist stores a served playlist, for use if its origin dies and the others lag behind. It skips responses that
 // are specific to one request.
-func (m *httpStreamTracker) cachePlaylist(s *multiOriginRequest, l cachedPlaylist) {
+func (t *httpStreamTracker) cachePlaylist(s *multiOriginRequest, l cachedPlaylist) {
 	if s.hasDirectives || s.cacheID == 0 || l.info.ended || len(l.text) > maxCachedPlaylistBytes {
 		return
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	// Cache the playlist only if no newer one has been served in the meantime.
-	if at, _ := m.progress.Peek(s.playlistID); at.playlistPosition == l.info.playlistPosition {
-		m.lastPlaylists.Add(s.cacheID, l)
+	if at, _ := t.progress.Peek(s.playlistID); at.playlistPosition == l.info.playlistPosition {
+		t.lastPlaylists.Add(s.cacheID, l)
 	}
 }
 
 // cachedInsteadOf returns the cached playlist to serve in place of behind, an origin's outdated playlist. ok is false
 // if there is no suitable cached playlist, or if behind lags it by more than maxSegmentsBehind segments.
-func (m *httpStreamTracker) cachedInsteadOf(s *multiOriginRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
+func (t *httpStreamTracker) cachedInsteadOf(s *multiOriginRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
 	if s.hasDirectives || s.cacheID == 0 {
 		return cachedPlaylist{}, false
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	l, ok = m.lastPlaylists.Get(s.cacheID)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l, ok = t.lastPlaylists.Get(s.cacheID)
 	return l, ok && !l.info.isBefore(s.progress.playlistPosition) && behind.next+maxSegmentsBehind >= l.info.next
 }
 
 // findListing reports whether an origin other than o recently served a playlist that lists the segment file name, and
 // returns that playlist's target duration. It searches the cached playlists of the stream identified by key.
-func (m *httpStreamTracker) findListing(key uint64, name string, o *origin) (target time.Duration, ok bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, id := range m.lastPlaylists.Keys() {
-		l, _ := m.lastPlaylists.Peek(id)
+func (t *httpStreamTracker) findListing(key uint64, name string, o *origin) (target time.Duration, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, id := range t.lastPlaylists.Keys() {
+		l, _ := t.lastPlaylists.Peek(id)
 		if l.streamID == key && l.origin != o.name && time.Since(l.at) < 3*l.info.target+minPlaylistTTL &&
 			l.references(name) {
 			return l.info.target, true
@@ -76,8 +76,8 @@ func (m *httpStreamTracker) findListing(key uint64, name string, o *origin) (tar
 }
 
 // references reports whether the playlist has a segment or part with this file name, in any directory.
-func (l *cachedPlaylist) references(name string) bool {
-	for rest := l.text; ; {
+func (p *cachedPlaylist) references(name string) bool {
+	for rest := p.text; ; {
 		i := bytes.Index(rest, []byte(name))
 		if i < 0 {
 			return false

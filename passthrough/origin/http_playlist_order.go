@@ -72,8 +72,8 @@ func (rr *retryableRequest) recordPlaylist(o *origin, res *http.Response, p play
 }
 
 // isStale reports whether the viewer may already have seen a newer playlist than p.
-func (s *multiOriginRequest) isStale(p playlistInfo, now time.Time) bool {
-	return s.progress.isCurrent(now) && p.isBefore(s.progress.playlistPosition)
+func (r *multiOriginRequest) isStale(p playlistInfo, now time.Time) bool {
+	return r.progress.isCurrent(now) && p.isBefore(r.progress.playlistPosition)
 }
 
 // searchPlaylist tries other origins until one has a playlist that is not stale, and returns the newest response.

@@ -138,8 +138,8 @@ type stallTimeoutEstimator struct {
 }
 
 // timeout returns how long a read may block before the origin counts as stalled.
-func (p *stallTimeoutEstimator) timeout() time.Duration {
-	return min(max(minStallTimeout<<min(p.searches, 4), stallFactor*max(p.longest, p.typical)), maxStallTimeout)
+func (e *stallTimeoutEstimator) timeout() time.Duration {
+	return min(max(minStallTimeout<<min(e.searches, 4), stallFactor*max(e.longest, e.typical)), maxStallTimeout)
 }
 
 // attach makes r continue reading from src, an origin's response body. If r has been closed, attach closes src and
@@ -203,9 +203,9 @@ func (r *resumableBody) read(p []byte) (int, error) {
 }
 
 // close closes the response body, if there is one.
-func (p originBody) close() {
-	if p.body != nil {
-		p.body.Close() //nolint:errcheck // the response is discarded
+func (b originBody) close() {
+	if b.body != nil {
+		b.body.Close() //nolint:errcheck // the response is discarded
 	}
 }
 

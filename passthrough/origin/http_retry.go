@@ -52,10 +52,10 @@ type originAttempts struct {
 	errs   []error
 }
 
-func (r *originAttempts) add(more originAttempts) {
-	r.tried = append(r.tried, more.tried...)
-	r.failed = append(r.failed, more.failed...)
-	r.errs = append(r.errs, more.errs...)
+func (a *originAttempts) add(more originAttempts) {
+	a.tried = append(a.tried, more.tried...)
+	a.failed = append(a.failed, more.failed...)
+	a.errs = append(a.errs, more.errs...)
 }
 
 func (rr *retryableRequest) attempt(o *origin) (*http.Response, error) {

@@ -44,8 +44,8 @@ type playlistProgress struct {
 
 // isCurrent reports whether older playlists should still be withheld. After three target durations without progress,
 // the stream is assumed to have ended or restarted.
-func (m *playlistProgress) isCurrent(now time.Time) bool {
-	return !m.advanced.IsZero() && now.Sub(m.advanced) <= max(3*m.target, minPlaylistTTL)
+func (p *playlistProgress) isCurrent(now time.Time) bool {
+	return !p.advanced.IsZero() && now.Sub(p.advanced) <= max(3*p.target, minPlaylistTTL)
 }
 
 // An httpStreamTracker holds the balancer's state about HTTP streams: playlist positions, pinned origins and known
@@ -100,31 +100,31 @@ type resourceKey struct {
 }
 
 // id hashes a key for use in the tables. The seed is random, so clients cannot construct collisions.
-func (m *httpStreamTracker) id(n resourceKey) uint64 { return maphash.Comparable(m.seed, n) }
+func (t *httpStreamTracker) id(n resourceKey) uint64 { return maphash.Comparable(t.seed, n) }
 
 // progressOf returns the furthest served position of a playlist.
-func (m *httpStreamTracker) progressOf(id uint64) playlistProgress {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	at, _ := m.progress.Get(id)
+func (t *httpStreamTracker) progressOf(id uint64) playlistProgress {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	at, _ := t.progress.Get(id)
 	return at
 }
 
 // recordPlaylist records the position of a served playlist. Responses may complete out of order, so an older position
 // is ignored while the newer one is current.
-func (m *httpStreamTracker) recordPlaylist(id uint64, s playlistInfo, origin string, now time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	old, _ := m.progress.Peek(id)
+func (t *httpStreamTracker) recordPlaylist(id uint64, s playlistInfo, origin string, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	old, _ := t.progress.Peek(id)
 	switch {
 	case s.ended:
-		m.progress.Remove(id)
+		t.progress.Remove(id)
 	case old.isCurrent(now) && s.isBefore(old.playlistPosition):
 	case old.playlistPosition == s.playlistPosition && !old.advanced.IsZero():
 		old.origin = origin
-		m.progress.Add(id, old)
+		t.progress.Add(id, old)
 	default:
-		m.progress.Add(id, playlistProgress{
+		t.progress.Add(id, playlistProgress{
 			playlistPosition: s.playlistPosition, target: s.target, origin: origin, advanced: now,
 		})
 	}
@@ -132,52 +132,52 @@ func (m *httpStreamTracker) recordPlaylist(id uint64, s playlistInfo, origin str
 
 // recordFailedSearch records that every origin's playlist is older than the one already served. It reports whether to
 // log a warning, which happens at most once a minute across all streams.
-func (m *httpStreamTracker) recordFailedSearch(id uint64, now time.Time) (shouldLog bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if old, ok := m.progress.Peek(id); ok {
+func (t *httpStreamTracker) recordFailedSearch(id uint64, now time.Time) (shouldLog bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if old, ok := t.progress.Peek(id); ok {
 		old.searchFailed = now
-		m.progress.Add(id, old)
+		t.progress.Add(id, old)
 	}
-	if shouldLog = now.Sub(m.warned) >= time.Minute; shouldLog {
-		m.warned = now
+	if shouldLog = now.Sub(t.warned) >= time.Minute; shouldLog {
+		t.warned = now
 	}
 	return shouldLog
 }
 
 // pin routes a stream's requests to the named origin for pinTTL.
-func (m *httpStreamTracker) pin(key uint64, origin string, now time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.pins.Add(key, originAffinity{origin, now.Add(pinTTL)})
+func (t *httpStreamTracker) pin(key uint64, origin string, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pins.Add(key, originAffinity{origin, now.Add(pinTTL)})
 }
 
 // pinnedOrigin returns the name of the origin to which a stream is pinned, or "".
-func (m *httpStreamTracker) pinnedOrigin(key uint64, now time.Time) string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if h, ok := m.pins.Get(key); ok && now.Before(h.until) {
+func (t *httpStreamTracker) pinnedOrigin(key uint64, now time.Time) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h, ok := t.pins.Get(key); ok && now.Before(h.until) {
 		return h.origin
 	}
 	return ""
 }
 
 // recordDir records that the directory of p and its parent exist.
-func (m *httpStreamTracker) recordDir(in *pool, p string, now time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (t *httpStreamTracker) recordDir(in *pool, p string, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, dir := range dirsOf(p) {
-		m.dirs.Add(m.id(resourceKey{pool: in, path: dir}), now)
+		t.dirs.Add(t.id(resourceKey{pool: in, path: dir}), now)
 	}
 }
 
 // hasDir reports whether a request recently succeeded in the directory of p or a sibling directory. Siblings count
 // because packagers often start a new directory every hour.
-func (m *httpStreamTracker) hasDir(in *pool, p string, now time.Time) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (t *httpStreamTracker) hasDir(in *pool, p string, now time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, dir := range dirsOf(p) {
-		if at, ok := m.dirs.Get(m.id(resourceKey{pool: in, path: dir})); ok && now.Sub(at) < dirTTL {
+		if at, ok := t.dirs.Get(t.id(resourceKey{pool: in, path: dir})); ok && now.Sub(at) < dirTTL {
 			return true
 		}
 	}
@@ -201,31 +201,31 @@ func dirsOf(p string) []string {
 //
 // Numbered files are assumed to be segments, so a directory of numbered VOD files sticks to one origin, up to that
 // origin's load bound.
-func (m *httpStreamTracker) streamKey(p string) string {
+func (t *httpStreamTracker) streamKey(p string) string {
 	switch k := playlist.Of(p); {
 	case playlist.MayBeContinuous(p):
 		return p
-	case k.IsManifest(), k.IsStreamResource(), k == playlist.Numbered, m.isPlaylist(p):
+	case k.IsManifest(), k.IsStreamResource(), k == playlist.Numbered, t.isPlaylist(p):
 		return path.Dir(p)
 	}
 	return ""
 }
 
 // isPlaylist reports whether p is an HLS playlist, judging by its extension or by its content when it was last fetched.
-func (m *httpStreamTracker) isPlaylist(p string) bool {
+func (t *httpStreamTracker) isPlaylist(p string) bool {
 	if k := playlist.Of(p); k == playlist.Playlist || !playlist.MayBeManifest(p) {
 		return k == playlist.Playlist
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	_, ok := m.playlists.Get(m.id(resourceKey{path: p}))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, ok := t.playlists.Get(t.id(resourceKey{path: p}))
 	return ok
 }
 
 // sniff arranges to inspect the first bytes of res if p might be a playlist without a playlist extension.
-func (m *httpStreamTracker) sniff(p string, res *http.Response) {
+func (t *httpStreamTracker) sniff(p string, res *http.Response) {
 	if res.StatusCode == http.StatusOK && playlist.MayBeManifest(p) && !playlist.Of(p).IsManifest() {
-		res.Body = &playlistSniffingBody{ReadCloser: res.Body, m: m, path: p}
+		res.Body = &playlistSniffingBody{ReadCloser: res.Body, m: t, path: p}
 	}
 }
 

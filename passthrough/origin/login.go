@@ -78,11 +78,11 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 
 // loginProblem describes why a source refuses its stream: a wrong path, or missing or wrong credentials. It returns two
 // texts: trouble for the admin API, where scripts may compare it, and cause for the log.
-func (s *originConfig) loginProblem(l sourceLoginResult) (trouble, cause string) {
+func (c *originConfig) loginProblem(l sourceLoginResult) (trouble, cause string) {
 	switch {
 	case !l.isRejected():
 		return "has no such stream", "stream not found" // omit the path: some cameras put the password in it
-	case s.url.User == nil:
+	case c.url.User == nil:
 		return "wants a password, and its URL has none", "credentials required"
 	}
 	return "refuses the password", "authentication failed"

@@ -66,8 +66,8 @@ func (l *loginBackoff) finish(path uint64, accepted bool, now time.Time) {
 }
 
 // hasCredentials reports whether the edge logs in to the origin.
-func (s *originConfig) hasCredentials() bool {
-	return s.url.User != nil || s.header["Authorization"] != nil
+func (c *originConfig) hasCredentials() bool {
+	return c.url.User != nil || c.header["Authorization"] != nil
 }
 
 // loginKey returns the key of path in loginBackoff.paths.

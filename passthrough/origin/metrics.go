@@ -143,14 +143,14 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 }
 
 // add adds o to the totals. Balancer.mu must be held.
-func (s *originTotals) add(o *origin) {
+func (t *originTotals) add(o *origin) {
 	o.health.EndEjection(time.Now())
-	s.inUse += o.sessions
+	t.inUse += o.sessions
 	switch {
 	case o.login.isRejected():
-		s.rejected = 1
+		t.rejected = 1
 	case o.login.isFailing():
 	case o.isUsable(), o.health.Usable() && o.agent.isDraining(): // a planned drain must not trigger an alert
-		s.up = 1
+		t.up = 1
 	}
 }

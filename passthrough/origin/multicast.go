@@ -51,16 +51,16 @@ type multicastGroup struct{ udp.ListenConfig }
 
 // lookup returns the group that path names, if it is allowed. path must be in the canonical form returned by
 // udp.ParseUDPXYPath.
-func (g *multicastAllowlist) lookup(path string) (multicastGroup, bool) {
-	if len(g.networks) == 0 {
+func (a *multicastAllowlist) lookup(path string) (multicastGroup, bool) {
+	if len(a.networks) == 0 {
 		return multicastGroup{}, false
 	}
 	one, in, ok := udp.ParseUDPXYPath(path)
 	if !ok || one != path {
 		return multicastGroup{}, false
 	}
-	in.Interface = g.iface
-	for _, network := range g.networks {
+	in.Interface = a.iface
+	for _, network := range a.networks {
 		if network.Contains(in.At.Addr()) {
 			return multicastGroup{in}, true
 		}

@@ -84,9 +84,9 @@ func (b *Balancer) newOrigin(s *originConfig, st *originState, addr netip.Addr, 
 }
 
 // target returns the URL to request from this origin for an escaped path. A source always uses its own URL.
-func (s *originConfig) target(escaped string) *url.URL {
-	u := *s.url
-	if s.source != "" {
+func (c *originConfig) target(escaped string) *url.URL {
+	u := *c.url
+	if c.source != "" {
 		return &u
 	}
 	if u.Path == "" {
@@ -177,22 +177,22 @@ func (s *originState) requestProbe() {
 
 // redact removes the origin's credentials from arbitrary text. A short password may also mask unrelated text, which is
 // better than leaking it.
-func (s *originConfig) redact(text string) string {
+func (c *originConfig) redact(text string) string {
 	var secrets []string
-	for _, q := range []string{s.url.RawQuery, s.probe.Query} {
+	for _, q := range []string{c.url.RawQuery, c.probe.Query} {
 		if q != "" {
 			secrets = append(secrets, "?"+q, "")
 		}
 	}
-	if user := s.url.User; user != nil {
+	if user := c.url.User; user != nil {
 		secrets = append(secrets, user.String()+"@", "")
 		if password, _ := user.Password(); password != "" {
 			secrets = append(secrets, password, "***", url.QueryEscape(password), "***",
 				url.PathEscape(password), "***")
 		}
 	}
-	if s.source != "" && s.isDialed() && len(s.url.Path) > 1 { // some cameras put the password in the path
-		secrets = append(secrets, s.url.EscapedPath(), "/***", s.url.Path, "/***")
+	if c.source != "" && c.isDialed() && len(c.url.Path) > 1 { // some cameras put the password in the path
+		secrets = append(secrets, c.url.EscapedPath(), "/***", c.url.Path, "/***")
 	}
 	return strings.NewReplacer(secrets...).Replace(text)
 }

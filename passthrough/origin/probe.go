@@ -30,22 +30,22 @@ type goroutineHandle struct {
 
 // set starts and stops goroutines so that exactly the given origins are probed. It waits for the stopped ones, so that
 // a renamed origin is never probed twice concurrently.
-func (w *originProbers) set(ctx context.Context, origins []*origin) {
-	if w.b.opts.Check <= 0 {
+func (p *originProbers) set(ctx context.Context, origins []*origin) {
+	if p.b.opts.Check <= 0 {
 		return
 	}
-	for _, o := range slices.Collect(maps.Keys(w.running)) {
+	for _, o := range slices.Collect(maps.Keys(p.running)) {
 		if !slices.Contains(origins, o) {
-			w.running[o].stop()
-			<-w.running[o].done
-			delete(w.running, o)
+			p.running[o].stop()
+			<-p.running[o].done
+			delete(p.running, o)
 		}
 	}
 	for _, o := range origins {
-		if w.running[o] == nil && o.isProbed() {
+		if p.running[o] == nil && o.isProbed() {
 			ctx, stop := context.WithCancel(ctx)
-			w.running[o] = &goroutineHandle{stop, make(chan struct{})}
-			go w.b.probeLoop(ctx, o, w.running[o].done)
+			p.running[o] = &goroutineHandle{stop, make(chan struct{})}
+			go p.b.probeLoop(ctx, o, p.running[o].done)
 		}
 	}
 }

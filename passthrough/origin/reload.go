@@ -46,7 +46,7 @@ type originConfigKey struct {
 	name   string
 }
 
-func (s *originConfig) key() originConfigKey { return originConfigKey{s.isHTTP(), s.source, s.name} }
+func (c *originConfig) key() originConfigKey { return originConfigKey{c.isHTTP(), c.source, c.name} }
 
 // diffConfig compares given with the current configuration. Unchanged entries are reused. For new and changed entries
 // it creates the origins, which keep their state if only options have changed. added counts the new entries.
@@ -82,11 +82,11 @@ func (b *Balancer) diffConfig(
 	return configs, successors, added
 }
 
-// isSameTarget reports whether s and old have the same URL, apart from credentials, and the same probe.
-func (s *originConfig) isSameTarget(old *originConfig) bool {
-	a, b := *s.url, *old.url
+// isSameTarget reports whether c and old have the same URL, apart from credentials, and the same probe.
+func (c *originConfig) isSameTarget(old *originConfig) bool {
+	a, b := *c.url, *old.url
 	a.User, b.User = nil, nil
-	return a == b && reflect.DeepEqual(s.probe, old.probe)
+	return a == b && reflect.DeepEqual(c.probe, old.probe)
 }
 
 func (b *Balancer) inherit(s *originConfig, from []*origin) (all []*origin) {

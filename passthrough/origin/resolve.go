@@ -19,8 +19,8 @@ func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 func hostport(addr netip.Addr, port string) string { return net.JoinHostPort(addr.String(), port) }
 
 // literalAddr returns the entry's host as an IP address, if it is one.
-func (s *originConfig) literalAddr() (netip.Addr, bool) {
-	addr, err := netip.ParseAddr(s.url.Hostname())
+func (c *originConfig) literalAddr() (netip.Addr, bool) {
+	addr, err := netip.ParseAddr(c.url.Hostname())
 	return addr, err == nil
 }
 

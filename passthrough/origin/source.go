@@ -88,56 +88,56 @@ func parseFileSource(raw string) (*originConfig, []error) {
 }
 
 // finishSource applies the checks and defaults that are specific to -source.
-func (s *originConfig) finishSource() (problems []error) {
-	if s.name = s.hostport(); s.url.Scheme == "file" {
-		s.name = s.url.Path
+func (c *originConfig) finishSource() (problems []error) {
+	if c.name = c.hostport(); c.url.Scheme == "file" {
+		c.name = c.url.Path
 	}
 	for _, name := range []string{"weight", "path"} {
-		if slices.Contains(s.given, name) {
+		if slices.Contains(c.given, name) {
 			problems = append(problems, fmt.Errorf("%s: only valid for -origin", name))
 		}
 	}
 	return problems
 }
 
-func (s *originConfig) isRTSP() bool { return proxy.Schemes[s.url.Scheme].Relayable }
+func (c *originConfig) isRTSP() bool { return proxy.Schemes[c.url.Scheme].Relayable }
 
 // isDialed reports whether the balancer connects to a server. If not, the source pushes datagrams to the edge.
-func (s *originConfig) isDialed() bool { return proxy.Schemes[s.url.Scheme].Dialed }
+func (c *originConfig) isDialed() bool { return proxy.Schemes[c.url.Scheme].Dialed }
 
 // setInterface sets the network interface on which a multicast group is joined.
-func (s *originConfig) setInterface(value string) error {
+func (c *originConfig) setInterface(value string) error {
 	switch {
-	case s.isDialed():
+	case c.isDialed():
 		return errors.New("only for udp://, rtp:// and SDP files")
 	case value == "":
 		return errors.New("must be the name of an interface, or its address")
 	}
-	query := s.url.Query()
+	query := c.url.Query()
 	query.Set("interface", value)
-	s.url.RawQuery = query.Encode()
+	c.url.RawQuery = query.Encode()
 	return nil
 }
 
 // setProgram selects one program of a multi-program transport stream. The number is stored in the URL fragment, which
 // the demuxer reads and the server never sees.
-func (s *originConfig) setProgram(value string) error {
-	if s.isRTSP() {
+func (c *originConfig) setProgram(value string) error {
+	if c.isRTSP() {
 		return errors.New("not for rtsp://")
 	}
 	n, err := parseCount(value, 65535)
 	if err == nil {
-		s.url.Fragment = "program=" + strconv.Itoa(n)
+		c.url.Fragment = "program=" + strconv.Itoa(n)
 	}
 	return err
 }
 
 // defaultProbe returns the health check to use if there is no probe= option.
-func (s *originConfig) defaultProbe() health.Probe {
+func (c *originConfig) defaultProbe() health.Probe {
 	switch {
-	case s.isRTSP():
+	case c.isRTSP():
 		return health.Probe{Kind: "rtsp"}
-	case s.isDialed():
+	case c.isDialed():
 		return health.Probe{Kind: "tcp"}
 	}
 	return health.Probe{Kind: "off"}

@@ -96,16 +96,16 @@ func leastBusy(cs []originCandidate) {
 // gains its configured weight; the highest is chosen and loses the sum of all weights.
 type roundRobinState map[*originState]float64
 
-func (t roundRobinState) sort(cs []originCandidate) {
+func (s roundRobinState) sort(cs []originCandidate) {
 	sum := 0.0
 	for i := range cs {
-		t[cs[i].originState] += cs[i].weight
+		s[cs[i].originState] += cs[i].weight
 		sum += cs[i].weight
-		cs[i].score = -t[cs[i].originState]
+		cs[i].score = -s[cs[i].originState]
 	}
 	bestFirst(cs)
 	if len(cs) > 0 {
-		t[cs[0].originState] -= sum
+		s[cs[0].originState] -= sum
 	}
 }
 

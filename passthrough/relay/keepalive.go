@@ -26,9 +26,9 @@ type keepaliveState struct {
 func (k *keepaliveState) touch() { k.lastSeen.Store(time.Now()) }
 
 // touchFrom records a request from the viewer, and the connection on which it arrived.
-func (uc *keepaliveState) touchFrom(c *viewerConn) {
-	uc.touch()
-	uc.controlConn.Store(c)
+func (k *keepaliveState) touchFrom(c *viewerConn) {
+	k.touch()
+	k.controlConn.Store(c)
 }
 
 // isOrphaned reports whether the session's control connection has closed.

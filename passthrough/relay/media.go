@@ -35,9 +35,9 @@ func newInterleavedChannelMap() *interleavedChannelMap {
 	return r
 }
 
-func (r *interleavedChannelMap) with(t *track) *interleavedChannelMap {
-	next := *r
-	next.tracks = append(slices.Clone(r.tracks), t)
+func (m *interleavedChannelMap) with(t *track) *interleavedChannelMap {
+	next := *m
+	next.tracks = append(slices.Clone(m.tracks), t)
 	w := t.source.Load()
 	for kind := range 2 {
 		from := byte(w.channels[kind])
@@ -51,9 +51,9 @@ func (r *interleavedChannelMap) with(t *track) *interleavedChannelMap {
 	return &next
 }
 
-func (r *interleavedChannelMap) without(s *session) *interleavedChannelMap {
+func (m *interleavedChannelMap) without(s *session) *interleavedChannelMap {
 	next := newInterleavedChannelMap()
-	for _, t := range r.tracks {
+	for _, t := range m.tracks {
 		if t.session != s {
 			next = next.with(t)
 		}

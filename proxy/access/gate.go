@@ -68,14 +68,14 @@ type loggingTicket struct {
 }
 
 // Sent implements proxy.Ticket.
-func (s *loggingTicket) Sent(n int) {
-	s.sent.Add(int64(n))
-	s.Ticket.Sent(n)
+func (t *loggingTicket) Sent(n int) {
+	t.sent.Add(int64(n))
+	t.Ticket.Sent(n)
 }
 
 // Close implements proxy.Ticket.
-func (s *loggingTicket) Close() {
-	s.Ticket.Close()
-	s.bytes = s.sent.Load()
-	s.log.write(&s.entry)
+func (t *loggingTicket) Close() {
+	t.Ticket.Close()
+	t.bytes = t.sent.Load()
+	t.log.write(&t.entry)
 }

@@ -42,54 +42,54 @@ type loggingWriter struct {
 }
 
 // Unwrap is for http.ResponseController.
-func (a *loggingWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (w *loggingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *loggingWriter) WriteHeader(code int) {
-	a.recordStatus(code)
-	a.ResponseWriter.WriteHeader(code)
+func (w *loggingWriter) WriteHeader(code int) {
+	w.recordStatus(code)
+	w.ResponseWriter.WriteHeader(code)
 }
 
-func (a *loggingWriter) recordStatus(code int) {
-	if a.status != 0 || code < http.StatusOK && code != http.StatusSwitchingProtocols {
+func (w *loggingWriter) recordStatus(code int) {
+	if w.status != 0 || code < http.StatusOK && code != http.StatusSwitchingProtocols {
 		return
 	}
-	a.status = code
-	if inner := a.Header()["Cache-Status"]; len(inner) > 0 {
-		a.cache = cacheResult(inner[len(inner)-1])
+	w.status = code
+	if inner := w.Header()["Cache-Status"]; len(inner) > 0 {
+		w.cache = cacheResult(inner[len(inner)-1])
 	}
 }
 
 // Write implements io.Writer.
-func (a *loggingWriter) Write(b []byte) (int, error) {
-	a.recordStatus(http.StatusOK)
-	n, err := a.ResponseWriter.Write(b)
-	a.bytes += int64(n)
+func (w *loggingWriter) Write(b []byte) (int, error) {
+	w.recordStatus(http.StatusOK)
+	n, err := w.ResponseWriter.Write(b)
+	w.bytes += int64(n)
 	return n, err
 }
 
 // ReadFrom implements [io.ReaderFrom], so that sendfile still works.
-func (a *loggingWriter) ReadFrom(src io.Reader) (int64, error) {
-	a.recordStatus(http.StatusOK)
-	n, err := io.Copy(a.ResponseWriter, src)
-	a.bytes += n
+func (w *loggingWriter) ReadFrom(src io.Reader) (int64, error) {
+	w.recordStatus(http.StatusOK)
+	n, err := io.Copy(w.ResponseWriter, src)
+	w.bytes += n
 	return n, err
 }
 
 // Flush implements http.Flusher.
-func (a *loggingWriter) Flush() {
-	a.recordStatus(http.StatusOK)
-	http.NewResponseController(a.ResponseWriter).Flush() //nolint:errcheck // the next write reports it
+func (w *loggingWriter) Flush() {
+	w.recordStatus(http.StatusOK)
+	http.NewResponseController(w.ResponseWriter).Flush() //nolint:errcheck // the next write reports it
 }
 
 // Hijack implements [http.Hijacker]. If the response has already begun, bytes written to the connection count as its
 // body. Otherwise the request is logged as a protocol upgrade.
-func (a *loggingWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	begun := a.status != 0
-	a.recordStatus(http.StatusSwitchingProtocols)
-	conn, rw, err := http.NewResponseController(a.ResponseWriter).Hijack()
+func (w *loggingWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	begun := w.status != 0
+	w.recordStatus(http.StatusSwitchingProtocols)
+	conn, rw, err := http.NewResponseController(w.ResponseWriter).Hijack()
 	if err == nil && begun {
-		conn = &hijackedConn{conn, a}
+		conn = &hijackedConn{conn, w}
 	}
 	return conn, rw, err
 }
@@ -101,15 +101,15 @@ type hijackedConn struct {
 }
 
 // Write implements io.Writer.
-func (r *hijackedConn) Write(b []byte) (int, error) {
-	n, err := r.Conn.Write(b)
-	r.response.bytes += int64(n)
+func (c *hijackedConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.response.bytes += int64(n)
 	return n, err
 }
 
-func (a *loggingWriter) finish(l *Log) {
-	a.recordStatus(http.StatusOK) // net/http's default if the handler wrote nothing
-	l.write(&a.entry)
+func (w *loggingWriter) finish(l *Log) {
+	w.recordStatus(http.StatusOK) // net/http's default if the handler wrote nothing
+	l.write(&w.entry)
 }
 
 // cacheResult reduces a Cache-Status header (RFC 9211) to "hit", "stale", "miss", or "pass" for an uncacheable request.
@@ -164,31 +164,31 @@ func (h *fastPathLogHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 }
 
 // wait implements FastResponse.Wait.
-func (x *loggingFastResponse) wait(ctx context.Context) {
-	x.inner.Wait(ctx)
-	x.Header, x.Body = x.inner.Header, x.inner.Body
+func (r *loggingFastResponse) wait(ctx context.Context) {
+	r.inner.Wait(ctx)
+	r.Header, r.Body = r.inner.Header, r.inner.Body
 }
 
 var cacheStatus = []byte("\r\nCache-Status: ")
 
 // done implements FastResponse.Done, and logs the response. It reads the header before it calls Done on the wrapped
 // response, because the cache then reuses the header's memory.
-func (x *loggingFastResponse) done(n int64) {
-	x.status = http.StatusInternalServerError // if Wait has panicked, there is no header
-	if len(x.Header) >= len("HTTP/1.1 200") {
-		x.status = int(x.Header[9]-'0')*100 + int(x.Header[10]-'0')*10 + int(x.Header[11]-'0')
+func (r *loggingFastResponse) done(n int64) {
+	r.status = http.StatusInternalServerError // if Wait has panicked, there is no header
+	if len(r.Header) >= len("HTTP/1.1 200") {
+		r.status = int(r.Header[9]-'0')*100 + int(r.Header[10]-'0')*10 + int(r.Header[11]-'0')
 	}
-	if i := bytes.LastIndex(x.Header, cacheStatus); i >= 0 {
-		line, _, _ := bytes.Cut(x.Header[i+len(cacheStatus):], []byte("\r"))
-		if x.cache = "hit"; bytes.Contains(line, []byte("detail=stale")) {
-			x.cache = "stale"
+	if i := bytes.LastIndex(r.Header, cacheStatus); i >= 0 {
+		line, _, _ := bytes.Cut(r.Header[i+len(cacheStatus):], []byte("\r"))
+		if r.cache = "hit"; bytes.Contains(line, []byte("detail=stale")) {
+			r.cache = "stale"
 		}
 	}
-	x.bytes = n
-	x.h.log.write(&x.entry)
-	x.inner.Done(n)
-	x.inner, x.entry, x.Header, x.Body = nil, entry{}, nil, nil
-	x.h.hits.Put(x)
+	r.bytes = n
+	r.h.log.write(&r.entry)
+	r.inner.Done(n)
+	r.inner, r.entry, r.Header, r.Body = nil, entry{}, nil, nil
+	r.h.hits.Put(r)
 }
 
 var _ interface {

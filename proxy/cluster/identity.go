@@ -167,8 +167,8 @@ func newLocalNode(i Identity, name string, now time.Time) (s localNode, err erro
 }
 
 // setServices sets the advertised listeners and encodes the identity again.
-func (s *localNode) setServices(services []Service) (err error) {
-	s.Services = services
-	s.meta, err = s.encode()
+func (n *localNode) setServices(services []Service) (err error) {
+	n.Services = services
+	n.meta, err = n.encode()
 	return err
 }

@@ -23,18 +23,18 @@ type keyring struct {
 }
 
 // load reads the initial keys and builds memberlist's keyring.
-func (s *keyring) load(file string) (err error) {
-	s.fileInfo, _ = os.Stat(file)
-	if s.keys, err = readKeys(file); err != nil || s.keys == nil {
+func (k *keyring) load(file string) (err error) {
+	k.fileInfo, _ = os.Stat(file)
+	if k.keys, err = readKeys(file); err != nil || k.keys == nil {
 		return err
 	}
-	s.ring, err = memberlist.NewKeyring(s.keys, s.keys[0])
+	k.ring, err = memberlist.NewKeyring(k.keys, k.keys[0])
 	return err
 }
 
 // canDecrypt reports whether a packet was encrypted with one of the keys. Without keys, every packet passes.
-func (s *keyring) canDecrypt(packet []byte, label string) bool {
-	return s.ring == nil || slices.ContainsFunc(s.ring.GetKeys(), func(key []byte) bool {
+func (k *keyring) canDecrypt(packet []byte, label string) bool {
+	return k.ring == nil || slices.ContainsFunc(k.ring.GetKeys(), func(key []byte) bool {
 		return decrypts(key, packet, label)
 	})
 }

@@ -171,14 +171,14 @@ func (o *Options) listen() (netip.AddrPort, error) {
 type AddrList []string
 
 // Set implements flag.Value.
-func (n *AddrList) Set(s string) error {
+func (l *AddrList) Set(s string) error {
 	topics := strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
-	*n = append((*n)[:len(*n):len(*n)], topics...)
+	*l = append((*l)[:len(*l):len(*l)], topics...)
 	return nil
 }
 
 // String implements flag.Value.
-func (n *AddrList) String() string { return strings.Join(*n, " ") }
+func (l *AddrList) String() string { return strings.Join(*l, " ") }
 
 // parseSeed splits host[:port].
 func parseSeed(s string) (host string, port uint16, err error) {

@@ -68,18 +68,18 @@ type inFlightSyncs struct {
 }
 
 // start runs f on a new goroutine, unless one is already running for the address. It reports whether it did.
-func (c *inFlightSyncs) start(at netip.AddrPort, f func()) bool {
-	if _, busy := c.busy.LoadOrStore(at, true); busy {
+func (s *inFlightSyncs) start(at netip.AddrPort, f func()) bool {
+	if _, busy := s.busy.LoadOrStore(at, true); busy {
 		return false
 	}
-	c.running.Go(func() {
-		defer c.busy.Delete(at)
+	s.running.Go(func() {
+		defer s.busy.Delete(at)
 		f()
 	})
 	return true
 }
 
-func (c *inFlightSyncs) wait() { c.running.Wait() }
+func (s *inFlightSyncs) wait() { s.running.Wait() }
 
 // syncWithNext starts a state exchange with one live member. It prefers members that it has not contacted yet, so that
 // it reaches all of a small cluster. It returns false if there is no live member, or if an exchange with the chosen one

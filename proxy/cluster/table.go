@@ -69,17 +69,17 @@ func (t *gossipRecordTable) hasRoom(id ID) bool {
 	return len(topics) < maxTopics && (present || len(t.nodes) < maxNodes || id == t.own)
 }
 
-// memorySize returns the bytes that e counts against maxBytes.
-func (e *storedGossipRecord) memorySize() int {
-	if e.isTombstone {
+// memorySize returns the bytes that r counts against maxBytes.
+func (r *storedGossipRecord) memorySize() int {
+	if r.isTombstone {
 		return recordHeaderLen
 	}
-	return e.size()
+	return r.size()
 }
 
-// isLive reports whether e exists and has not expired. An expired entry keeps its body until the next sweep.
-func (e *storedGossipRecord) isLive(now time.Time) bool {
-	return e != nil && !e.isTombstone && now.Before(e.expires)
+// isLive reports whether r exists and has not expired. An expired entry keeps its body until the next sweep.
+func (r *storedGossipRecord) isLive(now time.Time) bool {
+	return r != nil && !r.isTombstone && now.Before(r.expires)
 }
 
 // get returns the live entry for a node and topic, or nil.

@@ -93,25 +93,25 @@ func (c *connSet) closeConns(all bool) {
 }
 
 // Read implements net.Conn.
-func (s *gossipConn) Read(b []byte) (int, error) {
-	n, err := s.Conn.Read(b)
-	s.t.traffic.tcpIn.Add(uint64(n))
-	if s.inbound && n > 0 && !s.t.conns.charge(s, n) {
-		s.t.reject(rejectOversize)
+func (c *gossipConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.t.traffic.tcpIn.Add(uint64(n))
+	if c.inbound && n > 0 && !c.t.conns.charge(c, n) {
+		c.t.reject(rejectOversize)
 		return 0, errInboundLimit
 	}
 	return n, err
 }
 
 // Write implements net.Conn.
-func (s *gossipConn) Write(b []byte) (int, error) {
-	n, err := s.Conn.Write(b)
-	s.t.traffic.tcpOut.Add(uint64(n))
+func (c *gossipConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.t.traffic.tcpOut.Add(uint64(n))
 	return n, err
 }
 
 // Close implements net.Conn.
-func (s *gossipConn) Close() error {
-	s.t.conns.remove(s)
-	return s.Conn.Close()
+func (c *gossipConn) Close() error {
+	c.t.conns.remove(c)
+	return c.Conn.Close()
 }

@@ -35,32 +35,32 @@ func (u *Upstream) trackLink(n *Node, c net.Conn) *peerRTSPConn {
 }
 
 // abort closes the connection to an edge that has stopped responding, so that a blocked Read returns errHung.
-func (l *peerRTSPConn) abort() {
-	l.hung.Store(true)
-	l.TCPConn.Close() //nolint:errcheck // the peer does not respond
+func (c *peerRTSPConn) abort() {
+	c.hung.Store(true)
+	c.TCPConn.Close() //nolint:errcheck // the peer does not respond
 }
 
 // Read implements net.Conn.
-func (l *peerRTSPConn) Read(b []byte) (int, error) {
-	l.detector.begin()
-	defer l.detector.end()
-	n, err := l.TCPConn.Read(b)
-	if err != nil && l.hung.Load() {
-		l.u.exclude(l.detector.n, errHung)
+func (c *peerRTSPConn) Read(b []byte) (int, error) {
+	c.detector.begin()
+	defer c.detector.end()
+	n, err := c.TCPConn.Read(b)
+	if err != nil && c.hung.Load() {
+		c.u.exclude(c.detector.n, errHung)
 		err = errHung
 	}
 	return n, err
 }
 
 // Close implements net.Conn.
-func (l *peerRTSPConn) Close() error {
-	l.u.mu.Lock()
-	delete(l.u.links, l)
-	if l.leaveTimer != nil {
-		l.leaveTimer.Stop()
+func (c *peerRTSPConn) Close() error {
+	c.u.mu.Lock()
+	delete(c.u.links, c)
+	if c.leaveTimer != nil {
+		c.leaveTimer.Stop()
 	}
-	l.u.mu.Unlock()
-	return l.TCPConn.Close()
+	c.u.mu.Unlock()
+	return c.TCPConn.Close()
 }
 
 // migrateLinks signals the users of RTSP connections to draining edges to reconnect elsewhere, before those edges close

@@ -24,10 +24,10 @@ type membershipCache struct {
 }
 
 // invalidate discards the cached view. Cluster.mu must be held, so that a stale view cannot be stored afterward.
-func (v *membershipCache) invalidate() {
-	v.last.Store(nil)
+func (c *membershipCache) invalidate() {
+	c.last.Store(nil)
 	select {
-	case v.changed <- struct{}{}:
+	case c.changed <- struct{}{}:
 	default:
 	}
 }

@@ -85,10 +85,10 @@ func isACMEChallenge(hello *tls.ClientHelloInfo) bool {
 }
 
 // renewLoop requests certificates and installs renewed ones until ctx is done.
-func (p *certStore) renewLoop(ctx context.Context) {
-	p.acme.removeTempFiles()
+func (s *certStore) renewLoop(ctx context.Context) {
+	s.acme.removeTempFiles()
 	for failures := 0; ctx.Err() == nil; {
-		all, err := p.requestCerts(ctx)
+		all, err := s.requestCerts(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -96,26 +96,26 @@ func (p *certStore) renewLoop(ctx context.Context) {
 		if err != nil {
 			wait = min(acmeRetryDelay<<failures, maxACMERetryDelay)
 			failures = min(failures+1, 10)
-			p.acmeErr.Store(&err)
-			p.log.Warn("cannot obtain an ACME certificate", zap.Error(err), zap.Duration("again_in", wait))
+			s.acmeErr.Store(&err)
+			s.log.Warn("cannot obtain an ACME certificate", zap.Error(err), zap.Duration("again_in", wait))
 		} else {
 			failures = 0
-			p.acmeErr.Store(nil)
+			s.acmeErr.Store(nil)
 		}
-		p.install(all)
+		s.install(all)
 		proxy.Sleep(ctx, wait)
 	}
 }
 
 // requestCerts returns the certificates that could be obtained, by host name. It returns at once when ctx is done.
-func (p *certStore) requestCerts(ctx context.Context) (map[string]*tls.Certificate, error) {
+func (s *certStore) requestCerts(ctx context.Context) (map[string]*tls.Certificate, error) {
 	all := map[string]*tls.Certificate{}
 	var errs []error
-	for _, name := range p.acme.names {
+	for _, name := range s.acme.names {
 		done := make(chan error, 1)
 		var cert *tls.Certificate
 		go func() { // GetCertificate cannot be canceled, but returns within five minutes
-			c, err := p.acme.manager.GetCertificate(&tls.ClientHelloInfo{
+			c, err := s.acme.manager.GetCertificate(&tls.ClientHelloInfo{
 				ServerName: name, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256},
 			})
 			cert = c
@@ -136,14 +136,14 @@ func (p *certStore) requestCerts(ctx context.Context) (map[string]*tls.Certifica
 }
 
 // install uses the given certificates for new TLS handshakes.
-func (p *certStore) install(all map[string]*tls.Certificate) {
-	before := p.current.Load()
-	for _, name := range p.acme.names {
+func (s *certStore) install(all map[string]*tls.Certificate) {
+	before := s.current.Load()
+	for _, name := range s.acme.names {
 		if cert := all[name]; cert != nil {
-			p.issued.Store(&all)
-			p.current.Store(cert)
+			s.issued.Store(&all)
+			s.current.Store(cert)
 			if before == nil || !cert.Leaf.Equal(before.Leaf) {
-				p.log.Info("ACME certificate installed", zap.String("name", name), p.expiry())
+				s.log.Info("ACME certificate installed", zap.String("name", name), s.expiry())
 			}
 			return
 		}
@@ -151,26 +151,26 @@ func (p *certStore) install(all map[string]*tls.Certificate) {
 }
 
 // acmeCertificate returns the certificate for the client's SNI, the default one, or the response to an ACME challenge.
-func (p *certStore) acmeCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (s *certStore) acmeCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if isACMEChallenge(hello) {
-		return p.acme.manager.GetCertificate(hello)
+		return s.acme.manager.GetCertificate(hello)
 	}
-	all := p.issued.Load()
+	all := s.issued.Load()
 	if all == nil {
 		return nil, errors.New("no ACME certificate has been issued yet")
 	}
-	return cmp.Or((*all)[strings.ToLower(hello.ServerName)], p.current.Load()), nil
+	return cmp.Or((*all)[strings.ToLower(hello.ServerName)], s.current.Load()), nil
 }
 
 // removeTempFiles deletes the copies of private keys that a crash left in the ACME cache. autocert.DirCache writes each
 // entry to a temporary file first, named after the entry and a random number.
-func (o *acmeConfig) removeTempFiles() {
-	dir, _ := o.manager.Cache.(autocert.DirCache)
+func (c *acmeConfig) removeTempFiles() {
+	dir, _ := c.manager.Cache.(autocert.DirCache)
 	files, _ := os.ReadDir(string(dir)) // the directory need not exist yet
 	for _, f := range files {
 		entry := strings.TrimRight(f.Name(), "0123456789")
 		name, _, _ := strings.Cut(entry, "+")
-		if entry != f.Name() && (entry == "acme_account+key" || slices.Contains(o.names, name)) {
+		if entry != f.Name() && (entry == "acme_account+key" || slices.Contains(c.names, name)) {
 			os.Remove(filepath.Join(string(dir), f.Name())) //nolint:errcheck // the next start tries again
 		}
 	}

@@ -22,32 +22,32 @@ type abortableRequest struct {
 var _ proxy.Stopper = (*abortableRequest)(nil)
 
 // End implements [proxy.Stopper]. It also expires the write deadline, because a blocked write ignores the context.
-func (s *abortableRequest) End() {
-	s.cancel()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.w != nil {
-		s.ended = true
-		s.socket.resetOnClose()
-		_ = http.NewResponseController(s.w).SetWriteDeadline(time.Unix(1, 0)) // in-process writers have no deadlines
+func (r *abortableRequest) End() {
+	r.cancel()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.w != nil {
+		r.ended = true
+		r.socket.resetOnClose()
+		_ = http.NewResponseController(r.w).SetWriteDeadline(time.Unix(1, 0)) // in-process writers have no deadlines
 	}
 }
 
 // finish drops the reference to the ResponseWriter once the handler has returned, so that End can no longer use it. It
 // reports whether End aborted the response.
-func (s *abortableRequest) finish() (ended bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.w = nil
-	return s.ended
+func (r *abortableRequest) finish() (ended bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.w = nil
+	return r.ended
 }
 
 // closeOnPanic closes an HTTP/1 connection whose handler panics, because net/http does not close one that was
 // hijacked. It must be deferred.
-func (s *abortableRequest) closeOnPanic() {
+func (r *abortableRequest) closeOnPanic() {
 	if v := recover(); v != nil {
-		if v != http.ErrAbortHandler && s.socket != nil {
-			s.socket.Close()
+		if v != http.ErrAbortHandler && r.socket != nil {
+			r.socket.Close()
 		}
 		panic(v)
 	}

@@ -75,27 +75,27 @@ func (o *Options) ReadFiles() error {
 	return err
 }
 
-func (p *certStore) register(reg prometheus.Registerer) {
+func (s *certStore) register(reg prometheus.Registerer) {
 	reg.MustRegister(prometheus.NewGaugeFunc(
 		prometheus.GaugeOpts{
 			Name: "weir_front_certificate_expiry_timestamp_seconds",
 			Help: "Expiry time of the TLS certificate in use, in Unix time.",
 		},
-		func() float64 { return float64(p.notAfter().Unix()) }))
+		func() float64 { return float64(s.notAfter().Unix()) }))
 }
 
-func (p *certStore) load() error {
-	if p.acme != nil {
-		return p.loadClientCAs()
+func (s *certStore) load() error {
+	if s.acme != nil {
+		return s.loadClientCAs()
 	}
-	pair, err := loadKeyPair(p.certFile, p.keyFile)
+	pair, err := loadKeyPair(s.certFile, s.keyFile)
 	if err != nil {
-		return fmt.Errorf("read -tls.cert %s and -tls.key %s: %w", p.certFile, p.keyFile, err)
+		return fmt.Errorf("read -tls.cert %s and -tls.key %s: %w", s.certFile, s.keyFile, err)
 	}
-	if err := p.loadClientCAs(); err != nil {
+	if err := s.loadClientCAs(); err != nil {
 		return err
 	}
-	p.current.Store(&pair)
+	s.current.Store(&pair)
 	return nil
 }
 
@@ -111,28 +111,28 @@ func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	return tls.X509KeyPair(textfile.Clean(cert), textfile.Clean(key))
 }
 
-func (p *certStore) loadClientCAs() error {
-	if p.clientCAFile == "" {
+func (s *certStore) loadClientCAs() error {
+	if s.clientCAFile == "" {
 		return nil
 	}
-	text, err := textfile.ReadFile(p.clientCAFile, textfile.SmallLimit)
+	text, err := textfile.ReadFile(s.clientCAFile, textfile.SmallLimit)
 	if err != nil {
 		return fmt.Errorf("read -tls.client-ca: %w", err)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(textfile.Clean(text)) {
-		return fmt.Errorf("read -tls.client-ca %s: no PEM certificate found", p.clientCAFile)
+		return fmt.Errorf("read -tls.client-ca %s: no PEM certificate found", s.clientCAFile)
 	}
-	p.clientCAs.Store(pool)
+	s.clientCAs.Store(pool)
 	return nil
 }
 
 // watch reloads the certificate, key and client CA files when they change, until ctx is done.
-func (p *certStore) watch(ctx context.Context) {
-	if p.acme != nil {
+func (s *certStore) watch(ctx context.Context) {
+	if s.acme != nil {
 		renewerDone := make(chan struct{})
 		defer func() { <-renewerDone }()
-		go func() { defer close(renewerDone); p.renewLoop(ctx) }()
+		go func() { defer close(renewerDone); s.renewLoop(ctx) }()
 	}
 	tick := time.NewTicker(certPollInterval)
 	defer tick.Stop()
@@ -141,30 +141,30 @@ func (p *certStore) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			p.reloadIfChanged()
+			s.reloadIfChanged()
 		}
 	}
 }
 
-func (p *certStore) reloadIfChanged() {
-	now := p.stat()
-	if slices.EqualFunc(now[:], p.fileInfos[:], isSameFile) {
+func (s *certStore) reloadIfChanged() {
+	now := s.stat()
+	if slices.EqualFunc(now[:], s.fileInfos[:], isSameFile) {
 		return
 	}
-	p.fileInfos = now
-	if err := p.load(); err != nil {
-		p.fileErr.Store(&err)
-		p.log.Warn("cannot reload the certificate; keeping the previous one", zap.Error(err), p.expiry())
+	s.fileInfos = now
+	if err := s.load(); err != nil {
+		s.fileErr.Store(&err)
+		s.log.Warn("cannot reload the certificate; keeping the previous one", zap.Error(err), s.expiry())
 		return
 	}
-	p.fileErr.Store(nil)
-	p.log.Info("certificate reloaded", p.expiry())
+	s.fileErr.Store(nil)
+	s.log.Info("certificate reloaded", s.expiry())
 }
 
 // stat returns the FileInfo of the certificate, key and client CA files. It follows symbolic links, because Kubernetes
 // updates a secret by swapping a link.
-func (p *certStore) stat() (files [3]os.FileInfo) {
-	for i, name := range []string{p.certFile, p.keyFile, p.clientCAFile} {
+func (s *certStore) stat() (files [3]os.FileInfo) {
+	for i, name := range []string{s.certFile, s.keyFile, s.clientCAFile} {
 		if info, err := os.Stat(name); err == nil { // loading reports the error
 			files[i] = info
 		}
@@ -180,41 +180,41 @@ func isSameFile(a, b os.FileInfo) bool {
 }
 
 // certificate implements [tls.Config.GetCertificate].
-func (p *certStore) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	if p.acme != nil {
-		return p.acmeCertificate(hello)
+func (s *certStore) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if s.acme != nil {
+		return s.acmeCertificate(hello)
 	}
-	return p.current.Load(), nil
+	return s.current.Load(), nil
 }
 
 // notAfter returns the certificate's expiry, or the Unix epoch if there is no certificate yet.
-func (p *certStore) notAfter() time.Time {
-	if c := p.current.Load(); c != nil {
+func (s *certStore) notAfter() time.Time {
+	if c := s.current.Load(); c != nil {
 		return c.Leaf.NotAfter
 	}
 	return time.Unix(0, 0)
 }
 
-func (p *certStore) expiry() zap.Field { return zap.Time("not_after", p.notAfter()) }
+func (s *certStore) expiry() zap.Field { return zap.Time("not_after", s.notAfter()) }
 
-func (p *certStore) ready() error {
-	if p.current.Load() == nil {
+func (s *certStore) ready() error {
+	if s.current.Load() == nil {
 		return proxy.DegradedError(strings.TrimSuffix("no ACME certificate has been issued yet: "+
-			p.errorText(), ": "))
+			s.errorText(), ": "))
 	}
-	if end := p.notAfter(); time.Now().After(end) {
+	if end := s.notAfter(); time.Now().After(end) {
 		return proxy.DegradedError(fmt.Sprintf("the certificate expired at %s", end.UTC().Format(time.RFC3339)))
 	}
-	if problem := p.errorText(); problem != "" {
+	if problem := s.errorText(); problem != "" {
 		return proxy.DegradedError("still using the previous certificate: " + problem)
 	}
 	return nil
 }
 
 // errorText describes the current ACME and file errors. It returns "" if there are none.
-func (p *certStore) errorText() string {
+func (s *certStore) errorText() string {
 	var all []string
-	for _, err := range []*error{p.acmeErr.Load(), p.fileErr.Load()} {
+	for _, err := range []*error{s.acmeErr.Load(), s.fileErr.Load()} {
 		if err != nil {
 			all = append(all, (*err).Error())
 		}
@@ -222,10 +222,10 @@ func (p *certStore) errorText() string {
 	return strings.Join(all, "; ")
 }
 
-// status returns the certificate's expiry time and current errors, or nil if p is nil.
-func (p *certStore) status() *certStatus {
-	if p == nil {
+// status returns the certificate's expiry time and current errors, or nil if s is nil.
+func (s *certStore) status() *certStatus {
+	if s == nil {
 		return nil
 	}
-	return &certStatus{NotAfter: p.notAfter(), Error: p.errorText()}
+	return &certStatus{NotAfter: s.notAfter(), Error: s.errorText()}
 }

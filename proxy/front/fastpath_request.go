@@ -99,7 +99,7 @@ func parseFastRequest(b []byte) (r fastPathRequest, n int) {
 	return r, end + 4
 }
 
-func (f countedHeader) isRepeated() bool { return f.count > 1 }
+func (h countedHeader) isRepeated() bool { return h.count > 1 }
 
 // parseRequestLine accepts only the origin-form (RFC 9112 §3.2.1).
 func (r *fastPathRequest) parseRequestLine(line string) bool {

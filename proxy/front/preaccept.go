@@ -47,46 +47,46 @@ func newPendingConns(l *listener) *pendingConns {
 }
 
 // start runs f(c) on a new goroutine, or closes c if the listener is closed.
-func (a *pendingConns) start(c net.Conn, f func(net.Conn)) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.closed {
+func (p *pendingConns) start(c net.Conn, f func(net.Conn)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
 		c.Close()
 		return
 	}
-	a.conns[c] = struct{}{}
-	a.wg.Go(func() {
-		defer a.remove(c)
-		defer proxy.Recover(a.l.log, a.l.panicScope(), func(error) { c.Close() })
+	p.conns[c] = struct{}{}
+	p.wg.Go(func() {
+		defer p.remove(c)
+		defer proxy.Recover(p.l.log, p.l.panicScope(), func(error) { c.Close() })
 		f(c)
 	})
 }
 
-func (a *pendingConns) remove(c net.Conn) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	delete(a.conns, c)
+func (p *pendingConns) remove(c net.Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.conns, c)
 }
 
 // close closes all pending connections and waits for their goroutines.
-func (a *pendingConns) close() {
-	a.mu.Lock()
-	first := !a.closed
-	a.closed = true
-	for c := range a.conns {
+func (p *pendingConns) close() {
+	p.mu.Lock()
+	first := !p.closed
+	p.closed = true
+	for c := range p.conns {
 		c.Close()
 	}
-	a.mu.Unlock()
+	p.mu.Unlock()
 	if first {
-		close(a.done)
+		close(p.done)
 	}
-	a.wg.Wait()
+	p.wg.Wait()
 }
 
 // readProxyHeader reads c's optional PROXY protocol header and passes c to Accept under the client address that it
 // names. A malformed header closes c.
-func (a *pendingConns) readProxyHeader(c net.Conn) {
-	l := a.l
+func (p *pendingConns) readProxyHeader(c net.Conn) {
+	l := p.l
 	c.SetReadDeadline(time.Now().Add(l.firstByteTimeout)) //nolint:errcheck // the read reports it
 	br := bufio.NewReader(c)
 	h, err := proxyproto.Read(br)
@@ -104,13 +104,13 @@ func (a *pendingConns) readProxyHeader(c net.Conn) {
 	rest, _ := br.Peek(br.Buffered())
 	accepted, refusal := l.checkGate(c, remote)
 	if refusal != nil {
-		a.refuse(c, rest, refusal)
+		p.refuse(c, rest, refusal)
 		return
 	}
 	accepted.peeked = append([]byte(nil), rest...)
 	select {
-	case a.ready <- accepted:
-	case <-a.done:
+	case p.ready <- accepted:
+	case <-p.done:
 		accepted.Close()
 	}
 }
@@ -128,19 +128,19 @@ func (l *listener) dropBadProxyHeader(c net.Conn, silent bool, err error) {
 // refuse closes a connection that admission control has refused. If the refusal is temporary, it first reads a request
 // and sends an error response; a response sent before the request would be lost to a TCP reset. before holds the bytes
 // already read from c.
-func (a *pendingConns) refuse(c net.Conn, before []byte, r *proxy.Refusal) {
+func (p *pendingConns) refuse(c net.Conn, before []byte, r *proxy.Refusal) {
 	defer c.Close()
-	if !a.l.canRespond(r) {
+	if !p.l.canRespond(r) {
 		return
 	}
 	select {
-	case a.refusing <- struct{}{}:
-		defer func() { <-a.refusing }()
+	case p.refusing <- struct{}{}:
+		defer func() { <-p.refusing }()
 	default:
 		return
 	}
 	c.SetDeadline(time.Now().Add(refusalTimeout)) //nolint:errcheck // the read reports it
-	response := a.l.refusalResponse(io.MultiReader(bytes.NewReader(before), c), r)
+	response := p.l.refusalResponse(io.MultiReader(bytes.NewReader(before), c), r)
 	if response == nil {
 		return
 	}
@@ -192,6 +192,6 @@ type responseRecorder struct {
 	body   bytes.Buffer
 }
 
-func (h *responseRecorder) Header() http.Header         { return h.header }
-func (h *responseRecorder) WriteHeader(code int)        { h.code = code }
-func (h *responseRecorder) Write(b []byte) (int, error) { return h.body.Write(b) }
+func (r *responseRecorder) Header() http.Header         { return r.header }
+func (r *responseRecorder) WriteHeader(code int)        { r.code = code }
+func (r *responseRecorder) Write(b []byte) (int, error) { return r.body.Write(b) }

@@ -14,22 +14,22 @@ import (
 	"golang.org/x/crypto/acme"
 )
 
-// tlsConfig returns a listener's TLS configuration, or nil if p is nil. protocols are ALPN names, of which RTSP has
+// tlsConfig returns a listener's TLS configuration, or nil if s is nil. protocols are ALPN names, of which RTSP has
 // none. If optional is set, clients need not present a certificate.
-func (p *certStore) tlsConfig(optional bool, protocols ...string) *tls.Config {
-	if p == nil {
+func (s *certStore) tlsConfig(optional bool, protocols ...string) *tls.Config {
+	if s == nil {
 		return nil
 	}
-	requested := p.acme != nil && len(protocols) > 0 // the CA validates on the HTTPS port
+	requested := s.acme != nil && len(protocols) > 0 // the CA validates on the HTTPS port
 	if requested {
 		protocols = append(protocols, acme.ALPNProto)
 	}
 	c := &tls.Config{
 		MinVersion:     tls.VersionTLS12,
 		NextProtos:     protocols,
-		GetCertificate: p.certificate,
+		GetCertificate: s.certificate,
 	}
-	if p.clientCAFile == "" {
+	if s.clientCAFile == "" {
 		return c
 	}
 	// Disable session resumption, which would let a client back in after its CA has been removed.
@@ -40,7 +40,7 @@ func (p *certStore) tlsConfig(optional bool, protocols ...string) *tls.Config {
 			now.GetConfigForClient = nil
 			return now, nil
 		}
-		now.GetConfigForClient, now.ClientCAs, now.ClientAuth = nil, p.clientCAs.Load(), tls.RequireAndVerifyClientCert
+		now.GetConfigForClient, now.ClientCAs, now.ClientAuth = nil, s.clientCAs.Load(), tls.RequireAndVerifyClientCert
 		if optional {
 			now.ClientAuth = tls.VerifyClientCertIfGiven
 		}

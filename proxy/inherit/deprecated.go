@@ -33,4 +33,4 @@ func (s *State) Settle() { s.CloseUnused() }
 // End is the former name of Terminate.
 //
 // Deprecated: Use [Successor.Terminate].
-func (h *Successor) End() { h.Terminate() }
+func (s *Successor) End() { s.Terminate() }

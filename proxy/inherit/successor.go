@@ -74,11 +74,11 @@ func (s *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 }
 
 // waitReady sends the handoff message to the new process, and waits until it reports that it is ready.
-func (h *Successor) waitReady(t handoffMessage, fromChild *os.File) error {
+func (s *Successor) waitReady(t handoffMessage, fromChild *os.File) error {
 	deadline := time.Now().Add(readyTimeout)
 	fromChild.SetReadDeadline(deadline)  //nolint:errcheck // the read reports it
-	h.toChild.SetWriteDeadline(deadline) //nolint:errcheck // likewise
-	json.NewEncoder(h.toChild).Encode(t) //nolint:errcheck // a failed child is detected below
+	s.toChild.SetWriteDeadline(deadline) //nolint:errcheck // likewise
+	json.NewEncoder(s.toChild).Encode(t) //nolint:errcheck // a failed child is detected below
 	switch b, err := io.ReadAll(fromChild); {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("the new process was not ready within %v", readyTimeout)
@@ -93,7 +93,7 @@ func (h *Successor) waitReady(t handoffMessage, fromChild *os.File) error {
 var errExitedEarly = errors.New("the new process exited before it was ready; see its log")
 
 // Release signals the new process that this one has given up its exclusive resources. It may be called more than once.
-func (h *Successor) Release() { h.toChild.Close() } //nolint:errcheck // closing is the signal
+func (s *Successor) Release() { s.toChild.Close() } //nolint:errcheck // closing is the signal
 
 // Terminate sends SIGTERM to the new process.
-func (h *Successor) Terminate() { h.terminate() } //nolint:errcheck // it may have exited
+func (s *Successor) Terminate() { s.terminate() } //nolint:errcheck // it may have exited

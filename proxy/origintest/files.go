@@ -40,12 +40,12 @@ func fileHandler(opt *Options, seen *counters) http.Handler {
 }
 
 // serveFiles serves HTTP until the listener is closed, and then waits for its connections.
-func (l *originInstance) serveFiles() {
-	if l.http == nil {
+func (i *originInstance) serveFiles() {
+	if i.http == nil {
 		return
 	}
 	var conns sync.WaitGroup
-	server := &http.Server{Handler: l.files, ErrorLog: zap.NewStdLog(l.log)}
+	server := &http.Server{Handler: i.files, ErrorLog: zap.NewStdLog(i.log)}
 	server.ConnState = func(_ net.Conn, s http.ConnState) {
 		switch s {
 		case http.StateNew:
@@ -54,8 +54,8 @@ func (l *originInstance) serveFiles() {
 			conns.Done()
 		}
 	}
-	if err := server.Serve(l.http); !errors.Is(err, net.ErrClosed) {
-		l.log.Warn("HTTP server failed", zap.Error(err))
+	if err := server.Serve(i.http); !errors.Is(err, net.ErrClosed) {
+		i.log.Warn("HTTP server failed", zap.Error(err))
 	}
 	server.Close()
 	conns.Wait()

@@ -51,13 +51,13 @@ var (
 )
 
 // OnRequest counts the request.
-func (g *rtspHandler) OnRequest(_ *gortsplib.ServerConn, req *base.Request) {
-	g.seen.request(string(req.Method))
+func (h *rtspHandler) OnRequest(_ *gortsplib.ServerConn, req *base.Request) {
+	h.seen.request(string(req.Method))
 }
 
 // OnResponse corrects the SSRC and RTP-Info that gortsplib put in a response.
-func (g *rtspHandler) OnResponse(_ *gortsplib.ServerConn, res *base.Response) {
-	g.ssrcs.patchTransport(res)
+func (h *rtspHandler) OnResponse(_ *gortsplib.ServerConn, res *base.Response) {
+	h.ssrcs.patchTransport(res)
 	if v, given := res.Header[rtpInfo]; given {
 		res.Header["RTP-Info"] = v
 		delete(res.Header, rtpInfo)
@@ -65,10 +65,10 @@ func (g *rtspHandler) OnResponse(_ *gortsplib.ServerConn, res *base.Response) {
 }
 
 // OnDescribe responds with the stream's SDP.
-func (g *rtspHandler) OnDescribe(
+func (h *rtspHandler) OnDescribe(
 	ctx *gortsplib.ServerHandlerOnDescribeCtx,
 ) (*base.Response, *gortsplib.ServerStream, error) {
-	res, s, err := g.find(ctx.Conn, ctx.Request, ctx.Path)
+	res, s, err := h.find(ctx.Conn, ctx.Request, ctx.Path)
 	if s == nil {
 		return res, nil, err
 	}
@@ -80,8 +80,8 @@ func (g *rtspHandler) OnDescribe(
 }
 
 // OnSetup looks up the stream; gortsplib negotiates the transport.
-func (g *rtspHandler) OnSetup(ctx *gortsplib.ServerHandlerOnSetupCtx) (*base.Response, *gortsplib.ServerStream, error) {
-	res, s, err := g.find(ctx.Conn, ctx.Request, ctx.Path)
+func (h *rtspHandler) OnSetup(ctx *gortsplib.ServerHandlerOnSetupCtx) (*base.Response, *gortsplib.ServerStream, error) {
+	res, s, err := h.find(ctx.Conn, ctx.Request, ctx.Path)
 	if s == nil {
 		return res, nil, err
 	}
@@ -89,11 +89,11 @@ func (g *rtspHandler) OnSetup(ctx *gortsplib.ServerHandlerOnSetupCtx) (*base.Res
 }
 
 // find authenticates the request and returns the stream at path, or nil and an error response.
-func (g *rtspHandler) find(c *gortsplib.ServerConn, req *base.Request, path string) (*base.Response, *stream, error) {
-	if g.opt.User != "" && !c.VerifyCredentials(req, g.opt.User, g.opt.Password) {
+func (h *rtspHandler) find(c *gortsplib.ServerConn, req *base.Request, path string) (*base.Response, *stream, error) {
+	if h.opt.User != "" && !c.VerifyCredentials(req, h.opt.User, h.opt.Password) {
 		return &base.Response{StatusCode: base.StatusUnauthorized}, nil, liberrors.ErrServerAuth{}
 	}
-	s := g.streams[path]
+	s := h.streams[path]
 	if s == nil {
 		return &base.Response{StatusCode: base.StatusNotFound}, nil, nil
 	}
@@ -101,55 +101,55 @@ func (g *rtspHandler) find(c *gortsplib.ServerConn, req *base.Request, path stri
 }
 
 // OnSessionOpen creates the session's user data.
-func (g *rtspHandler) OnSessionOpen(ctx *gortsplib.ServerHandlerOnSessionOpenCtx) {
+func (h *rtspHandler) OnSessionOpen(ctx *gortsplib.ServerHandlerOnSessionOpenCtx) {
 	ctx.Session.SetUserData(&session{})
 }
 
 // OnPlay starts or resumes playback.
-func (g *rtspHandler) OnPlay(ctx *gortsplib.ServerHandlerOnPlayCtx) (*base.Response, error) {
+func (h *rtspHandler) OnPlay(ctx *gortsplib.ServerHandlerOnPlayCtx) (*base.Response, error) {
 	state := ctx.Session.UserData().(*session)
 	path, res := ctx.Session.SetuppedPath(), okResponse()
-	if s := g.streams[path]; s.vodSDP != nil {
+	if s := h.streams[path]; s.vodSDP != nil {
 		if state.player == nil {
-			state.player = newVODPlayer(ctx.Session, s, g)
+			state.player = newVODPlayer(ctx.Session, s, h)
 		}
 		res = state.player.play(ctx.Request)
 	}
 	if res.StatusCode != base.StatusOK {
 		return res, nil
 	}
-	g.seen.pull(path)
+	h.seen.pull(path)
 	if !state.playing {
 		state.playing = true
-		g.playing.Add(1)
+		h.playing.Add(1)
 	}
 	return res, nil
 }
 
 // OnPause stops playback. A VOD session keeps its position.
-func (g *rtspHandler) OnPause(ctx *gortsplib.ServerHandlerOnPauseCtx) (*base.Response, error) {
-	g.stop(ctx.Session)
+func (h *rtspHandler) OnPause(ctx *gortsplib.ServerHandlerOnPauseCtx) (*base.Response, error) {
+	h.stop(ctx.Session)
 	return okResponse(), nil
 }
 
 // OnSessionClose stops playback when a session ends.
-func (g *rtspHandler) OnSessionClose(ctx *gortsplib.ServerHandlerOnSessionCloseCtx) {
-	g.stop(ctx.Session)
+func (h *rtspHandler) OnSessionClose(ctx *gortsplib.ServerHandlerOnSessionCloseCtx) {
+	h.stop(ctx.Session)
 }
 
-func (g *rtspHandler) stop(s *gortsplib.ServerSession) {
+func (h *rtspHandler) stop(s *gortsplib.ServerSession) {
 	state := s.UserData().(*session)
 	if state.player != nil {
 		state.player.stop()
 	}
 	if state.playing {
 		state.playing = false
-		g.playing.Add(-1)
+		h.playing.Add(-1)
 	}
 }
 
 // OnStreamWriteError suppresses gortsplib's log line for each packet that a slow client loses.
-func (g *rtspHandler) OnStreamWriteError(*gortsplib.ServerHandlerOnStreamWriteErrorCtx) {}
+func (h *rtspHandler) OnStreamWriteError(*gortsplib.ServerHandlerOnStreamWriteErrorCtx) {}
 
 // OnDecodeError suppresses gortsplib's log line for each invalid RTCP packet.
-func (g *rtspHandler) OnDecodeError(*gortsplib.ServerHandlerOnDecodeErrorCtx) {}
+func (h *rtspHandler) OnDecodeError(*gortsplib.ServerHandlerOnDecodeErrorCtx) {}

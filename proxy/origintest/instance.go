@@ -54,113 +54,113 @@ func newInstance(o *Origin) (*originInstance, error) {
 	return l, nil
 }
 
-func (l *originInstance) bind(o *Origin) (err error) {
-	if l.rtsp, err = listen(o.opt.Addr); err != nil {
+func (i *originInstance) bind(o *Origin) (err error) {
+	if i.rtsp, err = listen(o.opt.Addr); err != nil {
 		return fmt.Errorf("bind RTSP: %w", err)
 	}
 	// The listener terminates TLS, because gortsplib would also enable SRTP.
-	l.rtsp.tls, l.rtsp.muted = o.opt.TLS, &o.faults.muted
-	l.rtsp.accepted, l.rtsp.patch = o.counters.connection, l.live.ssrcs.patch
+	i.rtsp.tls, i.rtsp.muted = o.opt.TLS, &o.faults.muted
+	i.rtsp.accepted, i.rtsp.patch = o.counters.connection, i.live.ssrcs.patch
 	if o.opt.HTTP != "" {
-		if l.http, err = listen(o.opt.HTTP); err != nil {
+		if i.http, err = listen(o.opt.HTTP); err != nil {
 			return fmt.Errorf("bind HTTP: %w", err)
 		}
-		l.http.muted = &o.faults.muted
+		i.http.muted = &o.faults.muted
 	}
 	if o.opt.UDP {
-		l.udp, err = listenPair(l.rtsp.Addr().(*net.TCPAddr).IP)
+		i.udp, err = listenPair(i.rtsp.Addr().(*net.TCPAddr).IP)
 	}
 	return err
 }
 
 // listen is gortsplib's Listen hook. It creates the streams, which need a partly started server and must exist before
 // the first connection.
-func (l *originInstance) listen(_, _ string) (net.Listener, error) {
-	if err := l.addStreams(); err != nil {
-		l.closeStreams()
+func (i *originInstance) listen(_, _ string) (net.Listener, error) {
+	if err := i.addStreams(); err != nil {
+		i.closeStreams()
 		return nil, err
 	}
-	return l.rtsp, nil
+	return i.rtsp, nil
 }
 
-func (l *originInstance) addStreams() error {
+func (i *originInstance) addStreams() error {
 	for path, which := range map[string][]int{
 		clockPath: {video, audio}, "/live/video": {video}, "/live/radio": {audio},
 		vodPath: {video, audio},
 	} {
-		s, err := newStream(l.server, l.live.clip, which...)
+		s, err := newStream(i.server, i.live.clip, which...)
 		if err != nil {
 			return err
 		}
-		l.streams = append(l.streams, s)
-		l.handler.streams[path] = s
+		i.streams = append(i.streams, s)
+		i.handler.streams[path] = s
 		if path == vodPath {
 			err = s.makeVOD()
 		} else {
-			l.live.add(s)
+			i.live.add(s)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	for _, path := range l.handler.opt.Live {
-		l.handler.streams[path] = l.handler.streams[clockPath]
+	for _, path := range i.handler.opt.Live {
+		i.handler.streams[path] = i.handler.streams[clockPath]
 	}
 	return nil
 }
 
-func (l *originInstance) closeStreams() {
-	for _, s := range l.streams {
+func (i *originInstance) closeStreams() {
+	for _, s := range i.streams {
 		s.Close()
 	}
 }
 
 // run serves until ctx is done or the instance is killed.
-func (l *originInstance) run(ctx context.Context) error {
-	if err := l.server.Start(); err != nil {
-		l.closeListeners()
+func (i *originInstance) run(ctx context.Context) error {
+	if err := i.server.Start(); err != nil {
+		i.closeListeners()
 		return fmt.Errorf("start RTSP: %w", err)
 	}
-	l.log.Info("origin listening", zap.Stringer("addr", l.rtsp.Addr()))
+	i.log.Info("origin listening", zap.Stringer("addr", i.rtsp.Addr()))
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
-	work.Go(func() { l.closeListenersAfter(ctx) })
-	work.Go(func() { l.live.pace(ctx) })
-	work.Go(l.serveFiles)
+	work.Go(func() { i.closeListenersAfter(ctx) })
+	work.Go(func() { i.live.pace(ctx) })
+	work.Go(i.serveFiles)
 
-	err := l.server.Wait() // returns once the listener and all connections are closed
+	err := i.server.Wait() // returns once the listener and all connections are closed
 	cancel()
 	work.Wait()
-	l.closeStreams()
+	i.closeStreams()
 	if errors.Is(err, net.ErrClosed) {
 		return nil
 	}
 	return err
 }
 
-func (l *originInstance) closeListenersAfter(ctx context.Context) {
+func (i *originInstance) closeListenersAfter(ctx context.Context) {
 	<-ctx.Done()
-	l.closeListeners()
+	i.closeListeners()
 }
 
 // closeListeners closes the bound sockets, which makes the servers close their connections.
-func (l *originInstance) closeListeners() {
-	for _, s := range []*listener{l.rtsp, l.http} {
+func (i *originInstance) closeListeners() {
+	for _, s := range []*listener{i.rtsp, i.http} {
 		if s != nil {
 			s.Close()
 		}
 	}
-	if l.udp != nil {
-		l.udp.close()
+	if i.udp != nil {
+		i.udp.close()
 	}
 }
 
 // kill resets all connections and then closes the listeners.
-func (l *originInstance) kill() {
-	for _, s := range []*listener{l.rtsp, l.http} {
+func (i *originInstance) kill() {
+	for _, s := range []*listener{i.rtsp, i.http} {
 		if s != nil {
 			s.kill()
 		}
 	}
-	l.closeListeners()
+	i.closeListeners()
 }

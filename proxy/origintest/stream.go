@@ -86,44 +86,44 @@ func newPacketizers(c *clip) (n [tracks]packetizer) {
 
 // jump switches the track to unrelated RTP sequence numbers and timestamps. It returns a timestamp that is later than
 // all packets before the switch and earlier than all packets after it.
-func (n *packetizer) jump() (between uint32) {
-	between = n.last + 1<<27
-	n.seq, n.offset, n.last = uint16(rand.Uint32()), n.offset+1<<28, n.last+1<<28
-	n.packets, n.octets = 0, 0
+func (p *packetizer) jump() (between uint32) {
+	between = p.last + 1<<27
+	p.seq, p.offset, p.last = uint16(rand.Uint32()), p.offset+1<<28, p.last+1<<28
+	p.packets, p.octets = 0, 0
 	return between
 }
 
 // packetize returns the RTP packets of a sample. timestamp is relative to position 0.
-func (n *packetizer) packetize(s *sample, timestamp uint32) []*rtp.Packet {
-	n.last = n.offset + timestamp
+func (p *packetizer) packetize(s *sample, timestamp uint32) []*rtp.Packet {
+	p.last = p.offset + timestamp
 	packets := make([]*rtp.Packet, len(s.payloads))
 	for i, payload := range s.payloads {
 		packets[i] = &rtp.Packet{
 			Header: rtp.Header{
-				Version: 2, Marker: i == len(s.payloads)-1, PayloadType: n.payloadType,
-				SequenceNumber: n.seq, Timestamp: n.offset + timestamp,
+				Version: 2, Marker: i == len(s.payloads)-1, PayloadType: p.payloadType,
+				SequenceNumber: p.seq, Timestamp: p.offset + timestamp,
 			},
 			Payload: payload,
 		}
-		n.seq++
-		n.packets++
-		n.octets += uint32(len(payload))
+		p.seq++
+		p.packets++
+		p.octets += uint32(len(payload))
 	}
 	return packets
 }
 
 // report returns an RTCP sender report that maps the wall-clock time now to the given position in the stream.
 // gortsplib's own reports are not used, because the fraction of their NTP timestamp is wrong.
-func (n *packetizer) report(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
-	r := wrtp.SenderReport{SSRC: ssrc, Time: now, RTP: n.offset + ticks(position, n.clock),
-		Packets: n.packets, Octets: n.octets}
+func (p *packetizer) report(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
+	r := wrtp.SenderReport{SSRC: ssrc, Time: now, RTP: p.offset + ticks(position, p.clock),
+		Packets: p.packets, Octets: p.octets}
 	raw := rtcp.RawPacket(r.Append(nil, cname))
 	return &raw
 }
 
 // bye returns a sender report followed by a BYE (RFC 3550 §6.6). ffmpeg ignores a BYE alone as too short.
-func (n *packetizer) bye(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
-	raw := *n.report(ssrc, now, position).(*rtcp.RawPacket)
+func (p *packetizer) bye(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
+	raw := *p.report(ssrc, now, position).(*rtcp.RawPacket)
 	raw = wrtp.AppendBye(raw, ssrc)
 	return &raw
 }

@@ -104,8 +104,8 @@ func (p *vodPlayer) addPosition(u *base.URL, res *base.Response) {
 	res.Header[rtpInfo] = info.Marshal()
 }
 
-func (n *packetizer) info(u *base.URL, path string, track int, at time.Duration) *headers.RTPInfoEntry {
-	seq, timestamp := n.seq, n.offset+ticks(at, n.clock)
+func (p *packetizer) info(u *base.URL, path string, track int, at time.Duration) *headers.RTPInfoEntry {
+	seq, timestamp := p.seq, p.offset+ticks(at, p.clock)
 	control := base.URL{Scheme: u.Scheme, Host: u.Host, Path: path + "/trackID=" + strconv.Itoa(track)}
 	return &headers.RTPInfoEntry{URL: control.String(), SequenceNumber: &seq, Timestamp: &timestamp}
 }

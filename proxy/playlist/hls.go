@@ -150,35 +150,35 @@ type hlsParser struct {
 	expanded  int // total bytes produced by variable substitution
 }
 
-func (r *hlsParser) tag(tag, value string) {
-	h := r.hls
-	r.hlsOnly = r.hlsOnly || strings.HasPrefix(tag, "#EXT-X-")
+func (p *hlsParser) tag(tag, value string) {
+	h := p.hls
+	p.hlsOnly = p.hlsOnly || strings.HasPrefix(tag, "#EXT-X-")
 	switch tag {
 	case "#EXT-X-STREAM-INF":
 		h.Multivariant = true
-		r.variant, r.expectURI = Variant{
-			Bandwidth: r.bandwidth(value), Codecs: r.attribute(value, "CODECS"), Audio: r.attribute(value, "AUDIO"),
+		p.variant, p.expectURI = Variant{
+			Bandwidth: p.bandwidth(value), Codecs: p.attribute(value, "CODECS"), Audio: p.attribute(value, "AUDIO"),
 		}, true
 	case "#EXT-X-I-FRAME-STREAM-INF":
 		h.Multivariant = true
-		r.add(Variant{URI: r.attribute(value, "URI"), Bandwidth: r.bandwidth(value), IFrames: true})
+		p.add(Variant{URI: p.attribute(value, "URI"), Bandwidth: p.bandwidth(value), IFrames: true})
 	case "#EXT-X-MEDIA":
 		h.Multivariant = true
-		v := Variant{URI: r.attribute(value, "URI"), Rendition: true, Default: r.attribute(value, "DEFAULT") == "YES"}
-		if r.attribute(value, "TYPE") == "AUDIO" {
-			v.Audio = r.attribute(value, "GROUP-ID")
+		v := Variant{URI: p.attribute(value, "URI"), Rendition: true, Default: p.attribute(value, "DEFAULT") == "YES"}
+		if p.attribute(value, "TYPE") == "AUDIO" {
+			v.Audio = p.attribute(value, "GROUP-ID")
 		}
-		r.add(v)
+		p.add(v)
 	case "#EXT-X-DEFINE":
-		r.define(value)
+		p.define(value)
 	case "#EXT-X-TARGETDURATION":
 		h.Target = parseSeconds(value)
 	case "#EXT-X-MEDIA-SEQUENCE":
-		h.Sequence = r.number(tag, value)
+		h.Sequence = p.number(tag, value)
 	case "#EXT-X-DISCONTINUITY-SEQUENCE":
-		h.Discontinuity = r.number(tag, value)
+		h.Discontinuity = p.number(tag, value)
 	case "#EXT-X-SKIP":
-		h.Skipped = r.number(tag, r.attribute(value, "SKIPPED-SEGMENTS"))
+		h.Skipped = p.number(tag, p.attribute(value, "SKIPPED-SEGMENTS"))
 	case "#EXT-X-ENDLIST":
 		h.Ended, h.Stored = true, true
 	case "#EXT-X-PLAYLIST-TYPE":
@@ -187,45 +187,45 @@ func (r *hlsParser) tag(tag, value string) {
 	case "#EXT-X-INDEPENDENT-SEGMENTS":
 		h.Independent = true
 	case "#EXT-X-SERVER-CONTROL":
-		h.Blocks = r.attribute(value, "CAN-BLOCK-RELOAD") == "YES"
+		h.Blocks = p.attribute(value, "CAN-BLOCK-RELOAD") == "YES"
 	case "#EXT-X-PART-INF":
-		h.PartTarget = parseSeconds(r.attribute(value, "PART-TARGET"))
+		h.PartTarget = parseSeconds(p.attribute(value, "PART-TARGET"))
 	default:
-		r.segmentTag(tag, value)
+		p.segmentTag(tag, value)
 	}
 }
 
 // segmentTag parses a tag that applies to a segment or a partial segment.
-func (r *hlsParser) segmentTag(tag, value string) {
-	h := r.hls
+func (p *hlsParser) segmentTag(tag, value string) {
+	h := p.hls
 	switch tag {
 	case "#EXTINF":
 		length, _, _ := strings.Cut(value, ",")
-		r.segment.Length, r.expectURI = parseSeconds(length), true
+		p.segment.Length, p.expectURI = parseSeconds(length), true
 	case "#EXT-X-BYTERANGE":
-		r.segment.Size, r.segment.Offset, r.relativeRange = parseByteRange(value)
+		p.segment.Size, p.segment.Offset, p.relativeRange = parseByteRange(value)
 	case "#EXT-X-GAP":
-		r.segment.Gap = true
+		p.segment.Gap = true
 	case "#EXT-X-DISCONTINUITY":
-		r.segment.Break = true
+		p.segment.Break = true
 	case "#EXT-X-PROGRAM-DATE-TIME":
-		r.segment.Time = parseDateTime(value)
+		p.segment.Time = parseDateTime(value)
 	case "#EXT-X-KEY":
-		r.key(value)
+		p.key(value)
 	case "#EXT-X-MAP":
-		m := Range{URI: r.attribute(value, "URI")}
-		m.Size, m.Offset, _ = parseByteRange(r.attribute(value, "BYTERANGE"))
-		r.segment.Break = r.segment.Break || r.init >= 0 && h.Inits[r.init] == m
+		m := Range{URI: p.attribute(value, "URI")}
+		m.Size, m.Offset, _ = parseByteRange(p.attribute(value, "BYTERANGE"))
+		p.segment.Break = p.segment.Break || p.init >= 0 && h.Inits[p.init] == m
 		h.Inits = append(h.Inits, m)
-		r.init, r.initKeys = len(h.Inits)-1, r.keys
+		p.init, p.initKeys = len(h.Inits)-1, p.keys
 	case "#EXT-X-PART":
 		h.Parts = append(h.Parts, PartialSegment{
-			r.attribute(value, "URI"), r.attribute(value, "GAP") == "YES", parseSeconds(r.attribute(value, "DURATION")),
+			p.attribute(value, "URI"), p.attribute(value, "GAP") == "YES", parseSeconds(p.attribute(value, "DURATION")),
 		})
 		h.Open++
 	case "#EXT-X-PRELOAD-HINT":
-		uri := r.attribute(value, "URI")
-		if r.attribute(value, "TYPE") == "PART" {
+		uri := p.attribute(value, "URI")
+		if p.attribute(value, "TYPE") == "PART" {
 			h.Hint = uri
 		}
 		h.Hints = append(h.Hints, uri)
@@ -233,74 +233,74 @@ func (r *hlsParser) segmentTag(tag, value string) {
 }
 
 // uri handles a URI line, which completes a variant or a segment.
-func (r *hlsParser) uri(uri string) {
-	h := r.hls
+func (p *hlsParser) uri(uri string) {
+	h := p.hls
 	if h.Multivariant {
-		r.variant.URI = uri
-		r.add(r.variant)
-		r.variant, r.expectURI = Variant{}, false
+		p.variant.URI = uri
+		p.add(p.variant)
+		p.variant, p.expectURI = Variant{}, false
 		return
 	}
-	s := r.segment
-	s.URI, s.Init, s.Locks, s.InitLocks = uri, r.init, r.keys, r.initKeys
+	s := p.segment
+	s.URI, s.Init, s.Locks, s.InitLocks = uri, p.init, p.keys, p.initKeys
 	// A byte range without an offset follows the previous one (RFC 8216 §4.3.2.2).
-	if n := len(h.Segments); r.relativeRange && n > 0 && h.Segments[n-1].URI == uri {
+	if n := len(h.Segments); p.relativeRange && n > 0 && h.Segments[n-1].URI == uri {
 		s.Offset = h.Segments[n-1].Offset + h.Segments[n-1].Size
 	}
 	h.Segments = append(h.Segments, s)
-	r.segment, r.relativeRange, r.expectURI, h.Open = MediaSegment{}, false, false, 0
+	p.segment, p.relativeRange, p.expectURI, h.Open = MediaSegment{}, false, false, 0
 }
 
 // maxKeyFormats bounds the number of keys that apply to one segment.
 const maxKeyFormats = 4
 
 // key parses EXT-X-KEY. The new key replaces only the previous key of the same format.
-func (r *hlsParser) key(value string) {
+func (p *hlsParser) key(value string) {
 	k := EncryptionKey{
-		r.attribute(value, "METHOD"), r.attribute(value, "KEYFORMAT"), r.attribute(value, "URI"),
-		r.attribute(value, "IV"),
+		p.attribute(value, "METHOD"), p.attribute(value, "KEYFORMAT"), p.attribute(value, "URI"),
+		p.attribute(value, "IV"),
 	}
 	if k.Method == "NONE" {
-		r.keys = nil
+		p.keys = nil
 		return
 	}
 	if k.Format == "" {
 		k.Format = "identity"
 	}
-	others := slices.DeleteFunc(slices.Clone(r.keys), func(o EncryptionKey) bool { return o.Format == k.Format })
+	others := slices.DeleteFunc(slices.Clone(p.keys), func(o EncryptionKey) bool { return o.Format == k.Format })
 	if len(others) < maxKeyFormats {
-		r.keys = append(others, k)
+		p.keys = append(others, k)
 	}
 }
 
-func (r *hlsParser) add(v Variant) {
+func (p *hlsParser) add(v Variant) {
 	if v.URI != "" { // muxed renditions have no URI
-		r.hls.Variants = append(r.hls.Variants, v)
+		p.hls.Variants = append(p.hls.Variants, v)
 	}
 }
 
-func (r *hlsParser) bandwidth(list string) int64 { return parseBitrate(r.attribute(list, "BANDWIDTH")) }
+func (p *hlsParser) bandwidth(list string) int64 { return parseBitrate(p.attribute(list, "BANDWIDTH")) }
 
 // attribute returns the value of one attribute in an attribute list, or "".
-func (r *hlsParser) attribute(list, name string) string {
+func (p *hlsParser) attribute(list, name string) string {
 	for n, v := range attributes(list) {
 		if n == name {
-			return r.expand(v)
+			return p.expand(v)
 		}
 	}
 	return ""
 }
 
 // number parses the leading digits of s, and ignores the rest as players do.
-func (r *hlsParser) number(tag, s string) uint64 {
+func (p *hlsParser) number(tag, s string) uint64 {
 	digits := len(s) - len(strings.TrimLeft(s, "0123456789"))
-	r.hls.Misnumbered = r.hls.Misnumbered || digits == 0 || digits < len(s)
+	p.hls.Misnumbered = p.hls.Misnumbered || digits == 0 || digits < len(s)
 	if digits == 0 {
 		return 0
 	}
 	n, err := strconv.ParseUint(s[:digits], 10, 64)
-	if r.err == nil && (err != nil || n > MaxSequence) {
-		r.err = fmt.Errorf("%s: %.40q is out of range", tag, s)
+	if p.err == nil && (err != nil || n > MaxSequence) {
+		p.err = fmt.Errorf("%s: %.40q is out of range", tag, s)
 	}
 	return n
 }
@@ -329,21 +329,21 @@ const (
 
 // define parses EXT-X-DEFINE. The values of IMPORT and QUERYPARAM variables are unknown here, so URIs keep their
 // "{$name}" references.
-func (r *hlsParser) define(list string) {
-	name, value := r.attribute(list, "NAME"), r.attribute(list, "VALUE")
-	if name != "" && len(name) <= maxName && len(value) <= maxVariable && len(r.variables) < 2*maxVariables {
-		r.variables = append(r.variables, "{$"+name+"}", value)
-		r.replacer = strings.NewReplacer(r.variables...)
+func (p *hlsParser) define(list string) {
+	name, value := p.attribute(list, "NAME"), p.attribute(list, "VALUE")
+	if name != "" && len(name) <= maxName && len(value) <= maxVariable && len(p.variables) < 2*maxVariables {
+		p.variables = append(p.variables, "{$"+name+"}", value)
+		p.replacer = strings.NewReplacer(p.variables...)
 	}
 }
 
 // expand substitutes EXT-X-DEFINE variables in s. Once the expanded strings of a playlist exceed MaxSize in total, it
 // returns s unchanged.
-func (r *hlsParser) expand(s string) string {
-	if r.replacer == nil || len(s) > maxURI || r.expanded > MaxSize || !strings.Contains(s, "{$") {
+func (p *hlsParser) expand(s string) string {
+	if p.replacer == nil || len(s) > maxURI || p.expanded > MaxSize || !strings.Contains(s, "{$") {
 		return s
 	}
-	t := r.replacer.Replace(s)
-	r.expanded += len(t)
+	t := p.replacer.Replace(s)
+	p.expanded += len(t)
 	return t
 }

@@ -102,119 +102,119 @@ type mpdParser struct {
 	folders  map[string]bool  // the set of DASH.Folders
 }
 
-func (w *mpdParser) begin(e xml.StartElement) {
+func (p *mpdParser) begin(e xml.StartElement) {
 	name := e.Name.Local
 	switch name {
 	case "MPD":
-		w.root(e)
+		p.root(e)
 	case "Period":
-		w.enter(inPeriod)
-		w.mpd.Period = cmp.Or(attrValue(e, "id"), attrValue(e, "start"))
+		p.enter(inPeriod)
+		p.mpd.Period = cmp.Or(attrValue(e, "id"), attrValue(e, "start"))
 	case "AdaptationSet":
-		w.enter(inAdaptationSet)
-		w.content = contentOf(e)
+		p.enter(inAdaptationSet)
+		p.content = contentOf(e)
 	case "Representation":
-		w.enter(inRepresentation)
-		w.id, w.bandwidth, w.hasSegmentList = attrValue(e, "id"), attrValue(e, "bandwidth"), false
+		p.enter(inRepresentation)
+		p.id, p.bandwidth, p.hasSegmentList = attrValue(e, "id"), attrValue(e, "bandwidth"), false
 		content := contentOf(e)
 		if content == "" {
-			content = w.content
+			content = p.content
 		}
-		if len(w.maxRates) < maxFolders {
-			w.maxRates[content] = max(w.maxRates[content], parseBitrate(w.bandwidth))
+		if len(p.maxRates) < maxFolders {
+			p.maxRates[content] = max(p.maxRates[content], parseBitrate(p.bandwidth))
 		}
 	case "BaseURL":
-		w.inBase = w.base[w.level] == "" // later BaseURLs are alternatives
+		p.inBase = p.base[p.level] == "" // later BaseURLs are alternatives
 	case "SegmentTemplate", "SegmentList":
-		w.template(e)
+		p.template(e)
 	case "S":
-		w.segment(attrValue(e, "d"))
+		p.segment(attrValue(e, "d"))
 	case "SegmentURL":
-		w.hasSegmentList = true
-		w.addFolder(attrValue(e, "media"))
+		p.hasSegmentList = true
+		p.addFolder(attrValue(e, "media"))
 	}
-	w.hashElement(e)
+	p.hashElement(e)
 }
 
 // hashElement adds an element and its attributes to DASH.Sum.
-func (w *mpdParser) hashElement(e xml.StartElement) {
-	io.WriteString(w.hash, e.Name.Local) //nolint:errcheck // a hash never fails
+func (p *mpdParser) hashElement(e xml.StartElement) {
+	io.WriteString(p.hash, e.Name.Local) //nolint:errcheck // a hash never fails
 	for _, a := range e.Attr {
 		switch a.Name.Local {
 		// These attributes are not hashed, because they may hold access tokens or the current time.
 		case "media", "initialization", "index", "sourceURL", "href", "schemaLocation", "publishTime":
 		default:
-			io.WriteString(w.hash, " "+a.Name.Local+"="+a.Value) //nolint:errcheck // a hash never fails
+			io.WriteString(p.hash, " "+a.Name.Local+"="+a.Value) //nolint:errcheck // a hash never fails
 		}
 	}
 }
 
-func (w *mpdParser) root(e xml.StartElement) {
-	w.mpd = &DASH{Live: attrValue(e, "type") == "dynamic", Update: xsDuration(attrValue(e, "minimumUpdatePeriod")),
+func (p *mpdParser) root(e xml.StartElement) {
+	p.mpd = &DASH{Live: attrValue(e, "type") == "dynamic", Update: xsDuration(attrValue(e, "minimumUpdatePeriod")),
 		Segment: xsDuration(attrValue(e, "maxSegmentDuration")),
 		Born:    parseDateTime(attrValue(e, "availabilityStartTime"))}
-	w.hash = fnv.New64a()
-	w.hasMaxDuration, w.maxRates, w.folders = w.mpd.Segment > 0, map[string]int64{}, map[string]bool{}
+	p.hash = fnv.New64a()
+	p.hasMaxDuration, p.maxRates, p.folders = p.mpd.Segment > 0, map[string]int64{}, map[string]bool{}
 }
 
 // enter records that the parser has entered an MPD element at the given nesting level. It clears the base URLs, segment
 // templates and timescales that earlier elements set at that level or deeper.
-func (w *mpdParser) enter(level int) {
-	w.level = level
+func (p *mpdParser) enter(level int) {
+	p.level = level
 	for i := level; i < levels; i++ {
-		w.base[i], w.media[i], w.init[i], w.scale[i] = "", "", "", 0
+		p.base[i], p.media[i], p.init[i], p.scale[i] = "", "", "", 0
 	}
 }
 
-func (w *mpdParser) end(name string) {
+func (p *mpdParser) end(name string) {
 	switch name {
 	case "Representation":
-		if !w.hasSegmentList {
-			w.addFolder(innermost(w.media))
-			if first := innermost(w.init); first != "" {
-				w.addFolder(first)
+		if !p.hasSegmentList {
+			p.addFolder(innermost(p.media))
+			if first := innermost(p.init); first != "" {
+				p.addFolder(first)
 			}
 		}
-		w.level = inAdaptationSet
+		p.level = inAdaptationSet
 	case "AdaptationSet":
-		w.level = inPeriod
+		p.level = inPeriod
 	case "Period":
-		w.endPeriod()
-		w.level = inMPD
+		p.endPeriod()
+		p.level = inMPD
 	case "BaseURL":
-		w.inBase = false
+		p.inBase = false
 	}
 }
 
-func (w *mpdParser) text(s string) {
-	if s = strings.TrimSpace(s); w.inBase && len(w.base[w.level])+len(s) <= maxURI {
-		w.base[w.level] += s
+func (p *mpdParser) text(s string) {
+	if s = strings.TrimSpace(s); p.inBase && len(p.base[p.level])+len(s) <= maxURI {
+		p.base[p.level] += s
 	}
 }
 
 // template parses a SegmentTemplate or SegmentList. Absent attributes are inherited from outer levels.
-func (w *mpdParser) template(e xml.StartElement) {
-	w.media[w.level], w.init[w.level] = attrValue(e, "media"), attrValue(e, "initialization")
+func (p *mpdParser) template(e xml.StartElement) {
+	p.media[p.level], p.init[p.level] = attrValue(e, "media"), attrValue(e, "initialization")
 	if n, err := strconv.ParseFloat(attrValue(e, "timescale"), 64); err == nil && n > 0 {
-		w.scale[w.level] = n
+		p.scale[p.level] = n
 	}
-	w.segment(attrValue(e, "duration"))
+	p.segment(attrValue(e, "duration"))
 }
 
 // segment raises DASH.Segment, the longest segment duration, to the given duration if that is longer. ticks is in
 // timescale units.
-func (w *mpdParser) segment(ticks string) {
+func (p *mpdParser) segment(ticks string) {
 	n, err := strconv.ParseFloat(ticks, 64)
-	if err != nil || !(n > 0) || w.hasMaxDuration {
+	if err != nil || !(n > 0) || p.hasMaxDuration {
 		return
 	}
 	scale := 1.0
-	for _, s := range w.scale[:w.level+1] {
+	for _, s := range p.scale[:p.level+1] {
 		if s > 0 {
 			scale = s
 		}
 	}
-	w.mpd.Segment = max(w.mpd.Segment, time.Duration(min(n/scale, MaxDuration.Seconds())*float64(time.Second)))
+	p.mpd.Segment = max(p.mpd.Segment, time.Duration(min(n/scale, MaxDuration.Seconds())*float64(time.Second)))
 }
 
 // innermost returns the segment URL template of the most deeply nested MPD element that has one.
@@ -229,29 +229,29 @@ func innermost(templates [levels]string) (template string) {
 
 // addFolder adds the directory of a segment URL to DASH.Folders. If the URL, media, is empty, it uses the current
 // Representation's BaseURL. It skips directories whose names vary per segment.
-func (w *mpdParser) addFolder(media string) {
+func (p *mpdParser) addFolder(media string) {
 	uri := ""
-	for _, b := range w.base {
+	for _, b := range p.base {
 		uri = resolveRef(uri, b)
 	}
-	uri = resolveRef(uri, strings.NewReplacer("$RepresentationID$", w.id, "$Bandwidth$", w.bandwidth).Replace(media))
-	w.mpd.Beside = w.mpd.Beside || uri != "" && !strings.Contains(uri, "/")
+	uri = resolveRef(uri, strings.NewReplacer("$RepresentationID$", p.id, "$Bandwidth$", p.bandwidth).Replace(media))
+	p.mpd.Beside = p.mpd.Beside || uri != "" && !strings.Contains(uri, "/")
 	uri = uri[:strings.LastIndexByte(uri, '/')+1]
-	if uri != "" && len(uri) <= maxURI && !strings.Contains(uri, "$") && len(w.mpd.Folders) < maxFolders &&
-		!w.folders[uri] {
-		w.folders[uri] = true
-		w.mpd.Folders = append(w.mpd.Folders, uri)
+	if uri != "" && len(uri) <= maxURI && !strings.Contains(uri, "$") && len(p.mpd.Folders) < maxFolders &&
+		!p.folders[uri] {
+		p.folders[uri] = true
+		p.mpd.Folders = append(p.mpd.Folders, uri)
 	}
 }
 
 // endPeriod updates DASH.Bandwidth at the end of a Period.
-func (w *mpdParser) endPeriod() {
+func (p *mpdParser) endPeriod() {
 	var sum int64
-	for _, r := range w.maxRates {
+	for _, r := range p.maxRates {
 		sum += r
 	}
-	w.mpd.Bandwidth = max(w.mpd.Bandwidth, min(sum, MaxRate))
-	clear(w.maxRates)
+	p.mpd.Bandwidth = max(p.mpd.Bandwidth, min(sum, MaxRate))
+	clear(p.maxRates)
 }
 
 // resolveRef resolves ref against base (RFC 3986 §5.2), without removing dot segments.

@@ -180,68 +180,68 @@ type try struct {
 	cleanups []func()
 }
 
-func (o *try) Cleanup(f func()) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.cleanups = append(o.cleanups, f)
+func (t *try) Cleanup(f func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cleanups = append(t.cleanups, f)
 }
 
-func (o *try) tidy() {
+func (t *try) tidy() {
 	for {
-		o.mu.Lock()
-		n := len(o.cleanups)
+		t.mu.Lock()
+		n := len(t.cleanups)
 		if n == 0 {
-			o.mu.Unlock()
+			t.mu.Unlock()
 			return
 		}
-		f := o.cleanups[n-1]
-		o.cleanups = o.cleanups[:n-1]
-		o.mu.Unlock()
+		f := t.cleanups[n-1]
+		t.cleanups = t.cleanups[:n-1]
+		t.mu.Unlock()
 		f()
 	}
 }
 
-func (o *try) Failed() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.failed
+func (t *try) Failed() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.failed
 }
 
-func (o *try) Fail() {
-	o.mu.Lock()
-	o.failed = true
-	o.mu.Unlock()
-	if o.last {
-		o.TB.Fail()
+func (t *try) Fail() {
+	t.mu.Lock()
+	t.failed = true
+	t.mu.Unlock()
+	if t.last {
+		t.TB.Fail()
 	}
 }
 
-func (o *try) FailNow() {
-	o.Fail()
+func (t *try) FailNow() {
+	t.Fail()
 	runtime.Goexit()
 }
 
-func (o *try) Error(args ...any) {
-	o.TB.Helper()
-	o.TB.Log(fmt.Sprint(args...))
-	o.Fail()
+func (t *try) Error(args ...any) {
+	t.TB.Helper()
+	t.TB.Log(fmt.Sprint(args...))
+	t.Fail()
 }
 
-func (o *try) Errorf(format string, args ...any) {
-	o.TB.Helper()
-	o.TB.Logf(format, args...)
-	o.Fail()
+func (t *try) Errorf(format string, args ...any) {
+	t.TB.Helper()
+	t.TB.Logf(format, args...)
+	t.Fail()
 }
 
-func (o *try) Fatal(args ...any) {
-	o.TB.Helper()
-	o.Error(args...)
+func (t *try) Fatal(args ...any) {
+	t.TB.Helper()
+	t.Error(args...)
 	runtime.Goexit()
 }
 
-func (o *try) Fatalf(format string, args ...any) {
-	o.TB.Helper()
-	o.Errorf(format, args...)
+func (t *try) Fatalf(format string, args ...any) {
+	t.TB.Helper()
+	t.Errorf(format, args...)
 	runtime.Goexit()
 }
 

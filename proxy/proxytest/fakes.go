@@ -83,53 +83,53 @@ type AdmitterCalls struct{ Accepts, Leaves, Checks, Admits, Offences, Closes int
 var _ proxy.Admitter = (*FakeAdmitter)(nil)
 
 // Count returns the number of calls so far.
-func (g *FakeAdmitter) Count() AdmitterCalls {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.count
+func (a *FakeAdmitter) Count() AdmitterCalls {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.count
 }
 
 // Tickets returns all issued tickets, in order.
-func (g *FakeAdmitter) Tickets() []*Ticket {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return slices.Clone(g.tickets)
+func (a *FakeAdmitter) Tickets() []*Ticket {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.Clone(a.tickets)
 }
 
 // Accept implements [proxy.Admitter]. Every call of leave is counted.
-func (g *FakeAdmitter) Accept(netip.Addr) (leave func(), err error) {
-	g.add(&g.count.Accepts)
-	if g.RefuseAccept != nil {
-		return nil, g.RefuseAccept
+func (a *FakeAdmitter) Accept(netip.Addr) (leave func(), err error) {
+	a.add(&a.count.Accepts)
+	if a.RefuseAccept != nil {
+		return nil, a.RefuseAccept
 	}
-	return func() { g.add(&g.count.Leaves) }, nil
+	return func() { a.add(&a.count.Leaves) }, nil
 }
 
 // Check implements proxy.Admitter.
-func (g *FakeAdmitter) Check(context.Context, *proxy.Viewer) error {
-	g.add(&g.count.Checks)
-	return g.RefuseCheck
+func (a *FakeAdmitter) Check(context.Context, *proxy.Viewer) error {
+	a.add(&a.count.Checks)
+	return a.RefuseCheck
 }
 
 // Offend implements proxy.Admitter.
-func (g *FakeAdmitter) Offend(netip.Addr, proxy.Reason) { g.add(&g.count.Offences) }
+func (a *FakeAdmitter) Offend(netip.Addr, proxy.Reason) { a.add(&a.count.Offences) }
 
 // Admit implements proxy.Admitter.
-func (g *FakeAdmitter) Admit(_ context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
-	g.add(&g.count.Admits)
-	if g.RefuseAdmit != nil {
-		return nil, g.RefuseAdmit
+func (a *FakeAdmitter) Admit(_ context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
+	a.add(&a.count.Admits)
+	if a.RefuseAdmit != nil {
+		return nil, a.RefuseAdmit
 	}
-	t := &Ticket{Viewer: v, admitter: g}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.tickets = append(g.tickets, t)
+	t := &Ticket{Viewer: v, admitter: a}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.tickets = append(a.tickets, t)
 	return t, nil
 }
 
-func (g *FakeAdmitter) add(n *int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (a *FakeAdmitter) add(n *int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	*n++
 }
 

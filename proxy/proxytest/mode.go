@@ -54,9 +54,9 @@ func TestMode(t *testing.T, build func(proxy.Env) (proxy.Mode, error)) {
 }
 
 // check runs the test, and then checks for leaked goroutines.
-func (p conformanceTest) check(t testing.TB, build buildFunc) {
+func (c conformanceTest) check(t testing.TB, build buildFunc) {
 	before := goleak.IgnoreCurrent()
-	p.run(t, build)
+	c.run(t, build)
 	if t.Failed() {
 		return // a failed test may well leak
 	}
@@ -104,26 +104,26 @@ func newModeFixture(t testing.TB, build buildFunc, env proxy.Env) *modeFixture {
 	}
 }
 
-func (r *modeFixture) start() {
+func (f *modeFixture) start() {
 	ctx, cancel := context.WithCancel(context.Background())
-	r.cancel = cancel
-	r.t.Cleanup(cancel) // in case the test fails before stop
-	go r.run(ctx)
+	f.cancel = cancel
+	f.t.Cleanup(cancel) // in case the test fails before stop
+	go f.run(ctx)
 }
 
-func (r *modeFixture) run(ctx context.Context) { r.done <- r.mode.Run(ctx) }
+func (f *modeFixture) run(ctx context.Context) { f.done <- f.mode.Run(ctx) }
 
 // stop cancels Run and waits for it to return.
-func (r *modeFixture) stop() {
-	r.t.Helper()
-	r.cancel()
+func (f *modeFixture) stop() {
+	f.t.Helper()
+	f.cancel()
 	select {
-	case err := <-r.done:
+	case err := <-f.done:
 		if err != nil {
-			r.t.Errorf("Run = %v, want nil: cancellation is not an error", err)
+			f.t.Errorf("Run = %v, want nil: cancellation is not an error", err)
 		}
-	case <-time.After(timeoutOf(r.t)):
-		r.t.Fatalf("Run still blocks %v after its context is done", timeoutOf(r.t))
+	case <-time.After(timeoutOf(f.t)):
+		f.t.Fatalf("Run still blocks %v after its context is done", timeoutOf(f.t))
 	}
 }
 
@@ -205,17 +205,17 @@ type strictRegisterer struct {
 	t testing.TB
 }
 
-func (w *strictRegisterer) Register(c prometheus.Collector) error {
-	err := w.Registerer.Register(c)
+func (r *strictRegisterer) Register(c prometheus.Collector) error {
+	err := r.Registerer.Register(c)
 	if err != nil {
-		w.t.Errorf("register metric: %v", err)
+		r.t.Errorf("register metric: %v", err)
 	}
 	return err
 }
 
-func (w *strictRegisterer) MustRegister(cs ...prometheus.Collector) {
+func (r *strictRegisterer) MustRegister(cs ...prometheus.Collector) {
 	for _, c := range cs {
-		w.Register(c) //nolint:errcheck // Register has failed the test
+		r.Register(c) //nolint:errcheck // Register has failed the test
 	}
 }
 

@@ -34,8 +34,8 @@ func testHTTPResponds(t testing.TB, build buildFunc) {
 }
 
 // getHTTP requests a canonical path and returns the status code. Any response is acceptable, but there must be one.
-func (r *modeFixture) getHTTP(method, path string) int {
-	r.t.Helper()
+func (f *modeFixture) getHTTP(method, path string) int {
+	f.t.Helper()
 	v := &proxy.Viewer{
 		Addr: netip.MustParseAddrPort("127.0.0.1:40000"), Protocol: "http", Path: strings.TrimSuffix(path, "/"),
 	}
@@ -51,16 +51,16 @@ func (r *modeFixture) getHTTP(method, path string) int {
 	}).WithContext(ctx)
 	rec := &httptest.ResponseRecorder{HeaderMap: http.Header{}, Body: new(bytes.Buffer)} // Code stays 0 until it is set
 	panicked := make(chan string, 1)
-	go serveHTTP(r.mode, rec, req, panicked)
+	go serveHTTP(f.mode, rec, req, panicked)
 	select {
 	case p := <-panicked:
 		if p != "" {
-			r.t.Errorf("%s %.60q panics: %s", method, path, p)
+			f.t.Errorf("%s %.60q panics: %s", method, path, p)
 		} else if rec.Code == 0 {
-			r.t.Errorf("%s %.60q got no response", method, path)
+			f.t.Errorf("%s %.60q got no response", method, path)
 		}
-	case <-time.After(timeoutOf(r.t)):
-		r.t.Fatalf("%s %.60q got no response within %v", method, path, timeoutOf(r.t))
+	case <-time.After(timeoutOf(f.t)):
+		f.t.Fatalf("%s %.60q got no response within %v", method, path, timeoutOf(f.t))
 	}
 	return rec.Code
 }
@@ -105,10 +105,10 @@ func helloRoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // waitTicketsClosed fails the test unless every ticket gets closed.
-func (r *modeFixture) waitTicketsClosed() {
-	r.t.Helper()
-	WaitFor(r.t, "every ticket is closed", func() bool {
-		for _, ticket := range r.gate.Tickets() {
+func (f *modeFixture) waitTicketsClosed() {
+	f.t.Helper()
+	WaitFor(f.t, "every ticket is closed", func() bool {
+		for _, ticket := range f.gate.Tickets() {
 			if ticket.Closes() == 0 {
 				return false
 			}

@@ -26,17 +26,17 @@ type rtspViewer struct {
 }
 
 // connect connects a viewer whose first request is a DESCRIBE of path.
-func (r *modeFixture) connect(path string) *rtspViewer {
-	r.t.Helper()
-	client, c := RTSPConn(r.t, fmt.Sprintf(describe, path))
+func (f *modeFixture) connect(path string) *rtspViewer {
+	f.t.Helper()
+	client, c := RTSPConn(f.t, fmt.Sprintf(describe, path))
 	ctx, cancel := context.WithCancel(context.Background())
-	r.t.Cleanup(cancel) // in case the test fails early
+	f.t.Cleanup(cancel) // in case the test fails early
 	w := &rtspViewer{
-		Player: NewPlayer(r.t, client, "rtsp://edge.example/"+path), fixture: r, served: c, cancel: cancel,
+		Player: NewPlayer(f.t, client, "rtsp://edge.example/"+path), fixture: f, served: c, cancel: cancel,
 		done: make(chan string, 1),
 	}
 	w.CSeq = 7
-	go serveRTSP(ctx, r.mode, c, w.done)
+	go serveRTSP(ctx, f.mode, c, w.done)
 	return w
 }
 
@@ -46,63 +46,63 @@ func serveRTSP(ctx context.Context, h proxy.Handler, c *proxy.RTSPConn, done cha
 }
 
 // expectEnd fails the test unless ServeRTSP returns and has closed the connection.
-func (w *rtspViewer) expectEnd(after string) {
-	t := w.T
+func (v *rtspViewer) expectEnd(after string) {
+	t := v.T
 	t.Helper()
 	select {
-	case p := <-w.done:
+	case p := <-v.done:
 		if p != "" {
 			t.Errorf("ServeRTSP panics: %s", p)
 		}
 	case <-time.After(timeoutOf(t)):
 		t.Fatalf("ServeRTSP still blocks %v after %s", timeoutOf(t), after)
 	}
-	if !w.served.Conn.(*replayConn).closed.Load() {
+	if !v.served.Conn.(*replayConn).closed.Load() {
 		t.Errorf("ServeRTSP has returned after %s, but the connection is open", after)
 	}
-	w.cancel()
-	w.Conn.Close()
+	v.cancel()
+	v.Conn.Close()
 }
 
 // response reads the response to the last request, and checks its CSeq.
-func (w *rtspViewer) response() *wire.Response {
-	w.T.Helper()
-	res := w.ReadResponse()
-	if got, want := res.Header.Get("CSeq"), fmt.Sprint(w.CSeq); got != want {
-		w.T.Errorf("response %d has CSeq %q, want %q", res.Code, got, want)
+func (v *rtspViewer) response() *wire.Response {
+	v.T.Helper()
+	res := v.ReadResponse()
+	if got, want := res.Header.Get("CSeq"), fmt.Sprint(v.CSeq); got != want {
+		v.T.Errorf("response %d has CSeq %q, want %q", res.Code, got, want)
 	}
 	return res
 }
 
-func (w *rtspViewer) request(method, url string, header ...string) *wire.Response {
-	w.T.Helper()
-	w.Send(method, url, header...)
-	return w.response()
+func (v *rtspViewer) request(method, url string, header ...string) *wire.Response {
+	v.T.Helper()
+	v.Send(method, url, header...)
+	return v.response()
 }
 
 // expectRefusal fails the test unless the first request gets an error, or is passed to the next mode.
-func (w *rtspViewer) expectRefusal() {
-	t := w.T
+func (v *rtspViewer) expectRefusal() {
+	t := v.T
 	t.Helper()
-	switch res := w.response(); {
-	case res.Code == StatusNextHandler && len(w.fixture.next.RTSP()) > 0:
+	switch res := v.response(); {
+	case res.Code == StatusNextHandler && len(v.fixture.next.RTSP()) > 0:
 	case res.Code < 400:
 		t.Errorf("DESCRIBE without an origin got %d %s, want 400 or more", res.Code, res.Phrase)
 	}
 }
 
 // discard reads and drops one RTSP message. It closes done afterward, or when the connection ends.
-func (w *rtspViewer) discard(done chan<- struct{}) {
+func (v *rtspViewer) discard(done chan<- struct{}) {
 	defer close(done)
-	_, _ = w.In.Next()
+	_, _ = v.In.Next()
 }
 
 // expectError reads until the connection ends, and fails the test on anything but error responses.
-func (w *rtspViewer) expectError() {
-	t := w.T
+func (v *rtspViewer) expectError() {
+	t := v.T
 	t.Helper()
 	for {
-		m, err := w.In.Next()
+		m, err := v.In.Next()
 		var timeout net.Error
 		switch res, ok := m.(*wire.Response); {
 		case errors.As(err, &timeout) && timeout.Timeout():
@@ -118,10 +118,10 @@ func (w *rtspViewer) expectError() {
 }
 
 // setup reads the DESCRIBE response and sets up the first track. It returns the last response's status code.
-func (w *rtspViewer) setup() (url string, code int) {
-	t := w.T
+func (v *rtspViewer) setup() (url string, code int) {
+	t := v.T
 	t.Helper()
-	res := w.response()
+	res := v.response()
 	if res.Code != 200 {
 		return "", res.Code
 	}
@@ -137,20 +137,20 @@ func (w *rtspViewer) setup() (url string, code int) {
 	if !strings.Contains(track, "://") {
 		track = strings.TrimSuffix(url, "/") + "/" + track
 	}
-	res = w.request("SETUP", track, "Transport", OverTCP)
-	w.SaveSession(res)
+	res = v.request("SETUP", track, "Transport", OverTCP)
+	v.SaveSession(res)
 	return url, res.Code
 }
 
 // expectMedia sends PLAY, and fails the test unless media arrives.
-func (w *rtspViewer) expectMedia(url string) {
-	t := w.T
+func (v *rtspViewer) expectMedia(url string) {
+	t := v.T
 	t.Helper()
-	if res := w.request("PLAY", url); res.Code != 200 {
+	if res := v.request("PLAY", url); res.Code != 200 {
 		t.Fatalf("PLAY got %d %s", res.Code, res.Phrase)
 	}
 	for {
-		m, err := w.In.Next()
+		m, err := v.In.Next()
 		if err != nil {
 			t.Fatalf("nothing is played: %v", err)
 		}

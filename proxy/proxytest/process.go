@@ -115,19 +115,19 @@ type TailBuffer struct {
 }
 
 // Write implements io.Writer.
-func (o *TailBuffer) Write(b []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.b = append(o.b, b...)
-	if more := len(o.b) - 256<<10; more > 0 {
-		o.b = bytes.Clone(o.b[more:])
+func (t *TailBuffer) Write(b []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.b = append(t.b, b...)
+	if more := len(t.b) - 256<<10; more > 0 {
+		t.b = bytes.Clone(t.b[more:])
 	}
 	return len(b), nil
 }
 
 // String returns the retained output.
-func (o *TailBuffer) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return string(o.b)
+func (t *TailBuffer) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return string(t.b)
 }

@@ -17,32 +17,32 @@ type ClockMapping struct {
 }
 
 // Duration converts a signed 32-bit difference of timestamps to a duration.
-func (s *ClockMapping) Duration(n uint32) time.Duration {
-	return time.Duration(int64(int32(n)) * int64(time.Second) / int64(s.Rate))
+func (m *ClockMapping) Duration(n uint32) time.Duration {
+	return time.Duration(int64(int32(n)) * int64(time.Second) / int64(m.Rate))
 }
 
 // Time returns the time of a timestamp that is within 2^31 ticks of TS.
-func (s *ClockMapping) Time(ts uint32) time.Time { return s.At.Add(s.Duration(ts - s.TS)) }
+func (m *ClockMapping) Time(ts uint32) time.Time { return m.At.Add(m.Duration(ts - m.TS)) }
 
 // Timestamp is the inverse of Time.
-func (s *ClockMapping) Timestamp(at time.Time) uint32 {
-	d := at.Sub(s.At)
+func (m *ClockMapping) Timestamp(at time.Time) uint32 {
+	d := at.Sub(m.At)
 	sec, rest := int64(d/time.Second), int64(d%time.Second)
-	return s.TS + uint32(sec*int64(s.Rate)+rest*int64(s.Rate)/int64(time.Second))
+	return m.TS + uint32(sec*int64(m.Rate)+rest*int64(m.Rate)/int64(time.Second))
 }
 
 // Splice continues the track with a new source, whose first packet has sequence number inSeq and timestamp inTS. That
 // packet gets the outgoing timestamp for time at, or a later one if it would overlap the previous packet. Splice
 // returns this extra delay, which the caller must apply to the other tracks too.
-func (n *Rewriter) Splice(
+func (r *Rewriter) Splice(
 	s *ClockMapping, tracker *TimestampTracker, inSeq uint16, inTS uint32, at time.Time,
 ) (later time.Duration) {
 	ts := s.Timestamp(at)
-	next := n.lastTS + min(tracker.Step(), uint32(s.Rate/2)) // gaps in sparse tracks are not frame durations
+	next := r.lastTS + min(tracker.Step(), uint32(s.Rate/2)) // gaps in sparse tracks are not frame durations
 	if d := next - ts; int32(d) > 0 {
 		ts, later = next, s.Duration(d)
 	}
-	n.Begin(inSeq, inTS, ts)
+	r.Begin(inSeq, inTS, ts)
 	return later
 }
 

@@ -9,61 +9,61 @@ import (
 type Pulse = StallDetector
 
 // Deprecated: Use [StallDetector.Observe].
-func (p *StallDetector) Beat(now time.Time) { p.Observe(now) }
+func (s *StallDetector) Beat(now time.Time) { s.Observe(now) }
 
 // Deprecated: Use [StallDetector.Reset].
-func (p *StallDetector) Begin() { p.Reset() }
+func (s *StallDetector) Begin() { s.Reset() }
 
 // Deprecated: Use [StallDetector.ActiveFor].
-func (p *StallDetector) Plays() (d time.Duration, ok bool) { return p.ActiveFor() }
+func (s *StallDetector) Plays() (d time.Duration, ok bool) { return s.ActiveFor() }
 
 // Deprecated: Use [StallDetector.TolerateGap].
-func (p *StallDetector) Forgive(pause time.Duration) { p.TolerateGap(pause) }
+func (s *StallDetector) Forgive(pause time.Duration) { s.TolerateGap(pause) }
 
 // Deprecated: Use [ReorderBuffer].
 type Order = ReorderBuffer
 
 // Deprecated: Use [ReorderBuffer.Push].
-func (o *ReorderBuffer) Take(pkt []byte, now time.Time, deliver func(pkt []byte)) (lost int) {
-	return o.Push(pkt, now, deliver)
+func (b *ReorderBuffer) Take(pkt []byte, now time.Time, deliver func(pkt []byte)) (lost int) {
+	return b.Push(pkt, now, deliver)
 }
 
 // Deprecated: Use [Rewriter].
 type Numbering = Rewriter
 
 // Deprecated: Use [Rewriter.SetLastTimestamp].
-func (n *Rewriter) Late(ts uint32) { n.SetLastTimestamp(ts) }
+func (r *Rewriter) Late(ts uint32) { r.SetLastTimestamp(ts) }
 
 // Deprecated: Use [Rewriter.MapTimestamp].
-func (n *Rewriter) Out(inTS uint32) uint32 { return n.MapTimestamp(inTS) }
+func (r *Rewriter) Out(inTS uint32) uint32 { return r.MapTimestamp(inTS) }
 
 // Deprecated: Use [Rewriter.Splice].
-func (n *Rewriter) Follow(
+func (r *Rewriter) Follow(
 	s *ClockMapping, tracker *TimestampTracker, inSeq uint16, inTS uint32, at time.Time,
 ) (later time.Duration) {
-	return n.Splice(s, tracker, inSeq, inTS, at)
+	return r.Splice(s, tracker, inSeq, inTS, at)
 }
 
 // Deprecated: Use [Rewriter.RTCPRewriter].
-func (n *Rewriter) Shift(in uint32) RTCPRewriter { return n.RTCPRewriter(in) }
+func (r *Rewriter) Shift(in uint32) RTCPRewriter { return r.RTCPRewriter(in) }
 
 // Deprecated: Use [TimestampTracker].
 type Pace = TimestampTracker
 
 // Deprecated: Use [TimestampTracker.Observe].
-func (p *TimestampTracker) Note(ts uint32) { p.Observe(ts) }
+func (t *TimestampTracker) Note(ts uint32) { t.Observe(ts) }
 
 // Deprecated: Use [TimestampTracker.Highest].
-func (p *TimestampTracker) High() (ts uint32, ok bool) { return p.Highest() }
+func (t *TimestampTracker) High() (ts uint32, ok bool) { return t.Highest() }
 
 // Deprecated: Use [ClockMapping].
 type Scale = ClockMapping
 
 // Deprecated: Use [ClockMapping.Timestamp].
-func (s *ClockMapping) Stamp(at time.Time) uint32 { return s.Timestamp(at) }
+func (m *ClockMapping) Stamp(at time.Time) uint32 { return m.Timestamp(at) }
 
 // Deprecated: Use [ClockMapping.Duration].
-func (s *ClockMapping) Ticks(n uint32) time.Duration { return s.Duration(n) }
+func (m *ClockMapping) Ticks(n uint32) time.Duration { return m.Duration(n) }
 
 // Deprecated: Use [MaxTrackSkew].
 const Plausible = MaxTrackSkew
@@ -81,10 +81,10 @@ func (u *AccessUnitTracker) Follow(c Codec, pkt []byte) { u.Observe(c, pkt) }
 type Shift = RTCPRewriter
 
 // Deprecated: Use [RTCPRewriter.ToReceiver].
-func (s RTCPRewriter) Forth(pkt []byte) { s.ToReceiver(pkt) }
+func (r RTCPRewriter) Forth(pkt []byte) { r.ToReceiver(pkt) }
 
 // Deprecated: Use [RTCPRewriter.ToSender].
-func (s RTCPRewriter) Back(pkt []byte) { s.ToSender(pkt) }
+func (r RTCPRewriter) Back(pkt []byte) { r.ToSender(pkt) }
 
 // Deprecated: Use [ReportBlock].
 type Reception = ReportBlock

@@ -25,75 +25,75 @@ type ReorderBuffer struct {
 
 // Push adds pkt, and calls deliver for each packet that is now in order. It drops duplicates and late packets. It
 // returns the number of packets that it has given up as lost.
-func (o *ReorderBuffer) Push(pkt []byte, now time.Time, deliver func(pkt []byte)) (lost int) {
-	o.lost = 0
-	o.push(pkt, now, deliver)
-	return o.lost
+func (b *ReorderBuffer) Push(pkt []byte, now time.Time, deliver func(pkt []byte)) (lost int) {
+	b.lost = 0
+	b.push(pkt, now, deliver)
+	return b.lost
 }
 
 // maxLossGap is the largest gap in RTP sequence numbers that counts as packet loss. A larger one means that the source
 // has restarted its sequence numbers.
 const maxLossGap = 1 << 12
 
-func (o *ReorderBuffer) push(pkt []byte, now time.Time, deliver func(pkt []byte)) {
+func (b *ReorderBuffer) push(pkt []byte, now time.Time, deliver func(pkt []byte)) {
 	seq := Seq(pkt)
-	ahead := int16(seq - o.next)
+	ahead := int16(seq - b.next)
 	switch {
-	case !o.started || ahead >= reorderSlots || ahead < -4*reorderSlots: // a restart, or heavy loss
-		o.flush(deliver)
-		if gap := seq - o.next; o.started && gap < maxLossGap {
-			o.lost += int(gap)
+	case !b.started || ahead >= reorderSlots || ahead < -4*reorderSlots: // a restart, or heavy loss
+		b.flush(deliver)
+		if gap := seq - b.next; b.started && gap < maxLossGap {
+			b.lost += int(gap)
 		}
-		o.started, o.next = true, seq
+		b.started, b.next = true, seq
 	case ahead < 0:
 		return
 	case ahead > 0:
-		o.hold(seq, pkt, now)
-		if now.Sub(o.since) > reorderTimeout {
-			o.skipGap(deliver)
-			o.since = now // the next gap gets a full timeout
+		b.hold(seq, pkt, now)
+		if now.Sub(b.since) > reorderTimeout {
+			b.skipGap(deliver)
+			b.since = now // the next gap gets a full timeout
 		}
 		return
 	}
 	deliver(pkt)
-	o.next++
-	o.deliverReady(deliver)
-	o.since = now
+	b.next++
+	b.deliverReady(deliver)
+	b.since = now
 }
 
-func (o *ReorderBuffer) hold(seq uint16, pkt []byte, now time.Time) {
+func (b *ReorderBuffer) hold(seq uint16, pkt []byte, now time.Time) {
 	i := seq % reorderSlots
-	if o.has[i] {
+	if b.has[i] {
 		return // duplicate
 	}
-	if o.count++; o.count == 1 {
-		o.since = now
+	if b.count++; b.count == 1 {
+		b.since = now
 	}
-	o.held[i], o.has[i] = append(o.held[i][:0], pkt...), true
+	b.held[i], b.has[i] = append(b.held[i][:0], pkt...), true
 }
 
 // deliverReady calls deliver for each buffered packet in order, up to the next missing sequence number.
-func (o *ReorderBuffer) deliverReady(deliver func(pkt []byte)) {
-	for i := o.next % reorderSlots; o.has[i]; i = o.next % reorderSlots {
-		deliver(o.held[i])
-		o.has[i] = false
-		o.count--
-		o.next++
+func (b *ReorderBuffer) deliverReady(deliver func(pkt []byte)) {
+	for i := b.next % reorderSlots; b.has[i]; i = b.next % reorderSlots {
+		deliver(b.held[i])
+		b.has[i] = false
+		b.count--
+		b.next++
 	}
 }
 
 // skipGap stops waiting for the packets that are missing before the next buffered one. It counts them as lost, and
 // delivers the packets that are then in order.
-func (o *ReorderBuffer) skipGap(deliver func(pkt []byte)) {
-	for o.count > 0 && !o.has[o.next%reorderSlots] {
-		o.next++
-		o.lost++
+func (b *ReorderBuffer) skipGap(deliver func(pkt []byte)) {
+	for b.count > 0 && !b.has[b.next%reorderSlots] {
+		b.next++
+		b.lost++
 	}
-	o.deliverReady(deliver)
+	b.deliverReady(deliver)
 }
 
-func (o *ReorderBuffer) flush(deliver func(pkt []byte)) {
-	for o.count > 0 {
-		o.skipGap(deliver)
+func (b *ReorderBuffer) flush(deliver func(pkt []byte)) {
+	for b.count > 0 {
+		b.skipGap(deliver)
 	}
 }

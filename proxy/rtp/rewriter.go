@@ -17,44 +17,44 @@ type Rewriter struct {
 
 // Begin starts a new source whose first packet has sequence number inSeq and timestamp inTS. That packet is sent with
 // timestamp ts and the next sequence number. The first source keeps its own sequence numbers.
-func (n *Rewriter) Begin(inSeq uint16, inTS, ts uint32) {
-	n.tsOff = ts - inTS
-	if n.started {
-		n.seqOff = n.lastSeq + 1 - inSeq
+func (r *Rewriter) Begin(inSeq uint16, inTS, ts uint32) {
+	r.tsOff = ts - inTS
+	if r.started {
+		r.seqOff = r.lastSeq + 1 - inSeq
 		return
 	}
-	n.started = true
-	n.seqOff = 0
-	n.lastSeq, n.lastTS = inSeq-1, ts
+	r.started = true
+	r.seqOff = 0
+	r.lastSeq, r.lastTS = inSeq-1, ts
 }
 
 // Insert reserves outgoing sequence numbers for packets that the caller inserts before the source's next packet. If
 // that packet has sequence number s, the caller numbers them s-packets to s-1 and passes them to Apply.
-func (n *Rewriter) Insert(packets uint16) { n.seqOff += packets }
+func (r *Rewriter) Insert(packets uint16) { r.seqOff += packets }
 
 // SetLastTimestamp overrides the highest outgoing timestamp. Call it after a gap so long that timestamps may have
 // wrapped around.
-func (n *Rewriter) SetLastTimestamp(ts uint32) { n.lastTS = ts }
+func (r *Rewriter) SetLastTimestamp(ts uint32) { r.lastTS = ts }
 
 // Started reports whether Begin has been called.
-func (n *Rewriter) Started() bool { return n.started }
+func (r *Rewriter) Started() bool { return r.started }
 
 // Last returns the highest outgoing sequence number and timestamp.
-func (n *Rewriter) Last() (seq uint16, ts uint32) { return n.lastSeq, n.lastTS }
+func (r *Rewriter) Last() (seq uint16, ts uint32) { return r.lastSeq, r.lastTS }
 
 // MapTimestamp returns the outgoing timestamp for an incoming one.
-func (n *Rewriter) MapTimestamp(inTS uint32) uint32 { return inTS + n.tsOff }
+func (r *Rewriter) MapTimestamp(inTS uint32) uint32 { return inTS + r.tsOff }
 
 // Apply rewrites the header of a valid RTP packet in place.
-func (n *Rewriter) Apply(pkt []byte) {
-	seq, ts := Seq(pkt)+n.seqOff, Timestamp(pkt)+n.tsOff
+func (r *Rewriter) Apply(pkt []byte) {
+	seq, ts := Seq(pkt)+r.seqOff, Timestamp(pkt)+r.tsOff
 	binary.BigEndian.PutUint16(pkt[2:], seq)
 	binary.BigEndian.PutUint32(pkt[4:], ts)
-	binary.BigEndian.PutUint32(pkt[8:], n.SSRC)
-	if int16(seq-n.lastSeq) > 0 {
-		n.lastSeq = seq
+	binary.BigEndian.PutUint32(pkt[8:], r.SSRC)
+	if int16(seq-r.lastSeq) > 0 {
+		r.lastSeq = seq
 	}
-	if int32(ts-n.lastTS) > 0 {
-		n.lastTS = ts
+	if int32(ts-r.lastTS) > 0 {
+		r.lastTS = ts
 	}
 }

@@ -24,15 +24,15 @@ type RTCPRewriter struct {
 
 // RTCPRewriter returns a rewriter for the RTCP of the source whose SSRC is in. It uses the same outgoing SSRC and
 // offsets as Apply currently uses for RTP.
-func (n *Rewriter) RTCPRewriter(in uint32) RTCPRewriter {
-	return RTCPRewriter{In: in, Out: n.SSRC, Seq: n.seqOff, TS: n.tsOff}
+func (r *Rewriter) RTCPRewriter(in uint32) RTCPRewriter {
+	return RTCPRewriter{In: in, Out: r.SSRC, Seq: r.seqOff, TS: r.tsOff}
 }
 
 // ToReceiver rewrites the SSRC and the sender report timestamps of a compound RTCP packet from the source, in place. It
 // leaves malformed data unchanged.
-func (s RTCPRewriter) ToReceiver(pkt []byte) {
+func (r RTCPRewriter) ToReceiver(pkt []byte) {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
-		s.packetToReceiver(pkt[:n])
+		r.packetToReceiver(pkt[:n])
 		pkt = pkt[n:]
 	}
 }
@@ -79,49 +79,49 @@ func packetLen(b []byte) int {
 }
 
 // packetToReceiver rewrites one packet of a compound.
-func (s RTCPRewriter) packetToReceiver(p []byte) {
+func (r RTCPRewriter) packetToReceiver(p []byte) {
 	switch p[1] {
 	case typeSR:
-		if len(p) >= 28 && binary.BigEndian.Uint32(p[4:]) == s.In {
-			binary.BigEndian.PutUint32(p[16:], binary.BigEndian.Uint32(p[16:])+s.TS)
-			s.shiftNTP(p[8:])
+		if len(p) >= 28 && binary.BigEndian.Uint32(p[4:]) == r.In {
+			binary.BigEndian.PutUint32(p[16:], binary.BigEndian.Uint32(p[16:])+r.TS)
+			r.shiftNTP(p[8:])
 		}
-		s.mapSSRC(p[4:])
+		r.mapSSRC(p[4:])
 	case typeSDES:
-		s.rewriteSDES(p)
+		r.rewriteSDES(p)
 	case typeBye:
 		for i := 0; i < int(p[0]&31) && len(p) >= 8+4*i; i++ {
-			s.mapSSRC(p[4+4*i:])
+			r.mapSSRC(p[4+4*i:])
 		}
 	case typeRR, typeApp, typeRTPFB, typePSFB, typeXR:
-		s.mapSSRC(p[4:])
+		r.mapSSRC(p[4:])
 	}
 }
 
-// shiftNTP adds s.Wall to a 64-bit NTP timestamp. Zero means that the sender has no wall clock, and stays zero.
-func (s RTCPRewriter) shiftNTP(b []byte) {
-	if n := binary.BigEndian.Uint64(b); n != 0 && s.Wall != 0 {
-		binary.BigEndian.PutUint64(b, NTP(FromNTP(n).Add(s.Wall)))
+// shiftNTP adds r.Wall to a 64-bit NTP timestamp. Zero means that the sender has no wall clock, and stays zero.
+func (r RTCPRewriter) shiftNTP(b []byte) {
+	if n := binary.BigEndian.Uint64(b); n != 0 && r.Wall != 0 {
+		binary.BigEndian.PutUint64(b, NTP(FromNTP(n).Add(r.Wall)))
 	}
 }
 
 // unshiftLSR converts the LSR (last sender report) field of a report block back to the source's clock, by subtracting
-// s.Wall. An LSR of zero stays zero.
-func (s RTCPRewriter) unshiftLSR(b []byte) {
-	if n := binary.BigEndian.Uint32(b); n != 0 && s.Wall != 0 {
-		whole, rest := s.Wall/time.Second, s.Wall%time.Second
+// r.Wall. An LSR of zero stays zero.
+func (r RTCPRewriter) unshiftLSR(b []byte) {
+	if n := binary.BigEndian.Uint32(b); n != 0 && r.Wall != 0 {
+		whole, rest := r.Wall/time.Second, r.Wall%time.Second
 		binary.BigEndian.PutUint32(b, n-uint32(whole<<16)-uint32(rest<<16/time.Second))
 	}
 }
 
 // rewriteSDES rewrites the SSRC of each SDES chunk (RFC 3550 §6.5).
-func (s RTCPRewriter) rewriteSDES(p []byte) {
+func (r RTCPRewriter) rewriteSDES(p []byte) {
 	b := p[4:]
 	for range p[0] & 31 {
 		if len(b) < 4 {
 			return
 		}
-		s.mapSSRC(b)
+		r.mapSSRC(b)
 		n := 4
 		for n < len(b) && b[n] != 0 { // items: type, length, text
 			if n+2 > len(b) {
@@ -137,60 +137,60 @@ func (s RTCPRewriter) rewriteSDES(p []byte) {
 	}
 }
 
-func (s RTCPRewriter) mapSSRC(b []byte) {
-	if binary.BigEndian.Uint32(b) == s.In {
-		binary.BigEndian.PutUint32(b, s.Out)
+func (r RTCPRewriter) mapSSRC(b []byte) {
+	if binary.BigEndian.Uint32(b) == r.In {
+		binary.BigEndian.PutUint32(b, r.Out)
 	}
 }
 
 // ToSender rewrites a compound RTCP packet from a receiver for the source, in place: the SSRC, sequence numbers and LSR
 // in report blocks and feedback. It leaves reports on other sources and malformed data unchanged.
-func (s RTCPRewriter) ToSender(pkt []byte) {
+func (r RTCPRewriter) ToSender(pkt []byte) {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
 		p := pkt[:n]
 		switch pkt = pkt[n:]; p[1] {
 		case typeSR, typeRR:
 			for b := blockBytes(p); len(b) >= blockLen; b = b[blockLen:] {
-				if s.unmapSSRC(b) {
-					s.unshiftSeq(b[10:])
-					s.unshiftLSR(b[16:])
+				if r.unmapSSRC(b) {
+					r.unshiftSeq(b[10:])
+					r.unshiftLSR(b[16:])
 				}
 			}
 		case typeRTPFB, typePSFB:
-			s.rewriteFeedback(p)
+			r.rewriteFeedback(p)
 		}
 	}
 }
 
 // rewriteFeedback rewrites an RTCP feedback message for the source (RFC 4585 §6.1, RFC 5104 §4.3.1).
-func (s RTCPRewriter) rewriteFeedback(p []byte) {
+func (r RTCPRewriter) rewriteFeedback(p []byte) {
 	if len(p) < 12 {
 		return
 	}
-	ours := s.unmapSSRC(p[8:])
+	ours := r.unmapSSRC(p[8:])
 	kind := p[0] & 31
 	switch {
 	case p[1] == typeRTPFB && kind == 1 && ours: // generic NACK
 		for b := p[12:]; len(b) >= 4; b = b[4:] {
-			s.unshiftSeq(b)
+			r.unshiftSeq(b)
 		}
 	case p[1] == typePSFB && kind == 4: // full intra request (FIR)
 		for b := p[12:]; len(b) >= 8; b = b[8:] {
-			s.unmapSSRC(b)
+			r.unmapSSRC(b)
 		}
 	}
 }
 
-func (s RTCPRewriter) unmapSSRC(b []byte) bool {
-	if binary.BigEndian.Uint32(b) != s.Out {
+func (r RTCPRewriter) unmapSSRC(b []byte) bool {
+	if binary.BigEndian.Uint32(b) != r.Out {
 		return false
 	}
-	binary.BigEndian.PutUint32(b, s.In)
+	binary.BigEndian.PutUint32(b, r.In)
 	return true
 }
 
-func (s RTCPRewriter) unshiftSeq(b []byte) {
-	binary.BigEndian.PutUint16(b, binary.BigEndian.Uint16(b)-s.Seq)
+func (r RTCPRewriter) unshiftSeq(b []byte) {
+	binary.BigEndian.PutUint16(b, binary.BigEndian.Uint16(b)-r.Seq)
 }
 
 // ParseSenderReport returns the SSRC, NTP timestamp and RTP timestamp of the sender report that starts a compound

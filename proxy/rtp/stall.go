@@ -40,56 +40,56 @@ type StallDetector struct {
 }
 
 // Reset prepares the detector for a new source. It keeps the typical gap between packets that it has learned.
-func (p *StallDetector) Reset() {
-	p.first.Store(time.Time{})
-	p.last.Store(time.Time{})
+func (s *StallDetector) Reset() {
+	s.first.Store(time.Time{})
+	s.last.Store(time.Time{})
 }
 
 // Expect is like Reset, but counts silence from now instead of from the first packet.
-func (p *StallDetector) Expect(now time.Time) {
-	p.first.Store(time.Time{})
-	p.last.Store(now)
+func (s *StallDetector) Expect(now time.Time) {
+	s.first.Store(time.Time{})
+	s.last.Store(now)
 }
 
 // Observe records the arrival of a packet or a burst. Concurrent calls from several UDP tracks are harmless: at worst,
 // the detector misses a gap of nearly zero between their packets.
-func (p *StallDetector) Observe(now time.Time) {
-	last := p.last.Swap(now)
-	first := p.first.Load()
+func (s *StallDetector) Observe(now time.Time) {
+	last := s.last.Swap(now)
+	first := s.first.Load()
 	if first.IsZero() {
-		p.first.Store(now)
+		s.first.Store(now)
 		return
 	}
 	after := learnTime
-	if p.Paced {
+	if s.Paced {
 		after = pacedLearnTime
 	}
-	if !p.known.Load() && now.Sub(first) >= after {
-		p.known.Store(true)
+	if !s.known.Load() && now.Sub(first) >= after {
+		s.known.Store(true)
 	}
 	gap := int64(now.Sub(last))
-	typical := p.typicalGap.Load()
+	typical := s.typicalGap.Load()
 	typical -= int64(float64(typical) * min(1, float64(gap)/float64(gapHalfLife)*0.69)) // ln 2
-	p.typicalGap.Store(max(gap, typical))
+	s.typicalGap.Store(max(gap, typical))
 }
 
 // ActiveFor returns the time between the current source's first and last packet. ok is false if it has sent none.
-func (p *StallDetector) ActiveFor() (d time.Duration, ok bool) {
-	first := p.first.Load()
+func (s *StallDetector) ActiveFor() (d time.Duration, ok bool) {
+	first := s.first.Load()
 	if first.IsZero() {
 		return 0, false
 	}
-	return p.last.Load().Sub(first), true
+	return s.last.Load().Sub(first), true
 }
 
 // Silence returns the time since the last packet, or 0 if none is expected. The source is stalled if that exceeds
 // limit, or deadLimit if it is also reported as dead.
-func (p *StallDetector) Silence(now time.Time) (silence, limit, deadLimit time.Duration) {
-	last, typical := p.last.Load(), time.Duration(p.typicalGap.Load())
+func (s *StallDetector) Silence(now time.Time) (silence, limit, deadLimit time.Duration) {
+	last, typical := s.last.Load(), time.Duration(s.typicalGap.Load())
 	if !last.IsZero() {
 		silence = now.Sub(last)
 	}
-	if !p.known.Load() || p.first.Load().IsZero() {
+	if !s.known.Load() || s.first.Load().IsZero() {
 		return silence, max(initialStall, 2*typical), max(minStall, deadStallFactor*typical)
 	}
 	return silence, max(minStall, stallFactor*typical), max(minDeadStall, deadStallFactor*typical)
@@ -98,8 +98,8 @@ func (p *StallDetector) Silence(now time.Time) (silence, limit, deadLimit time.D
 // TolerateGap records that the caller gave up on a source after a silence of length pause. If the typical gap between
 // packets is still unknown, the detector allows the next source twice that silence, because all sources of the stream
 // may pause that way.
-func (p *StallDetector) TolerateGap(pause time.Duration) {
-	if !p.known.Load() {
-		p.typicalGap.Store(int64(pause))
+func (s *StallDetector) TolerateGap(pause time.Duration) {
+	if !s.known.Load() {
+		s.typicalGap.Store(int64(pause))
 	}
 }

@@ -16,37 +16,37 @@ type TimestampTracker struct {
 }
 
 // Observe records the timestamp of a packet.
-func (p *TimestampTracker) Observe(ts uint32) {
-	if ts != p.last || !p.known {
-		p.observe(ts)
+func (t *TimestampTracker) Observe(ts uint32) {
+	if ts != t.last || !t.known {
+		t.observe(ts)
 	}
 }
 
-func (p *TimestampTracker) observe(ts uint32) {
-	step := int32(ts - p.last)
+func (t *TimestampTracker) observe(ts uint32) {
+	step := int32(ts - t.last)
 	if step < 0 {
 		step = -step
 	}
-	p.last = ts
-	if !p.known || step > maxStep || step < 0 {
-		p.known, p.high = true, ts
+	t.last = ts
+	if !t.known || step > maxStep || step < 0 {
+		t.known, t.high = true, ts
 		return
 	}
-	p.steps[p.n%uint8(len(p.steps))] = uint32(step)
-	p.n++
-	if int32(ts-p.high) > 0 {
-		p.high = ts
+	t.steps[t.n%uint8(len(t.steps))] = uint32(step)
+	t.n++
+	if int32(ts-t.high) > 0 {
+		t.high = ts
 	}
 }
 
 // Highest returns the highest timestamp. ok is false before the first call of Observe.
-func (p *TimestampTracker) Highest() (ts uint32, ok bool) { return p.high, p.known }
+func (t *TimestampTracker) Highest() (ts uint32, ok bool) { return t.high, t.known }
 
 // Step returns the smallest recent timestamp difference, which is the frame duration even with B-frames. It is at least
 // 1.
-func (p *TimestampTracker) Step() uint32 {
+func (t *TimestampTracker) Step() uint32 {
 	least := uint32(0)
-	for _, s := range p.steps {
+	for _, s := range t.steps {
 		if s > 0 && (least == 0 || s < least) {
 			least = s
 		}

@@ -24,11 +24,11 @@ const rangeTolerance = time.Millisecond
 var errRange = errors.New("range is invalid or out of bounds")
 
 // String formats the range as a Range header (RFC 2326 §3.6).
-func (s NPTRange) String() string {
-	if s == (NPTRange{}) {
+func (r NPTRange) String() string {
+	if r == (NPTRange{}) {
 		return "npt=now-"
 	}
-	return fmt.Sprintf("npt=%s-%s", formatSeconds(s.From), formatSeconds(s.To))
+	return fmt.Sprintf("npt=%s-%s", formatSeconds(r.From), formatSeconds(r.To))
 }
 
 func formatSeconds(d time.Duration) string {

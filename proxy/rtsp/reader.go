@@ -81,14 +81,14 @@ func (r *Reader) release() {
 }
 
 // Read implements io.Reader.
-func (m *pooledReader) Read(b []byte) (int, error) {
-	if len(m.head) == 0 {
-		return m.from.Read(b)
+func (r *pooledReader) Read(b []byte) (int, error) {
+	if len(r.head) == 0 {
+		return r.from.Read(b)
 	}
-	n := copy(b, m.head)
-	m.head = m.head[n:]
+	n := copy(b, r.head)
+	r.head = r.head[n:]
 	return n, nil
 }
 
 // isEmpty reports whether all buffered input has been consumed.
-func (m *pooledReader) isEmpty() bool { return m.buf.Buffered() == 0 && len(m.head) == 0 }
+func (r *pooledReader) isEmpty() bool { return r.buf.Buffered() == 0 && len(r.head) == 0 }

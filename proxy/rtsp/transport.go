@@ -158,7 +158,7 @@ type transportPolicy struct {
 
 // choose returns the first acceptable transport in a Transport header. It fails with 461 if none is supported, and with
 // 400 if the supported ones are invalid.
-func (c transportPolicy) choose(header string) (*Transport, error) {
+func (p transportPolicy) choose(header string) (*Transport, error) {
 	n := 0
 	for text := range SplitQuoted(header, ',') {
 		if text != "" {
@@ -172,10 +172,10 @@ func (c transportPolicy) choose(header string) (*Transport, error) {
 	all := ParseTransports(header)
 	for i := range all {
 		t := &all[i]
-		if t.Publishes || !strings.EqualFold(t.Profile, "RTP/AVP") || !c.allows(t) {
+		if t.Publishes || !strings.EqualFold(t.Profile, "RTP/AVP") || !p.allows(t) {
 			continue
 		}
-		if c.assignNumbers(t) {
+		if p.assignNumbers(t) {
 			return t, nil
 		}
 		refusal = &proxy.Refusal{Reason: proxy.BadRequest, Err: errOffer}
@@ -184,18 +184,18 @@ func (c transportPolicy) choose(header string) (*Transport, error) {
 }
 
 // allows reports whether the policy permits t's lower transport and delivery.
-func (c transportPolicy) allows(t *Transport) bool {
+func (p transportPolicy) allows(t *Transport) bool {
 	switch {
 	case t.Multicast:
-		return c.multicast && !t.TCP
+		return p.multicast && !t.TCP
 	case t.TCP:
-		return c.tcp
+		return p.tcp
 	}
-	return c.udp
+	return p.udp
 }
 
 // assignNumbers validates the ports or channels of t. If the client named no channels, it picks free ones.
-func (c transportPolicy) assignNumbers(t *Transport) bool {
+func (p transportPolicy) assignNumbers(t *Transport) bool {
 	switch {
 	case t.Multicast: // the server chooses the group and its ports
 		return true
@@ -205,15 +205,15 @@ func (c transportPolicy) assignNumbers(t *Transport) bool {
 		return min(t.Ports[0], t.Ports[1]) >= 1024 && t.Ports[0] != t.Ports[1]
 	case t.Channels == NoPair:
 		first := 0
-		for c.isChannelUsed(first) {
+		for p.isChannelUsed(first) {
 			first += 2
 		}
 		t.Channels = [2]int{first, first + 1}
 	}
-	return t.Channels[1] == t.Channels[0]+1 && t.Channels[1] <= 255 && !c.isChannelUsed(t.Channels[0])
+	return t.Channels[1] == t.Channels[0]+1 && t.Channels[1] <= 255 && !p.isChannelUsed(t.Channels[0])
 }
 
 // isChannelUsed reports whether another track uses channel ch or ch+1.
-func (c transportPolicy) isChannelUsed(ch int) bool {
-	return slices.ContainsFunc(c.used, func(used int) bool { return used-ch <= 1 && ch-used <= 1 })
+func (p transportPolicy) isChannelUsed(ch int) bool {
+	return slices.ContainsFunc(p.used, func(used int) bool { return used-ch <= 1 && ch-used <= 1 })
 }

@@ -220,31 +220,31 @@ type tunnelPostDecoder struct {
 }
 
 // Read implements io.Reader.
-func (u *tunnelPostDecoder) Read(b []byte) (int, error) {
+func (d *tunnelPostDecoder) Read(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
-	total := copy(b, u.left)
-	u.left = u.left[total:]
+	total := copy(b, d.left)
+	d.left = d.left[total:]
 	var raw [1024]byte
 	for total == 0 { // read at least one quantum, and no more than fits in b
-		n, err := u.body.Read(raw[:min(len(raw), 4*max(1, len(b)/3)-u.n)])
+		n, err := d.body.Read(raw[:min(len(raw), 4*max(1, len(b)/3)-d.n)])
 		for _, x := range raw[:n] {
 			if x == '\r' || x == '\n' {
 				continue
 			}
-			u.quantum[u.n] = x
-			if u.n++; u.n < len(u.quantum) {
+			d.quantum[d.n] = x
+			if d.n++; d.n < len(d.quantum) {
 				continue
 			}
-			u.n = 0
-			size, bad := base64.StdEncoding.Decode(u.decoded[:], u.quantum[:])
+			d.n = 0
+			size, bad := base64.StdEncoding.Decode(d.decoded[:], d.quantum[:])
 			if bad != nil {
 				return total, errBase64
 			}
-			done := copy(b[total:], u.decoded[:size])
+			done := copy(b[total:], d.decoded[:size])
 			total += done
-			u.left = u.decoded[done:size]
+			d.left = d.decoded[done:size]
 		}
 		if err != nil && total == 0 { // otherwise the next Read returns it again
 			return 0, err

@@ -123,13 +123,13 @@ func (p *playState) recordPlay(res *wire.Response, now time.Duration) {
 }
 
 // Stats returns a snapshot of the statistics, summed over all tracks.
-func (v *Client) Stats() Stats {
+func (c *Client) Stats() Stats {
 	s := Stats{
-		PlayAfter:        time.Duration(v.progress.playAfter.Load()),
-		FirstPacketAfter: time.Duration(v.progress.firstPacket.Load()),
-		FirstKeyAfter:    time.Duration(v.progress.firstKey.Load()),
+		PlayAfter:        time.Duration(c.progress.playAfter.Load()),
+		FirstPacketAfter: time.Duration(c.progress.firstPacket.Load()),
+		FirstKeyAfter:    time.Duration(c.progress.firstKey.Load()),
 	}
-	for _, t := range v.tracks {
+	for _, t := range c.tracks {
 		s.Bytes += t.stats.bytes.Load()
 		s.Packets += t.stats.packets.Load()
 		s.Lost += t.stats.lost.Load()
@@ -140,33 +140,33 @@ func (v *Client) Stats() Stats {
 
 // DetectsKeyframes reports whether keyframes can be detected in any track. If not, Stats.FirstKeyAfter refers to the
 // first packet.
-func (v *Client) DetectsKeyframes() bool { return v.detectsKeyframes }
+func (c *Client) DetectsKeyframes() bool { return c.detectsKeyframes }
 
 // SDP returns the server's session description.
-func (v *Client) SDP() *sdp.Session { return v.sdp }
+func (c *Client) SDP() *sdp.Session { return c.sdp }
 
 // Header returns the headers of the DESCRIBE response.
-func (v *Client) Header() wire.Header { return v.describeResponse.Header }
+func (c *Client) Header() wire.Header { return c.describeResponse.Header }
 
 // PlayResponse returns the response to the latest successful PLAY.
-func (v *Client) PlayResponse() *wire.Response { return v.progress.response.Load() }
+func (c *Client) PlayResponse() *wire.Response { return c.progress.response.Load() }
 
 // Session returns the session ID.
-func (v *Client) Session() string { return v.session.id }
+func (c *Client) Session() string { return c.session.id }
 
 // URL returns the aggregate control URL, without credentials.
-func (v *Client) URL() string { return v.session.url }
+func (c *Client) URL() string { return c.session.url }
 
 // Tracks returns the tracks in SDP order, without back channels.
-func (v *Client) Tracks() []Track {
+func (c *Client) Tracks() []Track {
 	var infos []wire.RTPInfo
-	if played := v.progress.response.Load(); played != nil {
+	if played := c.progress.response.Load(); played != nil {
 		infos = rtpInfos(played.Header)
 	}
-	tracks := make([]Track, len(v.tracks))
-	for i, t := range v.tracks {
+	tracks := make([]Track, len(c.tracks))
+	for i, t := range c.tracks {
 		tracks[i] = Track{Control: t.url, Media: t.media, SSRC: t.announcedSSRC, Refused: t.refused}
-		info := findRTPInfo(infos, t, i, len(v.tracks))
+		info := findRTPInfo(infos, t, i, len(c.tracks))
 		if info != nil && info.HasSeq {
 			tracks[i].Seq = &info.Seq
 		}
@@ -179,9 +179,9 @@ func (v *Client) Tracks() []Track {
 
 // Close ends the session immediately, without TEARDOWN, and returns nil. An active Run returns an error that wraps
 // net.ErrClosed. Close does not wait for that, so OnPacket may call it.
-func (v *Client) Close() error {
-	v.conn.fail(net.ErrClosed)
-	for _, t := range v.tracks {
+func (c *Client) Close() error {
+	c.conn.fail(net.ErrClosed)
+	for _, t := range c.tracks {
 		t.udp.close()
 	}
 	return nil

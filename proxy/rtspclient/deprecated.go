@@ -7,10 +7,10 @@ import (
 )
 
 // Deprecated: Use [Client.Teardown].
-func (v *Client) Leave() { v.Teardown() }
+func (c *Client) Leave() { c.Teardown() }
 
 // Deprecated: Use [Client.DetectsKeyframes].
-func (v *Client) Keyed() bool { return v.DetectsKeyframes() }
+func (c *Client) Keyed() bool { return c.DetectsKeyframes() }
 
 // Deprecated: Use [Client.Hijack].
-func (v *Client) Release() (conn net.Conn, response *wire.Response, cseq int) { return v.Hijack() }
+func (c *Client) Release() (conn net.Conn, response *wire.Response, cseq int) { return c.Hijack() }

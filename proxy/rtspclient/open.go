@@ -154,8 +154,8 @@ func describe(ctx context.Context, o Options, u *url.URL, start time.Time) (*Cli
 
 // Hijack ends a Client that has sent only DESCRIBE, and returns its connection, the DESCRIBE response and the last CSeq
 // used. conn is nil if the connection has ended or has unread input.
-func (v *Client) Hijack() (conn net.Conn, response *wire.Response, cseq int) {
-	return v.conn.hijack(), v.describeResponse, int(v.pending.cseq.Load())
+func (c *Client) Hijack() (conn net.Conn, response *wire.Response, cseq int) {
+	return c.conn.hijack(), c.describeResponse, int(c.pending.cseq.Load())
 }
 
 func (o *Options) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
@@ -201,29 +201,29 @@ func newClient(o Options, conn net.Conn, u *url.URL, start time.Time) *Client {
 
 // SetUp sets up all tracks with transport "tcp" or "udp". If the server refuses, it may be called again with the other
 // transport.
-func (v *Client) SetUp(ctx context.Context, transport string) error {
-	v.opts.Transport = transport
-	if err := v.setUpAll(ctx); err != nil {
+func (c *Client) SetUp(ctx context.Context, transport string) error {
+	c.opts.Transport = transport
+	if err := c.setUpAll(ctx); err != nil {
 		return err
 	}
-	for _, t := range v.tracks {
-		t.udp.punchNAT(v.ssrc)
+	for _, t := range c.tracks {
+		t.udp.punchNAT(c.ssrc)
 	}
 	return nil
 }
 
 // setUpAll sends SETUP for each track. With Options.Partial, error responses are fatal only if all tracks get one.
-func (v *Client) setUpAll(ctx context.Context) (refused error) {
-	left := len(v.tracks)
-	for _, t := range v.tracks {
-		err := v.setUpTrack(ctx, t)
+func (c *Client) setUpAll(ctx context.Context) (refused error) {
+	left := len(c.tracks)
+	for _, t := range c.tracks {
+		err := c.setUpTrack(ctx, t)
 		t.refused = err != nil
 		if err == nil {
 			continue
 		}
 		t.udp.close()
 		refused = cmp.Or(refused, err)
-		if left--; !v.opts.Partial || !errors.As(err, new(*StatusError)) {
+		if left--; !c.opts.Partial || !errors.As(err, new(*StatusError)) {
 			return err
 		}
 	}
@@ -234,57 +234,57 @@ func (v *Client) setUpAll(ctx context.Context) (refused error) {
 }
 
 // describe sends DESCRIBE, and derives the session URL and the tracks from the response.
-func (v *Client) describe(ctx context.Context) error {
-	res, err := v.do(ctx, "DESCRIBE", v.session.url, wire.Header{{Name: "Accept", Value: "application/sdp"}})
+func (c *Client) describe(ctx context.Context) error {
+	res, err := c.do(ctx, "DESCRIBE", c.session.url, wire.Header{{Name: "Accept", Value: "application/sdp"}})
 	if err != nil {
 		return err
 	}
-	if v.sdp, err = sdp.Parse(res.Body); err != nil {
+	if c.sdp, err = sdp.Parse(res.Body); err != nil {
 		return fmt.Errorf("DESCRIBE: %w: %w", ErrBadResponse, err)
 	}
-	v.describeResponse = res
-	session, base := baseURLs(v.session.url, res)
-	for _, m := range v.sdp.Media {
+	c.describeResponse = res
+	session, base := baseURLs(c.session.url, res)
+	for _, m := range c.sdp.Media {
 		if m.BackChannel {
 			continue
 		}
 		t := &track{
-			url: resolveControl(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(v.tracks),
+			url: resolveControl(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(c.tracks),
 			rootedURL: rootedControl(base, m.Control),
 		}
 		if !isSendable(t.url) {
 			return fmt.Errorf("DESCRIBE: %w: invalid control URL", ErrBadResponse)
 		}
-		v.tracks = append(v.tracks, t)
-		v.detectsKeyframes = v.detectsKeyframes || t.codec != rtp.Other
+		c.tracks = append(c.tracks, t)
+		c.detectsKeyframes = c.detectsKeyframes || t.codec != rtp.Other
 	}
-	if len(v.tracks) == 0 {
+	if len(c.tracks) == 0 {
 		return fmt.Errorf("DESCRIBE: %w: no playable track", ErrBadResponse)
 	}
 	if !isSendable(session) {
 		return fmt.Errorf("DESCRIBE: %w: invalid control URL", ErrBadResponse)
 	}
-	v.session.url, v.session.rootedURL = session, rootedControl(base, sessionControl(res.Body))
+	c.session.url, c.session.rootedURL = session, rootedControl(base, sessionControl(res.Body))
 	return nil
 }
 
 // setUpTrack sends SETUP for t. Servers disagree on how to resolve a control URL with a leading slash, so if the server
 // refuses one resulting URL, setUpTrack tries the other.
-func (v *Client) setUpTrack(ctx context.Context, t *track) error {
-	refused := v.setup(ctx, t)
+func (c *Client) setUpTrack(ctx context.Context, t *track) error {
+	refused := c.setup(ctx, t)
 	if !mayBeWrongURL(refused) || t.rootedURL == "" || t.rootedURL == t.url || !isSendable(t.rootedURL) {
 		return refused
 	}
 	t.udp.close()
 	appended := t.url
 	t.url = t.rootedURL
-	err := v.setup(ctx, t)
+	err := c.setup(ctx, t)
 	if mayBeWrongURL(err) {
 		t.url = appended
 		return refused
 	}
-	if v.session.rootedURL != "" && isSendable(v.session.rootedURL) {
-		v.session.url = v.session.rootedURL
+	if c.session.rootedURL != "" && isSendable(c.session.rootedURL) {
+		c.session.url = c.session.rootedURL
 	}
 	return err
 }
@@ -296,67 +296,67 @@ func mayBeWrongURL(err error) bool {
 	return ok && s.Code >= 400 && s.Code != 401 && s.Code != 461
 }
 
-func (v *Client) setup(ctx context.Context, t *track) error {
+func (c *Client) setup(ctx context.Context, t *track) error {
 	profile := "RTP/AVP"
 	var more wire.Header
-	if v.conn.secure && t.media.Encrypted() {
+	if c.conn.secure && t.media.Encrypted() {
 		profile = "RTP/SAVP"
 		var err error
-		if t.cipher, err = newCipher(v.ssrc); err != nil {
+		if t.cipher, err = newCipher(c.ssrc); err != nil {
 			return err
 		}
 		more = wire.Header{{Name: "KeyMgmt", Value: t.cipher.offer(t.url)}}
 	}
 	offer := fmt.Sprintf("%s/TCP;unicast;interleaved=%d-%d", profile, 2*t.index, 2*t.index+1)
-	if v.opts.Transport == "udp" {
-		if err := t.udp.listen(v.conn.Conn); err != nil {
+	if c.opts.Transport == "udp" {
+		if err := t.udp.listen(c.conn.Conn); err != nil {
 			return err
 		}
 		port := portOf(t.udp.rtp)
 		offer = fmt.Sprintf("%s;unicast;client_port=%d-%d", profile, port, port+1)
 	}
-	res, err := v.do(ctx, "SETUP", t.url, append(wire.Header{{Name: "Transport", Value: offer}}, more...))
+	res, err := c.do(ctx, "SETUP", t.url, append(wire.Header{{Name: "Transport", Value: offer}}, more...))
 	if err != nil {
 		return err
 	}
-	if s := res.Header.Get("Session"); s != "" || v.session.id == "" {
-		v.session.id, v.session.timeout = parseSession(s)
+	if s := res.Header.Get("Session"); s != "" || c.session.id == "" {
+		c.session.id, c.session.timeout = parseSession(s)
 	}
 	if t.cipher != nil {
 		if err := t.cipher.accept(res.Header.Get("KeyMgmt"), t.media.Attribute("key-mgmt"),
-			v.sdp.Attribute("key-mgmt")); err != nil {
+			c.sdp.Attribute("key-mgmt")); err != nil {
 			return fmt.Errorf("SETUP: %w: %w", ErrBadResponse, err)
 		}
 	}
-	return v.applyTransport(t, res.Header.Get("Transport"))
+	return c.applyTransport(t, res.Header.Get("Transport"))
 }
 
 // applyTransport records the transport that the server chose for t.
-func (v *Client) applyTransport(t *track, chosen string) error {
+func (c *Client) applyTransport(t *track, chosen string) error {
 	tr := parseTransport(chosen)
-	if tr.tcp != (v.opts.Transport == "tcp") {
+	if tr.tcp != (c.opts.Transport == "tcp") {
 		return fmt.Errorf("SETUP: %w: requested %s, but the server chose another transport", ErrBadResponse,
-			v.opts.Transport)
+			c.opts.Transport)
 	}
 	t.announcedSSRC = tr.ssrc
-	if v.opts.Transport == "tcp" {
-		v.routeChannels(t, tr)
+	if c.opts.Transport == "tcp" {
+		c.routeChannels(t, tr)
 		return nil
 	}
-	t.udp.setPeer(v.conn.Conn, tr)
+	t.udp.setPeer(c.conn.Conn, tr)
 	return nil
 }
 
 // routeChannels maps the interleaved channels in a SETUP response to track t. If the response names none, it uses the
 // channels that the client requested.
-func (v *Client) routeChannels(t *track, tr setupTransportParams) {
+func (c *Client) routeChannels(t *track, tr setupTransportParams) {
 	if !tr.hasChannels {
 		tr.rtp, tr.rtcp = 2*t.index, 2*t.index+1
 	}
 	if t.reports.channel = tr.rtcp; tr.rtp >= 0 {
-		v.route[tr.rtp] = uint8(1 + 2*t.index)
+		c.route[tr.rtp] = uint8(1 + 2*t.index)
 	}
 	if tr.rtcp >= 0 {
-		v.route[tr.rtcp] = uint8(2 + 2*t.index)
+		c.route[tr.rtcp] = uint8(2 + 2*t.index)
 	}
 }

@@ -12,28 +12,28 @@ import (
 )
 
 // readLoop reads from the connection until it ends.
-func (v *Client) readLoop() {
+func (c *Client) readLoop() {
 	select {
-	case v.conn.reading <- struct{}{}: // never released, because Run is the last reader
-	case <-v.conn.dead:
+	case c.conn.reading <- struct{}{}: // never released, because Run is the last reader
+	case <-c.conn.dead:
 		return
 	}
 	for {
-		if err := v.readMessage(); err != nil {
-			v.conn.fail(err)
+		if err := c.readMessage(); err != nil {
+			c.conn.fail(err)
 			return
 		}
 	}
 }
 
 // readMessage reads and handles one interleaved frame, response or request.
-func (v *Client) readMessage() error {
-	b, err := v.conn.br.Peek(1)
+func (c *Client) readMessage() error {
+	b, err := c.conn.br.Peek(1)
 	if err != nil {
 		return fmt.Errorf("connection ended: %w", err)
 	}
 	if b[0] == '$' {
-		done, err := v.readFrame()
+		done, err := c.readFrame()
 		if err != nil {
 			return fmt.Errorf("connection ended in a frame: %w", noEOF(err))
 		}
@@ -41,101 +41,101 @@ func (v *Client) readMessage() error {
 			return nil
 		}
 	}
-	msg, err := v.conn.msgs.Next()
+	msg, err := c.conn.msgs.Next()
 	if err != nil {
 		return fmt.Errorf("connection ended: %w", err)
 	}
 	switch m := msg.(type) {
 	case *wire.Frame:
-		v.handleFrame(m.Channel, m.Payload)
+		c.handleFrame(m.Channel, m.Payload)
 	case *wire.Response:
-		v.deliver(m)
+		c.deliver(m)
 	case *wire.Request:
-		return v.handleRequest(m)
+		return c.handleRequest(m)
 	}
 	return nil
 }
 
 // readFrame handles an interleaved frame in place in the read buffer, which avoids wire.Reader's copy. It returns false
 // if the frame is larger than the buffer.
-func (v *Client) readFrame() (done bool, err error) {
-	head, err := v.conn.br.Peek(4)
+func (c *Client) readFrame() (done bool, err error) {
+	head, err := c.conn.br.Peek(4)
 	if err != nil {
 		return false, err
 	}
 	n := 4 + int(head[2])<<8 + int(head[3])
-	if n > v.conn.br.Size() {
+	if n > c.conn.br.Size() {
 		return false, nil
 	}
-	b, err := v.conn.br.Peek(n)
+	b, err := c.conn.br.Peek(n)
 	if err != nil {
 		return false, err
 	}
-	v.handleFrame(b[1], b[4:])
-	_, err = v.conn.br.Discard(n)
+	c.handleFrame(b[1], b[4:])
+	_, err = c.conn.br.Discard(n)
 	return true, err
 }
 
 // handleFrame dispatches an interleaved frame by its channel. It drops frames on unknown channels.
-func (v *Client) handleFrame(channel byte, pkt []byte) {
-	r := v.route[channel]
+func (c *Client) handleFrame(channel byte, pkt []byte) {
+	r := c.route[channel]
 	if r == 0 {
 		return
 	}
-	t := v.tracks[(r-1)/2]
+	t := c.tracks[(r-1)/2]
 	if r%2 == 1 {
-		v.handleRTP(t, pkt)
+		c.handleRTP(t, pkt)
 		return
 	}
-	v.handleRTCP(t, pkt)
+	c.handleRTCP(t, pkt)
 }
 
 // handleRTP handles an RTP packet. Only the track's reader goroutine may call it.
-func (v *Client) handleRTP(t *track, pkt []byte) {
+func (c *Client) handleRTP(t *track, pkt []byte) {
 	if t.cipher != nil {
 		pkt = t.cipher.decryptRTP(pkt)
 	}
 	if !rtp.Valid(pkt) {
 		return
 	}
-	t.stats.observe(pkt, v.progress.plays.Load())
-	if v.progress.firstKey.Load() == 0 {
-		now := int64(time.Since(v.start))
-		v.progress.firstPacket.CompareAndSwap(0, now)
-		if !v.detectsKeyframes || t.codec.IsRandomAccess(rtp.Payload(pkt)) {
-			v.progress.firstKey.CompareAndSwap(0, now)
+	t.stats.observe(pkt, c.progress.plays.Load())
+	if c.progress.firstKey.Load() == 0 {
+		now := int64(time.Since(c.start))
+		c.progress.firstPacket.CompareAndSwap(0, now)
+		if !c.detectsKeyframes || t.codec.IsRandomAccess(rtp.Payload(pkt)) {
+			c.progress.firstKey.CompareAndSwap(0, now)
 		}
 	}
-	if v.opts.OnPacket != nil {
-		v.opts.OnPacket(t.index, pkt)
+	if c.opts.OnPacket != nil {
+		c.opts.OnPacket(t.index, pkt)
 	}
 }
 
 // handleRTCP handles a compound RTCP packet.
-func (v *Client) handleRTCP(t *track, pkt []byte) {
+func (c *Client) handleRTCP(t *track, pkt []byte) {
 	if t.cipher != nil {
 		pkt = t.cipher.decryptRTCP(pkt)
 	}
-	if t.observeRTCP(pkt, time.Since(v.start)) {
-		v.checkBye()
+	if t.observeRTCP(pkt, time.Since(c.start)) {
+		c.checkBye()
 	}
-	if v.opts.OnRTCP != nil {
-		v.opts.OnRTCP(t.index, pkt)
+	if c.opts.OnRTCP != nil {
+		c.opts.OnRTCP(t.index, pkt)
 	}
 }
 
-func (v *Client) checkBye() {
-	if v.allSentBye() {
+func (c *Client) checkBye() {
+	if c.allSentBye() {
 		select {
-		case v.allBye <- struct{}{}:
+		case c.allBye <- struct{}{}:
 		default:
 		}
 	}
 }
 
 // allSentBye reports whether every track that has received packets has also received an RTCP BYE.
-func (v *Client) allSentBye() (all bool) {
-	for _, t := range v.tracks {
+func (c *Client) allSentBye() (all bool) {
+	for _, t := range c.tracks {
 		if t.stats.packets.Load() > 0 {
 			if all = t.stats.bye.Load(); !all {
 				return false
@@ -146,11 +146,11 @@ func (v *Client) allSentBye() (all bool) {
 }
 
 // readUDP reads from one socket until it is closed.
-func (v *Client) readUDP(t *track, sock *net.UDPConn, size int, handle func(*track, []byte)) {
+func (c *Client) readUDP(t *track, sock *net.UDPConn, size int, handle func(*track, []byte)) {
 	buf := make([]byte, size)
 	for {
 		if err := t.readDatagram(sock, buf, handle); err != nil {
-			v.conn.fail(fmt.Errorf("read UDP: %w", err))
+			c.conn.fail(fmt.Errorf("read UDP: %w", err))
 			return
 		}
 	}

@@ -31,25 +31,25 @@ func (e *StatusError) Error() string {
 }
 
 // Pause sends PAUSE. A response other than 2xx yields a *StatusError.
-func (v *Client) Pause(ctx context.Context) error {
-	_, err := v.do(ctx, "PAUSE", v.session.url, nil)
+func (c *Client) Pause(ctx context.Context) error {
+	_, err := c.do(ctx, "PAUSE", c.session.url, nil)
 	return err
 }
 
 // Play sends PLAY with the given Range header. An empty range resumes after a pause. A resulting gap in sequence
 // numbers is not counted as loss.
-func (v *Client) Play(ctx context.Context, playRange string) error {
+func (c *Client) Play(ctx context.Context, playRange string) error {
 	var h wire.Header
 	if playRange != "" {
 		h.Add("Range", playRange)
 	}
-	_, err := v.do(ctx, "PLAY", v.session.url, h)
+	_, err := c.do(ctx, "PLAY", c.session.url, h)
 	return err
 }
 
 // do is like Request, but returns a *StatusError for a response other than 2xx.
-func (v *Client) do(ctx context.Context, method, uri string, h wire.Header) (*wire.Response, error) {
-	res, err := v.Request(ctx, method, uri, h, nil)
+func (c *Client) do(ctx context.Context, method, uri string, h wire.Header) (*wire.Response, error) {
+	res, err := c.Request(ctx, method, uri, h, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -70,14 +70,14 @@ func (v *Client) do(ctx context.Context, method, uri string, h wire.Header) (*wi
 // URL. Request adds CSeq, User-Agent, Session and Authorization, and retries once with credentials after a 401.
 //
 // If no response arrives within Options.Timeout, the session continues if Run is active, and ends otherwise.
-func (v *Client) Request(ctx context.Context, method, uri string, h wire.Header, body []byte) (*wire.Response, error) {
+func (c *Client) Request(ctx context.Context, method, uri string, h wire.Header, body []byte) (*wire.Response, error) {
 	if uri == "" {
-		uri = v.session.url
+		uri = c.session.url
 	}
 	req := &wire.Request{Method: method, URL: uri, Header: h, Body: body}
-	res, err := v.exchange(ctx, req)
-	if err == nil && res.Code == 401 && v.creds.HandleChallenge(res.Header) {
-		res, err = v.exchange(ctx, req)
+	res, err := c.exchange(ctx, req)
+	if err == nil && res.Code == 401 && c.creds.HandleChallenge(res.Header) {
+		res, err = c.exchange(ctx, req)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", method, err)
@@ -86,89 +86,89 @@ func (v *Client) Request(ctx context.Context, method, uri string, h wire.Header,
 }
 
 // exchange sends one request and waits for its response.
-func (v *Client) exchange(ctx context.Context, req *wire.Request) (*wire.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, v.opts.Timeout)
+func (c *Client) exchange(ctx context.Context, req *wire.Request) (*wire.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
-	cseq, response := v.pending.add(req.Method)
-	defer v.pending.remove(cseq)
+	cseq, response := c.pending.add(req.Method)
+	defer c.pending.remove(cseq)
 
 	if req.Method == "PLAY" {
-		v.progress.plays.Add(1) // over UDP, media may arrive before the response
+		c.progress.plays.Add(1) // over UDP, media may arrive before the response
 	}
 	deadline, _ := ctx.Deadline()
-	if err := v.conn.write(v.withHeaders(req, cseq).Append(nil), deadline); err != nil {
+	if err := c.conn.write(c.withHeaders(req, cseq).Append(nil), deadline); err != nil {
 		return nil, err
 	}
-	return v.await(ctx, response)
+	return c.await(ctx, response)
 }
 
 // withHeaders returns a copy of req with the client's standard headers added.
-func (v *Client) withHeaders(req *wire.Request, cseq int) *wire.Request {
-	h := wire.Header{{Name: "CSeq", Value: strconv.Itoa(cseq)}, {Name: "User-Agent", Value: v.opts.UserAgent}}
-	if v.session.id != "" && req.Header.Count("Session") == 0 {
-		h.Add("Session", v.session.id)
+func (c *Client) withHeaders(req *wire.Request, cseq int) *wire.Request {
+	h := wire.Header{{Name: "CSeq", Value: strconv.Itoa(cseq)}, {Name: "User-Agent", Value: c.opts.UserAgent}}
+	if c.session.id != "" && req.Header.Count("Session") == 0 {
+		h.Add("Session", c.session.id)
 	}
-	if a := v.creds.Authorization(req.Method, req.URL); a != "" {
+	if a := c.creds.Authorization(req.Method, req.URL); a != "" {
 		h.Add("Authorization", a)
 	}
-	if v.opts.Header != nil {
-		h = append(h, v.opts.Header(req.Method)...)
+	if c.opts.Header != nil {
+		h = append(h, c.opts.Header(req.Method)...)
 	}
 	return &wire.Request{Method: req.Method, URL: req.URL, Header: append(h, req.Header...), Body: req.Body}
 }
 
 // await waits for a response. Before Run, no goroutine reads the connection, so await reads it itself.
-func (v *Client) await(ctx context.Context, response <-chan *wire.Response) (*wire.Response, error) {
+func (c *Client) await(ctx context.Context, response <-chan *wire.Response) (*wire.Response, error) {
 	select {
 	case res := <-response:
 		return res, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("no response: %w", context.Cause(ctx))
-	case <-v.conn.dead:
-	case v.conn.reading <- struct{}{}:
-		defer func() { <-v.conn.reading }()
-		v.readUntil(ctx, response)
+	case <-c.conn.dead:
+	case c.conn.reading <- struct{}{}:
+		defer func() { <-c.conn.reading }()
+		c.readUntil(ctx, response)
 	}
 	select {
 	case res := <-response: // it arrived just before the connection ended
 		return res, nil
 	default:
-		return nil, v.conn.cause
+		return nil, c.conn.cause
 	}
 }
 
 // readUntil reads until the response has arrived or the connection has ended. A timeout ends the connection, because a
 // partly read message would corrupt the next read.
-func (v *Client) readUntil(ctx context.Context, response <-chan *wire.Response) {
-	stop := context.AfterFunc(ctx, func() { v.conn.fail(fmt.Errorf("no response: %w", context.Cause(ctx))) })
+func (c *Client) readUntil(ctx context.Context, response <-chan *wire.Response) {
+	stop := context.AfterFunc(ctx, func() { c.conn.fail(fmt.Errorf("no response: %w", context.Cause(ctx))) })
 	defer stop()
 	for len(response) == 0 {
-		if err := v.readMessage(); err != nil {
-			v.conn.fail(err)
+		if err := c.readMessage(); err != nil {
+			c.conn.fail(err)
 			return
 		}
 	}
 }
 
 // deliver passes a response to the waiting request. It drops late and unsolicited responses.
-func (v *Client) deliver(res *wire.Response) {
+func (c *Client) deliver(res *wire.Response) {
 	if res.Code < 200 {
 		return // 100 Continue: the final response follows
 	}
-	p, ok := v.pending.claim(res.Header.Get("CSeq"))
+	p, ok := c.pending.claim(res.Header.Get("CSeq"))
 	if !ok {
 		return
 	}
 	if p.method == "PLAY" && res.Code < 300 {
-		v.progress.recordPlay(res, time.Since(v.start))
+		c.progress.recordPlay(res, time.Since(c.start))
 	}
 	p.response <- res
 }
 
 // handleRequest responds to a request from the server, such as a keepalive or an ANNOUNCE.
-func (v *Client) handleRequest(req *wire.Request) error {
-	if v.opts.Asked != nil {
-		v.opts.Asked(req.Method)
+func (c *Client) handleRequest(req *wire.Request) error {
+	if c.opts.Asked != nil {
+		c.opts.Asked(req.Method)
 	}
 	res := &wire.Response{Code: 501, Phrase: "Not Implemented"}
 	switch req.Method {
@@ -179,7 +179,7 @@ func (v *Client) handleRequest(req *wire.Request) error {
 	if s := req.Header.Get("Session"); s != "" {
 		res.Header.Add("Session", s)
 	}
-	return v.conn.write(res.Append(nil), time.Now().Add(v.opts.Timeout))
+	return c.conn.write(res.Append(nil), time.Now().Add(c.opts.Timeout))
 }
 
 // A pendingRequest is a request that awaits its response.

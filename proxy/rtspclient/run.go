@@ -22,48 +22,48 @@ var ErrBye = errors.New("stream ended: the source sent RTCP BYE")
 // Run receives media and keeps the session alive until ctx is done or the stream ends. When ctx is done, it sends
 // TEARDOWN, waits up to 2 s for the response, and returns nil. Otherwise it returns the cause, which may be a recovered
 // panic. Run closes the Client and may be called only once.
-func (v *Client) Run(ctx context.Context) error {
+func (c *Client) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	spawn := func(f func()) {
 		wg.Go(func() {
-			defer proxy.Recover(v.opts.Log, proxy.ScopeSource, v.conn.fail)
+			defer proxy.Recover(c.opts.Log, proxy.ScopeSource, c.conn.fail)
 			f()
 		})
 	}
-	spawn(v.readLoop)
-	if v.opts.Transport == "udp" {
-		for _, t := range v.tracks {
+	spawn(c.readLoop)
+	if c.opts.Transport == "udp" {
+		for _, t := range c.tracks {
 			if t.refused {
 				continue
 			}
-			spawn(func() { v.readUDP(t, t.udp.rtp, bufferSize, v.handleRTP) })
-			spawn(func() { v.readUDP(t, t.udp.rtcp, smallBuffer, v.handleRTCP) })
+			spawn(func() { c.readUDP(t, t.udp.rtp, bufferSize, c.handleRTP) })
+			spawn(func() { c.readUDP(t, t.udp.rtcp, smallBuffer, c.handleRTCP) })
 		}
 	}
-	spawn(v.reportLoop)
-	err := v.supervise(ctx)
-	v.Close()
+	spawn(c.reportLoop)
+	err := c.supervise(ctx)
+	c.Close()
 	wg.Wait()
 	return err
 }
 
-func (v *Client) supervise(ctx context.Context) (err error) {
-	defer proxy.Recover(v.opts.Log, proxy.ScopeSource, func(cause error) { err = cause })
-	alive := time.NewTicker(min(v.session.timeout/2, maxKeepAlive))
+func (c *Client) supervise(ctx context.Context) (err error) {
+	defer proxy.Recover(c.opts.Log, proxy.ScopeSource, func(cause error) { err = cause })
+	alive := time.NewTicker(min(c.session.timeout/2, maxKeepAlive))
 	defer alive.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			v.teardown(ctx)
+			c.teardown(ctx)
 			return nil
-		case <-v.conn.dead:
-			return v.conn.cause
-		case <-v.allBye:
-			if v.awaitLatePackets(ctx); v.allSentBye() {
+		case <-c.conn.dead:
+			return c.conn.cause
+		case <-c.allBye:
+			if c.awaitLatePackets(ctx); c.allSentBye() {
 				return ErrBye
 			}
 		case <-alive.C:
-			if err := v.keepAlive(ctx); err != nil && ctx.Err() == nil {
+			if err := c.keepAlive(ctx); err != nil && ctx.Err() == nil {
 				return err
 			}
 		}
@@ -72,95 +72,95 @@ func (v *Client) supervise(ctx context.Context) (err error) {
 
 // keepAlive sends a keepalive request. It switches to GET_PARAMETER if the server supports that, because some servers
 // do not reset their timeout on OPTIONS. A missing response is an error only if no media arrives either.
-func (v *Client) keepAlive(ctx context.Context) error {
-	before := v.Stats().Packets
-	res, err := v.do(ctx, v.session.keepAliveMethod, v.session.url, nil)
+func (c *Client) keepAlive(ctx context.Context) error {
+	before := c.Stats().Packets
+	res, err := c.do(ctx, c.session.keepAliveMethod, c.session.url, nil)
 	var s *StatusError
 	switch {
 	case errors.As(err, &s):
-		return v.keepAliveRefused(s)
-	case errors.Is(err, context.DeadlineExceeded) && v.Stats().Packets != before:
+		return c.keepAliveRefused(s)
+	case errors.Is(err, context.DeadlineExceeded) && c.Stats().Packets != before:
 		return nil
-	case err == nil && v.session.upgradeKeepAlive(res.Header):
-		return v.keepAlive(ctx)
+	case err == nil && c.session.upgradeKeepAlive(res.Header):
+		return c.keepAlive(ctx)
 	}
 	return err
 }
 
 // keepAliveRefused handles an error response to a keepalive. A non-nil result ends Run.
-func (v *Client) keepAliveRefused(s *StatusError) error {
-	v.session.downgradeKeepAlive(s.Code)
+func (c *Client) keepAliveRefused(s *StatusError) error {
+	c.session.downgradeKeepAlive(s.Code)
 	switch {
-	case v.opts.Refused != nil:
-		return v.opts.Refused(s)
+	case c.opts.Refused != nil:
+		return c.opts.Refused(s)
 	case s.Code == 454: // Session Not Found
 		return s
 	}
 	return nil
 }
 
-func (v *Client) teardown(ctx context.Context) {
+func (c *Client) teardown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), teardownTimeout)
 	defer cancel()
 	// The session ends regardless of the response.
-	_, _ = v.Request(ctx, "TEARDOWN", v.session.url, nil, nil)
+	_, _ = c.Request(ctx, "TEARDOWN", c.session.url, nil, nil)
 }
 
 // awaitLatePackets waits up to byeDelay after an RTCP BYE, because RTP packets that were sent before the BYE may arrive
 // after it.
-func (v *Client) awaitLatePackets(ctx context.Context) {
+func (c *Client) awaitLatePackets(ctx context.Context) {
 	t := time.NewTimer(byeDelay)
 	defer t.Stop()
 	select {
 	case <-t.C:
 	case <-ctx.Done():
-	case <-v.conn.dead:
+	case <-c.conn.dead:
 	}
 }
 
 // Teardown sends TEARDOWN without waiting for the response, and closes the Client.
-func (v *Client) Teardown() {
-	if v.session.id != "" {
-		req := v.withHeaders(&wire.Request{Method: "TEARDOWN", URL: v.session.url}, int(v.pending.cseq.Add(1)))
-		v.conn.write(req.Append(nil), time.Now().Add(teardownTimeout)) //nolint:errcheck // closing anyway
+func (c *Client) Teardown() {
+	if c.session.id != "" {
+		req := c.withHeaders(&wire.Request{Method: "TEARDOWN", URL: c.session.url}, int(c.pending.cseq.Add(1)))
+		c.conn.write(req.Append(nil), time.Now().Add(teardownTimeout)) //nolint:errcheck // closing anyway
 	}
-	v.Close()
+	c.Close()
 }
 
 // reportLoop sends RTCP receiver reports. Some servers accept no other keepalive.
-func (v *Client) reportLoop() {
-	tick := time.NewTicker(v.reportInterval)
+func (c *Client) reportLoop() {
+	tick := time.NewTicker(c.reportInterval)
 	defer tick.Stop()
 	for {
 		select {
-		case <-v.conn.dead:
+		case <-c.conn.dead:
 			return
 		case <-tick.C:
-			for _, t := range v.tracks {
+			for _, t := range c.tracks {
 				if !t.refused {
-					v.sendReport(t)
+					c.sendReport(t)
 				}
 			}
 		}
 	}
 }
 
-func (v *Client) sendReport(t *track) {
+func (c *Client) sendReport(t *track) {
 	const headerLen = 4 // of an interleaved frame
-	b := t.appendReport(make([]byte, headerLen, 128), v.ssrc, time.Since(v.start))
+	b := t.appendReport(make([]byte, headerLen, 128), c.ssrc, time.Since(c.start))
 	if t.cipher != nil {
 		var err error
 		if b, err = t.cipher.encryptRTCP(b, headerLen); err != nil {
 			return
 		}
 	}
-	if v.opts.Transport == "udp" {
+	if c.opts.Transport == "udp" {
 		t.udp.send(t.udp.rtcp, b[headerLen:], t.udp.rtcpTo)
 		return
 	}
 	if t.reports.channel >= 0 {
 		n := len(b) - headerLen
 		b[0], b[1], b[2], b[3] = '$', byte(t.reports.channel), byte(n>>8), byte(n)
-		v.conn.write(b, time.Now().Add(v.opts.Timeout)) //nolint:errcheck // write closes the connection on error
+		c.conn.write(b, time.Now().Add(c.opts.Timeout)) //nolint:errcheck // write closes the connection on error
 	}
 }

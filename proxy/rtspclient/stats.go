@@ -23,64 +23,64 @@ type receiveStats struct {
 
 // observe counts a valid RTP packet. plays is the client's PLAY counter. When it changes, loss tracking restarts at
 // this packet, because a PLAY may seek.
-func (a *receiveStats) observe(pkt []byte, plays uint32) {
-	a.bytes.Add(uint64(len(pkt)))
-	a.packets.Add(1)
-	if ssrc := rtp.SSRC(pkt); a.ssrc.Load() != ssrc {
-		a.ssrc.Store(ssrc)
-		a.bye.Store(false) // a BYE applied to the previous SSRC
+func (s *receiveStats) observe(pkt []byte, plays uint32) {
+	s.bytes.Add(uint64(len(pkt)))
+	s.packets.Add(1)
+	if ssrc := rtp.SSRC(pkt); s.ssrc.Load() != ssrc {
+		s.ssrc.Store(ssrc)
+		s.bye.Store(false) // a BYE applied to the previous SSRC
 	}
 	seq := rtp.Seq(pkt)
-	if !a.started || a.plays != plays {
-		a.started, a.plays = true, plays
-		a.restart(seq)
+	if !s.started || s.plays != plays {
+		s.started, s.plays = true, plays
+		s.restart(seq)
 		return
 	}
-	switch d := int16(seq - uint16(a.highest.Load())); {
+	switch d := int16(seq - uint16(s.highest.Load())); {
 	case d > 0:
-		a.advance(uint64(d))
+		s.advance(uint64(d))
 	case d > -64:
-		a.observeLate(uint(-d))
+		s.observeLate(uint(-d))
 	default:
-		a.observeStray(seq)
+		s.observeStray(seq)
 	}
 }
 
 // restart starts a new sequence at seq without counting loss.
-func (a *receiveStats) restart(seq uint16) {
-	a.highest.Store(a.highest.Load()&^0xffff | uint32(seq))
-	a.window = ^uint64(0)
-	a.resyncSeq = -1
+func (s *receiveStats) restart(seq uint16) {
+	s.highest.Store(s.highest.Load()&^0xffff | uint32(seq))
+	s.window = ^uint64(0)
+	s.resyncSeq = -1
 }
 
-func (a *receiveStats) advance(d uint64) {
-	a.highest.Add(uint32(d))
-	a.window = a.window<<d | 1
-	a.resyncSeq = -1
+func (s *receiveStats) advance(d uint64) {
+	s.highest.Add(uint32(d))
+	s.window = s.window<<d | 1
+	s.resyncSeq = -1
 	if d > 1 {
-		a.lost.Add(d - 1)
+		s.lost.Add(d - 1)
 	}
 }
 
 // observeLate handles a packet whose sequence number is slightly below the highest one received. If the packet was
 // counted as lost, it now counts as reordered. Otherwise it is a duplicate and is ignored.
-func (a *receiveStats) observeLate(behind uint) {
+func (s *receiveStats) observeLate(behind uint) {
 	bit := uint64(1) << behind
-	if a.window&bit != 0 {
+	if s.window&bit != 0 {
 		return
 	}
-	a.window |= bit
-	a.reordered.Add(1)
-	a.lost.Add(^uint64(0)) // decrement
+	s.window |= bit
+	s.reordered.Add(1)
+	s.lost.Add(^uint64(0)) // decrement
 }
 
 // observeStray handles a packet whose sequence number is far below the highest one received. Two such packets with
 // consecutive numbers mean that the source has restarted (RFC 3550 §A.1).
-func (a *receiveStats) observeStray(seq uint16) {
-	if int32(seq) == a.resyncSeq {
-		a.restart(seq)
+func (s *receiveStats) observeStray(seq uint16) {
+	if int32(seq) == s.resyncSeq {
+		s.restart(seq)
 		return
 	}
-	a.reordered.Add(1)
-	a.resyncSeq = int32(seq + 1)
+	s.reordered.Add(1)
+	s.resyncSeq = int32(seq + 1)
 }

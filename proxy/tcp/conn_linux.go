@@ -56,16 +56,16 @@ var callPool = sync.Pool{New: func() any {
 }}
 
 // attempt makes the system call. If it returns false, the poller calls it again when the socket is ready.
-func (c *syscallArgs) attempt(fd uintptr) (done bool) {
-	c.n, c.errno = 0, syscall.EINTR
-	for c.errno == syscall.EINTR {
-		n, _, errno := syscall.RawSyscall(c.trap, fd, uintptr(c.ptr), uintptr(c.size))
-		c.n, c.errno = int(n), errno
+func (a *syscallArgs) attempt(fd uintptr) (done bool) {
+	a.n, a.errno = 0, syscall.EINTR
+	for a.errno == syscall.EINTR {
+		n, _, errno := syscall.RawSyscall(a.trap, fd, uintptr(a.ptr), uintptr(a.size))
+		a.n, a.errno = int(n), errno
 	}
-	if c.errno != 0 {
-		c.n = 0
+	if a.errno != 0 {
+		a.n = 0
 	}
-	return !c.blocking || c.errno != syscall.EAGAIN
+	return !a.blocking || a.errno != syscall.EAGAIN
 }
 
 // Read implements net.Conn.

@@ -85,12 +85,12 @@ type newlineNormalizer struct {
 }
 
 // Read implements io.Reader.
-func (l *newlineNormalizer) Read(b []byte) (int, error) {
-	n, err := l.r.Read(b)
+func (nn *newlineNormalizer) Read(b []byte) (int, error) {
+	n, err := nn.r.Read(b)
 	kept := b[:0]
 	for _, c := range b[:n] {
-		second := l.afterCR && c == '\n'
-		if l.afterCR = c == '\r'; l.afterCR {
+		second := nn.afterCR && c == '\n'
+		if nn.afterCR = c == '\r'; nn.afterCR {
 			c = '\n'
 		}
 		if !second {

@@ -67,29 +67,29 @@ func isIPv6(c *net.UDPConn) bool { return c.LocalAddr().(*net.UDPAddr).IP.To4() 
 
 // Add queues the datagram pkt for the address to. The caller must not change pkt before the next Send, and must never
 // change the address. Datagrams can share a GSO message only if they were added with the same address pointer.
-func (l *Batch) Add(pkt []byte, to *net.UDPAddr) { l.AddFrom(pkt, to, netip.Addr{}) }
+func (b *Batch) Add(pkt []byte, to *net.UDPAddr) { b.AddFrom(pkt, to, netip.Addr{}) }
 
 // AddFrom is like Add, but sends from the source address from. All datagrams for one destination pointer must have the
 // same source address. AddFrom ignores from if it is zero or if the socket is bound to a specific address.
-func (l *Batch) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
-	if !l.noGSO && l.coalesce(pkt, to) {
+func (b *Batch) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
+	if !b.noGSO && b.coalesce(pkt, to) {
 		return
 	}
-	p := &l.messages[l.n]
+	p := &b.messages[b.n]
 	*p = message{to: to, bufs: append(p.bufs[:0], pkt), segmentSize: len(pkt), length: len(pkt)}
-	if l.wildcard {
+	if b.wildcard {
 		p.from = from
 	}
-	if l.n++; l.n == batchSize {
-		l.flush()
+	if b.n++; b.n == batchSize {
+		b.flush()
 	}
 }
 
 // coalesce appends pkt to the last message for its destination, if GSO allows: no datagram may be longer than the
 // first, and none may follow a shorter one.
-func (l *Batch) coalesce(pkt []byte, to *net.UDPAddr) bool {
-	for i := l.n - 1; i >= max(0, l.n-coalesceWindow); i-- {
-		p := &l.messages[i]
+func (b *Batch) coalesce(pkt []byte, to *net.UDPAddr) bool {
+	for i := b.n - 1; i >= max(0, b.n-coalesceWindow); i-- {
+		p := &b.messages[i]
 		if p.to != to {
 			continue
 		}
@@ -105,21 +105,21 @@ func (l *Batch) coalesce(pkt []byte, to *net.UDPAddr) bool {
 
 // Send sends the queued datagrams without blocking. It returns the number of datagrams lost since the last call,
 // including those dropped from the socket's backlog. A datagram that cannot be sent does not stop the others.
-func (l *Batch) Send() (lost int) {
-	l.flush()
-	lost, l.lost = l.lost+l.backlog.takeLost(), 0
+func (b *Batch) Send() (lost int) {
+	b.flush()
+	lost, b.lost = b.lost+b.backlog.takeLost(), 0
 	return lost
 }
 
-func (l *Batch) flush() {
-	if rest := l.write(l.backlog.divert(l.messages[:l.n])); len(rest) > 0 {
-		l.backlog.add(rest)
+func (b *Batch) flush() {
+	if rest := b.write(b.backlog.divert(b.messages[:b.n])); len(rest) > 0 {
+		b.backlog.add(rest)
 	}
-	for i := range l.n { // an idle Batch must not keep the packets' buffers alive
-		clear(l.messages[i].bufs)
-		l.messages[i].to = nil
+	for i := range b.n { // an idle Batch must not keep the packets' buffers alive
+		clear(b.messages[i].bufs)
+		b.messages[i].to = nil
 	}
-	l.n = 0
+	b.n = 0
 }
 
 // A socketWriter sends messages through one socket and handles their errors.

@@ -51,7 +51,7 @@ func newSender(c syscall.Conn, v6 bool) platformSender {
 // A closedSocketSender stands in for a socket that is already closed.
 type closedSocketSender struct{ err error }
 
-func (b closedSocketSender) send([]message) (int, error) { return 0, b.err }
+func (s closedSocketSender) send([]message) (int, error) { return 0, s.err }
 func (closedSocketSender) wait()                         {}
 
 // send implements platformSender.

@@ -38,11 +38,11 @@ func NewBody(ctx context.Context, body io.Reader, idle *time.Timer, limiter *Rat
 }
 
 // Read implements io.Reader.
-func (r *Body) Read(b []byte) (int, error) {
-	r.idle.Reset(IdleTimeout)
-	n, err := r.body.Read(b[:min(len(b), ChunkSize)])
-	r.idle.Stop()
-	if waitErr := r.limiter.Wait(r.ctx, n); err == nil {
+func (body *Body) Read(b []byte) (int, error) {
+	body.idle.Reset(IdleTimeout)
+	n, err := body.body.Read(b[:min(len(b), ChunkSize)])
+	body.idle.Stop()
+	if waitErr := body.limiter.Wait(body.ctx, n); err == nil {
 		err = waitErr
 	}
 	return n, err
@@ -57,18 +57,18 @@ type RateLimiter struct {
 }
 
 // Wait accounts for n bytes, and blocks until the reader may continue or ctx is done.
-func (p *RateLimiter) Wait(ctx context.Context, n int) error {
-	if p.Rate == 0 || n == 0 {
+func (l *RateLimiter) Wait(ctx context.Context, n int) error {
+	if l.Rate == 0 || n == 0 {
 		return nil
 	}
 	now := time.Now()
-	p.mu.Lock()
-	if p.next.Before(now) {
-		p.next = now
+	l.mu.Lock()
+	if l.next.Before(now) {
+		l.next = now
 	}
-	p.next = p.next.Add(time.Duration(float64(n) * 8 / float64(p.Rate) * float64(time.Second)))
-	t := time.NewTimer(p.next.Sub(now))
-	p.mu.Unlock()
+	l.next = l.next.Add(time.Duration(float64(n) * 8 / float64(l.Rate) * float64(time.Second)))
+	t := time.NewTimer(l.next.Sub(now))
+	l.mu.Unlock()
 	defer t.Stop()
 	select {
 	case <-t.C:

@@ -31,13 +31,13 @@ func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) 
 
 // addAudio adds the statistics of a viewer's audio rendition to those of its video. It does not add segment and part
 // counts, and it keeps the stalls of whichever rendition stalled longer.
-func (r *clientStats) addAudio(audio clientStats) {
-	r.requests += audio.requests
-	r.latencies = append(r.latencies, audio.latencies...)
+func (s *clientStats) addAudio(audio clientStats) {
+	s.requests += audio.requests
+	s.latencies = append(s.latencies, audio.latencies...)
 	for reason, n := range audio.errors {
-		r.errors = r.errors.with(reason, n)
+		s.errors = s.errors.with(reason, n)
 	}
-	if audio.stallTime > r.stallTime {
-		r.stalls, r.stallTime = audio.stalls, audio.stallTime
+	if audio.stallTime > s.stallTime {
+		s.stalls, s.stallTime = audio.stalls, audio.stallTime
 	}
 }

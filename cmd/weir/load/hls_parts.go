@@ -65,26 +65,26 @@ func (p *hlsPlayer) fetchParts(ctx context.Context, parts []hlsSegment) error {
 }
 
 // end returns the media sequence number of the segment in progress.
-func (l *mediaPlaylist) end() uint64 { return l.first + uint64(len(l.segments)) }
+func (p *mediaPlaylist) end() uint64 { return p.first + uint64(len(p.segments)) }
 
 // blockingReloadURL returns the playlist URL that blocks until the next part exists.
-func (l *mediaPlaylist) blockingReloadURL(at *url.URL) *url.URL {
+func (p *mediaPlaylist) blockingReloadURL(at *url.URL) *url.URL {
 	u := *at
 	if u.RawQuery != "" {
 		u.RawQuery += "&"
 	}
-	u.RawQuery += fmt.Sprintf("_HLS_msn=%d&_HLS_part=%d", l.end(), l.openParts)
+	u.RawQuery += fmt.Sprintf("_HLS_msn=%d&_HLS_part=%d", p.end(), p.openParts)
 	return &u
 }
 
 // partsSince returns the LL-HLS parts that have been added since old, an earlier version of the playlist. If old is too
 // far behind, it returns the parts of the segment in progress and the number of missed segments.
-func (l *mediaPlaylist) partsSince(old *mediaPlaylist) (fresh []hlsSegment, missed uint64) {
+func (p *mediaPlaylist) partsSince(old *mediaPlaylist) (fresh []hlsSegment, missed uint64) {
 	last := &old.parts[len(old.parts)-1]
-	for i := len(l.parts) - 1; i >= 0; i-- {
-		if l.parts[i].equal(&last.fetchTarget) {
-			return l.parts[i+1:], 0
+	for i := len(p.parts) - 1; i >= 0; i-- {
+		if p.parts[i].equal(&last.fetchTarget) {
+			return p.parts[i+1:], 0
 		}
 	}
-	return l.parts[len(l.parts)-l.openParts:], max(l.end(), old.end()) - old.end()
+	return p.parts[len(p.parts)-p.openParts:], max(p.end(), old.end()) - old.end()
 }

@@ -32,25 +32,25 @@ type hlsSegment struct {
 }
 
 // start returns the media sequence number at which playback starts (RFC 8216 §6.3.3).
-func (l *mediaPlaylist) start() uint64 {
-	if l.ended {
-		return l.first
+func (p *mediaPlaylist) start() uint64 {
+	if p.ended {
+		return p.first
 	}
 	var behind time.Duration
-	for i := len(l.segments) - 1; i >= 0; i-- {
-		if behind += l.segments[i].duration; behind >= liveEdgeTargets*l.target {
-			return l.first + uint64(i)
+	for i := len(p.segments) - 1; i >= 0; i-- {
+		if behind += p.segments[i].duration; behind >= liveEdgeTargets*p.target {
+			return p.first + uint64(i)
 		}
 	}
-	return l.first
+	return p.first
 }
 
 // reloadInterval returns the time between two playlist requests (RFC 8216 §6.3.4).
-func (l *mediaPlaylist) reloadInterval(changed bool) time.Duration {
+func (p *mediaPlaylist) reloadInterval(changed bool) time.Duration {
 	if changed {
-		return l.target
+		return p.target
 	}
-	return l.target / 2
+	return p.target / 2
 }
 
 // A variant holds the media playlist URLs of one HLS variant stream.
@@ -145,6 +145,6 @@ func (r *uriResolver) resolve(part playlist.Range, what string) fetchTarget {
 }
 
 // equal reports whether two resources have the same URL and byte range.
-func (w *fetchTarget) equal(o *fetchTarget) bool {
-	return w.offset == o.offset && w.limit == o.limit && o.url != nil && w.url.String() == o.url.String()
+func (t *fetchTarget) equal(o *fetchTarget) bool {
+	return t.offset == o.offset && t.limit == o.limit && o.url != nil && t.url.String() == o.url.String()
 }

@@ -59,69 +59,69 @@ func newHTTPClient(u *url.URL, tlsConfig *tls.Config, keep int) *httpClient {
 }
 
 // progress implements client.
-func (s *httpClient) progress() (opened bool, bytes uint64) {
-	n := s.bytes.Load()
-	if audio := s.audio.Load(); audio != nil {
+func (c *httpClient) progress() (opened bool, bytes uint64) {
+	n := c.bytes.Load()
+	if audio := c.audio.Load(); audio != nil {
 		n += audio.bytes.Load()
 	}
 	return n > 0, n
 }
 
 // stats implements client.
-func (s *httpClient) stats() clientStats {
-	stats := s.ownStats()
-	if audio := s.audio.Load(); audio != nil {
+func (c *httpClient) stats() clientStats {
+	stats := c.ownStats()
+	if audio := c.audio.Load(); audio != nil {
 		stats.addAudio(audio.ownStats())
 	}
 	return stats
 }
 
 // ownStats returns the statistics without those of the audio rendition.
-func (s *httpClient) ownStats() clientStats {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	stats := s.current
+func (c *httpClient) ownStats() clientStats {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	stats := c.current
 	stats.latencies = append([]time.Duration(nil), stats.latencies...)
 	stats.errors = errorCounts(nil)
-	for reason, n := range s.current.errors {
+	for reason, n := range c.current.errors {
 		stats.errors = stats.errors.with(reason, n)
 	}
-	if now := time.Now(); !s.due.IsZero() && now.After(s.due) { // stalled right now
+	if now := time.Now(); !c.due.IsZero() && now.After(c.due) { // stalled right now
 		stats.stalls++
-		stats.stallTime += now.Sub(s.due)
+		stats.stallTime += now.Sub(c.due)
 	}
 	return stats
 }
 
 // update calls change with the statistics locked.
-func (s *httpClient) update(change func(stats *clientStats)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	change(&s.current)
+func (c *httpClient) update(change func(stats *clientStats)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(&c.current)
 }
 
 // markMilestone records when the viewer first reached a startup milestone, such as its first playlist or first media
 // byte.
-func (s *httpClient) markMilestone(which int) {
-	s.update(func(stats *clientStats) {
+func (c *httpClient) markMilestone(which int) {
+	c.update(func(stats *clientStats) {
 		if stats.milestones[which] == 0 {
-			stats.milestones[which] = time.Since(s.start)
+			stats.milestones[which] = time.Since(c.start)
 		}
 	})
 }
 
 // watch implements client.
-func (s *httpClient) watch(ctx context.Context) error {
-	defer s.http.CloseIdleConnections()
-	s.start, s.buf = time.Now(), make([]byte, answer.ChunkSize)
-	first, err := s.get(ctx, fetchTarget{url: s.url, playlist: true})
+func (c *httpClient) watch(ctx context.Context) error {
+	defer c.http.CloseIdleConnections()
+	c.start, c.buf = time.Now(), make([]byte, answer.ChunkSize)
+	first, err := c.get(ctx, fetchTarget{url: c.url, playlist: true})
 	switch {
 	case err != nil:
 	case first.playlist == nil:
-		s.markMilestone(milestonePlayable)
-		err = s.refetch(ctx)
+		c.markMilestone(milestonePlayable)
+		err = c.refetch(ctx)
 	default:
-		err = (&hlsPlayer{httpClient: s}).play(ctx, first)
+		err = (&hlsPlayer{httpClient: c}).play(ctx, first)
 	}
 	if ctx.Err() != nil {
 		return nil
@@ -130,10 +130,10 @@ func (s *httpClient) watch(ctx context.Context) error {
 }
 
 // refetch downloads the URL repeatedly until ctx is done.
-func (s *httpClient) refetch(ctx context.Context) error {
+func (c *httpClient) refetch(ctx context.Context) error {
 	var t failureStreak
 	for ctx.Err() == nil {
-		_, err := s.get(ctx, fetchTarget{url: s.url})
+		_, err := c.get(ctx, fetchTarget{url: c.url})
 		if err := t.after(ctx, err); err != nil {
 			return err
 		}
@@ -146,12 +146,12 @@ type failureStreak int
 
 // after records the result of a request. After a failure it waits for retryDelay, or returns err if maxAttempts
 // requests in a row have failed.
-func (t *failureStreak) after(ctx context.Context, err error) error {
+func (s *failureStreak) after(ctx context.Context, err error) error {
 	if err == nil {
-		*t = 0
+		*s = 0
 		return nil
 	}
-	if *t++; *t >= maxAttempts {
+	if *s++; *s >= maxAttempts {
 		return err
 	}
 	proxy.Sleep(ctx, retryDelay)
@@ -174,9 +174,9 @@ type response struct {
 }
 
 // get fetches a resource completely, and records its latency or error.
-func (s *httpClient) get(ctx context.Context, w fetchTarget) (g response, err error) {
+func (c *httpClient) get(ctx context.Context, w fetchTarget) (g response, err error) {
 	began := time.Now()
-	g, err = s.fetch(ctx, w)
+	g, err = c.fetch(ctx, w)
 	if ctx.Err() != nil {
 		return g, ctx.Err()
 	}
@@ -184,27 +184,27 @@ func (s *httpClient) get(ctx context.Context, w fetchTarget) (g response, err er
 		err = fmt.Errorf("%s: %w", w.kind, err)
 	}
 	took := time.Since(began)
-	s.update(func(stats *clientStats) {
+	c.update(func(stats *clientStats) {
 		stats.requests++
 		switch {
 		case err != nil:
-			stats.errors = stats.errors.with(errorReason(err, s.url), 1)
+			stats.errors = stats.errors.with(errorReason(err, c.url), 1)
 		case w.isBlocking:
-		case len(stats.latencies) < s.maxLatencies:
+		case len(stats.latencies) < c.maxLatencies:
 			stats.latencies = append(stats.latencies, took)
 		default:
-			stats.latencies[stats.requests%uint64(s.maxLatencies)] = took
+			stats.latencies[stats.requests%uint64(c.maxLatencies)] = took
 		}
 	})
 	return g, err
 }
 
-func (s *httpClient) fetch(ctx context.Context, w fetchTarget) (g response, err error) {
+func (c *httpClient) fetch(ctx context.Context, w fetchTarget) (g response, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	idle := time.AfterFunc(answer.IdleTimeout, func() { cancel(answer.ErrIdle) })
 	defer idle.Stop()
-	res, err := s.http.Do(w.request(ctx))
+	res, err := c.http.Do(w.request(ctx))
 	if err != nil {
 		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err // the URL may hold a token
@@ -218,40 +218,40 @@ func (s *httpClient) fetch(ctx context.Context, w fetchTarget) (g response, err 
 	}
 	g.url = res.Request.URL
 	if w.playlist && answer.IsPlaylist(res.Header.Get("Content-Type"), g.url.Path) {
-		g.playlist, err = s.readPlaylist(body)
+		g.playlist, err = c.readPlaylist(body)
 		return g, err
 	}
-	return g, s.discard(body)
+	return g, c.discard(body)
 }
 
-func (w *fetchTarget) request(ctx context.Context) *http.Request {
-	r := (&http.Request{Method: http.MethodGet, URL: w.url,
+func (t *fetchTarget) request(ctx context.Context) *http.Request {
+	r := (&http.Request{Method: http.MethodGet, URL: t.url,
 		Header: http.Header{"User-Agent": {userAgent}}}).WithContext(ctx)
-	if w.limit > 0 {
-		r.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", w.offset, w.offset+w.limit-1))
+	if t.limit > 0 {
+		r.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", t.offset, t.offset+t.limit-1))
 	}
 	return r
 }
 
-func (w *fetchTarget) check(res *http.Response) error {
+func (t *fetchTarget) check(res *http.Response) error {
 	want := http.StatusOK
-	if w.limit > 0 {
+	if t.limit > 0 {
 		want = http.StatusPartialContent
 	}
 	if res.StatusCode == want {
 		return nil
 	}
-	if w.limit > 0 && res.StatusCode == http.StatusOK {
+	if t.limit > 0 && res.StatusCode == http.StatusOK {
 		return errors.New("200 OK in response to a range request")
 	}
 	return errors.New(res.Status)
 }
 
 // readPlaylist reads a playlist of at most playlist.MaxSize bytes.
-func (s *httpClient) readPlaylist(body io.Reader) ([]byte, error) {
+func (c *httpClient) readPlaylist(body io.Reader) ([]byte, error) {
 	var b bytes.Buffer
 	n, err := b.ReadFrom(io.LimitReader(body, playlist.MaxSize+1))
-	s.bytes.Add(uint64(n))
+	c.bytes.Add(uint64(n))
 	if err == nil && n > playlist.MaxSize {
 		err = fmt.Errorf("playlist too large: over %d bytes", playlist.MaxSize)
 	}
@@ -259,13 +259,13 @@ func (s *httpClient) readPlaylist(body io.Reader) ([]byte, error) {
 }
 
 // discard reads and counts a media body.
-func (s *httpClient) discard(body io.Reader) error {
+func (c *httpClient) discard(body io.Reader) error {
 	for {
-		n, err := body.Read(s.buf)
-		s.bytes.Add(uint64(n))
-		if n > 0 && !s.hasMedia {
-			s.hasMedia = true
-			s.markMilestone(milestoneFirstData)
+		n, err := body.Read(c.buf)
+		c.bytes.Add(uint64(n))
+		if n > 0 && !c.hasMedia {
+			c.hasMedia = true
+			c.markMilestone(milestoneFirstData)
 		}
 		if errors.Is(err, io.EOF) {
 			return nil

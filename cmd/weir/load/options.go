@@ -48,69 +48,71 @@ func Flags(fs *flag.FlagSet) *Options {
 }
 
 // Validate returns all flag errors together.
-func (l *Options) Validate() error { return errors.Join(l.setURL(l.address), l.check()) }
+func (options *Options) Validate() error {
+	return errors.Join(options.setURL(options.address), options.check())
+}
 
 // setURL parses s. Its errors omit the URL, which may hold credentials.
-func (l *Options) setURL(s string) (err error) {
+func (options *Options) setURL(s string) (err error) {
 	if s == "" {
 		return errors.New("-url is required")
 	}
-	l.url, err = url.Parse(s)
+	options.url, err = url.Parse(s)
 	if bad, ok := errors.AsType[*url.Error](err); ok {
 		return fmt.Errorf("-url: %w", bad.Err)
 	}
-	switch l.url.Scheme {
+	switch options.url.Scheme {
 	case "rtsp", "rtsps", "http", "https":
 	default:
 		return errors.New("-url: must be an rtsp, rtsps, http or https URL")
 	}
-	if l.url.Hostname() == "" {
+	if options.url.Hostname() == "" {
 		return errors.New("-url: missing host")
 	}
 	return nil
 }
 
 // check validates every flag except -url.
-func (l *Options) check() error {
+func (options *Options) check() error {
 	var errs []error
 	f := func(ok bool, format string, args ...any) {
 		if !ok {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	f(l.viewers >= 1 && l.viewers <= maxViewers, "-viewers %d: must be 1 to %d", l.viewers, maxViewers)
-	f(l.transport == "tcp" || l.transport == "udp", "-transport %q: must be tcp or udp", l.transport)
-	f(l.Length > 0, "-for %v: must be more than 0", l.Length)
-	f(l.arrivalInterval >= 0, "-every %v: must not be negative", l.arrivalInterval)
+	f(options.viewers >= 1 && options.viewers <= maxViewers, "-viewers %d: must be 1 to %d", options.viewers, maxViewers)
+	f(options.transport == "tcp" || options.transport == "udp", "-transport %q: must be tcp or udp", options.transport)
+	f(options.Length > 0, "-for %v: must be more than 0", options.Length)
+	f(options.arrivalInterval >= 0, "-every %v: must not be negative", options.arrivalInterval)
 	// All viewers must start in the first half of the test. Bit rates are measured in the second half, and must not
 	// include startup bursts.
-	f(l.arrivalInterval <= l.Length/2/time.Duration(max(l.viewers-1, 1)),
-		"-for %v: must be at least twice the time to start %d viewers, %v apart", l.Length, l.viewers,
-		l.arrivalInterval)
-	f(l.stall >= 0 && l.stall <= l.viewers, "-stall %d: must be 0 to -viewers", l.stall)
-	if l.url != nil {
-		f(l.url.Scheme == "rtsp" || l.transport != "udp", "-transport udp: only rtsp:// supports it")
-		f(l.isRTSP() && l.transport != "udp" || l.stall == 0, "-stall %d: only RTSP over TCP supports it", l.stall)
+	f(options.arrivalInterval <= options.Length/2/time.Duration(max(options.viewers-1, 1)),
+		"-for %v: must be at least twice the time to start %d viewers, %v apart", options.Length, options.viewers,
+		options.arrivalInterval)
+	f(options.stall >= 0 && options.stall <= options.viewers, "-stall %d: must be 0 to -viewers", options.stall)
+	if options.url != nil {
+		f(options.url.Scheme == "rtsp" || options.transport != "udp", "-transport udp: only rtsp:// supports it")
+		f(options.isRTSP() && options.transport != "udp" || options.stall == 0, "-stall %d: only RTSP over TCP supports it", options.stall)
 	}
 	return errors.Join(errs...)
 }
 
-func (l *Options) isRTSP() bool { return strings.HasPrefix(l.url.Scheme, "rtsp") }
+func (options *Options) isRTSP() bool { return strings.HasPrefix(options.url.Scheme, "rtsp") }
 
 // newClient creates viewer number n.
-func (l *Options) newClient(n int) client {
-	tlsConfig := &tls.Config{InsecureSkipVerify: l.insecure}
-	if l.isRTSP() {
+func (options *Options) newClient(n int) client {
+	tlsConfig := &tls.Config{InsecureSkipVerify: options.insecure}
+	if options.isRTSP() {
 		s := &rtspClient{
-			stall: n < l.stall, o: rtspclient.Options{
-				URL: l.url.String(), Transport: l.transport, UserAgent: userAgent, TLS: tlsConfig,
+			stall: n < options.stall, o: rtspclient.Options{
+				URL: options.url.String(), Transport: options.transport, UserAgent: userAgent, TLS: tlsConfig,
 			},
 		}
 		if s.stall {
 			// a stalled viewer reads no keepalive responses, and must not time out
-			s.o.Timeout = requestTimeout + l.Length
+			s.o.Timeout = requestTimeout + options.Length
 		}
 		return s
 	}
-	return newHTTPClient(l.url, tlsConfig, maxLatencySamples/l.viewers)
+	return newHTTPClient(options.url, tlsConfig, maxLatencySamples/options.viewers)
 }

@@ -83,25 +83,25 @@ func percentile[T cmp.Ordered](values []T, p float64) T {
 }
 
 // report summarizes the test so far.
-func (r *Load) report() *Report {
+func (l *Load) report() *Report {
 	now := time.Now()
 	rep := &Report{
-		Seconds: rounded(now.Sub(r.start).Seconds()), Viewers: r.viewers, Reasons: errorCounts{},
-		isSecondHalf: !r.halfTime.IsZero(),
+		Seconds: rounded(now.Sub(l.start).Seconds()), Viewers: l.viewers, Reasons: errorCounts{},
+		isSecondHalf: !l.halfTime.IsZero(),
 	}
 	var s aggregateStats
 	var alive []float64 // Mbit/s
-	for i, c := range r.clients {
+	for i, c := range l.clients {
 		seen := c.stats()
 		opened, bytes := c.progress()
 		if opened {
 			rep.Opened++
 		}
 		rep.Bytes += bytes
-		rate := r.rate(i, bytes, now)
+		rate := l.rate(i, bytes, now)
 		rep.MbitPerS += rate
 		s.add(&seen)
-		switch reason := r.failureReason(i, opened, bytes, now); {
+		switch reason := l.failureReason(i, opened, bytes, now); {
 		case seen.stalled:
 			rep.Stalled++
 		case reason != "":
@@ -116,32 +116,32 @@ func (r *Load) report() *Report {
 		rep.MbitMin, rep.MbitMedian = rounded(alive[0]), rounded(percentile(alive, 0.5))
 	}
 	rep.MbitPerS = rounded(rep.MbitPerS)
-	rep.rtspReport, rep.httpReport = s.reports(r.isRTSP())
+	rep.rtspReport, rep.httpReport = s.reports(l.isRTSP())
 	return rep
 }
 
 // rate returns viewer i's bit rate in Mbit/s. It measures over the second half of the test if that has begun, and
 // otherwise from the viewer's start.
-func (r *Load) rate(i int, bytes uint64, now time.Time) float64 {
-	if !r.halfTime.IsZero() {
-		return megabits(bytes-r.bytesAtHalf[i], now.Sub(r.halfTime))
+func (l *Load) rate(i int, bytes uint64, now time.Time) float64 {
+	if !l.halfTime.IsZero() {
+		return megabits(bytes-l.bytesAtHalf[i], now.Sub(l.halfTime))
 	}
-	return megabits(bytes, now.Sub(r.start.Add(time.Duration(i)*r.arrivalInterval)))
+	return megabits(bytes, now.Sub(l.start.Add(time.Duration(i)*l.arrivalInterval)))
 }
 
 func rounded(x float64) float64 { return math.Round(x*1000) / 1000 }
 
 // failureReason returns why viewer i counts as failed, or "" if it is alive.
-func (r *Load) failureReason(i int, opened bool, bytes uint64, now time.Time) string {
-	r.mu.Lock()
-	err, ended := r.ended[i]
-	r.mu.Unlock()
+func (l *Load) failureReason(i int, opened bool, bytes uint64, now time.Time) string {
+	l.mu.Lock()
+	err, ended := l.ended[i]
+	l.mu.Unlock()
 	switch {
 	case ended:
-		return errorReason(err, r.url)
+		return errorReason(err, l.url)
 	case !opened:
 		return "the test ended before the viewer connected"
-	case !r.halfTime.IsZero() && bytes == r.bytesAtHalf[i] && now.Sub(r.halfTime) >= idleTimeout:
+	case !l.halfTime.IsZero() && bytes == l.bytesAtHalf[i] && now.Sub(l.halfTime) >= idleTimeout:
 		return "no data in the second half"
 	}
 	return ""
@@ -213,22 +213,22 @@ const (
 // errorCounts counts failures by message.
 type errorCounts map[string]int
 
-func (r errorCounts) add(reason string) { r.with(reason, 1) }
+func (c errorCounts) add(reason string) { c.with(reason, 1) }
 
-// with adds n failures with the message reason, and returns the map. It allocates the map if r is nil.
-func (r errorCounts) with(reason string, n int) errorCounts {
-	if r == nil {
-		r = errorCounts{}
+// with adds n failures with the message reason, and returns the map. It allocates the map if c is nil.
+func (c errorCounts) with(reason string, n int) errorCounts {
+	if c == nil {
+		c = errorCounts{}
 	}
-	if _, ok := r[reason]; !ok && len(r) >= maxReasons {
+	if _, ok := c[reason]; !ok && len(c) >= maxReasons {
 		reason = otherReasons
 	}
-	r[reason] += n
-	return r
+	c[reason] += n
+	return c
 }
 
-func (r errorCounts) total() (n int) {
-	for _, count := range r {
+func (c errorCounts) total() (n int) {
+	for _, count := range c {
 		n += count
 	}
 	return n

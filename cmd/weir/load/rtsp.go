@@ -15,25 +15,25 @@ type rtspClient struct {
 }
 
 // watch implements client.
-func (s *rtspClient) watch(ctx context.Context) error {
-	if s.stall {
-		s.o.OnPacket = func(int, []byte) {
-			if s.playing.Load() != nil { // blocking earlier would delay the PLAY response
+func (c *rtspClient) watch(ctx context.Context) error {
+	if c.stall {
+		c.o.OnPacket = func(int, []byte) {
+			if c.playing.Load() != nil { // blocking earlier would delay the PLAY response
 				<-ctx.Done()
 			}
 		}
 	}
-	v, err := rtspclient.Open(ctx, s.o)
+	v, err := rtspclient.Open(ctx, c.o)
 	if err != nil {
 		return err
 	}
-	s.playing.Store(v)
+	c.playing.Store(v)
 	return v.Run(ctx)
 }
 
 // progress implements client.
-func (s *rtspClient) progress() (opened bool, bytes uint64) {
-	v := s.playing.Load()
+func (c *rtspClient) progress() (opened bool, bytes uint64) {
+	v := c.playing.Load()
 	if v == nil {
 		return false, 0
 	}
@@ -41,13 +41,13 @@ func (s *rtspClient) progress() (opened bool, bytes uint64) {
 }
 
 // stats implements client.
-func (s *rtspClient) stats() clientStats {
-	v := s.playing.Load()
+func (c *rtspClient) stats() clientStats {
+	v := c.playing.Load()
 	if v == nil {
 		return clientStats{}
 	}
 	st := v.Stats()
-	seen := clientStats{stalled: s.stall, packets: st.Packets, lost: st.Lost, reordered: st.Reordered}
+	seen := clientStats{stalled: c.stall, packets: st.Packets, lost: st.Lost, reordered: st.Reordered}
 	seen.milestones[milestoneResponse], seen.milestones[milestoneFirstData] = st.PlayAfter, st.FirstPacketAfter
 	if v.DetectsKeyframes() {
 		seen.milestones[milestonePlayable] = st.FirstKeyAfter

@@ -77,47 +77,47 @@ func New(l *Options) *Load {
 
 // Run runs the test until its time is up, ctx is done or no viewer is left. All viewers have disconnected when it
 // returns.
-func (r *Load) Run(ctx context.Context, bar *progressbar.ProgressBar) *Report {
-	r.start = time.Now()
+func (l *Load) Run(ctx context.Context, bar *progressbar.ProgressBar) *Report {
+	l.start = time.Now()
 	over := make(chan struct{})
 	// The viewers get a context that outlives ctx, so that they are still playing when the report is made.
 	views, leave := context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
 		defer close(over)
-		r.runClients(views)
+		l.runClients(views)
 	}()
 	defer func() { leave(); <-over }()
-	r.wait(ctx, over, bar)
+	l.wait(ctx, over, bar)
 	bar.Clear() //nolint:errcheck // the bar is cosmetic
-	return r.report()
+	return l.report()
 }
 
 // runClients starts the viewers at the arrival interval, and waits for all of them.
-func (r *Load) runClients(ctx context.Context) {
+func (l *Load) runClients(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for i := range r.clients {
-		if !proxy.Sleep(ctx, time.Until(r.start.Add(time.Duration(i)*r.arrivalInterval))) {
+	for i := range l.clients {
+		if !proxy.Sleep(ctx, time.Until(l.start.Add(time.Duration(i)*l.arrivalInterval))) {
 			return
 		}
-		wg.Go(func() { r.watch(ctx, i) })
+		wg.Go(func() { l.watch(ctx, i) })
 	}
 }
 
-func (r *Load) watch(ctx context.Context, i int) {
-	err := r.clients[i].watch(ctx)
+func (l *Load) watch(ctx context.Context, i int) {
+	err := l.clients[i].watch(ctx)
 	if ctx.Err() != nil {
 		return // played to the end
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.ended[i] = err
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended[i] = err
 }
 
-func (r *Load) wait(ctx context.Context, over <-chan struct{}, bar *progressbar.ProgressBar) {
+func (l *Load) wait(ctx context.Context, over <-chan struct{}, bar *progressbar.ProgressBar) {
 	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
-	half, end := time.NewTimer(r.Length/2), time.NewTimer(r.Length)
+	half, end := time.NewTimer(l.Length/2), time.NewTimer(l.Length)
 	defer half.Stop()
 	defer end.Stop()
 	for {
@@ -129,43 +129,43 @@ func (r *Load) wait(ctx context.Context, over <-chan struct{}, bar *progressbar.
 		case <-end.C:
 			return
 		case <-half.C:
-			r.markHalfTime()
+			l.markHalfTime()
 		case <-tick.C:
-			r.show(bar)
+			l.show(bar)
 		}
 	}
 }
 
 // markHalfTime records each RTSP viewer's byte count halfway through the test, so that bit rates cover only the second
 // half. HTTP rates cover the whole test, because players fetch whole segments ahead of time.
-func (r *Load) markHalfTime() {
-	if !r.isRTSP() {
+func (l *Load) markHalfTime() {
+	if !l.isRTSP() {
 		return
 	}
-	for i, s := range r.clients {
-		_, r.bytesAtHalf[i] = s.progress()
+	for i, s := range l.clients {
+		_, l.bytesAtHalf[i] = s.progress()
 	}
-	r.halfTime = time.Now()
+	l.halfTime = time.Now()
 }
 
 // show updates the progress bar. It keeps the bar short of full, because a full bar stops updating.
-func (r *Load) show(bar *progressbar.ProgressBar) {
+func (l *Load) show(bar *progressbar.ProgressBar) {
 	var opened int
 	var bytes uint64
-	for _, s := range r.clients {
+	for _, s := range l.clients {
 		ok, n := s.progress()
 		bytes += n
 		if ok {
 			opened++
 		}
 	}
-	r.mu.Lock()
-	ended := len(r.ended)
-	r.mu.Unlock()
-	took := time.Since(r.start)
-	bar.Describe(fmt.Sprintf("%d of %d viewers opened, %d ended, %.1f Mbit/s", opened, r.viewers, ended,
+	l.mu.Lock()
+	ended := len(l.ended)
+	l.mu.Unlock()
+	took := time.Since(l.start)
+	bar.Describe(fmt.Sprintf("%d of %d viewers opened, %d ended, %.1f Mbit/s", opened, l.viewers, ended,
 		megabits(bytes, took)))
-	bar.Set64(min(took.Milliseconds(), r.Length.Milliseconds()-1)) //nolint:errcheck // the bar is cosmetic
+	bar.Set64(min(took.Milliseconds(), l.Length.Milliseconds()-1)) //nolint:errcheck // the bar is cosmetic
 }
 
 // NewBar returns a progress bar for a test of the given length. It is invisible if stderr is nil.

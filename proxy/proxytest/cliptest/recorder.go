@@ -13,14 +13,14 @@ type DemuxSink struct {
 }
 
 // Begin implements mpegts.Sink.
-func (r *DemuxSink) Begin(s *sdp.Session, at []uint32) {
-	r.Lives++
-	if r.Lives == 1 {
-		r.Media, r.First = s.Media, at
+func (d *DemuxSink) Begin(s *sdp.Session, at []uint32) {
+	d.Lives++
+	if d.Lives == 1 {
+		d.Media, d.First = s.Media, at
 	}
 }
 
 // Packet implements mpegts.Sink. Use Clip.Packet to read the recording.
-func (r *DemuxSink) Packet(track int, pkt []byte) {
-	r.Packets = append(r.Packets, Packet{Track: track, Raw: bytes.Clone(pkt)})
+func (d *DemuxSink) Packet(track int, pkt []byte) {
+	d.Packets = append(d.Packets, Packet{Track: track, Raw: bytes.Clone(pkt)})
 }

@@ -159,19 +159,19 @@ func newRunningAgent(c *Config, log *zap.Logger, level zap.AtomicLevel) (*runnin
 
 // run runs the agent until a signal arrives, ctx is done or a part fails. It then reports the origin as draining, and
 // returns. A second signal returns [cli.ErrAborted] at once, with parts still running.
-func (n *runningAgent) run(ctx context.Context, signals <-chan os.Signal) error {
+func (a *runningAgent) run(ctx context.Context, signals <-chan os.Signal) error {
 	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
-	go service.OnHangup(serving, func() error { return service.ReloadClusterKeys(n.peers) }, n.log)
-	parts := service.Start(ctx, n.admin, n.parts, n.log)
-	go service.NotifySystemd(serving, n.admin.Live, n.log)
+	go service.OnHangup(serving, func() error { return service.ReloadClusterKeys(a.peers) }, a.log)
+	parts := service.Start(ctx, a.admin, a.parts, a.log)
+	go service.NotifySystemd(serving, a.admin.Live, a.log)
 	select {
 	case sig := <-signals:
-		n.log.Info("draining", zap.Stringer("signal", sig), zap.Duration("notice", n.drainNotice))
+		a.log.Info("draining", zap.Stringer("signal", sig), zap.Duration("notice", a.drainNotice))
 	case <-ctx.Done():
 	case err := <-parts.Failed():
-		n.log.Error("a component failed; shutting down", zap.Error(err))
+		a.log.Error("a component failed; shutting down", zap.Error(err))
 		return errors.Join(err, parts.Shutdown(0, signals))
 	}
-	return parts.Shutdown(n.drainNotice, signals)
+	return parts.Shutdown(a.drainNotice, signals)
 }

@@ -38,11 +38,11 @@ type ConfigLineError struct {
 }
 
 // Error returns the message, preceded by the line number if there is one.
-func (m ConfigLineError) Error() string {
-	if m.Line == 0 {
-		return m.Err.Error()
+func (e ConfigLineError) Error() string {
+	if e.Line == 0 {
+		return e.Err.Error()
 	}
-	return fmt.Sprintf("line %d: %v", m.Line, m.Err)
+	return fmt.Sprintf("line %d: %v", e.Line, e.Err)
 }
 
 // A ConfigFileError reports that the configuration file is unreadable or invalid.
@@ -51,7 +51,7 @@ type ConfigFileError struct{ error }
 // readFile sets the flags that are not set yet from the file that -config names, and returns all its errors together.
 // A repeated key or a list sets a repeatable flag once per value; other flags take the last value. If isShared, the
 // file is also another command's, and unknown keys are ignored.
-func (r *parsedConfigFile) readFile(fs *flag.FlagSet, isShared bool) error {
+func (p *parsedConfigFile) readFile(fs *flag.FlagSet, isShared bool) error {
 	name := fs.Lookup("config").Value.String()
 	if name == "" {
 		return nil
@@ -60,9 +60,9 @@ func (r *parsedConfigFile) readFile(fs *flag.FlagSet, isShared bool) error {
 	if err != nil {
 		return ConfigFileError{fmt.Errorf("-config: %w", err)}
 	}
-	err = r.read(fs, textfile.Clean(text), isShared)
+	err = p.read(fs, textfile.Clean(text), isShared)
 	var errs []error
-	for _, m := range r.Errors {
+	for _, m := range p.Errors {
 		errs = append(errs, fmt.Errorf("%s: %w", name, m))
 	}
 	if err != nil {
@@ -87,7 +87,7 @@ func SalvageFile(fs *flag.FlagSet) {
 	}
 }
 
-func (r *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
+func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	if n := textfile.FirstInvalidLine(text); n > 0 {
 		return fmt.Errorf("line %d is not valid UTF-8: save the file as UTF-8", n)
 	}
@@ -101,21 +101,21 @@ func (r *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 	if err != nil {
 		return err
 	}
-	r.Settings = settings
+	p.Settings = settings
 	if more {
-		r.Ignored = append(r.Ignored, "only the first YAML document is read")
+		p.Ignored = append(p.Ignored, "only the first YAML document is read")
 	}
 	given := setFlags(fs)
 	for _, s := range settings {
 		f := fs.Lookup(s.Name)
 		if f == nil {
 			if !isShared {
-				r.Errors = append(r.Errors, ConfigLineError{Line: s.Values[0].Line, Err: unknownKey(fs, s.Name)})
+				p.Errors = append(p.Errors, ConfigLineError{Line: s.Values[0].Line, Err: unknownKey(fs, s.Name)})
 			}
 			continue
 		}
 		if s.selectValues(f) {
-			r.Ignored = append(r.Ignored, fmt.Sprintf("%s takes one value: using line %d and ignoring earlier ones",
+			p.Ignored = append(p.Ignored, fmt.Sprintf("%s takes one value: using line %d and ignoring earlier ones",
 				s.Name, s.Values[0].Line))
 		}
 		if slices.Contains(given, s.Name) {
@@ -123,25 +123,25 @@ func (r *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 		}
 		for _, v := range s.Values {
 			if err := v.apply(func(text string) error { return fs.Set(s.Name, text) }); err != nil {
-				r.Errors = append(r.Errors, ConfigLineError{v.Line, s.Name, invalidValue(f, v.Text, err)})
+				p.Errors = append(p.Errors, ConfigLineError{v.Line, s.Name, invalidValue(f, v.Text, err)})
 			}
 		}
 	}
 	return nil
 }
 
-// selectValues adapts s.Values to the flag f: it joins them for a comma-separated flag, keeps all for a repeatable
+// selectValues adapts e.Values to the flag f: it joins them for a comma-separated flag, keeps all for a repeatable
 // flag, and otherwise keeps only the last. hasIgnored reports whether it dropped a value that differs from the last.
-func (s *ConfigEntry) selectValues(f *flag.Flag) (hasIgnored bool) {
+func (e *ConfigEntry) selectValues(f *flag.Flag) (hasIgnored bool) {
 	switch {
 	case slices.Contains(CommaListFlags, f.Name):
-		s.join()
+		e.join()
 	case !IsRepeatable(f):
-		last := s.Values[len(s.Values)-1]
-		hasIgnored = !last.isMerged && slices.ContainsFunc(s.Values, func(v yamlValue) bool {
+		last := e.Values[len(e.Values)-1]
+		hasIgnored = !last.isMerged && slices.ContainsFunc(e.Values, func(v yamlValue) bool {
 			return v.Text != last.Text
 		})
-		s.Values = []yamlValue{last}
+		e.Values = []yamlValue{last}
 	}
 	return hasIgnored
 }
@@ -174,17 +174,17 @@ var repeatablePattern = regexp.MustCompile(`(?i)repeatable|be repeated|more than
 func IsRepeatable(f *flag.Flag) bool { return repeatablePattern.MatchString(f.Usage) }
 
 // join merges the values into one comma-separated value.
-func (s *ConfigEntry) join() {
-	if len(s.Values) < 2 {
+func (e *ConfigEntry) join() {
+	if len(e.Values) < 2 {
 		return
 	}
 	var words []string
-	for _, v := range s.Values {
+	for _, v := range e.Values {
 		if !v.isNull {
 			words = append(words, v.Text)
 		}
 	}
-	s.Values = []yamlValue{{Text: strings.Join(words, ","), Line: s.Values[0].Line}}
+	e.Values = []yamlValue{{Text: strings.Join(words, ","), Line: e.Values[0].Line}}
 }
 
 // apply calls set with the value as written in the file. If that fails and the value is unquoted, it tries again with

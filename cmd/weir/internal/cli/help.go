@@ -57,21 +57,21 @@ func Summary(text string) string {
 }
 
 // Choices returns the values that a flag accepts if its help lists them, as in tcp|udp. Otherwise it returns nil.
-func (o FlagHelp) Choices() []string {
-	if !strings.Contains(o.Value, "|") {
+func (h FlagHelp) Choices() []string {
+	if !strings.Contains(h.Value, "|") {
 		return nil
 	}
-	return strings.Split(o.Value, "|")
+	return strings.Split(h.Value, "|")
 }
 
 // Completions returns the words that a shell offers after the command: its flags or, if it has none, the choices in its
 // synopsis.
-func (m Help) Completions() []string {
-	if len(m.Options) == 0 {
-		return FlagHelp{Value: m.Synopsis[strings.LastIndex(m.Synopsis, " ")+1:]}.Choices()
+func (h Help) Completions() []string {
+	if len(h.Options) == 0 {
+		return FlagHelp{Value: h.Synopsis[strings.LastIndex(h.Synopsis, " ")+1:]}.Choices()
 	}
 	var flags []string
-	for _, o := range m.AllSpellings() {
+	for _, o := range h.AllSpellings() {
 		flags = append(flags, "-"+o.Name)
 	}
 	return flags
@@ -94,16 +94,16 @@ func ParseOperands(in Invocation, usage, text string) (words []string, err error
 
 // Also returns the suffix " (also -NAME)" for a flag that help lists under its alias, where NAME is its original name.
 // It returns "" for any other flag.
-func (o FlagHelp) Also() string {
-	if o.Name == o.Released {
+func (h FlagHelp) Also() string {
+	if h.Name == h.Released {
 		return ""
 	}
-	return " (also -" + o.Released + ")"
+	return " (also -" + h.Released + ")"
 }
 
 // AllSpellings returns the help of the command's flags. A flag with an alias appears twice, once under each name.
-func (m Help) AllSpellings() (all []FlagHelp) {
-	for _, o := range m.Options {
+func (h Help) AllSpellings() (all []FlagHelp) {
+	for _, o := range h.Options {
 		for _, o.Name = range spellings(o.Released) {
 			all = append(all, o)
 		}

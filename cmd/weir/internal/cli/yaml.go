@@ -87,32 +87,32 @@ func missingQuotes(word string) error {
 	return fmt.Errorf("a value that begins with %c must be quoted", word[0])
 }
 
-func (r *yamlFlattener) read(name string, n *yaml.Node) error {
-	if r.remaining--; r.remaining < 0 || len(name) > maxKeyLength {
+func (f *yamlFlattener) read(name string, n *yaml.Node) error {
+	if f.remaining--; f.remaining < 0 || len(name) > maxKeyLength {
 		return fmt.Errorf("line %d: more than %d values, or a key of more than %d bytes, after expanding YAML aliases",
 			n.Line, maxValues, maxKeyLength)
 	}
 	switch n.Kind {
 	case yaml.MappingNode:
-		return r.section(name, n)
+		return f.section(name, n)
 	case yaml.AliasNode:
-		return r.read(name, n.Alias)
+		return f.read(name, n.Alias)
 	case yaml.ScalarNode:
-		return r.scalar(name, n)
+		return f.scalar(name, n)
 	}
 	for _, one := range n.Content {
-		if err := r.read(name, one); err != nil {
+		if err := f.read(name, one); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (r *yamlFlattener) section(name string, n *yaml.Node) error {
+func (f *yamlFlattener) section(name string, n *yaml.Node) error {
 	for pair := range slices.Chunk(n.Content, 2) {
 		key, value := pair[0], pair[1]
 		if key.Tag == "!!merge" {
-			if err := r.merge(name, value); err != nil {
+			if err := f.merge(name, value); err != nil {
 				return err
 			}
 			continue
@@ -121,7 +121,7 @@ func (r *yamlFlattener) section(name string, n *yaml.Node) error {
 		if name != "" {
 			full = name + "." + full
 		}
-		if err := r.read(full, value); err != nil {
+		if err := f.read(full, value); err != nil {
 			return err
 		}
 	}
@@ -129,21 +129,21 @@ func (r *yamlFlattener) section(name string, n *yaml.Node) error {
 }
 
 // merge reads the mappings of a merge key. The first one takes precedence, so it is read last.
-func (r *yamlFlattener) merge(name string, n *yaml.Node) error {
-	r.mergeDepth++
-	defer func() { r.mergeDepth-- }()
+func (f *yamlFlattener) merge(name string, n *yaml.Node) error {
+	f.mergeDepth++
+	defer func() { f.mergeDepth-- }()
 	if n.Kind != yaml.SequenceNode {
-		return r.read(name, n)
+		return f.read(name, n)
 	}
 	for _, one := range slices.Backward(n.Content) {
-		if err := r.read(name, one); err != nil {
+		if err := f.read(name, one); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (r *yamlFlattener) scalar(name string, n *yaml.Node) error {
+func (f *yamlFlattener) scalar(name string, n *yaml.Node) error {
 	switch {
 	case n.Style&yaml.TaggedStyle != 0 && !slices.Contains(standardTags, n.Tag):
 		return fmt.Errorf("line %d: %w", n.Line, missingQuotes("!"))
@@ -151,22 +151,22 @@ func (r *yamlFlattener) scalar(name string, n *yaml.Node) error {
 		return fmt.Errorf("line %d: %w", n.Line, missingQuotes("&"))
 	}
 	v := yamlValue{
-		Text: n.Value, Line: n.Line, isPlain: n.Style == 0, isNull: n.Tag == "!!null", isMerged: r.mergeDepth > 0,
+		Text: n.Value, Line: n.Line, isPlain: n.Style == 0, isNull: n.Tag == "!!null", isMerged: f.mergeDepth > 0,
 	}
 	if v.isNull {
 		v.Text = ""
 	}
-	if other, ok := r.aliases[name]; ok {
+	if other, ok := f.aliases[name]; ok {
 		name = other
 	}
-	s := r.byName[name]
+	s := f.byName[name]
 	switch {
 	case name == "" && v.isNull: // the file is empty or has only comments
 	case name == "":
 		return fmt.Errorf("line %d: %w", n.Line, errNotKeyValue)
 	case s == nil:
 		s = &ConfigEntry{Name: name, Values: []yamlValue{v}}
-		r.all, r.byName[name] = append(r.all, s), s
+		f.all, f.byName[name] = append(f.all, s), s
 	case v.isMerged == s.Values[0].isMerged:
 		s.Values = append(s.Values, v)
 	case !v.isMerged:

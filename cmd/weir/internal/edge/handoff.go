@@ -70,9 +70,9 @@ func (n *Node) newHandoffServer() *handoffServer {
 }
 
 // serve accepts connections until the listener is closed.
-func (l *handoffServer) serve(ctx context.Context) {
+func (s *handoffServer) serve(ctx context.Context) {
 	for {
-		c, err := l.Accept()
+		c, err := s.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
@@ -80,22 +80,22 @@ func (l *handoffServer) serve(ctx context.Context) {
 			time.Sleep(100 * time.Millisecond)
 			continue
 		}
-		go l.serveConn(ctx, c.(*net.TCPConn))
+		go s.serveConn(ctx, c.(*net.TCPConn))
 	}
 }
 
 // serveConn serves one connection and closes it.
-func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
-	defer proxy.Recover(l.log, proxy.ScopeRTSP, nil)
+func (s *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
+	defer proxy.Recover(s.log, proxy.ScopeRTSP, nil)
 	defer c.Close()                                      //nolint:errcheck // nothing is left to send
 	c.SetDeadline(time.Now().Add(handoffRequestTimeout)) //nolint:errcheck // the next read or write fails too
 	in := bufio.NewReaderSize(c, maxHandoffLine)
 	line, err := in.ReadSlice('\n')
 	secret, path, _ := strings.Cut(strings.TrimSuffix(string(line), "\n"), " ")
-	if err != nil || subtle.ConstantTimeCompare([]byte(secret), []byte(l.Secret)) == 0 {
+	if err != nil || subtle.ConstantTimeCompare([]byte(secret), []byte(s.Secret)) == 0 {
 		return
 	}
-	if !l.mode.Feeds(path) {
+	if !s.mode.Feeds(path) {
 		c.Write([]byte{replyUnavailable}) //nolint:errcheck // the client sees the failure
 		return
 	}
@@ -114,7 +114,7 @@ func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 		return
 	}
 	again := prefixedConn{c, io.MultiReader(strings.NewReader(string(first.Raw)), in)}
-	l.mode.ServeRTSP(ctx, proxy.NewRTSPConn(again, first, v, c, nil))
+	s.mode.ServeRTSP(ctx, proxy.NewRTSPConn(again, first, v, c, nil))
 }
 
 // A prefixedConn is a connection whose reads start with bytes that were already consumed.
@@ -145,34 +145,34 @@ func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
 }
 
 // Unwrap implements proxy.UpstreamWrapper.
-func (b *handoffUpstream) Unwrap() proxy.Upstream { return b.Upstream }
+func (u *handoffUpstream) Unwrap() proxy.Upstream { return u.Upstream }
 
 // oldProcessOrigin is the origin name shown for a stream that is pulled from the old process during a binary upgrade.
 const oldProcessOrigin = "the process before"
 
 // DialRTSP implements proxy.Upstream.
-func (b *handoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if !w.Direct && w.Origin == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !b.isGone.Load() {
-		if c := b.dialOldProcess(ctx, w.Path); c != nil {
+func (u *handoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	if !w.Direct && w.Origin == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !u.isGone.Load() {
+		if c := u.dialOldProcess(ctx, w.Path); c != nil {
 			return &proxy.Link{
-				Conn: c, URL: &url.URL{Scheme: "rtsp", Host: b.Addr, Path: w.Path}, Origin: oldProcessOrigin,
+				Conn: c, URL: &url.URL{Scheme: "rtsp", Host: u.Addr, Path: w.Path}, Origin: oldProcessOrigin,
 				Mark: "borrowed", Own: true, Fail: func(error) {},
 			}, nil
 		}
 	}
-	return b.Upstream.DialRTSP(ctx, w)
+	return u.Upstream.DialRTSP(ctx, w)
 }
 
 // dialOldProcess returns a connection on which the old process serves path, or nil.
-func (b *handoffUpstream) dialOldProcess(ctx context.Context, path string) net.Conn {
-	c, err := (&net.Dialer{Timeout: handoffDialTimeout}).DialContext(ctx, "tcp", b.Addr)
+func (u *handoffUpstream) dialOldProcess(ctx context.Context, path string) net.Conn {
+	c, err := (&net.Dialer{Timeout: handoffDialTimeout}).DialContext(ctx, "tcp", u.Addr)
 	if err != nil {
-		b.isGone.Store(b.isGone.Load() || errors.Is(err, syscall.ECONNREFUSED))
+		u.isGone.Store(u.isGone.Load() || errors.Is(err, syscall.ECONNREFUSED))
 		return nil
 	}
 	c.SetDeadline(time.Now().Add(handoffDialTimeout)) //nolint:errcheck // the next read or write fails too
 	answer := []byte{replyUnavailable}
-	if _, err = io.WriteString(c, b.Secret+" "+path+"\n"); err == nil {
+	if _, err = io.WriteString(c, u.Secret+" "+path+"\n"); err == nil {
 		_, err = io.ReadFull(c, answer)
 	}
 	if err != nil || answer[0] != replyAvailable || c.SetDeadline(time.Time{}) != nil {

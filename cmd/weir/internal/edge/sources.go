@@ -67,16 +67,16 @@ func readSources(file string) (dynamicSourceStore, error) {
 }
 
 // write replaces the source file atomically.
-func (k dynamicSourceStore) write() error {
+func (s dynamicSourceStore) write() error {
 	var b strings.Builder
 	b.WriteString(sourceFileHeader)
-	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {
-		b.WriteString(sourceFlag(path, k.byPath[path]) + "\n")
+	for _, path := range slices.Sorted(maps.Keys(s.byPath)) {
+		b.WriteString(sourceFlag(path, s.byPath[path]) + "\n")
 	}
 	if b.Len() > textfile.SmallLimit {
 		return errSourceFileFull
 	}
-	f, err := os.CreateTemp(filepath.Dir(k.file), filepath.Base(k.file)+".tmp*") // mode 0600, for the passwords
+	f, err := os.CreateTemp(filepath.Dir(s.file), filepath.Base(s.file)+".tmp*") // mode 0600, for the passwords
 	if err != nil {
 		return err
 	}
@@ -85,27 +85,27 @@ func (k dynamicSourceStore) write() error {
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), k.file)
+	return os.Rename(f.Name(), s.file)
 }
 
 // with returns a copy of the store in which the stream at path has the source URL target. An empty target removes the
 // path.
-func (k dynamicSourceStore) with(path, target string) dynamicSourceStore {
-	k.byPath = maps.Clone(k.byPath)
-	if k.byPath[path] = target; target == "" {
-		delete(k.byPath, path)
+func (s dynamicSourceStore) with(path, target string) dynamicSourceStore {
+	s.byPath = maps.Clone(s.byPath)
+	if s.byPath[path] = target; target == "" {
+		delete(s.byPath, path)
 	}
-	return k
+	return s
 }
 
 // mergeInto returns o with the stored sources added. A source in the configuration wins over a stored one with the same
 // path.
-func (k dynamicSourceStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
+func (s dynamicSourceStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
 	configured := configuredSources(o)
 	o.Sources = slices.Clone(o.Sources)
-	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {
+	for _, path := range slices.Sorted(maps.Keys(s.byPath)) {
 		if !configured[path] {
-			o.Sources = append(o.Sources, sourceFlag(path, k.byPath[path]))
+			o.Sources = append(o.Sources, sourceFlag(path, s.byPath[path]))
 		}
 	}
 	return o

@@ -253,23 +253,23 @@ type delayedStartCluster struct {
 }
 
 // Run implements proxy.Part.
-func (l delayedStartCluster) Run(ctx context.Context) error {
+func (c delayedStartCluster) Run(ctx context.Context) error {
 	select {
-	case <-l.released:
-		return l.Cluster.Run(ctx)
+	case <-c.released:
+		return c.Cluster.Run(ctx)
 	case <-ctx.Done():
 		return nil
 	}
 }
 
 // hasNewExecutable reports whether the executable has been replaced since startup.
-func (s *binaryUpgrader) hasNewExecutable() bool {
+func (u *binaryUpgrader) hasNewExecutable() bool {
 	program, err := executablePath()
-	if err != nil || s.executable == nil {
+	if err != nil || u.executable == nil {
 		return false
 	}
 	now, err := os.Stat(program)
-	return err == nil && !(os.SameFile(now, s.executable) && now.ModTime().Equal(s.executable.ModTime()))
+	return err == nil && !(os.SameFile(now, u.executable) && now.ModTime().Equal(u.executable.ModTime()))
 }
 
 // executablePath returns the executable for the next process. It does not resolve symbolic links, which may point to a

@@ -120,18 +120,18 @@ type HeaderLoggingOrigin struct {
 }
 
 // ServeHTTP implements [http.Handler].
-func (s *HeaderLoggingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	s.Count.Add(1)
-	s.mu.Lock()
-	fmt.Fprintf(&s.all, "%s %s %v\n", r.Method, r.RequestURI, r.Header)
-	s.mu.Unlock()
+func (o *HeaderLoggingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	o.Count.Add(1)
+	o.mu.Lock()
+	fmt.Fprintf(&o.all, "%s %s %v\n", r.Method, r.RequestURI, r.Header)
+	o.mu.Unlock()
 	w.Header().Set("Cache-Control", "max-age=60")
 	fmt.Fprintf(w, "this is %s", r.URL.Path)
 }
 
 // String returns the recorded requests, one per line.
-func (s *HeaderLoggingOrigin) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.all.String()
+func (o *HeaderLoggingOrigin) String() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.all.String()
 }

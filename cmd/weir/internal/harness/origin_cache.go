@@ -93,27 +93,27 @@ func PatternBytes(seed string, from, to int64) []byte {
 }
 
 // Read implements io.Reader.
-func (p *seededContentReader) Read(b []byte) (int, error) {
-	if p.at >= p.size {
+func (r *seededContentReader) Read(b []byte) (int, error) {
+	if r.at >= r.size {
 		return 0, io.EOF
 	}
-	if p.stream == nil {
+	if r.stream == nil {
 		var iv [aes.BlockSize]byte
-		binary.BigEndian.PutUint64(iv[8:], uint64(p.at/aes.BlockSize))
-		p.stream = cipher.NewCTR(p.key, iv[:])
-		skip := make([]byte, p.at%aes.BlockSize)
-		p.stream.XORKeyStream(skip, skip)
+		binary.BigEndian.PutUint64(iv[8:], uint64(r.at/aes.BlockSize))
+		r.stream = cipher.NewCTR(r.key, iv[:])
+		skip := make([]byte, r.at%aes.BlockSize)
+		r.stream.XORKeyStream(skip, skip)
 	}
-	b = b[:min(int64(len(b)), p.size-p.at)]
+	b = b[:min(int64(len(b)), r.size-r.at)]
 	clear(b)
-	p.stream.XORKeyStream(b, b)
-	p.at += int64(len(b))
+	r.stream.XORKeyStream(b, b)
+	r.at += int64(len(b))
 	return len(b), nil
 }
 
 // Seek implements io.Seeker.
-func (p *seededContentReader) Seek(offset int64, whence int) (int64, error) {
-	p.at = offset + map[int]int64{io.SeekCurrent: p.at, io.SeekEnd: p.size}[whence]
-	p.stream = nil
-	return p.at, nil
+func (r *seededContentReader) Seek(offset int64, whence int) (int64, error) {
+	r.at = offset + map[int]int64{io.SeekCurrent: r.at, io.SeekEnd: r.size}[whence]
+	r.stream = nil
+	return r.at, nil
 }

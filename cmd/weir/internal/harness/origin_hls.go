@@ -26,26 +26,26 @@ func NewLiveHLSOrigin(target, length time.Duration) *LiveHLSOrigin {
 }
 
 // Published returns when a segment enters the playlist.
-func (s *LiveHLSOrigin) Published(segment int) time.Time {
-	return s.start.Add(time.Duration(segment-s.Window+1) * s.Target)
+func (o *LiveHLSOrigin) Published(segment int) time.Time {
+	return o.start.Add(time.Duration(segment-o.Window+1) * o.Target)
 }
 
 // Newest returns the last segment in the playlist at the time now.
-func (s *LiveHLSOrigin) Newest(now time.Time) int {
-	return min(s.Window-1+int(now.Sub(s.start)/s.Target), len(s.Segments)-1)
+func (o *LiveHLSOrigin) Newest(now time.Time) int {
+	return min(o.Window-1+int(now.Sub(o.start)/o.Target), len(o.Segments)-1)
 }
 
 // ServeHTTP serves /live/index.m3u8 and /live/N.ts with the headers that nginx sends for files.
-func (s *LiveHLSOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (o *LiveHLSOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if *Direct {
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 	}
-	last := s.Newest(time.Now())
+	last := o.Newest(time.Now())
 	if r.URL.Path == "/live/index.m3u8" {
-		if s.CacheControl != "" {
-			w.Header().Set("Cache-Control", s.CacheControl)
+		if o.CacheControl != "" {
+			w.Header().Set("Cache-Control", o.CacheControl)
 		}
-		s.file(w, r, "application/vnd.apple.mpegurl", last, s.playlist(last))
+		o.file(w, r, "application/vnd.apple.mpegurl", last, o.playlist(last))
 		return
 	}
 	var i int
@@ -53,23 +53,23 @@ func (s *LiveHLSOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	s.file(w, r, "video/mp2t", i, s.Segments[i])
+	o.file(w, r, "video/mp2t", i, o.Segments[i])
 }
 
-func (s *LiveHLSOrigin) file(w http.ResponseWriter, r *http.Request, kind string, made int, b []byte) {
-	at := s.Published(made)
+func (o *LiveHLSOrigin) file(w http.ResponseWriter, r *http.Request, kind string, made int, b []byte) {
+	at := o.Published(made)
 	w.Header().Set("Content-Type", kind)
 	w.Header().Set("Etag", fmt.Sprintf(`"%x-%x"`, at.UnixMilli(), len(b)))
 	http.ServeContent(w, r, "", at, bytes.NewReader(b))
 }
 
-func (s *LiveHLSOrigin) playlist(last int) []byte {
-	first := last - s.Window + 1
+func (o *LiveHLSOrigin) playlist(last int) []byte {
+	first := last - o.Window + 1
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:%.0f\n#EXT-X-MEDIA-SEQUENCE:%d\n",
-		s.Target.Seconds(), first)
+		o.Target.Seconds(), first)
 	for i := first; i <= last; i++ {
-		fmt.Fprintf(&b, "#EXTINF:%.6f,\n%d.ts\n", s.Target.Seconds(), i)
+		fmt.Fprintf(&b, "#EXTINF:%.6f,\n%d.ts\n", o.Target.Seconds(), i)
 	}
 	return b.Bytes()
 }

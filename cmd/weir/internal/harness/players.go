@@ -133,31 +133,31 @@ type renderedFrameCounter struct {
 }
 
 // count returns the number of video frames so far.
-func (s *renderedFrameCounter) count() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.video
+func (c *renderedFrameCounter) count() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.video
 }
 
-func (s *renderedFrameCounter) Write(b []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.text.Write(b)
-	lines := s.text.Bytes()[s.counted:]
+func (c *renderedFrameCounter) Write(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.text.Write(b)
+	lines := c.text.Bytes()[c.counted:]
 	lines = lines[:bytes.LastIndexByte(lines, '\n')+1]
-	s.counted += len(lines)
-	s.video += bytes.Count(lines, []byte(renderedVideo))
-	s.audio += bytes.Count(lines, []byte(renderedAudio))
-	if s.video >= s.wantVideo && s.audio >= s.wantAudio || s.lacksTrack() {
-		s.stop()
+	c.counted += len(lines)
+	c.video += bytes.Count(lines, []byte(renderedVideo))
+	c.audio += bytes.Count(lines, []byte(renderedAudio))
+	if c.video >= c.wantVideo && c.audio >= c.wantAudio || c.lacksTrack() {
+		c.stop()
 	}
 	return len(b), nil
 }
 
 // lacksTrack reports whether one track has played for a long time without the other. On a busy machine, playbin may
 // link the second track seconds late or never.
-func (s *renderedFrameCounter) lacksTrack() bool {
-	return s.video == 0 && s.audio > 5*s.wantAudio || s.audio == 0 && s.video > 5*s.wantVideo
+func (c *renderedFrameCounter) lacksTrack() bool {
+	return c.video == 0 && c.audio > 5*c.wantAudio || c.audio == 0 && c.video > 5*c.wantVideo
 }
 
 // Python is Debian's interpreter, because others lack the GStreamer bindings.

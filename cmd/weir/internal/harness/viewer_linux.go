@@ -48,15 +48,15 @@ type MaxIntervalMeter struct {
 }
 
 // Record notes an event at the time now.
-func (p *MaxIntervalMeter) Record(now time.Time) {
-	if d := now.Sub(p.Last); !p.Last.IsZero() {
-		p.Gap = max(p.Gap, d)
+func (m *MaxIntervalMeter) Record(now time.Time) {
+	if d := now.Sub(m.Last); !m.Last.IsZero() {
+		m.Gap = max(m.Gap, d)
 	}
-	p.Last = now
+	m.Last = now
 }
 
 // longest returns the longest gap, counting the one in progress.
-func (p *MaxIntervalMeter) longest() time.Duration { return max(p.Gap, time.Since(p.Last)) }
+func (m *MaxIntervalMeter) longest() time.Duration { return max(m.Gap, time.Since(m.Last)) }
 
 // Watch starts n RTSP viewers over TCP that run until the test ends, and waits until each receives media.
 func (h *Host) Watch(url string, n int) (all []*Viewer) { return h.WatchOver("tcp", url, n) }
@@ -82,18 +82,18 @@ func (h *Host) WatchOver(transport, url string, n int) (all []*Viewer) {
 	return all
 }
 
-func (w *Viewer) run(ctx context.Context) {
-	v, err := w.h.OpenViewer(ctx, rtspclient.Options{
-		URL: w.URL, Transport: w.transport, OnPacket: w.packet, OnRTCP: w.report,
+func (viewer *Viewer) run(ctx context.Context) {
+	v, err := viewer.h.OpenViewer(ctx, rtspclient.Options{
+		URL: viewer.URL, Transport: viewer.transport, OnPacket: viewer.packet, OnRTCP: viewer.report,
 	})
 	if err == nil {
 		err = v.Run(ctx)
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	viewer.mu.Lock()
+	defer viewer.mu.Unlock()
 	if ctx.Err() == nil {
-		w.ended = true
-		w.err = fmt.Errorf("ended: %w", err)
+		viewer.ended = true
+		viewer.err = fmt.Errorf("ended: %w", err)
 	}
 }
 
@@ -104,26 +104,26 @@ func (h *Host) OpenViewer(ctx context.Context, opt rtspclient.Options) (v *rtspc
 	return v, err
 }
 
-func (w *Viewer) packet(track int, pkt []byte) {
+func (viewer *Viewer) packet(track int, pkt []byte) {
 	now := time.Now()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.packets.Record(now)
+	viewer.mu.Lock()
+	defer viewer.mu.Unlock()
+	viewer.packets.Record(now)
 	if track == 0 {
 		isKeyframe := rtp.H264.IsKey(rtp.Payload(pkt)) || rtp.H264.IsFramePrefix(rtp.Payload(pkt))
-		if !w.video.Last.IsZero() && now.Sub(w.video.Last) > MaxFrameGap && !isKeyframe {
-			w.brokenGOPs++
+		if !viewer.video.Last.IsZero() && now.Sub(viewer.video.Last) > MaxFrameGap && !isKeyframe {
+			viewer.brokenGOPs++
 		}
-		w.video.Record(now)
+		viewer.video.Record(now)
 		if pkt[1]&0x80 != 0 { // the marker bit ends a frame
-			w.frames++
+			viewer.frames++
 		}
 	}
 	ts := rtp.Timestamp(pkt)
-	if w.started[track] && int32(ts-w.timestamps[track]) < 0 {
-		w.backwardSteps++
+	if viewer.started[track] && int32(ts-viewer.timestamps[track]) < 0 {
+		viewer.backwardSteps++
 	}
-	w.started[track], w.timestamps[track] = true, ts
+	viewer.started[track], viewer.timestamps[track] = true, ts
 }
 
 // A senderReport maps a track's RTP timestamp to wall-clock time (RFC 3550 §6.4.1).
@@ -132,40 +132,40 @@ type senderReport struct {
 	timestamp uint32
 }
 
-func (w *Viewer) report(track int, pkt []byte) {
+func (viewer *Viewer) report(track int, pkt []byte) {
 	if len(pkt) < 20 || pkt[1] != 200 {
 		return
 	}
 	now := senderReport{timestamp: binary.BigEndian.Uint32(pkt[16:])}
 	now.ntp = time.Duration(binary.BigEndian.Uint32(pkt[8:]))*time.Second +
 		time.Duration(uint64(binary.BigEndian.Uint32(pkt[12:]))*uint64(time.Second)>>32)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if before := w.reports[track]; before.ntp != 0 {
+	viewer.mu.Lock()
+	defer viewer.mu.Unlock()
+	if before := viewer.reports[track]; before.ntp != 0 {
 		clock := []time.Duration{90000, 48000}[track] // the clip's clock rates
 		d := now.ntp - before.ntp - time.Duration(int32(now.timestamp-before.timestamp))*time.Second/clock
-		w.reportStep = max(w.reportStep, d.Abs())
+		viewer.reportStep = max(viewer.reportStep, d.Abs())
 	}
-	w.reports[track] = now
+	viewer.reports[track] = now
 }
 
-func (w *Viewer) hasPackets() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return !w.packets.Last.IsZero()
+func (viewer *Viewer) hasPackets() bool {
+	viewer.mu.Lock()
+	defer viewer.mu.Unlock()
+	return !viewer.packets.Last.IsZero()
 }
 
-func (w *Viewer) failed() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.err
+func (viewer *Viewer) failed() error {
+	viewer.mu.Lock()
+	defer viewer.mu.Unlock()
+	return viewer.err
 }
 
 // ResetGaps discards the gaps measured so far.
-func (w *Viewer) ResetGaps() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.packets.Gap, w.video.Gap = 0, 0
+func (viewer *Viewer) ResetGaps() {
+	viewer.mu.Lock()
+	defer viewer.mu.Unlock()
+	viewer.packets.Gap, viewer.video.Gap = 0, 0
 }
 
 // LongestGap returns the viewers' longest gap since ResetGaps. It fails the test if a viewer was disconnected or saw a
@@ -277,13 +277,13 @@ type playbackStats struct {
 }
 
 // TakeStats returns the statistics and resets them.
-func (w *Viewer) TakeStats() playbackStats {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	s := playbackStats{w.packets.longest(), w.video.longest(), w.brokenGOPs, w.reportStep, nil}
-	w.packets.Gap, w.video.Gap, w.brokenGOPs, w.reportStep = 0, 0, 0, 0
-	if w.ended || w.backwardSteps > 0 {
-		s.Err = fmt.Errorf("%v; timestamps went backwards %d times", w.err, w.backwardSteps)
+func (viewer *Viewer) TakeStats() playbackStats {
+	viewer.mu.Lock()
+	defer viewer.mu.Unlock()
+	s := playbackStats{viewer.packets.longest(), viewer.video.longest(), viewer.brokenGOPs, viewer.reportStep, nil}
+	viewer.packets.Gap, viewer.video.Gap, viewer.brokenGOPs, viewer.reportStep = 0, 0, 0, 0
+	if viewer.ended || viewer.backwardSteps > 0 {
+		s.Err = fmt.Errorf("%v; timestamps went backwards %d times", viewer.err, viewer.backwardSteps)
 	}
 	return s
 }

@@ -63,4 +63,4 @@ func (ignoredFlag) Set(string) error { return nil }
 func (ignoredFlag) String() string { return "" }
 
 // IsBoolFlag reports to the flag parser whether the flag can stand without a value.
-func (u ignoredFlag) IsBoolFlag() bool { return bool(u) }
+func (f ignoredFlag) IsBoolFlag() bool { return bool(f) }

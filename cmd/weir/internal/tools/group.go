@@ -56,44 +56,44 @@ func parseWorkload(in cli.Invocation) (*vodWorkload, error) {
 	return a, nil
 }
 
-func (a *vodWorkload) validate() error {
+func (w *vodWorkload) validate() error {
 	switch {
-	case a.arrivals == 0:
+	case w.arrivals == 0:
 		return errors.New("-arrivals is required: the number of viewers per asset duration")
-	case a.arrivals < 0:
-		return fmt.Errorf("-arrivals %d: must be 1 or more", a.arrivals)
-	case a.length < time.Second:
-		return fmt.Errorf("-length %v: must be at least 1s", a.length)
-	case a.window < 0 || a.window > a.length:
-		return fmt.Errorf("-window %v: must be 0s to %v, the asset's -length", a.window, a.length)
-	case a.channelInterval < 10*time.Second:
-		return fmt.Errorf("-every %v: must be 10s or more, as in -vod", a.channelInterval)
-	case a.rate == 0:
+	case w.arrivals < 0:
+		return fmt.Errorf("-arrivals %d: must be 1 or more", w.arrivals)
+	case w.length < time.Second:
+		return fmt.Errorf("-length %v: must be at least 1s", w.length)
+	case w.window < 0 || w.window > w.length:
+		return fmt.Errorf("-window %v: must be 0s to %v, the asset's -length", w.window, w.length)
+	case w.channelInterval < 10*time.Second:
+		return fmt.Errorf("-every %v: must be 10s or more, as in -vod", w.channelInterval)
+	case w.rate == 0:
 		return errors.New("-rate 0: must be more than 0")
 	}
 	return nil
 }
 
 // compare returns a table with one row per delivery method.
-func (a *vodWorkload) compare() *cli.TextTable {
+func (w *vodWorkload) compare() *cli.TextTable {
 	t := &cli.TextTable{Header: []string{"METHOD", "STREAMS", "EDGE BUFFER", "VIEWERS MISS"},
 		Footer: "Assets at HTTP origins are cached, whichever way viewers play them. Assets at\nRTSP origins are " +
 			"grouped and patched if they are configured with -vod, and\notherwise relayed with one stream per viewer."}
 	add := func(way, streams string, kept float64, miss string) {
-		bytes := kept * a.length.Seconds() * float64(a.rate) / 8
+		bytes := kept * w.length.Seconds() * float64(w.rate) / 8
 		t.Rows = append(t.Rows, []string{way, fmt.Sprintf("%7s", streams), cli.FormatBytes(bytes), miss})
 	}
 	mean := func(streams float64) string { return fmt.Sprintf("%.1f", streams) }
 
-	viewers := float64(a.arrivals)
+	viewers := float64(w.arrivals)
 	add("one stream per viewer", mean(viewers), 0, "nothing")
-	channels := float64(splitter.VODChannelCount(a.length, a.channelInterval))
+	channels := float64(splitter.VODChannelCount(w.length, w.channelInterval))
 	add("NVOD, "+cli.Plural(int(channels), "channel"), mean(ChannelStreams(viewers, channels)), 0,
-		"up to "+cli.FormatDuration((a.length/time.Duration(channels)).Round(time.Second)))
-	streams, kept := windowStreams(viewers, float64(a.window)/float64(a.length))
-	add("grouped, window of "+cli.FormatDuration(a.window), mean(streams), kept, "nothing")
+		"up to "+cli.FormatDuration((w.length/time.Duration(channels)).Round(time.Second)))
+	streams, kept := windowStreams(viewers, float64(w.window)/float64(w.length))
+	add("grouped, window of "+cli.FormatDuration(w.window), mean(streams), kept, "nothing")
 	streams, kept, window := patchStreams(viewers)
-	add("patching, window of "+cli.FormatDuration(time.Duration(window*float64(a.length)).Round(time.Second)),
+	add("patching, window of "+cli.FormatDuration(time.Duration(window*float64(w.length)).Round(time.Second)),
 		mean(streams), kept, "nothing")
 	add("cached asset", "once", 1, "nothing")
 	return t

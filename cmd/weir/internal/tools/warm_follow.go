@@ -46,17 +46,17 @@ type playlistURLCollector struct {
 	found  []warmJob
 }
 
-func (l *playlistURLCollector) add(uri string) {
-	if uri == "" || l.seen[uri] {
+func (c *playlistURLCollector) add(uri string) {
+	if uri == "" || c.seen[uri] {
 		return
 	}
-	l.seen[uri] = true
+	c.seen[uri] = true
 	ref, err := url.Parse(uri)
 	if err != nil {
-		l.found = append(l.found, warmJob{name: uri, err: err})
+		c.found = append(c.found, warmJob{name: uri, err: err})
 		return
 	}
-	if u := l.parent.url.ResolveReference(ref); strings.EqualFold(u.Host, l.parent.url.Host) {
-		l.found = append(l.found, warmJob{name: proxy.Redact(u), url: u, depth: l.parent.depth + 1})
+	if u := c.parent.url.ResolveReference(ref); strings.EqualFold(u.Host, c.parent.url.Host) {
+		c.found = append(c.found, warmJob{name: proxy.Redact(u), url: u, depth: c.parent.depth + 1})
 	}
 }
