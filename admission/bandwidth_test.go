@@ -68,10 +68,10 @@ func TestPlaylistBandwidth(t *testing.T) {
 			t.Errorf("after %s: %d reserved, want %d", path, s.Needed, want)
 		}
 	}
-	ask("/film/main.m3u8", g.o.Assume)
-	g.streams.addPlaylist("/film/main.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5000000\nhigh/index.m3u8\n"))
-	ask("/film/high/index.m3u8", 5500000)
-	ask("/film/high/1.ts", 5500000)
+	ask("/movie/main.m3u8", g.o.Assume)
+	g.streams.addPlaylist("/movie/main.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5000000\nhigh/index.m3u8\n"))
+	ask("/movie/high/index.m3u8", 5500000)
+	ask("/movie/high/1.ts", 5500000)
 }
 
 func TestBandwidthOfClasses(t *testing.T) {

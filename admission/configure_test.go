@@ -116,9 +116,9 @@ func TestConfigureUpdatesMiddleware(t *testing.T) {
 	f := func(paced bool) {
 		t.Helper()
 		w := (*h.(*reloadableHandler).current.Load()).(*middleware)
-		r := httptest.NewRequest("GET", "/film.mp4", nil)
+		r := httptest.NewRequest("GET", "/movie.mp4", nil)
 		a := w.newWriter(httptest.NewRecorder(),
-			r.WithContext(proxy.WithViewer(r.Context(), proxytest.NewViewer("http", "/film.mp4", 1))))
+			r.WithContext(proxy.WithViewer(r.Context(), proxytest.NewViewer("http", "/movie.mp4", 1))))
 		if got := a != nil && a.canPace; got != paced {
 			t.Errorf("paced %v, want %v", got, paced)
 		}

@@ -44,7 +44,7 @@ func TestFinishedDownloadsReserveNoBandwidth(t *testing.T) {
 			}
 		})
 	}
-	for _, path := range []string{"/big.bin", "/film", "/film.mp4", "/", "/player.js"} {
+	for _, path := range []string{"/big.bin", "/movie", "/movie.mp4", "/", "/player.js"} {
 		f(path, 1)
 		f(path, 4)
 	}
@@ -76,7 +76,7 @@ func TestDownloadReservation(t *testing.T) {
 			}
 		})
 	}
-	for _, path := range []string{"/film.mp4", "/big.bin"} {
+	for _, path := range []string{"/movie.mp4", "/big.bin"} {
 		f(path, 10e6, 2*mbit, 2*mbit, "-admission.bandwidth=10Mbit/s")
 		f(path, 10e6, mbit, mbit, "-admission.bandwidth=4Mbit/s")
 		f(path, 10e6, 5*mbit, 5*mbit, "-admission.bandwidth=100Mbit/s", "-admission.pace=5Mbit/s")

@@ -172,9 +172,9 @@ func TestPeersAreNotPaced(t *testing.T) {
 		t.Helper()
 		g := newTestGate(t, "-admission.pace=1Mbit/s", "-admission.burst=1KiB")
 		w := newMiddleware(&proxytest.NextHandler{}, &g.o, g.streams, neverPlaying).(*middleware)
-		v := proxytest.NewViewer("http", "/film.mp4", 1)
+		v := proxytest.NewViewer("http", "/movie.mp4", 1)
 		v.Peer = peer
-		r := httptest.NewRequest("GET", "/film.mp4", nil)
+		r := httptest.NewRequest("GET", "/movie.mp4", nil)
 		a := w.newWriter(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), v)))
 		if got := a != nil && a.canPace; got != paced {
 			t.Errorf("peer %v: paced %v, want %v", peer, got, paced)

@@ -86,7 +86,7 @@ func TestManyRequestsAreOneViewer(t *testing.T) {
 		f("/cam/index.m3u8", 2, "")
 		f("/cam/index.m3u8", 3, proxy.Full)
 		f("/other/index.m3u8", 2, proxy.Full)
-		f("/cam/film.mp4", 1, "") // counts as part of the stream in the same folder
+		f("/cam/movie.mp4", 1, "") // counts as part of the stream in the same folder
 		time.Sleep(30 * time.Second)
 		f("/other/index.m3u8", 2, "")
 		f("/cam/index.m3u8", 3, "")

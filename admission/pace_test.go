@@ -44,11 +44,11 @@ func TestPacerFor(t *testing.T) {
 	f("/a.mp4", 200, "", "video/mp4", false) // no length, so a live stream
 	f("/a.mp4", 200, "x", "video/mp4", false)
 	f("/a.mp4", 404, "1001", "video/mp4", false)
-	f("/film", 200, "1001", "Video/MP4; codecs=x", true)
-	f("/film", 200, "1001", "audio/mpeg", true)
-	f("/film.xyz", 200, "1001", "application/octet-stream", true)
-	f("/film", 200, "1001", "text/html", false)
-	f("/film", 200, "1001", "", false)
+	f("/movie", 200, "1001", "Video/MP4; codecs=x", true)
+	f("/movie", 200, "1001", "audio/mpeg", true)
+	f("/movie.xyz", 200, "1001", "application/octet-stream", true)
+	f("/movie", 200, "1001", "text/html", false)
+	f("/movie", 200, "1001", "", false)
 	f("/a.ts", 200, "1001", "video/mp2t", false)
 	f("/a.m4s", 200, "1001", "video/mp4", false)
 	f("/seg7.mp4", 200, "1001", "video/mp4", false)
@@ -70,7 +70,7 @@ func TestPaceNumbered(t *testing.T) {
 	}
 	f("/live/index_1_12.mp4", true, false)
 	f("/live/index_1_12.mp4", false, true)
-	f("/live/film.mp4", true, true)
+	f("/live/movie.mp4", true, true)
 	f("/live/index.m3u8", false, false)
 }
 
@@ -169,7 +169,7 @@ func TestPaceDownload(t *testing.T) {
 			o := Options{Pace: 8 * 200_000, Burst: proxy.Bytes(burst)}
 			c := pipeClient(t, wrapFunc(downloadHandler(burst+4_000_000, write, 10*time.Millisecond, done), o), http2)
 			start := time.Now()
-			n, err := io.Copy(io.Discard, getFrom(t, c, "/film.mp4").Body)
+			n, err := io.Copy(io.Discard, getFrom(t, c, "/movie.mp4").Body)
 			took := time.Since(start).Seconds()
 			if n != int64(burst+4_000_000) || err != nil || took < 19 || took > 20 {
 				t.Errorf("http2 %v, burst %d, writes of %d: %d bytes, %v after %.2f s, want 20 s", http2, burst,
@@ -205,7 +205,7 @@ func TestPaceThroughForward(t *testing.T) {
 			fwd := forward.New(forward.Options{Upstream: up, ID: "edge", Lag: lag, Log: zap.NewNop()})
 			c := pipeClient(t, wrapFunc(fwd.ServeHTTP, Options{Pace: 8 * perSecond}), http2)
 			start := time.Now()
-			n, err := io.Copy(io.Discard, getFrom(t, c, "/film").Body)
+			n, err := io.Copy(io.Discard, getFrom(t, c, "/movie").Body)
 			if took := time.Since(start).Seconds(); n != size || err != nil || took < 4.5 {
 				t.Errorf("http2 %v: %d bytes, %v after %.2f s, want 5 s", http2, n, err, took)
 			}
@@ -226,7 +226,7 @@ func TestPacePausedViewer(t *testing.T) {
 		done := make(chan error, 1)
 		c := pipeClient(t, wrapFunc(downloadHandler(100*perSecond, 256<<10, time.Minute, done),
 			Options{Pace: 8 * perSecond, Burst: 1 << 20}), false)
-		body := getFrom(t, c, "/film.mp4").Body
+		body := getFrom(t, c, "/movie.mp4").Body
 		read := func(n int64) time.Duration {
 			start := time.Now()
 			if _, err := io.CopyN(io.Discard, body, n); err != nil {
@@ -258,7 +258,7 @@ func TestPaceViewerLeaves(t *testing.T) {
 			done := make(chan error, 1)
 			c := pipeClient(t, wrapFunc(downloadHandler(100_000, 64<<10, time.Minute, done), Options{Pace: 8 * 10}),
 				http2)
-			body := getFrom(t, c, "/film.mp4").Body
+			body := getFrom(t, c, "/movie.mp4").Body
 			if _, err := io.CopyN(io.Discard, body, 1000); err != nil {
 				t.Fatal(err)
 			}
@@ -318,13 +318,13 @@ func TestPaceFile(t *testing.T) {
 	for i := range content {
 		content[i] = byte(i * i >> 8)
 	}
-	name := t.TempDir() + "/film.mp4"
+	name := t.TempDir() + "/movie.mp4"
 	if err := os.WriteFile(name, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	h := wrapFunc(func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, name) },
 		Options{Pace: 8 * perSecond, Burst: burst})
-	url := serveTCP(t, h) + "/film.mp4"
+	url := serveTCP(t, h) + "/movie.mp4"
 	f := func(ranges string, from, to int) {
 		t.Helper()
 		req, _ := http.NewRequest("GET", url, nil)
@@ -369,7 +369,7 @@ func serveTCP(t testing.TB, h http.Handler) (url string) {
 
 // Pacing must keep the file inside a single io.LimitedReader, or package net cannot use sendfile.
 func TestPaceKeepsSendfile(t *testing.T) {
-	f, err := os.CreateTemp(t.TempDir(), "film")
+	f, err := os.CreateTemp(t.TempDir(), "movie")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -384,7 +384,7 @@ func TestPaceKeepsSendfile(t *testing.T) {
 			t.Errorf("%d bytes, %v", n, err)
 		}
 	}, Options{Pace: 8e12, Burst: 100 << 10})
-	req, _ := http.NewRequest("GET", "/film.mp4", nil)
+	req, _ := http.NewRequest("GET", "/movie.mp4", nil)
 	h.ServeHTTP(out, req)
 	if out.bytes != 1<<20 || out.writes != 0 || out.pieces < 10 || out.largest > 100<<10 {
 		t.Errorf("%+v", *out)

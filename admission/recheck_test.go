@@ -60,14 +60,14 @@ func TestDeniedViewersAreDisconnected(t *testing.T) {
 		g := newTestGate(t, "-admission.deny="+deny, "-admission.window=5m")
 		defer startGate(g)()
 		rtsp, session := admitWithStopper(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
-		film, download := admitWithStopper(t, g, proxytest.NewViewer("http", "/film.mp4", 1))
+		movie, download := admitWithStopper(t, g, proxytest.NewViewer("http", "/movie.mp4", 1))
 		other, _ := admitWithStopper(t, g, proxytest.NewViewer("rtsp", "/cam", 2))
 		_, idle := admitWithStopper(t, g, proxytest.NewViewer("http", "/cam/index.m3u8", 1))
 		idle.Close()
 		f := func(when string, ended bool, viewers int) {
 			t.Helper()
-			if got := rtsp.ends.Load() > 0 && film.ends.Load() > 0; got != ended || other.ends.Load() > 0 {
-				t.Errorf("%s: ended %d, %d and another's %d times", when, rtsp.ends.Load(), film.ends.Load(),
+			if got := rtsp.ends.Load() > 0 && movie.ends.Load() > 0; got != ended || other.ends.Load() > 0 {
+				t.Errorf("%s: ended %d, %d and another's %d times", when, rtsp.ends.Load(), movie.ends.Load(),
 					other.ends.Load())
 			}
 			if n := g.slots.len(); n != viewers {

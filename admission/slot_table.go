@@ -310,7 +310,7 @@ func (st *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
 func withOverhead(rate proxy.BitRate) proxy.BitRate { return rate + rate/10 }
 
 // Idle HTTP slots form a circular list through viewerSlotTable.idle, most recently used first. The methods below
-// require l.mu, except for endRequest.
+// require the table's mutex, except for endRequest.
 
 // beginRequest counts an open request on an HTTP slot.
 func (st *viewerSlotTable) beginRequest(p *viewerSlot) {

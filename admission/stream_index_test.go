@@ -58,9 +58,9 @@ func TestStreamOf(t *testing.T) {
 	f("/a/page.html", "/a", false)
 	f("/a/b.mp4/1.ts", "/a/b.mp4", false)
 	f("/a/b", "/a", false)
-	f("/a/film.mp4", "/a/film.mp4", true)
-	f("/a/film.WebM", "/a/film.WebM", true)
-	f("/film.zip", "/film.zip", true)
+	f("/a/movie.mp4", "/a/movie.mp4", true)
+	f("/a/movie.WebM", "/a/movie.WebM", true)
+	f("/movie.zip", "/movie.zip", true)
 	f("/a.mp4/", "/a.mp4", false)
 	f("/a/live.aac", "/a", false)
 	f("/show/720p/1.ts", "/show/720p", false)
@@ -233,7 +233,7 @@ func BenchmarkStreamOf(b *testing.B) {
 	f("unknown", "/live/cam/seg-000123.ts")
 	f("variant", "/show/720p/seg-000123.ts")
 	f("deep", "/show/360p/segs/seg-000123.ts")
-	f("single", "/vod/film.mp4")
+	f("single", "/vod/movie.mp4")
 	b.Run("rate", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {

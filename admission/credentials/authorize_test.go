@@ -94,7 +94,7 @@ func TestCredentialsHook(t *testing.T) {
 	f("http", "/a/cam1/x_seg7.mp4", "", "", hookRequest{Path: "a/cam1", Protocol: "hls"})
 	f("http", "/cam1/x_part7.mp4", "", "", hookRequest{Path: "cam1", Protocol: "hls"})
 	f("http", "/cam1/init.mp4", "", "", hookRequest{Path: "cam1", Protocol: "hls"})
-	f("http", "/vod/film.mp4", "", "", hookRequest{Path: "vod/film.mp4", Protocol: "hls"})
+	f("http", "/vod/movie.mp4", "", "", hookRequest{Path: "vod/movie.mp4", Protocol: "hls"})
 	f("http", "/radio", "", "", hookRequest{Path: "radio", Protocol: "hls"})
 	f("http", "/index.m3u8", "", "", hookRequest{Path: "index.m3u8", Protocol: "hls"})
 	f("http", "/cam1/x.ts", "", "Bearer u:p", hookRequest{Path: "cam1", Protocol: "hls", User: "u", Password: "p"})

@@ -90,7 +90,7 @@ func TestGrantCacheConcurrency(t *testing.T) {
 }
 
 func BenchmarkGrantCacheGet(b *testing.B) {
-	table, token := newGrantCache(), signedToken(b, Claim{Path: "/vod/film"})
+	table, token := newGrantCache(), signedToken(b, Claim{Path: "/vod/movie"})
 	table.add(credentialHash(kindToken, token), &Grant{}, signedAt, 0)
 	b.ReportAllocs()
 	for b.Loop() {

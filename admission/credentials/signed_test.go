@@ -83,9 +83,9 @@ func TestSignedRoundTrip(t *testing.T) {
 			t.Errorf("%+v does not allow its own path", c)
 		}
 	}
-	f(Claim{Path: "/vod/film"}, "")
+	f(Claim{Path: "/vod/movie"}, "")
 	f(Claim{Path: "/"}, "")
-	f(Claim{Path: "/vod/ein schöner Film;a=b&c"}, "")
+	f(Claim{Path: "/vod/ein schöner Movie;a=b&c"}, "")
 	f(Claim{Path: "/cam", Class: "gold", Subject: "bob", Max: 2, Addr: netip.MustParsePrefix("10.0.0.0/8")}, "bob")
 	f(Claim{Path: "/cam", Addr: netip.MustParsePrefix("2001:db8::/32")}, "")
 	f(Claim{Path: "/cam", Max: 1}, "url-…")
@@ -207,7 +207,7 @@ func TestSignErrors(t *testing.T) {
 	f(keysText, "", Claim{Path: "a"}, `write it as "/a"`)
 	f(keysText, "", Claim{Path: "/a/"}, `write it as "/a"`)
 	f(keysText, "", Claim{Path: "//a/./b"}, `write it as "/a/b"`)
-	f(keysText, "", Claim{Path: "/my%20film"}, `write it as "/my film"`)
+	f(keysText, "", Claim{Path: "/my%20movie"}, `write it as "/my movie"`)
 	f(keysText, "", Claim{Path: "/a/../b"}, "invalid path")
 	f(keysText, "", Claim{Path: "/a%2fb"}, "invalid path")
 	f(keysText, "", Claim{Path: "/a\nb"}, "invalid path")
@@ -248,7 +248,7 @@ func FuzzVerifySigned(f *testing.F) {
 }
 
 func BenchmarkVerifySigned(b *testing.B) {
-	k, token := testRing(b), signedToken(b, Claim{Path: "/vod/film", Class: "gold", Max: 2, Subject: "bob"})
+	k, token := testRing(b), signedToken(b, Claim{Path: "/vod/movie", Class: "gold", Max: 2, Subject: "bob"})
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := k.verify(token, signedAt); err != nil {

@@ -157,7 +157,7 @@ func view(b *testing.B, addr string, n int) {
 	defer tr.CloseIdleConnections()
 	buf := make([]byte, 256<<10)
 	for range n {
-		req, err := http.NewRequestWithContext(context.Background(), "GET", "http://"+addr+"/film.mp4", nil)
+		req, err := http.NewRequestWithContext(context.Background(), "GET", "http://"+addr+"/movie.mp4", nil)
 		if err != nil {
 			b.Error(err)
 			return
@@ -202,7 +202,7 @@ func waitFor(b *testing.B, addrs ...string) {
 	b.Helper()
 	for _, addr := range addrs {
 		for deadline := time.Now().Add(5 * time.Second); ; {
-			if res, err := http.Head("http://" + addr + "/film.mp4"); err == nil {
+			if res, err := http.Head("http://" + addr + "/movie.mp4"); err == nil {
 				res.Body.Close()
 				break
 			} else if time.Now().After(deadline) {

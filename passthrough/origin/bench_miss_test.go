@@ -9,7 +9,7 @@ import (
 // BenchmarkMiss measures origin selection for a file and for a segment, without the network. The cost should be the
 // same for a thousand origins as for ten.
 func BenchmarkMiss(b *testing.B) {
-	for what, path := range map[string]string{"file": "/films/one.mp4", "segment": "/live/cam/seg7.ts"} {
+	for what, path := range map[string]string{"file": "/movies/one.mp4", "segment": "/live/cam/seg7.ts"} {
 		for _, n := range []int{10, 1000} {
 			b.Run(fmt.Sprintf("%s/origins=%d", what, n), func(b *testing.B) { missAmong(b, n, path) })
 		}

@@ -502,10 +502,10 @@ func TestUnknownOriginsAreExpected(t *testing.T) {
 		}
 		b.opts.Optional = true
 		if err := errors.Join(b.Ready(), b.Usable()); err != nil {
-			t.Errorf("a node that has films is not ready: %v", err)
+			t.Errorf("a node that has movies is not ready: %v", err)
 		}
 		if b.IsAwaitingDiscovery() {
-			t.Error("viewers of films are sent away")
+			t.Error("viewers of movies are sent away")
 		}
 		b.ExpectDiscovery()
 		found := rtspAt("127.0.0.1:1")

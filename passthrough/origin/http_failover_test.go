@@ -68,7 +68,7 @@ func TestPausedBodyCompletes(t *testing.T) {
 				}
 				b.recordDial(b.all()[1], io.ErrClosedPipe, true)
 			}
-			res, err := b.RoundTrip(newRequest(t, "GET", "/film.mp4", nil))
+			res, err := b.RoundTrip(newRequest(t, "GET", "/movie.mp4", nil))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -297,7 +297,7 @@ func TestDryRunKeepsRoundRobin(t *testing.T) {
 			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nEtag: \"v\"\r\nContent-Length: 5\r\n\r\n01234")
 		})
 		for range 30 {
-			fetchText(t, b, "GET", "/film.mp4")
+			fetchText(t, b, "GET", "/movie.mp4")
 		}
 		for addr, n := range asked {
 			if n != 10 {

@@ -73,7 +73,7 @@ func TestHungFileOriginIsHedged(t *testing.T) {
 		b, _ := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
 		late := 0
 		for i := range 100 {
-			d := latency(t, b, "GET", fmt.Sprintf("/film%c.mp4", 'a'+i%26))
+			d := latency(t, b, "GET", fmt.Sprintf("/movie%c.mp4", 'a'+i%26))
 			if d != 0 {
 				late++
 			}

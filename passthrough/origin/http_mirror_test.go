@@ -35,7 +35,7 @@ func roundRobin(b *Balancer) *Balancer {
 // fetchRange requests a range of the file and returns the ETag of the response.
 func fetchRange(t *testing.T, b *Balancer, from int, file []byte, fields ...string) (etag string) {
 	t.Helper()
-	req := newRequest(t, http.MethodGet, "/film.mp4", nil)
+	req := newRequest(t, http.MethodGet, "/movie.mp4", nil)
 	req = req.WithContext(proxy.WithViewer(req.Context(), &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.1:1")}))
 	to := min(from+1000, len(file))
 	req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", from, to-1))
@@ -164,7 +164,7 @@ func TestWholeFileBesideASilentMirror(t *testing.T) {
 		for range 10 { // either mirror may be tried first
 			resetHealth(b)
 			began := time.Now()
-			code, body := fetchText(t, b, "GET", "/film.mp4", "Range", "bytes=5000-", "If-Range", `"1a"`)
+			code, body := fetchText(t, b, "GET", "/movie.mp4", "Range", "bytes=5000-", "If-Range", `"1a"`)
 			if elapsed := time.Since(began); code != http.StatusOK || body == "" || elapsed > time.Minute {
 				t.Errorf("%d, %d bytes after %v", code, len(body), elapsed)
 			}
@@ -181,12 +181,12 @@ func TestUnknownValidatorIsBudgeted(t *testing.T) {
 		var asked atomic.Int64
 		servePipes(b, func(string, *http.Request) (string, time.Duration) {
 			asked.Add(1)
-			return "film", 0
+			return "movie", 0
 		})
 		const requests = 100
 		for range requests {
-			if code, body := fetchText(t, b, "GET", "/film.mp4", "Range", "bytes=1-", "If-Range",
-				`"x"`); code != http.StatusOK || body != "film" {
+			if code, body := fetchText(t, b, "GET", "/movie.mp4", "Range", "bytes=1-", "If-Range",
+				`"x"`); code != http.StatusOK || body != "movie" {
 				t.Fatalf("%d %q", code, body)
 			}
 		}
@@ -208,7 +208,7 @@ func TestSegmentsAreNotTracked(t *testing.T) {
 	if n := b.streams.mirrors.Len(); n != 0 {
 		t.Errorf("%d are remembered", n)
 	}
-	fetchText(t, b, "GET", "/film.mp4")
+	fetchText(t, b, "GET", "/movie.mp4")
 	if b.streams.mirrors.Len() == 0 {
 		t.Error("the download is no longer tracked")
 	}

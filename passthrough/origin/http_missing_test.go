@@ -64,7 +64,7 @@ func TestMissingIsLookedForElsewhere(t *testing.T) {
 	f("GET", "seg1.ts", 410, []int64{1, 1}, 410, 404)
 	f("GET", "seg1.ts", 404, []int64{1, 1}, 404, 403)
 	f("GET", "seg1.ts", 404, []int64{1, 1}, 404, 503)
-	f("GET", "film.mp4", 404, []int64{1}, 404)
+	f("GET", "movie.mp4", 404, []int64{1}, 404)
 	f("GET", "seg1.ts", 403, []int64{1, 0}, 403, 200)
 	f("POST", "seg1.ts", 404, []int64{1, 0}, 404, 200)
 	f("GET", "seg1.ts", 404, []int64{1}, 404)

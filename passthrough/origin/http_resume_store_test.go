@@ -106,7 +106,7 @@ func fileBalancer(t testing.TB, all ...*fileOrigin) *Balancer {
 func fetch(t testing.TB, b *Balancer, want []byte, header ...string) (got int, err error) {
 	t.Helper()
 	resetHealth(b)
-	req := newRequest(t, "GET", "/film.mp4", nil)
+	req := newRequest(t, "GET", "/movie.mp4", nil)
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}

@@ -21,7 +21,7 @@ func TestKilledOriginIsNotSeen(t *testing.T) {
 	file := content(10 << 20)
 	dies := &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 3 << 20}
 	b := fileBalancer(t, dies, &fileOrigin{file: file, header: etag(`"v1"`)})
-	res, err := b.RoundTrip(newRequest(t, "GET", "/film.mp4", nil))
+	res, err := b.RoundTrip(newRequest(t, "GET", "/movie.mp4", nil))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestViewerLeavingHurtsNoOrigin(t *testing.T) {
 	file := content(8 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`)}, &fileOrigin{file: file, header: etag(`"v1"`)})
 	ctx, cancel := context.WithCancel(t.Context())
-	res, err := b.RoundTrip(newRequest(t, "GET", "/film.mp4", nil).WithContext(ctx))
+	res, err := b.RoundTrip(newRequest(t, "GET", "/movie.mp4", nil).WithContext(ctx))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -258,7 +258,7 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			res, err := b.RoundTrip(newRequest(t, "GET", "/film.mp4", nil).WithContext(ctx))
+			res, err := b.RoundTrip(newRequest(t, "GET", "/movie.mp4", nil).WithContext(ctx))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -311,7 +311,7 @@ func TestClosedWhileRead(t *testing.T) {
 	}}
 	other := &fileOrigin{file: file, header: etag(`"v1"`)}
 	b := fileBalancer(t, half, other)
-	res, err := b.RoundTrip(newRequest(t, "GET", "/film.mp4", nil))
+	res, err := b.RoundTrip(newRequest(t, "GET", "/movie.mp4", nil))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,7 @@ func TestStreamKey(t *testing.T) {
 	f("/cam/x.key", "/cam")
 	f("/cam/manifest.mpd", "/cam")
 	f("/index.m3u8", "/")
-	f("/films/movie.mp4", "")
+	f("/movies/movie.mp4", "")
 	f("/radio.mp3", "/radio.mp3")
 	f("/radio.aac", "/radio.aac")
 	f("/a/radio.ogg", "/a/radio.ogg")

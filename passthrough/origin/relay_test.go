@@ -48,7 +48,7 @@ func TestRelayedTickets(t *testing.T) {
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`)})
 	gate := &proxytest.FakeAdmitter{}
 	edge := httpEdge(t, b, gate)
-	if _, body, err := request(t, edge, "GET", "/film.mp4", nil); err != nil || body != string(file) {
+	if _, body, err := request(t, edge, "GET", "/movie.mp4", nil); err != nil || body != string(file) {
 		t.Fatalf("%d bytes, %v", len(body), err)
 	}
 	proxytest.WaitFor(t, "the slot is released", func() bool { return gate.Count().Closes == 1 })
@@ -62,7 +62,7 @@ func TestRelayedBrokenBody(t *testing.T) {
 	file := content(1 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`W/"v1"`), dieAt: 300_000})
 	gate := &proxytest.FakeAdmitter{}
-	if res, body, err := request(t, httpEdge(t, b, gate), "GET", "/film.mp4", nil); err == nil ||
+	if res, body, err := request(t, httpEdge(t, b, gate), "GET", "/movie.mp4", nil); err == nil ||
 		res.StatusCode != 200 {
 		t.Errorf("%s, %d bytes and a clean end", res.Status, len(body))
 	}
@@ -74,7 +74,7 @@ func TestRelayedDownloadResumes(t *testing.T) {
 	file := content(4 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 1 << 20},
 		&fileOrigin{file: file, header: etag(`"v1"`)})
-	if _, body, err := request(t, httpEdge(t, b, &proxytest.FakeAdmitter{}), "GET", "/film.mp4", nil); err != nil ||
+	if _, body, err := request(t, httpEdge(t, b, &proxytest.FakeAdmitter{}), "GET", "/movie.mp4", nil); err != nil ||
 		body != string(file) {
 		t.Errorf("%d bytes, %v", len(body), err)
 	}

@@ -14,7 +14,7 @@ import (
 func TestFailoverVOD(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
-	p, start := e.dial("/film"), time.Now()
+	p, start := e.dial("/movie"), time.Now()
 	p.Send("DESCRIBE", "")
 	l := one.accept()
 	l.describeAs(vodSDP(1, "7200.000"))
@@ -76,7 +76,7 @@ func TestFailoverVOD(t *testing.T) {
 func TestFailoverScale(t *testing.T) {
 	one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 	e := newEdge(t, testOptions, one.url(), two.url())
-	p := e.dial("/film")
+	p := e.dial("/movie")
 	p.Send("DESCRIBE", "")
 	l := one.accept()
 	l.describeAs(vodSDP(1, "7200.000"))
@@ -111,7 +111,7 @@ func TestFailoverAfterSeek(t *testing.T) {
 		t.Helper()
 		one, two := newScriptedOrigin(t), newScriptedOrigin(t)
 		e := newEdge(t, testOptions, one.url(), two.url())
-		p := e.dial("/film")
+		p := e.dial("/movie")
 		p.Send("DESCRIBE", "")
 		l := one.accept()
 		l.describeAs(vodSDP(1, "7200.000"))

@@ -155,7 +155,7 @@ func BenchmarkOwner(b *testing.B) {
 			p.views.last.Store(nil)
 			b.ReportAllocs()
 			for b.Loop() {
-				p.Owner("cache:/vod/film/segment-000123.ts")
+				p.Owner("cache:/vod/movie/segment-000123.ts")
 			}
 		})
 	}

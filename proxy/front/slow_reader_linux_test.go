@@ -19,7 +19,7 @@ import (
 func TestSlowReaderIsNotDisconnected(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
-	name := filepath.Join(t.TempDir(), "film")
+	name := filepath.Join(t.TempDir(), "movie")
 	if err := os.WriteFile(name, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -21,14 +21,14 @@ func TestOf(t *testing.T) {
 		"x.init", "0.m4i")
 	f(Key, "a.key", "a.lic")
 	f(Caption, "a.vtt", "subs7.webvtt", "a.ttml", "a.srt")
-	f(Numbered, "clip7.mp4", "index_1_12.m4v", "000012.m2ts", "Film.2024.mp4", "lecture-part2.mp4",
+	f(Numbered, "clip7.mp4", "index_1_12.m4v", "000012.m2ts", "Movie.2024.mp4", "lecture-part2.mp4",
 		"7e46_video1_part63.mp4")
-	f(Download, "film.mp4", "party7x.mp4", "initiation.mp4", "segovia.mov", "radio.mp3", "depart.m4a",
-		"Dune.Part.2.mkv", "film7.mov", "song7.flac")
+	f(Download, "movie.mp4", "party7x.mp4", "initiation.mp4", "segovia.mov", "radio.mp3", "depart.m4a",
+		"Dune.Part.2.mkv", "movie7.mov", "song7.flac")
 	f(Archive, "a.zip", "a.tar.gz")
 	f(Page, "", "a.html")
 	f(Asset, "app.js", "a.woff2", "poster.jpeg")
-	f(Unknown, "film", "a.", "a.xyz", "a.longer-than-any")
+	f(Unknown, "movie", "a.", "a.xyz", "a.longer-than-any")
 	if got := Of(""); got != Unknown {
 		t.Errorf(`Of("") = %d`, got)
 	}
@@ -51,7 +51,7 @@ func TestMayBeContinuous(t *testing.T) {
 		}
 	}
 	f(true, "/radio.mp3", "/radio.AAC", "cam.webm", "/radio7.ogg")
-	f(false, "/song7.mp3", "/seg_7.aac", "/film.mp4", "/", "", "/radio", "/radio.")
+	f(false, "/song7.mp3", "/seg_7.aac", "/movie.mp4", "/", "", "/radio", "/radio.")
 }
 
 func TestOfType(t *testing.T) {
@@ -103,7 +103,7 @@ func TestMayBeManifestAndIsSegmentName(t *testing.T) {
 	f("/live/tv.ts", false, false)
 	f("/live/1234.ts", false, false)
 	f("/radio.aac", false, false)
-	f("/film.mp4", false, false)
+	f("/movie.mp4", false, false)
 	f("/radio", true, false)
 }
 

@@ -237,7 +237,7 @@ func TestFramesAndResponsesBetweenRequests(t *testing.T) {
 // A path that another mode serves closes the connection, so that the player reconnects.
 func TestPathOfOtherModeClosesConnection(t *testing.T) {
 	d := connectedClient(t)
-	if res := d.roundTrip(formatRequest("DESCRIBE", "rtsp://edge/film", "CSeq: 2")); res.Code != 0 {
+	if res := d.roundTrip(formatRequest("DESCRIBE", "rtsp://edge/movie", "CSeq: 2")); res.Code != 0 {
 		t.Errorf("a path of another mode gets %q", res.Raw)
 	}
 }
@@ -344,7 +344,7 @@ func TestLastResponseIsSentBeforeClose(t *testing.T) {
 	for name, last := range map[string]string{
 		"half-close":        "",
 		"truncated request": "GET_PARA",
-		"another mode":      numberedRequest(2, "DESCRIBE", "rtsp://edge/film"),
+		"another mode":      numberedRequest(2, "DESCRIBE", "rtsp://edge/movie"),
 	} {
 		d := connectedClient(t)
 		client, rc := proxytest.RTSPConn(t, numberedRequest(1, "DESCRIBE", cam))

@@ -156,10 +156,10 @@ func TestLoadPlaysParts(t *testing.T) {
 func TestLoadPlaysAudioRendition(t *testing.T) {
 	site := &fakeSite{respond: func(_ context.Context, _ time.Duration, path string) string {
 		switch path {
-		case "/film.m3u8":
+		case "/movie.m3u8":
 			return "#EXTM3U\n" +
 				"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",NAME=\"commentary\",URI=\"other.m3u8\"\n" +
-				"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",NAME=\"film\",DEFAULT=YES,URI=\"sound.m3u8\"\n" +
+				"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",NAME=\"movie\",DEFAULT=YES,URI=\"sound.m3u8\"\n" +
 				"#EXT-X-STREAM-INF:BANDWIDTH=1,AUDIO=\"a\"\npictures.m3u8\n"
 		case "/pictures.m3u8":
 			return "#EXTM3U\n#EXT-X-TARGETDURATION:9\n#EXTINF:9,\np\n#EXT-X-ENDLIST\n"
@@ -170,9 +170,9 @@ func TestLoadPlaysAudioRendition(t *testing.T) {
 		}
 		return "media"
 	}}
-	stats, err := site.play(t, "/film.m3u8", 800*time.Millisecond)
+	stats, err := site.play(t, "/movie.m3u8", 800*time.Millisecond)
 	slices.Sort(site.requests) // video and audio requests are concurrent
-	site.check(t, "0s/film.m3u8", "0s/p", "0s/pictures.m3u8", "0s/s0", "0s/s1", "0s/sound.m3u8")
+	site.check(t, "0s/movie.m3u8", "0s/p", "0s/pictures.m3u8", "0s/s0", "0s/s1", "0s/sound.m3u8")
 	if err != nil || stats.requests != 6 || stats.segments != 1 || len(stats.errors) != 1 {
 		t.Errorf("%+v %v, want 6 requests, one video segment, and one error for the missing audio segment", stats, err)
 	}

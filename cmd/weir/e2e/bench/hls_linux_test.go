@@ -48,7 +48,7 @@ func BenchmarkProgressiveMP4(b *testing.B) {
 	source := startHelper(b, "source")
 	weir, rtsp := liveEdge(b, binary, source.line(b))
 	compare(b, binary, splitViewers, &liveServer{
-		measuredProcess: &measuredProcess{name: "film", pid: weir.pid}, url: "http://" + weir.addr + "/live/live.mp4",
+		measuredProcess: &measuredProcess{name: "mp4", pid: weir.pid}, url: "http://" + weir.addr + "/live/live.mp4",
 	},
 		&liveServer{measuredProcess: &measuredProcess{name: "rtsp", pid: weir.pid}, url: "rtsp://" + rtsp + "/live"})
 }

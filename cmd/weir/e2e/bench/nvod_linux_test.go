@@ -25,7 +25,7 @@ import (
 	"weir/splitter/film/filmtest"
 )
 
-// A vodEdge is an edge process that serves an asset on demand at /film and as NVOD at /near.
+// A vodEdge is an edge process that serves an asset on demand at /movie and as NVOD at /near.
 type vodEdge struct {
 	*proxytest.Process
 	addr, admin string // RTSP and admin API addresses
@@ -36,9 +36,9 @@ type vodEdge struct {
 
 // countingOrigin returns a handler that serves the asset and counts the bytes in c.sent.
 func (c *vodEdge) countingOrigin(asset []byte) http.HandlerFunc {
-	c.sent = map[string][]int{"/film.mp4": make([]int, len(asset)), "/near.mp4": make([]int, len(asset))}
+	c.sent = map[string][]int{"/movie.mp4": make([]int, len(asset)), "/near.mp4": make([]int, len(asset))}
 	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Etag", `"film"`)
+		w.Header().Set("Etag", `"movie"`)
 		rec := &harness.ResponseRecorder{ResponseWriter: w, Status: http.StatusOK}
 		http.ServeContent(rec, r, "", time.Time{}, bytes.NewReader(asset))
 		from := 0
@@ -61,7 +61,7 @@ func startVODEdge(t *testing.T, asset []byte, every time.Duration) *vodEdge {
 	c.Process = proxytest.Start(t, exec.Command(harness.ReleaseBinary(t), "-rtsp", c.addr, "-http", host+":0",
 		"-admin", c.admin, "-splitter.udp", host+":0", "-splitter.lag", "1m", "-splitter.linger", "0s",
 		"-log.level", "warn",
-		"-splitter.title", "/film="+origin.URL+"/film.mp4", "-splitter.title",
+		"-splitter.title", "/movie="+origin.URL+"/movie.mp4", "-splitter.title",
 		"/near="+origin.URL+"/near.mp4#mode=near,every="+every.String()))
 	proxytest.WaitFor(t, "the edge listens", func() bool {
 		conn, err := net.Dial("tcp", c.addr)

@@ -38,7 +38,7 @@ func TestManyViewersSeek(t *testing.T) {
 	var playing sync.WaitGroup
 	all := make([]*seekingViewer, seekViewers)
 	for i := range all {
-		s := &seekingViewer{path: []string{"/film", "/near"}[i%2], transport: []string{"tcp", "udp"}[i/2%2]}
+		s := &seekingViewer{path: []string{"/movie", "/near"}[i%2], transport: []string{"tcp", "udp"}[i/2%2]}
 		all[i] = s
 		playing.Go(func() {
 			err := s.watch(ctx, "rtsp://"+edge.addr+s.path)

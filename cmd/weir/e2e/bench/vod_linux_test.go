@@ -27,13 +27,13 @@ func BenchmarkVODOverRTSP(b *testing.B) {
 				"-splitter.udp", host + ":0", "-splitter.linger", "0s", "-log.level", "warn"}, flags...)...))
 	}
 	source := edge("source", "-splitter.title", "/live="+asset)
-	weir := edge("weir", "-origin", "rtsp://"+source.addr, "-splitter.title", "/film="+asset, "-splitter.title",
+	weir := edge("weir", "-origin", "rtsp://"+source.addr, "-splitter.title", "/movie="+asset, "-splitter.title",
 		"/near="+asset+"#mode=near,every=30s")
 	for _, transport := range []string{"tcp", "udp"} {
 		b.Run("transport="+transport, func(b *testing.B) {
 			all := []*vodScenario{
 				{name: "live", path: "/live/near/0"}, {name: "near", path: "/near"},
-				{name: "near-moved", path: "/near", seeks: true}, {name: "alone", path: "/film"},
+				{name: "near-moved", path: "/near", seeks: true}, {name: "alone", path: "/movie"},
 			}
 			for b.Loop() {
 				for range splitRounds {
@@ -60,10 +60,10 @@ func startNoiseOrigin(b *testing.B) (url string) {
 		"-i", "sine=r=48000:d=20",
 		"-c:v", "libx264", "-preset", "ultrafast", "-bf", "0", "-g", "50", "-b:v", "4M", "-minrate", "4M", "-maxrate",
 		"4M", "-bufsize", "2M", "-c:a", "aac", "-shortest", "part.mp4")
-	harness.RunFFmpeg(b, dir, "-stream_loop", "5", "-i", "part.mp4", "-c", "copy", "film.mp4")
+	harness.RunFFmpeg(b, dir, "-stream_loop", "5", "-i", "part.mp4", "-c", "copy", "movie.mp4")
 	origin := httptest.NewServer(&harness.FileOrigin{Dir: dir})
 	b.Cleanup(origin.Close)
-	return origin.URL + "/film.mp4"
+	return origin.URL + "/movie.mp4"
 }
 
 // A vodScenario is one measured configuration of 150 viewers.

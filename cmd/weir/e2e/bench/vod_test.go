@@ -19,12 +19,12 @@ import (
 func BenchmarkVODFirstSegment(b *testing.B) {
 	dir := b.TempDir()
 	harness.RunFFmpeg(b, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
-	harness.RunFFmpeg(b, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "7200", "-c", "copy", "film.mp4")
+	harness.RunFFmpeg(b, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "7200", "-c", "copy", "movie.mp4")
 	var ranges atomic.Int64
 	files := &harness.FileOrigin{Dir: dir}
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ranges.Add(1)
-		r.URL.Path = "/film.mp4" // every name maps to the same file
+		r.URL.Path = "/movie.mp4" // every name maps to the same file
 		files.ServeHTTP(w, r)
 	}))
 	b.Cleanup(origin.Close)

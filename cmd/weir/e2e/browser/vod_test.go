@@ -16,10 +16,10 @@ func TestVODPageSeeksBack(t *testing.T) {
 	dir := t.TempDir()
 	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
 	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "300", "-c", "copy", "-hls_playlist_type",
-		"vod", "film.m3u8")
+		"vod", "movie.m3u8")
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
-		"/film="+harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL+"/film.m3u8")
-	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/film/")
+		"/movie="+harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL+"/movie.m3u8")
+	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/movie/")
 	loaded := func(want float64) {
 		t.Helper()
 		proxytest.WaitFor(t, "the start of the asset to be buffered", func() bool {
@@ -43,7 +43,7 @@ func startVODEdge(t testing.TB) (origin *harness.CountingOrigin, at string) {
 	t.Helper()
 	origin, title := harness.MP4Origin(t)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", title)
-	return origin, "http://" + n.Front.HTTPAddr().String() + "/cinema/film/"
+	return origin, "http://" + n.Front.HTTPAddr().String() + "/cinema/movie/"
 }
 
 // An MP4 file plays and seeks in hls.js and dash.js, and the origin gets one request per slice.
@@ -89,7 +89,7 @@ func TestVODPagePlaysAndSeeks(t *testing.T) {
 	plays(0)
 	page.eval("document.querySelector('video').currentTime = 40, true", &ready)
 	plays(40)
-	page.screenshot("film")
+	page.screenshot("movie")
 }
 
 // VOD from an HLS playlist or an MPEG-TS file plays in hls.js, dash.js and the edge's page, and the origin gets one
@@ -143,14 +143,14 @@ func TestNVODLoops(t *testing.T) {
 	proxytest.Retry(t, func(t testing.TB) error {
 		dir := t.TempDir() // the asset's audio ends at 8 s, before its video
 		harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "10", "-c", "copy", "-bsf:a",
-			"aac_adtstoasc", "film.mp4")
+			"aac_adtstoasc", "movie.mp4")
 		origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
 		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
-			"/film="+origin.URL+"/film.mp4")
-		page := openLivePlayers(t, "hls http://"+n.Front.HTTPAddr().String()+"/film/near.m3u8?t=5")
+			"/movie="+origin.URL+"/movie.mp4")
+		page := openLivePlayers(t, "hls http://"+n.Front.HTTPAddr().String()+"/movie/near.m3u8?t=5")
 		var now []liveReport
 		var from float64
-		err := page.awaitPlayers("the film is shown twice", &now, func() bool {
+		err := page.awaitPlayers("the movie is shown twice", &now, func() bool {
 			if from == 0 && len(now) == 1 && now[0].First > 0 {
 				from = now[0].Time
 			}

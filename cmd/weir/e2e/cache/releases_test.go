@@ -23,7 +23,7 @@ func TestReadsOlderDiskCache(t *testing.T) { harness.ForEachRelease(t, readsOlde
 func readsOlderDiskCache(t *testing.T, older string) {
 	files := map[string][]byte{
 		"/note.txt": harness.PatternBytes("note", 0, 100), "/seg(7).ts": harness.PatternBytes("segment", 0, 300<<10),
-		"/film.mp4": harness.PatternBytes("film", 0, 5<<20),
+		"/movie.mp4": harness.PatternBytes("movie", 0, 5<<20),
 	}
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")

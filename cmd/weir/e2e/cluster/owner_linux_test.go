@@ -119,7 +119,7 @@ func (g *testCluster) checkOnePullAndFill() (all []*harness.Viewer) {
 		e := g.edges[i%len(g.edges)]
 		requesting.Go(func() {
 			for range 10 {
-				code, body, err := viewers.Get("http://" + e.Addr + ":8080/film.ts")
+				code, body, err := viewers.Get("http://" + e.Addr + ":8080/movie.ts")
 				if err != nil || code != 200 || string(body) != g.web.Body {
 					t.Errorf("%d, %d bytes, %v", code, len(body), err)
 				}

@@ -183,7 +183,7 @@ func checkOnePull(t testing.TB, edges []*mixedEdge) {
 func checkOneFill(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
 	for i := range mixedPaths {
-		path := fmt.Sprint("/film/", i)
+		path := fmt.Sprint("/movie/", i)
 		for _, e := range append(edges, edges...) {
 			if got, want := e.get(path), path+" for the 1. time"; got != want {
 				t.Errorf("%s gives %q, want %q", e.name, got, want)

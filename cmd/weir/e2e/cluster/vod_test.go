@@ -44,7 +44,7 @@ func TestVODIsIdenticalOnAllEdges(t *testing.T) {
 		}
 		return string(b)
 	}
-	for folder, least := range map[string]int{"/cinema/film/": 15, "/packaged/": 15, "/recorded/": 10} {
+	for folder, least := range map[string]int{"/cinema/movie/": 15, "/packaged/": 15, "/recorded/": 10} {
 		names := []string{"index.m3u8", "manifest.mpd", "film_0.m3u8"}
 		names = append(names, regexp.MustCompile(`film_0_[^"\n]*`).FindAllString(get(one, folder+"film_0.m3u8"), -1)...)
 		if len(names) < least {

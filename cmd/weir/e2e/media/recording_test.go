@@ -14,8 +14,8 @@ func TestRTSPVODIsSharedWithoutGaps(t *testing.T) {
 	t.Parallel()
 	origin := startGstOrigin(t)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.lag", "1m", "-splitter.title",
-		"/film="+origin.url+origin.vod)
-	url := "rtsp://" + n.Front.RTSPAddr().String() + "/film"
+		"/movie="+origin.url+origin.vod)
+	url := "rtsp://" + n.Front.RTSPAddr().String() + "/movie"
 	for plays, duration := range []string{"1", "8"} {
 		f := framecrc(t, "-rtsp_transport", "tcp", "-i", url, "-copyts", "-t", duration)
 		for stream, at := range f.pts {

@@ -25,10 +25,10 @@ func lumaClockOrigin(t testing.TB) (url string) {
 	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i",
 		"color=black:s=96x32:r=25:d=60,format=yuv420p,geq=lum='floor(4*T+(X+0.5)/96)':cb=128:cr=128",
 		"-f", "lavfi", "-i", "sine=r=48000:d=60", "-c:v", "libx264", "-preset", "ultrafast", "-qp", "4", "-bf", "2",
-		"-g", "25", "-c:a", "aac", "film.mp4")
-	harness.RunFFmpeg(t, dir, "-i", "film.mp4", "-c", "copy", "film.ts")
-	harness.RunFFmpeg(t, dir, "-i", "film.mp4", "-c", "copy", "-hls_playlist_type", "vod", "film.m3u8")
-	return harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL + "/film.mp4"
+		"-g", "25", "-c:a", "aac", "movie.mp4")
+	harness.RunFFmpeg(t, dir, "-i", "movie.mp4", "-c", "copy", "movie.ts")
+	harness.RunFFmpeg(t, dir, "-i", "movie.mp4", "-c", "copy", "-hls_playlist_type", "vod", "movie.m3u8")
+	return harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL + "/movie.mp4"
 }
 
 // ffmpeg and GStreamer seek in a VOD asset and present every frame at the right time: at the target for on-demand
@@ -38,15 +38,15 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
 	origin := lumaClockOrigin(t)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/film="+origin,
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/movie="+origin,
 		"-splitter.title", "/near="+origin+"#mode=near,every=15s",
 		"-splitter.title", "/packaged="+strings.Replace(origin, ".mp4", ".m3u8", 1), "-splitter.title",
 		"/recorded="+strings.Replace(origin, ".mp4", ".ts", 1))
 	url := "rtsp://" + n.Front.RTSPAddr().String()
 	second := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title",
-		"/film="+url+"/film", "-splitter.title", "/near="+url+"/film#mode=near,every=15s")
+		"/movie="+url+"/movie", "-splitter.title", "/near="+url+"/movie#mode=near,every=15s")
 	again := "rtsp://" + second.Front.RTSPAddr().String() // an edge whose VOD origin is the first edge, over RTSP
-	for path, within := range map[string]float64{"/film": 1.1, "/near": 16} {
+	for path, within := range map[string]float64{"/movie": 1.1, "/near": 16} {
 		for _, transport := range []string{"tcp", "udp"} {
 			t.Run("ffmpeg"+path+"/"+transport, func(t *testing.T) {
 				t.Parallel()
@@ -86,7 +86,7 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 	})
 	t.Run("end", func(t *testing.T) {
 		t.Parallel()
-		f := framecrc(t, "-rtsp_transport", "tcp", "-noaccurate_seek", "-ss", "58", "-i", url+"/film", "-copyts")
+		f := framecrc(t, "-rtsp_transport", "tcp", "-noaccurate_seek", "-ss", "58", "-i", url+"/movie", "-copyts")
 		if last := f.pts[0][len(f.pts[0])-1]; math.Abs(last-59.96) > frameDuration {
 			t.Errorf("the last frame is at %.3f s", last)
 		}

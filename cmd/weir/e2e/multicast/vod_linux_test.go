@@ -15,17 +15,17 @@ func TestNVODOverMulticast(t *testing.T) {
 	l.EnableMulticast()
 	dir := t.TempDir()
 	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
-	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "film.mp4")
+	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "movie.mp4")
 	origin, edge := l.Hosts["origin"], l.Hosts["edge"]
 	origin.Start("origin", "-addr", origin.Addr+":554", "-http", origin.Addr+":80", "-files", dir)
-	edge.StartEdge(nil, "-splitter.title", "/film=http://"+origin.Addr+"/film.mp4#mode=near,every=20s",
+	edge.StartEdge(nil, "-splitter.title", "/movie=http://"+origin.Addr+"/movie.mp4#mode=near,every=20s",
 		"-splitter.multicast", "239.20.0.0/16")
 	proxytest.WaitFor(t, "the asset's metadata", func() bool {
-		code, _, err := edge.Get("http://" + edge.Addr + ":8080/film/index.m3u8")
+		code, _, err := edge.Get("http://" + edge.Addr + ":8080/movie/index.m3u8")
 		return err == nil && code == 200
 	})
 
-	const channel = "/film/near/1"
+	const channel = "/movie/near/1"
 	one, group := joinMulticast(l.Hosts["first"], edge, channel)
 	other, again := joinMulticast(l.Hosts["second"], edge, channel)
 	if again != group {
@@ -58,7 +58,7 @@ func TestNVODOverMulticast(t *testing.T) {
 	oneFlow()
 
 	// A multicast viewer of the asset's own path is put on a channel too, and stays there.
-	viewer, _ := joinMulticast(l.Hosts["first"], edge, "/film")
+	viewer, _ := joinMulticast(l.Hosts["first"], edge, "/movie")
 	if res := viewer.request("PLAY", "", "Range", "npt=50-"); res.Code != 200 || !viewer.receive() {
 		t.Errorf("multicast of the asset's own path: %d", res.Code)
 	}

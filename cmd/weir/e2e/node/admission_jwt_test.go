@@ -57,7 +57,7 @@ func TestPlaybackPermissionExcludesLive(t *testing.T) {
 		f("rtsp:/vod/clip", true, true)
 		f("http:/a/index.m3u8", true, false)
 		f("http:/a/seg7.ts", true, false)
-		f("http:/a/film.mp4", true, true)
+		f("http:/a/movie.mp4", true, true)
 		f("http:/get?path=a/cam&start=2026-01-02T03:04:05Z&duration=9", false, true)
 		code, _ := g.sendRTSP(t, "SETUP", "rtsp://"+g.rtsp+"/a/cam/trackID=0?token="+allowed("playback"),
 			"Transport: RTP/AVP/TCP;unicast;interleaved=0-1")
@@ -71,7 +71,7 @@ func TestPlaybackPermissionExcludesLive(t *testing.T) {
 func TestPlaybackPermissionRejectsGrowingFile(t *testing.T) {
 	t.Parallel()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, strings.Repeat("film", 10_000)) //nolint:errcheck // the client sees the failure
+		fmt.Fprint(w, strings.Repeat("movie", 10_000)) //nolint:errcheck // the client sees the failure
 		w.(http.Flusher).Flush()
 		<-r.Context().Done() // keeps the response open
 	}))
@@ -79,7 +79,7 @@ func TestPlaybackPermissionRejectsGrowingFile(t *testing.T) {
 	for _, mode := range []string{"cache", "passthrough"} {
 		g := startSecuredEdge(t, "", "-mode", mode, "-origin", origin.URL+"#path=/growing", "-admission.jwt",
 			"DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
-		req, err := http.NewRequest("GET", "http://"+g.http+"/growing/film.mp4", nil)
+		req, err := http.NewRequest("GET", "http://"+g.http+"/growing/movie.mp4", nil)
 		proxytest.Must(t, err)
 		req.Close = true
 		req.Header.Set("Authorization",
@@ -104,11 +104,11 @@ func TestJWTWithoutPathClaim(t *testing.T) {
 		t.Helper()
 		g := startSecuredEdge(t, "",
 			append(flags, "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")...)
-		if got := g.isAllowed(t, g.token(t, "aud", "here"), "http:/a/film.mp4"); got != opens {
+		if got := g.isAllowed(t, g.token(t, "aud", "here"), "http:/a/movie.mp4"); got != opens {
 			t.Errorf("%q: a token without a path opens one: %v", flags, got)
 		}
 		if !g.isAllowed(t, g.jwt(t, jwt.SigningMethodRS256, g.rsa,
-			jwt.MapClaims{"exp": time.Now().Add(time.Hour).Unix(), "aud": "here", "path": "/a"}), "http:/a/film.mp4") {
+			jwt.MapClaims{"exp": time.Now().Add(time.Hour).Unix(), "aud": "here", "path": "/a"}), "http:/a/movie.mp4") {
 			t.Errorf("%q: a token with its path does not open it", flags)
 		}
 		var line string

@@ -30,7 +30,7 @@ func MP4Origin(t testing.TB) (origin *CountingOrigin, asset string) {
 	t.Helper()
 	dir := t.TempDir()
 	RunFFmpeg(t, dir, "-i", ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
-	RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "film.mp4")
+	RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "movie.mp4")
 	origin = StartCountingOrigin(t, &FileOrigin{Dir: dir})
 	return origin, "/cinema/*=" + origin.URL + "/*.mp4"
 }

@@ -58,7 +58,7 @@ func TestSignCommand(t *testing.T) {
 			t.Errorf("%s: until %d, want %d: %v", args, until, at, err)
 		}
 	}
-	f("-path /vod/film", "k1", "/vod/film", "", "", "0", "", 6*time.Hour)
+	f("-path /vod/movie", "k1", "/vod/movie", "", "", "0", "", 6*time.Hour)
 	f("-path / -for 90s -key k2", "k2", "/", "", "", "0", "", 90*time.Second)
 	f("-path /cam -addr 10.1.2.3/8 -class gold -max 2 -subject bob", "k1", "/cam", "10.0.0.0/8", "gold", "2",
 		"bob", 6*time.Hour)
@@ -78,10 +78,10 @@ func TestSignCommandURL(t *testing.T) {
 			t.Errorf("%s: %s, want %s", in, got, want)
 		}
 	}
-	f("/vod/film", "http://edge:8080/vod/film/master.m3u8", "http://edge:8080/vod/film/master.m3u8?token=TOKEN")
-	f("/vod/film", "http://edge:8080/vod/film", "http://edge:8080/vod/film?token=TOKEN")
+	f("/vod/movie", "http://edge:8080/vod/movie/master.m3u8", "http://edge:8080/vod/movie/master.m3u8?token=TOKEN")
+	f("/vod/movie", "http://edge:8080/vod/movie", "http://edge:8080/vod/movie?token=TOKEN")
 	f("/vod", "http://edge/vod/x?b=2&a=%2F#t=5", "http://edge/vod/x?b=2&a=%2F&token=TOKEN#t=5")
-	f("/my film", "http://edge/my%20film/x", "http://edge/my%20film/x?token=TOKEN")
+	f("/my movie", "http://edge/my%20movie/x", "http://edge/my%20movie/x?token=TOKEN")
 	f("/cam", "rtsp://edge:8554/cam", "rtsp://edge:8554/cam?token=TOKEN")
 	f("/", "/cam", "/cam?token=TOKEN")
 }
