@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"maps"
 	"net"
@@ -29,9 +28,6 @@ import (
 // readBufferSize is the size of the buffer for reading from an origin. It exceeds the largest interleaved frame (RFC
 // 2326 §10.12).
 const readBufferSize = 72 << 10
-
-// teardownTimeout limits the wait for the response to a final TEARDOWN.
-const teardownTimeout = 500 * time.Millisecond
 
 // An upstreamConn is the RTSP connection to an origin on behalf of one viewer connection. Its goroutine (run) forwards
 // media and responses to the viewer.
@@ -481,153 +477,6 @@ func (uc *upstreamConn) complete(tx *originTransaction, o transactionResult) {
 	}
 }
 
-// retryAfter is the Retry-After value for viewers whose origin has failed.
-const retryAfter = 5 * time.Second
-
-// errClosed is the cause when the relay closes an upstream connection deliberately.
-var errClosed = errors.New("closed")
-
-// onResponseTimeout fails the connection when the oldest request has timed out, since later responses could no longer
-// be matched reliably. While the viewer applies backpressure, the origin is not being read, so the timer restarts
-// instead.
-func (uc *upstreamConn) onResponseTimeout() {
-	if uc.viewer.isBackpressured() {
-		uc.mu.Lock()
-		defer uc.mu.Unlock()
-		if len(uc.pending) > 0 {
-			uc.responseTimer.Reset(uc.relay.opts.Timeout)
-		}
-		return
-	}
-	uc.fail(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: errors.New("response timeout")})
-}
-
-// A closedConnState is the state of a connection at the moment it closed. markClosed fills it in under uc.mu, so that
-// upstreamConn.fail can act on it without the lock.
-type closedConnState struct {
-	sessions, responses int
-	blocker             string               // why the sessions cannot fail over, or empty
-	pending             []*originTransaction // all requests that awaited a response
-	failed              []*originTransaction // pending requests that fail
-	succeeded           []*originTransaction // pending TEARDOWN and PAUSE requests, which the closing fulfills
-	predecessor         *upstreamConn        // connection whose sessions were migrating here, or nil
-	requeue             []*originTransaction // requests to return to the predecessor
-}
-
-// fail closes the connection; only the first call has an effect. The sessions migrate to another origin if they can.
-// Otherwise the pending requests fail and the viewer is disconnected.
-func (uc *upstreamConn) fail(err error) {
-	e, first := uc.markClosed(err)
-	if !first {
-		return
-	}
-	uc.nc.Close()
-	if e.predecessor != nil {
-		e.predecessor.requeue(e.requeue)
-	}
-	if err != errClosed && len(e.pending)+e.sessions > 0 { // an origin that closes an idle connection has not failed
-		uc.log.Debug("connection to origin closed", zap.Int("answers", e.responses), zap.Error(err))
-		uc.reportFailure(err, e.pending)
-	}
-	for _, tx := range e.succeeded {
-		uc.complete(tx, transactionResult{res: &wire.Response{Code: 200, Phrase: "OK"}})
-	}
-	for _, tx := range e.failed {
-		uc.complete(tx, transactionResult{err: uc.err})
-	}
-	if e.blocker != "" {
-		uc.failSessions(&migrationError{reason: e.blocker})
-	} else if e.sessions > 0 && !uc.isMigrating() {
-		uc.endSessions("the connection to the origin closed")
-	}
-}
-
-// markClosed records err as the reason for closing, and decides which pending requests fail, succeed or are replayed.
-// first is false if the connection was already closed.
-func (uc *upstreamConn) markClosed(err error) (e closedConnState, first bool) {
-	uc.mu.Lock()
-	defer uc.mu.Unlock()
-	if uc.err != nil {
-		return e, false
-	}
-	uc.err = toRefusal(err)
-	e = closedConnState{sessions: len(uc.sessions), responses: uc.responses, pending: uc.pending, failed: uc.pending}
-	uc.pending = nil
-	if err != errClosed && e.sessions > 0 {
-		e.blocker = uc.sdpMigrationBlocker()
-		uc.migrating = e.blocker == ""
-	}
-	if e.predecessor = uc.predecessor; uc.migrating || e.predecessor != nil {
-		e.failed, e.succeeded = uc.partitionPending(e.failed)
-	}
-	if e.predecessor != nil {
-		uc.parked, e.requeue = nil, uc.parked
-	}
-	uc.responseTimer.Stop()
-	uc.idleTimer.Stop()
-	return e, true
-}
-
-// reportFailure reports a failed origin connection to the balancer's passive health check. Unless the origin was slow,
-// it reports nothing if a viewer's request was pending: that request may have caused the failure, and a viewer must not
-// be able to eject an origin by repeating it. forwardSessionless reports such failures once another origin has accepted
-// the request.
-func (uc *upstreamConn) reportFailure(err error, waiting []*originTransaction) {
-	if errors.Is(err, errRedirect) || errors.Is(err, errEnded) || errors.Is(err, errUnavailable) ||
-		errors.Is(err, errNoMedia) {
-		return // the origin announced this itself, or the stream has no publisher
-	}
-	slow := proxy.Refused(toRefusal(err)).Reason == proxy.OriginSlow || errors.Is(err, errStalled)
-	if slow || !slices.ContainsFunc(waiting, func(tx *originTransaction) bool { return tx.conn != nil }) {
-		uc.link.Fail(err)
-	}
-}
-
-// closeIfIdle runs periodically, and closes the connection if it has no sessions and has been idle since the last run.
-// Such a connection would occupy the origin without holding an admission slot.
-func (uc *upstreamConn) closeIfIdle() {
-	uc.mu.Lock()
-	idle := len(uc.sessions) == 0 && len(uc.pending) == 0 && uc.responses == uc.responsesAtIdleCheck
-	uc.responsesAtIdleCheck = uc.responses
-	if !idle && uc.err == nil {
-		uc.idleTimer.Reset(rtsp.SessionTimeout)
-	}
-	uc.mu.Unlock()
-	if idle {
-		uc.fail(errClosed)
-	}
-}
-
-// toRefusal converts a connection error into the refusal that the viewer receives.
-func toRefusal(err error) error {
-	var r *proxy.Refusal
-	switch {
-	case errors.As(err, &r):
-		return r
-	case errors.Is(err, wire.ErrMalformed):
-		return &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
-	case errors.Is(err, io.EOF):
-		err = io.ErrUnexpectedEOF
-	}
-	return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: retryAfter, Err: err}
-}
-
-// cause returns the reason why the connection closed, or nil while it is open.
-func (uc *upstreamConn) cause() error {
-	uc.mu.Lock()
-	defer uc.mu.Unlock()
-	return uc.err
-}
-
-func (uc *upstreamConn) isClosed() bool { return uc.cause() != nil }
-
-// isRetryable reports whether the connection closed for a reason that justifies trying another origin. A timeout does
-// not, because the time is already spent.
-func (uc *upstreamConn) isRetryable() bool {
-	err := uc.cause()
-	return err != nil && proxy.Refused(err).Reason != proxy.OriginSlow
-}
-
 // hasResponded reports whether the origin has sent any response on this connection.
 func (uc *upstreamConn) hasResponded() bool {
 	uc.mu.Lock()
@@ -643,12 +492,6 @@ func (uc *upstreamConn) listSessions() []*session {
 	return slices.Collect(maps.Values(uc.sessions))
 }
 
-func (uc *upstreamConn) endSessions(reason string) {
-	for _, s := range uc.listSessions() {
-		s.end(reason)
-	}
-}
-
 // removeSession removes an ended session and its routes. Removing the last session cancels a migration in progress.
 func (uc *upstreamConn) removeSession(s *session, origin string) {
 	uc.mu.Lock()
@@ -660,74 +503,4 @@ func (uc *upstreamConn) removeSession(s *session, origin string) {
 	if uc.migrating && len(uc.sessions) == 0 {
 		uc.cancelMigration()
 	}
-}
-
-// closeUpstreams closes the upstream connection after the viewer has disconnected. If the sessions migrate in the
-// meantime, it closes the successor too.
-func (c *viewerConn) closeUpstreams() {
-	for uc := c.upstream.Load(); uc != nil; {
-		uc.waitUDPSessions()
-		uc.close()
-		next := c.upstream.Load()
-		if next == uc {
-			return
-		}
-		uc = next
-	}
-}
-
-// waitUDPSessions tears down the interleaved sessions after the viewer has disconnected, and waits for the UDP
-// sessions, which outlive the connection (RFC 2326 §1.1).
-func (uc *upstreamConn) waitUDPSessions() {
-	all := uc.listSessions()
-	for _, s := range all {
-		if !s.isUDP() {
-			uc.teardown(s)
-		}
-	}
-	for _, s := range all {
-		select {
-		case <-s.done:
-		case <-uc.viewer.aborted:
-		case <-uc.done:
-		}
-	}
-}
-
-// teardown sends TEARDOWN to the origin and ends the session.
-func (uc *upstreamConn) teardown(s *session) {
-	uc.sendInternal("TEARDOWN", s)
-	s.end(uc.viewer.closeReason())
-}
-
-// close tears down all sessions and closes the connection. It first waits briefly for the responses, because closing a
-// socket with unread media sends a reset that may discard the TEARDOWN.
-func (uc *upstreamConn) close() {
-	for _, s := range uc.listSessions() {
-		uc.teardown(s)
-	}
-	t := time.NewTimer(uc.relay.timeouts.teardown)
-	defer t.Stop()
-	select {
-	case <-uc.teardownsDone():
-	case <-uc.done:
-	case <-t.C:
-	}
-	uc.fail(errClosed)
-	<-uc.done
-}
-
-// teardownsDone returns a channel that is closed once none of the relay's own TEARDOWN requests awaits a response.
-func (uc *upstreamConn) teardownsDone() <-chan struct{} {
-	uc.mu.Lock()
-	defer uc.mu.Unlock()
-	quiet := make(chan struct{})
-	if slices.ContainsFunc(uc.pending, func(tx *originTransaction) bool {
-		return tx.conn == nil && tx.req.Method == "TEARDOWN"
-	}) {
-		uc.drained = quiet
-	} else {
-		close(quiet)
-	}
-	return quiet
 }
