@@ -76,6 +76,14 @@ type Options struct {
 // Flags declares the -admission.* flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
+	o.limitFlags(fs)
+	o.protectionFlags(fs)
+	o.credentialFlags(fs)
+	return o
+}
+
+// limitFlags declares the flags that limit viewers and bandwidth.
+func (o *Options) limitFlags(fs *flag.FlagSet) {
 	fs.IntVar(&o.Viewers, "admission.viewers", 0, "maximum number of concurrent viewers. 0 means no limit")
 	fs.IntVar(&o.PerClient, "admission.per-client", 0,
 		"maximum concurrent viewers per client address (per /64 for IPv6). Clients behind one NAT share the limit; 0 "+
@@ -98,6 +106,19 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.DurationVar(&o.Window, "admission.window", 30*time.Second,
 		"how long an HLS, DASH or download client keeps its viewer slot after its last request. It should span at "+
 			"least two segments")
+	fs.StringVar(&o.Cluster, "admission.cluster", "sum",
+		"`sum|off`: whether limits apply to the whole cluster, and edges share their bans. Viewers on other edges are"+
+			" counted after two to four seconds")
+	fs.Var(&o.Pace, "admission.pace",
+		"maximum `rate` of each file download after -admission.download-burst; live streams and segments are "+
+			"exempt. 0 means no limit")
+	o.Burst = 8 << 20
+	fs.Var(&o.Burst, "admission.burst",
+		"`size` sent at full speed before -admission.download-rate applies to a download")
+}
+
+// protectionFlags declares the flags that protect the node: connection limits, load shedding, address lists and bans.
+func (o *Options) protectionFlags(fs *flag.FlagSet) {
 	fs.IntVar(&o.Connections, "admission.connections", 0,
 		"maximum open connections, including those from other edges. 0 means no limit")
 	fs.IntVar(&o.ClientConnections, "admission.client-connections", 0,
@@ -118,6 +139,10 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.IntVar(&o.Ban, "admission.ban", 0,
 		"number of failed logins or malformed requests per minute after which a client address is banned, for one "+
 			"minute at first and up to one hour. 0 disables automatic bans")
+}
+
+// credentialFlags declares the flags for authentication.
+func (o *Options) credentialFlags(fs *flag.FlagSet) {
 	fs.StringVar(&o.Keys, "admission.keys", "",
 		"key `file` for signed URLs, with a key ID and a secret of at least 32 characters on each line. It is "+
 			"reloaded when it changes, and weir sign uses its first key")
@@ -150,16 +175,6 @@ func Flags(fs *flag.FlagSet) *Options {
 		"`cookie|query|off`: how a token in the URL of a playlist or page reaches segment requests. query adds it to "+
 			"the URIs in HLS playlists and DASH manifests, for players without cookies")
 	fs.StringVar(&o.Cookie, "admission.cookie", "weir-token", "`name` of the token cookie")
-	fs.StringVar(&o.Cluster, "admission.cluster", "sum",
-		"`sum|off`: whether limits apply to the whole cluster, and edges share their bans. Viewers on other edges are"+
-			" counted after two to four seconds")
-	fs.Var(&o.Pace, "admission.pace",
-		"maximum `rate` of each file download after -admission.download-burst; live streams and segments are "+
-			"exempt. 0 means no limit")
-	o.Burst = 8 << 20
-	fs.Var(&o.Burst, "admission.burst",
-		"`size` sent at full speed before -admission.download-rate applies to a download")
-	return o
 }
 
 // Validate reports every invalid option with its flag. It does not read files; New does.
