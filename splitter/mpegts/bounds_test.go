@@ -57,15 +57,14 @@ func TestPSIIsBounded(t *testing.T) {
 	pat := pidWriter{pid: patPID}
 	for pid := uint16(firstPID); pid < 2000; pid++ {
 		pmt := pidWriter{pid: pid}
-		psi.consume(patPID, true,
-			pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16([]byte{0, 1}, pid))[headerSize:])
-		psi.consume(pid, true, pmt.appendSection(nil, 2, 1, []byte{0xe1, 0, 0xf0, 0})[headerSize:])
+		psi.consume(pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16([]byte{0, 1}, pid)))
+		psi.consume(pmt.appendSection(nil, 2, 1, []byte{0xe1, 0, 0xf0, 0}))
 	}
-	if len(psi.sections) != 2 || len(psi.programs) != 1 || len(psi.pcrPIDs) != 1 {
+	if len(psi.sections) != 2 || len(psi.programs) != 1 {
 		t.Errorf("%d sections and %d programs are kept, want 2 and 1", len(psi.sections), len(psi.programs))
 	}
-	if psi.parsePAT(bytes.Repeat([]byte{0, 1, 0xf0, 0}, 1000)); len(psi.pmtPIDs) != maxPrograms {
-		t.Errorf("%d programs, want %d", len(psi.pmtPIDs), maxPrograms)
+	if psi.parsePAT(0, 0, bytes.Repeat([]byte{0, 1, 0xf0, 0}, 1000)); len(psi.programs) != maxPrograms {
+		t.Errorf("%d programs, want %d", len(psi.programs), maxPrograms)
 	}
 }
 

@@ -118,7 +118,7 @@ func (d *Demuxer) demuxPacket(p []byte) error {
 		d.addPayload(t, p[3]&15, begins, data)
 		return d.checkAudioFormat(t)
 	}
-	if d.psi.consume(pid, begins, data) {
+	if d.psi.consume(p) {
 		return d.selectTracks()
 	}
 	return nil

@@ -1,19 +1,37 @@
 package mpegts
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"slices"
 )
 
 // A psiParser reassembles and parses the PAT and the PMTs (§2.4.4).
 type psiParser struct {
-	pmtPIDs   []uint16              // in PAT order
-	numbers   []uint16              // program numbers, in the same order
-	pcrPIDs   map[uint16]uint16     // by PMT PID
-	programs  map[uint16][]pmtEntry // streams by PMT PID, for the PMTs seen so far
-	pmtCounts map[uint16]int        // times that each PMT has arrived since the PAT changed
-	present   []uint16              // pmtPIDs without the programs known to be absent
-	sections  map[uint16][]byte     // incomplete sections by PID
+	programs []*program                // in PAT order
+	pat      [][]byte                  // the bodies of the PAT's sections, by section_number
+	sections map[uint16]*sectionBuffer // by PID
+}
+
+// A program is an entry of the PAT, with the content of its PMT.
+type program struct {
+	number, pmtPID uint16
+
+	pcrPID      uint16
+	descriptors []byte
+	streams     []pmtEntry // nil until the PMT has arrived
+
+	pmt        []byte // the body of the last PMT section
+	pmtCount   int    // times that it has arrived since the PAT changed
+	isNumbered bool   // a PMT has had this program's number
+	isAbsent   bool   // the stream does not carry the program
+}
+
+// A sectionBuffer reassembles the sections of one PID.
+type sectionBuffer struct {
+	partial    []byte // an incomplete section
+	lastBadCRC []byte // the last section that had a wrong CRC
 }
 
 // A pmtEntry is one elementary stream in a PMT.
@@ -23,136 +41,188 @@ type pmtEntry struct {
 	descriptors []byte
 }
 
-// consume handles the payload of a TS packet, and reports whether it completed a PAT or PMT with new content.
-func (t *psiParser) consume(pid uint16, begins bool, data []byte) (changed bool) {
-	if pid != patPID && !slices.Contains(t.pmtPIDs, pid) {
+// isPSI reports whether a PID carries the PAT or a PMT.
+func (t *psiParser) isPSI(pid uint16) bool { return pid == patPID || t.sections[pid] != nil }
+
+// consume handles a TS packet, and reports whether it completed a PAT or PMT with new content. A packet may end one
+// section and hold several more.
+func (t *psiParser) consume(p []byte) (changed bool) {
+	pid, data := pidOf(p), payloadOf(p)
+	if !t.isPSI(pid) || len(data) == 0 {
 		return false
 	}
 	if t.sections == nil {
-		t.sections, t.programs, t.pcrPIDs = map[uint16][]byte{}, map[uint16][]pmtEntry{}, map[uint16]uint16{}
+		t.sections = map[uint16]*sectionBuffer{patPID: {}}
 	}
-	if begins {
-		if len(data) == 0 || int(data[0]) >= len(data) {
-			return false
+	s, next := t.sections[pid], []byte(nil)
+	if startsUnit(p) {
+		pointer := min(1+int(data[0]), len(data))
+		data, next = data[1:pointer], data[pointer:]
+	}
+	if len(s.partial) > 0 {
+		changed = t.parseSections(pid, append(s.partial, data...))
+	}
+	return startsUnit(p) && t.parseSections(pid, next) || changed
+}
+
+// parseSections parses the complete sections in b, and keeps an incomplete one for the next packet.
+func (t *psiParser) parseSections(pid uint16, b []byte) (changed bool) {
+	s := t.sections[pid]
+	for len(b) >= 3 && b[0] != 0xff {
+		n := 3 + int(binary.BigEndian.Uint16(b[1:])&0xfff)
+		if n > len(b) {
+			break
 		}
-		t.sections[pid] = append(t.sections[pid][:0], data[1+data[0]:]...)
-	} else if len(t.sections[pid]) > 0 {
-		t.sections[pid] = append(t.sections[pid], data...)
+		if section := b[:n]; n >= 12 && section[5]&1 != 0 && s.isIntact(section) { // current_next_indicator
+			switch body := section[8 : n-4]; {
+			case section[0] == 0 && pid == patPID:
+				changed = t.parsePAT(int(section[6]), int(section[7]), body) || changed
+			case section[0] == 2 && pid != patPID:
+				changed = t.parsePMT(pid, binary.BigEndian.Uint16(section[3:]), body) || changed
+			}
+		}
+		b = b[n:]
 	}
-	b := t.sections[pid]
-	if len(b) < 3 {
-		return false
+	if len(b) > 0 && b[0] == 0xff { // stuffing
+		b = nil
 	}
-	n := 3 + int(binary.BigEndian.Uint16(b[1:])&0xfff)
-	if len(b) < n {
-		return false
+	s.partial = append(s.partial[:0], b...)
+	return changed
+}
+
+// isIntact checks a section's CRC. A wrong one that repeats is the muxer's fault, and not damage.
+func (s *sectionBuffer) isIntact(section []byte) bool {
+	if crc32MPEG(section) == 0 || bytes.Equal(section, s.lastBadCRC) {
+		return true
 	}
-	t.sections[pid] = b[:0]
-	if n < 12 || crc32MPEG(b[:n]) != 0 || b[5]&1 == 0 { // damaged, or not yet current
-		return false
-	}
-	id, body := b[0], b[8:n-4]
-	switch {
-	case id == 0 && pid == patPID:
-		return t.parsePAT(body)
-	case id == 2 && pid != patPID:
-		return t.parsePMT(pid, body)
-	}
+	s.lastBadCRC = bytes.Clone(section)
 	return false
 }
 
-// maxPrograms is how many programs of a PAT are tracked. A valid section lists at most 253.
+// maxPrograms is how many programs of a PAT are tracked.
 const maxPrograms = 256
 
-// parsePAT parses the body of a PAT and reports whether it has changed.
-func (t *psiParser) parsePAT(b []byte) (changed bool) {
-	var order, numbers []uint16
-	for ; len(b) >= 4 && len(order) < maxPrograms; b = b[4:] {
-		if b[0]|b[1] != 0 { // program 0 is the NIT
-			order, numbers = append(order, binary.BigEndian.Uint16(b[2:])&0x1fff),
-				append(numbers, binary.BigEndian.Uint16(b))
-		}
+// parsePAT parses the body of a PAT section, and reports whether the PAT is complete and has changed.
+func (t *psiParser) parsePAT(number, last int, body []byte) (changed bool) {
+	if last = max(last, number); len(t.pat) != last+1 {
+		t.pat = make([][]byte, last+1)
 	}
-	changed = !slices.Equal(order, t.pmtPIDs) || !slices.Equal(numbers, t.numbers)
-	if t.pmtPIDs, t.numbers = order, numbers; changed {
-		t.pmtCounts, t.present = map[uint16]int{}, slices.Clone(order)
-		for pid := range t.sections {
-			if pid != patPID && !slices.Contains(order, pid) {
-				delete(t.sections, pid)
-				delete(t.programs, pid)
-				delete(t.pcrPIDs, pid)
-			}
+	if t.pat[number] != nil && bytes.Equal(t.pat[number], body) {
+		return false
+	}
+	t.pat[number] = bytes.Clone(body)
+	if slices.ContainsFunc(t.pat, func(b []byte) bool { return b == nil }) {
+		return false
+	}
+	old, buffers := t.programs, t.sections
+	t.programs, t.sections = nil, map[uint16]*sectionBuffer{patPID: buffers[patPID]}
+	for b := slices.Concat(t.pat...); len(b) >= 4 && len(t.programs) < maxPrograms; b = b[4:] {
+		p := &program{number: binary.BigEndian.Uint16(b), pmtPID: binary.BigEndian.Uint16(b[2:]) & 0x1fff}
+		if p.number == 0 { // the NIT
+			continue
+		}
+		i := slices.IndexFunc(old, func(o *program) bool { return o.number == p.number && o.pmtPID == p.pmtPID })
+		if i >= 0 {
+			p = old[i]
+			p.pmtCount, p.isAbsent = 0, false
+		}
+		t.programs, t.sections[p.pmtPID] = append(t.programs, p), cmp.Or(buffers[p.pmtPID], &sectionBuffer{})
+	}
+	return true
+}
+
+// programsOn returns the programs whose PMT is on a PID. Some satellite operators use one PID for all.
+func (t *psiParser) programsOn(pid uint16) []*program {
+	return slices.DeleteFunc(slices.Clone(t.programs), func(p *program) bool { return p.pmtPID != pid })
+}
+
+// parsePMT parses the body of a PMT section, and reports whether the known programs or their streams have changed. Some
+// muxers get the program number wrong, so a PMT with any number counts until one with the right number arrives.
+func (t *psiParser) parsePMT(pid, number uint16, body []byte) (changed bool) {
+	all := t.programsOn(pid)
+	i := slices.IndexFunc(all, func(p *program) bool { return p.number == number })
+	if len(body) < 4 || i < 0 && (len(all) != 1 || all[0].isNumbered) {
+		return false
+	}
+	p := all[max(i, 0)]
+	if p.isNumbered = i >= 0; !bytes.Equal(p.pmt, body) {
+		p.parse(bytes.Clone(body))
+		changed = true
+	}
+	if p.pmtCount++; p.pmtCount == 3 {
+		return t.markAbsent() || changed
+	}
+	return changed
+}
+
+// parse sets the program's fields from the body of a PMT section, which it keeps.
+func (p *program) parse(b []byte) {
+	n := min(len(b), 4+int(binary.BigEndian.Uint16(b[2:])&0xfff))
+	p.pmt, p.pcrPID, p.descriptors, p.streams = b, binary.BigEndian.Uint16(b)&0x1fff, b[4:n], []pmtEntry{}
+	for b = b[n:]; len(b) >= 5; b = b[n:] {
+		n = min(len(b), 5+int(binary.BigEndian.Uint16(b[3:])&0xfff))
+		p.streams = append(p.streams, pmtEntry{binary.BigEndian.Uint16(b[1:]) & 0x1fff, b[0], b[5:n]})
+	}
+}
+
+// markAbsent gives up on the programs whose PMT has not arrived, and reports whether there were any. Some tuners pass
+// only one program but keep the full PAT.
+func (t *psiParser) markAbsent() (changed bool) {
+	for _, p := range t.programs {
+		if p.pmtCount == 0 && !p.isAbsent {
+			p.isAbsent, changed = true, true
 		}
 	}
 	return changed
 }
 
-// parsePMT parses the body of a PMT, and reports whether the known programs or their streams have changed.
-func (t *psiParser) parsePMT(pid uint16, b []byte) (changed bool) {
-	if len(b) < 4 {
-		return false
-	}
-	t.pcrPIDs[pid] = binary.BigEndian.Uint16(b) & 0x1fff
-	b = b[min(len(b), 4+int(binary.BigEndian.Uint16(b[2:])&0xfff)):]
-	all := []pmtEntry{}
-	for len(b) >= 5 {
-		n := 5 + int(binary.BigEndian.Uint16(b[3:])&0xfff)
-		if n > len(b) {
-			break
-		}
-		all = append(all, pmtEntry{binary.BigEndian.Uint16(b[1:]) & 0x1fff, b[0], slices.Clone(b[5:n])})
-		b = b[n:]
-	}
-	same := func(a, b pmtEntry) bool {
-		return a.pid == b.pid && a.streamType == b.streamType && slices.Equal(a.descriptors, b.descriptors)
-	}
-	changed = t.programs[pid] == nil || !slices.EqualFunc(all, t.programs[pid], same)
-	t.programs[pid] = all
-	return t.notePMT(pid) || changed
-}
-
-// notePMT counts a received PMT. Once the same PMT has arrived three times, it drops the programs whose PMT has never
-// arrived, and reports whether there were any. Some tuners pass only one program but keep the full PAT.
-func (t *psiParser) notePMT(pid uint16) (changed bool) {
-	if t.pmtCounts[pid]++; t.pmtCounts[pid] != 3 {
-		return false
-	}
-	n := len(t.present)
-	t.present = slices.DeleteFunc(t.present, func(pid uint16) bool { return t.pmtCounts[pid] == 0 })
-	return len(t.present) < n
-}
-
 // selected returns the streams of the first program with video, or else of the first program. It returns nil until
 // enough PMTs have arrived to decide.
-func (t *psiParser) selected() []pmtEntry {
-	for _, pid := range t.present {
-		all := t.programs[pid]
-		if all == nil {
-			return nil
-		}
-		if slices.ContainsFunc(all, pmtEntry.isVideo) {
-			return all
+func (t *psiParser) selected() (first []pmtEntry) {
+	for _, p := range t.programs {
+		switch {
+		case p.isAbsent:
+		case p.streams == nil, slices.ContainsFunc(p.streams, pmtEntry.isVideo):
+			return p.streams
+		case len(first) == 0:
+			first = p.streams
 		}
 	}
-	if len(t.present) == 0 {
-		return nil
-	}
-	return t.programs[t.present[0]]
+	return first
 }
 
-// find parses the PSI in ts until a program can be selected, and returns the PSI packets up to there, or nil.
-func (t *psiParser) find(ts []byte) (packets []byte) {
-	for ; len(ts) >= packetSize; ts = ts[packetSize:] {
-		pid := uint16(ts[1]&0x1f)<<8 | uint16(ts[2])
-		if pid != patPID && !slices.Contains(t.pmtPIDs, pid) {
-			continue
-		}
-		packets = append(packets, ts[:packetSize]...)
-		if t.consume(pid, ts[1]&0x40 != 0, payloadOf(ts[:packetSize])); t.selected() != nil {
-			return packets
+// startsTable reports whether a PSI packet starts with a section that makes all earlier ones on its PID obsolete.
+func (t *psiParser) startsTable(p []byte) bool {
+	b := payloadOf(p)
+	if !startsUnit(p) || len(b) < 8 || b[0] != 0 || b[7] != 0 { // pointer_field, section_number
+		return false
+	}
+	all := t.programsOn(pidOf(p))
+	return len(all) == 0 ||
+		len(all) == 1 && b[1] == 2 && (!all[0].isNumbered || all[0].number == binary.BigEndian.Uint16(b[4:]))
+}
+
+// hasPMT reports whether any PMT has arrived.
+func (t *psiParser) hasPMT() bool {
+	return slices.ContainsFunc(t.programs, func(p *program) bool { return p.streams != nil })
+}
+
+// find parses the PSI in consecutive pieces of a stored stream until a program can be selected, and returns the PSI
+// packets up to there. It returns nil if there is no PMT.
+func (t *psiParser) find(pieces ...[]byte) (packets []byte) {
+	for _, ts := range slices.Concat(pieces, pieces) { // the only PMT may precede the PAT
+		for ; len(ts) >= packetSize; ts = ts[packetSize:] {
+			if p := ts[:packetSize]; p[0] == 0x47 && t.isPSI(pidOf(p)) {
+				if packets = append(packets, p...); t.consume(p) && t.selected() != nil {
+					return packets
+				}
+			}
 		}
 	}
-	return nil
+	if t.markAbsent(); t.selected() == nil {
+		return nil
+	}
+	return packets
 }
 
 // format returns the stream's format from its stream_type, or from its descriptors if it is private data. It returns
@@ -199,14 +269,11 @@ func (e *pmtEntry) privateFormat() *streamFormat {
 func HasAudio(ts []byte) bool {
 	var t psiParser
 	for ; len(ts) >= packetSize; ts = ts[packetSize:] {
-		t.consume(uint16(ts[1]&0x1f)<<8|uint16(ts[2]), ts[1]&0x40 != 0, payloadOf(ts[:packetSize]))
+		t.consume(ts[:packetSize])
 	}
-	for _, all := range t.programs {
-		if slices.ContainsFunc(all, pmtEntry.isAudio) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(t.programs, func(p *program) bool {
+		return slices.ContainsFunc(p.streams, pmtEntry.isAudio)
+	})
 }
 
 func (e pmtEntry) isAudio() bool {

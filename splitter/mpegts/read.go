@@ -32,12 +32,8 @@ type Frame struct {
 func Read(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	r := frameCollector{streams: map[*streamFormat]*ElementaryStream{}}
 	r.near, r.onPES = near, r.consume
-	// If the PAT lists absent programs, the program is selected only after several PMTs. Select it in advance, so that
-	// the frames before that point are not lost.
-	if t := (psiParser{}); len(pieces) > 0 && t.find(pieces[0]) != nil && len(t.present) < len(t.pmtPIDs) {
-		r.psi = t
-		r.selectTracks() //nolint:errcheck // cannot fail before there are tracks
-	}
+	r.psi.find(pieces...) // in advance, because frames may precede the PMT
+	r.selectTracks()      //nolint:errcheck // cannot fail before there are tracks
 	for _, ts := range pieces {
 		if err := r.Demux(ts); err != nil {
 			return nil, err

@@ -18,7 +18,7 @@ type KeyframeGate struct {
 	psi             psiParser
 	since           time.Time         // arrival of the first packet
 	open            bool              // the PSI is no longer withheld
-	held            map[uint16][]byte // packets of the newest PSI section, by PID
+	held            map[uint16][]byte // packets of the newest PSI tables, by PID
 	heldSize        int               // bytes ever added to held
 	programPIDs     map[uint16]bool   // the PIDs of Program
 	pat             pidWriter         // writes the single-program PAT
@@ -57,9 +57,9 @@ func (e *KeyframeGate) Filter(ts []byte, now time.Time) ([]byte, error) {
 func (e *KeyframeGate) HasProgram() bool { return len(e.programPIDs) > 0 }
 
 func (e *KeyframeGate) filterPacket(p []byte) error {
-	pid, begins, data := uint16(p[1]&0x1f)<<8|uint16(p[2]), p[1]&0x40 != 0, payloadOf(p)
-	if pid == patPID || slices.Contains(e.psi.pmtPIDs, pid) {
-		if e.psi.consume(pid, begins, data) && e.Program != 0 {
+	pid, begins, data := pidOf(p), startsUnit(p), payloadOf(p)
+	if e.psi.isPSI(pid) {
+		if e.psi.consume(p) && e.Program != 0 {
 			if err := e.selectProgram(); err != nil {
 				return err
 			}
@@ -72,14 +72,14 @@ func (e *KeyframeGate) filterPacket(p []byte) error {
 		} else if e.Program != 0 && !e.programPIDs[pid] {
 			return nil
 		}
-		e.passPSI(pid, begins, p)
+		e.passPSI(pid, p)
 		return nil
 	}
 	if e.Program != 0 && pid >= firstProgramPID && !e.programPIDs[pid] {
 		return nil
 	}
 	if !e.open && begins && (rtp.MP2T.IsKey(p) || hasParameterSets(data)) {
-		if len(e.psi.programs) == 0 {
+		if !e.psi.hasPMT() {
 			return nil // without a PMT it would be a false start point
 		}
 		e.release()
@@ -91,28 +91,29 @@ func (e *KeyframeGate) filterPacket(p []byte) error {
 // firstProgramPID is the lowest PID that programs use. Lower PIDs carry tables about the whole stream.
 const firstProgramPID = 0x20
 
-// payloadOf returns the payload of a TS packet, or nil if it has none.
-func payloadOf(p []byte) []byte {
-	data := p[headerSize:]
-	switch {
-	case p[3]&0x10 == 0:
-		return nil
-	case p[3]&0x20 == 0:
-		return data
+// program returns the PAT entry of Program, or nil.
+func (e *KeyframeGate) program() *program {
+	for _, p := range e.psi.programs {
+		if int(p.number) == e.Program {
+			return p
+		}
 	}
-	return data[min(1+int(data[0]), len(data)):]
+	return nil
 }
 
 // selectProgram collects the PMT, PCR and elementary PIDs of Program.
 func (e *KeyframeGate) selectProgram() error {
-	i := slices.Index(e.psi.numbers, uint16(e.Program))
-	if i < 0 {
+	p := e.program()
+	if p == nil {
+		var numbers []uint16
+		for _, p := range e.psi.programs {
+			numbers = append(numbers, p.number)
+		}
 		e.programPIDs = nil
-		return fmt.Errorf("the transport stream has no program %d: it has %v", e.Program, e.psi.numbers)
+		return fmt.Errorf("the transport stream has no program %d: it has %v", e.Program, numbers)
 	}
-	pid := e.psi.pmtPIDs[i]
-	e.programPIDs = map[uint16]bool{pid: true, e.psi.pcrPIDs[pid]: true}
-	for _, x := range e.psi.programs[pid] {
+	e.programPIDs = map[uint16]bool{p.pmtPID: true, p.pcrPID: true}
+	for _, x := range p.streams {
 		e.programPIDs[x.pid] = true
 	}
 	return nil
@@ -120,13 +121,12 @@ func (e *KeyframeGate) selectProgram() error {
 
 // singleProgramPAT returns a PAT packet that lists only Program.
 func (e *KeyframeGate) singleProgramPAT() []byte {
-	i := slices.Index(e.psi.numbers, uint16(e.Program))
 	body := binary.BigEndian.AppendUint16(nil, uint16(e.Program))
-	return e.pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16(body, 0xe000|e.psi.pmtPIDs[i]))
+	return e.pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16(body, 0xe000|e.program().pmtPID))
 }
 
 // passPSI outputs a PAT or PMT packet, or withholds it while the filter is still waiting for the first keyframe.
-func (e *KeyframeGate) passPSI(pid uint16, begins bool, p []byte) {
+func (e *KeyframeGate) passPSI(pid uint16, p []byte) {
 	if e.open {
 		e.out = append(e.out, p...)
 		return
@@ -134,7 +134,7 @@ func (e *KeyframeGate) passPSI(pid uint16, begins bool, p []byte) {
 	if e.held == nil {
 		e.held = map[uint16][]byte{}
 	}
-	if begins {
+	if e.psi.startsTable(p) {
 		e.held[pid] = e.held[pid][:0]
 	}
 	e.held[pid] = append(e.held[pid], p...)
@@ -145,15 +145,13 @@ func (e *KeyframeGate) passPSI(pid uint16, begins bool, p []byte) {
 
 // isAudioOnly reports whether all relevant PMTs have arrived and none lists video.
 func (e *KeyframeGate) isAudioOnly() bool {
-	for i, pid := range e.psi.pmtPIDs {
-		if e.Program != 0 && e.psi.numbers[i] != uint16(e.Program) {
-			continue
-		}
-		if all, known := e.psi.programs[pid]; !known || slices.ContainsFunc(all, pmtEntry.isAnyVideo) {
+	for _, p := range e.psi.programs {
+		if (e.Program == 0 || int(p.number) == e.Program) &&
+			(p.streams == nil || slices.ContainsFunc(p.streams, pmtEntry.isAnyVideo)) {
 			return false
 		}
 	}
-	return len(e.psi.pmtPIDs) > 0
+	return len(e.psi.programs) > 0
 }
 
 // isAnyVideo reports whether the stream is video, including codecs that the demuxer does not support.
@@ -166,8 +164,9 @@ func (e pmtEntry) isAnyVideo() bool {
 func (e *KeyframeGate) release() {
 	e.open = true
 	e.out = append(e.out, e.held[patPID]...)
-	for _, pid := range e.psi.pmtPIDs {
-		e.out = append(e.out, e.held[pid]...)
+	for _, p := range e.psi.programs {
+		e.out = append(e.out, e.held[p.pmtPID]...)
+		delete(e.held, p.pmtPID) // programs may share it
 	}
 	e.held = nil
 }

@@ -33,8 +33,6 @@ func filterAll(t *testing.T, e *KeyframeGate, stream []byte) (passes []byte) {
 	return passes
 }
 
-func pidOf(p []byte) uint16 { return binary.BigEndian.Uint16(p[1:]) & 0x1fff }
-
 // countFrames returns the number of video frames, and how many have random_access_indicator set.
 func countFrames(stream []byte) (videoFrames, marked int) {
 	for p := range slices.Chunk(stream, packetSize) {
@@ -118,12 +116,13 @@ func twoPrograms(t *testing.T) (stream []byte) {
 	clip := clipFile(t)
 	var known psiParser
 	for p := range slices.Chunk(clip[:100*packetSize], packetSize) {
-		known.consume(pidOf(p), p[1]&0x40 != 0, payloadOf(p))
+		known.consume(p)
 	}
-	first := known.pmtPIDs[0]
-	info := binary.BigEndian.AppendUint16(nil, 0xe000|known.pcrPIDs[first]+away)
+	original := known.programs[0]
+	first := original.pmtPID
+	info := binary.BigEndian.AppendUint16(nil, 0xe000|original.pcrPID+away)
 	info = append(info, 0xf0, 0)
-	for _, x := range known.programs[first] {
+	for _, x := range original.streams {
 		info = appendPMTEntry(info, x.pid+away, streamType{x.streamType, x.descriptors})
 	}
 	list, program := pidWriter{pid: patPID}, pidWriter{pid: first + away}
