@@ -207,6 +207,9 @@ var (
 	nextSource = regexp.MustCompile(`\s*[,\n]\s*(/[^\s,=]*=[A-Za-z][A-Za-z0-9+.-]*://)`)
 )
 
+// inHeaderOption matches an origin or source that ends within a header option, whose value may contain URLs.
+var inHeaderOption = regexp.MustCompile(`[#,]header=[^,]*$`)
+
 // Set implements [flag.Value].
 func (l *urlListFlag) Set(s string) error {
 	next := nextOrigin
@@ -216,7 +219,11 @@ func (l *urlListFlag) Set(s string) error {
 	words := strings.Split(next.ReplaceAllString(strings.TrimSpace(s), " $1"), " ")
 	value := words[0]
 	for _, w := range words[1:] {
-		if strings.Contains(w, "://") {
+		startsNext := strings.Contains(w, "://")
+		if startsNext && inHeaderOption.MatchString(value) {
+			startsNext = next.MatchString(","+w) && !strings.HasSuffix(strings.TrimSpace(value), ":")
+		}
+		if startsNext {
 			*l = append(*l, strings.TrimSpace(value))
 			value = w
 		} else {

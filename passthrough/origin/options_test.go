@@ -335,6 +335,10 @@ func TestSeveralURLsInOneFlag(t *testing.T) {
 	f(" rtsp://a   rtsp://b ", "rtsp://a", "rtsp://b")
 	f("/x=rtsp://a /y=rtsp://b", "/x=rtsp://a", "/y=rtsp://b")
 	f("http://a#header=X-Key: k rtsp://b", "http://a#header=X-Key: k", "rtsp://b")
+	f("http://a#header=Referer: http://r/ rtsp://b", "http://a#header=Referer: http://r/", "rtsp://b")
+	f("/x=http://a#always,header=Origin:  https://r /y=rtsp://b", "/x=http://a#always,header=Origin:  https://r",
+		"/y=rtsp://b")
+	f("http://a#header=User-Agent: TV (+http://r/)", "http://a#header=User-Agent: TV (+http://r/)")
 	f("", "")
 	f("rtsp://a,rtsp://b", "rtsp://a", "rtsp://b")
 	f("rtsp://a , http://b, rtsps://c", "rtsp://a", "http://b", "rtsps://c")
