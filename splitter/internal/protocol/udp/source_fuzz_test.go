@@ -2,6 +2,7 @@ package udp
 
 import (
 	"bytes"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -68,16 +69,19 @@ func FuzzSession(f *testing.F) {
 }
 
 func TestPanicEndsSDPSource(t *testing.T) {
-	panics, host := proxytest.WatchPanics(t, proxy.ScopeSource), proxytest.Host()
-	desc, err := sdp.ParseFile([]byte("v=0\ns=-\nc=IN IP4 " + host + "\nm=audio 5004 RTP/AVP 8\n"))
-	proxytest.Must(t, err)
-	conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(host)})
+	panics := proxytest.WatchPanics(t, proxy.ScopeSource)
+	at := freeAddr(t)
+	desc, err := sdp.ParseFile(fmt.Appendf(nil, "v=0\ns=-\nc=IN IP4 %s\nm=audio %d RTP/AVP 8\na=rtcp:%[2]d\n",
+		at.Addr(), at.Port()))
 	proxytest.Must(t, err)
 	s := newSDPSource(desc)
-	s.log, s.conns = panics.Log, []*net.UDPConn{conn}
+	s.log = panics.Log
 	s.to.Store(new(live.Sink(livetest.PanickingSink{})))
-	s.readers.Go(func() { (&trackReceiver{s: s}).readLoop(conn, true) })
-	_, err = conn.WriteTo(livetest.RTPPacket(8, 1, []byte("audio")), conn.LocalAddr())
+	proxytest.Must(t, s.listen(0, ""))
+	sender, err := net.Dial("udp4", at.String())
+	proxytest.Must(t, err)
+	defer sender.Close()
+	_, err = sender.Write(livetest.RTPPacket(8, 1, []byte("audio")))
 	proxytest.Must(t, err)
 	if err := s.Run(t.Context(), livetest.PanickingSink{}); !strings.Contains(err.Error(), "injected") {
 		t.Errorf("Run = %v, want the panic", err)

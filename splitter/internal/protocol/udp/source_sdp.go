@@ -3,10 +3,8 @@ package udp
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,10 +23,9 @@ import (
 type sdpSource struct {
 	desc    *sdp.Session
 	log     *zap.Logger
-	conns   []*net.UDPConn
+	leave   []func() // for each port
 	tracks  []*trackReceiver
 	clocks  *clockSync
-	readers sync.WaitGroup
 	changed chan struct{}             // capacity 1; signals a track's first packet, or a report
 	to      atomic.Pointer[live.Sink] // nil before Run
 	ended   chan error                // capacity 1
@@ -71,7 +68,7 @@ func openSDP(ctx context.Context, text []byte, on string, log *zap.Logger) (live
 		return nil, live.BadSourcef("%w", err)
 	}
 	if at, _ := desc.Destination(0); len(desc.Media) == 1 && rtp.CodecOf(desc.Media[0].Encoding) == rtp.MP2T {
-		return listenTS(ctx, udp.ListenConfig{At: at.At, From: at.From, Interface: on})
+		return listenTS(ctx, udp.ListenConfig{At: at.At, From: at.From, Interface: on}, log)
 	}
 	s := newSDPSource(desc)
 	s.log = log
@@ -122,7 +119,6 @@ func (s *sdpSource) waitForMedia(ctx context.Context) error {
 type trackReceiver struct {
 	s      *sdpSource
 	track  int
-	from   netip.Addr
 	sender atomic.Uint64 // senderID of the last packet; 0 before the first
 	order  rtp.ReorderBuffer
 }
@@ -132,38 +128,27 @@ func (s *sdpSource) listen(track int, on string) error {
 	if err != nil {
 		return err
 	}
-	e := &trackReceiver{s: s, track: track, from: at.From}
+	e := &trackReceiver{s: s, track: track}
 	s.tracks = append(s.tracks, e)
 	for _, port := range slices.Compact([]uint16{at.At.Port(), at.RTCP}) {
-		conn, err := udp.ListenConfig{At: netip.AddrPortFrom(at.At.Addr(), port), From: at.From, Interface: on}.Listen()
+		isMedia := port == at.At.Port()
+		sub := &subscriber{receive: func(b []byte) { e.onDatagram(b, isMedia) }, fail: s.fail, log: s.log}
+		addr := netip.AddrPortFrom(at.At.Addr(), port)
+		leave, err := sub.subscribe(udp.ListenConfig{At: addr, From: at.From, Interface: on})
 		if err != nil {
 			return err
 		}
-		s.conns = append(s.conns, conn)
-		media := port == at.At.Port()
-		s.readers.Go(func() { e.readLoop(conn, media) })
+		s.leave = append(s.leave, leave)
 	}
 	return nil
 }
 
-// readLoop reads a port until it is closed. It accepts RTP only if media is set, because another track's RTP may arrive
-// at this track's RTCP port.
-func (e *trackReceiver) readLoop(conn *net.UDPConn, media bool) {
-	defer proxy.Recover(e.s.log, proxy.ScopeSource, e.s.fail)
-	buf := make([]byte, maxDatagram)
-	for {
-		n, from, err := conn.ReadFromUDPAddrPort(buf)
-		if err != nil {
-			e.s.fail(err)
-			return
-		}
-		if b := buf[:n]; !e.from.IsValid() || from.Addr().Unmap() == e.from {
-			if ssrc, ntp, ts, ok := rtp.ParseSenderReport(b); ok {
-				e.onReport(senderReport{ssrc, ntp, ts, rtp.CNAME(b) != ""})
-			} else if media {
-				e.onPacket(b, time.Now())
-			}
-		}
+// onDatagram accepts RTP only if isMedia is set, because another track's RTP may arrive at this track's RTCP port.
+func (e *trackReceiver) onDatagram(b []byte, isMedia bool) {
+	if ssrc, ntp, ts, ok := rtp.ParseSenderReport(b); ok {
+		e.onReport(senderReport{ssrc, ntp, ts, rtp.CNAME(b) != ""})
+	} else if isMedia {
+		e.onPacket(b, time.Now())
 	}
 }
 
@@ -199,19 +184,9 @@ func (e *trackReceiver) onPacket(b []byte, now time.Time) {
 	}
 }
 
-func (s *sdpSource) fail(err error) {
-	select {
-	case s.ended <- err:
-	default:
-	}
-}
+func (s *sdpSource) fail(err error) { trySend(s.ended, err) }
 
-func (s *sdpSource) notify() {
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
-}
+func (s *sdpSource) notify() { trySend(s.changed, struct{}{}) }
 
 // Description implements live.Source.
 func (s *sdpSource) Description() *sdp.Session { return s.desc }
@@ -233,8 +208,7 @@ func (s *sdpSource) Run(ctx context.Context, to live.Sink) error {
 
 // Close implements live.Source. It leaves the groups, and returns when no more packets are delivered.
 func (s *sdpSource) Close() {
-	for _, c := range s.conns {
-		c.Close() //nolint:errcheck // the socket was only read
+	for _, leave := range s.leave {
+		leave()
 	}
-	s.readers.Wait()
 }

@@ -4,9 +4,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
-	"net/netip"
+	"sync"
 	"time"
+
+	"go.uber.org/zap"
 
 	"weir/proxy"
 	"weir/proxy/rtp"
@@ -20,10 +21,14 @@ import (
 // A tsSource receives MPEG-TS over UDP, with or without RTP.
 type tsSource struct {
 	*tsrtp.Packetizer
-	conn   *net.UDPConn
-	from   netip.Addr // if valid, datagrams of other senders are ignored
-	buf    []byte
-	probed [][]byte // datagrams read while opening, which Run delivers first
+	leave   func()
+	arrived chan struct{} // capacity 1; signals that early has grown
+	ended   chan error    // capacity 1
+
+	mu        sync.Mutex
+	to        live.Sink // nil before Run
+	early     [][]byte  // datagrams received before Run, which delivers them first
+	earlySize int
 
 	inRTP       bool
 	payloadType uint8 // of the stream, if it is in RTP
@@ -34,39 +39,71 @@ type tsSource struct {
 
 var _ live.Source = (*tsSource)(nil)
 
-// maxDatagram is the size of the largest UDP datagram.
-const maxDatagram = 64 << 10
+// maxEarly is how many bytes of datagrams are kept before Run. Further ones are dropped.
+const maxEarly = 2 * tsrtp.MaxPeek
 
 // OpenTS implements live.OpenFunc for udp:// and rtp:// URLs. It accepts MPEG-TS with or without RTP at either.
-func OpenTS(ctx context.Context, l *proxy.Link, _ live.OpenOptions) (live.Source, error) {
+func OpenTS(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
 	u := *l.URL
 	u.Fragment = ""
 	in, err := udp.ParseListenURL(u.String())
 	if err != nil {
 		return nil, err
 	}
-	return listenTS(ctx, in)
+	return listenTS(ctx, in, o.Log)
 }
 
-func listenTS(ctx context.Context, in udp.ListenConfig) (live.Source, error) {
-	conn, err := in.Listen()
-	if err != nil {
+func listenTS(ctx context.Context, in udp.ListenConfig, log *zap.Logger) (_ live.Source, err error) {
+	d := &tsSource{arrived: make(chan struct{}, 1), ended: make(chan error, 1)}
+	if d.leave, err = (&subscriber{receive: d.onDatagram, fail: d.fail, log: log}).subscribe(in); err != nil {
 		return nil, err
 	}
-	d := &tsSource{conn: conn, from: in.From, buf: make([]byte, maxDatagram)}
 	if err := d.probe(ctx); err != nil {
-		conn.Close() //nolint:errcheck // the socket was only read
+		d.Close()
 		return nil, err
 	}
 	return d, nil
 }
 
+func (d *tsSource) fail(err error) { trySend(d.ended, err) }
+
+func (d *tsSource) onDatagram(b []byte) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.to != nil {
+		if d.receive(b, time.Now(), d.to); d.Err != nil {
+			d.fail(d.Err)
+		}
+	} else if d.earlySize < maxEarly {
+		d.early, d.earlySize = append(d.early, bytes.Clone(b)), d.earlySize+len(b)
+		trySend(d.arrived, struct{}{})
+	}
+}
+
+// peek returns datagram i of those received before Run, waiting for it if necessary.
+func (d *tsSource) peek(ctx context.Context, i int) ([]byte, error) {
+	for {
+		d.mu.Lock()
+		early := d.early
+		d.mu.Unlock()
+		if i < len(early) {
+			return early[i], nil
+		}
+		select {
+		case <-d.arrived:
+		case err := <-d.ended:
+			return nil, err
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
 // probe reads until it knows whether the stream is MPEG-TS, and whether it is in RTP.
 func (d *tsSource) probe(ctx context.Context) error {
-	defer d.interruptOn(ctx)()
 	probe, size, before := tsrtp.PacketAligner{}, 0, []byte(nil)
-	for size < tsrtp.MaxUnaligned {
-		b, err := d.read()
+	for i := 0; size < tsrtp.MaxUnaligned; i++ {
+		b, err := d.peek(ctx, i)
 		if ctx.Err() != nil {
 			return fmt.Errorf("no MPEG-TS datagrams received: %w", ctx.Err())
 		}
@@ -81,15 +118,14 @@ func (d *tsSource) probe(ctx context.Context) error {
 				"received RTP with payload type %d that is not MPEG-TS; describe it with an SDP file",
 				b[1]&0x7f)
 		}
-		before, size = bytes.Clone(b), size+len(b)
-		d.probed = append(d.probed, before)
+		before, size = b, size+len(b)
 		if probe.Align(b, func([]byte) {}); d.inRTP || probe.IsSynced() {
 			d.Packetizer = tsrtp.NewPacketizer(!d.inRTP) // RTP sequence numbers show loss already
 			return nil
 		}
 	}
-	return live.BadSourcef("the datagrams are not MPEG-TS: the first starts with % x",
-		d.probed[0][:min(len(d.probed[0]), 8)])
+	first, _ := d.peek(ctx, 0) // has been received
+	return live.BadSourcef("the datagrams are not MPEG-TS: the first starts with % x", first[:min(len(first), 8)])
 }
 
 // startsWithTS reports whether b starts with a TS or M2TS packet.
@@ -103,48 +139,34 @@ func isNextRTP(b, before []byte) bool {
 		rtp.Seq(b) == rtp.Seq(before)+1
 }
 
-// interruptOn makes reads fail when ctx is done, until release is called.
-func (d *tsSource) interruptOn(ctx context.Context) (release func()) {
-	stop := context.AfterFunc(ctx, func() { d.conn.SetReadDeadline(time.Now()) }) //nolint:errcheck
-	return func() { stop() }
-}
-
-// read returns the next datagram, which is valid until the following read.
-func (d *tsSource) read() ([]byte, error) {
-	for {
-		n, from, err := d.conn.ReadFromUDPAddrPort(d.buf)
-		if err != nil || n > 0 && (!d.from.IsValid() || from.Addr().Unmap() == d.from) {
-			return d.buf[:n], err
-		}
-	}
-}
-
 // Description implements live.Source.
 func (d *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 
 // Run implements live.Source.
 func (d *tsSource) Run(ctx context.Context, to live.Sink) error {
-	defer d.interruptOn(ctx)()
-	now := time.Now()
-	for _, b := range d.probed {
-		d.receive(b, now, to)
+	defer d.Close()
+	d.start(to)
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case err := <-d.ended:
+		return err
 	}
-	d.probed = nil
-	for d.Err == nil {
-		b, err := d.read()
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err != nil {
-			return err
-		}
-		d.receive(b, time.Now(), to)
-	}
-	return d.Err
 }
 
-// Close implements live.Source. It leaves the multicast group.
-func (d *tsSource) Close() { d.conn.Close() } //nolint:errcheck // the socket was only read
+// start delivers the early datagrams to a sink, and makes later ones follow.
+func (d *tsSource) start(to live.Sink) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := time.Now()
+	for _, b := range d.early {
+		d.receive(b, now, to)
+	}
+	d.to, d.early = to, nil
+}
+
+// Close implements live.Source. It returns when no more packets are delivered.
+func (d *tsSource) Close() { d.leave() }
 
 func (d *tsSource) receive(b []byte, now time.Time, to live.Sink) {
 	pack := func(ts []byte) { d.Packetize(ts, now, to) }
@@ -173,25 +195,18 @@ func (d *tsSource) isDuplicate(b []byte) bool {
 	return false
 }
 
+// Peek implements tsrtp.TSSource.
 func (d *tsSource) Peek(ctx context.Context, show func([]byte) bool) error {
-	defer d.interruptOn(ctx)()
-	align, enough, size := tsrtp.PacketAligner{}, false, 0
-	look := func(b []byte) {
+	align, enough := tsrtp.PacketAligner{}, false
+	for i, size := 0, 0; !enough && size < tsrtp.MaxPeek; i++ {
+		b, err := d.peek(ctx, i)
+		if err != nil {
+			return fetch.PreferTimeout(ctx, err)
+		}
 		if size += len(b); d.inRTP {
 			b = rtp.Payload(b)
 		}
 		align.Align(b, func(ts []byte) { enough = show(ts) || enough })
-	}
-	for _, b := range d.probed {
-		look(b)
-	}
-	for !enough && size < tsrtp.MaxPeek {
-		b, err := d.read()
-		if err != nil {
-			return fetch.PreferTimeout(ctx, err)
-		}
-		d.probed = append(d.probed, bytes.Clone(b))
-		look(b)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/udp"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
@@ -25,16 +27,20 @@ func padPackets(ts []byte, n, m int) (b []byte) {
 	return b
 }
 
+// freeAddr returns a local UDP address that is not in use.
+func freeAddr(t *testing.T) netip.AddrPort {
+	t.Helper()
+	probe, err := net.ListenPacket("udp4", proxytest.Host()+":0")
+	proxytest.Must(t, err)
+	defer probe.Close()
+	return netip.MustParseAddrPort(probe.LocalAddr().String())
+}
+
 // receive opens a source on a local port and sends it datagrams. It returns the numbers of the first want TS packets,
 // and the loss count.
 func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []int, lost int, err error) {
 	t.Helper()
-	probe, err := net.ListenPacket("udp4", proxytest.Host()+":0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	to := probe.LocalAddr()
-	probe.Close() //nolint:errcheck // frees the port for the source
+	to := freeAddr(t)
 	u, _ := url.Parse(scheme + "://@" + to.String())
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
@@ -151,4 +157,48 @@ func TestNonTSIsRefused(t *testing.T) {
 	f("H.264", "payload type 96", livetest.RTPPacket(96, 1, frame), livetest.RTPPacket(96, 2, frame))
 	text := slices.Repeat([][]byte{slices.Repeat([]byte("no stream "), 140)}, 50)
 	f("text", "not MPEG-TS: the first starts with 6e 6f", text...)
+}
+
+// Sources at the same unicast port all get every datagram. The port stays open until the last one has left.
+func TestSourcesSharePort(t *testing.T) {
+	at := udp.ListenConfig{At: freeAddr(t)}
+	sender, err := net.Dial("udp4", at.At.String())
+	proxytest.Must(t, err)
+	defer sender.Close()
+	subscribe := func() (<-chan string, func()) {
+		got := make(chan string, 2)
+		leave, err := (&subscriber{receive: func(b []byte) { got <- string(b) }, fail: func(error) {}}).subscribe(at)
+		proxytest.Must(t, err)
+		t.Cleanup(leave)
+		return got, leave
+	}
+	f := func(datagram string, to ...<-chan string) {
+		t.Helper()
+		_, err := sender.Write([]byte(datagram))
+		proxytest.Must(t, err)
+		for _, got := range to {
+			proxytest.WaitFor(t, datagram, func() bool { return len(got) > 0 && <-got == datagram })
+		}
+	}
+	one, leaveOne := subscribe()
+	two, leaveTwo := subscribe()
+	f("for both", one, two)
+	leaveOne()
+	f("for the second", two)
+	leaveTwo()
+	three, _ := subscribe()
+	f("for a new socket", three)
+	if len(one)+len(two) > 0 {
+		t.Error("a source got a datagram after it had left")
+	}
+}
+
+func TestEarlyDatagramsAreBounded(t *testing.T) {
+	d, datagram := &tsSource{}, make([]byte, maxDatagram)
+	for range 2 * maxEarly / maxDatagram {
+		d.onDatagram(datagram)
+	}
+	if got := len(d.early) * maxDatagram; got != maxEarly {
+		t.Errorf("%d bytes are kept, want %d", got, maxEarly)
+	}
 }
