@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"time"
 
 	"weir/proxy"
 	"weir/proxy/moment"
+	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )
 
@@ -28,6 +31,7 @@ type connection struct {
 	hasAlternative func() bool // reports whether another origin could serve the feed
 
 	flow       *flow.Flow    // set before the source plays
+	tsTrack    int           // the track that carries MPEG-TS, or -1; set with flow
 	lastPacket []moment.Time // by track: when the last packet arrived
 	videoGap   time.Duration // the longest that video has paused while other tracks delivered; used only by watch
 
@@ -100,6 +104,7 @@ func (conn *connection) setUp(ctx context.Context) (err error) {
 // play starts the source. If no packet arrives with TransportAuto, it falls back to TCP.
 func (conn *connection) play(ctx context.Context, into *flow.Flow) error {
 	conn.flow = into
+	conn.connectSplicer()
 	n, negotiates := conn.source.(live.HandshakeSource)
 	if negotiates {
 		if err := n.Play(ctx, conn); err != nil {
@@ -115,6 +120,18 @@ func (conn *connection) play(ctx context.Context, into *flow.Flow) error {
 		return err
 	}
 	return conn.play(ctx, conn.sup.feed.Attach(conn.sdp))
+}
+
+// connectSplicer makes a source of MPEG-TS continue the transport stream of the feed's previous connections.
+func (conn *connection) connectSplicer() {
+	conn.tsTrack = slices.IndexFunc(conn.sdp.Media, func(m sdp.Media) bool {
+		return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T
+	})
+	if p := conn.sup; p.splicer != nil {
+		p.splicer.Connect()
+	} else if conn.tsTrack >= 0 {
+		p.splicer = new(tsrtp.Splicer)
+	}
 }
 
 func (conn *connection) startRun() {
@@ -193,8 +210,15 @@ func (conn *connection) closeSource() {
 func (conn *connection) Packet(track int, pkt []byte, now time.Time) {
 	conn.lastPacket[track].Store(now)
 	conn.sup.stall.Observe(now)
-	conn.flow.Packet(track, pkt, now)
+	if track != conn.tsTrack {
+		conn.flow.Packet(track, pkt, now)
+		return
+	}
+	conn.sup.splicer.Splice(pkt, now, func(pkt []byte) { conn.flow.Packet(track, pkt, now) })
 }
+
+// Discontinuity implements tsrtp.DiscontinuitySink.
+func (conn *connection) Discontinuity() { conn.sup.splicer.Discontinuity() }
 
 // Report implements live.Sink.
 func (conn *connection) Report(track int, ntp uint64, ts uint32) {

@@ -12,6 +12,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )
 
@@ -82,6 +83,7 @@ type reconnectSupervisor struct {
 	outage       reconnectState
 	stall        rtp.StallDetector    // learns the stream's usual gaps across connections
 	previous     live.ResumableSource // the previous source
+	splicer      *tsrtp.Splicer       // nil unless the feed carries MPEG-TS; used by the source that plays
 }
 
 func (u *Puller) newSupervisor(f *live.Feed) *reconnectSupervisor {

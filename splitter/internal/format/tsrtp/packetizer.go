@@ -1,5 +1,6 @@
 // Package tsrtp carries an MPEG transport stream in RTP (RFC 2250 §2) without demuxing it. It finds the packet
-// boundaries in a byte stream, derives RTP timestamps from the PCR, and paces stored segments. It does no I/O.
+// boundaries in a byte stream, derives RTP timestamps from the PCR, paces stored segments, and joins successive
+// connections. It does no I/O.
 package tsrtp
 
 import (
@@ -74,6 +75,23 @@ func (p *Packetizer) Packetize(ts []byte, now time.Time, to Sink) {
 	p.pending = append(p.pending[:0], p.pending[n:]...)
 }
 
+// Flush delivers the packets that wait for an RTP packet to fill.
+func (p *Packetizer) Flush(now time.Time, to Sink) {
+	p.emit(p.pending, now, to)
+	p.pending = p.pending[:0]
+}
+
+// Discontinuity announces that the following packets may have other timestamps, PIDs and continuity counters.
+func (p *Packetizer) Discontinuity(to Sink) {
+	p.clock.pid = UnknownPID
+	if p.continuity != nil {
+		clear(p.continuity[:])
+	}
+	if s, ok := to.(DiscontinuitySink); ok {
+		s.Discontinuity()
+	}
+}
+
 func (p *Packetizer) emit(ts []byte, now time.Time, to Sink) {
 	for len(ts) > 0 {
 		n := min(len(ts), PacketsPerRTP*PacketSize)
@@ -111,12 +129,12 @@ func (c *continuityCounters) check(ts []byte) (missing int) {
 		return 0
 	}
 	pid, has := PID(ts), ts[3]&0x10 != 0
-	if pid == NullPID || !has {
+	if pid == NullPID || !has && !IsDiscontinuous(ts) {
 		return 0
 	}
 	k, now := &c[pid], ts[3]&0x0f
 	// a duplicate packet is legal
-	if jumps := ts[3]&0x20 != 0 && ts[4] > 0 && ts[5]&0x80 != 0; k.begun && !jumps && now != k.last {
+	if k.begun && now != k.last && !IsDiscontinuous(ts) {
 		missing = int((now - k.last - 1) & 0x0f)
 	}
 	k.begun, k.last = true, now
@@ -148,6 +166,16 @@ func parsePCR(ts []byte) (ticks uint32, ok bool) {
 		return 0, false
 	}
 	return binary.BigEndian.Uint32(ts[6:])<<1 | uint32(ts[10]>>7), true
+}
+
+// PCR returns a packet's program clock reference, if it has one.
+func PCR(ts []byte) (time.Duration, bool) {
+	ticks, ok := parsePCR(ts)
+	if !ok {
+		return 0, false
+	}
+	base, extension := int64(ts[6]>>7)<<32|int64(ticks), int64(binary.BigEndian.Uint16(ts[10:])&0x1ff)
+	return time.Duration((base*300 + extension) * 1000 / 27), true
 }
 
 // observe updates the clock if the packet has a PCR.
@@ -200,4 +228,10 @@ const MaxPeek = 4 << 20
 type Sink interface {
 	Packet(track int, pkt []byte, now time.Time)
 	Lost(n int)
+}
+
+// A DiscontinuitySink is a Sink that passes its packets through a Splicer.
+type DiscontinuitySink interface {
+	// Discontinuity calls Splicer.Discontinuity.
+	Discontinuity()
 }
