@@ -14,5 +14,8 @@ type Burst struct {
 	At    time.Duration // send time of the first packet, on the PCR clock
 	Lasts time.Duration // time over which the packets are evenly spread
 
+	// IsPassthrough reports that the packets have their source's PCRs, which are unrelated to At.
+	IsPassthrough bool
+
 	offset int64 // bytes of the stream before it
 }

@@ -76,6 +76,7 @@ func (v *passthroughChunker) flush() {
 		return
 	}
 	b := v.p.newBurst(append([]byte(nil), v.buf...), duration(v.from), max(duration(v.to-v.from), time.Millisecond))
+	b.IsPassthrough = true
 	if v.startsWithPAT {
 		v.lastPAT = b
 	} else if v.lastPAT != nil && b.offset-v.lastPAT.offset > backlog.MaxGOPBytes {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
 
@@ -24,6 +25,12 @@ const (
 	// maxSpread is the longest time over which one burst's packets are sent. Later bursts stay in memory meanwhile.
 	maxSpread = 5 * time.Second
 	slewStep  = 4 * time.Microsecond // correction per burst toward the source's clock
+
+	pcrPeriod = (1 << 33) * time.Second / tsrtp.ClockRate // after which a PCR wraps around
+	// A restamped PCR follows its program's clock by pcrSlewStep at a time, which is within the accuracy that
+	// ISO 13818-1 §2.4.2.2 demands. At a distance of maxPCRDrift it starts a new time base.
+	pcrSlewStep = 400 * time.Nanosecond
+	maxPCRDrift = 500 * time.Millisecond
 )
 
 // A Pacer sends a transport stream in datagrams, each at the time that the stream's PCR clock gives.
@@ -44,6 +51,10 @@ type Pacer struct {
 	datagram []byte
 	ssrc     uint32
 	seq      uint16
+
+	isPassthrough bool                  // see mpegts.Burst
+	pcrOffsets    map[int]time.Duration // PCR minus stream time, for each PID with a PCR since the last break
+	hasBreak      bool                  // the PCRs have been interrupted, so the first of each PID starts a time base
 }
 
 // Run sends the stream that b belongs to, from its newest burst on. It returns when ctx is done or, unless Rate is set,
@@ -56,6 +67,7 @@ func (p *Pacer) Run(ctx context.Context, b *mpegts.Burst) {
 		p.ssrc, p.seq = rand.Uint32()|1, uint16(rand.Uint32())
 	}
 	p.zero = time.Time{}
+	p.breakClock()
 	p.startBurst(b)
 	if p.Rate > 0 {
 		p.runConstantRate(ctx)
@@ -69,7 +81,7 @@ func (p *Pacer) Run(ctx context.Context, b *mpegts.Burst) {
 // startBurst makes b the burst being sent. It compares b's arrival with its scheduled send time, and adjusts the send
 // schedule: by a small step for drift, or by a reset for a large error.
 func (p *Pacer) startBurst(b *mpegts.Burst) {
-	p.burst, p.i = b, 0
+	p.burst, p.i, p.isPassthrough = b, 0, b.IsPassthrough
 	early, least := time.Until(p.zero.Add(b.At)), time.Duration(0)
 	if p.Rate > 0 {
 		least = -maxLateness
@@ -77,6 +89,9 @@ func (p *Pacer) startBurst(b *mpegts.Burst) {
 	switch {
 	case p.zero.IsZero(), early < least && p.late == maxLateBursts, early > maxClockError:
 		p.zero = time.Now().Add(jitterDelay - b.At)
+		if !p.isPassthrough || p.Rate > 0 { // the PCRs follow the send time
+			p.breakClock()
+		}
 	case early < least: // send it at once
 		p.late++
 		return
@@ -102,7 +117,10 @@ func (p *Pacer) peek() ([]byte, bool) {
 			return nil, false
 		}
 		if p.Skip != nil {
-			b = p.Skip(b)
+			if to := p.Skip(b); to != b {
+				b = to
+				p.breakClock()
+			}
 		}
 		p.startBurst(b)
 	}
@@ -123,8 +141,7 @@ func (p *Pacer) sendNext(ctx context.Context) {
 			break
 		}
 		pkt, _ := p.peek()
-		p.datagram = append(p.datagram, pkt...)
-		p.i++
+		p.take(pkt, p.due())
 	}
 	p.send(time.Since(p.zero))
 }
@@ -158,16 +175,47 @@ func (p *Pacer) runConstantRate(ctx context.Context) {
 		streamTime := at.Sub(p.zero)
 		p.startDatagram()
 		for range packetsPerDatagram {
-			pkt, ok := p.peek()
-			if !ok || p.due() > streamTime {
-				pkt = mpegts.Null[:]
+			if pkt, ok := p.peek(); ok && p.due() <= streamTime {
+				p.take(pkt, streamTime)
 			} else {
-				p.i++
+				p.datagram = append(p.datagram, mpegts.Null[:]...)
 			}
-			p.datagram = append(p.datagram, pkt...)
 		}
 		p.send(streamTime)
 	}
+}
+
+// breakClock makes the next PCR of each PID carry a discontinuity_indicator, unless no PCR has been sent yet.
+func (p *Pacer) breakClock() {
+	p.hasBreak = p.hasBreak || len(p.pcrOffsets) > 0
+	p.pcrOffsets = map[int]time.Duration{}
+}
+
+// take moves the next packet into the datagram, which is sent at stream time at.
+//
+// The PCR of a passed-through stream must keep its distance from the PTS and DTS, which do not change. Padding moves
+// the packets, so with a constant rate the PCR becomes the send time plus the offset of that program's clock.
+func (p *Pacer) take(pkt []byte, at time.Duration) {
+	p.datagram = append(p.datagram, pkt...)
+	pkt = p.datagram[len(p.datagram)-packetSize:]
+	if pcr, ok := tsrtp.PCR(pkt); ok {
+		offset, isKnown := p.pcrOffsets[tsrtp.PID(pkt)]
+		restamps := p.isPassthrough && p.Rate > 0
+		drift := (pcr - p.due() - offset) % pcrPeriod
+		drift -= drift / (pcrPeriod / 2) * pcrPeriod
+		switch {
+		case !isKnown, tsrtp.IsDiscontinuous(pkt), restamps && drift.Abs() > maxPCRDrift:
+			if offset = pcr - p.due(); isKnown || p.hasBreak {
+				tsrtp.SetDiscontinuous(pkt)
+			}
+		case drift.Abs() > jitterDelay/2:
+			offset += min(max(drift, -pcrSlewStep), pcrSlewStep)
+		}
+		if p.pcrOffsets[tsrtp.PID(pkt)] = offset; restamps {
+			mpegts.Restamp(pkt, at+offset+pcrPeriod)
+		}
+	}
+	p.i++
 }
 
 func sleepUntil(ctx context.Context, t time.Time) {
@@ -195,7 +243,7 @@ func (p *Pacer) startDatagram() {
 
 const rtpHeaderLen = 12
 
-// send sets the datagram's PCRs and RTP timestamp to stream time at, and writes it.
+// send sets the datagram's RTP timestamp and the muxer's PCRs to stream time at, and writes it.
 func (p *Pacer) send(at time.Duration) {
 	packets := p.datagram
 	if p.RTP {
@@ -206,7 +254,7 @@ func (p *Pacer) send(at time.Duration) {
 		p.seq++
 		packets = p.datagram[rtpHeaderLen:]
 	}
-	for ; len(packets) > 0; packets = packets[packetSize:] {
+	for ; len(packets) > 0 && !p.isPassthrough; packets = packets[packetSize:] {
 		mpegts.Restamp(packets[:packetSize], at)
 	}
 	p.Write(p.datagram)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/chain"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
 
@@ -206,4 +208,58 @@ func TestPacerBoundsBurstDuration(t *testing.T) {
 			t.Errorf("the burst took %v", d)
 		}
 	})
+}
+
+// A passed-through stream keeps its PCRs, and so their distance from its PTS and DTS. Only a jump of the source's clock
+// has a discontinuity_indicator, and a wraparound is none.
+func TestPacerKeepsSourceClock(t *testing.T) {
+	f := func(p *Pacer, first time.Duration) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			const bursts, jumpAt, step = 100, 70, 40 * time.Millisecond
+			var want, got []time.Duration
+			p.Write = func(b []byte) {
+				for pkt := range slices.Chunk(b, packetSize) {
+					if pcr, ok := tsrtp.PCR(pkt); ok {
+						if got = append(got, pcr); tsrtp.IsDiscontinuous(pkt) != (len(got) == jumpAt+1) {
+							t.Errorf("PCR %d has the wrong discontinuity_indicator", len(got)-1)
+						}
+					}
+				}
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			tail := &mpegts.Burst{Link: chain.New[mpegts.Burst](), IsPassthrough: true}
+			go p.Run(ctx, tail)
+			synctest.Wait()
+			for i := range bursts {
+				b := &mpegts.Burst{
+					Link: chain.New[mpegts.Burst](), Bytes: bytes.Repeat(mpegts.Null[:], 10),
+					At: time.Duration(i) * step, Lasts: step, IsPassthrough: true,
+				}
+				copy(b.Bytes[1:], []byte{1, 0, 0x30, 7, 0x10})
+				if i == jumpAt {
+					first += time.Hour
+					tsrtp.SetDiscontinuous(b.Bytes)
+				}
+				want = append(want, (first+b.At)%pcrPeriod)
+				mpegts.Restamp(b.Bytes, want[i])
+				tail.Add(b)
+				tail = b
+				time.Sleep(step)
+			}
+			time.Sleep(time.Second)
+			cancel()
+			time.Sleep(time.Second)
+			synctest.Wait()
+			isNear := func(a, b time.Duration) bool { return (a - b).Abs() < 5*time.Millisecond }
+			if !slices.EqualFunc(got, want, isNear) {
+				t.Errorf("PCRs %v, want %v", got, want)
+			}
+		})
+	}
+	for _, first := range []time.Duration{0, 5000 * time.Second, pcrPeriod - 1010*time.Millisecond} {
+		f(&Pacer{}, first)
+		f(&Pacer{Rate: 4_000_000}, first)
+	}
 }
