@@ -3,6 +3,7 @@ package playlist
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,7 @@ type HLS struct {
 
 	Target        time.Duration // target duration; 0 if absent
 	PartTarget    time.Duration // part target duration; 0 without partial segments
+	HoldBack      time.Duration // HOLD-BACK: the least distance from the end at which to play; 0 if absent
 	Sequence      uint64        // EXT-X-MEDIA-SEQUENCE; a delta update's skipped segments start here
 	Skipped       uint64        // segments omitted by a delta update (EXT-X-SKIP)
 	Discontinuity uint64        // EXT-X-DISCONTINUITY-SEQUENCE
@@ -33,6 +35,8 @@ type HLS struct {
 	Break    bool             // MediaSegment.Break of the unfinished segment
 	Hints    []string         // URIs of all preload hints
 	Inits    []Range          // init segments (EXT-X-MAP), in playlist order
+
+	exports []string // a multivariant playlist's hlsParser.variables
 }
 
 // A Variant is a variant stream, I-frame playlist or rendition of a multivariant playlist.
@@ -105,11 +109,20 @@ func (h *HLS) AudioURI(of *Variant) string {
 var ErrNotHLS = errors.New("not an HLS playlist")
 
 // ReadHLS parses an HLS playlist. It fails with ErrNotHLS for other text, and for sequence numbers above MaxSequence.
-func ReadHLS(text []byte) (*HLS, error) {
+// References to IMPORT and QUERYPARAM variables stay in its URIs as "{$name}".
+func ReadHLS(text []byte) (*HLS, error) { return ReadHLSFrom(text, "", nil) }
+
+// ReadHLSFrom is like ReadHLS for a client that knows where the playlist came from. QUERYPARAM variables get their
+// values from query, the raw query of the playlist's URL after redirects. IMPORT variables get theirs from parent, the
+// multivariant playlist that listed it, which may be nil.
+func ReadHLSFrom(text []byte, query string, parent *HLS) (*HLS, error) {
 	if !IsHLS(text) || len(text) > MaxSize {
 		return nil, ErrNotHLS
 	}
-	r := hlsParser{hls: &HLS{}, init: -1}
+	r := hlsParser{hls: &HLS{}, init: -1, query: query}
+	if parent != nil {
+		r.imports = parent.exports
+	}
 	for line := range strings.Lines(string(normalizeText(text))) {
 		line = strings.TrimSpace(line)
 		switch {
@@ -128,6 +141,9 @@ func ReadHLS(text []byte) (*HLS, error) {
 		return nil, ErrNotHLS
 	}
 	r.hls.Break = r.segment.Break
+	if r.hls.Multivariant {
+		r.hls.exports = r.variables
+	}
 	return r.hls, nil
 }
 
@@ -146,6 +162,8 @@ type hlsParser struct {
 	expectURI     bool            // a tag has announced a URI; players ignore other bare lines
 
 	variables []string // alternating "{$name}" and value (EXT-X-DEFINE)
+	imports   []string // the variables of the multivariant playlist
+	query     string   // of the playlist's URL
 	replacer  *strings.Replacer
 	expanded  int // total bytes produced by variable substitution
 }
@@ -188,6 +206,7 @@ func (p *hlsParser) tag(tag, value string) {
 		h.Independent = true
 	case "#EXT-X-SERVER-CONTROL":
 		h.Blocks = p.attribute(value, "CAN-BLOCK-RELOAD") == "YES"
+		h.HoldBack = parseSeconds(p.attribute(value, "HOLD-BACK"))
 	case "#EXT-X-PART-INF":
 		h.PartTarget = parseSeconds(p.attribute(value, "PART-TARGET"))
 	default:
@@ -324,17 +343,36 @@ func parseByteRange(s string) (length, offset int64, relative bool) {
 const (
 	maxVariables = 32
 	maxName      = 64   // bytes of a variable's name
-	maxVariable  = 1024 // bytes of a variable's value
+	maxVariable  = 4096 // bytes of a variable's value
 )
 
-// define parses EXT-X-DEFINE. The values of IMPORT and QUERYPARAM variables are unknown here, so URIs keep their
-// "{$name}" references.
+// define parses EXT-X-DEFINE. A variable whose value is unknown stays undefined.
 func (p *hlsParser) define(list string) {
-	name, value := p.attribute(list, "NAME"), p.attribute(list, "VALUE")
+	name, value := p.variable(list)
 	if name != "" && len(name) <= maxName && len(value) <= maxVariable && len(p.variables) < 2*maxVariables {
 		p.variables = append(p.variables, "{$"+name+"}", value)
 		p.replacer = strings.NewReplacer(p.variables...)
 	}
+}
+
+// variable returns the name and value that an EXT-X-DEFINE tag declares. The name is "" if the value is unknown.
+func (p *hlsParser) variable(list string) (name, value string) {
+	if name = p.attribute(list, "IMPORT"); name != "" {
+		for pair := range slices.Chunk(p.imports, 2) {
+			if pair[0] == "{$"+name+"}" {
+				return name, pair[1]
+			}
+		}
+	} else if name = p.attribute(list, "QUERYPARAM"); name != "" {
+		for parameter := range strings.SplitSeq(p.query, "&") {
+			if escaped, ok := strings.CutPrefix(parameter, name+"="); ok {
+				if value, err := url.PathUnescape(escaped); err == nil { // unlike in a form, "+" is not a space
+					return name, value
+				}
+			}
+		}
+	}
+	return p.attribute(list, "NAME"), p.attribute(list, "VALUE")
 }
 
 // expand substitutes EXT-X-DEFINE variables in s. Once the expanded strings of a playlist exceed MaxSize in total, it
