@@ -71,12 +71,10 @@ func (d *tsReader) demux(s *segment) (err error) {
 			d.demuxer.Flush())
 	}
 	align := tsrtp.PacketAligner{}
-	for _, part := range [][]byte{s.init, s.data} { // an EXT-X-MAP may hold the PAT and PMT
-		for b := range slices.Chunk(part, chunkSize) {
-			align.Align(b, func(ts []byte) { err = cmp.Or(err, d.demuxer.Demux(ts)) })
-			if cmp.Or(d.err, err) != nil {
-				return err
-			}
+	for b := range slices.Chunk(s.data, chunkSize) {
+		align.Align(b, func(ts []byte) { err = cmp.Or(err, d.demuxer.Demux(ts)) })
+		if cmp.Or(d.err, err) != nil {
+			return err
 		}
 	}
 	return d.demuxer.Flush()

@@ -10,18 +10,21 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"weir/proxy/playlist"
+	"weir/proxy/rtp"
 	"weir/proxy/textfile"
 	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )
 
 const (
-	// holdBack is how many segments before the end of a live playlist playback starts (RFC 8216 §6.3.3).
+	// holdBack is how many target durations before the end of a live playlist playback starts (RFC 8216 §6.3.3).
 	holdBack = 3
 	// maxSegmentBytes is the largest segment that is read: ten seconds at 25 Mbit/s. maxBufferedBytes limits the memory
 	// of one playlist, for the segment that plays and those that follow.
@@ -33,18 +36,23 @@ const (
 
 // A playlistFollower reloads a live media playlist, and downloads its segments in order.
 type playlistFollower struct {
-	client        *fetch.Client
-	configuredURL *url.URL // before redirects
-	currentURL    *url.URL // after redirects
-	latest        *playlist.HLS
-	next          uint64 // media sequence number of the next segment to download
-	delivered     uint64 // media sequence number after the last segment that was delivered completely
-	isOptional    bool   // the source continues without it, so it is retried forever
+	client     *fetch.Client
+	sourceURL  *url.URL                   // as configured; it may lead to a multivariant playlist
+	currentURL *url.URL                   // of the media playlist, after redirects
+	isExpired  bool                       // the next load starts at sourceURL, for a new token or another server
+	choose     func(*playlist.HLS) string // returns the playlist's URI in a multivariant playlist
+	parent     *playlist.HLS              // the multivariant playlist, or nil
+	latest     *playlist.HLS
+	reloadAt   time.Time // when the next reload is due
+	next       uint64    // media sequence number of the next segment to download
+	delivered  uint64    // media sequence number after the last segment that was delivered completely
+	isOptional bool      // the source continues without it, so it is retried forever
 
 	budget   *semaphore.Weighted // bytes of segments in memory
 	recycled chan []byte         // the buffer of a delivered segment, for reuse
 	init     cachedInitSegment
 	keyCache cachedAESKey
+	counters map[int]byte // the next continuity counter of each PID in an MPEG-TS init section
 }
 
 func newPlaylistFollower(w *fetch.Client) *playlistFollower {
@@ -67,56 +75,23 @@ type cachedInitSegment struct {
 	data []byte
 }
 
-// supportedCodecs matches a CODECS attribute that lists only codecs a flow can carry. An empty attribute matches too.
-var supportedCodecs = regexp.MustCompile(`(?i)^(\s*(avc[13]|hvc1|hev1|mp4a|ac-3|opus)[^,]*(,|$))*$`)
-
-// isBetterVariant reports whether a is preferred to b: by supported codecs first, then by bandwidth.
-func isBetterVariant(a, b *playlist.Variant) bool {
-	if one, other := supportedCodecs.MatchString(a.Codecs), supportedCodecs.MatchString(b.Codecs); one != other {
-		return one
+// resolve returns the URL of a URI in the playlist at base.
+func resolve(base *url.URL, uri string) (*url.URL, error) {
+	if name := undefinedVariable.FindString(uri); name != "" {
+		return nil, live.BadSourcef("the playlist uses the variable %.80s, which has no value", name)
 	}
-	return a.Bandwidth > b.Bandwidth
+	u, err := base.Parse(uri)
+	if err != nil || uri == "" {
+		return nil, errors.New("the playlist contains an invalid URL")
+	}
+	return u, nil
 }
 
-// selectVariant switches from a multivariant playlist to its best variant. It returns the follower of that variant's
-// audio rendition, or nil if there is none.
-func (l *playlistFollower) selectVariant(ctx context.Context) (audio *playlistFollower, err error) {
-	var best playlist.Variant
-	for _, v := range l.latest.Variants {
-		if !v.IFrames && !v.Rendition && (best.URI == "" || isBetterVariant(&v, &best)) {
-			best = v
-		}
-	}
-	if audioURI := l.latest.AudioURI(&best); audioURI != "" {
-		audio = newPlaylistFollower(l.client)
-		if err = audio.setURL(l.currentURL, audioURI); err != nil {
-			return nil, err
-		}
-	}
-	if err = l.setURL(l.currentURL, best.URI); err != nil {
-		return nil, err
-	}
-	return audio, l.load(ctx)
-}
-
-// setURL sets the playlist's URL to uri, resolved against that of the multivariant playlist.
-func (l *playlistFollower) setURL(in *url.URL, uri string) error {
-	u, err := in.Parse(uri)
-	if err != nil {
-		return errNoURL
-	}
-	l.configuredURL, l.currentURL = u, u
-	return nil
-}
-
-var errNoURL = errors.New("the playlist contains an invalid URL")
+var undefinedVariable = regexp.MustCompile(`\{\$[\w-]+\}`)
 
 // firstSegment downloads the first available segment whose media sequence number is at least from.
 func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *segment, err error) {
-	switch {
-	case l.latest.Multivariant || len(l.latest.Segments) == 0:
-		return nil, errNoSegments
-	case l.latest.Stored:
+	if l.latest.Stored {
 		return nil, live.BadSourcef("the playlist is VOD (EXT-X-ENDLIST), not live; serve it with -vod")
 	}
 	l.next = max(l.latest.First(), from)
@@ -133,7 +108,8 @@ func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *se
 
 // startSequence returns the media sequence number at which playback starts.
 func (l *playlistFollower) startSequence() uint64 {
-	return l.latest.Next() - min(holdBack, uint64(len(l.latest.Segments)))
+	bySegments := l.latest.Next() - min(holdBack, uint64(len(l.latest.Segments))) // the target may be too short
+	return min(bySegments, l.sequenceBefore(max(holdBack*l.latest.Target, l.latest.HoldBack)))
 }
 
 // durationFrom returns the time from the start of a listed segment to the end of the playlist.
@@ -162,38 +138,71 @@ func (l *playlistFollower) hasNext() bool {
 	return l.next < l.latest.Next()
 }
 
-// load reloads the playlist from its last location. After a failure, the next load starts at the configured URL again,
-// since a redirect target may have expired.
+// load reloads the playlist. After a failure, loads alternate between sourceURL and the playlist's last location:
+// either a token in that location has expired, or sourceURL may have been valid only once.
 func (l *playlistFollower) load(ctx context.Context) error {
-	res, err := l.client.Get(ctx, l.currentURL, nil)
-	if err == nil {
-		err = l.read(res, res.Body)
+	began, u, parent := time.Now(), l.currentURL, l.parent
+	if l.isExpired {
+		u, parent = l.sourceURL, nil
 	}
-	if err != nil {
-		l.currentURL = l.configuredURL
+	h, u, err := l.getPlaylist(ctx, u, parent)
+	if err == nil && h.Multivariant && parent == nil && l.choose != nil {
+		parent = h
+		if u, err = resolve(u, l.choose(parent)); err == nil {
+			h, u, err = l.getPlaylist(ctx, u, parent)
+		}
 	}
-	return err
+	if err == nil && len(h.Segments) == 0 { // some servers send an empty file while it is being written
+		err = errNoSegments
+	}
+	if l.isExpired = err != nil && !l.isExpired; err != nil {
+		return err
+	}
+	l.parent = parent
+	l.setPlaylist(h, u, began)
+	return nil
 }
 
 var errNoSegments = live.BadSourcef("the playlist has no segments")
 
-// read parses a playlist. An invalid or empty one leaves the previous one in place, because some servers send an empty
-// file while it is being written.
-func (l *playlistFollower) read(res *http.Response, body io.Reader) error {
+// getPlaylist downloads a playlist, and returns it with its URL after redirects.
+func (l *playlistFollower) getPlaylist(
+	ctx context.Context, u *url.URL, parent *playlist.HLS,
+) (*playlist.HLS, *url.URL, error) {
+	res, err := l.client.Get(ctx, u, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	h, err := readPlaylist(res, res.Body, parent)
+	return h, res.Request.URL, err
+}
+
+// readPlaylist parses the body of res, and closes it.
+func readPlaylist(res *http.Response, body io.Reader, parent *playlist.HLS) (*playlist.HLS, error) {
 	defer res.Body.Close()
 	text, err := textfile.Read(body, playlist.MaxSize)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	now, err := playlist.ReadHLS(text)
+	h, err := playlist.ReadHLSFrom(text, res.Request.URL.RawQuery, parent)
 	if err != nil {
-		return live.BadSourcef("%w", err)
+		return nil, live.BadSourcef("%w", err)
 	}
-	if l.latest != nil && len(now.Segments) == 0 {
-		return errNoSegments
+	return h, nil
+}
+
+// setPlaylist adopts a playlist whose request began at the given time, and schedules its reload (RFC 8216 §6.3.4): a
+// target duration later, or half of that if it has no new segment. A playlist of less than three target durations would
+// run dry that way. It is reloaded after a third of its duration, or after that of its last segment.
+func (l *playlistFollower) setPlaylist(h *playlist.HLS, u *url.URL, began time.Time) {
+	isUnchanged := l.latest != nil && h.Next() <= l.latest.Next()
+	l.latest, l.currentURL = h, u
+	last := h.Segments[len(h.Segments)-1].Length
+	interval := min(cmp.Or(h.Target, last), max(l.durationFrom(h.First())/holdBack, last))
+	if isUnchanged {
+		interval /= 2
 	}
-	l.currentURL, l.latest = res.Request.URL, now
-	return nil
+	l.reloadAt = began.Add(max(interval, retryInterval))
 }
 
 // withBudget reserves maxSegmentBytes of the playlist's memory budget, waiting if necessary, and calls get. It then
@@ -233,8 +242,32 @@ func (l *playlistFollower) fetchSegment(ctx context.Context) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(head) > 0 && head[0] == tsrtp.SyncByte {
+		if len(head)+len(data) > maxSegmentBytes {
+			return nil, errTooLarge
+		}
+		head, data = nil, l.prependPSI(head, data)
+	}
 	l.next++
 	return &segment{init: head, data: data, next: l.next, duration: s.Length, discontinuity: s.Break}, nil
+}
+
+// prependPSI puts the PAT and PMT of an EXT-X-MAP section before an MPEG-TS segment that does not start with its own
+// (RFC 8216 §3.2). Every segment needs them, because viewers start at a PAT.
+func (l *playlistFollower) prependPSI(psi, data []byte) []byte {
+	if rtp.MP2T.HasPAT(data[:min(len(data), 4*tsrtp.PacketSize)]) {
+		return data
+	}
+	if l.counters == nil {
+		l.counters = map[int]byte{}
+	}
+	psi = psi[:len(psi)/tsrtp.PacketSize*tsrtp.PacketSize]
+	data = slices.Insert(data, 0, psi...)
+	for p := range slices.Chunk(data[:len(psi)], tsrtp.PacketSize) {
+		p[3] = p[3]&0xf0 | l.counters[tsrtp.PID(p)]&0x0f
+		l.counters[tsrtp.PID(p)]++
+	}
+	return data
 }
 
 // fetchInit returns a segment's EXT-X-MAP section. It is downloaded again only when it changes, or after a
@@ -270,9 +303,9 @@ func (l *playlistFollower) fetchDecrypted(
 }
 
 func (l *playlistFollower) fetch(ctx context.Context, r playlist.Range, limit int64, memory []byte) ([]byte, error) {
-	u, err := l.currentURL.Parse(r.URI)
+	u, err := resolve(l.currentURL, r.URI)
 	if err != nil {
-		return nil, errNoURL
+		return nil, err
 	}
 	fields := http.Header{}
 	if r.Size > 0 {

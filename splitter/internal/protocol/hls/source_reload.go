@@ -14,11 +14,17 @@ import (
 // open is among them. A dead encoder leaves its last playlist behind, which would otherwise be replayed at each
 // reconnect.
 func (l *playlistFollower) resume(before *playlistFollower) bool {
-	if before.delivered < l.next || before.delivered > l.latest.Next()+holdBack {
+	if before.delivered < l.next || l.isRenumbered(before.delivered) {
 		return false
 	}
 	l.next = before.delivered
 	return true
+}
+
+// isRenumbered reports whether a media sequence number is so far beyond the playlist that its numbering must have been
+// reset. A playlist that is only slightly too old comes from a cache.
+func (l *playlistFollower) isRenumbered(next uint64) bool {
+	return next > l.latest.Next()+max(holdBack, l.latest.Next()-l.startSequence())
 }
 
 // forEachSegment calls play for first and each following segment, while the next ones are prefetched. It returns why
@@ -65,43 +71,83 @@ var errEnded = errors.New("the playlist has ended")
 // prefetchAll downloads segments until the playlist ends or fails. It skips a missing segment, as players do. It fails
 // if holdBack segments in a row are missing, since nothing is left to play then, unless the playlist is optional.
 func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *segment) error {
-	for missing := 0; !l.latest.Ended || l.next < l.latest.Next(); {
-		for l.hasNext() {
-			s, err := l.withBudget(ctx, l.fetchWithRetry)
-			if err != nil {
-				missing++
-				if ctx.Err() != nil || missing == holdBack && !l.isOptional {
-					return fmt.Errorf("segment %d: %w", l.next, err)
-				}
-				l.next++
-				continue
-			}
-			missing = 0
-			select {
-			case segments <- s:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+	for missing := 0; ; {
+		if err := l.awaitSegment(ctx); err != nil {
+			return err
 		}
-		if !proxy.Sleep(ctx, max(l.latest.Target/2, retryInterval)) {
+		s, err := l.withBudget(ctx, l.fetchWithRetry)
+		if err != nil {
+			missing++
+			if ctx.Err() != nil || missing == holdBack && !l.isOptional {
+				return fmt.Errorf("segment %d: %w", l.next, err)
+			}
+			l.next++
+			continue
+		}
+		missing = 0
+		select {
+		case segments <- s:
+		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if err := l.retry(ctx, holdBack*l.latest.Target, l.load); err != nil && (!l.isOptional || ctx.Err() != nil) {
-			return fmt.Errorf("playlist: %w", err)
+	}
+}
+
+// awaitSegment reloads the playlist whenever that is due, until it lists the next segment.
+func (l *playlistFollower) awaitSegment(ctx context.Context) error {
+	if l.hasNext() && !l.latest.Ended && !time.Now().Before(l.reloadAt) {
+		l.refresh(ctx)
+	}
+	for !l.hasNext() {
+		if l.latest.Ended {
+			return errEnded
 		}
-		// Restart at the live edge if we have fallen out of the window or the numbering has been reset. A playlist that
-		// is only slightly older than the previous one comes from a cache.
-		if l.next < l.latest.First() || l.next > l.latest.Next()+holdBack {
+		if !proxy.Sleep(ctx, time.Until(l.reloadAt)) {
+			return ctx.Err()
+		}
+		if err := l.retry(ctx, holdBack*l.latest.Target, l.load); err != nil {
+			if !l.isOptional || ctx.Err() != nil {
+				return fmt.Errorf("playlist: %w", err)
+			}
+			l.reloadAt = time.Now().Add(max(l.latest.Target/2, retryInterval))
+		}
+		if l.next < l.latest.First() || l.isRenumbered(l.next) {
 			l.next = l.startSequence()
 		}
 	}
-	return errEnded
+	return nil
 }
 
-// fetchWithRetry retries fetchSegment for one target duration.
+// refresh tries once to reload a playlist that lists the next segment, and reports whether the server sent one. It
+// keeps the old playlist if the new one lacks that segment, which stays available for a while (RFC 8216 §6.2.2).
+func (l *playlistFollower) refresh(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, max(l.latest.Target, time.Second))
+	defer cancel()
+	h, u := l.latest, l.currentURL
+	if l.load(ctx) != nil {
+		l.reloadAt = time.Now().Add(h.Target / 2)
+		return false
+	}
+	if l.next < l.latest.First() || l.next >= l.latest.Next() {
+		l.latest, l.currentURL = h, u
+	}
+	return true
+}
+
+// fetchWithRetry retries fetchSegment for one target duration. If the segment or its key is refused or gone, a token in
+// its URL may have expired, so the playlist is reloaded once.
 func (l *playlistFollower) fetchWithRetry(ctx context.Context) (s *segment, err error) {
+	isRefreshed := false
 	err = l.retry(ctx, l.latest.Target, func(ctx context.Context) (err error) {
-		s, err = l.fetchSegment(ctx)
+		if s, err = l.fetchSegment(ctx); err == nil || isRefreshed {
+			return err
+		}
+		if reason := proxy.Refused(err).Reason; reason == proxy.OriginRefused || reason == proxy.NotFound {
+			l.isExpired, isRefreshed = reason == proxy.OriginRefused, true
+			if !l.refresh(ctx) {
+				l.refresh(ctx) // from the other URL; see load
+			}
+		}
 		return err
 	})
 	return s, err

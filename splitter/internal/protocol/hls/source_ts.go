@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -43,22 +44,57 @@ var Format = fetch.Format{
 	},
 }
 
-// openPlaylist opens a live HLS playlist as a source. It downloads the first segment, whose container format determines
-// the type of the source.
+// maxVariantTries is how many variants of a multivariant playlist are tried before the source fails to open.
+const maxVariantTries = 4
+
+// openPlaylist opens a live HLS playlist as a source. Of a multivariant playlist, it opens the best variant that works.
 func openPlaylist(
 	ctx context.Context, l *playlistFollower, end context.CancelFunc, res *http.Response, body io.Reader,
 ) (live.Source, error) {
-	if err := l.read(res, body); err != nil {
+	h, err := readPlaylist(res, body, nil)
+	if err != nil {
 		return nil, err
 	}
-	l.configuredURL = fetch.OriginalURL(res.Request)
-	var audio *playlistFollower
-	if l.latest.Multivariant {
-		var err error
-		if audio, err = l.selectVariant(ctx); err != nil {
-			return nil, err
-		}
+	if l.sourceURL = fetch.OriginalURL(res.Request); !h.Multivariant && len(h.Segments) > 0 {
+		l.setPlaylist(h, res.Request.URL, time.Now())
+		return openMedia(ctx, l, nil, end)
 	}
+	variants := rankVariants(h)
+	for rank, v := range variants[:min(len(variants), maxVariantTries)] {
+		if codecScore(v.Codecs) < min(codecScore(variants[0].Codecs), scoreVideoOnly) {
+			break // a fault of the video must not turn the channel into radio
+		}
+		s, why := l.openVariant(ctx, h, res.Request.URL, rank, end)
+		if why == nil || ctx.Err() != nil {
+			return s, why
+		}
+		err = cmp.Or(err, why)
+	}
+	return nil, cmp.Or(err, errNoSegments)
+}
+
+// openVariant opens the variant of a given rank in the multivariant playlist h, which was found at base.
+func (l *playlistFollower) openVariant(
+	ctx context.Context, h *playlist.HLS, base *url.URL, rank int, end context.CancelFunc,
+) (live.Source, error) {
+	main, err := l.forChild(h, base, func(h *playlist.HLS) string { return variantAt(h, rank).URI })
+	if err == nil {
+		err = main.load(ctx)
+	}
+	var audio *playlistFollower
+	audioURI := func(h *playlist.HLS) string { return h.AudioURI(variantAt(h, rank)) }
+	if err == nil && audioURI(h) != "" {
+		audio, err = l.forChild(h, base, audioURI)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return openMedia(ctx, main, audio, end)
+}
+
+// openMedia downloads the first segment of a media playlist, whose container format determines the type of the source.
+// audio follows a separate audio rendition, and may be nil.
+func openMedia(ctx context.Context, l, audio *playlistFollower, end context.CancelFunc) (live.Source, error) {
 	first, err := l.firstSegment(ctx, l.startSequence())
 	if err != nil {
 		return nil, err
@@ -122,11 +158,17 @@ func (r *tsSource) Run(ctx context.Context, to live.Sink) error {
 	}
 	first := r.first
 	r.first = nil
+	next := first.next
 	err := r.forEachSegment(ctx, first, func(s *segment) error {
-		due.PID = tsrtp.UnknownPID
+		if s != first && (s.discontinuity || s.next != next+1) {
+			r.Discontinuity(to)
+			due = tsrtp.Pacer{MaxWait: tsrtp.MaxGap}
+		}
+		due.PID, next = tsrtp.UnknownPID, s.next
 		for b := range slices.Chunk(s.data, chunkSize) {
 			align.Align(b, emit)
 		}
+		r.Flush(time.Now(), to)
 		return cmp.Or(ctx.Err(), r.Err)
 	})
 	return cmp.Or(ctx.Err(), err)
@@ -135,6 +177,7 @@ func (r *tsSource) Run(ctx context.Context, to live.Sink) error {
 // Close implements live.Source.
 func (r *tsSource) Close() { r.cancel() }
 
+// Peek implements tsrtp.TSSource.
 func (r *tsSource) Peek(_ context.Context, show func([]byte) bool) error {
 	(&tsrtp.PacketAligner{}).Align(r.first.data, func(ts []byte) { show(ts) })
 	return nil
