@@ -10,13 +10,15 @@ import (
 
 	"github.com/bluenviron/gortsplib/v4"
 	"go.uber.org/zap"
+
+	"weir/proxy/udp"
 )
 
 // An originInstance simulates one origin process, from binding its sockets until its connections have ended. Each
 // Revive creates a new one.
 type originInstance struct {
 	rtsp, http *listener // http is nil without Options.HTTP
-	udp        *udpPair  // nil without UDP
+	udp        *udp.Pair // nil without UDP
 	server     *gortsplib.Server
 	streams    []*stream
 	handler    *rtspHandler
@@ -47,9 +49,9 @@ func newInstance(o *Origin) (*originInstance, error) {
 		WriteQueueSize:           4096, // large, so that a busy machine drops no packets
 	}
 	if l.udp != nil {
-		l.server.UDPRTPAddress = l.udp[0].LocalAddr().String()
-		l.server.UDPRTCPAddress = l.udp[1].LocalAddr().String()
-		l.server.ListenPacket = l.udp.listen
+		l.server.UDPRTPAddress = l.udp.RTP.LocalAddr().String()
+		l.server.UDPRTCPAddress = l.udp.RTCP.LocalAddr().String()
+		l.server.ListenPacket = l.listenPacket
 	}
 	return l, nil
 }
@@ -68,9 +70,17 @@ func (i *originInstance) bind(o *Origin) (err error) {
 		i.http.muted = &o.faults.muted
 	}
 	if o.opt.UDP {
-		i.udp, err = listenPair(i.rtsp.Addr().(*net.TCPAddr).IP)
+		i.udp, err = udp.Listen(net.UDPAddr{IP: i.rtsp.Addr().(*net.TCPAddr).IP})
 	}
 	return err
+}
+
+// listenPacket is gortsplib's ListenPacket hook. It returns the socket that is already bound to addr.
+func (i *originInstance) listenPacket(_, addr string) (net.PacketConn, error) {
+	if addr == i.server.UDPRTCPAddress {
+		return i.udp.RTCP, nil
+	}
+	return i.udp.RTP, nil
 }
 
 // listen is gortsplib's Listen hook. It creates the streams, which need a partly started server and must exist before
@@ -150,9 +160,7 @@ func (i *originInstance) closeListeners() {
 			s.Close()
 		}
 	}
-	if i.udp != nil {
-		i.udp.close()
-	}
+	i.udp.Close()
 }
 
 // kill resets all connections and then closes the listeners.

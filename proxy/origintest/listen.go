@@ -2,8 +2,6 @@ package origintest
 
 import (
 	"crypto/tls"
-	"errors"
-	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -115,54 +113,4 @@ func (c *conn) Close() error {
 	delete(c.l.conns, c)
 	c.l.mu.Unlock()
 	return c.Conn.Close()
-}
-
-// A udpPair is the RTP and RTCP sockets, on an even port and the next (RFC 3550 §11).
-type udpPair [2]*net.UDPConn
-
-// listenPair binds a free port pair.
-func listenPair(ip net.IP) (*udpPair, error) {
-	var last error
-	for range 100 {
-		p, err := tryPair(ip)
-		if err == nil {
-			return p, nil
-		}
-		last = err
-	}
-	return nil, fmt.Errorf("find a pair of UDP ports: %w", last)
-}
-
-func tryPair(ip net.IP) (*udpPair, error) {
-	rtp, err := net.ListenUDP("udp", &net.UDPAddr{IP: ip})
-	if err != nil {
-		return nil, err
-	}
-	port := rtp.LocalAddr().(*net.UDPAddr).Port
-	if port%2 != 0 {
-		rtp.Close()
-		return nil, errors.New("odd port")
-	}
-	rtcp, err := net.ListenUDP("udp", &net.UDPAddr{IP: ip, Port: port + 1})
-	if err != nil {
-		rtp.Close()
-		return nil, err
-	}
-	return &udpPair{rtp, rtcp}, nil
-}
-
-// listen is gortsplib's ListenPacket hook. It returns the socket that is bound to addr.
-func (p *udpPair) listen(_, addr string) (net.PacketConn, error) {
-	for _, c := range p {
-		if c.LocalAddr().String() == addr {
-			return c, nil
-		}
-	}
-	return nil, fmt.Errorf("listen on %s: not bound", addr)
-}
-
-func (p *udpPair) close() {
-	for _, c := range p {
-		c.Close()
-	}
 }

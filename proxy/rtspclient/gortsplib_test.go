@@ -16,6 +16,8 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/liberrors"
 	"github.com/pion/rtcp"
 	"github.com/pion/rtp"
+
+	"weir/proxy/udp"
 )
 
 // A realServer is a gortsplib server with one live stream, /cam, of video and audio.
@@ -72,10 +74,11 @@ func newRealServer(t *testing.T, change func(*realServer)) *realServer {
 // newServer binds the UDP ports first, because gortsplib needs their numbers in advance.
 func (l *realServer) newServer(t *testing.T) *gortsplib.Server {
 	t.Helper()
-	even, odd, err := listenPair(net.IPv4(127, 0, 0, 1), "")
+	pair, err := udp.Listen(net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
+	even, odd := pair.RTP, pair.RTCP
 	socks := map[string]net.PacketConn{even.LocalAddr().String(): even, odd.LocalAddr().String(): odd}
 	return &gortsplib.Server{
 		Handler: l, RTSPAddress: "127.0.0.1:0", DisableRTCPSenderReports: true, WriteQueueSize: 4096,

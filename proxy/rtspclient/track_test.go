@@ -13,6 +13,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/proxy/udp"
 	"weir/proxy/wire"
 )
 
@@ -143,11 +144,12 @@ func TestReadingAllocatesNothing(t *testing.T) {
 // datagramLoop returns a function that sends one RTP packet over loopback UDP and has a Client read it.
 func datagramLoop(t testing.TB) (next func()) {
 	v := endlessClient()
-	sock, other, err := listenPair(net.IPv4(127, 0, 0, 1), "")
+	pair, err := udp.Listen(net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { sock.Close(); other.Close() })
+	t.Cleanup(pair.Close)
+	sock, other := pair.RTP, pair.RTCP
 	tr, handle := v.tracks[0], v.handleRTP
 	tr.udp.peer = netip.MustParseAddr("127.0.0.1")
 	to, pkt, buf := sock.LocalAddr().(*net.UDPAddr).AddrPort(), append(packet(0), make([]byte, 1200)...),

@@ -1,16 +1,12 @@
 package rtspclient
 
 import (
-	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 
 	"weir/proxy/rtp"
 	"weir/proxy/udp"
 )
-
-const pairTries = 100
 
 // A udpPair holds the RTP and RTCP sockets of a track, and the server's addresses.
 type udpPair struct {
@@ -20,38 +16,15 @@ type udpPair struct {
 }
 
 // listen binds the port pair on the local address of conn.
-func (p *udpPair) listen(conn net.Conn) (err error) {
+func (p *udpPair) listen(conn net.Conn) error {
 	local := conn.LocalAddr().(*net.TCPAddr)
-	p.rtp, p.rtcp, err = listenPair(local.IP, local.Zone)
+	pair, err := udp.Listen(net.UDPAddr{IP: local.IP, Zone: local.Zone})
 	if err != nil {
 		return err
 	}
+	p.rtp, p.rtcp = pair.RTP, pair.RTCP
 	udp.SetReceiveBuffer(p.rtp, udp.BufferSize)
 	return nil
-}
-
-// listenPair binds an even port and the next one (RFC 3550 §11).
-func listenPair(ip net.IP, zone string) (even, odd *net.UDPConn, err error) {
-	listen := func(port int) (*net.UDPConn, error) {
-		return net.ListenUDP("udp", &net.UDPAddr{IP: ip, Port: port, Zone: zone})
-	}
-	for range pairTries {
-		a, err := listen(0)
-		if err != nil {
-			return nil, nil, fmt.Errorf("bind UDP: %w", err)
-		}
-		port := portOf(a)
-		b, err := listen(port ^ 1)
-		switch {
-		case err != nil:
-			a.Close() // the adjacent port is in use; try again
-		case port%2 == 0:
-			return a, b, nil
-		default:
-			return b, a, nil
-		}
-	}
-	return nil, nil, errors.New("bind UDP: no free pair of ports")
 }
 
 func portOf(c *net.UDPConn) int { return c.LocalAddr().(*net.UDPAddr).Port }

@@ -23,6 +23,9 @@ const (
 	spareBuffer  = BufferSize / spareSockets
 )
 
+// pairTries is how many random ports Listen tries for a free pair. Half of them are odd.
+const pairTries = 100
+
 // A Pair is an even port for RTP and the next one for RTCP. Both fields may refer to the same socket.
 type Pair struct {
 	RTP, RTCP *net.UDPConn
@@ -41,7 +44,7 @@ func Listen(addr net.UDPAddr) (*Pair, error) { return ListenIn(nil, addr) }
 func ListenIn(inherited *inherit.State, addr net.UDPAddr) (*Pair, error) {
 	for try := 0; ; try++ {
 		p, err := listenPair(inherited, addr)
-		if err == nil || addr.Port != 0 || try == 20 {
+		if err == nil || addr.Port != 0 || try == pairTries {
 			return p, err
 		}
 	}
