@@ -3,6 +3,8 @@ package credentials
 import (
 	"errors"
 	"strings"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 // maxDigest is the maximum size of a Digest Authorization header in bytes.
@@ -76,7 +78,7 @@ func parseDigest(s string) (digestHeader, error) {
 func parseDigestParam(s string) (name, value, rest string, ok bool) {
 	name, s, ok = strings.Cut(s, "=")
 	name = strings.ToLower(strings.TrimRight(name, " \t"))
-	if !ok || !isToken(name) {
+	if !ok || !httpguts.ValidHeaderFieldName(name) {
 		return "", "", "", false
 	}
 	s = strings.TrimLeft(s, " \t")
@@ -88,7 +90,7 @@ func parseDigestParam(s string) (name, value, rest string, ok bool) {
 	if i < 0 {
 		i = len(s)
 	}
-	return name, s[:i], s[i:], isToken(s[:i])
+	return name, s[:i], s[i:], httpguts.ValidHeaderFieldName(s[:i])
 }
 
 // parseQuoted parses a quoted string after its opening quote, and removes backslash escapes.
@@ -107,15 +109,4 @@ func parseQuoted(s string) (value, rest string, ok bool) {
 		b.WriteByte(s[i])
 	}
 	return "", "", false
-}
-
-func isToken(s string) bool {
-	const marks = "!#$%&'*+-.^_`|~"
-	for i := range len(s) {
-		c := s[i]
-		if (c < '0' || c > '9') && (c|0x20 < 'a' || c|0x20 > 'z') && strings.IndexByte(marks, c) < 0 {
-			return false
-		}
-	}
-	return s != ""
 }

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/net/http/httpguts"
+
 	"weir/passthrough/health"
 	"weir/proxy"
 )
@@ -247,7 +249,7 @@ func (c *originConfig) addHeader(value string) error {
 	switch {
 	case !c.isHTTP():
 		return errors.New("only for http:// and https://")
-	case !ok || !isToken(name) || strings.ContainsFunc(content, isControl):
+	case !ok || !httpguts.ValidHeaderFieldName(name) || strings.ContainsFunc(content, isControl):
 		return errors.New("must be Name: value")
 	case slices.Contains(hopByHopHeaders, name):
 		return errors.New("hop-by-hop headers cannot be set")
@@ -260,13 +262,6 @@ func (c *originConfig) addHeader(value string) error {
 }
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
-
-// isToken reports whether s is a token as defined in RFC 9110 §5.6.2.
-func isToken(s string) bool {
-	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return r <= ' ' || r >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r)
-	})
-}
 
 func (c *originConfig) setProbe(value string) error {
 	if value == "off" {

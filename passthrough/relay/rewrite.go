@@ -1,9 +1,11 @@
 package relay
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
+	"weir/proxy/forward"
 	"weir/proxy/rtsp"
 	"weir/proxy/wire"
 )
@@ -131,17 +133,9 @@ func isForeignURL(s string) bool {
 	return !ok && absolute && !strings.ContainsAny(scheme, "/?#")
 }
 
-// isLoop reports whether the request has already passed through the edge with this ID. The second word of each Via
-// entry names the proxy (RFC 2068 §14.44).
+// isLoop reports whether the request has already passed through the edge with this ID (RFC 2068 §14.44).
 func isLoop(h wire.Header, id string) bool {
-	for _, v := range h.Values("Via") {
-		for hop := range strings.SplitSeq(v, ",") {
-			if f := strings.Fields(hop); len(f) > 1 && f[1] == id {
-				return true
-			}
-		}
-	}
-	return false
+	return forward.IsLoop(http.Header{"Via": h.Values("Via")}, id)
 }
 
 // unsupportedOptions returns the option tags in Proxy-Require (RFC 2326 §12.27). The relay supports none, as none has

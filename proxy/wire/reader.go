@@ -8,6 +8,8 @@ import (
 	"io"
 	"strconv"
 	"strings"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 // Size limits of one message, in bytes.
@@ -276,15 +278,8 @@ func (r *Reader) readBytes(n uint64) ([]byte, error) {
 
 func trim(b []byte) string { return strings.Trim(string(b), " \t") }
 
-// isToken reports whether s is a token (RFC 2326 §15.1): visible ASCII without separators.
-func isToken(s string) bool {
-	for _, c := range []byte(s) {
-		if c <= ' ' || c >= 0x7f || strings.IndexByte(`()<>@,;:\"/[]?={}`, c) >= 0 {
-			return false
-		}
-	}
-	return s != ""
-}
+// isToken reports whether s is a token (RFC 2326 §15.1), which RTSP defines as HTTP does.
+func isToken(s string) bool { return httpguts.ValidHeaderFieldName(s) }
 
 func noEOF(err error) error {
 	if err == io.EOF {
