@@ -152,7 +152,7 @@ func parseInterleaved(header string, offered [2]int) *transportSpec {
 		if !t.TCP {
 			continue
 		}
-		if t.Channels == noChannels {
+		if t.Channels == rtsp.NoPair {
 			t.Channels = offered
 		}
 		return &t

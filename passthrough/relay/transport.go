@@ -14,8 +14,6 @@ import (
 // A transportSpec is one entry of a Transport header.
 type transportSpec struct{ rtsp.Transport }
 
-var noChannels = rtsp.NoPair
-
 // parseTransports returns the well-formed entries of a Transport header, in order of preference.
 func parseTransports(value string) (all []transportSpec) {
 	for _, t := range rtsp.ParseTransports(value) {
@@ -30,7 +28,7 @@ func parseTransports(value string) (all []transportSpec) {
 // true. The error is a *proxy.Refusal.
 func chooseTransport(value string, viewer netip.Addr, udp bool) (transportSpec, error) {
 	for _, t := range parseTransports(value) {
-		if t.isUnicastTo(viewer) && (t.TCP || udp && t.Ports != noChannels) {
+		if t.isUnicastTo(viewer) && (t.TCP || udp && t.Ports != rtsp.NoPair) {
 			return t, nil
 		}
 	}
@@ -69,12 +67,9 @@ func (t transportSpec) responseUDP(origin transportSpec, server [2]int) string {
 
 // ssrc returns the ssrc parameter (RFC 2326 §12.39), or 0 if it is absent.
 func (t *transportSpec) ssrc() uint32 {
-	for _, p := range t.Kept {
-		if name, v, _ := strings.Cut(p, "="); strings.EqualFold(strings.TrimSpace(name), "ssrc") {
-			n, err := strconv.ParseUint(strings.Trim(v, " \t\""), 16, 32)
-			if err == nil {
-				return uint32(n)
-			}
+	for name, v := range wire.Params(strings.Join(t.Kept, ";")) {
+		if n, err := strconv.ParseUint(v, 16, 32); name == "ssrc" && err == nil {
+			return uint32(n)
 		}
 	}
 	return 0

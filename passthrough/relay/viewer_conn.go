@@ -446,7 +446,7 @@ func claimPair(used *[256]bool, want [2]int) ([2]int, bool) {
 	}
 	for n := 0; !ok(want); n += 2 {
 		if n > 254 {
-			return noChannels, false
+			return rtsp.NoPair, false
 		}
 		want = [2]int{n, n + 1}
 	}

@@ -72,8 +72,8 @@ func PlayPosition(req *wire.Request, duration time.Duration) (time.Duration, err
 // parseNPT parses a normal play time such as "12.5" or "1:02:12.5".
 func parseNPT(s string) (time.Duration, error) {
 	var all float64
-	for header := range strings.SplitSeq(s, ":") {
-		n, err := strconv.ParseFloat(header, 64)
+	for field := range strings.SplitSeq(s, ":") {
+		n, err := strconv.ParseFloat(field, 64)
 		if all = 60*all + n; err != nil || !(n >= 0 && all < 1e7) {
 			return 0, errRange
 		}

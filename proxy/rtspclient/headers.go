@@ -42,7 +42,10 @@ func parseTransport(s string) (t setupTransportParams) {
 				t.source = a.Unmap()
 			}
 		case "ssrc":
-			t.ssrc = parseUint32(v, 16)
+			t.ssrc = nil
+			if n, err := strconv.ParseUint(v, 16, 32); err == nil {
+				t.ssrc = new(uint32(n))
+			}
 		}
 	}
 	return t
@@ -60,16 +63,6 @@ func parsePair(s string, limit uint64, none int) (a, b int) {
 		return int(n)
 	}
 	return read(first), read(second)
-}
-
-// parseUint32 returns nil if s is not an unsigned 32-bit number.
-func parseUint32(s string, base int) *uint32 {
-	n, err := strconv.ParseUint(s, base, 32)
-	if err != nil {
-		return nil
-	}
-	u := uint32(n)
-	return &u
 }
 
 // rtpInfos parses the RTP-Info header. It tolerates a missing "url=" at the start, and unknown parameters after a URL.
