@@ -127,12 +127,7 @@ func (p *policyTask) switchTo(ctx context.Context, wg *sync.WaitGroup, component
 }
 
 func stopLater(ctx context.Context, stop func()) {
-	t := time.NewTimer(policyGracePeriod)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
+	proxy.Sleep(ctx, policyGracePeriod)
 	stop()
 }
 

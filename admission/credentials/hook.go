@@ -220,12 +220,10 @@ func (h *authHook) acquire() bool {
 		return true
 	default:
 	}
-	limit := time.NewTimer(h.timeout)
-	defer limit.Stop()
 	select {
 	case h.inFlight <- struct{}{}:
 		return true
-	case <-limit.C:
+	case <-time.After(h.timeout):
 		return false
 	}
 }

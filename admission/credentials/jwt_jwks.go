@@ -112,12 +112,10 @@ func (f *jwksFetcher) run(ctx context.Context) {
 }
 
 func (f *jwksFetcher) sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-ctx.Done():
 	case <-f.wake:
-	case <-t.C:
+	case <-time.After(d):
 	}
 }
 
@@ -164,13 +162,11 @@ func (f *jwksFetcher) refresh() bool {
 	if done == nil {
 		return false
 	}
-	timer := time.NewTimer(jwksWaitTimeout)
-	defer timer.Stop()
 	select {
 	case <-done:
 		return true
 	case <-f.ended:
-	case <-timer.C:
+	case <-time.After(jwksWaitTimeout):
 	}
 	return false
 }

@@ -62,12 +62,10 @@ func (h *passwordHashLimiter) wait(ctx context.Context, from netip.Addr) error {
 		return err
 	}
 	defer h.dequeue(addresses.Client(from))
-	limit := time.NewTimer(maxWait)
-	defer limit.Stop()
 	select {
 	case h.slots <- struct{}{}:
 		return nil
-	case <-limit.C:
+	case <-time.After(maxWait):
 		return refuseBusy("password check timed out in the queue")
 	case <-ctx.Done():
 		return errCanceled

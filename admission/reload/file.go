@@ -68,15 +68,8 @@ func (f *File[T]) Watch(ctx context.Context) {
 	if f == nil {
 		return
 	}
-	tick := time.NewTicker(PollInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			f.poll()
-		}
+	for proxy.Sleep(ctx, PollInterval) {
+		f.poll()
 	}
 }
 

@@ -118,13 +118,11 @@ func (b *Balancer) recordDelivery(o *origin) {
 
 // waitForProbe waits for d or until a probe is requested. It returns false if ctx ended.
 func (o *origin) waitForProbe(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-ctx.Done():
 		return false
 	case <-o.wake:
-	case <-t.C:
+	case <-time.After(d):
 	}
 	return true
 }

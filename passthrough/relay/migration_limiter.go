@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"weir/proxy"
 )
 
 const (
@@ -33,12 +35,7 @@ type originSemaphore struct {
 func (l *migrationLimiter) acquire(ctx context.Context, name string) (leave func(), err error) {
 	sem, ahead := l.ref(name)
 	if ahead >= maxMigrations {
-		jitter := time.NewTimer(rand.N(min(maxJitter, time.Duration(ahead)*time.Millisecond)))
-		defer jitter.Stop()
-		select {
-		case <-jitter.C:
-		case <-ctx.Done():
-		}
+		proxy.Sleep(ctx, rand.N(min(maxJitter, time.Duration(ahead)*time.Millisecond)))
 	}
 	select {
 	case sem.tokens <- struct{}{}:

@@ -213,12 +213,10 @@ func (uc *upstreamConn) close() {
 	for _, s := range uc.listSessions() {
 		uc.teardown(s)
 	}
-	t := time.NewTimer(uc.relay.timeouts.teardown)
-	defer t.Stop()
 	select {
 	case <-uc.teardownsDone():
 	case <-uc.done:
-	case <-t.C:
+	case <-time.After(uc.relay.timeouts.teardown):
 	}
 	uc.fail(errClosed)
 	<-uc.done

@@ -134,15 +134,8 @@ func (s *certStore) watch(ctx context.Context) {
 		defer func() { <-renewerDone }()
 		go func() { defer close(renewerDone); s.renewLoop(ctx) }()
 	}
-	tick := time.NewTicker(certPollInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			s.reloadIfChanged()
-		}
+	for proxy.Sleep(ctx, certPollInterval) {
+		s.reloadIfChanged()
 	}
 }
 

@@ -116,10 +116,8 @@ func (f *Front) drainViewers(ctx context.Context, span time.Duration) {
 
 // sleepUnless sleeps for d and returns true, or returns false as soon as done is closed.
 func sleepUnless(d time.Duration, done <-chan struct{}) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	case <-done:
 		return false

@@ -109,10 +109,8 @@ func (c *Client) teardown(ctx context.Context) {
 // awaitLatePackets waits up to byeDelay after an RTCP BYE, because RTP packets that were sent before the BYE may arrive
 // after it.
 func (c *Client) awaitLatePackets(ctx context.Context) {
-	t := time.NewTimer(byeDelay)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(byeDelay):
 	case <-ctx.Done():
 	case <-c.conn.dead:
 	}

@@ -67,15 +67,10 @@ func (l *RateLimiter) Wait(ctx context.Context, n int) error {
 		l.next = now
 	}
 	l.next = l.next.Add(time.Duration(float64(n) * 8 / float64(l.Rate) * float64(time.Second)))
-	t := time.NewTimer(l.next.Sub(now))
+	wait := l.next.Sub(now)
 	l.mu.Unlock()
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	proxy.Sleep(ctx, wait)
+	return context.Cause(ctx)
 }
 
 // IsPlaylist reports whether a response with this Content-Type and URL path is an HLS playlist.

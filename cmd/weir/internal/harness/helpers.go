@@ -23,6 +23,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/proxy"
 )
 
 // Tail returns the last 2,000 bytes of s, for quoting a log in a failure message.
@@ -37,16 +39,7 @@ func ReportErrors(t testing.TB, problems []string) {
 }
 
 // SleepUntil sleeps until the time at. It returns false if ctx is done first.
-func SleepUntil(ctx context.Context, at time.Time) bool {
-	timer := time.NewTimer(time.Until(at))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func SleepUntil(ctx context.Context, at time.Time) bool { return proxy.Sleep(ctx, time.Until(at)) }
 
 // Connect returns nil if addr accepts a TCP connection within a second.
 func Connect(addr string) error {
