@@ -67,19 +67,19 @@ func ServeSilentRadio(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "audio/mpeg")
 	w.Header().Set("Icy-Name", "Silence")
 	const second = 38 // MP3 frames
-	assets := r.Header.Get("Icy-Metadata") == "1"
-	if assets {
+	hasTitles := r.Header.Get("Icy-Metadata") == "1"
+	if hasTitles {
 		w.Header().Set("Icy-Metaint", strconv.Itoa(second*len(frame)))
 	}
 	tick := time.NewTicker(26 * time.Millisecond)
 	defer tick.Stop()
 	for n := 1; r.Context().Err() == nil; n++ {
 		w.Write(frame) //nolint:errcheck // the loop ends with the request
-		if assets && n%second == 0 {
-			asset := make([]byte, 1+32)
-			asset[0] = 2
-			copy(asset[1:], fmt.Sprintf("StreamTitle='Silence %d';", n/second))
-			w.Write(asset) //nolint:errcheck // the client sees the failure
+		if hasTitles && n%second == 0 {
+			title := make([]byte, 1+32)
+			title[0] = 2
+			copy(title[1:], fmt.Sprintf("StreamTitle='Silence %d';", n/second))
+			w.Write(title) //nolint:errcheck // the client sees the failure
 		}
 		if n > 100 { // the first 100 frames are the initial burst
 			w.(http.Flusher).Flush() //nolint:errcheck // the client sees the failure

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -94,15 +95,15 @@ func (o *CountingOrigin) Requests(is func(request string) bool) map[string]int {
 // WantEachOnce checks that no matching request was made twice, and returns the number of distinct ones.
 func (o *CountingOrigin) WantEachOnce(t testing.TB, kind string, is func(request string) bool) int {
 	t.Helper()
-	request := o.Requests(is)
+	requests := o.Requests(is)
 	var problems []string
-	for what, n := range request {
+	for what, n := range requests {
 		if n != 1 && !*Direct {
 			problems = append(problems, fmt.Sprintf("%s %s: %d requests at the origin, want 1", kind, what, n))
 		}
 	}
 	ReportErrors(t, problems)
-	return len(request)
+	return len(requests)
 }
 
 // Total returns the number of requests for path, with any query.
@@ -119,12 +120,7 @@ func (o *CountingOrigin) Total(path string) (n int) {
 func (o *CountingOrigin) HasSent(path string, body BodyHash) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, h := range o.bodies[path] {
-		if h == body {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(o.bodies[path], body)
 }
 
 // WantNoViewerData checks that no token or Origin header has reached the origin.
