@@ -21,7 +21,7 @@
 //     broadcast.go distinguishes continuous streams from files.
 //   - An object is metadata (meta.go) and a body, which package store keeps in chunks. storage.go connects the two
 //     packages, and fill_slice.go fetches missing ranges.
-//   - Idle objects on disk are reduced to stubs (object_unload.go). purge_bans.go applies purges to those.
+//   - Idle objects on disk are reduced to stubs (object_unload.go). purge_deferred.go applies purges to those.
 //   - live.go uses each fetched playlist to prefetch segments and to detect encoder restarts. object_gzip.go compresses
 //     long playlists.
 //   - Package purge provides the admin API and sends purges to other edges. purge.go applies them.
@@ -34,9 +34,9 @@
 // sixteenth of that (at least 4 MiB) on the Go heap. A key has at most 32 variants, a playlist 4 MiB, and a request 16
 // ranges. A response larger than an eighth of the RAM tier is not stored unless it can be fetched in slices.
 //
-// Lock order: an object; then the purge state, the ban list, the task group or a table shard; then the other locks of
-// package store. At most one lock of each kind is held, objects included. The locks of packages media and purge are
-// held alone. No lock is held over I/O.
+// Lock order: an object; then the purge state, the deferred purges, the task group or a table shard; then the other
+// locks of package store. At most one lock of each kind is held, objects included. The locks of packages media and
+// purge are held alone. No lock is held over I/O.
 package cache
 
 import (
@@ -125,7 +125,7 @@ func (c *Cache) openDisk() (err error) {
 	if c.store.tiers.Disk, err = store.OpenDisk(c.diskOptions()); err != nil {
 		return fmt.Errorf("-cache.dir: %w", err)
 	}
-	if c.purges.bans, err = loadBanList(c, filepath.Join(c.store.tiers.Disk.Dir(), "purges")); err != nil {
+	if c.purges.deferred, err = loadDeferredPurges(c, filepath.Join(c.store.tiers.Disk.Dir(), "purges")); err != nil {
 		c.store.tiers.Disk.ReportError(fmt.Errorf("load pending purges: %w", err))
 	}
 	return nil
@@ -149,7 +149,7 @@ func (c *Cache) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	if c.store.tiers.Disk != nil {
 		wg.Go(func() { c.store.runDisk(c.onDiskChunk, c.log) })
-		wg.Go(func() { c.purges.bans.run(c.store.diskLease.ctx) })
+		wg.Go(func() { c.purges.deferred.run(c.store.diskLease.ctx) })
 	}
 	c.maintain(ctx)
 	c.background.stop()
@@ -202,8 +202,8 @@ func (c *Cache) Ready() error {
 // delay it. It skips the locks of individual objects.
 func (c *Cache) Ping() {
 	locks := []sync.Locker{&c.background.mu, &c.purges.mu}
-	if c.purges.bans != nil {
-		locks = append(locks, &c.purges.bans.mu)
+	if c.purges.deferred != nil {
+		locks = append(locks, &c.purges.deferred.mu)
 	}
 	for i := range c.store.table.shards {
 		locks = append(locks, &c.store.table.shards[i].mu)
@@ -258,7 +258,7 @@ func (c *Cache) restore(m *objectMetadata) *object {
 		old.Invalidate()
 	}
 	c.purges.applyRecent(o, m)
-	c.applyBans(o, m)
+	c.applyDeferredPurges(o, m)
 	if o.IsInvalid() {
 		return nil
 	}

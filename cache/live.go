@@ -150,7 +150,7 @@ func (c *Cache) markStale(targets []keys.Target, host string, until time.Time) {
 		return
 	}
 	for dir := range dirs {
-		c.ban(purge.Order{Prefix: keys.EscapePath(dir), Soft: true, At: time.Now()})
+		c.deferPurge(purge.Order{Prefix: keys.EscapePath(dir), Soft: true, At: time.Now()})
 	}
 	c.store.table.each(func(o *object) bool { // one scan for all directories, because an MPD may have hundreds
 		if m := o.meta.Load(); m.Class == media.Segment && !m.Answered.After(until) && m.key().Host() == host &&

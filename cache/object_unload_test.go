@@ -155,7 +155,7 @@ func TestPurgeCoversStubs(t *testing.T) {
 	r.expect(r.get(pathOfStored(18)), 200, "new!", "fwd=stale")
 	r.expect(r.get(pathOfStored(9)), 200, "body", "; hit")
 	r.purge(purge.Order{Tag: "site"})
-	proxytest.WaitFor(t, "the stubs and the ban file are removed", func() bool {
+	proxytest.WaitFor(t, "the stubs and the purge file are removed", func() bool {
 		_, err := os.Stat(filepath.Join(dir, "purges"))
 		return r.store.tiers.Disk.NumStubs() == 0 && os.IsNotExist(err)
 	})
@@ -167,7 +167,7 @@ func TestBansSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	populateDisk(t, dir, 3)
 	c := &Cache{}
-	before, err := loadBanList(c, filepath.Join(dir, "purges"))
+	before, err := loadDeferredPurges(c, filepath.Join(dir, "purges"))
 	if err != nil {
 		t.Fatal(err)
 	}

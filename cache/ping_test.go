@@ -14,7 +14,7 @@ func TestPingBlocksOnHeldLock(t *testing.T) {
 	t.Parallel()
 	r := startCacheWithStubs(t, t.TempDir(), http.NotFound)
 	for name, l := range map[string]sync.Locker{
-		"table": &r.store.table.shards[7].mu, "background": &r.background.mu, "bans": &r.purges.bans.mu,
+		"table": &r.store.table.shards[7].mu, "background": &r.background.mu, "deferred purges": &r.purges.deferred.mu,
 	} {
 		l.Lock()
 		done := make(chan struct{})
@@ -29,17 +29,17 @@ func TestPingBlocksOnHeldLock(t *testing.T) {
 	}
 }
 
-func TestPingIgnoresSlowBanFile(t *testing.T) {
+func TestPingIgnoresSlowPurgeFile(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, serveText("x", "Cache-Control", "max-age=600"), func(o *Options) {
 			o.Dir, o.Disk = t.TempDir(), 16<<20
 		})
-		r.purges.bans.saving <- struct{}{} // as during a write that hangs
+		r.purges.deferred.saving <- struct{}{} // as during a write that hangs
 		go r.purge(purge.Order{Prefix: "/old/"})
 		synctest.Wait()
 		r.Ping()
 		r.expect(r.get("/a.txt"), 200, "x", "stored")
-		<-r.purges.bans.saving
+		<-r.purges.deferred.saving
 		synctest.Wait()
 	})
 }

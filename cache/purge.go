@@ -18,7 +18,7 @@ import (
 type purgeState struct {
 	handler     http.Handler // the admin API
 	broadcaster *purge.Broadcaster
-	bans        *deferredPurgeList // nil without a disk tier
+	deferred    *deferredPurgeList // nil without a disk tier
 	lastPurge   atomic.Int64       // Unix nanoseconds
 
 	mu     sync.Mutex
@@ -126,7 +126,7 @@ func (c *Cache) purge(p purge.Order) (n int) {
 	c.purges.lastPurge.Store(p.At.UnixNano())
 	matches := c.purgeMatcher(p)
 	c.purges.remember(purgeRule{p.At, p.Soft, matches})
-	c.ban(p)
+	c.deferPurge(p)
 	hit := func(o *object) bool {
 		if m := o.meta.Load(); m.Asked.Before(p.At) && matches(m) {
 			n++

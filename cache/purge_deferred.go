@@ -16,11 +16,11 @@ import (
 	"weir/proxy"
 )
 
-// A deferredPurgeList holds bans: purges that still apply to unloaded objects, whose stubs have no path or tags. Each
-// object is checked against the bans when it is loaded, so a purge takes effect immediately. A background sweep checks
-// all stubs and then removes the bans. They are saved in a file, so that a restart does not bring purged objects back.
+// A deferredPurgeList holds the purges that still apply to unloaded objects, whose stubs have no path or tags. Each
+// object is checked against them when it is loaded, so a purge takes effect immediately. A background sweep checks
+// all stubs and then empties the list. It is saved in a file, so that a restart does not bring purged objects back.
 //
-// Above maxPurges bans, prefixes are merged into wider ones, and finally tags into a purge of everything.
+// Above maxPurges entries, prefixes are merged into wider ones, and finally tags into a purge of everything.
 type deferredPurgeList struct {
 	c     *Cache
 	file  string
@@ -35,8 +35,9 @@ type deferredPurgeList struct {
 	sweepScheduled bool // a call of wakeLater is pending
 }
 
-// loadBanList reads the bans from file, which need not exist. The list is usable even if there is an error.
-func loadBanList(c *Cache, file string) (*deferredPurgeList, error) {
+// loadDeferredPurges reads the deferred purges from file, which need not exist. The list is usable even if there is an
+// error.
+func loadDeferredPurges(c *Cache, file string) (*deferredPurgeList, error) {
 	r := &deferredPurgeList{
 		c: c, file: file, added: make(chan struct{}, 1), saving: make(chan struct{}, 1),
 		log: purge.Log{Most: maxPurges},
@@ -109,8 +110,8 @@ func (r *deferredPurgeList) wakeLater() {
 	r.wake()
 }
 
-// save writes the current bans to the file, or removes the file if there are none. Concurrent calls run one at a time,
-// and each reads the bans only then, so the newest state is written last.
+// save writes the current deferred purges to the file, or removes the file if there are none. Concurrent calls run one
+// at a time, and each reads the deferred purges only then, so the newest state is written last.
 func (r *deferredPurgeList) save() error {
 	r.saving <- struct{}{}
 	defer func() { <-r.saving }()
@@ -123,7 +124,7 @@ func (r *deferredPurgeList) save() error {
 	return nil
 }
 
-// orders returns the bans, oldest first.
+// orders returns the deferred purges, oldest first.
 func (r *deferredPurgeList) orders() (orders []purge.Order) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -133,7 +134,7 @@ func (r *deferredPurgeList) orders() (orders []purge.Order) {
 	return orders
 }
 
-// matching returns the bans that apply to an object.
+// matching returns the deferred purges that apply to an object.
 func (r *deferredPurgeList) matching(m *objectMetadata) (all []purgeRule) {
 	for _, p := range *r.rules.Load() {
 		if m.Asked.Before(p.at) && p.matches(m) {
@@ -167,8 +168,8 @@ func (r *deferredPurgeList) run(ctx context.Context) {
 // because soft-purged objects stay in memory for a while.
 const sweepBatch = 2048
 
-// sweep applies the bans to all unloaded objects, and then removes those bans. It returns false if it could not check
-// every object.
+// sweep applies the deferred purges to all unloaded objects, and then removes them. It returns false if it could not
+// check every object.
 func (r *deferredPurgeList) sweep(ctx context.Context) bool {
 	defer proxy.Recover(r.c.log, proxy.ScopeFill, nil)
 	r.mu.Lock()
@@ -182,7 +183,7 @@ func (r *deferredPurgeList) sweep(ctx context.Context) bool {
 		if len(r.matching(m.(*objectMetadata))) == 0 {
 			return true
 		}
-		r.c.store.tiers.Disk.LoadStubs(m.Stored().Key) // loading applies the bans
+		r.c.store.tiers.Disk.LoadStubs(m.Stored().Key) // loading applies the deferred purges
 		if loaded++; loaded%sweepBatch == 0 {
 			proxy.Sleep(ctx, time.Second)
 		}
@@ -205,21 +206,21 @@ func (r *deferredPurgeList) drop(last uint64) {
 	r.rebuildRules()
 }
 
-// ban saves p in the deferredPurgeList, so that it also applies to objects that are only on disk. A purge by URL is not
-// saved if all its objects can be looked up directly by key.
-func (c *Cache) ban(p purge.Order) {
+// deferPurge saves p in the deferredPurgeList, so that it also applies to objects that are only on disk. A purge by URL
+// is not saved if all its objects can be looked up directly by key.
+func (c *Cache) deferPurge(p purge.Order) {
 	if c.store.tiers.Disk == nil || c.store.tiers.Disk.IsClosed() ||
 		p.URL != "" && !c.keys.Host && c.store.tiers.Disk.IsScanned() {
 		return
 	}
-	if err := c.purges.bans.add(p); err != nil {
+	if err := c.purges.deferred.add(p); err != nil {
 		c.store.tiers.Disk.ReportError(fmt.Errorf("save pending purges: %w", err))
 	}
 }
 
-// applyBans purges an object that was just loaded from disk if it matches a purge in the deferredPurgeList.
-func (c *Cache) applyBans(o *object, m *objectMetadata) {
-	for _, p := range c.purges.bans.matching(m) {
+// applyDeferredPurges purges an object that was just loaded from disk if it matches a purge in the deferredPurgeList.
+func (c *Cache) applyDeferredPurges(o *object, m *objectMetadata) {
+	for _, p := range c.purges.deferred.matching(m) {
 		c.metrics.purged.inc()
 		o.purge(p.soft)
 	}
@@ -230,5 +231,5 @@ func (c *Cache) applyBans(o *object, m *objectMetadata) {
 func (c *Cache) mustLoad(r store.Record) bool {
 	m := r.(*objectMetadata)
 	c.detectLegacy(m)
-	return len(c.purges.bans.matching(m)) > 0
+	return len(c.purges.deferred.matching(m)) > 0
 }
