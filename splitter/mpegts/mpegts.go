@@ -11,7 +11,8 @@
 //
 // Each burst has a send schedule on the PCR clock: packet i of n is due at At + i·Lasts/n. A sender that follows it
 // produces an accurate PCR; a TCP sender need not wait. The clock may stall or jump between bursts, as after a source
-// outage. A sender that delays packets or inserts Null packets corrects each PCR with Restamp.
+// outage. A sender that delays packets or inserts Null packets corrects each PCR with Restamp. The PCRs of a
+// Burst with IsPassthrough are on the clock of its source instead.
 //
 // A viewer starts at a PAT, a PMT and a keyframe with its parameter sets. Video is H.264, H.265 or MPEG-2. Audio is
 // AAC, MPEG audio, AC-3 or Opus; G.711 is converted to SMPTE 302M PCM, which TS players support. A flow that is already

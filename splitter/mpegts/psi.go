@@ -12,6 +12,9 @@ type psiParser struct {
 	programs []*program                // in PAT order
 	pat      [][]byte                  // the bodies of the PAT's sections, by section_number
 	sections map[uint16]*sectionBuffer // by PID
+
+	streamID   uint16 // transport_stream_id of the last PAT
+	patVersion byte   // its version_number
 }
 
 // A program is an entry of the PAT, with the content of its PMT.
@@ -76,6 +79,7 @@ func (t *psiParser) parseSections(pid uint16, b []byte) (changed bool) {
 		if section := b[:n]; n >= 12 && section[5]&1 != 0 && s.isIntact(section) { // current_next_indicator
 			switch body := section[8 : n-4]; {
 			case section[0] == 0 && pid == patPID:
+				t.streamID, t.patVersion = binary.BigEndian.Uint16(section[3:]), section[5]>>1&0x1f
 				changed = t.parsePAT(int(section[6]), int(section[7]), body) || changed
 			case section[0] == 2 && pid != patPID:
 				changed = t.parsePMT(pid, binary.BigEndian.Uint16(section[3:]), body) || changed

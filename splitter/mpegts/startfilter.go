@@ -21,6 +21,7 @@ type KeyframeGate struct {
 	held            map[uint16][]byte // packets of the newest PSI tables, by PID
 	heldSize        int               // bytes ever added to held
 	programPIDs     map[uint16]bool   // the PIDs of Program
+	emmPIDs         []uint16          // listed in the CAT; a descrambler needs them for any program
 	pat             pidWriter         // writes the single-program PAT
 	out             []byte
 	previousHadSets bool // Mark's previous frame had parameter sets but no random access flag
@@ -75,8 +76,14 @@ func (e *KeyframeGate) filterPacket(p []byte) error {
 		e.passPSI(pid, p)
 		return nil
 	}
-	if e.Program != 0 && pid >= firstProgramPID && !e.programPIDs[pid] {
+	if e.Program != 0 && pid >= firstProgramPID && !e.programPIDs[pid] && !slices.Contains(e.emmPIDs, pid) {
 		return nil
+	}
+	if pid == catPID && begins {
+		e.readCAT(data)
+	}
+	if isScrambled := p[3]&0x80 != 0; isScrambled && !e.open && e.hasOnlyProgram() {
+		e.release() // its keyframes cannot be found
 	}
 	if !e.open && begins && (rtp.MP2T.IsKey(p) || hasParameterSets(data)) {
 		if !e.psi.hasPMT() {
@@ -88,8 +95,31 @@ func (e *KeyframeGate) filterPacket(p []byte) error {
 	return nil
 }
 
-// firstProgramPID is the lowest PID that programs use. Lower PIDs carry tables about the whole stream.
-const firstProgramPID = 0x20
+const (
+	catPID = 1 // the conditional access table
+	// firstProgramPID is the lowest PID that programs use. Lower PIDs carry tables about the whole stream.
+	firstProgramPID = 0x20
+)
+
+// readCAT collects the EMM PIDs from the payload in which a CAT starts (§2.4.4.6). One packet has room for 29.
+func (e *KeyframeGate) readCAT(b []byte) {
+	if len(b) == 0 || len(b) < 13+int(b[0]) || b[1+int(b[0])] != 1 {
+		return
+	}
+	b = b[1+int(b[0]):]
+	end := 3 + int(binary.BigEndian.Uint16(b[1:])&0xfff) - 4 // before the CRC
+	e.emmPIDs = caPIDs(b[8:min(max(end, 8), len(b))])
+}
+
+// caPIDs returns the PIDs of the CA_descriptors in a descriptor loop (§2.6.16): ECMs in a PMT, and EMMs in the CAT.
+func caPIDs(b []byte) (pids []uint16) {
+	for ; len(b) >= 6; b = b[min(len(b), 2+int(b[1])):] {
+		if b[0] == 9 && b[1] >= 4 {
+			pids = append(pids, binary.BigEndian.Uint16(b[4:])&0x1fff)
+		}
+	}
+	return pids
+}
 
 // program returns the PAT entry of Program, or nil.
 func (e *KeyframeGate) program() *program {
@@ -101,7 +131,15 @@ func (e *KeyframeGate) program() *program {
 	return nil
 }
 
-// selectProgram collects the PMT, PCR and elementary PIDs of Program.
+// hasOnlyProgram reports whether a single program passes, and its PMT has arrived.
+func (e *KeyframeGate) hasOnlyProgram() bool {
+	if p := e.program(); p != nil {
+		return p.streams != nil
+	}
+	return len(e.psi.programs) == 1 && e.psi.hasPMT()
+}
+
+// selectProgram collects the PMT, PCR, elementary and ECM PIDs of Program.
 func (e *KeyframeGate) selectProgram() error {
 	p := e.program()
 	if p == nil {
@@ -112,17 +150,26 @@ func (e *KeyframeGate) selectProgram() error {
 		e.programPIDs = nil
 		return fmt.Errorf("the transport stream has no program %d: it has %v", e.Program, numbers)
 	}
-	e.programPIDs = map[uint16]bool{p.pmtPID: true, p.pcrPID: true}
+	pids := append(caPIDs(p.descriptors), p.pmtPID, p.pcrPID)
 	for _, x := range p.streams {
-		e.programPIDs[x.pid] = true
+		pids = append(append(pids, x.pid), caPIDs(x.descriptors)...)
+	}
+	e.programPIDs = map[uint16]bool{}
+	for _, pid := range pids {
+		e.programPIDs[pid] = true
 	}
 	return nil
 }
 
-// singleProgramPAT returns a PAT packet that lists only Program.
+// singleProgramPAT returns a PAT packet that lists only Program. It has the transport_stream_id of the original, to
+// which the SDT and EIT refer, and its version, without which receivers would ignore a change.
 func (e *KeyframeGate) singleProgramPAT() []byte {
 	body := binary.BigEndian.AppendUint16(nil, uint16(e.Program))
-	return e.pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16(body, 0xe000|e.program().pmtPID))
+	p := e.pat.appendSection(nil, 0, e.psi.streamID, binary.BigEndian.AppendUint16(body, 0xe000|e.program().pmtPID))
+	section := p[headerSize+1:][:12]
+	section[5] |= e.psi.patVersion << 1
+	binary.BigEndian.PutUint32(p[headerSize+1+len(section):], crc32MPEG(section))
+	return p
 }
 
 // passPSI outputs a PAT or PMT packet, or withholds it while the filter is still waiting for the first keyframe.

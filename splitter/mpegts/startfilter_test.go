@@ -182,6 +182,35 @@ func TestProgramSelection(t *testing.T) {
 	}
 }
 
+// A scrambled program passes at once, with its ECMs and the EMMs. Its PAT keeps the stream's ID and version.
+func TestScrambledProgram(t *testing.T) {
+	section := func(pid uint16, table byte, number uint16, body ...byte) []byte {
+		return (&pidWriter{pid: pid}).appendSection(nil, table, number, body)
+	}
+	ca := func(pid byte) []byte { return []byte{9, 4, 0x0b, 0, 0xe0, pid} }
+	stream := section(patPID, 0, 77, 0, 1, 0xe0, 0x31, 0, 2, 0xe0, 0x32)
+	stream[10] |= 5 << 1 // version_number
+	binary.BigEndian.PutUint32(stream[21:], crc32MPEG(stream[5:21]))
+	pmt := appendPMTEntry(append([]byte{0xe0, 0x41, 0xf0, 6}, ca(0x51)...), 0x41, streamType{0x1b, ca(0x52)})
+	stream = slices.Concat(stream, section(catPID, 1, 0xffff, ca(0x60)...), section(0x31, 2, 1, pmt...),
+		section(0x32, 2, 2, append([]byte{0xe0, 0x42, 0xf0, 6}, ca(0x53)...)...))
+	for _, pid := range []byte{0x42, 0x41, 0x51, 0x52, 0x53, 0x60} {
+		stream = append(append(stream, 0x47, 0, pid, 0x90), Null[headerSize:]...)
+	}
+	var pids []uint16
+	var psi psiParser
+	for p := range slices.Chunk(filterAll(t, &KeyframeGate{Program: 1}, stream), packetSize) {
+		pids = append(pids, pidOf(p))
+		psi.consume(p)
+	}
+	if want := []uint16{catPID, patPID, 0x31, 0x41, 0x51, 0x52, 0x60}; !slices.Equal(pids, want) {
+		t.Errorf("PIDs %x pass, want %x", pids, want)
+	}
+	if psi.streamID != 77 || psi.patVersion != 5 {
+		t.Errorf("the PAT has ID %d and version %d, want 77 and 5", psi.streamID, psi.patVersion)
+	}
+}
+
 // FuzzStartFilter feeds the filter an arbitrary PAT and PMT, and then a different PAT.
 func FuzzStartFilter(f *testing.F) {
 	one, other := []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff}, []byte{0, 3, 0xe0 | pmtPID>>8, pmtPID & 0xff}
@@ -196,6 +225,7 @@ func FuzzStartFilter(f *testing.F) {
 		}
 		list, pmt, video := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
 		stream := pmt.appendSection(list.appendSection(nil, 0, 1, before), 2, 1, info)
+		stream = (&pidWriter{pid: catPID}).appendPES(stream, nil, after, adaptationFlags{})
 		stream = video.appendPES(stream, appendPESHeader(nil, 0xe0, 100, 0, 0),
 			[]byte("\x00\x00\x01\x67"), adaptationFlags{})
 		stream = list.appendSection(list.appendSection(stream, 0, 1, after), 0, 1, after)
