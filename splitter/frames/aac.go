@@ -1,6 +1,7 @@
 package frames
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/hex"
 
@@ -71,42 +72,51 @@ func (s *AudioDepacketizer) configureAAC(fmtp string) (ok bool) {
 	if s.layout, ok = parseAULayout(fmtp); !ok {
 		return false
 	}
-	var err error
-	if s.Config, err = hex.DecodeString(fmtpValue(fmtp, "config")); err == nil {
-		if s.AAC, ok = codec.ParseAACConfig(s.Config); ok {
-			return isAudioRate(s.AAC.SampleRate)
+	if config, err := hex.DecodeString(fmtpValue(fmtp, "config")); err == nil {
+		if s.setAACConfig(config) {
+			return true
+		}
+		if c, isValid := codec.ParseAACConfig(config); isValid || c.Type == lowDelay || c.Type == escape {
+			return false
 		}
 	}
-	if s.AAC.Type == lowDelay || s.AAC.Type == escape {
-		return false
-	}
-	s.AAC = aacLC(s.Rate, s.Channels)
-	s.Config, err = s.AAC.Marshal()
-	return err == nil
+	return s.setAACLC(s.Rate, s.Channels)
 }
 
 func aacLC(rate, channels int) mpeg4audio.AudioSpecificConfig {
 	return mpeg4audio.AudioSpecificConfig{Type: mpeg4audio.ObjectTypeAACLC, SampleRate: rate, ChannelCount: channels}
 }
 
-// setAACConfig switches to the AAC configuration c. It returns false if c is invalid or an ADTS header cannot express
-// it.
-func (s *AudioDepacketizer) setAACConfig(c mpeg4audio.AudioSpecificConfig) (ok bool) {
-	if c == s.AAC {
+// setAACLC switches to AAC-LC with a standard layout, and reports whether there is one.
+func (s *AudioDepacketizer) setAACLC(rate, channels int) (ok bool) {
+	config, err := aacLC(rate, channels).Marshal()
+	return err == nil && s.setAACConfig(config)
+}
+
+// setAACConfig switches to an AudioSpecificConfig, unless it is invalid.
+func (s *AudioDepacketizer) setAACConfig(config []byte) (ok bool) {
+	if s.Config != nil && bytes.Equal(config, s.Config) {
 		return true
 	}
-	config, err := c.Marshal()
-	if _, ok = codec.NewADTS(&c); !ok || err != nil {
+	c, ok := codec.ParseAACConfig(config)
+	if !ok || !isAudioRate(c.SampleRate) {
 		return false
 	}
 	s.AAC, s.Config = c, config
+	s.adts, s.fitsADTS = codec.ADTSOf(config)
 	return true
 }
+
+// CopyAACConfig switches to the AAC configuration that another depacketizer of the same track has found.
+func (s *AudioDepacketizer) CopyAACConfig(from *AudioDepacketizer) { s.setAACConfig(from.Config) }
+
+// ADTS returns the current AAC configuration, and reports whether ADTS can express it.
+func (s *AudioDepacketizer) ADTS() (codec.ADTS, bool) { return s.adts, s.fitsADTS }
 
 // depacketizeAAC extracts the frames of a payload (RFC 3640 §3.2).
 func (s *AudioDepacketizer) depacketizeAAC(p []byte, put func(frame []byte)) {
 	l := &s.layout
-	if hasADTSSync(p) && l.hasHeaders { // the source sends no AU headers after all
+	if codec.HasADTSSync(p) && l.hasHeaders { // the source sends no AU headers after all
 		put(p)
 		return
 	}
@@ -150,35 +160,45 @@ func (s *AudioDepacketizer) reassembleAAC(part []byte, size int, put func(frame 
 	}
 }
 
-// hasADTSSync reports whether b starts like an ADTS header. A raw frame cannot: it would start with its end element.
-func hasADTSSync(b []byte) bool { return len(b) > 1 && b[0] == 0xff && b[1]&0xf6 == 0xf0 }
-
-// stripADTS emits an AAC frame, or the frames within it if the source has left ADTS headers on. Those headers describe
-// the audio better than the SDP does, except for a profile other than AAC-LC, which is often a camera's mistake.
+// stripADTS emits an AAC frame, or the frames within it if the source has left ADTS headers on.
 func (s *AudioDepacketizer) stripADTS(b []byte, emit func(frame []byte, ticks int)) {
-	if !hasADTSSync(b) {
+	if !codec.HasADTSSync(b) {
 		emit(b, s.aacTicks())
 		return
 	}
 	for {
-		h, headerLen, size := codec.ParseADTSAnyLayout(b)
+		_, _, size := codec.ParseADTS(b)
 		if size == 0 || size > len(b) {
 			return
 		}
-		channels := cmp.Or(h.Channels(), s.AAC.ChannelCount)
-		if h.SampleRate() != s.AAC.SampleRate || channels != s.AAC.ChannelCount ||
-			h.ObjectType() == int(mpeg4audio.ObjectTypeAACLC) && s.AAC.Type != mpeg4audio.ObjectTypeAACLC {
-			s.setAACConfig(aacLC(h.SampleRate(), channels))
+		s.frames = s.inBand.Split(s.frames[:0], b[:size])
+		s.followADTS()
+		for _, frame := range s.frames {
+			emit(frame, s.aacTicks())
 		}
-		emit(b[headerLen:size], s.aacTicks())
 		b = b[size:]
 	}
 }
 
-// aacTicks returns the duration of an AAC frame.
-func (s *AudioDepacketizer) aacTicks() int {
-	if s.AAC.FrameLengthFlag {
-		return 960 * s.Rate / s.AAC.SampleRate
+// followADTS switches to the configuration of the last ADTS frame. That describes the audio better than the SDP does,
+// except for a profile other than AAC-LC, or mono or stereo without a channel configuration, which are often a camera's
+// mistakes.
+func (s *AudioDepacketizer) followADTS() {
+	h := &s.inBand
+	switch channels := cmp.Or(h.Channels(), s.AAC.ChannelCount); {
+	case *h == s.adts:
+	case h.HasPCE() && channels > 2, s.adts.HasPCE() && h.Channels() > 0:
+		s.setAACConfig(h.Config())
+	case h.SampleRate() != s.AAC.SampleRate, channels != s.AAC.ChannelCount,
+		h.ObjectType() == int(mpeg4audio.ObjectTypeAACLC) && s.AAC.Type != mpeg4audio.ObjectTypeAACLC:
+		s.setAACLC(h.SampleRate(), channels)
 	}
-	return 1024 * s.Rate / s.AAC.SampleRate
+}
+
+// aacTicks returns the duration of the next AAC frame. If the RTP clock is not the sample rate, rounding does not add
+// up.
+func (s *AudioDepacketizer) aacTicks() int {
+	n := codec.AACFrameSamples(&s.AAC)*s.Rate + s.tickRemainder
+	s.tickRemainder = n % s.AAC.SampleRate
+	return n / s.AAC.SampleRate
 }

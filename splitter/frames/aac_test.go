@@ -119,7 +119,7 @@ func TestAACConfig(t *testing.T) {
 	f("absent", "", "1190 2 48000 2")
 }
 
-// ADTS frames with several raw data blocks cannot be split without decoding them, so Err reports them.
+// Err reports ADTS frames whose raw data blocks cannot be told apart.
 func TestUnusableAAC(t *testing.T) {
 	s, frame := NewAudioDepacketizer(parseMedia(t, "audio", generic, hbr)), []byte(adts(48000, 2, "abc"))
 	frame[6] |= 1

@@ -19,7 +19,8 @@ const (
 	AAC   AudioCodec = "MPEG4-GENERIC" // RFC 3640; also stands for MP4A-LATM (RFC 6416)
 	MPEG  AudioCodec = "MPA"           // MPEG audio, including MP3 (RFC 2250)
 	AC3   AudioCodec = "AC3"           // RFC 4184
-	Opus  AudioCodec = "OPUS"          // RFC 7587
+	EAC3  AudioCodec = "EAC3"          // RFC 4598; a frame is the syncframes of all substreams for one time
+	Opus  AudioCodec = "OPUS"          // RFC 7587; also stands for multiopus
 	Mulaw AudioCodec = "PCMU"          // G.711; each packet counts as one frame
 	Alaw  AudioCodec = "PCMA"
 )
@@ -31,8 +32,15 @@ type AudioDepacketizer struct {
 	Channels int // from the SDP; at least 1
 
 	// Config is the encoded AudioSpecificConfig, for AAC. It and AAC change if the stream signals another one in band.
+	// For Opus with several streams, Config is the channel mapping table (RFC 7845 §5.1.1).
 	Config []byte
 	AAC    mpeg4audio.AudioSpecificConfig
+
+	adts          codec.ADTS // Config in another form
+	fitsADTS      bool
+	inBand        codec.ADTS // of the last ADTS frame
+	frames        [][]byte   // scratch space for the frames within it
+	tickRemainder int        // see aacTicks
 
 	layout      aacAUHeaderLayout
 	latm        *latmDepacketizer // nil for other payload formats
@@ -42,6 +50,7 @@ type AudioDepacketizer struct {
 	sequence  sequenceTracker
 	partial   []byte // a fragmented frame
 	partialTS uint32
+	eac3      eac3Assembler
 }
 
 // NewAudioDepacketizer returns a depacketizer for an audio track, or nil if its codec or configuration is unsupported.
@@ -55,6 +64,13 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 	switch s.Voice {
 	case Opus: // always 48 kHz stereo in RTP
 		s.Rate, s.Channels = 48000, 2
+	case "MULTIOPUS":
+		mapping := codec.ParseOpusMapping(fmtpValue(m.Fmtp, "num_streams"), fmtpValue(m.Fmtp, "coupled_streams"),
+			fmtpValue(m.Fmtp, "channel_mapping"))
+		if mapping == nil {
+			return nil
+		}
+		s.Voice, s.Rate, s.Channels, s.Config = Opus, 48000, mapping.Channels(), mapping
 	case AAC:
 		if !s.configureAAC(m.Fmtp) {
 			return nil
@@ -62,7 +78,7 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 	case "MP4A-LATM":
 		s.Voice = AAC
 		s.configureLATM(m.Fmtp)
-	case MPEG, AC3, Mulaw, Alaw:
+	case MPEG, AC3, EAC3, Mulaw, Alaw:
 	default:
 		return nil
 	}
@@ -84,7 +100,7 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 	if isStale {
 		return
 	}
-	if afterLoss || s.Voice == AAC && ts != s.partialTS {
+	if afterLoss || (s.Voice == AAC || s.Voice == EAC3) && ts != s.partialTS {
 		s.partial, s.partialTS = s.partial[:0], ts
 	}
 	hasFrame := false
@@ -112,6 +128,8 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 		s.depacketizeMPEG(p, emit)
 	case AC3:
 		s.depacketizeAC3(p, emit)
+	case EAC3:
+		s.depacketizeEAC3(p, ts, put)
 	}
 }
 

@@ -1,6 +1,6 @@
 package frames
 
-import "github.com/bluenviron/mediacommon/v2/pkg/codecs/ac3"
+import "weir/splitter/internal/format/codec"
 
 // An AudioHeader holds the header fields of an MPEG audio or AC-3 frame.
 type AudioHeader struct {
@@ -63,17 +63,16 @@ func MPEGHeader(b []byte) (h AudioHeader, ok bool) {
 
 // AC3Header parses the header of an AC-3 frame (ATSC A/52 §5.3).
 func AC3Header(b []byte) (h AudioHeader, ok bool) {
-	var sync ac3.SyncInfo
-	if len(b) < 8 || sync.Unmarshal(b) != nil || b[5]>>3 > 10 { // a higher bsid is E-AC-3
-		return h, false
+	if h, ok = syncframeHeader(b); !ok || len(b) < 8 || b[5]>>3 > 10 { // a higher bsid is E-AC-3
+		return AudioHeader{}, false
 	}
-	var info ac3.BSI
-	if info.Unmarshal(b[5:]) != nil {
-		return h, false
-	}
-	return AudioHeader{
-		Size: sync.FrameSize(), Rate: sync.SampleRate(), Samples: 1536, Channels: info.ChannelCount(),
-	}, true
+	return h, true
+}
+
+// syncframeHeader parses the header of an AC-3 or E-AC-3 syncframe.
+func syncframeHeader(b []byte) (AudioHeader, bool) {
+	h, ok := codec.ParseAC3(b)
+	return AudioHeader{Size: h.Size, Rate: h.Rate, Samples: h.Samples, Channels: h.Channels()}, ok
 }
 
 // depacketizeMPEG handles a payload of whole MPEG audio frames or of one fragment (RFC 2250 §3.5).
@@ -90,6 +89,37 @@ func (s *AudioDepacketizer) depacketizeAC3(p []byte, emit func(frame []byte, tic
 		return
 	}
 	s.reassemble(p[2:], p[0]&3 != 3, AC3Header, emit)
+}
+
+// An eac3Assembler joins an E-AC-3 syncframe and those of the other substreams that follow it.
+type eac3Assembler struct {
+	frame []byte
+	ts    uint32
+	ticks int
+}
+
+// maxEAC3Frame bounds an eac3Assembler, in bytes. The highest bitrate gives 24 KiB.
+const maxEAC3Frame = 32 << 10
+
+// depacketizeEAC3 handles a payload of whole syncframes or of one fragment (RFC 4598 §4.1). A frame is complete when
+// the next one starts.
+func (s *AudioDepacketizer) depacketizeEAC3(p []byte, ts uint32, put func(frame []byte, ts uint32, ticks int)) {
+	if len(p) < 2 {
+		return
+	}
+	a := &s.eac3
+	s.reassemble(p[2:], p[0]&1 == 0 || len(s.partial) == 0, syncframeHeader, func(syncframe []byte, ticks int) {
+		if h, _ := codec.ParseAC3(syncframe); h.IsPrimary() {
+			if a.ticks > 0 {
+				put(a.frame, a.ts, a.ticks)
+			}
+			a.frame, a.ts, a.ticks = a.frame[:0], ts, ticks
+			ts += uint32(ticks)
+		}
+		if len(a.frame)+len(syncframe) <= maxEAC3Frame {
+			a.frame = append(a.frame, syncframe...)
+		}
+	})
 }
 
 // reassemble splits data into frames by their headers, and keeps an incomplete last frame. begins is false if data

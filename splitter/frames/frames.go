@@ -7,7 +7,8 @@
 // nothing and knows no containers. AV1, VP9 and LATM go through gortsplib's depacketizers. The other codecs do not,
 // because those allocate per packet and reject what many cameras send.
 //
-// Video is H.264, H.265, AV1, VP9 or, for MPEG-TS output, MPEG-2. Audio is AAC, MPEG audio, AC-3, Opus or G.711.
+// Video is H.264, H.265, AV1, VP9 or, for MPEG-TS output, MPEG-2. Audio is AAC, MPEG audio, AC-3, E-AC-3, Opus or
+// G.711.
 package frames
 
 import (

@@ -6,14 +6,13 @@ import (
 	"errors"
 
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpfragmented"
-	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 )
 
 const (
 	maxLATMElement  = 64 << 10 // bytes of a fragmented audioMuxElement
-	maxLATMHeader   = 16       // bytes before the first frame's length, in an element that does not end its packet
 	maxLATMElements = 16       // in one packet with in-band configuration
 )
 
@@ -22,10 +21,10 @@ type latmDepacketizer struct {
 	decoder  rtpfragmented.Decoder
 	buffered int // bytes in decoder, overhead included
 
-	isInBand     bool                        // the elements carry their configuration
-	config       *mpeg4audio.StreamMuxConfig // the last one in band
-	hasFragments bool                        // the source has fragmented an element
-	isSkipping   bool                        // the start of the current element may be lost
+	isInBand     bool             // the elements carry their configuration
+	config       codec.LATMConfig // the last one in band
+	hasFragments bool             // the source has fragmented an element
+	isSkipping   bool             // the start of the current element may be lost
 }
 
 // configureLATM reads the parameters of RFC 6416 §7.3 from an fmtp attribute. Like ffmpeg, it needs only the
@@ -34,27 +33,14 @@ func (s *AudioDepacketizer) configureLATM(fmtp string) {
 	config, _ := hex.DecodeString(fmtpValue(fmtp, "config"))
 	cpresent := fmtpValue(fmtp, "cpresent")
 	s.latm = &latmDepacketizer{isInBand: cpresent == "1" || cpresent == "" && len(config) == 0}
-	var c mpeg4audio.StreamMuxConfig
-	c.Unmarshal(config) //nolint:errcheck // fills in the fields up to the error
-	if s.setLATMConfig(&c) {
+	if s.setAACConfig(codec.ParseLATMConfig(config)) {
 		return
 	}
-	isGuessed := s.setAACConfig(aacLC(s.Rate, s.Channels))
+	isGuessed := s.setAACLC(s.Rate, s.Channels) && s.fitsADTS
 	if !isGuessed {
-		s.setAACConfig(aacLC(48000, 2))
+		s.setAACLC(48000, 2)
 	}
 	s.lacksConfig.Store(!isGuessed || s.latm.isInBand || len(config) > 0)
-}
-
-// setLATMConfig switches to the configuration of the first layer of the first program.
-func (s *AudioDepacketizer) setLATMConfig(c *mpeg4audio.StreamMuxConfig) (ok bool) {
-	if len(c.Programs) == 0 || len(c.Programs[0].Layers) == 0 {
-		return false
-	}
-	audio := c.Programs[0].Layers[0].AudioSpecificConfig
-	ok = audio != nil && audio.ChannelCount > 0 && s.setAACConfig(*audio)
-	s.lacksConfig.Store(!ok)
-	return ok
 }
 
 // depacketizeLATM extracts the AAC frames of the AudioMuxElement that a packet completes. Only the marker bit delimits
@@ -80,7 +66,7 @@ func (s *AudioDepacketizer) depacketizeLATM(pkt []byte, afterLoss bool, put func
 	if l.isInBand && s.splitInBandLATM(element, put) {
 		return
 	}
-	if l.config == nil && !s.lacksConfig.Load() && (!afterLoss || splitLATM(element, func([]byte) {})) {
+	if l.config.Config == nil && !s.lacksConfig.Load() && (!afterLoss || splitLATM(element, func([]byte) {})) {
 		splitLATM(element, put)
 	}
 }
@@ -88,51 +74,29 @@ func (s *AudioDepacketizer) depacketizeLATM(pkt []byte, afterLoss bool, put func
 // splitInBandLATM extracts the AAC frames from AudioMuxElements that may carry their configuration in band. If b holds
 // anything but such elements and zero padding, it extracts nothing and returns false.
 func (s *AudioDepacketizer) splitInBandLATM(b []byte, put func(frame []byte)) (ok bool) {
-	elements := make([]mpeg4audio.AudioMuxElement, 0, maxLATMElements)
+	type element struct {
+		config codec.LATMConfig
+		frames [][]byte
+	}
+	elements := make([]element, 0, maxLATMElements)
 	for config := s.latm.config; len(bytes.TrimLeft(b, "\x00")) > 0; {
-		e, size := parseLATMElement(b, config)
+		frames, size := config.Split(nil, b)
 		if size == 0 || len(elements) == maxLATMElements {
 			return false
 		}
-		elements, config, b = append(elements, e), e.StreamMuxConfig, b[size:]
+		elements, b = append(elements, element{config, frames}), b[size:]
 	}
 	for _, e := range elements {
-		if !s.setLATMConfig(e.StreamMuxConfig) {
+		ok = s.setAACConfig(e.config.Config)
+		if s.lacksConfig.Store(!ok); !ok {
 			return false
 		}
-		s.latm.config = e.StreamMuxConfig
-		for _, subframe := range e.Payloads {
-			put(subframe[0][0])
+		s.latm.config = e.config
+		for _, frame := range e.frames {
+			put(frame)
 		}
 	}
-	return len(elements) > 0
-}
-
-// parseLATMElement parses the AudioMuxElement at the start of b, and returns its size, or 0 if it is invalid. The
-// mediacommon parser rejects trailing bytes without saying where they start. parseLATMElement therefore tries each size
-// upward from the total size of the element's frames.
-func parseLATMElement(b []byte, config *mpeg4audio.StreamMuxConfig) (e mpeg4audio.AudioMuxElement, size int) {
-	parses := func(n int) bool {
-		e = mpeg4audio.AudioMuxElement{MuxConfigPresent: true, StreamMuxConfig: config}
-		return e.Unmarshal(b[:n]) == nil
-	}
-	if parses(len(b)) {
-		return e, len(b)
-	}
-	least := 0
-	for _, subframe := range e.Payloads {
-		if len(subframe) == 0 || len(subframe[0]) == 0 {
-			return e, 0
-		}
-		n := len(subframe[0][0])
-		least += n + n/255 + 1
-	}
-	for size = least + 1; least > 0 && size < min(len(b), least+maxLATMHeader); size++ {
-		if parses(size) {
-			return e, size
-		}
-	}
-	return e, 0
+	return ok
 }
 
 // splitLATM extracts the AAC frames from AudioMuxElements that carry no configuration, and reports whether they fill b

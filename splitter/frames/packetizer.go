@@ -58,8 +58,19 @@ const maxAudioHeader = 4
 
 // WriteAudio emits an audio frame, fragmented if necessary.
 func (w *Packetizer) WriteAudio(audioCodec AudioCodec, frame []byte, ts uint32, emit func(pkt []byte)) {
+	for audioCodec == EAC3 { // each syncframe is fragmented on its own
+		h, ok := codec.ParseAC3(frame)
+		if !ok || h.Size >= len(frame) {
+			break
+		}
+		w.WriteAudio(EAC3, frame[:h.Size], ts, emit)
+		if next, ok := codec.ParseAC3(frame[h.Size:]); ok && next.IsPrimary() {
+			ts += uint32(h.Samples)
+		}
+		frame = frame[h.Size:]
+	}
 	fragmentSize := w.Most - maxAudioHeader
-	if audioCodec != AAC && audioCodec != MPEG && audioCodec != AC3 {
+	if audioCodec != AAC && audioCodec != MPEG && audioCodec != AC3 && audioCodec != EAC3 {
 		fragmentSize = max(1, len(frame))
 	}
 	for at := 0; at < len(frame); at += fragmentSize {
@@ -79,6 +90,8 @@ func appendAudioHeader(b []byte, audioCodec AudioCodec, size, at, fragmentSize i
 		return codec.AppendMPEGAudioHeader(b, at)
 	case AC3:
 		return codec.AppendAC3Header(b, size, at, fragmentSize)
+	case EAC3:
+		return codec.AppendEAC3Header(b, size, fragmentSize)
 	}
 	return b
 }

@@ -47,7 +47,8 @@ func (p *Packager) nextPacket() (pkt []byte, track int) {
 		}
 		s.held, s.size = append(s.held, bufferedPacket{bytes.Clone(pkt), track}), s.size+len(pkt)+sampleOverhead
 		if p.endsProbe(pkt, track) || s.size > maxProbeSize {
-			p.audio.Config, p.audio.AAC, s.audio = s.audio.Config, s.audio.AAC, nil
+			p.audio.CopyAACConfig(s.audio)
+			s.audio = nil
 		}
 	}
 	if s.held == nil {
@@ -76,10 +77,12 @@ func (p *Packager) endsProbe(pkt []byte, track int) (ends bool) {
 	return ends
 }
 
-// followAACConfig updates the init segment if the AAC configuration has changed, and reports whether audio frames match
-// the init segment. In a stream with video, a new init segment must wait for a keyframe.
+// followAACConfig updates the init segment if the AAC configuration has changed, and reports whether audio frames can
+// be stored under the init segment. In a stream with video, a new init segment must wait for a keyframe. Until then,
+// frames can carry a new layout in band, but not a new sample rate.
 func (p *Packager) followAACConfig() (fits bool) {
 	a := p.audio
+	now, isADTS := a.ADTS()
 	switch {
 	case !a.isOutdated():
 	case p.video == nil:
@@ -87,8 +90,9 @@ func (p *Packager) followAACConfig() (fits bool) {
 		p.init = newInitSegment([]*trackConfig{new(a.aac().trackConfig)})
 	case p.init == nil:
 		a.aac()
-	default:
+	case !isADTS || now.SampleRate() != a.entryADTS.SampleRate():
 		return false
 	}
+	a.frameADTS = now
 	return true
 }

@@ -9,7 +9,7 @@ import (
 // audioTrack is the state of the packager's audio track. Browsers stall the video wherever a declared audio track has a
 // gap, so gaps are filled with silence.
 type audioTrack struct {
-	audioFormat
+	*audioFormat
 	track           int
 	frames.Timeline      // used only without video
 	started         bool // set at the first keyframe, or at once without video

@@ -9,6 +9,8 @@ import (
 
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/audioentry"
+	"weir/splitter/internal/format/codec"
 )
 
 // Silent frames: AAC-LC of 1024 samples, and Opus of 20 ms. They must not be modified.
@@ -25,7 +27,9 @@ type audioFormat struct {
 	pack    func(frame []byte) []byte        // converts a frame to a newly allocated sample
 	silence func() (frame []byte, ticks int) // nil if gaps cannot be filled
 
-	aacConfig []byte // the AudioSpecificConfig in trackConfig
+	aacConfig            []byte     // the AudioSpecificConfig from which trackConfig was built
+	entryADTS, frameADTS codec.ADTS // the same, and that of the last frame
+	isLayoutNew          bool       // decoders may not know the layout of the next frame
 }
 
 // newAudioFormat returns the MP4 format of an audio track, or nil if browsers do not play its codec in an MP4 with
@@ -50,61 +54,53 @@ func newAudioFormat(m *sdp.Media) *audioFormat {
 }
 
 // setConfig sets the audio track's codec string and sample entry.
-func (v *audioFormat) setConfig(codec, kind string, channels int, config []byte) *audioFormat {
+func (v *audioFormat) setConfig(codec string, channels int, entry audioentry.Entry) *audioFormat {
 	v.trackConfig = trackConfig{
-		codec: codec, handler: "soun", timescale: v.Rate, sampleRate: v.Rate, channels: channels,
-		entry: audioSampleEntry(kind, channels, v.Rate, config),
+		codec: codec, handler: "soun", timescale: v.Rate, sampleRate: v.Rate, channels: channels, entry: entry.Bytes(),
 	}
 	return v
 }
 
-// audioSampleEntry returns an audio sample entry (ISO/IEC 14496-12 §12.2.3) that ends with the box config.
-func audioSampleEntry(kind string, channels, rate int, config []byte) []byte {
-	return box(kind, uint16s(0, 0, 0, 1), uint32s(0, 0), uint16s(channels, 16, 0, 0), uint32s(rate&0xffff<<16), config)
-}
-
 func (v *audioFormat) aac() *audioFormat {
-	ticks := 1024 * v.Rate / v.AAC.SampleRate
-	v.silence, v.aacConfig = nil, v.Config
-	switch v.AAC.ChannelCount {
-	case 1:
-		v.silence = func() ([]byte, int) { return SilentMono, ticks }
-	case 2:
-		v.silence = func() ([]byte, int) { return SilentStereo, ticks }
+	v.aacConfig = v.Config
+	v.entryADTS, _ = v.ADTS()
+	v.frameADTS, v.silence, v.pack = v.entryADTS, nil, v.packAAC
+	if ticks := 1024 * v.Rate / v.AAC.SampleRate; v.entryADTS.Channels() > 0 {
+		v.silence = func() ([]byte, int) { return v.packAAC(v.frameADTS.Silence()), ticks }
 	}
 	objectType := int(cmp.Or(v.AAC.ExtensionType, v.AAC.Type))
 	if objectType <= 4 { // browsers reject the codec strings of Main, SSR and LTP, which cameras declare for AAC-LC
 		objectType = 2
 	}
-	name, config := "mp4a.40."+strconv.Itoa(objectType), esds(0x40, v.Config)
-	v.setConfig(name, "mp4a", v.AAC.ChannelCount, config)
-	if v.Rate != v.AAC.SampleRate && v.Rate != 2*v.AAC.SampleRate { // the RTP clock is not the sample rate
-		v.sampleRate = cmp.Or(v.AAC.ExtensionSampleRate, v.AAC.SampleRate)
-		v.entry = audioSampleEntry("mp4a", v.channels, v.sampleRate, config)
+	rate := v.Rate
+	if rate != v.AAC.SampleRate && rate != 2*v.AAC.SampleRate { // the RTP clock is not the sample rate
+		rate = cmp.Or(v.AAC.ExtensionSampleRate, v.AAC.SampleRate)
 	}
+	v.setConfig("mp4a.40."+strconv.Itoa(objectType), v.AAC.ChannelCount, audioentry.AAC(v.Config, rate))
+	v.sampleRate = rate
 	return v
 }
 
-// isOutdated reports whether the stream's AAC configuration has changed since the MP4 sample entry was built.
-func (v *audioFormat) isOutdated() bool { return !bytes.Equal(v.Config, v.aacConfig) }
-
-// esds returns an esds box (ISO/IEC 14496-14 §5.6) for an object type. config is the AudioSpecificConfig for AAC, and
-// otherwise nil.
-func esds(object byte, config []byte) []byte {
-	descriptor := func(tag byte, body ...byte) []byte { return append([]byte{tag, byte(len(body))}, body...) }
-	decoder := append([]byte{object, 0x15, 0, 0, 0}, uint32s(0, 0)...)
-	if config != nil {
-		decoder = append(decoder, descriptor(5, config...)...)
+// packAAC returns the sample for an AAC frame. It names the frame's layout in band if the sample entry does not, and
+// once more after that.
+func (v *audioFormat) packAAC(frame []byte) []byte {
+	differs := v.frameADTS != v.entryADTS || v.frameADTS.HasPCE()
+	if differs || v.isLayoutNew {
+		frame = v.frameADTS.WithPCE(frame)
 	}
-	stream := append([]byte{0, 1, 0}, descriptor(4, decoder...)...)
-	return fullBox("esds", 0, 0, descriptor(3, append(stream, descriptor(6, 2)...)...))
+	v.isLayoutNew = differs
+	return bytes.Clone(frame)
 }
 
-// opus configures the track for Opus ("Encapsulation of Opus in ISO Base Media File Format" §4.3.2).
+// isOutdated reports whether the stream's AAC configuration has changed since the MP4 sample entry was built.
+func (v *audioFormat) isOutdated() bool {
+	return v.Voice == frames.AAC && !bytes.Equal(v.Config, v.aacConfig)
+}
+
 func (v *audioFormat) opus() *audioFormat {
-	v.silence = func() ([]byte, int) { return SilentOpus, 960 }
-	info := append([]byte{0, 2}, uint16s(312)...) // pre-skip in samples
-	return v.setConfig("Opus", "Opus", 2, box("dOps", info, uint32s(48000), uint16s(0), []byte{0}))
+	silent := codec.OpusMapping(v.Config).Silence()
+	v.silence = func() ([]byte, int) { return silent, 960 }
+	return v.setConfig("Opus", v.Channels, audioentry.Opus(v.Config))
 }
 
 // g711 configures the track for G.711, which browsers do not play in MP4. It is decoded and stored as uncompressed
@@ -123,6 +119,5 @@ func (v *audioFormat) g711(decode func([]byte) []byte) *audioFormat {
 	}
 	v.pack = func(frame []byte) []byte { return pack(decode(frame)) }
 	v.silence = func() ([]byte, int) { return pack(make([]byte, 2*channels*(rate/50))), rate / 50 }
-	return v.setConfig("fLaC", "fLaC", channels,
-		fullBox("dfLa", 0, 0, []byte{0x80, 0, 0, 34}, flacStreamInfo(rate, channels)))
+	return v.setConfig("fLaC", channels, audioentry.FLAC(flacStreamInfo(rate, channels), rate, channels))
 }

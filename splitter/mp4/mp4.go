@@ -66,7 +66,7 @@ func New(src PacketReader, media []sdp.Media) (*Packager, error) {
 			p.video = &videoTrack{VideoDepacketizer: v, track: i}
 		}
 		if v := newAudioFormat(m); v != nil && p.audio == nil {
-			p.audio = &audioTrack{audioFormat: *v, track: i}
+			p.audio = &audioTrack{audioFormat: v, track: i}
 		}
 	}
 	if p.video != nil {

@@ -7,6 +7,8 @@ import (
 
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/audioentry"
+	"weir/splitter/internal/format/codec"
 )
 
 // findMPEGAudio returns the first MPEG audio track, or nil. Such a track is used only in audio-only output, because
@@ -14,7 +16,7 @@ import (
 func findMPEGAudio(media []sdp.Media) *audioTrack {
 	for i := range media {
 		if s := frames.NewAudioDepacketizer(&media[i]); s != nil && s.Voice == frames.MPEG && media[i].IsPlayable() {
-			return &audioTrack{audioFormat: audioFormat{AudioDepacketizer: s, pack: bytes.Clone}, track: i}
+			return &audioTrack{audioFormat: &audioFormat{AudioDepacketizer: s, pack: bytes.Clone}, track: i}
 		}
 	}
 	return nil
@@ -31,10 +33,8 @@ func omittedAudioName(media []sdp.Media) string {
 		switch name := strings.ToUpper(m.Encoding); frames.AudioCodec(name) {
 		case frames.MPEG:
 			return "MPEG audio"
-		case frames.AC3:
-			return "AC-3"
 		default:
-			return name
+			return codec.Name(name)
 		}
 	}
 	return ""
@@ -52,14 +52,11 @@ func (p *Packager) updateMPEGInit(frame []byte) {
 	p.init.Layer = h.Layer
 }
 
-// mpegAudioConfig returns the track configuration for MPEG audio. Sample rates below 32 kHz have the MPEG-2 object type
-// (ISO/IEC 14496-1 §7.2.6.6).
+// mpegAudioConfig returns the track configuration for MPEG audio.
 func mpegAudioConfig(h *frames.AudioHeader, rate int) *trackConfig {
-	object := byte(0x6b)
-	if h.Rate < 32000 {
-		object = 0x69
+	e := audioentry.MPEG(h)
+	return &trackConfig{
+		codec: fmt.Sprintf("mp4a.%X", e.Esds.DecConfigDescriptor.ObjectType), handler: "soun", timescale: rate,
+		sampleRate: h.Rate, channels: h.Channels, entry: e.Bytes(),
 	}
-	return &trackConfig{codec: fmt.Sprintf("mp4a.%X", object), handler: "soun", timescale: rate, sampleRate: h.Rate,
-		channels: h.Channels,
-		entry:    audioSampleEntry("mp4a", h.Channels, h.Rate, esds(object, nil))}
 }

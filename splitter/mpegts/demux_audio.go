@@ -1,10 +1,8 @@
 package mpegts
 
 import (
-	"encoding/hex"
-	"fmt"
-
-	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
+	"bytes"
+	"slices"
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
@@ -15,198 +13,145 @@ import (
 var (
 	h264Format      = &streamFormat{media: "video", rtpmap: "H264/90000", packetize: packetizeVideo, codec: rtp.H264}
 	h265Format      = &streamFormat{media: "video", rtpmap: "H265/90000", packetize: packetizeVideo, codec: rtp.H265}
-	adtsFormat      = &streamFormat{media: "audio", packetize: packetizeAudio, read: readADTS, audioCodec: frames.AAC}
-	latmFormat      = &streamFormat{media: "audio", packetize: packetizeAudio, read: readLATM, audioCodec: frames.AAC}
-	mpegAudioFormat = &streamFormat{media: "audio", packetize: packetizeAudio, read: readMPEG, audioCodec: frames.MPEG}
-	ac3Format       = &streamFormat{media: "audio", packetize: packetizeAudio, read: readAC3, audioCodec: frames.AC3}
-	opusFormat      = &streamFormat{media: "audio", packetize: packetizeAudio, read: readOpus, audioCodec: frames.Opus}
+	adtsFormat      = newAudioFormat(frames.AAC, adtsFraming)
+	latmFormat      = newAudioFormat(frames.AAC, latmFraming)
+	mpegAudioFormat = newAudioFormat(frames.MPEG, mpegFraming)
+	ac3Format       = newAudioFormat(frames.AC3, ac3Framing)
+	eac3Format      = newAudioFormat(frames.EAC3, ac3Framing)
+	opusFormat      = newAudioFormat(frames.Opus, opusFraming)
+	unlabeledFormat = newAudioFormat("", adtsFraming)
 )
 
-// An audioFrame is a parsed frame of an audio elementary stream.
-type audioFrame struct {
-	size   int // in bytes, including its header
-	ticks  int // duration at rate
-	rate   int
-	rtpmap string // encoding for the SDP rtpmap attribute
-	fmtp   string
-	data   []byte // nil if the frame is incomplete
+func newAudioFormat(c frames.AudioCodec, f *audioFraming) *streamFormat {
+	return &streamFormat{media: "audio", packetize: packetizeAudio, audioCodec: c, framing: f}
+}
+
+// isOptional reports whether a stream may come and go without a restart of the outputs, since browser and radio outputs
+// do not use it.
+func (f *streamFormat) isOptional() bool { return f.framing == ac3Framing || f == unlabeledFormat }
+
+// demuxAudio is the state of a demuxTrack with audio.
+type demuxAudio struct {
+	audioParser
+	announced  audioConfig // of the first frame, and so of the SDP
+	mismatches int         // consecutive frames that were dropped because the SDP does not fit them
+
+	// Once the AAC configuration has changed, frames keep an ADTS header, which the packagers follow. RTSP players need
+	// not, so isSDPBinding rules that out.
+	isSDPBinding, hasChanged bool
+	scratch                  []byte
 }
 
 // packetizeAudio emits the audio frames of a PES payload as RTP packets.
 func packetizeAudio(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func(*demuxTrack, []byte)) {
-	t.parseAudio(data, at, hasPTS, func(s *audioFrame) {
-		t.packetizer.WriteAudio(t.format.audioCodec, s.data, uint32(t.pts), func(pkt []byte) { emit(t, pkt) })
+	t.parseAudio(data, at, hasPTS, func(frame []byte, _ int) {
+		t.packetizer.WriteAudio(t.audio.announced.codec, frame, uint32(t.pts), func(pkt []byte) { emit(t, pkt) })
 	})
 }
 
 // parseAudio calls put for each audio frame in a PES payload, with t.pts set to the frame's PTS. A frame may continue
 // in the next PES packet. The packet's PTS belongs to the first frame that starts in it.
-func (t *demuxTrack) parseAudio(data []byte, at int64, hasPTS bool, put func(*audioFrame)) {
-	old := len(t.partialFrame)
+func (t *demuxTrack) parseAudio(data []byte, at int64, hasPTS bool, put func(frame []byte, ticks int)) {
+	p, old := &t.audio.audioParser, len(t.partialFrame)
+	if p.framing == nil {
+		p.framing = t.format.framing
+	}
 	b := append(t.partialFrame, data...)
-	off, lost := 0, false
+	off, isChecked := 0, false
+	skipped := 0 // LATM frames before the first with a configuration
 	for off < len(b) {
-		s, ok := t.format.read(t, b[off:])
-		if ok && lost && off+s.size < len(b) { // frame data can look like a sync word
-			_, ok = t.format.read(t, b[off+s.size:])
+		size := p.framing.size(p, b[off:])
+		if size > 0 && p.isLost && off+size < len(b) && p.framing.size(p, b[off+size:]) == 0 {
+			size = 0 // frame data can look like a sync word
 		}
-		if lost = !ok; lost {
-			off++
+		if size == 0 {
+			if !isChecked && p.detect(data, t.rtpmap == "" && !p.isLost) {
+				off = -1
+			}
+			off, isChecked, p.isLost = off+1, true, true
 			continue
 		}
-		if s.data == nil {
+		if off+size > len(b) {
+			if off >= old && hasPTS {
+				t.pts, t.hasPTS = at*t.rate/90000, true
+			}
 			break
 		}
-		if t.rtpmap == "" {
-			t.rtpmap, t.fmtp, t.rate = s.rtpmap, s.fmtp, int64(s.rate)
+		p.frames, p.isLost = p.frames[:0], false
+		if p.framing.parse(p, b[off:off+size]); len(p.frames) > 0 {
+			t.announceAudio()
+			if off >= old && hasPTS {
+				t.pts, t.hasPTS, hasPTS = at*t.rate/90000+int64(skipped*t.audioTicks()), true, false
+			}
+			t.putAudio(put)
+		} else if off >= old && p.framing == latmFraming {
+			skipped++
 		}
-		if off >= old && hasPTS {
-			t.pts, t.hasPTS, hasPTS = at*t.rate/90000, true, false
-		}
-		if !t.noteFormatChange(&s) && t.hasPTS {
-			put(&s)
-		}
-		t.pts += int64(s.ticks)
-		off += s.size
+		off += size
 	}
-	if t.partialFrame = append(b[:0], b[min(off, len(b)):]...); t.truncated || len(t.partialFrame) > maxPayload {
+	if t.partialFrame = append(b[:0], b[off:]...); t.truncated || len(t.partialFrame) > maxPayload {
 		t.partialFrame = t.partialFrame[:0]
 	}
 }
 
-// noteFormatChange reports whether a frame's format differs from the track's SDP, and counts consecutive frames with
-// the same new format.
-func (t *demuxTrack) noteFormatChange(s *audioFrame) bool {
-	if s.rtpmap == t.rtpmap && s.fmtp == t.fmtp {
-		t.mismatches = 0
-		return false
+// announceAudio describes the track by its first usable frame. Until then, the track's clock is the PES clock.
+func (t *demuxTrack) announceAudio() {
+	if a := &t.audio; t.rtpmap == "" && a.frames[0] != nil {
+		rate, rtpmap, fmtp := a.sdp()
+		t.pts = t.pts * int64(rate) / t.rate
+		a.announced, t.rate, t.rtpmap, t.fmtp = a.config, int64(rate), rtpmap, fmtp
 	}
-	if is := s.rtpmap + " " + s.fmtp; is != t.mismatchFormat {
-		t.mismatchFormat, t.mismatches = is, 0
-	}
-	t.mismatches++
-	return true
 }
 
-// frameBody returns the bytes of a frame after its header, or nil if b does not hold the whole frame.
-func frameBody(b []byte, header, size int) []byte {
-	if len(b) < size {
+// audioTicks returns the duration of the last frame on the track's clock.
+func (t *demuxTrack) audioTicks() int {
+	a := &t.audio
+	return (a.samples*int(t.rate) + a.config.rate/2) / a.config.rate
+}
+
+// putAudio passes on the frames that were just parsed, and advances t.pts.
+func (t *demuxTrack) putAudio(put func(frame []byte, ticks int)) {
+	ticks := t.audioTicks()
+	for _, frame := range t.audio.frames {
+		if frame = t.audio.fit(frame); frame != nil && t.hasPTS {
+			put(frame, ticks)
+		}
+		t.pts += int64(ticks)
+	}
+}
+
+// fit returns a frame in the form in which the announced track can carry it, or nil. Only AAC frames do not describe
+// their own layout and sample rate.
+func (a *demuxAudio) fit(frame []byte) []byte {
+	isAAC := a.config.codec == frames.AAC
+	if frame == nil || isAAC && len(frame) > codec.MaxAACFrame {
 		return nil
 	}
-	return b[header:size]
+	differs := a.config.aac != a.announced.aac
+	if a.config.codec != a.announced.codec || differs && (a.isSDPBinding || a.adts.Channels() == 0) {
+		a.mismatches++
+		return nil
+	}
+	if a.mismatches, a.hasChanged = 0, a.hasChanged || differs; a.hasChanged && a.adts.Channels() > 0 {
+		a.scratch = a.adts.AppendFrame(a.scratch[:0], frame)
+		return a.scratch
+	}
+	return frame
 }
 
-func describeAAC(rate, channels int, config []byte) (info, fmtp string) {
-	return fmt.Sprintf("MPEG4-GENERIC/%d/%d", rate, channels),
-		"sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(config)
+// checkAudioFormat fails if the audio track in use has not fitted its SDP for about half a second. A few such frames
+// may only be damaged.
+func (d *Demuxer) checkAudioFormat(t *demuxTrack) error {
+	if t.audio.mismatches > 25 && d.onPES == nil && t == d.tracks[slices.IndexFunc(d.tracks, t.hasSameCodec)] {
+		return ErrTracksChanged
+	}
+	return nil
 }
 
-// readADTS parses an AAC frame with an ADTS header.
-func readADTS(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
-	if b[0] != 0xff || len(b) > 1 && b[1]&0xf6 != 0xf0 {
-		return s, false
-	}
-	if len(b) < 9 {
-		return s, true
-	}
-	adts, header, size := codec.ParseADTS(b)
-	if size == 0 {
-		return s, false
-	}
-	s = audioFrame{size: size, ticks: 1024, rate: adts.SampleRate(), data: frameBody(b, header, size)}
-	if s.data != nil {
-		s.rtpmap, s.fmtp = describeAAC(s.rate, adts.Channels(), adts.Config())
-	}
-	return s, true
-}
-
-// readLATM parses an AAC frame in LOAS/LATM, which repeats its configuration in band (ISO/IEC 14496-3 §1.7).
-func readLATM(t *demuxTrack, b []byte) (s audioFrame, ok bool) {
-	if b[0] != 0x56 || len(b) > 1 && b[1]&0xe0 != 0xe0 {
-		return s, false
-	}
-	if len(b) < 3 {
-		return s, true
-	}
-	size := 3 + (int(b[1]&0x1f)<<8 | int(b[2]))
-	s.size = size
-	element := frameBody(b, 3, size)
-	if element == nil {
-		return s, true
-	}
-	x := mpeg4audio.AudioMuxElement{MuxConfigPresent: true, StreamMuxConfig: t.latmConfig}
-	if x.Unmarshal(element) != nil || len(x.Payloads) != 1 || len(x.Payloads[0]) != 1 || len(x.Payloads[0][0]) != 1 {
-		return s, false
-	}
-	t.latmConfig = x.StreamMuxConfig
-	info := t.latmConfig.Programs[0].Layers[0].AudioSpecificConfig
-	config, err := info.Marshal()
-	if s.data = x.Payloads[0][0][0]; err != nil || info.SampleRate <= 0 || len(s.data) == 0 ||
-		len(s.data) > maxLATMFrame {
-		return s, false
-	}
-	s.ticks, s.rate = 1024, info.SampleRate
-	s.rtpmap, s.fmtp = describeAAC(s.rate, info.ChannelCount, config)
-	return s, true
-}
-
-// maxLATMFrame is the largest AAC frame whose size fits the 13 bits of an RTP AU header.
-const maxLATMFrame = 1<<13 - 1
-
-func readMPEG(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
-	if len(b) < 4 {
-		return s, b[0] == 0xff
-	}
-	h, ok := frames.MPEGHeader(b)
-	if !ok {
-		return s, false
-	}
-	return audioFrame{
-		size: h.Size, ticks: h.Ticks(90000), rate: 90000, rtpmap: "MPA/90000", data: frameBody(b, 0, h.Size),
-	}, true
-}
-
-func readAC3(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
-	if len(b) < 8 {
-		return s, b[0] == 0x0b
-	}
-	h, ok := frames.AC3Header(b)
-	if !ok {
-		return s, false
-	}
-	return audioFrame{
-		size: h.Size, ticks: h.Samples, rate: h.Rate, rtpmap: fmt.Sprintf("AC3/%d/%d", h.Rate, h.Channels),
-		data: frameBody(b, 0, h.Size),
-	}, true
-}
-
-// readOpus parses an Opus packet with its TS control header.
-func readOpus(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
-	if b[0] != 0x7f || len(b) > 1 && b[1]&0xe0 != 0xe0 {
-		return s, false
-	}
-	if len(b) < 3 {
-		return s, true
-	}
-	header, size := 2, 0
-	for header < len(b) {
-		n := int(b[header])
-		header, size = header+1, size+n
-		if n < 255 {
-			break
-		}
-	}
-	for flag := byte(0x10); flag >= 0x08; flag >>= 1 { // start and end trim fields
-		if b[1]&flag != 0 {
-			header += 2
-		}
-	}
-	s = audioFrame{size: header + size, rate: 48000, rtpmap: "opus/48000/2", data: frameBody(b, header, header+size)}
-	if size == 0 {
-		return s, false
-	}
-	if s.data != nil {
-		s.ticks = frames.OpusTicks(s.data)
-	}
-	return s, true
+func (s *ElementaryStream) addAudio(t *demuxTrack, data []byte, at int64, hasPTS bool) {
+	t.parseAudio(data, at, hasPTS, func(frame []byte, ticks int) {
+		s.Frames = append(s.Frames, Frame{
+			Data: bytes.Clone(frame), Decoded: t.pts, Shown: t.pts, Ticks: ticks, Key: true,
+		})
+	})
 }

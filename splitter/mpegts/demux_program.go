@@ -9,14 +9,14 @@ import (
 // unsupportedStreams names the common stream types that the demuxer skips (ISO/IEC 13818-1 table 2-34, ATSC A/52).
 var unsupportedStreams = map[byte]struct{ media, codec string }{
 	0x01: {"video", "MPEG-1"}, 0x02: {"video", "MPEG-2"}, 0x10: {"video", "MPEG-4"}, 0x33: {"video", "H.266"},
-	0xea: {"video", "VC-1"}, 0x87: {"audio", "E-AC-3"},
+	0xea: {"video", "VC-1"},
 }
 
 // Program describes the video and audio streams of the selected program's PMT, for messages about them. Only Type and
 // Encoding are set. Both results are empty until the PMT has arrived.
 func (d *Demuxer) Program() (supported, unsupported []sdp.Media) {
-	for _, e := range d.psi.selected() {
-		if f := e.format(); f != nil {
+	for _, e := range withMainAudio(d.psi.selected()) {
+		if f := e.format(); f != nil && f != unlabeledFormat {
 			encoding, _, _ := strings.Cut(f.rtpmap, "/")
 			if f.audioCodec != "" {
 				encoding = string(f.audioCodec)
@@ -24,6 +24,8 @@ func (d *Demuxer) Program() (supported, unsupported []sdp.Media) {
 			supported = append(supported, sdp.Media{Type: f.media, Format: sdp.Format{Encoding: encoding}})
 		} else if s, ok := unsupportedStreams[e.streamType]; ok {
 			unsupported = append(unsupported, sdp.Media{Type: s.media, Format: sdp.Format{Encoding: s.codec}})
+		} else if name := e.unsupportedAudio(); name != "" {
+			unsupported = append(unsupported, sdp.Media{Type: "audio", Format: sdp.Format{Encoding: name}})
 		}
 	}
 	return supported, unsupported

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
-
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
@@ -29,9 +27,8 @@ type demuxTrack struct {
 	open          bool // a PES packet is being reassembled
 	truncated     bool // part of that PES packet is missing
 	pes           []byte
-	maxPES        int                         // bound of pes, in bytes
-	partialFrame  []byte                      // an audio frame that continues in the next PES packet
-	latmConfig    *mpeg4audio.StreamMuxConfig // the last LATM configuration, which not every frame repeats
+	maxPES        int    // bound of pes, in bytes
+	partialFrame  []byte // an audio frame that continues in the next PES packet
 
 	hasFrames   bool  // a frame has been emitted
 	pts         int64 // of the next frame, in ticks of rate
@@ -41,8 +38,7 @@ type demuxTrack struct {
 	outliers    int   // consecutive PES packets with an outlying PTS
 	lastOutlier int64 // PTS of the last of them
 
-	mismatches     int    // consecutive frames that do not match rtpmap and fmtp
-	mismatchFormat string // the format of those frames
+	audio demuxAudio
 
 	packetizer frames.Packetizer
 }
@@ -52,9 +48,9 @@ type streamFormat struct {
 	media      string // "video" or "audio"
 	rtpmap     string // "" if it depends on the first frame
 	packetize  func(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func(*demuxTrack, []byte))
-	codec      rtp.Codec                                        // for video
-	audioCodec frames.AudioCodec                                // for audio
-	read       func(t *demuxTrack, b []byte) (audioFrame, bool) // parses the next audio frame
+	codec      rtp.Codec         // for video
+	audioCodec frames.AudioCodec // for audio
+	framing    *audioFraming     // for audio, until the content shows another
 }
 
 // frameTime returns the DTS and PTS of the frame being emitted.
@@ -76,12 +72,13 @@ func (d *Demuxer) newTrack(e *pmtEntry, number int) *demuxTrack {
 		return nil
 	}
 	t := d.newCodecTrack(v, number)
-	t.pid = e.pid
+	t.pid, t.audio.opus = e.pid, e.opusMapping()
 	return t
 }
 
 func (d *Demuxer) newCodecTrack(v *streamFormat, number int) *demuxTrack {
 	return &demuxTrack{index: number, format: v, rtpmap: v.rtpmap, rate: 90000,
+		audio:      demuxAudio{isSDPBinding: d.Most != 0},
 		packetizer: frames.Packetizer{Type: payloadType, SSRC: uint32(number), Most: cmp.Or(d.Most, maxPayload)}}
 }
 

@@ -132,7 +132,7 @@ func (d *Demuxer) selectTracks() error {
 	}
 	tracks, by := []*demuxTrack(nil), map[uint16]*demuxTrack{}
 	hasVideo := false
-	for _, e := range chosen {
+	for _, e := range withMainAudio(chosen) {
 		if t := d.newTrack(&e, len(tracks)); t != nil && len(tracks) < maxTracks {
 			if t.maxPES = maxOtherPES; e.isVideo() && !hasVideo {
 				t.maxPES, hasVideo = maxVideoPES, true
@@ -152,7 +152,7 @@ func (d *Demuxer) selectTracks() error {
 // languages may come and go, and so may AC-3, which browser and radio outputs do not use. Any other change is an error.
 func (d *Demuxer) remapTracks(now []*demuxTrack) error {
 	for _, t := range slices.Concat(now, d.tracks) {
-		if t.format != ac3Format &&
+		if !t.format.isOptional() &&
 			(!slices.ContainsFunc(now, t.hasSameCodec) || !slices.ContainsFunc(d.tracks, t.hasSameCodec)) {
 			return ErrTracksChanged
 		}
@@ -167,16 +167,6 @@ func (d *Demuxer) remapTracks(now []*demuxTrack) error {
 		if i >= 0 {
 			old.pid, d.byPID[now[i].pid] = now[i].pid, old
 		}
-	}
-	return nil
-}
-
-// checkAudioFormat fails if the audio track in use has had a new format, such as 5.1 after stereo, for about half a
-// second. A few such frames may only be damaged.
-func (d *Demuxer) checkAudioFormat(t *demuxTrack) error {
-	if t.mismatches > 25 && d.onPES == nil && t.format != ac3Format &&
-		t == d.tracks[slices.IndexFunc(d.tracks, t.hasSameCodec)] {
-		return ErrTracksChanged
 	}
 	return nil
 }

@@ -208,11 +208,12 @@ func TestPATListsMissingPrograms(t *testing.T) {
 	}
 }
 
-// A lasting change from stereo to mono is an error, so that outputs restart instead of going silent. A few odd frames
-// are not.
+// If the packets go to RTSP players, a lasting change from stereo to mono is an error, so that they get a new SDP. A
+// few odd frames are not.
 func TestAudioFormatChange(t *testing.T) {
 	list, program, audio := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
 	d := NewDemuxer(&cliptest.DemuxSink{})
+	d.Most = 1400
 	proxytest.Must(t, d.Demux(list.appendSection(nil, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff})))
 	proxytest.Must(t, d.Demux(program.appendSection(nil, 2, 1,
 		appendPMTEntry([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, firstPID, streamType{0x0f, nil}))))

@@ -15,8 +15,8 @@
 // Burst with IsPassthrough are on the clock of its source instead.
 //
 // A viewer starts at a PAT, a PMT and a keyframe with its parameter sets. Video is H.264, H.265 or MPEG-2. Audio is
-// AAC, MPEG audio, AC-3 or Opus; G.711 is converted to SMPTE 302M PCM, which TS players support. A flow that is already
-// MPEG-TS passes unchanged.
+// AAC, MPEG audio, AC-3, E-AC-3 or Opus; G.711 is converted to SMPTE 302M PCM, which TS players support. A flow that is
+// already MPEG-TS passes unchanged.
 //
 // A Demuxer converts a live transport stream to RTP tracks, and Read converts part of a stored one to frames. Section
 // numbers in this package refer to ISO/IEC 13818-1. The package starts no goroutines and opens no sockets.

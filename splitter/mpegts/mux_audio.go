@@ -3,7 +3,6 @@ package mpegts
 import (
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/timeline"
 )
 
@@ -49,20 +48,26 @@ func newAudioStream(m *sdp.Media) *audioStream {
 	a.placer.Rate = 90000
 	switch s.Voice {
 	case frames.AAC:
-		if _, ok := codec.NewADTS(&s.AAC); !ok {
+		if _, ok := s.ADTS(); !ok {
 			return nil
 		}
 		a.streamType, a.wrap = streamType{0x0f, nil}, func(b, frame []byte) []byte {
-			adts, _ := codec.NewADTS(&s.AAC) // the configuration may change in band
+			adts, _ := s.ADTS() // the configuration may change in band
 			return adts.AppendFrame(b, frame)
 		}
 	case frames.MPEG:
 		a.streamType = streamType{0x03, nil}
 	case frames.AC3:
 		a.streamID, a.streamType = 0xbd, streamType{0x81, registration("AC-3")}
+	case frames.EAC3:
+		a.streamID, a.streamType = 0xbd, streamType{0x87, registration("EAC3")}
 	case frames.Opus:
+		code, ok := opusChannelConfig(s.Config)
+		if !ok {
+			return nil
+		}
 		a.streamID, a.streamType, a.wrap = 0xbd,
-			streamType{0x06, append(registration("Opus"), 0x7f, 2, 0x80, byte(s.Channels))}, appendOpus
+			streamType{0x06, append(registration("Opus"), extensionTag, 2, opusExtension, code)}, appendOpus
 	case frames.Mulaw, frames.Alaw:
 		a.streamID, a.streamType, a.wrap, a.prefix = 0xbd, streamType{0x06, registration("BSSD")},
 			newS302MEncoder(s), s302mHeader

@@ -9,28 +9,11 @@ import (
 func (d *Demuxer) DemuxPackedAudio(b []byte, near int64) error {
 	b, at := codec.CutTimestampTags(b, near)
 	if d.tracks == nil {
-		v := sniffAudio(b)
-		if v == nil {
-			return ErrNoSupportedTracks
-		}
-		d.tracks = []*demuxTrack{d.newCodecTrack(v, 0)}
+		d.tracks = []*demuxTrack{d.newCodecTrack(unlabeledFormat, 0)}
 	}
 	t := d.tracks[0]
 	if at, ok := d.unwrapPTS(t, at); ok {
 		t.format.packetize(t, b, at, true, d.emit)
 	}
 	return d.checkAudioFormat(t)
-}
-
-// sniffAudio guesses the format of audio from the start of its first frame. It returns nil if b is too short.
-func sniffAudio(b []byte) *streamFormat {
-	switch {
-	case len(b) < 2:
-		return nil
-	case b[0] == 0x0b:
-		return ac3Format
-	case b[1]&0xf6 == 0xf0:
-		return adtsFormat
-	}
-	return mpegAudioFormat
 }

@@ -245,6 +245,10 @@ func (e *pmtEntry) format() *streamFormat {
 		return mpegAudioFormat
 	case 0x81:
 		return ac3Format
+	case 0x87, 0x84:
+		return eac3Format
+	case unlabeledStreamType:
+		return unlabeledFormat
 	case 0x06:
 		return e.privateFormat()
 	}
@@ -258,8 +262,12 @@ func (e *pmtEntry) privateFormat() *streamFormat {
 			name = string(b[2:min(len(b), 6)])
 		}
 		switch {
-		case b[0] == 0x6a, name == "AC-3":
+		case b[0] == dvbAC3Tag, name == "AC-3":
 			return ac3Format
+		case b[0] == dvbEAC3Tag, name == "EAC3":
+			return eac3Format
+		case b[0] == dvbAACTag:
+			return adtsFormat
 		case name == "Opus":
 			return opusFormat
 		case name == "HEVC":
@@ -282,7 +290,7 @@ func HasAudio(ts []byte) bool {
 
 func (e pmtEntry) isAudio() bool {
 	v := e.format()
-	return v != nil && v.media == "audio" || e.streamType == 0x87 // E-AC-3
+	return v != nil && v.media == "audio"
 }
 
 func (e pmtEntry) isVideo() bool {

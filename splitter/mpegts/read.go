@@ -1,7 +1,6 @@
 package mpegts
 
 import (
-	"bytes"
 	"iter"
 	"slices"
 
@@ -20,7 +19,7 @@ type ElementaryStream struct {
 
 // A Frame is a video or audio frame. Decoded and Shown are its DTS and PTS, unwrapped.
 type Frame struct {
-	Data           []byte // for video, NAL units, each after its four-byte length
+	Data           []byte // for video, NAL units, each after its four-byte length; see Read for AAC
 	Decoded, Shown int64
 	Ticks          int  // audio duration; 0 for video, which lasts until the next frame
 	Key            bool // a player can start here
@@ -28,7 +27,8 @@ type Frame struct {
 
 // Read demultiplexes consecutive pieces of a stored transport stream, which must include its PAT and PMT. It returns
 // the first track of each codec in the first program with video, video tracks first, and skips damaged data. If near is
-// positive, timestamps are unwrapped to be closest to it, in 90 kHz ticks.
+// positive, timestamps are unwrapped to be closest to it, in 90 kHz ticks. From a change of the AAC configuration on,
+// frames keep their ADTS header.
 func Read(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	r := frameCollector{streams: map[*streamFormat]*ElementaryStream{}}
 	r.near, r.onPES = near, r.consume
@@ -96,12 +96,6 @@ func (r *frameCollector) consume(t *demuxTrack, unit []byte, at int64, hasPTS bo
 		return
 	}
 	s.addAudio(t, unit, at, hasPTS)
-}
-
-func (s *ElementaryStream) addAudio(t *demuxTrack, data []byte, at int64, hasPTS bool) {
-	t.parseAudio(data, at, hasPTS, func(x *audioFrame) {
-		s.Frames = append(s.Frames, Frame{bytes.Clone(x.data), t.pts, t.pts, x.ticks, true})
-	})
 }
 
 // defaultFrameTicks is the assumed duration of a video frame without a PTS, in 90 kHz ticks.
@@ -177,10 +171,7 @@ func ReadPackedAudio(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	if near > 0 {
 		at = codec.UnwrapPTS(at, near)
 	}
-	t := &demuxTrack{rate: 90000, format: sniffAudio(b)}
-	if t.format == nil {
-		return nil, ErrNoSupportedTracks
-	}
+	t := &demuxTrack{rate: 90000, format: unlabeledFormat}
 	s := &ElementaryStream{}
 	s.addAudio(t, b, at, true)
 	if len(s.Frames) == 0 || !s.describe(t) {

@@ -19,7 +19,6 @@ import (
 	"weir/proxy/sdp"
 	"weir/splitter/chain"
 	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
 )
 
 // A PacketReader provides the RTP packets of a flow and its now-playing title.
@@ -89,7 +88,7 @@ func New(src PacketReader, media []sdp.Media, f Format) (*Packager, error) {
 		}
 		p := &Packager{src: src, audio: s, track: i, title: &Title{}, tail: &Chunk{Link: chain.New[Chunk]()}}
 		if s.Voice == frames.AAC {
-			if _, ok := codec.NewADTS(&s.AAC); !ok {
+			if _, ok := s.ADTS(); !ok {
 				return nil, ErrTracks
 			}
 		}
@@ -126,7 +125,7 @@ func (p *Packager) setTitle(title string) {
 
 func (p *Packager) addFrame(frame []byte, _ uint32, ticks int) {
 	if p.audio.Voice == frames.AAC {
-		adts, _ := codec.NewADTS(&p.audio.AAC) // the configuration may change in band
+		adts, _ := p.audio.ADTS() // the configuration may change in band
 		p.data = adts.AppendFrame(p.data, frame)
 	} else {
 		p.data = append(p.data, frame...)

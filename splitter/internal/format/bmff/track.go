@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/codec"
 
 	box "github.com/Eyevinn/mp4ff/mp4"
-	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
@@ -76,11 +76,15 @@ func audioTrack(x *box.AudioSampleEntryBox) *Track {
 	t := &Track{Type: "audio"}
 	switch {
 	case x.Type() == "Opus":
-		t.audioCodec, t.Rate, t.About = frames.Opus, 48000, "opus/48000/2"
+		t.audioCodec, t.Rate = frames.Opus, 48000
+		t.About, t.Fmtp = audioentry.OpusMapping(x).SDP()
 	case x.Dac3 != nil && x.Dac3.FSCod < 3: // 3 is reserved
 		channels, _ := x.Dac3.ChannelInfo()
 		t.audioCodec, t.Rate = frames.AC3, x.Dac3.SamplingFrequency()
 		t.About = fmt.Sprintf("AC3/%d/%d", t.Rate, channels)
+	case x.Dec3 != nil && x.SampleRate > 0:
+		t.audioCodec, t.Rate = frames.EAC3, int(x.SampleRate)
+		t.About = fmt.Sprint("eac3/", t.Rate)
 	case x.Esds != nil && x.Esds.DecConfigDescriptor != nil:
 		return t.withESDS(x.Esds.DecConfigDescriptor)
 	default:
@@ -96,12 +100,15 @@ func (t *Track) withESDS(d *box.DecoderConfigDescriptor) *Track {
 		t.audioCodec, t.Rate, t.About = frames.MPEG, 90000, "MPA/90000"
 		return t
 	}
-	var config mpeg4audio.AudioSpecificConfig
-	if d.DecSpecificInfo == nil || config.Unmarshal(d.DecSpecificInfo.DecConfig) != nil || config.SampleRate <= 0 {
+	if d.DecSpecificInfo == nil {
+		return nil
+	}
+	config, ok := codec.ParseAACConfig(d.DecSpecificInfo.DecConfig)
+	if !ok {
 		return nil
 	}
 	t.audioCodec, t.Rate = frames.AAC, config.SampleRate
-	t.About = fmt.Sprintf("MPEG4-GENERIC/%d/%d", t.Rate, config.ChannelCount)
+	t.About = codec.AACRTPMap(config.SampleRate, config.ChannelCount)
 	t.Fmtp = codec.AACFmtp(d.DecSpecificInfo.DecConfig)
 	return t
 }

@@ -47,7 +47,8 @@ func AppendUnsupported(errs []error, media []sdp.Media, mediaType string) []erro
 
 var names = map[string]string{
 	"H264": "H.264", "H265": "H.265", "MPV": "MPEG-2", "MP4V-ES": "MPEG-4", "JPEG": "MJPEG",
-	"MPEG4-GENERIC": "AAC", "MP4A-LATM": "AAC", "MPA": "MPEG", "AC3": "AC-3", "OPUS": "Opus",
+	"MPEG4-GENERIC": "AAC", "MP4A-LATM": "AAC", "MPA": "MPEG", "AC3": "AC-3", "EAC3": "E-AC-3",
+	"OPUS": "Opus", "MULTIOPUS": "Opus",
 	"PCMU": "G.711", "PCMA": "G.711", "G722": "G.722", "": "unknown",
 }
 

@@ -43,3 +43,9 @@ func AppendAC3Header(b []byte, frameSize, offset, fragmentSize int) []byte {
 	}
 	return append(b, frameType, byte((frameSize+fragmentSize-1)/fragmentSize))
 }
+
+// AppendEAC3Header is like AppendAC3Header for an E-AC-3 syncframe (RFC 4598 §4.1).
+func AppendEAC3Header(b []byte, frameSize, fragmentSize int) []byte {
+	fragments := (frameSize + fragmentSize - 1) / fragmentSize
+	return append(b, byte(min(fragments-1, 1)), byte(fragments))
+}

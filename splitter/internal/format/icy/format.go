@@ -1,14 +1,11 @@
 package icy
 
 import (
-	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
 
 	"weir/splitter/internal/format/codec"
-
-	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
 
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
@@ -17,10 +14,8 @@ import (
 // An audioFormat is what a decoder needs before the first frame. MPEG audio needs nothing, and may change its sample
 // rate between frames.
 type audioFormat struct {
-	codec    audioCodec
-	rate     int // AAC sample rate
-	channels int // AAC only
-	profile  int // AAC audio object type
+	codec audioCodec
+	aac   codec.ADTS
 }
 
 type audioCodec byte
@@ -47,7 +42,7 @@ func (f audioFormat) clockRate() int {
 	case opus:
 		return 48000
 	}
-	return f.rate
+	return f.aac.SampleRate()
 }
 
 // frameCodec returns the codec for the packetizer.
@@ -56,26 +51,19 @@ func (f audioFormat) frameCodec() frames.AudioCodec {
 }
 
 // rtpmap returns the values of a=rtpmap and a=fmtp.
-func (f audioFormat) rtpmap() (name, parameters string, err error) {
+func (f audioFormat) rtpmap() (name, parameters string) {
 	switch f.codec {
 	case mpeg:
-		return "MPA/90000", "", nil
+		return "MPA/90000", ""
 	case opus:
-		return "opus/48000/2", "sprop-stereo=1", nil
+		return "opus/48000/2", "sprop-stereo=1"
 	}
-	c := mpeg4audio.AudioSpecificConfig{
-		Type: mpeg4audio.ObjectType(f.profile), SampleRate: f.rate, ChannelCount: f.channels,
-	}
-	config, err := c.Marshal()
-	return fmt.Sprintf("MPEG4-GENERIC/%d/%d", f.rate, f.channels), codec.AACFmtp(config), err
+	return codec.AACRTPMap(f.aac.SampleRate(), f.aac.Channels()), codec.AACFmtp(f.aac.Config())
 }
 
 // describe returns the SDP, with the name, description, genre and bitrate from the ICY headers.
 func (f audioFormat) describe(h http.Header) (*sdp.Session, error) {
-	name, parameters, err := f.rtpmap()
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrFormat, err)
-	}
+	name, parameters := f.rtpmap()
 	var b strings.Builder
 	line := func(before, what string) {
 		if what != "" {

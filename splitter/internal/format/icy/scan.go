@@ -3,6 +3,7 @@ package icy
 import (
 	"bufio"
 	"bytes"
+	"slices"
 	"time"
 
 	"weir/splitter/internal/format/codec"
@@ -16,12 +17,18 @@ type frameScanner struct {
 	size     int  // of the last returned frame, which is still buffered
 	isSynced bool // a valid frame came last, so the next needs no confirmation
 	f        frame
+
+	adts   codec.ADTS
+	blocks [][]byte // the AAC frames of the last ADTS frame that next has yet to return
 }
 
 // maxGarbageSize is the number of bytes without a frame after which the format counts as unsupported.
 const maxGarbageSize = 256 << 10
 
 func (s *frameScanner) next() (*frame, error) {
+	if s.nextBlock() {
+		return &s.f, nil
+	}
 	s.in.Discard(s.size) //nolint:errcheck // the bytes are buffered
 	s.size = 0
 	for skipped := 0; skipped < maxGarbageSize; skipped++ {
@@ -47,9 +54,14 @@ func (s *frameScanner) next() (*frame, error) {
 	return nil, ErrFormat
 }
 
-// tryFrame reports whether a frame starts at b, and makes it the current frame. It discards a VBR header frame.
+// tryFrame reports whether a frame starts at b, and makes it the current frame. It discards a VBR header frame,
+// and an unusable one.
 func (s *frameScanner) tryFrame(b []byte) (is bool) {
-	size, head, format, duration := parseFrameHeader(b)
+	h, isMPEG := frames.MPEGHeader(b)
+	size := h.Size
+	if !isMPEG {
+		_, _, size = codec.ParseADTS(b)
+	}
 	if size == 0 {
 		return false
 	}
@@ -64,26 +76,30 @@ func (s *frameScanner) tryFrame(b []byte) (is bool) {
 		return false
 	}
 	s.isSynced = true
-	if format.codec == mpeg && isVBRHeader(data) {
-		s.in.Discard(size) //nolint:errcheck // the bytes are buffered
-		return true
+	switch {
+	case !isMPEG:
+		if s.blocks = s.adts.Split(s.blocks, data); s.nextBlock() {
+			s.size = size
+		}
+	case !isVBRHeader(data):
+		s.f, s.size = frame{data: data, duration: time.Duration(h.Samples) * time.Second / time.Duration(h.Rate)}, size
 	}
-	s.f, s.size = frame{data: data[head:], duration: duration, format: format}, size
+	s.in.Discard(size - s.size) //nolint:errcheck // the bytes are buffered
 	return true
 }
 
-// parseFrameHeader returns a frame's size, the length of the header to strip for RTP, and its format and duration. The
-// size is 0 if b does not start a frame.
-func parseFrameHeader(b []byte) (size, head int, format audioFormat, duration time.Duration) {
-	if h, ok := frames.MPEGHeader(b); ok {
-		return h.Size, 0, audioFormat{codec: mpeg}, time.Duration(h.Samples) * time.Second / time.Duration(h.Rate)
+// nextBlock makes the next AAC frame within the last ADTS frame the current frame, if there is a usable one.
+func (s *frameScanner) nextBlock() (ok bool) {
+	if len(s.blocks) == 0 || s.blocks[0] == nil || s.adts.Channels() == 0 {
+		s.blocks = s.blocks[:0]
+		return false
 	}
-	adts, head, size := codec.ParseADTS(b)
-	if size == 0 {
-		return 0, 0, format, 0
+	s.f = frame{
+		data: s.blocks[0], duration: 1024 * time.Second / time.Duration(s.adts.SampleRate()),
+		format: audioFormat{codec: aac, aac: s.adts},
 	}
-	format = audioFormat{codec: aac, rate: adts.SampleRate(), channels: adts.Channels(), profile: adts.ObjectType()}
-	return size, head, format, 1024 * time.Second / time.Duration(format.rate)
+	s.blocks = slices.Delete(s.blocks, 0, 1)
+	return true
 }
 
 // isSameStream reports whether two frame headers match, apart from the bitrate and the padding.

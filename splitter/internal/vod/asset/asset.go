@@ -84,6 +84,7 @@ type track struct {
 	id        uint32         // in the source file
 	dtsOffset int64          // added to the file's timestamps, in ticks
 	silence   silencePadding // used for HLS and TS sources; a sampleTable has its own
+	warnings  *warningSet    // may be nil
 }
 
 // A segmentReader reads the samples of segments from one kind of container.

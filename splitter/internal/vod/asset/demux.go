@@ -2,11 +2,13 @@ package asset
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/mpegts"
 )
 
@@ -39,13 +41,36 @@ func newTSDemuxer(
 		if err != nil {
 			return nil, err
 		}
-		x.Frames = nil
+		x.Frames, t.warnings = nil, &warningSet{}
+		if x.Sound != nil {
+			if a, _ := x.Sound.ADTS(); a.HasPCE() {
+				t.silence.frame = a.WithPCE(a.Silence())
+			}
+		}
 		d.tracks, d.streams = append(d.tracks, t), append(d.streams, x)
 	}
+	d.noteOmissions(chunks[0])
 	return d, nil
 }
 
-// broadcastAudioRank returns 1 for MPEG audio and AC-3, which many players lack, and 0 otherwise.
+// noteOmissions adds a warning if the PMT in ts lists video or audio, but the asset has none.
+func (d *tsDemuxer) noteOmissions(ts []byte) {
+	psi := mpegts.NewDemuxer(nil)
+	psi.Demux(mpegts.PSIPackets(ts)) //nolint:errcheck // at worst, Program is empty
+	supported, unsupported := psi.Program()
+	for i, m := range slices.Concat(supported, unsupported) {
+		if slices.ContainsFunc(d.tracks, func(t track) bool { return t.isAudio() == (m.Type == "audio") }) {
+			continue
+		}
+		reason := " is not supported"
+		if i < len(supported) {
+			reason = " has no usable frames at the start of the file"
+		}
+		d.tracks[0].warnings.add("the " + codec.Name(m.Encoding) + " " + m.Type + reason)
+	}
+}
+
+// broadcastAudioRank returns 1 for the audio codecs that many players lack, and 0 otherwise.
 func broadcastAudioRank(x *mpegts.ElementaryStream) int {
 	if x.Sound == nil || x.Sound.Voice == frames.AAC || x.Sound.Voice == frames.Opus {
 		return 0
@@ -78,10 +103,14 @@ func (d *tsDemuxer) frames(near time.Duration, pieces ...[]byte) ([]mpegts.Eleme
 	}
 	all := make([]mpegts.ElementaryStream, len(d.streams))
 	for i, typ := range d.streams {
-		for _, x := range found {
-			if isSameCodec(&x, &typ) {
-				all[i] = x
+		isSameMedia := func(x mpegts.ElementaryStream) bool { return (x.Sound == nil) == (typ.Sound == nil) }
+		if k := slices.IndexFunc(found, func(x mpegts.ElementaryStream) bool { return isSameCodec(&x, &typ) }); k >= 0 {
+			if all[i] = found[k]; typ.Sound != nil {
+				d.tracks[i].conformAudio(&all[i], &typ)
 			}
+		} else if k = slices.IndexFunc(found, isSameMedia); k >= 0 && typ.Sound != nil && !d.hasUnusedTracks {
+			d.tracks[i].warnings.add(fmt.Sprintf("the %s audio is silent where it changes to %s; re-encode the file",
+				codec.Name(string(typ.Sound.Voice)), codec.Name(string(found[k].Sound.Voice))))
 		}
 	}
 	return all, nil
@@ -92,5 +121,5 @@ func isSameCodec(a, b *mpegts.ElementaryStream) bool {
 	if a.Sound == nil || b.Sound == nil {
 		return a.Sound == b.Sound && a.Codec == b.Codec
 	}
-	return a.Sound.Voice == b.Sound.Voice && a.Rate == b.Rate
+	return a.Sound.Voice == b.Sound.Voice
 }

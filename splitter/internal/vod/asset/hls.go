@@ -37,7 +37,7 @@ func (r *hlsReader) readSegment(ctx context.Context, f File, n int, tracks []int
 			continue
 		}
 		if runs == nil {
-			if runs, err = r.video.read(ctx, f, n, base+at.start); err != nil {
+			if runs, err = r.video.readForPlayback(ctx, f, n, base+at.start); err != nil {
 				return err
 			}
 		}
@@ -90,7 +90,7 @@ func (r *hlsReader) readAudio(
 		}
 		runs := videoRuns
 		if runs == nil || r.audio != r.video || i != n {
-			if runs, err = r.audio.read(ctx, f, i, base+x.start); err != nil {
+			if runs, err = r.audio.readForPlayback(ctx, f, i, base+x.start); err != nil {
 				return err
 			}
 		}

@@ -2,10 +2,10 @@ package asset
 
 import (
 	box "github.com/Eyevinn/mp4ff/mp4"
-	"github.com/bluenviron/mediacommon/v2/pkg/codecs/ac3"
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/mpegts"
 )
@@ -33,52 +33,17 @@ func tsSampleEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	if len(s.Frames) == 0 || s.Rate <= 0 {
 		return nil, malformed("the audio track has no frames")
 	}
-	first := s.Frames[0].Data
-	switch s.Sound.Voice {
+	switch first := s.Frames[0].Data; s.Sound.Voice {
 	case frames.AAC:
-		return audioEntry("mp4a", s.Sound.Channels, s.Rate, box.CreateEsdsBox(s.Sound.Config)), nil
+		return audioentry.AAC(s.Sound.Config, s.Rate).AudioSampleEntryBox, nil
 	case frames.Opus:
-		return audioEntry("Opus", 2, s.Rate, &box.DopsBox{
-			OutputChannelCount: 2, PreSkip: 312, InputSampleRate: 48000,
-		}), nil
+		return audioentry.Opus(s.Sound.Config).AudioSampleEntryBox, nil
 	case frames.MPEG:
 		h, _ := frames.MPEGHeader(first)
-		config := box.CreateEsdsBox(nil)
-		config.DecConfigDescriptor.ObjectType, config.DecConfigDescriptor.DecSpecificInfo = 0x6b, nil
-		return audioEntry("mp4a", h.Channels, h.Rate, config), nil
-	case frames.AC3:
-		return ac3Entry(first)
+		return audioentry.MPEG(&h).AudioSampleEntryBox, nil
+	default:
+		return audioentry.AC3(first).AudioSampleEntryBox, nil
 	}
-	return nil, malformed("no track has a supported codec; found %q", s.Sound.Voice)
-}
-
-// audioEntry returns an audio sample entry. Its rate field has 16 bits, so higher rates are written as 0; decoders use
-// the codec configuration.
-func audioEntry(typ string, channels, rate int, config box.Box) box.Box {
-	if rate > 0xffff {
-		rate = 0
-	}
-	return box.CreateAudioSampleEntryBox(typ, uint16(channels), 16, uint16(rate), config)
-}
-
-func ac3Entry(frame []byte) (box.Box, error) {
-	h, _ := frames.AC3Header(frame)
-	var sync ac3.SyncInfo
-	var config ac3.BSI
-	if err := sync.Unmarshal(frame); err != nil {
-		return nil, malformed("cannot parse the AC-3 header: %v", err)
-	}
-	if err := config.Unmarshal(frame[5:]); err != nil {
-		return nil, malformed("cannot parse the AC-3 header: %v", err)
-	}
-	d := &box.Dac3Box{
-		FSCod: sync.Fscod, BSID: config.Bsid, BSMod: config.Bsmod, ACMod: config.Acmod,
-		BitRateCode: sync.Frmsizecod >> 1,
-	}
-	if config.LfeOn {
-		d.LFEOn = 1
-	}
-	return audioEntry("ac-3", h.Channels, h.Rate, d), nil
 }
 
 // videoEntry builds a sample entry from the parameter sets of the first keyframe.

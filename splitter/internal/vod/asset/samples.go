@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/bmff"
 
 	box "github.com/Eyevinn/mp4ff/mp4"
@@ -50,7 +51,7 @@ func (a *Asset) allTracks() (all []int) {
 // DecoderConfig is what a decoder needs before the first sample.
 type DecoderConfig struct {
 	Sets     [][]byte // H.264 or H.265 parameter sets, in decoding order
-	Config   []byte   // the AAC AudioSpecificConfig (ISO/IEC 14496-3 §1.6)
+	Config   []byte   // the AAC AudioSpecificConfig (ISO/IEC 14496-3 §1.6), or a codec.OpusMapping
 	Hertz    int      // audio sample rate
 	Channels int
 }
@@ -83,7 +84,7 @@ func decoderConfig(stsd *box.StsdBox) (n DecoderConfig) {
 	case *box.VisualSampleEntryBox:
 		n.Sets = bmff.ParameterSets(x)
 	case *box.AudioSampleEntryBox:
-		n.Hertz, n.Channels = int(x.SampleRate), int(x.ChannelCount)
+		n.Hertz, n.Channels, n.Config = int(x.SampleRate), int(x.ChannelCount), audioentry.OpusMapping(x)
 		if x.Esds != nil && x.Esds.DecConfigDescriptor != nil && x.Esds.DecConfigDescriptor.DecSpecificInfo != nil {
 			n.Config = bytes.Clone(x.Esds.DecConfigDescriptor.DecSpecificInfo.DecConfig)
 		}

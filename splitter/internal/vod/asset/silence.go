@@ -3,7 +3,7 @@ package asset
 import (
 	box "github.com/Eyevinn/mp4ff/mp4"
 
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/codec"
 )
 
 // silencePadding describes the silent frames that pad an audio track that ends before the video. Players stall when one
@@ -20,13 +20,13 @@ func silenceFor(stsd *box.StsdBox, rate int64) (q silencePadding) {
 	if !ok || x.SampleRate == 0 {
 		return q
 	}
-	switch codec := audioCodec(x); {
-	case codec == "Opus":
-		q.frame, q.duration = mp4.SilentOpus, rate/50
-	case codec == "mp4a.40.2" && x.ChannelCount == 1:
-		q.frame, q.duration = mp4.SilentMono, 1024*rate/int64(x.SampleRate)
-	case codec == "mp4a.40.2" && x.ChannelCount == 2:
-		q.frame, q.duration = mp4.SilentStereo, 1024*rate/int64(x.SampleRate)
+	switch config := decoderConfig(stsd).Config; audioCodec(x) {
+	case "Opus":
+		q.frame, q.duration = codec.OpusMapping(config).Silence(), rate/50
+	case "mp4a.40.2", "mp4a.40.5", "mp4a.40.29":
+		if a, ok := codec.ADTSOf(config); ok {
+			q.frame, q.duration = a.Silence(), 1024*rate/int64(a.SampleRate())
+		}
 	}
 	return q
 }

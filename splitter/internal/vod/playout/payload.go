@@ -1,13 +1,12 @@
 package playout
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
-
-	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
 
 	"weir/splitter/internal/vod/asset"
 )
@@ -48,8 +47,9 @@ func formatOf(t *asset.Track) *payloadFormat {
 	case "vp09":
 		return &payloadFormat{"video", 96, 90000, "VP9/90000", "", true, packetizeVP9}
 	case "Opus":
-		fmtp := fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1)
-		return &payloadFormat{"audio", 97, 48000, "opus/48000/2", fmtp, false, packetizeOpus}
+		rtpmap, fmtp := codec.OpusMapping(t.Config).SDP()
+		fmtp = cmp.Or(fmtp, fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1))
+		return &payloadFormat{"audio", 97, 48000, rtpmap, fmtp, false, packetizeOpus}
 	case "ac-3":
 		if t.Hertz == 0 {
 			return nil
@@ -67,11 +67,11 @@ func mp4aFormat(t *asset.Track) *payloadFormat {
 	if t.Codec == "mp4a.69" || t.Codec == "mp4a.6B" {
 		return &payloadFormat{"audio", 14, 90000, "MPA/90000", "", false, packetizeMPEGAudio}
 	}
-	var c mpeg4audio.AudioSpecificConfig
-	if c.Unmarshal(t.Config) != nil || c.SampleRate == 0 {
+	c, ok := codec.ParseAACConfig(t.Config)
+	if !ok {
 		return nil
 	}
-	rtpmap := fmt.Sprintf("MPEG4-GENERIC/%d/%d", c.SampleRate, max(1, c.ChannelCount))
+	rtpmap := codec.AACRTPMap(c.SampleRate, c.ChannelCount)
 	return &payloadFormat{"audio", 97, c.SampleRate, rtpmap, codec.AACFmtp(t.Config), true, packetizeAAC}
 }
 

@@ -1,0 +1,121 @@
+package asset
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/mpegts"
+)
+
+// conformAudio rewrites the frames of x for the audio track t, whose sample entry was built from the stream first.
+// Broadcasts change the layout and the sample rate at any frame, but a file without an index has one init segment.
+func (t *track) conformAudio(x, first *mpegts.ElementaryStream) {
+	for i := 0; i < len(x.Frames) && x.Rate != first.Rate; i++ {
+		f := &x.Frames[i]
+		f.Decoded = codec.Rescale(f.Decoded, x.Rate, first.Rate)
+		f.Shown, f.Ticks = f.Decoded, (f.Ticks*first.Rate+x.Rate/2)/x.Rate
+	}
+	if x.Rate = first.Rate; x.Sound.Voice == frames.AAC {
+		t.conformAAC(x, first)
+	}
+}
+
+// conformAAC gives frames with another layout a program_config_element, and also the first frame after them. Frames
+// cannot name another sample rate, so those become silence.
+func (t *track) conformAAC(x, first *mpegts.ElementaryStream) {
+	declared, ok := first.Sound.ADTS()
+	config, _ := x.Sound.ADTS()
+	if !ok {
+		return
+	}
+	all, differed, end := make([]mpegts.Frame, 0, len(x.Frames)), false, int64(0)
+	silence := declared.WithPCE(declared.Silence())
+	for _, f := range x.Frames {
+		if _, _, size := codec.ParseADTS(f.Data); size == len(f.Data) {
+			f.Data = config.Split(nil, f.Data)[0]
+		}
+		if config.SampleRate() != declared.SampleRate() {
+			t.warnings.add("the AAC audio is silent where its sample rate changes; re-encode the file")
+			if max(end-f.Decoded, f.Decoded-end) > int64(x.Rate) {
+				end = f.Decoded
+			}
+			for ; end+512 < f.Decoded+int64(f.Ticks) && len(all) < maxSegmentSamples; end += 1024 {
+				all = append(all, mpegts.Frame{Data: silence, Decoded: end, Shown: end, Ticks: 1024, Key: true})
+			}
+			continue
+		}
+		if config.HasPCE() && declared.HasPCE() && config.Channels() == declared.Channels() {
+			config = declared // the layout may have been inferred
+		}
+		differs := config != declared.Standard()
+		if differs || differed {
+			f.Data = config.WithPCE(f.Data)
+		}
+		all, differed, end = append(all, f), differs, f.Decoded+int64(f.Ticks)
+	}
+	x.Frames = all
+}
+
+// readForPlayback is like read. In addition, if the AAC before a discontinuity ends in another layout, the first frame
+// after it switches the decoder back.
+func (m *mediaPlaylist) readForPlayback(
+	ctx context.Context, root File, n int, near time.Duration,
+) ([]sampleRun, error) {
+	runs, err := m.read(ctx, root, n, near)
+	d, isTS := m.demuxers[0].(*tsDemuxer)
+	if err != nil || !isTS || n == 0 || m.segments[n].epoch == m.segments[n-1].epoch {
+		return runs, err
+	}
+	i := len(runs) - 1
+	if d.streams[i].Sound == nil || len(runs[i].samples) == 0 {
+		return runs, nil
+	}
+	declared, isAAC := d.streams[i].Sound.ADTS()
+	if !isAAC {
+		return runs, nil
+	}
+	before, err := m.read(ctx, root, n-1, 0)
+	if errors.As(err, new(FormatError)) {
+		return runs, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if s := before[i].samples; len(s) > 0 && codec.StartsWithPCE(s[len(s)-1].data) {
+		runs[i].samples[0].data = declared.WithPCE(runs[i].samples[0].data)
+	}
+	return runs, nil
+}
+
+// A warningSet collects messages about media that an asset leaves out. It is safe for concurrent use.
+type warningSet struct {
+	mu  sync.Mutex
+	all []string
+}
+
+// maxWarnings bounds a warningSet.
+const maxWarnings = 8
+
+func (s *warningSet) add(message string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.all) < maxWarnings && !slices.Contains(s.all, message) {
+		s.all = append(s.all, message)
+	}
+}
+
+// Warnings describes the video or audio of the file that the asset leaves out. Reading a segment may add to them.
+func (a *Asset) Warnings() (all []string) {
+	for _, t := range a.tracks {
+		if s := t.warnings; s != nil {
+			s.mu.Lock()
+			all = append(all, s.all...)
+			s.mu.Unlock()
+		}
+	}
+	return all
+}
