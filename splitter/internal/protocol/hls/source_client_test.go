@@ -65,6 +65,7 @@ func TestStartAndReloadTiming(t *testing.T) {
 	f("#EXT-X-TARGETDURATION:10", 20, 5, 10*time.Second)
 	f("#EXT-X-TARGETDURATION:10", 15, 5, 10*time.Second)
 	f("#EXT-X-TARGETDURATION:10", 3, 17, 2*time.Second)
+	f("#EXT-X-TARGETDURATION:2", 1, 19, 500*time.Millisecond)
 	f("#EXT-X-TARGETDURATION:2\n#EXT-X-SERVER-CONTROL:HOLD-BACK=12", 10, 14, 2*time.Second)
 }
 
@@ -168,7 +169,7 @@ func TestBackupVariant(t *testing.T) {
 			fmt.Fprint(w, "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=9\ndead\n#EXT-X-STREAM-INF:BANDWIDTH=9\nbackup\n")
 		})
 		s.HandleFunc("/backup", func(w http.ResponseWriter, _ *http.Request) {
-			if loads++; loads%3 == 0 {
+			if loads++; loads%4 >= 2 { // twice in a row
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
 			s.writePlaylist(w, s.newest(), "")

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"weir/proxy"
 	"weir/proxy/playlist"
 	"weir/proxy/rtp"
 	"weir/proxy/textfile"
@@ -40,6 +41,7 @@ type playlistFollower struct {
 	sourceURL  *url.URL                   // as configured; it may lead to a multivariant playlist
 	currentURL *url.URL                   // of the media playlist, after redirects
 	isExpired  bool                       // the next load starts at sourceURL, for a new token or another server
+	hasFailed  bool                       // the last load has failed
 	choose     func(*playlist.HLS) string // returns the playlist's URI in a multivariant playlist
 	parent     *playlist.HLS              // the multivariant playlist, or nil
 	latest     *playlist.HLS
@@ -139,7 +141,8 @@ func (l *playlistFollower) hasNext() bool {
 }
 
 // load reloads the playlist. After a failure, loads alternate between sourceURL and the playlist's last location:
-// either a token in that location has expired, or sourceURL may have been valid only once.
+// either a token in that location has expired, or sourceURL may have been valid only once. A multivariant playlist may
+// start a new session with other segments, so a single server error does not lead back to it.
 func (l *playlistFollower) load(ctx context.Context) error {
 	began, u, parent := time.Now(), l.currentURL, l.parent
 	if l.isExpired {
@@ -155,12 +158,20 @@ func (l *playlistFollower) load(ctx context.Context) error {
 	if err == nil && len(h.Segments) == 0 { // some servers send an empty file while it is being written
 		err = errNoSegments
 	}
-	if l.isExpired = err != nil && !l.isExpired; err != nil {
+	if err != nil {
+		l.isExpired = !l.isExpired && (l.parent == nil || l.hasFailed || mayHaveExpired(err))
+		l.hasFailed = true
 		return err
 	}
-	l.parent = parent
+	l.parent, l.isExpired, l.hasFailed = parent, false, false
 	l.setPlaylist(h, u, began)
 	return nil
+}
+
+// mayHaveExpired reports whether err is a response that servers give to an expired token: 401, 403, 404 or 410.
+func mayHaveExpired(err error) bool {
+	reason := proxy.Refused(err).Reason
+	return reason == proxy.OriginRefused || reason == proxy.NotFound
 }
 
 var errNoSegments = live.BadSourcef("the playlist has no segments")
@@ -193,12 +204,13 @@ func readPlaylist(res *http.Response, body io.Reader, parent *playlist.HLS) (*pl
 
 // setPlaylist adopts a playlist whose request began at the given time, and schedules its reload (RFC 8216 §6.3.4): a
 // target duration later, or half of that if it has no new segment. A playlist of less than three target durations would
-// run dry that way. It is reloaded after a third of its duration, or after that of its last segment.
+// run dry that way. It is reloaded after a third of its duration, or that of its last segment, but within half.
 func (l *playlistFollower) setPlaylist(h *playlist.HLS, u *url.URL, began time.Time) {
 	isUnchanged := l.latest != nil && h.Next() <= l.latest.Next()
 	l.latest, l.currentURL = h, u
 	last := h.Segments[len(h.Segments)-1].Length
-	interval := min(cmp.Or(h.Target, last), max(l.durationFrom(h.First())/holdBack, last))
+	listed := l.durationFrom(h.First())
+	interval := min(cmp.Or(h.Target, last), cmp.Or(min(max(listed/holdBack, last), listed/2), h.Target/2))
 	if isUnchanged {
 		interval /= 2
 	}

@@ -139,11 +139,8 @@ func (l *playlistFollower) refresh(ctx context.Context) bool {
 func (l *playlistFollower) fetchWithRetry(ctx context.Context) (s *segment, err error) {
 	isRefreshed := false
 	err = l.retry(ctx, l.latest.Target, func(ctx context.Context) (err error) {
-		if s, err = l.fetchSegment(ctx); err == nil || isRefreshed {
-			return err
-		}
-		if reason := proxy.Refused(err).Reason; reason == proxy.OriginRefused || reason == proxy.NotFound {
-			l.isExpired, isRefreshed = reason == proxy.OriginRefused, true
+		if s, err = l.fetchSegment(ctx); err != nil && !isRefreshed && mayHaveExpired(err) {
+			l.isExpired, isRefreshed = proxy.Refused(err).Reason == proxy.OriginRefused, true
 			if !l.refresh(ctx) {
 				l.refresh(ctx) // from the other URL; see load
 			}
