@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"weir/proxy/front"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/splitter/internal/format/tsrtp"
 )
 
 // startTSOrigin runs an origin that loops 8 s of MPEG-TS over RTP, and returns its URL and those bytes.
@@ -55,6 +57,11 @@ func TestTSFeedIsDemuxedOnDemand(t *testing.T) {
 	at := "http://" + f.HTTPAddr().String() + "/tv"
 
 	_, b := readStream(t, at+".ts", 40*188)
+	for p := range slices.Chunk(b, 188) {
+		if len(p) == 188 && tsrtp.IsDiscontinuous(p) { // where the origin loops
+			p[5] &^= 0x80
+		}
+	}
 	if twice := append(bytes.Clone(stream), stream...); !bytes.Contains(twice, b) {
 		t.Error("the TS output differs from the input")
 	}
