@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"net/http"
 	"path"
 	"strings"
 	"time"
@@ -47,4 +48,14 @@ func (m *objectMetadata) mayBeBroadcast() bool {
 func endsInNumber(name string) bool {
 	stem := strings.TrimSuffix(name, path.Ext(name))
 	return stem != "" && '0' <= stem[len(stem)-1] && stem[len(stem)-1] <= '9'
+}
+
+// isICY reports whether a response comes from an Icecast or SHOUTcast stream.
+func isICY(h http.Header) bool {
+	for name := range h {
+		if strings.HasPrefix(name, "Icy-") {
+			return true
+		}
+	}
+	return false
 }

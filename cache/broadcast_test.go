@@ -138,3 +138,30 @@ func TestSlowBroadcastViewerDoesNotBlockOthers(t *testing.T) {
 		r.expectOriginRequests("", 1)
 	})
 }
+
+// A listener gets ICY metadata exactly if it requests it, whichever listener came first.
+func TestICYMetadataFollowsRequest(t *testing.T) {
+	t.Parallel()
+	f := func(path, cacheControl string, listeners ...string) {
+		t.Helper()
+		inBubble(t, func(t bubble) {
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				wanted := req.Header.Get("Icy-Metadata")
+				if wanted == "1" {
+					w.Header().Set("Icy-Metaint", "4000")
+				}
+				serveText("metadata "+wanted, "Content-Type", "audio/mpeg", "Icy-Name", "One", "Cache-Control",
+					cacheControl)(w, req)
+			})
+			for _, wanted := range listeners {
+				r.expect(r.get(path, "Icy-MetaData", wanted), 200, "metadata "+wanted, "")
+			}
+		})
+	}
+	for _, path := range []string{"/radio.mp3", "/128.aac", "/stream"} {
+		for _, cacheControl := range []string{"no-store", "max-age=60"} {
+			f(path, cacheControl, "1", "0", "1")
+			f(path, cacheControl, "0", "1", "0")
+		}
+	}
+}

@@ -60,7 +60,7 @@ var strippedPrefixes = []string{
 
 // mediaHeaders are the only end-to-end viewer headers that are sent to the origin by default when a playlist or segment
 // is fetched.
-var mediaHeaders = []string{"Accept", "Accept-Language", "Authorization", "Via"}
+var mediaHeaders = []string{"Accept", "Accept-Language", "Authorization", "Icy-Metadata", "Via"}
 
 // hasMediaRules reports whether the HLS and DASH rules apply to a class.
 func (c *Cache) hasMediaRules(cl media.Class) bool {

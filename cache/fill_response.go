@@ -201,6 +201,9 @@ func (t *fillResponse) setVariant(m *objectMetadata) {
 	if media.ReflectsOrigin(m.Header) && !slices.Contains(names, "Origin") {
 		names = append(names, "Origin")
 	}
+	if isICY(m.Header) && !slices.Contains(names, "Icy-Metadata") {
+		names = append(names, "Icy-Metadata") // a player that did not request metadata would play it as noise
+	}
 	m.Vary = t.request.varyHeaders(slices.DeleteFunc(names, func(name string) bool {
 		return !t.c.forwardsHeader(name, t.request.class) || name == "Accept-Encoding" && t.c.canGzip(m)
 	}), m.Header)
