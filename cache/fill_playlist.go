@@ -67,7 +67,8 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.Class) {
 		return
 	}
 	t.playlist.SetLastModified(m.Header, t.responseTime)
-	m.Class = t.playlist.Class
+	t.playlist.SetETag(m.Header, text)
+	m.Class, m.Epoch = t.playlist.Class, t.playlist.Life
 	if m.Header["Content-Encoding"] != nil && !rules.HasNoTransform(m.Header) {
 		t.data = text
 		delete(m.Header, "Content-Encoding")

@@ -83,6 +83,11 @@ func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
 	if info.Class == media.StaticMPD && was == nil { // the MPD was not cached, so skip the scan of the whole table
 		since = time.Time{}
 	}
+	if was != nil && !info.Class.IsLive() { // the cached copy may be from a run that the tracker does not remember
+		if epoch := was.meta.Load().Epoch; epoch != "" && epoch != m.Epoch {
+			since = now
+		}
+	}
 	c.dropCachedErrors(ch.Listed, host)
 	if !since.IsZero() { // segments cached before the stream began are from an earlier one
 		c.markStale(ch.Listed, host, since)

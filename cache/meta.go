@@ -29,6 +29,8 @@ type objectMetadata struct {
 	Class      media.Class
 	Tags       []string
 	Written    bool // Key, Path and Query have the client's spelling; false in old files (see legacy.go)
+
+	Epoch string `json:",omitempty"` // of a playlist or MPD; see media.Playlist.Life
 }
 
 // age returns the current_age of the response (RFC 9111 §4.2.3).

@@ -208,3 +208,64 @@ func TestCurrentLastModifiedIsIgnored(t *testing.T) {
 func atSecond(seconds float64) time.Time {
 	return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC).Add(time.Duration(seconds * float64(time.Second)))
 }
+
+// A VOD asset that is encoded again is recognized by any change to its segments, or by the playlist's ETag.
+func TestReencodedVODRevalidatesSegments(t *testing.T) {
+	t.Parallel()
+	vod := func(tags, duration string) string { return fmt.Sprintf(twoSegments, tags, duration, endList) }
+	key := func(attributes string) string { return "#EXT-X-KEY:METHOD=AES-128," + attributes + "\n" }
+	for what, o := range map[string]*restartingOrigin{
+		"encrypted":      {playlists: [2]string{vod("", "4"), vod(key(`URI="k"`), "4")}},
+		"another key":    {playlists: [2]string{vod(key(`URI="k"`), "4"), vod(key(`URI="l"`), "4")}},
+		"another IV":     {playlists: [2]string{vod(key(`URI="k",IV=0x1`), "4"), vod(key(`URI="k",IV=0x2`), "4")}},
+		"one frame less": {playlists: [2]string{vod("", "4"), vod("", "3.98")}},
+		"another ETag": {
+			playlists: [2]string{vod("", "4"), vod("", "4")}, headers: [2][]string{{"Etag", `"a"`}, {"Etag", `"b"`}},
+		},
+	} {
+		o.expectRevalidated(t, what, "/v/i.m3u8", "/v/init.mp4", "/v/1.m4s", "/v/2.m4s")
+	}
+}
+
+// The second version of a playlist is compared with the first, even if only the cache still knows that one.
+func TestSegmentsAfterPlaylistChange(t *testing.T) {
+	t.Parallel()
+	f := func(what string, isNew, isForgotten bool, playlists ...string) {
+		t.Helper()
+		inBubble(t, func(t bubble) {
+			o := &restartingOrigin{playlists: [2]string(playlists), headers: [2][]string{
+				{"Etag", `"a"`, "Cache-Control", "max-age=1, stale-while-revalidate=0"}, {"Etag", `"b"`},
+			}}
+			r := startCache(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+			r.get("/v/i.m3u8")
+			r.get("/v/30.ts")
+			time.Sleep(4 * time.Second)
+			if o.version.Store(1); isForgotten {
+				r.live.streams = media.NewStreamTracker(maxStreams, 1<<20)
+			}
+			r.expect(r.get("/v/i.m3u8"), 200, playlists[1], "")
+			if got := r.get("/v/30.ts").body; strings.HasSuffix(got, "version 1") != isNew {
+				t.Errorf("%s: viewers get %q", what, got)
+			}
+		})
+	}
+	dated := func(first int, at string) string {
+		return numberedPlaylist(first, "#EXT-X-PROGRAM-DATE-TIME:2026-01-"+at+"Z\n")
+	}
+	keyed := func(uri string) string {
+		return numberedPlaylist(27, `#EXT-X-KEY:METHOD=AES-128,URI="`+uri+"\"\n") + endList
+	}
+	f("only the first segment is dated", true, false, dated(27, "01T00:00:00"), dated(29, "02T00:00:04"))
+	f("the dates agree", false, false, dated(27, "01T00:00:00"), dated(29, "01T00:00:04"))
+	f("another key", true, true, keyed("k"), keyed("l"))
+	f("another token", false, false, keyed("k?token=1"), keyed("k?token=2"))
+}
+
+// numberedPlaylist returns a live playlist of four 2-second segments.
+func numberedPlaylist(first int, tags string) string {
+	text := fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n%s", first, tags)
+	for n := range 4 {
+		text += fmt.Sprintf("#EXTINF:2,\n%d.ts\n", first+n)
+	}
+	return text
+}

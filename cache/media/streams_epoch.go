@@ -1,10 +1,15 @@
 package media
 
 import (
+	"bytes"
 	"cmp"
+	"fmt"
+	"hash/crc32"
+	"hash/fnv"
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"weir/cache/keys"
@@ -30,11 +35,18 @@ const maxEpochs = 8
 // versions of the playlist to detect encoder restarts.
 func (m *Playlist) setEpochSigns(h *playlist.HLS) {
 	m.Stored = h.VOD
+	if h.Stored && h.Skipped == 0 {
+		m.Life = segmentChecksum(h)
+	}
 	discontinuity := int64(-1)
+	var next time.Time // a program date-time also dates the segments after it, up to a discontinuity
 	for i, s := range h.Segments {
+		if s.Break || !s.Time.IsZero() {
+			next = s.Time
+		}
 		at := segmentTiming{duration: s.Length}
-		if !s.Time.IsZero() {
-			at.programTime = s.Time.UnixMilli()
+		if !next.IsZero() {
+			at.programTime, next = next.UnixMilli(), next.Add(s.Length)
 		}
 		m.Moments = append(m.Moments, at)
 		if s.Break {
@@ -46,6 +58,31 @@ func (m *Playlist) setEpochSigns(h *playlist.HLS) {
 	}
 	if discontinuity >= 0 {
 		m.Turn = strconv.FormatInt(discontinuity, 10)
+	}
+}
+
+// segmentChecksum hashes the durations, byte ranges and encryption of a playlist's segments. It leaves out queries,
+// which may be tokens that change with each request.
+func segmentChecksum(h *playlist.HLS) string {
+	sum := fnv.New64a()
+	var b []byte
+	for _, s := range h.Segments {
+		b = fmt.Appendln(b[:0], int64(s.Length), s.Offset, s.Size, s.Break, s.Init)
+		for _, key := range s.Locks {
+			b = fmt.Appendln(b, key.Method, key.IV, TrimQuery(key.URI))
+		}
+		sum.Write(b)
+	}
+	return strconv.FormatUint(sum.Sum64(), 16)
+}
+
+// SetETag makes the ETag of a VOD playlist or static MPD part of its epoch, because re-encoding can produce the same
+// text. It does nothing if text has queries: tokens in them would change the ETag too.
+func (m *Playlist) SetETag(h http.Header, text []byte) {
+	_, text, _ = bytes.Cut(text, []byte("\n")) // the first line may be an XML declaration
+	if etag := h.Get("Etag"); etag != "" && (m.Class == VODPlaylist || m.Class == StaticMPD) &&
+		!bytes.Contains(text, []byte("?")) {
+		m.Life += " " + strconv.FormatUint(uint64(crc32.ChecksumIEEE([]byte(strings.TrimPrefix(etag, "W/")))), 16)
 	}
 }
 
