@@ -77,6 +77,24 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.Class) {
 	t.setVariant(m)
 }
 
+// keepNewerPlaylist finishes the fill with the cached version of a live playlist if the origin has sent an older one,
+// as a load balancer or CDN in front of several packagers may (RFC 8216 §6.2.2). It reports whether it did.
+func (t *fillResponse) keepNewerPlaylist(m *objectMetadata) bool {
+	o, name := t.cached, m.streamName()
+	if o == nil || t.playlist == nil || !m.Verdict.Store {
+		return false
+	}
+	if latest, _ := t.c.live.getLatest(name); latest != o || o.meta.Load().Variant != m.Variant ||
+		!t.c.live.streams.IsLate(name, t.playlist, t.responseTime) {
+		return false
+	}
+	o.update(func(old *objectMetadata) { old.Asked, old.Answered, old.Age = m.Asked, m.Answered, m.Age })
+	t.c.live.streams.Update(name, t.playlist, t.responseTime) // records the fetch
+	t.result.object = o
+	t.finish(outcomeValidated, nil)
+	return true
+}
+
 // stripOwnHost removes the scheme and host from the absolute URIs in a playlist that point to site, the host under
 // which viewers reach this edge.
 func stripOwnHost(text []byte, site string) []byte {

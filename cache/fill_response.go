@@ -121,6 +121,9 @@ func (t *fillResponse) handleComplete() {
 	t.setVerdict(m, m.Status, t.res.Header)
 	t.allowCoalescing(m)
 	t.checkStorable(m)
+	if t.keepNewerPlaylist(m) {
+		return
+	}
 	if code := t.res.StatusCode; t.request.queryStripped &&
 		(code == http.StatusUnauthorized || code == http.StatusForbidden) {
 		t.c.warnDroppedQuery(t.responseTime)

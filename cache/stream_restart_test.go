@@ -269,3 +269,23 @@ func numberedPlaylist(first int, tags string) string {
 	}
 	return text
 }
+
+// An older version of a live playlist is withheld, at no extra origin requests. A restart is not.
+func TestLivePlaylistDoesNotGoBack(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t bubble) {
+		var first atomic.Int32
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			serveText(numberedPlaylist(int(first.Load()), ""))(w, req)
+		}, func(o *Options) { o.Prefetch = 0 })
+		steps := [][2]int{{100, 100}, {97, 100}, {98, 100}, {101, 101}, {100, 101}, {102, 102}, {0, 0}, {1, 1}}
+		for _, step := range steps {
+			first.Store(int32(step[0]))
+			for range 3 {
+				r.expect(r.get("/v/i.m3u8"), 200, numberedPlaylist(step[1], ""), "")
+			}
+			time.Sleep(2 * time.Second)
+		}
+		r.expectOriginRequests("", len(steps))
+	})
+}

@@ -176,6 +176,19 @@ func (s *StreamTracker) NextSegments(name string, n int) []keys.Target {
 	return next
 }
 
+// IsLate reports whether m is an older version of a live playlist than one that has been seen, and not the sign of a
+// restart.
+func (s *StreamTracker) IsLate(name string, m *Playlist, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t, ok := s.streams.Peek(name)
+	if !ok || !m.Live() || !t.newest.Live() {
+		return false
+	}
+	known, isSameMedia := t.overlap(m)
+	return isSameMedia && !m.contradicts(t.newest) && t.lags(m, known, now)
+}
+
 // WasLive reports whether any tracked version of the playlist was live.
 func (s *StreamTracker) WasLive(name string) bool {
 	s.mu.Lock()

@@ -62,8 +62,7 @@ const (
 )
 
 // compare relates m to the newest known version. A sequence number always denotes the same segment and never decreases
-// (RFC 8216 §6.2.2). A playlist that goes back is therefore a late response if the segments after it appeared only
-// recently, and a restart otherwise.
+// (RFC 8216 §6.2.2). A playlist that goes back is therefore a late response or a restart; see lags.
 //
 // A restart goes undetected if the new stream has the same names, numbers and durations, has no program date-time, and
 // catches up with the old one between two fetches.
@@ -74,35 +73,54 @@ func (t *trackedStream) compare(m *Playlist, now time.Time) playlistRecency {
 	if !m.hasSequenceNumbers() {
 		return newerVersion
 	}
-	known := 0
+	known, isSameMedia := t.overlap(m)
+	switch {
+	case !isSameMedia, m.contradicts(t.newest) && !t.restarts.isTooFrequent(now):
+		return restartedStream
+	case t.lags(m, known, now):
+		return lateVersion
+	case m.Last < t.newest.Last:
+		return restartedStream
+	}
+	return newerVersion
+}
+
+// overlap counts the segments of m whose sequence numbers are tracked, and reports whether they still have the same
+// names and init segment.
+func (t *trackedStream) overlap(m *Playlist) (known int, isSameMedia bool) {
 	for i, to := range m.Segments {
 		l, ok := t.segments[m.First+int64(i)]
 		if ok && to.Path != "" && l.Path != "" && to.Path != l.Path {
-			return restartedStream
+			return 0, false
 		}
 		if ok {
 			known++
 		}
 	}
-	if m.contradicts(t.newest) && !t.restarts.isTooFrequent(now) {
-		return restartedStream
+	return known, known == 0 || !areDisjoint(t.inits, m.Inits)
+}
+
+// lags reports whether m, of whose segments known are tracked, is a slightly older version of the newest playlist. It
+// is if the segments that it lacks appeared only recently, or if a restarted encoder would not have had the time to
+// produce those that it lists.
+func (t *trackedStream) lags(m *Playlist, known int, now time.Time) bool {
+	old, soon := t.newest, 3*t.newest.Duration()
+	if m.Last >= old.Last {
+		back := m.Parts < old.Parts || m.Live() && !old.Live()
+		return m.Last == old.Last && back && now.Sub(t.advanced) <= soon
 	}
-	if known > 0 && areDisjoint(t.inits, m.Inits) { // the same segments cannot have a different init segment
-		return restartedStream
+	next, ok := t.segments[m.Last+1]
+	if !ok {
+		return false
 	}
-	soon := 3 * t.newest.Duration()
-	if m.Last < t.newest.Last {
-		next, ok := t.segments[m.Last+1]
-		if ok && known == len(m.Segments) && now.Sub(next.since) <= soon {
-			return lateVersion
-		}
-		return restartedStream
+	if known == len(m.Segments) && now.Sub(next.since) <= soon {
+		return true
 	}
-	back := m.Parts < t.newest.Parts || m.Live() && !t.newest.Live()
-	if m.Last == t.newest.Last && back && now.Sub(t.advanced) <= soon {
-		return lateVersion
+	var listed time.Duration
+	for i := 1; i < len(m.Moments); i++ { // an encoder writes its first playlist after one segment
+		listed += m.Moments[i].duration
 	}
-	return newerVersion
+	return m.Live() && m.First > 0 && known > 0 && now.Sub(t.advanced) < listed
 }
 
 // areDisjoint reports whether a and b are both non-empty and have no path in common.
