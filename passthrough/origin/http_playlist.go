@@ -153,6 +153,15 @@ type playlistInfo struct {
 	ended  bool
 }
 
+// maxLag returns how far an origin may be behind another and still be waited for: three segments, or a minute if that
+// is more. An origin that lags further is assumed to number its segments differently.
+func (p playlistInfo) maxLag() time.Duration { return max(3*p.target, time.Minute) }
+
+// canCatchUp reports whether p is at most maxLag behind q.
+func (p playlistInfo) canCatchUp(q playlistPosition) bool {
+	return q.next <= p.next || q.next-p.next <= uint64(p.maxLag()/max(p.target, time.Second))
+}
+
 // scanPlaylist parses a media playlist. ok is false for any other content, and for invalid sequence numbers.
 func scanPlaylist(text []byte) (s playlistInfo, ok bool) {
 	h, err := playlist.ReadHLS(text)

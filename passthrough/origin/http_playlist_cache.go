@@ -17,9 +17,6 @@ const (
 	// may move backward once after a failover.
 	maxCachedPlaylists     = 256
 	maxCachedPlaylistBytes = 64 << 10
-	// maxSegmentsBehind is the largest lag, in segments, at which the cached playlist is served in place of an origin's
-	// older playlist. An origin that lags further is assumed to number its segments differently.
-	maxSegmentsBehind = 3
 	// A segment that a lagging origin does not have yet is retried up to segmentRetries times, at intervals of the
 	// target duration divided by segmentRetryDivisor.
 	segmentRetryDivisor, segmentRetries = 4, 6
@@ -37,7 +34,7 @@ type cachedPlaylist struct {
 // cachePlaylist stores a served playlist, for use if its origin dies and the others lag behind. It skips responses that
 // are specific to one request.
 func (t *httpStreamTracker) cachePlaylist(s *multiOriginRequest, l cachedPlaylist) {
-	if s.hasDirectives || s.cacheID == 0 || l.info.ended || len(l.text) > maxCachedPlaylistBytes {
+	if s.hasDirectives || l.info.ended || len(l.text) > maxCachedPlaylistBytes {
 		return
 	}
 	t.mu.Lock()
@@ -49,15 +46,15 @@ func (t *httpStreamTracker) cachePlaylist(s *multiOriginRequest, l cachedPlaylis
 }
 
 // cachedInsteadOf returns the cached playlist to serve in place of behind, an origin's outdated playlist. ok is false
-// if there is no suitable cached playlist, or if behind lags it by more than maxSegmentsBehind segments.
+// if there is no suitable cached playlist, or if behind cannot catch up with it.
 func (t *httpStreamTracker) cachedInsteadOf(s *multiOriginRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
-	if s.hasDirectives || s.cacheID == 0 {
+	if s.hasDirectives {
 		return cachedPlaylist{}, false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l, ok = t.lastPlaylists.Get(s.cacheID)
-	return l, ok && !l.info.isBefore(s.progress.playlistPosition) && behind.next+maxSegmentsBehind >= l.info.next
+	return l, ok && !l.info.isBefore(s.progress.playlistPosition) && behind.canCatchUp(l.info.playlistPosition)
 }
 
 // findListing reports whether an origin other than o recently served a playlist that lists the segment file name, and

@@ -107,3 +107,47 @@ func TestSegmentComesLater(t *testing.T) {
 	f("/seg1005.ts", time.Hour, segmentRetries*share, 404)
 	f("/seg1006.ts", 20*time.Second, 0, 404)
 }
+
+// After the leading origin has failed, the playlist stands still for as long as the other one needs to catch up. An
+// origin with unrelated numbers is not waited for.
+func TestPlaylistWaitsForLaggingOrigin(t *testing.T) {
+	f := func(lag uint64, cookie string, isAwaited bool) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+			url, began := dirPreferring(t, b, 0)+"/index.m3u8", time.Now()
+			playlistAt := func(first uint64) string {
+				return strings.Replace(livePlaylist(first, 6), "DURATION:60", "DURATION:2", 1)
+			}
+			servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
+				switch n := uint64(time.Since(began) / (2 * time.Second)); {
+				case addr != b.all()[0].addr:
+					return playlistAt(1000 - lag + n), 0
+				case n == 0:
+					return playlistAt(1000), 0
+				}
+				return hangUp, 0
+			})
+			for n := range uint64(40) {
+				req, want := newRequest(t, "GET", url, nil), 1000-lag+n
+				if req.Header.Set("Cookie", cookie); isAwaited || n == 0 {
+					want = max(want, 1000)
+				}
+				res, err := b.RoundTrip(req)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if text, _ := io.ReadAll(res.Body); string(text) != playlistAt(want) {
+					t.Errorf("%d behind, reload %d: want sequence %d, got\n%s", lag, n, want, text)
+				}
+				res.Body.Close()
+				time.Sleep(2 * time.Second)
+			}
+			closeIdle(b)
+		})
+	}
+	f(3, "", true)
+	f(4, "session=1", true)
+	f(30, "", true)
+	f(500, "", false)
+}

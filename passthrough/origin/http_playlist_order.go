@@ -38,7 +38,7 @@ func (rr *retryableRequest) improve(o *origin, res *http.Response, origins []*or
 func (rr *retryableRequest) newestPlaylist(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	s, m, now := rr.stream, rr.b.streams, time.Now()
 	best, _ := playlistInfoOf(res)
-	if !s.isStale(best, now) {
+	if !s.progress.supersedes(best, o.name, now) {
 		rr.recordPlaylist(o, res, best, now)
 		return o, res
 	}
@@ -49,7 +49,7 @@ func (rr *retryableRequest) newestPlaylist(o *origin, res *http.Response, origin
 		m.pin(s.streamID, o.name, time.Now())
 	}
 	switch now = time.Now(); {
-	case !s.isStale(best, now):
+	case !s.progress.supersedes(best, o.name, now):
 		m.withheld.Add(1)
 	case rr.serveCached(res, best):
 		m.withheld.Add(1)
@@ -71,11 +71,6 @@ func (rr *retryableRequest) recordPlaylist(o *origin, res *http.Response, p play
 	}
 }
 
-// isStale reports whether the viewer may already have seen a newer playlist than p.
-func (r *multiOriginRequest) isStale(p playlistInfo, now time.Time) bool {
-	return r.progress.isCurrent(now) && p.isBefore(r.progress.playlistPosition)
-}
-
 // searchPlaylist tries other origins until one has a playlist that is not stale, and returns the newest response.
 func (rr *retryableRequest) searchPlaylist(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	s := rr.stream
@@ -94,7 +89,7 @@ func (rr *retryableRequest) searchPlaylist(o *origin, res *http.Response, origin
 			found.Body.Close() //nolint:errcheck // the response is discarded
 			continue
 		}
-		if o, res, best = other, found, p; !s.isStale(best, time.Now()) {
+		if o, res, best = other, found, p; !s.progress.supersedes(best, o.name, time.Now()) {
 			break
 		}
 	}

@@ -16,7 +16,7 @@ type multiOriginRequest struct {
 	path          string
 	streamID      uint64           // hash of the stream's sticky key
 	playlistID    uint64           // key of the playlist's progress; 0 for other files
-	cacheID       uint64           // key in the playlist cache, which may be per viewer; 0 disables caching
+	cacheID       uint64           // key in the playlist cache, which is per viewer if there are credentials
 	progress      playlistProgress // at the time of the request; the viewer cannot have seen more
 	blocking      bool             // blocking playlist reload
 	hasDirectives bool             // the query has LL-HLS delivery directives
@@ -64,10 +64,9 @@ func (b *Balancer) newStreamRequest(p *pool, q selectionCriteria, req *http.Requ
 			name.host = req.Host
 		}
 		s.playlistID = b.streams.id(name)
-		if req.Header.Get("Authorization") == "" && req.Header.Get("Cookie") == "" {
-			name.query = deliveryDirectives.Strip(req.URL.RawQuery)
-			s.cacheID = b.streams.id(name)
-		}
+		name.query = deliveryDirectives.Strip(req.URL.RawQuery)
+		name.credentials = strings.Join(slices.Concat(req.Header["Authorization"], req.Header["Cookie"]), "\n")
+		s.cacheID = b.streams.id(name)
 		s.progress = b.streams.progressOf(s.playlistID)
 		s.hasDirectives = strings.Contains(req.URL.RawQuery, blockingPrefix)
 		s.blocking = strings.Contains(req.URL.RawQuery, blockingPrefix+"msn=")

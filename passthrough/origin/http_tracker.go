@@ -42,10 +42,20 @@ type playlistProgress struct {
 	searchFailed time.Time // when a search last found no origin this far ahead
 }
 
-// isCurrent reports whether older playlists should still be withheld. After three target durations without progress,
-// the stream is assumed to have ended or restarted.
+// isCurrent reports whether the stream is still at this position. After three target durations without progress, it
+// may have ended or restarted.
 func (p *playlistProgress) isCurrent(now time.Time) bool {
 	return !p.advanced.IsZero() && now.Sub(p.advanced) <= max(3*p.target, minPlaylistTTL)
+}
+
+// supersedes reports whether got, a playlist of the named origin, is older than one that viewers may have seen.
+// Another origin that is only lagging gets the time to catch up, which can be longer than the position is current.
+func (p *playlistProgress) supersedes(got playlistInfo, origin string, now time.Time) bool {
+	if !got.isBefore(p.playlistPosition) {
+		return false
+	}
+	return p.isCurrent(now) || origin != p.origin && !got.ended && got.canCatchUp(p.playlistPosition) &&
+		now.Sub(p.advanced) <= 2*got.maxLag()
 }
 
 // An httpStreamTracker holds the balancer's state about HTTP streams: playlist positions, pinned origins and known
@@ -97,6 +107,7 @@ func newStreamTracker(reg prometheus.Registerer) *httpStreamTracker {
 type resourceKey struct {
 	pool              *pool
 	host, path, query string
+	credentials       string // the Authorization and Cookie headers
 }
 
 // id hashes a key for use in the tables. The seed is random, so clients cannot construct collisions.
@@ -119,7 +130,7 @@ func (t *httpStreamTracker) recordPlaylist(id uint64, s playlistInfo, origin str
 	switch {
 	case s.ended:
 		t.progress.Remove(id)
-	case old.isCurrent(now) && s.isBefore(old.playlistPosition):
+	case old.supersedes(s, origin, now):
 	case old.playlistPosition == s.playlistPosition && !old.advanced.IsZero():
 		old.origin = origin
 		t.progress.Add(id, old)
