@@ -105,7 +105,7 @@ func TestVariantsAreBoundedAndCounted(t *testing.T) {
 }
 
 func TestHashedLRUIsBounded(t *testing.T) {
-	l := newHashedLRU[int](4)
+	l := newHashedLRU[string, int](4)
 	for i := range 5 {
 		l.Add(fmt.Sprint(i), i)
 	}

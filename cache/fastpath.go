@@ -28,8 +28,9 @@ const maxUntrackedSize = 256 << 10
 // A serializedHeader is the serialized response header for one objectMetadata, without Age and Cache-Status, which
 // change with each hit.
 type serializedHeader struct {
-	meta *objectMetadata
-	text []byte // nil if the object cannot use the fast path
+	meta   *objectMetadata
+	text   []byte // nil if the object cannot use the fast path
+	corsAt int    // offset of the CORS headers for all sites, which end text
 }
 
 // A fastPathResponse is a pooled proxy.FastResponse with its buffers.
@@ -71,9 +72,19 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if f.usability != rules.Usable || !c.canUseFastPath(m, now) {
 		return nil
 	}
-	text := c.cachedHeader(o, m)
+	header := c.cachedHeader(o, m)
+	text, cors := header.text, []byte(nil)
 	if text == nil {
 		return nil
+	}
+	if p.Origin != "" && header.corsAt < len(text) && (m.CORSBySite || p.Viewer.Cookie != "" || m.Status >= 400) {
+		g, isFresh := c.knownGrant(newCORSScope(p.Origin, q.key.Host(), p.Path), now)
+		if !isFresh && m.Status < 400 { // as in grantFor
+			return nil
+		}
+		if g != nil {
+			text, cors = text[:header.corsAt], g.text
+		}
 	}
 	h := c.fastPath.pool.Get().(*fastPathResponse)
 	if !p.Head && !(h.reserve(m.Size) && h.pin(o, m)) || !h.admit(p) {
@@ -84,7 +95,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	c.touch(o, m, now)
 	c.metrics.hits.inc()
 	age := m.age(now)
-	b := append(h.buf[:0], text...)
+	b := append(append(h.buf[:0], text...), cors...)
 	b = strconv.AppendInt(append(b, "Age: "...), int64(age/time.Second), 10)
 	b = append(b, "\r\nCache-Status: "...)
 	for _, before := range m.Header["Cache-Status"] {
@@ -116,13 +127,19 @@ func (c *Cache) canUseFastPath(m *objectMetadata, now time.Time) bool {
 }
 
 // cachedHeader returns the serialized header for m, rendering it on first use.
-func (c *Cache) cachedHeader(o *object, m *objectMetadata) []byte {
+func (c *Cache) cachedHeader(o *object, m *objectMetadata) *serializedHeader {
 	if h := o.header.Load(); h != nil && h.meta == m {
-		return h.text
+		return h
 	}
-	h := &serializedHeader{m, c.renderHeader(m)}
+	text := c.renderHeader(m)
+	h := &serializedHeader{m, text, len(text)}
+	if text != nil && c.hasMediaRules(m.Class) {
+		cors := http.Header{}
+		setCORSHeaders(cors, nil, m.CORSBySite)
+		h.text = appendHeader(text, cors)
+	}
 	o.header.Store(h)
-	return h.text
+	return h
 }
 
 // renderHeader serializes the status line and the constant headers (RFC 9112 §4, §5). It returns nil if they need
@@ -137,17 +154,20 @@ func (c *Cache) renderHeader(m *objectMetadata) []byte {
 	delete(headers, "Cache-Status")
 	delete(headers, "Age")
 	headers["Content-Length"] = []string{strconv.FormatInt(m.Size, 10)}
-	var b strings.Builder
-	b.WriteString("HTTP/1.1 " + strconv.Itoa(m.Status) + " " + status + "\r\n")
-	for name, values := range headers {
+	return appendHeader([]byte("HTTP/1.1 "+strconv.Itoa(m.Status)+" "+status+"\r\n"), headers)
+}
+
+// appendHeader appends the lines of h to b. It returns nil if one is not safe to write as it is.
+func appendHeader(b []byte, h http.Header) []byte {
+	for name, values := range h {
 		for _, v := range values {
 			if strings.ContainsAny(v, "\r\n\x00") || strings.ContainsAny(name, "\r\n\x00: ") {
 				return nil
 			}
-			b.WriteString(name + ": " + v + "\r\n")
+			b = append(b, name+": "+v+"\r\n"...)
 		}
 	}
-	return []byte(b.String())
+	return b
 }
 
 // pin keeps all chunks of o in RAM while the response is sent. It returns false if any chunk is incomplete or not in

@@ -84,6 +84,9 @@ func (t *fillResponse) handleNotModified() {
 	t.res.Header.Del("Set-Cookie") // the cookie belongs to the viewer that triggered the revalidation
 	m := o.update(func(m *objectMetadata) {
 		m.Header = rules.Freshened(m.Header, t.res.Header)
+		if t.c.hasMediaRules(m.Class) {
+			m.stripCORS()
+		}
 		m.Asked, m.Answered = t.requestTime, t.responseTime
 		t.setVerdict(m, m.Status, t.res.Header)
 		if t.request.hasUnkeyedCookies() && !m.Verdict.Shared { // the same rule as in checkStorable
@@ -192,7 +195,7 @@ func (t *fillResponse) newMeta() *objectMetadata {
 // varies by.
 func (t *fillResponse) setVariant(m *objectMetadata) {
 	if t.c.hasMediaRules(m.Class) {
-		media.StripCORS(m.Header)
+		m.stripCORS()
 		if !t.c.options().Cookies {
 			delete(m.Header, "Set-Cookie")
 		}

@@ -66,8 +66,7 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 		c.invalidate(k, v.req, res)
 	}
 	if c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) && v.req.Method != http.MethodOptions {
-		media.StripCORS(res.Header)
-		media.AllowCORS(res.Header)
+		v.replaceCORS(res, ps.response == nil)
 	}
 	return res, nil
 }

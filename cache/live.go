@@ -18,7 +18,7 @@ import (
 // livePlaylistTracker tracks the playlists in use and the newest cached version of each live one.
 type livePlaylistTracker struct {
 	streams *media.StreamTracker
-	latest  *hashedKeyLRU[latestPlaylist] // by key without _HLS_* parameters
+	latest  *hashedKeyLRU[string, latestPlaylist] // by key without _HLS_* parameters
 }
 
 // maxStreams is the most playlists that are tracked at once.
@@ -26,7 +26,8 @@ const maxStreams = 4096
 
 func newLiveStreams(o *Options) livePlaylistTracker {
 	return livePlaylistTracker{
-		media.NewStreamTracker(maxStreams, max(int64(o.Memory)/16, 4<<20)), newHashedLRU[latestPlaylist](maxStreams),
+		media.NewStreamTracker(maxStreams, max(int64(o.Memory)/16, 4<<20)),
+		newHashedLRU[string, latestPlaylist](maxStreams),
 	}
 }
 

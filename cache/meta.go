@@ -30,7 +30,8 @@ type objectMetadata struct {
 	Tags       []string
 	Written    bool // Key, Path and Query have the client's spelling; false in old files (see legacy.go)
 
-	Epoch string `json:",omitempty"` // of a playlist or MPD; see media.Playlist.Life
+	Epoch      string `json:",omitempty"` // of a playlist or MPD; see media.Playlist.Life
+	CORSBySite bool   `json:",omitempty"` // the origin may allow some sites to send credentials; see cors.go
 }
 
 // age returns the current_age of the response (RFC 9111 §4.2.3).

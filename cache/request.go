@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
 )
@@ -19,6 +18,7 @@ type viewerRequest struct {
 	req    *http.Request
 	ticket proxy.Ticket
 	status cacheStatus
+	grant  *corsGrant // for the response from an object; may be nil
 }
 
 // maxLookups bounds how often a request repeats its lookup because the cache changed under it. After that, it is
@@ -40,9 +40,7 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	switch {
 	case req.Method == http.MethodGet || req.Method == http.MethodHead:
 		v.serveGet()
-	case req.Method == http.MethodOptions && v.c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) &&
-		media.Preflight(v.w, v.req.Header):
-		v.extendDeadline()
+	case req.Method == http.MethodOptions && v.servePreflight():
 	default:
 		v.forward("method", nil)
 	}
@@ -309,7 +307,7 @@ func (v *viewerRequest) fail(err error) {
 	}
 	v.extendDeadline()
 	v.ticket.Failed()
-	v.setCORS()
+	v.setErrorCORS()
 	v.w.Header()["Cache-Status"] = v.status.append(nil, v.c.id, 0)
 	proxy.Refused(err).WriteHTTP(v.w)
 }
@@ -320,17 +318,10 @@ func (v *viewerRequest) isFromPeer() bool { return proxy.ViewerFrom(v.req.Contex
 func (v *viewerRequest) respondError(code int, text string) {
 	v.extendDeadline()
 	v.ticket.Failed()
-	v.setCORS()
+	v.setErrorCORS()
 	v.w.Header()["Cache-Status"] = v.status.append(nil, v.c.id, 0)
 	http.Error(v.w, text, code)
 }
 
 // ServeRTSP implements proxy.Handler by passing the connection to the next mode.
 func (c *Cache) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) { c.env.Next.ServeRTSP(ctx, rc) }
-
-// setCORS allows cross-origin players to read the response if the request is for media.
-func (v *viewerRequest) setCORS() {
-	if v.c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) {
-		media.AllowCORS(v.w.Header())
-	}
-}

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
@@ -33,6 +32,9 @@ type responseBodyPlan struct {
 // respond serves the request from o, which may still be filling. It returns false if o became unusable before anything
 // was written; the caller then repeats the lookup.
 func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (done bool) {
+	if v.c.hasMediaRules(m.Class) {
+		v.grant = v.grantFor(m.Status, m.CORSBySite)
+	}
 	v.c.touch(o, m, now)
 	if o.IsUnloaded() && o.IsInvalid() { // unloaded since the lookup
 		return false
@@ -175,9 +177,6 @@ func (c *Cache) setCommonHeader(h http.Header, m *objectMetadata) {
 	if m.Header["Content-Type"] == nil {
 		h["Content-Type"] = nil // keeps net/http from sniffing a type
 	}
-	if c.hasMediaRules(m.Class) {
-		media.AllowCORS(h)
-	}
 	if m.isGzipSize() && c.canGzip(m) {
 		rules.AddVaryAcceptEncoding(h)
 	}
@@ -198,6 +197,9 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 	}
 	h := v.w.Header()
 	v.c.setCommonHeader(h, m)
+	if v.c.hasMediaRules(m.Class) {
+		setCORSHeaders(h, v.grant, m.CORSBySite)
+	}
 	age := m.age(now)
 	values := [4]string{strconv.FormatInt(int64(age/time.Second), 10)}
 	h["Age"] = values[0:1:1]

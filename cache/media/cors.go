@@ -41,12 +41,8 @@ func StripCORS(h http.Header) {
 	}
 }
 
-// Preflight responds to a CORS preflight request. It returns false, having written nothing, if the request is not one.
-func Preflight(w http.ResponseWriter, request http.Header) bool {
-	if request["Origin"] == nil || request["Access-Control-Request-Method"] == nil {
-		return false
-	}
-	h := w.Header()
+// SetPreflightHeaders sets the headers that allow what a CORS preflight request asks for, for all sites.
+func SetPreflightHeaders(h, request http.Header) {
 	AllowCORS(h)
 	h["Access-Control-Allow-Methods"] = corsMethods
 	h["Access-Control-Max-Age"] = corsMaxAge
@@ -54,8 +50,6 @@ func Preflight(w http.ResponseWriter, request http.Header) bool {
 		h["Access-Control-Allow-Headers"] = fields
 		h["Vary"] = []string{"Access-Control-Request-Headers"}
 	}
-	w.WriteHeader(http.StatusNoContent)
-	return true
 }
 
 // isHeaderNameList reports whether list is a comma-separated list of plain header names.

@@ -93,3 +93,15 @@ func (m *Playlist) Dated(h http.Header, responseTime time.Time) { m.SetLastModif
 
 // Deprecated: Use [Playlist.ValidSince].
 func (m *Playlist) Since(now time.Time) time.Time { return m.ValidSince(now) }
+
+// Preflight responds to a CORS preflight request. It returns false, having written nothing, if the request is not one.
+//
+// Deprecated: Use [SetPreflightHeaders].
+func Preflight(w http.ResponseWriter, request http.Header) bool {
+	if request["Origin"] == nil || request["Access-Control-Request-Method"] == nil {
+		return false
+	}
+	SetPreflightHeaders(w.Header(), request)
+	w.WriteHeader(http.StatusNoContent)
+	return true
+}

@@ -44,6 +44,7 @@ func FuzzParseFastRequest(f *testing.F) {
 		want := proxy.FastRequest{
 			Head: h.Method == http.MethodHead, Host: h.Host, Path: path, Raw: proxy.RawPath(h.URL, path) != "",
 			Query: h.URL.RawQuery, Viewer: q.request.Viewer, AcceptEncoding: h.Header.Get("Accept-Encoding"),
+			Origin: h.Header.Get("Origin"),
 		}
 		if q.request != want || *q.request.Viewer != viewer {
 			t.Errorf("%q: %+v of %+v, net/http has %+v of %+v", in[:n], q.request, *q.request.Viewer, want, viewer)

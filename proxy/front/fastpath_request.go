@@ -55,7 +55,9 @@ type fastPathRequest struct {
 
 // keptHeaders lists the request headers whose values the fast path stores, because they identify the viewer or select
 // the response. A request that repeats one, or has both Forwarded and X-Forwarded-For, goes to net/http.
-var keptHeaders = [...]string{"Accept-Encoding", "Authorization", "Cookie", "User-Agent", xForwardedFor, forwarded}
+var keptHeaders = [...]string{
+	"Accept-Encoding", "Authorization", "Cookie", "Origin", "User-Agent", xForwardedFor, forwarded,
+}
 
 // countedHeader holds a request header's value and its number of occurrences.
 type countedHeader struct {
@@ -190,7 +192,7 @@ func (r *fastPathRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
 	q := &fastPathArgs{viewer: newHTTPViewer(remote, method, r.target, r.viewerPath, r.query, r.get)}
 	q.request = proxy.FastRequest{
 		Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer,
-		AcceptEncoding: r.get("Accept-Encoding"),
+		AcceptEncoding: r.get("Accept-Encoding"), Origin: r.get("Origin"),
 	}
 	return q
 }
