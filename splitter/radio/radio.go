@@ -1,5 +1,5 @@
-// Package radio packages the audio of a live flow as an Icecast-style stream: MP3, or AAC in ADTS (ISO/IEC 14496-3
-// §1.A.3). The stream is built once, in chunks that all viewers share.
+// Package radio packages the audio of a live flow as an Icecast-style stream: MP3, AAC in ADTS (ISO/IEC 14496-3
+// §1.A.3), or Opus in Ogg. The stream is built once, in chunks that all viewers share.
 //
 //	RTP ──► audio frames ──► chunk ──► chunk ──► …   (a list; each viewer has a position in it)
 //
@@ -38,8 +38,18 @@ type Format struct {
 
 // Formats maps file extensions to formats.
 var Formats = map[string]Format{
-	".mp3": {"audio/mpeg", frames.MPEG},
-	".aac": {"audio/aac", frames.AAC},
+	".mp3":  {"audio/mpeg", frames.MPEG},
+	".aac":  {"audio/aac", frames.AAC},
+	".opus": {"audio/ogg", frames.Opus},
+}
+
+// HasICYMetadata reports whether titles are inserted with an ICYInterleaver. Ogg carries them in its own headers.
+func (f Format) HasICYMetadata() bool { return f.codec != frames.Opus }
+
+// Carries reports whether the format can carry a track. Opus must have only one stream.
+func (f Format) Carries(m *sdp.Media) bool {
+	s := frames.NewAudioDepacketizer(m)
+	return s != nil && s.Voice == f.codec && m.IsPlayable() && (s.Voice != frames.Opus || len(s.Config) == 0)
 }
 
 // ErrTracks is returned by New if the flow has no audio track that fits the format.
@@ -69,6 +79,7 @@ type Packager struct {
 	src   PacketReader
 	audio *frames.AudioDepacketizer
 	track int
+	ogg   *oggWriter // nil for other formats
 
 	data     []byte        // the chunk being built
 	duration time.Duration // parts so far
@@ -82,15 +93,19 @@ type Packager struct {
 // New returns a packager for the first track in media that has the format's codec.
 func New(src PacketReader, media []sdp.Media, f Format) (*Packager, error) {
 	for i := range media {
-		s := frames.NewAudioDepacketizer(&media[i])
-		if s == nil || s.Voice != f.codec || !media[i].IsPlayable() {
+		if !f.Carries(&media[i]) {
 			continue
 		}
+		s := frames.NewAudioDepacketizer(&media[i])
 		p := &Packager{src: src, audio: s, track: i, title: &Title{}, tail: &Chunk{Link: chain.New[Chunk]()}}
 		if s.Voice == frames.AAC {
 			if _, ok := s.ADTS(); !ok {
 				return nil, ErrTracks
 			}
+		}
+		if s.Voice == frames.Opus {
+			p.ogg = &oggWriter{}
+			p.ogg.begin("")
 		}
 		p.newest.Store(p.tail)
 		p.start.Store(p.tail)
@@ -117,17 +132,26 @@ func (p *Packager) Work(limit int) (more bool) {
 
 // setTitle starts a new chunk if the title has changed.
 func (p *Packager) setTitle(title string) {
-	if title != p.title.Text {
-		p.publish()
-		p.title = newTitle(title)
+	if title == p.title.Text {
+		return
+	}
+	if p.ogg != nil && p.ogg.granule > 0 {
+		p.data = p.ogg.appendPage(p.data, oggLastPage)
+	}
+	p.publish()
+	if p.title = newTitle(title); p.ogg != nil {
+		p.ogg.begin(title)
 	}
 }
 
 func (p *Packager) addFrame(frame []byte, _ uint32, ticks int) {
-	if p.audio.Voice == frames.AAC {
+	switch p.audio.Voice {
+	case frames.Opus:
+		p.data = p.ogg.appendPacket(p.data, frame, ticks)
+	case frames.AAC:
 		adts, _ := p.audio.ADTS() // the configuration may change in band
 		p.data = adts.AppendFrame(p.data, frame)
-	} else {
+	default:
 		p.data = append(p.data, frame...)
 	}
 	p.duration += rtp.Duration(int64(ticks), p.audio.Rate)
@@ -141,10 +165,16 @@ func (p *Packager) addFrame(frame []byte, _ uint32, ticks int) {
 
 // publish appends the chunk being built to the list, and advances the start point for new viewers.
 func (p *Packager) publish() {
+	if p.ogg != nil && len(p.ogg.lacing) > 0 {
+		p.data = p.ogg.appendPage(p.data, 0)
+	}
 	if len(p.data) == 0 {
 		return
 	}
 	next := &Chunk{Link: chain.New[Chunk](), Bytes: append([]byte(nil), p.data...), Title: p.title, at: p.end}
+	if p.ogg != nil {
+		next.Header = p.ogg.header
+	}
 	next.offset = p.tail.offset + int64(len(p.tail.Bytes))
 	p.end += p.duration
 	p.data, p.duration = p.data[:0], 0
@@ -187,6 +217,8 @@ type Chunk struct {
 
 	Bytes []byte
 	Title *Title
+	// Header is set only for Ogg. A viewer needs it before its first chunk, and whenever Title is another pointer.
+	Header []byte
 
 	at     time.Duration // time since the start of the stream
 	offset int64         // bytes of the stream before it

@@ -19,17 +19,21 @@ func newTitle(text string) *Title {
 	if text == "" {
 		return &Title{}
 	}
-	end := min(len(text), maxTitleBytes)
-	for end < len(text) && end > 0 && !utf8.RuneStart(text[end]) { // do not split a UTF-8 sequence
-		end--
-	}
 	// ICY has no escaping. Players end the title at the first "';", so replace the quote in that sequence.
-	block := "StreamTitle='" + strings.ReplaceAll(text[:end], "';", "’;") + "';"
+	block := "StreamTitle='" + strings.ReplaceAll(truncateTitle(text), "';", "’;") + "';"
 	n := (len(block) + 15) / 16
 	t := &Title{Text: text, block: make([]byte, 1+16*n)}
 	t.block[0] = byte(n)
 	copy(t.block[1:], block)
 	return t
+}
+
+func truncateTitle(text string) string {
+	end := min(len(text), maxTitleBytes)
+	for end < len(text) && end > 0 && !utf8.RuneStart(text[end]) { // do not split a UTF-8 sequence
+		end--
+	}
+	return text[:end]
 }
 
 // An ICYInterleaver inserts ICY metadata blocks into one viewer's audio.

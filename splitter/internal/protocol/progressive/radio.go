@@ -18,9 +18,10 @@ import (
 type icecastViewer struct {
 	*httpViewer
 	titles radio.ICYInterleaver
+	title  *radio.Title // of the last chunk
 }
 
-// serveRadio serves the feed's audio as MP3 or AAC.
+// serveRadio serves the feed's audio in the format that the URL's extension names.
 func (s *server) serveRadio(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	ext := proxy.ViewerFrom(r.Context()).Route.Suffix
 	serveStream(s, w, r, remux.Audio[ext].Of(f),
@@ -28,7 +29,10 @@ func (s *server) serveRadio(w http.ResponseWriter, r *http.Request, f *live.Feed
 			ctx, out := s.newRawWriter(w, r, radio.Formats[ext].Type)
 			of.out = out
 			defer out.end(false)
-			x := &icecastViewer{of, radio.ICYInterleaver{Every: metaInt(r)}}
+			x := &icecastViewer{httpViewer: of}
+			if radio.Formats[ext].HasICYMetadata() {
+				x.titles.Every = metaInt(r)
+			}
 			setICYHeaders(w.Header(), f.SDP, x.titles.Every)
 			if r.Method != http.MethodHead {
 				err = streamChunks(ctx, of, packager, first, func(p *radio.Chunk) error { return x.writeChunk(ctx, p) })
@@ -77,6 +81,12 @@ func setICYHeaders(h http.Header, desc *sdp.Session, metaInterval int) {
 var interleaveBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 func (x *icecastViewer) writeChunk(ctx context.Context, p *radio.Chunk) error {
+	if p.Header != nil && p.Title != x.title {
+		if err := x.write(ctx, p.Header); err != nil {
+			return err
+		}
+	}
+	x.title = p.Title
 	b := p.Bytes
 	if x.titles.Due(len(b)) {
 		buf := interleaveBuffers.Get().(*[]byte)

@@ -1,5 +1,5 @@
 // Package progressive handles live streams that are one continuous HTTP response. It serves fragmented MP4 (also over a
-// WebSocket), MPEG-TS, and MP3 or AAC with ICY metadata. As sources, it reads MPEG-TS and Icecast streams.
+// WebSocket), MPEG-TS, and audio as from an Icecast server. As sources, it reads MPEG-TS and Icecast streams.
 package progressive
 
 import (
