@@ -76,6 +76,7 @@ func (f audioFormat) describe(h http.Header) (*sdp.Session, error) {
 	line("i=", icyHeader(h, "Description"))
 	line("t=", "0 0")
 	line("a=keywds:", icyHeader(h, "Genre"))
+	line("a="+stationAttribute+":", encodeStation(h))
 	kind := strconv.Itoa(f.payloadType())
 	line("m=", "audio 0 RTP/AVP "+kind)
 	line("b=AS:", bitRate(h))
@@ -87,7 +88,7 @@ func (f audioFormat) describe(h http.Header) (*sdp.Session, error) {
 // icyHeader returns the value of an Icy- or Ice- header as one line of UTF-8.
 func icyHeader(h http.Header, field string) string {
 	for _, before := range []string{"Icy-", "Ice-"} {
-		if v := strings.Join(strings.Fields(decodeText([]byte(h.Get(before+field)))), " "); v != "" {
+		if v := oneLine(h.Get(before + field)); v != "" {
 			return v
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/icy"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/radio"
@@ -63,17 +64,17 @@ func metaInt(r *http.Request) int {
 // setICYHeaders describes the station. The names are lower case, since some old players match them exactly.
 func setICYHeaders(h http.Header, desc *sdp.Session, metaInterval int) {
 	h.Set("Access-Control-Expose-Headers", "*")
-	set := func(name, value string) {
-		if value != "" {
-			h["icy-"+name] = []string{value}
-		}
+	for name, value := range icy.StationHeaders(desc) {
+		h[name] = []string{value}
 	}
-	set("name", desc.Name())
+	if name := desc.Name(); name != "" {
+		h["icy-name"] = []string{name}
+	}
 	if rate := desc.BitRate(); rate > 0 {
-		set("br", strconv.Itoa(rate/1000))
+		h["icy-br"] = []string{strconv.Itoa(rate / 1000)}
 	}
 	if metaInterval > 0 {
-		set("metaint", strconv.Itoa(metaInterval))
+		h["icy-metaint"] = []string{strconv.Itoa(metaInterval)}
 	}
 }
 

@@ -1,0 +1,46 @@
+package icy
+
+import (
+	"maps"
+	"net/http"
+	"strings"
+	"testing"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/sdp"
+)
+
+// A station's headers survive the SDP that goes to another edge, except those of the connection and oversized ones.
+func TestStationHeaders(t *testing.T) {
+	desc, err := audioFormat{}.describe(http.Header{
+		"Icy-Name": {"Caf\xe9 FM"}, "Ice-Genre": {"R&B"}, "Icy-Url": {"http://radio.example/?a=1"}, "Icy-Pub": {""},
+		"Ice-Audio-Info": {"channels=2;bitrate=64"}, "Icy-Metaint": {"8192"}, "Set-Cookie": {"a=1"},
+		"Icy-Description": {strings.Repeat("x", maxStationBytes)},
+	})
+	proxytest.Must(t, err)
+	desc, err = sdp.Parse(desc.ForViewers())
+	proxytest.Must(t, err)
+	want := map[string]string{
+		"icy-name": "Café FM", "icy-genre": "R&B", "icy-url": "http://radio.example/?a=1",
+		"ice-audio-info": "channels=2;bitrate=64",
+	}
+	if got := StationHeaders(desc); !maps.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// An RTSP origin's SDP cannot set other headers.
+func FuzzStationHeaders(f *testing.F) {
+	f.Add("set-cookie=a&icy-metaint=1&icy-a%0d%0ab=1&icy-name=a%0d%0aSet-Cookie:+b%00")
+	f.Fuzz(func(t *testing.T, attribute string) {
+		desc, err := sdp.Parse([]byte("a=x-icy:" + attribute + "\r\nm=audio 0 RTP/AVP 14\r\n"))
+		if err != nil {
+			return
+		}
+		for name, value := range StationHeaders(desc) {
+			if !strings.HasPrefix(name, "ic") || name == "icy-metaint" || strings.ContainsAny(name+value, "\r\n\x00") {
+				t.Errorf("%q: %q", name, value)
+			}
+		}
+	})
+}
