@@ -34,7 +34,7 @@ const (
 	RoutePage                            // the player page of a live stream
 	RouteSegmented                       // an HLS or DASH playlist or segment of a live stream
 	RouteContinuous                      // one response that lasts until the client disconnects
-	RoutePreview                         // a snapshot or the now-playing title
+	RoutePreview                         // a snapshot, the now-playing title or a station's status
 	RouteSDP                             // the SDP file of a multicast push
 	RouteVOD                             // the page, a playlist or a segment of a VOD asset
 )

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,8 +19,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"weir/admission"
 	"weir/proxy"
 	"weir/proxy/front"
+	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/splitter"
@@ -58,6 +61,7 @@ func (s *icecastServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", "audio/mpeg")
 	h.Set("Icy-Name", "Radio One")
+	h.Set("Icy-Genre", "Jazz")
 	h.Set("Icy-Metaint", strconv.Itoa(frameSize)) // a title after each frame
 	for ; ; n++ {
 		s.mu.Lock()
@@ -197,5 +201,137 @@ func TestTitleFromPeer(t *testing.T) {
 	proxytest.WaitFor(t, "the title", func() bool { return b.feedStatus("/radio/one").Title == "A quiet song" })
 	if st := b.feedStatus("/radio/one"); st.Origin != "edge a" {
 		t.Errorf("the origin is %s, want the peer", st.Origin)
+	}
+}
+
+// startStations runs an edge behind admission control, with one station at each path and a camera at /cam.
+func startStations(t *testing.T, next *fileMode, paths []string, flags ...string) (url string) {
+	station := &icecastServer{drop: make(chan struct{})}
+	server := httptest.NewServer(station)
+	t.Cleanup(func() { station.dropListeners(); server.Close() })
+	sources := []string{"/cam=" + edgetest.Origin(t, origintest.Options{}).URL() + clockPath}
+	for _, path := range paths {
+		sources = append(sources, path+"="+server.URL+"/one")
+	}
+	_, url = startGuardedEdge(t, newBalancer(t, sources...), next, flags...)
+	return url
+}
+
+// A station is served at its own path, whatever that is, and under SHOUTcast's variants of it.
+func TestMountPoints(t *testing.T) {
+	t.Parallel()
+	next := &fileMode{content: map[string]string{"/taken": "a file"}}
+	url := startStations(t, next, []string{"/stream", "/;", "/a/live.ogg", "/wrong.aac", "/taken"})
+	for _, path := range []string{
+		"/stream", "/stream/;", "/stream/;stream.nsv", "/;", "/;stream.mp3", "/;?type=http",
+		"/a/live.ogg", "/wrong.aac",
+	} {
+		res, b := readStream(t, url+path, frameSize)
+		if h := res.Header; h.Get("Content-Type") != "audio/mpeg" || h.Get("Icy-Genre") != "Jazz" || b[0] != 0xff {
+			t.Errorf("%s: %s, %v", path, res.Status, h)
+		}
+	}
+	for path, want := range map[string]int{"/cam": 404, "/none": 404, "/none/;": 404, "/none.m3u": 404} {
+		if res, _ := readStream(t, url+path, 0); res.StatusCode != want {
+			t.Errorf("%s: %s, want %d", path, res.Status, want)
+		}
+	}
+	if _, b := readStream(t, url+"/taken", len("a file")); string(b) != "a file" {
+		t.Errorf("the origin's file does not take precedence: %q", b)
+	}
+	if got := get(t, url+"/stream").Request.URL.Path; got != "/stream/" {
+		t.Errorf("a browser ends up at %s, want the player page", got)
+	}
+	for _, path := range []string{"/stream", "/;", "/stream.mp3", "/status-json.xsl"} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodOptions, url+path, nil)
+		proxytest.Must(t, err)
+		req.Header = http.Header{"Origin": {"https://radio.example"}, "Access-Control-Request-Method": {"GET"},
+			"Access-Control-Request-Headers": {"icy-metadata"}}
+		res, err := http.DefaultClient.Do(req)
+		proxytest.Must(t, err)
+		if readBody(t, res); res.Header.Get("Access-Control-Allow-Headers") != "icy-metadata" {
+			t.Errorf("preflight for %s: %s, %v", path, res.Status, res.Header)
+		}
+	}
+}
+
+// Mount points, playlists and the status need credentials for the station, and a mount point takes its slot.
+func TestMountPointsAreAdmitted(t *testing.T) {
+	t.Parallel()
+	keyFlag, token := signToken(t, admission.Claim{Path: "/one"})
+	_, all := signToken(t, admission.Claim{Path: "/"})
+	url := startStations(t, &fileMode{}, []string{"/one", "/two", "/;"}, keyFlag, "-admission.per-client=1")
+	f := func(target string, want int) {
+		t.Helper()
+		if res, _ := readStream(t, url+target, 0); res.StatusCode != want {
+			t.Errorf("%.30s: %s, want %d", target, res.Status, want)
+		}
+	}
+	for _, path := range []string{"/two", "/two/;", "/;", "/;one", "/two.m3u", "/two/status-json.xsl"} {
+		f(path+"?token="+token, http.StatusForbidden)
+	}
+	for _, path := range []string{"/one", "/one/;stream.mp3", "/one.mp3", "/one/status-json.xsl"} {
+		f(path+"?token="+token, http.StatusOK)
+	}
+	f("/two?token="+all, http.StatusTooManyRequests)
+	if got := readBody(t, get(t, url+"/one.m3u?token="+token)); got != url+"/one?token="+token+"\r\n" {
+		t.Errorf("the playlist is %q", got)
+	}
+}
+
+// A listingGate admits everyone, and lists all streams but one.
+type listingGate struct {
+	proxytest.Gate
+	hidden string
+}
+
+func (g *listingGate) May(_ *proxy.Viewer, path string) bool { return path != g.hidden }
+
+// status-json.xsl has Icecast's shape, and only the running stations that the viewer may hear.
+func TestIcecastStatus(t *testing.T) {
+	t.Parallel()
+	station := &icecastServer{drop: make(chan struct{})}
+	server := httptest.NewServer(station)
+	t.Cleanup(func() { station.dropListeners(); server.Close() })
+	var sources []string
+	for _, path := range []string{"/one", "/more/two", "/secret", "/idle"} {
+		sources = append(sources, path+"="+server.URL+"/one")
+	}
+	gate := &listingGate{hidden: "/secret"}
+	e := newUnstartedEdge(t, edgeOptions(),
+		proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, sources...), Gate: gate, Peers: proxy.Alone})
+	extendTimeouts(e.Splitter, edgeOptions())
+	proxytest.Background(t, e.Splitter.Run)
+	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, gate)
+	url := "http://" + f.HTTPAddr().String()
+	expect := func(target string, want ...string) string {
+		t.Helper()
+		res := get(t, url+target)
+		body := readBody(t, res)
+		var got []string
+		for _, m := range regexp.MustCompile(`"listenurl":"`+url+`(.*?)"`).FindAllStringSubmatch(body, -1) {
+			got = append(got, m[1])
+		}
+		if !slices.Equal(got, want) || strings.Contains(body, `"source":[`) != (len(want) > 1) ||
+			!strings.HasPrefix(body, `{"icestats":`) || res.Header.Get("Cache-Control") != "no-store" {
+			t.Errorf("%s: got %s, want %q", target, body, want)
+		}
+		return body
+	}
+	expect("/status-json.xsl")
+	for _, path := range []string{"/one", "/more/two", "/secret"} {
+		readStream(t, url+path, 10*frameSize)
+	}
+	expect("/status-json.xsl", "/more/two", "/one")
+	expect("/status-json.xsl?mount=/secret")
+	expect("/more/status-json.xsl", "/more/two")
+	body := expect("/status-json.xsl?mount=/one", "/one")
+	for _, want := range []string{
+		`"genre":"Jazz"`, `"listeners":1`, `"server_name":"Radio One"`, `"server_type":"audio/mpeg"`,
+		`"title":"A quiet song"`,
+	} {
+		if !strings.Contains(body, want) {
+			t.Errorf("%s lacks %s", body, want)
+		}
 	}
 }

@@ -217,6 +217,13 @@ func (f *Feed) State() FeedState {
 	return s
 }
 
+// Since returns when the state last changed.
+func (f *Feed) Since() time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.since
+}
+
 // WaitEnded returns when the feed has ended or ctx is done.
 func (f *Feed) WaitEnded(ctx context.Context) {
 	for {

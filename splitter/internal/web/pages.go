@@ -40,6 +40,12 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
+// MayList reports whether a list of streams may show v the stream at path.
+func (s *Router) MayList(v *proxy.Viewer, path string) bool {
+	gate, restricts := s.cfg.Gate.(proxy.PathAuthorizer)
+	return !restricts || gate.May(v, path)
+}
+
 // serveIndex lists the configured sources and running feeds that the viewer may watch. It starts no pull.
 func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 	states := map[string]live.FeedState{}
@@ -51,10 +57,9 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 			states[f.Path] = state
 		}
 	}
-	gate, restricts := s.cfg.Gate.(proxy.PathAuthorizer)
 	var streams []page.StreamListEntry
 	for _, path := range slices.Sorted(maps.Keys(states)) {
-		if !restricts || gate.May(proxy.ViewerFrom(r.Context()), path) {
+		if s.MayList(proxy.ViewerFrom(r.Context()), path) {
 			streams = append(streams, page.StreamListEntry{Path: path, State: string(states[path])})
 		}
 	}

@@ -5,9 +5,14 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/playlist"
 	"weir/splitter/internal/live"
 	"weir/splitter/page"
 )
+
+// MountSuffix is the Suffix of the route that serves a configured source at its own path, like an Icecast mount point.
+// SHOUTcast players append it to a URL, often followed by a file name that has no meaning.
+const MountSuffix = "/;"
 
 // A Route is one URL form that a protocol serves. Exactly one of Suffix, Prefix and Resolve is set.
 type Route struct {
@@ -25,6 +30,8 @@ type Route struct {
 	Excludes func(name string) bool
 	// InSourcePath allows the extension to be part of a configured source's path, as in /one.mp3.
 	InSourcePath bool
+	// AtRoot also serves Suffix at the top level, where it names no stream.
+	AtRoot bool
 	// Elementary makes OpenFeed wait until an MPEG-TS feed has been demuxed.
 	Elementary bool
 
@@ -81,12 +88,40 @@ func (s *Router) Resolve(method, path string) proxy.Route {
 	if s.cfg.IsVOD(path) {
 		return proxy.Route{Kind: proxy.RouteVOD, Stream: path[:slash], Suffix: path[slash:], Exists: true}
 	}
+	if strings.HasPrefix(path[slash:], MountSuffix) {
+		if r := s.resolveMount(path, path[:slash+len(MountSuffix)], path[:slash]); r.Exists {
+			return r
+		}
+	}
 	for i := range s.routes {
 		if suffix := s.routes[i].match(path[slash:], slash == 0); suffix != "" {
 			return s.resolveSuffix(&s.routes[i], path, suffix)
 		}
 	}
+	if k := playlist.Of(path); k.IsManifest() || k.IsStreamResource() { // spares cache hits the lock of the sources
+		return proxy.Route{Kind: proxy.RouteFile}
+	}
+	return s.resolveMount(path)
+}
+
+// resolveMount returns the route to the first of paths that is a configured source.
+func (s *Router) resolveMount(paths ...string) proxy.Route {
+	for _, path := range paths {
+		if s.cfg.Feeds.IsSource(path) {
+			return proxy.Route{Kind: proxy.RouteContinuous, Stream: path, Suffix: MountSuffix, Exists: true}
+		}
+	}
 	return proxy.Route{Kind: proxy.RouteFile}
+}
+
+// rootEntry returns the AtRoot route whose Suffix is path, or nil.
+func (s *Router) rootEntry(path string) *Route {
+	for i := range s.routes {
+		if r := &s.routes[i]; r.AtRoot && r.Suffix == path {
+			return r
+		}
+	}
+	return nil
 }
 
 func (s *Router) resolveSuffix(of *Route, path, suffix string) proxy.Route {

@@ -45,6 +45,9 @@ func NewRouter(cfg Config) *Router {
 
 // ServeHTTP implements http.Handler.
 func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodOptions && s.servePreflight(w, r) {
+		return
+	}
 	v := proxy.ViewerFrom(r.Context())
 	route := s.resolved(v, r.Method, r.URL.Path)
 	serve := s.handlerFor(r, route)
@@ -64,6 +67,25 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// servePreflight responds to a CORS preflight request for an output of a known stream, and reports whether r was one.
+// Web players cause one by sending Icy-MetaData or Authorization.
+func (s *Router) servePreflight(w http.ResponseWriter, r *http.Request) bool {
+	route := s.Resolve(http.MethodGet, r.URL.Path)
+	isOwn := route.Stream != "" && route.Kind != proxy.RouteVOD && (route.Exists || s.IsKnown(route.Stream)) ||
+		s.rootEntry(r.URL.Path) != nil && len(s.cfg.Feeds.Sources()) > 0
+	if !isOwn || r.Header["Origin"] == nil || r.Header["Access-Control-Request-Method"] == nil ||
+		s.files.present.Contains(fileKey(r)) {
+		return false
+	}
+	h := w.Header()
+	h.Set("Access-Control-Allow-Origin", "*")
+	h.Set("Access-Control-Allow-Methods", "GET, HEAD, OPTIONS")
+	h["Access-Control-Allow-Headers"] = r.Header["Access-Control-Request-Headers"]
+	h.Set("Access-Control-Max-Age", "86400")
+	w.WriteHeader(http.StatusNoContent)
+	return true
+}
+
 // Hit implements proxy.FastHandler, for the routes with a Prefix and for the next mode.
 func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	route := s.resolved(p.Viewer, http.MethodGet, p.Path)
@@ -81,7 +103,8 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if h == nil || len(h.Header) <= len("HTTP/1.1 4") || h.Header[len("HTTP/1.1 ")] < '4' {
 		return h
 	}
-	if route.Stream != "" || strings.HasSuffix(p.Path, "/") { // there is no such file, but there may be a stream
+	// There is no such file, but there may be a stream or a list of them.
+	if route.Stream != "" || strings.HasSuffix(p.Path, "/") || s.rootEntry(p.Path) != nil {
 		h.Done(0)
 		return nil
 	}
@@ -118,11 +141,11 @@ func (s *Router) handlerFor(r *http.Request, route proxy.Route) Handler {
 	v, path, entry := proxy.ViewerFrom(r.Context()), r.URL.Path, s.entry(route)
 	switch {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead, v.Recorded, route.Kind == proxy.RouteVOD:
-	case entry != nil:
-		if entry.Accepts == nil && !v.Peer || entry.Accepts != nil && entry.Accepts(r) {
-			return s.authorized(route, entry.Serve)
-		}
-	case v.Peer:
+	case entry != nil && (entry.Accepts == nil && !v.Peer || entry.Accepts != nil && entry.Accepts(r)):
+		return s.authorized(route, entry.Serve)
+	case v.Peer, entry != nil && route.Stream != path:
+	case s.rootEntry(path) != nil:
+		return s.rootEntry(path).Serve
 	case path == "/" && s.cfg.Index && acceptsPage(r):
 		return s.serveIndex
 	case !strings.HasSuffix(path, "/") && strings.Contains(r.Header.Get("Accept"), "text/html") && s.IsKnown(path):

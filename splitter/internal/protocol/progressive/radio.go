@@ -1,9 +1,11 @@
 package progressive
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 
 	"weir/proxy"
@@ -11,6 +13,7 @@ import (
 	"weir/splitter/internal/format/icy"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
+	"weir/splitter/internal/web"
 	"weir/splitter/radio"
 )
 
@@ -22,9 +25,52 @@ type icecastViewer struct {
 	title  *radio.Title // of the last chunk
 }
 
-// serveRadio serves the feed's audio in the format that the URL's extension names.
+// serveRadio serves the feed's audio in the format that the URL's extension names. If the extension is part of the
+// source's path, it need not be true: stations keep a mount name such as /live.mp3 when they change codecs.
 func (s *server) serveRadio(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	ext := proxy.ViewerFrom(r.Context()).Route.Suffix
+	if f.Path == r.URL.Path {
+		ext = cmp.Or(stationFormat(f, ext), ext)
+	}
+	s.serveAudio(w, r, f, ext)
+}
+
+// acceptsMount reports whether a request for a mount point is from a radio player. A browser is redirected to the
+// player page instead, unless the URL has SHOUTcast's semicolon.
+func acceptsMount(r *http.Request) bool {
+	return !proxy.ViewerFrom(r.Context()).Peer && (!strings.Contains(r.Header.Get("Accept"), "text/html") ||
+		r.Header["Icy-Metadata"] != nil || strings.Contains(r.URL.Path, web.MountSuffix))
+}
+
+// serveMount serves a station in its own format. It reports false for any other stream.
+func (s *server) serveMount(w http.ResponseWriter, r *http.Request) bool {
+	isStation := true
+	return s.Router.WithFeed(func(w http.ResponseWriter, r *http.Request, f *live.Feed) {
+		ext := stationFormat(f, "")
+		if isStation = ext != ""; isStation {
+			s.serveAudio(w, r, f, ext)
+		}
+	})(w, r) && isStation
+}
+
+// stationFormat returns the key in radio.Formats for a feed's first audio track, or preferred if a track has that
+// format. It returns "" if the feed is not a radio station: it has video, or no audio in one of the formats.
+func stationFormat(f *live.Feed, preferred string) (ext string) {
+	for _, m := range f.ElementaryTracks() {
+		if m.Type == "video" {
+			return ""
+		}
+		for name, format := range radio.Formats {
+			if (ext == "" || name == preferred) && format.Carries(&m) {
+				ext = name
+			}
+		}
+	}
+	return ext
+}
+
+// serveAudio serves the feed's audio in the format radio.Formats[ext].
+func (s *server) serveAudio(w http.ResponseWriter, r *http.Request, f *live.Feed, ext string) {
 	serveStream(s, w, r, remux.Audio[ext].Of(f),
 		func(of *httpViewer, packager *radio.Packager, first *radio.Chunk) (err error) {
 			ctx, out := s.newRawWriter(w, r, radio.Formats[ext].Type)

@@ -34,6 +34,9 @@ func Register(cfg Config) {
 		web.Route{Kind: kind, Resolve: s.groupOf, Accepts: web.AcceptAll, Serve: s.serveGroup},
 		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: r.WithFeed(s.serveMP4)},
 		web.Route{Kind: kind, Suffix: ".ts", Serve: r.WithFeed(s.serveTS)},
+		web.Route{Kind: kind, Suffix: web.MountSuffix, Elementary: true, Accepts: acceptsMount, Serve: s.serveMount},
+		web.Route{Kind: proxy.RoutePreview, Suffix: ".m3u", Serve: s.serveM3U},
+		web.Route{Kind: proxy.RoutePreview, Suffix: "/status-json.xsl", AtRoot: true, Serve: s.serveIcecastStatus},
 	)
 	for ext := range radio.Formats {
 		r.Handle(web.Route{
