@@ -11,7 +11,6 @@ import (
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -47,8 +46,9 @@ func (f sparseFile) RoundTrip(req *http.Request) (*http.Response, error) {
 func twoHourMP4(t testing.TB) sparseFile {
 	const frames, headSize = 2 * 3600 * 25, 16 << 20
 	small := testMedia(t)["progressive.mp4"]
-	moov, err := bmff.Decode[*box.MoovBox](small[bytes.LastIndex(small, []byte("moov"))-4:], 0)
+	parsed, err := box.DecodeBox(0, bytes.NewReader(small[bytes.LastIndex(small, []byte("moov"))-4:]))
 	proxytest.Must(t, err)
+	moov := parsed.(*box.MoovBox)
 	video, audio := moov.Traks[0].Mdia.Minf.Stbl, moov.Traks[1].Mdia.Minf.Stbl
 	for _, trak := range moov.Traks {
 		s := trak.Mdia.Minf.Stbl

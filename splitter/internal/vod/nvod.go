@@ -100,7 +100,7 @@ func (c nvodChannelSet) pickChannel(policy string, to time.Duration, now time.Ti
 
 // nvodPlaylist returns the multivariant playlist of the channel closest to the query parameter t.
 func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query string) (*response, error) {
-	all, err := l.openVariants(ctx, e)
+	all, _, err := l.openVariants(ctx, e)
 	if err != nil {
 		return nil, err
 	}

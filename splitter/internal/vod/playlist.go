@@ -24,58 +24,73 @@ type variant struct {
 	number int
 }
 
-// openVariants opens all variants of an entry. It omits missing and unplayable ones, and fails if none is left.
-func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []variant, err error) {
+// openVariants opens all variants of an entry. It omits those that cannot be opened, and fails if none is left. maxAge
+// is how long a list of them may be cached: only briefly if one is omitted because its origin has failed.
+func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []variant, maxAge time.Duration, err error) {
+	maxAge = playlistTTL
 	for file := range e.urls {
-		o, _, openErr := l.open(ctx, e, file, true)
-		if isInterrupted(ctx, openErr) {
-			return nil, openErr
+		for i, x := range l.openFileVariants(ctx, e, file) {
+			switch {
+			case x.err == nil:
+				all = append(all, variant{x.asset, file + i*maxVariants})
+			case isInterrupted(ctx, x.err):
+				return nil, 0, x.err
+			case isTemporary(x.err):
+				maxAge = incompletePlaylistTTL
+			}
+			if x.err != nil {
+				err = moreInformative(err, x.err)
+			}
 		}
-		if openErr != nil {
-			err = moreInformative(err, openErr)
-			continue
-		}
-		others, openErr := l.openOtherVariants(ctx, e, file, o.asset.Variants)
-		if openErr != nil {
-			return nil, openErr
-		}
-		all = append(append(all, variant{o.asset, file}), others...)
 	}
 	if len(all) == 0 {
-		return nil, err
+		return nil, 0, err
 	}
-	return all, nil
+	return all, maxAge, nil
 }
 
-// openOtherVariants opens the variants of a multivariant playlist after the first. It opens a few at a time, because
-// each takes several requests and holds two segments in memory.
-func (l *Library) openOtherVariants(ctx context.Context, e *catalogEntry, file, count int) (all []variant, err error) {
-	opened := make([]*parsedAsset, count)
+// An openResult is the outcome of opening one variant.
+type openResult struct {
+	asset *asset.Asset
+	err   error
+}
+
+// openFileVariants opens the variants of one source file; a multivariant playlist has several. It opens a few at a time,
+// because each takes several requests and holds two segments in memory.
+func (l *Library) openFileVariants(ctx context.Context, e *catalogEntry, file int) []openResult {
+	open := func(i int) openResult {
+		o, _, err := l.open(ctx, e, file+i*maxVariants, true)
+		if err != nil {
+			return openResult{err: err}
+		}
+		return openResult{asset: o.asset}
+	}
+	all := []openResult{open(0)}
+	if all[0].err != nil {
+		return all
+	}
+	all = append(all, make([]openResult, all[0].asset.Variants-1)...)
 	var g errgroup.Group
 	g.SetLimit(4)
-	for i := 1; i < count; i++ {
+	for i := 1; i < len(all); i++ {
 		g.Go(func() error {
-			defer proxy.Recover(l.log, proxy.ScopeVOD, nil)
-			var err error
-			if opened[i], _, err = l.open(ctx, e, file+i*maxVariants, true); isInterrupted(ctx, err) {
-				return err
-			}
-			return nil // an unplayable variant is omitted
+			defer proxy.Recover(l.log, proxy.ScopeVOD, func(err error) { all[i].err = err })
+			all[i] = open(i)
+			return nil
 		})
 	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	for i, o := range opened {
-		if o != nil {
-			all = append(all, variant{o.asset, file + i*maxVariants})
-		}
-	}
-	return all, nil
+	g.Wait() //nolint:errcheck // the errors are in all
+	return all
+}
+
+// isTemporary reports whether a variant that failed to open may open at the next attempt, although its file is the same.
+func isTemporary(err error) bool {
+	var cause *unplayableError
+	return !errors.Is(err, errNoAsset) && !errors.Is(err, errNoSegment) && !errors.As(err, &cause)
 }
 
 // isInterrupted reports whether opening a variant failed because too many assets were being opened, or because ctx
-// ended. Omitting such a variant would put an incomplete playlist in the cache.
+// ended. The request then fails, rather than omitting the variant.
 func isInterrupted(ctx context.Context, err error) bool {
 	return errors.Is(err, errBusy) || err != nil && ctx.Err() != nil
 }
@@ -105,11 +120,13 @@ func moreInformative(before, now error) error {
 
 // indexPlaylist returns index.m3u8.
 func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*response, error) {
-	all, err := l.openVariants(ctx, e)
+	all, maxAge, err := l.openVariants(ctx, e)
 	if err != nil {
 		return nil, err
 	}
-	return multivariantPlaylist(all, playlistName), nil
+	res := multivariantPlaylist(all, playlistName)
+	res.maxAge = maxAge
+	return res, nil
 }
 
 // multivariantPlaylist returns an HLS multivariant playlist. name gives the URI of each media playlist.
@@ -127,6 +144,9 @@ func multivariantPlaylist(all []variant, name func(variant int) string) *respons
 		}
 		if v.Rate >= 0.001 { // otherwise it is a still image
 			fmt.Fprintf(&b, ",FRAME-RATE=%.3f", v.Rate)
+		}
+		if name := v.Video.Range(); name != "" {
+			b.WriteString(",VIDEO-RANGE=" + name)
 		}
 		b.WriteString("\n" + name(v.number) + "\n")
 	}
@@ -165,6 +185,9 @@ func mediaPlaylist(a *asset.Asset, number int) *response {
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:0\n"+
 		"#EXT-X-PLAYLIST-TYPE:VOD\n#EXT-X-MAP:URI=\"%s\"\n",
 		targetDuration(a.MaxSegmentDuration())/time.Second, name)
+	if a.LeadIn > 0 {
+		fmt.Fprintf(&b, "#EXT-X-START:TIME-OFFSET=%.3f,PRECISE=YES\n", a.LeadIn.Seconds())
+	}
 	for n, s := range a.Segments {
 		name.number = n
 		fmt.Fprintf(&b, "#EXTINF:%.5f,\n%s\n", s.Lasts.Seconds(), name)

@@ -20,8 +20,9 @@ type response struct {
 
 // Cache lifetimes of responses. Segment names contain the asset's version, so a segment never changes.
 const (
-	playlistTTL = time.Minute
-	segmentTTL  = 365 * 24 * time.Hour
+	playlistTTL           = time.Minute
+	incompletePlaylistTTL = time.Second
+	segmentTTL            = 365 * 24 * time.Hour
 )
 
 func errorResponse(code int, text string) *response {

@@ -140,7 +140,7 @@ func TestSampleCountIsBounded(t *testing.T) {
 	}
 	f := func(runs int, want bool) {
 		t.Helper()
-		track := binary.BigEndian.AppendUint32([]byte{0, 2, 0, 0}, h.Tracks[0].id)
+		track := binary.BigEndian.AppendUint32([]byte{0, 2, 0, 0}, h.parser.ids[0])
 		run := atom("trun", []byte{0, 0, 0, 0, 0, 0, 4, 0}) // 1024 samples with default values
 		segment := atom("moof", atom("mfhd", make([]byte, 8)),
 			atom("traf", atom("tfhd", track), bytes.Repeat(run, runs)))

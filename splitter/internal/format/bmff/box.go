@@ -2,16 +2,8 @@ package bmff
 
 import (
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"iter"
-	"slices"
-
-	"github.com/Eyevinn/mp4ff/bits"
-	box "github.com/Eyevinn/mp4ff/mp4"
 )
-
-var errMalformed = errors.New("malformed MP4")
 
 // A Box is an undecoded box in a byte slice.
 type Box struct {
@@ -34,130 +26,96 @@ func ParseHeader(head []byte, remaining int64) (typ string, size int64, headerSi
 	return string(head[4:8]), size, headerSize
 }
 
-// boxes yields the boxes in b, and an error if b does not end with a complete box.
-func boxes(b []byte) iter.Seq2[Box, error] {
-	return func(yield func(Box, error) bool) {
-		for offset := 0; offset < len(b); {
-			rest := b[offset:]
-			if len(rest) < 8 {
-				yield(Box{}, errMalformed)
-				return
-			}
-			typ, size, headerSize := ParseHeader(rest, int64(len(rest)))
-			if size < int64(headerSize) || size > int64(len(rest)) {
-				yield(Box{}, errMalformed)
-				return
-			}
-			if !yield(Box{typ, offset, rest[:size], rest[headerSize:size]}, nil) {
-				return
-			}
-			offset += int(size)
-		}
-	}
-}
-
-// children yields the boxes in b up to the first malformed one, or up to the zero bytes with which QuickTime ends
-// some lists.
-func children(b []byte) iter.Seq[Box] {
+// boxes yields the boxes in b. Like ffmpeg, it cuts a box that overruns b, and stops at a size that is too small for
+// a header. It also stops at the zeros with which QuickTime ends some lists.
+func boxes(b []byte) iter.Seq[Box] {
 	return func(yield func(Box) bool) {
-		for x, err := range boxes(b) {
-			if err != nil || binary.BigEndian.Uint32(x.Data) == 0 || !yield(x) {
+		for rest := b; len(rest) >= 8; {
+			typ, size, headerSize := ParseHeader(rest, int64(len(rest)))
+			size = min(size, int64(len(rest)))
+			if size < int64(headerSize) || typ == "\x00\x00\x00\x00" ||
+				!yield(Box{typ, len(b) - len(rest), rest[:size], rest[headerSize:size]}) {
 				return
 			}
+			rest = rest[size:]
 		}
 	}
 }
 
-// Find returns the payloads of the nested boxes in b that match path, a list of box types from outermost to innermost.
-func Find(b []byte, path ...string) (payloads [][]byte) {
+// Find returns the payload of the first nested box in b that matches path, a list of box types from outermost to
+// innermost. It returns nil if there is none.
+func Find(b []byte, path ...string) []byte {
 	if len(path) == 0 {
-		return [][]byte{b}
+		return b
 	}
-	for x := range children(b) {
-		if x.Type == path[0] {
-			payloads = append(payloads, Find(x.Payload, path[1:]...)...)
+	for x := range boxes(b) {
+		if x.Type != path[0] {
+			continue
+		}
+		if payload := Find(x.Payload, path[1:]...); payload != nil {
+			return payload
 		}
 	}
-	return payloads
+	return nil
 }
 
-// Decode decodes the box in b, which is at offset in its file and must be of type B. It skips the child boxes that
-// playback does not need.
-func Decode[B box.Box](b []byte, offset int64) (decoded B, err error) {
-	for x, err := range boxes(b) {
-		if err != nil {
-			return decoded, err
-		}
-		stripped := appendStripped(make([]byte, 0, len(b)), x)
-		generic, err := box.DecodeBoxSR(uint64(offset), bits.NewFixedSliceReader(stripped))
-		if err != nil {
-			return decoded, fmt.Errorf("%w: %w", errMalformed, err)
-		}
-		if decoded, ok := generic.(B); ok {
-			return decoded, nil
-		}
-		break
-	}
-	return decoded, errMalformed
+// A fieldReader reads the big-endian fields of a box. The fields that a short box lacks are 0.
+type fieldReader struct {
+	data           []byte
+	version, flags uint32
 }
 
-// neededChildren lists the child boxes that playback needs, by parent. mp4ff cannot parse QuickTime's variants of
-// some other boxes, and it trusts the entry counts of others, such as sgpd and subs.
-var neededChildren = map[string][]string{
-	"moov": {"mvhd", "trak", "mvex"},
-	"mvex": {"trex"},
-	"trak": {"tkhd", "edts", "mdia"},
-	"edts": {"elst"},
-	"mdia": {"mdhd", "hdlr", "minf"},
-	"minf": {"stbl"},
-	"stbl": {"stsd", "stts", "ctts", "stss", "stsc", "stsz", "stco", "co64"},
-	"wave": {"esds", "dac3", "dec3"},
-	"moof": {"traf"},
-	"traf": {"tfhd", "tfdt", "trun"},
-	"mfra": {"tfra"},
+// readFullBox returns a reader for the fields after the version and the flags (ISO/IEC 14496-12 §4.2).
+func readFullBox(payload []byte) fieldReader {
+	r := fieldReader{data: payload}
+	head := r.uint32()
+	r.version, r.flags = head>>24, head&0xffffff
+	return r
 }
 
-// appendStripped appends x to dst, without the descendants that playback does not need.
-func appendStripped(dst []byte, x Box) []byte {
-	start := len(dst)
-	dst = append(append(dst, 0, 0, 0, 0), x.Type...)
-	switch needed := neededChildren[x.Type]; {
-	case x.Type == "stsd" && len(x.Payload) >= 8 && x.Payload[0] == 0:
-		dst = append(dst, x.Payload[:8]...)
-		for entry := range children(x.Payload[8:]) {
-			dst = appendSampleEntry(dst, entry)
-		}
-	case needed == nil:
-		dst = append(dst, x.Payload...)
-	default:
-		for child := range children(x.Payload) {
-			if slices.Contains(needed, child.Type) {
-				dst = appendStripped(dst, child)
-			}
-		}
-	}
-	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start))
-	return dst
+// bytes returns the next n bytes, or fewer at the end of the box.
+func (r *fieldReader) bytes(n int) []byte {
+	b := r.data[:min(n, len(r.data))]
+	r.data = r.data[len(b):]
+	return b
 }
 
-// appendSampleEntry appends a sample entry in its ISO form. A QuickTime version 1 audio entry has 16 more bytes, and
-// wraps the decoder configuration in a wave box.
-func appendSampleEntry(dst []byte, x Box) []byte {
-	const isoSize, extra, version = 36, 16, 17 // two sizes and an offset, in bytes
-	b := x.Data
-	if !slices.Contains([]string{"mp4a", "ac-3", "ec-3"}, x.Type) || len(b) < isoSize+extra || b[version] != 1 {
-		return append(dst, b...)
+func (r *fieldReader) uint32() uint32 {
+	if b := r.bytes(4); len(b) == 4 {
+		return binary.BigEndian.Uint32(b)
 	}
-	start := len(dst)
-	dst = append(dst, b[:isoSize]...)
-	dst[start+version] = 0
-	for child := range children(b[isoSize+extra:]) {
-		if child.Type == "wave" {
-			dst = append(dst, appendStripped(nil, child)[8:]...)
-		} else if slices.Contains(neededChildren["wave"], child.Type) {
-			dst = append(dst, child.Data...)
-		}
+	return 0
+}
+
+func (r *fieldReader) int64() int64 { return int64(r.uint32())<<32 | int64(r.uint32()) }
+
+// versioned reads a time or an offset, which has 64 bits in version 1 of a box and 32 bits in version 0.
+func (r *fieldReader) versioned() int64 {
+	if r.version == 0 {
+		return int64(r.uint32())
 	}
-	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start))
-	return dst
+	return r.int64()
+}
+
+// optional reads a field that is present if the box has the given flag. Otherwise it returns fallback.
+func (r *fieldReader) optional(flag, fallback uint32) uint32 {
+	if r.flags&flag == 0 {
+		return fallback
+	}
+	return r.uint32()
+}
+
+// count reads the entry count of a table, and limits it to the entries of the given size that the box contains.
+func (r *fieldReader) count(entrySize int) int {
+	n := r.uint32()
+	return int(min(int64(n), int64(len(r.data)/entrySize)))
+}
+
+// uint32s reads n fields, which the box must contain.
+func (r *fieldReader) uint32s(n int) []uint32 {
+	all := make([]uint32, n)
+	for i, b := 0, r.bytes(4*n); i < n; i++ {
+		all[i] = binary.BigEndian.Uint32(b[4*i:])
+	}
+	return all
 }

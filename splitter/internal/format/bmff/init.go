@@ -1,20 +1,20 @@
 // Package bmff reads the ISO base media file format (ISO/IEC 14496-12). It has the box, edit list and fragment parsers
-// that live and stored MP4 share, on top of mp4ff. For live HLS, it also converts fragmented MP4 to RTP:
+// that live and stored MP4 share. For live HLS, it also converts fragmented MP4 to RTP:
 //
 //	init segment  ──► Init: the tracks, and their SDP
 //	media segment ──► samples in DTS order ──► RTP packets
 //
 // An Init has the first video track in H.264 or H.265, and the first audio track in AAC, MPEG audio, AC-3 or Opus. The
 // package does no I/O and decodes no media.
+//
+// mp4ff decodes only the children of sample entries. It rejects a whole moov or moof box if any box in it has a byte
+// too many or too few, as files from many cameras and editors do.
 package bmff
 
 import (
-	"errors"
-	"fmt"
+	"sync"
 
 	"weir/splitter/internal/format/codec"
-
-	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/sdp"
 )
@@ -23,62 +23,40 @@ import (
 type Init struct {
 	Tracks []*Track // at least one; video first
 
-	defaults TrackDefaults
+	parser FragmentParser
+
+	mu sync.Mutex
+	// For fragments without a tfdt box: the DTS of each track at the start and the end of the last segment.
+	startDTS, endDTS [2]int64
+	lastSegment      uint32 // a checksum
 }
 
-// ReadInit parses an init segment.
+// ReadInit parses an init segment, and selects the first supported video track and the first supported audio track.
 func ReadInit(b []byte) (*Init, error) {
-	var moov *box.MoovBox
-	for x, err := range boxes(b) {
-		if err == nil && x.Type == "moov" {
-			moov, err = Decode[*box.MoovBox](x.Data, int64(x.Offset))
-		}
-		if err != nil {
-			return nil, err
-		}
+	m, err := ReadMovie(b)
+	if err != nil {
+		return nil, err
 	}
-	if moov == nil {
-		return nil, errors.New("the MP4 has no moov box")
-	}
-	return selectTracks(moov)
-}
-
-// selectTracks selects the first supported video track and the first supported audio track.
-func selectTracks(moov *box.MoovBox) (*Init, error) {
-	h, others := &Init{defaults: ReadTrackDefaults(moov)}, []string(nil)
-	for _, kind := range []string{"vide", "soun"} {
-		for _, t := range moov.Traks {
-			if !IsTrackOf(t, kind) || t.Mdia.Mdhd.Timescale == 0 {
+	h, ids := &Init{}, []uint32(nil)
+	for _, isVideo := range []bool{true, false} {
+		for _, t := range m.Traks {
+			if t.IsVideo != isVideo {
 				continue
 			}
-			stsd := t.Mdia.Minf.Stbl.Stsd
-			if stsd == nil || len(stsd.Children) == 0 {
-				continue
-			}
-			entry := stsd.Children[0]
-			track, err := parseSampleEntry(entry)
+			track, err := newTrack(t)
 			if err != nil {
 				return nil, err
 			}
-			if track == nil {
-				others = append(others, entry.Type())
-				continue
+			if track != nil {
+				h.Tracks, ids = append(h.Tracks, track), append(ids, t.ID)
+				break
 			}
-			track.id, track.timescale = t.Tkhd.TrackID, int64(t.Mdia.Mdhd.Timescale)
-			edits, err := ReadEditList(moov, t)
-			if err != nil {
-				return nil, err
-			}
-			if edits.MediaEdits > 0 {
-				track.dtsOffset = edits.Delay - edits.MediaTime
-			}
-			h.Tracks = append(h.Tracks, track)
-			break
 		}
 	}
-	if len(h.Tracks) == 0 {
-		return nil, fmt.Errorf("the MP4 has no track with a supported codec; found %q", others)
+	if ids == nil {
+		return nil, m.NoTrackError()
 	}
+	h.parser = m.FragmentParser(ids)
 	return h, nil
 }
 

@@ -3,6 +3,7 @@ package bmff
 import (
 	"cmp"
 	"errors"
+	"hash/crc32"
 	"slices"
 	"time"
 
@@ -20,6 +21,7 @@ type Sample struct {
 const maxSamples = 1 << 17
 
 // Samples returns the samples of a media segment in DTS order. After an error, it returns those that it has read.
+// A segment without tfdt boxes continues the one before it, unless it is that segment again.
 func (h *Init) Samples(segment []byte) ([]Sample, error) {
 	all, err := h.readSamples(segment)
 	slices.SortStableFunc(all, func(a, b Sample) int { return cmp.Compare(a.Decoded, b.Decoded) })
@@ -27,45 +29,49 @@ func (h *Init) Samples(segment []byte) ([]Sample, error) {
 }
 
 func (h *Init) readSamples(segment []byte) (all []Sample, err error) {
-	var f *Fragment
-	left, isFragmented := maxSamples, false
-	for x, err := range boxes(segment) {
-		switch {
-		case x.Type == "moof":
-			f, err = DecodeFragment(x.Data, int64(x.Offset), h.defaults, left)
-			isFragmented = true
-		case x.Type == "mdat" && f != nil:
-			all, err = h.appendSamples(all, f, segment)
-			f, left = nil, left-f.SampleCount
-		case x.Type == "mdat" && !isFragmented:
-			err = errors.New("the MP4 is not fragmented")
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	budget, size, isFirst := maxSamples, 0, true
+	for x := range boxes(segment) {
+		if x.Type == "mdat" && isFirst {
+			return nil, errors.New("the MP4 is not fragmented")
 		}
+		if x.Type != "moof" {
+			continue
+		}
+		if sum := crc32.ChecksumIEEE(x.Data); isFirst && sum == h.lastSegment {
+			h.endDTS = h.startDTS
+		} else if isFirst {
+			h.startDTS, h.lastSegment = h.endDTS, sum
+		}
+		isFirst = false
+		tracks, err := h.parser.Parse(x.Data, int64(x.Offset), &budget)
 		if err != nil {
 			return all, err
 		}
-	}
-	return all, nil
-}
-
-// appendSamples appends the samples of a fragment to all. It fails if their total size exceeds that of the segment,
-// because overlapping samples could otherwise cause unbounded packetizing work.
-func (h *Init) appendSamples(all []Sample, f *Fragment, segment []byte) ([]Sample, error) {
-	size := 0
-	for i, t := range h.Tracks {
-		samples, dts := f.Samples(t.id)
-		dts += t.dtsOffset
-		for _, s := range samples {
-			data, err := s.Slice(segment, 0)
-			if size += len(data); err != nil || size > len(segment) {
-				return all, cmp.Or(err, errMalformed)
+		for i, f := range tracks {
+			if !f.HasDTS {
+				f.DTS = h.endDTS[i]
 			}
-			pts := dts + int64(s.CompositionTimeOffset)
-			all = append(all, Sample{
-				i, rtp.Duration(dts, t.timescale), rtp.Duration(pts, t.timescale),
-				rtp.Duration(int64(s.Dur), t.timescale), data,
-			})
-			dts += int64(s.Dur)
+			h.endDTS[i] = f.EndDTS()
+			t := h.Tracks[i]
+			dts := f.DTS + t.dtsOffset
+			for _, s := range f.Samples {
+				data, err := s.Slice(segment, 0)
+				// Overlapping samples could cause unbounded packetizing work.
+				if size += len(data); err != nil || size > len(segment) {
+					return all, cmp.Or(err, errors.New("the segment is corrupt: its samples overlap"))
+				}
+				all = append(all, Sample{
+					i, rtp.Duration(dts, t.timescale), rtp.Duration(dts+int64(s.PTSOffset), t.timescale),
+					rtp.Duration(int64(s.Duration), t.timescale), data,
+				})
+				dts += int64(s.Duration)
+			}
 		}
+	}
+	if isFirst && len(segment) > 0 && !startsWithBox(segment) {
+		return nil, errors.New("the segment has no MP4 fragment")
 	}
 	return all, nil
 }

@@ -1,7 +1,6 @@
 package bmff
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"time"
@@ -24,48 +23,44 @@ type Track struct {
 
 	codec      rtp.Codec // for video
 	sets       [][]byte  // parameter sets, in decoding order
+	framing    NALFraming
 	audioCodec frames.AudioCodec
 
-	id        uint32
 	timescale int64 // ticks per second in the file
 	dtsOffset int64 // from the edit list, in ticks
 }
 
-// parseSampleEntry returns the track for a sample entry. It returns nil for an unsupported codec, and an error for an
-// encrypted track.
-func parseSampleEntry(entry box.Box) (*Track, error) {
+// newTrack returns nil for an unsupported codec, and an error for an encrypted track.
+func newTrack(trak *Trak) (t *Track, err error) {
+	entry, framing, err := trak.Entries[0].Decode()
 	switch x := entry.(type) {
 	case *box.VisualSampleEntryBox:
-		if x.Type() == "encv" {
-			return nil, drmError("video", x.Sinf)
-		}
-		return videoTrack(x), nil
+		t = videoTrack(x)
 	case *box.AudioSampleEntryBox:
-		if x.Type() == "enca" {
-			return nil, drmError("audio", x.Sinf)
-		}
-		return audioTrack(x), nil
+		t = audioTrack(x)
 	}
-	return nil, nil
-}
-
-// drmError returns the error for a track with an encrypted sample entry.
-func drmError(kind string, config *box.SinfBox) error {
-	scheme := "an unknown scheme"
-	if config != nil && config.Schm != nil {
-		scheme = config.Schm.SchemeType
+	if t == nil {
+		return nil, err
 	}
-	return fmt.Errorf("the %s is protected by DRM (%s), which is not supported", kind, scheme)
+	edits, err := trak.Edits()
+	if err != nil {
+		return nil, err
+	}
+	t.framing, t.timescale, t.dtsOffset = framing, int64(trak.Timescale), edits[0].Delay-edits[0].MediaTime
+	return t, nil
 }
 
 func videoTrack(x *box.VisualSampleEntryBox) *Track {
-	t := &Track{Type: "video", Rate: 90000, sets: ParameterSets(x)}
-	switch {
-	case x.AvcC != nil:
-		profileLevel := []byte{x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility, x.AvcC.AVCLevelIndication}
-		t.codec, t.About, t.Fmtp = rtp.H264, "H264/90000", codec.H264Fmtp(profileLevel, t.sets)
-	case x.HvcC != nil:
-		t.codec, t.About, t.Fmtp = rtp.H265, "H265/90000", codec.H265Fmtp(t.sets)
+	t := &Track{Type: "video", Rate: 90000, codec: NALCodec(x), sets: ParameterSets(x)}
+	switch t.codec {
+	case rtp.H264:
+		var profileLevel []byte
+		if c := x.AvcC; c != nil {
+			profileLevel = []byte{c.AVCProfileIndication, c.ProfileCompatibility, c.AVCLevelIndication}
+		}
+		t.About, t.Fmtp = "H264/90000", codec.H264Fmtp(profileLevel, t.sets)
+	case rtp.H265:
+		t.About, t.Fmtp = "H265/90000", codec.H265Fmtp(t.sets)
 	default:
 		return nil
 	}
@@ -149,13 +144,7 @@ func (t *Track) Packetize(w *frames.Packetizer, s *Sample, emit func(pkt []byte)
 // nalUnits splits a video sample into NAL units. It inserts the parameter sets before a keyframe that lacks them.
 func (t *Track) nalUnits(data []byte) (all [][]byte) {
 	key, sets := false, false
-	for len(data) > 4 {
-		n := binary.BigEndian.Uint32(data)
-		if data = data[4:]; n == 0 || uint64(n) > uint64(len(data)) {
-			break
-		}
-		u := data[:n]
-		data = data[n:]
+	for u := range codec.NALUnits(t.framing.Normalize(data)) {
 		key, sets = key || t.codec.IsRandomAccess(u), sets || t.codec.HasParameterSets(u)
 		all = append(all, u)
 	}

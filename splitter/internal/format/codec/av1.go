@@ -9,6 +9,7 @@ import (
 type AV1Config struct {
 	Width, Height int
 	Codec         string  // RFC 6381 codec string
+	Transfer      int     // transfer characteristics (ITU-T H.273); 0 if undeclared
 	Record        [4]byte // the AV1CodecConfigurationRecord up to its OBUs
 }
 
@@ -57,7 +58,7 @@ func ParseAV1(obu []byte) (c AV1Config, ok bool) {
 		r.Read(3)
 	}
 	r.Read(3) // superres, CDEF, restoration
-	depth, format := readAV1Color(r, profile)
+	depth, format := c.readColor(r, profile)
 	c.Codec = fmt.Sprintf("av01.%d.%02d%c.%02d", profile, level, "MH"[tier], depth)
 	c.Record = [4]byte{0x81, byte(profile<<5 | level), byte(tier<<7 | format)}
 	return c, !r.Overrun()
@@ -119,8 +120,8 @@ func skipAV1InterTools(r *BitReader) {
 	}
 }
 
-// readAV1Color parses color_config. format holds the bits from high_bitdepth to chroma_sample_position, as in av1C.
-func readAV1Color(r *BitReader, profile int) (depth, format int) {
+// readColor parses color_config. format holds the bits from high_bitdepth to chroma_sample_position, as in av1C.
+func (c *AV1Config) readColor(r *BitReader, profile int) (depth, format int) {
 	const srgb = 1<<16 | 13<<8 // BT.709 primaries, sRGB transfer, identity matrix
 	high, twelve := r.Read(1), 0
 	if profile == 2 && high == 1 {
@@ -128,11 +129,15 @@ func readAV1Color(r *BitReader, profile int) (depth, format int) {
 	}
 	depth, format = 8+2*high+2*twelve, high<<6|twelve<<5
 	isMonochrome := profile != 1 && r.Flag()
-	isSRGB := r.Flag() && r.Read(24) == srgb
+	description := 0
+	if r.Flag() {
+		description = r.Read(24)
+	}
+	c.Transfer = description >> 8 & 0xff
 	if isMonochrome {
 		return depth, format | 0x1c
 	}
-	if isSRGB || profile == 1 {
+	if description == srgb || profile == 1 {
 		return depth, format
 	}
 	r.Read(1) // color_range

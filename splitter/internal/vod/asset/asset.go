@@ -6,7 +6,7 @@
 //	MPEG-TS ───────► tsReader ───────────────────────────┘
 //
 // An MP4 may have its moov box first or last, 64-bit offsets, edit lists, B-frames and a variable frame rate. It may be
-// fragmented if it has an index of its fragments, or few of them. An HLS playlist must have EXT-X-ENDLIST, and its
+// fragmented if it has an index of its fragments, or is small. An HLS playlist must have EXT-X-ENDLIST, and its
 // segments may be fragmented MP4 or MPEG-TS. An MPEG-TS file has no index, and is searched by timestamp. One video and
 // one audio track are used, preferring widely supported codecs. Nothing is decoded.
 //
@@ -20,7 +20,10 @@ import (
 	"fmt"
 	"time"
 
+	box "github.com/Eyevinn/mp4ff/mp4"
+
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/bmff"
 	"weir/splitter/mp4"
 )
 
@@ -57,9 +60,13 @@ type Asset struct {
 	Segments []Segment
 	Version  string  // a content hash, the same on every edge
 	Rate     float64 // average frames per second; 0 without video
-	Keyed    bool    // every segment starts with a keyframe
+	Keyed    bool    // every segment is known to be decodable without the previous one
 	Variants int     // number of variants in the file; see OpenVariant
 	Plays    bool    // browsers can play the source file directly
+
+	Dependent bool             // some segment is known to need the previous one
+	LeadIn    time.Duration    // the time at the start of the first segment that the file's edit list hides
+	Video     bmff.VideoFormat // the zero value without video
 
 	// Loop is the time from one start of the asset to the next when it plays in a loop. It is slightly longer than the
 	// asset, so that no track's DTS goes backward. Otherwise browsers drop video until the next keyframe.
@@ -85,6 +92,13 @@ type track struct {
 	dtsOffset int64          // added to the file's timestamps, in ticks
 	silence   silencePadding // used for HLS and TS sources; a sampleTable has its own
 	warnings  *warningSet    // may be nil
+	bitrate   int64          // peak bits per second; 0 if unknown
+
+	framing bmff.NALFraming
+	// inBandSets holds the parameter sets of each sample entry, in the form of a sample. It is nil unless they differ.
+	inBandSets [][]byte
+	// bareEntry is the sample entry if it lacks the parameter sets, until they have been read from a keyframe.
+	bareEntry *box.VisualSampleEntryBox
 }
 
 // A segmentReader reads the samples of segments from one kind of container.
@@ -149,6 +163,32 @@ func (a *Asset) Bitrates() (peak, average int64) {
 	}
 	average = bitrate(size, duration)
 	return max(peak, average), average
+}
+
+// TrackBitrate returns the peak bitrate of track i alone, in bits per second. Except for a progressive MP4, the audio's
+// bitrate is an estimate from the segments that were read, and the video has the rest.
+func (a *Asset) TrackBitrate(i int) int64 {
+	peak, _ := a.Bitrates()
+	switch {
+	case len(a.tracks) == 1:
+		return peak
+	case a.tracks[i].bitrate > 0:
+		return a.tracks[i].bitrate
+	case i == 0:
+		return max(peak-a.tracks[1].bitrate, peak/10)
+	}
+	return min(peak, typicalAudioBitrate)
+}
+
+// typicalAudioBitrate stands in for the bitrate of audio that starts late.
+const typicalAudioBitrate = 128_000
+
+// trunEntrySize is the number of bytes that each sample adds to a moof box.
+const trunEntrySize = 16
+
+// muxedBitrate returns the bitrate of samples with the given total size, once they are in a segment.
+func muxedBitrate(size, samples int64, in time.Duration) int64 {
+	return bitrate(size+trunEntrySize*samples, in)
 }
 
 func bitrate(size int64, in time.Duration) int64 {

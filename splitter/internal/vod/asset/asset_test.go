@@ -163,7 +163,7 @@ func TestSegmentsMatchSource(t *testing.T) {
 		"ultrafast", "-bf", "3", "-c:a", "copy")
 	f("headed.mp4", "-c", "copy", "-movflags", "frag_keyframe") // the first samples are in the moov box
 	f("group.mp4", "-an", "-t", "1.5", "-c", "copy", "-movflags", "frag_keyframe")
-	f("late.mp4", "-itsoffset", "0.5", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy")
+	f("late.mp4", "-itsoffset", "0.1", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy")
 }
 
 // The position of the moov box, the kind of fragment index and unused tracks do not affect the segments.

@@ -1,194 +1,248 @@
 package asset
 
 import (
+	"cmp"
 	"context"
 	"math"
+	"slices"
 	"time"
 
-	"weir/splitter/internal/format/bmff"
-
-	box "github.com/Eyevinn/mp4ff/mp4"
-
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/bmff"
 )
 
 // fragmentReader is the segmentReader of a fragmented MP4, and the demuxer of fragmented MP4 HLS segments.
 type fragmentReader struct {
 	tracks     []track
-	defaults   bmff.TrackDefaults
-	points     []keyframeFragment // the start of each segment, and the end of the last
-	firstDTS   time.Duration      // the earliest DTS of all tracks
-	moovTables []*sampleTable     // samples in the moov box, by track; nil if there are none
+	parser     bmff.FragmentParser
+	points     []fragmentStart // of each segment, and the end of the last
+	moovTables []*sampleTable  // samples in the moov box, by track; nil if there are none
 }
 
-func newFragmentReader(moov *box.MoovBox, tracks []track) *fragmentReader {
-	return &fragmentReader{tracks: tracks, defaults: bmff.ReadTrackDefaults(moov)}
+func newFragmentReader(m *bmff.Movie, tracks []track) *fragmentReader {
+	var ids []uint32
+	for _, t := range tracks {
+		ids = append(ids, t.id)
+	}
+	return &fragmentReader{tracks: tracks, parser: m.FragmentParser(ids)}
 }
 
-// openFragmented indexes a fragmented MP4 and groups its fragments into segments.
-func (a *Asset) openFragmented(s *boxScanner, moovBox boxRange, moov *box.MoovBox, selected []selectedTrak) error {
+// A fragmentStart is a position in a fragmented MP4.
+type fragmentStart struct {
+	offset int64
+	pts    time.Duration // in the first track
+	dts    [2]int64      // by track; used only for fragments without a tfdt box
+	isKey  bool          // the first track continues with a keyframe
+}
+
+// A fragment is a parsed moof box.
+type fragment struct {
+	start  fragmentStart        // pts and isKey are zero if the first track has no samples here
+	tracks []bmff.TrackFragment // all with a DTS
+}
+
+// openFragmented indexes a fragmented MP4 whose moov box ends at the given offset, and groups its fragments into
+// segments.
+func (a *Asset) openFragmented(s *boxScanner, moovEnd int64, m *bmff.Movie, selected []selectedTrak) error {
 	a.align(selected, make([]int64, len(selected)))
-	r := newFragmentReader(moov, a.tracks)
-	s.next = moovBox.end()
-	points, err := r.accessPoints(s)
+	r, first := newFragmentReader(m, a.tracks), fragmentStart{offset: moovEnd}
+	if err := r.readMoovTables(selected, s.size(), &first); err != nil {
+		return err
+	}
+	head, err := r.readHead(s, first)
 	if err != nil {
 		return err
 	}
-	if err := checkOffsets(points, s.size()); err != nil {
+	points, isFiltered, err := r.accessPoints(s, moovEnd, head)
+	if err != nil {
 		return err
 	}
-	if selected[0].sampleCount() > 0 {
-		if err := r.readMoovTables(selected, s.size()); err != nil {
-			return err
-		}
-		points = append([]keyframeFragment{{0, rtp.Duration(r.moovTables[0].pts(0), a.tracks[0].Rate)}}, points...)
-	}
-	for i, p := range points {
-		if i == 0 || i == len(points)-1 || p.pts-r.points[len(r.points)-1].pts >= minSegmentDuration {
-			r.points = append(r.points, p)
-		}
-	}
+	r.groupFragments(points)
 	shift := rtp.Duration(a.tracks[0].dtsOffset, a.tracks[0].Rate)
 	for i, p := range r.points[1:] {
 		from := r.points[i]
 		a.Segments = append(a.Segments, Segment{from.pts + shift, p.pts - from.pts, p.offset - from.offset})
+		a.Dependent = a.Dependent || !from.isKey
 	}
-	if r.moovTables == nil {
-		if r.firstDTS, err = r.readFirstDTS(s); err != nil {
-			return err
-		}
+	if isFiltered || a.Dependent {
+		a.reviseVersion()
 	}
-	if a.tracks[0].Width > 0 {
-		if a.Rate, err = r.frameRate(s, points[0].offset); err != nil {
-			return err
-		}
+	a.Dependent = a.Dependent || head.hasOpenGOP
+	a.Keyed = !a.Dependent
+	a.setStart(selected, head.firstPTS)
+	if lead := &head.tracks[0]; !a.tracks[0].isAudio() && lead.ticks > 0 {
+		a.Rate = roundFrameRate(float64(lead.samples) / rtp.Duration(lead.ticks, a.tracks[0].Rate).Seconds())
 	}
-	a.reader, a.Keyed, a.Weight = r, true, int64(64*len(r.points))
+	a.reader, a.Weight = r, int64(64*len(r.points))
 	for _, t := range r.moovTables {
 		a.Weight += t.memorySize()
 	}
-	a.Loop, err = r.loopDuration(s, a.Duration())
-	return err
+	return r.readTail(s, a, head)
 }
 
-// readMoovTables reads the sample tables of a fragmented MP4 whose first samples are described in the moov box.
-func (r *fragmentReader) readMoovTables(selected []selectedTrak, size int64) error {
-	for i, e := range selected {
-		if e.sampleCount() > maxSegmentSamples {
-			return malformed("the moov box has %d samples before the first fragment", e.sampleCount())
+// groupFragments chooses the points at which segments start.
+func (r *fragmentReader) groupFragments(points []fragmentStart) {
+	if t := r.moovTables; t != nil && t[0].to > 0 {
+		r.points = []fragmentStart{{pts: rtp.Duration(t[0].pts(0), r.tracks[0].Rate), isKey: true}}
+	} else {
+		r.points, points = []fragmentStart{points[0]}, points[1:]
+		if t != nil {
+			r.points[0].offset = 0
 		}
+	}
+	for i, p := range points {
+		since := p.pts - r.points[len(r.points)-1].pts
+		if i == len(points)-1 || p.isKey && since >= minSegmentDuration || since >= maxKeyframeWait {
+			r.points = append(r.points, p)
+		}
+	}
+}
+
+// readMoovTables reads the samples that the moov box describes, if any. It sets the DTS at which the fragments start.
+func (r *fragmentReader) readMoovTables(selected []selectedTrak, size int64, first *fragmentStart) (err error) {
+	if !hasMoovSamples(selected) {
+		return nil
+	}
+	for i, e := range selected {
 		t := &sampleTable{}
-		if e.sampleCount() > 0 {
-			var err error
-			if t, err = newSampleTable(e.Mdia.Minf.Stbl, size, r.tracks[i].Rate); err != nil {
+		if n := e.SampleCount(); n > maxSegmentSamples {
+			return malformed("the moov box has %d samples before the first fragment", n)
+		} else if n > 0 {
+			if t, err = newSampleTable(e.Trak, size); err != nil {
 				return err
 			}
+			first.dts[i] = t.endDTS()
 		}
 		r.moovTables = append(r.moovTables, t)
 	}
 	return nil
 }
 
-// readFirstDTS returns the earliest DTS in the first fragment.
-func (r *fragmentReader) readFirstDTS(s *boxScanner) (first time.Duration, err error) {
-	s.next = r.points[0].offset
-	p, err := s.find("moof")
-	if err != nil {
-		return 0, err
-	}
-	x, err := r.readMoof(s, p, maxSegmentSamples)
-	if err != nil {
-		return 0, err
-	}
-	first = math.MaxInt64
-	for _, t := range r.tracks {
-		if samples, at := x.Samples(t.id); len(samples) > 0 {
-			first = min(first, rtp.Duration(at, t.Rate))
-		}
-	}
-	return first, nil
+func hasMoovSamples(selected []selectedTrak) bool {
+	return slices.ContainsFunc(selected, func(t selectedTrak) bool { return t.SampleCount() > 0 })
 }
 
-// loopDuration computes Asset.Loop, the period at which the asset can repeat, from the fragments of the last segment.
-// The argument loop is a lower bound for the result.
-func (r *fragmentReader) loopDuration(s *boxScanner, loop time.Duration) (time.Duration, error) {
-	end := r.points[len(r.points)-1].offset
-	for s.next = r.points[len(r.points)-2].offset; s.next < end; {
-		p, err := s.nextBox()
-		if err != nil {
-			return 0, err
+// A fragmentStats sums up some fragments.
+type fragmentStats struct {
+	tracks     [2]struct{ samples, ticks, bytes int64 }
+	hasOpenGOP bool // the frame after a keyframe is presented before it
+}
+
+func (x *fragmentStats) add(f *fragment) {
+	for i, t := range f.tracks {
+		sum := &x.tracks[i]
+		for _, s := range t.Samples {
+			sum.samples, sum.ticks, sum.bytes = sum.samples+1, sum.ticks+int64(s.Duration), sum.bytes+int64(s.Size)
 		}
-		if p.typ != "moof" {
+	}
+	s := f.tracks[0].Samples
+	x.hasOpenGOP = x.hasOpenGOP ||
+		f.start.isKey && len(s) > 1 && int64(s[0].Duration)+int64(s[1].PTSOffset) < int64(s[0].PTSOffset)
+}
+
+// A fragmentHead describes the first fragments of a file.
+type fragmentHead struct {
+	fragmentStats
+	first     fragmentStart // with the PTS of the first track's first sample
+	firstPTS  []int64       // by track; very late for a track without samples so far
+	firstDTS  time.Duration // the earliest of all tracks
+	lacksTfdt bool
+}
+
+// readHead reads the first fragments, until it has seen a second of the first track and the start of the other.
+func (r *fragmentReader) readHead(s *boxScanner, first fragmentStart) (*fragmentHead, error) {
+	h, lastRead := &fragmentHead{first: first, firstDTS: math.MaxInt64}, s.reads+2
+	for _, t := range r.tracks {
+		h.firstPTS = append(h.firstPTS, rtp.Ticks(maxTimestamp, t.Rate)/2)
+	}
+	isFirst := true
+	err := r.walk(s, first, s.size(), maxSamples, func(f *fragment) bool {
+		if isFirst {
+			h.first.offset, isFirst = f.start.offset, false
+		}
+		for i, t := range f.tracks {
+			if len(t.Samples) > 0 && h.tracks[i].samples == 0 {
+				h.firstPTS[i], h.lacksTfdt = t.DTS+int64(t.Samples[0].PTSOffset), h.lacksTfdt || !t.HasDTS
+				h.firstDTS = min(h.firstDTS, rtp.Duration(t.DTS, r.tracks[i].Rate))
+			}
+		}
+		h.add(f)
+		hasAll := h.tracks[0].ticks >= int64(r.tracks[0].Rate) && h.tracks[len(r.tracks)-1].samples > 0
+		return !hasAll && s.reads < lastRead
+	})
+	h.first.pts = rtp.Duration(h.firstPTS[0], r.tracks[0].Rate)
+	for i, t := range r.moovTables {
+		if t.to > 0 {
+			h.firstPTS[i], h.firstDTS = t.pts(0), 0
+		}
+	}
+	return h, err
+}
+
+// readTail reads the fragments of the last segment. It sets Asset.Loop, and estimates the audio bitrate.
+func (r *fragmentReader) readTail(s *boxScanner, a *Asset, head *fragmentHead) error {
+	a.Loop = a.Duration()
+	last, stats := len(r.points)-1, head.fragmentStats
+	err := r.walk(s, r.points[last-1], r.points[last].offset, maxSegmentSamples, func(f *fragment) bool {
+		for i, t := range f.tracks {
+			end := rtp.Duration(t.EndDTS(), r.tracks[i].Rate)
+			a.Loop = max(a.Loop, end-head.firstDTS+time.Millisecond) // covers rounding
+		}
+		stats.add(f)
+		return true
+	})
+	if stats.hasOpenGOP {
+		a.Keyed, a.Dependent = false, true
+	}
+	if audio := stats.tracks[1]; audio.ticks > 0 {
+		a.tracks[1].bitrate = muxedBitrate(audio.bytes, audio.samples, rtp.Duration(audio.ticks, a.tracks[1].Rate))
+	}
+	return err
+}
+
+// walk visits the fragments between a position and an offset, until visit returns false. They may have up to budget
+// samples. Like ffmpeg, walk ignores whatever follows the last fragment, such as padding or an unfinished box.
+func (r *fragmentReader) walk(s *boxScanner, at fragmentStart, end int64, budget int, visit func(*fragment) bool) error {
+	hasFragment := false
+	for s.next = at.offset; s.next < end; {
+		p, err := s.nextBox()
+		if hasFragment && s.isDamaged {
+			break
+		} else if err != nil {
+			return err
+		} else if p.typ != "moof" {
 			continue
 		}
-		x, err := r.readMoof(s, p, maxSegmentSamples)
+		b, err := s.readBox(p, maxIndexSize)
 		if err != nil {
-			return 0, err
+			return err
 		}
-		for _, t := range r.tracks {
-			samples, at := x.Samples(t.id)
-			for _, s := range samples {
-				at += int64(s.Dur)
+		f := fragment{start: fragmentStart{offset: p.offset, dts: at.dts}}
+		if f.tracks, err = r.parser.Parse(b, p.offset, &budget); err != nil {
+			return malformed("%v", err)
+		}
+		for i := range f.tracks {
+			t := &f.tracks[i]
+			if !t.HasDTS {
+				t.DTS = at.dts[i]
 			}
-			loop = max(loop, rtp.Duration(at, t.Rate)-r.firstDTS+time.Millisecond) // covers rounding
+			at.dts[i] = t.EndDTS()
+		}
+		if lead := &f.tracks[0]; len(lead.Samples) > 0 {
+			f.start.pts = rtp.Duration(lead.DTS+int64(lead.Samples[0].PTSOffset), r.tracks[0].Rate)
+			f.start.isKey = r.tracks[0].isKeyframe(&lead.Samples[0])
+		}
+		if hasFragment = true; !visit(&f) {
+			break
 		}
 	}
-	return loop, nil
+	return nil
 }
 
-// readMoof reads the moof box at p, which may declare up to maxSamples samples.
-func (r *fragmentReader) readMoof(s *boxScanner, p boxRange, maxSamples int) (*bmff.Fragment, error) {
-	b, err := s.readBox(p, maxIndexSize)
-	if err != nil {
-		return nil, err
-	}
-	x, err := bmff.DecodeFragment(b, p.offset, r.defaults, maxSamples)
-	if err != nil {
-		return nil, malformed("cannot parse the fragment at offset %d: %v", p.offset, err)
-	}
-	if !x.HasDecodeTimes() {
-		return nil, malformed("a fragment has no tfdt box")
-	}
-	return x, nil
-}
-
-// fragmentTimes returns the PTS range of the first track in a fragment, and whether it starts with a keyframe. Both
-// times are 0 if the fragment lacks that track.
-func (r *fragmentReader) fragmentTimes(s *boxScanner, p boxRange) (from, to time.Duration, key bool, err error) {
-	x, err := r.readMoof(s, p, maxSegmentSamples)
-	if err != nil {
-		return 0, 0, false, err
-	}
-	t := &r.tracks[0]
-	samples, at := x.Samples(t.id)
-	if len(samples) == 0 {
-		return 0, 0, false, nil
-	}
-	end := at
-	for _, s := range samples {
-		end += int64(s.Dur)
-	}
-	shift := int64(samples[0].CompositionTimeOffset)
-	return rtp.Duration(at+shift, t.Rate), rtp.Duration(end+shift, t.Rate), isSyncSample(samples[0].Flags), nil
-}
-
-// frameRate returns the video frame rate of the first fragment at or after a file offset.
-func (r *fragmentReader) frameRate(s *boxScanner, at int64) (float64, error) {
-	s.next = at
-	p, err := s.find("moof")
-	if err != nil {
-		return 0, err
-	}
-	from, to, _, err := r.fragmentTimes(s, p)
-	if err != nil || to == from {
-		return 0, err
-	}
-	x, err := r.readMoof(s, p, maxSegmentSamples)
-	if err != nil {
-		return 0, err
-	}
-	samples, _ := x.Samples(r.tracks[0].id)
-	return roundFrameRate(float64(len(samples)) / (to - from).Seconds()), nil
+// isKeyframe reports whether decoding can start at a sample. Muxers often flag audio wrongly, and only xHE-AAC has
+// frames that depend on others.
+func (t *track) isKeyframe(s *bmff.FragmentSample) bool {
+	return s.IsSync || t.isAudio() && t.Codec != "mp4a.40.42"
 }
 
 // readSegment implements segmentReader.
@@ -197,7 +251,7 @@ func (r *fragmentReader) readSegment(ctx context.Context, f File, n int, tracks 
 	if err := p.read(ctx, f); err != nil {
 		return err
 	}
-	runs, err := r.demux(&p, 0)
+	runs, err := r.readRuns(&p, r.points[n])
 	if err != nil {
 		return err
 	}
@@ -207,59 +261,67 @@ func (r *fragmentReader) readSegment(ctx context.Context, f File, n int, tracks 
 	return nil
 }
 
-// demux implements demuxer. The range must consist of complete fragments.
-func (r *fragmentReader) demux(p *fileRange, _ time.Duration) ([]sampleRun, error) {
-	s := &boxScanner{file: p, from: p.from, data: p.data, next: p.from}
-	all := make([]sampleRun, len(r.tracks))
-	if p.from == 0 {
-		for i, t := range r.moovTables {
-			var err error
-			if all[i], err = t.run(p); err != nil {
-				return nil, err
-			}
-		}
+// demux implements demuxer. Fragments without a tfdt box start at near.
+func (r *fragmentReader) demux(p *fileRange, near time.Duration) ([]sampleRun, error) {
+	start := fragmentStart{offset: p.from}
+	for i, t := range r.tracks {
+		start.dts[i] = max(0, rtp.Ticks(near, t.Rate)-t.dtsOffset)
 	}
-	for left := maxSegmentSamples; s.next < p.to; {
-		at, err := s.nextBox()
-		if err != nil {
+	return r.readRuns(p, start)
+}
+
+// readRuns returns the samples of each track in a range of complete fragments.
+func (r *fragmentReader) readRuns(p *fileRange, start fragmentStart) (all []sampleRun, err error) {
+	all = make([]sampleRun, len(r.tracks))
+	room := segmentRoom(maxSegmentSize)
+	for i, t := range r.moovTables {
+		if p.from > 0 {
+			break
+		}
+		if all[i], err = t.run(p, &r.tracks[i], &room); err != nil {
 			return nil, err
 		}
-		if at.typ != "moof" {
-			continue
-		}
-		x, err := r.readMoof(s, at, left)
-		if err != nil {
-			return nil, err
-		}
-		left -= x.SampleCount
-		for i := range all {
-			if err := r.appendSamples(&all[i], p, x, r.tracks[i].id); err != nil {
-				return nil, err
+		start.dts[i] = all[i].endDTS()
+	}
+	s, ends := &boxScanner{file: p, from: p.from, data: p.data}, start.dts
+	walkErr := r.walk(s, start, p.to, maxSegmentSamples, func(f *fragment) bool {
+		for i := 0; i < len(all) && err == nil; i++ {
+			if x := &f.tracks[i]; len(x.Samples) > 0 {
+				all[i].continueAt(x.DTS, x.DTS-ends[i], r.tracks[i].Rate)
+				ends[i], err = x.EndDTS(), r.tracks[i].appendSamples(&all[i], p, x.Samples, &room)
 			}
 		}
-	}
+		return err == nil
+	})
 	for i := range all {
 		all[i].dts += r.tracks[i].dtsOffset
 	}
-	return all, nil
+	return all, cmp.Or(err, walkErr)
 }
 
-// appendSamples appends one track's samples from fragment x to the sampleRun to.
-func (r *fragmentReader) appendSamples(to *sampleRun, p *fileRange, x *bmff.Fragment, track uint32) error {
-	samples, at := x.Samples(track)
-	if len(to.samples) == 0 {
-		to.dts = at
+// continueAt prepares a run for samples that start at dts, gap ticks after its end. The last sample absorbs a gap or an
+// overlap, such as recorders leave that write a fragment before they know the duration of its last frame.
+func (s *sampleRun) continueAt(dts, gap int64, rate int) {
+	if len(s.samples) == 0 {
+		s.dts = dts
+	} else if d := rtp.Duration(gap, rate).Abs(); d > time.Millisecond && d < maxGapSeconds*time.Second {
+		last := &s.samples[len(s.samples)-1]
+		last.duration = max(1, last.duration+int(gap))
 	}
+}
+
+// appendSamples appends samples of the track, whose data is in p, to a run.
+func (t *track) appendSamples(to *sampleRun, p *fileRange, samples []bmff.FragmentSample, room *segmentRoom) error {
 	for _, s := range samples {
 		data, err := s.Slice(p.data, p.from)
 		if err != nil {
 			return malformed("%v", err)
 		}
-		to.samples = append(to.samples, sample{data, int(s.Dur), int(s.CompositionTimeOffset), isSyncSample(s.Flags)})
+		isKey := t.isKeyframe(&s)
+		if data = t.normalize(data, s.Entry, isKey); !room.take(max(len(data), int(s.Size))) {
+			return errSegmentTooLarge
+		}
+		to.samples = append(to.samples, sample{data, int(s.Duration), int(s.PTSOffset), isKey})
 	}
 	return nil
 }
-
-// isSyncSample reports whether sample flags lack the non-sync bit. It ignores the dependency bits, which some muxers do
-// not set for audio.
-func isSyncSample(flags uint32) bool { return flags&box.NonSyncSampleFlags == 0 }

@@ -3,111 +3,186 @@ package asset
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
+	"sort"
 	"time"
 
-	box "github.com/Eyevinn/mp4ff/mp4"
-
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/bmff"
 )
 
-// A keyframeFragment is a fragment that starts with a keyframe.
-type keyframeFragment struct {
-	offset int64         // in the source file
-	pts    time.Duration // in the first track
-}
+// maxScanReads is the number of requests that a scan of the fragments may take. Each has one fragment, or peekSize
+// bytes of smaller ones.
+const maxScanReads = 200
 
-// maxScannedFragments is the number of fragments that are scanned for keyframes in a file without an index.
-const maxScannedFragments = 200
+var errNoIndex = malformed("the file has more than %d MiB in more than %d fragments, and no index (sidx or mfra)",
+	maxScanReads*peekSize>>20, maxScanReads)
 
-// exceedsScanLimit reports whether a scan for keyframes has reached maxScannedFragments, or clearly will. It gives up
-// early only if the fragments are so large that each costs a request to the origin. Small first fragments do not
-// predict the total, since a file may start with a still image.
-func exceedsScanLimit(scanned int, bytes, size int64) bool {
+// exceedsScanLimit reports whether a scan has reached maxScanReads, or clearly will.
+func exceedsScanLimit(reads int, bytes, size int64) bool {
 	const probeCount = 10
-	return scanned == maxScannedFragments ||
-		scanned == probeCount && bytes/probeCount >= peekSize && size/(bytes/probeCount) > 4*maxScannedFragments
+	return reads > maxScanReads || reads >= probeCount && size/max(1, bytes/int64(reads)) > 4*maxScanReads
 }
 
-// accessPoints returns the fragments that start with a keyframe, followed by an entry for the end of the file. It reads
-// them from a sidx or mfra box, and scans the fragments if there is neither.
-func (r *fragmentReader) accessPoints(s *boxScanner) ([]keyframeFragment, error) {
-	var first boxRange
-	for first.typ != "moof" {
+// accessPoints returns the fragments at which a segment may start, followed by the end of the last fragment. They come
+// from a sidx or mfra box if that suffices, and otherwise from a scan. isFiltered reports whether the file's index lists
+// fragments that start without a keyframe.
+func (r *fragmentReader) accessPoints(
+	s *boxScanner, moovEnd int64, head *fragmentHead,
+) (points []fragmentStart, isFiltered bool, err error) {
+	const cheapScanSize = 32 << 20
+	if points, err = r.readSidx(s, moovEnd, head.first.offset); points == nil && err == nil {
+		points, err = r.readMfra(s, head)
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	isTrue := false
+	if points != nil {
+		points[0].offset = min(points[0].offset, head.first.offset) // the first fragments may have only audio
+		if isTrue, err = r.checkKeyframes(s, points, head); err != nil {
+			return nil, false, err
+		}
+		isFiltered = !isTrue || slices.ContainsFunc(points[:len(points)-1], func(p fragmentStart) bool { return !p.isKey })
+	}
+	if isTrue && (!head.lacksTfdt || s.size() > cheapScanSize) { // without tfdt, only a scan gives exact times
+		return points, isFiltered, nil
+	}
+	scanned, err := r.scan(s, head.first)
+	if err == errNoIndex && points != nil { //nolint:errorlint // it is not wrapped
+		head.hasOpenGOP = true // the segments are not known to be independent
+		return points, false, nil
+	}
+	return scanned, isFiltered, err
+}
+
+// checkKeyframes reports whether the first fragments that an index calls keyframes are keyframes. ffmpeg, for one, lists
+// every fragment as such. It takes up to two reads.
+func (r *fragmentReader) checkKeyframes(s *boxScanner, points []fragmentStart, head *fragmentHead) (bool, error) {
+	const maxChecks = 16
+	isTrue, lastRead := true, s.reads+2
+	for i := 1; i < min(len(points)-1, maxChecks) && isTrue && s.reads < lastRead && !r.tracks[0].isAudio(); i++ {
+		err := r.walk(s, points[i], points[i+1].offset, maxSegmentSamples, func(f *fragment) bool {
+			var stats fragmentStats
+			stats.add(f)
+			head.hasOpenGOP = head.hasOpenGOP || stats.hasOpenGOP
+			isTrue = stats.tracks[0].samples == 0 || f.start.isKey || !points[i].isKey
+			return stats.tracks[0].samples == 0 && s.reads < lastRead
+		})
+		if err != nil {
+			return false, err
+		}
+	}
+	return isTrue, nil
+}
+
+// scan reads every fragment, and returns those that have samples of the first track, from the first keyframe on. It
+// stops at a fragment whose data is incomplete, as the last one of an interrupted recording is.
+func (r *fragmentReader) scan(s *boxScanner, first fragmentStart) (points []fragmentStart, err error) {
+	end, firstRead := fragmentStart{offset: s.size()}, s.reads
+	walkErr := r.walk(s, first, s.size(), maxSamples, func(f *fragment) bool {
+		if exceedsScanLimit(s.reads-firstRead, f.start.offset-first.offset, s.size()) || len(points) > maxScannedPoints {
+			err = errNoIndex
+			return false
+		}
+		if need := f.dataEnd(); need > s.size() {
+			if end.offset = f.start.offset; points == nil {
+				err = truncated(need, s.size())
+			}
+			return false
+		}
+		if len(f.tracks[0].Samples) > 0 {
+			points, end.pts = append(points, f.start), max(end.pts, r.endPTS(f))
+		}
+		return true
+	})
+	switch key := slices.IndexFunc(points, func(p fragmentStart) bool { return p.isKey }); {
+	case err != nil:
+		return nil, err
+	case walkErr != nil:
+		return nil, walkErr
+	case points == nil:
+		return nil, malformed("the file has no media, only a moov box")
+	case key > 0:
+		points = points[key:]
+	default:
+		points[0].offset, points[0].dts = first.offset, first.dts // the first fragments may have only audio
+	}
+	return append(points, end), nil
+}
+
+// maxScannedPoints bounds the fragments that a scan keeps in memory.
+const maxScannedPoints = 1 << 20
+
+// dataEnd returns the file offset at which the fragment's samples end.
+func (f *fragment) dataEnd() (end int64) {
+	for _, t := range f.tracks {
+		for _, s := range t.Samples {
+			end = max(end, s.Offset+int64(s.Size))
+		}
+	}
+	return end
+}
+
+// endPTS returns the time at which the first track ends in a fragment.
+func (r *fragmentReader) endPTS(f *fragment) time.Duration {
+	t := &f.tracks[0]
+	return rtp.Duration(t.EndDTS()+int64(t.Samples[0].PTSOffset), r.tracks[0].Rate)
+}
+
+// readSidx returns the fragments that a sidx box in the range [from, to) lists. It returns nil if no such box covers
+// the whole file.
+func (r *fragmentReader) readSidx(s *boxScanner, from, to int64) ([]fragmentStart, error) {
+	for s.next = from; s.next < to; {
 		p, err := s.nextBox()
 		if err != nil {
 			return nil, err
 		}
-		if p.typ == "sidx" {
-			if points, err := r.readSidx(s, p); points != nil || err != nil {
-				return points, err
-			}
+		if p.typ != "sidx" {
+			continue
 		}
-		first = p
-	}
-	if points, err := r.readMfra(s); points != nil || err != nil {
-		return points, err
-	}
-	var points []keyframeFragment
-	var end time.Duration // the last fragments may have only audio
-	for n, p := 0, first; ; n++ {
-		if exceedsScanLimit(n, p.offset-first.offset, s.size()) {
-			return nil, malformed("the file has more than %d fragments and no index (sidx or mfra)",
-				maxScannedFragments)
-		}
-		from, to, key, err := r.fragmentTimes(s, p)
+		b, err := s.readBox(p, maxIndexSize)
 		if err != nil {
 			return nil, err
 		}
-		end = max(end, to)
-		if key && to > from {
-			points = append(points, keyframeFragment{p.offset, from})
+		entries, id, timescale := bmff.ReadSidx(b, p.end())
+		if len(entries) < 2 || id != r.tracks[0].id && id == r.tracks[len(r.tracks)-1].id {
+			continue
 		}
-		for s.next < s.size() {
-			if p, err = s.nextBox(); err != nil {
-				return nil, err
-			}
-			if p.typ == "moof" {
-				break
-			}
+		end := entries[len(entries)-1].Offset
+		if end > s.size() {
+			return nil, truncated(end, s.size())
 		}
-		if p.typ != "moof" || s.next == s.size() {
-			if len(points) == 0 {
-				return nil, malformed("the video has no keyframe")
-			}
-			return append(points, keyframeFragment{s.size(), end}), nil
+		if entries[0].Offset < 0 || end < entries[0].Offset || s.size()-end > s.size()/10 {
+			continue // such as one sidx per fragment
 		}
+		s.next = end
+		if hasMore, err := s.has("moof"); hasMore || err != nil {
+			return nil, err
+		}
+		return r.indexPoints(entries, timescale), nil
 	}
+	return nil, nil
 }
 
-// readSidx returns the keyframe fragments that a sidx box lists, or nil if the box does not cover the whole file.
-func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]keyframeFragment, error) {
-	x, _, err := decodeBox[*box.SidxBox](s, p, maxIndexSize)
-	if err != nil || x.Timescale == 0 {
-		return nil, err
-	}
-	at, time := p.end()+int64(x.FirstOffset), int64(x.EarliestPresentationTime)
-	var points []keyframeFragment
-	for _, ref := range x.SidxRefs {
-		if ref.ReferenceType != 0 {
-			return nil, nil // a hierarchical index
+// indexPoints converts the entries of an index. The DTS of the points are estimates.
+func (r *fragmentReader) indexPoints(entries []bmff.IndexEntry, timescale int) (points []fragmentStart) {
+	hasFlags := slices.ContainsFunc(entries, func(e bmff.IndexEntry) bool { return e.IsSync }) && !r.tracks[0].isAudio()
+	for _, e := range entries {
+		p := fragmentStart{offset: e.Offset, pts: rtp.Duration(e.Time, timescale), isKey: e.IsSync || !hasFlags}
+		for i, t := range r.tracks {
+			p.dts[i] = rtp.Ticks(rtp.Duration(e.Time-entries[0].Time, timescale), t.Rate)
 		}
-		points = append(points, keyframeFragment{at, rtp.Duration(time, int(x.Timescale))})
-		at, time = at+int64(ref.ReferencedSize), time+int64(ref.SubSegmentDuration)
+		points = append(points, p)
 	}
-	switch size := s.size(); {
-	case at > size:
-		return nil, truncated(at, size)
-	case len(points) == 0 || size-at > size/10: // each fragment has its own sidx
-		return nil, nil
-	}
-	return append(points, keyframeFragment{at, rtp.Duration(time, int(x.Timescale))}), nil
+	return points
 }
 
-// readMfra returns the keyframe fragments that the mfra box at the end of the file lists, or nil if there is no such
-// box.
-func (r *fragmentReader) readMfra(s *boxScanner) ([]keyframeFragment, error) {
+// readMfra returns the fragments that the mfra box at the end of the file lists. It returns nil if there is no such
+// box, or if it is corrupt.
+func (r *fragmentReader) readMfra(s *boxScanner, head *fragmentHead) ([]fragmentStart, error) {
 	const size = 16 // of the mfro box, which gives the size of mfra
-	b, err := s.peek(s.size()-size, size)
+	b, err := s.peek(max(0, s.size()-size), size)
 	if err != nil || len(b) < size || string(b[4:8]) != "mfro" {
 		return nil, err
 	}
@@ -118,53 +193,28 @@ func (r *fragmentReader) readMfra(s *boxScanner) ([]keyframeFragment, error) {
 	if b, err = s.peek(list.offset, 8); err != nil || !bytes.HasSuffix(b, []byte("mfra")) {
 		return nil, err
 	}
-	x, _, err := decodeBox[*box.MfraBox](s, list, maxIndexSize)
-	if err != nil {
+	if b, err = s.readBox(list, maxIndexSize); err != nil {
 		return nil, err
 	}
-	var points []keyframeFragment
-	for _, t := range x.Tfras {
-		if t.TrackID != r.tracks[0].id {
-			continue
-		}
-		for _, e := range t.Entries {
-			if at := int64(e.MoofOffset); len(points) == 0 || points[len(points)-1].offset < at {
-				points = append(points, keyframeFragment{at, rtp.Duration(int64(e.Time), r.tracks[0].Rate)})
-			}
-		}
-	}
-	if len(points) == 0 {
+	entries := bmff.ReadMfra(b, r.tracks[0].id)
+	if entries == nil || entries[0].Offset < head.first.offset || entries[len(entries)-1].Offset >= list.offset {
 		return nil, nil
 	}
-	if err := checkOffsets(points, list.offset); err != nil {
-		return nil, err
-	}
-	s.next = points[len(points)-1].offset
-	end := points[len(points)-1].pts
-	for s.next < list.offset {
-		p, err := s.nextBox()
-		if err != nil {
-			return nil, err
-		}
-		if p.typ == "moof" {
-			if _, to, _, err := r.fragmentTimes(s, p); err != nil {
-				return nil, err
-			} else if to > 0 {
-				end = to
+	points := r.indexPoints(entries, r.tracks[0].Rate)
+	if audio := bmff.ReadMfra(b, r.tracks[len(r.tracks)-1].id); len(r.tracks) > 1 {
+		for i, p := range points {
+			if k := sort.Search(len(audio), func(k int) bool { return audio[k].Offset >= p.offset }); k < len(audio) {
+				points[i].dts[1] = audio[k].Time - audio[0].Time
 			}
 		}
 	}
-	return append(points, keyframeFragment{list.offset, end}), nil
-}
-
-// checkOffsets checks that the offsets from an index do not decrease, and lie in [0, size].
-func checkOffsets(points []keyframeFragment, size int64) error {
-	previous := int64(0)
-	for _, p := range points {
-		if p.offset < previous || p.offset > size {
-			return malformed("the index is corrupt: it has a fragment at offset %d", p.offset)
+	end := points[len(points)-1]
+	err = r.walk(s, end, list.offset, maxSamples, func(f *fragment) bool {
+		if len(f.tracks[0].Samples) > 0 {
+			end.pts = r.endPTS(f)
 		}
-		previous = p.offset
-	}
-	return nil
+		return true
+	})
+	end.offset = list.offset
+	return append(points, end), err
 }

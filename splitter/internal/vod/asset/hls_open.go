@@ -8,7 +8,6 @@ import (
 
 	"weir/proxy/playlist"
 	"weir/proxy/rtp"
-	"weir/splitter/mp4"
 )
 
 // hlsOpener holds the state of opening one variant of an HLS playlist.
@@ -266,11 +265,12 @@ func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 func (o *hlsOpener) finish(h *playlist.HLS, first, audio []sampleRun) {
 	f, refs := o.asset, o.reader.video.segments
 	o.reader.video.end = max(o.endPTS, refs[len(refs)-1].start) // EXTINF durations may be rounded up
-	var all []mp4.TrackInfo
-	for _, t := range f.tracks {
-		all = append(all, t.TrackInfo)
+	f.setInitSegment()
+	if audio != nil {
+		f.tracks[len(f.tracks)-1].bitrate = audio[o.reader.audioIndex].bitrate(f.tracks[len(f.tracks)-1].Rate)
+	} else if len(first) > 1 {
+		f.tracks[1].bitrate = first[1].bitrate(f.tracks[1].Rate)
 	}
-	f.Head = mp4.NewInitSegment(all)
 	for i, x := range refs {
 		f.Segments = append(f.Segments, Segment{Begins: x.start, Lasts: o.reader.video.segmentEnd(i) - x.start})
 	}

@@ -8,11 +8,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-
-	"weir/splitter/internal/format/bmff"
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
@@ -33,11 +30,6 @@ func (m memoryFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 func TestMalformedMP4(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
-	read := func(path string) []byte {
-		b, err := os.ReadFile(path)
-		proxytest.Must(t, err)
-		return b
-	}
 	f := func(name string, file []byte, want string) {
 		t.Helper()
 		_, err := Open(t.Context(), memoryFile(file))
@@ -46,9 +38,9 @@ func TestMalformedMP4(t *testing.T) {
 			t.Errorf("%s: %v, want a FormatError with %q", name, err, want)
 		}
 	}
-	last := read(filepath.Join(dir, "clip.mp4"))
-	first := read(ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "first.mp4"))
-	pieces := read(ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags",
+	last := readFile(t, filepath.Join(dir, "clip.mp4"))
+	first := readFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "first.mp4"))
+	pieces := readFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags",
 		"frag_keyframe+empty_moov+dash+global_sidx", "pieces.mp4"))
 	f("empty", nil, "empty")
 	f("text", []byte("<html>Not found.</html>"), "not MP4")
@@ -56,31 +48,28 @@ func TestMalformedMP4(t *testing.T) {
 	f("truncated, moov first", first[:len(first)/2], "truncated")
 	f("truncated fragments", pieces[:len(pieces)/2], "truncated")
 	f("truncated in moov", first[:200], "truncated")
-	f("no keyframes", withoutKeyframes(last), "no keyframe")
-	f("unsupported codecs", bytes.ReplaceAll(bytes.ReplaceAll(last, []byte("avc1"), []byte("xvc1")), []byte("mp4a"),
-		[]byte("xp4a")), "no track has a supported codec")
-	f("joined", withTwoSampleEntries(t, last, 1, 2), "differ in codec or resolution")
+	f("unsupported codecs", bytes.ReplaceAll(bytes.ReplaceAll(last, []byte("avc"), []byte("xvc")), []byte("mp4a"),
+		[]byte("xp4a")), "no track has a supported codec; found unknown video (xvc1) and unknown audio (xp4a)")
+	f("ALAC", readFile(t, ffmpeg(t, dir, "-t", "0.1", "-i", "clip.mp4", "-vn", "-c:a", "alac", "alac.m4a")),
+		"found ALAC audio (alac)")
+	f("DRM", editBoxes(last, "avc1", func(p []byte) []byte {
+		return makeBox("encv", p, makeBox("sinf", makeBox("schm", uint32s(0), []byte("cbcs"))))
+	}), "the video is protected by DRM (cbcs)")
+	f("no parameter sets", editBoxes(last, "avcC", func([]byte) []byte { return nil }), "no valid parameter sets")
+	f("no init segment", pieces[bytes.Index(pieces, []byte("moof"))-4:], "needs its init segment")
+	f("endless edits", editBoxes(last, "elst", func([]byte) []byte {
+		return makeBox("elst", uint32s(0, 1000), bytes.Repeat(uint32s(19000, 0, 1<<16), 1000))
+	}), "too many samples")
 	f("no video stsz", bytes.Replace(last, []byte("stsz"), []byte("xtsz"), 1), "lacks a sample table")
-}
-
-// withoutKeyframes returns a copy of an MP4 with an empty stss box.
-func withoutKeyframes(asset []byte) []byte {
-	b := bytes.Clone(asset)
-	at := bytes.Index(b, []byte("stss")) - 4
-	size := binary.BigEndian.Uint32(b[at:])
-	binary.BigEndian.PutUint32(b[at:], 16)
-	binary.BigEndian.PutUint32(b[at+12:], 0)
-	binary.BigEndian.PutUint32(b[at+16:], size-16)
-	copy(b[at+20:], "free")
-	return b
 }
 
 // withTwoSampleEntries returns an MP4 with a second video sample entry, as if the output of two encoders had been
 // concatenated. first and last select the entries of the first and the last chunks.
 func withTwoSampleEntries(t *testing.T, asset []byte, first, last uint32) []byte {
 	at := bytes.LastIndex(asset, []byte("moov")) - 4
-	decoded, err := bmff.Decode[*box.MoovBox](asset[at:], 0)
+	parsed, err := box.DecodeBox(0, bytes.NewReader(asset[at:]))
 	proxytest.Must(t, err)
+	decoded := parsed.(*box.MoovBox)
 	s := decoded.Traks[0].Mdia.Minf.Stbl
 	sps := append(bytes.Clone(s.Stsd.AvcX.AvcC.SPSnalus[0]), 1)
 	other, err := box.CreateAvcC([][]byte{sps}, s.Stsd.AvcX.AvcC.PPSnalus, true)
@@ -142,7 +131,7 @@ func TestSilenceIsBounded(t *testing.T) {
 	proxytest.Must(t, err)
 	var total, largest uint32
 	for _, run := range asset.reader.(compactSampleIndex)[1].runs {
-		total, largest = total+run.silence, max(largest, run.silence)
+		total, largest = total+uint32(run.silence), max(largest, uint32(run.silence))
 	}
 	if total == 0 || total > maxSilentFrames || largest > maxSegmentSilence {
 		t.Errorf("%d silent frames, and %d in one segment", total, largest)
@@ -158,8 +147,9 @@ func TestOffsetsBeyond4GB(t *testing.T) {
 	small, err := os.ReadFile(filepath.Join(dir, "clip.mp4"))
 	proxytest.Must(t, err)
 	at := bytes.LastIndex(small, []byte("moov")) - 4
-	moov, err := bmff.Decode[*box.MoovBox](small[at:], 0)
+	parsed, err := box.DecodeBox(0, bytes.NewReader(small[at:]))
 	proxytest.Must(t, err)
+	moov := parsed.(*box.MoovBox)
 	for _, trak := range moov.Traks {
 		s := trak.Mdia.Minf.Stbl
 		far := &box.Co64Box{}
@@ -239,9 +229,6 @@ func TestUnindexedFragmentsAreRefusedEarly(t *testing.T) {
 		w.reads > 15 {
 		t.Errorf("%v after %d reads, want a FormatError after 15 at most", err, w.reads)
 	}
-	if exceedsScanLimit(10, 10*50_000, 1<<30) {
-		t.Error("a 1 GB file that starts with 50 kB fragments is refused early")
-	}
 }
 
 // A few bytes of trun boxes can declare any number of samples. The segment is refused before they are allocated.
@@ -250,10 +237,8 @@ func TestSegmentSampleLimit(t *testing.T) {
 	a, err := Open(t.Context(), memoryFile(file))
 	proxytest.Must(t, err)
 	trun := []byte("\x00\x00\x00\x10trun\x00\x00\x00\x00\x00\x00\x04\x00") // 1024 samples with default values
-	wrap := func(typ string, payload []byte) []byte {
-		return slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(8+len(payload))), []byte(typ), payload)
-	}
-	moof := wrap("moof", wrap("traf", bytes.Repeat(trun, maxSegmentSamples/1024+1)))
+	moof := makeBox("moof", makeBox("traf", append(makeBox("tfhd", []byte{0, 0, 0, 0, 0, 0, 0, 1}),
+		bytes.Repeat(trun, maxSegmentSamples/1024+1)...)))
 	copy(file[bytes.Index(file, []byte("moof"))-4:], moof)
 	_, err = a.MuxSegment(t.Context(), memoryFile(file), 0, AllTracks, 0)
 	if !strings.Contains(fmt.Sprint(err), "too many samples") {

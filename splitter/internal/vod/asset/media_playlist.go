@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	box "github.com/Eyevinn/mp4ff/mp4"
-
 	"weir/proxy/playlist"
 	"weir/splitter/mpegts"
 )
@@ -143,7 +141,7 @@ func (m *mediaPlaylist) readInit(ctx context.Context, root File, r playlist.Rang
 // isCompatible reports whether a decoder that was set up for t can also decode o.
 func (t track) isCompatible(o track) bool {
 	return t.Codec == o.Codec && t.Rate == o.Rate && t.Width == o.Width && t.Height == o.Height &&
-		reflect.DeepEqual(t.config, o.config)
+		t.framing == o.framing && reflect.DeepEqual(t.config, o.config)
 }
 
 // read returns the samples of segment n. near is the segment's approximate source timestamp, or 0 if it is unknown.
@@ -219,24 +217,18 @@ func DisplayName(uri string) string {
 }
 
 // parseInitSegment returns the tracks in a fragmented MP4 init segment, and a demuxer for its media segments.
-func parseInitSegment(moovBox *fileRange) ([]track, demuxer, error) {
-	s := &boxScanner{file: moovBox, data: moovBox.data, from: moovBox.from, next: moovBox.from}
-	at, err := s.find("moov")
-	if err != nil {
-		return nil, nil, err
-	}
-	moov, b, err := decodeBox[*box.MoovBox](s, at, maxMoovSize)
+func parseInitSegment(p *fileRange) ([]track, demuxer, error) {
+	m, _, err := (&boxScanner{file: p, data: p.data, from: p.from, next: p.from}).readMovie()
 	if err != nil {
 		return nil, nil, err
 	}
 	var f Asset
-	entries, err := f.selectTracks(moov, b)
+	selected, err := f.selectTracks(m)
 	if err != nil {
 		return nil, nil, err
 	}
-	for i, e := range entries {
+	for i, e := range selected {
 		f.tracks[i].dtsOffset = e.Delay - e.MediaTime
-		f.tracks[i].silence = silenceFor(e.Mdia.Minf.Stbl.Stsd, int64(f.tracks[i].Rate))
 	}
-	return f.tracks, newFragmentReader(moov, f.tracks), nil
+	return f.tracks, newFragmentReader(m, f.tracks), nil
 }

@@ -10,8 +10,6 @@ import (
 
 	"weir/splitter/internal/format/bmff"
 
-	box "github.com/Eyevinn/mp4ff/mp4"
-
 	"weir/proxy/playlist"
 )
 
@@ -46,42 +44,47 @@ func OpenVariant(ctx context.Context, f File, n int) (asset *Asset, err error) {
 	if err == nil {
 		err = asset.validate()
 	}
+	if err == nil && asset.tracks[0].bareEntry != nil {
+		err = asset.completeEntry(ctx, f)
+	}
 	if err != nil {
 		return nil, err
 	}
+	asset.Video = bmff.VideoFormatOf(asset.Head.Bytes)
+	asset.Rate = asset.Video.FrameRate(asset.Rate)
 	return asset, nil
 }
 
 // openMP4 indexes a progressive or fragmented MP4.
 func (a *Asset) openMP4(s *boxScanner) error {
-	moovBox, err := s.find("moov")
+	m, moov, err := s.readMovie()
 	if err != nil {
 		return err
 	}
-	moov, b, err := decodeBox[*box.MoovBox](s, moovBox, maxMoovSize)
-	if err != nil {
-		return err
-	}
-	entries, err := a.selectTracks(moov, b)
+	selected, err := a.selectTracks(m)
 	if err != nil {
 		return err
 	}
 	var audio string
-	if slices.ContainsFunc(moov.Traks, func(t *box.TrakBox) bool { return rareAudioRank(t) > 0 }) {
+	if slices.ContainsFunc(m.Traks, func(t *bmff.Trak) bool { return rareAudioRank(t) > 0 }) {
 		audio = a.Head.Codecs
 	}
-	a.Version, a.Plays = versionHash(s.size(), b, a.tracks[0].Matrix, []byte(audio)), true
-	fragments := moov.Mvex != nil
-	if fragments && entries[0].sampleCount() > 0 { // the moov box has the first samples, or all
-		if fragments, err = s.has("moof"); err != nil {
+	a.Version, a.Plays = versionHash(s.size(), moov, a.tracks[0].Matrix, []byte(audio)), true
+	moovEnd, hasFragments := s.next, m.IsFragmented
+	if hasFragments && hasMoovSamples(selected) { // the moov box has the first samples, or all
+		if hasFragments, err = s.has("moof"); err != nil {
 			return err
 		}
 	}
-	if fragments {
-		return a.openFragmented(s, moovBox, moov, entries)
+	if hasFragments {
+		return a.openFragmented(s, moovEnd, m, selected)
 	}
-	return a.openProgressive(s.size(), moov, entries)
+	return a.openProgressive(s, selected)
 }
+
+// reviseVersion changes the version of an asset whose segments do not simply follow the file's tables. Caches may hold
+// segments of it from releases that ignored the difference.
+func (a *Asset) reviseVersion() { a.Version = versionHash(0, []byte(a.Version)) }
 
 // versionHash computes Asset.Version from the file's size and its index. more holds any other input that affects the
 // segments, so that different segments never share a version in a cache.
@@ -94,15 +97,26 @@ func versionHash(size int64, moovBox []byte, more ...[]byte) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// decodeBox reads and decodes a box of up to limit bytes. It also returns the box's bytes.
-func decodeBox[B box.Box](s *boxScanner, p boxRange, limit int64) (decoded B, b []byte, err error) {
-	if b, err = s.readBox(p, limit); err != nil {
-		return decoded, nil, err
+// readMovie advances past the next moov box, and returns it both parsed and raw.
+func (s *boxScanner) readMovie() (m *bmff.Movie, moov []byte, err error) {
+	hasFragment := false
+	for p := (boxRange{}); p.typ != "moov"; {
+		if p, err = s.nextBox(); err != nil && hasFragment && s.isDamaged {
+			return nil, nil, malformed("the file has fragments but no moov box; it needs its init segment")
+		} else if err != nil {
+			return nil, nil, err
+		} else if p.typ == "moov" {
+			moov, err = s.readBox(p, maxMoovSize)
+		}
+		hasFragment = hasFragment || p.typ == "moof"
 	}
-	if decoded, err = bmff.Decode[B](b, p.offset); err != nil {
-		return decoded, nil, malformed("cannot parse the %s box: %v", p.typ, err)
+	if err != nil {
+		return nil, nil, err
 	}
-	return decoded, b, nil
+	if m, err = bmff.ReadMovie(moov); err != nil {
+		return nil, nil, malformed("%v", err)
+	}
+	return m, moov, nil
 }
 
 // A boxRange is the type of a box and its position in the file.
@@ -120,22 +134,18 @@ type boxScanner struct {
 	from int64
 	data []byte
 	next int64 // offset of the next box
+
+	reads     int  // requests so far
+	isDamaged bool // nextBox has failed because of the file's content
 }
 
-// find advances to the next box of a type.
-func (s *boxScanner) find(typ string) (boxRange, error) {
-	for {
-		p, err := s.nextBox()
-		if err != nil || p.typ == typ {
-			return p, err
-		}
-	}
-}
-
-// has reports whether the rest of the file has a top-level box of type typ, and advances past that box.
+// has reports whether the rest of the file has a top-level box of type typ, and advances past that box. It ignores
+// garbage at the end of the file.
 func (s *boxScanner) has(typ string) (bool, error) {
 	for s.next < s.size() {
-		if p, err := s.nextBox(); err != nil || p.typ == typ {
+		if p, err := s.nextBox(); s.isDamaged {
+			break
+		} else if err != nil || p.typ == typ {
 			return err == nil, err
 		}
 	}
@@ -145,29 +155,37 @@ func (s *boxScanner) has(typ string) (bool, error) {
 // nextBox returns the position of the next box, and advances past it.
 func (s *boxScanner) nextBox() (p boxRange, err error) {
 	head, err := s.peek(s.next, 16)
-	if err != nil {
+	if s.isDamaged = false; err != nil {
 		return p, err
 	}
-	size := s.file.Size()
+	p, err = parseBoxRange(head, s.next, s.file.Size())
+	if s.isDamaged = err != nil; err == nil {
+		s.next = p.end()
+	}
+	return p, err
+}
+
+// parseBoxRange parses the header of the box at an offset in a file of the given size.
+func parseBoxRange(head []byte, offset, size int64) (p boxRange, err error) {
+	if p.offset = offset; len(head) >= 8 {
+		p.typ, p.size, _ = bmff.ParseHeader(head, size-offset)
+	}
+	isBox := p.size >= 8 && p.end() > offset
+	isKnown := slices.Contains(firstBoxTypes, p.typ)
 	switch {
 	case size == 0:
 		return p, malformed("the file is empty")
-	case s.next == size:
+	case offset == size:
 		return p, malformed("the file has no moov box: it is not an MP4, or is incomplete")
-	case len(head) < 8 && s.next == 0:
+	case offset == 0 && !(isBox && (isKnown || bmff.IsBoxType(p.typ) && p.end() < size)):
 		return p, malformed("the file is not MP4, MPEG-TS or an HLS playlist")
 	case len(head) < 8:
-		return p, truncated(s.next+8, size)
-	}
-	p.offset = s.next
-	p.typ, p.size, _ = bmff.ParseHeader(head, size-p.offset)
-	if p.size < 8 || p.end() < p.offset || p.offset == 0 && !slices.Contains(firstBoxTypes, p.typ) {
-		return p, malformed("the file is not MP4, MPEG-TS or an HLS playlist")
-	}
-	if p.end() > size {
+		return p, truncated(offset+8, size)
+	case !isBox:
+		return p, malformed("the file is corrupt: there is no MP4 box at offset %d", offset)
+	case p.end() > size:
 		return p, truncated(p.end(), size)
 	}
-	s.next = p.end()
 	return p, nil
 }
 
@@ -175,7 +193,7 @@ func truncated(want, have int64) error {
 	return malformed("the file is truncated: it has %d bytes, expected at least %d", have, want)
 }
 
-// firstBoxTypes are the boxes with which an MP4 may start.
+// firstBoxTypes are the boxes with which an MP4 usually starts.
 var firstBoxTypes = []string{
 	"ftyp", "moov", "mdat", "free", "skip", "wide", "styp", "pnot", "uuid", "sidx", "emsg", "prft", "moof",
 }
@@ -191,7 +209,7 @@ func (s *boxScanner) peek(at, n int64) ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read at %d: %w", at, err)
 		}
-		s.from, s.data = at, b
+		s.from, s.data, s.reads = at, b, s.reads+1
 	}
 	b := s.data[min(at-s.from, int64(len(s.data))):]
 	return b[:min(n, int64(len(b)))], nil

@@ -21,25 +21,27 @@ type compactTrackIndex struct {
 	timings []sampleTiming     // the distinct values, of which most files have few
 	runs    []compactSampleRun // by segment
 	silence silencePadding
+	track   *track
 }
 
 // A compactSampleRun locates the samples that a track has in one segment.
 type compactSampleRun struct {
-	dts      int64  // of the first sample
-	from, to int64  // the range of the file that contains the samples
-	end      uint32 // offset in compactTrackIndex.data, where the next run starts
-	silence  uint32 // silent frames after the samples
+	dts              int64  // of the first sample
+	from, to         int64  // the range of the file that contains the samples
+	end              uint32 // offset in compactTrackIndex.data, where the next run starts
+	leading, silence uint16 // silent frames before and after the samples
 }
 
 // pack encodes the sample table as a compactTrackIndex. starts holds the index of each segment's first sample, followed
-// by the end index of the last segment. dtsOffset is added to all timestamps.
-func (t *sampleTable) pack(starts []int, dtsOffset int64) compactTrackIndex {
-	p := compactTrackIndex{silence: t.silence, runs: make([]compactSampleRun, 0, len(starts)-1)}
+// by the end index of the last segment.
+func (t *sampleTable) pack(of *track, starts []int) compactTrackIndex {
+	p := compactTrackIndex{silence: t.silence, track: of, runs: make([]compactSampleRun, 0, len(starts)-1)}
 	indexes := map[sampleTiming]uint64{}
 	for n, to := range starts[1:] {
 		from := starts[n]
-		dts, _ := t.dts(from)
-		run := compactSampleRun{dts: dts + dtsOffset, from: 1 << 62}
+		leading := min(max(0, min(to, t.from)-from), maxSegmentSilence)
+		dts, _ := t.dts(max(from, min(to, t.from)-leading))
+		run := compactSampleRun{dts: dts + of.dtsOffset, from: 1 << 62, leading: uint16(leading)}
 		var previous sampleTiming
 		next, isFirst := int64(0), true
 		t.each(from, to, func(offset, size int64, timing sampleTiming) {
@@ -60,7 +62,7 @@ func (t *sampleTable) pack(starts []int, dtsOffset int64) compactTrackIndex {
 			previous, next, isFirst = timing, offset+size, false
 		})
 		run.end = uint32(len(p.data))
-		run.silence = uint32(min(max(0, to-max(from, t.to)), maxSegmentSilence))
+		run.silence = uint16(min(max(0, to-max(from, t.to)), maxSegmentSilence))
 		p.runs = append(p.runs, run)
 	}
 	p.data, p.timings = slices.Clone(p.data), slices.Clone(p.timings) // drops the spare capacity
@@ -80,16 +82,18 @@ func (p *compactTrackIndex) memorySize() int64 {
 
 // unpack passes the track's samples in segment n to sink, under the given track number. media must hold the part of the
 // file that contains those samples.
-func (p *compactTrackIndex) unpack(n int, media *fileRange, track int, sink SampleSink) {
+func (p *compactTrackIndex) unpack(n int, media *fileRange, track int, sink SampleSink) error {
 	run := &p.runs[n]
 	b := p.data[:run.end]
 	if n > 0 {
 		b = b[p.runs[n-1].end:]
 	}
-	if len(b) == 0 && run.silence == 0 {
-		return
+	if len(b) == 0 && run.leading == 0 && run.silence == 0 {
+		return nil
 	}
 	sink.Track(track, run.dts)
+	p.addSilence(run.leading, sink)
+	room := segmentRoom(maxSegmentSize)
 	var timing sampleTiming
 	for offset := int64(0); len(b) > 0; {
 		head, k := binary.Uvarint(b)
@@ -103,10 +107,19 @@ func (p *compactTrackIndex) unpack(n int, media *fileRange, track int, sink Samp
 			offset, b = offset+gap, b[k:]
 		}
 		size := int64(head >> 2)
-		sink.Add(media.data[offset-media.from:][:size], int(timing.duration), int(timing.ptsOffset), timing.isKey)
+		data := p.track.normalize(media.data[offset-media.from:][:size], timing.entry, timing.isKey)
+		if !room.take(max(len(data), int(size))) {
+			return errSegmentTooLarge
+		}
+		sink.Add(data, int(timing.duration), int(timing.ptsOffset), timing.isKey)
 		offset += size
 	}
-	for range run.silence {
+	p.addSilence(run.silence, sink)
+	return nil
+}
+
+func (p *compactTrackIndex) addSilence(frames uint16, sink SampleSink) {
+	for range frames {
 		sink.Add(p.silence.frame, int(p.silence.duration), 0, true)
 	}
 }
@@ -129,7 +142,9 @@ func (x compactSampleIndex) readSegment(ctx context.Context, f File, n int, trac
 		if err := media.read(ctx, f); err != nil {
 			return err
 		}
-		x[i].unpack(n, media, k+1, sink)
+		if err := x[i].unpack(n, media, k+1, sink); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -2,81 +2,104 @@ package asset
 
 import (
 	"math"
+	"slices"
 	"sort"
 	"time"
 
-	box "github.com/Eyevinn/mp4ff/mp4"
-
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 )
 
 // openProgressive indexes an MP4 whose moov box describes all samples. It chooses the segment boundaries, and converts
 // the sample tables to a compactSampleIndex.
-func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []selectedTrak) error {
+func (a *Asset) openProgressive(s *boxScanner, selected []selectedTrak) (err error) {
 	plan := &segmentPlanner{}
+	var firstDTS, firstPTS []int64
 	for i := range selected {
-		t, err := newSampleTable(selected[i].Mdia.Minf.Stbl, size, a.tracks[i].Rate)
+		t, err := a.readTrack(s, &selected[i], &a.tracks[i])
 		if err != nil {
 			return err
 		}
-		t.silence = silenceFor(selected[i].Mdia.Minf.Stbl.Stsd, int64(a.tracks[i].Rate))
-		plan.tracks = append(plan.tracks, t)
+		at, _ := t.dts(t.from)
+		plan.tracks, firstDTS, firstPTS = append(plan.tracks, t), append(firstDTS, at), append(firstPTS, t.pts(t.from))
 	}
-	lead, video := plan.tracks[0], a.tracks[0].Width > 0
-	if video && lead.keyframes != nil && len(lead.keyframes) == 0 {
-		return malformed("the video has no keyframe")
-	}
-	first, err := plan.trim(selected, a.tracks)
-	if err != nil {
-		return err
-	}
-	plan.dtsOffsets = a.align(selected, first)
-	a.Keyed = plan.planBoundaries(a.tracks)
-	a.Segments = plan.segments(a.tracks)
+	plan.dtsOffsets = a.align(selected, firstDTS)
+	a.Dependent = !plan.planBoundaries(a.tracks) || a.Dependent
+	a.Keyed, a.Segments = !a.Dependent, plan.segments(a.tracks)
+	a.setStart(selected, firstPTS)
 	a.Loop = a.Duration()
-	for i, t := range plan.tracks {
-		at, ticks := t.dts(t.to + t.silence.frames - 1)
-		// The extra millisecond covers rounding errors.
-		a.Loop = max(a.Loop, rtp.Duration(at+int64(ticks)-first[i], a.tracks[i].Rate)+time.Millisecond)
-	}
-	if video && lead.to-lead.from > 1 {
-		last, _ := lead.dts(lead.to - 1)
-		a.Rate = roundFrameRate(
-			float64(lead.to-lead.from-1) / rtp.Duration(max(last-first[0], 1), a.tracks[0].Rate).Seconds())
-	}
 	index := make(compactSampleIndex, len(plan.tracks))
 	a.reader, a.Weight = index, int64(24*cap(a.Segments))
 	for i, t := range plan.tracks {
-		index[i] = t.pack(plan.starts[i], plan.dtsOffsets[i])
+		start, _ := t.dts(t.from - t.silence.leading)
+		at, ticks := t.dts(t.to + t.silence.frames - 1)
+		// The extra millisecond covers rounding errors.
+		a.Loop = max(a.Loop, rtp.Duration(at+int64(ticks)-start, a.tracks[i].Rate)+time.Millisecond)
+		a.tracks[i].bitrate = plan.peakBitrate(i, a.Segments)
+		index[i] = t.pack(&a.tracks[i], plan.starts[i])
 		a.Weight += index[i].memorySize()
+	}
+	if slices.ContainsFunc(plan.tracks, func(t *sampleTable) bool { return t.silence.leading > 0 }) {
+		a.reviseVersion()
 	}
 	return nil
 }
 
-// trim drops the samples outside the edit lists, and returns the DTS of each track's first remaining sample. It keeps
-// earlier video that is needed to decode the first frame, and the audio that accompanies that video.
-func (p *segmentPlanner) trim(selected []selectedTrak, tracks []track) (first []int64, err error) {
-	var from time.Duration
-	for i, t := range p.tracks {
-		e := &selected[i]
-		start := e.MediaTime
-		if i > 0 {
-			start += rtp.Ticks(from, tracks[i].Rate) - e.Delay
-		}
-		if err := t.trim(e, start); err != nil {
+// readTrack returns the sample table of a track, with its edit list applied. For video, it sets Rate and Dependent.
+func (a *Asset) readTrack(s *boxScanner, trak *selectedTrak, of *track) (*sampleTable, error) {
+	t, err := newSampleTable(trak.Trak, s.size())
+	if err != nil {
+		return nil, err
+	}
+	t.silence = of.silence
+	if trak.IsVideo && t.to > 1 {
+		last, _ := t.dts(t.to - 1)
+		a.Rate = roundFrameRate(float64(t.to-1) / rtp.Duration(max(last, 1), of.Rate).Seconds())
+		if a.Dependent, err = t.hasFalseKeyframes(s, of); err != nil {
 			return nil, err
 		}
-		if i == 0 {
-			from = rtp.Duration(t.pts(t.from)-e.MediaTime+e.Delay, tracks[i].Rate)
-		}
-		at, _ := t.dts(t.from)
-		first = append(first, at)
 	}
-	return first, nil
+	t, isChanged, err := t.applyEdits(trak)
+	if isChanged {
+		a.reviseVersion()
+	}
+	return t, err
+}
+
+// hasFalseKeyframes reports whether a table declares every frame a keyframe, although its second frame is none. Some
+// muxers omit the stss box.
+func (t *sampleTable) hasFalseKeyframes(s *boxScanner, of *track) (isFalse bool, err error) {
+	if t.keyframes != nil || of.framing == 0 {
+		return false, nil
+	}
+	var data []byte
+	t.each(1, 2, func(offset, size int64, _ sampleTiming) { data, err = s.peek(offset, min(size, peekSize)) })
+	for nal := range codec.NALUnits(of.framing.Normalize(data)) {
+		if of.nalCodec().IsRandomAccess(nal) {
+			return false, nil
+		}
+	}
+	return true, err
+}
+
+// peakBitrate returns the highest bitrate of track i in any segment, except those that Asset.Bitrates ignores.
+func (p *segmentPlanner) peakBitrate(i int, segments []Segment) int64 {
+	alone := Asset{Segments: slices.Clone(segments)}
+	for n := range segments {
+		alone.Segments[n].Size = p.size(i, n)
+	}
+	peak, _ := alone.Bitrates()
+	return peak
+}
+
+// size returns the bytes of track i in segment n, with its share of the moof box.
+func (p *segmentPlanner) size(i, n int) int64 {
+	t, from, to := p.tracks[i], p.starts[i][n], p.starts[i][n+1]
+	return t.totalSize(max(from, t.from), max(to, t.from)) + trunEntrySize*int64(to-from) + 72
 }
 
 // planBoundaries chooses the first sample of each segment: by keyframes in the first track, and by time in the others.
-// It reports whether every segment starts with a keyframe.
+// It reports whether every segment can be decoded without the previous one.
 func (p *segmentPlanner) planBoundaries(tracks []track) (isKeyed bool) {
 	p.starts = make([][]int, len(p.tracks))
 	lead, rate := p.tracks[0], tracks[0].Rate
@@ -87,12 +110,13 @@ func (p *segmentPlanner) planBoundaries(tracks []track) (isKeyed bool) {
 			return rtp.Ticks(rtp.Duration(lead.ptsOrEnd(n)+p.dtsOffsets[0], rate), tracks[i].Rate) - p.dtsOffsets[i]
 		}
 		t.extendWithSilence(when(lead.to))
-		last := t.from
+		t.prependSilence(when(lead.from), rtp.Ticks(maxStartGap, tracks[i].Rate))
+		last := t.from - t.silence.leading
 		for _, n := range p.starts[0] {
 			last = max(last, t.sampleAt(when(n)))
 			p.starts[i] = append(p.starts[i], last)
 		}
-		p.starts[i][0], p.starts[i][len(p.starts[i])-1] = t.from, t.to+t.silence.frames
+		p.starts[i][0], p.starts[i][len(p.starts[i])-1] = t.from-t.silence.leading, t.to+t.silence.frames
 	}
 	return isKeyed
 }
@@ -111,9 +135,8 @@ func (p *segmentPlanner) segments(tracks []track) (all []Segment) {
 		if s.Lasts = end - s.Begins; n < len(p.starts[0])-2 {
 			s.Lasts = start(n+1) - s.Begins
 		}
-		for i, t := range p.tracks {
-			from, to := p.starts[i][n], p.starts[i][n+1]
-			s.Size += t.totalSize(from, to) + 16*int64(to-from) + 72 // includes the moof box
+		for i := range p.tracks {
+			s.Size += p.size(i, n)
 		}
 		all = append(all, s)
 	}
@@ -140,30 +163,6 @@ func (a *Asset) align(selected []selectedTrak, first []int64) (shift []int64) {
 	return shift
 }
 
-// trim drops the samples that lie after the end of the track's edit list. It also drops those before the time from,
-// except the ones that a decoder needs in order to start at that time.
-func (t *sampleTable) trim(e *selectedTrak, from int64) error {
-	if from > 0 {
-		n := min(t.sampleAt(from), t.to-1)
-		for n > 0 && (t.pts(n) > from || !t.isKeyframe(n)) {
-			n--
-		}
-		if t.keyframes == nil && n > 0 {
-			n-- // an audio decoder needs the previous frame
-		}
-		t.from = n
-	}
-	if end := e.MediaTime + e.Duration; e.Duration > 0 {
-		for t.to > t.from && t.pts(t.to-1) >= end {
-			t.to--
-		}
-	}
-	if t.from == t.to {
-		return malformed("the edit list selects no samples")
-	}
-	return nil
-}
-
 // sampleAt returns the sample that is being decoded at a time. It returns the first sample for an earlier time, and the
 // end index for a later one.
 func (t *sampleTable) sampleAt(at int64) int {
@@ -172,6 +171,9 @@ func (t *sampleTable) sampleAt(at int64) int {
 			return t.to
 		}
 		return t.to + min(int((at-end)/t.silence.duration), t.silence.frames)
+	}
+	if start, _ := t.dts(t.from); at < start && t.silence.leading > 0 {
+		return t.from - int(min((start-at)/t.silence.duration, int64(t.silence.leading)))
 	}
 	n := t.from + sort.Search(t.to-t.from, func(i int) bool {
 		start, _ := t.dts(t.from + i)
@@ -186,14 +188,15 @@ func (t *sampleTable) ptsOrEnd(n int) int64 {
 		return t.pts(n)
 	}
 	var end int64
-	for k := max(t.from, t.to-16); k < t.to; k++ { // with B-frames, the last sample need not have the highest PTS
+	for k := max(t.from, t.to-maxReorderDepth); k < t.to; k++ { // with B-frames, the last sample need not have the highest PTS
 		_, ticks := t.dts(k)
 		end = max(end, t.pts(k)+int64(ticks))
 	}
 	return end
 }
 
-// segmentStarts returns the first sample of each segment followed by the end index, and whether all are keyframes.
+// segmentStarts returns the first sample of each segment followed by the end index, and whether all
+// are keyframes that start a closed GOP.
 func (t *sampleTable) segmentStarts(rate int, video bool) (starts []int, isKeyed bool) {
 	starts, isKeyed = []int{t.from}, true
 	minTicks, maxTicks := rtp.Ticks(minSegmentDuration, rate), rtp.Ticks(maxKeyframeWait, rate)
@@ -207,7 +210,8 @@ func (t *sampleTable) segmentStarts(rate int, video bool) (starts []int, isKeyed
 		if !key && at-start < maxTicks {
 			continue
 		}
-		starts, start, isKeyed = append(starts, n), at, isKeyed && key
+		isOpenGOP := n+1 < t.to && t.pts(n+1) < t.pts(n)
+		starts, start, isKeyed = append(starts, n), at, isKeyed && key && !isOpenGOP
 	}
 	return append(starts, t.to), isKeyed || !video
 }

@@ -1,11 +1,14 @@
 package asset
 
 import (
+	"time"
+
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/audioentry"
+	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/mpegts"
 )
@@ -16,14 +19,15 @@ func tsTrack(s *mpegts.ElementaryStream) (t track, err error) {
 	if err != nil {
 		return t, err
 	}
-	stsd := box.NewStsdBox()
-	stsd.AddChild(entry)
-	stored, name := trackInfo(stsd)
-	if stored == nil {
-		return t, malformed("no track has a supported codec; found %q", name)
+	described := newTrack(entry, s.Rate)
+	if described == nil {
+		return t, malformed("no track has a supported codec; found %q", entry.Type())
 	}
-	stored.Rate = s.Rate
-	return track{TrackInfo: *stored, config: decoderConfig(stsd), silence: silenceFor(stsd, int64(s.Rate))}, nil
+	if described.isAudio() {
+		run := newSampleRun(s, maxGapSeconds*time.Second)
+		described.bitrate = run.bitrate(s.Rate)
+	}
+	return *described, nil
 }
 
 func tsSampleEntry(s *mpegts.ElementaryStream) (box.Box, error) {
@@ -46,23 +50,20 @@ func tsSampleEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	}
 }
 
+var errBadParameterSets = malformed("the video has no valid parameter sets (SPS and PPS)")
+
 // videoEntry builds a sample entry from the parameter sets of the first keyframe.
 func videoEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	params, err := videoParams(s)
 	if err != nil {
 		return nil, err
 	}
-	if s.Codec == rtp.H265 {
-		config, err := box.CreateHvcC(params.SetsOfType(32), params.SetsOfType(33), params.SetsOfType(34), true,
-			true, true, true)
-		if err != nil {
-			return nil, malformed("cannot parse the video parameter sets: %v", err)
-		}
-		return visualEntry("hvc1", params, config), nil
-	}
-	config, err := box.CreateAvcC(params.SetsOfType(7), params.SetsOfType(8), true)
+	config, err := bmff.NewConfigBox(s.Codec, params.Sets)
 	if err != nil {
-		return nil, malformed("cannot parse the video parameter sets: %v", err)
+		return nil, errBadParameterSets
+	}
+	if s.Codec == rtp.H265 {
+		return visualEntry("hvc1", params, config), nil
 	}
 	return visualEntry("avc1", params, config), nil
 }
@@ -87,7 +88,7 @@ func videoParams(s *mpegts.ElementaryStream) (*frames.VideoParams, error) {
 		}
 		params, err := frames.ParseVideoParams(s.Codec, sets)
 		if err != nil {
-			return nil, malformed("cannot parse the video parameter sets: %v", err)
+			return nil, errBadParameterSets
 		}
 		return params, nil
 	}

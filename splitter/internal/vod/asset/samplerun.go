@@ -56,6 +56,11 @@ func (s *sampleRun) frameRate(timescale int) float64 {
 	return roundFrameRate(float64(len(s.samples)) / rtp.Duration(max(s.endDTS()-s.dts, 1), timescale).Seconds())
 }
 
+// bitrate returns the bits per second of the samples in a segment, given the timescale.
+func (s *sampleRun) bitrate(timescale int) int64 {
+	return muxedBitrate(dataSize([]sampleRun{*s}), int64(len(s.samples)), rtp.Duration(s.endDTS()-s.dts, timescale))
+}
+
 // dataSize returns the total size of the samples in some runs.
 func dataSize(all []sampleRun) (size int64) {
 	for _, s := range all {

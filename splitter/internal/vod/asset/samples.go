@@ -77,10 +77,10 @@ func (a *Asset) Tracks() (all []Track) {
 	return all
 }
 
-// decoderConfig returns the configuration in the first sample entry. It copies the bytes, which would otherwise keep
+// decoderConfig returns the configuration in a sample entry. It copies the bytes, which would otherwise keep
 // the whole moov box in memory.
-func decoderConfig(stsd *box.StsdBox) (n DecoderConfig) {
-	switch x := stsd.Children[0].(type) {
+func decoderConfig(entry box.Box) (n DecoderConfig) {
+	switch x := entry.(type) {
 	case *box.VisualSampleEntryBox:
 		n.Sets = bmff.ParameterSets(x)
 	case *box.AudioSampleEntryBox:

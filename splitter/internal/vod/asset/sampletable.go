@@ -6,8 +6,7 @@ import (
 	"sort"
 
 	"weir/proxy/rtp"
-
-	box "github.com/Eyevinn/mp4ff/mp4"
+	"weir/splitter/internal/format/bmff"
 )
 
 // A sampleTable holds the stbl box of a track in a form that finds any sample by binary search. Samples are numbered
@@ -15,14 +14,20 @@ import (
 type sampleTable struct {
 	from, to int // the samples that remain after the edit list
 
-	sizes        []uint32 // empty if all samples have uniformSize
-	uniformSize  int64
-	stts         []sttsRun
-	ctts         []cttsRun // empty if PTS equals DTS
-	keyframes    []uint32  // nil if every sample is a keyframe
-	chunkStarts  []uint32  // the first sample of each chunk
-	chunkOffsets []int64
-	silence      silencePadding // its frames are numbered after the last sample
+	sizes       []uint32 // empty if all samples have uniformSize
+	uniformSize int64
+	stts        []sttsRun
+	ctts        []cttsRun // empty if PTS equals DTS
+	keyframes   []uint32  // nil if every sample is a keyframe
+	chunks      []chunk
+	silence     silencePadding // its frames are numbered before the first sample, and after the last
+}
+
+// A chunk is a sequence of samples that are adjacent in the file.
+type chunk struct {
+	offset int64
+	first  uint32
+	entry  uint8 // index of their sample entry
 }
 
 // An sttsRun is a sequence of samples with the same duration.
@@ -40,96 +45,119 @@ type cttsRun struct {
 
 // memorySize returns the memory used, in bytes.
 func (t *sampleTable) memorySize() int64 {
-	return int64(4*len(t.sizes) + 16*len(t.stts) + 8*len(t.ctts) + 4*len(t.keyframes) + 12*len(t.chunkStarts))
+	return int64(4*len(t.sizes) + 16*len(t.stts) + 8*len(t.ctts) + 4*len(t.keyframes) + 16*len(t.chunks))
 }
 
 // maxSamples bounds the number of samples in a track. It allows more than two days of AAC.
 const maxSamples = 10e6
 
-// newSampleTable reads an stbl box, and checks its tables against each other and against the file's size.
-func newSampleTable(b *box.StblBox, size int64, timescale int) (*sampleTable, error) {
-	if b.Stsz == nil || b.Stts == nil || b.Stsc == nil || b.Stco == nil && b.Co64 == nil {
+// newSampleTable reads the sample tables of a track, and checks them against the file's size. Where they disagree on
+// the number of samples, it does what ffmpeg does.
+func newSampleTable(trak *bmff.Trak, size int64) (*sampleTable, error) {
+	uniformSize, sizes, hasSizes := trak.SampleSizes()
+	stts, stsc, offsets := trak.Table("stts", 2), trak.Table("stsc", 3), chunkOffsets(trak)
+	if !hasSizes || stts == nil || stsc == nil || offsets == nil {
 		return nil, malformed("the moov box lacks a sample table")
 	}
-	t := &sampleTable{
-		to: int(b.Stsz.SampleNumber), sizes: b.Stsz.SampleSize, uniformSize: int64(b.Stsz.SampleUniformSize),
+	t := &sampleTable{to: len(sizes), sizes: sizes, uniformSize: int64(uniformSize)}
+	if uniformSize > 0 {
+		t.to = trak.SampleCount()
 	}
-	if t.to == 0 || t.to > maxSamples {
-		return nil, malformed("a track has %d samples", t.to)
+	if t.readChunks(stsc, offsets); t.to == 0 || t.to > maxSamples || len(stts) == 0 {
+		return nil, malformed("a track has %d samples", min(t.to, maxSamples*len(stts)))
 	}
-	at, n := int64(0), 0
-	for i, count := range b.Stts.SampleCount {
-		count := int(min(count, uint32(t.to-n)))
-		if count > 0 {
-			t.stts = append(t.stts, sttsRun{uint32(n), b.Stts.SampleTimeDelta[i], at})
-		}
-		n, at = n+count, at+int64(count)*int64(b.Stts.SampleTimeDelta[i])
-	}
-	if at > rtp.Ticks(maxDuration, timescale) {
+	if t.readDurations(stts); t.endDTS() > rtp.Ticks(maxDuration, trak.Timescale) {
 		return nil, errTooLong
 	}
-	if n < t.to {
-		return nil, malformed("the stts box does not cover all samples")
+	ctts, n := trak.Table("ctts", 2), int64(0)
+	t.ctts = make([]cttsRun, 0, len(ctts)/2)
+	for i := 0; i < len(ctts) && n < int64(t.to); i += 2 {
+		t.ctts, n = append(t.ctts, cttsRun{uint32(n), int32(ctts[i+1])}), n+int64(ctts[i])
 	}
-	if b.Ctts != nil {
-		t.ctts = make([]cttsRun, len(b.Ctts.SampleOffset))
-		for i, ticks := range b.Ctts.SampleOffset {
-			t.ctts[i] = cttsRun{b.Ctts.EndSampleNr[i], ticks}
-		}
-	}
-	if b.Stss != nil {
-		t.keyframes = make([]uint32, 0, len(b.Stss.SampleNumber))
-		for _, number := range b.Stss.SampleNumber {
-			if number > 0 && int(number) <= t.to {
-				t.keyframes = append(t.keyframes, number-1)
-			}
-		}
-	}
-	return t, t.readChunks(b, size)
+	t.readKeyframes(trak)
+	return t, t.checkOffsets(size)
 }
 
-func (t *sampleTable) readChunks(b *box.StblBox, size int64) error {
-	if b.Co64 != nil {
-		t.chunkOffsets = toOffsets(b.Co64.ChunkOffset)
-	} else {
-		t.chunkOffsets = toOffsets(b.Stco.ChunkOffset)
+// readDurations reads the entries of a stts box. The last one also applies to any samples that they do not cover.
+func (t *sampleTable) readDurations(stts []uint32) {
+	at, n := int64(0), 0
+	for i := 0; i < len(stts) && n < t.to; i += 2 {
+		count, duration := int(min(stts[i], uint32(t.to-n))), stts[i+1]
+		if i+2 == len(stts) {
+			count = t.to - n
+		}
+		if int32(duration) < 0 { // some muxers write the difference when a DTS goes backward
+			duration = 1
+		}
+		if count > 0 {
+			t.stts = append(t.stts, sttsRun{uint32(n), duration, at})
+		}
+		n, at = n+count, at+int64(count)*int64(duration)
 	}
-	t.chunkStarts = make([]uint32, 0, len(t.chunkOffsets))
+}
+
+// readKeyframes reads the stss box. If that lists no sample, video is assumed to start with a keyframe.
+func (t *sampleTable) readKeyframes(trak *bmff.Trak) {
+	stss := trak.Table("stss", 1)
+	for _, number := range stss {
+		if number > 0 && int64(number) <= int64(t.to) {
+			t.keyframes = append(t.keyframes, number-1)
+		}
+	}
+	if slices.Sort(t.keyframes); stss != nil && t.keyframes == nil && trak.IsVideo {
+		t.keyframes = []uint32{0}
+	}
+}
+
+// chunkOffsets returns the entries of the co64 or stco box, or nil if there is neither.
+func chunkOffsets(trak *bmff.Trak) []int64 {
+	fields, table := 2, trak.Table("co64", 2)
+	if table == nil {
+		if fields, table = 1, trak.Table("stco", 1); table == nil {
+			return nil
+		}
+	}
+	all := make([]int64, len(table)/fields)
+	for i, x := range table {
+		all[i/fields] = all[i/fields]<<32 | int64(x)
+	}
+	return all
+}
+
+// readChunks reads the entries of a stsc box. It drops the samples that no chunk contains.
+func (t *sampleTable) readChunks(stsc []uint32, offsets []int64) {
+	t.chunks = make([]chunk, 0, len(offsets))
 	n := 0
-	for i, e := range b.Stsc.Entries {
-		last := len(t.chunkOffsets)
-		if i+1 < len(b.Stsc.Entries) {
-			last = min(last, int(b.Stsc.Entries[i+1].FirstChunk)-1)
+	for i := 0; i < len(stsc); i += 3 {
+		last := int64(len(offsets))
+		if i+3 < len(stsc) {
+			last = min(last, int64(stsc[i+3])-1)
 		}
-		for k := len(t.chunkStarts); k < last && n < t.to; k++ {
-			t.chunkStarts = append(t.chunkStarts, uint32(n))
-			n += int(min(e.SamplesPerChunk, maxSamples))
+		for k := len(t.chunks); int64(k) < last && n < t.to; k++ {
+			t.chunks = append(t.chunks, chunk{offsets[k], uint32(n), uint8(max(stsc[i+2], 1) - 1)})
+			n += int(min(stsc[i+1], maxSamples))
 		}
 	}
-	if n < t.to {
-		return malformed("the stsc and stco boxes do not cover all samples")
-	}
-	t.chunkOffsets = t.chunkOffsets[:len(t.chunkStarts)]
+	t.to = min(t.to, n)
+}
+
+// checkOffsets checks that all samples lie in a file of the given size.
+func (t *sampleTable) checkOffsets(size int64) error {
 	var end int64
-	for i, first := range t.chunkStarts { // chunks need not be in file order
+	for i, c := range t.chunks { // they need not be in file order
 		next := t.to
-		if i+1 < len(t.chunkStarts) {
-			next = int(t.chunkStarts[i+1])
+		if i+1 < len(t.chunks) {
+			next = int(t.chunks[i+1].first)
 		}
-		end = max(end, t.chunkOffsets[i]+t.totalSize(int(first), next))
+		if c.offset < 0 {
+			return malformed("the index is corrupt: it has a chunk at offset %d", c.offset)
+		}
+		end = max(end, c.offset, c.offset+t.totalSize(int(c.first), next))
 	}
-	if end = max(end, slices.Max(t.chunkOffsets)); end > size || slices.Min(t.chunkOffsets) < 0 {
+	if end > size {
 		return truncated(end, size)
 	}
 	return nil
-}
-
-func toOffsets[T uint32 | uint64](offsets []T) []int64 {
-	all := make([]int64, len(offsets))
-	for i, at := range offsets {
-		all[i] = int64(at)
-	}
-	return all
 }
 
 // sampleSize returns the size of sample n in bytes.
@@ -142,7 +170,7 @@ func (t *sampleTable) sampleSize(n int) int64 {
 
 // totalSize returns the size of the samples in [from, to), without inserted silence.
 func (t *sampleTable) totalSize(from, to int) (size int64) {
-	from, to = min(from, t.to), min(to, t.to)
+	from, to = min(max(from, 0), t.to), min(max(to, 0), t.to)
 	if len(t.sizes) == 0 {
 		return int64(to-from) * t.uniformSize
 	}
@@ -156,6 +184,10 @@ func (t *sampleTable) totalSize(from, to int) (size int64) {
 func (t *sampleTable) dts(n int) (at int64, ticks int) {
 	if n >= t.to && t.silence.frames > 0 {
 		return t.endDTS() + int64(n-t.to)*t.silence.duration, int(t.silence.duration)
+	}
+	if n < t.from && t.silence.leading > 0 {
+		start, _ := t.dts(t.from)
+		return start - int64(t.from-n)*t.silence.duration, int(t.silence.duration)
 	}
 	i := sort.Search(len(t.stts), func(i int) bool { return int(t.stts[i].first) > n }) - 1
 	s := t.stts[i]
@@ -191,22 +223,23 @@ type sampleTiming struct {
 	duration  uint32
 	ptsOffset int32
 	isKey     bool
+	entry     uint8 // index of the sample entry
 }
 
 // each visits the samples in [from, to) with their file offsets. It skips inserted silence.
 func (t *sampleTable) each(from, to int, visit func(offset, size int64, timing sampleTiming)) {
-	to = min(to, t.to)
+	from, to = max(from, t.from), min(to, t.to)
 	if from >= to {
 		return
 	}
-	chunk := sort.Search(len(t.chunkStarts), func(i int) bool { return int(t.chunkStarts[i]) > from }) - 1
+	chunk := sort.Search(len(t.chunks), func(i int) bool { return int(t.chunks[i].first) > from }) - 1
 	stts := sort.Search(len(t.stts), func(i int) bool { return int(t.stts[i].first) > from }) - 1
 	ctts := sort.Search(len(t.ctts), func(i int) bool { return int(t.ctts[i].first) > from }) - 1
-	offset := t.chunkOffsets[chunk] + t.totalSize(int(t.chunkStarts[chunk]), from)
+	offset := t.chunks[chunk].offset + t.totalSize(int(t.chunks[chunk].first), from)
 	for n := from; n < to; n++ {
-		for chunk+1 < len(t.chunkStarts) && int(t.chunkStarts[chunk+1]) <= n {
+		for chunk+1 < len(t.chunks) && int(t.chunks[chunk+1].first) <= n {
 			chunk++
-			offset = t.chunkOffsets[chunk]
+			offset = t.chunks[chunk].offset
 		}
 		for stts+1 < len(t.stts) && int(t.stts[stts+1].first) <= n {
 			stts++
@@ -214,7 +247,7 @@ func (t *sampleTable) each(from, to int, visit func(offset, size int64, timing s
 		for ctts+1 < len(t.ctts) && int(t.ctts[ctts+1].first) <= n {
 			ctts++
 		}
-		timing := sampleTiming{duration: t.stts[stts].duration, isKey: t.isKeyframe(n)}
+		timing := sampleTiming{duration: t.stts[stts].duration, isKey: t.isKeyframe(n), entry: t.chunks[chunk].entry}
 		if ctts >= 0 {
 			timing.ptsOffset = t.ctts[ctts].ptsOffset
 		}
@@ -223,18 +256,17 @@ func (t *sampleTable) each(from, to int, visit func(offset, size int64, timing s
 	}
 }
 
-// run returns all samples in the table, with their data. p must start at the beginning of the file, and contain that
-// data.
-func (t *sampleTable) run(p *fileRange) (s sampleRun, err error) {
-	t.each(0, t.to, func(offset, size int64, timing sampleTiming) {
-		if offset+size > int64(len(p.data)) {
-			err = malformed("the moov box has samples that lie after the first fragment")
-			return
-		}
-		s.samples = append(s.samples, sample{
-			p.data[offset:][:size], int(timing.duration), int(timing.ptsOffset), timing.isKey,
+// run returns all samples in the table of a track, with their data. p must start at the beginning of the file, and
+// contain that data.
+func (t *sampleTable) run(p *fileRange, of *track, room *segmentRoom) (s sampleRun, err error) {
+	var all []bmff.FragmentSample
+	t.each(0, t.to, func(offset, size int64, x sampleTiming) {
+		all = append(all, bmff.FragmentSample{
+			Offset: offset, Size: uint32(size), Duration: x.duration, PTSOffset: x.ptsOffset, Entry: x.entry,
+			IsSync: x.isKey,
 		})
 	})
+	err = of.appendSamples(&s, p, all, room)
 	return s, err
 }
 

@@ -6,21 +6,22 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// silencePadding describes the silent frames that pad an audio track that ends before the video. Players stall when one
-// track runs out before the end. The zero value adds none.
+// silencePadding describes the silent frames that pad an audio track that starts after the video, or ends before it.
+// Players skip or stall where one track has no media. The zero value adds none.
 type silencePadding struct {
 	frame    []byte
 	duration int64
 	frames   int // number of frames after the last sample
+	leading  int // number of frames before the first sample
 }
 
 // silenceFor returns the silent frame for a sample entry, or the zero value if none is known for its codec.
-func silenceFor(stsd *box.StsdBox, rate int64) (q silencePadding) {
-	x, ok := stsd.Children[0].(*box.AudioSampleEntryBox)
+func silenceFor(entry box.Box, rate int64) (q silencePadding) {
+	x, ok := entry.(*box.AudioSampleEntryBox)
 	if !ok || x.SampleRate == 0 {
 		return q
 	}
-	switch config := decoderConfig(stsd).Config; audioCodec(x) {
+	switch config := decoderConfig(x).Config; audioCodec(x) {
 	case "Opus":
 		q.frame, q.duration = codec.OpusMapping(config).Silence(), rate/50
 	case "mp4a.40.2", "mp4a.40.5", "mp4a.40.29":
@@ -44,6 +45,13 @@ const maxSilentFrames = 1_000_000
 func (t *sampleTable) extendWithSilence(until int64) {
 	if t.silence.duration > 0 {
 		t.silence.frames = int(min(max(0, until-t.endDTS())/t.silence.duration, maxSilentFrames))
+	}
+}
+
+// prependSilence pads the track with silent frames back to a DTS, unless it starts at most minGap later.
+func (t *sampleTable) prependSilence(from, minGap int64) {
+	if start, _ := t.dts(t.from); t.silence.duration > 0 && start-from > minGap {
+		t.silence.leading = int(min((start-from)/t.silence.duration, maxSilentFrames))
 	}
 }
 

@@ -2,154 +2,242 @@ package asset
 
 import (
 	"bytes"
-	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
-
-	"weir/splitter/internal/format/bmff"
+	"strings"
 
 	"github.com/Eyevinn/mp4ff/hevc"
 	box "github.com/Eyevinn/mp4ff/mp4"
 
+	"weir/proxy/rtp"
+	"weir/splitter/frames"
+	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/mp4"
 )
 
 // A selectedTrak is the trak box of a selected track, with its edit list.
 type selectedTrak struct {
-	*box.TrakBox
-	bmff.EditList
+	*bmff.Trak
+	bmff.Edit // the first of edits
+	edits     []bmff.Edit
 }
 
-// sampleCount returns the number of samples in the moov box. Samples in fragments follow them.
-func (t *selectedTrak) sampleCount() int {
-	if stsz := t.Mdia.Minf.Stbl.Stsz; stsz != nil {
-		return int(stsz.SampleNumber)
+// selectTracks selects one video and one audio track with supported codecs, in the order of trakRank.
+func (a *Asset) selectTracks(m *bmff.Movie) (selected []selectedTrak, err error) {
+	traks := slices.Clone(m.Traks)
+	if !m.IsFragmented && slices.ContainsFunc(traks, func(t *bmff.Trak) bool { return t.SampleCount() > 0 }) {
+		traks = slices.DeleteFunc(traks, func(t *bmff.Trak) bool { return t.SampleCount() == 0 && len(t.Table("stts", 2)) == 0 })
 	}
-	return 0
-}
-
-// selectTracks selects one video and one audio track with supported codecs. It prefers common audio codecs, then
-// enabled tracks, then file order. moovBox holds the raw bytes of moov.
-func (a *Asset) selectTracks(moov *box.MoovBox, moovBox []byte) (selected []selectedTrak, err error) {
-	traks := slices.Clone(moov.Traks)
-	slices.SortStableFunc(traks, func(x, y *box.TrakBox) int {
-		return cmp.Or(rareAudioRank(x)-rareAudioRank(y), disabledRank(x)-disabledRank(y))
-	})
-	var codecs []string
-	for _, typ := range []string{"vide", "soun"} {
+	slices.SortStableFunc(traks, func(x, y *bmff.Trak) int { return trakRank(x) - trakRank(y) })
+	for _, isVideo := range []bool{true, false} {
 		for _, t := range traks {
-			if !bmff.IsTrackOf(t, typ) {
+			if t.IsVideo != isVideo {
 				continue
 			}
-			dropUnusedEntries(t.Mdia.Minf.Stbl)
-			s, name := trackInfo(t.Mdia.Minf.Stbl.Stsd)
-			if s == nil || t.Mdia.Mdhd.Timescale == 0 {
-				codecs = append(codecs, name)
-				continue
-			}
-			s.Rate, s.Matrix = int(t.Mdia.Mdhd.Timescale), trackMatrix(moovBox, slices.Index(moov.Traks, t))
-			edits, err := bmff.ReadEditList(moov, t)
+			one, err := trakTrack(t)
 			if err != nil {
 				return nil, malformed("%v", err)
 			}
-			if edits.MediaEdits > 1 {
-				return nil, malformed("the edit list has several edits, which is not supported; remux the file")
+			if one == nil {
+				continue
 			}
-			one := track{TrackInfo: *s, config: decoderConfig(t.Mdia.Minf.Stbl.Stsd), id: t.Tkhd.TrackID}
-			if !one.hasUniformEntries(t.Mdia.Minf.Stbl.Stsd) {
-				return nil, malformed("the sample entries differ in codec or resolution; re-encode the file")
+			edits, err := t.Edits()
+			if err != nil {
+				return nil, malformed("%v", err)
 			}
-			a.tracks = append(a.tracks, one)
-			selected = append(selected, selectedTrak{t, edits})
+			a.tracks, selected = append(a.tracks, *one), append(selected, selectedTrak{t, edits[0], edits})
 			break
 		}
 	}
-	if len(selected) == 0 {
-		return nil, malformed("no track has a supported codec; found %q", codecs)
+	if selected == nil {
+		return nil, malformed("%v", m.NoTrackError())
 	}
+	a.setInitSegment()
+	return selected, nil
+}
+
+// setInitSegment sets Head from the tracks.
+func (a *Asset) setInitSegment() {
 	var all []mp4.TrackInfo
 	for _, t := range a.tracks {
 		all = append(all, t.TrackInfo)
 	}
 	a.Head = mp4.NewInitSegment(all)
-	return selected, nil
 }
 
-// dropUnusedEntries keeps only the sample entries that the moov box's samples use. Concatenated files have several.
-// Fragments use the first one.
-func dropUnusedEntries(b *box.StblBox) {
-	if b.Stsd == nil || b.Stsc == nil || len(b.Stsd.Children) < 2 {
+// trakRank is lower for a track that is preferred: for common audio codecs, and then for enabled tracks.
+func trakRank(t *bmff.Trak) int { return 2*rareAudioRank(t) + int(bit(!t.IsEnabled)) }
+
+// trakTrack describes a trak box. It returns nil for an unsupported codec.
+//
+// Concatenated files have several sample entries, but players get only the first. If they differ in their parameter
+// sets, each keyframe gets its own.
+func trakTrack(trak *bmff.Trak) (first *track, err error) {
+	sets, isUniform := make([][]byte, len(trak.Entries)), true
+	var firstEntry box.Box
+	for _, k := range usedEntries(trak) {
+		entry, framing, err := trak.Entries[k].Decode()
+		if err != nil {
+			return nil, err
+		}
+		t := newTrack(entry, trak.Timescale)
+		if t == nil && first == nil {
+			return nil, nil
+		} else if t != nil {
+			t.id, t.Matrix, t.framing = trak.ID, trak.Matrix, framing
+		}
+		switch {
+		case first == nil:
+			first, firstEntry = t, entry
+		case t != nil && first.isCompatible(*t):
+		case t != nil && framing != 0 && framing == first.framing && t.nalCodec() == first.nalCodec():
+			isUniform = false
+		case trak.SampleCount() > 0:
+			return nil, errors.New("the sample entries differ in codec or resolution; re-encode the file")
+		default:
+			continue // fragments rarely use it
+		}
+		for _, set := range t.config.Sets {
+			sets[k] = codec.AppendNAL(sets[k], set)
+		}
+	}
+	if x, ok := firstEntry.(*box.VisualSampleEntryBox); ok && !isUniform {
+		if x.AvcC != nil {
+			x.SetType("avc3")
+		}
+		first.inBandSets = sets
+		first.describe(x)
+	}
+	return first, nil
+}
+
+// usedEntries returns the indexes of the sample entries that a track may use, in the order of their first use.
+func usedEntries(t *bmff.Trak) (used []int) {
+	var isUsed [256]bool
+	if len(t.Entries) > 1 {
+		for entry := range slices.Chunk(t.Table("stsc", 3), 3) {
+			if k := int(entry[2]) - 1; k >= 0 && k < len(t.Entries) && !isUsed[k] {
+				used, isUsed[k] = append(used, k), true
+			}
+		}
+	}
+	if used == nil {
+		for k := range t.Entries {
+			used = append(used, k)
+		}
+	}
+	return used
+}
+
+// nalCodec returns the codec of a track that has NAL units.
+func (t *track) nalCodec() rtp.Codec {
+	if strings.HasPrefix(t.Codec, "avc") {
+		return rtp.H264
+	}
+	return rtp.H265
+}
+
+// normalize returns a sample in the form that the init segment declares. entry is the index of its sample entry.
+func (t *track) normalize(data []byte, entry uint8, isKey bool) []byte {
+	data = t.framing.Normalize(data)
+	if !isKey || int(entry) >= len(t.inBandSets) || codec.HasSPS(t.nalCodec(), data) {
+		return data
+	}
+	at := 0
+	for nal := range codec.NALUnits(data) {
+		if codec.IsDelimiter(t.nalCodec(), nal) {
+			at = 4 + len(nal) // the access unit delimiter must stay first
+		}
+		break
+	}
+	return slices.Concat(data[:at], t.inBandSets[entry], data[at:])
+}
+
+// completeEntry gives a video sample entry that has no parameter sets those of the first keyframe.
+func (a *Asset) completeEntry(ctx context.Context, f File) error {
+	t := &a.tracks[0]
+	sink := parameterSetSink{codec: t.nalCodec()}
+	if err := a.readLimited(ctx, f, 0, []int{0}, &sink); err != nil {
+		return err
+	}
+	config, err := bmff.NewConfigBox(sink.codec, sink.sets)
+	if err != nil {
+		return errBadParameterSets
+	}
+	x := t.bareEntry
+	a.Plays = a.Plays && (x.AvcC != nil || x.HvcC != nil)
+	x.Children = slices.DeleteFunc(x.Children, func(child box.Box) bool { return child.Type() == config.Type() })
+	x.AddChild(config)
+	if !t.describe(x) {
+		return errBadParameterSets
+	}
+	a.setInitSegment()
+	return nil
+}
+
+// parameterSetSink is a SampleSink that collects the parameter sets up to the first keyframe that has them.
+type parameterSetSink struct {
+	codec  rtp.Codec
+	sets   [][]byte
+	isDone bool
+}
+
+func (s *parameterSetSink) Track(int, int64) {}
+
+func (s *parameterSetSink) Add(data []byte, _, _ int, isKey bool) {
+	if s.isDone {
 		return
 	}
-	var used []box.Box
-	for i := range b.Stsc.Entries {
-		k := int(b.Stsc.GetSampleDescriptionID(i+1)) - 1
-		if k >= 0 && k < len(b.Stsd.Children) && !slices.Contains(used, b.Stsd.Children[k]) {
-			used = append(used, b.Stsd.Children[k])
-		}
+	for nal := range codec.NALUnits(data) {
+		s.sets = s.codec.UpdateParameterSets(s.sets, nal)
 	}
-	b.Stsd.Children = append(used, b.Stsd.Children[0])[:max(len(used), 1)]
-}
-
-// hasUniformEntries reports whether all sample entries are compatible with the first, which is the only one that
-// players receive.
-func (t track) hasUniformEntries(stsd *box.StsdBox) bool {
-	for i := range stsd.Children[1:] {
-		next := &box.StsdBox{Children: stsd.Children[i+1:]}
-		s, _ := trackInfo(next)
-		if s == nil {
-			return false
-		}
-		s.Rate = t.Rate
-		if !t.isCompatible(track{TrackInfo: *s, config: decoderConfig(next)}) {
-			return false
-		}
-	}
-	return true
+	s.isDone = isKey && len(s.sets) >= 2
 }
 
 // rareAudioRank returns 1 for audio codecs that many players lack, and 0 otherwise. Some of these players then refuse
 // the video too.
-func rareAudioRank(t *box.TrakBox) int {
-	if t.Mdia == nil || t.Mdia.Minf == nil || t.Mdia.Minf.Stbl == nil || t.Mdia.Minf.Stbl.Stsd == nil {
-		return 0
-	}
-	for _, x := range t.Mdia.Minf.Stbl.Stsd.Children {
-		if slices.Contains([]string{"ac-3", "ec-3", "fLaC"}, x.Type()) {
-			return 1
-		}
-	}
-	return 0
+func rareAudioRank(t *bmff.Trak) int {
+	return int(bit(slices.Contains([]string{"ac-3", "ec-3", "fLaC"}, t.Entries[0].Type())))
 }
 
-func disabledRank(t *box.TrakBox) int {
-	if t.Tkhd == nil || t.Tkhd.Flags&1 == 0 {
-		return 1
+// newTrack returns the track for a sample entry and a timescale, or nil for an unsupported codec.
+func newTrack(entry box.Box, rate int) *track {
+	t := &track{TrackInfo: mp4.TrackInfo{Rate: rate}, silence: silenceFor(entry, int64(rate))}
+	if !t.describe(entry) {
+		return nil
 	}
-	return 0
+	return t
 }
 
-// trackInfo describes the first sample entry, and returns its type. The description is nil for an unsupported codec.
-func trackInfo(stsd *box.StsdBox) (s *mp4.TrackInfo, name string) {
-	if stsd == nil || len(stsd.Children) == 0 {
-		return nil, "nothing"
-	}
-	s, name = &mp4.TrackInfo{}, stsd.Children[0].Type()
-	switch x := stsd.Children[0].(type) {
+// describe sets the fields of t that follow from its sample entry. It reports whether the codec is supported.
+func (t *track) describe(entry box.Box) bool {
+	t.config, t.bareEntry = decoderConfig(entry), nil
+	switch x := entry.(type) {
 	case *box.VisualSampleEntryBox:
-		s.Codec, s.Width, s.Height = videoCodec(x), int(x.Width), int(x.Height)
-		if s.Width == 0 || s.Height == 0 {
-			return nil, name
+		t.Codec = videoCodec(x)
+		if c := bmff.NALCodec(x); c != rtp.Other {
+			params, err := frames.ParseVideoParams(c, t.config.Sets)
+			if errors.Is(err, codec.ErrNoParameterSets) {
+				t.bareEntry = x
+			} else if err == nil && min(x.Width, x.Height) == 0 {
+				x.Width, x.Height = uint16(params.Width), uint16(params.High)
+			}
+		}
+		if t.Width, t.Height = int(x.Width), int(x.Height); t.Width == 0 || t.Height == 0 {
+			return false
 		}
 	case *box.AudioSampleEntryBox:
-		s.Codec, s.Channels = audioCodec(x), int(x.ChannelCount)
+		t.Codec, t.Channels = audioCodec(x), int(x.ChannelCount)
 	}
 	var b bytes.Buffer
-	if s.Codec == "" || stsd.Children[0].Encode(&b) != nil {
-		return nil, name
+	if t.Codec == "" || entry.Encode(&b) != nil {
+		return false
 	}
-	s.Entry = b.Bytes()
-	return s, name
+	t.Entry = b.Bytes()
+	return true
 }
 
 // videoCodec returns the RFC 6381 codec string of a sample entry, or "" if no browser supports the codec.
@@ -159,16 +247,10 @@ func videoCodec(x *box.VisualSampleEntryBox) string {
 		return fmt.Sprintf("%s.%02X%02X%02X", x.Type(), x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility,
 			x.AvcC.AVCLevelIndication)
 	case x.HvcC != nil:
-		sets := x.HvcC.GetNalusForType(hevc.NALU_SPS)
-		if len(sets) == 0 {
-			return ""
-		}
-		sps, err := hevc.ParseSPSNALUnit(sets[0])
-		if err != nil {
-			return ""
-		}
 		x.SetType("hvc1") // AVPlayer rejects hev1, and all parameter sets are in the entry
-		return hevc.CodecString("hvc1", sps)
+		return hevc.CodecString("hvc1", hevcProfile(x.HvcC))
+	case bmff.NALCodec(x) != rtp.Other:
+		return x.Type() // until Asset.completeEntry has found the parameter sets
 	case x.Av1C != nil:
 		depth, tier := 8, "M"
 		if x.Av1C.HighBitdepth == 1 {
@@ -182,6 +264,21 @@ func videoCodec(x *box.VisualSampleEntryBox) string {
 		return fmt.Sprintf("vp09.%02d.%02d.%02d", x.VppC.Profile, x.VppC.Level, x.VppC.BitDepth)
 	}
 	return ""
+}
+
+// hevcProfile returns an SPS with the profile, tier and level of a decoder configuration record. It prefers the real SPS,
+// because some muxers leave the record's copy empty.
+func hevcProfile(c *box.HvcCBox) *hevc.SPS {
+	for _, set := range c.GetNalusForType(hevc.NALU_SPS) {
+		if sps, err := hevc.ParseSPSNALUnit(set); err == nil {
+			return sps
+		}
+	}
+	return &hevc.SPS{ProfileTierLevel: hevc.ProfileTierLevel{
+		GeneralProfileSpace: c.GeneralProfileSpace, GeneralTierFlag: c.GeneralTierFlag,
+		GeneralProfileIDC: c.GeneralProfileIDC, GeneralProfileCompatibilityFlags: c.GeneralProfileCompatibilityFlags,
+		GeneralConstraintIndicatorFlags: c.GeneralConstraintIndicatorFlags, GeneralLevelIDC: c.GeneralLevelIDC,
+	}}
 }
 
 // audioCodec is like videoCodec for audio.

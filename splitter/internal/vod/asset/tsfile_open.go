@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
-	"weir/splitter/mp4"
 	"weir/splitter/mpegts"
 )
 
@@ -32,11 +31,7 @@ func (a *Asset) openTS(s *boxScanner, f tsFraming) error {
 	}
 	r.planSegments(last)
 	a.tracks = r.tracks
-	var all []mp4.TrackInfo
-	for _, t := range a.tracks {
-		all = append(all, t.TrackInfo)
-	}
-	a.Head = mp4.NewInitSegment(all)
+	a.setInitSegment()
 	for n := range r.count {
 		x := Segment{Begins: r.ptsDelay + time.Duration(n)*r.segmentDuration, Lasts: r.segmentDuration}
 		if n+1 == r.count {
