@@ -40,7 +40,7 @@ func (g *keyframeGate) updateParamSets(viewerFmtp, fmtp string) {
 // filter reports whether pkt may pass and whether it starts a keyframe. It also returns any held packets, which must be
 // sent first.
 func (g *keyframeGate) filter(pkt []byte, now time.Time) (before [][]byte, key, ok bool) {
-	key = g.enabled && g.codec.IsRandomAccess(rtp.Payload(pkt))
+	key = g.enabled && (g.codec.IsRandomAccess(rtp.Payload(pkt)) || !g.open && g.codec.IsIntra(rtp.Payload(pkt)))
 	if !g.open && !key && now.Sub(g.closedAt) < keyframeTimeout {
 		g.prelude.Hold(g.codec, pkt)
 		return nil, false, false

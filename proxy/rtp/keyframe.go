@@ -86,6 +86,15 @@ func (c Codec) IsRecoveryPoint(payload []byte) bool {
 	return false
 }
 
+// IsIntra reports whether a payload starts an H.264 frame with an I slice. Some encoders send such frames instead of
+// keyframes, and do not mark them as recovery points. In other streams, later frames may refer to earlier ones.
+func (c Codec) IsIntra(payload []byte) bool {
+	return c == H264 && h264Any(payload, func(t byte, slice []byte) bool {
+		// first_mb_in_slice is 0, and slice_type is 2 or 7
+		return (t == 1 || t == 5) && len(slice) > 0 && (slice[0]&0xf0 == 0xb0 || slice[0] == 0x88)
+	})
+}
+
 // IsRandomAccess reports whether a decoder can start at a payload: at a keyframe or at a recovery point.
 func (c Codec) IsRandomAccess(payload []byte) bool {
 	return c.IsKey(payload) || c.IsRecoveryPoint(payload)

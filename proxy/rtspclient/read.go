@@ -102,7 +102,7 @@ func (c *Client) handleRTP(t *track, pkt []byte) {
 	if c.progress.firstKey.Load() == 0 {
 		now := int64(time.Since(c.start))
 		c.progress.firstPacket.CompareAndSwap(0, now)
-		if !c.detectsKeyframes || t.codec.IsRandomAccess(rtp.Payload(pkt)) {
+		if !c.detectsKeyframes || t.codec.IsRandomAccess(rtp.Payload(pkt)) || t.codec.IsIntra(rtp.Payload(pkt)) {
 			c.progress.firstKey.CompareAndSwap(0, now)
 		}
 	}

@@ -26,6 +26,7 @@ type keyframeGate struct {
 	closedAt       time.Time
 	prelude        rtp.FramePrefixBuffer // non-slice packets held for the frame that follows them
 	recoveryPoints int                   // since the last keyframe
+	lastKey        time.Time             // arrival of the last keyframe or recovery point
 }
 
 // currentFrame is the video access unit that is being received.
@@ -36,19 +37,23 @@ type currentFrame struct {
 	maxPTS uint32     // highest timestamp so far, allowing for wraparound
 }
 
-// isKey reports whether viewers can start at the frame that payload belongs to: a keyframe, or in some cases an
-// intra-refresh recovery point. A recovery point counts if the flow is still waiting for its first keyframe, or if no
-// keyframe has arrived since the previous recovery point.
-func (g *keyframeGate) isKey(codec rtp.Codec, payload []byte) bool {
-	if codec.IsKey(payload) {
-		g.recoveryPoints = 0
+// intraTimeout is how long after a keyframe an I-frame is taken for a scene change, and not for a start point. It is
+// shorter than the longest GOP that the ring keeps.
+const intraTimeout = 8 * time.Second
+
+// isKey reports whether viewers can start at the frame that payload belongs to: a keyframe, or in some cases a recovery
+// point or an I-frame. A recovery point counts if the flow is still waiting for its first keyframe, or if no keyframe
+// has arrived since the previous recovery point. An I-frame counts if the stream has neither.
+func (g *keyframeGate) isKey(codec rtp.Codec, payload []byte, now time.Time) bool {
+	switch {
+	case codec.IsKey(payload):
+		g.recoveryPoints, g.lastKey = 0, now
 		return true
+	case codec.IsRecoveryPoint(payload):
+		g.recoveryPoints, g.lastKey = g.recoveryPoints+1, now
+		return g.recoveryPoints > 1 || !g.open
 	}
-	if !codec.IsRecoveryPoint(payload) {
-		return false
-	}
-	g.recoveryPoints++
-	return g.recoveryPoints > 1 || !g.open
+	return (!g.open || now.Sub(g.lastKey) > intraTimeout) && codec.IsIntra(payload)
 }
 
 // hasTimedOut reports whether the flow began waiting for a keyframe more than gateTimeout ago.
@@ -60,7 +65,7 @@ func (g *keyframeGate) hasTimedOut(now time.Time) bool { return now.Sub(g.closed
 func (f *Flow) ingestVideo(pkt []byte, now time.Time) {
 	l, payload := &f.video, rtp.Payload(pkt)
 	l.sets.learn(l.codec, payload) // also from dropped packets: some sources send them only once
-	key := l.gate.isKey(l.codec, payload)
+	key := l.gate.isKey(l.codec, payload, now)
 	if !l.gate.open {
 		if !key && !l.codec.HasPAT(payload) {
 			l.gate.prelude.Hold(l.codec, pkt)

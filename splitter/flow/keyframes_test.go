@@ -6,11 +6,12 @@ import (
 )
 
 // Viewers start at a keyframe with its parameter sets, or at a recovery point if there are no keyframes. Each letter is
-// a NAL unit: (S)PS, (P)PS, (K)eyframe, (p)redicted frame, (r)ecovery point. A space starts a new timestamp.
+// a NAL unit: (S)PS, (P)PS, (K)eyframe, (p)redicted frame, (r)ecovery point, (I)-frame, which reads back as p. A space
+// starts a new timestamp.
 func TestRandomAccessPoints(t *testing.T) {
 	payloads := map[rune][]byte{
 		'S': {0x67, 0x42, 0, 30, 0x80}, 'P': {0x68, 0xce, 1}, 'K': {0x65, 0x88}, 'p': {0x41, 0x9a},
-		'r': {0x06, 6, 1, 0xc4, 0x80},
+		'r': {0x06, 6, 1, 0xc4, 0x80}, 'I': {0x41, 0x88},
 	}
 	letters := map[byte]string{7: "S", 8: "P", 5: "K", 1: "p", 6: "r"}
 	f := func(what, sends, passes, start string) {
@@ -48,6 +49,8 @@ func TestRandomAccessPoints(t *testing.T) {
 	f("sets with a time of their own", "SP K p SP K p", "SPKpSPKp", "SPKp")
 	f("sets sent only once, before any decodable frame", "SP p p K p K p", "SPKpSPKp", "SPKp")
 	f("refreshed bit by bit", "SPrp p p SPrp p", "SPrpppSPrpp", "SPrpp")
+	f("only I-frames", "p SPI p p SPI p", "SPpppSPpp", "SPpp")
+	f("an I-frame among keyframes", "SPK p I p", "SPKppp", "SPKppp")
 	f("recovery points among keyframes", "SPK p rp p SPK p rp", "SPKprppSPKprp", "SPKprp")
 }
 

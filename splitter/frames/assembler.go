@@ -38,7 +38,7 @@ type partialFrame struct {
 	key           bool
 	recoveryPoint bool // the frame starts an intra refresh
 	isIntra       bool // its first slice is an H.264 I slice
-	isLeading     bool // it may refer to frames before the last keyframe (H.265 RASL)
+	isLeading     bool // it may refer to frames before the last keyframe (an open GOP)
 	hasStart      bool // the first slice that arrived is known to be the frame's first
 
 	afterLoss bool // packets were lost between the last frame's slices and this one's

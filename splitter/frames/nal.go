@@ -132,11 +132,10 @@ func (u *videoFrameAssembler) noteNAL(nal []byte) {
 	case len(nal) <= header:
 	case u.isSlice(nal):
 		if u.slices++; u.slices == 1 {
-			first := nal[header] // starts with the slice's address, and for H.264 goes on with slice_type
-			u.hasStart, u.isIntra = first&0x80 != 0, !isH265 && (first&0xf0 == 0xb0 || first == 0x88)
+			u.hasStart, u.isIntra = nal[header]&0x80 != 0, u.codec.IsIntra(nal) // it starts with its address
 		}
 		u.key = u.key || u.isKey(nal)
-		u.isLeading = u.isLeading || kind == 8 || kind == 9
+		u.isLeading = u.isLeading || isH265 && (kind == 8 || kind == 9)
 	case isH265 && kind >= 32 && kind <= 34, kind == 7, kind == 8:
 		u.sets = u.codec.UpdateParameterSets(u.sets, nal)
 		u.inBandSets++

@@ -65,9 +65,7 @@ type VideoDepacketizer struct {
 	hasHole         bool // a frame was dropped after the one before it had been returned
 	inLeadingFrames bool // only the keyframe and its leading frames have followed the last gap
 
-	lastKeyTS      uint32 // timestamp of the last keyframe, or of the first frame
-	hasLastKeyTS   bool
-	lacksKeyframes bool // no keyframe for keyframeTimeout
+	keys keyframeHistory
 }
 
 // maxVideoRate is the highest RTP clock rate that is believed. Higher ones overflow tick conversions.
@@ -171,7 +169,7 @@ func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 	v.inLeadingFrames = times.resumes || v.needsKeyframe || v.inLeadingFrames && (f.key || f.isLeading)
 	v.On, v.needsKeyframe, v.hasHole = true, false, false
 	if !v.inLeadingFrames || !f.isLeading {
-		v.admitted = stampedFrame{times, v.params, f.key, lacksStart, f.key && v.lacksKeyframes && !f.isIntra}
+		v.admitted = stampedFrame{times, v.params, f.key, lacksStart, f.key && v.keys.isPromoted && !f.isIntra}
 	}
 	return done
 }
@@ -179,7 +177,7 @@ func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 // isDecodable reports whether the current frame, its parameter sets and the frames that it refers to have arrived.
 func (v *VideoDepacketizer) isDecodable() bool {
 	f := &v.current
-	v.promoteRecoveryPoint(v.currentTS)
+	v.keys.classify(&f.partialFrame, v.currentTS, v.Rate)
 	hasNewSets := f.key && (v.params == nil || !slices.EqualFunc(v.params.Sets, f.sets, slices.Equal[[]byte]))
 	if isNext := v.rhythm.observe(v.currentTS); f.afterLoss {
 		v.needsKeyframe = v.needsKeyframe || !isNext
@@ -199,23 +197,7 @@ func (v *VideoDepacketizer) isDecodable() bool {
 	if f.key {
 		v.hasBadSets = hasNewSets && !v.updateParams()
 	}
-	return v.params != nil && (f.key || v.On && (!v.needsKeyframe || v.lacksKeyframes && f.isIntra))
-}
-
-// keyframeTimeout is how many seconds must pass without a keyframe before recovery points are used instead. Most
-// players can start at either, but Chromium only at a keyframe, so keyframes are preferred. x264's intra refresh takes
-// 250 frames.
-const keyframeTimeout = 8
-
-// promoteRecoveryPoint marks a recovery point as a keyframe if the stream has no real keyframes.
-func (v *VideoDepacketizer) promoteRecoveryPoint(ts uint32) {
-	switch {
-	case v.current.key || !v.hasLastKeyTS:
-		v.lastKeyTS, v.hasLastKeyTS, v.lacksKeyframes = ts, true, false
-	case int(int32(ts-v.lastKeyTS)) > keyframeTimeout*v.Rate:
-		v.lacksKeyframes = true
-	}
-	v.current.key = v.current.key || v.lacksKeyframes && v.current.recoveryPoint
+	return v.params != nil && (f.key || v.On && !v.needsKeyframe)
 }
 
 // updateParams parses the current parameter sets. If they are invalid, the previous ones stay in use.
