@@ -13,7 +13,6 @@ import (
 // PES packets that never end, in more streams than the demuxer accepts, take bounded memory.
 func TestPESReassemblyIsBounded(t *testing.T) {
 	d := NewDemuxer(&cliptest.DemuxSink{})
-	d.onPES = func(*demuxTrack, []byte, int64, bool) {}
 	pat, pmt := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}
 	body := []byte{0xe1, 0, 0xf0, 0}
 	for i := range uint16(maxTracks + 1) {
@@ -23,12 +22,12 @@ func TestPESReassemblyIsBounded(t *testing.T) {
 	if len(d.tracks) != maxTracks {
 		t.Fatalf("%d tracks, want %d", len(d.tracks), maxTracks)
 	}
-	for i, limit := range []int{maxVideoPES, maxOtherPES} {
+	for i, limit := range []int{maxVideoFrame, maxOtherFrame} {
 		w := pidWriter{pid: firstPID + uint16(i)}
-		proxytest.Must(t,
-			d.Demux(w.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), make([]byte, limit+1<<20),
-				adaptationFlags{})))
-		if n := len(d.tracks[i].pes); n < limit || n > limit+packetSize {
+		d.probed = -2 * limit
+		frame := append([]byte{0, 0, 1, 0x65, 0x88}, make([]byte, limit+1<<20)...)
+		proxytest.Must(t, d.Demux(w.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), frame, adaptationFlags{})))
+		if n := cap(d.tracks[i].video.buf); n < limit || n > limit*3/2 {
 			t.Errorf("track %d buffers %d bytes, want %d", i, n, limit)
 		}
 	}
@@ -42,7 +41,7 @@ func TestProbingIsBounded(t *testing.T) {
 	body := appendPMTEntry(appendPMTEntry([]byte{0xe1, 0, 0xf0, 0}, firstPID, streamType{0x1b, nil}), firstPID+1,
 		streamType{0x0f, nil})
 	proxytest.Must(t, d.Demux(pmt.appendSection(pat.appendSection(nil, 0, 1, []byte{0, 1, 0xf0, 0}), 2, 1, body)))
-	frame := append([]byte{0, 0, 1}, bytes.Repeat([]byte{0x41}, 64<<10)...)
+	frame := append([]byte{0, 0, 1, 0x41, 0x9a}, bytes.Repeat([]byte{0x41}, 64<<10)...)
 	for range probeSize/len(frame) + 1 {
 		proxytest.Must(t, d.Demux(video.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), frame, adaptationFlags{})))
 	}

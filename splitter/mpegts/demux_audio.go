@@ -11,8 +11,8 @@ import (
 
 // The formats that the demuxer supports.
 var (
-	h264Format      = &streamFormat{media: "video", rtpmap: "H264/90000", packetize: packetizeVideo, codec: rtp.H264}
-	h265Format      = &streamFormat{media: "video", rtpmap: "H265/90000", packetize: packetizeVideo, codec: rtp.H265}
+	h264Format      = &streamFormat{media: "video", rtpmap: "H264/90000", codec: rtp.H264}
+	h265Format      = &streamFormat{media: "video", rtpmap: "H265/90000", codec: rtp.H265}
 	adtsFormat      = newAudioFormat(frames.AAC, adtsFraming)
 	latmFormat      = newAudioFormat(frames.AAC, latmFraming)
 	mpegAudioFormat = newAudioFormat(frames.MPEG, mpegFraming)
@@ -23,7 +23,7 @@ var (
 )
 
 func newAudioFormat(c frames.AudioCodec, f *audioFraming) *streamFormat {
-	return &streamFormat{media: "audio", packetize: packetizeAudio, audioCodec: c, framing: f}
+	return &streamFormat{media: "audio", audioCodec: c, framing: f}
 }
 
 // isOptional reports whether a stream may come and go without a restart of the outputs, since browser and radio outputs
@@ -89,7 +89,7 @@ func (t *demuxTrack) parseAudio(data []byte, at int64, hasPTS bool, put func(fra
 		}
 		off += size
 	}
-	if t.partialFrame = append(b[:0], b[off:]...); t.truncated || len(t.partialFrame) > maxPayload {
+	if t.partialFrame = append(b[:0], b[off:]...); len(t.partialFrame) > maxPayload {
 		t.partialFrame = t.partialFrame[:0]
 	}
 }
@@ -142,7 +142,7 @@ func (a *demuxAudio) fit(frame []byte) []byte {
 // checkAudioFormat fails if the audio track in use has not fitted its SDP for about half a second. A few such frames
 // may only be damaged.
 func (d *Demuxer) checkAudioFormat(t *demuxTrack) error {
-	if t.audio.mismatches > 25 && d.onPES == nil && t == d.tracks[slices.IndexFunc(d.tracks, t.hasSameCodec)] {
+	if t.audio.mismatches > 25 && d.collector == nil && t == d.tracks[slices.IndexFunc(d.tracks, t.hasSameCodec)] {
 		return ErrTracksChanged
 	}
 	return nil

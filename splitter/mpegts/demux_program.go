@@ -9,7 +9,8 @@ import (
 // unsupportedStreams names the common stream types that the demuxer skips (ISO/IEC 13818-1 table 2-34, ATSC A/52).
 var unsupportedStreams = map[byte]struct{ media, codec string }{
 	0x01: {"video", "MPEG-1"}, 0x02: {"video", "MPEG-2"}, 0x10: {"video", "MPEG-4"}, 0x33: {"video", "H.266"},
-	0xea: {"video", "VC-1"},
+	0xea: {"video", "VC-1"}, 0x42: {"video", "AVS"}, 0xd1: {"video", "Dirac"}, 0x21: {"video", "JPEG 2000"},
+	0xdb: {"video", "encrypted H.264"},
 }
 
 // Program describes the video and audio streams of the selected program's PMT, for messages about them. Only Type and

@@ -1,11 +1,10 @@
 package mpegts
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"strings"
+	"time"
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
@@ -22,17 +21,14 @@ type demuxTrack struct {
 	fmtp   string
 	rate   int64 // RTP clock rate
 
-	hasContinuity bool
-	continuity    byte // counter of the last TS packet
-	open          bool // a PES packet is being reassembled
-	truncated     bool // part of that PES packet is missing
-	pes           []byte
-	maxPES        int    // bound of pes, in bytes
-	partialFrame  []byte // an audio frame that continues in the next PES packet
+	pes          pesReader
+	video        *frameSplitter // nil for audio
+	partialFrame []byte         // an audio frame that continues in the next PES packet
 
-	hasFrames   bool  // a frame has been emitted
-	pts         int64 // of the next frame, in ticks of rate
-	dtsOffset   int64 // PTS minus DTS, at 90 kHz
+	hasFrames   bool          // a frame has been emitted
+	pts         int64         // of the next frame, in ticks of rate
+	firstDTS    time.Duration // of the first frame
+	dtsOffset   int64         // PTS minus DTS, at 90 kHz
 	hasPTS      bool
 	lastPTS     int64 // of the last PES packet, at 90 kHz
 	outliers    int   // consecutive PES packets with an outlying PTS
@@ -45,9 +41,8 @@ type demuxTrack struct {
 
 // A streamFormat describes how one type of elementary stream is converted to RTP.
 type streamFormat struct {
-	media      string // "video" or "audio"
-	rtpmap     string // "" if it depends on the first frame
-	packetize  func(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func(*demuxTrack, []byte))
+	media      string            // "video" or "audio"
+	rtpmap     string            // "" if it depends on the first frame
 	codec      rtp.Codec         // for video
 	audioCodec frames.AudioCodec // for audio
 	framing    *audioFraming     // for audio, until the content shows another
@@ -73,6 +68,9 @@ func (d *Demuxer) newTrack(e *pmtEntry, number int) *demuxTrack {
 	}
 	t := d.newCodecTrack(v, number)
 	t.pid, t.audio.opus = e.pid, e.opusMapping()
+	if v.media == "video" {
+		t.video = &frameSplitter{codec: v.codec, maxSize: maxOtherFrame, emit: func(f *videoFrame) { d.emitVideo(t, f) }}
+	}
 	return t
 }
 
@@ -118,40 +116,30 @@ func describe(tracks []*demuxTrack) (*sdp.Session, error) {
 // maxPayload is the default RTP payload size. It can exceed the MTU because the packets stay in this process.
 const maxPayload = 60000
 
-// packetizeVideo emits the NAL units of an Annex B PES payload as RTP packets.
-func packetizeVideo(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func(*demuxTrack, []byte)) {
-	if hasPTS {
-		t.pts, t.hasPTS = at, true
-	}
-	if !t.hasPTS {
+// emitVideo passes a video frame on as RTP packets.
+func (d *Demuxer) emitVideo(t *demuxTrack, f *videoFrame) {
+	if f.isSkipped {
+		t.hasFrames = true // the track is not empty, however long the next keyframe takes
 		return
 	}
-	unit, data := codec.CutAnnexB(data, t.truncated)
-	for unit != nil {
-		var after []byte
-		after, data = codec.CutAnnexB(data, t.truncated)
-		t.packetizer.WriteNAL(t.format.codec, unit, uint32(t.pts), after == nil, func(pkt []byte) { emit(t, pkt) })
-		unit = after
+	at, ok := d.unwrapPTS(t, f.times.pts)
+	if next := codec.UnwrapPTS(f.next.pts, d.lastPTS); !ok && f.next.hasPTS {
+		if d.isPlausible(t, next) { // only this PTS is damaged, and later frames need the frame
+			at, ok = t.pts+max(1, t.video.clock.step/2), t.hasPTS
+		} else if step := ptsDiff(next, f.times.pts); max(step, -step) < maxPTSJump {
+			at, ok = d.unwrapPTS(t, f.times.pts) // a discontinuity, and this is probably its keyframe
+		}
 	}
-}
-
-var startCode = []byte{0, 0, 1}
-
-// parsePES returns the PTS and payload of a PES packet (§2.4.3.6). data is nil if the header is invalid.
-func parsePES(b []byte) (at int64, hasPTS bool, data []byte) {
-	if len(b) < 9 || !bytes.HasPrefix(b, startCode) || b[6]>>6 != 2 || len(b) < 9+int(b[8]) {
-		return 0, false, nil
+	if !ok {
+		t.video.recovery.needsKey = true
+		return
 	}
-	if b[7]&0x80 != 0 && b[8] >= 5 {
-		at, hasPTS = readTimestamp(b[9:]), true
+	t.pts, t.hasPTS, t.dtsOffset = at, true, ptsDiff(f.times.pts, f.times.dts)
+	if d.collector != nil {
+		d.collector.addVideo(t, f)
+		return
 	}
-	return at, hasPTS, b[9+int(b[8]):]
-}
-
-// declaredLength returns the total length of the current PES packet from its header, or 0 if it is unspecified.
-func (t *demuxTrack) declaredLength() int {
-	if !t.open || len(t.pes) < 6 || t.pes[4]|t.pes[5] == 0 {
-		return 0
+	for i, unit := range f.units {
+		t.packetizer.WriteNAL(t.format.codec, unit, uint32(at), i == len(f.units)-1, func(pkt []byte) { d.emit(t, pkt) })
 	}
-	return 6 + int(binary.BigEndian.Uint16(t.pes[4:]))
 }

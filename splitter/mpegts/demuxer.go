@@ -46,6 +46,10 @@ type Demuxer struct {
 	// Most is the largest RTP payload in bytes. Set it before the first input. The default, 60000, suits only consumers
 	// in this process.
 	Most int
+	// EmptyTrackTimeout, if positive, is how much of the stream may pass without a packet of a track in the PMT before
+	// the demuxer begins without it. The default is 2 s. If the main audio or video track appears after all, Demux then
+	// returns ErrTracksChanged.
+	EmptyTrackTimeout time.Duration
 
 	sink    Sink
 	now     FrameTime
@@ -56,8 +60,10 @@ type Demuxer struct {
 	probed  int              // bytes read while probing
 	held    []bufferedPacket // output held back while probing
 
-	// onPES, if set, receives the PES payloads, and the sink gets no packets. Read uses it.
-	onPES func(t *demuxTrack, unit []byte, at int64, hasPTS bool)
+	hasLateTrack bool // see EmptyTrackTimeout
+
+	// collector, if set, receives the frames instead of the sink. Read uses it.
+	collector *frameCollector
 	// near, if positive, is a time in 90 kHz ticks. The first 33-bit PTS is unwrapped to the value closest to it.
 	near int64
 
@@ -67,7 +73,7 @@ type Demuxer struct {
 }
 
 type bufferedPacket struct {
-	track int
+	track *demuxTrack
 	data  []byte
 	at    FrameTime
 }
@@ -80,7 +86,7 @@ func (d *Demuxer) Now() FrameTime { return d.now }
 
 // Demux consumes whole 188-byte packets. After an error, the demuxer must not be used again.
 func (d *Demuxer) Demux(b []byte) error {
-	if d.session == nil && d.onPES == nil {
+	if d.session == nil && d.collector == nil {
 		if d.probed += len(b); d.probed > probeSize {
 			return d.finishProbing()
 		}
@@ -102,21 +108,24 @@ func (d *Demuxer) Demux(b []byte) error {
 	return nil
 }
 
-// demuxPacket handles one TS packet. It ignores packets that are flagged as errored, are scrambled, or have no payload.
+// demuxPacket handles one TS packet. It ignores packets that are flagged as errored, are scrambled or are malformed.
 func (d *Demuxer) demuxPacket(p []byte) error {
-	if p[1]&0x80 != 0 || p[3]&0xc0 != 0 || p[3]&0x10 == 0 {
+	if p[1]&0x80 != 0 || p[3]&0xc0 != 0 || p[3]&0x20 != 0 && p[4] >= payloadSize {
 		return nil
 	}
-	pid, begins, data := uint16(p[1]&0x1f)<<8|uint16(p[2]), p[1]&0x40 != 0, p[headerSize:]
-	if p[3]&0x20 != 0 {
-		if int(data[0]) >= len(data) {
-			return nil
-		}
-		data = data[1+data[0]:]
+	if d.session == nil && startsUnit(p) && d.psi.correctVideoType(p) {
+		d.selectTracks() //nolint:errcheck // cannot fail while probing
 	}
-	if t := d.byPID[pid]; t != nil {
-		d.addPayload(t, p[3]&15, begins, data)
+	if t := d.byPID[pidOf(p)]; t != nil {
+		if d.addPacket(t, p); d.hasLateTrack {
+			return ErrTracksChanged
+		}
 		return d.checkAudioFormat(t)
+	}
+	if pidOf(p) == patPID {
+		for _, t := range d.tracks {
+			t.pes.counter.mayRestart = p[3]&15 <= 1
+		}
 	}
 	if d.psi.consume(p) {
 		return d.selectTracks()
@@ -130,22 +139,36 @@ func (d *Demuxer) selectTracks() error {
 	if chosen == nil {
 		return nil
 	}
-	tracks, by := []*demuxTrack(nil), map[uint16]*demuxTrack{}
-	hasVideo := false
+	var tracks []*demuxTrack
 	for _, e := range withMainAudio(chosen) {
 		if t := d.newTrack(&e, len(tracks)); t != nil && len(tracks) < maxTracks {
-			if t.maxPES = maxOtherPES; e.isVideo() && !hasVideo {
-				t.maxPES, hasVideo = maxVideoPES, true
-			}
-			tracks, by[e.pid] = append(tracks, t), t
+			tracks = append(tracks, t)
 		}
 	}
-	if d.tracks == nil || d.onPES != nil {
-		d.finishAll()
-		d.tracks, d.byPID = tracks, by
-		return nil
+	if d.session != nil {
+		return d.remapTracks(tracks)
 	}
-	return d.remapTracks(tracks)
+	d.replaceTracks(tracks)
+	return nil
+}
+
+// replaceTracks applies a PMT before the tracks have been announced. Those that stay keep their state.
+func (d *Demuxer) replaceTracks(tracks []*demuxTrack) {
+	for _, old := range d.tracks {
+		if i := slices.IndexFunc(tracks, old.isSameStream); i >= 0 {
+			tracks[i], old.index = old, i
+		} else if d.collector != nil {
+			d.flushTrack(old)
+		}
+	}
+	d.tracks, d.byPID = tracks, map[uint16]*demuxTrack{}
+	d.held = slices.DeleteFunc(d.held, func(h bufferedPacket) bool { return !slices.Contains(tracks, h.track) })
+	for _, t := range tracks {
+		d.byPID[t.pid] = t
+	}
+	if i := slices.IndexFunc(tracks, func(t *demuxTrack) bool { return t.video != nil }); i >= 0 {
+		tracks[i].video.maxSize = maxVideoFrame
+	}
 }
 
 // remapTracks applies a changed PMT. Each track continues on its PID, or else on a new PID with the same codec. Extra
@@ -171,83 +194,57 @@ func (d *Demuxer) remapTracks(now []*demuxTrack) error {
 	return nil
 }
 
-// finishAll ends the current PES packet of every track.
-func (d *Demuxer) finishAll() {
+// flushAll emits the frames that every track still buffers.
+func (d *Demuxer) flushAll() {
 	for _, t := range d.tracks {
-		d.finishPES(t)
+		d.flushTrack(t)
 	}
 }
 
-// addPayload appends a TS payload to a track's PES packet. A continuity counter gap truncates the PES packet.
-func (d *Demuxer) addPayload(t *demuxTrack, count byte, begins bool, data []byte) {
-	if t.hasContinuity && count == t.continuity && !begins {
-		return // a duplicate packet
-	}
-	whole := !t.hasContinuity || count == (t.continuity+1)&15
-	t.hasContinuity, t.continuity = true, count
-	if !whole {
-		t.truncated = true
-	}
-	if begins {
-		d.finishPES(t)
-		t.pes, t.open, t.truncated = append(t.pes[:0], data...), true, false
-	} else if t.open && !t.truncated {
-		t.pes = append(t.pes, data...)
-		t.truncated = len(t.pes) >= t.maxPES
-	}
-	if n := t.declaredLength(); n > 0 && len(t.pes) >= n {
-		t.pes = t.pes[:n]
-		d.finishPES(t)
+func (d *Demuxer) flushTrack(t *demuxTrack) {
+	if t.video != nil {
+		t.video.flush()
+	} else {
+		d.flushAudio(t)
 	}
 }
 
-// Bounds of PES reassembly. A longer PES packet is truncated, as if its end were lost.
+// Bounds of frame reassembly. A larger frame counts as lost.
 const (
-	maxTracks   = 32       // further streams of a PMT are ignored
-	maxVideoPES = 16 << 20 // bytes, for the first video track; 8K keyframes are smaller
-	maxOtherPES = 2 << 20  // bytes, for every other track
+	maxTracks     = 32       // further streams of a PMT are ignored
+	maxVideoFrame = 16 << 20 // bytes, for the first video track; 8K keyframes are smaller
+	maxOtherFrame = 2 << 20  // bytes, for every other video track
 )
 
-// finishPES parses a track's current PES packet and emits its frames.
-func (d *Demuxer) finishPES(t *demuxTrack) {
-	if !t.open {
-		return
-	}
-	t.open = false
-	at, hasPTS, data := parsePES(t.pes)
-	if data == nil {
-		return
-	}
-	if hasPTS {
-		if at, hasPTS = d.unwrapPTS(t, at); !hasPTS {
-			return
-		}
-		t.dtsOffset = t.ptsOffset()
-	}
-	if d.onPES != nil {
-		d.onPES(t, data, at, hasPTS)
-		return
-	}
-	t.format.packetize(t, data, at, hasPTS, d.emit)
+// isPlausible reports whether an unwrapped PTS continues its track, and is near those of the others.
+func (d *Demuxer) isPlausible(t *demuxTrack, at int64) bool {
+	off := at - d.lastPTS
+	return off < maxPTSJump && off > -maxPTSJump && (!t.hasPTS || at-t.lastPTS > -maxPTSRegression)
+}
+
+// clockTrack returns the track whose discontinuities start an epoch: the first video track that has frames, or else the
+// first track.
+func (d *Demuxer) clockTrack() *demuxTrack {
+	return d.tracks[max(0, slices.IndexFunc(d.tracks, func(t *demuxTrack) bool { return t.video != nil && t.hasFrames }))]
 }
 
 // unwrapPTS extends a 33-bit PTS to 64 bits. It rejects a PTS that is far from the others, as damaged or left over from
-// before a discontinuity. Two consistent outliers in a row on the first track, or 100 on another, are a discontinuity
+// before a discontinuity. Two consistent outliers in a row on the clockTrack, or 100 on another, are a discontinuity
 // and start a new epoch.
 func (d *Demuxer) unwrapPTS(t *demuxTrack, at int64) (when int64, ok bool) {
 	if !d.hasClock {
 		if d.near > 0 {
 			at = codec.UnwrapPTS(at, d.near)
 		}
-		d.hasClock, d.lastPTS, d.firstPTS = true, at, at
+		d.hasClock, d.lastPTS, d.firstPTS, t.lastPTS = true, at, at, at
 		return at, true
 	}
 	at = codec.UnwrapPTS(at, d.lastPTS)
-	if d.onPES != nil {
+	if d.collector != nil {
 		d.lastPTS = at
 		return at, true
 	}
-	if off := at - d.lastPTS; off < maxPTSJump && off > -maxPTSJump && (!t.hasPTS || at-t.lastPTS > -maxPTSRegression) {
+	if d.isPlausible(t, at) {
 		t.outliers, t.lastPTS, d.lastPTS = 0, at, max(d.lastPTS, at)
 		return at, true
 	}
@@ -256,7 +253,7 @@ func (d *Demuxer) unwrapPTS(t *demuxTrack, at int64) (when int64, ok bool) {
 	}
 	t.outliers, t.lastOutlier = t.outliers+1, at
 	enough := 100
-	if t == d.tracks[0] {
+	if t == d.clockTrack() {
 		enough = 2
 	}
 	if t.outliers < enough {
@@ -273,30 +270,37 @@ func (d *Demuxer) unwrapPTS(t *demuxTrack, at int64) (when int64, ok bool) {
 // emit passes an RTP packet to the sink. While the demuxer still waits for the first frame of each track, it queues the
 // packet instead.
 func (d *Demuxer) emit(t *demuxTrack, pkt []byte) {
-	t.hasFrames = true
+	if !t.hasFrames || t.firstDTS == 0 {
+		t.hasFrames, t.firstDTS = true, t.frameTime().Decoded
+	}
 	if d.session != nil {
-		d.deliver(t.index, pkt, t.frameTime())
+		d.deliver(t, pkt, t.frameTime())
 		return
 	}
-	d.held = append(d.held, bufferedPacket{t.index, bytes.Clone(pkt), t.frameTime()})
+	d.held = append(d.held, bufferedPacket{t, bytes.Clone(pkt), t.frameTime()})
+	awaitsEmpty := d.EmptyTrackTimeout <= 0 || t.frameTime().Decoded-t.firstDTS < d.EmptyTrackTimeout
 	if d.lastPTS-d.firstPTS > probeTimeout || !slices.ContainsFunc(d.tracks, func(t *demuxTrack) bool {
-		return !t.hasFrames
+		return !t.hasFrames && (awaitsEmpty || t.pes.counter.payload != nil)
 	}) {
 		d.finishProbing() //nolint:errcheck // cannot fail, since t has frames
 	}
 }
 
 // deliver passes an RTP packet to the sink, unless its track had sent no frame by the time the SDP was built.
-func (d *Demuxer) deliver(track int, pkt []byte, at FrameTime) {
-	if d.session.Media[track].IsPlayable() {
+func (d *Demuxer) deliver(t *demuxTrack, pkt []byte, at FrameTime) {
+	if d.session.Media[t.index].IsPlayable() {
 		d.now = at
-		d.sink.Packet(track, pkt)
+		d.sink.Packet(t.index, pkt)
+	} else if d.EmptyTrackTimeout > 0 && !d.hasLateTrack {
+		d.hasLateTrack = !slices.ContainsFunc(d.session.Media[:t.index], func(m sdp.Media) bool {
+			return m.Type == t.format.media && m.IsPlayable()
+		})
 	}
 }
 
-// Flush ends all pending PES packets and ends probing. Tracks without a frame so far are marked as missing.
+// Flush emits the buffered frames and ends probing. Tracks without a frame so far are marked as missing.
 func (d *Demuxer) Flush() error {
-	d.finishAll()
+	d.flushAll()
 	if d.session == nil {
 		return d.finishProbing()
 	}

@@ -14,7 +14,6 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
 )
 
@@ -316,13 +315,4 @@ func FuzzRead(f *testing.F) {
 			}
 		}
 	})
-}
-
-// An empty NAL unit is skipped, and the rest of its frame is kept.
-func TestEmptyNALIsSkipped(t *testing.T) {
-	var f Frame
-	f.add(rtp.H264, []byte{0, 0, 1, 0, 0, 0, 1, 0x65, 1, 2}, false)
-	if !f.Key || string(f.Data) != "\x00\x00\x00\x03\x65\x01\x02" {
-		t.Errorf("the frame has %x, a keyframe: %v", f.Data, f.Key)
-	}
 }

@@ -13,7 +13,7 @@ func (d *Demuxer) DemuxPackedAudio(b []byte, near int64) error {
 	}
 	t := d.tracks[0]
 	if at, ok := d.unwrapPTS(t, at); ok {
-		t.format.packetize(t, b, at, true, d.emit)
+		packetizeAudio(t, b, at, true, d.emit)
 	}
 	return d.checkAudioFormat(t)
 }

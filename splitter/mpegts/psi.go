@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"maps"
 	"slices"
 )
 
@@ -227,6 +228,48 @@ func (t *psiParser) find(pieces ...[]byte) (packets []byte) {
 		return nil
 	}
 	return packets
+}
+
+// guess makes up a program for a stored stream without a PMT, from the PES packets that it has.
+func (t *psiParser) guess(pieces ...[]byte) {
+	all := map[uint16]pmtEntry{}
+	for _, ts := range pieces {
+		for ; len(ts) >= packetSize; ts = ts[packetSize:] {
+			p := ts[:packetSize]
+			if pes := payloadOf(p); !startsUnit(p) || p[3]&0xc0 != 0 || len(pes) < 4 || !bytes.HasPrefix(pes, startCode) {
+				continue
+			} else if kind := sniffVideo(p); kind != 0 {
+				all[pidOf(p)] = pmtEntry{pid: pidOf(p), streamType: kind}
+			} else if pes[3]>>5 == 6 { // an audio stream_id
+				all[pidOf(p)] = pmtEntry{pid: pidOf(p), streamType: unlabeledStreamType}
+			}
+		}
+	}
+	byPID := func(a, b pmtEntry) int { return cmp.Compare(a.pid, b.pid) }
+	t.programs = []*program{{streams: slices.SortedFunc(maps.Values(all), byPID)}}
+}
+
+// correctVideoType reports whether a TS packet starts H.264 or H.265 video in a stream that the PMT lists as something
+// else. It then corrects the stream's type.
+func (t *psiParser) correctVideoType(p []byte) (changed bool) {
+	found := pmtEntry{pid: pidOf(p), streamType: sniffVideo(p)}
+	if found.streamType == 0 {
+		return false
+	}
+	for _, x := range t.programs {
+		for i, e := range x.streams {
+			if e.pid == found.pid && e.format() != found.format() && !e.isUndecodable() {
+				x.streams[i].streamType, changed = found.streamType, true
+			}
+		}
+	}
+	return changed
+}
+
+// isUndecodable reports whether the stream extends another video stream, as SVC and MVC do, or is encrypted with
+// SAMPLE-AES. Either looks like plain video, but cannot be decoded as such.
+func (e pmtEntry) isUndecodable() bool {
+	return e.streamType >= 0x1f && e.streamType <= 0x2b && e.streamType != 0x24 || e.streamType == 0xdb
 }
 
 // format returns the stream's format from its stream_type, or from its descriptors if it is private data. It returns

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 )
 
 // section returns a PSI section with its CRC.
@@ -121,4 +122,18 @@ func TestProgramOnSharedPID(t *testing.T) {
 		len(got) != 1 || got[0].pid != 0x100 {
 		t.Errorf("%d packets pass, with the streams %v", len(passes)/packetSize, got)
 	}
+}
+
+// Audio whose listed video has no packets does not wait for a keyframe.
+func TestGateOpensWithoutVideoPackets(t *testing.T) {
+	f := func(video []testFrame, want bool) {
+		t.Helper()
+		var e KeyframeGate
+		e.Filter(tidyStream(video, testAudio()), time.Unix(1, 0)) //nolint:errcheck // no program is selected
+		if out, _ := e.Filter(nil, time.Unix(2, 1)); len(out) > 0 != want {
+			t.Errorf("with %d video frames, %d bytes of PSI pass", len(video), len(out))
+		}
+	}
+	f(nil, true)
+	f(testVideo{}.frames()[1:5], false)
 }

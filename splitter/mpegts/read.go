@@ -3,6 +3,7 @@ package mpegts
 import (
 	"iter"
 	"slices"
+	"strings"
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
@@ -25,32 +26,35 @@ type Frame struct {
 	Key            bool // a player can start here
 }
 
-// Read demultiplexes consecutive pieces of a stored transport stream, which must include its PAT and PMT. It returns
-// the first track of each codec in the first program with video, video tracks first, and skips damaged data. If near is
+// Read demultiplexes consecutive pieces of a stored transport stream. It returns the first track of each codec in the
+// first program with video, video tracks first, and skips damaged frames and those that refer to them. If near is
 // positive, timestamps are unwrapped to be closest to it, in 90 kHz ticks. From a change of the AAC configuration on,
 // frames keep their ADTS header.
 func Read(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
-	r := frameCollector{streams: map[*streamFormat]*ElementaryStream{}}
-	r.near, r.onPES = near, r.consume
-	r.psi.find(pieces...) // in advance, because frames may precede the PMT
-	r.selectTracks()      //nolint:errcheck // cannot fail before there are tracks
+	r := frameCollector{streams: map[*streamFormat]*collectedStream{}}
+	r.near, r.collector = near, &r
+	if r.psi.find(pieces...) == nil { // in advance, because frames may precede the PMT
+		r.psi.guess(pieces...)
+	}
+	r.selectTracks() //nolint:errcheck // cannot fail before there are tracks
 	for _, ts := range pieces {
 		if err := r.Demux(ts); err != nil {
 			return nil, err
 		}
 	}
-	r.finishAll()
+	r.flushAll()
 	var all []ElementaryStream
 	for _, media := range []string{"video", "audio"} {
 		for _, t := range r.tracks {
-			if s := r.streams[t.format]; s != nil && len(s.Frames) > 0 && t.format.media == media && s.describe(t) {
-				all = append(all, *s)
+			if s := r.streams[t.format]; s != nil && len(s.Frames) > 0 && t.format.media == media &&
+				s.describe(s.track) {
+				all = append(all, s.ElementaryStream)
 				delete(r.streams, t.format)
 			}
 		}
 	}
 	if len(all) == 0 {
-		return nil, ErrNoSupportedTracks
+		return nil, r.explainNoTracks()
 	}
 	return all, nil
 }
@@ -65,7 +69,13 @@ func PSIPackets(ts []byte) (packets []byte) {
 // A frameCollector collects the frames that a Demuxer finds, for Read.
 type frameCollector struct {
 	Demuxer
-	streams map[*streamFormat]*ElementaryStream
+	streams map[*streamFormat]*collectedStream
+}
+
+// A collectedStream holds the frames of one codec, and the track that they come from.
+type collectedStream struct {
+	ElementaryStream
+	track *demuxTrack
 }
 
 // describe sets the stream's rate and audio configuration from its track, and reports whether the stream is usable.
@@ -81,88 +91,68 @@ func (s *ElementaryStream) describe(t *demuxTrack) bool {
 	return s.Sound != nil
 }
 
-func (r *frameCollector) consume(t *demuxTrack, unit []byte, at int64, hasPTS bool) {
-	first := slices.IndexFunc(r.tracks, t.hasSameCodec)
-	if r.tracks[first] != t {
-		return // another language
-	}
+// stream returns the stream that collects a track's frames. It returns nil if an earlier track with the same codec has
+// frames, such as another language.
+func (r *frameCollector) stream(t *demuxTrack) *ElementaryStream {
 	s := r.streams[t.format]
-	if s == nil {
-		s = &ElementaryStream{Codec: t.format.codec}
+	switch {
+	case s != nil && (s.track == t || !slices.Contains(r.tracks, s.track)): // a new PMT may move it
+		s.track = t
+	case s == nil || t.index < s.track.index:
+		s = &collectedStream{ElementaryStream{Codec: t.format.codec}, t}
 		r.streams[t.format] = s
+	default:
+		return nil
 	}
-	if t.format.media == "video" {
-		s.addVideo(t, unit, at, hasPTS)
+	return &s.ElementaryStream
+}
+
+func (r *frameCollector) addAudio(t *demuxTrack, data []byte, h pesHeader) {
+	if s := r.stream(t); s != nil {
+		s.addAudio(t, data, h.pts, h.hasPTS)
+	}
+}
+
+// addVideo adds a video frame, without its delimiters and filler data.
+func (r *frameCollector) addVideo(t *demuxTrack, f *videoFrame) {
+	s, size := r.stream(t), 0
+	if s == nil {
 		return
 	}
-	s.addAudio(t, unit, at, hasPTS)
+	for _, unit := range f.units {
+		size += 4 + len(unit)
+	}
+	data := make([]byte, 0, size)
+	for _, unit := range f.units {
+		if !codec.IsDelimiter(s.Codec, unit) && !codec.IsFiller(s.Codec, unit) {
+			data = codec.AppendNAL(data, unit)
+		}
+	}
+	s.Frames = append(s.Frames, Frame{Data: data, Decoded: t.pts - t.dtsOffset, Shown: t.pts, Key: f.isKey})
 }
 
-// defaultFrameTicks is the assumed duration of a video frame without a PTS, in 90 kHz ticks.
-const defaultFrameTicks = 90000 / 25
+// An unsupportedCodecsError is an ErrNoSupportedTracks that names the tracks, such as "MPEG-2 video".
+type unsupportedCodecsError []string
 
-// addVideo adds a video PES payload. With a PTS or an access unit delimiter it starts a new frame; otherwise it
-// continues the previous one.
-func (s *ElementaryStream) addVideo(t *demuxTrack, unit []byte, at int64, hasPTS bool) {
-	n := len(s.Frames)
-	f := Frame{Data: make([]byte, 0, len(unit)+32), Shown: at, Decoded: at - t.ptsOffset()}
-	if !hasPTS {
-		if n == 0 {
-			return
-		}
-		before, step := s.Frames[n-1], int64(defaultFrameTicks)
-		if n > 1 {
-			step = max(1, before.Decoded-s.Frames[n-2].Decoded)
-		}
-		f.Decoded, f.Shown = before.Decoded+step, before.Decoded+step
-	}
-	begins := f.add(t.format.codec, unit, t.truncated)
-	if !hasPTS && !begins {
-		before := &s.Frames[n-1]
-		before.Data = append(before.Data, f.Data...)
-		return
-	}
-	if len(f.Data) > 0 {
-		s.Frames = append(s.Frames, f)
-	}
+func (e unsupportedCodecsError) Error() string {
+	return "no track has a supported codec; found " + strings.Join(e, " and ")
 }
 
-// add appends the NAL units of an Annex B stream, except delimiters and filler data. It reports whether there was a
-// delimiter.
-func (f *Frame) add(c rtp.Codec, data []byte, truncated bool) (begins bool) {
-	for {
-		var unit []byte
-		if unit, data = codec.CutAnnexB(data, truncated); unit == nil {
-			return begins
-		}
-		if len(unit) < 2 {
-			continue // damaged
-		}
-		switch {
-		case codec.IsDelimiter(c, unit):
-			begins = true
-		case !codec.IsFiller(c, unit):
-			f.Key = f.Key || c.IsRandomAccess(unit)
-			f.Data = codec.AppendNAL(f.Data, unit)
-		}
-	}
-}
+func (unsupportedCodecsError) Unwrap() error { return ErrNoSupportedTracks }
 
-// ptsOffset returns PTS minus DTS of the current PES packet (§2.4.3.6), or 0 if the DTS is absent or implausible.
-func (t *demuxTrack) ptsOffset() int64 {
-	b := t.pes
-	if b[7]>>6 != 3 || b[8] < 10 {
-		return 0
+// explainNoTracks returns the error for a stream without frames.
+func (r *frameCollector) explainNoTracks() error {
+	supported, unsupported := r.Program()
+	if len(supported) > 0 || len(unsupported) == 0 {
+		return ErrNoSupportedTracks
 	}
-	if lag := (readTimestamp(b[9:]) - readTimestamp(b[14:])) << 31 >> 31; lag > 0 && lag < maxPTSJump {
-		return lag
+	var names unsupportedCodecsError
+	for _, m := range unsupported {
+		if name := m.Encoding + " " + m.Type; !slices.Contains(names, name) {
+			names = append(names, name)
+		}
 	}
-	return 0
-}
-
-// readTimestamp decodes a 33-bit PTS or DTS field.
-func readTimestamp(b []byte) int64 {
-	return int64(b[0]>>1&7)<<30 | int64(b[1])<<22 | int64(b[2]>>1)<<15 | int64(b[3])<<7 | int64(b[4]>>1)
+	return names
 }
 
 // ReadPackedAudio is like Read for HLS packed audio: AAC, AC-3 or MPEG audio after an ID3 timestamp.

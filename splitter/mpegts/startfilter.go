@@ -17,7 +17,9 @@ type KeyframeGate struct {
 
 	psi             psiParser
 	since           time.Time         // arrival of the first packet
+	pmtAt           time.Time         // arrival of the first PMT
 	open            bool              // the PSI is no longer withheld
+	hasVideo        bool              // a packet of a listed stream other than audio has arrived
 	held            map[uint16][]byte // packets of the newest PSI tables, by PID
 	heldSize        int               // bytes ever added to held
 	programPIDs     map[uint16]bool   // the PIDs of Program
@@ -29,6 +31,9 @@ type KeyframeGate struct {
 
 // keyframeTimeout is how long a KeyframeGate waits for a keyframe. Some streams never signal one.
 const keyframeTimeout = 5 * time.Second
+
+// emptyVideoTimeout replaces keyframeTimeout while the listed video has no packets, as on some radio channels.
+const emptyVideoTimeout = time.Second
 
 // maxHeld is how many bytes of PSI a KeyframeGate withholds before it opens without a keyframe.
 const maxHeld = 1 << 20
@@ -48,7 +53,11 @@ func (e *KeyframeGate) Filter(ts []byte, now time.Time) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if !e.open && now.Sub(e.since) > keyframeTimeout {
+	if e.pmtAt.IsZero() && e.psi.hasPMT() {
+		e.pmtAt = now
+	}
+	isEmpty := !e.hasVideo && !e.pmtAt.IsZero() && now.Sub(e.pmtAt) > emptyVideoTimeout
+	if !e.open && (isEmpty || now.Sub(e.since) > keyframeTimeout) {
 		e.release()
 	}
 	return e.out, nil
@@ -84,6 +93,11 @@ func (e *KeyframeGate) filterPacket(p []byte) error {
 	}
 	if isScrambled := p[3]&0x80 != 0; isScrambled && !e.open && e.hasOnlyProgram() {
 		e.release() // its keyframes cannot be found
+	}
+	if !e.open && !e.hasVideo {
+		e.hasVideo = slices.ContainsFunc(e.psi.programs, func(x *program) bool {
+			return slices.ContainsFunc(x.streams, func(s pmtEntry) bool { return s.pid == pid && !s.isAudio() })
+		})
 	}
 	if !e.open && begins && (rtp.MP2T.IsKey(p) || hasParameterSets(data)) {
 		if !e.psi.hasPMT() {
@@ -224,7 +238,7 @@ func hasParameterSets(unit []byte) bool {
 	if len(unit) < 4 || unit[3]>>4 != 0xe {
 		return false
 	}
-	_, _, data := parsePES(unit)
+	_, data := parsePES(unit)
 	for {
 		i := bytes.Index(data, startCode)
 		if i < 0 || i+3 >= len(data) {
