@@ -28,6 +28,7 @@ type tsDemux struct {
 	ready     chan struct{}   // closed when the tracks are known, or the demuxer has stopped
 	leave     func()          // removes it from the feed's fan-out
 	lastUsed  time.Time
+	restarts  int // demuxers that have failed
 
 	pending, unsupported []sdp.Media // the last result of Demuxer.Program
 }
@@ -77,9 +78,16 @@ func (f *Feed) WaitElementary(ctx context.Context) {
 	if f.tsTrack() < 0 {
 		return
 	}
+	defer f.hold()()
 	ctx, cancel := context.WithTimeout(ctx, KeyframeTimeout)
 	defer cancel()
-	wait(ctx, f.demux.start())
+	ready := f.demux.start()
+	select {
+	case <-ready:
+	default:
+		wait(ctx, ready)
+		f.extendGrace() // the viewer is about to subscribe
+	}
 }
 
 // start starts the demuxer unless it is running, and returns its ready channel.
@@ -95,11 +103,21 @@ func (a *tsDemux) start() (ready <-chan struct{}) {
 		close(a.ready)
 		return a.ready
 	}
-	a.demuxer, a.reader = mpegts.NewDemuxer(a), a.feed.Flow.NewHistoryReader()
+	a.demuxer, a.reader = a.newDemuxer(), a.feed.Flow.NewHistoryReader()
 	a.catchUp()
 	a.leave = a.feed.Flow.Join(a)
 	a.catchUp() // on what arrived before Join
 	return a.ready
+}
+
+// emptyTrackTimeouts are the values of Demuxer.EmptyTrackTimeout for a feed's first demuxers. A track must have a PTS
+// every 0.7 s (ISO 13818-1 §2.7.4). One that is sparser gets more time, and in the end no longer restarts the outputs.
+var emptyTrackTimeouts = []time.Duration{750 * time.Millisecond, 2 * time.Second, 2 * time.Second, 0}
+
+func (a *tsDemux) newDemuxer() *mpegts.Demuxer {
+	d := mpegts.NewDemuxer(a)
+	d.EmptyTrackTimeout = emptyTrackTimeouts[min(a.restarts, len(emptyTrackTimeouts)-1)]
+	return d
 }
 
 // catchUp demuxes all unread packets of the feed. After a demux error, such as a change of tracks, it continues with a
@@ -108,7 +126,11 @@ func (a *tsDemux) catchUp() {
 	for more, err := true, error(nil); more; {
 		if more, err = a.work(); err != nil {
 			a.endFlow()
-			a.demuxer, more = mpegts.NewDemuxer(a), true
+			if a.restarts++; a.restarts == 1 { // a track may only have been late, so try the history again
+				a.reader.Stop()
+				a.reader = a.feed.Flow.NewHistoryReader()
+			}
+			a.demuxer, more = a.newDemuxer(), true
 		}
 	}
 }
@@ -192,6 +214,9 @@ func (a *tsDemux) flush() (more bool, err error) {
 		idle = max(idle, KeyframeTimeout)
 	case a.flow.HasReceivers():
 		a.lastUsed = now
+	}
+	if err != nil {
+		a.restarts++
 	}
 	if err != nil || now.Sub(a.lastUsed) > idle {
 		a.stop()

@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/proxy/proxytest"
@@ -73,6 +74,21 @@ func TestDemuxUsesCurrentPMT(t *testing.T) {
 	if _, media := f.Elementary(); len(media) != 2 || !media[1].IsPlayable() || media[1].Encoding != "MPEG4-GENERIC" {
 		t.Errorf("tracks %+v, want video and AAC", media)
 	}
+}
+
+// A request that waits for the first keyframe keeps the feed alive, and then has time to subscribe.
+func TestWaitingRequestKeepsFeedAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newUpFeed(t, time.Second)
+		f.SDP = proxytest.ParseSDP(t, "v=0\r\ns=-\r\nt=0 0\r\nm=video 0 RTP/AVP 33\r\n")
+		f.demux.demuxer, f.demux.ready = f.demux.newDemuxer(), make(chan struct{})
+		time.AfterFunc(4*time.Second, func() { close(f.demux.ready) })
+		go f.WaitElementary(t.Context())
+		synctest.Wait()
+		if got, want := timeUntilIdle(f), 4*time.Second+DefaultJoinGrace; got != want {
+			t.Errorf("idle after %v, want %v", got, want)
+		}
+	})
 }
 
 func TestDemuxOfEndedFeedDoesNotBlock(t *testing.T) {

@@ -19,6 +19,7 @@ type Viewer interface {
 // A viewerSet holds the viewers of a feed, and the deadlines that keep the feed alive without them.
 type viewerSet struct {
 	members     map[Viewer]struct{}
+	waiting     int           // requests that wait for media before they subscribe
 	lingerUntil time.Time     // set when the last viewer leaves
 	graceUntil  time.Time     // set by each request for the feed, whose viewer is about to subscribe
 	changed     chan struct{} // capacity 1; wakes waitIdle
@@ -87,12 +88,25 @@ func (f *Feed) extendGrace() bool {
 	return f.state != Ended
 }
 
+// hold keeps the feed alive while a request waits for its media.
+func (f *Feed) hold() (release func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.viewers.waiting++
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.viewers.waiting--
+		f.viewers.wake()
+	}
+}
+
 // endIfIdle ends the feed without waiting for the linger time, if it has no viewers and none is about to subscribe. It
 // reports whether it ended the feed.
 func (f *Feed) endIfIdle() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.viewers.members) > 0 || time.Now().Before(f.viewers.graceUntil) {
+	if len(f.viewers.members)+f.viewers.waiting > 0 || time.Now().Before(f.viewers.graceUntil) {
 		return false
 	}
 	f.viewers.lingerUntil = time.Time{}
@@ -121,7 +135,7 @@ func (f *Feed) waitIdle(ctx context.Context) {
 func (f *Feed) idleIn() time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.viewers.members) > 0 {
+	if len(f.viewers.members)+f.viewers.waiting > 0 {
 		return time.Hour
 	}
 	d := max(time.Until(f.viewers.lingerUntil), time.Until(f.viewers.graceUntil))
