@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"os"
@@ -26,7 +27,8 @@ var videoOutputs = []string{"/live.mp4", ".ts", "/index.m3u8", "/manifest.mpd", 
 func sendH264(gop int) func(*proxytest.Camera, int) {
 	return func(c *proxytest.Camera, frame int) {
 		c.TS[0] += 9000
-		c.Send(0, time.Now(), true, map[bool]byte{true: 0x65, false: 0x41}[frame%gop == 0], 0x88, 0x84)
+		slice := map[bool][]byte{true: {0x65, 0x88, 0x84}, false: {0x41, 0x9a, 0x84}}[frame%gop == 0]
+		c.Send(0, time.Now(), true, slice...)
 	}
 }
 
@@ -169,6 +171,7 @@ func TestOutputsNameAudioWithoutConfig(t *testing.T) {
 func TestOutputsNameCodecInsideTS(t *testing.T) {
 	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
+	clip = bytes.ReplaceAll(clip, []byte{0, 0, 0, 1, 9}, []byte{0, 0, 0, 1, 0}) // delimiters would reveal H.264
 	for p := range slices.Chunk(clip, 188) {
 		if p[1]&0x1f == 0x10 && p[2] == 0 { // the PMT, whose first stream is the video
 			table := p[5:][:3+int(p[7])]
