@@ -12,7 +12,7 @@ import (
 const (
 	system    = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile "
 	formats   = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/internal/* "
-	contract  = " proxy "
+	contract  = " proxy internal/* "
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
 	modeTrees = " splitter/... cache/... passthrough/... admission/... "
@@ -37,7 +37,7 @@ type layer struct{ packages, mayImport string }
 var floorPlan = []layer{
 	{"proxy/wire", ""},
 	{system + formats, system + formats},
-	{contract, system + formats},
+	{contract, system + formats + "internal/*"},
 	{"proxy/viewer", system + formats + contract + "proxy/rtspclient"},
 	{endpoints, system + formats + contract},
 	{services, base},

@@ -8,7 +8,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Camera {{ $labels.source }} ({{ $labels.origin }}) is down"
-          description: "No edge can reach it. Run weir origins on an edge to see the reason."
+          description: "No edge gets media from it. weir_stream_state and weir streams show the reason."
       - alert: CameraRefusesPassword
         expr: max by (source, origin) (weir_passthrough_origin_password_refused) == 1
         labels: {severity: warning}

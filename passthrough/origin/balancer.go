@@ -19,7 +19,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -33,6 +32,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
+	"weir/internal/stream"
 	"weir/proxy"
 )
 
@@ -48,6 +48,7 @@ type Balancer struct {
 	groupHint rate.Sometimes // rate-limits the log hint about -udpxy
 	log       *zap.Logger
 	metrics   *metrics
+	states    *stream.Tracker
 
 	// Tests replace Dial and lookup to inject faults.
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -88,6 +89,8 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 		changed:        make(chan struct{}, 1)}
 	b.Dial = (&net.Dialer{KeepAlive: keepAlive}).DialContext
 	b.lookup = lookup
+	b.states = stream.NewTracker(log.Named("source"), b.redactSourceError)
+	reg.MustRegister(b.states)
 	for _, s := range b.table.configs {
 		b.replace(s, b.unresolved(s))
 	}
@@ -100,7 +103,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 func (b *Balancer) Always() (paths []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, path := range slices.Sorted(maps.Keys(b.table.sources)) {
+	for _, path := range b.table.sourcePaths() {
 		if b.table.sources[path].configs[0].always {
 			paths = append(paths, path)
 		}
@@ -112,7 +115,7 @@ func (b *Balancer) Always() (paths []string) {
 func (b *Balancer) Sources() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Sorted(maps.Keys(b.table.sources))
+	return slices.Clone(b.table.sourcePaths())
 }
 
 // Source reports whether path has a -source or names an allowed multicast group.

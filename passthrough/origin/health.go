@@ -119,6 +119,11 @@ func (b *Balancer) updateState(o *origin, err error, change func(now time.Time))
 		}
 		b.log.Log(level, "origin "+after, zap.String("origin", o.name), sourceField(o), reasonField(text))
 	}
+	if o.source != "" {
+		b.reportChecks(o.source)
+	} else if changed {
+		b.publishHealth(o, after, text)
+	}
 	return text
 }
 

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"go.uber.org/zap"
-
 	"weir/proxy"
 )
 
@@ -52,8 +50,7 @@ func (b *Balancer) isLoginCheckDue(o *origin) bool {
 	return o.login.isDue(time.Now())
 }
 
-// recordLoginCheck records the status with which a source responded to DESCRIBE, or 0 for no response, and logs any
-// change.
+// recordLoginCheck records the status with which a source responded to DESCRIBE, or 0 for no response.
 func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	now := sourceLoginResult{checkedAt: time.Now()}
 	if status == 401 || status == 403 || status == 404 || status == 410 {
@@ -66,18 +63,11 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	}
 	o.login = now
 	b.mu.Unlock()
-	switch fields := []zap.Field{zap.String("path", o.source), zap.String("origin", o.name)}; {
-	case now.status == was.status:
-	case now.isFailing():
-		_, cause := o.loginProblem(now)
-		b.log.Warn("source refuses the stream: "+cause, fields...)
-	default:
-		b.log.Info("source provides the stream again", fields...)
-	}
+	b.reportChecks(o.source)
 }
 
 // loginProblem describes why a source refuses its stream: a wrong path, or missing or wrong credentials. It returns two
-// texts: trouble for the admin API, where scripts may compare it, and cause for the log.
+// texts: trouble for the admin API, where scripts may compare it, and cause for the stream's state.
 func (c *originConfig) loginProblem(l sourceLoginResult) (trouble, cause string) {
 	switch {
 	case !l.isRejected():

@@ -94,8 +94,8 @@ func TestSourceRefusesPassword(t *testing.T) {
 		synctest.Wait()
 		f := func(trouble string, up, refused float64) {
 			t.Helper()
-			if s := status(b)[0]; s.Trouble != trouble || s.State != "up" {
-				t.Errorf("status is %q and %s, want %q and up", s.Trouble, s.State, trouble)
+			if s := status(b)[0]; s.Trouble != trouble || (s.State == "up") != (trouble == "") {
+				t.Errorf("status is %q and %s, want %q, and up only without trouble", s.Trouble, s.State, trouble)
 			}
 			if err := b.Ready(); (err != nil) != (trouble != "") ||
 				err != nil && !strings.Contains(err.Error(), "source /cam/7 (192.0.2.7:554) refuses the password") {
@@ -114,7 +114,7 @@ func TestSourceRefusesPassword(t *testing.T) {
 		if n := cam.asked.Load(); n > 26 { // two requests per login, the first without credentials
 			t.Errorf("it got %d requests in an hour", n)
 		}
-		const warning = "source refuses the stream: authentication failed"
+		const warning = "source failed"
 		if got := logs.FilterMessage(warning).FilterLevelExact(zap.WarnLevel).Len(); got != 1 {
 			t.Errorf("%d warnings, want 1", got)
 		}
@@ -129,7 +129,7 @@ func TestSourceRefusesPassword(t *testing.T) {
 		cam.password.Store("old")
 		time.Sleep(rejectedLoginInterval + 10*time.Second)
 		f("", 1, 0)
-		if logs.FilterMessage("source provides the stream again").Len() != 1 {
+		if logs.FilterMessage("source idle").Len() != 1 {
 			t.Error("the recovery is not logged")
 		}
 	})

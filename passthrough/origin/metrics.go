@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"weir/internal/stream"
 	"weir/passthrough/health"
 	"weir/proxy"
 )
@@ -85,7 +86,7 @@ func originDesc(name, help string) *prometheus.Desc {
 
 var (
 	originUp = originDesc("up",
-		"1 while an origin is usable or draining; 0 while it is down, ejected or refuses its stream. "+
+		"1 while an origin is usable or draining; 0 while it is down or ejected, or its source has failed. "+
 			"source is the path of a -source.")
 	originInUse    = originDesc("in_use", "Sessions and requests in progress at an origin.")
 	originRejected = originDesc("password_refused", "1 while a -source rejects the edge's credentials.")
@@ -122,7 +123,7 @@ func (c *originCollector) Collect(to chan<- prometheus.Metric) {
 }
 
 func (c *originCollector) sums() map[originLabels]*originTotals {
-	sums := map[originLabels]*originTotals{}
+	sums, active := map[originLabels]*originTotals{}, c.b.states.Active()
 	c.b.mu.Lock()
 	defer c.b.mu.Unlock()
 	for _, cfg := range c.b.table.configs {
@@ -137,6 +138,12 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 		}
 		for _, o := range c.b.table.origins[cfg] {
 			s.add(o)
+		}
+		if status := active[cfg.source]; status.State == stream.Failed {
+			s.up = 0
+			if status.Reason == stream.AuthFailed {
+				s.rejected = 1
+			}
 		}
 	}
 	return sums

@@ -28,6 +28,7 @@ func (b *Balancer) Configure(o Options) error {
 	for _, o := range left {
 		o.closeIdle()
 	}
+	b.resetStreams(left)
 	if added+removed > 0 {
 		b.log.Info("origins changed", zap.Int("added", added), zap.Int("removed", removed),
 			zap.Int("sites", len(configs)))

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/stream"
+	"weir/passthrough/health"
 	"weir/proxy"
 )
 
@@ -29,6 +31,8 @@ type OriginStatus struct {
 	Since   time.Time `json:"since,omitzero"`    // time of the last change of State; zero while idle
 	Trouble string    `json:"trouble,omitempty"` // why a reachable source refuses its stream; Worse is since when
 	Worse   time.Time `json:"trouble_since,omitzero"`
+
+	Stream stream.Status `json:"stream,omitzero"` // of a source, unless idle; if it has failed, State is down
 
 	Discovered bool     `json:"discovered,omitempty"` // reported by an agent rather than configured
 	Agent      string   `json:"agent,omitempty"`
@@ -81,6 +85,12 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	}
 	if o.login.isFailing() {
 		s.Trouble, _ = o.loginProblem(o.login)
+	}
+	if status := b.states.Status(o.source); status.State != stream.Idle {
+		s.Stream = status
+	}
+	if s.Stream.State == stream.Failed && o.health.Usable() {
+		s.State, s.Since, s.Reason = health.Down, s.Stream.Since, s.Stream.LastError
 	}
 	o.agent.fillStatus(&s, time.Now())
 	return s

@@ -1,6 +1,9 @@
 package origin
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // An originTable maps paths to pools of origins. Each configuration entry belongs to the pools of its path prefixes and
 // has one origin per resolved address. Balancer.mu guards it.
@@ -10,6 +13,7 @@ type originTable struct {
 	sources map[string]*pool            // keyed by path
 	origins map[*originConfig][]*origin // has an entry for every element of configs
 	byName  map[string]*origin          // built on demand by named; nil after any change
+	sorted  []string                    // the keys of sources; built on demand by sourcePaths
 }
 
 // newOriginTable returns a table whose entries have no origins yet.
@@ -31,6 +35,14 @@ func newOriginTable(origins, sources []*originConfig) originTable {
 
 func newSourcePool(s *originConfig) *pool {
 	return &pool{path: s.source, source: true, configs: []*originConfig{s}, rr: roundRobinState{}}
+}
+
+// sourcePaths returns the paths of the sources, sorted. The caller must not modify them.
+func (t *originTable) sourcePaths() []string {
+	if t.sorted == nil {
+		t.sorted = slices.Sorted(maps.Keys(t.sources))
+	}
+	return t.sorted
 }
 
 // all returns the origins of all entries, in order.
@@ -134,7 +146,7 @@ func (t *originTable) regroup(
 			sources[s.source].refill(t.origins)
 		}
 	}
-	t.sources, t.byName = sources, nil
+	t.sources, t.byName, t.sorted = sources, nil, nil
 	t.prune()
 	for _, p := range t.pools {
 		p.refill(t.origins)

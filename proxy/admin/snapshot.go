@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"weir/internal/stream"
 )
 
 // Size limits of the status page. Operators can use the page's search to find rows beyond the limit.
@@ -43,8 +45,9 @@ type feedStatus struct {
 	Received uint64  `json:"in_bytes"`
 	Watching int     `json:"watching"`
 
-	Problem  string   `json:"problem"`
-	Warnings []string `json:"warnings"`
+	Stream   stream.Status `json:"stream"`
+	Problem  string        `json:"problem"`
+	Warnings []string      `json:"warnings"`
 
 	Position *float64 `json:"position_s"` // playback position of a linear channel
 	Saved    int      `json:"saved"`      // upstream streams saved by sharing
@@ -68,6 +71,8 @@ type originStatus struct {
 	Problem      string    `json:"trouble"`
 	ProblemSince time.Time `json:"trouble_since"`
 	AgentState   string    `json:"word"`
+
+	Stream stream.Status `json:"stream"`
 }
 
 type nodeStatus struct {
@@ -178,6 +183,9 @@ func (snap *statusPageModel) streamRows(rates map[string]float64) (rows []status
 		if f.Origin == "" {
 			note = f.State + " for " + formatDuration(float64(int(f.Since)))
 		}
+		if f.Stream.State != "" && f.Stream.State != stream.Live {
+			note, bad = f.Stream.Label()+sinceSuffix(f.Stream.Since), bad || f.Stream.State == stream.Failed
+		}
 		rate := ""
 		if f.State == "up" && f.Received > 0 {
 			rate = formatBitRate(rates[f.name()])
@@ -196,7 +204,10 @@ func (snap *statusPageModel) streamRows(rates map[string]float64) (rows []status
 			continue
 		}
 		note, bad := "idle, from "+o.Name, o.problem() != ""
-		if bad {
+		switch {
+		case o.Stream.State == stream.Failed:
+			note = o.Stream.Label() + sinceSuffix(o.Stream.Since)
+		case bad:
 			note = o.problem()
 		}
 		rows = append(rows, newRow(o.Path, note, bad, 0, ""))

@@ -62,7 +62,7 @@ func Player(w http.ResponseWriter, r *http.Request, path string) {
 // A StreamListEntry is an entry of the stream list.
 type StreamListEntry struct {
 	Path  string // canonical path
-	State string // feed state as in the status API, such as "up"; "" if there is no feed
+	State string // such as "live" (or "up") and "failed: not found"; "" if idle
 }
 
 // Link returns the URL of the stream's player page, relative to the list.

@@ -171,5 +171,5 @@ func statusError(code int) error {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		reason = proxy.OriginDown
 	}
-	return &proxy.Refusal{Reason: reason, Err: fmt.Errorf("the server responded %d %s", code, http.StatusText(code))}
+	return &proxy.Refusal{Reason: reason, Err: fmt.Errorf("%w %d %s", live.ErrHTTPStatus, code, http.StatusText(code))}
 }

@@ -29,7 +29,8 @@ func refusal(why proxy.Reason, retryAfter time.Duration, detail string) *proxy.R
 func (f *Feed) diagnose(m *sdp.Media) *proxy.Refusal {
 	switch name := trackName(m); {
 	case f.State() != Up:
-		return refusal(proxy.OriginDown, time.Second, "the source is disconnected")
+		return refusal(proxy.OriginDown, time.Second,
+			cmp.Or(f.Progress.Status().Reason.Description(), "the source is disconnected"))
 	case time.Since(f.lastMedia.Load()) > silenceTimeout:
 		return refusal(proxy.OriginSlow, time.Second, "the source is connected, but sends no media")
 	case m.Type != "video":

@@ -16,6 +16,13 @@ var (
 	ErrOriginDraining = errors.New("the origin is draining")
 	// ErrRetryOverTCP is the error of HandshakeSource.Setup if only a new connection can fall back to TCP.
 	ErrRetryOverTCP = errors.New("the origin set up another transport than requested")
+
+	// ErrNoMedia is wrapped when a source sends nothing in time.
+	ErrNoMedia = errors.New("no media received")
+	// ErrNoSupportedTrack is wrapped when no track of a source can be converted to RTP.
+	ErrNoSupportedTrack = errors.New("no supported track")
+	// ErrHTTPStatus is wrapped, followed by the status, when an HTTP source responds with an error.
+	ErrHTTPStatus = errors.New("the server responded")
 )
 
 // SourceIsRecording explains ErrVOD for a configured source, to viewers and in the log.

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/internal/stream"
 	"weir/proxy"
 	"weir/proxy/moment"
 	"weir/proxy/sdp"
@@ -32,6 +33,7 @@ type Feed struct {
 	Upstream       proxy.Upstream // where to pull from
 	Asset          string         // for a near-VOD channel, the path of its VOD asset
 	LoginRefusedAt time.Time      // when a refused login last turned a viewer of the path away
+	Progress       *stream.Pull   // where the PullFunc reports media and interruptions
 
 	// These fields are set while the feed is opening, and are constant once IsOpen reports true.
 	SDP       *sdp.Session // of the first source; later sources must be compatible
@@ -49,6 +51,7 @@ type Feed struct {
 	outputs   sync.Map      // Output by *OutputKind
 	demux     tsDemux
 	problems  outputProblemSet
+	tracks    trackCache
 
 	lastMedia, lastVideo moment.Time // see ObserveMedia
 
@@ -61,6 +64,7 @@ type Feed struct {
 	pulls        int
 	isClosed     bool // the outputs have been closed
 	viewers      viewerSet
+	traffic      trafficWindow
 }
 
 // An Origin identifies the server that a feed is pulled from.
@@ -83,6 +87,7 @@ func newFeed(r *Registry, req openRequest) *Feed {
 			f.Asset, f.Upstream = asset, up
 		}
 	}
+	f.Progress = r.beginPull(f)
 	f.LoginRefusedAt, _ = r.negative.demanded.Peek(f.Path)
 	f.direct.Store(req.forPeer)
 	f.demux.feed = f
@@ -137,14 +142,17 @@ func (f *Feed) Detach() {
 func (f *Feed) MarkUp(from Origin) {
 	f.reg.Metrics.pulls.Inc()
 	isConfigured := proxy.OriginsOf(f.Upstream).Source(f.Path)
+	if f.isOpening() {
+		f.Counters = f.reg.Counters(f.Path)
+	}
+	sample := f.sampleTraffic()
 	f.mu.Lock()
-	f.isConfigured = isConfigured
+	f.isConfigured, f.traffic = isConfigured, trafficWindow{sample, sample}
 	f.pulls++
 	f.setState(Up, from)
 	f.mu.Unlock()
 	if f.isOpening() {
 		f.extendGrace() // the viewers may have waited for longer than the grace
-		f.Counters = f.reg.Counters(f.Path)
 		close(f.opened)
 		f.Log.Info("feed up", zap.String("origin", from.Name), zap.Int("tracks", len(f.SDP.Media)))
 	}
@@ -163,6 +171,9 @@ func (f *Feed) MarkAway() {
 func (f *Feed) ObserveMedia(last, video time.Time) {
 	f.lastMedia.Store(last)
 	f.lastVideo.Store(video)
+	if f.IsOpen() {
+		f.advanceTraffic()
+	}
 }
 
 // CountLost counts packets that were lost upstream.
@@ -173,6 +184,9 @@ func (f *Feed) fail(err error) {
 	f.Detach()
 	f.releaseAllowance()
 	f.err = err
+	if reason := ReasonOf(err); reason != "" {
+		f.Progress.Interrupted(reason, err)
+	}
 	f.markEnded()
 	close(f.opened)
 }
@@ -189,6 +203,7 @@ func (f *Feed) end(ctx context.Context, gaveUp bool) {
 }
 
 func (f *Feed) markEnded() {
+	f.Progress.End()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.setState(Ended, Origin{})

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/internal/stream"
 	"weir/proxy"
 	"weir/splitter/flow"
 )
@@ -56,6 +57,7 @@ type Registry struct {
 	JoinGrace       time.Duration // may be changed before the first request
 	HandoverTimeout time.Duration // see handoverTimeout; may be changed before the first request
 	Metrics         *Metrics
+	States          *stream.Tracker
 
 	cfg        Config
 	origins    proxy.Origins
@@ -75,7 +77,7 @@ func NewRegistry(cfg Config) *Registry {
 	r := &Registry{
 		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: proxy.OriginsOf(cfg.Upstream), allowances: newAllowances(),
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
-		feeds: map[string][]*Feed{},
+		feeds: map[string][]*Feed{}, States: trackerOf(cfg),
 	}
 	r.HandoverTimeout = handoverTimeout
 	r.registerMetrics()
@@ -300,10 +302,11 @@ func (r *Registry) remove(f *Feed, openErr error) bool {
 }
 
 // logFailure logs why a feed could not be opened. Unknown paths and repeated reasons are logged at debug level, since
-// clients invent paths, and retry a camera that is off.
+// clients invent paths, and retry a camera that is off. So are configured sources, whose state the tracker logs.
 func (r *Registry) logFailure(k Key, err error) {
 	level, reason := zap.InfoLevel, proxy.Refused(err).Reason
-	if r.negative.isRepeated(k, reason) || reason == proxy.NotFound && !r.IsSource(k.Path) || reason == proxy.NoOrigin {
+	if r.negative.isRepeated(k, reason) || ReasonOf(err) == stream.NotFound ||
+		r.States.Status(k.Path).State == stream.Failed {
 		level = zap.DebugLevel
 	}
 	r.cfg.Log.Log(level, "cannot pull source", zap.String("path", k.Path), zap.Error(err))

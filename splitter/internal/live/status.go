@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/stream"
 	"weir/proxy/sdp"
 )
 
@@ -32,6 +33,8 @@ type FeedStatus struct {
 	Watching int                   `json:"watching"`
 	Group    *MulticastGroupStatus `json:"multicast,omitempty"` // nil without multicast viewers
 	Viewers  []ViewerStatus        `json:"viewers"`             // see TopViewers
+
+	Stream stream.Status `json:"stream,omitzero"` // zero for a VOD asset
 
 	Problem  string   `json:"problem,omitempty"`  // why HTTP viewers cannot start although media arrives
 	Warnings []string `json:"warnings,omitempty"` // tracks that outputs leave out
@@ -123,6 +126,7 @@ func (f *Feed) Status() FeedStatus {
 		Origin: f.origin.Name, Pulls: f.pulls, Viewers: []ViewerStatus{},
 	}
 	f.mu.Unlock()
+	st.Stream = f.Progress.Status()
 	for _, v := range f.Viewers() {
 		st.Viewers = append(st.Viewers, v.Status())
 	}

@@ -34,6 +34,7 @@ type connection struct {
 	tsTrack    int           // the track that carries MPEG-TS, or -1; set with flow
 	lastPacket []moment.Time // by track: when the last packet arrived
 	videoGap   time.Duration // the longest that video has paused while other tracks delivered; used only by watch
+	isLive     bool          // its media has been reported; used only by watch
 
 	stop  context.CancelFunc // stops Source.Run
 	ended chan struct{}      // closed when Source.Run has returned; nil while it has not started
@@ -53,6 +54,9 @@ func (conn *connection) describe(ctx context.Context) error {
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {
 			err = ctx.Err()
+		}
+		if !conn.link.RTSP() && errors.Is(err, context.DeadlineExceeded) { // connected or listening, but in vain
+			err = fmt.Errorf("%w: %w", live.ErrNoMedia, err)
 		}
 		return toRefusal(fmt.Errorf("describe at %s: %w", conn.link.Origin, err))
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/internal/stream"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/flow"
@@ -87,6 +88,7 @@ func newUpFeed(t *testing.T, o testOptions, up proxy.Upstream) *openedFeed {
 func newTestSupervisor(up proxy.Upstream) *reconnectSupervisor {
 	return newTestPuller(testOptions{}).newSupervisor(&live.Feed{
 		Key: live.Key{Path: "/cam"}, Upstream: up, Log: zap.NewNop(),
+		Progress: stream.NewTracker(zap.NewNop(), nil).Begin(stream.Key{}, false),
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/internal/stream"
 	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
@@ -176,10 +177,24 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *connection) e
 		p.outage = reconnectState{}
 	}
 	p.outage.origin, p.outage.hadMedia = conn.link.Origin, conn.hasDelivered(began, 0)
-	if p.avoid = ""; !wasStable || errors.Is(err, errStalled) || errors.Is(err, errNoMedia) ||
+	if p.avoid = ""; !wasStable || errors.Is(err, errStalled) || errors.Is(err, live.ErrNoMedia) ||
 		errors.Is(err, live.ErrOriginDraining) {
 		p.avoid = conn.link.Origin
 	}
+	p.outage.cause = err
+	var reason stream.Reason // after a mere disconnect, the first redial decides
+	if !p.outage.hadMedia || errors.Is(err, live.ErrNoMedia) {
+		reason = stream.NoMedia
+	}
+	p.reportInterruption(reason, err)
 	p.feed.MarkAway()
 	return err
+}
+
+// reportInterruption reports an error to the stream's state. The stream does not fail while a failover may still help.
+func (p *reconnectSupervisor) reportInterruption(reason stream.Reason, err error) {
+	if reason != "" && p.outage.tries < urgentTries && p.hasAlternative(p.outage.origin) {
+		reason = ""
+	}
+	p.feed.Progress.Interrupted(reason, err)
 }

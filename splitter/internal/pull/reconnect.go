@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/internal/stream"
 	"weir/proxy"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/live"
@@ -22,6 +23,7 @@ type reconnectState struct {
 	origin   string    // the origin that was lost
 	hadMedia bool      // it had delivered media
 	tries    int
+	cause    error // the last error
 }
 
 // stableAfter is how long media must arrive to end an outage. It is long enough to back off from an origin that drops
@@ -50,6 +52,9 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *connection {
 		}
 		if !proxy.Sleep(ctx,
 			backoff(p.outage.tries, queued, time.Since(lost), max(p.cfg.ReconnectTimeout/2, maxRedialInterval))) {
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) && p.feed.Progress.Status().State != stream.Failed {
+				p.feed.Progress.Interrupted(live.ReasonOf(p.outage.cause), p.outage.cause)
+			}
 			return nil
 		}
 		p.outage.tries++
@@ -61,7 +66,11 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *connection {
 			return conn
 		case errors.Is(err, errTracksChanged):
 			p.feed.Log.Warn("source did not return", zap.Error(err))
+			p.reportInterruption("", err)
 			return nil
+		case ctx.Err() == nil:
+			p.outage.cause = err
+			p.reportInterruption(live.ReasonOf(err), err)
 		}
 		p.feed.Log.Debug("redial", zap.Error(err))
 	}

@@ -71,6 +71,10 @@ func (conn *connection) lastDelivery() (last, video time.Time) {
 // longest time that video has lagged behind the other tracks.
 func (conn *connection) observeTracks() {
 	last, video := conn.lastDelivery()
+	if !conn.isLive && !last.IsZero() {
+		conn.isLive = true
+		conn.sup.feed.Progress.Delivering(conn.link.Origin)
+	}
 	conn.link.ObserveMedia(last)
 	conn.sup.feed.ObserveMedia(last, video)
 	if !video.IsZero() {
@@ -84,12 +88,12 @@ func (conn *connection) checkTimeout(start, now time.Time) error {
 	for i := range conn.lastPacket {
 		at := conn.lastPacket[i].Load()
 		if conn.sdp.Media[i].Type == "video" && !at.IsZero() && now.Sub(at) > 2*conn.sup.cfg.Timeout {
-			return fmt.Errorf("track %d, after %v: %w", i, now.Sub(at).Round(time.Second), errNoMedia)
+			return fmt.Errorf("track %d, after %v: %w", i, now.Sub(at).Round(time.Second), live.ErrNoMedia)
 		}
 	}
 	last, _ := conn.lastDelivery()
 	if d := min(now.Sub(last), now.Sub(start)); d > conn.sup.cfg.Timeout {
-		return fmt.Errorf("after %v: %w", d.Round(time.Second), errNoMedia)
+		return fmt.Errorf("after %v: %w", d.Round(time.Second), live.ErrNoMedia)
 	}
 	return nil
 }
@@ -111,9 +115,6 @@ const (
 
 // errStalled is wrapped when a stalled source is abandoned for an alternative.
 var errStalled = errors.New("stalled, and another origin is available")
-
-// errNoMedia is wrapped when a source has sent nothing for Config.Timeout.
-var errNoMedia = errors.New("no media received")
 
 // checkStall returns an error if a source that has played since start should be abandoned for an alternative.
 func (conn *connection) checkStall(start, now time.Time) error {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"weir/internal/stream"
 	"weir/proxy"
 	"weir/splitter/internal/live"
 )
@@ -28,17 +29,15 @@ func (s *Router) OpenFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, err
 // the error's own text may reveal the source's URL.
 func explain(err error, isSource bool) error {
 	r := *proxy.Refused(err) // viewers share the original
-	switch {
+	switch reason := live.ReasonOf(err); {
 	case r.Detail != "":
 		return err
 	case isSource && errors.Is(err, live.ErrVOD):
 		return &proxy.Refusal{Reason: proxy.NotLive, Err: err, Detail: live.SourceIsRecording}
-	case isSource && r.Reason == proxy.NotFound:
-		r.Detail = "stream not found at the source; check the path in the source's URL"
-	case r.Reason == proxy.OriginRefused:
-		r.Detail = "authentication failed at the source; check the credentials in the source's URL"
-	case r.Reason == proxy.OriginBad:
-		r.Detail = "the source sent an invalid response; the server's log has the details"
+	case r.Reason == proxy.OriginBad && reason == stream.NoMedia:
+		r.Detail = reason.Description() + "; the server's log has the details"
+	case reason != "" && (isSource || r.Reason == proxy.OriginRefused || r.Reason == proxy.OriginBad):
+		r.Detail = reason.Description()
 	default:
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/stream"
 	"weir/proxy"
 	"weir/splitter/internal/live"
 	"weir/splitter/page"
@@ -48,19 +49,21 @@ func (s *Router) MayList(v *proxy.Viewer, path string) bool {
 
 // serveIndex lists the configured sources and running feeds that the viewer may watch. It starts no pull.
 func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
-	states := map[string]live.FeedState{}
+	states := s.cfg.Feeds.States.Active()
 	for _, path := range s.cfg.Feeds.Sources() {
-		states[path] = ""
+		if _, isActive := states[path]; !isActive {
+			states[path] = stream.Status{} // an idle stream gets no label
+		}
 	}
-	for _, f := range s.cfg.Feeds.All() {
-		if state := f.State(); f.Query == "" && state != live.Opening {
-			states[f.Path] = state
+	for _, f := range s.cfg.Feeds.Running() {
+		if f.Query == "" {
+			states[f.Path] = f.Status
 		}
 	}
 	var streams []page.StreamListEntry
 	for _, path := range slices.Sorted(maps.Keys(states)) {
 		if s.MayList(proxy.ViewerFrom(r.Context()), path) {
-			streams = append(streams, page.StreamListEntry{Path: path, State: string(states[path])})
+			streams = append(streams, page.StreamListEntry{Path: path, State: states[path].Label()})
 		}
 	}
 	if s.cfg.Feeds.HasOrigins() {

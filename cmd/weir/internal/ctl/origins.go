@@ -50,7 +50,7 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 	for _, o := range s.Origins {
 		state, since := o.State, o.Since
 		switch {
-		case o.Trouble != "":
+		case o.Trouble != "" && o.State == "up":
 			state, since = "unhealthy", o.Worse
 		case o.State == "up":
 			up++

@@ -43,7 +43,7 @@ var _ mpegts.Sink = (*tsReader)(nil)
 func newTSReader(s *segment, kind string, number int, near time.Duration) (*tsReader, error) {
 	d := &tsReader{kind: kind, last: near}
 	if err := d.read(s, func(*bmff.Sample) error { return errStopReading }); d.track == nil {
-		return nil, live.BadSourcef("the playlist's segments have no supported %s track: %w", kind,
+		return nil, live.BadSourcef("the playlist's segments have %w for %s: %w", live.ErrNoSupportedTrack, kind,
 			cmp.Or(err, errEmpty))
 	}
 	d.out = d.track.NewPacketizer(number)

@@ -1,0 +1,121 @@
+// Package stream defines the state of a live stream, which the admin API, metrics, logs and pages all report.
+//
+// A Tracker derives it from two inputs: the splitter's pulls, and the balancer's health checks of configured sources.
+package stream
+
+import (
+	"strings"
+	"time"
+)
+
+// A State says whether a stream's source delivers media.
+type State string
+
+// The states of a stream.
+const (
+	Idle       State = "idle"       // not pulled, and not known to fail
+	Connecting State = "connecting" // pulled, but media does not arrive yet
+	Live       State = "live"       // media arrives
+	Failed     State = "failed"     // lasts through retries, until media arrives
+)
+
+// A Reason says why a stream has failed.
+type Reason string
+
+// The reasons for the state Failed.
+const (
+	Unreachable      Reason = "unreachable"
+	AuthFailed       Reason = "auth_failed"
+	NotFound         Reason = "not_found"
+	Refused          Reason = "refused"
+	NoMedia          Reason = "no_media"
+	UnsupportedCodec Reason = "unsupported_codec"
+)
+
+var descriptions = map[Reason]string{
+	Unreachable:      "the source is unreachable",
+	AuthFailed:       "authentication failed at the source; check the credentials in the source's URL",
+	NotFound:         "stream not found at the source; check the path in the source's URL",
+	Refused:          "the source refuses the stream; it may have reached its session limit",
+	NoMedia:          "the source sends no usable media",
+	UnsupportedCodec: "the source has no track with a supported codec",
+}
+
+// Description explains the reason. It reveals nothing of the source, so viewers may see it.
+func (r Reason) Description() string { return descriptions[r] }
+
+// Status is the state of a stream, with its cause.
+type Status struct {
+	State  State     `json:"state"`
+	Reason Reason    `json:"reason,omitempty"` // set while the state is Failed
+	Since  time.Time `json:"since"`            // of the last change of State or Reason
+
+	LastError   string    `json:"last_error,omitempty"` // without credentials; it stays after a recovery
+	LastErrorAt time.Time `json:"last_error_at,omitzero"`
+}
+
+// Label returns the state in words, such as "live" or "failed: not found".
+func (s Status) Label() string {
+	if s.Reason == "" {
+		return string(s.State)
+	}
+	return string(s.State) + ": " + strings.ReplaceAll(string(s.Reason), "_", " ")
+}
+
+// A Key identifies a stream to operators.
+type Key struct {
+	Path  string `json:"path"`
+	Query string `json:"query,omitempty"` // without values that may be secret; a configured stream has none
+}
+
+// String returns the path and the query as in a URL.
+func (k Key) String() string {
+	if k.Query == "" {
+		return k.Path
+	}
+	return k.Path + "?" + k.Query
+}
+
+// A Track describes one elementary stream. Values that are not known yet are zero.
+type Track struct {
+	Type       string  `json:"type"`  // the SDP media type, such as "video"
+	Codec      string  `json:"codec"` // such as "H.264"
+	Width      int     `json:"width,omitempty"`
+	Height     int     `json:"height,omitempty"`
+	FrameRate  float64 `json:"frame_rate,omitempty"`
+	SampleRate int     `json:"sample_rate,omitempty"`
+}
+
+// Stats describes a stream that is being pulled.
+type Stats struct {
+	Origin      string   `json:"origin,omitempty"` // the server or edge that it is pulled from
+	Tracks      []Track  `json:"tracks,omitempty"`
+	Title       string   `json:"title,omitempty"` // the now-playing title
+	Viewers     int      `json:"viewers"`
+	BitrateIn   int64    `json:"in_bits_per_second"`
+	BitrateOut  int64    `json:"out_bits_per_second"`
+	Uptime      int64    `json:"uptime_s"` // since media last began to arrive
+	Reconnects  int      `json:"reconnects"`
+	LostPackets uint64   `json:"lost_packets"`
+	Warnings    []string `json:"warnings,omitempty"` // why outputs cannot start, or omit a track
+}
+
+// A Running is a stream that is being pulled.
+type Running struct {
+	Key
+	Status Status
+	Stats  func() Stats // may parse media, so call it only for streams that are shown
+}
+
+// A Frame is a still image of a stream.
+type Frame struct {
+	ContentType string `json:"content_type"` // image/jpeg, or video/mp4 with one keyframe
+	Data        []byte `json:"data"`
+}
+
+// A TestResult is the outcome of a trial pull.
+type TestResult struct {
+	Status
+	Tracks []Track `json:"tracks,omitempty"`
+	Frame  *Frame  `json:"frame,omitempty"`
+}

@@ -1,0 +1,77 @@
+package origin
+
+import (
+	"slices"
+
+	"weir/internal/event"
+	"weir/internal/stream"
+	"weir/passthrough/health"
+)
+
+// Streams returns the tracker of the stream states. The balancer reports its health checks of sources to it, and the
+// splitter its pulls.
+func (b *Balancer) Streams() *stream.Tracker { return b.states }
+
+// reportChecks passes the health of the source at path to the tracker. The source fails only if all its origins do.
+func (b *Balancer) reportChecks(path string) {
+	var failure stream.Reason
+	var text string
+	b.mu.Lock()
+	if p := b.table.sources[path]; p != nil {
+		for _, o := range slices.Backward(p.origins) {
+			if failure, text = o.checkFailure(); failure == "" {
+				break
+			}
+		}
+	}
+	b.mu.Unlock()
+	b.states.Checked(path, failure, text)
+}
+
+// checkFailure returns why the origin of a source fails its health checks, or "". o.mu must be held.
+func (o *origin) checkFailure() (stream.Reason, string) {
+	_, cause := o.loginProblem(o.login)
+	switch {
+	case o.health.Down && (o.health.Undialed || !o.login.isFailing()):
+		return stream.Unreachable, o.downReason
+	case o.login.isRejected():
+		return stream.AuthFailed, cause
+	case o.login.isFailing():
+		return stream.NotFound, cause
+	}
+	return "", ""
+}
+
+// publishHealth publishes the new health state of an -origin.
+func (b *Balancer) publishHealth(o *origin, state, text string) {
+	e := event.Event{Type: event.OriginDown, Origin: o.name, Error: text}
+	if state == health.Up {
+		e.Type = event.OriginUp
+	}
+	b.states.Events.Publish(e)
+}
+
+// redactSourceError removes the credentials of the source at path from text.
+func (b *Balancer) redactSourceError(path, text string) string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.table.sources[path]; p != nil {
+		for _, s := range p.configs {
+			text = s.redact(text)
+		}
+	}
+	return text
+}
+
+// resetStreams makes the tracker forget what it knows from the given origins, which have been replaced or removed.
+func (b *Balancer) resetStreams(left []*origin) {
+	for _, o := range left {
+		switch {
+		case o.source == "":
+		case b.hasSource(o.source):
+			b.states.Reset(o.source)
+		default:
+			b.states.Remove(o.source)
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package live
+
+import (
+	"context"
+	"errors"
+
+	"weir/internal/stream"
+	"weir/proxy"
+	"weir/proxy/udp"
+)
+
+// ReasonOf classifies the error of a pull. It returns "" for an error that says nothing against the source.
+func ReasonOf(err error) stream.Reason {
+	source, _ := errors.AsType[*SourceError](err)
+	switch reason := proxy.Refused(err).Reason; {
+	case errors.Is(err, ErrVOD), errors.Is(err, context.Canceled):
+		return ""
+	case reason == proxy.OriginRefused:
+		return stream.AuthFailed
+	case reason == proxy.NotFound, reason == proxy.NoOrigin:
+		return stream.NotFound
+	case reason == proxy.UnsupportedCodec, errors.Is(err, ErrNoSupportedTrack):
+		return stream.UnsupportedCodec
+	case reason == proxy.Full, errors.Is(err, ErrHTTPStatus), source != nil && source.IsStreamOnly:
+		return stream.Refused
+	case reason == proxy.OriginBad, reason == proxy.BadMedia, errors.Is(err, ErrNoMedia):
+		return stream.NoMedia
+	case reason == proxy.OriginDown, reason == proxy.OriginSlow:
+		return stream.Unreachable
+	}
+	return ""
+}
+
+// trackerOf returns the tracker that the upstream reports its health checks to, or else a new one.
+func trackerOf(cfg Config) *stream.Tracker {
+	if u, ok := proxy.As[interface{ Streams() *stream.Tracker }](cfg.Upstream); ok {
+		return u.Streams()
+	}
+	return stream.NewTracker(cfg.Log, nil)
+}
+
+// beginPull tells the tracker about a new feed.
+func (r *Registry) beginPull(f *Feed) *stream.Pull {
+	_, _, isGroup := udp.ParseUDPXYPath(f.Path)
+	isConfigured := f.Query == "" && (f.Asset == f.Path || !isGroup && r.IsSource(f.Path))
+	return r.States.Begin(stream.Key{Path: f.Path, Query: f.RedactedQuery()}, isConfigured)
+}
+
+// Running returns the streams that have a feed. It leaves out paths that are not configured until they have been
+// opened, since they may not exist.
+func (r *Registry) Running() (all []stream.Running) {
+	for _, f := range r.All() {
+		if f.State() != Ended && (f.IsOpen() || r.IsSource(f.Path)) {
+			k := stream.Key{Path: f.Path, Query: f.RedactedQuery()}
+			all = append(all, stream.Running{Key: k, Status: f.Progress.Status(), Stats: f.Stats})
+		}
+	}
+	return all
+}

@@ -1,0 +1,205 @@
+package live
+
+import (
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/stream"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/rtpjpeg"
+	"weir/splitter/mpegts"
+)
+
+// Stats returns the feed's tracks and figures.
+func (f *Feed) Stats() stream.Stats {
+	f.mu.Lock()
+	s := stream.Stats{Origin: f.origin.Name, Viewers: len(f.viewers.members), Reconnects: max(0, f.pulls-1)}
+	older := f.traffic.older
+	f.mu.Unlock()
+	if !f.IsOpen() {
+		return s
+	}
+	s.Tracks, s.Title, s.LostPackets = f.tracks.get(f, s.Reconnects), f.Flow.Title(), f.lost.Load()
+	if problem := f.currentProblem(); problem != "" {
+		s.Warnings = []string{problem}
+	}
+	s.Warnings = append(s.Warnings, f.problems.warnings()...)
+	if status := f.Progress.Status(); status.State == stream.Live {
+		s.Uptime = int64(time.Since(status.Since).Seconds())
+		s.BitrateIn, s.BitrateOut = f.sampleTraffic().bitratesSince(older)
+	}
+	return s
+}
+
+// A trafficSample holds the byte counters of a feed at one time.
+type trafficSample struct {
+	at             time.Time
+	received, sent uint64
+}
+
+// A trafficWindow holds two samples that are trafficInterval apart. Bit rates are averages since the older one.
+type trafficWindow struct{ older, newer trafficSample }
+
+const trafficInterval = 5 * time.Second
+
+func (f *Feed) sampleTraffic() trafficSample {
+	s := trafficSample{at: time.Now(), received: f.Flow.BytesReceived()}
+	if f.Counters.label == f.Path { // otherwise many streams share the counter
+		s.sent = f.Counters.sent.Load()
+	}
+	return s
+}
+
+// advanceTraffic takes a sample if one is due.
+func (f *Feed) advanceTraffic() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if w := &f.traffic; time.Since(w.newer.at) >= trafficInterval {
+		w.older, w.newer = w.newer, f.sampleTraffic()
+	}
+}
+
+func (s trafficSample) bitratesSince(older trafficSample) (in, out int64) {
+	seconds := max(s.at.Sub(older.at).Seconds(), 0.1)
+	return int64(8 * float64(s.received-older.received) / seconds), int64(8 * float64(s.sent-older.sent) / seconds)
+}
+
+const (
+	probeFrames = 40      // video frames that a trackProbe needs
+	probeBytes  = 4 << 20 // the most that it reads
+	// How long its result is used, if it had enough media and if not.
+	tracksTTL, partialTracksTTL = time.Minute, time.Second
+)
+
+// A trackCache holds the last description of a feed's tracks, so that polling the API parses little media.
+type trackCache struct {
+	mu         sync.Mutex
+	tracks     []stream.Track
+	reconnects int // of the feed, when tracks was set
+	expires    time.Time
+}
+
+func (c *trackCache) get(f *Feed, reconnects int) []stream.Track {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if reconnects != c.reconnects || !time.Now().Before(c.expires) {
+		tracks, isComplete := f.ProbeTracks()
+		ttl := partialTracksTTL
+		if isComplete {
+			ttl = tracksTTL
+		}
+		c.tracks, c.reconnects, c.expires = tracks, reconnects, time.Now().Add(ttl)
+	}
+	return c.tracks
+}
+
+// ProbeTracks describes the tracks of an open feed from its buffered packets, and reports whether more media would add
+// nothing. It lists the elementary streams of an MPEG-TS.
+func (f *Feed) ProbeTracks() (tracks []stream.Track, isComplete bool) {
+	var p trackProbe
+	var demuxer *mpegts.Demuxer
+	ts := f.tsTrack()
+	if p.Begin(f.SDP, nil); ts >= 0 {
+		demuxer = mpegts.NewDemuxer(&p)
+	}
+	r := f.Flow.NewHistoryReader()
+	defer r.Stop()
+	size := 0
+	for size < probeBytes && !p.isComplete() {
+		pkt, track := r.Packet()
+		if pkt == nil || track == ts && demuxer.Demux(rtp.Payload(pkt)) != nil {
+			break
+		}
+		if size += len(pkt); ts < 0 {
+			p.Packet(track, pkt)
+		}
+	}
+	if demuxer != nil {
+		pending, unsupported := demuxer.Program()
+		if p.hasTS() && len(pending)+len(unsupported) > 0 {
+			p.media, p.video = pending, -1
+		}
+		p.media = slices.Concat(p.media, unsupported)
+	}
+	return p.tracks(), size >= probeBytes || p.isComplete()
+}
+
+// A trackProbe measures the size and frame rate of the first video track. It implements mpegts.Sink.
+type trackProbe struct {
+	media         []sdp.Media
+	video         int                       // index into media, or -1
+	depacketizer  *frames.VideoDepacketizer // nil for other codecs
+	width, height int
+	first         uint32  // RTP timestamp of the first frame
+	times         []int32 // of the frames, relative to first
+}
+
+func (p *trackProbe) Begin(s *sdp.Session, _ []uint32) {
+	isVideo := func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }
+	if *p = (trackProbe{media: s.Media, video: slices.IndexFunc(s.Media, isVideo)}); p.video >= 0 {
+		p.depacketizer = frames.NewVideoDepacketizer(&s.Media[p.video])
+	}
+}
+
+func (p *trackProbe) Packet(track int, pkt []byte) {
+	if track != p.video {
+		return
+	}
+	if len(p.times) == 0 {
+		p.first = rtp.Timestamp(pkt)
+	}
+	if t := int32(rtp.Timestamp(pkt) - p.first); len(p.times) == 0 || t != p.times[len(p.times)-1] {
+		p.times = append(p.times, t)
+	}
+	switch payload := rtp.Payload(pkt); {
+	case p.width > 0:
+	case p.depacketizer != nil:
+		if frame := p.depacketizer.Depacketize(pkt); frame != nil {
+			p.width, p.height = frame.Look.Width, frame.Look.High
+		}
+	case rtpjpeg.IsTrack(&p.media[track]) && len(payload) >= 8: // RFC 2435 §3.1
+		p.width, p.height = 8*int(payload[6]), 8*int(payload[7])
+	}
+}
+
+// hasTS reports whether the tracks are still those of an MPEG-TS that has not been demuxed.
+func (p *trackProbe) hasTS() bool {
+	return slices.ContainsFunc(p.media, func(m sdp.Media) bool { return rtp.CodecOf(m.Encoding) == rtp.MP2T })
+}
+
+func (p *trackProbe) isComplete() bool {
+	return !p.hasTS() && (p.video < 0 || len(p.times) >= probeFrames && (p.width > 0 || p.depacketizer == nil))
+}
+
+func (p *trackProbe) tracks() (all []stream.Track) {
+	for i, m := range p.media {
+		t := stream.Track{Type: m.Type, Codec: codec.Name(m.Encoding)}
+		switch {
+		case !m.IsPlayable():
+			continue
+		case i == p.video:
+			t.Width, t.Height, t.FrameRate = p.width, p.height, frameRate(p.times, m.ClockRate)
+		case m.Type == "audio" && m.ClockRate != 90000: // MPEG audio has the video clock (RFC 2250 §3)
+			t.SampleRate = m.ClockRate
+		}
+		all = append(all, t)
+	}
+	return all
+}
+
+// frameRate returns the mean rate of frames with the given PTS, or 0. It ignores the last quarter, which may lack
+// B-frames that are yet to arrive.
+func frameRate(times []int32, clockRate int) float64 {
+	slices.Sort(times)
+	times = slices.Compact(times)
+	n := len(times) - len(times)/4 - 1
+	if n < 1 {
+		return 0
+	}
+	return math.Round(100*float64(n)*float64(clockRate)/(float64(times[n])-float64(times[0]))) / 100
+}

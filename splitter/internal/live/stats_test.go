@@ -1,0 +1,45 @@
+package live_test
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+func TestProbeListsTheStreamsOfAnMPEGTS(t *testing.T) {
+	r := livetest.NewRegistry(t, live.Config{Pull: func(ctx context.Context, f *live.Feed) error {
+		f.Attach(proxytest.ParseSDP(t, proxytest.SDPHead+"m=video 0 RTP/AVP 33\r\na=rtpmap:33 MP2T/90000\r\n"))
+		f.MarkUp(live.Origin{})
+		<-ctx.Done()
+		return nil
+	}}, livetest.NoBatch)
+	r.JoinGrace = time.Hour
+	f, err := r.Open(t.Context(), live.Key{Path: "/tv"})
+	proxytest.Must(t, err)
+	if tracks, isComplete := f.ProbeTracks(); len(tracks) != 1 || isComplete {
+		t.Errorf("without media: %+v, complete: %v", tracks, isComplete)
+	}
+	seq := 0
+	for ts := range slices.Chunk(livetest.Clip(t), 7*tsrtp.PacketSize) {
+		pkt := livetest.RTPPacket(33, seq, ts)
+		binary.BigEndian.PutUint32(pkt[4:], uint32(seq*900))
+		f.Flow.Packet(0, pkt, time.Now())
+		seq++
+	}
+	proxytest.WaitFor(t, "the packets are published", func() bool {
+		_, isComplete := f.ProbeTracks()
+		return isComplete
+	})
+	got := f.Stats().Tracks
+	if len(got) != 2 || got[0].Codec != "H.264" || got[0].Height == 0 || got[0].FrameRate != 25 ||
+		got[1].Codec != "AAC" || got[1].SampleRate == 0 {
+		t.Errorf("tracks %+v", got)
+	}
+}
