@@ -48,6 +48,8 @@ type Link struct {
 	Leave    <-chan struct{} // closed when a draining origin wants this session moved; may be nil
 	Fail     func(error)     // reports a stall or an error on this link, or success if passed nil; never nil
 
+	// Transport is the source's own RTSP transport: tcp, udp or auto. It is empty if the source has none.
+	Transport string
 	// LastMedia, if not nil, is where ObserveMedia stores the time at which media last arrived, for the Upstream to
 	// read.
 	LastMedia *moment.Time

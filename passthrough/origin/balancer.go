@@ -103,11 +103,12 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 func (b *Balancer) Always() (paths []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, path := range b.table.sourcePaths() {
-		if b.table.sources[path].configs[0].always {
-			paths = append(paths, path)
+	for _, s := range b.table.configs {
+		if s.always {
+			paths = append(paths, s.source)
 		}
 	}
+	slices.Sort(paths)
 	return paths
 }
 
@@ -120,12 +121,8 @@ func (b *Balancer) Sources() []string {
 
 // Source reports whether path has a -source or names an allowed multicast group.
 func (b *Balancer) Source(path string) bool {
-	if _, ok := b.groups.lookup(path); ok {
-		return true
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.table.sources[path] != nil
+	_, isGroup := b.groups.lookup(path)
+	return isGroup || b.hasSource(path)
 }
 
 // dialRefusal returns the error for a viewer when no origin could be dialed. errs holds the dial errors.
@@ -151,7 +148,7 @@ func isHardFailure(err error) bool {
 // Run implements [proxy.Part]. It probes the origins and resolves their hostnames until ctx is done, then closes idle
 // HTTP connections. It does not close links, which belong to their callers.
 func (b *Balancer) Run(ctx context.Context) error {
-	if len(b.all()) == 0 && !b.opts.Optional {
+	if errors.Is(b.Usable(), errNoOrigins) {
 		code := http.StatusNotFound
 		if b.IsAwaitingDiscovery() {
 			code = http.StatusServiceUnavailable
@@ -182,6 +179,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 			b.handOver(now) // without a cluster, Discover is never called to do this
 			b.mu.Lock()
 			b.handOverRetired(now)
+			b.table.dropIdleListed(now)
 			b.mu.Unlock()
 		}
 	}

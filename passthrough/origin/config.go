@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/net/http/httpguts"
 
@@ -34,8 +35,14 @@ type originConfig struct {
 	header     http.Header // added to HTTP requests; a Host header overrides the URL's host
 	probe      health.Probe
 	trust      tlsVerifyPolicy
-	always     bool
 	discovered bool // reported by an agent rather than configured
+
+	// Only for a source.
+	always    bool
+	transport string   // overrides -splitter.transport
+	backups   []string // the targets of its backup URLs, each of which becomes an entry of its own
+	rank      int      // 0 for the preferred URL, 1 for the first backup, and so on
+	listed    bool     // from a channel list, and in the table only while it is in use
 
 	given []string // names of the options that were set
 }
@@ -134,20 +141,29 @@ func (c *originConfig) finishOrigin(raw string) (problems []error) {
 	if c.probe.Kind == "describe" && c.probe.Path == "" {
 		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
 	}
-	if c.always {
-		problems = append(problems, errors.New("always: only valid for -source"))
-	}
-	if c.url.Fragment != "" {
-		problems = append(problems, errors.New("program: only valid for -source"))
-	}
+	problems = append(problems, c.forbid("only valid for -source", "program", "transport")...)
+	problems = append(problems, c.forbid("only valid for -source", streamOptions...)...)
 	if len(c.paths) == 0 {
 		c.paths = []string{"/"}
 	}
 	return problems
 }
 
+// forbid returns an error with the given reason for each of the named options that was set.
+func (c *originConfig) forbid(reason string, names ...string) (problems []error) {
+	for _, name := range names {
+		if slices.Contains(c.given, name) {
+			problems = append(problems, fmt.Errorf("%s: %s", name, reason))
+		}
+	}
+	return problems
+}
+
+// streamOptions lists the options that apply to a source as a whole, and not to one of its URLs.
+var streamOptions = []string{"always", "name", "logo", "group", "tvg-id", "backup"}
+
 // repeatableOptions lists the options that may appear more than once.
-var repeatableOptions = []string{"path", "header"}
+var repeatableOptions = []string{"path", "header", "backup"}
 
 func (c *originConfig) readOptions(options string) (problems []error) {
 	c.probe = c.defaultProbe()
@@ -202,9 +218,17 @@ func (c *originConfig) setOption(name, value string, hasValue bool) (err error) 
 		err = c.trust.readFingerprint(value)
 	case "probe":
 		err = c.setProbe(value)
+	case "transport":
+		err = c.setTransport(value)
+	case "backup":
+		c.backups = append(c.backups, value)
+	case "name", "logo", "group", "tvg-id": // read by source.Parse
+		if strings.ContainsFunc(value, isControl) || !utf8.ValidString(value) {
+			return errors.New("must be one line of UTF-8 text")
+		}
 	default:
 		return errors.New("unknown option; use weight, path, max, ca, fingerprint, header, probe, " +
-			"always, interface or program")
+			"always, interface, program, transport, backup, name, logo, group or tvg-id")
 	}
 	return err
 }

@@ -24,17 +24,14 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if in, ok := b.groups.lookup(w.Path); ok && !b.hasSource(w.Path) {
 		return in.link(w)
 	}
-	q := selectionCriteria{path: w.Path, origin: w.Origin, avoid: w.Avoid}
+	if err := b.activateListed(w.Path); err != nil {
+		return nil, err
+	}
+	q := selectionCriteria{path: w.Path, origin: w.Origin, avoid: w.Avoid, rtspOnly: !w.AnySource}
 	all, err := b.candidates(q)
 	if err != nil {
 		b.hintAtGroups(w.Path, err)
 		return nil, err
-	}
-	switch first := all[0]; {
-	case !first.isRTSP() && !w.AnySource:
-		return nil, &proxy.Refusal{Reason: proxy.NeedsSplitter, Err: errNotRelayed}
-	case !first.isDialed():
-		return b.passiveLink(first, w.Path), nil
 	}
 	if !w.AnySource {
 		if all, err = b.beginLogin(w.Path, all...); err != nil {
@@ -84,7 +81,7 @@ type dialRace struct {
 type dialResult struct {
 	o       *origin
 	release func()
-	c       net.Conn
+	c       net.Conn // nil for a source that is not dialed
 	err     error
 }
 
@@ -114,7 +111,8 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 		case f := <-r.done:
 			r.pending--
 			if f.err == nil {
-				return b.newLink(f.c.(*net.TCPConn), f.release, f.o, path), nil
+				conn, _ := f.c.(*net.TCPConn)
+				return b.newLink(conn, f.release, f.o, path), nil
 			}
 			f.release()
 			errs = append(errs, f.err)
@@ -144,7 +142,10 @@ func (r *dialRace) start(first bool) bool {
 		if !ok {
 			continue // it has reached its session limit in the meantime
 		}
-		r.pending++
+		if r.pending++; !o.isDialed() {
+			r.done <- dialResult{o: o, release: release}
+			return true
+		}
 		go func() {
 			c, err := r.b.connect(r.ctx, o)
 			r.done <- dialResult{o, release, c, err}
@@ -159,7 +160,7 @@ func (r *dialRace) cleanUp(cancel context.CancelFunc) {
 	defer cancel()
 	for range r.pending {
 		f := <-r.done
-		if f.release(); f.err == nil {
+		if f.release(); f.c != nil {
 			f.c.Close()
 		}
 	}
@@ -201,8 +202,11 @@ func (c *originConn) Close() error {
 
 func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path string) *proxy.Link {
 	c := &originConn{TCPConn: conn, b: b, o: o, release: release}
+	fail := func(err error) { b.recordFailure(o, err) }
 	if conn != nil {
 		c.reader = tcp.Of(conn)
+	} else if !o.isDialed() { // the source pushes datagrams to the edge, so its sessions stand in for dials
+		fail = func(err error) { b.recordDial(o, err, true) }
 	}
 	return &proxy.Link{
 		Conn:   c,
@@ -211,8 +215,9 @@ func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path st
 		Header: o.header,
 		TLS:    o.tlsConfig(),
 		Origin: o.name,
-		Fail:   func(err error) { b.recordFailure(o, err) },
+		Fail:   fail,
 
+		Transport: o.transport,
 		LastMedia: &c.lastMedia,
 	}
 }

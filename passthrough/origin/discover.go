@@ -230,7 +230,7 @@ func (b *Balancer) syncMonitors(start func(*originConfig) *goroutineHandle, runn
 		}
 	}
 	for _, s := range configs {
-		if running[s] == nil {
+		if running[s] == nil && !s.listed {
 			running[s] = start(s)
 		}
 	}
@@ -252,14 +252,14 @@ func (b *Balancer) ExpectDiscovery() {
 func (b *Balancer) IsAwaitingDiscovery() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.discoveryDeadline.IsZero() && len(b.table.configs) == 0 && !b.opts.Optional
+	return !b.discoveryDeadline.IsZero() && b.table.isEmpty() && !b.opts.Optional
 }
 
 var errNoRoute = errors.New("no -origin or -source matches this path and protocol")
 
 // noOriginError returns the error for a path that matches no pool. b.mu must be held.
 func (b *Balancer) noOriginError(now time.Time) error {
-	if now.Before(b.discoveryDeadline) || !b.discoveryDeadline.IsZero() && len(b.table.configs) == 0 {
+	if now.Before(b.discoveryDeadline) || !b.discoveryDeadline.IsZero() && b.table.isEmpty() {
 		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
 	}
 	return &proxy.Refusal{Reason: proxy.NoOrigin, Err: errNoRoute}

@@ -97,5 +97,5 @@ func (nopConn) Close() error { return nil }
 func (b *Balancer) hasSource(path string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.table.sources[path] != nil
+	return b.table.hasSource(path)
 }

@@ -62,8 +62,8 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.Var((*urlListFlag)(&o.Sources), "splitter.source",
 		"camera or other live source as `PATH=URL`, such as /cam/door=rtsp://10.0.0.9/stream1, with an rtsp(s), "+
 			"http(s), udp or rtp URL or an SDP file; repeatable. Options follow a #, separated by commas: always "+
-			"(pull without viewers), interface=NAME, program=N, and max, ca, fingerprint, header and probe as for "+
-			"-origin")
+			"(pull without viewers), name=TEXT, logo=URL, group=TEXT, tvg-id=ID, transport=tcp|udp|auto, backup=URL, "+
+			"interface=NAME, program=N, and max, ca, fingerprint, header and probe as for -origin")
 	fs.StringVar(&o.Groups, "splitter.groups", "",
 		"comma-separated multicast `networks` that viewers may request udpxy-style: 239.1.0.0/16 allows "+
 			"http://edge/udp/239.1.2.3:5004. Append #interface=NAME to choose where groups are joined")
@@ -142,23 +142,22 @@ func (o Options) origins() (configs []*originConfig, err error) {
 	return configs, errors.Join(errs...)
 }
 
-// sources parses the -source entries, in order.
+// sources parses the -source entries, in order. Each is followed by its backups.
 func (o Options) sources() (configs []*originConfig, err error) {
 	var errs []error
 	seen := map[string]bool{}
 	for _, raw := range o.Sources {
-		s, problems := parseSource(raw)
-		if s != nil && seen[s.source] {
-			problems = append(problems, errors.New("the path is given twice"))
+		urls, problems := parseSource(raw)
+		if urls != nil {
+			if seen[urls[0].source] {
+				problems = append(problems, errors.New("the path is given twice"))
+			}
+			seen[urls[0].source] = true
 		}
 		for _, err := range problems {
 			errs = append(errs, fmt.Errorf("-source %s: %w", redactSource(raw), err))
 		}
-		if s != nil {
-			s.raw = raw
-			seen[s.source] = true
-		}
-		configs = append(configs, s)
+		configs = append(configs, urls...)
 	}
 	return configs, errors.Join(errs...)
 }
@@ -220,6 +219,9 @@ func (l *urlListFlag) Set(s string) error {
 	value := words[0]
 	for _, w := range words[1:] {
 		startsNext := strings.Contains(w, "://")
+		if strings.HasPrefix(value, "/") && !strings.Contains(value, "=") { // a path with spaces
+			startsNext = false
+		}
 		if startsNext && inHeaderOption.MatchString(value) {
 			startsNext = next.MatchString(","+w) && !strings.HasSuffix(strings.TrimSpace(value), ":")
 		}

@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"net"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ type pool struct {
 	origins []*origin
 	rr      roundRobinState
 	sampler randomOriginSampler
+	usedAt  time.Time   // when a listed source was last dialed or had a session
 	budget  retryBudget // guarded by httpStreamTracker.mu
 }
 
@@ -31,6 +33,7 @@ type selectionCriteria struct {
 	origin    string   // name or host:port of the required origin; empty for any
 	avoid     []string // names to exclude; ignored if origin is set
 	prefer    string   // name of an origin to put first if it is usable
+	rtspOnly  bool     // skip the URLs of a source that cannot be relayed
 	dryRun    bool     // make no reservation, and do not advance the round robin
 }
 
@@ -49,8 +52,13 @@ func (b *Balancer) candidates(q selectionCriteria) ([]*origin, error) {
 	if p == nil {
 		return nil, b.noOriginError(now)
 	}
+	if p.source && !slices.ContainsFunc(p.origins, func(o *origin) bool { return o.name == q.origin }) {
+		q.origin = "" // a redirect may name any host, but a source is always dialed at its own
+	}
 	set := b.collect(p, q, now)
 	switch {
+	case set.matched == 0 && p.source:
+		return nil, &proxy.Refusal{Reason: proxy.NeedsSplitter, Err: errNotRelayed}
 	case set.matched == 0:
 		return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
 	case set.full && len(set.usable) == 0:
@@ -117,7 +125,7 @@ type candidateSet struct {
 func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, slowStart time.Duration) *candidateSet {
 	set := &candidateSet{usable: make([]originCandidate, 0, len(sampled))}
 	for _, o := range sampled {
-		if q.origin != "" && !p.source && !o.matches(q.origin) {
+		if q.rtspOnly && !o.isRTSP() || q.origin != "" && o.name != q.origin && (p.source || !o.matches(q.origin)) {
 			continue
 		}
 		set.matched++
@@ -176,14 +184,14 @@ func (set *candidateSet) estimateLoads() {
 
 // compareTier is a sort comparison that puts two kinds of origin last: deprioritized ones, and discovered ones that
 // have no health check result yet. Gossip from an origin's agent does not prove that media can get through. b.mu must
-// be held.
+// be held. The URLs of a source are ordered by preference.
 func (b *Balancer) compareTier(x, y originCandidate) int {
 	last := func(c *originCandidate) bool {
 		return c.agent.isDeprioritized() || b.probing && c.discovered && !c.health.Known
 	}
 	switch lx := last(&x); {
 	case lx == last(&y):
-		return 0
+		return cmp.Compare(x.rank, y.rank)
 	case lx:
 		return 1
 	}
@@ -244,7 +252,9 @@ func (p *pool) refill(origins map[*originConfig][]*origin) {
 			kept[o.originState] = p.rr[o.originState]
 		}
 	}
-	p.rr, p.sampler = kept, newRandomOriginSampler(p.origins)
+	if p.rr = kept; !p.source { // a sample could lack the preferred URL
+		p.sampler = newRandomOriginSampler(p.origins)
+	}
 }
 
 // canEject reports whether one more ejection keeps at most half of the pool ejected. Origins that were ejected because

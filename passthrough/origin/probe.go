@@ -55,9 +55,13 @@ func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{
 	defer close(done)
 	for {
 		began := time.Now()
-		if o.awaitHandshakes(ctx); o.isDelivering() {
+		sharing := b.atSameServer(o)
+		switch awaitHandshakes(ctx, sharing); {
+		case o.isDelivering():
 			b.recordDelivery(o)
-		} else {
+		case slices.ContainsFunc(sharing, (*origin).isDelivering):
+			b.recordReachable(o)
+		default:
 			b.probe(ctx, o)
 		}
 		if !o.waitForProbe(ctx, b.probeInterval(o)) ||
@@ -68,8 +72,8 @@ func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{
 }
 
 // Some cameras accept only one connection, and drop it when a new one arrives. A -source is therefore not probed while
-// it delivers media, which proves its health anyway. An -origin is always probed, since it may serve existing sessions
-// but refuse new ones.
+// it delivers media, which proves its health anyway, and neither are its other URLs at the same server. An -origin is
+// always probed, since it may serve existing sessions but refuse new ones.
 const (
 	deliveryTTL      = 5 * time.Second // how long after its last media a session counts as delivering
 	handshakeTimeout = 3 * time.Second // how long a probe waits for a new session to deliver
@@ -81,14 +85,27 @@ func (o *origin) isDelivering() bool {
 	return o.hasSourceLink(func(lastMedia, _ time.Time) bool { return time.Since(lastMedia) < deliveryTTL })
 }
 
-// awaitHandshakes waits until the new sessions of a source have delivered media or ended.
-func (o *origin) awaitHandshakes(ctx context.Context) {
+// atSameServer returns the origins of o's source that share its server, o included. It returns nil for an -origin.
+func (b *Balancer) atSameServer(o *origin) []*origin {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.table.sources[o.source]
+	if p == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(p.origins), func(other *origin) bool { return other.server() != o.server() })
+}
+
+// awaitHandshakes waits until the new sessions at the origins of a source have delivered media or ended.
+func awaitHandshakes(ctx context.Context, origins []*origin) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	isNew := func(lastMedia, opened time.Time) bool {
 		return lastMedia.IsZero() && time.Since(opened) < handshakeTimeout
 	}
-	for o.hasSourceLink(isNew) && proxy.Sleep(ctx, handshakePoll) {
+	for _, o := range origins {
+		for o.hasSourceLink(isNew) && proxy.Sleep(ctx, handshakePoll) {
+		}
 	}
 }
 
@@ -111,9 +128,14 @@ func (o *origin) hasSourceLink(matches func(lastMedia, opened time.Time) bool) b
 // recordDelivery records a successful health check and login for the source o without probing it, because o is
 // delivering media.
 func (b *Balancer) recordDelivery(o *origin) {
-	b.updateState(o, nil, func(now time.Time) { o.health.Probed(true, true, now, b.opts.Rise, b.opts.Fall) })
+	b.recordReachable(o)
 	b.finishProbeLogin(o, nil)
 	b.recordLoginCheck(o, http.StatusOK)
+}
+
+// recordReachable records a successful health check of o without probing it.
+func (b *Balancer) recordReachable(o *origin) {
+	b.updateState(o, nil, func(now time.Time) { o.health.Probed(true, true, now, b.opts.Rise, b.opts.Fall) })
 }
 
 // waitForProbe waits for d or until a probe is requested. It returns false if ctx ended.

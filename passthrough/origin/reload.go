@@ -57,7 +57,7 @@ func (b *Balancer) diffConfig(
 	before := map[originConfigKey]*originConfig{}
 	b.mu.Lock()
 	for _, s := range b.table.configs {
-		if !s.discovered {
+		if !s.discovered && !s.listed {
 			before[s.key()] = s
 		}
 	}
@@ -107,8 +107,9 @@ func (b *Balancer) applyConfig(
 	configs []*originConfig, successors map[*originConfig][]*origin,
 ) (left []*origin, removed int) {
 	kept, known, inherited := map[*originConfig]bool{}, map[originConfigKey]bool{}, map[*originState]bool{}
+	paths := map[string]bool{}
 	for _, s := range configs {
-		kept[s], known[s.key()] = true, true
+		kept[s], known[s.key()], paths[s.source] = true, true, true
 		for _, o := range successors[s] {
 			inherited[o.originState] = true
 		}
@@ -118,7 +119,7 @@ func (b *Balancer) applyConfig(
 	now := slices.Clone(configs)
 	for _, s := range b.table.configs {
 		switch {
-		case s.discovered:
+		case s.discovered, s.listed && !paths[s.source]:
 			now = append(now, s)
 		case !kept[s]:
 			left = append(left, b.table.origins[s]...)
@@ -135,7 +136,7 @@ func (b *Balancer) applyConfig(
 	}
 	b.table.configs = now
 	maps.Copy(b.table.origins, successors)
-	b.table.regroup(configs, kept, successors)
+	b.table.regroup(kept, successors)
 	return left, removed
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/source"
 	"weir/passthrough/health"
 	"weir/proxy"
 	"weir/proxy/sdp"
@@ -16,9 +17,12 @@ import (
 	"weir/proxy/udp"
 )
 
-// parseSource parses PATH=URL#options. The source's name is only its address, because some cameras put the password in
-// the path.
-func parseSource(raw string) (*originConfig, []error) {
+// maxBackups limits the backup URLs of one source.
+const maxBackups = 15
+
+// parseSource parses PATH=URL#options. It returns an entry for the URL and one for each backup, or nil if the URL is
+// invalid.
+func parseSource(raw string) ([]*originConfig, []error) {
 	path, target, ok := strings.Cut(raw, "=")
 	if !ok || path == "" {
 		return nil, []error{errors.New("must be PATH=URL")}
@@ -27,6 +31,32 @@ func parseSource(raw string) (*originConfig, []error) {
 	if err != nil {
 		return nil, []error{err}
 	}
+	first, problems := parseTarget(path, target)
+	if first == nil {
+		return nil, problems
+	}
+	if len(first.backups) > maxBackups {
+		return nil, append(problems, fmt.Errorf("backup: a source can have at most %d", maxBackups))
+	}
+	first.raw = raw
+	all := []*originConfig{first}
+	for i, target := range first.backups {
+		s, errs := parseTarget(path, target)
+		if s != nil {
+			s.raw, s.rank = target, i+1
+			s.name += fmt.Sprintf(" (backup %d)", s.rank) // it may be at the same server
+			all, errs = append(all, s), append(errs, s.forbid("only valid for the source itself", streamOptions...)...)
+		}
+		for _, err := range errs {
+			problems = append(problems, fmt.Errorf("backup %d: %w", i+1, err))
+		}
+	}
+	return all, problems
+}
+
+// parseTarget parses one URL#options of the source at path. The entry's name is only its address, because some cameras
+// put the password in the path.
+func parseTarget(path, target string) (*originConfig, []error) {
 	if strings.HasPrefix(target, "/") {
 		target = "file://" + target
 	}
@@ -52,8 +82,10 @@ func parseSource(raw string) (*originConfig, []error) {
 	if s == nil {
 		return nil, problems
 	}
-	s.source = path
-	return s, append(problems, s.finishSource()...)
+	if s.source, s.name = path, s.hostport(); s.url.Scheme == "file" {
+		s.name = s.url.Path
+	}
+	return s, append(problems, s.forbid("only valid for -origin", "weight", "path")...)
 }
 
 // parseUDPSource parses the URL and options of a udp:// or rtp:// source.
@@ -87,19 +119,6 @@ func parseFileSource(raw string) (*originConfig, []error) {
 	return s, problems
 }
 
-// finishSource applies the checks and defaults that are specific to -source.
-func (c *originConfig) finishSource() (problems []error) {
-	if c.name = c.hostport(); c.url.Scheme == "file" {
-		c.name = c.url.Path
-	}
-	for _, name := range []string{"weight", "path"} {
-		if slices.Contains(c.given, name) {
-			problems = append(problems, fmt.Errorf("%s: only valid for -origin", name))
-		}
-	}
-	return problems
-}
-
 func (c *originConfig) isRTSP() bool { return proxy.Schemes[c.url.Scheme].Relayable }
 
 // isDialed reports whether the balancer connects to a server. If not, the source pushes datagrams to the edge.
@@ -116,6 +135,18 @@ func (c *originConfig) setInterface(value string) error {
 	query := c.url.Query()
 	query.Set("interface", value)
 	c.url.RawQuery = query.Encode()
+	return nil
+}
+
+// setTransport sets how media is pulled from an RTSP server.
+func (c *originConfig) setTransport(value string) error {
+	switch {
+	case !c.isRTSP():
+		return errors.New("only for rtsp:// and rtsps://")
+	case value != "tcp" && value != "udp" && value != "auto":
+		return errors.New("must be tcp, udp or auto")
+	}
+	c.transport = value
 	return nil
 }
 
@@ -146,22 +177,45 @@ func (c *originConfig) defaultProbe() health.Probe {
 // errNotRelayed is returned when the relay dials a source that is not an RTSP server.
 var errNotRelayed = errors.New("the source is not an RTSP server; add splitter to -mode")
 
-// passiveLink returns a link without a connection, for a source that pushes datagrams to the edge. The link's Fail
-// function updates the source's health as the result of a dial would.
-func (b *Balancer) passiveLink(o *origin, path string) *proxy.Link {
-	release, _ := o.tryAcquire(true)
-	link := b.newLink(nil, release, o, path)
-	link.Fail = func(err error) { b.recordDial(o, err, true) }
-	return link
-}
-
 // NonRelayableSources returns the paths of the sources that are not RTSP servers, and therefore need the splitter.
 func (o Options) NonRelayableSources() (paths []string) {
 	configs, _ := o.sources() // Validate reports the errors
 	for _, s := range configs {
-		if s != nil && !s.isRTSP() {
+		if !s.isRTSP() {
 			paths = append(paths, s.source)
 		}
 	}
-	return paths
+	return slices.Compact(paths)
+}
+
+// SourceTarget returns the URL and options of the source at path, credentials included, or "" if there is none.
+// source.Parse takes it apart.
+func (b *Balancer) SourceTarget(path string) string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.table.sources[path]; p != nil {
+		_, target, _ := strings.Cut(p.configs[0].raw, "=")
+		return target
+	}
+	return b.table.listed[path]
+}
+
+// SourceOrigins returns the origins of the source at path in order of preference, or nil unless it has backups.
+func (b *Balancer) SourceOrigins(path string) (all []source.Origin) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.table.sources[path]; p != nil && len(p.configs) > 1 {
+		for _, o := range p.origins {
+			all = append(all, source.Origin{Name: o.name, Rank: o.rank, Server: o.server(), IsExclusive: o.max == 1})
+		}
+	}
+	return all
+}
+
+// server identifies the server that o connects to. A URL that is not dialed shares its server with no other.
+func (o *origin) server() string {
+	if !o.isDialed() {
+		return o.name
+	}
+	return o.addr
 }

@@ -104,7 +104,7 @@ var errNoOrigins = errors.New("no origin is configured")
 func (b *Balancer) Ready() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.table.configs) == 0 {
+	if b.table.isEmpty() {
 		if b.opts.Optional {
 			return nil
 		}
@@ -128,7 +128,7 @@ func (b *Balancer) Ready() error {
 func (b *Balancer) Usable() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.table.configs) == 0 && !b.opts.Optional {
+	if b.table.isEmpty() && !b.opts.Optional {
 		return errNoOrigins
 	}
 	if len(b.table.pools) == 0 || slices.ContainsFunc(b.table.pools, func(p *pool) bool {

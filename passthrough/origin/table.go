@@ -11,9 +11,10 @@ type originTable struct {
 	configs []*originConfig // -origin entries in order, then sources, then discovered origins
 	pools   []*pool
 	sources map[string]*pool            // keyed by path
+	listed  map[string]string           // the targets of listed sources by path; see listed.go
 	origins map[*originConfig][]*origin // has an entry for every element of configs
 	byName  map[string]*origin          // built on demand by named; nil after any change
-	sorted  []string                    // the keys of sources; built on demand by sourcePaths
+	sorted  []string                    // the keys of sources and listed; built on demand by sourcePaths
 }
 
 // newOriginTable returns a table whose entries have no origins yet.
@@ -28,19 +29,36 @@ func newOriginTable(origins, sources []*originConfig) originTable {
 		t.add(s)
 	}
 	for _, s := range sources {
-		t.sources[s.source] = newSourcePool(s)
+		t.addSource(s)
 	}
 	return t
 }
 
-func newSourcePool(s *originConfig) *pool {
-	return &pool{path: s.source, source: true, configs: []*originConfig{s}, rr: roundRobinState{}}
+// addSource adds one URL of a source to its pool. The URLs must be added in order of preference.
+func (t *originTable) addSource(s *originConfig) {
+	p := t.sources[s.source]
+	if p == nil {
+		p = &pool{path: s.source, source: true}
+		t.sources[s.source] = p
+	}
+	p.configs = append(p.configs, s)
+	p.refill(t.origins)
 }
+
+// hasSource reports whether path has a configured or a listed source.
+func (t *originTable) hasSource(path string) bool {
+	return t.sources[path] != nil || t.listed[path] != ""
+}
+
+// isEmpty reports whether there is no origin or source of any kind.
+func (t *originTable) isEmpty() bool { return len(t.configs) == 0 && len(t.listed) == 0 }
 
 // sourcePaths returns the paths of the sources, sorted. The caller must not modify them.
 func (t *originTable) sourcePaths() []string {
 	if t.sorted == nil {
-		t.sorted = slices.Sorted(maps.Keys(t.sources))
+		t.sorted = slices.AppendSeq(slices.Collect(maps.Keys(t.sources)), maps.Keys(t.listed))
+		slices.Sort(t.sorted)
+		t.sorted = slices.Compact(t.sorted)
 	}
 	return t.sorted
 }
@@ -67,8 +85,8 @@ func (t *originTable) lookup(name string) *origin {
 // pool returns the pool for path: that of a source with exactly this path, or else the one with the longest prefix that
 // ends at a segment boundary.
 func (t *originTable) pool(isHTTP bool, path string) *pool {
-	if p := t.sources[path]; p != nil && !isHTTP {
-		return p
+	if !isHTTP && t.hasSource(path) {
+		return t.sources[path]
 	}
 	var best *pool
 	for _, p := range t.pools {
@@ -126,27 +144,21 @@ func (t *originTable) prune() {
 }
 
 // regroup updates the pools after a reload: it adds new entries and drops removed ones.
-func (t *originTable) regroup(
-	configs []*originConfig, kept map[*originConfig]bool, successors map[*originConfig][]*origin,
-) {
+func (t *originTable) regroup(kept map[*originConfig]bool, successors map[*originConfig][]*origin) {
 	for _, p := range t.pools {
 		p.configs = slices.DeleteFunc(slices.Clone(p.configs), func(s *originConfig) bool {
 			return !s.discovered && !kept[s]
 		})
 	}
-	sources := map[string]*pool{}
-	for _, s := range configs {
+	t.sources, t.byName, t.sorted = map[string]*pool{}, nil, nil
+	for _, s := range t.configs {
 		switch {
-		case s.source == "" && successors[s] != nil:
-			t.add(s)
-		case s.source != "" && successors[s] == nil:
-			sources[s.source] = t.sources[s.source]
 		case s.source != "":
-			sources[s.source] = newSourcePool(s)
-			sources[s.source].refill(t.origins)
+			t.addSource(s)
+		case successors[s] != nil:
+			t.add(s)
 		}
 	}
-	t.sources, t.byName, t.sorted = sources, nil, nil
 	t.prune()
 	for _, p := range t.pools {
 		p.refill(t.origins)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/internal/source"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/textfile"
@@ -56,7 +56,7 @@ func readSources(file string) (dynamicSourceStore, error) {
 		path, target, _ := strings.Cut(line, "=")
 		path, err := proxy.CleanPath(path)
 		if err == nil {
-			err = passthrough.ValidateSource(sourceFlag(path, target))
+			err = passthrough.ValidateSource(source.Entry(path, target))
 		}
 		if err != nil {
 			return k, fmt.Errorf("-source-file %s: line %d: %w", file, n, err)
@@ -71,7 +71,7 @@ func (s dynamicSourceStore) write() error {
 	var b strings.Builder
 	b.WriteString(sourceFileHeader)
 	for _, path := range slices.Sorted(maps.Keys(s.byPath)) {
-		b.WriteString(sourceFlag(path, s.byPath[path]) + "\n")
+		b.WriteString(source.Entry(path, s.byPath[path]) + "\n")
 	}
 	if b.Len() > textfile.SmallLimit {
 		return errSourceFileFull
@@ -105,7 +105,7 @@ func (s dynamicSourceStore) mergeInto(o passthrough.OriginOptions) passthrough.O
 	o.Sources = slices.Clone(o.Sources)
 	for _, path := range slices.Sorted(maps.Keys(s.byPath)) {
 		if !configured[path] {
-			o.Sources = append(o.Sources, sourceFlag(path, s.byPath[path]))
+			o.Sources = append(o.Sources, source.Entry(path, s.byPath[path]))
 		}
 	}
 	return o
@@ -120,11 +120,6 @@ func configuredSources(o passthrough.OriginOptions) map[string]bool {
 		}
 	}
 	return paths
-}
-
-// sourceFlag formats a source as a value of -source.
-func sourceFlag(path, target string) string {
-	return strings.ReplaceAll((&url.URL{Path: path}).EscapedPath(), "=", "%3D") + "=" + target
 }
 
 // removeTempFiles deletes the copies of the source file, passwords included, that a crash during a write left behind.

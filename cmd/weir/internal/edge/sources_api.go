@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/internal/source"
 	"weir/passthrough"
 	"weir/proxy"
 )
@@ -133,7 +134,7 @@ func (r *configReloader) setSource(path, target string) error {
 		return errNoSourceFile
 	}
 	if target != "" {
-		if err := passthrough.ValidateSource(sourceFlag(path, target)); err != nil {
+		if err := passthrough.ValidateSource(source.Entry(path, target)); err != nil {
 			return fmt.Errorf("%w: %w", errInvalidSource, err)
 		}
 	}
