@@ -25,7 +25,7 @@ func (o *restartingOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		serveText(text, o.headers[v]...)(w, req)
 		return
 	}
-	serveText(fmt.Sprintf("%s of version %d", req.URL.Path, v), "Cache-Control", "max-age=86400", "Etag",
+	serveText(fmt.Sprintf("%s of version %d", req.URL.Path, v), "Cache-Control", "public, max-age=86400", "Etag",
 		fmt.Sprintf(`"%d"`, v))(w, req)
 }
 
@@ -225,6 +225,8 @@ func TestReencodedVODRevalidatesSegments(t *testing.T) {
 	} {
 		o.expectRevalidated(t, what, "/v/i.m3u8", "/v/init.mp4", "/v/1.m4s", "/v/2.m4s")
 	}
+	o := &restartingOrigin{playlists: [2]string{vod(key(`URI="a.key"`), "4"), vod(key(`URI="a.key"`), "3.98")}}
+	o.expectRevalidated(t, "a new key under the old name", "/v/i.m3u8", "/v/a.key")
 }
 
 // The second version of a playlist is compared with the first, even if only the cache still knows that one.

@@ -22,7 +22,7 @@ type Playlist struct {
 	First, Last int64         // media sequence numbers; Last < First if there are no segments
 	Parts       int           // partial segments listed after segment Last
 	Segments    []keys.Target // indexed from First; zero for a gap or another host
-	Pieces      []keys.Target // partial segments, preload hints and init segments; for an MPD, segment directories
+	Pieces      []keys.Target // parts, preload hints, init segments and keys; for an MPD, segment directories
 	Hint        keys.Target   // the next partial segment (EXT-X-PRELOAD-HINT)
 	Variants    []keys.Target // media playlists of a multivariant playlist
 	Inits       []keys.Target // init segments (EXT-X-MAP), newest last
@@ -113,6 +113,16 @@ func fromHLS(path string, h *playlist.HLS) *Playlist {
 	}
 	for _, uri := range h.Hints {
 		m.Pieces = r.appendURI(m.Pieces, uri)
+	}
+	var known []playlist.EncryptionKey
+	for _, s := range h.Segments {
+		if slices.Equal(s.Locks, known) {
+			continue
+		}
+		for _, key := range s.Locks {
+			m.Pieces = r.appendURI(m.Pieces, key.URI)
+		}
+		known = s.Locks
 	}
 	return m
 }
