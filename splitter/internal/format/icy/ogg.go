@@ -40,7 +40,7 @@ func (o *oggReader) next() (*frame, error) {
 			}
 		case bytes.HasPrefix(p, []byte("OpusHead")):
 			if len(p) > 9 && p[9] > 2 { // its packets hold several Opus streams, and would decode as noise
-				return nil, fmt.Errorf("%w: Opus with %d channels", ErrFormat, p[9])
+				return nil, fmt.Errorf("%w: multistream Opus with %d channels", ErrFormat, p[9])
 			}
 		case first:
 			return nil, fmt.Errorf("%w: Ogg with %.8q", ErrFormat, p)

@@ -153,6 +153,10 @@ func TestOpus(t *testing.T) {
 		!strings.Contains(err.Error(), "vorbis") {
 		t.Errorf("Vorbis: %v", err)
 	}
+	if _, err := Open(http.Header{}, bytes.NewReader(ogg(2, "OpusHead\x01\x06"))); !errors.Is(err, ErrFormat) ||
+		!strings.Contains(err.Error(), "6 channels") {
+		t.Errorf("5.1: %v", err)
+	}
 	if _, err := Open(http.Header{}, bytes.NewReader(make([]byte, 2*maxGarbageSize))); !errors.Is(err, ErrFormat) {
 		t.Errorf("noise: %v", err)
 	}
