@@ -68,7 +68,7 @@ type Cache struct {
 	log      *zap.Logger
 	metrics  *metrics
 	id       string // this edge's name in Via and Cache-Status
-	keys     keys.Rules
+	keys     keys.Config
 
 	store      *storage
 	live       livePlaylistTracker
@@ -95,7 +95,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	o.capMemory(machine, env.Log.Named("cache"))
 	c := &Cache{opt: o, env: env, log: env.Log.Named("cache"), id: "weir-" + strings.ToLower(rand.Text()[:10])}
 	c.background = newTaskGroup(c.log)
-	c.keys = keys.Rules{Host: proxy.OriginsOf(env.Upstream).KeepsHost(), Ignore: o.ignored()}
+	c.keys = keys.Config{Host: proxy.OriginsOf(env.Upstream).KeepsHost(), Ignore: o.ignored()}
 	c.live, c.hints, c.fastPath = newLiveStreams(&o), newOriginHints(), newFastHitPool(c)
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
 	if err != nil {
@@ -136,7 +136,7 @@ func (c *Cache) diskOptions() store.DiskOptions {
 	return store.DiskOptions{
 		Dir: o.Dir, Limit: int64(o.Disk), Largest: max(o.slice(), store.MinChunk), Policy: o.Policy,
 		Queue: max(int64(o.Memory)/8, 1), Log: c.log, Estate: c.env.Estate,
-		New: func() store.Record { return new(objectMetadata) }, Hash: keys.Hash, Known: o.loadedLimit(),
+		New: func() store.MetadataRecord { return new(objectMetadata) }, Hash: keys.Hash, Known: o.loadedLimit(),
 		Wanted: c.mustLoad,
 		Gone:   c.onDiskEvict,
 	}
@@ -226,7 +226,7 @@ func (c *Cache) Admin() http.Handler { return c.purges.handler }
 
 // onDiskChunk is called when the disk tier finds the file of chunk n of an object. It adds the object to the table if
 // necessary, and records that the chunk is on disk.
-func (c *Cache) onDiskChunk(r store.Record, n int) {
+func (c *Cache) onDiskChunk(r store.MetadataRecord, n int) {
 	m := r.(*objectMetadata)
 	o := c.restore(m)
 	if o == nil {
@@ -280,7 +280,7 @@ func (c *Cache) isBetterCopy(a, b *objectMetadata) bool {
 
 // onDiskEvict is called when the disk tier has dropped chunk n of an object. It records that the chunk is no longer on
 // disk.
-func (c *Cache) onDiskEvict(r store.Record, n int) {
+func (c *Cache) onDiskEvict(r store.MetadataRecord, n int) {
 	m := r.Stored()
 	for _, o := range c.store.table.variants(m.Key) {
 		if o.meta.Load().ID == m.ID {

@@ -174,7 +174,7 @@ func appendHeader(b []byte, h http.Header) []byte {
 // RAM.
 func (h *fastPathResponse) pin(o *object, m *objectMetadata) (ok bool) {
 	var bufs [][]byte
-	h.pinned, bufs, ok = o.PinAll(&m.Meta, h.pinned, h.bufs[:0])
+	h.pinned, bufs, ok = o.PinAll(&m.BaseMetadata, h.pinned, h.bufs[:0])
 	h.Body = net.Buffers(bufs)
 	return ok
 }

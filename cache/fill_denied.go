@@ -64,7 +64,7 @@ const (
 
 // classifyDenial estimates whether a response denies access. Origins with hotlink protection often return an HTML page,
 // a redirect or a 404 instead of a 403.
-func classifyDenial(cl media.Class, status int, h http.Header) denialLikelihood {
+func classifyDenial(cl media.FileClass, status int, h http.Header) denialLikelihood {
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return certainlyDenied

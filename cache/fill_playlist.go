@@ -58,7 +58,7 @@ func (t *fillResponse) readPlaylist(m *objectMetadata) error {
 
 // parsePlaylist parses the buffered playlist. A compressed one is stored decoded, so that every client can be served
 // from it.
-func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.Class) {
+func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.FileClass) {
 	text, ok := rules.Decode(t.data, m.Header.Get("Content-Encoding"))
 	if !ok {
 		return
@@ -116,7 +116,7 @@ func shouldSniff(name string, h http.Header) bool {
 }
 
 // sniff classifies the body by its first bytes without consuming them. A read error is deferred to the next reader.
-func (t *fillResponse) sniff() media.Class {
+func (t *fillResponse) sniff() media.FileClass {
 	head := make([]byte, 1024)
 	n, kind := 0, playlist.Unknown
 	for sure := false; !sure && n < len(head); {

@@ -21,11 +21,11 @@ type fillRequest struct {
 	name          string // the path as sent; see keys.NameOf
 	path          string // canonical
 	host          string
-	viewerHost    string      // the viewer's Host header
-	class         media.Class // guessed from the file extension
-	header        http.Header // without preconditions and Range
-	userAgent     string      // sent when the viewer's User-Agent is withheld
-	directives    rules.Directives
+	viewerHost    string          // the viewer's Host header
+	class         media.FileClass // guessed from the file extension
+	header        http.Header     // without preconditions and Range
+	userAgent     string          // sent when the viewer's User-Agent is withheld
+	directives    rules.RequestDirectives
 	queryStripped bool // ignored query parameters were removed
 	fromPeer      bool // the client is another edge
 	viewer        forwardedHeaders
@@ -63,13 +63,13 @@ var strippedPrefixes = []string{
 var mediaHeaders = []string{"Accept", "Accept-Language", "Authorization", "Icy-Metadata", "Via"}
 
 // hasMediaRules reports whether the HLS and DASH rules apply to a class.
-func (c *Cache) hasMediaRules(cl media.Class) bool {
+func (c *Cache) hasMediaRules(cl media.FileClass) bool {
 	return cl != media.Other && cl != media.EncryptionKey && c.options().Media == mediaAware
 }
 
 // forwardsHeader reports whether fills of a class forward a viewer's header by default. A header that is not forwarded
 // creates no variants.
-func (c *Cache) forwardsHeader(name string, cl media.Class) bool {
+func (c *Cache) forwardsHeader(name string, cl media.FileClass) bool {
 	// Origin is not forwarded, because the edge handles CORS. Nor is Accept-Encoding, because the edge parses
 	// playlists, and segments do not compress.
 	if c.hasMediaRules(cl) {
@@ -114,7 +114,7 @@ func (c *Cache) newFillRequest(req *http.Request) *fillRequest {
 func (a *fillRequest) isAnonymous() bool { return a.viewer.identity == "\x00" }
 
 // newInternalRequest returns a request that the edge makes by itself, such as a prefetch.
-func (c *Cache) newInternalRequest(t keys.Target, host string) *fillRequest {
+func (c *Cache) newInternalRequest(t keys.RequestTarget, host string) *fillRequest {
 	u := keys.URLOf(t.Path)
 	u.RawQuery = t.Query
 	return c.newFillRequest(&http.Request{Method: http.MethodGet, URL: u, Host: host,
@@ -137,7 +137,7 @@ func (a *fillRequest) httpRequest(ctx context.Context) *http.Request {
 
 // newRefetchRequest rebuilds the request for a cached object, to fetch missing ranges of it.
 func (c *Cache) newRefetchRequest(m *objectMetadata) *fillRequest {
-	a := c.newInternalRequest(keys.Target{Path: m.Path}, m.Host)
+	a := c.newInternalRequest(keys.RequestTarget{Path: m.Path}, m.Host)
 	a.key = m.key()
 	for _, name := range m.Vary {
 		if v, ok := m.Asks[name]; ok {

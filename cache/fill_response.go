@@ -30,7 +30,7 @@ type fillResponse struct {
 	body                      io.Reader
 	idle                      *originIdleTimer
 	requestTime, responseTime time.Time
-	playlist                  *media.Playlist
+	playlist                  *media.PlaylistSummary
 	data                      []byte // the buffered body of a playlist
 }
 
@@ -173,7 +173,7 @@ func (t *fillResponse) newMeta() *objectMetadata {
 	h := viewers.Header
 	rules.Strip(h)
 	m := &objectMetadata{
-		Meta: store.Meta{
+		BaseMetadata: store.BaseMetadata{
 			ID: rand.Uint64(), Key: t.request.key.ID, Size: -1, Chunk: t.c.store.tiers.ChunkFor(-1),
 			Answered: t.responseTime,
 		},

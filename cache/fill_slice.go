@@ -10,9 +10,9 @@ import (
 	"weir/proxy"
 )
 
-// ReadPart implements store.Backend.
+// ReadPart implements store.CacheCallbacks.
 func (s *storage) ReadPart(
-	ctx context.Context, info store.ObjectInfo, from, to int64, read func(context.Context, io.Reader) error,
+	ctx context.Context, info store.MetadataProvider, from, to int64, read func(context.Context, io.Reader) error,
 ) error {
 	return s.source.readRange(ctx, info.(*object).meta.Load(), rules.ByteRange{From: from, To: to}, read)
 }

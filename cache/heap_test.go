@@ -22,7 +22,7 @@ type storedFile struct {
 	written chan<- bool
 }
 
-func (f storedFile) Record() store.Record             { return f.objectMetadata }
+func (f storedFile) Record() store.MetadataRecord     { return f.objectMetadata }
 func (storedFile) Evicted(int, *store.Chunk)          {}
 func (storedFile) Unwritten(int) (*store.Chunk, bool) { return nil, false }
 func (f storedFile) Written(_ int, ok bool) bool      { f.written <- ok; return false }
@@ -31,11 +31,14 @@ func (f storedFile) Written(_ int, ok bool) bool      { f.written <- ok; return 
 func populateDisk(t testing.TB, dir string, n int) {
 	t.Helper()
 	d, err := store.OpenDisk(store.DiskOptions{Dir: dir, Limit: 4 << 30, Policy: "lru", Log: proxytest.Logger(t),
-		New: func() store.Record { return new(objectMetadata) }, Hash: keys.Hash, Gone: func(store.Record, int) {}})
+		New: func() store.MetadataRecord { return new(objectMetadata) }, Hash: keys.Hash,
+		Gone: func(store.MetadataRecord, int) {}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	stop := proxytest.Background(t, func(ctx context.Context) error { return d.Run(ctx, func(store.Record, int) {}) })
+	stop := proxytest.Background(t, func(ctx context.Context) error {
+		return d.Run(ctx, func(store.MetadataRecord, int) {})
+	})
 	defer stop()
 	memory, err := store.NewRAM(4<<20, store.MinChunk, "lru")
 	if err != nil {
@@ -60,7 +63,9 @@ func storedMeta(i int) *objectMetadata {
 	path := fmt.Sprintf("/site/%08d.js", i)
 	now := time.Now()
 	return &objectMetadata{
-		Meta: store.Meta{ID: xxhash.Sum64String(path), Key: path, Size: 4, Chunk: store.MinChunk, Answered: now},
+		BaseMetadata: store.BaseMetadata{
+			ID: xxhash.Sum64String(path), Key: path, Size: 4, Chunk: store.MinChunk, Answered: now,
+		},
 		Path: path, Status: 200, Asked: now,
 		Header: http.Header{"Content-Type": {"text/javascript"}, "Etag": {fmt.Sprintf("\"%x\"", i)},
 			"Cache-Control": {"max-age=86400"},

@@ -95,7 +95,7 @@ func TestPlaylistURIsMatchRequestKeys(t *testing.T) {
 		}
 		name, err := keys.NameFromURL(u)
 		m := media.Parse(base, media.LivePlaylist, []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\n"+uri+"\n"))
-		if err != nil || m == nil || m.Segments[0] != (keys.Target{Path: name, Query: u.RawQuery}) {
+		if err != nil || m == nil || m.Segments[0] != (keys.RequestTarget{Path: name, Query: u.RawQuery}) {
 			t.Errorf("%q in %q: %+v, but players request %s: %q", uri, base, m, requested, name)
 		}
 	}

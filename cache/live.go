@@ -34,13 +34,13 @@ func newLiveStreams(o *Options) livePlaylistTracker {
 // A latestPlaylist is the newest cached version of a live playlist, which may be stored under the key of a blocking
 // reload.
 type latestPlaylist struct {
-	object   weak.Pointer[object] // weak, because the RAM tier stops counting an evicted object
-	position *media.Playlist      // without its URIs
+	object   weak.Pointer[object]   // weak, because the RAM tier stops counting an evicted object
+	position *media.PlaylistSummary // without its URIs
 }
 
 // applyMediaRules adjusts an RFC 9111 verdict by the HLS and DASH rules.
 func (c *Cache) applyMediaRules(
-	cl media.Class, info *media.Playlist, m *objectMetadata, v rules.Cacheability, a *fillRequest,
+	cl media.FileClass, info *media.PlaylistSummary, m *objectMetadata, v rules.Cacheability, a *fillRequest,
 ) rules.Cacheability {
 	if !c.hasMediaRules(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
 		return v
@@ -73,7 +73,7 @@ func (c *Cache) applyMediaRules(
 // onPlaylist updates the cache for a newly fetched playlist. It drops cached errors for new segments, marks cached
 // segments stale if their file names have been reused, and starts prefetches. was is the previously cached version of
 // the playlist, or nil.
-func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
+func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) {
 	if info == nil {
 		return
 	}
@@ -105,16 +105,16 @@ func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
 }
 
 // setLatest records a version of a live playlist unless a newer one is cached. Responses can arrive out of order.
-func (l *livePlaylistTracker) setLatest(name string, o *object, p *media.Playlist) {
+func (l *livePlaylistTracker) setLatest(name string, o *object, p *media.PlaylistSummary) {
 	if old, q := l.getLatest(name); old != nil && q.First <= p.Last && q.Contains(p.Last+1, p.Parts) {
 		return
 	}
-	position := &media.Playlist{Class: p.Class, Target: p.Target, First: p.First, Last: p.Last, Parts: p.Parts}
+	position := &media.PlaylistSummary{Class: p.Class, Target: p.Target, First: p.First, Last: p.Last, Parts: p.Parts}
 	l.latest.Add(name, latestPlaylist{weak.Make(o), position})
 }
 
 // getLatest returns the newest version of a live playlist, or nil if that is no longer cached.
-func (l *livePlaylistTracker) getLatest(name string) (*object, *media.Playlist) {
+func (l *livePlaylistTracker) getLatest(name string) (*object, *media.PlaylistSummary) {
 	n, _ := l.latest.Get(name)
 	if o := n.object.Value(); o != nil && !o.IsInvalid() {
 		return o, n.position
@@ -123,7 +123,7 @@ func (l *livePlaylistTracker) getLatest(name string) (*object, *media.Playlist) 
 }
 
 // dropCachedErrors drops the cached error responses, such as 404s, for URIs that a playlist now lists.
-func (c *Cache) dropCachedErrors(targets []keys.Target, host string) {
+func (c *Cache) dropCachedErrors(targets []keys.RequestTarget, host string) {
 	for _, t := range targets {
 		for _, o := range c.store.table.variants(c.idOf(t, host)) {
 			if o.meta.Load().Status >= 400 {
@@ -134,11 +134,13 @@ func (c *Cache) dropCachedErrors(targets []keys.Target, host string) {
 }
 
 // idOf returns the key ID of a playlist URI on the given host.
-func (c *Cache) idOf(t keys.Target, host string) string { return c.keys.From(host, t.Path, t.Query).ID }
+func (c *Cache) idOf(t keys.RequestTarget, host string) string {
+	return c.keys.From(host, t.Path, t.Query).ID
+}
 
 // markStale forces revalidation of the cached objects for the given playlist URIs, if they were cached at or before the
 // time until. A URI that ends in a slash stands for all segments in that directory.
-func (c *Cache) markStale(targets []keys.Target, host string, until time.Time) {
+func (c *Cache) markStale(targets []keys.RequestTarget, host string, until time.Time) {
 	dirs := map[string]bool{}
 	for _, t := range targets {
 		if strings.HasSuffix(t.Path, "/") {
@@ -171,7 +173,7 @@ func (c *Cache) markStale(targets []keys.Target, host string, until time.Time) {
 func dirOf(path string) string { return path[:strings.LastIndexByte(path, '/')+1] }
 
 // prefetch starts background fills for the targets that are not cached.
-func (c *Cache) prefetch(targets []keys.Target, host string) {
+func (c *Cache) prefetch(targets []keys.RequestTarget, host string) {
 	if c.store.tiers.RAM.Limit() == 0 {
 		return
 	}

@@ -383,15 +383,16 @@ func TestMarkStaleScansTableOnce(t *testing.T) {
 	for n := range 1000 {
 		o := &object{store: c.store}
 		o.meta.Store(&objectMetadata{
-			Meta: store.Meta{Key: fmt.Sprintf("/vod/%d.m4s", n)}, Path: "/vod/1.m4s", Class: media.Segment,
+			BaseMetadata: store.BaseMetadata{Key: fmt.Sprintf("/vod/%d.m4s", n)}, Path: "/vod/1.m4s",
+			Class: media.Segment,
 		})
 		c.store.table.insert(o, nil)
 	}
-	var dirs []keys.Target
+	var dirs []keys.RequestTarget
 	for n := range 100 {
-		dirs = append(dirs, keys.Target{Path: fmt.Sprintf("/live/%d/", n)})
+		dirs = append(dirs, keys.RequestTarget{Path: fmt.Sprintf("/live/%d/", n)})
 	}
-	cost := func(of []keys.Target) float64 {
+	cost := func(of []keys.RequestTarget) float64 {
 		return testing.AllocsPerRun(5, func() { c.markStale(of, "", time.Now()) })
 	}
 	if one, all := cost(dirs[:1]), cost(dirs); all > 2*one {

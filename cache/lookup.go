@@ -12,7 +12,7 @@ import (
 type lookupRequest struct {
 	key        keys.Key
 	path       string // canonical
-	directives rules.Directives
+	directives rules.RequestDirectives
 	req        *http.Request // nil on the fast path, where headers are not parsed
 }
 
@@ -24,7 +24,7 @@ type lookupResult struct {
 	uncacheableUntil time.Time         // until then, requests for this key bypass the cache
 }
 
-var noDirectives = rules.Directives{MaxAge: -1, MinFresh: -1, MaxStale: -1}
+var noDirectives = rules.RequestDirectives{MaxAge: -1, MinFresh: -1, MaxStale: -1}
 
 // lookup finds the cached object for q and decides whether it may be served. On the fast path it never blocks, so it
 // misses objects whose metadata is only on disk.
@@ -47,7 +47,7 @@ func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 // playlist it may return a newer version that is cached under another key, such as that of a blocking reload. It does
 // so only if that version needs no revalidation, which a fill for this key could not provide.
 func (c *Cache) find(
-	k keys.Key, req *http.Request, d rules.Directives, now time.Time,
+	k keys.Key, req *http.Request, d rules.RequestDirectives, now time.Time,
 ) (*object, *objectMetadata, time.Time) {
 	if o, m := c.newerVersion(k, req.URL.Path, req.Header, now); o != nil &&
 		m.Verdict.Usability(m.age(now), d) != rules.MustValidate {

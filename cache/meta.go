@@ -14,23 +14,23 @@ import (
 // objectMetadata is the immutable metadata of an object; a 304 produces a new one. The disk tier stores it as JSON, so
 // the field names are part of the file format.
 type objectMetadata struct {
-	store.Meta               // Key is the key ID; Answered is the time of the last origin response
-	Path       string        // the name that is requested from the origin; see keys.NameOf
-	Query      string        // the query that is sent upstream
-	Host       string        // the Host that is sent upstream, if it is part of the key
-	Vary       []string      // names of the request headers that select this variant
-	Asks       http.Header   // the values of those headers in the fill
-	Variant    string        // those values, normalized by rules.VariantOf
-	Status     int           // HTTP status code
-	Header     http.Header   // response headers (see rules.Storable); shared, so never modified
-	Asked      time.Time     // time of the last origin request
-	Age        time.Duration // age at the time of Answered; see rules.InitialAge
-	Verdict    rules.Cacheability
-	Class      media.Class
-	Tags       []string
-	Written    bool // Key, Path and Query have the client's spelling; false in old files (see legacy.go)
+	store.BaseMetadata               // Key is the key ID; Answered is the time of the last origin response
+	Path               string        // the name that is requested from the origin; see keys.NameOf
+	Query              string        // the query that is sent upstream
+	Host               string        // the Host that is sent upstream, if it is part of the key
+	Vary               []string      // names of the request headers that select this variant
+	Asks               http.Header   // the values of those headers in the fill
+	Variant            string        // those values, normalized by rules.VariantOf
+	Status             int           // HTTP status code
+	Header             http.Header   // response headers (see rules.Storable); shared, so never modified
+	Asked              time.Time     // time of the last origin request
+	Age                time.Duration // age at the time of Answered; see rules.InitialAge
+	Verdict            rules.Cacheability
+	Class              media.FileClass
+	Tags               []string
+	Written            bool // Key, Path and Query have the client's spelling; false in old files (see legacy.go)
 
-	Epoch      string `json:",omitempty"` // of a playlist or MPD; see media.Playlist.Life
+	Epoch      string `json:",omitempty"` // of a playlist or MPD; see media.PlaylistSummary.Life
 	CORSBySite bool   `json:",omitempty"` // the origin may allow some sites to send credentials; see cors.go
 }
 

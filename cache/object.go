@@ -24,15 +24,15 @@ func newObject(s *storage, m *objectMetadata) *object {
 	return o
 }
 
-var _ store.ObjectInfo = (*object)(nil)
+var _ store.MetadataProvider = (*object)(nil)
 
-// Record implements store.ObjectInfo.
-func (o *object) Record() store.Record { return o.meta.Load() }
+// Record implements store.MetadataProvider.
+func (o *object) Record() store.MetadataRecord { return o.meta.Load() }
 
-// Ended implements store.ObjectInfo.
+// Ended implements store.MetadataProvider.
 func (o *object) Ended(size int64) { o.update(func(m *objectMetadata) { m.Size = size }) }
 
-// Weight implements store.ObjectInfo.
+// Weight implements store.MetadataProvider.
 func (o *object) Weight() int64 {
 	m := o.meta.Load()
 	size := 1024 + 2*len(m.Key) + len(m.Query) + len(m.Host) + len(m.Variant) + 16*(len(m.Tags)+len(m.Vary))
@@ -50,16 +50,16 @@ func headerWeight(h http.Header) (size int) {
 	return size
 }
 
-// Durable implements store.ObjectInfo.
+// Durable implements store.MetadataProvider.
 func (o *object) Durable() bool { return o.meta.Load().isDurable() }
 
-// Lasting implements store.ObjectInfo.
+// Lasting implements store.MetadataProvider.
 func (o *object) Lasting() bool {
 	m := o.meta.Load()
 	return m.Verdict.Fresh > 0 || rules.ConditionalHeader(m.Header) != nil
 }
 
-// Endless implements store.ObjectInfo.
+// Endless implements store.MetadataProvider.
 func (o *object) Endless() bool { return o.meta.Load().mayBeBroadcast() }
 
 // isDurable reports whether the object should be written to disk. Live manifests are not, because they expire too soon.

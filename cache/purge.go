@@ -25,16 +25,16 @@ type purgeState struct {
 	recent []purgeRule // newest last; copy-on-write
 }
 
-// A purgeAdapter adapts a Cache to purge.Store.
+// A purgeAdapter adapts a Cache to purge.PurgeableCache.
 type purgeAdapter struct{ c *Cache }
 
-var _ purge.Store = purgeAdapter{}
+var _ purge.PurgeableCache = purgeAdapter{}
 
-// Purge implements purge.Store.
+// Purge implements purge.PurgeableCache.
 func (s purgeAdapter) Purge(p purge.Order) int { return s.c.purge(p) }
 
-// Look implements purge.Store.
-func (s purgeAdapter) Look(prefix string, limit int) ([]purge.Object, bool) {
+// Look implements purge.PurgeableCache.
+func (s purgeAdapter) Look(prefix string, limit int) ([]purge.CachedObjectStatus, bool) {
 	return s.c.listObjects(prefix, limit)
 }
 
@@ -148,7 +148,7 @@ func (c *Cache) purge(p purge.Order) (n int) {
 }
 
 // listObjects lists up to limit objects whose path, escaped by keys.EscapePath, starts with prefix.
-func (c *Cache) listObjects(prefix string, limit int) (objects []purge.Object, more bool) {
+func (c *Cache) listObjects(prefix string, limit int) (objects []purge.CachedObjectStatus, more bool) {
 	now := time.Now()
 	c.store.table.each(func(o *object) bool {
 		m := o.meta.Load()
@@ -165,7 +165,7 @@ func (c *Cache) listObjects(prefix string, limit int) (objects []purge.Object, m
 	}
 	ctx, cancel := context.WithTimeout(c.background.ctx, listTimeout)
 	defer cancel()
-	all := c.store.tiers.Disk.EachStub(ctx, false, func(r store.Record, chunks []int) bool {
+	all := c.store.tiers.Disk.EachStub(ctx, false, func(r store.MetadataRecord, chunks []int) bool {
 		m := r.(*objectMetadata)
 		if !strings.HasPrefix(keys.CanonicalPath(m.Key), prefix) {
 			return true
@@ -192,9 +192,9 @@ func (c *Cache) objectFromStub(m *objectMetadata, chunks []int) *object {
 }
 
 // status describes the object for the admin API.
-func (o *object) status(m *objectMetadata, now time.Time) purge.Object {
+func (o *object) status(m *objectMetadata, now time.Time) purge.CachedObjectStatus {
 	age := m.age(now)
-	s := purge.Object{Key: keys.Display(m.Key), Variant: m.redactedVariant(), Status: m.Status,
+	s := purge.CachedObjectStatus{Key: keys.Display(m.Key), Variant: m.redactedVariant(), Status: m.Status,
 		Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
 		Size: m.Size, Age: age.Seconds(), Fresh: (m.Verdict.Fresh - age).Seconds()}
 	u := o.Usage()

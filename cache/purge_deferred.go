@@ -179,7 +179,7 @@ func (r *deferredPurgeList) sweep(ctx context.Context) bool {
 		return true
 	}
 	loaded := 0
-	if !r.c.store.tiers.Disk.EachStub(ctx, true, func(m store.Record, _ []int) bool {
+	if !r.c.store.tiers.Disk.EachStub(ctx, true, func(m store.MetadataRecord, _ []int) bool {
 		if len(r.matching(m.(*objectMetadata))) == 0 {
 			return true
 		}
@@ -228,7 +228,7 @@ func (c *Cache) applyDeferredPurges(o *object, m *objectMetadata) {
 
 // mustLoad reports whether an object that the startup disk scan found matches a deferred purge. The scan must then load
 // the object, so that it gets purged.
-func (c *Cache) mustLoad(r store.Record) bool {
+func (c *Cache) mustLoad(r store.MetadataRecord) bool {
 	m := r.(*objectMetadata)
 	c.detectLegacy(m)
 	return len(c.purges.deferred.matching(m)) > 0

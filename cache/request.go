@@ -124,7 +124,7 @@ func (v *viewerRequest) serveHit(o *object, m *objectMetadata, use rules.ReusePo
 
 // bypassReason decides whether a miss must be proxied without caching. If so, it returns the reason as a value for the
 // fwd parameter of Cache-Status (RFC 9211), and otherwise "". why is the fwd value for the miss itself.
-func (v *viewerRequest) bypassReason(o *object, d rules.Directives, uncacheableUntil bool, why string) string {
+func (v *viewerRequest) bypassReason(o *object, d rules.RequestDirectives, uncacheableUntil bool, why string) string {
 	switch {
 	case d.NoStore:
 		return "request"

@@ -36,7 +36,7 @@ const sizeTTL = time.Second
 
 // isRangePastEnd reports whether the request is for bytes beyond the cached object that the origin may have by now.
 // That is any unsatisfiable range, or a partly satisfiable one of an object that may be growing.
-func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d rules.Directives) bool {
+func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d rules.RequestDirectives) bool {
 	headers := viewerHeader["Range"]
 	if len(headers) != 1 || m.Size < 0 || m.Status != http.StatusOK || d.OnlyIfCached ||
 		rules.IsSimpleRangeWithin(headers[0], m.Size) || time.Since(m.Answered) < sizeTTL ||
@@ -56,7 +56,7 @@ func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d ru
 
 // isRefetchTooLarge reports whether the viewer requests bytes past the end of a large cached object that cannot be
 // fetched in slices. A fill would have to download the whole object again.
-func (v *viewerRequest) isRefetchTooLarge(m *objectMetadata, d rules.Directives) bool {
+func (v *viewerRequest) isRefetchTooLarge(m *objectMetadata, d rules.RequestDirectives) bool {
 	return !m.Sliced && m.Size >= v.c.opt.slice() && v.c.isRangePastEnd(m, v.req.Header, d)
 }
 

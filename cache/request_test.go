@@ -292,7 +292,7 @@ func TestBrokenFill(t *testing.T) {
 			}
 			proxytest.WaitFor(t, "three readers are open", func() bool {
 				o, _, _ := r.find(keys.Key{ID: "/a.ts"}, &http.Request{URL: r.newInternalRequest(
-					keys.Target{Path: "/a.ts"}, "").httpRequest(t.Context()).URL}, noDirectives, time.Now())
+					keys.RequestTarget{Path: "/a.ts"}, "").httpRequest(t.Context()).URL}, noDirectives, time.Now())
 				return o != nil && o.Usage().Readers == 3
 			})
 			close(broke)

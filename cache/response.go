@@ -22,7 +22,7 @@ const openRangeEnd = 1 << 53
 type responseBodyPlan struct {
 	o            *object
 	ranges       []rules.ByteRange // several only with multipart; To is -1 if the end is unknown
-	multipart    *rules.Multipart
+	multipart    *rules.MultipartByteRanges
 	code         int
 	length       int64 // -1 if unknown
 	contentRange string

@@ -13,8 +13,8 @@ import (
 	"weir/cache/store"
 )
 
-// A storage combines the object table with the RAM and disk tiers, and is their store.Backend. It knows nothing of
-// viewers or freshness.
+// A storage combines the object table with the RAM and disk tiers, and is their store.CacheCallbacks. It knows nothing
+// of viewers or freshness.
 type storage struct {
 	table        *objectTable
 	tiers        store.Tiers
@@ -26,17 +26,17 @@ type storage struct {
 	source       rangeFetcher
 }
 
-var _ store.Backend = (*storage)(nil)
+var _ store.CacheCallbacks = (*storage)(nil)
 
-// Forget implements store.Backend.
-func (s *storage) Forget(info store.ObjectInfo) { s.table.remove(info.(*object)) }
+// Forget implements store.CacheCallbacks.
+func (s *storage) Forget(info store.MetadataProvider) { s.table.remove(info.(*object)) }
 
-// Release implements store.Backend.
-func (s *storage) Release(info store.ObjectInfo, unload func() bool) bool {
+// Release implements store.CacheCallbacks.
+func (s *storage) Release(info store.MetadataProvider, unload func() bool) bool {
 	return s.table.unload(info.(*object), unload)
 }
 
-// Spawn implements store.Backend.
+// Spawn implements store.CacheCallbacks.
 func (s *storage) Spawn(work func(context.Context)) bool {
 	return s.background.spawn(func() { work(s.background.ctx) })
 }
@@ -63,7 +63,7 @@ func newDiskWriteLease() *diskWriteLease {
 }
 
 // runDisk runs the disk tier, which calls found for each chunk that it loads.
-func (s *storage) runDisk(found func(store.Record, int), log *zap.Logger) {
+func (s *storage) runDisk(found func(store.MetadataRecord, int), log *zap.Logger) {
 	defer close(s.diskLease.done)
 	if err := s.tiers.Disk.Run(s.diskLease.ctx, found); err != nil {
 		log.Warn("cannot release the lock of the cache directory", zap.Error(err))

@@ -22,7 +22,7 @@ func TestFindByPath(t *testing.T) {
 		table.update(id, func(e *tableEntry) {
 			if e.objects = nil; there[id] {
 				o := &object{}
-				o.meta.Store(&objectMetadata{Meta: store.Meta{Key: id}})
+				o.meta.Store(&objectMetadata{BaseMetadata: store.BaseMetadata{Key: id}})
 				e.objects = []*object{o}
 			}
 		})

@@ -36,7 +36,13 @@ func HostOf(host string, tls bool) string { return NormalizeHost(host, tls) }
 func OfPath(name string) string { return EscapePath(name) }
 
 // Deprecated: Use [ParseTarget].
-func TargetIn(s string) Target { return ParseTarget(s) }
+func TargetIn(s string) RequestTarget { return ParseTarget(s) }
 
 // Deprecated: Use [NameFromURL].
 func NameIn(u *url.URL) (name string, err error) { return NameFromURL(u) }
+
+// Deprecated: Use [Config].
+type Rules = Config
+
+// Deprecated: Use [RequestTarget].
+type Target = RequestTarget

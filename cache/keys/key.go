@@ -16,8 +16,8 @@ type Key struct {
 	Query string // the raw query without the ignored parameters
 }
 
-// Rules configure how keys are computed.
-type Rules struct {
+// Config configures how keys are computed.
+type Config struct {
 	Host   bool              // the Host header is part of the key and is sent upstream
 	Ignore proxy.QueryFilter // query parameters to remove
 }
@@ -39,7 +39,7 @@ var DefaultIgnore = proxy.QueryFilter{
 }
 
 // Of returns the cache key of a request.
-func (r *Rules) Of(req *http.Request) Key {
+func (r *Config) Of(req *http.Request) Key {
 	host := ""
 	if r.Host {
 		host = NormalizeHost(req.Host, req.TLS != nil)
@@ -53,7 +53,7 @@ func (r *Rules) Of(req *http.Request) Key {
 
 // From returns the key for a host from NormalizeHost, a name from NameOf and a raw query. It does not allocate if there
 // is no host and no query.
-func (r *Rules) From(host, name, query string) Key {
+func (r *Config) From(host, name, query string) Key {
 	id := EscapePath(name)
 	query = r.Ignore.Strip(query)
 	if query != "" {
@@ -77,25 +77,25 @@ func HostPrefix(id string) string { return id[:strings.IndexByte(id, 0)+1] }
 // TrimHost returns id without its host prefix.
 func TrimHost(id string) string { return id[len(HostPrefix(id)):] }
 
-// A Target is the path and raw query of a request, without the host. Path is in the form that NameOf returns. The zero
-// value means no target.
-type Target struct{ Path, Query string }
+// A RequestTarget is the path and raw query of a request, without the host. Path is in the form that NameOf returns.
+// The zero value means no target.
+type RequestTarget struct{ Path, Query string }
 
 // String formats t as in a key ID, with any "?" in the path escaped.
-func (t Target) String() string {
+func (t RequestTarget) String() string {
 	if t.Query == "" {
 		return EscapePath(t.Path)
 	}
 	return EscapePath(t.Path) + "?" + t.Query
 }
 
-// ParseTarget is the inverse of Target.String.
-func ParseTarget(s string) Target {
+// ParseTarget is the inverse of RequestTarget.String.
+func ParseTarget(s string) RequestTarget {
 	path, query, _ := strings.Cut(s, "?")
 	if !IsRaw(path) {
 		path = pathUnescaper.Replace(path)
 	}
-	return Target{path, query}
+	return RequestTarget{path, query}
 }
 
 var (

@@ -12,7 +12,7 @@ import (
 
 // A key keeps the client's spelling of the path and query, without the ignored parameters.
 func TestKey(t *testing.T) {
-	rules := Rules{Ignore: DefaultIgnore}
+	rules := Config{Ignore: DefaultIgnore}
 	f := func(path, raw, query, wantID, wantQuery string) {
 		t.Helper()
 		got := rules.Of(&http.Request{Host: "a", URL: &url.URL{Path: path, RawPath: raw, RawQuery: query}})
@@ -78,7 +78,7 @@ func TestEquivalent(t *testing.T) {
 func TestKeyIgnore(t *testing.T) {
 	f := func(ignore, query, want string) {
 		t.Helper()
-		rules := Rules{Ignore: strings.Fields(ignore)}
+		rules := Config{Ignore: strings.Fields(ignore)}
 		if got := rules.From("", "/a.ts", query).Query; got != want {
 			t.Errorf("ignoring %q: query %q = %q, want %q", ignore, query, got, want)
 		}
@@ -105,7 +105,7 @@ func TestKeyIgnore(t *testing.T) {
 }
 
 func TestKeyHost(t *testing.T) {
-	rules := Rules{Host: true}
+	rules := Config{Host: true}
 	f := func(host string, state *tls.ConnectionState, want string) {
 		t.Helper()
 		got := rules.Of(&http.Request{Host: host, TLS: state, URL: &url.URL{Path: "/a", RawQuery: "b"}})
@@ -124,7 +124,7 @@ func TestKeyHost(t *testing.T) {
 
 // Different paths and queries always give different IDs.
 func TestKeyIsUnambiguous(t *testing.T) {
-	rules := Rules{}
+	rules := Config{}
 	seen := map[string][2]string{}
 	names := []string{
 		"/a", "/a?", "/a?b", "/a%3Fb", "/a%253Fb", "/a%", "/a%25", "/a?b?c", "%/%61", "%/a%3fb", "%/a%3Fb", "%/a//b",
@@ -141,7 +141,7 @@ func TestKeyIsUnambiguous(t *testing.T) {
 }
 
 func TestKeyAllocatesNothing(t *testing.T) {
-	rules := &Rules{Ignore: DefaultIgnore}
+	rules := &Config{Ignore: DefaultIgnore}
 	req := &http.Request{Host: "a", URL: &url.URL{Path: "/vod/film/segment-17.m4s"}}
 	if got := testing.AllocsPerRun(100, func() { rules.Of(req) }); got != 0 {
 		t.Errorf("of allocates %v times, want none without a query", got)
@@ -156,7 +156,7 @@ func FuzzKey(f *testing.F) {
 		if !strings.HasPrefix(path, "/") || strings.Contains(path, "\x00") {
 			return
 		}
-		rules := &Rules{Ignore: DefaultIgnore}
+		rules := &Config{Ignore: DefaultIgnore}
 		k := rules.From("", path, query)
 		if again := rules.From("", path, k.Query); again != k {
 			t.Errorf("%q?%q: %q, and again %q", path, query, k, again)
@@ -208,7 +208,7 @@ func shuffled(query string, seed uint64) string {
 func BenchmarkKey(b *testing.B) {
 	f := func(name, path, query string) {
 		b.Run(name, func(b *testing.B) {
-			rules := &Rules{Ignore: DefaultIgnore}
+			rules := &Config{Ignore: DefaultIgnore}
 			req := &http.Request{URL: &url.URL{Path: path, RawQuery: query}}
 			b.ReportAllocs()
 			for b.Loop() {

@@ -1,6 +1,6 @@
-// Package media has the caching rules for HLS and DASH that go beyond HTTP. It classifies files (Class), chooses their
-// lifetimes (AdjustVerdict), summarizes playlists and MPDs (Playlist), and tracks each stream's segments, progress and
-// restarts (StreamTracker).
+// Package media has the caching rules for HLS and DASH that go beyond HTTP. It classifies files (FileClass), chooses
+// their lifetimes (AdjustVerdict), summarizes playlists and MPDs (PlaylistSummary), and tracks each stream's segments,
+// progress and restarts (StreamTracker).
 package media
 
 import (
@@ -13,11 +13,11 @@ import (
 	"weir/proxy/playlist"
 )
 
-// A Class is the role of a file in HLS or DASH playback.
-type Class uint8
+// A FileClass is the role of a file in HLS or DASH playback.
+type FileClass uint8
 
 const (
-	Other Class = iota
+	Other FileClass = iota
 	Multivariant
 	LivePlaylist
 	VODPlaylist
@@ -28,10 +28,10 @@ const (
 )
 
 // ClassOfPath guesses the class of a file from its name. It assumes that playlists and MPDs are live.
-func ClassOfPath(name string) Class { return OfKind(playlist.Of(name)) }
+func ClassOfPath(name string) FileClass { return OfKind(playlist.Of(name)) }
 
-// OfKind converts a playlist.Kind to a Class.
-func OfKind(k playlist.Kind) Class {
+// OfKind converts a playlist.Kind to a FileClass.
+func OfKind(k playlist.Kind) FileClass {
 	switch k {
 	case playlist.Playlist:
 		return LivePlaylist
@@ -47,7 +47,7 @@ func OfKind(k playlist.Kind) Class {
 
 // Classify returns the class of a response from its Content-Type, or else from its name. Only Parse can distinguish
 // live, VOD and multivariant playlists.
-func Classify(name string, h http.Header) Class {
+func Classify(name string, h http.Header) FileClass {
 	byName := ClassOfPath(name)
 	if byName == EncryptionKey {
 		return EncryptionKey // the name wins, because a key cached by mistake would be served to every viewer
@@ -89,15 +89,15 @@ func ParseBlockingReload(query string) (msn int64, part int, skip string, ok boo
 	return int64(n), int(p), skip, true
 }
 
-var classNames = map[Class]string{Other: "other", Multivariant: "multivariant playlist", LivePlaylist: "live playlist",
+var classNames = map[FileClass]string{Other: "other", Multivariant: "multivariant playlist", LivePlaylist: "live playlist",
 	VODPlaylist: "playlist",
 	LiveMPD:     "live MPD", StaticMPD: "MPD", Segment: "segment", EncryptionKey: "key"}
 
 // String returns the name of the class in the admin API.
-func (c Class) String() string { return classNames[c] }
+func (c FileClass) String() string { return classNames[c] }
 
 // IsManifest reports whether the class is an HLS playlist or a DASH MPD.
-func (cl Class) IsManifest() bool { return cl >= Multivariant && cl <= StaticMPD }
+func (cl FileClass) IsManifest() bool { return cl >= Multivariant && cl <= StaticMPD }
 
 // IsContinuous reports whether the Content-Type is that of a stream that never ends: MJPEG or server-sent events.
 func IsContinuous(h http.Header) bool {

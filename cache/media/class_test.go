@@ -6,7 +6,7 @@ import (
 )
 
 func TestClassOfPath(t *testing.T) {
-	f := func(path string, want Class) {
+	f := func(path string, want FileClass) {
 		t.Helper()
 		if got := ClassOfPath(path); got != want {
 			t.Errorf("ClassOfPath(%q) = %v, want %v", path, got, want)
@@ -30,7 +30,7 @@ func TestClassOfPath(t *testing.T) {
 }
 
 func TestClassify(t *testing.T) {
-	f := func(path, contentType string, want Class) {
+	f := func(path, contentType string, want FileClass) {
 		t.Helper()
 		h := http.Header{}
 		if contentType != "" {

@@ -18,18 +18,18 @@ const StoredMPD = StaticMPD
 const Secret = EncryptionKey
 
 // Deprecated: Use [ClassOfPath].
-func Guess(name string) Class { return ClassOfPath(name) }
+func Guess(name string) FileClass { return ClassOfPath(name) }
 
 // Deprecated: Use [ParseBlockingReload].
 func Blocking(query string) (msn int64, part int, skip string, ok bool) {
 	return ParseBlockingReload(query)
 }
 
-// Deprecated: Use [Class.IsManifest].
-func (cl Class) Lists() bool { return cl.IsManifest() }
+// Deprecated: Use [FileClass.IsManifest].
+func (cl FileClass) Lists() bool { return cl.IsManifest() }
 
-// Deprecated: Use [Class.IsLive].
-func (cl Class) GoesOn() bool { return cl.IsLive() }
+// Deprecated: Use [FileClass.IsLive].
+func (cl FileClass) GoesOn() bool { return cl.IsLive() }
 
 // Deprecated: Use [IsContinuous].
 func Endless(h http.Header) bool { return IsContinuous(h) }
@@ -45,7 +45,7 @@ func Reflects(h http.Header) bool { return ReflectsOrigin(h) }
 
 // Deprecated: Use [AdjustVerdict].
 func Verdict(
-	c Class, m *Playlist, status int, v rules.Cacheability, blocked, live bool, target time.Duration,
+	c FileClass, m *PlaylistSummary, status int, v rules.Cacheability, blocked, live bool, target time.Duration,
 ) rules.Cacheability {
 	return AdjustVerdict(c, m, status, v, blocked, live, target)
 }
@@ -66,7 +66,7 @@ type Streams = StreamTracker
 func NewStreams(max int, limit int64) *StreamTracker { return NewStreamTracker(max, limit) }
 
 // Deprecated: Use [StreamTracker.Update].
-func (s *StreamTracker) Saw(name string, m *Playlist, now time.Time) playlistChange {
+func (s *StreamTracker) Saw(name string, m *PlaylistSummary, now time.Time) playlistChange {
 	return s.Update(name, m, now)
 }
 
@@ -74,10 +74,12 @@ func (s *StreamTracker) Saw(name string, m *Playlist, now time.Time) playlistCha
 func (s *StreamTracker) Asked(name string, now time.Time) { s.Touch(name, now) }
 
 // Deprecated: Use [StreamTracker.Lookup].
-func (s *StreamTracker) Of(name string) *Playlist { return s.Lookup(name) }
+func (s *StreamTracker) Of(name string) *PlaylistSummary { return s.Lookup(name) }
 
 // Deprecated: Use [StreamTracker.NextSegments].
-func (s *StreamTracker) After(name string, n int) []keys.Target { return s.NextSegments(name, n) }
+func (s *StreamTracker) After(name string, n int) []keys.RequestTarget {
+	return s.NextSegments(name, n)
+}
 
 // Deprecated: Use [StreamTracker.WasLive].
 func (s *StreamTracker) Lived(name string) bool { return s.WasLive(name) }
@@ -85,14 +87,16 @@ func (s *StreamTracker) Lived(name string) bool { return s.WasLive(name) }
 // Deprecated: Use [StreamTracker.IsFrozen].
 func (s *StreamTracker) Frozen(name string, now time.Time) bool { return s.IsFrozen(name, now) }
 
-// Deprecated: Use [Playlist.Contains].
-func (m *Playlist) Holds(msn int64, part int) bool { return m.Contains(msn, part) }
+// Deprecated: Use [PlaylistSummary.Contains].
+func (m *PlaylistSummary) Holds(msn int64, part int) bool { return m.Contains(msn, part) }
 
-// Deprecated: Use [Playlist.SetLastModified].
-func (m *Playlist) Dated(h http.Header, responseTime time.Time) { m.SetLastModified(h, responseTime) }
+// Deprecated: Use [PlaylistSummary.SetLastModified].
+func (m *PlaylistSummary) Dated(h http.Header, responseTime time.Time) {
+	m.SetLastModified(h, responseTime)
+}
 
-// Deprecated: Use [Playlist.ValidSince].
-func (m *Playlist) Since(now time.Time) time.Time { return m.ValidSince(now) }
+// Deprecated: Use [PlaylistSummary.ValidSince].
+func (m *PlaylistSummary) Since(now time.Time) time.Time { return m.ValidSince(now) }
 
 // Preflight responds to a CORS preflight request. It returns false, having written nothing, if the request is not one.
 //
@@ -105,3 +109,9 @@ func Preflight(w http.ResponseWriter, request http.Header) bool {
 	w.WriteHeader(http.StatusNoContent)
 	return true
 }
+
+// Deprecated: Use [FileClass].
+type Class = FileClass
+
+// Deprecated: Use [PlaylistSummary].
+type Playlist = PlaylistSummary

@@ -32,7 +32,7 @@ const (
 //
 // A response that is unstorable for any reason but a missing lifetime, such as no-store or private, stays unstorable.
 func AdjustVerdict(
-	c Class, m *Playlist, status int, v rules.Cacheability, blocked, live bool, target time.Duration,
+	c FileClass, m *PlaylistSummary, status int, v rules.Cacheability, blocked, live bool, target time.Duration,
 ) rules.Cacheability {
 	if m != nil {
 		c = m.Class
@@ -78,7 +78,7 @@ func keyVerdict(v rules.Cacheability) rules.Cacheability {
 // It overrides no-cache, max-age=0 and must-revalidate. Origins such as gohlslib and MediaMTX set those on every live
 // playlist, and honoring them would cost one origin request per viewer. A shorter nonzero lifetime is honored, as are
 // no-store and private.
-func livePlaylistVerdict(m *Playlist, v rules.Cacheability) rules.Cacheability {
+func livePlaylistVerdict(m *PlaylistSummary, v rules.Cacheability) rules.Cacheability {
 	target := m.Duration()
 	v = withForcedTTL(v, min(max(target/2, MinLiveTTL), MaxLiveTTL))
 	return withStaleDefaults(v, target, 3*target)
@@ -86,7 +86,7 @@ func livePlaylistVerdict(m *Playlist, v rules.Cacheability) rules.Cacheability {
 
 // blockingReloadVerdict caches the response to a blocking reload for six target durations. Its URL names a fixed
 // position in the stream, so it does not change, and it is never worth serving stale.
-func blockingReloadVerdict(m *Playlist, v rules.Cacheability) rules.Cacheability {
+func blockingReloadVerdict(m *PlaylistSummary, v rules.Cacheability) rules.Cacheability {
 	v = withForcedTTL(v, 6*m.Duration())
 	v.SWR, v.SIE = 0, 0
 	return v
@@ -94,7 +94,7 @@ func blockingReloadVerdict(m *Playlist, v rules.Cacheability) rules.Cacheability
 
 // liveMPDVerdict caches a dynamic MPD for half its update period or segment duration. Like livePlaylistVerdict, it
 // overrides no-cache.
-func liveMPDVerdict(m *Playlist, v rules.Cacheability) rules.Cacheability {
+func liveMPDVerdict(m *PlaylistSummary, v rules.Cacheability) rules.Cacheability {
 	period := m.Update
 	if m.Target > 0 {
 		period = min(period, m.Target)
@@ -129,7 +129,7 @@ func segmentVerdict(v rules.Cacheability, live bool, target time.Duration) rules
 // segment just before it exists. A cached error is dropped as soon as a playlist lists the segment (see
 // playlistChange.Listed).
 func errorVerdict(
-	c Class, status int, v rules.Cacheability, blocked, live bool, target time.Duration,
+	c FileClass, status int, v rules.Cacheability, blocked, live bool, target time.Duration,
 ) rules.Cacheability {
 	blocked = blocked && c == LivePlaylist
 	ttl := liveErrorTTL

@@ -21,12 +21,12 @@ var (
 	mustAfter5s  = rules.Cacheability{Store: true, Fresh: 5 * time.Second, Explicit: true, Must: true, SWR: -1, SIE: -1}
 )
 
-func livePlaylistOf(target time.Duration) *Playlist {
-	return &Playlist{Class: LivePlaylist, Target: target, Blocks: true}
+func livePlaylistOf(target time.Duration) *PlaylistSummary {
+	return &PlaylistSummary{Class: LivePlaylist, Target: target, Blocks: true}
 }
 
 func TestMediaVerdictFresh(t *testing.T) {
-	f := func(c Class, m *Playlist, v rules.Cacheability, blocked, live bool, target, want time.Duration) {
+	f := func(c FileClass, m *PlaylistSummary, v rules.Cacheability, blocked, live bool, target, want time.Duration) {
 		t.Helper()
 		got := AdjustVerdict(c, m, http.StatusOK, v, blocked, live, target)
 		if !got.Store || got.Why != "" {
@@ -37,7 +37,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 		}
 	}
 	s := time.Second
-	playlist := func(m *Playlist, v rules.Cacheability, blocked bool, want time.Duration) {
+	playlist := func(m *PlaylistSummary, v rules.Cacheability, blocked bool, want time.Duration) {
 		t.Helper()
 		f(LivePlaylist, m, v, blocked, false, 0, want)
 	}
@@ -56,10 +56,10 @@ func TestMediaVerdictFresh(t *testing.T) {
 	playlist(livePlaylistOf(4*s), noCache, true, 24*s)
 	playlist(livePlaylistOf(4*s), noLifetime, true, 24*s)
 	playlist(livePlaylistOf(4*s), explicitTTL(5*s), true, 5*s)
-	playlist(&Playlist{Class: LivePlaylist, Target: 4 * s}, noCache, true, 2*s) // the origin does not support blocking
+	playlist(&PlaylistSummary{Class: LivePlaylist, Target: 4 * s}, noCache, true, 2*s) // the origin does not support blocking
 
 	// VOD and multivariant playlists
-	ended, multivariant := &Playlist{Class: VODPlaylist, Target: 4 * s}, &Playlist{Class: Multivariant}
+	ended, multivariant := &PlaylistSummary{Class: VODPlaylist, Target: 4 * s}, &PlaylistSummary{Class: Multivariant}
 	playlist(ended, noDirectives, false, time.Hour)
 	playlist(ended, explicitTTL(5*s), false, 5*s)
 	playlist(ended, noCache, false, 0)
@@ -69,7 +69,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 
 	mpd := func(update, target time.Duration, v rules.Cacheability, want time.Duration) {
 		t.Helper()
-		f(LiveMPD, &Playlist{Class: LiveMPD, Update: update, Target: target}, v, false, false, 0, want)
+		f(LiveMPD, &PlaylistSummary{Class: LiveMPD, Update: update, Target: target}, v, false, false, 0, want)
 	}
 	mpd(4*s, 2*s, noDirectives, s)
 	mpd(4*s, 0, noDirectives, 2*s)
@@ -77,7 +77,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 	mpd(0, 2*s, noDirectives, s)
 	mpd(4*s, 4*s, explicitTTL(s), s)
 	mpd(4*s, 4*s, noCache, 2*s)
-	f(LiveMPD, &Playlist{Class: StaticMPD}, noDirectives, false, false, 0, time.Hour)
+	f(LiveMPD, &PlaylistSummary{Class: StaticMPD}, noDirectives, false, false, 0, time.Hour)
 
 	f(Segment, nil, noDirectives, false, true, 20*s, 120*s)
 	f(Segment, nil, noDirectives, false, true, 2*s, 60*s)
@@ -89,7 +89,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 }
 
 func TestMediaVerdictForbidden(t *testing.T) {
-	f := func(c Class, m *Playlist, status int, v rules.Cacheability, blocked bool) {
+	f := func(c FileClass, m *PlaylistSummary, status int, v rules.Cacheability, blocked bool) {
 		t.Helper()
 		if got := AdjustVerdict(c, m, status, v, blocked, true, time.Second); got.Store {
 			t.Errorf("class %d, status %d, %+v: stored", c, status, v)
@@ -118,7 +118,7 @@ func TestMediaVerdictForbidden(t *testing.T) {
 }
 
 func TestMediaVerdictStale(t *testing.T) {
-	f := func(m *Playlist, v rules.Cacheability, blocked bool, swr, sie time.Duration) {
+	f := func(m *PlaylistSummary, v rules.Cacheability, blocked bool, swr, sie time.Duration) {
 		t.Helper()
 		c := Segment
 		if m != nil {
@@ -137,20 +137,20 @@ func TestMediaVerdictStale(t *testing.T) {
 	own := explicitTTL(5 * s)
 	own.SWR, own.SIE = s, 0
 	f(livePlaylistOf(4*s), own, false, s, 0)
-	f(&Playlist{Class: Multivariant}, noDirectives, false, 30*s, 24*time.Hour)
-	f(&Playlist{Class: Multivariant}, mustAfter5s, false, -1, -1)
-	f(&Playlist{Class: VODPlaylist}, noDirectives, false, -1, 24*time.Hour)
-	f(&Playlist{Class: VODPlaylist}, mustAfter5s, false, -1, -1)
-	f(&Playlist{Class: StaticMPD}, noCache, false, -1, -1)
-	f(&Playlist{Class: LiveMPD, Update: 2 * s}, noCache, false, -1, 6*s)
-	f(&Playlist{Class: LiveMPD}, noDirectives, false, -1, 3*s)
+	f(&PlaylistSummary{Class: Multivariant}, noDirectives, false, 30*s, 24*time.Hour)
+	f(&PlaylistSummary{Class: Multivariant}, mustAfter5s, false, -1, -1)
+	f(&PlaylistSummary{Class: VODPlaylist}, noDirectives, false, -1, 24*time.Hour)
+	f(&PlaylistSummary{Class: VODPlaylist}, mustAfter5s, false, -1, -1)
+	f(&PlaylistSummary{Class: StaticMPD}, noCache, false, -1, -1)
+	f(&PlaylistSummary{Class: LiveMPD, Update: 2 * s}, noCache, false, -1, 6*s)
+	f(&PlaylistSummary{Class: LiveMPD}, noDirectives, false, -1, 3*s)
 	f(nil, noDirectives, false, -1, forever)
 	f(nil, mustAfter5s, false, -1, -1)
 	f(nil, own, false, s, 0)
 }
 
 func TestMediaVerdictNegative(t *testing.T) {
-	f := func(c Class, status int, v rules.Cacheability, blocked, live bool, target, want time.Duration) {
+	f := func(c FileClass, status int, v rules.Cacheability, blocked, live bool, target, want time.Duration) {
 		t.Helper()
 		got := AdjustVerdict(c, nil, status, v, blocked, live, target)
 		if !got.Store || got.Fresh != want || got.SWR != 0 || got.SIE != 0 || got.Immutable {

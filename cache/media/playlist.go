@@ -11,21 +11,21 @@ import (
 	"weir/proxy/playlist"
 )
 
-// A Playlist is the cache's immutable summary of an HLS playlist or a DASH MPD. Its URIs are resolved to targets on the
-// same host; those on other hosts are omitted.
-type Playlist struct {
-	Class       Class
-	Target      time.Duration // target duration, or the longest segment of an MPD
-	PartTarget  time.Duration // part target duration; 0 without partial segments
-	Update      time.Duration // minimumUpdatePeriod of an MPD
-	Blocks      bool          // CAN-BLOCK-RELOAD
-	First, Last int64         // media sequence numbers; Last < First if there are no segments
-	Parts       int           // partial segments listed after segment Last
-	Segments    []keys.Target // indexed from First; zero for a gap or another host
-	Pieces      []keys.Target // parts, preload hints, init segments and keys; for an MPD, segment directories
-	Hint        keys.Target   // the next partial segment (EXT-X-PRELOAD-HINT)
-	Variants    []keys.Target // media playlists of a multivariant playlist
-	Inits       []keys.Target // init segments (EXT-X-MAP), newest last
+// A PlaylistSummary is the cache's immutable summary of an HLS playlist or a DASH MPD. Its URIs are resolved to targets
+// on the same host; those on other hosts are omitted.
+type PlaylistSummary struct {
+	Class       FileClass
+	Target      time.Duration        // target duration, or the longest segment of an MPD
+	PartTarget  time.Duration        // part target duration; 0 without partial segments
+	Update      time.Duration        // minimumUpdatePeriod of an MPD
+	Blocks      bool                 // CAN-BLOCK-RELOAD
+	First, Last int64                // media sequence numbers; Last < First if there are no segments
+	Parts       int                  // partial segments listed after segment Last
+	Segments    []keys.RequestTarget // indexed from First; zero for a gap or another host
+	Pieces      []keys.RequestTarget // parts, preload hints, init segments and keys; for an MPD, segment directories
+	Hint        keys.RequestTarget   // the next partial segment (EXT-X-PRELOAD-HINT)
+	Variants    []keys.RequestTarget // media playlists of a multivariant playlist
+	Inits       []keys.RequestTarget // init segments (EXT-X-MAP), newest last
 
 	// These fields reveal that segment names are being reused; see streams_epoch.go.
 	Moments []segmentTiming // timing of each of Segments
@@ -36,7 +36,7 @@ type Playlist struct {
 }
 
 // Parse parses the playlist or MPD that was served for path. It returns nil if body is not one.
-func Parse(path string, c Class, body []byte) *Playlist {
+func Parse(path string, c FileClass, body []byte) *PlaylistSummary {
 	switch c {
 	case Multivariant, LivePlaylist, VODPlaylist:
 		if h, err := playlist.ReadHLS(body); err == nil {
@@ -50,8 +50,8 @@ func Parse(path string, c Class, body []byte) *Playlist {
 	return nil
 }
 
-func fromMPD(path string, d *playlist.DASH) *Playlist {
-	m := &Playlist{Class: StaticMPD, Last: -1, Update: d.Update, Target: d.Segment, Life: strconv.FormatUint(d.Sum, 16)}
+func fromMPD(path string, d *playlist.DASH) *PlaylistSummary {
+	m := &PlaylistSummary{Class: StaticMPD, Last: -1, Update: d.Update, Target: d.Segment, Life: strconv.FormatUint(d.Sum, 16)}
 	if d.Live {
 		m.Class, m.Life, m.Turn = LiveMPD, "", d.Period
 		if !d.Born.IsZero() {
@@ -78,16 +78,16 @@ func stripHost(uri string) string {
 }
 
 // fromHLS summarizes an HLS playlist and resolves its URIs against path.
-func fromHLS(path string, h *playlist.HLS) *Playlist {
+func fromHLS(path string, h *playlist.HLS) *PlaylistSummary {
 	r := &uriResolver{base: keys.BaseOf(path)}
 	if h.Multivariant {
-		m := &Playlist{Class: Multivariant, Last: -1}
+		m := &PlaylistSummary{Class: Multivariant, Last: -1}
 		for _, v := range h.Variants {
 			m.Variants = r.appendURI(m.Variants, v.URI)
 		}
 		return m
 	}
-	m := &Playlist{
+	m := &PlaylistSummary{
 		Class: LivePlaylist, Target: h.Target, PartTarget: h.PartTarget, Blocks: h.Blocks,
 		First: int64(h.First()), Last: int64(h.Next()) - 1, Parts: h.Open, Hint: r.resolve(h.Hint),
 	}
@@ -96,7 +96,7 @@ func fromHLS(path string, h *playlist.HLS) *Playlist {
 	}
 	m.setEpochSigns(h)
 	for _, s := range h.Segments {
-		var t keys.Target
+		var t keys.RequestTarget
 		if !s.Gap {
 			t = r.resolve(s.URI)
 		}
@@ -129,7 +129,7 @@ func fromHLS(path string, h *playlist.HLS) *Playlist {
 
 // Contains reports whether the playlist satisfies a blocking reload for the given media sequence number and part. part
 // is -1 for the whole segment. An ended playlist satisfies every reload.
-func (m *Playlist) Contains(msn int64, part int) bool {
+func (m *PlaylistSummary) Contains(msn int64, part int) bool {
 	if m.Class == VODPlaylist || msn <= m.Last {
 		return true
 	}
@@ -137,7 +137,7 @@ func (m *Playlist) Contains(msn int64, part int) bool {
 }
 
 // Duration returns the target duration, or a default if the playlist has none.
-func (m *Playlist) Duration() time.Duration {
+func (m *PlaylistSummary) Duration() time.Duration {
 	if m.Target <= 0 {
 		return defaultTargetDuration
 	}
@@ -145,10 +145,10 @@ func (m *Playlist) Duration() time.Duration {
 }
 
 // Live reports whether m is an HLS media playlist that has not ended.
-func (m *Playlist) Live() bool { return m.Class == LivePlaylist }
+func (m *PlaylistSummary) Live() bool { return m.Class == LivePlaylist }
 
 // hasSequenceNumbers reports whether m is an HLS media playlist.
-func (m *Playlist) hasSequenceNumbers() bool {
+func (m *PlaylistSummary) hasSequenceNumbers() bool {
 	return m.Class == LivePlaylist || m.Class == VODPlaylist
 }
 
@@ -163,31 +163,32 @@ type uriResolver struct {
 // like those of another host.
 const maxResolved = 16 << 20
 
-// resolve returns the target for uri. It returns the zero Target if uri is on another host, contains a variable that
-// only the player can expand, or is a path that the edge would reject.
-func (r *uriResolver) resolve(uri string) keys.Target {
+// resolve returns the target for uri. It returns the zero RequestTarget if uri is on another host, contains a variable
+// that only the player can expand, or is a path that the edge would reject.
+func (r *uriResolver) resolve(uri string) keys.RequestTarget {
 	if uri == "" || r.size > maxResolved || strings.Contains(uri, "{$") {
-		return keys.Target{}
+		return keys.RequestTarget{}
 	}
 	ref, err := url.Parse(keys.EscapeURI(uri))
 	if err != nil || ref.Scheme != "" || ref.Host != "" || ref.Opaque != "" || ref.User != nil {
-		return keys.Target{}
+		return keys.RequestTarget{}
 	}
 	ref.Fragment, ref.RawFragment = "", ""
 	u := r.base.ResolveReference(ref)
 	p, err := keys.NameFromURL(u)
 	if err != nil || p == r.base.Path && u.RawQuery == "" {
-		return keys.Target{}
+		return keys.RequestTarget{}
 	}
 	r.size += len(p) + len(u.RawQuery)
-	return keys.Target{Path: p, Query: strings.Clone(u.RawQuery)} // a substring would keep the whole playlist in memory
+	query := strings.Clone(u.RawQuery) // a substring would keep the whole playlist in memory
+	return keys.RequestTarget{Path: p, Query: query}
 }
 
 // appendURI resolves uri and appends it to list, unless it repeats the last element: partial segments may be byte
 // ranges of one file.
-func (r *uriResolver) appendURI(list []keys.Target, uri string) []keys.Target {
+func (r *uriResolver) appendURI(list []keys.RequestTarget, uri string) []keys.RequestTarget {
 	t := r.resolve(uri)
-	if t == (keys.Target{}) || len(list) > 0 && list[len(list)-1] == t {
+	if t == (keys.RequestTarget{}) || len(list) > 0 && list[len(list)-1] == t {
 		return list
 	}
 	return append(list, t)

@@ -24,7 +24,7 @@ func readFixture(t testing.TB, name string) []byte {
 }
 
 // targetStrings formats targets as they appear in keys.
-func targetStrings(targets []keys.Target) (all []string) {
+func targetStrings(targets []keys.RequestTarget) (all []string) {
 	for _, t := range targets {
 		all = append(all, t.String())
 	}
@@ -32,7 +32,7 @@ func targetStrings(targets []keys.Target) (all []string) {
 }
 
 // parseHLS parses body as the playlist /live/index.m3u8.
-func parseHLS(t testing.TB, body string) *Playlist {
+func parseHLS(t testing.TB, body string) *PlaylistSummary {
 	t.Helper()
 	m := Parse("/live/index.m3u8", LivePlaylist, []byte(body))
 	if m == nil {
@@ -42,7 +42,7 @@ func parseHLS(t testing.TB, body string) *Playlist {
 }
 
 func TestParseMediaPlaylist(t *testing.T) {
-	f := func(name string, c Class, target time.Duration, first, last int64, parts int, blocks bool) *Playlist {
+	f := func(name string, c FileClass, target time.Duration, first, last int64, parts int, blocks bool) *PlaylistSummary {
 		t.Helper()
 		m := Parse("/cam 1/index.m3u8", LivePlaylist, readFixture(t, name))
 		if m == nil {
@@ -57,7 +57,7 @@ func TestParseMediaPlaylist(t *testing.T) {
 		}
 		return m
 	}
-	equal := func(what string, targets []keys.Target, want ...string) {
+	equal := func(what string, targets []keys.RequestTarget, want ...string) {
 		t.Helper()
 		if got := targetStrings(targets); !slices.Equal(got, want) {
 			t.Errorf("%s: %q, want %q", what, got, want)
@@ -76,7 +76,7 @@ func TestParseMediaPlaylist(t *testing.T) {
 
 	m = f("gohlslib-ll.m3u8", LivePlaylist, s, 12, 18, 3, true)
 	equal("first segment", m.Segments[:1], "/cam 1/7e465e09421f_video1_seg12.mp4?token=a+b")
-	equal("hint", []keys.Target{m.Hint}, "/cam 1/7e465e09421f_video1_part63.mp4?token=a+b")
+	equal("hint", []keys.RequestTarget{m.Hint}, "/cam 1/7e465e09421f_video1_part63.mp4?token=a+b")
 	if m.PartTarget != 200*time.Millisecond || len(m.Pieces) != 1+13+1 {
 		t.Errorf("part target %v, %d pieces: %q", m.PartTarget, len(m.Pieces), m.Pieces)
 	}
@@ -131,7 +131,7 @@ func TestParseUnusualPlaylists(t *testing.T) {
 }
 
 func TestParseNoPlaylist(t *testing.T) {
-	f := func(c Class, body string) {
+	f := func(c FileClass, body string) {
 		t.Helper()
 		if m := Parse("/a", c, []byte(body)); m != nil {
 			t.Errorf("parse(%.60q) = %+v, want none", body, m)
@@ -186,7 +186,7 @@ func TestManifestResolve(t *testing.T) {
 }
 
 func TestParseMPD(t *testing.T) {
-	f := func(body []byte, c Class, update, target time.Duration) {
+	f := func(body []byte, c FileClass, update, target time.Duration) {
 		t.Helper()
 		m := Parse("/a/index.mpd", LiveMPD, body)
 		if m == nil || m.Class != c || m.Update != update || m.Target != target || m.Last >= m.First {
@@ -213,13 +213,13 @@ func TestParseMPD(t *testing.T) {
 }
 
 func TestContains(t *testing.T) {
-	f := func(m *Playlist, msn int64, part int, want bool) {
+	f := func(m *PlaylistSummary, msn int64, part int, want bool) {
 		t.Helper()
 		if got := m.Contains(msn, part); got != want {
 			t.Errorf("Contains(%d, %d) = %v, want %v", msn, part, got, want)
 		}
 	}
-	m := &Playlist{Class: LivePlaylist, First: 5, Last: 8, Parts: 2}
+	m := &PlaylistSummary{Class: LivePlaylist, First: 5, Last: 8, Parts: 2}
 	f(m, 8, -1, true)
 	f(m, 4, 3, true) // already removed from the playlist
 	f(m, 8, 7, true)
@@ -228,8 +228,8 @@ func TestContains(t *testing.T) {
 	f(m, 9, 1, true)
 	f(m, 9, 2, false)
 	f(m, 10, 0, false)
-	f(&Playlist{Class: VODPlaylist, Last: 8}, 99, 0, true)
-	f(&Playlist{Class: LivePlaylist, Last: -1}, 0, -1, false)
+	f(&PlaylistSummary{Class: VODPlaylist, Last: 8}, 99, 0, true)
+	f(&PlaylistSummary{Class: LivePlaylist, Last: -1}, 0, -1, false)
 }
 
 func FuzzParse(f *testing.F) {
@@ -241,7 +241,7 @@ func FuzzParse(f *testing.F) {
 		[]byte("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-DEFINE:NAME=\"a\",VALUE=\"{$a}{$a}\"\n#EXTINF:1,\n{$a}\n"))
 	f.Add("/", []byte("#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,URI=\"../a\"\n#EXT-X-I-FRAME-STREAM-INF:URI=\"b\"\n"))
 	f.Fuzz(func(t *testing.T, path string, body []byte) {
-		for _, c := range []Class{LivePlaylist, LiveMPD} {
+		for _, c := range []FileClass{LivePlaylist, LiveMPD} {
 			m := Parse("/"+strings.TrimLeft(path, "/"), c, body)
 			if m == nil {
 				continue
@@ -251,8 +251,8 @@ func FuzzParse(f *testing.F) {
 				m.Update < 0 || m.PartTarget < 0 || m.PartTarget > playlist.MaxDuration {
 				t.Errorf("%q: %+v", body, m)
 			}
-			for _, to := range slices.Concat(m.Segments, m.Pieces, m.Variants, m.Inits, []keys.Target{m.Hint}) {
-				if to != (keys.Target{}) && to.Path[0] != '/' {
+			for _, to := range slices.Concat(m.Segments, m.Pieces, m.Variants, m.Inits, []keys.RequestTarget{m.Hint}) {
+				if to != (keys.RequestTarget{}) && to.Path[0] != '/' {
 					t.Errorf("%q: %+v", body, to)
 				}
 			}

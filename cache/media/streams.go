@@ -20,13 +20,13 @@ import (
 type StreamTracker struct {
 	mu       sync.Mutex
 	streams  *simplelru.LRU[string, *trackedStream]
-	limit    int64                 // estimated bytes
-	weight   int64                 // sum over all streams
-	segments map[string]segmentRef // by name without query
+	limit    int64                      // estimated bytes
+	weight   int64                      // sum over all streams
+	segments map[string]segmentPosition // by name without query
 }
 
-// A segmentRef locates a segment in a tracked playlist.
-type segmentRef struct {
+// A segmentPosition locates a segment in a tracked playlist.
+type segmentPosition struct {
 	playlist string
 	number   int64 // media sequence number; unnumbered for partial and init segments
 }
@@ -35,15 +35,15 @@ const unnumbered = math.MinInt64
 
 // A playlistChange says how a new version of a playlist affects the cache.
 type playlistChange struct {
-	Listed    []keys.Target // newly listed URIs, whose cached errors are obsolete
-	Next      []keys.Target // URIs to prefetch, newest last; empty if the stream has no recent viewers
-	Restarted bool          // the stream has restarted
-	Stale     []keys.Target // URIs or directories whose content may have changed, through a restart or name reuse
+	Listed    []keys.RequestTarget // newly listed URIs, whose cached errors are obsolete
+	Next      []keys.RequestTarget // URIs to prefetch, newest last; empty if the stream has no recent viewers
+	Restarted bool                 // the stream has restarted
+	Stale     []keys.RequestTarget // URIs or directories whose content a restart or name reuse may have changed
 }
 
 // NewStreamTracker returns a tracker for at most max playlists and about limit bytes.
 func NewStreamTracker(max int, limit int64) *StreamTracker {
-	s := &StreamTracker{limit: limit, segments: map[string]segmentRef{}}
+	s := &StreamTracker{limit: limit, segments: map[string]segmentPosition{}}
 	known, err := simplelru.NewLRU(max, func(_ string, t *trackedStream) {
 		s.unindexAll(t)
 		s.weight -= t.weight
@@ -56,7 +56,7 @@ func NewStreamTracker(max int, limit int64) *StreamTracker {
 }
 
 // Update records a playlist that was just fetched from the origin, and returns its effects on the cache. m may be nil.
-func (s *StreamTracker) Update(name string, m *Playlist, now time.Time) playlistChange {
+func (s *StreamTracker) Update(name string, m *PlaylistSummary, now time.Time) playlistChange {
 	if m == nil {
 		return playlistChange{}
 	}
@@ -81,7 +81,7 @@ func (s *StreamTracker) Update(name string, m *Playlist, now time.Time) playlist
 	if t.isAdvancedBy(m) {
 		t.advanced = now
 	}
-	var names []keys.Target
+	var names []keys.RequestTarget
 	c.Listed, names = s.setNewest(t, m, now)
 	if m.First <= t.lastBeforeRestart {
 		c.Stale = append(c.Stale, names...)
@@ -90,7 +90,7 @@ func (s *StreamTracker) Update(name string, m *Playlist, now time.Time) playlist
 }
 
 // track starts tracking a playlist that is new or has changed its kind. wasLive is true if it was live before.
-func (s *StreamTracker) track(name string, m *Playlist, wasLive bool, now time.Time) (c playlistChange) {
+func (s *StreamTracker) track(name string, m *PlaylistSummary, wasLive bool, now time.Time) (c playlistChange) {
 	s.streams.Remove(name)
 	t := newStream(name, now)
 	t.wasLive = wasLive || m.Live()
@@ -112,7 +112,7 @@ func (s *StreamTracker) evict() {
 // restart resets the state of a stream whose encoder has restarted. It reports all URIs of the old and the new playlist
 // as stale, because the old stream may have used the new names before tracking began. Later segments are stale too,
 // until their sequence numbers exceed those of the old stream.
-func (s *StreamTracker) restart(t *trackedStream, m *Playlist, now time.Time) playlistChange {
+func (s *StreamTracker) restart(t *trackedStream, m *PlaylistSummary, now time.Time) playlistChange {
 	c := playlistChange{Restarted: true, Stale: t.uris()}
 	s.unindexAll(t)
 	fresh := newStream(t.name, now)
@@ -122,7 +122,7 @@ func (s *StreamTracker) restart(t *trackedStream, m *Playlist, now time.Time) pl
 	*t = *fresh
 	c.Listed, _ = s.setNewest(t, m, now)
 	c.Stale = append(c.Stale, c.Listed...)
-	slices.SortFunc(c.Stale, func(a, b keys.Target) int {
+	slices.SortFunc(c.Stale, func(a, b keys.RequestTarget) int {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Query, b.Query))
 	})
 	c.Stale = slices.Compact(c.Stale)
@@ -147,7 +147,7 @@ func (s *StreamTracker) Touch(name string, now time.Time) {
 
 // Lookup returns the newest version of the playlist that has the given name, or that lists a segment, part or init
 // segment of that name. It returns nil if there is none.
-func (s *StreamTracker) Lookup(name string) *Playlist {
+func (s *StreamTracker) Lookup(name string) *PlaylistSummary {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, _ := s.find(name)
@@ -159,7 +159,7 @@ func (s *StreamTracker) Lookup(name string) *Playlist {
 
 // NextSegments returns up to n listed segments that follow the named one. For a VOD playlist it returns them only if
 // the preceding segment was requested recently, which indicates playback rather than a seek.
-func (s *StreamTracker) NextSegments(name string, n int) []keys.Target {
+func (s *StreamTracker) NextSegments(name string, n int) []keys.RequestTarget {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, number := s.find(name)
@@ -167,7 +167,7 @@ func (s *StreamTracker) NextSegments(name string, n int) []keys.Target {
 		!t.newest.Live() && !(t.newest.Class == VODPlaylist && t.wasRequested(number-1)) {
 		return nil
 	}
-	var next []keys.Target
+	var next []keys.RequestTarget
 	for i := max(number+1, t.newest.First); i <= min(number+int64(n), t.newest.Last); i++ {
 		if to := t.newest.Segments[i-t.newest.First]; to.Path != "" && t.indexKey(to) != TrimQuery(name) {
 			next = append(next, to)
@@ -178,7 +178,7 @@ func (s *StreamTracker) NextSegments(name string, n int) []keys.Target {
 
 // IsLate reports whether m is an older version of a live playlist than one that has been seen, and not the sign of a
 // restart.
-func (s *StreamTracker) IsLate(name string, m *Playlist, now time.Time) bool {
+func (s *StreamTracker) IsLate(name string, m *PlaylistSummary, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, ok := s.streams.Peek(name)

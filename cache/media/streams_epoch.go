@@ -33,7 +33,7 @@ const maxEpochs = 8
 
 // setEpochSigns copies the segment timings and the last discontinuity from h to m. They are later compared between
 // versions of the playlist to detect encoder restarts.
-func (m *Playlist) setEpochSigns(h *playlist.HLS) {
+func (m *PlaylistSummary) setEpochSigns(h *playlist.HLS) {
 	m.Stored = h.VOD
 	if h.Stored && h.Skipped == 0 {
 		m.Life = segmentChecksum(h)
@@ -78,7 +78,7 @@ func segmentChecksum(h *playlist.HLS) string {
 
 // SetETag makes the ETag of a VOD playlist or static MPD part of its epoch, because re-encoding can produce the same
 // text. It does nothing if text has queries: tokens in them would change the ETag too.
-func (m *Playlist) SetETag(h http.Header, text []byte) {
+func (m *PlaylistSummary) SetETag(h http.Header, text []byte) {
 	_, text, _ = bytes.Cut(text, []byte("\n")) // the first line may be an XML declaration
 	if etag := h.Get("Etag"); etag != "" && (m.Class == VODPlaylist || m.Class == StaticMPD) &&
 		!bytes.Contains(text, []byte("?")) {
@@ -92,7 +92,7 @@ const minLastModifiedAge = 5 * time.Second
 
 // SetLastModified records when a VOD playlist or static MPD was written, converted to the edge's clock. A change of
 // Last-Modified means that the segments may have been replaced.
-func (m *Playlist) SetLastModified(h http.Header, responseTime time.Time) {
+func (m *PlaylistSummary) SetLastModified(h http.Header, responseTime time.Time) {
 	lastModified, ok := rules.HeaderDate(h, "Last-Modified")
 	ago := rules.DateOf(h, responseTime).Sub(lastModified)
 	if !ok || ago < minLastModifiedAge || m.Class != VODPlaylist && m.Class != StaticMPD {
@@ -104,7 +104,7 @@ func (m *Playlist) SetLastModified(h http.Header, responseTime time.Time) {
 
 // ValidSince returns the earliest time at which the listed segments can have existed. Anything cached under their names
 // before then is from another epoch. It returns the zero time if that is unknown.
-func (m *Playlist) ValidSince(now time.Time) time.Time {
+func (m *PlaylistSummary) ValidSince(now time.Time) time.Time {
 	switch m.Class {
 	case LivePlaylist:
 	case VODPlaylist, LiveMPD, StaticMPD:
@@ -120,11 +120,11 @@ func (m *Playlist) ValidSince(now time.Time) time.Time {
 }
 
 // IsLive reports whether the class is a live playlist or a dynamic MPD.
-func (cl Class) IsLive() bool { return cl == LivePlaylist || cl == LiveMPD }
+func (cl FileClass) IsLive() bool { return cl == LivePlaylist || cl == LiveMPD }
 
 // hasNewEpoch reports whether m belongs to a run of the stream (an epoch) that has not been seen before, which
 // indicates a restart. It is false for the first epoch seen, and when a live stream has just ended.
-func (t *trackedStream) hasNewEpoch(m *Playlist, now time.Time) bool {
+func (t *trackedStream) hasNewEpoch(m *PlaylistSummary, now time.Time) bool {
 	if m.Life == "" || len(t.epochs) == 0 || t.newest.Class.IsLive() && !m.Class.IsLive() {
 		return false
 	}
@@ -152,7 +152,7 @@ func (n *streamRestartLimiter) isTooFrequent(now time.Time) bool {
 
 // recordEpoch remembers which run of the stream (epoch) playlist m belongs to, and its last discontinuity, so that a
 // later restart can be detected.
-func (t *trackedStream) recordEpoch(m *Playlist) {
+func (t *trackedStream) recordEpoch(m *PlaylistSummary) {
 	if m.Life != "" && !slices.Contains(t.epochs, m.Life) {
 		t.epochs = append(t.epochs[max(0, len(t.epochs)+1-maxEpochs):], m.Life)
 	}
@@ -160,7 +160,7 @@ func (t *trackedStream) recordEpoch(m *Playlist) {
 }
 
 // contradicts reports whether two versions of a playlist disagree on the duration or program date-time of a segment.
-func (m *Playlist) contradicts(other *Playlist) bool {
+func (m *PlaylistSummary) contradicts(other *PlaylistSummary) bool {
 	slack := 50 * time.Millisecond
 	if m.Live() {
 		slack = m.Duration() / 2
@@ -180,7 +180,7 @@ func (m *Playlist) contradicts(other *Playlist) bool {
 
 // rewrittenURIs returns the files that may have been overwritten although the stream continues: for HLS, the init
 // segments after a new or possibly missed discontinuity; for DASH, the segment directories after a new Period.
-func (t *trackedStream) rewrittenURIs(m *Playlist, now time.Time) []keys.Target {
+func (t *trackedStream) rewrittenURIs(m *PlaylistSummary, now time.Time) []keys.RequestTarget {
 	missed := m.hasSequenceNumbers() && m.First > t.newest.Last+1
 	if !missed && (m.Turn == "" || m.Turn == t.discontinuity) {
 		return nil

@@ -15,7 +15,7 @@ func TrimQuery(name string) string {
 }
 
 // indexKey returns the key of a listed URI in StreamTracker.segments.
-func (t *trackedStream) indexKey(listed keys.Target) string {
+func (t *trackedStream) indexKey(listed keys.RequestTarget) string {
 	return t.host + keys.EscapePath(listed.Path)
 }
 
@@ -36,8 +36,8 @@ func (s *StreamTracker) find(name string) (*trackedStream, int64) {
 
 // setNewest makes m the newest version of the playlist t. uris are the URIs that m newly lists. names is the same list
 // without the URIs in which only the query has changed.
-func (s *StreamTracker) setNewest(t *trackedStream, m *Playlist, now time.Time) (uris, names []keys.Target) {
-	note := func(old, listed keys.Target) {
+func (s *StreamTracker) setNewest(t *trackedStream, m *PlaylistSummary, now time.Time) (uris, names []keys.RequestTarget) {
+	note := func(old, listed keys.RequestTarget) {
 		if old != listed {
 			uris = append(uris, listed)
 		}
@@ -52,14 +52,14 @@ func (s *StreamTracker) setNewest(t *trackedStream, m *Playlist, now time.Time) 
 			l.since = now
 		}
 		if to.Path != "" {
-			note(l.Target, to)
-			s.segments[t.indexKey(to)] = segmentRef{t.name, n}
-			l.Target = to
+			note(l.RequestTarget, to)
+			s.segments[t.indexKey(to)] = segmentPosition{t.name, n}
+			l.RequestTarget = to
 		}
 		t.segments[n] = l
 	}
 	for _, to := range slices.Concat(m.Pieces, m.Variants) {
-		note(t.unnumbered[to.Path].Target, to)
+		note(t.unnumbered[to.Path].RequestTarget, to)
 		t.unnumbered[to.Path] = unsequencedURI{to, m.Last}
 	}
 	s.indexUnnumbered(t, m.Pieces) // not the variants, which are tracked as separate streams
@@ -79,7 +79,7 @@ func (s *StreamTracker) updateWeight(t *trackedStream) {
 	const each = 350
 	m := t.newest
 	weight := int64(1024 + len(t.name) + len(m.Turn) + len(t.discontinuity))
-	for _, list := range [][]keys.Target{m.Pieces, m.Variants, t.inits} { // these may repeat a URI
+	for _, list := range [][]keys.RequestTarget{m.Pieces, m.Variants, t.inits} { // these may repeat a URI
 		for _, uri := range list {
 			weight += int64(32 + len(uri.Path) + len(uri.Query))
 		}
@@ -96,11 +96,11 @@ func (s *StreamTracker) updateWeight(t *trackedStream) {
 
 // indexUnnumbered indexes partial and init segments. It keeps the entry of a full segment with the same name, because a
 // part may be a byte range of its segment.
-func (s *StreamTracker) indexUnnumbered(t *trackedStream, pieces []keys.Target) {
+func (s *StreamTracker) indexUnnumbered(t *trackedStream, pieces []keys.RequestTarget) {
 	for _, to := range pieces {
 		name := t.indexKey(to)
 		if p, ok := s.segments[name]; !ok || p.number == unnumbered {
-			s.segments[name] = segmentRef{t.name, unnumbered}
+			s.segments[name] = segmentPosition{t.name, unnumbered}
 		}
 	}
 }
@@ -116,21 +116,21 @@ func (s *StreamTracker) prune(t *trackedStream) {
 	for n, l := range t.segments {
 		if n <= oldest || n > t.newest.Last {
 			delete(t.segments, n)
-			s.unindex(t, l.Target, n)
+			s.unindex(t, l.RequestTarget, n)
 		}
 	}
 	for path, p := range t.unnumbered {
 		if p.last <= oldest {
 			delete(t.unnumbered, path)
-			s.unindex(t, p.Target, unnumbered)
+			s.unindex(t, p.RequestTarget, unnumbered)
 		}
 	}
 }
 
 // unindex removes a segment from the index, unless its entry now belongs to another stream or sequence number.
-func (s *StreamTracker) unindex(t *trackedStream, listed keys.Target, number int64) {
+func (s *StreamTracker) unindex(t *trackedStream, listed keys.RequestTarget, number int64) {
 	name := t.indexKey(listed)
-	if s.segments[name] == (segmentRef{t.name, number}) {
+	if s.segments[name] == (segmentPosition{t.name, number}) {
 		delete(s.segments, name)
 	}
 }
@@ -138,10 +138,10 @@ func (s *StreamTracker) unindex(t *trackedStream, listed keys.Target, number int
 // unindexAll removes all segments of t from the index.
 func (s *StreamTracker) unindexAll(t *trackedStream) {
 	for n, l := range t.segments {
-		s.unindex(t, l.Target, n)
+		s.unindex(t, l.RequestTarget, n)
 	}
 	for _, p := range t.unnumbered {
-		s.unindex(t, p.Target, unnumbered)
+		s.unindex(t, p.RequestTarget, unnumbered)
 	}
 }
 

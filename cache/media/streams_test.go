@@ -18,7 +18,7 @@ func atSecond(seconds float64) time.Time {
 
 // liveWindow returns a live playlist with a target duration of 2 s, whose segments are named after their sequence
 // numbers.
-func liveWindow(t testing.TB, name string, first, last int, extra ...string) *Playlist {
+func liveWindow(t testing.TB, name string, first, last int, extra ...string) *PlaylistSummary {
 	t.Helper()
 	var b strings.Builder
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
@@ -112,7 +112,7 @@ func TestStreamsLateVersion(t *testing.T) {
 }
 
 func TestStreamsRestart(t *testing.T) {
-	f := func(what string, before, after *Playlist, stale []string) {
+	f := func(what string, before, after *PlaylistSummary, stale []string) {
 		t.Helper()
 		s := NewStreamTracker(10, 1<<20)
 		s.Update(livePath, before, atSecond(0))
@@ -141,7 +141,7 @@ func TestStreamsRestart(t *testing.T) {
 }
 
 func TestStreamsNoRestart(t *testing.T) {
-	f := func(what string, before, after *Playlist, listed []string) {
+	f := func(what string, before, after *PlaylistSummary, listed []string) {
 		t.Helper()
 		s := NewStreamTracker(10, 1<<20)
 		s.Update(livePath, before, atSecond(0))
@@ -154,7 +154,7 @@ func TestStreamsNoRestart(t *testing.T) {
 		append(segmentNames("s", 3, 3), "/live/i2.mp4"))
 	f("the end", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 0, 5, "#EXT-X-ENDLIST"), nil)
 
-	query := func(token string) *Playlist {
+	query := func(token string) *PlaylistSummary {
 		return parseHLS(t, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\ns.ts?token="+token+"\n")
 	}
 	f("another viewer's token", query("a"), query("b"), []string{"/live/s.ts?token=b"})
@@ -180,7 +180,7 @@ func TestStreamsRevalidateOldNumbersAfterRestart(t *testing.T) {
 
 // The encoder cycles through a fixed set of file names.
 func TestStreamsWrappingSegmentNames(t *testing.T) {
-	discontinuity := func(first int) *Playlist {
+	discontinuity := func(first int) *PlaylistSummary {
 		body := fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
 		for n := first; n < first+3; n++ {
 			body += fmt.Sprintf("#EXTINF:2,\n%d.ts\n", n%5)
@@ -218,7 +218,7 @@ func TestStreamsLookup(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
 	m := liveWindow(t, "s", 0, 2)
 	s.Update(livePath, m, atSecond(0))
-	f := func(path string, want *Playlist) {
+	f := func(path string, want *PlaylistSummary) {
 		t.Helper()
 		if got := s.Lookup(path); got != want {
 			t.Errorf("of(%q) = %p, want %p", path, got, want)

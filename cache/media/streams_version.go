@@ -11,16 +11,16 @@ import (
 type trackedStream struct {
 	name    string // see keys.Key.Stream
 	host    string // keys.HostPrefix of name
-	newest  *Playlist
+	newest  *PlaylistSummary
 	wasLive bool // some version was live, so an ended playlist may resume
 	// by media sequence number, including those that recently left the playlist
 	segments          map[int64]listedSegment
 	unnumbered        map[string]unsequencedURI // partial segments, init segments and variants, by path
-	inits             []keys.Target             // from the newest version that listed any
+	inits             []keys.RequestTarget      // from the newest version that listed any
 	weight            int64                     // estimated bytes
 	maxWindow         int                       // number of segments in the longest version
-	epochs            []string                  // past values of Playlist.Life, newest last
-	discontinuity     string                    // the last non-empty Playlist.Turn
+	epochs            []string                  // past values of PlaylistSummary.Life, newest last
+	discontinuity     string                    // the last non-empty PlaylistSummary.Turn
 	restarts          streamRestartLimiter
 	lastBeforeRestart int64 // highest sequence number before a restart, or -1
 
@@ -31,17 +31,17 @@ type trackedStream struct {
 	recentPos int
 }
 
-// A listedSegment is a segment and the time when it first appeared in the playlist. Its Target is zero for a gap or
-// another host.
+// A listedSegment is a segment and the time when it first appeared in the playlist. Its RequestTarget is zero for a gap
+// or another host.
 type listedSegment struct {
-	keys.Target
+	keys.RequestTarget
 	since time.Time
 }
 
 // An unsequencedURI is a playlist URI that has no media sequence number, such as a partial or init segment. last is the
 // highest sequence number in the most recent playlist that listed it.
 type unsequencedURI struct {
-	keys.Target
+	keys.RequestTarget
 	last int64
 }
 
@@ -66,7 +66,7 @@ const (
 //
 // A restart goes undetected if the new stream has the same names, numbers and durations, has no program date-time, and
 // catches up with the old one between two fetches.
-func (t *trackedStream) compare(m *Playlist, now time.Time) playlistRecency {
+func (t *trackedStream) compare(m *PlaylistSummary, now time.Time) playlistRecency {
 	if t.hasNewEpoch(m, now) || t.newest.Stored && m.Live() {
 		return restartedStream
 	}
@@ -87,7 +87,7 @@ func (t *trackedStream) compare(m *Playlist, now time.Time) playlistRecency {
 
 // overlap counts the segments of m whose sequence numbers are tracked, and reports whether they still have the same
 // names and init segment.
-func (t *trackedStream) overlap(m *Playlist) (known int, isSameMedia bool) {
+func (t *trackedStream) overlap(m *PlaylistSummary) (known int, isSameMedia bool) {
 	for i, to := range m.Segments {
 		l, ok := t.segments[m.First+int64(i)]
 		if ok && to.Path != "" && l.Path != "" && to.Path != l.Path {
@@ -103,7 +103,7 @@ func (t *trackedStream) overlap(m *Playlist) (known int, isSameMedia bool) {
 // lags reports whether m, of whose segments known are tracked, is a slightly older version of the newest playlist. It
 // is if the segments that it lacks appeared only recently, or if a restarted encoder would not have had the time to
 // produce those that it lists.
-func (t *trackedStream) lags(m *Playlist, known int, now time.Time) bool {
+func (t *trackedStream) lags(m *PlaylistSummary, known int, now time.Time) bool {
 	old, soon := t.newest, 3*t.newest.Duration()
 	if m.Last >= old.Last {
 		back := m.Parts < old.Parts || m.Live() && !old.Live()
@@ -124,19 +124,19 @@ func (t *trackedStream) lags(m *Playlist, known int, now time.Time) bool {
 }
 
 // areDisjoint reports whether a and b are both non-empty and have no path in common.
-func areDisjoint(a, b []keys.Target) bool {
+func areDisjoint(a, b []keys.RequestTarget) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return false
 	}
-	return !slices.ContainsFunc(a, func(x keys.Target) bool {
-		return slices.ContainsFunc(b, func(y keys.Target) bool { return x.Path == y.Path })
+	return !slices.ContainsFunc(a, func(x keys.RequestTarget) bool {
+		return slices.ContainsFunc(b, func(y keys.RequestTarget) bool { return x.Path == y.Path })
 	})
 }
 
 // reusedURIs returns the segments of m whose names were previously listed under other sequence numbers. Some encoders
 // cycle through a fixed set of file names.
-func (s *StreamTracker) reusedURIs(t *trackedStream, m *Playlist) []keys.Target {
-	var stale []keys.Target
+func (s *StreamTracker) reusedURIs(t *trackedStream, m *PlaylistSummary) []keys.RequestTarget {
+	var stale []keys.RequestTarget
 	path := func(i int64) string {
 		if i < 0 || i >= int64(len(m.Segments)) {
 			return ""
@@ -163,8 +163,8 @@ func (t *trackedStream) isWatched(now time.Time) bool {
 }
 
 // toPrefetch returns what players will request after they receive m: its new last segment and its new preload hint.
-func (t *trackedStream) toPrefetch(m *Playlist) []keys.Target {
-	var next []keys.Target
+func (t *trackedStream) toPrefetch(m *PlaylistSummary) []keys.RequestTarget {
+	var next []keys.RequestTarget
 	if !m.Live() {
 		return nil
 	}
@@ -178,7 +178,7 @@ func (t *trackedStream) toPrefetch(m *Playlist) []keys.Target {
 }
 
 // isAdvancedBy reports whether m adds a segment or part to the stream, or changes its class.
-func (t *trackedStream) isAdvancedBy(m *Playlist) bool {
+func (t *trackedStream) isAdvancedBy(m *PlaylistSummary) bool {
 	old := t.newest
 	return m.Last > old.Last || m.Last == old.Last && m.Parts > old.Parts || m.Class != old.Class
 }
@@ -189,15 +189,15 @@ func (t *trackedStream) wasRequested(number int64) bool {
 }
 
 // uris returns all tracked URIs of the stream.
-func (t *trackedStream) uris() []keys.Target {
-	var all []keys.Target
+func (t *trackedStream) uris() []keys.RequestTarget {
+	var all []keys.RequestTarget
 	for _, l := range t.segments {
 		if l.Path != "" {
-			all = append(all, l.Target)
+			all = append(all, l.RequestTarget)
 		}
 	}
 	for _, p := range t.unnumbered {
-		all = append(all, p.Target)
+		all = append(all, p.RequestTarget)
 	}
 	return all
 }

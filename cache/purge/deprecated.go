@@ -21,4 +21,10 @@ func NewSpreader(peers proxy.Peers, apply func(Order)) *Broadcaster {
 func (s *Broadcaster) Tell(p Order) { s.Send(p) }
 
 // Deprecated: Use [NewHandler].
-func NewDoor(s Store, broadcast func(Order)) http.Handler { return NewHandler(s, broadcast) }
+func NewDoor(s PurgeableCache, broadcast func(Order)) http.Handler { return NewHandler(s, broadcast) }
+
+// Deprecated: Use [CachedObjectStatus].
+type Object = CachedObjectStatus
+
+// Deprecated: Use [PurgeableCache].
+type Store = PurgeableCache

@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// A Store is the cache as the admin API sees it.
-type Store interface {
+// A PurgeableCache is the cache as the admin API sees it.
+type PurgeableCache interface {
 	// Purge removes the objects that p matches, or marks them stale, and returns their number. It also applies p to the
 	// fills in flight for the next minute.
 	Purge(p Order) int
 	// Look lists up to limit objects whose path, as escaped in keys, starts with prefix. more is true if there may be
 	// others.
-	Look(prefix string, limit int) (objects []Object, more bool)
+	Look(prefix string, limit int) (objects []CachedObjectStatus, more bool)
 }
 
 // An Order is one purge request. Exactly one of URL, Prefix and Tag is set.
@@ -32,8 +32,8 @@ type Order struct {
 	At   time.Time // matches only objects requested before this local time; zero means now
 }
 
-// An Object describes one variant of a cached response in the admin API.
-type Object struct {
+// A CachedObjectStatus describes one variant of a cached response in the admin API.
+type CachedObjectStatus struct {
 	Key     string   `json:"key"`                    // path or path?query, after the host if that is part of the key
 	Variant string   `json:"variant,omitempty"`      // the request header values that select it (Vary)
 	Status  int      `json:"status"`                 // HTTP status code
@@ -59,7 +59,7 @@ const (
 // A handler serves the cache's admin API. It relies on proxy/admin to check the token and to reject cross-site
 // requests.
 type handler struct {
-	store     Store
+	store     PurgeableCache
 	broadcast func(Order) // sends a purge to the other nodes
 }
 
@@ -71,7 +71,7 @@ type handler struct {
 //	GET /objects    ?prefix=P&limit=N. Returns {"objects": […], "more": true|false}
 //
 // U and P are paths, or HTTP(S) URLs whose scheme and host are ignored. n counts only this node's objects.
-func NewHandler(s Store, broadcast func(Order)) http.Handler {
+func NewHandler(s PurgeableCache, broadcast func(Order)) http.Handler {
 	d := &handler{s, broadcast}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", help)
@@ -135,11 +135,11 @@ func (d *handler) objects(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	list := struct {
-		Objects []Object `json:"objects"`
-		More    bool     `json:"more"`
+		Objects []CachedObjectStatus `json:"objects"`
+		More    bool                 `json:"more"`
 	}{}
 	if list.Objects, list.More = d.store.Look(prefix, limit); list.Objects == nil {
-		list.Objects = []Object{} // encode as [], not null
+		list.Objects = []CachedObjectStatus{} // encode as [], not null
 	}
 	writeJSON(w, list)
 }

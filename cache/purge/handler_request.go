@@ -132,17 +132,17 @@ func parsePrefix(s string) (string, error) {
 }
 
 // parseTarget parses a path or URL, and normalizes the path like that of a viewer's request.
-func parseTarget(s string) (keys.Target, error) {
+func parseTarget(s string) (keys.RequestTarget, error) {
 	u, err := url.Parse(s)
 	if err != nil || u.Opaque != "" || u.Host == "" && !strings.HasPrefix(u.Path, "/") {
-		return keys.Target{}, fmt.Errorf("%.200q is neither a path, which begins with /, nor a URL", s)
+		return keys.RequestTarget{}, fmt.Errorf("%.200q is neither a path, which begins with /, nor a URL", s)
 	}
 	if u.Scheme != "" && u.Scheme != "http" && u.Scheme != "https" {
-		return keys.Target{}, fmt.Errorf("%.200q: only http or https URLs are cached", s)
+		return keys.RequestTarget{}, fmt.Errorf("%.200q: only http or https URLs are cached", s)
 	}
 	path, err := proxy.CleanHTTPPath(u.EscapedPath())
 	if err != nil {
-		return keys.Target{}, fmt.Errorf("%.200q: invalid path; the edge rejects requests for it", s)
+		return keys.RequestTarget{}, fmt.Errorf("%.200q: invalid path; the edge rejects requests for it", s)
 	}
-	return keys.Target{Path: path, Query: u.RawQuery}, nil
+	return keys.RequestTarget{Path: path, Query: u.RawQuery}, nil
 }

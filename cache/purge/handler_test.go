@@ -14,7 +14,7 @@ import (
 // A fakeStore records the calls that it receives.
 type fakeStore struct {
 	purges  []Order
-	objects []Object
+	objects []CachedObjectStatus
 	prefix  string
 	limit   int
 }
@@ -24,7 +24,7 @@ func (s *fakeStore) Purge(p Order) int {
 	return 2
 }
 
-func (s *fakeStore) Look(prefix string, limit int) ([]Object, bool) {
+func (s *fakeStore) Look(prefix string, limit int) ([]CachedObjectStatus, bool) {
 	s.prefix, s.limit = prefix, limit
 	return s.objects, len(s.objects) > 0
 }
@@ -142,7 +142,7 @@ func TestHandlerListParameters(t *testing.T) {
 }
 
 func TestHandlerListsObjects(t *testing.T) {
-	s := &fakeStore{objects: []Object{{
+	s := &fakeStore{objects: []CachedObjectStatus{{
 		Key: "/a?b=1&c=2", Status: 200, Type: "video/mp2t", Size: -1, Memory: 5, Fresh: -0.5, Tags: []string{"x"},
 	}}}
 	w := httptest.NewRecorder()

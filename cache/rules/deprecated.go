@@ -83,3 +83,9 @@ type Verdict = Cacheability
 //
 // Deprecated: Use [ReusePolicy].
 type Usability = ReusePolicy
+
+// Deprecated: Use [RequestDirectives].
+type Directives = RequestDirectives
+
+// Deprecated: Use [MultipartByteRanges].
+type Multipart = MultipartByteRanges

@@ -65,7 +65,7 @@ func FuzzJudge(f *testing.F) {
 	})
 }
 
-func checkVerdict(t *testing.T, v Cacheability, d Directives) {
+func checkVerdict(t *testing.T, v Cacheability, d RequestDirectives) {
 	t.Helper()
 	if v.Fresh < 0 || v.Fresh > forever || v.SWR < -1 || v.SWR > forever || v.SIE < -1 || v.SIE > forever {
 		t.Fatalf("durations out of bounds: %+v", v)

@@ -181,7 +181,7 @@ func TestRFC9111Section4_4(t *testing.T) {
 }
 
 // targetStrings formats targets as they appear in keys.
-func targetStrings(targets []keys.Target) (all []string) {
+func targetStrings(targets []keys.RequestTarget) (all []string) {
 	for _, t := range targets {
 		all = append(all, t.String())
 	}

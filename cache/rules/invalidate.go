@@ -14,14 +14,14 @@ var safeMethods = []string{"GET", "HEAD", "OPTIONS", "TRACE", "PROPFIND", "REPOR
 
 // Invalidated reports whether a response to req invalidates the request's URI (RFC 9111 §4.4). If so, it also returns
 // the other URIs on the same host that Location and Content-Location invalidate.
-func Invalidated(req *http.Request, status int, h http.Header) (others []keys.Target, ok bool) {
+func Invalidated(req *http.Request, status int, h http.Header) (others []keys.RequestTarget, ok bool) {
 	if slices.Contains(safeMethods, req.Method) || status < 200 || status > 399 {
 		return nil, false
 	}
 	for _, name := range []string{"Location", "Content-Location"} {
 		for _, ref := range h[name] {
 			other, here := resolveSameHost(req, ref)
-			if here && other != (keys.Target{Path: keys.NameOf(req.URL.Path, req.URL.RawPath),
+			if here && other != (keys.RequestTarget{Path: keys.NameOf(req.URL.Path, req.URL.RawPath),
 				Query: req.URL.RawQuery}) && !slices.Contains(others, other) {
 				others = append(others, other)
 			}
@@ -32,27 +32,27 @@ func Invalidated(req *http.Request, status int, h http.Header) (others []keys.Ta
 
 // resolveSameHost resolves ref against the URL of req. ok is false for another host, whose objects a response must not
 // invalidate.
-func resolveSameHost(req *http.Request, ref string) (other keys.Target, ok bool) {
+func resolveSameHost(req *http.Request, ref string) (other keys.RequestTarget, ok bool) {
 	u, err := url.Parse(ref)
 	if err != nil || ref == "" || u.Opaque != "" {
-		return keys.Target{}, false
+		return keys.RequestTarget{}, false
 	}
 	switch strings.ToLower(u.Scheme) {
 	case "", "http", "https":
 	default:
-		return keys.Target{}, false
+		return keys.RequestTarget{}, false
 	}
 	if u.Host != "" && normalizeHost(u.Host) != normalizeHost(req.Host) {
-		return keys.Target{}, false
+		return keys.RequestTarget{}, false
 	}
 	base := keys.BaseOf(keys.NameOf(req.URL.Path, req.URL.RawPath))
 	base.RawQuery = req.URL.RawQuery
 	u = base.ResolveReference(u)
 	name, err := keys.NameFromURL(u)
 	if err != nil {
-		return keys.Target{}, false
+		return keys.RequestTarget{}, false
 	}
-	return keys.Target{Path: name, Query: u.RawQuery}, true
+	return keys.RequestTarget{Path: name, Query: u.RawQuery}, true
 }
 
 // normalizeHost returns host in lower case and without port 80 or 443. It strips both, because the scheme is unknown

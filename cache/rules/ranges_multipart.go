@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// A Multipart holds the framing of a multipart/byteranges response (RFC 9110 §14.6).
-type Multipart struct {
+// A MultipartByteRanges holds the framing of a multipart/byteranges response (RFC 9110 §14.6).
+type MultipartByteRanges struct {
 	ContentType string   // of the response, including the boundary
 	Length      int64    // of the whole body
 	Heads       []string // the boundary and headers before each range
@@ -15,10 +15,10 @@ type Multipart struct {
 
 // NewMultipart returns the framing for the given ranges of an object. If contentType is empty, the parts have no
 // Content-Type.
-func NewMultipart(spans []ByteRange, size int64, contentType string) *Multipart {
+func NewMultipart(spans []ByteRange, size int64, contentType string) *MultipartByteRanges {
 	// The boundary is random, so that no object can be crafted to contain it.
 	boundary := rand.Text()
-	m := &Multipart{
+	m := &MultipartByteRanges{
 		ContentType: "multipart/byteranges; boundary=" + boundary,
 		Tail:        "\r\n--" + boundary + "--\r\n",
 	}

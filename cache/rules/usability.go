@@ -19,7 +19,7 @@ const (
 
 // Usability returns how a response of the given age may be used for a request with directives d (RFC 9111 §4.2,
 // §5.2.1.1-4).
-func (v *Cacheability) Usability(age time.Duration, d Directives) ReusePolicy {
+func (v *Cacheability) Usability(age time.Duration, d RequestDirectives) ReusePolicy {
 	fresh := age < v.Fresh
 	// a normal reload (RFC 8246 §2); no-cache still forces revalidation (§2.1)
 	if fresh && v.Immutable && d.MaxAge == 0 {
@@ -60,15 +60,15 @@ func (v *Cacheability) CanServeOnError(age time.Duration, gone bool) bool {
 	return gone
 }
 
-// Directives are the Cache-Control directives of a request (RFC 9111 §5.2.1). Absent durations are -1.
-type Directives struct {
+// RequestDirectives are the Cache-Control directives of a request (RFC 9111 §5.2.1). Absent durations are -1.
+type RequestDirectives struct {
 	NoStore, NoCache, OnlyIfCached bool
 	MaxAge, MinFresh, MaxStale     time.Duration
 }
 
 // DirectivesOf parses the Cache-Control header of a request, or Pragma if there is none.
-func DirectivesOf(h http.Header) Directives {
-	d := Directives{MaxAge: -1, MinFresh: -1, MaxStale: -1}
+func DirectivesOf(h http.Header) RequestDirectives {
+	d := RequestDirectives{MaxAge: -1, MinFresh: -1, MaxStale: -1}
 	lines := h["Cache-Control"]
 	if len(lines) == 0 {
 		if pragma := h["Pragma"]; len(pragma) > 0 {
@@ -91,7 +91,7 @@ func DirectivesOf(h http.Header) Directives {
 }
 
 // scanKeywords finds the directives that have no argument, even in a malformed header.
-func (d *Directives) scanKeywords(header string) {
+func (d *RequestDirectives) scanKeywords(header string) {
 	for word := range strings.FieldsFuncSeq(stripQuoted(strings.ToLower(header)), isDelimiter) {
 		switch word {
 		case "no-store":

@@ -99,29 +99,29 @@ func TestRFC9111Section4_2_4(t *testing.T) {
 }
 
 func TestRFC9111Section5_2_1(t *testing.T) {
-	f := func(want Directives, lines ...string) {
+	f := func(want RequestDirectives, lines ...string) {
 		t.Helper()
 		if got := DirectivesOf(headerOf(lines...)); got != want {
 			t.Errorf("directivesOf(%q) = %+v, want %+v", lines, got, want)
 		}
 	}
 	const s = time.Second
-	f(Directives{MaxAge: -1, MinFresh: -1, MaxStale: -1})
-	f(Directives{MaxAge: 1 * s, MinFresh: 2 * s, MaxStale: 3 * s}, "Cache-Control: max-age=1, min-fresh=2, max-stale=3")
-	f(Directives{MaxAge: -1, MinFresh: -1, MaxStale: forever}, "Cache-Control: max-stale")
-	f(Directives{NoCache: true, OnlyIfCached: true, NoStore: true, MaxAge: 0, MinFresh: -1, MaxStale: -1},
+	f(RequestDirectives{MaxAge: -1, MinFresh: -1, MaxStale: -1})
+	f(RequestDirectives{MaxAge: 1 * s, MinFresh: 2 * s, MaxStale: 3 * s}, "Cache-Control: max-age=1, min-fresh=2, max-stale=3")
+	f(RequestDirectives{MaxAge: -1, MinFresh: -1, MaxStale: forever}, "Cache-Control: max-stale")
+	f(RequestDirectives{NoCache: true, OnlyIfCached: true, NoStore: true, MaxAge: 0, MinFresh: -1, MaxStale: -1},
 		"Cache-Control: no-cache, max-age=0", "Cache-Control: Only-If-Cached, no-store")
-	f(Directives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}, "Cache-Control: max-age=x, no-cache")
-	f(Directives{MaxAge: -1, MinFresh: -1, MaxStale: -1}, "Cache-Control: max-age=0.5")
-	f(Directives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}, "Pragma: No-Cache, no-store")
-	f(Directives{MaxAge: 5 * s, MinFresh: -1, MaxStale: -1}, "Pragma: no-cache", "Cache-Control: max-age=5")
+	f(RequestDirectives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}, "Cache-Control: max-age=x, no-cache")
+	f(RequestDirectives{MaxAge: -1, MinFresh: -1, MaxStale: -1}, "Cache-Control: max-age=0.5")
+	f(RequestDirectives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}, "Pragma: No-Cache, no-store")
+	f(RequestDirectives{MaxAge: 5 * s, MinFresh: -1, MaxStale: -1}, "Pragma: no-cache", "Cache-Control: max-age=5")
 }
 
 // A 1 MB Cache-Control header full of quotes is handled quickly. The full parser would take minutes.
 func TestLongDirectives(t *testing.T) {
 	long := "Cache-Control: max-age=9, no-cache, " + strings.Repeat(`a="",`, 1<<20/5)
 	if d, want := DirectivesOf(headerOf(long)),
-		(Directives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}); d != want {
+		(RequestDirectives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}); d != want {
 		t.Errorf("request: %+v, want %+v", d, want)
 	}
 	if v := evaluate(nil, 200, long); !v.Store || v.Fresh != 0 || !v.Explicit || !v.NoCache {

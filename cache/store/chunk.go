@@ -89,7 +89,7 @@ type RAMEntry struct {
 // tier.
 type ChunkOwner interface {
 	// Record returns the current metadata.
-	Record() Record
+	Record() MetadataRecord
 	// Evicted is called when chunk n has been evicted from the RAM tier.
 	Evicted(n int, c *Chunk)
 	// Written is called after an attempt to write chunk n to disk. It returns whether the chunk is still wanted there.

@@ -11,11 +11,11 @@ type Body = Fill
 // Deprecated: Use [Fill.Reserve].
 func (b *Fill) Ready(ctx context.Context) error { return b.Reserve(ctx) }
 
-// Deprecated: Use [Backend].
-type Home = Backend
+// Deprecated: Use [CacheCallbacks].
+type Home = CacheCallbacks
 
-// Deprecated: Use [ObjectInfo].
-type Description = ObjectInfo
+// Deprecated: Use [MetadataProvider].
+type Description = MetadataProvider
 
 // Deprecated: Use [ChunkOwner].
 type Owner = ChunkOwner
@@ -87,7 +87,7 @@ func (o *Object) Packed(ctx context.Context) *Chunk { return o.Gzipped(ctx) }
 func (o *Object) Lacks(from, to int64) bool { return o.HasGap(from, to) }
 
 // Deprecated: Use [Object.PinAll].
-func (o *Object) HoldAll(m *Meta, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]byte, bool) {
+func (o *Object) HoldAll(m *BaseMetadata, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]byte, bool) {
 	return o.PinAll(m, held, bufs)
 }
 
@@ -113,7 +113,7 @@ func (r *Reader) Lacks(to int64) bool { return r.HasGap(to) }
 func (d *Disk) Rouse(key string) (any bool) { return d.LoadStubs(key) }
 
 // Deprecated: Use [Disk.Unload].
-func (d *Disk) Lull(m Record) bool { return d.Unload(m) }
+func (d *Disk) Lull(m MetadataRecord) bool { return d.Unload(m) }
 
 // Deprecated: Use [Disk.HasStub].
 func (d *Disk) Sleeps(key string) bool { return d.HasStub(key) }
@@ -128,7 +128,7 @@ func (d *Disk) Known() int { return d.NumLoaded() }
 func (d *Disk) Crowded() bool { return d.ShouldUnload() }
 
 // Deprecated: Use [Disk.EachStub].
-func (d *Disk) EachAsleep(ctx context.Context, throttle bool, f func(m Record, chunks []int) bool) (all bool) {
+func (d *Disk) EachAsleep(ctx context.Context, throttle bool, f func(m MetadataRecord, chunks []int) bool) (all bool) {
 	return d.EachStub(ctx, throttle, f)
 }
 
@@ -162,3 +162,18 @@ func (r *RAM) Tight() bool { return r.IsUnderPressure() }
 
 // Deprecated: Use [Tiers.IsOversized].
 func (t *Tiers) Huge(size int64) bool { return t.IsOversized(size) }
+
+// Deprecated: Use [ObjectFootprint].
+type Usage = ObjectFootprint
+
+// Deprecated: Use [BaseMetadata].
+type Meta = BaseMetadata
+
+// Deprecated: Use [MetadataRecord].
+type Record = MetadataRecord
+
+// Deprecated: Use [MetadataProvider].
+type ObjectInfo = MetadataProvider
+
+// Deprecated: Use [CacheCallbacks].
+type Backend = CacheCallbacks

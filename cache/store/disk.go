@@ -39,13 +39,13 @@ var (
 // deleted file that a viewer still has open is not counted.
 type Disk struct {
 	o       DiskOptions
-	index   *evictionIndex[fileRef] // its locks, and those of stubs, are acquired after mu
-	stubs   *diskStubIndex          // objects that are not in files
+	index   *evictionIndex[diskFileRef] // its locks, and those of stubs, are acquired after mu
+	stubs   *diskStubIndex              // objects that are not in files
 	fs      fileSystem
 	backoff diskBackoff
 	backlog writeRetryBacklog
-	tempTag string            // identifies this process's temporary files
-	found   func(Record, int) // see Run
+	tempTag string                    // identifies this process's temporary files
+	found   func(MetadataRecord, int) // see Run
 	opened  time.Time
 	scanned chan struct{} // closed when the startup scan is complete
 	closed  atomic.Bool   // Run has returned, and the directory is no longer modified
@@ -93,7 +93,7 @@ type diskWrite struct {
 
 // A chunkWriteRequest is one chunk to write, with the metadata of its object.
 type chunkWriteRequest struct {
-	Meta Record
+	Meta MetadataRecord
 	N    int // chunk number
 	Body []byte
 }
@@ -106,12 +106,12 @@ type DiskOptions struct {
 	Policy  string // eviction policy: "2q" or "lru"
 	Queue   int64  // bytes in the write queue; 0 or more than 64 MiB means 64 MiB
 	Log     *zap.Logger
-	Estate  *inherit.State          // passes the directory lock on in an upgrade; may be nil
-	New     func() Record           // returns a pointer to an empty record to decode into
-	Hash    func(key string) uint64 // must be equal for all spellings of a key
-	Known   int                     // idle objects to keep loaded; 0 means all
-	Wanted  func(Record) bool       // reports whether the scan must load an object even above Known
-	Gone    func(Record, int)       // called, without a lock, for each evicted or corrupt chunk
+	Estate  *inherit.State            // passes the directory lock on in an upgrade; may be nil
+	New     func() MetadataRecord     // returns a pointer to an empty record to decode into
+	Hash    func(key string) uint64   // must be equal for all spellings of a key
+	Known   int                       // idle objects to keep loaded; 0 means all
+	Wanted  func(MetadataRecord) bool // reports whether the scan must load an object even above Known
+	Gone    func(MetadataRecord, int) // called, without a lock, for each evicted or corrupt chunk
 }
 
 // OpenDisk creates the cache directory if necessary, and locks it. It fails if another process has the lock or the
@@ -126,13 +126,13 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 		o.Queue = diskQueueBytes
 	}
 	if o.Wanted == nil {
-		o.Wanted = func(Record) bool { return false }
+		o.Wanted = func(MetadataRecord) bool { return false }
 	}
 	d := &Disk{
 		o: o, opened: time.Now(), tempTag: rand.Text(), stubs: newStubTable(), scanned: make(chan struct{}),
 		files: diskInventory{objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}},
 	}
-	d.index = newIndex[fileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
+	d.index = newIndex[diskFileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
 	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: freeSpace}
 	d.backoff.log = o.Log
 	d.changed.L = &d.mu
@@ -182,7 +182,7 @@ func (d *Disk) lockDir() error {
 //
 // When ctx is done, Run flushes the queue for up to 5 s, or longer if a system call hangs, and unlocks the directory.
 // After that the Disk only reads, because another process may own the directory.
-func (d *Disk) Run(ctx context.Context, found func(Record, int)) error {
+func (d *Disk) Run(ctx context.Context, found func(MetadataRecord, int)) error {
 	d.found = found
 	select {
 	case <-d.o.Estate.Released():
@@ -254,7 +254,7 @@ func (d *Disk) hasQueueRoom() bool {
 }
 
 // Update schedules writing an object's changed metadata to disk.
-func (d *Disk) Update(m Record) {
+func (d *Disk) Update(m MetadataRecord) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if o := d.files.objects[m.Stored().ID]; o != nil {

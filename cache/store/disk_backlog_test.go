@@ -14,8 +14,8 @@ type fakeOwner struct {
 	ok atomic.Bool           // the chunk is on disk
 }
 
-func (p *fakeOwner) Record() Record      { return p.testRecord }
-func (p *fakeOwner) Evicted(int, *Chunk) {}
+func (p *fakeOwner) Record() MetadataRecord { return p.testRecord }
+func (p *fakeOwner) Evicted(int, *Chunk)    {}
 
 func (p *fakeOwner) Written(_ int, ok bool) bool {
 	p.ok.Store(ok)

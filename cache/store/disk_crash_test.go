@@ -30,12 +30,12 @@ func TestDiskCrashChild(t *testing.T) {
 	}
 	d, err := OpenDisk(DiskOptions{
 		Dir: dir, Limit: 4 << 30, Policy: "2q", Log: zap.NewNop(), New: newTestRecord, Hash: xxhash.Sum64String,
-		Gone: func(Record, int) {},
+		Gone: func(MetadataRecord, int) {},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	go d.Run(context.Background(), func(Record, int) {}) //nolint:errcheck // runs until the process is killed
+	go d.Run(context.Background(), func(MetadataRecord, int) {}) //nolint:errcheck // runs until the process is killed
 	fmt.Println("ready")
 	acks := make(chan string, 100)
 	go crashPut(d, acks)

@@ -24,7 +24,7 @@ func (d *Disk) evictIfFull(weight int64) {
 }
 
 // evict deletes the files that the eviction index has dropped.
-func (d *Disk) evict(evicted []fileRef) {
+func (d *Disk) evict(evicted []diskFileRef) {
 	for _, s := range evicted {
 		f := d.resolveEvicted(s)
 		if f == nil {

@@ -74,13 +74,13 @@ func (r *testDisk) eventually(what string, cond func() bool) {
 	proxytest.WaitFor(r.t, what, cond)
 }
 
-func (r *testDisk) onFound(m Record, n int) {
+func (r *testDisk) onFound(m MetadataRecord, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.found[chunkFileID{m.Stored().ID, n}] = m.(*testRecord)
 }
 
-func (r *testDisk) onGone(m Record, n int) {
+func (r *testDisk) onGone(m MetadataRecord, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.gone[chunkFileID{m.Stored().ID, n}]++
@@ -146,18 +146,18 @@ func dirFiles(t testing.TB, dir string) []string {
 	return files
 }
 
-// A testRecord is a Record with one field besides Meta.
+// A testRecord is a MetadataRecord with one field besides BaseMetadata.
 type testRecord struct {
-	Meta
+	BaseMetadata
 	Header http.Header
 }
 
-func newTestRecord() Record { return new(testRecord) }
+func newTestRecord() MetadataRecord { return new(testRecord) }
 
 // diskMetaOf returns a record whose key and ETag are derived from id.
 func diskMetaOf(id uint64) *testRecord {
 	return &testRecord{
-		Meta: Meta{
+		BaseMetadata: BaseMetadata{
 			ID: id, Key: fmt.Sprintf("/a/%x.m4s", id), Size: 8 << 20, Chunk: 1 << 20, Sliced: true,
 			Answered: time.Unix(1_700_000_001, 2).UTC(),
 		},

@@ -49,7 +49,7 @@ func TestPanicInDiskScanCostsOneFile(t *testing.T) {
 	writeSmallFiles(t, dir, 3)
 	panics := proxytest.WatchPanics(t, proxy.ScopeFill)
 	calls := 0
-	r := startDisk(t, DiskOptions{Dir: dir, Wanted: func(Record) bool {
+	r := startDisk(t, DiskOptions{Dir: dir, Wanted: func(MetadataRecord) bool {
 		if calls++; calls == 1 {
 			panic("injected")
 		}
@@ -65,7 +65,7 @@ func TestPanicInDiskScanCostsOneFile(t *testing.T) {
 // loading flag in the wrong state.
 func TestPanicInDiskReadLeavesObjectUsable(t *testing.T) {
 	o := &Object{}
-	o.Init(&Tiers{}, &fakeInfo{meta: Meta{Size: 1 << 20, Chunk: 1 << 20}}, "no disk tier")
+	o.Init(&Tiers{}, &fakeInfo{meta: BaseMetadata{Size: 1 << 20, Chunk: 1 << 20}}, "no disk tier")
 	o.MarkOnDisk(0)
 	for range 2 {
 		func() {

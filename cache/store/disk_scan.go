@@ -297,7 +297,7 @@ func (o *diskObject) countCurrent() {
 }
 
 // metaToAnnounce returns the metadata to pass to Run's found callback for f, or nil if f is being removed.
-func (d *Disk) metaToAnnounce(f *chunkFile) Record {
+func (d *Disk) metaToAnnounce(f *chunkFile) MetadataRecord {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f.removing {

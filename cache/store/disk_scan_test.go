@@ -71,7 +71,7 @@ func TestDiskChangesDuringScan(t *testing.T) {
 
 	d, err := OpenDisk(DiskOptions{Dir: dir, Limit: 1 << 30, Policy: "lru", Log: proxytest.Logger(t),
 		New: newTestRecord, Hash: xxhash.Sum64String,
-		Gone: func(r Record, n int) { t.Errorf("gone: %v", chunkFileID{r.Stored().ID, n}) }})
+		Gone: func(r MetadataRecord, n int) { t.Errorf("gone: %v", chunkFileID{r.Stored().ID, n}) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func TestDiskChangesDuringScan(t *testing.T) {
 	found, removed, put := map[chunkFileID]*testRecord{}, map[chunkFileID]bool{}, map[uint64]bool{}
 	var puts sync.WaitGroup
 	last := make(chan struct{})
-	onFound := func(r Record, n int) {
+	onFound := func(r MetadataRecord, n int) {
 		m := r.(*testRecord)
 		c := chunkFileID{m.ID, n}
 		if found[c] != nil || removed[c] || put[c.id] {
@@ -140,7 +140,7 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 		r.stop()
 		full := dirSize(t, dir)
 		o.Policy, o.Log, o.New, o.Hash, o.Gone = "lru", proxytest.Logger(t), newTestRecord, xxhash.Sum64String,
-			func(Record, int) {}
+			func(MetadataRecord, int) {}
 		d, err := OpenDisk(o)
 		if err != nil {
 			t.Fatal(err)
@@ -151,7 +151,7 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			d.Run(ctx, func(Record, int) { //nolint:errcheck // only fails to close the lock file
+			d.Run(ctx, func(MetadataRecord, int) { //nolint:errcheck // only fails to close the lock file
 				if got := dirSize(t, dir); got > full {
 					t.Errorf("files take %d during the scan, the limit is %d", got, o.Limit)
 				}
@@ -180,7 +180,7 @@ func TestDiskScanCancelled(t *testing.T) {
 	for stopAt := range 5 {
 		d, err := OpenDisk(DiskOptions{
 			Dir: dir, Limit: 50 * 2 * diskBlock, Policy: "lru", Log: proxytest.Logger(t), New: newTestRecord,
-			Hash: xxhash.Sum64String, Gone: func(Record, int) {},
+			Hash: xxhash.Sum64String, Gone: func(MetadataRecord, int) {},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -192,7 +192,7 @@ func TestDiskScanCancelled(t *testing.T) {
 		called := 0
 		d.put(chunkWriteRequest{diskMetaOf(newDiskID()), 0, []byte("body")}, func(bool) { called++ })
 		found := 0
-		if err := d.Run(ctx, func(Record, int) {
+		if err := d.Run(ctx, func(MetadataRecord, int) {
 			if found++; found == stopAt {
 				cancel()
 			}

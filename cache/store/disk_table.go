@@ -10,10 +10,10 @@ import (
 
 // A diskObject is a loaded object that has chunks on disk. It is guarded by Disk.mu.
 type diskObject struct {
-	meta     Record // the current metadata
-	revision uint32 // of meta
-	current  int    // number of files that hold this revision
-	stale    bool   // queued in writerQueues.stale
+	meta     MetadataRecord // the current metadata
+	revision uint32         // of meta
+	current  int            // number of files that hold this revision
+	stale    bool           // queued in writerQueues.stale
 	files    []*chunkFile
 }
 
@@ -125,12 +125,12 @@ func (o *diskObject) insert(f *chunkFile) *chunkFile {
 
 // isNewer reports whether the metadata a is more recent than b. A chunk write can bring newer metadata than Disk.Update
 // has been given.
-func isNewer(a, b *Meta) bool {
+func isNewer(a, b *BaseMetadata) bool {
 	return a.Answered.After(b.Answered) || a.Answered.Equal(b.Answered) && a.Size >= 0 && b.Size < 0
 }
 
 // setMeta replaces an object's metadata, and schedules writing it. mu must be held.
-func (d *Disk) setMeta(o *diskObject, m Record) {
+func (d *Disk) setMeta(o *diskObject, m MetadataRecord) {
 	if o.meta != m {
 		o.meta = m
 		o.revision++
@@ -233,7 +233,7 @@ func (d *Disk) removeFile(f *chunkFile) {
 		d.pause(err)
 	}
 	var report bool
-	var m Record
+	var m MetadataRecord
 	d.locked(func() {
 		report, m = f.notifyGone, f.object.meta
 		f.notifyGone = false

@@ -119,7 +119,7 @@ func TestDiskQueueFull(t *testing.T) {
 	inBubble(t, func(t bubble) { // on a slow machine, shutdown could otherwise time out first
 		d, err := OpenDisk(DiskOptions{
 			Dir: t.TempDir(), Limit: 1 << 30, Policy: "lru", Log: proxytest.Logger(t), New: newTestRecord,
-			Hash: xxhash.Sum64String, Gone: func(Record, int) {},
+			Hash: xxhash.Sum64String, Gone: func(MetadataRecord, int) {},
 		})
 		if err != nil {
 			t.Fatal(err)

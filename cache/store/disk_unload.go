@@ -42,7 +42,7 @@ func (d *Disk) ShouldUnload() bool { return d.o.Known > 0 && d.NumLoaded() > d.o
 
 // Unload replaces an object with a stub. It returns false if m has not been written to disk yet, or a file of the
 // object is busy.
-func (d *Disk) Unload(m Record) bool {
+func (d *Disk) Unload(m MetadataRecord) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	o := d.files.objects[m.Stored().ID]
@@ -119,18 +119,18 @@ func (d *Disk) loadStub(hash uint64, n diskObjectStub, buf []byte) {
 	d.announce(files)
 }
 
-// A fileRef identifies a file in the eviction index. It has no pointers, so that the garbage collector need not scan
-// it.
-type fileRef struct {
+// A diskFileRef identifies a file in the eviction index. It has no pointers, so that the garbage collector need not
+// scan it.
+type diskFileRef struct {
 	id        uint64
 	n, blocks uint32
 }
 
-func (f *chunkFile) ref(weight int64) fileRef {
-	return fileRef{f.id, uint32(f.n), uint32(weight / diskBlock)}
+func (f *chunkFile) ref(weight int64) diskFileRef {
+	return diskFileRef{f.id, uint32(f.n), uint32(weight / diskBlock)}
 }
 
-func (s fileRef) name() chunkFileID { return chunkFileID{s.id, int(s.n)} }
+func (s diskFileRef) name() chunkFileID { return chunkFileID{s.id, int(s.n)} }
 
 // removeStubFile deletes a file of an unloaded object.
 func (d *Disk) removeStubFile(c chunkFileID, size int64) {
@@ -146,7 +146,7 @@ func (d *Disk) removeStubFile(c chunkFileID, size int64) {
 
 // resolveEvicted returns the file that an evicted index entry refers to, loading its object if necessary. If the object
 // is unloaded and has no other file, resolveEvicted deletes the file and returns nil.
-func (d *Disk) resolveEvicted(s fileRef) *chunkFile {
+func (d *Disk) resolveEvicted(s diskFileRef) *chunkFile {
 	c := s.name()
 	if f := d.findLocked(c); f != nil {
 		return f
@@ -169,7 +169,7 @@ func (d *Disk) findLocked(c chunkFileID) *chunkFile {
 }
 
 // readRecord reads the header and the metadata of a chunk's file.
-func (d *Disk) readRecord(c chunkFileID, buf []byte) (h fileHeader, m Record, err error) {
+func (d *Disk) readRecord(c chunkFileID, buf []byte) (h fileHeader, m MetadataRecord, err error) {
 	if h, _, err = d.readFileHeader(c, buf); err == nil {
 		m, err = decode(h.meta, d.o.New())
 	}
@@ -179,7 +179,7 @@ func (d *Disk) readRecord(c chunkFileID, buf []byte) (h fileHeader, m Record, er
 // EachStub calls f with the metadata and the chunk numbers of each unloaded object, until f returns false. It reads one
 // file per object, and reports whether it visited all of them. With throttle, it sleeps 80% of the time, to leave the
 // disk to viewers.
-func (d *Disk) EachStub(ctx context.Context, throttle bool, f func(m Record, chunks []int) bool) (all bool) {
+func (d *Disk) EachStub(ctx context.Context, throttle bool, f func(m MetadataRecord, chunks []int) bool) (all bool) {
 	all = true
 	buf := make([]byte, diskBlock)
 	for i := range d.stubs.shards {

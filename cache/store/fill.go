@@ -164,7 +164,7 @@ func (b *Fill) buffer(ctx context.Context) ([]byte, error) {
 }
 
 // beginChunk allocates chunk n, unless the object already has it.
-func (b *Fill) beginChunk(ctx context.Context, n int, m *Meta) error {
+func (b *Fill) beginChunk(ctx context.Context, n int, m *BaseMetadata) error {
 	o := b.o
 	b.n, b.full = n, m.ChunkLen(n)
 	if o.hasChunk(n) {

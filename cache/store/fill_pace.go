@@ -41,7 +41,7 @@ func (b *Fill) pace(ctx context.Context) (done bool, err error) {
 
 // waitForReaders blocks until the fill is less than maxLead ahead of its readers. Without readers, an oversized fill
 // ends and any other continues. o.mu must be held.
-func (b *Fill) waitForReaders(ctx context.Context, m *Meta, oversized bool) (done bool, err error) {
+func (b *Fill) waitForReaders(ctx context.Context, m *BaseMetadata, oversized bool) (done bool, err error) {
 	o := b.o
 	for {
 		if len(o.readers.followers) == 0 {
@@ -69,7 +69,7 @@ func (b *Fill) waitForReaders(ctx context.Context, m *Meta, oversized bool) (don
 
 // dropSlowFollowers makes the fill of a continuous live stream stop waiting for readers that are too far behind,
 // provided that another reader keeps up. The responses of the slow readers are then aborted. o.mu must be held.
-func (b *Fill) dropSlowFollowers(m *Meta) {
+func (b *Fill) dropSlowFollowers(m *BaseMetadata) {
 	if !b.o.info.Endless() || !b.isRealTime(time.Since(b.began)) {
 		return
 	}
@@ -86,7 +86,7 @@ func (b *Fill) dropSlowFollowers(m *Meta) {
 
 // isOrphaned reports whether the fill has had no readers for too long, and its object either cannot be reused or may
 // never end. o.mu must be held.
-func (b *Fill) isOrphaned(m *Meta, now time.Time) bool {
+func (b *Fill) isOrphaned(m *BaseMetadata, now time.Time) bool {
 	o := b.o
 	idleFor := now.Sub(o.readers.idleSince)
 	switch {

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// A fakeInfo is a minimal ObjectInfo.
+// A fakeInfo is a minimal MetadataProvider.
 type fakeInfo struct {
-	ObjectInfo
-	meta    Meta
+	MetadataProvider
+	meta    BaseMetadata
 	lasting bool
 }
 
-func (d *fakeInfo) Record() Record { return &d.meta }
-func (d *fakeInfo) Lasting() bool  { return d.lasting }
+func (d *fakeInfo) Record() MetadataRecord { return &d.meta }
+func (d *fakeInfo) Lasting() bool          { return d.lasting }
 
 // A fill without readers ends after a timeout that depends on whether its object is reusable.
 func TestOrphanedFillEnds(t *testing.T) {
@@ -26,9 +26,9 @@ func TestOrphanedFillEnds(t *testing.T) {
 			t.Errorf("%s after %v: idle = %v", what, after, got)
 		}
 	}
-	stored := fakeInfo{meta: Meta{Size: 100}, lasting: true}
-	growing := fakeInfo{meta: Meta{Size: -1}, lasting: true}
-	never := fakeInfo{meta: Meta{Size: -1}}
+	stored := fakeInfo{meta: BaseMetadata{Size: 100}, lasting: true}
+	growing := fakeInfo{meta: BaseMetadata{Size: -1}, lasting: true}
+	never := fakeInfo{meta: BaseMetadata{Size: -1}}
 	f("an object that is stored", &Object{}, stored, time.Hour, false)
 	f("one that has been purged", &Object{invalid: true}, stored, 3*time.Second, true)
 	f("one that has been purged", &Object{invalid: true}, stored, time.Second, false)
@@ -52,7 +52,7 @@ func TestLateReadDoesNotPromoteChunk(t *testing.T) {
 		defer ram.Close()
 		add := func(name string) *Object {
 			o := &Object{}
-			o.Init(&Tiers{RAM: ram}, &fakeInfo{meta: Meta{Size: 64 << 10, Chunk: 64 << 10}}, name)
+			o.Init(&Tiers{RAM: ram}, &fakeInfo{meta: BaseMetadata{Size: 64 << 10, Chunk: 64 << 10}}, name)
 			o.Touch(time.Unix(1, 0))
 			c := ram.Alloc(64<<10, 500, 64<<10, nil)
 			c.Advance(64 << 10)

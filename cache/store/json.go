@@ -12,7 +12,7 @@ import (
 // Files hold JSON in which every string is transcoded from Latin-1. URLs and headers need not be valid UTF-8, and
 // encoding/json would otherwise alter them.
 
-func encode(r Record) ([]byte, error) {
+func encode(r MetadataRecord) ([]byte, error) {
 	b, err := toJSON(r)
 	if err == nil && len(b) > maxMetaSize {
 		err = fmt.Errorf("metadata of %d bytes is too large", len(b))
@@ -21,7 +21,7 @@ func encode(r Record) ([]byte, error) {
 }
 
 // decode decodes metadata into the empty record r, and returns r.
-func decode(b []byte, r Record) (Record, error) {
+func decode(b []byte, r MetadataRecord) (MetadataRecord, error) {
 	if err := fromJSON(b, r); err != nil {
 		return nil, fmt.Errorf("%w: metadata: %w", errCorrupt, err)
 	}

@@ -20,10 +20,10 @@ var (
 )
 
 // An Object is a cached body, split into chunks that are each in RAM, on disk, being filled or missing. It is meant to
-// be embedded in a type that implements ObjectInfo, and must be initialized with Init.
+// be embedded in a type that implements MetadataProvider, and must be initialized with Init.
 type Object struct {
 	tiers      *Tiers
-	info       ObjectInfo
+	info       MetadataProvider
 	id         uint64
 	hash       uint64       // of the name; stable across refetches, so that 2Q recognizes the chunks
 	lastAccess atomic.Int64 // Unix seconds
@@ -61,16 +61,16 @@ type chunkLocation struct {
 }
 
 // Init initializes o. name identifies the content, and must stay the same when the object is fetched again.
-func (o *Object) Init(t *Tiers, info ObjectInfo, name string) {
+func (o *Object) Init(t *Tiers, info MetadataProvider, name string) {
 	m := info.Record().Stored()
 	o.tiers, o.info, o.id, o.readers.idleSince = t, info, m.ID, m.Answered
 	o.hash = xxhash.Sum64String(name)
 }
 
 // Record implements ChunkOwner.
-func (o *Object) Record() Record { return o.info.Record() }
+func (o *Object) Record() MetadataRecord { return o.info.Record() }
 
-func (o *Object) meta() *Meta { return o.info.Record().Stored() }
+func (o *Object) meta() *BaseMetadata { return o.info.Record().Stored() }
 
 // indexID returns the ID of chunk n in the RAM tier's eviction index.
 func (o *Object) indexID(n int) uint64 { return o.hash + uint64(n)*0x9e3779b97f4a7c15 }
@@ -309,19 +309,19 @@ func (o *Object) MarkOnDisk(n int) {
 // Touch records a request for the object, and reports whether it is the first in this second.
 func (o *Object) Touch(now time.Time) bool { return o.lastAccess.Swap(now.Unix()) != now.Unix() }
 
-// Usage describes how much of an object is stored in each tier.
-type Usage struct {
+// ObjectFootprint describes how much of an object is stored in each tier.
+type ObjectFootprint struct {
 	Memory, Disk int64 // bytes
 	Filling      bool  // a fill is running
 	Readers      int
 }
 
 // Usage returns the object's current usage.
-func (o *Object) Usage() Usage {
+func (o *Object) Usage() ObjectFootprint {
 	m := o.meta()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	u := Usage{Filling: len(o.fills) > 0, Readers: o.readers.count}
+	u := ObjectFootprint{Filling: len(o.fills) > 0, Readers: o.readers.count}
 	for _, slot := range o.slots {
 		if slot.ram != nil {
 			u.Memory += int64(len(slot.ram.Bytes()))

@@ -19,7 +19,7 @@ func TestGzipIsRetried(t *testing.T) {
 		text := strings.Repeat("#EXTINF:4,\n", 5000)
 		o := &Object{}
 		o.Init(&Tiers{RAM: ram, Slice: 1 << 20, Filled: new(atomic.Uint64)},
-			&fakeInfo{meta: Meta{Size: int64(len(text)), Chunk: 64 << 10}}, "list")
+			&fakeInfo{meta: BaseMetadata{Size: int64(len(text)), Chunk: 64 << 10}}, "list")
 		b := &Fill{To: -1}
 		b.Begin(o)
 		if err := b.Run(t.Context(), strings.NewReader(text)); err != nil {

@@ -162,7 +162,7 @@ func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
 }
 
 // nextInRAM returns the unread bytes of chunk c, pinned, if there are any. o.mu must be held.
-func (r *Reader) nextInRAM(c *Chunk, n int, m *Meta) (ReadResult, bool) {
+func (r *Reader) nextInRAM(c *Chunk, n int, m *BaseMetadata) (ReadResult, bool) {
 	if c == nil {
 		return ReadResult{}, false
 	}
@@ -198,14 +198,14 @@ func (r *Reader) advance(n int64) {
 
 // nearDistance returns the number of bytes within which a reader waits for a running fill to reach its offset. A reader
 // that is further ahead fetches its own slice.
-func (m *Meta) nearDistance() int64 { return m.Chunk }
+func (m *BaseMetadata) nearDistance() int64 { return m.Chunk }
 
 // maxFetchTries bounds the slice fills that a reader starts for the same offset.
 const maxFetchTries = 3
 
 // ensureFill makes sure that some fill will deliver the byte at r.off. It prefers a running fill close to that offset,
 // then starts a fill for the missing slice, and otherwise relies on a running fill further behind. o.mu must be held.
-func (r *Reader) ensureFill(n int, m *Meta) error {
+func (r *Reader) ensureFill(n int, m *BaseMetadata) error {
 	o := r.o
 	var later bool
 	for _, b := range o.fills {
@@ -291,7 +291,7 @@ func (o *Object) hasReached(need int64) bool {
 
 // PinAll pins all chunks of the object, and appends them to held and their bytes to bufs. It pins nothing and returns
 // false unless m is the current metadata, and all chunks are complete in RAM and fit in bufs.
-func (o *Object) PinAll(m *Meta, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]byte, bool) {
+func (o *Object) PinAll(m *BaseMetadata, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]byte, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := m.Chunks()

@@ -12,7 +12,7 @@ const maxLoadSize = 64 << 10
 
 // nextOnDisk returns chunk n as an open file. If the chunk is small or unverified, it loads it into RAM instead and
 // returns false, as it does after a read error. o.mu must be held, and is released during I/O.
-func (r *Reader) nextOnDisk(n int, m *Meta) (ReadResult, bool) {
+func (r *Reader) nextOnDisk(n int, m *BaseMetadata) (ReadResult, bool) {
 	o := r.o
 	p, c, err := r.load(n, m)
 	s := o.slot(n)
@@ -45,7 +45,7 @@ func (o *Object) attachLoaded(n int, c *Chunk) {
 }
 
 // readFromDisk either opens the file of chunk n at the object offset off, or reads it into a new chunk.
-func (o *Object) readFromDisk(n int, off, want int64, m *Meta) (p ReadResult, c *Chunk, err error) {
+func (o *Object) readFromDisk(n int, off, want int64, m *BaseMetadata) (p ReadResult, c *Chunk, err error) {
 	length := m.ChunkLen(n)
 	if length > maxLoadSize {
 		if p, err = o.openChunk(n, off, want, m); !errors.Is(err, ErrUnverified) {
@@ -71,7 +71,7 @@ func (o *Object) readFromDisk(n int, off, want int64, m *Meta) (p ReadResult, c 
 }
 
 // openChunk opens the file of chunk n, positioned at the object offset off.
-func (o *Object) openChunk(n int, off, want int64, m *Meta) (ReadResult, error) {
+func (o *Object) openChunk(n int, off, want int64, m *BaseMetadata) (ReadResult, error) {
 	f, size, err := o.tiers.Disk.Open(o.id, n)
 	if err != nil {
 		return ReadResult{}, err
@@ -89,7 +89,7 @@ func (o *Object) openChunk(n int, off, want int64, m *Meta) (ReadResult, error) 
 }
 
 // load reads chunk n from disk while other readers of it wait. o.mu must be held, and is released meanwhile.
-func (r *Reader) load(n int, m *Meta) (p ReadResult, c *Chunk, err error) {
+func (r *Reader) load(n int, m *BaseMetadata) (p ReadResult, c *Chunk, err error) {
 	o, off := r.o, r.off
 	o.slot(n).loading = true
 	defer func() {

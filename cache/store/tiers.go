@@ -12,34 +12,34 @@ type Tiers struct {
 	RAM    *RAM
 	Disk   *Disk // nil without a disk tier
 	Slice  int64 // the fewest bytes that a slice fill requests
-	Home   Backend
+	Home   CacheCallbacks
 	Filled *atomic.Uint64 // counts the bytes received by fills
 }
 
-// A Backend is the layer above the store, which looks objects up and fetches their missing ranges. Except for ReadPart,
+// CacheCallbacks let the store look objects up and fetch missing ranges in the layer above. Except for ReadPart,
 // its methods are called with the object's lock held. No lock of a tier is held.
-type Backend interface {
+type CacheCallbacks interface {
 	// Forget removes an object from lookups.
-	Forget(ObjectInfo)
+	Forget(MetadataProvider)
 	// Release calls unload, which replaces the object with a stub, and removes the object from lookups if that
 	// succeeds. It reports whether it did.
-	Release(info ObjectInfo, unload func() bool) bool
+	Release(info MetadataProvider, unload func() bool) bool
 	// ReadPart fetches the bytes [from, to) of an object and passes them to read. The context passed to read is
 	// canceled if the origin stalls.
-	ReadPart(ctx context.Context, info ObjectInfo, from, to int64, read func(context.Context, io.Reader) error) error
+	ReadPart(ctx context.Context, info MetadataProvider, from, to int64, read func(context.Context, io.Reader) error) error
 	// Spawn runs work in a goroutine that outlives the current request. It returns false during shutdown.
 	Spawn(work func(context.Context)) bool
 }
 
-// An ObjectInfo provides the metadata of an Object. Except for Ended, its methods may be called with the object's lock
-// held.
-type ObjectInfo interface {
-	Record() Record   // the current metadata
-	Ended(size int64) // sets the size, if it was unknown, when the fill ends
-	Weight() int64    // estimated bytes of the metadata
-	Durable() bool    // whether to write the object to disk
-	Lasting() bool    // whether later requests can reuse the object
-	Endless() bool    // whether the object may be a continuous live stream
+// A MetadataProvider provides the metadata of an Object. Except for Ended, its methods may be called with the object's
+// lock held.
+type MetadataProvider interface {
+	Record() MetadataRecord // the current metadata
+	Ended(size int64)       // sets the size, if it was unknown, when the fill ends
+	Weight() int64          // estimated bytes of the metadata
+	Durable() bool          // whether to write the object to disk
+	Lasting() bool          // whether later requests can reuse the object
+	Endless() bool          // whether the object may be a continuous live stream
 }
 
 // MinChunk is the chunk size of objects that are smaller than a slice or of unknown size. It is small, so that a
@@ -60,7 +60,7 @@ func (t *Tiers) ChunkFor(size int64) int64 {
 func (t *Tiers) IsOversized(size int64) bool { return size > t.RAM.Limit()/8 }
 
 // maxLead returns how many bytes a paced fill may run ahead of its readers.
-func (t *Tiers) maxLead(m *Meta) int64 {
+func (t *Tiers) maxLead(m *BaseMetadata) int64 {
 	if m.Sliced && t.RAM.IsUnderPressure() {
 		return m.Chunk
 	}
