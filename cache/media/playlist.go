@@ -22,10 +22,12 @@ type PlaylistSummary struct {
 	First, Last int64                // media sequence numbers; Last < First if there are no segments
 	Parts       int                  // partial segments listed after segment Last
 	Segments    []keys.RequestTarget // indexed from First; zero for a gap or another host
-	Pieces      []keys.RequestTarget // parts, preload hints, init segments and keys; for an MPD, segment directories
+	Pieces      []keys.RequestTarget // parts, preload hints and init segments; for an MPD, segment directories
 	Hint        keys.RequestTarget   // the next partial segment (EXT-X-PRELOAD-HINT)
 	Variants    []keys.RequestTarget // media playlists of a multivariant playlist
 	Inits       []keys.RequestTarget // init segments (EXT-X-MAP), newest last
+
+	encryptionKeys []keys.RequestTarget // EXT-X-KEY
 
 	// These fields reveal that segment names are being reused; see streams_epoch.go.
 	Moments []segmentTiming // timing of each of Segments
@@ -120,7 +122,7 @@ func fromHLS(path string, h *playlist.HLS) *PlaylistSummary {
 			continue
 		}
 		for _, key := range s.Locks {
-			m.Pieces = r.appendURI(m.Pieces, key.URI)
+			m.encryptionKeys = r.appendURI(m.encryptionKeys, key.URI)
 		}
 		known = s.Locks
 	}

@@ -58,7 +58,7 @@ func (s *StreamTracker) setNewest(t *trackedStream, m *PlaylistSummary, now time
 		}
 		t.segments[n] = l
 	}
-	for _, to := range slices.Concat(m.Pieces, m.Variants) {
+	for _, to := range slices.Concat(m.Pieces, m.Variants, m.encryptionKeys) {
 		note(t.unnumbered[to.Path].RequestTarget, to)
 		t.unnumbered[to.Path] = unsequencedURI{to, m.Last}
 	}
@@ -79,7 +79,7 @@ func (s *StreamTracker) updateWeight(t *trackedStream) {
 	const each = 350
 	m := t.newest
 	weight := int64(1024 + len(t.name) + len(m.Turn) + len(t.discontinuity))
-	for _, list := range [][]keys.RequestTarget{m.Pieces, m.Variants, t.inits} { // these may repeat a URI
+	for _, list := range [][]keys.RequestTarget{m.Pieces, m.Variants, m.encryptionKeys, t.inits} { // may repeat a URI
 		for _, uri := range list {
 			weight += int64(32 + len(uri.Path) + len(uri.Query))
 		}
