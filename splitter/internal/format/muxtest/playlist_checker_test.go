@@ -27,10 +27,13 @@ type playlistChecker struct {
 	first, last *mediaPlaylist
 	independent bool // a multivariant playlist has had EXT-X-INDEPENDENT-SEGMENTS
 	files       map[string][]byte
+	parsed      map[string][]mp4Sample // by URI
 }
 
 func newPlaylistChecker(t testing.TB, m *hls.Muxer) *playlistChecker {
-	return &playlistChecker{TB: t, muxer: m, dash: dash.New(m, ""), files: map[string][]byte{}}
+	return &playlistChecker{
+		TB: t, muxer: m, dash: dash.New(m, ""), files: map[string][]byte{}, parsed: map[string][]mp4Sample{},
+	}
 }
 
 type mediaPlaylist struct {
@@ -178,7 +181,7 @@ func partsDuration(p *mediaPlaylist) (d float64) {
 
 // checkParts checks the durations and independence of a segment's parts (§4.4.4.9), and that they add up to it.
 func (c *playlistChecker) checkParts(p *mediaPlaylist, s *listedSegment) {
-	var media []byte
+	var media [][]byte
 	elapsed := 0.0
 	for i, part := range s.parts {
 		c.require(part.duration > 0 && part.duration <= p.partTarget, "%s is outside the part target", part.uri)
@@ -190,13 +193,13 @@ func (c *playlistChecker) checkParts(p *mediaPlaylist, s *listedSegment) {
 		if len(samples) > 0 {
 			off := samples[0].dts - c.samples(s.init, s.parts[0].uri)[0].dts - elapsed
 			c.require(math.Abs(off) < p.partTarget+0.002, "the media of %s is off by %v s", part.uri, off)
-			media = append(media, c.fetch(part.uri)...)
+			media = append(media, c.fetch(part.uri))
 		}
 		elapsed += part.duration
 	}
 	if s.uri != "" && len(s.parts) > 0 {
 		c.require(math.Abs(elapsed-s.duration) < 0.001, "the parts of %s last %v s", s.uri, elapsed)
-		c.require(bytes.Equal(media, c.fetch(s.uri)), "%s differs from its parts", s.uri)
+		c.require(bytes.Equal(slices.Concat(media...), c.fetch(s.uri)), "%s differs from its parts", s.uri)
 	}
 }
 
@@ -295,6 +298,10 @@ type mp4Sample struct {
 
 // samples returns the samples of the first track in a listed file.
 func (c *playlistChecker) samples(init, uri string) (all []mp4Sample) {
+	if all, ok := c.parsed[uri]; ok {
+		return all
+	}
+	defer func() { c.parsed[uri] = all }()
 	rate := float64(be32(boxes(c.fetch(init), "moov", "trak", "mdia", "mdhd")[0][12:]))
 	for _, moof := range boxes(c.fetch(uri), "moof") {
 		tracks := boxes(moof, "traf")

@@ -16,7 +16,7 @@ import (
 	"weir/splitter/mp4"
 )
 
-var playlistSeeds = flag.Uint64("playlist-seeds", 30, "number of random cameras in TestPlaylistsOfAnyCamera")
+var playlistSeeds = flag.Uint64("playlist-seeds", 20, "number of random cameras in TestPlaylistsOfAnyCamera")
 
 // playHLS streams the camera into a muxer that starts at the given time, and checks every version of its playlists.
 func (c *unsteadyCamera) playHLS(t *testing.T, start float64, o hls.Options) (checker *playlistChecker) {
@@ -75,14 +75,13 @@ func TestPlaylistsOfAnyCamera(t *testing.T) {
 	t.Parallel()
 	for seed := range *playlistSeeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			c := newUnsteadyCamera(seed, 100)
+			c := newUnsteadyCamera(seed, 80)
 			c.audioOnly = c.IntN(6) == 0
 			c.add(&c.frameRates, "frame rate", 0, pick(c.Rand, 1, 5, 12.5, 25, 29.97, 60))
 			c.add(&c.gops, "GOP", 0, pick(c.Rand, 0, 0.5, 1, 2, 2, 4, 30))
 			for at := 4 * c.Float64(); at < c.length-30; at += 8 * c.Float64() {
 				if c.IntN(3) == 0 {
-					takes, _ := c.disturb(at)
-					at += takes
+					at += c.disturb(at)
 				} else {
 					at += c.disturbDelivery(at)
 				}

@@ -22,6 +22,8 @@ type unsteadyCamera struct {
 	rates   [2]float64
 	length  float64
 	bFrames int     // between two other frames
+	paced   bool    // frames are sent one frame duration apart, and not as soon as they can be encoded
+	latency float64 // of the video encoder
 	jitter  float64 // of the network
 	reports float64 // interval of sender reports; 0 for none
 	drift   [2]float64
@@ -59,6 +61,7 @@ func newUnsteadyCamera(seed uint64, length float64) *unsteadyCamera {
 	}
 	if c.bFrames = pick(r, 0, 0, 0, 1, 3); c.bFrames > 0 {
 		c.tracks[0] = pick(r, h264, h265) // only the second declares them
+		c.paced = c.tracks[0] == h265 && r.IntN(2) == 0
 	}
 	return c
 }
@@ -156,10 +159,15 @@ func (c *unsteadyCamera) addStrays(all []cameraEvent, track int) {
 // video returns closed GOPs. B-frames are sent after the frame that follows them.
 func (c *unsteadyCamera) video() (all []cameraEvent) {
 	x, w := c.tracks[0], frames.Packetizer{Type: 96, Most: 100}
+	next := 0.0
 	send := func(nal string, captured, sent float64) {
+		if step := 1 / c.frameRate(captured); c.paced {
+			sent = min(max(sent, next), sent+step*float64(c.bFrames))
+			next = sent + step
+		}
 		nal += captureTag(captured) + strings.Repeat("-", 100*c.IntN(2))
 		w.WriteNAL(rtp.CodecOf(x.rtpmap[:4]), []byte(nal), c.timestamp(0, captured), true, func(pkt []byte) {
-			all = append(all, cameraEvent{at: sent, pkt: bytes.Clone(pkt)})
+			all = append(all, cameraEvent{at: sent + c.latency, pkt: bytes.Clone(pkt)})
 		})
 	}
 	for at := 0.0; at < c.length; at += 1 / c.frameRate(at) {

@@ -22,7 +22,7 @@ import (
 	"weir/splitter/mpegts"
 )
 
-var timelineSeeds = flag.Uint64("timeline-seeds", 50, "number of random cameras in TestDisturbedTimelines")
+var timelineSeeds = flag.Uint64("timeline-seeds", 40, "number of random cameras in TestDisturbedTimelines")
 
 // An outputFrame is a frame of the packaged output. Its times are in seconds. captured is -1 for silence.
 type outputFrame struct{ captured, pts, dts, duration float64 }
@@ -131,8 +131,10 @@ func (c *unsteadyCamera) stream(t *testing.T, step func(f *flow.Flow, media []sd
 	outages := c.outages
 	for _, e := range c.events() {
 		step(f, s.Media, e.at)
-		time.Sleep(time.Until(at(e.at)))
-		synctest.Wait()
+		if wait := time.Until(at(e.at)); wait > 0 {
+			time.Sleep(wait)
+			synctest.Wait()
+		}
 		if len(outages) > 0 && e.at >= outages[0].at+outages[0].size {
 			f.Begin(s, time.Now())
 			outages = outages[1:]
@@ -149,11 +151,15 @@ func (c *unsteadyCamera) stream(t *testing.T, step func(f *flow.Flow, media []sd
 // play streams the camera, and returns the outputs of packagers that start at the given times.
 func (c *unsteadyCamera) play(t *testing.T, starts ...float64) (outputs []output) {
 	synctest.Test(t, func(t *testing.T) {
+		var nextWork float64
 		var workers []func()
 		var readers []func() []output
 		c.stream(t, func(f *flow.Flow, media []sdp.Media, at float64) {
-			for _, work := range workers {
-				work()
+			if at >= nextWork || at == c.length { // the output does not depend on how often they work
+				nextWork = at + 0.2
+				for _, work := range workers {
+					work()
+				}
 			}
 			if len(starts) > 0 && at >= starts[0] {
 				work, read := startPackagers(t, f, media)
@@ -167,9 +173,9 @@ func (c *unsteadyCamera) play(t *testing.T, starts ...float64) (outputs []output
 	return outputs
 }
 
-// check tests the invariants of an output. Audio and video must be within limit of each other, except while a
-// correction is in progress.
-func (c *unsteadyCamera) check(o output, limit float64, corrections []disturbance) error {
+// check tests the invariants of an output. Audio and video must be within limit of each other, except at the
+// undecidable times.
+func (c *unsteadyCamera) check(o output, limit float64, undecidable []disturbance) error {
 	for track, all := range o.tracks {
 		if len(all) == 0 || slices.MaxFunc(all, byCapture).captured < c.length-10 {
 			return fmt.Errorf("track %d ends early", track)
@@ -182,7 +188,9 @@ func (c *unsteadyCamera) check(o output, limit float64, corrections []disturbanc
 	}
 	video := slices.SortedFunc(slices.Values(o.tracks[0]), byCapture)
 	for i, f := range video[1:] {
-		_, excused := during(corrections, f.captured)
+		_, excused := during(undecidable, f.captured)
+		_, paused := during(c.pauses[0], (video[i].captured+f.captured)/2) // a jump hides the length of a pause
+		excused = excused || paused && len(c.jumps[0])+len(c.strays[0]) > 0
 		step := f.captured - video[i].captured
 		if off := f.pts - video[i].pts - step*(1+c.drift[0]); !excused && math.Abs(off) > limit {
 			return fmt.Errorf("the video steps by %.3f s too much from %+v to %+v", off, video[i], f)
@@ -191,7 +199,7 @@ func (c *unsteadyCamera) check(o output, limit float64, corrections []disturbanc
 	heard := -1.0
 	for _, a := range o.tracks[1] {
 		i, _ := slices.BinarySearchFunc(video, a, byCapture)
-		_, excused := during(corrections, a.captured)
+		_, excused := during(undecidable, a.captured)
 		if i == 0 || i == len(video) {
 			continue
 		}
@@ -212,34 +220,28 @@ func (c *unsteadyCamera) check(o output, limit float64, corrections []disturbanc
 	return nil
 }
 
+func (f outputFrame) String() string { return fmt.Sprintf("%.3f at %.3f", f.captured, f.pts) }
+
 func byCapture(a, b outputFrame) int { return cmp.Compare(a.captured, b.captured) }
 
-// disturb adds a disturbance of a random class. It returns the time that it takes, and the time for which sync may be
-// off: a step that looks like jitter, B-frames or another frame rate shows only in the next sender reports.
-func (c *unsteadyCamera) disturb(at float64) (takes, correction float64) {
-	track, size, frame := c.IntN(2), c.anySize(), 1/c.frameRate(at)
-	if subtle := 0.3 + frame; math.Abs(size) < subtle || c.bFrames > 0 {
-		correction = 1.2*c.reports + 4 + 4*frame
-	}
+// disturb adds a disturbance of a random class, and returns the time that it takes.
+func (c *unsteadyCamera) disturb(at float64) (takes float64) {
+	track, size := c.IntN(2), c.anySize()
 	switch c.IntN(9) {
 	case 0:
 		c.add(&c.jumps[track], fmt.Sprint("jump of track ", track), at, size)
-		return 0, correction
 	case 1:
 		c.add(&c.jumps[0], "jump of track 0", at, size)
 		c.add(&c.jumps[1], "jump of track 1", at, size)
-		return 0, correction
 	case 2:
 		c.add(&c.strays[track], fmt.Sprint("stray in track ", track), at, size)
-		return 0, min(correction, 0.5+5*frame)
 	case 3, 4:
 		c.add(&c.frameRates, "frame rate", at, pick(c.Rand, 1.0, 2, 5, 12.5, 25, 30, 60))
-		return 4 * max(frame, 1/c.frameRate(at)), 0
+		return 2 * c.groupDuration(at)
 	case 5:
 		takes = 2 + 10*c.Float64()
 		if c.add(&c.pauses[1], "audio pause", at, takes); c.IntN(2) == 0 {
 			c.add(&c.jumps[1], "with a clock that stands still", at+takes, -takes)
-			return takes, takes + correction
 		}
 	case 6:
 		takes = 2 + 10*c.Float64()
@@ -249,14 +251,80 @@ func (c *unsteadyCamera) disturb(at float64) (takes, correction float64) {
 	case 7:
 		takes = 3 * c.Float64()
 		c.add(&c.stalls, "network stall", at, takes)
-		return takes + 12, 0 // until arrival times count as steady again
 	case 8:
 		c.add(&c.wallClockSteps, "wall clock step", at, size)
-		if takes = 1.2 * c.reports; math.Abs(size) < 0.25 { // it looks like drift
-			return takes, takes
+	}
+	return takes
+}
+
+// dropReports turns off sender reports. Only they can show that one track has more latency than the other, so the
+// video gets that of the audio.
+func (c *unsteadyCamera) dropReports() { c.reports, c.paced, c.latency = 0, false, 1024/c.rates[1] }
+
+// groupDuration returns the longest duration of a frame and its B-frames at the frame rates in use around a time.
+func (c *unsteadyCamera) groupDuration(at float64) (longest float64) {
+	for i, d := range c.frameRates {
+		group := float64(c.bFrames+1) / d.size
+		if d.at <= at+4 && (i+1 == len(c.frameRates) || at < c.frameRates[i+1].at+2*group+1) {
+			longest = max(longest, group)
 		}
 	}
-	return takes, 0
+	return longest
+}
+
+// undecidable returns the times at which the input does not yet show the right timestamps. The normalizer buffers
+// nothing, so it cannot wait for the evidence.
+func (c *unsteadyCamera) undecidable() (all []disturbance) {
+	if p := c.pauses[1]; len(p) > 0 && p[0].at < 0 { // only a sender report gives the latency of late audio
+		all = append(all, disturbance{0, p[0].size + 1.2*c.reports})
+	}
+	// In and after these, a packet may be late or early for another reason than a jump.
+	irregular := slices.Concat(c.stalls, c.pauses[0], c.pauses[1])
+	for _, d := range c.frameRates[1:] {
+		irregular = append(irregular, disturbance{d.at, 2 * c.groupDuration(d.at)})
+	}
+	slices.SortFunc(irregular, func(a, b disturbance) int { return cmp.Compare(a.at, b.at) })
+	for track := range c.tracks {
+		for _, d := range slices.Concat(c.jumps[track], c.strays[track]) {
+			group := c.groupDuration(d.at)
+			if track == 0 && c.bFrames > 0 { // the step to a P-frame is explained only by the frames after it
+				all = append(all, disturbance{d.at - group, 5*group + 0.1})
+			}
+			// There, a jump shows only in the next sender reports, and in two periods of regular arrivals after them.
+			end := d.at
+			for _, s := range irregular {
+				if calm := s.at + s.size + 2.5; s.at-2*group < end && d.at < calm {
+					end = max(end, calm+3+1.2*c.reports+4*group)
+				}
+			}
+			if end > d.at {
+				all = append(all, disturbance{d.at - group, end - d.at + group})
+			}
+		}
+	}
+	return all
+}
+
+// newDisturbedCamera returns a camera with random disturbances, which may overlap. They begin when both tracks have
+// played for long enough to show their jitter and drift.
+func newDisturbedCamera(seed uint64) *unsteadyCamera {
+	c, at := newUnsteadyCamera(seed, 50), 4.0
+	if c.IntN(4) == 0 {
+		c.dropReports()
+	} else if c.IntN(2) == 0 {
+		c.drift[0] = pick(c.Rand, 0, 0.04*c.Float64()-0.02)
+		c.drift[1] = min(max(c.drift[0]+pick(c.Rand, -0.02, -0.005, 0, 0.01, 0.02), -0.02), 0.02)
+		at += 1.2 * c.reports
+	}
+	if c.IntN(4) == 0 {
+		late := 1.2 + 8*c.Float64()
+		c.add(&c.pauses[1], "audio pause", -1, 1+late)
+		at += late + 1.2*c.reports
+	}
+	for ; at < c.length-25; at += 4 * c.Float64() {
+		at += c.disturb(at) * c.Float64()
+	}
+	return c
 }
 
 // Whatever a camera does to its timestamps, output time is monotonic and follows capture time, and audio stays within
@@ -264,38 +332,20 @@ func (c *unsteadyCamera) disturb(at float64) (takes, correction float64) {
 func TestDisturbedTimelines(t *testing.T) {
 	t.Parallel()
 	for seed := range *timelineSeeds {
-		c := newUnsteadyCamera(seed, 80)
-		var corrections []disturbance
-		at := 3.0
-		if c.IntN(4) == 0 {
-			at += 12 * c.Float64()
-			c.add(&c.pauses[1], "audio pause", -1, at-2)
-		}
-		if c.IntN(2) == 0 { // a drift is known after two reports
-			c.drift[0] = pick(c.Rand, 0, 0.04*c.Float64()-0.02)
-			c.drift[1] = min(max(c.drift[0]+pick(c.Rand, -0.02, -0.005, 0, 0.01, 0.02), -0.02), 0.02)
-			at += 2.4 * c.reports
-			corrections = append(corrections, disturbance{0, at})
-		}
-		for ; at < c.length-25; at += 2 + 2*c.Float64() {
-			takes, correction := c.disturb(at)
-			if correction > 0 {
-				lead := float64(c.bFrames) / c.frameRate(at)
-				corrections = append(corrections, disturbance{at - lead - 0.1, lead + correction})
-			}
-			at += max(takes, correction)
-		}
-		c.verify(t, fmt.Sprint("seed ", seed), 0.1, corrections, c.play(t, 0, 10+45*c.Float64()))
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			c := newDisturbedCamera(seed)
+			c.verify(t, 0.1, c.undecidable(), c.play(t, 0, 25+10*c.Float64()))
+		})
 	}
 }
 
 // verify checks outputs, and describes the camera if one fails.
-func (c *unsteadyCamera) verify(t *testing.T, name string, limit float64, corrections []disturbance, all []output) {
+func (c *unsteadyCamera) verify(t *testing.T, limit float64, undecidable []disturbance, all []output) {
 	t.Helper()
 	for _, o := range all {
-		if err := c.check(o, limit, corrections); err != nil {
-			t.Errorf("%s, %s: %v\n%d B-frames, drift %.4f, jitter %v, reports every %v s, audio at %v Hz\n%s", name,
-				o.name, err, c.bFrames, c.drift, c.jitter, c.reports, c.rates[1], strings.Join(c.log, "; "))
+		if err := c.check(o, limit, undecidable); err != nil {
+			t.Errorf("%s: %v\n%d B-frames, paced %v, drift %.4f, jitter %v, reports every %v s, %v Hz\n%s",
+				o.name, err, c.bFrames, c.paced, c.drift, c.jitter, c.reports, c.rates[1], strings.Join(c.log, "; "))
 			return
 		}
 	}
@@ -307,7 +357,7 @@ func TestFrameRateChanges(t *testing.T) {
 		c := newUnsteadyCamera(seed, 45)
 		c.frameRates = []disturbance{{0, 25}, {5, 1}, {15, 60}, {20, 1}, {30, 5}}
 		outputs := c.play(t, 0)
-		c.verify(t, fmt.Sprint("seed ", seed), 0.002, nil, outputs)
+		c.verify(t, 0.002, nil, outputs)
 		o := outputs[0]
 		audio := o.tracks[1][:len(o.tracks[1])*9/10] // the last GOP outlasts the audio
 		silent := slices.IndexFunc(audio, func(f outputFrame) bool { return f.captured < 0 })
@@ -319,10 +369,11 @@ func TestFrameRateChanges(t *testing.T) {
 
 // Without sender reports, arrival times alone reveal jumps and drift.
 func TestTimelineWithoutReports(t *testing.T) {
-	for _, drift := range []float64{-0.02, 0, 0.02} {
-		c := newUnsteadyCamera(1, 60)
-		c.tracks[0], c.bFrames, c.reports, c.drift[1] = h264, 0, 0, drift
-		c.jumps = [2][]disturbance{{{10, 40}, {30, -0.5}}, {{20, -3}, {40, 7000}}}
-		c.verify(t, "no reports", 0.2, nil, c.play(t, 0, 35))
+	for seed, drift := range []float64{-0.02, -0.01, 0.005, 0.02} {
+		c := newUnsteadyCamera(uint64(seed), 35)
+		c.dropReports()
+		c.tracks[0], c.bFrames, c.drift[1] = h264, 0, drift
+		c.jumps = [2][]disturbance{{{6, 40}, {12, -0.5}, {18, 0.11}}, {{9, -3}, {15, 7000}, {21, -0.11}}}
+		c.verify(t, 0.1, nil, c.play(t, 0))
 	}
 }

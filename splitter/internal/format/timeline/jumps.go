@@ -9,7 +9,9 @@ import (
 const (
 	// minTolerance is how far a timestamp may differ from the value that its arrival time predicts, on a network
 	// without jitter.
-	minTolerance = 50 * time.Millisecond
+	minTolerance = 35 * time.Millisecond
+	// maxStepBack is how far a timestamp may lie before the highest one, in a track without B-frames.
+	maxStepBack = 50 * time.Millisecond
 	// During a track's startup, timestamps may differ from arrival time by at least startupTolerance, because many
 	// sources begin with a burst of cached media. The first two timestamps may be up to maxFirstStep apart, since the
 	// frame rate is still unknown.
@@ -19,11 +21,6 @@ const (
 	// minFrozenPause is how long a track must pause, while the other track continues, before its clock is assumed to
 	// have stopped too. In MPEG-TS, a track may be this late and still catch up (ISO/IEC 13818-1 §2.4.2.6).
 	minFrozenPause = time.Second
-	// maxBFrames is the longest run of B-frames that encoders produce.
-	maxBFrames = 16
-	// reorderTTL is how long after its last B-frame a track is still assumed to use B-frames, if it does not declare
-	// them.
-	reorderTTL = time.Minute
 )
 
 // A timestampJumpFilter removes jumps and stray values from a track's timestamps. A timestamp that does not fit is
@@ -45,6 +42,7 @@ type timestampJumpFilter struct {
 	pace               rtp.TimestampTracker
 	reorderedAt        time.Time     // arrival of the last B-frame
 	peerAt             time.Duration // the peer's position when the last timestamp arrived
+	peerFloor          time.Duration // and its least arrival delay
 }
 
 // filter takes the source's RTP timestamp, in, and returns it corrected for timestamp jumps. lasting is false if the
@@ -53,34 +51,42 @@ func (t *Track) filter(in uint32, now time.Time) (ts uint32, lasting bool) {
 	hasCandidate := t.candidateTTL > 0
 	t.candidateTTL = max(t.candidateTTL-1, 0)
 	if hasCandidate && t.isFirstBFrame(in+t.offset, now) {
+		if !t.isReordering(now) {
+			hasCandidate, t.candidateTTL = false, 0
+		}
 		t.reorderedAt, t.floor = now, t.jumpedFrom
 	}
+	if !t.fillsHole(in+t.offset) && !(hasCandidate && t.fillsHole(in+t.candidate)) {
+		t.endGroup()
+	}
 	switch {
-	case t.fits(in+t.offset, now):
+	case t.fits(in+t.offset, now) && !(hasCandidate && t.prefersCandidate(in, now)):
 	case hasCandidate && t.fits(in+t.candidate, now):
+		t.removeJumpFromReport(t.duration(t.offset - t.candidate))
 		t.offset, t.candidate = t.candidate, t.offset // B-frames from before the jump may still follow
 	default:
 		return t.replace(in, now), false
 	}
 	ts = in + t.offset
-	if t.cfg.Video && int32(ts-t.high) <= 0 {
-		if int32(ts-t.floor) <= 0 {
-			t.advance(t.high+max(t.ticks(time.Millisecond), 1), false, now)
-			return t.high, false
-		}
+	step, delay := t.duration(ts-t.high), t.delay(ts, now)
+	switch {
+	case step > 0 && t.isReordering(now):
+		t.startGroup(step, delay, now)
+	case step > period:
+		t.delays.note(delay, step, t.earliness(step, now))
+	case step > 0 || !t.cfg.Video:
+		t.delays.note(delay, max(step, 0), 0)
+	case t.fillsHole(ts):
 		t.reorderedAt = now
+		t.group.frames++
+		t.group.excess -= t.group.interval
+	default:
+		t.advance(t.high+max(t.ticks(time.Millisecond), 1), false, now)
+		return t.high, false
 	}
-	t.advance(ts, t.duration(ts-t.high) > t.interval()*3/2, now)
+	t.advance(ts, step > t.interval()*3/2, now)
 	t.pace.Observe(ts)
-	t.delays.note(now.Sub(t.began) - t.sinceStart(ts))
 	return ts, true
-}
-
-// isFirstBFrame reports whether ts belongs to the track's first B-frame. If so, what looked like a timestamp jump was
-// only the step to a P-frame that was sent ahead of its B-frames.
-func (t *Track) isFirstBFrame(ts uint32, now time.Time) bool {
-	return t.cfg.Video && t.jump < 0 && -t.jump < t.reorderSpan(now) &&
-		int32(ts-t.jumpedFrom) > 0 && t.duration(ts-t.high) < t.interval()/2
 }
 
 // fits reports whether ts plausibly follows the track's earlier timestamps. A long step forward is accepted as a real
@@ -88,19 +94,40 @@ func (t *Track) isFirstBFrame(ts uint32, now time.Time) bool {
 func (t *Track) fits(ts uint32, now time.Time) bool {
 	step := t.duration(ts - t.high)
 	due, progress, tolerance := t.due(now), t.peerProgress(now), t.tolerance(now)
-	if min(due, progress, now.Sub(t.arrived))-max(step, 0) > minFrozenPause+tolerance {
+	if limit := minFrozenPause + tolerance; min(progress, now.Sub(t.arrived))-max(step, 0) > limit &&
+		t.earliness(max(step, 0), now) < -limit {
 		return false // the track has paused, and its clock with it
 	}
-	if step <= 0 {
-		return int32(ts-t.floor) > 0 || step > -minTolerance && !t.isReordering(now)
-	}
 	usual := t.interval()
-	if t.elapsed == 0 {
+	switch {
+	case t.fillsHole(ts):
+		return true
+	case step <= 0 && (step <= -maxStepBack || t.isReordering(now)):
+		return false
+	case step > minFrozenPause && t.omittedByPeer(now) > 0:
+		return false
+	case t.elapsed == 0:
 		usual = maxFirstStep
-	} else if t.isReordering(now) {
+	case t.isReordering(now):
 		usual = t.reorderSpan(now)
+	case step < usual-tolerance: // a jump back, or a higher frame rate
+		return t.earliness(step, now) >= -tolerance
 	}
 	return step <= usual || step <= max(due, progress)+tolerance
+}
+
+// earliness returns how much too early a timestamp arrives that is step ahead of the highest one. It is negative for a
+// late one, but only as far as the other track is not late too, as it would be in a network stall.
+func (t *Track) earliness(step time.Duration, now time.Time) time.Duration {
+	due, p := t.due(now), t.peer()
+	switch {
+	case step > due:
+		return max(step-max(due, t.peerProgress(now)), 0)
+	case !p.isRunning():
+		return 0
+	}
+	overdue := max(p.due(now)-p.duration(p.high-p.previousHigh), 0)
+	return min(step-due+overdue, 0)
 }
 
 // replace returns the expected timestamp as a substitute for an implausible one. It saves their difference as a
@@ -110,13 +137,16 @@ func (t *Track) replace(in uint32, now time.Time) uint32 {
 	ts := t.high + max(t.ticks(t.expectedStep(now)), 1)
 	if p := t.peer(); p.isRunning() && now.Sub(p.jumpedAt) < startup {
 		same := in + t.offset + t.ticks(p.jump)
-		if t.duration(same-ts).Abs() < t.tolerance(now)+p.tolerance(now) && int32(same-t.high) > 0 {
+		if t.duration(same-ts).Abs() < max(t.tolerance(now), p.tolerance(now)) && int32(same-t.high) > 0 {
 			ts = same
 		}
 	}
 	t.candidate, t.candidateTTL = ts-in, maxBFrames+1
 	t.jump, t.jumpedAt, t.jumpedFrom = t.duration(t.candidate-t.offset), now, t.high
 	t.advance(ts, false, now)
+	if omitted := t.due(now); omitted > minFrozenPause {
+		t.delays.baseTrend += omitted // the live edge is here now, unless a burst follows
+	}
 	return ts
 }
 
@@ -127,9 +157,11 @@ func (t *Track) expectedStep(now time.Time) time.Duration {
 	step, due, tolerance := t.interval(), t.due(now), t.tolerance(now)
 	passed := t.peerProgress(now)
 	if passed > due/2 {
-		passed = due - scale(due, t.clock.drift)
+		passed = due
 	}
-	switch {
+	switch omitted := t.omittedByPeer(now); {
+	case omitted > 0:
+		return max(step, due-omitted)
 	case t.isReordering(now): // leave room for B-frames
 		return max(step, min(due, passed+t.reorderSpan(now)))
 	case due < step-tolerance: // the frame rate has risen
@@ -138,6 +170,17 @@ func (t *Track) expectedStep(now time.Time) time.Duration {
 		return passed
 	}
 	return step
+}
+
+// omittedByPeer returns the length of a pause that the other track has left out since t's last timestamp, or 0. That
+// happens if all tracks pause, and the first to resume jumps. t must then leave the pause out too.
+func (t *Track) omittedByPeer(now time.Time) time.Duration {
+	if p := t.peer(); p.isRunning() && p.jumpedAt.After(t.arrived) {
+		if d := p.delays.floor(now) - t.peerFloor; d > minFrozenPause {
+			return d
+		}
+	}
+	return 0
 }
 
 // advance records ts if it is the track's highest timestamp so far. leavesHole means that frames with earlier
@@ -160,7 +203,12 @@ func (t *Track) advance(ts uint32, leavesHole bool, now time.Time) {
 
 // due returns how far the track's highest timestamp is behind the live edge, as estimated from arrival times.
 func (t *Track) due(now time.Time) time.Duration {
-	return now.Sub(t.began) - t.delays.least() - t.sinceStart(t.high)
+	return t.delay(t.high, now) - t.delays.least()
+}
+
+// delay returns the arrival delay of a timestamp that arrives now, minus the trend.
+func (t *Track) delay(ts uint32, now time.Time) time.Duration {
+	return now.Sub(t.began) - t.sinceStart(ts) - t.delays.trend(now)
 }
 
 // peerProgress returns the duration of the media that the other track has delivered since t's last timestamp arrived.
@@ -170,20 +218,9 @@ func (t *Track) peerProgress(now time.Time) time.Duration {
 
 // tolerance returns how far a timestamp may differ from the value that its arrival time predicts.
 func (t *Track) tolerance(now time.Time) time.Duration {
-	d := minTolerance + t.delays.jitter() + scale(now.Sub(t.arrived), maxDrift)
+	d := minTolerance + t.delays.jitter() + scale(max(now.Sub(t.arrived)-period, 0), maxDrift)
 	if now.Sub(t.began) < startup {
 		return max(d, startupTolerance)
 	}
 	return d
-}
-
-func (t *Track) isReordering(now time.Time) bool {
-	return t.Reorders || !t.reorderedAt.IsZero() && now.Sub(t.reorderedAt) < reorderTTL
-}
-
-// reorderSpan returns the longest forward timestamp step that B-frames could explain. It assumes fewer consecutive
-// B-frames at low frame rates, where a long run would mean seconds of latency.
-func (t *Track) reorderSpan(now time.Time) time.Duration {
-	frame := max(t.interval(), min(now.Sub(t.arrived), time.Second))
-	return min((maxBFrames+1)*frame, max(time.Second, 5*frame))
 }

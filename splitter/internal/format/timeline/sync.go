@@ -14,8 +14,8 @@ import (
 const (
 	minSyncError = 500 * time.Microsecond
 	reportNoise  = 15 * time.Millisecond
-	arrivalNoise = 40 * time.Millisecond
-	maxSlewed    = 50 * time.Millisecond
+	arrivalNoise = 30 * time.Millisecond
+	maxSlewed    = 35 * time.Millisecond
 	slowSlew     = 0.0005
 	fastSlew     = 0.06
 )
@@ -37,7 +37,9 @@ type senderReport struct {
 type senderClock struct {
 	last, base senderReport // drift is measured from base
 	drift      float64      // how much faster the sender's wall clock runs than the track's
+	measured   float64      // the drift between the last two reports
 	hasDrift   bool
+	surprise   time.Duration // how much later the last report's wall-clock time was than predicted
 }
 
 // time returns the sender's wall clock at a media time.
@@ -47,48 +49,78 @@ func (c *senderClock) time(at time.Duration) time.Time {
 
 // add records a sender report, and returns whether its wall-clock time is consistent with the earlier reports.
 func (c *senderClock) add(r senderReport) (continues bool) {
-	first := c.last.ntp.IsZero()
-	uncertain := (r.at - c.last.at).Abs()
-	if c.hasDrift {
-		uncertain = min(uncertain, reportInterval)
+	if c.last.ntp.IsZero() {
+		c.last, c.base = r, r
+		return true
 	}
-	continues = first || r.ntp.Sub(c.time(r.at)).Abs() < minTolerance+scale(uncertain, maxDrift)
-	c.last = r
-	if span := r.at - c.base.at; first || !continues {
-		c.base = r
-	} else if span >= period {
-		if drift := float64(r.ntp.Sub(c.base.ntp)-span) / float64(span); math.Abs(drift) <= maxDrift {
-			if c.hasDrift {
-				drift = (drift + c.drift) / 2
-			}
-			c.drift, c.hasDrift = drift, true
-		}
+	span, tolerance := r.at-c.base.at, minTolerance
+	if !c.hasDrift {
+		tolerance += scale(span.Abs(), maxDrift)
+	}
+	c.surprise, c.last = r.ntp.Sub(c.time(r.at)), r
+	if span >= period {
+		c.addDrift(float64(r.ntp.Sub(c.base.ntp)-span) / float64(span))
+	}
+	if continues = c.surprise.Abs() < tolerance; !continues || span >= period {
 		c.base = r
 	}
 	return continues
+}
+
+// addDrift records the drift between two reports. The clock's drift changes only as far as two measurements in a row
+// agree, because one alone may be a step of either clock.
+func (c *senderClock) addDrift(drift float64) {
+	if math.Abs(drift) > maxDrift {
+		return
+	}
+	if c.hasDrift {
+		c.drift += agreed(drift-c.drift, c.measured-c.drift)
+	} else {
+		c.drift = drift
+	}
+	c.measured, c.hasDrift = drift, true
 }
 
 // syncState holds the measurements and the correction that keep a track in sync with the reference track.
 type syncState struct {
 	correction time.Duration // added to the track's timestamps
 
-	calibrated bool
-	bias       time.Duration // the part of the reported error that is not corrected
-	inDoubt    bool          // a sender report broke with the earlier ones, and arrival time has not confirmed it
+	calibrated  bool
+	unconfirmed time.Duration // the last correction that rests on one measurement, which reports may undo
+	bias        time.Duration // the part of the reported error that is not corrected
+	inDoubt     bool          // a sender report broke with the earlier ones, and arrival time has not confirmed it
 
 	skews       [2]time.Duration // arrival delay minus the reference's, in the last two periods
 	baseline    time.Duration    // the skew at which the tracks are in sync
 	hasBaseline bool
+
+	nextBaseline   time.Duration // replaces baseline once later sender reports show that the tracks were in sync
+	nextBaselineAt time.Time     // when it was measured; zero if there is none
 }
 
 // Report records an RTCP sender report, which says that the source's RTP timestamp in corresponds to the wall-clock
 // time ntp.
 func (t *Track) Report(ntp time.Time, in uint32) {
-	if !t.isRunning() || t.clock.add(senderReport{ntp, t.sinceStart(in + t.offset)}) {
-		return
+	if t.reportedAt = t.arrived; t.isRunning() && !t.clock.add(senderReport{ntp, t.sinceStart(in + t.offset)}) {
+		t.doubtReports()
 	}
+}
+
+// removeJumpFromReport corrects the last sender report, if it came after a jump that has only now been recognized.
+func (t *Track) removeJumpFromReport(jump time.Duration) {
+	if c := &t.clock; (c.surprise + jump).Abs() < jump.Abs()/2 {
+		c.last.at -= jump
+		c.base, c.surprise = c.last, 0
+		t.doubtReports()
+	}
+}
+
+// doubtReports makes the sync that t's sender reports give depend on a confirmation by arrival times.
+func (t *Track) doubtReports() {
 	for _, o := range t.n.tracks {
-		o.sync.inDoubt = o.sync.inDoubt || o == t || t == t.n.tracks[0]
+		if o == t || t == t.n.tracks[0] {
+			o.sync.inDoubt, o.sync.nextBaselineAt = true, time.Time{}
+		}
 	}
 }
 
@@ -99,10 +131,9 @@ func (t *Track) follow(step time.Duration) {
 	if t == ref || !t.n.settled || !ref.isRunning() {
 		return
 	}
+	s := &t.sync
 	if t.clock.hasDrift && ref.clock.hasDrift && t.hasReport() && ref.hasReport() {
-		s, d := &t.sync, scale(step, t.clock.drift-ref.clock.drift)
-		s.correction += d
-		s.skews = [2]time.Duration{s.skews[0] + d, s.skews[1] + d} // as they would be measured now
+		s.correction += scale(step, t.clock.drift-ref.clock.drift)
 	}
 	off, noise := t.syncError(ref)
 	limit := scale(step, slowSlew)
@@ -114,7 +145,7 @@ func (t *Track) follow(step time.Duration) {
 	case size > noise:
 		limit = scale(step, fastSlew)
 	}
-	t.sync.correction += min(max(off, -limit), limit)
+	s.correction += min(max(off, -limit), limit)
 }
 
 // syncError returns how much later t should be presented to be in sync with ref, and the noise of that measurement. It
@@ -123,9 +154,9 @@ func (t *Track) follow(step time.Duration) {
 // its wall clock, or one bad report.
 func (t *Track) syncError(ref *Track) (off, noise time.Duration) {
 	s := &t.sync
-	arrived, noise := s.arrivalError(), arrivalNoise
+	arrived, noise := t.arrivalError(ref), arrivalNoise
 	if ref.isReordering(t.arrived) { // the least delay depends on the number of B-frames
-		noise += ref.delays.jitter()
+		noise += ref.delays.jitter() + ref.runSpread()
 	}
 	if !t.hasReport() || !ref.hasReport() {
 		return arrived, noise
@@ -134,9 +165,18 @@ func (t *Track) syncError(ref *Track) (off, noise time.Duration) {
 	if !s.calibrated {
 		return t.calibrate(reported, arrived), 0
 	}
+	if s.inDoubt && (reported+s.unconfirmed).Abs() < reported.Abs()/4 {
+		s.baseline, s.unconfirmed = s.baseline+s.unconfirmed, 0
+		return reported, reportNoise
+	}
 	s.inDoubt = s.inDoubt && (reported-arrived).Abs() > reported.Abs()/2 && reported.Abs() > maxSlewed
 	if s.inDoubt || t.clock.hasDrift != ref.clock.hasDrift { // a drift that both share would count for only one
 		return arrived, noise
+	}
+	// Until the second reports, only arrival times show a drift.
+	if !t.clock.hasDrift && t.arrived.Sub(t.began) < 2*reportInterval && s.hasBaseline && ref.runSpread() == 0 &&
+		max(t.delays.jitter(), ref.delays.jitter()) < steadyJitter {
+		return min(max(reported, arrived-reportNoise), arrived+reportNoise), 0
 	}
 	return reported, reportNoise
 }
@@ -147,7 +187,7 @@ func (t *Track) calibrate(reported, arrived time.Duration) time.Duration {
 	s := &t.sync
 	s.calibrated = true
 	if t.n.trusts && reported.Abs() < rtp.MaxTrackSkew {
-		s.baseline -= reported - arrived
+		s.baseline, s.unconfirmed = s.baseline-reported+arrived, reported
 		return reported
 	}
 	s.bias = reported - arrived
@@ -170,28 +210,42 @@ func (t *Track) reportedLag() time.Duration {
 // arrivalError estimates the track's A/V sync error from packet arrival times. A positive result means that the track
 // should be presented later. It returns the smaller error of the last two measurement periods, or 0 if their signs
 // differ.
-func (s *syncState) arrivalError() time.Duration {
+func (t *Track) arrivalError(ref *Track) time.Duration {
+	s := &t.sync
 	if !s.hasBaseline {
 		return 0
 	}
-	a, b := s.skews[0]-s.baseline-s.correction, s.skews[1]-s.baseline-s.correction
-	return max(min(a, b), min(max(a, b), 0))
+	inSync := s.baseline - t.skewOffset(ref, t.arrived)
+	return agreed(s.skews[0]-inSync, s.skews[1]-inSync)
+}
+
+// skewOffset returns what must be added to the skew between the arrival delays of t and ref to get that between their
+// normalized timestamps.
+func (t *Track) skewOffset(ref *Track, now time.Time) time.Duration {
+	return t.delays.trend(now) - ref.delays.trend(now) - t.slips + ref.slips - t.sync.correction
 }
 
 // measureSkew records the difference between the arrival delays of t and the reference track, at the end of a
-// measurement period. While sender reports keep the tracks in sync, it also slowly updates the baseline, which is the
+// measurement period. While sender reports keep the tracks in sync, it also updates the baseline, which is the
 // difference that counts as in sync.
 func (t *Track) measureSkew(now time.Time) {
 	s, ref := &t.sync, t.n.tracks[0]
-	if !t.delays.current.known || !ref.delays.current.known || min(now.Sub(t.began), now.Sub(ref.began)) < startup {
+	age := min(now.Sub(t.began), now.Sub(ref.began))
+	if !t.delays.isRecent || !ref.delays.isRecent || age < startup {
 		return
 	}
-	skew := t.delays.current.least - ref.delays.current.least
+	skew := t.delays.previous.least - ref.delays.previous.least
 	s.skews = [2]time.Duration{skew, s.skews[0]}
-	switch {
+	switch off := skew + t.skewOffset(ref, now); {
+	case !s.hasBaseline && min(t.delays.driftSamples, ref.delays.driftSamples) == 0 && age < 2*startup:
 	case !s.hasBaseline:
-		s.skews[1], s.baseline, s.hasBaseline = skew, skew-s.correction, true
-	case !s.inDoubt && t.hasReport() && ref.hasReport():
-		s.baseline += (skew - s.correction - s.baseline) / 64
+		// The tracks were in sync at their start, so what the drift has added since then is an error.
+		s.baseline = off - agreed(off-s.baseline, scale(age, t.delays.drift-ref.delays.drift))
+		s.skews[1], s.hasBaseline = skew, true
+	case s.inDoubt || !t.clock.hasDrift || !ref.clock.hasDrift || (skew-s.skews[1]).Abs() > arrivalNoise:
+	case s.nextBaselineAt.IsZero():
+		s.nextBaseline, s.nextBaselineAt = off, now
+	case t.reportedAt.After(s.nextBaselineAt) && ref.reportedAt.After(s.nextBaselineAt):
+		s.baseline, s.nextBaseline, s.nextBaselineAt = s.nextBaseline, off, now
 	}
 }

@@ -2,7 +2,7 @@
 // tracks.
 //
 //	source timestamp ──► remove jumps and strays ──► follow the reference track ──► normalized timestamp
-//	                     (jumps.go)                  (sync.go)
+//	                     (jumps.go, bframes.go)      (sync.go)
 //
 // The first track is the reference, and keeps its own clock. The evidence is arrival time and RTCP sender reports.
 // Nothing is buffered, so normalizing adds no latency, and tidy timestamps pass unchanged. A [GaplessAudioAligner] then
@@ -59,9 +59,13 @@ type Track struct {
 
 // A trackRunState is a track's state between Start and Stop.
 type trackRunState struct {
-	began   time.Time // zero if the track is stopped
-	arrived time.Time // of the last timestamp
+	began      time.Time // zero if the track is stopped
+	arrived    time.Time // of the last timestamp
+	reportedAt time.Time // arrived, at the last sender report
 	timestampJumpFilter
+	group  frameGroup
+	runs   bFrameRunRange
+	slips  time.Duration // the sum of the jumps that have passed the filter and were recognized later
 	delays arrivalDelayWindow
 	clock  senderClock
 	sync   syncState
@@ -77,11 +81,12 @@ func (t *Track) Start(in, out uint32, now time.Time) {
 	}
 	t.previousHigh = t.floor
 	t.pace.Observe(out)
-	t.delays.note(0)
-	t.peerAt = t.peer().position(now)
+	t.delays.baseTime = now
+	t.delays.note(0, 0, 0)
+	t.notePeer(now)
 	for _, o := range t.n.tracks {
 		if o.peer() == t {
-			o.peerAt, o.sync = 0, syncState{correction: o.sync.correction}
+			o.peerAt, o.peerFloor, o.sync = 0, 0, syncState{correction: o.sync.correction}
 		}
 	}
 }
@@ -96,10 +101,11 @@ func (t *Track) isRunning() bool { return t != nil && !t.began.IsZero() }
 // then not apply the offset out-in to later timestamps.
 func (t *Track) Normalize(in uint32, now time.Time) (out uint32, lasting bool) {
 	t.n.endPeriod(now)
-	before := t.elapsed
+	before := t.high
 	ts, lasting := t.filter(in, now)
-	t.arrived, t.peerAt = now, t.peer().position(now)
-	t.follow(rtp.Duration(t.elapsed-before, t.cfg.Rate))
+	t.arrived = now
+	t.notePeer(now)
+	t.follow(t.duration(t.high - before))
 	return ts + t.ticks(t.sync.correction), lasting
 }
 
@@ -117,12 +123,23 @@ func (t *Track) peer() *Track {
 	return nil
 }
 
+// notePeer records how far the other track is at the arrival of one of t's timestamps.
+func (t *Track) notePeer(now time.Time) {
+	if p := t.peer(); p.isRunning() {
+		t.peerAt, t.peerFloor = p.position(now), p.delays.floor(now)
+	}
+}
+
 // position returns how much media the track has delivered. It advances smoothly between frames.
 func (t *Track) position(now time.Time) time.Duration {
 	if !t.isRunning() {
 		return 0
 	}
-	return t.sinceStart(t.high) + min(now.Sub(t.arrived), t.interval())
+	position := t.sinceStart(t.high) + min(now.Sub(t.arrived), t.interval())
+	if t.group.step > 0 {
+		position -= max(t.group.earliness, 0) // it may be a jump
+	}
+	return position
 }
 
 // sinceStart returns the media time from the track's start to a timestamp from which jumps have been removed.
@@ -139,5 +156,8 @@ func (t *Track) duration(ticks uint32) time.Duration {
 }
 
 func (t *Track) ticks(d time.Duration) uint32 { return uint32(rtp.Ticks(d, t.cfg.Rate)) }
+
+// agreed returns the one of two estimates that is nearer to zero, or zero if their signs differ.
+func agreed[T time.Duration | float64](a, b T) T { return max(min(a, b), min(max(a, b), 0)) }
 
 func scale(d time.Duration, by float64) time.Duration { return time.Duration(float64(d) * by) }

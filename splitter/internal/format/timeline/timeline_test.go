@@ -1,6 +1,8 @@
 package timeline
 
 import (
+	"cmp"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -59,7 +61,56 @@ func TestNormalize(t *testing.T) {
 		f("stray", false, []frame{{by + 40, 45}, {80, 80}, {120, 120}}, 40, 80, 120)
 		f("two equal strays", false, []frame{{by + 40, 40}, {by + 80, 80}, {120, 120}, {160, 160}}, 40, 80, 120, 160)
 	}
+	f("small jump", false, []frame{{100, 40}, {140, 80}}, 40, 80)
 	f("stray in a stall", false, []frame{{40_000, 5000}, {80, 5000}, {120, 5000}}, 40, 80, 120)
+}
+
+// An encoder that varies its runs of B-frames looks like jumps in arrival times, and lost frames do in timestamps.
+// Neither may move the audio.
+func TestAdaptiveBFramesAreNoJumps(t *testing.T) {
+	type event struct {
+		frame
+		track int
+	}
+	for seed := range uint64(20) {
+		r, events := rand.New(rand.NewPCG(seed, 0)), []event(nil)
+		longest := 0
+		for n := 1; n < 1500; {
+			if r.IntN(30) == 0 { // a new scene
+				longest = r.IntN(4)
+			}
+			b := longest - r.IntN(longest+1)*r.IntN(2)
+			for i := range b + 1 {
+				if r.IntN(100) > 0 {
+					events = append(events, event{frame{40 * (n + (i+b)%(b+1)), 40*(n+i) + r.IntN(10)}, 0})
+				}
+			}
+			n += b + 1
+		}
+		for ms := 20; ms < 60000; ms += 20 {
+			events = append(events, event{frame{ms, ms + r.IntN(10)}, 1})
+		}
+		slices.SortStableFunc(events, func(a, b event) int { return cmp.Compare(a.arrives, b.arrives) })
+		at := func(ms int) time.Time { return time.UnixMilli(1e12 + int64(ms)) }
+		date := func(ts uint32) time.Time { return at(int(ts)) }
+		var n Normalizer
+		for _, isVideo := range []bool{true, false} {
+			track := n.Add(Config{Rate: 1000, Video: isVideo, Date: date})
+			track.Reorders = isVideo
+			track.Start(0, 0, at(0))
+			track.Report(at(0), 0)
+		}
+		n.Settle(true)
+		for _, e := range events {
+			if e.ts%5000 == 0 {
+				n.tracks[e.track].Report(at(e.ts), uint32(e.ts))
+			}
+			if ts, _ := n.tracks[e.track].Normalize(uint32(e.ts), at(e.arrives)); max(int(ts)-e.ts, e.ts-int(ts)) > 30 {
+				t.Errorf("seed %d: timestamp %d of track %d becomes %d", seed, e.ts, e.track, ts)
+				break
+			}
+		}
+	}
 }
 
 // However a clock drifts, frames stay end to end or leave a gap, and within 30 ms of their PTS.
