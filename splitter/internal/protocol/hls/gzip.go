@@ -3,6 +3,8 @@ package hls
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/binary"
+	"hash/crc32"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,8 +13,7 @@ import (
 )
 
 // A gzipCache holds the compressed playlists of one feed. Apple's HLS authoring specification requires gzip (§10.1).
-// The DASH manifest is not compressed, because it contains the time of the request.
-type gzipCache struct{ index, plainIndex, lowLatency, standard gzipPlaylistHistory }
+type gzipCache struct{ index, plainIndex, lowLatency, standard, manifest gzipPlaylistHistory }
 
 // playlist returns the compressed versions of the playlist called name, such as "/index.m3u8", or nil if name is not a
 // playlist.
@@ -26,6 +27,8 @@ func (c *gzipCache) playlist(name string) *gzipPlaylistHistory {
 		return &c.lowLatency
 	case "/" + hls.StandardPlaylist:
 		return &c.standard
+	case manifestName:
+		return &c.manifest
 	}
 	return nil
 }
@@ -38,33 +41,46 @@ type gzipPlaylistHistory struct {
 	recent [4]atomic.Pointer[gzippedPlaylist]
 }
 
+// A gzippedPlaylist is a text in gzip format (RFC 1952), to which more text can be appended.
 type gzippedPlaylist struct {
-	text    []byte
-	gzipped [][]byte // one piece
+	text  []byte
+	crc   uint32   // of text
+	open  []byte   // the gzip header and the compressed text, without a final block
+	whole [][]byte // open and its end, as one piece
+}
+
+// end returns the rest of the gzip stream: a final stored block with tail, which must be under 64 KiB (RFC 1951
+// §3.2.4), and the trailer.
+func (p *gzippedPlaylist) end(tail []byte) []byte {
+	le := binary.LittleEndian
+	b := append(le.AppendUint16(le.AppendUint16([]byte{1}, uint16(len(tail))), ^uint16(len(tail))), tail...)
+	b = le.AppendUint32(b, crc32.Update(p.crc, crc32.IEEETable, tail))
+	return le.AppendUint32(b, uint32(len(p.text)+len(tail)))
 }
 
 // compress returns text in gzip format.
-func (v *gzipPlaylistHistory) compress(text []byte) [][]byte {
-	if b := v.find(text); b != nil {
-		return b
+func (v *gzipPlaylistHistory) compress(text []byte) *gzippedPlaylist {
+	if p := v.find(text); p != nil {
+		return p
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	b := v.find(text)
-	if b == nil {
-		b = [][]byte{gzipBytes(text)}
-		v.recent[v.added%len(v.recent)].Store(&gzippedPlaylist{text, b})
+	p := v.find(text)
+	if p == nil {
+		p = &gzippedPlaylist{text: text, crc: crc32.ChecksumIEEE(text), open: startGzip(text)}
+		p.whole = [][]byte{append(p.open, p.end(nil)...)}
+		v.recent[v.added%len(v.recent)].Store(p)
 		v.added++
 	}
-	return b
+	return p
 }
 
 // find returns the compressed form of text, or nil. The comparison is cheap: players share one buffer per playlist
 // version, and bytes.Equal does not scan identical buffers.
-func (v *gzipPlaylistHistory) find(text []byte) [][]byte {
+func (v *gzipPlaylistHistory) find(text []byte) *gzippedPlaylist {
 	for i := range v.recent {
-		if x := v.recent[i].Load(); x != nil && bytes.Equal(x.text, text) {
-			return x.gzipped
+		if p := v.recent[i].Load(); p != nil && bytes.Equal(p.text, text) {
+			return p
 		}
 	}
 	return nil
@@ -76,13 +92,14 @@ var gzipWriters = sync.Pool{New: func() any {
 	return w
 }}
 
-func gzipBytes(text []byte) []byte {
+// startGzip returns a gzip stream of text that stops at a byte boundary, before its final block.
+func startGzip(text []byte) []byte {
 	w := gzipWriters.Get().(*gzip.Writer)
 	defer gzipWriters.Put(w)
 	var b bytes.Buffer
 	w.Reset(&b)
 	w.Write(text) //nolint:errcheck // a bytes.Buffer never fails
-	w.Close()     //nolint:errcheck // a bytes.Buffer never fails
+	w.Flush()     //nolint:errcheck // a bytes.Buffer never fails
 	return b.Bytes()
 }
 
@@ -115,7 +132,10 @@ func (c *gzipCache) encode(a *hls.Response, name, acceptEncoding string) encoded
 	versions := c.playlist(name)
 	e := encodedResponse{Response: *a, varies: versions != nil}
 	if e.gzipped = e.varies && acceptsGzip(acceptEncoding); e.gzipped {
-		e.Pieces = versions.compress(a.Pieces[0]) // a playlist is one piece
+		p := versions.compress(a.Pieces[0])
+		if e.Pieces = p.whole; len(a.Pieces) > 1 { // the DASH manifest ends with the time of the request
+			e.Pieces = [][]byte{p.open, p.end(a.Pieces[1])}
+		}
 	}
 	return e
 }

@@ -47,3 +47,22 @@ func TestPlaylistIsCompressedOnce(t *testing.T) {
 		t.Errorf("%v allocations for a version that is already compressed", n)
 	}
 }
+
+// The DASH manifest is compressed once, although its end differs for each request.
+func TestManifestIsCompressedOnce(t *testing.T) {
+	var c gzipCache
+	text := bytes.Repeat([]byte(`<S d="180000"/>`), 100)
+	for _, end := range []string{"12:00:00</MPD>", "12:00:01</MPD>"} {
+		e := c.encode(&hls.Response{Pieces: [][]byte{text, []byte(end)}}, manifestName, "gzip")
+		gzipped := bytes.Join(e.Pieces, nil)
+		r, err := gzip.NewReader(bytes.NewReader(gzipped))
+		proxytest.Must(t, err)
+		r.Multistream(false) // browsers read only the first member
+		if got, err := io.ReadAll(r); err != nil || string(got) != string(text)+end || len(gzipped) > 200 {
+			t.Errorf("%d bytes decompress to %q, %v", len(gzipped), got, err)
+		}
+	}
+	if c.manifest.added != 1 {
+		t.Errorf("compressed %d times, want once", c.manifest.added)
+	}
+}
