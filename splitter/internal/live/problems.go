@@ -105,6 +105,22 @@ func (s *TrackSelection) Await(ctx context.Context, timeout time.Duration, start
 	return refused
 }
 
+// AwaitStart is like Await, for the Start method of a packager, which returns nil if the packager closes or its context
+// is done. It waits for at most KeyframeTimeout.
+func AwaitStart[T any](ctx context.Context, s *TrackSelection, start func(context.Context) *T) (first *T, err error) {
+	err = s.Await(ctx, KeyframeTimeout, func(ctx context.Context) bool {
+		first = start(ctx)
+		return first != nil || ctx.Err() == nil
+	})
+	switch {
+	case first != nil || err != nil:
+		return first, err
+	case s.Feed.State() == Ended:
+		return nil, refusal(proxy.OriginDown, time.Second, "the stream has ended")
+	}
+	return nil, refusal(proxy.MediaNotReady, time.Second, "the tracks have changed, or the packager has failed")
+}
+
 // reportProblem returns why a new viewer of a track would get nothing, or nil. If the cause lies in the media, it logs
 // that cause once and keeps it for the status. Package pull logs problems with the source.
 func (f *Feed) reportProblem(m *sdp.Media) *proxy.Refusal {

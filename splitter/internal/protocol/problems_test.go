@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/remux"
 )
 
 const (
@@ -106,6 +107,17 @@ func TestProblemEndsWithKeyframe(t *testing.T) {
 		if got, logged := e.feed.Status().Problem, e.warnings.Len(); got != "" || logged != 1 {
 			t.Errorf("problem %q and %d log lines, want none and 1", got, logged)
 		}
+	})
+}
+
+// A viewer that still waits when the packager closes does not get the blame put on keyframes.
+func TestRefusalWhenPackagerCloses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := startOutputs(t, sdpGoodH264, sendH264(600))
+		<-time.After(12 * time.Second)
+		time.AfterFunc(time.Second, remux.MP4.Of(e.feed).Reset)
+		e.wantRefusals([]string{"/live.mp4"}, 503, "tracks have changed")
+		e.wantReported("")
 	})
 }
 

@@ -45,6 +45,7 @@ func ServeContinuous[P startablePackager[F], F any](
 	WarnOfOmitted(w, &tracks)
 	packager, err := stream.Acquire()
 	if err != nil {
+		tracks = stream.Select() // they may have changed
 		refuse(tracks.Refusal())
 		return
 	}
@@ -60,10 +61,7 @@ func ServeContinuous[P startablePackager[F], F any](
 	}
 	defer f.Unsubscribe(v)
 	var first *F
-	if err := tracks.Await(r.Context(), live.KeyframeTimeout, func(ctx context.Context) bool {
-		first = packager.Start(ctx)
-		return first != nil
-	}); err != nil {
+	if first, err = live.AwaitStart(r.Context(), &tracks, packager.Start); err != nil {
 		refuse(err)
 		return
 	}

@@ -130,13 +130,11 @@ func latestJPEG(ctx context.Context, f *live.Feed) (jpeg []byte, err error) {
 	}
 	defer stream.Release(packager)
 	tracks := stream.Select()
-	err = tracks.Await(ctx, live.KeyframeTimeout, func(ctx context.Context) bool {
-		if frame := packager.Start(ctx); frame != nil {
-			jpeg = frame.JPEG
-		}
-		return jpeg != nil
-	})
-	return jpeg, err
+	frame, err := live.AwaitStart(ctx, &tracks, packager.Start)
+	if err != nil {
+		return nil, err
+	}
+	return frame.JPEG, nil
 }
 
 // awaitKeyframe is like keyframeCache.get, but limits the wait, and explains why there is no keyframe.
