@@ -25,6 +25,7 @@ package mpegts
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"weir/proxy/rtp"
@@ -92,6 +93,19 @@ func (p *Packager) Work(limit int) (left bool) {
 		p.stream.consume(pkt, track)
 	}
 	return true
+}
+
+// TrackErrors says why tracks of the output yield no frames. The errors name the codec. It is safe for concurrent use.
+func (p *Packager) TrackErrors() (errs []error) {
+	if m, ok := p.stream.(*muxer); ok {
+		if m.video != nil {
+			errs = append(errs, m.video.Err())
+		}
+		for _, a := range m.audio {
+			errs = append(errs, a.Err())
+		}
+	}
+	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
 // Close ends the stream for all viewers.

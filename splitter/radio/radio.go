@@ -189,6 +189,14 @@ func (p *Packager) publish() {
 	p.start.Store(first)
 }
 
+// TrackErrors says why the audio yields no frames, and names the codec. It is safe for concurrent use.
+func (p *Packager) TrackErrors() []error {
+	if err := p.audio.Err(); err != nil {
+		return []error{err}
+	}
+	return nil
+}
+
 // Close ends the stream for all viewers.
 func (p *Packager) Close() { p.tail.End() }
 

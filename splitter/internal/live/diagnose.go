@@ -46,7 +46,7 @@ func (f *Feed) diagnose(m *sdp.Media) *proxy.Refusal {
 	case errors.Is(err, codec.ErrPacketLoss):
 		return refusal(proxy.MediaNotReady, time.Second, "the last keyframe of the "+trackName(m)+" has lost packets")
 	case !errors.Is(err, codec.ErrNoKeyframe):
-		return refusal(proxy.BadMedia, 0, fmt.Sprintf("the %s is unusable: %.200v", trackName(m), err))
+		return refusal(proxy.BadMedia, 0, describeUnusable(trackName(m), err))
 	case rtpjpeg.IsTrack(m):
 		return refusal(proxy.MediaNotReady, time.Second, "waiting for a complete frame of the "+trackName(m))
 	}

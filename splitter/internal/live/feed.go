@@ -52,6 +52,7 @@ type Feed struct {
 	demux     tsDemux
 	problems  outputProblemSet
 	tracks    trackCache
+	monitor   trackErrorMonitor
 
 	lastMedia, lastVideo moment.Time // see ObserveMedia
 
@@ -167,13 +168,15 @@ func (f *Feed) MarkAway() {
 }
 
 // ObserveMedia records when the source last delivered a packet of any track, and of a video track. Feed.Flow cannot
-// provide these times, since it drops packets until a keyframe arrives.
+// provide these times, since it drops packets until a keyframe arrives. The PullFunc must call it regularly, because
+// it also updates TrackProblem.
 func (f *Feed) ObserveMedia(last, video time.Time) {
 	f.lastMedia.Store(last)
 	f.lastVideo.Store(video)
 	if f.IsOpen() {
 		f.advanceTraffic()
 	}
+	f.checkTracks(time.Now())
 }
 
 // CountLost counts packets that were lost upstream.

@@ -131,17 +131,17 @@ func (f *Feed) reportProblem(m *sdp.Media) *proxy.Refusal {
 	return r
 }
 
-// currentProblem returns the last reported problem if it persists, and otherwise "".
+// currentProblem returns the last reported problem if it persists, and otherwise TrackProblem.
 func (f *Feed) currentProblem() string {
 	m := f.problems.blocked.Load()
 	if m == nil {
-		return ""
+		return f.TrackProblem()
 	}
 	if r := f.diagnose(m); isMediaProblem(r) {
 		return r.Detail
 	}
 	f.problems.blocked.CompareAndSwap(m, nil)
-	return ""
+	return f.TrackProblem()
 }
 
 func isMediaProblem(r *proxy.Refusal) bool {
@@ -169,6 +169,11 @@ const maxLoggedCauses = 16
 // addBlocked records that viewers cannot start because of the track m, and reports whether the cause should be logged.
 func (p *outputProblemSet) addBlocked(m *sdp.Media, cause string) (isNew bool) {
 	p.blocked.Store(m)
+	return p.addCause(cause)
+}
+
+// addCause reports whether a cause should be logged, which it should be only once.
+func (p *outputProblemSet) addCause(cause string) (isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if isNew = len(p.logged) < maxLoggedCauses && !slices.Contains(p.logged, cause); isNew {

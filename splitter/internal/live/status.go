@@ -36,7 +36,7 @@ type FeedStatus struct {
 
 	Stream stream.Status `json:"stream,omitzero"` // zero for a VOD asset
 
-	Problem  string   `json:"problem,omitempty"`  // why HTTP viewers cannot start although media arrives
+	Problem  string   `json:"problem,omitempty"`  // why HTTP outputs cannot use the media that arrives
 	Warnings []string `json:"warnings,omitempty"` // tracks that outputs leave out
 
 	// These fields are set only for VOD assets and their channels.

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/binary"
 	"fmt"
 	"os"
@@ -119,6 +120,55 @@ func TestRefusalWhenPackagerCloses(t *testing.T) {
 		e.wantRefusals([]string{"/live.mp4"}, 503, "tracks have changed")
 		e.wantReported("")
 	})
+}
+
+const sdpAAC = "m=audio 0 RTP/AVP 97\na=rtpmap:97 MPEG4-GENERIC/48000/2\n" +
+	"a=fmtp:97 sizelength=13;indexlength=3;indexdeltalength=3;config=1190\n"
+
+// sendBadTrack returns the send function of a camera with H.264 and AAC. One track is unusable from 5 to 15 s.
+func sendBadTrack(badTrack int) func(*proxytest.Camera, int) {
+	return func(c *proxytest.Camera, frame int) {
+		isBad, sps := frame >= 50 && frame < 150, "Z0LAHtkAoC/5cBEAAAMAAQAAAwAyDxYuSA=="
+		if isBad && badTrack == 0 {
+			sps = "Z0LAHtk="
+		}
+		if nal, _ := base64.StdEncoding.DecodeString(sps); frame%10 == 0 {
+			c.Send(0, time.Now(), false, nal...)
+		}
+		sendH264(10)(c, frame)
+		for range 5 {
+			if c.TS[1] += 960; isBad && badTrack == 1 {
+				c.Send(1, time.Now(), true, 0, 16, 0xff, 0xf8, 1) // the start of a frame that never ends
+			} else {
+				c.Send(1, time.Now(), true, 0, 16, 0, 8, 1)
+			}
+		}
+	}
+}
+
+// A track that goes bad while it plays is reported for as long as it stays bad.
+func TestTrackBecomesUnusable(t *testing.T) {
+	f := func(badTrack int, text string, suffixes ...string) {
+		for _, suffix := range suffixes {
+			synctest.Test(t, func(t *testing.T) {
+				e := startOutputs(t, sdpGoodH264+sdpAAC, sendBadTrack(badTrack))
+				var viewer sync.WaitGroup
+				defer viewer.Wait()
+				viewer.Go(func() { e.get(suffix, 25*time.Second, 0) })
+				<-time.After(10 * time.Second)
+				e.wantReported(text)
+				if got := e.get(suffix, time.Second, 0).Header().Get("Weir-Warning"); !strings.Contains(got, text) {
+					t.Errorf("%s has the warning %q, want %q", suffix, got, text)
+				}
+				<-time.After(8 * time.Second)
+				if got, logged := e.feed.Status().Problem, e.warnings.Len(); got != "" || logged != 1 {
+					t.Errorf("%s: problem %q and %d log lines, want none and 1", suffix, got, logged)
+				}
+			})
+		}
+	}
+	f(0, "the H.264 video is unusable: cannot parse the SPS", "/live.mp4", ".ts", "/index.m3u8")
+	f(1, "the AAC audio is unusable", "/live.mp4", ".ts", "/index.m3u8", ".aac")
 }
 
 func TestOutputsNameUnsupportedCodec(t *testing.T) {

@@ -155,6 +155,10 @@ func (f *Stream[P]) Acquire() (P, error) {
 		for packager.Work(live.WorkQuantum) {
 		}
 		f.packager, f.users, f.leave = packager, 0, src.Join(f)
+		if p, ok := any(packager).(live.TrackErrorSource); ok {
+			leave, unmonitor := f.leave, f.feed.MonitorTracks(p)
+			f.leave = func() { leave(); unmonitor() }
+		}
 		packager.Work(live.WorkQuantum) // catch up on what arrived before Join
 	}
 	f.users++

@@ -95,10 +95,13 @@ func SetContinuousHeaders(h http.Header, contentType string) {
 	h.Set("X-Accel-Buffering", "no") // disables nginx's response buffering
 }
 
-// WarnOfOmitted reports the tracks that an output leaves out, and names them in the Weir-Warning header.
+// WarnOfOmitted reports the tracks that an output leaves out, and names them in the Weir-Warning header. That also
+// names a track that has become unusable.
 func WarnOfOmitted(w http.ResponseWriter, tracks *live.TrackSelection) {
 	tracks.ReportOmitted()
-	if text := tracks.Warning(); text != "" {
-		w.Header().Set("Weir-Warning", text)
+	for _, text := range []string{tracks.Warning(), tracks.Feed.TrackProblem()} {
+		if text != "" {
+			w.Header().Add("Weir-Warning", text)
+		}
 	}
 }

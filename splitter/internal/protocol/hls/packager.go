@@ -19,6 +19,8 @@ type localBackend struct {
 	last     *mp4.Fragment // the last fragment given to muxer
 	muxer    *hls.Muxer
 	dash     *dash.Muxer // shares the segments of muxer
+
+	stopMonitoring func()
 }
 
 // newLocalBackend returns a backend that has packaged the feed's GOP cache.
@@ -29,7 +31,7 @@ func newLocalBackend(f *live.Feed, cfg *Config, state hls.Continuity) (backend, 
 	if c.packager, err = mp4.New(&c.reader, media); err != nil {
 		return nil, err
 	}
-	c.last = c.packager.Newest()
+	c.last, c.stopMonitoring = c.packager.Newest(), f.MonitorTracks(c.packager)
 	c.muxer = hls.New(hls.Options{Part: cfg.Part, Window: cfg.Window, MaxBytes: cfg.MaxBytes,
 		Query: f.Query, Date: c.packager.Date, Terms: state})
 	c.dash = dash.New(c.muxer, f.Query)
@@ -69,4 +71,5 @@ func (c *localBackend) continuity() hls.Continuity { return c.muxer.Continuity()
 func (c *localBackend) close() {
 	c.muxer.Close()
 	c.reader.Stop()
+	c.stopMonitoring()
 }
