@@ -251,20 +251,32 @@ async function* multipartBodies(reader) {
 }
 
 // openWebSocket opens the stream as a WebSocket, because browsers allow only six HTTP connections per host. The result
-// yields the MIME type and then the data. It is null if the connection is refused, as it is by some proxies.
+// yields the MIME type and then the data. It is null if the handshake fails, as it does through some proxies. Messages
+// in JSON carry a refusal, or the problem of a track.
 async function openWebSocket(signal) {
-	const ws = new WebSocket(new URL(withQuery('live.mp4'), location).href.replace(/^http/, 'ws'));
+	const ws = new WebSocket(new URL(withQuery('live.mp4'), location).href.replace(/^http/, 'ws'), 'weir-player');
 	ws.binaryType = 'arraybuffer';
 	const queue = [];
-	let open = true, wake = () => {};
-	ws.onmessage = message => { queue.push(message.data); wake(); };
+	let open = true, refusal, wake = () => {};
+	$('problem').textContent = '';
+	ws.onmessage = ({ data }) => {
+		if (data[0] === '{') {
+			const { status, text } = JSON.parse(data);
+			if (status) refusal = statusError(status, text);
+			else $('problem').textContent = text && sentence(text);
+		} else queue.push(data);
+		wake();
+	};
 	ws.onclose = () => { open = false; wake(); };
 	signal.addEventListener('abort', () => { ws.close(); ws.onclose(); }); // a dead socket is slow to close
 	const more = async () => {
-		while (open && !queue.length) await new Promise(done => { wake = done; });
+		while (open && !refusal && !queue.length) await new Promise(done => { wake = done; });
 		return queue.length > 0;
 	};
-	if (!await more()) return null;
+	if (!await more()) {
+		if (refusal) throw refusal;
+		return null;
+	}
 	return (async function* () {
 		const type = queue.shift();
 		yield type;

@@ -24,6 +24,10 @@ type SharedPackager[P any] interface {
 // Start returns nil if the stream ends or ctx is done first.
 type startablePackager[F any] interface{ Start(context.Context) *F }
 
+// An EarlyResponder is a ResponseWriter that starts its response before the wait for the first media, and can still
+// deliver a refusal after that.
+type EarlyResponder interface{ RespondEarly() }
+
 // ServeContinuous serves a response that lasts until the viewer leaves. It takes a slot, subscribes the viewer and
 // waits for the first output of the stream, or refuses the request and says why. It then calls play, which writes the
 // response with deadlines, and counts it on the meter.
@@ -60,8 +64,11 @@ func ServeContinuous[P startablePackager[F], F any](
 		return
 	}
 	defer f.Unsubscribe(v)
-	var first *F
-	if first, err = live.AwaitStart(r.Context(), &tracks, packager.Start); err != nil {
+	if early, ok := w.(EarlyResponder); ok {
+		early.RespondEarly()
+	}
+	first, err := live.AwaitStart(r.Context(), &tracks, packager.Start)
+	if err != nil {
 		refuse(err)
 		return
 	}

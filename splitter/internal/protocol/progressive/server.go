@@ -32,7 +32,7 @@ func Register(cfg Config) {
 	const kind = proxy.RouteContinuous
 	r.Handle(
 		web.Route{Kind: kind, Resolve: s.groupOf, Accepts: web.AcceptAll, Serve: s.serveGroup},
-		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: r.WithFeed(s.serveMP4)},
+		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: s.withWebSocket(r.WithFeed(s.serveMP4))},
 		web.Route{Kind: kind, Suffix: ".ts", Serve: r.WithFeed(s.serveTS)},
 		web.Route{Kind: kind, Suffix: web.MountSuffix, Elementary: true, Accepts: acceptsMount, Serve: s.serveMount},
 		web.Route{Kind: proxy.RoutePreview, Suffix: ".m3u", Serve: s.serveM3U},
@@ -84,16 +84,14 @@ func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 
 // serveMP4 serves the feed as fragmented MP4.
 func (s *server) serveMP4(w http.ResponseWriter, r *http.Request, f *live.Feed) {
-	serveStream(s, w, r, remux.MP4.Of(f), func(x *httpViewer, packager *mp4.Packager, first *mp4.Fragment) error {
-		out, ctx, err := s.newMP4Writer(w, r, f)
+	serveStream(s, w, r, remux.MP4.Of(f), func(x *httpViewer, packager *mp4.Packager, first *mp4.Fragment) (err error) {
+		out, ctx := s.newMP4Writer(w, r, f)
 		x.out = out
 		complete := false
 		defer func() { out.end(complete) }()
-		switch {
-		case err != nil:
-		case r.Method == http.MethodHead:
+		if r.Method == http.MethodHead {
 			err = out.setInit(ctx, first.Head)
-		default:
+		} else {
 			err = x.streamMP4(ctx, packager, first)
 		}
 		complete = err == nil

@@ -6,11 +6,8 @@ import (
 	"net"
 	"net/http"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/coder/websocket"
 
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
@@ -26,22 +23,15 @@ type streamWriter interface {
 	end(complete bool) // complete: the stream has ended in good order
 }
 
-// newMP4Writer starts the response. The player page requests a WebSocket, because browsers allow only six HTTP/1.1
-// connections per host, and each stream would occupy one. The returned context is done when the viewer has left.
-func (s *server) newMP4Writer(
-	w http.ResponseWriter, r *http.Request, f *live.Feed,
-) (streamWriter, context.Context, error) {
-	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
-		ctx, leave := context.WithCancel(r.Context())
-		return &httpWriter{w: w, rc: http.NewResponseController(w), lag: s.WriteTimeout, cancel: leave,
-			usesNetHTTP: r.ProtoMajor != 1 || r.ProtoMinor == 0, chunks: chunkCaches.Of(f)}, ctx, nil
+// newMP4Writer starts the response. The returned context is done when the viewer has left.
+func (s *server) newMP4Writer(w http.ResponseWriter, r *http.Request, f *live.Feed) (streamWriter, context.Context) {
+	if ws, ok := w.(*websocketResponse); ok {
+		ws.feed = f
+		return ws, r.Context()
 	}
-	conn, err := websocket.Accept(w, r, nil) // rejects cross-origin pages, since the request carries cookies
-	if err != nil {
-		return &websocketWriter{}, r.Context(), err
-	}
-	ctx := conn.CloseRead(r.Context())
-	return &websocketWriter{conn, s.WriteTimeout}, ctx, nil
+	ctx, leave := context.WithCancel(r.Context())
+	return &httpWriter{w: w, rc: http.NewResponseController(w), lag: s.WriteTimeout, cancel: leave,
+		usesNetHTTP: r.ProtoMajor != 1 || r.ProtoMinor == 0, chunks: chunkCaches.Of(f)}, ctx
 }
 
 // An httpWriter is a continuous HTTP response. It hijacks the connection if it can, because net/http needs three system
@@ -155,32 +145,6 @@ func (o *httpWriter) end(complete bool) {
 	}
 	o.conn.Close()
 	<-o.closed
-}
-
-// A websocketWriter sends the MIME type as a text message, and each fragment as a binary message.
-type websocketWriter struct {
-	conn *websocket.Conn // nil if the handshake failed
-	lag  time.Duration
-}
-
-func (o *websocketWriter) setInit(ctx context.Context, head *mp4.InitSegment) error {
-	return o.message(ctx, websocket.MessageText, []byte(head.Type))
-}
-
-func (o *websocketWriter) write(ctx context.Context, b []byte) error {
-	return o.message(ctx, websocket.MessageBinary, b)
-}
-
-func (o *websocketWriter) message(ctx context.Context, kind websocket.MessageType, b []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, o.lag)
-	defer cancel()
-	return o.conn.Write(ctx, kind, b)
-}
-
-func (o *websocketWriter) end(bool) {
-	if o.conn != nil {
-		o.conn.CloseNow() //nolint:errcheck // the client may have left
-	}
 }
 
 // newRawWriter starts a continuous response without chunked encoding, which TVs and old radios do not support.

@@ -95,8 +95,8 @@ func (s server) preview(ctx context.Context, f *live.Feed, name string) (content
 	return "video/mp4", body, err
 }
 
-// playerPageInfo tells the player page why live.mp4 lacks video or does not start. The page cannot learn that from
-// live.mp4 itself, because a browser hides the response to a WebSocket handshake.
+// playerPageInfo tells the player page why live.mp4 lacks video or does not start. The page asks for it while it
+// waits, since a refusal comes only after the timeout.
 type playerPageInfo struct {
 	MJPEG   bool   `json:"mjpeg"`              // the video plays only as live.mjpeg
 	NoVideo string `json:"no_video,omitempty"` // why live.mp4 lacks the stream's video
