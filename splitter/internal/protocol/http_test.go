@@ -119,7 +119,7 @@ func TestHTTPSourceDetection(t *testing.T) {
 	}
 	f("/continuous", 0, 21)
 	f("/redirect", 0, 21)
-	f("/master.m3u8", 10, 60) // from three segments before the end of the first playlist
+	f("/master.m3u8", 0, 60) // the first playlist is shorter than three target durations
 	bad := func(path, want string, reason proxy.Reason) {
 		t.Helper()
 		_, err := readTSFrom(t, server, path, 1)
