@@ -31,6 +31,9 @@ type Options struct {
 	Linger time.Duration // default 10s
 	// Wait is how long viewers stay connected while their source is down.
 	Wait time.Duration // default 30s
+	// Failback is how long a source's preferred URL must deliver media before the stream returns to it from a backup.
+	// Zero stays with the backup while it works.
+	Failback time.Duration // default 30s
 	// Lag is how long a viewer may accept no data before it is disconnected.
 	Lag time.Duration // default 5s
 	// Start selects what a new RTSP viewer gets first:
@@ -92,6 +95,9 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		"how long a stream is still pulled after its last viewer has left")
 	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second,
 		"how long viewers stay connected while their source is down")
+	fs.DurationVar(&o.Failback, "splitter.failback", 30*time.Second,
+		"how long a source's preferred URL must deliver media before the stream returns to it from a backup. 0 "+
+			"stays with the backup while it works")
 	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second,
 		"how long a viewer may accept no data before it is disconnected")
 	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant,
@@ -165,6 +171,9 @@ func (o *Options) Validate() error {
 	}
 	if o.Wait < 0 {
 		bad("-splitter.reconnect-timeout", o.Wait, "0 or more")
+	}
+	if o.Failback != 0 && o.Failback < 100*time.Millisecond {
+		bad("-splitter.failback", o.Failback, "0, or 100ms or more")
 	}
 	if o.Lag < 100*time.Millisecond {
 		bad("-splitter.write-timeout", o.Lag, "100ms or more")

@@ -81,7 +81,7 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	s.pool.SetLogger(env.Log)
 	s.puller = pull.New(pull.Config{
 		Open: protocol.Open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, ReconnectTimeout: o.Wait,
-		Strict: o.Strict,
+		FailbackDelay: o.Failback, Strict: o.Strict,
 	})
 	feeds := live.Config{
 		Pull: s.puller.Pull, Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,

@@ -140,5 +140,6 @@ type Origin struct {
 	Name        string // for proxy.DialRequest
 	Rank        int    // 0 for the preferred URL, 1 for the first backup, and so on
 	Server      string // the address that is dialed, which several URLs may share
+	IsDown      bool   // it fails its health checks
 	IsExclusive bool   // the URL has max=1, so its server is assumed to allow only one connection
 }

@@ -230,15 +230,15 @@ func (p *Pull) Status() Status {
 
 // Delivering records that media has begun to arrive from an origin.
 func (p *Pull) Delivering(origin string) {
-	var previous string
+	var previous, cause string
 	p.update(func(r *record) {
-		previous, r.origin = r.origin, origin
+		previous, r.origin, cause = r.origin, origin, r.LastError
 		r.isDelivering, r.isSilent, r.pullFailure, r.checkFailure = true, false, "", ""
 	})
 	if previous != "" && previous != origin {
 		p.tracker.Events.Publish(event.Event{
 			Type: event.StreamSwitched, Path: p.record.Path, Query: p.record.Query, Origin: origin,
-			PreviousOrigin: previous,
+			PreviousOrigin: previous, Error: cause,
 		})
 	}
 }

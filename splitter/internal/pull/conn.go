@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/proxy"
@@ -105,25 +106,31 @@ func (conn *connection) setUp(ctx context.Context) (err error) {
 	return nil
 }
 
-// play starts the source. If no packet arrives with TransportAuto, it falls back to TCP.
+// play starts the source; into is nil for a trial pull. If no packet arrives with TransportAuto, it falls back to TCP.
 func (conn *connection) play(ctx context.Context, into *flow.Flow) error {
-	conn.flow = into
-	conn.connectSplicer()
+	var sink live.Sink = trialSink{conn}
+	if conn.flow = into; into != nil {
+		sink = conn
+		conn.connectSplicer()
+	}
 	n, negotiates := conn.source.(live.HandshakeSource)
 	if negotiates {
-		if err := n.Play(ctx, conn); err != nil {
+		if err := n.Play(ctx, sink); err != nil {
 			return toRefusal(fmt.Errorf("play at %s: %w", conn.link.Origin, err))
 		}
 	}
-	conn.startRun()
+	conn.startRun(sink)
 	if !negotiates || conn.transport != live.TransportAuto || conn.awaitFirstPacket(ctx) {
 		return nil
 	}
-	conn.sup.transport = live.TransportTCP
+	conn.sup.isUDPBlocked = true
 	if err := conn.redialTCP(ctx); err != nil {
 		return err
 	}
-	return conn.play(ctx, conn.sup.feed.Attach(conn.sdp))
+	if into != nil {
+		into = conn.sup.feed.Attach(conn.sdp)
+	}
+	return conn.play(ctx, into)
 }
 
 // connectSplicer makes a source of MPEG-TS continue the transport stream of the feed's previous connections.
@@ -138,7 +145,7 @@ func (conn *connection) connectSplicer() {
 	}
 }
 
-func (conn *connection) startRun() {
+func (conn *connection) startRun(sink live.Sink) {
 	if f, ok := conn.source.(live.ResumableSource); ok {
 		f.Follow(conn.sup.previous)
 		conn.sup.previous = f
@@ -148,7 +155,7 @@ func (conn *connection) startRun() {
 	go func() {
 		defer close(conn.ended)
 		defer proxy.Recover(conn.sup.feed.Log, proxy.ScopeSource, func(cause error) { conn.err = cause })
-		conn.err = conn.source.Run(ctx, conn)
+		conn.err = conn.source.Run(ctx, sink)
 	}()
 }
 
@@ -190,6 +197,25 @@ func (conn *connection) redialTCP(ctx context.Context) error {
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: errTracksChanged}
 	}
 	return conn.setUp(ctx)
+}
+
+// checkTracks returns errTracksChanged, with the tracks of both sides, unless viewers that received the SDP want can
+// continue with this connection.
+func (conn *connection) checkTracks(want *sdp.Session) error {
+	if !conn.sdp.IsVOD() && sdp.Compatible(want, conn.sdp, conn.sup.cfg.Strict) {
+		return nil
+	}
+	return fmt.Errorf("viewers must reconnect, because %w from %s to %s at %s", errTracksChanged, trackNames(want),
+		trackNames(conn.sdp), conn.link.Origin)
+}
+
+// trackNames lists the encodings and clock rates of a session's tracks.
+func trackNames(s *sdp.Session) string {
+	var names []string
+	for _, m := range s.Media {
+		names = append(names, fmt.Sprintf("%.20s/%d", m.Encoding, m.ClockRate))
+	}
+	return strings.Join(names, " + ")
 }
 
 // close ends the session at the origin, and returns when no more packets can arrive.

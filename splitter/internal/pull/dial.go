@@ -15,6 +15,9 @@ import (
 // describe connects to the edge that owns the path, or else to an origin, and reads the SDP. On success the caller
 // closes the connection. Errors are *proxy.Refusal.
 func (p *reconnectSupervisor) describe(ctx context.Context) (*connection, error) {
+	if all := p.sourceOrigins(); all != nil {
+		return p.describeInOrder(ctx, all)
+	}
 	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.Timeout)
 	defer cancel()
 	conn, err := p.dial(ctx, p.feed.IsDirect())
@@ -35,14 +38,19 @@ func (p *reconnectSupervisor) describe(ctx context.Context) (*connection, error)
 // maxRedirects limits the redirects before a successful DESCRIBE.
 const maxRedirects = 3
 
-// dial connects to a server and reads the stream's SDP. It follows redirects only to configured origins, so that an
-// origin cannot choose what the edge connects to. On an error it also returns the closed connection, or nil if no
-// server could be dialed.
+// dial is dialRequest for any server that has not just failed.
 func (p *reconnectSupervisor) dial(ctx context.Context, direct bool) (*connection, error) {
 	w := proxy.DialRequest{Path: p.feed.Path, Direct: direct, Avoid: slices.Clone(p.mismatched), AnySource: true}
 	if p.avoid != "" && p.hasAlternative(append(w.Avoid, p.avoid)...) {
 		w.Avoid = append(w.Avoid, p.avoid)
 	}
+	return p.dialRequest(ctx, w)
+}
+
+// dialRequest connects to a server and reads the stream's SDP. It follows redirects only to configured origins, so that
+// an origin cannot choose what the edge connects to. On an error it also returns the closed connection, or nil if no
+// server could be dialed.
+func (p *reconnectSupervisor) dialRequest(ctx context.Context, w proxy.DialRequest) (*connection, error) {
 	var target *url.URL
 	var from *connection // the connection that was redirected
 	for redirects := 0; ; redirects++ {
@@ -58,6 +66,9 @@ func (p *reconnectSupervisor) dial(ctx context.Context, direct bool) (*connectio
 			return conn, err
 		}
 		from, target, w = conn, to, proxy.DialRequest{Path: p.feed.Path, Direct: true, Origin: to.Host}
+		if p.hasBackups() { // each URL is dialed only at its own server
+			w.Origin = conn.link.Origin
+		}
 	}
 }
 
@@ -84,7 +95,9 @@ func (p *reconnectSupervisor) dialOnce(ctx context.Context, w proxy.DialRequest,
 		u.RawQuery = p.feed.Query
 	}
 	others, known := append(slices.Clone(p.mismatched), link.Origin), p.mismatchedAt
-	conn := &connection{sup: p, link: link, upstreamURL: given, transport: p.transport, isReconnect: p.hasPlayed}
+	conn := &connection{
+		sup: p, link: link, upstreamURL: given, transport: p.transportFor(link), isReconnect: p.hasPlayed,
+	}
 	conn.hasAlternative = func() bool {
 		if time.Since(known) > mismatchTTL {
 			return p.hasAlternative(link.Origin)
@@ -123,6 +136,7 @@ func (p *reconnectSupervisor) describeTimeout(conn *connection) time.Duration {
 		return min(d, p.PeerTimeout)
 	case !conn.link.Dialed() && conn.link.URL.Scheme != "file": // a UDP source needs no round trips
 		return p.cfg.Timeout
+	case !conn.link.RTSP() && p.hasBackups(): // it is described only once media has arrived
 	case p.outage.tries == 1 && p.hasAlternative(p.outage.origin, conn.link.Origin):
 		return min(d, fastFailoverTimeout)
 	case p.isUrgent() && conn.hasAlternative():

@@ -37,7 +37,7 @@ type testOptions struct{ Linger, Wait, Timeout time.Duration }
 func newTestPuller(o testOptions) *Puller {
 	return New(Config{
 		Open: protocol.Open, Transport: live.TransportTCP, ReconnectTimeout: cmp.Or(o.Wait, 30*time.Second),
-		Timeout: cmp.Or(o.Timeout, time.Second),
+		Timeout: cmp.Or(o.Timeout, time.Second), FailbackDelay: failbackDelay,
 	})
 }
 

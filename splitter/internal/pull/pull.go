@@ -3,10 +3,12 @@
 package pull
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"go.uber.org/zap"
 
 	"weir/internal/stream"
@@ -23,6 +25,7 @@ type Config struct {
 	Transport        live.Transport
 	Timeout          time.Duration // for each response, and for a source that sends nothing
 	ReconnectTimeout time.Duration // how long viewers wait for a lost source
+	FailbackDelay    time.Duration // how long a preferred URL must deliver to replace a backup; 0 means never
 	Strict           bool          // a replacement source must have the same parameter sets, too
 }
 
@@ -33,14 +36,17 @@ const defaultPeerTimeout = 3 * time.Second
 type Puller struct {
 	PeerTimeout time.Duration // may be changed before the first pull
 
-	cfg     Config
-	limiter *reconnectLimiter
-	logins  *loginBackoff
+	cfg      Config
+	limiter  *reconnectLimiter
+	logins   *loginBackoff
+	failures *lru.Cache[failureKey, time.Time] // of the origins of sources with backups
 }
 
 // New returns a Puller.
 func New(cfg Config) *Puller {
-	return &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: newLoginBackoff()}
+	u := &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: newLoginBackoff()}
+	u.failures, _ = lru.New[failureKey, time.Time](maxFailures) // fails only for a size below 1
+	return u
 }
 
 var errGaveUp = errors.New("the source did not come back")
@@ -48,11 +54,7 @@ var errGaveUp = errors.New("the source did not come back")
 // Pull implements live.PullFunc.
 func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 	p := u.newSupervisor(f)
-	defer func() {
-		if p.current != nil { // only after a panic
-			p.current.close()
-		}
-	}()
+	defer p.closeCurrent()
 	conn, err := p.open(ctx)
 	if err != nil {
 		return err
@@ -64,7 +66,15 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 		if err = p.supervise(ctx, conn); err == nil || ctx.Err() != nil {
 			return nil
 		}
-		f.Log.Warn("source disconnected", zap.String("origin", conn.link.Origin), zap.Error(err))
+		switch fields := []zap.Field{zap.String("origin", conn.link.Origin), zap.Error(err)}; {
+		case errors.Is(err, errTracksChanged):
+			f.Log.Warn("leaving the backup", fields...)
+			return err
+		case errors.Is(err, errFailback):
+			f.Log.Info("leaving the backup", fields...)
+		default:
+			f.Log.Warn("source disconnected", fields...)
+		}
 		conn = p.reconnect(ctx)
 	}
 	return errGaveUp
@@ -73,14 +83,17 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 // A reconnectSupervisor manages the successive connections of one feed. It belongs to the goroutine that calls Pull.
 type reconnectSupervisor struct {
 	*Puller
-	feed      *live.Feed
-	transport live.Transport // becomes TCP for good once UDP has been blocked
-	current   *connection    // the open connection, or nil
+	feed    *live.Feed
+	current *connection // the open connection, or nil
+
+	isUDPBlocked bool                 // TransportAuto has fallen back to TCP, and keeps to that
+	exclusive    map[string]time.Time // by source.Origin.Server: when a trial pull last displaced the feed's connection
 
 	hasPlayed    bool      // a source has played before
 	avoid        string    // an origin that stalled or failed, and is tried last
 	mismatched   []string  // origins whose tracks differ from the feed's; they are not tried
 	mismatchedAt time.Time // when mismatched last grew
+	mismatch     error     // describes the last of them
 	outage       reconnectState
 	stall        rtp.StallDetector    // learns the stream's usual gaps across connections
 	previous     live.ResumableSource // the previous source
@@ -88,18 +101,40 @@ type reconnectSupervisor struct {
 }
 
 func (u *Puller) newSupervisor(f *live.Feed) *reconnectSupervisor {
-	return &reconnectSupervisor{Puller: u, feed: f, transport: u.cfg.Transport}
+	return &reconnectSupervisor{Puller: u, feed: f, exclusive: map[string]time.Time{}}
+}
+
+// closeCurrent closes the connection that a panic has left open.
+func (p *reconnectSupervisor) closeCurrent() {
+	if p.current != nil {
+		p.current.close()
+	}
+}
+
+// transportFor returns the RTSP transport to request on a link.
+func (p *reconnectSupervisor) transportFor(l *proxy.Link) live.Transport {
+	t := cmp.Or(live.Transport(l.Transport), p.cfg.Transport)
+	if t == live.TransportAuto && p.isUDPBlocked {
+		return live.TransportTCP
+	}
+	return t
 }
 
 // open makes the first connection, which determines the feed's tracks. If the origin fails between DESCRIBE and PLAY,
-// open tries another one. It also tries again if it was pulling from this node's previous process, and that has exited.
+// open tries another one, or all of a source's backups. It also tries again if it was pulling from this node's previous
+// process, and that has exited.
 func (p *reconnectSupervisor) open(ctx context.Context) (*connection, error) {
 	conn, err := p.openOnce(ctx)
-	if err == nil || conn == nil || isRemoteError(err) || ctx.Err() != nil || !conn.hasAlternative() && !conn.link.Own {
-		return conn, err
+	backups := len(p.sourceOrigins()) - 1
+	for range max(1, backups) {
+		if err == nil || conn == nil || isRemoteError(err) && backups < 1 || ctx.Err() != nil ||
+			!conn.hasAlternative() && !conn.link.Own {
+			break
+		}
+		p.markFailed(conn.link.Origin)
+		conn, err = p.openOnce(ctx)
 	}
-	p.avoid = conn.link.Origin
-	return p.openOnce(ctx)
+	return conn, err
 }
 
 // openOnce describes and starts one connection. If it was described but does not play, openOnce returns it closed,
@@ -126,6 +161,9 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *connection) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	if conn.link.Origin != p.outage.origin && p.hasBackups() {
+		p.previous = nil // the segments of another URL have other numbers
+	}
 	err := conn.setUp(ctx)
 	if err == nil && p.lacksTrack(conn.sdp) && conn.hasAlternative() {
 		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: errTrackMissing}
@@ -165,8 +203,14 @@ func (p *reconnectSupervisor) lacksTrack(s *sdp.Session) bool {
 func (p *reconnectSupervisor) supervise(ctx context.Context, conn *connection) error {
 	defer conn.close()
 	began := time.Now()
-	err := conn.watch(ctx)
-	if errors.Is(err, context.Canceled) {
+	err := p.watchWithFailback(ctx, conn)
+	switch {
+	case errors.Is(err, errFailback), errors.Is(err, errTracksChanged):
+		p.avoid, p.outage = "", reconnectState{origin: conn.link.Origin, hadMedia: true, cause: err}
+		p.reportInterruption("", err)
+		p.feed.MarkAway()
+		return err
+	case errors.Is(err, context.Canceled):
 		return nil
 	}
 	if of := (streamError{}); !errors.Is(err, live.ErrOriginDraining) && !(conn.isPeer() && errors.As(err, &of)) {
@@ -177,8 +221,9 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *connection) e
 		p.outage = reconnectState{}
 	}
 	p.outage.origin, p.outage.hadMedia = conn.link.Origin, conn.hasDelivered(began, 0)
-	if p.avoid = ""; !wasStable || errors.Is(err, errStalled) || errors.Is(err, live.ErrNoMedia) ||
-		errors.Is(err, live.ErrOriginDraining) {
+	if p.avoid = ""; !wasStable || errors.Is(err, errStalled) || errors.Is(err, live.ErrNoMedia) {
+		p.markFailed(conn.link.Origin)
+	} else if errors.Is(err, live.ErrOriginDraining) {
 		p.avoid = conn.link.Origin
 	}
 	p.outage.cause = err

@@ -3,7 +3,6 @@ package pull
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -12,7 +11,6 @@ import (
 
 	"weir/internal/stream"
 	"weir/proxy"
-	"weir/proxy/sdp"
 	"weir/splitter/internal/live"
 )
 
@@ -89,24 +87,31 @@ func (p *reconnectSupervisor) redial(ctx context.Context) (*connection, error) {
 	if time.Since(p.mismatchedAt) > mismatchTTL {
 		p.mismatched = nil
 	}
+	// Viewers are better off at a backup with other tracks than at URLs that describe the stream and then fail.
+	if len(p.mismatched) > 0 && p.hasBackups() && !slices.ContainsFunc(p.sourceOrigins(), p.isWorthTrying) {
+		return nil, p.mismatch
+	}
 	conn, err := p.describe(ctx)
-	for err == nil && (conn.sdp.IsVOD() || !sdp.Compatible(p.feed.SDP, conn.sdp, p.cfg.Strict)) {
+	for err == nil {
+		mismatch := conn.checkTracks(p.feed.SDP)
+		if mismatch == nil {
+			break
+		}
 		conn.close()
-		err = fmt.Errorf("%s: %w", conn.link.Origin, errTracksChanged)
-		if slices.Contains(p.mismatched, conn.link.Origin) {
-			return nil, err
+		if p.mismatch = mismatch; slices.Contains(p.mismatched, conn.link.Origin) {
+			return nil, mismatch
 		}
 		p.mismatched, p.mismatchedAt = append(p.mismatched, conn.link.Origin), time.Now()
 		conn, err = p.describe(ctx)
 	}
-	if err != nil && ctx.Err() == nil && len(p.mismatched) > 0 && !p.hasAlternative(p.mismatched...) {
-		return nil, fmt.Errorf("%q: %w", p.mismatched, errTracksChanged)
+	if err != nil && ctx.Err() == nil && len(p.mismatched) > 0 && (p.hasBackups() || !p.hasAlternative(p.mismatched...)) {
+		return nil, p.mismatch
 	}
 	if err != nil {
 		return nil, err
 	}
 	if err := p.start(ctx, conn); err != nil {
-		p.avoid = conn.link.Origin
+		p.markFailed(conn.link.Origin)
 		return nil, err
 	}
 	return conn, nil

@@ -71,15 +71,18 @@ func (conn *connection) lastDelivery() (last, video time.Time) {
 // longest time that video has lagged behind the other tracks.
 func (conn *connection) observeTracks() {
 	last, video := conn.lastDelivery()
+	conn.link.ObserveMedia(last)
+	if !video.IsZero() {
+		conn.videoGap = max(conn.videoGap, last.Sub(video))
+	}
+	if conn.flow == nil { // a trial pull
+		return
+	}
 	if !conn.isLive && !last.IsZero() {
 		conn.isLive = true
 		conn.sup.feed.Progress.Delivering(conn.link.Origin)
 	}
-	conn.link.ObserveMedia(last)
 	conn.sup.feed.ObserveMedia(last, video)
-	if !video.IsZero() {
-		conn.videoGap = max(conn.videoGap, last.Sub(video))
-	}
 }
 
 // checkTimeout returns an error if no track has delivered for Config.Timeout, or if a video track that once delivered
