@@ -14,32 +14,34 @@ type dtsEstimator struct {
 	lastDTS   int64
 }
 
-// reset restarts at a frame with PTS at, as if earlier frames had arrived step ticks apart.
-func (o *dtsEstimator) reset(at int64, depth, step int) {
-	o.depth = max(o.depth, min(depth, MaxReorderDepth))
-	o.recentPTS = o.recentPTS[:0]
-	for i := o.depth; i > 0; i-- {
-		o.recentPTS = append(o.recentPTS, at-int64(i*step))
+// reset discards the earlier PTS values, at the start of the stream or after a gap. The next frame, which has the given
+// PTS, needs depth earlier values for its DTS, so reset makes them up: one frame duration apart, ending just before it.
+func (e *dtsEstimator) reset(pts int64, depth, frameDuration int) {
+	e.depth = max(e.depth, min(depth, MaxReorderDepth))
+	e.recentPTS = e.recentPTS[:0]
+	for i := e.depth; i > 0; i-- {
+		e.recentPTS = append(e.recentPTS, pts-int64(i*frameDuration))
 	}
 }
 
 // startGOP lowers the reorder depth to what the SPS declares or the last two GOPs needed, whichever is more. One wrong
 // timestamp would otherwise raise the depth permanently.
-func (o *dtsEstimator) startGOP(declared int) {
-	o.depth = min(o.depth, max(declared, o.needed[0], o.needed[1]))
-	o.needed = [2]int{0, o.needed[0]}
+func (e *dtsEstimator) startGOP(declared int) {
+	e.depth = min(e.depth, max(declared, e.needed[0], e.needed[1]))
+	e.needed = [2]int{0, e.needed[0]}
 }
 
-// next returns the DTS of a frame with PTS at. The results strictly increase. If the SPS gives no reorder depth, it is
-// learned from the first frames.
-func (o *dtsEstimator) next(at int64) int64 {
-	i, _ := slices.BinarySearch(o.recentPTS, at)
-	o.recentPTS = slices.Insert(o.recentPTS, i, at)
-	o.needed[0] = min(max(o.needed[0], len(o.recentPTS)-1-i), MaxReorderDepth)
-	o.depth = max(o.depth, o.needed[0])
-	if len(o.recentPTS) > MaxReorderDepth+1 {
-		o.recentPTS = slices.Delete(o.recentPTS, 0, 1)
+// next takes the PTS of the next frame in decoding order, and returns its DTS, which is greater than the previous one.
+// If more earlier frames have a later PTS than the reorder depth allows, next raises the depth. That is how it learns a
+// depth that the SPS does not declare.
+func (e *dtsEstimator) next(pts int64) int64 {
+	i, _ := slices.BinarySearch(e.recentPTS, pts)
+	e.recentPTS = slices.Insert(e.recentPTS, i, pts)
+	e.needed[0] = min(max(e.needed[0], len(e.recentPTS)-1-i), MaxReorderDepth)
+	e.depth = max(e.depth, e.needed[0])
+	if len(e.recentPTS) > MaxReorderDepth+1 {
+		e.recentPTS = slices.Delete(e.recentPTS, 0, 1)
 	}
-	o.lastDTS = max(o.recentPTS[max(0, len(o.recentPTS)-1-o.depth)], o.lastDTS+1)
-	return o.lastDTS
+	e.lastDTS = max(e.recentPTS[max(0, len(e.recentPTS)-1-e.depth)], e.lastDTS+1)
+	return e.lastDTS
 }
