@@ -91,5 +91,5 @@ func (f *Flow) flush(now time.Time) {
 	f.maybeReport(now)
 	f.ring.publish(now)
 	f.publish()
-	f.resetFastStart()
+	f.resetCatchUp()
 }

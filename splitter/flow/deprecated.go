@@ -95,7 +95,7 @@ func (f *Flow) TrackOf(ssrc uint32) (i, rate int) { return f.TrackBySSRC(ssrc) }
 // GoOn is the former name of ContinueFrom.
 //
 // Deprecated: Use [StartPoint.ContinueFrom].
-func (o *StartPoint) GoOn(next []RTPPosition) { o.ContinueFrom(next) }
+func (p *StartPoint) GoOn(next []RTPPosition) { p.ContinueFrom(next) }
 
 // Numbers is the former name of Positions.
 //

@@ -71,19 +71,19 @@ func (c *catchUpPacketCache) maybeRecycle() {
 
 // copy copies the fast start's video packets from ring position at into a slab, and compresses their timestamps. It
 // returns the ring position after the last packet that it has read.
-func (q *gopCatchUp) copy(to *packetSlab, at ringCursor) (edge ringCursor) {
+func (c *gopCatchUp) copy(to *packetSlab, at ringCursor) (edge ringCursor) {
 	to.n, to.used = 0, 0
 	for {
 		pkt, ch, after := at.packet()
-		if pkt == nil || at.offset() >= q.end || !to.fits(len(pkt)) {
+		if pkt == nil || at.offset() >= c.end || !to.fits(len(pkt)) {
 			to.ready.Store(int32(to.n))
 			to.base = at.offset() - int64(to.used) // so that offsets still measure the distance to the live edge
 			return at
 		}
-		if q.isVideo(ch) {
+		if c.isVideo(ch) {
 			b := to.append(ch, len(pkt))
 			copy(b, pkt)
-			q.rewrite(b)
+			c.rewrite(b)
 		}
 		at = after
 	}
@@ -92,9 +92,9 @@ func (q *gopCatchUp) copy(to *packetSlab, at ringCursor) (edge ringCursor) {
 // ShareFastStart lets a new reader use a shared copy of the cached GOP, in which the timestamps are already compressed.
 // It does so only if other viewers started at the same point. NeedsRewrite is false while the reader reads that copy.
 func (r *Reader) ShareFastStart() {
-	if q := r.fastStart; q != nil && r.splice == nil && q.isShared.Load() {
+	if q := r.catchUp; q != nil && r.splice == nil && q.isShared.Load() {
 		if first := q.cache.acquire(q, r.at); first.s != nil {
-			r.at, r.fastStart, r.shared = first, nil, q
+			r.at, r.catchUp, r.shared = first, nil, q
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (r *Reader) ShareFastStart() {
 // which viewers share.
 func (r *Reader) maybeResumeRing() {
 	if r.shared != nil && !r.More() {
-		r.at, r.fastStart = r.shared.cache.resume, r.shared
+		r.at, r.catchUp = r.shared.cache.resume, r.shared
 		r.releaseShared()
 	}
 }

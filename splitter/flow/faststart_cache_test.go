@@ -142,12 +142,12 @@ func checkFastStartPerPublication(t *testing.T) {
 	before := c.FindStart(StartInstant, now)
 	c.SendFrame(false, 3, now)
 	after := c.FindStart(StartInstant, now)
-	if after.fastStart == before.fastStart {
+	if after.catchUp == before.catchUp {
 		t.Error("viewers that start a frame apart share a fast start")
 	}
 	c.SendAudio(now) // not yet published
 	again := c.FindStart(StartInstant, now)
-	if again.fastStart != after.fastStart {
+	if again.catchUp != after.catchUp {
 		t.Error("viewers that start between the same two frames do not share a fast start")
 	}
 	r := c.NewReader()

@@ -58,7 +58,7 @@ func TestFastStartWithBFrames(t *testing.T) {
 		}
 		ts := rtp.Timestamp(pkt)
 		if rewrite {
-			ts = s.fastStart.compress(ts)
+			ts = s.catchUp.compress(ts)
 		}
 		shown = append(shown, ts)
 	}

@@ -42,17 +42,17 @@ type Flow struct {
 	largePackets atomic.Bool            // a packet was too large for a UDP datagram
 	title        atomic.Pointer[string] // now-playing title; nil if the source has sent none
 
-	mu        sync.Mutex
-	media     []sdp.Media // as described to viewers
-	tracks    []*track
-	clock     mediaClock
-	video     primaryVideo
-	bursts    publishDelayTimer
-	reports   senderReportSchedule
-	fastStart *gopCatchUp // shared by viewers that start before the next publication; may be nil
-	ended     bool        // End has been called
-	bytes     uint64      // RTP bytes received
-	dropped   uint64      // packets dropped as oversized or malformed
+	mu      sync.Mutex
+	media   []sdp.Media // as described to viewers
+	tracks  []*track
+	clock   mediaClock
+	video   primaryVideo
+	bursts  publishDelayTimer
+	reports senderReportSchedule
+	catchUp *gopCatchUp // shared by viewers that start before the next publication; may be nil
+	ended   bool        // End has been called
+	bytes   uint64      // RTP bytes received
+	dropped uint64      // packets dropped as oversized or malformed
 }
 
 // newFlow returns a flow for the tracks of an SDP. Back channels get a track too, which stays empty.
@@ -137,7 +137,7 @@ func (f *Flow) SourceLost() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.ring.dropCache()
-	f.resetFastStart()
+	f.resetCatchUp()
 }
 
 // stop stops the timers and releases the GOP cache.
@@ -146,7 +146,7 @@ func (f *Flow) stop() {
 	defer f.mu.Unlock()
 	f.ended = true
 	f.ring.dropCache()
-	f.resetFastStart()
+	f.resetCatchUp()
 	for _, t := range []*time.Timer{f.bursts.timer, f.reports.timer} {
 		if t != nil {
 			t.Stop()

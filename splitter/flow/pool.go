@@ -56,14 +56,14 @@ type ReceiverGroup struct{ out *fanout }
 func (p *Pool) NewGroup() *ReceiverGroup { return &ReceiverGroup{newFanout(p.workers)} }
 
 // Join adds r to the group. A fan-out worker then calls r.Flush after every Publish, until leave is called.
-func (c *ReceiverGroup) Join(r Receiver) (leave func()) { return c.out.add(r) }
+func (g *ReceiverGroup) Join(r Receiver) (leave func()) { return g.out.add(r) }
 
 // Publish wakes the workers to flush the group. It does not block.
-func (c *ReceiverGroup) Publish() { c.out.publish() }
+func (g *ReceiverGroup) Publish() { g.out.publish() }
 
 // Flush flushes all receivers on the calling goroutine, with a nil Batch. It works even after the workers have stopped.
-func (c *ReceiverGroup) Flush() {
-	for _, s := range c.out.shards {
+func (g *ReceiverGroup) Flush() {
+	for _, s := range g.out.shards {
 		s.flush(s.snapshot(nil), nil)
 	}
 }

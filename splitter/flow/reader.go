@@ -16,16 +16,16 @@ const maxLagBytes = 1 << 20
 // The bytes that it returns belong to the ring and must not be modified. They stay valid indefinitely, except after
 // ShareFastStart: then they are valid only until the next Start, Stop, Ready or CatchUp. Packet has its own rule.
 type Reader struct {
-	flow      *Flow
-	at        ringCursor
-	waiting   bool        // for a keyframe; at is zero meanwhile
-	after     int64       // ring offset of a keyframe that is too old to use, or -1
-	fastStart *gopCatchUp // set while timestamps must be compressed
-	shared    *gopCatchUp // set while reading a catchUpPacketCache instead of the ring
-	splice    *rtpOffsets // set for a viewer that came from another flow
-	scratch   *[]byte     // holds a packet whose timestamp Packet has changed
-	channel   uint8       // of the last packet
-	jumped    bool        // nothing has been read since the last skip
+	flow    *Flow
+	at      ringCursor
+	waiting bool        // for a keyframe; at is zero meanwhile
+	after   int64       // ring offset of a keyframe that is too old to use, or -1
+	catchUp *gopCatchUp // set while timestamps must be compressed
+	shared  *gopCatchUp // set while reading a catchUpPacketCache instead of the ring
+	splice  *rtpOffsets // set for a viewer that came from another flow
+	scratch *[]byte     // holds a packet whose timestamp Packet has changed
+	channel uint8       // of the last packet
+	jumped  bool        // nothing has been read since the last skip
 }
 
 // NewReader returns a reader that starts at the last keyframe, or at the next one if the GOP cache is empty.
@@ -44,7 +44,7 @@ func (f *Flow) NewHistoryReader() Reader {
 // Start positions the reader at a start point.
 func (r *Reader) Start(o *StartPoint) {
 	r.releaseShared()
-	r.flow, r.at, r.waiting, r.after, r.fastStart, r.splice = o.flow, o.at, o.waiting, o.after, o.fastStart, o.splice
+	r.flow, r.at, r.waiting, r.after, r.catchUp, r.splice = o.flow, o.at, o.waiting, o.after, o.catchUp, o.splice
 }
 
 // Stop releases the reader's position. An idle reader must be stopped, because a position keeps all later packets in
@@ -80,7 +80,7 @@ func (r *Reader) CatchUp() (jumps bool) {
 		return false // already in the newest GOP
 	}
 	jumps = !r.jumped
-	r.at, r.waiting, r.fastStart, r.jumped = to, waiting, nil, true
+	r.at, r.waiting, r.catchUp, r.jumped = to, waiting, nil, true
 	r.releaseShared()
 	return jumps
 }
@@ -121,11 +121,11 @@ func (r *Reader) Next() (pkt []byte, channel uint8, rewrite bool) {
 		if pkt == nil {
 			return nil, 0, false
 		}
-		r.maybeEndFastStart(pkt, ch)
-		skip := r.fastStart != nil && r.fastStart.omits(ch, r.at.offset())
+		r.maybeEndCatchUp(pkt, ch)
+		skip := r.catchUp != nil && r.catchUp.omits(ch, r.at.offset())
 		r.at, r.jumped, r.channel = after, false, ch
 		if !skip {
-			return pkt, ch, r.splice != nil || r.fastStart != nil && r.fastStart.isVideo(ch)
+			return pkt, ch, r.splice != nil || r.catchUp != nil && r.catchUp.isVideo(ch)
 		}
 	}
 }
@@ -133,23 +133,23 @@ func (r *Reader) Next() (pkt []byte, channel uint8, rewrite bool) {
 // NeedsRewrite reports whether the next packet must be read with Next instead of being sent straight from the ring.
 func (r *Reader) NeedsRewrite() bool {
 	if pkt, ch, _ := r.at.packet(); pkt != nil {
-		r.maybeEndFastStart(pkt, ch)
+		r.maybeEndCatchUp(pkt, ch)
 	}
-	return r.fastStart != nil || r.splice != nil
+	return r.catchUp != nil || r.splice != nil
 }
 
-// maybeEndFastStart stops compressing the reader's timestamps once the next packet is presented after the cached GOP.
-func (r *Reader) maybeEndFastStart(next []byte, channel uint8) {
-	if r.fastStart != nil && r.fastStart.endsAt(r.at.offset(), channel, next) {
-		r.fastStart = nil
+// maybeEndCatchUp stops compressing the reader's timestamps once the next packet is presented after the cached GOP.
+func (r *Reader) maybeEndCatchUp(next []byte, channel uint8) {
+	if r.catchUp != nil && r.catchUp.endsAt(r.at.offset(), channel, next) {
+		r.catchUp = nil
 	}
 }
 
 // Restamp rewrites a copy of the packet that Next returned last. It applies the fast-start timestamp and the offsets
 // set by ContinueFrom.
 func (r *Reader) Restamp(pkt []byte) {
-	if r.fastStart != nil && r.fastStart.isVideo(r.channel) {
-		r.fastStart.rewrite(pkt)
+	if r.catchUp != nil && r.catchUp.isVideo(r.channel) {
+		r.catchUp.rewrite(pkt)
 	}
 	if r.splice != nil {
 		r.splice.rewrite(r.channel, pkt)

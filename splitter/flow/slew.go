@@ -23,26 +23,26 @@ type arrivalDelay struct {
 }
 
 // note records one packet's delay.
-func (l *arrivalDelay) note(d time.Duration, now time.Time) {
-	if l.since.IsZero() {
-		l.since = now
+func (d *arrivalDelay) note(delay time.Duration, now time.Time) {
+	if d.since.IsZero() {
+		d.since = now
 	}
-	if !l.known || d < l.minimum {
-		l.minimum, l.known = d, true
+	if !d.known || delay < d.minimum {
+		d.minimum, d.known = delay, true
 	}
 }
 
 // drift returns how much the minimum delay has grown since the first interval, and starts a new interval. The first
 // interval always has the full length, because many sources begin with a burst of cached media.
-func (l *arrivalDelay) drift(now time.Time) time.Duration {
-	if !l.known || now.Sub(l.since) < reportInterval {
+func (d *arrivalDelay) drift(now time.Time) time.Duration {
+	if !d.known || now.Sub(d.since) < reportInterval {
 		return 0
 	}
-	l.known = false
-	if !l.hasBaseline {
-		l.baseline, l.hasBaseline = l.minimum, true
+	d.known = false
+	if !d.hasBaseline {
+		d.baseline, d.hasBaseline = d.minimum, true
 	}
-	return l.minimum - l.baseline
+	return d.minimum - d.baseline
 }
 
 // slew moves the tracks' clock mappings toward the origin's sender reports, or toward arrival time if those are not

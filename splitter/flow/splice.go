@@ -48,7 +48,7 @@ func (r *Reader) Positions() []RTPPosition {
 			return missing > 0
 		})
 	}
-	look(r.at, r.fastStart)
+	look(r.at, r.catchUp)
 	if r.shared != nil {
 		look(r.shared.cache.resume, r.shared)
 	}
@@ -63,17 +63,17 @@ func (r *Reader) Positions() []RTPPosition {
 
 // ContinueFrom makes a viewer's sequence numbers continue at next. Timestamps are the flow's own, moved forward by the
 // same duration on all tracks if they would otherwise go back.
-func (o *StartPoint) ContinueFrom(next []RTPPosition) {
+func (p *StartPoint) ContinueFrom(next []RTPPosition) {
 	later := time.Duration(0)
-	for i, t := range o.Tracks {
+	for i, t := range p.Tracks {
 		if t.Known {
-			later = max(later, o.flow.tracks[i].Duration(next[i].Timestamp-t.Timestamp))
+			later = max(later, p.flow.tracks[i].Duration(next[i].Timestamp-t.Timestamp))
 		}
 	}
-	o.splice = &rtpOffsets{make([]RTPPosition, len(next))}
-	for i := range o.Tracks {
-		t, m := &o.Tracks[i], &o.splice.offsets[i]
-		*m = RTPPosition{next[i].Seq - t.Seq, uint32(int64(later) * int64(o.flow.tracks[i].Rate) / int64(time.Second))}
+	p.splice = &rtpOffsets{make([]RTPPosition, len(next))}
+	for i := range p.Tracks {
+		t, m := &p.Tracks[i], &p.splice.offsets[i]
+		*m = RTPPosition{next[i].Seq - t.Seq, uint32(int64(later) * int64(p.flow.tracks[i].Rate) / int64(time.Second))}
 		t.Seq += m.Seq
 		t.Timestamp += m.Timestamp
 		m.shiftReport(t.Report)
@@ -85,8 +85,8 @@ func (o *StartPoint) ContinueFrom(next []RTPPosition) {
 type rtpOffsets struct{ offsets []RTPPosition }
 
 // rewrite applies the offsets to a copy of an RTP or RTCP packet.
-func (m *rtpOffsets) rewrite(channel uint8, pkt []byte) {
-	by := &m.offsets[channel/2]
+func (o *rtpOffsets) rewrite(channel uint8, pkt []byte) {
+	by := &o.offsets[channel/2]
 	if channel%2 == 1 {
 		by.shiftReport(pkt)
 		return
@@ -95,9 +95,9 @@ func (m *rtpOffsets) rewrite(channel uint8, pkt []byte) {
 	binary.BigEndian.PutUint32(pkt[4:], rtp.Timestamp(pkt)+by.Timestamp)
 }
 
-// shiftReport adds the offset n.Timestamp to the RTP timestamp of a sender report.
-func (n *RTPPosition) shiftReport(pkt []byte) {
+// shiftReport adds the offset p.Timestamp to the RTP timestamp of a sender report.
+func (p *RTPPosition) shiftReport(pkt []byte) {
 	if _, _, ts, ok := rtp.ParseSenderReport(pkt); ok {
-		binary.BigEndian.PutUint32(pkt[16:], ts+n.Timestamp)
+		binary.BigEndian.PutUint32(pkt[16:], ts+p.Timestamp)
 	}
 }

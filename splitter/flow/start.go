@@ -17,14 +17,14 @@ const (
 // A StartPoint is where a new viewer starts in a flow, with the values for its RTP-Info header. Discard it once the
 // viewer has started, because it keeps all later packets in memory.
 type StartPoint struct {
-	flow      *Flow
-	at        ringCursor
-	waiting   bool         // for a keyframe; at is then zero
-	after     int64        // ring offset of a keyframe that is too old to use, or -1
-	fastStart *gopCatchUp  // nil if timestamps are not compressed
-	splice    *rtpOffsets  // set by ContinueFrom
-	Tracks    []TrackStart // indexed by track
-	Newest    uint32       // highest video timestamp in the initial burst, if there is video
+	flow    *Flow
+	at      ringCursor
+	waiting bool         // for a keyframe; at is then zero
+	after   int64        // ring offset of a keyframe that is too old to use, or -1
+	catchUp *gopCatchUp  // nil if timestamps are not compressed
+	splice  *rtpOffsets  // set by ContinueFrom
+	Tracks  []TrackStart // indexed by track
+	Newest  uint32       // highest video timestamp in the initial burst, if there is video
 }
 
 // A TrackStart holds one track's RTP-Info values and its first sender report.
@@ -36,9 +36,9 @@ type TrackStart struct {
 }
 
 // Reports returns each track's sender report. With them a player has audio and video in sync from the first frame.
-func (o *StartPoint) Reports() [][]byte {
-	all := make([][]byte, len(o.Tracks))
-	for i, t := range o.Tracks {
+func (p *StartPoint) Reports() [][]byte {
+	all := make([][]byte, len(p.Tracks))
+	for i, t := range p.Tracks {
 		all[i] = t.Report
 	}
 	return all
@@ -54,9 +54,9 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 	o.at, o.waiting = f.ring.start()
 	switch {
 	case start == StartInstant:
-		if o.fastStart = f.currentFastStart(); o.fastStart != nil {
-			copy(o.Tracks, o.fastStart.others)
-			o.Newest = o.fastStart.lastPTS
+		if o.catchUp = f.currentCatchUp(); o.catchUp != nil {
+			copy(o.Tracks, o.catchUp.others)
+			o.Newest = o.catchUp.lastPTS
 		}
 	case start == StartKeyframe && f.ring.key.Load() != nil:
 		o.at, o.waiting, o.after = ringCursor{}, true, o.at.offset()
@@ -71,7 +71,7 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 		if !t.started {
 			continue
 		}
-		if !o.waiting && (o.fastStart == nil || o.Tracks[i].Known) { // else the track is newer than the fast start
+		if !o.waiting && (o.catchUp == nil || o.Tracks[i].Known) { // else the track is newer than the fast start
 			o.Tracks[i].fill(t, first, i == leader)
 		}
 		if f.clock.settled {
@@ -85,18 +85,18 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 // track of the packet that comes first in the ring. The time is zero if there is no packet.
 func (f *Flow) findFirstPackets(o *StartPoint) (first time.Time, leader int) {
 	missing := 1 // tracks still to find
-	if o.fastStart == nil {
+	if o.catchUp == nil {
 		missing = f.clock.countStarted()
 	}
 	leader = -1
 	f.ring.walk(o.at, func(ch uint8, pkt []byte) (more bool) {
 		to := &o.Tracks[ch/2]
-		if ch%2 == 1 || to.Known || o.fastStart != nil && !o.fastStart.isVideo(ch) {
+		if ch%2 == 1 || to.Known || o.catchUp != nil && !o.catchUp.isVideo(ch) {
 			return true
 		}
 		to.Known, to.Seq = true, rtp.Seq(pkt)
-		if to.Timestamp = rtp.Timestamp(pkt); o.fastStart != nil {
-			to.Timestamp = o.fastStart.compress(to.Timestamp)
+		if to.Timestamp = rtp.Timestamp(pkt); o.catchUp != nil {
+			to.Timestamp = o.catchUp.compress(to.Timestamp)
 		}
 		if first.IsZero() {
 			first, leader = f.tracks[ch/2].Time(to.Timestamp), int(ch/2)
@@ -110,12 +110,12 @@ func (f *Flow) findFirstPackets(o *StartPoint) (first time.Time, leader int) {
 // fill completes a track's values for the RTP-Info header. If the track has no packet to send yet, it uses the next
 // sequence number. It sets the RTP timestamp to that of media time first, unless leads says that this track has the
 // viewer's first packet.
-func (to *TrackStart) fill(t *track, first time.Time, leads bool) {
-	if !to.Known {
+func (s *TrackStart) fill(t *track, first time.Time, leads bool) {
+	if !s.Known {
 		seq, _ := t.num.Last()
-		to.Known, to.Seq = true, seq+1
+		s.Known, s.Seq = true, seq+1
 	}
 	if !leads {
-		to.Timestamp = t.Timestamp(first)
+		s.Timestamp = t.Timestamp(first)
 	}
 }

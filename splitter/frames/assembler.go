@@ -46,36 +46,36 @@ type partialFrame struct {
 }
 
 // reset starts a new frame, and reuses the buffer.
-func (u *videoFrameAssembler) reset() { u.partialFrame = partialFrame{data: u.data[:0]} }
+func (a *videoFrameAssembler) reset() { a.partialFrame = partialFrame{data: a.data[:0]} }
 
 // add appends the payload of an RTP packet.
-func (u *videoFrameAssembler) add(pkt []byte) {
+func (a *videoFrameAssembler) add(pkt []byte) {
 	switch p := rtp.Payload(pkt); {
 	case len(p) == 0:
-	case len(u.data) > maxFrameSize || u.buffered > maxFrameSize:
-		u.damaged = true
-	case u.codec == rtp.MPEG:
-		u.addMPEG2(p)
-	case u.codec == rtp.AV1:
-		u.addAV1(p, rtp.Seq(pkt))
-	case u.codec == rtp.VP9:
-		u.addVP9(p, rtp.Seq(pkt))
+	case len(a.data) > maxFrameSize || a.buffered > maxFrameSize:
+		a.damaged = true
+	case a.codec == rtp.MPEG:
+		a.addMPEG2(p)
+	case a.codec == rtp.AV1:
+		a.addAV1(p, rtp.Seq(pkt))
+	case a.codec == rtp.VP9:
+		a.addVP9(p, rtp.Seq(pkt))
 	default:
-		u.addNALs(p)
+		a.addNALs(p)
 	}
 }
 
 // lose records a loss at the current position in the frame. If the frame has no slice yet, its data is discarded,
 // because it may belong to a lost frame. Parameter sets in that data have already been saved.
-func (u *videoFrameAssembler) lose() {
-	if u.inFragment {
-		u.damaged = u.damaged || u.codec == rtp.AV1 || u.codec == rtp.VP9 || u.isSlice(u.data[u.fragmentStart+4:])
-		u.data, u.inFragment = u.data[:u.fragmentStart], false
+func (a *videoFrameAssembler) lose() {
+	if a.inFragment {
+		a.damaged = a.damaged || a.codec == rtp.AV1 || a.codec == rtp.VP9 || a.isSlice(a.data[a.fragmentStart+4:])
+		a.data, a.inFragment = a.data[:a.fragmentStart], false
 	}
-	u.av1, u.vp9 = rtpav1.Decoder{}, rtpvp9.Decoder{}
-	if u.slices > 0 {
-		u.damaged = true
+	a.av1, a.vp9 = rtpav1.Decoder{}, rtpvp9.Decoder{}
+	if a.slices > 0 {
+		a.damaged = true
 	} else {
-		u.afterLoss, u.recoveryPoint, u.data = true, false, u.data[:0]
+		a.afterLoss, a.recoveryPoint, a.data = true, false, a.data[:0]
 	}
 }

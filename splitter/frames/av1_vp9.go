@@ -35,29 +35,29 @@ const (
 
 // addAV1 appends the OBUs that a payload completes. The decoder sees a marker bit on every packet, because it would
 // otherwise refuse temporal units of more than ten OBUs.
-func (u *videoFrameAssembler) addAV1(p []byte, seq uint16) {
+func (a *videoFrameAssembler) addAV1(p []byte, seq uint16) {
 	const continues, isContinued = 0x80, 0x40 // the Z and Y bits
-	if u.inFragment && p[0]&continues == 0 {
-		u.lose()
+	if a.inFragment && p[0]&continues == 0 {
+		a.lose()
 	}
-	u.buffered += len(p) + fragmentOverhead
-	obus, err := u.av1.Decode(decoderPacket(p, seq, true))
+	a.buffered += len(p) + fragmentOverhead
+	obus, err := a.av1.Decode(decoderPacket(p, seq, true))
 	if err != nil && !errors.Is(err, rtpav1.ErrMorePacketsNeeded) {
-		u.lose()
-		u.damaged = true
+		a.lose()
+		a.damaged = true
 		return
 	}
 	for _, obu := range obus {
-		u.addOBU(obu)
+		a.addOBU(obu)
 	}
-	u.inFragment, u.fragmentStart = p[0]&isContinued != 0, len(u.data)
+	a.inFragment, a.fragmentStart = p[0]&isContinued != 0, len(a.data)
 }
 
 // maxSequenceHeader bounds an AV1 sequence header, in bytes. The syntax allows about 400.
 const maxSequenceHeader = 1024
 
 // addOBU appends an OBU as MP4 requires it: a keyframe has a sequence header, and there are no delimiters.
-func (u *videoFrameAssembler) addOBU(obu []byte) {
+func (a *videoFrameAssembler) addOBU(obu []byte) {
 	payload := codec.OBUPayload(obu)
 	if len(payload) == 0 {
 		return
@@ -67,56 +67,56 @@ func (u *videoFrameAssembler) addOBU(obu []byte) {
 		return
 	case obuSequenceHeader:
 		if len(obu) <= maxSequenceHeader {
-			u.sets = [][]byte{codec.AppendOBU(nil, obu)}
-			u.inBandSets++
+			a.sets = [][]byte{codec.AppendOBU(nil, obu)}
+			a.inBandSets++
 		}
 	case obuFrameHeader, obuTileGroup, obuFrame:
-		if u.slices++; u.slices > 1 {
+		if a.slices++; a.slices > 1 {
 			break
 		}
-		u.key = kind != obuTileGroup && payload[0]>>4 == 1 // not show_existing_frame, KEY_FRAME, show_frame
-		u.hasStart = u.key
-		if u.key && len(u.sets) > 0 && !bytes.Contains(u.data, u.sets[0]) {
-			u.data = append(bytes.Clone(u.sets[0]), u.data...)
+		a.key = kind != obuTileGroup && payload[0]>>4 == 1 // not show_existing_frame, KEY_FRAME, show_frame
+		a.hasStart = a.key
+		if a.key && len(a.sets) > 0 && !bytes.Contains(a.data, a.sets[0]) {
+			a.data = append(bytes.Clone(a.sets[0]), a.data...)
 		}
 	}
-	u.data = codec.AppendOBU(u.data, obu)
+	a.data = codec.AppendOBU(a.data, obu)
 }
 
 // maxSuperframe is the largest number of frames in a VP9 superframe.
 const maxSuperframe = 8
 
 // addVP9 appends the frame that a payload completes (RFC 9628).
-func (u *videoFrameAssembler) addVP9(p []byte, seq uint16) {
+func (a *videoFrameAssembler) addVP9(p []byte, seq uint16) {
 	const begins = 0x08 // the B bit
-	if u.inFragment && p[0]&begins != 0 {
-		u.lose()
+	if a.inFragment && p[0]&begins != 0 {
+		a.lose()
 	}
-	u.buffered += len(p) + fragmentOverhead
-	frame, err := u.vp9.Decode(decoderPacket(p, seq, false))
-	if u.inFragment, u.fragmentStart = errors.Is(err, rtpvp9.ErrMorePacketsNeeded), len(u.data); u.inFragment {
+	a.buffered += len(p) + fragmentOverhead
+	frame, err := a.vp9.Decode(decoderPacket(p, seq, false))
+	if a.inFragment, a.fragmentStart = errors.Is(err, rtpvp9.ErrMorePacketsNeeded), len(a.data); a.inFragment {
 		return
 	}
 	var h vp9.Header
-	if err != nil || h.Unmarshal(frame) != nil || u.slices == maxSuperframe {
-		u.lose()
-		u.damaged = true
+	if err != nil || h.Unmarshal(frame) != nil || a.slices == maxSuperframe {
+		a.lose()
+		a.damaged = true
 		return
 	}
-	if u.slices == 0 && h.FrameSize != nil { // only keyframes have it
-		u.key, u.hasStart, u.sets, u.inBandSets = true, true, [][]byte{codec.VP9Config(&h)}, 1
+	if a.slices == 0 && h.FrameSize != nil { // only keyframes have it
+		a.key, a.hasStart, a.sets, a.inBandSets = true, true, [][]byte{codec.VP9Config(&h)}, 1
 	}
-	u.data = append(u.data, frame...)
-	u.vp9Ends[u.slices] = len(u.data)
-	u.slices++
+	a.data = append(a.data, frame...)
+	a.vp9Ends[a.slices] = len(a.data)
+	a.slices++
 }
 
 // appendSuperframeIndex makes one sample of several VP9 frames with the same timestamp (VP9 Annex B).
-func (u *videoFrameAssembler) appendSuperframeIndex() {
-	marker, start := 0xd8|byte(u.slices-1), 0 // sizes of four bytes
-	u.data = append(u.data, marker)
-	for _, end := range u.vp9Ends[:u.slices] {
-		u.data, start = binary.LittleEndian.AppendUint32(u.data, uint32(end-start)), end
+func (a *videoFrameAssembler) appendSuperframeIndex() {
+	marker, start := 0xd8|byte(a.slices-1), 0 // sizes of four bytes
+	a.data = append(a.data, marker)
+	for _, end := range a.vp9Ends[:a.slices] {
+		a.data, start = binary.LittleEndian.AppendUint32(a.data, uint32(end-start)), end
 	}
-	u.data = append(u.data, marker)
+	a.data = append(a.data, marker)
 }

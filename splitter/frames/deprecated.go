@@ -65,13 +65,13 @@ func LookOf(codec rtp.Codec, sets [][]byte) (*VideoParams, error) {
 // Of is the former name of Unwrap.
 //
 // Deprecated: Use [Timeline.Unwrap].
-func (l *Timeline) Of(ts uint32) int64 { return l.Unwrap(ts) }
+func (t *Timeline) Of(ts uint32) int64 { return t.Unwrap(ts) }
 
 // Move is the former name of Advance.
 //
 // Deprecated: Use [Timeline.Advance].
-func (l *Timeline) Move(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
-	return l.Advance(ts, rate, limit)
+func (t *Timeline) Move(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
+	return t.Advance(ts, rate, limit)
 }
 
 // Header is the former name of AudioHeader.
@@ -92,7 +92,7 @@ var ErrSets = ErrNoParameterSets
 // OfKind is the former name of SetsOfType.
 //
 // Deprecated: Use [VideoParams.SetsOfType].
-func (l *VideoParams) OfKind(kind byte) (some [][]byte) { return l.SetsOfType(kind) }
+func (p *VideoParams) OfKind(kind byte) (some [][]byte) { return p.SetsOfType(kind) }
 
 // Usual is the former name of FrameDuration.
 //
@@ -114,15 +114,15 @@ func (s *AudioDepacketizer) Take(pkt []byte, put func(frame []byte, ts uint32, t
 // Unit is the former name of WriteNAL.
 //
 // Deprecated: Use [Packetizer.WriteNAL].
-func (w *Packetizer) Unit(codec rtp.Codec, unit []byte, ts uint32, last bool, emit func(pkt []byte)) {
-	w.WriteNAL(codec, unit, ts, last, emit)
+func (p *Packetizer) Unit(codec rtp.Codec, unit []byte, ts uint32, last bool, emit func(pkt []byte)) {
+	p.WriteNAL(codec, unit, ts, last, emit)
 }
 
 // Frame is the former name of WriteAudio.
 //
 // Deprecated: Use [Packetizer.WriteAudio].
-func (w *Packetizer) Frame(audioCodec AudioCodec, frame []byte, ts uint32, emit func(pkt []byte)) {
-	w.WriteAudio(audioCodec, frame, ts, emit)
+func (p *Packetizer) Frame(audioCodec AudioCodec, frame []byte, ts uint32, emit func(pkt []byte)) {
+	p.WriteAudio(audioCodec, frame, ts, emit)
 }
 
 // Origin is the former name of TimelineStart.

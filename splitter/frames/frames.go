@@ -28,23 +28,23 @@ type Timeline struct {
 }
 
 // Unwrap returns the time of a timestamp that is within 2^31 ticks of Last.
-func (l *Timeline) Unwrap(ts uint32) int64 { return l.At + int64(int32(ts-l.Last)) }
+func (t *Timeline) Unwrap(ts uint32) int64 { return t.At + int64(int32(ts-t.Last)) }
 
 // Advance returns the time of the next timestamp, and moves the timeline to it if it is the highest so far. contiguous
 // is false for the first timestamp, and for one more than limit ticks ahead. A step back of over 10 s counts as a clock
 // reset: it is not contiguous, and time continues one second later.
-func (l *Timeline) Advance(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
-	if !l.started {
-		l.started, l.Last, l.At = true, ts, TimelineStart
-		return l.At, false
+func (t *Timeline) Advance(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
+	if !t.started {
+		t.started, t.Last, t.At = true, ts, TimelineStart
+		return t.At, false
 	}
-	if at = l.Unwrap(ts); at < l.At-10*int64(rate) {
-		l.Last, l.At = ts, l.At+int64(rate)
-		return l.At, false
+	if at = t.Unwrap(ts); at < t.At-10*int64(rate) {
+		t.Last, t.At = ts, t.At+int64(rate)
+		return t.At, false
 	}
-	contiguous = at <= l.At+limit
-	if at > l.At {
-		l.Last, l.At = ts, at
+	contiguous = at <= t.At+limit
+	if at > t.At {
+		t.Last, t.At = ts, at
 	}
 	return at, contiguous
 }

@@ -38,14 +38,14 @@ type frameLossDetector struct {
 
 // observe records the RTP timestamp of a new frame. It reports whether the step from the previous frame is too small
 // for a frame to have been lost between them.
-func (r *frameLossDetector) observe(ts uint32) (isNext bool) {
-	step := int64(int32(ts - r.ts))
-	if r.frames++; r.frames == 2 {
-		r.steps = [2]int64{step, step}
+func (d *frameLossDetector) observe(ts uint32) (isNext bool) {
+	step := int64(int32(ts - d.ts))
+	if d.frames++; d.frames == 2 {
+		d.steps = [2]int64{step, step}
 	}
-	r.reordered = r.reordered || r.frames > 1 && step < 0
-	isNext = r.frames > 2 && !r.reordered && 2*step < 3*min(r.steps[0], r.steps[1])
-	r.ts, r.steps = ts, [2]int64{r.steps[1], step}
+	d.reordered = d.reordered || d.frames > 1 && step < 0
+	isNext = d.frames > 2 && !d.reordered && 2*step < 3*min(d.steps[0], d.steps[1])
+	d.ts, d.steps = ts, [2]int64{d.steps[1], step}
 	return isNext
 }
 

@@ -18,7 +18,7 @@ func NewMPEG2Depacketizer(m *sdp.Media) *VideoDepacketizer {
 
 // addMPEG2 appends an MPEG video payload (RFC 2250 §3.4). It reads the picture type from the picture header, because
 // ffmpeg's RTP header is wrong for pictures that fit in one packet.
-func (u *videoFrameAssembler) addMPEG2(p []byte) {
+func (a *videoFrameAssembler) addMPEG2(p []byte) {
 	const (
 		more                   = 4             // T bit, in byte 0: an MPEG-2 extension header follows
 		backward               = 3             // picture type of a B-frame
@@ -32,12 +32,12 @@ func (u *videoFrameAssembler) addMPEG2(p []byte) {
 		return
 	}
 	p = p[header:]
-	if u.slices++; u.slices == 1 {
+	if a.slices++; a.slices == 1 {
 		if i := bytes.Index(p, []byte{0, 0, 1, picture}); i >= 0 && i+5 < len(p) {
-			u.isLeading = p[i+5]>>3&7 == backward
+			a.isLeading = p[i+5]>>3&7 == backward
 		}
-		u.hasStart = len(p) > 3 && bytes.HasPrefix(p, startCode) && (p[3] == picture || p[3] == sequence || p[3] == gop)
+		a.hasStart = len(p) > 3 && bytes.HasPrefix(p, startCode) && (p[3] == picture || p[3] == sequence || p[3] == gop)
 	}
-	u.key = u.key || bytes.HasPrefix(p, []byte{0, 0, 1, sequence})
-	u.data = append(u.data, p...)
+	a.key = a.key || bytes.HasPrefix(p, []byte{0, 0, 1, sequence})
+	a.data = append(a.data, p...)
 }

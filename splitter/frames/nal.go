@@ -12,90 +12,90 @@ import (
 func NALType(c rtp.Codec, first byte) byte { return codec.NALType(c, first) }
 
 // addNALs appends the NAL units of a payload (RFC 6184 §5.6 to §5.8, RFC 7798 §4.4), each after its length.
-func (u *videoFrameAssembler) addNALs(p []byte) {
+func (a *videoFrameAssembler) addNALs(p []byte) {
 	header, aggregation, fragment := 1, byte(24), byte(28)
-	if u.codec == rtp.H265 {
+	if a.codec == rtp.H265 {
 		header, aggregation, fragment = 2, 48, 49
 	}
 	if len(p) <= header {
 		return
 	}
-	switch kind := NALType(u.codec, p[0]); {
+	switch kind := NALType(a.codec, p[0]); {
 	case kind == fragment:
-		u.addFragment(p, header)
+		a.addFragment(p, header)
 	case kind < aggregation:
-		u.addNAL(p)
+		a.addNAL(p)
 	case kind == aggregation:
 		for p = p[header:]; len(p) > 2; {
 			n := int(binary.BigEndian.Uint16(p))
 			if len(p) < 2+n {
-				u.lose()
+				a.lose()
 				return
 			}
 			if n > 0 {
-				u.addNAL(p[2 : 2+n])
+				a.addNAL(p[2 : 2+n])
 			}
 			p = p[2+n:]
 		}
 	}
 }
 
-func (u *videoFrameAssembler) addNAL(nal []byte) {
-	u.beginNAL()
-	u.data = append(u.data, nal...)
-	u.endNAL()
+func (a *videoFrameAssembler) addNAL(nal []byte) {
+	a.beginNAL()
+	a.data = append(a.data, nal...)
+	a.endNAL()
 }
 
 // addFragment appends a fragmentation unit. From the first one it reconstructs the NAL unit header.
-func (u *videoFrameAssembler) addFragment(p []byte, header int) {
+func (a *videoFrameAssembler) addFragment(p []byte, header int) {
 	flags := p[header]
 	nalHeader := [2]byte{p[0]&0xe0 | flags&31}
-	if u.codec == rtp.H265 {
+	if a.codec == rtp.H265 {
 		nalHeader = [2]byte{p[0]&0x81 | flags&63<<1, p[1]}
 	}
 	if flags&0x80 != 0 {
-		u.beginNAL()
-		u.data = append(u.data, nalHeader[:header]...)
-	} else if !u.inFragment { // the first fragment was lost
-		u.lose()
-		u.damaged = u.damaged || u.isSlice(nalHeader[:])
+		a.beginNAL()
+		a.data = append(a.data, nalHeader[:header]...)
+	} else if !a.inFragment { // the first fragment was lost
+		a.lose()
+		a.damaged = a.damaged || a.isSlice(nalHeader[:])
 		return
 	}
-	u.data = append(u.data, p[header+1:]...)
+	a.data = append(a.data, p[header+1:]...)
 	if flags&0x40 != 0 {
-		u.endNAL()
+		a.endNAL()
 	}
 }
 
-func (u *videoFrameAssembler) isSlice(nal []byte) bool { return codec.IsSlice(u.codec, nal) }
+func (a *videoFrameAssembler) isSlice(nal []byte) bool { return codec.IsSlice(a.codec, nal) }
 
 // beginNAL reserves space in the frame for the length prefix of the next NAL unit.
-func (u *videoFrameAssembler) beginNAL() {
-	if u.inFragment {
-		u.lose()
+func (a *videoFrameAssembler) beginNAL() {
+	if a.inFragment {
+		a.lose()
 	}
-	u.inFragment, u.fragmentStart = true, len(u.data)
-	u.data = append(u.data, 0, 0, 0, 0)
+	a.inFragment, a.fragmentStart = true, len(a.data)
+	a.data = append(a.data, 0, 0, 0, 0)
 }
 
 var startCode = []byte{0, 0, 1}
 
 // endNAL completes the last NAL unit of the frame being assembled. Some cameras send several NAL units as one, joined
 // by Annex B start codes; endNAL splits them.
-func (u *videoFrameAssembler) endNAL() {
-	nal := u.data[u.fragmentStart+4:]
-	u.inFragment = false
-	if !u.containsStartCode(nal) {
-		binary.BigEndian.PutUint32(u.data[u.fragmentStart:], uint32(len(nal)))
-		u.noteNAL(nal)
+func (a *videoFrameAssembler) endNAL() {
+	nal := a.data[a.fragmentStart+4:]
+	a.inFragment = false
+	if !a.containsStartCode(nal) {
+		binary.BigEndian.PutUint32(a.data[a.fragmentStart:], uint32(len(nal)))
+		a.noteNAL(nal)
 		return
 	}
-	u.scratch = append(append(u.scratch[:0], startCode...), nal...)
-	u.data = u.data[:u.fragmentStart]
-	for rest := u.scratch; len(rest) > 0; {
-		if nal, rest = codec.CutAnnexB(rest, false); len(nal) > codec.NALHeaderLen(u.codec) {
-			u.data = codec.AppendNAL(u.data, nal)
-			u.noteNAL(nal)
+	a.scratch = append(append(a.scratch[:0], startCode...), nal...)
+	a.data = a.data[:a.fragmentStart]
+	for rest := a.scratch; len(rest) > 0; {
+		if nal, rest = codec.CutAnnexB(rest, false); len(nal) > codec.NALHeaderLen(a.codec) {
+			a.data = codec.AppendNAL(a.data, nal)
+			a.noteNAL(nal)
 		}
 	}
 }
@@ -106,40 +106,40 @@ const trustedAfter = 500
 
 // containsStartCode reports whether a NAL unit contains an Annex B start code. The search reads every byte. Once a
 // source has sent trustedAfter units and no start code, filler data and non-keyframe slices are therefore not searched.
-func (u *videoFrameAssembler) containsStartCode(nal []byte) bool {
-	if u.cleanNALs == trustedAfter && !u.hasStartCodes && nal[0] != 0 &&
-		(u.isSlice(nal) && !u.isKey(nal) || codec.IsFiller(u.codec, nal)) {
+func (a *videoFrameAssembler) containsStartCode(nal []byte) bool {
+	if a.cleanNALs == trustedAfter && !a.hasStartCodes && nal[0] != 0 &&
+		(a.isSlice(nal) && !a.isKey(nal) || codec.IsFiller(a.codec, nal)) {
 		return false
 	}
 	found := bytes.Contains(nal, startCode)
-	u.cleanNALs, u.hasStartCodes = min(u.cleanNALs+1, trustedAfter), u.hasStartCodes || found
+	a.cleanNALs, a.hasStartCodes = min(a.cleanNALs+1, trustedAfter), a.hasStartCodes || found
 	return found
 }
 
 // isKey reports whether a NAL unit is an IDR slice, or for H.265 also a BLA or CRA slice.
-func (u *videoFrameAssembler) isKey(nal []byte) bool {
-	kind := NALType(u.codec, nal[0])
-	if u.codec == rtp.H265 {
+func (a *videoFrameAssembler) isKey(nal []byte) bool {
+	kind := NALType(a.codec, nal[0])
+	if a.codec == rtp.H265 {
 		return kind >= 16 && kind <= 21
 	}
 	return kind == 5
 }
 
 // noteNAL updates the frame's flags and the parameter sets from a complete NAL unit.
-func (u *videoFrameAssembler) noteNAL(nal []byte) {
-	kind, header := NALType(u.codec, nal[0]), codec.NALHeaderLen(u.codec)
-	switch isH265 := u.codec == rtp.H265; {
+func (a *videoFrameAssembler) noteNAL(nal []byte) {
+	kind, header := NALType(a.codec, nal[0]), codec.NALHeaderLen(a.codec)
+	switch isH265 := a.codec == rtp.H265; {
 	case len(nal) <= header:
-	case u.isSlice(nal):
-		if u.slices++; u.slices == 1 {
-			u.hasStart, u.isIntra = nal[header]&0x80 != 0, u.codec.IsIntra(nal) // it starts with its address
+	case a.isSlice(nal):
+		if a.slices++; a.slices == 1 {
+			a.hasStart, a.isIntra = nal[header]&0x80 != 0, a.codec.IsIntra(nal) // it starts with its address
 		}
-		u.key = u.key || u.isKey(nal)
-		u.isLeading = u.isLeading || isH265 && (kind == 8 || kind == 9)
+		a.key = a.key || a.isKey(nal)
+		a.isLeading = a.isLeading || isH265 && (kind == 8 || kind == 9)
 	case isH265 && kind >= 32 && kind <= 34, kind == 7, kind == 8:
-		u.sets = u.codec.UpdateParameterSets(u.sets, nal)
-		u.inBandSets++
+		a.sets = a.codec.UpdateParameterSets(a.sets, nal)
+		a.inBandSets++
 	default:
-		u.recoveryPoint = u.recoveryPoint || u.codec.IsRecoveryPoint(nal)
+		a.recoveryPoint = a.recoveryPoint || a.codec.IsRecoveryPoint(nal)
 	}
 }

@@ -19,36 +19,36 @@ type Packetizer struct {
 }
 
 // startPacket writes the next RTP header. last sets the marker bit.
-func (w *Packetizer) startPacket(ts uint32, last bool) {
-	kind := w.Type
+func (p *Packetizer) startPacket(ts uint32, last bool) {
+	kind := p.Type
 	if last {
 		kind |= 0x80
 	}
-	w.seq++
-	w.pkt = append(w.pkt[:0], 0x80, kind, byte(w.seq>>8), byte(w.seq))
-	w.pkt = binary.BigEndian.AppendUint32(w.pkt, ts)
-	w.pkt = binary.BigEndian.AppendUint32(w.pkt, w.SSRC)
+	p.seq++
+	p.pkt = append(p.pkt[:0], 0x80, kind, byte(p.seq>>8), byte(p.seq))
+	p.pkt = binary.BigEndian.AppendUint32(p.pkt, ts)
+	p.pkt = binary.BigEndian.AppendUint32(p.pkt, p.SSRC)
 }
 
 // WriteNAL emits a NAL unit, fragmented if necessary (RFC 6184 §5.8, RFC 7798 §4.4.3). last marks the final unit of a
 // frame.
-func (w *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, emit func(pkt []byte)) {
+func (p *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, emit func(pkt []byte)) {
 	head := codec.NALHeaderLen(c)
 	if len(unit) <= head {
 		return
 	}
-	if len(unit) <= w.Most {
-		w.startPacket(ts, last)
-		w.pkt = append(w.pkt, unit...)
-		emit(w.pkt)
+	if len(unit) <= p.Most {
+		p.startPacket(ts, last)
+		p.pkt = append(p.pkt, unit...)
+		emit(p.pkt)
 		return
 	}
 	for rest := unit[head:]; len(rest) > 0; {
-		n := min(w.Most-head-1, len(rest))
-		w.startPacket(ts, last && n == len(rest))
-		w.pkt = codec.AppendFUHeader(w.pkt, c, unit, len(rest) == len(unit)-head, n == len(rest))
-		w.pkt = append(w.pkt, rest[:n]...)
-		emit(w.pkt)
+		n := min(p.Most-head-1, len(rest))
+		p.startPacket(ts, last && n == len(rest))
+		p.pkt = codec.AppendFUHeader(p.pkt, c, unit, len(rest) == len(unit)-head, n == len(rest))
+		p.pkt = append(p.pkt, rest[:n]...)
+		emit(p.pkt)
 		rest = rest[n:]
 	}
 }
@@ -57,27 +57,27 @@ func (w *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, em
 const maxAudioHeader = 4
 
 // WriteAudio emits an audio frame, fragmented if necessary.
-func (w *Packetizer) WriteAudio(audioCodec AudioCodec, frame []byte, ts uint32, emit func(pkt []byte)) {
+func (p *Packetizer) WriteAudio(audioCodec AudioCodec, frame []byte, ts uint32, emit func(pkt []byte)) {
 	for audioCodec == EAC3 { // each syncframe is fragmented on its own
 		h, ok := codec.ParseAC3(frame)
 		if !ok || h.Size >= len(frame) {
 			break
 		}
-		w.WriteAudio(EAC3, frame[:h.Size], ts, emit)
+		p.WriteAudio(EAC3, frame[:h.Size], ts, emit)
 		if next, ok := codec.ParseAC3(frame[h.Size:]); ok && next.IsPrimary() {
 			ts += uint32(h.Samples)
 		}
 		frame = frame[h.Size:]
 	}
-	fragmentSize := w.Most - maxAudioHeader
+	fragmentSize := p.Most - maxAudioHeader
 	if audioCodec != AAC && audioCodec != MPEG && audioCodec != AC3 && audioCodec != EAC3 {
 		fragmentSize = max(1, len(frame))
 	}
 	for at := 0; at < len(frame); at += fragmentSize {
 		end := min(at+fragmentSize, len(frame))
-		w.startPacket(ts, end == len(frame))
-		w.pkt = append(appendAudioHeader(w.pkt, audioCodec, len(frame), at, fragmentSize), frame[at:end]...)
-		emit(w.pkt)
+		p.startPacket(ts, end == len(frame))
+		p.pkt = append(appendAudioHeader(p.pkt, audioCodec, len(frame), at, fragmentSize), frame[at:end]...)
+		emit(p.pkt)
 	}
 }
 

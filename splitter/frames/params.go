@@ -31,24 +31,24 @@ type VideoParams struct {
 // ParseVideoParams parses parameter sets, which must be in the order VPS, SPS, PPS. It accepts an SPS that cannot be
 // parsed to its end, as decoders do, provided that the picture's size and format are known by then.
 func ParseVideoParams(c rtp.Codec, sets [][]byte) (*VideoParams, error) {
-	l := &VideoParams{Codec: c, Sets: sets}
+	p := &VideoParams{Codec: c, Sets: sets}
 	switch c {
 	case rtp.H265:
-		return l, l.parseH265()
+		return p, p.parseH265()
 	case rtp.AV1:
-		return l, l.parseAV1()
+		return p, p.parseAV1()
 	case rtp.VP9:
-		return l, l.parseVP9()
+		return p, p.parseVP9()
 	case rtp.MPEG: // has no parameter sets
-		l.reorderDepth = 1
-		return l, nil
+		p.reorderDepth = 1
+		return p, nil
 	}
-	return l, l.parseH264()
+	return p, p.parseH264()
 }
 
-func (l *VideoParams) parseH264() error {
-	s, p := l.SetsOfType(7), l.SetsOfType(8)
-	if len(s) == 0 || len(p) == 0 {
+func (p *VideoParams) parseH264() error {
+	s, pps := p.SetsOfType(7), p.SetsOfType(8)
+	if len(s) == 0 || len(pps) == 0 {
 		return ErrNoParameterSets
 	}
 	sps := &h264.SPS{}
@@ -56,18 +56,18 @@ func (l *VideoParams) parseH264() error {
 	if err != nil && sps.VUI == nil && sps.PicHeightInMapUnitsMinus1 == 0 {
 		return fmt.Errorf("%w: %w", codec.ErrBadSPS, err)
 	}
-	l.H264, l.Width, l.High = sps, sps.Width(), sps.Height()
+	p.H264, p.Width, p.High = sps, sps.Width(), sps.Height()
 	if v := sps.VUI; err == nil && v != nil && v.BitstreamRestriction != nil {
-		l.reorderDepth = int(min(v.BitstreamRestriction.MaxNumReorderFrames, MaxReorderDepth))
+		p.reorderDepth = int(min(v.BitstreamRestriction.MaxNumReorderFrames, MaxReorderDepth))
 	}
-	return l.checkSize(codec.ErrBadSPS)
+	return p.checkSize(codec.ErrBadSPS)
 }
 
 // checkSize returns an error that wraps reason if the video's width or height is outside 1 to 65535, the range of an
 // MP4 sample entry.
-func (l *VideoParams) checkSize(reason error) error {
-	if min(l.Width, l.High) <= 0 || max(l.Width, l.High) > 0xffff {
-		return fmt.Errorf("%w: the size is %dx%d", reason, l.Width, l.High)
+func (p *VideoParams) checkSize(reason error) error {
+	if min(p.Width, p.High) <= 0 || max(p.Width, p.High) > 0xffff {
+		return fmt.Errorf("%w: the size is %dx%d", reason, p.Width, p.High)
 	}
 	return nil
 }
@@ -75,9 +75,9 @@ func (l *VideoParams) checkSize(reason error) error {
 // h265ProfileEnd is the offset in an H.265 SPS at which the general profile, tier and level end.
 const h265ProfileEnd = 15
 
-func (l *VideoParams) parseH265() error {
-	s := l.SetsOfType(33)
-	if len(s) == 0 || len(l.SetsOfType(32)) == 0 || len(l.SetsOfType(34)) == 0 {
+func (p *VideoParams) parseH265() error {
+	s := p.SetsOfType(33)
+	if len(s) == 0 || len(p.SetsOfType(32)) == 0 || len(p.SetsOfType(34)) == 0 {
 		return ErrNoParameterSets
 	}
 	plain := h264.EmulationPreventionRemove(s[0])
@@ -92,9 +92,9 @@ func (l *VideoParams) parseH265() error {
 	if n == 0 {
 		return fmt.Errorf("%w: %w", codec.ErrBadSPS, err)
 	}
-	l.H265, l.Width, l.High = sps, sps.Width(), sps.Height()
-	l.reorderDepth = int(min(sps.MaxNumReorderPics[n-1], MaxReorderDepth))
-	return l.checkSize(codec.ErrBadSPS)
+	p.H265, p.Width, p.High = sps, sps.Width(), sps.Height()
+	p.reorderDepth = int(min(sps.MaxNumReorderPics[n-1], MaxReorderDepth))
+	return p.checkSize(codec.ErrBadSPS)
 }
 
 // withoutSubLayerProfiles removes the profiles and levels of temporal sub-layers (H.265 §7.3.3), which mediacommon
@@ -111,31 +111,31 @@ func withoutSubLayerProfiles(sps []byte) []byte {
 	return slices.Concat(sps[:h265ProfileEnd], []byte{0, 0}, sps[min(end, len(sps)):])
 }
 
-func (l *VideoParams) parseAV1() error {
-	if len(l.Sets) == 0 {
+func (p *VideoParams) parseAV1() error {
+	if len(p.Sets) == 0 {
 		return ErrNoParameterSets
 	}
-	c, ok := codec.ParseAV1(l.Sets[0])
+	c, ok := codec.ParseAV1(p.Sets[0])
 	if !ok {
 		return codec.ErrBadHeader
 	}
-	l.Width, l.High = c.Width, c.Height
-	return l.checkSize(codec.ErrBadHeader)
+	p.Width, p.High = c.Width, c.Height
+	return p.checkSize(codec.ErrBadHeader)
 }
 
-func (l *VideoParams) parseVP9() error {
-	if len(l.Sets) == 0 || len(l.Sets[0]) != codec.VP9RecordLen+4 {
+func (p *VideoParams) parseVP9() error {
+	if len(p.Sets) == 0 || len(p.Sets[0]) != codec.VP9RecordLen+4 {
 		return ErrNoParameterSets
 	}
-	size := l.Sets[0][codec.VP9RecordLen:]
-	l.Width, l.High = int(binary.BigEndian.Uint16(size)), int(binary.BigEndian.Uint16(size[2:]))
-	return l.checkSize(codec.ErrBadHeader)
+	size := p.Sets[0][codec.VP9RecordLen:]
+	p.Width, p.High = int(binary.BigEndian.Uint16(size)), int(binary.BigEndian.Uint16(size[2:]))
+	return p.checkSize(codec.ErrBadHeader)
 }
 
 // SetsOfType returns the parameter sets with the given NAL unit type.
-func (l *VideoParams) SetsOfType(kind byte) (some [][]byte) {
-	for _, s := range l.Sets {
-		if NALType(l.Codec, s[0]) == kind {
+func (p *VideoParams) SetsOfType(kind byte) (some [][]byte) {
+	for _, s := range p.Sets {
+		if NALType(p.Codec, s[0]) == kind {
 			some = append(some, s)
 		}
 	}

@@ -45,7 +45,7 @@ func (v *VideoDepacketizer) longestStep(key bool) int64 {
 }
 
 // HasBFrames reports whether the parameter sets declare that frames may be reordered.
-func (l *VideoParams) HasBFrames() bool { return l.reorderDepth > 0 }
+func (p *VideoParams) HasBFrames() bool { return p.reorderDepth > 0 }
 
 // setTimes sets the PTS and DTS of access unit u from f. u's duration is the DTS difference to the following frame. If
 // there is a gap between the two frames, u gets the previous frame's duration.

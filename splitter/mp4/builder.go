@@ -31,29 +31,29 @@ func NewInitSegment(tracks []TrackInfo) *InitSegment {
 type FragmentBuilder struct{ runs []sampleRun }
 
 // StartTrack starts the samples of the track with the given ID. at is the first sample's DTS in ticks.
-func (c *FragmentBuilder) StartTrack(number int, at int64) {
-	c.runs = append(c.runs, sampleRun{track: number, dts: at})
+func (b *FragmentBuilder) StartTrack(number int, at int64) {
+	b.runs = append(b.runs, sampleRun{track: number, dts: at})
 }
 
 // Add appends a sample to the current track. Its duration and its PTS minus DTS are in ticks.
-func (c *FragmentBuilder) Add(data []byte, ticks, ptsOffset int, key bool) {
-	r := &c.runs[len(c.runs)-1]
+func (b *FragmentBuilder) Add(data []byte, ticks, ptsOffset int, key bool) {
+	r := &b.runs[len(b.runs)-1]
 	r.samples = append(r.samples, sample{data, ticks, ptsOffset, key})
 }
 
 // Shift adds ticks to the decode times of the track with the given ID.
-func (c *FragmentBuilder) Shift(number int, ticks int64) {
-	for i := range c.runs {
-		if c.runs[i].track == number {
-			c.runs[i].dts += ticks
+func (b *FragmentBuilder) Shift(number int, ticks int64) {
+	for i := range b.runs {
+		if b.runs[i].track == number {
+			b.runs[i].dts += ticks
 		}
 	}
 }
 
 // Fragment returns the fragment with the given sequence number. Tracks without samples are left out.
-func (c *FragmentBuilder) Fragment(number int64) []byte {
+func (b *FragmentBuilder) Fragment(number int64) []byte {
 	var some []sampleRun
-	for _, r := range c.runs {
+	for _, r := range b.runs {
 		if len(r.samples) > 0 {
 			some = append(some, r)
 		}

@@ -28,22 +28,22 @@ type Strand = TrackRun
 // Apart is the former name of SplitTracks.
 //
 // Deprecated: Use [InitSegment.SplitTracks].
-func (h *InitSegment) Apart(fragments ...[]byte) []TrackRun { return h.SplitTracks(fragments...) }
+func (s *InitSegment) Apart(fragments ...[]byte) []TrackRun { return s.SplitTracks(fragments...) }
 
 // Shown is the former name of Span.
 //
 // Deprecated: Use [TrackRun.Span].
-func (s *TrackRun) Shown() (at, length int64) { return s.Span() }
+func (r *TrackRun) Shown() (at, length int64) { return r.Span() }
 
 // Track is the former name of StartTrack.
 //
 // Deprecated: Use [FragmentBuilder.StartTrack].
-func (c *FragmentBuilder) Track(number int, at int64) { c.StartTrack(number, at) }
+func (b *FragmentBuilder) Track(number int, at int64) { b.StartTrack(number, at) }
 
 // Move is the former name of Shift.
 //
 // Deprecated: Use [FragmentBuilder.Shift].
-func (c *FragmentBuilder) Move(number int, ticks int64) { c.Shift(number, ticks) }
+func (b *FragmentBuilder) Move(number int, ticks int64) { b.Shift(number, ticks) }
 
 // Still is the former name of Snapshot.
 //

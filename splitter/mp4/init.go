@@ -72,22 +72,22 @@ var emptyTables = slices.Concat(fullBox("stts", 0, 0, uint32s(0)), fullBox("stsc
 
 // trak returns a trak box with the given sample tables. The duration is given both in milliseconds and in the track's
 // ticks.
-func (f *trackConfig) trak(id, length, ticks int, tables []byte) []byte {
+func (c *trackConfig) trak(id, length, ticks int, tables []byte) []byte {
 	width, volume, header := 0, 1<<8, fullBox("smhd", 0, 0, uint32s(0))
-	if f.handler == "vide" {
+	if c.handler == "vide" {
 		volume, header = 0, fullBox("vmhd", 0, 1, uint32s(0, 0))
-		width = int(min(codec.DisplayOf(f.width, f.height, f.entry).Width(), 0xffff))
+		width = int(min(codec.DisplayOf(c.width, c.height, c.entry).Width(), 0xffff))
 	}
-	transform := f.matrix
+	transform := c.matrix
 	if transform == nil {
 		transform = identityMatrix
 	}
-	table := box("stbl", fullBox("stsd", 0, 0, uint32s(1), f.entry), tables)
+	table := box("stbl", fullBox("stsd", 0, 0, uint32s(1), c.entry), tables)
 	return box("trak",
 		fullBox("tkhd", 0, 3, uint32s(0, 0, id, 0, length, 0, 0, 0), uint16s(volume, 0), transform,
-			uint32s(width<<16, f.height<<16)),
+			uint32s(width<<16, c.height<<16)),
 		box("mdia",
-			fullBox("mdhd", 0, 0, uint32s(0, 0, f.timescale, ticks), uint16s(0x55c4, 0)), // language "und"
-			fullBox("hdlr", 0, 0, uint32s(0), []byte(f.handler), uint32s(0, 0, 0), []byte("\x00")),
+			fullBox("mdhd", 0, 0, uint32s(0, 0, c.timescale, ticks), uint16s(0x55c4, 0)), // language "und"
+			fullBox("hdlr", 0, 0, uint32s(0), []byte(c.handler), uint32s(0, 0, 0), []byte("\x00")),
 			box("minf", header, box("dinf", fullBox("dref", 0, 0, uint32s(1), fullBox("url ", 0, 1))), table)))
 }

@@ -17,16 +17,16 @@ type Track struct {
 }
 
 // Tracks describes the tracks, in the order in which SplitTracks returns them.
-func (h *InitSegment) Tracks() []Track {
-	h.once.Do(func() {
-		for _, f := range h.configs {
-			h.tracks = append(h.tracks, Track{
+func (s *InitSegment) Tracks() []Track {
+	s.once.Do(func() {
+		for _, f := range s.configs {
+			s.tracks = append(s.tracks, Track{
 				f.codec, f.timescale, f.sampleRate, f.width, f.height, f.channels,
 				newInitSegment([]*trackConfig{f}).Bytes,
 			})
 		}
 	})
-	return h.tracks
+	return s.tracks
 }
 
 // A TrackRun holds the samples of one track from consecutive fragments.
@@ -37,8 +37,8 @@ type TrackRun struct {
 
 // SplitTracks separates fragments by track. They must have been written by this package for h. The result refers to
 // their sample data without copying it.
-func (h *InitSegment) SplitTracks(fragments ...[]byte) []TrackRun {
-	ss := make([]TrackRun, len(h.configs))
+func (s *InitSegment) SplitTracks(fragments ...[]byte) []TrackRun {
+	ss := make([]TrackRun, len(s.configs))
 	for i := range ss {
 		ss[i].track = 1 // the only track of its own file
 	}
@@ -59,64 +59,64 @@ func readUint32(b []byte) int { return int(binary.BigEndian.Uint32(b)) }
 
 // add appends the samples of a traf box that appendTraf wrote. A gap or overlap between two fragments is absorbed into
 // the duration of the sample before it.
-func (s *TrackRun) add(track, fragment []byte) {
+func (r *TrackRun) add(track, fragment []byte) {
 	at := int64(binary.BigEndian.Uint64(track[36:]))
-	if n := len(s.samples); n == 0 {
-		s.dts, s.end = at, at
+	if n := len(r.samples); n == 0 {
+		r.dts, r.end = at, at
 	} else {
-		last := &s.samples[n-1]
-		step := max(int(at-s.end), 1-last.duration)
+		last := &r.samples[n-1]
+		step := max(int(at-r.end), 1-last.duration)
 		last.duration += step
-		s.end += int64(step)
+		r.end += int64(step)
 	}
 	offset := readUint32(track[60:])
 	for b := track[trafSize+trunSize:][:trunEntrySize*readUint32(track[56:])]; len(b) > 0; b = b[trunEntrySize:] {
 		size := readUint32(b[4:])
-		s.samples = append(s.samples, sample{
+		r.samples = append(r.samples, sample{
 			data: fragment[offset:][:size], duration: readUint32(b), key: readUint32(b[8:]) == syncSampleFlags,
 			ptsOffset: int(int32(readUint32(b[12:]))),
 		})
-		s.end += int64(readUint32(b))
+		r.end += int64(readUint32(b))
 		offset += size
 	}
 }
 
 // Size returns the number of samples and their total size.
-func (s *TrackRun) Size() (samples, bytes int) {
-	for _, x := range s.samples {
+func (r *TrackRun) Size() (samples, bytes int) {
+	for _, x := range r.samples {
 		bytes += len(x.data)
 	}
-	return len(s.samples), bytes
+	return len(r.samples), bytes
 }
 
 // Append appends the data of all samples to to.
-func (s *TrackRun) Append(to []byte) []byte {
-	for _, x := range s.samples {
+func (r *TrackRun) Append(to []byte) []byte {
+	for _, x := range r.samples {
 		to = append(to, x.data...)
 	}
 	return to
 }
 
 // Span returns the earliest PTS and the total duration, in ticks of the track.
-func (s *TrackRun) Span() (at, length int64) {
-	if len(s.samples) == 0 {
+func (r *TrackRun) Span() (at, length int64) {
+	if len(r.samples) == 0 {
 		return 0, 0
 	}
-	at = s.dts + int64(s.samples[0].ptsOffset)
-	for when, i := s.dts, 0; i < min(len(s.samples), frames.MaxReorderDepth+1); i++ {
-		at = min(at, when+int64(s.samples[i].ptsOffset))
-		when += int64(s.samples[i].duration)
+	at = r.dts + int64(r.samples[0].ptsOffset)
+	for when, i := r.dts, 0; i < min(len(r.samples), frames.MaxReorderDepth+1); i++ {
+		at = min(at, when+int64(r.samples[i].ptsOffset))
+		when += int64(r.samples[i].duration)
 	}
-	return at, s.end - s.dts
+	return at, r.end - r.dts
 }
 
 // Fragment returns all samples as one fragment, with decode times moved by offset ticks. The first buffer is the
 // header; the others are the sample data, which is not copied.
-func (s *TrackRun) Fragment(number, offset int64) [][]byte {
-	r := s.sampleRun
-	r.dts += offset
-	buffers := [][]byte{marshalHeader(number, []sampleRun{r}, false)}
-	for _, x := range s.samples {
+func (r *TrackRun) Fragment(number, offset int64) [][]byte {
+	run := r.sampleRun
+	run.dts += offset
+	buffers := [][]byte{marshalHeader(number, []sampleRun{run}, false)}
+	for _, x := range r.samples {
 		buffers = append(buffers, x.data)
 	}
 	return buffers

@@ -104,123 +104,123 @@ func audioKinds() map[string]*live.OutputKind[*Stream[*radio.Packager]] {
 }
 
 // Select returns the tracks that the stream carries, and those that it leaves out. It starts nothing.
-func (f *Stream[P]) Select() live.TrackSelection {
-	media := f.feed.SDP.Media
-	if !f.passesTS {
-		media = f.feed.ElementaryTracks()
+func (s *Stream[P]) Select() live.TrackSelection {
+	media := s.feed.SDP.Media
+	if !s.passesTS {
+		media = s.feed.ElementaryTracks()
 	}
-	s := live.TrackSelection{Feed: f.feed, Output: f.name}
+	tracks := live.TrackSelection{Feed: s.feed, Output: s.name}
 	isTS := func(m sdp.Media) bool { return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T }
-	if i := slices.IndexFunc(media, isTS); i >= 0 && f.mediaType != "video" { // passed through, or not demuxed yet
-		s.Carried = []sdp.Media{media[i]}
-		return s
+	if i := slices.IndexFunc(media, isTS); i >= 0 && s.mediaType != "video" { // passed through, or not demuxed yet
+		tracks.Carried = []sdp.Media{media[i]}
+		return tracks
 	}
 	for _, mediaType := range []string{"video", "audio"} {
-		if f.mediaType == "" || f.mediaType == mediaType {
-			s.Choose(media, mediaType, f.carries)
+		if s.mediaType == "" || s.mediaType == mediaType {
+			tracks.Choose(media, mediaType, s.carries)
 		}
 	}
-	return s
+	return tracks
 }
 
 // carries reports whether the packager supports track in combination with others. It finds out by creating a packager
 // that never runs, so that no second list of codecs has to be maintained.
-func (f *Stream[P]) carries(track sdp.Media, others []sdp.Media) bool {
-	unread := f.feed.Flow.NewReader()
-	if _, err := f.newPackager(&unread, []sdp.Media{track}); err != nil {
+func (s *Stream[P]) carries(track sdp.Media, others []sdp.Media) bool {
+	unread := s.feed.Flow.NewReader()
+	if _, err := s.newPackager(&unread, []sdp.Media{track}); err != nil {
 		return false
 	}
-	packager, _ := f.newPackager(&unread, append(slices.Clone(others), track))
+	packager, _ := s.newPackager(&unread, append(slices.Clone(others), track))
 	p, ok := any(packager).(*mp4.Packager) // only MP4 refuses combinations
 	return !ok || !errors.Is(errors.Join(p.TrackErrors()...), codec.ErrUnsupported)
 }
 
 // Acquire returns the packager, and starts it if necessary; it has then processed the GOP cache. Each successful call
 // must be paired with Release.
-func (f *Stream[P]) Acquire() (P, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (s *Stream[P]) Acquire() (P, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var none P
-	if f.packager == none {
-		src, media := f.feed.Flow, f.feed.SDP.Media
-		if !f.passesTS {
-			src, media = f.feed.Elementary()
+	if s.packager == none {
+		src, media := s.feed.Flow, s.feed.SDP.Media
+		if !s.passesTS {
+			src, media = s.feed.Elementary()
 		}
-		f.reader = f.newReader(src)
-		packager, err := f.newPackager(&f.reader, media)
+		s.reader = s.newReader(src)
+		packager, err := s.newPackager(&s.reader, media)
 		if err != nil {
-			f.reader.Stop()
+			s.reader.Stop()
 			return none, err
 		}
 		for packager.Work(live.WorkQuantum) {
 		}
-		f.packager, f.users, f.leave = packager, 0, src.Join(f)
+		s.packager, s.users, s.leave = packager, 0, src.Join(s)
 		if p, ok := any(packager).(live.TrackErrorSource); ok {
-			leave, unmonitor := f.leave, f.feed.MonitorTracks(p)
-			f.leave = func() { leave(); unmonitor() }
+			leave, unmonitor := s.leave, s.feed.MonitorTracks(p)
+			s.leave = func() { leave(); unmonitor() }
 		}
 		packager.Work(live.WorkQuantum) // catch up on what arrived before Join
 	}
-	f.users++
-	return f.packager, nil
+	s.users++
+	return s.packager, nil
 }
 
 // Release undoes one call of Acquire. The packager stops when its last user has released it.
-func (f *Stream[P]) Release(packager P) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.packager != packager {
+func (s *Stream[P]) Release(packager P) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.packager != packager {
 		return // the feed has ended
 	}
-	if f.users--; f.users == 0 {
-		f.stop()
+	if s.users--; s.users == 0 {
+		s.stop()
 	}
 }
 
 // end closes the packager, which ends the responses of its viewers.
-func (f *Stream[P]) end() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (s *Stream[P]) end() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var none P
-	if f.packager != none {
-		f.packager.Close()
-		f.Viewers.Flush() // the workers may have stopped
-		f.stop()
+	if s.packager != none {
+		s.packager.Close()
+		s.Viewers.Flush() // the workers may have stopped
+		s.stop()
 	}
 }
 
 // stop drops the packager, unregisters from the fan-out workers, and stops reading the feed. The stream's lock must be
 // held.
-func (f *Stream[P]) stop() {
-	f.leave()
-	f.reader.Stop()
+func (s *Stream[P]) stop() {
+	s.leave()
+	s.reader.Stop()
 	var none P
-	f.packager = none
+	s.packager = none
 }
 
 // Flush implements flow.Receiver.
-func (f *Stream[P]) Flush(flow.Batch) (left bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (s *Stream[P]) Flush(flow.Batch) (left bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var none P
-	if f.packager == none {
+	if s.packager == none {
 		return false
 	}
-	f.reader.CatchUp()
-	left = f.packager.Work(live.WorkQuantum)
-	f.Viewers.Publish()
+	s.reader.CatchUp()
+	left = s.packager.Work(live.WorkQuantum)
+	s.Viewers.Publish()
 	return left
 }
 
 // Abort implements flow.Aborter. The viewers are disconnected, and the next one gets a new packager.
-func (f *Stream[P]) Abort(error) { f.end() }
+func (s *Stream[P]) Abort(error) { s.end() }
 
 // Close implements live.Output.
-func (f *Stream[P]) Close(context.Context) { f.end() }
+func (s *Stream[P]) Close(context.Context) { s.end() }
 
 // Reset implements live.ResettableOutput.
-func (f *Stream[P]) Reset() {
-	if !f.passesTS {
-		f.end()
+func (s *Stream[P]) Reset() {
+	if !s.passesTS {
+		s.end()
 	}
 }

@@ -10,22 +10,22 @@ type GaplessAudioAligner struct {
 }
 
 // Place returns the time at which an audio frame with the given PTS and duration should start. It returns false if the
-// frame must be dropped because earlier frames already cover its time. A start after p.End leaves a gap in the audio.
-func (p *GaplessAudioAligner) Place(pts int64, ticks int64) (start int64, ok bool) {
-	tolerance := max(int64(p.Rate)*30/1000, ticks*11/20)
+// frame must be dropped because earlier frames already cover its time. A start after a.End leaves a gap in the audio.
+func (a *GaplessAudioAligner) Place(pts int64, ticks int64) (start int64, ok bool) {
+	tolerance := max(int64(a.Rate)*30/1000, ticks*11/20)
 	overlap := tolerance
-	if !p.Started { // the first frame sets the phase, and has no earlier one to overlap
-		tolerance, overlap = int64(p.Rate/100), ticks-1
+	if !a.Started { // the first frame sets the phase, and has no earlier one to overlap
+		tolerance, overlap = int64(a.Rate/100), ticks-1
 	}
-	off := pts - p.End
+	off := pts - a.End
 	if off < -overlap {
 		return 0, false
 	}
 	if max(off, -off) > tolerance {
 		return pts, true
 	}
-	return p.End, true
+	return a.End, true
 }
 
 // Add records a frame that has been written, which may also be silence.
-func (p *GaplessAudioAligner) Add(start, ticks int64) { p.End, p.Started = start+ticks, true }
+func (a *GaplessAudioAligner) Add(start, ticks int64) { a.End, a.Started = start+ticks, true }
