@@ -10,6 +10,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
 )
 
@@ -116,7 +117,7 @@ func representationAttrs(all []hls.Segment, track int) string {
 		attrs += fmt.Sprintf(` sar="%s"`, d.SAR())
 	}
 	return attrs + fmt.Sprintf(` width="%d" height="%d" frameRate="%s"`, t.Width, t.Height,
-		frameRate(float64(samples)/length))
+		frameRate(bmff.VideoFormatOf(t.Head).FrameRate(float64(samples)/length)))
 }
 
 // frameRate formats a frame rate as an integer, or else as a fraction.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
 )
 
@@ -136,8 +137,12 @@ func (m *Muxer) renderMultivariant(s *playlistSnapshot, name string) []byte {
 	independent := "#EXT-X-INDEPENDENT-SEGMENTS\n"
 	if head.Width > 0 {
 		independent = ""
+		video := bmff.VideoFormatOf(head.Bytes)
 		attrs += fmt.Sprintf(",RESOLUTION=%s,FRAME-RATE=%.3f",
-			codec.DisplayOf(head.Width, head.Height, head.Bytes).Resolution(), s.rates.frameRate)
+			codec.DisplayOf(head.Width, head.Height, head.Bytes).Resolution(), video.FrameRate(s.rates.frameRate))
+		if name := video.Range(); name != "" {
+			attrs += ",VIDEO-RANGE=" + name
+		}
 	}
 	return []byte("#EXTM3U\n#EXT-X-VERSION:6\n" + independent + "#EXT-X-STREAM-INF:" + attrs + "\n" + name +
 		m.query() + "\n")
