@@ -55,8 +55,8 @@ type openResult struct {
 	err   error
 }
 
-// openFileVariants opens the variants of one source file; a multivariant playlist has several. It opens a few at a time,
-// because each takes several requests and holds two segments in memory.
+// openFileVariants opens the variants of one source file; a multivariant playlist has several. It opens a few at a
+// time, because each takes several requests and holds two segments in memory.
 func (l *Library) openFileVariants(ctx context.Context, e *catalogEntry, file int) []openResult {
 	open := func(i int) openResult {
 		o, _, err := l.open(ctx, e, file+i*maxVariants, true)
@@ -83,7 +83,7 @@ func (l *Library) openFileVariants(ctx context.Context, e *catalogEntry, file in
 	return all
 }
 
-// isTemporary reports whether a variant that failed to open may open at the next attempt, although its file is the same.
+// isTemporary reports whether a variant that failed to open may open later without a change to its file.
 func isTemporary(err error) bool {
 	var cause *unplayableError
 	return !errors.Is(err, errNoAsset) && !errors.Is(err, errNoSegment) && !errors.As(err, &cause)

@@ -7,6 +7,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os"
+	"os/exec"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -101,6 +103,23 @@ func TestSamplesRoundTrip(t *testing.T) {
 	}
 }
 
+// A segment without tfdt boxes continues the previous one, unless it is read again.
+func TestSegmentsWithoutTfdt(t *testing.T) {
+	file := func(name string) []byte {
+		b, err := os.ReadFile("../../vod/testdata/media/" + name)
+		proxytest.Must(t, err)
+		return b
+	}
+	h, _ := parse(t, file("init.mp4"), nil)
+	for _, name := range []string{"fmp4_0.m4s", "fmp4_0.m4s", "fmp4_1.m4s", "fmp4_1.m4s", "fmp4_2.m4s"} {
+		_, want := parse(t, file("init.mp4"), file(name))
+		got, err := h.Samples(bytes.ReplaceAll(file(name), []byte("tfdt"), []byte("free")))
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %v, and the %d samples differ from the %d with tfdt", name, err, len(got), len(want))
+		}
+	}
+}
+
 // A keyframe without parameter sets gets those of the init segment.
 func TestKeyframeGetsParameterSets(t *testing.T) {
 	track := &Track{codec: rtp.H264, sets: [][]byte{{0x67, 1}, {0x68, 2}}}
@@ -153,6 +172,27 @@ func TestSampleCountIsBounded(t *testing.T) {
 	f(1000, false)
 }
 
+// Transfer characteristics and field coding are read from the SPS.
+func TestVideoFormat(t *testing.T) {
+	t.Parallel()
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	f := func(args, wantRange string, sampleRate, wantRate float64) {
+		t.Helper()
+		file, err := exec.Command("ffmpeg", strings.Fields("-v error -f lavfi -i color=s=64x64:r=25:d=0.08 "+args+
+			" -movflags empty_moov+delay_moov -f mp4 -")...).Output()
+		proxytest.Must(t, err)
+		got := VideoFormatOf(bytes.ReplaceAll(file, []byte("colr"), []byte("free")))
+		if got.Range() != wantRange || got.FrameRate(sampleRate) != wantRate {
+			t.Errorf("%s: range %q at %v fps, want %q at %v", args, got.Range(), got.FrameRate(sampleRate),
+				wantRange, wantRate)
+		}
+	}
+	f("-c:v libx264", "", 50, 50)
+	f("-c:v libx264 -flags +ildct -color_trc arib-std-b67", "HLG", 25, 25)
+	f("-c:v libx264 -flags +ildct", "", 50, 25) // as if each field were a sample
+	f("-c:v libx265 -x265-params interlace=tff -color_trc smpte2084", "PQ", 50, 25)
+}
+
 func FuzzSamples(f *testing.F) {
 	head, segment := sampleClip(f)
 	f.Add(head, segment[:min(len(segment), 20_000)], 30, byte(1))
@@ -161,6 +201,7 @@ func FuzzSamples(f *testing.F) {
 			segment = bytes.Clone(segment)
 			segment[uint(at)%uint(len(segment))] ^= with
 		}
+		VideoFormatOf(head)
 		h, err := ReadInit(head)
 		if err != nil {
 			return

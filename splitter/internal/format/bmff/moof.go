@@ -73,11 +73,14 @@ const (
 	sampleIsDependent = 0x1000000
 )
 
+// maxUniformRun bounds the samples of a trun box without entries, which its size does not bound.
+const maxUniformRun = 1 << 14
+
 var errTooManySamples = errors.New("the fragments declare too many samples")
 
 // Parse returns the samples of each of the parser's tracks in the moof box b, which is at offset in its file. It
-// subtracts their number from budget, and fails before allocating more: a trun box of 16 bytes can declare billions.
-func (p FragmentParser) Parse(b []byte, offset int64, budget *int) ([]TrackFragment, error) {
+// fails before allocating more than budget samples: a trun box of 16 bytes can declare thousands.
+func (p FragmentParser) Parse(b []byte, offset int64, budget int) ([]TrackFragment, error) {
 	all, next := make([]TrackFragment, len(p.ids)), offset
 	for traf := range boxes(Find(b, "moof")) {
 		if traf.Type != "traf" {
@@ -106,7 +109,7 @@ func (p FragmentParser) Parse(b []byte, offset int64, budget *int) ([]TrackFragm
 				track.DTS, track.HasDTS = r.versioned(), true
 			case x.Type == "trun":
 				var err error
-				if next, err = (trun{r, d, base, next}).appendTo(track, budget); err != nil {
+				if next, err = (trun{r, d, base, next}).appendTo(track, &budget); err != nil {
 					return nil, err
 				}
 			}
@@ -122,7 +125,8 @@ type trun struct {
 	base, next int64 // the base data offset, and the end of the previous run's data
 }
 
-// appendTo appends the run's samples to t, which is nil for an unused track. It returns the end of their data.
+// appendTo appends the run's samples to t, which is nil for an unused track. It reduces budget by their number,
+// and returns the end of their data.
 func (r trun) appendTo(t *TrackFragment, budget *int) (end int64, err error) {
 	n, d := int64(r.uint32()), r.defaults
 	if end = r.next; r.flags&trunOffset != 0 {
@@ -133,6 +137,8 @@ func (r trun) appendTo(t *TrackFragment, budget *int) (end int64, err error) {
 		n = min(n, int64(len(r.data)/size))
 	} else if t == nil {
 		return end + n*int64(d.size), nil
+	} else if n > maxUniformRun {
+		return 0, errTooManySamples
 	}
 	if t != nil {
 		if n > int64(*budget) {

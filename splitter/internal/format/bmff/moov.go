@@ -38,6 +38,16 @@ type Trak struct {
 // maxTraks bounds the video and audio tracks that are read from a moov box.
 const maxTraks = 256
 
+// FindMoov returns the moov box in b with its header, or nil if there is none.
+func FindMoov(b []byte) []byte {
+	for x := range boxes(b) {
+		if x.Type == "moov" {
+			return x.Data
+		}
+	}
+	return nil
+}
+
 // ReadMovie parses the moov box in b. It skips tracks that lack a timescale or a sample entry.
 func ReadMovie(b []byte) (*Movie, error) {
 	moov := Find(b, "moov")

@@ -31,7 +31,7 @@ func (h *Init) Samples(segment []byte) ([]Sample, error) {
 func (h *Init) readSamples(segment []byte) (all []Sample, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	budget, size, isFirst := maxSamples, 0, true
+	size, isFirst := 0, true
 	for x := range boxes(segment) {
 		if x.Type == "mdat" && isFirst {
 			return nil, errors.New("the MP4 is not fragmented")
@@ -45,7 +45,7 @@ func (h *Init) readSamples(segment []byte) (all []Sample, err error) {
 			h.startDTS, h.lastSegment = h.endDTS, sum
 		}
 		isFirst = false
-		tracks, err := h.parser.Parse(x.Data, int64(x.Offset), &budget)
+		tracks, err := h.parser.Parse(x.Data, int64(x.Offset), maxSamples-len(all))
 		if err != nil {
 			return all, err
 		}

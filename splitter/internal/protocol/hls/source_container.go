@@ -33,20 +33,30 @@ func newSegmentReader(s *segment, kind string, first int, near time.Duration) (s
 	if _, isTS := tsrtp.Find(s.data); isTS || isPackedAudio(s) {
 		return newTSReader(s, kind, first, near)
 	}
-	if s.init == nil {
+	init := s.initSection()
+	if init == nil {
 		return nil, live.BadSourcef(
 			"unsupported segment format, want MPEG-TS, fragmented MP4, AAC or MP3: the segment starts with %.8q",
 			s.data)
 	}
-	desc, err := bmff.ReadInit(s.init)
+	desc, err := bmff.ReadInit(init)
 	if err != nil {
 		return nil, live.BadSourcef("%w", err)
 	}
-	b := &fmp4Reader{init: s.init, movie: desc}
+	b := &fmp4Reader{init: init, movie: desc}
 	for i, t := range desc.Tracks {
 		b.out = append(b.out, t.NewPacketizer(first+i))
 	}
 	return b, nil
+}
+
+// initSection returns the segment's EXT-X-MAP section, or else the moov box that some packagers put in the segment
+// itself. It returns nil if there is neither.
+func (s *segment) initSection() []byte {
+	if s.init != nil {
+		return s.init
+	}
+	return bytes.Clone(bmff.FindMoov(s.data))
 }
 
 // An fmp4Reader reads fragmented MP4 segments.
@@ -59,15 +69,15 @@ type fmp4Reader struct {
 func (b *fmp4Reader) tracks() []*bmff.Track { return b.movie.Tracks }
 
 func (b *fmp4Reader) read(s *segment, emit func(*bmff.Sample) error) error {
-	if !bytes.Equal(s.init, b.init) {
-		desc, err := bmff.ReadInit(s.init)
+	if init := s.initSection(); init != nil && !bytes.Equal(init, b.init) {
+		desc, err := bmff.ReadInit(init)
 		if err == nil {
 			err = sameTracks(b.movie.Tracks, desc.Tracks)
 		}
 		if err != nil {
 			return err
 		}
-		b.movie, b.init = desc, s.init
+		b.movie, b.init = desc, init
 	}
 	samples, err := b.movie.Samples(s.data)
 	for i := range samples {

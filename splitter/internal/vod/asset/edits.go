@@ -74,7 +74,7 @@ const maxReorderDepth = 16
 type editedSample struct {
 	sampleTiming
 	offset, size, pts int64
-	order             int64 // orders the frames that have the same PTS
+	order             int64 // by edit and original PTS, for the frames that are hidden at one cut
 }
 
 // editedSamples returns the samples of all edits in decoding order. Their PTS are distinct.
@@ -89,15 +89,15 @@ func (t *sampleTable) editedSamples(trak *selectedTrak) (all []editedSample, err
 		if e.MediaTime >= t.ptsOrEnd(t.to) {
 			to = from
 		}
-		base := int64(i) << 40
 		n, isFirst, duration := from, len(all) == 0, cmp.Or(e.Duration, math.MaxInt64)
 		t.each(from, to, func(offset, size int64, timing sampleTiming) {
 			at := t.pts(n) - e.MediaTime
 			n++
-			if middle := at + int64(timing.duration/2); !trak.IsVideo && (middle < 0 && !isFirst || middle >= duration) {
+			middle := at + int64(timing.duration/2) // audio is cut at the nearest frame boundary
+			if !trak.IsVideo && (middle < 0 && !isFirst || middle >= duration) {
 				return
 			}
-			order := base + at
+			order := int64(i)<<40 + at
 			if trak.IsVideo && !isFirst {
 				at = max(at, 0)
 			}
@@ -171,14 +171,16 @@ func (t *sampleTable) withSamples(all []editedSample) *sampleTable {
 const maxStartGap = 125 * time.Millisecond
 
 // setStart sets LeadIn, and extends the first segment back to the start of audio that precedes the video. first has the
-// PTS of each track's first sample, in the file.
+// PTS of each track's first sample in the file, or noSamples.
 func (a *Asset) setStart(selected []selectedTrak, first []int64) {
 	start, s := time.Duration(math.MaxInt64), &a.Segments[0]
 	for i, at := range first {
-		start = min(start, rtp.Duration(max(at, selected[i].MediaTime)+a.tracks[i].dtsOffset, a.tracks[i].Rate))
+		if t := &a.tracks[i]; at != noSamples {
+			start = min(start, rtp.Duration(max(at, selected[i].MediaTime)+t.dtsOffset, t.Rate))
+		}
 	}
 	switch lead := s.Begins - start; {
-	case lead > maxStartGap:
+	case lead > maxStartGap && first[0] != noSamples:
 		s.Begins, s.Lasts = start, s.Lasts+lead
 	case first[0] < selected[0].MediaTime && !a.tracks[0].isAudio() && -lead < s.Lasts:
 		a.LeadIn = max(0, -lead).Round(time.Millisecond)

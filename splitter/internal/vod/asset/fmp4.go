@@ -53,6 +53,16 @@ func (a *Asset) openFragmented(s *boxScanner, moovEnd int64, m *bmff.Movie, sele
 	if err != nil {
 		return err
 	}
+	if head.isWholeFile && slices.Min(head.firstPTS) == noSamples {
+		return errNoMedia
+	}
+	if i := slices.Index(head.firstPTS, noSamples); i >= 0 && head.isWholeFile && len(selected) > 1 {
+		a.tracks = slices.Delete(a.tracks, i, i+1) // players would wait for it
+		a.tracks[0].warnings.add("the " + selected[i].CodecName() + " has no frames")
+		a.setInitSegment()
+		a.reviseVersion()
+		return a.openFragmented(s, moovEnd, m, slices.Delete(selected, i, i+1))
+	}
 	points, isFiltered, err := r.accessPoints(s, moovEnd, head)
 	if err != nil {
 		return err
@@ -67,8 +77,6 @@ func (a *Asset) openFragmented(s *boxScanner, moovEnd int64, m *bmff.Movie, sele
 	if isFiltered || a.Dependent {
 		a.reviseVersion()
 	}
-	a.Dependent = a.Dependent || head.hasOpenGOP
-	a.Keyed = !a.Dependent
 	a.setStart(selected, head.firstPTS)
 	if lead := &head.tracks[0]; !a.tracks[0].isAudio() && lead.ticks > 0 {
 		a.Rate = roundFrameRate(float64(lead.samples) / rtp.Duration(lead.ticks, a.tracks[0].Rate).Seconds())
@@ -124,8 +132,8 @@ func hasMoovSamples(selected []selectedTrak) bool {
 
 // A fragmentStats sums up some fragments.
 type fragmentStats struct {
-	tracks     [2]struct{ samples, ticks, bytes int64 }
-	hasOpenGOP bool // the frame after a keyframe is presented before it
+	tracks      [2]struct{ samples, ticks, bytes int64 }
+	isDependent bool // a fragment needs an earlier one, as in an open GOP
 }
 
 func (x *fragmentStats) add(f *fragment) {
@@ -136,25 +144,27 @@ func (x *fragmentStats) add(f *fragment) {
 		}
 	}
 	s := f.tracks[0].Samples
-	x.hasOpenGOP = x.hasOpenGOP ||
-		f.start.isKey && len(s) > 1 && int64(s[0].Duration)+int64(s[1].PTSOffset) < int64(s[0].PTSOffset)
+	isOpenGOP := f.start.isKey && len(s) > 1 && int64(s[0].Duration)+int64(s[1].PTSOffset) < int64(s[0].PTSOffset)
+	x.isDependent = x.isDependent || isOpenGOP
 }
 
 // A fragmentHead describes the first fragments of a file.
 type fragmentHead struct {
 	fragmentStats
-	first     fragmentStart // with the PTS of the first track's first sample
-	firstPTS  []int64       // by track; very late for a track without samples so far
-	firstDTS  time.Duration // the earliest of all tracks
-	lacksTfdt bool
+	first       fragmentStart // its PTS is not set
+	firstPTS    []int64       // by track, or noSamples
+	firstDTS    time.Duration // the earliest of all tracks
+	lacksTfdt   bool
+	isWholeFile bool // there are no more fragments
 }
+
+// noSamples is the first PTS of a track that has had no samples.
+const noSamples = math.MaxInt64
 
 // readHead reads the first fragments, until it has seen a second of the first track and the start of the other.
 func (r *fragmentReader) readHead(s *boxScanner, first fragmentStart) (*fragmentHead, error) {
 	h, lastRead := &fragmentHead{first: first, firstDTS: math.MaxInt64}, s.reads+2
-	for _, t := range r.tracks {
-		h.firstPTS = append(h.firstPTS, rtp.Ticks(maxTimestamp, t.Rate)/2)
-	}
+	h.firstPTS, h.isWholeFile = slices.Repeat([]int64{noSamples}, len(r.tracks)), true
 	isFirst := true
 	err := r.walk(s, first, s.size(), maxSamples, func(f *fragment) bool {
 		if isFirst {
@@ -168,9 +178,9 @@ func (r *fragmentReader) readHead(s *boxScanner, first fragmentStart) (*fragment
 		}
 		h.add(f)
 		hasAll := h.tracks[0].ticks >= int64(r.tracks[0].Rate) && h.tracks[len(r.tracks)-1].samples > 0
-		return !hasAll && s.reads < lastRead
+		h.isWholeFile = !hasAll && s.reads < lastRead
+		return h.isWholeFile
 	})
-	h.first.pts = rtp.Duration(h.firstPTS[0], r.tracks[0].Rate)
 	for i, t := range r.moovTables {
 		if t.to > 0 {
 			h.firstPTS[i], h.firstDTS = t.pts(0), 0
@@ -179,7 +189,7 @@ func (r *fragmentReader) readHead(s *boxScanner, first fragmentStart) (*fragment
 	return h, err
 }
 
-// readTail reads the fragments of the last segment. It sets Asset.Loop, and estimates the audio bitrate.
+// readTail reads the fragments of the last segment. It completes Loop, Dependent, Keyed and the audio bitrate.
 func (r *fragmentReader) readTail(s *boxScanner, a *Asset, head *fragmentHead) error {
 	a.Loop = a.Duration()
 	last, stats := len(r.points)-1, head.fragmentStats
@@ -191,9 +201,8 @@ func (r *fragmentReader) readTail(s *boxScanner, a *Asset, head *fragmentHead) e
 		stats.add(f)
 		return true
 	})
-	if stats.hasOpenGOP {
-		a.Keyed, a.Dependent = false, true
-	}
+	a.Dependent = a.Dependent || stats.isDependent
+	a.Keyed = !a.Dependent
 	if audio := stats.tracks[1]; audio.ticks > 0 {
 		a.tracks[1].bitrate = muxedBitrate(audio.bytes, audio.samples, rtp.Duration(audio.ticks, a.tracks[1].Rate))
 	}
@@ -202,7 +211,9 @@ func (r *fragmentReader) readTail(s *boxScanner, a *Asset, head *fragmentHead) e
 
 // walk visits the fragments between a position and an offset, until visit returns false. They may have up to budget
 // samples. Like ffmpeg, walk ignores whatever follows the last fragment, such as padding or an unfinished box.
-func (r *fragmentReader) walk(s *boxScanner, at fragmentStart, end int64, budget int, visit func(*fragment) bool) error {
+func (r *fragmentReader) walk(
+	s *boxScanner, at fragmentStart, end int64, budget int, visit func(*fragment) bool,
+) error {
 	hasFragment := false
 	for s.next = at.offset; s.next < end; {
 		p, err := s.nextBox()
@@ -218,7 +229,7 @@ func (r *fragmentReader) walk(s *boxScanner, at fragmentStart, end int64, budget
 			return err
 		}
 		f := fragment{start: fragmentStart{offset: p.offset, dts: at.dts}}
-		if f.tracks, err = r.parser.Parse(b, p.offset, &budget); err != nil {
+		if f.tracks, err = r.parser.Parse(b, p.offset, min(budget, maxSegmentSamples)); err != nil {
 			return malformed("%v", err)
 		}
 		for i := range f.tracks {
@@ -226,7 +237,7 @@ func (r *fragmentReader) walk(s *boxScanner, at fragmentStart, end int64, budget
 			if !t.HasDTS {
 				t.DTS = at.dts[i]
 			}
-			at.dts[i] = t.EndDTS()
+			at.dts[i], budget = t.EndDTS(), budget-len(t.Samples)
 		}
 		if lead := &f.tracks[0]; len(lead.Samples) > 0 {
 			f.start.pts = rtp.Duration(lead.DTS+int64(lead.Samples[0].PTSOffset), r.tracks[0].Rate)
@@ -261,13 +272,17 @@ func (r *fragmentReader) readSegment(ctx context.Context, f File, n int, tracks 
 	return nil
 }
 
-// demux implements demuxer. Fragments without a tfdt box start at near.
+// demux implements demuxer. A segment without tfdt boxes is presented at near, unless that is 0.
 func (r *fragmentReader) demux(p *fileRange, near time.Duration) ([]sampleRun, error) {
-	start := fragmentStart{offset: p.from}
-	for i, t := range r.tracks {
-		start.dts[i] = max(0, rtp.Ticks(near, t.Rate)-t.dtsOffset)
+	all, err := r.readRuns(p, fragmentStart{offset: p.from})
+	if err != nil || near == 0 || bmff.Find(p.data, "moof", "traf", "tfdt") != nil {
+		return all, err
 	}
-	return r.readRuns(p, start)
+	shift := near - firstPTS(r.tracks, all)
+	for i, t := range r.tracks {
+		all[i].dts += rtp.Ticks(shift, t.Rate)
+	}
+	return all, nil
 }
 
 // readRuns returns the samples of each track in a range of complete fragments.

@@ -15,6 +15,8 @@ import (
 // bytes of smaller ones.
 const maxScanReads = 200
 
+var errNoMedia = malformed("the file has no media, only a moov box")
+
 var errNoIndex = malformed("the file has more than %d MiB in more than %d fragments, and no index (sidx or mfra)",
 	maxScanReads*peekSize>>20, maxScanReads)
 
@@ -25,8 +27,8 @@ func exceedsScanLimit(reads int, bytes, size int64) bool {
 }
 
 // accessPoints returns the fragments at which a segment may start, followed by the end of the last fragment. They come
-// from a sidx or mfra box if that suffices, and otherwise from a scan. isFiltered reports whether the file's index lists
-// fragments that start without a keyframe.
+// from a sidx or mfra box if that suffices, and otherwise from a scan. isFiltered reports whether the file's index
+// lists fragments that start without a keyframe.
 func (r *fragmentReader) accessPoints(
 	s *boxScanner, moovEnd int64, head *fragmentHead,
 ) (points []fragmentStart, isFiltered bool, err error) {
@@ -43,21 +45,22 @@ func (r *fragmentReader) accessPoints(
 		if isTrue, err = r.checkKeyframes(s, points, head); err != nil {
 			return nil, false, err
 		}
-		isFiltered = !isTrue || slices.ContainsFunc(points[:len(points)-1], func(p fragmentStart) bool { return !p.isKey })
+		isFiltered = !isTrue ||
+			slices.ContainsFunc(points[:len(points)-1], func(p fragmentStart) bool { return !p.isKey })
 	}
 	if isTrue && (!head.lacksTfdt || s.size() > cheapScanSize) { // without tfdt, only a scan gives exact times
 		return points, isFiltered, nil
 	}
 	scanned, err := r.scan(s, head.first)
 	if err == errNoIndex && points != nil { //nolint:errorlint // it is not wrapped
-		head.hasOpenGOP = true // the segments are not known to be independent
+		head.isDependent = head.isDependent || !isTrue
 		return points, false, nil
 	}
 	return scanned, isFiltered, err
 }
 
-// checkKeyframes reports whether the first fragments that an index calls keyframes are keyframes. ffmpeg, for one, lists
-// every fragment as such. It takes up to two reads.
+// checkKeyframes reports whether the first fragments that an index calls keyframes are keyframes. ffmpeg, for one,
+// lists every fragment as such. It takes up to two reads.
 func (r *fragmentReader) checkKeyframes(s *boxScanner, points []fragmentStart, head *fragmentHead) (bool, error) {
 	const maxChecks = 16
 	isTrue, lastRead := true, s.reads+2
@@ -65,7 +68,7 @@ func (r *fragmentReader) checkKeyframes(s *boxScanner, points []fragmentStart, h
 		err := r.walk(s, points[i], points[i+1].offset, maxSegmentSamples, func(f *fragment) bool {
 			var stats fragmentStats
 			stats.add(f)
-			head.hasOpenGOP = head.hasOpenGOP || stats.hasOpenGOP
+			head.isDependent = head.isDependent || stats.isDependent
 			isTrue = stats.tracks[0].samples == 0 || f.start.isKey || !points[i].isKey
 			return stats.tracks[0].samples == 0 && s.reads < lastRead
 		})
@@ -81,7 +84,8 @@ func (r *fragmentReader) checkKeyframes(s *boxScanner, points []fragmentStart, h
 func (r *fragmentReader) scan(s *boxScanner, first fragmentStart) (points []fragmentStart, err error) {
 	end, firstRead := fragmentStart{offset: s.size()}, s.reads
 	walkErr := r.walk(s, first, s.size(), maxSamples, func(f *fragment) bool {
-		if exceedsScanLimit(s.reads-firstRead, f.start.offset-first.offset, s.size()) || len(points) > maxScannedPoints {
+		if exceedsScanLimit(s.reads-firstRead, f.start.offset-first.offset, s.size()) ||
+			len(points) > maxScannedPoints {
 			err = errNoIndex
 			return false
 		}
@@ -89,6 +93,7 @@ func (r *fragmentReader) scan(s *boxScanner, first fragmentStart) (points []frag
 			if end.offset = f.start.offset; points == nil {
 				err = truncated(need, s.size())
 			}
+			r.tracks[0].warnings.add("the file is truncated, and plays up to its last complete fragment")
 			return false
 		}
 		if len(f.tracks[0].Samples) > 0 {
@@ -102,7 +107,7 @@ func (r *fragmentReader) scan(s *boxScanner, first fragmentStart) (points []frag
 	case walkErr != nil:
 		return nil, walkErr
 	case points == nil:
-		return nil, malformed("the file has no media, only a moov box")
+		return nil, errNoMedia
 	case key > 0:
 		points = points[key:]
 	default:

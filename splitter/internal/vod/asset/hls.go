@@ -60,7 +60,7 @@ func (r *hlsReader) epochBase(ctx context.Context, f File, epoch int) (time.Dura
 	if err != nil {
 		return 0, err
 	}
-	return r.video.firstPTS(runs) - r.video.segments[n].start, nil
+	return firstPTS(r.video.tracks, runs) - r.video.segments[n].start, nil
 }
 
 // audioTolerance is how far the start of an audio segment may differ from its time in the playlist.
@@ -123,10 +123,10 @@ func (t *track) padWithSilence(s *sampleRun, from, to, more time.Duration) {
 }
 
 // firstPTS returns the source PTS of the first sample of the first track that has any.
-func (m *mediaPlaylist) firstPTS(runs []sampleRun) time.Duration {
+func firstPTS(tracks []track, runs []sampleRun) time.Duration {
 	for i, x := range runs {
 		if len(x.samples) > 0 {
-			return rtp.Duration(x.dts+int64(x.samples[0].ptsOffset), m.tracks[i].Rate)
+			return rtp.Duration(x.dts+int64(x.samples[0].ptsOffset), tracks[i].Rate)
 		}
 	}
 	return 0

@@ -185,6 +185,14 @@ func (o *hlsOpener) openMediaPlaylist(m **mediaPlaylist, uri string, h *playlist
 	if first, err = (*m).open(o.ctx, o.root); err != nil {
 		return nil, err
 	}
+	if _, isMP4 := (*m).demuxers[0].(*fragmentReader); isMP4 && dataSize(first) == 0 && (*m).inits == nil &&
+		len(h.Segments) > 1 { // the init segment is listed as a media segment
+		h.Inits, h.Segments = []playlist.Range{h.Segments[0].Range}, h.Segments[1:]
+		for i := range h.Segments {
+			h.Segments[i].Init = 0
+		}
+		return o.openMediaPlaylist(m, uri, h)
+	}
 	if len(first[0].samples) == 0 {
 		return nil, malformed("the first segment, %s, has no samples", DisplayName(h.Segments[0].URI))
 	}
@@ -223,7 +231,7 @@ func (o *hlsOpener) openAudio(uri string) ([]sampleRun, error) {
 // alignStart makes the earliest DTS of all tracks the asset's time 0.
 func (o *hlsOpener) alignStart(first, audio []sampleRun) {
 	x := &o.reader
-	pts := x.video.firstPTS(first)
+	pts := firstPTS(x.video.tracks, first)
 	x.startDTS = min(pts, x.video.firstDTS(first))
 	if audio != nil {
 		x.startDTS = min(x.startDTS, x.audio.firstDTS(audio))
@@ -245,7 +253,7 @@ func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 			return err
 		}
 	}
-	if off := m.firstPTS(last) - base - m.segments[n].start; n > 0 && len(m.epochs) == 1 {
+	if off := firstPTS(m.tracks, last) - base - m.segments[n].start; n > 0 && len(m.epochs) == 1 {
 		if off.Abs() > maxGapSeconds*time.Second+m.end/10 {
 			return malformed("the timestamps of %s are %v off the playlist's timeline", DisplayName(m.segments[n].URI),
 				off.Abs().Round(time.Second))

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -120,6 +121,47 @@ func TestHLSMatchesSource(t *testing.T) {
 	f("fmp4", "film.m3u8", "-hls_segment_type", "fmp4", "-hls_flags", "single_file")
 	f("apart", "all.m3u8", separateAudio...)
 	f("rounded", "all.m3u8", append(separateAudio, "-hls_segment_type", "fmp4", "-hls_flags", "round_durations")...)
+}
+
+// Segments need neither EXT-X-MAP nor tfdt boxes, and MPEG-TS segments may have their PSI in EXT-X-MAP.
+func TestHLSIrregularSegments(t *testing.T) {
+	t.Parallel()
+	dir := clipDir(t)
+	want := probePackets(t, filepath.Join(dir, "clip.mp4"))
+	const mapTag = "#EXT-X-MAP:URI=\"init.mp4\"\n"
+	f := func(name, segmentType string, within float64, tag string, edit func(init, segment []byte) []byte) {
+		t.Run(name, func(t *testing.T) {
+			list := makeHLS(t, dir, name, "film.m3u8", "-hls_segment_type", segmentType)
+			segments, _ := filepath.Glob(filepath.Join(dir, name, "film[0-9].*"))
+			init := filepath.Join(dir, name, "init.mp4")
+			if segmentType == "mpegts" {
+				proxytest.Must(t, os.WriteFile(init, readFile(t, segments[0])[:3*188], 0o600))
+			}
+			for _, at := range segments {
+				proxytest.Must(t, os.WriteFile(at, edit(readFile(t, init), readFile(t, at)), 0o600))
+			}
+			text := strings.Replace(string(readFile(t, list)), mapTag, "", 1)
+			text = strings.Replace(text, "#EXTINF", tag+"#EXTINF", 1)
+			proxytest.Must(t, os.WriteFile(list, []byte(text), 0o600))
+			from := newDirFile(list)
+			asset, err := Open(t.Context(), from)
+			proxytest.Must(t, err)
+			checkPackets(t, asset, from, want, within)
+		})
+	}
+	f("moov in each", "fmp4", 0.001, "", func(init, segment []byte) []byte { return append(init, segment...) })
+	f("init as a segment", "fmp4", 0.001, "#EXTINF:0,\ninit.mp4\n", func(_, segment []byte) []byte { return segment })
+	f("no tfdt", "fmp4", 0.07, mapTag, func(_, segment []byte) []byte {
+		return bytes.ReplaceAll(segment, []byte("tfdt"), []byte("free"))
+	})
+	f("PSI apart", "mpegts", 0.001, mapTag, func(_, segment []byte) (media []byte) {
+		for packet := range slices.Chunk(segment, 188) {
+			if packet[1]&0x1f == 1 { // PIDs 0x100 and 0x101
+				media = append(media, packet...)
+			}
+		}
+		return media
+	})
 }
 
 // A playlist may concatenate streams with unrelated timestamps, each with its own init segment.

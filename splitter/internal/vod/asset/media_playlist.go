@@ -1,6 +1,7 @@
 package asset
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,18 +11,20 @@ import (
 	"time"
 
 	"weir/proxy/playlist"
+	"weir/splitter/internal/format/bmff"
 	"weir/splitter/mpegts"
 )
 
 // A mediaPlaylist is the list of source segments in one HLS media playlist.
 type mediaPlaylist struct {
-	uri      string // relative to the source file; empty if it is that file
-	segments []segmentRef
-	end      time.Duration    // of the last segment
-	epochs   []int            // the first segment after each discontinuity, starting with 0
-	inits    []playlist.Range // the distinct EXT-X-MAP entries
-	demuxers []demuxer        // one per init segment, or one for MPEG-TS
-	tracks   []track
+	uri       string // relative to the source file; empty if it is that file
+	segments  []segmentRef
+	end       time.Duration    // of the last segment
+	epochs    []int            // the first segment after each discontinuity, starting with 0
+	inits     []playlist.Range // the distinct EXT-X-MAP entries
+	demuxers  []demuxer        // one per init segment, or one if there are none
+	tracks    []track
+	firstInit string // the URI of the file that tracks come from
 }
 
 // maxInitSegments bounds the EXT-X-MAP entries of a playlist, all of which are read when it is opened.
@@ -94,48 +97,71 @@ func (m *mediaPlaylist) addInit(h *playlist.HLS, init int) int {
 
 // open reads all init segments and the first media segment, and returns the samples of that segment.
 func (m *mediaPlaylist) open(ctx context.Context, root File) ([]sampleRun, error) {
-	p, err := m.fetch(ctx, root, m.segments[0].Range)
+	first, err := m.fetch(ctx, root, m.segments[0].Range)
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range m.inits {
-		if err := m.readInit(ctx, root, r); err != nil {
+		init, err := m.fetch(ctx, root, r)
+		if err != nil {
 			return nil, err
 		}
+		d, err := m.newDemuxer(r.URI, init, first)
+		if err != nil {
+			return nil, err
+		}
+		m.demuxers = append(m.demuxers, d)
 	}
 	if m.inits == nil {
-		read := mpegts.Read
-		if p.data[0] != 0x47 {
-			read = mpegts.ReadPackedAudio
-		}
-		demux, err := newTSDemuxer(read, p.data)
+		d, err := m.newDemuxer(m.segments[0].URI, nil, first)
 		if err != nil {
-			return nil, withFileName(m.segments[0].URI, err)
+			return nil, err
 		}
-		m.tracks, m.demuxers = demux.tracks, []demuxer{demux}
+		m.demuxers = []demuxer{d}
 	}
-	return m.demuxSegment(p, 0, 0)
+	return m.demuxSegment(first, 0, 0)
 }
 
-// readInit reads an init segment. Players get only the first one, so the others must describe compatible tracks.
-func (m *mediaPlaylist) readInit(ctx context.Context, root File, r playlist.Range) error {
-	h, err := m.fetch(ctx, root, r)
+// newDemuxer returns the demuxer for an init segment, or for a media segment if init is nil. uri names that file.
+// Players get only the tracks of the first demuxer, so those of the others must be compatible.
+func (m *mediaPlaylist) newDemuxer(uri string, init, segment *fileRange) (d demuxer, err error) {
+	var tracks []track
+	switch head := cmp.Or(init, segment); {
+	case head.data[0] == 0x47:
+		tracks, d, err = parseTSSegment(mpegts.Read, init, segment)
+	case init != nil || bmff.Find(head.data, "moov") != nil || bmff.Find(head.data, "moof") != nil:
+		tracks, d, err = parseInitSegment(head)
+	default:
+		tracks, d, err = parseTSSegment(mpegts.ReadPackedAudio, nil, segment)
+	}
+	switch {
+	case err != nil:
+		return nil, withFileName(uri, err)
+	case m.tracks == nil:
+		m.tracks, m.firstInit = tracks, uri
+	case !slices.EqualFunc(m.tracks, tracks, track.isCompatible):
+		return nil, malformed("%s and %s (EXT-X-MAP) differ in codec or resolution", DisplayName(m.firstInit),
+			DisplayName(uri))
+	}
+	return d, nil
+}
+
+// parseTSSegment returns the tracks in a segment of MPEG-TS or packed audio, and a demuxer for it and the following
+// ones. init holds their PAT and PMT, or is nil if they have their own.
+func parseTSSegment(
+	read func(int64, ...[]byte) ([]mpegts.ElementaryStream, error), init, segment *fileRange,
+) ([]track, demuxer, error) {
+	var psi [][]byte
+	if init != nil {
+		psi = [][]byte{slices.Clone(mpegts.PSIPackets(init.data))}
+	}
+	d, err := newTSDemuxer(func(near int64, pieces ...[]byte) ([]mpegts.ElementaryStream, error) {
+		return read(near, slices.Concat(psi, pieces)...)
+	}, segment.data)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	tracks, demux, err := parseInitSegment(h)
-	if err != nil {
-		return withFileName(r.URI, err)
-	}
-	if m.tracks == nil {
-		m.tracks = tracks
-	}
-	if !slices.EqualFunc(m.tracks, tracks, track.isCompatible) {
-		return malformed("%s and %s (EXT-X-MAP) differ in codec or resolution", DisplayName(m.inits[0].URI),
-			DisplayName(r.URI))
-	}
-	m.demuxers = append(m.demuxers, demux)
-	return nil
+	return d.tracks, d, nil
 }
 
 // isCompatible reports whether a decoder that was set up for t can also decode o.
@@ -153,9 +179,15 @@ func (m *mediaPlaylist) read(ctx context.Context, root File, n int, near time.Du
 	return m.demuxSegment(p, n, near)
 }
 
-func (m *mediaPlaylist) demuxSegment(p *fileRange, n int, near time.Duration) ([]sampleRun, error) {
-	all, err := m.demuxers[m.segments[n].init].demux(p, near)
-	return all, withFileName(m.segments[n].URI, err)
+func (m *mediaPlaylist) demuxSegment(p *fileRange, n int, near time.Duration) (all []sampleRun, err error) {
+	uri, d := m.segments[n].URI, m.demuxers[m.segments[n].init]
+	if _, isMP4 := d.(*fragmentReader); isMP4 && bmff.FindMoov(p.data) != nil { // it is its own init segment
+		if d, err = m.newDemuxer(uri, p, p); err != nil {
+			return nil, err
+		}
+	}
+	all, err = d.demux(p, near)
+	return all, withFileName(uri, err)
 }
 
 // fetch reads a file or a byte range that the playlist references.

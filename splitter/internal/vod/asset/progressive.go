@@ -188,15 +188,16 @@ func (t *sampleTable) ptsOrEnd(n int) int64 {
 		return t.pts(n)
 	}
 	var end int64
-	for k := max(t.from, t.to-maxReorderDepth); k < t.to; k++ { // with B-frames, the last sample need not have the highest PTS
+	// With B-frames, the last sample need not have the highest PTS.
+	for k := max(t.from, t.to-maxReorderDepth); k < t.to; k++ {
 		_, ticks := t.dts(k)
 		end = max(end, t.pts(k)+int64(ticks))
 	}
 	return end
 }
 
-// segmentStarts returns the first sample of each segment followed by the end index, and whether all
-// are keyframes that start a closed GOP.
+// segmentStarts returns the first sample of each segment followed by the end index, and whether all are
+// keyframes that start a closed GOP.
 func (t *sampleTable) segmentStarts(rate int, video bool) (starts []int, isKeyed bool) {
 	starts, isKeyed = []int{t.from}, true
 	minTicks, maxTicks := rtp.Ticks(minSegmentDuration, rate), rtp.Ticks(maxKeyframeWait, rate)

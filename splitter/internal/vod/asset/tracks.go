@@ -29,7 +29,9 @@ type selectedTrak struct {
 func (a *Asset) selectTracks(m *bmff.Movie) (selected []selectedTrak, err error) {
 	traks := slices.Clone(m.Traks)
 	if !m.IsFragmented && slices.ContainsFunc(traks, func(t *bmff.Trak) bool { return t.SampleCount() > 0 }) {
-		traks = slices.DeleteFunc(traks, func(t *bmff.Trak) bool { return t.SampleCount() == 0 && len(t.Table("stts", 2)) == 0 })
+		traks = slices.DeleteFunc(traks, func(t *bmff.Trak) bool {
+			return t.SampleCount() == 0 && len(t.Table("stts", 2)) == 0 // an empty track
+		})
 	}
 	slices.SortStableFunc(traks, func(x, y *bmff.Trak) int { return trakRank(x) - trakRank(y) })
 	for _, isVideo := range []bool{true, false} {
@@ -205,7 +207,7 @@ func rareAudioRank(t *bmff.Trak) int {
 
 // newTrack returns the track for a sample entry and a timescale, or nil for an unsupported codec.
 func newTrack(entry box.Box, rate int) *track {
-	t := &track{TrackInfo: mp4.TrackInfo{Rate: rate}, silence: silenceFor(entry, int64(rate))}
+	t := &track{TrackInfo: mp4.TrackInfo{Rate: rate}, silence: silenceFor(entry, int64(rate)), warnings: &warningSet{}}
 	if !t.describe(entry) {
 		return nil
 	}
@@ -266,8 +268,8 @@ func videoCodec(x *box.VisualSampleEntryBox) string {
 	return ""
 }
 
-// hevcProfile returns an SPS with the profile, tier and level of a decoder configuration record. It prefers the real SPS,
-// because some muxers leave the record's copy empty.
+// hevcProfile returns an SPS with the profile, tier and level of a decoder configuration record. It prefers the real
+// SPS, because some muxers leave the record's copy empty.
 func hevcProfile(c *box.HvcCBox) *hevc.SPS {
 	for _, set := range c.GetNalusForType(hevc.NALU_SPS) {
 		if sps, err := hevc.ParseSPSNALUnit(set); err == nil {

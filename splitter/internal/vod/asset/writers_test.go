@@ -124,7 +124,8 @@ func TestIrregularBoxes(t *testing.T) {
 		t.Helper()
 		f(name, typ, func(p []byte) []byte { return makeBox(typ, p, more) })
 	}
-	for typ := range strings.FieldsSeq("moov mvhd trak tkhd elst mdhd hdlr stbl stsd avc1 mp4a stts ctts stss stsc stco") {
+	const types = "moov mvhd trak tkhd elst mdhd hdlr stbl stsd avc1 mp4a stts ctts stss stsc stco"
+	for typ := range strings.FieldsSeq(types) {
 		extend("zeros after "+typ, typ, make([]byte, 4))
 		extend("garbage after "+typ, typ, []byte("\x00\x00\x00\x03garbage!"))
 	}
@@ -132,7 +133,8 @@ func TestIrregularBoxes(t *testing.T) {
 	extend("empty pasp", "avc1", makeBox("pasp"))
 	extend("short btrt", "mp4a", makeBox("btrt", uint32s(1)))
 	extend("box that overruns its parent", "trak", []byte("\x7f\x00\x00\x00udta"))
-	extend("track without tables", "moov", makeBox("trak", makeBox("mdia", makeBox("hdlr", uint32s(0, 0), []byte("vide")))))
+	extend("track without tables", "moov",
+		makeBox("trak", makeBox("mdia", makeBox("hdlr", uint32s(0, 0), []byte("vide")))))
 	extend("bad avcC extension", "avcC", []byte{0xfd, 0xf8, 0xf8, 9})
 	f("short hdlr", "hdlr", func(p []byte) []byte { return makeBox("hdlr", p[:12]) })
 	f("short tkhd", "tkhd", func(p []byte) []byte { return makeBox("tkhd", p[:20]) })
@@ -193,12 +195,14 @@ func TestNALFraming(t *testing.T) {
 			}
 		}
 		_, record, _ := bytes.Cut(got.asset.Head.Bytes, []byte("avcC"))
-		if record[4]&3 != 3 || len(got.asset.Tracks()[0].Sets) != 2 || !strings.HasPrefix(got.asset.Head.Codecs, "avc1.42") {
+		if record[4]&3 != 3 || len(got.asset.Tracks()[0].Sets) != 2 ||
+			!strings.HasPrefix(got.asset.Head.Codecs, "avc1.42") {
 			t.Errorf("%s: %s with the avcC box %x", name, got.asset.Head.Codecs, record)
 		}
 	}
 	for size := 1; size <= 4; size++ {
-		f(fmt.Sprint("length size ", size), func(p []byte) []byte { p[4] = 0xfb + byte(size); return makeBox("avcC", p) },
+		f(fmt.Sprint("length size ", size),
+			func(p []byte) []byte { p[4] = 0xfb + byte(size); return makeBox("avcC", p) },
 			func(n int) []byte { return uint32s(n)[4-size:] })
 	}
 	long, short := func(int) []byte { return uint32s(1) }, func(int) []byte { return []byte{0, 0, 1} }
@@ -293,7 +297,8 @@ func TestEditLists(t *testing.T) {
 			from, duration := float64(e[0])/1000, float64(e[1])/1000
 			for sum, at := range source {
 				if at -= from; at > -0.001 && at < duration-0.001 && math.Abs(played[sum]-start-at) > 0.005 {
-					t.Fatalf("%s: the frame from %.2f s plays at %.3f s, want %.3f s", name, from+at, played[sum], start+at)
+					t.Fatalf("%s: the frame from %.2f s plays at %.3f s, want %.3f s", name, from+at, played[sum],
+						start+at)
 				}
 			}
 			start += duration
@@ -328,7 +333,8 @@ func TestTracksStartApart(t *testing.T) {
 			return s.data == string(mp4.SilentMono)
 		})
 		if offset := sound[0].pts - got.tracks[0][0].pts; len(sound) < 862 || math.Abs(offset-wantOffset) > 0.05 {
-			t.Errorf("%s: %d audio frames start %.3f s after the video, want 862 and %v s", name, len(sound), offset, wantOffset)
+			t.Errorf("%s: %d audio frames start %.3f s after the video, want 862 and %v s", name, len(sound),
+				offset, wantOffset)
 		}
 		if gap := got.tracks[1][0].pts - got.asset.Segments[0].Begins.Seconds(); math.Abs(gap) > 0.05 {
 			t.Errorf("%s: the audio starts %.3f s into the first segment", name, gap)
@@ -362,8 +368,16 @@ func TestIrregularFragments(t *testing.T) {
 	expectSame(t, "garbage at the end", append(bytes.Clone(plain), "\x00\x00\x00\x02garbage"...), want)
 	expectSame(t, "no tfdt after samples in moov", withoutTfdt(fragmented("frag_keyframe")),
 		readSamples(t, "samples in moov", fragmented("frag_keyframe")))
-	if got := readSamples(t, "interrupted", plain[:len(plain)-100]); !slices.Equal(got.tracks[0], want.tracks[0][:450]) {
+	got := readSamples(t, "interrupted", plain[:len(plain)-100])
+	if !slices.Equal(got.tracks[0], want.tracks[0][:450]) {
 		t.Errorf("an interrupted recording has %d frames, want the 450 of its complete fragments", len(got.tracks[0]))
+	}
+	var video mp4.FragmentBuilder
+	video.StartTrack(1, 0)
+	video.Add([]byte(want.tracks[0][0].data), 512, 0, true)
+	got = readSamples(t, "no audio", append(bytes.Clone(want.asset.Head.Bytes), video.Fragment(1)...))
+	if len(got.asset.tracks) != 1 {
+		t.Errorf("a file without audio samples has the codecs %s", got.asset.Head.Codecs)
 	}
 	for name, file := range map[string][]byte{
 		"sidx":                  fragmented("empty_moov+dash+global_sidx", "-frag_duration", "700000"),

@@ -1,0 +1,29 @@
+package hls
+
+import (
+	"os"
+	"slices"
+	"testing"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/bmff"
+)
+
+// Without EXT-X-MAP, a segment's own moov box describes it and the segments that follow.
+func TestSegmentsWithTheirOwnMoov(t *testing.T) {
+	file := func(name string) []byte {
+		b, err := os.ReadFile("../../vod/testdata/media/" + name)
+		proxytest.Must(t, err)
+		return b
+	}
+	first := &segment{data: slices.Concat(file("init.mp4"), file("fmp4_0.m4s"))}
+	r, err := newSegmentReader(first, "video", 0, 0)
+	proxytest.Must(t, err)
+	frames := 0
+	for _, s := range []*segment{first, {data: file("fmp4_1.m4s")}} {
+		proxytest.Must(t, r.read(s, func(x *bmff.Sample) error { frames += 1 - x.Track; return nil }))
+	}
+	if frames != 24 {
+		t.Errorf("%d video frames, want 24", frames)
+	}
+}
