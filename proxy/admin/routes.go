@@ -5,10 +5,13 @@ import (
 	"mime"
 	"net/http"
 	"net/http/pprof"
+	"slices"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 
+	"weir/internal/problem"
 	"weir/proxy"
 )
 
@@ -43,7 +46,20 @@ func (a *Admin) routes() http.Handler {
 			guarded("/"+p.Name+"/", http.StripPrefix("/"+p.Name, adminer.Admin()).ServeHTTP)
 		}
 	}
-	return a.reportPanics(withHeaders(mux))
+	return a.reportPanics(withHeaders(withJSONErrors(mux)))
+}
+
+// withJSONErrors sends errors as problem details below /api/, and elsewhere to clients that ask for JSON. The status of
+// a health check is its result, and not an error.
+func withJSONErrors(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		wantsJSON := strings.HasPrefix(r.URL.Path, "/api/") || strings.Contains(r.Header.Get("Accept"), "json")
+		if wantsJSON && !slices.Contains([]string{"/livez", "/healthz", "/readyz"}, r.URL.Path) {
+			problem.Serve(next, w, r)
+		} else {
+			next.ServeHTTP(w, r)
+		}
+	})
 }
 
 // reportPanics logs and counts a handler's panic, which net/http would only write to the debug log.
@@ -88,6 +104,7 @@ func (a *Admin) serveLogLevel(w http.ResponseWriter, r *http.Request) {
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err == nil {
 		r.Header.Set("Content-Type", kind) // zap rejects the charset parameter that browsers send
 	}
+	w.Header().Set("Content-Type", "application/json") // zap writes JSON, but does not say so
 	a.conf.Level.ServeHTTP(w, r)
 	if now := a.conf.Level.Level(); now != before {
 		a.log.Info("log level changed", zap.Stringer("from", before), zap.Stringer("to", now))

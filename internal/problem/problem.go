@@ -1,0 +1,68 @@
+// Package problem writes HTTP errors as problem details (RFC 9457).
+package problem
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+// Details is an error with an HTTP status, and the body of its response.
+type Details struct {
+	Type   string   `json:"type"` // always about:blank, since the status says what kind of problem it is
+	Title  string   `json:"title"`
+	Status int      `json:"status"`
+	Detail string   `json:"detail"`
+	Errors []string `json:"errors,omitempty"` // if there are several causes
+}
+
+// New returns a problem with a formatted detail.
+func New(status int, format string, args ...any) *Details {
+	return &Details{
+		Type: "about:blank", Title: http.StatusText(status), Status: status, Detail: fmt.Sprintf(format, args...),
+	}
+}
+
+func (d *Details) Error() string { return d.Detail }
+
+// Write sends the response.
+func (d *Details) Write(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", "application/problem+json")
+	w.WriteHeader(d.Status)
+	json.NewEncoder(w).Encode(d) //nolint:errcheck // the client has disconnected
+}
+
+// Serve calls next, and converts a plain-text error response, as from [http.Error], to problem details.
+func Serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
+	c := converter{ResponseWriter: w}
+	next.ServeHTTP(&c, r)
+	if c.status != 0 {
+		New(c.status, "%s", strings.TrimSpace(c.text.String())).Write(w)
+	}
+}
+
+// A converter holds back a plain-text error response, and passes on all others.
+type converter struct {
+	http.ResponseWriter
+	status int // 0 unless the response is held back
+	text   strings.Builder
+}
+
+func (c *converter) WriteHeader(status int) {
+	if status >= http.StatusBadRequest && strings.HasPrefix(c.Header().Get("Content-Type"), "text/plain") {
+		c.status = status
+		return
+	}
+	c.ResponseWriter.WriteHeader(status)
+}
+
+func (c *converter) Write(b []byte) (int, error) {
+	if c.status != 0 {
+		return c.text.Write(b)
+	}
+	return c.ResponseWriter.Write(b)
+}
+
+// Unwrap serves [http.ResponseController].
+func (c *converter) Unwrap() http.ResponseWriter { return c.ResponseWriter }
