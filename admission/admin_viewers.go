@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strconv"
 	"time"
 
 	"go.uber.org/zap"
@@ -27,7 +28,7 @@ var (
 
 // routeViewers registers the admin routes that list and disconnect viewers. Durations are written as 90s or 24h.
 //
-//	GET /viewers         ?limit=N&address=PREFIX&user=NAME&path=PATH: {"viewers": […], "total": N, "more": …}
+//	GET /viewers         ?limit=N&address=PREFIX&user=NAME&path=PATH&before=ID: {"viewers": […], "total": N, "more": …}
 //	DELETE /viewers/ID   disconnects a viewer and blocks it from that stream for ?for=1m: {"expelled": {…}}
 //	PUT /bans/ADDR       bans an address or prefix for ?for=24h and disconnects its viewers: {"banned": ADDR}
 //	GET /streams         ?limit=N: {"streams": […], "total": N, "more": …}
@@ -57,16 +58,21 @@ func (g *Gate) listViewers(w http.ResponseWriter, r *http.Request) {
 	if p := q.Get("path"); p != "" && err == nil {
 		want.path, err = proxy.CleanPath(p)
 	}
+	if id := q.Get("before"); id != "" && err == nil {
+		if want.before, err = strconv.ParseUint(id, 36, 64); err != nil {
+			err = fmt.Errorf("%.60q is not the ID of a viewer", id)
+		}
+	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	list, total := g.slots.list(want, limit)
+	list, total, more := g.slots.list(want, limit)
 	writeJSON(w, struct {
 		Viewers []viewerStatus `json:"viewers"`
 		Total   int            `json:"total"`
 		More    bool           `json:"more"`
-	}{list, total, total > len(list)})
+	}{list, total, more})
 }
 
 func (g *Gate) kickViewer(w http.ResponseWriter, r *http.Request) {

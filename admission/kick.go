@@ -48,6 +48,7 @@ type viewerFilter struct {
 	prefix netip.Prefix // the zero Prefix matches any address
 	user   string
 	path   string // matches this path and everything below it
+	before uint64 // if not 0, the list starts below this ID; the total ignores it
 }
 
 func (f *viewerFilter) matches(p *viewerSlot) bool {
@@ -56,12 +57,14 @@ func (f *viewerFilter) matches(p *viewerSlot) bool {
 		(f.path == "" || credentials.PathPrefixes{f.path}.Allows(p.stream))
 }
 
-// list returns up to limit viewers that match w, newest first, and the total number of matches.
-func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int) {
+// list returns up to limit viewers that match w, newest first, the number of matches, and whether more follow.
+func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int, more bool) {
 	st.mu.Lock()
 	all := slices.Clone(st.slots)
 	st.mu.Unlock()
 	all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return !w.matches(p) }) // reads only immutable fields
+	total = len(all)
+	all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return w.before != 0 && p.id >= w.before })
 	slices.SortFunc(all, func(a, b *viewerSlot) int { return cmp.Compare(b.id, a.id) })
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -69,7 +72,7 @@ func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus,
 	for _, p := range all[:min(limit, len(all))] {
 		list = append(list, p.status())
 	}
-	return list, len(all)
+	return list, total, len(all) > limit
 }
 
 // kick frees the slot with the given ID and blocks its viewer from that stream until the given time, because players

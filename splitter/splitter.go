@@ -79,10 +79,7 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	}
 	s := &Splitter{opt: o, env: env, pool: flow.NewPool(runtime.GOMAXPROCS(0), int64(o.Past))}
 	s.pool.SetLogger(env.Log)
-	s.puller = pull.New(pull.Config{
-		Open: protocol.Open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, ReconnectTimeout: o.Wait,
-		FailbackDelay: o.Failback, Strict: o.Strict,
-	})
+	s.puller = newPuller(o)
 	feeds := live.Config{
 		Pull: s.puller.Pull, Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
 		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.needsElection(),
@@ -97,6 +94,13 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	})
 	s.servers = protocol.NewServers(env)
 	return s, nil
+}
+
+func newPuller(o Options) *pull.Puller {
+	return pull.New(pull.Config{
+		Open: protocol.Open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, ReconnectTimeout: o.Wait,
+		FailbackDelay: o.Failback, Strict: o.Strict,
+	})
 }
 
 // setUpUDP fills in the pushes, the multicast groups and the unicast sockets.

@@ -37,7 +37,8 @@ type layer struct{ packages, mayImport string }
 var floorPlan = []layer{
 	{"proxy/wire", ""},
 	{system + formats, system + formats},
-	{contract, system + formats + "internal/*"},
+	{"proxy", system + formats},
+	{"internal/*", system + formats + contract},
 	{"proxy/viewer", system + formats + contract + "proxy/rtspclient"},
 	{endpoints, system + formats + contract},
 	{services, base},
@@ -52,7 +53,7 @@ var floorPlan = []layer{
 	{"splitter/internal/protocol/*", base + media + core + shared}, // protocols do not import each other
 	{"splitter/internal/protocol", base + media + core + shared + "splitter/internal/protocol/*"},
 	{"splitter/internal/pull", base + media + core},
-	{"splitter", base + media + core + shared + "splitter/internal/protocol splitter/internal/pull"},
+	{"splitter", base + media + core + shared + "splitter/internal/protocol/... splitter/internal/pull"},
 	{"splitter/sources splitter/title splitter/film/... splitter/reel splitter/tape splitter/fmp4 splitter/station",
 		base + "splitter/*"}, // deprecated forwarders
 	{"cache/...", base + "cache/*"},

@@ -63,6 +63,16 @@ func (b *Balancer) Status() any {
 	return s
 }
 
+// Servers returns the status of the origins that are not sources.
+func (b *Balancer) Servers() (all []OriginStatus) {
+	for _, o := range b.all() {
+		if o.source == "" {
+			all = append(all, b.status(o))
+		}
+	}
+	return all
+}
+
 func (b *Balancer) status(o *origin) OriginStatus {
 	probe := o.originConfig.probe.Kind
 	if b.opts.Check == 0 {

@@ -80,6 +80,7 @@ type Admin struct {
 	conf            Config
 	log             *zap.Logger
 	ln              net.Listener
+	handler         http.Handler
 	auth            *authorizer
 	page            *statusPage
 	history         trafficHistory
@@ -105,12 +106,17 @@ func New(o Options, c Config) (*Admin, error) {
 }
 
 func newAdmin(o Options, c Config, ln net.Listener) *Admin {
-	return &Admin{
+	a := &Admin{
 		conf: c, log: c.Log.Named("admin"), ln: ln,
 		auth: newAuthorizer(o, ln.Addr()), page: newStatusPage(), probes: newProbes(c.Parts), started: time.Now(),
 		shutdownTimeout: shutdownTimeout,
 	}
+	a.handler = a.routes()
+	return a
 }
+
+// ServeHTTP serves a request as if it had arrived at the listener.
+func (a *Admin) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.handler.ServeHTTP(w, r) }
 
 var partName = regexp.MustCompile(`^[a-z0-9-]+$`)
 
@@ -179,7 +185,7 @@ func serve(srv *http.Server, ln net.Listener, served chan<- error) {
 // net/http reports StateNew before it starts such a goroutine, and the final state as the goroutine ends.
 func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server {
 	return &http.Server{
-		Handler:           a.routes(),
+		Handler:           a,
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    16 << 10,

@@ -29,6 +29,31 @@ func (a *Admin) status() status {
 	return s
 }
 
+// A Summary is the health of a node, without the status of its parts.
+type Summary struct {
+	Version  string   `json:"version"`
+	Uptime   int64    `json:"uptime_s"`
+	Ready    bool     `json:"ready"`
+	Draining bool     `json:"draining"` // for a shutdown, or at an operator's request
+	LogLevel string   `json:"log_level"`
+	Problems []string `json:"problems,omitempty"` // one for each part that is degraded or not ready
+}
+
+// Summary returns the node's health.
+func (a *Admin) Summary() Summary {
+	checks, ready := a.checks()
+	s := Summary{
+		Version: a.conf.Version, Uptime: int64(time.Since(a.started).Seconds()), Ready: ready,
+		Draining: a.draining.Load() || a.isDrainRequested(), LogLevel: a.conf.Level.String(),
+	}
+	for _, c := range checks {
+		if c.State != stateOK {
+			s.Problems = append(s.Problems, c.Name+": "+c.Reason)
+		}
+	}
+	return s
+}
+
 // partStatus marshals one part's status, so that a value that cannot be marshaled, such as NaN, does not hide the other
 // parts.
 func (a *Admin) partStatus(p NamedPart) json.RawMessage {

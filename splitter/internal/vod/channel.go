@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -52,6 +53,9 @@ func (l *Library) Channel(at string) (of string, upstream proxy.Upstream) {
 		return l.nvodSchedule(ctx, assetPath, number)
 	}}
 }
+
+// LinearChannels returns the paths of the linear channels, sorted.
+func (l *Library) LinearChannels() []string { return slices.Sorted(maps.Keys(l.channelFiles)) }
 
 // nvodSchedule returns the schedule of one near-VOD channel of an asset.
 func (l *Library) nvodSchedule(ctx context.Context, assetPath string, number int) (*playoutSource, error) {

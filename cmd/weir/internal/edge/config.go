@@ -12,6 +12,7 @@ import (
 	"weir/cache"
 	"weir/cache/store"
 	"weir/cmd/weir/internal/cli"
+	"weir/internal/event"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/access"
@@ -44,6 +45,7 @@ type Config struct {
 	cluster      *cluster.Options
 	vod          *splitter.VODOptions
 	access       *access.Options
+	webhooks     *event.WebhookOptions
 	modeBuilders map[string]proxy.ModeBuilder
 
 	mode          string
@@ -63,7 +65,7 @@ func NewConfig(name string) *Config {
 	c := &Config{
 		Config: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
 		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
-		access: access.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
+		access: access.Flags(fs), webhooks: event.WebhookFlags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
 	}
 	for _, m := range slices.Sorted(maps.Keys(modes())) {
 		c.modeBuilders[m] = modes()[m](fs)
@@ -91,7 +93,7 @@ func (c *Config) validate() error {
 	c.storedSources, err = readSources(c.sourceFile)
 	errs := []error{
 		err, c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(),
-		c.access.Validate(),
+		c.access.Validate(), c.webhooks.Validate(),
 	}
 	if len(c.modeChain()) == 0 {
 		errs = append(errs, errors.New("-mode is empty: name at least one mode"))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -14,7 +15,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/admission"
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/service"
+	"weir/internal/event"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/access"
@@ -73,6 +76,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		return nil, err
 	}
 	env.Upstream = library
+	n.addEvents(c, balancer.Streams().Events)
 	handler, err := n.addModes(c, env)
 	if err != nil {
 		return nil, err
@@ -84,7 +88,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	if err := n.addFront(c, wrap(handler), env.Gate, balancer); err != nil {
 		return nil, err
 	}
-	if err := n.addAdmin(c, balancer, level); err != nil {
+	if err := n.addAdmin(c, balancer, library, level); err != nil {
 		return nil, err
 	}
 	c.inherited.CloseUnused()
@@ -156,16 +160,43 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 	return n.advertiseListeners()
 }
 
+// addEvents names the node in its events, and adds the webhooks.
+func (n *Node) addEvents(c *Config, events *event.Log) {
+	if events.Node, _ = os.Hostname(); n.Peers != nil {
+		events.Node = n.Peers.Name()
+	}
+	webhooks := event.NewWebhooks(*c.webhooks, events, n.Metrics, n.log)
+	if len(c.webhooks.URLs) > 0 {
+		n.Parts = append(n.Parts, admin.NamedPart{Name: "webhooks", Part: webhooks})
+	}
+}
+
 // addAdmin binds the admin API. It comes last, because it serves the status of all other parts.
-func (n *Node) addAdmin(c *Config, balancer *passthrough.Balancer, level zap.AtomicLevel) (err error) {
+func (n *Node) addAdmin(
+	c *Config, balancer *passthrough.Balancer, library *splitter.VODLibrary, level zap.AtomicLevel,
+) (err error) {
+	var v1 *api.Server // needs n.Admin, since it calls the released routes
+	routes := n.initReloader(c, n.admission, balancer, level)
+	routes[api.Prefix+"/"] = func(w http.ResponseWriter, r *http.Request) { v1.ServeHTTP(w, r) }
 	n.Admin, err = admin.New(*c.admin, admin.Config{
 		Parts: n.Parts, Level: level, Metrics: n.Metrics, Version: c.Version, Estate: c.inherited, Log: n.log,
-		Routes: n.initReloader(c, n.admission, balancer, level),
+		Routes: routes,
 	})
-	if err == nil {
-		n.Metrics.MustRegister(n.Admin)
+	if err != nil {
+		return err
 	}
-	return err
+	n.Metrics.MustRegister(n.Admin)
+	cfg := api.Config{
+		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
+		Settings: n.reloader.settings,
+	}
+	for _, l := range n.listeners() {
+		if addr, _ := l.addr.(*net.TCPAddr); addr != nil {
+			cfg.Listeners = append(cfg.Listeners, api.Listener{Scheme: l.proto, Addr: addr})
+		}
+	}
+	v1 = api.New(cfg)
+	return nil
 }
 
 // warnOfLocalVOD warns of each -vod whose URL is only a path, on an edge that has no origin to fetch it from.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy"
 )
@@ -66,25 +67,38 @@ func (r *configReloader) effectiveConfig() string {
 		if v.needsRestart {
 			v.source += "; a new value takes effect after weir upgrade"
 		}
+		value := yamlValue(v.flag, redactedValue(v.flag))
 		if v.source == "" {
-			fmt.Fprintf(&defaults, "%s: %s\n", name, redactedValue(v.flag))
+			fmt.Fprintf(&defaults, "%s: %s\n", name, value)
 			continue
 		}
-		fmt.Fprintf(&set, "%s: %s   # %s\n", name, redactedValue(v.flag), strings.TrimPrefix(v.source, "; "))
+		fmt.Fprintf(&set, "%s: %s   # %s\n", name, value, strings.TrimPrefix(v.source, "; "))
 	}
 	return set.String() + "\n# Defaults:\n" + defaults.String()
 }
 
-// redactedValue returns a flag's value in YAML, without secrets.
+// settings returns the effective flags by name.
+func (r *configReloader) settings() (all []api.Setting) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(r.effective)) {
+		v := r.effective[name]
+		all = append(all,
+			api.Setting{Name: name, Value: redactedValue(v.flag), Source: v.source, NeedsRestart: v.needsRestart})
+	}
+	return all
+}
+
+// redactedValue returns a flag's value without secrets.
 func redactedValue(f *flag.Flag) string {
 	value := f.Value.String()
 	if placeholder, _ := flag.UnquoteUsage(f); placeholder == "secret" && value != "" {
-		return `"***"`
+		return "***"
 	}
 	if u, err := url.Parse(value); err == nil && u.Host != "" && !cli.IsRepeatable(f) {
 		value = proxy.Redact(u)
 	} else if err != nil && strings.Contains(value, "://") && !cli.IsRepeatable(f) {
-		return `"***"`
+		return "***"
 	}
-	return yamlValue(f, value)
+	return value
 }

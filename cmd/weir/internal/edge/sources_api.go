@@ -7,8 +7,10 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/internal/problem"
 	"weir/internal/source"
 	"weir/passthrough"
 	"weir/proxy"
@@ -107,19 +109,52 @@ var (
 // errInvalidSource is wrapped by errors in a source URL.
 var errInvalidSource = errors.New("invalid source")
 
-// writeSourceError responds with err unless it is nil, and reports whether it did.
-func writeSourceError(w http.ResponseWriter, err error) bool {
+// sourceProblem gives the error of a change its HTTP status.
+func sourceProblem(err error) *problem.Details {
 	code := http.StatusInternalServerError
 	switch {
-	case err == nil:
-		return false
 	case errors.Is(err, errSourceInConfig), errors.Is(err, errNoSourceFile), errors.Is(err, errSourceFileFull):
 		code = http.StatusConflict
 	case errors.Is(err, errInvalidSource):
 		code = http.StatusBadRequest
 	}
-	http.Error(w, err.Error(), code)
-	return true
+	return problem.New(code, "%v", err)
+}
+
+// writeSourceError responds with err unless it is nil, and reports whether it did.
+func writeSourceError(w http.ResponseWriter, err error) bool {
+	if err != nil {
+		http.Error(w, err.Error(), sourceProblem(err).Status)
+	}
+	return err != nil
+}
+
+// SetSource implements api.SourceStore.
+func (r *configReloader) SetSource(path, target string) error {
+	if err := r.setSource(path, target); err != nil {
+		return sourceProblem(err)
+	}
+	return nil
+}
+
+// IsEditable implements api.SourceStore.
+func (r *configReloader) IsEditable(path string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	stored := r.storedSources.byPath[path]
+	return stored != "" && stored == r.origins.SourceTarget(path) // otherwise the configuration overrides it
+}
+
+// TrialUpstream implements api.SourceStore. The balancer is never run, so it makes no health checks.
+func (r *configReloader) TrialUpstream(path, target string) (proxy.Upstream, error) {
+	r.mu.Lock()
+	o := r.configured
+	r.mu.Unlock()
+	o.Origins, o.Groups, o.Sources = nil, "", []string{source.Entry(path, target)}
+	if err := o.Validate(); err != nil {
+		return nil, sourceProblem(fmt.Errorf("%w: %w", errInvalidSource, err))
+	}
+	return passthrough.NewBalancer(o, prometheus.NewRegistry(), zap.NewNop()), nil
 }
 
 // setSource makes the URL target the source of the stream at path, or removes the source if target is empty. It saves

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/stream"
 	"weir/proxy"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/live"
@@ -117,6 +118,20 @@ func videoOf(f *live.Feed) live.TrackSelection {
 	tracks.Carried = slices.DeleteFunc(tracks.Carried, isAudio)
 	tracks.Omitted = slices.DeleteFunc(tracks.Omitted, isAudio)
 	return tracks
+}
+
+// Latest returns the latest keyframe of a feed without decoding it, and waits for one if necessary.
+func Latest(ctx context.Context, f *live.Feed) (*stream.Frame, error) {
+	contentType, get := "image/jpeg", latestJPEG
+	if !hasJPEG(f) {
+		contentType = "video/mp4"
+		get = func(ctx context.Context, f *live.Feed) ([]byte, error) { return awaitKeyframe(ctx, f, nil) }
+	}
+	data, err := get(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	return &stream.Frame{ContentType: contentType, Data: data}, nil
 }
 
 func hasJPEG(f *live.Feed) bool { return len(remux.JPEG.Of(f).Select().Carried) > 0 }

@@ -1,0 +1,281 @@
+// Package api serves version 1 of the admin API, which openapi.yaml specifies.
+//
+// It holds no state, and leaves authorization to package admin. Where a released route does the work, such as a ban or
+// a purge, the API calls that route in process and converts the response. Handlers report errors as *problem.Details.
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"context"
+	_ "embed" // for the OpenAPI document
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"go.yaml.in/yaml/v3"
+
+	"weir/internal/problem"
+	"weir/internal/stream"
+	"weir/passthrough"
+	"weir/proxy"
+	"weir/proxy/admin"
+)
+
+// Prefix starts the path of every route.
+const Prefix = "/api/v1"
+
+// Config holds the API's dependencies.
+type Config struct {
+	Admin     *admin.Admin
+	Parts     []admin.NamedPart
+	Balancer  *passthrough.Balancer
+	Sources   SourceStore
+	Channels  []string // paths of the linear channels
+	Listeners []Listener
+	Settings  func() []Setting
+}
+
+// A Splitter is the part that pulls live streams.
+type Splitter interface {
+	Running() []stream.Running
+	Snapshot(ctx context.Context, k stream.Key) (*stream.Frame, error)
+	TestSource(ctx context.Context, from proxy.Upstream, path string) stream.TestResult
+}
+
+// A Server is the API's handler.
+type Server struct {
+	http.Handler
+
+	cfg      Config
+	splitter Splitter // nil if it is not in -mode
+	states   *stream.Tracker
+	process  *prometheus.Registry // has only the process metrics, which are cheap to gather
+	tests    chan struct{}        // a semaphore for source tests
+	editing  sync.Mutex           // serializes changes of sources, which read before they write
+}
+
+// New returns the API of a node.
+func New(cfg Config) *Server {
+	s := &Server{
+		cfg: cfg, states: cfg.Balancer.Streams(), process: prometheus.NewRegistry(),
+		tests: make(chan struct{}, maxSourceTests),
+	}
+	s.process.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	s.splitter, _ = s.part("splitter").(Splitter)
+	mux := http.NewServeMux()
+	for pattern, h := range s.routes() {
+		method, path, _ := strings.Cut(pattern, " ")
+		mux.Handle(method+" "+Prefix+path, h)
+	}
+	s.Handler = mux
+	return s
+}
+
+func (s *Server) routes() map[string]handler {
+	return map[string]handler{
+		"GET /openapi.json":         returning(func(*http.Request) (json.RawMessage, error) { return document() }),
+		"GET /node":                 returning(s.node),
+		"PATCH /node":               returning(s.patchNode),
+		"GET /streams":              returning(s.listStreams),
+		"GET /streams/{path...}":    returning(s.stream),
+		"GET /snapshots/{path...}":  s.serveSnapshot,
+		"GET /sources":              returning(s.listSources),
+		"GET /sources/{path...}":    returning(s.source),
+		"PUT /sources/{path...}":    s.saveSource,
+		"PATCH /sources/{path...}":  s.saveSource,
+		"DELETE /sources/{path...}": noContent(s.deleteSource),
+		"POST /source-tests":        returning(s.testSource),
+		"GET /viewers":              returning(s.listViewers),
+		"DELETE /viewers/{id}":      noContent(s.disconnectViewer),
+		"GET /bans":                 returning(s.listBans),
+		"PUT /bans/{address...}":    noContent(s.changeBan),
+		"DELETE /bans/{address...}": noContent(s.changeBan),
+		"GET /origins":              returning(s.listOrigins),
+		"PATCH /origins/{name...}":  noContent(s.patchOrigin),
+		"GET /cache":                returning(s.cache),
+		"GET /cache/objects":        returning(s.listObjects),
+		"POST /cache/purge":         returning(s.purge),
+		"GET /config":               returning(s.config),
+		"POST /config/reload":       returning(s.reload),
+		"GET /cluster":              returning(s.cluster),
+		"GET /events":               s.serveEvents,
+		"GET /events/recent":        returning(s.recentEvents),
+	}
+}
+
+//go:embed openapi.yaml
+var documentYAML []byte
+
+// document returns the OpenAPI document as JSON.
+var document = sync.OnceValues(func() (json.RawMessage, error) {
+	var tree any
+	if err := yaml.Unmarshal(documentYAML, &tree); err != nil {
+		return nil, err
+	}
+	return json.Marshal(tree)
+})
+
+// A handler serves one operation. If it returns an error, it has written nothing.
+type handler func(http.ResponseWriter, *http.Request) error
+
+func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if err := h(w, r); err != nil {
+		p, ok := errors.AsType[*problem.Details](err)
+		if !ok {
+			p = problem.New(http.StatusInternalServerError, "%v", err)
+		}
+		p.Write(w)
+	}
+}
+
+// returning adapts a function whose result is the body of a 200 response.
+func returning[T any](f func(*http.Request) (T, error)) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		body, err := f(r)
+		if err != nil {
+			return err
+		}
+		return writeJSON(w, r, http.StatusOK, body)
+	}
+}
+
+// noContent adapts an action that responds with 204.
+func noContent(f func(*http.Request) error) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		err := f(r)
+		if err == nil {
+			w.WriteHeader(http.StatusNoContent)
+		}
+		return err
+	}
+}
+
+// minCompressedSize is the size from which responses are compressed, in bytes.
+const minCompressedSize = 16 << 10
+
+func writeJSON(w http.ResponseWriter, r *http.Request, code int, v any) error {
+	var body bytes.Buffer
+	enc := json.NewEncoder(&body)
+	enc.SetEscapeHTML(false) // URLs contain "&"
+	if err := enc.Encode(v); err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/json")
+	to := io.Writer(w)
+	if body.Len() >= minCompressedSize && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+		w.Header().Set("Content-Encoding", "gzip")
+		zip, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // fails only for an invalid level
+		defer zip.Close()
+		to = zip
+	}
+	w.WriteHeader(code)
+	body.WriteTo(to) //nolint:errcheck // the client has disconnected
+	return nil
+}
+
+// maxBodySize limits a request body, in bytes.
+const maxBodySize = 64 << 10
+
+// readBody returns the body of r, which must be a JSON object.
+func readBody(r *http.Request) ([]byte, error) {
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxBodySize+1))
+	switch {
+	case len(body) > maxBodySize:
+		return nil, problem.New(http.StatusRequestEntityTooLarge, "the body may have at most %d bytes", maxBodySize)
+	case err != nil || !json.Valid(body) || bytes.TrimSpace(body)[0] != '{':
+		return nil, badRequest("the body must be a JSON object")
+	}
+	return body, nil
+}
+
+// decode sets the fields of v that body has. An unknown field is an error, so that a typo is not silently ignored.
+func decode(body []byte, v any) error {
+	dec := json.NewDecoder(bytes.NewReader(body))
+	dec.DisallowUnknownFields()
+	err := dec.Decode(v)
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return badRequest("%s must be of type %s", e.Field[strings.LastIndexByte(e.Field, '.')+1:], e.Type)
+	} else if err != nil {
+		return badRequest("%.100s", strings.TrimPrefix(err.Error(), "json: "))
+	}
+	return nil
+}
+
+func readJSON(r *http.Request, v any) error {
+	body, err := readBody(r)
+	if err != nil {
+		return err
+	}
+	return decode(body, v)
+}
+
+func badRequest(format string, args ...any) error {
+	return problem.New(http.StatusBadRequest, format, args...)
+}
+
+// part returns the part with the given name, or nil.
+func (s *Server) part(name string) proxy.Part {
+	for _, p := range s.cfg.Parts {
+		if p.Name == name {
+			return p.Part
+		}
+	}
+	return nil
+}
+
+// statusOf converts the status of a part to T, which has the fields that the API promises.
+func statusOf[T any](p proxy.Part) (status T, err error) {
+	b, err := json.Marshal(p.Status())
+	if err == nil {
+		err = json.Unmarshal(b, &status)
+	}
+	return status, err
+}
+
+// A call is a request to a released route.
+type call struct {
+	method, path string
+	query        url.Values
+	body         []byte // JSON
+}
+
+// call sends c with the credentials of r, and decodes a JSON response into result unless that is nil. An error
+// response also becomes the error.
+func (s *Server) call(r *http.Request, c call, result any) error {
+	req := r.Clone(r.Context())
+	req.Method, req.URL = c.method, &url.URL{Path: c.path, RawQuery: c.query.Encode()}
+	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(c.body)), int64(len(c.body))
+	req.Header.Set("Content-Type", "application/json")
+	req.Header.Del("Accept")
+	res := recorder{header: http.Header{}}
+	s.cfg.Admin.ServeHTTP(&res, req)
+	var err error
+	if result != nil && res.header.Get("Content-Type") == "application/json" {
+		err = json.Unmarshal(res.Bytes(), result)
+	}
+	switch code := cmp.Or(res.code, http.StatusOK); {
+	case code >= http.StatusBadRequest:
+		return problem.New(code, "%s", strings.TrimSpace(res.String()))
+	case code >= http.StatusMultipleChoices: // the mux redirects a path with an element such as ".."
+		return badRequest("invalid path")
+	}
+	return err
+}
+
+// A recorder is an in-memory [http.ResponseWriter].
+type recorder struct {
+	bytes.Buffer
+	header http.Header
+	code   int
+}
+
+func (r *recorder) Header() http.Header  { return r.header }
+func (r *recorder) WriteHeader(code int) { r.code = code }

@@ -1,0 +1,433 @@
+package api_test
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/getkin/kin-openapi/openapi3"
+	"go.uber.org/zap"
+
+	"weir/cmd/weir/internal/api"
+	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/harness"
+	"weir/internal/event"
+	"weir/internal/stream"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+func TestMain(m *testing.M) { proxytest.Main(m) }
+
+// password needs escaping in a URL.
+const password = "s3cret@#1"
+
+// A client knows the API only from the document that the node serves, and validates each response against it.
+type client struct {
+	t         *testing.T
+	node      *edge.Node
+	base      string
+	doc       *openapi3.T
+	succeeded map[string]bool // by operation ID
+}
+
+func newClient(t *testing.T, flags ...string) *client {
+	n := harness.StartNode(t,
+		append([]string{"-http", "127.0.0.1:0", "-splitter.source-file", filepath.Join(t.TempDir(), "s")}, flags...)...)
+	c := &client{t: t, node: n, base: "http://" + n.Admin.Addr().String(), succeeded: map[string]bool{}}
+	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	res := c.send("GET", "/api/v1/openapi.json", "")
+	var err error
+	c.doc, err = openapi3.NewLoader().LoadFromData([]byte(proxytest.ReadAll(t, res.Body)))
+	proxytest.Must(t, err)
+	proxytest.Must(t, c.doc.Validate(t.Context()))
+	return c
+}
+
+func (c *client) send(method, path, body string, header ...string) *http.Response {
+	c.t.Helper()
+	req, err := http.NewRequestWithContext(c.t.Context(), method, c.base+path, strings.NewReader(body))
+	proxytest.Must(c.t, err)
+	req.Header.Set("Authorization", "Bearer t0ken")
+	for h := range slices.Chunk(header, 2) {
+		if req.Header.Set(h[0], h[1]); h[1] == "" {
+			req.Header.Del(h[0])
+		}
+	}
+	res, err := http.DefaultClient.Do(req)
+	proxytest.Must(c.t, err)
+	c.t.Cleanup(func() { res.Body.Close() })
+	return res
+}
+
+// do calls an operation, and returns the response body. target is its path parameter, if any, and its query.
+func (c *client) do(want int, id, target, body string) []byte {
+	c.t.Helper()
+	parameter, query, _ := strings.Cut(target, "?")
+	for path, item := range c.doc.Paths.Map() {
+		for method, op := range item.Operations() {
+			if op.OperationID == id {
+				path, _, _ = strings.Cut(path, "{")
+				res := c.send(method, c.doc.Servers[0].URL+path+url.PathEscape(parameter)+"?"+query, body)
+				return c.validate(op, want, res)
+			}
+		}
+	}
+	c.t.Fatalf("the document has no operation %s", id)
+	return nil
+}
+
+func (c *client) validate(op *openapi3.Operation, want int, res *http.Response) []byte {
+	c.t.Helper()
+	contentType := res.Header.Get("Content-Type")
+	var body []byte
+	if contentType != "text/event-stream" {
+		body = []byte(proxytest.ReadAll(c.t, res.Body))
+	}
+	documented := op.Responses.Status(want)
+	if want >= 400 {
+		documented = op.Responses.Default()
+	}
+	if res.StatusCode != want || documented == nil || bytes.Contains(body, []byte("s3cret")) {
+		c.t.Fatalf("%s: %d %.500s, want a documented %d without secrets", op.OperationID, res.StatusCode, body, want)
+	}
+	c.succeeded[op.OperationID] = c.succeeded[op.OperationID] || want < 400
+	switch content := documented.Value.Content[contentType]; {
+	case content == nil && want != http.StatusNoContent:
+		c.t.Errorf("%s: undocumented Content-Type %q", op.OperationID, contentType)
+	case strings.HasSuffix(contentType, "json"):
+		c.validateJSON(content.Schema.Value, body)
+	}
+	return body
+}
+
+func (c *client) validateJSON(schema *openapi3.Schema, body []byte) {
+	c.t.Helper()
+	var value any
+	proxytest.Must(c.t, json.Unmarshal(body, &value))
+	if err := schema.VisitJSON(value, openapi3.VisitAsResponse()); err != nil {
+		c.t.Errorf("%.500s: %.500v", body, err)
+	}
+	c.wantDocumented(schema, value)
+}
+
+// wantDocumented checks that the schema has every field of value. The document itself allows others, for later
+// releases.
+func (c *client) wantDocumented(schema *openapi3.Schema, value any) {
+	c.t.Helper()
+	properties := propertiesOf(schema)
+	switch value := value.(type) {
+	case []any:
+		for _, item := range value {
+			c.wantDocumented(schema.Items.Value, item)
+		}
+	case map[string]any:
+		for name, field := range value {
+			if properties[name] != nil {
+				c.wantDocumented(properties[name].Value, field)
+			} else if len(properties) > 0 {
+				c.t.Errorf("the field %s is not documented", name)
+			}
+		}
+	}
+}
+
+func propertiesOf(schema *openapi3.Schema) openapi3.Schemas {
+	all := openapi3.Schemas{}
+	for _, part := range schema.AllOf {
+		maps.Copy(all, propertiesOf(part.Value))
+	}
+	maps.Copy(all, schema.Properties)
+	return all
+}
+
+func result[T any](c *client, id, target, body string) (v T) {
+	c.t.Helper()
+	proxytest.Must(c.t, json.Unmarshal(c.do(http.StatusOK, id, target, body), &v))
+	return v
+}
+
+func (c *client) waitForState(path, label string) {
+	c.t.Helper()
+	proxytest.WaitFor(c.t, path+" is "+label, func() bool {
+		return result[api.Stream](c, "getStream", path, "").Label() == label
+	})
+}
+
+// nextEvent returns the data of the next server-sent event of a type.
+func (c *client) nextEvent(from *bufio.Scanner, of event.Type) (e event.Event) {
+	c.t.Helper()
+	for from.Scan() && from.Text() != "event: "+string(of) {
+	}
+	from.Scan()
+	data := bytes.TrimPrefix(from.Bytes(), []byte("data: "))
+	proxytest.Must(c.t, json.Unmarshal(data, &e))
+	c.validateJSON(c.doc.Components.Schemas["Event"].Value, data)
+	return e
+}
+
+func TestAddCameraAndCorrectItsPassword(t *testing.T) {
+	t.Parallel()
+	hooked := make(chan event.Event, 100)
+	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var e event.Event
+		if json.NewDecoder(r.Body).Decode(&e) == nil && r.Header.Get("Webhook-Signature") != "" {
+			hooked <- e
+		}
+	}))
+	t.Cleanup(hook.Close)
+	camera := edgetest.Origin(t, origintest.Options{User: "cam", Password: password})
+	c := newClient(t, "-admin.webhook", hook.URL+"/s3cret", "-admin.webhook-secret", "s3cret")
+	c.do(200, "getConfig", "", "")
+	events := bufio.NewScanner(c.send("GET", "/api/v1/events", "").Body)
+
+	c.do(201, "putSource", "/cam/front door",
+		`{"url":"`+camera.URL()+`/live/clock","username":"cam","password":"wrong s3cret","always":true,"max":3}`)
+	down := c.nextEvent(events, event.StreamDown)
+	if posted := <-hooked; down.Reason != "auth_failed" || posted.ID != down.ID {
+		t.Errorf("event %+v, webhook %+v", down, posted)
+	}
+	c.waitForState("cam/front door", "failed: auth failed")
+	for path, want := range map[string]string{
+		"/sources/cam/front%20door": `"state": "down"`,
+		"/":                         "failed: auth failed",
+		"/metrics":                  `weir_stream_state{reason="auth_failed",state="failed",stream="/cam/front door"} 1`,
+	} {
+		if got := proxytest.ReadAll(t, c.send("GET", path, "").Body); !strings.Contains(got, want) {
+			t.Errorf("%s lacks %s", path, want)
+		}
+	}
+
+	correction := `{"password":"` + password + `"}`
+	if r := result[stream.TestResult](c, "testSource", "?path=/cam/front+door", correction); r.State != stream.Live ||
+		r.Frame == nil || len(r.Tracks) != 2 {
+		t.Errorf("test: %+v", r)
+	}
+	if s := result[api.Source](c, "patchSource", "cam/front door", correction); !s.Always || s.Max != 3 || !s.Editable {
+		t.Errorf("the patch has changed other fields: %+v", s)
+	}
+	up := c.nextEvent(events, event.StreamUp)
+	var s api.Stream
+	proxytest.WaitFor(t, "the stream is live and measured", func() bool {
+		s = result[api.Stream](c, "getStream", "cam/front door", "")
+		return s.State == stream.Live && s.BitrateIn > 0 && s.Tracks[0].Height > 0 && s.Tracks[0].FrameRate == 25
+	})
+	for _, u := range []string{s.URLs.Player, s.URLs.MP4, s.URLs.TS} {
+		if res := c.at(u).send("GET", "", "", "Authorization", ""); res.StatusCode != http.StatusOK {
+			t.Errorf("%s: %s", u, res.Status)
+		}
+	}
+	proxytest.WaitFor(t, "viewers are counted", func() bool {
+		s = result[api.Stream](c, "getStream", "cam/front door", "")
+		return s.Viewers == 2 && s.BitrateOut > 0
+	})
+
+	resumed := bufio.NewScanner(c.send("GET", "/api/v1/events", "", "Last-Event-ID", fmt.Sprint(down.ID)).Body)
+	if again := c.nextEvent(resumed, event.StreamUp); again.ID != up.ID {
+		t.Errorf("resumed with %+v, want %+v", again, up)
+	}
+	late := bufio.NewScanner(c.send("GET", "/api/v1/events", "", "Last-Event-ID", "1").Body)
+	for late.Scan() && !strings.HasPrefix(late.Text(), "event:") {
+	}
+	if late.Text() != "event: gap" {
+		t.Errorf("after missed events: %q", late.Text())
+	}
+}
+
+// at returns a client for another base URL.
+func (c *client) at(base string) *client { return &client{t: c.t, base: base} }
+
+func TestEveryOperationMatchesTheDocument(t *testing.T) {
+	t.Parallel()
+	o := edgetest.Origin(t, origintest.Options{HTTP: proxytest.Host() + ":0"})
+	c := newClient(t, "-origin", o.URL(), "-origin", o.HTTPURL(), "-cluster.listen", "127.0.0.1:0",
+		"-admin.token", "t0ken", "-splitter.source", "/fixed=rtsp://me:s3cret@"+proxytest.ClosedAddr(t)+"/s3cret")
+	for range 3 {
+		proxytest.Dial(t, "rtsp://"+c.node.Front.RTSPAddr().String()+"/live/clock").Watch()
+	}
+	file := c.at("http://"+c.node.Front.HTTPAddr().String()).send("GET", "/clip.ts", "", "Authorization", "")
+	if proxytest.ReadAll(t, file.Body); file.StatusCode != http.StatusOK {
+		t.Fatal(file.Status)
+	}
+	c.waitForState("live/clock", "live")
+	c.waitForState("fixed", "failed: unreachable")
+	proxytest.WaitFor(t, "an object is cached", func() bool {
+		return result[api.Page[struct{}]](c, "listCacheObjects", "?prefix=/clip", "").Total == 1
+	})
+	first := result[api.Page[api.Viewer]](c, "listViewers", "?path=/live&limit=2", "")
+	rest := result[api.Page[api.Viewer]](c, "listViewers", "?path=/live&cursor="+first.NextCursor, "")
+	if len(first.Items) != 2 || len(rest.Items) != 1 || rest.Total != 3 || rest.NextCursor != "" {
+		t.Fatalf("pages of viewers: %+v, %+v", first, rest)
+	}
+	origin, clock := strings.TrimPrefix(o.URL(), "rtsp://"), `{"url":"`+o.URL()+`/live/clock"}`
+	for _, step := range []struct {
+		status                 int
+		id, target, body, want string
+	}{
+		{200, "getOpenAPI", "", "", "3.0.3"},
+		{200, "getNode", "", "", `"streams":{"connecting":0,"failed":1,"idle":0,"live":1}`},
+		{200, "patchNode", "", `{"draining":true}`, `"ready":false,"draining":true`},
+		{200, "patchNode", "", `{"draining":false,"log_level":"warn"}`, `"draining":false,"log_level":"warn"`},
+		{400, "patchNode", "", `{"log_level":"loud"}`, "must be debug"},
+		{200, "listStreams", "?state=live", "", `"kind":"dynamic"`},
+		{200, "listStreams", "?q=FIX", "", `"total":1`},
+		{400, "listStreams", "?state=up", "", "must be idle"},
+		{400, "listStreams", "?limit=10001", "", "from 1 to 10000"},
+		{400, "listStreams", "?cursor=!", "", "next_cursor"},
+		{404, "getStream", "none", "", "no stream"},
+		{400, "getStream", "a/../b", "", "path"},
+		{200, "getSnapshot", "live/clock", "", "moov"},
+		{404, "getSnapshot", "fixed", "", "no snapshot"},
+		{201, "putSource", "a", `{"url":"http://127.0.0.1:1/s3cret#probe=off","headers":["X-Key: s3cret,@#"]}`, "off"},
+		{200, "patchSource", "a", `{"max":2}`, `"max":2,"probe":"off"`},
+		{200, "putSource", "a", clock, `"always":false,"state"`},
+		{200, "listSources", "", "", `"total":2`},
+		{200, "getSource", "fixed", "", `"username":"me","has_password":true,"editable":false`},
+		{204, "deleteSource", "a", "", ""},
+		{404, "deleteSource", "a", "", "no source"},
+		{404, "patchSource", "a", clock, "no source"},
+		{409, "putSource", "fixed", clock, "in the configuration"},
+		{400, "putSource", "a", `{"url":"rtmp://me:s3cret@a/b"}`, "must begin with"},
+		{400, "putSource", "a", `{"url":"rtsp://a/b\n/c=rtsp://d"}`, "control characters"},
+		{400, "putSource", "a", `{"uri":"rtsp://a"}`, "unknown field"},
+		{400, "putSource", "a", `{"url":"rtsp://a","always":"yes"}`, "always must be of type bool"},
+		{400, "putSource", "a", `{}`, "url is required"},
+		{400, "putSource", "a", `null`, "JSON object"},
+		{413, "putSource", "a", strings.Repeat(" ", 64<<10+1), "at most"},
+		{200, "testSource", "", `{"url":"` + o.URL() + `/live/none"}`, `"reason":"not_found"`},
+		{200, "testSource", "", `{"url":"` + o.HTTPURL() + `/hello.txt"}`, `"reason":"no_media"`},
+		{200, "testSource", "?path=fixed", `{}`, `"reason":"unreachable"`},
+		{400, "testSource", "", `{"url":"10.0.0.9"}`, "is missing"},
+		{204, "disconnectViewer", rest.Items[0].ID + "?for=1s", "", ""},
+		{404, "disconnectViewer", rest.Items[0].ID, "", "no such viewer"},
+		{204, "ban", "192.0.2.0/24?for=1h", "", ""},
+		{400, "ban", "nonsense", "", "not an IP address"},
+		{400, "ban", "../drain", "", "invalid path"},
+		{200, "listBans", "", "", `"manual":true`},
+		{204, "unban", "192.0.2.0/24", "", ""},
+		{204, "patchOrigin", origin, `{"draining":true}`, ""},
+		{404, "patchOrigin", "none", `{"draining":true}`, "no origin"},
+		{200, "listOrigins", "", "", `"draining":true`},
+		{200, "getCache", "", "", `"objects":1`},
+		{200, "purgeCache", "", `{"prefix":"/"}`, `"purged":1`},
+		{400, "purgeCache", "", `{}`, "exactly one"},
+		{200, "getConfig", "", "", `{"name":"admin.token","value":"***"`},
+		{200, "reloadConfig", "", "", ""},
+		{200, "getCluster", "", "", `"role":"edge"`},
+		{200, "streamEvents", "", "", ""},
+		{200, "listEvents", "", "", `"origin.up"`},
+		{200, "listEvents", "?path=/fixed&limit=1", "", `"stream.down"`},
+	} {
+		if got := c.do(step.status, step.id, step.target, step.body); !bytes.Contains(got, []byte(step.want)) {
+			t.Errorf("%s %s: %.1000s, want %s", step.id, step.target, got, step.want)
+		}
+	}
+	for _, item := range c.doc.Paths.Map() {
+		for _, op := range item.Operations() {
+			if !c.succeeded[op.OperationID] {
+				t.Errorf("%s is not tested", op.OperationID)
+			}
+		}
+	}
+}
+
+func TestErrorsAreProblemDetails(t *testing.T) {
+	t.Parallel()
+	c := newClient(t, "-admin.token", "t0ken", "-mode", "passthrough", "-passthrough.udp", "")
+	f := func(status int, contentType, method, path string, header ...string) {
+		t.Helper()
+		res := c.send(method, path, "", header...)
+		if got := res.Header.Get("Content-Type"); res.StatusCode != status || !strings.HasPrefix(got, contentType) {
+			t.Errorf("%s %s: %d %s, want %d %s", method, path, res.StatusCode, got, status, contentType)
+		}
+	}
+	const problem = "application/problem+json"
+	f(401, problem, "GET", "/api/v1/streams", "Authorization", "")
+	f(401, problem, "GET", "/api/v1/events", "Authorization", "Bearer wrong")
+	f(403, problem, "POST", "/api/v1/source-tests", "Sec-Fetch-Site", "cross-site")
+	f(404, problem, "GET", "/api/v1/none")
+	f(405, problem, "POST", "/api/v1/streams")
+	f(409, problem, "GET", "/api/v1/cache")
+	f(200, "application/json", "GET", "/api/v1/streams")
+	f(404, "text/plain", "GET", "/sources/none")
+	f(404, problem, "GET", "/sources/none", "Accept", "application/json")
+	f(400, "application/json", "PUT", "/log/level")
+	f(503, "text/plain", "GET", "/readyz", "Accept", "application/json")
+}
+
+func TestSourceTestsAreLimited(t *testing.T) {
+	t.Parallel()
+	c := newClient(t)
+	silent, accepted := proxytest.Listen(t, "127.0.0.1")
+	body := `{"url":"rtsp://` + silent + `/a"}`
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	for range 4 {
+		r := httptest.NewRequestWithContext(ctx, "POST", c.base+"/api/v1/source-tests", strings.NewReader(body))
+		wg.Go(func() { c.node.Admin.ServeHTTP(httptest.NewRecorder(), r) })
+		conn := <-accepted
+		defer conn.Close()
+	}
+	c.do(429, "testSource", "", body)
+}
+
+// newIdleNode returns the admin API of a node with n idle sources. The node does not run.
+func newIdleNode(t testing.TB, n int) http.Handler {
+	c := edge.NewConfig("weir")
+	proxytest.Must(t, c.Parse([]string{"-rtsp", "127.0.0.1:0", "-http", "", "-splitter.udp", "", "-passthrough.udp", "",
+		"-admin", "127.0.0.1:0"}))
+	for i := range n {
+		c.Origins.Sources = append(c.Origins.Sources, fmt.Sprintf("/tv/%d=http://192.0.2.1/%[1]d.ts#probe=off", i))
+	}
+	node, err := edge.New(c, zap.NewNop(), zap.NewAtomicLevel())
+	proxytest.Must(t, err)
+	return node.Admin
+}
+
+func listPage(t testing.TB, h http.Handler, query string) (page api.Page[api.Stream]) {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequest("GET", "http://localhost/api/v1/streams?"+query, nil))
+	proxytest.Must(t, json.Unmarshal(w.Body.Bytes(), &page))
+	return page
+}
+
+func TestPagesCoverAllStreams(t *testing.T) {
+	h, seen := newIdleNode(t, 250), map[string]bool{}
+	for page := listPage(t, h, ""); ; page = listPage(t, h, "cursor="+page.NextCursor) {
+		for _, s := range page.Items {
+			if seen[s.Path] || s.State != stream.Idle || page.Total != 250 {
+				t.Fatalf("%+v of %d", s, page.Total)
+			}
+			seen[s.Path] = true
+		}
+		if page.NextCursor == "" {
+			break
+		}
+	}
+	if len(seen) != 250 {
+		t.Errorf("%d streams, want 250", len(seen))
+	}
+}
+
+func BenchmarkPageOf100000IdleStreams(b *testing.B) {
+	h := newIdleNode(b, 100_000)
+	cursor := listPage(b, h, "limit=10000").NextCursor
+	b.ReportAllocs()
+	for b.Loop() {
+		listPage(b, h, "cursor="+cursor)
+	}
+}

@@ -1,0 +1,72 @@
+package api
+
+import (
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"weir/cache"
+	"weir/cache/purge"
+	"weir/internal/problem"
+)
+
+// Cache holds the figures of the HTTP cache since the node started.
+type Cache struct {
+	Hits        uint64 `json:"hits"`
+	Stale       uint64 `json:"stale"`
+	Misses      uint64 `json:"misses"`
+	Passed      uint64 `json:"passed"`
+	Objects     int    `json:"objects"`
+	MemoryUsed  int64  `json:"memory_bytes"`
+	MemoryLimit int64  `json:"memory_limit_bytes"`
+	DiskUsed    int64  `json:"disk_bytes"`
+	DiskLimit   int64  `json:"disk_limit_bytes"`
+}
+
+var errNoCache = problem.New(http.StatusConflict, "this needs cache in -mode")
+
+func (s *Server) cache(*http.Request) (Cache, error) {
+	part := s.part("cache")
+	if part == nil {
+		return Cache{}, errNoCache
+	}
+	c := part.Status().(cache.Status)
+	return Cache{
+		Hits: c.Hits, Stale: c.Stale, Misses: c.Misses, Passed: c.Passed, Objects: c.Objects,
+		MemoryUsed: int64(c.RAMUsed), MemoryLimit: int64(c.RAMLimit),
+		DiskUsed: int64(c.DiskUsed), DiskLimit: int64(c.DiskLimit),
+	}, nil
+}
+
+func (s *Server) listObjects(r *http.Request) (page Page[purge.Object], err error) {
+	if s.part("cache") == nil {
+		return page, errNoCache
+	}
+	var list struct {
+		Objects []purge.Object
+		More    bool
+	}
+	query := url.Values{"prefix": {r.URL.Query().Get("prefix")}, "limit": {strconv.Itoa(maxLimit)}}
+	if err := s.call(r, call{method: http.MethodGet, path: "/cache/objects", query: query}, &list); err != nil {
+		return page, err
+	}
+	page, err = pageOf(r, list.Objects, func(o purge.Object) string { return o.Key + " " + o.Variant })
+	page.Truncated = list.More
+	return page, err
+}
+
+// A PurgeResult counts the objects that this node has purged.
+type PurgeResult struct {
+	Purged int `json:"purged"`
+}
+
+func (s *Server) purge(r *http.Request) (result PurgeResult, err error) {
+	if s.part("cache") == nil {
+		return result, errNoCache
+	}
+	body, err := readBody(r)
+	if err == nil {
+		err = s.call(r, call{method: http.MethodPost, path: "/cache/purge", body: body}, &result)
+	}
+	return result, err
+}

@@ -1,0 +1,136 @@
+package api
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"weir/internal/problem"
+	"weir/internal/stream"
+	"weir/proxy/admin"
+)
+
+// A Node is the summary of this edge.
+type Node struct {
+	Name string `json:"name"`
+	admin.Summary
+	Viewers     int                  `json:"viewers"`
+	BitrateOut  int64                `json:"out_bits_per_second"`
+	Streams     map[stream.State]int `json:"streams"`
+	CPUSeconds  float64              `json:"cpu_seconds"`
+	MemoryBytes int64                `json:"memory_bytes"`
+}
+
+func (s *Server) node(r *http.Request) (Node, error) {
+	load, err := statusOf[struct {
+		Viewers int
+		Sent    int64 `json:"sent_bits_per_second"`
+	}](s.part("admission"))
+	if err != nil {
+		return Node{}, err
+	}
+	n := Node{
+		Name: s.states.Events.Node, Summary: s.cfg.Admin.Summary(), Viewers: load.Viewers, BitrateOut: load.Sent,
+		Streams: map[stream.State]int{stream.Idle: 0, stream.Connecting: 0, stream.Live: 0, stream.Failed: 0},
+	}
+	c := s.newCatalog()
+	for _, name := range c.names {
+		n.Streams[c.state(name)]++
+	}
+	families, _ := s.process.Gather() // not every system has these metrics
+	for _, f := range families {
+		switch f.GetName() {
+		case "process_cpu_seconds_total":
+			n.CPUSeconds = f.GetMetric()[0].GetCounter().GetValue()
+		case "process_resident_memory_bytes":
+			n.MemoryBytes = int64(f.GetMetric()[0].GetGauge().GetValue())
+		}
+	}
+	return n, nil
+}
+
+func (s *Server) patchNode(r *http.Request) (Node, error) {
+	var patch struct {
+		Draining *bool  `json:"draining"`
+		LogLevel string `json:"log_level"`
+	}
+	err := readJSON(r, &patch)
+	if err == nil && patch.LogLevel != "" {
+		if !slices.Contains([]string{"debug", "info", "warn", "error"}, patch.LogLevel) {
+			return Node{}, badRequest("log_level must be debug, info, warn or error")
+		}
+		body := []byte(`{"level":"` + patch.LogLevel + `"}`)
+		err = s.call(r, call{method: http.MethodPut, path: "/log/level", body: body}, nil)
+	}
+	if err == nil && patch.Draining != nil {
+		err = s.setDraining(r, "/admission/drain", *patch.Draining)
+	}
+	if err != nil {
+		return Node{}, err
+	}
+	return s.node(r)
+}
+
+// A Setting is the effective value of a flag, without secrets.
+type Setting struct {
+	Name         string `json:"name"`
+	Value        string `json:"value"`
+	Source       string `json:"source,omitempty"` // where it was set; empty for a default
+	NeedsRestart bool   `json:"needs_restart,omitempty"`
+}
+
+// Configuration lists all settings by name.
+type Configuration struct {
+	Settings []Setting `json:"settings"`
+}
+
+func (s *Server) config(*http.Request) (Configuration, error) {
+	return Configuration{s.cfg.Settings()}, nil
+}
+
+// A ReloadResult names the settings that a reload has found changed.
+type ReloadResult struct {
+	Changed     []string `json:"changed,omitempty"`
+	NeedRestart []string `json:"need_restart,omitempty"`
+}
+
+func (s *Server) reload(r *http.Request) (ReloadResult, error) {
+	var result struct {
+		ReloadResult
+		Mistakes []string
+	}
+	err := s.call(r, call{method: http.MethodPost, path: "/config/reload"}, &result)
+	if p, ok := errors.AsType[*problem.Details](err); ok && len(result.Mistakes) > 0 {
+		p.Detail, p.Errors = "the configuration was not reloaded", result.Mistakes
+	}
+	return result.ReloadResult, err
+}
+
+// A Cluster lists the nodes that this one knows, including itself.
+type Cluster struct {
+	Enabled bool          `json:"enabled"`
+	Name    string        `json:"name"` // of this node
+	Nodes   []ClusterNode `json:"nodes"`
+}
+
+// A ClusterNode is an edge or an agent.
+type ClusterNode struct {
+	Name     string    `json:"name"`
+	Role     string    `json:"role"`
+	State    string    `json:"state"`
+	Since    time.Time `json:"since"`
+	Started  time.Time `json:"started"`
+	Address  string    `json:"address"`
+	Modes    []string  `json:"modes,omitempty"`
+	Services []string  `json:"services,omitempty"`
+}
+
+func (s *Server) cluster(*http.Request) (c Cluster, err error) {
+	if part := s.part("cluster"); part != nil {
+		c, err = statusOf[Cluster](part)
+		c.Enabled = true
+	}
+	c.Name, c.Nodes = s.states.Events.Node, append([]ClusterNode{}, c.Nodes...)
+	return c, err
+}

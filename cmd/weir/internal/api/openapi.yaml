@@ -1,0 +1,615 @@
+openapi: 3.0.3
+info:
+  title: Weir admin API
+  version: "1"
+  description: |
+    Manages one edge. Except for purges, a change applies only to the edge that receives it.
+
+    Errors are problem details (RFC 9457). Later releases may add fields, operations and event types.
+
+    To add a camera, `PUT /sources/{path}` with its `url` and `"always": true`, then poll that source or read `/events`
+    until `state` is `live` or `failed`. `PATCH` corrects single fields, such as `password`. Without `always`, a working
+    source stays `idle` until it has a viewer.
+servers:
+  - url: /api/v1
+security:
+  - bearer: []
+  - basic: []
+  - {}
+paths:
+  /openapi.json:
+    get:
+      operationId: getOpenAPI
+      summary: This document
+      responses:
+        "200": {description: The document, content: {application/json: {schema: {type: object}}}}
+        default: &problem {$ref: "#/components/responses/Problem"}
+  /node:
+    get:
+      operationId: getNode
+      summary: The edge's health and load
+      responses: &node
+        "200":
+          description: The edge
+          content: {application/json: {schema: {$ref: "#/components/schemas/Node"}}}
+        default: *problem
+    patch:
+      operationId: patchNode
+      summary: Drain the edge, or set its log level
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                draining: {type: boolean, description: "Makes /readyz fail. Viewers are still accepted."}
+                log_level: {type: string, enum: [debug, info, warn, error]}
+      responses: *node
+  /streams:
+    get:
+      operationId: listStreams
+      summary: All configured live streams, and all others that are being pulled, by path
+      parameters: &streamFilters
+        - {name: q, in: query, schema: {type: string}, description: "Text in the path, in any case."}
+        - {name: state, in: query, schema: {$ref: "#/components/schemas/State"}}
+        - &limit {$ref: "#/components/parameters/limit"}
+        - &cursor {$ref: "#/components/parameters/cursor"}
+      responses:
+        "200":
+          description: A page of streams
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - &page {$ref: "#/components/schemas/Page"}
+                  - properties: {items: {type: array, items: {$ref: "#/components/schemas/Stream"}}}
+        default: *problem
+  /streams/{path}:
+    parameters: &streamKey
+      - &path {$ref: "#/components/parameters/path"}
+      - {name: query, in: query, schema: {type: string}, description: "The stream's `query`, if it has one."}
+    get:
+      operationId: getStream
+      summary: One stream
+      responses:
+        "200":
+          description: The stream
+          content: {application/json: {schema: {$ref: "#/components/schemas/Stream"}}}
+        default: *problem
+  /snapshots/{path}:
+    parameters: *streamKey
+    get:
+      operationId: getSnapshot
+      summary: The latest keyframe of a running stream
+      description: Starts no pull. The status is 404 if the stream is not running, or has no usable video.
+      responses:
+        "200":
+          description: A JPEG for Motion JPEG, and otherwise an MP4 file with one frame
+          content:
+            video/mp4: &binary {schema: {type: string, format: binary}}
+            image/jpeg: *binary
+        default: *problem
+  /sources:
+    get:
+      operationId: listSources
+      summary: All sources, by path
+      parameters: *streamFilters
+      responses:
+        "200":
+          description: A page of sources
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Source"}}}]
+        default: *problem
+  /sources/{path}:
+    parameters: [*path]
+    get:
+      operationId: getSource
+      summary: One source
+      responses:
+        "200": &source
+          description: The source
+          content: {application/json: {schema: {$ref: "#/components/schemas/Source"}}}
+        default: *problem
+    put:
+      operationId: putSource
+      summary: Add or replace a source
+      description: >-
+        The source is stored in -source-file, and takes effect at once. The status is 400 if it is invalid, and 409 if
+        the configuration defines it, or -source-file is not set or full.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {allOf: [{$ref: "#/components/schemas/SourceInput"}, {required: [url]}]}
+            example: {url: "rtsp://10.0.0.9/stream1", username: admin, password: secret, always: true}
+      responses: {"200": *source, "201": *source, default: *problem}
+    patch:
+      operationId: patchSource
+      summary: Change some fields of a source
+      description: Fields that the body lacks keep their value. A new `url` also replaces the credentials.
+      requestBody: &sourcePatch
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/SourceInput"}}}
+      responses: {"200": *source, default: *problem}
+    delete:
+      operationId: deleteSource
+      summary: Remove a source
+      description: Current viewers stay, and no new ones join.
+      responses: &done {"204": {description: Done}, default: *problem}
+  /source-tests:
+    post:
+      operationId: testSource
+      summary: Try a source without saving it
+      description: >-
+        Pulls the source for at most 15 s, over a connection of its own. The status is 200 even if the source fails, and
+        429 if four tests are running.
+      parameters:
+        - name: path
+          in: query
+          schema: {type: string}
+          description: An existing source. It supplies the fields that the body lacks; otherwise `url` is required.
+      requestBody: *sourcePatch
+      responses:
+        "200":
+          description: The result, with the state `live` or `failed`
+          content: {application/json: {schema: {$ref: "#/components/schemas/SourceTest"}}}
+        default: *problem
+  /viewers:
+    get:
+      operationId: listViewers
+      summary: The viewers, newest first
+      parameters:
+        - {name: path, in: query, schema: {type: string}, description: "A stream, or a folder of streams."}
+        - {name: address, in: query, schema: {type: string}, description: An IP address or prefix.}
+        - {name: user, in: query, schema: {type: string}}
+        - *limit
+        - *cursor
+      responses:
+        "200":
+          description: A page of viewers
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Viewer"}}}]
+        default: *problem
+  /viewers/{id}:
+    delete:
+      operationId: disconnectViewer
+      summary: Disconnect a viewer, and block it from that stream for a while
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}}
+        - {name: for, in: query, schema: {type: string, default: 1m}, description: "A duration, such as 90s."}
+      responses: *done
+  /bans:
+    get:
+      operationId: listBans
+      summary: The banned addresses
+      parameters: [*limit, *cursor]
+      responses:
+        "200":
+          description: A page of the newest 10,000 bans
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Ban"}}}]
+        default: *problem
+  /bans/{address}:
+    parameters:
+      - name: address
+        in: path
+        required: true
+        schema: {type: string}
+        description: An IP address or prefix. An IPv6 address stands for its /64.
+    put:
+      operationId: ban
+      summary: Ban an address, and disconnect its viewers
+      parameters:
+        - {name: for, in: query, schema: {type: string, default: 24h}, description: "A duration, such as 90s."}
+      responses: *done
+    delete:
+      operationId: unban
+      summary: Lift a ban
+      responses: *done
+  /origins:
+    get:
+      operationId: listOrigins
+      summary: The origin servers, by name, without sources
+      parameters: [*limit, *cursor]
+      responses:
+        "200":
+          description: A page of origins
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Origin"}}}]
+        default: *problem
+  /origins/{name}:
+    patch:
+      operationId: patchOrigin
+      summary: Drain or resume an origin
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {type: object, required: [draining], properties: {draining: {type: boolean}}}}
+      responses: *done
+  /cache:
+    get:
+      operationId: getCache
+      summary: The figures of the HTTP cache
+      description: All cache operations return 409 if -mode lacks cache.
+      responses:
+        "200":
+          description: The figures
+          content: {application/json: {schema: {$ref: "#/components/schemas/Cache"}}}
+        default: *problem
+  /cache/objects:
+    get:
+      operationId: listCacheObjects
+      summary: The cached objects, by key
+      description: Considers at most 10,000 objects, and reads the disk for at most 2 s. Narrow it with `prefix`.
+      parameters: [{name: prefix, in: query, schema: {type: string}}, *limit, *cursor]
+      responses:
+        "200":
+          description: A page of objects
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/CacheObject"}}}]
+        default: *problem
+  /cache/purge:
+    post:
+      operationId: purgeCache
+      summary: Purge objects on all edges
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              description: Needs exactly one of url, urls, prefix and tag.
+              properties:
+                url: &text {type: string}
+                urls: &texts {type: array, items: {type: string}}
+                prefix: *text
+                tag: *text
+                soft: {type: boolean, description: Marks the objects stale instead of removing them.}
+      responses:
+        "200":
+          description: The number of objects on this edge
+          content:
+            application/json:
+              schema: {type: object, required: [purged], properties: {purged: &count {type: integer, format: int64}}}
+        default: *problem
+  /config:
+    get:
+      operationId: getConfig
+      summary: The effective configuration, without secrets
+      responses:
+        "200":
+          description: All settings, by name
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [settings]
+                properties: {settings: {type: array, items: {$ref: "#/components/schemas/Setting"}}}
+        default: *problem
+  /config/reload:
+    post:
+      operationId: reloadConfig
+      summary: Read the configuration again
+      description: If it is invalid, nothing changes, and the status is 422 with the causes in `errors`.
+      responses:
+        "200":
+          description: The names of the settings that have changed, and of those that need a restart
+          content: {application/json: {schema: {type: object, properties: {changed: *texts, need_restart: *texts}}}}
+        default: *problem
+  /cluster:
+    get:
+      operationId: getCluster
+      summary: The nodes of the cluster
+      responses:
+        "200":
+          description: The cluster, which has no nodes unless it is enabled
+          content: {application/json: {schema: {$ref: "#/components/schemas/Cluster"}}}
+        default: *problem
+  /events:
+    get:
+      operationId: streamEvents
+      summary: Server-sent events
+      description: >-
+        Each message has an Event as `data`, with its `id`, and its type as `event`. A message of the type `gap` says
+        that events were missed, so the client should read the state again.
+      parameters:
+        - {name: Last-Event-ID, in: header, schema: {type: string}, description: Resumes after this event.}
+      responses:
+        "200": {description: An endless response, content: {text/event-stream: {schema: *text}}}
+        default: *problem
+  /events/recent:
+    get:
+      operationId: listEvents
+      summary: The last 10,000 events, newest first
+      parameters: [{name: path, in: query, schema: *text, description: Only those of this stream.}, *limit, *cursor]
+      responses:
+        "200":
+          description: A page of events
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Event"}}}]
+        default: *problem
+components:
+  securitySchemes:
+    bearer: {type: http, scheme: bearer, description: "The value of -admin.token. Without one, loopback is open."}
+    basic: {type: http, scheme: basic, description: "Any user name, with -admin.token as the password."}
+  parameters:
+    path:
+      name: path
+      in: path
+      required: true
+      schema: *text
+      example: cam/door
+      description: The stream's path. Its first slash is optional, and slashes may be escaped as %2F.
+    limit: {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 10000, default: 100}}
+    cursor: {name: cursor, in: query, schema: *text, description: The `next_cursor` of the previous page.}
+  responses:
+    Problem:
+      description: An error
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+  schemas:
+    Problem:
+      type: object
+      required: [type, title, status, detail]
+      properties: {type: *text, title: *text, status: {type: integer}, detail: *text, errors: *texts}
+    Page:
+      type: object
+      required: [items, total]
+      properties:
+        total: {type: integer, description: The items of all pages.}
+        next_cursor: {type: string, description: Absent on the last page.}
+        truncated: {type: boolean, description: More items exist than the pages cover.}
+    State:
+      type: string
+      enum: [idle, connecting, live, failed]
+      description: >-
+        `live` while media arrives. `failed` lasts through retries, until media arrives or the source is changed. `idle`
+        means not pulled, and not known to fail.
+    Reason:
+      type: string
+      enum: [unreachable, auth_failed, not_found, refused, no_media, unsupported_codec]
+      description: Why the state is `failed`.
+    Status:
+      type: object
+      required: [state, since]
+      properties:
+        state: {$ref: "#/components/schemas/State"}
+        reason: {$ref: "#/components/schemas/Reason"}
+        since: &time {type: string, format: date-time}
+        last_error: {type: string, description: Stays after a recovery.}
+        last_error_at: *time
+    Track:
+      type: object
+      description: Values that are not known yet are absent.
+      required: [type, codec]
+      properties:
+        type: {type: string, example: video}
+        codec: {type: string, example: H.264}
+        width: {type: integer}
+        height: {type: integer}
+        frame_rate: {type: number}
+        sample_rate: {type: integer}
+    Stream:
+      allOf:
+        - &status {$ref: "#/components/schemas/Status"}
+        - type: object
+          required:
+            [path, kind, viewers, in_bits_per_second, out_bits_per_second, uptime_s, reconnects, lost_packets, urls]
+          properties:
+            path: *text
+            query: {type: string, description: "Selects a stream at an origin. Values that may be secret are hidden."}
+            kind:
+              type: string
+              enum: [source, channel, dynamic]
+              description: A configured source, a linear channel, or another path that is being pulled.
+            origin: {type: string, description: The server or edge that it is pulled from.}
+            tracks: &tracks {type: array, items: {$ref: "#/components/schemas/Track"}}
+            title: {type: string, description: The now-playing title.}
+            viewers: {type: integer, description: Includes edges that pull from this one.}
+            in_bits_per_second: {<<: *count, description: The mean of the last 5 to 10 s.}
+            out_bits_per_second: {<<: *count, description: "To all viewers. 0 if its metrics have the label (other)."}
+            uptime_s: {<<: *count, description: Since media last began to arrive.}
+            reconnects: {type: integer, description: Since the pull started.}
+            lost_packets: {<<: *count, description: "Between the source and this edge, since the pull started."}
+            warnings: {<<: *texts, description: "Why outputs cannot start, or omit a track."}
+            urls:
+              type: object
+              description: Playback URLs on this edge's listeners, without credentials.
+              properties: {rtsp: *text, player: *text, hls: *text, dash: *text, mp4: *text, ts: *text}
+    SourceOptions:
+      type: object
+      properties:
+        always: {type: boolean, description: Pulls the source even without viewers.}
+        max: {type: integer, description: The most sessions at the source.}
+        program: {type: integer, description: The program of a multi-program MPEG-TS.}
+        probe: {type: string, description: "The health check, such as tcp or off."}
+        interface: {type: string, description: The network interface for multicast.}
+        ca: {type: string, description: A file on the edge with CA certificates.}
+        fingerprint: {type: string, description: The SHA-256 of the server's certificate.}
+    SourceInput:
+      allOf:
+        - &options {$ref: "#/components/schemas/SourceOptions"}
+        - type: object
+          description: An unknown field is an error. In a patch, 0 or an empty value removes an option.
+          properties:
+            url: {type: string, description: "An rtsp(s), http(s), udp, rtp or file URL. It may contain credentials."}
+            username: {type: string, description: "Replaces that in `url`, and needs no escaping."}
+            password: {type: string, format: password, description: "Replaces that in `url`, and needs no escaping."}
+            headers: {<<: *texts, description: 'HTTP request headers, each as "Name: value".'}
+    Source:
+      allOf:
+        - *status
+        - *options
+        - type: object
+          description: Omits the password, the URL's path and query, and headers, since all may be secret.
+          required: [path, server, has_password, editable]
+          properties:
+            path: *text
+            server: {type: string, example: "rtsp://10.0.0.9"}
+            username: *text
+            has_password: {type: boolean}
+            editable: {type: boolean, description: "It was added through the API, which can therefore change it."}
+    SourceTest:
+      allOf:
+        - *status
+        - type: object
+          properties:
+            tracks: *tracks
+            frame:
+              type: object
+              description: Absent without usable video.
+              required: [content_type, data]
+              properties:
+                content_type: {type: string, enum: [video/mp4, image/jpeg]}
+                data: {type: string, format: byte}
+    Viewer:
+      type: object
+      required: [id, address, path, protocol, since, sent_bytes]
+      properties:
+        id: *text
+        address: *text
+        user: *text
+        path: *text
+        protocol: {type: string, enum: [rtsp, http]}
+        since: *time
+        sent_bytes: *count
+    Ban:
+      type: object
+      required: [address, until, manual]
+      properties: {address: *text, until: *time, manual: {type: boolean, description: It was set by an operator.}}
+    Origin:
+      type: object
+      required: [name, scheme, state, draining, discovered, weight, sessions, dials, failures]
+      properties:
+        name: *text
+        scheme: *text
+        pools: {<<: *texts, description: The path prefixes that it serves.}
+        state: {type: string, enum: [idle, up, down, ejected]}
+        reason: *text
+        since: *time
+        draining: {type: boolean}
+        discovered: {type: boolean, description: It is known only through its agent.}
+        weight: {type: integer}
+        sessions: {type: integer}
+        load: {type: number, description: "From 0 to 1, as its agent reports."}
+        dials: *count
+        failures: *count
+        last_error: *text
+        last_error_at: *time
+    Cache:
+      type: object
+      required: [hits, stale, misses, passed, objects, memory_bytes, memory_limit_bytes, disk_bytes, disk_limit_bytes]
+      properties:
+        hits: *count
+        stale: *count
+        misses: *count
+        passed: {<<: *count, description: Requests that cannot be cached.}
+        objects: *count
+        memory_bytes: *count
+        memory_limit_bytes: *count
+        disk_bytes: *count
+        disk_limit_bytes: *count
+    CacheObject:
+      type: object
+      required: [key, status, size_bytes, memory_bytes, disk_bytes, age_s, fresh_s]
+      properties:
+        key: *text
+        variant: {type: string, description: The request header values that select it.}
+        status: {type: integer}
+        type: *text
+        class: {type: string, example: segment}
+        tags: *texts
+        size_bytes: {<<: *count, description: -1 while unknown.}
+        memory_bytes: *count
+        disk_bytes: *count
+        age_s: {type: number}
+        fresh_s: {type: number, description: Negative if it is stale.}
+        being_filled: {type: boolean}
+    Setting:
+      type: object
+      required: [name, value]
+      properties:
+        name: *text
+        value: *text
+        source: {type: string, description: Where it was set. Absent for a default.}
+        needs_restart: {type: boolean, description: The configuration has a newer value.}
+    Node:
+      type: object
+      required:
+        - name
+        - version
+        - uptime_s
+        - ready
+        - draining
+        - log_level
+        - viewers
+        - out_bits_per_second
+        - streams
+        - cpu_seconds
+        - memory_bytes
+      properties:
+        name: {type: string, description: "The name in the cluster, or else the host name."}
+        version: *text
+        uptime_s: *count
+        ready: {type: boolean}
+        draining: {type: boolean}
+        log_level: *text
+        problems: {<<: *texts, description: The components that are degraded or not ready.}
+        viewers: *count
+        out_bits_per_second: *count
+        streams:
+          type: object
+          description: The number of streams in each state.
+          required: [idle, connecting, live, failed]
+          properties: {idle: *count, connecting: *count, live: *count, failed: *count}
+        cpu_seconds: {type: number, description: Since the start. 0 if the system does not report it.}
+        memory_bytes: {<<: *count, description: Resident memory. 0 if the system does not report it.}
+    Cluster:
+      type: object
+      required: [enabled, name, nodes]
+      properties:
+        enabled: {type: boolean}
+        name: {type: string, description: Of this node.}
+        nodes:
+          type: array
+          items:
+            type: object
+            required: [name, role, state, since, started, address]
+            properties:
+              name: *text
+              role: {type: string, example: edge}
+              state: {type: string, example: alive}
+              since: *time
+              started: *time
+              address: {type: string, description: For gossip.}
+              modes: *texts
+              services: {<<: *texts, description: The URLs of its listeners.}
+    Event:
+      type: object
+      description: Also the body of a webhook request.
+      required: [id, type, time]
+      properties:
+        id: {<<: *count, description: Increases with each event of a node.}
+        type: {type: string, enum: [stream.up, stream.down, stream.idle, stream.switched, origin.up, origin.down]}
+        time: *time
+        node: *text
+        path: *text
+        query: *text
+        origin: *text
+        previous_origin: *text
+        reason: {$ref: "#/components/schemas/Reason"}
+        error: *text

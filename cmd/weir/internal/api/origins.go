@@ -1,0 +1,58 @@
+package api
+
+import (
+	"net/http"
+	"time"
+)
+
+// An Origin is one address of an origin server.
+type Origin struct {
+	Name        string    `json:"name"`
+	Scheme      string    `json:"scheme"`
+	Pools       []string  `json:"pools,omitempty"`
+	State       string    `json:"state"` // see package health
+	Reason      string    `json:"reason,omitempty"`
+	Since       time.Time `json:"since,omitzero"`
+	Draining    bool      `json:"draining"`
+	Discovered  bool      `json:"discovered"`
+	Weight      int       `json:"weight"`
+	Sessions    int       `json:"sessions"`
+	Load        *float64  `json:"load,omitempty"`
+	Dials       uint64    `json:"dials"`
+	Failures    uint64    `json:"failures"`
+	LastError   string    `json:"last_error,omitempty"`
+	LastErrorAt time.Time `json:"last_error_at,omitzero"`
+}
+
+func (s *Server) listOrigins(r *http.Request) (Page[Origin], error) {
+	var all []Origin
+	for _, o := range s.cfg.Balancer.Servers() {
+		all = append(all, Origin{
+			Name: o.Name, Scheme: o.Scheme, Pools: o.Pools, State: o.State, Reason: o.Reason, Since: o.Since,
+			Draining: o.Word == "draining", Discovered: o.Discovered, Weight: o.Weight, Sessions: o.Sessions,
+			Load: o.Load, Dials: o.Dials, Failures: o.Failures, LastError: o.LastError, LastErrorAt: o.LastErrorAt,
+		})
+	}
+	return pageOf(r, all, func(o Origin) string { return o.Name + " " + o.Scheme })
+}
+
+func (s *Server) patchOrigin(r *http.Request) error {
+	var patch struct {
+		Draining *bool `json:"draining"`
+	}
+	if err := readJSON(r, &patch); err != nil {
+		return err
+	}
+	if patch.Draining == nil {
+		return badRequest("draining is required")
+	}
+	return s.setDraining(r, "/origins/drain/"+r.PathValue("name"), *patch.Draining)
+}
+
+// setDraining starts or ends the drain at a released route.
+func (s *Server) setDraining(r *http.Request, path string, on bool) error {
+	if on {
+		return s.call(r, call{method: http.MethodPut, path: path}, nil)
+	}
+	return s.call(r, call{method: http.MethodDelete, path: path}, nil)
+}

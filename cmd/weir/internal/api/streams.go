@@ -1,0 +1,192 @@
+package api
+
+import (
+	"cmp"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"weir/internal/problem"
+	"weir/internal/stream"
+	"weir/proxy"
+)
+
+// A StreamKind says where a stream comes from.
+type StreamKind string
+
+// The kinds of streams.
+const (
+	KindSource  StreamKind = "source"  // a configured source
+	KindChannel StreamKind = "channel" // a linear channel
+	KindDynamic StreamKind = "dynamic" // any other path; it is listed while it is pulled
+)
+
+// A Stream is a live stream with its state and figures.
+type Stream struct {
+	stream.Key
+	Kind StreamKind `json:"kind"`
+	stream.Status
+	stream.Stats
+	URLs PlaybackURLs `json:"urls"`
+}
+
+// PlaybackURLs are the URLs of a stream on this node's listeners. They carry no credentials.
+type PlaybackURLs struct {
+	RTSP   string `json:"rtsp,omitempty"`
+	Player string `json:"player,omitempty"`
+	HLS    string `json:"hls,omitempty"`
+	DASH   string `json:"dash,omitempty"`
+	MP4    string `json:"mp4,omitempty"`
+	TS     string `json:"ts,omitempty"`
+}
+
+// A Listener accepts viewers.
+type Listener struct {
+	Scheme string // rtsp, rtsps, http or https
+	Addr   *net.TCPAddr
+}
+
+// A catalog is a snapshot of the streams. It holds no more than a name for each idle one.
+type catalog struct {
+	*Server
+	names   []string // as in stream.Key.String, sorted
+	running map[string]stream.Running
+	active  map[string]stream.Status
+}
+
+func (s *Server) newCatalog() catalog {
+	c := catalog{Server: s, running: map[string]stream.Running{}, active: s.states.Active()}
+	others := slices.Clone(s.cfg.Channels)
+	if s.splitter != nil {
+		for _, r := range s.splitter.Running() {
+			c.running[r.String()] = r
+			others = append(others, r.String())
+		}
+	}
+	slices.Sort(others)
+	c.names = union(s.cfg.Balancer.Sources(), slices.Compact(others))
+	return c
+}
+
+// union merges two sorted sets.
+func union(a, b []string) []string {
+	all := make([]string, 0, len(a)+len(b))
+	for _, name := range b {
+		i, isInBoth := slices.BinarySearch(a, name)
+		if all, a = append(all, a[:i]...), a[i:]; !isInBoth {
+			all = append(all, name)
+		}
+	}
+	return append(all, a...)
+}
+
+func (c catalog) state(name string) stream.State {
+	if r, ok := c.running[name]; ok {
+		return r.Status.State
+	}
+	return cmp.Or(c.active[name].State, stream.Idle)
+}
+
+// filter returns the names that match the parameters q and state of r.
+func (c catalog) filter(r *http.Request, names []string) ([]string, error) {
+	text, state := strings.ToLower(r.URL.Query().Get("q")), stream.State(r.URL.Query().Get("state"))
+	if !slices.Contains([]stream.State{"", stream.Idle, stream.Connecting, stream.Live, stream.Failed}, state) {
+		return nil, badRequest("state must be idle, connecting, live or failed")
+	}
+	return slices.DeleteFunc(names, func(name string) bool {
+		return state != "" && c.state(name) != state || text != "" && !strings.Contains(strings.ToLower(name), text)
+	}), nil
+}
+
+func (c catalog) describe(r *http.Request, name string) Stream {
+	s := Stream{Key: stream.Key{Path: name}, Kind: KindDynamic, Status: c.states.Status(name)}
+	if running, ok := c.running[name]; ok {
+		s.Key, s.Status, s.Stats = running.Key, running.Status, running.Stats()
+	}
+	if slices.Contains(c.cfg.Channels, name) {
+		s.Kind = KindChannel
+	} else if c.cfg.Balancer.SourceTarget(name) != "" {
+		s.Kind = KindSource
+	}
+	s.URLs = c.playbackURLs(r, s.Key)
+	return s
+}
+
+// playbackURLs returns the URLs of a stream. A listener on all addresses gets the host name that r was sent to.
+func (s *Server) playbackURLs(r *http.Request, k stream.Key) (urls PlaybackURLs) {
+	for _, l := range slices.Backward(s.cfg.Listeners) { // the first of a protocol wins
+		host := l.Addr.IP.String()
+		if l.Addr.IP.IsUnspecified() {
+			host = cmp.Or((&url.URL{Host: r.Host}).Hostname(), "localhost")
+		}
+		host = net.JoinHostPort(host, strconv.Itoa(l.Addr.Port))
+		at := func(suffix string) string {
+			return (&url.URL{Scheme: l.Scheme, Host: host, Path: k.Path + suffix, RawQuery: k.Query}).String()
+		}
+		if !proxy.Schemes[l.Scheme].HTTP {
+			urls.RTSP = at("")
+		} else if s.splitter != nil {
+			urls.Player, urls.HLS, urls.DASH = at("/"), at("/index.m3u8"), at("/manifest.mpd")
+			urls.MP4, urls.TS = at("/live.mp4"), at(".ts")
+		}
+	}
+	return urls
+}
+
+func (s *Server) listStreams(r *http.Request) (Page[Stream], error) {
+	c := s.newCatalog()
+	names, err := c.filter(r, c.names)
+	if err != nil {
+		return Page[Stream]{}, err
+	}
+	return pageOfKeys(r, names, func(i int) Stream { return c.describe(r, names[i]) })
+}
+
+func (s *Server) stream(r *http.Request) (Stream, error) {
+	k, err := keyOf(r)
+	if err != nil {
+		return Stream{}, err
+	}
+	c := s.newCatalog()
+	if _, ok := slices.BinarySearch(c.names, k.String()); !ok {
+		return Stream{}, problem.New(http.StatusNotFound, "no stream is configured or running at this path")
+	}
+	return c.describe(r, k.String()), nil
+}
+
+func (s *Server) serveSnapshot(w http.ResponseWriter, r *http.Request) error {
+	k, err := keyOf(r)
+	if err != nil {
+		return err
+	}
+	if s.splitter == nil {
+		return errNoSplitter
+	}
+	frame, err := s.splitter.Snapshot(r.Context(), k)
+	if err != nil {
+		return problem.New(http.StatusNotFound, "no snapshot: %v", err)
+	}
+	w.Header().Set("Content-Type", frame.ContentType)
+	w.Write(frame.Data) //nolint:errcheck // the client has disconnected
+	return nil
+}
+
+var errNoSplitter = problem.New(http.StatusConflict, "this needs splitter in -mode")
+
+// keyOf returns the stream that r names. Clients that are generated from the OpenAPI document escape the slashes of
+// the path, and may include the first.
+func keyOf(r *http.Request) (stream.Key, error) {
+	path, err := cleanPath(r.PathValue("path"))
+	return stream.Key{Path: path, Query: r.URL.Query().Get("query")}, err
+}
+
+func cleanPath(unescaped string) (string, error) {
+	path, err := proxy.CleanPath((&url.URL{Path: "/" + strings.TrimPrefix(unescaped, "/")}).EscapedPath())
+	if err != nil || path == "/" {
+		return "", badRequest("expected the path of a stream, such as cam/door")
+	}
+	return path, nil
+}

@@ -1,0 +1,86 @@
+package splitter
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"weir/internal/stream"
+	"weir/proxy"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/protocol/snapshot"
+)
+
+// Running returns the live streams that are being pulled.
+func (s *Splitter) Running() []stream.Running { return s.env.Feeds.Running() }
+
+// Snapshot returns the latest keyframe of a running stream. It starts no pull.
+func (s *Splitter) Snapshot(ctx context.Context, k stream.Key) (*stream.Frame, error) {
+	for _, f := range s.env.Feeds.AtPath(k.Path) {
+		if f.IsOpen() && f.RedactedQuery() == k.Query {
+			return snapshot.Latest(ctx, f)
+		}
+	}
+	return nil, errors.New("the stream is not running")
+}
+
+const (
+	testPollInterval = 50 * time.Millisecond
+	// testTracksTimeout is how long a test waits for enough frames to measure the frame rate.
+	testTracksTimeout = 2 * time.Second
+)
+
+// TestSource pulls path from an upstream until it has a frame, the source fails, or ctx is done. The pull has a
+// registry of its own, so it appears in no status, metric or event.
+func (s *Splitter) TestSource(ctx context.Context, from proxy.Upstream, path string) stream.TestResult {
+	feeds := live.NewRegistry(live.Config{
+		Pull: newPuller(s.opt).Pull, Pool: s.pool, Upstream: from, Peers: proxy.Alone,
+		Log: s.env.Log.WithOptions(zap.IncreaseLevel(zap.ErrorLevel)), Metrics: prometheus.NewRegistry(),
+	})
+	feeds.JoinGrace = time.Hour // keeps the feed without a viewer
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	wg.Go(func() { feeds.Run(running) })
+
+	f, err := feeds.Open(ctx, live.Key{Path: path})
+	status := feeds.States.Status(path)
+	for err == nil && status.State == stream.Connecting && proxy.Sleep(ctx, testPollInterval) {
+		status = feeds.States.Status(path)
+	}
+	switch {
+	case status.State == stream.Live && err == nil:
+		return describeLive(ctx, f, status)
+	case status.State == stream.Failed:
+		return stream.TestResult{Status: status}
+	case errors.Is(err, live.ErrVOD):
+		return failedTest(stream.NoMedia, live.SourceIsRecording)
+	case err != nil:
+		return failedTest(stream.Unreachable, "no response in time")
+	}
+	return failedTest(stream.NoMedia, live.ErrNoMedia.Error())
+}
+
+func describeLive(ctx context.Context, f *live.Feed, status stream.Status) stream.TestResult {
+	result := stream.TestResult{Status: status}
+	result.Frame, _ = snapshot.Latest(ctx, f) // a stream without usable video has none
+	ctx, cancel := context.WithTimeout(ctx, testTracksTimeout)
+	defer cancel()
+	for isComplete := false; ; {
+		if result.Tracks, isComplete = f.ProbeTracks(); isComplete || !proxy.Sleep(ctx, 4*testPollInterval) {
+			return result
+		}
+	}
+}
+
+func failedTest(reason stream.Reason, text string) stream.TestResult {
+	now := time.Now()
+	return stream.TestResult{
+		Status: stream.Status{State: stream.Failed, Reason: reason, Since: now, LastError: text, LastErrorAt: now},
+	}
+}
