@@ -91,7 +91,7 @@ func commands() map[string]command {
 		"passwd":     {tools.PasswdCommand, "hash a password for -admission.users"},
 		"purge":      {ctl.PurgeCommand, "remove objects from the cache by URL, prefix or tag"},
 		"sign":       {tools.SignCommand, "create a signed URL or token"},
-		"streams":    {ctl.StreamsCommand, "list the streams that have viewers"},
+		"streams":    {ctl.StreamsCommand, "list the streams with their state and viewers"},
 		"upgrade":    {ctl.UpgradeCommand, "replace a running edge without disconnecting viewers"},
 		"version":    {versionCommand, "print the version"},
 		"viewers":    {ctl.ViewersCommand, "list, kick or ban viewers"},

@@ -58,6 +58,11 @@ type adminRequest struct {
 // errUnexpectedResponse reports a response that is not what the admin API sends.
 var errUnexpectedResponse = errors.New("unexpected response: is -admin the address of the admin API?")
 
+// A notFoundError is the likely cause of a 404.
+type notFoundError string
+
+func (e notFoundError) Error() string { return string(e) }
+
 // do sends r and decodes the JSON response into result.
 func (c *adminClient) do(ctx context.Context, r adminRequest, result any) error {
 	base, err := cli.ParseServerURL("-admin", c.options.Addr)
@@ -112,7 +117,7 @@ func (c *adminClient) roundTrip(ctx context.Context, u url.URL, r adminRequest, 
 	case code == http.StatusUnauthorized:
 		return errors.New("the token is wrong: check WEIR_ADMIN_TOKEN or -admin.token")
 	case code == http.StatusNotFound && r.notFound != "":
-		return errors.New(r.notFound)
+		return notFoundError(r.notFound)
 	case code != http.StatusOK:
 		return fmt.Errorf("status %d: %s", code, cmp.Or(message, http.StatusText(code)))
 	case json.Unmarshal(text, result) != nil:

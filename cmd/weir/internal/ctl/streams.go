@@ -3,97 +3,141 @@ package ctl
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
+	"weir/internal/stream"
 )
 
-// A streamList is the response of GET /admission/streams. Problems is filled in separately, from GET /status.json.
+// A streamList is the output of weir streams -json.
 type streamList struct {
-	Streams []struct {
-		Path    string `json:"path"`
-		Viewers int    `json:"viewers"`
-		Rate    int64  `json:"viewer_bits_per_second,omitempty"`
-	} `json:"streams"`
-	Total int  `json:"total"`
-	More  bool `json:"more"`
-
-	Problems []feedProblem `json:"problems,omitempty"`
+	Streams  []listedStream  `json:"streams"`
+	Total    int             `json:"total"`
+	More     bool            `json:"more"`
+	Problems []streamProblem `json:"problems,omitempty"`
 }
 
-type feedProblem struct {
+// A listedStream is a live stream, or else a path that admission control has viewers of, which has no state.
+type listedStream struct {
+	api.Stream
+	ViewerBitrate int64 `json:"viewer_bits_per_second,omitempty"`
+}
+
+type streamProblem struct {
 	Path    string `json:"path"`
 	Problem string `json:"problem"`
 }
 
-// A feedList is the part of GET /status.json that lists the splitter's live feeds with their errors and warnings.
-type feedList struct {
-	Parts struct {
-		Splitter struct {
-			Feeds []struct {
-				feedProblem
-				Warnings []string `json:"warnings"`
-			} `json:"feeds"`
-		} `json:"splitter"`
-	} `json:"parts"`
-}
-
-func (l *feedList) problems() (all []feedProblem) {
-	for _, f := range l.Parts.Splitter.Feeds {
-		if f.Problem != "" {
-			all = append(all, f.feedProblem)
-		}
-		for _, warning := range f.Warnings {
-			all = append(all, feedProblem{f.Path, warning})
-		}
-	}
-	return all
-}
-
-// StreamsCommand runs weir streams, which lists the streams that have viewers.
+// StreamsCommand runs weir streams, which lists the streams with their state.
 func StreamsCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir streams", flag.ContinueOnError)
 	b := newListCommand(fs, in)
-	limit := fs.Int("limit", 100, "maximum number of rows, up to 10000")
-	if err := b.parse(fs,
-		"Lists the RTSP and HTTP streams that have viewers on a running edge, the most watched first."); err != nil {
+	limit := fs.Uint("limit", 0, "maximum number of rows; 0 lists all")
+	if err := b.parse(fs, "Lists the configured live streams of a running edge with their state, and all other "+
+		"streams that have viewers, the most watched first."); err != nil {
 		return err
 	}
 	return b.show(ctx, func(ctx context.Context) (any, *cli.TextTable, error) {
-		var l streamList
+		var watched streamList
 		if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "admission/streams",
-			query: url.Values{"limit": {strconv.Itoa(*limit)}}}, &l); err != nil {
+			query: url.Values{"limit": {"10000"}}}, &watched); err != nil {
 			return nil, nil, err
 		}
-		var feeds feedList
-		if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "status.json"}, &feeds); err != nil {
+		live, err := b.fetchLiveStreams(ctx)
+		if err != nil {
 			return nil, nil, err
 		}
-		l.Problems = feeds.problems()
+		l := newStreamList(live, watched.Streams, *limit)
 		return l, l.table(), nil
 	})
 }
 
-func (l *streamList) table() *cli.TextTable {
-	t := &cli.TextTable{Header: []string{"PATH", "VIEWERS", "BITRATE"}}
-	for _, s := range l.Streams {
-		rate := ""
-		if s.Rate > 0 {
-			rate = fmt.Sprintf("%.3g Mbit/s", float64(s.Rate)/1e6)
-		}
-		t.Rows = append(t.Rows, []string{s.Path, strconv.Itoa(s.Viewers), cmp.Or(rate, "-")})
+// fetchLiveStreams reads all pages of the stream list. An edge of an older release has none.
+func (b *listCommand) fetchLiveStreams(ctx context.Context) (all []listedStream, err error) {
+	const noAPI = "no API v1"
+	r := adminRequest{
+		method: http.MethodGet, path: "api/v1/streams", query: url.Values{"limit": {"5000"}}, notFound: noAPI,
 	}
-	t.Footer = cli.Plural(l.Total, "stream") + " with viewers"
+	for {
+		var page api.Page[listedStream]
+		if err = b.do(ctx, r, &page); errors.Is(err, notFoundError(noAPI)) {
+			return nil, nil
+		}
+		if all = append(all, page.Items...); err != nil || page.NextCursor == "" {
+			return all, err
+		}
+		r.query.Set("cursor", page.NextCursor)
+	}
+}
+
+func newStreamList(live, watched []listedStream, limit uint) streamList {
+	l, index := streamList{Streams: append([]listedStream{}, live...)}, map[string]int{}
+	for i, s := range live {
+		index[s.Path] = i
+		for _, warning := range s.Warnings {
+			l.Problems = append(l.Problems, streamProblem{s.Path, warning})
+		}
+	}
+	for _, w := range watched {
+		path, _, _ := strings.Cut(w.Path, "?")
+		if i, ok := index[path]; !ok {
+			l.Streams = append(l.Streams, w)
+		} else if s := &l.Streams[i]; s.Query == "" { // relayed sessions are known only to admission control
+			s.Viewers, s.ViewerBitrate = max(s.Viewers, w.Viewers), w.ViewerBitrate
+		}
+	}
+	slices.SortStableFunc(l.Streams, func(a, b listedStream) int { return b.Viewers - a.Viewers })
+	if l.Total = len(l.Streams); limit > 0 && uint(l.Total) > limit {
+		l.Streams, l.More = l.Streams[:limit], true
+	}
+	return l
+}
+
+func (l *streamList) table() *cli.TextTable {
+	t := &cli.TextTable{
+		Header: []string{"PATH", "VIEWERS", "STATE", "CODECS", "RESOLUTION", "BITRATE", "ERROR"}, TruncateColumn: 6,
+	}
+	for _, s := range l.Streams {
+		t.Rows = append(t.Rows, s.row())
+	}
+	t.Footer = cli.Plural(l.Total, "stream")
 	if l.More {
 		t.Footer += fmt.Sprintf(", of which %d are listed", len(l.Streams))
 	}
-	for _, p := range l.Problems { // also of streams whose viewers were all refused
+	for _, p := range l.Problems {
 		t.Footer += "\n" + strings.Map(cli.SanitizeRune, p.Path+": "+p.Problem)
 	}
 	return t
+}
+
+func (s *listedStream) row() []string {
+	var codecs []string
+	var resolution, bitrate, failure string
+	for _, t := range s.Tracks {
+		if codecs = append(codecs, t.Codec); t.Width > 0 {
+			resolution = fmt.Sprintf("%dx%d", t.Width, t.Height)
+		}
+	}
+	if rate := cmp.Or(s.BitrateIn, s.ViewerBitrate); rate > 0 {
+		bitrate = fmt.Sprintf("%.3g Mbit/s", float64(rate)/1e6)
+	}
+	if s.State == stream.Failed {
+		failure = s.LastError + ", for " + cli.FormatAge(time.Since(s.Since))
+	}
+	row := []string{
+		s.Key.String(), strconv.Itoa(s.Viewers), s.Label(), strings.Join(codecs, ", "), resolution, bitrate, failure,
+	}
+	for i := range row {
+		row[i] = cmp.Or(row[i], "-")
+	}
+	return row
 }

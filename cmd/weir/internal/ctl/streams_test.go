@@ -2,17 +2,30 @@ package ctl
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"weir/proxy/proxytest"
 )
 
-func TestStreamsListsProblems(t *testing.T) {
-	var feeds feedList
-	proxytest.Must(t, json.Unmarshal([]byte(`{"parts": {"splitter": {"feeds": [
-		{"path": "/a"}, {"path": "/b", "problem": "no keyframe", "warnings": ["no audio"]}]}}}`), &feeds))
-	l := streamList{Problems: feeds.problems()}
-	if got, want := l.table().Footer, "0 streams with viewers\n/b: no keyframe\n/b: no audio"; got != want {
-		t.Errorf("footer %q, want %q", got, want)
+func TestStreamsTable(t *testing.T) {
+	var live, watched []listedStream
+	proxytest.Must(t, json.Unmarshal([]byte(`[
+		{"path": "/a", "state": "idle"},
+		{"path": "/b", "state": "live", "viewers": 1, "in_bits_per_second": 2500000, "warnings": ["no keyframe"],
+			"tracks": [{"codec": "H.264", "width": 640, "height": 360}, {"codec": "AAC"}]},
+		{"path": "/c", "state": "failed", "reason": "not_found", "last_error": "404"}]`), &live))
+	proxytest.Must(t, json.Unmarshal([]byte(`[{"path": "/b", "viewers": 1}, {"path": "/vod", "viewers": 2}]`), &watched))
+	l := newStreamList(live, watched, 0)
+	table := l.table()
+	for i, want := range []string{
+		"/vod|2|-|-|-|-|-", "/b|1|live|H.264, AAC|640x360|2.5 Mbit/s|-", "/a|0|idle|", "/c|0|failed: not found|-|-|-|404",
+	} {
+		if got := strings.Join(table.Rows[i], "|"); !strings.HasPrefix(got, want) {
+			t.Errorf("row %q, want %q", got, want)
+		}
+	}
+	if want := "4 streams\n/b: no keyframe"; table.Footer != want {
+		t.Errorf("footer %q, want %q", table.Footer, want)
 	}
 }
