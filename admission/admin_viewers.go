@@ -28,7 +28,7 @@ var (
 
 // routeViewers registers the admin routes that list and disconnect viewers. Durations are written as 90s or 24h.
 //
-//	GET /viewers         ?limit=N&address=PREFIX&user=NAME&path=PATH&before=ID: {"viewers": […], "total": N, "more": …}
+//	GET /viewers         ?limit=N&address=PREFIX&user=NAME&path=PATH&before=ID: {"viewers": […], "total", "more"}
 //	DELETE /viewers/ID   disconnects a viewer and blocks it from that stream for ?for=1m: {"expelled": {…}}
 //	PUT /bans/ADDR       bans an address or prefix for ?for=24h and disconnects its viewers: {"banned": ADDR}
 //	GET /streams         ?limit=N: {"streams": […], "total": N, "more": …}

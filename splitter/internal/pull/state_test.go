@@ -57,7 +57,7 @@ func TestStreamState(t *testing.T) {
 		"failed: unreachable":       {err: io.EOF},
 		"failed: auth failed":       {err: &live.SourceError{Reason: proxy.OriginRefused, Err: io.EOF}},
 		"failed: not found":         {err: &proxy.Refusal{Reason: proxy.NotFound}},
-		"failed: refused":           {err: &live.SourceError{Reason: proxy.OriginDown, IsStreamOnly: true, Err: io.EOF}},
+		"failed: refused":           {err: &live.SourceError{IsStreamOnly: true, Err: io.EOF}},
 		"failed: no media":          {isSilent: true},
 		"failed: unsupported codec": {err: live.BadSourcef("%w", fmt.Errorf("HLS: %w", live.ErrNoSupportedTrack))},
 	} {

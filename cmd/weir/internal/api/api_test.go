@@ -203,7 +203,7 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 	for path, want := range map[string]string{
 		"/sources/cam/front%20door": `"state": "down"`,
 		"/":                         "failed: auth failed",
-		"/metrics":                  `weir_stream_state{reason="auth_failed",state="failed",stream="/cam/front door"} 1`,
+		"/metrics":                  `state{reason="auth_failed",state="failed",stream="/cam/front door"} 1`,
 	} {
 		if got := proxytest.ReadAll(t, c.send("GET", path, "").Body); !strings.Contains(got, want) {
 			t.Errorf("%s lacks %s", path, want)

@@ -15,11 +15,13 @@ func TestStreamsTable(t *testing.T) {
 		{"path": "/b", "state": "live", "viewers": 1, "in_bits_per_second": 2500000, "warnings": ["no keyframe"],
 			"tracks": [{"codec": "H.264", "width": 640, "height": 360}, {"codec": "AAC"}]},
 		{"path": "/c", "state": "failed", "reason": "not_found", "last_error": "404"}]`), &live))
-	proxytest.Must(t, json.Unmarshal([]byte(`[{"path": "/b", "viewers": 1}, {"path": "/vod", "viewers": 2}]`), &watched))
+	proxytest.Must(t, json.Unmarshal([]byte(`[
+		{"path": "/b", "viewers": 1}, {"path": "/vod", "viewers": 2}]`), &watched))
 	l := newStreamList(live, watched, 0)
 	table := l.table()
 	for i, want := range []string{
-		"/vod|2|-|-|-|-|-", "/b|1|live|H.264, AAC|640x360|2.5 Mbit/s|-", "/a|0|idle|", "/c|0|failed: not found|-|-|-|404",
+		"/vod|2|-|-|-|-|-", "/b|1|live|H.264, AAC|640x360|2.5 Mbit/s|-",
+		"/a|0|idle|", "/c|0|failed: not found|-|-|-|404",
 	} {
 		if got := strings.Join(table.Rows[i], "|"); !strings.HasPrefix(got, want) {
 			t.Errorf("row %q, want %q", got, want)
