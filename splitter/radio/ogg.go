@@ -1,10 +1,15 @@
 package radio
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"weir/splitter/internal/format/codec"
+)
 
 // An oggWriter packs Opus packets into Ogg pages (RFC 3533, RFC 7845). Like Icecast, it chains a new logical stream for
 // each title, and a viewer that joins later gets that stream's header followed by the current pages.
 type oggWriter struct {
+	mapping          codec.OpusMapping
 	header           []byte // the OpusHead and OpusTags pages of the current logical stream
 	serial, sequence uint32
 	granule          uint64 // samples in the logical stream so far
@@ -24,10 +29,11 @@ const (
 
 // begin starts a logical stream.
 func (o *oggWriter) begin(title string) {
-	*o = oggWriter{serial: o.serial + 1}
+	*o = oggWriter{mapping: o.mapping, serial: o.serial + 1}
 	le := binary.LittleEndian
-	head := le.AppendUint32(le.AppendUint16([]byte("OpusHead\x01\x02"), opusPreSkip), 48000)
-	o.appendPacket(nil, append(head, 0, 0, 0), 0) // no gain, channel mapping family 0
+	channels, family := byte(o.mapping.Channels()), o.mapping.Family()
+	head := le.AppendUint32(le.AppendUint16(append([]byte("OpusHead\x01"), channels), opusPreSkip), 48000)
+	o.appendPacket(nil, append(append(head, 0, 0, family), o.mapping...), 0) // no gain
 	o.header = o.appendPage(nil, oggFirstPage)
 
 	tags := []byte("OpusTags\x04\x00\x00\x00Weir")

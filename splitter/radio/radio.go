@@ -46,10 +46,10 @@ var Formats = map[string]Format{
 // HasICYMetadata reports whether titles are inserted with an ICYInterleaver. Ogg carries them in its own headers.
 func (f Format) HasICYMetadata() bool { return f.codec != frames.Opus }
 
-// Carries reports whether the format can carry a track. Opus must have only one stream.
+// Carries reports whether the format can carry a track.
 func (f Format) Carries(m *sdp.Media) bool {
 	s := frames.NewAudioDepacketizer(m)
-	return s != nil && s.Voice == f.codec && m.IsPlayable() && (s.Voice != frames.Opus || len(s.Config) == 0)
+	return s != nil && s.Voice == f.codec && m.IsPlayable()
 }
 
 // ErrTracks is returned by New if the flow has no audio track that fits the format.
@@ -104,7 +104,7 @@ func New(src PacketReader, media []sdp.Media, f Format) (*Packager, error) {
 			}
 		}
 		if s.Voice == frames.Opus {
-			p.ogg = &oggWriter{}
+			p.ogg = &oggWriter{mapping: p.audio.Config}
 			p.ogg.begin("")
 		}
 		p.newest.Store(p.tail)

@@ -56,10 +56,7 @@ func MPEG(h *frames.AudioHeader) Entry {
 func Opus(m codec.OpusMapping) Entry {
 	d := &box.DopsBox{OutputChannelCount: byte(m.Channels()), PreSkip: 312, InputSampleRate: 48000}
 	if m != nil {
-		d.ChannelMappingFamily, d.StreamCount, d.CoupledCount, d.ChannelMapping = 1, m[0], m[1], m[2:]
-	}
-	if m.Channels() > 8 {
-		d.ChannelMappingFamily = 255 // no defined speaker positions
+		d.ChannelMappingFamily, d.StreamCount, d.CoupledCount, d.ChannelMapping = m.Family(), m[0], m[1], m[2:]
 	}
 	return newEntry("Opus", m.Channels(), 48000, d)
 }

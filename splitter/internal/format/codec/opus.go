@@ -48,6 +48,17 @@ func (m OpusMapping) Channels() int {
 	return len(m) - 2
 }
 
+// Family returns the channel mapping family. Beyond eight channels, speaker positions are not defined.
+func (m OpusMapping) Family() byte {
+	switch {
+	case len(m) == 0:
+		return 0
+	case m.Channels() <= 8:
+		return 1
+	}
+	return 255
+}
+
 // SDP returns the values of a=rtpmap and a=fmtp. RFC 7587 covers only a single stream; for several, it uses the
 // multiopus format of libwebrtc, which GStreamer and gortsplib know too.
 func (m OpusMapping) SDP() (rtpmap, fmtp string) {

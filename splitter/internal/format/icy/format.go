@@ -1,6 +1,7 @@
 package icy
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"strings"
@@ -16,6 +17,7 @@ import (
 type audioFormat struct {
 	codec audioCodec
 	aac   codec.ADTS
+	opus  string // a codec.OpusMapping, as a string so that formats are comparable
 }
 
 type audioCodec byte
@@ -56,7 +58,8 @@ func (f audioFormat) rtpmap() (name, parameters string) {
 	case mpeg:
 		return "MPA/90000", ""
 	case opus:
-		return "opus/48000/2", "sprop-stereo=1"
+		name, parameters = codec.OpusMapping(f.opus).SDP()
+		return name, cmp.Or(parameters, "sprop-stereo=1")
 	}
 	return codec.AACRTPMap(f.aac.SampleRate(), f.aac.Channels()), codec.AACFmtp(f.aac.Config())
 }

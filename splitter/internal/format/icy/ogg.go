@@ -23,6 +23,7 @@ type oggReader struct {
 	isFirstPage bool   // the page starts a logical stream
 	packet      []byte
 	f           frame
+	opusMapping string // of the current logical stream
 }
 
 var errOgg = errors.New("malformed Ogg stream")
@@ -39,15 +40,19 @@ func (o *oggReader) next() (*frame, error) {
 				o.onTitle(title)
 			}
 		case bytes.HasPrefix(p, []byte("OpusHead")):
-			if len(p) > 9 && p[9] > 2 { // its packets hold several Opus streams, and would decode as noise
-				return nil, fmt.Errorf("%w: multistream Opus with %d channels", ErrFormat, p[9])
+			const tableOffset = 19 // RFC 7845 §5.1
+			if o.opusMapping = ""; len(p) > tableOffset+2 && p[18] != 0 && p[tableOffset] > 1 {
+				o.opusMapping = string(p[tableOffset:min(len(p), tableOffset+2+int(p[9]))])
+			} else if len(p) > 9 && p[9] > 2 {
+				return nil, fmt.Errorf("%w: Opus with %d channels and no channel mapping", ErrFormat, p[9])
 			}
 		case first:
 			return nil, fmt.Errorf("%w: Ogg with %.8q", ErrFormat, p)
 		default:
 			if ticks := frames.OpusTicks(p); ticks > 0 {
 				o.f = frame{
-					data: p, duration: time.Duration(ticks) * time.Second / 48000, format: audioFormat{codec: opus},
+					data: p, duration: time.Duration(ticks) * time.Second / 48000,
+					format: audioFormat{codec: opus, opus: o.opusMapping},
 				}
 				return &o.f, nil
 			}

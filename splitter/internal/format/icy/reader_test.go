@@ -1,6 +1,7 @@
 package icy
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/binary"
@@ -156,6 +157,11 @@ func TestOpus(t *testing.T) {
 	if _, err := Open(http.Header{}, bytes.NewReader(ogg(2, "OpusHead\x01\x06"))); !errors.Is(err, ErrFormat) ||
 		!strings.Contains(err.Error(), "6 channels") {
 		t.Errorf("5.1: %v", err)
+	}
+	surround := oggReader{in: bufio.NewReader(bytes.NewReader(slices.Concat(
+		ogg(2, "OpusHead\x01\x03"+strings.Repeat("\x00", 8)+"\x01\x02\x01\x00\x02\x01"), ogg(0, "\xf8\x00\xf8"))))}
+	if f, err := surround.next(); err != nil || f.format.opus != "\x02\x01\x00\x02\x01" {
+		t.Errorf("three channels: %+v, %v", f, err)
 	}
 	if _, err := Open(http.Header{}, bytes.NewReader(make([]byte, 2*maxGarbageSize))); !errors.Is(err, ErrFormat) {
 		t.Errorf("noise: %v", err)

@@ -1,6 +1,7 @@
 package icy
 
 import (
+	"bufio"
 	"maps"
 	"net/http"
 	"strings"
@@ -43,4 +44,18 @@ func FuzzStationHeaders(f *testing.F) {
 			}
 		}
 	})
+}
+
+// A station's ADTS frames may hold several AAC frames, in a layout that needs a program_config_element.
+func TestADTSWithSeveralBlocks(t *testing.T) {
+	const header, block = "\xff\xf1\x4c\x00\x02\x7f\xfd", "\x21\x00\x00\x00\x00\x1c" // silence in stereo
+	s, n := frameScanner{in: bufio.NewReader(strings.NewReader(strings.Repeat(header+block+block, 4)))}, 0
+	for f, err := s.next(); err == nil; f, err = s.next() {
+		if n++; string(f.data) != block || f.format.aac.Channels() != 2 {
+			t.Errorf("frame %x in %+v", f.data, f.format)
+		}
+	}
+	if n != 8 {
+		t.Errorf("%d frames, want 8", n)
+	}
 }
