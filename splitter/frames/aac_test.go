@@ -48,6 +48,7 @@ func inBandLATM(hasConfig bool, frame string) string {
 const (
 	generic = "MPEG4-GENERIC/48000/2"
 	hbr     = "sizelength=13;indexlength=3;indexdeltalength=3;config=1190"
+	silence = "\x21\x00\x00\x00\x00\x1c"
 	latm    = "MP4A-LATM/48000/2"
 )
 
@@ -81,6 +82,8 @@ var aacTests = []aacTest{
 	{"ADTS", generic, hbr, []string{auHeaders("0000000001010 000") + adts(48000, 2, "abc")}, "abc"},
 	{"ADTS without AU headers", generic, hbr, []string{adts(48000, 2, "abc") + adts(48000, 2, "de")}, "abc de"},
 	{"ADTS that contradicts the SDP", generic, "config=1588", []string{adts(48000, 2, "abc")}, "abc"},
+	{"ADTS with two blocks", generic, hbr, []string{"\xff\xf1\x4c\x80\x02\x7f\xfd" + silence + silence},
+		silence + " " + silence},
 	{"truncated ADTS", generic, hbr, []string{adts(48000, 2, "abc")[:9]}, ""},
 	{"LATM", latm, "cpresent=0;config=400023203fc0", []string{"\x03abc", "\x02de\x01f"}, "abc de f"},
 	{"LATM, short config", latm, "config=40002320", []string{"\x03abc"}, "abc"},

@@ -92,10 +92,15 @@ func TestAudioReassemblyIsBounded(t *testing.T) {
 		pkt := newPacket(int(d.sequence.seq+1), 0, false, []byte(header))
 		d.Depacketize(append(pkt, make([]byte, 100)...), func([]byte, uint32, int) {})
 	}
+	eac3 := NewAudioDepacketizer(parseMedia(t, "audio", "eac3/48000", ""))
 	send(mp3, "\x00\x00\x00\x00\xff\xfb\x90\x64")
 	for range 5000 {
 		send(aac, "\x00\x10\x1f\xff")
 		send(mp3, "\x00\x00\x00\x01")
+		send(eac3, "\x00\x01\x0b\x77\x40\x34\x34\x87") // a dependent substream
+		if n := len(eac3.eac3.frame); n == 0 || n > maxEAC3Frame {
+			t.Fatalf("%d bytes of E-AC-3 are buffered", n)
+		}
 		if len(aac.partial) > 0x1fff || len(mp3.partial) > 417 {
 			t.Fatalf("%d bytes of AAC and %d of MP3 are buffered", len(aac.partial), len(mp3.partial))
 		}
