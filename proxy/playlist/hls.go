@@ -49,6 +49,8 @@ type Variant struct {
 
 	Audio   string // a variant's AUDIO group, or an audio rendition's GROUP-ID
 	Default bool   // the rendition has DEFAULT=YES
+
+	isDescription bool // the rendition is an audio description
 }
 
 // An EncryptionKey holds the attributes of an EXT-X-KEY tag.
@@ -97,11 +99,19 @@ func (h *HLS) Next() uint64 { return h.First() + uint64(len(h.Segments)) }
 func (h *HLS) AudioURI(of *Variant) string {
 	var best Variant
 	for _, v := range h.Variants {
-		if v.Rendition && v.Audio != "" && v.Audio == of.Audio && (best.URI == "" || v.Default && !best.Default) {
+		if v.Rendition && v.Audio != "" && v.Audio == of.Audio && (best.URI == "" || v.isPreferredTo(&best)) {
 			best = v
 		}
 	}
 	return best.URI
+}
+
+// isPreferredTo reports whether rendition v is better than an earlier one for viewers that cannot choose.
+func (v *Variant) isPreferredTo(o *Variant) bool {
+	if v.isDescription != o.isDescription {
+		return o.isDescription
+	}
+	return v.Default && !o.Default
 }
 
 // ErrNotHLS means that the text is not an HLS playlist. M3U lists of radio stations and IPTV channels have the same
@@ -185,6 +195,7 @@ func (p *hlsParser) tag(tag, value string) {
 		v := Variant{URI: p.attribute(value, "URI"), Rendition: true, Default: p.attribute(value, "DEFAULT") == "YES"}
 		if p.attribute(value, "TYPE") == "AUDIO" {
 			v.Audio = p.attribute(value, "GROUP-ID")
+			v.isDescription = strings.Contains(p.attribute(value, "CHARACTERISTICS"), "describes-video")
 		}
 		p.add(v)
 	case "#EXT-X-DEFINE":

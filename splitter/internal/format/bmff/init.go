@@ -4,14 +4,15 @@
 //	init segment  ──► Init: the tracks, and their SDP
 //	media segment ──► samples in DTS order ──► RTP packets
 //
-// An Init has the first video track in H.264 or H.265, and the first audio track in AAC, MPEG audio, AC-3 or Opus. The
-// package does no I/O and decodes no media.
+// An Init has the first video track in H.264 or H.265, and the first audio track in AAC, MPEG audio, AC-3, E-AC-3 or
+// Opus. The package does no I/O and decodes no media.
 //
 // mp4ff decodes only the children of sample entries. It rejects a whole moov or moof box if any box in it has a byte
 // too many or too few, as files from many cameras and editors do.
 package bmff
 
 import (
+	"slices"
 	"sync"
 
 	"weir/splitter/internal/format/codec"
@@ -32,14 +33,16 @@ type Init struct {
 }
 
 // ReadInit parses an init segment, and selects the first supported video track and the first supported audio track.
+// An audio description is the last choice.
 func ReadInit(b []byte) (*Init, error) {
 	m, err := ReadMovie(b)
 	if err != nil {
 		return nil, err
 	}
 	h, ids := &Init{}, []uint32(nil)
+	main := slices.DeleteFunc(slices.Clone(m.Traks), (*Trak).IsAudioDescription)
 	for _, isVideo := range []bool{true, false} {
-		for _, t := range m.Traks {
+		for _, t := range slices.Concat(main, m.Traks) {
 			if t.IsVideo != isVideo {
 				continue
 			}

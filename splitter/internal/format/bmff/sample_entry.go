@@ -328,3 +328,14 @@ func (t *Trak) CodecName() string {
 	}
 	return fmt.Sprintf("%s %s (%s)", cmp.Or(codecNames[typ], "unknown"), kind, printable(typ))
 }
+
+// IsAudioDescription reports whether a track is marked as a description for the visually impaired: by its DASH role
+// (ISO/IEC 23009-1 §5.8.5.5), or by Apple's media characteristic.
+func (t *Trak) IsAudioDescription() bool {
+	for x := range boxes(Find(t.Data, "udta")) {
+		if (x.Type == "kind" || x.Type == "tagc") && !t.IsVideo && bytes.Contains(x.Payload, []byte("descri")) {
+			return true
+		}
+	}
+	return false
+}

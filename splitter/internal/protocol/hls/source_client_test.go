@@ -153,7 +153,7 @@ func TestVariantRanking(t *testing.T) {
 	}
 	f("avc1.42c00c,mp4a.40.2,stpp.ttml.im1t", "mp4a.40.2")
 	f("wvtt, mp4a.40.2, hvc1.1", "mp4a.40.2", "av01.0,mp4a.40.2", "dvh1.05,mp4a.40.2", "avc1.64,ec-3")
-	f("avc1.64,ec-3", "mp4a.40.2")
+	f("avc1.64,ec-3", "mp4a.40.2", "avc1.64,ac-4")
 	f("", "mp4a.40.2")
 }
 

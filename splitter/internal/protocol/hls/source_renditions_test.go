@@ -72,6 +72,8 @@ func TestFMP4Playlists(t *testing.T) {
 	files["separate.m3u8"] = []byte(
 		"#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"other\",URI=\"none\"\n" +
 			"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"none\"\n" +
+			"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",DEFAULT=YES,URI=\"none\"," +
+			"CHARACTERISTICS=\"public.accessibility.describes-video\"\n" +
 			"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",DEFAULT=YES,URI=\"audio.m3u8\"\n" +
 			"#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\nvideo.m3u8\n" +
 			"#EXT-X-STREAM-INF:BANDWIDTH=4,CODECS=\"avc1.640028,ec-3\",AUDIO=\"other\"\nvideo.m3u8\n" +

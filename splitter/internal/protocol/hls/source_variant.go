@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strings"
 
 	"weir/proxy/playlist"
 )
@@ -22,6 +23,7 @@ const (
 	scoreNothing = iota
 	scoreAudioOnly
 	scoreVideoOnly
+	scoreEAC3 // fewer outputs and players support it than other audio
 	scoreAll
 )
 
@@ -31,6 +33,8 @@ func codecScore(codecs string) int {
 	switch {
 	case codecs == "", hasVideo && (hasAudio || !unsupportedAudio.MatchString(codecs)):
 		return scoreAll
+	case hasVideo && strings.Contains(strings.ToLower(codecs), "ec-3"):
+		return scoreEAC3
 	case hasVideo:
 		return scoreVideoOnly
 	case hasAudio && !unsupportedVideo.MatchString(codecs):
@@ -51,7 +55,8 @@ func rankVariants(h *playlist.HLS) []playlist.Variant {
 	for _, all := range byScore {
 		slices.SortStableFunc(all, func(a, b playlist.Variant) int { return cmp.Compare(b.Bandwidth, a.Bandwidth) })
 	}
-	return slices.Concat(byScore[scoreAll], byScore[scoreVideoOnly], byScore[scoreAudioOnly], byScore[scoreNothing])
+	slices.Reverse(byScore[:])
+	return slices.Concat(byScore[:]...)
 }
 
 // variantAt returns the variant of a given rank, or the last one if there are fewer.
