@@ -93,7 +93,7 @@ func describe(tracks []*demuxTrack) (*sdp.Session, error) {
 		if t.hasFrames {
 			found++
 		} else if info == "" {
-			info = "unknown/90000"
+			info = cmp.Or(string(t.format.audioCodec), "unknown") + "/90000"
 		}
 		fmt.Fprintf(&b, "m=%s 0 RTP/AVP %d\r\na=rtpmap:%d %s\r\n", t.format.media, payloadType, payloadType, info)
 		if t.fmtp != "" {

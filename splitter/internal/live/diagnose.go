@@ -131,6 +131,8 @@ func newFrameCheck(m *sdp.Media) func(pkt []byte) (hasFrame bool, err error) {
 func describeOmission(m *sdp.Media, outputs string) string {
 	text := "the " + trackName(m) + " is not supported in " + outputs
 	switch audio := frames.NewAudioDepacketizer(m); {
+	case m.Missing:
+		return "the source announces " + trackName(m) + ", but has delivered no usable frames of it"
 	case rtpjpeg.IsTrack(m):
 		text += ", but plays as live.mjpeg"
 	case codec.Name(m.Encoding) == "AAC" && (audio == nil || audio.Err() != nil):

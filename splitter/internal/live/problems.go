@@ -24,15 +24,21 @@ type TrackSelection struct {
 }
 
 // Choose selects one track of mediaType. It adds to Carried the first track that the output supports together with
-// those already there. If it supports none, Choose adds the first track of that type, if any, to Omitted.
+// those already there. If it supports none, Choose adds the first track of that type, if any, to Omitted. That
+// includes audio that the source announces but does not deliver.
 func (s *TrackSelection) Choose(media []sdp.Media, mediaType string, carries func(sdp.Media, []sdp.Media) bool) {
-	isOther := func(m sdp.Media) bool { return m.Type != mediaType || !m.IsPlayable() }
+	isOther := func(m sdp.Media) bool {
+		return m.Type != mediaType || m.BackChannel || m.Missing && (mediaType != "audio" || m.Encoding == "unknown")
+	}
 	media = slices.DeleteFunc(slices.Clone(media), isOther)
-	isUsable := func(m sdp.Media) bool { return carries(m, s.Carried) && !s.Feed.lacksAudioConfig(&m) }
+	isUsable := func(m sdp.Media) bool {
+		return m.IsPlayable() && carries(m, s.Carried) && !s.Feed.lacksAudioConfig(&m)
+	}
+	isPlayable := func(m sdp.Media) bool { return m.IsPlayable() }
 	if i := slices.IndexFunc(media, isUsable); i >= 0 {
 		s.Carried = append(s.Carried, media[i])
 	} else if len(media) > 0 {
-		s.Omitted = append(s.Omitted, media[0])
+		s.Omitted = append(s.Omitted, media[max(0, slices.IndexFunc(media, isPlayable))])
 	}
 }
 

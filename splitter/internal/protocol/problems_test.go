@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 )
 
@@ -209,6 +210,18 @@ func TestOutputsNameOmittedTrack(t *testing.T) {
 	f("m=video 0 RTP/AVP 96\na=rtpmap:96 H263/90000\n"+sdpG711, audio, "H263 video", `"no_video":"the H263 video`)
 	both := func(c *proxytest.Camera, n int) { sendJPEG(t, c, n); sendG711(c) }
 	f(sdpJPEG+sdpG711, both, "live.mjpeg", `"mjpeg":true`)
+}
+
+func TestOutputsNameMissingAudio(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := startOutputs(t, sdpGoodH264, sendH264(10))
+		media := proxytest.ParseSDP(t, sdpG711).Media
+		media[0].Missing = true
+		s := live.TrackSelection{Feed: e.feed, Output: "MP4"}
+		s.Choose(media, "audio", nil)
+		s.ReportOmitted()
+		e.wantReported("announces G.711 audio, but has delivered no usable frames")
+	})
 }
 
 func TestOutputsNameAudioWithoutConfig(t *testing.T) {
