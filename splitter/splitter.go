@@ -88,7 +88,9 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	if env.VOD != nil {
 		feeds.Channel, isVOD = env.VOD.Channel, env.VOD.HasHTTPPath
 	}
-	env.Feeds = live.NewRegistry(feeds)
+	if env.Feeds = live.NewRegistry(feeds); env.VOD != nil {
+		env.Feeds.AddStatusProvider(env.VOD)
+	}
 	env.Router = web.NewRouter(web.Config{
 		Feeds: env.Feeds, Gate: env.Gate, Next: env.Next, Log: env.Log, IsVOD: isVOD, Index: o.Index != "off",
 	})

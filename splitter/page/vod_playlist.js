@@ -5,6 +5,7 @@ const video = document.querySelector('video');
 const message = document.getElementById('message');
 const query = location.search; // may hold a token
 const ahead = 30, behind = 20; // seconds to buffer around the playback position
+const audioNames = { 'mp4a.69': 'MPEG audio', 'mp4a.6B': 'MPEG audio', 'ac-3': 'AC-3', 'ec-3': 'E-AC-3' };
 
 const once = (target, event) => new Promise(done => target.addEventListener(event, done, { once: true }));
 const pause = ms => new Promise(done => setTimeout(done, ms));
@@ -45,9 +46,16 @@ function skipGap() {
 }
 
 async function play() {
-	const type = video.dataset.type, Source = window.ManagedMediaSource || window.MediaSource;
+	const Source = window.ManagedMediaSource || window.MediaSource;
+	let { type, file } = video.dataset;
+	const [audio, audioCodec] = type.match(/, ([^"]+)/) || [];
+	if (Source && audio && !Source.isTypeSupported(type) && Source.isTypeSupported(type.replace(audio, ''))) {
+		type = type.replace(audio, '');
+		file = file.replace('.m3u8', '_video.m3u8');
+		document.querySelector('h1').append(` (No audio: ${audioNames[audioCodec] || audioCodec})`);
+	}
 	if (!Source || !Source.isTypeSupported(type)) throw new Error('This browser cannot play ' + type + '.');
-	const list = await (await get(video.dataset.file)).text(), segments = [];
+	const list = await (await get(file)).text(), segments = [];
 	let duration = 0;
 	for (const [, length, name] of list.matchAll(/#EXTINF:([\d.]+),\n(.+)/g)) {
 		segments.push({ name, end: duration += Number(length) });

@@ -16,6 +16,14 @@ type Status struct {
 	SentBytes uint64       `json:"sent_bytes"`
 	Feeds     []FeedStatus `json:"feeds"`
 	Pushes    []PushStatus `json:"pushes,omitempty"` // in the order of -push
+
+	VODWarnings []VODWarning `json:"vod_warnings,omitempty"` // oldest first
+}
+
+// A VODWarning names video or audio of a VOD asset that viewers do not get.
+type VODWarning struct {
+	Path    string `json:"path"`
+	Warning string `json:"warning"`
 }
 
 // FeedStatus describes a live stream, or a VOD asset that is played over RTSP.

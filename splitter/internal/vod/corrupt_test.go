@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/splitter/internal/vod/asset"
+
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 )
@@ -170,7 +172,8 @@ func TestPlaylistLimits(t *testing.T) {
 func TestChannelPlaylistIsBounded(t *testing.T) {
 	durations := make([]float64, 1000)
 	durations[0] = 0.001
-	playlist := newCarousel(assetWithSegments(durations...), defaultStagger).playlist(0, 0, time.Unix(1800000000, 0))
+	playlist := newCarousel(assetWithSegments(durations...), defaultStagger).
+		playlist(0, 0, asset.AllTracks, time.Unix(1800000000, 0))
 	if n := strings.Count(playlist, "#EXTINF"); n != maxChannelSegments {
 		t.Errorf("the playlist has %d segments, want %d", n, maxChannelSegments)
 	}

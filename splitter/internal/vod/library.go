@@ -29,6 +29,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/splitter/internal/live"
 	"weir/splitter/internal/vod/playout"
 	"weir/splitter/internal/vod/rtspcache"
 )
@@ -49,7 +50,8 @@ type Library struct {
 	channelFiles   map[string]string               // by the linear channel's path
 	downOrigins    sync.Map                        // set of hosts that were logged as down
 	loggedErrors   *lru.Cache[string, string]      // the last logged error, by asset path
-	recordings     *loadingCache[*rtspRecording]   // by asset path
+	warnings       *lru.Cache[live.VODWarning, struct{}]
+	recordings     *loadingCache[*rtspRecording] // by asset path
 	recordingCache *rtspcache.Cache
 	limiter        *assetOpenLimiter
 }
@@ -64,6 +66,7 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 		return nil, err
 	}
 	logged, _ := lru.New[string, string](1000) // fails only for a size below 1
+	warnings, _ := lru.New[live.VODWarning, struct{}](maxWarnings)
 	log = log.Named("title")
 	window := o.Window
 	if window == (RecordingBufferLimits{}) {
@@ -75,6 +78,7 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 		log:            log,
 		transport:      newTransport(),
 		loggedErrors:   logged,
+		warnings:       warnings,
 		join:           o.Join,
 		channelFiles:   files,
 		assets:         newLoadingCache[*parsedAsset](minIndexCacheSize+int64(o.MemoryBudget)/4, log),
@@ -209,8 +213,16 @@ func (l *Library) respond(ctx context.Context, e *catalogEntry, name, query stri
 	case nvodName:
 		return l.nvodPlaylist(ctx, e, query)
 	}
-	if channel, variant, ok := parseChannelPlaylistName(name); ok {
-		return l.channelPlaylist(ctx, e, channel, variant)
+	usual, track := cutVideoOnly(name)
+	if channel, variant, ok := parseChannelPlaylistName(usual); ok {
+		return l.channelPlaylist(ctx, e, channel, variant, track)
+	}
+	if variant, ok := parseVariantName(usual, ".m3u8"); ok {
+		o, _, err := l.open(ctx, e, variant, true)
+		if err != nil {
+			return nil, err
+		}
+		return mediaPlaylist(o.asset, variant, track), nil
 	}
 	return l.mediaResponse(ctx, e, name)
 }

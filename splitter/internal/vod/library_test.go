@@ -10,15 +10,21 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/live"
 )
 
 // testOrigin is an HTTP server with files in memory.
@@ -189,6 +195,44 @@ func TestOtherPathsGoUpstream(t *testing.T) {
 	} {
 		if code, message := get(path); code != http.StatusTeapot {
 			t.Errorf("%s: %d %s, want the next upstream's response", path, code, message)
+		}
+	}
+}
+
+// The log and the status name each track that viewers do not get, once.
+func TestDroppedTracksAreNamed(t *testing.T) {
+	origin := testMedia(t)
+	origin["eac3.mp4"] = bytes.Replace(origin["h265_ac3.mp4"], []byte("ac-3"), []byte("ec-3"), 1)
+	origin["dts.mp4"] = bytes.Replace(origin["h265_ac3.mp4"], []byte("ac-3"), []byte("dtsc"), 1)
+	core, logged := observer.New(zap.WarnLevel)
+	l := libraryOver(t, origin, zap.New(core))
+	for _, name := range []string{"/vod/eac3.mp4", "/vod/dts.mp4", "/vod/dts.mp4", "/vod/h265_ac3.mp4"} {
+		_, err := l.OpenPresentation(t.Context(), name)
+		proxytest.Must(t, err)
+	}
+	var status live.Status
+	l.AddStatus(&status)
+	want := []live.VODWarning{
+		{Path: "/vod/eac3.mp4", Warning: "the E-AC-3 audio is not supported in RTSP"},
+		{Path: "/vod/dts.mp4", Warning: "the DTS audio (dtsc) is not supported"},
+	}
+	if !slices.Equal(status.VODWarnings, want) || logged.Len() != len(want) {
+		t.Errorf("the status has %q, and the log %d warnings", status.VODWarnings, logged.Len())
+	}
+}
+
+// Browsers get a variant without the audio that they refuse, on demand and on near-VOD channels.
+func TestVideoOnlyVariant(t *testing.T) {
+	l := libraryOver(t, testMedia(t), proxytest.Logger(t))
+	for _, name := range []string{"h265_ac3.ts/index.m3u8", "av1_mp3.mp4/near.m3u8"} {
+		dir := "/vod/" + path.Dir(name) + "/"
+		_, text := httpGet(t.Context(), l, "/vod/"+name)
+		lines := strings.Fields(text)
+		_, text = httpGet(t.Context(), l, dir+lines[len(lines)-1])
+		_, head := httpGet(t.Context(), l, dir+segmentURI.FindString(text))
+		if !regexp.MustCompile(`CODECS="[^,]+"`).MatchString(lines[len(lines)-2]) ||
+			!strings.Contains(head, "vide") || strings.Contains(head, "soun") {
+			t.Errorf("%s: the last variant, %s, has the init segment %q", name, lines[len(lines)-2:], head)
 		}
 	}
 }

@@ -30,6 +30,18 @@ func fileName(variant int) string { return fmt.Sprintf("%s%d.m4s", namePrefix, v
 
 func playlistName(variant int) string { return fmt.Sprintf("%s%d.m3u8", namePrefix, variant) }
 
+// videoOnlySuffix ends the name of a media playlist that leaves out the audio, in place of ".m3u8".
+const videoOnlySuffix = "_video.m3u8"
+
+// cutVideoOnly returns the usual name of a media playlist, and the track that the named one has: the first, or
+// asset.AllTracks.
+func cutVideoOnly(name string) (usual string, track int) {
+	if stem, ok := strings.CutSuffix(name, videoOnlySuffix); ok {
+		return stem + ".m3u8", 0
+	}
+	return name, asset.AllTracks
+}
+
 // channelPlaylistName returns the name of a near-VOD channel's media playlist.
 func channelPlaylistName(channel, variant int) string {
 	return fmt.Sprintf("%snear_%d_%d.m3u8", namePrefix, channel, variant)

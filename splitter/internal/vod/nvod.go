@@ -117,7 +117,9 @@ func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query strin
 }
 
 // channelPlaylist returns the media playlist of one variant of a near-VOD channel.
-func (l *Library) channelPlaylist(ctx context.Context, e *catalogEntry, channel, variant int) (*response, error) {
+func (l *Library) channelPlaylist(
+	ctx context.Context, e *catalogEntry, channel, variant, track int,
+) (*response, error) {
 	o, _, err := l.open(ctx, e, variant, true)
 	if err != nil {
 		return nil, err
@@ -126,7 +128,7 @@ func (l *Library) channelPlaylist(ctx context.Context, e *catalogEntry, channel,
 	if int64(channel) >= c.count {
 		return nil, errNoSegment
 	}
-	res := playlistResponse(playlistType, c.playlist(channel, variant, time.Now()))
+	res := playlistResponse(playlistType, c.playlist(channel, variant, track, time.Now()))
 	res.maxAge = time.Second
 	return res, nil
 }
@@ -136,7 +138,7 @@ const maxChannelSegments = 4096
 
 // playlist returns a channel's live media playlist. It extends three target durations into the future, because players
 // start that far before the end (RFC 8216 §6.3.3).
-func (c nvodChannelSet) playlist(channel, variant int, now time.Time) string {
+func (c nvodChannelSet) playlist(channel, variant, track int, now time.Time) string {
 	last := c.Loop - c.Segments[len(c.Segments)-1].Begins + c.Segments[0].Begins
 	target := targetDuration(max(c.MaxSegmentDuration(), last))
 	loop, offset := c.position(channel, now)
@@ -160,7 +162,7 @@ func (c nvodChannelSet) playlist(channel, variant int, now time.Time) string {
 	for range 4 {
 		stepBack()
 	}
-	name := segmentName{variant: variant, version: c.Version, track: asset.AllTracks, number: -1}
+	name := segmentName{variant: variant, version: c.Version, track: track, number: -1}
 	var b strings.Builder
 	fmt.Fprintf(&b,
 		"#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-MAP:URI=\"%s\"\n",

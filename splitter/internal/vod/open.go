@@ -73,6 +73,7 @@ func (l *Library) open(
 			return nil, nil, err
 		}
 	}
+	l.warn(o, o.asset.Warnings()...)
 	return o, l.fileOf(o), nil
 }
 

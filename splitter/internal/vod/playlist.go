@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -138,19 +139,40 @@ func multivariantPlaylist(all []variant, name func(variant int) string) *respons
 	}
 	for _, v := range all {
 		peak, average := v.Bitrates()
-		fmt.Fprintf(&b, "#EXT-X-STREAM-INF:BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=%q", peak, average, v.Head.Codecs)
-		if v.Head.Width > 0 {
-			b.WriteString(",RESOLUTION=" + codec.DisplayOf(v.Head.Width, v.Head.Height, v.Head.Bytes).Resolution())
+		v.writeStreamInf(&b, peak, average, v.Head.Codecs)
+		b.WriteString(name(v.number) + "\n")
+	}
+	// Browsers refuse the video too if they lack its audio codec. Other players keep to the higher bandwidth.
+	if !slices.ContainsFunc(all, func(v variant) bool { return v.Head.Width > 0 && !v.hasBroadcastAudio() }) {
+		for _, v := range all {
+			if peak, average := v.Bitrates(); v.hasBroadcastAudio() {
+				v.writeStreamInf(&b, max(1, peak-1), max(1, average-1), v.Head.Tracks()[0].Codec)
+				b.WriteString(strings.TrimSuffix(name(v.number), ".m3u8") + videoOnlySuffix + "\n")
+			}
 		}
-		if v.Rate >= 0.001 { // otherwise it is a still image
-			fmt.Fprintf(&b, ",FRAME-RATE=%.3f", v.Rate)
-		}
-		if name := v.Video.Range(); name != "" {
-			b.WriteString(",VIDEO-RANGE=" + name)
-		}
-		b.WriteString("\n" + name(v.number) + "\n")
 	}
 	return playlistResponse(playlistType, b.String())
+}
+
+// hasBroadcastAudio reports whether the variant has video with MPEG audio, AC-3 or E-AC-3.
+func (v variant) hasBroadcastAudio() bool {
+	_, audio, _ := strings.Cut(v.Head.Codecs, ",")
+	return slices.Contains([]string{"mp4a.69", "mp4a.6B", "ac-3", "ec-3"}, audio)
+}
+
+// writeStreamInf writes the variant's EXT-X-STREAM-INF line.
+func (v variant) writeStreamInf(b *strings.Builder, peak, average int64, codecs string) {
+	fmt.Fprintf(b, "#EXT-X-STREAM-INF:BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=%q", peak, average, codecs)
+	if v.Head.Width > 0 {
+		b.WriteString(",RESOLUTION=" + codec.DisplayOf(v.Head.Width, v.Head.Height, v.Head.Bytes).Resolution())
+	}
+	if v.Rate >= 0.001 { // otherwise it is a still image
+		fmt.Fprintf(b, ",FRAME-RATE=%.3f", v.Rate)
+	}
+	if name := v.Video.Range(); name != "" {
+		b.WriteString(",VIDEO-RANGE=" + name)
+	}
+	b.WriteString("\n")
 }
 
 func hasIndependentSegments(all []variant) bool {
@@ -178,8 +200,8 @@ func targetDuration(longest time.Duration) time.Duration {
 }
 
 // mediaPlaylist returns the on-demand HLS media playlist of a variant.
-func mediaPlaylist(a *asset.Asset, number int) *response {
-	name := segmentName{variant: number, version: a.Version, track: asset.AllTracks, number: -1}
+func mediaPlaylist(a *asset.Asset, number, track int) *response {
+	name := segmentName{variant: number, version: a.Version, track: track, number: -1}
 	var b strings.Builder
 	b.Grow(200 + 64*len(a.Segments))
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:0\n"+
@@ -196,15 +218,8 @@ func mediaPlaylist(a *asset.Asset, number int) *response {
 	return playlistResponse(playlistType, b.String())
 }
 
-// mediaResponse returns the media playlist, init segment or media segment with the given name.
+// mediaResponse returns the init segment or media segment with the given name.
 func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name string) (*response, error) {
-	if n, ok := parseVariantName(name, ".m3u8"); ok {
-		o, _, err := l.open(ctx, e, n, true)
-		if err != nil {
-			return nil, err
-		}
-		return mediaPlaylist(o.asset, n), nil
-	}
 	seg, ok := parseSegmentName(name)
 	if !ok {
 		return nil, errNoAsset // an unrelated file with a similar name
@@ -221,6 +236,7 @@ func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name strin
 		return nil, errNoSegment
 	}
 	body, err := muxSegment(ctx, o, from, seg)
+	l.warn(o, o.asset.Warnings()...)
 	var cause asset.FormatError
 	switch {
 	case errors.Is(err, errChanged):

@@ -85,6 +85,7 @@ func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentat
 	if err != nil {
 		return nil, err
 	}
+	l.warn(o, p.Warnings()...)
 	p.Room, p.Log = l.playoutBudget, l.log
 	return p, nil
 }
@@ -104,6 +105,7 @@ func (l *Library) packetize(
 			seg, err = program.Packetize(ctx, l.fileOf(latest), segment)
 		}
 	}
+	l.warn(o, o.asset.Warnings()...)
 	if cause := asset.FormatError(""); errors.As(err, &cause) {
 		l.log.Warn("cannot read a segment of a VOD asset", zap.String("path", o.path), zap.Error(err))
 	}

@@ -48,11 +48,11 @@ func AppendUnsupported(errs []error, media []sdp.Media, mediaType string) []erro
 var names = map[string]string{
 	"H264": "H.264", "H265": "H.265", "MPV": "MPEG-2", "MP4V-ES": "MPEG-4", "JPEG": "MJPEG",
 	"MPEG4-GENERIC": "AAC", "MP4A-LATM": "AAC", "MPA": "MPEG", "AC3": "AC-3", "EAC3": "E-AC-3",
-	"OPUS": "Opus", "MULTIOPUS": "Opus",
+	"EC-3": "E-AC-3", "OPUS": "Opus", "MULTIOPUS": "Opus",
 	"PCMU": "G.711", "PCMA": "G.711", "G722": "G.722", "": "unknown",
 }
 
-// Name returns the common name of a codec, given its encoding name in SDP.
+// Name returns the common name of a codec, given its encoding name in SDP or, for audio, its RFC 6381 codec string.
 func Name(encoding string) string {
 	encoding = strings.ToUpper(encoding)
 	if name, ok := names[encoding]; ok {

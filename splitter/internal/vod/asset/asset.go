@@ -92,6 +92,7 @@ type track struct {
 	dtsOffset int64          // added to the file's timestamps, in ticks
 	silence   silencePadding // used for HLS and TS sources; a sampleTable has its own
 	warnings  *warningSet    // may be nil
+	isRevised bool           // earlier releases lacked the track or described it otherwise; see reviseVersion
 	bitrate   int64          // peak bits per second; 0 if unknown
 
 	framing bmff.NALFraming

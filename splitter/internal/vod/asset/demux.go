@@ -43,9 +43,12 @@ func newTSDemuxer(
 		}
 		x.Frames, t.warnings = nil, &warningSet{}
 		if x.Sound != nil {
-			if a, _ := x.Sound.ADTS(); a.HasPCE() {
+			a, _ := x.Sound.ADTS()
+			if a.HasPCE() {
 				t.silence.frame = a.WithPCE(a.Silence())
 			}
+			t.isRevised = a.HasPCE() || x.Sound.Voice == frames.EAC3 ||
+				x.Sound.Voice == frames.Opus && x.Sound.Config != nil
 		}
 		d.tracks, d.streams = append(d.tracks, t), append(d.streams, x)
 	}

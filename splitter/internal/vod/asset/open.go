@@ -52,6 +52,9 @@ func OpenVariant(ctx context.Context, f File, n int) (asset *Asset, err error) {
 	}
 	asset.Video = bmff.VideoFormatOf(asset.Head.Bytes)
 	asset.Rate = asset.Video.FrameRate(asset.Rate)
+	if asset.tracks[len(asset.tracks)-1].isRevised {
+		asset.reviseVersion()
+	}
 	return asset, nil
 }
 

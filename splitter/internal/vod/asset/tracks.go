@@ -57,6 +57,12 @@ func (a *Asset) selectTracks(m *bmff.Movie) (selected []selectedTrak, err error)
 	if selected == nil {
 		return nil, malformed("%v", m.NoTrackError())
 	}
+	a.tracks[0].warnings = &warningSet{}
+	for _, t := range traks {
+		if !slices.ContainsFunc(selected, func(s selectedTrak) bool { return s.IsVideo == t.IsVideo }) {
+			a.tracks[0].warnings.add("the " + t.CodecName() + " is not supported")
+		}
+	}
 	a.setInitSegment()
 	return selected, nil
 }
@@ -70,8 +76,11 @@ func (a *Asset) setInitSegment() {
 	a.Head = mp4.NewInitSegment(all)
 }
 
-// trakRank is lower for a track that is preferred: for common audio codecs, and then for enabled tracks.
-func trakRank(t *bmff.Trak) int { return 2*rareAudioRank(t) + int(bit(!t.IsEnabled)) }
+// trakRank is lower for a track that is preferred: for the main audio, then for common audio codecs, and then for
+// enabled tracks.
+func trakRank(t *bmff.Trak) int {
+	return 4*int(bit(t.IsAudioDescription())) + 2*rareAudioRank(t) + int(bit(!t.IsEnabled))
+}
 
 // trakTrack describes a trak box. It returns nil for an unsupported codec.
 //

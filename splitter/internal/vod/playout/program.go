@@ -102,6 +102,16 @@ func New(a *asset.Asset, name string, loader SegmentLoader) (*RTPAsset, error) {
 	return p, err
 }
 
+// Warnings names the tracks of the asset that are omitted.
+func (p *RTPAsset) Warnings() (all []string) {
+	for i, t := range p.tracks {
+		if t == nil {
+			all = append(all, "the "+codec.Name(p.asset.Tracks()[i].Codec)+" audio is not supported in RTSP")
+		}
+	}
+	return all
+}
+
 func printable(r rune) rune {
 	if r < ' ' {
 		return ' '

@@ -1,0 +1,25 @@
+package vod
+
+import (
+	"path"
+
+	"go.uber.org/zap"
+
+	"weir/splitter/internal/live"
+)
+
+// maxWarnings is how many warnings the status lists. The oldest are forgotten, and logged again if they recur.
+const maxWarnings = 100
+
+// warn records that viewers do not get some video or audio of an asset. It logs each message once.
+func (l *Library) warn(o *parsedAsset, messages ...string) {
+	for _, message := range messages {
+		w := live.VODWarning{Path: path.Dir(o.path), Warning: message}
+		if isKnown, _ := l.warnings.ContainsOrAdd(w, struct{}{}); !isKnown {
+			l.log.Warn("a VOD asset loses a track", zap.String("path", w.Path), zap.String("reason", message))
+		}
+	}
+}
+
+// AddStatus implements live.StatusProvider.
+func (l *Library) AddStatus(s *live.Status) { s.VODWarnings = l.warnings.Keys() }
