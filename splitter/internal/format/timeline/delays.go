@@ -78,8 +78,8 @@ func (w *arrivalDelayWindow) endPeriod(now time.Time) {
 
 func (w *arrivalDelayWindow) least() time.Duration { return w.current.union(w.previous).least }
 
-// floor returns the arrival delay at the live edge, trend included.
-func (w *arrivalDelayWindow) floor(now time.Time) time.Duration { return w.least() + w.trend(now) }
+// floor returns the arrival delay at the live edge, with the trend up to the last period.
+func (w *arrivalDelayWindow) floor() time.Duration { return w.least() + w.baseTrend }
 
 // jitter returns how much the arrival delay has varied recently. It is large for a source that sends in bursts, whose
 // arrival times are unreliable.

@@ -92,13 +92,15 @@ func (t *Track) filter(in uint32, now time.Time) (ts uint32, lasting bool) {
 // fits reports whether ts plausibly follows the track's earlier timestamps. A long step forward is accepted as a real
 // gap if as much time has passed on the wall clock or in the other track.
 func (t *Track) fits(ts uint32, now time.Time) bool {
-	step := t.duration(ts - t.high)
+	step, usual := t.duration(ts-t.high), t.interval()
+	if step > 0 && (step-usual).Abs() < time.Millisecond && max(step, now.Sub(t.arrived)) < minFrozenPause {
+		return true // the common case, which needs no estimates
+	}
 	due, progress, tolerance := t.due(now), t.peerProgress(now), t.tolerance(now)
 	if limit := minFrozenPause + tolerance; min(progress, now.Sub(t.arrived))-max(step, 0) > limit &&
 		t.earliness(max(step, 0), now) < -limit {
 		return false // the track has paused, and its clock with it
 	}
-	usual := t.interval()
 	switch {
 	case t.fillsHole(ts):
 		return true
@@ -176,7 +178,7 @@ func (t *Track) expectedStep(now time.Time) time.Duration {
 // happens if all tracks pause, and the first to resume jumps. t must then leave the pause out too.
 func (t *Track) omittedByPeer(now time.Time) time.Duration {
 	if p := t.peer(); p.isRunning() && p.jumpedAt.After(t.arrived) {
-		if d := p.delays.floor(now) - t.peerFloor; d > minFrozenPause {
+		if d := p.delays.floor() - t.peerFloor; d > minFrozenPause {
 			return d
 		}
 	}

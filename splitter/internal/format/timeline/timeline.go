@@ -126,7 +126,7 @@ func (t *Track) peer() *Track {
 // notePeer records how far the other track is at the arrival of one of t's timestamps.
 func (t *Track) notePeer(now time.Time) {
 	if p := t.peer(); p.isRunning() {
-		t.peerAt, t.peerFloor = p.position(now), p.delays.floor(now)
+		t.peerAt, t.peerFloor = p.position(now), p.delays.floor()
 	}
 }
 
