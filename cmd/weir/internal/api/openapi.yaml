@@ -51,7 +51,7 @@ paths:
       operationId: listStreams
       summary: All configured live streams, and all others that are being pulled, by path
       parameters: &streamFilters
-        - {name: q, in: query, schema: {type: string}, description: "Text in the path, in any case."}
+        - {name: q, in: query, schema: {type: string}, description: "Text in the path, name or group, in any case."}
         - {name: state, in: query, schema: {$ref: "#/components/schemas/State"}}
         - &limit {$ref: "#/components/parameters/limit"}
         - &cursor {$ref: "#/components/parameters/cursor"}
@@ -118,7 +118,7 @@ paths:
       summary: Add or replace a source
       description: >-
         The source is stored in -source-file, and takes effect at once. The status is 400 if it is invalid, and 409 if
-        the configuration defines it, or -source-file is not set or full.
+        the configuration or a channel list defines it, or -source-file is not set or full.
       requestBody:
         required: true
         content:
@@ -129,7 +129,9 @@ paths:
     patch:
       operationId: patchSource
       summary: Change some fields of a source
-      description: Fields that the body lacks keep their value. A new `url` also replaces the credentials.
+      description: >-
+        Fields that the body lacks keep their value. A new `url` also replaces the credentials, and on another server
+        the `headers`.
       requestBody: &sourcePatch
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/SourceInput"}}}
@@ -406,6 +408,7 @@ components:
     Stream:
       allOf:
         - &status {$ref: "#/components/schemas/Status"}
+        - &metadata {$ref: "#/components/schemas/Metadata"}
         - type: object
           required:
             [path, kind, viewers, in_bits_per_second, out_bits_per_second, uptime_s, reconnects, lost_packets, urls]
@@ -430,38 +433,63 @@ components:
               type: object
               description: Playback URLs on this edge's listeners, without credentials.
               properties: {rtsp: *text, player: *text, hls: *text, dash: *text, mp4: *text, ts: *text}
-    SourceOptions:
+    Metadata:
       type: object
       properties:
-        always: {type: boolean, description: Pulls the source even without viewers.}
-        max: {type: integer, description: The most sessions at the source.}
+        name: {type: string, description: The display name.}
+        logo: {type: string, description: The URL of an image.}
+        group: *text
+        tvg_id: {type: string, description: The channel's ID in an XMLTV guide.}
+    EndpointOptions:
+      type: object
+      description: The options of one URL of a source.
+      properties:
+        transport: {type: string, description: "For RTSP: tcp, udp or auto."}
+        max: {type: integer, description: The most sessions at the server.}
         program: {type: integer, description: The program of a multi-program MPEG-TS.}
         probe: {type: string, description: "The health check, such as tcp or off."}
         interface: {type: string, description: The network interface for multicast.}
         ca: {type: string, description: A file on the edge with CA certificates.}
         fingerprint: {type: string, description: The SHA-256 of the server's certificate.}
-    SourceInput:
+    EndpointInput:
       allOf:
-        - &options {$ref: "#/components/schemas/SourceOptions"}
+        - &options {$ref: "#/components/schemas/EndpointOptions"}
         - type: object
-          description: An unknown field is an error. In a patch, 0 or an empty value removes an option.
           properties:
             url: {type: string, description: "An rtsp(s), http(s), udp, rtp or file URL. It may contain credentials."}
-            username: {type: string, description: "Replaces that in `url`, and needs no escaping."}
-            password: {type: string, format: password, description: "Replaces that in `url`, and needs no escaping."}
             headers: {<<: *texts, description: 'HTTP request headers, each as "Name: value".'}
-    Source:
+    Endpoint:
       allOf:
-        - *status
         - *options
         - type: object
           description: Omits the password, the URL's path and query, and headers, since all may be secret.
-          required: [path, server, has_password, editable]
+          required: [server, has_password]
           properties:
-            path: *text
             server: {type: string, example: "rtsp://10.0.0.9"}
             username: *text
             has_password: {type: boolean}
+    SourceInput:
+      allOf:
+        - &endpointInput {$ref: "#/components/schemas/EndpointInput"}
+        - *metadata
+        - type: object
+          description: An unknown field is an error. In a patch, 0 or an empty value removes an option.
+          properties:
+            username: {type: string, description: "Replaces that in `url`, and needs no escaping."}
+            password: {type: string, format: password, description: "Replaces that in `url`, and needs no escaping."}
+            always: &always {type: boolean, description: Pulls the source even without viewers.}
+            backups: {type: array, items: *endpointInput, description: In order of preference.}
+    Source:
+      allOf:
+        - *status
+        - *metadata
+        - &endpoint {$ref: "#/components/schemas/Endpoint"}
+        - type: object
+          required: [path, always, editable]
+          properties:
+            path: *text
+            always: *always
+            backups: {type: array, items: *endpoint}
             editable: {type: boolean, description: "It was added through the API, which can therefore change it."}
     SourceTest:
       allOf:

@@ -2,20 +2,16 @@ package api
 
 import "testing"
 
-// A patch without fields must leave a source as it is, whatever its values contain.
-func FuzzSourceInput(f *testing.F) {
-	f.Add("p@ss#/:%", "X-Key: a,b=c#d@e%", "http:/a?b=c,d")
-	f.Fuzz(func(t *testing.T, password, header, probe string) {
-		in := sourceInput{URL: "http://a/b#future=1", Password: &password}
-		in.Headers, in.Probe = []string{header}, probe
-		target, err := in.target()
-		if err != nil {
-			return
+func TestPatchTarget(t *testing.T) {
+	const old = "http://me:pw@a/1#always,name=Door,header=K:%20v,backup=rtsp:%2F%2Fb%23max=1"
+	for body, want := range map[string]string{
+		`{}`: old,
+		`{"password":"p@#","backups":[],"headers":[]}`:                  "http://me:p%40%23@a/1#always,name=Door",
+		`{"url":"http://a/2","always":false,"backups":[]}`:              "http://a/2#name=Door,header=K:%20v",
+		`{"url":"http://c/1","name":"","backups":[{"url":"rtsp://d"}]}`: "http://c/1#always,backup=rtsp:%2F%2Fd",
+	} {
+		if got, err := patchTarget(old, []byte(body)); got != want {
+			t.Errorf("%s: %s (%v), want %s", body, got, err, want)
 		}
-		out := parseTarget(target)
-		again, err := out.target()
-		if again != target || err != nil || out.Headers[0] != header || out.Probe != probe {
-			t.Errorf("%q became %q (%v): %+v", target, again, err, out)
-		}
-	})
+	}
 }

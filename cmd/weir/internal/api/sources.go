@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/problem"
+	"weir/internal/source"
 	"weir/internal/stream"
 	"weir/proxy"
 )
@@ -24,54 +25,75 @@ type SourceStore interface {
 	TrialUpstream(path, target string) (proxy.Upstream, error)
 }
 
-// A Source is a configured source. It omits what may be secret: the password, the URL's path and query, and headers.
+// A Source is a configured source.
 type Source struct {
-	Path        string `json:"path"`
-	Server      string `json:"server"` // the URL's scheme and host
-	Username    string `json:"username,omitempty"`
-	HasPassword bool   `json:"has_password"`
-	Editable    bool   `json:"editable"`
-	SourceOptions
+	Path string `json:"path"`
+	RedactedEndpoint
+	source.Metadata
+	Always   bool               `json:"always"`
+	Backups  []RedactedEndpoint `json:"backups,omitempty"`
+	Editable bool               `json:"editable"`
 	stream.Status
 }
 
-var errNoSource = problem.New(http.StatusNotFound, "this path has no source")
+// A RedactedEndpoint is one URL of a source without what may be secret: the password, path, query and headers.
+type RedactedEndpoint struct {
+	Server      string `json:"server"` // the URL's scheme and host
+	Username    string `json:"username,omitempty"`
+	HasPassword bool   `json:"has_password"`
+	source.Endpoint
+}
 
-func (s *Server) describeSource(path string) Source {
-	in := parseTarget(s.cfg.Balancer.SourceTarget(path))
-	out := Source{
-		Path: path, Server: "file://", Editable: s.cfg.Sources.IsEditable(path), SourceOptions: in.SourceOptions,
-		Status: s.states.Status(path),
-	}
-	if u, err := url.Parse(in.URL); err == nil && u.Scheme != "" {
-		out.Server, out.Username = u.Scheme+"://"+u.Host, u.User.Username()
-		if _, out.HasPassword = u.User.Password(); !out.HasPassword {
-			out.Username = "" // a user name alone may be a token
+func redact(e source.Endpoint) RedactedEndpoint {
+	r := RedactedEndpoint{Server: "file://", Endpoint: e}
+	address, _, _ := strings.Cut(e.URL, "#")
+	if u, err := url.Parse(address); err == nil && u.Scheme != "" {
+		r.Server = u.Scheme + "://" + u.Host
+		if _, r.HasPassword = u.User.Password(); r.HasPassword { // a user name alone may be a token
+			r.Username = u.User.Username()
 		}
 	}
-	out.Headers = nil
-	out.Probe, _, _ = strings.Cut(out.Probe, "?")
+	r.URL, r.Headers = "", nil
+	r.Probe, _, _ = strings.Cut(r.Probe, "?")
+	return r
+}
+
+var (
+	errNoSource    = problem.New(http.StatusNotFound, "this path has no source")
+	errNotEditable = problem.New(http.StatusConflict,
+		"this source is defined in the configuration or a channel list; change it there")
+)
+
+func (s *Server) describeSource(path string) Source {
+	c := source.Parse(s.cfg.Balancer.SourceTarget(path))
+	out := Source{
+		Path: path, RedactedEndpoint: redact(c.Endpoint), Metadata: c.Metadata, Always: c.Always,
+		Editable: s.cfg.Sources.IsEditable(path), Status: s.states.Status(path),
+	}
+	for _, b := range c.Backups {
+		out.Backups = append(out.Backups, redact(b))
+	}
 	return out
 }
 
 func (s *Server) listSources(r *http.Request) (Page[Source], error) {
-	paths, err := catalog{active: s.states.Active()}.filter(r, s.cfg.Balancer.Sources())
+	paths, err := catalog{Server: s, active: s.states.Active()}.filter(r, s.cfg.Balancer.Sources())
 	if err != nil {
 		return Page[Source]{}, err
 	}
 	return pageOfKeys(r, paths, func(i int) Source { return s.describeSource(paths[i]) })
 }
 
-// existingSource returns the path of the source that r names.
-func (s *Server) existingSource(r *http.Request) (path string, err error) {
-	if path, err = cleanPath(r.PathValue("path")); err == nil && s.cfg.Balancer.SourceTarget(path) == "" {
+// existingSource returns the canonical path of a source.
+func (s *Server) existingSource(name string) (path string, err error) {
+	if path, err = cleanPath(name); err == nil && s.cfg.Balancer.SourceTarget(path) == "" {
 		err = errNoSource
 	}
 	return path, err
 }
 
 func (s *Server) source(r *http.Request) (Source, error) {
-	path, err := s.existingSource(r)
+	path, err := s.existingSource(r.PathValue("path"))
 	if err != nil {
 		return Source{}, err
 	}
@@ -95,31 +117,33 @@ func (s *Server) saveSource(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) editSource(path string, body []byte, isPatch bool) (code int, err error) {
 	s.editing.Lock()
 	defer s.editing.Unlock()
-	var in sourceInput
-	switch old := s.cfg.Balancer.SourceTarget(path); {
+	old := s.cfg.Balancer.SourceTarget(path)
+	switch code = http.StatusOK; {
 	case old == "" && isPatch:
 		return 0, errNoSource
 	case old == "":
 		code = http.StatusCreated
-	case isPatch:
-		in = parseTarget(old)
+	case !s.cfg.Sources.IsEditable(path):
+		return 0, errNotEditable
+	case !isPatch:
+		old = ""
 	}
-	if err := decode(body, &in); err != nil {
-		return 0, err
-	}
-	target, err := in.target()
+	target, err := patchTarget(old, body)
 	if err != nil {
 		return 0, err
 	}
-	return cmp.Or(code, http.StatusOK), s.cfg.Sources.SetSource(path, target)
+	return code, s.cfg.Sources.SetSource(path, target)
 }
 
 func (s *Server) deleteSource(r *http.Request) error {
 	s.editing.Lock()
 	defer s.editing.Unlock()
-	path, err := s.existingSource(r)
+	path, err := s.existingSource(r.PathValue("path"))
 	if err != nil {
 		return err
+	}
+	if !s.cfg.Sources.IsEditable(path) {
+		return errNotEditable
 	}
 	return s.cfg.Sources.SetSource(path, "")
 }
@@ -129,21 +153,28 @@ const (
 	sourceTestTimeout = 15 * time.Second
 )
 
-// testSource pulls a source without saving it. With ?path=, the body is a patch of that source.
+// trialTarget returns the source that r asks to test. With ?path=, the body is a patch of that source.
+func (s *Server) trialTarget(r *http.Request) (string, error) {
+	body, err := readBody(r)
+	if err != nil {
+		return "", err
+	}
+	if !r.URL.Query().Has("path") {
+		return patchTarget("", body)
+	}
+	path, err := s.existingSource(r.URL.Query().Get("path"))
+	if err != nil {
+		return "", err
+	}
+	if s.cfg.Balancer.IsListed(path) { // a trial lacks the restrictions that apply to an untrusted list
+		return "", problem.New(http.StatusConflict, "a channel of a list cannot be tested; play it instead")
+	}
+	return patchTarget(s.cfg.Balancer.SourceTarget(path), body)
+}
+
+// testSource pulls a source without saving it.
 func (s *Server) testSource(r *http.Request) (result stream.TestResult, err error) {
-	var in sourceInput
-	if q := r.URL.Query(); q.Has("path") {
-		r.SetPathValue("path", q.Get("path"))
-		path, err := s.existingSource(r)
-		if err != nil {
-			return result, err
-		}
-		in = parseTarget(s.cfg.Balancer.SourceTarget(path))
-	}
-	if err := readJSON(r, &in); err != nil {
-		return result, err
-	}
-	target, err := in.target()
+	target, err := s.trialTarget(r)
 	if err != nil {
 		return result, err
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"weir/internal/problem"
+	"weir/internal/source"
 	"weir/internal/stream"
 	"weir/proxy"
 )
@@ -28,6 +29,7 @@ const (
 type Stream struct {
 	stream.Key
 	Kind StreamKind `json:"kind"`
+	source.Metadata
 	stream.Status
 	stream.Stats
 	URLs PlaybackURLs `json:"urls"`
@@ -97,8 +99,17 @@ func (c catalog) filter(r *http.Request, names []string) ([]string, error) {
 		return nil, badRequest("state must be idle, connecting, live or failed")
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
-		return state != "" && c.state(name) != state || text != "" && !strings.Contains(strings.ToLower(name), text)
+		return state != "" && c.state(name) != state || text != "" && !c.mentions(name, text)
 	}), nil
+}
+
+// mentions reports whether the path, display name or group of a stream contains a lower-case text.
+func (c catalog) mentions(name, text string) bool {
+	if strings.Contains(strings.ToLower(name), text) {
+		return true
+	}
+	s := source.Parse(c.cfg.Balancer.SourceTarget(name))
+	return strings.Contains(strings.ToLower(s.Name), text) || strings.Contains(strings.ToLower(s.Group), text)
 }
 
 func (c catalog) describe(r *http.Request, name string) Stream {
@@ -108,8 +119,8 @@ func (c catalog) describe(r *http.Request, name string) Stream {
 	}
 	if slices.Contains(c.cfg.Channels, name) {
 		s.Kind = KindChannel
-	} else if c.cfg.Balancer.SourceTarget(name) != "" {
-		s.Kind = KindSource
+	} else if target := c.cfg.Balancer.SourceTarget(name); target != "" {
+		s.Kind, s.Metadata = KindSource, source.Parse(target).Metadata
 	}
 	s.URLs = c.playbackURLs(r, s.Key)
 	return s
