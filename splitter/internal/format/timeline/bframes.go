@@ -64,6 +64,10 @@ func (t *Track) endGroup() {
 		return
 	}
 	t.runs.current = max(t.runs.current, g.frames)
+	if t.runSpread() == 0 { // a shorter group, such as the first of a closed GOP, may be that much later
+		explained := min(max(-g.earliness, 0), time.Duration(max(t.runs.most-g.frames, 0))*g.interval)
+		g.delay, g.earliness = g.delay-explained, g.earliness+explained
+	}
 	if jump := agreed(g.earliness, 2*(g.excess+g.carried)); jump.Abs() > g.tolerance+t.runSpread() {
 		t.elapsed -= int64(int32(t.ticks(jump)))
 		t.removeJumpFromReport(jump)
