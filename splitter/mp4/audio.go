@@ -37,8 +37,8 @@ func (p *Packager) writeAudio(pkt []byte) {
 	if !a.started {
 		return
 	}
-	a.arrived = true
 	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) {
+		a.arrived = true
 		if a.Voice == frames.MPEG {
 			p.updateMPEGInit(frame)
 		} else if !p.followAACConfig() {

@@ -182,3 +182,18 @@ func TestAV1AndVP9WithFFmpeg(t *testing.T) {
 			return aom.Encode(obus)
 		})
 }
+
+// Browsers stall the video where the audio has a gap, so packets without usable frames must become silence.
+func TestUnusableAudioBecomesSilence(t *testing.T) {
+	c := generate(t, 6, h264, aac)
+	for _, p := range c.Packets {
+		if p.Track == 1 && p.At > 2 {
+			p.Raw[14] = 0xff // the AU header announces a frame that never ends
+		}
+	}
+	fragments, _ := muxMP4(*c)
+	tracks := readMP4(fragments, c.Media).tracks
+	if video, audio := tracks[0][len(tracks[0])-1], tracks[1][len(tracks[1])-1]; audio.dts < video.dts-0.5 {
+		t.Errorf("the audio ends at %.2f s, and the video at %.2f s", audio.dts, video.dts)
+	}
+}
