@@ -122,12 +122,18 @@ func (d *Demuxer) emitVideo(t *demuxTrack, f *videoFrame) {
 		t.hasFrames = true // the track is not empty, however long the next keyframe takes
 		return
 	}
+	isNear := func(a, b int64) bool { return max(ptsDiff(a, b), ptsDiff(b, a)) < maxPTSJump }
+	if t.hasPTS && f.next.hasPTS && !isNear(f.times.pts, t.pts) && isNear(f.next.pts, t.pts) {
+		// Only this timestamp is damaged, and later frames need the frame.
+		f.times.dts = t.pts - t.dtsOffset + max(1, ptsDiff(f.next.dts, t.pts-t.dtsOffset)/2)
+		f.times.pts = f.times.dts + t.dtsOffset
+	}
 	at, ok := d.unwrapPTS(t, f.times.pts)
-	if next := codec.UnwrapPTS(f.next.pts, d.lastPTS); !ok && f.next.hasPTS {
-		if d.isPlausible(t, next) { // only this PTS is damaged, and later frames need the frame
-			at, ok = t.pts+max(1, t.video.clock.step/2), t.hasPTS
-		} else if step := ptsDiff(next, f.times.pts); max(step, -step) < maxPTSJump {
-			at, ok = d.unwrapPTS(t, f.times.pts) // a discontinuity, and this is probably its keyframe
+	if !ok && f.next.hasPTS {
+		if d.isPlausible(t, codec.UnwrapPTS(f.next.pts, d.lastPTS)) { // it went back by a few seconds
+			at, ok = t.pts+1, t.hasPTS
+		} else if isNear(f.next.pts, f.times.pts) { // a discontinuity, and this is probably its keyframe
+			at, ok = d.unwrapPTS(t, f.times.pts)
 		}
 	}
 	if !ok {

@@ -1,5 +1,7 @@
 package tsrtp
 
+import "slices"
+
 const (
 	PacketSize = 188
 	SyncByte   = 0x47
@@ -106,4 +108,17 @@ func (a *PacketAligner) IsSynced() bool { return a.stride != 0 }
 func Find(b []byte) ([]byte, bool) {
 	ok := new(PacketAligner).sync(&b)
 	return b, ok
+}
+
+// Packets returns the whole 188-byte packets in b, without anything before or between them. The result may be part of b.
+func Packets(b []byte) (all []byte) {
+	var a PacketAligner
+	a.Align(b, func(ts []byte) {
+		if all == nil && a.stride == PacketSize {
+			all = slices.Clip(ts)
+		} else {
+			all = append(all, ts...)
+		}
+	})
+	return all
 }

@@ -36,8 +36,8 @@ func OpenVariant(ctx context.Context, f File, n int) (asset *Asset, err error) {
 		err = asset.openHLS(&s, n)
 	case n > 0:
 		err = ErrNotFound
-	case detectFraming(head).stride > 0:
-		err = asset.openTS(&s, detectFraming(head))
+	case isTS(s.data):
+		err = asset.openTS(&s)
 	default:
 		err = asset.openMP4(&s)
 	}

@@ -3,9 +3,12 @@ package asset
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
 
@@ -14,15 +17,14 @@ import (
 // depend on the file offset at which the search for it began.
 type tsReader struct {
 	*tsDemuxer
-	psi []byte // the packets with the PAT and the PMT
-	tsFraming
-	size int64 // of the file, without trailing zeros
+	psi  []byte // the packets with the PAT and the PMT
+	size int64  // of the file, without trailing zeros
 
 	segmentDuration time.Duration   // nominal
 	count           int             // of segments
 	ptsDelay        time.Duration   // PTS minus DTS of the first frame
 	startDTS        int64           // source DTS of the first frame, at 90 kHz
-	discontinuities []discontinuity // starts with a zero entry for offset 0
+	discontinuities []discontinuity // starts with an entry for the first keyframe
 	index           seekIndex
 }
 
@@ -48,6 +50,9 @@ func (r *tsReader) readSegment(ctx context.Context, f File, n int, tracks []int,
 	if err != nil {
 		return err
 	}
+	if n == 0 {
+		dropLeadIn(&all[0])
+	}
 	start, _ := r.boundary(&all[0], from)
 	end, _ := r.boundary(&all[0], to)
 	for k, i := range tracks {
@@ -70,15 +75,39 @@ func (r *tsReader) readSegment(ctx context.Context, f File, n int, tracks []int,
 	return nil
 }
 
+// dropLeadIn removes the frames at the start of a file that cannot be decoded: those before the first keyframe, and the
+// leading frames of an open GOP.
+func dropLeadIn(s *mpegts.ElementaryStream) {
+	key := slices.IndexFunc(s.Frames, func(x mpegts.Frame) bool { return x.Key && x.Decoded >= 0 })
+	if key < 0 || s.Sound != nil {
+		return
+	}
+	s.Frames = s.Frames[key:]
+	for len(s.Frames) > 1 && s.Frames[1].Shown < s.Frames[0].Shown && refersBack(s.Codec, &s.Frames[0], &s.Frames[1]) {
+		s.Frames = slices.Delete(s.Frames, 1, 2)
+	}
+}
+
+// refersBack reports whether a leading frame may refer to frames before its keyframe: it is an H.265 RASL picture, or
+// follows an H.264 keyframe that is no IDR picture.
+func refersBack(c rtp.Codec, key, leading *mpegts.Frame) bool {
+	if c == rtp.H264 {
+		return !slices.ContainsFunc(slices.Collect(key.NALUnits()), c.IsKey)
+	}
+	return slices.ContainsFunc(slices.Collect(leading.NALUnits()), func(nal []byte) bool {
+		return codec.NALType(c, nal[0])&^1 == 8
+	})
+}
+
 // freezeFrame returns the last keyframe before a time, lasting one segment, to fill a gap in the video. It searches
 // backward in steps, because the gap may hold hours of audio or null packets.
 func (r *tsReader) freezeFrame(ctx context.Context, f File, at time.Duration) (s sampleRun, err error) {
 	rate := r.tracks[0].Rate
-	to := min(r.index.offsetAt(at)+discontinuityPrecision, r.size)
+	to := min(r.index.offsetAt(at)+scanSize, r.size)
 	for step := 0; step < maxFreezeSteps && to > 0; step++ {
 		from := max(0, to-freezeStepSize)
 		// includes the end of a frame that starts earlier
-		all, err := r.read(ctx, f, from, min(to+discontinuityPrecision, r.size))
+		all, err := r.read(ctx, f, from, min(to+scanSize, r.size))
 		if err != nil {
 			return s, err
 		}
@@ -186,28 +215,27 @@ const (
 
 // probe reads the timestamp at a file offset, and adds that offset and time to the seek index.
 func (r *tsReader) probe(ctx context.Context, f File, at int64) error {
-	clock, err := r.dtsAt(ctx, f, at)
+	first, err := r.dtsAt(ctx, f, at)
 	if err != nil {
 		return err
 	}
-	expected := rtp.Ticks(r.index.timeAt(at), 90000)
-	_, off := r.epochAt(clock, expected, at)
-	r.index.add(at, rtp.Duration(expected+off, 90000))
+	_, dts := r.epochAt(first)
+	r.index.add(at, rtp.Duration(dts, 90000))
 	return nil
 }
 
 // dtsAt returns the source DTS of the first frame after a file offset, at 90 kHz.
-func (r *tsReader) dtsAt(ctx context.Context, f File, at int64) (int64, error) {
+func (r *tsReader) dtsAt(ctx context.Context, f File, at int64) (dtsAtOffset, error) {
 	for size := int64(probeSize); ; size *= 4 {
 		all, err := r.readRaw(ctx, f, at, at+size)
 		if err != nil {
-			return 0, err
+			return dtsAtOffset{}, err
 		}
 		if len(all[0].Frames) > 0 {
-			return firstDTS90k(&all[0]), nil
+			return dtsAtOffset{at, firstDTS90k(&all[0])}, nil
 		}
 		if size > maxProbeSize || at+size >= r.size {
-			return 0, malformed("no frames in the %d bytes at offset %d", size, at)
+			return dtsAtOffset{}, malformed("no frames in the %d bytes at offset %d", size, at)
 		}
 	}
 }
@@ -218,7 +246,7 @@ func (r *tsReader) read(ctx context.Context, f File, from, to int64) ([]mpegts.E
 	if err != nil {
 		return nil, err
 	}
-	r.retime(all, from, to)
+	r.retime(all, from)
 	if s := &all[0]; len(s.Frames) > 0 {
 		r.index.add(from, rtp.Duration(s.Frames[0].Decoded, s.Rate))
 		r.index.add(to, rtp.Duration(s.Frames[len(s.Frames)-1].Decoded, s.Rate))
@@ -236,63 +264,22 @@ func firstDTS90k(s *mpegts.ElementaryStream) int64 {
 
 // readRaw returns the frames between two file offsets, with their source timestamps. There may be none.
 func (r *tsReader) readRaw(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
-	p := fileRange{from: r.align(from), to: min(to, r.size)}
+	b, err := r.readBytes(ctx, f, from, to)
+	if err != nil {
+		return nil, err
+	}
+	return r.parse(b)
+}
+
+func (r *tsReader) readBytes(ctx context.Context, f File, from, to int64) ([]byte, error) {
+	p := fileRange{from: max(from, 0), to: min(to, r.size)}
 	if p.to-p.from > maxSegmentSize {
 		return nil, malformed("a segment is too large: %d bytes", p.to-p.from)
 	}
-	if err := p.read(ctx, f); err != nil {
-		return nil, err
-	}
-	return r.parse(p.data)
+	err := p.read(ctx, f)
+	return p.data, err
 }
 
 func (r *tsReader) parse(b []byte) ([]mpegts.ElementaryStream, error) {
-	return r.tsDemuxer.frames(0, r.psi, r.strip(b))
-}
-
-// A discontinuity is a timestamp jump at a file offset. correction, in 90 kHz ticks, is added to the source timestamps
-// after it.
-type discontinuity struct{ offset, correction int64 }
-
-// discontinuityPrecision is the accuracy of a discontinuity's offset, in bytes.
-const discontinuityPrecision = 1 << 20
-
-// retime converts frames that were read between two file offsets to the asset's timeline.
-func (r *tsReader) retime(all []mpegts.ElementaryStream, from, to int64) {
-	if len(all[0].Frames) == 0 {
-		return
-	}
-	at, expected := firstDTS90k(&all[0]), rtp.Ticks(r.index.timeAt(from), 90000)
-	jump, off := r.epochAt(at, expected, from)
-	for _, s := range all {
-		rate, next := int64(s.Rate), jump+1
-		shift, before := (expected+off-at)*rate/90000, int64(0)
-		for i := range s.Frames {
-			f := &s.Frames[i]
-			if step := f.Decoded - before; i > 0 && next < len(r.discontinuities) &&
-				r.discontinuities[next].offset < to+discontinuityPrecision && isJump(step, rate) {
-				shift += (r.discontinuities[next].correction - r.discontinuities[next-1].correction) * rate / 90000
-				next++
-			}
-			before = f.Decoded
-			f.Decoded, f.Shown = f.Decoded+shift, f.Shown+shift
-		}
-	}
-}
-
-// epochAt returns the index of the last discontinuity before a frame, and the frame's corrected DTS minus expected. at
-// is the frame's source DTS, and from is the file offset of the read. Offsets of discontinuities are approximate, so
-// near one epochAt picks the side whose corrected DTS is closer to expected.
-func (r *tsReader) epochAt(at, expected, from int64) (jump int, off int64) {
-	off = math.MaxInt64
-	for i, j := range r.discontinuities {
-		if from < j.offset-discontinuityPrecision ||
-			i+1 < len(r.discontinuities) && from > r.discontinuities[i+1].offset+discontinuityPrecision {
-			continue
-		}
-		if x := (at + j.correction - r.startDTS - expected) << 31 >> 31; max(x, -x) < max(off, -off) {
-			jump, off = i, x
-		}
-	}
-	return jump, off
+	return r.tsDemuxer.frames(0, r.psi, tsrtp.Packets(b))
 }

@@ -2,7 +2,8 @@ package asset
 
 import (
 	"context"
-	"slices"
+	"math"
+	"sort"
 	"time"
 
 	"weir/proxy/rtp"
@@ -10,42 +11,54 @@ import (
 )
 
 // Timestamps in a TS file jump where two recordings were concatenated or the encoder restarted. Such discontinuities
-// are found by bisecting the parts of the file whose duration does not match their size.
+// are found by bisecting the parts of the file whose duration does not match their size. Each part is as long as all
+// before it since the last discontinuity, so timestamps that start over make its duration negative.
 
-const (
-	surveyParts        = 4       // parts of the file whose rates are compared
-	minSurveyPartSize  = 4 << 20 // bytes
-	maxDiscontinuities = 32
-	// surveyTolerance is how far the duration of a part of the file may differ from what its size predicts, in 90 kHz
-	// ticks. A proportional margin for variable bitrates is added to it.
-	surveyTolerance = 60 * 90000
-)
+// A discontinuity is a timestamp jump.
+type discontinuity struct {
+	dtsAtOffset       // of the first frame after it; a read from that offset starts with the second
+	correction  int64 // in 90 kHz ticks; it is added to the source timestamps from there on
+}
 
 // A dtsAtOffset is the source DTS at a file offset, at 90 kHz.
 type dtsAtOffset struct{ offset, dts int64 }
 
-// findDiscontinuities locates the timestamp jumps in the file, and returns the asset's duration. last is the duration
-// that the uncorrected timestamps give, and typical is the number of bytes per tick at the start of the file.
-func (r *tsReader) findDiscontinuities(
-	ctx context.Context, f File, last time.Duration, typical float64,
-) (time.Duration, error) {
-	all := []dtsAtOffset{{0, r.startDTS}}
-	for i := int64(1); i < surveyParts && r.size/surveyParts >= minSurveyPartSize; i++ {
-		clock, err := r.dtsAt(ctx, f, r.size/surveyParts*i)
+const (
+	surveyParts        = 4       // the file has at least this many
+	minSurveyPartSize  = 4 << 20 // bytes, for that rule
+	maxDiscontinuities = 256
+	// surveyTolerance is how far the duration of a part of the file may exceed what its size predicts, in 90 kHz ticks.
+	// A proportional margin for variable bitrates is added to it.
+	surveyTolerance = 60 * 90000
+	// scanSize is the size in bytes of a part of the file that is read instead of bisected.
+	scanSize = 1 << 20
+)
+
+// findDiscontinuities locates the timestamp jumps between the first keyframe and the end of the file, fills the seek
+// index, and returns the asset's duration.
+func (r *tsReader) findDiscontinuities(ctx context.Context, f File, end dtsAtOffset) (time.Duration, error) {
+	r.index.points = []seekPoint{{0, 0}}
+	for a := r.lastDiscontinuity().dtsAtOffset; a.offset < end.offset; {
+		epoch, b := r.lastDiscontinuity().dtsAtOffset, end
+		size := min(max(a.offset-epoch.offset, scanSize/2), max(r.size/surveyParts, minSurveyPartSize))
+		found, err := false, error(nil)
+		if a.offset+size+probeSize < end.offset {
+			if b, err = r.dtsAt(ctx, f, a.offset+size); err != nil {
+				return 0, err
+			}
+		}
+		if a == epoch { // the bitrate is not known yet
+			found, err = r.scan(ctx, f, a.offset, b.offset+probeSize, elapsedTicks(a.dts, b.dts) > maxScanTicks)
+		} else {
+			found, err = r.bisect(ctx, f, a, b, byteRate(epoch, a), 2)
+		}
 		if err != nil {
 			return 0, err
 		}
-		all = append(all, dtsAtOffset{r.size / surveyParts * i, clock})
-	}
-	all = append(all, dtsAtOffset{r.size, r.startDTS + rtp.Ticks(last, 90000)})
-	typical = medianByteRate(all, typical)
-	r.index.points = []seekPoint{{0, 0}}
-	for i, x := range all[1:] {
-		if err := r.bisect(ctx, f, all[i], x, typical); err != nil {
-			return 0, err
+		if a = b; found {
+			a = r.lastDiscontinuity().dtsAtOffset
 		}
-		shift := r.discontinuities[len(r.discontinuities)-1].correction
-		r.index.add(x.offset, rtp.Duration(elapsedTicks(r.startDTS, x.dts+shift), 90000))
+		r.index.add(a.offset, rtp.Duration(elapsedTicks(r.startDTS, a.dts+r.lastDiscontinuity().correction), 90000))
 	}
 	if len(r.index.points) < 2 {
 		return 0, malformed("the timestamps do not advance")
@@ -53,81 +66,138 @@ func (r *tsReader) findDiscontinuities(
 	return r.index.end().time, nil
 }
 
+// maxScanTicks is the longest time that half of scanSize plausibly lasts, which is at 7 kbit/s.
+const maxScanTicks = 600 * 90000
+
+func (r *tsReader) lastDiscontinuity() discontinuity {
+	return r.discontinuities[len(r.discontinuities)-1]
+}
+
 // elapsedTicks returns the difference of two 33-bit timestamps, allowing for wraparound.
 func elapsedTicks(from, to int64) int64 { return (to - from) & (1<<33 - 1) }
-
-// medianByteRate returns the median byte rate of the intervals between the given points. first is one more rate to
-// include.
-func medianByteRate(all []dtsAtOffset, first float64) float64 {
-	rates := []float64{first}
-	for i, x := range all[1:] {
-		rates = append(rates, byteRate(all[i], x))
-	}
-	slices.Sort(rates)
-	return rates[len(rates)/2]
-}
-
-// bisect searches for discontinuities between a and b if their DTS difference does not match the number of bytes
-// between them. typical is the expected number of bytes per tick.
-func (r *tsReader) bisect(ctx context.Context, f File, a, b dtsAtOffset, typical float64) error {
-	size, duration := b.offset-a.offset, float64(elapsedTicks(a.dts, b.dts))
-	expected := float64(size) / typical
-	switch {
-	case duration < expected*5/4+surveyTolerance && duration > expected/2-surveyTolerance:
-		return nil
-	case size <= discontinuityPrecision:
-		return r.addDiscontinuity(ctx, f, a.offset, b.offset)
-	}
-	clock, err := r.dtsAt(ctx, f, (a.offset+b.offset)/2)
-	if err != nil {
-		return err
-	}
-	middle := dtsAtOffset{(a.offset + b.offset) / 2, clock}
-	if duration > expected { // the half without the jump gives the local rate
-		typical = max(byteRate(a, middle), byteRate(middle, b))
-	}
-	if err := r.bisect(ctx, f, a, middle, typical); err != nil {
-		return err
-	}
-	return r.bisect(ctx, f, middle, b, typical)
-}
 
 // byteRate returns the number of bytes per tick between two points in the file.
 func byteRate(a, b dtsAtOffset) float64 {
 	return float64(b.offset-a.offset) / float64(max(elapsedTicks(a.dts, b.dts), 1))
 }
 
-// addDiscontinuity records the timestamp jump between two nearby offsets, if there is one.
-func (r *tsReader) addDiscontinuity(ctx context.Context, f File, from, to int64) error {
-	if len(r.discontinuities) == maxDiscontinuities {
-		return malformed("the timestamps jump more than %d times", maxDiscontinuities)
+// bisect records the first discontinuity between a and b, if their DTS difference does not match the number of bytes
+// between them. typical is the expected number of bytes per tick. A part that is too short may only have a higher
+// bitrate, so it is halved at most depth times.
+func (r *tsReader) bisect(ctx context.Context, f File, a, b dtsAtOffset, typical float64, depth int) (bool, error) {
+	size, duration := b.offset-a.offset, float64(elapsedTicks(a.dts, b.dts))
+	expected := float64(size) / typical
+	isLong := duration > expected*5/4+surveyTolerance // or negative
+	switch {
+	case !isLong && (duration > expected*3/4 || depth <= 0):
+		return false, nil
+	case size <= scanSize:
+		return r.scan(ctx, f, a.offset, b.offset+scanSize, isLong)
 	}
-	all, err := r.readRaw(ctx, f, from, to+discontinuityPrecision)
+	middle, err := r.dtsAt(ctx, f, (a.offset+b.offset)/2)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if shift := jumpCorrection(&all[0]); shift != 0 {
-		r.discontinuities = append(r.discontinuities, discontinuity{
-			(from + to) / 2, r.discontinuities[len(r.discontinuities)-1].correction + shift,
-		})
+	if isLong { // the half without the jump gives the local rate
+		typical = max(byteRate(a, middle), byteRate(middle, b))
 	}
-	return nil
+	if found, err := r.bisect(ctx, f, a, middle, typical, depth-1); found || err != nil {
+		return found, err
+	}
+	return r.bisect(ctx, f, middle, b, typical, depth-1)
 }
 
-// jumpCorrection returns the correction, at 90 kHz, that makes the frame after a timestamp jump follow the previous
-// frame. It returns 0 if the stream has no jump.
-func jumpCorrection(s *mpegts.ElementaryStream) int64 {
-	rate := int64(s.Rate)
-	typical := rate / 25
-	for i := 1; i < len(s.Frames); i++ {
-		step := s.Frames[i].Decoded - s.Frames[i-1].Decoded
-		if isJump(step, rate) {
-			return (typical - step) * 90000 / rate
-		}
-		typical = max(step, 1)
+// scan records the first discontinuity between two nearby offsets. A jump forward counts only if closesGaps is true.
+func (r *tsReader) scan(ctx context.Context, f File, from, to int64, closesGaps bool) (found bool, err error) {
+	b, err := r.readBytes(ctx, f, from, to)
+	if err != nil {
+		return false, err
 	}
-	return 0
+	all, err := r.parse(b)
+	if err != nil {
+		return false, err
+	}
+	frames, rate := all[0].Frames, int64(all[0].Rate)
+	for i, typical := 1, rate/25; i < len(frames); i++ {
+		step := frames[i].Decoded - frames[i-1].Decoded
+		if !isJump(step, rate) || step > 0 && !closesGaps {
+			typical = min(max(step, 1), rate)
+			continue
+		}
+		if len(r.discontinuities) > maxDiscontinuities {
+			return false, malformed("the timestamps jump more than %d times", maxDiscontinuities)
+		}
+		r.discontinuities = append(r.discontinuities, discontinuity{
+			dtsAtOffset{from + r.offsetOfFrame(b, i), frames[i].Decoded * 90000 / rate},
+			r.lastDiscontinuity().correction + (typical-step)*90000/rate,
+		})
+		return true, nil
+	}
+	return false, nil
+}
+
+// offsetOfFrame returns an offset in b shortly after the start of frame n of the first track.
+func (r *tsReader) offsetOfFrame(b []byte, n int) int64 {
+	const precision = 188
+	return precision * int64(sort.Search(len(b)/precision, func(i int) bool {
+		all, err := r.parse(b[:i*precision])
+		return err == nil && len(all[0].Frames) > n
+	}))
 }
 
 // isJump reports whether a DTS step, in ticks of the given rate, is a discontinuity.
 func isJump(step, rate int64) bool { return step < -rate || step > maxGapSeconds*rate }
+
+// retime converts frames that were read from a file offset to the asset's timeline.
+func (r *tsReader) retime(all []mpegts.ElementaryStream, from int64) {
+	if len(all[0].Frames) == 0 {
+		return
+	}
+	epoch, start := r.epochAt(dtsAtOffset{from, firstDTS90k(&all[0])})
+	for k := range all {
+		s := &all[k]
+		if len(s.Frames) == 0 {
+			continue
+		}
+		// Audio may be muxed across a discontinuity.
+		i, at := r.nearestEpoch(firstDTS90k(s), start, epoch-min(k, 1), epoch+min(k, 1))
+		rate := int64(s.Rate)
+		shift, before := (at-firstDTS90k(s))*rate/90000, s.Frames[0].Decoded
+		for n := range s.Frames {
+			f := &s.Frames[n]
+			if step := f.Decoded - before; isJump(step, rate) && i+1 < len(r.discontinuities) {
+				change := (r.discontinuities[i+1].correction - r.discontinuities[i].correction) * rate / 90000
+				if max(step+change, -step-change) < max(step, -step)/2 {
+					shift, i = shift+change, i+1
+				}
+			}
+			before = f.Decoded
+			f.Decoded, f.Shown = f.Decoded+shift, f.Shown+shift
+		}
+	}
+}
+
+// epochAt returns the index of the last discontinuity before the first frame of a read, and that frame's DTS on the
+// asset's timeline.
+func (r *tsReader) epochAt(first dtsAtOffset) (epoch int, dts int64) {
+	all := r.discontinuities
+	epoch = sort.Search(len(all)-1, func(i int) bool { return all[i+1].offset > first.offset })
+	last := epoch
+	if epoch+1 < len(all) && elapsedTicks(all[epoch+1].dts, first.dts) == 0 {
+		last++ // the read may start just before the jump
+	}
+	return r.nearestEpoch(first.dts, rtp.Ticks(r.index.timeAt(first.offset), 90000), epoch, last)
+}
+
+// nearestEpoch returns which of the discontinuities from first to last brings a source DTS closest to the expected time
+// on the asset's timeline, and the DTS there.
+func (r *tsReader) nearestEpoch(source, expected int64, first, last int) (epoch int, dts int64) {
+	off := int64(math.MaxInt64)
+	for i := max(first, 0); i <= last && i < len(r.discontinuities); i++ {
+		x := (source + r.discontinuities[i].correction - r.startDTS - expected) << 31 >> 31
+		if max(x, -x) < max(off, -off) {
+			epoch, off = i, x
+		}
+	}
+	return epoch, expected + off
+}

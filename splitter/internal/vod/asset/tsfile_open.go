@@ -2,30 +2,41 @@ package asset
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"slices"
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
 
 // maxLeadInSize is the number of bytes of a TS file that may precede its first keyframe.
 const maxLeadInSize = 16 << 20
 
+// isTS reports whether a file that starts with head is MPEG-TS. Anything may precede its first packet, such as a
+// recorder's header, but an MP4 may hold such packets too.
+func isTS(head []byte) bool {
+	const minPackets = 5
+	head = head[:min(len(head), tsrtp.MaxUnaligned)]
+	rest, ok := tsrtp.Find(head)
+	return ok && len(rest) > (minPackets-1)*tsrtp.PacketSize && !slices.Contains(firstBoxTypes, string(head[4:8]))
+}
+
 // openTS opens an MPEG-TS file by reading its start and its end, and searching for discontinuities.
-func (a *Asset) openTS(s *boxScanner, f tsFraming) error {
-	r := &tsReader{tsFraming: f, size: s.size(), discontinuities: []discontinuity{{}}}
+func (a *Asset) openTS(s *boxScanner) error {
+	r := &tsReader{size: s.size()}
 	first, err := r.readHead(s)
 	if err != nil {
 		return err
 	}
-	last, err := r.readTail(s)
-	if err == nil {
-		// bytes per 90 kHz tick
-		typical := float64(len(s.data)) / float64(max(first.endDTS()-first.dts, 1)) * float64(r.tracks[0].Rate) / 90000
-		last, err = r.findDiscontinuities(s.ctx, s.file, last, typical)
+	known := &preloadedFile{s.file, []fileRange{{from: 0, to: int64(len(s.data)), data: s.data}}}
+	end, err := r.readTail(s.ctx, known)
+	if err != nil {
+		return err
 	}
+	last, err := r.findDiscontinuities(s.ctx, known, end)
 	if err != nil {
 		return err
 	}
@@ -49,6 +60,9 @@ func (a *Asset) openTS(s *boxScanner, f tsFraming) error {
 		audio = a.Head.Codecs
 	}
 	a.Version = versionHash(r.size, s.data[:min(len(s.data), 64<<10)], []byte(audio))
+	if len(r.discontinuities) > 1 {
+		a.Version = versionHash(int64(last), []byte(a.Version)) // releases differ in the jumps that they find
+	}
 	a.reader, a.Weight = r, int64(len(a.Segments)*48+len(r.psi)+maxSeekPoints*16)
 	return nil
 }
@@ -57,13 +71,20 @@ func (a *Asset) openTS(s *boxScanner, f tsFraming) error {
 func (r *tsReader) readHead(s *boxScanner) (*sampleRun, error) {
 	head, err := s.data, error(nil)
 	for {
-		ts, have := r.strip(head), int64(len(head))
+		ts, have := tsrtp.Packets(head), int64(len(head))
 		r.psi = slices.Clone(mpegts.PSIPackets(ts))
 		r.tsDemuxer, err = newTSDemuxer(mpegts.Read, ts)
 		isAtLimit := have >= r.size || have >= maxLeadInSize
+		var all []mpegts.ElementaryStream
+		if err == nil {
+			all, err = r.parse(head)
+		}
 		if err == nil &&
 			(isAtLimit || have > peekSize || slices.ContainsFunc(r.tracks, track.isAudio) || !mpegts.HasAudio(ts)) {
-			break
+			if key := slices.IndexFunc(all[0].Frames, func(x mpegts.Frame) bool { return x.Key }); key >= 0 {
+				return r.startAt(head, &all[0], key), nil
+			}
+			err = malformed("the video has no keyframe")
 		}
 		if formatErr := FormatError(""); err != nil && (isAtLimit || !errors.As(err, &formatErr)) {
 			return nil, err
@@ -72,43 +93,45 @@ func (r *tsReader) readHead(s *boxScanner) (*sampleRun, error) {
 			return nil, err
 		}
 	}
-	all, err := r.tsDemuxer.frames(0, r.strip(head))
-	if err != nil {
-		return nil, err
-	}
-	frames := &all[0].Frames
-	key := slices.IndexFunc(*frames, func(x mpegts.Frame) bool { return x.Key })
-	if key < 0 {
-		return nil, malformed("the video has no keyframe")
-	}
-	*frames = (*frames)[key:]
-	first, rate := (*frames)[0], int64(all[0].Rate)
-	r.startDTS, r.ptsDelay = first.Decoded*90000/rate, rtp.Duration(first.Shown-first.Decoded, all[0].Rate)
-	start := newSampleRun(&all[0], maxGapSeconds*time.Second)
-	return &start, nil
 }
 
-// readTail reads the end of the file, and returns the duration assuming no discontinuities. It ignores trailing zeros,
-// because some recorders preallocate their files.
-func (r *tsReader) readTail(s *boxScanner) (time.Duration, error) {
-	r.index.points = []seekPoint{{0, 0}, {r.size, halfPTSRange}}
-	for size := int64(peekSize); ; size *= 4 {
+// startAt makes a keyframe in the head of the file the start of the asset, and returns the samples from there.
+func (r *tsReader) startAt(head []byte, s *mpegts.ElementaryStream, key int) *sampleRun {
+	s.Frames = s.Frames[key:]
+	r.startDTS, r.ptsDelay = firstDTS90k(s), rtp.Duration(s.Frames[0].Shown-s.Frames[0].Decoded, s.Rate)
+	r.discontinuities = []discontinuity{{dtsAtOffset{0, r.startDTS}, 0}}
+	if key > 0 {
+		r.discontinuities[0].offset = r.offsetOfFrame(head, key)
+	}
+	start := newSampleRun(s, maxGapSeconds*time.Second)
+	return &start
+}
+
+// readTail reads the end of the file, and returns the source DTS at which the last frame of any track ends. It ignores
+// trailing zeros, because some recorders preallocate their files.
+func (r *tsReader) readTail(ctx context.Context, f *preloadedFile) (end dtsAtOffset, err error) {
+	size := int64(peekSize)
+	if r.size <= minSurveyPartSize { // one read serves the search for discontinuities too
+		size = max(size, r.size-peekSize)
+	}
+	for ; ; size *= 4 {
 		p := fileRange{from: max(0, r.size-size), to: r.size}
-		if err := p.read(s.ctx, s.file); err != nil {
-			return 0, err
+		if err := p.read(ctx, f); err != nil {
+			return end, err
 		}
-		written := bytes.TrimRight(p.data, "\x00")
+		// The last packet may end with zeros of its own.
+		written := p.data[:min(len(p.data), len(bytes.TrimRight(p.data, "\x00"))+tsrtp.PacketSize-1)]
 		all, err := r.parse(written)
 		if err != nil {
-			return 0, err
+			return end, err
 		}
 		if len(all[0].Frames) > 0 {
-			r.retime(all, p.from, p.to)
+			f.add(p)
 			r.size = p.from + int64(len(written))
-			return r.endDTS(all), nil
+			return dtsAtOffset{r.size, endDTS90k(all)}, nil
 		}
 		if p.from == 0 || size >= maxEmptyTailSize {
-			return 0, malformed("no frames in the last %d bytes", size)
+			return end, malformed("no frames in the last %d bytes", size)
 		}
 	}
 }
@@ -116,18 +139,48 @@ func (r *tsReader) readTail(s *boxScanner) (time.Duration, error) {
 // maxEmptyTailSize is the number of bytes at the end of a TS file that may contain no frames.
 const maxEmptyTailSize = 64 << 20
 
-// endDTS returns the time at which the last frame of any track ends.
-func (r *tsReader) endDTS(all []mpegts.ElementaryStream) (end time.Duration) {
-	for i := range all {
-		s := newSampleRun(&all[i], maxGapSeconds*time.Second)
-		end = max(end, rtp.Duration(s.endDTS(), r.tracks[i].Rate))
+// endDTS90k returns the source DTS at which the last frame of any track ends. It ignores a track that ends far from the
+// first, as before a discontinuity.
+func endDTS90k(all []mpegts.ElementaryStream) (end int64) {
+	for i, s := range all {
+		if len(s.Frames) == 0 {
+			continue
+		}
+		s.Frames = s.Frames[max(0, len(s.Frames)-2):]
+		run := newSampleRun(&s, maxGapSeconds*time.Second)
+		n := len(s.Frames) - 1
+		at := (s.Frames[n].Decoded + int64(run.samples[n].duration)) * 90000 / int64(s.Rate)
+		if i == 0 || at > end && at-end < maxScanTicks {
+			end = at
+		}
 	}
 	return end
 }
 
-// halfPTSRange is half of the range of a 33-bit PTS. It serves as the initial estimate of a TS file's duration.
-// Timestamps are unwrapped to the value nearest that estimate, which is correct for any duration up to the full range.
-const halfPTSRange = 1 << 32 / 90000 * time.Second
+// A preloadedFile serves the ranges that have been read already from memory.
+type preloadedFile struct {
+	File
+	ranges []fileRange // in file order
+}
+
+// add appends a range at the end of the file.
+func (f *preloadedFile) add(p fileRange) {
+	if last := &f.ranges[len(f.ranges)-1]; p.from <= last.to {
+		last.data, last.to = slices.Concat(last.data[:p.from-last.from], p.data), p.to
+	} else {
+		f.ranges = append(f.ranges, p)
+	}
+}
+
+// Range implements File.
+func (f *preloadedFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
+	for _, p := range f.ranges {
+		if p.from <= from && to <= p.to {
+			return p.data[from-p.from : to-p.from], nil
+		}
+	}
+	return f.File.Range(ctx, from, to)
+}
 
 // planSegments sets the segment duration and count. Files with a high bitrate get shorter segments, to save memory.
 func (r *tsReader) planSegments(duration time.Duration) {

@@ -121,8 +121,8 @@ func TestSeekInLongTS(t *testing.T) {
 		}
 	}
 	// wraps after about an hour and a half
-	f("even", 5, func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) })
-	f("jumps", 70, func(n int) int64 {
+	f("even", 20, func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) })
+	f("jumps", 120, func(n int) int64 {
 		switch {
 		case n < 7201:
 			return int64(n) * 90000
@@ -131,6 +131,58 @@ func TestSeekInLongTS(t *testing.T) {
 		}
 		return int64(n-11000) * 90000
 	})
+}
+
+// Recordings that all start with the same timestamp play one after the other, whatever their lengths and bitrates.
+func TestJoinedRecordings(t *testing.T) {
+	t.Parallel()
+	type part struct{ seconds, packets int } // packets per second
+	f := func(parts ...part) {
+		t.Helper()
+		var clock, packets []int
+		for _, p := range parts {
+			for n := range p.seconds {
+				clock, packets = append(clock, n), append(packets, p.packets)
+			}
+		}
+		file := &vodtest.TSFile{Seconds: len(clock), Packets: func(n int) int { return packets[min(n, len(clock)-1)] },
+			Clock: func(n int) int64 { return int64(clock[n]+1) * 90000 }}
+		asset, err := Open(t.Context(), file)
+		proxytest.Must(t, err)
+		var video, audio []int
+		for n := range asset.Segments {
+			got := segmentFrames(t, asset, file, n)
+			video, audio = append(video, got.numbers[0]...), append(audio, got.numbers[1]...)
+		}
+		isWhole := func(all []int, rate int) bool {
+			return len(all) == len(clock)*rate && slices.IsSorted(all) && len(slices.Compact(all)) == len(clock)*rate
+		}
+		if asset.Duration() != time.Duration(len(clock))*time.Second || !isWhole(video, vodtest.VideoFrameRate) ||
+			!isWhole(audio, vodtest.AudioFrameRate) {
+			t.Errorf("%v: %v with %d video and %d audio frames", parts, asset.Duration(), len(video), len(audio))
+		}
+	}
+	f(part{30, 1300}, part{20, 1300})
+	f(part{20, 1300}, part{30, 1300})
+	f(part{5, 400}, part{100, 400}, part{3, 400})
+	f(part{4, 200}, part{4, 200}, part{9, 200}, part{2, 200}, part{4, 200})
+	f(part{31, 600}, part{90, 200}, part{20, 1500})
+}
+
+// A file may have a recorder's header before its first packet, and garbage between packets.
+func TestTSWithGarbage(t *testing.T) {
+	t.Parallel()
+	whole := &vodtest.TSFile{Seconds: 4, Packets: func(int) int { return 200 },
+		Clock: func(n int) int64 { return int64(n) * 90000 }}
+	ts, err := whole.Range(t.Context(), 0, whole.Size())
+	proxytest.Must(t, err)
+	garbage := bytes.Repeat([]byte("Garbage"), 999)
+	file := memoryFile(slices.Concat(garbage, ts[:400*188], garbage[1:], ts[400*188:]))
+	asset, err := Open(t.Context(), file)
+	proxytest.Must(t, err)
+	if got := segmentFrames(t, asset, file, 0).numbers[0]; len(got) != 4*vodtest.VideoFrameRate {
+		t.Errorf("%d frames, want all", len(got))
+	}
 }
 
 // A gap of minutes in a TS file is filled with the last keyframe, because players stall without video.
