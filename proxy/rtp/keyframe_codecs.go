@@ -149,15 +149,33 @@ const (
 )
 
 // hasTSKeyframe reports whether a video PES packet starts in a TS packet with random_access_indicator set (RFC 2250
-// §2). Audio does not count, because it sets that flag on every PES packet.
+// §2). Audio does not count, because it sets that flag on every PES packet. Some muxers set it on
+// predicted frames too.
 func hasTSKeyframe(p []byte) bool {
 	for ; len(p) >= tsLen && p[0] == 0x47; p = p[tsLen:] {
 		if p[1]&0x40 == 0 || p[3]&0x30 != 0x30 || p[4] == 0 || p[5]&0x40 == 0 {
 			continue
 		}
 		pes := p[min(tsHeader+1+int(p[4]), tsLen):tsLen]
-		if len(pes) >= 4 && pes[0] == 0 && pes[1] == 0 && pes[2] == 1 && pes[3]>>4 == 0xe {
+		if len(pes) >= 4 && pes[0] == 0 && pes[1] == 0 && pes[2] == 1 && pes[3]>>4 == 0xe && !startsPredictedFrame(pes) {
 			return true
+		}
+	}
+	return false
+}
+
+// startsPredictedFrame reports whether part of an H.264 or H.265 byte stream has a delimiter, and directly after it a
+// slice at which no decoder can start.
+func startsPredictedFrame(b []byte) bool {
+	for found := true; found; {
+		var unit []byte
+		unit, b, found = bytes.Cut(b, startCode)
+		switch unit = bytes.TrimRight(unit, "\x00"); {
+		case len(b) < 2:
+		case len(unit) == 2 && unit[0] == 0x09 && unit[1]&0x1f == 0x10:
+			return b[0]&31 == 1 && !H264.IsIntra(b[:2])
+		case len(unit) == 3 && unit[0] == 0x46 && unit[1] == 1:
+			return b[0]>>1 < 16
 		}
 	}
 	return false

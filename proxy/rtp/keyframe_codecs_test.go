@@ -208,3 +208,19 @@ func TestIsKeyMP2T(t *testing.T) {
 		t.Error("H.264 has tables")
 	}
 }
+
+// A random_access_indicator does not count on a frame that is visibly no keyframe.
+func TestFalseRandomAccessIndicator(t *testing.T) {
+	const start = "\x00\x00\x00\x01"
+	for units, want := range map[string]bool{
+		"\x09\xf0" + start + "\x67\x42": true, "\x09\xf0" + start + "\x41\x88": true,
+		"\x09\xf0" + start + "\x06\x06": true, "\x09\xf0" + start + "\x41\x9a": false,
+		"\x46\x01\x50" + start + "\x26\x01": true, "\x46\x01\x40" + start + "\x02\x01": false,
+	} {
+		p := make([]byte, tsLen)
+		copy(p, "\x47\x41\x00\x30\x01\x40\x00\x00\x01\xe0\x00\x00\x80\x00\x00the last frame's end"+start+units)
+		if got := MP2T.IsKey(p); got != want {
+			t.Errorf("%x: IsKey is %v", units, got)
+		}
+	}
+}
