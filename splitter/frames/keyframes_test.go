@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// I-frames stand in for keyframes unless the stream has regular ones. Each letter is a frame: (K)eyframe, (I)-frame with
-// parameter sets, (R) the same with a recovery point, bare (i)-frame, (p)redicted frame, and (b) for one that is shown
-// before the previous frame. The result has K for a keyframe, and a dot for any other.
+// I-frames stand in for keyframes unless the stream has regular ones. Each letter is a frame: (K)eyframe, (I)-frame
+// with parameter sets, (R) the same with a recovery point, bare (i)-frame, (p)redicted frame, and (b) for one that is
+// shown before the previous frame. The result has K for a keyframe, and a dot for any other.
 func TestKeyframeSubstitutes(t *testing.T) {
 	c := testH264
 	intra, sei := []byte("\x41\x88intra"), []byte("\x06\x06\x01\xc4\x80")

@@ -293,7 +293,7 @@ func TestSloppyMuxers(t *testing.T) {
 	for _, kind := range []byte{0x24, 0x02, 0x06, 0x80} {
 		got := demuxBoth(t, append(tables(kind, 0x0f), media...))
 		if !reflect.DeepEqual(got.stored, want.stored) || len(got.live[0]) != len(want.live[0]) {
-			t.Errorf("H.264 with stream type %#x: %d frames, %d RTP packets", kind, len(got.stored[0]), len(got.live[0]))
+			t.Errorf("stream type %#x: %d frames, %d RTP packets", kind, len(got.stored[0]), len(got.live[0]))
 		}
 	}
 	for name, ts := range map[string][]byte{

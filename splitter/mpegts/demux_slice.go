@@ -70,9 +70,8 @@ func (p *sliceParser) parse(c rtp.Codec, nal []byte) (h sliceHeader, isComplete 
 	case len(nal) <= codec.NALHeaderLen(c):
 		return h, false
 	case c == rtp.H265:
-		isBaseLayer := nal[0]&1|nal[1]>>3 == 0
-		return sliceHeader{isFirst: isBaseLayer && nal[2]&0x80 != 0, isIDR: t == 19 || t == 20, isRADL: t == 6 || t == 7},
-			true
+		isFirst := nal[0]&1|nal[1]>>3 == 0 && nal[2]&0x80 != 0 // in the base layer
+		return sliceHeader{isFirst: isFirst, isIDR: t == 19 || t == 20, isRADL: t == 6 || t == 7}, true
 	}
 	hasHeader := t != 3 && t != 4 // data partitions B and C have none
 	h = sliceHeader{isFirst: hasHeader && nal[1]&0x80 != 0, isIDR: t == 5, isIntra: c.IsIntra(nal[:2])}

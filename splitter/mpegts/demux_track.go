@@ -69,7 +69,8 @@ func (d *Demuxer) newTrack(e *pmtEntry, number int) *demuxTrack {
 	t := d.newCodecTrack(v, number)
 	t.pid, t.audio.opus = e.pid, e.opusMapping()
 	if v.media == "video" {
-		t.video = &frameSplitter{codec: v.codec, maxSize: maxOtherFrame, emit: func(f *videoFrame) { d.emitVideo(t, f) }}
+		t.video = &frameSplitter{codec: v.codec, maxSize: maxOtherFrame}
+		t.video.emit = func(f *videoFrame) { d.emitVideo(t, f) }
 	}
 	return t
 }
@@ -145,7 +146,8 @@ func (d *Demuxer) emitVideo(t *demuxTrack, f *videoFrame) {
 		d.collector.addVideo(t, f)
 		return
 	}
+	emit := func(pkt []byte) { d.emit(t, pkt) }
 	for i, unit := range f.units {
-		t.packetizer.WriteNAL(t.format.codec, unit, uint32(at), i == len(f.units)-1, func(pkt []byte) { d.emit(t, pkt) })
+		t.packetizer.WriteNAL(t.format.codec, unit, uint32(at), i == len(f.units)-1, emit)
 	}
 }

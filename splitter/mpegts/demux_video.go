@@ -45,7 +45,7 @@ type frameSplitter struct {
 	frame    videoFrame
 }
 
-// A pesStart is the position of a PES packet's payload in frameSplitter.buf. hasPTS is cleared once a frame has used it.
+// A pesStart is the position of a PES packet's payload in frameSplitter.buf. A frame that uses it clears hasPTS.
 type pesStart struct {
 	offset int
 	pesHeader
@@ -97,6 +97,7 @@ func (s *frameSplitter) interrupt(isCut bool) {
 
 func (s *frameSplitter) reset() {
 	s.buf, s.nals, s.starts, s.scanned, s.afterSlice = s.buf[:0], s.nals[:0], s.starts[:0], 0, 0
+	s.isEager = false
 }
 
 // scan finds the NAL units that have begun since the last call, and emits the frames that they end. Unless isFinal is
@@ -166,14 +167,7 @@ func (s *frameSplitter) addSlice(h sliceHeader, at int) {
 	if s.afterSlice == 0 {
 		s.slice, s.firstSlice, s.isPaired = h, at, false
 	}
-	s.afterSlice, s.isEager = len(s.nals), s.isEager && at < s.lastStart()
-}
-
-func (s *frameSplitter) lastStart() int {
-	if len(s.starts) == 0 {
-		return 0
-	}
-	return s.starts[len(s.starts)-1].offset
+	s.afterSlice, s.isEager = len(s.nals), s.isEager && at < s.starts[len(s.starts)-1].offset
 }
 
 // hasPTSAt reports whether a PES packet with a PTS begins with the start code at an offset.
@@ -231,8 +225,8 @@ func (s *frameSplitter) endFrame(n int) {
 }
 
 // takeTimes returns the timestamps of the frame that ends at an offset, and those of the next. A PES packet's
-// timestamps belong to the first frame that starts in it (§2.4.3.7). Some muxers send the parameter sets in a PES packet
-// of their own, so the last packet up to the first slice counts, unless the next frame is the first to start in it.
+// timestamps belong to the first frame that starts in it (§2.4.3.7). Some muxers send the parameter sets in a PES
+// packet of their own, so the last one up to the first slice counts, unless the next frame is the first to start in it.
 func (s *frameSplitter) takeTimes(end int) (own, next pesHeader) {
 	last := len(s.starts) - 1 // the packet in which the next frame starts
 	for last > 0 && s.starts[last].offset > end {

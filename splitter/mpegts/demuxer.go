@@ -225,7 +225,8 @@ func (d *Demuxer) isPlausible(t *demuxTrack, at int64) bool {
 // clockTrack returns the track whose discontinuities start an epoch: the first video track that has frames, or else the
 // first track.
 func (d *Demuxer) clockTrack() *demuxTrack {
-	return d.tracks[max(0, slices.IndexFunc(d.tracks, func(t *demuxTrack) bool { return t.video != nil && t.hasFrames }))]
+	i := slices.IndexFunc(d.tracks, func(t *demuxTrack) bool { return t.video != nil && t.hasFrames })
+	return d.tracks[max(i, 0)]
 }
 
 // unwrapPTS extends a 33-bit PTS to 64 bits. It rejects a PTS that is far from the others, as damaged or left over from

@@ -236,9 +236,11 @@ func (t *psiParser) guess(pieces ...[]byte) {
 	for _, ts := range pieces {
 		for ; len(ts) >= packetSize; ts = ts[packetSize:] {
 			p := ts[:packetSize]
-			if pes := payloadOf(p); !startsUnit(p) || p[3]&0xc0 != 0 || len(pes) < 4 || !bytes.HasPrefix(pes, startCode) {
+			pes := payloadOf(p)
+			if !startsUnit(p) || p[3]&0xc0 != 0 || len(pes) < 4 || !bytes.HasPrefix(pes, startCode) {
 				continue
-			} else if kind := sniffVideo(p); kind != 0 {
+			}
+			if kind := sniffVideo(p); kind != 0 {
 				all[pidOf(p)] = pmtEntry{pid: pidOf(p), streamType: kind}
 			} else if pes[3]>>5 == 6 { // an audio stream_id
 				all[pidOf(p)] = pmtEntry{pid: pidOf(p), streamType: unlabeledStreamType}

@@ -110,7 +110,7 @@ func Find(b []byte) ([]byte, bool) {
 	return b, ok
 }
 
-// Packets returns the whole 188-byte packets in b, without anything before or between them. The result may be part of b.
+// Packets returns the whole 188-byte packets in b, without anything before or between them. It may return part of b.
 func Packets(b []byte) (all []byte) {
 	var a PacketAligner
 	a.Align(b, func(ts []byte) {
