@@ -154,6 +154,7 @@ type fragmentHead struct {
 	first       fragmentStart // its PTS is not set
 	firstPTS    []int64       // by track, or noSamples
 	firstDTS    time.Duration // the earliest of all tracks
+	leadOffset  int64         // of the first fragment that has the first track
 	lacksTfdt   bool
 	isWholeFile bool // there are no more fragments
 }
@@ -169,6 +170,9 @@ func (r *fragmentReader) readHead(s *boxScanner, first fragmentStart) (*fragment
 	err := r.walk(s, first, s.size(), maxSamples, func(f *fragment) bool {
 		if isFirst {
 			h.first.offset, isFirst = f.start.offset, false
+		}
+		if h.tracks[0].samples == 0 {
+			h.leadOffset = f.start.offset
 		}
 		for i, t := range f.tracks {
 			if len(t.Samples) > 0 && h.tracks[i].samples == 0 {

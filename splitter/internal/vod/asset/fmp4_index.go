@@ -33,7 +33,7 @@ func (r *fragmentReader) accessPoints(
 	s *boxScanner, moovEnd int64, head *fragmentHead,
 ) (points []fragmentStart, isFiltered bool, err error) {
 	const cheapScanSize = 32 << 20
-	if points, err = r.readSidx(s, moovEnd, head.first.offset); points == nil && err == nil {
+	if points, err = r.readSidx(s, moovEnd, head); points == nil && err == nil {
 		points, err = r.readMfra(s, head)
 	}
 	if err != nil {
@@ -135,10 +135,10 @@ func (r *fragmentReader) endPTS(f *fragment) time.Duration {
 	return rtp.Duration(t.EndDTS()+int64(t.Samples[0].PTSOffset), r.tracks[0].Rate)
 }
 
-// readSidx returns the fragments that a sidx box in the range [from, to) lists. It returns nil if no such box covers
-// the whole file.
-func (r *fragmentReader) readSidx(s *boxScanner, from, to int64) ([]fragmentStart, error) {
-	for s.next = from; s.next < to; {
+// readSidx returns the fragments that a sidx box between an offset and the first fragment lists. It returns nil if no
+// such box covers the whole file.
+func (r *fragmentReader) readSidx(s *boxScanner, from int64, head *fragmentHead) ([]fragmentStart, error) {
+	for s.next = from; s.next < head.first.offset; {
 		p, err := s.nextBox()
 		if err != nil {
 			return nil, err
@@ -165,13 +165,15 @@ func (r *fragmentReader) readSidx(s *boxScanner, from, to int64) ([]fragmentStar
 		if hasMore, err := s.has("moof"); hasMore || err != nil {
 			return nil, err
 		}
-		return r.indexPoints(entries, timescale), nil
+		return r.indexPoints(entries, timescale, head), nil
 	}
 	return nil, nil
 }
 
 // indexPoints converts the entries of an index. The DTS of the points are estimates.
-func (r *fragmentReader) indexPoints(entries []bmff.IndexEntry, timescale int) (points []fragmentStart) {
+func (r *fragmentReader) indexPoints(
+	entries []bmff.IndexEntry, timescale int, head *fragmentHead,
+) (points []fragmentStart) {
 	hasFlags := slices.ContainsFunc(entries, func(e bmff.IndexEntry) bool { return e.IsSync }) && !r.tracks[0].isAudio()
 	for _, e := range entries {
 		p := fragmentStart{offset: e.Offset, pts: rtp.Duration(e.Time, timescale), isKey: e.IsSync || !hasFlags}
@@ -179,6 +181,15 @@ func (r *fragmentReader) indexPoints(entries []bmff.IndexEntry, timescale int) (
 			p.dts[i] = rtp.Ticks(rtp.Duration(e.Time-entries[0].Time, timescale), t.Rate)
 		}
 		points = append(points, p)
+	}
+	if head.firstPTS[0] == noSamples || r.moovTables != nil || entries[0].Offset > head.leadOffset {
+		return points
+	}
+	// Some muxers apply the edit list to the times in the index.
+	if off := rtp.Duration(head.firstPTS[0], r.tracks[0].Rate) - points[0].pts; off.Abs() > maxStartGap {
+		for i := range points {
+			points[i].pts += off
+		}
 	}
 	return points
 }
@@ -205,7 +216,7 @@ func (r *fragmentReader) readMfra(s *boxScanner, head *fragmentHead) ([]fragment
 	if entries == nil || entries[0].Offset < head.first.offset || entries[len(entries)-1].Offset >= list.offset {
 		return nil, nil
 	}
-	points := r.indexPoints(entries, r.tracks[0].Rate)
+	points := r.indexPoints(entries, r.tracks[0].Rate, head)
 	if audio := bmff.ReadMfra(b, r.tracks[len(r.tracks)-1].id); len(r.tracks) > 1 {
 		for i, p := range points {
 			if k := sort.Search(len(audio), func(k int) bool { return audio[k].Offset >= p.offset }); k < len(audio) {

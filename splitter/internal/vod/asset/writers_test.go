@@ -339,6 +339,9 @@ func TestTracksStartApart(t *testing.T) {
 		if gap := got.tracks[1][0].pts - got.asset.Segments[0].Begins.Seconds(); math.Abs(gap) > 0.05 {
 			t.Errorf("%s: the audio starts %.3f s into the first segment", name, gap)
 		}
+		if d := got.asset.Duration().Seconds(); math.Abs(d-26) > 0.2 {
+			t.Errorf("%s lasts %.3f s, want 26 s", name, d)
+		}
 		for n, s := range got.tracks[1][1:] {
 			if step := s.dts - got.tracks[1][n].dts; step <= 0 || step > 1025/44100. {
 				t.Fatalf("%s: the audio has a step of %.3f s at %.3f s", name, step, s.dts)
@@ -347,6 +350,8 @@ func TestTracksStartApart(t *testing.T) {
 	}
 	f("late-audio.mp4", "0:v", "1:a", 6)
 	f("late-video.mp4", "1:v", "0:a", -6)
+	f("late-video-mfra.mp4", "1:v", "0:a", -6, "-movflags", "frag_keyframe+delay_moov")
+	f("late-video-sidx.mp4", "1:v", "0:a", -6, "-movflags", "frag_keyframe+delay_moov+global_sidx")
 }
 
 // Fragments play whatever their index and their end, and without tfdt boxes.
