@@ -56,6 +56,11 @@ func formatOf(t *asset.Track) *payloadFormat {
 		}
 		rtpmap := fmt.Sprintf("ac3/%d/%d", t.Hertz, t.Channels)
 		return &payloadFormat{"audio", 97, t.Hertz, rtpmap, "", true, packetizeAC3}
+	case "ec-3":
+		if t.Hertz == 0 {
+			return nil
+		}
+		return &payloadFormat{"audio", 97, t.Hertz, fmt.Sprint("eac3/", t.Hertz), "", true, packetizeEAC3}
 	case "mp4a":
 		return mp4aFormat(t)
 	}
@@ -107,6 +112,15 @@ func packetizeMPEGAudio(frame []byte, _ bool, emit emitPayloadFunc) {
 // packetizeAC3 follows RFC 4184 §4.1.
 func packetizeAC3(frame []byte, _ bool, emit emitPayloadFunc) {
 	fragment(frame, func(at int, part []byte) { emit(codec.AppendAC3Header(nil, len(frame), at, maxPayload), part) })
+}
+
+// packetizeEAC3 follows RFC 4598 §4.1. Each syncframe of a sample is fragmented on its own.
+func packetizeEAC3(frame []byte, _ bool, emit emitPayloadFunc) {
+	for h, ok := codec.ParseAC3(frame); ok && h.Size <= len(frame); h, ok = codec.ParseAC3(frame) {
+		head := codec.AppendEAC3Header(nil, h.Size, maxPayload)
+		fragment(frame[:h.Size], func(_ int, part []byte) { emit(head, part) })
+		frame = frame[h.Size:]
+	}
 }
 
 // packetizeVP9 follows RFC 9628 §4.2, without picture IDs.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -114,4 +115,15 @@ func TestPacketizersRoundTrip(t *testing.T) {
 	proxytest.Must(t, ac3.Init())
 	// An AC-3 frame at 48 kHz and 448 kbit/s has 1792 bytes.
 	f("AC-3", packetizeAC3, filled(1792, 0x0b, 0x77, 0, 0, 0x1e), ac3.Decode, filled(1792, 0x0b, 0x77, 0, 0, 0x1e))
+}
+
+func TestEAC3SyncframesAreFragmentedSeparately(t *testing.T) {
+	long := append([]byte("\x0b\x77\x03\xe7\x34\x87"), make([]byte, 1994)...)
+	short := append([]byte("\x0b\x77\x40\x05\x34\x87"), make([]byte, 6)...)
+	var got string
+	frame := slices.Concat(long, short)
+	packetizeEAC3(frame, true, func(head, body []byte) { got += fmt.Sprintf("%x:%d ", head, len(body)) })
+	if want := "0102:1400 0102:600 0001:12 "; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }

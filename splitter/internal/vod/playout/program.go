@@ -9,7 +9,8 @@
 // A recording that arrives as RTP is played the same way; see [NewRecording].
 //
 // The package caches nothing: the caller supplies a [SegmentLoader]. Each Run has one extra goroutine, which
-// prefetches. FLAC and E-AC-3 tracks are omitted.
+// prefetches. FLAC is omitted. So is E-AC-3 beside video: ffmpeg lacks its payload format, and would fail to convert or
+// record the video too.
 package playout
 
 import (
@@ -86,7 +87,7 @@ func New(a *asset.Asset, name string, loader SegmentLoader) (*RTPAsset, error) {
 	number := 0
 	for _, t := range a.Tracks() {
 		format := formatOf(&t)
-		if format == nil {
+		if format == nil || t.Codec == "ec-3" && number > 0 {
 			p.tracks = append(p.tracks, nil)
 			continue
 		}
