@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/internal/stream"
 	"weir/proxy"
+	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/protocol/snapshot"
 )

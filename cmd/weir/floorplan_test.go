@@ -12,7 +12,8 @@ import (
 const (
 	system    = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile "
 	formats   = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/internal/* "
-	contract  = " proxy internal/* "
+	state     = " proxy/source proxy/stream proxy/event proxy/problem "
+	contract  = " proxy " + state
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
 	modeTrees = " splitter/... cache/... passthrough/... admission/... "
@@ -38,7 +39,7 @@ var floorPlan = []layer{
 	{"proxy/wire", ""},
 	{system + formats, system + formats},
 	{"proxy", system + formats},
-	{"internal/*", system + formats + contract},
+	{state, system + formats + contract},
 	{"proxy/viewer", system + formats + contract + "proxy/rtspclient"},
 	{endpoints, system + formats + contract},
 	{services, base},

@@ -32,8 +32,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
-	"weir/internal/stream"
 	"weir/proxy"
+	"weir/proxy/stream"
 )
 
 const (

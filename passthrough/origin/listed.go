@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/source"
 	"weir/proxy"
+	"weir/proxy/source"
 )
 
 // A channel list may have hundreds of thousands of sources, of which a few are watched. A listed source is therefore

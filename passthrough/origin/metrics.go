@@ -5,9 +5,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weir/internal/stream"
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/stream"
 )
 
 // metrics holds the counters summed over all origins. originCollector exports the per-origin metrics.

@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/source"
 	"weir/passthrough/health"
 	"weir/proxy"
 	"weir/proxy/sdp"
+	"weir/proxy/source"
 	"weir/proxy/textfile"
 	"weir/proxy/udp"
 )

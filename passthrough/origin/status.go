@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/stream"
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/stream"
 )
 
 // Status is the balancer's section of the status page.

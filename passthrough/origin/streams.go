@@ -3,9 +3,9 @@ package origin
 import (
 	"slices"
 
-	"weir/internal/event"
-	"weir/internal/stream"
 	"weir/passthrough/health"
+	"weir/proxy/event"
+	"weir/proxy/stream"
 )
 
 // Streams returns the tracker of the stream states. The balancer reports its health checks of sources to it, and the

@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 
-	"weir/internal/problem"
 	"weir/proxy"
+	"weir/proxy/problem"
 )
 
 // maxLevelBody limits the body of PUT /log/level, in bytes.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/stream"
+	"weir/proxy/stream"
 )
 
 // Size limits of the status page. Operators can use the page's search to find rows beyond the limit.

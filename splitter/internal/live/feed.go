@@ -8,10 +8,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/internal/stream"
 	"weir/proxy"
 	"weir/proxy/moment"
 	"weir/proxy/sdp"
+	"weir/proxy/stream"
 	"weir/splitter/flow"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"weir/internal/stream"
 	"weir/proxy"
+	"weir/proxy/stream"
 	"weir/proxy/udp"
 )
 

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/stream"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/proxy/stream"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/rtpjpeg"

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/stream"
 	"weir/proxy/sdp"
+	"weir/proxy/stream"
 )
 
 // Status is the splitter's part of the status JSON.

@@ -10,9 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/internal/source"
 	"weir/proxy"
 	"weir/proxy/sdp"
+	"weir/proxy/source"
 )
 
 // The URLs of a source with backups are the origins of its path, so the usual failover switches between them. This file

@@ -12,11 +12,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/internal/event"
-	"weir/internal/source"
-	"weir/internal/stream"
 	"weir/proxy"
+	"weir/proxy/event"
 	"weir/proxy/proxytest"
+	"weir/proxy/source"
+	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 )
 

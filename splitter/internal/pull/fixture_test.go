@@ -8,9 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/internal/stream"
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/stream"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"

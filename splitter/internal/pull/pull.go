@@ -11,10 +11,10 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"go.uber.org/zap"
 
-	"weir/internal/stream"
 	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/proxy/stream"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )

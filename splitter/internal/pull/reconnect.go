@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/internal/stream"
 	"weir/proxy"
+	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"weir/internal/stream"
 	"weir/proxy"
+	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 )
 

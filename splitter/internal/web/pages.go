@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/stream"
 	"weir/proxy"
+	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/page"
 )

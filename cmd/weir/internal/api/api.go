@@ -22,11 +22,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.yaml.in/yaml/v3"
 
-	"weir/internal/problem"
-	"weir/internal/stream"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/admin"
+	"weir/proxy/problem"
+	"weir/proxy/stream"
 )
 
 // Prefix starts the path of every route.

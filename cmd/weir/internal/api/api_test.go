@@ -22,11 +22,11 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/internal/event"
-	"weir/internal/stream"
+	"weir/proxy/event"
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/stream"
 )
 
 func TestMain(m *testing.M) { proxytest.Main(m) }

@@ -7,7 +7,7 @@ import (
 
 	"weir/cache"
 	"weir/cache/purge"
-	"weir/internal/problem"
+	"weir/proxy/problem"
 )
 
 // Cache holds the figures of the HTTP cache since the node started.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/problem"
-	"weir/internal/stream"
 	"weir/proxy/admin"
+	"weir/proxy/problem"
+	"weir/proxy/stream"
 )
 
 // A Node is the summary of this edge.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode"
 
-	"weir/internal/source"
+	"weir/proxy/source"
 )
 
 // maxTargetLength limits a source's URL with its options, in bytes.

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/problem"
-	"weir/internal/source"
-	"weir/internal/stream"
 	"weir/proxy"
+	"weir/proxy/problem"
+	"weir/proxy/source"
+	"weir/proxy/stream"
 )
 
 // A SourceStore changes the sources of a node. A target is a URL with options, as in -source. Errors that the client

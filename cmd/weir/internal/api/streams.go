@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/problem"
-	"weir/internal/source"
-	"weir/internal/stream"
 	"weir/proxy"
+	"weir/proxy/problem"
+	"weir/proxy/source"
+	"weir/proxy/stream"
 )
 
 // A StreamKind says where a stream comes from.

@@ -15,7 +15,7 @@ import (
 
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
-	"weir/internal/stream"
+	"weir/proxy/stream"
 )
 
 // A streamList is the output of weir streams -json.

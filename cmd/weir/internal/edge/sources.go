@@ -14,9 +14,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/internal/source"
 	"weir/passthrough"
 	"weir/proxy"
+	"weir/proxy/source"
 	"weir/proxy/textfile"
 )
 

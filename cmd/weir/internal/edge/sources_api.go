@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/internal/problem"
-	"weir/internal/source"
 	"weir/passthrough"
 	"weir/proxy"
+	"weir/proxy/problem"
+	"weir/proxy/source"
 )
 
 // maxSourceLength limits a source URL with its options, in bytes.

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/stream"
 	"weir/proxy"
 	"weir/proxy/sdp"
+	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/web"

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/internal/event"
+	"weir/proxy/event"
 )
 
 const (
