@@ -159,8 +159,11 @@ func (m *pathMetrics) Describe(to chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector. It holds no lock while it sends: a send can block until another collector
 // has taken the same lock.
 func (m *pathMetrics) Collect(to chan<- prometheus.Metric) {
+	lists, hasLists := m.reg.origins.(interface{ IsListed(path string) bool })
 	for _, path := range m.reg.Sources() {
-		m.reg.Counters(path)
+		if !hasLists || !lists.IsListed(path) { // a list has too many channels; each gets series when it is pulled
+			m.reg.Counters(path)
+		}
 	}
 	viewers, away := map[*PathCounters]int64{}, map[*PathCounters]float64{}
 	for _, f := range m.reg.All() {
