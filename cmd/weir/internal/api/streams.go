@@ -73,14 +73,16 @@ func (s *Server) newCatalog() catalog {
 	return c
 }
 
-// union merges two sorted sets.
+// union merges two sorted sets. It copies a only if b adds to it.
 func union(a, b []string) []string {
-	all := make([]string, 0, len(a)+len(b))
+	var all []string
 	for _, name := range b {
-		i, isInBoth := slices.BinarySearch(a, name)
-		if all, a = append(all, a[:i]...), a[i:]; !isInBoth {
-			all = append(all, name)
+		if i, isInBoth := slices.BinarySearch(a, name); !isInBoth {
+			all, a = append(append(all, a[:i]...), name), a[i:]
 		}
+	}
+	if all == nil {
+		return a
 	}
 	return append(all, a...)
 }
@@ -97,6 +99,9 @@ func (c catalog) filter(r *http.Request, names []string) ([]string, error) {
 	text, state := strings.ToLower(r.URL.Query().Get("q")), stream.State(r.URL.Query().Get("state"))
 	if !slices.Contains([]stream.State{"", stream.Idle, stream.Connecting, stream.Live, stream.Failed}, state) {
 		return nil, badRequest("state must be idle, connecting, live or failed")
+	}
+	if state == "" && text == "" {
+		return names, nil
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
 		return state != "" && c.state(name) != state || text != "" && !c.mentions(name, text)
