@@ -10,8 +10,8 @@ import (
 // each unit. The zero value stands for a codec without NAL units.
 type NALFraming uint8
 
-// annexB is the framing of a track without a decoder configuration record, whose samples probably have start codes.
-const annexB NALFraming = 5
+// AnnexB is the framing of a track without a decoder configuration record, whose samples probably have start codes.
+const AnnexB NALFraming = 5
 
 // Normalize returns a sample with a four-byte length before each NAL unit. It copies only a sample that has another
 // form. Like ffmpeg, it detects start codes even where the sample entry declares four-byte lengths.
@@ -19,7 +19,7 @@ func (f NALFraming) Normalize(sample []byte) (normalized []byte) {
 	switch f {
 	case 0:
 		return sample
-	case 4, annexB:
+	case 4, AnnexB:
 		hasStartCode := bytes.HasPrefix(sample, []byte{0, 0, 0, 1}) || bytes.HasPrefix(sample, []byte{0, 0, 1})
 		if !hasStartCode || hasValidLengths(sample) {
 			return sample

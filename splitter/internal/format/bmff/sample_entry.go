@@ -137,7 +137,7 @@ func decodeVisualEntry(x Box) (entry *box.VisualSampleEntryBox, framing NALFrami
 	if NALCodec(entry) == rtp.Other {
 		return entry, 0
 	}
-	return entry, cmp.Or(framing, annexB)
+	return entry, cmp.Or(framing, AnnexB)
 }
 
 // decodeAvcC decodes an avcC box as if it declared four-byte NAL lengths, and returns the actual framing. Some writers
@@ -145,7 +145,7 @@ func decodeVisualEntry(x Box) (entry *box.VisualSampleEntryBox, framing NALFrami
 func decodeAvcC(record []byte) (box.Box, NALFraming) {
 	if len(record) < 7 || record[0] != 1 {
 		config, _ := NewConfigBox(rtp.H264, rtp.H264.UpdateParameterSets(nil, bytes.TrimLeft(record, "\x00\x01")))
-		return config, annexB
+		return config, AnnexB
 	}
 	framing := NALFraming(record[4]&3 + 1)
 	record = bytes.Clone(record)
@@ -162,7 +162,7 @@ func decodeAvcC(record []byte) (box.Box, NALFraming) {
 func decodeHvcC(record []byte) (box.Box, NALFraming) {
 	if len(record) < 23 || record[0] == 0 && record[1] == 0 {
 		config, _ := NewConfigBox(rtp.H265, rtp.H265.UpdateParameterSets(nil, bytes.TrimLeft(record, "\x00\x01")))
-		return config, annexB
+		return config, AnnexB
 	}
 	framing := NALFraming(record[21]&3 + 1)
 	record = bytes.Clone(record)

@@ -116,7 +116,7 @@ func (r *fragmentReader) readMoovTables(selected []selectedTrak, size int64, fir
 		if n := e.SampleCount(); n > maxSegmentSamples {
 			return malformed("the moov box has %d samples before the first fragment", n)
 		} else if n > 0 {
-			if t, err = newSampleTable(e.Trak, size); err != nil {
+			if t, err = newSampleTable(e.Trak, &r.tracks[i], size); err != nil {
 				return err
 			}
 			first.dts[i] = t.endDTS()

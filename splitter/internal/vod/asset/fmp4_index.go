@@ -93,7 +93,7 @@ func (r *fragmentReader) scan(s *boxScanner, first fragmentStart) (points []frag
 			if end.offset = f.start.offset; points == nil {
 				err = truncated(need, s.size())
 			}
-			r.tracks[0].warnings.add("the file is truncated, and plays up to its last complete fragment")
+			r.tracks[0].warnings.add(truncationWarning)
 			return false
 		}
 		if len(f.tracks[0].Samples) > 0 {
@@ -155,8 +155,12 @@ func (r *fragmentReader) readSidx(s *boxScanner, from int64, head *fragmentHead)
 			continue
 		}
 		end := entries[len(entries)-1].Offset
-		if end > s.size() {
-			return nil, truncated(end, s.size())
+		if n := slices.IndexFunc(entries, func(e bmff.IndexEntry) bool { return e.Offset > s.size() }); n >= 0 {
+			if n < 2 || entries[0].Offset < 0 {
+				return nil, truncated(end, s.size())
+			}
+			r.tracks[0].warnings.add(truncationWarning)
+			return r.indexPoints(entries[:n], timescale, head), nil
 		}
 		if entries[0].Offset < 0 || end < entries[0].Offset || s.size()-end > s.size()/10 {
 			continue // such as one sidx per fragment

@@ -45,8 +45,8 @@ func TestMalformedMP4(t *testing.T) {
 	f("empty", nil, "empty")
 	f("text", []byte("<html>Not found.</html>"), "not MP4")
 	f("truncated, moov last", last[:len(last)/2], "truncated")
-	f("truncated, moov first", first[:len(first)/2], "truncated")
-	f("truncated fragments", pieces[:len(pieces)/2], "truncated")
+	f("truncated after moov", first[:bytes.Index(first, []byte("mdat"))+9], "truncated")
+	f("truncated in the first fragment", pieces[:bytes.Index(pieces, []byte("mdat"))+9], "truncated")
 	f("truncated in moov", first[:200], "truncated")
 	f("unsupported codecs", bytes.ReplaceAll(bytes.ReplaceAll(last, []byte("avc"), []byte("xvc")), []byte("mp4a"),
 		[]byte("xp4a")), "no track has a supported codec; found unknown video (xvc1) and unknown audio (xp4a)")

@@ -47,7 +47,7 @@ func (a *Asset) openProgressive(s *boxScanner, selected []selectedTrak) (err err
 
 // readTrack returns the sample table of a track, with its edit list applied. For video, it sets Rate and Dependent.
 func (a *Asset) readTrack(s *boxScanner, trak *selectedTrak, of *track) (*sampleTable, error) {
-	t, err := newSampleTable(trak.Trak, s.size())
+	t, err := newSampleTable(trak.Trak, of, s.size())
 	if err != nil {
 		return nil, err
 	}

@@ -53,7 +53,7 @@ const maxSamples = 10e6
 
 // newSampleTable reads the sample tables of a track, and checks them against the file's size. Where they disagree on
 // the number of samples, it does what ffmpeg does.
-func newSampleTable(trak *bmff.Trak, size int64) (*sampleTable, error) {
+func newSampleTable(trak *bmff.Trak, of *track, size int64) (*sampleTable, error) {
 	uniformSize, sizes, hasSizes := trak.SampleSizes()
 	stts, stsc, offsets := trak.Table("stts", 2), trak.Table("stsc", 3), chunkOffsets(trak)
 	if !hasSizes || stts == nil || stsc == nil || offsets == nil {
@@ -74,8 +74,11 @@ func newSampleTable(trak *bmff.Trak, size int64) (*sampleTable, error) {
 	for i := 0; i < len(ctts) && n < int64(t.to); i += 2 {
 		t.ctts, n = append(t.ctts, cttsRun{uint32(n), int32(ctts[i+1])}), n+int64(ctts[i])
 	}
+	if err := t.limitTo(size, of); err != nil {
+		return nil, err
+	}
 	t.readKeyframes(trak)
-	return t, t.checkOffsets(size)
+	return t, nil
 }
 
 // readDurations reads the entries of a stts box. The last one also applies to any samples that they do not cover.
@@ -141,24 +144,37 @@ func (t *sampleTable) readChunks(stsc []uint32, offsets []int64) {
 	t.to = min(t.to, n)
 }
 
-// checkOffsets checks that all samples lie in a file of the given size.
-func (t *sampleTable) checkOffsets(size int64) error {
-	var end int64
+// limitTo ends the track at the first sample that a file of the given size does not contain. With start codes, the part
+// of that sample that is there can still be decoded.
+func (t *sampleTable) limitTo(size int64, of *track) error {
 	for i, c := range t.chunks { // they need not be in file order
-		next := t.to
+		n, next := int(c.first), t.to
 		if i+1 < len(t.chunks) {
 			next = int(t.chunks[i+1].first)
 		}
 		if c.offset < 0 {
 			return malformed("the index is corrupt: it has a chunk at offset %d", c.offset)
 		}
-		end = max(end, c.offset, c.offset+t.totalSize(int(c.first), next))
-	}
-	if end > size {
-		return truncated(end, size)
+		room, need := size-c.offset, t.totalSize(n, next)
+		if need <= room {
+			continue
+		}
+		for ; n < next && t.sampleSize(n) <= room; n++ {
+			room -= t.sampleSize(n)
+		}
+		if of.framing == bmff.AnnexB && room > 0 && len(t.sizes) > 0 {
+			t.sizes[n], n = uint32(room), n+1
+		}
+		if t.to = n; n == 0 {
+			return truncated(c.offset+need, size)
+		}
+		of.warnings.add(truncationWarning)
+		break
 	}
 	return nil
 }
+
+const truncationWarning = "the file is truncated, and plays only in part"
 
 // sampleSize returns the size of sample n in bytes.
 func (t *sampleTable) sampleSize(n int) int64 {

@@ -402,6 +402,20 @@ func TestIrregularFragments(t *testing.T) {
 	}
 }
 
+// A file that has its index but only half of its media plays that half, with a warning.
+func TestTruncatedFilePlaysInPart(t *testing.T) {
+	t.Parallel()
+	dir := clipDir(t)
+	for _, flags := range []string{"faststart", "frag_keyframe+empty_moov+dash+global_sidx"} {
+		file := readFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", flags, "whole.mp4"))
+		want, got := readSamples(t, flags, file).tracks[0], readSamples(t, flags, file[:len(file)/2])
+		if n := len(got.tracks[0]); n < 200 || !slices.Equal(got.tracks[0], want[:n]) ||
+			!slices.Contains(got.asset.Warnings(), truncationWarning) {
+			t.Errorf("%s: %d frames and the warnings %q", flags, n, got.asset.Warnings())
+		}
+	}
+}
+
 // Segments that start with an open GOP are not called independent.
 func TestOpenGOPIsDependent(t *testing.T) {
 	t.Parallel()
