@@ -31,7 +31,7 @@ func cookieFor(name string, v *proxy.Viewer, k playlist.Kind) *http.Cookie {
 		Name: name, Value: g.Token, Path: cookiePath(g.Path), Expires: g.Until, HttpOnly: true,
 		SameSite: http.SameSiteLaxMode,
 	}
-	if v.Secure { // allows playback with credentials from other sites
+	if v.IsHTTPS() { // allows playback with credentials from other sites
 		c.Secure, c.SameSite = true, http.SameSiteNoneMode
 	}
 	if len(name)+len(g.Token) > maxCookie || c.Valid() != nil {

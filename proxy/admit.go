@@ -50,6 +50,7 @@ type Viewer struct {
 	Certificate string      // common name of the verified client certificate; empty if none
 	Path        string      // canonical; see CleanPath
 	Otherwise   *netip.Addr // alternative address if proxy headers disagree; both must pass the address lists
+	Forwarded   Forwarded   // the URL at a trusted reverse proxy; see PublicURL
 
 	Method        string
 	Target        string // request target as received, for Digest authentication; never log it

@@ -11,7 +11,7 @@ import (
 
 // Request returns the upstream copy of a viewer's request, which shares its body. It removes the hop-by-hop headers,
 // Weir-Peer, and any Forwarded, X-Forwarded-* and X-Real-Ip that the viewer sent. It adds id to Via and, if the context
-// has a viewer address, sets Forwarded and X-Forwarded-For, -Proto and -Host.
+// has a viewer address, sets Forwarded and X-Forwarded-For, -Proto, -Host and -Prefix; see proxy.PublicURL.
 func Request(req *http.Request, id string) *http.Request {
 	out := new(http.Request)
 	*out = *req
@@ -51,19 +51,20 @@ func isProxyHeader(name string) bool {
 }
 
 func setForwarded(h http.Header, req *http.Request) {
-	addr := proxy.ViewerFrom(req.Context()).Addr.Addr().Unmap().WithZone("")
+	v := proxy.ViewerFrom(req.Context())
+	addr := v.Addr.Addr().Unmap().WithZone("")
 	if !addr.IsValid() {
 		return // the edge's own request
 	}
-	proto := "http"
-	if req.TLS != nil {
-		proto = "https"
-	}
-	h.Set("Forwarded", forwardedElement(addr, req.Host, proto))
+	public := proxy.PublicURL(req, "")
+	h.Set("Forwarded", forwardedElement(addr, public.Host, public.Scheme))
 	h.Set("X-Forwarded-For", addr.String())
-	h.Set("X-Forwarded-Proto", proto)
-	if req.Host != "" {
-		h.Set("X-Forwarded-Host", req.Host)
+	h.Set("X-Forwarded-Proto", public.Scheme)
+	if public.Host != "" {
+		h.Set("X-Forwarded-Host", public.Host)
+	}
+	if v.Forwarded.Prefix != "" {
+		h.Set("X-Forwarded-Prefix", v.Forwarded.Prefix)
 	}
 }
 

@@ -269,6 +269,7 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	c.beginRequest()
 	defer c.endRequest()
 	q := r.newHitQuery(c.l.f.clientAddr(c.addr, r.get))
+	q.viewer.Forwarded = c.l.f.forwardedURL(c.addr, r.get)
 	if c.refusal = c.l.check(&q.viewer); c.refusal != nil {
 		c.checked = &q.viewer
 		return 0, nil
@@ -278,6 +279,10 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	var h *proxy.FastResponse
 	if !needsSlashGuard(&q.viewer, r.target) { // otherwise upstreamPath changes the path
 		h = c.l.handler.Hit(&q.request)
+	}
+	if h != nil && h.Wait == nil && needsPublicWriter(&q.viewer) && hasPathHeader(h.Header) {
+		h.Done(0)
+		h = nil
 	}
 	if h == nil {
 		c.checked = &q.viewer

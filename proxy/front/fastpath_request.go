@@ -57,6 +57,7 @@ type fastPathRequest struct {
 // the response. A request that repeats one, or has both Forwarded and X-Forwarded-For, goes to net/http.
 var keptHeaders = [...]string{
 	"Accept-Encoding", "Authorization", "Cookie", "Origin", "User-Agent", xForwardedFor, forwarded,
+	xForwardedProto, xForwardedHost, xForwardedPrefix,
 }
 
 // countedHeader holds a request header's value and its number of occurrences.

@@ -20,11 +20,18 @@ func (f *Front) clientAddr(remote netip.AddrPort, headers func(name string) stri
 	if !f.cfg.Forwarded.contains(remote.Addr()) {
 		return remote
 	}
-	name := f.cfg.forwardedHeader(remote.Addr())
-	if name == "" && headers(xForwardedFor) == "" {
-		name = forwarded
+	return f.addrFromHeader(f.addrHeader(remote, headers), remote, headers)
+}
+
+// addrHeader returns the name of the header in which the trusted proxy at remote reports the client's address.
+func (f *Front) addrHeader(remote netip.AddrPort, headers func(name string) string) string {
+	if name := f.cfg.forwardedHeader(remote.Addr()); name != "" {
+		return name
 	}
-	return f.addrFromHeader(name, remote, headers)
+	if headers(xForwardedFor) == "" {
+		return forwarded
+	}
+	return xForwardedFor
 }
 
 // alternateAddr returns a second candidate for the client's address, taken from the Forwarded header. There is one only
@@ -42,7 +49,7 @@ func (f *Front) alternateAddr(remote netip.AddrPort, headers func(name string) s
 	return &other
 }
 
-// addrFromHeader returns the client's address according to the named header, by default X-Forwarded-For.
+// addrFromHeader returns the client's address according to the named header.
 func (f *Front) addrFromHeader(name string, remote netip.AddrPort, headers func(name string) string) netip.AddrPort {
 	if name == forwarded {
 		return f.firstUntrustedHop(remote, headers(forwarded), parseForwardedHop)
@@ -85,13 +92,17 @@ func parseXFFHop(s string) (netip.Addr, bool) {
 // parseForwardedHop parses one element of Forwarded (RFC 7239 §4), such as for=192.0.2.1 or for="[2001:db8::9]:4711".
 // It fails for "unknown", for obfuscated identifiers, and for quoted strings that contain a comma.
 func parseForwardedHop(s string) (netip.Addr, bool) {
-	for pair := range strings.SplitSeq(s, ";") {
-		name, value, _ := strings.Cut(strings.Trim(pair, " \t"), "=")
-		if strings.EqualFold(name, "for") {
-			return parseXFFHop(strings.Trim(value, `"`))
+	return parseXFFHop(forwardedParameter(s, "for"))
+}
+
+// forwardedParameter returns the unquoted value of a parameter in one element of Forwarded, or "".
+func forwardedParameter(element, name string) string {
+	for pair := range strings.SplitSeq(element, ";") {
+		if key, value, _ := strings.Cut(strings.Trim(pair, " \t"), "="); strings.EqualFold(key, name) {
+			return strings.Trim(value, `"`)
 		}
 	}
-	return netip.Addr{}, false
+	return ""
 }
 
 // A ForwardingProxy names the forwarding header that a trusted proxy sets. The other header comes from the client and

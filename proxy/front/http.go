@@ -148,6 +148,11 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	s := &abortableRequest{cancel: cancel, socket: http1Conn(r), w: w}
 	defer s.finish()
 	defer s.closeOnPanic()
+	if needsPublicWriter(v) {
+		public := &publicWriter{ResponseWriter: w, viewer: v}
+		defer public.adapt(http.StatusOK) // for a handler that writes nothing
+		w = public
+	}
 	f.cfg.Handler.ServeHTTP(w, r.WithContext(proxy.WithStopper(ctx, s)))
 	if s.finish() { // an aborted response must not look complete, nor its connection be reused
 		panic(http.ErrAbortHandler)
@@ -195,6 +200,7 @@ func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
 		return strings.Join(r.Header[name], "; ") // only Cookie may be repeated (RFC 9113 §8.2.3)
 	})
 	v.Otherwise = f.alternateAddr(remoteAddr(r), headerGetter(r))
+	v.Forwarded = f.forwardedURL(remoteAddr(r), headerGetter(r))
 	if v.Secure = r.TLS != nil; v.Secure {
 		v.Certificate = clientCertName(r.TLS)
 	}

@@ -20,10 +20,12 @@ func acceptsPage(r *http.Request) bool {
 		(accept == "" || accept == "*/*" || strings.Contains(accept, "text/html"))
 }
 
-// redirectToPlayer adds the trailing slash of a player page.
+// redirectToPlayer adds the trailing slash of a page. The Location is relative, so that it is right below any reverse
+// proxy's prefix; http.Redirect would make it absolute. Package front adds the token.
 func redirectToPlayer(w http.ResponseWriter, r *http.Request) bool {
 	to := url.URL{Path: r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:] + "/", RawQuery: r.URL.RawQuery}
-	http.Redirect(w, r, to.String(), http.StatusFound)
+	w.Header().Set("Location", to.String())
+	w.WriteHeader(http.StatusFound)
 	return true
 }
 

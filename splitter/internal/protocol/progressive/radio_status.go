@@ -55,10 +55,10 @@ func (s *server) serveIcecastStatus(w http.ResponseWriter, r *http.Request) bool
 			continue
 		}
 		if ext := stationFormat(f, ""); ext != "" {
-			mounts = append(mounts, mountStatus(f, radio.Formats[ext], listenURL(r, path)))
+			mounts = append(mounts, mountStatus(f, radio.Formats[ext], proxy.PublicURL(r, path)))
 		}
 	}
-	status := icecastStatus{Host: (&url.URL{Host: r.Host}).Hostname(), ServerID: "Weir"}
+	status := icecastStatus{Host: proxy.PublicURL(r, "").Hostname(), ServerID: "Weir"}
 	if len(mounts) == 1 {
 		status.Source, _ = json.Marshal(mounts[0]) // strings and numbers cannot fail
 	} else if len(mounts) > 1 {
@@ -86,19 +86,10 @@ func (s *server) serveM3U(w http.ResponseWriter, r *http.Request) bool {
 	if !s.Feeds.IsSource(v.Route.Stream) {
 		return false
 	}
-	u := listenURL(r, v.Route.Stream)
+	u := proxy.PublicURL(r, v.Route.Stream)
 	_, u.RawQuery, _ = strings.Cut(v.Target, "?")
 	writePrivate(w, "audio/x-mpegurl", []byte(u.String()+"\r\n"))
 	return true
-}
-
-// listenURL returns the absolute URL of a mount point, as the client of r reaches it.
-func listenURL(r *http.Request, path string) *url.URL {
-	u := &url.URL{Scheme: "http", Host: r.Host, Path: path}
-	if proxy.ViewerFrom(r.Context()).Secure || r.Header.Get("X-Forwarded-Proto") == "https" {
-		u.Scheme = "https"
-	}
-	return u
 }
 
 // writePrivate writes a response that depends on the viewer, and that any web page may read.

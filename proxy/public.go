@@ -1,0 +1,34 @@
+package proxy
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+)
+
+// Forwarded describes the URL that a viewer requested from a trusted reverse proxy. A field is empty if the proxy did
+// not report it, or reported a malformed value.
+type Forwarded struct {
+	Scheme string // "http" or "https"
+	Host   string // host or host:port
+	Prefix string // the path that the proxy removed: percent-encoded, with a leading slash and no trailing one
+}
+
+// IsHTTPS reports whether the viewer's URL has the scheme https, which a reverse proxy may have terminated.
+func (v *Viewer) IsHTTPS() bool {
+	return v.Forwarded.Scheme == "https" || v.Forwarded.Scheme == "" && v.Secure
+}
+
+// PublicURL returns the absolute URL at which the client of r reaches path, a decoded path on this edge. The client
+// chooses the host, so a response that contains the URL must not be stored in a shared cache.
+func PublicURL(r *http.Request, path string) *url.URL {
+	v := ViewerFrom(r.Context())
+	u := &url.URL{Scheme: "http", Host: cmp.Or(v.Forwarded.Host, r.Host), Path: path}
+	if v.IsHTTPS() || v.Forwarded.Scheme == "" && r.TLS != nil {
+		u.Scheme = "https"
+	}
+	if prefix, err := url.PathUnescape(v.Forwarded.Prefix); err == nil && prefix != "" {
+		u.Path, u.RawPath = prefix+path, v.Forwarded.Prefix+u.EscapedPath()
+	}
+	return u
+}
