@@ -99,7 +99,7 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	if status := b.states.Status(o.source); status.State != stream.Idle {
 		s.Stream = status
 	}
-	if s.Stream.State == stream.Failed && o.health.Usable() {
+	if s.Stream.State == stream.Failed && !o.health.Down {
 		s.State, s.Since, s.Reason = health.Down, s.Stream.Since, s.Stream.LastError
 	}
 	o.agent.fillStatus(&s, time.Now())

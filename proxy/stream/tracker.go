@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/event"
 )
 
@@ -246,6 +247,9 @@ func (p *Pull) Delivering(origin string) {
 // Interrupted records that a connection has ended or an attempt has failed. With an empty reason the stream does not
 // fail, since the next attempt may succeed at once.
 func (p *Pull) Interrupted(reason Reason, err error) {
+	if r, ok := err.(*proxy.Refusal); ok && r.Err != nil { //nolint:errorlint // only its prefix is redundant
+		err = r.Err
+	}
 	text := p.tracker.redact(p.record.Path, err.Error())
 	p.update(func(r *record) {
 		r.isDelivering, r.pullFailure = false, cmp.Or(reason, r.pullFailure)
