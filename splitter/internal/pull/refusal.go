@@ -29,11 +29,11 @@ const maxErrorLength = 300
 
 // toRefusal converts a source's error to the refusal that viewers get.
 func toRefusal(err error) *proxy.Refusal {
-	r := classify(err)
+	r := *classify(err) // a source may return the same refusal to many pulls
 	if r.Err != nil {
 		r.Err = lengthLimitedError{r.Err}
 	}
-	return r
+	return &r
 }
 
 func classify(err error) *proxy.Refusal {
