@@ -6,6 +6,7 @@ package source
 
 import (
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -111,9 +112,10 @@ func (c Config) Target() string {
 }
 
 // Option formats name=value as an option of a target.
-func Option(name, value string) string {
-	return name + "=" + strings.ReplaceAll(url.PathEscape(value), "@", "%40")
-}
+func Option(name, value string) string { return name + "=" + Escape(value) }
+
+// Escape percent-encodes text for the value of an option, or for the password in a URL.
+func Escape(text string) string { return strings.ReplaceAll(url.PathEscape(text), "@", "%40") }
 
 // WithOptions appends options to a target. It leaves out those that the target already has with the same value.
 func WithOptions(target string, options []string) string {
@@ -133,6 +135,23 @@ func WithOptions(target string, options []string) string {
 // Entry formats a stream's canonical path and its target as a value of -source.
 func Entry(path, target string) string {
 	return strings.ReplaceAll((&url.URL{Path: path}).EscapedPath(), "=", "%3D") + "=" + target
+}
+
+// entryStart matches the white space before a PATH= that begins another entry.
+var entryStart = regexp.MustCompile(`\s+(/[^=]*=|[^\s=]+=[a-z]+://)`)
+
+// SplitEntries splits a list of PATH=VALUE entries that are separated by white space. Paths and values may contain
+// spaces themselves.
+func SplitEntries(list string) (entries []string) {
+	for list = strings.TrimSpace(list); list != ""; {
+		value := strings.IndexByte(list, '=') + 1
+		next := entryStart.FindStringSubmatchIndex(list[value:])
+		if next == nil {
+			return append(entries, list)
+		}
+		entries, list = append(entries, list[:value+next[0]]), list[value+next[2]:]
+	}
+	return entries
 }
 
 // An Origin is one address at which a source with backups can be pulled.

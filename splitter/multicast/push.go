@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/source"
 )
 
 // A Push is a configured UDP or RTP target to which a stream is sent continuously, without any viewer's request.
@@ -32,7 +33,7 @@ var nextPush = regexp.MustCompile(`,\s*(/[^,=]*=[a-z]+://)`)
 func ParsePushes(s string) (all []Push, err error) {
 	var errs []error
 	to := map[netip.AddrPort]string{}
-	for _, text := range strings.Fields(nextPush.ReplaceAllString(s, " $1")) {
+	for _, text := range source.SplitEntries(nextPush.ReplaceAllString(s, " $1")) {
 		p, err := parsePush(text)
 		if err == nil && to[p.To] != "" {
 			err = fmt.Errorf("%s is already pushed to this address", to[p.To])

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/source"
 )
 
 // Options configures a Library.
@@ -93,7 +94,7 @@ type mountsFlag []string
 
 // Set implements flag.Value.
 func (f *mountsFlag) Set(s string) error {
-	*f = append(*f, strings.Fields(s)...)
+	*f = append(*f, source.SplitEntries(s)...)
 	return nil
 }
 
@@ -233,7 +234,7 @@ func checkURL(s string) error {
 	u, err := url.Parse(s)
 	switch {
 	case s == "":
-		return errors.New("the URL is missing; write a space as %20")
+		return errors.New("the URL is missing")
 	case err != nil && !strings.Contains(s, "://"): // url.Parse takes the host of 10.0.0.7:80/a.mp4 for a scheme
 		return errScheme
 	case err != nil || strings.ContainsAny(s, "{}"):

@@ -121,17 +121,28 @@ func (c *Config) Subset(names ...string) *flag.FlagSet {
 
 // Source describes where a flag's value comes from. It returns "" for the default.
 func (c *Config) Source(name string) string {
+	if by := c.overriddenBy(name); by != "" {
+		return by
+	}
+	for _, s := range c.Settings {
+		if s.Name == name {
+			return fmt.Sprintf("%s, line %d", c.Flags.Lookup("config").Value, s.Values[0].Line)
+		}
+	}
+	return ""
+}
+
+// IsFromFile reports whether the configuration file decides a flag's value, if it has the flag.
+func (c *Config) IsFromFile(name string) bool { return c.overriddenBy(name) == "" }
+
+// overriddenBy returns "command line" or the environment variable that sets a flag, or "" if neither does.
+func (c *Config) overriddenBy(name string) string {
 	if slices.Contains(c.onCommandLine, name) {
 		return "command line"
 	}
 	for _, spelling := range slices.Backward(spellings(name)) {
 		if os.Getenv(envName(spelling)) != "" {
 			return envName(spelling)
-		}
-	}
-	for _, s := range c.Settings {
-		if s.Name == name {
-			return fmt.Sprintf("%s, line %d", c.Flags.Lookup("config").Value, s.Values[0].Line)
 		}
 	}
 	return ""

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/peterbourgon/ff/v3/ffyaml"
@@ -25,9 +26,11 @@ var keyPattern = regexp.MustCompile(`^[\w.-]+$`)
 
 // A parsedConfigFile holds the settings of the configuration file, the parts of it that have no effect, and its errors.
 type parsedConfigFile struct {
+	Schemas  map[string]*Schema // by flag name: the flags that have a structured form; set before parsing
 	Settings []*ConfigEntry
 	Ignored  []string // descriptions of the parts that have no effect
 	Errors   []ConfigLineError
+	expander
 }
 
 // A ConfigLineError is an error in one line of the configuration file.
@@ -97,20 +100,24 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 			names[name], names[envName(name)] = f.Name, f.Name
 		}
 	})
-	settings, more, err := readSettings(text, names)
+	settings, more, err := (&yamlFlattener{aliases: names, schemas: p.Schemas, expander: &p.expander}).readSettings(text)
+	if err == nil && !isShared {
+		err = foreignFileError(settings)
+	}
 	if err != nil {
 		return err
 	}
 	p.Settings = settings
+	mode := p.takeExpandKey()
 	if more {
 		p.Ignored = append(p.Ignored, "only the first YAML document is read")
 	}
 	given := setFlags(fs)
-	for _, s := range settings {
+	for _, s := range p.Settings {
 		f := fs.Lookup(s.Name)
 		if f == nil {
 			if !isShared {
-				p.Errors = append(p.Errors, ConfigLineError{Line: s.Values[0].Line, Err: unknownKey(fs, s.Name)})
+				p.rejectKey(fs, s)
 			}
 			continue
 		}
@@ -118,12 +125,111 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 			p.Ignored = append(p.Ignored, fmt.Sprintf("%s takes one value: using line %d and ignoring earlier ones",
 				s.Name, s.Values[0].Line))
 		}
-		if slices.Contains(given, s.Name) {
+		if !slices.Contains(given, s.Name) {
+			p.expandValues(s, mode)
+			p.apply(fs, s)
+		}
+	}
+	return nil
+}
+
+// rejectKey records the error for a key that matches no flag. The keys below a misspelled one share one error.
+func (p *parsedConfigFile) rejectKey(fs *flag.FlagSet, s *ConfigEntry) {
+	err := p.unknownKey(fs, s.Name)
+	if n := len(p.Errors); n == 0 || p.Errors[n-1].Err.Error() != err.Error() {
+		p.Errors = append(p.Errors, ConfigLineError{Line: s.Values[0].Line, Err: err})
+	}
+}
+
+// apply sets a flag to the values of s, and records their errors.
+func (p *parsedConfigFile) apply(fs *flag.FlagSet, s *ConfigEntry) {
+	for _, v := range s.Values {
+		for _, e := range v.errs {
+			p.Errors = append(p.Errors, ConfigLineError{Line: e.Line, Err: fmt.Errorf("%s: %w", spellings(s.Name)[0], e.Err)})
+		}
+		if len(v.errs) > 0 {
 			continue
 		}
-		for _, v := range s.Values {
-			if err := v.apply(func(text string) error { return fs.Set(s.Name, text) }); err != nil {
-				p.Errors = append(p.Errors, ConfigLineError{v.Line, s.Name, invalidValue(f, v.Text, err)})
+		if err := v.apply(func(text string) error { return fs.Set(s.Name, text) }); err != nil {
+			err = errors.New(p.Conceal(invalidValue(fs.Lookup(s.Name), v.Text, err).Error()))
+			p.Errors = append(p.Errors, ConfigLineError{v.Line, s.Name, err})
+		}
+	}
+}
+
+// An expandMode is the value of expandKey.
+type expandMode int
+
+const (
+	expandUnset expandMode = iota // like expandOff, but with a warning about what looks like a reference
+	expandOff
+	expandOn
+)
+
+// takeExpandKey removes expandKey from the settings, and returns its value.
+func (p *parsedConfigFile) takeExpandKey() expandMode {
+	i := slices.IndexFunc(p.Settings, func(s *ConfigEntry) bool { return s.Name == expandKey })
+	if i < 0 {
+		return expandUnset
+	}
+	v := p.Settings[i].Values[len(p.Settings[i].Values)-1]
+	p.Settings = slices.Delete(p.Settings, i, i+1)
+	on, err := strconv.ParseBool(parseYAMLScalar(v.Text))
+	if err != nil {
+		p.Errors = append(p.Errors, ConfigLineError{Line: v.Line, Err: errors.New("expand must be true or false")})
+	}
+	if on {
+		return expandOn
+	}
+	return expandOff
+}
+
+// expandValues replaces the references in those plain values of s that may have any.
+func (p *parsedConfigFile) expandValues(s *ConfigEntry, mode expandMode) {
+	schema := p.Schemas[s.Name]
+	for i := range s.Values {
+		switch v := &s.Values[i]; {
+		case v.isStructured || !strings.Contains(v.Text, "${"):
+		case mode == expandOn, schema != nil && schema.ExpandsAuthority && referenceInAuthority.MatchString(v.Text):
+			text, err := p.expand(v.Text)
+			if v.Text, s.isExpanded = text, true; err != nil {
+				v.errs = []ConfigLineError{{Line: v.Line, Err: err}}
+			}
+		case mode == expandUnset && referencePattern.MatchString(v.Text):
+			p.Ignored = append(p.Ignored, fmt.Sprintf(
+				"line %d: ${...} is taken literally; add \"expand: true\" to replace it, or \"expand: false\" to keep it",
+				v.Line))
+		}
+	}
+}
+
+// IsSecret reports whether a flag's value comes from references, and the flag cannot show it without them.
+func (p *parsedConfigFile) IsSecret(flag string) bool {
+	return p.Schemas[flag] == nil &&
+		slices.ContainsFunc(p.Settings, func(s *ConfigEntry) bool { return s.Name == flag && s.isExpanded })
+}
+
+// A foreignFormat is the configuration file of another program.
+type foreignFormat struct {
+	program string
+	keys    *regexp.Regexp // matches only keys that Weir does not have
+}
+
+var foreignFormats = []foreignFormat{
+	{"MediaMTX", regexp.MustCompile(`^(paths|pathDefaults|logLevel|logDestinations|readTimeout|authMethod|` +
+		`authInternalUsers|rtspTransports|(api|hls|metrics|rtmp|rtsp|srt|webrtc)Address)(\.|$)`)},
+	{"go2rtc", regexp.MustCompile(`^(streams|(api|rtsp|rtmp|webrtc)\.listen|webrtc\.candidates|ffmpeg\.bin)(\.|$)`)},
+}
+
+// foreignFileError returns an error if the settings are meant for another program. It replaces the hundreds of errors
+// that their keys would cause.
+func foreignFileError(settings []*ConfigEntry) error {
+	for _, s := range settings {
+		for _, f := range foreignFormats {
+			if m := f.keys.FindStringSubmatch(s.Name); m != nil {
+				return fmt.Errorf("line %d: %q is a %s key, and Weir lists its cameras under \"source\"; "+
+					"docs/migrate/%s.md shows how to port the file", s.Values[0].Line, m[1], f.program,
+					strings.ToLower(f.program))
 			}
 		}
 	}
@@ -148,8 +254,25 @@ func (e *ConfigEntry) selectValues(f *flag.Flag) (hasIgnored bool) {
 
 // unknownKey returns the error for a key that matches no flag. A key that does not look like a name, or is nested under
 // a flag, is not printed: it may be a misplaced value that holds a secret.
-func unknownKey(fs *flag.FlagSet, key string) error {
+func (p *parsedConfigFile) unknownKey(fs *flag.FlagSet, key string) error {
+	if parent, _, hasPaths := strings.Cut(key, "./"); hasPaths && Lookup(fs, parent) == nil {
+		key = parent
+	}
 	isName := keyPattern.MatchString(key)
+	suggestions := Suggest(key, append(flagNames(fs), expandKey))
+	for flag, s := range p.Schemas {
+		for _, name := range spellings(flag) {
+			rest, isNested := strings.CutPrefix(key, name+".")
+			if _, err := s.field(rest); !isNested || isName && err != nil && (len(suggestions) > 0 || s.Path == NoPath) {
+				continue
+			}
+			if s.Path == NoPath {
+				return fmt.Errorf("%s is a list; begin each entry with \"- %s: \"", name, s.TargetKey)
+			}
+			return fmt.Errorf("%s is a map; write each entry as \"/PATH: %s\", or as \"/PATH:\" with keys such as %s below it",
+				name, strings.ToUpper(s.TargetKey), s.TargetKey)
+		}
+	}
 	for _, name := range slices.Backward(flagNames(fs)) {
 		// A flag without a dot may have nested keys: -admin is a flag, and also the section of -admin.token.
 		if strings.HasPrefix(key, name+".") && (!isName || strings.Contains(name, ".")) {
@@ -157,14 +280,13 @@ func unknownKey(fs *flag.FlagSet, key string) error {
 			return fmt.Errorf("%s cannot have nested keys; write it as %[1]s: %s", name, placeholder)
 		}
 	}
+	if strings.HasPrefix(key, "/") || key == "cameras" || strings.HasPrefix(key, "cameras.") {
+		return errors.New(`the paths of cameras belong under "source:", indented`)
+	}
 	if !isName {
 		return errors.New("the text before the colon is not an option name; write OPTION: VALUE")
 	}
-	if strings.HasPrefix(key, "source.") && key != "source.file" {
-		return fmt.Errorf("unknown option %q: source is a list of PATH=URL, as in source: [/door=rtsp://10.0.0.1/main]",
-			key)
-	}
-	return fmt.Errorf("unknown option %q%s", key, DidYouMean(Suggest(key, flagNames(fs))))
+	return fmt.Errorf("unknown option %q%s", key, DidYouMean(suggestions))
 }
 
 // repeatablePattern matches the ways in which a flag's help says that it may be repeated.

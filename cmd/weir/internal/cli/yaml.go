@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -28,29 +29,48 @@ var errNotKeyValue = errors.New("must be KEY: VALUE, with a space after the colo
 type ConfigEntry struct {
 	Name   string
 	Values []yamlValue
+
+	isExpanded bool // a plain value had references
 }
 
-// A yamlValue is a YAML scalar as written in the file.
+// A yamlValue is a YAML scalar as written in the file, or a structured entry in the syntax of its flag.
 type yamlValue struct {
 	Text     string
 	Line     int
 	isPlain  bool // unquoted, so YAML may read it as a number or a boolean
 	isNull   bool // empty, ~ or null; text is then empty
 	isMerged bool // comes from a merge key (<<), so an explicit value overrides it
+
+	isStructured bool
+	optionLines  map[string]int    // by the text that precedes an option's errors, such as "max: "; "" is the URL
+	errs         []ConfigLineError // reported only if the value is used
+}
+
+// LineOf returns the line of the option that an error message names, or else that of the value.
+func (v yamlValue) LineOf(message string) int {
+	best := ""
+	for option := range v.optionLines {
+		if len(option) > len(best) && strings.Contains(message, " "+option) {
+			best = option
+		}
+	}
+	return cmp.Or(v.optionLines[best], v.Line)
 }
 
 // A yamlFlattener turns nested YAML mappings into dotted keys.
 type yamlFlattener struct {
-	aliases    map[string]string // flag names by their alternative spellings
+	aliases    map[string]string  // flag names by their alternative spellings
+	schemas    map[string]*Schema // by flag name
+	expander   *expander
 	all        []*ConfigEntry
 	byName     map[string]*ConfigEntry
 	remaining  int // values that may still be read
 	mergeDepth int // nesting depth of merge keys
 }
 
-// readSettings returns the keys of the first YAML document in text, in order. names maps alternative spellings to flag
-// names. more reports whether anything follows that document.
-func readSettings(text []byte, names map[string]string) (all []*ConfigEntry, more bool, err error) {
+// readSettings returns the keys of the first YAML document in text, in order. more reports whether anything follows
+// that document.
+func (f *yamlFlattener) readSettings(text []byte) (all []*ConfigEntry, more bool, err error) {
 	var root, next yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	if err := dec.Decode(&root); errors.Is(err, io.EOF) {
@@ -58,18 +78,21 @@ func readSettings(text []byte, names map[string]string) (all []*ConfigEntry, mor
 	} else if err != nil {
 		return nil, false, redactYAMLError(err, text)
 	}
-	r := &yamlFlattener{aliases: names, byName: map[string]*ConfigEntry{}, remaining: maxValues}
-	if err := r.read("", &root); err != nil {
+	f.byName, f.remaining = map[string]*ConfigEntry{}, maxValues
+	if err := f.read("", &root, false); err != nil {
 		return nil, false, err
 	}
 	err = dec.Decode(&next)
 	more = err != nil && !errors.Is(err, io.EOF) || len(next.Content) > 0 && next.Content[0].Tag != "!!null"
-	return r.all, more, nil
+	return f.all, more, nil
 }
 
 // redactYAMLError removes from a YAML error the words that it quotes, which may be secrets. Such errors come from
 // unquoted values that start with * or !.
 func redactYAMLError(err error, text []byte) error {
+	if strings.Contains(err.Error(), "did not find expected ','") && bytes.Contains(text, []byte("${")) {
+		return fmt.Errorf("%w; within [ ] or { }, quote a value that contains ${", err)
+	}
 	word := "!"
 	if _, name, ok := strings.Cut(err.Error(), "unknown anchor '"); ok {
 		word = "*" + strings.TrimSuffix(name, "' referenced")
@@ -87,23 +110,36 @@ func missingQuotes(word string) error {
 	return fmt.Errorf("a value that begins with %c must be quoted", word[0])
 }
 
-func (f *yamlFlattener) read(name string, n *yaml.Node) error {
-	if f.remaining--; f.remaining < 0 || len(name) > maxKeyLength {
-		return fmt.Errorf("line %d: more than %d values, or a key of more than %d bytes, after expanding YAML aliases",
-			n.Line, maxValues, maxKeyLength)
+// read adds the values of n, which stands under the dotted key name.
+func (f *yamlFlattener) read(name string, n *yaml.Node, isListItem bool) error {
+	if err := f.count(name, n); err != nil {
+		return err
 	}
 	switch n.Kind {
 	case yaml.MappingNode:
+		if s := f.schemas[f.aliases[name]]; s != nil && f.isEntry(s, name, n, isListItem) {
+			f.readEntry(s, name, nil, n)
+			return f.count(name, n)
+		}
 		return f.section(name, n)
 	case yaml.AliasNode:
-		return f.read(name, n.Alias)
+		return f.read(name, n.Alias, isListItem)
 	case yaml.ScalarNode:
 		return f.scalar(name, n)
 	}
 	for _, one := range n.Content {
-		if err := f.read(name, one); err != nil {
+		if err := f.read(name, one, n.Kind == yaml.SequenceNode); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// count counts one node, and returns an error if the file has exceeded its limits.
+func (f *yamlFlattener) count(name string, n *yaml.Node) error {
+	if f.remaining--; f.remaining < 0 || len(name) > maxKeyLength {
+		return fmt.Errorf("line %d: more than %d values, or a key of more than %d bytes, after expanding YAML aliases",
+			n.Line, maxValues, maxKeyLength)
 	}
 	return nil
 }
@@ -121,7 +157,16 @@ func (f *yamlFlattener) section(name string, n *yaml.Node) error {
 		if name != "" {
 			full = name + "." + full
 		}
-		if err := f.read(full, value); err != nil {
+		var err error
+		switch s, entry := f.schemas[f.aliases[name]], cmp.Or(value.Alias, value); {
+		case strings.HasPrefix(full, "x-"): // holds anchors, as in a Compose file
+		case s != nil && s.Path != NoPath && f.aliases[full] == "" && isPath(key.Value, entry):
+			f.readEntry(s, name, key, entry)
+			err = f.count(name, entry)
+		default:
+			err = f.read(full, value, false)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -133,10 +178,10 @@ func (f *yamlFlattener) merge(name string, n *yaml.Node) error {
 	f.mergeDepth++
 	defer func() { f.mergeDepth-- }()
 	if n.Kind != yaml.SequenceNode {
-		return f.read(name, n)
+		return f.read(name, n, false)
 	}
 	for _, one := range slices.Backward(n.Content) {
-		if err := f.read(name, one); err != nil {
+		if err := f.read(name, one, false); err != nil {
 			return err
 		}
 	}
@@ -144,26 +189,36 @@ func (f *yamlFlattener) merge(name string, n *yaml.Node) error {
 }
 
 func (f *yamlFlattener) scalar(name string, n *yaml.Node) error {
+	v, err := readScalar(n)
 	switch {
-	case n.Style&yaml.TaggedStyle != 0 && !slices.Contains(standardTags, n.Tag):
-		return fmt.Errorf("line %d: %w", n.Line, missingQuotes("!"))
-	case n.Anchor != "" && n.Value == "" && n.Style == 0:
-		return fmt.Errorf("line %d: %w", n.Line, missingQuotes("&"))
-	}
-	v := yamlValue{
-		Text: n.Value, Line: n.Line, isPlain: n.Style == 0, isNull: n.Tag == "!!null", isMerged: f.mergeDepth > 0,
-	}
-	if v.isNull {
-		v.Text = ""
-	}
-	if other, ok := f.aliases[name]; ok {
-		name = other
-	}
-	s := f.byName[name]
-	switch {
+	case err != nil:
+		return fmt.Errorf("line %d: %w", n.Line, err)
 	case name == "" && v.isNull: // the file is empty or has only comments
 	case name == "":
 		return fmt.Errorf("line %d: %w", n.Line, errNotKeyValue)
+	default:
+		v.isMerged = f.mergeDepth > 0
+		f.add(name, v)
+	}
+	return nil
+}
+
+func readScalar(n *yaml.Node) (yamlValue, error) {
+	switch {
+	case n.Style&yaml.TaggedStyle != 0 && !slices.Contains(standardTags, n.Tag):
+		return yamlValue{}, missingQuotes("!")
+	case n.Anchor != "" && n.Value == "" && n.Style == 0:
+		return yamlValue{}, missingQuotes("&")
+	case n.Tag == "!!null":
+		return yamlValue{Line: n.Line, isPlain: n.Style == 0, isNull: true}, nil
+	}
+	return yamlValue{Text: n.Value, Line: n.Line, isPlain: n.Style == 0}, nil
+}
+
+// add appends a value to the key name.
+func (f *yamlFlattener) add(name string, v yamlValue) {
+	name = cmp.Or(f.aliases[name], name)
+	switch s := f.byName[name]; {
 	case s == nil:
 		s = &ConfigEntry{Name: name, Values: []yamlValue{v}}
 		f.all, f.byName[name] = append(f.all, s), s
@@ -172,5 +227,4 @@ func (f *yamlFlattener) scalar(name string, n *yaml.Node) error {
 	case !v.isMerged:
 		s.Values = []yamlValue{v}
 	}
-	return nil
 }

@@ -13,7 +13,7 @@ func FuzzReadSettings(f *testing.F) {
 	f.Add("a: &x {b: 1}\nc: {<<: *x}")
 	f.Add("a: ~\nb: \"\\0 \"\nc: |\n  d\n  e\n---\nf")
 	f.Fuzz(func(t *testing.T, text string) {
-		all, _, err := readSettings([]byte(text), nil)
+		all, _, err := new(yamlFlattener).readSettings([]byte(text))
 		if err != nil {
 			return
 		}
@@ -21,7 +21,7 @@ func FuzzReadSettings(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%q: %v", text, err)
 		}
-		again, more, err := readSettings(flat, nil)
+		again, more, err := new(yamlFlattener).readSettings(flat)
 		if err != nil || more || !slices.EqualFunc(all, again, sameSetting) {
 			t.Fatalf("%q is read as %v, and that, written as %q, as %v, %v, %v", text, all, flat, again, more, err)
 		}

@@ -61,11 +61,13 @@ type Config struct {
 // NewConfig declares the flags of an edge.
 func NewConfig(name string) *Config {
 	common := cli.NewConfig(name)
+	common.Schemas = structuredFlags()
 	fs := common.Flags
 	c := &Config{
 		Config: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
 		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
 		access: access.Flags(fs), webhooks: event.WebhookFlags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
+		isolated: map[*cli.ConfigEntry][]flagValueResult{},
 	}
 	for _, m := range slices.Sorted(maps.Keys(modes())) {
 		c.modeBuilders[m] = modes()[m](fs)

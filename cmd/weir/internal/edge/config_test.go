@@ -152,10 +152,9 @@ func TestConfigErrorsHideSecrets(t *testing.T) {
 	f("http: :1\nadmin.token: *hush", "line 2: a value that begins with * must be quoted")
 	f("admission.tokens: [*hush]", "line 1: a value that begins with * must be quoted")
 	f("splitter.source:\n  rtsp://me:hush@10.0.0.9/stream1: /cam/door",
-		"line 2: splitter.source cannot have nested keys; write it as splitter.source: PATH=URL")
+		`line 2: splitter.source is a map; write each entry as "/PATH: URL"`)
 	f("rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 1: the text before the colon is not an option name")
 	f("admin.token: {hush}", "line 1: admin.token cannot have nested keys")
-	f("source: {/cam/a: 'rtsp://me:hush@a'}", "line 1: source cannot have nested keys; write it as source: PATH=URL")
 	f("admin.tokn: 1", `unknown option "admin.tokn": did you mean admin.token?`)
 	f("http: :1\nno.such: 1", "line 2", `unknown option "no.such"`)
 	f("\nsplitter.linger: 10", "line 2: -splitter.linger 10: missing unit")

@@ -25,10 +25,6 @@ func testConfig(file string, w io.Writer) error {
 		fmt.Fprintf(w, "%s: warning: %s\n", file, text)
 	}
 	if n := len(errs); n > 0 {
-		if slices.ContainsFunc(c.Settings, func(s *cli.ConfigEntry) bool { return strings.HasPrefix(s.Name, "paths.") }) {
-			errs = append(errs,
-				"this looks like a MediaMTX configuration; docs/migrate/mediamtx.md shows how to port it")
-		}
 		return fmt.Errorf("%s has %s:\n%s", file, cli.Plural(n, "error"), strings.Join(errs, "\n"))
 	}
 	fmt.Fprintf(w, "%s is valid\n", file)
@@ -42,7 +38,6 @@ func (c *Config) allErrors(parsed error) (texts []string) {
 		return []string{parsed.Error()}
 	}
 	all := slices.Clone(c.Errors)
-	c.isolated = map[*cli.ConfigEntry][]flagValueResult{}
 	for _, err := range []error{c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateAdmission()} {
 		if err == nil {
 			continue
@@ -57,9 +52,26 @@ func (c *Config) allErrors(parsed error) (texts []string) {
 	}
 	slices.SortStableFunc(all, func(a, b cli.ConfigLineError) int { return cmp.Compare(a.Line, b.Line) })
 	for _, m := range all {
-		texts = append(texts, m.Error())
+		texts = append(texts, cli.ConfigLineError{Line: m.Line, Err: errors.New(c.Conceal(m.Err.Error()))}.Error())
 	}
 	return texts
+}
+
+// locate adds the file and the line to each validation error in err that the configuration file has caused, and removes
+// the values of references.
+func (c *Config) locate(err error) error {
+	if err == nil || len(c.Settings) == 0 {
+		return err
+	}
+	var errs []error
+	for text := range strings.SplitSeq(err.Error(), "\n") {
+		where := ""
+		if line := c.lineOf(text, c.flagsIn(text)); line > 0 {
+			where = fmt.Sprintf("%s: line %d: ", c.Flags.Lookup("config").Value, line)
+		}
+		errs = append(errs, errors.New(where+c.Conceal(text)))
+	}
+	return errors.Join(errs...)
 }
 
 // validateModes checks the flags of the modes with a dry run of their builders.
@@ -100,7 +112,7 @@ func (c *Config) flagsIn(text string) (names []string) {
 func (c *Config) lineOf(text string, named []string) int {
 	for _, name := range named {
 		for _, s := range c.Settings {
-			if s.Name == name {
+			if s.Name == name && c.IsFromFile(name) {
 				return c.lineOfValue(s, text)
 			}
 		}
@@ -114,7 +126,7 @@ func (c *Config) lineOf(text string, named []string) int {
 func (c *Config) lineOfValue(s *cli.ConfigEntry, text string) int {
 	line := s.Values[0].Line
 	if len(s.Values) == 1 {
-		return line
+		return s.Values[0].LineOf(text)
 	}
 	if c.isolated[s] == nil {
 		for _, v := range s.Values {
@@ -123,9 +135,11 @@ func (c *Config) lineOfValue(s *cli.ConfigEntry, text string) int {
 	}
 	for i, a := range c.isolated[s] {
 		if strings.Contains(a.err, text) {
-			return s.Values[i].Line
+			return s.Values[i].LineOf(text)
 		}
-		if slices.ContainsFunc(a.redacted, func(shown string) bool { return strings.Contains(text, " "+shown+":") }) {
+		path, _, _ := strings.Cut(s.Values[i].Text, "=")
+		if strings.Contains(text, " "+path+"=") ||
+			slices.ContainsFunc(a.redacted, func(shown string) bool { return strings.Contains(text, " "+shown+":") }) {
 			line = s.Values[i].Line
 		}
 	}
@@ -144,7 +158,7 @@ func validateIsolated(flag, value string) flagValueResult {
 		return flagValueResult{}
 	}
 	a := flagValueResult{redacted: strings.Fields(c.Flags.Lookup(flag).Value.String())}
-	if err := errors.Join(c.validate(), c.validateAdmission()); err != nil {
+	if err := errors.Join(c.validate(), c.validateModes(), c.validateAdmission()); err != nil {
 		a.err = err.Error()
 	}
 	return a

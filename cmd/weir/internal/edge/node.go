@@ -62,14 +62,14 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	}
 	if err := c.validate(); err != nil || c.parseErr != nil {
 		_, modeErr := n.addModes(c, env) // only to collect the modes' errors
-		return nil, errors.Join(err, modeErr, c.parseErr)
+		return nil, errors.Join(c.locate(errors.Join(err, modeErr)), c.parseErr)
 	}
 	if err := n.addCluster(c, &env); err != nil {
 		return nil, err
 	}
 	wrap, err := n.addAdmission(c, &env)
 	if err != nil {
-		return nil, err
+		return nil, c.locate(err)
 	}
 	balancer, library, err := n.addOrigins(c)
 	if err != nil {
@@ -79,7 +79,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	n.addEvents(c, balancer.Streams().Events)
 	handler, err := n.addModes(c, env)
 	if err != nil {
-		return nil, err
+		return nil, c.locate(err)
 	}
 	if !slices.Equal(c.modeChain(), []string{"cache"}) {
 		udp.WarnIfBuffersCapped(log)

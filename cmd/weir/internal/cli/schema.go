@@ -1,0 +1,322 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"weir/proxy/source"
+)
+
+// A Schema describes the structured YAML form of a repeatable flag whose values are PATH=URL#option,option. The file
+// may then have a map from paths to URLs, or to maps of options. Each entry is converted to one value of the flag, so
+// both forms share their validation.
+type Schema struct {
+	Path      PathSyntax
+	TargetKey string // the key of what follows PATH=: "url" or "file"
+	Fields    []Field
+	// ExpandsAuthority expands a plain value with a reference in its credentials or its host, even without expandKey.
+	// Set it only if the flag rejects such a value otherwise.
+	ExpandsAuthority bool
+}
+
+// A PathSyntax says how a flag's value begins.
+type PathSyntax int
+
+// The kinds of PathSyntax.
+const (
+	NoPath      PathSyntax = iota // with the URL; the entries are a list
+	EscapedPath                   // with a percent-encoded path
+	LiteralPath                   // with a path that is not decoded
+)
+
+// A Field is one key of a structured entry.
+type Field struct {
+	Key    string
+	Kind   FieldKind
+	Option string  // its name after the #, if that differs from Key; it is accepted as a key too
+	Item   *Schema // of each entry of a Backups field
+}
+
+// A FieldKind says what a key's value may be, and how it becomes options.
+type FieldKind int
+
+// The kinds of Field.
+const (
+	Text       FieldKind = iota // name=value
+	Switch                      // a boolean, for an option without a value
+	List                        // one or more values, each of which repeats the option
+	Headers                     // a List of "Name: value", or a map
+	Backups                     // a list of nested entries
+	Credential                  // username or password, which go into the URL
+)
+
+// commonGuesses maps keys that other programs use to the right ones.
+var commonGuesses = map[string]string{
+	"source": "url", "src": "url", "urls": "url", "title": "name", "display_name": "name", "user": "username",
+	"pass": "password", "rtspTransport": "transport", "rtsp_transport": "transport", "sourceOnDemand": "always",
+	"sourceFingerprint": "fingerprint", "fallback": "backups", "tvg-logo": "logo", "group-title": "group",
+}
+
+// A yamlPair is one key of a YAML mapping with its value, both without aliases.
+type yamlPair struct{ key, value *yaml.Node }
+
+// An entryReader converts one structured entry to the value of a flag.
+type entryReader struct {
+	*yamlFlattener
+	value yamlValue
+}
+
+// isEntry reports whether the mapping n, which stands under the key name, is one entry with a path key or no path at
+// all. If not, its keys are paths or nested flags.
+func (f *yamlFlattener) isEntry(s *Schema, name string, n *yaml.Node, isListItem bool) bool {
+	pairs := f.pairs(n)
+	hasKey := func(matches func(string) bool) bool {
+		return slices.ContainsFunc(pairs, func(p yamlPair) bool { return matches(p.key.Value) })
+	}
+	if s.Path != NoPath {
+		return hasKey(func(key string) bool { return key == s.TargetKey || key == "path" })
+	}
+	return isListItem && (hasKey(func(key string) bool { return key == s.TargetKey }) ||
+		len(pairs) > 0 && !hasKey(func(key string) bool { return f.aliases[name+"."+key] != "" }))
+}
+
+// isPath reports whether a key under a structured flag is a path. One without a slash may also be a misspelled flag,
+// so its value must look like an entry.
+func isPath(key string, value *yaml.Node) bool {
+	if strings.Contains(key, "://") { // a list item with ": " in it, or a URL and a path in the wrong order
+		return false
+	}
+	return strings.HasPrefix(key, "/") || value.Kind != yaml.ScalarNode || strings.Contains(value.Value, "://") ||
+		strings.Contains(value.Value, "${")
+}
+
+// readEntry adds the entry n as a value of the flag name. path is its key, or nil if it has none.
+func (f *yamlFlattener) readEntry(s *Schema, name string, path, n *yaml.Node) {
+	r := &entryReader{f, yamlValue{Line: cmp.Or(path, n).Line, isStructured: true, optionLines: map[string]int{}}}
+	pairs := r.entryPairs(s, n)
+	if path == nil && s.Path != NoPath {
+		if i := slices.IndexFunc(pairs, func(p yamlPair) bool { return p.key.Value == "path" }); i >= 0 {
+			path = pairs[i].value
+			pairs = slices.Delete(pairs, i, i+1)
+		} else {
+			r.fail(n, errors.New("path is missing"))
+		}
+	}
+	if r.value.Text = r.target(s, pairs, ""); path != nil {
+		r.value.Text = r.withPath(s, path, r.value.Text)
+	}
+	r.value.isMerged = f.mergeDepth > 0
+	f.add(name, r.value)
+}
+
+func (r *entryReader) fail(at *yaml.Node, err error) {
+	r.value.errs = append(r.value.errs, ConfigLineError{Line: at.Line, Err: err})
+}
+
+// entryPairs returns the keys of an entry. One that is not a mapping stands for its URL, or its list of URLs.
+func (r *entryReader) entryPairs(s *Schema, n *yaml.Node) []yamlPair {
+	if n.Kind == yaml.MappingNode {
+		return r.pairs(n)
+	}
+	return []yamlPair{{&yaml.Node{Value: s.TargetKey, Line: n.Line}, n}}
+}
+
+func (r *entryReader) withPath(s *Schema, n *yaml.Node, target string) string {
+	path := "/" + strings.TrimPrefix(r.text("path", n), "/")
+	if decoded, err := url.PathUnescape(path); err == nil {
+		path = decoded
+	}
+	if s.Path == EscapedPath {
+		return source.Entry(path, target)
+	}
+	if strings.Contains(path, "=") {
+		r.fail(n, errors.New("the path must not contain ="))
+	}
+	return path + "=" + target
+}
+
+// A parsedTarget holds the parts of URL#options.
+type parsedTarget struct {
+	url         string
+	credentials map[string]string // by key
+	options     []string
+	backups     []*yaml.Node
+	backup      *Schema
+}
+
+// target returns URL#options for the keys of an entry. prefix precedes the names of its options in error messages.
+func (r *entryReader) target(s *Schema, pairs []yamlPair, prefix string) string {
+	t, seen, failures := parsedTarget{credentials: map[string]string{}}, map[string]bool{}, len(r.value.errs)
+	if i := slices.IndexFunc(s.Fields, func(f Field) bool { return f.Kind == Backups }); i >= 0 {
+		t.backup = s.Fields[i].Item
+	}
+	for _, p := range pairs {
+		field, err := s.field(p.key.Value)
+		switch {
+		case err != nil:
+			r.fail(p.key, err)
+		case seen[field.Key]:
+			r.fail(p.key, fmt.Errorf("%s is given twice", field.Key))
+		case field.Key == s.TargetKey:
+			r.readURLs(&t, field.Key, p.value)
+			r.value.optionLines[prefix] = p.value.Line
+		default:
+			r.readField(&t, field, p.value)
+			r.value.optionLines[prefix+cmp.Or(field.Option, field.Key)+": "] = p.key.Line
+		}
+		seen[field.Key] = true
+	}
+	if t.url == "" && len(r.value.errs) == failures {
+		r.fail(&yaml.Node{Line: r.value.Line}, fmt.Errorf("%s%s is missing", prefix, s.TargetKey))
+	}
+	for i, n := range t.backups {
+		prefix := fmt.Sprintf("backup %d: ", i+1)
+		t.options = append(t.options, source.Option("backup", r.target(t.backup, r.entryPairs(t.backup, n), prefix)))
+	}
+	return source.WithOptions(t.formatURL(), t.options)
+}
+
+// field returns the field with the given key. The error does not quote a key that may be a misplaced secret.
+func (s *Schema) field(key string) (Field, error) {
+	keys := []string{s.TargetKey}
+	for _, f := range s.Fields {
+		if key == f.Key || key == f.Option && key != "" {
+			return f, nil
+		}
+		keys = append(keys, f.Key)
+	}
+	if key == s.TargetKey {
+		return Field{Key: key}, nil
+	}
+	hint := DidYouMean(Suggest(cmp.Or(commonGuesses[key], key), keys))
+	if hint == "" {
+		hint = "; the keys are " + strings.Join(keys, ", ")
+	}
+	if !keyPattern.MatchString(key) {
+		return Field{}, errors.New("unknown key" + hint)
+	}
+	return Field{}, fmt.Errorf("unknown key %q%s", key, hint)
+}
+
+// readURLs reads the URL of an entry. If the entry may have backups, it can be a list in order of preference.
+func (r *entryReader) readURLs(t *parsedTarget, key string, n *yaml.Node) {
+	if items := r.items(n); len(items) > 0 && t.backup != nil {
+		n, t.backups = items[0], slices.Concat(items[1:], t.backups)
+	}
+	t.url = strings.TrimSpace(r.text(key, n))
+}
+
+func (r *entryReader) readField(t *parsedTarget, f Field, n *yaml.Node) {
+	option := cmp.Or(f.Option, f.Key)
+	add := func(value string) {
+		if value != "" {
+			t.options = append(t.options, source.Option(option, value))
+		}
+	}
+	switch f.Kind {
+	case Text:
+		add(r.text(f.Key, n))
+	case Credential:
+		t.credentials[f.Key] = r.text(f.Key, n)
+	case Switch:
+		word := cmp.Or(r.text(f.Key, n), "false")
+		if on, err := strconv.ParseBool(parseYAMLScalar(word)); err != nil {
+			r.fail(n, fmt.Errorf("%s must be true or false", f.Key))
+		} else if on {
+			t.options = append(t.options, option)
+		}
+	case Backups:
+		t.backups = append(t.backups, r.items(n)...)
+	case List, Headers:
+		for _, item := range r.items(n) {
+			if f.Kind == List || item.Kind != yaml.MappingNode {
+				add(r.text(f.Key, item))
+				continue
+			}
+			for _, p := range r.pairs(item) {
+				add(p.key.Value + ": " + r.text(f.Key, p.value))
+			}
+		}
+	}
+}
+
+// urlStart matches the scheme of a URL, and its user name and password if it has them.
+var urlStart = regexp.MustCompile(`^(\w+://)(?:([^/?#:]*)(?::([^/?#]*))?@)?`)
+
+// formatURL returns the URL with its spaces escaped, and with the credentials that were given as keys. It does not
+// parse the URL, which may be a pattern.
+func (t *parsedTarget) formatURL() string {
+	m := urlStart.FindStringSubmatch(t.url)
+	if m == nil {
+		return t.url // a file name, or an error that the flag reports
+	}
+	start := m[0]
+	if user, password := t.credentials["username"], t.credentials["password"]; user+password != "" {
+		user = strings.ReplaceAll(source.Escape(user), ":", "%3A")
+		start = m[1] + cmp.Or(user, m[2]) + ":" + cmp.Or(source.Escape(password), m[3]) + "@"
+	}
+	return strings.ReplaceAll(start+t.url[len(m[0]):], " ", "%20")
+}
+
+// text returns the expanded value of a scalar.
+func (r *entryReader) text(key string, n *yaml.Node) string {
+	if n.Kind != yaml.ScalarNode {
+		r.fail(n, fmt.Errorf("%s takes one value; quote it if it begins with [ or {", key))
+		return ""
+	}
+	v, err := readScalar(n)
+	if err == nil {
+		v.Text, err = r.expander.expand(v.Text)
+	}
+	if err != nil {
+		r.fail(n, err)
+	}
+	return v.Text
+}
+
+// items returns the elements of a sequence. Any other node is a list of one, and null is an empty list.
+func (f *yamlFlattener) items(n *yaml.Node) (all []*yaml.Node) {
+	switch {
+	case n.Tag == "!!null" && n.Anchor == "":
+		return nil
+	case n.Kind != yaml.SequenceNode:
+		return []*yaml.Node{n}
+	}
+	for _, item := range n.Content {
+		if f.remaining--; f.remaining >= 0 {
+			all = append(all, cmp.Or(item.Alias, item))
+		}
+	}
+	return all
+}
+
+// pairs returns the keys of a mapping, followed by those of its merge keys (<<) that it does not override.
+func (f *yamlFlattener) pairs(n *yaml.Node) (all []yamlPair) {
+	seen := map[string]bool{}
+	for queue := []*yaml.Node{n}; len(queue) > 0 && f.remaining >= 0; queue = queue[1:] {
+		if queue[0].Kind != yaml.MappingNode {
+			continue
+		}
+		own := len(all)
+		for pair := range slices.Chunk(queue[0].Content, 2) {
+			key, value := cmp.Or(pair[0].Alias, pair[0]), cmp.Or(pair[1].Alias, pair[1])
+			if f.remaining--; key.Tag == "!!merge" {
+				queue = append(queue, f.items(value)...)
+			} else if !seen[key.Value] {
+				all = append(all, yamlPair{key, value})
+			}
+		}
+		for _, p := range all[own:] {
+			seen[p.key.Value] = true
+		}
+	}
+	return all
+}
