@@ -385,3 +385,23 @@ func TestDeliveringSourceIsNotProbed(t *testing.T) {
 		}
 	}, "-splitter.source", "/cam=rtsp://192.0.2.7/s")
 }
+
+// While one URL of a source delivers, its other URLs at the same server are not probed. Those elsewhere are.
+func TestServerOfDeliveringBackupIsNotProbed(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
+		const same, other = "192.0.2.7:554", "192.0.2.8:554"
+		time.Sleep(time.Minute)
+		link := b.newLink(nil, func() {}, b.all()[1], "/cam")
+		defer link.Close()
+		n.gaps(same)
+		n.gaps(other)
+		time.Sleep(2 * time.Second) // the handshake
+		for range 60 {
+			link.ObserveMedia(time.Now())
+			time.Sleep(time.Second)
+		}
+		if atSame, atOther := len(n.gaps(same)), len(n.gaps(other)); atSame != 0 || atOther == 0 {
+			t.Errorf("%d probes at the same server and %d at the other", atSame, atOther)
+		}
+	}, "-splitter.source", "/cam=rtsp://192.0.2.7/main#backup=rtsp://192.0.2.7/sub,backup=rtsp://192.0.2.8/main")
+}

@@ -3,9 +3,12 @@ package origin
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/source"
 )
 
 // The link to a UDP source carries its options in the URL and counts as a session. Its reader determines the source's
@@ -54,4 +57,26 @@ func TestNonRelayableSources(t *testing.T) {
 	if got := o.NonRelayableSources(); !slices.Equal(got, []string{"/tv", "/web"}) {
 		t.Errorf("OnlySplit = %q", got)
 	}
+}
+
+func TestBackupsAreDialedInOrder(t *testing.T) {
+	camera, _ := proxytest.Listen(t, "127.0.0.1")
+	b := balancer(t, "-splitter.source", "/cam="+source.Config{
+		Endpoint: source.Endpoint{URL: "rtsp://" + proxytest.ClosedAddr(t)},
+		Backups:  []source.Endpoint{{URL: "udp://@:5004"}, {URL: "rtsp://" + camera, Transport: "udp"}},
+	}.Target())
+	f := func(w proxy.DialRequest, origin, transport string) {
+		t.Helper()
+		w.Path = "/cam"
+		l, err := b.DialRTSP(t.Context(), w)
+		proxytest.Must(t, err)
+		if l.Close(); !strings.HasSuffix(l.Origin, origin) || l.Transport != transport {
+			t.Errorf("%+v: got %s with %q, want %s with %q", w, l.Origin, l.Transport, origin, transport)
+		}
+	}
+	for range 10 {
+		f(proxy.DialRequest{AnySource: true}, "(backup 1)", "")
+	}
+	f(proxy.DialRequest{}, "(backup 2)", "udp") // the relay needs RTSP
+	f(proxy.DialRequest{AnySource: true, Origin: camera + " (backup 2)"}, "(backup 2)", "udp")
 }

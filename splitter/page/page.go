@@ -63,6 +63,7 @@ func Player(w http.ResponseWriter, r *http.Request, path string) {
 type StreamListEntry struct {
 	Path  string // canonical path
 	State string // such as "live" (or "up") and "failed: not found"; "" if idle
+	Name  string // display name, which is shown instead of the path; may be empty
 }
 
 // Link returns the URL of the stream's player page, relative to the list.

@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/source"
 	"weir/proxy/stream"
 	"weir/splitter/flow"
 )
@@ -365,6 +366,14 @@ func (r *Registry) HasOrigins() bool {
 
 // Sources returns the paths of the configured sources.
 func (r *Registry) Sources() []string { return r.origins.Sources() }
+
+// Metadata returns the display name and the other metadata of the source at path.
+func (r *Registry) Metadata(path string) source.Metadata {
+	if u, ok := r.origins.(interface{ SourceTarget(path string) string }); ok {
+		return source.Parse(u.SourceTarget(path)).Metadata
+	}
+	return source.Metadata{}
+}
 
 // wait reports whether done is closed before ctx is done.
 func wait(ctx context.Context, done <-chan struct{}) bool {

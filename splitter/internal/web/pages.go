@@ -65,7 +65,9 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 	var streams []page.StreamListEntry
 	for _, path := range slices.Sorted(maps.Keys(states)) {
 		if s.MayList(proxy.ViewerFrom(r.Context()), path) {
-			streams = append(streams, page.StreamListEntry{Path: path, State: states[path].Label()})
+			streams = append(streams, page.StreamListEntry{
+				Path: path, State: states[path].Label(), Name: s.cfg.Feeds.Metadata(path).Name,
+			})
 		}
 	}
 	if s.cfg.Feeds.HasOrigins() {

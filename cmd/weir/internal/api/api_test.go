@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/getkin/kin-openapi/openapi3"
 	"go.uber.org/zap"
@@ -248,6 +249,32 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 
 // at returns a client for another base URL.
 func (c *client) at(base string) *client { return &client{t: c.t, base: base} }
+
+// A viewer stays connected while its stream moves to the backup, which first refuses UDP, and returns.
+func TestSourceSwitchesToBackupAndBack(t *testing.T) {
+	t.Parallel()
+	first, backup := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})
+	c := newClient(t, "-splitter.failback", "200ms", "-origin.check", "50ms")
+	body := c.send("GET", "/api/v1/events", "").Body
+	defer time.AfterFunc(3*proxytest.Timeout, func() { body.Close() }).Stop() // fails a wait for an event
+	events := bufio.NewScanner(body)
+	c.do(http.StatusCreated, "putSource", "front door", `{"url":"`+first.URL()+`/live/clock",
+		"backups":[{"url":"`+backup.URL()+`/live/clock","transport":"auto"}]}`)
+	viewer := edgetest.Watch(t, "rtsp://"+c.node.Front.RTSPAddr().String()+"/front%20door", "tcp")
+	playsFrom := func(of event.Type, isBackup bool) {
+		t.Helper()
+		for strings.HasSuffix(c.nextEvent(events, of).Origin, " (backup 1)") != isBackup {
+			of = event.StreamSwitched // a pause of the machine has caused an extra switch
+		}
+		edgetest.WaitForPackets(t, []*edgetest.Watcher{viewer}, 0, 10)
+	}
+	playsFrom(event.StreamUp, false)
+	first.Die()
+	playsFrom(event.StreamSwitched, true)
+	proxytest.Must(t, first.Revive())
+	playsFrom(event.StreamSwitched, false)
+	proxytest.Must(t, viewer.Err())
+}
 
 func TestEveryOperationMatchesTheDocument(t *testing.T) {
 	t.Parallel()

@@ -457,6 +457,8 @@ components:
         - type: object
           properties:
             url: {type: string, description: "An rtsp(s), http(s), udp, rtp or file URL. It may contain credentials."}
+            username: {type: string, description: "Replaces that in `url`, and needs no escaping."}
+            password: {type: string, format: password, description: "Replaces that in `url`, and needs no escaping."}
             headers: {<<: *texts, description: 'HTTP request headers, each as "Name: value".'}
     Endpoint:
       allOf:
@@ -475,10 +477,11 @@ components:
         - type: object
           description: An unknown field is an error. In a patch, 0 or an empty value removes an option.
           properties:
-            username: {type: string, description: "Replaces that in `url`, and needs no escaping."}
-            password: {type: string, format: password, description: "Replaces that in `url`, and needs no escaping."}
             always: &always {type: boolean, description: Pulls the source even without viewers.}
-            backups: {type: array, items: *endpointInput, description: In order of preference.}
+            backups:
+              type: array
+              description: In order of preference. A patch replaces all of them.
+              items: {oneOf: [*endpointInput, {type: string, description: Only the URL.}]}
     Source:
       allOf:
         - *status

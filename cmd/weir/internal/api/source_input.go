@@ -1,6 +1,8 @@
 package api
 
 import (
+	"cmp"
+	"encoding/json"
 	"net/url"
 	"strings"
 	"unicode"
@@ -14,8 +16,33 @@ const maxTargetLength = 8 << 10
 // A sourceInput is the request body that describes a source.
 type sourceInput struct {
 	source.Config
-	Username *string `json:"username"` // these two replace the credentials in URL, and need no escaping
+	credentials
+	Backups []backupInput `json:"backups"` // hides that of Config
+}
+
+// credentials replace those in a URL, and need no escaping.
+type credentials struct {
+	Username *string `json:"username"`
 	Password *string `json:"password"`
+}
+
+// A backupInput is a backup as in the YAML file: an object, or only its URL.
+type backupInput source.Endpoint
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (b *backupInput) UnmarshalJSON(text []byte) (err error) {
+	var in struct {
+		source.Endpoint
+		credentials
+	}
+	if text[0] == '"' {
+		return json.Unmarshal(text, &b.URL)
+	}
+	if err = decode(text, &in); err == nil {
+		in.URL, err = in.applyTo(in.URL)
+	}
+	*b = backupInput(in.Endpoint)
+	return err
 }
 
 // patchTarget returns the target that results from setting the fields in body on old, which may be empty. It leaves
@@ -23,15 +50,18 @@ type sourceInput struct {
 func patchTarget(old string, body []byte) (string, error) {
 	before := source.Parse(old)
 	in := sourceInput{Config: before}
-	in.Headers, in.Backups = nil, nil // decode would merge new elements with old ones
+	in.Headers = nil // decode would overwrite those of before
 	if err := decode(body, &in); err != nil {
 		return "", err
 	}
 	if in.URL = strings.TrimSpace(in.URL); in.URL == "" {
 		return "", badRequest("url is required, such as rtsp://10.0.0.9/stream1")
 	}
-	if in.Backups == nil {
-		in.Backups = before.Backups
+	if in.Backups != nil {
+		in.Config.Backups = nil
+	}
+	for _, b := range in.Backups {
+		in.Config.Backups = append(in.Config.Backups, source.Endpoint(b))
 	}
 	// Headers may be credentials, which must not follow the source to another server.
 	if in.Headers == nil && redact(in.Endpoint).Server == redact(before.Endpoint).Server {
@@ -40,15 +70,9 @@ func patchTarget(old string, body []byte) (string, error) {
 	return in.target()
 }
 
-func (in *sourceInput) target() (string, error) {
-	if in.Username != nil || in.Password != nil {
-		address, options, _ := strings.Cut(in.URL, "#")
-		u, err := url.Parse(address)
-		if err != nil || u.Host == "" {
-			return "", badRequest("username and password need a valid url with a host")
-		}
-		u.User = in.credentials(u.User)
-		in.URL = u.String() + "#" + options
+func (in *sourceInput) target() (_ string, err error) {
+	if in.URL, err = in.applyTo(in.URL); err != nil {
+		return "", err
 	}
 	target := in.Target()
 	if len(target) > maxTargetLength || strings.ContainsFunc(target, unicode.IsControl) {
@@ -57,18 +81,21 @@ func (in *sourceInput) target() (string, error) {
 	return target, nil
 }
 
-// credentials returns those of the URL, overridden by the fields that are set.
-func (in *sourceInput) credentials(old *url.Userinfo) *url.Userinfo {
-	name := old.Username()
-	password, _ := old.Password()
-	if in.Username != nil {
-		name = *in.Username
+// applyTo returns a target whose user name and password are overridden by the fields that are set.
+func (c credentials) applyTo(target string) (string, error) {
+	if c.Username == nil && c.Password == nil {
+		return target, nil
 	}
-	if in.Password != nil {
-		password = *in.Password
+	address, options, _ := strings.Cut(target, "#")
+	u, err := url.Parse(address)
+	if err != nil || u.Host == "" {
+		return "", badRequest("username and password need a valid url with a host")
 	}
-	if name == "" && password == "" {
-		return nil
+	name := u.User.Username()
+	password, _ := u.User.Password()
+	name, password = *cmp.Or(c.Username, &name), *cmp.Or(c.Password, &password)
+	if u.User = nil; name != "" || password != "" {
+		u.User = url.UserPassword(name, password)
 	}
-	return url.UserPassword(name, password)
+	return u.String() + "#" + options, nil
 }

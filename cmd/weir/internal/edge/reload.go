@@ -51,6 +51,7 @@ type reloadableMode interface{ Change(*flag.FlagSet) }
 // An effectiveFlag is a flag with the value that the edge is using.
 type effectiveFlag struct {
 	flag         *flag.Flag
+	shown        string // the value without secrets
 	source       string
 	needsRestart bool // the configuration has a newer value, which needs a restart
 }
@@ -137,10 +138,11 @@ func (r *configReloader) recordEffective(next *Config, done reloadResult) {
 	next.Flags.VisitAll(func(f *flag.Flag) {
 		if slices.Contains(done.Restart, f.Name) {
 			old := r.effective[f.Name]
-			r.effective[f.Name] = effectiveFlag{old.flag, old.source, true}
+			old.needsRestart = true
+			r.effective[f.Name] = old
 			return
 		}
-		r.effective[f.Name] = effectiveFlag{flag: f, source: next.Source(f.Name)}
+		r.effective[f.Name] = effectiveFlag{flag: f, shown: next.redactedValue(f), source: next.Source(f.Name)}
 	})
 }
 

@@ -67,7 +67,7 @@ func (r *configReloader) effectiveConfig() string {
 		if v.needsRestart {
 			v.source += "; a new value takes effect after weir upgrade"
 		}
-		value := yamlValue(v.flag, redactedValue(v.flag))
+		value := yamlValue(v.flag, v.shown)
 		if v.source == "" {
 			fmt.Fprintf(&defaults, "%s: %s\n", name, value)
 			continue
@@ -84,21 +84,24 @@ func (r *configReloader) settings() (all []api.Setting) {
 	for _, name := range slices.Sorted(maps.Keys(r.effective)) {
 		v := r.effective[name]
 		all = append(all,
-			api.Setting{Name: name, Value: redactedValue(v.flag), Source: v.source, NeedsRestart: v.needsRestart})
+			api.Setting{Name: name, Value: v.shown, Source: v.source, NeedsRestart: v.needsRestart})
 	}
 	return all
 }
 
 // redactedValue returns a flag's value without secrets.
-func redactedValue(f *flag.Flag) string {
+func (c *Config) redactedValue(f *flag.Flag) string {
 	value := f.Value.String()
-	if placeholder, _ := flag.UnquoteUsage(f); placeholder == "secret" && value != "" {
+	if placeholder, _ := flag.UnquoteUsage(f); placeholder == "secret" && value != "" || c.IsSecret(f.Name) {
 		return "***"
 	}
 	if u, err := url.Parse(value); err == nil && u.Host != "" && !cli.IsRepeatable(f) {
 		value = proxy.Redact(u)
 	} else if err != nil && strings.Contains(value, "://") && !cli.IsRepeatable(f) {
 		return "***"
+	}
+	if c.Schemas[f.Name] != nil {
+		return c.Conceal(value)
 	}
 	return value
 }

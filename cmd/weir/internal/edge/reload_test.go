@@ -105,3 +105,49 @@ func TestReloadTreatsAliasAsSameFlag(t *testing.T) {
 		}
 	}
 }
+
+// A reload reads referenced files again, and no secret reaches the effective configuration or the sources file.
+func TestReloadWithReferences(t *testing.T) {
+	secret, stored := proxytest.File(t, "secret", []byte("hush1\n")), filepath.Join(t.TempDir(), "sources")
+	t.Setenv("KEY", "hush")
+	const released = "/old=rtsp://10.0.0.3/${KEY}#always,max=2\n"
+	proxytest.Must(t, os.WriteFile(stored, []byte(sourceFileHeader+released), 0o600))
+	text := `
+expand: true
+source-file: ` + stored + `
+admission.realm: ${KEY}
+vod:
+  /v: http://10.0.0.1/${KEY}/v.mp4
+source:
+  /front door:
+    url: rtsp://u:${file:` + secret + `}@10.0.0.1
+    backups:
+      - http://10.0.0.2/?key=${KEY}
+`
+	r, write := newTestReloader(t, text)
+	f := func(target string, changed ...string) {
+		t.Helper()
+		done, err := r.reload()
+		if got := r.origins.SourceTarget("/front door"); err != nil || len(done.Restart) > 0 ||
+			!slices.Equal(done.Changed, changed) || !strings.Contains(got, target) {
+			t.Errorf("%+v, %v, %s; want %q changed, and %s", done, err, got, changed, target)
+		}
+	}
+	f("u:hush1@")
+	proxytest.Must(t, os.WriteFile(secret, []byte("hush2"), 0o600))
+	f("u:hush2@", "splitter.source")
+	write(text + "      - udp://@239.1.1.1:5004\n    name: Door")
+	if f("name=Door", "splitter.source"); len(r.origins.SourceOrigins("/front door")) != 3 {
+		t.Errorf("origins %+v", r.origins.SourceOrigins("/front door"))
+	}
+	proxytest.Must(t, r.setSource("/new", "rtsp://10.0.0.4/${KEY}"))
+	file, err := os.ReadFile(stored)
+	if proxytest.Must(t, err); !strings.HasSuffix(string(file), released) {
+		t.Errorf("the sources file has lost a line:\n%s", file)
+	}
+	shown := fmt.Sprint(r.effectiveConfig(), r.settings(), r.sources(""), string(file),
+		r.origins.SourceTarget("/old"), r.origins.SourceTarget("/new"))
+	if i := strings.Index(shown, "hush"); i >= 0 {
+		t.Errorf("a secret is shown: %s", shown[max(0, i-60):i+4])
+	}
+}
