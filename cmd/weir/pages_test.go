@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -101,8 +102,10 @@ func TestPagesShowValidConfigurations(t *testing.T) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
 		for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1) {
-			if err := edge.NewConfig("weir").Parse([]string{"-config",
-				proxytest.File(t, "weir.yaml", block[1])}); err != nil {
+			text := regexp.MustCompile(`\$\{[^}]+\}`).ReplaceAll(block[1], []byte("secret"))
+			c := edge.NewConfig("weir")
+			err := c.Parse([]string{"-config", proxytest.File(t, "weir.yaml", text)})
+			if err = cmp.Or(err, c.Origins.Validate()); err != nil {
 				t.Errorf("%s: %v in\n%s", file, err, block[1])
 			}
 		}

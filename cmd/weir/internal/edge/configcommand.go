@@ -14,9 +14,30 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// The sample configuration starts with the only setting that an edge needs.
+// The sample configuration starts with examples of the structured forms, and the only setting that an edge needs.
 const (
 	configHeader = `# Weir configuration. Apply changes with: systemctl reload weir
+
+# Cameras and other live sources, VOD libraries and pushes are maps from a path to a URL, or to
+# options by name. Origins are a list. ${VARIABLE} and ${file:PATH} keep passwords out of them; add
+# "expand: true" to use these in all other options too.
+#
+#   source:
+#     /cam/yard: rtsp://10.0.0.2/stream1
+#     /cam/door:
+#       url: rtsp://admin:${CAM_PASSWORD}@10.0.0.1/stream1
+#       name: Front door
+#       always: true
+#       transport: udp
+#       backups:
+#         - rtsp://10.0.0.9/door
+#   vod:
+#     /vod/*: http://10.0.0.7/videos/*.mp4
+#   push:
+#     /cam/door: {url: "udp://239.1.1.1:5004", ttl: 4}
+#   origin:
+#     - url: http://10.0.0.7
+#       weight: 2
 
 # The origin server. Uncommenting this one line is enough to run an edge.
 #

@@ -249,3 +249,12 @@ func TestLiteralReferences(t *testing.T) {
 		}
 	}
 }
+
+func TestSampleConfigurationHasValidExamples(t *testing.T) {
+	t.Setenv("CAM_PASSWORD", "hush")
+	sample := CommentedConfig(NewConfig("weir").Flags)
+	c := validConfig(t, strings.ReplaceAll(sample, "\n#   ", "\n"))
+	if len(c.Origins.Sources) != 2 || len(c.Origins.Origins) != 1 || len(c.vod.Titles) != 1 {
+		t.Errorf("sources %q, origins %q, VOD %q", c.Origins.Sources, c.Origins.Origins, c.vod.Titles)
+	}
+}
