@@ -126,8 +126,8 @@ var errFailback = errors.New("returning to a preferred URL")
 // Health checks would not do: a server may pass them and send nothing, and a multicast source has none.
 //
 // Some cameras drop their connection when a second one arrives. If a preferred URL shares its server with the backup,
-// the first trial follows the failover at once, so that such a camera shows itself while viewers are interrupted anyway.
-// It then gets no further trials.
+// the first trial follows the failover at once, so that such a camera shows itself while viewers are interrupted
+// anyway. It then gets no further trials.
 type failback struct {
 	trial   *reconnectSupervisor // makes the trial pulls
 	current source.Origin
@@ -137,8 +137,8 @@ type failback struct {
 	sharedAt time.Time // when that trial ended
 }
 
-// watchWithFailback is like conn.watch. If conn is to a backup, it also ends when a preferred URL has delivered media for
-// Config.FailbackDelay. The error is then errFailback, or errTracksChanged if viewers cannot continue there.
+// watchWithFailback is like conn.watch. If conn is to a backup, it also ends when a preferred URL has delivered media
+// for Config.FailbackDelay. The error is then errFailback, or errTracksChanged if viewers cannot continue there.
 func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *connection) error {
 	all := p.sourceOrigins()
 	i := slices.IndexFunc(all, func(o source.Origin) bool { return o.Name == conn.link.Origin })

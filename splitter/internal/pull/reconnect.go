@@ -104,7 +104,8 @@ func (p *reconnectSupervisor) redial(ctx context.Context) (*connection, error) {
 		p.mismatched, p.mismatchedAt = append(p.mismatched, conn.link.Origin), time.Now()
 		conn, err = p.describe(ctx)
 	}
-	if err != nil && ctx.Err() == nil && len(p.mismatched) > 0 && (p.hasBackups() || !p.hasAlternative(p.mismatched...)) {
+	if err != nil && ctx.Err() == nil && len(p.mismatched) > 0 &&
+		(p.hasBackups() || !p.hasAlternative(p.mismatched...)) {
 		return nil, p.mismatch
 	}
 	if err != nil {

@@ -100,9 +100,10 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 			names[name], names[envName(name)] = f.Name, f.Name
 		}
 	})
-	settings, more, err := (&yamlFlattener{aliases: names, schemas: p.Schemas, expander: &p.expander}).readSettings(text)
+	reader := &yamlFlattener{aliases: names, schemas: p.Schemas, expander: &p.expander}
+	settings, more, err := reader.readSettings(text)
 	if err == nil && !isShared {
-		err = foreignFileError(settings)
+		err = foreignFileError(fs, settings)
 	}
 	if err != nil {
 		return err
@@ -145,7 +146,8 @@ func (p *parsedConfigFile) rejectKey(fs *flag.FlagSet, s *ConfigEntry) {
 func (p *parsedConfigFile) apply(fs *flag.FlagSet, s *ConfigEntry) {
 	for _, v := range s.Values {
 		for _, e := range v.errs {
-			p.Errors = append(p.Errors, ConfigLineError{Line: e.Line, Err: fmt.Errorf("%s: %w", spellings(s.Name)[0], e.Err)})
+			e.Err = fmt.Errorf("%s: %w", spellings(s.Name)[0], e.Err)
+			p.Errors = append(p.Errors, e)
 		}
 		if len(v.errs) > 0 {
 			continue
@@ -196,9 +198,8 @@ func (p *parsedConfigFile) expandValues(s *ConfigEntry, mode expandMode) {
 				v.errs = []ConfigLineError{{Line: v.Line, Err: err}}
 			}
 		case mode == expandUnset && referencePattern.MatchString(v.Text):
-			p.Ignored = append(p.Ignored, fmt.Sprintf(
-				"line %d: ${...} is taken literally; add \"expand: true\" to replace it, or \"expand: false\" to keep it",
-				v.Line))
+			p.Ignored = append(p.Ignored, fmt.Sprintf(`line %d: ${...} is taken literally; `+
+				`add "expand: true" to replace it, or "expand: false" to keep it`, v.Line))
 		}
 	}
 }
@@ -223,10 +224,10 @@ var foreignFormats = []foreignFormat{
 
 // foreignFileError returns an error if the settings are meant for another program. It replaces the hundreds of errors
 // that their keys would cause.
-func foreignFileError(settings []*ConfigEntry) error {
+func foreignFileError(fs *flag.FlagSet, settings []*ConfigEntry) error {
 	for _, s := range settings {
 		for _, f := range foreignFormats {
-			if m := f.keys.FindStringSubmatch(s.Name); m != nil {
+			if m := f.keys.FindStringSubmatch(s.Name); m != nil && fs.Lookup(s.Name) == nil {
 				return fmt.Errorf("line %d: %q is a %s key, and Weir lists its cameras under \"source\"; "+
 					"docs/migrate/%s.md shows how to port the file", s.Values[0].Line, m[1], f.program,
 					strings.ToLower(f.program))
@@ -263,14 +264,11 @@ func (p *parsedConfigFile) unknownKey(fs *flag.FlagSet, key string) error {
 	for flag, s := range p.Schemas {
 		for _, name := range spellings(flag) {
 			rest, isNested := strings.CutPrefix(key, name+".")
-			if _, err := s.field(rest); !isNested || isName && err != nil && (len(suggestions) > 0 || s.Path == NoPath) {
-				continue
+			_, err := s.field(rest)
+			isMisspelledFlag := isName && err != nil && (len(suggestions) > 0 || s.Path == NoPath)
+			if isNested && !isMisspelledFlag {
+				return s.shapeError(name)
 			}
-			if s.Path == NoPath {
-				return fmt.Errorf("%s is a list; begin each entry with \"- %s: \"", name, s.TargetKey)
-			}
-			return fmt.Errorf("%s is a map; write each entry as \"/PATH: %s\", or as \"/PATH:\" with keys such as %s below it",
-				name, strings.ToUpper(s.TargetKey), s.TargetKey)
 		}
 	}
 	for _, name := range slices.Backward(flagNames(fs)) {

@@ -65,6 +65,15 @@ var commonGuesses = map[string]string{
 	"sourceFingerprint": "fingerprint", "fallback": "backups", "tvg-logo": "logo", "group-title": "group",
 }
 
+// shapeError explains how the entries under the key name are written.
+func (s *Schema) shapeError(name string) error {
+	if s.Path == NoPath {
+		return fmt.Errorf(`%s is a list; begin each entry with "- %s: "`, name, s.TargetKey)
+	}
+	return fmt.Errorf(`%s is a map; write each entry as "/PATH: %s", or as "/PATH:" with keys such as %s below it`,
+		name, strings.ToUpper(s.TargetKey), s.TargetKey)
+}
+
 // A yamlPair is one key of a YAML mapping with its value, both without aliases.
 type yamlPair struct{ key, value *yaml.Node }
 

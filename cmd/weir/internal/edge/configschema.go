@@ -15,6 +15,7 @@ func structuredFlags() map[string]*cli.Schema {
 		{Key: "headers", Option: "header", Kind: cli.Headers},
 	})
 	endpoint := slices.Concat(server, []cli.Field{{Key: "transport"}, {Key: "program"}, {Key: "interface"}})
+	backup := &cli.Schema{TargetKey: "url", Fields: endpoint}
 	return map[string]*cli.Schema{
 		"origin": {TargetKey: "url", ExpandsAuthority: true, Fields: slices.Concat(server, []cli.Field{
 			{Key: "weight"}, {Key: "paths", Option: "path", Kind: cli.List},
@@ -24,7 +25,7 @@ func structuredFlags() map[string]*cli.Schema {
 			Fields: slices.Concat(endpoint, []cli.Field{
 				{Key: "name"}, {Key: "logo"}, {Key: "group"}, {Key: "tvg_id", Option: "tvg-id"},
 				{Key: "always", Kind: cli.Switch},
-				{Key: "backups", Option: "backup", Kind: cli.Backups, Item: &cli.Schema{TargetKey: "url", Fields: endpoint}},
+				{Key: "backups", Option: "backup", Kind: cli.Backups, Item: backup},
 			}),
 		},
 		"splitter.title": {

@@ -128,7 +128,8 @@ push:
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	f(c.vod.Titles, "/vod/*=http://a/My%20Videos/*_{720,1080}.mp4", "/my show=http://u:p%40@a/show.mp4#mode=near,every=2m")
+	f(c.vod.Titles, "/vod/*=http://a/My%20Videos/*_{720,1080}.mp4",
+		"/my show=http://u:p%40@a/show.mp4#mode=near,every=2m")
 	f(c.vod.Channels, "/tv/my one="+list, "/tv/two="+list, "/tv/my three="+list)
 	pushes, _ := multicast.ParsePushes(c.Flags.Lookup("splitter.push").Value.String())
 	var got []string
@@ -146,7 +147,8 @@ func TestStructuredErrors(t *testing.T) {
 	f := func(text, want string) {
 		t.Helper()
 		c, err := parseConfigText(t, text)
-		if got := c.allErrors(err); len(got) != 1 || !strings.Contains(got[0], want) || strings.Contains(got[0], "hush") {
+		got := c.allErrors(err)
+		if len(got) != 1 || !strings.Contains(got[0], want) || strings.Contains(got[0], "hush") {
 			t.Errorf("%s\ngot  %q\nwant %q", text, got, want)
 		}
 	}
@@ -166,9 +168,11 @@ func TestStructuredErrors(t *testing.T) {
 	f(cam+"name: \"A\\nB\"", "line 5: -source /a=rtsp://a: name: must be one line")
 	f(cam+"ca: /no/${SECRET}\n", "/no/${SECRET}")
 	f(cam+"backups:\n    - rtsp://b\n    - ftp://u:hush@c", "line 7: -source /a=rtsp://a: backup 2: must begin with")
-	f(cam+"backups:\n    - url: http://b\n      transport: udp", "line 7: -source /a=rtsp://a: backup 1: transport: only")
+	f(cam+"backups:\n    - url: http://b\n      transport: udp",
+		"line 7: -source /a=rtsp://a: backup 1: transport: only")
 	f(cam+"backups: [{url: rtsp://b, name: B}]", `line 5: source: unknown key "name"`)
-	f(cam+"backups: [rtsp://b#always]", "line 5: -source /a=rtsp://a: backup 1: always: only valid for the source itself")
+	f(cam+"backups: [rtsp://b#always]",
+		"line 5: -source /a=rtsp://a: backup 1: always: only valid for the source itself")
 	f(cam+"backups: ["+strings.Repeat("rtsp://b,", 16)+"]", "backup: a source can have at most 15")
 	f(cam+"max: 1\n  /a: rtsp://b", "line 6: -source /a=rtsp://b: the path is given twice")
 	f("source:\n  /a:\n    source: rtsp://a", `line 3: source: unknown key "source": did you mean url?`)
@@ -223,11 +227,11 @@ func TestReferences(t *testing.T) {
 	password("source:\n  /a:\n    url: rtsp://u@a\n    password: $$ $${SECRET}", "$$ ${SECRET}")
 	password("source: /a=rtsp://u:${SECRET}@a", secret) // literally, it is not a URL
 	password("expand: true\nsource: /a=${URL}", "p@")
-	if c, u := parse("source:\n  /a: 'http://a/?b=c&key=${SECRET}#header=K: ${SECRET}'"); u.Query().Get("key") != secret ||
-		!slices.Equal(c.Headers, []string{"K: " + secret}) {
+	c, u := parse("source:\n  /a: 'http://a/?b=c&key=${SECRET}#header=K: ${SECRET}'")
+	if u.Query().Get("key") != secret || !slices.Equal(c.Headers, []string{"K: " + secret}) {
 		t.Errorf("got %+v", c)
 	}
-	if c := validConfig(t, "admin.token: ${SECRET}\nexpand: yes"); c.Flags.Lookup("admin.token").Value.String() != secret {
+	if validConfig(t, "admin.token: ${SECRET}\nexpand: yes").Flags.Lookup("admin.token").Value.String() != secret {
 		t.Error("admin.token is not expanded")
 	}
 	if _, err := parseConfigText(t, "source:\n  /a: ${UNSET_VARIABLE}", "-source", "/b=rtsp://b"); err != nil {
