@@ -69,7 +69,8 @@ func TestFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Options{Wait: 30 * time.Second, Lag: 5 * time.Second, Start: "instant", Past: 512 << 20,
+	want := Options{Wait: 30 * time.Second, Failback: 30 * time.Second, Lag: 5 * time.Second,
+		Start: "instant", Past: 512 << 20,
 		Timeout: 5 * time.Second, Transport: "auto", Index: "on", MulticastTTL: 1,
 		Part: 300 * time.Millisecond, Window: 14 * time.Second, Decoder: "ffmpeg"}
 	if got := m.(*Splitter).opt; got != want {

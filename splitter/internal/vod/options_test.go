@@ -53,7 +53,7 @@ func TestInvalidMounts(t *testing.T) {
 	f("/a=film.mp4", "http://")
 	f("/a=10.0.0.7:80/film.mp4", "must begin with http://")
 	f("/a=u:secret@o:80/film.mp4", "must begin with http://")
-	f("/a", "write a space as %20") // the first field of "/a b=http://o/a b.mp4"
+	f("/a", "the URL is missing")
 	f("/a=http://u:secret@o/film.mp4#mode=live", "the options are mode=near")
 	f("/a=http://u:secret@o/film.mp4#mode=near,every=5", "every (at least 10s)")
 	f("/a=http://u:secret@o/film.mp4#every=1s", "every (at least 10s)")
