@@ -29,6 +29,7 @@ type connection struct {
 	missing        string // see live.PartialSource
 	transport      live.Transport
 	isReconnect    bool        // viewers were already watching when the connection was made
+	isOtherURL     bool        // the source has backups, and the previous connection was to another of its URLs
 	hasAlternative func() bool // reports whether another origin could serve the feed
 
 	flow       *flow.Flow    // set before the source plays
@@ -138,9 +139,12 @@ func (conn *connection) connectSplicer() {
 	conn.tsTrack = slices.IndexFunc(conn.sdp.Media, func(m sdp.Media) bool {
 		return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T
 	})
-	if p := conn.sup; p.splicer != nil {
+	switch p := conn.sup; {
+	case p.splicer != nil && conn.isOtherURL:
+		p.splicer.Switch()
+	case p.splicer != nil:
 		p.splicer.Connect()
-	} else if conn.tsTrack >= 0 {
+	case conn.tsTrack >= 0:
 		p.splicer = new(tsrtp.Splicer)
 	}
 }

@@ -161,7 +161,7 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *connection) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if conn.link.Origin != p.outage.origin && p.hasBackups() {
+	if conn.isOtherURL = conn.link.Origin != p.outage.origin && p.hasBackups(); conn.isOtherURL {
 		p.previous = nil // the segments of another URL have other numbers
 	}
 	err := conn.setUp(ctx)

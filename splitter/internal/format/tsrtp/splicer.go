@@ -86,6 +86,13 @@ func (s *Splicer) Connect() {
 	}
 }
 
+// Switch is like Connect, for a connection to another URL. That may carry the same stream with a delay, so what it
+// repeats is delivered: dropping it would freeze the video for as long as the delay.
+func (s *Splicer) Switch() {
+	s.Connect()
+	s.replay = nil
+}
+
 // Splice passes an RTP packet of MPEG-TS to emit, as any number of packets that are valid only during that call.
 func (s *Splicer) Splice(pkt []byte, now time.Time, emit func(pkt []byte)) {
 	ts := rtp.Payload(pkt)

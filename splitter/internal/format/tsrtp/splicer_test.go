@@ -180,6 +180,10 @@ func TestSplicerDropsReplay(t *testing.T) {
 	s.Connect()
 	s.send(all, 1)
 	s.check("a file that starts again in real time", 1, all, all)
+	s = newSplicedStream(t, all[:4*secondSize])
+	s.Switch()
+	s.send(all, 1)
+	s.check("a backup that is four seconds behind", 1, all[:4*secondSize], all)
 }
 
 func TestSplicerIsBounded(t *testing.T) {
