@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"weir/proxy/wire"
 )
@@ -147,7 +148,7 @@ type Refusal struct {
 	RetryAfter time.Duration // value of Retry-After; 0 omits the header
 	Challenges []string      // WWW-Authenticate values (RFC 9110 §11.6.1), for Unauthorized
 	Err        error         // the cause, for logs only; may be nil
-	Detail     string        // follows the phrase in an HTTP body, so it must reveal nothing of the origin
+	Detail     string        // shown to viewers after the phrase, so it must reveal nothing of the origin
 }
 
 // Error returns the reason and the cause. The text is for logs, not for viewers.
@@ -200,6 +201,9 @@ func Refused(err error) *Refusal {
 // Response returns the RTSP response for the refusal. req may be nil.
 func (r *Refusal) Response(req *wire.Request) *wire.Response {
 	code, phrase := r.RTSP()
+	if r.Reason == BadMedia && r.Detail != "" { // RTSP players show only the phrase
+		phrase += fmt.Sprintf(": %.200s", strings.Join(strings.FieldsFunc(r.Detail, unicode.IsControl), " "))
+	}
 	res := &wire.Response{Code: code, Phrase: phrase}
 	if req != nil {
 		res.Header.Add("CSeq", req.Header.Get("CSeq"))

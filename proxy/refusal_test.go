@@ -151,3 +151,10 @@ func TestRefusalWriteHTTP(t *testing.T) {
 		t.Errorf("%d, Allow %q: want 405 with an Allow header", w.Code, w.Header().Get("Allow"))
 	}
 }
+
+func TestBadMediaIsExplainedOverRTSP(t *testing.T) {
+	res := (&proxy.Refusal{Reason: proxy.BadMedia, Detail: "a.ts\r\nis empty"}).Response(nil)
+	if want := "Unusable Media: a.ts is empty"; res.Phrase != want {
+		t.Errorf("the phrase is %q, want %q", res.Phrase, want)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/vod/asset"
 	"weir/splitter/internal/vod/playout"
 	"weir/splitter/internal/vod/rtspcache"
@@ -54,9 +55,9 @@ func (l *Library) OpenPresentation(ctx context.Context, at string) (*Presentatio
 	case errors.Is(err, errNoAsset):
 		l.logMissing(entry)
 		return nil, nil
-	case errors.As(err, &cause), errors.Is(err, playout.ErrNoTracks):
+	case errors.As(err, &cause):
 		l.logUnplayable(entry, err)
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
+		return nil, &proxy.Refusal{Reason: proxy.BadMedia, Detail: cause.Error(), Err: err}
 	case err != nil:
 		return nil, proxy.Refused(err)
 	}
@@ -82,7 +83,10 @@ func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentat
 			return l.packetize(ctx, p.Reel, o, n)
 		})
 	})
-	if err != nil {
+	if errors.Is(err, playout.ErrNoTracks) {
+		cause := fmt.Sprintf("%v; found %s", err, codec.Name(o.asset.Head.Codecs))
+		return nil, &unplayableError{asset.FormatError(cause)}
+	} else if err != nil {
 		return nil, err
 	}
 	l.warn(o, p.Warnings()...)
