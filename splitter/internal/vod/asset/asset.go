@@ -24,6 +24,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/mp4"
 )
 
@@ -95,6 +96,7 @@ type track struct {
 	isRevised bool           // earlier releases lacked the track or described it otherwise; see reviseVersion
 	bitrate   int64          // peak bits per second; 0 if unknown
 
+	layout  codec.ADTS // the AAC configuration, if each sample needs its program_config_element
 	framing bmff.NALFraming
 	// inBandSets holds the parameter sets of each sample entry, in the form of a sample. It is nil unless they differ.
 	inBandSets [][]byte

@@ -7,10 +7,25 @@ import (
 	"sync"
 	"time"
 
+	box "github.com/Eyevinn/mp4ff/mp4"
+
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/mpegts"
 )
+
+// moveLayoutInBand returns the sample entry that players get for x. Chromium refuses a program_config_element in an
+// esds box, so the entry then declares a standard layout, and normalize puts the element into each sample.
+func (t *track) moveLayoutInBand(x *box.AudioSampleEntryBox) *box.AudioSampleEntryBox {
+	config, _ := codec.ParseAACConfig(t.config.Config)
+	a, ok := codec.ADTSOf(t.config.Config)
+	if !ok || !a.HasPCE() || config.FrameLengthFlag || x.Type() != "mp4a" {
+		return x
+	}
+	t.layout, t.isRevised, t.silence.frame = a, true, a.WithPCE(a.Silence())
+	return audioentry.AAC(t.config.Config, a.SampleRate()).AudioSampleEntryBox
+}
 
 // conformAudio rewrites the frames of x for the audio track t, whose sample entry was built from the stream first.
 // Broadcasts change the layout and the sample rate at any frame, but a file without an index has one init segment.

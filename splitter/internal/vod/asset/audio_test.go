@@ -13,6 +13,8 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
+	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/mp4"
 	"weir/splitter/mpegts"
 )
@@ -161,5 +163,29 @@ func TestAudioDescriptionInMP4IsNotChosen(t *testing.T) {
 	proxytest.Must(t, err)
 	if got := a.Tracks()[0].Channels; got != 2 || a.tracks[0].id != 2 {
 		t.Errorf("track %d with %d channels was chosen", a.tracks[0].id, got)
+	}
+}
+
+// Chromium refuses a program_config_element in the esds box, so it moves into the samples.
+func TestPCEInMP4(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, flags := range []string{"faststart", "empty_moov"} {
+		ffmpeg(t, dir, "-f", "lavfi", "-i", "sine=d=0.5", "-af", "aformat=channel_layouts=quad", "-movflags", flags,
+			flags+".mp4")
+		file := readFile(t, filepath.Join(dir, flags+".mp4"))
+		l := readSamples(t, flags, file)
+		m, err := bmff.ReadMovie(l.asset.Head.Bytes)
+		proxytest.Must(t, err)
+		entry, _, _ := m.Traks[0].Entries[0].Decode()
+		if a, ok := codec.ADTSOf(decoderConfig(entry).Config); !ok || a.HasPCE() || a.Channels() != 4 || l.asset.Plays {
+			t.Errorf("%s: the init segment declares %+v, and Plays is %v", flags, a, l.asset.Plays)
+		}
+		if slices.ContainsFunc(l.tracks[0], func(s timedSample) bool { return !codec.StartsWithPCE([]byte(s.data)) }) {
+			t.Errorf("%s: a sample lacks the layout", flags)
+		}
+		if got := audibleSeconds(t, vodMP4(t, l.asset, memoryFile(file))); got < 0.45 {
+			t.Errorf("%s: %.2f s of audio", flags, got)
+		}
 	}
 }

@@ -153,6 +153,9 @@ func (t *track) nalCodec() rtp.Codec {
 
 // normalize returns a sample in the form that the init segment declares. entry is the index of its sample entry.
 func (t *track) normalize(data []byte, entry uint8, isKey bool) []byte {
+	if t.layout.HasPCE() && len(data) > 0 {
+		return t.layout.WithPCE(data)
+	}
 	data = t.framing.Normalize(data)
 	if !isKey || int(entry) >= len(t.inBandSets) || codec.HasSPS(t.nalCodec(), data) {
 		return data
@@ -241,7 +244,8 @@ func (t *track) describe(entry box.Box) bool {
 			return false
 		}
 	case *box.AudioSampleEntryBox:
-		t.Codec, t.Channels = audioCodec(x), int(x.ChannelCount)
+		x = t.moveLayoutInBand(x)
+		entry, t.Codec, t.Channels = x, audioCodec(x), int(x.ChannelCount)
 	}
 	var b bytes.Buffer
 	if t.Codec == "" || entry.Encode(&b) != nil {
