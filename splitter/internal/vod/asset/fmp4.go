@@ -279,14 +279,10 @@ func (r *fragmentReader) readSegment(ctx context.Context, f File, n int, tracks 
 // demux implements demuxer. A segment without tfdt boxes is presented at near, unless that is 0.
 func (r *fragmentReader) demux(p *fileRange, near time.Duration) ([]sampleRun, error) {
 	all, err := r.readRuns(p, fragmentStart{offset: p.from})
-	if err != nil || near == 0 || bmff.Find(p.data, "moof", "traf", "tfdt") != nil {
-		return all, err
+	if err == nil && near != 0 && bmff.Find(p.data, "moof", "traf", "tfdt") == nil {
+		presentAt(r.tracks, all, near)
 	}
-	shift := near - firstPTS(r.tracks, all)
-	for i, t := range r.tracks {
-		all[i].dts += rtp.Ticks(shift, t.Rate)
-	}
-	return all, nil
+	return all, err
 }
 
 // readRuns returns the samples of each track in a range of complete fragments.

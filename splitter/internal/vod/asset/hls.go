@@ -132,6 +132,14 @@ func firstPTS(tracks []track, runs []sampleRun) time.Duration {
 	return 0
 }
 
+// presentAt shifts the runs of a segment so that firstPTS is at.
+func presentAt(tracks []track, runs []sampleRun, at time.Duration) {
+	shift := at - firstPTS(tracks, runs)
+	for i := range runs {
+		runs[i].dts += rtp.Ticks(shift, tracks[i].Rate)
+	}
+}
+
 // firstDTS returns the earliest source DTS of all tracks.
 func (m *mediaPlaylist) firstDTS(runs []sampleRun) time.Duration {
 	at := time.Duration(math.MaxInt64)

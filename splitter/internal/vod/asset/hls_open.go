@@ -241,7 +241,8 @@ func (o *hlsOpener) alignStart(first, audio []sampleRun) {
 }
 
 // alignEnd corrects the segment start times of playlist m, using the actual timestamps in its last segment. If m has
-// only one segment, the caller passes that segment's samples in last.
+// only one segment, the caller passes that segment's samples in last. Timestamps that rounding cannot explain make m
+// untimed: they restart without EXT-X-DISCONTINUITY, or packed audio lacks its ID3 tags.
 func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 	n, base := len(m.segments)-1, o.reader.startDTS
 	if n > 0 {
@@ -253,11 +254,15 @@ func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 			return err
 		}
 	}
-	if off := firstPTS(m.tracks, last) - base - m.segments[n].start; n > 0 && len(m.epochs) == 1 {
-		if off.Abs() > maxGapSeconds*time.Second+m.end/10 {
-			return malformed("the timestamps of %s are %v off the playlist's timeline", DisplayName(m.segments[n].URI),
-				off.Abs().Round(time.Second))
-		}
+	epochStart := m.epochs[len(m.epochs)-1]
+	off := firstPTS(m.tracks, last) - base - m.segments[n].start
+	elapsed := m.segments[n].start - m.segments[epochStart].start
+	switch {
+	case n == epochStart:
+	case off < -elapsed*3/4 && elapsed > audioTolerance, off.Abs() > maxGapSeconds*time.Second+m.end/10:
+		m.isUntimed = true
+		presentAt(m.tracks, last, base+m.segments[n].start)
+	case epochStart == 0:
 		m.stretch(off)
 	}
 	for i, x := range last {
@@ -293,5 +298,8 @@ func (o *hlsOpener) finish(h *playlist.HLS, first, audio []sampleRun) {
 		f.Rate = video.frameRate(f.tracks[0].Rate)
 	}
 	f.Version, f.Keyed = versionHash(dataSize(first), o.texts), h.Independent
+	if o.reader.video.isUntimed || o.reader.audio != nil && o.reader.audio.isUntimed {
+		f.reviseVersion()
+	}
 	f.reader, f.Weight = &o.reader, int64(len(o.texts)+len(refs)*(80+48)+len(f.Head.Bytes))
 }

@@ -285,8 +285,6 @@ func TestMalformedHLS(t *testing.T) {
 	f("resolution change", strings.Replace(head("../clip.mp4"), "film3.ts",
 		"film3.ts\n#EXT-X-MAP:URI=\"../small.mp4\"", 1), "small.mp4 (EXT-X-MAP) differ in codec or resolution")
 	f("zero durations", regexp.MustCompile("#EXTINF:.*").ReplaceAllString(whole, "#EXTINF:0,"), "all EXTINF durations")
-	f("timestamps off the timeline", strings.Replace(whole, "film4.ts", "film0.ts", 1)+"",
-		"off the playlist's timeline")
 }
 
 // scrambled sets the scrambling bit on all media packets of a transport stream.
@@ -298,4 +296,41 @@ func scrambled(ts string) string {
 		}
 	}
 	return string(b)
+}
+
+// Segments play in playlist order even if their timestamps restart without EXT-X-DISCONTINUITY, or are absent.
+func TestHLSWithoutContinuousTimestamps(t *testing.T) {
+	t.Parallel()
+	dir := clipDir(t)
+	f := func(name, prefix string, args ...string) {
+		t.Helper()
+		ffmpeg(t, dir, slices.Concat([]string{"-i", "clip.mp4", "-c", "copy"}, args, []string{
+			"-f", "segment", "-segment_time", "4", "-segment_list", name + ".m3u8", "%d." + name,
+		})...)
+		segments, _ := filepath.Glob(filepath.Join(dir, "?."+name))
+		for _, path := range segments {
+			proxytest.Must(t, os.WriteFile(path, append([]byte(prefix), readFile(t, path)...), 0o600))
+		}
+		from := newDirFile(filepath.Join(dir, name+".m3u8"))
+		a, err := Open(t.Context(), from)
+		proxytest.Must(t, err)
+		got, want := &sampleList{asset: a}, readSamples(t, name, readFile(t, filepath.Join(dir, "clip.mp4")))
+		for n := range a.Segments {
+			proxytest.Must(t, a.Samples(t.Context(), from, n, got))
+		}
+		for i := range a.tracks {
+			x, y := got.tracks[i], want.tracks[2-len(a.tracks)+i]
+			if len(x) != len(y) {
+				t.Fatalf("%s: track %d has %d samples, want %d", name, i, len(x), len(y))
+			}
+			for n := range x {
+				if off := x[n].dts - x[0].dts - (y[n].dts - y[0].dts); math.Abs(off) > 0.1 {
+					t.Fatalf("%s: sample %d of track %d is %.3f s off", name, n, i, off)
+				}
+			}
+		}
+	}
+	f("reset.ts", "", "-reset_timestamps", "1")
+	f("bare.aac", "", "-vn")
+	f("tagged.m2ts", "ID3\x04\x00\x00\x00\x00\x00\x00", "-reset_timestamps", "1")
 }

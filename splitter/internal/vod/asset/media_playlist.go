@@ -12,6 +12,7 @@ import (
 
 	"weir/proxy/playlist"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
 
@@ -25,6 +26,7 @@ type mediaPlaylist struct {
 	demuxers  []demuxer        // one per init segment, or one if there are none
 	tracks    []track
 	firstInit string // the URI of the file that tracks come from
+	isUntimed bool   // the timestamps do not continue between segments, so only the EXTINF durations count
 }
 
 // maxInitSegments bounds the EXT-X-MAP entries of a playlist, all of which are read when it is opened.
@@ -127,8 +129,8 @@ func (m *mediaPlaylist) open(ctx context.Context, root File) ([]sampleRun, error
 func (m *mediaPlaylist) newDemuxer(uri string, init, segment *fileRange) (d demuxer, err error) {
 	var tracks []track
 	switch head := cmp.Or(init, segment); {
-	case head.data[0] == 0x47:
-		tracks, d, err = parseTSSegment(mpegts.Read, init, segment)
+	case head.data[0] == tsrtp.SyncByte, isTS(head.data):
+		tracks, d, err = parseTSSegment(readTSSegment, init, segment)
 	case init != nil || bmff.Find(head.data, "moov") != nil || bmff.Find(head.data, "moof") != nil:
 		tracks, d, err = parseInitSegment(head)
 	default:
@@ -144,6 +146,14 @@ func (m *mediaPlaylist) newDemuxer(uri string, init, segment *fileRange) (d demu
 			DisplayName(uri))
 	}
 	return d, nil
+}
+
+// readTSSegment is like mpegts.Read, but the last piece may have other packet sizes, or a prefix such as an ID3 tag.
+func readTSSegment(near int64, pieces ...[]byte) ([]mpegts.ElementaryStream, error) {
+	if last := &pieces[len(pieces)-1]; isTS(*last) {
+		*last = tsrtp.Packets(*last)
+	}
+	return mpegts.Read(near, pieces...)
 }
 
 // parseTSSegment returns the tracks in a segment of MPEG-TS or packed audio, and a demuxer for it and the following
@@ -186,7 +196,9 @@ func (m *mediaPlaylist) demuxSegment(p *fileRange, n int, near time.Duration) (a
 			return nil, err
 		}
 	}
-	all, err = d.demux(p, near)
+	if all, err = d.demux(p, near); err == nil && m.isUntimed && near != 0 {
+		presentAt(m.tracks, all, near)
+	}
 	return all, withFileName(uri, err)
 }
 
