@@ -12,6 +12,7 @@ import (
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
 
@@ -55,7 +56,7 @@ func (t *track) conformAAC(x, first *mpegts.ElementaryStream) {
 			f.Data = config.Split(nil, f.Data)[0]
 		}
 		if config.SampleRate() != declared.SampleRate() {
-			t.warnings.add("the AAC audio is silent where its sample rate changes; re-encode the file")
+			t.warnings.add(sampleRateWarning)
 			if max(end-f.Decoded, f.Decoded-end) > int64(x.Rate) {
 				end = f.Decoded
 			}
@@ -74,6 +75,81 @@ func (t *track) conformAAC(x, first *mpegts.ElementaryStream) {
 		all, differed, end = append(all, f), differs, f.Decoded+int64(f.Ticks)
 	}
 	x.Frames = all
+}
+
+const sampleRateWarning = "the AAC audio is silent where its sample rate changes; re-encode the file"
+
+// hasAAC reports whether the audio track is AAC.
+func (d *tsDemuxer) hasAAC() bool {
+	audio := d.streams[len(d.streams)-1].Sound
+	return audio != nil && audio.Voice == frames.AAC
+}
+
+// adoptSampleRate gives the AAC track the sample rate that most of some parts of the asset have. Only one rate can be
+// heard, and a recording may start with the end of another program, or with an ad.
+func (d *tsDemuxer) adoptSampleRate(parts ...[]byte) {
+	i, votes := len(d.streams)-1, map[int]int{}
+	best := d.streams[i]
+	for _, part := range parts {
+		found, _ := d.read(0, part) // a damaged part has no vote
+		k := slices.IndexFunc(found, func(x mpegts.ElementaryStream) bool { return isSameCodec(&x, &best) })
+		if k >= 0 {
+			if votes[found[k].Rate]++; votes[found[k].Rate] > votes[best.Rate] {
+				best = found[k]
+			}
+		}
+	}
+	if best.Rate == d.streams[i].Rate {
+		return
+	}
+	if t, err := tsTrack(&best); err == nil {
+		t.warnings, t.isRevised, best.Frames = d.tracks[i].warnings, true, nil
+		t.warnings.add(sampleRateWarning)
+		d.tracks[i], d.streams[i] = t, best
+	}
+}
+
+// chooseSampleRate samples the whole file for adoptSampleRate, if the reads so far have met a second rate.
+func (r *tsReader) chooseSampleRate(ctx context.Context, f File) error {
+	const probes = 7
+	if !slices.Contains(r.tracks[len(r.tracks)-1].warnings.all, sampleRateWarning) {
+		return nil
+	}
+	var parts [][]byte
+	for i := range int64(probes) {
+		at := r.size * (2*i + 1) / (2 * probes)
+		b, err := r.readBytes(ctx, f, at, at+scanSize)
+		if err != nil {
+			return err
+		}
+		parts = append(parts, slices.Concat(r.psi, tsrtp.Packets(b)))
+	}
+	r.adoptSampleRate(parts...)
+	return nil
+}
+
+// chooseSampleRate passes a segment of the longest epoch to adoptSampleRate, unless that is the first epoch.
+func (m *mediaPlaylist) chooseSampleRate(ctx context.Context, root File) error {
+	d, isTS := m.demuxers[0].(*tsDemuxer)
+	if !isTS || !d.hasAAC() || len(m.demuxers) > 1 {
+		return nil
+	}
+	from, to, longest := 0, 0, time.Duration(0)
+	for i, end := range slices.Concat(m.epochs[1:], []int{len(m.segments)}) {
+		if duration := m.segmentEnd(end-1) - m.segments[m.epochs[i]].start; duration > longest {
+			from, to, longest = m.epochs[i], end, duration
+		}
+	}
+	if from == 0 {
+		return nil
+	}
+	p, err := m.fetch(ctx, root, m.segments[(from+to)/2].Range)
+	if err == nil {
+		d.adoptSampleRate(p.data)
+	} else if errors.As(err, new(FormatError)) {
+		return nil // the other segments can still play
+	}
+	return err
 }
 
 // readForPlayback is like read. In addition, if the AAC before a discontinuity ends in another layout, the first frame

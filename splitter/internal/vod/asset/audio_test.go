@@ -118,15 +118,30 @@ func TestBroadcastAudio(t *testing.T) {
 	f("Opus 5.1", "Opus", "", "-ac 6 -c:a libopus -f ogg")
 }
 
-// One sample entry cannot describe two AAC sample rates. The other one is replaced by silence, with a warning.
+// One sample entry cannot describe two AAC sample rates. The rarer one is replaced by silence, with a warning.
 func TestAACSampleRateChange(t *testing.T) {
 	t.Parallel()
-	ts := memoryFile(broadcast(t, "", "-f adts", "-ar 32000 -f adts", "-f adts"))
-	a, err := Open(t.Context(), ts)
-	proxytest.Must(t, err)
-	if got := audibleSeconds(t, vodMP4(t, a, ts)); got < 1.9 || len(a.Warnings()) != 1 {
-		t.Errorf("%.2f s of audio, and warnings %q", got, a.Warnings())
+	f := func(name string, from File) {
+		t.Helper()
+		a, err := Open(t.Context(), from)
+		proxytest.Must(t, err)
+		if got := audibleSeconds(t, vodMP4(t, a, from)); got < 1.9 || len(a.Warnings()) != 1 {
+			t.Errorf("%s: %.2f s of audio, and warnings %q", name, got, a.Warnings())
+		}
 	}
+	const main, other = "-f adts", "-ar 32000 -f adts"
+	f("in the middle", memoryFile(broadcast(t, "", main, other, main)))
+	f("at the start", memoryFile(broadcast(t, "", other, main, main)))
+
+	dir := t.TempDir()
+	for name, b := range map[string][]byte{
+		"ad.ts": broadcast(t, "", other), "film.ts": broadcast(t, "", main, main),
+		"index.m3u8": []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:1.05,\nad.ts\n" +
+			"#EXT-X-DISCONTINUITY\n#EXTINF:2.05,\nfilm.ts\n#EXT-X-ENDLIST\n"),
+	} {
+		proxytest.Must(t, os.WriteFile(filepath.Join(dir, name), b, 0o644))
+	}
+	f("in an HLS pre-roll", newDirFile(filepath.Join(dir, "index.m3u8")))
 }
 
 // The layout changes between two segments of an HLS playlist, and back, as for an ad.

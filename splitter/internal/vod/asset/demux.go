@@ -41,15 +41,7 @@ func newTSDemuxer(
 		if err != nil {
 			return nil, err
 		}
-		x.Frames, t.warnings = nil, &warningSet{}
-		if x.Sound != nil {
-			a, _ := x.Sound.ADTS()
-			if a.HasPCE() {
-				t.silence.frame = a.WithPCE(a.Silence())
-			}
-			t.isRevised = a.HasPCE() || x.Sound.Voice == frames.EAC3 ||
-				x.Sound.Voice == frames.Opus && x.Sound.Config != nil
-		}
+		x.Frames = nil
 		d.tracks, d.streams = append(d.tracks, t), append(d.streams, x)
 	}
 	d.noteOmissions(chunks[0])

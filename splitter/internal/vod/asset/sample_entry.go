@@ -26,6 +26,12 @@ func tsTrack(s *mpegts.ElementaryStream) (t track, err error) {
 	if described.isAudio() {
 		run := newSampleRun(s, maxGapSeconds*time.Second)
 		described.bitrate = run.bitrate(s.Rate)
+		a, _ := s.Sound.ADTS()
+		if a.HasPCE() {
+			described.silence.frame = a.WithPCE(a.Silence())
+		}
+		described.isRevised = a.HasPCE() || s.Sound.Voice == frames.EAC3 ||
+			s.Sound.Voice == frames.Opus && s.Sound.Config != nil
 	}
 	return *described, nil
 }

@@ -40,6 +40,9 @@ func (a *Asset) openTS(s *boxScanner) error {
 	if err != nil {
 		return err
 	}
+	if err := r.chooseSampleRate(s.ctx, known); err != nil {
+		return err
+	}
 	r.planSegments(last)
 	a.tracks = r.tracks
 	a.setInitSegment()
