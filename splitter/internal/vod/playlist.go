@@ -154,10 +154,10 @@ func multivariantPlaylist(all []variant, name func(variant int) string) *respons
 	return playlistResponse(playlistType, b.String())
 }
 
-// hasBroadcastAudio reports whether the variant has video with MPEG audio, AC-3 or E-AC-3.
+// hasBroadcastAudio reports whether the variant has video with MPEG audio, AC-3, E-AC-3, DTS or Vorbis.
 func (v variant) hasBroadcastAudio() bool {
 	_, audio, _ := strings.Cut(v.Head.Codecs, ",")
-	return slices.Contains([]string{"mp4a.69", "mp4a.6B", "ac-3", "ec-3"}, audio)
+	return slices.Contains([]string{"mp4a.69", "mp4a.6B", "mp4a.A9", "mp4a.DD", "ac-3", "ec-3"}, audio)
 }
 
 // writeStreamInf writes the variant's EXT-X-STREAM-INF line.

@@ -204,3 +204,14 @@ func TestPCEInMP4(t *testing.T) {
 		}
 	}
 }
+
+// ffmpeg stores DTS in an mp4a sample entry, like AAC.
+func TestAACIsPreferredToDTS(t *testing.T) {
+	t.Parallel()
+	a, err := Open(t.Context(), memoryFile(pipe(t, nil, "-f lavfi -i sine=d=0.3 -map 0 -map 0 -c:0 dca -strict -2 "+
+		"-movflags empty_moov -f mp4")))
+	proxytest.Must(t, err)
+	if a.Head.Codecs != "mp4a.40.2" {
+		t.Errorf("the audio is %s", a.Head.Codecs)
+	}
+}

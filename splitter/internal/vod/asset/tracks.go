@@ -33,7 +33,11 @@ func (a *Asset) selectTracks(m *bmff.Movie) (selected []selectedTrak, err error)
 			return t.SampleCount() == 0 && len(t.Table("stts", 2)) == 0 // an empty track
 		})
 	}
-	slices.SortStableFunc(traks, func(x, y *bmff.Trak) int { return trakRank(x) - trakRank(y) })
+	ranks := map[*bmff.Trak]int{}
+	for _, t := range traks {
+		ranks[t] = trakRank(t)
+	}
+	slices.SortStableFunc(traks, func(x, y *bmff.Trak) int { return ranks[x] - ranks[y] })
 	for _, isVideo := range []bool{true, false} {
 		for _, t := range traks {
 			if t.IsVideo != isVideo {
@@ -79,7 +83,7 @@ func (a *Asset) setInitSegment() {
 // trakRank is lower for a track that is preferred: for the main audio, then for common audio codecs, and then for
 // enabled tracks.
 func trakRank(t *bmff.Trak) int {
-	return 4*int(bit(t.IsAudioDescription())) + 2*rareAudioRank(t) + int(bit(!t.IsEnabled))
+	return 8*int(bit(t.IsAudioDescription())) + 2*rareAudioRank(t) + int(bit(!t.IsEnabled))
 }
 
 // trakTrack describes a trak box. It returns nil for an unsupported codec.
@@ -211,9 +215,13 @@ func (s *parameterSetSink) Add(data []byte, _, _ int, isKey bool) {
 	s.isDone = isKey && len(s.sets) >= 2
 }
 
-// rareAudioRank returns 1 for audio codecs that many players lack, and 0 otherwise. Some of these players then refuse
-// the video too.
+// rareAudioRank returns 1 for audio codecs that many players lack, 2 for those that most lack, and 0 otherwise. Some of
+// these players then refuse the video too.
 func rareAudioRank(t *bmff.Trak) int {
+	entry, _, _ := t.Entries[0].Decode()
+	if x, ok := entry.(*box.AudioSampleEntryBox); ok && audioCodec(x) >= "mp4a.A" { // such as DTS and Vorbis
+		return 2
+	}
 	return int(bit(slices.Contains([]string{"ac-3", "ec-3", "fLaC"}, t.Entries[0].Type())))
 }
 
