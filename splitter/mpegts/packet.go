@@ -3,6 +3,8 @@ package mpegts
 import (
 	"encoding/binary"
 	"time"
+
+	"weir/splitter/internal/format/codec"
 )
 
 // Sizes of a TS packet, its header, and its payload without an adaptation field.
@@ -162,7 +164,7 @@ func (c *pidWriter) appendSection(b []byte, id byte, number uint16, body []byte)
 	t := binary.BigEndian.AppendUint16([]byte{0, id}, 0xb000|uint16(5+len(body)+4))
 	t = append(binary.BigEndian.AppendUint16(t, number), 0xc1, 0, 0)
 	t = append(t, body...)
-	t = binary.BigEndian.AppendUint32(t, crc32MPEG(t[1:]))
+	t = binary.BigEndian.AppendUint32(t, codec.SectionCRC(t[1:]))
 	at := len(b)
 	b = append(b, 0x47, 0x40|byte(c.pid>>8), byte(c.pid), 0x10|c.continuity)
 	c.continuity = (c.continuity + 1) & 15
@@ -171,20 +173,4 @@ func (c *pidWriter) appendSection(b []byte, id byte, number uint16, body []byte)
 		b = append(b, 0xff)
 	}
 	return b
-}
-
-// crc32MPEG returns the CRC of PSI sections (annex A).
-func crc32MPEG(b []byte) uint32 {
-	sum := ^uint32(0)
-	for _, x := range b {
-		sum ^= uint32(x) << 24
-		for range 8 {
-			if sum>>31 != 0 {
-				sum = sum<<1 ^ 0x04c11db7
-			} else {
-				sum <<= 1
-			}
-		}
-	}
-	return sum
 }

@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"maps"
 	"slices"
+
+	"weir/splitter/internal/format/codec"
 )
 
 // A psiParser reassembles and parses the PAT and the PMTs (§2.4.4).
@@ -97,7 +99,7 @@ func (t *psiParser) parseSections(pid uint16, b []byte) (changed bool) {
 
 // isIntact checks a section's CRC. A wrong one that repeats is the muxer's fault, and not damage.
 func (s *sectionBuffer) isIntact(section []byte) bool {
-	if crc32MPEG(section) == 0 || bytes.Equal(section, s.lastBadCRC) {
+	if codec.SectionCRC(section) == 0 || bytes.Equal(section, s.lastBadCRC) {
 		return true
 	}
 	s.lastBadCRC = bytes.Clone(section)

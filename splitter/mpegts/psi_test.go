@@ -7,13 +7,15 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"weir/splitter/internal/format/codec"
 )
 
 // section returns a PSI section with its CRC.
 func section(table byte, id uint16, number, last byte, body ...byte) []byte {
 	b := binary.BigEndian.AppendUint16([]byte{table}, 0xb000|uint16(9+len(body)))
 	b = append(append(binary.BigEndian.AppendUint16(b, id), 0xc1, number, last), body...)
-	return binary.BigEndian.AppendUint32(b, crc32MPEG(b))
+	return binary.BigEndian.AppendUint32(b, codec.SectionCRC(b))
 }
 
 // patSection lists programs whose PMTs are all on pmtPID.

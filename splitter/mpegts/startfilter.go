@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 )
 
 // A KeyframeGate withholds the PAT and PMT until the first keyframe, so that players start at a decodable point. Other
@@ -182,7 +183,7 @@ func (e *KeyframeGate) singleProgramPAT() []byte {
 	p := e.pat.appendSection(nil, 0, e.psi.streamID, binary.BigEndian.AppendUint16(body, 0xe000|e.program().pmtPID))
 	section := p[headerSize+1:][:12]
 	section[5] |= e.psi.patVersion << 1
-	binary.BigEndian.PutUint32(p[headerSize+1+len(section):], crc32MPEG(section))
+	binary.BigEndian.PutUint32(p[headerSize+1+len(section):], codec.SectionCRC(section))
 	return p
 }
 

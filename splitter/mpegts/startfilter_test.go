@@ -12,6 +12,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 )
 
 func clipFile(t *testing.T) []byte {
@@ -190,7 +191,7 @@ func TestScrambledProgram(t *testing.T) {
 	ca := func(pid byte) []byte { return []byte{9, 4, 0x0b, 0, 0xe0, pid} }
 	stream := section(patPID, 0, 77, 0, 1, 0xe0, 0x31, 0, 2, 0xe0, 0x32)
 	stream[10] |= 5 << 1 // version_number
-	binary.BigEndian.PutUint32(stream[21:], crc32MPEG(stream[5:21]))
+	binary.BigEndian.PutUint32(stream[21:], codec.SectionCRC(stream[5:21]))
 	pmt := appendPMTEntry(append([]byte{0xe0, 0x41, 0xf0, 6}, ca(0x51)...), 0x41, streamType{0x1b, ca(0x52)})
 	stream = slices.Concat(stream, section(catPID, 1, 0xffff, ca(0x60)...), section(0x31, 2, 1, pmt...),
 		section(0x32, 2, 2, append([]byte{0xe0, 0x42, 0xf0, 6}, ca(0x53)...)...))

@@ -72,23 +72,7 @@ func (o *oggWriter) appendPage(out []byte, flags byte) []byte {
 	out = le.AppendUint32(le.AppendUint32(out, o.serial), o.sequence)
 	crcAt := len(out)
 	out = append(append(append(out, 0, 0, 0, 0, byte(len(o.lacing))), o.lacing...), o.body...)
-	var crc uint32
-	for _, b := range out[start:] {
-		crc = crc<<8 ^ oggCRCTable[byte(crc>>24)^b]
-	}
-	le.PutUint32(out[crcAt:], crc)
+	le.PutUint32(out[crcAt:], codec.UpdateCRC(0, out[start:]))
 	o.sequence, o.lacing, o.body = o.sequence+1, o.lacing[:0], o.body[:0]
 	return out
 }
-
-// oggCRCTable is for Ogg's CRC-32, which unlike that of hash/crc32 takes the most significant bit first.
-var oggCRCTable = func() (table [256]uint32) {
-	for i := range table {
-		crc := uint32(i) << 24
-		for range 8 {
-			crc = crc<<1 ^ crc>>31*0x04c11db7
-		}
-		table[i] = crc
-	}
-	return table
-}()
