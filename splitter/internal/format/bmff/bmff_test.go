@@ -172,6 +172,16 @@ func TestSampleCountIsBounded(t *testing.T) {
 	f(1000, false)
 }
 
+// A sample entry of a megabyte of empty boxes takes neither quadratic time nor many times its size.
+func TestEntryChildrenAreBounded(t *testing.T) {
+	children := bytes.Repeat([]byte("\x00\x00\x00\x08free"), 1<<17)
+	audio := decodeAudioEntry(Box{Type: "mp4a", Payload: append(make([]byte, audioFieldsSize), children...)})
+	video, _ := decodeVisualEntry(Box{Type: "avc1", Payload: append(make([]byte, visualFieldsSize), children...)})
+	if a, v := len(audio.Children), len(video.Children); max(a, v) > maxEntryChildren {
+		t.Errorf("the entries have %d and %d children", a, v)
+	}
+}
+
 // Transfer characteristics and field coding are read from the SPS.
 func TestVideoFormat(t *testing.T) {
 	t.Parallel()

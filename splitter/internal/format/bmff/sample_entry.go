@@ -40,6 +40,19 @@ func readSampleEntries(stsd []byte, isVideo bool) (all []SampleEntry) {
 	return all
 }
 
+// maxEntryChildren bounds the child boxes that are read from one list in a sample entry.
+const maxEntryChildren = 64
+
+// entryChildren returns the first boxes in b, up to maxEntryChildren.
+func entryChildren(b []byte) (all []Box) {
+	for x := range boxes(b) {
+		if all = append(all, x); len(all) == maxEntryChildren {
+			break
+		}
+	}
+	return all
+}
+
 // Sizes in bytes of the fields of a sample entry, before its child boxes.
 const (
 	visualFieldsSize = 78
@@ -117,7 +130,7 @@ func decodeVisualEntry(x Box) (entry *box.VisualSampleEntryBox, framing NALFrami
 	}
 	entry = decodeBox("avc1", fields).(*box.VisualSampleEntryBox)
 	entry.SetType(cmp.Or(standardTypes[x.Type], x.Type))
-	for child := range boxes(children) {
+	for _, child := range entryChildren(children) {
 		var decoded box.Box
 		switch child.Type {
 		case "avcC":
@@ -232,17 +245,16 @@ func decodeAudioEntry(x Box) *box.AudioSampleEntryBox {
 		entry.ChannelCount = uint16(r.uint32())
 		r.bytes(20)
 	}
-	for _, list := range [][]byte{r.data, Find(r.data, "wave")} {
-		for child := range boxes(list) {
-			isConfig := slices.Contains(decodedChildren, child.Type) && child.Type != "btrt"
-			if !isConfig && (isQuickTime || Find(r.data, "wave") != nil) {
-				continue
-			}
-			if decoded := decodeChild(child); decoded != nil {
-				entry.AddChild(decoded)
-			} else if child.Type == "esds" {
-				entry.AddChild(newEsds(salvageEsds(child.Payload)))
-			}
+	wave := Find(r.data, "wave")
+	for _, child := range slices.Concat(entryChildren(r.data), entryChildren(wave)) {
+		isConfig := slices.Contains(decodedChildren, child.Type) && child.Type != "btrt"
+		if !isConfig && (isQuickTime || wave != nil) {
+			continue
+		}
+		if decoded := decodeChild(child); decoded != nil {
+			entry.AddChild(decoded)
+		} else if child.Type == "esds" {
+			entry.AddChild(newEsds(salvageEsds(child.Payload)))
 		}
 	}
 	if entry.Type() == "mp4a" && x.Type != "mp4a" && entry.Esds == nil {
