@@ -42,11 +42,15 @@ func TestProbingIsBounded(t *testing.T) {
 		streamType{0x0f, nil})
 	proxytest.Must(t, d.Demux(pmt.appendSection(pat.appendSection(nil, 0, 1, []byte{0, 1, 0xf0, 0}), 2, 1, body)))
 	frame := append([]byte{0, 0, 1, 0x41, 0x9a}, bytes.Repeat([]byte{0x41}, 64<<10)...)
-	for range probeSize/len(frame) + 1 {
+	frames := probeSize/len(frame) + 1
+	for range frames {
 		proxytest.Must(t, d.Demux(video.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), frame, adaptationFlags{})))
 	}
 	if len(d.held) > 0 || len(r.Packets) == 0 {
 		t.Errorf("%d packets are still held, and %d were released", len(d.held), len(r.Packets))
+	}
+	if proxytest.Must(t, d.Flush()); len(r.Packets) != 2*frames { // a frame exceeds maxPayload
+		t.Errorf("%d packets for %d frames, want two for each", len(r.Packets), frames)
 	}
 }
 

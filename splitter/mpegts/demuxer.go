@@ -88,7 +88,9 @@ func (d *Demuxer) Now() FrameTime { return d.now }
 func (d *Demuxer) Demux(b []byte) error {
 	if d.session == nil && d.collector == nil {
 		if d.probed += len(b); d.probed > probeSize {
-			return d.finishProbing()
+			if err := d.finishProbing(); err != nil {
+				return err
+			}
 		}
 	}
 	for len(b) >= packetSize {
