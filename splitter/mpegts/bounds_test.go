@@ -69,6 +69,12 @@ func TestPSIIsBounded(t *testing.T) {
 	if psi.parsePAT(0, 0, bytes.Repeat([]byte{0, 1, 0xf0, 0}, 1000)); len(psi.programs) != maxPrograms {
 		t.Errorf("%d programs, want %d", len(psi.programs), maxPrograms)
 	}
+	for number := range 256 { // a megabyte of entries for the NIT, with a program at the end
+		psi.parsePAT(number, 255, append(make([]byte, 4000), 0, byte(number/255), 0xf0, 0))
+	}
+	if len(psi.programs) > 0 {
+		t.Error("a huge PAT is read to its end")
+	}
 }
 
 // A PAT that never ends opens the start filter instead of filling memory.

@@ -123,7 +123,11 @@ func (t *psiParser) parsePAT(number, last int, body []byte) (changed bool) {
 	}
 	old, buffers := t.programs, t.sections
 	t.programs, t.sections = nil, map[uint16]*sectionBuffer{patPID: buffers[patPID]}
-	for b := slices.Concat(t.pat...); len(b) >= 4 && len(t.programs) < maxPrograms; b = b[4:] {
+	var entries []byte
+	for _, b := range t.pat { // a few bytes can change a PAT of a megabyte, so only its start is read
+		entries = append(entries, b[:min(len(b), 4*maxPrograms-len(entries))]...)
+	}
+	for b := entries; len(b) >= 4; b = b[4:] {
 		p := &program{number: binary.BigEndian.Uint16(b), pmtPID: binary.BigEndian.Uint16(b[2:]) & 0x1fff}
 		if p.number == 0 { // the NIT
 			continue
