@@ -279,6 +279,32 @@ func TestMountPointsAreAdmitted(t *testing.T) {
 	}
 }
 
+// With the index page off, the status does not reveal stations either.
+func TestIcecastStatusWithoutIndex(t *testing.T) {
+	t.Parallel()
+	station := &icecastServer{drop: make(chan struct{})}
+	server := httptest.NewServer(station)
+	t.Cleanup(func() { station.dropListeners(); server.Close() })
+	o, gate := edgeOptions(), &listingGate{}
+	o.Index = "off"
+	e := newUnstartedEdge(t, o, proxy.Env{
+		Next: &fileMode{}, Upstream: newBalancer(t, "/a/one="+server.URL+"/one"), Gate: gate, Peers: proxy.Alone,
+	})
+	extendTimeouts(e.Splitter, o)
+	proxytest.Background(t, e.Splitter.Run)
+	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, gate)
+	url := "http://" + f.HTTPAddr().String()
+	readStream(t, url+"/a/one", frameSize)
+	for target, want := range map[string]bool{
+		"/status-json.xsl": false, "/a/status-json.xsl": false,
+		"/status-json.xsl?mount=/a/one": true, "/a/one/status-json.xsl": true,
+	} {
+		if body := readBody(t, get(t, url+target)); strings.Contains(body, "/a/one") != want {
+			t.Errorf("%s: %s", target, body)
+		}
+	}
+}
+
 // A listingGate admits everyone, and lists all streams but one.
 type listingGate struct {
 	proxytest.Gate

@@ -49,6 +49,9 @@ func (s *Router) MayList(v *proxy.Viewer, path string) bool {
 	return !restricts || gate.May(v, path)
 }
 
+// HasIndex reports whether viewers may be shown streams whose paths they do not know.
+func (s *Router) HasIndex() bool { return s.cfg.Index }
+
 // serveIndex lists the configured sources and running feeds that the viewer may watch. It starts no pull.
 func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 	states := s.cfg.Feeds.States.Active()

@@ -39,19 +39,25 @@ type icecastMountStatus struct {
 }
 
 // serveIcecastStatus lists the running stations at or below the URL's directory that the viewer may hear. Like the
-// index page, it starts no pull and takes no slot. It reports false if no source is configured there.
+// index page, it starts no pull and takes no slot. If that page is off, it shows only a station that the URL names. It
+// reports false if no source is configured there.
 func (s *server) serveIcecastStatus(w http.ResponseWriter, r *http.Request) bool {
 	v, only := proxy.ViewerFrom(r.Context()), r.URL.Query().Get("mount")
-	paths := slices.DeleteFunc(slices.Sorted(slices.Values(s.Feeds.Sources())), func(path string) bool {
+	paths := slices.DeleteFunc(slices.Clone(s.Feeds.Sources()), func(path string) bool {
 		return !strings.HasPrefix(path+"/", v.Route.Stream+"/")
 	})
 	if len(paths) == 0 {
 		return false
 	}
 	var mounts []icecastMountStatus
+	slices.Sort(paths)
 	for _, path := range paths {
+		isOwn := path == v.Route.Stream // and so already authorized
+		if isWanted := only == path || only == "" && (isOwn || s.Router.HasIndex()); !isWanted {
+			continue
+		}
 		f := s.Feeds.Active(live.Key{Path: path})
-		if f == nil || only != "" && only != path || path != v.Route.Stream && !s.Router.MayList(v, path) {
+		if f == nil || !isOwn && !s.Router.MayList(v, path) {
 			continue
 		}
 		if ext := stationFormat(f, ""); ext != "" {
