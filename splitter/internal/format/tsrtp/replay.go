@@ -27,13 +27,10 @@ type pesID struct {
 
 // parsePESID returns the ID of the PES packet that starts in the TS packet p, if one with a PTS does.
 func parsePESID(p []byte) (id pesID, ok bool) {
-	if p[1]&0x40 == 0 || p[3]&0xd0 != 0x10 {
+	if !startsUnit(p) || p[3]&0xc0 != 0 { // scrambled
 		return id, false
 	}
-	b := p[4:]
-	if p[3]&0x20 != 0 {
-		b = b[min(1+int(b[0]), len(b)):]
-	}
+	b := payloadOf(p)
 	if len(b) < 14 || string(b[:3]) != "\x00\x00\x01" || b[7]&0x80 == 0 {
 		return id, false
 	}

@@ -74,9 +74,7 @@ func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 			x.out = out
 			defer out.end(false)
 			if r.Method != http.MethodHead {
-				err = streamChunks(ctx, x, packager, first, func(b *mpegts.Burst) error {
-					return x.write(ctx, b.Bytes)
-				})
+				err = x.streamTS(ctx, packager, first)
 			}
 			return err
 		})

@@ -5,10 +5,12 @@ import (
 	"net/http"
 
 	"weir/splitter/flow"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/web"
 	"weir/splitter/mp4"
+	"weir/splitter/mpegts"
 )
 
 // An httpViewer is a viewer that receives a live stream as one long HTTP response.
@@ -38,6 +40,24 @@ func (w *httpViewer) streamMP4(ctx context.Context, packager *mp4.Packager, firs
 		another := f.Head != head
 		head = f.Head
 		return w.writeFragment(ctx, f, another)
+	})
+}
+
+// streamTS writes bursts, and marks the discontinuity where the viewer skips some.
+func (w *httpViewer) streamTS(
+	ctx context.Context, packager skipAheadPackager[*mpegts.Burst], first *mpegts.Burst,
+) error {
+	var marker tsrtp.SkipMarker
+	var last *mpegts.Burst
+	return streamChunks(ctx, w, packager, first, func(b *mpegts.Burst) error {
+		if last != nil && last.After() != b {
+			marker.Skip()
+		}
+		last = b
+		if ts := marker.Mark(b.Bytes); len(ts) > 0 {
+			return w.write(ctx, ts)
+		}
+		return nil
 	})
 }
 
