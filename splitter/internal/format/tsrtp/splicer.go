@@ -9,9 +9,11 @@ import (
 )
 
 // A Splicer joins the connections and HLS discontinuities of one feed into a valid transport stream. It sets
-// discontinuity_indicator where the PCR or a continuity counter jumps (ISO 13818-1 §2.4.3.5), and drops what a new
-// connection repeats. Timestamps are never changed. The zero value is ready to use.
+// discontinuity_indicator where the PCR or a continuity counter jumps (ISO 13818-1 §2.4.3.5), keeps the PIDs of a
+// single program, and drops what a new connection repeats. Timestamps are never changed. The zero value is ready to
+// use.
 type Splicer struct {
+	remapper pidRemapper
 	pids     pidTable
 	pat      []byte        // the last packet that started a PAT
 	replay   *replayFilter // nil unless a connection has just started
@@ -100,7 +102,8 @@ func (s *Splicer) Splice(pkt []byte, now time.Time, emit func(pkt []byte)) {
 		emit(pkt)
 		return
 	}
-	size, isChanged := max(len(ts), PacketsPerRTP*PacketSize), s.replay != nil || s.seqOffset != 0
+	ts, isRemapped := s.remapper.remap(ts, s.hasBreak)
+	size, isChanged := max(len(ts), PacketsPerRTP*PacketSize), isRemapped || s.replay != nil || s.seqOffset != 0
 	s.out = s.out[:0]
 	if s.replay != nil && len(ts)%PacketSize == 0 {
 		ts = s.dropReplay(ts, now)
@@ -147,7 +150,7 @@ func (s *Splicer) dropReplay(ts []byte, now time.Time) []byte {
 
 // observe reports whether a packet is delivered, and whether it needs a discontinuity_indicator.
 func (s *Splicer) observe(p []byte, now time.Time) (keep, jumps bool) {
-	starts := p[1]&0x40 != 0
+	starts := startsUnit(p)
 	if starts && PID(p) == 0 {
 		s.pat, s.needsPAT = append(s.pat[:0], p...), false
 	}

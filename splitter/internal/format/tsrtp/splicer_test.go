@@ -200,6 +200,8 @@ func TestSplicerIsBounded(t *testing.T) {
 func FuzzSplicer(f *testing.F) {
 	ts := generateTS(1, 0, 1)
 	f.Add(ts[:20*PacketSize], ts[6*PacketSize:30*PacketSize])
+	f.Add(programLayout{0x20, 0x21, 0x22, 0}.apply(ts[:4*PacketSize]),
+		programLayout{0x21, 0x22, 0x23, 0x20}.apply(ts[:4*PacketSize]))
 	f.Add(ts[:3*PacketSize+5], []byte{SyncByte, 0x41, 0, 0x30, 255, PacketSize: 0})
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		s := &splicedStream{t: t}
