@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/source"
 )
 
 const (
@@ -18,21 +19,38 @@ const (
 	// alwaysPollInterval is how often the list of #always sources is read.
 	alwaysPollInterval = time.Second
 	// refusedPollInterval is the delay between the attempts of KeepAlive after the origin has refused a login. Package
-	// pull already limits repeated logins, but each attempt still dials, to learn whether the credentials have changed.
+	// pull already limits repeated logins, but each attempt still dials. A changed source is tried without this delay.
 	refusedPollInterval = 5 * time.Second
 )
 
-// KeepAlive keeps the feed of a path running without viewers, and restarts it when it ends, until ctx is done.
+// KeepAlive keeps the feed of a path running without viewers, and restarts it when it ends, until ctx is done. If the
+// source's URL or options change, it lets the feed end once that has no viewers, so that the change takes effect.
 func (r *Registry) KeepAlive(ctx context.Context, path string) {
+	var kept *Feed
+	var keptTarget string // what kept is pulled from
+	var retryAt time.Time
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, DefaultJoinGrace/2) {
-		_, err := r.Open(ctx, Key{Path: path})
-		if err != nil {
+		target := r.pullTarget(path)
+		switch isChanged := target != keptTarget; {
+		case isChanged && kept != nil && kept.State() == Up, !isChanged && time.Now().Before(retryAt):
+			continue
+		case isChanged:
+			r.negative.errors.Remove(Key{Path: path})
+		}
+		f, err := r.Open(ctx, Key{Path: path})
+		if kept, keptTarget, retryAt = f, target, (time.Time{}); err != nil {
 			r.cfg.Log.Debug("cannot start an always-on source", zap.String("path", path), zap.Error(err))
 		}
 		if IsLoginRefused(err) {
-			proxy.Sleep(ctx, refusedPollInterval)
+			retryAt = time.Now().Add(refusedPollInterval)
 		}
 	}
+}
+
+// pullTarget returns the URLs and options of the source at path, without those that only describe it.
+func (r *Registry) pullTarget(path string) string {
+	c := r.sourceConfig(path)
+	return source.Config{Endpoint: c.Endpoint, Backups: c.Backups}.Target()
 }
 
 // keepAlwaysAlive runs KeepAlive for each #always source, as sources are added and removed.

@@ -368,11 +368,14 @@ func (r *Registry) HasOrigins() bool {
 func (r *Registry) Sources() []string { return r.origins.Sources() }
 
 // Metadata returns the display name and the other metadata of the source at path.
-func (r *Registry) Metadata(path string) source.Metadata {
+func (r *Registry) Metadata(path string) source.Metadata { return r.sourceConfig(path).Metadata }
+
+// sourceConfig returns the configuration of the source at path, credentials included. It is zero if there is none.
+func (r *Registry) sourceConfig(path string) source.Config {
 	if u, ok := r.origins.(interface{ SourceTarget(path string) string }); ok {
-		return source.Parse(u.SourceTarget(path)).Metadata
+		return source.Parse(u.SourceTarget(path))
 	}
-	return source.Metadata{}
+	return source.Config{}
 }
 
 // wait reports whether done is closed before ctx is done.

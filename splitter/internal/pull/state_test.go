@@ -29,7 +29,10 @@ type scriptedCamera struct {
 type cameraMode struct {
 	err      error // of opening, and of a running source
 	isSilent bool
+	target   string
 }
+
+func (c *scriptedCamera) SourceTarget(string) string { return c.mode.Load().target }
 
 func (*scriptedCamera) Source(string) bool          { return true }
 func (c *scriptedCamera) Description() *sdp.Session { return c.sdp }
@@ -51,6 +54,45 @@ func (c *scriptedCamera) Run(ctx context.Context, to live.Sink) error {
 	return ctx.Err()
 }
 
+// startScriptedCamera runs a registry that always pulls /cam.
+func startScriptedCamera(t *testing.T, mode cameraMode) (*scriptedCamera, *live.Registry) {
+	c := &scriptedCamera{sdp: parseSDP(t, sdpHead+sdpH264)}
+	c.DialFunc = func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
+		conn, _ := net.Pipe()
+		u := &url.URL{Scheme: "rtsp", Path: c.mode.Load().target}
+		return &proxy.Link{Conn: conn, URL: u, Origin: "cam", Fail: func(error) {}}, nil
+	}
+	c.mode.Store(&mode)
+	u := New(Config{Open: c.open, Timeout: time.Second, ReconnectTimeout: 30 * time.Second})
+	r := livetest.NewRegistry(t, live.Config{Pull: u.Pull, Upstream: c}, livetest.NoBatch)
+	proxytest.Go(t, func(ctx context.Context) { r.KeepAlive(ctx, "/cam") })
+	return c, r
+}
+
+func TestChangeOfAlwaysOnSourceTakesEffect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, r := startScriptedCamera(t, cameraMode{
+			target: "rtsp://me:wrong@a", err: &live.SourceError{Reason: proxy.OriginRefused, Err: io.EOF},
+		})
+		change := func(target string, wait time.Duration) *live.Feed {
+			c.mode.Store(&cameraMode{target: target})
+			time.Sleep(wait)
+			return r.Active(live.Key{Path: "/cam"})
+		}
+		time.Sleep(time.Second / 2)
+		first := change("rtsp://me:right@a", 2*time.Second)
+		if first == nil {
+			t.Fatal("the corrected password is not tried at once")
+		}
+		if change("rtsp://me:right@a#name=Door", time.Minute) != first {
+			t.Error("a new name restarts the pull")
+		}
+		if second := change("rtsp://b", 5*time.Second); second == nil || second == first {
+			t.Error("the new URL is not pulled")
+		}
+	})
+}
+
 // Each kind of failure gives its state, both at the first pull and after the stream has been live.
 func TestStreamState(t *testing.T) {
 	for want, mode := range map[string]cameraMode{
@@ -62,15 +104,7 @@ func TestStreamState(t *testing.T) {
 		"failed: unsupported codec": {err: live.BadSourcef("%w", fmt.Errorf("HLS: %w", live.ErrNoSupportedTrack))},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := &scriptedCamera{sdp: parseSDP(t, sdpHead+sdpH264)}
-			c.DialFunc = func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
-				conn, _ := net.Pipe()
-				return &proxy.Link{Conn: conn, URL: &url.URL{Scheme: "rtsp"}, Origin: "cam", Fail: func(error) {}}, nil
-			}
-			c.mode.Store(&mode)
-			u := New(Config{Open: c.open, Timeout: time.Second, ReconnectTimeout: 30 * time.Second})
-			r := livetest.NewRegistry(t, live.Config{Pull: u.Pull, Upstream: c}, livetest.NoBatch)
-			proxytest.Go(t, func(ctx context.Context) { r.KeepAlive(ctx, "/cam") })
+			c, r := startScriptedCamera(t, mode)
 			for range 2 {
 				c.mode.Store(&mode)
 				time.Sleep(time.Minute)
