@@ -9,10 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"net"
-	"os"
 	"strings"
-
-	"weir/proxy/textfile"
 )
 
 // tlsVerifyPolicy selects how an origin's certificate is verified: against the system roots, a CA file, or a pinned
@@ -23,19 +20,12 @@ type tlsVerifyPolicy struct {
 }
 
 func (t *tlsVerifyPolicy) readCA(file string) error {
-	info, err := os.Stat(file)
-	if err != nil {
-		return err
-	}
-	if !info.Mode().IsRegular() {
-		return errors.New("not a file") // reading a device might never finish
-	}
-	pem, err := textfile.ReadFile(file, textfile.SmallLimit)
+	pem, err := readRegularFile(file)
 	if err != nil {
 		return err
 	}
 	t.roots = x509.NewCertPool()
-	if !t.roots.AppendCertsFromPEM(textfile.Clean(pem)) {
+	if !t.roots.AppendCertsFromPEM(pem) {
 		return errors.New("the file contains no PEM certificate")
 	}
 	return nil

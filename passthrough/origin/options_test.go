@@ -204,6 +204,7 @@ func TestValidate(t *testing.T) {
 	f("-splitter.source", "/tv="+saved("v=0\nm=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"),
 		"has no port; if the SDP is from an RTSP server")
 	f("-splitter.source", "/tv="+saved("hello"), "no media")
+	f("-splitter.source", "/tv=/dev/null", "not a file")
 	f("-splitter.source", "/tv=file://one.sdp", "must be the absolute path of an SDP file")
 	f("-splitter.source", "/tv=udp://@239.1.1.1:5004#probe=tcp", "probe: this source has no server to probe")
 	f("-splitter.source", "/tv=udp://@239.1.1.1:5004#interface", "interface: must be the name")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -109,14 +110,26 @@ func parseFileSource(raw string) (*originConfig, []error) {
 	}
 	s := &originConfig{url: u, weight: 1}
 	problems := s.readOptions(options)
-	text, err := textfile.ReadFile(u.Path, textfile.SmallLimit)
+	text, err := readRegularFile(u.Path)
 	if err == nil {
-		_, err = sdp.ParseFile(textfile.Clean(text))
+		_, err = sdp.ParseFile(text)
 	}
 	if err != nil {
 		problems = append(problems, err)
 	}
 	return s, problems
+}
+
+// readRegularFile returns the text of a file that an option names. It refuses pipes and devices, since reading them
+// might never finish.
+func readRegularFile(name string) ([]byte, error) {
+	if info, err := os.Stat(name); err != nil {
+		return nil, err
+	} else if !info.Mode().IsRegular() {
+		return nil, errors.New("not a file")
+	}
+	text, err := textfile.ReadFile(name, textfile.SmallLimit)
+	return textfile.Clean(text), err
 }
 
 func (c *originConfig) isRTSP() bool { return proxy.Schemes[c.url.Scheme].Relayable }
