@@ -203,11 +203,19 @@ type urlListFlag []string
 // URL or its options.
 var (
 	nextOrigin = regexp.MustCompile(`\s*[,\n]\s*([A-Za-z][A-Za-z0-9+.-]*://)`)
-	nextSource = regexp.MustCompile(`\s*[,\n]\s*(/[^\s,=]*=[A-Za-z][A-Za-z0-9+.-]*://)`)
+	nextSource = regexp.MustCompile(`\s*[,\n]\s*(/[^\s,=]*(?: [^\s,=/]+)*=[A-Za-z][A-Za-z0-9+.-]*://)`)
 )
 
 // inHeaderOption matches an origin or source that ends within a header option, whose value may contain URLs.
 var inHeaderOption = regexp.MustCompile(`[#,]header=[^,]*$`)
+
+// These patterns tell the spaces within a source from those between sources.
+var (
+	// urlOption matches the end of an option's value that has spaces, if an option with a URL follows.
+	urlOption = regexp.MustCompile(`^([^/]*,)?(backup|logo)=\w+://`)
+	// spacedPath matches the start of a source whose path has spaces.
+	spacedPath = regexp.MustCompile(`^/[^\s=#,]*( +[^\s=#,/][^\s=#,]*)+=\w+://`)
+)
 
 // Set implements [flag.Value].
 func (l *urlListFlag) Set(s string) error {
@@ -217,13 +225,17 @@ func (l *urlListFlag) Set(s string) error {
 	}
 	words := strings.Split(next.ReplaceAllString(strings.TrimSpace(s), " $1"), " ")
 	value := words[0]
-	for _, w := range words[1:] {
+	for i, w := range words[1:] {
 		startsNext := strings.Contains(w, "://")
-		if strings.HasPrefix(value, "/") && !strings.Contains(value, "=") { // a path with spaces
+		switch {
+		case strings.HasPrefix(value, "/") && !strings.Contains(value, "="): // within a path
 			startsNext = false
-		}
-		if startsNext && inHeaderOption.MatchString(value) {
-			startsNext = next.MatchString(","+w) && !strings.HasSuffix(strings.TrimSpace(value), ":")
+		case inHeaderOption.MatchString(value):
+			startsNext = startsNext && next.MatchString(","+w) && !strings.HasSuffix(strings.TrimSpace(value), ":")
+		case startsNext:
+			startsNext = !strings.Contains(value, "#") || !urlOption.MatchString(w)
+		case next == nextSource && strings.HasPrefix(w, "/"):
+			startsNext = spacedPath.MatchString(strings.Join(words[i+1:], " "))
 		}
 		if startsNext {
 			*l = append(*l, strings.TrimSpace(value))

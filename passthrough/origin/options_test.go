@@ -349,6 +349,14 @@ func TestSeveralURLsInOneFlag(t *testing.T) {
 	f("rtsp://a\nrtsp://b\n", "rtsp://a", "rtsp://b")
 	f("/x=rtsp://a,/y=rtsp://b", "/x=rtsp://a", "/y=rtsp://b")
 	f("/x=rtsp://a/p?u=1,2,rtsp://cam,/y=rtsp://b", "/x=rtsp://a/p?u=1,2,rtsp://cam", "/y=rtsp://b")
+	f("/x=rtsp://a#name=Front door,backup=rtsp://b /y=rtsp://c", "/x=rtsp://a#name=Front door,backup=rtsp://b",
+		"/y=rtsp://c")
+	f("/x=rtsp://a#name=A B,max=2,logo=http://b", "/x=rtsp://a#name=A B,max=2,logo=http://b")
+	f("/x=rtsp://a#always, backup=rtsp://b", "/x=rtsp://a#always, backup=rtsp://b")
+	f("/x=rtsp://a#name=A /B /y=rtsp://b", "/x=rtsp://a#name=A /B", "/y=rtsp://b")
+	for _, between := range []string{" ", ",", "\n"} {
+		f("/a b=rtsp://a"+between+"/cam/front door=rtsp://b", "/a b=rtsp://a", "/cam/front door=rtsp://b")
+	}
 }
 
 // FuzzOptions checks that no configuration causes a panic or leaks its password in an error, and that accepted
