@@ -7,9 +7,9 @@ info:
 
     Errors are problem details (RFC 9457). Later releases may add fields, operations and event types.
 
-    To add a camera, `PUT /sources/{path}` with its `url` and `"always": true`, then poll that source or read `/events`
-    until `state` is `live` or `failed`. `PATCH` corrects single fields, such as `password`. Without `always`, a working
-    source stays `idle` until it has a viewer.
+    Sources can be added only to an edge that runs with `-source-file`. To add a camera, `PUT /sources/{path}` with its
+    `url` and `"always": true`, then poll that source or read `/events` until `state` is `live` or `failed`. `PATCH`
+    corrects single fields, such as `password`. Without `always`, a working source stays `idle` until it has a viewer.
 servers:
   - url: /api/v1
 security:
@@ -117,8 +117,9 @@ paths:
       operationId: putSource
       summary: Add or replace a source
       description: >-
-        The source is stored in -source-file, and takes effect at once. The status is 400 if it is invalid, and 409 if
-        the configuration or a channel list defines it, or -source-file is not set or full.
+        The source is stored in -source-file. A running pull changes over within seconds, but only once it has no
+        viewers, or when it reconnects. The status is 400 if the source is invalid, and 409 if the configuration or a
+        channel list defines it, or -source-file is not set or full.
       requestBody:
         required: true
         content:
@@ -475,7 +476,7 @@ components:
         - &endpointInput {$ref: "#/components/schemas/EndpointInput"}
         - *metadata
         - type: object
-          description: An unknown field is an error. In a patch, 0 or an empty value removes an option.
+          description: An unknown field is an error. In a patch, 0 or an empty value removes an option; null does not.
           properties:
             always: &always {type: boolean, description: Pulls the source even without viewers.}
             backups:
