@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 )
 
 // Forwarded describes the URL that a viewer requested from a trusted reverse proxy. A field is empty if the proxy did
@@ -31,4 +33,16 @@ func PublicURL(r *http.Request, path string) *url.URL {
 		u.Path, u.RawPath = prefix+path, v.Forwarded.Prefix+u.EscapedPath()
 	}
 	return u
+}
+
+// CredentialQuery returns the parameters of the request's query that admission control has consumed, such as
+// "token=x". A link or a redirect to another path on this edge needs them again.
+func (v *Viewer) CredentialQuery() string {
+	if v.Taken == nil {
+		return ""
+	}
+	_, query, _ := strings.Cut(v.Target, "?")
+	return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), func(pair string) bool {
+		return !hasName(pair, v.Taken.Parameters)
+	}), "&")
 }

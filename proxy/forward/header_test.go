@@ -153,3 +153,16 @@ func TestResponseHeader(t *testing.T) {
 	f(101, http.Header{"Connection": {"upgrade"}, "Upgrade": {"websocket"}},
 		http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}})
 }
+
+func TestOriginGetsThePublicURL(t *testing.T) {
+	v := &proxy.Viewer{
+		Addr:      netip.MustParseAddrPort("192.0.2.1:4711"),
+		Forwarded: proxy.Forwarded{Scheme: "https", Host: "tv.example", Prefix: "/video"},
+	}
+	req := httptest.NewRequestWithContext(proxy.WithViewer(t.Context(), v), "GET", "/x", nil)
+	h := forward.Request(req, "me").Header
+	if got := h.Get("X-Forwarded-Proto") + "://" + h.Get("X-Forwarded-Host") + h.Get("X-Forwarded-Prefix"); got !=
+		"https://tv.example/video" || h.Get("Forwarded") != `for=192.0.2.1;host="tv.example";proto=https` {
+		t.Errorf("the origin gets %v", h)
+	}
+}

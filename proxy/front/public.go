@@ -181,23 +181,18 @@ func (w *publicWriter) adapt(code int) {
 // withToken adds the credentials from the request's query to a redirect's target, unless that names a host or has
 // credentials of its own.
 func (w *publicWriter) withToken(location string) string {
-	taken := w.viewer.Taken
+	token := w.viewer.CredentialQuery()
 	u, err := url.Parse(location)
 	// Browsers read a backslash as a slash, and any number of leading slashes as the start of a host.
 	if err != nil || u.Scheme != "" || strings.HasPrefix(location, "//") || strings.Contains(location, `\`) ||
-		taken.Strip(u.RawQuery) != u.RawQuery {
+		token == "" || w.viewer.Taken.Strip(u.RawQuery) != u.RawQuery {
 		return location
 	}
 	target, fragment, hasFragment := strings.Cut(location, "#")
-	_, query, _ := strings.Cut(w.viewer.Target, "?")
-	for pair := range strings.SplitSeq(query, "&") {
-		switch {
-		case taken.Strip(pair) == pair:
-		case strings.Contains(target, "?"):
-			target += "&" + pair
-		default:
-			target += "?" + pair
-		}
+	if strings.Contains(target, "?") {
+		target += "&" + token
+	} else {
+		target += "?" + token
 	}
 	if hasFragment {
 		target += "#" + fragment
