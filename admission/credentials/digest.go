@@ -78,6 +78,9 @@ func digestURIMatches(uri string, v *proxy.Viewer) bool {
 	if err != nil || u.Opaque != "" {
 		return false
 	}
-	path, err := proxy.CleanHTTPPath(u.EscapedPath())
-	return err == nil && (path == v.Path || path == v.Path+"/")
+	matches := func(escaped string) bool {
+		path, err := proxy.CleanHTTPPath(escaped)
+		return err == nil && (path == v.Path || path == v.Path+"/")
+	}
+	return matches(u.EscapedPath()) || matches(strings.TrimPrefix(u.EscapedPath(), v.Forwarded.Prefix))
 }

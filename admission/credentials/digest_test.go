@@ -83,6 +83,7 @@ func TestDigestURI(t *testing.T) {
 	f := func(protocol, method, path, uri string, in bool) {
 		t.Helper()
 		v := digestViewer(protocol, method, path)
+		v.Forwarded.Prefix = "/video"
 		v.Authorization = digestAuthorization(u.challenges(protocol, digestNow, usersAddr), "ann",
 			"sesame", method, uri)
 		if _, err := u.digest(v, digestNow); (err == nil) != in {
@@ -113,6 +114,7 @@ func TestDigestURI(t *testing.T) {
 		f("http", "GET", "/a/cam", uri, false)
 	}
 	f("http", "GET", "/a/cam", "//a/cam", true)
+	f("http", "GET", "/a/cam", "/video/a/cam", true)
 	f("http", "GET", "/a/cam", "/a%2Fcam", true)
 	f("rtsp", "DESCRIBE", "/a/cam", "/a%2Fcam", false)
 	f("http", "GET", "/a/cam", "//edge/a/cam", false) // net/http also reads this as a path

@@ -29,6 +29,7 @@ type signOptions struct {
 	claim     admission.Claim
 	addr      string
 	url       string
+	prefix    string
 }
 
 // SignCommand runs weir sign, which creates a token for a signed URL. It works offline, from the edges' key file.
@@ -76,6 +77,7 @@ func parseSignOptions(in cli.Invocation) (*signOptions, error) {
 	fs.StringVar(&s.claim.Subject, "subject", "",
 		"user `name`. -max and -admission.per-user count all tokens with the same name together")
 	fs.StringVar(&s.url, "url", "", "`URL` to add the token to; without it, only the token is printed")
+	fs.StringVar(&s.prefix, "prefix", "", "`path` at the start of -url that a reverse proxy removes, such as /video")
 	err := cli.ParseCommand(fs, in, "[flags] -keys FILE -path PATH",
 		"Creates a token that grants access on edges with the same key file. Viewers pass it in the URL as ?token=.")
 	if err != nil {
@@ -140,6 +142,9 @@ func (s *signOptions) signedURL(token string) (string, error) {
 	p, err := proxy.CleanHTTPPath(u.EscapedPath())
 	if err != nil {
 		return "", fmt.Errorf("-url: %w: edges reject it", err)
+	}
+	if prefix := strings.TrimSuffix(s.prefix, "/"); strings.HasPrefix(p, prefix+"/") {
+		p = p[len(prefix):]
 	}
 	if below := strings.TrimSuffix(s.claim.Path, "/") + "/"; p != s.claim.Path && !strings.HasPrefix(p, below) {
 		return "", fmt.Errorf("-url: %s is not below -path %s: the token would not grant it (%w)", p,
