@@ -37,6 +37,7 @@ const (
 	RoutePreview                         // a snapshot, the now-playing title or a station's status
 	RouteSDP                             // the SDP file of a multicast push
 	RouteVOD                             // the page, a playlist or a segment of a VOD asset
+	RouteFolderList                      // the top listing of a VOD folder, which any valid credentials may see
 )
 
 // IsPage reports whether the route is the player page of a live stream or a VOD asset.

@@ -85,14 +85,19 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.needsElection(),
 	}
 	isVOD := func(string) bool { return false }
+	var folders web.FolderLister
 	if env.VOD != nil {
 		feeds.Channel, isVOD = env.VOD.Channel, env.VOD.HasHTTPPath
+		if len(env.VOD.Folders()) > 0 {
+			folders = env.VOD
+		}
 	}
 	if env.Feeds = live.NewRegistry(feeds); env.VOD != nil {
 		env.Feeds.AddStatusProvider(env.VOD)
 	}
 	env.Router = web.NewRouter(web.Config{
 		Feeds: env.Feeds, Gate: env.Gate, Next: env.Next, Log: env.Log, IsVOD: isVOD, Index: o.Index != "off",
+		Folders: folders,
 	})
 	s.servers = protocol.NewServers(env)
 	return s, nil

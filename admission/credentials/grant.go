@@ -89,7 +89,7 @@ func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, erro
 		a.file, a.recorded = false, false
 	}
 	switch {
-	case a.file || a.stream:
+	case a.file || a.stream, v.Route.Kind == proxy.RouteFolderList:
 		return a, nil
 	case !inScope:
 		return a, refuse(proxy.Forbidden, "credentials are for another path")

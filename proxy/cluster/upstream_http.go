@@ -41,6 +41,9 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	if key == "" || req.Method != http.MethodGet || req.Body != nil && req.Body != http.NoBody {
 		return u.next.RoundTrip(req)
 	}
+	if local, ok := u.next.(localServer); ok && local.IsLocal(req.URL.Path) {
+		return u.next.RoundTrip(req)
+	}
 	mode, _, _ := strings.Cut(key, ":")
 	n := selectOwner(u.c.currentView().edges, mode, key, skipNone)
 	if n == nil || n.Self || u.isExcluded(n.ID, time.Now()) { // the next edge does not consider itself the owner yet
@@ -66,6 +69,9 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	u.fallbacks.Add(1)
 	return u.next.RoundTrip(req)
 }
+
+// A localServer is an upstream that serves some paths from this edge's own disk, which other edges may not share.
+type localServer interface{ IsLocal(path string) bool }
 
 // AskEdge implements proxy.PeerRequester.
 func (u *Upstream) AskEdge(edge string, req *http.Request) (*http.Response, error) {

@@ -437,3 +437,19 @@ func TestSharingDisabled(t *testing.T) {
 	f("without keys", Options{})
 	f("off", Options{Share: "off", KeyFile: keyFile(t, 'a')})
 }
+
+type localFolder struct{ proxy.Upstream }
+
+func (localFolder) IsLocal(path string) bool { return strings.HasPrefix(path, "/vod/") }
+
+func TestLocalFilesAreNotFetchedFromPeers(t *testing.T) {
+	t.Parallel()
+	r := newPeerFixture(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "far") })
+	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "local"), nil }
+	r.next = localFolder{r.next}
+	for path, want := range map[string]string{"/vod/a/index.m3u8": "local", "/hls/index.m3u8": "far"} {
+		if got, err := r.get(path, "cache:/a"); got != want {
+			t.Errorf("%s: %q, %v, want %q", path, got, err, want)
+		}
+	}
+}

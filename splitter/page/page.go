@@ -36,6 +36,7 @@ type templateData struct {
 	Name    string
 	Streams []StreamListEntry
 	HasMore bool // origins may have streams that are not listed
+	Folder  *Folder
 	CSS     template.CSS
 	JS      template.JS
 }

@@ -8,6 +8,8 @@
 // asset's directory does both. Segment names contain the asset's version, so a name denotes the same bytes on every
 // edge and at any time.
 //
+// A file in a local folder is read directly instead, and each edge serves its own; see folder.
+//
 // Over RTSP an asset is a [Presentation], in which each viewer has its own position (package playout). It also has
 // near-VOD channels, which are live streams; see [Channel]. A recording at an RTSP origin is a Presentation too, and is
 // not available over HTTP (package rtspcache).
@@ -21,12 +23,15 @@ import (
 	"errors"
 	"net/http"
 	"path"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
 	"weir/splitter/internal/live"
@@ -38,6 +43,8 @@ import (
 type Library struct {
 	proxy.Upstream
 	mounts         []*mount
+	hasFolders     bool                // one of the mounts is local
+	listings       *semaphore.Weighted // bounds the listings in progress
 	log            *zap.Logger
 	transport      http.RoundTripper               // for source URLs with a host
 	cache          http.RoundTripper               // this edge's own handler chain
@@ -68,6 +75,11 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 	logged, _ := lru.New[string, string](1000) // fails only for a size below 1
 	warnings, _ := lru.New[live.VODWarning, struct{}](maxWarnings)
 	log = log.Named("title")
+	for _, m := range mounts {
+		if m.doubt != nil {
+			log.Warn("a VOD path is fetched from an HTTP origin", zap.String("path", m.pathPrefix), zap.Error(m.doubt))
+		}
+	}
 	window := o.Window
 	if window == (RecordingBufferLimits{}) {
 		window = defaultWindow
@@ -75,6 +87,8 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 	return &Library{
 		Upstream:       next,
 		mounts:         mounts,
+		hasFolders:     slices.ContainsFunc(mounts, func(m *mount) bool { return m.folder != "" }),
+		listings:       semaphore.NewWeighted(maxListings),
 		log:            log,
 		transport:      newTransport(),
 		loggedErrors:   logged,
@@ -118,6 +132,7 @@ func (l *Library) PlayoutBytes() int64 { return l.playoutBudget.Held() }
 type catalogEntry struct {
 	path    string        // without a trailing slash
 	urls    []string      // one per source file
+	folder  folder        // empty unless the files are local
 	origin  string        // see mount.origin
 	stagger time.Duration // between near-VOD channels
 	isNVOD  bool          // RTSP viewers share near-VOD channels
@@ -135,7 +150,7 @@ func (l *Library) find(at string) (*catalogEntry, string) {
 	}
 	for _, x := range l.mounts {
 		if urls := x.resolve(dir); urls != nil {
-			return &catalogEntry{dir, urls, x.origin, x.stagger, x.isNVOD}, name
+			return &catalogEntry{dir, urls, x.folder, x.origin, x.stagger, x.isNVOD}, name
 		}
 	}
 	return nil, ""
@@ -143,18 +158,31 @@ func (l *Library) find(at string) (*catalogEntry, string) {
 
 // RoundTrip implements http.RoundTripper.
 func (l *Library) RoundTrip(req *http.Request) (*http.Response, error) {
-	entry, name := l.find(req.URL.Path)
-	if entry == nil || entry.isRecording() || req.Method != http.MethodGet && req.Method != http.MethodHead {
+	if req.Method != http.MethodGet && req.Method != http.MethodHead {
 		return l.Upstream.RoundTrip(req)
 	}
-	return l.serve(req, entry, name)
+	if entry, name := l.find(req.URL.Path); entry != nil && !entry.isRecording() {
+		return l.serve(req, entry, name)
+	}
+	return l.serveOther(req)
+}
+
+// serveOther responds to a GET or HEAD that no asset serves, with a plain file from a local folder or from the next
+// upstream.
+func (l *Library) serveOther(req *http.Request) (*http.Response, error) {
+	if d, at := l.findDownload(req.URL.Path); d != "" && d.hasFile(at) {
+		return l.serveLocal(req, d, at)
+	}
+	return l.Upstream.RoundTrip(req)
 }
 
 // serve responds to an HTTP request for the file called name in an asset's directory.
 func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (res *http.Response, err error) {
 	defer proxy.Recover(l.log, proxy.ScopeVOD, func(e error) { res, err = nil, internalError(e) })
 	at, err := l.resolveFile(req.Context(), entry, name)
-	if err == nil {
+	if err == nil && entry.folder != "" {
+		return l.serveLocal(req, entry.folder, at)
+	} else if err == nil {
 		return l.proxyFile(req, at)
 	}
 	var generated *response
@@ -164,12 +192,15 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 	var cause *unplayableError
 	switch {
 	case err == nil:
+		if entry.folder != "" && generated.maxAge == playlistTTL {
+			generated.maxAge = localPlaylistTTL
+		}
 		return generated.toHTTP(req), nil
 	case errors.Is(err, errNoAsset):
 		l.logMissing(entry)
-		res, err := l.Upstream.RoundTrip(req)
+		res, err := l.serveOther(req)
 		if err != nil && proxy.Refused(err).Reason == proxy.NoOrigin {
-			return errorResponse(http.StatusNotFound, "The VOD asset was not found at its origin.").toHTTP(req), nil
+			return errorResponse(http.StatusNotFound, "The VOD asset was not found.").toHTTP(req), nil
 		}
 		return res, err
 	case errors.Is(err, errNoSegment):
@@ -187,7 +218,11 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 // option.
 func (l *Library) logMissing(entry *catalogEntry) {
 	if e := l.log.Check(zap.DebugLevel, "VOD asset not found at the origin"); e != nil {
-		e.Write(zap.String("path", entry.path), zap.String("url", redact("=" + entry.urls[0])[1:]))
+		at := redact("=" + entry.urls[0])[1:]
+		if entry.folder != "" {
+			at = filepath.Join(string(entry.folder), nameOf(entry.urls[0]))
+		}
+		e.Write(zap.String("path", entry.path), zap.String("url", at))
 	}
 }
 

@@ -67,6 +67,9 @@ func (l *Library) open(
 	}
 	if revalidate {
 		if err := l.revalidate(ctx, o); errors.Is(err, errChanged) {
+			if e.folder != "" {
+				l.earlierVersion(ctx, ref, o.asset.Version, o)
+			}
 			l.evict(o)
 			return l.open(ctx, e, variant, false)
 		} else if err != nil {
@@ -75,6 +78,18 @@ func (l *Library) open(
 	}
 	l.warn(o, o.asset.Warnings()...)
 	return o, l.fileOf(o), nil
+}
+
+// earlierVersion returns a version of a local asset from before its file changed, or nil. If the index cache lacks it,
+// it stores keep, which may be nil. The segments of that version can be read for as long as the file has only grown.
+func (l *Library) earlierVersion(ctx context.Context, v *variantRef, version string, keep *parsedAsset) *parsedAsset {
+	o, _ := l.assets.get(ctx, v.cacheKey()+" "+version, func(context.Context) (*parsedAsset, int64, error) {
+		if keep == nil {
+			return nil, 0, errNoSegment
+		}
+		return keep, keep.asset.Weight, nil
+	})
+	return o
 }
 
 // evict drops the cached index of an asset whose file was replaced at the origin, and the cached URI maps of its

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +20,9 @@ type Options struct {
 	// Titles are mounts of the form PATH=URL#option,option. A * in both PATH and URL matches any name, and {a,b} in the
 	// URL lists variants of the same asset.
 	Titles []string
+	// LocalPaths makes a mount's URL that is only an absolute path name local files, if they exist. Otherwise it is a
+	// path at the next upstream. The weir command sets it on an edge that can have no HTTP origin.
+	LocalPaths bool
 	// Join selects the channel that a near-VOD viewer joins: closest, next or prior.
 	Join string // default closest
 	// Window bounds the buffer for recordings at RTSP origins.
@@ -37,8 +41,9 @@ type Options struct {
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	fs.Var((*mountsFlag)(&o.Titles), "splitter.title",
-		"`PATH=URL` serves an MP4, MPEG-TS or HLS file at an HTTP origin as VOD over HLS, DASH and RTSP, or a "+
-			"recording at an RTSP origin over RTSP, as in /vod/*=http://10.0.0.7/videos/*.mp4. Repeatable; "+
+		"`PATH=URL` serves MP4, MPEG-TS or HLS files as VOD over HLS, DASH and RTSP, from a local folder as in "+
+			"/vod=file:///srv/videos, or from an HTTP origin as in /vod/*=http://10.0.0.7/videos/*.mp4. Recordings "+
+			"at an RTSP origin are served over RTSP. Repeatable; "+
 			"{720,1080} in the URL lists variants, and #mode=near,every=2m after it sets up near-VOD")
 	fs.StringVar(&o.Join, "splitter.join", joinClosest,
 		"`closest|next|prior` selects the near-VOD channel that a viewer joins after a seek: the closest one, or "+
@@ -66,6 +71,24 @@ func (o *Options) Validate() error {
 		return errors.Join(err, otherErr)
 	}
 	return errors.Join(err, otherErr, fmt.Errorf("-vod.nvod-join %s: must be closest, next or prior", o.Join))
+}
+
+// CheckFolders reports the mounts that cannot work although they are valid: with LocalPaths, those whose absolute path
+// names no local files. They do not keep an edge from starting, because a reload may add an origin for them.
+func (o *Options) CheckFolders() error {
+	var errs []error
+	for _, s := range o.Titles {
+		if m, err := parseMount(s, true); o.LocalPaths && err == nil && m.doubt != nil {
+			errs = append(errs, fmt.Errorf("-vod %s: %w", redact(s), m.doubt))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// HasOwnSources reports whether one of the mounts works without an origin of the next upstream.
+func (o *Options) HasOwnSources() bool {
+	mounts, _ := o.parseMounts()
+	return slices.ContainsFunc(mounts, func(m *mount) bool { return m != nil && !strings.HasPrefix(m.origin, "/") })
 }
 
 // parseChannels returns the channel files by path, and checks that they can be read. Each is read again when its
@@ -123,6 +146,9 @@ func (f *mountsFlag) String() string {
 // redact removes the userinfo and the query from a PATH=URL value.
 func redact(s string) string {
 	at, target, _ := strings.Cut(s, "=")
+	if !strings.ContainsAny(target, ":@?") { // a file name
+		return s
+	}
 	u, err := url.Parse(target)
 	if err != nil {
 		return at + "=***"
@@ -137,6 +163,8 @@ type mount struct {
 	stagger                time.Duration
 	isNVOD                 bool // RTSP viewers share near-VOD channels
 	urls                   []string
+	folder                 folder // empty unless the files are local
+	doubt                  error  // why a path at the next upstream may have been meant as a local one
 	// origin names the mount's server, so that the assetOpenLimiter can limit each server separately. It is the URL's
 	// host. For a URL without a host, it is the first path element, which -origin may use to select a pool.
 	origin string
@@ -145,7 +173,7 @@ type mount struct {
 func (o *Options) parseMounts() (all []*mount, err error) {
 	var errs []error
 	for _, s := range o.Titles {
-		t, err := parseMount(s)
+		t, err := parseMount(s, o.LocalPaths)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("-vod %s: %w", redact(s), err))
 		}
@@ -157,38 +185,84 @@ func (o *Options) parseMounts() (all []*mount, err error) {
 // maxVariants is the maximum number of source files of one asset.
 const maxVariants = 16
 
-func parseMount(s string) (*mount, error) {
+func parseMount(s string, localPaths bool) (*mount, error) {
 	at, target, _ := strings.Cut(s, "=")
 	clean, err := proxy.CleanPath((&url.URL{Path: at}).EscapedPath())
 	if err != nil || !strings.HasPrefix(at, "/") || clean == "/" {
-		return nil, errors.New("must be PATH=URL, as in /vod/movie=http://10.0.0.7/movie.mp4")
+		return nil, errors.New("must be PATH=URL, as in /vod=./videos or /vod/movie=http://10.0.0.7/movie.mp4")
 	}
 	target, options, _ := strings.Cut(target, "#")
 	m := &mount{stagger: defaultStagger}
 	if err = m.parseOptions(options); err != nil {
 		return nil, err
 	}
-	m.pathPrefix, m.pathSuffix, m.hasWildcard = strings.Cut(clean, "*")
+	switch pattern := localPattern(target); {
+	case pattern != "":
+		err = m.setFolder(clean, pattern)
+	case !strings.HasPrefix(target, "/") || strings.HasPrefix(target, "//"):
+		err = m.setURLs(clean, target)
+	default:
+		err = m.setAbsolutePath(clean, target, localPaths)
+	}
+	if err == nil && len(m.urls) > maxVariants {
+		err = fmt.Errorf("an asset can have at most %d variants", maxVariants)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// setAbsolutePath makes a mount serve target from a local folder or from the next upstream; see Options.LocalPaths.
+func (m *mount) setAbsolutePath(at, target string, localPaths bool) error {
+	local := *m
+	localErr := local.setFolder(at, localPattern("file://"+target))
+	if local.folder == "/" {
+		localErr = errors.New("the root directory is served only as file:///")
+	}
+	err := m.setURLs(at, target)
+	switch {
+	case localErr == nil && (localPaths || err != nil):
+		*m = local
+		return nil
+	case localErr == nil:
+		m.doubt = fmt.Errorf("to serve the local folder instead, write file://%s", target)
+	case localPaths && err != nil:
+		return localErr
+	case localPaths:
+		m.doubt = fmt.Errorf("%w, and there is no HTTP origin to fetch the path from", localErr)
+	}
+	return err
+}
+
+// setPath sets the mount's path pattern, whose wildcard must match that of target.
+func (m *mount) setPath(at, target string) error {
+	m.pathPrefix, m.pathSuffix, m.hasWildcard = strings.Cut(at, "*")
 	if strings.Contains(m.pathSuffix, "*") || strings.Count(target, "*") > 1 ||
 		m.hasWildcard != strings.Contains(target, "*") {
-		return nil, errors.New("the path and the URL must have one * each, or none")
+		return errors.New("the path and the URL must have one * each, or none")
 	}
-	for _, one := range expandBraces(target) {
+	return nil
+}
+
+// setURLs makes a mount at the path at serve the files at an origin that match target.
+func (m *mount) setURLs(at, target string) error {
+	if err := m.setPath(at, target); err != nil {
+		return err
+	}
+	m.urls = expandBraces(target)
+	for _, one := range m.urls {
 		if err := checkURL(one); err != nil {
-			return nil, err
+			return err
 		}
-		m.urls = append(m.urls, one)
 	}
 	u, _ := url.Parse(m.urls[0]) // checkURL has parsed it
 	root, _, _ := strings.Cut(strings.TrimPrefix(path.Dir(u.Path), "/"), "/")
 	m.origin = cmp.Or(u.Host, "/"+root)
 	if len(m.urls) > 1 && isRTSPURL(m.urls[0]) {
-		return nil, errors.New("an RTSP URL cannot have variants")
+		return errors.New("an RTSP URL cannot have variants")
 	}
-	if len(m.urls) > maxVariants {
-		return nil, fmt.Errorf("an asset can have at most %d variants", maxVariants)
-	}
-	return m, nil
+	return nil
 }
 
 // parseOptions parses the options after the # of a mount.
@@ -227,7 +301,7 @@ func expandBraces(s string) (all []string) {
 	return all
 }
 
-var errScheme = errors.New("the URL must begin with http://, https:// or rtsp://, or be a path for -origin")
+var errScheme = errors.New("the URL must begin with http://, https://, rtsp:// or file://, or be a path")
 
 // checkURL validates a source URL. Its errors never quote the URL: a malformed one may have a password anywhere.
 func checkURL(s string) error {

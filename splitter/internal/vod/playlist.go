@@ -225,6 +225,11 @@ func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name strin
 		return nil, errNoAsset // an unrelated file with a similar name
 	}
 	o, from, err := l.open(ctx, e, seg.variant, false)
+	if err == nil && o.asset.Version != seg.version && e.folder != "" {
+		if earlier := l.earlierVersion(ctx, &o.variantRef, seg.version, nil); earlier != nil {
+			o, from = earlier, l.fileOf(earlier)
+		}
+	}
 	if err == nil && o.asset.Version != seg.version { // the file was replaced, perhaps unnoticed by this edge
 		o, from, err = l.open(ctx, e, seg.variant, true)
 	}

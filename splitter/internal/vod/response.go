@@ -22,6 +22,7 @@ type response struct {
 const (
 	playlistTTL           = time.Minute
 	incompletePlaylistTTL = time.Second
+	localPlaylistTTL      = time.Second // checking a local file for changes is cheap
 	segmentTTL            = 365 * 24 * time.Hour
 )
 

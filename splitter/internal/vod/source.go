@@ -24,6 +24,7 @@ import (
 var (
 	errNoAsset   = errors.New("asset not found")
 	errNoSegment = errors.New("segment not found")
+	errEmpty     = asset.FormatError("the file is empty")
 	errChanged   = errors.New("the source file has changed")
 )
 
@@ -97,13 +98,14 @@ func (l *Library) noteOriginHealth(host string, err error) {
 type fileVersion struct {
 	validator string // ETag, Last-Modified and size; empty before the first response
 	size      int64  // in bytes
+	ends      uint32 // of a local file; see checksumEnds
 }
 
 // fileVersions holds the versions of an asset's source file and playlists, by cache path.
 type fileVersions map[string]fileVersion
 
-// A cachedFile reads one version of a file through the cache. It implements asset.PlaylistFile, and is not safe for
-// concurrent use.
+// A cachedFile reads one version of a file through the cache, or from a local folder. It implements
+// asset.PlaylistFile, and is not safe for concurrent use.
 type cachedFile struct {
 	library        *Library
 	path           string
@@ -156,12 +158,19 @@ func resolveSameOrigin(at, uri string) (string, error) {
 
 // Range implements asset.File.
 func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
-	whole := f.uri != "" && from == 0 && to == asset.WholeFile
+	whole := f.isWhole(from, to)
 	if f.validator != "" && !whole {
 		to = min(to, f.size)
 	}
 	if from >= to {
 		return nil, nil
+	}
+	if e, name := f.library.find(f.path); e != nil && e.folder != "" {
+		data, err := f.localRange(ctx, e, name, from, to)
+		if whole && err == nil {
+			f.notePlaylist(data)
+		}
+		return data, err
 	}
 	// Mark the request as coming from a cluster peer, so that it counts as already admitted and takes no viewer slot.
 	ctx = proxy.WithViewer(ctx, &proxy.Viewer{Peer: true, Protocol: "http", Method: http.MethodGet, Path: f.path})
@@ -216,14 +225,28 @@ func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 		}
 	}
 	if n > asset.WholeFile {
-		return nil,
-			asset.FormatError(fmt.Sprintf("%s is larger than %d MiB", asset.DisplayName(f.uri), asset.WholeFile>>20))
+		return nil, f.tooLargeError()
 	}
-	err = f.checkVersion(res, max(n, res.ContentLength))
-	if err == nil && f.versions != nil && hls.IsHLS(b.Bytes()) {
-		f.versions[f.path] = f.fileVersion
+	if err = f.checkVersion(res, max(n, res.ContentLength)); err == nil {
+		f.notePlaylist(b.Bytes())
 	}
 	return b.Bytes(), err
+}
+
+// isWhole reports whether a range stands for all of a file that a playlist references.
+func (f *cachedFile) isWhole(from, to int64) bool {
+	return f.uri != "" && from == 0 && to == asset.WholeFile
+}
+
+func (f *cachedFile) tooLargeError() error {
+	return asset.FormatError(fmt.Sprintf("%s is larger than %d MiB", asset.DisplayName(f.uri), asset.WholeFile>>20))
+}
+
+// notePlaylist records the file's version among those of its asset, if its content is a playlist.
+func (f *cachedFile) notePlaylist(content []byte) {
+	if f.versions != nil && hls.IsHLS(content) {
+		f.versions[f.path] = f.fileVersion
+	}
 }
 
 // maxSkip is the number of bytes that may be discarded to reach an offset, if the origin ignores Range.
@@ -253,7 +276,7 @@ func (f *cachedFile) checkResponse(res *http.Response, from int64) (skip int64, 
 		}
 	case http.StatusRequestedRangeNotSatisfiable:
 		if strings.HasSuffix(res.Header.Get("Content-Range"), "/0") {
-			return 0, asset.FormatError("the file is empty")
+			return 0, errEmpty
 		}
 		return 0, errChanged
 	case http.StatusNotFound, http.StatusGone:
@@ -277,7 +300,7 @@ func (f *cachedFile) checkVersion(res *http.Response, size int64) error {
 	if f.validator != "" && f.validator != validator {
 		return errChanged
 	}
-	f.fileVersion = fileVersion{validator, size}
+	f.fileVersion = fileVersion{validator: validator, size: size}
 	return nil
 }
 

@@ -73,6 +73,7 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 			})
 		}
 	}
+	streams = append(streams, s.folderLinks(r)...)
 	if s.cfg.Feeds.HasOrigins() {
 		page.List(w, r, streams)
 	} else {

@@ -17,12 +17,13 @@ import (
 
 // Config configures a Router.
 type Config struct {
-	Feeds *live.Registry
-	Gate  proxy.Admitter
-	Next  proxy.Handler // gets every request that no route serves
-	Log   *zap.Logger
-	IsVOD func(path string) bool // reports whether a path is a page, playlist or segment of a VOD asset
-	Index bool                   // list the streams at "/"
+	Feeds   *live.Registry
+	Gate    proxy.Admitter
+	Next    proxy.Handler // gets every request that no route serves
+	Log     *zap.Logger
+	IsVOD   func(path string) bool // reports whether a path is a page, playlist or segment of a VOD asset
+	Index   bool                   // list the streams at "/", and the local folders
+	Folders FolderLister           // may be nil
 }
 
 // A Router is the splitter's HTTP handler.
@@ -45,7 +46,7 @@ func NewRouter(cfg Config) *Router {
 
 // ServeHTTP implements http.Handler.
 func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Method == http.MethodOptions && s.servePreflight(w, r) {
+	if r.Method == http.MethodOptions && s.servePreflight(w, r) || s.serveFolder(w, r) {
 		return
 	}
 	v := proxy.ViewerFrom(r.Context())

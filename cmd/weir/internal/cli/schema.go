@@ -60,7 +60,8 @@ const (
 
 // commonGuesses maps keys that other programs use to the right ones.
 var commonGuesses = map[string]string{
-	"source": "url", "src": "url", "urls": "url", "title": "name", "display_name": "name", "user": "username",
+	"source": "url", "src": "url", "urls": "url", "folder": "url", "dir": "url", "title": "name",
+	"display_name": "name", "user": "username",
 	"pass": "password", "rtspTransport": "transport", "rtsp_transport": "transport", "sourceOnDemand": "always",
 	"sourceFingerprint": "fingerprint", "fallback": "backups", "tvg-logo": "logo", "group-title": "group",
 }

@@ -93,6 +93,10 @@ func (c *Config) isEmpty() bool {
 func (c *Config) validate() error {
 	var err error
 	c.storedSources, err = readSources(c.sourceFile)
+	// The agents of a cluster may announce HTTP origins.
+	c.vod.LocalPaths = c.cluster.Off() && !slices.ContainsFunc(c.Origins.Origins, func(url string) bool {
+		return strings.Contains(strings.ToLower(url), "http")
+	})
 	errs := []error{
 		err, c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(),
 		c.access.Validate(), c.webhooks.Validate(),

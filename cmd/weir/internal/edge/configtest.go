@@ -38,7 +38,9 @@ func (c *Config) allErrors(parsed error) (texts []string) {
 		return []string{parsed.Error()}
 	}
 	all := slices.Clone(c.Errors)
-	for _, err := range []error{c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateAdmission()} {
+	for _, err := range []error{
+		c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateAdmission(), c.vod.CheckFolders(),
+	} {
 		if err == nil {
 			continue
 		}

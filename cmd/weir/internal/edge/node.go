@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -124,9 +123,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler)
 // the upstream that fetches through other edges.
 func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
 	origins := c.storedSources.mergeInto(*c.Origins)
-	origins.Optional = slices.ContainsFunc(c.vod.Titles, func(t string) bool {
-		return strings.Contains(t, "://") && !strings.Contains(t, ":///")
-	})
+	origins.Optional = c.vod.HasOwnSources()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
 	c.vod.MemoryBudget = c.memoryBudget()
@@ -135,9 +132,6 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 		return nil, nil, err
 	}
 	if n.Peers == nil {
-		if len(origins.Origins) == 0 {
-			warnOfLocalVOD(c.vod.Titles, n.log)
-		}
 		return balancer, library, nil
 	}
 	balancer.ExpectDiscovery()
@@ -197,16 +191,6 @@ func (n *Node) addAdmin(
 	}
 	v1 = api.New(cfg)
 	return nil
-}
-
-// warnOfLocalVOD warns of each -vod whose URL is only a path, on an edge that has no origin to fetch it from.
-func warnOfLocalVOD(mounts []string, log *zap.Logger) {
-	for _, m := range mounts {
-		if path, target, _ := strings.Cut(m, "="); strings.HasPrefix(target, "/") {
-			log.Warn("-vod does not read local directories: a path is fetched from an HTTP origin, and none is set; "+
-				"serve the files over HTTP, and set -origin or use their full URL", zap.String("path", path))
-		}
-	}
 }
 
 // addModes builds the modes in -mode and returns the first handler of their chain. It builds them in reverse order,

@@ -1,0 +1,327 @@
+package vod
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"weir/proxy"
+	"weir/splitter/internal/vod/asset"
+)
+
+// A folder is the absolute path of a local directory that holds a mount's files. A file in it has the URL
+// file:///NAME, relative to the folder, so that the URIs in a playlist resolve as on a web server.
+//
+// The directory is opened for each access, so it can be replaced or mounted while the edge runs.
+type folder string
+
+// A mediaFormat describes the files with one extension.
+type mediaFormat struct {
+	contentType string
+	isListed    bool // a file is usually a playable asset, rather than a segment or an unsupported container
+}
+
+// mediaFormats has the extensions, in lower case, of the only files that are served from a folder.
+var mediaFormats = map[string]mediaFormat{
+	".mp4": {"video/mp4", true}, ".m4v": {"video/mp4", true}, ".f4v": {"video/mp4", true},
+	".m4a": {"audio/mp4", true}, ".m4b": {"audio/mp4", true},
+	".mov": {"video/quicktime", true}, ".3gp": {"video/3gpp", true}, ".m3u8": {playlistType, true},
+	".ts": {"video/mp2t", true}, ".m2ts": {"video/mp2t", true}, ".mts": {"video/mp2t", true},
+	".m2t": {"video/mp2t", true}, ".trp": {"video/mp2t", true},
+
+	".m4s": {"video/mp4", false}, ".fmp4": {"video/mp4", false}, ".cmfv": {"video/mp4", false},
+	".cmfa": {"audio/mp4", false}, ".aac": {"audio/aac", false}, ".mp3": {"audio/mpeg", false},
+	".mkv": {"video/x-matroska", false}, ".webm": {"video/webm", false}, ".avi": {"video/x-msvideo", false},
+}
+
+func formatOf(name string) mediaFormat { return mediaFormats[strings.ToLower(path.Ext(name))] }
+
+// isHidden reports whether an element of a relative path starts with a dot, as ".." does too.
+func isHidden(name string) bool { return name != "." && strings.Contains("/"+name, "/.") }
+
+// fileURL returns the URL of the file with the given name in a folder.
+func fileURL(name string) string { return (&url.URL{Scheme: "file", Path: "/" + name}).String() }
+
+// nameOf is the inverse of fileURL.
+func nameOf(fileURL string) string {
+	u, err := url.Parse(fileURL)
+	if err != nil {
+		return ""
+	}
+	return strings.TrimPrefix(u.Path, "/")
+}
+
+// open opens a media file or a directory. It returns errNoAsset for anything else, and for what is hidden or outside
+// the folder. These rules apply to the target of a symbolic link too.
+func (d folder) open(name string) (*os.File, fs.FileInfo, error) {
+	if !fs.ValidPath(filepath.ToSlash(strings.ToValidUTF8(name, "?"))) || isHidden(name) {
+		return nil, nil, errNoAsset
+	}
+	file, info, err := d.openTarget(name)
+	switch {
+	case err == nil, errors.Is(err, errNoAsset):
+		return file, info, err
+	case errors.Is(err, fs.ErrPermission):
+		return nil, nil, asset.FormatError("the edge has no permission to read the file")
+	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE),
+		errors.Is(err, syscall.ESTALE):
+		return nil, nil, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: err}
+	}
+	return nil, nil, errNoAsset
+}
+
+func (d folder) openTarget(name string) (*os.File, fs.FileInfo, error) {
+	dir, err := filepath.EvalSymlinks(string(d))
+	if err != nil {
+		return nil, nil, err
+	}
+	target, err := filepath.EvalSymlinks(filepath.Join(dir, name))
+	if err != nil {
+		return nil, nil, err
+	}
+	if target, err = filepath.Rel(dir, target); err != nil || isHidden(filepath.ToSlash(target)) {
+		return nil, nil, errNoAsset
+	}
+	root, err := os.OpenRoot(dir) // confines the access even if a link changes after the checks above
+	if err != nil {
+		return nil, nil, err
+	}
+	defer root.Close() //nolint:errcheck // it is only read
+	isMedia := formatOf(name).contentType != "" && formatOf(target).contentType != ""
+	isServed := func(info fs.FileInfo) bool { return info.IsDir() || info.Mode().IsRegular() && isMedia }
+	if info, err := root.Stat(target); err != nil || !isServed(info) { // opening a device may have side effects
+		return nil, nil, cmp.Or(err, errNoAsset)
+	}
+	file, err := root.OpenFile(target, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
+	if err != nil {
+		return nil, nil, err
+	}
+	info, err := file.Stat()
+	if err != nil || !isServed(info) {
+		file.Close() //nolint:errcheck // it is only read
+		return nil, nil, cmp.Or(err, errNoAsset)
+	}
+	return file, info, nil
+}
+
+// openFile is like open, but does not open a directory.
+func (d folder) openFile(name string) (*os.File, fs.FileInfo, error) {
+	file, info, err := d.open(name)
+	if err == nil && info.IsDir() {
+		file.Close() //nolint:errcheck // it is only read
+		return nil, nil, errNoAsset
+	}
+	return file, info, err
+}
+
+// stat describes what open would open, or returns nil.
+func (d folder) stat(name string) fs.FileInfo {
+	file, info, err := d.open(name)
+	if err == nil {
+		file.Close() //nolint:errcheck // it is only read
+	}
+	return info
+}
+
+// hasFile reports whether the folder has a readable media file at the URL at.
+func (d folder) hasFile(at string) bool {
+	info := d.stat(nameOf(at))
+	return info != nil && !info.IsDir()
+}
+
+func entityTag(info fs.FileInfo) string {
+	return fmt.Sprintf(`"%x-%x"`, info.ModTime().UnixNano(), info.Size())
+}
+
+// A fileHandler serves one file of a folder, with ranges and conditions.
+type fileHandler struct {
+	proxy.Handler // for RTSP
+	folder        folder
+	name          string
+}
+
+// ServeHTTP implements http.Handler.
+func (h fileHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cache-Control", "private, no-cache") // the operating system already caches the file
+	file, info, err := h.folder.openFile(h.name)
+	if errors.Is(err, errNoAsset) {
+		err = &proxy.Refusal{Reason: proxy.NotFound}
+	}
+	if err != nil {
+		proxy.Refused(err).WriteHTTP(w)
+		return
+	}
+	defer file.Close() //nolint:errcheck // it is only read
+	w.Header().Set("Content-Type", formatOf(h.name).contentType)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Etag", entityTag(info))
+	http.ServeContent(w, r, "", info.ModTime(), io.NewSectionReader(file, 0, info.Size()))
+}
+
+// serveLocal responds with the file at the URL at in a folder.
+func (l *Library) serveLocal(req *http.Request, d folder, at string) (*http.Response, error) {
+	return proxy.FetchWithLog(fileHandler{proxy.Refuse, d, nameOf(at)}, l.log).RoundTrip(req)
+}
+
+// findDownload returns the local file that an HTTP path may denote: the path of an asset, with its file's extension
+// if the mount omits that. It returns an empty folder if there is none.
+func (l *Library) findDownload(at string) (d folder, fileURL string) {
+	ext := path.Ext(at)
+	if !l.hasFolders || formatOf(ext).contentType == "" {
+		return "", ""
+	}
+	for _, m := range l.mounts {
+		for _, assetPath := range []string{strings.TrimSuffix(at, ext), at} {
+			if urls := m.resolve(assetPath); urls != nil && (m.folder == "" || strings.HasSuffix(urls[0], ext)) {
+				return m.folder, urls[0]
+			}
+		}
+	}
+	return "", ""
+}
+
+// IsLocal reports whether an HTTP path belongs to a local folder. A cluster does not fetch it through another edge.
+func (l *Library) IsLocal(path string) bool {
+	if !l.hasFolders {
+		return false
+	}
+	if entry, _ := l.find(path); entry != nil {
+		return entry.folder != ""
+	}
+	d, _ := l.findDownload(path)
+	return d != ""
+}
+
+// localRange is Range for the file called name of a local asset. It bypasses the HTTP cache, so it notices a change at
+// once.
+func (f *cachedFile) localRange(ctx context.Context, e *catalogEntry, name string, from, to int64) ([]byte, error) {
+	var err error
+	if f.url == "" {
+		if f.url, err = f.library.resolveFile(ctx, e, name); err != nil {
+			return nil, err
+		}
+	}
+	file, info, err := e.folder.openFile(nameOf(f.url))
+	if errors.Is(err, errNoAsset) && f.uri != "" {
+		return nil, asset.FormatError(asset.DisplayName(f.uri) + " was not found in the folder")
+	} else if err != nil {
+		return nil, err
+	}
+	defer file.Close() //nolint:errcheck // it is only read
+	if err := f.checkLocalVersion(file, info); err != nil {
+		return nil, err
+	}
+	if f.isWhole(from, to) && f.size > asset.WholeFile {
+		return nil, f.tooLargeError()
+	}
+	size := max(0, min(to, f.size)-from)
+	if err := f.memory.charge(size); err != nil {
+		return nil, err
+	}
+	data := make([]byte, size)
+	if _, err := file.ReadAt(data, from); errors.Is(err, io.EOF) {
+		return nil, errChanged
+	} else if err != nil {
+		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
+	}
+	return data, nil
+}
+
+// checkLocalVersion is checkVersion for a local file. An earlier version stays readable while the file only grows, as
+// during a recording or a copy, so that its viewers are not interrupted.
+func (f *cachedFile) checkLocalVersion(file *os.File, info fs.FileInfo) error {
+	switch tag := entityTag(info); {
+	case f.validator == "" && info.Size() == 0:
+		return errEmpty
+	case f.validator == "":
+		f.fileVersion = fileVersion{tag, info.Size(), checksumEnds(file, info.Size())}
+	case f.validator != tag && (f.mustRevalidate || info.Size() < f.size || checksumEnds(file, f.size) != f.ends):
+		return errChanged
+	}
+	return nil
+}
+
+// checksumEnds returns a checksum of the start and the end of a file's first size bytes.
+func checksumEnds(file io.ReaderAt, size int64) (sum uint32) {
+	b := make([]byte, min(size, 4<<10))
+	for _, at := range []int64{0, size - int64(len(b))} {
+		n, _ := file.ReadAt(b, at) // an error gives another checksum
+		sum = crc32.Update(sum, crc32.IEEETable, b[:n])
+	}
+	return sum
+}
+
+// localPattern returns the file name pattern of a mount's target, or "" if the target is not local. A path without a
+// scheme is local if it is relative; for an absolute one, see Options.LocalPaths.
+func localPattern(target string) string {
+	pattern, isURL := strings.CutPrefix(target, "file://")
+	if isURL && strings.HasPrefix(pattern, "localhost/") {
+		pattern = strings.TrimPrefix(pattern, "localhost")
+	}
+	if decoded, err := url.PathUnescape(pattern); err == nil {
+		pattern = decoded
+	}
+	if first, _, _ := strings.Cut(pattern, "/"); !isURL && first != "." && first != ".." {
+		if _, err := os.Stat(first); err != nil { // probably a URL without its scheme, which may hold a password
+			return ""
+		}
+	}
+	return pattern
+}
+
+// setFolder makes a mount at the path at serve the local files that match pattern. A pattern that names a directory
+// stands for all media files in it.
+func (m *mount) setFolder(at, pattern string) error {
+	if info, err := os.Stat(pattern); err == nil && info.IsDir() ||
+		!strings.Contains(pattern, "*") && (strings.Contains(at, "*") || err != nil && path.Ext(pattern) == "") {
+		pattern = strings.TrimSuffix(pattern, "/") + "/*"
+	}
+	if strings.Contains(pattern, "*") && !strings.Contains(at, "*") {
+		at += "/*"
+	}
+	if err := m.setPath(at, pattern); err != nil {
+		return err
+	}
+	fixed := strings.LastIndexByte(pattern[:strings.IndexAny(pattern+"*", "*{")], '/') + 1
+	dir, err := filepath.Abs(pattern[:fixed])
+	if err != nil {
+		return err
+	}
+	m.folder, m.origin = folder(dir), "file:"+dir
+	for _, name := range expandBraces(pattern[fixed:]) {
+		before, after, hasWildcard := strings.Cut(name, "*")
+		if !hasWildcard {
+			m.urls = append(m.urls, fileURL(name))
+			continue
+		}
+		m.urls = append(m.urls, fileURL(before)+"*"+strings.TrimPrefix(fileURL(after), fileURL("")))
+	}
+	return m.checkFolder()
+}
+
+// checkFolder checks that a mount's folder can be read and, without a wildcard, that it has one of the files.
+func (m *mount) checkFolder() error {
+	root, err := os.OpenRoot(string(m.folder))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("the folder %s does not exist", m.folder)
+	} else if err != nil {
+		return fmt.Errorf("cannot read the folder: %w", err)
+	}
+	if !m.hasWildcard && !slices.ContainsFunc(m.urls, m.folder.hasFile) {
+		err = fmt.Errorf("the folder %s has no readable media file %s", m.folder, nameOf(m.urls[0]))
+	}
+	return errors.Join(err, root.Close())
+}

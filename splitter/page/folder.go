@@ -1,0 +1,64 @@
+package page
+
+import (
+	_ "embed"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+)
+
+var (
+	//go:embed folder.html
+	folderHTML string
+
+	folderPage = parse(folderHTML)
+)
+
+// A Folder is one page of the listing of a local VOD folder.
+type Folder struct {
+	Path        string        `json:"path"` // canonical, with a trailing slash
+	Entries     []FolderEntry `json:"entries"`
+	Next        string        `json:"next,omitempty"`      // URL of the next page
+	IsTruncated bool          `json:"truncated,omitempty"` // the directory is too large to be listed in full
+	HasNextPage bool          `json:"-"`
+}
+
+// A FolderEntry is an asset or a subfolder.
+type FolderEntry struct {
+	Name     string          `json:"name"`
+	Type     FolderEntryType `json:"type"`
+	Path     string          `json:"path"`           // canonical
+	URL      string          `json:"url"`            // of the player page, or of the subfolder's listing
+	HLS      string          `json:"hls,omitempty"`  // URL of an asset's playlist
+	DASH     string          `json:"dash,omitempty"` // URL of an asset's manifest
+	Size     int64           `json:"size,omitempty"` // of an asset's file, in bytes
+	Modified time.Time       `json:"modified"`
+}
+
+// A FolderEntryType distinguishes assets from subfolders.
+type FolderEntryType string
+
+// The values of FolderEntryType.
+const (
+	AssetEntry     FolderEntryType = "asset"
+	SubfolderEntry FolderEntryType = "folder"
+)
+
+// SetURLs fills in the URLs of the entries. urlOf returns the URL of a path.
+func (f *Folder) SetURLs(urlOf func(path string) *url.URL) {
+	for i := range f.Entries {
+		e := &f.Entries[i]
+		if e.URL = urlOf(e.Path + "/").String(); e.Type == AssetEntry {
+			e.HLS, e.DASH = urlOf(e.Path+"/index.m3u8").String(), urlOf(e.Path+"/manifest.mpd").String()
+		}
+	}
+}
+
+// Megabytes returns the size of an asset's file in MB.
+func (e FolderEntry) Megabytes() float64 { return float64(e.Size) / 1e6 }
+
+// FolderList serves the listing of a folder as a page.
+func FolderList(w http.ResponseWriter, r *http.Request, f *Folder) {
+	write(w, r, folderPage, templateData{Name: strings.Trim(f.Path, "/"), Folder: f})
+}
