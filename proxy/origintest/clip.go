@@ -6,6 +6,7 @@ import (
 	"embed"
 	"errors"
 	"io"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -20,6 +21,9 @@ import (
 //
 //go:embed clip.ts clip.m3u8 hello.txt
 var content embed.FS
+
+// Files returns the files that an origin serves by default. The clip is clip.ts.
+func Files() fs.FS { return content }
 
 // Properties of the clip that makeclip.sh generates. Both tracks have a whole number of samples, so that the clip loops
 // without a gap.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"strconv"
 	"sync"
@@ -75,6 +76,7 @@ type demo struct {
 	stdout       io.Writer
 
 	origins []*origintest.Origin
+	folder  string // served at /vod/; empty if it could not be created
 	node    *edge.Node
 	start   time.Time
 
@@ -88,6 +90,13 @@ type demo struct {
 
 func (d *demo) run(ctx context.Context, c *edge.Config, in cli.Invocation) error {
 	log, level := c.NewLogger(in.Stderr)
+	if dir, err := createVODFolder(); err != nil {
+		log.Warn("cannot create a folder for VOD; only the origins serve the clip", zap.Error(err))
+	} else {
+		defer os.RemoveAll(dir) //nolint:errcheck // it is temporary
+		d.folder = dir
+		c.SetDefault("splitter.title", "/vod/*=file://"+(&url.URL{Path: dir}).EscapedPath()+"/*.ts")
+	}
 	if err := d.build(c, log, level); err != nil {
 		return err
 	}
@@ -125,6 +134,17 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.Invocation) error
 	go forwardSignals(in.Signals, signals, nodeDone)
 	stopNode()
 	return errors.Join(nodeErr, d.printReport(report))
+}
+
+// createVODFolder creates a temporary folder with the clip.
+func createVODFolder() (dir string, err error) {
+	if dir, err = os.MkdirTemp("", "weir-demo-"); err != nil {
+		return "", err
+	}
+	if err := os.CopyFS(dir, origintest.Files()); err != nil {
+		return "", errors.Join(err, os.RemoveAll(dir))
+	}
+	return dir, nil
 }
 
 // build creates the origins and the edge.
@@ -178,6 +198,9 @@ func (d *demo) welcome() string {
 	if a := d.node.Front.HTTPAddr(); a != nil {
 		page = "\n  open     http://" + a.String() + streamPath + "/   live video in a browser\n"
 		file = "\n  HLS      ffplay http://" + a.String() + "/clip.m3u8   (served from the cache)"
+		if d.folder != "" {
+			file = "\n           http://" + a.String() + "/vod/   (lists the local folder " + d.folder + ")" + file
+		}
 	}
 	return fmt.Sprintf(`Weir is running %[1]s with two origins, one edge and %[2]d built-in viewers.
 %[7]s
