@@ -240,6 +240,7 @@ func FuzzParse(f *testing.F) {
 	f.Add("/",
 		[]byte("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-DEFINE:NAME=\"a\",VALUE=\"{$a}{$a}\"\n#EXTINF:1,\n{$a}\n"))
 	f.Add("/", []byte("#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,URI=\"../a\"\n#EXT-X-I-FRAME-STREAM-INF:URI=\"b\"\n"))
+	f.Add("/", []byte("#EXTM3U\n#EXT-X-MEDIA:URI=a!0")) // a raw name
 	f.Fuzz(func(t *testing.T, path string, body []byte) {
 		for _, c := range []FileClass{LivePlaylist, LiveMPD} {
 			m := Parse("/"+strings.TrimLeft(path, "/"), c, body)
@@ -252,7 +253,7 @@ func FuzzParse(f *testing.F) {
 				t.Errorf("%q: %+v", body, m)
 			}
 			for _, to := range slices.Concat(m.Segments, m.Pieces, m.Variants, m.Inits, []keys.RequestTarget{m.Hint}) {
-				if to != (keys.RequestTarget{}) && to.Path[0] != '/' {
+				if to != (keys.RequestTarget{}) && keys.PathOf(to.Path)[0] != '/' {
 					t.Errorf("%q: %+v", body, to)
 				}
 			}
