@@ -1,4 +1,4 @@
-// Package event keeps a node's recent events, such as a stream going down, and delivers them to webhooks.
+// Package event keeps a node's recent events, such as a stream going down.
 //
 // Receivers read the Log at their own pace, and no publisher waits for them. One that falls behind by more than
 // Capacity events misses the oldest.

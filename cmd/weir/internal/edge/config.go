@@ -12,12 +12,12 @@ import (
 	"weir/cache"
 	"weir/cache/store"
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/webhook"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/access"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
-	"weir/proxy/event"
 	"weir/proxy/front"
 	"weir/proxy/inherit"
 	"weir/splitter"
@@ -45,7 +45,7 @@ type Config struct {
 	cluster      *cluster.Options
 	vod          *splitter.VODOptions
 	access       *access.Options
-	webhooks     *event.WebhookOptions
+	webhooks     *webhook.Options
 	modeBuilders map[string]proxy.ModeBuilder
 
 	mode          string
@@ -66,7 +66,7 @@ func NewConfig(name string) *Config {
 	c := &Config{
 		Config: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
 		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
-		access: access.Flags(fs), webhooks: event.WebhookFlags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
+		access: access.Flags(fs), webhooks: webhook.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
 		isolated: map[*cli.ConfigEntry][]flagValueResult{},
 	}
 	for _, m := range slices.Sorted(maps.Keys(modes())) {

@@ -16,6 +16,7 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/service"
+	"weir/cmd/weir/internal/webhook"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/access"
@@ -159,7 +160,7 @@ func (n *Node) addEvents(c *Config, events *event.Log) {
 	if events.Node, _ = os.Hostname(); n.Peers != nil {
 		events.Node = n.Peers.Name()
 	}
-	webhooks := event.NewWebhooks(*c.webhooks, events, n.Metrics, n.log)
+	webhooks := webhook.New(*c.webhooks, events, n.Metrics, n.log)
 	if len(c.webhooks.URLs) > 0 {
 		n.Parts = append(n.Parts, admin.NamedPart{Name: "webhooks", Part: webhooks})
 	}

@@ -1,4 +1,5 @@
-package event
+// Package webhook posts a node's events to URLs, signed as in Standard Webhooks (standardwebhooks.com).
+package webhook
 
 import (
 	"bytes"
@@ -24,25 +25,26 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/event"
 )
 
 const (
-	webhookTimeout  = 10 * time.Second // of one attempt
-	webhookAttempts = 5
+	attemptTimeout  = 10 * time.Second // of one attempt
+	maxAttempts     = 5
 	firstRetryDelay = time.Second // triples with each attempt
 	// maxEventAge limits the backlog that a receiver gets after an outage.
 	maxEventAge = time.Hour
 )
 
-// WebhookOptions holds the flags of webhooks.
-type WebhookOptions struct {
+// Options holds the flags of webhooks.
+type Options struct {
 	URLs   []string
 	Secret string
 }
 
-// WebhookFlags defines the flags of webhooks on fs.
-func WebhookFlags(fs *flag.FlagSet) *WebhookOptions {
-	o := &WebhookOptions{}
+// Flags defines the flags of webhooks on fs.
+func Flags(fs *flag.FlagSet) *Options {
+	o := &Options{}
 	fs.Var((*urlListFlag)(&o.URLs), "admin.webhook",
 		"http or https `URL` that gets a signed POST when a stream or an origin goes up or down; repeatable")
 	fs.StringVar(&o.Secret, "admin.webhook-secret", "",
@@ -76,7 +78,7 @@ func serverOf(rawURL string) string {
 }
 
 // Validate returns all errors of the options.
-func (o WebhookOptions) Validate() error {
+func (o Options) Validate() error {
 	_, err := o.key()
 	for _, raw := range o.URLs {
 		if u, errURL := url.Parse(raw); errURL != nil || !proxy.Schemes[u.Scheme].HTTP || u.Hostname() == "" {
@@ -87,7 +89,7 @@ func (o WebhookOptions) Validate() error {
 }
 
 // key returns the HMAC key. As in Standard Webhooks, a secret that starts with whsec_ continues in base64.
-func (o WebhookOptions) key() ([]byte, error) {
+func (o Options) key() ([]byte, error) {
 	key := []byte(o.Secret)
 	if encoded, ok := strings.CutPrefix(o.Secret, "whsec_"); ok {
 		var err error
@@ -101,9 +103,8 @@ func (o WebhookOptions) key() ([]byte, error) {
 	return key, nil
 }
 
-// Webhooks is the proxy.Part that posts events to URLs, signed as in Standard Webhooks (standardwebhooks.com). Each
-// receiver gets them in order, from a goroutine of its own.
-type Webhooks struct {
+// A Sender is the proxy.Part that posts the events. Each receiver gets them in order, from a goroutine of its own.
+type Sender struct {
 	receivers []*receiver
 	key       []byte
 	client    *http.Client
@@ -113,16 +114,16 @@ type Webhooks struct {
 
 type receiver struct {
 	url       string
-	events    *Reader
+	events    *event.Reader
 	isFailing atomic.Bool // the last event was not delivered
 }
 
-// NewWebhooks returns webhooks for the events that are published from now on. The options must be valid.
-func NewWebhooks(o WebhookOptions, events *Log, reg prometheus.Registerer, log *zap.Logger) *Webhooks {
-	w := &Webhooks{
+// New returns a sender of the events that are published from now on. The options must be valid.
+func New(o Options, events *event.Log, reg prometheus.Registerer, log *zap.Logger) *Sender {
+	s := &Sender{
 		log: log.Named("webhook"),
 		client: &http.Client{
-			Timeout: webhookTimeout, Transport: http.DefaultTransport.(*http.Transport).Clone(),
+			Timeout: attemptTimeout, Transport: http.DefaultTransport.(*http.Transport).Clone(),
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 		results: promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
@@ -131,32 +132,32 @@ func NewWebhooks(o WebhookOptions, events *Log, reg prometheus.Registerer, log *
 		}, []string{"result"}),
 	}
 	for _, result := range []string{"delivered", "failed", "dropped"} {
-		w.results.WithLabelValues(result)
+		s.results.WithLabelValues(result)
 	}
-	w.key, _ = o.key()
+	s.key, _ = o.key()
 	for _, u := range o.URLs {
-		w.receivers = append(w.receivers, &receiver{url: u, events: events.NewReader()})
+		s.receivers = append(s.receivers, &receiver{url: u, events: events.NewReader()})
 	}
-	return w
+	return s
 }
 
 // Run implements proxy.Part. Events that have not been delivered when ctx is done are lost.
-func (w *Webhooks) Run(ctx context.Context) error {
+func (s *Sender) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
-	for _, r := range w.receivers {
-		wg.Go(func() { w.serve(ctx, r) })
+	for _, r := range s.receivers {
+		wg.Go(func() { s.serve(ctx, r) })
 	}
 	wg.Wait()
-	w.client.CloseIdleConnections()
+	s.client.CloseIdleConnections()
 	return nil
 }
 
 // Status implements proxy.Part. Webhooks have only metrics.
-func (*Webhooks) Status() any { return struct{}{} }
+func (*Sender) Status() any { return struct{}{} }
 
 // Ready implements proxy.Part.
-func (w *Webhooks) Ready() error {
-	for _, r := range w.receivers {
+func (s *Sender) Ready() error {
+	for _, r := range s.receivers {
 		if r.isFailing.Load() {
 			return proxy.DegradedError("cannot deliver events to " + serverOf(r.url))
 		}
@@ -164,28 +165,28 @@ func (w *Webhooks) Ready() error {
 	return nil
 }
 
-func (w *Webhooks) serve(ctx context.Context, r *receiver) {
+func (s *Sender) serve(ctx context.Context, r *receiver) {
 	for {
 		previous := r.events.LastID()
 		e, err := r.events.Next(ctx)
 		if err != nil {
 			return
 		}
-		w.results.WithLabelValues("dropped").Add(float64(e.ID - previous - 1))
+		s.results.WithLabelValues("dropped").Add(float64(e.ID - previous - 1))
 		if time.Since(e.Time) > maxEventAge {
-			w.results.WithLabelValues("dropped").Inc()
+			s.results.WithLabelValues("dropped").Inc()
 			continue
 		}
-		if err = w.deliver(ctx, r.url, e); ctx.Err() != nil {
+		if err = s.deliver(ctx, r.url, e); ctx.Err() != nil {
 			return
 		}
 		result := "delivered"
 		if err != nil {
 			result = "failed"
 		}
-		w.results.WithLabelValues(result).Inc()
+		s.results.WithLabelValues(result).Inc()
 		if wasFailing := r.isFailing.Swap(err != nil); err != nil && !wasFailing {
-			w.log.Warn("cannot deliver an event", zap.String("to", serverOf(r.url)), zap.Error(err))
+			s.log.Warn("cannot deliver an event", zap.String("to", serverOf(r.url)), zap.Error(err))
 		}
 	}
 }
@@ -193,18 +194,18 @@ func (w *Webhooks) serve(ctx context.Context, r *receiver) {
 // errRejected is wrapped for a status that another attempt would not change.
 var errRejected = errors.New("rejected")
 
-// deliver posts an event until the receiver accepts or rejects it, at most webhookAttempts times.
-func (w *Webhooks) deliver(ctx context.Context, to string, e Event) error {
+// deliver posts an event until the receiver accepts or rejects it, at most maxAttempts times.
+func (s *Sender) deliver(ctx context.Context, to string, e event.Event) error {
 	for attempt, delay := 1, firstRetryDelay; ; attempt, delay = attempt+1, 3*delay {
-		err := w.post(ctx, to, e)
-		if err == nil || errors.Is(err, errRejected) || attempt == webhookAttempts || !proxy.Sleep(ctx, delay) {
+		err := s.post(ctx, to, e)
+		if err == nil || errors.Is(err, errRejected) || attempt == maxAttempts || !proxy.Sleep(ctx, delay) {
 			return err
 		}
 	}
 }
 
-func (w *Webhooks) post(ctx context.Context, to string, e Event) (err error) {
-	defer proxy.Recover(w.log, proxy.ScopeHTTP, func(cause error) { err = cause })
+func (s *Sender) post(ctx context.Context, to string, e event.Event) (err error) {
+	defer proxy.Recover(s.log, proxy.ScopeHTTP, func(cause error) { err = cause })
 	body, _ := json.Marshal(e) // has no value that can fail
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to, bytes.NewReader(body))
 	if err != nil {
@@ -213,13 +214,13 @@ func (w *Webhooks) post(ctx context.Context, to string, e Event) (err error) {
 	// The ID is unique among edges, and has no dot, which separates the signed fields.
 	node := sha256.Sum256([]byte(e.Node))
 	id, now := fmt.Sprintf("%x-%d", node[:4], e.ID), strconv.FormatInt(time.Now().Unix(), 10)
-	mac := hmac.New(sha256.New, w.key)
+	mac := hmac.New(sha256.New, s.key)
 	fmt.Fprintf(mac, "%s.%s.%s", id, now, body)
 	req.Header = http.Header{
 		"Content-Type": {"application/json"}, "User-Agent": {"weir"}, "Webhook-Id": {id}, "Webhook-Timestamp": {now},
 		"Webhook-Signature": {"v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))},
 	}
-	res, err := w.client.Do(req)
+	res, err := s.client.Do(req)
 	if err != nil {
 		return errors.Unwrap(err)
 	}

@@ -1,4 +1,4 @@
-package event
+package webhook
 
 import (
 	"crypto/hmac"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"weir/proxy/event"
 	"weir/proxy/proxytest"
 )
 
@@ -31,7 +32,7 @@ func (f *fakeReceivers) RoundTrip(r *http.Request) (*http.Response, error) {
 	body, _ := io.ReadAll(r.Body)
 	mac := hmac.New(sha256.New, []byte("key"))
 	mac.Write([]byte(r.Header.Get("webhook-id") + "." + r.Header.Get("webhook-timestamp") + "." + string(body)))
-	var e Event
+	var e event.Event
 	if r.Header.Get("webhook-signature") != "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)) ||
 		json.Unmarshal(body, &e) != nil {
 		f.t.Errorf("invalid request: %v %s", r.Header, body)
@@ -53,9 +54,9 @@ func (f *fakeReceivers) paths(host string) []string {
 	return slices.Clone(f.got[host])
 }
 
-func startWebhooks(t *testing.T, urls ...string) (*Log, *Webhooks, *fakeReceivers) {
-	events, f := NewLog(), &fakeReceivers{t: t, got: map[string][]string{}}
-	w := NewWebhooks(WebhookOptions{urls, "whsec_a2V5"}, events, prometheus.NewRegistry(), proxytest.Logger(t))
+func startWebhooks(t *testing.T, urls ...string) (*event.Log, *Sender, *fakeReceivers) {
+	events, f := event.NewLog(), &fakeReceivers{t: t, got: map[string][]string{}}
+	w := New(Options{urls, "whsec_a2V5"}, events, prometheus.NewRegistry(), proxytest.Logger(t))
 	w.client.Transport = f
 	proxytest.Background(t, w.Run)
 	return events, w, f
@@ -64,8 +65,8 @@ func startWebhooks(t *testing.T, urls ...string) (*Log, *Webhooks, *fakeReceiver
 func TestWebhookRetriesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events, w, f := startWebhooks(t, "http://hangs/s3cret", "http://503", "http://404", "http://302", "http://200")
-		events.Publish(Event{Path: "a"})
-		events.Publish(Event{Path: "b"})
+		events.Publish(event.Event{Path: "a"})
+		events.Publish(event.Event{Path: "b"})
 		if synctest.Wait(); len(f.paths("200")) != 2 {
 			t.Error("the other receivers delay the working one")
 		}
@@ -86,14 +87,14 @@ func TestWebhookRetriesAreBounded(t *testing.T) {
 func TestWebhookBacklogIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events, _, f := startWebhooks(t, "http://hangs")
-		for range 3 * Capacity {
-			events.Publish(Event{})
+		for range 3 * event.Capacity {
+			events.Publish(event.Event{})
 		}
-		if n := len(events.Recent()); n != Capacity {
+		if n := len(events.Recent()); n != event.Capacity {
 			t.Errorf("the log has %d events", n)
 		}
 		time.Sleep(maxEventAge + 5*time.Minute)
-		events.Publish(Event{Path: "new"})
+		events.Publish(event.Event{Path: "new"})
 		synctest.Wait()
 		if got := f.paths("hangs"); got[len(got)-1] != "new" {
 			t.Error("a new event waits for old ones")
@@ -101,8 +102,8 @@ func TestWebhookBacklogIsBounded(t *testing.T) {
 	})
 }
 
-func TestWebhookOptions(t *testing.T) {
-	for want, o := range map[string]WebhookOptions{
+func TestOptions(t *testing.T) {
+	for want, o := range map[string]Options{
 		"needs -admin.webhook-secret": {URLs: []string{"https://a/s3cret"}},
 		"base64":                      {Secret: "whsec_!s3cret"},
 		"ftp://a: must be an http":    {[]string{"ftp://a/s3cret"}, "key"},
