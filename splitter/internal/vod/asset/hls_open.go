@@ -2,6 +2,7 @@ package asset
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -240,20 +241,15 @@ func (o *hlsOpener) alignStart(first, audio []sampleRun) {
 	x.video.shift(pts - x.startDTS)
 }
 
-// alignEnd corrects the segment start times of playlist m, using the actual timestamps in its last segment. If m has
-// only one segment, the caller passes that segment's samples in last. Timestamps that rounding cannot explain make m
-// untimed: they restart without EXT-X-DISCONTINUITY, or packed audio lacks its ID3 tags.
-func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
-	n, base := len(m.segments)-1, o.reader.startDTS
-	if n > 0 {
-		var err error
-		if base, err = o.reader.epochBase(o.ctx, o.root, m.segments[n].epoch); err != nil {
-			return err
-		}
-		if last, err = m.read(o.ctx, o.root, n, base+m.segments[n].start); err != nil {
-			return err
-		}
+// alignEnd corrects the segment start times of playlist m, using the actual timestamps in its last segment. first
+// holds the samples of its first segment. Timestamps that rounding cannot explain make m untimed: they restart without
+// EXT-X-DISCONTINUITY, or packed audio lacks its ID3 tags.
+func (o *hlsOpener) alignEnd(m *mediaPlaylist, first []sampleRun) error {
+	last, base, err := o.readLast(m, first)
+	if err != nil {
+		return err
 	}
+	n := len(m.segments) - 1
 	epochStart := m.epochs[len(m.epochs)-1]
 	off := firstPTS(m.tracks, last) - base - m.segments[n].start
 	elapsed := m.segments[n].start - m.segments[epochStart].start
@@ -272,6 +268,24 @@ func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 		}
 	}
 	return nil
+}
+
+// readLast returns the samples of the last segment of m, and its epochBase. It first removes a short last segment
+// without frames, which a recorder leaves if it is stopped just after a cut.
+func (o *hlsOpener) readLast(m *mediaPlaylist, first []sampleRun) (last []sampleRun, base time.Duration, err error) {
+	for isRetry := false; len(m.segments) > 1; isRetry = true {
+		n := len(m.segments) - 1
+		x := m.segments[n]
+		if base, err = o.reader.epochBase(o.ctx, o.root, x.epoch); err == nil {
+			last, err = m.read(o.ctx, o.root, n, base+x.start)
+		}
+		isEmpty := errors.As(err, new(FormatError)) || err == nil && dataSize(last) == 0
+		if !isEmpty || isRetry || m.end-x.start >= time.Second {
+			return last, base, err
+		}
+		m.segments, m.end, m.epochs = m.segments[:n], x.start, m.epochs[:m.segments[n-1].epoch+1]
+	}
+	return first, o.reader.startDTS, nil
 }
 
 // finish fills in the exported fields of the asset.

@@ -334,3 +334,20 @@ func TestHLSWithoutContinuousTimestamps(t *testing.T) {
 	f("bare.aac", "", "-vn")
 	f("tagged.m2ts", "ID3\x04\x00\x00\x00\x00\x00\x00", "-reset_timestamps", "1")
 }
+
+func TestHLSWithEmptyLastSegment(t *testing.T) {
+	t.Parallel()
+	dir := clipDir(t)
+	at := makeHLS(t, dir, "ts", "film.m3u8")
+	psi := readFile(t, filepath.Join(dir, "ts", "film0.ts"))[:3*188]
+	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "ts", "psi.ts"), psi, 0o600))
+	whole, want := string(readFile(t, at)), probePackets(t, filepath.Join(dir, "clip.mp4"))
+	for _, tag := range []string{"", "#EXT-X-DISCONTINUITY\n"} {
+		text := strings.Replace(whole, "#EXT-X-ENDLIST", tag+"#EXTINF:0,\npsi.ts\n#EXT-X-ENDLIST", 1)
+		proxytest.Must(t, os.WriteFile(at, []byte(text), 0o600))
+		from := newDirFile(at)
+		a, err := Open(t.Context(), from)
+		proxytest.Must(t, err)
+		checkPackets(t, a, from, want, 0.002)
+	}
+}
