@@ -96,6 +96,8 @@ type track struct {
 	isRevised bool           // earlier releases lacked the track or described it otherwise; see reviseVersion
 	bitrate   int64          // peak bits per second; 0 if unknown
 
+	startsLate bool // the first part of an HLS or TS source lacks this audio track
+
 	layout  codec.ADTS // the AAC configuration, if each sample needs its program_config_element
 	framing bmff.NALFraming
 	// inBandSets holds the parameter sets of each sample entry, in the form of a sample. It is nil unless they differ.

@@ -85,34 +85,46 @@ func (d *tsDemuxer) hasAAC() bool {
 	return audio != nil && audio.Voice == frames.AAC
 }
 
-// adoptSampleRate gives the AAC track the sample rate that most of some parts of the asset have. Only one rate can be
-// heard, and a recording may start with the end of another program, or with an ad.
-func (d *tsDemuxer) adoptSampleRate(parts ...[]byte) {
+// adoptAudio sets up the audio track from some later parts of the asset. A missing track is added, because audio may
+// start late. AAC gets the sample rate that most parts have: only one rate can be heard, and a recording may start with
+// the end of another program, or with an ad.
+func (d *tsDemuxer) adoptAudio(parts ...[]byte) {
 	i, votes := len(d.streams)-1, map[int]int{}
 	best := d.streams[i]
 	for _, part := range parts {
 		found, _ := d.read(0, part) // a damaged part has no vote
-		k := slices.IndexFunc(found, func(x mpegts.ElementaryStream) bool { return isSameCodec(&x, &best) })
-		if k >= 0 {
-			if votes[found[k].Rate]++; votes[found[k].Rate] > votes[best.Rate] {
-				best = found[k]
-			}
+		slices.SortStableFunc(found, compareBroadcastAudio)
+		k := slices.IndexFunc(found, func(x mpegts.ElementaryStream) bool {
+			return x.Sound != nil && (best.Sound == nil || isSameCodec(&x, &best))
+		})
+		if k < 0 {
+			continue
+		}
+		if votes[found[k].Rate]++; best.Sound == nil || votes[found[k].Rate] > votes[best.Rate] {
+			best = found[k]
 		}
 	}
-	if best.Rate == d.streams[i].Rate {
+	if best.Frames == nil || !d.lacksAudio && best.Rate == d.streams[i].Rate {
 		return
 	}
-	if t, err := tsTrack(&best); err == nil {
-		t.warnings, t.isRevised, best.Frames = d.tracks[i].warnings, true, nil
-		t.warnings.add(sampleRateWarning)
-		d.tracks[i], d.streams[i] = t, best
+	t, err := tsTrack(&best)
+	if err != nil {
+		return
 	}
+	if t.isRevised, best.Frames = true, nil; d.lacksAudio {
+		t.startsLate, d.lacksAudio, d.tracks[0].warnings = true, false, &warningSet{}
+		d.tracks, d.streams = append(d.tracks, t), append(d.streams, best)
+		return
+	}
+	t.warnings = d.tracks[i].warnings
+	t.warnings.add(sampleRateWarning)
+	d.tracks[i], d.streams[i] = t, best
 }
 
-// chooseSampleRate samples the whole file for adoptSampleRate, if the reads so far have met a second rate.
-func (r *tsReader) chooseSampleRate(ctx context.Context, f File) error {
+// surveyAudio samples the whole file for adoptAudio, if the reads so far have met no audio or a second sample rate.
+func (r *tsReader) surveyAudio(ctx context.Context, f File) error {
 	const probes = 7
-	if !slices.Contains(r.tracks[len(r.tracks)-1].warnings.all, sampleRateWarning) {
+	if !r.lacksAudio && !slices.Contains(r.tracks[len(r.tracks)-1].warnings.all, sampleRateWarning) {
 		return nil
 	}
 	var parts [][]byte
@@ -124,14 +136,14 @@ func (r *tsReader) chooseSampleRate(ctx context.Context, f File) error {
 		}
 		parts = append(parts, slices.Concat(r.psi, tsrtp.Packets(b)))
 	}
-	r.adoptSampleRate(parts...)
+	r.adoptAudio(parts...)
 	return nil
 }
 
-// chooseSampleRate passes a segment of the longest epoch to adoptSampleRate, unless that is the first epoch.
-func (m *mediaPlaylist) chooseSampleRate(ctx context.Context, root File) error {
+// surveyAudio passes the middle segment of the longest epoch to adoptAudio, if it may differ from the first segment.
+func (m *mediaPlaylist) surveyAudio(ctx context.Context, root File) error {
 	d, isTS := m.demuxers[0].(*tsDemuxer)
-	if !isTS || !d.hasAAC() || len(m.demuxers) > 1 {
+	if !isTS || len(m.demuxers) > 1 {
 		return nil
 	}
 	from, to, longest := 0, 0, time.Duration(0)
@@ -140,12 +152,13 @@ func (m *mediaPlaylist) chooseSampleRate(ctx context.Context, root File) error {
 			from, to, longest = m.epochs[i], end, duration
 		}
 	}
-	if from == 0 {
+	if !d.lacksAudio && (from == 0 || !d.hasAAC()) {
 		return nil
 	}
 	p, err := m.fetch(ctx, root, m.segments[(from+to)/2].Range)
 	if err == nil {
-		d.adoptSampleRate(p.data)
+		d.adoptAudio(p.data)
+		m.tracks = d.tracks
 	} else if errors.As(err, new(FormatError)) {
 		return nil // the other segments can still play
 	}

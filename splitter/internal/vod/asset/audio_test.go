@@ -215,3 +215,32 @@ func TestAACIsPreferredToDTS(t *testing.T) {
 		t.Errorf("the audio is %s", a.Head.Codecs)
 	}
 }
+
+// Audio that the first segment or the first megabytes lack is found, and silence precedes it.
+func TestAudioStartsLateInTS(t *testing.T) {
+	proxytest.Slow(t)
+	t.Parallel()
+	dir := t.TempDir()
+	const codecs = " -c:v libx264 -preset ultrafast -g 15 -c:a aac "
+	ffmpeg(t, dir, strings.Fields("-f lavfi -i color=s=64x64:r=5:d=20 -itsoffset 9.7 -f lavfi -i sine=r=8000:d=10"+
+		codecs+"-muxrate 4M late.ts"+codecs+"-hls_time 3 -hls_playlist_type vod late.m3u8")...)
+	for name, from := range map[string]File{
+		"TS": openFile(t, filepath.Join(dir, "late.ts")), "HLS": newDirFile(filepath.Join(dir, "late.m3u8")),
+	} {
+		a, err := Open(t.Context(), from)
+		proxytest.Must(t, err)
+		l, end := &sampleList{asset: a}, 0.0
+		for n := range a.Segments {
+			proxytest.Must(t, a.Samples(t.Context(), from, n, l))
+		}
+		for _, s := range l.tracks[1] {
+			if s.dts <= end-0.1 || s.dts > end+0.3 {
+				t.Errorf("%s: the audio jumps from %.2f s to %.2f s", name, end, s.dts)
+			}
+			end = s.dts + 1024.0/8000
+		}
+		if got := audibleSeconds(t, vodMP4(t, a, from)); got < 9.9 || a.Warnings() != nil {
+			t.Errorf("%s: %.2f s of audio, and warnings %q", name, got, a.Warnings())
+		}
+	}
+}

@@ -18,6 +18,7 @@ type tsDemuxer struct {
 	tracks          []track
 	streams         []mpegts.ElementaryStream // the codec of each track, without frames
 	hasUnusedTracks bool
+	lacksAudio      bool // the PMT lists supported audio, but no frames of it have been found
 }
 
 // newTSDemuxer selects the first supported video and audio streams, preferring AAC and Opus.
@@ -29,9 +30,7 @@ func newTSDemuxer(
 	if err != nil {
 		return nil, malformed("%v", err)
 	}
-	slices.SortStableFunc(all, func(a, b mpegts.ElementaryStream) int {
-		return broadcastAudioRank(&a) - broadcastAudioRank(&b)
-	})
+	slices.SortStableFunc(all, compareBroadcastAudio)
 	for _, x := range all {
 		if n := len(d.tracks); n > 0 && (x.Sound == nil || d.tracks[n-1].Width == 0) {
 			d.hasUnusedTracks = true
@@ -59,10 +58,14 @@ func (d *tsDemuxer) noteOmissions(ts []byte) {
 		}
 		reason := " is not supported"
 		if i < len(supported) {
-			reason = " has no usable frames at the start of the file"
+			reason, d.lacksAudio = " has no usable frames at the start of the file", d.lacksAudio || m.Type == "audio"
 		}
 		d.tracks[0].warnings.add("the " + codec.Name(m.Encoding) + " " + m.Type + reason)
 	}
+}
+
+func compareBroadcastAudio(a, b mpegts.ElementaryStream) int {
+	return broadcastAudioRank(&a) - broadcastAudioRank(&b)
 }
 
 // broadcastAudioRank returns 1 for the audio codecs that many players lack, and 0 otherwise.

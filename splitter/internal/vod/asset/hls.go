@@ -119,6 +119,9 @@ func (r *hlsReader) mayHaveAudio(i, segment int, from, to time.Duration) bool {
 // padWithSilence appends silent frames to audio that should span [from, to), because players stall when one track runs
 // out. It adds none if the missing time is at most the argument more, since that audio may be in the next segment.
 func (t *track) padWithSilence(s *sampleRun, from, to, more time.Duration) {
+	if t.startsLate {
+		t.silence.padStart(s, rtp.Ticks(from, t.Rate), rtp.Ticks(more, t.Rate))
+	}
 	t.silence.pad(s, rtp.Ticks(from, t.Rate), rtp.Ticks(to, t.Rate), rtp.Ticks(more, t.Rate))
 }
 

@@ -121,7 +121,7 @@ func (m *mediaPlaylist) open(ctx context.Context, root File) ([]sampleRun, error
 		}
 		m.demuxers = []demuxer{d}
 	}
-	if err := m.chooseSampleRate(ctx, root); err != nil {
+	if err := m.surveyAudio(ctx, root); err != nil {
 		return nil, err
 	}
 	return m.demuxSegment(first, 0, 0)

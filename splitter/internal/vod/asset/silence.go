@@ -1,6 +1,8 @@
 package asset
 
 import (
+	"slices"
+
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/splitter/internal/format/codec"
@@ -65,5 +67,14 @@ func (s *silencePadding) pad(run *sampleRun, from, to, minGap int64) {
 		for range min((to-end)/s.duration, maxSegmentSilence) {
 			run.samples = append(run.samples, sample{s.frame, int(s.duration), 0, true})
 		}
+	}
+}
+
+// padStart prepends silent frames to a run that starts more than minGap after from.
+func (s *silencePadding) padStart(run *sampleRun, from, minGap int64) {
+	if s.duration > 0 && len(run.samples) > 0 && run.dts-from > minGap {
+		n := min((run.dts-from)/s.duration, maxSegmentSilence)
+		run.samples = append(slices.Repeat([]sample{{s.frame, int(s.duration), 0, true}}, int(n)), run.samples...)
+		run.dts -= n * s.duration
 	}
 }

@@ -69,7 +69,10 @@ func (r *tsReader) readSegment(ctx context.Context, f File, n int, tracks []int,
 				return err
 			}
 		}
-		r.tracks[i].padWithSilence(&s, max(first, from), min(last, r.duration()), audioTolerance)
+		if !r.tracks[i].startsLate {
+			first = max(first, from)
+		}
+		r.tracks[i].padWithSilence(&s, first, min(last, r.duration()), audioTolerance)
 		s.writeTo(sink, k+1)
 	}
 	return nil

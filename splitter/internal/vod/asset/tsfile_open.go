@@ -40,7 +40,7 @@ func (a *Asset) openTS(s *boxScanner) error {
 	if err != nil {
 		return err
 	}
-	if err := r.chooseSampleRate(s.ctx, known); err != nil {
+	if err := r.surveyAudio(s.ctx, known); err != nil {
 		return err
 	}
 	r.planSegments(last)
