@@ -9,6 +9,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"weir/proxy"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/web"
 	"weir/splitter/mp4"
@@ -71,8 +72,9 @@ func (ws *websocketResponse) RespondEarly() {
 		return
 	}
 	ws.hasResponded = true
-	conn, err := websocket.Accept(ws.ResponseWriter, ws.request,
-		&websocket.AcceptOptions{Subprotocols: []string{playerProtocol}})
+	public := *ws.request
+	public.Host = proxy.PublicURL(ws.request, "").Host // Accept compares it with the page's origin
+	conn, err := websocket.Accept(ws.ResponseWriter, &public, &websocket.AcceptOptions{Subprotocols: []string{playerProtocol}})
 	if err != nil {
 		ws.leave()
 		return
