@@ -2,6 +2,8 @@
 package deploy
 
 import (
+	"bytes"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -123,6 +125,24 @@ func (s *balancedEdges) checkHTTP(t *testing.T) {
 	}
 }
 
+// checkWebSocket checks that the player's WebSocket delivers video through the load balancer.
+func (s *balancedEdges) checkWebSocket(t *testing.T) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+s.http+"/live/clock/live.mp4", nil)
+	proxytest.Must(t, err)
+	req.Header = http.Header{
+		"Connection": {"Upgrade"}, "Upgrade": {"websocket"}, "Origin": {"http://" + s.http},
+		"Sec-Websocket-Version": {"13"}, "Sec-Websocket-Key": {"dGhlIHNhbXBsZSBub25jZQ=="},
+	}
+	res, err := http.DefaultClient.Do(req)
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	start, err := io.ReadAll(io.LimitReader(res.Body, 4096))
+	if res.StatusCode != http.StatusSwitchingProtocols || !bytes.Contains(start, []byte("moof")) {
+		t.Errorf("WebSocket: %s, %.100q, %v; want 101 and an MP4 fragment", res.Status, start, err)
+	}
+}
+
 // HAProxy's active health checks keep new viewers from a draining edge while it still accepts connections.
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
@@ -149,6 +169,7 @@ func TestHAProxy(t *testing.T) {
 	}
 	s.checkDrain(t, a)
 	s.checkHTTP(t)
+	s.checkWebSocket(t)
 }
 
 // A draining edge refuses connections, and nginx retries on the other edge without the viewer noticing.
@@ -177,6 +198,7 @@ func TestNginx(t *testing.T) {
 	for range 5 {
 		s.checkHTTP(t)
 	}
+	s.checkWebSocket(t)
 }
 
 // tempPaths returns directives that move nginx's temporary files out of root's directories.
