@@ -28,9 +28,9 @@ func TestCookieFor(t *testing.T) {
 	f("playlist", proxy.Viewer{Grant: g}, playlist.Playlist, set+"SameSite=Lax")
 	f("page", proxy.Viewer{Grant: g}, playlist.Page, set+"SameSite=Lax")
 	f("TLS", proxy.Viewer{Grant: g, Secure: true}, playlist.Playlist, set+"Secure; SameSite=None")
-	f("TLS at a proxy", proxy.Viewer{Grant: g, Forwarded: proxy.Forwarded{Scheme: "https"}}, playlist.Playlist,
+	f("TLS at a proxy", proxy.Viewer{Grant: g, Forwarded: proxy.ForwardedURL{Scheme: "https"}}, playlist.Playlist,
 		set+"Secure; SameSite=None")
-	f("TLS only behind a proxy", proxy.Viewer{Grant: g, Secure: true, Forwarded: proxy.Forwarded{Scheme: "http"}},
+	f("TLS only behind a proxy", proxy.Viewer{Grant: g, Secure: true, Forwarded: proxy.ForwardedURL{Scheme: "http"}},
 		playlist.Playlist, set+"SameSite=Lax")
 	f("another cookie", proxy.Viewer{Grant: g, Cookie: "xtok=a.b_c-d; tok=old"}, playlist.Playlist, set+"SameSite=Lax")
 	f("no end", proxy.Viewer{Grant: &credentials.Grant{Token: "x", Path: "/"}}, playlist.Playlist,

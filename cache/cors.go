@@ -25,19 +25,19 @@ const (
 	maxCORSProbes  = 256             // in flight; beyond that, sites get the previous answer or none
 )
 
-// A corsScope says which requests one CORS answer of the origin applies to.
-type corsScope struct {
+// A corsGrantScope says which requests one CORS answer of the origin applies to.
+type corsGrantScope struct {
 	site        string // the Origin header
 	host        string
 	path        string // of one file, or of a directory of segments
 	isPreflight bool
 }
 
-func newCORSScope(site, host, path string) corsScope {
+func newCORSGrantScope(site, host, path string) corsGrantScope {
 	if playlist.Of(path).IsStreamResource() {
 		path = dirOf(path)
 	}
-	return corsScope{site: site, host: host, path: path}
+	return corsGrantScope{site: site, host: host, path: path}
 }
 
 // A corsGrant holds the response headers that let one site read a response with credentials.
@@ -126,13 +126,13 @@ func (p *corsProbe) isRunning() bool {
 }
 
 // knownGrant returns the latest answer for scope without contacting the origin.
-func (c *Cache) knownGrant(scope corsScope, now time.Time) (g *corsGrant, isFresh bool) {
+func (c *Cache) knownGrant(scope corsGrantScope, now time.Time) (g *corsGrant, isFresh bool) {
 	p, _ := c.hints.cors.Get(scope)
 	return p.answer(now)
 }
 
-func (v *viewerRequest) corsScope() corsScope {
-	return newCORSScope(v.req.Header.Get("Origin"), v.c.keys.Of(v.req).Host(), v.req.URL.Path)
+func (v *viewerRequest) corsScope() corsGrantScope {
+	return newCORSGrantScope(v.req.Header.Get("Origin"), v.c.keys.Of(v.req).Host(), v.req.URL.Path)
 }
 
 // grantFor returns the grant of the viewer's site for a response, or nil. bySite is objectMetadata.CORSBySite. It may
@@ -151,7 +151,7 @@ func (v *viewerRequest) grantFor(status int, bySite bool) *corsGrant {
 }
 
 // awaitGrant returns the origin's answer for scope, and starts or joins a probe if none is fresh.
-func (v *viewerRequest) awaitGrant(scope corsScope) *corsGrant {
+func (v *viewerRequest) awaitGrant(scope corsGrantScope) *corsGrant {
 	if g, isFresh := v.c.knownGrant(scope, time.Now()); isFresh || len(scope.site) > maxCORSBytes {
 		return g
 	}
@@ -166,7 +166,7 @@ func (v *viewerRequest) awaitGrant(scope corsScope) *corsGrant {
 }
 
 // joinProbe returns the running or fresh probe for scope, and starts one if there is none.
-func (v *viewerRequest) joinProbe(scope corsScope) *corsProbe {
+func (v *viewerRequest) joinProbe(scope corsGrantScope) *corsProbe {
 	c, now, a := v.c, time.Now(), v.c.newFillRequest(v.req)
 	c.hints.corsMu.Lock()
 	defer c.hints.corsMu.Unlock()
@@ -190,7 +190,7 @@ func (v *viewerRequest) joinProbe(scope corsScope) *corsProbe {
 
 // runProbe repeats the request a with the site's Origin header. It uses a GET for one byte, because the CORS rules of
 // object stores name methods, and often not HEAD.
-func (c *Cache) runProbe(p *corsProbe, scope corsScope, a *fillRequest) {
+func (c *Cache) runProbe(p *corsProbe, scope corsGrantScope, a *fillRequest) {
 	defer close(p.done)
 	defer c.hints.corsProbes.Add(-1)
 	ctx, idle := withIdleTimeout(c.background.ctx, c.opt.Timeout)

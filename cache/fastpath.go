@@ -78,7 +78,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 		return nil
 	}
 	if p.Origin != "" && header.corsAt < len(text) && (m.CORSBySite || p.Viewer.Cookie != "" || m.Status >= 400) {
-		g, isFresh := c.knownGrant(newCORSScope(p.Origin, q.key.Host(), p.Path), now)
+		g, isFresh := c.knownGrant(newCORSGrantScope(p.Origin, q.key.Host(), p.Path), now)
 		if !isFresh && m.Status < 400 { // as in grantFor
 			return nil
 		}

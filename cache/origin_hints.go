@@ -12,7 +12,7 @@ type learnedOriginBehavior struct {
 	required       *hashedKeyLRU[string, originRequiredHeaders] // by host and directory
 	decodableUntil *hashedKeyLRU[string, time.Time]             // by key; see decodableOnlyTTL
 	changed        *hashedKeyLRU[string, struct{}]              // keys not fetched since an unsafe request changed them
-	cors           *hashedKeyLRU[corsScope, *corsProbe]
+	cors           *hashedKeyLRU[corsGrantScope, *corsProbe]
 	corsMu         sync.Mutex   // held while a probe is added to cors
 	corsProbes     atomic.Int32 // in flight
 	lastWarning    atomic.Int64 // Unix time of the last warning by warnDroppedQuery
@@ -26,6 +26,6 @@ func newOriginHints() *learnedOriginBehavior {
 		required:       newHashedLRU[string, originRequiredHeaders](maxHintDirs),
 		decodableUntil: newHashedLRU[string, time.Time](maxHintKeys),
 		changed:        newHashedLRU[string, struct{}](maxHintKeys),
-		cors:           newHashedLRU[corsScope, *corsProbe](maxHintKeys),
+		cors:           newHashedLRU[corsGrantScope, *corsProbe](maxHintKeys),
 	}
 }

@@ -44,13 +44,13 @@ type Ticket interface {
 // authorization, and removes the parameters that it used from Query. After that the Viewer is not modified.
 type Viewer struct {
 	Addr        netip.AddrPort
-	Protocol    string      // "rtsp" or "http"
-	Secure      bool        // the request came over TLS, so media must not be sent unencrypted
-	Peer        bool        // the client is an authenticated edge of this cluster
-	Certificate string      // common name of the verified client certificate; empty if none
-	Path        string      // canonical; see CleanPath
-	Otherwise   *netip.Addr // alternative address if proxy headers disagree; both must pass the address lists
-	Forwarded   Forwarded   // the URL at a trusted reverse proxy; see PublicURL
+	Protocol    string       // "rtsp" or "http"
+	Secure      bool         // the request came over TLS, so media must not be sent unencrypted
+	Peer        bool         // the client is an authenticated edge of this cluster
+	Certificate string       // common name of the verified client certificate; empty if none
+	Path        string       // canonical; see CleanPath
+	Otherwise   *netip.Addr  // alternative address if proxy headers disagree; both must pass the address lists
+	Forwarded   ForwardedURL // the URL at a trusted reverse proxy; see PublicURL
 
 	Method        string
 	Target        string // request target as received, for Digest authentication; never log it

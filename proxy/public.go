@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// Forwarded describes the URL that a viewer requested from a trusted reverse proxy. A field is empty if the proxy did
-// not report it, or reported a malformed value.
-type Forwarded struct {
+// ForwardedURL describes the URL that a viewer requested from a trusted reverse proxy. A field is empty if the proxy
+// did not report it, or reported a malformed value.
+type ForwardedURL struct {
 	Scheme string // "http" or "https"
 	Host   string // host or host:port
 	Prefix string // the path that the proxy removed: percent-encoded, with a leading slash and no trailing one

@@ -27,7 +27,7 @@ func (s *Splitter) Orphans() int { return s.servers.RTSP.Sessions.Orphans() }
 
 // IsDemuxing reports whether the MPEG-TS feed at path is being demuxed.
 func (s *Splitter) IsDemuxing(path string) bool {
-	return s.env.Feeds.Active(live.Key{Path: path}).IsDemuxing()
+	return s.env.Feeds.Active(live.StreamKey{Path: path}).IsDemuxing()
 }
 
 // SetDrainTimeout sets how long an ended feed waits for its RTSP viewers. Call it before the first request.

@@ -31,8 +31,8 @@ import (
 // A Splitter is the proxy.Mode that serves live streams and VOD assets.
 type Splitter struct {
 	opt     Options
-	env     *protocol.Env
-	pool    *flow.Pool
+	env     *protocol.Dependencies
+	pool    *flow.FanoutPool
 	puller  *pull.Puller
 	servers *protocol.Servers
 }
@@ -67,9 +67,9 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 		return nil, err
 	}
 	node.Log = node.Log.Named("splitter")
-	env := &protocol.Env{
-		Env: node, Admin: newAdminMux(), Elector: election.NewElector(node.Peers), Decoder: still.New(o.Decoder),
-		Losses: netio.NewLosses(node.Metrics), Start: o.Start, WriteTimeout: o.Lag, ReconnectTimeout: o.Wait,
+	env := &protocol.Dependencies{
+		Env: node, Admin: newAdminMux(), Elector: election.NewSenderElector(node.Peers), Decoder: still.New(o.Decoder),
+		Losses: netio.NewUDPDropCounters(node.Metrics), Start: o.Start, WriteTimeout: o.Lag, ReconnectTimeout: o.Wait,
 		Linger:  o.Linger,
 		HLSPart: o.Part, HLSWindow: o.Window, HLSMemory: int64(o.HLSMemory),
 	}
@@ -77,10 +77,10 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	if err := setUpUDP(env, o); err != nil {
 		return nil, err
 	}
-	s := &Splitter{opt: o, env: env, pool: flow.NewPool(runtime.GOMAXPROCS(0), int64(o.Past))}
+	s := &Splitter{opt: o, env: env, pool: flow.NewFanoutPool(runtime.GOMAXPROCS(0), int64(o.Past))}
 	s.pool.SetLogger(env.Log)
 	s.puller = newPuller(o)
-	feeds := live.Config{
+	feeds := live.RegistryConfig{
 		Pull: s.puller.Pull, Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
 		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.needsElection(),
 	}
@@ -111,7 +111,7 @@ func newPuller(o Options) *pull.Puller {
 }
 
 // setUpUDP fills in the pushes, the multicast groups and the unicast sockets.
-func setUpUDP(env *protocol.Env, o Options) (err error) {
+func setUpUDP(env *protocol.Dependencies, o Options) (err error) {
 	if env.Pushes, err = multicast.ParsePushes(o.Push); err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (s *Splitter) Run(ctx context.Context) error {
 	defer wg.Wait()
 	core, stop := context.WithCancel(context.WithoutCancel(ctx)) // outlives the protocols
 	defer stop()
-	wg.Go(func() { s.pool.Run(core, func() flow.Batch { return netio.NewBatch(s.env.UDP) }) })
+	wg.Go(func() { s.pool.Run(core, func() flow.DatagramBatch { return netio.NewBatch(s.env.UDP) }) })
 	wg.Go(func() { s.env.Feeds.Run(core) })
 	if s.env.VOD != nil {
 		wg.Go(func() { s.env.VOD.Run(core) })

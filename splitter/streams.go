@@ -16,10 +16,10 @@ import (
 )
 
 // Running returns the live streams that are being pulled.
-func (s *Splitter) Running() []stream.Running { return s.env.Feeds.Running() }
+func (s *Splitter) Running() []stream.ActiveStream { return s.env.Feeds.Running() }
 
 // Snapshot returns the latest keyframe of a running stream. It starts no pull.
-func (s *Splitter) Snapshot(ctx context.Context, k stream.Key) (*stream.Frame, error) {
+func (s *Splitter) Snapshot(ctx context.Context, k stream.Key) (*stream.Snapshot, error) {
 	for _, f := range s.env.Feeds.AtPath(k.Path) {
 		if f.IsOpen() && f.RedactedQuery() == k.Query {
 			return snapshot.Latest(ctx, f)
@@ -36,8 +36,8 @@ const (
 
 // TestSource pulls path from an upstream until it has a frame, the source fails, or ctx is done. The pull has a
 // registry of its own, so it appears in no status, metric or event.
-func (s *Splitter) TestSource(ctx context.Context, from proxy.Upstream, path string) stream.TestResult {
-	feeds := live.NewRegistry(live.Config{
+func (s *Splitter) TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult {
+	feeds := live.NewRegistry(live.RegistryConfig{
 		Pull: newPuller(s.opt).Pull, Pool: s.pool, Upstream: from, Peers: proxy.Alone,
 		Log: s.env.Log.WithOptions(zap.IncreaseLevel(zap.ErrorLevel)), Metrics: prometheus.NewRegistry(),
 	})
@@ -48,7 +48,7 @@ func (s *Splitter) TestSource(ctx context.Context, from proxy.Upstream, path str
 	defer stop()
 	wg.Go(func() { feeds.Run(running) })
 
-	f, err := feeds.Open(ctx, live.Key{Path: path})
+	f, err := feeds.Open(ctx, live.StreamKey{Path: path})
 	status := feeds.States.Status(path)
 	for err == nil && status.State == stream.Connecting && proxy.Sleep(ctx, testPollInterval) {
 		status = feeds.States.Status(path)
@@ -57,7 +57,7 @@ func (s *Splitter) TestSource(ctx context.Context, from proxy.Upstream, path str
 	case status.State == stream.Live && err == nil:
 		return describeLive(ctx, f, status)
 	case status.State == stream.Failed:
-		return stream.TestResult{Status: status}
+		return stream.SourceTestResult{Status: status}
 	case errors.Is(err, live.ErrVOD):
 		return failedTest(stream.NoMedia, live.SourceIsRecording)
 	case err != nil:
@@ -66,8 +66,8 @@ func (s *Splitter) TestSource(ctx context.Context, from proxy.Upstream, path str
 	return failedTest(stream.NoMedia, live.ErrNoMedia.Error())
 }
 
-func describeLive(ctx context.Context, f *live.Feed, status stream.Status) stream.TestResult {
-	result := stream.TestResult{Status: status}
+func describeLive(ctx context.Context, f *live.Feed, status stream.Status) stream.SourceTestResult {
+	result := stream.SourceTestResult{Status: status}
 	result.Frame, _ = snapshot.Latest(ctx, f) // a stream without usable video has none
 	ctx, cancel := context.WithTimeout(ctx, testTracksTimeout)
 	defer cancel()
@@ -78,9 +78,9 @@ func describeLive(ctx context.Context, f *live.Feed, status stream.Status) strea
 	}
 }
 
-func failedTest(reason stream.Reason, text string) stream.TestResult {
+func failedTest(reason stream.FailureReason, text string) stream.SourceTestResult {
 	now := time.Now()
-	return stream.TestResult{
+	return stream.SourceTestResult{
 		Status: stream.Status{State: stream.Failed, Reason: reason, Since: now, LastError: text, LastErrorAt: now},
 	}
 }

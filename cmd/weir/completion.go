@@ -10,14 +10,14 @@ import (
 )
 
 // completionCommand runs weir completion.
-func completionCommand(_ context.Context, in cli.Invocation) error {
+func completionCommand(_ context.Context, in cli.CommandInvocation) error {
 	words, err := cli.ParseOperands(in, "weir completion bash|zsh|fish",
 		"Prints the completion script of a shell, for example:\n\n"+
 			"  source <(weir completion bash)\n  weir completion fish > ~/.config/fish/completions/weir.fish")
 	if err != nil {
 		return err
 	}
-	write := map[string]func(io.Writer, []cli.Help){
+	write := map[string]func(io.Writer, []cli.CommandHelp){
 		"bash": bashCompletion, "zsh": zshCompletion, "fish": fishCompletion,
 	}[words[0]]
 	if write == nil {
@@ -28,7 +28,7 @@ func completionCommand(_ context.Context, in cli.Invocation) error {
 }
 
 // bashCompletion writes the completion script for bash, which falls back to file names.
-func bashCompletion(w io.Writer, all []cli.Help) {
+func bashCompletion(w io.Writer, all []cli.CommandHelp) {
 	fmt.Fprintf(w, `# bash completion for weir
 _weir() {
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD-1]} command= choices=
@@ -57,7 +57,7 @@ complete -o default -F _weir weir
 }
 
 // zshCompletion writes the completion script for zsh. It works both sourced and from a directory in $fpath.
-func zshCompletion(w io.Writer, all []cli.Help) {
+func zshCompletion(w io.Writer, all []cli.CommandHelp) {
 	fmt.Fprint(w, "#compdef weir\n_weir() {\n\tlocal -a commands flags\n\tcommands=(\n")
 	for _, m := range all[1:] {
 		fmt.Fprintf(w, "\t\t%s\n", shellQuote(m.Command+":"+commands()[m.Command].summary))
@@ -81,7 +81,7 @@ func zshCompletion(w io.Writer, all []cli.Help) {
 }
 
 // zshSpecs returns a command's argument specifications for zsh's _arguments.
-func zshSpecs(m cli.Help) (specs []string) {
+func zshSpecs(m cli.CommandHelp) (specs []string) {
 	if words := m.Completions(); len(m.Options) == 0 && words != nil {
 		return []string{":word:(" + strings.Join(words, " ") + ")"}
 	}
@@ -99,7 +99,7 @@ func zshSpecs(m cli.Help) (specs []string) {
 	return append(specs, "*:file:_files")
 }
 
-func fishCompletion(w io.Writer, all []cli.Help) {
+func fishCompletion(w io.Writer, all []cli.CommandHelp) {
 	fmt.Fprintf(w, `# fish completion for weir
 function __weir_is
 	set -l words (commandline -opc)

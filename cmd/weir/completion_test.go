@@ -17,7 +17,7 @@ import (
 // completionChecker loads the completion script of a shell, followed by script, which prints the candidates. The
 // returned function checks the candidates after words, which are separated by slashes.
 func completionChecker(
-	t *testing.T, shell, script string, write func(io.Writer, []cli.Help),
+	t *testing.T, shell, script string, write func(io.Writer, []cli.CommandHelp),
 ) func(words string, want ...string) {
 	t.Helper()
 	t.Parallel()
@@ -71,7 +71,7 @@ _arguments() { print -l -- ${${${@#\*}%%\[*}#:word:} }
 _describe() { print -l -- ${commands%%:*} }
 words=(${(s:/:)1} '') CURRENT=$(( ${#words} ))
 _weir
-`, func(w io.Writer, all []cli.Help) {
+`, func(w io.Writer, all []cli.CommandHelp) {
 		io.WriteString(w, "compdef() { }\n") //nolint:errcheck // a strings.Builder never fails
 		zshCompletion(w, all)
 	})

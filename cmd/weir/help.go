@@ -69,17 +69,17 @@ func (g flagGroup) has(flag string) bool {
 }
 
 // helpCommand runs weir help, whose topic is a command, a flag group or a flag.
-func helpCommand(ctx context.Context, in cli.Invocation) error {
+func helpCommand(ctx context.Context, in cli.CommandInvocation) error {
 	topic := cli.HelpTopic(in.Args)
 	if topic == "h" || topic == "help" {
-		return cli.HelpRequestError{Help: cli.NewHelp(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC",
-			"Explains a command, a flag or a group of flags.")}
+		return cli.HelpRequestError{CommandHelp: cli.NewCommandHelp(flag.NewFlagSet("", flag.ContinueOnError),
+			"weir help TOPIC", "Explains a command, a flag or a group of flags.")}
 	}
 	if cmd := commands()[topic].run; cmd != nil {
 		in.Args = []string{"-h"}
 		return cmd(ctx, in)
 	}
-	return cli.HelpRequestError{Help: edge.Help(edge.NewConfig("weir").Flags), Topic: topic}
+	return cli.HelpRequestError{CommandHelp: edge.Help(edge.NewConfig("weir").Flags), Topic: topic}
 }
 
 // printHelp prints a command's help. Weir without a subcommand has too many flags to list, so its help is printed one
@@ -154,18 +154,18 @@ func printOptions(w io.Writer, options []cli.FlagHelp) {
 }
 
 // allHelp returns the help of weir without a subcommand, followed by that of each subcommand in name order.
-func allHelp() []cli.Help {
-	all := []cli.Help{commandHelp("", edge.Serve)}
+func allHelp() []cli.CommandHelp {
+	all := []cli.CommandHelp{commandHelp("", edge.Serve)}
 	for _, name := range slices.Sorted(maps.Keys(commands())) {
 		all = append(all, commandHelp(name, commands()[name].run))
 	}
 	return all
 }
 
-func commandHelp(name string, c commandFunc) cli.Help {
-	help, _ := errors.AsType[cli.HelpRequestError](c(context.Background(), cli.Invocation{
+func commandHelp(name string, c commandFunc) cli.CommandHelp {
+	help, _ := errors.AsType[cli.HelpRequestError](c(context.Background(), cli.CommandInvocation{
 		Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard,
 	}))
 	help.Command = name
-	return help.Help
+	return help.CommandHelp
 }

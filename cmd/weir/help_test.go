@@ -50,7 +50,7 @@ func TestOptionsWrapAt80Columns(t *testing.T) {
 	fs := flag.NewFlagSet("x", flag.ContinueOnError)
 	fs.String("cache.dir", "/x", "`folder` of words "+strings.Repeat("and words ", 12)+"at the end")
 	var out bytes.Buffer
-	printOptions(&out, cli.NewHelp(fs, "", "").Options)
+	printOptions(&out, cli.NewCommandHelp(fs, "", "").Options)
 	lines := strings.Split(out.String(), "\n")
 	if words := strings.Join(strings.Fields(out.String()), " "); lines[0] != "  -cache.dir folder" ||
 		!strings.HasSuffix(words, "at the end. Default: /x") {

@@ -46,7 +46,7 @@ func run() int {
 			return exitUsage
 		}
 	}
-	err := cmd(context.Background(), cli.Invocation{
+	err := cmd(context.Background(), cli.CommandInvocation{
 		Args: args, Signals: signals, Stdout: os.Stdout, Stderr: os.Stderr, Version: programVersion(),
 	})
 	if help, ok := errors.AsType[cli.HelpRequestError](err); ok {
@@ -66,7 +66,7 @@ func run() int {
 }
 
 // A commandFunc is the entry point of the edge or of a subcommand.
-type commandFunc func(context.Context, cli.Invocation) error
+type commandFunc func(context.Context, cli.CommandInvocation) error
 
 // A command is a subcommand and its line in weir -h.
 type command struct {

@@ -11,7 +11,7 @@ import (
 )
 
 // manCommand runs weir man, which prints weir(1).
-func manCommand(_ context.Context, in cli.Invocation) error {
+func manCommand(_ context.Context, in cli.CommandInvocation) error {
 	_, err := cli.ParseOperands(in, "weir man", "Prints the man page:\n\n  weir man | man -l -")
 	if err != nil {
 		return err
@@ -21,7 +21,7 @@ func manCommand(_ context.Context, in cli.Invocation) error {
 }
 
 // manPage renders the help of all commands with the macros of man(7).
-func manPage(all []cli.Help) string {
+func manPage(all []cli.CommandHelp) string {
 	edge := all[0]
 	var b strings.Builder
 	fmt.Fprintf(&b, ".TH WEIR 1 \"\" \"weir %s\" \"User Commands\"\n.ad l\n.nh\n", escapeRoff(programVersion()))

@@ -23,7 +23,7 @@ func programVersion() string {
 }
 
 // versionCommand runs weir version.
-func versionCommand(_ context.Context, in cli.Invocation) error {
+func versionCommand(_ context.Context, in cli.CommandInvocation) error {
 	if _, err := cli.ParseOperands(in, "weir version",
 		"Prints the version, the commit and the Go version."); err != nil {
 		return err

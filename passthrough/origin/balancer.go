@@ -48,7 +48,7 @@ type Balancer struct {
 	groupHint rate.Sometimes // rate-limits the log hint about -udpxy
 	log       *zap.Logger
 	metrics   *metrics
-	states    *stream.Tracker
+	states    *stream.StateTracker
 
 	// Tests replace Dial and lookup to inject faults.
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -89,7 +89,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 		changed:        make(chan struct{}, 1)}
 	b.Dial = (&net.Dialer{KeepAlive: keepAlive}).DialContext
 	b.lookup = lookup
-	b.states = stream.NewTracker(log.Named("source"), b.redactSourceError)
+	b.states = stream.NewStateTracker(log.Named("source"), b.redactSourceError)
 	reg.MustRegister(b.states)
 	for _, s := range b.table.configs {
 		b.replace(s, b.unresolved(s))

@@ -214,13 +214,13 @@ func (b *Balancer) SourceTarget(path string) string {
 }
 
 // SourceOrigins returns the origins of the source at path in order of preference, or nil unless it has backups.
-func (b *Balancer) SourceOrigins(path string) (all []source.Origin) {
+func (b *Balancer) SourceOrigins(path string) (all []source.FailoverOrigin) {
 	b.activateListed(path) //nolint:errcheck // DialRTSP reports it
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.table.sources[path]; p != nil && len(p.configs) > 1 {
 		for _, o := range p.origins {
-			all = append(all, source.Origin{
+			all = append(all, source.FailoverOrigin{
 				Name: o.name, Rank: o.rank, Server: o.server(), IsDown: o.health.Down, IsExclusive: o.max == 1,
 			})
 		}

@@ -10,7 +10,7 @@ import (
 
 // Streams returns the tracker of the stream states. The balancer reports its health checks of sources to it, and the
 // splitter its pulls.
-func (b *Balancer) Streams() *stream.Tracker { return b.states }
+func (b *Balancer) Streams() *stream.StateTracker { return b.states }
 
 // IsListed reports whether the source at path comes from a channel list.
 func (b *Balancer) IsListed(path string) bool {
@@ -24,7 +24,7 @@ func (b *Balancer) IsListed(path string) bool {
 
 // reportChecks passes the health of the source at path to the tracker. The source fails only if all its origins do.
 func (b *Balancer) reportChecks(path string) {
-	var failure stream.Reason
+	var failure stream.FailureReason
 	var text string
 	b.mu.Lock()
 	if p := b.table.sources[path]; p != nil {
@@ -39,7 +39,7 @@ func (b *Balancer) reportChecks(path string) {
 }
 
 // checkFailure returns why the origin of a source fails its health checks, or "". o.mu must be held.
-func (o *origin) checkFailure() (stream.Reason, string) {
+func (o *origin) checkFailure() (stream.FailureReason, string) {
 	_, cause := o.loginProblem(o.login)
 	switch {
 	case o.health.Down && (o.health.Undialed || !o.login.isFailing()):

@@ -41,7 +41,7 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	if key == "" || req.Method != http.MethodGet || req.Body != nil && req.Body != http.NoBody {
 		return u.next.RoundTrip(req)
 	}
-	if local, ok := u.next.(localServer); ok && local.IsLocal(req.URL.Path) {
+	if local, ok := u.next.(localFileUpstream); ok && local.IsLocal(req.URL.Path) {
 		return u.next.RoundTrip(req)
 	}
 	mode, _, _ := strings.Cut(key, ":")
@@ -70,8 +70,8 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	return u.next.RoundTrip(req)
 }
 
-// A localServer is an upstream that serves some paths from this edge's own disk, which other edges may not share.
-type localServer interface{ IsLocal(path string) bool }
+// A localFileUpstream is an upstream that serves some paths from this edge's own disk, which other edges may not share.
+type localFileUpstream interface{ IsLocal(path string) bool }
 
 // AskEdge implements proxy.PeerRequester.
 func (u *Upstream) AskEdge(edge string, req *http.Request) (*http.Response, error) {

@@ -34,7 +34,7 @@ type Event struct {
 	Query          string    `json:"query,omitempty"`
 	Origin         string    `json:"origin,omitempty"`
 	PreviousOrigin string    `json:"previous_origin,omitempty"`
-	Reason         string    `json:"reason,omitempty"` // a stream.Reason
+	Reason         string    `json:"reason,omitempty"` // a stream.FailureReason
 	Error          string    `json:"error,omitempty"`
 }
 

@@ -79,7 +79,7 @@ func New(opts Options) *Handler {
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	h.Serve(w, req, noStats{})
+	h.Serve(w, req, nopStatsRecorder{})
 }
 
 // A StatsRecorder receives the byte count and the error status of a proxied response. proxy.Ticket implements it.
@@ -88,10 +88,10 @@ type StatsRecorder interface {
 	Failed()    // the response has an error status
 }
 
-type noStats struct{}
+type nopStatsRecorder struct{}
 
-func (noStats) Sent(int) {}
-func (noStats) Failed()  {}
+func (nopStatsRecorder) Sent(int) {}
+func (nopStatsRecorder) Failed()  {}
 
 // Serve proxies req, whose context may carry a viewer (see proxy.ViewerFrom). It reports error statuses and body bytes
 // to t, including those of an upgraded connection. If the response is truncated, Serve panics with
@@ -117,7 +117,7 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 	if req.ContentLength != 0 {
 		// The origin may respond while it is still reading the request. HTTP/2 always allows that.
 		_ = rc.EnableFullDuplex()
-		up := &requestBody{ReadCloser: req.Body, rc: rc, timeout: h.writeTimeout}
+		up := &deadlineRequestBody{ReadCloser: req.Body, rc: rc, timeout: h.writeTimeout}
 		defer up.end(req, a)
 		out.Body = up
 	}

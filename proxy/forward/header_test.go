@@ -157,7 +157,7 @@ func TestResponseHeader(t *testing.T) {
 func TestOriginGetsThePublicURL(t *testing.T) {
 	v := &proxy.Viewer{
 		Addr:      netip.MustParseAddrPort("192.0.2.1:4711"),
-		Forwarded: proxy.Forwarded{Scheme: "https", Host: "tv.example", Prefix: "/video"},
+		Forwarded: proxy.ForwardedURL{Scheme: "https", Host: "tv.example", Prefix: "/video"},
 	}
 	req := httptest.NewRequestWithContext(proxy.WithViewer(t.Context(), v), "GET", "/x", nil)
 	h := forward.Request(req, "me").Header

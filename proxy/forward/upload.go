@@ -20,9 +20,9 @@ const minUploadRate = 1 << 10
 
 var errSlowUpload = errors.New("request body is slower than 1 KiB/s")
 
-// A requestBody enforces a deadline on each read of a request body, and a minimum rate. The transport may still be
-// reading it when the handler returns.
-type requestBody struct {
+// A deadlineRequestBody enforces a deadline on each read of a request body, and a minimum rate. The transport may still
+// be reading it when the handler returns.
+type deadlineRequestBody struct {
 	io.ReadCloser
 	rc      *http.ResponseController
 	timeout time.Duration
@@ -37,65 +37,65 @@ type requestBody struct {
 }
 
 // Read implements io.Reader. It wraps errors other than io.EOF as proxy.BadRequest.
-func (u *requestBody) Read(b []byte) (int, error) {
-	u.readMu.Lock()
-	defer u.readMu.Unlock()
-	if u.err != nil {
-		return 0, u.err
+func (rb *deadlineRequestBody) Read(b []byte) (int, error) {
+	rb.readMu.Lock()
+	defer rb.readMu.Unlock()
+	if rb.err != nil {
+		return 0, rb.err
 	}
 	began := time.Now()
-	u.setDeadline(began.Add(u.timeout))
-	n, err := u.ReadCloser.Read(b)
-	if err == nil && u.isTooSlow(time.Since(began), n) {
+	rb.setDeadline(began.Add(rb.timeout))
+	n, err := rb.ReadCloser.Read(b)
+	if err == nil && rb.isTooSlow(time.Since(began), n) {
 		err = errSlowUpload
 	}
 	if err == nil || err == io.EOF {
-		u.setDeadline(time.Time{})
+		rb.setDeadline(time.Time{})
 	} else { // keep the deadline, because net/http tries to drain the body
 		err = &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 	}
-	u.err = err
+	rb.err = err
 	return n, err
 }
 
 // isTooSlow records a read of n bytes that took d, and reports whether the rate is below minUploadRate.
-func (u *requestBody) isTooSlow(d time.Duration, n int) bool {
-	u.waited, u.received = u.waited+d, u.received+n
-	if u.waited < u.timeout {
+func (rb *deadlineRequestBody) isTooSlow(d time.Duration, n int) bool {
+	rb.waited, rb.received = rb.waited+d, rb.received+n
+	if rb.waited < rb.timeout {
 		return false
 	}
-	tooSlow := float64(u.received) < u.waited.Seconds()*minUploadRate
-	u.waited, u.received = 0, 0
+	tooSlow := float64(rb.received) < rb.waited.Seconds()*minUploadRate
+	rb.waited, rb.received = 0, 0
 	return tooSlow
 }
 
-func (u *requestBody) setDeadline(at time.Time) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if !u.ended {
-		_ = u.rc.SetReadDeadline(at) // unsupported for in-process requests
+func (rb *deadlineRequestBody) setDeadline(at time.Time) {
+	rb.mu.Lock()
+	defer rb.mu.Unlock()
+	if !rb.ended {
+		_ = rb.rc.SetReadDeadline(at) // unsupported for in-process requests
 	}
 }
 
 // end flushes the response and drains the request body. It must be called just before the handler returns.
-func (u *requestBody) end(req *http.Request, a *deadlineWriter) {
+func (rb *deadlineRequestBody) end(req *http.Request, a *deadlineWriter) {
 	if a.wroteHeader {
 		_ = a.FlushError() // the viewer may wait for the response before it sends more
 	}
-	if req.ProtoMajor == 1 && req.Header.Get("Expect") == "" && !u.drain() {
+	if req.ProtoMajor == 1 && req.Header.Get("Expect") == "" && !rb.drain() {
 		// Close the connection, or net/http would parse the rest of the body as the next request.
 		defer panic(http.ErrAbortHandler)
 	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.ended = true
+	rb.mu.Lock()
+	defer rb.mu.Unlock()
+	rb.ended = true
 }
 
 // drain discards up to maxDrain bytes of the request body. It returns false if reading them fails.
-func (u *requestBody) drain() bool {
+func (rb *deadlineRequestBody) drain() bool {
 	buf := make([]byte, 4<<10)
 	for left := maxDrain; left > 0; {
-		n, err := u.Read(buf)
+		n, err := rb.Read(buf)
 		if err != nil {
 			return err == io.EOF
 		}

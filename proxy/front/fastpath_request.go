@@ -50,7 +50,7 @@ type fastPathRequest struct {
 	raw                     bool // see proxy.FastRequest
 	host                    string
 	hosts                   int
-	headers                 [len(keptHeaders)]countedHeader
+	headers                 [len(keptHeaders)]headerValueCount
 }
 
 // keptHeaders lists the request headers whose values the fast path stores, because they identify the viewer or select
@@ -60,8 +60,8 @@ var keptHeaders = [...]string{
 	xForwardedProto, xForwardedHost, xForwardedPrefix,
 }
 
-// countedHeader holds a request header's value and its number of occurrences.
-type countedHeader struct {
+// headerValueCount holds a request header's value and its number of occurrences.
+type headerValueCount struct {
 	value string
 	count int
 }
@@ -95,14 +95,14 @@ func parseFastRequest(b []byte) (r fastPathRequest, n int) {
 			return r, 0
 		}
 	}
-	if r.hosts != 1 || slices.ContainsFunc(r.headers[:], countedHeader.isRepeated) ||
+	if r.hosts != 1 || slices.ContainsFunc(r.headers[:], headerValueCount.isRepeated) ||
 		r.get(xForwardedFor) != "" && r.get(forwarded) != "" {
 		return r, 0
 	}
 	return r, end + 4
 }
 
-func (h countedHeader) isRepeated() bool { return h.count > 1 }
+func (h headerValueCount) isRepeated() bool { return h.count > 1 }
 
 // parseRequestLine accepts only the origin-form (RFC 9112 §3.2.1).
 func (r *fastPathRequest) parseRequestLine(line string) bool {
@@ -145,7 +145,7 @@ func (r *fastPathRequest) parseHeader(line string) bool {
 	}
 	for i, cached := range keptHeaders {
 		if equalFold(name, cached) {
-			r.headers[i] = countedHeader{value, r.headers[i].count + 1}
+			r.headers[i] = headerValueCount{value, r.headers[i].count + 1}
 			return true
 		}
 	}

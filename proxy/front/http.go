@@ -149,7 +149,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	defer s.finish()
 	defer s.closeOnPanic()
 	if needsPublicWriter(v) {
-		public := &publicWriter{ResponseWriter: w, viewer: v}
+		public := &publicURLResponseWriter{ResponseWriter: w, viewer: v}
 		defer public.adapt(http.StatusOK) // for a handler that writes nothing
 		w = public
 	}

@@ -27,9 +27,9 @@ const maxForwardedValue = 260
 // forwardedURL returns what a trusted proxy at remote reports about the client's URL. Of several hosts or prefixes the
 // last counts, because a proxy that appends keeps what the client has forged. Of several schemes the first counts: it
 // belongs to the proxy that terminated TLS, and a client gains nothing by forging it.
-func (f *Front) forwardedURL(remote netip.AddrPort, headers func(name string) string) proxy.Forwarded {
+func (f *Front) forwardedURL(remote netip.AddrPort, headers func(name string) string) proxy.ForwardedURL {
 	if !f.cfg.Forwarded.contains(remote.Addr()) {
-		return proxy.Forwarded{}
+		return proxy.ForwardedURL{}
 	}
 	scheme, _, _ := strings.Cut(headers(xForwardedProto), ",")
 	host := lastElement(headers(xForwardedHost))
@@ -38,7 +38,7 @@ func (f *Front) forwardedURL(remote netip.AddrPort, headers func(name string) st
 		scheme = cmp.Or(forwardedParameter(first, "proto"), scheme)
 		host = cmp.Or(forwardedParameter(lastElement(headers(forwarded)), "host"), host)
 	}
-	return proxy.Forwarded{
+	return proxy.ForwardedURL{
 		Scheme: validScheme(scheme), Host: validHost(host), Prefix: validPrefix(lastElement(headers(xForwardedPrefix))),
 	}
 }
@@ -101,25 +101,25 @@ func needsPublicWriter(v *proxy.Viewer) bool {
 	return v.Forwarded.Prefix != "" || v.Taken != nil && len(v.Taken.Parameters) > 0 && strings.Contains(v.Target, "?")
 }
 
-// hasPathHeader reports whether an encoded response header has a field that a publicWriter may change.
+// hasPathHeader reports whether an encoded response header has a field that a publicURLResponseWriter may change.
 func hasPathHeader(header []byte) bool {
 	return bytes.Contains(header, []byte("Location: ")) || bytes.Contains(header, []byte("Set-Cookie: "))
 }
 
-// A publicWriter adapts a response header to the URL that the viewer requested. It adds the reverse proxy's prefix to
-// the paths in redirects and cookies, and the viewer's token to redirects within this edge. The modes never see the
-// result, so the cache cannot store it.
-type publicWriter struct {
+// A publicURLResponseWriter adapts a response header to the URL that the viewer requested. It adds the reverse proxy's
+// prefix to the paths in redirects and cookies, and the viewer's token to redirects within this edge. The modes never
+// see the result, so the cache cannot store it.
+type publicURLResponseWriter struct {
 	http.ResponseWriter
 	viewer  *proxy.Viewer
 	adapted bool
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.
-func (w *publicWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *publicURLResponseWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter.
-func (w *publicWriter) WriteHeader(code int) {
+func (w *publicURLResponseWriter) WriteHeader(code int) {
 	if code >= http.StatusOK {
 		w.adapt(code)
 	}
@@ -127,28 +127,28 @@ func (w *publicWriter) WriteHeader(code int) {
 }
 
 // Write implements io.Writer.
-func (w *publicWriter) Write(b []byte) (int, error) {
+func (w *publicURLResponseWriter) Write(b []byte) (int, error) {
 	w.adapt(http.StatusOK)
 	return w.ResponseWriter.Write(b)
 }
 
 // ReadFrom implements io.ReaderFrom, so that net/http can still use sendfile.
-func (w *publicWriter) ReadFrom(src io.Reader) (int64, error) {
+func (w *publicURLResponseWriter) ReadFrom(src io.Reader) (int64, error) {
 	w.adapt(http.StatusOK)
 	return io.Copy(w.ResponseWriter, src)
 }
 
 // Flush implements http.Flusher.
-func (w *publicWriter) Flush() { _ = w.FlushError() } // the next write reports the error
+func (w *publicURLResponseWriter) Flush() { _ = w.FlushError() } // the next write reports the error
 
 // FlushError flushes the response. http.ResponseController calls it.
-func (w *publicWriter) FlushError() error {
+func (w *publicURLResponseWriter) FlushError() error {
 	w.adapt(http.StatusOK)
 	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
 // adapt rewrites the header, once. It replaces the slices of values, because the cache may share them.
-func (w *publicWriter) adapt(code int) {
+func (w *publicURLResponseWriter) adapt(code int) {
 	if w.adapted {
 		return
 	}
@@ -180,7 +180,7 @@ func (w *publicWriter) adapt(code int) {
 
 // withToken adds the credentials from the request's query to a redirect's target, unless that names a host or has
 // credentials of its own.
-func (w *publicWriter) withToken(location string) string {
+func (w *publicURLResponseWriter) withToken(location string) string {
 	token := w.viewer.CredentialQuery()
 	u, err := url.Parse(location)
 	// Browsers read a backslash as a slash, and any number of leading slashes as the start of a host.
@@ -202,7 +202,7 @@ func (w *publicWriter) withToken(location string) string {
 
 // withPrefix adds the prefix to a reference that is an absolute path. An origin that honors X-Forwarded-Prefix has
 // already done so, which shows unless the requested path itself starts like the prefix.
-func (w *publicWriter) withPrefix(ref string) string {
+func (w *publicURLResponseWriter) withPrefix(ref string) string {
 	prefix := w.viewer.Forwarded.Prefix
 	if !strings.HasPrefix(ref, "/") || strings.HasPrefix(ref, "//") ||
 		startsWithPath(ref, prefix) && !startsWithPath(w.viewer.Target, prefix) {
@@ -218,7 +218,7 @@ func startsWithPath(ref, dir string) bool {
 }
 
 // cookieWithPrefix adds the prefix to the Path attribute of a Set-Cookie value.
-func (w *publicWriter) cookieWithPrefix(cookie string) string {
+func (w *publicURLResponseWriter) cookieWithPrefix(cookie string) string {
 	if strings.HasPrefix(cookie, "__Host-") { // browsers accept it only with Path=/
 		return cookie
 	}

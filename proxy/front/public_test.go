@@ -67,8 +67,8 @@ func TestPublicWriter(t *testing.T) {
 		t.Helper()
 		shared := []string{value} // as with the cache
 		rec := httptest.NewRecorder()
-		w := &publicWriter{ResponseWriter: rec, viewer: &proxy.Viewer{
-			Target: target, Forwarded: proxy.Forwarded{Prefix: prefix},
+		w := &publicURLResponseWriter{ResponseWriter: rec, viewer: &proxy.Viewer{
+			Target: target, Forwarded: proxy.ForwardedURL{Prefix: prefix},
 			Taken: &proxy.ConsumedCredentials{Parameters: []string{"token"}},
 		}}
 		w.Header()[name] = shared

@@ -35,34 +35,34 @@ func (d *Details) Write(w http.ResponseWriter) {
 
 // Serve calls next, and converts a plain-text error response, as from [http.Error], to problem details.
 func Serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
-	c := converter{ResponseWriter: w}
+	c := errorRewritingWriter{ResponseWriter: w}
 	next.ServeHTTP(&c, r)
 	if c.status != 0 {
 		New(c.status, "%s", strings.TrimSpace(c.text.String())).Write(w)
 	}
 }
 
-// A converter holds back a plain-text error response, and passes on all others.
-type converter struct {
+// An errorRewritingWriter holds back a plain-text error response, and passes on all others.
+type errorRewritingWriter struct {
 	http.ResponseWriter
 	status int // 0 unless the response is held back
 	text   strings.Builder
 }
 
-func (c *converter) WriteHeader(status int) {
-	if status >= http.StatusBadRequest && strings.HasPrefix(c.Header().Get("Content-Type"), "text/plain") {
-		c.status = status
+func (w *errorRewritingWriter) WriteHeader(status int) {
+	if status >= http.StatusBadRequest && strings.HasPrefix(w.Header().Get("Content-Type"), "text/plain") {
+		w.status = status
 		return
 	}
-	c.ResponseWriter.WriteHeader(status)
+	w.ResponseWriter.WriteHeader(status)
 }
 
-func (c *converter) Write(b []byte) (int, error) {
-	if c.status != 0 {
-		return c.text.Write(b)
+func (w *errorRewritingWriter) Write(b []byte) (int, error) {
+	if w.status != 0 {
+		return w.text.Write(b)
 	}
-	return c.ResponseWriter.Write(b)
+	return w.ResponseWriter.Write(b)
 }
 
 // Unwrap serves [http.ResponseController].
-func (c *converter) Unwrap() http.ResponseWriter { return c.ResponseWriter }
+func (w *errorRewritingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -40,14 +40,14 @@ type Endpoint struct {
 	Headers     []string `json:"headers,omitempty"` // each as "Name: value"
 }
 
-// A textOption binds the name of an option to its field.
-type textOption struct {
+// A stringOptionBinding binds the name of an option to its field.
+type stringOptionBinding struct {
 	name  string
 	value *string
 }
 
-func (c *Config) textOptions() [9]textOption {
-	return [...]textOption{
+func (c *Config) textOptions() [9]stringOptionBinding {
+	return [...]stringOptionBinding{
 		{"name", &c.Name}, {"logo", &c.Logo}, {"group", &c.Group}, {"tvg-id", &c.TVGID}, {"transport", &c.Transport},
 		{"probe", &c.Probe}, {"interface", &c.Interface}, {"ca", &c.CA}, {"fingerprint", &c.Fingerprint},
 	}
@@ -154,8 +154,8 @@ func SplitEntries(list string) (entries []string) {
 	return entries
 }
 
-// An Origin is one address at which a source with backups can be pulled.
-type Origin struct {
+// A FailoverOrigin is one address at which a source with backups can be pulled.
+type FailoverOrigin struct {
 	Name        string // for proxy.DialRequest
 	Rank        int    // 0 for the preferred URL, 1 for the first backup, and so on
 	Server      string // the address that is dialed, which several URLs may share

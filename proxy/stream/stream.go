@@ -1,6 +1,7 @@
 // Package stream defines the state of a live stream, which the admin API, metrics, logs and pages all report.
 //
-// A Tracker derives it from two inputs: the splitter's pulls, and the balancer's health checks of configured sources.
+// A StateTracker derives it from two inputs: the splitter's pulls, and the balancer's health checks of configured
+// sources.
 package stream
 
 import (
@@ -19,20 +20,20 @@ const (
 	Failed     State = "failed"     // lasts through retries, until media arrives
 )
 
-// A Reason says why a stream has failed.
-type Reason string
+// A FailureReason says why a stream has failed.
+type FailureReason string
 
 // The reasons for the state Failed.
 const (
-	Unreachable      Reason = "unreachable"
-	AuthFailed       Reason = "auth_failed"
-	NotFound         Reason = "not_found"
-	Refused          Reason = "refused"
-	NoMedia          Reason = "no_media"
-	UnsupportedCodec Reason = "unsupported_codec"
+	Unreachable      FailureReason = "unreachable"
+	AuthFailed       FailureReason = "auth_failed"
+	NotFound         FailureReason = "not_found"
+	Refused          FailureReason = "refused"
+	NoMedia          FailureReason = "no_media"
+	UnsupportedCodec FailureReason = "unsupported_codec"
 )
 
-var descriptions = map[Reason]string{
+var descriptions = map[FailureReason]string{
 	Unreachable:      "the source is unreachable",
 	AuthFailed:       "authentication failed at the source; check the credentials in the source's URL",
 	NotFound:         "stream not found at the source; check the path in the source's URL",
@@ -42,13 +43,13 @@ var descriptions = map[Reason]string{
 }
 
 // Description explains the reason. It reveals nothing of the source, so viewers may see it.
-func (r Reason) Description() string { return descriptions[r] }
+func (r FailureReason) Description() string { return descriptions[r] }
 
 // Status is the state of a stream, with its cause.
 type Status struct {
-	State  State     `json:"state"`
-	Reason Reason    `json:"reason,omitempty"` // set while the state is Failed
-	Since  time.Time `json:"since"`            // of the last change of State or Reason
+	State  State         `json:"state"`
+	Reason FailureReason `json:"reason,omitempty"` // set while the state is Failed
+	Since  time.Time     `json:"since"`            // of the last change of State or Reason
 
 	LastError   string    `json:"last_error,omitempty"` // without credentials; it stays after a recovery
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
@@ -100,22 +101,22 @@ type Stats struct {
 	Warnings    []string `json:"warnings,omitempty"` // why outputs cannot start, or omit a track
 }
 
-// A Running is a stream that is being pulled.
-type Running struct {
+// An ActiveStream is a stream that is being pulled.
+type ActiveStream struct {
 	Key
 	Status Status
 	Stats  func() Stats // may parse media, so call it only for streams that are shown
 }
 
-// A Frame is a still image of a stream.
-type Frame struct {
+// A Snapshot is a still image of a stream.
+type Snapshot struct {
 	ContentType string `json:"content_type"` // image/jpeg, or video/mp4 with one keyframe
 	Data        []byte `json:"data"`
 }
 
-// A TestResult is the outcome of a trial pull.
-type TestResult struct {
+// A SourceTestResult is the outcome of a trial pull.
+type SourceTestResult struct {
 	Status
-	Tracks []Track `json:"tracks,omitempty"`
-	Frame  *Frame  `json:"frame,omitempty"`
+	Tracks []Track   `json:"tracks,omitempty"`
+	Frame  *Snapshot `json:"frame,omitempty"`
 }

@@ -22,9 +22,9 @@ const (
 	maxErrorLength = 400
 )
 
-// A Tracker holds the state of the configured streams, and logs and publishes each change. A stream that has never been
-// pulled and passes its health checks takes no memory. A Tracker is safe for concurrent use.
-type Tracker struct {
+// A StateTracker holds the state of the configured streams, and logs and publishes each change. A stream that has never
+// been pulled and passes its health checks takes no memory. A StateTracker is safe for concurrent use.
+type StateTracker struct {
 	Events *event.Log
 
 	log     *zap.Logger
@@ -32,37 +32,37 @@ type Tracker struct {
 	started time.Time
 
 	mu     sync.Mutex // also guards the records; no other package's lock but that of Events is taken under it
-	byPath map[string]*record
+	byPath map[string]*stateRecord
 }
 
-// A record holds what is known about one stream, and the Status that follows from it.
-type record struct {
+// A stateRecord holds what is known about one stream, and the Status that follows from it.
+type stateRecord struct {
 	Key
 	Status
 
-	pull         *Pull // the current one, or nil
+	pull         *PullReporter // the current one, or nil
 	isDelivering bool
-	pullFailure  Reason
-	checkFailure Reason
+	pullFailure  FailureReason
+	checkFailure FailureReason
 	expiry       *time.Timer // clears pullFailure
 	origin       string      // where media last came from
 	announced    event.Type  // the last of StreamUp, StreamDown and StreamIdle
 	isSilent     bool        // changes are neither logged nor published
 }
 
-// NewTracker returns a tracker in which all streams are idle. redact removes the credentials of a stream's source from
-// an error text; it may be nil.
-func NewTracker(log *zap.Logger, redact func(path, text string) string) *Tracker {
+// NewStateTracker returns a tracker in which all streams are idle. redact removes the credentials of a stream's source
+// from an error text; it may be nil.
+func NewStateTracker(log *zap.Logger, redact func(path, text string) string) *StateTracker {
 	if redact == nil {
 		redact = func(_, text string) string { return text }
 	}
-	return &Tracker{
-		Events: event.NewLog(), log: log, redact: redact, started: time.Now(), byPath: map[string]*record{},
+	return &StateTracker{
+		Events: event.NewLog(), log: log, redact: redact, started: time.Now(), byPath: map[string]*stateRecord{},
 	}
 }
 
 // Status returns the state of a configured stream.
-func (t *Tracker) Status(path string) Status {
+func (t *StateTracker) Status(path string) Status {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r := t.byPath[path]; r != nil {
@@ -72,7 +72,7 @@ func (t *Tracker) Status(path string) Status {
 }
 
 // Active returns the configured streams that are not idle, by path.
-func (t *Tracker) Active() map[string]Status {
+func (t *StateTracker) Active() map[string]Status {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := map[string]Status{}
@@ -85,17 +85,17 @@ func (t *Tracker) Active() map[string]Status {
 }
 
 // recordOf returns the record of a configured stream, and adds it if necessary. t.mu must be held.
-func (t *Tracker) recordOf(path string) *record {
+func (t *StateTracker) recordOf(path string) *stateRecord {
 	if t.byPath[path] == nil {
-		t.byPath[path] = &record{Key: Key{Path: path}, Status: Status{State: Idle, Since: t.started}}
+		t.byPath[path] = &stateRecord{Key: Key{Path: path}, Status: Status{State: Idle, Since: t.started}}
 	}
 	return t.byPath[path]
 }
 
 // Checked records the health check result of a configured source. An empty failure means that it has passed, which also
 // ends a failure of a pull that the checks had confirmed.
-func (t *Tracker) Checked(path string, failure Reason, text string) {
-	t.update(func() *record {
+func (t *StateTracker) Checked(path string, failure FailureReason, text string) {
+	t.update(func() *stateRecord {
 		if failure == "" && t.byPath[path] == nil {
 			return nil
 		}
@@ -114,8 +114,8 @@ func (t *Tracker) Checked(path string, failure Reason, text string) {
 }
 
 // Reset forgets the failures of a stream whose source has been changed.
-func (t *Tracker) Reset(path string) {
-	t.update(func() *record {
+func (t *StateTracker) Reset(path string) {
+	t.update(func() *stateRecord {
 		r := t.byPath[path]
 		if r != nil {
 			r.pullFailure, r.checkFailure, r.LastError, r.LastErrorAt = "", "", "", time.Time{}
@@ -125,19 +125,19 @@ func (t *Tracker) Reset(path string) {
 }
 
 // Remove forgets a stream that is no longer configured. A running pull keeps its own state.
-func (t *Tracker) Remove(path string) {
+func (t *StateTracker) Remove(path string) {
 	t.Reset(path)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.byPath, path)
 }
 
-func (r *record) setError(text string) {
+func (r *stateRecord) setError(text string) {
 	r.LastError, r.LastErrorAt = fmt.Sprintf("%.*s", maxErrorLength, strings.ToValidUTF8(text, "\uFFFD")), time.Now()
 }
 
 // update calls change with t.mu held, and then derives the state of the record that it returns, if any.
-func (t *Tracker) update(change func() *record) {
+func (t *StateTracker) update(change func() *stateRecord) {
 	switch e := t.apply(change); e.Type {
 	case event.StreamDown:
 		t.log.Warn("source failed", zap.Stringer("path", Key{e.Path, e.Query}), zap.String("reason", e.Reason),
@@ -150,7 +150,7 @@ func (t *Tracker) update(change func() *record) {
 }
 
 // apply is the part of update that holds t.mu. It returns the event that it has published, or the zero value.
-func (t *Tracker) apply(change func() *record) event.Event {
+func (t *StateTracker) apply(change func() *stateRecord) event.Event {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := change()
@@ -179,7 +179,7 @@ func (t *Tracker) apply(change func() *record) event.Event {
 	return e
 }
 
-func (r *record) derive() (State, Reason) {
+func (r *stateRecord) derive() (State, FailureReason) {
 	switch failure := cmp.Or(r.pullFailure, r.checkFailure); {
 	case r.isDelivering:
 		return Live, ""
@@ -191,18 +191,18 @@ func (r *record) derive() (State, Reason) {
 	return Idle, ""
 }
 
-// A Pull reports the progress of one pull, through all its reconnects. Once a newer pull of the same configured stream
-// has begun, its reports are ignored.
-type Pull struct {
-	tracker *Tracker
-	record  *record
+// A PullReporter reports the progress of one pull, through all its reconnects. Once a newer pull of the same configured
+// stream has begun, its reports are ignored.
+type PullReporter struct {
+	tracker *StateTracker
+	record  *stateRecord
 }
 
 // Begin records that a pull has started. A stream that is not configured is known only through the result, and is
 // not announced before it is live, because clients can invent any number of paths.
-func (t *Tracker) Begin(k Key, isConfigured bool) *Pull {
-	p := &Pull{t, &record{Key: k, isSilent: true}}
-	t.apply(func() *record {
+func (t *StateTracker) Begin(k Key, isConfigured bool) *PullReporter {
+	p := &PullReporter{t, &stateRecord{Key: k, isSilent: true}}
+	t.apply(func() *stateRecord {
 		if isConfigured {
 			p.record = t.recordOf(k.Path)
 		}
@@ -212,8 +212,8 @@ func (t *Tracker) Begin(k Key, isConfigured bool) *Pull {
 	return p
 }
 
-func (p *Pull) update(change func(*record)) {
-	p.tracker.update(func() *record {
+func (p *PullReporter) update(change func(*stateRecord)) {
+	p.tracker.update(func() *stateRecord {
 		if p.record.pull != p {
 			return nil
 		}
@@ -223,16 +223,16 @@ func (p *Pull) update(change func(*record)) {
 }
 
 // Status returns the state of the pull's stream.
-func (p *Pull) Status() Status {
+func (p *PullReporter) Status() Status {
 	p.tracker.mu.Lock()
 	defer p.tracker.mu.Unlock()
 	return p.record.Status
 }
 
 // Delivering records that media has begun to arrive from an origin.
-func (p *Pull) Delivering(origin string) {
+func (p *PullReporter) Delivering(origin string) {
 	var previous, cause string
-	p.update(func(r *record) {
+	p.update(func(r *stateRecord) {
 		previous, r.origin, cause = r.origin, origin, r.LastError
 		r.isDelivering, r.isSilent, r.pullFailure, r.checkFailure = true, false, "", ""
 	})
@@ -246,21 +246,21 @@ func (p *Pull) Delivering(origin string) {
 
 // Interrupted records that a connection has ended or an attempt has failed. With an empty reason the stream does not
 // fail, since the next attempt may succeed at once.
-func (p *Pull) Interrupted(reason Reason, err error) {
+func (p *PullReporter) Interrupted(reason FailureReason, err error) {
 	if r, ok := err.(*proxy.Refusal); ok && r.Err != nil { //nolint:errorlint // only its prefix is redundant
 		err = r.Err
 	}
 	text := p.tracker.redact(p.record.Path, err.Error())
-	p.update(func(r *record) {
+	p.update(func(r *stateRecord) {
 		r.isDelivering, r.pullFailure = false, cmp.Or(reason, r.pullFailure)
 		r.setError(text)
 	})
 }
 
 // End records that the pull has stopped. Its failure, if any, lasts for failureTTL.
-func (p *Pull) End() {
+func (p *PullReporter) End() {
 	t := p.tracker
-	p.update(func(r *record) {
+	p.update(func(r *stateRecord) {
 		if r.isDelivering {
 			r.origin = "" // the next pull is not a switch
 		}
@@ -275,8 +275,8 @@ func (p *Pull) End() {
 	})
 }
 
-func (t *Tracker) expire(r *record) {
-	t.update(func() *record {
+func (t *StateTracker) expire(r *stateRecord) {
+	t.update(func() *stateRecord {
 		if r.pull == nil {
 			r.pullFailure = ""
 		}
@@ -289,10 +289,10 @@ var stateDesc = prometheus.NewDesc("weir_stream_state",
 		"has failed.", []string{"stream", "state", "reason"}, nil)
 
 // Describe implements prometheus.Collector.
-func (t *Tracker) Describe(to chan<- *prometheus.Desc) { to <- stateDesc }
+func (t *StateTracker) Describe(to chan<- *prometheus.Desc) { to <- stateDesc }
 
 // Collect implements prometheus.Collector.
-func (t *Tracker) Collect(to chan<- prometheus.Metric) {
+func (t *StateTracker) Collect(to chan<- prometheus.Metric) {
 	for path, s := range t.Active() {
 		to <- prometheus.MustNewConstMetric(stateDesc, prometheus.GaugeValue, 1, strings.ToValidUTF8(path, "\uFFFD"),
 			string(s.State), string(s.Reason))

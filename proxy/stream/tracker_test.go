@@ -17,7 +17,7 @@ var errBusy = errors.New("453 for s3cret")
 
 // A fixture is a tracker with the configured stream /cam.
 type fixture struct {
-	*Tracker
+	*StateTracker
 	t    *testing.T
 	logs *observer.ObservedLogs
 }
@@ -25,10 +25,10 @@ type fixture struct {
 func newFixture(t *testing.T) fixture {
 	core, logs := observer.New(zap.InfoLevel)
 	redact := func(_, text string) string { return strings.ReplaceAll(text, "s3cret", "***") }
-	return fixture{NewTracker(zap.New(core), redact), t, logs}
+	return fixture{NewStateTracker(zap.New(core), redact), t, logs}
 }
 
-func (f fixture) begin() *Pull { return f.Begin(Key{Path: "/cam"}, true) }
+func (f fixture) begin() *PullReporter { return f.Begin(Key{Path: "/cam"}, true) }
 
 func (f fixture) want(label string) {
 	f.t.Helper()

@@ -43,11 +43,11 @@ func SetSecurityHeaders(h http.Header) {
 // FileServer serves the design system and the embedded files, each by its base name in whatever directory a request
 // names, and index.html for a directory. Responses are compressed, and browsers revalidate them by ETag.
 func FileServer(files fs.FS) http.Handler {
-	byName := map[string]func() file{}
+	byName := map[string]func() staticFile{}
 	for _, fsys := range []fs.FS{shared, files} {
 		fs.WalkDir(fsys, ".", func(name string, entry fs.DirEntry, err error) error { //nolint:errcheck // embedded
 			if err == nil && !entry.IsDir() {
-				byName[entry.Name()] = sync.OnceValue(func() file { return load(fsys, name) })
+				byName[entry.Name()] = sync.OnceValue(func() staticFile { return load(fsys, name) })
 			}
 			return err
 		})
@@ -65,23 +65,23 @@ func FileServer(files fs.FS) http.Handler {
 	})
 }
 
-// A file is a static file in both of its encodings.
-type file struct {
+// A staticFile is a static file in both of its encodings.
+type staticFile struct {
 	contentType, etag string
 	plain, gzipped    []byte
 }
 
-func load(fsys fs.FS, name string) file {
+func load(fsys fs.FS, name string) staticFile {
 	plain, _ := fs.ReadFile(fsys, name) // embedded
 	var gzipped bytes.Buffer
 	zw := gzip.NewWriter(&gzipped)
 	zw.Write(plain) //nolint:errcheck // to memory
 	zw.Close()
 	sum := sha256.Sum256(plain)
-	return file{contentTypes[path.Ext(name)], fmt.Sprintf(`W/"%x"`, sum[:8]), plain, gzipped.Bytes()}
+	return staticFile{contentTypes[path.Ext(name)], fmt.Sprintf(`W/"%x"`, sum[:8]), plain, gzipped.Bytes()}
 }
 
-func (f file) serve(w http.ResponseWriter, r *http.Request) {
+func (f staticFile) serve(w http.ResponseWriter, r *http.Request) {
 	h, body := w.Header(), f.plain
 	SetSecurityHeaders(h)
 	h.Set("Content-Type", f.contentType)

@@ -29,7 +29,7 @@ func frameSender(f *Flow, n int) func() {
 // Ingest allocates a few cursors per frame, and nothing per packet.
 func TestIngestAllocations(t *testing.T) {
 	s := parseSDP(t, avSDP)
-	f := NewPool(1, 0).New(s)
+	f := NewFanoutPool(1, 0).New(s)
 	f.Begin(s, time.Now())
 	defer f.End(time.Now())
 	if n := testing.AllocsPerRun(100, frameSender(f, 100)); n > 2 {
@@ -42,7 +42,7 @@ type drainingReceiver struct {
 	Reader
 }
 
-func (r *drainingReceiver) Flush(Batch) bool {
+func (r *drainingReceiver) Flush(DatagramBatch) bool {
 	for r.Ready() && r.More() {
 		r.CatchUp()
 		n := len(r.Peek(64 << 10))
@@ -53,7 +53,7 @@ func (r *drainingReceiver) Flush(Batch) bool {
 
 // Fan-out allocates nothing per viewer.
 func TestFanoutAllocations(t *testing.T) {
-	s, p, sent := parseSDP(t, avSDP), NewPool(1, 0), make(chan struct{}, 1)
+	s, p, sent := parseSDP(t, avSDP), NewFanoutPool(1, 0), make(chan struct{}, 1)
 	startPool(t, p, func() {
 		select {
 		case sent <- struct{}{}:

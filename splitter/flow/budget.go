@@ -2,7 +2,7 @@ package flow
 
 import "sync/atomic"
 
-// MinCacheBytes is the smallest usable limit for a Pool's GOP caches, in bytes: two GOPs of the largest size.
+// MinCacheBytes is the smallest usable limit for a FanoutPool's GOP caches, in bytes: two GOPs of the largest size.
 const MinCacheBytes = 2 * maxGOPBytes
 
 // A gopCacheBudget limits the total size of all rings' GOP caches. When it runs low, rings without viewers drop their

@@ -121,7 +121,7 @@ func TestGOPCacheIsBoundedInPackets(t *testing.T) {
 
 // A flow reserves memory from its pool's budget, and releases it when it ends.
 func TestFlowReservesAndReleasesBudget(t *testing.T) {
-	p := NewPool(0, MinCacheBytes)
+	p := NewFanoutPool(0, MinCacheBytes)
 	in := p.New(parseSDP(t, avSDP))
 	c := proxytest.NewCamera(in.Packet)
 	in.Begin(parseSDP(t, avSDP), time.Now())

@@ -15,13 +15,13 @@ const settleTimeout = 900 * time.Millisecond
 // A mediaClock is the common clock of a flow's tracks. It continues across epochs; an epoch is one connection to a
 // source. Media time follows the origin's clock if its sender reports arrived in time, and arrival time otherwise.
 type mediaClock struct {
-	tracks     []*track  // in order of clock priority: video, audio, data
-	arrival    time.Time // arrival time of the epoch's first packet; zero before it
-	media      time.Time // media time of that packet
-	settled    bool      // the time source is chosen, so sender reports may be sent
-	fromOrigin bool      // media time follows the origin's sender reports
+	tracks     []*rtpTrackState // in order of clock priority: video, audio, data
+	arrival    time.Time        // arrival time of the epoch's first packet; zero before it
+	media      time.Time        // media time of that packet
+	settled    bool             // the time source is chosen, so sender reports may be sent
+	fromOrigin bool             // media time follows the origin's sender reports
 	epoch      int
-	normalizer timeline.Normalizer
+	normalizer timeline.StreamNormalizer
 
 	shift      time.Duration      // media time minus the origin's clock
 	shiftEpoch int                // the epoch in which shift was measured
@@ -34,7 +34,7 @@ func (c *mediaClock) newEpoch() {
 	for _, t := range c.tracks {
 		t.started, t.open = false, false
 		t.lastInput, t.origin = sourceRTPHeader{}, originSenderReport{}
-		t.delay = arrivalDelay{}
+		t.delay = arrivalDelayTracker{}
 		if t.line != nil {
 			t.line.Stop()
 		}
@@ -48,7 +48,7 @@ const maxGapExtension = time.Second
 // startTrack computes the offsets that keep a track's sequence numbers and timestamps continuous across source
 // connections. pkt is the track's first packet on this connection. All tracks resume after the same timestamp gap, and
 // none overlaps its previous packet.
-func (c *mediaClock) startTrack(t *track, pkt []byte, now time.Time) {
+func (c *mediaClock) startTrack(t *rtpTrackState, pkt []byte, now time.Time) {
 	if c.arrival.IsZero() {
 		c.arrival, c.media = now, c.now(now)
 		c.epoch++
@@ -76,7 +76,7 @@ func (c *mediaClock) startTrack(t *track, pkt []byte, now time.Time) {
 // reportedTime returns the media time of t's source timestamp inTS. It uses the origin's sender reports to relate t to
 // a track that has already started. Arrival times would give the wrong sync when a source starts with cached video and
 // live audio.
-func (c *mediaClock) reportedTime(t *track, inTS uint32) (time.Time, bool) {
+func (c *mediaClock) reportedTime(t *rtpTrackState, inTS uint32) (time.Time, bool) {
 	for _, o := range c.tracks {
 		if o == t || !o.started || o.origin.at.IsZero() || t.origin.at.IsZero() {
 			continue
@@ -103,7 +103,7 @@ func (c *mediaClock) hasReferenceStarted() bool {
 }
 
 // reference returns the track that drives media time, or nil before the first packet.
-func (c *mediaClock) reference() *track {
+func (c *mediaClock) reference() *rtpTrackState {
 	for _, t := range c.tracks {
 		if t.num.Started() {
 			return t
@@ -230,7 +230,7 @@ func (c *mediaClock) reportSentAt(last uint32, now time.Time) (time.Time, bool) 
 }
 
 // report returns a track's current sender report.
-func (c *mediaClock) report(t *track, now time.Time) rtp.SenderReport {
+func (c *mediaClock) report(t *rtpTrackState, now time.Time) rtp.SenderReport {
 	t.anchor()
 	at := c.reportAt(now)
 	return rtp.SenderReport{SSRC: t.num.SSRC, Time: at, RTP: t.Timestamp(at), Packets: t.packets, Octets: t.octets}

@@ -13,14 +13,14 @@ import (
 // A simulatedTrack generates the packets of one track during one epoch.
 type simulatedTrack struct {
 	c    *mediaClock
-	t    *track
+	t    *rtpTrackState
 	seq  uint16
 	ts   uint32 // timestamp of the packet that arrives at zero
 	zero time.Time
 }
 
 // newSimulatedTrack returns a track with random initial numbers. Half of the time they are about to wrap around.
-func newSimulatedTrack(c *mediaClock, t *track, zero time.Time) *simulatedTrack {
+func newSimulatedTrack(c *mediaClock, t *rtpTrackState, zero time.Time) *simulatedTrack {
 	l := &simulatedTrack{c: c, t: t, seq: uint16(rand.Uint32()), ts: rand.Uint32(), zero: zero}
 	if rand.IntN(2) == 0 {
 		l.seq, l.ts = 65530, math.MaxUint32-uint32(rand.IntN(1000))
@@ -48,7 +48,7 @@ func (l *simulatedTrack) packet(now time.Time) uint32 {
 func newClock(rates ...int) *mediaClock {
 	c := &mediaClock{}
 	for _, r := range rates {
-		c.tracks = append(c.tracks, newTrack(r))
+		c.tracks = append(c.tracks, newRTPTrackState(r))
 	}
 	return c
 }
@@ -207,7 +207,7 @@ func TestWrapAround(t *testing.T) {
 
 func TestClockMappingRoundTrip(t *testing.T) {
 	for _, rate := range []int{90000, 48000, 44100, 8000, 1000} {
-		tr := newTrack(rate)
+		tr := newRTPTrackState(rate)
 		tr.At, tr.TS = time.Now(), rand.Uint32()
 		for range 500 {
 			ts := tr.TS + rand.Uint32()

@@ -19,8 +19,8 @@ type Crowd = ReceiverGroup
 
 // Crowd is the former name of NewGroup.
 //
-// Deprecated: Use [Pool.NewGroup].
-func (p *Pool) Crowd() *ReceiverGroup { return p.NewGroup() }
+// Deprecated: Use [FanoutPool.NewGroup].
+func (p *FanoutPool) Crowd() *ReceiverGroup { return p.NewGroup() }
 
 // Number is the former name of RTPPosition.
 //
@@ -39,8 +39,8 @@ const MinPast = MinCacheBytes
 
 // Past is the former name of CacheStats.
 //
-// Deprecated: Use [Pool.CacheStats].
-func (p *Pool) Past() (bytes, dropped int64) { return p.CacheStats() }
+// Deprecated: Use [FanoutPool.CacheStats].
+func (p *FanoutPool) Past() (bytes, dropped int64) { return p.CacheStats() }
 
 // Open is the former name of FindStart.
 //
@@ -116,3 +116,18 @@ func (r *Reader) Squeezed() bool { return r.NeedsRewrite() }
 //
 // Deprecated: Use [Reader.Peek].
 func (r *Reader) Piece(limit int) []byte { return r.Peek(limit) }
+
+// Pool is the former name of FanoutPool.
+//
+// Deprecated: Use [FanoutPool].
+type Pool = FanoutPool
+
+// NewPool is the former name of NewFanoutPool.
+//
+// Deprecated: Use [NewFanoutPool].
+func NewPool(workers int, past int64) *FanoutPool { return NewFanoutPool(workers, past) }
+
+// Batch is the former name of DatagramBatch.
+//
+// Deprecated: Use [DatagramBatch].
+type Batch = DatagramBatch

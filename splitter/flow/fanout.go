@@ -15,20 +15,20 @@ import (
 type Receiver interface {
 	// Flush writes the new packets without blocking, and reports whether it should be called again for more. b belongs
 	// to the calling worker.
-	Flush(b Batch) (more bool)
+	Flush(b DatagramBatch) (more bool)
 }
 
-// An Aborter is a Receiver that can be ended after a panic in its Flush. The pool logs the panic, removes the receiver
-// from the fan-out and calls Abort on the goroutine that called Flush, with none of this package's locks held. A
-// receiver that is no Aborter is only removed.
-type Aborter interface {
+// An AbortableReceiver is a Receiver that can be ended after a panic in its Flush. The pool logs the panic, removes the
+// receiver from the fan-out and calls Abort on the goroutine that called Flush, with none of this package's locks held.
+// A receiver that is no AbortableReceiver is only removed.
+type AbortableReceiver interface {
 	// Abort ends the viewer or packager. Like Flush, it must not block.
 	Abort(err error)
 }
 
-// A Batch collects the datagrams of several receivers. Each worker has its own, and sends it after flushing its
+// A DatagramBatch collects the datagrams of several receivers. Each worker has its own, and sends it after flushing its
 // receivers of one flow.
-type Batch interface{ Send() }
+type DatagramBatch interface{ Send() }
 
 // A fanoutWorker wakes when a flow publishes, and flushes its shard of that flow's receivers. It never blocks on a
 // receiver.
@@ -58,7 +58,7 @@ func newWorkers(n int) []*fanoutWorker {
 }
 
 // run serves queued shards until ctx is done.
-func (w *fanoutWorker) run(ctx context.Context, newBatch func() Batch) {
+func (w *fanoutWorker) run(ctx context.Context, newBatch func() DatagramBatch) {
 	b := newBatch()
 	var receivers []Receiver // reused for each shard
 	for {
@@ -83,7 +83,7 @@ func (w *fanoutWorker) run(ctx context.Context, newBatch func() Batch) {
 }
 
 // send sends a batch. It reports false after a panic, which leaves the batch in an unknown state.
-func (w *fanoutWorker) send(b Batch) (ok bool) {
+func (w *fanoutWorker) send(b DatagramBatch) (ok bool) {
 	defer proxy.Recover(w.log, proxy.ScopeFanout, nil)
 	b.Send()
 	return true
@@ -109,7 +109,7 @@ func (w *fanoutWorker) push(s *receiverShard) {
 
 // flush flushes receivers and reports whether any has more to write. A receiver that panics is aborted, and the rest
 // are still flushed. There is one deferred call per round, not per receiver, to keep it off the hot path.
-func (s *receiverShard) flush(receivers []Receiver, b Batch) (more bool) {
+func (s *receiverShard) flush(receivers []Receiver, b DatagramBatch) (more bool) {
 	i := 0
 	defer func() {
 		if v := recover(); v != nil {
@@ -127,7 +127,7 @@ func (s *receiverShard) flush(receivers []Receiver, b Batch) (more bool) {
 func (s *receiverShard) abort(r Receiver, err error) {
 	defer proxy.Recover(s.w.log, proxy.ScopeFanout, nil)
 	s.remove(r)
-	if a, ok := r.(Aborter); ok {
+	if a, ok := r.(AbortableReceiver); ok {
 		a.Abort(err)
 	}
 }
@@ -153,14 +153,14 @@ func (s *receiverShard) hasReceivers() bool {
 	return len(s.receivers) > 0
 }
 
-// A fanout holds a flow's receivers, in one shard per worker.
-type fanout struct {
+// A receiverShardSet holds a flow's receivers, in one shard per worker.
+type receiverShardSet struct {
 	shards []*receiverShard
 	next   atomic.Uint32
 }
 
-func newFanout(workers []*fanoutWorker) *fanout {
-	f := &fanout{}
+func newReceiverShardSet(workers []*fanoutWorker) *receiverShardSet {
+	f := &receiverShardSet{}
 	for _, w := range workers {
 		f.shards = append(f.shards, &receiverShard{w: w})
 	}
@@ -168,21 +168,21 @@ func newFanout(workers []*fanoutWorker) *fanout {
 }
 
 // publish wakes the workers that have receivers of the flow. It does not block.
-func (f *fanout) publish() {
-	for _, s := range f.shards {
+func (set *receiverShardSet) publish() {
+	for _, s := range set.shards {
 		if s.hasReceivers() {
 			s.enqueue()
 		}
 	}
 }
 
-func (f *fanout) hasReceivers() bool {
-	return slices.ContainsFunc(f.shards, (*receiverShard).hasReceivers)
+func (set *receiverShardSet) hasReceivers() bool {
+	return slices.ContainsFunc(set.shards, (*receiverShard).hasReceivers)
 }
 
 // add assigns a receiver to the next worker, round robin, and returns a function that removes it.
-func (f *fanout) add(r Receiver) (remove func()) {
-	s := f.shards[int(f.next.Add(1))%len(f.shards)]
+func (set *receiverShardSet) add(r Receiver) (remove func()) {
+	s := set.shards[int(set.next.Add(1))%len(set.shards)]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.receivers = append(s.receivers, r)

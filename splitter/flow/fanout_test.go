@@ -27,12 +27,12 @@ func newRecordingReceiver(published *atomic.Int64) *recordingReceiver {
 	return &recordingReceiver{published: published, notify: make(chan struct{}, 1)}
 }
 
-// nopBatch is a Batch that sends nothing.
+// nopBatch is a DatagramBatch that sends nothing.
 type nopBatch struct{}
 
 func (nopBatch) Send() {}
 
-func (n *recordingReceiver) Flush(Batch) (more bool) {
+func (n *recordingReceiver) Flush(DatagramBatch) (more bool) {
 	if n.busy.Swap(true) {
 		n.overlap.Store(true)
 	}
@@ -65,7 +65,7 @@ func runWorkers(t *testing.T, n int) []*fanoutWorker {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, w := range ws {
-		wg.Go(func() { w.run(ctx, func() Batch { return nopBatch{} }) })
+		wg.Go(func() { w.run(ctx, func() DatagramBatch { return nopBatch{} }) })
 	}
 	t.Cleanup(func() { cancel(); wg.Wait() })
 	return ws
@@ -74,7 +74,7 @@ func runWorkers(t *testing.T, n int) []*fanoutWorker {
 // Every receiver is flushed at least once after every publication, while other receivers join and leave.
 func TestEveryPublicationReachesEveryReceiver(t *testing.T) {
 	t.Parallel()
-	f := newFanout(runWorkers(t, 3))
+	f := newReceiverShardSet(runWorkers(t, 3))
 	var published atomic.Int64
 	stay := make([]*recordingReceiver, 20)
 	for i := range stay {
@@ -120,8 +120,8 @@ func TestReceiverWithMoreIsFlushedAgain(t *testing.T) {
 		ws := newWorkers(1)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go ws[0].run(ctx, func() Batch { return nopBatch{} })
-		f := newFanout(ws)
+		go ws[0].run(ctx, func() DatagramBatch { return nopBatch{} })
+		f := newReceiverShardSet(ws)
 		r := newRecordingReceiver(new(atomic.Int64))
 		r.pending.Store(5)
 		f.add(newRecordingReceiver(new(atomic.Int64)))
@@ -141,7 +141,7 @@ func TestManyFeeds(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			f := newFanout(ws)
+			f := newReceiverShardSet(ws)
 			var published atomic.Int64
 			r := newRecordingReceiver(&published)
 			f.add(r)
@@ -158,7 +158,7 @@ func TestManyFeeds(t *testing.T) {
 // Several publications queue a shard only once until its worker takes it.
 func TestQueuedOnce(t *testing.T) {
 	ws := newWorkers(1) // not running
-	f := newFanout(ws)
+	f := newReceiverShardSet(ws)
 	f.publish()
 	if n := len(ws[0].dequeue()); n != 0 {
 		t.Errorf("%d shards without a viewer are queued", n)
@@ -180,7 +180,7 @@ func TestQueuedOnce(t *testing.T) {
 
 // Receivers stay evenly distributed over the workers when random ones leave.
 func TestShardsAreBalanced(t *testing.T) {
-	f := newFanout(newWorkers(4))
+	f := newReceiverShardSet(newWorkers(4))
 	sizes := func() (smallest, largest, sum int) {
 		smallest = 1 << 30
 		for _, s := range f.shards {
@@ -207,7 +207,7 @@ func TestShardsAreBalanced(t *testing.T) {
 
 // A snapshot of a shard does not change when receivers join or leave.
 func TestShardSnapshotIsStable(t *testing.T) {
-	f := newFanout(newWorkers(1))
+	f := newReceiverShardSet(newWorkers(1))
 	a, b := &recordingReceiver{}, &recordingReceiver{}
 	removeA := f.add(a)
 	f.add(b)

@@ -36,7 +36,7 @@ import (
 // continuous stream, finds keyframes, and publishes the packets in bursts.
 type Flow struct {
 	ring         *packetRing // written only with mu held
-	fanout       *fanout
+	fanout       *receiverShardSet
 	log          *zap.Logger            // for panics on timer goroutines; may be nil
 	publish      func()                 // called after each publication with mu held; must not block
 	largePackets atomic.Bool            // a packet was too large for a UDP datagram
@@ -44,9 +44,9 @@ type Flow struct {
 
 	mu      sync.Mutex
 	media   []sdp.Media // as described to viewers
-	tracks  []*track
+	tracks  []*rtpTrackState
 	clock   mediaClock
-	video   primaryVideo
+	video   primaryVideoState
 	bursts  publishDelayTimer
 	reports senderReportSchedule
 	catchUp *gopCatchUp // shared by viewers that start before the next publication; may be nil
@@ -58,11 +58,11 @@ type Flow struct {
 // newFlow returns a flow for the tracks of an SDP. Back channels get a track too, which stays empty.
 func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
 	f := &Flow{
-		ring: newRing(), publish: publish, media: s.Media, video: primaryVideo{track: -1},
+		ring: newRing(), publish: publish, media: s.Media, video: primaryVideoState{track: -1},
 		reports: senderReportSchedule{cname: cname},
 	}
 	for i, m := range s.Media {
-		t := newTrack(m.ClockRate)
+		t := newRTPTrackState(m.ClockRate)
 		t.data = isData(m)
 		f.tracks = append(f.tracks, t)
 		if m.Type == "video" && m.IsPlayable() {
@@ -76,7 +76,7 @@ func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
 	f.clock.tracks = sortByClockPriority(s.Media, f.tracks)
 	for _, t := range f.clock.tracks {
 		if m := &s.Media[slices.Index(f.tracks, t)]; !t.data && rtp.CodecOf(m.Encoding) != rtp.MP2T {
-			t.line = f.clock.normalizer.Add(timeline.Config{Rate: t.Rate, Video: m.Type == "video", Date: t.date})
+			t.line = f.clock.normalizer.Add(timeline.TrackConfig{Rate: t.Rate, Video: m.Type == "video", Date: t.date})
 		}
 	}
 	if f.video.track >= 0 {
@@ -92,7 +92,7 @@ func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
 func isData(m sdp.Media) bool { return m.Type != "video" && m.Type != "audio" }
 
 // sortByClockPriority returns the tracks that the source sends, ordered video, audio, data.
-func sortByClockPriority(media []sdp.Media, tracks []*track) (sorted []*track) {
+func sortByClockPriority(media []sdp.Media, tracks []*rtpTrackState) (sorted []*rtpTrackState) {
 	for _, kind := range []string{"video", "audio", ""} {
 		for i, m := range media {
 			if m.IsPlayable() && (m.Type == kind || kind == "" && isData(m)) {
@@ -191,7 +191,7 @@ func (f *Flow) SSRC(track int) uint32 { return f.tracks[track].num.SSRC }
 // TrackBySSRC returns the index and clock rate of the track with the given outgoing SSRC. The index is -1 if there is
 // none.
 func (f *Flow) TrackBySSRC(ssrc uint32) (i, rate int) {
-	i = slices.IndexFunc(f.tracks, func(t *track) bool { return t.num.SSRC == ssrc })
+	i = slices.IndexFunc(f.tracks, func(t *rtpTrackState) bool { return t.num.SSRC == ssrc })
 	if i < 0 {
 		return i, 0
 	}

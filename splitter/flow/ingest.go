@@ -86,7 +86,7 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 // admits reports whether a packet of a track other than the primary video is forwarded. Other video tracks wait for
 // their own first keyframe. Audio waits for the primary video only in the first epoch; after a reconnect it resumes at
 // once.
-func (f *Flow) admits(t *track, payload []byte, now time.Time) bool {
+func (f *Flow) admits(t *rtpTrackState, payload []byte, now time.Time) bool {
 	if t.codec != rtp.Other && !t.open {
 		t.open = t.codec.IsKey(payload) || t.codec.HasParameterSets(payload) || f.video.gate.hasTimedOut(now)
 		if !t.open {

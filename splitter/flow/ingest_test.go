@@ -371,7 +371,8 @@ func TestLargestPacket(t *testing.T) {
 func TestBackChannels(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, sdpHeader+backChannel+h264+backChannel+opus)
-	if c.video.track != 1 || len(c.tracks) != 4 || !slices.Equal(c.clock.tracks, []*track{c.tracks[1], c.tracks[3]}) {
+	if c.video.track != 1 || len(c.tracks) != 4 ||
+		!slices.Equal(c.clock.tracks, []*rtpTrackState{c.tracks[1], c.tracks[3]}) {
 		t.Fatalf("the primary track is %d, the clock has %d of %d tracks", c.video.track,
 			len(c.clock.tracks), len(c.tracks))
 	}

@@ -6,9 +6,9 @@ import (
 	"weir/proxy/rtp"
 )
 
-// primaryVideo is the state of a flow's first video track. Readers start at its keyframes, and pending packets are
+// primaryVideoState is the state of a flow's first video track. Readers start at its keyframes, and pending packets are
 // published at the end of each of its frames.
-type primaryVideo struct {
+type primaryVideoState struct {
 	track     int       // -1 if the stream has no video
 	codec     rtp.Codec // Other if keyframes cannot be detected
 	hasOthers bool      // the stream has further video tracks

@@ -14,21 +14,21 @@ import (
 
 // normalizedTrack holds the state for normalizing one track's timestamps, which removes the source's jumps and drift.
 type normalizedTrack struct {
-	line    *timeline.Track // nil for data tracks, and for MPEG-TS, whose timestamps are in the payload
-	shift   uint32          // normalized minus outgoing timestamp, strays aside
-	in, out uint32          // the last source timestamp that was normalized, and the result
-	seq     uint16          // the source's sequence number of the last packet that came in order
+	line    *timeline.TrackNormalizer // nil for data tracks, and for MPEG-TS, whose timestamps are in the payload
+	shift   uint32                    // normalized minus outgoing timestamp, strays aside
+	in, out uint32                    // the last source timestamp that was normalized, and the result
+	seq     uint16                    // the source's sequence number of the last packet that came in order
 }
 
 // maxMisorder is how many sequence numbers a packet can be late (RFC 3550 §A.1).
 const maxMisorder = 100
 
 // date returns the media time of a normalized timestamp.
-func (t *track) date(ts uint32) time.Time { return t.Time(ts - t.shift) }
+func (t *rtpTrackState) date(ts uint32) time.Time { return t.Time(ts - t.shift) }
 
 // startTimeline starts or resumes timestamp normalization at the source packet pkt. The media clock must already have
 // set the track's timestamp offset for pkt.
-func (t *track) startTimeline(pkt []byte, now time.Time) {
+func (t *rtpTrackState) startTimeline(pkt []byte, now time.Time) {
 	if t.line == nil {
 		return
 	}
@@ -42,7 +42,7 @@ func (t *track) startTimeline(pkt []byte, now time.Time) {
 
 // normalize returns the shift that removes the source's jumps and drift from the timestamp of pkt. ts is the timestamp
 // that RTSP viewers get for pkt; packagers get ts plus the shift.
-func (t *track) normalize(pkt []byte, ts uint32, codec rtp.Codec, now time.Time) (shift uint32) {
+func (t *rtpTrackState) normalize(pkt []byte, ts uint32, codec rtp.Codec, now time.Time) (shift uint32) {
 	if t.line == nil {
 		t.delay.note(now.Sub(t.Time(ts)), now)
 		return 0

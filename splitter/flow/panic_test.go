@@ -17,7 +17,7 @@ type fakeReceiver struct {
 	flushes, aborts atomic.Int32
 }
 
-func (r *fakeReceiver) Flush(Batch) bool {
+func (r *fakeReceiver) Flush(DatagramBatch) bool {
 	if r.flushes.Add(1); r.faulty {
 		panic("in Flush")
 	}
@@ -29,16 +29,16 @@ func (r *fakeReceiver) Abort(error) {
 	panic("in Abort")
 }
 
-// batchFunc is a Batch whose Send calls the function.
+// batchFunc is a DatagramBatch whose Send calls the function.
 type batchFunc func()
 
 func (f batchFunc) Send() { f() }
 
 // startPool runs a pool of one worker until the test ends.
-func startPool(t testing.TB, p *Pool, send func()) {
+func startPool(t testing.TB, p *FanoutPool, send func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { p.Run(ctx, func() Batch { return batchFunc(send) }) })
+	wg.Go(func() { p.Run(ctx, func() DatagramBatch { return batchFunc(send) }) })
 	t.Cleanup(func() { cancel(); wg.Wait() })
 }
 
@@ -46,7 +46,7 @@ func startPool(t testing.TB, p *Pool, send func()) {
 func TestReceiverPanicAbortsOnlyThatReceiver(t *testing.T) {
 	for _, onWorker := range []bool{true, false} {
 		panics := proxytest.WatchPanics(t, proxy.ScopeFanout)
-		p, sent := NewPool(1, 0), make(chan struct{}, 1)
+		p, sent := NewFanoutPool(1, 0), make(chan struct{}, 1)
 		p.SetLogger(panics.Log)
 		startPool(t, p, func() { sent <- struct{}{} })
 		group := p.NewGroup()
@@ -74,7 +74,7 @@ func TestReceiverPanicAbortsOnlyThatReceiver(t *testing.T) {
 
 func TestWorkerSurvivesBatchPanic(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeFanout)
-	p, sent := NewPool(1, 0), make(chan struct{})
+	p, sent := NewFanoutPool(1, 0), make(chan struct{})
 	p.SetLogger(panics.Log)
 	startPool(t, p, func() { sent <- struct{}{}; panic("in Send") })
 	group := p.NewGroup()

@@ -9,29 +9,29 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Pool holds what all flows of an edge share: the fan-out workers and the memory budget for GOP caches.
-type Pool struct {
+// A FanoutPool holds what all flows of an edge share: the fan-out workers and the memory budget for GOP caches.
+type FanoutPool struct {
 	workers []*fanoutWorker
 	budget  gopCacheBudget
 	log     *zap.Logger
 }
 
-// NewPool returns a pool with the given number of workers, which Run starts. past limits the GOP caches of all flows
-// together, in bytes; 0 leaves only the per-flow limit.
-func NewPool(workers int, past int64) *Pool {
-	return &Pool{workers: newWorkers(workers), budget: gopCacheBudget{max: past}}
+// NewFanoutPool returns a pool with the given number of workers, which Run starts. past limits the GOP caches of all
+// flows together, in bytes; 0 leaves only the per-flow limit.
+func NewFanoutPool(workers int, past int64) *FanoutPool {
+	return &FanoutPool{workers: newWorkers(workers), budget: gopCacheBudget{max: past}}
 }
 
 // SetLogger sets the logger for recovered panics. Call it before Run and New.
-func (p *Pool) SetLogger(log *zap.Logger) {
+func (p *FanoutPool) SetLogger(log *zap.Logger) {
 	p.log = log
 	for _, w := range p.workers {
 		w.log = log
 	}
 }
 
-// Run runs the workers until ctx is done. Each worker gets its own Batch from newBatch.
-func (p *Pool) Run(ctx context.Context, newBatch func() Batch) {
+// Run runs the workers until ctx is done. Each worker gets its own DatagramBatch from newBatch.
+func (p *FanoutPool) Run(ctx context.Context, newBatch func() DatagramBatch) {
 	var wg sync.WaitGroup
 	for _, w := range p.workers {
 		wg.Go(func() { w.run(ctx, newBatch) })
@@ -40,8 +40,8 @@ func (p *Pool) Run(ctx context.Context, newBatch func() Batch) {
 }
 
 // New returns a flow for the tracks of s, served by the pool's workers. The caller must call its End method.
-func (p *Pool) New(s *sdp.Session) *Flow {
-	out := newFanout(p.workers)
+func (p *FanoutPool) New(s *sdp.Session) *Flow {
+	out := newReceiverShardSet(p.workers)
 	f := newFlow(s, newCNAME(), out.publish)
 	f.fanout, f.log = out, p.log
 	f.ring.budget, f.ring.hasReceivers = &p.budget, out.hasReceivers
@@ -50,10 +50,10 @@ func (p *Pool) New(s *sdp.Session) *Flow {
 
 // A ReceiverGroup is a set of viewers of a packager's output. The pool's workers flush them as they flush the receivers
 // of a flow.
-type ReceiverGroup struct{ out *fanout }
+type ReceiverGroup struct{ out *receiverShardSet }
 
 // NewGroup returns an empty ReceiverGroup.
-func (p *Pool) NewGroup() *ReceiverGroup { return &ReceiverGroup{newFanout(p.workers)} }
+func (p *FanoutPool) NewGroup() *ReceiverGroup { return &ReceiverGroup{newReceiverShardSet(p.workers)} }
 
 // Join adds r to the group. A fan-out worker then calls r.Flush after every Publish, until leave is called.
 func (g *ReceiverGroup) Join(r Receiver) (leave func()) { return g.out.add(r) }
@@ -61,7 +61,8 @@ func (g *ReceiverGroup) Join(r Receiver) (leave func()) { return g.out.add(r) }
 // Publish wakes the workers to flush the group. It does not block.
 func (g *ReceiverGroup) Publish() { g.out.publish() }
 
-// Flush flushes all receivers on the calling goroutine, with a nil Batch. It works even after the workers have stopped.
+// Flush flushes all receivers on the calling goroutine, with a nil DatagramBatch. It works even after the workers have
+// stopped.
 func (g *ReceiverGroup) Flush() {
 	for _, s := range g.out.shards {
 		s.flush(s.snapshot(nil), nil)
@@ -69,6 +70,6 @@ func (g *ReceiverGroup) Flush() {
 }
 
 // CacheStats returns the total size of the GOP caches, and how often a flow has had to drop its cache.
-func (p *Pool) CacheStats() (bytes, dropped int64) {
+func (p *FanoutPool) CacheStats() (bytes, dropped int64) {
 	return p.budget.used.Load(), p.budget.dropped.Load()
 }

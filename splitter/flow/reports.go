@@ -78,7 +78,7 @@ func (f *Flow) report(now time.Time) {
 }
 
 // buildReport returns a track's compound RTCP packet: sender report, CNAME and now-playing title.
-func (f *Flow) buildReport(t *track, now time.Time) []byte {
+func (f *Flow) buildReport(t *rtpTrackState, now time.Time) []byte {
 	r := f.clock.report(t, now)
 	r.Note = f.title.Load()
 	return r.Append(nil, f.reports.cname)

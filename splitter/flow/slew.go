@@ -14,16 +14,16 @@ import (
 // several times the error of a quartz clock.
 const maxSlew = 2500 * time.Microsecond
 
-// An arrivalDelay measures how long after their media time a track's packets arrive. It keeps the minimum of each
-// report interval, since network queuing only adds to the delay.
-type arrivalDelay struct {
+// An arrivalDelayTracker measures how long after their media time a track's packets arrive. It keeps the minimum of
+// each report interval, since network queuing only adds to the delay.
+type arrivalDelayTracker struct {
 	since              time.Time // arrival of the epoch's first packet
 	minimum, baseline  time.Duration
 	known, hasBaseline bool
 }
 
 // note records one packet's delay.
-func (d *arrivalDelay) note(delay time.Duration, now time.Time) {
+func (d *arrivalDelayTracker) note(delay time.Duration, now time.Time) {
 	if d.since.IsZero() {
 		d.since = now
 	}
@@ -34,7 +34,7 @@ func (d *arrivalDelay) note(delay time.Duration, now time.Time) {
 
 // drift returns how much the minimum delay has grown since the first interval, and starts a new interval. The first
 // interval always has the full length, because many sources begin with a burst of cached media.
-func (d *arrivalDelay) drift(now time.Time) time.Duration {
+func (d *arrivalDelayTracker) drift(now time.Time) time.Duration {
 	if !d.known || now.Sub(d.since) < reportInterval {
 		return 0
 	}
@@ -68,7 +68,7 @@ func (c *mediaClock) slew(now time.Time) {
 
 // slewOf returns the clock drift correction to apply now to t's mapping from RTP timestamps to media time. It is at
 // most maxSlew in either direction.
-func (c *mediaClock) slewOf(t *track, now time.Time) time.Duration {
+func (c *mediaClock) slewOf(t *rtpTrackState, now time.Time) time.Duration {
 	if !t.started {
 		return 0
 	}
@@ -82,7 +82,7 @@ func (c *mediaClock) slewOf(t *track, now time.Time) time.Duration {
 // reportedOffset returns how far t's media time has drifted from the origin's clock, according to the newest RTCP
 // sender report. The first report of a connection, or the first after the origin's clock was set, is only saved as the
 // baseline in c.shift, and the result is 0.
-func (c *mediaClock) reportedOffset(t *track) time.Duration {
+func (c *mediaClock) reportedOffset(t *rtpTrackState) time.Duration {
 	if !t.origin.fresh {
 		return 0
 	}

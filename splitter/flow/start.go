@@ -110,7 +110,7 @@ func (f *Flow) findFirstPackets(o *StartPoint) (first time.Time, leader int) {
 // fill completes a track's values for the RTP-Info header. If the track has no packet to send yet, it uses the next
 // sequence number. It sets the RTP timestamp to that of media time first, unless leads says that this track has the
 // viewer's first packet.
-func (s *TrackStart) fill(t *track, first time.Time, leads bool) {
+func (s *TrackStart) fill(t *rtpTrackState, first time.Time, leads bool) {
 	if !s.Known {
 		seq, _ := t.num.Last()
 		s.Known, s.Seq = true, seq+1

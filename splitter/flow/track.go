@@ -11,8 +11,8 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A track holds one track's RTP rewriting state and its mapping to the flow's media clock. Flow.mu guards it.
-type track struct {
+// An rtpTrackState holds one track's RTP rewriting state and its mapping to the flow's media clock. Flow.mu guards it.
+type rtpTrackState struct {
 	rtp.ClockMapping // between outgoing timestamps and media time
 	num              rtp.Rewriter
 	pace             rtp.TimestampTracker
@@ -27,7 +27,7 @@ type track struct {
 	arrived         time.Time // arrival time of the last stored packet
 	packets, octets uint32    // totals for sender reports
 	origin          originSenderReport
-	delay           arrivalDelay
+	delay           arrivalDelayTracker
 	normalizedTrack
 }
 
@@ -46,13 +46,15 @@ type originSenderReport struct {
 	fresh bool      // not yet used for slewing
 }
 
-func newTrack(rate int) *track {
+func newRTPTrackState(rate int) *rtpTrackState {
 	if rate <= 0 {
 		rate = 90000 // the SDP gives no rate; a wrong guess only scales intervals
 	}
 	var b [4]byte
 	rand.Read(b[:]) //nolint:errcheck // never fails
-	return &track{ClockMapping: rtp.ClockMapping{Rate: rate}, num: rtp.Rewriter{SSRC: binary.BigEndian.Uint32(b[:])}}
+	return &rtpTrackState{
+		ClockMapping: rtp.ClockMapping{Rate: rate}, num: rtp.Rewriter{SSRC: binary.BigEndian.Uint32(b[:])},
+	}
 }
 
 // SetIdentity derives the flow's SSRCs from name, so that the same stream has the same SSRCs on every edge and another
@@ -74,7 +76,7 @@ func SSRC(name string, track int) uint32 {
 
 // detectNewEncoder records a packet's header and reports whether it comes from another encoder than the last. A new
 // SSRC is not enough evidence, because some cameras use a new one for each GOP.
-func (t *track) detectNewEncoder(pkt []byte) bool {
+func (t *rtpTrackState) detectNewEncoder(pkt []byte) bool {
 	ssrc, seq, ts := rtp.SSRC(pkt), rtp.Seq(pkt), rtp.Timestamp(pkt)
 	ahead := int16(seq - t.lastInput.seq)
 	another := t.lastInput.known && ssrc != t.lastInput.ssrc &&
@@ -90,14 +92,14 @@ const clockJumpThreshold = time.Minute
 // isClockJump reports whether the source has set its clock since the last packet. The size of such a jump differs
 // between tracks, because timestamps wrap after 13 hours at 90 kHz but after 149 hours at 8 kHz. During a pause,
 // timestamps may either advance or stand still; neither is a jump.
-func (t *track) isClockJump(inTS uint32, since time.Duration) bool {
+func (t *rtpTrackState) isClockJump(inTS uint32, since time.Duration) bool {
 	_, last := t.num.Last()
 	step := t.Duration(t.num.MapTimestamp(inTS) - last)
 	return !t.data && (step < -clockJumpThreshold || step > since+clockJumpThreshold)
 }
 
 // bridgeJump removes a clock jump: the packet's outgoing timestamp advances by the wall time since the last packet.
-func (t *track) bridgeJump(pkt []byte, since time.Duration) {
+func (t *rtpTrackState) bridgeJump(pkt []byte, since time.Duration) {
 	_, last := t.num.Last()
 	t.num.Begin(rtp.Seq(pkt), rtp.Timestamp(pkt), last+max(t.pace.Step(), uint32(rtp.Ticks(since, t.Rate))))
 	t.origin = originSenderReport{}
@@ -105,7 +107,7 @@ func (t *track) bridgeJump(pkt []byte, since time.Duration) {
 
 // anchor makes the track's last RTP timestamp the reference point for converting between timestamps and media time. The
 // conversion works only within 2^31 ticks of that point, about six hours at 90 kHz.
-func (t *track) anchor() {
+func (t *rtpTrackState) anchor() {
 	_, last := t.num.Last()
 	t.At, t.TS = t.Time(last), last
 }
@@ -114,7 +116,7 @@ func (t *track) anchor() {
 const longSilence = time.Hour
 
 // reanchor maps the first timestamp after a long silence to media time at.
-func (t *track) reanchor(inTS uint32, at time.Time) {
+func (t *rtpTrackState) reanchor(inTS uint32, at time.Time) {
 	t.At, t.TS = at, t.num.MapTimestamp(inTS)
 	t.num.SetLastTimestamp(t.TS)
 }

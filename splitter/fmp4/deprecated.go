@@ -10,7 +10,7 @@ import (
 
 // Aliases of the types that moved.
 type (
-	Header = bmff.Init
+	Header = bmff.InitSegment
 	Track  = bmff.Track
 	Sample = bmff.Sample
 )

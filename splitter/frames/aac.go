@@ -111,7 +111,7 @@ func (s *AudioDepacketizer) setAACConfig(config []byte) (ok bool) {
 func (s *AudioDepacketizer) CopyAACConfig(from *AudioDepacketizer) { s.setAACConfig(from.Config) }
 
 // ADTS returns the current AAC configuration, and reports whether ADTS can express it.
-func (s *AudioDepacketizer) ADTS() (codec.ADTS, bool) { return s.adts, s.fitsADTS }
+func (s *AudioDepacketizer) ADTS() (codec.ADTSConfig, bool) { return s.adts, s.fitsADTS }
 
 // depacketizeAAC extracts the frames of a payload (RFC 3640 §3.2).
 func (s *AudioDepacketizer) depacketizeAAC(p []byte, put func(frame []byte)) {

@@ -29,7 +29,7 @@ func auHeaders(s string) string {
 }
 
 func adts(rate, channels int, frame string) string {
-	h, _ := codec.NewADTS(new(aacLC(rate, channels)))
+	h, _ := codec.NewADTSConfig(new(aacLC(rate, channels)))
 	return string(h.AppendFrame(nil, []byte(frame)))
 }
 

@@ -36,11 +36,11 @@ type AudioDepacketizer struct {
 	Config []byte
 	AAC    mpeg4audio.AudioSpecificConfig
 
-	adts          codec.ADTS // Config in another form
+	adts          codec.ADTSConfig // Config in another form
 	fitsADTS      bool
-	inBand        codec.ADTS // of the last ADTS frame
-	frames        [][]byte   // scratch space for the frames within it
-	tickRemainder int        // see aacTicks
+	inBand        codec.ADTSConfig // of the last ADTS frame
+	frames        [][]byte         // scratch space for the frames within it
+	tickRemainder int              // see aacTicks
 
 	layout      aacAUHeaderLayout
 	latm        *latmDepacketizer // nil for other payload formats

@@ -64,13 +64,13 @@ func LookOf(codec rtp.Codec, sets [][]byte) (*VideoParams, error) {
 
 // Of is the former name of Unwrap.
 //
-// Deprecated: Use [Timeline.Unwrap].
-func (t *Timeline) Of(ts uint32) int64 { return t.Unwrap(ts) }
+// Deprecated: Use [TimestampUnwrapper.Unwrap].
+func (t *TimestampUnwrapper) Of(ts uint32) int64 { return t.Unwrap(ts) }
 
 // Move is the former name of Advance.
 //
-// Deprecated: Use [Timeline.Advance].
-func (t *Timeline) Move(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
+// Deprecated: Use [TimestampUnwrapper.Advance].
+func (t *TimestampUnwrapper) Move(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
 	return t.Advance(ts, rate, limit)
 }
 

@@ -19,8 +19,8 @@ import (
 // TimelineStart is the time of a track's first frame, in ticks. It leaves room for a DTS that precedes the first PTS.
 const TimelineStart = 1 << 20
 
-// A Timeline extends wrapping 32-bit RTP timestamps to 64-bit times. The zero value is ready to use.
-type Timeline struct {
+// A TimestampUnwrapper extends wrapping 32-bit RTP timestamps to 64-bit times. The zero value is ready to use.
+type TimestampUnwrapper struct {
 	Last uint32 // the highest RTP timestamp so far
 	At   int64  // its time, in ticks
 
@@ -28,12 +28,12 @@ type Timeline struct {
 }
 
 // Unwrap returns the time of a timestamp that is within 2^31 ticks of Last.
-func (t *Timeline) Unwrap(ts uint32) int64 { return t.At + int64(int32(ts-t.Last)) }
+func (t *TimestampUnwrapper) Unwrap(ts uint32) int64 { return t.At + int64(int32(ts-t.Last)) }
 
 // Advance returns the time of the next timestamp, and moves the timeline to it if it is the highest so far. contiguous
 // is false for the first timestamp, and for one more than limit ticks ahead. A step back of over 10 s counts as a clock
 // reset: it is not contiguous, and time continues one second later.
-func (t *Timeline) Advance(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
+func (t *TimestampUnwrapper) Advance(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
 	if !t.started {
 		t.started, t.Last, t.At = true, ts, TimelineStart
 		return t.At, false
@@ -49,8 +49,8 @@ func (t *Timeline) Advance(ts uint32, rate int, limit int64) (at int64, contiguo
 	return at, contiguous
 }
 
-// Line is the name under which [VideoDepacketizer] embeds its Timeline.
-type Line = Timeline
+// Line is the name under which [VideoDepacketizer] embeds its TimestampUnwrapper.
+type Line = TimestampUnwrapper
 
 func atoi(s string) int {
 	n, _ := strconv.Atoi(s) // a missing or invalid value is 0

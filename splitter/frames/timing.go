@@ -7,8 +7,8 @@ type frameTimes struct {
 	resumes  bool // the frames before it may be missing, so its leading frames cannot be decoded
 }
 
-// videoTiming is the state from which a VideoDepacketizer derives DTS, durations and gaps.
-type videoTiming struct {
+// videoTimingState is the state from which a VideoDepacketizer derives DTS, durations and gaps.
+type videoTimingState struct {
 	dts           dtsEstimator
 	newest        frameTimes
 	frameDuration int64 // in ticks

@@ -23,9 +23,9 @@ type AccessUnit struct {
 	Lasts          int64 // duration; before a gap, that of the previous frame
 }
 
-// A stampedFrame is a decodable video frame with its PTS and DTS. It is held until the next frame arrives, which
+// A timestampedFrame is a decodable video frame with its PTS and DTS. It is held until the next frame arrives, which
 // determines its duration.
-type stampedFrame struct {
+type timestampedFrame struct {
 	frameTimes
 	params     *VideoParams // nil if there is no frame
 	key        bool
@@ -43,7 +43,7 @@ type VideoDepacketizer struct {
 
 	encoding string
 	params   *VideoParams // nil until a keyframe arrives with valid parameter sets
-	timing   videoTiming
+	timing   videoTimingState
 	err      atomic.Pointer[error] // nil before the first frame or error
 
 	hasBadSets bool // the last keyframe's parameter sets cannot be parsed
@@ -55,9 +55,9 @@ type VideoDepacketizer struct {
 
 	current   videoFrameAssembler
 	currentTS uint32
-	isJudged  bool         // admit has seen current
-	admitted  stampedFrame // current, if admit has accepted it
-	held      stampedFrame // the frame before it
+	isJudged  bool             // admit has seen current
+	admitted  timestampedFrame // current, if admit has accepted it
+	held      timestampedFrame // the frame before it
 	heldData  []byte
 	output    AccessUnit
 
@@ -65,7 +65,7 @@ type VideoDepacketizer struct {
 	hasHole         bool // a frame was dropped after the one before it had been returned
 	inLeadingFrames bool // only the keyframe and its leading frames have followed the last gap
 
-	keys keyframeHistory
+	keys keyframeFallbackDetector
 }
 
 // maxVideoRate is the highest RTP clock rate that is believed. Higher ones overflow tick conversions.
@@ -143,7 +143,7 @@ func (v *VideoDepacketizer) endFrame(beforeLoss bool) (done *AccessUnit) {
 	}
 	afterLoss := f.afterLoss && f.slices == 0
 	f.reset()
-	f.afterLoss, v.isJudged, v.admitted = afterLoss, false, stampedFrame{}
+	f.afterLoss, v.isJudged, v.admitted = afterLoss, false, timestampedFrame{}
 	return done
 }
 
@@ -161,7 +161,7 @@ func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 	if v.held.params != nil {
 		v.output = AccessUnit{Data: v.heldData, Look: v.held.params, Key: v.held.key, IntraRefresh: v.held.isRefresh}
 		v.setTimes(&v.output, v.held.frameTimes)
-		v.held, done = stampedFrame{}, &v.output
+		v.held, done = timestampedFrame{}, &v.output
 		if !v.hasBadSets && v.err.Load() != &noError {
 			v.err.Store(&noError)
 		}
@@ -169,7 +169,7 @@ func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 	v.inLeadingFrames = times.resumes || v.needsKeyframe || v.inLeadingFrames && (f.key || f.isLeading)
 	v.On, v.needsKeyframe, v.hasHole = true, false, false
 	if !v.inLeadingFrames || !f.isLeading {
-		v.admitted = stampedFrame{times, v.params, f.key, lacksStart, f.key && v.keys.isPromoted && !f.isIntra}
+		v.admitted = timestampedFrame{times, v.params, f.key, lacksStart, f.key && v.keys.isPromoted && !f.isIntra}
 	}
 	return done
 }
@@ -189,7 +189,7 @@ func (v *VideoDepacketizer) isDecodable() bool {
 	// previous keyframe if it lacks its first macroblock and this frame has one. The second condition is needed because
 	// some sources never begin a frame at the first macroblock.
 	if v.held.lacksStart && f.hasStart {
-		v.held, v.needsKeyframe, v.hasHole = stampedFrame{}, true, true
+		v.held, v.needsKeyframe, v.hasHole = timestampedFrame{}, true, true
 	}
 	if f.damaged {
 		return false

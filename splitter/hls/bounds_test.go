@@ -77,7 +77,7 @@ func TestSegmentCountIsBounded(t *testing.T) {
 	}
 }
 
-// A peer's Continuity is accepted only if a muxer can start with it.
+// A peer's PlaylistContinuity is accepted only if a muxer can start with it.
 func FuzzParseContinuity(f *testing.F) {
 	for text, isValid := range map[string]bool{
 		"part=0 segment=0 number=0 breaks=0":                     true,

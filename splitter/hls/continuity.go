@@ -8,9 +8,9 @@ import (
 	"weir/splitter/mp4"
 )
 
-// Continuity is the playlist state that must survive a change of muxer: the target durations, the media sequence and
-// the discontinuity sequence. Players stop if a target changes or a sequence number goes back.
-type Continuity struct {
+// PlaylistContinuity is the playlist state that must survive a change of muxer: the target durations, the media
+// sequence and the discontinuity sequence. Players stop if a target changes or a sequence number goes back.
+type PlaylistContinuity struct {
 	Part    time.Duration // part target duration; 0 if the targets are not chosen yet
 	Segment int           // target duration in seconds
 	Number  int64         // media sequence number of the first segment
@@ -30,7 +30,7 @@ const (
 )
 
 // Continuity returns the state with which a successor of this muxer must start.
-func (m *Muxer) Continuity() Continuity {
+func (m *Muxer) Continuity() PlaylistContinuity {
 	s := m.current.Load()
 	if s.segments == nil {
 		return m.opt.Terms
@@ -40,28 +40,29 @@ func (m *Muxer) Continuity() Continuity {
 	return t
 }
 
-// String encodes t for another edge, which decodes it with ParseContinuity.
-func (t Continuity) String() string {
-	return fmt.Sprintf("part=%d segment=%d number=%d breaks=%d", t.Part.Milliseconds(), t.Segment, t.Number, t.Breaks)
+// String encodes c for another edge, which decodes it with ParseContinuity.
+func (c PlaylistContinuity) String() string {
+	return fmt.Sprintf("part=%d segment=%d number=%d breaks=%d", c.Part.Milliseconds(), c.Segment, c.Number, c.Breaks)
 }
 
-// Bounds for a peer's Continuity. They are far above what a muxer chooses, and far below an overflow.
+// Bounds for a peer's PlaylistContinuity. They are far above what a muxer chooses, and far below an overflow.
 const (
 	maxTarget   = time.Hour
 	maxSequence = 1 << 53
 )
 
-// ParseContinuity decodes the result of Continuity.String. It ignores trailing fields, which later versions may add.
-func ParseContinuity(text string) (t Continuity, err error) {
+// ParseContinuity decodes the result of PlaylistContinuity.String. It ignores trailing fields, which later versions may
+// add.
+func ParseContinuity(text string) (t PlaylistContinuity, err error) {
 	var part int64
 	if _, err := fmt.Sscanf(text, "part=%d segment=%d number=%d breaks=%d", &part, &t.Segment, &t.Number,
 		&t.Breaks); err != nil {
-		return Continuity{}, fmt.Errorf("parse HLS continuity %q: %w", text, err)
+		return PlaylistContinuity{}, fmt.Errorf("parse HLS continuity %q: %w", text, err)
 	}
 	inRange := func(n, limit int64) bool { return n >= 0 && n <= limit }
 	if !inRange(part, maxTarget.Milliseconds()) || !inRange(int64(t.Segment), int64(maxTarget/time.Second)) ||
 		!inRange(t.Number, maxSequence) || !inRange(t.Breaks, maxSequence) || part > 0 && t.Segment == 0 {
-		return Continuity{}, fmt.Errorf("parse HLS continuity %q: value out of range", text)
+		return PlaylistContinuity{}, fmt.Errorf("parse HLS continuity %q: value out of range", text)
 	}
 	t.Part = time.Duration(part) * time.Millisecond
 	return t, nil
@@ -172,8 +173,8 @@ func partFrames(part, frame, segment time.Duration) int {
 	return n
 }
 
-// streamRates holds the bit rates and the frame rate that the multivariant playlist declares.
-type streamRates struct {
+// variantBitrates holds the bit rates and the frame rate that the multivariant playlist declares.
+type variantBitrates struct {
 	peakBandwidth, averageBandwidth int64   // bits per second
 	frameRate                       float64 // the highest; 0 without video
 }
@@ -181,13 +182,13 @@ type streamRates struct {
 // observe raises the peak bandwidth and the frame rate to those of a complete segment. It ignores a segment shorter
 // than a second, whose size is mostly its keyframe. It also ignores an excess of one frame over the known frame rate,
 // which is timestamp jitter.
-func (r *streamRates) observe(g *segment, frames int) {
+func (b *variantBitrates) observe(g *segment, frames int) {
 	if g.duration < time.Second {
 		return
 	}
-	r.peakBandwidth = max(r.peakBandwidth, bitRate(g.size, g.duration))
-	if g.init.Width > 0 && float64(frames-1) > r.frameRate*g.duration.Seconds() {
-		r.frameRate = frameRate(g.duration / time.Duration(frames))
+	b.peakBandwidth = max(b.peakBandwidth, bitRate(g.size, g.duration))
+	if g.init.Width > 0 && float64(frames-1) > b.frameRate*g.duration.Seconds() {
+		b.frameRate = frameRate(g.duration / time.Duration(frames))
 	}
 }
 

@@ -10,20 +10,20 @@ import (
 // Deprecated: Use [Response].
 type Answer = Response
 
-// Terms is the former name of Continuity.
+// Terms is the former name of PlaylistContinuity.
 //
-// Deprecated: Use [Continuity].
-type Terms = Continuity
+// Deprecated: Use [PlaylistContinuity].
+type Terms = PlaylistContinuity
 
 // ParseTerms is the former name of ParseContinuity.
 //
 // Deprecated: Use [ParseContinuity].
-func ParseTerms(text string) (t Continuity, err error) { return ParseContinuity(text) }
+func ParseTerms(text string) (t PlaylistContinuity, err error) { return ParseContinuity(text) }
 
-// Terms is the former name of Continuity.
+// Terms is the former name of PlaylistContinuity.
 //
 // Deprecated: Use [Muxer.Continuity].
-func (m *Muxer) Terms() Continuity { return m.Continuity() }
+func (m *Muxer) Terms() PlaylistContinuity { return m.Continuity() }
 
 // Follow is the former name of WaitSegment.
 //

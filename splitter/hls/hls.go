@@ -7,8 +7,8 @@
 // their part exists. Media is stored once for all playlists and viewers.
 //
 // The first playlist appears when a segment is complete, because players start badly with less. Its target durations
-// then hold for the life of the muxer, and of any successor that gets its Continuity: players stop if a target changes
-// or a sequence number goes back.
+// then hold for the life of the muxer, and of any successor that gets its PlaylistContinuity: players stop if a target
+// changes or a sequence number goes back.
 package hls
 
 import (
@@ -36,15 +36,15 @@ type Options struct {
 	Query string
 	// Date returns the capture time of a fragment, for EXT-X-PROGRAM-DATE-TIME.
 	Date func(*mp4.Fragment) time.Time
-	// Terms is the Continuity of the previous muxer for the same players, if there was one.
-	Terms Continuity
+	// Terms is the PlaylistContinuity of the previous muxer for the same players, if there was one.
+	Terms PlaylistContinuity
 }
 
 // A Muxer produces the live HLS of one flow. Add and Close must not be called concurrently. All other methods are safe
 // for concurrent use.
 type Muxer struct {
 	opt        Options
-	continuity Continuity
+	continuity PlaylistContinuity
 	id         string // random; makes file names unique to this muxer
 
 	startup []*mp4.Fragment // fragments held until there are enough for a playlist
@@ -61,7 +61,7 @@ type Muxer struct {
 	frameCount     int              // frames in the open segment
 	expectedFrames int              // frames in the last regular segment
 	clock          wallClockEstimator
-	rates          streamRates
+	rates          variantBitrates
 
 	current atomic.Pointer[playlistSnapshot]
 }

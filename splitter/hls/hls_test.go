@@ -136,7 +136,7 @@ func TestOpenSegmentStartsAtNewestKeyframe(t *testing.T) {
 func TestBlockingReload(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m, camera := newTestMuxer(Options{Part: eighthOfSegment, Terms: Continuity{Number: 99}}),
+		m, camera := newTestMuxer(Options{Part: eighthOfSegment, Terms: PlaylistContinuity{Number: 99}}),
 			newFragmentSource(40*time.Millisecond, 52)
 		m.Add(camera.next(2*52 + 3 + 7)...) // segments 99 and 100, and two parts of 101
 		ask := func(query string) <-chan error {

@@ -22,7 +22,7 @@ type playlistSnapshot struct {
 	listed   int       // number of complete segments in the playlists
 	low      []byte
 	plain    []byte
-	rates    streamRates
+	rates    variantBitrates
 	ended    bool          // the muxer is closed
 	next     chan struct{} // closed when a newer state is published
 }

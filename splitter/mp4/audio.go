@@ -10,16 +10,16 @@ import (
 // gap, so gaps are filled with silence.
 type audioTrack struct {
 	*audioFormat
-	track           int
-	frames.Timeline      // used only without video
-	started         bool // set at the first keyframe, or at once without video
-	placer          timeline.GaplessAudioAligner
-	arrived         bool  // audio has arrived since the last video frame
-	lastAudioAt     int64 // stream time at which audio last arrived, in ticks
-	afterGap        bool  // a gap precedes the pending samples
-	samples         []sample
-	starts          []int64 // start time of each pending sample
-	size            int     // bytes that samples take, overhead included
+	track                     int
+	frames.TimestampUnwrapper      // used only without video
+	started                   bool // set at the first keyframe, or at once without video
+	placer                    timeline.GaplessAudioAligner
+	arrived                   bool  // audio has arrived since the last video frame
+	lastAudioAt               int64 // stream time at which audio last arrived, in ticks
+	afterGap                  bool  // a gap precedes the pending samples
+	samples                   []sample
+	starts                    []int64 // start time of each pending sample
+	size                      int     // bytes that samples take, overhead included
 }
 
 // start begins the audio track's timeline at the video timestamp at, whose clock rate is rate.

@@ -27,9 +27,9 @@ type audioFormat struct {
 	pack    func(frame []byte) []byte        // converts a frame to a newly allocated sample
 	silence func() (frame []byte, ticks int) // nil if gaps cannot be filled
 
-	aacConfig            []byte     // the AudioSpecificConfig from which trackConfig was built
-	entryADTS, frameADTS codec.ADTS // the same, and that of the last frame
-	isLayoutNew          bool       // decoders may not know the layout of the next frame
+	aacConfig            []byte           // the AudioSpecificConfig from which trackConfig was built
+	entryADTS, frameADTS codec.ADTSConfig // the same, and that of the last frame
+	isLayoutNew          bool             // decoders may not know the layout of the next frame
 }
 
 // newAudioFormat returns the MP4 format of an audio track, or nil if browsers do not play its codec in an MP4 with

@@ -1,7 +1,7 @@
 package mp4
 
-// A TrackInfo describes a track of a stored file.
-type TrackInfo struct {
+// A StoredTrack describes a track of a stored file.
+type StoredTrack struct {
 	Codec         string // RFC 6381 codec string
 	Rate          int    // ticks per second
 	Width, Height int    // in pixels; 0 for audio
@@ -11,7 +11,7 @@ type TrackInfo struct {
 }
 
 // NewInitSegment returns an init segment for the tracks of a stored file, numbered from 1.
-func NewInitSegment(tracks []TrackInfo) *InitSegment {
+func NewInitSegment(tracks []StoredTrack) *InitSegment {
 	var configs []*trackConfig
 	for _, t := range tracks {
 		f := &trackConfig{

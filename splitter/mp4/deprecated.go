@@ -5,15 +5,15 @@ package mp4
 // Deprecated: Use [InitSegment].
 type Head = InitSegment
 
-// Stored is the former name of TrackInfo.
+// Stored is the former name of StoredTrack.
 //
-// Deprecated: Use [TrackInfo].
-type Stored = TrackInfo
+// Deprecated: Use [StoredTrack].
+type Stored = StoredTrack
 
 // StoredHead is the former name of NewInitSegment.
 //
 // Deprecated: Use [NewInitSegment].
-func StoredHead(tracks []TrackInfo) *InitSegment { return NewInitSegment(tracks) }
+func StoredHead(tracks []StoredTrack) *InitSegment { return NewInitSegment(tracks) }
 
 // Cut is the former name of FragmentBuilder.
 //

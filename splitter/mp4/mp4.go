@@ -109,11 +109,11 @@ func (p *Packager) Newest() *Fragment { return p.tracker.Newest() }
 
 // Date returns the capture time of a fragment's video frame, or of its audio if there is no video.
 func (p *Packager) Date(f *Fragment) time.Time {
-	track, l := 0, (*frames.Timeline)(nil)
+	track, l := 0, (*frames.TimestampUnwrapper)(nil)
 	if p.video != nil {
 		track, l = p.video.track, &p.video.Line
 	} else {
-		track, l = p.audio.track, &p.audio.Timeline
+		track, l = p.audio.track, &p.audio.TimestampUnwrapper
 	}
 	return p.src.Date(l.Last, track).Add(f.Begins - p.duration(l.At))
 }

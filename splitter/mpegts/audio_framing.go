@@ -11,9 +11,9 @@ import (
 type audioFraming struct {
 	// size returns the size of the frame that starts at b, or 0 if none does. If b ends within the header, it returns
 	// more than len(b).
-	size func(p *audioParser, b []byte) int
+	size func(p *audioParserState, b []byte) int
 	// parse sets p.config, p.frames and p.samples from a whole frame.
-	parse func(p *audioParser, frame []byte)
+	parse func(p *audioParserState, frame []byte)
 }
 
 var (
@@ -33,8 +33,8 @@ type audioConfig struct {
 	aac            string // the AudioSpecificConfig
 }
 
-// An audioParser holds what one audio frame leaves for the next.
-type audioParser struct {
+// An audioParserState holds what one audio frame leaves for the next.
+type audioParserState struct {
 	framing *audioFraming
 	isLost  bool // bytes were skipped since the last frame
 
@@ -43,14 +43,14 @@ type audioParser struct {
 	frames  [][]byte // nil for one that is unusable
 	samples int      // in each of them
 
-	adts       codec.ADTS
+	adts       codec.ADTSConfig
 	latm       codec.LATMConfig
 	opus       codec.OpusMapping // from the PMT
 	syncframes int               // in the last E-AC-3 frame
 }
 
 // sdp returns the RTP clock rate, and the values of a=rtpmap and a=fmtp, for the last frame.
-func (p *audioParser) sdp() (rate int, rtpmap, fmtp string) {
+func (p *audioParserState) sdp() (rate int, rtpmap, fmtp string) {
 	switch c := &p.config; c.codec {
 	case frames.AAC:
 		return c.rate, codec.AACRTPMap(c.rate, c.channels),
@@ -68,7 +68,7 @@ func (p *audioParser) sdp() (rate int, rtpmap, fmtp string) {
 
 // detect switches to the framing that a PES payload really has, as ffmpeg does when the PMT is wrong. It reports
 // whether the framing has changed. With isFirst, a valid header at the start of the payload is evidence enough.
-func (p *audioParser) detect(payload []byte, isFirst bool) (changed bool) {
+func (p *audioParserState) detect(payload []byte, isFirst bool) (changed bool) {
 	if len(payload) == 0 || p.framing.hasRun(payload) {
 		return false
 	}
@@ -83,7 +83,7 @@ func (p *audioParser) detect(payload []byte, isFirst bool) (changed bool) {
 
 // hasRun reports whether b has three consecutive frames, or consists of whole frames. Other data rarely does.
 func (f *audioFraming) hasRun(b []byte) bool {
-	var p audioParser
+	var p audioParserState
 	for start := range b {
 		for at, n := start, 1; at < len(b); n++ {
 			size := f.size(&p, b[at:])
@@ -98,7 +98,7 @@ func (f *audioFraming) hasRun(b []byte) bool {
 	return false
 }
 
-func adtsSize(_ *audioParser, b []byte) int {
+func adtsSize(_ *audioParserState, b []byte) int {
 	if len(b) < codec.ADTSHeaderLen && (codec.HasADTSSync(b) || len(b) == 1 && b[0] == 0xff) {
 		return codec.ADTSHeaderLen
 	}
@@ -106,7 +106,7 @@ func adtsSize(_ *audioParser, b []byte) int {
 	return size
 }
 
-func parseADTS(p *audioParser, frame []byte) {
+func parseADTS(p *audioParserState, frame []byte) {
 	before := p.adts
 	p.frames, p.samples = p.adts.Split(p.frames, frame), 1024
 	if a := &p.adts; *a != before || p.config.codec != frames.AAC {
@@ -118,7 +118,7 @@ func parseADTS(p *audioParser, frame []byte) {
 }
 
 // latmSize handles LOAS, the sync layer of LATM (ISO/IEC 14496-3 §1.7.2).
-func latmSize(_ *audioParser, b []byte) int {
+func latmSize(_ *audioParserState, b []byte) int {
 	switch {
 	case b[0] != 0x56 || len(b) > 1 && b[1]&0xe0 != 0xe0:
 		return 0
@@ -129,7 +129,7 @@ func latmSize(_ *audioParser, b []byte) int {
 }
 
 // parseLATM parses an AudioMuxElement. Only some carry the configuration.
-func parseLATM(p *audioParser, frame []byte) {
+func parseLATM(p *audioParserState, frame []byte) {
 	p.frames, _ = p.latm.Split(p.frames, frame[3:])
 	if config := p.latm.Config; config != nil && p.config.aac != string(config) {
 		c, _ := codec.ParseAACConfig(config)
@@ -139,7 +139,7 @@ func parseLATM(p *audioParser, frame []byte) {
 	}
 }
 
-func mpegSize(_ *audioParser, b []byte) int {
+func mpegSize(_ *audioParserState, b []byte) int {
 	if len(b) < 4 && b[0] == 0xff {
 		return 4
 	}
@@ -147,7 +147,7 @@ func mpegSize(_ *audioParser, b []byte) int {
 	return h.Size
 }
 
-func parseMPEG(p *audioParser, frame []byte) {
+func parseMPEG(p *audioParserState, frame []byte) {
 	h, _ := frames.MPEGHeader(frame)
 	p.config, p.frames, p.samples = audioConfig{codec: frames.MPEG, rate: h.Rate}, append(p.frames, frame), h.Samples
 }
@@ -157,7 +157,7 @@ const maxSyncframes = 72
 
 // ac3Size returns the size of a syncframe. For E-AC-3, that includes the other substreams that follow it. If b ends
 // after a syncframe, the previous frame tells whether more will follow.
-func ac3Size(p *audioParser, b []byte) (size int) {
+func ac3Size(p *audioParserState, b []byte) (size int) {
 	for n := 0; n < maxSyncframes && size <= len(b); n++ {
 		rest := b[size:]
 		if len(rest) == 0 && n >= p.syncframes {
@@ -178,7 +178,7 @@ func ac3Size(p *audioParser, b []byte) (size int) {
 }
 
 // parseAC3 skips a substream that is not part of an E-AC-3 frame. Of Blu-ray's E-AC-3, that leaves the AC-3 core.
-func parseAC3(p *audioParser, frame []byte) {
+func parseAC3(p *audioParserState, frame []byte) {
 	h, _ := codec.ParseAC3(frame)
 	if !h.IsPrimary() {
 		p.syncframes++
@@ -195,7 +195,7 @@ func parseAC3(p *audioParser, frame []byte) {
 	}
 }
 
-func opusSize(_ *audioParser, b []byte) int {
+func opusSize(_ *audioParserState, b []byte) int {
 	_, size := parseOpusHeader(b)
 	return size
 }
@@ -225,7 +225,7 @@ func parseOpusHeader(b []byte) (headerLen, size int) {
 	return headerLen, headerLen + size
 }
 
-func parseOpus(p *audioParser, frame []byte) {
+func parseOpus(p *audioParserState, frame []byte) {
 	headerLen, _ := parseOpusHeader(frame)
 	p.config, p.samples = audioConfig{codec: frames.Opus, rate: 48000}, frames.OpusTicks(frame[headerLen:])
 	p.frames = append(p.frames, frame[headerLen:])

@@ -6,9 +6,9 @@ import (
 	"weir/splitter/chain"
 )
 
-// A Burst is a run of TS packets with its send schedule. All viewers share it, so it must not be modified.
-type Burst struct {
-	chain.Link[Burst]
+// A PacketBurst is a run of TS packets with its send schedule. All viewers share it, so it must not be modified.
+type PacketBurst struct {
+	chain.Link[PacketBurst]
 
 	Bytes []byte        // whole 188-byte packets
 	At    time.Duration // send time of the first packet, on the PCR clock

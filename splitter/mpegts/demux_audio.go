@@ -30,9 +30,9 @@ func newAudioFormat(c frames.AudioCodec, f *audioFraming) *streamFormat {
 // do not use it.
 func (f *streamFormat) isOptional() bool { return f.framing == ac3Framing || f == unlabeledFormat }
 
-// demuxAudio is the state of a demuxTrack with audio.
-type demuxAudio struct {
-	audioParser
+// audioDemuxState is the state of a trackDemuxState with audio.
+type audioDemuxState struct {
+	audioParserState
 	announced  audioConfig // of the first frame, and so of the SDP
 	mismatches int         // consecutive frames that were dropped because the SDP does not fit them
 
@@ -43,7 +43,7 @@ type demuxAudio struct {
 }
 
 // packetizeAudio emits the audio frames of a PES payload as RTP packets.
-func packetizeAudio(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func(*demuxTrack, []byte)) {
+func packetizeAudio(t *trackDemuxState, data []byte, at int64, hasPTS bool, emit func(*trackDemuxState, []byte)) {
 	t.parseAudio(data, at, hasPTS, func(frame []byte, _ int) {
 		t.packetizer.WriteAudio(t.audio.announced.codec, frame, uint32(t.pts), func(pkt []byte) { emit(t, pkt) })
 	})
@@ -51,8 +51,8 @@ func packetizeAudio(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func
 
 // parseAudio calls put for each audio frame in a PES payload, with t.pts set to the frame's PTS. A frame may continue
 // in the next PES packet. The packet's PTS belongs to the first frame that starts in it.
-func (t *demuxTrack) parseAudio(data []byte, at int64, hasPTS bool, put func(frame []byte, ticks int)) {
-	p, old := &t.audio.audioParser, len(t.partialFrame)
+func (t *trackDemuxState) parseAudio(data []byte, at int64, hasPTS bool, put func(frame []byte, ticks int)) {
+	p, old := &t.audio.audioParserState, len(t.partialFrame)
 	if p.framing == nil {
 		p.framing = t.format.framing
 	}
@@ -95,7 +95,7 @@ func (t *demuxTrack) parseAudio(data []byte, at int64, hasPTS bool, put func(fra
 }
 
 // announceAudio describes the track by its first usable frame. Until then, the track's clock is the PES clock.
-func (t *demuxTrack) announceAudio() {
+func (t *trackDemuxState) announceAudio() {
 	if a := &t.audio; t.rtpmap == "" && a.frames[0] != nil {
 		rate, rtpmap, fmtp := a.sdp()
 		t.pts = t.pts * int64(rate) / t.rate
@@ -104,13 +104,13 @@ func (t *demuxTrack) announceAudio() {
 }
 
 // audioTicks returns the duration of the last frame on the track's clock.
-func (t *demuxTrack) audioTicks() int {
+func (t *trackDemuxState) audioTicks() int {
 	a := &t.audio
 	return (a.samples*int(t.rate) + a.config.rate/2) / a.config.rate
 }
 
 // putAudio passes on the frames that were just parsed, and advances t.pts.
-func (t *demuxTrack) putAudio(put func(frame []byte, ticks int)) {
+func (t *trackDemuxState) putAudio(put func(frame []byte, ticks int)) {
 	ticks := t.audioTicks()
 	for _, frame := range t.audio.frames {
 		if frame = t.audio.fit(frame); frame != nil && t.hasPTS {
@@ -122,7 +122,7 @@ func (t *demuxTrack) putAudio(put func(frame []byte, ticks int)) {
 
 // fit returns a frame in the form in which the announced track can carry it, or nil. Only AAC frames do not describe
 // their own layout and sample rate.
-func (a *demuxAudio) fit(frame []byte) []byte {
+func (a *audioDemuxState) fit(frame []byte) []byte {
 	isAAC := a.config.codec == frames.AAC
 	if frame == nil || isAAC && len(frame) > codec.MaxAACFrame {
 		return nil
@@ -141,14 +141,14 @@ func (a *demuxAudio) fit(frame []byte) []byte {
 
 // checkAudioFormat fails if the audio track in use has not fitted its SDP for about half a second. A few such frames
 // may only be damaged.
-func (d *Demuxer) checkAudioFormat(t *demuxTrack) error {
+func (d *Demuxer) checkAudioFormat(t *trackDemuxState) error {
 	if t.audio.mismatches > 25 && d.collector == nil && t == d.tracks[slices.IndexFunc(d.tracks, t.hasSameCodec)] {
 		return ErrTracksChanged
 	}
 	return nil
 }
 
-func (s *ElementaryStream) addAudio(t *demuxTrack, data []byte, at int64, hasPTS bool) {
+func (s *ElementaryStream) addAudio(t *trackDemuxState, data []byte, at int64, hasPTS bool) {
 	t.parseAudio(data, at, hasPTS, func(frame []byte, ticks int) {
 		s.Frames = append(s.Frames, Frame{
 			Data: bytes.Clone(frame), Decoded: t.pts, Shown: t.pts, Ticks: ticks, Key: true,

@@ -21,19 +21,19 @@ type pesReader struct {
 	audioHeader pesHeader
 
 	counter  continuityCounter
-	gap      gapKind // before the PES packet whose header is being read
-	isPadded bool    // the last TS packet had room to spare, so it ended a PES packet
+	gap      continuityGapKind // before the PES packet whose header is being read
+	isPadded bool              // the last TS packet had room to spare, so it ended a PES packet
 
 	lastDTS, dtsStep int64 // of the last PES packets with a timestamp
 }
 
-// A gapKind says what the continuity counter of a TS packet reveals about the packets before it.
-type gapKind uint8
+// A continuityGapKind says what the continuity counter of a TS packet reveals about the packets before it.
+type continuityGapKind uint8
 
 const (
-	noGap      gapKind = iota
-	duplicate          // it repeats the previous packet
-	gapRestart         // the counter starts anew, as in a new segment or file
+	noGap      continuityGapKind = iota
+	duplicate                    // it repeats the previous packet
+	gapRestart                   // the counter starts anew, as in a new segment or file
 	gapLoss
 )
 
@@ -50,7 +50,7 @@ type continuityCounter struct {
 }
 
 // check consumes a TS packet with the given payload.
-func (c *continuityCounter) check(p, payload []byte) (gap gapKind) {
+func (c *continuityCounter) check(p, payload []byte) (gap continuityGapKind) {
 	count, isFirst := p[3]&15, c.payload == nil
 	step := (count - c.last) & 15
 	if len(payload) == 0 {
@@ -96,7 +96,7 @@ func hasStuffing(p []byte) bool {
 }
 
 // addPacket passes the payload of a TS packet to its track.
-func (d *Demuxer) addPacket(t *demuxTrack, p []byte) {
+func (d *Demuxer) addPacket(t *trackDemuxState, p []byte) {
 	r, data := &t.pes, payloadOf(p)
 	gap := r.counter.check(p, data)
 	switch {
@@ -131,7 +131,7 @@ func (d *Demuxer) addPacket(t *demuxTrack, p []byte) {
 const maxAudioBuffer = 64 << 10
 
 // addHeader starts a PES packet once b holds its whole header, and returns the rest of b.
-func (d *Demuxer) addHeader(t *demuxTrack, b []byte) (payload []byte) {
+func (d *Demuxer) addHeader(t *trackDemuxState, b []byte) (payload []byte) {
 	r := &t.pes
 	if r.header = b; len(b) < 9 || b[3] != paddingStream && len(b) < 9+int(b[8]) {
 		return nil
@@ -160,7 +160,7 @@ const paddingStream = 0xbe
 
 // judgeGap decides what was lost, if anything, when the continuity counter jumps between two PES packets. h is the
 // header of the second. Nothing is missing if the first is complete and the DTS continues.
-func (d *Demuxer) judgeGap(t *demuxTrack, h pesHeader) {
+func (d *Demuxer) judgeGap(t *trackDemuxState, h pesHeader) {
 	r := &t.pes
 	step := ptsDiff(h.dts, r.lastDTS)
 	continues := h.hasPTS && step > 0 && 2*step < 3*r.dtsStep
@@ -180,7 +180,7 @@ func (d *Demuxer) judgeGap(t *demuxTrack, h pesHeader) {
 
 // interrupt handles a loss at the current position in a track. If isCut is false, the data before it ends with a whole
 // frame.
-func (d *Demuxer) interrupt(t *demuxTrack, isCut bool) {
+func (d *Demuxer) interrupt(t *trackDemuxState, isCut bool) {
 	if t.video != nil {
 		t.video.interrupt(isCut)
 		return
@@ -190,7 +190,7 @@ func (d *Demuxer) interrupt(t *demuxTrack, isCut bool) {
 }
 
 // flushAudio emits the complete frames of a track's buffered audio.
-func (d *Demuxer) flushAudio(t *demuxTrack) {
+func (d *Demuxer) flushAudio(t *trackDemuxState) {
 	data, h := t.pes.audio, t.pes.audioHeader
 	if len(data) == 0 {
 		return

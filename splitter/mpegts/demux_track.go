@@ -12,8 +12,8 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A demuxTrack is the demuxer's state for one elementary stream.
-type demuxTrack struct {
+// A trackDemuxState is the demuxer's state for one elementary stream.
+type trackDemuxState struct {
 	pid    uint16
 	index  int // in the SDP
 	format *streamFormat
@@ -34,7 +34,7 @@ type demuxTrack struct {
 	outliers    int   // consecutive PES packets with an outlying PTS
 	lastOutlier int64 // PTS of the last of them
 
-	audio demuxAudio
+	audio audioDemuxState
 
 	packetizer frames.Packetizer
 }
@@ -49,19 +49,21 @@ type streamFormat struct {
 }
 
 // frameTime returns the DTS and PTS of the frame being emitted.
-func (t *demuxTrack) frameTime() FrameTime {
+func (t *trackDemuxState) frameTime() FrameTime {
 	pts := rtp.Duration(t.pts, t.rate)
 	return FrameTime{pts - duration(t.dtsOffset), pts}
 }
 
 // hasSameCodec reports whether tracks t and o have the same codec and framing.
-func (t *demuxTrack) hasSameCodec(o *demuxTrack) bool { return t.format == o.format }
+func (t *trackDemuxState) hasSameCodec(o *trackDemuxState) bool { return t.format == o.format }
 
 // isSameStream reports whether o has the same stream format and PID.
-func (t *demuxTrack) isSameStream(o *demuxTrack) bool { return t.hasSameCodec(o) && t.pid == o.pid }
+func (t *trackDemuxState) isSameStream(o *trackDemuxState) bool {
+	return t.hasSameCodec(o) && t.pid == o.pid
+}
 
 // newTrack returns the track for a PMT entry, or nil if its format is unsupported.
-func (d *Demuxer) newTrack(e *pmtEntry, number int) *demuxTrack {
+func (d *Demuxer) newTrack(e *pmtEntry, number int) *trackDemuxState {
 	v := e.format()
 	if v == nil {
 		return nil
@@ -75,9 +77,9 @@ func (d *Demuxer) newTrack(e *pmtEntry, number int) *demuxTrack {
 	return t
 }
 
-func (d *Demuxer) newCodecTrack(v *streamFormat, number int) *demuxTrack {
-	return &demuxTrack{index: number, format: v, rtpmap: v.rtpmap, rate: 90000,
-		audio:      demuxAudio{isSDPBinding: d.Most != 0},
+func (d *Demuxer) newCodecTrack(v *streamFormat, number int) *trackDemuxState {
+	return &trackDemuxState{index: number, format: v, rtpmap: v.rtpmap, rate: 90000,
+		audio:      audioDemuxState{isSDPBinding: d.Most != 0},
 		packetizer: frames.Packetizer{Type: payloadType, SSRC: uint32(number), Most: cmp.Or(d.Most, maxPayload)}}
 }
 
@@ -85,7 +87,7 @@ func (d *Demuxer) newCodecTrack(v *streamFormat, number int) *demuxTrack {
 const payloadType = 96
 
 // describe builds the SDP for tracks. Tracks without a frame so far are marked as missing.
-func describe(tracks []*demuxTrack) (*sdp.Session, error) {
+func describe(tracks []*trackDemuxState) (*sdp.Session, error) {
 	var b strings.Builder
 	b.WriteString("v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n")
 	found := 0
@@ -118,7 +120,7 @@ func describe(tracks []*demuxTrack) (*sdp.Session, error) {
 const maxPayload = 60000
 
 // emitVideo passes a video frame on as RTP packets.
-func (d *Demuxer) emitVideo(t *demuxTrack, f *videoFrame) {
+func (d *Demuxer) emitVideo(t *trackDemuxState, f *videoFrame) {
 	if f.isSkipped {
 		t.hasFrames = true // the track is not empty, however long the next keyframe takes
 		return

@@ -40,8 +40,8 @@ type frameSplitter struct {
 	isSynced bool // a frame has ended since the start or the last loss
 
 	parser   sliceParser
-	clock    frameClock
-	recovery lossRecovery
+	clock    timestampInterpolator
+	recovery undecodableFrameTracker
 	frame    videoFrame
 }
 
@@ -270,8 +270,9 @@ func isPrefixSEI(c rtp.Codec, nal []byte) bool {
 // defaultFrameTicks is the assumed duration of a video frame until the stream shows it, in 90 kHz ticks.
 const defaultFrameTicks = 90000 / 25
 
-// A frameClock interpolates the timestamps of frames that have none. A stream needs one only every 0.7 s (§2.7.4).
-type frameClock struct {
+// A timestampInterpolator interpolates the timestamps of frames that have none. A stream needs one only every 0.7 s
+// (§2.7.4).
+type timestampInterpolator struct {
 	isSet   bool
 	stamped pesHeader // of the last frame that had timestamps
 	frames  int64     // since that frame
@@ -283,36 +284,36 @@ type frameClock struct {
 }
 
 // stamp fills in the timestamps of the next frame if it has none. It reports false if no earlier frame had any.
-func (c *frameClock) stamp(h *pesHeader, slice sliceHeader, p *sliceParser) bool {
-	c.frames++
+func (ti *timestampInterpolator) stamp(h *pesHeader, slice sliceHeader, p *sliceParser) bool {
+	ti.frames++
 	switch {
 	case h.hasPTS:
-		if d := ptsDiff(h.dts, c.stamped.dts); c.isSet && d >= c.frames && d < maxPTSJump {
-			c.step = d / c.frames
+		if d := ptsDiff(h.dts, ti.stamped.dts); ti.isSet && d >= ti.frames && d < maxPTSJump {
+			ti.step = d / ti.frames
 		}
-		if d := ptsDiff(h.pts, c.maxPTS); !c.isSet || d > 0 || d < -maxPTSRegression {
-			c.maxPTS = h.pts
+		if d := ptsDiff(h.pts, ti.maxPTS); !ti.isSet || d > 0 || d < -maxPTSRegression {
+			ti.maxPTS = h.pts
 		}
-		c.isSet, c.stamped, c.frames, c.reorders = true, *h, 0, c.reorders || h.pts != h.dts
-	case !c.isSet:
+		ti.isSet, ti.stamped, ti.frames, ti.reorders = true, *h, 0, ti.reorders || h.pts != h.dts
+	case !ti.isSet:
 		return false
 	default:
-		step := cmp.Or(c.step, p.frameTicks, defaultFrameTicks)
-		h.dts, h.pts = c.stamped.dts+c.frames*step, c.maxPTS+step
-		if bits := 64 - p.orderBits; c.reorders && p.orderBits > 0 && !slice.isIDR {
-			h.pts = c.lastPTS + int64(slice.order-c.lastOrder)<<bits>>bits*step/2 // the count is of fields
+		step := cmp.Or(ti.step, p.frameTicks, defaultFrameTicks)
+		h.dts, h.pts = ti.stamped.dts+ti.frames*step, ti.maxPTS+step
+		if bits := 64 - p.orderBits; ti.reorders && p.orderBits > 0 && !slice.isIDR {
+			h.pts = ti.lastPTS + int64(slice.order-ti.lastOrder)<<bits>>bits*step/2 // the count is of fields
 		}
 		if ptsDiff(h.pts, h.dts) < 0 {
 			h.pts = h.dts
 		}
-		c.maxPTS += max(0, ptsDiff(h.pts, c.maxPTS))
+		ti.maxPTS += max(0, ptsDiff(h.pts, ti.maxPTS))
 	}
-	c.lastPTS, c.lastOrder = h.pts, slice.order
+	ti.lastPTS, ti.lastOrder = h.pts, slice.order
 	return true
 }
 
-// A lossRecovery finds the frames that cannot be decoded because earlier ones were lost.
-type lossRecovery struct {
+// An undecodableFrameTracker finds the frames that cannot be decoded because earlier ones were lost.
+type undecodableFrameTracker struct {
 	needsKey  bool
 	inLeading bool // only leading frames have followed the keyframe at which decoding resumed
 	hasKey    bool
@@ -320,15 +321,15 @@ type lossRecovery struct {
 }
 
 // skips reports whether a frame is undecodable. A stream without keyframes resumes at any I-frame.
-func (r *lossRecovery) skips(f *videoFrame, slice sliceHeader) bool {
+func (t *undecodableFrameTracker) skips(f *videoFrame, slice sliceHeader) bool {
 	const keyframeTimeout = 8 * 90000
-	since := ptsDiff(f.times.pts, r.keyPTS)
+	since := ptsDiff(f.times.pts, t.keyPTS)
 	switch {
-	case f.isKey, r.needsKey && slice.isIntra && (!r.hasKey || since > keyframeTimeout):
-		*r = lossRecovery{inLeading: r.needsKey && !slice.isIDR, hasKey: f.isKey, keyPTS: f.times.pts}
+	case f.isKey, t.needsKey && slice.isIntra && (!t.hasKey || since > keyframeTimeout):
+		*t = undecodableFrameTracker{inLeading: t.needsKey && !slice.isIDR, hasKey: f.isKey, keyPTS: f.times.pts}
 		return false
 	case since > 0:
-		r.inLeading = false
+		t.inLeading = false
 	}
-	return r.needsKey || r.inLeading && !slice.isRADL
+	return t.needsKey || t.inLeading && !slice.isRADL
 }

@@ -54,8 +54,8 @@ type Demuxer struct {
 	sink    Sink
 	now     FrameTime
 	psi     psiParser
-	tracks  []*demuxTrack
-	byPID   map[uint16]*demuxTrack
+	tracks  []*trackDemuxState
+	byPID   map[uint16]*trackDemuxState
 	session *sdp.Session     // nil while probing
 	probed  int              // bytes read while probing
 	held    []bufferedPacket // output held back while probing
@@ -73,7 +73,7 @@ type Demuxer struct {
 }
 
 type bufferedPacket struct {
-	track *demuxTrack
+	track *trackDemuxState
 	data  []byte
 	at    FrameTime
 }
@@ -141,7 +141,7 @@ func (d *Demuxer) selectTracks() error {
 	if chosen == nil {
 		return nil
 	}
-	var tracks []*demuxTrack
+	var tracks []*trackDemuxState
 	for _, e := range withMainAudio(chosen) {
 		if t := d.newTrack(&e, len(tracks)); t != nil && len(tracks) < maxTracks {
 			tracks = append(tracks, t)
@@ -155,7 +155,7 @@ func (d *Demuxer) selectTracks() error {
 }
 
 // replaceTracks applies a PMT before the tracks have been announced. Those that stay keep their state.
-func (d *Demuxer) replaceTracks(tracks []*demuxTrack) {
+func (d *Demuxer) replaceTracks(tracks []*trackDemuxState) {
 	for _, old := range d.tracks {
 		if i := slices.IndexFunc(tracks, old.isSameStream); i >= 0 {
 			tracks[i], old.index = old, i
@@ -163,31 +163,31 @@ func (d *Demuxer) replaceTracks(tracks []*demuxTrack) {
 			d.flushTrack(old)
 		}
 	}
-	d.tracks, d.byPID = tracks, map[uint16]*demuxTrack{}
+	d.tracks, d.byPID = tracks, map[uint16]*trackDemuxState{}
 	d.held = slices.DeleteFunc(d.held, func(h bufferedPacket) bool { return !slices.Contains(tracks, h.track) })
 	for _, t := range tracks {
 		d.byPID[t.pid] = t
 	}
-	if i := slices.IndexFunc(tracks, func(t *demuxTrack) bool { return t.video != nil }); i >= 0 {
+	if i := slices.IndexFunc(tracks, func(t *trackDemuxState) bool { return t.video != nil }); i >= 0 {
 		tracks[i].video.maxSize = maxVideoFrame
 	}
 }
 
 // remapTracks applies a changed PMT. Each track continues on its PID, or else on a new PID with the same codec. Extra
 // languages may come and go, and so may AC-3, which browser and radio outputs do not use. Any other change is an error.
-func (d *Demuxer) remapTracks(now []*demuxTrack) error {
+func (d *Demuxer) remapTracks(now []*trackDemuxState) error {
 	for _, t := range slices.Concat(now, d.tracks) {
 		if !t.format.isOptional() &&
 			(!slices.ContainsFunc(now, t.hasSameCodec) || !slices.ContainsFunc(d.tracks, t.hasSameCodec)) {
 			return ErrTracksChanged
 		}
 	}
-	was := func(t *demuxTrack) bool { return slices.ContainsFunc(d.tracks, t.isSameStream) }
-	d.byPID = map[uint16]*demuxTrack{}
+	was := func(t *trackDemuxState) bool { return slices.ContainsFunc(d.tracks, t.isSameStream) }
+	d.byPID = map[uint16]*trackDemuxState{}
 	for _, old := range d.tracks {
 		i := slices.IndexFunc(now, old.isSameStream)
 		if i < 0 {
-			i = slices.IndexFunc(now, func(t *demuxTrack) bool { return old.hasSameCodec(t) && !was(t) })
+			i = slices.IndexFunc(now, func(t *trackDemuxState) bool { return old.hasSameCodec(t) && !was(t) })
 		}
 		if i >= 0 {
 			old.pid, d.byPID[now[i].pid] = now[i].pid, old
@@ -203,7 +203,7 @@ func (d *Demuxer) flushAll() {
 	}
 }
 
-func (d *Demuxer) flushTrack(t *demuxTrack) {
+func (d *Demuxer) flushTrack(t *trackDemuxState) {
 	if t.video != nil {
 		t.video.flush()
 	} else {
@@ -219,22 +219,22 @@ const (
 )
 
 // isPlausible reports whether an unwrapped PTS continues its track, and is near those of the others.
-func (d *Demuxer) isPlausible(t *demuxTrack, at int64) bool {
+func (d *Demuxer) isPlausible(t *trackDemuxState, at int64) bool {
 	off := at - d.lastPTS
 	return off < maxPTSJump && off > -maxPTSJump && (!t.hasPTS || at-t.lastPTS > -maxPTSRegression)
 }
 
 // clockTrack returns the track whose discontinuities start an epoch: the first video track that has frames, or else the
 // first track.
-func (d *Demuxer) clockTrack() *demuxTrack {
-	i := slices.IndexFunc(d.tracks, func(t *demuxTrack) bool { return t.video != nil && t.hasFrames })
+func (d *Demuxer) clockTrack() *trackDemuxState {
+	i := slices.IndexFunc(d.tracks, func(t *trackDemuxState) bool { return t.video != nil && t.hasFrames })
 	return d.tracks[max(i, 0)]
 }
 
 // unwrapPTS extends a 33-bit PTS to 64 bits. It rejects a PTS that is far from the others, as damaged or left over from
 // before a discontinuity. Two consistent outliers in a row on the clockTrack, or 100 on another, are a discontinuity
 // and start a new epoch.
-func (d *Demuxer) unwrapPTS(t *demuxTrack, at int64) (when int64, ok bool) {
+func (d *Demuxer) unwrapPTS(t *trackDemuxState, at int64) (when int64, ok bool) {
 	if !d.hasClock {
 		if d.near > 0 {
 			at = codec.UnwrapPTS(at, d.near)
@@ -272,7 +272,7 @@ func (d *Demuxer) unwrapPTS(t *demuxTrack, at int64) (when int64, ok bool) {
 
 // emit passes an RTP packet to the sink. While the demuxer still waits for the first frame of each track, it queues the
 // packet instead.
-func (d *Demuxer) emit(t *demuxTrack, pkt []byte) {
+func (d *Demuxer) emit(t *trackDemuxState, pkt []byte) {
 	if !t.hasFrames || t.firstDTS == 0 {
 		t.hasFrames, t.firstDTS = true, t.frameTime().Decoded
 	}
@@ -282,7 +282,7 @@ func (d *Demuxer) emit(t *demuxTrack, pkt []byte) {
 	}
 	d.held = append(d.held, bufferedPacket{t, bytes.Clone(pkt), t.frameTime()})
 	awaitsEmpty := d.EmptyTrackTimeout <= 0 || t.frameTime().Decoded-t.firstDTS < d.EmptyTrackTimeout
-	if d.lastPTS-d.firstPTS > probeTimeout || !slices.ContainsFunc(d.tracks, func(t *demuxTrack) bool {
+	if d.lastPTS-d.firstPTS > probeTimeout || !slices.ContainsFunc(d.tracks, func(t *trackDemuxState) bool {
 		return !t.hasFrames && (awaitsEmpty || t.pes.counter.payload != nil)
 	}) {
 		d.finishProbing() //nolint:errcheck // cannot fail, since t has frames
@@ -290,7 +290,7 @@ func (d *Demuxer) emit(t *demuxTrack, pkt []byte) {
 }
 
 // deliver passes an RTP packet to the sink, unless its track had sent no frame by the time the SDP was built.
-func (d *Demuxer) deliver(t *demuxTrack, pkt []byte, at FrameTime) {
+func (d *Demuxer) deliver(t *trackDemuxState, pkt []byte, at FrameTime) {
 	if d.session.Media[t.index].IsPlayable() {
 		d.now = at
 		d.sink.Packet(t.index, pkt)

@@ -221,7 +221,7 @@ func TestAudioFormatChange(t *testing.T) {
 		t.Helper()
 		var asc mpeg4audio.AudioSpecificConfig
 		err := asc.Unmarshal([]byte(config))
-		adts, _ := codec.NewADTS(&asc)
+		adts, _ := codec.NewADTSConfig(&asc)
 		for range frames {
 			frame := adts.AppendFrame(nil, make([]byte, 100))
 			at += 1920

@@ -86,3 +86,8 @@ type Source = PacketReader
 //
 // Deprecated: Use [KeyframeGate].
 type StartFilter = KeyframeGate
+
+// Burst is the former name of PacketBurst.
+//
+// Deprecated: Use [PacketBurst].
+type Burst = PacketBurst

@@ -12,7 +12,7 @@
 // Each burst has a send schedule on the PCR clock: packet i of n is due at At + i·Lasts/n. A sender that follows it
 // produces an accurate PCR; a TCP sender need not wait. The clock may stall or jump between bursts, as after a source
 // outage. A sender that delays packets or inserts Null packets corrects each PCR with Restamp. The PCRs of a
-// Burst with IsPassthrough are on the clock of its source instead.
+// PacketBurst with IsPassthrough are on the clock of its source instead.
 //
 // A viewer starts at a PAT, a PMT and a keyframe with its parameter sets. Video is H.264, H.265 or MPEG-2. Audio is
 // AAC, MPEG audio, AC-3, E-AC-3 or Opus; G.711 is converted to SMPTE 302M PCM, which TS players support. A flow that is
@@ -59,14 +59,14 @@ type Packager struct {
 		flush() // called when the source has no more packets for now
 	}
 
-	tail    *Burst
-	tracker *backlog.LiveEdgeTracker[Burst]
+	tail    *PacketBurst
+	tracker *backlog.LiveEdgeTracker[PacketBurst]
 }
 
 // New returns a packager for the flow that media describes.
 func New(src PacketReader, media []sdp.Media) (*Packager, error) {
-	p := &Packager{src: src, tail: &Burst{Link: chain.New[Burst]()}}
-	p.tracker = backlog.New(p.tail, func(b *Burst) (int64, time.Duration) { return b.offset, b.At })
+	p := &Packager{src: src, tail: &PacketBurst{Link: chain.New[PacketBurst]()}}
+	p.tracker = backlog.New(p.tail, func(b *PacketBurst) (int64, time.Duration) { return b.offset, b.At })
 	for i := range media {
 		if m := &media[i]; m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T {
 			p.stream = &passthroughChunker{p: p, track: i}
@@ -113,12 +113,14 @@ func (p *Packager) Close() { p.tail.End() }
 
 // Start returns the newest burst at which a player can start, waiting for one if necessary. It returns nil if the
 // stream ends or ctx is done first.
-func (p *Packager) Start(ctx context.Context) *Burst { return p.tracker.Start(ctx, (*Burst).Next) }
+func (p *Packager) Start(ctx context.Context) *PacketBurst {
+	return p.tracker.Start(ctx, (*PacketBurst).Next)
+}
 
 // Skip lets a slow viewer catch up. Given the viewer's next burst b, it normally returns b. If the viewer is far
 // behind, it returns the newest keyframe instead, or the live edge if there is no newer keyframe and the backlog
 // exceeds 16 MiB.
-func (p *Packager) Skip(b *Burst) *Burst {
+func (p *Packager) Skip(b *PacketBurst) *PacketBurst {
 	if b == nil {
 		return nil
 	}
@@ -126,15 +128,15 @@ func (p *Packager) Skip(b *Burst) *Burst {
 }
 
 // newBurst returns a burst of packets that follows the last published burst. The caller passes it to publish.
-func (p *Packager) newBurst(packets []byte, at, length time.Duration) *Burst {
-	return &Burst{
-		Link: chain.New[Burst](), Bytes: packets, At: at, Lasts: length,
+func (p *Packager) newBurst(packets []byte, at, length time.Duration) *PacketBurst {
+	return &PacketBurst{
+		Link: chain.New[PacketBurst](), Bytes: packets, At: at, Lasts: length,
 		offset: p.tail.offset + int64(len(p.tail.Bytes)),
 	}
 }
 
 // publish appends b to the list of bursts. If begins is not nil, new viewers start at that burst.
-func (p *Packager) publish(b, begins *Burst) {
+func (p *Packager) publish(b, begins *PacketBurst) {
 	p.tracker.Add(b, begins)
 	p.tail.Add(b)
 	p.tail = b

@@ -30,7 +30,7 @@ const (
 )
 
 // packageAll returns all bursts of a clip.
-func packageAll(t testing.TB, c *cliptest.Clip) (all []*Burst) {
+func packageAll(t testing.TB, c *cliptest.Clip) (all []*PacketBurst) {
 	t.Helper()
 	p, err := New(c, c.Media)
 	proxytest.Must(t, err)
@@ -44,7 +44,7 @@ func packageAll(t testing.TB, c *cliptest.Clip) (all []*Burst) {
 	return all
 }
 
-func writeFile(t testing.TB, all []*Burst) (name string) {
+func writeFile(t testing.TB, all []*PacketBurst) (name string) {
 	t.Helper()
 	var file []byte
 	for _, b := range all {
@@ -302,12 +302,12 @@ func TestStart(t *testing.T) {
 	c := cliptest.Encode(t, h264SDP, "-c:v", "libx264", "-bf", "0", "-g", "10", "-an")
 	p, err := New(c, c.Media)
 	proxytest.Must(t, err)
-	early := make(chan *Burst)
+	early := make(chan *PacketBurst)
 	go func() { early <- p.Start(t.Context()) }()
 	for p.Work(1) {
 	}
 	first := <-early
-	for name, b := range map[string]*Burst{"early": first, "late": p.Start(t.Context())} {
+	for name, b := range map[string]*PacketBurst{"early": first, "late": p.Start(t.Context())} {
 		if b == nil || !slices.Equal(b.Bytes[:3], []byte{0x47, 0x40, 0}) || b.Bytes[2*packetSize+5]&0x40 == 0 {
 			t.Errorf("the %s viewer does not start with PSI and a keyframe", name)
 		}
@@ -320,7 +320,7 @@ func TestStart(t *testing.T) {
 	if b := p.Skip(late); b != late {
 		t.Error("a viewer in the newest GOP skips")
 	}
-	if b := p.Skip(&Burst{At: late.At - 6*time.Second, offset: -1}); b != late {
+	if b := p.Skip(&PacketBurst{At: late.At - 6*time.Second, offset: -1}); b != late {
 		t.Error("a viewer six seconds behind does not skip to the newest keyframe")
 	}
 }

@@ -9,7 +9,7 @@ import (
 // audioStream is the state of one of the muxer's audio tracks. The audio between two video frames forms one PES packet.
 type audioStream struct {
 	*frames.AudioDepacketizer
-	frames.Timeline // used only without video
+	frames.TimestampUnwrapper // used only without video
 	pidWriter
 	track      int
 	streamType streamType

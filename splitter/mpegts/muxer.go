@@ -223,7 +223,7 @@ func (m *muxer) publish() {
 	if len(m.buf) == 0 {
 		return
 	}
-	b, begins := m.p.newBurst(slices.Clone(m.buf), m.at, m.end-m.at), (*Burst)(nil)
+	b, begins := m.p.newBurst(slices.Clone(m.buf), m.at, m.end-m.at), (*PacketBurst)(nil)
 	if m.key {
 		begins = b
 	}

@@ -12,14 +12,14 @@ import (
 type passthroughChunker struct {
 	p        *Packager
 	track    int
-	timeline frames.Timeline // of RTP timestamps, which are send times
+	timeline frames.TimestampUnwrapper // of RTP timestamps, which are send times
 
 	buf           []byte
-	from, to      int64  // send times of the first and last packet in buf
-	lastPAT       *Burst // the newest published burst that starts with a PAT, or nil
-	startsWithPAT bool   // buf starts with a PAT
-	key           bool   // buf contains a keyframe
-	lastKey       int64  // send time of the last keyframe
+	from, to      int64        // send times of the first and last packet in buf
+	lastPAT       *PacketBurst // the newest published burst that starts with a PAT, or nil
+	startsWithPAT bool         // buf starts with a PAT
+	key           bool         // buf contains a keyframe
+	lastKey       int64        // send time of the last keyframe
 }
 
 const (
@@ -82,7 +82,7 @@ func (v *passthroughChunker) flush() {
 	} else if v.lastPAT != nil && b.offset-v.lastPAT.offset > backlog.MaxGOPBytes {
 		v.lastPAT = nil // it keeps all later bursts alive
 	}
-	begins := (*Burst)(nil)
+	begins := (*PacketBurst)(nil)
 	if v.key || v.startsWithPAT && v.to-v.lastKey > keylessTimeout {
 		begins = v.lastPAT
 	}

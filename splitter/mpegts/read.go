@@ -75,16 +75,16 @@ type frameCollector struct {
 // A collectedStream holds the frames of one codec, and the track that they come from.
 type collectedStream struct {
 	ElementaryStream
-	track *demuxTrack
+	track *trackDemuxState
 }
 
 // describe sets the stream's rate and audio configuration from its track, and reports whether the stream is usable.
-func (s *ElementaryStream) describe(t *demuxTrack) bool {
+func (s *ElementaryStream) describe(t *trackDemuxState) bool {
 	if s.Rate = int(t.rate); t.format.media == "video" {
 		return true
 	}
 	t.hasFrames = true
-	d, err := describe([]*demuxTrack{t})
+	d, err := describe([]*trackDemuxState{t})
 	if err == nil {
 		s.Sound = frames.NewAudioDepacketizer(&d.Media[0])
 	}
@@ -93,7 +93,7 @@ func (s *ElementaryStream) describe(t *demuxTrack) bool {
 
 // stream returns the stream that collects a track's frames. It returns nil if an earlier track with the same codec has
 // frames, such as another language.
-func (r *frameCollector) stream(t *demuxTrack) *ElementaryStream {
+func (r *frameCollector) stream(t *trackDemuxState) *ElementaryStream {
 	s := r.streams[t.format]
 	switch {
 	case s != nil && (s.track == t || !slices.Contains(r.tracks, s.track)): // a new PMT may move it
@@ -107,14 +107,14 @@ func (r *frameCollector) stream(t *demuxTrack) *ElementaryStream {
 	return &s.ElementaryStream
 }
 
-func (r *frameCollector) addAudio(t *demuxTrack, data []byte, h pesHeader) {
+func (r *frameCollector) addAudio(t *trackDemuxState, data []byte, h pesHeader) {
 	if s := r.stream(t); s != nil {
 		s.addAudio(t, data, h.pts, h.hasPTS)
 	}
 }
 
 // addVideo adds a video frame, without its delimiters and filler data.
-func (r *frameCollector) addVideo(t *demuxTrack, f *videoFrame) {
+func (r *frameCollector) addVideo(t *trackDemuxState, f *videoFrame) {
 	s, size := r.stream(t), 0
 	if s == nil {
 		return
@@ -161,7 +161,7 @@ func ReadPackedAudio(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	if near > 0 {
 		at = codec.UnwrapPTS(at, near)
 	}
-	t := &demuxTrack{rate: 90000, format: unlabeledFormat}
+	t := &trackDemuxState{rate: 90000, format: unlabeledFormat}
 	s := &ElementaryStream{}
 	s.addAudio(t, b, at, true)
 	if len(s.Frames) == 0 || !s.describe(t) {

@@ -19,8 +19,8 @@ type Groups = GroupRange
 
 // Announced is the former name of SAPAddr.
 //
-// Deprecated: Use [Push.SAPAddr].
-func (p *Push) Announced() netip.AddrPort { return p.SAPAddr() }
+// Deprecated: Use [PushTarget.SAPAddr].
+func (p *PushTarget) Announced() netip.AddrPort { return p.SAPAddr() }
 
 // Announcement is the former name of SAPPacket.
 //
@@ -33,3 +33,8 @@ func Announcement(source netip.Addr, text string, deletion bool) []byte {
 //
 // Deprecated: Use [GroupReceiver].
 type Listener = GroupReceiver
+
+// Push is the former name of PushTarget.
+//
+// Deprecated: Use [PushTarget].
+type Push = PushTarget

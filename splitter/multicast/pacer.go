@@ -40,26 +40,26 @@ type Pacer struct {
 	// RTP adds an RTP header to each datagram (RFC 2250 §2).
 	RTP bool
 	// Skip, if not nil, returns the burst to send in place of one that is far behind.
-	Skip func(*mpegts.Burst) *mpegts.Burst
+	Skip func(*mpegts.PacketBurst) *mpegts.PacketBurst
 	// Rate, if not 0, is a constant bit rate to which the stream is padded with null packets.
 	Rate proxy.BitRate
 
-	burst    *mpegts.Burst // the burst being sent
-	i        int           // index of its next packet
-	late     int           // consecutive bursts that arrived late
-	zero     time.Time     // wall time of stream time 0
+	burst    *mpegts.PacketBurst // the burst being sent
+	i        int                 // index of its next packet
+	late     int                 // consecutive bursts that arrived late
+	zero     time.Time           // wall time of stream time 0
 	datagram []byte
 	ssrc     uint32
 	seq      uint16
 
-	isPassthrough bool                  // see mpegts.Burst
+	isPassthrough bool                  // see mpegts.PacketBurst
 	pcrOffsets    map[int]time.Duration // PCR minus stream time, for each PID with a PCR since the last break
 	hasBreak      bool                  // the PCRs have been interrupted, so the first of each PID starts a time base
 }
 
 // Run sends the stream that b belongs to, from its newest burst on. It returns when ctx is done or, unless Rate is set,
 // when the stream ends. It may be called again for another stream.
-func (p *Pacer) Run(ctx context.Context, b *mpegts.Burst) {
+func (p *Pacer) Run(ctx context.Context, b *mpegts.PacketBurst) {
 	for n := b; n != nil; n = n.After() { // a push does not start with cached media
 		b = n
 	}
@@ -80,7 +80,7 @@ func (p *Pacer) Run(ctx context.Context, b *mpegts.Burst) {
 
 // startBurst makes b the burst being sent. It compares b's arrival with its scheduled send time, and adjusts the send
 // schedule: by a small step for drift, or by a reset for a large error.
-func (p *Pacer) startBurst(b *mpegts.Burst) {
+func (p *Pacer) startBurst(b *mpegts.PacketBurst) {
 	p.burst, p.i, p.isPassthrough = b, 0, b.IsPassthrough
 	early, least := time.Until(p.zero.Add(b.At)), time.Duration(0)
 	if p.Rate > 0 {

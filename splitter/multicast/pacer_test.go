@@ -200,7 +200,9 @@ func TestPacerSkipsWhenRateIsTooLow(t *testing.T) {
 // A burst whose timestamps span an hour does not hold up the pacer, and with it all later bursts, for that long.
 func TestPacerBoundsBurstDuration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &mpegts.Burst{Link: chain.New[mpegts.Burst](), Bytes: bytes.Repeat(mpegts.Null[:], 100), Lasts: time.Hour}
+		b := &mpegts.PacketBurst{
+			Link: chain.New[mpegts.PacketBurst](), Bytes: bytes.Repeat(mpegts.Null[:], 100), Lasts: time.Hour,
+		}
 		b.End()
 		start := time.Now()
 		(&Pacer{Write: func([]byte) {}}).Run(t.Context(), b)
@@ -229,12 +231,12 @@ func TestPacerKeepsSourceClock(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			tail := &mpegts.Burst{Link: chain.New[mpegts.Burst](), IsPassthrough: true}
+			tail := &mpegts.PacketBurst{Link: chain.New[mpegts.PacketBurst](), IsPassthrough: true}
 			go p.Run(ctx, tail)
 			synctest.Wait()
 			for i := range bursts {
-				b := &mpegts.Burst{
-					Link: chain.New[mpegts.Burst](), Bytes: bytes.Repeat(mpegts.Null[:], 10),
+				b := &mpegts.PacketBurst{
+					Link: chain.New[mpegts.PacketBurst](), Bytes: bytes.Repeat(mpegts.Null[:], 10),
 					At: time.Duration(i) * step, Lasts: step, IsPassthrough: true,
 				}
 				copy(b.Bytes[1:], []byte{1, 0, 0x30, 7, 0x10})

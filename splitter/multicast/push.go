@@ -13,8 +13,8 @@ import (
 	"weir/proxy/source"
 )
 
-// A Push is a configured UDP or RTP target to which a stream is sent continuously, without any viewer's request.
-type Push struct {
+// A PushTarget is a configured UDP or RTP target to which a stream is sent continuously, without any viewer's request.
+type PushTarget struct {
 	Path      string
 	To        netip.AddrPort // the port is even for RTP
 	RTP       bool           // false for raw MPEG-TS over UDP
@@ -30,7 +30,7 @@ type Push struct {
 var nextPush = regexp.MustCompile(`,\s*(/[^,=]*=[a-z]+://)`)
 
 // ParsePushes parses a list of PATH=URL#option,option entries, separated by spaces or commas.
-func ParsePushes(s string) (all []Push, err error) {
+func ParsePushes(s string) (all []PushTarget, err error) {
 	var errs []error
 	to := map[netip.AddrPort]string{}
 	for _, text := range source.SplitEntries(nextPush.ReplaceAllString(s, " $1")) {
@@ -49,7 +49,7 @@ func ParsePushes(s string) (all []Push, err error) {
 
 var errPush = errors.New("must be PATH=udp://ADDRESS:PORT or PATH=rtp://ADDRESS:PORT")
 
-func parsePush(s string) (p Push, err error) {
+func parsePush(s string) (p PushTarget, err error) {
 	path, target, ok := strings.Cut(s, "=")
 	target, options, _ := strings.Cut(target, "#")
 	u, uerr := url.Parse(target)
@@ -76,7 +76,7 @@ func parsePush(s string) (p Push, err error) {
 }
 
 // set applies one option, given as name or name=value.
-func (p *Push) set(o string) (err error) {
+func (p *PushTarget) set(o string) (err error) {
 	name, value, _ := strings.Cut(o, "=")
 	if value, err = url.PathUnescape(value); err != nil {
 		return fmt.Errorf("option %s: %w", name, err)
@@ -109,7 +109,7 @@ func (p *Push) set(o string) (err error) {
 
 // validate checks that the address and the options fit together, and applies the broadcast option to the socket
 // configuration.
-func (p *Push) validate() error {
+func (p *PushTarget) validate() error {
 	a := p.To.Addr()
 	switch {
 	case p.Broadcast && a.IsMulticast():
@@ -138,7 +138,7 @@ func (p *Push) validate() error {
 }
 
 // String returns the target as a udp:// or rtp:// URL.
-func (p *Push) String() string {
+func (p *PushTarget) String() string {
 	kind := "udp://"
 	if p.RTP {
 		kind = "rtp://"

@@ -11,7 +11,7 @@ import (
 
 // Describe returns the SDP of a push from the given source address. session is the stream's own SDP, which is used only
 // for plain RTP.
-func (p *Push) Describe(source netip.Addr, session *sdp.Session) string {
+func (p *PushTarget) Describe(source netip.Addr, session *sdp.Session) string {
 	var b strings.Builder
 	id := p.id()
 	name := p.Name
@@ -46,7 +46,7 @@ func (p *Push) Describe(source netip.Addr, session *sdp.Session) string {
 }
 
 // id returns the SDP session ID, a hash of the push's path and target.
-func (p *Push) id() uint32 {
+func (p *PushTarget) id() uint32 {
 	h := fnv.New32a()
 	h.Write([]byte(p.Path + p.String())) //nolint:errcheck // never fails
 	return h.Sum32()
@@ -64,7 +64,7 @@ const sapPort = 9875
 
 // SAPAddr returns the SAP address for the scope of the push's group (RFC 2974 §3). It returns the zero address if the
 // push has the silent option or is not multicast.
-func (p *Push) SAPAddr() netip.AddrPort {
+func (p *PushTarget) SAPAddr() netip.AddrPort {
 	a := p.To.Addr()
 	to := netip.AddrFrom4([4]byte{224, 2, 127, 254})
 	switch b := a.As4(); {

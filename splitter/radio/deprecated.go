@@ -14,3 +14,8 @@ type Metadata = ICYInterleaver
 //
 // Deprecated: Use [PacketReader].
 type Source = PacketReader
+
+// Title is the former name of NowPlayingTitle.
+//
+// Deprecated: Use [NowPlayingTitle].
+type Title = NowPlayingTitle

@@ -83,7 +83,7 @@ type Packager struct {
 
 	data     []byte        // the chunk being built
 	duration time.Duration // parts so far
-	title    *Title
+	title    *NowPlayingTitle
 	tail     *Chunk
 	end      time.Duration // stream time at the end of tail
 
@@ -97,7 +97,7 @@ func New(src PacketReader, media []sdp.Media, f Format) (*Packager, error) {
 			continue
 		}
 		s := frames.NewAudioDepacketizer(&media[i])
-		p := &Packager{src: src, audio: s, track: i, title: &Title{}, tail: &Chunk{Link: chain.New[Chunk]()}}
+		p := &Packager{src: src, audio: s, track: i, title: &NowPlayingTitle{}, tail: &Chunk{Link: chain.New[Chunk]()}}
 		if s.Voice == frames.AAC {
 			if _, ok := s.ADTS(); !ok {
 				return nil, ErrTracks
@@ -139,7 +139,7 @@ func (p *Packager) setTitle(title string) {
 		p.data = p.ogg.appendPage(p.data, oggLastPage)
 	}
 	p.publish()
-	if p.title = newTitle(title); p.ogg != nil {
+	if p.title = newNowPlayingTitle(title); p.ogg != nil {
 		p.ogg.begin(title)
 	}
 }
@@ -224,7 +224,7 @@ type Chunk struct {
 	chain.Link[Chunk]
 
 	Bytes []byte
-	Title *Title
+	Title *NowPlayingTitle
 	// Header is set only for Ogg. A viewer needs it before its first chunk, and whenever Title is another pointer.
 	Header []byte
 

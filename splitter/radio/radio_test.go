@@ -163,7 +163,7 @@ func TestTitles(t *testing.T) {
 
 // A long title is truncated at a UTF-8 boundary.
 func TestLongTitle(t *testing.T) {
-	b := newTitle("-" + strings.Repeat("ö", maxTitleBytes)).block[1:]
+	b := newNowPlayingTitle("-" + strings.Repeat("ö", maxTitleBytes)).block[1:]
 	if !utf8.Valid(b) || len(b) < maxTitleBytes {
 		t.Errorf("the title is %q", b)
 	}

@@ -5,24 +5,24 @@ import (
 	"unicode/utf8"
 )
 
-// A Title is an immutable now-playing title.
-type Title struct {
+// A NowPlayingTitle is an immutable now-playing title.
+type NowPlayingTitle struct {
 	Text  string
 	block []byte // ICY metadata block: its length in units of 16 bytes, then the padded text
 }
 
-// maxTitleBytes is the length at which titles are truncated. An ICY metadata block holds 4080 bytes, and newTitle may
-// replace a one-byte quote with a three-byte one.
+// maxTitleBytes is the length at which titles are truncated. An ICY metadata block holds 4080 bytes, and
+// newNowPlayingTitle may replace a one-byte quote with a three-byte one.
 const maxTitleBytes = 1024
 
-func newTitle(text string) *Title {
+func newNowPlayingTitle(text string) *NowPlayingTitle {
 	if text == "" {
-		return &Title{}
+		return &NowPlayingTitle{}
 	}
 	// ICY has no escaping. Players end the title at the first "';", so replace the quote in that sequence.
 	block := "StreamTitle='" + strings.ReplaceAll(truncateTitle(text), "';", "’;") + "';"
 	n := (len(block) + 15) / 16
-	t := &Title{Text: text, block: make([]byte, 1+16*n)}
+	t := &NowPlayingTitle{Text: text, block: make([]byte, 1+16*n)}
 	t.block[0] = byte(n)
 	copy(t.block[1:], block)
 	return t
@@ -41,7 +41,7 @@ type ICYInterleaver struct {
 	Every int // audio bytes between blocks (icy-metaint); 0 disables metadata
 
 	since     int // audio bytes since the last block
-	lastTitle *Title
+	lastTitle *NowPlayingTitle
 }
 
 // Due reports whether a metadata block falls within the next n bytes of audio.
@@ -49,7 +49,7 @@ func (m *ICYInterleaver) Due(n int) bool { return m.Every > 0 && m.since+n >= m.
 
 // Append appends audio to to, with the metadata blocks that are due. All of the viewer's audio must go through Append
 // or Pass.
-func (m *ICYInterleaver) Append(to, audio []byte, t *Title) []byte {
+func (m *ICYInterleaver) Append(to, audio []byte, t *NowPlayingTitle) []byte {
 	for m.Due(len(audio)) {
 		n := m.Every - m.since
 		to = append(append(to, audio[:n]...), m.nextBlock(t)...)
@@ -66,7 +66,7 @@ func (m *ICYInterleaver) Pass(audio []byte) []byte {
 
 var unchangedBlock = []byte{0}
 
-func (m *ICYInterleaver) nextBlock(t *Title) []byte {
+func (m *ICYInterleaver) nextBlock(t *NowPlayingTitle) []byte {
 	if m.lastTitle == t || len(t.block) == 0 && m.lastTitle == nil {
 		return unchangedBlock
 	}

@@ -20,9 +20,9 @@ type (
 	// A Follower is a Source that can resume where the previous one stopped.
 	Follower = live.ResumableSource
 	// A Partial is a Source that may omit tracks.
-	Partial = live.PartialSource
+	Partial = live.TrackOmittingSource
 	// An Opener is the Conn of a link to a stream that is produced in this process.
-	Opener = live.InProcessOpener
+	Opener = live.InProcessSourceOpener
 )
 
 // Open opens the source at a link.
@@ -30,5 +30,5 @@ func Open(ctx context.Context, l *proxy.Link) (Source, error) {
 	if _, isLocal := l.Conn.(Opener); l.RTSP() && !isLocal {
 		return nil, fmt.Errorf("unsupported URL scheme %s://", l.URL.Scheme)
 	}
-	return protocol.Open(ctx, l, live.OpenOptions{})
+	return protocol.Open(ctx, l, live.OpenSourceOptions{})
 }

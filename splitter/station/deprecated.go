@@ -13,8 +13,8 @@ import (
 // Aliases of the types that moved.
 type (
 	Station  = icy.Reader
-	Seam     = icy.ResumeState
-	Listener = icy.Sink
+	Seam     = icy.ReconnectDeduplicator
+	Listener = icy.AudioSink
 )
 
 // Errors that moved.

@@ -26,21 +26,21 @@ const (
 	claimsPerTopic = 56 // claims per gossip message
 )
 
-// An Elector chooses the one edge in a cluster that sends a multicast group or a push. Each edge that could send it
-// announces a claim by gossip. The current sender wins, then the edge that owns the stream's path, then the edge whose
-// node ID, XORed with the claim's key, is lowest.
-type Elector struct {
+// A SenderElector chooses the one edge in a cluster that sends a multicast group or a push. Each edge that could send
+// it announces a claim by gossip. The current sender wins, then the edge that owns the stream's path, then the edge
+// whose node ID, XORed with the claim's key, is lowest.
+type SenderElector struct {
 	peers proxy.Peers
 	id    uint64 // random; identifies this edge in announcements
 
 	mu         sync.Mutex
-	claims     map[*Candidacy]struct{}
+	claims     map[*LocalCandidateState]struct{}
 	topicsUsed int // number of topics in the last announcement
 }
 
-// A Candidacy is this edge's local state in the election of the sender of one multicast group or push. Its exported
-// fields are constant after Enter, and Elector.mu guards the others.
-type Candidacy struct {
+// A LocalCandidateState is this edge's local state in the election of the sender of one multicast group or push. Its
+// exported fields are constant after Enter, and SenderElector.mu guards the others.
+type LocalCandidateState struct {
 	Key           uint64
 	Path          string
 	Group, Source netip.Addr // Group is invalid for a push
@@ -51,15 +51,16 @@ type Candidacy struct {
 	changed     chan struct{} // closed and replaced when one of these changes
 }
 
-// A Candidate is the record that an edge gossips to offer itself as the sender of a multicast group or a push.
-type Candidate struct {
+// A CandidateAnnouncement is the record that an edge gossips to offer itself as the sender of a multicast group or a
+// push.
+type CandidateAnnouncement struct {
 	id, Key         uint64
 	Group, Source   netip.Addr
 	Sends, ownsPath bool
 }
 
-func NewElector(peers proxy.Peers) *Elector {
-	return &Elector{peers: peers, id: rand.Uint64() | 1, claims: map[*Candidacy]struct{}{}}
+func NewSenderElector(peers proxy.Peers) *SenderElector {
+	return &SenderElector{peers: peers, id: rand.Uint64() | 1, claims: map[*LocalCandidateState]struct{}{}}
 }
 
 func ClaimKey(what string) uint64 {
@@ -71,61 +72,61 @@ func ClaimKey(what string) uint64 {
 // Enter makes this edge a candidate for sending x. For a multicast group, it elects the sender at once, since a viewer
 // is waiting. For a push, Run elects the sender in its next round, so that edges that start together learn of each
 // other first.
-func (t *Elector) Enter(x *Candidacy) {
+func (e *SenderElector) Enter(x *LocalCandidateState) {
 	x.changed = make(chan struct{})
-	t.mu.Lock()
-	t.claims[x] = struct{}{}
+	e.mu.Lock()
+	e.claims[x] = struct{}{}
 	if x.Group.IsValid() {
-		t.elect(x, t.Candidates())
+		e.elect(x, e.Candidates())
 	}
-	t.mu.Unlock()
-	t.announce()
+	e.mu.Unlock()
+	e.announce()
 }
 
 // Leave withdraws this edge from the election for x, which may be nil.
-func (t *Elector) Leave(x *Candidacy) {
+func (e *SenderElector) Leave(x *LocalCandidateState) {
 	if x == nil {
 		return
 	}
-	t.mu.Lock()
-	delete(t.claims, x)
+	e.mu.Lock()
+	delete(e.claims, x)
 	x.sends = false
-	t.mu.Unlock()
-	t.announce()
+	e.mu.Unlock()
+	e.announce()
 }
 
 // State reports whether this edge is the elected sender of x. It also returns a channel that is closed when the result
 // of that election changes.
-func (t *Elector) State(x *Candidacy) (sends bool, news <-chan struct{}) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (e *SenderElector) State(x *LocalCandidateState) (sends bool, news <-chan struct{}) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	return x.sends, x.changed
 }
 
 // MustMove reports whether another stream has won the multicast address of x, so that the stream of x needs a new one.
-func (t *Elector) MustMove(x *Candidacy) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (e *SenderElector) MustMove(x *LocalCandidateState) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	return x.hasConflict
 }
 
 // Await blocks until this edge is the sender or ctx is done. It returns a context that is canceled when the edge ceases
 // to be the sender. The caller must call done.
-func (t *Elector) Await(ctx context.Context, x *Candidacy) (turn context.Context, done func()) {
+func (e *SenderElector) Await(ctx context.Context, x *LocalCandidateState) (turn context.Context, done func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	over := make(chan struct{})
-	t.waitUntil(ctx, x, true)
+	e.waitUntil(ctx, x, true)
 	go func() {
 		defer close(over)
-		t.waitUntil(ctx, x, false)
+		e.waitUntil(ctx, x, false)
 		cancel()
 	}()
 	return ctx, func() { cancel(); <-over }
 }
 
 // waitUntil returns when this edge has become, or has ceased to be, the sender of x, or when ctx is done.
-func (t *Elector) waitUntil(ctx context.Context, x *Candidacy, isSender bool) {
-	for sends, changed := t.State(x); sends != isSender; sends, changed = t.State(x) {
+func (e *SenderElector) waitUntil(ctx context.Context, x *LocalCandidateState, isSender bool) {
+	for sends, changed := e.State(x); sends != isSender; sends, changed = e.State(x) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -135,23 +136,23 @@ func (t *Elector) waitUntil(ctx context.Context, x *Candidacy, isSender bool) {
 }
 
 // Run elects senders and announces claims until ctx is done.
-func (t *Elector) Run(ctx context.Context) {
+func (e *SenderElector) Run(ctx context.Context) {
 	for proxy.Sleep(ctx, gossipInterval) {
-		t.mu.Lock()
-		all := t.Candidates()
-		for x := range t.claims {
-			t.elect(x, all)
+		e.mu.Lock()
+		all := e.Candidates()
+		for x := range e.claims {
+			e.elect(x, all)
 		}
-		t.mu.Unlock()
-		t.announce()
+		e.mu.Unlock()
+		e.announce()
 	}
 }
 
 // elect chooses the sender of x among this edge and the candidates in all. Edges that use different multicast addresses
 // for the same stream do not compete, and each sends to its own. Two edges may also allocate one address to different
-// streams at the same time; the stream with the higher key must then move to another. t.mu must be held.
-func (t *Elector) elect(x *Candidacy, all []Candidate) {
-	best, taken := t.candidateFor(x), x.hasConflict
+// streams at the same time; the stream with the higher key must then move to another. e.mu must be held.
+func (e *SenderElector) elect(x *LocalCandidateState, all []CandidateAnnouncement) {
+	best, taken := e.candidateFor(x), x.hasConflict
 	for _, c := range all {
 		switch {
 		case x.Group.IsValid() && c.Group != x.Group:
@@ -164,19 +165,19 @@ func (t *Elector) elect(x *Candidacy, all []Candidate) {
 	if best.id == x.sender && taken == x.hasConflict {
 		return
 	}
-	x.sends, x.sender, x.hasConflict = best.id == t.id && !taken, best.id, taken
+	x.sends, x.sender, x.hasConflict = best.id == e.id && !taken, best.id, taken
 	close(x.changed)
 	x.changed = make(chan struct{})
 }
 
 // candidateFor builds the gossip record with which this edge offers to send the multicast group or push of x.
-func (t *Elector) candidateFor(x *Candidacy) Candidate {
-	_, owns := t.peers.Owner(live.OwnerKey(x.Path))
-	return Candidate{t.id, x.Key, x.Group, x.Source, x.sends, owns}
+func (e *SenderElector) candidateFor(x *LocalCandidateState) CandidateAnnouncement {
+	_, owns := e.peers.Owner(live.OwnerKey(x.Path))
+	return CandidateAnnouncement{e.id, x.Key, x.Group, x.Source, x.sends, owns}
 }
 
 // outranks reports whether the edge c should be elected as the sender in preference to the edge o.
-func (c Candidate) outranks(o Candidate) bool {
+func (c CandidateAnnouncement) outranks(o CandidateAnnouncement) bool {
 	switch {
 	case c.Sends != o.Sends:
 		return c.Sends
@@ -189,15 +190,15 @@ func (c Candidate) outranks(o Candidate) bool {
 func topicName(i int) string { return fmt.Sprintf("splitter-turns-%d", i) }
 
 // Candidates returns the offers to send a multicast group or a push that other edges have gossiped.
-func (t *Elector) Candidates() (all []Candidate) {
+func (e *SenderElector) Candidates() (all []CandidateAnnouncement) {
 	for i := range maxTopics {
-		for _, b := range t.peers.Told(topicName(i)) {
+		for _, b := range e.peers.Told(topicName(i)) {
 			if len(b) < 8 {
 				continue
 			}
 			id := binary.BigEndian.Uint64(b)
 			for b = b[8:]; len(b) >= claimSize; b = b[claimSize:] {
-				all = append(all, Candidate{
+				all = append(all, CandidateAnnouncement{
 					id, binary.BigEndian.Uint64(b), netip.AddrFrom4([4]byte(b[8:])), netip.AddrFrom4([4]byte(b[12:])),
 					b[16]&1 != 0, b[16]&2 != 0,
 				})
@@ -210,27 +211,29 @@ func (t *Elector) Candidates() (all []Candidate) {
 // announce gossips this edge's claims to the other edges. It omits claims that do not fit in the messages, so every
 // edge with such a claim sends that stream. The claims are sorted by key, so that every round and every edge omits the
 // same ones; otherwise the sender would flap.
-func (t *Elector) announce() {
-	t.mu.Lock()
+func (e *SenderElector) announce() {
+	e.mu.Lock()
 	var topics [maxTopics][]byte
-	all := slices.SortedFunc(maps.Keys(t.claims), func(x, y *Candidacy) int { return cmp.Compare(x.Key, y.Key) })
+	all := slices.SortedFunc(maps.Keys(e.claims), func(x, y *LocalCandidateState) int {
+		return cmp.Compare(x.Key, y.Key)
+	})
 	all = all[:min(len(all), maxTopics*claimsPerTopic)]
 	for i, x := range all {
 		b := &topics[i/claimsPerTopic]
 		if *b == nil {
-			*b = binary.BigEndian.AppendUint64(nil, t.id)
+			*b = binary.BigEndian.AppendUint64(nil, e.id)
 		}
-		*b = t.candidateFor(x).append(*b)
+		*b = e.candidateFor(x).append(*b)
 	}
 	n := (len(all) + claimsPerTopic - 1) / claimsPerTopic
-	n, t.topicsUsed = max(n, t.topicsUsed), n
-	t.mu.Unlock()
+	n, e.topicsUsed = max(n, e.topicsUsed), n
+	e.mu.Unlock()
 	for i := range n {
-		t.peers.Tell(topicName(i), topics[i], claimTTL)
+		e.peers.Tell(topicName(i), topics[i], claimTTL)
 	}
 }
 
-func (c Candidate) append(b []byte) []byte {
+func (c CandidateAnnouncement) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, c.Key)
 	for _, a := range []netip.Addr{c.Group, c.Source} {
 		four := [4]byte{}
@@ -251,8 +254,8 @@ func (c Candidate) append(b []byte) []byte {
 
 // AwaitPeers waits long enough for the other edges to gossip which multicast groups and pushes they offer to send.
 // Without a cluster it returns at once.
-func (t *Elector) AwaitPeers(ctx context.Context) {
-	if t.peers != proxy.Alone {
+func (e *SenderElector) AwaitPeers(ctx context.Context) {
+	if e.peers != proxy.Alone {
 		proxy.Sleep(ctx, claimTTL)
 	}
 }

@@ -15,17 +15,17 @@ import (
 // Exactly one edge sends. It keeps sending when the path's owner joins, and another takes over when it dies or leaves.
 func TestOneSenderAndFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := &livetest.Gossip{}
+		v := &livetest.FakeGossipCluster{}
 		type edge struct {
-			*Elector
-			x   *Candidacy
+			*SenderElector
+			x   *LocalCandidateState
 			die func()
 		}
 		edges := map[string]*edge{}
 		join := func(name string) {
 			ctx, die := context.WithCancel(t.Context())
 			e := &edge{
-				NewElector(v.Peer(name, "b")), &Candidacy{
+				NewSenderElector(v.Peer(name, "b")), &LocalCandidateState{
 					Key: ClaimKey("/cam"), Path: "/cam", Group: netip.AddrFrom4([4]byte{239, 1, 1, 1}),
 				}, die,
 			}
@@ -69,25 +69,25 @@ func TestOneSenderAndFailover(t *testing.T) {
 
 // Claims reach other edges by gossip, up to a limit, in messages of bounded size.
 func TestClaimsAreGossiped(t *testing.T) {
-	v := &livetest.Gossip{}
-	a, b := NewElector(v.Peer("a", "a")), NewElector(v.Peer("b", "a"))
+	v := &livetest.FakeGossipCluster{}
+	a, b := NewSenderElector(v.Peer("a", "a")), NewSenderElector(v.Peer("b", "a"))
 	const n = 2*claimsPerTopic + 1
 	for i := range n {
-		a.claims[&Candidacy{Key: uint64(i), sends: i%2 == 0, changed: make(chan struct{})}] = struct{}{}
+		a.claims[&LocalCandidateState{Key: uint64(i), sends: i%2 == 0, changed: make(chan struct{})}] = struct{}{}
 	}
 	a.announce()
 	all := b.Candidates()
-	slices.SortFunc(all, func(x, y Candidate) int { return int(x.Key) - int(y.Key) })
+	slices.SortFunc(all, func(x, y CandidateAnnouncement) int { return int(x.Key) - int(y.Key) })
 	if len(all) != n || all[n-1].Key != n-1 || !all[0].Sends || all[1].Sends || !all[0].ownsPath || all[0].id != a.id {
 		t.Errorf("%d candidates: %+v", len(all), all[:min(3, len(all))])
 	}
 	for i := n; i < 2*maxTopics*claimsPerTopic; i++ {
-		a.claims[&Candidacy{Key: uint64(i), changed: make(chan struct{})}] = struct{}{}
+		a.claims[&LocalCandidateState{Key: uint64(i), changed: make(chan struct{})}] = struct{}{}
 	}
 	for range 3 {
 		a.announce()
 		if all := b.Candidates(); len(all) != maxTopics*claimsPerTopic ||
-			slices.ContainsFunc(all, func(c Candidate) bool { return c.Key >= maxTopics*claimsPerTopic }) {
+			slices.ContainsFunc(all, func(c CandidateAnnouncement) bool { return c.Key >= maxTopics*claimsPerTopic }) {
 			t.Errorf("over the limit: %d candidates, want as many as fit, with the lowest keys", len(all))
 		}
 	}
@@ -103,11 +103,11 @@ func TestClaimsAreGossiped(t *testing.T) {
 // If two streams claim one multicast group, one of them must move. A stream with two groups is sent to both.
 func TestGroupConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := &livetest.Gossip{}
+		v := &livetest.FakeGossipCluster{}
 		ctx, end := context.WithCancel(t.Context())
-		f := func(key uint64, group byte) (*Elector, *Candidacy) {
-			e := NewElector(v.Peer(fmt.Sprint(key, group), ""))
-			x := &Candidacy{Key: key, Group: netip.AddrFrom4([4]byte{239, 1, 1, group})}
+		f := func(key uint64, group byte) (*SenderElector, *LocalCandidateState) {
+			e := NewSenderElector(v.Peer(fmt.Sprint(key, group), ""))
+			x := &LocalCandidateState{Key: key, Group: netip.AddrFrom4([4]byte{239, 1, 1, group})}
 			e.claims[x], x.changed = struct{}{}, make(chan struct{}) // each claim is made before any gossip arrives
 			go e.Run(ctx)
 			return e, x
@@ -116,7 +116,7 @@ func TestGroupConflict(t *testing.T) {
 		b, inB := f(2, 1)
 		c, inC := f(2, 2)
 		time.Sleep(5 * time.Second)
-		sends := func(e *Elector, x *Candidacy) bool { sends, _ := e.State(x); return sends }
+		sends := func(e *SenderElector, x *LocalCandidateState) bool { sends, _ := e.State(x); return sends }
 		if !sends(a, inA) || a.MustMove(inA) || sends(b, inB) || !b.MustMove(inB) {
 			t.Errorf("conflict: the first stream sends: %v, moves: %v; the second: %v, %v", sends(a, inA),
 				a.MustMove(inA), sends(b, inB), b.MustMove(inB))

@@ -25,9 +25,10 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A Client makes the HTTP requests of one source, including requests to other hosts that a redirect or a playlist
-// points to. It starts with the connection in Link, which leads to the origin that the load balancer has chosen.
-type Client struct {
+// A SourceHTTPClient makes the HTTP requests of one source, including requests to other hosts that a redirect or a
+// playlist points to. It starts with the connection in Link, which leads to the origin that the load balancer has
+// chosen.
+type SourceHTTPClient struct {
 	Link        *proxy.Link
 	Log         *zap.Logger
 	HTTP        http.Client
@@ -35,12 +36,12 @@ type Client struct {
 	inHandshake atomic.Bool // a TLS handshake has started and not completed
 }
 
-// dialTimeout limits the connections that a Client dials itself, as opposed to the one it gets in Client.Link.
+// dialTimeout limits the connections that a SourceHTTPClient dials itself, as opposed to the one in its Link.
 const dialTimeout = 5 * time.Second
 
-// NewClient returns a client for the source at l. log may be nil.
-func NewClient(l *proxy.Link, log *zap.Logger) *Client {
-	w := &Client{Link: l, Log: log}
+// NewSourceHTTPClient returns a client for the source at l. log may be nil.
+func NewSourceHTTPClient(l *proxy.Link, log *zap.Logger) *SourceHTTPClient {
+	w := &SourceHTTPClient{Link: l, Log: log}
 	http1 := new(http.Protocols)
 	http1.SetHTTP1(true)
 	w.HTTP.Transport = &http.Transport{
@@ -52,71 +53,71 @@ func NewClient(l *proxy.Link, log *zap.Logger) *Client {
 }
 
 // dial is the transport's DialContext. It accepts SHOUTcast's "ICY 200 OK"; see forward.ICYConn.
-func (w *Client) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := w.connect(ctx, network, addr)
+func (hc *SourceHTTPClient) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	c, err := hc.connect(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
 	return &forward.ICYConn{Conn: c}, nil
 }
 
-func (w *Client) connect(ctx context.Context, network, addr string) (net.Conn, error) {
-	if w.isLinkAddr(addr) && w.linkUsed.CompareAndSwap(false, true) {
-		return borrowedConn{w.Link.Conn}, nil
+func (hc *SourceHTTPClient) connect(ctx context.Context, network, addr string) (net.Conn, error) {
+	if hc.isLinkAddr(addr) && hc.linkUsed.CompareAndSwap(false, true) {
+		return nopCloseConn{hc.Link.Conn}, nil
 	}
-	return (&net.Dialer{Timeout: dialTimeout, Control: w.checkDial}).DialContext(ctx, network, addr)
+	return (&net.Dialer{Timeout: dialTimeout, Control: hc.checkDial}).DialContext(ctx, network, addr)
 }
 
-// isLinkAddr reports whether addr is the host and port of the source's own URL, w.Link.URL.
-func (w *Client) isLinkAddr(addr string) bool {
-	port := map[string]string{"http": "80", "https": "443"}[w.Link.URL.Scheme]
-	if p := w.Link.URL.Port(); p != "" {
+// isLinkAddr reports whether addr is the host and port of the source's own URL, hc.Link.URL.
+func (hc *SourceHTTPClient) isLinkAddr(addr string) bool {
+	port := map[string]string{"http": "80", "https": "443"}[hc.Link.URL.Scheme]
+	if p := hc.Link.URL.Port(); p != "" {
 		port = p
 	}
-	return addr == net.JoinHostPort(w.Link.URL.Hostname(), port)
+	return addr == net.JoinHostPort(hc.Link.URL.Hostname(), port)
 }
 
 // dialTLS opens a TLS connection. It verifies the source's own server with the origin's TLS configuration, and any
 // other server with the system's root certificates.
-func (w *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
+func (hc *SourceHTTPClient) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(addr)
 	config := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12}
-	if w.isLinkAddr(addr) && w.Link.TLS != nil {
-		config = w.Link.TLS.Clone()
+	if hc.isLinkAddr(addr) && hc.Link.TLS != nil {
+		config = hc.Link.TLS.Clone()
 	}
-	c, err := w.connect(ctx, network, addr)
+	c, err := hc.connect(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
 	secure := tls.Client(c, config)
-	w.inHandshake.Store(true)
+	hc.inHandshake.Store(true)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		c.Close() //nolint:errcheck // the first error is returned
 		return nil, err
 	}
-	w.inHandshake.Store(false)
+	hc.inHandshake.Store(false)
 	return &forward.ICYConn{Conn: secure}, nil
 }
 
-// A borrowedConn wraps the connection of a proxy.Link so that net/http cannot close it. Only the link's owner closes
+// A nopCloseConn wraps the connection of a proxy.Link so that net/http cannot close it. Only the link's owner closes
 // it, since the source may outlast its first HTTP connection.
-type borrowedConn struct{ net.Conn }
+type nopCloseConn struct{ net.Conn }
 
 // Close implements net.Conn.
-func (c borrowedConn) Close() error { return c.SetDeadline(time.Now()) }
+func (c nopCloseConn) Close() error { return c.SetDeadline(time.Now()) }
 
 // Get requests u, and adds the headers in more, which may be nil. ctx also covers reading the body. It accepts status
 // 200, and also 206 if more is set; it returns any other status as a *proxy.Refusal.
-func (w *Client) Get(ctx context.Context, u *url.URL, more http.Header) (*http.Response, error) {
+func (hc *SourceHTTPClient) Get(ctx context.Context, u *url.URL, more http.Header) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
 		return nil, errors.New("invalid URL")
 	}
 	req.Header.Set("User-Agent", "Weir")
 	req.Header.Set("Icy-MetaData", "1") // requests now-playing titles from radio servers
-	w.addCredentials(req)
+	hc.addCredentials(req)
 	maps.Copy(req.Header, more)
-	res, err := w.HTTP.Do(req)
+	res, err := hc.HTTP.Do(req)
 	if bad := (*url.Error)(nil); errors.As(err, &bad) {
 		if strings.Contains(bad.Err.Error(), "Location") { // the error quotes the header, which may hold a password
 			return nil, live.BadSourcef("the response redirects to an invalid URL")

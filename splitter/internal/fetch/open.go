@@ -18,34 +18,35 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A Format is a kind of live stream that can be found at an HTTP URL.
-type Format struct {
+// A StreamFormat is a kind of live stream that can be found at an HTTP URL.
+type StreamFormat struct {
 	// Matches reports whether a response is of this format.
-	Matches func(*Response) bool
+	Matches func(*ProbedResponse) bool
 	// Open returns a source for the response once its tracks are known. ctx limits only the opening. The source must
-	// call Response.Cancel when it closes.
-	Open func(ctx context.Context, res *Response) (live.Source, error)
+	// call ProbedResponse.Cancel when it closes.
+	Open func(ctx context.Context, res *ProbedResponse) (live.Source, error)
 }
 
-// A Response is the first HTTP response from a source's URL, with the first bytes of its body for detecting the format.
-type Response struct {
+// A ProbedResponse is the first HTTP response from a source's URL, with the first bytes of its body for detecting the
+// format.
+type ProbedResponse struct {
 	*http.Response
 	Reader *bufio.Reader // reads the body from its start
 	Head   []byte        // the first bytes of the body; valid until Reader is read
 
-	Client  *Client
+	Client  *SourceHTTPClient
 	Context context.Context // for further requests; it lasts until Cancel is called
 	Cancel  func()          // ends all requests of the source, and closes its connections
 }
 
 // IsSDP reports whether the body is an SDP file.
-func (r *Response) IsSDP() bool { return bytes.HasPrefix(textfile.Clean(r.Head), []byte("v=0")) }
+func (r *ProbedResponse) IsSDP() bool { return bytes.HasPrefix(textfile.Clean(r.Head), []byte("v=0")) }
 
 // Open requests the URL of the client's link, and opens the first format that matches the response. The content
 // decides, because file extensions and content types are often wrong.
-func Open(ctx context.Context, c *Client, formats []Format) (_ live.Source, err error) {
+func Open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat) (_ live.Source, err error) {
 	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	res := &Response{Client: c, Context: lasting, Cancel: func() {
+	res := &ProbedResponse{Client: c, Context: lasting, Cancel: func() {
 		cancel()
 		c.HTTP.CloseIdleConnections()
 	}}
@@ -79,15 +80,17 @@ func Open(ctx context.Context, c *Client, formats []Format) (_ live.Source, err 
 const sniffSize = 1 << 10
 
 // IsFile reports whether the body has a finite length. Some live servers declare a length larger than any file.
-func (r *Response) IsFile() bool { return r.ContentLength >= 0 && r.ContentLength < 1<<40 }
+func (r *ProbedResponse) IsFile() bool { return r.ContentLength >= 0 && r.ContentLength < 1<<40 }
 
 // maxListDepth limits how many M3U or PLS station lists are followed when one points to another.
 const maxListDepth = 3
 
 // getStream requests a URL. If the response is a station list, it follows the first entry.
-func (w *Client) getStream(ctx context.Context, u *url.URL) (res *http.Response, body *bufio.Reader, err error) {
+func (hc *SourceHTTPClient) getStream(
+	ctx context.Context, u *url.URL,
+) (res *http.Response, body *bufio.Reader, err error) {
 	for range maxListDepth {
-		if res, err = w.Get(ctx, u, nil); err != nil {
+		if res, err = hc.Get(ctx, u, nil); err != nil {
 			return nil, nil, err
 		}
 		body = bufio.NewReaderSize(res.Body, maxListSize)

@@ -19,20 +19,20 @@ var publicHeaders = []string{"User-Agent", "Referer"}
 
 // isTrusted reports whether the source's credentials may be sent to u. That requires the same host as the source's URL,
 // on any port, and no downgrade from HTTPS to HTTP.
-func (w *Client) isTrusted(u *url.URL) bool {
-	return strings.EqualFold(u.Hostname(), w.Link.URL.Hostname()) &&
-		(u.Scheme == "https" || w.Link.URL.Scheme == "http")
+func (hc *SourceHTTPClient) isTrusted(u *url.URL) bool {
+	return strings.EqualFold(u.Hostname(), hc.Link.URL.Hostname()) &&
+		(u.Scheme == "https" || hc.Link.URL.Scheme == "http")
 }
 
 // addCredentials adds the source's configured credentials and headers to req. An untrusted host gets only
 // publicHeaders.
-func (w *Client) addCredentials(req *http.Request) {
-	trusted := w.isTrusted(req.URL)
-	if user := w.Link.URL.User; trusted && user != nil { // playlists may name the same host without the user
+func (hc *SourceHTTPClient) addCredentials(req *http.Request) {
+	trusted := hc.isTrusted(req.URL)
+	if user := hc.Link.URL.User; trusted && user != nil { // playlists may name the same host without the user
 		password, _ := user.Password()
 		req.SetBasicAuth(user.Username(), password)
 	}
-	for name, values := range w.Link.Header {
+	for name, values := range hc.Link.Header {
 		if !trusted && !slices.Contains(publicHeaders, name) {
 			continue
 		}
@@ -44,18 +44,18 @@ func (w *Client) addCredentials(req *http.Request) {
 
 // checkRedirect is the client's CheckRedirect. It removes the credentials that net/http has copied to an untrusted
 // host.
-func (w *Client) checkRedirect(req *http.Request, before []*http.Request) error {
+func (hc *SourceHTTPClient) checkRedirect(req *http.Request, before []*http.Request) error {
 	if len(before) > maxRedirects {
 		return errors.New("too many redirects")
 	}
-	if w.isTrusted(req.URL) {
+	if hc.isTrusted(req.URL) {
 		return nil
 	}
 	req.Header.Del("Authorization")
-	if w.Link.Header.Get("Referer") == "" {
+	if hc.Link.Header.Get("Referer") == "" {
 		req.Header.Del("Referer") // it holds the previous URL, possibly with a password
 	}
-	for name := range w.Link.Header {
+	for name := range hc.Link.Header {
 		if !slices.Contains(publicHeaders, name) {
 			req.Header.Del(name)
 		}
@@ -64,12 +64,12 @@ func (w *Client) checkRedirect(req *http.Request, before []*http.Request) error 
 }
 
 // checkDial is the dialer's Control function, so it checks the address after DNS resolution.
-func (w *Client) checkDial(_, address string, _ syscall.RawConn) error {
+func (hc *SourceHTTPClient) checkDial(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return err
 	}
-	return checkDestination(addrOf(w.Link.RemoteAddr()), addrOf(w.Link.LocalAddr()), to.Addr())
+	return checkDestination(addrOf(hc.Link.RemoteAddr()), addrOf(hc.Link.LocalAddr()), to.Addr())
 }
 
 // addrOf returns the IP address of a TCP address, or the zero value.

@@ -44,14 +44,14 @@ type preAdmissionQuota struct {
 	perClient, perNode int
 
 	mu      sync.Mutex
-	streams map[Key]*streamCharge
+	streams map[StreamKey]*streamQuotaCharge
 	clients map[netip.Prefix]clientQuotaUsage
 	waiting int
 	changed chan struct{} // closed when streams changes; nil while no request waits
 }
 
-// streamCharge records the client to which a stream is charged.
-type streamCharge struct {
+// streamQuotaCharge records the client to which a stream is charged.
+type streamQuotaCharge struct {
 	client netip.Prefix
 	refs   int
 }
@@ -60,7 +60,7 @@ type clientQuotaUsage struct{ streams, waiting int }
 
 // acquire counts the stream n toward the quota of the client at addr, until release is called. Calling release again
 // does nothing. The errors are *proxy.Refusal.
-func (a *preAdmissionQuota) acquire(ctx context.Context, addr netip.Addr, n Key) (release func(), err error) {
+func (a *preAdmissionQuota) acquire(ctx context.Context, addr netip.Addr, n StreamKey) (release func(), err error) {
 	client, _ := addr.Unmap().Prefix(min(addr.Unmap().BitLen(), 64)) // an IPv6 client is a /64
 	changed, err := a.try(client, n)
 	if changed != nil {
@@ -82,7 +82,7 @@ func (a *preAdmissionQuota) acquire(ctx context.Context, addr netip.Addr, n Key)
 
 // try counts the stream n toward the client's quota, or returns a refusal if a limit has been reached. In that case it
 // also enqueues the request if the queue has room, and returns a channel to wait on; the caller must then call dequeue.
-func (a *preAdmissionQuota) try(client netip.Prefix, n Key) (changed <-chan struct{}, err error) {
+func (a *preAdmissionQuota) try(client netip.Prefix, n StreamKey) (changed <-chan struct{}, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if share := a.streams[n]; share != nil {
@@ -90,7 +90,7 @@ func (a *preAdmissionQuota) try(client netip.Prefix, n Key) (changed <-chan stru
 		return nil, nil
 	}
 	if a.streams == nil {
-		a.streams, a.clients = map[Key]*streamCharge{}, map[netip.Prefix]clientQuotaUsage{}
+		a.streams, a.clients = map[StreamKey]*streamQuotaCharge{}, map[netip.Prefix]clientQuotaUsage{}
 	}
 	use := a.clients[client]
 	switch {
@@ -99,7 +99,7 @@ func (a *preAdmissionQuota) try(client netip.Prefix, n Key) (changed <-chan stru
 	case len(a.streams) >= a.perNode:
 		err = &proxy.Refusal{Reason: proxy.Overloaded, RetryAfter: allowanceTimeout, Err: errNodeAllowance}
 	default:
-		a.streams[n] = &streamCharge{client, 1}
+		a.streams[n] = &streamQuotaCharge{client, 1}
 		a.update(client, 1, 0)
 		return nil, nil
 	}
@@ -119,7 +119,7 @@ func (a *preAdmissionQuota) dequeue(client netip.Prefix) {
 	a.update(client, 0, -1)
 }
 
-func (a *preAdmissionQuota) release(n Key) {
+func (a *preAdmissionQuota) release(n StreamKey) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	share := a.streams[n]
@@ -148,7 +148,7 @@ func (a *preAdmissionQuota) update(client netip.Prefix, streams, waiting int) {
 // reserveFeed counts the start of the feed n toward v's pre-admission quota. Three cases are exempt, and get a nil
 // release function: peer edges, which apply the quota to their own viewers; feeds that have been started; and
 // configured sources, whose number the operator has chosen.
-func (r *Registry) reserveFeed(ctx context.Context, v *proxy.Viewer, n Key) (release func(), err error) {
+func (r *Registry) reserveFeed(ctx context.Context, v *proxy.Viewer, n StreamKey) (release func(), err error) {
 	if v.Peer || r.lookup(n) != nil {
 		return nil, nil
 	}
@@ -166,7 +166,7 @@ func (r *Registry) ReserveVOD(ctx context.Context, v *proxy.Viewer, path string)
 	if v.Peer {
 		return func() {}, nil
 	}
-	return r.allowances.vod.acquire(ctx, v.Addr.Addr(), Key{Path: path})
+	return r.allowances.vod.acquire(ctx, v.Addr.Addr(), StreamKey{Path: path})
 }
 
 // releaseAllowance stops counting the feed toward the pre-admission quota of the client that started it.

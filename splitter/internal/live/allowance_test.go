@@ -15,7 +15,7 @@ func TestAllowanceBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &preAdmissionQuota{perClient: 2, perNode: 3}
 		acquire := func(addr string, stream int) (func(), error) {
-			return a.acquire(t.Context(), netip.MustParseAddr(addr), Key{Path: "/" + strconv.Itoa(stream)})
+			return a.acquire(t.Context(), netip.MustParseAddr(addr), StreamKey{Path: "/" + strconv.Itoa(stream)})
 		}
 		var held []func()
 		hold := func(addr string, stream int) {

@@ -29,27 +29,27 @@ var (
 const SourceIsRecording = "the source is a recording (its SDP has an end time), so it plays only over RTSP; " +
 	"for HTTP, serve its file with -vod or -channel"
 
-// A VODError matches ErrVOD. It carries the open connection to the origin, for the first viewer that is passed
+// A SourceIsVODError matches ErrVOD. It carries the open connection to the origin, for the first viewer that is passed
 // to the next mode.
-type VODError struct {
+type SourceIsVODError struct {
 	described atomic.Pointer[proxy.DescribeResult]
 }
 
-// NewVODError returns a VODError that carries the origin connection d, which may be nil.
-func NewVODError(d *proxy.DescribeResult) *VODError {
-	e := &VODError{}
+// NewSourceIsVODError returns a SourceIsVODError that carries the origin connection d, which may be nil.
+func NewSourceIsVODError(d *proxy.DescribeResult) *SourceIsVODError {
+	e := &SourceIsVODError{}
 	e.described.Store(d)
 	return e
 }
 
 // Take returns the open origin connection that the error carries. Only the first caller gets it, and must close it;
 // later callers get nil.
-func (e *VODError) Take() *proxy.DescribeResult { return e.described.Swap(nil) }
+func (e *SourceIsVODError) Take() *proxy.DescribeResult { return e.described.Swap(nil) }
 
-func (*VODError) Error() string { return ErrVOD.Error() }
+func (*SourceIsVODError) Error() string { return ErrVOD.Error() }
 
 // Is reports whether target is ErrVOD.
-func (*VODError) Is(target error) bool { return target == ErrVOD }
+func (*SourceIsVODError) Is(target error) bool { return target == ErrVOD }
 
 // A SourceError classifies a protocol's error, so that failover needs no knowledge of the protocol.
 type SourceError struct {

@@ -28,30 +28,30 @@ const (
 
 // A Feed is one live stream on this node. It runs in the registry's context, not in that of the viewer that started it.
 type Feed struct {
-	Key
+	StreamKey
 	Log            *zap.Logger
-	Upstream       proxy.Upstream // where to pull from
-	Asset          string         // for a near-VOD channel, the path of its VOD asset
-	LoginRefusedAt time.Time      // when a refused login last turned a viewer of the path away
-	Progress       *stream.Pull   // where the PullFunc reports media and interruptions
+	Upstream       proxy.Upstream       // where to pull from
+	Asset          string               // for a near-VOD channel, the path of its VOD asset
+	LoginRefusedAt time.Time            // when a refused login last turned a viewer of the path away
+	Progress       *stream.PullReporter // where the PullFunc reports media and interruptions
 
 	// These fields are set while the feed is opening, and are constant once IsOpen reports true.
 	SDP       *sdp.Session // of the first source; later sources must be compatible
 	ViewerSDP []byte       // SDP as it is sent to viewers
 	Flow      *flow.Flow
-	Counters  *PathCounters
+	Counters  *StreamCounters
 
 	reg       *Registry
-	allowance func()        // see releaseAllowance
-	opened    chan struct{} // closed when the first source plays, or err is set
-	err       error         // why the feed could not be opened
-	direct    atomic.Bool   // see IsDirect
-	lost      atomic.Uint64 // packets lost upstream
-	collected inputCounts   // what Counters includes so far; guarded by pathMetrics.mu
-	outputs   sync.Map      // Output by *OutputKind
+	allowance func()         // see releaseAllowance
+	opened    chan struct{}  // closed when the first source plays, or err is set
+	err       error          // why the feed could not be opened
+	direct    atomic.Bool    // see IsDirect
+	lost      atomic.Uint64  // packets lost upstream
+	collected ingestCounters // what Counters includes so far; guarded by streamMetricsCollector.mu
+	outputs   sync.Map       // Output by *OutputKind
 	demux     tsDemux
-	problems  outputProblemSet
-	tracks    trackCache
+	problems  outputProblemLog
+	tracks    trackInfoCache
 	monitor   trackErrorMonitor
 
 	lastMedia, lastVideo moment.Time // see ObserveMedia
@@ -65,7 +65,7 @@ type Feed struct {
 	pulls        int
 	isClosed     bool // the outputs have been closed
 	viewers      viewerSet
-	traffic      trafficWindow
+	traffic      bitrateWindow
 }
 
 // An Origin identifies the server that a feed is pulled from.
@@ -74,9 +74,9 @@ type Origin struct {
 	IsPeer bool   // another edge of the cluster
 }
 
-func newFeed(r *Registry, req openRequest) *Feed {
+func newFeed(r *Registry, req feedOpenRequest) *Feed {
 	f := &Feed{
-		Key: req.Key, Log: r.cfg.Log.With(zap.String("path", req.Path)), Upstream: r.cfg.Upstream, reg: r,
+		StreamKey: req.StreamKey, Log: r.cfg.Log.With(zap.String("path", req.Path)), Upstream: r.cfg.Upstream, reg: r,
 		allowance: req.allowance, opened: make(chan struct{}), viewers: newViewerSet(),
 		state: Opening, since: time.Now(), stateChanged: make(chan struct{}),
 	}
@@ -148,7 +148,7 @@ func (f *Feed) MarkUp(from Origin) {
 	}
 	sample := f.sampleTraffic()
 	f.mu.Lock()
-	f.isConfigured, f.traffic = isConfigured, trafficWindow{sample, sample}
+	f.isConfigured, f.traffic = isConfigured, bitrateWindow{sample, sample}
 	f.pulls++
 	f.setState(Up, from)
 	f.mu.Unlock()

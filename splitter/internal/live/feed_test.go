@@ -17,15 +17,15 @@ import (
 // newTestRegistry returns a registry that does not run.
 func newTestRegistry(t *testing.T, linger time.Duration) *Registry {
 	env := proxytest.Env(t)
-	return NewRegistry(Config{
-		Pool: flow.NewPool(1, 0), Upstream: env.Upstream, Peers: env.Peers, Log: env.Log,
+	return NewRegistry(RegistryConfig{
+		Pool: flow.NewFanoutPool(1, 0), Upstream: env.Upstream, Peers: env.Peers, Log: env.Log,
 		Metrics: env.Metrics, Linger: linger,
 	})
 }
 
 // addFeed registers a feed that is still opening.
 func addFeed(r *Registry, path string) *Feed {
-	f := newFeed(r, openRequest{Key: Key{Path: path}})
+	f := newFeed(r, feedOpenRequest{StreamKey: StreamKey{Path: path}})
 	r.feeds[path] = []*Feed{f}
 	return f
 }
@@ -160,7 +160,7 @@ func TestIdleFeedWakesWaitEnded(t *testing.T) {
 func TestOpenErrorIsReturnedBeforeItIsCached(t *testing.T) {
 	s := newTestRegistry(t, time.Second)
 	addFeed(s, "/vod").fail(ErrVOD)
-	if _, err := s.Open(t.Context(), Key{Path: "/vod"}); !errors.Is(err, ErrVOD) {
+	if _, err := s.Open(t.Context(), StreamKey{Path: "/vod"}); !errors.Is(err, ErrVOD) {
 		t.Errorf("Open = %v, want ErrVOD", err)
 	}
 }
@@ -169,11 +169,11 @@ func TestOpenErrorIsReturnedBeforeItIsCached(t *testing.T) {
 func TestLiveFeedBesideRecordingOfSamePath(t *testing.T) {
 	f := newUpFeed(t, time.Second)
 	s := f.reg
-	s.negative.add(Key{Path: "/cam", Query: "from=monday"}, ErrVOD)
-	if got, err := s.Open(t.Context(), f.Key); got != f || err != nil {
+	s.negative.add(StreamKey{Path: "/cam", Query: "from=monday"}, ErrVOD)
+	if got, err := s.Open(t.Context(), f.StreamKey); got != f || err != nil {
 		t.Errorf("Open of the live stream = %v, %v", got, err)
 	}
-	if _, err := s.Open(t.Context(), Key{Path: "/cam", Query: "from=tuesday"}); !errors.Is(err, ErrVOD) {
+	if _, err := s.Open(t.Context(), StreamKey{Path: "/cam", Query: "from=tuesday"}); !errors.Is(err, ErrVOD) {
 		t.Errorf("Open of another recording = %v, want ErrVOD", err)
 	}
 }

@@ -35,9 +35,9 @@ func (r *Registry) KeepAlive(ctx context.Context, path string) {
 		case isChanged && kept != nil && kept.State() == Up, !isChanged && time.Now().Before(retryAt):
 			continue
 		case isChanged:
-			r.negative.errors.Remove(Key{Path: path})
+			r.negative.errors.Remove(StreamKey{Path: path})
 		}
-		f, err := r.Open(ctx, Key{Path: path})
+		f, err := r.Open(ctx, StreamKey{Path: path})
 		if kept, keptTarget, retryAt = f, target, (time.Time{}); err != nil {
 			r.cfg.Log.Debug("cannot start an always-on source", zap.String("path", path), zap.Error(err))
 		}

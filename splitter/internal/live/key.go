@@ -7,23 +7,23 @@ import (
 	"weir/proxy"
 )
 
-// A Key identifies a live stream. NVRs serve many streams at one path, and distinguish them by the query.
-type Key struct {
+// A StreamKey identifies a live stream. NVRs serve many streams at one path, and distinguish them by the query.
+type StreamKey struct {
 	Path  string
 	Query string // without credentials and ignored parameters
 }
 
-// KeyOf returns the key of a request for path. Credentials and Config.IgnoreQuery are removed from the query. A
+// KeyOf returns the key of a request for path. Credentials and RegistryConfig.IgnoreQuery are removed from the query. A
 // configured source has no query, because its URL already says what to pull.
-func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredentials) Key {
+func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredentials) StreamKey {
 	if query == "" || r.IsSource(path) {
-		return Key{Path: path}
+		return StreamKey{Path: path}
 	}
-	return Key{path, r.cfg.IgnoreQuery.Strip(credentials.Strip(query))}
+	return StreamKey{path, r.cfg.IgnoreQuery.Strip(credentials.Strip(query))}
 }
 
 // ID returns the key as one string, which is the same on every edge.
-func (k Key) ID() string { return k.Path + "?" + k.Query }
+func (k StreamKey) ID() string { return k.Path + "?" + k.Query }
 
 // publicParameters are the query parameters whose values may appear in logs and the status. Other values are hidden,
 // since some cameras take a password in the query.
@@ -33,7 +33,7 @@ var publicParameters = []string{
 }
 
 // RedactedQuery returns the query for logs and the status, without values that may be secret.
-func (k Key) RedactedQuery() string {
+func (k StreamKey) RedactedQuery() string {
 	if k.Query == "" {
 		return ""
 	}

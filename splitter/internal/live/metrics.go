@@ -39,7 +39,7 @@ func (r *Registry) registerMetrics() {
 		jumps:   auto.NewCounter(counter("jumps_total", "Times a slow viewer skipped to the newest keyframe.")),
 		refused: auto.NewCounterVec(counter("refused_total", "Requests refused."), []string{"reason"}),
 	}
-	r.paths = &pathMetrics{reg: r, byLabel: map[string]*PathCounters{}}
+	r.paths = &streamMetricsCollector{reg: r, byLabel: map[string]*StreamCounters{}}
 	r.cfg.Metrics.MustRegister(r.paths)
 	auto.NewCounterFunc(counter("sent_bytes_total", "Bytes of media sent to viewers."),
 		func() float64 { sent, _ := r.paths.totals(); return float64(sent) })
@@ -62,27 +62,27 @@ func (r *Registry) viewerCount() int {
 	return n
 }
 
-// PathCounters accumulate the metrics of all feeds that share a stream label.
-type PathCounters struct {
+// StreamCounters accumulate the metrics of all feeds that share a stream label.
+type StreamCounters struct {
 	VODViewers atomic.Int64 // viewers that play a VOD asset at this path, and are therefore not subscribed to a feed
 
 	label string
 	jumps prometheus.Counter
 	sent  atomic.Uint64
-	input inputCounts // guarded by pathMetrics.mu
+	input ingestCounters // guarded by streamMetricsCollector.mu
 }
 
-type inputCounts struct{ bytes, lostPackets uint64 }
+type ingestCounters struct{ bytes, lostPackets uint64 }
 
 // Sent counts n bytes of media sent to viewers.
-func (c *PathCounters) Sent(n int) { c.sent.Add(uint64(n)) }
+func (c *StreamCounters) Sent(n int) { c.sent.Add(uint64(n)) }
 
 // Jumped counts that a slow viewer skipped to a later keyframe.
-func (c *PathCounters) Jumped() { c.jumps.Inc() }
+func (c *StreamCounters) Jumped() { c.jumps.Inc() }
 
 // Counters returns the metric counters for path, which must name an existing stream. Each configured source has its own
 // stream label. Other paths get a limited number of labels, since clients choose those paths.
-func (r *Registry) Counters(path string) *PathCounters {
+func (r *Registry) Counters(path string) *StreamCounters {
 	m, label := r.paths, strings.ToValidUTF8(path, "\uFFFD")
 	if _, _, isGroup := udp.ParseUDPXYPath(path); isGroup || !r.IsSource(path) {
 		label = m.labels.Label(path)
@@ -90,19 +90,19 @@ func (r *Registry) Counters(path string) *PathCounters {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.byLabel[label] == nil {
-		m.byLabel[label] = &PathCounters{label: label, jumps: r.Metrics.jumps}
+		m.byLabel[label] = &StreamCounters{label: label, jumps: r.Metrics.jumps}
 	}
 	return m.byLabel[label]
 }
 
-// pathMetrics is the collector of the metrics with a stream label. Only the bytes sent are counted per packet; the
-// rest is read at scrape time.
-type pathMetrics struct {
+// streamMetricsCollector is the collector of the metrics with a stream label. Only the bytes sent are counted per
+// packet; the rest is read at scrape time.
+type streamMetricsCollector struct {
 	reg    *Registry
 	labels proxy.LabelLimiter
 
 	mu      sync.Mutex
-	byLabel map[string]*PathCounters // entries are never removed, since a counter must not decrease
+	byLabel map[string]*StreamCounters // entries are never removed, since a counter must not decrease
 }
 
 func streamDesc(name, help string) *prometheus.Desc {
@@ -120,16 +120,16 @@ var (
 
 // collectInput adds the bytes that f has received, and the packets that it has lost, since the last call to f.Counters.
 // The feed must be open.
-func (m *pathMetrics) collectInput(f *Feed) {
+func (m *streamMetricsCollector) collectInput(f *Feed) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := inputCounts{f.Flow.BytesReceived(), f.lost.Load()}
+	now := ingestCounters{f.Flow.BytesReceived(), f.lost.Load()}
 	f.Counters.input.bytes += now.bytes - f.collected.bytes
 	f.Counters.input.lostPackets += now.lostPackets - f.collected.lostPackets
 	f.collected = now
 }
 
-func (m *pathMetrics) totals() (sent uint64, vodViewers int) {
+func (m *streamMetricsCollector) totals() (sent uint64, vodViewers int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, c := range m.byLabel {
@@ -139,10 +139,10 @@ func (m *pathMetrics) totals() (sent uint64, vodViewers int) {
 	return sent, vodViewers
 }
 
-func (m *pathMetrics) snapshot() map[*PathCounters]inputCounts {
+func (m *streamMetricsCollector) snapshot() map[*StreamCounters]ingestCounters {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	all := make(map[*PathCounters]inputCounts, len(m.byLabel))
+	all := make(map[*StreamCounters]ingestCounters, len(m.byLabel))
 	for _, c := range m.byLabel {
 		all[c] = c.input
 	}
@@ -150,7 +150,7 @@ func (m *pathMetrics) snapshot() map[*PathCounters]inputCounts {
 }
 
 // Describe implements prometheus.Collector.
-func (m *pathMetrics) Describe(to chan<- *prometheus.Desc) {
+func (m *streamMetricsCollector) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{streamViewers, streamAway, streamReceived, streamLost, streamSent} {
 		to <- d
 	}
@@ -158,14 +158,14 @@ func (m *pathMetrics) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector. It holds no lock while it sends: a send can block until another collector
 // has taken the same lock.
-func (m *pathMetrics) Collect(to chan<- prometheus.Metric) {
+func (m *streamMetricsCollector) Collect(to chan<- prometheus.Metric) {
 	lists, hasLists := m.reg.origins.(interface{ IsListed(path string) bool })
 	for _, path := range m.reg.Sources() {
 		if !hasLists || !lists.IsListed(path) { // a list has too many channels; each gets series when it is pulled
 			m.reg.Counters(path)
 		}
 	}
-	viewers, away := map[*PathCounters]int64{}, map[*PathCounters]float64{}
+	viewers, away := map[*StreamCounters]int64{}, map[*StreamCounters]float64{}
 	for _, f := range m.reg.All() {
 		if !f.IsOpen() {
 			continue

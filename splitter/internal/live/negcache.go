@@ -17,9 +17,9 @@ const (
 
 // A negativeCache remembers the errors of streams that recently failed to open.
 type negativeCache struct {
-	errors   *lru.Cache[Key, cachedError]
-	logged   *lru.Cache[Key, proxy.Reason] // the reason that was logged last
-	demanded *lru.Cache[string, time.Time] // Feed.LoginRefusedAt, by path
+	errors   *lru.Cache[StreamKey, cachedError]
+	logged   *lru.Cache[StreamKey, proxy.Reason] // the reason that was logged last
+	demanded *lru.Cache[string, time.Time]       // Feed.LoginRefusedAt, by path
 }
 
 type cachedError struct {
@@ -28,15 +28,15 @@ type cachedError struct {
 }
 
 func newNegativeCache() (c negativeCache) {
-	c.errors, _ = lru.New[Key, cachedError](maxCached) // fails only for a size below 1
-	c.logged, _ = lru.New[Key, proxy.Reason](maxCached)
+	c.errors, _ = lru.New[StreamKey, cachedError](maxCached) // fails only for a size below 1
+	c.logged, _ = lru.New[StreamKey, proxy.Reason](maxCached)
 	c.demanded, _ = lru.New[string, time.Time](maxCached)
 	return c
 }
 
 // get returns the cached error of k, or nil.
-func (c *negativeCache) get(k Key) error {
-	for _, k := range []Key{k, {Path: k.Path}} { // ErrVOD applies to every query of a path
+func (c *negativeCache) get(k StreamKey) error {
+	for _, k := range []StreamKey{k, {Path: k.Path}} { // ErrVOD applies to every query of a path
 		if e, ok := c.errors.Get(k); ok && time.Now().Before(e.expires) {
 			return e.err
 		}
@@ -44,16 +44,16 @@ func (c *negativeCache) get(k Key) error {
 	return nil
 }
 
-func (c *negativeCache) add(k Key, err error) {
+func (c *negativeCache) add(k StreamKey, err error) {
 	if errors.Is(err, ErrVOD) {
-		c.errors.Add(Key{Path: k.Path}, cachedError{err, time.Now().Add(storedTTL)})
+		c.errors.Add(StreamKey{Path: k.Path}, cachedError{err, time.Now().Add(storedTTL)})
 		return
 	}
 	c.errors.Add(k, cachedError{err, time.Now().Add(openErrorTTL)})
 }
 
 // isRepeated records the reason why k failed, and reports whether the previous failure had the same one.
-func (c *negativeCache) isRepeated(k Key, reason proxy.Reason) bool {
+func (c *negativeCache) isRepeated(k StreamKey, reason proxy.Reason) bool {
 	previous, _ := c.logged.Get(k)
 	c.logged.Add(k, reason)
 	return previous == reason

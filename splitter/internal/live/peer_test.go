@@ -18,7 +18,7 @@ func TestPeerRequestWaitsForFailover(t *testing.T) {
 			f.origin.IsPeer = true
 			start, over := time.Now(), make(chan struct{})
 			go func() { defer close(over); event(f) }()
-			_, err := f.reg.OpenFor(t.Context(), &proxy.Viewer{Path: "/cam", Peer: true}, Key{Path: "/cam"})
+			_, err := f.reg.OpenFor(t.Context(), &proxy.Viewer{Path: "/cam", Peer: true}, StreamKey{Path: "/cam"})
 			d := time.Since(start)
 			if got := err == nil; got != want || d != after {
 				t.Errorf("%s: %v after %v, want %v after %v", what, err, d, want, after)

@@ -154,8 +154,8 @@ func isMediaProblem(r *proxy.Refusal) bool {
 	return r != nil && (r.Reason == proxy.MediaNotReady || r.Reason == proxy.BadMedia)
 }
 
-// An outputProblemSet records which tracks a feed's outputs have omitted, and why their viewers could not start.
-type outputProblemSet struct {
+// An outputProblemLog records which tracks a feed's outputs have omitted, and why their viewers could not start.
+type outputProblemLog struct {
 	blocked atomic.Pointer[sdp.Media] // the track that viewers last waited for in vain
 
 	mu      sync.Mutex
@@ -173,13 +173,13 @@ type omittedTrack struct {
 const maxLoggedCauses = 16
 
 // addBlocked records that viewers cannot start because of the track m, and reports whether the cause should be logged.
-func (p *outputProblemSet) addBlocked(m *sdp.Media, cause string) (isNew bool) {
+func (p *outputProblemLog) addBlocked(m *sdp.Media, cause string) (isNew bool) {
 	p.blocked.Store(m)
 	return p.addCause(cause)
 }
 
 // addCause reports whether a cause should be logged, which it should be only once.
-func (p *outputProblemSet) addCause(cause string) (isNew bool) {
+func (p *outputProblemLog) addCause(cause string) (isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if isNew = len(p.logged) < maxLoggedCauses && !slices.Contains(p.logged, cause); isNew {
@@ -189,7 +189,7 @@ func (p *outputProblemSet) addCause(cause string) (isNew bool) {
 }
 
 // addOmission records that an output leaves out a track, and reports whether it is the first to do so.
-func (p *outputProblemSet) addOmission(m *sdp.Media, output string) (isNew bool) {
+func (p *outputProblemLog) addOmission(m *sdp.Media, output string) (isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := slices.IndexFunc(p.omitted, func(o omittedTrack) bool { return o.track.Encoding == m.Encoding })
@@ -201,7 +201,7 @@ func (p *outputProblemSet) addOmission(m *sdp.Media, output string) (isNew bool)
 	return i < 0
 }
 
-func (p *outputProblemSet) warnings() (all []string) {
+func (p *outputProblemLog) warnings() (all []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, o := range p.omitted {
@@ -211,7 +211,7 @@ func (p *outputProblemSet) warnings() (all []string) {
 }
 
 // reset clears the recorded problems when the feed's tracks have changed.
-func (p *outputProblemSet) reset() {
+func (p *outputProblemLog) reset() {
 	p.blocked.Store(nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 
 // Each cause is logged once, up to a limit, and again after the tracks have changed.
 func TestProblemsAreLoggedOncePerCause(t *testing.T) {
-	var p outputProblemSet
+	var p outputProblemLog
 	m := &sdp.Media{}
 	for range 2 {
 		for i := range 2 * maxLoggedCauses {

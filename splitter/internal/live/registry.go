@@ -3,12 +3,12 @@
 //
 //	Source ──RTP──► Feed (one per Key) ──► flow.Flow ──► Output, Viewer ──► clients
 //
-// A Feed starts with the first request for its Key. Config.Pull supplies it with media, through any number of
+// A Feed starts with the first request for its Key. RegistryConfig.Pull supplies it with media, through any number of
 // reconnects. The feed ends when Pull gives up, or when it has had no viewer for the linger time. Its outputs are then
 // closed, which disconnects the remaining viewers.
 //
-// Lock order: an output's lock, tsDemux.mu, Registry.mu, Feed.mu, pathMetrics.mu, then the locks of package flow. No
-// lock is held across a call that can block, a log entry, or a call to an Output or a Viewer.
+// Lock order: an output's lock, tsDemux.mu, Registry.mu, Feed.mu, streamMetricsCollector.mu, then the locks of package
+// flow. No lock is held across a call that can block, a log entry, or a call to an Output or a Viewer.
 package live
 
 import (
@@ -32,10 +32,10 @@ import (
 // *proxy.Refusal or matches ErrVOD.
 type PullFunc func(ctx context.Context, f *Feed) error
 
-// Config configures a Registry.
-type Config struct {
+// RegistryConfig configures a Registry.
+type RegistryConfig struct {
 	Pull     PullFunc
-	Pool     *flow.Pool
+	Pool     *flow.FanoutPool
 	Upstream proxy.Upstream
 	Peers    proxy.Peers
 	Log      *zap.Logger
@@ -58,11 +58,11 @@ type Registry struct {
 	JoinGrace       time.Duration // may be changed before the first request
 	HandoverTimeout time.Duration // see handoverTimeout; may be changed before the first request
 	Metrics         *Metrics
-	States          *stream.Tracker
+	States          *stream.StateTracker
 
-	cfg        Config
+	cfg        RegistryConfig
 	origins    proxy.Origins
-	paths      *pathMetrics
+	paths      *streamMetricsCollector
 	allowances *preAdmissionLimits
 	negative   negativeCache
 	providers  []StatusProvider
@@ -74,7 +74,7 @@ type Registry struct {
 }
 
 // NewRegistry returns an empty registry, and registers its metrics.
-func NewRegistry(cfg Config) *Registry {
+func NewRegistry(cfg RegistryConfig) *Registry {
 	r := &Registry{
 		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: proxy.OriginsOf(cfg.Upstream), allowances: newAllowances(),
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
@@ -108,8 +108,8 @@ func (r *Registry) Ping() { r.viewerCount() }
 
 // Open returns the feed of k for the node's own use, starts it if necessary, and waits until it plays. Its error is a
 // *proxy.Refusal or matches ErrVOD.
-func (r *Registry) Open(ctx context.Context, k Key) (*Feed, error) {
-	f, err := r.open(ctx, openRequest{Key: k})
+func (r *Registry) Open(ctx context.Context, k StreamKey) (*Feed, error) {
+	f, err := r.open(ctx, feedOpenRequest{StreamKey: k})
 	if err == nil {
 		f.releaseAllowance()
 	}
@@ -118,12 +118,12 @@ func (r *Registry) Open(ctx context.Context, k Key) (*Feed, error) {
 
 // OpenFor is Open on behalf of a viewer, which may be a peer edge. A feed that it starts counts toward v's
 // pre-admission quota until the feed's first viewer subscribes.
-func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k Key) (*Feed, error) {
+func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k StreamKey) (*Feed, error) {
 	release, err := r.reserveFeed(ctx, v, k)
 	if err != nil {
 		return nil, err
 	}
-	f, err := r.open(ctx, openRequest{Key: k, forPeer: v.Peer, allowance: release})
+	f, err := r.open(ctx, feedOpenRequest{StreamKey: k, forPeer: v.Peer, allowance: release})
 	switch {
 	case IsLoginRefused(err):
 		r.negative.demanded.Add(k.Path, time.Now())
@@ -136,14 +136,14 @@ func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k Key) (*Feed, 
 	return f, err
 }
 
-// openRequest holds the parameters for finding or creating a feed.
-type openRequest struct {
-	Key
+// feedOpenRequest holds the parameters for finding or creating a feed.
+type feedOpenRequest struct {
+	StreamKey
 	forPeer   bool   // a new feed pulls from origins only
 	allowance func() // releases the share that a new feed takes over; may be nil
 }
 
-func (r *Registry) open(ctx context.Context, req openRequest) (*Feed, error) {
+func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error) {
 	f, isNew, err := r.acquire(ctx, req)
 	if !isNew && req.allowance != nil {
 		req.allowance()
@@ -179,7 +179,7 @@ func (r *Registry) open(ctx context.Context, req openRequest) (*Feed, error) {
 
 // acquire finds or adds the feed of a request. If the path already has maxQueries feeds, it waits for those that are
 // still opening, since one may fail and make room.
-func (r *Registry) acquire(ctx context.Context, req openRequest) (f *Feed, isNew bool, err error) {
+func (r *Registry) acquire(ctx context.Context, req feedOpenRequest) (f *Feed, isNew bool, err error) {
 	for {
 		f, isNew, err = r.findOrAdd(req)
 		switch {
@@ -199,10 +199,10 @@ func (r *Registry) acquire(ctx context.Context, req openRequest) (f *Feed, isNew
 
 // findOrAdd returns the feed that req names, and registers a new one if necessary, without starting it. If the error is
 // errQueryPending, f is another feed of the same path, and the caller must wait for it to finish opening.
-func (r *Registry) findOrAdd(req openRequest) (f *Feed, isNew bool, err error) {
+func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	old := r.find(req.Key)
+	old := r.find(req.StreamKey)
 	switch {
 	case old == nil:
 	case old.extendGrace():
@@ -213,10 +213,10 @@ func (r *Registry) findOrAdd(req openRequest) (f *Feed, isNew bool, err error) {
 	case !old.isOpening() && old.err != nil: // the error is about to be cached
 		return nil, false, old.err
 	}
-	if err := r.negative.get(req.Key); err != nil {
+	if err := r.negative.get(req.StreamKey); err != nil {
 		return nil, false, err
 	}
-	if pending, err := r.makeRoom(req.Key); err != nil {
+	if pending, err := r.makeRoom(req.StreamKey); err != nil {
 		return pending, false, err
 	}
 	f = newFeed(r, req)
@@ -234,14 +234,14 @@ var (
 
 // makeRoom checks that a new feed for k would not exceed maxQueries. It first ends the path's feeds that have another
 // query and no viewers. r.mu must be held.
-func (r *Registry) makeRoom(k Key) (pending *Feed, err error) {
+func (r *Registry) makeRoom(k StreamKey) (pending *Feed, err error) {
 	if k.Query == "" {
 		return nil, nil
 	}
 	watched, opening := 0, 0
 	for _, f := range r.feeds[k.Path] {
 		switch {
-		case f.Query == "" || f.Key == k:
+		case f.Query == "" || f.StreamKey == k:
 		case f.isOpening():
 			opening++
 			pending = f
@@ -258,8 +258,8 @@ func (r *Registry) makeRoom(k Key) (pending *Feed, err error) {
 	return nil, nil
 }
 
-// handoverTimeout is how long the origin connection in a VODError stays open for a viewer to take over. The limit is
-// needed because the viewer that requested the stream may have left.
+// handoverTimeout is how long the origin connection in a SourceIsVODError stays open for a viewer to take over. The
+// limit is needed because the viewer that requested the stream may have left.
 const handoverTimeout = time.Second
 
 func (r *Registry) runFeed(ctx context.Context, f *Feed) {
@@ -268,20 +268,20 @@ func (r *Registry) runFeed(ctx context.Context, f *Feed) {
 	if !f.isOpening() {
 		f.end(ctx, err != nil)
 		r.paths.collectInput(f)
-		r.negative.logged.Remove(f.Key)
+		r.negative.logged.Remove(f.StreamKey)
 		r.remove(f, nil)
 		return
 	}
 	f.fail(err)
 	isCurrent := r.remove(f, err)
-	if stored, ok := errors.AsType[*VODError](err); ok {
-		if r.IsSource(f.Path) && !r.negative.isRepeated(f.Key, proxy.NotLive) {
+	if stored, ok := errors.AsType[*SourceIsVODError](err); ok {
+		if r.IsSource(f.Path) && !r.negative.isRepeated(f.StreamKey, proxy.NotLive) {
 			r.cfg.Log.Warn(SourceIsRecording, zap.String("path", f.Path))
 		}
 		proxy.Sleep(ctx, r.HandoverTimeout)
 		stored.Take().Close()
 	} else if isCurrent {
-		r.logFailure(f.Key, err)
+		r.logFailure(f.StreamKey, err)
 	}
 }
 
@@ -297,14 +297,14 @@ func (r *Registry) remove(f *Feed, openErr error) bool {
 		delete(r.feeds, f.Path)
 	}
 	if openErr != nil {
-		r.negative.add(f.Key, openErr)
+		r.negative.add(f.StreamKey, openErr)
 	}
 	return true
 }
 
 // logFailure logs why a feed could not be opened. Unknown paths and repeated reasons are logged at debug level, since
 // clients invent paths, and retry a camera that is off. So are configured sources, whose state the tracker logs.
-func (r *Registry) logFailure(k Key, err error) {
+func (r *Registry) logFailure(k StreamKey, err error) {
 	level, reason := zap.InfoLevel, proxy.Refused(err).Reason
 	if r.negative.isRepeated(k, reason) || ReasonOf(err) == stream.NotFound ||
 		r.States.Status(k.Path).State == stream.Failed {
@@ -314,7 +314,7 @@ func (r *Registry) logFailure(k Key, err error) {
 }
 
 // find returns the feed of k in any state, or nil. r.mu must be held.
-func (r *Registry) find(k Key) *Feed {
+func (r *Registry) find(k StreamKey) *Feed {
 	for _, f := range r.feeds[k.Path] {
 		if f.Query == k.Query {
 			return f
@@ -323,14 +323,14 @@ func (r *Registry) find(k Key) *Feed {
 	return nil
 }
 
-func (r *Registry) lookup(k Key) *Feed {
+func (r *Registry) lookup(k StreamKey) *Feed {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.find(k)
 }
 
 // Active returns the feed of k if it has been opened, or nil. It never starts a pull.
-func (r *Registry) Active(k Key) *Feed {
+func (r *Registry) Active(k StreamKey) *Feed {
 	if f := r.lookup(k); f != nil && f.IsOpen() {
 		return f
 	}

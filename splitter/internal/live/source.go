@@ -67,23 +67,25 @@ type ResumableSource interface {
 	Follow(previous ResumableSource)
 }
 
-// A PartialSource is a Source that may omit tracks of the stream.
-type PartialSource interface {
+// A TrackOmittingSource is a Source that may omit tracks of the stream.
+type TrackOmittingSource interface {
 	// Missing describes the omitted tracks and the reason, or returns "" if there are none.
 	Missing() string
 }
 
-// An InProcessOpener is the Conn of a link to a stream that is produced in this process, such as a linear channel.
-type InProcessOpener interface {
+// An InProcessSourceOpener is the Conn of a link to a stream that is produced in this process, such as a linear
+// channel.
+type InProcessSourceOpener interface {
 	Open(context.Context) (Source, error)
 }
 
-// An OpenFunc opens the source at a link, and returns once its tracks are known. ctx bounds only the opening. The
+// An OpenSourceFunc opens the source at a link, and returns once its tracks are known. ctx bounds only the opening. The
 // caller still owns the link, and closes it after the source.
-type OpenFunc func(ctx context.Context, l *proxy.Link, o OpenOptions) (Source, error)
+type OpenSourceFunc func(ctx context.Context, l *proxy.Link, o OpenSourceOptions) (Source, error)
 
-// OpenOptions are the parameters of an OpenFunc. Their zero value is valid for any source but a HandshakeSource.
-type OpenOptions struct {
+// OpenSourceOptions are the parameters of an OpenSourceFunc. Their zero value is valid for any source but a
+// HandshakeSource.
+type OpenSourceOptions struct {
 	Log     *zap.Logger   // for panics on the source's goroutines; may be nil
 	Query   string        // of the feed's key
 	Timeout time.Duration // for each response

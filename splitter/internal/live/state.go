@@ -10,7 +10,7 @@ import (
 )
 
 // ReasonOf classifies the error of a pull. It returns "" for an error that says nothing against the source.
-func ReasonOf(err error) stream.Reason {
+func ReasonOf(err error) stream.FailureReason {
 	source, _ := errors.AsType[*SourceError](err)
 	switch reason := proxy.Refused(err).Reason; {
 	case errors.Is(err, ErrVOD), errors.Is(err, context.Canceled):
@@ -32,15 +32,15 @@ func ReasonOf(err error) stream.Reason {
 }
 
 // trackerOf returns the tracker that the upstream reports its health checks to, or else a new one.
-func trackerOf(cfg Config) *stream.Tracker {
-	if u, ok := proxy.As[interface{ Streams() *stream.Tracker }](cfg.Upstream); ok {
+func trackerOf(cfg RegistryConfig) *stream.StateTracker {
+	if u, ok := proxy.As[interface{ Streams() *stream.StateTracker }](cfg.Upstream); ok {
 		return u.Streams()
 	}
-	return stream.NewTracker(cfg.Log, nil)
+	return stream.NewStateTracker(cfg.Log, nil)
 }
 
 // beginPull tells the tracker about a new feed.
-func (r *Registry) beginPull(f *Feed) *stream.Pull {
+func (r *Registry) beginPull(f *Feed) *stream.PullReporter {
 	_, _, isGroup := udp.ParseUDPXYPath(f.Path)
 	isConfigured := f.Query == "" && (f.Asset == f.Path || !isGroup && r.IsSource(f.Path))
 	return r.States.Begin(stream.Key{Path: f.Path, Query: f.RedactedQuery()}, isConfigured)
@@ -48,11 +48,11 @@ func (r *Registry) beginPull(f *Feed) *stream.Pull {
 
 // Running returns the streams that have a feed. It leaves out paths that are not configured until they have been
 // opened, since they may not exist.
-func (r *Registry) Running() (all []stream.Running) {
+func (r *Registry) Running() (all []stream.ActiveStream) {
 	for _, f := range r.All() {
 		if f.State() != Ended && (f.IsOpen() || r.IsSource(f.Path)) {
 			k := stream.Key{Path: f.Path, Query: f.RedactedQuery()}
-			all = append(all, stream.Running{Key: k, Status: f.Progress.Status(), Stats: f.Stats})
+			all = append(all, stream.ActiveStream{Key: k, Status: f.Progress.Status(), Stats: f.Stats})
 		}
 	}
 	return all

@@ -42,8 +42,8 @@ type trafficSample struct {
 	received, sent uint64
 }
 
-// A trafficWindow holds two samples that are trafficInterval apart. Bit rates are averages since the older one.
-type trafficWindow struct{ older, newer trafficSample }
+// A bitrateWindow holds two samples that are trafficInterval apart. Bit rates are averages since the older one.
+type bitrateWindow struct{ older, newer trafficSample }
 
 const trafficInterval = 5 * time.Second
 
@@ -70,21 +70,21 @@ func (s trafficSample) bitratesSince(older trafficSample) (in, out int64) {
 }
 
 const (
-	probeFrames = 40      // video frames that a trackProbe needs
+	probeFrames = 40      // video frames that a videoFormatProbe needs
 	probeBytes  = 4 << 20 // the most that it reads
 	// How long its result is used, if it had enough media and if not.
 	tracksTTL, partialTracksTTL = time.Minute, time.Second
 )
 
-// A trackCache holds the last description of a feed's tracks, so that polling the API parses little media.
-type trackCache struct {
+// A trackInfoCache holds the last description of a feed's tracks, so that polling the API parses little media.
+type trackInfoCache struct {
 	mu         sync.Mutex
 	tracks     []stream.Track
 	reconnects int // of the feed, when tracks was set
 	expires    time.Time
 }
 
-func (c *trackCache) get(f *Feed, reconnects int) []stream.Track {
+func (c *trackInfoCache) get(f *Feed, reconnects int) []stream.Track {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if reconnects != c.reconnects || !time.Now().Before(c.expires) {
@@ -101,7 +101,7 @@ func (c *trackCache) get(f *Feed, reconnects int) []stream.Track {
 // ProbeTracks describes the tracks of an open feed from its buffered packets, and reports whether more media would add
 // nothing. It lists the elementary streams of an MPEG-TS.
 func (f *Feed) ProbeTracks() (tracks []stream.Track, isComplete bool) {
-	var p trackProbe
+	var p videoFormatProbe
 	var demuxer *mpegts.Demuxer
 	ts := f.tsTrack()
 	if p.Begin(f.SDP, nil); ts >= 0 {
@@ -129,8 +129,8 @@ func (f *Feed) ProbeTracks() (tracks []stream.Track, isComplete bool) {
 	return p.tracks(), size >= probeBytes || p.isComplete()
 }
 
-// A trackProbe measures the size and frame rate of the first video track. It implements mpegts.Sink.
-type trackProbe struct {
+// A videoFormatProbe measures the size and frame rate of the first video track. It implements mpegts.Sink.
+type videoFormatProbe struct {
 	media         []sdp.Media
 	video         int                       // index into media, or -1
 	depacketizer  *frames.VideoDepacketizer // nil for other codecs
@@ -139,14 +139,14 @@ type trackProbe struct {
 	times         []int32 // of the frames, relative to first
 }
 
-func (p *trackProbe) Begin(s *sdp.Session, _ []uint32) {
+func (p *videoFormatProbe) Begin(s *sdp.Session, _ []uint32) {
 	isVideo := func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }
-	if *p = (trackProbe{media: s.Media, video: slices.IndexFunc(s.Media, isVideo)}); p.video >= 0 {
+	if *p = (videoFormatProbe{media: s.Media, video: slices.IndexFunc(s.Media, isVideo)}); p.video >= 0 {
 		p.depacketizer = frames.NewVideoDepacketizer(&s.Media[p.video])
 	}
 }
 
-func (p *trackProbe) Packet(track int, pkt []byte) {
+func (p *videoFormatProbe) Packet(track int, pkt []byte) {
 	if track != p.video {
 		return
 	}
@@ -168,15 +168,15 @@ func (p *trackProbe) Packet(track int, pkt []byte) {
 }
 
 // hasTS reports whether the tracks are still those of an MPEG-TS that has not been demuxed.
-func (p *trackProbe) hasTS() bool {
+func (p *videoFormatProbe) hasTS() bool {
 	return slices.ContainsFunc(p.media, func(m sdp.Media) bool { return rtp.CodecOf(m.Encoding) == rtp.MP2T })
 }
 
-func (p *trackProbe) isComplete() bool {
+func (p *videoFormatProbe) isComplete() bool {
 	return !p.hasTS() && (p.video < 0 || len(p.times) >= probeFrames && (p.width > 0 || p.depacketizer == nil))
 }
 
-func (p *trackProbe) tracks() (all []stream.Track) {
+func (p *videoFormatProbe) tracks() (all []stream.Track) {
 	for i, m := range p.media {
 		t := stream.Track{Type: m.Type, Codec: codec.Name(m.Encoding)}
 		switch {

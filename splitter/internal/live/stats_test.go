@@ -14,14 +14,14 @@ import (
 )
 
 func TestProbeListsTheStreamsOfAnMPEGTS(t *testing.T) {
-	r := livetest.NewRegistry(t, live.Config{Pull: func(ctx context.Context, f *live.Feed) error {
+	r := livetest.NewRegistry(t, live.RegistryConfig{Pull: func(ctx context.Context, f *live.Feed) error {
 		f.Attach(proxytest.ParseSDP(t, proxytest.SDPHead+"m=video 0 RTP/AVP 33\r\na=rtpmap:33 MP2T/90000\r\n"))
 		f.MarkUp(live.Origin{})
 		<-ctx.Done()
 		return nil
 	}}, livetest.NoBatch)
 	r.JoinGrace = time.Hour
-	f, err := r.Open(t.Context(), live.Key{Path: "/tv"})
+	f, err := r.Open(t.Context(), live.StreamKey{Path: "/tv"})
 	proxytest.Must(t, err)
 	if tracks, isComplete := f.ProbeTracks(); len(tracks) != 1 || isComplete {
 		t.Errorf("without media: %+v, complete: %v", tracks, isComplete)

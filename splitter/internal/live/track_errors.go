@@ -13,8 +13,8 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A TrackErrorSource is a packager that knows why its tracks yield no frames.
-type TrackErrorSource interface {
+// A TrackErrorReporter is a packager that knows why its tracks yield no frames.
+type TrackErrorReporter interface {
 	// TrackErrors returns *codec.TrackError values. It must be safe for concurrent use.
 	TrackErrors() []error
 }
@@ -24,13 +24,13 @@ const trackCheckInterval = time.Second
 
 // A trackErrorMonitor finds tracks that become unusable while viewers play them.
 type trackErrorMonitor struct {
-	sources   sync.Map // the keys are TrackErrorSource
+	sources   sync.Map // the keys are TrackErrorReporter
 	lastCheck moment.Time
 	problem   atomic.Value // string
 }
 
 // MonitorTracks makes the feed report the errors of a running packager, until stop is called.
-func (f *Feed) MonitorTracks(p TrackErrorSource) (stop func()) {
+func (f *Feed) MonitorTracks(p TrackErrorReporter) (stop func()) {
 	f.monitor.sources.Store(p, nil)
 	return func() { f.monitor.sources.Delete(p) }
 }
@@ -49,7 +49,7 @@ func (f *Feed) checkTracks(now time.Time) {
 	}
 	m.lastCheck.Store(now)
 	for p := range m.sources.Range {
-		for _, err := range p.(TrackErrorSource).TrackErrors() {
+		for _, err := range p.(TrackErrorReporter).TrackErrors() {
 			e, ok := errors.AsType[*codec.TrackError](err)
 			if !ok || !isBadMedia(e) {
 				continue

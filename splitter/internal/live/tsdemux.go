@@ -185,7 +185,7 @@ func (a *tsDemux) Begin(s *sdp.Session, at []uint32) {
 func (a *tsDemux) Packet(track int, pkt []byte) { a.flow.Packet(track, pkt, time.Now()) }
 
 // Flush implements flow.Receiver.
-func (a *tsDemux) Flush(flow.Batch) (more bool) {
+func (a *tsDemux) Flush(flow.DatagramBatch) (more bool) {
 	more, err := a.flush()
 	if err != nil {
 		a.feed.Log.Warn("cannot demux the MPEG-TS stream any further; restarting its outputs", zap.Error(err))
@@ -194,7 +194,7 @@ func (a *tsDemux) Flush(flow.Batch) (more bool) {
 	return more
 }
 
-// Abort implements flow.Aborter. The next viewer starts a new demuxer.
+// Abort implements flow.AbortableReceiver. The next viewer starts a new demuxer.
 func (a *tsDemux) Abort(error) {
 	a.close()
 	a.feed.resetOutputs()

@@ -151,13 +151,13 @@ type ViewerTrafficMeter struct {
 	Since time.Time // when the viewer connected
 
 	ticket       proxy.Ticket
-	path         *PathCounters
+	path         *StreamCounters
 	bytes, jumps atomic.Uint64
 }
 
 // NewMeter returns a meter for a viewer of the path. t is the viewer's admission ticket, or nil if each of its requests
 // is admitted separately, as with HLS.
-func (c *PathCounters) NewMeter(t proxy.Ticket) *ViewerTrafficMeter {
+func (c *StreamCounters) NewMeter(t proxy.Ticket) *ViewerTrafficMeter {
 	return &ViewerTrafficMeter{Since: time.Now(), ticket: t, path: c}
 }
 

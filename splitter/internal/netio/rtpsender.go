@@ -98,13 +98,13 @@ func (o *RTPSender) paceOnce() bool {
 }
 
 // Flush implements flow.Receiver.
-func (o *RTPSender) Flush(flow.Batch) (left bool) {
+func (o *RTPSender) Flush(flow.DatagramBatch) (left bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.leave != nil && !o.pacing && o.send(MaxFlushPackets)
 }
 
-// Abort implements flow.Aborter.
+// Abort implements flow.AbortableReceiver.
 func (o *RTPSender) Abort(cause error) { o.Aborted(cause) }
 
 // send sends at most n packets, and reports whether more are waiting. o.mu must be held.

@@ -36,17 +36,17 @@ const MaxFlushPackets = 256
 // An RTPSocketPair holds an RTP and an RTCP socket, and counts the packets that could not be sent from them.
 type RTPSocketPair struct {
 	*udp.Pair
-	*Losses
+	*UDPDropCounters
 }
 
-// Losses count the packets that were not sent to UDP viewers.
-type Losses struct {
+// UDPDropCounters count the packets that were not sent to UDP viewers.
+type UDPDropCounters struct {
 	Dropped atomic.Uint64 // datagrams for which the socket and its queue had no room
 	TooLong atomic.Uint64 // packets larger than udp.MaxPayload
 }
 
 // ListenUDP binds the port pair for unicast viewers. Port 0 chooses a free pair.
-func ListenUDP(inherited *inherit.State, addr string, losses *Losses) (*RTPSocketPair, error) {
+func ListenUDP(inherited *inherit.State, addr string, losses *UDPDropCounters) (*RTPSocketPair, error) {
 	a, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("-splitter.udp %s: %w", addr, err)
@@ -72,7 +72,7 @@ type DatagramBatch struct {
 	sockets   *RTPSocketPair
 	rtp, rtcp *udp.Batch
 	copies    []byte             // rewritten packets; emptied by Send
-	probation primedDestinations // nil unless SendProbation was called
+	probation paddingPrimedAddrs // nil unless SendProbation was called
 }
 
 func NewBatch(u *RTPSocketPair) *DatagramBatch {
@@ -118,18 +118,18 @@ func (b *DatagramBatch) Send() {
 	}
 }
 
-// primedDestinations holds the destinations that have been sent two padding-only packets before their first one.
+// paddingPrimedAddrs holds the destinations that have been sent two padding-only packets before their first one.
 // GStreamer accepts an SSRC only after two consecutive sequence numbers (RFC 3550 §A.1). If it has already received the
 // multicast group, it otherwise drops the first packet of the unicast burst, and then waits two seconds for it.
-type primedDestinations map[*net.UDPAddr]bool
+type paddingPrimedAddrs map[*net.UDPAddr]bool
 
 // sendOnce adds two padding-only RTP packets to the batch, with the two sequence numbers before that of pkt. It does so
 // only once per destination.
-func (h primedDestinations) sendOnce(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
-	if h[to] {
+func (p paddingPrimedAddrs) sendOnce(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
+	if p[to] {
 		return
 	}
-	h[to] = true
+	p[to] = true
 	const size = 4 // bytes of padding, with no payload (RFC 3550 §5.1)
 	for back := uint16(2); back > 0; back-- {
 		b := append(bytes.Clone(pkt[:rtp.HeaderLen]), 0, 0, 0, size)
@@ -139,9 +139,9 @@ func (h primedDestinations) sendOnce(pkt []byte, to *net.UDPAddr, in *udp.Batch)
 	}
 }
 
-// NewLosses returns zeroed counters, and registers their metrics.
-func NewLosses(reg prometheus.Registerer) *Losses {
-	l := &Losses{}
+// NewUDPDropCounters returns zeroed counters, and registers their metrics.
+func NewUDPDropCounters(reg prometheus.Registerer) *UDPDropCounters {
+	l := &UDPDropCounters{}
 	export := func(name, help string, n *atomic.Uint64) {
 		promauto.With(reg).NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {
 			return float64(n.Load())
@@ -158,4 +158,4 @@ func NewLosses(reg prometheus.Registerer) *Losses {
 func (b *DatagramBatch) CountTooLong() { b.sockets.TooLong.Add(1) }
 
 // SendProbation makes the batch send two padding-only packets before the first packet to each destination.
-func (b *DatagramBatch) SendProbation() { b.probation = primedDestinations{} }
+func (b *DatagramBatch) SendProbation() { b.probation = paddingPrimedAddrs{} }

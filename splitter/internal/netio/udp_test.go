@@ -15,7 +15,7 @@ import (
 // a row to accept an SSRC (RFC 3550 §A.1).
 func TestProbationPackets(t *testing.T) {
 	t.Parallel()
-	u, err := ListenUDP(nil, "127.0.0.1:0", &Losses{})
+	u, err := ListenUDP(nil, "127.0.0.1:0", &UDPDropCounters{})
 	proxytest.Must(t, err)
 	t.Cleanup(func() { u.Close() })
 	player, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -42,7 +42,7 @@ func TestProbationPackets(t *testing.T) {
 // ListenUDP binds an even port and the next. Its errors name the flag.
 func TestListenUDP(t *testing.T) {
 	for range 10 {
-		u, err := ListenUDP(nil, "127.0.0.1:0", &Losses{})
+		u, err := ListenUDP(nil, "127.0.0.1:0", &UDPDropCounters{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,7 +50,7 @@ func TestListenUDP(t *testing.T) {
 		if a%2 != 0 || b != a+1 {
 			t.Errorf("ports %d and %d, want an even port and the next", a, b)
 		}
-		if _, err := ListenUDP(nil, u.RTP.LocalAddr().String(), &Losses{}); err == nil {
+		if _, err := ListenUDP(nil, u.RTP.LocalAddr().String(), &UDPDropCounters{}); err == nil {
 			t.Error("bound the same pair twice")
 		} else if !strings.Contains(err.Error(), "-splitter.udp") {
 			t.Errorf("the error does not name the flag: %v", err)
@@ -58,7 +58,7 @@ func TestListenUDP(t *testing.T) {
 		u.Close()
 	}
 	for _, bad := range []string{"127.0.0.1:20001", "nonsense", "127.0.0.1:99999"} {
-		if u, err := ListenUDP(nil, bad, &Losses{}); err == nil {
+		if u, err := ListenUDP(nil, bad, &UDPDropCounters{}); err == nil {
 			u.Close()
 			t.Errorf("%q: no error", bad)
 		} else if !strings.Contains(err.Error(), "-splitter.udp") {

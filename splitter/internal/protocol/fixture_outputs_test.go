@@ -58,7 +58,8 @@ func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, fra
 		}
 		return nil
 	}
-	e.feeds = livetest.NewRegistry(t, live.Config{Pull: pull, Log: zap.New(core), Linger: time.Hour}, livetest.NoBatch)
+	e.feeds = livetest.NewRegistry(t, live.RegistryConfig{Pull: pull, Log: zap.New(core), Linger: time.Hour},
+		livetest.NoBatch)
 	e.feeds.JoinGrace = time.Hour
 	e.router = web.NewRouter(web.Config{
 		Feeds: e.feeds, Gate: e.gate, Next: proxy.Refuse, Log: zap.NewNop(), IsVOD: func(string) bool { return false },
@@ -72,7 +73,7 @@ func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, fra
 		Feeds: e.feeds, Router: e.router, Gate: e.gate, Part: time.Second / 2, Window: time.Minute, MaxBytes: 1 << 24,
 	})
 	var err error
-	e.feed, err = e.feeds.Open(t.Context(), live.Key{Path: "/cam"})
+	e.feed, err = e.feeds.Open(t.Context(), live.StreamKey{Path: "/cam"})
 	proxytest.Must(t, err)
 	synctest.Wait()
 	return e

@@ -23,7 +23,7 @@ import (
 // openURL opens a source over HTTP. The connection is closed when ctx is done.
 func openURL(t *testing.T, ctx context.Context, from string) (live.Source, error) {
 	t.Helper()
-	return Open(ctx, livetest.Dial(t, ctx, from), live.OpenOptions{})
+	return Open(ctx, livetest.Dial(t, ctx, from), live.OpenSourceOptions{})
 }
 
 // readTSFrom reads the given number of TS packets from a source with credentials, and returns their numbers.
@@ -33,7 +33,7 @@ func readTSFrom(t *testing.T, server *httptest.Server, path string, want int) (g
 	defer cancel()
 	link := livetest.Dial(t, ctx, server.URL+path)
 	link.URL.User, link.Header = url.UserPassword("tv", "secret"), http.Header{"X-Key": {"open"}}
-	s, err := Open(ctx, link, live.OpenOptions{})
+	s, err := Open(ctx, link, live.OpenSourceOptions{})
 	if err != nil {
 		return nil, err
 	}
@@ -205,7 +205,7 @@ func TestHandshakeTimeoutMentionsTLS(t *testing.T) {
 		server.Read(make([]byte, 1)) //nolint:errcheck // wait for the ClientHello
 	}()
 	_, err = Open(ctx, &proxy.Link{Conn: conn, URL: &url.URL{Scheme: "https", Host: addr, Path: "/one"}},
-		live.OpenOptions{})
+		live.OpenSourceOptions{})
 	if !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "TLS") {
 		t.Errorf("%v, want an error that mentions TLS", err)
 	}

@@ -14,9 +14,9 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// Open implements live.OpenFunc for every URL scheme. A URL that ends in #program=N selects one program of an MPEG-TS
-// source.
-func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
+// Open implements live.OpenSourceFunc for every URL scheme. A URL that ends in #program=N selects one program of an
+// MPEG-TS source.
+func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
 	s, err := open(ctx, l, o)
 	program, _ := strings.CutPrefix(l.URL.Fragment, "program=")
 	if err != nil || program == "" || l.RTSP() {
@@ -29,11 +29,11 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, 
 	return s, nil
 }
 
-func open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
-	if local, ok := l.Conn.(live.InProcessOpener); ok {
+func open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
+	if local, ok := l.Conn.(live.InProcessSourceOpener); ok {
 		return local.Open(ctx)
 	}
-	var formats []fetch.Format
+	var formats []fetch.StreamFormat
 	for _, p := range protocols {
 		if open := p.schemes[l.URL.Scheme]; open != nil {
 			return open(ctx, l, o)
@@ -41,7 +41,7 @@ func open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, 
 		formats = append(formats, p.formats...)
 	}
 	if l.URL.Scheme == "http" || l.URL.Scheme == "https" {
-		return fetch.Open(ctx, fetch.NewClient(l, o.Log), formats)
+		return fetch.Open(ctx, fetch.NewSourceHTTPClient(l, o.Log), formats)
 	}
 	return nil, fmt.Errorf("unsupported URL scheme %s://", l.URL.Scheme)
 }

@@ -54,7 +54,7 @@ func TestMissingProgram(t *testing.T) {
 	opened := make(chan struct{})
 	go func() {
 		defer close(opened)
-		f(Open(ctx, &proxy.Link{URL: group}, live.OpenOptions{}))
+		f(Open(ctx, &proxy.Link{URL: group}, live.OpenSourceOptions{}))
 	}()
 	// start after the first PAT and PMT
 	for at := 300 * tsrtp.PacketSize; ; at = (at +

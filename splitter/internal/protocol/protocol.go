@@ -28,16 +28,16 @@ import (
 
 // A registration describes what one protocol package contributes. Every field is optional.
 type registration struct {
-	schemes map[string]live.OpenFunc // sources, by URL scheme
-	formats []fetch.Format           // sources at HTTP URLs, which are recognized by their content
-	serve   func(*Env, *Servers)     // registers routes, and adds what must run to the servers
+	schemes map[string]live.OpenSourceFunc // sources, by URL scheme
+	formats []fetch.StreamFormat           // sources at HTTP URLs, which are recognized by their content
+	serve   func(*Dependencies, *Servers)  // registers routes, and adds what must run to the servers
 }
 
 // protocols lists all protocols. Formats and routes are matched in this order.
 var protocols = []registration{
 	{
-		schemes: map[string]live.OpenFunc{"rtsp": rtsp.Open, "rtsps": rtsp.Open},
-		serve: func(e *Env, s *Servers) {
+		schemes: map[string]live.OpenSourceFunc{"rtsp": rtsp.Open, "rtsps": rtsp.Open},
+		serve: func(e *Dependencies, s *Servers) {
 			s.RTSP = rtsp.NewServer(rtsp.Config{
 				Feeds: e.Feeds, VOD: e.VOD, Next: e.Next, Gate: e.Gate, Log: e.Log, Metrics: e.Metrics,
 				Start: e.Start, WriteTimeout: e.WriteTimeout, ReconnectTimeout: e.ReconnectTimeout, UDP: e.UDP,
@@ -47,17 +47,19 @@ var protocols = []registration{
 		},
 	},
 	{
-		formats: []fetch.Format{progressive.TSFormat, progressive.RadioFormat},
-		serve: func(e *Env, _ *Servers) {
+		formats: []fetch.StreamFormat{progressive.TSFormat, progressive.RadioFormat},
+		serve: func(e *Dependencies, _ *Servers) {
 			progressive.Register(progressive.Config{Feeds: e.Feeds, Router: e.Router, WriteTimeout: e.WriteTimeout})
 		},
 	},
 	{
-		serve: func(e *Env, _ *Servers) { mjpeg.Register(mjpeg.Config{Router: e.Router, Lag: e.WriteTimeout}) },
+		serve: func(e *Dependencies, _ *Servers) {
+			mjpeg.Register(mjpeg.Config{Router: e.Router, Lag: e.WriteTimeout})
+		},
 	},
 	{
-		formats: []fetch.Format{hls.Format},
-		serve: func(e *Env, _ *Servers) {
+		formats: []fetch.StreamFormat{hls.Format},
+		serve: func(e *Dependencies, _ *Servers) {
 			hls.Register(hls.Config{
 				Feeds: e.Feeds, Router: e.Router, Gate: e.Gate,
 				Part: e.HLSPart, Window: e.HLSWindow, MaxBytes: e.HLSMemory, Linger: e.Linger,
@@ -65,36 +67,36 @@ var protocols = []registration{
 		},
 	},
 	{
-		schemes: map[string]live.OpenFunc{"udp": udp.OpenTS, "rtp": udp.OpenTS, "file": udp.OpenSDPFile},
-		formats: []fetch.Format{udp.SDPFormat},
-		serve: func(e *Env, s *Servers) {
-			s.runners = append(s.runners, udp.NewServer(udp.Config{
+		schemes: map[string]live.OpenSourceFunc{"udp": udp.OpenTS, "rtp": udp.OpenTS, "file": udp.OpenSDPFile},
+		formats: []fetch.StreamFormat{udp.SDPFormat},
+		serve: func(e *Dependencies, s *Servers) {
+			s.runners = append(s.runners, udp.NewPushRunner(udp.PushConfig{
 				Config: push.Config{Feeds: e.Feeds, Elector: e.Elector, Log: e.Log},
 				Pushes: e.Pushes, Router: e.Router, Losses: e.Losses,
 			}).Run)
 		},
 	},
 	{
-		serve: func(e *Env, _ *Servers) {
+		serve: func(e *Dependencies, _ *Servers) {
 			snapshot.Register(snapshot.Config{Feeds: e.Feeds, Router: e.Router, Admin: e.Admin, Decoder: e.Decoder})
 		},
 	},
 }
 
-// Env is what the splitter offers its protocols. Each takes the parts that it needs into a Config of its own.
-type Env struct {
+// Dependencies is what the splitter offers its protocols. Each takes the parts that it needs into a Config of its own.
+type Dependencies struct {
 	proxy.Env
 	Feeds   *live.Registry
 	Router  *web.Router
 	Admin   *http.ServeMux // below /splitter/ on the admin port
 	VOD     *vod.Library   // may be nil
-	Elector *election.Elector
+	Elector *election.SenderElector
 	Decoder *still.Decoder
 
 	UDP       *netio.RTPSocketPair // may be nil
-	Losses    *netio.Losses
+	Losses    *netio.UDPDropCounters
 	Multicast *MulticastConfig // may be nil
-	Pushes    []multicast.Push
+	Pushes    []multicast.PushTarget
 
 	// These are copies of the splitter's options.
 	Start                                  string
@@ -113,7 +115,7 @@ type Servers struct {
 }
 
 // NewServers sets up all protocols. It starts nothing.
-func NewServers(e *Env) *Servers {
+func NewServers(e *Dependencies) *Servers {
 	s := &Servers{}
 	for _, p := range protocols {
 		if p.serve != nil {

@@ -61,7 +61,7 @@ func TestRadioSourceDetection(t *testing.T) {
 		conn, err := net.Dial("tcp", u.Host)
 		proxytest.Must(t, err)
 		defer conn.Close()
-		s, err := Open(ctx, &proxy.Link{Conn: conn, URL: u}, live.OpenOptions{})
+		s, err := Open(ctx, &proxy.Link{Conn: conn, URL: u}, live.OpenSourceOptions{})
 		if err != nil {
 			return "", err
 		}
@@ -118,7 +118,7 @@ func TestRadioStartLatency(t *testing.T) {
 		}()
 		began := time.Now()
 		s, err := Open(t.Context(), &proxy.Link{Conn: near,
-			URL: &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}}, live.OpenOptions{})
+			URL: &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}}, live.OpenSourceOptions{})
 		proxytest.Must(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		sink, done := make(firstPacketSink, 1), make(chan error, 1)

@@ -57,7 +57,7 @@ func TestTSStartsAtKeyframe(t *testing.T) {
 			return nil, err
 		}
 		defer s.Close()
-		in := flow.NewPool(1, 0).New(s.Description())
+		in := flow.NewFanoutPool(1, 0).New(s.Description())
 		in.Begin(s.Description(), time.Now())
 		defer func() { in.End(time.Now()) }()
 		sink, done := joinProbe{livetest.FlowSink{Flow: in}, make(chan []byte, 1)}, make(chan error, 1)

@@ -41,7 +41,7 @@ func TestRemoteOriginCannotReachLoopback(t *testing.T) {
 		conn, err := net.Dial("tcp", u.Host)
 		proxytest.Must(t, err)
 		defer conn.Close()
-		_, err = Open(ctx, &proxy.Link{Conn: remoteConn{conn}, URL: u}, live.OpenOptions{})
+		_, err = Open(ctx, &proxy.Link{Conn: remoteConn{conn}, URL: u}, live.OpenSourceOptions{})
 		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad ||
 			!strings.Contains(err.Error(), "allowed only for a local origin") {
 			t.Errorf("%s: %v", path, err)

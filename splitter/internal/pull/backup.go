@@ -31,12 +31,14 @@ const (
 	exclusiveTTL = time.Hour
 )
 
-// A failureKey identifies one origin of a source.
-type failureKey struct{ path, origin string }
+// A sourceOriginKey identifies one origin of a source.
+type sourceOriginKey struct{ path, origin string }
 
 // sourceOrigins returns the origins of the feed's source in order of preference, or nil unless it has backups.
-func (p *reconnectSupervisor) sourceOrigins() []source.Origin {
-	if u, ok := proxy.As[interface{ SourceOrigins(string) []source.Origin }](p.feed.Upstream); ok {
+func (p *reconnectSupervisor) sourceOrigins() []source.FailoverOrigin {
+	if u, ok := proxy.As[interface {
+		SourceOrigins(string) []source.FailoverOrigin
+	}](p.feed.Upstream); ok {
 		return u.SourceOrigins(p.feed.Path)
 	}
 	return nil
@@ -47,17 +49,17 @@ func (p *reconnectSupervisor) hasBackups() bool { return p.sourceOrigins() != ni
 // markFailed makes the next attempts try an origin last.
 func (p *reconnectSupervisor) markFailed(origin string) {
 	if p.avoid = origin; p.hasBackups() {
-		p.failures.Add(failureKey{p.feed.Path, origin}, time.Now())
+		p.failures.Add(sourceOriginKey{p.feed.Path, origin}, time.Now())
 	}
 }
 
 // failedAt returns when an origin last failed. It returns zero if that was not within failureTTL, and the current time
 // if the origin fails its health checks.
-func (p *reconnectSupervisor) failedAt(o source.Origin, now time.Time) time.Time {
+func (p *reconnectSupervisor) failedAt(o source.FailoverOrigin, now time.Time) time.Time {
 	if o.IsDown {
 		return now
 	}
-	if at, _ := p.failures.Peek(failureKey{p.feed.Path, o.Name}); now.Sub(at) < failureTTL {
+	if at, _ := p.failures.Peek(sourceOriginKey{p.feed.Path, o.Name}); now.Sub(at) < failureTTL {
 		return at
 	}
 	return time.Time{}
@@ -65,19 +67,23 @@ func (p *reconnectSupervisor) failedAt(o source.Origin, now time.Time) time.Time
 
 // isWorthTrying reports whether an origin may have the feed's tracks, and has not failed since another was found to
 // lack them.
-func (p *reconnectSupervisor) isWorthTrying(o source.Origin) bool {
+func (p *reconnectSupervisor) isWorthTrying(o source.FailoverOrigin) bool {
 	return !slices.Contains(p.mismatched, o.Name) && p.failedAt(o, time.Now()).Before(p.mismatchedAt)
 }
 
 // describeInOrder is describe for a source with backups. It tries each origin once: first those that have not failed,
 // in order of preference, and then the others, the most recent failure last. If none works, it returns the error of the
 // most preferred one.
-func (p *reconnectSupervisor) describeInOrder(ctx context.Context, all []source.Origin) (*connection, error) {
+func (p *reconnectSupervisor) describeInOrder(
+	ctx context.Context, all []source.FailoverOrigin,
+) (*upstreamSession, error) {
 	now, direct := time.Now(), p.feed.IsDirect()
-	queue := slices.DeleteFunc(slices.Clone(all), func(o source.Origin) bool {
+	queue := slices.DeleteFunc(slices.Clone(all), func(o source.FailoverOrigin) bool {
 		return slices.Contains(p.mismatched, o.Name)
 	})
-	slices.SortStableFunc(queue, func(a, b source.Origin) int { return p.failedAt(a, now).Compare(p.failedAt(b, now)) })
+	slices.SortStableFunc(queue, func(a, b source.FailoverOrigin) int {
+		return p.failedAt(a, now).Compare(p.failedAt(b, now))
+	})
 	result, rank := error(&proxy.Refusal{Reason: proxy.OriginDown}), len(all)
 	for len(queue) > 0 && ctx.Err() == nil {
 		o, limit := queue[0], 2*p.cfg.Timeout
@@ -106,7 +112,9 @@ func (p *reconnectSupervisor) describeInOrder(ctx context.Context, all []source.
 
 // requestFor returns a request for one origin of a source. It excludes the others rather than naming that one, so that
 // the edge that owns the path can serve it.
-func (p *reconnectSupervisor) requestFor(o source.Origin, all []source.Origin, direct bool) proxy.DialRequest {
+func (p *reconnectSupervisor) requestFor(
+	o source.FailoverOrigin, all []source.FailoverOrigin, direct bool,
+) proxy.DialRequest {
 	w := proxy.DialRequest{Path: p.feed.Path, Direct: direct, AnySource: true}
 	for _, other := range all {
 		if other.Name != o.Name {
@@ -122,15 +130,15 @@ func (p *reconnectSupervisor) requestFor(o source.Origin, all []source.Origin, d
 // errFailback ends the connection to a backup in favor of a preferred URL.
 var errFailback = errors.New("returning to a preferred URL")
 
-// A failback tests the URLs that are preferred to a feed's current one, with trial pulls whose media is discarded.
-// Health checks would not do: a server may pass them and send nothing, and a multicast source has none.
+// A failbackProber tests the URLs that are preferred to a feed's current one, with trial pulls whose media is
+// discarded. Health checks would not do: a server may pass them and send nothing, and a multicast source has none.
 //
 // Some cameras drop their connection when a second one arrives. If a preferred URL shares its server with the backup,
 // the first trial follows the failover at once, so that such a camera shows itself while viewers are interrupted
 // anyway. It then gets no further trials.
-type failback struct {
+type failbackProber struct {
 	trial   *reconnectSupervisor // makes the trial pulls
-	current source.Origin
+	current source.FailoverOrigin
 	sdp     *sdp.Session // what the feed's viewers receive
 
 	shared   string    // the origin of the last trial at the server of current
@@ -139,13 +147,13 @@ type failback struct {
 
 // watchWithFailback is like conn.watch. If conn is to a backup, it also ends when a preferred URL has delivered media
 // for Config.FailbackDelay. The error is then errFailback, or errTracksChanged if viewers cannot continue there.
-func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *connection) error {
+func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *upstreamSession) error {
 	all := p.sourceOrigins()
-	i := slices.IndexFunc(all, func(o source.Origin) bool { return o.Name == conn.link.Origin })
+	i := slices.IndexFunc(all, func(o source.FailoverOrigin) bool { return o.Name == conn.link.Origin })
 	if i < 0 || all[i].Rank == 0 || p.cfg.FailbackDelay == 0 {
 		return conn.watch(ctx)
 	}
-	f := &failback{trial: p.newSupervisor(p.feed), current: all[i], sdp: p.feed.SDP}
+	f := &failbackProber{trial: p.newSupervisor(p.feed), current: all[i], sdp: p.feed.SDP}
 	watching, stop := context.WithCancel(ctx)
 	var result error
 	var wg sync.WaitGroup
@@ -166,7 +174,7 @@ func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *conne
 		return result
 	case time.Since(f.sharedAt) < p.cfg.Timeout:
 		p.exclusive[f.current.Server] = time.Now()
-		p.failures.Remove(failureKey{p.feed.Path, f.shared}) // the trial may have been working
+		p.failures.Remove(sourceOriginKey{p.feed.Path, f.shared}) // the trial may have been working
 		return fmt.Errorf("%w, because its server seems to allow only one connection: %w", errFailback, err)
 	}
 	return err
@@ -174,7 +182,7 @@ func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *conne
 
 // run makes trial pulls until one succeeds, and returns why the feed's connection must end then. It returns nil if ctx
 // is done first. exclusiveAt is when a trial last displaced a connection at the current server.
-func (f *failback) run(ctx context.Context, exclusiveAt time.Time) error {
+func (f *failbackProber) run(ctx context.Context, exclusiveAt time.Time) error {
 	p := f.trial
 	for delay := time.Second; ; delay = min(2*delay, maxTrialDelay) {
 		for _, o := range p.sourceOrigins() {
@@ -192,7 +200,7 @@ func (f *failback) run(ctx context.Context, exclusiveAt time.Time) error {
 				p.feed.Log.Debug("trial pull failed", zap.String("origin", o.Name), zap.Error(err))
 				continue
 			}
-			p.failures.Remove(failureKey{p.feed.Path, o.Name})
+			p.failures.Remove(sourceOriginKey{p.feed.Path, o.Name})
 			if err := conn.checkTracks(f.sdp); err != nil {
 				return err
 			}
@@ -206,7 +214,7 @@ func (f *failback) run(ctx context.Context, exclusiveAt time.Time) error {
 
 // pullTrial pulls from one origin. It succeeds if media arrives for Config.FailbackDelay, without a stall that would
 // cause a failover. The connection that it returns is closed.
-func (p *reconnectSupervisor) pullTrial(ctx context.Context, origin string) (*connection, error) {
+func (p *reconnectSupervisor) pullTrial(ctx context.Context, origin string) (*upstreamSession, error) {
 	opening, cancel := context.WithTimeout(ctx, 4*p.cfg.Timeout) // for describing and for starting
 	defer cancel()
 	conn, err := p.dialRequest(opening, proxy.DialRequest{Path: p.feed.Path, Origin: origin, AnySource: true})
@@ -229,14 +237,14 @@ func (p *reconnectSupervisor) pullTrial(ctx context.Context, origin string) (*co
 	return conn, nil
 }
 
-// A trialSink is the live.Sink of a trial pull. It records only when packets arrive.
-type trialSink struct{ conn *connection }
+// A trialPullSink is the live.Sink of a trial pull. It records only when packets arrive.
+type trialPullSink struct{ conn *upstreamSession }
 
-func (s trialSink) Packet(track int, _ []byte, now time.Time) {
+func (s trialPullSink) Packet(track int, _ []byte, now time.Time) {
 	s.conn.lastPacket[track].Store(now)
 	s.conn.sup.stall.Observe(now)
 }
 
-func (trialSink) Report(int, uint64, uint32) {}
-func (trialSink) Lost(int)                   {}
-func (trialSink) Title(string)               {}
+func (trialPullSink) Report(int, uint64, uint32) {}
+func (trialPullSink) Lost(int)                   {}
+func (trialPullSink) Title(string)               {}

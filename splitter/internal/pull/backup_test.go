@@ -26,7 +26,7 @@ const failbackDelay = 30 * time.Second
 type backupSource struct {
 	*originPool
 	node
-	tracker     *stream.Tracker
+	tracker     *stream.StateTracker
 	isOneServer bool
 	isExclusive bool         // the URLs have max=1
 	displaces   bool         // a dial closes the server's other connections
@@ -34,7 +34,7 @@ type backupSource struct {
 }
 
 func newBackupSource(t *testing.T, n int) *backupSource {
-	s := &backupSource{originPool: newOriginPool(n), tracker: stream.NewTracker(zap.NewNop(), nil)}
+	s := &backupSource{originPool: newOriginPool(n), tracker: stream.NewStateTracker(zap.NewNop(), nil)}
 	for _, o := range s.origins {
 		t.Cleanup(o.close)
 	}
@@ -47,12 +47,12 @@ type backupUpstream struct {
 	s *backupSource
 }
 
-func (u backupUpstream) Source(string) bool       { return true }
-func (u backupUpstream) Streams() *stream.Tracker { return u.s.tracker }
+func (u backupUpstream) Source(string) bool            { return true }
+func (u backupUpstream) Streams() *stream.StateTracker { return u.s.tracker }
 
-func (u backupUpstream) SourceOrigins(string) (all []source.Origin) {
+func (u backupUpstream) SourceOrigins(string) (all []source.FailoverOrigin) {
 	for i := range u.origins {
-		o := source.Origin{Name: strconv.Itoa(i), Rank: i, IsExclusive: u.s.isExclusive}
+		o := source.FailoverOrigin{Name: strconv.Itoa(i), Rank: i, IsExclusive: u.s.isExclusive}
 		if !u.s.isOneServer {
 			o.Server = o.Name
 		}

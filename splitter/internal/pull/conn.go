@@ -18,15 +18,15 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A connection is one session with an origin or a peer edge. It also acts as the live.Sink for that session's media,
-// and records when each track last delivered a packet.
-type connection struct {
+// An upstreamSession is one session with an origin or a peer edge. It also acts as the live.Sink for that session's
+// media, and records when each track last delivered a packet.
+type upstreamSession struct {
 	sup            *reconnectSupervisor
 	link           *proxy.Link
 	upstreamURL    *url.URL // the link's URL as the upstream returned it; nil after a redirect
 	source         live.Source
 	sdp            *sdp.Session
-	missing        string // see live.PartialSource
+	missing        string // see live.TrackOmittingSource
 	transport      live.Transport
 	isReconnect    bool        // viewers were already watching when the connection was made
 	isOtherURL     bool        // the source has backups, and the previous connection was to another of its URLs
@@ -44,138 +44,138 @@ type connection struct {
 }
 
 // isPeer reports whether the source is a peer edge. conn may be nil.
-func (conn *connection) isPeer() bool { return conn != nil && conn.link.Mark != "" }
+func (s *upstreamSession) isPeer() bool { return s != nil && s.link.Mark != "" }
 
 // describe opens the source and reads its SDP.
-func (conn *connection) describe(ctx context.Context) error {
-	p := conn.sup
-	source, err := p.cfg.Open(ctx, conn.link, live.OpenOptions{
+func (s *upstreamSession) describe(ctx context.Context) error {
+	p := s.sup
+	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
 		Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
-		HasAlternative: conn.hasAlternative,
+		HasAlternative: s.hasAlternative,
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {
 			err = ctx.Err()
 		}
-		if !conn.link.RTSP() && errors.Is(err, context.DeadlineExceeded) { // connected or listening, but in vain
+		if !s.link.RTSP() && errors.Is(err, context.DeadlineExceeded) { // connected or listening, but in vain
 			err = fmt.Errorf("%w: %w", live.ErrNoMedia, err)
 		}
-		return toRefusal(fmt.Errorf("describe at %s: %w", conn.link.Origin, err))
+		return toRefusal(fmt.Errorf("describe at %s: %w", s.link.Origin, err))
 	}
-	conn.source = source
-	if partial, ok := source.(live.PartialSource); ok {
-		conn.missing = partial.Missing()
+	s.source = source
+	if partial, ok := source.(live.TrackOmittingSource); ok {
+		s.missing = partial.Missing()
 	}
-	if !conn.link.RTSP() { // no health check covers such a source
-		conn.link.Fail(nil)
+	if !s.link.RTSP() { // no health check covers such a source
+		s.link.Fail(nil)
 	}
-	conn.sdp = source.Description()
-	conn.lastPacket = make([]moment.Time, len(conn.sdp.Media))
+	s.sdp = source.Description()
+	s.lastPacket = make([]moment.Time, len(s.sdp.Media))
 	p.stall.Reset()
 	return nil
 }
 
 // handOver releases an origin connection on which only DESCRIBE has been sent, and returns it so that the next mode can
 // use it. It closes a connection to a peer edge, or one that was redirected, and returns nil.
-func (conn *connection) handOver() *proxy.DescribeResult {
+func (s *upstreamSession) handOver() *proxy.DescribeResult {
 	var d *proxy.DescribeResult
-	if h, ok := conn.source.(live.HijackableSource); ok && !conn.isPeer() && conn.upstreamURL != nil {
+	if h, ok := s.source.(live.HijackableSource); ok && !s.isPeer() && s.upstreamURL != nil {
 		d = h.Hijack()
 	}
 	if d == nil {
-		conn.close()
+		s.close()
 		return nil
 	}
-	conn.sup.current = nil
-	link := *conn.link
-	link.URL = conn.upstreamURL
-	d.Link, d.Query = &link, conn.sup.feed.Query
+	s.sup.current = nil
+	link := *s.link
+	link.URL = s.upstreamURL
+	d.Link, d.Query = &link, s.sup.feed.Query
 	return d
 }
 
-func (conn *connection) setUp(ctx context.Context) (err error) {
-	n, ok := conn.source.(live.HandshakeSource)
+func (s *upstreamSession) setUp(ctx context.Context) (err error) {
+	n, ok := s.source.(live.HandshakeSource)
 	if !ok {
 		return nil
 	}
-	if conn.transport, err = n.Setup(ctx, conn.transport); errors.Is(err, live.ErrRetryOverTCP) {
-		return conn.redialTCP(ctx)
+	if s.transport, err = n.Setup(ctx, s.transport); errors.Is(err, live.ErrRetryOverTCP) {
+		return s.redialTCP(ctx)
 	}
 	if err != nil {
-		return toRefusal(fmt.Errorf("set up at %s: %w", conn.link.Origin, err))
+		return toRefusal(fmt.Errorf("set up at %s: %w", s.link.Origin, err))
 	}
 	return nil
 }
 
 // play starts the source; into is nil for a trial pull. If no packet arrives with TransportAuto, it falls back to TCP.
-func (conn *connection) play(ctx context.Context, into *flow.Flow) error {
-	var sink live.Sink = trialSink{conn}
-	if conn.flow = into; into != nil {
-		sink = conn
-		conn.connectSplicer()
+func (s *upstreamSession) play(ctx context.Context, into *flow.Flow) error {
+	var sink live.Sink = trialPullSink{s}
+	if s.flow = into; into != nil {
+		sink = s
+		s.connectSplicer()
 	}
-	n, negotiates := conn.source.(live.HandshakeSource)
+	n, negotiates := s.source.(live.HandshakeSource)
 	if negotiates {
 		if err := n.Play(ctx, sink); err != nil {
-			return toRefusal(fmt.Errorf("play at %s: %w", conn.link.Origin, err))
+			return toRefusal(fmt.Errorf("play at %s: %w", s.link.Origin, err))
 		}
 	}
-	conn.startRun(sink)
-	if !negotiates || conn.transport != live.TransportAuto || conn.awaitFirstPacket(ctx) {
+	s.startRun(sink)
+	if !negotiates || s.transport != live.TransportAuto || s.awaitFirstPacket(ctx) {
 		return nil
 	}
-	conn.sup.isUDPBlocked = true
-	if err := conn.redialTCP(ctx); err != nil {
+	s.sup.isUDPBlocked = true
+	if err := s.redialTCP(ctx); err != nil {
 		return err
 	}
 	if into != nil {
-		into = conn.sup.feed.Attach(conn.sdp)
+		into = s.sup.feed.Attach(s.sdp)
 	}
-	return conn.play(ctx, into)
+	return s.play(ctx, into)
 }
 
 // connectSplicer makes a source of MPEG-TS continue the transport stream of the feed's previous connections.
-func (conn *connection) connectSplicer() {
-	conn.tsTrack = slices.IndexFunc(conn.sdp.Media, func(m sdp.Media) bool {
+func (s *upstreamSession) connectSplicer() {
+	s.tsTrack = slices.IndexFunc(s.sdp.Media, func(m sdp.Media) bool {
 		return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T
 	})
-	switch p := conn.sup; {
-	case p.splicer != nil && conn.isOtherURL:
+	switch p := s.sup; {
+	case p.splicer != nil && s.isOtherURL:
 		p.splicer.Switch()
 	case p.splicer != nil:
 		p.splicer.Connect()
-	case conn.tsTrack >= 0:
+	case s.tsTrack >= 0:
 		p.splicer = new(tsrtp.Splicer)
 	}
 }
 
-func (conn *connection) startRun(sink live.Sink) {
-	if f, ok := conn.source.(live.ResumableSource); ok {
-		f.Follow(conn.sup.previous)
-		conn.sup.previous = f
+func (s *upstreamSession) startRun(sink live.Sink) {
+	if f, ok := s.source.(live.ResumableSource); ok {
+		f.Follow(s.sup.previous)
+		s.sup.previous = f
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	conn.stop, conn.ended = stop, make(chan struct{})
+	s.stop, s.ended = stop, make(chan struct{})
 	go func() {
-		defer close(conn.ended)
-		defer proxy.Recover(conn.sup.feed.Log, proxy.ScopeSource, func(cause error) { conn.err = cause })
-		conn.err = conn.source.Run(ctx, sink)
+		defer close(s.ended)
+		defer proxy.Recover(s.sup.feed.Log, proxy.ScopeSource, func(cause error) { s.err = cause })
+		s.err = s.source.Run(ctx, sink)
 	}()
 }
 
 // udpProbeTimeout is how long the first packet may take over UDP, which a firewall may drop silently.
 const udpProbeTimeout = 3 * time.Second
 
-func (conn *connection) awaitFirstPacket(ctx context.Context) bool {
+func (s *upstreamSession) awaitFirstPacket(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, udpProbeTimeout)
 	defer cancel()
 	for {
 		select {
 		case <-time.After(10 * time.Millisecond):
-			if _, isActive := conn.sup.stall.ActiveFor(); isActive {
+			if _, isActive := s.sup.stall.ActiveFor(); isActive {
 				return true
 			}
-		case <-conn.ended:
+		case <-s.ended:
 			return false
 		case <-ctx.Done():
 			return false
@@ -184,33 +184,33 @@ func (conn *connection) awaitFirstPacket(ctx context.Context) bool {
 }
 
 // redialTCP replaces the source with a new one at the same origin, and sets that up over TCP.
-func (conn *connection) redialTCP(ctx context.Context) error {
-	conn.closeSource()
-	f, was := conn.sup.feed, conn.sdp
-	link, err := f.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: f.Path, Direct: true, Origin: conn.link.Origin})
+func (s *upstreamSession) redialTCP(ctx context.Context) error {
+	s.closeSource()
+	f, was := s.sup.feed, s.sdp
+	link, err := f.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: f.Path, Direct: true, Origin: s.link.Origin})
 	if err != nil {
 		return proxy.Refused(err)
 	}
-	conn.link.Close()
-	link.URL = conn.link.URL
-	conn.link, conn.transport = link, live.TransportTCP
-	if err := conn.describe(ctx); err != nil {
+	s.link.Close()
+	link.URL = s.link.URL
+	s.link, s.transport = link, live.TransportTCP
+	if err := s.describe(ctx); err != nil {
 		return err
 	}
-	if !sdp.Compatible(was, conn.sdp, false) {
+	if !sdp.Compatible(was, s.sdp, false) {
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: errTracksChanged}
 	}
-	return conn.setUp(ctx)
+	return s.setUp(ctx)
 }
 
 // checkTracks returns errTracksChanged, with the tracks of both sides, unless viewers that received the SDP want can
 // continue with this connection.
-func (conn *connection) checkTracks(want *sdp.Session) error {
-	if !conn.sdp.IsVOD() && sdp.Compatible(want, conn.sdp, conn.sup.cfg.Strict) {
+func (s *upstreamSession) checkTracks(want *sdp.Session) error {
+	if !s.sdp.IsVOD() && sdp.Compatible(want, s.sdp, s.sup.cfg.Strict) {
 		return nil
 	}
 	return fmt.Errorf("viewers must reconnect, because %w from %s to %s at %s", errTracksChanged, trackNames(want),
-		trackNames(conn.sdp), conn.link.Origin)
+		trackNames(s.sdp), s.link.Origin)
 }
 
 // trackNames lists the encodings and clock rates of a session's tracks.
@@ -223,44 +223,44 @@ func trackNames(s *sdp.Session) string {
 }
 
 // close ends the session at the origin, and returns when no more packets can arrive.
-func (conn *connection) close() {
-	conn.sup.current = nil
-	defer conn.link.Close()
-	conn.closeSource()
+func (s *upstreamSession) close() {
+	s.sup.current = nil
+	defer s.link.Close()
+	s.closeSource()
 }
 
-func (conn *connection) closeSource() {
-	if conn.ended != nil {
-		conn.stop()
-		<-conn.ended
+func (s *upstreamSession) closeSource() {
+	if s.ended != nil {
+		s.stop()
+		<-s.ended
 	}
-	source := conn.source
-	if conn.source, conn.ended = nil, nil; source != nil {
+	source := s.source
+	if s.source, s.ended = nil, nil; source != nil {
 		source.Close()
 	}
 }
 
 // Packet implements live.Sink.
-func (conn *connection) Packet(track int, pkt []byte, now time.Time) {
-	conn.lastPacket[track].Store(now)
-	conn.sup.stall.Observe(now)
-	if track != conn.tsTrack {
-		conn.flow.Packet(track, pkt, now)
+func (s *upstreamSession) Packet(track int, pkt []byte, now time.Time) {
+	s.lastPacket[track].Store(now)
+	s.sup.stall.Observe(now)
+	if track != s.tsTrack {
+		s.flow.Packet(track, pkt, now)
 		return
 	}
-	conn.sup.splicer.Splice(pkt, now, func(pkt []byte) { conn.flow.Packet(track, pkt, now) })
+	s.sup.splicer.Splice(pkt, now, func(pkt []byte) { s.flow.Packet(track, pkt, now) })
 }
 
 // Discontinuity implements tsrtp.DiscontinuitySink.
-func (conn *connection) Discontinuity() { conn.sup.splicer.Discontinuity() }
+func (s *upstreamSession) Discontinuity() { s.sup.splicer.Discontinuity() }
 
 // Report implements live.Sink.
-func (conn *connection) Report(track int, ntp uint64, ts uint32) {
-	conn.flow.SenderReport(track, ntp, ts)
+func (s *upstreamSession) Report(track int, ntp uint64, ts uint32) {
+	s.flow.SenderReport(track, ntp, ts)
 }
 
 // Lost implements live.Sink.
-func (conn *connection) Lost(n int) { conn.sup.feed.CountLost(n) }
+func (s *upstreamSession) Lost(n int) { s.sup.feed.CountLost(n) }
 
 // Title implements live.Sink.
-func (conn *connection) Title(title string) { conn.flow.SetTitle(title) }
+func (s *upstreamSession) Title(title string) { s.flow.SetTitle(title) }

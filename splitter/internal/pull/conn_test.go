@@ -17,10 +17,10 @@ import (
 func TestBreaksInTSAreMarked(t *testing.T) {
 	desc, pat := tsrtp.Description(), mpegts.Null
 	pat[1], pat[2] = 0x40, 0
-	sup, into := newTestSupervisor(nil), flow.NewPool(1, 0).New(desc)
-	var conn *connection
+	sup, into := newTestSupervisor(nil), flow.NewFanoutPool(1, 0).New(desc)
+	var conn *upstreamSession
 	connect := func() {
-		conn = &connection{sup: sup, sdp: desc, flow: into, lastPacket: make([]moment.Time, 1)}
+		conn = &upstreamSession{sup: sup, sdp: desc, flow: into, lastPacket: make([]moment.Time, 1)}
 		into.Begin(desc, time.Now())
 		conn.connectSplicer()
 	}

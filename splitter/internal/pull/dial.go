@@ -14,7 +14,7 @@ import (
 
 // describe connects to the edge that owns the path, or else to an origin, and reads the SDP. On success the caller
 // closes the connection. Errors are *proxy.Refusal.
-func (p *reconnectSupervisor) describe(ctx context.Context) (*connection, error) {
+func (p *reconnectSupervisor) describe(ctx context.Context) (*upstreamSession, error) {
 	if all := p.sourceOrigins(); all != nil {
 		return p.describeInOrder(ctx, all)
 	}
@@ -39,7 +39,7 @@ func (p *reconnectSupervisor) describe(ctx context.Context) (*connection, error)
 const maxRedirects = 3
 
 // dial is dialRequest for any server that has not just failed.
-func (p *reconnectSupervisor) dial(ctx context.Context, direct bool) (*connection, error) {
+func (p *reconnectSupervisor) dial(ctx context.Context, direct bool) (*upstreamSession, error) {
 	w := proxy.DialRequest{Path: p.feed.Path, Direct: direct, Avoid: slices.Clone(p.mismatched), AnySource: true}
 	if p.avoid != "" && p.hasAlternative(append(w.Avoid, p.avoid)...) {
 		w.Avoid = append(w.Avoid, p.avoid)
@@ -50,9 +50,9 @@ func (p *reconnectSupervisor) dial(ctx context.Context, direct bool) (*connectio
 // dialRequest connects to a server and reads the stream's SDP. It follows redirects only to configured origins, so that
 // an origin cannot choose what the edge connects to. On an error it also returns the closed connection, or nil if no
 // server could be dialed.
-func (p *reconnectSupervisor) dialRequest(ctx context.Context, w proxy.DialRequest) (*connection, error) {
+func (p *reconnectSupervisor) dialRequest(ctx context.Context, w proxy.DialRequest) (*upstreamSession, error) {
 	var target *url.URL
-	var from *connection // the connection that was redirected
+	var from *upstreamSession // the connection that was redirected
 	for redirects := 0; ; redirects++ {
 		conn, err := p.dialOnce(ctx, w, target)
 		if conn == nil && target != nil {
@@ -82,7 +82,9 @@ func redirectTarget(err error) *url.URL {
 
 // dialOnce connects to one server and reads its SDP, without following redirects. target is the Location of the
 // previous response if that was a redirect, or nil.
-func (p *reconnectSupervisor) dialOnce(ctx context.Context, w proxy.DialRequest, target *url.URL) (*connection, error) {
+func (p *reconnectSupervisor) dialOnce(
+	ctx context.Context, w proxy.DialRequest, target *url.URL,
+) (*upstreamSession, error) {
 	link, err := p.feed.Upstream.DialRTSP(ctx, w)
 	if err != nil {
 		return nil, proxy.Refused(err)
@@ -95,7 +97,7 @@ func (p *reconnectSupervisor) dialOnce(ctx context.Context, w proxy.DialRequest,
 		u.RawQuery = p.feed.Query
 	}
 	others, known := append(slices.Clone(p.mismatched), link.Origin), p.mismatchedAt
-	conn := &connection{
+	conn := &upstreamSession{
 		sup: p, link: link, upstreamURL: given, transport: p.transportFor(link), isReconnect: p.hasPlayed,
 	}
 	conn.hasAlternative = func() bool {
@@ -129,7 +131,7 @@ func (p *reconnectSupervisor) dialOnce(ctx context.Context, w proxy.DialRequest,
 }
 
 // describeTimeout returns how long a connection may take to describe the stream.
-func (p *reconnectSupervisor) describeTimeout(conn *connection) time.Duration {
+func (p *reconnectSupervisor) describeTimeout(conn *upstreamSession) time.Duration {
 	d := 2 * p.cfg.Timeout
 	switch {
 	case conn.isPeer():

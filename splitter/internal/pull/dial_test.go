@@ -101,7 +101,7 @@ func TestPeerIsRefusedWithinPeerTimeout(t *testing.T) {
 		o.kill(true)
 		synctest.Wait()
 		start := time.Now()
-		_, err := n.OpenFor(t.Context(), &proxy.Viewer{Peer: true}, live.Key{Path: "/cam"})
+		_, err := n.OpenFor(t.Context(), &proxy.Viewer{Peer: true}, live.StreamKey{Path: "/cam"})
 		if took := time.Since(start); err == nil || took >= defaultPeerTimeout {
 			t.Errorf("OpenFor = %v after %v, want a refusal within %v", err, took, defaultPeerTimeout)
 		}

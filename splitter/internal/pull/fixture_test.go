@@ -49,7 +49,9 @@ type node struct {
 
 func newNode(t *testing.T, o testOptions, up proxy.Upstream) node {
 	u := newTestPuller(o)
-	return node{livetest.NewRegistry(t, live.Config{Pull: u.Pull, Upstream: up, Linger: o.Linger}, livetest.NoBatch), u}
+	return node{
+		livetest.NewRegistry(t, live.RegistryConfig{Pull: u.Pull, Upstream: up, Linger: o.Linger}, livetest.NoBatch), u,
+	}
 }
 
 // An openedFeed is the result of opening a path.
@@ -61,13 +63,13 @@ type openedFeed struct {
 }
 
 func (n node) open(t *testing.T, path string) *openedFeed {
-	f, err := n.Open(t.Context(), live.Key{Path: path})
+	f, err := n.Open(t.Context(), live.StreamKey{Path: path})
 	return &openedFeed{Feed: f, err: err, cfg: n.cfg}
 }
 
 // addViewer subscribes a viewer.
 func (f *openedFeed) addViewer() live.Viewer {
-	v := &livetest.Viewer{}
+	v := &livetest.IdleViewer{}
 	f.Subscribe(v) //nolint:errcheck // the tests check the state
 	return v
 }
@@ -80,15 +82,15 @@ func startFeed(t *testing.T, o *fakeOrigin, opt testOptions) *openedFeed {
 
 // newUpFeed returns a feed that has played, with a supervisor that the test calls directly.
 func newUpFeed(t *testing.T, o testOptions, up proxy.Upstream) *openedFeed {
-	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{Upstream: up}, nil), time.Now())
+	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{Upstream: up}, nil), time.Now())
 	return &openedFeed{Feed: f, sup: newTestPuller(o).newSupervisor(f)}
 }
 
 // newTestSupervisor returns a supervisor of /cam, whose feed is in no registry.
 func newTestSupervisor(up proxy.Upstream) *reconnectSupervisor {
 	return newTestPuller(testOptions{}).newSupervisor(&live.Feed{
-		Key: live.Key{Path: "/cam"}, Upstream: up, Log: zap.NewNop(),
-		Progress: stream.NewTracker(zap.NewNop(), nil).Begin(stream.Key{}, false),
+		StreamKey: live.StreamKey{Path: "/cam"}, Upstream: up, Log: zap.NewNop(),
+		Progress: stream.NewStateTracker(zap.NewNop(), nil).Begin(stream.Key{}, false),
 	})
 }
 

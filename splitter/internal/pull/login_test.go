@@ -58,7 +58,7 @@ func TestRefusedLoginBacksOff(t *testing.T) {
 			}
 			for range 120 {
 				if _, err := s.OpenFor(t.Context(), &proxy.Viewer{},
-					live.Key{Path: "/cam"}); !live.IsLoginRefused(err) {
+					live.StreamKey{Path: "/cam"}); !live.IsLoginRefused(err) {
 					t.Fatalf("%s: a viewer gets %v, want the origin's refusal", scheme, err)
 				}
 				time.Sleep(time.Second / 2)
@@ -79,7 +79,7 @@ func TestCorrectedPasswordIsTriedAtOnce(t *testing.T) {
 		time.Sleep(time.Hour)
 		password.Store("s3cret")
 		time.Sleep(minLoginDelay)
-		if s.Active(live.Key{Path: "/cam"}) == nil {
+		if s.Active(live.StreamKey{Path: "/cam"}) == nil {
 			t.Error("the camera is not pulled with the corrected password")
 		}
 	})

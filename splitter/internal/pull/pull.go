@@ -21,7 +21,7 @@ import (
 
 // Config configures a Puller.
 type Config struct {
-	Open             live.OpenFunc
+	Open             live.OpenSourceFunc
 	Transport        live.Transport
 	Timeout          time.Duration // for each response, and for a source that sends nothing
 	ReconnectTimeout time.Duration // how long viewers wait for a lost source
@@ -39,13 +39,13 @@ type Puller struct {
 	cfg      Config
 	limiter  *reconnectLimiter
 	logins   *loginBackoff
-	failures *lru.Cache[failureKey, time.Time] // of the origins of sources with backups
+	failures *lru.Cache[sourceOriginKey, time.Time] // of the origins of sources with backups
 }
 
 // New returns a Puller.
 func New(cfg Config) *Puller {
 	u := &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: newLoginBackoff()}
-	u.failures, _ = lru.New[failureKey, time.Time](maxFailures) // fails only for a size below 1
+	u.failures, _ = lru.New[sourceOriginKey, time.Time](maxFailures) // fails only for a size below 1
 	return u
 }
 
@@ -84,10 +84,11 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 type reconnectSupervisor struct {
 	*Puller
 	feed    *live.Feed
-	current *connection // the open connection, or nil
+	current *upstreamSession // the open connection, or nil
 
-	isUDPBlocked bool                 // TransportAuto has fallen back to TCP, and keeps to that
-	exclusive    map[string]time.Time // by source.Origin.Server: when a trial pull last displaced the feed's connection
+	isUDPBlocked bool // TransportAuto has fallen back to TCP, and keeps to that
+	// by source.FailoverOrigin.Server: when a trial pull last displaced the feed's connection
+	exclusive map[string]time.Time
 
 	hasPlayed    bool      // a source has played before
 	avoid        string    // an origin that stalled or failed, and is tried last
@@ -123,7 +124,7 @@ func (p *reconnectSupervisor) transportFor(l *proxy.Link) live.Transport {
 // open makes the first connection, which determines the feed's tracks. If the origin fails between DESCRIBE and PLAY,
 // open tries another one, or all of a source's backups. It also tries again if it was pulling from this node's previous
 // process, and that has exited.
-func (p *reconnectSupervisor) open(ctx context.Context) (*connection, error) {
+func (p *reconnectSupervisor) open(ctx context.Context) (*upstreamSession, error) {
 	conn, err := p.openOnce(ctx)
 	backups := len(p.sourceOrigins()) - 1
 	for range max(1, backups) {
@@ -139,13 +140,13 @@ func (p *reconnectSupervisor) open(ctx context.Context) (*connection, error) {
 
 // openOnce describes and starts one connection. If it was described but does not play, openOnce returns it closed,
 // together with the error.
-func (p *reconnectSupervisor) openOnce(ctx context.Context) (*connection, error) {
+func (p *reconnectSupervisor) openOnce(ctx context.Context) (*upstreamSession, error) {
 	conn, err := p.describe(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if conn.sdp.IsVOD() {
-		return nil, live.NewVODError(conn.handOver())
+		return nil, live.NewSourceIsVODError(conn.handOver())
 	}
 	if err = p.start(ctx, conn); err != nil {
 		p.feed.Detach()
@@ -154,7 +155,7 @@ func (p *reconnectSupervisor) openOnce(ctx context.Context) (*connection, error)
 }
 
 // start sets up a connection and plays it into the feed. On an error, the connection is closed.
-func (p *reconnectSupervisor) start(ctx context.Context, conn *connection) error {
+func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) error {
 	limit := 2 * p.cfg.Timeout
 	if p.isUrgent() && conn.hasAlternative() {
 		limit = min(limit, failoverTimeout)
@@ -200,7 +201,7 @@ func (p *reconnectSupervisor) lacksTrack(s *sdp.Session) bool {
 
 // supervise watches a connection until it is lost, which returns an error, or until the feed is idle, which returns
 // nil. It then closes the connection.
-func (p *reconnectSupervisor) supervise(ctx context.Context, conn *connection) error {
+func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSession) error {
 	defer conn.close()
 	began := time.Now()
 	err := p.watchWithFailback(ctx, conn)
@@ -213,7 +214,7 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *connection) e
 	case errors.Is(err, context.Canceled):
 		return nil
 	}
-	if of := (streamError{}); !errors.Is(err, live.ErrOriginDraining) && !(conn.isPeer() && errors.As(err, &of)) {
+	if of := (singleStreamError{}); !errors.Is(err, live.ErrOriginDraining) && !(conn.isPeer() && errors.As(err, &of)) {
 		conn.link.Fail(err)
 	}
 	wasStable := conn.hasDelivered(began, stableAfter)
@@ -227,7 +228,7 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *connection) e
 		p.avoid = conn.link.Origin
 	}
 	p.outage.cause = err
-	var reason stream.Reason // after a mere disconnect, the first redial decides
+	var reason stream.FailureReason // after a mere disconnect, the first redial decides
 	if !p.outage.hadMedia || errors.Is(err, live.ErrNoMedia) {
 		reason = stream.NoMedia
 	}
@@ -237,7 +238,7 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *connection) e
 }
 
 // reportInterruption reports an error to the stream's state. The stream does not fail while a failover may still help.
-func (p *reconnectSupervisor) reportInterruption(reason stream.Reason, err error) {
+func (p *reconnectSupervisor) reportInterruption(reason stream.FailureReason, err error) {
 	if reason != "" && p.outage.tries < urgentTries && p.hasAlternative(p.outage.origin) {
 		reason = ""
 	}

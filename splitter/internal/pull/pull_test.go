@@ -297,7 +297,7 @@ func TestMemoryOfWatchedFeedIsBounded(t *testing.T) {
 
 	viewer := watchTCP(t, n.newRTSPServer(t))
 	f := n.open(t, "/cam")
-	media := livetest.NewMemoryProbe(f.Feed)
+	media := livetest.NewRetainedMemoryProbe(f.Feed)
 	payload := append([]byte{0x65}, make([]byte, 4000)...)
 	for n := range uint32(1000) { // 4 MB
 		b := append([]byte{'$', 0, byte((12 + len(payload)) >> 8), byte(12 + len(payload))}, keyframePacket(n)[4:16]...)

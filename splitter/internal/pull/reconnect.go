@@ -30,7 +30,7 @@ const stableAfter = time.Second
 
 // reconnect redials until a source plays. It returns nil if none does within Config.ReconnectTimeout, if the tracks
 // have changed, or if ctx is done.
-func (p *reconnectSupervisor) reconnect(ctx context.Context) *connection {
+func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 	if p.outage.since.IsZero() {
 		p.outage.since = time.Now()
 	}
@@ -83,7 +83,7 @@ const mismatchTTL = time.Minute
 
 // redial makes one attempt to continue the feed. It skips origins with different tracks, and returns errTracksChanged
 // if only those are left.
-func (p *reconnectSupervisor) redial(ctx context.Context) (*connection, error) {
+func (p *reconnectSupervisor) redial(ctx context.Context) (*upstreamSession, error) {
 	if time.Since(p.mismatchedAt) > mismatchTTL {
 		p.mismatched = nil
 	}

@@ -29,7 +29,7 @@ func TestOriginErrorsMapToReasons(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // as in reconnectSupervisor.start
 				defer cancel()
 				if err = conn.setUp(ctx); err == nil {
-					err = conn.play(ctx, flow.NewPool(0, 0).New(conn.sdp))
+					err = conn.play(ctx, flow.NewFanoutPool(0, 0).New(conn.sdp))
 				}
 				conn.close()
 			}

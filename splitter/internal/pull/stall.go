@@ -13,40 +13,40 @@ import (
 
 // watch blocks until the source ends, stalls or times out, and returns the cause. If ctx is done first, it returns the
 // error of ctx.
-func (conn *connection) watch(ctx context.Context) error {
-	tick := time.NewTicker(min(stallCheckInterval, conn.sup.cfg.Timeout/4))
+func (s *upstreamSession) watch(ctx context.Context) error {
+	tick := time.NewTicker(min(stallCheckInterval, s.sup.cfg.Timeout/4))
 	defer tick.Stop()
 	start := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-conn.ended:
-			if isRemoteError(conn.err) || errors.Is(conn.err, live.ErrOriginDraining) {
-				return streamError{conn.err}
+		case <-s.ended:
+			if isRemoteError(s.err) || errors.Is(s.err, live.ErrOriginDraining) {
+				return singleStreamError{s.err}
 			}
-			return conn.err
-		case <-conn.link.Leave:
+			return s.err
+		case <-s.link.Leave:
 			return live.ErrOriginDraining
 		case now := <-tick.C:
-			conn.observeTracks()
-			if err := cmp.Or(conn.checkTimeout(start, now), conn.checkStall(start, now)); err != nil {
-				return streamError{err}
+			s.observeTracks()
+			if err := cmp.Or(s.checkTimeout(start, now), s.checkStall(start, now)); err != nil {
+				return singleStreamError{err}
 			}
 		}
 	}
 }
 
-// A streamError ends one stream at a server that still works. From a peer edge, it says nothing about that edge's other
-// streams.
-type streamError struct{ error }
+// A singleStreamError ends one stream at a server that still works. From a peer edge, it says nothing about that edge's
+// other streams.
+type singleStreamError struct{ error }
 
-func (e streamError) Unwrap() error { return e.error }
+func (e singleStreamError) Unwrap() error { return e.error }
 
 // hasDelivered reports whether any track delivered a packet at least d after start.
-func (conn *connection) hasDelivered(start time.Time, d time.Duration) bool {
-	for i := range conn.lastPacket {
-		if at := conn.lastPacket[i].Load(); at.Sub(start) >= d {
+func (s *upstreamSession) hasDelivered(start time.Time, d time.Duration) bool {
+	for i := range s.lastPacket {
+		if at := s.lastPacket[i].Load(); at.Sub(start) >= d {
 			return true
 		}
 	}
@@ -54,13 +54,13 @@ func (conn *connection) hasDelivered(start time.Time, d time.Duration) bool {
 }
 
 // lastDelivery returns when the last packet arrived on any track, and on a video track. Zero means never.
-func (conn *connection) lastDelivery() (last, video time.Time) {
-	for i := range conn.lastPacket {
-		at := conn.lastPacket[i].Load()
+func (s *upstreamSession) lastDelivery() (last, video time.Time) {
+	for i := range s.lastPacket {
+		at := s.lastPacket[i].Load()
 		if at.After(last) {
 			last = at
 		}
-		if at.After(video) && conn.sdp.Media[i].Type == "video" {
+		if at.After(video) && s.sdp.Media[i].Type == "video" {
 			video = at
 		}
 	}
@@ -69,33 +69,33 @@ func (conn *connection) lastDelivery() (last, video time.Time) {
 
 // observeTracks passes the arrival time of the latest packet to the link and the feed. It also updates videoGap, the
 // longest time that video has lagged behind the other tracks.
-func (conn *connection) observeTracks() {
-	last, video := conn.lastDelivery()
-	conn.link.ObserveMedia(last)
+func (s *upstreamSession) observeTracks() {
+	last, video := s.lastDelivery()
+	s.link.ObserveMedia(last)
 	if !video.IsZero() {
-		conn.videoGap = max(conn.videoGap, last.Sub(video))
+		s.videoGap = max(s.videoGap, last.Sub(video))
 	}
-	if conn.flow == nil { // a trial pull
+	if s.flow == nil { // a trial pull
 		return
 	}
-	if !conn.isLive && !last.IsZero() {
-		conn.isLive = true
-		conn.sup.feed.Progress.Delivering(conn.link.Origin)
+	if !s.isLive && !last.IsZero() {
+		s.isLive = true
+		s.sup.feed.Progress.Delivering(s.link.Origin)
 	}
-	conn.sup.feed.ObserveMedia(last, video)
+	s.sup.feed.ObserveMedia(last, video)
 }
 
 // checkTimeout returns an error if no track has delivered for Config.Timeout, or if a video track that once delivered
 // has stopped for twice as long. Audio may pause for any time, as it does when a microphone is switched off.
-func (conn *connection) checkTimeout(start, now time.Time) error {
-	for i := range conn.lastPacket {
-		at := conn.lastPacket[i].Load()
-		if conn.sdp.Media[i].Type == "video" && !at.IsZero() && now.Sub(at) > 2*conn.sup.cfg.Timeout {
+func (s *upstreamSession) checkTimeout(start, now time.Time) error {
+	for i := range s.lastPacket {
+		at := s.lastPacket[i].Load()
+		if s.sdp.Media[i].Type == "video" && !at.IsZero() && now.Sub(at) > 2*s.sup.cfg.Timeout {
 			return fmt.Errorf("track %d, after %v: %w", i, now.Sub(at).Round(time.Second), live.ErrNoMedia)
 		}
 	}
-	last, _ := conn.lastDelivery()
-	if d := min(now.Sub(last), now.Sub(start)); d > conn.sup.cfg.Timeout {
+	last, _ := s.lastDelivery()
+	if d := min(now.Sub(last), now.Sub(start)); d > s.sup.cfg.Timeout {
 		return fmt.Errorf("after %v: %w", d.Round(time.Second), live.ErrNoMedia)
 	}
 	return nil
@@ -120,22 +120,22 @@ const (
 var errStalled = errors.New("stalled, and another origin is available")
 
 // checkStall returns an error if a source that has played since start should be abandoned for an alternative.
-func (conn *connection) checkStall(start, now time.Time) error {
-	if _, plays := conn.sup.stall.ActiveFor(); !plays {
-		if d := now.Sub(start); conn.isReconnect && d > failoverTimeout && conn.hasAlternative() {
+func (s *upstreamSession) checkStall(start, now time.Time) error {
+	if _, plays := s.sup.stall.ActiveFor(); !plays {
+		if d := now.Sub(start); s.isReconnect && d > failoverTimeout && s.hasAlternative() {
 			return fmt.Errorf("silent for %v since PLAY: %w", d.Round(time.Millisecond), errStalled)
 		}
 		return nil
 	}
-	d, limit, gone := conn.sup.stall.Silence(now)
-	limit = max(limit, 2*conn.videoGap) // when audio pauses, the gaps between slow video frames are no stall
-	if conn.isPeer() {
+	d, limit, gone := s.sup.stall.Silence(now)
+	limit = max(limit, 2*s.videoGap) // when audio pauses, the gaps between slow video frames are no stall
+	if s.isPeer() {
 		limit, gone = max(limit, minPeerStall), max(limit, minPeerStall)
 	}
-	if d <= limit && (d <= gone || !proxy.OriginsOf(conn.sup.feed.Upstream).Gone(conn.link.Origin)) ||
-		!conn.hasAlternative() {
+	if d <= limit && (d <= gone || !proxy.OriginsOf(s.sup.feed.Upstream).Gone(s.link.Origin)) ||
+		!s.hasAlternative() {
 		return nil
 	}
-	conn.sup.stall.TolerateGap(d)
+	s.sup.stall.TolerateGap(d)
 	return fmt.Errorf("silent for %v: %w", d.Round(time.Millisecond), errStalled)
 }

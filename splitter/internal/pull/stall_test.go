@@ -25,7 +25,7 @@ func TestStallThreshold(t *testing.T) {
 			at = at.Add(40 * time.Millisecond)
 			p.stall.Observe(at)
 		}
-		conn := &connection{link: &proxy.Link{Origin: "a"}, sup: p, hasAlternative: func() bool { return true }}
+		conn := &upstreamSession{link: &proxy.Link{Origin: "a"}, sup: p, hasAlternative: func() bool { return true }}
 		if conn.checkStall(start, last.Add(want)) != nil ||
 			!errors.Is(conn.checkStall(start, last.Add(want+time.Millisecond)), errStalled) {
 			t.Errorf("origin reported down: %v: the stall threshold is not %v", gone, want)
@@ -52,7 +52,7 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			in := flow.NewPool(0, 0).New(conn.sdp)
+			in := flow.NewFanoutPool(0, 0).New(conn.sdp)
 			if err := errors.Join(conn.setUp(t.Context()), conn.play(t.Context(), in)); err != nil {
 				t.Fatal(err)
 			}
@@ -85,8 +85,8 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 }
 
 // newIdleConnection returns a connection without a source, with a video, an audio and a metadata track.
-func newIdleConnection(t *testing.T) *connection {
-	return &connection{
+func newIdleConnection(t *testing.T) *upstreamSession {
+	return &upstreamSession{
 		sdp: parseSDP(t, sdpThreeTracks), sup: newTestSupervisor(nil), lastPacket: make([]moment.Time, 3),
 	}
 }
@@ -153,7 +153,7 @@ func TestWatchDetectsLostSource(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			in := flow.NewPool(0, 0).New(conn.sdp)
+			in := flow.NewFanoutPool(0, 0).New(conn.sdp)
 			if err := errors.Join(conn.setUp(t.Context()), conn.play(t.Context(), in)); err != nil {
 				t.Fatal(err)
 			}

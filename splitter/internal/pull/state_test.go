@@ -38,7 +38,7 @@ func (*scriptedCamera) Source(string) bool          { return true }
 func (c *scriptedCamera) Description() *sdp.Session { return c.sdp }
 func (*scriptedCamera) Close()                      {}
 
-func (c *scriptedCamera) open(context.Context, *proxy.Link, live.OpenOptions) (live.Source, error) {
+func (c *scriptedCamera) open(context.Context, *proxy.Link, live.OpenSourceOptions) (live.Source, error) {
 	return c, c.mode.Load().err
 }
 
@@ -64,7 +64,7 @@ func startScriptedCamera(t *testing.T, mode cameraMode) (*scriptedCamera, *live.
 	}
 	c.mode.Store(&mode)
 	u := New(Config{Open: c.open, Timeout: time.Second, ReconnectTimeout: 30 * time.Second})
-	r := livetest.NewRegistry(t, live.Config{Pull: u.Pull, Upstream: c}, livetest.NoBatch)
+	r := livetest.NewRegistry(t, live.RegistryConfig{Pull: u.Pull, Upstream: c}, livetest.NoBatch)
 	proxytest.Go(t, func(ctx context.Context) { r.KeepAlive(ctx, "/cam") })
 	return c, r
 }
@@ -77,7 +77,7 @@ func TestChangeOfAlwaysOnSourceTakesEffect(t *testing.T) {
 		change := func(target string, wait time.Duration) *live.Feed {
 			c.mode.Store(&cameraMode{target: target})
 			time.Sleep(wait)
-			return r.Active(live.Key{Path: "/cam"})
+			return r.Active(live.StreamKey{Path: "/cam"})
 		}
 		time.Sleep(time.Second / 2)
 		first := change("rtsp://me:right@a", 2*time.Second)

@@ -26,7 +26,7 @@ type Target interface {
 // Config holds what all pushes share.
 type Config struct {
 	Feeds   *live.Registry
-	Elector *election.Elector
+	Elector *election.SenderElector
 	Log     *zap.Logger
 }
 
@@ -53,7 +53,7 @@ func (p *Push) Run(ctx context.Context) {
 	defer wg.Wait()
 	p.cfg.Elector.AwaitPeers(ctx) // all edges then pull from the path's owner, and have the same sequence numbers
 	wg.Go(func() { p.cfg.Feeds.KeepAlive(ctx, p.path) })
-	claim := &election.Candidacy{Key: election.ClaimKey(p.path + " " + p.target.String()), Path: p.path}
+	claim := &election.LocalCandidateState{Key: election.ClaimKey(p.path + " " + p.target.String()), Path: p.path}
 	p.cfg.Elector.Enter(claim)
 	defer p.cfg.Elector.Leave(claim)
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, time.Second) {
@@ -68,7 +68,7 @@ func (p *Push) Run(ctx context.Context) {
 
 func (p *Push) sendFeed(ctx context.Context) (err error) {
 	defer proxy.Recover(p.Log, proxy.ScopePackager, func(cause error) { err = cause })
-	f, err := p.cfg.Feeds.Open(ctx, live.Key{Path: p.path})
+	f, err := p.cfg.Feeds.Open(ctx, live.StreamKey{Path: p.path})
 	if err != nil {
 		return err
 	}

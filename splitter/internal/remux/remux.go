@@ -20,9 +20,9 @@ import (
 	"weir/splitter/radio"
 )
 
-// A Stream is the live.Output that runs one packager of type P for a feed. The packager exists while the stream has
-// users, and all of them read the same bytes.
-type Stream[P Packager] struct {
+// A PackagerOutput is the live.Output that runs one packager of type P for a feed. The packager exists while the stream
+// has users, and all of them read the same bytes.
+type PackagerOutput[P Packager] struct {
 	Viewers *flow.ReceiverGroup // receivers to flush whenever the packager has produced output
 
 	feed *live.Feed
@@ -72,9 +72,9 @@ var (
 	Audio = audioKinds()
 )
 
-func newKind[P Packager](of packagerFactory[P]) *live.OutputKind[*Stream[P]] {
-	return &live.OutputKind[*Stream[P]]{New: func(f *live.Feed) *Stream[P] {
-		return &Stream[P]{Viewers: f.NewGroup(), feed: f, packagerFactory: of}
+func newKind[P Packager](of packagerFactory[P]) *live.OutputKind[*PackagerOutput[P]] {
+	return &live.OutputKind[*PackagerOutput[P]]{New: func(f *live.Feed) *PackagerOutput[P] {
+		return &PackagerOutput[P]{Viewers: f.NewGroup(), feed: f, packagerFactory: of}
 	}}
 }
 
@@ -90,8 +90,8 @@ func newTSPackager(from *flow.Reader, media []sdp.Media) (*mpegts.Packager, erro
 	return p, err
 }
 
-func audioKinds() map[string]*live.OutputKind[*Stream[*radio.Packager]] {
-	kinds := map[string]*live.OutputKind[*Stream[*radio.Packager]]{}
+func audioKinds() map[string]*live.OutputKind[*PackagerOutput[*radio.Packager]] {
+	kinds := map[string]*live.OutputKind[*PackagerOutput[*radio.Packager]]{}
 	for ext, audio := range radio.Formats {
 		kinds[ext] = newKind(packagerFactory[*radio.Packager]{
 			name: "the " + ext + " stream", mediaType: "audio", newReader: (*flow.Flow).NewHistoryReader,
@@ -104,20 +104,20 @@ func audioKinds() map[string]*live.OutputKind[*Stream[*radio.Packager]] {
 }
 
 // Select returns the tracks that the stream carries, and those that it leaves out. It starts nothing.
-func (s *Stream[P]) Select() live.TrackSelection {
-	media := s.feed.SDP.Media
-	if !s.passesTS {
-		media = s.feed.ElementaryTracks()
+func (o *PackagerOutput[P]) Select() live.TrackSelection {
+	media := o.feed.SDP.Media
+	if !o.passesTS {
+		media = o.feed.ElementaryTracks()
 	}
-	tracks := live.TrackSelection{Feed: s.feed, Output: s.name}
+	tracks := live.TrackSelection{Feed: o.feed, Output: o.name}
 	isTS := func(m sdp.Media) bool { return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T }
-	if i := slices.IndexFunc(media, isTS); i >= 0 && s.mediaType != "video" { // passed through, or not demuxed yet
+	if i := slices.IndexFunc(media, isTS); i >= 0 && o.mediaType != "video" { // passed through, or not demuxed yet
 		tracks.Carried = []sdp.Media{media[i]}
 		return tracks
 	}
 	for _, mediaType := range []string{"video", "audio"} {
-		if s.mediaType == "" || s.mediaType == mediaType {
-			tracks.Choose(media, mediaType, s.carries)
+		if o.mediaType == "" || o.mediaType == mediaType {
+			tracks.Choose(media, mediaType, o.carries)
 		}
 	}
 	return tracks
@@ -125,102 +125,102 @@ func (s *Stream[P]) Select() live.TrackSelection {
 
 // carries reports whether the packager supports track in combination with others. It finds out by creating a packager
 // that never runs, so that no second list of codecs has to be maintained.
-func (s *Stream[P]) carries(track sdp.Media, others []sdp.Media) bool {
-	unread := s.feed.Flow.NewReader()
-	if _, err := s.newPackager(&unread, []sdp.Media{track}); err != nil {
+func (o *PackagerOutput[P]) carries(track sdp.Media, others []sdp.Media) bool {
+	unread := o.feed.Flow.NewReader()
+	if _, err := o.newPackager(&unread, []sdp.Media{track}); err != nil {
 		return false
 	}
-	packager, _ := s.newPackager(&unread, append(slices.Clone(others), track))
+	packager, _ := o.newPackager(&unread, append(slices.Clone(others), track))
 	p, ok := any(packager).(*mp4.Packager) // only MP4 refuses combinations
 	return !ok || !errors.Is(errors.Join(p.TrackErrors()...), codec.ErrUnsupported)
 }
 
 // Acquire returns the packager, and starts it if necessary; it has then processed the GOP cache. Each successful call
 // must be paired with Release.
-func (s *Stream[P]) Acquire() (P, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (o *PackagerOutput[P]) Acquire() (P, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	var none P
-	if s.packager == none {
-		src, media := s.feed.Flow, s.feed.SDP.Media
-		if !s.passesTS {
-			src, media = s.feed.Elementary()
+	if o.packager == none {
+		src, media := o.feed.Flow, o.feed.SDP.Media
+		if !o.passesTS {
+			src, media = o.feed.Elementary()
 		}
-		s.reader = s.newReader(src)
-		packager, err := s.newPackager(&s.reader, media)
+		o.reader = o.newReader(src)
+		packager, err := o.newPackager(&o.reader, media)
 		if err != nil {
-			s.reader.Stop()
+			o.reader.Stop()
 			return none, err
 		}
 		for packager.Work(live.WorkQuantum) {
 		}
-		s.packager, s.users, s.leave = packager, 0, src.Join(s)
-		if p, ok := any(packager).(live.TrackErrorSource); ok {
-			leave, unmonitor := s.leave, s.feed.MonitorTracks(p)
-			s.leave = func() { leave(); unmonitor() }
+		o.packager, o.users, o.leave = packager, 0, src.Join(o)
+		if p, ok := any(packager).(live.TrackErrorReporter); ok {
+			leave, unmonitor := o.leave, o.feed.MonitorTracks(p)
+			o.leave = func() { leave(); unmonitor() }
 		}
 		packager.Work(live.WorkQuantum) // catch up on what arrived before Join
 	}
-	s.users++
-	return s.packager, nil
+	o.users++
+	return o.packager, nil
 }
 
 // Release undoes one call of Acquire. The packager stops when its last user has released it.
-func (s *Stream[P]) Release(packager P) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.packager != packager {
+func (o *PackagerOutput[P]) Release(packager P) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.packager != packager {
 		return // the feed has ended
 	}
-	if s.users--; s.users == 0 {
-		s.stop()
+	if o.users--; o.users == 0 {
+		o.stop()
 	}
 }
 
 // end closes the packager, which ends the responses of its viewers.
-func (s *Stream[P]) end() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (o *PackagerOutput[P]) end() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	var none P
-	if s.packager != none {
-		s.packager.Close()
-		s.Viewers.Flush() // the workers may have stopped
-		s.stop()
+	if o.packager != none {
+		o.packager.Close()
+		o.Viewers.Flush() // the workers may have stopped
+		o.stop()
 	}
 }
 
 // stop drops the packager, unregisters from the fan-out workers, and stops reading the feed. The stream's lock must be
 // held.
-func (s *Stream[P]) stop() {
-	s.leave()
-	s.reader.Stop()
+func (o *PackagerOutput[P]) stop() {
+	o.leave()
+	o.reader.Stop()
 	var none P
-	s.packager = none
+	o.packager = none
 }
 
 // Flush implements flow.Receiver.
-func (s *Stream[P]) Flush(flow.Batch) (left bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (o *PackagerOutput[P]) Flush(flow.DatagramBatch) (left bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	var none P
-	if s.packager == none {
+	if o.packager == none {
 		return false
 	}
-	s.reader.CatchUp()
-	left = s.packager.Work(live.WorkQuantum)
-	s.Viewers.Publish()
+	o.reader.CatchUp()
+	left = o.packager.Work(live.WorkQuantum)
+	o.Viewers.Publish()
 	return left
 }
 
-// Abort implements flow.Aborter. The viewers are disconnected, and the next one gets a new packager.
-func (s *Stream[P]) Abort(error) { s.end() }
+// Abort implements flow.AbortableReceiver. The viewers are disconnected, and the next one gets a new packager.
+func (o *PackagerOutput[P]) Abort(error) { o.end() }
 
 // Close implements live.Output.
-func (s *Stream[P]) Close(context.Context) { s.end() }
+func (o *PackagerOutput[P]) Close(context.Context) { o.end() }
 
 // Reset implements live.ResettableOutput.
-func (s *Stream[P]) Reset() {
-	if !s.passesTS {
-		s.end()
+func (o *PackagerOutput[P]) Reset() {
+	if !o.passesTS {
+		o.end()
 	}
 }

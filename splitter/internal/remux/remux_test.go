@@ -16,7 +16,7 @@ import (
 func TestRefusedOutputRetainsNoMedia(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{}, nil), now)
+	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{}, nil), now)
 	sendFrame := func(n int) {
 		now = now.Add(40 * time.Millisecond)
 		cam.SendFrame(n%25 == 0, 8, now)
@@ -30,7 +30,7 @@ func TestRefusedOutputRetainsNoMedia(t *testing.T) {
 	if _, err := Audio[".mp3"].Of(f).Acquire(); err == nil {
 		t.Fatal("got an MP3 packager for a stream without MP3")
 	}
-	media := livetest.NewMemoryProbe(f)
+	media := livetest.NewRetainedMemoryProbe(f)
 	for n := range 1000 { // 8 MB
 		sendFrame(n)
 		media.Sample()
@@ -51,7 +51,7 @@ func (p *buggyPackager) Work(int) bool {
 
 func TestPanicInPackagerEndsOneOutput(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeFanout)
-	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{Log: panics.Log}, livetest.NoBatch),
+	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{Log: panics.Log}, livetest.NoBatch),
 		time.Now())
 	out := newKind(packagerFactory[*buggyPackager]{
 		newReader:   (*flow.Flow).NewReader,

@@ -209,24 +209,24 @@ func (*channelUpstream) RoundTrip(*http.Request) (*http.Response, error) {
 // DialRTSP implements proxy.Upstream.
 func (u *channelUpstream) DialRTSP(context.Context, proxy.DialRequest) (*proxy.Link, error) {
 	return &proxy.Link{
-		Conn: channelConn{upstream: u}, URL: &url.URL{Scheme: "film", Path: u.path}, Origin: ChannelOrigin,
+		Conn: placeholderChannelConn{upstream: u}, URL: &url.URL{Scheme: "film", Path: u.path}, Origin: ChannelOrigin,
 		Fail: func(error) {},
 	}, nil
 }
 
-// A channelConn is a placeholder net.Conn that opens a channel as a source. Its only usable net.Conn method is Close.
-type channelConn struct {
+// A placeholderChannelConn is a net.Conn that opens a channel as a source. Its only usable net.Conn method is Close.
+type placeholderChannelConn struct {
 	net.Conn
 	upstream *channelUpstream
 }
 
-var _ live.InProcessOpener = channelConn{}
+var _ live.InProcessSourceOpener = placeholderChannelConn{}
 
 // Close implements net.Conn.
-func (channelConn) Close() error { return nil }
+func (placeholderChannelConn) Close() error { return nil }
 
-// Open implements live.InProcessOpener.
-func (c channelConn) Open(ctx context.Context) (live.Source, error) {
+// Open implements live.InProcessSourceOpener.
+func (c placeholderChannelConn) Open(ctx context.Context) (live.Source, error) {
 	p, err := c.upstream.open(ctx)
 	if err != nil {
 		return nil, err

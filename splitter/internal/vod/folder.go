@@ -22,20 +22,20 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// A folder is the absolute path of a local directory that holds a mount's files. A file in it has the URL
+// A localFolder is the absolute path of a local directory that holds a mount's files. A file in it has the URL
 // file:///NAME, relative to the folder, so that the URIs in a playlist resolve as on a web server.
 //
 // The directory is opened for each access, so it can be replaced or mounted while the edge runs.
-type folder string
+type localFolder string
 
-// A mediaFormat describes the files with one extension.
-type mediaFormat struct {
+// A mediaFileType describes the files with one extension.
+type mediaFileType struct {
 	contentType string
 	isListed    bool // a file is usually a playable asset, rather than a segment or an unsupported container
 }
 
 // mediaFormats has the extensions, in lower case, of the only files that are served from a folder.
-var mediaFormats = map[string]mediaFormat{
+var mediaFormats = map[string]mediaFileType{
 	".mp4": {"video/mp4", true}, ".m4v": {"video/mp4", true}, ".f4v": {"video/mp4", true},
 	".m4a": {"audio/mp4", true}, ".m4b": {"audio/mp4", true},
 	".mov": {"video/quicktime", true}, ".3gp": {"video/3gpp", true}, ".m3u8": {playlistType, true},
@@ -47,7 +47,7 @@ var mediaFormats = map[string]mediaFormat{
 	".mkv": {"video/x-matroska", false}, ".webm": {"video/webm", false}, ".avi": {"video/x-msvideo", false},
 }
 
-func formatOf(name string) mediaFormat { return mediaFormats[strings.ToLower(path.Ext(name))] }
+func formatOf(name string) mediaFileType { return mediaFormats[strings.ToLower(path.Ext(name))] }
 
 // isHidden reports whether an element of a relative path starts with a dot, as ".." does too.
 func isHidden(name string) bool { return name != "." && strings.Contains("/"+name, "/.") }
@@ -66,11 +66,11 @@ func nameOf(fileURL string) string {
 
 // open opens a media file or a directory. It returns errNoAsset for anything else, and for what is hidden or outside
 // the folder. These rules apply to the target of a symbolic link too.
-func (d folder) open(name string) (*os.File, fs.FileInfo, error) {
+func (f localFolder) open(name string) (*os.File, fs.FileInfo, error) {
 	if !fs.ValidPath(filepath.ToSlash(strings.ToValidUTF8(name, "?"))) || isHidden(name) {
 		return nil, nil, errNoAsset
 	}
-	file, info, err := d.openTarget(name)
+	file, info, err := f.openTarget(name)
 	switch {
 	case err == nil, errors.Is(err, errNoAsset):
 		return file, info, err
@@ -83,8 +83,8 @@ func (d folder) open(name string) (*os.File, fs.FileInfo, error) {
 	return nil, nil, errNoAsset
 }
 
-func (d folder) openTarget(name string) (*os.File, fs.FileInfo, error) {
-	dir, err := filepath.EvalSymlinks(string(d))
+func (f localFolder) openTarget(name string) (*os.File, fs.FileInfo, error) {
+	dir, err := filepath.EvalSymlinks(string(f))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -118,8 +118,8 @@ func (d folder) openTarget(name string) (*os.File, fs.FileInfo, error) {
 }
 
 // openFile is like open, but does not open a directory.
-func (d folder) openFile(name string) (*os.File, fs.FileInfo, error) {
-	file, info, err := d.open(name)
+func (f localFolder) openFile(name string) (*os.File, fs.FileInfo, error) {
+	file, info, err := f.open(name)
 	if err == nil && info.IsDir() {
 		file.Close() //nolint:errcheck // it is only read
 		return nil, nil, errNoAsset
@@ -128,8 +128,8 @@ func (d folder) openFile(name string) (*os.File, fs.FileInfo, error) {
 }
 
 // stat describes what open would open, or returns nil.
-func (d folder) stat(name string) fs.FileInfo {
-	file, info, err := d.open(name)
+func (f localFolder) stat(name string) fs.FileInfo {
+	file, info, err := f.open(name)
 	if err == nil {
 		file.Close() //nolint:errcheck // it is only read
 	}
@@ -137,8 +137,8 @@ func (d folder) stat(name string) fs.FileInfo {
 }
 
 // hasFile reports whether the folder has a readable media file at the URL at.
-func (d folder) hasFile(at string) bool {
-	info := d.stat(nameOf(at))
+func (f localFolder) hasFile(at string) bool {
+	info := f.stat(nameOf(at))
 	return info != nil && !info.IsDir()
 }
 
@@ -149,7 +149,7 @@ func entityTag(info fs.FileInfo) string {
 // A fileHandler serves one file of a folder, with ranges and conditions.
 type fileHandler struct {
 	proxy.Handler // for RTSP
-	folder        folder
+	folder        localFolder
 	name          string
 }
 
@@ -172,13 +172,13 @@ func (h fileHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // serveLocal responds with the file at the URL at in a folder.
-func (l *Library) serveLocal(req *http.Request, d folder, at string) (*http.Response, error) {
+func (l *Library) serveLocal(req *http.Request, d localFolder, at string) (*http.Response, error) {
 	return proxy.FetchWithLog(fileHandler{proxy.Refuse, d, nameOf(at)}, l.log).RoundTrip(req)
 }
 
 // findDownload returns the local file that an HTTP path may denote: the path of an asset, with its file's extension
 // if the mount omits that. It returns an empty folder if there is none.
-func (l *Library) findDownload(at string) (d folder, fileURL string) {
+func (l *Library) findDownload(at string) (d localFolder, fileURL string) {
 	ext := path.Ext(at)
 	if !l.hasFolders || formatOf(ext).contentType == "" {
 		return "", ""
@@ -300,7 +300,7 @@ func (m *mount) setFolder(at, pattern string) error {
 	if err != nil {
 		return err
 	}
-	m.folder, m.origin = folder(dir), "file:"+dir
+	m.folder, m.origin = localFolder(dir), "file:"+dir
 	for _, name := range expandBraces(pattern[fixed:]) {
 		before, after, hasWildcard := strings.Cut(name, "*")
 		if !hasWildcard {

@@ -132,7 +132,7 @@ func (l *Library) PlayoutBytes() int64 { return l.playoutBudget.Held() }
 type catalogEntry struct {
 	path    string        // without a trailing slash
 	urls    []string      // one per source file
-	folder  folder        // empty unless the files are local
+	folder  localFolder   // empty unless the files are local
 	origin  string        // see mount.origin
 	stagger time.Duration // between near-VOD channels
 	isNVOD  bool          // RTSP viewers share near-VOD channels
@@ -185,7 +185,7 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 	} else if err == nil {
 		return l.proxyFile(req, at)
 	}
-	var generated *response
+	var generated *generatedHTTPResponse
 	if errors.Is(err, errNoAsset) {
 		generated, err = l.respond(req.Context(), entry, name, req.URL.RawQuery)
 	}
@@ -237,7 +237,7 @@ func (l *Library) logUnplayable(e *catalogEntry, cause error) {
 }
 
 // respond generates the response for the file called name in an asset's directory, such as a playlist or a segment.
-func (l *Library) respond(ctx context.Context, e *catalogEntry, name, query string) (*response, error) {
+func (l *Library) respond(ctx context.Context, e *catalogEntry, name, query string) (*generatedHTTPResponse, error) {
 	switch name {
 	case "":
 		return l.playerPage(ctx, e)

@@ -135,14 +135,14 @@ func (r *memoryReservation) charge(n int64) error {
 	return nil
 }
 
-// memoryChargingReader charges a response body of unknown length to a reservation as it is read.
-type memoryChargingReader struct {
+// memoryAccountingReader charges a response body of unknown length to a reservation as it is read.
+type memoryAccountingReader struct {
 	io.Reader
 	memory *memoryReservation
 }
 
 // Read implements io.Reader.
-func (r memoryChargingReader) Read(b []byte) (int, error) {
+func (r memoryAccountingReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	if err := r.memory.charge(int64(n)); err != nil {
 		return n, err

@@ -18,7 +18,7 @@ const maxManifestSize = 16 << 20
 
 // manifest returns the DASH MPD (ISO/IEC 23009-1). It lists the same segments as HLS, one track at a time. The audio
 // comes from the first variant that has any.
-func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*response, error) {
+func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*generatedHTTPResponse, error) {
 	all, maxAge, err := l.openVariants(ctx, e)
 	if err != nil {
 		return nil, err

@@ -99,7 +99,7 @@ func (c nvodChannelSet) pickChannel(policy string, to time.Duration, now time.Ti
 }
 
 // nvodPlaylist returns the multivariant playlist of the channel closest to the query parameter t.
-func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query string) (*response, error) {
+func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query string) (*generatedHTTPResponse, error) {
 	all, _, err := l.openVariants(ctx, e)
 	if err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query strin
 // channelPlaylist returns the media playlist of one variant of a near-VOD channel.
 func (l *Library) channelPlaylist(
 	ctx context.Context, e *catalogEntry, channel, variant, track int,
-) (*response, error) {
+) (*generatedHTTPResponse, error) {
 	o, _, err := l.open(ctx, e, variant, true)
 	if err != nil {
 		return nil, err

@@ -163,8 +163,8 @@ type mount struct {
 	stagger                time.Duration
 	isNVOD                 bool // RTSP viewers share near-VOD channels
 	urls                   []string
-	folder                 folder // empty unless the files are local
-	doubt                  error  // why a path at the next upstream may have been meant as a local one
+	folder                 localFolder // empty unless the files are local
+	doubt                  error       // why a path at the next upstream may have been meant as a local one
 	// origin names the mount's server, so that the assetOpenLimiter can limit each server separately. It is the URL's
 	// host. For a URL without a host, it is the first path element, which -origin may use to select a pool.
 	origin string

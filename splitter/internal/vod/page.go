@@ -9,7 +9,7 @@ import (
 
 // playerPage returns the HTML player. It plays the source file by range requests if browsers support its container, and
 // HLS otherwise.
-func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*response, error) {
+func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHTTPResponse, error) {
 	v, err := l.openFirstVariant(ctx, e)
 	if err != nil {
 		return nil, err

@@ -50,27 +50,27 @@ func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []vari
 	return all, maxAge, nil
 }
 
-// An openResult is the outcome of opening one variant.
-type openResult struct {
+// A variantOpenResult is the outcome of opening one variant.
+type variantOpenResult struct {
 	asset *asset.Asset
 	err   error
 }
 
 // openFileVariants opens the variants of one source file; a multivariant playlist has several. It opens a few at a
 // time, because each takes several requests and holds two segments in memory.
-func (l *Library) openFileVariants(ctx context.Context, e *catalogEntry, file int) []openResult {
-	open := func(i int) openResult {
+func (l *Library) openFileVariants(ctx context.Context, e *catalogEntry, file int) []variantOpenResult {
+	open := func(i int) variantOpenResult {
 		o, _, err := l.open(ctx, e, file+i*maxVariants, true)
 		if err != nil {
-			return openResult{err: err}
+			return variantOpenResult{err: err}
 		}
-		return openResult{asset: o.asset}
+		return variantOpenResult{asset: o.asset}
 	}
-	all := []openResult{open(0)}
+	all := []variantOpenResult{open(0)}
 	if all[0].err != nil {
 		return all
 	}
-	all = append(all, make([]openResult, all[0].asset.Variants-1)...)
+	all = append(all, make([]variantOpenResult, all[0].asset.Variants-1)...)
 	var g errgroup.Group
 	g.SetLimit(4)
 	for i := 1; i < len(all); i++ {
@@ -120,7 +120,7 @@ func moreInformative(before, now error) error {
 }
 
 // indexPlaylist returns index.m3u8.
-func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*response, error) {
+func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*generatedHTTPResponse, error) {
 	all, maxAge, err := l.openVariants(ctx, e)
 	if err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*response
 }
 
 // multivariantPlaylist returns an HLS multivariant playlist. name gives the URI of each media playlist.
-func multivariantPlaylist(all []variant, name func(variant int) string) *response {
+func multivariantPlaylist(all []variant, name func(variant int) string) *generatedHTTPResponse {
 	var b strings.Builder
 	b.WriteString("#EXTM3U\n#EXT-X-VERSION:6\n")
 	if hasIndependentSegments(all) {
@@ -186,10 +186,10 @@ func hasIndependentSegments(all []variant) bool {
 
 // playlistResponse returns the response for a playlist or manifest. Unlike a segment, it changes when the asset is
 // replaced.
-func playlistResponse(kind, text string) *response {
+func playlistResponse(kind, text string) *generatedHTTPResponse {
 	h := fnv.New64a()
 	h.Write([]byte(text)) //nolint:errcheck // a hash never fails
-	return &response{
+	return &generatedHTTPResponse{
 		status: 200, contentType: kind, body: []byte(text), maxAge: playlistTTL, etag: fmt.Sprintf("%016x", h.Sum64()),
 	}
 }
@@ -200,7 +200,7 @@ func targetDuration(longest time.Duration) time.Duration {
 }
 
 // mediaPlaylist returns the on-demand HLS media playlist of a variant.
-func mediaPlaylist(a *asset.Asset, number, track int) *response {
+func mediaPlaylist(a *asset.Asset, number, track int) *generatedHTTPResponse {
 	name := segmentName{variant: number, version: a.Version, track: track, number: -1}
 	var b strings.Builder
 	b.Grow(200 + 64*len(a.Segments))
@@ -219,7 +219,7 @@ func mediaPlaylist(a *asset.Asset, number, track int) *response {
 }
 
 // mediaResponse returns the init segment or media segment with the given name.
-func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name string) (*response, error) {
+func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name string) (*generatedHTTPResponse, error) {
 	seg, ok := parseSegmentName(name)
 	if !ok {
 		return nil, errNoAsset // an unrelated file with a similar name
@@ -254,7 +254,7 @@ func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name strin
 	case err != nil:
 		return nil, err
 	}
-	return &response{
+	return &generatedHTTPResponse{
 		status: 200, contentType: "video/mp4", body: body, maxAge: segmentTTL,
 		etag: strings.TrimPrefix(name, namePrefix),
 	}, nil

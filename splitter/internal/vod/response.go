@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A response is an HTTP response that the library generates in place of an origin.
-type response struct {
+// A generatedHTTPResponse is an HTTP response that the library generates in place of an origin.
+type generatedHTTPResponse struct {
 	status      int
 	contentType string
 	body        []byte
@@ -26,14 +26,14 @@ const (
 	segmentTTL            = 365 * 24 * time.Hour
 )
 
-func errorResponse(code int, text string) *response {
-	return &response{
+func errorResponse(code int, text string) *generatedHTTPResponse {
+	return &generatedHTTPResponse{
 		status: code, contentType: "text/plain; charset=utf-8", body: []byte(text + "\n"), maxAge: time.Second,
 	}
 }
 
 // toHTTP returns the response to req, which is 304 Not Modified if its If-None-Match header matches.
-func (r *response) toHTTP(req *http.Request) *http.Response {
+func (r *generatedHTTPResponse) toHTTP(req *http.Request) *http.Response {
 	cacheControl := "no-cache"
 	if r.maxAge > 0 {
 		cacheControl = "public, max-age=" + strconv.Itoa(int(r.maxAge/time.Second))

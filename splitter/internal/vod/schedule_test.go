@@ -201,7 +201,7 @@ func TestChannelsShareTheirClock(t *testing.T) {
 			}
 			link, err := upstream.DialRTSP(t.Context(), proxy.DialRequest{Path: at})
 			proxytest.Must(t, err)
-			source, err := link.Conn.(channelConn).Open(t.Context())
+			source, err := link.Conn.(placeholderChannelConn).Open(t.Context())
 			proxytest.Must(t, err)
 			s := &clockCheckingSink{t: t, schedule: source.(*playoutSource), seq: map[int]uint16{}}
 			ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)

@@ -218,7 +218,7 @@ func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 	if n := res.ContentLength; n > 0 {
 		b.Grow(int(min(n, asset.WholeFile)) + bytes.MinRead)
 	}
-	n, err := b.ReadFrom(memoryChargingReader{io.LimitReader(res.Body, asset.WholeFile+1), f.memory})
+	n, err := b.ReadFrom(memoryAccountingReader{io.LimitReader(res.Body, asset.WholeFile+1), f.memory})
 	if err != nil {
 		return nil, &proxy.Refusal{
 			Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(f.uri), err),

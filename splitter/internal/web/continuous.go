@@ -13,7 +13,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A SharedPackager shares one packager among the viewers of a feed, as remux.Stream does.
+// A SharedPackager shares one packager among the viewers of a feed, as remux.PackagerOutput does.
 type SharedPackager[P any] interface {
 	Acquire() (P, error)
 	Release(P)
@@ -24,9 +24,9 @@ type SharedPackager[P any] interface {
 // Start returns nil if the stream ends or ctx is done first.
 type startablePackager[F any] interface{ Start(context.Context) *F }
 
-// An EarlyResponder is a ResponseWriter that starts its response before the wait for the first media, and can still
+// An EarlyHeaderWriter is a ResponseWriter that starts its response before the wait for the first media, and can still
 // deliver a refusal after that.
-type EarlyResponder interface{ RespondEarly() }
+type EarlyHeaderWriter interface{ RespondEarly() }
 
 // ServeContinuous serves a response that lasts until the viewer leaves. It takes a slot, subscribes the viewer and
 // waits for the first output of the stream, or refuses the request and says why. It then calls play, which writes the
@@ -64,7 +64,7 @@ func ServeContinuous[P startablePackager[F], F any](
 		return
 	}
 	defer f.Unsubscribe(v)
-	if early, ok := w.(EarlyResponder); ok {
+	if early, ok := w.(EarlyHeaderWriter); ok {
 		early.RespondEarly()
 	}
 	first, err := live.AwaitStart(r.Context(), &tracks, packager.Start)
@@ -80,7 +80,7 @@ func (s *Router) recordExit(f *live.Feed, meter *live.ViewerTrafficMeter, err er
 	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
 		s.cfg.Feeds.Metrics.Slow.Inc()
 	}
-	s.cfg.Log.Debug("viewer left", zap.String("path", f.Key.Path), zap.Uint64("bytes", meter.Bytes()),
+	s.cfg.Log.Debug("viewer left", zap.String("path", f.StreamKey.Path), zap.Uint64("bytes", meter.Bytes()),
 		zap.Uint64("jumps", meter.Jumps()), zap.Duration("duration", time.Since(meter.Since)), zap.Error(err))
 }
 

@@ -13,10 +13,10 @@ import (
 	"weir/proxy"
 )
 
-// A fallthroughWriter is the http.ResponseWriter for the next mode's attempt to serve a file at a stream's URL. A
+// A nextHandlerWriter is the http.ResponseWriter for the next mode's attempt to serve a file at a stream's URL. A
 // success is passed to the client. A response that says there is no such file is buffered, so that the stream can be
 // served instead.
-type fallthroughWriter struct {
+type nextHandlerWriter struct {
 	http.ResponseWriter
 	header      http.Header // used until the response is committed
 	state       atomic.Int32
@@ -30,7 +30,7 @@ type fallthroughWriter struct {
 	hasStream func() bool
 }
 
-// The states of a fallthroughWriter.
+// The states of a nextHandlerWriter.
 const (
 	filePending int32 = iota
 	fileFound
@@ -45,13 +45,13 @@ const maxBufferedError = 64 << 10
 // known to be missing, and cancels a slow attempt if the stream is live. o holds a buffered error response, or is nil.
 func (s *Router) tryFile(
 	w http.ResponseWriter, r *http.Request, route proxy.Route,
-) (o *fallthroughWriter, served bool) {
+) (o *nextHandlerWriter, served bool) {
 	key := fileKey(r)
 	if s.files.isAbsent(key) {
 		return nil, false
 	}
 	ctx, cancel := context.WithCancel(r.Context())
-	o = &fallthroughWriter{ResponseWriter: w, header: w.Header().Clone(), wasPresent: s.files.present.Contains(key)}
+	o = &nextHandlerWriter{ResponseWriter: w, header: w.Header().Clone(), wasPresent: s.files.present.Contains(key)}
 	o.hasStream = func() bool { return route.Stream == "" || route.IsPage() || s.IsKnown(route.Stream) }
 	if o.header == nil {
 		o.header = http.Header{}
@@ -82,98 +82,98 @@ func (s *Router) tryFile(
 }
 
 // serve runs the next mode. It swallows http.ErrAbortHandler unless the response has been committed.
-func (o *fallthroughWriter) serve(next http.Handler, r *http.Request) {
+func (w *nextHandlerWriter) serve(next http.Handler, r *http.Request) {
 	defer func() {
-		if o.state.Load() == fileFound {
+		if w.state.Load() == fileFound {
 			return
 		}
 		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint
 			panic(p)
 		}
 	}()
-	next.ServeHTTP(o, r)
-	o.WriteHeader(http.StatusOK)
+	next.ServeHTTP(w, r)
+	w.WriteHeader(http.StatusOK)
 }
 
 // Unwrap supports http.ResponseController.
-func (o *fallthroughWriter) Unwrap() http.ResponseWriter { return o.ResponseWriter }
+func (w *nextHandlerWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // Header implements http.ResponseWriter.
-func (o *fallthroughWriter) Header() http.Header {
-	if o.state.Load() == fileFound {
-		return o.ResponseWriter.Header()
+func (w *nextHandlerWriter) Header() http.Header {
+	if w.state.Load() == fileFound {
+		return w.ResponseWriter.Header()
 	}
-	return o.header
+	return w.header
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (o *fallthroughWriter) WriteHeader(code int) {
-	if code < http.StatusOK || o.code != 0 {
+func (w *nextHandlerWriter) WriteHeader(code int) {
+	if code < http.StatusOK || w.code != 0 {
 		return
 	}
-	o.code = code
+	w.code = code
 	isMissing := code == http.StatusNotFound || code == http.StatusGone || code == http.StatusForbidden ||
-		code >= http.StatusInternalServerError && !o.wasPresent
-	if isMissing || code == http.StatusTooManyRequests && !o.wasPresent && o.hasStream() {
-		o.state.CompareAndSwap(filePending, fileAbsent)
-	} else if o.state.CompareAndSwap(filePending, fileFound) {
-		o.commit()
+		code >= http.StatusInternalServerError && !w.wasPresent
+	if isMissing || code == http.StatusTooManyRequests && !w.wasPresent && w.hasStream() {
+		w.state.CompareAndSwap(filePending, fileAbsent)
+	} else if w.state.CompareAndSwap(filePending, fileFound) {
+		w.commit()
 	}
 }
 
-func (o *fallthroughWriter) commit() {
-	h := o.ResponseWriter.Header()
+func (w *nextHandlerWriter) commit() {
+	h := w.ResponseWriter.Header()
 	clear(h)
-	maps.Copy(h, o.header)
-	o.ResponseWriter.WriteHeader(o.code)
+	maps.Copy(h, w.header)
+	w.ResponseWriter.WriteHeader(w.code)
 }
 
 // Write implements io.Writer.
-func (o *fallthroughWriter) Write(b []byte) (int, error) {
-	o.WriteHeader(http.StatusOK)
-	if o.state.Load() == fileFound {
-		return o.ResponseWriter.Write(b)
+func (w *nextHandlerWriter) Write(b []byte) (int, error) {
+	w.WriteHeader(http.StatusOK)
+	if w.state.Load() == fileFound {
+		return w.ResponseWriter.Write(b)
 	}
-	if o.isTruncated = o.isTruncated || len(o.body)+len(b) > maxBufferedError; !o.isTruncated {
-		o.body = append(o.body, b...)
+	if w.isTruncated = w.isTruncated || len(w.body)+len(b) > maxBufferedError; !w.isTruncated {
+		w.body = append(w.body, b...)
 	}
 	return len(b), nil
 }
 
 // ReadFrom implements io.ReaderFrom, so that files are still sent with sendfile.
-func (o *fallthroughWriter) ReadFrom(src io.Reader) (int64, error) {
-	o.WriteHeader(http.StatusOK)
-	if o.state.Load() == fileFound {
-		return io.Copy(o.ResponseWriter, src)
+func (w *nextHandlerWriter) ReadFrom(src io.Reader) (int64, error) {
+	w.WriteHeader(http.StatusOK)
+	if w.state.Load() == fileFound {
+		return io.Copy(w.ResponseWriter, src)
 	}
-	return io.Copy(struct{ io.Writer }{o}, src)
+	return io.Copy(struct{ io.Writer }{w}, src)
 }
 
 // Hijack supports http.ResponseController. A protocol upgrade commits the response.
-func (o *fallthroughWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	if !o.state.CompareAndSwap(filePending, fileFound) {
+func (w *nextHandlerWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	if !w.state.CompareAndSwap(filePending, fileFound) {
 		return nil, nil, http.ErrNotSupported
 	}
-	o.code = http.StatusSwitchingProtocols
-	return http.NewResponseController(o.ResponseWriter).Hijack()
+	w.code = http.StatusSwitchingProtocols
+	return http.NewResponseController(w.ResponseWriter).Hijack()
 }
 
 // FlushError supports http.ResponseController.
-func (o *fallthroughWriter) FlushError() error {
-	o.WriteHeader(http.StatusOK)
-	if o.state.Load() != fileFound {
+func (w *nextHandlerWriter) FlushError() error {
+	w.WriteHeader(http.StatusOK)
+	if w.state.Load() != fileFound {
 		return nil
 	}
-	return http.NewResponseController(o.ResponseWriter).Flush()
+	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
 // replay sends the next mode's buffered error response to the client. It is called when the URL names neither a file
-// nor a stream. It reports false if o is nil or has no complete response.
-func (o *fallthroughWriter) replay() bool {
-	if o == nil || o.state.Load() != fileAbsent || o.isTruncated {
+// nor a stream. It reports false if w is nil or has no complete response.
+func (w *nextHandlerWriter) replay() bool {
+	if w == nil || w.state.Load() != fileAbsent || w.isTruncated {
 		return false
 	}
-	o.commit()
-	o.ResponseWriter.Write(o.body) //nolint:errcheck // the client has left
+	w.commit()
+	w.ResponseWriter.Write(w.body) //nolint:errcheck // the client has left
 	return true
 }

@@ -137,7 +137,7 @@ func (s *Router) resolveSuffix(of *Route, path, suffix string) proxy.Route {
 	case !proxy.IsCleanPath(r.Stream): // /cam/sub/...ts would name /cam/sub/..
 		return proxy.Route{Kind: proxy.RouteFile}
 	default:
-		r.Exists = feeds.IsSource(r.Stream) || feeds.Active(live.Key{Path: r.Stream}) != nil
+		r.Exists = feeds.IsSource(r.Stream) || feeds.Active(live.StreamKey{Path: r.Stream}) != nil
 	}
 	return r
 }
@@ -175,12 +175,12 @@ func (s *Router) reserved(suffix string) *Route {
 var playerParameters = append(proxy.QueryFilter{"_hls_*"}, page.PlayerParams...)
 
 // FeedKey returns the key of the feed that a viewer reads by route.
-func (s *Router) FeedKey(v *proxy.Viewer, route proxy.Route) live.Key {
+func (s *Router) FeedKey(v *proxy.Viewer, route proxy.Route) live.StreamKey {
 	return s.cfg.Feeds.KeyOf(route.Stream, playerParameters.Strip(v.Query), v.Taken)
 }
 
 // StreamViewer returns a copy of v that admission control counts as a viewer of the feed k.
-func StreamViewer(v *proxy.Viewer, route proxy.Route, k live.Key) *proxy.Viewer {
+func StreamViewer(v *proxy.Viewer, route proxy.Route, k live.StreamKey) *proxy.Viewer {
 	c := *v
 	c.Route = route
 	c.Route.Query, c.Route.Exists = k.Query, true
@@ -189,4 +189,6 @@ func StreamViewer(v *proxy.Viewer, route proxy.Route, k live.Key) *proxy.Viewer 
 
 // KeyOf returns the key of the feed that v requests. v must come from StreamViewer, as the viewer in a Handler's
 // request does.
-func KeyOf(v *proxy.Viewer) live.Key { return live.Key{Path: v.Route.Stream, Query: v.Route.Query} }
+func KeyOf(v *proxy.Viewer) live.StreamKey {
+	return live.StreamKey{Path: v.Route.Stream, Query: v.Route.Query}
+}

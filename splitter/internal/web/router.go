@@ -56,7 +56,7 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.serveNext(w, r, route)
 		return
 	}
-	var held *fallthroughWriter
+	var held *nextHandlerWriter
 	if !v.Peer && !v.StreamOnly && s.mayBeFile(route) { // a peer has already looked for the file
 		var served bool
 		if held, served = s.tryFile(w, r, route); served {

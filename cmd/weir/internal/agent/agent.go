@@ -32,7 +32,7 @@ const (
 
 // Config holds the flags of weir agent.
 type Config struct {
-	*cli.Config
+	*cli.FlagConfig
 	admin        *admin.Options
 	cluster      *cluster.Options
 	Origin       *passthrough.AgentOptions
@@ -41,7 +41,7 @@ type Config struct {
 }
 
 // Command runs weir agent.
-func Command(ctx context.Context, in cli.Invocation) error {
+func Command(ctx context.Context, in cli.CommandInvocation) error {
 	c := NewConfig()
 	c.Version = in.Version
 	if err := c.Parse(in.Args); err != nil {
@@ -69,16 +69,18 @@ func Command(ctx context.Context, in cli.Invocation) error {
 
 // NewConfig declares the flags of weir agent, and returns the Config that they set.
 func NewConfig() *Config {
-	common := cli.NewConfig("weir agent")
+	common := cli.NewFlagConfig("weir agent")
 	fs := common.Flags
-	c := &Config{Config: common, admin: admin.Flags(fs), cluster: cluster.Flags(fs), Origin: passthrough.AgentFlags(fs)}
+	c := &Config{
+		FlagConfig: common, admin: admin.Flags(fs), cluster: cluster.Flags(fs), Origin: passthrough.AgentFlags(fs),
+	}
 	c.SetDefault("admin", defaultAdminAddr)
 	fs.BoolVar(&c.drain, "drain", false, "make the agent running at -admin take its origin out of rotation, until "+
 		"-ready or an agent restart. Connected viewers stay")
 	fs.BoolVar(&c.ready, "ready", false, "make the agent running at -admin put its origin back into rotation")
 	fs.DurationVar(&c.drainNotice, "drain.notice", 5*time.Second, "how long the agent reports its origin as "+
 		"draining after a signal before it exits. Set it above the load balancer's health check interval")
-	c.Help = func() cli.Help { return cli.NewHelp(fs, "weir agent [flags]", description) }
+	c.Help = func() cli.CommandHelp { return cli.NewCommandHelp(fs, "weir agent [flags]", description) }
 	return c
 }
 

@@ -29,7 +29,7 @@ import (
 func runAgentCommand(t testing.TB, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
-	err := Command(t.Context(), cli.Invocation{Args: args, Stdout: &out, Stderr: io.Discard})
+	err := Command(t.Context(), cli.CommandInvocation{Args: args, Stdout: &out, Stderr: io.Discard})
 	return out.String(), err
 }
 

@@ -45,9 +45,9 @@ type Config struct {
 
 // A Splitter is the part that pulls live streams.
 type Splitter interface {
-	Running() []stream.Running
-	Snapshot(ctx context.Context, k stream.Key) (*stream.Frame, error)
-	TestSource(ctx context.Context, from proxy.Upstream, path string) stream.TestResult
+	Running() []stream.ActiveStream
+	Snapshot(ctx context.Context, k stream.Key) (*stream.Snapshot, error)
+	TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult
 }
 
 // A Server is the API's handler.
@@ -56,7 +56,7 @@ type Server struct {
 
 	cfg      Config
 	splitter Splitter // nil if it is not in -mode
-	states   *stream.Tracker
+	states   *stream.StateTracker
 	process  *prometheus.Registry // has only the process metrics, which are cheap to gather
 	tests    chan struct{}        // a semaphore for source tests
 	editing  sync.Mutex           // serializes changes of sources, which read before they write

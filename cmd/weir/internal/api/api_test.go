@@ -212,7 +212,8 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 	}
 
 	correction := `{"password":"` + password + `"}`
-	if r := result[stream.TestResult](c, "testSource", "?path=/cam/front+door", correction); r.State != stream.Live ||
+	if r := result[stream.SourceTestResult](c, "testSource", "?path=/cam/front+door",
+		correction); r.State != stream.Live ||
 		r.Frame == nil || len(r.Tracks) != 2 {
 		t.Errorf("test: %+v", r)
 	}

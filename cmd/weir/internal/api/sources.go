@@ -173,7 +173,7 @@ func (s *Server) trialTarget(r *http.Request) (string, error) {
 }
 
 // testSource pulls a source without saving it.
-func (s *Server) testSource(r *http.Request) (result stream.TestResult, err error) {
+func (s *Server) testSource(r *http.Request) (result stream.SourceTestResult, err error) {
 	target, err := s.trialTarget(r)
 	if err != nil {
 		return result, err

@@ -55,12 +55,12 @@ type Listener struct {
 type catalog struct {
 	*Server
 	names   []string // as in stream.Key.String, sorted
-	running map[string]stream.Running
+	running map[string]stream.ActiveStream
 	active  map[string]stream.Status
 }
 
 func (s *Server) newCatalog() catalog {
-	c := catalog{Server: s, running: map[string]stream.Running{}, active: s.states.Active()}
+	c := catalog{Server: s, running: map[string]stream.ActiveStream{}, active: s.states.Active()}
 	others := slices.Clone(s.cfg.Channels)
 	if s.splitter != nil {
 		for _, r := range s.splitter.Running() {

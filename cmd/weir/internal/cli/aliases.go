@@ -5,7 +5,7 @@ import (
 	"regexp"
 )
 
-// aliases maps hard-to-guess flag names from earlier releases to clearer aliases. Help shows the alias first. Both
+// aliases maps hard-to-guess flag names from earlier releases to clearer aliases. The help shows the alias first. Both
 // names work on the command line, in the environment and in YAML. A flag.FlagSet holds only the original name, so the
 // code uses that name after parsing, and in any output that an older release may read.
 var aliases = map[string]string{

@@ -9,8 +9,8 @@ import (
 	"runtime/debug"
 )
 
-// An Invocation is the input and output of one run of a command.
-type Invocation struct {
+// A CommandInvocation is the input and output of one run of a command.
+type CommandInvocation struct {
 	Args           []string
 	Signals        <-chan os.Signal
 	Stdout, Stderr io.Writer

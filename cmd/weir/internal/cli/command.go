@@ -15,13 +15,13 @@ import (
 
 // ParseCommand parses the flags of a subcommand from its arguments, the environment and the -config file. That file may
 // be the same one that configures the edge.
-func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
+func ParseCommand(fs *flag.FlagSet, in CommandInvocation, synopsis, text string) error {
 	fs.SetOutput(io.Discard) // main prints the errors
 	fs.String("config", "",
 		"YAML configuration `file`, such as the edge's own. The command line and the environment override it")
 	rest, err := ParseArgs(fs, in.Args)
 	if errors.As(err, new(HelpFlagError)) {
-		return HelpRequestError{Help: NewHelp(fs, fs.Name()+" "+synopsis, text)}
+		return HelpRequestError{CommandHelp: NewCommandHelp(fs, fs.Name()+" "+synopsis, text)}
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, ErrUsage)

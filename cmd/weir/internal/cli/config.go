@@ -12,20 +12,20 @@ import (
 	"go.uber.org/zap"
 )
 
-// A Config holds the flags of an edge or an agent, and records where their values came from.
-type Config struct {
+// A FlagConfig holds the flags of an edge or an agent, and records where their values came from.
+type FlagConfig struct {
 	Flags               *flag.FlagSet
 	LogLevel, logFormat string
-	Version             string      // version of the program
-	Help                func() Help // returns the command's help
+	Version             string             // version of the program
+	Help                func() CommandHelp // returns the command's help
 
 	onCommandLine []string // flags set on the command line
 	parsedConfigFile
 }
 
-// NewConfig declares -config and the log flags in a new flag set.
-func NewConfig(name string) *Config {
-	c := &Config{Flags: flag.NewFlagSet(name, flag.ContinueOnError)}
+// NewFlagConfig declares -config and the log flags in a new flag set.
+func NewFlagConfig(name string) *FlagConfig {
+	c := &FlagConfig{Flags: flag.NewFlagSet(name, flag.ContinueOnError)}
 	c.Flags.SetOutput(io.Discard) // main prints the errors
 	c.Flags.StringVar(&c.LogLevel, "log.level", "info",
 		"`debug|info|warn|error`: minimum log level. At debug, an edge logs every viewer that leaves")
@@ -37,7 +37,7 @@ func NewConfig(name string) *Config {
 }
 
 // ValidateLog checks the log flags.
-func (c *Config) ValidateLog() error {
+func (c *FlagConfig) ValidateLog() error {
 	var errs []error
 	if _, err := zap.ParseAtomicLevel(c.LogLevel); err != nil {
 		errs = append(errs, fmt.Errorf("-log.level: %w", err))
@@ -49,7 +49,7 @@ func (c *Config) ValidateLog() error {
 }
 
 // SetDefault changes the default of a flag.
-func (c *Config) SetDefault(name, value string) {
+func (c *FlagConfig) SetDefault(name, value string) {
 	if err := c.Flags.Set(name, value); err != nil {
 		panic(fmt.Sprintf("BUG: default of -%s: %v", name, err))
 	}
@@ -58,10 +58,10 @@ func (c *Config) SetDefault(name, value string) {
 
 // Parse reads the command line, the environment (WEIR_SPLITTER_LINGER for -splitter.linger) and the configuration file,
 // in that order of precedence.
-func (c *Config) Parse(args []string) error {
+func (c *FlagConfig) Parse(args []string) error {
 	rest, err := ParseArgs(c.Flags, args)
 	if help, ok := errors.AsType[HelpFlagError](err); ok {
-		return HelpRequestError{Help: c.Help(), Topic: help.topic}
+		return HelpRequestError{CommandHelp: c.Help(), Topic: help.topic}
 	}
 	c.onCommandLine = setFlags(c.Flags)
 	if len(rest) > 0 {
@@ -85,7 +85,7 @@ func envName(flag string) string {
 }
 
 // WarnIgnored logs the parts of the configuration file that have no effect.
-func (c *Config) WarnIgnored(log *zap.Logger) {
+func (c *FlagConfig) WarnIgnored(log *zap.Logger) {
 	if len(c.Ignored) > 0 {
 		log.Warn("parts of the configuration file are ignored", zap.Strings("passed_over", c.Ignored))
 	}
@@ -93,7 +93,7 @@ func (c *Config) WarnIgnored(log *zap.Logger) {
 
 // UnknownEnvVars returns the WEIR_ variables in environ that match no flag. It skips those that Kubernetes sets for a
 // service named weir.
-func (c *Config) UnknownEnvVars(environ []string) (names []string) {
+func (c *FlagConfig) UnknownEnvVars(environ []string) (names []string) {
 	known := map[string]bool{}
 	for _, name := range flagNames(c.Flags) {
 		known[envName(name)] = true
@@ -110,7 +110,7 @@ func (c *Config) UnknownEnvVars(environ []string) (names []string) {
 
 // Subset returns a flag set with only the named flags. A command that accepts all of an edge's flags uses it to list
 // only the relevant ones in its help.
-func (c *Config) Subset(names ...string) *flag.FlagSet {
+func (c *FlagConfig) Subset(names ...string) *flag.FlagSet {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	for _, name := range names {
 		f := c.Flags.Lookup(name)
@@ -120,7 +120,7 @@ func (c *Config) Subset(names ...string) *flag.FlagSet {
 }
 
 // Source describes where a flag's value comes from. It returns "" for the default.
-func (c *Config) Source(name string) string {
+func (c *FlagConfig) Source(name string) string {
 	if by := c.overriddenBy(name); by != "" {
 		return by
 	}
@@ -133,10 +133,10 @@ func (c *Config) Source(name string) string {
 }
 
 // IsFromFile reports whether the configuration file decides a flag's value, if it has the flag.
-func (c *Config) IsFromFile(name string) bool { return c.overriddenBy(name) == "" }
+func (c *FlagConfig) IsFromFile(name string) bool { return c.overriddenBy(name) == "" }
 
 // overriddenBy returns "command line" or the environment variable that sets a flag, or "" if neither does.
-func (c *Config) overriddenBy(name string) string {
+func (c *FlagConfig) overriddenBy(name string) string {
 	if slices.Contains(c.onCommandLine, name) {
 		return "command line"
 	}

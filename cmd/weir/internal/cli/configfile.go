@@ -26,11 +26,11 @@ var keyPattern = regexp.MustCompile(`^[\w.-]+$`)
 
 // A parsedConfigFile holds the settings of the configuration file, the parts of it that have no effect, and its errors.
 type parsedConfigFile struct {
-	Schemas  map[string]*Schema // by flag name: the flags that have a structured form; set before parsing
+	Schemas  map[string]*YAMLFlagSchema // by flag name: the flags that have a structured form; set before parsing
 	Settings []*ConfigEntry
 	Ignored  []string // descriptions of the parts that have no effect
 	Errors   []ConfigLineError
-	expander
+	envVarExpander
 }
 
 // A ConfigLineError is an error in one line of the configuration file.
@@ -100,7 +100,7 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 			names[name], names[envName(name)] = f.Name, f.Name
 		}
 	})
-	reader := &yamlFlattener{aliases: names, schemas: p.Schemas, expander: &p.expander}
+	reader := &yamlFlattener{aliases: names, schemas: p.Schemas, expander: &p.envVarExpander}
 	settings, more, err := reader.readSettings(text)
 	if err == nil && !isShared {
 		err = foreignFileError(fs, settings)
@@ -159,17 +159,17 @@ func (p *parsedConfigFile) apply(fs *flag.FlagSet, s *ConfigEntry) {
 	}
 }
 
-// An expandMode is the value of expandKey.
-type expandMode int
+// An envExpansionMode is the value of expandKey.
+type envExpansionMode int
 
 const (
-	expandUnset expandMode = iota // like expandOff, but with a warning about what looks like a reference
+	expandUnset envExpansionMode = iota // like expandOff, but with a warning about what looks like a reference
 	expandOff
 	expandOn
 )
 
 // takeExpandKey removes expandKey from the settings, and returns its value.
-func (p *parsedConfigFile) takeExpandKey() expandMode {
+func (p *parsedConfigFile) takeExpandKey() envExpansionMode {
 	i := slices.IndexFunc(p.Settings, func(s *ConfigEntry) bool { return s.Name == expandKey })
 	if i < 0 {
 		return expandUnset
@@ -187,7 +187,7 @@ func (p *parsedConfigFile) takeExpandKey() expandMode {
 }
 
 // expandValues replaces the references in those plain values of s that may have any.
-func (p *parsedConfigFile) expandValues(s *ConfigEntry, mode expandMode) {
+func (p *parsedConfigFile) expandValues(s *ConfigEntry, mode envExpansionMode) {
 	schema := p.Schemas[s.Name]
 	for i := range s.Values {
 		switch v := &s.Values[i]; {
@@ -210,13 +210,13 @@ func (p *parsedConfigFile) IsSecret(flag string) bool {
 		slices.ContainsFunc(p.Settings, func(s *ConfigEntry) bool { return s.Name == flag && s.isExpanded })
 }
 
-// A foreignFormat is the configuration file of another program.
-type foreignFormat struct {
+// A foreignConfigFormat is the configuration file of another program.
+type foreignConfigFormat struct {
 	program string
 	keys    *regexp.Regexp // matches only keys that Weir does not have
 }
 
-var foreignFormats = []foreignFormat{
+var foreignFormats = []foreignConfigFormat{
 	{"MediaMTX", regexp.MustCompile(`^(paths|pathDefaults|logLevel|logDestinations|readTimeout|authMethod|` +
 		`authInternalUsers|rtspTransports|(api|hls|metrics|rtmp|rtsp|srt|webrtc)Address)(\.|$)`)},
 	{"go2rtc", regexp.MustCompile(`^(streams|(api|rtsp|rtmp|webrtc)\.listen|webrtc\.candidates|ffmpeg\.bin)(\.|$)`)},

@@ -31,13 +31,13 @@ var (
 	restOfUserinfo = regexp.MustCompile(`^[^/?#\s]*@`)
 )
 
-// An expander replaces the references in configuration values, and remembers what it has put in their place.
-type expander struct {
+// An envVarExpander replaces the references in configuration values, and remembers what it has put in their place.
+type envVarExpander struct {
 	references map[string]string // by the text that replaced them
 }
 
 // expand replaces the references in text. Within a URL, it escapes their values as their position requires.
-func (e *expander) expand(text string) (string, error) {
+func (e *envVarExpander) expand(text string) (string, error) {
 	var b strings.Builder
 	masked := referencePattern.ReplaceAllStringFunc(text, func(s string) string { return strings.Repeat("x", len(s)) })
 	done := 0
@@ -64,7 +64,7 @@ func (e *expander) expand(text string) (string, error) {
 
 // lookup returns the value of one reference. An empty one is an error, since an empty token or password would turn a
 // check off.
-func (e *expander) lookup(reference string) (string, error) {
+func (e *envVarExpander) lookup(reference string) (string, error) {
 	m := referencePattern.FindStringSubmatch(reference)
 	if m == nil {
 		return "", errors.New("${ must begin ${NAME} or ${file:PATH}; write $${ for the characters themselves")
@@ -115,7 +115,7 @@ func escapeInURL(value, before, after string) string {
 const minSecretLength = 4
 
 // Conceal replaces the values of references in text with the references themselves.
-func (e *expander) Conceal(text string) string {
+func (e *envVarExpander) Conceal(text string) string {
 	var pairs []string
 	longestFirst := func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) }
 	for _, value := range slices.SortedFunc(maps.Keys(e.references), longestFirst) {

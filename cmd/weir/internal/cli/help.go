@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Help describes a command and its flags. It is the source of -h, the man page and the shell completions.
-type Help struct {
+// CommandHelp describes a command and its flags. It is the source of -h, the man page and the shell completions.
+type CommandHelp struct {
 	Command  string // such as "agent"; empty for the edge
 	Synopsis string
 	Text     []string // paragraphs; examples are indented
@@ -26,15 +26,15 @@ type FlagHelp struct {
 
 // HelpRequestError is the error that a command returns for -h, so that main prints its help.
 type HelpRequestError struct {
-	Help
+	CommandHelp
 	Topic string // the argument after -h
 }
 
 func (HelpRequestError) Error() string { return "help requested" }
 
-// NewHelp returns the help of a command with the flags in fs. Blank lines separate the paragraphs of text.
-func NewHelp(fs *flag.FlagSet, synopsis, text string) Help {
-	m := Help{Synopsis: synopsis, Text: strings.Split(text, "\n\n")}
+// NewCommandHelp returns the help of a command with the flags in fs. Blank lines separate the paragraphs of text.
+func NewCommandHelp(fs *flag.FlagSet, synopsis, text string) CommandHelp {
+	m := CommandHelp{Synopsis: synopsis, Text: strings.Split(text, "\n\n")}
 	fs.VisitAll(func(f *flag.Flag) {
 		if f.Usage == "" { // accepted but ignored
 			return
@@ -66,7 +66,7 @@ func (h FlagHelp) Choices() []string {
 
 // Completions returns the words that a shell offers after the command: its flags or, if it has none, the choices in its
 // synopsis.
-func (h Help) Completions() []string {
+func (h CommandHelp) Completions() []string {
 	if len(h.Options) == 0 {
 		return FlagHelp{Value: h.Synopsis[strings.LastIndex(h.Synopsis, " ")+1:]}.Choices()
 	}
@@ -78,12 +78,12 @@ func (h Help) Completions() []string {
 }
 
 // ParseOperands parses the arguments of a command without flags. Their number must match usage.
-func ParseOperands(in Invocation, usage, text string) (words []string, err error) {
+func ParseOperands(in CommandInvocation, usage, text string) (words []string, err error) {
 	fs := flag.NewFlagSet(usage, flag.ContinueOnError)
 	words, err = ParseArgs(fs, in.Args)
 	switch {
 	case errors.As(err, new(HelpFlagError)):
-		return nil, HelpRequestError{Help: NewHelp(fs, usage, text)}
+		return nil, HelpRequestError{CommandHelp: NewCommandHelp(fs, usage, text)}
 	case err != nil:
 		return nil, fmt.Errorf("%w (%w)", err, ErrUsage)
 	case len(words) != strings.Count(usage, " ")-1:
@@ -102,7 +102,7 @@ func (h FlagHelp) Also() string {
 }
 
 // AllSpellings returns the help of the command's flags. A flag with an alias appears twice, once under each name.
-func (h Help) AllSpellings() (all []FlagHelp) {
+func (h CommandHelp) AllSpellings() (all []FlagHelp) {
 	for _, o := range h.Options {
 		for _, o.Name = range spellings(o.Released) {
 			all = append(all, o)

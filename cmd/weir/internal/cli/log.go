@@ -11,7 +11,7 @@ import (
 )
 
 // NewLogger returns a logger that writes to w, and its adjustable level. It also redirects Go's standard logger there.
-func (c *Config) NewLogger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
+func (c *FlagConfig) NewLogger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
 	level, err := zap.ParseAtomicLevel(c.LogLevel)
 	if err != nil {
 		level = zap.NewAtomicLevel() // ValidateLog reports the error

@@ -15,47 +15,47 @@ import (
 	"weir/proxy/source"
 )
 
-// A Schema describes the structured YAML form of a repeatable flag whose values are PATH=URL#option,option. The file
-// may then have a map from paths to URLs, or to maps of options. Each entry is converted to one value of the flag, so
-// both forms share their validation.
-type Schema struct {
-	Path      PathSyntax
+// A YAMLFlagSchema describes the structured YAML form of a repeatable flag whose values are PATH=URL#option,option. The
+// file may then have a map from paths to URLs, or to maps of options. Each entry is converted to one value of the flag,
+// so both forms share their validation.
+type YAMLFlagSchema struct {
+	Path      FlagPathSyntax
 	TargetKey string // the key of what follows PATH=: "url" or "file"
-	Fields    []Field
+	Fields    []SchemaField
 	// ExpandsAuthority expands a plain value with a reference in its credentials or its host, even without expandKey.
 	// Set it only if the flag rejects such a value otherwise.
 	ExpandsAuthority bool
 }
 
-// A PathSyntax says how a flag's value begins.
-type PathSyntax int
+// A FlagPathSyntax says how a flag's value begins.
+type FlagPathSyntax int
 
-// The kinds of PathSyntax.
+// The kinds of FlagPathSyntax.
 const (
-	NoPath      PathSyntax = iota // with the URL; the entries are a list
-	EscapedPath                   // with a percent-encoded path
-	LiteralPath                   // with a path that is not decoded
+	NoPath      FlagPathSyntax = iota // with the URL; the entries are a list
+	EscapedPath                       // with a percent-encoded path
+	LiteralPath                       // with a path that is not decoded
 )
 
-// A Field is one key of a structured entry.
-type Field struct {
+// A SchemaField is one key of a structured entry.
+type SchemaField struct {
 	Key    string
-	Kind   FieldKind
-	Option string  // its name after the #, if that differs from Key; it is accepted as a key too
-	Item   *Schema // of each entry of a Backups field
+	Kind   SchemaFieldKind
+	Option string          // its name after the #, if that differs from Key; it is accepted as a key too
+	Item   *YAMLFlagSchema // of each entry of a Backups field
 }
 
-// A FieldKind says what a key's value may be, and how it becomes options.
-type FieldKind int
+// A SchemaFieldKind says what a key's value may be, and how it becomes options.
+type SchemaFieldKind int
 
-// The kinds of Field.
+// The kinds of SchemaField.
 const (
-	Text       FieldKind = iota // name=value
-	Switch                      // a boolean, for an option without a value
-	List                        // one or more values, each of which repeats the option
-	Headers                     // a List of "Name: value", or a map
-	Backups                     // a list of nested entries
-	Credential                  // username or password, which go into the URL
+	Text       SchemaFieldKind = iota // name=value
+	Switch                            // a boolean, for an option without a value
+	List                              // one or more values, each of which repeats the option
+	Headers                           // a List of "Name: value", or a map
+	Backups                           // a list of nested entries
+	Credential                        // username or password, which go into the URL
 )
 
 // commonGuesses maps keys that other programs use to the right ones.
@@ -67,7 +67,7 @@ var commonGuesses = map[string]string{
 }
 
 // shapeError explains how the entries under the key name are written.
-func (s *Schema) shapeError(name string) error {
+func (s *YAMLFlagSchema) shapeError(name string) error {
 	if s.Path == NoPath {
 		return fmt.Errorf(`%s is a list; begin each entry with "- %s: "`, name, s.TargetKey)
 	}
@@ -78,15 +78,15 @@ func (s *Schema) shapeError(name string) error {
 // A yamlPair is one key of a YAML mapping with its value, both without aliases.
 type yamlPair struct{ key, value *yaml.Node }
 
-// An entryReader converts one structured entry to the value of a flag.
-type entryReader struct {
+// A yamlEntryConverter converts one structured entry to the value of a flag.
+type yamlEntryConverter struct {
 	*yamlFlattener
 	value yamlValue
 }
 
 // isEntry reports whether the mapping n, which stands under the key name, is one entry with a path key or no path at
 // all. If not, its keys are paths or nested flags.
-func (f *yamlFlattener) isEntry(s *Schema, name string, n *yaml.Node, isListItem bool) bool {
+func (f *yamlFlattener) isEntry(s *YAMLFlagSchema, name string, n *yaml.Node, isListItem bool) bool {
 	pairs := f.pairs(n)
 	hasKey := func(matches func(string) bool) bool {
 		return slices.ContainsFunc(pairs, func(p yamlPair) bool { return matches(p.key.Value) })
@@ -109,8 +109,10 @@ func isPath(key string, value *yaml.Node) bool {
 }
 
 // readEntry adds the entry n as a value of the flag name. path is its key, or nil if it has none.
-func (f *yamlFlattener) readEntry(s *Schema, name string, path, n *yaml.Node) {
-	r := &entryReader{f, yamlValue{Line: cmp.Or(path, n).Line, isStructured: true, optionLines: map[string]int{}}}
+func (f *yamlFlattener) readEntry(s *YAMLFlagSchema, name string, path, n *yaml.Node) {
+	r := &yamlEntryConverter{
+		f, yamlValue{Line: cmp.Or(path, n).Line, isStructured: true, optionLines: map[string]int{}},
+	}
 	pairs := r.entryPairs(s, n)
 	if path == nil && s.Path != NoPath {
 		if i := slices.IndexFunc(pairs, func(p yamlPair) bool { return p.key.Value == "path" }); i >= 0 {
@@ -127,20 +129,20 @@ func (f *yamlFlattener) readEntry(s *Schema, name string, path, n *yaml.Node) {
 	f.add(name, r.value)
 }
 
-func (r *entryReader) fail(at *yaml.Node, err error) {
-	r.value.errs = append(r.value.errs, ConfigLineError{Line: at.Line, Err: err})
+func (c *yamlEntryConverter) fail(at *yaml.Node, err error) {
+	c.value.errs = append(c.value.errs, ConfigLineError{Line: at.Line, Err: err})
 }
 
 // entryPairs returns the keys of an entry. One that is not a mapping stands for its URL, or its list of URLs.
-func (r *entryReader) entryPairs(s *Schema, n *yaml.Node) []yamlPair {
+func (c *yamlEntryConverter) entryPairs(s *YAMLFlagSchema, n *yaml.Node) []yamlPair {
 	if n.Kind == yaml.MappingNode {
-		return r.pairs(n)
+		return c.pairs(n)
 	}
 	return []yamlPair{{&yaml.Node{Value: s.TargetKey, Line: n.Line}, n}}
 }
 
-func (r *entryReader) withPath(s *Schema, n *yaml.Node, target string) string {
-	path := "/" + strings.TrimPrefix(r.text("path", n), "/")
+func (c *yamlEntryConverter) withPath(s *YAMLFlagSchema, n *yaml.Node, target string) string {
+	path := "/" + strings.TrimPrefix(c.text("path", n), "/")
 	if decoded, err := url.PathUnescape(path); err == nil {
 		path = decoded
 	}
@@ -148,54 +150,54 @@ func (r *entryReader) withPath(s *Schema, n *yaml.Node, target string) string {
 		return source.Entry(path, target)
 	}
 	if strings.Contains(path, "=") {
-		r.fail(n, errors.New("the path must not contain ="))
+		c.fail(n, errors.New("the path must not contain ="))
 	}
 	return path + "=" + target
 }
 
-// A parsedTarget holds the parts of URL#options.
-type parsedTarget struct {
+// A urlWithOptions holds the parts of URL#options.
+type urlWithOptions struct {
 	url         string
 	credentials map[string]string // by key
 	options     []string
 	backups     []*yaml.Node
-	backup      *Schema
+	backup      *YAMLFlagSchema
 }
 
 // target returns URL#options for the keys of an entry. prefix precedes the names of its options in error messages.
-func (r *entryReader) target(s *Schema, pairs []yamlPair, prefix string) string {
-	t, seen, failures := parsedTarget{credentials: map[string]string{}}, map[string]bool{}, len(r.value.errs)
-	if i := slices.IndexFunc(s.Fields, func(f Field) bool { return f.Kind == Backups }); i >= 0 {
+func (c *yamlEntryConverter) target(s *YAMLFlagSchema, pairs []yamlPair, prefix string) string {
+	t, seen, failures := urlWithOptions{credentials: map[string]string{}}, map[string]bool{}, len(c.value.errs)
+	if i := slices.IndexFunc(s.Fields, func(f SchemaField) bool { return f.Kind == Backups }); i >= 0 {
 		t.backup = s.Fields[i].Item
 	}
 	for _, p := range pairs {
 		field, err := s.field(p.key.Value)
 		switch {
 		case err != nil:
-			r.fail(p.key, err)
+			c.fail(p.key, err)
 		case seen[field.Key]:
-			r.fail(p.key, fmt.Errorf("%s is given twice", field.Key))
+			c.fail(p.key, fmt.Errorf("%s is given twice", field.Key))
 		case field.Key == s.TargetKey:
-			r.readURLs(&t, field.Key, p.value)
-			r.value.optionLines[prefix] = p.value.Line
+			c.readURLs(&t, field.Key, p.value)
+			c.value.optionLines[prefix] = p.value.Line
 		default:
-			r.readField(&t, field, p.value)
-			r.value.optionLines[prefix+cmp.Or(field.Option, field.Key)+": "] = p.key.Line
+			c.readField(&t, field, p.value)
+			c.value.optionLines[prefix+cmp.Or(field.Option, field.Key)+": "] = p.key.Line
 		}
 		seen[field.Key] = true
 	}
-	if t.url == "" && len(r.value.errs) == failures {
-		r.fail(&yaml.Node{Line: r.value.Line}, fmt.Errorf("%s%s is missing", prefix, s.TargetKey))
+	if t.url == "" && len(c.value.errs) == failures {
+		c.fail(&yaml.Node{Line: c.value.Line}, fmt.Errorf("%s%s is missing", prefix, s.TargetKey))
 	}
 	for i, n := range t.backups {
 		prefix := fmt.Sprintf("backup %d: ", i+1)
-		t.options = append(t.options, source.Option("backup", r.target(t.backup, r.entryPairs(t.backup, n), prefix)))
+		t.options = append(t.options, source.Option("backup", c.target(t.backup, c.entryPairs(t.backup, n), prefix)))
 	}
 	return source.WithOptions(t.formatURL(), t.options)
 }
 
 // field returns the field with the given key. The error does not quote a key that may be a misplaced secret.
-func (s *Schema) field(key string) (Field, error) {
+func (s *YAMLFlagSchema) field(key string) (SchemaField, error) {
 	keys := []string{s.TargetKey}
 	for _, f := range s.Fields {
 		if key == f.Key || key == f.Option && key != "" {
@@ -204,27 +206,27 @@ func (s *Schema) field(key string) (Field, error) {
 		keys = append(keys, f.Key)
 	}
 	if key == s.TargetKey {
-		return Field{Key: key}, nil
+		return SchemaField{Key: key}, nil
 	}
 	hint := DidYouMean(Suggest(cmp.Or(commonGuesses[key], key), keys))
 	if hint == "" {
 		hint = "; the keys are " + strings.Join(keys, ", ")
 	}
 	if !keyPattern.MatchString(key) {
-		return Field{}, errors.New("unknown key" + hint)
+		return SchemaField{}, errors.New("unknown key" + hint)
 	}
-	return Field{}, fmt.Errorf("unknown key %q%s", key, hint)
+	return SchemaField{}, fmt.Errorf("unknown key %q%s", key, hint)
 }
 
 // readURLs reads the URL of an entry. If the entry may have backups, it can be a list in order of preference.
-func (r *entryReader) readURLs(t *parsedTarget, key string, n *yaml.Node) {
-	if items := r.items(n); len(items) > 0 && t.backup != nil {
+func (c *yamlEntryConverter) readURLs(t *urlWithOptions, key string, n *yaml.Node) {
+	if items := c.items(n); len(items) > 0 && t.backup != nil {
 		n, t.backups = items[0], slices.Concat(items[1:], t.backups)
 	}
-	t.url = strings.TrimSpace(r.text(key, n))
+	t.url = strings.TrimSpace(c.text(key, n))
 }
 
-func (r *entryReader) readField(t *parsedTarget, f Field, n *yaml.Node) {
+func (c *yamlEntryConverter) readField(t *urlWithOptions, f SchemaField, n *yaml.Node) {
 	option := cmp.Or(f.Option, f.Key)
 	add := func(value string) {
 		if value != "" {
@@ -233,26 +235,26 @@ func (r *entryReader) readField(t *parsedTarget, f Field, n *yaml.Node) {
 	}
 	switch f.Kind {
 	case Text:
-		add(r.text(f.Key, n))
+		add(c.text(f.Key, n))
 	case Credential:
-		t.credentials[f.Key] = r.text(f.Key, n)
+		t.credentials[f.Key] = c.text(f.Key, n)
 	case Switch:
-		word := cmp.Or(r.text(f.Key, n), "false")
+		word := cmp.Or(c.text(f.Key, n), "false")
 		if on, err := strconv.ParseBool(parseYAMLScalar(word)); err != nil {
-			r.fail(n, fmt.Errorf("%s must be true or false", f.Key))
+			c.fail(n, fmt.Errorf("%s must be true or false", f.Key))
 		} else if on {
 			t.options = append(t.options, option)
 		}
 	case Backups:
-		t.backups = append(t.backups, r.items(n)...)
+		t.backups = append(t.backups, c.items(n)...)
 	case List, Headers:
-		for _, item := range r.items(n) {
+		for _, item := range c.items(n) {
 			if f.Kind == List || item.Kind != yaml.MappingNode {
-				add(r.text(f.Key, item))
+				add(c.text(f.Key, item))
 				continue
 			}
-			for _, p := range r.pairs(item) {
-				add(p.key.Value + ": " + r.text(f.Key, p.value))
+			for _, p := range c.pairs(item) {
+				add(p.key.Value + ": " + c.text(f.Key, p.value))
 			}
 		}
 	}
@@ -263,31 +265,31 @@ var urlStart = regexp.MustCompile(`^(\w+://)(?:([^/?#:]*)(?::([^/?#]*))?@)?`)
 
 // formatURL returns the URL with its spaces escaped, and with the credentials that were given as keys. It does not
 // parse the URL, which may be a pattern.
-func (t *parsedTarget) formatURL() string {
-	m := urlStart.FindStringSubmatch(t.url)
+func (u *urlWithOptions) formatURL() string {
+	m := urlStart.FindStringSubmatch(u.url)
 	if m == nil {
-		return t.url // a file name, or an error that the flag reports
+		return u.url // a file name, or an error that the flag reports
 	}
 	start := m[0]
-	if user, password := t.credentials["username"], t.credentials["password"]; user+password != "" {
+	if user, password := u.credentials["username"], u.credentials["password"]; user+password != "" {
 		user = strings.ReplaceAll(source.Escape(user), ":", "%3A")
 		start = m[1] + cmp.Or(user, m[2]) + ":" + cmp.Or(source.Escape(password), m[3]) + "@"
 	}
-	return strings.ReplaceAll(start+t.url[len(m[0]):], " ", "%20")
+	return strings.ReplaceAll(start+u.url[len(m[0]):], " ", "%20")
 }
 
 // text returns the expanded value of a scalar.
-func (r *entryReader) text(key string, n *yaml.Node) string {
+func (c *yamlEntryConverter) text(key string, n *yaml.Node) string {
 	if n.Kind != yaml.ScalarNode {
-		r.fail(n, fmt.Errorf("%s takes one value; quote it if it begins with [ or {", key))
+		c.fail(n, fmt.Errorf("%s takes one value; quote it if it begins with [ or {", key))
 		return ""
 	}
 	v, err := readScalar(n)
 	if err == nil {
-		v.Text, err = r.expander.expand(v.Text)
+		v.Text, err = c.expander.expand(v.Text)
 	}
 	if err != nil {
-		r.fail(n, err)
+		c.fail(n, err)
 	}
 	return v.Text
 }

@@ -59,9 +59,9 @@ func (v yamlValue) LineOf(message string) int {
 
 // A yamlFlattener turns nested YAML mappings into dotted keys.
 type yamlFlattener struct {
-	aliases    map[string]string  // flag names by their alternative spellings
-	schemas    map[string]*Schema // by flag name
-	expander   *expander
+	aliases    map[string]string          // flag names by their alternative spellings
+	schemas    map[string]*YAMLFlagSchema // by flag name
+	expander   *envVarExpander
 	all        []*ConfigEntry
 	byName     map[string]*ConfigEntry
 	remaining  int // values that may still be read

@@ -11,7 +11,7 @@ import (
 )
 
 // DrainOrigin makes the running agent take its origin out of rotation, or put it back if drain is false.
-func DrainOrigin(ctx context.Context, in cli.Invocation, agent *admin.Options, drain bool) error {
+func DrainOrigin(ctx context.Context, in cli.CommandInvocation, agent *admin.Options, drain bool) error {
 	r := adminRequest{method: http.MethodPost, path: "agent/ready", notFound: "this is not an agent: is -admin right?"}
 	done := "the origin is in rotation"
 	if drain {
@@ -31,7 +31,7 @@ func DrainOrigin(ctx context.Context, in cli.Invocation, agent *admin.Options, d
 }
 
 // DrainCommand runs weir drain, which makes an edge fail its readiness check, or pass it again.
-func DrainCommand(ctx context.Context, in cli.Invocation) error {
+func DrainCommand(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir drain", flag.ContinueOnError)
 	b := &listCommand{adminClient: newAdminClient(fs), in: in}
 	end := fs.Bool("end", false, "put the edge back into rotation")

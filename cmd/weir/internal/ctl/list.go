@@ -20,11 +20,11 @@ const clearScreen = "\x1b[H\x1b[2J"
 // A listCommand prints a list from the admin API as a table or as JSON, once or repeatedly.
 type listCommand struct {
 	*adminClient
-	in          cli.Invocation
+	in          cli.CommandInvocation
 	json, watch bool
 }
 
-func newListCommand(fs *flag.FlagSet, in cli.Invocation) *listCommand {
+func newListCommand(fs *flag.FlagSet, in cli.CommandInvocation) *listCommand {
 	b := &listCommand{adminClient: newAdminClient(fs), in: in}
 	fs.BoolVar(&b.json, "json", false, "print the admin API's JSON response")
 	fs.BoolVar(&b.watch, "watch", false, "refresh every two seconds until Ctrl-C")

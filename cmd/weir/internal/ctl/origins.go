@@ -14,7 +14,7 @@ import (
 )
 
 // OriginsCommand runs weir origins, which lists an edge's origins and drains or resumes one.
-func OriginsCommand(ctx context.Context, in cli.Invocation) error {
+func OriginsCommand(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir origins", flag.ContinueOnError)
 	b := newListCommand(fs, in)
 	drain := fs.String("drain", "", "stop sending new viewers to the origin with this `name`, and move its live "+

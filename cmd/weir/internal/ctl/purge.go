@@ -33,7 +33,7 @@ type purgeRequest struct {
 }
 
 // PurgeCommand runs weir purge, which removes objects from the cache of an edge and its cluster.
-func PurgeCommand(ctx context.Context, in cli.Invocation) error {
+func PurgeCommand(ctx context.Context, in cli.CommandInvocation) error {
 	p := &purgeCommand{}
 	if err := p.parse(in); err != nil {
 		return err
@@ -56,7 +56,7 @@ func PurgeCommand(ctx context.Context, in cli.Invocation) error {
 	return nil
 }
 
-func (p *purgeCommand) parse(in cli.Invocation) (err error) {
+func (p *purgeCommand) parse(in cli.CommandInvocation) (err error) {
 	fs := flag.NewFlagSet("weir purge", flag.ContinueOnError)
 	p.client = &adminClient{clientFlags(fs), purgeTimeout}
 	fs.BoolVar(&p.request.Soft, "soft", false,

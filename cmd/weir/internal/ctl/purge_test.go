@@ -53,7 +53,7 @@ func (d *fakeAdminAPI) purge(w http.ResponseWriter, r *http.Request) {
 func runPurge(t testing.TB, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
-	err := PurgeCommand(t.Context(), cli.Invocation{Args: args, Stdout: &out, Stderr: io.Discard})
+	err := PurgeCommand(t.Context(), cli.CommandInvocation{Args: args, Stdout: &out, Stderr: io.Discard})
 	return out.String(), err
 }
 
@@ -157,7 +157,7 @@ func TestPurgeCommandStopsOnSignal(t *testing.T) {
 	}))
 	defer silent.Close()
 	var out bytes.Buffer
-	err := PurgeCommand(context.Background(), cli.Invocation{
+	err := PurgeCommand(context.Background(), cli.CommandInvocation{
 		Args: []string{"-admin", silent.URL, "-prefix", "/"}, Signals: signals, Stdout: &out, Stderr: &out,
 	})
 	if !errors.Is(err, cli.ErrInterrupted) {

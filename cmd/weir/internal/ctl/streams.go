@@ -38,7 +38,7 @@ type streamProblem struct {
 }
 
 // StreamsCommand runs weir streams, which lists the streams with their state.
-func StreamsCommand(ctx context.Context, in cli.Invocation) error {
+func StreamsCommand(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir streams", flag.ContinueOnError)
 	b := newListCommand(fs, in)
 	limit := fs.Uint("limit", 0, "maximum number of rows; 0 lists all")

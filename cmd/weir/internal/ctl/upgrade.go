@@ -22,7 +22,7 @@ process fails to start, the old one keeps serving and the error is printed.
 SIGUSR2 has the same effect.`
 
 // UpgradeCommand runs weir upgrade, which replaces a running edge with a new process.
-func UpgradeCommand(ctx context.Context, in cli.Invocation) error {
+func UpgradeCommand(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
 	client := &adminClient{clientFlags(fs), upgradeTimeout}
 	if err := cli.ParseCommand(fs, in, "[flags]", upgradeText); err != nil {

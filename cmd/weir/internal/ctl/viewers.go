@@ -38,7 +38,7 @@ type viewersCommand struct {
 }
 
 // ViewersCommand runs weir viewers, which lists, kicks and bans viewers.
-func ViewersCommand(ctx context.Context, in cli.Invocation) error {
+func ViewersCommand(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir viewers", flag.ContinueOnError)
 	v := &viewersCommand{listCommand: newListCommand(fs, in)}
 	fs.StringVar(&v.kick, "kick", "",

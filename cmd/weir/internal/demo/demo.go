@@ -32,7 +32,7 @@ const description = `Runs two origins with real media, an edge and a few viewers
 It also accepts all flags of the edge: see weir -h all.`
 
 // Command runs weir demo: two embedded origins, an edge in front of them, and a few viewers.
-func Command(ctx context.Context, in cli.Invocation) error {
+func Command(ctx context.Context, in cli.CommandInvocation) error {
 	c := edge.NewConfig("weir demo")
 	c.Version = in.Version
 	for name, value := range map[string]string{"rtsp": "127.0.0.1:8554", "http": "127.0.0.1:8080",
@@ -45,8 +45,8 @@ func Command(ctx context.Context, in cli.Invocation) error {
 	c.Flags.DurationVar(&d.killInterval, "kill", 0,
 		"interval at which to kill the active origin, to show failover; 0 means never")
 	c.Flags.IntVar(&d.viewers, "viewers", 5, "number of built-in viewers, started half a second apart")
-	c.Help = func() cli.Help {
-		return cli.NewHelp(c.Subset("for", "kill", "json", "viewers"), "weir demo [flags]", description)
+	c.Help = func() cli.CommandHelp {
+		return cli.NewCommandHelp(c.Subset("for", "kill", "json", "viewers"), "weir demo [flags]", description)
 	}
 	if err := c.Parse(in.Args); err != nil {
 		return err
@@ -88,7 +88,7 @@ type demo struct {
 	longestGap time.Duration        // between two packets, after a kill
 }
 
-func (d *demo) run(ctx context.Context, c *edge.Config, in cli.Invocation) error {
+func (d *demo) run(ctx context.Context, c *edge.Config, in cli.CommandInvocation) error {
 	log, level := c.NewLogger(in.Stderr)
 	if dir, err := createVODFolder(); err != nil {
 		log.Warn("cannot create a folder for VOD; only the origins serve the clip", zap.Error(err))

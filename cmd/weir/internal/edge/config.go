@@ -37,7 +37,7 @@ var defaultModes = []string{"splitter", "cache", "passthrough"}
 
 // Config holds the flags of an edge.
 type Config struct {
-	*cli.Config
+	*cli.FlagConfig
 	Front        *front.Options
 	Admission    *admission.Options
 	admin        *admin.Options
@@ -51,23 +51,23 @@ type Config struct {
 	mode          string
 	printVersion  bool
 	sourceFile    string
-	storedSources dynamicSourceStore                     // read from sourceFile by validate
-	inherited     *inherit.State                         // sockets and state that survive an upgrade
-	parseErr      error                                  // from Parse; New reports it with the other errors
-	reread        func() (*Config, error)                // reads the configuration again; nil if it cannot
-	isolated      map[*cli.ConfigEntry][]flagValueResult // memoizes lineOfValue
+	storedSources dynamicSourceStore                          // read from sourceFile by validate
+	inherited     *inherit.State                              // sockets and state that survive an upgrade
+	parseErr      error                                       // from Parse; New reports it with the other errors
+	reread        func() (*Config, error)                     // reads the configuration again; nil if it cannot
+	isolated      map[*cli.ConfigEntry][]flagValidationResult // memoizes lineOfValue
 }
 
 // NewConfig declares the flags of an edge.
 func NewConfig(name string) *Config {
-	common := cli.NewConfig(name)
+	common := cli.NewFlagConfig(name)
 	common.Schemas = structuredFlags()
 	fs := common.Flags
 	c := &Config{
-		Config: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
+		FlagConfig: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
 		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
 		access: access.Flags(fs), webhooks: webhook.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
-		isolated: map[*cli.ConfigEntry][]flagValueResult{},
+		isolated: map[*cli.ConfigEntry][]flagValidationResult{},
 	}
 	for _, m := range slices.Sorted(maps.Keys(modes())) {
 		c.modeBuilders[m] = modes()[m](fs)
@@ -78,7 +78,7 @@ func NewConfig(name string) *Config {
 		"admin API (PUT /sources/PATH), passwords included. Each edge needs its own; if empty, the API cannot add "+
 		"sources")
 	fs.BoolVar(&c.printVersion, "version", false, "print the version and exit")
-	c.Help = func() cli.Help { return Help(fs) }
+	c.Help = func() cli.CommandHelp { return Help(fs) }
 	return c
 }
 

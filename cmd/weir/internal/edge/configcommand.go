@@ -57,14 +57,14 @@ const configColumns = 96
 var unlistedFlags = []string{"config", "version", "origin"}
 
 // ConfigCommand runs weir config, which prints a commented-out sample configuration or checks a file.
-func ConfigCommand(_ context.Context, in cli.Invocation) error {
+func ConfigCommand(_ context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir config", flag.ContinueOnError)
 	file := fs.String("test", "",
 		"check this configuration `file` and report each error with its line. A running edge is not affected")
 	rest, err := cli.ParseArgs(fs, in.Args)
 	switch {
 	case errors.As(err, new(cli.HelpFlagError)):
-		return cli.HelpRequestError{Help: cli.NewHelp(fs, "weir config [-test FILE]", configText)}
+		return cli.HelpRequestError{CommandHelp: cli.NewCommandHelp(fs, "weir config [-test FILE]", configText)}
 	case err != nil:
 		return fmt.Errorf("%w (%w)", err, cli.ErrUsage)
 	case len(rest) > 0:

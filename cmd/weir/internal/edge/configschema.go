@@ -8,21 +8,21 @@ import (
 
 // structuredFlags returns the YAML schemas of the flags that have a structured form. The keys of a source are those of
 // source.Config in JSON.
-func structuredFlags() map[string]*cli.Schema {
-	credentials := []cli.Field{{Key: "username", Kind: cli.Credential}, {Key: "password", Kind: cli.Credential}}
-	server := slices.Concat(credentials, []cli.Field{
+func structuredFlags() map[string]*cli.YAMLFlagSchema {
+	credentials := []cli.SchemaField{{Key: "username", Kind: cli.Credential}, {Key: "password", Kind: cli.Credential}}
+	server := slices.Concat(credentials, []cli.SchemaField{
 		{Key: "max"}, {Key: "probe"}, {Key: "ca"}, {Key: "fingerprint"},
 		{Key: "headers", Option: "header", Kind: cli.Headers},
 	})
-	endpoint := slices.Concat(server, []cli.Field{{Key: "transport"}, {Key: "program"}, {Key: "interface"}})
-	backup := &cli.Schema{TargetKey: "url", Fields: endpoint}
-	return map[string]*cli.Schema{
-		"origin": {TargetKey: "url", ExpandsAuthority: true, Fields: slices.Concat(server, []cli.Field{
+	endpoint := slices.Concat(server, []cli.SchemaField{{Key: "transport"}, {Key: "program"}, {Key: "interface"}})
+	backup := &cli.YAMLFlagSchema{TargetKey: "url", Fields: endpoint}
+	return map[string]*cli.YAMLFlagSchema{
+		"origin": {TargetKey: "url", ExpandsAuthority: true, Fields: slices.Concat(server, []cli.SchemaField{
 			{Key: "weight"}, {Key: "paths", Option: "path", Kind: cli.List},
 		})},
 		"splitter.source": {
 			Path: cli.EscapedPath, TargetKey: "url", ExpandsAuthority: true,
-			Fields: slices.Concat(endpoint, []cli.Field{
+			Fields: slices.Concat(endpoint, []cli.SchemaField{
 				{Key: "name"}, {Key: "logo"}, {Key: "group"}, {Key: "tvg_id", Option: "tvg-id"},
 				{Key: "always", Kind: cli.Switch},
 				{Key: "backups", Option: "backup", Kind: cli.Backups, Item: backup},
@@ -30,10 +30,10 @@ func structuredFlags() map[string]*cli.Schema {
 		},
 		"splitter.title": {
 			Path: cli.LiteralPath, TargetKey: "url",
-			Fields: slices.Concat(credentials, []cli.Field{{Key: "mode"}, {Key: "every"}}),
+			Fields: slices.Concat(credentials, []cli.SchemaField{{Key: "mode"}, {Key: "every"}}),
 		},
 		"splitter.channel": {Path: cli.LiteralPath, TargetKey: "file"},
-		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", Fields: []cli.Field{
+		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", Fields: []cli.SchemaField{
 			{Key: "name"}, {Key: "rate"}, {Key: "ttl"}, {Key: "interface"},
 			{Key: "plain", Kind: cli.Switch}, {Key: "broadcast", Kind: cli.Switch}, {Key: "silent", Kind: cli.Switch},
 		}},

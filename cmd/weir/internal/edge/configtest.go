@@ -148,18 +148,18 @@ func (c *Config) lineOfValue(s *cli.ConfigEntry, text string) int {
 	return line
 }
 
-// A flagValueResult is the result of validating one value of a repeatable flag without the others.
-type flagValueResult struct {
+// A flagValidationResult is the result of validating one value of a repeatable flag without the others.
+type flagValidationResult struct {
 	err      string
 	redacted []string // the value as error messages quote it, without secrets
 }
 
-func validateIsolated(flag, value string) flagValueResult {
+func validateIsolated(flag, value string) flagValidationResult {
 	c := NewConfig("weir")
 	if err := c.Flags.Set(flag, value); err != nil {
-		return flagValueResult{}
+		return flagValidationResult{}
 	}
-	a := flagValueResult{redacted: strings.Fields(c.Flags.Lookup(flag).Value.String())}
+	a := flagValidationResult{redacted: strings.Fields(c.Flags.Lookup(flag).Value.String())}
 	if err := errors.Join(c.validate(), c.validateModes(), c.validateAdmission()); err != nil {
 		a.err = err.Error()
 	}

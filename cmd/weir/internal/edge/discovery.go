@@ -35,7 +35,7 @@ const inheritedOriginTTL = 30 * time.Second
 
 // inherit adopts the origins that the old process had discovered before a binary upgrade. Call it before Run.
 func (d *originDiscovery) inherit(inherited *inherit.State) error {
-	var l upgradeState
+	var l upgradeHandoffState
 	if err := inherited.DecodeNote(&l); err != nil || len(l.Found) == 0 {
 		return err
 	}

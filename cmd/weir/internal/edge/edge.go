@@ -16,7 +16,7 @@ import (
 )
 
 // Serve runs an edge. It is the default command.
-func Serve(ctx context.Context, in cli.Invocation) (err error) {
+func Serve(ctx context.Context, in cli.CommandInvocation) (err error) {
 	c := NewConfig("weir")
 	c.Version = in.Version
 	if c.inherited, err = inherit.Claim(); err != nil {
@@ -68,8 +68,8 @@ const gettingStarted = `Weir is a streaming proxy between viewers and origin ser
 `
 
 // Help returns the help of the edge.
-func Help(fs *flag.FlagSet) cli.Help {
-	return cli.NewHelp(fs, "weir [flags]",
+func Help(fs *flag.FlagSet) cli.CommandHelp {
+	return cli.NewCommandHelp(fs, "weir [flags]",
 		`Runs an edge, a streaming proxy between viewers and origin servers. For example:
 
   weir -origin rtsp://10.0.0.1:554

@@ -25,8 +25,8 @@ import (
 // a second connection. It first sends a line with a secret and a path. The old process replies with one byte that says
 // whether it has the stream; if not, the new process goes to an origin at once.
 
-// A handoffEndpoint is where the old process serves its live streams to the new one.
-type handoffEndpoint struct{ Addr, Secret string }
+// A streamHandoffEndpoint is where the old process serves its live streams to the new one.
+type streamHandoffEndpoint struct{ Addr, Secret string }
 
 const (
 	replyAvailable   = '+'
@@ -47,30 +47,30 @@ type liveStreamProvider interface {
 	Feeds(path string) bool
 }
 
-// A handoffServer serves the old process's live streams to the new process.
-type handoffServer struct {
-	handoffEndpoint
+// A streamHandoffServer serves the old process's live streams to the new process.
+type streamHandoffServer struct {
+	streamHandoffEndpoint
 	net.Listener
 	mode liveStreamProvider
 	log  *zap.Logger
 }
 
 // newHandoffServer returns nil if no mode has live streams, or if it cannot listen.
-func (n *Node) newHandoffServer() *handoffServer {
+func (n *Node) newHandoffServer() *streamHandoffServer {
 	for _, p := range n.Parts {
 		f, ok := p.Part.(liveStreamProvider)
 		if !ok {
 			continue
 		}
 		if l, err := net.Listen("tcp", "127.0.0.1:0"); err == nil {
-			return &handoffServer{handoffEndpoint{l.Addr().String(), rand.Text()}, l, f, n.log}
+			return &streamHandoffServer{streamHandoffEndpoint{l.Addr().String(), rand.Text()}, l, f, n.log}
 		}
 	}
 	return nil
 }
 
 // serve accepts connections until the listener is closed.
-func (s *handoffServer) serve(ctx context.Context) {
+func (s *streamHandoffServer) serve(ctx context.Context) {
 	for {
 		c, err := s.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -85,7 +85,7 @@ func (s *handoffServer) serve(ctx context.Context) {
 }
 
 // serveConn serves one connection and closes it.
-func (s *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
+func (s *streamHandoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	defer proxy.Recover(s.log, proxy.ScopeRTSP, nil)
 	defer c.Close()                                      //nolint:errcheck // nothing is left to send
 	c.SetDeadline(time.Now().Add(handoffRequestTimeout)) //nolint:errcheck // the next read or write fails too
@@ -125,33 +125,33 @@ type prefixedConn struct {
 
 func (c prefixedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
 
-// A handoffUpstream dials the old process for a live stream first, and then the wrapped Upstream.
-type handoffUpstream struct {
+// A streamHandoffUpstream dials the old process for a live stream first, and then the wrapped Upstream.
+type streamHandoffUpstream struct {
 	proxy.Upstream
-	handoffEndpoint
+	streamHandoffEndpoint
 	isGone atomic.Bool // the old process has exited
 }
 
-var _ proxy.UpstreamWrapper = (*handoffUpstream)(nil)
+var _ proxy.UpstreamWrapper = (*streamHandoffUpstream)(nil)
 
 // withHandoff wraps u so that it pulls live streams from the old process of a binary upgrade first. It returns u
 // unchanged if no old process offers streams.
 func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
-	var l upgradeState
+	var l upgradeHandoffState
 	if err := n.inherited.DecodeNote(&l); err != nil || l.Streams == nil {
 		return u, err
 	}
-	return &handoffUpstream{Upstream: u, handoffEndpoint: *l.Streams}, nil
+	return &streamHandoffUpstream{Upstream: u, streamHandoffEndpoint: *l.Streams}, nil
 }
 
 // Unwrap implements proxy.UpstreamWrapper.
-func (u *handoffUpstream) Unwrap() proxy.Upstream { return u.Upstream }
+func (u *streamHandoffUpstream) Unwrap() proxy.Upstream { return u.Upstream }
 
 // oldProcessOrigin is the origin name shown for a stream that is pulled from the old process during a binary upgrade.
 const oldProcessOrigin = "the process before"
 
 // DialRTSP implements proxy.Upstream.
-func (u *handoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if !w.Direct && w.Origin == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !u.isGone.Load() {
 		if c := u.dialOldProcess(ctx, w.Path); c != nil {
 			return &proxy.Link{
@@ -164,7 +164,7 @@ func (u *handoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*p
 }
 
 // dialOldProcess returns a connection on which the old process serves path, or nil.
-func (u *handoffUpstream) dialOldProcess(ctx context.Context, path string) net.Conn {
+func (u *streamHandoffUpstream) dialOldProcess(ctx context.Context, path string) net.Conn {
 	c, err := (&net.Dialer{Timeout: handoffDialTimeout}).DialContext(ctx, "tcp", u.Addr)
 	if err != nil {
 		u.isGone.Store(u.isGone.Load() || errors.Is(err, syscall.ECONNREFUSED))

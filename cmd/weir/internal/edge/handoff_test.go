@@ -26,9 +26,9 @@ func TestHandoffPanicEndsOneConnection(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
 	defer l.Close()
-	server := &handoffServer{handoffEndpoint{l.Addr().String(), "secret"}, l, panickingMode{}, panics.Log}
+	server := &streamHandoffServer{streamHandoffEndpoint{l.Addr().String(), "secret"}, l, panickingMode{}, panics.Log}
 	go server.serve(t.Context())
-	client := &handoffUpstream{handoffEndpoint: server.handoffEndpoint}
+	client := &streamHandoffUpstream{streamHandoffEndpoint: server.streamHandoffEndpoint}
 	if client.dialOldProcess(t.Context(), "/panic") != nil {
 		t.Error("got a connection despite the panic")
 	}

@@ -111,7 +111,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler)
 	if env.Gate, wrap, err = n.addAccessLog(c, n.admission); err != nil {
 		return nil, err
 	}
-	var state upgradeState
+	var state upgradeHandoffState
 	if err := c.inherited.DecodeNote(&state); err != nil {
 		return nil, err
 	}

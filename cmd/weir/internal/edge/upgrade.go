@@ -36,12 +36,12 @@ type binaryUpgrader struct {
 	executable os.FileInfo             // at startup; nil if unknown
 }
 
-// An upgradeState is what the old process passes to the new one. Its JSON form is shared with other releases.
-type upgradeState struct {
+// An upgradeHandoffState is what the old process passes to the new one. Its JSON form is shared with other releases.
+type upgradeHandoffState struct {
 	// origins announced by agents, so that the new process need not wait for gossip
 	Found   []passthrough.DiscoveredOrigin
-	Streams *handoffEndpoint     // nil if there is no handoff
-	Orders  admission.AdminState // bans and the drain state that operators have set
+	Streams *streamHandoffEndpoint // nil if there is no handoff
+	Orders  admission.AdminState   // bans and the drain state that operators have set
 }
 
 var (
@@ -90,7 +90,7 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	// Drop WATCHDOG_PID, which names this process, so that the new process also feeds systemd's watchdog.
 	cmd.Env = slices.DeleteFunc(os.Environ(), isWatchdogPID)
-	var l upgradeState
+	var l upgradeHandoffState
 	if n.discovery != nil {
 		l.Found = n.discovery.snapshot()
 	}
@@ -100,7 +100,7 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 	if handoff == nil {
 		return n.inherited.Start(cmd, l)
 	}
-	l.Streams = &handoff.handoffEndpoint
+	l.Streams = &handoff.streamHandoffEndpoint
 	go handoff.serve(context.Background()) // until this process exits or the upgrade fails
 	successor, err := n.inherited.Start(cmd, l)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 // CheckCommand runs weir check, the health check for containers and keepalived. Every failure exits with 1, because
 // Docker reserves 2.
-func CheckCommand(ctx context.Context, in cli.Invocation) error {
+func CheckCommand(ctx context.Context, in cli.CommandInvocation) error {
 	err := checkReadiness(ctx, in)
 	if errors.Is(err, cli.ErrUsage) {
 		return errors.New(err.Error())
@@ -25,7 +25,7 @@ func CheckCommand(ctx context.Context, in cli.Invocation) error {
 // checkReadiness accepts all flags of an edge, so that it can share the edge's environment and configuration file,
 // but uses only those of the admin API. Errors in the file are warnings: a half-edited file must not take a healthy
 // edge out of rotation.
-func checkReadiness(ctx context.Context, in cli.Invocation) error {
+func checkReadiness(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir check", flag.ContinueOnError)
 	api := admin.Flags(fs)
 	fs.Lookup("admin").Usage = cli.AdminClientUsage

@@ -22,7 +22,7 @@ type vodWorkload struct {
 }
 
 // GroupCommand runs weir group, which computes the cost of several ways to deliver a VOD asset. It works offline.
-func GroupCommand(_ context.Context, in cli.Invocation) error {
+func GroupCommand(_ context.Context, in cli.CommandInvocation) error {
 	a, err := parseWorkload(in)
 	if err != nil {
 		return err
@@ -31,7 +31,7 @@ func GroupCommand(_ context.Context, in cli.Invocation) error {
 	return nil
 }
 
-func parseWorkload(in cli.Invocation) (*vodWorkload, error) {
+func parseWorkload(in cli.CommandInvocation) (*vodWorkload, error) {
 	a := &vodWorkload{rate: 5e6}
 	fs := flag.NewFlagSet("weir group", flag.ContinueOnError)
 	fs.IntVar(&a.arrivals, "arrivals", 0,

@@ -19,7 +19,7 @@ func TestGroupInManual(t *testing.T) {
 	_, rest, _ := strings.Cut(string(page), "\nweir group ")
 	line, _, _ := strings.Cut(rest, "#")
 	var out bytes.Buffer
-	proxytest.Must(t, GroupCommand(t.Context(), cli.Invocation{Args: strings.Fields(line), Stdout: &out}))
+	proxytest.Must(t, GroupCommand(t.Context(), cli.CommandInvocation{Args: strings.Fields(line), Stdout: &out}))
 	if !strings.Contains(rest, "```\n"+out.String()+"```") {
 		t.Errorf("weir group %s prints\n%s", line, &out)
 	}

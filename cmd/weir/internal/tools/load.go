@@ -18,7 +18,7 @@ target durations behind the live edge, or three parts with LL-HLS. Any other HTT
 downloaded repeatedly, and a progressive stream such as live.mp4 is read while it lasts.`
 
 // LoadCommand runs weir load. It fails unless every viewer plays to the end.
-func LoadCommand(ctx context.Context, in cli.Invocation) error {
+func LoadCommand(ctx context.Context, in cli.CommandInvocation) error {
 	l, asJSON, err := parseLoad(in)
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func LoadCommand(ctx context.Context, in cli.Invocation) error {
 	return r.Err()
 }
 
-func parseLoad(in cli.Invocation) (l *load.Options, asJSON bool, err error) {
+func parseLoad(in cli.CommandInvocation) (l *load.Options, asJSON bool, err error) {
 	fs := flag.NewFlagSet("weir load", flag.ContinueOnError)
 	l = load.Flags(fs)
 	fs.BoolVar(&asJSON, "json", false, "print only the result, as one JSON object")

@@ -13,7 +13,7 @@ func TestLoadReportsAllFlagErrors(t *testing.T) {
 	f := func(args string, want ...string) {
 		t.Helper()
 		var out bytes.Buffer
-		err := LoadCommand(t.Context(), cli.Invocation{Args: strings.Fields(args), Stdout: &out, Stderr: &out})
+		err := LoadCommand(t.Context(), cli.CommandInvocation{Args: strings.Fields(args), Stdout: &out, Stderr: &out})
 		for _, w := range want {
 			if !errors.Is(err, cli.ErrUsage) || !strings.Contains(err.Error(), w) ||
 				strings.Contains(err.Error(), "secret") || out.Len() > 0 {

@@ -18,7 +18,7 @@ import (
 
 // PasswdCommand runs weir passwd, which prints a line for -admission.users. It reads the password from standard input,
 // because arguments show in the process list.
-func PasswdCommand(_ context.Context, in cli.Invocation) error {
+func PasswdCommand(_ context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir passwd", flag.ContinueOnError)
 	err := cli.ParseCommand(fs, in, "NAME",
 		"Reads a password, and prints a line for the -admission.users file:\n\n  weir passwd anna >> users.txt")
@@ -42,7 +42,7 @@ func PasswdCommand(_ context.Context, in cli.Invocation) error {
 }
 
 // readPassword reads a line, without echo on a terminal. A signal aborts it and restores the terminal.
-func readPassword(in cli.Invocation) ([]byte, error) {
+func readPassword(in cli.CommandInvocation) ([]byte, error) {
 	read := readLine
 	stdin := int(os.Stdin.Fd())
 	if before, err := term.GetState(stdin); err == nil {

@@ -33,7 +33,7 @@ type signOptions struct {
 }
 
 // SignCommand runs weir sign, which creates a token for a signed URL. It works offline, from the edges' key file.
-func SignCommand(_ context.Context, in cli.Invocation) error {
+func SignCommand(_ context.Context, in cli.CommandInvocation) error {
 	s, err := parseSignOptions(in)
 	if err != nil {
 		return err
@@ -59,7 +59,7 @@ func SignCommand(_ context.Context, in cli.Invocation) error {
 	return err
 }
 
-func parseSignOptions(in cli.Invocation) (*signOptions, error) {
+func parseSignOptions(in cli.CommandInvocation) (*signOptions, error) {
 	s := &signOptions{}
 	fs := flag.NewFlagSet("weir sign", flag.ContinueOnError)
 	fs.StringVar(&s.keys, "keys", "", "key `file`, the same as the edges' -admission.keys")

@@ -24,7 +24,7 @@ func runSign(t testing.TB, args ...string) (string, error) {
 	keys := "k1 " + strings.Repeat("x", 32) + "\nk2 " + strings.Repeat("y", 32) + "\n"
 	proxytest.Must(t, os.WriteFile(name, []byte(keys), 0o600))
 	var out bytes.Buffer
-	err := SignCommand(t.Context(), cli.Invocation{
+	err := SignCommand(t.Context(), cli.CommandInvocation{
 		Args: append([]string{"-keys", name}, args...), Stdout: &out, Stderr: io.Discard,
 	})
 	return strings.TrimSuffix(out.String(), "\n"), err

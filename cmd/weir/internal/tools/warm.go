@@ -55,11 +55,11 @@ type warmStats struct {
 }
 
 // WarmCommand runs weir warm, which preloads an edge's cache.
-func WarmCommand(ctx context.Context, in cli.Invocation) error {
+func WarmCommand(ctx context.Context, in cli.CommandInvocation) error {
 	return warm(ctx, in, os.Stdin)
 }
 
-func warm(ctx context.Context, in cli.Invocation, stdin io.Reader) error {
+func warm(ctx context.Context, in cli.CommandInvocation, stdin io.Reader) error {
 	fs := flag.NewFlagSet("weir warm", flag.ContinueOnError)
 	w := &cacheWarmer{}
 	edge := fs.String("edge", "http://127.0.0.1:8080",
@@ -175,7 +175,7 @@ func (w *cacheWarmer) newJob(s string) warmJob {
 }
 
 // report prints the summary, and returns an error if any request failed.
-func (w *cacheWarmer) report(ctx context.Context, in cli.Invocation, took time.Duration) error {
+func (w *cacheWarmer) report(ctx context.Context, in cli.CommandInvocation, took time.Duration) error {
 	t := &w.stats
 	fmt.Fprintf(in.Stdout, "%s: %d stored, %d already cached, %d not cacheable, %d failed; %.1f MB in %.1f s\n",
 		cli.Plural(t.done, "URL"),

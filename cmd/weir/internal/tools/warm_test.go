@@ -66,7 +66,7 @@ func (e *fakeEdge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func runWarm(t testing.TB, stdin string, args ...string) (stdout, stderr string, err error) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	err = warm(t.Context(), cli.Invocation{Args: args, Stdout: &out, Stderr: &errs}, strings.NewReader(stdin))
+	err = warm(t.Context(), cli.CommandInvocation{Args: args, Stdout: &out, Stderr: &errs}, strings.NewReader(stdin))
 	stdout, _, _ = strings.Cut(out.String(), " in ")
 	return stdout, errs.String(), err
 }
@@ -234,7 +234,7 @@ func TestWarmStopsOnSignal(t *testing.T) {
 	stdin, typist := io.Pipe()
 	defer typist.Close()
 	var out, errs bytes.Buffer
-	err := warm(context.Background(), cli.Invocation{Args: []string{"-edge", continuous.URL, "/a", "-"},
+	err := warm(context.Background(), cli.CommandInvocation{Args: []string{"-edge", continuous.URL, "/a", "-"},
 		Signals: signals, Stdout: &out, Stderr: &errs}, stdin)
 	if !errors.Is(err, cli.ErrInterrupted) || !strings.HasPrefix(out.String(), "0 URLs") {
 		t.Errorf("%v, %q", err, out.String())

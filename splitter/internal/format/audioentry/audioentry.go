@@ -32,7 +32,7 @@ func (e Entry) Bytes() []byte {
 }
 
 // AAC returns the entry for a valid AudioSpecificConfig. It declares a standard layout in place of a
-// program_config_element, which the samples must then carry; see codec.ADTS.WithPCE.
+// program_config_element, which the samples must then carry; see codec.ADTSConfig.WithPCE.
 func AAC(config []byte, rate int) Entry {
 	if a, _ := codec.ADTSOf(config); a.HasPCE() {
 		config = a.Standard().Config()

@@ -45,7 +45,7 @@ func sampleClip(t testing.TB) (head, segment []byte) {
 	return muxClip(t, &r.Clip)
 }
 
-func parse(t testing.TB, head, segment []byte) (*Init, []Sample) {
+func parse(t testing.TB, head, segment []byte) (*InitSegment, []Sample) {
 	t.Helper()
 	h, err := ReadInit(head)
 	proxytest.Must(t, err)

@@ -59,38 +59,38 @@ func Find(b []byte, path ...string) []byte {
 	return nil
 }
 
-// A fieldReader reads the big-endian fields of a box. The fields that a short box lacks are 0.
-type fieldReader struct {
+// A boxFieldReader reads the big-endian fields of a box. The fields that a short box lacks are 0.
+type boxFieldReader struct {
 	data           []byte
 	version, flags uint32
 }
 
 // readFullBox returns a reader for the fields after the version and the flags (ISO/IEC 14496-12 §4.2).
-func readFullBox(payload []byte) fieldReader {
-	r := fieldReader{data: payload}
+func readFullBox(payload []byte) boxFieldReader {
+	r := boxFieldReader{data: payload}
 	head := r.uint32()
 	r.version, r.flags = head>>24, head&0xffffff
 	return r
 }
 
 // bytes returns the next n bytes, or fewer at the end of the box.
-func (r *fieldReader) bytes(n int) []byte {
+func (r *boxFieldReader) bytes(n int) []byte {
 	b := r.data[:min(n, len(r.data))]
 	r.data = r.data[len(b):]
 	return b
 }
 
-func (r *fieldReader) uint32() uint32 {
+func (r *boxFieldReader) uint32() uint32 {
 	if b := r.bytes(4); len(b) == 4 {
 		return binary.BigEndian.Uint32(b)
 	}
 	return 0
 }
 
-func (r *fieldReader) int64() int64 { return int64(r.uint32())<<32 | int64(r.uint32()) }
+func (r *boxFieldReader) int64() int64 { return int64(r.uint32())<<32 | int64(r.uint32()) }
 
 // versioned reads a time or an offset, which has 64 bits in version 1 of a box and 32 bits in version 0.
-func (r *fieldReader) versioned() int64 {
+func (r *boxFieldReader) versioned() int64 {
 	if r.version == 0 {
 		return int64(r.uint32())
 	}
@@ -98,7 +98,7 @@ func (r *fieldReader) versioned() int64 {
 }
 
 // optional reads a field that is present if the box has the given flag. Otherwise it returns fallback.
-func (r *fieldReader) optional(flag, fallback uint32) uint32 {
+func (r *boxFieldReader) optional(flag, fallback uint32) uint32 {
 	if r.flags&flag == 0 {
 		return fallback
 	}
@@ -106,13 +106,13 @@ func (r *fieldReader) optional(flag, fallback uint32) uint32 {
 }
 
 // count reads the entry count of a table, and limits it to the entries of the given size that the box contains.
-func (r *fieldReader) count(entrySize int) int {
+func (r *boxFieldReader) count(entrySize int) int {
 	n := r.uint32()
 	return int(min(int64(n), int64(len(r.data)/entrySize)))
 }
 
 // uint32s reads n fields, which the box must contain.
-func (r *fieldReader) uint32s(n int) []uint32 {
+func (r *boxFieldReader) uint32s(n int) []uint32 {
 	all := make([]uint32, n)
 	for i, b := 0, r.bytes(4*n); i < n; i++ {
 		all[i] = binary.BigEndian.Uint32(b[4*i:])

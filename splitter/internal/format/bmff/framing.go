@@ -33,7 +33,7 @@ func (f NALFraming) Normalize(sample []byte) (normalized []byte) {
 		return normalized
 	}
 	normalized = make([]byte, 0, len(sample)+16)
-	for r := (fieldReader{data: sample}); len(r.data) > int(f); {
+	for r := (boxFieldReader{data: sample}); len(r.data) > int(f); {
 		size := 0
 		for _, b := range r.bytes(int(f)) {
 			size = size<<8 | int(b)
@@ -47,7 +47,7 @@ func (f NALFraming) Normalize(sample []byte) (normalized []byte) {
 
 // hasValidLengths reports whether a sample consists of NAL units with four-byte lengths, and optional zero padding.
 func hasValidLengths(sample []byte) bool {
-	r := fieldReader{data: sample}
+	r := boxFieldReader{data: sample}
 	for len(r.data) >= 4 {
 		size := r.uint32()
 		if int64(size) > int64(len(r.data)) {

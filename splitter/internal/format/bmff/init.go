@@ -4,8 +4,8 @@
 //	init segment  ──► Init: the tracks, and their SDP
 //	media segment ──► samples in DTS order ──► RTP packets
 //
-// An Init has the first video track in H.264 or H.265, and the first audio track in AAC, MPEG audio, AC-3, E-AC-3 or
-// Opus. The package does no I/O and decodes no media.
+// An InitSegment has the first video track in H.264 or H.265, and the first audio track in AAC, MPEG audio, AC-3,
+// E-AC-3 or Opus. The package does no I/O and decodes no media.
 //
 // mp4ff decodes only the children of sample entries. It rejects a whole moov or moof box if any box in it has a byte
 // too many or too few, as files from many cameras and editors do.
@@ -20,8 +20,8 @@ import (
 	"weir/proxy/sdp"
 )
 
-// An Init is a parsed init segment.
-type Init struct {
+// An InitSegment is a parsed init segment.
+type InitSegment struct {
 	Tracks []*Track // at least one; video first
 
 	parser FragmentParser
@@ -34,12 +34,12 @@ type Init struct {
 
 // ReadInit parses an init segment, and selects the first supported video track and the first supported audio track.
 // An audio description is the last choice.
-func ReadInit(b []byte) (*Init, error) {
+func ReadInit(b []byte) (*InitSegment, error) {
 	m, err := ReadMovie(b)
 	if err != nil {
 		return nil, err
 	}
-	h, ids := &Init{}, []uint32(nil)
+	h, ids := &InitSegment{}, []uint32(nil)
 	main := slices.DeleteFunc(slices.Clone(m.Traks), (*Trak).IsAudioDescription)
 	for _, isVideo := range []bool{true, false} {
 		for _, t := range slices.Concat(main, m.Traks) {

@@ -120,7 +120,7 @@ func (p FragmentParser) Parse(b []byte, offset int64, budget int) ([]TrackFragme
 
 // A trun is a trun box with its context.
 type trun struct {
-	fieldReader
+	boxFieldReader
 	defaults   sampleDefaults
 	base, next int64 // the base data offset, and the end of the previous run's data
 }
@@ -159,8 +159,8 @@ func (r trun) appendTo(t *TrackFragment, budget *int) (end int64, err error) {
 	return end, nil
 }
 
-// An IndexEntry locates a fragment.
-type IndexEntry struct {
+// A FragmentIndexEntry locates a fragment.
+type FragmentIndexEntry struct {
 	Offset int64 // in the file
 	Time   int64 // in the timescale of the index
 	IsSync bool  // the index says that the fragment starts with a keyframe
@@ -168,10 +168,10 @@ type IndexEntry struct {
 
 // ReadSidx parses the sidx box b, which ends at the given offset in its file (ISO/IEC 14496-12 §8.16.3). The last entry
 // is the end of the last fragment. It returns no entries for a hierarchical index.
-func ReadSidx(b []byte, end int64) (entries []IndexEntry, trackID uint32, timescale int) {
+func ReadSidx(b []byte, end int64) (entries []FragmentIndexEntry, trackID uint32, timescale int) {
 	r := readFullBox(Find(b, "sidx"))
 	trackID, timescale = r.uint32(), int(r.uint32()&(1<<31-1))
-	at := IndexEntry{Time: r.versioned(), Offset: end + r.versioned()}
+	at := FragmentIndexEntry{Time: r.versioned(), Offset: end + r.versioned()}
 	for range min(int(r.uint32()&0xffff), len(r.data)/12) {
 		size, duration := r.uint32(), r.uint32()
 		if at.IsSync = r.uint32()>>31 == 1; size>>31 == 1 || timescale == 0 {
@@ -185,7 +185,7 @@ func ReadSidx(b []byte, end int64) (entries []IndexEntry, trackID uint32, timesc
 
 // ReadMfra returns the fragments that the mfra box b lists for a track, in the track's timescale (ISO/IEC 14496-12
 // §8.8.10). Their offsets increase.
-func ReadMfra(b []byte, trackID uint32) (entries []IndexEntry) {
+func ReadMfra(b []byte, trackID uint32) (entries []FragmentIndexEntry) {
 	for x := range boxes(Find(b, "mfra")) {
 		r := readFullBox(x.Payload)
 		if x.Type != "tfra" || r.uint32() != trackID {
@@ -194,7 +194,7 @@ func ReadMfra(b []byte, trackID uint32) (entries []IndexEntry) {
 		widths := int(r.uint32())
 		numbers := widths>>4&3 + widths>>2&3 + widths&3 + 3 // bytes that locate the sample in its fragment
 		for range r.count(8 + 8*int(min(r.version, 1)) + numbers) {
-			e := IndexEntry{Time: r.versioned(), Offset: r.versioned(), IsSync: true}
+			e := FragmentIndexEntry{Time: r.versioned(), Offset: r.versioned(), IsSync: true}
 			if r.bytes(numbers); entries == nil || entries[len(entries)-1].Offset < e.Offset {
 				entries = append(entries, e)
 			}

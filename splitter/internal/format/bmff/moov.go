@@ -135,8 +135,8 @@ func (m *Movie) NoTrackError() error {
 	return fmt.Errorf("no track has a supported codec; found %.200s", strings.Join(names, " and "))
 }
 
-// An Edit presents a part of a track's media (ISO/IEC 14496-12 §8.6.6). Times are in the track's timescale.
-type Edit struct {
+// An EditListEntry presents a part of a track's media (ISO/IEC 14496-12 §8.6.6). Times are in the track's timescale.
+type EditListEntry struct {
 	Delay     int64 // total length of the empty edits just before it
 	MediaTime int64 // start of the part
 	Duration  int64 // 0 means the rest of the track
@@ -148,7 +148,7 @@ const maxEditSeconds = 100 * 365 * 24 * 3600
 
 // Edits returns the track's edit list, which has at least one edit. It merges edits that continue one another. Like
 // ffmpeg, it ignores their rates.
-func (t *Trak) Edits() (all []Edit, err error) {
+func (t *Trak) Edits() (all []EditListEntry, err error) {
 	r, delay := readFullBox(Find(t.Data, "edts", "elst")), 0.0
 	timescale, movieTimescale := float64(t.Timescale), float64(t.movieTimescale)
 	limit := min(maxEditSeconds*timescale, 1<<60)
@@ -162,7 +162,7 @@ func (t *Trak) Edits() (all []Edit, err error) {
 		if max(delay, float64(mediaTime)) > limit {
 			return nil, errors.New("the edit list is out of range")
 		}
-		e := Edit{int64(delay), mediaTime, int64(min(ticks, limit))}
+		e := EditListEntry{int64(delay), mediaTime, int64(min(ticks, limit))}
 		switch last := len(all) - 1; {
 		case last < 0:
 			all = append(all, e)
@@ -180,7 +180,7 @@ func (t *Trak) Edits() (all []Edit, err error) {
 		delay = 0
 	}
 	if all == nil {
-		return []Edit{{}}, nil
+		return []EditListEntry{{}}, nil
 	}
 	return all, nil
 }
@@ -227,7 +227,7 @@ func (t *Trak) SampleSizes() (uniform uint32, sizes []uint32, ok bool) {
 	return uniform, sizes, true
 }
 
-func (t *Trak) sizeTable() (r fieldReader, isCompact bool) {
+func (t *Trak) sizeTable() (r boxFieldReader, isCompact bool) {
 	if stsz := Find(t.stbl, "stsz"); stsz != nil {
 		return readFullBox(stsz), false
 	}

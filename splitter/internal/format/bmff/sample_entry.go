@@ -232,7 +232,7 @@ func decodeAudioEntry(x Box) *box.AudioSampleEntryBox {
 	fields, children := cutFields(x.Payload, audioFieldsSize)
 	entry := decodeBox("mp4a", fields).(*box.AudioSampleEntryBox)
 	entry.SetType(cmp.Or(standardTypes[x.Type], x.Type))
-	version, r := fields[9], fieldReader{data: children}
+	version, r := fields[9], boxFieldReader{data: children}
 	isQuickTime := version == 2 || version == 1 && !startsWithBox(children) // ISO has a version 1 without more fields
 	if isQuickTime && version == 1 {
 		r.bytes(16)

@@ -12,7 +12,7 @@ import (
 
 // A Sample is a video or audio frame, with its DTS, PTS and duration on the timeline that all tracks share.
 type Sample struct {
-	Track                 int // index in Init.Tracks
+	Track                 int // index in InitSegment.Tracks
 	Decoded, Shown, Lasts time.Duration
 	Data                  []byte // a slice of the segment
 }
@@ -22,15 +22,15 @@ const maxSamples = 1 << 17
 
 // Samples returns the samples of a media segment in DTS order. After an error, it returns those that it has read.
 // A segment without tfdt boxes continues the one before it, unless it is that segment again.
-func (h *Init) Samples(segment []byte) ([]Sample, error) {
-	all, err := h.readSamples(segment)
+func (seg *InitSegment) Samples(segment []byte) ([]Sample, error) {
+	all, err := seg.readSamples(segment)
 	slices.SortStableFunc(all, func(a, b Sample) int { return cmp.Compare(a.Decoded, b.Decoded) })
 	return all, err
 }
 
-func (h *Init) readSamples(segment []byte) (all []Sample, err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (seg *InitSegment) readSamples(segment []byte) (all []Sample, err error) {
+	seg.mu.Lock()
+	defer seg.mu.Unlock()
 	size, isFirst := 0, true
 	for x := range boxes(segment) {
 		if x.Type == "mdat" && isFirst {
@@ -39,22 +39,22 @@ func (h *Init) readSamples(segment []byte) (all []Sample, err error) {
 		if x.Type != "moof" {
 			continue
 		}
-		if sum := crc32.ChecksumIEEE(x.Data); isFirst && sum == h.lastSegment {
-			h.endDTS = h.startDTS
+		if sum := crc32.ChecksumIEEE(x.Data); isFirst && sum == seg.lastSegment {
+			seg.endDTS = seg.startDTS
 		} else if isFirst {
-			h.startDTS, h.lastSegment = h.endDTS, sum
+			seg.startDTS, seg.lastSegment = seg.endDTS, sum
 		}
 		isFirst = false
-		tracks, err := h.parser.Parse(x.Data, int64(x.Offset), maxSamples-len(all))
+		tracks, err := seg.parser.Parse(x.Data, int64(x.Offset), maxSamples-len(all))
 		if err != nil {
 			return all, err
 		}
 		for i, f := range tracks {
 			if !f.HasDTS {
-				f.DTS = h.endDTS[i]
+				f.DTS = seg.endDTS[i]
 			}
-			h.endDTS[i] = f.EndDTS()
-			t := h.Tracks[i]
+			seg.endDTS[i] = f.EndDTS()
+			t := seg.Tracks[i]
 			dts := f.DTS + t.dtsOffset
 			for _, s := range f.Samples {
 				data, err := s.Slice(segment, 0)

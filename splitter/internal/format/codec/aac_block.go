@@ -4,16 +4,17 @@ package codec
 // length fields, so that takes reading every Huffman code. It is done only for frames that cannot be passed on as they
 // are.
 
-// A huffmanCode is a canonical Huffman code of ISO/IEC 14496-3 §4.A.1, reduced to what is needed to skip its values.
-type huffmanCode struct {
+// An aacHuffmanCodebook is a canonical Huffman code of ISO/IEC 14496-3 §4.A.1, reduced to what is needed to skip its
+// values.
+type aacHuffmanCodebook struct {
 	counts []int  // of the codewords of each length, from 1
 	signs  string // for each codeword in ascending order, the number of sign bits after it; "" if there are none
 }
 
-var scalefactorCode = huffmanCode{counts: []int{1, 0, 1, 3, 2, 4, 3, 5, 4, 6, 6, 6, 5, 8, 4, 7, 3, 7, 46}}
+var scalefactorCode = aacHuffmanCodebook{counts: []int{1, 0, 1, 3, 2, 4, 3, 5, 4, 6, 6, 6, 5, 8, 4, 7, 3, 7, 46}}
 
 // spectrumCodes is indexed by codebook. In escapeCodebook, each escape sequence after a codeword adds 3 to its digit.
-var spectrumCodes = [...]huffmanCode{
+var spectrumCodes = [...]aacHuffmanCodebook{
 	1: {counts: []int{1, 0, 0, 0, 8, 0, 24, 0, 24, 8, 16}},
 	2: {counts: []int{0, 0, 1, 1, 7, 24, 15, 19, 14}},
 	3: {[]int{1, 0, 0, 4, 2, 6, 3, 5, 15, 15, 8, 9, 3, 3, 5, 2},
@@ -45,7 +46,7 @@ const (
 )
 
 // read reads a codeword, and returns its rank.
-func (h *huffmanCode) read(r *BitReader) (rank int) {
+func (h *aacHuffmanCodebook) read(r *BitReader) (rank int) {
 	rest := 0
 	for _, n := range h.counts {
 		if rest = rest<<1 | r.Read(1); rest < n {
@@ -79,8 +80,8 @@ var (
 	shortBands = [...]string{"111111222479", "11111222333444", "111111122233445", "111111112233455", "111111122223455"}
 )
 
-// A blockScanner reads raw_data_blocks of AAC Main or LC with 1024 samples.
-type blockScanner struct {
+// An aacRawBlockScanner reads raw_data_blocks of AAC Main or LC with 1024 samples.
+type aacRawBlockScanner struct {
 	BitReader
 	rateIndex byte
 	isInvalid bool
@@ -93,8 +94,8 @@ type blockScanner struct {
 
 // scanBlock returns the size and the channel elements of the raw_data_block at the start of b. The size is 0 if the
 // block is invalid, or uses coupling channels, gain control or long-term prediction.
-func (a ADTS) scanBlock(b []byte) (size int, elements channelElements) {
-	s := blockScanner{BitReader: BitReader{Data: b}, rateIndex: a.rateIndex}
+func (a ADTSConfig) scanBlock(b []byte) (size int, elements aacChannelElements) {
+	s := aacRawBlockScanner{BitReader: BitReader{Data: b}, rateIndex: a.rateIndex}
 	var found []byte
 	for !s.isInvalid && !s.Overrun() {
 		switch id := s.Read(3); id {
@@ -121,14 +122,14 @@ func (a ADTS) scanBlock(b []byte) (size int, elements channelElements) {
 		case idCCE:
 			s.isInvalid = true
 		case idEND:
-			return (s.Pos + 7) / 8, channelElements(found)
+			return (s.Pos + 7) / 8, aacChannelElements(found)
 		}
 	}
 	return 0, ""
 }
 
 // skipChannels skips a single_channel_element or a channel_pair_element after its tag.
-func (s *blockScanner) skipChannels(isPair bool) {
+func (s *aacRawBlockScanner) skipChannels(isPair bool) {
 	hasCommonWindow := isPair && s.Flag()
 	if hasCommonWindow {
 		if s.readICSInfo(); s.Read(2) == 1 { // ms_mask_present
@@ -140,7 +141,7 @@ func (s *blockScanner) skipChannels(isPair bool) {
 	}
 }
 
-func (s *blockScanner) readICSInfo() {
+func (s *aacRawBlockScanner) readICSInfo() {
 	const eightShortSequence = 2
 	s.isShort, s.groups = s.Read(4)>>1&3 == eightShortSequence, append(s.groups[:0], 1)
 	all, n := bandWidths(s.rateIndex, s.isShort), s.readByWindow(6, 4)
@@ -161,7 +162,7 @@ func (s *blockScanner) readICSInfo() {
 }
 
 // readByWindow reads a field whose width differs between long and short windows.
-func (s *blockScanner) readByWindow(long, short int) int {
+func (s *aacRawBlockScanner) readByWindow(long, short int) int {
 	if s.isShort {
 		return s.Read(short)
 	}
@@ -169,7 +170,7 @@ func (s *blockScanner) readByWindow(long, short int) int {
 }
 
 // skipChannel skips an individual_channel_stream.
-func (s *blockScanner) skipChannel(hasCommonWindow bool) {
+func (s *aacRawBlockScanner) skipChannel(hasCommonWindow bool) {
 	if s.Pos += 8; !hasCommonWindow { // global_gain
 		s.readICSInfo()
 	}
@@ -199,7 +200,7 @@ func (s *blockScanner) skipChannel(hasCommonWindow bool) {
 }
 
 // readSections reads section_data, and returns the codebook of each band in each window group.
-func (s *blockScanner) readSections() (codebooks []byte) {
+func (s *aacRawBlockScanner) readSections() (codebooks []byte) {
 	escape := 31
 	if s.isShort {
 		escape = 7
@@ -222,7 +223,7 @@ func (s *blockScanner) readSections() (codebooks []byte) {
 	return codebooks
 }
 
-func (s *blockScanner) skipTNS() {
+func (s *aacRawBlockScanner) skipTNS() {
 	windows := 1
 	if s.isShort {
 		windows = 8
@@ -241,7 +242,7 @@ func (s *blockScanner) skipTNS() {
 }
 
 // skipSpectrum skips spectral values, given in units of four.
-func (s *blockScanner) skipSpectrum(codebook byte, codewords int) {
+func (s *aacRawBlockScanner) skipSpectrum(codebook byte, codewords int) {
 	if codebook >= firstPairCodebook {
 		codewords *= 2
 	}

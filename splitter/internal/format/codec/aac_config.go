@@ -34,7 +34,7 @@ func AACRTPMap(rate, channels int) string { return fmt.Sprintf("MPEG4-GENERIC/%d
 type aacConfig struct {
 	mpeg4audio.AudioSpecificConfig
 	channelConfig int
-	pce           pce // if channelConfig is 0
+	pce           aacProgramConfigElement // if channelConfig is 0
 }
 
 func readAACConfig(r *BitReader) (c aacConfig, ok bool) {
@@ -83,15 +83,15 @@ const (
 	idEND
 )
 
-// channelElements lists the elements of an AAC frame that carry channels. Each byte is ID<<4 | instance tag.
-type channelElements string
+// aacChannelElements lists the elements of an AAC frame that carry channels. Each byte is ID<<4 | instance tag.
+type aacChannelElements string
 
 // standardElements is indexed by channel configuration.
-var standardElements = [8]channelElements{
+var standardElements = [8]aacChannelElements{
 	"", "\x00", "\x10", "\x00\x10", "\x00\x10\x01", "\x00\x10\x11", "\x00\x10\x11\x30", "\x00\x10\x11\x12\x30",
 }
 
-func (all channelElements) channels() int {
+func (all aacChannelElements) channels() int {
 	n := len(all)
 	for _, e := range []byte(all) {
 		if e>>4 == idCPE {
@@ -101,25 +101,26 @@ func (all channelElements) channels() int {
 	return n
 }
 
-// A pce is a program_config_element, which assigns channel elements to speakers (ISO/IEC 14496-3 table 4.2).
-type pce struct {
+// An aacProgramConfigElement is a program_config_element, which assigns channel elements to speakers (ISO/IEC 14496-3
+// table 4.2).
+type aacProgramConfigElement struct {
 	encoded  string // as at the start of a raw_data_block: with its ID, in whole bytes, and without a comment
-	elements channelElements
+	elements aacChannelElements
 }
 
 // readPCE reads a program_config_element. Its byte alignment counts from the bit position origin.
-func readPCE(r *BitReader, origin int) pce {
+func readPCE(r *BitReader, origin int) aacProgramConfigElement {
 	var w bitWriter
 	w.write(idPCE, 3)
 	elements := copyPCE(&w, r)
 	r.align(origin)
 	commentLen := r.Read(8)
 	r.Pos += 8 * commentLen
-	return pce{string(append(w.data, 0)), elements}
+	return aacProgramConfigElement{string(append(w.data, 0)), elements}
 }
 
 // copyPCE copies the fields of a program_config_element up to its byte alignment.
-func copyPCE(w *bitWriter, r *BitReader) channelElements {
+func copyPCE(w *bitWriter, r *BitReader) aacChannelElements {
 	w.copy(r, 10)                                      // tag, object type and sampling frequency index
 	full := w.copy(r, 4) + w.copy(r, 4) + w.copy(r, 4) // front, side and back
 	lfe, data, coupling := w.copy(r, 2), w.copy(r, 3), w.copy(r, 4)
@@ -136,25 +137,25 @@ func copyPCE(w *bitWriter, r *BitReader) channelElements {
 	for range 4*data + 5*coupling {
 		w.copy(r, 1)
 	}
-	return channelElements(elements)
+	return aacChannelElements(elements)
 }
 
 // newPCE returns a program_config_element that places elements as the standard channel configurations do: those up to
 // the first pair in front, and the others behind. It returns the zero value if there are none or too many.
-func (a ADTS) newPCE(elements channelElements) pce {
+func (a ADTSConfig) newPCE(elements aacChannelElements) aacProgramConfigElement {
 	var front, back, lfe []byte
 	for _, e := range []byte(elements) {
 		switch {
 		case e>>4 == idLFE:
 			lfe = append(lfe, e)
-		case channelElements(front).channels() == len(front):
+		case aacChannelElements(front).channels() == len(front):
 			front = append(front, e)
 		default:
 			back = append(back, e)
 		}
 	}
 	if len(front) == 0 || len(front)+len(back) > 15 || len(lfe) > 3 {
-		return pce{}
+		return aacProgramConfigElement{}
 	}
 	var w bitWriter
 	w.write(idPCE<<10|int(a.objectType-1)<<4|int(a.rateIndex), 13)
@@ -166,5 +167,5 @@ func (a ADTS) newPCE(elements channelElements) pce {
 	for _, e := range lfe {
 		w.write(int(e), 4)
 	}
-	return pce{string(append(w.data, 0)), elements}
+	return aacProgramConfigElement{string(append(w.data, 0)), elements}
 }

@@ -16,27 +16,27 @@ const (
 	MaxAACFrame = 1<<13 - 1 - ADTSHeaderLen
 )
 
-// ADTS is the AAC configuration that an ADTS stream carries (ISO/IEC 13818-7 §6.2). It is comparable.
-type ADTS struct {
+// ADTSConfig is the AAC configuration that an ADTS stream carries (ISO/IEC 13818-7 §6.2). It is comparable.
+type ADTSConfig struct {
 	objectType, rateIndex, channelConfig byte
-	pce                                  pce // the layout, if channelConfig is 0 and it is known
+	pce                                  aacProgramConfigElement // the layout, if channelConfig is 0 and it is known
 }
 
-// NewADTS converts an AudioSpecificConfig with a standard channel layout, and reports whether ADTS can express it.
-// HE-AAC is signaled as its AAC-LC core; decoders detect SBR themselves.
-func NewADTS(c *mpeg4audio.AudioSpecificConfig) (ADTS, bool) {
+// NewADTSConfig converts an AudioSpecificConfig with a standard channel layout, and reports whether ADTS can express
+// it. HE-AAC is signaled as its AAC-LC core; decoders detect SBR themselves.
+func NewADTSConfig(c *mpeg4audio.AudioSpecificConfig) (ADTSConfig, bool) {
 	rate, layout := slices.Index(aacSampleRates, c.SampleRate), slices.Index(aacChannels[:8], c.ChannelCount)
 	ok := rate >= 0 && layout >= 1 && c.Type >= 1 && c.Type <= 4
-	return ADTS{objectType: byte(c.Type), rateIndex: byte(rate), channelConfig: byte(max(layout, 0))}, ok
+	return ADTSConfig{objectType: byte(c.Type), rateIndex: byte(rate), channelConfig: byte(max(layout, 0))}, ok
 }
 
-// ADTSOf is like NewADTS for an encoded AudioSpecificConfig with any layout of up to eight channels, or with a
+// ADTSOf is like NewADTSConfig for an encoded AudioSpecificConfig with any layout of up to eight channels, or with a
 // program_config_element.
-func ADTSOf(config []byte) (ADTS, bool) {
+func ADTSOf(config []byte) (ADTSConfig, bool) {
 	c, ok := readAACConfig(&BitReader{Data: config})
-	a, _ := NewADTS(&c.AudioSpecificConfig)
+	a, _ := NewADTSConfig(&c.AudioSpecificConfig)
 	if !ok || int(a.rateIndex) >= len(aacSampleRates) {
-		return ADTS{channelConfig: a.channelConfig}, false // enough for Silence
+		return ADTSConfig{channelConfig: a.channelConfig}, false // enough for Silence
 	}
 	switch c.channelConfig {
 	case 0:
@@ -53,17 +53,17 @@ func HasADTSSync(b []byte) bool { return len(b) > 1 && b[0] == 0xff && b[1]&0xf6
 // ParseADTS parses the ADTS header at the start of b. It returns the length of the header and the size of the frame
 // including the header. size is 0 if b starts with no valid header. Channels is 0 if the header leaves the layout to a
 // program_config_element; see Split.
-func ParseADTS(b []byte) (a ADTS, headerLen, size int) {
+func ParseADTS(b []byte) (a ADTSConfig, headerLen, size int) {
 	if len(b) < ADTSHeaderLen || !HasADTSSync(b) {
-		return ADTS{}, 0, 0
+		return ADTSConfig{}, 0, 0
 	}
-	a = ADTS{objectType: b[2]>>6 + 1, rateIndex: b[2] >> 2 & 15, channelConfig: b[2]&1<<2 | b[3]>>6}
+	a = ADTSConfig{objectType: b[2]>>6 + 1, rateIndex: b[2] >> 2 & 15, channelConfig: b[2]&1<<2 | b[3]>>6}
 	headerLen, size = ADTSHeaderLen, int(b[3]&3)<<11|int(b[4])<<3|int(b[5]>>5)
 	if b[1]&1 == 0 {
 		headerLen += 2 + 2*int(b[6]&3) // the positions of further blocks, and the CRC
 	}
 	if int(a.rateIndex) >= len(aacSampleRates) || size <= headerLen {
-		return ADTS{}, 0, 0
+		return ADTSConfig{}, 0, 0
 	}
 	return a, headerLen, size
 }
@@ -72,7 +72,7 @@ func ParseADTS(b []byte) (a ADTS, headerLen, size int) {
 // block that cannot be delimited is nil. frame must have the size that ParseADTS returns for it.
 //
 // Some encoders send a program_config_element only once. Until one arrives, Split infers the layout from the frame.
-func (a *ADTS) Split(blocks [][]byte, frame []byte) [][]byte {
+func (a *ADTSConfig) Split(blocks [][]byte, frame []byte) [][]byte {
 	h, headerLen, _ := ParseADTS(frame)
 	b, more, hasCRC := frame[headerLen:], int(frame[6]&3), frame[1]&1 == 0
 	if h.channelConfig == 0 {
@@ -107,24 +107,24 @@ func (a *ADTS) Split(blocks [][]byte, frame []byte) [][]byte {
 }
 
 // ObjectType returns the audio object type, which is 2 for AAC-LC.
-func (a ADTS) ObjectType() int { return int(a.objectType) }
+func (a ADTSConfig) ObjectType() int { return int(a.objectType) }
 
 // SampleRate returns the sample rate in Hz.
-func (a ADTS) SampleRate() int { return aacSampleRates[a.rateIndex] }
+func (a ADTSConfig) SampleRate() int { return aacSampleRates[a.rateIndex] }
 
 // Channels returns the number of channels, or 0 if the layout is unknown.
-func (a ADTS) Channels() int { return a.elements().channels() }
+func (a ADTSConfig) Channels() int { return a.elements().channels() }
 
 // HasPCE reports whether a program_config_element gives the layout.
-func (a ADTS) HasPCE() bool { return a.pce.elements != "" }
+func (a ADTSConfig) HasPCE() bool { return a.pce.elements != "" }
 
 // Standard returns the configuration with the standard layout that is closest to a's. Chromium refuses an
 // AudioSpecificConfig with a program_config_element, but follows one within the frames; see WithPCE.
-func (a ADTS) Standard() ADTS {
-	return ADTS{objectType: a.objectType, rateIndex: a.rateIndex, channelConfig: byte(min(a.Channels(), 7))}
+func (a ADTSConfig) Standard() ADTSConfig {
+	return ADTSConfig{objectType: a.objectType, rateIndex: a.rateIndex, channelConfig: byte(min(a.Channels(), 7))}
 }
 
-func (a ADTS) elements() channelElements {
+func (a ADTSConfig) elements() aacChannelElements {
 	if a.HasPCE() {
 		return a.pce.elements
 	}
@@ -132,7 +132,7 @@ func (a ADTS) elements() channelElements {
 }
 
 // Config returns the AudioSpecificConfig.
-func (a ADTS) Config() []byte {
+func (a ADTSConfig) Config() []byte {
 	w := bitWriter{data: []byte{a.objectType<<3 | a.rateIndex>>1, a.rateIndex<<7 | a.channelConfig<<3}}
 	if !a.HasPCE() {
 		return w.data
@@ -143,7 +143,7 @@ func (a ADTS) Config() []byte {
 
 // AppendFrame appends an ADTS header and frame, which has at most MaxAACFrame bytes. If the layout needs a
 // program_config_element, every frame gets one, so that a player can start anywhere.
-func (a ADTS) AppendFrame(b, frame []byte) []byte {
+func (a ADTSConfig) AppendFrame(b, frame []byte) []byte {
 	layout := a.pce.encoded
 	if StartsWithPCE(frame) || len(layout)+len(frame) > MaxAACFrame {
 		layout = ""
@@ -159,7 +159,7 @@ func StartsWithPCE(frame []byte) bool { return len(frame) > 0 && frame[0]>>5 == 
 
 // WithPCE returns a raw frame of configuration a, starting with a program_config_element. That makes a decoder switch
 // to the frame's layout, whatever layout its container declares. The result is frame itself or a new slice.
-func (a ADTS) WithPCE(frame []byte) []byte {
+func (a ADTSConfig) WithPCE(frame []byte) []byte {
 	if StartsWithPCE(frame) {
 		return frame
 	}
@@ -175,7 +175,7 @@ func (a ADTS) WithPCE(frame []byte) []byte {
 }
 
 // Silence returns a silent raw frame.
-func (a ADTS) Silence() []byte {
+func (a ADTSConfig) Silence() []byte {
 	var w bitWriter
 	for _, e := range []byte(a.elements()) {
 		if w.write(int(e), 7); e>>4 == idCPE {

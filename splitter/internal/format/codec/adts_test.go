@@ -47,7 +47,7 @@ func TestSplitFindsEveryRawDataBlock(t *testing.T) {
 		"96000": "-b:a 500k", "64000": "-b:a 48k", "48000": "-af aformat=channel_layouts=5.1(side)", "44100": "",
 		"32000": "-b:a 256k -cutoff 16000", "24000": "-profile:a aac_main", "16000": "-ac 1", "8000": "-ac 6",
 	} {
-		var a ADTS
+		var a ADTSConfig
 		for i, group := range slices.Collect(slices.Chunk(encodeADTS(t, rate, args), 3)) {
 			blocks := a.Split(nil, joinADTS(group, i%2 == 1))
 			if !slices.EqualFunc(blocks, group, func(b, f []byte) bool { return bytes.Equal(b, f[ADTSHeaderLen:]) }) {
@@ -73,7 +73,7 @@ func TestHuffmanCodesAreComplete(t *testing.T) {
 func TestProgramConfigElement(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	frames := encodeADTS(t, "48000", "-af aformat=channel_layouts=5.1(side)")
-	var first, late, rewritten ADTS
+	var first, late, rewritten ADTSConfig
 	first.Split(nil, frames[0])
 	raw := late.Split(nil, frames[5])[0]
 	rewritten.Split(nil, first.AppendFrame(nil, raw))
@@ -112,7 +112,7 @@ func TestLATM(t *testing.T) {
 }
 
 func FuzzAudioParsers(f *testing.F) {
-	stereo := ADTS{objectType: 2, rateIndex: 3, channelConfig: 2}
+	stereo := ADTSConfig{objectType: 2, rateIndex: 3, channelConfig: 2}
 	frame := stereo.AppendFrame(nil, stereo.WithPCE(stereo.Silence()))
 	f.Add(joinADTS([][]byte{frame, frame}, false))
 	f.Add([]byte("\x20\x00\x11\x90\x1f\xe0\x0b\x08"))

@@ -32,7 +32,7 @@ func TestADTSRoundTrip(t *testing.T) {
 		c := mpeg4audio.AudioSpecificConfig{Type: mpeg4audio.ObjectTypeAACLC, SampleRate: 44100, ChannelCount: channels}
 		want, err := c.Marshal()
 		proxytest.Must(t, err)
-		written, ok := NewADTS(&c)
+		written, ok := NewADTSConfig(&c)
 		a, headerLen, size := ParseADTS(written.AppendFrame(nil, make([]byte, MaxAACFrame)))
 		if !ok || size-headerLen != MaxAACFrame || a.Channels() != channels || !bytes.Equal(a.Config(), want) {
 			t.Errorf("%d channels: parsed %+v with %d bytes", channels, a, size-headerLen)

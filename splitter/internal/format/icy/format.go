@@ -16,7 +16,7 @@ import (
 // rate between frames.
 type audioFormat struct {
 	codec audioCodec
-	aac   codec.ADTS
+	aac   codec.ADTSConfig
 	opus  string // a codec.OpusMapping, as a string so that formats are comparable
 }
 

@@ -78,7 +78,7 @@ func Open(h http.Header, body io.Reader) (*Reader, error) {
 // maxTitleSize bounds a title in bytes. An Ogg comment can have megabytes.
 const maxTitleSize = 4 << 10
 
-// setTitle passes the now-playing title to the Sink if the title has changed.
+// setTitle passes the now-playing title to the AudioSink if the title has changed.
 func (r *Reader) setTitle(title string) {
 	if len(title) > maxTitleSize {
 		title = strings.Clone(strings.ToValidUTF8(title[:maxTitleSize], ""))
@@ -137,7 +137,7 @@ func (d *liveEdgeDetector) Read(b []byte) (int, error) {
 const maxPayload = 1400
 
 // emit sends a frame to sink as RTP.
-func (r *Reader) emit(f *frame, now time.Time, sink Sink) {
+func (r *Reader) emit(f *frame, now time.Time, sink AudioSink) {
 	clock := time.Duration(f.format.clockRate())
 	ts := uint32(r.played/time.Second*clock + r.played%time.Second*clock/time.Second)
 	r.played += f.duration

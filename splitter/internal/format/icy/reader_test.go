@@ -57,7 +57,7 @@ func tags(values ...string) string {
 	return string(b)
 }
 
-// testSink is a Sink that records titles and passes packets to a function.
+// testSink is an AudioSink that records titles and passes packets to a function.
 type testSink struct {
 	packet func(pkt []byte, now time.Time)
 	titles []string
@@ -68,7 +68,7 @@ func (l *testSink) Title(title string)                      { l.titles = append(
 
 // readStream reads a stream to its end, and returns its RTP payloads, its titles and the final error.
 func readStream(
-	t *testing.T, h http.Header, sent []byte, state *ResumeState,
+	t *testing.T, h http.Header, sent []byte, state *ReconnectDeduplicator,
 ) (s *Reader, audio [][]byte, titles []string, err error) {
 	t.Helper()
 	s, err = Open(h, bytes.NewReader(sent))
@@ -97,7 +97,7 @@ func TestMP3(t *testing.T) {
 	}
 	sent = append(sent, audio[3000:]...)
 	h := http.Header{"Icy-Metaint": {"1000"}, "Icy-Name": {"Radio  One"}, "Icy-Br": {"128,128"}, "Icy-Genre": {"Pop"}}
-	s, got, titles, err := readStream(t, h, sent, &ResumeState{})
+	s, got, titles, err := readStream(t, h, sent, &ReconnectDeduplicator{})
 	if !errors.Is(err, io.EOF) {
 		t.Errorf("Run returned %v, want EOF", err)
 	}
@@ -119,7 +119,7 @@ func TestMP3(t *testing.T) {
 }
 
 func TestAAC(t *testing.T) {
-	s, got, _, _ := readStream(t, http.Header{}, slices.Concat(adts(1), adts(2), adts(3)), &ResumeState{})
+	s, got, _, _ := readStream(t, http.Header{}, slices.Concat(adts(1), adts(2), adts(3)), &ReconnectDeduplicator{})
 	if len(got) != 3 || !bytes.Equal(got[1], append([]byte{0, 16, 193 >> 5, 193 << 3 & 0xff}, adts(2)[7:]...)) {
 		t.Errorf("%d packets, %x", len(got), got)
 	}
@@ -130,7 +130,7 @@ func TestAAC(t *testing.T) {
 	low := adts(4)
 	low[2] = 0x58 // 22.05 kHz, which needs a new SDP
 	if _, got, _, err := readStream(t, http.Header{}, slices.Concat(adts(1), adts(2), low, low),
-		&ResumeState{}); !errors.Is(err, errFormatChanged) || len(got) != 2 {
+		&ReconnectDeduplicator{}); !errors.Is(err, errFormatChanged) || len(got) != 2 {
 		t.Errorf("after a rate change: %d packets, %v", len(got), err)
 	}
 }
@@ -140,7 +140,7 @@ func TestOpus(t *testing.T) {
 	long := "\x78" + strings.Repeat("x", 600)
 	sent := slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("ARTIST=A", "title=B")), ogg(0, "\x78one"), ogg(0, long),
 		ogg(2, "OpusHead"), ogg(0, tags("TITLE=C")), ogg(0, "\x78two"))
-	s, got, titles, _ := readStream(t, http.Header{}, sent, &ResumeState{})
+	s, got, titles, _ := readStream(t, http.Header{}, sent, &ReconnectDeduplicator{})
 	if want := []string{"\x78one", long, "\x78two"}; fmt.Sprintf("%s", got) != fmt.Sprintf("%s", want) {
 		t.Errorf("%q", got)
 	}
@@ -173,7 +173,7 @@ func TestResumeAfterReconnect(t *testing.T) {
 	f := func(name string, lost time.Duration, from, to int, want ...int) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				state := &ResumeState{}
+				state := &ReconnectDeduplicator{}
 				var before []byte
 				for i := range 100 {
 					before = append(before, mp3(i)...)
@@ -232,7 +232,7 @@ func FuzzOpen(f *testing.F) {
 		s, err := Open(http.Header{"Icy-Metaint": {interval}}, bytes.NewReader(sent))
 		if err == nil {
 			//nolint:errcheck // it ends with EOF
-			s.Run(t.Context(), &ResumeState{}, &testSink{packet: func(pkt []byte, _ time.Time) {
+			s.Run(t.Context(), &ReconnectDeduplicator{}, &testSink{packet: func(pkt []byte, _ time.Time) {
 				if len(rtp.Payload(pkt)) == 0 {
 					t.Error("empty payload")
 				}
@@ -244,7 +244,7 @@ func FuzzOpen(f *testing.F) {
 // After a reconnect, the buffered burst has a bounded size, however fast it arrives.
 func TestResumeBufferIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock stands still, so burstDuration never ends the burst
-		state := &ResumeState{}
+		state := &ReconnectDeduplicator{}
 		readStream(t, http.Header{}, slices.Concat(mp3(1), mp3(2)), state)
 		_, got, _, _ := readStream(t, http.Header{}, bytes.Repeat(mp3(3), maxBurstSize/len(mp3(3))), state)
 		if len(got) == 0 {
@@ -255,7 +255,7 @@ func TestResumeBufferIsBounded(t *testing.T) {
 
 func TestTitleIsTruncated(t *testing.T) {
 	sent := slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("TITLE="+strings.Repeat("x", 50_000))), ogg(0, "\x78one"))
-	if _, _, titles, _ := readStream(t, http.Header{}, sent, &ResumeState{}); len(titles[0]) != maxTitleSize {
+	if _, _, titles, _ := readStream(t, http.Header{}, sent, &ReconnectDeduplicator{}); len(titles[0]) != maxTitleSize {
 		t.Errorf("the title has %d bytes, want %d", len(titles[0]), maxTitleSize)
 	}
 }

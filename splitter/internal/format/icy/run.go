@@ -10,9 +10,9 @@ import (
 	"weir/proxy"
 )
 
-// ResumeState remembers the last frames of a connection, so that the next connection continues without a gap or a
-// repeat. The zero value is ready to use.
-type ResumeState struct {
+// ReconnectDeduplicator remembers the last frames of a connection, so that the next connection continues without a gap
+// or a repeat. The zero value is ready to use.
+type ReconnectDeduplicator struct {
 	hashes      []uint64 // of the last frames, oldest first
 	lastFrameAt time.Time
 }
@@ -34,15 +34,15 @@ const (
 
 var seed = maphash.MakeSeed()
 
-func (s *ResumeState) record(f *frame, now time.Time) {
-	if s.lastFrameAt = now; len(s.hashes) == resumeFrames {
-		s.hashes = slices.Delete(s.hashes, 0, 1)
+func (d *ReconnectDeduplicator) record(f *frame, now time.Time) {
+	if d.lastFrameAt = now; len(d.hashes) == resumeFrames {
+		d.hashes = slices.Delete(d.hashes, 0, 1)
 	}
-	s.hashes = append(s.hashes, maphash.Bytes(seed, f.data))
+	d.hashes = append(d.hashes, maphash.Bytes(seed, f.data))
 }
 
-// A Sink receives the output of a Reader. Its methods must not block.
-type Sink interface {
+// An AudioSink receives the output of a Reader. Its methods must not block.
+type AudioSink interface {
 	// Packet receives an RTP packet and its arrival time. The packet is valid only during the call.
 	Packet(medium int, pkt []byte, now time.Time)
 	// Title receives the now-playing title, which applies from the next packet.
@@ -51,7 +51,7 @@ type Sink interface {
 
 // Run passes packets to sink until the stream ends or ctx is done. Servers start with a burst of past audio. After a
 // reconnect, Run skips the part of it that was already delivered.
-func (r *Reader) Run(ctx context.Context, state *ResumeState, sink Sink) error {
+func (r *Reader) Run(ctx context.Context, state *ReconnectDeduplicator, sink AudioSink) error {
 	r.onTitle = sink.Title
 	if r.title != "" || len(state.hashes) == 0 { // after a reconnect, the old title holds until a new one arrives
 		sink.Title(r.title)
@@ -81,7 +81,7 @@ func (r *Reader) Run(ctx context.Context, state *ResumeState, sink Sink) error {
 
 // resume reads the burst of past audio that a server sends on connect, and passes to sink the frames that the previous
 // connection did not deliver.
-func (r *Reader) resume(state *ResumeState, sink Sink) error {
+func (r *Reader) resume(state *ReconnectDeduplicator, sink AudioSink) error {
 	var burst []*frame
 	for start, size := time.Now(), 0; time.Since(start) < burstDuration && size < maxBurstSize; {
 		f, err := r.next()

@@ -18,7 +18,7 @@ type frameScanner struct {
 	isSynced bool // a valid frame came last, so the next needs no confirmation
 	f        frame
 
-	adts   codec.ADTS
+	adts   codec.ADTSConfig
 	blocks [][]byte // the AAC frames of the last ADTS frame that next has yet to return
 }
 

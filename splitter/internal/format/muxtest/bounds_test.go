@@ -103,7 +103,7 @@ func TestSlowViewerBacklogIsBounded(t *testing.T) {
 			p, err := mpegts.New(f, f.Media)
 			proxytest.Must(t, err)
 			p.Gather = 200e6
-			checkSlowViewer(t, 22, size, p, func() *mpegts.Burst { return p.Start(canceled()) }, sender(f))
+			checkSlowViewer(t, 22, size, p, func() *mpegts.PacketBurst { return p.Start(canceled()) }, sender(f))
 		})
 	}
 	t.Run("radio at 6 Mbit/s", func(t *testing.T) {

@@ -126,7 +126,7 @@ func muxMP4(c cliptest.Clip) ([]*mp4.Fragment, *hls.Muxer) {
 	before := p.Newest()
 	p.Work(1 << 30)
 	return collect(before.After(), (*mp4.Fragment).After),
-		hls.New(hls.Options{Date: p.Date, Terms: hls.Continuity{Number: 1}})
+		hls.New(hls.Options{Date: p.Date, Terms: hls.PlaylistContinuity{Number: 1}})
 }
 
 // fromStart packages a whole clip packet by packet, and returns the output from the first start point on.
@@ -140,15 +140,15 @@ func fromStart[T any](work func(int) bool, start func(context.Context) *T, next 
 	return collect(first, next)
 }
 
-func muxTS(c cliptest.Clip) []*mpegts.Burst {
+func muxTS(c cliptest.Clip) []*mpegts.PacketBurst {
 	p, err := mpegts.New(&c, c.Media)
 	if err != nil {
 		return nil
 	}
-	return fromStart(p.Work, p.Start, (*mpegts.Burst).After)
+	return fromStart(p.Work, p.Start, (*mpegts.PacketBurst).After)
 }
 
-func joinBursts(bursts []*mpegts.Burst) (ts []byte) {
+func joinBursts(bursts []*mpegts.PacketBurst) (ts []byte) {
 	for _, b := range bursts {
 		ts = append(ts, b.Bytes...)
 	}

@@ -49,7 +49,7 @@ func startPackagers(t *testing.T, f *flow.Flow, media []sdp.Media) (work func(),
 	proxytest.Must(t, err)
 	toTS, err := mpegts.New(&b, media)
 	proxytest.Must(t, err)
-	before, first := toMP4.Newest(), (*mpegts.Burst)(nil)
+	before, first := toMP4.Newest(), (*mpegts.PacketBurst)(nil)
 	work = func() {
 		for toMP4.Work(1 << 30); first == nil && toTS.Work(1); {
 			first = toTS.Start(canceled())
@@ -59,7 +59,7 @@ func startPackagers(t *testing.T, f *flow.Flow, media []sdp.Media) (work func(),
 	return work, func() []output {
 		return []output{
 			readMP4(collect(before.After(), (*mp4.Fragment).After), media),
-			readTS(joinBursts(collect(first, (*mpegts.Burst).After)), media),
+			readTS(joinBursts(collect(first, (*mpegts.PacketBurst).After)), media),
 		}
 	}
 }
@@ -125,7 +125,7 @@ func (c *unsteadyCamera) stream(t *testing.T, step func(f *flow.Flow, media []sd
 	}
 	s, zero := &sdp.Session{Media: describe(t, c.tracks[skipped:]...)}, time.Now()
 	at := func(seconds float64) time.Time { return zero.Add(time.Duration(seconds * 1e9)) }
-	f := flow.NewPool(1, 0).New(s)
+	f := flow.NewFanoutPool(1, 0).New(s)
 	f.Begin(s, zero)
 	defer func() { f.End(time.Now()) }()
 	outages := c.outages

@@ -89,7 +89,7 @@ func (w *arrivalDelayWindow) jitter() time.Duration {
 }
 
 // endPeriod ends the current period of arrival delay measurements and starts a new one, if a full period has passed.
-func (n *Normalizer) endPeriod(now time.Time) {
+func (n *StreamNormalizer) endPeriod(now time.Time) {
 	if now.Sub(n.periodStart).Abs() < period {
 		return
 	}

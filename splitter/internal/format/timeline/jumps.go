@@ -47,7 +47,7 @@ type timestampJumpFilter struct {
 
 // filter takes the source's RTP timestamp, in, and returns it corrected for timestamp jumps. lasting is false if the
 // timestamp was implausible and filter substituted another.
-func (t *Track) filter(in uint32, now time.Time) (ts uint32, lasting bool) {
+func (t *TrackNormalizer) filter(in uint32, now time.Time) (ts uint32, lasting bool) {
 	hasCandidate := t.candidateTTL > 0
 	t.candidateTTL = max(t.candidateTTL-1, 0)
 	if hasCandidate && t.isFirstBFrame(in+t.offset, now) {
@@ -91,7 +91,7 @@ func (t *Track) filter(in uint32, now time.Time) (ts uint32, lasting bool) {
 
 // fits reports whether ts plausibly follows the track's earlier timestamps. A long step forward is accepted as a real
 // gap if as much time has passed on the wall clock or in the other track.
-func (t *Track) fits(ts uint32, now time.Time) bool {
+func (t *TrackNormalizer) fits(ts uint32, now time.Time) bool {
 	step, usual := t.duration(ts-t.high), t.interval()
 	if step > 0 && (step-usual).Abs() < time.Millisecond && max(step, now.Sub(t.arrived)) < minFrozenPause {
 		return true // the common case, which needs no estimates
@@ -120,7 +120,7 @@ func (t *Track) fits(ts uint32, now time.Time) bool {
 
 // earliness returns how much too early a timestamp arrives that is step ahead of the highest one. It is negative for a
 // late one, but only as far as the other track is not late too, as it would be in a network stall.
-func (t *Track) earliness(step time.Duration, now time.Time) time.Duration {
+func (t *TrackNormalizer) earliness(step time.Duration, now time.Time) time.Duration {
 	due, p := t.due(now), t.peer()
 	switch {
 	case step > due:
@@ -135,7 +135,7 @@ func (t *Track) earliness(step time.Duration, now time.Time) time.Duration {
 // replace returns the expected timestamp as a substitute for an implausible one. It saves their difference as a
 // candidate offset, which is adopted if a later timestamp confirms the jump. If the other track has just jumped about
 // as far, replace applies the same correction, which keeps the two exactly in sync.
-func (t *Track) replace(in uint32, now time.Time) uint32 {
+func (t *TrackNormalizer) replace(in uint32, now time.Time) uint32 {
 	ts := t.high + max(t.ticks(t.expectedStep(now)), 1)
 	if p := t.peer(); p.isRunning() && now.Sub(p.jumpedAt) < startup {
 		same := in + t.offset + t.ticks(p.jump)
@@ -155,7 +155,7 @@ func (t *Track) replace(in uint32, now time.Time) uint32 {
 // expectedStep returns how far a timestamp that arrives now should be ahead of the highest one so far. A longer step
 // than usual is expected only if the other track has advanced too, because a packet that is merely late must not move
 // the timeline ahead.
-func (t *Track) expectedStep(now time.Time) time.Duration {
+func (t *TrackNormalizer) expectedStep(now time.Time) time.Duration {
 	step, due, tolerance := t.interval(), t.due(now), t.tolerance(now)
 	passed := t.peerProgress(now)
 	if passed > due/2 {
@@ -176,7 +176,7 @@ func (t *Track) expectedStep(now time.Time) time.Duration {
 
 // omittedByPeer returns the length of a pause that the other track has left out since t's last timestamp, or 0. That
 // happens if all tracks pause, and the first to resume jumps. t must then leave the pause out too.
-func (t *Track) omittedByPeer(now time.Time) time.Duration {
+func (t *TrackNormalizer) omittedByPeer(now time.Time) time.Duration {
 	if p := t.peer(); p.isRunning() && p.jumpedAt.After(t.arrived) {
 		if d := p.delays.floor() - t.peerFloor; d > minFrozenPause {
 			return d
@@ -187,7 +187,7 @@ func (t *Track) omittedByPeer(now time.Time) time.Duration {
 
 // advance records ts if it is the track's highest timestamp so far. leavesHole means that frames with earlier
 // timestamps may still arrive.
-func (t *Track) advance(ts uint32, leavesHole bool, now time.Time) {
+func (t *TrackNormalizer) advance(ts uint32, leavesHole bool, now time.Time) {
 	step := int32(ts - t.high)
 	switch {
 	case step <= 0:
@@ -204,22 +204,22 @@ func (t *Track) advance(ts uint32, leavesHole bool, now time.Time) {
 }
 
 // due returns how far the track's highest timestamp is behind the live edge, as estimated from arrival times.
-func (t *Track) due(now time.Time) time.Duration {
+func (t *TrackNormalizer) due(now time.Time) time.Duration {
 	return t.delay(t.high, now) - t.delays.least()
 }
 
 // delay returns the arrival delay of a timestamp that arrives now, minus the trend.
-func (t *Track) delay(ts uint32, now time.Time) time.Duration {
+func (t *TrackNormalizer) delay(ts uint32, now time.Time) time.Duration {
 	return now.Sub(t.began) - t.sinceStart(ts) - t.delays.trend(now)
 }
 
 // peerProgress returns the duration of the media that the other track has delivered since t's last timestamp arrived.
-func (t *Track) peerProgress(now time.Time) time.Duration {
+func (t *TrackNormalizer) peerProgress(now time.Time) time.Duration {
 	return max(t.peer().position(now)-t.peerAt, 0)
 }
 
 // tolerance returns how far a timestamp may differ from the value that its arrival time predicts.
-func (t *Track) tolerance(now time.Time) time.Duration {
+func (t *TrackNormalizer) tolerance(now time.Time) time.Duration {
 	d := minTolerance + t.delays.jitter() + scale(max(now.Sub(t.arrived)-period, 0), maxDrift)
 	if now.Sub(t.began) < startup {
 		return max(d, startupTolerance)

@@ -81,8 +81,8 @@ func (c *senderClock) addDrift(drift float64) {
 	c.measured, c.hasDrift = drift, true
 }
 
-// syncState holds the measurements and the correction that keep a track in sync with the reference track.
-type syncState struct {
+// avSyncState holds the measurements and the correction that keep a track in sync with the reference track.
+type avSyncState struct {
 	correction time.Duration // added to the track's timestamps
 
 	calibrated  bool
@@ -100,14 +100,14 @@ type syncState struct {
 
 // Report records an RTCP sender report, which says that the source's RTP timestamp in corresponds to the wall-clock
 // time ntp.
-func (t *Track) Report(ntp time.Time, in uint32) {
+func (t *TrackNormalizer) Report(ntp time.Time, in uint32) {
 	if t.reportedAt = t.arrived; t.isRunning() && !t.clock.add(senderReport{ntp, t.sinceStart(in + t.offset)}) {
 		t.doubtReports()
 	}
 }
 
 // removeJumpFromReport corrects the last sender report, if it came after a jump that has only now been recognized.
-func (t *Track) removeJumpFromReport(jump time.Duration) {
+func (t *TrackNormalizer) removeJumpFromReport(jump time.Duration) {
 	if c := &t.clock; (c.surprise + jump).Abs() < jump.Abs()/2 {
 		c.last.at -= jump
 		c.base, c.surprise = c.last, 0
@@ -116,7 +116,7 @@ func (t *Track) removeJumpFromReport(jump time.Duration) {
 }
 
 // doubtReports makes the sync that t's sender reports give depend on a confirmation by arrival times.
-func (t *Track) doubtReports() {
+func (t *TrackNormalizer) doubtReports() {
 	for _, o := range t.n.tracks {
 		if o == t || t == t.n.tracks[0] {
 			o.sync.inDoubt, o.sync.nextBaselineAt = true, time.Time{}
@@ -126,7 +126,7 @@ func (t *Track) doubtReports() {
 
 // follow adjusts t's timestamp correction to keep it in sync with the reference track. step is how far t has just
 // advanced. follow first compensates for known clock drift, and then reduces the remaining error.
-func (t *Track) follow(step time.Duration) {
+func (t *TrackNormalizer) follow(step time.Duration) {
 	ref := t.n.tracks[0]
 	if t == ref || !t.n.settled || !ref.isRunning() {
 		return
@@ -152,7 +152,7 @@ func (t *Track) follow(step time.Duration) {
 // uses RTCP sender reports if both tracks have them, and arrival times otherwise. A sudden change in the reports counts
 // only if arrival times confirm it. It may be a timestamp jump too small to detect, but it may also be a camera setting
 // its wall clock, or one bad report.
-func (t *Track) syncError(ref *Track) (off, noise time.Duration) {
+func (t *TrackNormalizer) syncError(ref *TrackNormalizer) (off, noise time.Duration) {
 	s := &t.sync
 	arrived, noise := t.arrivalError(ref), arrivalNoise
 	if ref.isReordering(t.arrived) { // the least delay depends on the number of B-frames
@@ -183,7 +183,7 @@ func (t *Track) syncError(ref *Track) (off, noise time.Duration) {
 
 // calibrate takes the first sync error measured from sender reports, and returns how much of it to correct. If the
 // reports are untrusted or implausible, it returns 0 and records a bias to subtract from later ones.
-func (t *Track) calibrate(reported, arrived time.Duration) time.Duration {
+func (t *TrackNormalizer) calibrate(reported, arrived time.Duration) time.Duration {
 	s := &t.sync
 	s.calibrated = true
 	if t.n.trusts && reported.Abs() < rtp.MaxTrackSkew {
@@ -196,21 +196,21 @@ func (t *Track) calibrate(reported, arrived time.Duration) time.Duration {
 
 // hasReport reports whether the track has a sender report that still holds. A source whose tracks share one clock, like
 // the MPEG-TS demuxer, sends only one.
-func (t *Track) hasReport() bool {
+func (t *TrackNormalizer) hasReport() bool {
 	c := &t.clock
 	return !c.last.ntp.IsZero() && (!c.hasDrift || t.sinceStart(t.high)-c.last.at < reportTTL)
 }
 
 // reportedLag compares two times for the track's newest timestamp. It returns the wall-clock time that the RTCP sender
-// reports give it, minus the presentation time that Config.Date gives it.
-func (t *Track) reportedLag() time.Duration {
+// reports give it, minus the presentation time that TrackConfig.Date gives it.
+func (t *TrackNormalizer) reportedLag() time.Duration {
 	return t.clock.time(t.sinceStart(t.high)).Sub(t.cfg.Date(t.Newest()))
 }
 
 // arrivalError estimates the track's A/V sync error from packet arrival times. A positive result means that the track
 // should be presented later. It returns the smaller error of the last two measurement periods, or 0 if their signs
 // differ.
-func (t *Track) arrivalError(ref *Track) time.Duration {
+func (t *TrackNormalizer) arrivalError(ref *TrackNormalizer) time.Duration {
 	s := &t.sync
 	if !s.hasBaseline {
 		return 0
@@ -221,14 +221,14 @@ func (t *Track) arrivalError(ref *Track) time.Duration {
 
 // skewOffset returns what must be added to the skew between the arrival delays of t and ref to get that between their
 // normalized timestamps.
-func (t *Track) skewOffset(ref *Track, now time.Time) time.Duration {
+func (t *TrackNormalizer) skewOffset(ref *TrackNormalizer, now time.Time) time.Duration {
 	return t.delays.trend(now) - ref.delays.trend(now) - t.slips + ref.slips - t.sync.correction
 }
 
 // measureSkew records the difference between the arrival delays of t and the reference track, at the end of a
 // measurement period. While sender reports keep the tracks in sync, it also updates the baseline, which is the
 // difference that counts as in sync.
-func (t *Track) measureSkew(now time.Time) {
+func (t *TrackNormalizer) measureSkew(now time.Time) {
 	s, ref := &t.sync, t.n.tracks[0]
 	age := min(now.Sub(t.began), now.Sub(ref.began))
 	if !t.delays.isRecent || !ref.delays.isRecent || age < startup {

@@ -20,16 +20,16 @@ import (
 // maxDrift is the largest clock drift of a source that is compensated, as a fraction of elapsed time.
 const maxDrift = 0.025
 
-// A Normalizer holds the tracks of one stream. The zero value is ready to use.
-type Normalizer struct {
-	tracks      []*Track
+// A StreamNormalizer holds the tracks of one stream. The zero value is ready to use.
+type StreamNormalizer struct {
+	tracks      []*TrackNormalizer
 	periodStart time.Time // of the period over which arrival delays are measured
 	settled     bool      // the tracks' initial sync is final
 	trusts      bool      // sender reports give the offset between tracks, and not only its changes
 }
 
-// A Config describes an audio or video track.
-type Config struct {
+// A TrackConfig describes an audio or video track.
+type TrackConfig struct {
 	Rate  int // RTP clock rate; must be positive
 	Video bool
 	// Date returns the time at which packagers present a normalized timestamp, on a clock that all tracks share.
@@ -37,23 +37,23 @@ type Config struct {
 }
 
 // Add adds a track. The first track added is the reference, with which the others are kept in sync.
-func (n *Normalizer) Add(c Config) *Track {
-	t := &Track{cfg: c, n: n}
+func (n *StreamNormalizer) Add(c TrackConfig) *TrackNormalizer {
+	t := &TrackNormalizer{cfg: c, n: n}
 	n.tracks = append(n.tracks, t)
 	return t
 }
 
-// Settle enables A/V sync correction. Call it once the tracks' Config.Date functions are final. If trustReports is
+// Settle enables A/V sync correction. Call it once the tracks' TrackConfig.Date functions are final. If trustReports is
 // false, the tracks are assumed to be in sync now, and RTCP sender reports are used only to detect drift.
-func (n *Normalizer) Settle(trustReports bool) { n.settled, n.trusts = true, trustReports }
+func (n *StreamNormalizer) Settle(trustReports bool) { n.settled, n.trusts = true, trustReports }
 
-// A Track normalizes the timestamps of one track.
-type Track struct {
+// A TrackNormalizer normalizes the timestamps of one track.
+type TrackNormalizer struct {
 	// Reorders declares that the track may have B-frames. If it is false, they are learned from the timestamps.
 	Reorders bool
 
-	cfg Config
-	n   *Normalizer
+	cfg TrackConfig
+	n   *StreamNormalizer
 	trackRunState
 }
 
@@ -63,16 +63,16 @@ type trackRunState struct {
 	arrived    time.Time // of the last timestamp
 	reportedAt time.Time // arrived, at the last sender report
 	timestampJumpFilter
-	group  frameGroup
-	runs   bFrameRunRange
+	group  miniGOP
+	runs   bFrameRunLengthRange
 	slips  time.Duration // the sum of the jumps that have passed the filter and were recognized later
 	delays arrivalDelayWindow
 	clock  senderClock
-	sync   syncState
+	sync   avSyncState
 }
 
 // Start starts the track, or restarts it for a new source. Source timestamp in becomes normalized timestamp out.
-func (t *Track) Start(in, out uint32, now time.Time) {
+func (t *TrackNormalizer) Start(in, out uint32, now time.Time) {
 	t.trackRunState = trackRunState{
 		began: now, arrived: now, timestampJumpFilter: timestampJumpFilter{offset: out - in, high: out, floor: out},
 	}
@@ -86,20 +86,20 @@ func (t *Track) Start(in, out uint32, now time.Time) {
 	t.notePeer(now)
 	for _, o := range t.n.tracks {
 		if o.peer() == t {
-			o.peerAt, o.peerFloor, o.sync = 0, 0, syncState{correction: o.sync.correction}
+			o.peerAt, o.peerFloor, o.sync = 0, 0, avSyncState{correction: o.sync.correction}
 		}
 	}
 }
 
 // Stop clears the state that the track has gathered since Start. Call it when the track's source is lost.
-func (t *Track) Stop() { t.trackRunState = trackRunState{} }
+func (t *TrackNormalizer) Stop() { t.trackRunState = trackRunState{} }
 
-func (t *Track) isRunning() bool { return t != nil && !t.began.IsZero() }
+func (t *TrackNormalizer) isRunning() bool { return t != nil && !t.began.IsZero() }
 
 // Normalize returns the normalized timestamp of the next frame or audio packet. Call it once per source timestamp, in
 // the order of arrival. lasting is false if out is a one-time substitute for an implausible timestamp; the caller must
 // then not apply the offset out-in to later timestamps.
-func (t *Track) Normalize(in uint32, now time.Time) (out uint32, lasting bool) {
+func (t *TrackNormalizer) Normalize(in uint32, now time.Time) (out uint32, lasting bool) {
 	t.n.endPeriod(now)
 	before := t.high
 	ts, lasting := t.filter(in, now)
@@ -110,11 +110,11 @@ func (t *Track) Normalize(in uint32, now time.Time) (out uint32, lasting bool) {
 }
 
 // Newest returns the highest normalized timestamp so far.
-func (t *Track) Newest() uint32 { return t.high + t.ticks(t.sync.correction) }
+func (t *TrackNormalizer) Newest() uint32 { return t.high + t.ticks(t.sync.correction) }
 
 // peer returns the track that t is compared with. That is the reference (first) track, or the second track if t is the
 // reference. It returns nil if t is the only track.
-func (t *Track) peer() *Track {
+func (t *TrackNormalizer) peer() *TrackNormalizer {
 	for _, o := range t.n.tracks {
 		if o != t {
 			return o
@@ -124,14 +124,14 @@ func (t *Track) peer() *Track {
 }
 
 // notePeer records how far the other track is at the arrival of one of t's timestamps.
-func (t *Track) notePeer(now time.Time) {
+func (t *TrackNormalizer) notePeer(now time.Time) {
 	if p := t.peer(); p.isRunning() {
 		t.peerAt, t.peerFloor = p.position(now), p.delays.floor()
 	}
 }
 
 // position returns how much media the track has delivered. It advances smoothly between frames.
-func (t *Track) position(now time.Time) time.Duration {
+func (t *TrackNormalizer) position(now time.Time) time.Duration {
 	if !t.isRunning() {
 		return 0
 	}
@@ -143,19 +143,19 @@ func (t *Track) position(now time.Time) time.Duration {
 }
 
 // sinceStart returns the media time from the track's start to a timestamp from which jumps have been removed.
-func (t *Track) sinceStart(ts uint32) time.Duration {
+func (t *TrackNormalizer) sinceStart(ts uint32) time.Duration {
 	return rtp.Duration(t.elapsed+int64(int32(ts-t.high)), t.cfg.Rate)
 }
 
 // interval returns the usual step between timestamps.
-func (t *Track) interval() time.Duration { return t.duration(t.pace.Step()) }
+func (t *TrackNormalizer) interval() time.Duration { return t.duration(t.pace.Step()) }
 
 // duration converts the difference of two RTP timestamps, which may be negative, to a time.Duration.
-func (t *Track) duration(ticks uint32) time.Duration {
+func (t *TrackNormalizer) duration(ticks uint32) time.Duration {
 	return time.Duration(int32(ticks)) * time.Second / time.Duration(t.cfg.Rate)
 }
 
-func (t *Track) ticks(d time.Duration) uint32 { return uint32(rtp.Ticks(d, t.cfg.Rate)) }
+func (t *TrackNormalizer) ticks(d time.Duration) uint32 { return uint32(rtp.Ticks(d, t.cfg.Rate)) }
 
 // agreed returns the one of two estimates that is nearer to zero, or zero if their signs differ.
 func agreed[T time.Duration | float64](a, b T) T { return max(min(a, b), min(max(a, b), 0)) }

@@ -18,8 +18,8 @@ type frame struct{ ts, arrives int }
 // normalize returns the normalized timestamps of video frames that follow 5 s at 25 fps. All times count from the last
 // of those.
 func normalize(reorders bool, frames []frame) (out []int) {
-	var n Normalizer
-	track, zero := n.Add(Config{Rate: 1000, Video: true}), time.Unix(1e9, 0)
+	var n StreamNormalizer
+	track, zero := n.Add(TrackConfig{Rate: 1000, Video: true}), time.Unix(1e9, 0)
 	track.Reorders = reorders
 	at := func(ms int) time.Time { return zero.Add(time.Duration(ms) * time.Millisecond) }
 	for ms := -5000; ms <= 0; ms += 40 {
@@ -93,9 +93,9 @@ func TestAdaptiveBFramesAreNoJumps(t *testing.T) {
 		slices.SortStableFunc(events, func(a, b event) int { return cmp.Compare(a.arrives, b.arrives) })
 		at := func(ms int) time.Time { return time.UnixMilli(1e12 + int64(ms)) }
 		date := func(ts uint32) time.Time { return at(int(ts)) }
-		var n Normalizer
+		var n StreamNormalizer
 		for _, isVideo := range []bool{true, false} {
-			track := n.Add(Config{Rate: 1000, Video: isVideo, Date: date})
+			track := n.Add(TrackConfig{Rate: 1000, Video: isVideo, Date: date})
 			track.Reorders = isVideo
 			track.Start(0, 0, at(0))
 			track.Report(at(0), 0)

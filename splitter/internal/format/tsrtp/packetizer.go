@@ -55,7 +55,7 @@ func NewPacketizer(countLoss bool) *Packetizer {
 func (p *Packetizer) SelectProgram(program int) { p.filter.Program = program }
 
 // Packetize delivers whole TS packets to a sink.
-func (p *Packetizer) Packetize(ts []byte, now time.Time, to Sink) {
+func (p *Packetizer) Packetize(ts []byte, now time.Time, to RTPSink) {
 	lost := 0
 	for b := ts; len(b) > 0; b = b[PacketSize:] {
 		lost += p.continuity.check(b[:PacketSize])
@@ -76,13 +76,13 @@ func (p *Packetizer) Packetize(ts []byte, now time.Time, to Sink) {
 }
 
 // Flush delivers the packets that wait for an RTP packet to fill.
-func (p *Packetizer) Flush(now time.Time, to Sink) {
+func (p *Packetizer) Flush(now time.Time, to RTPSink) {
 	p.emit(p.pending, now, to)
 	p.pending = p.pending[:0]
 }
 
 // Discontinuity announces that the following packets may have other timestamps, PIDs and continuity counters.
-func (p *Packetizer) Discontinuity(to Sink) {
+func (p *Packetizer) Discontinuity(to RTPSink) {
 	p.clock.pid = UnknownPID
 	if p.continuity != nil {
 		clear(p.continuity[:])
@@ -92,7 +92,7 @@ func (p *Packetizer) Discontinuity(to Sink) {
 	}
 }
 
-func (p *Packetizer) emit(ts []byte, now time.Time, to Sink) {
+func (p *Packetizer) emit(ts []byte, now time.Time, to RTPSink) {
 	for len(ts) > 0 {
 		n := min(len(ts), PacketsPerRTP*PacketSize)
 		pkt := append(p.pkt[:rtp.HeaderLen], ts[:n]...)
@@ -238,13 +238,13 @@ type TSSource interface {
 // second.
 const MaxPeek = 4 << 20
 
-// A Sink receives the RTP packets of a Packetizer, and the number of TS packets that were lost.
-type Sink interface {
+// An RTPSink receives the RTP packets of a Packetizer, and the number of TS packets that were lost.
+type RTPSink interface {
 	Packet(track int, pkt []byte, now time.Time)
 	Lost(n int)
 }
 
-// A DiscontinuitySink is a Sink that passes its packets through a Splicer.
+// A DiscontinuitySink is an RTPSink that passes its packets through a Splicer.
 type DiscontinuitySink interface {
 	// Discontinuity calls Splicer.Discontinuity.
 	Discontinuity()

@@ -60,10 +60,11 @@ func (h *pesHistory) record(p []byte) {
 	h.packets++
 }
 
-// A replayFilter drops the packets with which a new connection repeats the end of the previous one. Many IPTV providers
-// start each connection some seconds in the past. Each PID continues with the first packet that it has not delivered.
-type replayFilter struct {
-	pids        *pidTable
+// A reconnectOverlapFilter drops the packets with which a new connection repeats the end of the previous one. Many IPTV
+// providers start each connection some seconds in the past. Each PID continues with the first packet that it has not
+// delivered.
+type reconnectOverlapFilter struct {
+	pids        *pidStateTable
 	hasMatched  bool // some PID has reached the last PES packet that it had delivered
 	hasCaughtUp bool // new packets have followed that
 	isOver      bool // all further packets pass
@@ -78,7 +79,7 @@ type replayFilter struct {
 
 // filter returns the packets of ts that are new. If the connection turns out not to be a replay, those include the
 // packets that were held back. The result is valid until the next call.
-func (r *replayFilter) filter(ts []byte, now time.Time) []byte {
+func (r *reconnectOverlapFilter) filter(ts []byte, now time.Time) []byte {
 	if r.since.IsZero() {
 		r.since = now
 	}
@@ -96,12 +97,12 @@ func (r *replayFilter) filter(ts []byte, now time.Time) []byte {
 }
 
 // isTooSlow reports whether the replay, at its pace so far, lasts longer than replayTimeout.
-func (r *replayFilter) isTooSlow(elapsed time.Duration) bool {
+func (r *reconnectOverlapFilter) isTooSlow(elapsed time.Duration) bool {
 	return elapsed > replayTimeout || !r.hasMatched && elapsed > time.Second &&
 		elapsed.Seconds()*float64(r.farthest) >= replayTimeout.Seconds()*float64(r.farthest-r.nearest)
 }
 
-func (r *replayFilter) filterPacket(p []byte) {
+func (r *reconnectOverlapFilter) filterPacket(p []byte) {
 	st := r.pids.of(p)
 	isPES := st != nil && len(st.starts) > 0
 	if st != nil && !isPES && !r.hasMatched {
@@ -125,7 +126,7 @@ func (r *replayFilter) filterPacket(p []byte) {
 
 // isRepeated reports whether a packet of a PID with PES packets is held back. It ends the replay at a PES packet that
 // contradicts the history.
-func (r *replayFilter) isRepeated(st *pidState, p []byte) bool {
+func (r *reconnectOverlapFilter) isRepeated(st *pidState, p []byte) bool {
 	if st.left == 0 {
 		return false
 	}

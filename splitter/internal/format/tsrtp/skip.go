@@ -5,31 +5,31 @@ import "slices"
 // skipWindow is for how many bytes after a skip the first packet of each PID is marked: over 0.3 s at 100 Mbit/s.
 const skipWindow = 4 << 20
 
-// A SkipMarker keeps a transport stream valid for one viewer that skips part of it. Like a Splicer, it sets
+// A ViewerSkipSplicer keeps a transport stream valid for one viewer that skips part of it. Like a Splicer, it sets
 // discontinuity_indicator on the first packet and the first PCR of each PID, and drops the rest of a PES packet whose
 // start was skipped. The zero value is ready to use.
-type SkipMarker struct {
+type ViewerSkipSplicer struct {
 	remaining int // bytes of skipWindow
-	seen      map[int]seenAfterSkip
+	seen      map[int]pidStateAfterSkip
 }
 
-// seenAfterSkip says what has been delivered on one PID since the skip.
-type seenAfterSkip struct{ packet, payload, pcr bool }
+// pidStateAfterSkip says what has been delivered on one PID since the skip.
+type pidStateAfterSkip struct{ packet, payload, pcr bool }
 
 // Skip announces that packets are missing before the next ones.
-func (m *SkipMarker) Skip() { m.remaining, m.seen = skipWindow, map[int]seenAfterSkip{} }
+func (s *ViewerSkipSplicer) Skip() { s.remaining, s.seen = skipWindow, map[int]pidStateAfterSkip{} }
 
 // Mark returns whole TS packets as the viewer must receive them. It does not modify ts, and copies it only if needed.
-func (m *SkipMarker) Mark(ts []byte) []byte {
-	if m.remaining <= 0 {
+func (s *ViewerSkipSplicer) Mark(ts []byte) []byte {
+	if s.remaining <= 0 {
 		return ts
 	}
-	m.remaining -= len(ts)
+	s.remaining -= len(ts)
 	var out []byte
 	copied := 0
 	for i := 0; i+PacketSize <= len(ts); i += PacketSize {
 		p := ts[i : i+PacketSize]
-		keep, jumps := m.observe(p)
+		keep, jumps := s.observe(p)
 		if keep && !jumps {
 			continue
 		}
@@ -44,19 +44,19 @@ func (m *SkipMarker) Mark(ts []byte) []byte {
 }
 
 // observe reports whether a packet is delivered, and whether it needs a discontinuity_indicator.
-func (m *SkipMarker) observe(p []byte) (keep, jumps bool) {
-	seen, hasPayload := m.seen[PID(p)], p[3]&0x10 != 0
+func (s *ViewerSkipSplicer) observe(p []byte) (keep, jumps bool) {
+	seen, hasPayload := s.seen[PID(p)], p[3]&0x10 != 0
 	switch {
 	case PID(p) == NullPID:
 		return true, false
 	case hasPayload && !seen.payload && !startsUnit(p):
-		delete(m.seen, PID(p)) // the counter jumps again
+		delete(s.seen, PID(p)) // the counter jumps again
 		return false, false
 	}
 	_, hasPCR := parsePCR(p)
-	now := seenAfterSkip{true, seen.payload || hasPayload, seen.pcr || hasPCR}
+	now := pidStateAfterSkip{true, seen.payload || hasPayload, seen.pcr || hasPCR}
 	if now != seen {
-		m.seen[PID(p)] = now
+		s.seen[PID(p)] = now
 	}
 	return true, !seen.packet || hasPCR && !seen.pcr
 }

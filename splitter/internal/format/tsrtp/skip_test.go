@@ -12,7 +12,7 @@ func TestSkipMarker(t *testing.T) {
 	original, before := bytes.Clone(all), all[:secondSize]
 	f := func(name string, after, want []byte) {
 		t.Helper()
-		var m SkipMarker
+		var m ViewerSkipSplicer
 		s := &splicedStream{t: t, ts: slices.Clip(m.Mark(before))}
 		m.Skip()
 		for ts := range slices.Chunk(after, 2*PacketSize) {

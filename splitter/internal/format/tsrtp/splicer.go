@@ -14,11 +14,12 @@ import (
 // use.
 type Splicer struct {
 	remapper pidRemapper
-	pids     pidTable
-	pat      []byte        // the last packet that started a PAT
-	replay   *replayFilter // nil unless a connection has just started
-	needsPAT bool          // a flow drops a connection's packets before its first PAT, so those must not be marked
-	hasBreak bool          // there has been a break
+	pids     pidStateTable
+	pat      []byte                  // the last packet that started a PAT
+	replay   *reconnectOverlapFilter // nil unless a connection has just started
+	// a flow drops a connection's packets before its first PAT, so those must not be marked
+	needsPAT bool
+	hasBreak bool // there has been a break
 
 	seqOffset uint16 // RTP packets added, minus those dropped
 	out, pkt  []byte // scratch space for TS packets, and for an RTP packet
@@ -38,15 +39,15 @@ type pidState struct {
 	pesHistory
 }
 
-// A pidTable holds the states of the first 255 PIDs of a stream.
-type pidTable struct {
+// A pidStateTable holds the states of the first 255 PIDs of a stream.
+type pidStateTable struct {
 	index [NullPID]uint8 // into all, plus one
 	all   []pidState
 }
 
 // of returns the state of a packet's PID, which is valid until the next call. It returns nil for a null packet, a
 // damaged packet, or a PID for which there is no room.
-func (t *pidTable) of(p []byte) *pidState {
+func (t *pidStateTable) of(p []byte) *pidState {
 	pid := PID(p)
 	if pid == NullPID || p[0] != SyncByte || p[1]&0x80 != 0 {
 		return nil
@@ -83,7 +84,7 @@ func (s *Splicer) Connect() {
 	for i := range s.pids.all {
 		st := &s.pids.all[i]
 		if st.isTruncated, st.left = len(st.starts) > 0, unknownLeft; st.isTruncated && s.replay == nil {
-			s.replay = &replayFilter{pids: &s.pids}
+			s.replay = &reconnectOverlapFilter{pids: &s.pids}
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 // NewRegistry returns a registry that runs until the test ends, with defaults for the zero fields of cfg. Without a
 // Pull, every path is a silent source with H.264 and Opus that stays up. The fan-out workers run only if newBatch is
 // not nil.
-func NewRegistry(t testing.TB, cfg live.Config, newBatch func() flow.Batch) *live.Registry {
+func NewRegistry(t testing.TB, cfg live.RegistryConfig, newBatch func() flow.DatagramBatch) *live.Registry {
 	env, grace := proxytest.Env(t), live.DefaultJoinGrace
 	if cfg.Pull == nil {
 		grace = 1000 * time.Hour
@@ -35,7 +35,7 @@ func NewRegistry(t testing.TB, cfg live.Config, newBatch func() flow.Batch) *liv
 	cfg.Upstream, cfg.Peers = cmp.Or(cfg.Upstream, env.Upstream), env.Peers
 	cfg.Log, cfg.Metrics = cmp.Or(cfg.Log, env.Log), cmp.Or(cfg.Metrics, env.Metrics)
 	cfg.Linger, cfg.IgnoreQuery = cmp.Or(cfg.Linger, time.Second), proxy.QueryFilter{"*"}
-	cfg.Pool = flow.NewPool(runtime.GOMAXPROCS(0), 0)
+	cfg.Pool = flow.NewFanoutPool(runtime.GOMAXPROCS(0), 0)
 	cfg.Pool.SetLogger(cfg.Log)
 	r := live.NewRegistry(cfg)
 	r.JoinGrace = grace
@@ -47,21 +47,21 @@ func NewRegistry(t testing.TB, cfg live.Config, newBatch func() flow.Batch) *liv
 }
 
 // NoBatch returns a batch without sockets. A test that sends no UDP passes NoBatch to NewRegistry.
-func NoBatch() flow.Batch { return netio.NewBatch(nil) }
+func NoBatch() flow.DatagramBatch { return netio.NewBatch(nil) }
 
 // CameraFeed opens /cam in a registry without a Pull, and returns a camera that writes to it from the given time on.
 func CameraFeed(t testing.TB, r *live.Registry, from time.Time) (*live.Feed, *proxytest.Camera) {
-	f, err := r.Open(t.Context(), live.Key{Path: "/cam"})
+	f, err := r.Open(t.Context(), live.StreamKey{Path: "/cam"})
 	proxytest.Must(t, err)
 	f.Flow.Begin(f.SDP, from)
 	return f, proxytest.NewCamera(f.Flow.Packet)
 }
 
-// A Viewer keeps a feed alive, and reads nothing.
-type Viewer struct{ _ byte } // not empty, so that each has its own address
+// An IdleViewer keeps a feed alive, and reads nothing.
+type IdleViewer struct{ _ byte } // not empty, so that each has its own address
 
 // Status implements live.Viewer.
-func (*Viewer) Status() live.ViewerStatus { return live.ViewerStatus{} }
+func (*IdleViewer) Status() live.ViewerStatus { return live.ViewerStatus{} }
 
 // NewLiveReader returns a reader that starts at the feed's live edge.
 func NewLiveReader(f *live.Feed) *flow.Reader {
@@ -103,19 +103,22 @@ func WaitPublished(t testing.TB, f *live.Feed, c *proxytest.Camera, track int) {
 	})
 }
 
-// A MemoryProbe keeps weak pointers to samples of a feed's media, to estimate how much of it is still in memory.
-type MemoryProbe struct {
+// A RetainedMemoryProbe keeps weak pointers to samples of a feed's media, to estimate how much of it is still in
+// memory.
+type RetainedMemoryProbe struct {
 	newest  *flow.Reader
 	samples []weak.Pointer[byte]
 	size    int // total bytes seen
 }
 
-// NewMemoryProbe returns a probe of the media that f receives from now on.
-func NewMemoryProbe(f *live.Feed) *MemoryProbe { return &MemoryProbe{newest: NewLiveReader(f)} }
+// NewRetainedMemoryProbe returns a probe of the media that f receives from now on.
+func NewRetainedMemoryProbe(f *live.Feed) *RetainedMemoryProbe {
+	return &RetainedMemoryProbe{newest: NewLiveReader(f)}
+}
 
 // Sample reads the packets that the feed has received since the last call, adds up their size, and keeps a weak pointer
 // to the last one.
-func (r *MemoryProbe) Sample() {
+func (r *RetainedMemoryProbe) Sample() {
 	ps := ReadAll(r.newest)
 	for _, p := range ps {
 		r.size += len(p.Bytes)
@@ -126,7 +129,7 @@ func (r *MemoryProbe) Sample() {
 }
 
 // RetainedBytes runs the garbage collector, and returns an estimate of the media that survives it.
-func (r *MemoryProbe) RetainedBytes() int {
+func (r *RetainedMemoryProbe) RetainedBytes() int {
 	runtime.GC()
 	live := 0
 	for _, p := range r.samples {

@@ -9,8 +9,8 @@ import (
 	"weir/proxy"
 )
 
-// Gossip is a fake cluster whose edges receive each other's messages at once. The zero value is ready.
-type Gossip struct {
+// FakeGossipCluster is a fake cluster whose edges receive each other's messages at once. The zero value is ready.
+type FakeGossipCluster struct {
 	NoExpiry bool // ignore the TTL of messages
 
 	mu       sync.Mutex
@@ -26,10 +26,10 @@ type gossipMessage struct {
 
 // Peer returns the view of the cluster for the edge called name. In that view, every key belongs to the edge called
 // owner.
-func (g *Gossip) Peer(name, owner string) proxy.Peers { return gossipPeer{g, name, owner} }
+func (g *FakeGossipCluster) Peer(name, owner string) proxy.Peers { return gossipPeer{g, name, owner} }
 
 type gossipPeer struct {
-	*Gossip
+	*FakeGossipCluster
 	name, owner string
 }
 

@@ -88,24 +88,24 @@ func (FlowSink) Lost(int) {}
 // Title implements live.Sink.
 func (FlowSink) Title(string) {}
 
-// A CheckingSink is a live.Sink that fails the test if a packet is not valid RTP.
-type CheckingSink struct{ T *testing.T }
+// An RTPValidatingSink is a live.Sink that fails the test if a packet is not valid RTP.
+type RTPValidatingSink struct{ T *testing.T }
 
 // Packet implements live.Sink.
-func (d CheckingSink) Packet(_ int, pkt []byte, _ time.Time) {
+func (s RTPValidatingSink) Packet(_ int, pkt []byte, _ time.Time) {
 	if !rtp.Valid(pkt) {
-		d.T.Errorf("a source delivered an invalid RTP packet: % .16x", pkt)
+		s.T.Errorf("a source delivered an invalid RTP packet: % .16x", pkt)
 	}
 }
 
 // Report implements live.Sink.
-func (CheckingSink) Report(int, uint64, uint32) {}
+func (RTPValidatingSink) Report(int, uint64, uint32) {}
 
 // Lost implements live.Sink.
-func (CheckingSink) Lost(int) {}
+func (RTPValidatingSink) Lost(int) {}
 
 // Title implements live.Sink.
-func (CheckingSink) Title(string) {}
+func (RTPValidatingSink) Title(string) {}
 
 // Damage returns a copy of the transport stream b with up to 50 edits, for fuzzing. An edit is four bytes: a packet
 // index, an offset in that packet, and an XOR mask. With an offset beyond the packet, the mask is a length to delete.
@@ -123,7 +123,7 @@ func Damage(b, edits []byte) []byte {
 }
 
 // A PanickingSink is a live.Sink that panics at its first packet.
-type PanickingSink struct{ CheckingSink }
+type PanickingSink struct{ RTPValidatingSink }
 
 // Packet implements live.Sink.
 func (PanickingSink) Packet(int, []byte, time.Time) { panic("injected") }

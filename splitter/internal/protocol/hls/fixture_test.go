@@ -90,7 +90,7 @@ func (s *playlistServer) serveSegment(w http.ResponseWriter, r *http.Request) {
 // open opens /list as a source, whose requests end with ctx.
 func (s *playlistServer) open(t *testing.T, ctx context.Context, end context.CancelFunc) live.Source {
 	t.Helper()
-	w := fetch.NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}}, nil)
+	w := fetch.NewSourceHTTPClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}}, nil)
 	w.HTTP.Transport = handlerTransport{s}
 	res, err := w.Get(ctx, w.Link.URL, nil)
 	proxytest.Must(t, err)
@@ -152,7 +152,7 @@ func encryptSegment(b, key, iv []byte) []byte {
 // openURL opens the playlist at a URL. The connection is closed when ctx is done.
 func openURL(t *testing.T, ctx context.Context, from string) (live.Source, error) {
 	t.Helper()
-	return fetch.Open(ctx, fetch.NewClient(livetest.Dial(t, ctx, from), nil), []fetch.Format{Format})
+	return fetch.Open(ctx, fetch.NewSourceHTTPClient(livetest.Dial(t, ctx, from), nil), []fetch.StreamFormat{Format})
 }
 
 func readTS(t *testing.T, from string, packets int) ([]int, error) {

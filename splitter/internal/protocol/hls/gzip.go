@@ -34,7 +34,7 @@ func (c *gzipCache) playlist(name string) *gzipPlaylistHistory {
 }
 
 // gzipPlaylistHistory holds the last few versions of a playlist, each compressed once for all players. One would not be
-// enough: a peerBackend answers different blocking reloads with different versions.
+// enough: a peerSegmentProvider answers different blocking reloads with different versions.
 type gzipPlaylistHistory struct {
 	mu     sync.Mutex // held to add a version
 	added  int

@@ -23,13 +23,13 @@ import (
 // A peer that fails only occasionally, as on a restart, keeps packaging. One that fails repeatedly is abandoned.
 func TestFailingPeerIsAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kept, err := lru.New[live.Key, hls.Continuity](1)
+		kept, err := lru.New[live.StreamKey, hls.PlaylistContinuity](1)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &output{feed: &live.Feed{}, continuities: kept}
+		r := &feedOutput{feed: &live.Feed{}, continuities: kept}
 		fail := func() {
-			m := backend(&peerBackend{peer: "a", stop: func() {}})
+			m := segmentProvider(&peerSegmentProvider{peer: "a", stop: func() {}})
 			r.current.Store(&m)
 			r.dropBackend(&m, false)
 		}
@@ -50,9 +50,9 @@ func TestFailingPeerIsAbandoned(t *testing.T) {
 }
 
 func TestPlayersOfAFeedAreBounded(t *testing.T) {
-	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{}, nil), time.Now())
-	out := &output{feed: f}
-	out.current.Store(new(backend(&peerBackend{})))
+	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{}, nil), time.Now())
+	out := &feedOutput{feed: f}
+	out.current.Store(new(segmentProvider(&peerSegmentProvider{})))
 	for i := range maxPlayers + 1 {
 		_, err := out.enter(&proxy.Viewer{UserAgent: strconv.Itoa(i)})
 		if (err != nil) != (i == maxPlayers) {
@@ -70,7 +70,7 @@ type stalledPeer struct{ size int64 }
 func (p stalledPeer) AskEdge(_ string, req *http.Request) (*http.Response, error) {
 	body, w := io.Pipe()
 	context.AfterFunc(req.Context(), func() { w.Close() })
-	header := http.Header{continuityHeader: {hls.Continuity{}.String()}}
+	header := http.Header{continuityHeader: {hls.PlaylistContinuity{}.String()}}
 	return &http.Response{StatusCode: http.StatusOK, Header: header, ContentLength: p.size, Body: body}, nil
 }
 
@@ -78,7 +78,7 @@ func TestRequestsToAPeerAreBounded(t *testing.T) {
 	for size, want := range map[int64]int{1: maxPeerRequests, maxPeerReadBytes / 4: 4, maxPeerReadBytes + 1: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
-			e := &peerBackend{
+			e := &peerSegmentProvider{
 				client: stalledPeer{size}, ctx: ctx, stop: stop, requests: &sync.WaitGroup{},
 				responses: map[string]*peerResponse{},
 			}

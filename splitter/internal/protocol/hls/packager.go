@@ -12,8 +12,8 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A localBackend packages a feed as HLS and DASH on this edge. Calls of work must not overlap.
-type localBackend struct {
+// A localSegmentProvider packages a feed as HLS and DASH on this edge. Calls of work must not overlap.
+type localSegmentProvider struct {
 	reader   flow.Reader
 	packager *mp4.Packager
 	last     *mp4.Fragment // the last fragment given to muxer
@@ -23,10 +23,10 @@ type localBackend struct {
 	stopMonitoring func()
 }
 
-// newLocalBackend returns a backend that has packaged the feed's GOP cache.
-func newLocalBackend(f *live.Feed, cfg *Config, state hls.Continuity) (backend, error) {
+// newLocalSegmentProvider returns a backend that has packaged the feed's GOP cache.
+func newLocalSegmentProvider(f *live.Feed, cfg *Config, state hls.PlaylistContinuity) (segmentProvider, error) {
 	src, media := f.Elementary()
-	c := &localBackend{reader: src.NewHistoryReader()}
+	c := &localSegmentProvider{reader: src.NewHistoryReader()}
 	var err error
 	if c.packager, err = mp4.New(&c.reader, media); err != nil {
 		return nil, err
@@ -40,36 +40,36 @@ func newLocalBackend(f *live.Feed, cfg *Config, state hls.Continuity) (backend, 
 	return c, nil
 }
 
-func (c *localBackend) work() (left bool) {
-	c.reader.CatchUp()
-	left = c.packager.Work(live.WorkQuantum)
+func (p *localSegmentProvider) work() (left bool) {
+	p.reader.CatchUp()
+	left = p.packager.Work(live.WorkQuantum)
 	var fs []*mp4.Fragment
-	for f := c.last.After(); f != nil; f = f.After() {
-		fs, c.last = append(fs, f), f
+	for f := p.last.After(); f != nil; f = f.After() {
+		fs, p.last = append(fs, f), f
 	}
-	c.muxer.Add(fs...)
+	p.muxer.Add(fs...)
 	return left
 }
 
-func (c *localBackend) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
+func (p *localSegmentProvider) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	switch {
 	case name == indexName:
-		return c.muxer.Index(ctx, hls.LowLatencyPlaylist)
+		return p.muxer.Index(ctx, hls.LowLatencyPlaylist)
 	case name == plainName:
-		return c.muxer.Index(ctx, hls.StandardPlaylist)
+		return p.muxer.Index(ctx, hls.StandardPlaylist)
 	case name == manifestName:
-		return c.dash.Manifest(ctx)
+		return p.dash.Manifest(ctx)
 	case strings.HasPrefix(name[1:], dash.Prefix):
-		return c.dash.Get(ctx, name[1:])
+		return p.dash.Get(ctx, name[1:])
 	}
-	return c.muxer.Get(ctx, name[1:], query)
+	return p.muxer.Get(ctx, name[1:], query)
 }
 
-func (c *localBackend) continuity() hls.Continuity { return c.muxer.Continuity() }
+func (p *localSegmentProvider) continuity() hls.PlaylistContinuity { return p.muxer.Continuity() }
 
 // close closes the muxer, and stops reading the feed.
-func (c *localBackend) close() {
-	c.muxer.Close()
-	c.reader.Stop()
-	c.stopMonitoring()
+func (p *localSegmentProvider) close() {
+	p.muxer.Close()
+	p.reader.Stop()
+	p.stopMonitoring()
 }

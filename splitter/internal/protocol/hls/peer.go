@@ -22,12 +22,12 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A peerBackend fetches a feed's HLS and DASH from the edge that supplies the feed. A stream is thus packaged once per
-// cluster, and has the same segment names on all edges. Identical requests of players are collapsed into one.
-type peerBackend struct {
+// A peerSegmentProvider fetches a feed's HLS and DASH from the edge that supplies the feed. A stream is thus packaged
+// once per cluster, and has the same segment names on all edges. Identical requests of players are collapsed into one.
+type peerSegmentProvider struct {
 	peer     string // as in proxy.Link.Origin
 	client   proxy.PeerRequester
-	feed     live.Key
+	feed     live.StreamKey
 	log      *zap.Logger
 	ctx      context.Context // for requests to the peer, which outlive the player that caused them
 	stop     context.CancelFunc
@@ -36,7 +36,7 @@ type peerBackend struct {
 	reading atomic.Int64 // bytes reserved for the responses that are being read
 
 	mu        sync.Mutex
-	state     hls.Continuity
+	state     hls.PlaylistContinuity
 	responses map[string]*peerResponse // by name and query
 }
 
@@ -75,42 +75,42 @@ const (
 )
 
 // newPeerBackend returns a backend that fetches from the edge that supplies the feed, or nil if this edge must package
-// the feed itself. r.mu must be held.
-func (r *output) newPeerBackend(state hls.Continuity) backend {
-	edges, ok := proxy.As[proxy.PeerRequester](r.feed.Upstream)
-	edge := r.feed.Peer()
-	if !ok || edge == "" || edge == r.badPeer {
+// the feed itself. o.mu must be held.
+func (o *feedOutput) newPeerBackend(state hls.PlaylistContinuity) segmentProvider {
+	edges, ok := proxy.As[proxy.PeerRequester](o.feed.Upstream)
+	edge := o.feed.Peer()
+	if !ok || edge == "" || edge == o.badPeer {
 		return nil
 	}
 	ctx, stop := context.WithCancel(context.Background()) // canceled by close
-	return &peerBackend{
-		peer: edge, client: edges, feed: r.feed.Key, log: r.feed.Log, ctx: ctx, stop: stop, requests: &r.requests,
+	return &peerSegmentProvider{
+		peer: edge, client: edges, feed: o.feed.StreamKey, log: o.feed.Log, ctx: ctx, stop: stop, requests: &o.requests,
 		state: state, responses: map[string]*peerResponse{},
 	}
 }
 
-func (e *peerBackend) work() bool { return false }
+func (pp *peerSegmentProvider) work() bool { return false }
 
-func (e *peerBackend) close() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.stop()
+func (pp *peerSegmentProvider) close() {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
+	pp.stop()
 }
 
-func (e *peerBackend) continuity() hls.Continuity {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.state
+func (pp *peerSegmentProvider) continuity() hls.PlaylistContinuity {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
+	return pp.state
 }
 
-func (e *peerBackend) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
+func (pp *peerSegmentProvider) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	desc := url.Values{}
 	for _, directive := range []string{"_HLS_msn", "_HLS_part"} {
 		if v := query.Get(directive); v != "" && strings.HasSuffix(name, ".m3u8") {
 			desc.Set(directive, v)
 		}
 	}
-	p := e.request(name, desc.Encode())
+	p := pp.request(name, desc.Encode())
 	select {
 	case <-p.done:
 		return p.res, p.err
@@ -120,31 +120,31 @@ func (e *peerBackend) respond(ctx context.Context, name string, query url.Values
 }
 
 // request returns the pending or cached response for a file, and starts a fetch if there is none.
-func (e *peerBackend) request(name, query string) *peerResponse {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+func (pp *peerSegmentProvider) request(name, query string) *peerResponse {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
 	now, key := time.Now(), name+"?"+query
-	if p := e.responses[key]; p != nil && !p.isExpired(now) {
+	if p := pp.responses[key]; p != nil && !p.isExpired(now) {
 		return p
 	}
-	e.evict(now)
+	pp.evict(now)
 	p := &peerResponse{done: make(chan struct{}), err: errPeerUnavailable}
-	if len(e.responses) >= maxPeerRequests {
+	if len(pp.responses) >= maxPeerRequests {
 		p.err = hls.ErrTimeout
 	}
-	if e.ctx.Err() != nil || len(e.responses) >= maxPeerRequests {
+	if pp.ctx.Err() != nil || len(pp.responses) >= maxPeerRequests {
 		close(p.done)
 		return p
 	}
-	e.responses[key] = p
-	e.requests.Go(func() { e.fetch(p, name, query) })
+	pp.responses[key] = p
+	pp.requests.Go(func() { pp.fetch(p, name, query) })
 	return p
 }
 
-// evict drops expired responses, and further ones beyond maxPeerCacheBytes. e.mu must be held.
-func (e *peerBackend) evict(now time.Time) {
+// evict drops expired responses, and further ones beyond maxPeerCacheBytes. pp.mu must be held.
+func (pp *peerSegmentProvider) evict(now time.Time) {
 	total := 0
-	maps.DeleteFunc(e.responses, func(_ string, p *peerResponse) bool {
+	maps.DeleteFunc(pp.responses, func(_ string, p *peerResponse) bool {
 		if p.isExpired(now) {
 			return true
 		}
@@ -175,23 +175,23 @@ func (p *peerResponse) size() int {
 }
 
 // fetch requests a file from the peer edge, and stores the response or the error in p.
-func (e *peerBackend) fetch(p *peerResponse, name, query string) {
+func (pp *peerSegmentProvider) fetch(p *peerResponse, name, query string) {
 	defer close(p.done)
-	defer proxy.Recover(e.log, proxy.ScopePackager, nil) // p.err is still errPeerUnavailable
-	p.res, p.err = e.get(name, query)
+	defer proxy.Recover(pp.log, proxy.ScopePackager, nil) // p.err is still errPeerUnavailable
+	p.res, p.err = pp.get(name, query)
 	p.expires = time.Now().Add(playlistTTL)
 	if p.err == nil && p.res.Keeps > 0 {
 		p.expires = time.Now().Add(p.res.Keeps)
 	}
 }
 
-func (e *peerBackend) get(name, query string) (*hls.Response, error) {
-	query = strings.Trim(e.feed.Query+"&"+query, "&")
-	req := (&http.Request{Method: http.MethodGet, URL: &url.URL{Path: e.feed.Path + name, RawQuery: query},
-		Header: http.Header{}}).WithContext(e.ctx)
-	req.Header.Set(continuityHeader, e.continuity().String())
+func (pp *peerSegmentProvider) get(name, query string) (*hls.Response, error) {
+	query = strings.Trim(pp.feed.Query+"&"+query, "&")
+	req := (&http.Request{Method: http.MethodGet, URL: &url.URL{Path: pp.feed.Path + name, RawQuery: query},
+		Header: http.Header{}}).WithContext(pp.ctx)
+	req.Header.Set(continuityHeader, pp.continuity().String())
 	req.Header.Set("User-Agent", "Weir")
-	res, err := e.client.AskEdge(e.peer, req)
+	res, err := pp.client.AskEdge(pp.peer, req)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errPeerUnavailable, err)
 	}
@@ -203,13 +203,13 @@ func (e *peerBackend) get(name, query string) (*hls.Response, error) {
 	case err != nil:
 		return nil, errPeerUnsupported
 	}
-	e.mu.Lock()
-	e.state = state
-	e.mu.Unlock()
+	pp.mu.Lock()
+	pp.state = state
+	pp.mu.Unlock()
 	if err := peerError(res); err != nil {
 		return nil, err
 	}
-	b, err := e.read(res)
+	b, err := pp.read(res)
 	if err != nil {
 		return nil, err
 	}
@@ -219,12 +219,12 @@ func (e *peerBackend) get(name, query string) (*hls.Response, error) {
 }
 
 // read returns the body of a response. Edges always state its length.
-func (e *peerBackend) read(res *http.Response) ([]byte, error) {
+func (pp *peerSegmentProvider) read(res *http.Response) ([]byte, error) {
 	if res.ContentLength < 0 {
 		return nil, errPeerUnsupported
 	}
-	defer e.reading.Add(-res.ContentLength)
-	if e.reading.Add(res.ContentLength) > maxPeerReadBytes || res.ContentLength > maxPeerReadBytes {
+	defer pp.reading.Add(-res.ContentLength)
+	if pp.reading.Add(res.ContentLength) > maxPeerReadBytes || res.ContentLength > maxPeerReadBytes {
 		return nil, hls.ErrTimeout
 	}
 	b := make([]byte, res.ContentLength)

@@ -1,7 +1,7 @@
 // Package hls reads live HLS playlists as sources, and serves feeds as low-latency HLS and DASH. In a cluster, a stream
 // is packaged only by the edge that pulls it from the origin; the other edges fetch from that one.
 //
-// Lock order: output.mu, playerSet.mu.
+// Lock order: feedOutput.mu, playerSet.mu.
 package hls
 
 import (
@@ -45,7 +45,7 @@ type Config struct {
 
 type server struct {
 	Config
-	outputs live.OutputKind[*output]
+	outputs live.OutputKind[*feedOutput]
 }
 
 // maxContinuities is the number of streams whose playlist state is remembered after their feed has ended.
@@ -54,8 +54,8 @@ const maxContinuities = 4096
 // Register adds the routes of HLS and DASH.
 func Register(cfg Config) {
 	s := &server{Config: cfg}
-	kept, _ := lru.New[live.Key, hls.Continuity](maxContinuities) // fails only for a size below 1
-	s.outputs.New = func(f *live.Feed) *output { return &output{feed: f, cfg: &s.Config, continuities: kept} }
+	kept, _ := lru.New[live.StreamKey, hls.PlaylistContinuity](maxContinuities) // fails only for a size below 1
+	s.outputs.New = func(f *live.Feed) *feedOutput { return &feedOutput{feed: f, cfg: &s.Config, continuities: kept} }
 	route := web.Route{Kind: proxy.RouteSegmented, Elementary: true, Accepts: accepts, Serve: s.serve}
 	for _, route.Suffix = range []string{indexName, plainName, manifestName} {
 		cfg.Router.Handle(route)
@@ -119,7 +119,7 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	}
 	acceptEncoding := strings.Join(r.Header.Values("Accept-Encoding"), ",")
 	if v.Peer {
-		acceptEncoding = "" // a peerBackend passes the body on as it is
+		acceptEncoding = "" // a peerSegmentProvider passes the body on as it is
 	}
 	n := writeResponse(w, r, out.gzip.encode(a, name, acceptEncoding))
 	ticket.Sent(n)
@@ -131,7 +131,7 @@ const startTimeout = 25 * time.Second
 
 // respond returns the playlist, manifest or segment called name. For the files that a player opens first, it also warns
 // of omitted tracks, and explains why the stream has not started in time.
-func respond(w http.ResponseWriter, r *http.Request, out *output, name string) (a *hls.Response, err error) {
+func respond(w http.ResponseWriter, r *http.Request, out *feedOutput, name string) (a *hls.Response, err error) {
 	if name != indexName && name != plainName && name != manifestName {
 		return out.respond(r.Context(), name, r.URL.Query())
 	}

@@ -21,7 +21,7 @@ import (
 type packedAudioSource struct {
 	*playlistFollower
 	desc   *sdp.Session
-	first  *segment
+	first  *downloadedSegment
 	cancel context.CancelFunc
 }
 
@@ -31,12 +31,12 @@ var (
 )
 
 // isPackedAudio reports whether a segment starts with an audio frame, or with the ID3 tag that holds its timestamp.
-func isPackedAudio(s *segment) bool {
+func isPackedAudio(s *downloadedSegment) bool {
 	return s.init == nil &&
 		(bytes.HasPrefix(s.data, []byte("ID3")) || len(s.data) > 1 && s.data[0] == 0xff && s.data[1] >= 0xe0)
 }
 
-func openAudioSource(l *playlistFollower, first *segment, end context.CancelFunc) (live.Source, error) {
+func openAudioSource(l *playlistFollower, first *downloadedSegment, end context.CancelFunc) (live.Source, error) {
 	s, err := icy.Open(http.Header{}, bytes.NewReader(first.data))
 	if err != nil {
 		return nil, live.BadSourcef("cannot parse the playlist's packed audio: %w", err)
@@ -58,7 +58,7 @@ func (s *packedAudioSource) Follow(before live.ResumableSource) {
 func (s *packedAudioSource) Run(ctx context.Context, to live.Sink) error {
 	getting, stop := context.WithCancel(ctx)
 	defer stop()
-	segments, ended := make(chan *segment, 1), make(chan error, 1)
+	segments, ended := make(chan *downloadedSegment, 1), make(chan error, 1)
 	go s.prefetch(getting, segments, ended)
 	err := s.play(ctx, &segmentConcatReader{s.playlistFollower, s.first, segments}, to)
 	s.first = nil
@@ -80,7 +80,7 @@ func (s *packedAudioSource) play(ctx context.Context, from io.Reader, to live.Si
 		return errTracksChanged
 	}
 	rate := uint64(s.desc.Media[0].ClockRate)
-	return in.Run(ctx, &icy.ResumeState{}, &pacedSink{
+	return in.Run(ctx, &icy.ReconnectDeduplicator{}, &pacedSink{
 		Sink: to, ctx: ctx, rate: rate, pacer: tsrtp.Pacer{MaxWait: tsrtp.MaxGap},
 	})
 }
@@ -91,8 +91,8 @@ func (s *packedAudioSource) Close() { s.cancel() }
 // A segmentConcatReader concatenates segments.
 type segmentConcatReader struct {
 	playlist *playlistFollower
-	current  *segment
-	more     <-chan *segment
+	current  *downloadedSegment
+	more     <-chan *downloadedSegment
 }
 
 // Read implements io.Reader. It returns at most 1 KiB, because a segment counts as delivered once it has been read to

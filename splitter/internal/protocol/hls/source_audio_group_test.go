@@ -69,7 +69,7 @@ func tsSegments(t *testing.T, c *cliptest.Clip, track int, duration time.Duratio
 	proxytest.Must(t, err)
 	now, cancel := context.WithCancel(t.Context())
 	cancel()
-	var begin *mpegts.Burst
+	var begin *mpegts.PacketBurst
 	for more := true; more; {
 		if more = p.Work(1000); begin == nil {
 			begin = p.Start(now)
@@ -268,7 +268,7 @@ func TestSeparateAudioRendition(t *testing.T) {
 				ctx, end := context.WithTimeout(t.Context(), 30*time.Second)
 				defer end()
 				source := s.open(t, ctx, end)
-				if missing := source.(live.PartialSource).Missing(); missing != "" ||
+				if missing := source.(live.TrackOmittingSource).Missing(); missing != "" ||
 					len(source.Description().Media) != 2 {
 					t.Fatalf("%d tracks, missing: %s", len(source.Description().Media), missing)
 				}
@@ -311,7 +311,7 @@ func TestVideoPlaysWithoutAudioRendition(t *testing.T) {
 		ctx, end := context.WithTimeout(t.Context(), 10*time.Second)
 		defer end()
 		source := s.open(t, ctx, end)
-		if missing := source.(live.PartialSource).Missing(); !strings.Contains(missing, "404") {
+		if missing := source.(live.TrackOmittingSource).Missing(); !strings.Contains(missing, "404") {
 			t.Errorf("Missing() = %q, want the status of the audio playlist", missing)
 		}
 		sink := &tsSink{limit: 1, cancel: end}

@@ -180,7 +180,7 @@ func TestBackupVariant(t *testing.T) {
 
 // A breakSink records a transport stream, and the offsets of its discontinuities.
 type breakSink struct {
-	livetest.CheckingSink
+	livetest.RTPValidatingSink
 	ts     []byte
 	breaks []int
 }

@@ -11,14 +11,14 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A segmentReader demuxes the consecutive segments of one media playlist.
-type segmentReader interface {
+// A segmentDemuxer demuxes the consecutive segments of one media playlist.
+type segmentDemuxer interface {
 	// tracks returns the tracks that are read, video first. They never change.
 	tracks() []*bmff.Track
 	// read calls emit for each sample of a segment in decoding order, and returns the first error of emit. It returns
 	// errTracksChanged if the segment has different tracks, and any other error if it is damaged. The last segment may
 	// be read again.
-	read(s *segment, emit func(*bmff.Sample) error) error
+	read(s *downloadedSegment, emit func(*bmff.Sample) error) error
 	// write packetizes the sample that emit has been called with. The caller may have shifted its timestamps.
 	write(x *bmff.Sample, to func(pkt []byte))
 }
@@ -26,10 +26,10 @@ type segmentReader interface {
 // errStopReading is returned by an emit function that needs no more samples.
 var errStopReading = errors.New("stop reading")
 
-// newSegmentReader returns a reader for the format of s, a playlist's first segment. first is the SDP index of the
+// newSegmentDemuxer returns a reader for the format of s, a playlist's first segment. first is the SDP index of the
 // reader's first track. From MPEG-TS, it reads only one track, of the given kind. near is the timestamp of the other
 // tracks, which is needed to unwrap that track's 33-bit PTS.
-func newSegmentReader(s *segment, kind string, first int, near time.Duration) (segmentReader, error) {
+func newSegmentDemuxer(s *downloadedSegment, kind string, first int, near time.Duration) (segmentDemuxer, error) {
 	if _, isTS := tsrtp.Find(s.data); isTS || isPackedAudio(s) {
 		return newTSReader(s, kind, first, near)
 	}
@@ -52,7 +52,7 @@ func newSegmentReader(s *segment, kind string, first int, near time.Duration) (s
 
 // initSection returns the segment's EXT-X-MAP section, or else the moov box that some packagers put in the segment
 // itself. It returns nil if there is neither.
-func (s *segment) initSection() []byte {
+func (s *downloadedSegment) initSection() []byte {
 	if s.init != nil {
 		return s.init
 	}
@@ -62,13 +62,13 @@ func (s *segment) initSection() []byte {
 // An fmp4Reader reads fragmented MP4 segments.
 type fmp4Reader struct {
 	init  []byte // the init segment of the last segment
-	movie *bmff.Init
+	movie *bmff.InitSegment
 	out   []*frames.Packetizer
 }
 
 func (b *fmp4Reader) tracks() []*bmff.Track { return b.movie.Tracks }
 
-func (b *fmp4Reader) read(s *segment, emit func(*bmff.Sample) error) error {
+func (b *fmp4Reader) read(s *downloadedSegment, emit func(*bmff.Sample) error) error {
 	if init := s.initSection(); init != nil && !bytes.Equal(init, b.init) {
 		desc, err := bmff.ReadInit(init)
 		if err == nil {

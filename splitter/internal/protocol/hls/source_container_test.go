@@ -16,11 +16,11 @@ func TestSegmentsWithTheirOwnMoov(t *testing.T) {
 		proxytest.Must(t, err)
 		return b
 	}
-	first := &segment{data: slices.Concat(file("init.mp4"), file("fmp4_0.m4s"))}
-	r, err := newSegmentReader(first, "video", 0, 0)
+	first := &downloadedSegment{data: slices.Concat(file("init.mp4"), file("fmp4_0.m4s"))}
+	r, err := newSegmentDemuxer(first, "video", 0, 0)
 	proxytest.Must(t, err)
 	frames := 0
-	for _, s := range []*segment{first, {data: file("fmp4_1.m4s")}} {
+	for _, s := range []*downloadedSegment{first, {data: file("fmp4_1.m4s")}} {
 		proxytest.Must(t, r.read(s, func(x *bmff.Sample) error { frames += 1 - x.Track; return nil }))
 	}
 	if frames != 24 {

@@ -40,7 +40,7 @@ type tsReader struct {
 var _ mpegts.Sink = (*tsReader)(nil)
 
 // newTSReader reads a segment until its track is known.
-func newTSReader(s *segment, kind string, number int, near time.Duration) (*tsReader, error) {
+func newTSReader(s *downloadedSegment, kind string, number int, near time.Duration) (*tsReader, error) {
 	d := &tsReader{kind: kind, last: near}
 	if err := d.read(s, func(*bmff.Sample) error { return errStopReading }); d.track == nil {
 		return nil, live.BadSourcef("the playlist's segments have %w for %s: %w", live.ErrNoSupportedTrack, kind,
@@ -52,7 +52,7 @@ func newTSReader(s *segment, kind string, number int, near time.Duration) (*tsRe
 
 func (d *tsReader) tracks() []*bmff.Track { return []*bmff.Track{d.track} }
 
-func (d *tsReader) read(s *segment, emit func(*bmff.Sample) error) error {
+func (d *tsReader) read(s *downloadedSegment, emit func(*bmff.Sample) error) error {
 	if d.demuxer == nil || s.discontinuity || s.next != d.next+1 {
 		d.demuxer, d.isFirst = mpegts.NewDemuxer(d), true
 		d.demuxer.Most = maxPayload
@@ -65,7 +65,7 @@ func (d *tsReader) read(s *segment, emit func(*bmff.Sample) error) error {
 	return err
 }
 
-func (d *tsReader) demux(s *segment) (err error) {
+func (d *tsReader) demux(s *downloadedSegment) (err error) {
 	if isPackedAudio(s) {
 		return cmp.Or(d.demuxer.DemuxPackedAudio(s.data, int64((d.last+d.step)/time.Microsecond*9/100)),
 			d.demuxer.Flush())
@@ -133,7 +133,7 @@ func (d *tsReader) Packet(track int, pkt []byte) {
 	d.err = d.emit(&x)
 }
 
-// write implements segmentReader. The demuxer has already packetized the sample, so only the header is rewritten.
+// write implements segmentDemuxer. The demuxer has already packetized the sample, so only the header is rewritten.
 func (d *tsReader) write(x *bmff.Sample, to func(pkt []byte)) {
 	d.seq++
 	pkt := x.Data

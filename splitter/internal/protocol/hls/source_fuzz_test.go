@@ -42,7 +42,8 @@ func FuzzPlaylist(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, other string, edits []byte) {
 		synctest.Test(t, func(t *testing.T) {
 			lists := map[string]string{"/list": first, "/other": other}
-			w := fetch.NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}},
+			w := fetch.NewSourceHTTPClient(
+				&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}},
 				failOnLog(t))
 			w.HTTP.Transport = handlerTransport{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Write(append(livetest.Damage(files[r.URL.Path], edits), lists[r.URL.Path]...)) //nolint:errcheck
@@ -55,7 +56,7 @@ func FuzzPlaylist(f *testing.F) {
 			res, err := w.Get(ctx, w.Link.URL, nil)
 			proxytest.Must(t, err)
 			if s, err := openPlaylist(ctx, newPlaylistFollower(w), end, res, res.Body); err == nil &&
-				s.Run(ctx, livetest.CheckingSink{T: t}) == nil {
+				s.Run(ctx, livetest.RTPValidatingSink{T: t}) == nil {
 				t.Error("Run returned nil")
 			}
 		})
@@ -88,8 +89,8 @@ func TestPanicEndsPlaylistSource(t *testing.T) {
 			ctx, end := context.WithCancel(t.Context())
 			defer end()
 			source, panics, sink := s.open(t, ctx, end), proxytest.WatchPanics(t, proxy.ScopeSource),
-				live.Sink(livetest.CheckingSink{T: t})
-			source.(*renditionSource).all[0].client.Log = panics.Log
+				live.Sink(livetest.RTPValidatingSink{T: t})
+			source.(*demuxingSource).all[0].client.Log = panics.Log
 			if function == "PanickingSink" {
 				sink = livetest.PanickingSink{}
 			}

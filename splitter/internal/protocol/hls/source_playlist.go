@@ -37,7 +37,7 @@ const (
 
 // A playlistFollower reloads a live media playlist, and downloads its segments in order.
 type playlistFollower struct {
-	client     *fetch.Client
+	client     *fetch.SourceHTTPClient
 	sourceURL  *url.URL                   // as configured; it may lead to a multivariant playlist
 	currentURL *url.URL                   // of the media playlist, after redirects
 	isExpired  bool                       // the next load starts at sourceURL, for a new token or another server
@@ -57,12 +57,12 @@ type playlistFollower struct {
 	counters map[int]byte // the next continuity counter of each PID in an MPEG-TS init section
 }
 
-func newPlaylistFollower(w *fetch.Client) *playlistFollower {
+func newPlaylistFollower(w *fetch.SourceHTTPClient) *playlistFollower {
 	return &playlistFollower{client: w, budget: semaphore.NewWeighted(maxBufferedBytes), recycled: make(chan []byte, 1)}
 }
 
-// A segment is a downloaded and decrypted media segment.
-type segment struct {
+// A downloadedSegment is a downloaded and decrypted media segment.
+type downloadedSegment struct {
 	init          []byte // the EXT-X-MAP section, or nil
 	data          []byte
 	next          uint64 // the media sequence number after this segment
@@ -92,7 +92,7 @@ func resolve(base *url.URL, uri string) (*url.URL, error) {
 var undefinedVariable = regexp.MustCompile(`\{\$[\w-]+\}`)
 
 // firstSegment downloads the first available segment whose media sequence number is at least from.
-func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *segment, err error) {
+func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *downloadedSegment, err error) {
 	if l.latest.Stored {
 		return nil, live.BadSourcef("the playlist is VOD (EXT-X-ENDLIST), not live; serve it with -vod")
 	}
@@ -220,8 +220,8 @@ func (l *playlistFollower) setPlaylist(h *playlist.HLS, u *url.URL, began time.T
 // withBudget reserves maxSegmentBytes of the playlist's memory budget, waiting if necessary, and calls get. It then
 // returns the unused part to the budget; release returns the rest.
 func (l *playlistFollower) withBudget(
-	ctx context.Context, get func(context.Context) (*segment, error),
-) (*segment, error) {
+	ctx context.Context, get func(context.Context) (*downloadedSegment, error),
+) (*downloadedSegment, error) {
 	if err := l.budget.Acquire(ctx, maxSegmentBytes); err != nil {
 		return nil, err
 	}
@@ -236,7 +236,7 @@ func (l *playlistFollower) withBudget(
 }
 
 // fetchSegment downloads the next segment, which must be listed.
-func (l *playlistFollower) fetchSegment(ctx context.Context) (*segment, error) {
+func (l *playlistFollower) fetchSegment(ctx context.Context) (*downloadedSegment, error) {
 	s := l.latest.Segments[l.next-l.latest.First()]
 	if s.Break {
 		l.keyCache = cachedAESKey{} // some encoders reuse the key's URI after a restart
@@ -261,7 +261,7 @@ func (l *playlistFollower) fetchSegment(ctx context.Context) (*segment, error) {
 		head, data = nil, l.prependPSI(head, data)
 	}
 	l.next++
-	return &segment{init: head, data: data, next: l.next, duration: s.Length, discontinuity: s.Break}, nil
+	return &downloadedSegment{init: head, data: data, next: l.next, duration: s.Length, discontinuity: s.Break}, nil
 }
 
 // prependPSI puts the PAT and PMT of an EXT-X-MAP section before an MPEG-TS segment that does not start with its own

@@ -193,8 +193,10 @@ func TestReconnectRepeatsNoSegment(t *testing.T) {
 // The segments that a playlist holds in memory are bounded in bytes.
 func TestSegmentMemoryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, got := newPlaylistFollower(nil), make(chan *segment, 10)
-		get := func(context.Context) (*segment, error) { return &segment{data: make([]byte, maxSegmentBytes-1)}, nil }
+		l, got := newPlaylistFollower(nil), make(chan *downloadedSegment, 10)
+		get := func(context.Context) (*downloadedSegment, error) {
+			return &downloadedSegment{data: make([]byte, maxSegmentBytes-1)}, nil
+		}
 		ctx, end := context.WithCancel(t.Context())
 		go func() {
 			defer close(got)

@@ -29,10 +29,12 @@ func (l *playlistFollower) isRenumbered(next uint64) bool {
 
 // forEachSegment calls play for first and each following segment, while the next ones are prefetched. It returns why
 // there are no more.
-func (l *playlistFollower) forEachSegment(ctx context.Context, first *segment, play func(*segment) error) (err error) {
+func (l *playlistFollower) forEachSegment(
+	ctx context.Context, first *downloadedSegment, play func(*downloadedSegment) error,
+) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	segments, ended := make(chan *segment, 1), make(chan error, 1)
+	segments, ended := make(chan *downloadedSegment, 1), make(chan error, 1)
 	go l.prefetch(ctx, segments, ended)
 	for s := first; s != nil; s = <-segments { // drains the channel, even after an error
 		if err == nil {
@@ -48,7 +50,7 @@ func (l *playlistFollower) forEachSegment(ctx context.Context, first *segment, p
 }
 
 // release marks a segment as delivered, and returns its memory to the budget. Its data must no longer be used.
-func (l *playlistFollower) release(s *segment) {
+func (l *playlistFollower) release(s *downloadedSegment) {
 	l.delivered = s.next
 	select {
 	case l.recycled <- s.data:
@@ -59,7 +61,7 @@ func (l *playlistFollower) release(s *segment) {
 }
 
 // prefetch runs prefetchAll, sends its error to ended, and closes segments.
-func (l *playlistFollower) prefetch(ctx context.Context, segments chan<- *segment, ended chan<- error) {
+func (l *playlistFollower) prefetch(ctx context.Context, segments chan<- *downloadedSegment, ended chan<- error) {
 	defer close(segments)
 	defer proxy.Recover(l.client.Log, proxy.ScopeSource, func(cause error) { ended <- cause })
 	ended <- l.prefetchAll(ctx, segments)
@@ -70,7 +72,7 @@ var errEnded = errors.New("the playlist has ended")
 
 // prefetchAll downloads segments until the playlist ends or fails. It skips a missing segment, as players do. It fails
 // if holdBack segments in a row are missing, since nothing is left to play then, unless the playlist is optional.
-func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *segment) error {
+func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *downloadedSegment) error {
 	for missing := 0; ; {
 		if err := l.awaitSegment(ctx); err != nil {
 			return err
@@ -136,7 +138,7 @@ func (l *playlistFollower) refresh(ctx context.Context) bool {
 
 // fetchWithRetry retries fetchSegment for one target duration. If the segment or its key is refused or gone, a token in
 // its URL may have expired, so the playlist is reloaded once.
-func (l *playlistFollower) fetchWithRetry(ctx context.Context) (s *segment, err error) {
+func (l *playlistFollower) fetchWithRetry(ctx context.Context) (s *downloadedSegment, err error) {
 	isRefreshed := false
 	err = l.retry(ctx, l.latest.Target, func(ctx context.Context) (err error) {
 		if s, err = l.fetchSegment(ctx); err != nil && !isRefreshed && mayHaveExpired(err) {

@@ -17,14 +17,14 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A renditionSource demuxes a live HLS stream into one RTP track per elementary stream. It is used for fragmented MP4,
+// A demuxingSource demuxes a live HLS stream into one RTP track per elementary stream. It is used for fragmented MP4,
 // and where the audio has its own playlist. Each playlist is paced by its own goroutine, so that neither waits for the
 // other.
-type renditionSource struct {
+type demuxingSource struct {
 	desc     *sdp.Session
 	all      []*rendition
 	startPTS time.Duration // PTS of the first video frame, or of the first audio frame without video
-	missing  string        // see live.PartialSource
+	missing  string        // see live.TrackOmittingSource
 	pacer    tsrtp.Pacer
 	cancel   context.CancelFunc
 
@@ -34,17 +34,17 @@ type renditionSource struct {
 }
 
 var (
-	_ live.Source          = (*renditionSource)(nil)
-	_ live.ResumableSource = (*renditionSource)(nil)
-	_ live.PartialSource   = (*renditionSource)(nil)
+	_ live.Source              = (*demuxingSource)(nil)
+	_ live.ResumableSource     = (*demuxingSource)(nil)
+	_ live.TrackOmittingSource = (*demuxingSource)(nil)
 )
 
 // A rendition is the media of one playlist.
 type rendition struct {
 	*playlistFollower
-	reader     segmentReader
+	reader     segmentDemuxer
 	firstTrack int // index of its first track in the SDP
-	first      *segment
+	first      *downloadedSegment
 	failures   int // consecutive damaged segments
 
 	begun     bool
@@ -56,9 +56,9 @@ type rendition struct {
 // openRenditionSource returns a source for the main playlist l, whose first segment has already been downloaded. audio
 // is the playlist of a separate audio rendition, or nil.
 func openRenditionSource(
-	ctx context.Context, l *playlistFollower, first *segment, audio *playlistFollower, end context.CancelFunc,
-) (*renditionSource, error) {
-	r := &renditionSource{cancel: end}
+	ctx context.Context, l *playlistFollower, first *downloadedSegment, audio *playlistFollower, end context.CancelFunc,
+) (*demuxingSource, error) {
+	r := &demuxingSource{cancel: end}
 	main, err := r.add(l, first)
 	if err != nil {
 		return nil, err
@@ -93,8 +93,8 @@ const audioRetryTimeout = 2 * time.Second
 
 // addAudio adds a separate audio playlist to the source. To line up with the video, it starts at a segment about the
 // duration left before the end of that playlist.
-func (r *renditionSource) addAudio(ctx context.Context, audio *playlistFollower, left time.Duration) (err error) {
-	var first *segment
+func (ds *demuxingSource) addAudio(ctx context.Context, audio *playlistFollower, left time.Duration) (err error) {
+	var first *downloadedSegment
 	err = audio.retry(ctx, audioRetryTimeout, func(ctx context.Context) error {
 		err := audio.load(ctx)
 		if err == nil {
@@ -103,48 +103,48 @@ func (r *renditionSource) addAudio(ctx context.Context, audio *playlistFollower,
 		return err
 	})
 	if err == nil {
-		_, err = r.add(audio, first)
+		_, err = ds.add(audio, first)
 	}
 	audio.isOptional = true
 	return err
 }
 
 // add adds a playlist whose first segment has been downloaded.
-func (r *renditionSource) add(l *playlistFollower, first *segment) (*rendition, error) {
+func (ds *demuxingSource) add(l *playlistFollower, first *downloadedSegment) (*rendition, error) {
 	kind := "video"
-	if len(r.all) > 0 {
+	if len(ds.all) > 0 {
 		kind = "audio"
 	}
-	s := &rendition{playlistFollower: l, first: first, firstTrack: len(r.tracks())}
+	s := &rendition{playlistFollower: l, first: first, firstTrack: len(ds.tracks())}
 	var err error
-	if s.reader, err = newSegmentReader(first, kind, s.firstTrack, r.startPTS); err != nil {
+	if s.reader, err = newSegmentDemuxer(first, kind, s.firstTrack, ds.startPTS); err != nil {
 		return nil, err
 	}
-	r.all = append(r.all, s)
+	ds.all = append(ds.all, s)
 	return s, nil
 }
 
 // tracks returns the tracks of all playlists, in the order of the SDP.
-func (r *renditionSource) tracks() (all []*bmff.Track) {
-	for _, s := range r.all {
+func (ds *demuxingSource) tracks() (all []*bmff.Track) {
+	for _, s := range ds.all {
 		all = append(all, s.reader.tracks()...)
 	}
 	return all
 }
 
 // Description implements live.Source.
-func (r *renditionSource) Description() *sdp.Session { return r.desc }
+func (ds *demuxingSource) Description() *sdp.Session { return ds.desc }
 
-// Missing implements live.PartialSource.
-func (r *renditionSource) Missing() string { return r.missing }
+// Missing implements live.TrackOmittingSource.
+func (ds *demuxingSource) Missing() string { return ds.missing }
 
 // Follow implements live.ResumableSource.
-func (r *renditionSource) Follow(before live.ResumableSource) {
-	b, ok := before.(*renditionSource)
-	if !ok || len(b.all) != len(r.all) {
+func (ds *demuxingSource) Follow(before live.ResumableSource) {
+	b, ok := before.(*demuxingSource)
+	if !ok || len(b.all) != len(ds.all) {
 		return
 	}
-	for i, s := range r.all {
+	for i, s := range ds.all {
 		if s.resume(b.all[i].playlistFollower) {
 			s.first.data, s.first.next = nil, s.next
 		}
@@ -152,23 +152,23 @@ func (r *renditionSource) Follow(before live.ResumableSource) {
 }
 
 // Run implements live.Source. It starts with sender reports that put all tracks on one clock.
-func (r *renditionSource) Run(ctx context.Context, to live.Sink) error {
+func (ds *demuxingSource) Run(ctx context.Context, to live.Sink) error {
 	getting, stop := context.WithCancel(ctx)
 	defer stop()
-	r.pacer.MaxWait = r.maxGap()
+	ds.pacer.MaxWait = ds.maxGap()
 	date := rtp.NTP(time.Now())
-	for i, t := range r.tracks() {
-		to.Report(i, date, t.Timestamp(r.startPTS))
+	for i, t := range ds.tracks() {
+		to.Report(i, date, t.Timestamp(ds.startPTS))
 	}
-	ended := make(chan error, len(r.all))
-	for _, s := range r.all {
+	ended := make(chan error, len(ds.all))
+	for _, s := range ds.all {
 		go func() {
 			defer proxy.Recover(s.client.Log, proxy.ScopeSource, func(cause error) { ended <- cause })
-			ended <- s.run(getting, r, to)
+			ended <- s.run(getting, ds, to)
 		}()
 	}
 	var why error
-	for range r.all {
+	for range ds.all {
 		err := <-ended
 		if why == nil || errors.Is(why, context.Canceled) {
 			why = err
@@ -181,19 +181,19 @@ func (r *renditionSource) Run(ctx context.Context, to live.Sink) error {
 }
 
 // Close implements live.Source.
-func (r *renditionSource) Close() { r.cancel() }
+func (ds *demuxingSource) Close() { ds.cancel() }
 
-func (s *rendition) run(ctx context.Context, r *renditionSource, to live.Sink) error {
+func (s *rendition) run(ctx context.Context, r *demuxingSource, to live.Sink) error {
 	first := s.first
 	s.first = nil
-	return s.forEachSegment(ctx, first, func(next *segment) error { return s.play(ctx, r, next, to) })
+	return s.forEachSegment(ctx, first, func(next *downloadedSegment) error { return s.play(ctx, r, next, to) })
 }
 
 // errTooLate means that a segment is skipped because the other renditions have already played past it.
 var errTooLate = errors.New("the segment is too late")
 
 // play delivers a segment, or as much of it as can be read.
-func (s *rendition) play(ctx context.Context, r *renditionSource, next *segment, to live.Sink) error {
+func (s *rendition) play(ctx context.Context, r *demuxingSource, next *downloadedSegment, to live.Sink) error {
 	if len(next.data) == 0 {
 		return nil
 	}
@@ -233,7 +233,7 @@ func (s *rendition) play(ctx context.Context, r *renditionSource, next *segment,
 const maxAudioLateness = time.Second
 
 // emit delivers a sample when it is due.
-func (s *rendition) emit(ctx context.Context, r *renditionSource, x *bmff.Sample, to live.Sink) {
+func (s *rendition) emit(ctx context.Context, r *demuxingSource, x *bmff.Sample, to live.Sink) {
 	by := s.lateness(r, x.Decoded)
 	if by > maxAudioLateness && s.reader.tracks()[x.Track].Type == "audio" {
 		return
@@ -256,7 +256,7 @@ const catchUpTimeout = 5 * time.Second
 
 // lateness returns how far a sample lags behind the other renditions. It returns 0 if the lag is negligible, or has
 // lasted longer than catchUpTimeout.
-func (s *rendition) lateness(r *renditionSource, at time.Duration) time.Duration {
+func (s *rendition) lateness(r *demuxingSource, at time.Duration) time.Duration {
 	now := time.Now()
 	r.mu.Lock()
 	by := r.newestDTS - at
@@ -288,8 +288,8 @@ func sameTracks(before, now []*bmff.Track) error {
 
 // maxGap returns the longest gap in a playlist's timestamps that is not a discontinuity. With a separate audio
 // rendition, the audio continues through a gap in the video, so closing that gap would break A/V sync.
-func (r *renditionSource) maxGap() time.Duration {
-	if len(r.all) == 1 {
+func (ds *demuxingSource) maxGap() time.Duration {
+	if len(ds.all) == 1 {
 		return tsrtp.MaxGap
 	}
 	return time.Minute
@@ -300,7 +300,7 @@ const maxOverlap = time.Second
 
 // align chooses the timestamp offset for a segment that starts at the given DTS. At a discontinuity, the first
 // rendition to reach it sets the offset for all, which keeps audio and video in sync.
-func (s *rendition) align(r *renditionSource, start time.Duration) {
+func (s *rendition) align(r *demuxingSource, start time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	follows := func(shift time.Duration) bool {

@@ -141,7 +141,7 @@ func playTwoTracks(t *testing.T, from string) []trackStats {
 
 // When timestamps jump, as at an ad break, the output timeline continues, and audio stays in sync with video.
 func TestTimestampDiscontinuities(t *testing.T) {
-	f, video, audio := &renditionSource{}, &rendition{}, &rendition{}
+	f, video, audio := &demuxingSource{}, &rendition{}, &rendition{}
 	play := func(r *rendition, start, duration time.Duration, want time.Duration) {
 		t.Helper()
 		r.align(f, start)
@@ -165,7 +165,7 @@ func TestTimestampDiscontinuities(t *testing.T) {
 	f.newestDTS = 400 * s
 	play(audio, 404*s, 6*s, 404*s-20*ms) // audio returns after minutes of video only
 
-	f, video = &renditionSource{all: []*rendition{video}}, &rendition{}
+	f, video = &demuxingSource{all: []*rendition{video}}, &rendition{}
 	play(video, 100*s, 6*s, 100*s)
 	play(video, 112*s, 6*s, 106*s) // a gap in the only rendition is closed
 	play(video, 118*s, 6*s, 112*s)
@@ -173,14 +173,14 @@ func TestTimestampDiscontinuities(t *testing.T) {
 
 // One truncated segment is tolerated, but three in a row end the source.
 func TestDamagedSegments(t *testing.T) {
-	s, f := newFMP4Clip(t), &renditionSource{}
+	s, f := newFMP4Clip(t), &demuxingSource{}
 	whole := bytes.Join(s.segments[0], nil)
-	r, err := f.add(&playlistFollower{}, &segment{init: s.init.Bytes, data: whole})
+	r, err := f.add(&playlistFollower{}, &downloadedSegment{init: s.init.Bytes, data: whole})
 	proxytest.Must(t, err)
 	ctx, l := t.Context(), statsSink{make(chan func([]trackStats), 10_000)}
 	f.pacer.MaxWait = time.Nanosecond // disables pacing
 	for i, data := range [][]byte{whole[:len(whole)-9], whole, whole[:7], whole[:7], whole[:7]} {
-		err := r.play(ctx, f, &segment{init: s.init.Bytes, data: data}, l)
+		err := r.play(ctx, f, &downloadedSegment{init: s.init.Bytes, data: data}, l)
 		if ends := i == 4; (err != nil) != ends {
 			t.Errorf("segment %d: %v, want an error: %t", i, err, ends)
 		}

@@ -21,21 +21,21 @@ import (
 type tsSource struct {
 	*playlistFollower
 	*tsrtp.Packetizer
-	first   *segment
+	first   *downloadedSegment
 	cancel  context.CancelFunc
-	missing string // see live.PartialSource
+	missing string // see live.TrackOmittingSource
 }
 
 var (
-	_ live.Source          = (*tsSource)(nil)
-	_ live.ResumableSource = (*tsSource)(nil)
-	_ live.PartialSource   = (*tsSource)(nil)
+	_ live.Source              = (*tsSource)(nil)
+	_ live.ResumableSource     = (*tsSource)(nil)
+	_ live.TrackOmittingSource = (*tsSource)(nil)
 )
 
 // Format reads live HLS playlists.
-var Format = fetch.Format{
-	Matches: func(res *fetch.Response) bool { return playlist.IsHLS(res.Head) },
-	Open: func(ctx context.Context, res *fetch.Response) (live.Source, error) {
+var Format = fetch.StreamFormat{
+	Matches: func(res *fetch.ProbedResponse) bool { return playlist.IsHLS(res.Head) },
+	Open: func(ctx context.Context, res *fetch.ProbedResponse) (live.Source, error) {
 		s, err := openPlaylist(res.Context, newPlaylistFollower(res.Client), res.Cancel, res.Response, res.Reader)
 		if err != nil {
 			return nil, fetch.PreferTimeout(ctx, err)
@@ -124,14 +124,14 @@ func openMedia(ctx context.Context, l, audio *playlistFollower, end context.Canc
 	return r, nil
 }
 
-func newTSSource(l *playlistFollower, first *segment, end context.CancelFunc) *tsSource {
+func newTSSource(l *playlistFollower, first *downloadedSegment, end context.CancelFunc) *tsSource {
 	return &tsSource{playlistFollower: l, Packetizer: tsrtp.NewPacketizer(true), first: first, cancel: end}
 }
 
 // Description implements live.Source.
 func (r *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 
-// Missing implements live.PartialSource.
+// Missing implements live.TrackOmittingSource.
 func (r *tsSource) Missing() string { return r.missing }
 
 // Follow implements live.ResumableSource.
@@ -159,7 +159,7 @@ func (r *tsSource) Run(ctx context.Context, to live.Sink) error {
 	first := r.first
 	r.first = nil
 	next := first.next
-	err := r.forEachSegment(ctx, first, func(s *segment) error {
+	err := r.forEachSegment(ctx, first, func(s *downloadedSegment) error {
 		if s != first && (s.discontinuity || s.next != next+1) {
 			r.Discontinuity(to)
 			due = tsrtp.Pacer{MaxWait: tsrtp.MaxGap}

@@ -45,7 +45,7 @@ func serveFromWorkers[P chunkNode[P]](
 }
 
 // Flush implements flow.Receiver.
-func (r *fanoutWriter[P]) Flush(flow.Batch) (left bool) {
+func (r *fanoutWriter[P]) Flush(flow.DatagramBatch) (left bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for none := *new(P); !r.isDetached; {
@@ -63,7 +63,7 @@ func (r *fanoutWriter[P]) Flush(flow.Batch) (left bool) {
 	return false
 }
 
-// Abort implements flow.Aborter.
+// Abort implements flow.AbortableReceiver.
 func (r *fanoutWriter[P]) Abort(cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

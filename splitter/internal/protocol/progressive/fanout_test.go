@@ -38,9 +38,9 @@ func (c *countingConn) Sent(n int)        { c.bypassed += n }
 // A viewer gets all bytes in order, while writing moves between the fan-out workers and its own goroutine.
 func TestOrderAcrossWorkerHandover(t *testing.T) {
 	t.Parallel()
-	pool := flow.NewPool(2, 0)
+	pool := flow.NewFanoutPool(2, 0)
 	proxytest.Background(t, func(ctx context.Context) error {
-		pool.Run(ctx, func() flow.Batch { return livetest.NoBatch() })
+		pool.Run(ctx, func() flow.DatagramBatch { return livetest.NoBatch() })
 		return nil
 	})
 	group := pool.NewGroup()

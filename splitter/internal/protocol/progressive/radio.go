@@ -22,7 +22,7 @@ import (
 type icecastViewer struct {
 	*httpViewer
 	titles radio.ICYInterleaver
-	title  *radio.Title // of the last chunk
+	title  *radio.NowPlayingTitle // of the last chunk
 }
 
 // serveRadio serves the feed's audio in the format that the URL's extension names. If the extension is part of the

@@ -56,7 +56,7 @@ func (s *server) serveIcecastStatus(w http.ResponseWriter, r *http.Request) bool
 		if isWanted := only == path || only == "" && (isOwn || s.Router.HasIndex()); !isWanted {
 			continue
 		}
-		f := s.Feeds.Active(live.Key{Path: path})
+		f := s.Feeds.Active(live.StreamKey{Path: path})
 		if f == nil || !isOwn && !s.Router.MayList(v, path) {
 			continue
 		}

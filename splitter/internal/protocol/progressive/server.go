@@ -69,7 +69,7 @@ func (s *server) serveGroup(w http.ResponseWriter, r *http.Request) bool {
 // serveTS serves the feed as MPEG-TS.
 func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	serveStream(s, w, r, remux.TS.Of(f),
-		func(x *httpViewer, packager *mpegts.Packager, first *mpegts.Burst) (err error) {
+		func(x *httpViewer, packager *mpegts.Packager, first *mpegts.PacketBurst) (err error) {
 			ctx, out := s.newRawWriter(w, r, "video/mp2t")
 			x.out = out
 			defer out.end(false)

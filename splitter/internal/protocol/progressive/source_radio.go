@@ -17,16 +17,16 @@ import (
 // An icecastSource reads an Icecast or SHOUTcast stream.
 type icecastSource struct {
 	*icy.Reader
-	seam   *icy.ResumeState
+	seam   *icy.ReconnectDeduplicator
 	cancel func()
 }
 
 // RadioFormat reads Icecast and SHOUTcast streams.
-var RadioFormat = fetch.Format{Matches: mayBeRadio, Open: openRadio}
+var RadioFormat = fetch.StreamFormat{Matches: mayBeRadio, Open: openRadio}
 
 // mayBeRadio reports whether a response may be an Icecast or SHOUTcast stream. It accepts a missing or generic
 // Content-Type, since icy.Open checks the body.
-func mayBeRadio(res *fetch.Response) bool {
+func mayBeRadio(res *fetch.ProbedResponse) bool {
 	if playlist.IsHLS(res.Head) || res.IsSDP() {
 		return false
 	}
@@ -36,7 +36,7 @@ func mayBeRadio(res *fetch.Response) bool {
 }
 
 // openRadio opens an Icecast or SHOUTcast response as a source. It reads the body until the audio codec is known.
-func openRadio(ctx context.Context, res *fetch.Response) (live.Source, error) {
+func openRadio(ctx context.Context, res *fetch.ProbedResponse) (live.Source, error) {
 	if res.IsFile() && res.Header.Get("Icy-Name") == "" {
 		return nil, live.BadSourcef("the URL is a file of %d bytes, not a live radio stream", res.ContentLength)
 	}
@@ -47,7 +47,7 @@ func openRadio(ctx context.Context, res *fetch.Response) (live.Source, error) {
 	if err != nil {
 		return nil, fetch.PreferTimeout(ctx, fmt.Errorf("no audio received from the radio server: %w", err))
 	}
-	return &icecastSource{s, &icy.ResumeState{}, res.Cancel}, nil
+	return &icecastSource{s, &icy.ReconnectDeduplicator{}, res.Cancel}, nil
 }
 
 // Description implements live.Source.

@@ -14,9 +14,9 @@ import (
 )
 
 // TSFormat reads a continuous MPEG-TS response.
-var TSFormat = fetch.Format{
-	Matches: func(res *fetch.Response) bool { _, ok := tsrtp.Find(res.Head); return ok },
-	Open: func(_ context.Context, res *fetch.Response) (live.Source, error) {
+var TSFormat = fetch.StreamFormat{
+	Matches: func(res *fetch.ProbedResponse) bool { _, ok := tsrtp.Find(res.Head); return ok },
+	Open: func(_ context.Context, res *fetch.ProbedResponse) (live.Source, error) {
 		if res.IsFile() {
 			return nil, live.BadSourcef("the URL is a file of %d bytes, not a live stream", res.ContentLength)
 		}

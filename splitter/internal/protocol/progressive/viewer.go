@@ -25,7 +25,7 @@ func serveStream[P interface {
 	remux.Packager
 	Start(context.Context) *F
 }, F any](
-	s *server, w http.ResponseWriter, r *http.Request, stream *remux.Stream[P],
+	s *server, w http.ResponseWriter, r *http.Request, stream *remux.PackagerOutput[P],
 	play func(x *httpViewer, packager P, first *F) error,
 ) {
 	web.ServeContinuous(s.Router, w, r, stream, func(meter *live.ViewerTrafficMeter, packager P, first *F) error {
@@ -45,11 +45,11 @@ func (w *httpViewer) streamMP4(ctx context.Context, packager *mp4.Packager, firs
 
 // streamTS writes bursts, and marks the discontinuity where the viewer skips some.
 func (w *httpViewer) streamTS(
-	ctx context.Context, packager skipAheadPackager[*mpegts.Burst], first *mpegts.Burst,
+	ctx context.Context, packager skipAheadPackager[*mpegts.PacketBurst], first *mpegts.PacketBurst,
 ) error {
-	var marker tsrtp.SkipMarker
-	var last *mpegts.Burst
-	return streamChunks(ctx, w, packager, first, func(b *mpegts.Burst) error {
+	var marker tsrtp.ViewerSkipSplicer
+	var last *mpegts.PacketBurst
+	return streamChunks(ctx, w, packager, first, func(b *mpegts.PacketBurst) error {
 		if last != nil && last.After() != b {
 			marker.Skip()
 		}

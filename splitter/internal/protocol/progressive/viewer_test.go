@@ -14,9 +14,9 @@ import (
 )
 
 // burstSkips maps a burst to the one that a viewer gets instead.
-type burstSkips map[*mpegts.Burst]*mpegts.Burst
+type burstSkips map[*mpegts.PacketBurst]*mpegts.PacketBurst
 
-func (s burstSkips) Skip(b *mpegts.Burst) *mpegts.Burst {
+func (s burstSkips) Skip(b *mpegts.PacketBurst) *mpegts.PacketBurst {
 	if to := s[b]; to != nil {
 		return to
 	}
@@ -35,16 +35,16 @@ func (r *markRecorder) write(_ context.Context, ts []byte) error {
 }
 
 func TestSkipInTSIsMarked(t *testing.T) {
-	var bursts []*mpegts.Burst
+	var bursts []*mpegts.PacketBurst
 	for i := range 5 {
 		packet := []byte{tsrtp.SyncByte, 0x41, 0, 0x10 | byte(i), tsrtp.PacketSize - 1: 0}
-		if bursts = append(bursts, &mpegts.Burst{Link: chain.New[mpegts.Burst](), Bytes: packet}); i > 0 {
+		if bursts = append(bursts, &mpegts.PacketBurst{Link: chain.New[mpegts.PacketBurst](), Bytes: packet}); i > 0 {
 			bursts[i-1].Add(bursts[i])
 		}
 	}
 	bursts[4].End()
 	out := &markRecorder{}
-	feeds := livetest.NewRegistry(t, live.Config{}, livetest.NoBatch)
+	feeds := livetest.NewRegistry(t, live.RegistryConfig{}, livetest.NoBatch)
 	x := &httpViewer{meter: feeds.Counters("/tv").NewMeter(nil), out: out}
 	proxytest.Must(t, x.streamTS(t.Context(), burstSkips{bursts[2]: bursts[3]}, bursts[0]))
 	if want := []bool{false, false, true, false}; !slices.Equal(out.marks, want) {

@@ -15,11 +15,11 @@ import (
 	"weir/splitter/mp4"
 )
 
-// playerProtocol is the WebSocket subprotocol of the player page. It adds text messages with a playerNotice.
+// playerProtocol is the WebSocket subprotocol of the player page. It adds text messages with a playerErrorNotice.
 const playerProtocol = "weir-player"
 
-// A playerNotice is a message for the player page: a refusal, or else the current problem of a track.
-type playerNotice struct {
+// A playerErrorNotice is a message for the player page: a refusal, or else the current problem of a track.
+type playerErrorNotice struct {
 	Status int    `json:"status,omitempty"` // of a refusal, as in HTTP
 	Text   string `json:"text"`             // the refusal's body, or the problem; "" when the problem has ended
 }
@@ -38,7 +38,7 @@ func (s *server) withWebSocket(serve web.Handler) web.Handler {
 			isPlayer: r.Header.Get("Sec-WebSocket-Protocol") == playerProtocol,
 		}
 		defer ws.end(false)
-		if ws.isPlayer { // it reads every refusal from a playerNotice, so it need not even wait for the source
+		if ws.isPlayer { // it reads every refusal from a playerErrorNotice, so it need not even wait for the source
 			if ws.RespondEarly(); ws.conn == nil {
 				return true
 			}
@@ -66,7 +66,7 @@ type websocketResponse struct {
 	problem      string          // the last one sent
 }
 
-// RespondEarly implements web.EarlyResponder. It refuses cross-origin pages, since the request carries cookies.
+// RespondEarly implements web.EarlyHeaderWriter. It refuses cross-origin pages, since the request carries cookies.
 func (ws *websocketResponse) RespondEarly() {
 	if ws.hasResponded {
 		return
@@ -99,7 +99,7 @@ func (ws *websocketResponse) Write(body []byte) (int, error) {
 	case ws.conn == nil:
 		return 0, http.ErrHijacked
 	}
-	if err := ws.notify(ws.request.Context(), playerNotice{ws.status, string(body)}); err != nil {
+	if err := ws.notify(ws.request.Context(), playerErrorNotice{ws.status, string(body)}); err != nil {
 		return 0, err
 	}
 	reason := strings.ToValidUTF8(strings.TrimSpace(string(body[:min(len(body), maxReason)])), "")
@@ -107,7 +107,7 @@ func (ws *websocketResponse) Write(body []byte) (int, error) {
 }
 
 // notify sends a notice, if the client is the player page.
-func (ws *websocketResponse) notify(ctx context.Context, n playerNotice) error {
+func (ws *websocketResponse) notify(ctx context.Context, n playerErrorNotice) error {
 	if !ws.isPlayer {
 		return nil
 	}
@@ -122,7 +122,7 @@ func (ws *websocketResponse) setInit(ctx context.Context, head *mp4.InitSegment)
 func (ws *websocketResponse) write(ctx context.Context, b []byte) error {
 	if problem := ws.feed.TrackProblem(); problem != ws.problem {
 		ws.problem = problem
-		if err := ws.notify(ctx, playerNotice{Text: problem}); err != nil {
+		if err := ws.notify(ctx, playerErrorNotice{Text: problem}); err != nil {
 			return err
 		}
 	}

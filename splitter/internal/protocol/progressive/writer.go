@@ -43,7 +43,7 @@ type httpWriter struct {
 	cancel      func() // cancels the response's context
 	usesNetHTTP bool   // the connection cannot be hijacked
 	unchunked   bool   // no chunked encoding; the body ends with the connection
-	chunks      *chunkCache
+	chunks      *chunkedEncodingCache
 
 	conn     net.Conn      // the hijacked connection; nil before
 	closed   chan struct{} // closed when watchClose has returned
@@ -98,19 +98,21 @@ func (o *httpWriter) write(_ context.Context, b []byte) error {
 	return o.rc.Flush()
 }
 
-// A chunkCache holds the newest chunk of a feed in chunked encoding (RFC 9112 §7.1), so that it is encoded once for all
-// viewers.
-type chunkCache struct{ last atomic.Pointer[encodedChunk] }
+// A chunkedEncodingCache holds the newest chunk of a feed in chunked encoding (RFC 9112 §7.1), so that it is encoded
+// once for all viewers.
+type chunkedEncodingCache struct{ last atomic.Pointer[encodedChunk] }
 
-var chunkCaches = live.OutputKind[*chunkCache]{New: func(*live.Feed) *chunkCache { return &chunkCache{} }}
+var chunkCaches = live.OutputKind[*chunkedEncodingCache]{New: func(*live.Feed) *chunkedEncodingCache {
+	return &chunkedEncodingCache{}
+}}
 
 // Close implements live.Output.
-func (*chunkCache) Close(context.Context) {}
+func (*chunkedEncodingCache) Close(context.Context) {}
 
 type encodedChunk struct{ data, encoded []byte }
 
 // encode returns data as an HTTP chunk. data must not be empty, and must never change.
-func (c *chunkCache) encode(data []byte) []byte {
+func (c *chunkedEncodingCache) encode(data []byte) []byte {
 	if last := c.last.Load(); last != nil && &last.data[0] == &data[0] && len(last.data) == len(data) {
 		return last.encoded
 	}

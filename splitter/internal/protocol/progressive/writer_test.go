@@ -3,7 +3,7 @@ package progressive
 import "testing"
 
 func TestChunkIsEncodedOnce(t *testing.T) {
-	var c chunkCache
+	var c chunkedEncodingCache
 	f := func(data []byte, want string) []byte {
 		t.Helper()
 		got := c.encode(data)

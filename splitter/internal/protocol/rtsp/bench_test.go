@@ -115,10 +115,10 @@ func newTCPViewers(
 			b.Fatal(err)
 		}
 		v := &proxy.Viewer{Path: "/cam"}
-		c := newConn(s, proxy.NewRTSPConn(near, &wire.Request{}, v, near.(*net.TCPConn), nil))
+		c := newConnWriter(s, proxy.NewRTSPConn(near, &wire.Request{}, v, near.(*net.TCPConn), nil))
 		b.Cleanup(func() { c.Close(); c.work.Wait() })
 		ticket, _ := proxy.Open.Admit(b.Context(), v)
-		sess := newSession(f, c, nil, ticket)
+		sess := newLiveSession(f, c, nil, ticket)
 		for i, ch := range channels {
 			sess.setUp(i, ch)
 		}

@@ -31,7 +31,7 @@ func waitDrained[V interface{ usesUDP() bool }](ctx context.Context, limit time.
 }
 
 // Finish implements rtsp.ResponseWriter. It waits for the goroutine that writes under TLS.
-func (c *conn) Finish() {
+func (c *connWriter) Finish() {
 	ctx, cancel := context.WithTimeout(context.Background(), byeTimeout)
 	defer cancel()
 	for !c.isDrained() && proxy.Sleep(ctx, drainPollInterval) {
@@ -40,10 +40,10 @@ func (c *conn) Finish() {
 
 // sendByes sends RTCP BYE to sessions that end while their feed continues. It waits for the packets to be written, for
 // byeTimeout at most.
-func sendByes(sessions []*session) {
+func sendByes(sessions []*liveSession) {
 	now := time.Now()
 	for _, s := range sessions {
 		s.sendBye(now)
 	}
-	waitDrained(context.Background(), byeTimeout, sessions, (*session).isDrained)
+	waitDrained(context.Background(), byeTimeout, sessions, (*liveSession).isDrained)
 }

@@ -27,30 +27,30 @@ const (
 
 var errSlow = errors.New("the viewer accepted no data for -splitter.write-timeout")
 
-// A conn writes to one RTSP connection: responses, and the interleaved media of a session that plays over TCP, straight
-// from the ring.
+// A connWriter writes to one RTSP connection: responses, and the interleaved media of a session that plays over TCP,
+// straight from the ring.
 //
 // Only the goroutine that has set busy writes, in pump, with mu held unless the write can block (TLS). It sends out
 // first, which holds responses and the rest of a packet that a short write has split. If the socket is full, the
 // connection stays busy and gets its own goroutine until it has caught up. The workers skip it meanwhile, and responses
 // wait in out.
-type conn struct {
+type connWriter struct {
 	*proxy.RTSPConn
 	s   *Server
 	lag time.Duration
 	raw syscall.RawConn // nil if only blocking writes are possible: under TLS, or not on Unix
 
 	progress  tcpAckProgress // used only by closeStalled
-	described live.Key       // of the last successful DESCRIBE; used only by the reading goroutine
+	described live.StreamKey // of the last successful DESCRIBE; used only by the reading goroutine
 	// the VOD asset of the last request; used only by the reading goroutine. The pointer is weak, so that only sessions
 	// keep the asset's index in memory.
 	lastAsset weak.Pointer[vodStream]
 
 	mu       sync.Mutex
 	out      []byte
-	pooled   *[]byte  // the pooled buffer that backs out, or nil
-	playing  *session // the session that plays over this connection, or nil
-	busy     bool     // a goroutine is in pump, or waits for the socket
+	pooled   *[]byte      // the pooled buffer that backs out, or nil
+	playing  *liveSession // the session that plays over this connection, or nil
+	busy     bool         // a goroutine is in pump, or waits for the socket
 	err      error
 	tryFunc  func(fd uintptr) bool // tryPump, bound once to avoid an allocation per write
 	waitFunc func(fd uintptr) bool // waitPump, likewise
@@ -58,25 +58,25 @@ type conn struct {
 	work sync.WaitGroup // the connection's writers, and the pacing goroutines of its sessions
 }
 
-func newConn(s *Server, rc *proxy.RTSPConn) *conn {
-	c := &conn{RTSPConn: rc, s: s, lag: s.cfg.WriteTimeout}
+func newConnWriter(s *Server, rc *proxy.RTSPConn) *connWriter {
+	c := &connWriter{RTSPConn: rc, s: s, lag: s.cfg.WriteTimeout}
 	c.tryFunc, c.waitFunc = c.tryPump, c.waitPump
 	c.raw = netio.RawConn(rc.TCP())
 	return c
 }
 
 // Write queues an RTSP response. It never blocks.
-func (c *conn) Write(b []byte) (int, error) { return c.queueResponse(b, nil, nil) }
+func (c *connWriter) Write(b []byte) (int, error) { return c.queueResponse(b, nil, nil) }
 
 // startPlay queues the response to PLAY, and starts the session's media after it.
-func (c *conn) startPlay(response []byte, s *session, o *flow.StartPoint) {
+func (c *connWriter) startPlay(response []byte, s *liveSession, o *flow.StartPoint) {
 	if _, err := c.queueResponse(response, s, o); err == nil {
 		s.start(o)
 	}
 }
 
 // queueResponse queues the RTSP response b. If s is not nil, the media of that session is sent after it, starting at o.
-func (c *conn) queueResponse(b []byte, s *session, o *flow.StartPoint) (int, error) {
+func (c *connWriter) queueResponse(b []byte, s *liveSession, o *flow.StartPoint) (int, error) {
 	if err := c.enqueue(b, s, o); err != nil {
 		if errors.Is(err, errSlow) {
 			c.fail(err)
@@ -87,7 +87,7 @@ func (c *conn) queueResponse(b []byte, s *session, o *flow.StartPoint) (int, err
 	return len(b), nil
 }
 
-func (c *conn) enqueue(b []byte, s *session, o *flow.StartPoint) error {
+func (c *connWriter) enqueue(b []byte, s *liveSession, o *flow.StartPoint) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
@@ -113,7 +113,7 @@ func (c *conn) enqueue(b []byte, s *session, o *flow.StartPoint) error {
 }
 
 // queueFrames queues interleaved frames that do not come from the feed's ring buffer, such as an RTCP BYE.
-func (c *conn) queueFrames(b []byte) {
+func (c *connWriter) queueFrames(b []byte) {
 	c.mu.Lock()
 	c.out = append(c.out, b...)
 	c.mu.Unlock()
@@ -121,7 +121,7 @@ func (c *conn) queueFrames(b []byte) {
 }
 
 // stopPlay stops a session's media. A partly written packet is still completed.
-func (c *conn) stopPlay(s *session) {
+func (c *connWriter) stopPlay(s *liveSession) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.playing == s {
@@ -131,13 +131,13 @@ func (c *conn) stopPlay(s *session) {
 }
 
 // Flush implements flow.Receiver. What the socket does not accept is left to the connection's own goroutine.
-func (c *conn) Flush(flow.Batch) (left bool) {
+func (c *connWriter) Flush(flow.DatagramBatch) (left bool) {
 	c.flush()
 	return false
 }
 
 // flush writes what is pending, unless another goroutine is already writing.
-func (c *conn) flush() {
+func (c *connWriter) flush() {
 	if !c.claim() {
 		return
 	}
@@ -149,7 +149,7 @@ func (c *conn) flush() {
 // claim makes the caller the connection's writer if data is pending and no other goroutine is writing. It reports
 // whether the caller must now write to c.raw. If only blocking writes are possible, it starts a goroutine for them
 // instead.
-func (c *conn) claim() bool {
+func (c *connWriter) claim() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.busy && c.playing != nil {
@@ -166,18 +166,18 @@ func (c *conn) claim() bool {
 }
 
 // spawn runs f on a goroutine that ServeRTSP waits for. A panic closes the connection.
-func (c *conn) spawn(f func()) {
+func (c *connWriter) spawn(f func()) {
 	c.work.Go(func() {
 		defer proxy.Recover(c.s.cfg.Log, proxy.ScopeRTSP, c.fail)
 		f()
 	})
 }
 
-// Abort implements flow.Aborter.
-func (c *conn) Abort(cause error) { c.fail(cause) }
+// Abort implements flow.AbortableReceiver.
+func (c *connWriter) Abort(cause error) { c.fail(cause) }
 
 // hasData reports whether there is anything to write. c.mu must be held.
-func (c *conn) hasData() bool {
+func (c *connWriter) hasData() bool {
 	if len(c.out) > 0 {
 		return true
 	}
@@ -186,21 +186,21 @@ func (c *conn) hasData() bool {
 
 // isCaughtUp reports whether the connection has written all of the session's packets from the feed's ring buffer, or
 // will never write them.
-func (c *conn) isCaughtUp(s *session) bool {
+func (c *connWriter) isCaughtUp(s *liveSession) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err != nil || c.playing != s || !c.busy && !c.hasData()
 }
 
 // isDrained reports whether all queued responses and frames have been written, or never will be.
-func (c *conn) isDrained() bool {
+func (c *connWriter) isDrained() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err != nil || !c.busy && len(c.out) == 0
 }
 
 // closeSocket closes the connection after a write error in pump.
-func (c *conn) closeSocket() {
+func (c *connWriter) closeSocket() {
 	c.mu.Lock()
 	err := c.err
 	c.mu.Unlock()
@@ -209,7 +209,7 @@ func (c *conn) closeSocket() {
 }
 
 // countIfSlow records that the viewer was disconnected for reading too slowly, if err is errSlow.
-func (c *conn) countIfSlow(err error) {
+func (c *connWriter) countIfSlow(err error) {
 	if !errors.Is(err, errSlow) {
 		return
 	}
@@ -222,7 +222,7 @@ func (c *conn) countIfSlow(err error) {
 }
 
 // fail closes the connection. The first cause is kept.
-func (c *conn) fail(err error) {
+func (c *connWriter) fail(err error) {
 	c.mu.Lock()
 	first := c.err == nil
 	if first {
@@ -237,13 +237,13 @@ func (c *conn) fail(err error) {
 }
 
 // Close implements net.Conn.
-func (c *conn) Close() error {
+func (c *connWriter) Close() error {
 	c.fail(net.ErrClosed)
 	return nil
 }
 
 // tryPump writes without blocking. If the socket fills up, it starts waitSocket.
-func (c *conn) tryPump(fd uintptr) bool {
+func (c *connWriter) tryPump(fd uintptr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, done := c.pump(fd); !done {
@@ -253,7 +253,7 @@ func (c *conn) tryPump(fd uintptr) bool {
 }
 
 // waitSocket writes to a full socket until the connection has caught up.
-func (c *conn) waitSocket() {
+func (c *connWriter) waitSocket() {
 	c.extendDeadline()
 	if err := c.raw.Write(c.waitFunc); err != nil {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -264,7 +264,7 @@ func (c *conn) waitSocket() {
 }
 
 // waitPump is called whenever the socket is writable. It returns false to wait again.
-func (c *conn) waitPump(fd uintptr) bool {
+func (c *connWriter) waitPump(fd uintptr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n, done := c.pump(fd)
@@ -277,13 +277,13 @@ func (c *conn) waitPump(fd uintptr) bool {
 	return done
 }
 
-func (c *conn) extendDeadline() {
+func (c *connWriter) extendDeadline() {
 	c.RTSPConn.SetWriteDeadline(time.Now().Add(c.lag)) //nolint:errcheck // the next write reports the error
 }
 
 // pump writes until the socket is full or nothing is left to write. In the second case, or after an error, it clears
 // c.busy and returns done as true. c.mu must be held.
-func (c *conn) pump(fd uintptr) (total int, done bool) {
+func (c *connWriter) pump(fd uintptr) (total int, done bool) {
 	for c.err == nil {
 		b := c.nextChunk()
 		if len(b) == 0 {
@@ -310,7 +310,7 @@ func (c *conn) pump(fd uintptr) (total int, done bool) {
 
 // nextChunk returns the next bytes to write: those queued in c.out, or else the playing session's next packets from the
 // feed's ring buffer.
-func (c *conn) nextChunk() []byte {
+func (c *connWriter) nextChunk() []byte {
 	if len(c.out) > 0 {
 		return c.out
 	}
@@ -337,7 +337,7 @@ func (c *conn) nextChunk() []byte {
 }
 
 // advance records that the socket has accepted the first n bytes of what nextChunk returned.
-func (c *conn) advance(n int) {
+func (c *connWriter) advance(n int) {
 	if len(c.out) > 0 {
 		if c.out = c.out[n:]; len(c.out) == 0 {
 			c.putBuffer()
@@ -350,13 +350,13 @@ func (c *conn) advance(n int) {
 }
 
 // getBuffer takes a buffer from the pool for c.out, which must be nil.
-func (c *conn) getBuffer() {
+func (c *connWriter) getBuffer() {
 	c.pooled = c.s.scratch.Get().(*[]byte)
 	c.out = (*c.pooled)[:0]
 }
 
 // putBuffer returns the buffer behind c.out to the pool. c.out must be empty.
-func (c *conn) putBuffer() {
+func (c *connWriter) putBuffer() {
 	c.out = nil
 	if c.pooled != nil {
 		c.s.scratch.Put(c.pooled)
@@ -365,7 +365,7 @@ func (c *conn) putBuffer() {
 }
 
 // waitBlocking replaces pump for connections that support only blocking writes. Each write has its own deadline.
-func (c *conn) waitBlocking() {
+func (c *connWriter) waitBlocking() {
 	var buf []byte
 	for {
 		if buf = c.takeChunk(buf[:0]); len(buf) == 0 {
@@ -383,7 +383,7 @@ func (c *conn) waitBlocking() {
 }
 
 // takeChunk appends the next bytes to write to buf. If there are none, the connection stops being busy.
-func (c *conn) takeChunk(buf []byte) []byte {
+func (c *connWriter) takeChunk(buf []byte) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.nextChunk()

@@ -31,7 +31,7 @@ func TestByeOverTCP(t *testing.T) {
 			r.cam.SendFrame(false, 20, r.at)
 		}
 		gone := make(chan struct{})
-		go func() { defer close(gone); sendByes([]*session{r.session}) }()
+		go func() { defer close(gone); sendByes([]*liveSession{r.session}) }()
 		byes := map[byte]bool{}
 		for len(byes) < 2 {
 			m, ok := r.nextMessage().(*wire.Frame)
@@ -57,7 +57,7 @@ func TestByeOverTCP(t *testing.T) {
 		r.cam.SendFrame(false, 20, r.at)
 	}
 	proxytest.WaitFor(t, "the socket is full", func() bool { return r.waits.Load() > 0 })
-	sendByes([]*session{r.session}) // must return
+	sendByes([]*liveSession{r.session}) // must return
 }
 
 // A slow viewer gets every frame and every response complete and in order, and all bytes are counted.
@@ -145,8 +145,8 @@ func TestStalledViewerIsClosed(t *testing.T) {
 		r.play()
 		r.fillSocket()
 		proxytest.WaitFor(t, "the stalled viewer is closed", func() bool {
-			r.conn.mu.Lock()
-			defer r.conn.mu.Unlock()
+			r.connWriter.mu.Lock()
+			defer r.connWriter.mu.Unlock()
 			return r.err != nil
 		})
 		r.work.Wait()
@@ -181,8 +181,8 @@ func TestTricklingViewerStays(t *testing.T) {
 	for start := time.Now(); time.Since(start) < 3*lag/2; <-tick.C {
 		r.readFrames(12)
 	}
-	r.conn.mu.Lock()
-	defer r.conn.mu.Unlock()
+	r.connWriter.mu.Lock()
+	defer r.connWriter.mu.Unlock()
 	if r.err != nil {
 		t.Errorf("closed: %v", r.err)
 	}
@@ -247,9 +247,9 @@ func TestPauseCompletesPacket(t *testing.T) {
 		r.play()
 		r.fillSocket()
 		r.session.stop(statePaused)
-		r.conn.mu.Lock()
+		r.connWriter.mu.Lock()
 		cut := len(r.out)
-		r.conn.mu.Unlock()
+		r.connWriter.mu.Unlock()
 		r.respond(77)
 		r.cam.SendFrame(true, 8, r.at)
 		for {
@@ -300,8 +300,8 @@ func TestViewerHangsUp(t *testing.T) {
 	r.client.Close()
 	proxytest.WaitFor(t, "the connection has failed", func() bool {
 		r.cam.SendFrame(false, 1, r.at)
-		r.conn.mu.Lock()
-		defer r.conn.mu.Unlock()
+		r.connWriter.mu.Lock()
+		defer r.connWriter.mu.Unlock()
 		return r.err != nil && !r.busy
 	})
 	r.work.Wait()
@@ -320,7 +320,7 @@ func TestMediaFollowsPlayResponse(t *testing.T) {
 		o := r.feed.Flow.FindStart(flow.StartBurst, r.at)
 		if strings.HasPrefix(response, "RTSP/1.0 200") {
 			r.startPlay([]byte(response), r.session, o)
-		} else if _, err := io.WriteString(r.conn, response); err != nil {
+		} else if _, err := io.WriteString(r.connWriter, response); err != nil {
 			t.Fatal(err)
 		}
 		r.respond(1)
@@ -374,7 +374,7 @@ func TestUnreadResponsesAreBounded(t *testing.T) {
 	response := "RTSP/1.0 200 OK\r\n" + strings.Repeat("X: 1234567890\r\n", 1000) + "\r\n"
 	sent := 0
 	for {
-		n, err := io.WriteString(r.conn, response)
+		n, err := io.WriteString(r.connWriter, response)
 		if err != nil {
 			if !errors.Is(err, errSlow) {
 				t.Errorf("after %d bytes: %v", sent, err)

@@ -52,12 +52,12 @@ func smallBufferPair(t testing.TB) (client, server *net.TCPConn) {
 
 // A tcpFixture is a feed with one interleaved session, assembled without RTSP requests.
 type tcpFixture struct {
-	*conn
+	*connWriter
 	t       *testing.T
 	cam     *proxytest.Camera
 	feed    *liveStream
 	at      time.Time // the camera's time; in the future, so that the GOP cache never expires
-	session *session
+	session *liveSession
 	ticket  *proxytest.Ticket
 
 	waits   atomic.Int64 // calls of waitPump, which waits for a full socket
@@ -107,14 +107,14 @@ func newTCPFixture(t *testing.T, l connOptions) *tcpFixture {
 	rc := proxy.NewRTSPConn(countedConn{server, &r.counted}, &wire.Request{}, v, tcp, func(n int) {
 		r.counted.Add(int64(n))
 	})
-	r.conn = newConn(s, rc)
-	r.conn.waitFunc = func(fd uintptr) bool { r.waits.Add(1); return r.conn.waitPump(fd) }
-	t.Cleanup(func() { r.conn.Close(); r.conn.work.Wait() })
+	r.connWriter = newConnWriter(s, rc)
+	r.connWriter.waitFunc = func(fd uintptr) bool { r.waits.Add(1); return r.connWriter.waitPump(fd) }
+	t.Cleanup(func() { r.connWriter.Close(); r.connWriter.work.Wait() })
 	r.client = client
 	r.wire = wire.NewReader(bufio.NewReaderSize(io.TeeReader(client, byteCounter{&r.read}), 4096))
 	ticket, _ := s.cfg.Gate.Admit(t.Context(), v)
 	r.ticket = ticket.(*proxytest.Ticket)
-	r.session = newSession(r.feed, r.conn, nil, ticket)
+	r.session = newLiveSession(r.feed, r.connWriter, nil, ticket)
 	proxytest.Must(t, r.feed.Subscribe(r.session))
 	t.Cleanup(func() { r.feed.Unsubscribe(r.session) })
 	if l.channels == nil {
@@ -143,7 +143,7 @@ func (r *tcpFixture) play() {
 // respond writes a response with CSeq n.
 func (r *tcpFixture) respond(n int) {
 	r.t.Helper()
-	if _, err := fmt.Fprintf(r.conn, "RTSP/1.0 200 OK\r\nCSeq: %d\r\n\r\n", n); err != nil {
+	if _, err := fmt.Fprintf(r.connWriter, "RTSP/1.0 200 OK\r\nCSeq: %d\r\n\r\n", n); err != nil {
 		r.t.Errorf("response %d: %v", n, err)
 	}
 }
@@ -203,8 +203,8 @@ func (r *tcpFixture) readFrames(n int) (responses []string) {
 func (r *tcpFixture) waitIdle() {
 	r.t.Helper()
 	proxytest.WaitFor(r.t, "the viewer has caught up and the writer is idle", func() bool {
-		r.conn.mu.Lock()
-		defer r.conn.mu.Unlock()
+		r.connWriter.mu.Lock()
+		defer r.connWriter.mu.Unlock()
 		return !r.busy && !r.hasData()
 	})
 }
@@ -216,8 +216,8 @@ func (r *tcpFixture) fillSocket() {
 		r.cam.SendFrame(false, 8, r.at)
 	}
 	proxytest.WaitFor(r.t, "the socket is full", func() bool {
-		r.conn.mu.Lock()
-		defer r.conn.mu.Unlock()
+		r.connWriter.mu.Lock()
+		defer r.connWriter.mu.Unlock()
 		return r.busy || r.err != nil
 	})
 }

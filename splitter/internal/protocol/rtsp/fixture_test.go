@@ -37,7 +37,7 @@ func startTestServer(t testing.TB, o testOptions) *Server {
 	cfg := Config{
 		VOD: o.VOD, Next: env.Next, Gate: cmp.Or(o.Gate, env.Gate), Log: env.Log, Metrics: env.Metrics,
 		Start: flow.StartBurst, WriteTimeout: cmp.Or(o.Lag, 10*proxytest.Timeout), ReconnectTimeout: 30 * time.Second,
-		Losses: netio.NewLosses(env.Metrics), Multicast: o.Multicast,
+		Losses: netio.NewUDPDropCounters(env.Metrics), Multicast: o.Multicast,
 	}
 	if o.UDP != "" {
 		var err error
@@ -45,11 +45,11 @@ func startTestServer(t testing.TB, o testOptions) *Server {
 		proxytest.Must(t, err)
 		t.Cleanup(cfg.UDP.Close)
 	}
-	newBatch := func() flow.Batch { return netio.NewBatch(cfg.UDP) }
+	newBatch := func() flow.DatagramBatch { return netio.NewBatch(cfg.UDP) }
 	if o.NoWorkers {
 		cfg.Log, newBatch = zap.NewNop(), nil
 	}
-	feeds := live.Config{Log: cfg.Log, Metrics: cfg.Metrics}
+	feeds := live.RegistryConfig{Log: cfg.Log, Metrics: cfg.Metrics}
 	if o.VOD != nil {
 		feeds.Upstream, feeds.Channel = o.VOD, o.VOD.Channel
 		feeds.Pull = pull.New(pull.Config{
@@ -64,8 +64,8 @@ func startTestServer(t testing.TB, o testOptions) *Server {
 	return s
 }
 
-func openSource(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
-	if channel, ok := l.Conn.(live.InProcessOpener); ok {
+func openSource(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
+	if channel, ok := l.Conn.(live.InProcessSourceOpener); ok {
 		return channel.Open(ctx)
 	}
 	return Open(ctx, l, o)
@@ -118,7 +118,7 @@ type pipeConn struct{ net.Conn }
 func (pipeConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1} }
 
 // hasStopped reports whether the session's reader has released its position in the ring.
-func (s *session) hasStopped() bool {
+func (s *liveSession) hasStopped() bool {
 	stopped := s.Reader
 	stopped.Stop()
 	return s.Reader == stopped

@@ -20,8 +20,8 @@ type udpFixture struct {
 	s          *Server
 	cam        *proxytest.Camera
 	feed       *liveStream
-	session    *session
-	conn       *conn
+	session    *liveSession
+	conn       *connWriter
 	sent       atomic.Int64     // bytes counted on the RTSP connection
 	startPoint *flow.StartPoint // of the last PLAY
 
@@ -34,9 +34,11 @@ func newUDPFixture(t *testing.T, addr string) *udpFixture {
 	r.feed, r.cam = openCameraFeed(t, r.s, time.Now())
 	_, server := smallBufferPair(t)
 	v := &proxy.Viewer{Path: "/cam"}
-	r.conn = newConn(r.s, proxy.NewRTSPConn(server, &wire.Request{}, v, server, func(n int) { r.sent.Add(int64(n)) }))
+	r.conn = newConnWriter(r.s, proxy.NewRTSPConn(server, &wire.Request{}, v, server, func(n int) {
+		r.sent.Add(int64(n))
+	}))
 	ticket, _ := r.s.cfg.Gate.Admit(t.Context(), v)
-	r.session = newSession(r.feed, r.conn, nil, ticket)
+	r.session = newLiveSession(r.feed, r.conn, nil, ticket)
 	r.session.udp = newUDPTarget(2)
 	for i := range 2 {
 		r.session.setUp(i, 2*i)

@@ -30,14 +30,14 @@ type multicastGroup struct {
 	feed *liveStream
 
 	mu       sync.Mutex
-	addr     netip.Addr        // invalid until the first SETUP
-	out      *multicast.Sender // nil while the group is closed
-	members  map[*session]bool // true for those that play
+	addr     netip.Addr            // invalid until the first SETUP
+	out      *multicast.Sender     // nil while the group is closed
+	members  map[*liveSession]bool // true for those that play
 	sender   *netio.RTPSender
-	claim    *election.Candidacy     // nil until a member plays
-	closed   chan struct{}           // closed when the group is closed
-	hasEnded bool                    // the feed has ended
-	payer    atomic.Pointer[session] // the member whose ticket is charged for the bandwidth; written with mu held
+	claim    *election.LocalCandidateState // nil until a member plays
+	closed   chan struct{}                 // closed when the group is closed
+	hasEnded bool                          // the feed has ended
+	payer    atomic.Pointer[liveSession]   // the member whose ticket is charged for the bandwidth; written with mu held
 
 	listeners  []*multicast.GroupReceiver
 	listenErr  error // why receiver reports cannot be received; logged once mu is released
@@ -61,7 +61,7 @@ func (f *vodStream) Casts() bool { return f.Near && f.s.groups.isEnabled }
 
 // Cast implements rtsp.MulticastSource. It returns the channel that is closest to the start of the asset.
 func (f *vodStream) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
-	on, err := f.s.cfg.Feeds.Open(ctx, live.Key{Path: f.Join(0, time.Now()).Path()})
+	on, err := f.s.cfg.Feeds.Open(ctx, live.StreamKey{Path: f.Join(0, time.Now()).Path()})
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func (c *multicastGroup) open() error {
 	all := c.feed.s.groups
 	if !c.addr.IsValid() {
 		var ok bool
-		if c.addr, ok = all.allocate(c.feed.Key, c.feed.s.groups.Elector.Candidates()); !ok {
+		if c.addr, ok = all.allocate(c.feed.StreamKey, c.feed.s.groups.Elector.Candidates()); !ok {
 			c.addr = netip.Addr{}
 			return errNoGroup
 		}
@@ -116,7 +116,7 @@ func (c *multicastGroup) open() error {
 		return err
 	}
 	c.closed = make(chan struct{})
-	c.out, c.members, c.receivers = out, map[*session]bool{}, map[netip.AddrPort]time.Time{}
+	c.out, c.members, c.receivers = out, map[*liveSession]bool{}, map[netip.AddrPort]time.Time{}
 	c.sender = netio.NewRTPSender(c.feed.Flow, len(c.feed.SDP.Media), c.sockets(),
 		netip.AddrPortFrom(c.addr, uint16(multicast.Port(c.addr))))
 	c.sender.Aborted = func(cause error) { c.spawn(func() { c.abort(cause) }) }
@@ -176,7 +176,7 @@ func (c *multicastGroup) end() {
 
 // join adds a session to the group. Only the first member reserves the stream's bandwidth with admission control, since
 // the group is sent once.
-func (c *multicastGroup) join(s *session) error {
+func (c *multicastGroup) join(s *liveSession) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.open(); err != nil {
@@ -215,7 +215,7 @@ func (c *multicastGroup) closeIfUnusedLocked() {
 
 // leave removes a member. If that member held the group's bandwidth reservation, another one takes it over. The group
 // is closed when its last member has left.
-func (c *multicastGroup) leave(s *session) {
+func (c *multicastGroup) leave(s *liveSession) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.members, s)
@@ -231,7 +231,7 @@ func (c *multicastGroup) leave(s *session) {
 
 // play starts sending, if this edge is the sender and has not started yet. The first member's start burst goes to the
 // group, so that players that receive only the group also start at once.
-func (c *multicastGroup) play(s *session, o *flow.StartPoint) {
+func (c *multicastGroup) play(s *liveSession, o *flow.StartPoint) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, is := c.members[s]; !is || c.out == nil {
@@ -240,8 +240,8 @@ func (c *multicastGroup) play(s *session, o *flow.StartPoint) {
 	c.members[s] = true
 	first := c.claim == nil
 	if first {
-		c.claim = &election.Candidacy{
-			Key: election.ClaimKey(c.feed.ID()), Path: c.feed.Key.Path, Group: c.addr, Source: c.out.Source,
+		c.claim = &election.LocalCandidateState{
+			Key: election.ClaimKey(c.feed.ID()), Path: c.feed.StreamKey.Path, Group: c.addr, Source: c.out.Source,
 		}
 		c.feed.s.groups.Elector.Enter(c.claim)
 	}
@@ -274,11 +274,11 @@ func (c *multicastGroup) batch() *netio.DatagramBatch {
 
 // sockets returns the group's sockets. c.mu must be held, and the group open.
 func (c *multicastGroup) sockets() *netio.RTPSocketPair {
-	return &netio.RTPSocketPair{Pair: c.out.Pair, Losses: c.feed.s.cfg.Losses}
+	return &netio.RTPSocketPair{Pair: c.out.Pair, UDPDropCounters: c.feed.s.cfg.Losses}
 }
 
 // isMulticast reports whether the session receives the feed's multicast group.
-func (s *session) isMulticast() bool { return s.control != nil && s.control.IsMulticast() }
+func (s *liveSession) isMulticast() bool { return s.control != nil && s.control.IsMulticast() }
 
 // spawn runs f on a goroutine that end waits for. A panic ends the sessions of the group.
 func (c *multicastGroup) spawn(f func()) {
@@ -300,7 +300,7 @@ func (c *multicastGroup) abort(cause error) {
 // followElection starts and stops the sender as the election changes, until the group is closed. All edges number a
 // stream alike, so receivers continue when another edge takes over. Players that check the source address cannot, and
 // are disconnected so that they reconnect.
-func (c *multicastGroup) followElection(x *election.Candidacy, changed, gone <-chan struct{}) {
+func (c *multicastGroup) followElection(x *election.LocalCandidateState, changed, gone <-chan struct{}) {
 	for !c.feed.s.groups.Elector.MustMove(x) {
 		select {
 		case <-changed:
@@ -323,7 +323,7 @@ func (c *multicastGroup) followElection(x *election.Candidacy, changed, gone <-c
 }
 
 // abandonAddress gives up the group's address, and returns the members. They must reconnect to get a new one.
-func (c *multicastGroup) abandonAddress(x *election.Candidacy) (lost []*session) {
+func (c *multicastGroup) abandonAddress(x *election.LocalCandidateState) (lost []*liveSession) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.claim != x {
@@ -337,7 +337,7 @@ func (c *multicastGroup) abandonAddress(x *election.Candidacy) (lost []*session)
 }
 
 // changeSender starts or stops sending, and returns the members that must reconnect.
-func (c *multicastGroup) changeSender(x *election.Candidacy, sends bool) (lost []*session) {
+func (c *multicastGroup) changeSender(x *election.LocalCandidateState, sends bool) (lost []*liveSession) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.claim != x || c.feed.s.groups.Elector.MustMove(x) {
@@ -403,14 +403,14 @@ func (c *multicastGroup) handleRTCP(from netip.AddrPort, pkt []byte) {
 	if _, is := c.receivers[from]; rtp.IsRTCP(pkt) && (is || len(c.receivers) < maxReceivers) {
 		c.receivers[from] = time.Now()
 	}
-	var candidates []*session
+	var candidates []*liveSession
 	for s, plays := range c.members { // a session that is still being set up has no player yet
 		if plays && s.conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap() == from.Addr() {
 			candidates = append(candidates, s)
 		}
 	}
 	c.mu.Unlock()
-	connected := slices.ContainsFunc(candidates, func(s *session) bool { return s.control.Connected() })
+	connected := slices.ContainsFunc(candidates, func(s *liveSession) bool { return s.control.Connected() })
 	for _, s := range candidates {
 		if s.control.Connected() || !connected {
 			s.control.ReceiveRTCP(pkt)

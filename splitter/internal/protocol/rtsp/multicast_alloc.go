@@ -14,15 +14,15 @@ type multicastAddrAllocator struct {
 	MulticastConfig
 
 	mu        sync.Mutex
-	allocated map[netip.Addr]live.Key
+	allocated map[netip.Addr]live.StreamKey
 }
 
 func newGroupAllocator(cfg *MulticastConfig) *multicastAddrAllocator {
 	c := &multicastAddrAllocator{}
 	if cfg != nil {
-		c.isEnabled, c.MulticastConfig, c.allocated = true, *cfg, map[netip.Addr]live.Key{}
+		c.isEnabled, c.MulticastConfig, c.allocated = true, *cfg, map[netip.Addr]live.StreamKey{}
 		for _, group := range cfg.Reserved {
-			c.allocated[group] = live.Key{}
+			c.allocated[group] = live.StreamKey{}
 		}
 	}
 	return c
@@ -30,7 +30,9 @@ func newGroupAllocator(cfg *MulticastConfig) *multicastAddrAllocator {
 
 // allocate returns a multicast address that no other stream in the cluster uses. candidates lists the addresses that
 // the other edges have announced. If one of them already has an address for this stream, allocate prefers it.
-func (c *multicastAddrAllocator) allocate(n live.Key, candidates []election.Candidate) (netip.Addr, bool) {
+func (c *multicastAddrAllocator) allocate(
+	n live.StreamKey, candidates []election.CandidateAnnouncement,
+) (netip.Addr, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key := election.ClaimKey(n.ID())

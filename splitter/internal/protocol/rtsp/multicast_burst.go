@@ -13,7 +13,7 @@ const joinDelay = time.Second
 
 // sendUnicastBurst sends a new member the start burst, and then the live packets for joinDelay, to the group's ports at
 // its own address (as in RFC 6285). They come from the group's source address, because players drop other sources.
-func (u *udpTarget) sendUnicastBurst(s *session, reports [][]byte, stop chan struct{}) {
+func (u *udpTarget) sendUnicastBurst(s *liveSession, reports [][]byte, stop chan struct{}) {
 	if !s.acceptsUnicastBurst() || !s.feed.group.isSender() {
 		u.halt()
 		return
@@ -54,6 +54,6 @@ func (u *udpTarget) burstOnce(b *netio.DatagramBatch, stop chan struct{}) (caugh
 
 // acceptsUnicastBurst reports whether the player receives unicast packets on the group's ports. ffmpeg does not, since
 // it binds to the group's address.
-func (s *session) acceptsUnicastBurst() bool {
+func (s *liveSession) acceptsUnicastBurst() bool {
 	return !strings.HasPrefix(s.conn.Viewer.UserAgent, "Lavf")
 }

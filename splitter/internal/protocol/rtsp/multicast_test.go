@@ -24,7 +24,7 @@ import (
 // newMulticastFeed returns a feed whose group address is loopback, so that no packet leaves the host.
 func newMulticastFeed(t *testing.T, gate *proxytest.FakeAdmitter) *liveStream {
 	s := startTestServer(t, testOptions{Gate: gate, Multicast: &MulticastConfig{
-		Socket: multicast.SocketConfig{TTL: 1}, Elector: election.NewElector(proxy.Alone),
+		Socket: multicast.SocketConfig{TTL: 1}, Elector: election.NewSenderElector(proxy.Alone),
 	}})
 	f, cam := openCameraFeed(t, s, time.Now())
 	cam.SendFrame(true, 1, time.Now())
@@ -82,10 +82,10 @@ func TestGroupClosesAfterRefusedSetup(t *testing.T) {
 func TestGroupRTCPDuringSetup(t *testing.T) {
 	f := newMulticastFeed(t, &proxytest.FakeAdmitter{})
 	_, server := smallBufferPair(t)
-	c := newConn(f.s, proxy.NewRTSPConn(server, &wire.Request{}, &proxy.Viewer{Path: "/cam"}, server, nil))
+	c := newConnWriter(f.s, proxy.NewRTSPConn(server, &wire.Request{}, &proxy.Viewer{Path: "/cam"}, server, nil))
 	ticket, err := f.s.cfg.Gate.Admit(t.Context(), c.Viewer)
 	proxytest.Must(t, err)
-	s := newSession(f, c, &rtsp.Session{}, ticket)
+	s := newLiveSession(f, c, &rtsp.Session{}, ticket)
 	proxytest.Must(t, f.group.join(s))
 	f.group.handleRTCP(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
 	if st := f.group.status(); st == nil || st.Reported != 1 || st.Viewers != 1 {
@@ -133,13 +133,13 @@ func TestByeAfterGroupHasClosed(t *testing.T) {
 // If another stream has the same group on another edge, the viewers are disconnected and the address is released.
 func TestGroupConflictDisconnectsViewers(t *testing.T) {
 	f := newMulticastFeed(t, &proxytest.FakeAdmitter{})
-	f.s.groups.allocated = map[netip.Addr]live.Key{f.group.addr: f.Key}
-	cluster := &livetest.Gossip{NoExpiry: true}
-	f.s.groups.Elector = election.NewElector(cluster.Peer("a", "a"))
+	f.s.groups.allocated = map[netip.Addr]live.StreamKey{f.group.addr: f.StreamKey}
+	cluster := &livetest.FakeGossipCluster{NoExpiry: true}
+	f.s.groups.Elector = election.NewSenderElector(cluster.Peer("a", "a"))
 	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
-	election.NewElector(cluster.Peer("b", "a")).Enter(&election.Candidacy{Key: 1, Group: f.group.addr,
+	election.NewSenderElector(cluster.Peer("b", "a")).Enter(&election.LocalCandidateState{Key: 1, Group: f.group.addr,
 		Source: f.group.addr})
 	for _, s := range f.s.sessions() {
 		f.group.play(s, f.Flow.FindStart(flow.StartEdge, time.Now()))
@@ -158,18 +158,18 @@ func TestGroupAllocation(t *testing.T) {
 	groups, err := multicast.ParseGroups("239.20.7.0/30")
 	proxytest.Must(t, err)
 	s := startTestServer(t, testOptions{Multicast: &MulticastConfig{Groups: groups, Reserved: []netip.Addr{group(1)}}})
-	cam := live.Key{Path: "/cam"}
-	candidates := []election.Candidate{
+	cam := live.StreamKey{Path: "/cam"}
+	candidates := []election.CandidateAnnouncement{
 		{Key: 1, Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(0)},
 		{Key: election.ClaimKey(cam.ID()), Group: group(1)}, {Key: election.ClaimKey(cam.ID()), Group: group(2)},
 	}
 	if a, ok := s.groups.allocate(cam, candidates); !ok || a != group(2) {
 		t.Errorf("%v, %v", a, ok)
 	}
-	if a, ok := s.groups.allocate(live.Key{Path: "/door"}, candidates); !ok || a != group(3) {
+	if a, ok := s.groups.allocate(live.StreamKey{Path: "/door"}, candidates); !ok || a != group(3) {
 		t.Errorf("%v, %v", a, ok)
 	}
-	if a, ok := s.groups.allocate(live.Key{Path: "/yard"}, candidates); ok {
+	if a, ok := s.groups.allocate(live.StreamKey{Path: "/yard"}, candidates); ok {
 		t.Errorf("%v was allocated twice", a)
 	}
 }

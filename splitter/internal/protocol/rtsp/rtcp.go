@@ -29,23 +29,23 @@ type receiverReport struct {
 }
 
 // markPlayStart records the time of a PLAY. Round-trip times are computed only from sender reports after it.
-func (s *session) markPlayStart(now time.Time) {
+func (s *liveSession) markPlayStart(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.playStart = now
 }
 
 // Heard implements rtsp.Player.
-func (s *session) Heard(pkt []byte) bool {
+func (s *liveSession) Heard(pkt []byte) bool {
 	s.handleRTCP(pkt)
 	return rtp.IsRTCP(pkt)
 }
 
 // Frame implements rtsp.ResponseWriter.
-func (c *conn) Frame(f *wire.Frame) { c.handleRTCP(f.Payload) }
+func (c *connWriter) Frame(f *wire.Frame) { c.handleRTCP(f.Payload) }
 
 // handleRTCP takes an interleaved frame from the client. Anything but a receiver report is dropped.
-func (c *conn) handleRTCP(pkt []byte) {
+func (c *connWriter) handleRTCP(pkt []byte) {
 	if len(pkt) > maxRTCPBytes {
 		return
 	}
@@ -58,7 +58,7 @@ func (c *conn) handleRTCP(pkt []byte) {
 	s.handleRTCP(pkt)
 }
 
-func (s *session) handleRTCP(pkt []byte) {
+func (s *liveSession) handleRTCP(pkt []byte) {
 	now := time.Now()
 	for r := range rtp.ReportBlocks(pkt) {
 		s.handleReportBlock(r, now)
@@ -66,7 +66,7 @@ func (s *session) handleRTCP(pkt []byte) {
 }
 
 // handleReportBlock records one report block, if it is plausible.
-func (s *session) handleReportBlock(r rtp.ReportBlock, now time.Time) {
+func (s *liveSession) handleReportBlock(r rtp.ReportBlock, now time.Time) {
 	i, rate := s.feed.Flow.TrackBySSRC(r.SSRC)
 	if i < 0 {
 		return
@@ -81,7 +81,7 @@ func (s *session) handleReportBlock(r rtp.ReportBlock, now time.Time) {
 
 // storeReport saves h as the latest RTCP receiver report of track i, with the round-trip time computed from r. It saves
 // nothing and returns false if the track's previous report is less than minReportInterval older.
-func (s *session) storeReport(i int, h *receiverReport, r rtp.ReportBlock) bool {
+func (s *liveSession) storeReport(i int, h *receiverReport, r rtp.ReportBlock) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.reports == nil {
@@ -97,7 +97,7 @@ func (s *session) storeReport(i int, h *receiverReport, r rtp.ReportBlock) bool 
 }
 
 // reception summarizes the reports of all tracks, or returns nil if there are none. s.mu must be held.
-func (s *session) reception(now time.Time) *live.ReceptionStatus {
+func (s *liveSession) reception(now time.Time) *live.ReceptionStatus {
 	var st *live.ReceptionStatus
 	for _, h := range s.reports {
 		if h.at.IsZero() {

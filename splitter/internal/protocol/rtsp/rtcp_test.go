@@ -129,8 +129,8 @@ func TestInterleavedRTCPReachesSession(t *testing.T) {
 	if _, err := r.client.Write(append([]byte{'$', 3, 0, byte(len(b))}, b...)); err != nil {
 		t.Fatal(err)
 	}
-	r.client.(*net.TCPConn).CloseWrite()                             //nolint:errcheck // otherwise Serve never returns
-	r.conn.s.Sessions.NewConn(r.RTSPConn, r.conn).Serve(t.Context()) // returns at EOF
+	r.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // otherwise Serve never returns
+	r.connWriter.s.Sessions.NewConn(r.RTSPConn, r.connWriter).Serve(t.Context())
 	if st := r.session.Status(); st.Reception == nil || st.Reception.LossRatio != 0.5 {
 		t.Errorf("status %+v", st)
 	}
@@ -142,9 +142,9 @@ func TestStatusIsBounded(t *testing.T) {
 	f, _ := openCameraFeed(t, s, time.Now())
 	_, server := smallBufferPair(t)
 	rc := proxy.NewRTSPConn(server, &wire.Request{}, &proxy.Viewer{}, nil, func(int) {})
-	cn := newConn(s, rc)
+	cn := newConnWriter(s, rc)
 	for i := range 3 * live.MaxListedViewers {
-		v := newSession(f, cn, nil, &proxytest.Ticket{})
+		v := newLiveSession(f, cn, nil, &proxytest.Ticket{})
 		v.meter.Since = time.Now().Add(-time.Duration(i) * time.Minute)
 		if i == 250 {
 			v.reports = []receiverReport{{at: time.Now(), loss: 0.01}}
@@ -181,7 +181,7 @@ func BenchmarkReceiverReport(b *testing.B) {
 	s := startTestServer(b, testOptions{})
 	f, c := openCameraFeed(b, s, time.Now())
 	playUntilSynced(f, c, time.Now())
-	v := newSession(f, &conn{}, nil, &proxytest.Ticket{})
+	v := newLiveSession(f, &connWriter{}, nil, &proxytest.Ticket{})
 	pkt := marshalReport(b, rtcp.ReceptionReport{SSRC: f.Flow.SSRC(0)}, rtcp.ReceptionReport{SSRC: f.Flow.SSRC(1)})
 	now := time.Now()
 	b.ReportAllocs()
@@ -197,7 +197,7 @@ func BenchmarkReceiverReport(b *testing.B) {
 func TestDrainTimeoutIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		waitDrained(t.Context(), byeTimeout, make([]*session, 5), func(*session) bool { return false })
+		waitDrained(t.Context(), byeTimeout, make([]*liveSession, 5), func(*liveSession) bool { return false })
 		if d := time.Since(start); d != time.Second {
 			t.Errorf("waited for %v", d)
 		}
@@ -216,7 +216,7 @@ func TestStalledViewerDelaysFeedEnd(t *testing.T) {
 	if r.session.isCaughtUp() {
 		t.Fatal("a stalled viewer counts as caught up")
 	}
-	waitDrained(t.Context(), byeTimeout, []*session{r.session}, (*session).isCaughtUp)
+	waitDrained(t.Context(), byeTimeout, []*liveSession{r.session}, (*liveSession).isCaughtUp)
 	if d := time.Since(start); d < byeTimeout {
 		t.Errorf("waited for %v, want %v", d, byeTimeout)
 	}

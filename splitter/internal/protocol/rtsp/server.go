@@ -1,10 +1,10 @@
 // Package rtsp pulls streams from RTSP servers, and serves live feeds and VOD assets to RTSP clients over TCP, UDP and
 // multicast. Package proxy/rtsp handles requests and session state; this package moves the media.
 //
-// Lock order: udpTarget.mu, conn.mu, session.mu; and multicastGroup.mu, multicastAddrAllocator.mu. All come before the
-// locks of packages live and flow. conn.mu and udpTarget.mu are held across non-blocking writes and the counting of
-// their bytes, which keeps a viewer's packets in order. vodSession.controlMu comes before vodSession.mu. It serializes
-// the requests of one session, and is the only lock that is held while waiting.
+// Lock order: udpTarget.mu, connWriter.mu, liveSession.mu; and multicastGroup.mu, multicastAddrAllocator.mu. All come
+// before the locks of packages live and flow. connWriter.mu and udpTarget.mu are held across non-blocking writes and
+// the counting of their bytes, which keeps a viewer's packets in order. vodSession.controlMu comes before
+// vodSession.mu. It serializes the requests of one session, and is the only lock that is held while waiting.
 package rtsp
 
 import (
@@ -44,7 +44,7 @@ type Config struct {
 	ReconnectTimeout time.Duration // how long a VOD viewer waits for a failed origin
 
 	UDP       *netio.RTPSocketPair // nil disables unicast UDP
-	Losses    *netio.Losses
+	Losses    *netio.UDPDropCounters
 	Multicast *MulticastConfig // nil disables multicast
 }
 
@@ -53,7 +53,7 @@ type MulticastConfig struct {
 	Groups   multicast.GroupRange
 	Reserved []netip.Addr // groups that are never assigned
 	Socket   multicast.SocketConfig
-	Elector  *election.Elector
+	Elector  *election.SenderElector
 }
 
 // A Server serves RTSP viewers.
@@ -85,7 +85,7 @@ func NewServer(cfg Config) *Server {
 	}
 	s.batches.New = func() any { return netio.NewBatch(cfg.UDP) }
 	s.scratch.New = func() any { return new(make([]byte, 0, maxCopyBytes+udp.MaxPayload)) }
-	s.Sessions.User, s.Sessions.Gate, s.Sessions.Log = backend{s}, cfg.Gate, cfg.Log
+	s.Sessions.User, s.Sessions.Gate, s.Sessions.Log = streamResolver{s}, cfg.Gate, cfg.Log
 	s.Sessions.Refused, s.Sessions.Garbled = cfg.Feeds.Metrics.CountRefused, s.metrics.garbled.Inc
 	if cfg.UDP != nil {
 		s.Sessions.UDP = cfg.UDP.Pair
@@ -115,16 +115,16 @@ func (s *Server) Run(ctx context.Context) {
 }
 
 // sessions returns the sessions of all feeds.
-func (s *Server) sessions() (all []*session) {
+func (s *Server) sessions() (all []*liveSession) {
 	for _, f := range s.cfg.Feeds.All() {
 		all = append(all, sessionsOf(f)...)
 	}
 	return all
 }
 
-func sessionsOf(f *live.Feed) (all []*session) {
+func sessionsOf(f *live.Feed) (all []*liveSession) {
 	for _, v := range f.Viewers() {
-		if s, ok := v.(*session); ok {
+		if s, ok := v.(*liveSession); ok {
 			all = append(all, s)
 		}
 	}
@@ -137,12 +137,12 @@ func (s *Server) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
 		s.cfg.Next.ServeRTSP(ctx, rc)
 		return
 	}
-	out := newConn(s, rc)
+	out := newConnWriter(s, rc)
 	c := s.Sessions.NewConn(rc, out)
 	defer context.AfterFunc(ctx, func() {
 		defer proxy.Recover(s.cfg.Log, proxy.ScopeRTSP, out.fail)
 		sendVODByes(playersOf[*vodSession](c))
-		sendByes(playersOf[*session](c))
+		sendByes(playersOf[*liveSession](c))
 		c.End("session expired or node stopping")
 	})()
 	c.Serve(ctx)
@@ -179,7 +179,7 @@ func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 		return asset == nil
 	}
 	_, err := s.cfg.Feeds.OpenFor(ctx, v, s.cfg.Feeds.KeyOf(v.Path, v.Query, v.Taken))
-	if stored, ok := errors.AsType[*live.VODError](err); ok {
+	if stored, ok := errors.AsType[*live.SourceIsVODError](err); ok {
 		rc.SetDescribeResult(stored.Take())
 	}
 	return errors.Is(err, live.ErrVOD)

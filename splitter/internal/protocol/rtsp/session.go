@@ -14,11 +14,11 @@ import (
 	"weir/splitter/internal/netio"
 )
 
-// A session is one RTSP viewer of a live feed. Its Reader is guarded by the data-plane lock: conn.mu over TCP, or
-// udpTarget.mu over UDP.
-type session struct {
+// A liveSession is one RTSP viewer of a live feed. Its Reader is guarded by the data-plane lock: connWriter.mu over
+// TCP, or udpTarget.mu over UDP.
+type liveSession struct {
 	feed    *liveStream
-	conn    *conn // the connection that created it, and over TCP carries its media
+	conn    *connWriter // the connection that created it, and over TCP carries its media
 	control *rtsp.Session
 	ticket  proxy.Ticket
 	udp     *udpTarget // nil over TCP
@@ -49,8 +49,8 @@ const (
 	stateEnded   sessionState = "ended"
 )
 
-func newSession(f *liveStream, c *conn, of *rtsp.Session, t proxy.Ticket) *session {
-	s := &session{
+func newLiveSession(f *liveStream, c *connWriter, of *rtsp.Session, t proxy.Ticket) *liveSession {
+	s := &liveSession{
 		feed: f, conn: c, control: of, ticket: t, meter: f.Counters.NewMeter(t), state: stateReady,
 		channels: make([]int, len(f.SDP.Media)),
 	}
@@ -61,7 +61,7 @@ func newSession(f *liveStream, c *conn, of *rtsp.Session, t proxy.Ticket) *sessi
 }
 
 // setUp adds a track on an interleaved channel.
-func (s *session) setUp(track, channel int) {
+func (s *liveSession) setUp(track, channel int) {
 	s.channels[track] = channel
 	s.isVerbatim = true
 	for i := range s.feed.SDP.Media {
@@ -72,7 +72,7 @@ func (s *session) setUp(track, channel int) {
 }
 
 // start begins the media, after the response to PLAY has been queued.
-func (s *session) start(o *flow.StartPoint) {
+func (s *liveSession) start(o *flow.StartPoint) {
 	s.setState(statePlaying)
 	if s.isMulticast() {
 		s.feed.group.play(s, o)
@@ -85,7 +85,7 @@ func (s *session) start(o *flow.StartPoint) {
 	s.conn.flush() // catch up on what arrived before Join
 }
 
-func (s *session) joinFlow(r flow.Receiver) {
+func (s *liveSession) joinFlow(r flow.Receiver) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.state == statePlaying && s.leaveFlow == nil {
@@ -94,7 +94,7 @@ func (s *session) joinFlow(r flow.Receiver) {
 }
 
 // stop removes the session from the fan-out, and sets its state.
-func (s *session) stop(state sessionState) {
+func (s *liveSession) stop(state sessionState) {
 	s.setState(state)
 	s.mu.Lock()
 	remove := s.leaveFlow
@@ -110,7 +110,7 @@ func (s *session) stop(state sessionState) {
 }
 
 // sendBye ends a playing session with an RTCP BYE on each track. It does not block.
-func (s *session) sendBye(now time.Time) {
+func (s *liveSession) sendBye(now time.Time) {
 	if !s.isPlaying() {
 		return
 	}
@@ -137,16 +137,16 @@ func (s *session) sendBye(now time.Time) {
 
 // close ends the session from the server's side, unless its viewer has moved to another near-VOD channel. It does not
 // block.
-func (s *session) close() {
+func (s *liveSession) close() {
 	if s.feed.HasViewer(s) {
 		s.control.Close("the stream ended")
 	}
 }
 
-func (s *session) usesUDP() bool { return s.udp != nil }
+func (s *liveSession) usesUDP() bool { return s.udp != nil }
 
 // isCaughtUp reports whether the session has been sent all packets that the feed has received, or never will be.
-func (s *session) isCaughtUp() bool {
+func (s *liveSession) isCaughtUp() bool {
 	if s.isMulticast() {
 		return true // waitDrained gives all UDP viewers the same lead time
 	}
@@ -157,10 +157,10 @@ func (s *session) isCaughtUp() bool {
 }
 
 // isDrained reports whether the session's RTCP BYE has been sent, or never will be.
-func (s *session) isDrained() bool { return s.udp != nil || s.conn.isDrained() }
+func (s *liveSession) isDrained() bool { return s.udp != nil || s.conn.isDrained() }
 
 // End implements rtsp.Player.
-func (s *session) End(reason string) {
+func (s *liveSession) End(reason string) {
 	s.stop(stateEnded)
 	if s.isMulticast() {
 		s.feed.group.leave(s)
@@ -168,7 +168,7 @@ func (s *session) End(reason string) {
 	s.feed.Unsubscribe(s)
 	s.ticket.Close()
 	if e := s.conn.s.cfg.Log.Check(zap.DebugLevel, "viewer left"); e != nil {
-		e.Write(zap.Stringer("viewer", s.conn.RemoteAddr()), zap.String("path", s.feed.Key.Path),
+		e.Write(zap.Stringer("viewer", s.conn.RemoteAddr()), zap.String("path", s.feed.StreamKey.Path),
 			zap.Uint64("bytes", s.meter.Bytes()),
 			zap.Uint64("jumps", s.meter.Jumps()), zap.Duration("duration", time.Since(s.meter.Since)),
 			zap.String("reason", cmp.Or(s.closeReason(), reason)))
@@ -176,7 +176,7 @@ func (s *session) End(reason string) {
 }
 
 // Status implements live.Viewer.
-func (s *session) Status() live.ViewerStatus {
+func (s *liveSession) Status() live.ViewerStatus {
 	transport := "tcp"
 	if s.isMulticast() {
 		transport = "multicast"
@@ -190,7 +190,7 @@ func (s *session) Status() live.ViewerStatus {
 	return st
 }
 
-func (s *session) setState(state sessionState) {
+func (s *liveSession) setState(state sessionState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.state != stateEnded {
@@ -198,28 +198,29 @@ func (s *session) setState(state sessionState) {
 	}
 }
 
-func (s *session) isPlaying() bool {
+func (s *liveSession) isPlaying() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state == statePlaying
 }
 
-func (s *session) setReason(r string) {
+func (s *liveSession) setReason(r string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reason = r
 }
 
-func (s *session) closeReason() string {
+func (s *liveSession) closeReason() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reason
 }
 
-// The remaining methods require the lock that guards the session's Reader: conn.mu over TCP, or udpTarget.mu over UDP.
+// The remaining methods require the lock that guards the session's Reader: connWriter.mu over TCP, or udpTarget.mu over
+// UDP.
 
 // catchUp moves a viewer that is far behind to the newest keyframe, and counts the jump.
-func (s *session) catchUp() {
+func (s *liveSession) catchUp() {
 	if s.Reader.CatchUp() {
 		s.meter.Jumped()
 	}
@@ -227,7 +228,7 @@ func (s *session) catchUp() {
 
 // next returns the feed's next packet, and the interleaved channel number that it has in the feed's ring buffer. It
 // skips tracks that the viewer has not set up.
-func (s *session) next() (pkt []byte, channel uint8, needsRewrite bool) {
+func (s *liveSession) next() (pkt []byte, channel uint8, needsRewrite bool) {
 	for {
 		pkt, ch, needsRewrite := s.Next()
 		if pkt == nil || s.channels[ch/2] >= 0 {
@@ -238,11 +239,11 @@ func (s *session) next() (pkt []byte, channel uint8, needsRewrite bool) {
 
 // needsCopy reports whether the next packet must be modified for this viewer, and so cannot be sent straight from the
 // feed's shared ring buffer.
-func (s *session) needsCopy() bool { return s.NeedsRewrite() || !s.isVerbatim }
+func (s *liveSession) needsCopy() bool { return s.NeedsRewrite() || !s.isVerbatim }
 
 // appendCopies appends about maxCopyBytes of interleaved packets, copied from the ring. A copy is needed if the
 // viewer chose other channel numbers, set up only some tracks, or gets fast-start timestamps.
-func (s *session) appendCopies(b []byte) []byte {
+func (s *liveSession) appendCopies(b []byte) []byte {
 	for len(b) < maxCopyBytes && s.needsCopy() { // stops at the first packet that can be sent from the ring
 		pkt, ch, needsRewrite := s.next()
 		if pkt == nil {
@@ -258,7 +259,7 @@ func (s *session) appendCopies(b []byte) []byte {
 }
 
 // appendFirst appends about maxCopyBytes of media to the response to PLAY, so that both leave in one write.
-func (s *session) appendFirst(b []byte) []byte {
+func (s *liveSession) appendFirst(b []byte) []byte {
 	if !s.Ready() {
 		return b
 	}
@@ -275,7 +276,7 @@ func (s *session) appendFirst(b []byte) []byte {
 }
 
 // appendReports appends one RTCP packet per track as interleaved frames.
-func (s *session) appendReports(b []byte, reports [][]byte) []byte {
+func (s *liveSession) appendReports(b []byte, reports [][]byte) []byte {
 	for i, r := range reports {
 		if out := s.channels[i]; out >= 0 && r != nil {
 			b = append(b, '$', byte(out)+1, byte(len(r)>>8), byte(len(r)))

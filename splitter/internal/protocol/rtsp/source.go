@@ -31,11 +31,11 @@ const (
 
 var errOldPeer = errors.New("the edge does not distinguish streams by query")
 
-// A source pulls a stream from an RTSP server.
-type source struct {
+// A pullSource pulls a stream from an RTSP server.
+type pullSource struct {
 	client *rtspclient.Client
 	link   *proxy.Link
-	opt    live.OpenOptions
+	opt    live.OpenSourceOptions
 	tracks []int               // by the client's track: its index in the SDP, which may also list backchannels
 	order  []rtp.ReorderBuffer // by the client's track; nil over TCP
 	sink   atomic.Pointer[live.Sink]
@@ -46,17 +46,17 @@ type source struct {
 }
 
 var (
-	_ live.HandshakeSource  = (*source)(nil)
-	_ live.HijackableSource = (*source)(nil)
+	_ live.HandshakeSource  = (*pullSource)(nil)
+	_ live.HijackableSource = (*pullSource)(nil)
 )
 
-// Open implements live.OpenFunc. It sends DESCRIBE.
-func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
+// Open implements live.OpenSourceFunc. It sends DESCRIBE.
+func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
 	conn, err := l.Secure(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s := &source{link: l, opt: o}
+	s := &pullSource{link: l, opt: o}
 	s.stopped, s.stop = context.WithCancelCause(context.Background())
 	s.client, err = rtspclient.Describe(ctx, rtspclient.Options{
 		URL: l.URL.String(), Conn: conn, UserAgent: "Weir", Timeout: o.Timeout, Partial: true, Log: o.Log,
@@ -77,11 +77,11 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, 
 	return s, nil
 }
 
-func (s *source) isPeer() bool { return s.link.Mark != "" }
+func (s *pullSource) isPeer() bool { return s.link.Mark != "" }
 
 // header returns the request headers that identify this edge to a peer edge. After a reconnect, they also ask the peer
 // to skip its GOP cache, which this edge's viewers have already seen.
-func (s *source) header(method string) (h wire.Header) {
+func (s *pullSource) header(method string) (h wire.Header) {
 	if s.isPeer() {
 		h.Add("Weir-Peer", s.link.Mark)
 		if s.opt.IsReconnect && method == "PLAY" {
@@ -92,10 +92,10 @@ func (s *source) header(method string) (h wire.Header) {
 }
 
 // Description implements live.Source.
-func (s *source) Description() *sdp.Session { return s.client.SDP() }
+func (s *pullSource) Description() *sdp.Session { return s.client.SDP() }
 
 // Hijack implements live.HijackableSource.
-func (s *source) Hijack() *proxy.DescribeResult {
+func (s *pullSource) Hijack() *proxy.DescribeResult {
 	conn, res, cseq := s.client.Hijack()
 	if conn == nil {
 		return nil
@@ -104,7 +104,7 @@ func (s *source) Hijack() *proxy.DescribeResult {
 }
 
 // Setup implements live.HandshakeSource. Between edges and under TLS, media always stays in the connection.
-func (s *source) Setup(ctx context.Context, transport live.Transport) (_ live.Transport, err error) {
+func (s *pullSource) Setup(ctx context.Context, transport live.Transport) (_ live.Transport, err error) {
 	if s.isPeer() || s.link.TLS != nil {
 		transport = live.TransportTCP
 	}
@@ -129,13 +129,13 @@ func (s *source) Setup(ctx context.Context, transport live.Transport) (_ live.Tr
 }
 
 // Play implements live.HandshakeSource.
-func (s *source) Play(ctx context.Context, to live.Sink) error {
+func (s *pullSource) Play(ctx context.Context, to live.Sink) error {
 	s.sink.Store(&to)
 	return classify(s.client.Play(ctx, "npt=0.000-"))
 }
 
 // Run implements live.Source. It ignores its sink argument, and keeps delivering to the sink that was passed to Play.
-func (s *source) Run(ctx context.Context, _ live.Sink) error {
+func (s *pullSource) Run(ctx context.Context, _ live.Sink) error {
 	defer context.AfterFunc(ctx, func() { s.stop(ctx.Err()) })()
 	defer context.AfterFunc(s.stopped, s.Close)()
 	err := s.client.Run(context.WithoutCancel(ctx)) // Close ends it, after TEARDOWN
@@ -143,13 +143,13 @@ func (s *source) Run(ctx context.Context, _ live.Sink) error {
 }
 
 // Close implements live.Source.
-func (s *source) Close() {
+func (s *pullSource) Close() {
 	defer proxy.Recover(s.opt.Log, proxy.ScopeSource, nil) // Run calls it on a goroutine of its own
 	s.teardown.Do(s.client.Teardown)
 }
 
 // onPacket handles an RTP packet from the server. Over UDP, it may be called concurrently for different tracks.
-func (s *source) onPacket(track int, pkt []byte) {
+func (s *pullSource) onPacket(track int, pkt []byte) {
 	sink := s.sink.Load()
 	if sink == nil {
 		return
@@ -163,7 +163,7 @@ func (s *source) onPacket(track int, pkt []byte) {
 }
 
 // onRTCP passes on sender reports, and the now-playing title that a peer sends as an SDES NOTE.
-func (s *source) onRTCP(track int, pkt []byte) {
+func (s *pullSource) onRTCP(track int, pkt []byte) {
 	sink := s.sink.Load()
 	if sink == nil {
 		return
@@ -177,7 +177,7 @@ func (s *source) onRTCP(track int, pkt []byte) {
 }
 
 // onKeepaliveRefused returns an error if the response to a keepalive ends the session.
-func (s *source) onKeepaliveRefused(res *rtspclient.StatusError) error {
+func (s *pullSource) onKeepaliveRefused(res *rtspclient.StatusError) error {
 	switch {
 	case res.Code == 503 && s.opt.HasAlternative():
 		return fmt.Errorf("%w: %w", res, live.ErrOriginDraining)
@@ -189,7 +189,7 @@ func (s *source) onKeepaliveRefused(res *rtspclient.StatusError) error {
 
 // onRequest handles a request from the server. The target of a REDIRECT (RFC 2326 §10.10) is ignored, since only the
 // configuration decides which origins have the stream.
-func (s *source) onRequest(method string) {
+func (s *pullSource) onRequest(method string) {
 	if method == "REDIRECT" && s.sink.Load() != nil && s.opt.HasAlternative() {
 		s.stop(fmt.Errorf("REDIRECT: %w", live.ErrOriginDraining))
 	}

@@ -17,7 +17,7 @@ import (
 func TestKeepaliveErrorResponses(t *testing.T) {
 	f := func(code int, hasAlternative, lost bool) {
 		t.Helper()
-		s := &source{opt: live.OpenOptions{HasAlternative: func() bool { return hasAlternative }}}
+		s := &pullSource{opt: live.OpenSourceOptions{HasAlternative: func() bool { return hasAlternative }}}
 		if err := s.onKeepaliveRefused(&rtspclient.StatusError{Code: code}); (err != nil) != lost {
 			t.Errorf("status %d, alternative origin %v: error %v", code, hasAlternative, err)
 		}

@@ -14,7 +14,7 @@ import (
 func TestIdleViewerStays(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{lag: time.Hour})
-	raw, now, of := r.conn.raw, time.Now(), tcpAckProgress{}
+	raw, now, of := r.connWriter.raw, time.Now(), tcpAckProgress{}
 	later := func() bool {
 		now = now.Add(2 * time.Second)
 		return of.isProgressing(raw, now, time.Second)

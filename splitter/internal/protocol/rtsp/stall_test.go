@@ -22,7 +22,7 @@ func TestStalledViewerMemoryIsBounded(t *testing.T) {
 		r.play()
 		r.fillSocket()
 		r.want, r.startPoint = flow.Reader{}, nil // drop the test's own references
-		media, served := livetest.NewMemoryProbe(r.feed.Feed), newWorkerProbes(r.feed)
+		media, served := livetest.NewRetainedMemoryProbe(r.feed.Feed), newWorkerProbes(r.feed)
 		const packets, rounds = 64, 300 // 19 MB
 		for n := range rounds {
 			if n%50 == 0 {
@@ -38,9 +38,9 @@ func TestStalledViewerMemoryIsBounded(t *testing.T) {
 			r.cam.SendFrame(false, 1, now) // makes the workers visit the viewer again
 			return media.RetainedBytes() <= 10<<20
 		})
-		r.conn.mu.Lock()
+		r.connWriter.mu.Lock()
 		dead := r.err
-		r.conn.mu.Unlock()
+		r.connWriter.mu.Unlock()
 		if dead != nil {
 			t.Errorf("%s: closed before the write timeout: %v", what, dead)
 		}
@@ -63,7 +63,7 @@ type workerProbes []*atomic.Int64
 // A workerProbe is a receiver that counts its flushes.
 type workerProbe struct{ n *atomic.Int64 }
 
-func (r workerProbe) Flush(flow.Batch) (left bool) {
+func (r workerProbe) Flush(flow.DatagramBatch) (left bool) {
 	r.n.Add(1)
 	return false
 }
@@ -94,7 +94,7 @@ func TestStalledViewerOfLowBitRateStream(t *testing.T) {
 	}
 	const lag = time.Second
 	r := newTCPFixture(t, connOptions{lag: lag})
-	if err := r.conn.TCP().SetWriteBuffer(1 << 20); err != nil {
+	if err := r.connWriter.TCP().SetWriteBuffer(1 << 20); err != nil {
 		t.Fatal(err)
 	}
 	r.cam.SendFrame(true, 8, r.at)

@@ -87,7 +87,7 @@ func TestInstantStart(t *testing.T) {
 	f := func(channels ...int) {
 		t.Helper()
 		r := newTCPFixture(t, connOptions{channels: channels})
-		r.conn.s.cfg.Start = flow.StartInstant
+		r.connWriter.s.cfg.Start = flow.StartInstant
 		sendGOP(t, r.feed, r.cam, 50)
 		r.play()
 		sendGOP(t, r.feed, r.cam, 3)
@@ -131,7 +131,7 @@ func TestInstantStartUDP(t *testing.T) {
 
 func TestInstantStartAudioOnly(t *testing.T) {
 	r := newTCPFixture(t, connOptions{channels: []int{-1, 0}})
-	r.conn.s.cfg.Start = flow.StartInstant
+	r.connWriter.s.cfg.Start = flow.StartInstant
 	sendGOP(t, r.feed, r.cam, 50)
 	r.play()
 	sendGOP(t, r.feed, r.cam, 1)
@@ -148,7 +148,7 @@ func TestInstantStartAudioOnly(t *testing.T) {
 func TestKeyframeStart(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{})
-	r.conn.s.cfg.Start = flow.StartKeyframe
+	r.connWriter.s.cfg.Start = flow.StartKeyframe
 	sendGOP(t, r.feed, r.cam, 20)
 	r.play()
 	first := r.cam.Seq[0]
@@ -174,7 +174,7 @@ func TestKeyframeStart(t *testing.T) {
 func TestKeyframeStartWithoutKeyframes(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{})
-	r.conn.s.cfg.Start = flow.StartKeyframe
+	r.connWriter.s.cfg.Start = flow.StartKeyframe
 	late := r.at.Add(11 * time.Second) // after the flow has stopped waiting for one
 	r.cam.SendFrame(false, 4, late)
 	r.play()

@@ -13,21 +13,21 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// backend implements rtsp.Backend: it resolves requests to live feeds and VOD assets.
-type backend struct{ s *Server }
+// streamResolver implements rtsp.Backend: it resolves requests to live feeds and VOD assets.
+type streamResolver struct{ s *Server }
 
 var (
-	_ rtsp.Backend         = backend{}
+	_ rtsp.Backend         = streamResolver{}
 	_ rtsp.MulticastSource = (*liveStream)(nil)
 	_ rtsp.MulticastStream = (*liveStream)(nil)
 	_ rtsp.MulticastSource = (*vodStream)(nil)
-	_ rtsp.Player          = (*session)(nil)
-	_ rtsp.ResponseWriter  = (*conn)(nil)
+	_ rtsp.Player          = (*liveSession)(nil)
+	_ rtsp.ResponseWriter  = (*connWriter)(nil)
 )
 
 // Describe implements rtsp.Backend. Recordings outside the VOD library are left to the next mode.
-func (h backend) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (rtsp.Stream, error) {
-	own := c.Out.(*conn)
+func (r streamResolver) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (rtsp.Stream, error) {
+	own := c.Out.(*connWriter)
 	asset, vodErr := own.vodStreamFor(ctx, v)
 	switch {
 	case asset != nil:
@@ -35,13 +35,13 @@ func (h backend) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (r
 	case c.Viewer().Recorded:
 		return nil, rtsp.ErrOtherMode
 	}
-	n := h.s.cfg.Feeds.KeyOf(v.Path, v.Query, c.Viewer().Taken)
+	n := r.s.cfg.Feeds.KeyOf(v.Path, v.Query, c.Viewer().Taken)
 	// A SETUP URL is built from Content-Base, which omits the query because that may hold a token. Use the query of the
 	// preceding DESCRIBE.
 	if v.Method == "SETUP" && n.Query == "" && own.described.Path == n.Path {
 		n = own.described
 	}
-	f, err := h.s.cfg.Feeds.OpenFor(ctx, v, n)
+	f, err := r.s.cfg.Feeds.OpenFor(ctx, v, n)
 	switch {
 	case errors.Is(err, live.ErrVOD):
 		return nil, rtsp.ErrOtherMode
@@ -52,18 +52,18 @@ func (h backend) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (r
 	case v.Method == "DESCRIBE":
 		own.described = n
 	}
-	return h.s.streams.Of(f), nil
+	return r.s.streams.Of(f), nil
 }
 
 // SetUp implements rtsp.Backend.
-func (h backend) SetUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) error {
+func (r streamResolver) SetUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) error {
 	if f, ok := of.Stream.(*vodStream); ok {
 		return f.setUp(ctx, of, t)
 	}
-	s, ok := of.Player.(*session)
+	s, ok := of.Player.(*liveSession)
 	if !ok {
 		var err error
-		if s, err = h.join(ctx, of, t); err != nil {
+		if s, err = r.join(ctx, of, t); err != nil {
 			return err
 		}
 		of.Player = s
@@ -76,14 +76,14 @@ func (h backend) SetUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) erro
 }
 
 // join admits and subscribes a viewer at its first SETUP.
-func (h backend) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*session, error) {
+func (r streamResolver) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*liveSession, error) {
 	f := of.Stream.(*liveStream)
-	ticket, err := h.s.cfg.Gate.Admit(ctx, of.Viewer())
+	ticket, err := r.s.cfg.Gate.Admit(ctx, of.Viewer())
 	if err != nil {
 		f.group.closeIfUnused()
 		return nil, err
 	}
-	s := newSession(f, of.Conn().Out.(*conn), of, ticket)
+	s := newLiveSession(f, of.Conn().Out.(*connWriter), of, ticket)
 	if t.RTP != nil {
 		s.udp = newUDPTarget(len(s.channels))
 		s.udp.from = s.conn.DialedAddr()
@@ -117,7 +117,7 @@ func (f *liveStream) Close(ctx context.Context) {
 	defer f.group.end()
 	sessions := sessionsOf(f.Feed)
 	if ctx.Err() == nil { // otherwise the workers have stopped
-		waitDrained(ctx, f.s.DrainTimeout, sessions, (*session).isCaughtUp)
+		waitDrained(ctx, f.s.DrainTimeout, sessions, (*liveSession).isCaughtUp)
 	}
 	for _, s := range sessions {
 		s.close()
@@ -128,7 +128,7 @@ func (f *liveStream) Close(ctx context.Context) {
 func (f *liveStream) AddFeedStatus(st *live.FeedStatus) { st.Group = f.group.status() }
 
 // Path implements rtsp.Stream.
-func (f *liveStream) Path() string { return f.Key.Path }
+func (f *liveStream) Path() string { return f.StreamKey.Path }
 
 // Media implements rtsp.Stream.
 func (f *liveStream) Media() []sdp.Media { return f.SDP.Media }
@@ -148,7 +148,7 @@ func (f *liveStream) SSRC(track int) uint32 { return f.Flow.SSRC(track) }
 func (f *liveStream) Datagrams() bool { return !f.Flow.HasLargePackets() }
 
 // Play implements rtsp.Player. It ignores Range, and starts as Config.Start says.
-func (s *session) Play(
+func (s *liveSession) Play(
 	_ context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.NPTRange, []rtsp.TrackStart) []byte,
 ) error {
 	s.markPlayStart(time.Now())
@@ -160,7 +160,7 @@ func (s *session) Play(
 		}
 	}
 	o := s.feed.Flow.FindStart(start, time.Now())
-	c.Out.(*conn).startPlay(ok(rtsp.NPTRange{}, startsOf(o)), s, o)
+	c.Out.(*connWriter).startPlay(ok(rtsp.NPTRange{}, startsOf(o)), s, o)
 	return nil
 }
 
@@ -173,4 +173,4 @@ func startsOf(o *flow.StartPoint) []rtsp.TrackStart {
 }
 
 // Pause implements rtsp.Player. The next PLAY starts at the live edge again.
-func (s *session) Pause() { s.stop(statePaused) }
+func (s *liveSession) Pause() { s.stop(statePaused) }

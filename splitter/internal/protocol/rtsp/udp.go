@@ -18,7 +18,7 @@ type udpTarget struct {
 
 	mu        sync.Mutex
 	rtp, rtcp []*net.UDPAddr // by track; nil if the track is not set up
-	s         *session       // nil while it does not play
+	s         *liveSession   // nil while it does not play
 	pacing    bool           // its own goroutine is sending the start burst
 	stop      chan struct{}  // closed to end the pacing
 }
@@ -36,7 +36,7 @@ func (u *udpTarget) setUp(track int, rtp, rtcp *net.UDPAddr) {
 
 // start sends the cached packets that a new viewer gets first, paced by a goroutine of their own. The fan-out workers
 // take over once the viewer has caught up.
-func (u *udpTarget) start(s *session, o *flow.StartPoint) {
+func (u *udpTarget) start(s *liveSession, o *flow.StartPoint) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.s != nil || !s.isPlaying() {
@@ -54,7 +54,7 @@ func (u *udpTarget) start(s *session, o *flow.StartPoint) {
 
 // pace sends the initial burst of cached packets at a limited rate, until the session has reached the live edge or is
 // stopped.
-func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
+func (u *udpTarget) pace(s *liveSession, reports [][]byte, stop <-chan struct{}) {
 	b := s.conn.s.batches.Get().(*netio.DatagramBatch)
 	defer func() {
 		b.Send() // a batch must be empty when it is returned to the pool
@@ -115,13 +115,13 @@ func (u *udpTarget) isCaughtUp() bool {
 }
 
 // Flush implements flow.Receiver.
-func (u *udpTarget) Flush(b flow.Batch) (left bool) {
+func (u *udpTarget) Flush(b flow.DatagramBatch) (left bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.s != nil && !u.pacing && !u.addPackets(b.(*netio.DatagramBatch), netio.MaxFlushPackets)
 }
 
-// Abort implements flow.Aborter.
+// Abort implements flow.AbortableReceiver.
 func (u *udpTarget) Abort(cause error) {
 	u.mu.Lock()
 	s := u.s

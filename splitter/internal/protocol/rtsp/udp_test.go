@@ -260,7 +260,7 @@ func TestByeOverUDP(t *testing.T) {
 	r.cam.SendAudio(time.Now())
 	r.play()
 	r.waitPacer(t)
-	sendByes([]*session{r.session})
+	sendByes([]*liveSession{r.session})
 	for i := range r.rtcp {
 		expectBye(t, r, i)
 	}

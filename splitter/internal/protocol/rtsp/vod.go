@@ -21,7 +21,7 @@ import (
 type vodStream struct {
 	*vod.Presentation
 	s        *Server
-	counters *live.PathCounters
+	counters *live.StreamCounters
 }
 
 var (
@@ -46,7 +46,7 @@ func (s *Server) openAsset(ctx context.Context, v *proxy.Viewer) (*vod.Presentat
 
 // vodStreamFor returns the VOD asset that a viewer requests, or nil if the path is not one. The connection keeps
 // getting the same vodStream for a path, until a DESCRIBE finds that the file has changed.
-func (c *conn) vodStreamFor(ctx context.Context, v *proxy.Viewer) (*vodStream, error) {
+func (c *connWriter) vodStreamFor(ctx context.Context, v *proxy.Viewer) (*vodStream, error) {
 	if f := c.lastAsset.Value(); v.Method == "SETUP" && f != nil && f.Path() == v.Path {
 		return f, nil
 	}

@@ -16,7 +16,7 @@ import (
 // A nearVODPlayback is a viewer's playback on a near-VOD channel.
 type nearVODPlayback struct {
 	v       *vodSession
-	s       *session
+	s       *liveSession
 	channel vod.Channel
 	offset  time.Duration // of the viewer's timestamps from the channel's
 	end     *time.Timer   // fires at the end of the asset
@@ -41,7 +41,7 @@ func (x *nearVODPlayback) stop(bye bool) resumePoint {
 
 // Stop stops reading the feed's packets. On a near-VOD channel it first saves the RTP positions, so that the viewer can
 // continue on another channel.
-func (s *session) Stop() {
+func (s *liveSession) Stop() {
 	if s.feed.Asset != "" {
 		s.nextPositions = s.Positions()
 	}
@@ -52,7 +52,7 @@ func (s *session) Stop() {
 // player that first gets older frames sets its clock wrong.
 func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Duration, begin beginPlayFunc) error {
 	on := v.stream.Join(to, time.Now())
-	channel, err := v.stream.s.cfg.Feeds.Open(ctx, live.Key{Path: on.Path()})
+	channel, err := v.stream.s.cfg.Feeds.Open(ctx, live.StreamKey{Path: on.Path()})
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Dura
 	x.offset = wallTime(f, o.Tracks[0].Timestamp).Sub(began)
 	x.end = time.AfterFunc(v.stream.Lasts-on.Offset(now)-loopMargin, func() { v.finish(x) })
 	s.markPlayStart(now)
-	response, out := begin(x, position, startsOf(o)), c.Out.(*conn)
+	response, out := begin(x, position, startsOf(o)), c.Out.(*connWriter)
 	if !v.udp {
 		out.startPlay(response, s, o)
 		return nil
@@ -90,8 +90,8 @@ func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Dura
 }
 
 // session returns a live session on a channel, with this session's tracks and transport.
-func (v *vodSession) session(f *liveStream) *session {
-	s := newSession(f, v.conn, v.control, v.ticket)
+func (v *vodSession) session(f *liveStream) *liveSession {
+	s := newLiveSession(f, v.conn, v.control, v.ticket)
 	s.meter.Since = v.meter.Since
 	if v.udp {
 		s.udp = newUDPTarget(len(s.channels))
@@ -149,7 +149,7 @@ func wallTime(f *liveStream, timestamp uint32) time.Time {
 type newPacketNotifier chan struct{}
 
 // Flush implements flow.Receiver.
-func (n newPacketNotifier) Flush(flow.Batch) (left bool) {
+func (n newPacketNotifier) Flush(flow.DatagramBatch) (left bool) {
 	select {
 	case n <- struct{}{}:
 	default:

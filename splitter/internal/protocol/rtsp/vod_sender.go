@@ -40,7 +40,7 @@ func (v *vodSession) newSender() packetSender {
 
 // An interleavedSender sends on the RTSP connection (RFC 2326 §10.12).
 type interleavedSender struct {
-	c        *conn
+	c        *connWriter
 	channels []int // by track
 	buf      *[]byte
 }
@@ -77,7 +77,7 @@ func (w *interleavedSender) waitWritable(ctx context.Context) error {
 }
 
 // queueBuffer queues a pooled buffer of interleaved frames, and takes ownership of it.
-func (c *conn) queueBuffer(b *[]byte) error {
+func (c *connWriter) queueBuffer(b *[]byte) error {
 	if b == nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (c *conn) queueBuffer(b *[]byte) error {
 
 // A udpSender sends to the viewer's UDP ports.
 type udpSender struct {
-	c         *conn
+	c         *connWriter
 	rtp, rtcp []*net.UDPAddr // by track
 	from      netip.Addr
 	b         *netio.DatagramBatch

@@ -24,7 +24,7 @@ import (
 type vodSession struct {
 	stream  *vodStream
 	control *rtsp.Session
-	conn    *conn // the connection that created it
+	conn    *connWriter // the connection that created it
 	ticket  proxy.Ticket
 	meter   *live.ViewerTrafficMeter
 	udp     bool
@@ -36,15 +36,15 @@ type vodSession struct {
 	controlMu sync.Mutex
 	resume    resumePoint // guarded by controlMu
 
-	mu        sync.Mutex // after controlMu
-	current   playback   // nil while stopped
+	mu        sync.Mutex  // after controlMu
+	current   vodPlayback // nil while stopped
 	state     sessionState
 	isCounted bool          // it is included in PathCounters.VODViewers
 	pausedAt  time.Duration // the position while stopped
 }
 
-// A playback delivers a VOD asset to one session, from a PLAY request until the next PLAY, a PAUSE or the end.
-type playback interface {
+// A vodPlayback delivers a VOD asset to one session, from a PLAY request until the next PLAY, a PAUSE or the end.
+type vodPlayback interface {
 	// stop ends the playback, optionally with an RTCP BYE, and returns where to resume.
 	stop(bye bool) resumePoint
 }
@@ -71,8 +71,9 @@ func (f *vodStream) setUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) e
 			return err
 		}
 		v = &vodSession{
-			stream: f, control: of, conn: of.Conn().Out.(*conn), ticket: ticket, meter: f.counters.NewMeter(ticket),
-			udp: t.RTP != nil, cname: rand.Text(),
+			stream: f, control: of, conn: of.Conn().Out.(*connWriter), ticket: ticket,
+			meter: f.counters.NewMeter(ticket),
+			udp:   t.RTP != nil, cname: rand.Text(),
 		}
 		v.set(nil, stateReady)
 		of.Player = v
@@ -99,7 +100,7 @@ func (v *vodSession) Play(
 	if from == rtsp.ResumePosition {
 		from = v.resume.at
 	}
-	begin := func(x playback, position time.Duration, at []rtsp.TrackStart) []byte {
+	begin := func(x vodPlayback, position time.Duration, at []rtsp.TrackStart) []byte {
 		v.set(x, statePlaying)
 		return ok(rtsp.NPTRange{From: position, To: v.stream.Lasts}, at)
 	}
@@ -115,7 +116,7 @@ func (v *vodSession) Play(
 }
 
 // A beginPlayFunc records the new playback, and returns the response to PLAY.
-type beginPlayFunc func(x playback, position time.Duration, at []rtsp.TrackStart) []byte
+type beginPlayFunc func(x vodPlayback, position time.Duration, at []rtsp.TrackStart) []byte
 
 // ignoresRange reports whether the player assumes that playback resumes where it was paused, whatever Range the
 // response has.
@@ -167,7 +168,7 @@ func (v *vodSession) stop(state sessionState, bye bool) {
 }
 
 // set records the current playback and state. v.controlMu must be held once the session is shared.
-func (v *vodSession) set(x playback, state sessionState) {
+func (v *vodSession) set(x vodPlayback, state sessionState) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.current, v.state, v.pausedAt = x, state, v.resume.at
@@ -184,7 +185,7 @@ func (v *vodSession) set(x playback, state sessionState) {
 }
 
 // finish ends a playback that has reached the end of the asset. The next PLAY starts from the beginning.
-func (v *vodSession) finish(x playback) {
+func (v *vodSession) finish(x vodPlayback) {
 	defer proxy.Recover(v.stream.s.cfg.Log, proxy.ScopeVOD, v.conn.fail)
 	v.controlMu.Lock()
 	defer v.controlMu.Unlock()

@@ -301,7 +301,7 @@ func TestVODDoesNotWaitForLiveLookup(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		go c.cfg.Feeds.Open(t.Context(), live.Key{Path: "/film"}) //nolint:errcheck // it never opens
+		go c.cfg.Feeds.Open(t.Context(), live.StreamKey{Path: "/film"}) //nolint:errcheck // it never opens
 		synctest.Wait()
 		start := time.Now()
 		p := c.newPlayer(t, "")
@@ -317,7 +317,7 @@ func TestVODDoesNotWaitForLiveLookup(t *testing.T) {
 func TestDescribeRetainsNoAsset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "")
-		out := newConn(c.Server, proxy.NewRTSPConn(pipeConn{}, &wire.Request{}, &proxy.Viewer{}, nil, nil))
+		out := newConnWriter(c.Server, proxy.NewRTSPConn(pipeConn{}, &wire.Request{}, &proxy.Viewer{}, nil, nil))
 		f, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "DESCRIBE", Path: "/film"})
 		proxytest.Must(t, err)
 		if again, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "SETUP", Path: "/film"}); again != f ||

@@ -96,17 +96,17 @@ func (s server) preview(ctx context.Context, f *live.Feed, name string) (content
 	return "video/mp4", body, err
 }
 
-// playerPageInfo tells the player page why live.mp4 lacks video or does not start. The page asks for it while it
+// playbackDiagnosis tells the player page why live.mp4 lacks video or does not start. The page asks for it while it
 // waits, since a refusal comes only after the timeout.
-type playerPageInfo struct {
+type playbackDiagnosis struct {
 	MJPEG   bool   `json:"mjpeg"`              // the video plays only as live.mjpeg
 	NoVideo string `json:"no_video,omitempty"` // why live.mp4 lacks the stream's video
 	Problem string `json:"problem,omitempty"`  // why live.mp4 does not start
 }
 
-func hintsOf(f *live.Feed) playerPageInfo {
+func hintsOf(f *live.Feed) playbackDiagnosis {
 	tracks := videoOf(f)
-	return playerPageInfo{
+	return playbackDiagnosis{
 		MJPEG: len(tracks.Carried) == 0 && hasJPEG(f), NoVideo: tracks.Warning(), Problem: tracks.Problem(),
 	}
 }
@@ -121,7 +121,7 @@ func videoOf(f *live.Feed) live.TrackSelection {
 }
 
 // Latest returns the latest keyframe of a feed without decoding it, and waits for one if necessary.
-func Latest(ctx context.Context, f *live.Feed) (*stream.Frame, error) {
+func Latest(ctx context.Context, f *live.Feed) (*stream.Snapshot, error) {
 	contentType, get := "image/jpeg", latestJPEG
 	if !hasJPEG(f) {
 		contentType = "video/mp4"
@@ -131,7 +131,7 @@ func Latest(ctx context.Context, f *live.Feed) (*stream.Frame, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stream.Frame{ContentType: contentType, Data: data}, nil
+	return &stream.Snapshot{ContentType: contentType, Data: data}, nil
 }
 
 func hasJPEG(f *live.Feed) bool { return len(remux.JPEG.Of(f).Select().Carried) > 0 }
@@ -152,7 +152,7 @@ func latestJPEG(ctx context.Context, f *live.Feed) (jpeg []byte, err error) {
 	return frame.JPEG, nil
 }
 
-// awaitKeyframe is like keyframeCache.get, but limits the wait, and explains why there is no keyframe.
+// awaitKeyframe is like lastSnapshotCache.get, but limits the wait, and explains why there is no keyframe.
 func awaitKeyframe(ctx context.Context, f *live.Feed, decoder *still.Decoder) (image []byte, err error) {
 	f.WaitElementary(ctx)
 	tracks := videoOf(f)
@@ -186,7 +186,7 @@ func (s server) refuse(w http.ResponseWriter, err error) {
 }
 
 func (s server) serveAdmin(w http.ResponseWriter, r *http.Request) {
-	f := s.Feeds.Active(live.Key{Path: "/" + r.PathValue("path"), Query: r.URL.RawQuery})
+	f := s.Feeds.Active(live.StreamKey{Path: "/" + r.PathValue("path"), Query: r.URL.RawQuery})
 	if f == nil {
 		http.Error(w, "no such stream is running", http.StatusNotFound)
 		return
@@ -208,12 +208,12 @@ const snapshotTTL = time.Second
 
 var errNoKeyframe = errors.New("the stream has no usable keyframe")
 
-var caches = live.OutputKind[*keyframeCache]{New: func(f *live.Feed) *keyframeCache {
-	return &keyframeCache{feed: f, busy: make(chan struct{}, 1)}
+var caches = live.OutputKind[*lastSnapshotCache]{New: func(f *live.Feed) *lastSnapshotCache {
+	return &lastSnapshotCache{feed: f, busy: make(chan struct{}, 1)}
 }}
 
-// A keyframeCache holds the last snapshot of a feed, so that concurrent requests share one run of the decoder.
-type keyframeCache struct {
+// A lastSnapshotCache holds the last snapshot of a feed, so that concurrent requests share one run of the decoder.
+type lastSnapshotCache struct {
 	feed *live.Feed
 
 	busy chan struct{} // a semaphore that guards the rest; unlike a mutex, waiting for it can be canceled
@@ -223,11 +223,11 @@ type keyframeCache struct {
 }
 
 // Close implements live.Output.
-func (*keyframeCache) Close(context.Context) {}
+func (*lastSnapshotCache) Close(context.Context) {}
 
 // get returns the latest keyframe as an MP4 file, or as a JPEG if decoder is not nil. The context wait limits how long
 // get waits for a keyframe, and ctx limits the decoding.
-func (c *keyframeCache) get(ctx, wait context.Context, decoder *still.Decoder) ([]byte, error) {
+func (c *lastSnapshotCache) get(ctx, wait context.Context, decoder *still.Decoder) ([]byte, error) {
 	select {
 	case c.busy <- struct{}{}:
 		defer func() { <-c.busy }()

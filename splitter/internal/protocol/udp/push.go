@@ -27,34 +27,34 @@ import (
 	"weir/splitter/multicast"
 )
 
-// Config configures the pushes.
-type Config struct {
+// PushConfig configures the pushes.
+type PushConfig struct {
 	push.Config
-	Pushes []multicast.Push
+	Pushes []multicast.PushTarget
 	Router *web.Router
-	Losses *netio.Losses
+	Losses *netio.UDPDropCounters
 }
 
-// A Server runs the UDP pushes of a node.
-type Server struct {
-	cfg     Config
+// A PushRunner runs the UDP pushes of a node.
+type PushRunner struct {
+	cfg     PushConfig
 	targets []*pushTarget
 }
 
 // A pushTarget is the destination of one push.
 type pushTarget struct {
-	multicast.Push
+	multicast.PushTarget
 	push   *push.Push
-	losses *netio.Losses
+	losses *netio.UDPDropCounters
 	pacer  *multicast.Pacer       // outlives feeds, so that its clock and counters continue
 	sdp    atomic.Pointer[string] // for players; nil while nothing is sent
 }
 
-// NewServer registers the pushes' status and the route of their SDP files.
-func NewServer(cfg Config) *Server {
-	s := &Server{cfg: cfg}
+// NewPushRunner registers the pushes' status and the route of their SDP files.
+func NewPushRunner(cfg PushConfig) *PushRunner {
+	s := &PushRunner{cfg: cfg}
 	for _, p := range cfg.Pushes {
-		t := &pushTarget{Push: p, losses: cfg.Losses, pacer: &multicast.Pacer{RTP: p.RTP, Rate: p.Rate}}
+		t := &pushTarget{PushTarget: p, losses: cfg.Losses, pacer: &multicast.Pacer{RTP: p.RTP, Rate: p.Rate}}
 		t.push = push.New(cfg.Config, p.Path, t)
 		cfg.Feeds.AddStatusProvider(t.push)
 		s.targets = append(s.targets, t)
@@ -66,9 +66,9 @@ func NewServer(cfg Config) *Server {
 }
 
 // Run sends until ctx is done.
-func (s *Server) Run(ctx context.Context) {
+func (pr *PushRunner) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, t := range s.targets {
+	for _, t := range pr.targets {
 		wg.Go(func() { t.push.Run(ctx) })
 		if t.Broadcast {
 			wg.Go(func() { t.warnOfBroadcast(ctx) })
@@ -78,9 +78,9 @@ func (s *Server) Run(ctx context.Context) {
 }
 
 // streamOfSDP returns the stream whose SDP file is at path, or "".
-func (s *Server) streamOfSDP(path string) string {
+func (pr *PushRunner) streamOfSDP(path string) string {
 	if path, ok := strings.CutPrefix(path, "/sdp"); ok {
-		for _, t := range s.targets {
+		for _, t := range pr.targets {
 			if rest, ok := strings.CutPrefix(path, t.Path); ok && (rest == "" || rest == ".sdp") {
 				return t.Path
 			}
@@ -91,9 +91,9 @@ func (s *Server) streamOfSDP(path string) string {
 
 // serveSDP serves the SDP file of a stream's push. If the stream has several, it prefers one that sends plain RTP,
 // since players can open an MPEG-TS push without an SDP file.
-func (s *Server) serveSDP(w http.ResponseWriter, r *http.Request) bool {
+func (pr *PushRunner) serveSDP(w http.ResponseWriter, r *http.Request) bool {
 	var found *pushTarget
-	for _, t := range s.targets {
+	for _, t := range pr.targets {
 		if t.Path == proxy.ViewerFrom(r.Context()).Route.Stream && (found == nil || t.Plain) {
 			found = t
 		}
@@ -103,7 +103,7 @@ func (s *Server) serveSDP(w http.ResponseWriter, r *http.Request) bool {
 	}
 	text := found.sdp.Load()
 	if text == nil {
-		s.cfg.Router.Refuse(w, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})
+		pr.cfg.Router.Refuse(w, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})
 		return true
 	}
 	w.Header().Set("Content-Type", "application/sdp")
@@ -154,7 +154,8 @@ func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error
 func (t *pushTarget) sendRTP(ctx context.Context, f *live.Feed, out *multicast.Sender) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	sender := netio.NewRTPSender(f.Flow, len(f.SDP.Media), &netio.RTPSocketPair{Pair: out.Pair, Losses: t.losses}, t.To)
+	sender := netio.NewRTPSender(f.Flow, len(f.SDP.Media),
+		&netio.RTPSocketPair{Pair: out.Pair, UDPDropCounters: t.losses}, t.To)
 	sender.Aborted = abort
 	sender.Sent = func(n int) {
 		f.Counters.Sent(n)
@@ -191,7 +192,7 @@ func (t *pushTarget) sendTS(ctx context.Context, f *live.Feed, out *multicast.Se
 			t.push.Warn(err)
 		}
 	}
-	t.pacer.Skip = func(b *mpegts.Burst) *mpegts.Burst {
+	t.pacer.Skip = func(b *mpegts.PacketBurst) *mpegts.PacketBurst {
 		to := packager.Skip(b)
 		if to != b {
 			f.Counters.Jumped()

@@ -22,7 +22,7 @@ type sharedSocket struct {
 	done chan struct{} // closed when readLoop has returned
 
 	mu          sync.Mutex // held while a datagram is delivered
-	subscribers []*subscriber
+	subscribers []*socketSubscriber
 }
 
 // sockets holds the open sockets. It is global because ports belong to the process. Its lock is taken before that of a
@@ -32,8 +32,8 @@ var sockets = struct {
 	byAddress map[udp.ListenConfig]*sharedSocket
 }{byAddress: map[udp.ListenConfig]*sharedSocket{}}
 
-// A subscriber receives the datagrams of a sharedSocket. Its functions must not block.
-type subscriber struct {
+// A socketSubscriber receives the datagrams of a sharedSocket. Its functions must not block.
+type socketSubscriber struct {
 	receive func(datagram []byte) // the datagram is valid only during the call, and must not be modified
 	fail    func(error)           // called if the socket fails, or receive panics
 	log     *zap.Logger           // for panics; may be nil
@@ -43,7 +43,7 @@ type subscriber struct {
 
 // subscribe delivers the datagrams at an address until leave is called. After the last subscriber has left, the socket
 // is closed, which leaves its multicast group.
-func (sub *subscriber) subscribe(at udp.ListenConfig) (leave func(), err error) {
+func (sub *socketSubscriber) subscribe(at udp.ListenConfig) (leave func(), err error) {
 	if sub.from = at.From; !at.At.Addr().IsMulticast() {
 		at.From = netip.Addr{} // it affects only how a group is joined
 	}
@@ -65,10 +65,10 @@ func (sub *subscriber) subscribe(at udp.ListenConfig) (leave func(), err error) 
 	return sync.OnceFunc(func() { s.unsubscribe(sub, at) }), nil
 }
 
-func (s *sharedSocket) unsubscribe(sub *subscriber, at udp.ListenConfig) {
+func (s *sharedSocket) unsubscribe(sub *socketSubscriber, at udp.ListenConfig) {
 	sockets.Lock()
 	s.mu.Lock()
-	s.subscribers = slices.DeleteFunc(s.subscribers, func(other *subscriber) bool { return other == sub })
+	s.subscribers = slices.DeleteFunc(s.subscribers, func(other *socketSubscriber) bool { return other == sub })
 	isUnused := len(s.subscribers) == 0
 	s.mu.Unlock()
 	if isUnused {
@@ -102,7 +102,7 @@ func (s *sharedSocket) readLoop() {
 	}
 }
 
-func (sub *subscriber) deliver(datagram []byte) {
+func (sub *socketSubscriber) deliver(datagram []byte) {
 	defer proxy.Recover(sub.log, proxy.ScopeSource, sub.fail)
 	sub.receive(datagram)
 }

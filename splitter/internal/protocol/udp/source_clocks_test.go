@@ -46,7 +46,7 @@ func TestAudioVideoSync(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				desc, err := sdp.Parse([]byte(description))
 				proxytest.Must(t, err)
-				s, in, from := newSDPSource(desc), flow.NewPool(1, 0).New(desc), &rtpGenerator{}
+				s, in, from := newSDPSource(desc), flow.NewFanoutPool(1, 0).New(desc), &rtpGenerator{}
 				for i := range desc.Media {
 					s.tracks = append(s.tracks, &trackReceiver{s: s, track: i})
 				}

@@ -30,7 +30,7 @@ func FuzzDatagrams(f *testing.F) {
 			if seq++; overRTP {
 				b = livetest.RTPPacket(33, seq^int(program>>6), b)
 			}
-			d.receive(b, time.Now(), livetest.CheckingSink{T: t})
+			d.receive(b, time.Now(), livetest.RTPValidatingSink{T: t})
 		}
 	})
 }
@@ -48,7 +48,7 @@ func FuzzSession(f *testing.F) {
 		if err != nil {
 			return
 		}
-		s, now, to := newSDPSource(desc), time.Now(), live.Sink(livetest.CheckingSink{T: t})
+		s, now, to := newSDPSource(desc), time.Now(), live.Sink(livetest.RTPValidatingSink{T: t})
 		for i := range desc.Media {
 			s.tracks = append(s.tracks, &trackReceiver{s: s, track: i})
 		}

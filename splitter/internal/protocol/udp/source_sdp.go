@@ -40,9 +40,9 @@ func newSDPSource(desc *sdp.Session) *sdpSource {
 }
 
 // SDPFormat reads an SDP file from an HTTP server, and receives the streams that it describes.
-var SDPFormat = fetch.Format{
-	Matches: (*fetch.Response).IsSDP,
-	Open: func(ctx context.Context, res *fetch.Response) (live.Source, error) {
+var SDPFormat = fetch.StreamFormat{
+	Matches: (*fetch.ProbedResponse).IsSDP,
+	Open: func(ctx context.Context, res *fetch.ProbedResponse) (live.Source, error) {
 		defer res.Cancel()
 		text, err := textfile.Read(res.Reader, textfile.SmallLimit)
 		if err != nil {
@@ -52,8 +52,8 @@ var SDPFormat = fetch.Format{
 	},
 }
 
-// OpenSDPFile implements live.OpenFunc for file:// URLs.
-func OpenSDPFile(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
+// OpenSDPFile implements live.OpenSourceFunc for file:// URLs.
+func OpenSDPFile(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
 	text, err := textfile.ReadFile(l.URL.Path, textfile.SmallLimit)
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (s *sdpSource) listen(track int, on string) error {
 	s.tracks = append(s.tracks, e)
 	for _, port := range slices.Compact([]uint16{at.At.Port(), at.RTCP}) {
 		isMedia := port == at.At.Port()
-		sub := &subscriber{receive: func(b []byte) { e.onDatagram(b, isMedia) }, fail: s.fail, log: s.log}
+		sub := &socketSubscriber{receive: func(b []byte) { e.onDatagram(b, isMedia) }, fail: s.fail, log: s.log}
 		addr := netip.AddrPortFrom(at.At.Addr(), port)
 		leave, err := sub.subscribe(udp.ListenConfig{At: addr, From: at.From, Interface: on})
 		if err != nil {

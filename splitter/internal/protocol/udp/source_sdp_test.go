@@ -64,7 +64,7 @@ func TestSDPFileSource(t *testing.T) {
 	binary.BigEndian.PutUint32(report[16:], 7)
 	opened := make(chan live.Source, 1)
 	go func() {
-		s, err := OpenSDPFile(ctx, &proxy.Link{URL: &url.URL{Scheme: "file", Path: file}}, live.OpenOptions{})
+		s, err := OpenSDPFile(ctx, &proxy.Link{URL: &url.URL{Scheme: "file", Path: file}}, live.OpenSourceOptions{})
 		if err != nil {
 			t.Error(err)
 		}

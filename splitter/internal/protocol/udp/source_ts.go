@@ -42,8 +42,8 @@ var _ live.Source = (*tsSource)(nil)
 // maxEarly is how many bytes of datagrams are kept before Run. Further ones are dropped.
 const maxEarly = 2 * tsrtp.MaxPeek
 
-// OpenTS implements live.OpenFunc for udp:// and rtp:// URLs. It accepts MPEG-TS with or without RTP at either.
-func OpenTS(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
+// OpenTS implements live.OpenSourceFunc for udp:// and rtp:// URLs. It accepts MPEG-TS with or without RTP at either.
+func OpenTS(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
 	u := *l.URL
 	u.Fragment = ""
 	in, err := udp.ParseListenURL(u.String())
@@ -55,7 +55,7 @@ func OpenTS(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source
 
 func listenTS(ctx context.Context, in udp.ListenConfig, log *zap.Logger) (_ live.Source, err error) {
 	d := &tsSource{arrived: make(chan struct{}, 1), ended: make(chan error, 1)}
-	if d.leave, err = (&subscriber{receive: d.onDatagram, fail: d.fail, log: log}).subscribe(in); err != nil {
+	if d.leave, err = (&socketSubscriber{receive: d.onDatagram, fail: d.fail, log: log}).subscribe(in); err != nil {
 		return nil, err
 	}
 	if err := d.probe(ctx); err != nil {

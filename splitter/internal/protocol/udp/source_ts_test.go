@@ -55,7 +55,7 @@ func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []
 	}
 	open := make(chan opened, 1)
 	go func() {
-		s, err := OpenTS(ctx, &proxy.Link{URL: u}, live.OpenOptions{})
+		s, err := OpenTS(ctx, &proxy.Link{URL: u}, live.OpenSourceOptions{})
 		open <- opened{s, err}
 	}()
 	proxytest.WaitFor(t, "the source listens", func() bool {
@@ -167,7 +167,8 @@ func TestSourcesSharePort(t *testing.T) {
 	defer sender.Close()
 	subscribe := func() (<-chan string, func()) {
 		got := make(chan string, 2)
-		leave, err := (&subscriber{receive: func(b []byte) { got <- string(b) }, fail: func(error) {}}).subscribe(at)
+		sub := &socketSubscriber{receive: func(b []byte) { got <- string(b) }, fail: func(error) {}}
+		leave, err := sub.subscribe(at)
 		proxytest.Must(t, err)
 		t.Cleanup(leave)
 		return got, leave

@@ -2,8 +2,8 @@
 // file by byte ranges:
 //
 //	MP4 ───────────► compactSampleIndex, fragmentReader ─┐
-//	HLS playlist ──► hlsReader ──────────────────────────┼──► Asset ──► MuxSegment, Samples
-//	MPEG-TS ───────► tsReader ───────────────────────────┘
+//	HLS playlist ──► hlsSegmentReader ──────────────────────────┼──► Asset ──► MuxSegment, Samples
+//	MPEG-TS ───────► tsSegmentReader ───────────────────────────┘
 //
 // An MP4 may have its moov box first or last, 64-bit offsets, edit lists, B-frames and a variable frame rate. It may be
 // fragmented if it has an index of its fragments, or is small. An HLS playlist must have EXT-X-ENDLIST, and its
@@ -87,7 +87,7 @@ type Segment struct {
 
 // A track is a track that was selected for playback.
 type track struct {
-	mp4.TrackInfo
+	mp4.StoredTrack
 	config    DecoderConfig
 	id        uint32         // in the source file
 	dtsOffset int64          // added to the file's timestamps, in ticks
@@ -98,7 +98,7 @@ type track struct {
 
 	startsLate bool // the first part of an HLS or TS source lacks this audio track
 
-	layout  codec.ADTS // the AAC configuration, if each sample needs its program_config_element
+	layout  codec.ADTSConfig // the AAC configuration, if each sample needs its program_config_element
 	framing bmff.NALFraming
 	// inBandSets holds the parameter sets of each sample entry, in the form of a sample. It is nil unless they differ.
 	inBandSets [][]byte

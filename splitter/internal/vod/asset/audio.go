@@ -122,7 +122,7 @@ func (d *tsDemuxer) adoptAudio(parts ...[]byte) {
 }
 
 // surveyAudio samples the whole file for adoptAudio, if the reads so far have met no audio or a second sample rate.
-func (r *tsReader) surveyAudio(ctx context.Context, f File) error {
+func (r *tsSegmentReader) surveyAudio(ctx context.Context, f File) error {
 	const probes = 7
 	if !r.lacksAudio && !slices.Contains(r.tracks[len(r.tracks)-1].warnings.all, sampleRateWarning) {
 		return nil

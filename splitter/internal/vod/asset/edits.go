@@ -27,7 +27,7 @@ const (
 // applyEdits returns the samples that a track's edit list needs, and sets trak.Edit to the single edit that presents
 // them. isChanged reports whether the start of the track differs from that in the file.
 func (t *sampleTable) applyEdits(trak *selectedTrak) (edited *sampleTable, isChanged bool, err error) {
-	e := trak.Edit
+	e := trak.EditListEntry
 	from, to := t.editRange(e, trak.IsVideo)
 	hasLeadIn := trak.IsVideo && from < to && rtp.Duration(e.MediaTime-t.pts(from), trak.Timescale) >= minLeadIn
 	if len(trak.edits) > 1 || hasLeadIn && to-from <= maxEditedSamples {
@@ -35,7 +35,7 @@ func (t *sampleTable) applyEdits(trak *selectedTrak) (edited *sampleTable, isCha
 		if err != nil {
 			return nil, false, err
 		}
-		trak.Edit = bmff.Edit{Delay: e.Delay}
+		trak.EditListEntry = bmff.EditListEntry{Delay: e.Delay}
 		return t.withSamples(samples), true, nil
 	}
 	if t.from, t.to = from, to; from == to {
@@ -47,7 +47,7 @@ func (t *sampleTable) applyEdits(trak *selectedTrak) (edited *sampleTable, isCha
 var errEmptyEdit = malformed("the edit list selects no samples")
 
 // editRange returns the samples [from, to) that a decoder needs in order to present an edit.
-func (t *sampleTable) editRange(e bmff.Edit, isVideo bool) (from, to int) {
+func (t *sampleTable) editRange(e bmff.EditListEntry, isVideo bool) (from, to int) {
 	if e.MediaTime > 0 {
 		from = min(t.sampleAt(e.MediaTime), t.to-1)
 		for from > 0 && (t.pts(from) > e.MediaTime || !t.isKeyframe(from)) {
@@ -159,7 +159,7 @@ func (t *sampleTable) withSamples(all []editedSample) *sampleTable {
 		edited.stts = append(edited.stts, sttsRun{uint32(n), s.duration, dts(n)})
 		edited.ctts = append(edited.ctts, cttsRun{uint32(n), int32(s.pts - dts(n))})
 		edited.sizes = append(edited.sizes, uint32(s.size))
-		edited.chunks = append(edited.chunks, chunk{s.offset, uint32(n), s.entry})
+		edited.chunks = append(edited.chunks, mp4Chunk{s.offset, uint32(n), s.entry})
 		if s.isKey && t.keyframes != nil {
 			edited.keyframes = append(edited.keyframes, uint32(n))
 		}

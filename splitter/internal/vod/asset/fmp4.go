@@ -15,8 +15,8 @@ import (
 type fragmentReader struct {
 	tracks     []track
 	parser     bmff.FragmentParser
-	points     []fragmentStart // of each segment, and the end of the last
-	moovTables []*sampleTable  // samples in the moov box, by track; nil if there are none
+	points     []fragmentPosition // of each segment, and the end of the last
+	moovTables []*sampleTable     // samples in the moov box, by track; nil if there are none
 }
 
 func newFragmentReader(m *bmff.Movie, tracks []track) *fragmentReader {
@@ -27,8 +27,8 @@ func newFragmentReader(m *bmff.Movie, tracks []track) *fragmentReader {
 	return &fragmentReader{tracks: tracks, parser: m.FragmentParser(ids)}
 }
 
-// A fragmentStart is a position in a fragmented MP4.
-type fragmentStart struct {
+// A fragmentPosition is a position in a fragmented MP4.
+type fragmentPosition struct {
 	offset int64
 	pts    time.Duration // in the first track
 	dts    [2]int64      // by track; used only for fragments without a tfdt box
@@ -37,7 +37,7 @@ type fragmentStart struct {
 
 // A fragment is a parsed moof box.
 type fragment struct {
-	start  fragmentStart        // pts and isKey are zero if the first track has no samples here
+	start  fragmentPosition     // pts and isKey are zero if the first track has no samples here
 	tracks []bmff.TrackFragment // all with a DTS
 }
 
@@ -45,7 +45,7 @@ type fragment struct {
 // segments.
 func (a *Asset) openFragmented(s *boxScanner, moovEnd int64, m *bmff.Movie, selected []selectedTrak) error {
 	a.align(selected, make([]int64, len(selected)))
-	r, first := newFragmentReader(m, a.tracks), fragmentStart{offset: moovEnd}
+	r, first := newFragmentReader(m, a.tracks), fragmentPosition{offset: moovEnd}
 	if err := r.readMoovTables(selected, s.size(), &first); err != nil {
 		return err
 	}
@@ -89,11 +89,11 @@ func (a *Asset) openFragmented(s *boxScanner, moovEnd int64, m *bmff.Movie, sele
 }
 
 // groupFragments chooses the points at which segments start.
-func (r *fragmentReader) groupFragments(points []fragmentStart) {
+func (r *fragmentReader) groupFragments(points []fragmentPosition) {
 	if t := r.moovTables; t != nil && t[0].to > 0 {
-		r.points = []fragmentStart{{pts: rtp.Duration(t[0].pts(0), r.tracks[0].Rate), isKey: true}}
+		r.points = []fragmentPosition{{pts: rtp.Duration(t[0].pts(0), r.tracks[0].Rate), isKey: true}}
 	} else {
-		r.points, points = []fragmentStart{points[0]}, points[1:]
+		r.points, points = []fragmentPosition{points[0]}, points[1:]
 		if t != nil {
 			r.points[0].offset = 0
 		}
@@ -107,7 +107,7 @@ func (r *fragmentReader) groupFragments(points []fragmentStart) {
 }
 
 // readMoovTables reads the samples that the moov box describes, if any. It sets the DTS at which the fragments start.
-func (r *fragmentReader) readMoovTables(selected []selectedTrak, size int64, first *fragmentStart) (err error) {
+func (r *fragmentReader) readMoovTables(selected []selectedTrak, size int64, first *fragmentPosition) (err error) {
 	if !hasMoovSamples(selected) {
 		return nil
 	}
@@ -148,13 +148,13 @@ func (x *fragmentStats) add(f *fragment) {
 	x.isDependent = x.isDependent || isOpenGOP
 }
 
-// A fragmentHead describes the first fragments of a file.
-type fragmentHead struct {
+// A leadingFragmentsSummary describes the first fragments of a file.
+type leadingFragmentsSummary struct {
 	fragmentStats
-	first       fragmentStart // its PTS is not set
-	firstPTS    []int64       // by track, or noSamples
-	firstDTS    time.Duration // the earliest of all tracks
-	leadOffset  int64         // of the first fragment that has the first track
+	first       fragmentPosition // its PTS is not set
+	firstPTS    []int64          // by track, or noSamples
+	firstDTS    time.Duration    // the earliest of all tracks
+	leadOffset  int64            // of the first fragment that has the first track
 	lacksTfdt   bool
 	isWholeFile bool // there are no more fragments
 }
@@ -163,8 +163,8 @@ type fragmentHead struct {
 const noSamples = math.MaxInt64
 
 // readHead reads the first fragments, until it has seen a second of the first track and the start of the other.
-func (r *fragmentReader) readHead(s *boxScanner, first fragmentStart) (*fragmentHead, error) {
-	h, lastRead := &fragmentHead{first: first, firstDTS: math.MaxInt64}, s.reads+2
+func (r *fragmentReader) readHead(s *boxScanner, first fragmentPosition) (*leadingFragmentsSummary, error) {
+	h, lastRead := &leadingFragmentsSummary{first: first, firstDTS: math.MaxInt64}, s.reads+2
 	h.firstPTS, h.isWholeFile = slices.Repeat([]int64{noSamples}, len(r.tracks)), true
 	isFirst := true
 	err := r.walk(s, first, s.size(), maxSamples, func(f *fragment) bool {
@@ -194,7 +194,7 @@ func (r *fragmentReader) readHead(s *boxScanner, first fragmentStart) (*fragment
 }
 
 // readTail reads the fragments of the last segment. It completes Loop, Dependent, Keyed and the audio bitrate.
-func (r *fragmentReader) readTail(s *boxScanner, a *Asset, head *fragmentHead) error {
+func (r *fragmentReader) readTail(s *boxScanner, a *Asset, head *leadingFragmentsSummary) error {
 	a.Loop = a.Duration()
 	last, stats := len(r.points)-1, head.fragmentStats
 	err := r.walk(s, r.points[last-1], r.points[last].offset, maxSegmentSamples, func(f *fragment) bool {
@@ -216,7 +216,7 @@ func (r *fragmentReader) readTail(s *boxScanner, a *Asset, head *fragmentHead) e
 // walk visits the fragments between a position and an offset, until visit returns false. They may have up to budget
 // samples. Like ffmpeg, walk ignores whatever follows the last fragment, such as padding or an unfinished box.
 func (r *fragmentReader) walk(
-	s *boxScanner, at fragmentStart, end int64, budget int, visit func(*fragment) bool,
+	s *boxScanner, at fragmentPosition, end int64, budget int, visit func(*fragment) bool,
 ) error {
 	hasFragment := false
 	for s.next = at.offset; s.next < end; {
@@ -232,7 +232,7 @@ func (r *fragmentReader) walk(
 		if err != nil {
 			return err
 		}
-		f := fragment{start: fragmentStart{offset: p.offset, dts: at.dts}}
+		f := fragment{start: fragmentPosition{offset: p.offset, dts: at.dts}}
 		if f.tracks, err = r.parser.Parse(b, p.offset, min(budget, maxSegmentSamples)); err != nil {
 			return malformed("%v", err)
 		}
@@ -278,7 +278,7 @@ func (r *fragmentReader) readSegment(ctx context.Context, f File, n int, tracks 
 
 // demux implements demuxer. A segment without tfdt boxes is presented at near, unless that is 0.
 func (r *fragmentReader) demux(p *fileRange, near time.Duration) ([]sampleRun, error) {
-	all, err := r.readRuns(p, fragmentStart{offset: p.from})
+	all, err := r.readRuns(p, fragmentPosition{offset: p.from})
 	if err == nil && near != 0 && bmff.Find(p.data, "moof", "traf", "tfdt") == nil {
 		presentAt(r.tracks, all, near)
 	}
@@ -286,9 +286,9 @@ func (r *fragmentReader) demux(p *fileRange, near time.Duration) ([]sampleRun, e
 }
 
 // readRuns returns the samples of each track in a range of complete fragments.
-func (r *fragmentReader) readRuns(p *fileRange, start fragmentStart) (all []sampleRun, err error) {
+func (r *fragmentReader) readRuns(p *fileRange, start fragmentPosition) (all []sampleRun, err error) {
 	all = make([]sampleRun, len(r.tracks))
-	room := segmentRoom(maxSegmentSize)
+	room := segmentByteBudget(maxSegmentSize)
 	for i, t := range r.moovTables {
 		if p.from > 0 {
 			break
@@ -326,7 +326,9 @@ func (s *sampleRun) continueAt(dts, gap int64, rate int) {
 }
 
 // appendSamples appends samples of the track, whose data is in p, to a run.
-func (t *track) appendSamples(to *sampleRun, p *fileRange, samples []bmff.FragmentSample, room *segmentRoom) error {
+func (t *track) appendSamples(
+	to *sampleRun, p *fileRange, samples []bmff.FragmentSample, room *segmentByteBudget,
+) error {
 	for _, s := range samples {
 		data, err := s.Slice(p.data, p.from)
 		if err != nil {

@@ -30,8 +30,8 @@ func exceedsScanLimit(reads int, bytes, size int64) bool {
 // from a sidx or mfra box if that suffices, and otherwise from a scan. isFiltered reports whether the file's index
 // lists fragments that start without a keyframe.
 func (r *fragmentReader) accessPoints(
-	s *boxScanner, moovEnd int64, head *fragmentHead,
-) (points []fragmentStart, isFiltered bool, err error) {
+	s *boxScanner, moovEnd int64, head *leadingFragmentsSummary,
+) (points []fragmentPosition, isFiltered bool, err error) {
 	const cheapScanSize = 32 << 20
 	if points, err = r.readSidx(s, moovEnd, head); points == nil && err == nil {
 		points, err = r.readMfra(s, head)
@@ -46,7 +46,7 @@ func (r *fragmentReader) accessPoints(
 			return nil, false, err
 		}
 		isFiltered = !isTrue ||
-			slices.ContainsFunc(points[:len(points)-1], func(p fragmentStart) bool { return !p.isKey })
+			slices.ContainsFunc(points[:len(points)-1], func(p fragmentPosition) bool { return !p.isKey })
 	}
 	if isTrue && (!head.lacksTfdt || s.size() > cheapScanSize) { // without tfdt, only a scan gives exact times
 		return points, isFiltered, nil
@@ -61,7 +61,9 @@ func (r *fragmentReader) accessPoints(
 
 // checkKeyframes reports whether the first fragments that an index calls keyframes are keyframes. ffmpeg, for one,
 // lists every fragment as such. It takes up to two reads.
-func (r *fragmentReader) checkKeyframes(s *boxScanner, points []fragmentStart, head *fragmentHead) (bool, error) {
+func (r *fragmentReader) checkKeyframes(
+	s *boxScanner, points []fragmentPosition, head *leadingFragmentsSummary,
+) (bool, error) {
 	const maxChecks = 16
 	isTrue, lastRead := true, s.reads+2
 	for i := 1; i < min(len(points)-1, maxChecks) && isTrue && s.reads < lastRead && !r.tracks[0].isAudio(); i++ {
@@ -81,8 +83,8 @@ func (r *fragmentReader) checkKeyframes(s *boxScanner, points []fragmentStart, h
 
 // scan reads every fragment, and returns those that have samples of the first track, from the first keyframe on. It
 // stops at a fragment whose data is incomplete, as the last one of an interrupted recording is.
-func (r *fragmentReader) scan(s *boxScanner, first fragmentStart) (points []fragmentStart, err error) {
-	end, firstRead := fragmentStart{offset: s.size()}, s.reads
+func (r *fragmentReader) scan(s *boxScanner, first fragmentPosition) (points []fragmentPosition, err error) {
+	end, firstRead := fragmentPosition{offset: s.size()}, s.reads
 	walkErr := r.walk(s, first, s.size(), maxSamples, func(f *fragment) bool {
 		if exceedsScanLimit(s.reads-firstRead, f.start.offset-first.offset, s.size()) ||
 			len(points) > maxScannedPoints {
@@ -101,7 +103,7 @@ func (r *fragmentReader) scan(s *boxScanner, first fragmentStart) (points []frag
 		}
 		return true
 	})
-	switch key := slices.IndexFunc(points, func(p fragmentStart) bool { return p.isKey }); {
+	switch key := slices.IndexFunc(points, func(p fragmentPosition) bool { return p.isKey }); {
 	case err != nil:
 		return nil, err
 	case walkErr != nil:
@@ -137,7 +139,9 @@ func (r *fragmentReader) endPTS(f *fragment) time.Duration {
 
 // readSidx returns the fragments that a sidx box between an offset and the first fragment lists. It returns nil if no
 // such box covers the whole file.
-func (r *fragmentReader) readSidx(s *boxScanner, from int64, head *fragmentHead) ([]fragmentStart, error) {
+func (r *fragmentReader) readSidx(
+	s *boxScanner, from int64, head *leadingFragmentsSummary,
+) ([]fragmentPosition, error) {
 	for s.next = from; s.next < head.first.offset; {
 		p, err := s.nextBox()
 		if err != nil {
@@ -155,7 +159,7 @@ func (r *fragmentReader) readSidx(s *boxScanner, from int64, head *fragmentHead)
 			continue
 		}
 		end := entries[len(entries)-1].Offset
-		if n := slices.IndexFunc(entries, func(e bmff.IndexEntry) bool { return e.Offset > s.size() }); n >= 0 {
+		if n := slices.IndexFunc(entries, func(e bmff.FragmentIndexEntry) bool { return e.Offset > s.size() }); n >= 0 {
 			if n < 2 || entries[0].Offset < 0 {
 				return nil, truncated(end, s.size())
 			}
@@ -176,11 +180,12 @@ func (r *fragmentReader) readSidx(s *boxScanner, from int64, head *fragmentHead)
 
 // indexPoints converts the entries of an index. The DTS of the points are estimates.
 func (r *fragmentReader) indexPoints(
-	entries []bmff.IndexEntry, timescale int, head *fragmentHead,
-) (points []fragmentStart) {
-	hasFlags := slices.ContainsFunc(entries, func(e bmff.IndexEntry) bool { return e.IsSync }) && !r.tracks[0].isAudio()
+	entries []bmff.FragmentIndexEntry, timescale int, head *leadingFragmentsSummary,
+) (points []fragmentPosition) {
+	hasFlags := slices.ContainsFunc(entries, func(e bmff.FragmentIndexEntry) bool { return e.IsSync }) &&
+		!r.tracks[0].isAudio()
 	for _, e := range entries {
-		p := fragmentStart{offset: e.Offset, pts: rtp.Duration(e.Time, timescale), isKey: e.IsSync || !hasFlags}
+		p := fragmentPosition{offset: e.Offset, pts: rtp.Duration(e.Time, timescale), isKey: e.IsSync || !hasFlags}
 		for i, t := range r.tracks {
 			p.dts[i] = rtp.Ticks(rtp.Duration(e.Time-entries[0].Time, timescale), t.Rate)
 		}
@@ -200,13 +205,13 @@ func (r *fragmentReader) indexPoints(
 
 // readMfra returns the fragments that the mfra box at the end of the file lists. It returns nil if there is no such
 // box, or if it is corrupt.
-func (r *fragmentReader) readMfra(s *boxScanner, head *fragmentHead) ([]fragmentStart, error) {
+func (r *fragmentReader) readMfra(s *boxScanner, head *leadingFragmentsSummary) ([]fragmentPosition, error) {
 	const size = 16 // of the mfro box, which gives the size of mfra
 	b, err := s.peek(max(0, s.size()-size), size)
 	if err != nil || len(b) < size || string(b[4:8]) != "mfro" {
 		return nil, err
 	}
-	list := boxRange{typ: "mfra", size: int64(binary.BigEndian.Uint32(b[12:]))}
+	list := boxLocation{typ: "mfra", size: int64(binary.BigEndian.Uint32(b[12:]))}
 	if list.offset = s.size() - list.size; list.offset < 0 || list.size < size {
 		return nil, nil
 	}

@@ -8,10 +8,10 @@ import (
 	"weir/proxy/rtp"
 )
 
-// hlsReader is the segmentReader of an HLS playlist. Timestamps in the segments need not start at 0, and may restart
-// after a discontinuity. The asset's timeline follows the EXTINF durations, corrected by the timestamps of the last
-// segment.
-type hlsReader struct {
+// hlsSegmentReader is the segmentReader of an HLS playlist. Timestamps in the segments need not start at 0, and may
+// restart after a discontinuity. The asset's timeline follows the EXTINF durations, corrected by the timestamps of the
+// last segment.
+type hlsSegmentReader struct {
 	video    *mediaPlaylist // defines the segments; may also, or only, contain audio
 	startDTS time.Duration  // the source timestamp at the start of the asset
 
@@ -22,7 +22,7 @@ type hlsReader struct {
 }
 
 // readSegment implements segmentReader.
-func (r *hlsReader) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
+func (r *hlsSegmentReader) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
 	at := r.video.segments[n]
 	base, err := r.epochBase(ctx, f, at.epoch)
 	if err != nil {
@@ -51,7 +51,7 @@ func (r *hlsReader) readSegment(ctx context.Context, f File, n int, tracks []int
 
 // epochBase returns the offset to subtract from source timestamps to put them on the asset's timeline. The offset is
 // constant within an epoch, which is a run of segments between discontinuities.
-func (r *hlsReader) epochBase(ctx context.Context, f File, epoch int) (time.Duration, error) {
+func (r *hlsSegmentReader) epochBase(ctx context.Context, f File, epoch int) (time.Duration, error) {
 	if epoch == 0 {
 		return r.startDTS, nil
 	}
@@ -68,7 +68,7 @@ const audioTolerance = time.Second / 2
 
 // readAudio passes the audio that plays during video segment n to sink. It is used when audio and video have different
 // segment boundaries. videoRuns holds the samples of the video segment, if they were already read.
-func (r *hlsReader) readAudio(
+func (r *hlsSegmentReader) readAudio(
 	ctx context.Context, f File, n int, videoRuns []sampleRun, number int, sink SampleSink,
 ) error {
 	from, to := time.Duration(math.MinInt64/2), time.Duration(math.MaxInt64/2)
@@ -109,7 +109,7 @@ func (r *hlsReader) readAudio(
 }
 
 // mayHaveAudio reports whether source segment i can contain audio for the video segment that plays in [from, to).
-func (r *hlsReader) mayHaveAudio(i, segment int, from, to time.Duration) bool {
+func (r *hlsSegmentReader) mayHaveAudio(i, segment int, from, to time.Duration) bool {
 	if r.audio == r.video {
 		return i == segment || i == segment+1
 	}

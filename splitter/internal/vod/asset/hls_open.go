@@ -16,7 +16,7 @@ type hlsOpener struct {
 	ctx       context.Context
 	root      File
 	asset     *Asset
-	reader    hlsReader
+	reader    hlsSegmentReader
 	texts     []byte // all playlists, for the version hash
 	bandwidth int64  // peak bits per second; 0 if undeclared
 

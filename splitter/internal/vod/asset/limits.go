@@ -34,16 +34,16 @@ func (a *Asset) validate() error {
 	return nil
 }
 
-// A segmentRoom is the number of bytes that the samples of a segment may still take. It bounds the copies that
+// A segmentByteBudget is the number of bytes that the samples of a segment may still take. It bounds the copies that
 // track.normalize makes, since samples can overlap.
-type segmentRoom int64
+type segmentByteBudget int64
 
 var errSegmentTooLarge = malformed("a segment is too large: its samples exceed %d MiB", maxSegmentSize>>20)
 
 // take reports whether there is room for size bytes.
-func (r *segmentRoom) take(size int) bool {
-	*r -= segmentRoom(size)
-	return *r >= 0
+func (b *segmentByteBudget) take(size int) bool {
+	*b -= segmentByteBudget(size)
+	return *b >= 0
 }
 
 // sizeLimitedSink is a SampleSink that forwards a segment's samples until they become too many or too large.

@@ -104,7 +104,7 @@ func versionHash(size int64, moovBox []byte, more ...[]byte) string {
 // readMovie advances past the next moov box, and returns it both parsed and raw.
 func (s *boxScanner) readMovie() (m *bmff.Movie, moov []byte, err error) {
 	hasFragment := false
-	for p := (boxRange{}); p.typ != "moov"; {
+	for p := (boxLocation{}); p.typ != "moov"; {
 		if p, err = s.nextBox(); err != nil && hasFragment && s.isDamaged {
 			return nil, nil, malformed("the file has fragments but no moov box; it needs its init segment")
 		} else if err != nil {
@@ -123,13 +123,13 @@ func (s *boxScanner) readMovie() (m *bmff.Movie, moov []byte, err error) {
 	return m, moov, nil
 }
 
-// A boxRange is the type of a box and its position in the file.
-type boxRange struct {
+// A boxLocation is the type of a box and its position in the file.
+type boxLocation struct {
 	typ          string
 	offset, size int64
 }
 
-func (p boxRange) end() int64 { return p.offset + p.size }
+func (b boxLocation) end() int64 { return b.offset + b.size }
 
 // A boxScanner iterates over the top-level boxes of a file. It buffers the last range that it read.
 type boxScanner struct {
@@ -157,7 +157,7 @@ func (s *boxScanner) has(typ string) (bool, error) {
 }
 
 // nextBox returns the position of the next box, and advances past it.
-func (s *boxScanner) nextBox() (p boxRange, err error) {
+func (s *boxScanner) nextBox() (p boxLocation, err error) {
 	head, err := s.peek(s.next, 16)
 	if s.isDamaged = false; err != nil {
 		return p, err
@@ -170,7 +170,7 @@ func (s *boxScanner) nextBox() (p boxRange, err error) {
 }
 
 // parseBoxRange parses the header of the box at an offset in a file of the given size.
-func parseBoxRange(head []byte, offset, size int64) (p boxRange, err error) {
+func parseBoxRange(head []byte, offset, size int64) (p boxLocation, err error) {
 	if p.offset = offset; len(head) >= 8 {
 		p.typ, p.size, _ = bmff.ParseHeader(head, size-offset)
 	}
@@ -228,7 +228,7 @@ func (s *boxScanner) size() int64 {
 }
 
 // readBox returns the bytes of a box of up to limit bytes. It reads only the part that is not buffered.
-func (s *boxScanner) readBox(p boxRange, limit int64) ([]byte, error) {
+func (s *boxScanner) readBox(p boxLocation, limit int64) ([]byte, error) {
 	if p.size > limit {
 		return nil, malformed("the %s box has %d bytes; the limit is %d", p.typ, p.size, limit)
 	}

@@ -93,7 +93,7 @@ func (p *compactTrackIndex) unpack(n int, media *fileRange, track int, sink Samp
 	}
 	sink.Track(track, run.dts)
 	p.addSilence(run.leading, sink)
-	room := segmentRoom(maxSegmentSize)
+	room := segmentByteBudget(maxSegmentSize)
 	var timing sampleTiming
 	for offset := int64(0); len(b) > 0; {
 		head, k := binary.Uvarint(b)

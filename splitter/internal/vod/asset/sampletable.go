@@ -19,12 +19,12 @@ type sampleTable struct {
 	stts        []sttsRun
 	ctts        []cttsRun // empty if PTS equals DTS
 	keyframes   []uint32  // nil if every sample is a keyframe
-	chunks      []chunk
+	chunks      []mp4Chunk
 	silence     silencePadding // its frames are numbered before the first sample, and after the last
 }
 
-// A chunk is a sequence of samples that are adjacent in the file.
-type chunk struct {
+// An mp4Chunk is a sequence of samples that are adjacent in the file.
+type mp4Chunk struct {
 	offset int64
 	first  uint32
 	entry  uint8 // index of their sample entry
@@ -129,7 +129,7 @@ func chunkOffsets(trak *bmff.Trak) []int64 {
 
 // readChunks reads the entries of a stsc box. It drops the samples that no chunk contains.
 func (t *sampleTable) readChunks(stsc []uint32, offsets []int64) {
-	t.chunks = make([]chunk, 0, len(offsets))
+	t.chunks = make([]mp4Chunk, 0, len(offsets))
 	n := 0
 	for i := 0; i < len(stsc); i += 3 {
 		last := int64(len(offsets))
@@ -137,7 +137,7 @@ func (t *sampleTable) readChunks(stsc []uint32, offsets []int64) {
 			last = min(last, int64(stsc[i+3])-1)
 		}
 		for k := len(t.chunks); int64(k) < last && n < t.to; k++ {
-			t.chunks = append(t.chunks, chunk{offsets[k], uint32(n), uint8(max(stsc[i+2], 1) - 1)})
+			t.chunks = append(t.chunks, mp4Chunk{offsets[k], uint32(n), uint8(max(stsc[i+2], 1) - 1)})
 			n += int(min(stsc[i+1], maxSamples))
 		}
 	}
@@ -274,7 +274,7 @@ func (t *sampleTable) each(from, to int, visit func(offset, size int64, timing s
 
 // run returns all samples in the table of a track, with their data. p must start at the beginning of the file, and
 // contain that data.
-func (t *sampleTable) run(p *fileRange, of *track, room *segmentRoom) (s sampleRun, err error) {
+func (t *sampleTable) run(p *fileRange, of *track, room *segmentByteBudget) (s sampleRun, err error) {
 	var all []bmff.FragmentSample
 	t.each(0, t.to, func(offset, size int64, x sampleTiming) {
 		all = append(all, bmff.FragmentSample{

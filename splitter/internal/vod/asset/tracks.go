@@ -21,8 +21,8 @@ import (
 // A selectedTrak is the trak box of a selected track, with its edit list.
 type selectedTrak struct {
 	*bmff.Trak
-	bmff.Edit // the first of edits
-	edits     []bmff.Edit
+	bmff.EditListEntry // the first of edits
+	edits              []bmff.EditListEntry
 }
 
 // selectTracks selects one video and one audio track with supported codecs, in the order of trakRank.
@@ -73,9 +73,9 @@ func (a *Asset) selectTracks(m *bmff.Movie) (selected []selectedTrak, err error)
 
 // setInitSegment sets Head from the tracks.
 func (a *Asset) setInitSegment() {
-	var all []mp4.TrackInfo
+	var all []mp4.StoredTrack
 	for _, t := range a.tracks {
-		all = append(all, t.TrackInfo)
+		all = append(all, t.StoredTrack)
 	}
 	a.Head = mp4.NewInitSegment(all)
 }
@@ -227,7 +227,9 @@ func rareAudioRank(t *bmff.Trak) int {
 
 // newTrack returns the track for a sample entry and a timescale, or nil for an unsupported codec.
 func newTrack(entry box.Box, rate int) *track {
-	t := &track{TrackInfo: mp4.TrackInfo{Rate: rate}, silence: silenceFor(entry, int64(rate)), warnings: &warningSet{}}
+	t := &track{
+		StoredTrack: mp4.StoredTrack{Rate: rate}, silence: silenceFor(entry, int64(rate)), warnings: &warningSet{},
+	}
 	if !t.describe(entry) {
 		return nil
 	}

@@ -12,10 +12,10 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// tsReader is the segmentReader of an MPEG-TS file, which has no index. It divides the file's duration into equal
-// intervals, and starts each segment at the last keyframe before its interval. A segment's content therefore does not
-// depend on the file offset at which the search for it began.
-type tsReader struct {
+// tsSegmentReader is the segmentReader of an MPEG-TS file, which has no index. It divides the file's duration into
+// equal intervals, and starts each segment at the last keyframe before its interval. A segment's content therefore does
+// not depend on the file offset at which the search for it began.
+type tsSegmentReader struct {
 	*tsDemuxer
 	psi  []byte // the packets with the PAT and the PMT
 	size int64  // of the file, without trailing zeros
@@ -41,7 +41,7 @@ const (
 )
 
 // readSegment implements segmentReader.
-func (r *tsReader) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
+func (r *tsSegmentReader) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
 	from, to := time.Duration(n)*r.segmentDuration, time.Duration(n+1)*r.segmentDuration
 	if n+1 == r.count {
 		to = math.MaxInt64 / 2
@@ -104,7 +104,7 @@ func refersBack(c rtp.Codec, key, leading *mpegts.Frame) bool {
 
 // freezeFrame returns the last keyframe before a time, lasting one segment, to fill a gap in the video. It searches
 // backward in steps, because the gap may hold hours of audio or null packets.
-func (r *tsReader) freezeFrame(ctx context.Context, f File, at time.Duration) (s sampleRun, err error) {
+func (r *tsSegmentReader) freezeFrame(ctx context.Context, f File, at time.Duration) (s sampleRun, err error) {
 	rate := r.tracks[0].Rate
 	to := min(r.index.offsetAt(at)+scanSize, r.size)
 	for step := 0; step < maxFreezeSteps && to > 0; step++ {
@@ -140,7 +140,7 @@ func lastKeyframe(s *mpegts.ElementaryStream, at int64) (last *mpegts.Frame) {
 
 // boundary returns the DTS of the last keyframe before a nominal segment start. If there is none within
 // maxKeyframeWait, it returns the nominal time and false.
-func (r *tsReader) boundary(s *mpegts.ElementaryStream, at time.Duration) (start time.Duration, ok bool) {
+func (r *tsSegmentReader) boundary(s *mpegts.ElementaryStream, at time.Duration) (start time.Duration, ok bool) {
 	if at <= 0 || at >= r.duration() {
 		return at, true
 	}
@@ -152,7 +152,9 @@ func (r *tsReader) boundary(s *mpegts.ElementaryStream, at time.Duration) (start
 
 // readAround reads a segment's frames, from the keyframe before it to the audio that belongs to its last frame. It
 // widens the range until both are covered.
-func (r *tsReader) readAround(ctx context.Context, f File, from, to time.Duration) ([]mpegts.ElementaryStream, error) {
+func (r *tsSegmentReader) readAround(
+	ctx context.Context, f File, from, to time.Duration,
+) ([]mpegts.ElementaryStream, error) {
 	early, late := keyframeLookback, maxAudioLag
 	for {
 		first, err := r.seek(ctx, f, from-early)
@@ -190,7 +192,7 @@ func covers(all []mpegts.ElementaryStream, at time.Duration) bool {
 
 // seek returns a file offset shortly before a given time, by interpolation search. The caller reads forward from there,
 // so the offset need not be exact. Each guess is biased early, because an offset slightly too early is still usable.
-func (r *tsReader) seek(ctx context.Context, f File, to time.Duration) (int64, error) {
+func (r *tsSegmentReader) seek(ctx context.Context, f File, to time.Duration) (int64, error) {
 	for n := 1; ; n++ {
 		a, b := r.index.bracket(func(m seekPoint) bool { return m.time > to })
 		if to-a.time < keyframeLookback || n > maxProbes {
@@ -217,7 +219,7 @@ const (
 )
 
 // probe reads the timestamp at a file offset, and adds that offset and time to the seek index.
-func (r *tsReader) probe(ctx context.Context, f File, at int64) error {
+func (r *tsSegmentReader) probe(ctx context.Context, f File, at int64) error {
 	first, err := r.dtsAt(ctx, f, at)
 	if err != nil {
 		return err
@@ -228,7 +230,7 @@ func (r *tsReader) probe(ctx context.Context, f File, at int64) error {
 }
 
 // dtsAt returns the source DTS of the first frame after a file offset, at 90 kHz.
-func (r *tsReader) dtsAt(ctx context.Context, f File, at int64) (dtsAtOffset, error) {
+func (r *tsSegmentReader) dtsAt(ctx context.Context, f File, at int64) (dtsAtOffset, error) {
 	for size := int64(probeSize); ; size *= 4 {
 		all, err := r.readRaw(ctx, f, at, at+size)
 		if err != nil {
@@ -244,7 +246,7 @@ func (r *tsReader) dtsAt(ctx context.Context, f File, at int64) (dtsAtOffset, er
 }
 
 // read returns the frames between two file offsets, on the asset's timeline.
-func (r *tsReader) read(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
+func (r *tsSegmentReader) read(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
 	all, err := r.readRaw(ctx, f, from, to)
 	if err != nil {
 		return nil, err
@@ -258,7 +260,7 @@ func (r *tsReader) read(ctx context.Context, f File, from, to int64) ([]mpegts.E
 }
 
 // duration returns the approximate length of the asset.
-func (r *tsReader) duration() time.Duration { return r.index.end().time }
+func (r *tsSegmentReader) duration() time.Duration { return r.index.end().time }
 
 // firstDTS90k returns the DTS of a stream's first frame, at 90 kHz.
 func firstDTS90k(s *mpegts.ElementaryStream) int64 {
@@ -266,7 +268,7 @@ func firstDTS90k(s *mpegts.ElementaryStream) int64 {
 }
 
 // readRaw returns the frames between two file offsets, with their source timestamps. There may be none.
-func (r *tsReader) readRaw(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
+func (r *tsSegmentReader) readRaw(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
 	b, err := r.readBytes(ctx, f, from, to)
 	if err != nil {
 		return nil, err
@@ -274,7 +276,7 @@ func (r *tsReader) readRaw(ctx context.Context, f File, from, to int64) ([]mpegt
 	return r.parse(b)
 }
 
-func (r *tsReader) readBytes(ctx context.Context, f File, from, to int64) ([]byte, error) {
+func (r *tsSegmentReader) readBytes(ctx context.Context, f File, from, to int64) ([]byte, error) {
 	p := fileRange{from: max(from, 0), to: min(to, r.size)}
 	if p.to-p.from > maxSegmentSize {
 		return nil, malformed("a segment is too large: %d bytes", p.to-p.from)
@@ -283,6 +285,6 @@ func (r *tsReader) readBytes(ctx context.Context, f File, from, to int64) ([]byt
 	return p.data, err
 }
 
-func (r *tsReader) parse(b []byte) ([]mpegts.ElementaryStream, error) {
+func (r *tsSegmentReader) parse(b []byte) ([]mpegts.ElementaryStream, error) {
 	return r.tsDemuxer.frames(0, r.psi, tsrtp.Packets(b))
 }

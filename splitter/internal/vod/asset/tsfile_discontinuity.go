@@ -36,7 +36,7 @@ const (
 
 // findDiscontinuities locates the timestamp jumps between the first keyframe and the end of the file, fills the seek
 // index, and returns the asset's duration.
-func (r *tsReader) findDiscontinuities(ctx context.Context, f File, end dtsAtOffset) (time.Duration, error) {
+func (r *tsSegmentReader) findDiscontinuities(ctx context.Context, f File, end dtsAtOffset) (time.Duration, error) {
 	r.index.points = []seekPoint{{0, 0}}
 	for a := r.lastDiscontinuity().dtsAtOffset; a.offset < end.offset; {
 		epoch, b := r.lastDiscontinuity().dtsAtOffset, end
@@ -69,7 +69,7 @@ func (r *tsReader) findDiscontinuities(ctx context.Context, f File, end dtsAtOff
 // maxScanTicks is the longest time that half of scanSize plausibly lasts, which is at 7 kbit/s.
 const maxScanTicks = 600 * 90000
 
-func (r *tsReader) lastDiscontinuity() discontinuity {
+func (r *tsSegmentReader) lastDiscontinuity() discontinuity {
 	return r.discontinuities[len(r.discontinuities)-1]
 }
 
@@ -84,7 +84,9 @@ func byteRate(a, b dtsAtOffset) float64 {
 // bisect records the first discontinuity between a and b, if their DTS difference does not match the number of bytes
 // between them. typical is the expected number of bytes per tick. A part that is too short may only have a higher
 // bitrate, so it is halved at most depth times.
-func (r *tsReader) bisect(ctx context.Context, f File, a, b dtsAtOffset, typical float64, depth int) (bool, error) {
+func (r *tsSegmentReader) bisect(
+	ctx context.Context, f File, a, b dtsAtOffset, typical float64, depth int,
+) (bool, error) {
 	size, duration := b.offset-a.offset, float64(elapsedTicks(a.dts, b.dts))
 	expected := float64(size) / typical
 	isLong := duration > expected*5/4+surveyTolerance // or negative
@@ -108,7 +110,7 @@ func (r *tsReader) bisect(ctx context.Context, f File, a, b dtsAtOffset, typical
 }
 
 // scan records the first discontinuity between two nearby offsets. A jump forward counts only if closesGaps is true.
-func (r *tsReader) scan(ctx context.Context, f File, from, to int64, closesGaps bool) (found bool, err error) {
+func (r *tsSegmentReader) scan(ctx context.Context, f File, from, to int64, closesGaps bool) (found bool, err error) {
 	b, err := r.readBytes(ctx, f, from, to)
 	if err != nil {
 		return false, err
@@ -137,7 +139,7 @@ func (r *tsReader) scan(ctx context.Context, f File, from, to int64, closesGaps 
 }
 
 // offsetOfFrame returns an offset in b shortly after the start of frame n of the first track.
-func (r *tsReader) offsetOfFrame(b []byte, n int) int64 {
+func (r *tsSegmentReader) offsetOfFrame(b []byte, n int) int64 {
 	const precision = 188
 	return precision * int64(sort.Search(len(b)/precision, func(i int) bool {
 		all, err := r.parse(b[:i*precision])
@@ -149,7 +151,7 @@ func (r *tsReader) offsetOfFrame(b []byte, n int) int64 {
 func isJump(step, rate int64) bool { return step < -rate || step > maxGapSeconds*rate }
 
 // retime converts frames that were read from a file offset to the asset's timeline.
-func (r *tsReader) retime(all []mpegts.ElementaryStream, from int64) {
+func (r *tsSegmentReader) retime(all []mpegts.ElementaryStream, from int64) {
 	if len(all[0].Frames) == 0 {
 		return
 	}
@@ -179,7 +181,7 @@ func (r *tsReader) retime(all []mpegts.ElementaryStream, from int64) {
 
 // epochAt returns the index of the last discontinuity before the first frame of a read, and that frame's DTS on the
 // asset's timeline.
-func (r *tsReader) epochAt(first dtsAtOffset) (epoch int, dts int64) {
+func (r *tsSegmentReader) epochAt(first dtsAtOffset) (epoch int, dts int64) {
 	all := r.discontinuities
 	epoch = sort.Search(len(all)-1, func(i int) bool { return all[i+1].offset > first.offset })
 	last := epoch
@@ -191,7 +193,7 @@ func (r *tsReader) epochAt(first dtsAtOffset) (epoch int, dts int64) {
 
 // nearestEpoch returns which of the discontinuities from first to last brings a source DTS closest to the expected time
 // on the asset's timeline, and the DTS there.
-func (r *tsReader) nearestEpoch(source, expected int64, first, last int) (epoch int, dts int64) {
+func (r *tsSegmentReader) nearestEpoch(source, expected int64, first, last int) (epoch int, dts int64) {
 	off := int64(math.MaxInt64)
 	for i := max(first, 0); i <= last && i < len(r.discontinuities); i++ {
 		x := (source + r.discontinuities[i].correction - r.startDTS - expected) << 31 >> 31

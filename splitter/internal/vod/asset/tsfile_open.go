@@ -26,7 +26,7 @@ func isTS(head []byte) bool {
 
 // openTS opens an MPEG-TS file by reading its start and its end, and searching for discontinuities.
 func (a *Asset) openTS(s *boxScanner) error {
-	r := &tsReader{size: s.size()}
+	r := &tsSegmentReader{size: s.size()}
 	first, err := r.readHead(s)
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (a *Asset) openTS(s *boxScanner) error {
 }
 
 // readHead reads the PAT, the PMT and the first keyframe. It returns the first track's samples from that keyframe.
-func (r *tsReader) readHead(s *boxScanner) (*sampleRun, error) {
+func (r *tsSegmentReader) readHead(s *boxScanner) (*sampleRun, error) {
 	head, err := s.data, error(nil)
 	for {
 		ts, have := tsrtp.Packets(head), int64(len(head))
@@ -99,7 +99,7 @@ func (r *tsReader) readHead(s *boxScanner) (*sampleRun, error) {
 }
 
 // startAt makes a keyframe in the head of the file the start of the asset, and returns the samples from there.
-func (r *tsReader) startAt(head []byte, s *mpegts.ElementaryStream, key int) *sampleRun {
+func (r *tsSegmentReader) startAt(head []byte, s *mpegts.ElementaryStream, key int) *sampleRun {
 	s.Frames = s.Frames[key:]
 	r.startDTS, r.ptsDelay = firstDTS90k(s), rtp.Duration(s.Frames[0].Shown-s.Frames[0].Decoded, s.Rate)
 	r.discontinuities = []discontinuity{{dtsAtOffset{0, r.startDTS}, 0}}
@@ -112,7 +112,7 @@ func (r *tsReader) startAt(head []byte, s *mpegts.ElementaryStream, key int) *sa
 
 // readTail reads the end of the file, and returns the source DTS at which the last frame of any track ends. It ignores
 // trailing zeros, because some recorders preallocate their files.
-func (r *tsReader) readTail(ctx context.Context, f *preloadedFile) (end dtsAtOffset, err error) {
+func (r *tsSegmentReader) readTail(ctx context.Context, f *preloadedFile) (end dtsAtOffset, err error) {
 	size := int64(peekSize)
 	if r.size <= minSurveyPartSize { // one read serves the search for discontinuities too
 		size = max(size, r.size-peekSize)
@@ -186,7 +186,7 @@ func (f *preloadedFile) Range(ctx context.Context, from, to int64) ([]byte, erro
 }
 
 // planSegments sets the segment duration and count. Files with a high bitrate get shorter segments, to save memory.
-func (r *tsReader) planSegments(duration time.Duration) {
+func (r *tsSegmentReader) planSegments(duration time.Duration) {
 	const longest, targetSize = 8 * time.Second, 24 << 20
 	bytesPerSecond := float64(r.size) / duration.Seconds()
 	r.segmentDuration = longest

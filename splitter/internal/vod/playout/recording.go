@@ -78,7 +78,7 @@ func NewSegment(all []TimedPacket, hasVideo bool) *Segment {
 	p.first = &packetChunk{data: make([]byte, 0, size), packets: make([]packetRef, 0, len(all))}
 	for i, x := range all {
 		if x.Key {
-			p.keyframes = append(p.keyframes, keyframe{i, x.Shown})
+			p.keyframes = append(p.keyframes, keyframeIndexEntry{i, x.Shown})
 		}
 		p.first.data = append(p.first.data, x.Data...)
 		p.first.packets = append(p.first.packets, packetRef{x.Due, int32(len(p.first.data)), int32(x.Track)})

@@ -131,20 +131,20 @@ func (c packetCursor) nextSendTime() time.Duration {
 	return deadline
 }
 
-// A prefetch is a segment that is being loaded in the background.
-type prefetch struct {
+// A segmentPrefetch is a segment that is being loaded in the background.
+type segmentPrefetch struct {
 	done    chan struct{}
 	segment *Segment
 	err     error
 }
 
-func (p *RTPAsset) startPrefetch(ctx context.Context, segment int, start time.Time) *prefetch {
-	next := &prefetch{done: make(chan struct{})}
+func (p *RTPAsset) startPrefetch(ctx context.Context, segment int, start time.Time) *segmentPrefetch {
+	next := &segmentPrefetch{done: make(chan struct{})}
 	go p.runPrefetch(ctx, segment, start, next)
 	return next
 }
 
-func (p *RTPAsset) runPrefetch(ctx context.Context, segment int, start time.Time, next *prefetch) {
+func (p *RTPAsset) runPrefetch(ctx context.Context, segment int, start time.Time, next *segmentPrefetch) {
 	defer close(next.done)
 	defer proxy.Recover(p.Log, proxy.ScopeVOD, func(err error) { next.err = err })
 	if p.canStall {

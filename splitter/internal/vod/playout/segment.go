@@ -15,7 +15,7 @@ import (
 // A Segment holds the RTP packets of one media segment in sending order. It is immutable.
 type Segment struct {
 	first     *packetChunk // nil if there are no packets
-	keyframes []keyframe
+	keyframes []keyframeIndexEntry
 	hasVideo  bool             // track 0 is video
 	usage     *segmentRefCount // nil if it does not count against a MemoryBudget
 }
@@ -38,8 +38,8 @@ type packetRef struct {
 	track int32 // index in the SDP
 }
 
-// A keyframe is the index of a packet at which a player can start, with its PTS.
-type keyframe struct {
+// A keyframeIndexEntry is the index of a packet at which a player can start, with its PTS.
+type keyframeIndexEntry struct {
 	packet int
 	pts    time.Duration
 }
@@ -94,7 +94,7 @@ func (c *packetCursor) pop() (int, []byte) {
 }
 
 // keyframeAt returns the last keyframe with a PTS at or before a time, if there is one.
-func (s *Segment) keyframeAt(at time.Duration) (b keyframe, ok bool) {
+func (s *Segment) keyframeAt(at time.Duration) (b keyframeIndexEntry, ok bool) {
 	for _, next := range s.keyframes {
 		if next.pts > at {
 			break
@@ -104,8 +104,8 @@ func (s *Segment) keyframeAt(at time.Duration) (b keyframe, ok bool) {
 	return b, ok
 }
 
-// A frame is a video or audio sample that is waiting to be packetized.
-type frame struct {
+// A pendingFrame is a video or audio sample that is waiting to be packetized.
+type pendingFrame struct {
 	*track
 	due, pts time.Duration
 	data     []byte
@@ -118,7 +118,7 @@ type frameCollector struct {
 	current *track
 	dts     int64         // of the next sample, in ticks
 	maxPTS  time.Duration // of the current track so far
-	frames  []frame
+	frames  []pendingFrame
 	size    int
 }
 
@@ -132,7 +132,7 @@ func (c *frameCollector) Add(data []byte, ticks, shift int, isKey bool) {
 	if c.current != nil && len(data) > 0 {
 		pts := c.current.Time(c.dts + int64(shift))
 		c.maxPTS = max(c.maxPTS, pts)
-		c.frames = append(c.frames, frame{c.current, c.maxPTS, pts, data, isKey})
+		c.frames = append(c.frames, pendingFrame{c.current, c.maxPTS, pts, data, isKey})
 		c.size += len(data)
 	}
 	c.dts += int64(ticks)
@@ -156,7 +156,7 @@ func (p *RTPAsset) Packetize(ctx context.Context, from asset.File, segment int) 
 		return nil, err
 	}
 	// stable, so video stays first
-	slices.SortStableFunc(f.frames, func(a, b frame) int { return cmp.Compare(a.due, b.due) })
+	slices.SortStableFunc(f.frames, func(a, b pendingFrame) int { return cmp.Compare(a.due, b.due) })
 	seg := segmentBuilder{Segment: &Segment{hasVideo: p.Session.Media[0].Type == "video"}, remaining: f.size}
 	s := p.timeline.segment(segment)
 	for i := range f.frames {
@@ -179,9 +179,9 @@ type segmentBuilder struct {
 }
 
 // add appends the packets of a frame.
-func (b *segmentBuilder) add(f *frame) {
+func (b *segmentBuilder) add(f *pendingFrame) {
 	if f.isKey && f.number == 0 {
-		b.keyframes = append(b.keyframes, keyframe{b.count, f.pts})
+		b.keyframes = append(b.keyframes, keyframeIndexEntry{b.count, f.pts})
 	}
 	to, last := b.chunkFor(len(f.data)), -1
 	f.packetize(f.data, f.isKey, func(head, body []byte) {

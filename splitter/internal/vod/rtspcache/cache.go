@@ -21,7 +21,7 @@ type Cache struct {
 	Window time.Duration // how long a segment stays after its last read
 	Log    *zap.Logger
 
-	starts chan *session // to Run, whose context the sessions use
+	starts chan *originSession // to Run, whose context the sessions use
 	closed chan struct{}
 
 	mu         sync.Mutex
@@ -33,7 +33,7 @@ type Cache struct {
 // New returns a cache. Sessions start only while Run is running.
 func New(size proxy.Bytes, window time.Duration, log *zap.Logger) *Cache {
 	return &Cache{
-		Size: size, Window: window, Log: log, starts: make(chan *session), closed: make(chan struct{}),
+		Size: size, Window: window, Log: log, starts: make(chan *originSession), closed: make(chan struct{}),
 		recordings: map[*Recording]struct{}{},
 	}
 }
@@ -58,7 +58,7 @@ func (c *Cache) Run(ctx context.Context) {
 }
 
 // startSession hands an origin session to Cache.Run, which runs it. It does nothing if s is nil.
-func (c *Cache) startSession(s *session) {
+func (c *Cache) startSession(s *originSession) {
 	if s == nil {
 		return
 	}

@@ -53,7 +53,7 @@ type Recording struct {
 	// Guarded by Cache.mu.
 	entries      []*cacheEntry // by segment number; nil if not cached
 	count        int           // of non-nil entries
-	sessions     []*session
+	sessions     []*originSession
 	readers      map[*Reader]struct{}
 	changed      chan struct{} // closed and replaced on every change
 	length       int           // number of segments, less if the recording ended early
@@ -71,7 +71,7 @@ type Recording struct {
 // A cacheEntry is a cached segment, which may have no packets.
 type cacheEntry struct {
 	*playout.Segment
-	source    *session
+	source    *originSession
 	isPartial bool      // its session started in the middle of it
 	used      time.Time // when it was stored or last read
 }
@@ -137,7 +137,7 @@ func (r *Reader) Piece(ctx context.Context, n int) (*playout.Segment, error) {
 
 // poll returns segment n if it is cached, or else a channel to wait on. It may also return a new session, which the
 // caller must start.
-func (r *Reader) poll(n int) (p *playout.Segment, changed <-chan struct{}, isNew *session, err error) {
+func (r *Reader) poll(n int) (p *playout.Segment, changed <-chan struct{}, isNew *originSession, err error) {
 	t, now := r.recording, time.Now()
 	t.cache.mu.Lock()
 	defer t.cache.mu.Unlock()
@@ -184,7 +184,7 @@ func (r *Reader) usableEntry(n int) *cacheEntry {
 // isOnItsWay reports whether an origin session will deliver segment n in time for a reader whose current segment number
 // is at.
 func (r *Recording) isOnItsWay(n, at int) bool {
-	return slices.ContainsFunc(r.sessions, func(p *session) bool {
+	return slices.ContainsFunc(r.sessions, func(p *originSession) bool {
 		return !p.isDone && p.next <= n && max(p.next, p.target) >= at-nearbySegments
 	})
 }

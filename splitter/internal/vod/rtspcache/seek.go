@@ -27,14 +27,14 @@ func (r *Reader) Seek(ctx context.Context, to time.Duration) (playout.Position, 
 type seekState struct {
 	reader  *Reader
 	to      time.Duration
-	segment int      // contains the wanted offset
-	session *session // opened for the wanted offset; may be nil
+	segment int            // contains the wanted offset
+	session *originSession // opened for the wanted offset; may be nil
 	pos     playout.Position
 	pts     time.Duration
 }
 
 // poll tries to complete the seek. Otherwise it returns a channel to wait on, and possibly a session to start.
-func (s *seekState) poll() (changed <-chan struct{}, isNew *session, err error) {
+func (s *seekState) poll() (changed <-chan struct{}, isNew *originSession, err error) {
 	t, now := s.reader.recording, time.Now()
 	t.cache.mu.Lock()
 	defer t.cache.mu.Unlock()
@@ -108,7 +108,7 @@ func (s *seekState) awaitPrebuffer(n int) <-chan struct{} {
 
 // sessionFor returns an origin session that was opened to fetch segment n and has only just started, so that a seek can
 // share it. It returns nil if there is none.
-func (r *Recording) sessionFor(n int) *session {
+func (r *Recording) sessionFor(n int) *originSession {
 	for _, p := range r.sessions {
 		if !p.isDone && p.target == n && p.next <= p.first+prebufferSegments {
 			return p

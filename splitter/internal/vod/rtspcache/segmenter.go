@@ -14,8 +14,8 @@ import (
 // A segmenter divides a session's packets into segments on the recording's timeline. A segment is complete when all
 // tracks have passed its end.
 type segmenter struct {
-	session  *session
-	tracks   []*trackState // by index in the SDP
+	session  *originSession
+	tracks   []*trackTimestampMap // by index in the SDP
 	early    []prePlayPacket
 	pending  [][]playout.TimedPacket // incomplete segments, starting at next
 	next     int                     // number of the first pending segment
@@ -37,8 +37,8 @@ const (
 	maxTimestampError = 5 * time.Second        // a timestamp that is further off has jumped
 )
 
-// trackState maps the RTP timestamps of one track to the recording's timeline.
-type trackState struct {
+// trackTimestampMap maps the RTP timestamps of one track to the recording's timeline.
+type trackTimestampMap struct {
 	clockRate     int
 	codec         rtp.Codec
 	types         *sdp.PayloadTypeMap // maps payload types to those in the viewers' SDP; may be nil
@@ -57,14 +57,14 @@ type trackState struct {
 // start initializes the tracks from the PLAY response, which gives their RTP timestamps at the offset from. The first
 // segment counts as complete if the session starts at that segment's beginning. It also does if the session starts
 // after the requested segment, because the origin then has nothing earlier.
-func (s *segmenter) start(p *session, from time.Duration, tracks []rtspclient.Track) {
+func (s *segmenter) start(p *originSession, from time.Duration, tracks []rtspclient.Track) {
 	s.session, s.next = p, p.first
 	s.hasStart = from <= time.Duration(p.first)*playout.RecordingSegmentDuration+spliceTolerance || p.first > p.target
 	key := max(0, slices.IndexFunc(tracks, func(t rtspclient.Track) bool {
 		return t.Media.Type == "video" && !t.Refused
 	}))
 	for i, t := range tracks {
-		x := &trackState{
+		x := &trackTimestampMap{
 			clockRate: t.Media.ClockRate, codec: rtp.CodecOf(t.Media.Encoding), isPrimary: i == key,
 			isAbsent: t.Refused || t.Media.Type == "application", pts: rtp.Ticks(from, t.Media.ClockRate), due: from,
 		}
@@ -109,7 +109,7 @@ func (s *segmenter) write(track int, pkt []byte) {
 }
 
 // advance moves a track to a packet's timestamp, and reports whether the packet starts a frame.
-func (s *segmenter) advance(t *trackState, ts uint32) (isNew bool) {
+func (s *segmenter) advance(t *trackTimestampMap, ts uint32) (isNew bool) {
 	if !t.frame.isKnown && !t.isRTPInfoValid(ts) {
 		t.lastTimestamp = ts
 	}
@@ -122,7 +122,7 @@ func (s *segmenter) advance(t *trackState, ts uint32) (isNew bool) {
 }
 
 // rewrite returns a copy of a packet with the recording's timestamp and the viewers' payload type.
-func (t *trackState) rewrite(pkt []byte) []byte {
+func (t *trackTimestampMap) rewrite(pkt []byte) []byte {
 	own := slices.Clone(pkt)
 	playout.SetTimestamp(own, uint32(t.pts))
 	if t.types != nil {
@@ -135,7 +135,7 @@ func (t *trackState) rewrite(pkt []byte) []byte {
 // add appends a packet to the pending segment that contains its send time. isNew means that the packet starts a frame.
 // If the packet shows that its frame is a keyframe, add sets Key on the frame's first packet, so that players can start
 // there.
-func (s *segmenter) add(t *trackState, x playout.TimedPacket, isNew bool) {
+func (s *segmenter) add(t *trackTimestampMap, x playout.TimedPacket, isNew bool) {
 	segment := min(max(s.next, segmentAt(x.Due)), len(s.session.recording.entries)-1)
 	for len(s.pending) <= segment-s.next {
 		s.pending = append(s.pending, nil)
@@ -154,7 +154,7 @@ func (s *segmenter) add(t *trackState, x playout.TimedPacket, isNew bool) {
 
 // correctJump resets a track's PTS to the position of the most advanced track if its timestamps jump far backward, or
 // past the end of the recording.
-func (s *segmenter) correctJump(t *trackState) {
+func (s *segmenter) correctJump(t *trackTimestampMap) {
 	now := s.latest()
 	if t.pts < rtp.Ticks(now-maxTimestampError, t.clockRate) ||
 		t.pts > rtp.Ticks(s.session.recording.Lasts+maxTimestampError, t.clockRate) {
@@ -172,7 +172,7 @@ func (s *segmenter) latest() (latest time.Duration) {
 
 // isRTPInfoValid reports whether the rtptime in RTP-Info is plausible, given the first packet's timestamp. After a
 // seek, GStreamer's server sends the rtptime of the start of the recording.
-func (t *trackState) isRTPInfoValid(first uint32) bool {
+func (t *trackTimestampMap) isRTPInfoValid(first uint32) bool {
 	ahead := time.Duration(int32(first-t.lastTimestamp)) * time.Second / time.Duration(t.clockRate)
 	ofBeginning := ahead > spliceTolerance && (ahead-t.due).Abs() <= spliceTolerance
 	return t.hasRTPInfo && ahead.Abs() <= maxTimestampError && !ofBeginning

@@ -15,7 +15,7 @@ import (
 )
 
 // newTestSession returns an unstarted session of a recording with the given number of segments.
-func newTestSession(t testing.TB, segments int) *session {
+func newTestSession(t testing.TB, segments int) *originSession {
 	r := New(1<<20, time.Minute, zap.NewNop())
 	x := &Recording{
 		Session: proxytest.ParseSDP(t, proxytest.SDPVideoAudio),
@@ -30,15 +30,15 @@ func newTestSession(t testing.TB, segments int) *session {
 }
 
 // startAtZero simulates a PLAY response for offset 0.
-func (s *session) startAtZero() { s.startAt(0) }
+func (s *originSession) startAtZero() { s.startAt(0) }
 
-func (s *session) startAt(from time.Duration) {
+func (s *originSession) startAt(from time.Duration) {
 	m := s.recording.Session.Media
 	s.segmenter.start(s, from, []rtspclient.Track{{Media: m[0]}, {Media: m[1]}})
 }
 
 // sendPackets feeds both tracks for a duration, with RTP timestamps that start at the given value.
-func (s *session) sendPackets(duration time.Duration, timestamp uint32) {
+func (s *originSession) sendPackets(duration time.Duration, timestamp uint32) {
 	for at := time.Duration(0); at < duration; at += 50 * time.Millisecond {
 		for i, m := range s.recording.Session.Media {
 			ts := timestamp + uint32(rtp.Ticks(at, m.ClockRate))

@@ -15,8 +15,8 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A session is one RTSP session at the origin, which plays forward from one offset.
-type session struct {
+// An originSession is one RTSP session at the origin, which plays forward from one offset.
+type originSession struct {
 	recording  *Recording
 	target     int           // the segment that it was opened for
 	offset     time.Duration // the start of the Range in PLAY
@@ -39,8 +39,8 @@ const (
 )
 
 // newSession registers a session, which the caller starts with Cache.startSession. Cache.mu must be held.
-func (r *Recording) newSession(target int, offset time.Duration) *session {
-	p := &session{recording: r, target: target, offset: offset, first: target, next: target}
+func (r *Recording) newSession(target int, offset time.Duration) *originSession {
+	p := &originSession{recording: r, target: target, offset: offset, first: target, next: target}
 	if r.isUnseekable {
 		p.offset, p.first, p.next = 0, 0, 0
 	}
@@ -51,7 +51,7 @@ func (r *Recording) newSession(target int, offset time.Duration) *session {
 var errNotNeeded = errors.New("the following segments are cached, or have no reader")
 
 // run plays until the session reaches cached segments, no reader follows it, or the origin ends it.
-func (s *session) run(ctx context.Context) {
+func (s *originSession) run(ctx context.Context) {
 	ctx, s.stop = context.WithCancelCause(ctx)
 	defer s.stop(nil)
 	s.stallTimer = time.AfterFunc(stallTimeout, func() { s.stop(errStalled) })
@@ -63,7 +63,7 @@ func (s *session) run(ctx context.Context) {
 	s.finish(err)
 }
 
-func (s *session) play(ctx context.Context) (err error) {
+func (s *originSession) play(ctx context.Context) (err error) {
 	defer proxy.Recover(s.recording.log, proxy.ScopeVOD, func(e error) { err = e })
 	client, err := s.recording.describe(ctx, s.handlePacket)
 	if err != nil {
@@ -91,14 +91,14 @@ func (s *session) play(ctx context.Context) (err error) {
 }
 
 // isNearEnd reports whether a session that is still needed has reached the final segments.
-func (s *session) isNearEnd() bool {
+func (s *originSession) isNearEnd() bool {
 	s.recording.cache.mu.Lock()
 	defer s.recording.cache.mu.Unlock()
 	return !s.isDone && s.next > s.first && s.next >= s.recording.length-finalSegments
 }
 
 // handlePlayResponse reads the actual start offset from the PLAY response, and starts the segmenter.
-func (s *session) handlePlayResponse(client *rtspclient.Client) error {
+func (s *originSession) handlePlayResponse(client *rtspclient.Client) error {
 	from := s.offset
 	if value := client.PlayResponse().Header.Get("Range"); value != "" {
 		if span, err := rtsp.ParseNPTRange(value); err == nil {
@@ -113,7 +113,7 @@ func (s *session) handlePlayResponse(client *rtspclient.Client) error {
 	return nil
 }
 
-func (s *session) setStart(first int) {
+func (s *originSession) setStart(first int) {
 	t := s.recording
 	t.cache.mu.Lock()
 	defer t.cache.mu.Unlock()
@@ -133,14 +133,14 @@ func (s *session) setStart(first int) {
 }
 
 // handlePacket receives an RTP packet from the origin.
-func (s *session) handlePacket(track int, pkt []byte) {
+func (s *originSession) handlePacket(track int, pkt []byte) {
 	defer proxy.Recover(s.recording.log, proxy.ScopeVOD, s.stop)
 	s.segmenter.write(track, pkt)
 }
 
 // store caches the session's next segment. all holds that segment's packets, and last and following hold the packets
 // before and after it. store stops the session if no more segments are needed.
-func (s *session) store(all, last, following []playout.TimedPacket, isPartial bool) {
+func (s *originSession) store(all, last, following []playout.TimedPacket, isPartial bool) {
 	s.stallTimer.Reset(stallTimeout)
 	t := s.recording
 	var c *cacheEntry
@@ -177,7 +177,7 @@ func (s *session) store(all, last, following []playout.TimedPacket, isPartial bo
 
 // spliceIfMissing returns the packets of the session's next segment, adjusted so that no frame is lost or repeated next
 // to segments from other sessions. It returns false if the segment is already cached.
-func (s *session) spliceIfMissing(
+func (s *originSession) spliceIfMissing(
 	all, last, following []playout.TimedPacket, isPartial bool,
 ) ([]playout.TimedPacket, bool) {
 	s.recording.cache.mu.Lock()
@@ -192,26 +192,26 @@ func (s *session) spliceIfMissing(
 }
 
 // hasReachedCached reports whether the following segments are cached, or another session is delivering them.
-func (s *session) hasReachedCached() bool {
+func (s *originSession) hasReachedCached() bool {
 	t, n := s.recording, s.next
 	for n < min(s.next+lookaheadSegments, t.length) && t.entries[n] != nil && !t.entries[n].isPartial {
 		n++
 	}
 	switch n {
 	case s.next: // of two sessions at the same segment, the older one continues
-		i := slices.IndexFunc(t.sessions, func(o *session) bool {
+		i := slices.IndexFunc(t.sessions, func(o *originSession) bool {
 			return o == s || !o.isDone && o.isPlaying && o.next == n
 		})
 		return t.sessions[i] != s
 	case min(s.next+lookaheadSegments, t.length):
 		return true
 	}
-	return slices.ContainsFunc(t.sessions, func(o *session) bool { return o != s && !o.isDone && o.next == n })
+	return slices.ContainsFunc(t.sessions, func(o *originSession) bool { return o != s && !o.isDone && o.next == n })
 }
 
 // isTargetWanted reports whether a reader still waits for the segment that the session was opened for. Reaching that
 // segment takes long if the origin cannot seek.
-func (s *session) isTargetWanted() bool {
+func (s *originSession) isTargetWanted() bool {
 	from := min(s.first, s.target-lookaheadSegments)
 	return slices.ContainsFunc(s.recording.readerPositions(), func(at int) bool {
 		return at >= from && at <= s.target+nearbySegments
@@ -220,7 +220,7 @@ func (s *session) isTargetWanted() bool {
 
 // hasFollower reports whether some reader will need this session, because every segment between that reader and the
 // session's position is cached.
-func (s *session) hasFollower() bool {
+func (s *originSession) hasFollower() bool {
 	positions := s.recording.readerPositions()
 	i, isCovered := slices.BinarySearch(positions, s.next)
 	if isCovered {
@@ -238,14 +238,14 @@ func (s *session) hasFollower() bool {
 }
 
 // finish unregisters the session, and records what its error says about the recording.
-func (s *session) finish(err error) {
+func (s *originSession) finish(err error) {
 	t := s.recording
 	t.log.Debug("origin session for a recording ended", zap.Duration("from", s.offset),
 		zap.Duration("to", time.Duration(s.next)*playout.RecordingSegmentDuration), zap.Error(err))
 	t.cache.mu.Lock()
 	defer t.cache.mu.Unlock()
 	s.isDone = true
-	t.sessions = slices.DeleteFunc(t.sessions, func(o *session) bool { return o == s })
+	t.sessions = slices.DeleteFunc(t.sessions, func(o *originSession) bool { return o == s })
 	switch isPastTarget := s.next > s.target; {
 	case errors.Is(err, errNotNeeded):
 	// the recording ends before the target

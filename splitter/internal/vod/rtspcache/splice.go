@@ -22,7 +22,7 @@ func segmentAt(due time.Duration) int {
 
 // splice adjusts the next segment to its neighbors from other sessions, so that no frame is lost or repeated. last and
 // following are this session's packets before and after the segment. Cache.mu must be held.
-func (s *session) splice(all, last, following []playout.TimedPacket) []playout.TimedPacket {
+func (s *originSession) splice(all, last, following []playout.TimedPacket) []playout.TimedPacket {
 	start := time.Duration(s.next)*playout.RecordingSegmentDuration - boundaryLead
 	if c := s.foreignEntry(s.next - 1); c != nil {
 		isCovered := func(x playout.TimedPacket) bool { return x.Due <= c.lastSendTime(x.Track)+spliceTolerance }
@@ -78,7 +78,7 @@ func (r *Recording) nextSendTime(n int) time.Duration {
 }
 
 // foreignEntry returns segment n if another session has stored it, and otherwise nil.
-func (s *session) foreignEntry(n int) *cacheEntry {
+func (s *originSession) foreignEntry(n int) *cacheEntry {
 	if n < 0 || n >= len(s.recording.entries) || s.recording.entries[n] == nil || s.recording.entries[n].source == s {
 		return nil
 	}

@@ -24,7 +24,7 @@ const (
 
 // FragmentedMP4 returns a fragmented MP4 with H.264 and Opus, and one fragment per second.
 func FragmentedMP4(seconds int) []byte {
-	tracks := []mp4.TrackInfo{
+	tracks := []mp4.StoredTrack{
 		{Codec: "avc1.42C01E", Rate: videoTimescale, Width: 96, Height: 64, Entry: videoEntry()},
 		{Codec: "Opus", Rate: audioTimescale, Channels: 2, Entry: audioEntry()},
 	}
