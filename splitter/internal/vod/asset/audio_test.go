@@ -181,7 +181,7 @@ func TestAudioDescriptionInMP4IsNotChosen(t *testing.T) {
 	}
 }
 
-// Chromium refuses a program_config_element in the esds box, so it moves into the samples.
+// Chromium's MSE refuses a program_config_element in the esds box, so it moves into the samples.
 func TestPCEInMP4(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -193,8 +193,8 @@ func TestPCEInMP4(t *testing.T) {
 		m, err := bmff.ReadMovie(l.asset.Head.Bytes)
 		proxytest.Must(t, err)
 		entry, _, _ := m.Traks[0].Entries[0].Decode()
-		if a, ok := codec.ADTSOf(decoderConfig(entry).Config); !ok || a.HasPCE() || a.Channels() != 4 || l.asset.Plays {
-			t.Errorf("%s: the init segment declares %+v, and Plays is %v", flags, a, l.asset.Plays)
+		if a, ok := codec.ADTSOf(decoderConfig(entry).Config); !ok || a.HasPCE() || a.Channels() != 4 {
+			t.Errorf("%s: the init segment declares %+v", flags, a)
 		}
 		if slices.ContainsFunc(l.tracks[0], func(s timedSample) bool { return !codec.StartsWithPCE([]byte(s.data)) }) {
 			t.Errorf("%s: a sample lacks the layout", flags)

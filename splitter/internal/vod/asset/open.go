@@ -72,8 +72,7 @@ func (a *Asset) openMP4(s *boxScanner) error {
 	if slices.ContainsFunc(m.Traks, func(t *bmff.Trak) bool { return rareAudioRank(t) > 0 }) {
 		audio = a.Head.Codecs
 	}
-	a.Version = versionHash(s.size(), moov, a.tracks[0].Matrix, []byte(audio))
-	a.Plays = !a.tracks[len(a.tracks)-1].layout.HasPCE()
+	a.Version, a.Plays = versionHash(s.size(), moov, a.tracks[0].Matrix, []byte(audio)), true
 	moovEnd, hasFragments := s.next, m.IsFragmented
 	if hasFragments && hasMoovSamples(selected) { // the moov box has the first samples, or all
 		if hasFragments, err = s.has("moof"); err != nil {
