@@ -12,7 +12,7 @@ import (
 const (
 	system    = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile "
 	formats   = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/internal/* "
-	state     = " proxy/source proxy/stream proxy/event proxy/problem proxy/webui "
+	state     = " proxy/source proxy/m3u proxy/stream proxy/event proxy/problem proxy/webui "
 	contract  = " proxy " + state
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
