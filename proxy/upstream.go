@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"time"
 
@@ -53,6 +54,9 @@ type Link struct {
 	// LastMedia, if not nil, is where ObserveMedia stores the time at which media last arrived, for the Upstream to
 	// read.
 	LastMedia *moment.Time
+	// ListServer is the address of the server whose channel list named URL, or zero. The source may lead to a loopback
+	// or link-local address only if that server has one.
+	ListServer netip.Addr
 }
 
 // ObserveMedia records that media arrived on the link at the given time. The link's user calls it at least once a

@@ -87,7 +87,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 		log: log.Named("passthrough"), table: newOriginTable(origins, sources),
 		discoveryState: discoveryState{discovered: map[string]*originConfig{}, invalid: map[string]bool{}},
 		changed:        make(chan struct{}, 1)}
-	b.Dial = (&net.Dialer{KeepAlive: keepAlive}).DialContext
+	b.Dial = (&net.Dialer{KeepAlive: keepAlive, ControlContext: checkListedDial}).DialContext
 	b.lookup = lookup
 	b.states = stream.NewStateTracker(log.Named("source"), b.redactSourceError)
 	reg.MustRegister(b.states)

@@ -38,11 +38,12 @@ type originConfig struct {
 	discovered bool // reported by an agent rather than configured
 
 	// Only for a source.
-	always    bool
-	transport string   // overrides -splitter.transport
-	backups   []string // the targets of its backup URLs, each of which becomes an entry of its own
-	rank      int      // 0 for the preferred URL, 1 for the first backup, and so on
-	listed    bool     // from a channel list, and in the table only while it is in use
+	always     bool
+	transport  string     // overrides -splitter.transport
+	backups    []string   // the targets of its backup URLs, each of which becomes an entry of its own
+	rank       int        // 0 for the preferred URL, 1 for the first backup, and so on
+	listed     bool       // from a channel list, and in the table only while it is in use
+	listServer netip.Addr // see source.List.Server
 
 	given []string // names of the options that were set
 }

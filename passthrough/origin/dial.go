@@ -217,8 +217,9 @@ func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path st
 		Origin: o.name,
 		Fail:   fail,
 
-		Transport: o.transport,
-		LastMedia: &c.lastMedia,
+		Transport:  o.transport,
+		LastMedia:  &c.lastMedia,
+		ListServer: o.listServer,
 	}
 }
 
@@ -236,6 +237,9 @@ func (e *dialError) Unwrap() error { return e.err }
 func (b *Balancer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	dctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
+	if o.listServer.IsValid() {
+		dctx = context.WithValue(dctx, listServerKey{}, o.listServer)
+	}
 	c, err := b.Dial(dctx, "tcp", o.addr)
 	if err != nil {
 		err = &dialError{o.name, err}

@@ -1,8 +1,12 @@
 package origin
 
 import (
+	"context"
 	"errors"
+	"net/netip"
+	"path"
 	"slices"
+	"syscall"
 	"time"
 
 	"weir/proxy"
@@ -17,18 +21,71 @@ const listedTTL = time.Minute
 
 // SetListedSources replaces the sources from channel lists. targets maps canonical paths to URL#options, and must not
 // be modified afterward. A -source with the same path takes precedence. Running sessions are not interrupted, and a
-// changed target applies from the next dial.
-func (b *Balancer) SetListedSources(targets map[string]string) {
+// changed target applies from the next dial. Each of lists describes the targets directly below its path.
+func (b *Balancer) SetListedSources(targets map[string]string, lists ...source.List) {
 	b.mu.Lock()
 	before := b.table.listed
-	b.table.listed, b.table.sorted = targets, nil
-	b.table.dropListed(func(p *pool) bool { return before[p.path] != targets[p.path] })
+	b.table.listed, b.table.lists, b.table.sorted = targets, lists, nil
+	b.table.dropListed(func(p *pool) bool {
+		return before[p.path] != targets[p.path] || p.configs[0].listServer != b.table.listOf(p.path).Server
+	})
 	b.mu.Unlock()
 	for path := range before {
 		if targets[path] == "" && !b.hasSource(path) {
 			b.states.Remove(path)
 		}
 	}
+}
+
+// Lists returns the channel lists. The caller must not modify them.
+func (b *Balancer) Lists() []source.List {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.table.lists
+}
+
+// ListOf returns the list that the source at path comes from. Its Path is empty if there is none.
+func (b *Balancer) ListOf(path string) source.List {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.table.isListed(path) {
+		return source.List{}
+	}
+	return b.table.listOf(path)
+}
+
+// IsListed reports whether the source at path comes from a channel list.
+func (b *Balancer) IsListed(path string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.table.isListed(path)
+}
+
+func (t *originTable) isListed(path string) bool {
+	if p := t.sources[path]; p != nil {
+		return p.configs[0].listed
+	}
+	return t.listed[path] != ""
+}
+
+func (t *originTable) listOf(channel string) source.List {
+	for _, l := range t.lists {
+		if l.Path == path.Dir(channel) {
+			return l
+		}
+	}
+	return source.List{}
+}
+
+// listServerKey is the context key under which a dial carries originConfig.listServer.
+type listServerKey struct{}
+
+// checkListedDial is the dialer's ControlContext function. It refuses the addresses that a fetched list must not name.
+func checkListedDial(ctx context.Context, _, address string, _ syscall.RawConn) error {
+	if server, ok := ctx.Value(listServerKey{}).(netip.Addr); ok {
+		return source.CheckDial(server, address)
+	}
+	return nil
 }
 
 // activateListed adds the entries of the listed source at path to the table, if it has one that is not there yet.
@@ -53,7 +110,7 @@ func (b *Balancer) activateListed(path string) error {
 		return nil // another dial or a new list came first
 	}
 	for _, s := range urls {
-		s.listed, s.always, s.probe.Kind = true, false, "off"
+		s.listed, s.listServer, s.always, s.probe.Kind = true, t.listOf(path).Server, false, "off"
 		t.configs, t.origins[s], t.byName = append(t.configs, s), b.unresolved(s), nil
 		t.addSource(s)
 	}

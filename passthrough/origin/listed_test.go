@@ -2,13 +2,17 @@ package origin
 
 import (
 	"fmt"
+	"net"
+	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/source"
 )
 
 func TestListedSourcesAreCheap(t *testing.T) {
@@ -61,4 +65,26 @@ func TestListedSourceLifecycle(t *testing.T) {
 			t.Errorf("sources %q", got)
 		}
 	})
+}
+
+func TestFetchedListCannotReachLoopback(t *testing.T) {
+	addr, _ := proxytest.Listen(t, "127.0.0.1")
+	_, port, _ := net.SplitHostPort(addr)
+	b, targets := balancer(t), map[string]string{"/tv/ip": "http://" + addr, "/tv/name": "rtsp://localhost:" + port}
+	for _, server := range []string{"", "127.0.0.1", "192.0.2.7"} { // the last is only compared, never dialed
+		list := source.List{Path: "/tv"}
+		list.Server, _ = netip.ParseAddr(server)
+		b.SetListedSources(targets, list)
+		for path := range targets {
+			l, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: path, AnySource: true})
+			if isRefused := strings.Contains(fmt.Sprint(err), "loopback"); isRefused != (server == "192.0.2.7") {
+				t.Errorf("%s of a list from %q: %v", path, server, err)
+			}
+			if err == nil {
+				if l.Close(); l.ListServer != list.Server {
+					t.Errorf("the link has the list server %v, want %v", l.ListServer, list.Server)
+				}
+			}
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -113,6 +114,9 @@ func parseFileSource(raw string) (*originConfig, []error) {
 	text, err := readRegularFile(u.Path)
 	if err == nil {
 		_, err = sdp.ParseFile(text)
+	}
+	if err != nil && bytes.Contains(text, []byte("#EXTINF")) {
+		err = errors.New("this is not an SDP file; use -m3u for a channel list")
 	}
 	if err != nil {
 		problems = append(problems, err)

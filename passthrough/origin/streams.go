@@ -12,16 +12,6 @@ import (
 // splitter its pulls.
 func (b *Balancer) Streams() *stream.StateTracker { return b.states }
 
-// IsListed reports whether the source at path comes from a channel list.
-func (b *Balancer) IsListed(path string) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.table.sources[path]; p != nil {
-		return p.configs[0].listed
-	}
-	return b.table.listed[path] != ""
-}
-
 // reportChecks passes the health of the source at path to the tracker. The source fails only if all its origins do.
 func (b *Balancer) reportChecks(path string) {
 	var failure stream.FailureReason

@@ -3,6 +3,8 @@ package origin
 import (
 	"maps"
 	"slices"
+
+	"weir/proxy/source"
 )
 
 // An originTable maps paths to pools of origins. Each configuration entry belongs to the pools of its path prefixes and
@@ -12,6 +14,7 @@ type originTable struct {
 	pools   []*pool
 	sources map[string]*pool            // keyed by path
 	listed  map[string]string           // the targets of listed sources by path; see listed.go
+	lists   []source.List               // where those come from
 	origins map[*originConfig][]*origin // has an entry for every element of configs
 	byName  map[string]*origin          // built on demand by named; nil after any change
 	sorted  []string                    // the keys of sources and listed; built on demand by sourcePaths
