@@ -32,6 +32,7 @@ type SourceHTTPClient struct {
 	Link        *proxy.Link
 	Log         *zap.Logger
 	HTTP        http.Client
+	entry       listEntry   // the last one with headers that Open has followed
 	linkUsed    atomic.Bool // the link's connection has been used
 	inHandshake atomic.Bool // a TLS handshake has started and not completed
 }

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -82,59 +80,12 @@ const sniffSize = 1 << 10
 // IsFile reports whether the body has a finite length. Some live servers declare a length larger than any file.
 func (r *ProbedResponse) IsFile() bool { return r.ContentLength >= 0 && r.ContentLength < 1<<40 }
 
-// maxListDepth limits how many M3U or PLS station lists are followed when one points to another.
-const maxListDepth = 3
-
-// getStream requests a URL. If the response is a station list, it follows the first entry.
-func (hc *SourceHTTPClient) getStream(
-	ctx context.Context, u *url.URL,
-) (res *http.Response, body *bufio.Reader, err error) {
-	for range maxListDepth {
-		if res, err = hc.Get(ctx, u, nil); err != nil {
-			return nil, nil, err
-		}
-		body = bufio.NewReaderSize(res.Body, maxListSize)
-		if u = firstListEntry(res, body); u == nil {
-			return res, body, nil
-		}
-		res.Body.Close() //nolint:errcheck // the list has been read
-	}
-	return nil, nil, live.BadSourcef("too many nested station lists")
-}
-
 // PreferTimeout returns the error of ctx if it is done, since err is then only a consequence. Otherwise it returns err.
 func PreferTimeout(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("no media received: %w", ctx.Err())
 	}
 	return err
-}
-
-// maxListSize is how much of a station list is read, in bytes.
-const maxListSize = 64 << 10
-
-var (
-	listTypes = regexp.MustCompile(`(?i)mpegurl|x-scpls|pls\+xml`)
-	listEntry = regexp.MustCompile(`(?im)^(?:file\d+=)?\s*(https?://\S+)`)
-)
-
-// firstListEntry returns the first URL of an M3U or PLS station list, or nil if the response is something else, such as
-// an HLS playlist.
-func firstListEntry(res *http.Response, body *bufio.Reader) *url.URL {
-	head, _ := sniff(res, body)
-	head = bytes.TrimPrefix(head, []byte("\ufeff"))
-	text := bytes.HasPrefix(head, []byte("#EXTM3U")) || bytes.HasPrefix(bytes.ToLower(head), []byte("[playlist]")) ||
-		bytes.HasPrefix(head, []byte("http"))
-	if !text && !listTypes.MatchString(res.Header.Get("Content-Type")) || bytes.Contains(head, []byte("#EXT-X-")) {
-		return nil
-	}
-	list, _ := body.Peek(maxListSize) // a shorter list returns an error along with its content
-	if m := listEntry.FindSubmatch(list); m != nil {
-		if u, err := res.Request.URL.Parse(string(m[1])); err == nil {
-			return u
-		}
-	}
-	return nil
 }
 
 // sniff returns the start of a body without consuming it. If the headers declare audio, it waits for only four bytes: a

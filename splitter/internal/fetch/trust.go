@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"weir/proxy/source"
 	"weir/splitter/internal/live"
 )
 
@@ -27,6 +28,7 @@ func (hc *SourceHTTPClient) isTrusted(u *url.URL) bool {
 // addCredentials adds the source's configured credentials and headers to req. An untrusted host gets only
 // publicHeaders.
 func (hc *SourceHTTPClient) addCredentials(req *http.Request) {
+	hc.entry.addHeaders(req)
 	trusted := hc.isTrusted(req.URL)
 	if user := hc.Link.URL.User; trusted && user != nil { // playlists may name the same host without the user
 		password, _ := user.Password()
@@ -48,11 +50,16 @@ func (hc *SourceHTTPClient) checkRedirect(req *http.Request, before []*http.Requ
 	if len(before) > maxRedirects {
 		return errors.New("too many redirects")
 	}
+	for name := range hc.entry.header {
+		if !hc.entry.allows(name, req.URL) && hc.Link.Header[name] == nil {
+			req.Header.Del(name)
+		}
+	}
 	if hc.isTrusted(req.URL) {
 		return nil
 	}
 	req.Header.Del("Authorization")
-	if hc.Link.Header.Get("Referer") == "" {
+	if hc.Link.Header.Get("Referer") == "" && hc.entry.header["Referer"] == "" {
 		req.Header.Del("Referer") // it holds the previous URL, possibly with a password
 	}
 	for name := range hc.Link.Header {
@@ -69,6 +76,9 @@ func (hc *SourceHTTPClient) checkDial(_, address string, _ syscall.RawConn) erro
 	if err != nil {
 		return err
 	}
+	if hc.Link.ListServer.IsValid() {
+		return checkReferral(hc.Link.ListServer, to.Addr())
+	}
 	return checkDestination(addrOf(hc.Link.RemoteAddr()), addrOf(hc.Link.LocalAddr()), to.Addr())
 }
 
@@ -80,21 +90,18 @@ func addrOf(a net.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// checkDestination prevents server-side request forgery: a remote origin must not direct the edge to a loopback or
-// link-local address, where services such as cloud metadata trust any client. here is the edge's local address on its
-// connection to the origin.
+// checkDestination returns an error if origin must not direct the edge to an address. An origin on the edge's own host
+// may name any. here is the edge's local address on its connection to the origin.
 func checkDestination(origin, here, to netip.Addr) error {
-	origin, here, to = origin.Unmap(), here.Unmap(), to.Unmap()
-	switch {
-	case origin.IsLoopback() || origin.IsValid() && origin == here:
+	if origin = origin.Unmap(); origin.IsLoopback() || origin.IsValid() && origin == here.Unmap() {
 		return nil
-	case to.IsLoopback() || to.IsUnspecified():
-		return live.BadSourcef(
-			"the source refers to the loopback address %s, which is allowed only for a local origin", to)
-	case to.IsLinkLocalUnicast() && !origin.IsLinkLocalUnicast():
-		return live.BadSourcef(
-			"the source refers to the link-local address %s, which is allowed only for a link-local origin",
-			to)
+	}
+	return checkReferral(origin, to)
+}
+
+func checkReferral(from, to netip.Addr) error {
+	if err := source.CheckReferral(from, to); err != nil {
+		return live.BadSourcef("%w", err)
 	}
 	return nil
 }

@@ -48,8 +48,25 @@ var SDPFormat = fetch.StreamFormat{
 		if err != nil {
 			return nil, fetch.PreferTimeout(ctx, err)
 		}
+		if err := checkListedSDP(text, res.Client.Link.ListServer); err != nil {
+			return nil, err
+		}
 		return openSDP(ctx, text, "", res.Client.Log)
 	},
+}
+
+// checkListedSDP keeps a channel list from a remote server from opening unicast ports on the edge.
+func checkListedSDP(text []byte, listServer netip.Addr) error {
+	desc, err := sdp.ParseFile(textfile.Clean(text))
+	if err != nil || !listServer.IsValid() || listServer.IsLoopback() {
+		return nil //nolint:nilerr // openSDP reports it
+	}
+	for i := range desc.Media {
+		if to, err := desc.Destination(i); err == nil && !to.At.Addr().IsMulticast() {
+			return live.BadSourcef("the SDP file of a fetched channel list must name multicast groups")
+		}
+	}
+	return nil
 }
 
 // OpenSDPFile implements live.OpenSourceFunc for file:// URLs.
