@@ -111,7 +111,7 @@ func (f *Feed) pull(ctx context.Context) (err error) {
 			f.waitIdle(ctx)
 		}
 	})
-	return f.reg.cfg.Pull(ctx, f)
+	return f.pullInSlot(ctx)
 }
 
 // Attach prepares the feed for a source that is about to play, and returns the flow that takes its packets. The first

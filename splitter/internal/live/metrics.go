@@ -84,7 +84,7 @@ func (c *StreamCounters) Jumped() { c.jumps.Inc() }
 // stream label. Other paths get a limited number of labels, since clients choose those paths.
 func (r *Registry) Counters(path string) *StreamCounters {
 	m, label := r.paths, strings.ToValidUTF8(path, "\uFFFD")
-	if _, _, isGroup := udp.ParseUDPXYPath(path); isGroup || !r.IsSource(path) {
+	if _, _, isGroup := udp.ParseUDPXYPath(path); isGroup || !r.IsSource(path) || r.ListOf(path).Path != "" {
 		label = m.labels.Label(path)
 	}
 	m.mu.Lock()
@@ -159,9 +159,8 @@ func (m *streamMetricsCollector) Describe(to chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector. It holds no lock while it sends: a send can block until another collector
 // has taken the same lock.
 func (m *streamMetricsCollector) Collect(to chan<- prometheus.Metric) {
-	lists, hasLists := m.reg.origins.(interface{ IsListed(path string) bool })
 	for _, path := range m.reg.Sources() {
-		if !hasLists || !lists.IsListed(path) { // a list has too many channels; each gets series when it is pulled
+		if m.reg.ListOf(path).Path == "" { // a list has too many channels; each gets series when it is pulled
 			m.reg.Counters(path)
 		}
 	}

@@ -7,8 +7,8 @@
 // reconnects. The feed ends when Pull gives up, or when it has had no viewer for the linger time. Its outputs are then
 // closed, which disconnects the remaining viewers.
 //
-// Lock order: an output's lock, tsDemux.mu, Registry.mu, Feed.mu, streamMetricsCollector.mu, then the locks of package
-// flow. No lock is held across a call that can block, a log entry, or a call to an Output or a Viewer.
+// Lock order: an output's lock, tsDemux.mu, Registry.mu or pullSlots.mu, Feed.mu, streamMetricsCollector.mu, then the
+// locks of package flow. No lock is held across a call that can block, a log entry, or a call to an Output or a Viewer.
 package live
 
 import (
@@ -65,6 +65,7 @@ type Registry struct {
 	paths      *streamMetricsCollector
 	allowances *preAdmissionLimits
 	negative   negativeCache
+	slots      pullSlots
 	providers  []StatusProvider
 	start      chan *Feed    // hands a new feed to Run, whose context it runs in
 	draining   chan struct{} // closed by Drain
@@ -80,7 +81,7 @@ func NewRegistry(cfg RegistryConfig) *Registry {
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
 		feeds: map[string][]*Feed{}, States: trackerOf(cfg),
 	}
-	r.HandoverTimeout = handoverTimeout
+	r.HandoverTimeout, r.slots.holders = handoverTimeout, map[string][]pullSlot{}
 	r.registerMetrics()
 	return r
 }
@@ -151,6 +152,7 @@ func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error)
 	if err != nil {
 		return nil, err
 	}
+	defer f.hold()()
 	var start chan<- *Feed
 	if isNew {
 		start = r.start
@@ -296,7 +298,7 @@ func (r *Registry) remove(f *Feed, openErr error) bool {
 	if r.feeds[f.Path] = slices.Delete(r.feeds[f.Path], i, i+1); len(r.feeds[f.Path]) == 0 {
 		delete(r.feeds, f.Path)
 	}
-	if openErr != nil {
+	if openErr != nil && !errors.Is(openErr, errListFull) {
 		r.negative.add(f.StreamKey, openErr)
 	}
 	return true

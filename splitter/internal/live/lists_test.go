@@ -1,0 +1,77 @@
+package live_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/source"
+	"weir/proxy/stream"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// A listUpstream has one channel list, which allows one pull and has every path.
+type listUpstream struct {
+	proxy.Upstream
+	proxy.NoOrigins
+}
+
+func (listUpstream) Source(string) bool        { return true }
+func (listUpstream) Lists() []source.List      { return nil }
+func (listUpstream) ListOf(string) source.List { return source.List{Path: "/", MaxPulls: 1} }
+
+func TestListLimitsPulls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var pulls atomic.Int32
+		pull := func(ctx context.Context, f *live.Feed) error {
+			if pulls.Add(1) > 1 {
+				t.Errorf("%s is a second pull", f.Path)
+			}
+			defer pulls.Add(-1)
+			if f.Path != "/dead" {
+				f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio))
+				f.MarkUp(live.Origin{})
+			}
+			<-ctx.Done()
+			return nil
+		}
+		r := livetest.NewRegistry(t, live.RegistryConfig{Upstream: listUpstream{}, Pull: pull, Linger: time.Hour}, nil)
+		open := func(path string, within time.Duration) (*live.Feed, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), within)
+			defer cancel()
+			return r.Open(ctx, live.StreamKey{Path: path})
+		}
+		one, err := open("/one", time.Second)
+		proxytest.Must(t, err)
+		viewer := &livetest.IdleViewer{}
+		proxytest.Must(t, one.Subscribe(viewer))
+
+		_, err = open("/two", time.Second/2)
+		if e := proxy.Refused(err); e.Reason != proxy.Full || !strings.Contains(e.Detail, "limit is 1") {
+			t.Fatalf("while another channel is watched: %v", err)
+		}
+		if synctest.Wait(); r.States.Status("/two").State != stream.Idle {
+			t.Errorf("the refused channel is %v", r.States.Status("/two"))
+		}
+		_, err = open("/one", time.Second)
+		proxytest.Must(t, err)
+
+		time.AfterFunc(time.Second/10, func() { one.Unsubscribe(viewer) })
+		if _, err = open("/two", time.Second/2); err != nil {
+			t.Fatalf("a lingering pull does not give way: %v", err)
+		}
+		// The viewer of /two may still subscribe, and that of /dead gives up.
+		if _, err = open("/dead", 2*live.DefaultJoinGrace); proxy.Refused(err).Reason == proxy.Full {
+			t.Fatalf("a pull that got no viewer does not give way: %v", err)
+		}
+		if _, err = open("/one", time.Second/2); err != nil {
+			t.Fatalf("an abandoned attempt does not give way: %v", err)
+		}
+	})
+}
