@@ -74,6 +74,7 @@ func (m *middleware) newWriter(rw http.ResponseWriter, r *http.Request) *respons
 	}
 	v, get := proxy.ViewerFrom(r.Context()), r.Method == http.MethodGet
 	parsePlaylist, canPace, cookie := get && k.IsManifest(), get && m.canPace(v, k), cookieFor(m.cookie, v, k)
+	parsePlaylist = parsePlaylist && v.Route.Kind != proxy.RouteChannelList // it lists streams, not variants
 	if !parsePlaylist && !canPace && cookie == nil {
 		return nil
 	}

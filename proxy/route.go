@@ -16,7 +16,7 @@ type Resolver interface {
 // A Route identifies the stream that an HTTP request reads, and the form in which it is delivered.
 type Route struct {
 	Kind   RouteKind
-	Stream string // canonical path of the stream; empty for RouteFile
+	Stream string // canonical path of the stream; empty for RouteFile and RouteChannelList
 	Query  string // selects one of several streams at that path; set by the handler when it serves the stream
 	Suffix string // names the output: "/" for the player page, "/live.mp4", ".ts", "/index.m3u8" and so on
 
@@ -30,14 +30,15 @@ type RouteKind uint8
 
 // The kinds of routes.
 const (
-	RouteFile       RouteKind = iota + 1 // names no stream; only a file at an origin can match
-	RoutePage                            // the player page of a live stream
-	RouteSegmented                       // an HLS or DASH playlist or segment of a live stream
-	RouteContinuous                      // one response that lasts until the client disconnects
-	RoutePreview                         // a snapshot, the now-playing title or a station's status
-	RouteSDP                             // the SDP file of a multicast push
-	RouteVOD                             // the page, a playlist or a segment of a VOD asset
-	RouteFolderList                      // the top listing of a VOD folder, which any valid credentials may see
+	RouteFile        RouteKind = iota + 1 // names no stream; only a file at an origin can match
+	RoutePage                             // the player page of a live stream
+	RouteSegmented                        // an HLS or DASH playlist or segment of a live stream
+	RouteContinuous                       // one response that lasts until the client disconnects
+	RoutePreview                          // a snapshot, the now-playing title or a station's status
+	RouteSDP                              // the SDP file of a multicast push
+	RouteVOD                              // the page, a playlist or a segment of a VOD asset
+	RouteFolderList                       // the top listing of a VOD folder, which any valid credentials may see
+	RouteChannelList                      // the M3U list of streams, which any valid credentials may see
 )
 
 // IsPage reports whether the route is the player page of a live stream or a VOD asset.

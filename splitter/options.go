@@ -112,7 +112,8 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		"`tcp|udp|auto` is the RTSP transport for pulls from origins. auto tries UDP, and falls back to TCP after "+
 			"3s")
 	fs.StringVar(&o.Index, "front.index", "on",
-		"`on|off`: list the live streams that a viewer may watch at /, and the files of local VOD folders")
+		"`on|off`: list the live streams that a viewer may watch at / and in /playlist.m3u, and the files "+
+			"of local VOD folders")
 	fs.DurationVar(&o.Part, "splitter.hls-part", 300*time.Millisecond,
 		"duration of a low-latency HLS part, from 100ms to 2s. It should be at least three round-trip times to the "+
 			"viewers")

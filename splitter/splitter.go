@@ -85,9 +85,10 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.needsElection(),
 	}
 	isVOD := func(string) bool { return false }
+	var channels []string
 	var folders web.FolderLister
 	if env.VOD != nil {
-		feeds.Channel, isVOD = env.VOD.Channel, env.VOD.HasHTTPPath
+		feeds.Channel, isVOD, channels = env.VOD.Channel, env.VOD.HasHTTPPath, env.VOD.LinearChannels()
 		if len(env.VOD.Folders()) > 0 {
 			folders = env.VOD
 		}
@@ -97,7 +98,7 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	}
 	env.Router = web.NewRouter(web.Config{
 		Feeds: env.Feeds, Gate: env.Gate, Next: env.Next, Log: env.Log, IsVOD: isVOD, Index: o.Index != "off",
-		Folders: folders,
+		Folders: folders, Channels: channels,
 	})
 	s.servers = protocol.NewServers(env)
 	return s, nil

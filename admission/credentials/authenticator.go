@@ -62,6 +62,8 @@ type passwordAuthenticator interface {
 	digest(v *proxy.Viewer, now time.Time) (*Grant, error)
 	challenges(protocol string, now time.Time, addr netip.Addr) []string
 	has(name string) bool
+	issueToken(name, password string) string
+	token(ctx context.Context, text string, from netip.Addr) (*Grant, error)
 }
 
 // A hookAuthenticator delegates the decision to an external server.

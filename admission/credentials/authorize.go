@@ -20,8 +20,10 @@ func (c *Authenticator) authorize(
 	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time,
 ) error {
 	t := authResult{v: v, now: now}
+	isUserToken := c.users != nil && strings.HasPrefix(s.token, userTokenPrefix)
 	switch {
-	case s.token != "" && t.accept(c.token(s.token, now)):
+	case isUserToken && t.accept(c.users.token(ctx, s.token, v.Addr.Addr())):
+	case s.token != "" && !isUserToken && t.accept(c.token(s.token, now)):
 	case v.Certificate != "" && t.accept(c.certificate(v.Certificate, now)):
 	case s.digest && c.users != nil && t.accept(c.users.digest(v, now)):
 	case s.basic && c.users != nil && t.accept(c.users.basic(ctx, basicLogin{s.user, s.password, v.Addr.Addr()})):
@@ -30,6 +32,10 @@ func (c *Authenticator) authorize(
 		return refuse(proxy.Unauthorized, "no credentials")
 	default:
 		return t.refusal
+	}
+	if v.Route.Kind == proxy.RouteChannelList && t.grant.Listed && t.grant.Token == "" {
+		t.grant = new(*t.grant)
+		t.grant.userToken = c.users.issueToken(t.grant.Subject, s.password)
 	}
 	c.apply(t.grant, v, now)
 	v.Recorded, v.StreamOnly = t.access.recorded, !t.access.file

@@ -50,6 +50,11 @@ func (f *fakeUsers) has(name string) bool                              { return 
 func (f *fakeUsers) run(ctx context.Context)                           { <-ctx.Done() }
 func (f *fakeUsers) ready() error                                      { return nil }
 
+func (f *fakeUsers) issueToken(string, string) string { return "" }
+func (f *fakeUsers) token(context.Context, string, netip.Addr) (*Grant, error) {
+	return nil, refuse(proxy.Unauthorized, "invalid user token")
+}
+
 // A fakeHook is a hookAuthenticator that always accepts bob. It accepts other viewers unless refusal is set.
 type fakeHook struct {
 	refusal  error

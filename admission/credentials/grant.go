@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"net/netip"
 	"strings"
 	"time"
@@ -21,7 +22,11 @@ type Grant struct {
 	Until        time.Time            // expiry, checked only when a session or request starts; zero means never
 	Token        string               // the token that was presented, if any; must not be logged
 	Path         string               // path of the token cookie; empty for no cookie
+	userToken    string               // stands in for the password; set only in a request for the channel list
 }
+
+// URLToken returns a token that gives other URLs the same grant, or "" if there is none.
+func (g *Grant) URLToken() string { return cmp.Or(g.Token, g.userToken) }
 
 // A pathScope is the set of canonical paths (see proxy.CleanPath) that a grant covers.
 type pathScope interface {
@@ -89,7 +94,7 @@ func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, erro
 		a.file, a.recorded = false, false
 	}
 	switch {
-	case a.file || a.stream, v.Route.Kind == proxy.RouteFolderList:
+	case a.file || a.stream, v.Route.Kind == proxy.RouteFolderList, v.Route.Kind == proxy.RouteChannelList:
 		return a, nil
 	case !inScope:
 		return a, refuse(proxy.Forbidden, "credentials are for another path")

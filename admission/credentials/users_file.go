@@ -30,9 +30,10 @@ type usersFileVersion struct {
 
 // A user is one entry of the users file.
 type user struct {
-	grant *Grant
-	hash  passwordHash
-	ha1   string // lower-case hex HA1 (RFC 2617 §3.2.2.2); empty if the user cannot use Digest
+	grant    *Grant
+	hash     passwordHash
+	ha1      string // lower-case hex HA1 (RFC 2617 §3.2.2.2); empty if the user cannot use Digest
+	hashText string // the hash as written in the file; empty for htdigest
 }
 
 // parseUsers parses lines of the form "name:hash" or "name:realm:HA1", each followed by options. Errors give only the
@@ -107,6 +108,7 @@ func (up userParser) user(line string) (name string, u *user, err error) {
 		return "", nil, fmt.Errorf("htdigest entry is for another realm than %q: see -admission.realm", up.realm)
 	}
 	rest, options = cutBlank(rest)
+	u.hashText = rest
 	if u.hash, err = parsePasswordHash(rest); err != nil {
 		return "", nil, err
 	}

@@ -78,6 +78,9 @@ func (s *Router) Resolve(method, path string) proxy.Route {
 	if method != http.MethodGet && method != http.MethodHead || slash < 0 {
 		return proxy.Route{Kind: proxy.RouteFile}
 	}
+	if s.isChannelList(path) {
+		return proxy.Route{Kind: proxy.RouteChannelList}
+	}
 	for i := range s.routes {
 		if r := &s.routes[i]; r.Resolve != nil {
 			if stream := r.Resolve(path); stream != "" {

@@ -17,13 +17,14 @@ import (
 
 // Config configures a Router.
 type Config struct {
-	Feeds   *live.Registry
-	Gate    proxy.Admitter
-	Next    proxy.Handler // gets every request that no route serves
-	Log     *zap.Logger
-	IsVOD   func(path string) bool // reports whether a path is a page, playlist or segment of a VOD asset
-	Index   bool                   // list the streams at "/", and the local folders
-	Folders FolderLister           // may be nil
+	Feeds    *live.Registry
+	Gate     proxy.Admitter
+	Next     proxy.Handler // gets every request that no route serves
+	Log      *zap.Logger
+	IsVOD    func(path string) bool // reports whether a path is a page, playlist or segment of a VOD asset
+	Index    bool                   // list the streams at "/" and in /playlist.m3u, and the local folders
+	Folders  FolderLister           // may be nil
+	Channels []string               // paths of the linear channels
 }
 
 // A Router is the splitter's HTTP handler.
@@ -105,7 +106,8 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 		return h
 	}
 	// There is no such file, but there may be a stream or a list of them.
-	if route.Stream != "" || strings.HasSuffix(p.Path, "/") || s.rootEntry(p.Path) != nil {
+	if route.Stream != "" || strings.HasSuffix(p.Path, "/") || s.rootEntry(p.Path) != nil ||
+		route.Kind == proxy.RouteChannelList {
 		h.Done(0)
 		return nil
 	}
@@ -147,6 +149,8 @@ func (s *Router) handlerFor(r *http.Request, route proxy.Route) Handler {
 	case v.Peer, entry != nil && route.Stream != path:
 	case s.rootEntry(path) != nil:
 		return s.rootEntry(path).Serve
+	case route.Kind == proxy.RouteChannelList:
+		return s.serveChannelList
 	case path == "/" && s.cfg.Index && acceptsPage(r):
 		return s.serveIndex
 	case !strings.HasSuffix(path, "/") && strings.Contains(r.Header.Get("Accept"), "text/html") && s.IsKnown(path):
@@ -184,8 +188,8 @@ func (s *Router) authorize(ctx context.Context, route proxy.Route) (*proxy.Viewe
 // look for a file. It may start the feed.
 func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) bool {
 	switch {
-	case route.Stream == "":
-		return path != "/" // a home page may be slow; other such requests are redirects to a known stream
+	case route.Stream == "": // an origin's home page or list may be slow; other such requests are redirects to a stream
+		return path != "/" && route.Kind != proxy.RouteChannelList
 	// A name with an extension, such as .ts, is usually an origin's file unless the stream is known. Keep waiting for
 	// it.
 	case strings.HasPrefix(route.Suffix, ".") && !s.IsKnown(route.Stream):
