@@ -54,7 +54,7 @@ type flagGroup struct {
 var flagGroups = []flagGroup{
 	{"origin", "Origins", []string{"origin"}},
 	{"front", "Listeners and TLS", []string{"rtsp", "rtsps", "http", "https", "tls", "front"}},
-	{"splitter", "Live streams and VOD", []string{"splitter"}},
+	{"splitter", "Live streams and VOD", []string{"splitter", "m3u"}},
 	{"passthrough", "Passthrough (reverse proxy)", []string{"passthrough"}},
 	{"cache", "HTTP cache", []string{"cache"}},
 	{"admission", "Access control and limits", []string{"admission"}},

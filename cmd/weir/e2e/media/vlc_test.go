@@ -7,8 +7,12 @@ import (
 	"os/exec"
 	"testing"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
 )
 
 // VLC plays live HLS, DASH and MPEG-TS. Debian builds it without RTSP.
@@ -25,6 +29,21 @@ func TestVLC(t *testing.T) {
 			})
 		})
 	}
+}
+
+// VLC opens /playlist.m3u with a password, and plays its entry with the token in it.
+func TestVLCPlaysChannelList(t *testing.T) {
+	t.Parallel()
+	proxytest.Need(t, "cvlc", "vlc-bin vlc-plugin-base")
+	harness.NeedPlayer(t, "ffmpeg")
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	proxytest.Must(t, err)
+	list := "#EXTINF:-1,Clock\n" + edgetest.Origin(t, origintest.Options{}).URL() + harness.LivePath
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-m3u", "/tv="+proxytest.File(t, "tv.m3u", []byte(list)),
+		"-admission.users", proxytest.File(t, "users", append([]byte("anna:"), hash...)))
+	proxytest.Retry(t, func(t testing.TB) error {
+		return playVLC(t, "http://anna:secret@"+n.Front.HTTPAddr().String()+"/playlist.m3u")
+	})
 }
 
 // playVLC remuxes url with VLC and decodes 2 s of the result with ffmpeg. It returns the players' failure.

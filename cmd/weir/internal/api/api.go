@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.yaml.in/yaml/v3"
 
+	"weir/cmd/weir/internal/channellist"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/admin"
@@ -41,6 +42,7 @@ type Config struct {
 	Channels  []string // paths of the linear channels
 	Listeners []Listener
 	Settings  func() []Setting
+	Lists     func() []channellist.Status
 }
 
 // A Splitter is the part that pulls live streams.
@@ -93,6 +95,7 @@ func (s *Server) routes() map[string]handler {
 		"PATCH /sources/{path...}":  s.saveSource,
 		"DELETE /sources/{path...}": noContent(s.deleteSource),
 		"POST /source-tests":        returning(s.testSource),
+		"GET /channel-lists":        returning(s.listChannelLists),
 		"GET /viewers":              returning(s.listViewers),
 		"DELETE /viewers/{id}":      noContent(s.disconnectViewer),
 		"GET /bans":                 returning(s.listBans),

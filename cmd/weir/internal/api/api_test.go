@@ -326,6 +326,7 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 		{200, "putSource", "a", clock, `"has_password":false,"always":false,"editable"`},
 		{409, "deleteSource", "fixed", "", "in the configuration"},
 		{200, "listSources", "", "", `"total":2`},
+		{200, "listChannelLists", "", "", `"total":0`},
 		{200, "getSource", "fixed", "", `"username":"me","has_password":true,"always":false,"editable":false`},
 		{204, "deleteSource", "a", "", ""},
 		{404, "deleteSource", "a", "", "no source"},
@@ -461,5 +462,23 @@ func BenchmarkPageOf100000IdleStreams(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		listPage(b, h, "cursor="+cursor)
+	}
+}
+
+func TestChannelListIsInTheAPI(t *testing.T) {
+	t.Parallel()
+	list := "#EXTINF:-1 tvg-id=one group-title=News,One HD\n" +
+		"http://" + proxytest.ClosedAddr(t) + "/me/s3cret/1.ts\ns3cret\n"
+	c := newClient(t, "-m3u", "/tv="+proxytest.File(t, "tv.m3u", []byte(list))+"#max=1")
+	proxytest.WaitFor(t, "the list", func() bool {
+		return bytes.Contains(c.do(200, "listChannelLists", "", ""),
+			[]byte(`"channels":1,"filtered":0,"skipped":1,"skipped_lines":[{"line":3,"reason":"not a URL"}],"max":1`))
+	})
+	c.at("http://"+c.node.Front.HTTPAddr().String()).send("GET", "/tv/one-hd.ts", "", "Authorization", "")
+	for _, id := range []string{"listStreams", "listSources"} {
+		body := c.do(200, id, "", "")
+		if !bytes.Contains(body, []byte(`"name":"One HD","group":"News","tvg_id":"one"`)) {
+			t.Errorf("%s: %s", id, body)
+		}
 	}
 }

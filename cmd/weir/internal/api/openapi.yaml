@@ -160,6 +160,20 @@ paths:
           description: The result, with the state `live` or `failed`
           content: {application/json: {schema: {$ref: "#/components/schemas/SourceTest"}}}
         default: *problem
+  /channel-lists:
+    get:
+      operationId: listChannelLists
+      summary: The M3U channel lists of -m3u, by path
+      description: Their channels are sources. POST /config/reload loads every list again.
+      parameters: [*limit, *cursor]
+      responses:
+        "200":
+          description: A page of channel lists
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/ChannelList"}}}]
+        default: *problem
   /viewers:
     get:
       operationId: listViewers
@@ -523,6 +537,22 @@ components:
       type: object
       required: [address, until, manual]
       properties: {address: *text, until: *time, manual: {type: boolean, description: It was set by an operator.}}
+    ChannelList:
+      type: object
+      required: [path, location, channels, filtered, skipped]
+      properties:
+        path: {type: string, description: The folder that holds the channels.}
+        location: {type: string, description: "The file name, or the scheme and host."}
+        channels: {type: integer}
+        filtered: {type: integer, description: Entries in groups that are not selected.}
+        skipped: {type: integer, description: Entries that cannot be used.}
+        skipped_lines:
+          type: array
+          description: The first 20 skipped entries.
+          items: {type: object, required: [line, reason], properties: {line: {type: integer}, reason: *text}}
+        max: {type: integer, description: How many channels may be pulled at once.}
+        loaded_at: *time
+        error: {type: string, description: Why the last attempt to load it failed. The previous channels remain.}
     Origin:
       type: object
       required: [name, scheme, state, draining, discovered, weight, sessions, dials, failures]

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/cmd/weir/internal/channellist"
 	"weir/proxy"
 	"weir/proxy/problem"
 	"weir/proxy/source"
@@ -82,6 +83,10 @@ func (s *Server) listSources(r *http.Request) (Page[Source], error) {
 		return Page[Source]{}, err
 	}
 	return pageOfKeys(r, paths, func(i int) Source { return s.describeSource(paths[i]) })
+}
+
+func (s *Server) listChannelLists(r *http.Request) (Page[channellist.Status], error) {
+	return pageOf(r, s.cfg.Lists(), func(l channellist.Status) string { return l.Path })
 }
 
 // existingSource returns the canonical path of a source.

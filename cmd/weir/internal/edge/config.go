@@ -11,6 +11,7 @@ import (
 	"weir/admission"
 	"weir/cache"
 	"weir/cache/store"
+	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/webhook"
 	"weir/passthrough"
@@ -42,6 +43,7 @@ type Config struct {
 	Admission    *admission.Options
 	admin        *admin.Options
 	Origins      *passthrough.OriginOptions
+	lists        *channellist.Options
 	cluster      *cluster.Options
 	vod          *splitter.VODOptions
 	access       *access.Options
@@ -67,6 +69,7 @@ func NewConfig(name string) *Config {
 		FlagConfig: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
 		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
 		access: access.Flags(fs), webhooks: webhook.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
+		lists:    channellist.Flags(fs),
 		isolated: map[*cli.ConfigEntry][]flagValidationResult{},
 	}
 	for _, m := range slices.Sorted(maps.Keys(modes())) {
@@ -99,13 +102,16 @@ func (c *Config) validate() error {
 	})
 	errs := []error{
 		err, c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(),
-		c.access.Validate(), c.webhooks.Validate(),
+		c.access.Validate(), c.webhooks.Validate(), c.lists.Validate(),
 	}
 	if len(c.modeChain()) == 0 {
 		errs = append(errs, errors.New("-mode is empty: name at least one mode"))
 	}
 	if paths := c.Origins.NonRelayableSources(); len(paths) > 0 && !slices.Contains(c.modeChain(), "splitter") {
 		errs = append(errs, fmt.Errorf("-source %s: a non-RTSP source needs splitter in -mode", paths[0]))
+	}
+	if len(*c.lists) > 0 && !slices.Contains(c.modeChain(), "splitter") {
+		errs = append(errs, errors.New("-m3u needs splitter in -mode"))
 	}
 	errs = append(errs, c.ValidateLog())
 	for _, m := range c.modeChain() {

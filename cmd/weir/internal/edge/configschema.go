@@ -28,6 +28,10 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 				{Key: "backups", Option: "backup", Kind: cli.Backups, Item: backup},
 			}),
 		},
+		"m3u": {Path: cli.EscapedPath, TargetKey: "url", Fields: slices.Concat(credentials, []cli.SchemaField{
+			{Key: "groups", Option: "group", Kind: cli.List}, {Key: "max"}, {Key: "reload"}, {Key: "interface"},
+			{Key: "charset"}, {Key: "headers", Option: "header", Kind: cli.Headers},
+		})},
 		"splitter.title": {
 			Path: cli.LiteralPath, TargetKey: "url",
 			Fields: slices.Concat(credentials, []cli.SchemaField{{Key: "mode"}, {Key: "every"}}),

@@ -262,3 +262,23 @@ func TestSampleConfigurationHasValidExamples(t *testing.T) {
 		t.Errorf("sources %q, origins %q, VOD %q", c.Origins.Sources, c.Origins.Origins, c.vod.Titles)
 	}
 }
+
+func TestStructuredChannelLists(t *testing.T) {
+	t.Setenv("TV_PASSWORD", "s3cret")
+	got := *validConfig(t, `
+m3u:
+  /a: http://a/list.m3u
+  /my tv:
+    url: http://b/get.php?password=${TV_PASSWORD}
+    groups: [News, "Film, TV"]
+    max: 1
+    reload: 6h
+    headers: {User-Agent: Box}
+`).lists
+	want := []string{"/a=http://a/list.m3u",
+		"/my%20tv=http://b/get.php?password=s3cret#" +
+			"group=News,group=Film%2C%20TV,max=1,reload=6h,header=User-Agent:%20Box"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got  %q\nwant %q", got, want)
+	}
+}

@@ -15,6 +15,7 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/api"
+	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/service"
 	"weir/cmd/weir/internal/webhook"
 	"weir/passthrough"
@@ -41,6 +42,8 @@ type Node struct {
 	Peers                     *cluster.Cluster  // nil without a cluster
 	peerUpstream              proxy.Upstream    // fetches through the edge that owns a path; nil without a cluster
 	Parts                     []admin.NamedPart // in start order, without the admin API
+	lists                     *channellist.Loader
+	initialLists              channellist.Options
 	reloader                  *configReloader
 	discovery                 *originDiscovery // nil without a cluster
 	drainNotice, drainTimeout time.Duration
@@ -127,6 +130,8 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 	origins.Optional = c.vod.HasOwnSources()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
+	n.lists, n.initialLists = channellist.New(balancer.SetListedSources, n.log), *c.lists
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "m3u", Part: n.lists})
 	c.vod.MemoryBudget = c.memoryBudget()
 	library, err := splitter.NewVOD(*c.vod, balancer, n.log)
 	if err != nil {
@@ -183,7 +188,7 @@ func (n *Node) addAdmin(
 	n.Metrics.MustRegister(n.Admin)
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
-		Settings: n.reloader.settings,
+		Settings: n.reloader.settings, Lists: n.lists.Lists,
 	}
 	for _, l := range n.listeners() {
 		if addr, _ := l.addr.(*net.TCPAddr); addr != nil {
@@ -234,6 +239,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	go service.OnHangup(serving, n.handleHangup, n.log)
 	go service.OnSignal(serving, n.handleUpgradeSignal, upgradeSignals...)
 	n.log.Info("starting weir", n.startFields...)
+	n.loadLists()
 	parts := service.Start(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
 	n.inherited.ReportReady(nil)
 	if n.inherited.IsSuccessor() {
@@ -267,6 +273,18 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 		n.Front.SetDrainTimeout(interruptDrainTimeout)
 	}
 	return errors.Join(err, parts.Shutdown(notice, signals))
+}
+
+// listLoadTimeout is how long a start or a reload waits for channel lists. Slower ones load in the background.
+const listLoadTimeout = 3 * time.Second
+
+// loadLists starts loading the channel lists. After an upgrade it waits longer, since the old process still serves.
+func (n *Node) loadLists() {
+	timeout := listLoadTimeout
+	if n.inherited.IsSuccessor() {
+		timeout *= 5
+	}
+	n.lists.Configure(n.initialLists, timeout)
 }
 
 // addAccessLog wraps admission and the handler chain in the access log, if one is configured. The log starts before the

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/admission"
+	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/service"
 	"weir/passthrough"
 	"weir/proxy/cluster"
@@ -21,7 +22,8 @@ import (
 // isReloadable reports whether a change of the flag takes effect without a restart.
 func isReloadable(name string) bool {
 	switch name {
-	case "origin", "splitter.source", "log.level", "cache.media", "cache.frozen", "cache.prefetch", "cache.cookies":
+	case "origin", "splitter.source", "m3u", "log.level",
+		"cache.media", "cache.frozen", "cache.prefetch", "cache.cookies":
 		return true
 	case "admission.ban", "admission.cluster":
 		return false
@@ -36,6 +38,7 @@ type configReloader struct {
 	peers     *cluster.Cluster // nil without a cluster
 	admission *admission.Gate
 	origins   *passthrough.Balancer
+	lists     *channellist.Loader
 	modes     []reloadableMode
 
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
@@ -123,6 +126,7 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 		return err
 	}
 	r.configured, r.storedSources = *next.Origins, kept
+	r.lists.Configure(*next.lists, listLoadTimeout)
 	for _, m := range r.modes {
 		m.Change(next.Flags)
 	}
@@ -151,7 +155,7 @@ func (n *Node) initReloader(
 	c *Config, gate *admission.Gate, origins *passthrough.Balancer, level zap.AtomicLevel,
 ) map[string]http.HandlerFunc {
 	r := &configReloader{
-		log: n.log, level: level, peers: n.Peers, admission: gate, origins: origins, reread: c.reread,
+		log: n.log, level: level, peers: n.Peers, admission: gate, origins: origins, lists: n.lists, reread: c.reread,
 		effective: map[string]effectiveFlag{}, configured: *c.Origins, storedSources: c.storedSources,
 	}
 	for _, p := range n.Parts {

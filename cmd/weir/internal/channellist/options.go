@@ -1,0 +1,193 @@
+package channellist
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http/httpguts"
+	"golang.org/x/text/encoding/charmap"
+
+	"weir/proxy"
+)
+
+// Options holds the values of -m3u, each PATH=URL#option,option. They are stored unparsed, because package flag would
+// print a rejected value with its credentials.
+type Options []string
+
+// Flags registers -m3u in fs.
+func Flags(fs *flag.FlagSet) *Options {
+	o := new(Options)
+	fs.Var(o, "m3u", "M3U channel list as `PATH=URL` or PATH=FILE, such as /tv=http://tv.example/list.m3u; "+
+		"repeatable. Each channel becomes a stream below PATH. Options follow a #, separated by commas: group=NAME "+
+		"(only this group; repeatable), max=N (channels pulled at once), reload=DURATION (default 2h), "+
+		"header=Name: value, interface=NAME and charset=NAME")
+	return o
+}
+
+// Set implements [flag.Value]. An environment variable may hold several lists, one per line.
+func (o *Options) Set(s string) error {
+	for line := range strings.Lines(s) {
+		if line = strings.TrimSpace(line); line != "" {
+			*o = append(*o, line)
+		}
+	}
+	return nil
+}
+
+// String implements [flag.Value]. It omits credentials.
+func (o *Options) String() string {
+	var shown []string
+	if o != nil {
+		for _, raw := range *o {
+			c, _ := parseConfig(raw)
+			shown = append(shown, c.String())
+		}
+	}
+	return strings.Join(shown, " ")
+}
+
+// Validate returns all errors, without credentials. It checks that files exist, but fetches nothing.
+func (o Options) Validate() error {
+	var errs []error
+	seen := map[string]bool{}
+	for _, raw := range o {
+		c, err := parseConfig(raw)
+		switch {
+		case err != nil:
+		case seen[c.path]:
+			err = errors.New("the path is given twice")
+		case c.file != "":
+			_, err = statFile(c.file)
+		}
+		if seen[c.path] = true; err != nil {
+			errs = append(errs, fmt.Errorf("-m3u %s: %w", c, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func statFile(name string) (os.FileInfo, error) {
+	info, err := os.Stat(name)
+	if err == nil && !info.Mode().IsRegular() {
+		return nil, errors.New("not a file") // reading a pipe or a device might never finish
+	}
+	return info, err
+}
+
+// defaultReloadInterval is how often a list is fetched.
+const defaultReloadInterval = 2 * time.Hour
+
+// A config is one parsed value of -m3u.
+type config struct {
+	path           string
+	file           string   // either file or url is set
+	url            *url.URL // with credentials
+	groups         []string // empty selects all
+	maxPulls       int
+	reloadInterval time.Duration // 0 means never
+	header         http.Header
+	iface          string
+	charset        *charmap.Charmap
+}
+
+// String returns the path and the location.
+func (c config) String() string { return c.path + "=" + c.location() }
+
+// location returns the file name, or the scheme and host. Providers put passwords in any other part of a URL.
+func (c config) location() string {
+	if c.url == nil {
+		return c.file
+	}
+	return c.url.Scheme + "://" + c.url.Host
+}
+
+func parseConfig(raw string) (c config, err error) {
+	path, target, _ := strings.Cut(raw, "=")
+	if !strings.HasPrefix(path, "/") || target == "" {
+		return c, errors.New("must be PATH=URL or PATH=FILE, as in /tv=http://tv.example/list.m3u")
+	}
+	if c.path, err = proxy.CleanPath(path); err != nil {
+		return c, err
+	}
+	target, options, _ := strings.Cut(target, "#")
+	if strings.Contains(options, "@") {
+		return c, errors.New("write # in a user name or password as %23, and @ in an option as %40")
+	}
+	if err := c.setLocation(target); err != nil {
+		return c, err
+	}
+	c.header, c.reloadInterval = http.Header{}, defaultReloadInterval
+	for option := range strings.FieldsFuncSeq(options, func(r rune) bool { return r == ',' }) {
+		name, value, _ := strings.Cut(option, "=")
+		if value, err = url.PathUnescape(value); err != nil {
+			return c, errors.New("write a literal % in an option as %25")
+		}
+		if err := c.setOption(strings.TrimSpace(name), value); err != nil {
+			return c, err
+		}
+	}
+	return c, nil
+}
+
+func (c *config) setLocation(target string) error {
+	u, err := url.Parse(target)
+	switch {
+	case strings.HasPrefix(target, "/"), target != "" && !strings.ContainsAny(target, ":?@"):
+		c.file = target
+	case err == nil && u.Scheme == "file" && u.Host == "" && u.Path != "":
+		c.file = u.Path
+	case err == nil && proxy.Schemes[u.Scheme].HTTP && u.Hostname() != "":
+		c.url = u
+	default:
+		return errors.New("must be a file, or an http:// or https:// URL")
+	}
+	return nil
+}
+
+// setOption applies one option. Its errors quote nothing, because the text may be part of a password.
+func (c *config) setOption(name, value string) (err error) {
+	switch name {
+	case "group":
+		c.groups = append(c.groups, strings.TrimSpace(value))
+	case "interface":
+		c.iface = value
+	case "max":
+		if c.maxPulls, err = strconv.Atoi(value); err != nil || c.maxPulls < 1 {
+			return errors.New("max: must be a number of at least 1")
+		}
+	case "reload":
+		if c.reloadInterval, err = time.ParseDuration(value); err != nil ||
+			c.reloadInterval != 0 && c.reloadInterval < time.Second {
+			return errors.New("reload: must be 0, or a duration of at least 1s, such as 6h")
+		}
+	case "header":
+		key, content, ok := strings.Cut(value, ":")
+		if !ok || !httpguts.ValidHeaderFieldName(key) || !httpguts.ValidHeaderFieldValue(content) {
+			return errors.New("header: must be Name: value")
+		}
+		c.header.Add(key, strings.TrimSpace(content))
+	case "charset":
+		if c.charset = findCharset(value); c.charset == nil {
+			return errors.New("charset: must be a code page, such as windows-1250, iso-8859-7 or koi8-r")
+		}
+	default:
+		return errors.New("unknown option; use group, max, reload, header, interface or charset")
+	}
+	return nil
+}
+
+func findCharset(name string) *charmap.Charmap {
+	for _, e := range charmap.All {
+		if c, ok := e.(*charmap.Charmap); ok && strings.EqualFold(strings.ReplaceAll(c.String(), " ", "-"), name) {
+			return c
+		}
+	}
+	return nil
+}
