@@ -29,6 +29,8 @@ const icons = {
   check: 'm5 13 4 4L19 7',
   close: 'M6 6l12 12M18 6 6 18',
   copy: 'M9 9h11v11H9zM5 15H4V4h11v1',
+  download: 'M12 4v11m-5-5 5 5 5-5M5 20h14',
+  folder: 'M3 5h6l2 3h10v11H3z',
   fullscreen: 'M4 9V4h5m6 0h5v5m0 6v5h-5m-6 0H4v-5',
   grid: 'M4 4h6v6H4zm10 0h6v6h-6zM4 14h6v6H4zm10 0h6v6h-6z',
   muted: 'M3 9h4l5-4v14l-5-4H3zm13 0 6 6m0-6-6 6',
