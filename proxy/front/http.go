@@ -92,6 +92,9 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		defer h2.finish()
 		w = h2
 	}
+	if isNavigation(r) {
+		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI}
+	}
 	f.limitBody(w, r)
 	switch {
 	case r.Method == http.MethodConnect:
