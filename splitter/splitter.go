@@ -84,22 +84,22 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 		Pull: s.puller.Pull, Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
 		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.needsElection(),
 	}
-	isVOD := func(string) bool { return false }
-	var channels []string
-	var folders web.FolderLister
+	router := web.Config{
+		Gate: env.Gate, Next: env.Next, Log: env.Log, Index: o.Index != "off",
+		IsVOD: func(string) bool { return false },
+	}
 	if env.VOD != nil {
-		feeds.Channel, isVOD, channels = env.VOD.Channel, env.VOD.HasHTTPPath, env.VOD.LinearChannels()
+		feeds.Channel, router.IsVOD, env.VOD.HasIndex = env.VOD.Channel, env.VOD.HasHTTPPath, router.Index
+		router.Assets, router.Channels = env.VOD.Assets(), env.VOD.LinearChannels()
 		if len(env.VOD.Folders()) > 0 {
-			folders = env.VOD
+			router.Folders = env.VOD
 		}
 	}
 	if env.Feeds = live.NewRegistry(feeds); env.VOD != nil {
 		env.Feeds.AddStatusProvider(env.VOD)
 	}
-	env.Router = web.NewRouter(web.Config{
-		Feeds: env.Feeds, Gate: env.Gate, Next: env.Next, Log: env.Log, IsVOD: isVOD, Index: o.Index != "off",
-		Folders: folders, Channels: channels,
-	})
+	router.Feeds = env.Feeds
+	env.Router = web.NewRouter(router)
 	s.servers = protocol.NewServers(env)
 	return s, nil
 }

@@ -42,6 +42,9 @@ import (
 // A Library is a proxy.Upstream that serves VOD assets and passes other requests to the embedded Upstream.
 type Library struct {
 	proxy.Upstream
+	// HasIndex makes player pages link back to the list. It may be set before the first request.
+	HasIndex bool
+
 	mounts         []*mount
 	hasFolders     bool                // one of the mounts is local
 	listings       *semaphore.Weighted // bounds the listings in progress

@@ -9,11 +9,9 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"weir/proxy"
-	"weir/splitter/page"
+	"weir/splitter/internal/page"
 )
 
 // Limits of a folder's listing.
@@ -77,7 +75,8 @@ func (m *mount) namePattern() (prefix, suffix string) {
 // A listedFile is a candidate for a listing.
 type listedFile struct {
 	page.FolderEntry
-	name string // in the folder
+	name  string // in the folder
+	order string // see page.NaturalKey
 }
 
 // List returns one page, counted from 1, of the subfolders and assets at a path for which may returns true. Subfolders
@@ -130,7 +129,7 @@ func (m *mount) readDirectory(file *os.File, dir string, limit int) (all []liste
 	// An asset takes the URL of a subfolder of the same name.
 	all = slices.DeleteFunc(all, func(f listedFile) bool { return f.Type == page.SubfolderEntry && assets[f.Path] })
 	slices.SortFunc(all, func(a, b listedFile) int {
-		return cmp.Or(-cmp.Compare(a.Type, b.Type), compareNatural(a.Name, b.Name), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(-cmp.Compare(a.Type, b.Type), cmp.Compare(a.order, b.order), cmp.Compare(a.Name, b.Name))
 	})
 	return all, isTruncated
 }
@@ -158,33 +157,7 @@ func (m *mount) candidate(name string, mode fs.FileMode) (f listedFile, ok bool)
 	default:
 		return f, false
 	}
-	f.name = name
+	f.name, f.order = name, page.NaturalKey(f.Name)
 	clean, err := proxy.CleanPath((&url.URL{Path: f.Path}).EscapedPath())
 	return f, err == nil && clean == f.Path // no request can name any other
-}
-
-// compareNatural compares names regardless of case, and runs of digits by their value: "Part 2" precedes "part 10".
-func compareNatural(a, b string) int {
-	for a != "" && b != "" {
-		x, y := leadingDigits(a), leadingDigits(b)
-		if x == "" || y == "" {
-			r, n := utf8.DecodeRuneInString(a)
-			s, k := utf8.DecodeRuneInString(b)
-			if c := cmp.Compare(unicode.ToLower(r), unicode.ToLower(s)); c != 0 {
-				return c
-			}
-			a, b = a[n:], b[k:]
-			continue
-		}
-		a, b = a[len(x):], b[len(y):]
-		x, y = strings.TrimLeft(x, "0"), strings.TrimLeft(y, "0")
-		if c := cmp.Or(cmp.Compare(len(x), len(y)), cmp.Compare(x, y)); c != 0 {
-			return c
-		}
-	}
-	return cmp.Compare(len(a), len(b))
-}
-
-func leadingDigits(s string) string {
-	return s[:len(s)-len(strings.TrimLeftFunc(s, func(r rune) bool { return '0' <= r && r <= '9' }))]
 }

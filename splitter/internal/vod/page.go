@@ -2,10 +2,21 @@ package vod
 
 import (
 	"context"
+	"net/http"
 	"path"
 
-	"weir/splitter/page"
+	"weir/splitter/internal/page"
 )
+
+// Assets returns the paths of the assets that have a player page, and a mount of their own.
+func (l *Library) Assets() (paths []string) {
+	for _, m := range l.mounts {
+		if !m.hasWildcard && !isRTSPURL(m.urls[0]) {
+			paths = append(paths, m.pathPrefix)
+		}
+	}
+	return paths
+}
 
 // playerPage returns the HTML player. It plays the source file by range requests if browsers support its container, and
 // HLS otherwise.
@@ -14,11 +25,17 @@ func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHT
 	if err != nil {
 		return nil, err
 	}
-	name := path.Base(e.path)
-	header, html := page.VODFile(name, fileName(v.number))
+	p := page.Player{Name: path.Base(e.path), File: fileName(v.number)}
 	if !v.Plays {
-		header, html = page.VODPlaylist(name, playlistName(v.number), v.Head.Type)
+		p.File, p.Type = playlistName(v.number), v.Head.Type
 	}
+	if parent, _ := path.Split(e.path); l.HasIndex && l.IsFolder(parent) {
+		p.Back = "../"
+	} else if l.HasIndex {
+		p.Back = page.RootOf(e.path)
+	}
+	header := http.Header{}
+	html := p.Render(header)
 	a := playlistResponse(header.Get("Content-Type"), string(html))
 	a.header = header
 	return a, nil

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/splitter/page"
+	"weir/splitter/internal/page"
 )
 
 // A FolderLister lists local VOD folders. vod.Library implements it, and documents the methods.
@@ -52,13 +52,13 @@ func (s *Router) serveFolder(w http.ResponseWriter, r *http.Request) bool {
 	if list == nil {
 		return false
 	}
-	// The links of a page are relative, so that they also work behind a proxy that does not report its prefix.
-	isJSON, token := acceptsJSON(r), v.CredentialQuery()
+	if !acceptsJSON(r) {
+		page.Serve(w, r, s.folderPage(list, query.Get("q"), number))
+		return true
+	}
+	token := v.CredentialQuery()
 	urlOf := func(path string) *url.URL {
-		u := &url.URL{Path: "./" + strings.TrimPrefix(path, at)}
-		if isJSON {
-			u = proxy.PublicURL(r, path)
-		}
+		u := proxy.PublicURL(r, path)
 		u.RawQuery = token
 		return u
 	}
@@ -68,35 +68,52 @@ func (s *Router) serveFolder(w http.ResponseWriter, r *http.Request) bool {
 		next.RawQuery = strings.TrimSuffix(query.Encode()+"&"+token, "&")
 		list.Next = next.String()
 	}
-	if !isJSON {
-		page.FolderList(w, r, list)
-		return true
-	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	json.NewEncoder(w).Encode(list) //nolint:errcheck // the client has left
 	return true
 }
 
+// listFolder lists the entries that the viewer may open, and that match the request's search.
 func (s *Router) listFolder(r *http.Request, at string, number int) *page.Folder {
-	v := proxy.ViewerFrom(r.Context())
-	return s.cfg.Folders.List(r.Context(), at, number, func(path string) bool { return s.MayList(v, path) })
+	v, matches := proxy.ViewerFrom(r.Context()), page.Matcher(r.URL.Query().Get("q"))
+	return s.cfg.Folders.List(r.Context(), at, number, func(path string) bool {
+		return matches(strings.TrimPrefix(path, at)) && s.MayList(v, path)
+	})
 }
 
-// folderLinks returns the entries of the index page for the local folders that the viewer may open.
-func (s *Router) folderLinks(r *http.Request) (links []page.StreamListEntry) {
-	if s.cfg.Folders == nil {
-		return nil
+// folderPage returns one page, counted from 1, of a folder's listing for browsers.
+func (s *Router) folderPage(f *page.Folder, search string, number int) page.List {
+	at := strings.TrimSuffix(f.Path, "/")
+	l := page.List{Title: at[1:], Back: page.RootOf(at), Search: search, Cards: f.Cards(), Previous: number - 1}
+	if parent, _ := path.Split(at); s.cfg.Folders.IsFolder(parent) {
+		l.Back = "../"
 	}
-	for _, path := range s.cfg.Folders.Folders() {
-		if path != "" && s.MayList(proxy.ViewerFrom(r.Context()), path) {
-			links = append(links, page.StreamListEntry{Path: path})
+	if f.HasNextPage {
+		l.Next = number + 1
+	}
+	if f.IsTruncated {
+		l.Note = "This folder has too many files to list them all."
+	}
+	return l
+}
+
+// vodCards returns the index page's cards for the local folders, and for the assets that are configured one by one.
+func (s *Router) vodCards(r *http.Request) (cards []page.Card) {
+	for _, at := range s.cfg.Assets {
+		cards = append(cards, page.Card{Kind: page.AssetCard, Path: at, Name: at})
+	}
+	if s.cfg.Folders != nil {
+		for _, at := range s.cfg.Folders.Folders() {
+			if at != "" {
+				cards = append(cards, page.Card{Kind: page.FolderCard, Path: at, Name: at, Detail: "Library"})
+			} else if root := s.listFolder(r, "/", 1); root != nil {
+				cards = append(cards, root.Cards()...)
+			}
 		}
 	}
-	if root := s.listFolder(r, "/", 1); root != nil {
-		for _, e := range root.Entries {
-			links = append(links, page.StreamListEntry{Path: e.Path})
-		}
+	for i := range cards {
+		cards[i].Group = "Video on demand"
 	}
-	return links
+	return cards
 }

@@ -1,16 +1,15 @@
 package web
 
 import (
-	"maps"
+	"cmp"
+	"context"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/stream"
 	"weir/splitter/internal/live"
-	"weir/splitter/page"
+	"weir/splitter/internal/page"
 )
 
 // acceptsPage reports whether a request is from a client that takes HTML: browsers say so, and tools accept anything.
@@ -30,54 +29,29 @@ func redirectToPlayer(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // servePlayer serves the player page. A configured source has one even while it is down, because the player retries.
+// Its page waits only briefly for the feed, since a wall of dead cameras would use up a browser's six connections.
 func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
-	v := proxy.ViewerFrom(r.Context())
-	switch _, err := s.OpenFeed(r.Context(), v); {
-	case err == nil, s.cfg.Feeds.IsSource(v.Route.Stream):
-		page.Player(w, r, v.Route.Stream)
+	ctx, v := r.Context(), proxy.ViewerFrom(r.Context())
+	at, isSource := v.Route.Stream, s.cfg.Feeds.IsSource(v.Route.Stream)
+	if isSource {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, s.FileTimeout)
+		defer cancel()
+	}
+	switch _, err := s.OpenFeed(ctx, v); {
+	case err == nil, isSource:
+		p := page.Player{
+			Name:    cmp.Or(s.cfg.Feeds.Metadata(at).Name, at[1:]),
+			Problem: sentence(s.cfg.Feeds.States.Status(at).Reason.Description()),
+		}
+		if s.cfg.Index {
+			p.Back = page.RootOf(at)
+		}
+		page.Serve(w, r, p)
 	case live.IsAllowanceExceeded(err):
 		s.Refuse(w, err)
 	default:
 		return false
-	}
-	return true
-}
-
-// MayList reports whether a list of streams may show v the stream at path.
-func (s *Router) MayList(v *proxy.Viewer, path string) bool {
-	gate, restricts := s.cfg.Gate.(proxy.PathAuthorizer)
-	return !restricts || gate.May(v, path)
-}
-
-// HasIndex reports whether viewers may be shown streams whose paths they do not know.
-func (s *Router) HasIndex() bool { return s.cfg.Index }
-
-// serveIndex lists the configured sources and running feeds that the viewer may watch. It starts no pull.
-func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
-	states := s.cfg.Feeds.States.Active()
-	for _, path := range s.cfg.Feeds.Sources() {
-		if _, isActive := states[path]; !isActive {
-			states[path] = stream.Status{} // an idle stream gets no label
-		}
-	}
-	for _, f := range s.cfg.Feeds.Running() {
-		if f.Query == "" {
-			states[f.Path] = f.Status
-		}
-	}
-	var streams []page.StreamListEntry
-	for _, path := range slices.Sorted(maps.Keys(states)) {
-		if s.MayList(proxy.ViewerFrom(r.Context()), path) {
-			streams = append(streams, page.StreamListEntry{
-				Path: path, State: states[path].Label(), Name: s.cfg.Feeds.Metadata(path).Name,
-			})
-		}
-	}
-	streams = append(streams, s.folderLinks(r)...)
-	if s.cfg.Feeds.HasOrigins() {
-		page.List(w, r, streams)
-	} else {
-		page.CompleteList(w, r, streams)
 	}
 	return true
 }

@@ -7,7 +7,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/playlist"
 	"weir/splitter/internal/live"
-	"weir/splitter/page"
+	"weir/splitter/internal/page"
 )
 
 // MountSuffix is the Suffix of the route that serves a configured source at its own path, like an Icecast mount point.

@@ -25,6 +25,7 @@ type Config struct {
 	Index    bool                   // list the streams at "/" and in /playlist.m3u, and the local folders
 	Folders  FolderLister           // may be nil
 	Channels []string               // paths of the linear channels
+	Assets   []string               // paths of the VOD assets that have a mount of their own
 }
 
 // A Router is the splitter's HTTP handler.
@@ -33,9 +34,10 @@ type Router struct {
 	// the first request.
 	FileTimeout time.Duration
 
-	cfg    Config
-	routes []Route
-	files  fileExistenceCache
+	cfg     Config
+	routes  []Route
+	files   fileExistenceCache
+	sources catalogCache
 }
 
 // NewRouter returns a router that has only the route of the player page.

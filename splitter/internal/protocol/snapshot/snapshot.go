@@ -61,6 +61,10 @@ func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	defer ticket.Close()
 	ticket.Failed() // a preview keeps no slot, since one page shows many
 	w.Header().Set("Access-Control-Allow-Origin", "*")
+	if f == nil && v.Route.Suffix == hintsName { // an error would show in the browser's console
+		ticket.Sent(web.WriteBody(w, r, "application/json", 0, []byte("{}")))
+		return true
+	}
 	if f == nil {
 		http.Error(w, "The stream is idle. Previews are available while it has a viewer, or with #always.",
 			http.StatusNotFound)
@@ -102,12 +106,14 @@ type playbackDiagnosis struct {
 	MJPEG   bool   `json:"mjpeg"`              // the video plays only as live.mjpeg
 	NoVideo string `json:"no_video,omitempty"` // why live.mp4 lacks the stream's video
 	Problem string `json:"problem,omitempty"`  // why live.mp4 does not start
+	Station string `json:"station,omitempty"`  // the name that the source gives itself
 }
 
 func hintsOf(f *live.Feed) playbackDiagnosis {
 	tracks := videoOf(f)
 	return playbackDiagnosis{
 		MJPEG: len(tracks.Carried) == 0 && hasJPEG(f), NoVideo: tracks.Warning(), Problem: tracks.Problem(),
+		Station: f.SDP.Name(),
 	}
 }
 

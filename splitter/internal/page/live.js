@@ -1,14 +1,4 @@
-'use strict';
-
-// Every request repeats the page's query, which may hold a token or select a channel.
-const params = new URLSearchParams(location.search);
-const query = location.search.slice(1).split('&').filter(p => p && !/^(embed|latency)(=|$)/i.test(p)).join('&');
-const withQuery = url => query ? url + '?' + query : url;
-
-const $ = id => document.getElementById(id);
-const pause = ms => new Promise(done => setTimeout(done, ms));
-const once = (target, event) => new Promise(done => target.addEventListener(event, done, { once: true }));
-const sentence = text => text[0].toUpperCase() + text.slice(1) + '.';
+// This script plays live.mp4 through Media Source Extensions, or else an MP3 or Motion JPEG stream.
 
 const minLatency = 0.2; // target distance from the live edge, in seconds
 const maxLatency = 2;   // the target grows to this on a bad connection
@@ -17,6 +7,15 @@ const idleTimeout = 45; // seconds without data; the edge itself closes after 40
 
 // A FatalError is an error that retrying cannot fix.
 class FatalError extends Error {}
+
+// isInBackground reports whether the video cannot be seen.
+const isInBackground = () => document.hidden && !document.pictureInPictureElement;
+
+// A pause closes the connection, so that it takes no bandwidth and no viewer slot. Playback resumes at the live edge.
+let isPaused = false;
+const resumed = new EventTarget();
+
+const counters = { bytes: 0, connections: 0, jpegs: 0, transport: '' }; // for the statistics
 
 class Player {
 	constructor(video) {
@@ -29,7 +28,7 @@ class Player {
 	// run plays the stream for as long as the page is open. Next to Motion JPEG it plays only the audio, and stays quiet
 	// about errors.
 	run() {
-		return retry(() => this.play(), () => this.video.muted, text => this.isMJPEG || showMessage(text));
+		return retry(() => this.play(), () => this.video.muted, text => this.isMJPEG || showFailure(text));
 	}
 
 	// connect opens live.mp4. While that takes long, it shows why.
@@ -40,7 +39,9 @@ class Player {
 			if (problem && isWaiting) showMessage(sentence(problem));
 		}, 2000);
 		try {
-			return await openWebSocket(signal) || await openFetch(signal);
+			const socket = await openWebSocket(signal);
+			counters.transport = socket ? 'WebSocket' : 'HTTP';
+			return socket || await openFetch(signal);
 		} catch (err) {
 			if (err instanceof FatalError) await this.fetchHints(signal);
 			throw err;
@@ -56,16 +57,19 @@ class Player {
 			.then(response => response.json()).catch(() => ({}));
 		if (hints.mjpeg && !this.isMJPEG) {
 			this.isMJPEG = this.video.hidden = true;
-			$('frame').hidden = $('codec').hidden = false;
-			retry(playMJPEG, () => true, showMessage);
+			$('frame').hidden = false;
+			retry(playMJPEG, () => true, showFailure);
 		}
 		return hints;
 	}
 
-	// describeAudio shows the title of an audio-only stream, or why its video is missing.
+	// describeAudio shows the station and title of an audio-only stream, or why its video is missing.
 	async describeAudio(signal) {
 		const hints = await this.fetchHints(signal);
-		if (hints.mjpeg) return;
+		if (hints.mjpeg || signal.aborted) return;
+		const isUnnamed = decodeURIComponent(location.pathname).endsWith(`/${document.title}/`);
+		if (isUnnamed && hints.station?.length > 1) $('station').textContent = hints.station;
+		showRadio(true);
 		if (hints.no_video) $('title').textContent = 'Audio only: ' + hints.no_video + '.';
 		else pollTitle(signal);
 	}
@@ -75,11 +79,15 @@ class Player {
 		const chunks = await this.connect(this.abort.signal);
 		try {
 			const [type, unheard] = (await chunks.next()).value.split('; unheard=');
-			updateAudioButton(type, unheard, this.video);
+			this.announced = type;
+			counters.connections++;
+			updateAudioButton(type, unheard);
 			if (/mp4a\.6/.test(type)) return await this.playMP3();
 			if (/^audio/.test(type)) this.describeAudio(this.abort.signal);
+			else showRadio(false);
 			const buffer = await this.open(type);
 			for await (const chunk of chunks) {
+				counters.bytes += chunk.byteLength;
 				this.resetIdleTimer();
 				await this.append(buffer, chunk);
 			}
@@ -88,6 +96,11 @@ class Player {
 			this.abort.abort();
 		}
 		throw new Error('The stream has ended. Trying again …');
+	}
+
+	// start starts the video element. If the browser demands a click for that, the page shows its play button.
+	start() {
+		this.video.play().catch(err => { if (err.name === 'NotAllowedError') playback.pause(); });
 	}
 
 	// resetIdleTimer restarts the timer that reconnects when no data arrives, since a connection can die silently.
@@ -105,7 +118,7 @@ class Player {
 		this.describeAudio(this.abort.signal);
 		const v = this.video, over = [once(v, 'error'), once(v, 'ended'), once(this.abort.signal, 'abort')];
 		v.src = withQuery(location.pathname.replace(/\/$/, '.mp3'));
-		v.play().catch(() => showMessage('Click to play'));
+		this.start();
 		await Promise.race(over);
 		v.removeAttribute('src');
 		v.load();
@@ -164,41 +177,42 @@ class Player {
 	// trackLiveEdge keeps playback near the live edge by adjusting the rate, or by seeking if it is far off.
 	trackLiveEdge() {
 		const v = this.video, ranges = v.buffered;
-		if (this.isMP3 || !ranges.length || v.paused && this.began) return;
+		if (this.isMP3 || isPaused || !ranges.length || v.paused && this.began) return;
 		const start = ranges.start(ranges.length - 1), end = ranges.end(ranges.length - 1);
 		const behind = end - v.currentTime;
 		if (!this.began || v.currentTime < start || behind < -0.1 || behind > this.target + 1) {
 			v.currentTime = Math.max(start, end - this.target);
-			if (!this.began) v.play().catch(() => showMessage('Click to play'));
+			if (!this.began) this.start();
 			this.began = true;
 		} else {
 			const late = behind - this.target; // a large rate change is audible
 			v.playbackRate = late > 0.15 ? 1 + Math.min(late, v.muted ? 1 : 0.1) : behind < this.target / 3 ? 0.95 : 1;
-			this.target = Math.max(minLatency, this.target * 0.998);
+			this.target = isRadio() ? maxLatency : Math.max(minLatency, this.target * 0.998); // stations send in bursts
 		}
-		$('latency').value = Math.max(0, behind).toFixed(2) + ' s';
+		$('latency').textContent = Math.max(0, behind).toFixed(2) + ' s';
 	}
 }
 
-// retry calls play again and again with backoff, until it fails with a FatalError. It waits while the page is hidden,
-// if mayPause allows that.
+// retry calls play again and again with backoff, until it fails with a FatalError. It waits during a pause, and while
+// the page is hidden if mayPause allows that.
 async function retry(play, mayPause, report) {
 	for (let wait = 250; ; wait = Math.min(wait * 2, 8000)) {
-		if (document.hidden && mayPause()) await once(document, 'visibilitychange');
+		if (isPaused) await once(resumed, 'resume');
+		if (isInBackground() && mayPause()) await once(document, 'visibilitychange');
 		const began = Date.now();
 		try {
 			await play();
 		} catch (err) {
 			if (err instanceof FatalError) return report(err.message);
-			if (err.name !== 'AbortError') report(err.message);
+			if (err.name !== 'AbortError' && !isPaused) report(err.message);
 		}
 		if (Date.now() - began > 10000) wait = 250;
-		await pause(wait * (0.5 + Math.random()));
+		await Promise.race([pause(wait * (0.5 + Math.random())), isPaused || once(resumed, 'resume')]);
 	}
 }
 
-// playMJPEG shows live.mjpeg until it ends or the page is hidden. An <img> could load it directly, but would not
-// report its end.
+// playMJPEG shows live.mjpeg until it ends, is paused or the page is hidden. An img element could load it directly, but
+// would not report its end.
 async function playMJPEG() {
 	const abort = new AbortController();
 	const response = await request('live.mjpeg', abort.signal).catch(err => {
@@ -208,7 +222,9 @@ async function playMJPEG() {
 	let idleTimer, isDecoding = false;
 	try {
 		for await (const jpeg of multipartBodies(response.body.getReader())) {
-			if (document.hidden) return;
+			if (document.hidden || isPaused) return;
+			counters.bytes += jpeg.length;
+			counters.jpegs++;
 			clearTimeout(idleTimer);
 			idleTimer = setTimeout(() => abort.abort(), idleTimeout * 1000);
 			if (isDecoding) continue;
@@ -226,7 +242,7 @@ async function playMJPEG() {
 async function showFrame(jpeg) {
 	const src = URL.createObjectURL(new Blob([jpeg], { type: 'image/jpeg' }));
 	const image = Object.assign(new Image(), { id: 'frame', alt: '', src });
-	await image.decode().then(() => { $('frame').replaceWith(image); showMessage(''); }, () => {});
+	await image.decode().then(() => { $('frame').replaceWith(image); showLive(); }, () => {});
 	URL.revokeObjectURL(src);
 }
 
@@ -303,7 +319,7 @@ async function openFetch(signal) {
 async function request(name, signal) {
 	const response = await fetch(withQuery(name), { signal, cache: 'no-store' })
 		.catch(err => {
-			throw err.name === 'AbortError' ? err : new Error('The server is not responding. Trying again …');
+			throw err.name === 'AbortError' ? err : new Error(noResponse + ' Trying again …');
 		});
 	if (response.ok) return response;
 	throw Object.assign(statusError(response.status, await response.text()), { status: response.status });
@@ -311,15 +327,12 @@ async function request(name, signal) {
 
 // statusError converts an HTTP error to a message for the viewer, fatal if retrying cannot help.
 function statusError(status, body) {
-	const [, detail] = /^[\w ]+: (.+)\n$/.exec(body) || []; // the edge's explanation; a proxy's error page has none
+	const cause = explain(status, body);
 	switch (status) {
-	case 401: case 403: return new FatalError('Access denied: the URL of this page needs a valid token.');
-	case 404: return new Error((detail ? sentence(detail) : 'There is no such stream now.') + ' Trying again …');
-	case 415: return new FatalError(sentence(detail || 'browsers cannot play the codecs of this stream') +
-		' Use a player such as VLC over RTSP.');
-	case 429: case 453: return new Error('There are too many viewers. Trying again …');
+	case 401: case 403: return new FatalError(cause);
+	case 415: return new FatalError(cause + ' Use a player such as VLC over RTSP.');
 	}
-	return new Error(sentence(detail || 'the source is not responding') + ' Trying again …');
+	return new Error(cause + ' Trying again …');
 }
 
 // unsupported explains why the browser cannot play a MIME type, and what to do instead.
@@ -330,18 +343,22 @@ function unsupported(type) {
 	return 'This browser cannot play ' + type + '. Another browser may, or a player such as VLC over RTSP.';
 }
 
-// updateAudioButton shows the audio button, or disables it and names the codec if the audio was left out.
-function updateAudioButton(type, unheard, video) {
-	const button = $('sound');
-	button.hidden = !unheard && !/mp4a|opus|flac/i.test(type);
-	button.disabled = !!unheard;
-	button.title = '';
-	if (!unheard) return video.dispatchEvent(new Event('volumechange'));
-	button.textContent = 'No audio: ' + unheard.replace(/"/g, '');
-	button.title = 'Browsers cannot play this audio codec together with video. A player such as VLC can.';
+// updateAudioButton shows the audio controls if the stream has audio, or names its codec if the audio was left out.
+function updateAudioButton(type, unheard) {
+	$('volume').hidden = $('sound').hidden = !unheard && !/mp4a|opus|flac/i.test(type);
+	$('sound').disabled = false;
+	if (unheard) showMissingAudio(unheard.replace(/"/g, ''));
+	updateControls();
 }
 
-function showMessage(text) { $('message').textContent = text; }
+function showState(tone, text, message) {
+	if ($('state').textContent !== text) Object.assign($('state'), { className: 'badge ' + tone, textContent: text });
+	showMessage(message);
+	updateControls();
+}
+
+const showLive = () => isPaused || showState('good', 'live', '');
+const showFailure = text => showState('bad', 'offline', text);
 
 // pollTitle shows the now-playing title of an audio stream.
 async function pollTitle(signal) {
@@ -351,55 +368,44 @@ async function pollTitle(signal) {
 	}
 }
 
-function controls(player) {
-	const video = player.video;
-	const sound = () => { $('sound').textContent = video.muted ? 'Unmute' : 'Mute'; };
-	const latency = on => { $('latency').hidden = !on; };
-	document.body.classList.toggle('embed', params.has('embed'));
-	latency(params.has('latency'));
-	$('clock').onclick = () => latency($('latency').hidden);
-	$('sound').onclick = () => { video.muted = !video.muted; video.play(); };
-	$('full').onclick = () => {
-		if (document.fullscreenElement) document.exitFullscreen();
-		else if (document.body.requestFullscreen) document.body.requestFullscreen();
-		else video.webkitEnterFullscreen(); // iPhones
-	};
-	video.addEventListener('volumechange', sound);
-	video.addEventListener('playing', () => player.isMJPEG || showMessage(''));
-	video.addEventListener('click', () => { player.began = false; video.play(); });
-	// Disconnect while the page is hidden and muted.
-	document.addEventListener('visibilitychange', async () => {
+const player = new Player(video);
+const bitrate = meter(), jpegRate = meter();
+
+// A station starts muted, as browsers demand, so to the listener it does not play yet.
+playback.isPlaying = () => !isPaused && !(isRadio() && video.muted) && !(video.paused && player.began);
+playback.pause = () => {
+	isPaused = true;
+	video.pause();
+	player.abort?.abort();
+	showState('muted', 'paused', '');
+};
+playback.play = () => {
+	if (isRadio()) video.muted = false;
+	if (isPaused) showState('warn', 'connecting', '');
+	isPaused = player.began = false;
+	resumed.dispatchEvent(new Event('resume'));
+	video.play().catch(() => {}); // within the click, for iOS
+};
+playback.statistics = () => ({
+	'Codecs': [player.isMJPEG && 'Motion JPEG', codecsOf(player.announced)].filter(Boolean).join(', '),
+	...player.isMJPEG && { 'Frame rate': jpegRate(counters.jpegs).toFixed(0) + ' fps' },
+	'Bitrate': !player.isMP3 && formatBitrate(8 * bitrate(counters.bytes)),
+	'Latency': $('latency').textContent,
+	'Transport': player.isMP3 || player.isMJPEG ? 'HTTP' : counters.transport,
+	'Connections': String(counters.connections),
+});
+playback.files.MP4 = 'live.mp4';
+
+$('latency').hidden = !params.has('latency');
+video.addEventListener('playing', () => player.isMJPEG || showLive());
+video.addEventListener('play', () => isPaused && !video.paused && playback.play()); // by a media key, for example
+video.addEventListener('click', () => isPaused || playback.play()); // jumps to the live edge
+// Disconnect while the page is hidden and muted.
+for (const event of ['visibilitychange', 'leavepictureinpicture']) {
+	document.addEventListener(event, async () => {
 		await pause(5000);
-		if (document.hidden && video.muted && player.abort) player.abort.abort();
-	});
+		if (isInBackground() && video.muted) player.abort?.abort();
+	}, true);
 }
-
-// showThumbnail shows a stream's last keyframe. If the browser cannot decode it, the server's JPEG is used.
-function showThumbnail(link) {
-	const show = (kind, name, failed) => {
-		const element = document.createElement(kind);
-		element.muted = element.playsInline = element.autoplay = true; // iOS shows nothing otherwise
-		element.onerror = () => { element.remove(); failed(); };
-		const url = new URL(link.href);
-		url.pathname += name;
-		element.src = url.href;
-		link.prepend(element);
-	};
-	show('video', 'snapshot.mp4', () => show('img', 'snapshot.jpg', () => link.parentNode.classList.remove('up')));
-}
-
-const video = document.querySelector('video');
-if (video) {
-	const player = new Player(video);
-	controls(player);
-	player.run();
-} else {
-	for (const a of document.links) a.href = withQuery(a.getAttribute('href'));
-	const seen = new IntersectionObserver(all => {
-		for (const entry of all.filter(e => e.isIntersecting)) {
-			seen.unobserve(entry.target);
-			showThumbnail(entry.target.querySelector('a'));
-		}
-	});
-	document.querySelectorAll('li.up').forEach(li => seen.observe(li));
-}
+updateControls();
+player.run();

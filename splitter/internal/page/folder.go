@@ -1,18 +1,10 @@
 package page
 
 import (
-	_ "embed"
-	"net/http"
+	"fmt"
 	"net/url"
 	"strings"
 	"time"
-)
-
-var (
-	//go:embed folder.html
-	folderHTML string
-
-	folderPage = parse(folderHTML)
 )
 
 // A Folder is one page of the listing of a local VOD folder.
@@ -55,10 +47,15 @@ func (f *Folder) SetURLs(urlOf func(path string) *url.URL) {
 	}
 }
 
-// Megabytes returns the size of an asset's file in MB.
-func (e FolderEntry) Megabytes() float64 { return float64(e.Size) / 1e6 }
-
-// FolderList serves the listing of a folder as a page.
-func FolderList(w http.ResponseWriter, r *http.Request, f *Folder) {
-	write(w, r, folderPage, templateData{Name: strings.Trim(f.Path, "/"), Folder: f})
+// Cards returns the entries as the cards of a list at the folder's path.
+func (f *Folder) Cards() (cards []Card) {
+	for _, e := range f.Entries {
+		c := Card{Kind: FolderCard, Path: "/" + strings.TrimPrefix(e.Path, f.Path), Name: e.Name, Detail: "Folder"}
+		if e.Type == AssetEntry {
+			megabytes := max(0.1, float64(e.Size)/1e6)
+			c.Kind, c.Detail = AssetCard, fmt.Sprintf("%.1f MB · %s", megabytes, e.Modified.Format(time.DateOnly))
+		}
+		cards = append(cards, c)
+	}
+	return cards
 }

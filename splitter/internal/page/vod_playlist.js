@@ -1,37 +1,21 @@
-'use strict';
-
 // This script plays an HLS playlist through Media Source Extensions, since not all browsers support HLS.
-const video = document.querySelector('video');
-const message = document.getElementById('message');
-const query = location.search; // may hold a token
+
 const ahead = 30, behind = 20; // seconds to buffer around the playback position
 const audioNames = { 'mp4a.69': 'MPEG audio', 'mp4a.6B': 'MPEG audio', 'ac-3': 'AC-3', 'ec-3': 'E-AC-3' };
 
-const once = (target, event) => new Promise(done => target.addEventListener(event, done, { once: true }));
-const pause = ms => new Promise(done => setTimeout(done, ms));
-
-// get fetches a file, and retries for 30 s while the server is unavailable.
+// get fetches a file, and retries for 30 s while the server is unavailable or busy.
 async function get(name) {
 	for (let tries = 0; ; tries++) {
-		const response = await fetch(name + query).catch(() => null);
+		const response = await fetch(withQuery(name)).catch(() => null);
 		if (response && response.ok) {
-			message.textContent = '';
+			showMessage('');
 			return response;
 		}
-		const transient = !response || response.status === 503 || response.status === 504;
-		if (!transient || tries === 30) throw new Error(response ? await response.text() : 'The server is not responding.');
-		message.textContent = 'The server is not responding. Playback resumes when it does.';
+		const cause = response ? explain(response.status, await response.text()) : noResponse;
+		if (response && ![429, 503, 504].includes(response.status) || tries === 30) throw new Error(cause);
+		showMessage(cause + ' Trying again …');
 		await pause(1000);
 	}
-}
-
-// bufferedEnd returns the end of the buffered range at a position, allowing a small gap before the range.
-function bufferedEnd(at) {
-	const all = video.buffered;
-	for (let i = 0; i < all.length; i++) {
-		if (all.start(i) <= at + 0.5 && all.end(i) > at) return all.end(i);
-	}
-	return at;
 }
 
 // skipGap seeks over a small gap in the buffer, such as the one before a first frame whose PTS is not 0.
@@ -52,7 +36,7 @@ async function play() {
 	if (Source && audio && !Source.isTypeSupported(type) && Source.isTypeSupported(type.replace(audio, ''))) {
 		type = type.replace(audio, '');
 		file = file.replace('.m3u8', '_video.m3u8');
-		document.querySelector('h1').append(` (No audio: ${audioNames[audioCodec] || audioCodec})`);
+		showMissingAudio(audioNames[audioCodec] || audioCodec);
 	}
 	if (!Source || !Source.isTypeSupported(type)) throw new Error('This browser cannot play ' + type + '.');
 	const list = await (await get(file)).text(), segments = [];
@@ -62,6 +46,7 @@ async function play() {
 	}
 	const source = new Source();
 	video.disableRemotePlayback = true; // required by ManagedMediaSource on iOS
+	video.autoplay = !video.paused; // setting src would undo an early click on the play button
 	video.src = URL.createObjectURL(source);
 	await once(source, 'sourceopen');
 	source.duration = duration;
@@ -109,4 +94,4 @@ async function play() {
 	}
 }
 
-play().catch(err => { message.textContent = err.message; });
+play().catch(err => showMessage(err.message));

@@ -1,0 +1,80 @@
+// Package page renders the HTML pages for viewers: the live and VOD players, the list and the wall. Each page has its
+// CSS and JavaScript inline, and loads only media from the same server. The package knows nothing of feeds or
+// authorization.
+package page
+
+import (
+	"embed"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"weir/proxy/webui"
+)
+
+//go:embed *.html *.css *.js
+var files embed.FS
+
+func read(names ...string) (text string) {
+	for _, name := range names {
+		b, _ := files.ReadFile(name) // embedded
+		text += string(b)
+	}
+	return text
+}
+
+func newPlayerPage(script string) *webui.Page[Player] {
+	return webui.NewPage[Player](read("player.html"), read("player.css"), read("common.js", "controls.js", script))
+}
+
+var (
+	livePage        = newPlayerPage("live.js")
+	vodFilePage     = newPlayerPage("vod_file.js")
+	vodPlaylistPage = newPlayerPage("vod_playlist.js")
+	listPage        = webui.NewPage[List](read("list.html"), read("list.css"), read("common.js", "list.js"))
+	wallPage        = webui.NewPage[Wall](read("wall.html"), read("wall.css"), read("common.js", "wall.js"))
+)
+
+// PlayerParams are the query parameters that the player page consumes itself, in lower case.
+var PlayerParams = []string{"embed", "latency"}
+
+// A Player is the page of a live stream or a VOD asset.
+type Player struct {
+	Name    string
+	Back    string // relative URL of the list that has the stream, or ""
+	Problem string // why a live stream is known to fail
+	File    string // relative URL of a VOD file or HLS playlist; "" for a live stream
+	Type    string // MIME type, with codecs, of the playlist's fMP4 segments; "" for a file
+}
+
+// Render returns the page's HTML, and sets its headers in h. It is the same for all viewers.
+func (p Player) Render(h http.Header) []byte {
+	switch {
+	case p.File == "":
+		return livePage.Render(h, p)
+	case p.Type == "":
+		return vodFilePage.Render(h, p)
+	}
+	return vodPlaylistPage.Render(h, p)
+}
+
+// A Wall is a page that plays several streams side by side.
+type Wall struct{ Cards []Card }
+
+// Render returns the page's HTML, and sets its headers in h.
+func (w Wall) Render(h http.Header) []byte { return wallPage.Render(h, w) }
+
+// Serve writes a page that caches must not store.
+func Serve(w http.ResponseWriter, r *http.Request, p interface{ Render(http.Header) []byte }) {
+	w.Header().Set("Cache-Control", "no-store")
+	if html := p.Render(w.Header()); r.Method != http.MethodHead {
+		w.Write(html) //nolint:errcheck // the viewer has disconnected
+	}
+}
+
+// RootOf returns the URL of the top level, relative to the page at path with a trailing slash. All links are relative,
+// so that they work below a reverse proxy's prefix.
+func RootOf(path string) string { return strings.Repeat("../", strings.Count(path, "/")) }
+
+// relativeURL converts a path that begins with a slash to a URL below the current page.
+func relativeURL(path string) string { return (&url.URL{Path: "." + path}).String() }

@@ -1,0 +1,25 @@
+// This script plays a VOD file by range requests.
+
+const file = withQuery(video.dataset.file);
+
+// A video element does not reveal the status of a request, so the request is repeated.
+video.onerror = async () => {
+	const response = await fetch(file, { headers: { Range: 'bytes=0-0' }, cache: 'no-store' }).catch(() => null);
+	if (!response) showMessage(noResponse);
+	else if (!response.ok) showMessage(explain(response.status, await response.text()));
+	else if (video.error?.code === MediaError.MEDIA_ERR_NETWORK) showMessage('The connection was lost.');
+	else showMessage('This browser cannot decode this video. Another browser may, or a player such as VLC.');
+};
+
+// After an error, the play button loads the file again.
+playback.isPlaying = () => !video.paused && !video.error;
+playback.play = () => {
+	if (video.error) {
+		const at = video.currentTime;
+		showMessage('');
+		video.load();
+		video.currentTime = at;
+	}
+	video.play().catch(() => {}); // onerror gives the cause
+};
+video.src = file;
