@@ -23,6 +23,10 @@ func fileHandler(opt *Options, seen *counters) http.Handler {
 	server := http.FileServerFS(from)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		seen.httpRequest()
+		if opt.NoIndex && r.URL.Path == "/" {
+			http.NotFound(w, r)
+			return
+		}
 		switch path.Ext(r.URL.Path) { // some systems lack these types, or map .ts to Qt translations
 		case ".ts":
 			w.Header().Set("Content-Type", "video/mp2t")

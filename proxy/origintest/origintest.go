@@ -34,6 +34,8 @@ type Options struct {
 	Live  []string    // additional paths for /live/clock, each starting with a slash
 	Files fs.FS       // files for HTTP; nil serves clip.ts, clip.m3u8 and hello.txt
 	Log   *zap.Logger // may be nil
+
+	NoIndex bool // respond to GET / with 404 instead of a list of the files
 }
 
 // An Origin is a test origin server. Its methods are safe for concurrent use, but Run may be called only once.

@@ -9,12 +9,14 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
@@ -28,7 +30,7 @@ const (
 	minKillInterval = time.Second            // lets one origin come back before the other is killed
 )
 
-const description = `Runs two origins with real media, an edge and a few viewers on this machine.
+const description = `Runs two origins with real media, sample cameras and a radio station, an edge and a few viewers.
 It also accepts all flags of the edge: see weir -h all.`
 
 // Command runs weir demo: two embedded origins, an edge in front of them, and a few viewers.
@@ -75,6 +77,7 @@ type demo struct {
 	json         bool
 	stdout       io.Writer
 
+	servers []server // the origins, and the sources of the samples
 	origins []*origintest.Origin
 	folder  string // served at /vod/; empty if it could not be created
 	node    *edge.Node
@@ -136,12 +139,16 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.CommandInvocation
 	return errors.Join(nodeErr, d.printReport(report))
 }
 
-// createVODFolder creates a temporary folder with the clip.
+// createVODFolder creates a temporary folder with the clip and the scenes of the sample cameras.
 func createVODFolder() (dir string, err error) {
 	if dir, err = os.MkdirTemp("", "weir-demo-"); err != nil {
 		return "", err
 	}
-	if err := os.CopyFS(dir, origintest.Files()); err != nil {
+	err = os.CopyFS(dir, origintest.Files())
+	for _, scene := range scenes {
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, scene+".ts"), readScene(scene), 0o600))
+	}
+	if err != nil {
 		return "", errors.Join(err, os.RemoveAll(dir))
 	}
 	return dir, nil
@@ -150,13 +157,21 @@ func createVODFolder() (dir string, err error) {
 // build creates the origins and the edge.
 func (d *demo) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (err error) {
 	for range 2 {
-		o, err := origintest.New(origintest.Options{Addr: "127.0.0.1:0", HTTP: "127.0.0.1:0", Log: log})
+		o, err := origintest.New(origintest.Options{
+			Addr: "127.0.0.1:0", HTTP: "127.0.0.1:0", Log: log, NoIndex: true, // it would hide the edge's list
+		})
 		if err != nil {
 			return fmt.Errorf("embedded origin: %w", err)
 		}
-		d.origins = append(d.origins, o)
+		d.origins, d.servers = append(d.origins, o), append(d.servers, o)
 		c.SetDefault("origin", o.URL())
 		c.SetDefault("origin", o.HTTPURL())
+	}
+	if d.killInterval == 0 { // failover is shown on one stream
+		if err := d.addSamples(c, log); err != nil {
+			return fmt.Errorf("sample source: %w", err)
+		}
+		log = log.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core { return sampleLogFilter{c} }))
 	}
 	d.node, err = edge.New(c, log, level)
 	return err
@@ -177,7 +192,7 @@ func forwardSignals(from <-chan os.Signal, to chan<- os.Signal, done <-chan stru
 // runOrigins runs the embedded origins until ctx is done.
 func (d *demo) runOrigins(ctx context.Context, log *zap.Logger) {
 	var wg sync.WaitGroup
-	for _, o := range d.origins {
+	for _, o := range d.servers {
 		wg.Go(func() {
 			if err := o.Run(ctx); err != nil {
 				log.Error("embedded origin failed", zap.Error(err))
@@ -197,6 +212,10 @@ func (d *demo) welcome() string {
 	page, file := "", ""
 	if a := d.node.Front.HTTPAddr(); a != nil {
 		page = "\n  open     http://" + a.String() + streamPath + "/   live video in a browser\n"
+		if d.killInterval == 0 {
+			page = "\n  browse   http://" + a.String() + "/   cameras, radio and VOD; " + brokenPath +
+				" is broken on purpose" + page
+		}
 		file = "\n  HLS      ffplay http://" + a.String() + "/clip.m3u8   (served from the cache)"
 		if d.folder != "" {
 			file = "\n           http://" + a.String() + "/vod/   (lists the local folder " + d.folder + ")" + file

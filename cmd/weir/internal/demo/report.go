@@ -40,8 +40,10 @@ func (d *demo) report() *summary {
 		case splitter.Status:
 			r.BytesToViewers += st.SentBytes
 			for _, f := range st.Feeds {
-				r.BytesFromOrigin += f.InBytes
-				r.LivePulls += f.Pulls
+				if !isSample(f.Path) {
+					r.BytesFromOrigin += f.InBytes
+					r.LivePulls += f.Pulls
+				}
 			}
 		case cache.Status:
 			r.HTTPResponses += st.Hits + st.Stale + st.Misses + st.Passed
