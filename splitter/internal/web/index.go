@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// A catalog of more than largeCatalog sources is reused for catalogTTL, because sorting 100,000 takes 0.3 s.
+	// A catalog of more than largeCatalog sources is reused for catalogTTL, because sorting 100,000 takes 0.7 s.
 	largeCatalog = 1000
 	catalogTTL   = 30 * time.Second
 
