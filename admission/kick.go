@@ -25,12 +25,14 @@ type viewerStatus struct {
 	Protocol string    `json:"protocol"` // "rtsp" or "http"
 	Since    time.Time `json:"since"`
 	Bytes    int64     `json:"sent_bytes"`
+
+	UserAgent string `json:"user_agent,omitempty"`
 }
 
 // status returns the admin API entry for the slot. The slot table's mutex must be held.
 func (v *viewerSlot) status() viewerStatus {
 	s := viewerStatus{ID: formatID(v.id), Address: v.addr.String(), User: v.subject, Path: v.stream, Protocol: "rtsp",
-		Since: v.since, Bytes: v.total + v.sent.Load()}
+		Since: v.since, Bytes: v.total + v.sent.Load(), UserAgent: v.userAgent}
 	if v.key != (httpSlotKey{}) {
 		s.Protocol = "http"
 	}

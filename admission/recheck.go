@@ -21,10 +21,13 @@ const (
 	recheckBatchSize = 1024
 )
 
-// An admittedViewer holds what is needed to recheck an admitted viewer and to disconnect it.
+const maxUserAgent = 160
+
+// An admittedViewer holds what is needed to list an admitted viewer, to recheck it and to disconnect it.
 type admittedViewer struct {
 	addr        netip.Addr    // the full address; viewerIdentity.client may be a /64
 	altAddr     *netip.Addr   // from proxy.Viewer.Otherwise
+	userAgent   string        // at most maxUserAgent bytes
 	inUsersFile bool          // from credentials.Grant.Listed
 	served      proxy.Stopper // nil for responses that complete immediately, and in an HTTP slot itself
 }
@@ -33,6 +36,7 @@ func newAdmittedViewer(ctx context.Context, v *proxy.Viewer) admittedViewer {
 	c, ok := v.Grant.(*credentials.Grant)
 	return admittedViewer{
 		addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx),
+		userAgent: v.UserAgent[:min(len(v.UserAgent), maxUserAgent)],
 	}
 }
 

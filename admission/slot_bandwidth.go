@@ -17,11 +17,12 @@ func (st *viewerSlotTable) sample(now time.Time) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.expireIdle(now)
-	var bytes int64
+	var bytes, downloaded int64
 	for _, p := range st.slots {
 		n := p.sent.Swap(0)
 		p.total += n
 		if p.download {
+			downloaded += n
 			st.sampleDownload(p, n)
 			continue
 		}
@@ -30,7 +31,12 @@ func (st *viewerSlotTable) sample(now time.Time) {
 			st.setMeasured(p, p.meter.rate())
 		}
 	}
-	st.egress += (proxy.BitRate(float64(bytes*8)/sampleInterval.Seconds()) - st.egress) / egressSmoothing
+	st.egress, st.downloadEgress = smoothEgress(st.egress, bytes), smoothEgress(st.downloadEgress, downloaded)
+}
+
+// smoothEgress adds the bytes of one sampleInterval to a moving average.
+func smoothEgress(average proxy.BitRate, bytes int64) proxy.BitRate {
+	return average + (proxy.BitRate(float64(bytes*8)/sampleInterval.Seconds())-average)/egressSmoothing
 }
 
 // setMeasured replaces a slot's reservation with its measured bitrate, and updates the average of its stream. st.mu

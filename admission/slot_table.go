@@ -33,6 +33,7 @@ type viewerSlotTable struct {
 	idle            viewerSlot    // sentinel of the circular list of idle HTTP slots
 	reserved        proxy.BitRate // sum of viewerSlot.reserved
 	egress          proxy.BitRate // measured total, without downloads
+	downloadEgress  proxy.BitRate
 	minSubjectLimit int           // lowest viewerIdentity.max seen so far; 0 if none
 	remote          *clusterUsage // usage reported by other edges
 }
@@ -211,6 +212,7 @@ func (st *viewerSlotTable) estimateRate(stream string, rate proxy.BitRate) proxy
 func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *viewerSlot {
 	st.lastID++
 	id.stream, id.subject = strings.Clone(id.stream), strings.Clone(id.subject)
+	req.userAgent = strings.Clone(req.userAgent)
 	p := &viewerSlot{
 		table: st, viewerIdentity: id, admittedViewer: req, id: st.lastID, since: now,
 		estimated: id.rate == 0 && !id.download, index: len(st.slots),

@@ -73,6 +73,7 @@ type gateStatus struct {
 	Subjects    int                        `json:"subjects"`
 	Needed      proxy.BitRate              `json:"needed_bits_per_second"`
 	Sent        proxy.BitRate              `json:"sent_bits_per_second"`
+	Downloads   proxy.BitRate              `json:"download_bits_per_second"` // not part of Sent
 	Refused     map[proxy.Reason]uint64    `json:"refused_total"`
 	Connections int                        `json:"connections"`
 	Banned      int                        `json:"banned_addresses"`
@@ -129,7 +130,7 @@ func (st *viewerSlotTable) status() gateStatus {
 	defer st.mu.Unlock()
 	s := gateStatus{Viewers: len(st.slots), HTTP: len(st.http), RTSP: len(st.slots) - len(st.http),
 		Clients: len(st.clients), Streams: len(st.streams), Subjects: len(st.subjects),
-		Needed: st.reserved, Sent: st.egress}
+		Needed: st.reserved, Sent: st.egress, Downloads: st.downloadEgress}
 	if len(st.o.Classes) > 0 {
 		s.Classes = map[string]int{}
 		for _, p := range st.slots {
