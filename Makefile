@@ -9,7 +9,8 @@ FILES    := /usr/lib/nginx/modules/ngx_stream_module.so /usr/lib/*/girepository-
 PACKAGES := curl ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-base gstreamer1.0-plugins-good \
             gstreamer1.0-plugins-bad gstreamer1.0-libav gir1.2-gst-rtsp-server-1.0 python3-gi \
             haproxy nginx libnginx-mod-stream icecast2 vlc-bin vlc-plugin-base chromium-headless-shell gcc libc6-dev man-db zsh fish systemd prometheus
-PLAYERS  := build/players/hls.min.js build/players/dash.all.min.js build/players/shaka-player.compiled.js
+PLAYERS  := build/players/hls.min.js build/players/dash.all.min.js build/players/shaka-player.compiled.js \
+            build/players/axe.min.js
 SOAK     ?= 10m
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
@@ -121,15 +122,17 @@ define player
 	@command -v npm >/dev/null || { echo "no npm: no $(notdir $@), browsers are not tested"; exit 0; }; \
 	tmp=$$(mktemp -d) && trap 'rm -rf "$$tmp"' EXIT && mkdir -p $(@D) && \
 	{ npm pack --silent --pack-destination "$$tmp" $(1) >/dev/null || { echo "npm has no $(1): browsers are not tested"; exit 0; }; } && \
-	tar -xzOf "$$tmp"/*.tgz package/dist/$(2) >"$$tmp/$(@F)" && \
+	tar -xzOf "$$tmp"/*.tgz package/$(2) >"$$tmp/$(@F)" && \
 	echo "$(3)  $$tmp/$(@F)" | sha256sum --check --quiet && mv "$$tmp/$(@F)" $@
 endef
 build/players/hls.min.js:
-	$(call player,hls.js@1.7.4,hls.min.js,cfc70cc9e9fc63d071919e087670abc760c8fd1bc889b88588026e4d22193bbe)
+	$(call player,hls.js@1.7.4,dist/hls.min.js,cfc70cc9e9fc63d071919e087670abc760c8fd1bc889b88588026e4d22193bbe)
 build/players/dash.all.min.js:
-	$(call player,dashjs@5.2.1,modern/umd/dash.all.min.js,3a22b1f4576ab294f41e56f156cec7972a5f83edda379416778293ff22d2eb49)
+	$(call player,dashjs@5.2.1,dist/modern/umd/dash.all.min.js,3a22b1f4576ab294f41e56f156cec7972a5f83edda379416778293ff22d2eb49)
 build/players/shaka-player.compiled.js:
-	$(call player,shaka-player@5.2.12,shaka-player.compiled.js,b22dfdba631104c48a654cb623b08b0f79e2d52c83c0e9b4b7cff54730b55894)
+	$(call player,shaka-player@5.2.12,dist/shaka-player.compiled.js,b22dfdba631104c48a654cb623b08b0f79e2d52c83c0e9b4b7cff54730b55894)
+build/players/axe.min.js:
+	$(call player,axe-core@4.10.3,axe.min.js,880970c081707360e64f34cea25ff91892f5bc95675b0776925b9709dd8a68bb)
 
 # The tests build packages with nfpm and get certificates from Pebble, which take half a minute to compile once. The
 # standard library is compiled while the modules download. A failed download is reported by the step that needs it.

@@ -42,7 +42,7 @@ func (g *Gate) Admin() http.Handler {
 	return mux
 }
 
-// adminHelp serves a plain-text list of the routes. The status page links to it.
+// adminHelp serves a plain-text list of the routes.
 func adminHelp(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	//nolint:errcheck // the client has disconnected

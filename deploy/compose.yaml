@@ -7,7 +7,7 @@
 #   docker compose -f deploy/compose.yaml exec agent2 /weir agent -drain
 #
 # Grafana with a dashboard of the edges is at http://localhost:3000/, and Prometheus at http://localhost:9099/. The
-# edges' status pages are at http://localhost:9090/ and :9092/, with any user name and the admin token below.
+# edges' dashboards are at http://localhost:9090/ and :9092/, with any user name and the admin token below.
 
 name: weir
 

@@ -37,7 +37,7 @@ type Part interface {
 	// Run blocks until ctx is done, and then releases the component's resources. Cancellation is not an error. Run is
 	// called once.
 	Run(ctx context.Context) error
-	// Status returns a snapshot for the status page that can be marshaled to JSON.
+	// Status returns a snapshot for /status.json that can be marshaled to JSON.
 	Status() any
 	// Ready returns the reason why the component is not ready, or nil. A DegradedError error counts as ready.
 	Ready() error

@@ -81,7 +81,7 @@ func NewHandler(s PurgeableCache, broadcast func(Order)) http.Handler {
 	return mux
 }
 
-// help lists the routes. The status page links to it.
+// help lists the routes.
 func help(w http.ResponseWriter, _ *http.Request) {
 	const text = `GET objects?prefix=/live/&limit=100   list cached objects
 POST purge with url, prefix or tag    remove objects; soft=true marks them stale instead

@@ -23,7 +23,7 @@ Inputs    -origin URL                    an RTSP or HTTP server; repeatable
           -vod /movie=URL                a VOD file, served as HLS, DASH, RTSP
 Listeners -rtsp :8554, -http :8080       for viewers; -rtsps and -https for TLS
           -tls.cert FILE, -tls.key FILE  the certificate and its key
-          -admin 127.0.0.1:9090          admin API, metrics and status page
+          -admin 127.0.0.1:9090          admin API, metrics and dashboard
 Access    -admission.users FILE          user names and passwords
           -admission.keys FILE           keys for signed URLs
           -admission.max-viewers N       limit of concurrent viewers

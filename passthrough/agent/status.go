@@ -10,7 +10,7 @@ import (
 	"weir/proxy"
 )
 
-// Status is the agent's section of the status page.
+// Status is the agent's section of /status.json.
 type Status struct {
 	Draining bool            `json:"draining"`
 	Services []ServiceStatus `json:"services"`
@@ -28,7 +28,7 @@ type Status struct {
 	Check  string         `json:"agent_check,omitempty"` // current response to HAProxy agent checks
 }
 
-// ServiceStatus is the state of one service on the status page.
+// ServiceStatus is the state of one service in /status.json.
 type ServiceStatus struct {
 	Proto       string    `json:"proto"`
 	Addr        string    `json:"addr"`
@@ -67,7 +67,7 @@ func (a *Agent) Status() any {
 	return s
 }
 
-// status returns the service's entry for the status page. Agent.mu must be held.
+// status returns the service's entry for /status.json. Agent.mu must be held.
 func (m *monitoredService) status() ServiceStatus {
 	s := ServiceStatus{
 		Proto: m.Proto, Addr: m.Addr, State: health.Idle, Since: m.since, Sessions: m.connections,

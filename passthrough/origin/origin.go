@@ -46,7 +46,7 @@ type originState struct {
 	originStats
 }
 
-// originStats holds statistics for the status page and metrics. They do not affect routing. Balancer.mu guards them.
+// originStats holds statistics for /status.json and metrics. They do not affect routing. Balancer.mu guards them.
 type originStats struct {
 	dials, failures            uint64
 	lastDial                   time.Time
@@ -164,7 +164,7 @@ func (o *origin) isFull(now time.Time) bool {
 // isUsable reports whether the origin may receive new sessions. s.mu must be held.
 func (s *originState) isUsable() bool { return s.health.Usable() && !s.agent.rejectsSessions() }
 
-// setLastError stores the error for the status page. o.mu must be held.
+// setLastError stores the error for /status.json. o.mu must be held.
 func (o *origin) setLastError(text string, now time.Time) { o.lastErr, o.lastErrAt = text, now }
 
 // requestProbe triggers an immediate health check without blocking.

@@ -12,12 +12,12 @@ import (
 	"weir/proxy/stream"
 )
 
-// Status is the balancer's section of the status page.
+// Status is the balancer's section of /status.json.
 type Status struct {
 	Origins []OriginStatus `json:"origins"` // in configuration order, with sources last
 }
 
-// OriginStatus is the state of one origin on the status page.
+// OriginStatus is the state of one origin in /status.json.
 type OriginStatus struct {
 	Name     string   `json:"name"`
 	Scheme   string   `json:"scheme"`
@@ -159,8 +159,9 @@ const maxListed = 5
 // outages describes the pools that have no usable origin, or returns "". Balancer.mu must be held.
 func outages(pools []*pool) string {
 	var all []string
+	now := time.Now()
 	for _, p := range pools {
-		if detail := p.outage(time.Now()); detail != "" {
+		if detail := p.outage(now); detail != "" {
 			all = append(all, detail)
 		}
 	}

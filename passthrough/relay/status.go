@@ -50,7 +50,7 @@ func (m *relayMetrics) moveFailed(reason string) {
 	m.movesFailed.WithLabelValues(reason).Inc()
 }
 
-// Status is the relay's section of the status page.
+// Status is the relay's section of /status.json.
 type Status struct {
 	Viewers   int             `json:"viewers"`
 	SentBytes uint64          `json:"sent_bytes"`

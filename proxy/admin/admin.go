@@ -1,4 +1,4 @@
-// Package admin serves a node's admin API: health checks, metrics, the status page and its JSON, profiles, the log
+// Package admin serves a node's admin API: health checks, metrics, the status as JSON, profiles, the log
 // level, and the routes of parts that implement [proxy.AdminProvider].
 //
 // It has no TLS, and knows parts only through Ready, Status and Ping. Its own routes change nothing but the log level;
@@ -7,8 +7,8 @@
 // /livez, /healthz and /readyz need no authorization. Everything else is open on loopback, and otherwise needs the
 // token; see authorizer.
 //
-// Limits: 16 KiB of request headers, and 1 KiB of body for a new log level. The status page shows 200 rows per table
-// and 200 bytes per text; /status.json has everything. The number of connections is not limited.
+// Limits: 16 KiB of request headers, and 1 KiB of body for a new log level. The number of connections is not
+// limited.
 package admin
 
 import (
@@ -49,7 +49,7 @@ type Options struct {
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	fs.StringVar(&o.Addr, "admin", "127.0.0.1:9090",
-		"listen `host:port` of the admin API: health checks, metrics and the status page. On a non-loopback "+
+		"listen `host:port` of the admin API: health checks, metrics and the dashboard. On a non-loopback "+
 			"address, everything but health checks needs -admin.token")
 	fs.StringVar(&o.Token, "admin.token", "",
 		"`secret` for the admin API, sent as a bearer token or as the password of Basic authentication. Set it "+
@@ -57,8 +57,8 @@ func Flags(fs *flag.FlagSet) *Options {
 	return o
 }
 
-// A NamedPart is a component with the name that identifies it in /readyz, on the status page, in /status.json and in
-// the path of its own routes.
+// A NamedPart is a component with the name that identifies it in /readyz, in /status.json and in the path of its own
+// routes.
 type NamedPart struct {
 	Name string // unique; lower-case letters, digits and dashes
 	Part proxy.Part
@@ -82,8 +82,6 @@ type Admin struct {
 	ln              net.Listener
 	handler         http.Handler
 	auth            *authorizer
-	page            *statusPage
-	history         trafficHistory
 	probes          map[string]*livenessProbe // by part name
 	started         time.Time
 	shutdownTimeout time.Duration // changed only by tests
@@ -108,7 +106,7 @@ func New(o Options, c Config) (*Admin, error) {
 func newAdmin(o Options, c Config, ln net.Listener) *Admin {
 	a := &Admin{
 		conf: c, log: c.Log.Named("admin"), ln: ln,
-		auth: newAuthorizer(o, ln.Addr()), page: newStatusPage(), probes: newProbes(c.Parts), started: time.Now(),
+		auth: newAuthorizer(o, ln.Addr()), probes: newProbes(c.Parts), started: time.Now(),
 		shutdownTimeout: shutdownTimeout,
 	}
 	a.handler = a.routes()
@@ -154,7 +152,6 @@ func (a *Admin) Run(ctx context.Context) error {
 	srv := a.server(ctx, &conns)
 	background, stop := context.WithCancel(ctx)
 	defer stop()
-	conns.Go(func() { a.sampleHistory(background) })
 	conns.Go(func() { a.probeLiveness(background) })
 	served := make(chan error, 1)
 	go serve(srv, a.ln, served)

@@ -188,9 +188,6 @@ func TestPartPages(t *testing.T) {
 	if got.code != 200 || got.body != "POST /purge/x" {
 		t.Errorf("POST /cache/purge/x = %d %q", got.code, got.body)
 	}
-	if page := get200(t, a, "/").body; !strings.Contains(page, `href="cache/"`) {
-		t.Error("the page has no link to the part's own pages")
-	}
 }
 
 func TestHandlerPanicIsReported(t *testing.T) {

@@ -49,7 +49,7 @@ func TestDrain(t *testing.T) {
 		t.Errorf("verbose = %d %q", got.code, got.body)
 	}
 	expectStatus(t, addr, []string{"/livez", "/healthz", "/status.json"}, 200)
-	if page := get200(t, a, "/").body; !strings.Contains(page, ">draining<") {
+	if page := get200(t, a, "/").body; !strings.Contains(page, "[-] draining") {
 		t.Error("the page does not show the draining state")
 	}
 }

@@ -27,7 +27,9 @@ func (a *Admin) routes() http.Handler {
 	mux.HandleFunc("GET /readyz", a.readyz)
 
 	guarded := func(pattern string, h http.HandlerFunc) { mux.Handle(pattern, a.auth.protect(h)) }
-	guarded("GET /{$}", a.servePage)
+	if a.conf.Routes["GET /{$}"] == nil {
+		guarded("GET /{$}", a.serveIndex)
+	}
 	guarded("GET /status.json", a.serveStatus)
 	guarded("GET /metrics", a.metricsHandler().ServeHTTP)
 	guarded("GET /log/level", a.serveLogLevel)
@@ -47,6 +49,13 @@ func (a *Admin) routes() http.Handler {
 		}
 	}
 	return a.reportPanics(withHeaders(withJSONErrors(mux)))
+}
+
+// serveIndex serves the root of a node without a dashboard, such as an agent.
+func (a *Admin) serveIndex(w http.ResponseWriter, _ *http.Request) {
+	checks, _ := a.checks()
+	writeText(w, http.StatusOK,
+		"weir "+a.conf.Version+"\n\n"+a.verbose(checks, true)+"\nSee status.json and metrics for details.\n")
 }
 
 // withJSONErrors sends errors as problem details below /api/, and elsewhere to clients that ask for JSON. The status of

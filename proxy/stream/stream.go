@@ -104,8 +104,10 @@ type Stats struct {
 // An ActiveStream is a stream that is being pulled.
 type ActiveStream struct {
 	Key
-	Status Status
-	Stats  func() Stats // may parse media, so call it only for streams that are shown
+	Status  Status
+	Origin  string       // as in Stats
+	Problem string       // why viewers cannot use the media that arrives
+	Stats   func() Stats // may parse media, so call it only for streams that are shown
 }
 
 // A Snapshot is a still image of a stream.

@@ -51,9 +51,21 @@ func (r *Registry) beginPull(f *Feed) *stream.PullReporter {
 func (r *Registry) Running() (all []stream.ActiveStream) {
 	for _, f := range r.All() {
 		if f.State() != Ended && (f.IsOpen() || r.IsSource(f.Path)) {
-			k := stream.Key{Path: f.Path, Query: f.RedactedQuery()}
-			all = append(all, stream.ActiveStream{Key: k, Status: f.Progress.Status(), Stats: f.Stats})
+			all = append(all, f.running())
 		}
 	}
 	return all
+}
+
+func (f *Feed) running() stream.ActiveStream {
+	r := stream.ActiveStream{
+		Key: stream.Key{Path: f.Path, Query: f.RedactedQuery()}, Status: f.Progress.Status(), Stats: f.Stats,
+	}
+	if f.IsOpen() {
+		r.Problem = f.currentProblem()
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	r.Origin = f.origin.Name
+	return r
 }

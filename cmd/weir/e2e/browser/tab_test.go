@@ -24,6 +24,8 @@ type tab struct {
 	t      testing.TB
 	conn   *websocket.Conn
 	lastID int
+
+	consoleErrors []string // see recordConsole
 }
 
 // openTab opens url until the test ends.
@@ -75,12 +77,14 @@ func (b *tab) call(method string, params, result any) {
 	proxytest.Must(b.t, wsjson.Write(ctx, b.conn, map[string]any{"id": b.lastID, "method": method, "params": params}))
 	for {
 		var res struct {
-			ID            int
-			Result, Error json.RawMessage
+			ID                    int
+			Method                string
+			Params, Result, Error json.RawMessage
 		}
 		proxytest.Must(b.t, wsjson.Read(ctx, b.conn, &res))
 		if res.ID != b.lastID {
-			continue // an event
+			b.noteEvent(res.Method, res.Params)
+			continue
 		}
 		if res.Error != nil {
 			b.t.Fatalf("%s: %s", method, res.Error)

@@ -1,7 +1,8 @@
 // Package api serves version 1 of the admin API, which openapi.yaml specifies.
 //
-// It holds no state, and leaves authorization to package admin. Where a released route does the work, such as a ban or
-// a purge, the API calls that route in process and converts the response. Handlers report errors as *problem.Details.
+// Its only state is the history of the load, and it leaves authorization to package admin. Where a released route does
+// the work, such as a ban or a purge, the API calls that route in process and converts the response. Handlers report
+// errors as *problem.Details.
 package api
 
 import (
@@ -17,6 +18,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -38,6 +40,7 @@ type Config struct {
 	Admin     *admin.Admin
 	Parts     []admin.NamedPart
 	Balancer  *passthrough.Balancer
+	Peers     proxy.Peers
 	Sources   SourceStore
 	Channels  []string // paths of the linear channels
 	Listeners []Listener
@@ -47,6 +50,8 @@ type Config struct {
 
 // A Splitter is the part that pulls live streams.
 type Splitter interface {
+	http.Handler
+	Resolve(method, path string) proxy.Route
 	Running() []stream.ActiveStream
 	Snapshot(ctx context.Context, k stream.Key) (*stream.Snapshot, error)
 	TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult
@@ -61,7 +66,9 @@ type Server struct {
 	states   *stream.StateTracker
 	process  *prometheus.Registry // has only the process metrics, which are cheap to gather
 	tests    chan struct{}        // a semaphore for source tests
-	editing  sync.Mutex           // serializes changes of sources, which read before they write
+	samples  sampleLog
+	natural  atomic.Pointer[naturalOrder] // of the last sorted list
+	editing  sync.Mutex                   // serializes changes of sources, which read before they write
 }
 
 // New returns the API of a node.
@@ -86,6 +93,9 @@ func (s *Server) routes() map[string]handler {
 		"GET /openapi.json":         returning(func(*http.Request) (json.RawMessage, error) { return document() }),
 		"GET /node":                 returning(s.node),
 		"PATCH /node":               returning(s.patchNode),
+		"GET /node/history":         returning(s.history),
+		"GET /alerts":               returning(s.listAlerts),
+		"GET /previews/{path...}":   s.servePreview,
 		"GET /streams":              returning(s.listStreams),
 		"GET /streams/{path...}":    returning(s.stream),
 		"GET /snapshots/{path...}":  s.serveSnapshot,
@@ -164,6 +174,12 @@ func noContent(f func(*http.Request) error) handler {
 // minCompressedSize is the size from which responses are compressed, in bytes.
 const minCompressedSize = 16 << 10
 
+// gzipWriters saves a megabyte of allocations per response.
+var gzipWriters = sync.Pool{New: func() any {
+	zip, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // fails only for an invalid level
+	return zip
+}}
+
 func writeJSON(w http.ResponseWriter, r *http.Request, code int, v any) error {
 	var body bytes.Buffer
 	enc := json.NewEncoder(&body)
@@ -175,7 +191,9 @@ func writeJSON(w http.ResponseWriter, r *http.Request, code int, v any) error {
 	to := io.Writer(w)
 	if body.Len() >= minCompressedSize && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		w.Header().Set("Content-Encoding", "gzip")
-		zip, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // fails only for an invalid level
+		zip := gzipWriters.Get().(*gzip.Writer)
+		zip.Reset(w)
+		defer gzipWriters.Put(zip)
 		defer zip.Close()
 		to = zip
 	}

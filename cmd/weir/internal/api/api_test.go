@@ -92,9 +92,12 @@ func (c *client) do(want int, id, target, body string) []byte {
 
 func (c *client) validate(op *openapi3.Operation, want int, res *http.Response) []byte {
 	c.t.Helper()
-	contentType := res.Header.Get("Content-Type")
+	contentType, _, _ := strings.Cut(res.Header.Get("Content-Type"), ";")
+	if res.Header.Get("Access-Control-Allow-Origin") != "" {
+		c.t.Errorf("%s: other sites may read the response", op.OperationID)
+	}
 	var body []byte
-	if contentType != "text/event-stream" {
+	if contentType != "text/event-stream" && (op.OperationID != "getPreview" || want >= 400) { // both are endless
 		body = []byte(proxytest.ReadAll(c.t, res.Body))
 	}
 	documented := op.Responses.Status(want)
@@ -203,7 +206,7 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 	c.waitForState("cam/front door", "failed: auth failed")
 	for path, want := range map[string]string{
 		"/sources/cam/front%20door": `"state": "down"`,
-		"/":                         "failed: auth failed",
+		"/api/v1/alerts":            `{"items":[{"path":"/cam/front door","message":"authentication failed`,
 		"/metrics":                  `state{reason="auth_failed",state="failed",stream="/cam/front door"} 1`,
 	} {
 		if got := proxytest.ReadAll(t, c.send("GET", path, "").Body); !strings.Contains(got, want) {
@@ -233,8 +236,12 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 	}
 	proxytest.WaitFor(t, "viewers are counted", func() bool {
 		s = result[api.Stream](c, "getStream", "cam/front door", "")
-		return s.Viewers == 2 && s.BitrateOut > 0
+		return s.Viewers == 2 && s.BitrateOut > 0 && result[api.Node](c, "getNode", "", "").BitrateOut > 0
 	})
+
+	if res := c.at(s.URLs.Radio).send("GET", "", "", "Authorization", ""); res.StatusCode != http.StatusOK {
+		t.Errorf("%s: %s", s.URLs.Radio, res.Status)
+	}
 
 	resumed := bufio.NewScanner(c.send("GET", "/api/v1/events", "", "Last-Event-ID", fmt.Sprint(down.ID)).Body)
 	if again := c.nextEvent(resumed, event.StreamUp); again.ID != up.ID {
@@ -294,6 +301,9 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 	proxytest.WaitFor(t, "an object is cached", func() bool {
 		return result[api.Page[struct{}]](c, "listCacheObjects", "?prefix=/clip", "").Total == 1
 	})
+	proxytest.WaitFor(t, "the first sample", func() bool {
+		return result[api.Cluster](c, "getCluster", "", "").Nodes[0].Load != nil
+	})
 	first := result[api.Page[api.Viewer]](c, "listViewers", "?path=/live&limit=2", "")
 	rest := result[api.Page[api.Viewer]](c, "listViewers", "?path=/live&cursor="+first.NextCursor, "")
 	if len(first.Items) != 2 || len(rest.Items) != 1 || rest.Total != 3 || rest.NextCursor != "" {
@@ -314,6 +324,17 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 		{400, "listStreams", "?state=up", "", "must be idle"},
 		{400, "listStreams", "?limit=10001", "", "from 1 to 10000"},
 		{400, "listStreams", "?cursor=!", "", "next_cursor"},
+		{200, "listStreams", "?sort=-viewers&limit=1", "", `"path":"/live/clock"`},
+		{200, "listStreams", "?sort=-resolution&limit=1", "", `"path":"/live/clock"`},
+		{200, "listStreams", "?sort=-last_error_at&limit=1", "", `"path":"/fixed"`},
+		{200, "listStreams", "?sort=state&limit=1", "", `"path":"/fixed"`},
+		{400, "listStreams", "?sort=color", "", "cannot sort"},
+		{200, "listAlerts", "", "", `"total":1`},
+		{200, "getHistory", "", "", `"live_streams"`},
+		{200, "getHistory", "?after=2999-01-01T00:00:00Z", "", `[]`},
+		{400, "getHistory", "?after=noon", "", "time of a sample"},
+		{200, "getPreview", "live/clock", "", ""},
+		{404, "getPreview", "none", "", "no stream"},
 		{404, "getStream", "none", "", "no stream"},
 		{400, "getStream", "a/../b", "", "path"},
 		{200, "getSnapshot", "live/clock", "", "moov"},
@@ -358,7 +379,7 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 		{400, "purgeCache", "", `{}`, "exactly one"},
 		{200, "getConfig", "", "", `{"name":"admin.token","value":"***"`},
 		{200, "reloadConfig", "", "", ""},
-		{200, "getCluster", "", "", `"role":"edge"`},
+		{200, "getCluster", "", "", `"load":{"time"`},
 		{200, "streamEvents", "", "", ""},
 		{200, "listEvents", "", "", `"origin.up"`},
 		{200, "listEvents", "?path=/fixed&limit=1", "", `"stream.down"`},
@@ -374,6 +395,23 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestClusterShowsLoadAndPullsOfOtherEdges(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("waits for the second sample")
+	}
+	camera := edgetest.Origin(t, origintest.Options{})
+	a := newClient(t, "-cluster.listen", "127.0.0.1:0", "-cluster.name", "a",
+		"-source", "/cam="+camera.URL()+"/live/clock#always")
+	b := newClient(t, "-cluster.listen", "127.0.0.1:0", "-cluster.name", "b",
+		"-cluster.join", result[api.Cluster](a, "getCluster", "", "").Nodes[0].Address)
+	proxytest.WaitFor(t, "b knows what a pulls", func() bool {
+		return slices.ContainsFunc(result[api.Cluster](b, "getCluster", "", "").Nodes, func(n api.ClusterNode) bool {
+			return n.Name == "a" && len(n.Pulls) == 1 && n.Pulls[0].Stream == "/cam" && n.Load.LiveStreams == 1
+		})
+	})
 }
 
 func TestErrorsAreProblemDetails(t *testing.T) {
@@ -453,6 +491,19 @@ func TestPagesCoverAllStreams(t *testing.T) {
 	}
 	if len(seen) != 250 {
 		t.Errorf("%d streams, want 250", len(seen))
+	}
+}
+
+func TestSortedPagesAreInNaturalOrder(t *testing.T) {
+	h := newIdleNode(t, 120)
+	for sort, want := range map[string][2]string{
+		"path": {"/tv/9", "/tv/100"}, "-viewers": {"/tv/9", "/tv/100"}, "-path": {"/tv/110", "/tv/19"},
+	} {
+		first := listPage(t, h, "sort="+sort)
+		second := listPage(t, h, "sort="+sort+"&cursor="+first.NextCursor)
+		if got := [2]string{first.Items[9].Path, second.Items[0].Path}; got != want {
+			t.Errorf("sort=%s: %v, want %v", sort, got, want)
+		}
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"time"
 
 	"weir/proxy/admin"
 	"weir/proxy/problem"
@@ -23,31 +22,43 @@ type Node struct {
 }
 
 func (s *Server) node(r *http.Request) (Node, error) {
-	load, err := statusOf[struct {
-		Viewers int
-		Sent    int64 `json:"sent_bits_per_second"`
-	}](s.part("admission"))
-	if err != nil {
-		return Node{}, err
-	}
 	n := Node{
-		Name: s.states.Events.Node, Summary: s.cfg.Admin.Summary(), Viewers: load.Viewers, BitrateOut: load.Sent,
+		Name: s.states.Events.Node, Summary: s.cfg.Admin.Summary(),
 		Streams: map[stream.State]int{stream.Idle: 0, stream.Connecting: 0, stream.Live: 0, stream.Failed: 0},
 	}
+	n.Viewers, n.BitrateOut = s.audience()
+	n.CPUSeconds, n.MemoryBytes = s.resourceUsage()
 	c := s.newCatalog()
 	for _, name := range c.names {
 		n.Streams[c.state(name)]++
 	}
+	return n, nil
+}
+
+// audience returns the number of viewers, and the bitrate to all of them.
+func (s *Server) audience() (viewers int, bitrate int64) {
+	load, _ := statusOf[struct { // has no value that can fail
+		Viewers   int
+		Sent      int64 `json:"sent_bits_per_second"`
+		Downloads int64 `json:"download_bits_per_second"`
+	}](s.part("admission"))
+	if load.Viewers == 0 {
+		return 0, 0 // the moving averages never quite reach 0
+	}
+	return load.Viewers, load.Sent + load.Downloads
+}
+
+func (s *Server) resourceUsage() (cpuSeconds float64, memoryBytes int64) {
 	families, _ := s.process.Gather() // not every system has these metrics
 	for _, f := range families {
 		switch f.GetName() {
 		case "process_cpu_seconds_total":
-			n.CPUSeconds = f.GetMetric()[0].GetCounter().GetValue()
+			cpuSeconds = f.GetMetric()[0].GetCounter().GetValue()
 		case "process_resident_memory_bytes":
-			n.MemoryBytes = int64(f.GetMetric()[0].GetGauge().GetValue())
+			memoryBytes = int64(f.GetMetric()[0].GetGauge().GetValue())
 		}
 	}
-	return n, nil
+	return cpuSeconds, memoryBytes
 }
 
 func (s *Server) patchNode(r *http.Request) (Node, error) {
@@ -105,32 +116,4 @@ func (s *Server) reload(r *http.Request) (ReloadResult, error) {
 		p.Detail, p.Errors = "the configuration was not reloaded", result.Mistakes
 	}
 	return result.ReloadResult, err
-}
-
-// A Cluster lists the nodes that this one knows, including itself.
-type Cluster struct {
-	Enabled bool          `json:"enabled"`
-	Name    string        `json:"name"` // of this node
-	Nodes   []ClusterNode `json:"nodes"`
-}
-
-// A ClusterNode is an edge or an agent.
-type ClusterNode struct {
-	Name     string    `json:"name"`
-	Role     string    `json:"role"`
-	State    string    `json:"state"`
-	Since    time.Time `json:"since"`
-	Started  time.Time `json:"started"`
-	Address  string    `json:"address"`
-	Modes    []string  `json:"modes,omitempty"`
-	Services []string  `json:"services,omitempty"`
-}
-
-func (s *Server) cluster(*http.Request) (c Cluster, err error) {
-	if part := s.part("cluster"); part != nil {
-		c, err = statusOf[Cluster](part)
-		c.Enabled = true
-	}
-	c.Name, c.Nodes = s.states.Events.Node, append([]ClusterNode{}, c.Nodes...)
-	return c, err
 }

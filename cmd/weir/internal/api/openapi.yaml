@@ -46,13 +46,36 @@ paths:
                 draining: {type: boolean, description: "Makes /readyz fail. Viewers are still accepted."}
                 log_level: {type: string, enum: [debug, info, warn, error]}
       responses: *node
+  /node/history:
+    get:
+      operationId: getHistory
+      summary: The edge's load in the last hour, every 5 s, oldest first
+      parameters:
+        - {name: after, in: query, schema: {type: string, format: date-time}, description: Only later samples.}
+      responses:
+        "200":
+          description: The samples
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [samples]
+                properties: {samples: {type: array, items: &sample {$ref: "#/components/schemas/Sample"}}}
+        default: *problem
   /streams:
     get:
       operationId: listStreams
       summary: All configured live streams, and all others that are being pulled, by path
-      parameters: &streamFilters
-        - {name: q, in: query, schema: {type: string}, description: "Text in the path, name or group, in any case."}
-        - {name: state, in: query, schema: {$ref: "#/components/schemas/State"}}
+      parameters:
+        - &search {name: q, in: query, schema: {type: string}, description: "Text in the path, name or group, in any case."}
+        - &state {name: state, in: query, schema: {$ref: "#/components/schemas/State"}}
+        - name: sort
+          in: query
+          schema: {type: string, example: -viewers}
+          description: >-
+            path (with numbers in numeric order), state (failed first), codecs, resolution, frame_rate,
+            in_bits_per_second, out_bits_per_second, viewers, uptime_s, reconnects, lost_packets or last_error_at.
+            A leading minus reverses the order.
         - &limit {$ref: "#/components/parameters/limit"}
         - &cursor {$ref: "#/components/parameters/cursor"}
       responses:
@@ -90,11 +113,33 @@ paths:
             video/mp4: &binary {schema: {type: string, format: binary}}
             image/jpeg: *binary
         default: *problem
+  /previews/{path}:
+    parameters: [*path]
+    get:
+      operationId: getPreview
+      summary: Play a stream
+      description: Starts the pull if necessary. The client counts as a viewer, but needs no viewer's credentials.
+      responses:
+        "200": {description: An endless fragmented MP4, content: {video/mp4: *binary, audio/mp4: *binary}}
+        default: *problem
+  /alerts:
+    get:
+      operationId: listAlerts
+      summary: What is wrong now with the edge, its origins and its streams, in that order
+      parameters: [*limit, *cursor]
+      responses:
+        "200":
+          description: A page of alerts
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Alert"}}}]
+        default: *problem
   /sources:
     get:
       operationId: listSources
       summary: All sources, by path
-      parameters: *streamFilters
+      parameters: [*search, *state, *limit, *cursor]
       responses:
         "200":
           description: A page of sources
@@ -447,7 +492,15 @@ components:
             urls:
               type: object
               description: Playback URLs on this edge's listeners, without credentials.
-              properties: {rtsp: *text, player: *text, hls: *text, dash: *text, mp4: *text, ts: *text}
+              properties:
+                rtsp: *text
+                player: *text
+                hls: *text
+                dash: *text
+                mp4: *text
+                ts: *text
+                mjpeg: {type: string, description: Only while the stream has Motion JPEG.}
+                radio: {type: string, description: Only while the stream has MP3 or AAC.}
     Metadata:
       type: object
       properties:
@@ -531,6 +584,7 @@ components:
         user: *text
         path: *text
         protocol: {type: string, enum: [rtsp, http]}
+        user_agent: {type: string, description: The first 160 bytes.}
         since: *time
         sent_bytes: *count
     Ban:
@@ -640,6 +694,23 @@ components:
           properties: {idle: *count, connecting: *count, live: *count, failed: *count}
         cpu_seconds: {type: number, description: Since the start. 0 if the system does not report it.}
         memory_bytes: {<<: *count, description: Resident memory. 0 if the system does not report it.}
+    Sample:
+      type: object
+      description: Averages are since the previous sample.
+      required: [time, viewers, out_bits_per_second, live_streams, memory_bytes]
+      properties:
+        time: *time
+        viewers: *count
+        out_bits_per_second: *count
+        live_streams: *count
+        cache_hit_ratio: {type: number, description: From 0 to 1. Absent without cacheable requests.}
+        cpu_cores: {type: number, description: Absent in the first sample.}
+        memory_bytes: *count
+    Alert:
+      type: object
+      description: It concerns the stream at `path`, or `origin`, or else the edge.
+      required: [message]
+      properties: {path: *text, query: *text, origin: *text, message: *text, error: *text, since: *time}
     Cluster:
       type: object
       required: [enabled, name, nodes]
@@ -660,6 +731,16 @@ components:
               address: {type: string, description: For gossip.}
               modes: *texts
               services: {<<: *texts, description: The URLs of its listeners.}
+              load: *sample
+              pulls:
+                type: array
+                description: Its live streams, up to 8,000 bytes of names. `load` has their number.
+                items:
+                  type: object
+                  required: [stream]
+                  properties:
+                    stream: {type: string, description: The path and query.}
+                    peer: {type: string, description: The edge that it is pulled from. Absent for an origin.}
     Event:
       type: object
       description: Also the body of a webhook request.

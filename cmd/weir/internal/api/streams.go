@@ -43,6 +43,8 @@ type PlaybackURLs struct {
 	DASH   string `json:"dash,omitempty"`
 	MP4    string `json:"mp4,omitempty"`
 	TS     string `json:"ts,omitempty"`
+	MJPEG  string `json:"mjpeg,omitempty"` // only while the stream has such a track
+	Radio  string `json:"radio,omitempty"` // MP3 or AAC; likewise
 }
 
 // A Listener accepts viewers.
@@ -62,15 +64,20 @@ type catalog struct {
 func (s *Server) newCatalog() catalog {
 	c := catalog{Server: s, running: map[string]stream.ActiveStream{}, active: s.states.Active()}
 	others := slices.Clone(s.cfg.Channels)
-	if s.splitter != nil {
-		for _, r := range s.splitter.Running() {
-			c.running[r.String()] = r
-			others = append(others, r.String())
-		}
+	for _, r := range s.running() {
+		c.running[r.String()] = r
+		others = append(others, r.String())
 	}
 	slices.Sort(others)
 	c.names = union(s.cfg.Balancer.Sources(), slices.Compact(others))
 	return c
+}
+
+func (s *Server) running() []stream.ActiveStream {
+	if s.splitter == nil {
+		return nil
+	}
+	return s.splitter.Running()
 }
 
 // union merges two sorted sets. It copies a only if b adds to it.
@@ -87,6 +94,19 @@ func union(a, b []string) []string {
 	return append(all, a...)
 }
 
+func (c catalog) has(name string) bool {
+	_, ok := slices.BinarySearch(c.names, name)
+	return ok
+}
+
+func (c catalog) status(name string) stream.Status {
+	if r, ok := c.running[name]; ok {
+		return r.Status
+	}
+	return c.states.Status(name)
+}
+
+// state is like status, but takes no lock.
 func (c catalog) state(name string) stream.State {
 	if r, ok := c.running[name]; ok {
 		return r.Status.State
@@ -118,21 +138,23 @@ func (c catalog) mentions(name, text string) bool {
 }
 
 func (c catalog) describe(r *http.Request, name string) Stream {
-	s := Stream{Key: stream.Key{Path: name}, Kind: KindDynamic, Status: c.states.Status(name)}
+	s := Stream{Key: stream.Key{Path: name}, Kind: KindDynamic, Status: c.status(name)}
 	if running, ok := c.running[name]; ok {
-		s.Key, s.Status, s.Stats = running.Key, running.Status, running.Stats()
+		s.Key, s.Stats = running.Key, running.Stats()
 	}
 	if slices.Contains(c.cfg.Channels, name) {
 		s.Kind = KindChannel
 	} else if target := c.cfg.Balancer.SourceTarget(name); target != "" {
 		s.Kind, s.Metadata = KindSource, source.Parse(target).Metadata
 	}
-	s.URLs = c.playbackURLs(r, s.Key)
+	s.URLs = c.playbackURLs(r, s.Key, s.Tracks)
 	return s
 }
 
+var radioExtensions = map[string]string{"AAC": ".aac", "MPEG": ".mp3"}
+
 // playbackURLs returns the URLs of a stream. A listener on all addresses gets the host name that r was sent to.
-func (s *Server) playbackURLs(r *http.Request, k stream.Key) (urls PlaybackURLs) {
+func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Track) (urls PlaybackURLs) {
 	for _, l := range slices.Backward(s.cfg.Listeners) { // the first of a protocol wins
 		host := l.Addr.IP.String()
 		if l.Addr.IP.IsUnspecified() {
@@ -147,6 +169,13 @@ func (s *Server) playbackURLs(r *http.Request, k stream.Key) (urls PlaybackURLs)
 		} else if s.splitter != nil {
 			urls.Player, urls.HLS, urls.DASH = at("/"), at("/index.m3u8"), at("/manifest.mpd")
 			urls.MP4, urls.TS = at("/live.mp4"), at(".ts")
+			for _, t := range tracks {
+				if t.Codec == "MJPEG" {
+					urls.MJPEG = at("/live.mjpeg")
+				} else if ext := radioExtensions[t.Codec]; ext != "" && t.Type == "audio" {
+					urls.Radio = at(ext)
+				}
+			}
 		}
 	}
 	return urls
@@ -158,6 +187,9 @@ func (s *Server) listStreams(r *http.Request) (Page[Stream], error) {
 	if err != nil {
 		return Page[Stream]{}, err
 	}
+	if r.URL.Query().Get("sort") != "" {
+		return c.sortedPage(r, names)
+	}
 	return pageOfKeys(r, names, func(i int) Stream { return c.describe(r, names[i]) })
 }
 
@@ -167,8 +199,8 @@ func (s *Server) stream(r *http.Request) (Stream, error) {
 		return Stream{}, err
 	}
 	c := s.newCatalog()
-	if _, ok := slices.BinarySearch(c.names, k.String()); !ok {
-		return Stream{}, problem.New(http.StatusNotFound, "no stream is configured or running at this path")
+	if !c.has(k.String()) {
+		return Stream{}, errNoStream
 	}
 	return c.describe(r, k.String()), nil
 }
@@ -190,7 +222,10 @@ func (s *Server) serveSnapshot(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-var errNoSplitter = problem.New(http.StatusConflict, "this needs splitter in -mode")
+var (
+	errNoStream   = problem.New(http.StatusNotFound, "no stream is configured or running at this path")
+	errNoSplitter = problem.New(http.StatusConflict, "this needs splitter in -mode")
+)
 
 // keyOf returns the stream that r names. Clients that are generated from the OpenAPI document escape the slashes of
 // the path, and may include the first.

@@ -14,6 +14,7 @@ type Viewer struct {
 	User      string    `json:"user,omitempty"`
 	Path      string    `json:"path"`
 	Protocol  string    `json:"protocol"`
+	UserAgent string    `json:"user_agent,omitempty"`
 	Since     time.Time `json:"since"`
 	SentBytes int64     `json:"sent_bytes"`
 }

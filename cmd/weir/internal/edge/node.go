@@ -16,6 +16,7 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/channellist"
+	"weir/cmd/weir/internal/dashboard"
 	"weir/cmd/weir/internal/service"
 	"weir/cmd/weir/internal/webhook"
 	"weir/passthrough"
@@ -37,6 +38,7 @@ const interruptDrainTimeout = 3 * time.Second
 type Node struct {
 	log                       *zap.Logger
 	Admin                     *admin.Admin
+	api                       *api.Server // built after Admin, whose released routes it calls
 	Front                     *front.Front
 	admission                 *admission.Gate
 	Peers                     *cluster.Cluster  // nil without a cluster
@@ -175,9 +177,9 @@ func (n *Node) addEvents(c *Config, events *event.Log) {
 func (n *Node) addAdmin(
 	c *Config, balancer *passthrough.Balancer, library *splitter.VODLibrary, level zap.AtomicLevel,
 ) (err error) {
-	var v1 *api.Server // needs n.Admin, since it calls the released routes
 	routes := n.initReloader(c, n.admission, balancer, level)
-	routes[api.Prefix+"/"] = func(w http.ResponseWriter, r *http.Request) { v1.ServeHTTP(w, r) }
+	routes[api.Prefix+"/"] = func(w http.ResponseWriter, r *http.Request) { n.api.ServeHTTP(w, r) }
+	dashboard.AddRoutes(routes)
 	n.Admin, err = admin.New(*c.admin, admin.Config{
 		Parts: n.Parts, Level: level, Metrics: n.Metrics, Version: c.Version, Estate: c.inherited, Log: n.log,
 		Routes: routes,
@@ -188,14 +190,17 @@ func (n *Node) addAdmin(
 	n.Metrics.MustRegister(n.Admin)
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
-		Settings: n.reloader.settings, Lists: n.lists.Lists,
+		Settings: n.reloader.settings, Lists: n.lists.Lists, Peers: proxy.Alone,
 	}
 	for _, l := range n.listeners() {
 		if addr, _ := l.addr.(*net.TCPAddr); addr != nil {
 			cfg.Listeners = append(cfg.Listeners, api.Listener{Scheme: l.proto, Addr: addr})
 		}
 	}
-	v1 = api.New(cfg)
+	if n.Peers != nil {
+		cfg.Peers = n.Peers
+	}
+	n.api = api.New(cfg)
 	return nil
 }
 
@@ -241,6 +246,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	n.log.Info("starting weir", n.startFields...)
 	n.loadLists()
 	parts := service.Start(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
+	go n.api.Run(serving)
 	n.inherited.ReportReady(nil)
 	if n.inherited.IsSuccessor() {
 		go n.reloadWhenReleased(serving)

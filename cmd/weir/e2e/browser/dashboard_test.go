@@ -1,0 +1,144 @@
+package browser
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// A dashboard is a tab that shows the dashboard, which the test operates by keyboard.
+type dashboard struct{ *tab }
+
+// openDashboard logs in to a node's dashboard through a reverse proxy that has it under /weir/.
+func openDashboard(t *testing.T, n *edge.Node, token string) dashboard {
+	admin := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.Admin.Addr().String()})
+	server := httptest.NewServer(http.StripPrefix("/weir", admin))
+	t.Cleanup(server.Close) // after Chromium has ended its requests
+	d := dashboard{openTab(t, "about:blank")}
+	d.recordConsole()
+	d.call("Emulation.setFocusEmulationEnabled", map[string]bool{"enabled": true}, new(any))
+	d.call("Page.enable", struct{}{}, new(any))
+	d.call("Page.addScriptToEvaluateOnNewDocument", map[string]string{"source": "confirm = () => true"}, new(any))
+	address := strings.Replace(server.URL, "//", "//operator:"+token+"@", 1) + "/weir/"
+	d.call("Page.navigate", map[string]string{"url": address}, new(any))
+	return d
+}
+
+// focus waits for the control whose text or name is label, and focuses it.
+func (d dashboard) focus(label string) {
+	d.t.Helper()
+	d.waitUntil(fmt.Sprintf(`[...document.querySelectorAll('a, button, input')].find(control =>
+		[control.textContent, control.name].includes(%q) && control.tabIndex >= 0 &&
+		(control.focus(), control === document.activeElement))`, label))
+}
+
+func (d dashboard) press(label string) {
+	d.t.Helper()
+	d.focus(label)
+	d.call("Input.dispatchKeyEvent",
+		map[string]any{"type": "keyDown", "key": "Enter", "windowsVirtualKeyCode": 13, "text": "\r"}, new(any))
+}
+
+func (d dashboard) enter(name, text string) {
+	d.t.Helper()
+	d.focus(name)
+	d.eval(`document.activeElement.select(), true`, new(bool))
+	d.call("Input.insertText", map[string]string{"text": text}, new(any))
+}
+
+// expect waits until the element that selector names shows text.
+func (d dashboard) expect(selector, text string) {
+	d.t.Helper()
+	d.waitUntil(fmt.Sprintf(`document.querySelector(%q)?.innerText.includes(%q)`, selector, text))
+}
+
+func TestDashboard(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	t.Parallel()
+	const markup = `<img src=x onerror=alert(1)>`
+	camera := edgetest.Origin(t, origintest.Options{User: "cam", Password: "s3cret@#1"})
+	origin := edgetest.Origin(t, origintest.Options{})
+	n := harness.StartNode(t, "-rtsp", "127.0.0.1:0", "-http", "127.0.0.1:0", "-splitter.udp", "",
+		"-admin.token", "t0ken", "-origin", origin.URL(), "-source-file", filepath.Join(t.TempDir(), "sources"),
+		"-cluster.listen", "127.0.0.1:0", "-source", "/cam/dead=rtsp://"+proxytest.ClosedAddr(t)+"/a#always")
+	d := openDashboard(t, n, "t0ken")
+	d.expect(".problems", "/cam/dead")
+	d.call("Emulation.setUserAgentOverride", map[string]string{"userAgent": markup}, new(any))
+
+	// Add a camera, first with the wrong password, and play it.
+	d.press("Add source")
+	d.enter("path", "/cam/front door")
+	d.enter("name", markup)
+	d.enter("url", camera.URL()+harness.LivePath)
+	d.enter("username", "cam")
+	d.enter("password", "wrong")
+	d.press("Test")
+	d.expect("[aria-live]", "auth failed")
+	d.enter("password", "s3cret@#1")
+	d.press("Test")
+	d.expect("[aria-live]", "H.264")
+	d.audit("form")
+	d.press("Save")
+	d.expect("h1", markup)
+	d.press("Play")
+	d.waitUntil(`document.querySelector('video')?.getVideoPlaybackQuality().totalVideoFrames > 1`)
+	d.expect("tbody", markup) // the user agent
+	d.emulate(390, "dark")
+	d.audit("stream")
+
+	// A change of the name keeps the URL and the password.
+	d.press("Edit")
+	d.enter("name", "Front door")
+	d.press("Save")
+	d.expect("h1", "Front door")
+	viewer := edgetest.Watch(t, "rtsp://"+n.Front.RTSPAddr().String()+"/cam/front%20door", "tcp")
+
+	d.emulate(1400, "light")
+	d.press("Overview")
+	d.press("Stream")
+	d.press("Stream")
+	d.expect("tbody tr", "/cam/front door")
+	d.audit("overview")
+	d.enter("q", "DEAD")
+	d.expect("tbody tr", "unreachable")
+
+	d.press("Origins")
+	d.press("Drain")
+	d.expect("tbody", "draining")
+	d.press("Cluster")
+	d.expect("#view", "/cam/front door")
+	d.press("Viewers")
+	d.expect("tbody tr", "RTSP")
+	d.press("Disconnect")
+	proxytest.WaitFor(t, "the viewer is disconnected", func() bool { return viewer.Err() != nil })
+	d.press("Cache")
+	d.enter("value", "/live/")
+	d.press("Purge")
+	d.expect("#toast", "purged")
+	d.press("Events")
+	d.expect("tbody", "stream up")
+	d.press("Edge")
+	d.press("Drain this edge")
+	d.expect("#node", "draining")
+	d.audit("edge")
+
+	d.eval(`location.hash = '#/source?path=/cam/front+door'`, new(string))
+	d.press("Remove")
+	d.expect("#toast", "Removed")
+	for _, e := range d.consoleErrors {
+		if !strings.Contains(e, "/snapshots/") { // a busy machine may have no keyframe in time
+			t.Error(e)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package api
+
+import (
+	"cmp"
+	"net/http"
+	"strings"
+	"time"
+
+	"weir/proxy/stream"
+)
+
+// An Alert is something that is wrong now. It concerns a stream, an origin, or else the edge.
+type Alert struct {
+	Path    string    `json:"path,omitempty"`
+	Query   string    `json:"query,omitempty"`
+	Origin  string    `json:"origin,omitempty"`
+	Message string    `json:"message"`
+	Error   string    `json:"error,omitempty"` // the last error of a failed stream
+	Since   time.Time `json:"since,omitzero"`
+}
+
+// listAlerts lists the alerts of the edge, then those of origins, then those of streams.
+func (s *Server) listAlerts(r *http.Request) (Page[Alert], error) {
+	all := append(s.originAlerts(), s.streamAlerts()...)
+	return pageOf(r, append(all, s.edgeAlerts(len(all) > 0)...), func(a Alert) string {
+		return string(appendNatural(nil, a.Path)) + a.Query + "\x00" + a.Origin + "\x00" + a.Message
+	})
+}
+
+// edgeAlerts returns the problems of the components. The balancer's problem is a summary of failing origins and
+// sources, which other components repeat. It is left out if those have alerts of their own.
+func (s *Server) edgeAlerts(hasDetails bool) (all []Alert) {
+	summary := s.cfg.Admin.Summary()
+	if summary.Draining {
+		all = append(all, Alert{Message: "draining, so load balancers send no new viewers"})
+	}
+	var outages string
+	for _, p := range summary.Problems {
+		if strings.HasPrefix(p, "origins: ") {
+			outages = p
+		}
+	}
+	for _, p := range summary.Problems {
+		_, reason, _ := strings.Cut(p, ": ")
+		isRepeated := strings.Contains(outages, reason) && (hasDetails || p != outages)
+		if !isRepeated && !(summary.Draining && strings.Contains(reason, "drain")) {
+			all = append(all, Alert{Message: p})
+		}
+	}
+	return all
+}
+
+func (s *Server) originAlerts() (all []Alert) {
+	for _, o := range s.cfg.Balancer.Servers() {
+		a := Alert{Origin: o.Name, Since: o.Since}
+		switch {
+		case o.Trouble != "":
+			a.Message, a.Since = o.Trouble, o.Worse
+		case o.State == "down", o.State == "ejected":
+			a.Message = strings.TrimSuffix(o.State+": "+o.Reason, ": ")
+		case o.Word == "unwell":
+			a.Message = "its agent reports it as unhealthy"
+		default:
+			continue
+		}
+		all = append(all, a)
+	}
+	return all
+}
+
+func (s *Server) streamAlerts() (all []Alert) {
+	active := s.states.Active()
+	add := func(k stream.Key, status stream.Status, problem string) {
+		a := Alert{Path: k.Path, Query: k.Query, Message: problem}
+		if status.State == stream.Failed {
+			a.Message, a.Error, a.Since = cmp.Or(status.Reason.Description(), "failed"), status.LastError, status.Since
+		}
+		if a.Message != "" {
+			all = append(all, a)
+		}
+	}
+	for _, r := range s.running() {
+		delete(active, r.String())
+		add(r.Key, r.Status, r.Problem)
+	}
+	for path, status := range active {
+		add(stream.Key{Path: path}, status, "")
+	}
+	return all
+}

@@ -1,0 +1,40 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"weir/proxy/stream"
+)
+
+func TestGossipedPullsAreBounded(t *testing.T) {
+	live := []stream.ActiveStream{{Key: stream.Key{Path: "/a"}, Origin: "edge b"}}
+	if got := decodePulls([]byte(encodePulls(live)[0])); !slices.Equal(got, []ClusterPull{{"/a", "b"}}) {
+		t.Errorf("pulls %v", got)
+	}
+	for i := range 5000 {
+		live = append(live, stream.ActiveStream{Key: stream.Key{Path: fmt.Sprint("/cam/", i)}, Origin: "10.0.0.1:554"})
+	}
+	for _, message := range encodePulls(live) {
+		if len(message) > maxGossipSize || len(decodePulls([]byte(message))) < 80 {
+			t.Errorf("a message has %d bytes", len(message))
+		}
+	}
+}
+
+func FuzzDecodePulls(f *testing.F) {
+	f.Add([]byte("/a\tb\n/c\t\nd"))
+	f.Fuzz(func(_ *testing.T, message []byte) { decodePulls(message) })
+}
+
+func TestHistoryKeepsLastHour(t *testing.T) {
+	var l sampleLog
+	for i := range 2 * maxSamples {
+		l.add(Sample{Time: time.Unix(int64(i), 0), Viewers: i})
+	}
+	if all := l.after(time.Time{}); len(all) != maxSamples || len(l.after(all[maxSamples-2].Time)) != 1 {
+		t.Errorf("%d samples", len(all))
+	}
+}

@@ -1,0 +1,123 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/stream"
+)
+
+// The history covers one hour.
+const (
+	sampleInterval = 5 * time.Second
+	maxSamples     = 720
+)
+
+// A Sample is the load of an edge at one time. Ratios and CPU are averages since the previous sample.
+type Sample struct {
+	Time          time.Time `json:"time"`
+	Viewers       int       `json:"viewers"`
+	BitrateOut    int64     `json:"out_bits_per_second"`
+	LiveStreams   int       `json:"live_streams"`
+	CacheHitRatio *float64  `json:"cache_hit_ratio,omitempty"` // nil without cacheable requests
+	CPUCores      *float64  `json:"cpu_cores,omitempty"`       // nil in the first sample
+	MemoryBytes   int64     `json:"memory_bytes"`
+}
+
+// History lists samples, oldest first.
+type History struct {
+	Samples []Sample `json:"samples"`
+}
+
+// A sampleLog holds the last maxSamples samples.
+type sampleLog struct {
+	mu      sync.Mutex
+	samples []Sample
+}
+
+func (l *sampleLog) add(s Sample) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.samples = append(l.samples[max(0, len(l.samples)+1-maxSamples):], s)
+}
+
+func (l *sampleLog) after(t time.Time) []Sample {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	first := sort.Search(len(l.samples), func(i int) bool { return l.samples[i].Time.After(t) })
+	return append([]Sample{}, l.samples[first:]...)
+}
+
+// latest returns nil before the first sample.
+func (l *sampleLog) latest() *Sample {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.samples) == 0 {
+		return nil
+	}
+	return new(l.samples[len(l.samples)-1])
+}
+
+// counters are the totals whose differences make up a sample's averages.
+type counters struct {
+	at             time.Time
+	cpuSeconds     float64
+	hits, requests uint64
+}
+
+// Run samples the edge's load, and reports it to the cluster, until ctx is done.
+func (s *Server) Run(ctx context.Context) {
+	var last counters
+	reporter := loadReporter{peers: s.cfg.Peers}
+	for {
+		live, sample := s.liveStreams(), s.sample(&last)
+		sample.LiveStreams = len(live)
+		s.samples.add(sample)
+		reporter.publish(sample, live)
+		if !proxy.Sleep(ctx, sampleInterval) {
+			return
+		}
+	}
+}
+
+func (s *Server) liveStreams() []stream.ActiveStream {
+	return slices.DeleteFunc(s.running(), func(r stream.ActiveStream) bool { return r.Status.State != stream.Live })
+}
+
+// sample measures the load since last, and updates last.
+func (s *Server) sample(last *counters) Sample {
+	now := counters{at: time.Now()}
+	sample := Sample{Time: now.at.UTC().Truncate(time.Second)}
+	sample.Viewers, sample.BitrateOut = s.audience()
+	now.cpuSeconds, sample.MemoryBytes = s.resourceUsage()
+	if !last.at.IsZero() {
+		sample.CPUCores = ratio(now.cpuSeconds-last.cpuSeconds, now.at.Sub(last.at).Seconds())
+	}
+	if c, err := s.cache(nil); err == nil {
+		now.hits, now.requests = c.Hits+c.Stale, c.Hits+c.Stale+c.Misses
+		sample.CacheHitRatio = ratio(float64(now.hits-last.hits), float64(now.requests-last.requests))
+	}
+	*last = now
+	return sample
+}
+
+// ratio returns a / b with four decimals, or nil if b is 0.
+func ratio(a, b float64) *float64 {
+	if b == 0 {
+		return nil
+	}
+	return new(float64(int64(1e4*a/b+0.5)) / 1e4)
+}
+
+func (s *Server) history(r *http.Request) (History, error) {
+	var after time.Time
+	if text := r.URL.Query().Get("after"); text != "" && after.UnmarshalText([]byte(text)) != nil {
+		return History{}, badRequest("after must be the time of a sample")
+	}
+	return History{s.samples.after(after)}, nil
+}

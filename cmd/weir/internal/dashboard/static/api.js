@@ -1,0 +1,60 @@
+// The client of /api/v1.
+
+// The base keeps a reverse proxy's prefix, and drops credentials from the address bar, which fetch would refuse.
+const base = new URL('api/v1/', location.origin + location.pathname);
+
+// url returns the URL of an operation. It leaves out empty parameters.
+export function url(operation, params = {}) {
+  const query = String(new URLSearchParams(Object.entries(params).filter(([, value]) => value)));
+  return base + operation + (query && '?' + query);
+}
+
+// at returns an operation whose path ends in a name, such as that of a stream.
+export const at = (collection, name) =>
+  collection + '/' + name.replace(/^\//, '').split('/').map(encodeURIComponent).join('/');
+
+// request returns the response's JSON, or throws an Error whose message is for the operator.
+export async function request(method, operation, {params, body, timeout = 30_000} = {}) {
+  const options = {method, body: JSON.stringify(body), signal: AbortSignal.timeout(timeout)};
+  if (body) options.headers = {'Content-Type': 'application/json'};
+  const response = await fetch(url(operation, params), options).catch(() => {
+    throw new Error('This edge does not respond. The page shows its last known state.');
+  });
+  if (response.ok) return response.status === 204 ? null : response.json();
+  const problem = await response.json().catch(() => ({detail: `the response has the status ${response.status}`}));
+  throw new Error([problem.detail, ...problem.errors ?? []].join(': '));
+}
+
+export const get = (operation, params) => request('GET', operation, {params, timeout: 10_000});
+
+// setting returns the value of a flag.
+export const setting = async name => (await get('config')).settings.find(s => s.name === name).value;
+
+const eventTypes = ['stream.up', 'stream.down', 'stream.idle', 'stream.switched', 'origin.up', 'origin.down', 'gap'];
+
+// onEvent calls listener after each event of the edge. A browser has only six connections to a server, so one tab reads
+// the events for all. Over plain HTTP, which has no Web Locks, that is the tab with the focus.
+export function onEvent(listener) {
+  const tabs = new BroadcastChannel(base);
+  tabs.onmessage = listener;
+  let source;
+  function connect() {
+    source?.close();
+    source = new EventSource(url('events'));
+    for (const type of eventTypes) {
+      source.addEventListener(type, () => {
+        tabs.postMessage(type);
+        listener();
+      });
+    }
+    // The browser gives up after an error response, as from a reverse proxy while the edge restarts.
+    source.onerror = ({target}) => setTimeout(() => target === source && target.readyState === 2 && connect(), 5000);
+  }
+  if (navigator.locks) return navigator.locks.request(String(base), () => new Promise(connect)); // until the tab closes
+  if (document.hasFocus()) connect();
+  addEventListener('focus', connect);
+  addEventListener('blur', () => {
+    source?.close();
+    source = null;
+  });
+}

@@ -1,0 +1,66 @@
+// The view of the HTTP cache.
+
+import {get, request, setting} from './api.js';
+import {listTable} from './table.js';
+import {el, fill, formatBytes, formatDuration} from './ui.js';
+import {
+  act, formatCount, formatPercent, hiddenHeading, inlineForm, panel, textInput, tile, update,
+} from './widgets.js';
+
+const maxPolledObjects = 1000;
+
+// purge returns the action that purges by prefix, url or tag.
+const purge = (by, value, soft = false) => ({
+  question: `Purge the ${by === 'url' ? 'URL' : by} ${value} on all edges?`,
+  run: () => request('POST', 'cache/purge', {body: {[by]: value, soft}}),
+  done: ({purged}) => `Objects purged on this edge: ${formatCount(purged)}.`,
+});
+
+function tiles(cache) {
+  const hits = cache.hits + cache.stale, requests = hits + cache.misses;
+  const usage = (title, used, limit) =>
+    limit ? tile(title, formatBytes(used), `of ${formatBytes(limit)}`) : tile(title, 'off');
+  return [
+    tile('Hit ratio since the start', requests ? formatPercent(hits / requests) : '–'),
+    tile('Hits', formatCount(hits), `${formatCount(cache.stale)} stale`),
+    tile('Misses', formatCount(cache.misses), `${formatCount(cache.passed)} passed`),
+    tile('Objects', formatCount(cache.objects)),
+    usage('Memory', cache.memory_bytes, cache.memory_limit_bytes),
+    usage('Disk', cache.disk_bytes, cache.disk_limit_bytes),
+  ];
+}
+
+export function cacheView() {
+  const figures = el('.tiles'), content = el('.stack');
+  const purgeForm = inlineForm(({by, value, soft}) => act(purge(by, value.trim(), Boolean(soft))),
+    el('select', {name: 'by', 'aria-label': 'Purge by'},
+      [['prefix', 'Prefix'], ['url', 'URL'], ['tag', 'Tag']].map(([value, label]) => el('option', {value}, label))),
+    textInput('value', 'What to purge', {required: true, placeholder: '/live/'}),
+    el('label.row', el('input', {type: 'checkbox', name: 'soft'}), 'Only mark as stale'), el('button', 'Purge'));
+  const objects = listTable({
+    title: 'Objects', operation: 'cache/objects', key: o => `${o.key} ${o.variant}`, empty: 'No objects.',
+    controls: inlineForm(values => objects.filter(values),
+      textInput('prefix', 'Path prefix', {type: 'search'}), el('button', 'List')),
+    columns: [
+      {title: 'Key', cell: o => o.key},
+      {title: 'Status', cell: o => o.status},
+      {title: 'Type', kind: 'wide', isUnlabeled: true, cell: o => [o.class, o.type].filter(Boolean).join(', ')},
+      {title: 'Size', kind: 'number', cell: o => o.size_bytes >= 0 && formatBytes(o.size_bytes)},
+      {title: 'Age', kind: 'number', cell: o => formatDuration(o.age_s)},
+      {title: 'Fresh for', kind: 'number', cell: o => o.fresh_s < 0 ? 'stale' : formatDuration(o.fresh_s)},
+    ],
+  });
+  let hasCache, isListed = false;
+
+  async function refresh() {
+    hasCache ??= (await setting('mode')).includes('cache');
+    if (!hasCache) return fill(content, el('p.panel.empty', 'This edge does not cache: its -mode lacks cache.'));
+    if (!content.hasChildNodes()) fill(content, figures, panel('Purge on all edges', purgeForm), objects.content);
+    const cache = await get('cache');
+    update(figures, tiles(cache));
+    // Listing a large cache reads the disk, so it is repeated only on request.
+    if (cache.objects <= maxPolledObjects || !isListed) await objects.refresh();
+    isListed = true;
+  }
+  return {title: 'Cache', content: [hiddenHeading('Cache'), content], refresh};
+}

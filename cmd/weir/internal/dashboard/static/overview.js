@@ -1,0 +1,101 @@
+// The first view: problems, load and streams.
+
+import {get} from './api.js';
+import {loadCharts} from './charts.js';
+import {listTable} from './table.js';
+import {el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
+import {
+  formatCount, formatSince, hiddenHeading, link, panel, streamLink, streamName, textInput, update,
+} from './widgets.js';
+
+export function overview(params) {
+  const parts = [problems(), loadCharts(), streams(params)];
+  return {
+    title: 'Overview',
+    content: [hiddenHeading('Overview'), parts.map(part => part.content)],
+    refresh: node => Promise.all(parts.map(part => part.refresh(node))),
+    close: () => parts.forEach(part => part.close?.()),
+  };
+}
+
+function problems() {
+  const few = 6, many = 500;
+  let limit = few;
+  const title = el('span.bad'), list = el('ul'), more = el('button.quiet', {type: 'button', onclick: toggle});
+  const box = panel(title, more, list), allWell = el('p.notice.good', 'No problems.');
+  box.classList.add('problems');
+  box.hidden = allWell.hidden = true;
+
+  function toggle() {
+    limit = limit === few ? many : few;
+    dispatchEvent(new Event('refresh'));
+  }
+
+  const subject = alert => alert.path ? streamLink(alert)
+    : el('a', {href: link(alert.origin ? 'origins' : 'edge')}, alert.origin ? `Origin ${alert.origin}` : 'This edge');
+
+  async function refresh() {
+    const {items, total} = await get('alerts', {limit});
+    const summary = total === 1 ? '1 problem' : `${formatCount(total)} problems`;
+    if (box.isConnected) document.title = `${total ? summary : 'Overview'} · Weir`;
+    update(title, summary);
+    update(more, limit === few ? 'Show more' : 'Show fewer');
+    update(list, items.map(alert => el('li', subject(alert),
+      el('span.grow', alert.message, alert.error && el('span.muted.cause', ` (${alert.error})`)),
+      alert.since && el('span.muted', formatSince(alert.since)))));
+    more.hidden = total <= few;
+    box.hidden = !total;
+    allWell.hidden = total > 0;
+  }
+  return {content: [box, allWell], refresh};
+}
+
+const video = stream => stream.tracks?.find(track => track.type === 'video') ?? {};
+
+// figure creates a column that is empty unless the stream is live, or the value is not zero.
+const figure = (title, field, format) => ({
+  title, kind: 'number', sort: '-' + field, cell: s => (s.state === 'live' || s[field] > 0) && format(s[field]),
+});
+
+const columns = [
+  {title: 'Stream', sort: 'path', cell: s => [streamLink(s), s.name && el('span.muted', ' ', s.name)]},
+  {title: 'State', sort: 'state', isUnlabeled: true, cell: stateBadge},
+  {title: 'Codecs', sort: '-codecs', isUnlabeled: true,
+    cell: s => [...new Set(s.tracks?.map(track => track.codec))].join(', ')},
+  {title: 'Resolution', sort: '-resolution', kind: 'number', isUnlabeled: true,
+    cell: s => video(s).width && `${video(s).width}×${video(s).height}`},
+  {title: 'FPS', sort: '-frame_rate', kind: 'number', cell: s => video(s).frame_rate},
+  figure('In', 'in_bits_per_second', formatBitrate),
+  figure('Out', 'out_bits_per_second', formatBitrate),
+  figure('Viewers', 'viewers', formatCount),
+  figure('Uptime', 'uptime_s', formatDuration),
+  figure('Reconnects', 'reconnects', formatCount),
+  figure('Loss', 'lost_packets', formatCount),
+  {title: 'Last error', sort: '-last_error_at', kind: 'wide', isUnlabeled: true,
+    cell: s => s.last_error && el(s.state === 'failed' ? 'span.bad' : 'span.muted', s.last_error)},
+];
+
+// streams creates the stream table. The edge searches, sorts and pages it, and the URL keeps the choices.
+function streams(params) {
+  const choices = {q: params.get('q'), state: params.get('state'), sort: params.get('sort') ?? 'state'};
+  const search = textInput('q', 'Search streams', {
+    type: 'search', value: choices.q, oninput: () => choose({q: search.value.trim()}),
+  });
+  const state = el('select', {'aria-label': 'State', onchange: () => choose({state: state.value})},
+    el('option', {value: ''}, 'All states'),
+    ['live', 'connecting', 'failed', 'idle'].map(name => el('option', {selected: name === choices.state}, name)));
+  const reverse = sort => sort.startsWith('-') ? sort.slice(1) : '-' + sort;
+  const table = listTable({
+    title: 'Streams', operation: 'streams', params: choices, columns, key: streamName, rowClass: s => s.state,
+    empty: 'No streams.', onSort: sort => choose({sort: sort === choices.sort ? reverse(sort) : sort}),
+    controls: [search, state, el('a.button.primary', {href: link('source')}, icon('plus'), 'Add source')],
+  });
+  table.showOrder(choices.sort);
+
+  function choose(changes) {
+    table.filter(changes);
+    table.showOrder(choices.sort);
+    history.replaceState(null, '', link('', choices));
+  }
+  return table;
+}

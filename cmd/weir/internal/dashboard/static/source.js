@@ -1,0 +1,139 @@
+// The form that adds, tests, edits and removes a source.
+
+import {at, get, request, setting} from './api.js';
+import {cannotDecode, decodeFrame, trackFacts} from './media.js';
+import {el, fill, stateBadge} from './ui.js';
+import {act, link, panel, toast} from './widgets.js';
+
+export function removeButton(path) {
+  const run = async () => {
+    await request('DELETE', at('sources', path));
+    history.replaceState(null, '', link(''));
+    dispatchEvent(new Event('hashchange')); // at once, so that the removed stream is not requested again
+  };
+  const onclick = () => act({question: `Remove the source ${path}?`, run, done: `Removed ${path}.`});
+  return el('button.danger', {type: 'button', onclick}, 'Remove');
+}
+
+export function sourceView(params) {
+  const path = params.get('path'), title = path ? `Edit ${path}` : 'Add a source', content = el('.stack');
+  async function refresh() {
+    if (content.hasChildNodes()) return; // a refresh must not touch what the operator has typed
+    const [old, file] = await Promise.all([path ? get(at('sources', path)) : {}, setting('splitter.source-file')]);
+    if (content.hasChildNodes()) return;
+    fill(content, !file && el('p.notice.warn', 'Sources can be tested, but not saved: this edge has no -source-file.'),
+      editor(old));
+    content.querySelector('input:not([readonly])').focus();
+  }
+  return {title, content: [el('h1', title), content], refresh};
+}
+
+// editor creates the form for a source, which is empty for a new one, and the panel for its test.
+function editor(old) {
+  const error = el('p.notice.bad', {role: 'alert', hidden: true});
+  const result = el('.stack.body', {'aria-live': 'polite'},
+    el('.screen', el('p', 'Test the source to see its codecs and a frame.')));
+  const testButton = el('button', {type: 'button', onclick: () => attempt(test)}, 'Test');
+  const form = el('form.panel.stack', {onsubmit}, fields(old), error, el('.row',
+    el('button.primary', 'Save'), testButton, el('a.button', {href: old.path ? link('stream', {path: old.path}) : '#/'},
+      'Cancel'), el('.grow'), old.path && removeButton(old.path)));
+  let isBusy = false;
+
+  function onsubmit(event) {
+    event.preventDefault();
+    attempt(save);
+  }
+
+  async function attempt(action) {
+    if (isBusy || !form.elements.url.reportValidity()) return;
+    isBusy = error.hidden = true;
+    await action(sourceInput(form, old)).catch(({message}) => {
+      fill(error, message).hidden = false;
+      error.scrollIntoView({block: 'nearest'});
+    });
+    isBusy = false;
+  }
+
+  async function save(body) {
+    const path = '/' + form.elements.path.value.trim().replace(/^\/+|\/+$/g, '');
+    if (/\/\.{0,2}(\/|$)/.test(path)) throw new Error('The path must look like /cam/door.');
+    if (!old.path && (await get('sources', {q: path, limit: 10_000})).items.some(source => source.path === path)) {
+      throw new Error(`${path} already has a source. Choose another path, or edit that one.`);
+    }
+    const saved = await request(old.path ? 'PATCH' : 'PUT', at('sources', path), {body});
+    toast('good', `Saved ${saved.path}.`);
+    location.hash = link('stream', {path: saved.path});
+  }
+
+  async function test(body) {
+    fill(result, el('.screen', el('p', 'Testing, for up to 15 s…'))).scrollIntoView({block: 'nearest'});
+    try {
+      fill(result, await testResult(await request('POST', 'source-tests', {params: {path: old.path}, body})));
+    } catch (failure) {
+      fill(result, el('.screen', el('p', 'Not tested')));
+      throw failure;
+    }
+  }
+
+  return el('.columns', form, panel('Test', null, result));
+}
+
+async function testResult(result) {
+  if (result.state !== 'live') return [el('div', stateBadge(result)), el('p.notice.bad', result.last_error)];
+  const {frame} = result, bytes = frame && Uint8Array.from(atob(frame.data), c => c.charCodeAt(0));
+  const canvas = frame && await decodeFrame(new Blob([bytes], {type: frame.content_type}));
+  return [
+    el('.screen', canvas ?? el('p', frame ? cannotDecode : 'No video')),
+    el('div', stateBadge(result)), el('dl.facts', trackFacts(result.tracks)),
+  ];
+}
+
+// fields creates the inputs. The API reveals neither a source's URL nor its secrets, so an empty field keeps them.
+function fields(old) {
+  const field = (label, control, hint, width = '') =>
+    el('label.field' + width, label, control, hint && el('small', hint));
+  const input = (name, attributes) =>
+    el('input', {name, value: old[name], autocomplete: 'off', spellcheck: 'false', ...attributes});
+  const lines = (name, placeholder) => el('textarea', {name, rows: 2, placeholder, spellcheck: 'false'});
+  const checkbox = (name, label) => el('label.row.full', input(name, {type: 'checkbox', checked: old[name]}), label);
+  const isNew = !old.path, keeps = 'Leave it empty to keep the current value.';
+  const transports = ['', 'tcp', 'udp', 'auto'].map(value =>
+    el('option', {value, selected: value === old.transport}, value || 'default'));
+  return [
+    el('.fields',
+      field('Path', input('path', {required: true, readonly: !isNew, placeholder: '/cam/door'})),
+      field('Display name', input('name', {placeholder: 'Front door'})),
+      field('URL', input('url', {required: isNew, placeholder: isNew ? 'rtsp://10.0.0.9/stream1' : old.server + '/…'}),
+        isNew ? 'RTSP, HTTP (HLS, MPEG-TS, Icecast), UDP or RTP.' : `${keeps} A new URL needs the password again.`,
+        '.full'),
+      field('User name', input('username')),
+      field('Password', input('password', {
+        type: 'password', autocomplete: 'new-password', placeholder: old.has_password && 'unchanged',
+      })),
+      checkbox('always', 'Stay connected without viewers')),
+    el('details', el('summary', 'More options'), el('.fields',
+      field('Group', input('group')),
+      field('RTSP transport', el('select', {name: 'transport'}, transports)),
+      field('Logo URL', input('logo')),
+      field('XMLTV ID', input('tvg_id')),
+      field('Backup URLs, one per line', lines('backups', old.backups?.map(backup => backup.server + '/…').join('\n')),
+        old.backups && keeps, '.full'),
+      old.backups && checkbox('dropBackups', 'Remove the backups'),
+      field('HTTP headers, one per line', lines('headers', 'User-Agent: VLC'), !isNew && keeps, '.full'))),
+  ];
+}
+
+// sourceInput returns the API's request body. It has only what differs from the old source.
+function sourceInput(form, old) {
+  const values = Object.fromEntries(new FormData(form)), body = {always: 'always' in values};
+  const lines = text => text.split('\n').map(line => line.trim()).filter(Boolean);
+  for (const name of ['url', 'username', 'name', 'group', 'transport', 'logo', 'tvg_id']) {
+    if (values[name].trim() !== (old[name] ?? '')) body[name] = values[name].trim();
+  }
+  if (body.url && values.username && !/^\w+:\/\/[^/]*@/.test(body.url)) body.username = values.username.trim();
+  if (values.password) body.password = values.password;
+  else if (body.username === '') body.password = '';
+  if (lines(values.headers).length) body.headers = lines(values.headers);
+  if (lines(values.backups).length || 'dropBackups' in values) body.backups = lines(values.backups).map(url => ({url}));
+  return body;
+}

@@ -1,0 +1,127 @@
+// The view of one stream.
+
+import {at, get, url} from './api.js';
+import {eventTable} from './events.js';
+import {cannotDecode, decodeFrame, stopMedia, trackFacts} from './media.js';
+import {removeButton} from './source.js';
+import {copyButton, el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
+import {viewerTable} from './viewers.js';
+import {facts, formatCount, formatSince, formatTime, link, panel, streamName, toast, update} from './widgets.js';
+
+const urlLabels = {
+  player: 'Player', rtsp: 'RTSP', hls: 'HLS', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS', mjpeg: 'MJPEG', radio: 'Audio',
+};
+
+export function streamView(params) {
+  const key = {path: params.get('path') ?? '', query: params.get('query')};
+  const heading = el('.row', el('h1', streamName(key))), notices = el('.stack', {hidden: true});
+  const details = el('dl.facts.body'), urls = el('dl.facts.urls.body'), screen = preview(key);
+  const tables = [viewerTable({path: key.path}, {limit: 10}), eventTable({path: key.path}, {limit: 10})];
+
+  async function refreshStream() {
+    const stream = await get(at('streams', key.path), {query: key.query});
+    const source = stream.kind === 'source' ? await get(at('sources', key.path)) : null;
+    update(heading, el('h1', stream.name ?? streamName(key)), stateBadge(stream), el('.grow'),
+      source?.editable && [el('a.button', {href: link('source', {path: key.path})}, 'Edit'), removeButton(key.path)]);
+    update(notices, stream.state === 'failed' && el('p.notice.bad', stream.last_error ?? 'The source has failed.'),
+      stream.warnings?.map(warning => el('p.notice.warn', warning)));
+    notices.hidden = !notices.hasChildNodes();
+    update(details, trackFacts(stream.tracks), facts(describe(stream, source)));
+    update(urls, Object.keys(urlLabels).map(name => stream.urls[name] && urlRow(urlLabels[name], stream.urls[name])));
+    screen.show(stream);
+  }
+
+  return {
+    title: streamName(key),
+    content: [
+      heading, notices,
+      el('.columns.wide-left', screen.content,
+        el('.stack', panel('Details', null, details), panel('Playback URLs', null, urls))),
+      tables.map(table => table.content),
+    ],
+    refresh: () => Promise.all([refreshStream(), ...tables.map(table => table.refresh())]),
+    close: screen.stop,
+  };
+}
+
+function describe(stream, source) {
+  const isLive = stream.state === 'live';
+  return {
+    'Now playing': stream.title,
+    'Path': stream.name && streamName(stream),
+    'Group': stream.group,
+    'Source': source && [
+      source.server, source.username && `user ${source.username}`, source.always ? 'always on' : 'on demand',
+      !source.editable && 'set in the configuration',
+    ].filter(Boolean).join(', '),
+    'Backups': source?.backups?.map(backup => backup.server).join(', '),
+    'Pulled from': stream.origin,
+    'State': !isLive && `${stream.state} ${formatSince(stream.since)}`,
+    'Uptime': isLive && `${formatDuration(stream.uptime_s)}, ${formatCount(stream.reconnects)} reconnects`,
+    'Bitrate': isLive &&
+      `${formatBitrate(stream.in_bits_per_second)} in, ${formatBitrate(stream.out_bits_per_second)} out`,
+    'Lost packets': isLive && formatCount(stream.lost_packets),
+    'Last error': stream.state !== 'failed' && stream.last_error &&
+      `${stream.last_error} (${formatTime(stream.last_error_at)})`,
+  };
+}
+
+function urlRow(label, address) {
+  const code = el('code', address);
+  return [
+    el('dt', label),
+    el('dd', label === 'Player' ? el('a', {href: address, target: '_blank'}, code) : code,
+      copyButton(address, `Copy the ${label} URL`)),
+  ];
+}
+
+const placeholders = {
+  live: 'Audio only', idle: 'Idle. Playing it starts the pull.', connecting: 'Connecting…', failed: 'No signal',
+};
+
+// preview shows the latest keyframe, which starts no pull, and plays the stream on request.
+function preview({path, query}) {
+  const playButton = el('button.primary.controls', {type: 'button', onclick: play}, icon('play'), 'Play');
+  let shown = el('p'), video, isLoading = false;
+  const content = el('.screen', shown, playButton);
+
+  function display(node) {
+    shown.replaceWith(node);
+    shown = node;
+  }
+
+  async function show(stream) {
+    if (video || isLoading) return;
+    // The API hides parts of a query, so it cannot play such a stream. MP4 does not carry Motion JPEG.
+    playButton.hidden = Boolean(query || stream.urls.mjpeg);
+    const hasVideo = stream.tracks?.some(track => track.type === 'video');
+    if (stream.state !== 'live' || !hasVideo) {
+      return display(el('p', placeholders[stream.state]));
+    }
+    isLoading = true;
+    const response = await fetch(url(at('snapshots', path), {query})).catch(() => null);
+    const canvas = response?.ok && await response.blob().then(decodeFrame, () => null);
+    isLoading = false;
+    if (!video) display(canvas || el('p', response?.ok ? cannotDecode : 'No frame is available.'));
+  }
+
+  function play() {
+    video = el('video', {src: url(at('previews', path)), controls: true, autoplay: true, playsinline: true});
+    video.muted = true;
+    video.onerror = video.onended = () => {
+      stop();
+      toast('bad', 'The stream has stopped, or this browser cannot play it here. Try the player URL.');
+      display(el('p'));
+      playButton.hidden = false;
+    };
+    display(video);
+    playButton.hidden = true;
+    video.focus();
+  }
+
+  function stop() {
+    if (video) stopMedia(video);
+    video = null;
+  }
+  return {content, show, stop};
+}
