@@ -27,6 +27,8 @@ export async function request(method, operation, {params, body, timeout = 30_000
 
 export const get = (operation, params) => request('GET', operation, {params, timeout: 10_000});
 
+export const countStreams = node => Object.values(node.streams).reduce((a, b) => a + b);
+
 // setting returns the value of a flag.
 export const setting = async name => (await get('config')).settings.find(s => s.name === name).value;
 

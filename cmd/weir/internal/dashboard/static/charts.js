@@ -1,6 +1,6 @@
 // The tiles with the edge's load, each with a chart of up to an hour.
 
-import {get} from './api.js';
+import {countStreams, get} from './api.js';
 import {el, formatBitrate, formatBytes} from './ui.js';
 import {formatCount, formatPercent, update} from './widgets.js';
 
@@ -17,7 +17,7 @@ const metrics = [
   {title: 'Egress', field: 'out_bits_per_second', now: node => node.out_bits_per_second, format: formatBitrate,
     color: 'accent', top: 1e6},
   {title: 'Streams up', field: 'live_streams', now: node => node.streams.live, format: formatCount, color: 'good',
-    top: 2, note: node => `of ${formatCount(Object.values(node.streams).reduce((a, b) => a + b))}`},
+    top: 2, note: node => `of ${formatCount(countStreams(node))}`},
   {title: 'Cache hit ratio', field: 'cache_hit_ratio', format: formatPercent, color: 'good', top: 1, steps: ratioSteps},
   {title: 'CPU', field: 'cpu_cores', format: formatPercent, color: 'warn', top: .02, steps: ratioSteps,
     note: () => 'of a core'},

@@ -1,7 +1,7 @@
 // The router and the refresh loop. A view is a function from the URL's parameters to {title, content, refresh, close}.
 // Its refresh gets a promise of the API's node object.
 
-import {get, onEvent} from './api.js';
+import {countStreams, get, onEvent} from './api.js';
 import {badge, el, fill} from './ui.js';
 import {update} from './widgets.js';
 import {cacheView} from './cache.js';
@@ -22,8 +22,11 @@ const views = new Map(Object.entries({
 // Figures are polled. An event brings the next refresh forward, but a flood of events must not load the edge.
 const pollInterval = 5000, minInterval = 2500;
 
+// A refresh costs the edge about 2 µs per stream, so both intervals double above this number of streams.
+const manyStreams = 2000;
+
 const error = document.getElementById('error');
-let view, timer, lastRefresh = 0, lastEvent = 0;
+let view, timer, lastRefresh = 0, lastEvent = 0, slowdown = 1;
 
 function route() {
   const [name, query] = location.hash.split('?');
@@ -49,20 +52,22 @@ async function refresh() {
   const failure = results.find(result => result.reason);
   error.hidden = !failure;
   update(error, failure?.reason.message);
-  schedule(lastEvent > started ? minInterval : pollInterval);
+  schedule(slowdown * (lastEvent > started ? minInterval : pollInterval));
 }
 
 function showNode(node) {
+  slowdown = countStreams(node) > manyStreams ? 2 : 1;
   const [tone, state] = node.draining ? ['warn', 'draining'] : node.ready ? ['good', 'ready'] : ['bad', 'not ready'];
   update(document.getElementById('node'), el('span.muted.truncate', node.name), badge(tone, state));
 }
 
 onEvent(() => {
   lastEvent = performance.now();
-  schedule(lastRefresh + minInterval - lastEvent);
+  schedule(lastRefresh + slowdown * minInterval - lastEvent);
 });
 addEventListener('refresh', refresh); // see act in widgets.js
 document.addEventListener('visibilitychange', () => schedule(0));
+matchMedia('(prefers-color-scheme: dark)').onchange = refresh; // redraws the charts
 addEventListener('hashchange', () => {
   route();
   scrollTo(0, 0);
