@@ -44,7 +44,8 @@ func parseTransport(s string) (t setupTransportParams) {
 		case "ssrc":
 			t.ssrc = nil
 			if n, err := strconv.ParseUint(v, 16, 32); err == nil {
-				t.ssrc = new(uint32(n))
+				ssrc := uint32(n)
+				t.ssrc = &ssrc
 			}
 		}
 	}

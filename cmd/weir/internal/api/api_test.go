@@ -250,6 +250,9 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 	late := bufio.NewScanner(c.send("GET", "/api/v1/events", "", "Last-Event-ID", "1").Body)
 	for late.Scan() && !strings.HasPrefix(late.Text(), "event:") {
 	}
+	if err := late.Err(); err != nil {
+		t.Fatal(err)
+	}
 	if late.Text() != "event: gap" {
 		t.Errorf("after missed events: %q", late.Text())
 	}
