@@ -8,8 +8,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// status is the body of /status.json.
-type status struct {
+// statusResponse is the body of /status.json.
+type statusResponse struct {
 	Version  string                     `json:"version"`
 	Uptime   int64                      `json:"uptime_s"`
 	Ready    bool                       `json:"ready"`
@@ -17,9 +17,9 @@ type status struct {
 	Parts    map[string]json.RawMessage `json:"parts"` // the Status of each part, by name
 }
 
-func (a *Admin) status() status {
+func (a *Admin) status() statusResponse {
 	_, ready := a.checks()
-	s := status{
+	s := statusResponse{
 		Version: a.conf.Version, Uptime: int64(time.Since(a.started).Seconds()),
 		Ready: ready, Draining: a.draining.Load(), Parts: map[string]json.RawMessage{},
 	}

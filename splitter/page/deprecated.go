@@ -39,7 +39,7 @@ func CompleteList(w http.ResponseWriter, r *http.Request, streams []StreamListEn
 }
 
 func serveList(w http.ResponseWriter, r *http.Request, streams []StreamListEntry, hasOrigins bool) {
-	list := page.List{Title: "Streams", HasOrigins: hasOrigins}
+	list := page.CardList{Title: "Streams", HasOrigins: hasOrigins}
 	for _, s := range streams {
 		c := page.Card{Kind: page.VideoCard, Path: s.Path, Name: s.Path}
 		if c.Status.State = stream.State(s.State); s.State == "up" || s.State == "live" {

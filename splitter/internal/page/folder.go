@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// A Folder is one page of the listing of a local VOD folder.
-type Folder struct {
+// A FolderListing is one page of the listing of a local VOD folder.
+type FolderListing struct {
 	Path        string        `json:"path"` // canonical, with a trailing slash
 	Entries     []FolderEntry `json:"entries"`
 	Next        string        `json:"next,omitempty"`      // URL of the next page
@@ -38,7 +38,7 @@ const (
 )
 
 // SetURLs fills in the URLs of the entries. urlOf returns the URL of a path.
-func (f *Folder) SetURLs(urlOf func(path string) *url.URL) {
+func (f *FolderListing) SetURLs(urlOf func(path string) *url.URL) {
 	for i := range f.Entries {
 		e := &f.Entries[i]
 		if e.URL = urlOf(e.Path + "/").String(); e.Type == AssetEntry {
@@ -48,7 +48,7 @@ func (f *Folder) SetURLs(urlOf func(path string) *url.URL) {
 }
 
 // Cards returns the entries as the cards of a list at the folder's path.
-func (f *Folder) Cards() (cards []Card) {
+func (f *FolderListing) Cards() (cards []Card) {
 	for _, e := range f.Entries {
 		c := Card{Kind: FolderCard, Path: "/" + strings.TrimPrefix(e.Path, f.Path), Name: e.Name, Detail: "Folder"}
 		if e.Type == AssetEntry {

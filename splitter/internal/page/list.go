@@ -21,20 +21,20 @@ const (
 	maxWords     = 8    // of a search
 )
 
-// A Kind is the kind of thing that a Card links to. Its value names the card's icon.
-type Kind string
+// A CardKind is the kind of thing that a Card links to. Its value names the card's icon.
+type CardKind string
 
 // The kinds of cards.
 const (
-	VideoCard  Kind = "video" // a live stream, unless it is known to have only audio
-	RadioCard  Kind = "radio"
-	FolderCard Kind = "folder" // of VOD assets
-	AssetCard  Kind = "play"
+	VideoCard  CardKind = "video" // a live stream, unless it is known to have only audio
+	RadioCard  CardKind = "radio"
+	FolderCard CardKind = "folder" // of VOD assets
+	AssetCard  CardKind = "play"
 )
 
 // A Card is one entry of a list.
 type Card struct {
-	Kind   Kind
+	Kind   CardKind
 	Path   string // begins with a slash, and is relative to the list
 	Name   string
 	Group  string
@@ -77,8 +77,8 @@ func (c Card) Tone() string {
 	return "muted"
 }
 
-// A Catalog holds cards in the order of the list: streams before VOD, then by group and name in natural order.
-type Catalog []*catalogEntry
+// A CardCatalog holds cards in the order of the list: streams before VOD, then by group and name in natural order.
+type CardCatalog []*catalogEntry
 
 type catalogEntry struct {
 	Card
@@ -87,8 +87,8 @@ type catalogEntry struct {
 }
 
 // NewCatalog sorts cards.
-func NewCatalog(cards []Card) Catalog {
-	all := make(Catalog, len(cards))
+func NewCatalog(cards []Card) CardCatalog {
+	all := make(CardCatalog, len(cards))
 	for i, c := range cards {
 		section, name := "1", c.Name
 		if name == c.Path { // sorts /cam/door next to "Door 2"
@@ -124,7 +124,7 @@ func NaturalKey(s string) string {
 }
 
 // merge yields the entries of two catalogs in order.
-func merge(a, b Catalog) iter.Seq[*catalogEntry] {
+func merge(a, b CardCatalog) iter.Seq[*catalogEntry] {
 	return func(yield func(*catalogEntry) bool) {
 		for len(a)+len(b) > 0 {
 			if len(a) == 0 || len(b) > 0 && b[0].order < a[0].order {
@@ -138,23 +138,23 @@ func merge(a, b Catalog) iter.Seq[*catalogEntry] {
 	}
 }
 
-// A List is one page of the cards that match a search.
-type List struct {
+// A CardList is one page of the cards that match a search.
+type CardList struct {
 	Title      string
 	Back       string // relative URL of the enclosing list, or ""
 	IsIndex    bool   // links to playlist.m3u and the wall
 	HasOrigins bool   // origins may have streams that are not listed
 
 	Search, Group string
-	Groups        []Group // of all cards, whether they match or not
+	Groups        []CardGroup // of all cards, whether they match or not
 	Cards         []Card
 
 	Previous, Next int    // numbers of the adjacent pages, or 0
 	Note           string // follows the cards
 }
 
-// A Group is a folder or M3U group.
-type Group struct {
+// A CardGroup is a folder or M3U group.
+type CardGroup struct {
 	Name string
 	Size int
 }
@@ -171,9 +171,9 @@ func Matcher(search string) func(text string) bool {
 
 // NewList returns the page that the parameters q, group and page of query select from the cards of two catalogs. It
 // leaves out those for whose path isVisible is false.
-func NewList(query url.Values, a, b Catalog, isVisible func(path string) bool) List {
+func NewList(query url.Values, a, b CardCatalog, isVisible func(path string) bool) CardList {
 	number, _ := strconv.ParseUint(query.Get("page"), 10, 16)
-	l := List{Search: query.Get("q"), Group: query.Get("group"), Previous: max(int(number)-1, 0)}
+	l := CardList{Search: query.Get("q"), Group: query.Get("group"), Previous: max(int(number)-1, 0)}
 	matches, skipped, total := Matcher(l.Search), l.Previous*cardsPerPage, 0
 	for e := range merge(a, b) {
 		if !isVisible(e.Path) {
@@ -195,16 +195,16 @@ func NewList(query url.Values, a, b Catalog, isVisible func(path string) bool) L
 	return l
 }
 
-func (l *List) countGroup(name string) {
+func (l *CardList) countGroup(name string) {
 	if n := len(l.Groups); n > 0 && l.Groups[n-1].Name == name {
 		l.Groups[n-1].Size++
 	} else if n < maxGroups {
-		l.Groups = append(l.Groups, Group{name, 1})
+		l.Groups = append(l.Groups, CardGroup{name, 1})
 	}
 }
 
 // Sections splits the cards by group.
-func (l List) Sections() (all [][]Card) {
+func (l CardList) Sections() (all [][]Card) {
 	start := 0
 	for i, c := range l.Cards {
 		if i+1 == len(l.Cards) || l.Cards[i+1].Group != c.Group {
@@ -215,4 +215,4 @@ func (l List) Sections() (all [][]Card) {
 }
 
 // Render returns the page's HTML, and sets its headers in h.
-func (l List) Render(h http.Header) []byte { return listPage.Render(h, l) }
+func (l CardList) Render(h http.Header) []byte { return listPage.Render(h, l) }

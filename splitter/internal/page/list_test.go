@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func listOf(query string, a, b Catalog) List {
+func listOf(query string, a, b CardCatalog) CardList {
 	values, _ := url.ParseQuery(query)
 	return NewList(values, a, b, func(path string) bool { return path != "/hidden" })
 }
@@ -78,7 +78,7 @@ func TestPagesEscapeTextAndLoadNothingElse(t *testing.T) {
 		})
 	}
 	for _, p := range []interface{ Render(http.Header) []byte }{
-		List{Title: markup, Search: markup, Cards: cards, Groups: []Group{{markup, 1}, {"b", 1}}}, Wall{cards},
+		CardList{Title: markup, Search: markup, Cards: cards, Groups: []CardGroup{{markup, 1}, {"b", 1}}}, Wall{cards},
 		Player{Name: markup, Problem: markup}, Player{Name: markup, File: markup, Type: markup},
 	} {
 		h := http.Header{}

@@ -31,7 +31,7 @@ var (
 	livePage        = newPlayerPage("live.js")
 	vodFilePage     = newPlayerPage("vod_file.js")
 	vodPlaylistPage = newPlayerPage("vod_playlist.js")
-	listPage        = webui.NewPage[List](read("list.html"), read("list.css"), read("common.js", "list.js"))
+	listPage        = webui.NewPage[CardList](read("list.html"), read("list.css"), read("common.js", "list.js"))
 	wallPage        = webui.NewPage[Wall](read("wall.html"), read("wall.css"), read("common.js", "wall.js"))
 )
 

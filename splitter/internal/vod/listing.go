@@ -81,7 +81,7 @@ type listedFile struct {
 
 // List returns one page, counted from 1, of the subfolders and assets at a path for which may returns true. Subfolders
 // come first, and both are in natural order. It returns nil if IsFolder is false.
-func (l *Library) List(ctx context.Context, at string, number int, may func(path string) bool) *page.Folder {
+func (l *Library) List(ctx context.Context, at string, number int, may func(path string) bool) *page.FolderListing {
 	m, dir := l.findDirectory(at)
 	if m == nil || l.listings.Acquire(ctx, 1) != nil {
 		return nil
@@ -92,7 +92,7 @@ func (l *Library) List(ctx context.Context, at string, number int, may func(path
 		return nil
 	}
 	defer file.Close() //nolint:errcheck // it is only read
-	list := &page.Folder{Path: at, Entries: []page.FolderEntry{}}
+	list := &page.FolderListing{Path: at, Entries: []page.FolderEntry{}}
 	var all []listedFile
 	all, list.IsTruncated = m.readDirectory(file, dir, maxListedNames)
 	all = slices.DeleteFunc(all, func(f listedFile) bool { return !may(f.Path) })

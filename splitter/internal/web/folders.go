@@ -18,7 +18,7 @@ import (
 type FolderLister interface {
 	Folders() []string
 	IsFolder(path string) bool
-	List(ctx context.Context, path string, page int, may func(path string) bool) *page.Folder
+	List(ctx context.Context, path string, page int, may func(path string) bool) *page.FolderListing
 }
 
 func acceptsJSON(r *http.Request) bool {
@@ -75,7 +75,7 @@ func (s *Router) serveFolder(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // listFolder lists the entries that the viewer may open, and that match the request's search.
-func (s *Router) listFolder(r *http.Request, at string, number int) *page.Folder {
+func (s *Router) listFolder(r *http.Request, at string, number int) *page.FolderListing {
 	v, matches := proxy.ViewerFrom(r.Context()), page.Matcher(r.URL.Query().Get("q"))
 	return s.cfg.Folders.List(r.Context(), at, number, func(path string) bool {
 		return matches(strings.TrimPrefix(path, at)) && s.MayList(v, path)
@@ -83,9 +83,9 @@ func (s *Router) listFolder(r *http.Request, at string, number int) *page.Folder
 }
 
 // folderPage returns one page, counted from 1, of a folder's listing for browsers.
-func (s *Router) folderPage(f *page.Folder, search string, number int) page.List {
+func (s *Router) folderPage(f *page.FolderListing, search string, number int) page.CardList {
 	at := strings.TrimSuffix(f.Path, "/")
-	l := page.List{Title: at[1:], Back: page.RootOf(at), Search: search, Cards: f.Cards(), Previous: number - 1}
+	l := page.CardList{Title: at[1:], Back: page.RootOf(at), Search: search, Cards: f.Cards(), Previous: number - 1}
 	if parent, _ := path.Split(at); s.cfg.Folders.IsFolder(parent) {
 		l.Back = "../"
 	}

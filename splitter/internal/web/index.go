@@ -27,12 +27,12 @@ const (
 // A catalogCache holds the sorted cards of the configured sources.
 type catalogCache struct {
 	mu      sync.Mutex // also keeps concurrent requests from sorting the same sources
-	catalog page.Catalog
+	catalog page.CardCatalog
 	expires time.Time
 }
 
 // sourceCatalog returns the cards of the configured sources, without their state.
-func (s *Router) sourceCatalog() page.Catalog {
+func (s *Router) sourceCatalog() page.CardCatalog {
 	c := &s.sources
 	c.mu.Lock()
 	defer c.mu.Unlock()

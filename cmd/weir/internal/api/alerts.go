@@ -20,7 +20,7 @@ type Alert struct {
 }
 
 // listAlerts lists the alerts of the edge, then those of origins, then those of streams.
-func (s *Server) listAlerts(r *http.Request) (Page[Alert], error) {
+func (s *Server) listAlerts(r *http.Request) (ListPage[Alert], error) {
 	all := append(s.originAlerts(), s.streamAlerts()...)
 	return pageOf(r, append(all, s.edgeAlerts(len(all) > 0)...), func(a Alert) string {
 		return string(appendNatural(nil, a.Path)) + a.Query + "\x00" + a.Origin + "\x00" + a.Message

@@ -43,13 +43,13 @@ type Config struct {
 	Peers     proxy.Peers
 	Sources   SourceStore
 	Channels  []string // paths of the linear channels
-	Listeners []Listener
+	Listeners []ViewerListener
 	Settings  func() []Setting
 	Lists     func() []channellist.Status
 }
 
-// A Splitter is the part that pulls live streams.
-type Splitter interface {
+// A LiveStreamProvider is the part that pulls live streams.
+type LiveStreamProvider interface {
 	http.Handler
 	Resolve(method, path string) proxy.Route
 	Running() []stream.ActiveStream
@@ -62,13 +62,13 @@ type Server struct {
 	http.Handler
 
 	cfg      Config
-	splitter Splitter // nil if it is not in -mode
+	splitter LiveStreamProvider // nil if it is not in -mode
 	states   *stream.StateTracker
 	process  *prometheus.Registry // has only the process metrics, which are cheap to gather
 	tests    chan struct{}        // a semaphore for source tests
-	samples  sampleLog
-	natural  atomic.Pointer[naturalOrder] // of the last sorted list
-	editing  sync.Mutex                   // serializes changes of sources, which read before they write
+	samples  loadSampleLog
+	natural  atomic.Pointer[naturalSortKeys] // of the last sorted list
+	editing  sync.Mutex                      // serializes changes of sources, which read before they write
 }
 
 // New returns the API of a node.
@@ -78,7 +78,7 @@ func New(cfg Config) *Server {
 		tests: make(chan struct{}, maxSourceTests),
 	}
 	s.process.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	s.splitter, _ = s.part("splitter").(Splitter)
+	s.splitter, _ = s.part("splitter").(LiveStreamProvider)
 	mux := http.NewServeMux()
 	for pattern, h := range s.routes() {
 		method, path, _ := strings.Cut(pattern, " ")
@@ -261,8 +261,8 @@ func statusOf[T any](p proxy.Part) (status T, err error) {
 	return status, err
 }
 
-// A call is a request to a released route.
-type call struct {
+// A legacyRouteRequest is a request to a released route.
+type legacyRouteRequest struct {
 	method, path string
 	query        url.Values
 	body         []byte // JSON
@@ -270,13 +270,13 @@ type call struct {
 
 // call sends c with the credentials of r, and decodes a JSON response into result unless that is nil. An error
 // response also becomes the error.
-func (s *Server) call(r *http.Request, c call, result any) error {
+func (s *Server) call(r *http.Request, c legacyRouteRequest, result any) error {
 	req := r.Clone(r.Context())
 	req.Method, req.URL = c.method, &url.URL{Path: c.path, RawQuery: c.query.Encode()}
 	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(c.body)), int64(len(c.body))
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Del("Accept")
-	res := recorder{header: http.Header{}}
+	res := responseRecorder{header: http.Header{}}
 	s.cfg.Admin.ServeHTTP(&res, req)
 	var err error
 	if result != nil && res.header.Get("Content-Type") == "application/json" {
@@ -291,12 +291,12 @@ func (s *Server) call(r *http.Request, c call, result any) error {
 	return err
 }
 
-// A recorder is an in-memory [http.ResponseWriter].
-type recorder struct {
+// A responseRecorder is an in-memory [http.ResponseWriter].
+type responseRecorder struct {
 	bytes.Buffer
 	header http.Header
 	code   int
 }
 
-func (r *recorder) Header() http.Header  { return r.header }
-func (r *recorder) WriteHeader(code int) { r.code = code }
+func (r *responseRecorder) Header() http.Header  { return r.header }
+func (r *responseRecorder) WriteHeader(code int) { r.code = code }

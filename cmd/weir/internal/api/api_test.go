@@ -236,7 +236,7 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 	}
 	proxytest.WaitFor(t, "viewers are counted", func() bool {
 		s = result[api.Stream](c, "getStream", "cam/front door", "")
-		return s.Viewers == 2 && s.BitrateOut > 0 && result[api.Node](c, "getNode", "", "").BitrateOut > 0
+		return s.Viewers == 2 && s.BitrateOut > 0 && result[api.NodeSummary](c, "getNode", "", "").BitrateOut > 0
 	})
 
 	if res := c.at(s.URLs.Radio).send("GET", "", "", "Authorization", ""); res.StatusCode != http.StatusOK {
@@ -302,13 +302,13 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 	c.waitForState("live/clock", "live")
 	c.waitForState("fixed", "failed: unreachable")
 	proxytest.WaitFor(t, "an object is cached", func() bool {
-		return result[api.Page[struct{}]](c, "listCacheObjects", "?prefix=/clip", "").Total == 1
+		return result[api.ListPage[struct{}]](c, "listCacheObjects", "?prefix=/clip", "").Total == 1
 	})
 	proxytest.WaitFor(t, "the first sample", func() bool {
 		return result[api.Cluster](c, "getCluster", "", "").Nodes[0].Load != nil
 	})
-	first := result[api.Page[api.Viewer]](c, "listViewers", "?path=/live&limit=2", "")
-	rest := result[api.Page[api.Viewer]](c, "listViewers", "?path=/live&cursor="+first.NextCursor, "")
+	first := result[api.ListPage[api.Viewer]](c, "listViewers", "?path=/live&limit=2", "")
+	rest := result[api.ListPage[api.Viewer]](c, "listViewers", "?path=/live&cursor="+first.NextCursor, "")
 	if len(first.Items) != 2 || len(rest.Items) != 1 || rest.Total != 3 || rest.NextCursor != "" {
 		t.Fatalf("pages of viewers: %+v, %+v", first, rest)
 	}
@@ -472,7 +472,7 @@ func newIdleNode(t testing.TB, n int) http.Handler {
 	return node.Admin
 }
 
-func listPage(t testing.TB, h http.Handler, query string) (page api.Page[api.Stream]) {
+func listPage(t testing.TB, h http.Handler, query string) (page api.ListPage[api.Stream]) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest("GET", "http://localhost/api/v1/streams?"+query, nil))
 	proxytest.Must(t, json.Unmarshal(w.Body.Bytes(), &page))

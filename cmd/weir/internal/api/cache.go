@@ -10,8 +10,8 @@ import (
 	"weir/proxy/problem"
 )
 
-// Cache holds the figures of the HTTP cache since the node started.
-type Cache struct {
+// CacheStats holds the figures of the HTTP cache since the node started.
+type CacheStats struct {
 	Hits        uint64 `json:"hits"`
 	Stale       uint64 `json:"stale"`
 	Misses      uint64 `json:"misses"`
@@ -25,20 +25,20 @@ type Cache struct {
 
 var errNoCache = problem.New(http.StatusConflict, "this needs cache in -mode")
 
-func (s *Server) cache(*http.Request) (Cache, error) {
+func (s *Server) cache(*http.Request) (CacheStats, error) {
 	part := s.part("cache")
 	if part == nil {
-		return Cache{}, errNoCache
+		return CacheStats{}, errNoCache
 	}
 	c := part.Status().(cache.Status)
-	return Cache{
+	return CacheStats{
 		Hits: c.Hits, Stale: c.Stale, Misses: c.Misses, Passed: c.Passed, Objects: c.Objects,
 		MemoryUsed: int64(c.RAMUsed), MemoryLimit: int64(c.RAMLimit),
 		DiskUsed: int64(c.DiskUsed), DiskLimit: int64(c.DiskLimit),
 	}, nil
 }
 
-func (s *Server) listObjects(r *http.Request) (page Page[purge.Object], err error) {
+func (s *Server) listObjects(r *http.Request) (page ListPage[purge.Object], err error) {
 	if s.part("cache") == nil {
 		return page, errNoCache
 	}
@@ -47,7 +47,7 @@ func (s *Server) listObjects(r *http.Request) (page Page[purge.Object], err erro
 		More    bool
 	}
 	query := url.Values{"prefix": {r.URL.Query().Get("prefix")}, "limit": {strconv.Itoa(maxLimit)}}
-	if err := s.call(r, call{method: http.MethodGet, path: "/cache/objects", query: query}, &list); err != nil {
+	if err := s.call(r, legacyRouteRequest{method: http.MethodGet, path: "/cache/objects", query: query}, &list); err != nil {
 		return page, err
 	}
 	page, err = pageOf(r, list.Objects, func(o purge.Object) string { return o.Key + " " + o.Variant })
@@ -66,7 +66,7 @@ func (s *Server) purge(r *http.Request) (result PurgeResult, err error) {
 	}
 	body, err := readBody(r)
 	if err == nil {
-		err = s.call(r, call{method: http.MethodPost, path: "/cache/purge", body: body}, &result)
+		err = s.call(r, legacyRouteRequest{method: http.MethodPost, path: "/cache/purge", body: body}, &result)
 	}
 	return result, err
 }

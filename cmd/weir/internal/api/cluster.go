@@ -31,7 +31,7 @@ type ClusterNode struct {
 	Address  string        `json:"address"`
 	Modes    []string      `json:"modes,omitempty"`
 	Services []string      `json:"services,omitempty"`
-	Load     *Sample       `json:"load,omitempty"` // nil unless it is an edge that reports it
+	Load     *LoadSample   `json:"load,omitempty"` // nil unless it is an edge that reports it
 	Pulls    []ClusterPull `json:"pulls,omitempty"`
 }
 
@@ -60,7 +60,7 @@ type loadReporter struct {
 	sentAt [pullTopics]time.Time
 }
 
-func (l *loadReporter) publish(sample Sample, live []stream.ActiveStream) {
+func (l *loadReporter) publish(sample LoadSample, live []stream.ActiveStream) {
 	if l.peers == proxy.Alone {
 		return
 	}
@@ -118,7 +118,7 @@ func (s *Server) cluster(*http.Request) (c Cluster, err error) {
 		}
 	}
 	for i := range c.Nodes {
-		n, load := &c.Nodes[i], new(Sample)
+		n, load := &c.Nodes[i], new(LoadSample)
 		if n.Name == c.Name {
 			own := encodePulls(s.liveStreams())
 			n.Load, n.Pulls = s.samples.latest(), decodePulls([]byte(strings.Join(own[:], "")))

@@ -30,9 +30,9 @@ func FuzzDecodePulls(f *testing.F) {
 }
 
 func TestHistoryKeepsLastHour(t *testing.T) {
-	var l sampleLog
+	var l loadSampleLog
 	for i := range 2 * maxSamples {
-		l.add(Sample{Time: time.Unix(int64(i), 0), Viewers: i})
+		l.add(LoadSample{Time: time.Unix(int64(i), 0), Viewers: i})
 	}
 	if all := l.after(time.Time{}); len(all) != maxSamples || len(l.after(all[maxSamples-2].Time)) != 1 {
 		t.Errorf("%d samples", len(all))

@@ -58,7 +58,7 @@ func nextMessage(ctx context.Context, events *event.Reader) string {
 }
 
 // recentEvents lists the events that the node still has, newest first.
-func (s *Server) recentEvents(r *http.Request) (page Page[event.Event], err error) {
+func (s *Server) recentEvents(r *http.Request) (page ListPage[event.Event], err error) {
 	all := s.states.Events.Recent()
 	if q := r.URL.Query(); q.Has("path") {
 		path, err := cleanPath(q.Get("path"))

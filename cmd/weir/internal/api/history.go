@@ -18,8 +18,8 @@ const (
 	maxSamples     = 720
 )
 
-// A Sample is the load of an edge at one time. Ratios and CPU are averages since the previous sample.
-type Sample struct {
+// A LoadSample is the load of an edge at one time. Ratios and CPU are averages since the previous sample.
+type LoadSample struct {
 	Time          time.Time `json:"time"`
 	Viewers       int       `json:"viewers"`
 	BitrateOut    int64     `json:"out_bits_per_second"`
@@ -29,32 +29,32 @@ type Sample struct {
 	MemoryBytes   int64     `json:"memory_bytes"`
 }
 
-// History lists samples, oldest first.
-type History struct {
-	Samples []Sample `json:"samples"`
+// LoadHistory lists samples, oldest first.
+type LoadHistory struct {
+	Samples []LoadSample `json:"samples"`
 }
 
-// A sampleLog holds the last maxSamples samples.
-type sampleLog struct {
+// A loadSampleLog holds the last maxSamples samples.
+type loadSampleLog struct {
 	mu      sync.Mutex
-	samples []Sample
+	samples []LoadSample
 }
 
-func (l *sampleLog) add(s Sample) {
+func (l *loadSampleLog) add(s LoadSample) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.samples = append(l.samples[max(0, len(l.samples)+1-maxSamples):], s)
 }
 
-func (l *sampleLog) after(t time.Time) []Sample {
+func (l *loadSampleLog) after(t time.Time) []LoadSample {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	first := sort.Search(len(l.samples), func(i int) bool { return l.samples[i].Time.After(t) })
-	return append([]Sample{}, l.samples[first:]...)
+	return append([]LoadSample{}, l.samples[first:]...)
 }
 
 // latest returns nil before the first sample.
-func (l *sampleLog) latest() *Sample {
+func (l *loadSampleLog) latest() *LoadSample {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.samples) == 0 {
@@ -63,8 +63,8 @@ func (l *sampleLog) latest() *Sample {
 	return new(l.samples[len(l.samples)-1])
 }
 
-// counters are the totals whose differences make up a sample's averages.
-type counters struct {
+// cumulativeLoadCounters are the totals whose differences make up a sample's averages.
+type cumulativeLoadCounters struct {
 	at             time.Time
 	cpuSeconds     float64
 	hits, requests uint64
@@ -72,7 +72,7 @@ type counters struct {
 
 // Run samples the edge's load, and reports it to the cluster, until ctx is done.
 func (s *Server) Run(ctx context.Context) {
-	var last counters
+	var last cumulativeLoadCounters
 	reporter := loadReporter{peers: s.cfg.Peers}
 	for {
 		live, sample := s.liveStreams(), s.sample(&last)
@@ -90,9 +90,9 @@ func (s *Server) liveStreams() []stream.ActiveStream {
 }
 
 // sample measures the load since last, and updates last.
-func (s *Server) sample(last *counters) Sample {
-	now := counters{at: time.Now()}
-	sample := Sample{Time: now.at.UTC().Truncate(time.Second)}
+func (s *Server) sample(last *cumulativeLoadCounters) LoadSample {
+	now := cumulativeLoadCounters{at: time.Now()}
+	sample := LoadSample{Time: now.at.UTC().Truncate(time.Second)}
 	sample.Viewers, sample.BitrateOut = s.audience()
 	now.cpuSeconds, sample.MemoryBytes = s.resourceUsage()
 	if !last.at.IsZero() {
@@ -114,10 +114,10 @@ func ratio(a, b float64) *float64 {
 	return new(float64(int64(1e4*a/b+0.5)) / 1e4)
 }
 
-func (s *Server) history(r *http.Request) (History, error) {
+func (s *Server) history(r *http.Request) (LoadHistory, error) {
 	var after time.Time
 	if text := r.URL.Query().Get("after"); text != "" && after.UnmarshalText([]byte(text)) != nil {
-		return History{}, badRequest("after must be the time of a sample")
+		return LoadHistory{}, badRequest("after must be the time of a sample")
 	}
-	return History{s.samples.after(after)}, nil
+	return LoadHistory{s.samples.after(after)}, nil
 }

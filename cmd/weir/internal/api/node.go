@@ -10,8 +10,8 @@ import (
 	"weir/proxy/stream"
 )
 
-// A Node is the summary of this edge.
-type Node struct {
+// A NodeSummary is the summary of this edge.
+type NodeSummary struct {
 	Name string `json:"name"`
 	admin.Summary
 	Viewers     int                  `json:"viewers"`
@@ -21,8 +21,8 @@ type Node struct {
 	MemoryBytes int64                `json:"memory_bytes"`
 }
 
-func (s *Server) node(r *http.Request) (Node, error) {
-	n := Node{
+func (s *Server) node(r *http.Request) (NodeSummary, error) {
+	n := NodeSummary{
 		Name: s.states.Events.Node, Summary: s.cfg.Admin.Summary(),
 		Streams: map[stream.State]int{stream.Idle: 0, stream.Connecting: 0, stream.Live: 0, stream.Failed: 0},
 	}
@@ -61,7 +61,7 @@ func (s *Server) resourceUsage() (cpuSeconds float64, memoryBytes int64) {
 	return cpuSeconds, memoryBytes
 }
 
-func (s *Server) patchNode(r *http.Request) (Node, error) {
+func (s *Server) patchNode(r *http.Request) (NodeSummary, error) {
 	var patch struct {
 		Draining *bool  `json:"draining"`
 		LogLevel string `json:"log_level"`
@@ -69,16 +69,16 @@ func (s *Server) patchNode(r *http.Request) (Node, error) {
 	err := readJSON(r, &patch)
 	if err == nil && patch.LogLevel != "" {
 		if !slices.Contains([]string{"debug", "info", "warn", "error"}, patch.LogLevel) {
-			return Node{}, badRequest("log_level must be debug, info, warn or error")
+			return NodeSummary{}, badRequest("log_level must be debug, info, warn or error")
 		}
 		body := []byte(`{"level":"` + patch.LogLevel + `"}`)
-		err = s.call(r, call{method: http.MethodPut, path: "/log/level", body: body}, nil)
+		err = s.call(r, legacyRouteRequest{method: http.MethodPut, path: "/log/level", body: body}, nil)
 	}
 	if err == nil && patch.Draining != nil {
 		err = s.setDraining(r, "/admission/drain", *patch.Draining)
 	}
 	if err != nil {
-		return Node{}, err
+		return NodeSummary{}, err
 	}
 	return s.node(r)
 }
@@ -91,13 +91,13 @@ type Setting struct {
 	NeedsRestart bool   `json:"needs_restart,omitempty"`
 }
 
-// Configuration lists all settings by name.
-type Configuration struct {
+// SettingList lists all settings by name.
+type SettingList struct {
 	Settings []Setting `json:"settings"`
 }
 
-func (s *Server) config(*http.Request) (Configuration, error) {
-	return Configuration{s.cfg.Settings()}, nil
+func (s *Server) config(*http.Request) (SettingList, error) {
+	return SettingList{s.cfg.Settings()}, nil
 }
 
 // A ReloadResult names the settings that a reload has found changed.
@@ -111,7 +111,7 @@ func (s *Server) reload(r *http.Request) (ReloadResult, error) {
 		ReloadResult
 		Mistakes []string
 	}
-	err := s.call(r, call{method: http.MethodPost, path: "/config/reload"}, &result)
+	err := s.call(r, legacyRouteRequest{method: http.MethodPost, path: "/config/reload"}, &result)
 	if p, ok := errors.AsType[*problem.Details](err); ok && len(result.Mistakes) > 0 {
 		p.Detail, p.Errors = "the configuration was not reloaded", result.Mistakes
 	}

@@ -43,7 +43,7 @@ func numberKey[T int | int64 | uint64 | float64](n T) string {
 }
 
 // sortKey returns the function that gives a stream's key for a value of the parameter sort, or nil.
-func (c catalog) sortKey(field string) func(name string) string {
+func (c streamCatalog) sortKey(field string) func(name string) string {
 	switch ofStats := statsOrders[field]; {
 	case field == "path":
 		return func(name string) string { return string(appendNatural(nil, name)) }
@@ -64,11 +64,11 @@ func (c catalog) sortKey(field string) func(name string) string {
 }
 
 // sortedPage returns a page of streams in the order that the parameter sort names. Ties are in natural order.
-func (c catalog) sortedPage(r *http.Request, names []string) (Page[Stream], error) {
+func (c streamCatalog) sortedPage(r *http.Request, names []string) (ListPage[Stream], error) {
 	field, isDescending := strings.CutPrefix(r.URL.Query().Get("sort"), "-")
 	keyOf := c.sortKey(field)
 	if keyOf == nil {
-		return Page[Stream]{}, badRequest("cannot sort by %.40q", field)
+		return ListPage[Stream]{}, badRequest("cannot sort by %.40q", field)
 	}
 	keys, key := make([]string, len(names)), []byte(nil)
 	for i, natural := range c.naturalKeys(names) {
@@ -84,8 +84,8 @@ func (c catalog) sortedPage(r *http.Request, names []string) (Page[Stream], erro
 	return pageOfKeys(r, keys, func(i int) Stream { return c.describe(r, nameOfKey(keys[i])) })
 }
 
-// A naturalOrder holds the sorted natural keys of some names, each followed by its name.
-type naturalOrder struct{ names, keys []string }
+// A naturalSortKeys holds the sorted natural keys of some names, each followed by its name.
+type naturalSortKeys struct{ names, keys []string }
 
 // naturalKeys returns the keys of a naturalOrder. It keeps the last one, since dashboards poll the same list.
 func (s *Server) naturalKeys(names []string) []string {
@@ -97,7 +97,7 @@ func (s *Server) naturalKeys(names []string) []string {
 		keys[i] = string(appendNatural(nil, name)) + name
 	}
 	slices.Sort(keys)
-	s.natural.Store(&naturalOrder{names, keys})
+	s.natural.Store(&naturalSortKeys{names, keys})
 	return keys
 }
 

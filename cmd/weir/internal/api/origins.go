@@ -24,7 +24,7 @@ type Origin struct {
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
 }
 
-func (s *Server) listOrigins(r *http.Request) (Page[Origin], error) {
+func (s *Server) listOrigins(r *http.Request) (ListPage[Origin], error) {
 	var all []Origin
 	for _, o := range s.cfg.Balancer.Servers() {
 		all = append(all, Origin{
@@ -52,7 +52,7 @@ func (s *Server) patchOrigin(r *http.Request) error {
 // setDraining starts or ends the drain at a released route.
 func (s *Server) setDraining(r *http.Request, path string, on bool) error {
 	if on {
-		return s.call(r, call{method: http.MethodPut, path: path}, nil)
+		return s.call(r, legacyRouteRequest{method: http.MethodPut, path: path}, nil)
 	}
-	return s.call(r, call{method: http.MethodDelete, path: path}, nil)
+	return s.call(r, legacyRouteRequest{method: http.MethodDelete, path: path}, nil)
 }

@@ -12,8 +12,8 @@ import (
 // The default and the highest number of items on a page.
 const defaultLimit, maxLimit = 100, 10_000
 
-// A Page is one part of a list.
-type Page[T any] struct {
+// A ListPage is one part of a list.
+type ListPage[T any] struct {
 	Items      []T    `json:"items"`
 	Total      int    `json:"total"`                 // of all pages
 	NextCursor string `json:"next_cursor,omitempty"` // absent on the last page
@@ -43,12 +43,12 @@ func parsePageRequest(r *http.Request) (p pageRequest, err error) {
 func cursorAfter(key string) string { return base64.RawURLEncoding.EncodeToString([]byte(key)) }
 
 // pageOfKeys returns the requested page of a list with the given sorted keys. It describes only the items on the page.
-func pageOfKeys[T any](r *http.Request, keys []string, describe func(i int) T) (Page[T], error) {
+func pageOfKeys[T any](r *http.Request, keys []string, describe func(i int) T) (ListPage[T], error) {
 	want, err := parsePageRequest(r)
 	if err != nil {
-		return Page[T]{}, err
+		return ListPage[T]{}, err
 	}
-	page := Page[T]{Items: []T{}, Total: len(keys)}
+	page := ListPage[T]{Items: []T{}, Total: len(keys)}
 	first := sort.Search(len(keys), func(i int) bool { return keys[i] > want.after })
 	end := min(first+want.limit, len(keys))
 	for i := first; i < end; i++ {
@@ -61,7 +61,7 @@ func pageOfKeys[T any](r *http.Request, keys []string, describe func(i int) T) (
 }
 
 // pageOf sorts items by a unique key, and returns the requested page.
-func pageOf[T any](r *http.Request, items []T, key func(T) string) (Page[T], error) {
+func pageOf[T any](r *http.Request, items []T, key func(T) string) (ListPage[T], error) {
 	slices.SortFunc(items, func(a, b T) int { return strings.Compare(key(a), key(b)) })
 	keys := make([]string, len(items))
 	for i, item := range items {

@@ -28,7 +28,7 @@ func (s *Server) servePreview(w http.ResponseWriter, r *http.Request) error {
 	addr, _ := netip.ParseAddrPort(r.RemoteAddr) // the listener is TCP
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	ctx = proxy.WithViewer(proxy.WithStopper(ctx, cancelStopper(cancel)), &proxy.Viewer{
+	ctx = proxy.WithViewer(proxy.WithStopper(ctx, requestCanceler(cancel)), &proxy.Viewer{
 		Addr: addr, Protocol: "http", Method: r.Method, Path: path, UserAgent: r.UserAgent(),
 		Route: s.splitter.Resolve(r.Method, path), StreamOnly: true,
 	})
@@ -38,10 +38,10 @@ func (s *Server) servePreview(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// A cancelStopper is a [proxy.Stopper] that cancels a request.
-type cancelStopper context.CancelFunc
+// A requestCanceler is a [proxy.Stopper] that cancels a request.
+type requestCanceler context.CancelFunc
 
-func (cancel cancelStopper) End() { cancel() }
+func (cancel requestCanceler) End() { cancel() }
 
 // A previewWriter passes on a viewer's response with no header but Content-Type. In particular it drops the CORS
 // header, which would let any web page read the stream.

@@ -77,15 +77,15 @@ func (s *Server) describeSource(path string) Source {
 	return out
 }
 
-func (s *Server) listSources(r *http.Request) (Page[Source], error) {
-	paths, err := catalog{Server: s, active: s.states.Active()}.filter(r, s.cfg.Balancer.Sources())
+func (s *Server) listSources(r *http.Request) (ListPage[Source], error) {
+	paths, err := streamCatalog{Server: s, active: s.states.Active()}.filter(r, s.cfg.Balancer.Sources())
 	if err != nil {
-		return Page[Source]{}, err
+		return ListPage[Source]{}, err
 	}
 	return pageOfKeys(r, paths, func(i int) Source { return s.describeSource(paths[i]) })
 }
 
-func (s *Server) listChannelLists(r *http.Request) (Page[channellist.Status], error) {
+func (s *Server) listChannelLists(r *http.Request) (ListPage[channellist.Status], error) {
 	return pageOf(r, s.cfg.Lists(), func(l channellist.Status) string { return l.Path })
 }
 

@@ -47,22 +47,22 @@ type PlaybackURLs struct {
 	Radio  string `json:"radio,omitempty"` // MP3 or AAC; likewise
 }
 
-// A Listener accepts viewers.
-type Listener struct {
+// A ViewerListener accepts viewers.
+type ViewerListener struct {
 	Scheme string // rtsp, rtsps, http or https
 	Addr   *net.TCPAddr
 }
 
-// A catalog is a snapshot of the streams. It holds no more than a name for each idle one.
-type catalog struct {
+// A streamCatalog is a snapshot of the streams. It holds no more than a name for each idle one.
+type streamCatalog struct {
 	*Server
 	names   []string // as in stream.Key.String, sorted
 	running map[string]stream.ActiveStream
 	active  map[string]stream.Status
 }
 
-func (s *Server) newCatalog() catalog {
-	c := catalog{Server: s, running: map[string]stream.ActiveStream{}, active: s.states.Active()}
+func (s *Server) newCatalog() streamCatalog {
+	c := streamCatalog{Server: s, running: map[string]stream.ActiveStream{}, active: s.states.Active()}
 	others := slices.Clone(s.cfg.Channels)
 	for _, r := range s.running() {
 		c.running[r.String()] = r
@@ -94,12 +94,12 @@ func union(a, b []string) []string {
 	return append(all, a...)
 }
 
-func (c catalog) has(name string) bool {
+func (c streamCatalog) has(name string) bool {
 	_, ok := slices.BinarySearch(c.names, name)
 	return ok
 }
 
-func (c catalog) status(name string) stream.Status {
+func (c streamCatalog) status(name string) stream.Status {
 	if r, ok := c.running[name]; ok {
 		return r.Status
 	}
@@ -107,7 +107,7 @@ func (c catalog) status(name string) stream.Status {
 }
 
 // state is like status, but takes no lock.
-func (c catalog) state(name string) stream.State {
+func (c streamCatalog) state(name string) stream.State {
 	if r, ok := c.running[name]; ok {
 		return r.Status.State
 	}
@@ -115,7 +115,7 @@ func (c catalog) state(name string) stream.State {
 }
 
 // filter returns the names that match the parameters q and state of r.
-func (c catalog) filter(r *http.Request, names []string) ([]string, error) {
+func (c streamCatalog) filter(r *http.Request, names []string) ([]string, error) {
 	text, state := strings.ToLower(r.URL.Query().Get("q")), stream.State(r.URL.Query().Get("state"))
 	if !slices.Contains([]stream.State{"", stream.Idle, stream.Connecting, stream.Live, stream.Failed}, state) {
 		return nil, badRequest("state must be idle, connecting, live or failed")
@@ -129,7 +129,7 @@ func (c catalog) filter(r *http.Request, names []string) ([]string, error) {
 }
 
 // mentions reports whether the path, display name or group of a stream contains a lower-case text.
-func (c catalog) mentions(name, text string) bool {
+func (c streamCatalog) mentions(name, text string) bool {
 	if strings.Contains(strings.ToLower(name), text) {
 		return true
 	}
@@ -137,7 +137,7 @@ func (c catalog) mentions(name, text string) bool {
 	return strings.Contains(strings.ToLower(s.Name), text) || strings.Contains(strings.ToLower(s.Group), text)
 }
 
-func (c catalog) describe(r *http.Request, name string) Stream {
+func (c streamCatalog) describe(r *http.Request, name string) Stream {
 	s := Stream{Key: stream.Key{Path: name}, Kind: KindDynamic, Status: c.status(name)}
 	if running, ok := c.running[name]; ok {
 		s.Key, s.Stats = running.Key, running.Stats()
@@ -181,11 +181,11 @@ func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Tra
 	return urls
 }
 
-func (s *Server) listStreams(r *http.Request) (Page[Stream], error) {
+func (s *Server) listStreams(r *http.Request) (ListPage[Stream], error) {
 	c := s.newCatalog()
 	names, err := c.filter(r, c.names)
 	if err != nil {
-		return Page[Stream]{}, err
+		return ListPage[Stream]{}, err
 	}
 	if r.URL.Query().Get("sort") != "" {
 		return c.sortedPage(r, names)

@@ -19,10 +19,10 @@ type Viewer struct {
 	SentBytes int64     `json:"sent_bytes"`
 }
 
-func (s *Server) listViewers(r *http.Request) (Page[Viewer], error) {
+func (s *Server) listViewers(r *http.Request) (ListPage[Viewer], error) {
 	want, err := parsePageRequest(r)
 	if err != nil {
-		return Page[Viewer]{}, err
+		return ListPage[Viewer]{}, err
 	}
 	query := r.URL.Query()
 	query.Set("limit", strconv.Itoa(want.limit))
@@ -32,8 +32,8 @@ func (s *Server) listViewers(r *http.Request) (Page[Viewer], error) {
 		Total   int
 		More    bool
 	}
-	err = s.call(r, call{method: http.MethodGet, path: "/admission/viewers", query: query}, &list)
-	page := Page[Viewer]{Items: list.Viewers, Total: list.Total}
+	err = s.call(r, legacyRouteRequest{method: http.MethodGet, path: "/admission/viewers", query: query}, &list)
+	page := ListPage[Viewer]{Items: list.Viewers, Total: list.Total}
 	if list.More {
 		page.NextCursor = cursorAfter(list.Viewers[len(list.Viewers)-1].ID)
 	}
@@ -41,7 +41,7 @@ func (s *Server) listViewers(r *http.Request) (Page[Viewer], error) {
 }
 
 func (s *Server) disconnectViewer(r *http.Request) error {
-	return s.call(r, call{method: r.Method, path: "/admission/viewers/" + r.PathValue("id"), query: r.URL.Query()}, nil)
+	return s.call(r, legacyRouteRequest{method: r.Method, path: "/admission/viewers/" + r.PathValue("id"), query: r.URL.Query()}, nil)
 }
 
 // A Ban is an address or prefix that may not connect.
@@ -51,7 +51,7 @@ type Ban struct {
 	IsManual bool      `json:"manual"`
 }
 
-func (s *Server) listBans(r *http.Request) (Page[Ban], error) {
+func (s *Server) listBans(r *http.Request) (ListPage[Ban], error) {
 	var list struct {
 		Bans []struct {
 			Address, By string
@@ -60,8 +60,8 @@ func (s *Server) listBans(r *http.Request) (Page[Ban], error) {
 		More bool
 	}
 	query := url.Values{"limit": {strconv.Itoa(maxLimit)}}
-	if err := s.call(r, call{method: http.MethodGet, path: "/admission/bans", query: query}, &list); err != nil {
-		return Page[Ban]{}, err
+	if err := s.call(r, legacyRouteRequest{method: http.MethodGet, path: "/admission/bans", query: query}, &list); err != nil {
+		return ListPage[Ban]{}, err
 	}
 	var bans []Ban
 	for _, b := range list.Bans {
@@ -76,5 +76,5 @@ func (s *Server) listBans(r *http.Request) (Page[Ban], error) {
 // changeBan serves PUT and DELETE.
 func (s *Server) changeBan(r *http.Request) error {
 	path := "/admission/bans/" + r.PathValue("address")
-	return s.call(r, call{method: r.Method, path: path, query: r.URL.Query()}, nil)
+	return s.call(r, legacyRouteRequest{method: r.Method, path: path, query: r.URL.Query()}, nil)
 }

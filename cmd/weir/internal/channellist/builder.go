@@ -21,16 +21,16 @@ import (
 	"weir/proxy/udp"
 )
 
-// A snapshot is one version of a list. It is immutable once built.
-type snapshot struct {
-	Counts
+// A listSnapshot is one version of a list. It is immutable once built.
+type listSnapshot struct {
+	EntryCounts
 	targets map[string]string // URL#options by path
 	paths   []string          // in the order of the list
 	server  netip.Addr        // see source.List
 }
 
-// Counts says what became of the entries of a list.
-type Counts struct {
+// EntryCounts says what became of the entries of a list.
+type EntryCounts struct {
 	Channels int `json:"channels"`
 	Filtered int `json:"filtered"` // in groups that were not selected
 	Skipped  int `json:"skipped"`  // unusable
@@ -49,10 +49,10 @@ const maxSkippedLines = 20
 // String returns the line number and the reason.
 func (s SkippedLine) String() string { return fmt.Sprintf("line %d: %s", s.Line, s.Reason) }
 
-// A builder converts the entries of a list to a snapshot.
-type builder struct {
-	config
-	snapshot
+// A snapshotBuilder converts the entries of a list to a snapshot.
+type snapshotBuilder struct {
+	listConfig
+	listSnapshot
 	base     *url.URL          // of the response; nil for a file
 	secrets  []string          // from the list's URL
 	previous map[string]string // the targets of the last version
@@ -66,15 +66,15 @@ type channel struct {
 	id           uint32 // see identify
 }
 
-func newBuilder(c config, previous map[string]string) *builder {
-	b := &builder{config: c, previous: previous}
+func newBuilder(c listConfig, previous map[string]string) *snapshotBuilder {
+	b := &snapshotBuilder{listConfig: c, previous: previous}
 	if c.url != nil {
 		b.secrets = secretsOf(c.url)
 	}
 	return b
 }
 
-func (b *builder) add(e m3u.Entry) {
+func (b *snapshotBuilder) add(e m3u.Entry) {
 	if !b.selects(e.Group) {
 		b.Filtered++
 		return
@@ -99,7 +99,7 @@ func (b *builder) add(e m3u.Entry) {
 }
 
 // selects reports whether the filter accepts a group-title, which may name several groups between semicolons.
-func (b *builder) selects(title string) bool {
+func (b *snapshotBuilder) selects(title string) bool {
 	return len(b.groups) == 0 || slices.ContainsFunc(b.groups, func(wanted string) bool {
 		for group := range strings.SplitSeq(title, ";") {
 			if strings.EqualFold(strings.TrimSpace(group), wanted) {
@@ -111,7 +111,7 @@ func (b *builder) selects(title string) bool {
 }
 
 // resolve returns the URL of an entry, or why it cannot be used.
-func (b *builder) resolve(e m3u.Entry) (u *url.URL, problem string) {
+func (b *snapshotBuilder) resolve(e m3u.Entry) (u *url.URL, problem string) {
 	address, _, _ := strings.Cut(e.URL, "#") // a list must not set Weir's options
 	scheme, _, _ := strings.Cut(address, "://")
 	if scheme = strings.ToLower(scheme); scheme == "udp" || scheme == "rtp" {
@@ -159,7 +159,7 @@ func literalAddr(host string) netip.Addr {
 }
 
 // resolveUDP is resolve for udp:// and rtp://. A fetched list may name groups, but no interface or port of the edge.
-func (b *builder) resolveUDP(scheme, address string) (u *url.URL, problem string) {
+func (b *snapshotBuilder) resolveUDP(scheme, address string) (u *url.URL, problem string) {
 	in, err := udp.ParseListenURL(address)
 	if err != nil {
 		return nil, "not a URL"
@@ -175,7 +175,7 @@ func (b *builder) resolveUDP(scheme, address string) (u *url.URL, problem string
 }
 
 // endpoint returns u with those options of the entry that apply to its protocol.
-func (b *builder) endpoint(u *url.URL, e m3u.Entry) source.Endpoint {
+func (b *snapshotBuilder) endpoint(u *url.URL, e m3u.Entry) source.Endpoint {
 	out, scheme := source.Endpoint{URL: u.String()}, proxy.Schemes[u.Scheme]
 	if !scheme.Relayable {
 		out.Program = e.Program
@@ -211,7 +211,7 @@ func secretsOf(u *url.URL) (secrets []string) {
 }
 
 // publicMetadata removes what viewers must not see: URLs in place of names, and logos that reveal credentials.
-func (b *builder) publicMetadata(m source.Metadata) source.Metadata {
+func (b *snapshotBuilder) publicMetadata(m source.Metadata) source.Metadata {
 	for _, text := range []*string{&m.Name, &m.TVGID, &m.Group} {
 		if strings.Contains(*text, "://") {
 			*text = ""
@@ -248,7 +248,7 @@ func (c channel) suffixedPath() string { return fmt.Sprintf("%s~%08x", c.path, c
 // finish gives each channel a unique path. Among channels with the same slug, the plain path stays with the one that
 // had it before, or else goes to the lowest ID, so that the order of the list does not matter. Only entries that
 // differ in nothing but the URL are numbered in order.
-func (b *builder) finish() (*snapshot, error) {
+func (b *snapshotBuilder) finish() (*listSnapshot, error) {
 	if len(b.channels) == 0 {
 		return nil, b.errNoChannels()
 	}
@@ -265,7 +265,7 @@ func (b *builder) finish() (*snapshot, error) {
 			owners[c.path] = c.id
 		}
 	}
-	s, repeats := b.snapshot, map[string]int{}
+	s, repeats := b.listSnapshot, map[string]int{}
 	s.Channels = len(b.channels)
 	s.targets, s.paths = make(map[string]string, s.Channels), make([]string, 0, s.Channels)
 	for _, c := range b.channels {
@@ -281,7 +281,7 @@ func (b *builder) finish() (*snapshot, error) {
 	return &s, nil
 }
 
-func (b *builder) errNoChannels() error {
+func (b *snapshotBuilder) errNoChannels() error {
 	switch {
 	case b.Skipped > 0:
 		return fmt.Errorf("the list has no usable channel: %d skipped, first %s", b.Skipped, b.SkippedLines[0])

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { proxytest.Main(m) }
 const remote = "/tv=http://tv.example/get.php?username=me&password=s3cret"
 
 // build reads a list as if it came from the location in a value of -m3u. It connects to nothing.
-func build(t testing.TB, value string, list io.Reader, previous map[string]string) (*snapshot, error) {
+func build(t testing.TB, value string, list io.Reader, previous map[string]string) (*listSnapshot, error) {
 	c, err := parseConfig(value)
 	proxytest.Must(t, err)
 	b := newBuilder(c, previous)
@@ -116,7 +116,7 @@ func TestPathsAreStable(t *testing.T) {
 
 func TestListSizeIsBounded(t *testing.T) {
 	c, _ := parseConfig(remote)
-	for _, b := range []*builder{{config: c, size: maxSize}, {config: c, channels: make([]channel, maxChannels)}} {
+	for _, b := range []*snapshotBuilder{{listConfig: c, size: maxSize}, {listConfig: c, channels: make([]channel, maxChannels)}} {
 		if _, err := b.read(strings.NewReader("http://a\n")); !errors.Is(err, errTooLarge) {
 			t.Errorf("got %v", err)
 		}
@@ -134,7 +134,7 @@ func TestListSizeIsBounded(t *testing.T) {
 func TestRemoteListCannotRedirectToLoopback(t *testing.T) {
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
-	var d referralDialer
+	var d redirectCheckingDialer
 	d.server.Store(new(netip.MustParseAddr("192.0.2.7"))) // only compared, never dialed
 	_, err := d.dial(t.Context(), "tcp", server.Listener.Addr().String())
 	if !strings.Contains(fmt.Sprint(err), "loopback") {

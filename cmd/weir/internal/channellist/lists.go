@@ -39,13 +39,13 @@ type Loader struct {
 	isStopped bool
 
 	mu    sync.Mutex
-	lists []*list
+	lists []*listState
 }
 
-// A list is the state of one -m3u. Loader.mu guards the fields after config.
-type list struct {
-	config
-	current  *snapshot // the last good version; empty before the first
+// A listState is the state of one -m3u. Loader.mu guards the fields after config.
+type listState struct {
+	listConfig
+	current  *listSnapshot // the last good version; empty before the first
 	loadedAt time.Time
 	err      error // of the last attempt
 }
@@ -81,13 +81,13 @@ func (l *Loader) Configure(o Options, timeout time.Duration) {
 	}
 }
 
-func (l *Loader) replace(o Options) (lists []*list) {
+func (l *Loader) replace(o Options) (lists []*listState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, raw := range o {
-		li := &list{current: &snapshot{}}
-		li.config, _ = parseConfig(raw) // it has been validated
-		if i := slices.IndexFunc(l.lists, func(old *list) bool { return old.path == li.path }); i >= 0 {
+		li := &listState{current: &listSnapshot{}}
+		li.listConfig, _ = parseConfig(raw) // it has been validated
+		if i := slices.IndexFunc(l.lists, func(old *listState) bool { return old.path == li.path }); i >= 0 {
 			li.current, li.loadedAt = l.lists[i].current, l.lists[i].loadedAt
 		}
 		lists = append(lists, li)
@@ -115,7 +115,7 @@ func (l *Loader) publishAll() {
 }
 
 // watch loads a list whenever it is due, until ctx is done. It calls attempted after each attempt.
-func (l *Loader) watch(ctx context.Context, li *list, attempted func()) {
+func (l *Loader) watch(ctx context.Context, li *listState, attempted func()) {
 	retryDelay := minRetryDelay
 	for ctx.Err() == nil {
 		version := fileVersionOf(li.file)
@@ -162,7 +162,7 @@ func waitForChange(ctx context.Context, name string, loaded fileVersion) {
 }
 
 // load makes one attempt to load a list, and reports whether it succeeded. A failure keeps the current version.
-func (l *Loader) load(ctx context.Context, li *list) bool {
+func (l *Loader) load(ctx context.Context, li *listState) bool {
 	log := l.log.With(zap.String("list", li.path), zap.String("from", li.location()))
 	defer proxy.Recover(log, proxy.ScopeSource, nil)
 	s, err := li.load(ctx, li.current.targets) // only this goroutine writes li.current
@@ -183,7 +183,7 @@ func (l *Loader) load(ctx context.Context, li *list) bool {
 	return true
 }
 
-func (l *Loader) record(li *list, s *snapshot, err error) {
+func (l *Loader) record(li *listState, s *listSnapshot, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if li.err = err; err == nil {
@@ -207,7 +207,7 @@ func (l *Loader) Run(ctx context.Context) error {
 type Status struct {
 	Path     string `json:"path"`
 	Location string `json:"location"` // the file name, or the scheme and host
-	Counts
+	EntryCounts
 	MaxPulls int       `json:"max,omitempty"`
 	LoadedAt time.Time `json:"loaded_at,omitzero"`
 	Error    string    `json:"error,omitempty"` // of the last attempt
@@ -220,7 +220,7 @@ func (l *Loader) Lists() []Status {
 	all := make([]Status, len(l.lists))
 	for i, li := range l.lists {
 		all[i] = Status{
-			Path: li.path, Location: li.location(), Counts: li.current.Counts, MaxPulls: li.maxPulls,
+			Path: li.path, Location: li.location(), EntryCounts: li.current.EntryCounts, MaxPulls: li.maxPulls,
 			LoadedAt: li.loadedAt,
 		}
 		if li.err != nil {

@@ -36,7 +36,7 @@ var errTooLarge = fmt.Errorf(
 	"the list exceeds the limit of %d MiB or %d channels; select fewer with group=", maxSize>>20, maxChannels)
 
 // load reads the list. previous holds the channels of its last version. The error contains no credentials.
-func (c config) load(ctx context.Context, previous map[string]string) (*snapshot, error) {
+func (c listConfig) load(ctx context.Context, previous map[string]string) (*listSnapshot, error) {
 	b := newBuilder(c, previous)
 	if c.file != "" {
 		f, err := os.Open(c.file)
@@ -61,8 +61,8 @@ func (c config) load(ctx context.Context, previous map[string]string) (*snapshot
 }
 
 // get requests the list, and also returns the address of the server that responded.
-func (c config) get(ctx context.Context) (*http.Response, netip.Addr, error) {
-	var d referralDialer
+func (c listConfig) get(ctx context.Context) (*http.Response, netip.Addr, error) {
+	var d redirectCheckingDialer
 	client := http.Client{CheckRedirect: c.checkRedirect, Transport: &http.Transport{
 		DialContext: d.dial, DisableKeepAlives: true,
 		TLSHandshakeTimeout: dialTimeout, ResponseHeaderTimeout: responseTimeout,
@@ -83,7 +83,7 @@ func (c config) get(ctx context.Context) (*http.Response, netip.Addr, error) {
 }
 
 // checkRedirect keeps the URL and the configured headers, except User-Agent, from other hosts and from plaintext.
-func (c config) checkRedirect(req *http.Request, before []*http.Request) error {
+func (c listConfig) checkRedirect(req *http.Request, before []*http.Request) error {
 	if len(before) > maxRedirects {
 		return errors.New("too many redirects")
 	}
@@ -93,12 +93,12 @@ func (c config) checkRedirect(req *http.Request, before []*http.Request) error {
 	return nil
 }
 
-// A referralDialer dials the servers of one chain of redirects, and checks each against the one before.
-type referralDialer struct {
+// A redirectCheckingDialer dials the servers of one chain of redirects, and checks each against the one before.
+type redirectCheckingDialer struct {
 	server atomic.Pointer[netip.Addr] // the last one; nil before the first
 }
 
-func (d *referralDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (d *redirectCheckingDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: dialTimeout}
 	if from := d.server.Load(); from != nil {
 		dialer.Control = func(_, address string, _ syscall.RawConn) error { return source.CheckDial(*from, address) }
@@ -111,7 +111,7 @@ func (d *referralDialer) dial(ctx context.Context, network, addr string) (net.Co
 }
 
 // read adds the entries of a list, which may be compressed with gzip, and returns the result.
-func (b *builder) read(r io.Reader) (_ *snapshot, err error) {
+func (b *snapshotBuilder) read(r io.Reader) (_ *listSnapshot, err error) {
 	buffered := bufio.NewReader(r)
 	r = buffered
 	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" {

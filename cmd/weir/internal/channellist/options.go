@@ -84,8 +84,8 @@ func statFile(name string) (os.FileInfo, error) {
 // defaultReloadInterval is how often a list is fetched.
 const defaultReloadInterval = 2 * time.Hour
 
-// A config is one parsed value of -m3u.
-type config struct {
+// A listConfig is one parsed value of -m3u.
+type listConfig struct {
 	path           string
 	file           string   // either file or url is set
 	url            *url.URL // with credentials
@@ -98,17 +98,17 @@ type config struct {
 }
 
 // String returns the path and the location.
-func (c config) String() string { return c.path + "=" + c.location() }
+func (c listConfig) String() string { return c.path + "=" + c.location() }
 
 // location returns the file name, or the scheme and host. Providers put passwords in any other part of a URL.
-func (c config) location() string {
+func (c listConfig) location() string {
 	if c.url == nil {
 		return c.file
 	}
 	return c.url.Scheme + "://" + c.url.Host
 }
 
-func parseConfig(raw string) (c config, err error) {
+func parseConfig(raw string) (c listConfig, err error) {
 	path, target, _ := strings.Cut(raw, "=")
 	if !strings.HasPrefix(path, "/") || target == "" {
 		return c, errors.New("must be PATH=URL or PATH=FILE, as in /tv=http://tv.example/list.m3u")
@@ -136,7 +136,7 @@ func parseConfig(raw string) (c config, err error) {
 	return c, nil
 }
 
-func (c *config) setLocation(target string) error {
+func (c *listConfig) setLocation(target string) error {
 	u, err := url.Parse(target)
 	switch {
 	case strings.HasPrefix(target, "/"), target != "" && !strings.ContainsAny(target, ":?@"):
@@ -152,7 +152,7 @@ func (c *config) setLocation(target string) error {
 }
 
 // setOption applies one option. Its errors quote nothing, because the text may be part of a password.
-func (c *config) setOption(name, value string) (err error) {
+func (c *listConfig) setOption(name, value string) (err error) {
 	switch name {
 	case "group":
 		c.groups = append(c.groups, strings.TrimSpace(value))

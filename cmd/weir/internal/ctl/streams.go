@@ -68,7 +68,7 @@ func (b *listCommand) fetchLiveStreams(ctx context.Context) (all []listedStream,
 		method: http.MethodGet, path: "api/v1/streams", query: url.Values{"limit": {"5000"}}, notFound: noAPI,
 	}
 	for {
-		var page api.Page[listedStream]
+		var page api.ListPage[listedStream]
 		if err = b.do(ctx, r, &page); errors.Is(err, notFoundError(noAPI)) {
 			return nil, nil
 		}

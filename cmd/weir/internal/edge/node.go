@@ -194,7 +194,7 @@ func (n *Node) addAdmin(
 	}
 	for _, l := range n.listeners() {
 		if addr, _ := l.addr.(*net.TCPAddr); addr != nil {
-			cfg.Listeners = append(cfg.Listeners, api.Listener{Scheme: l.proto, Addr: addr})
+			cfg.Listeners = append(cfg.Listeners, api.ViewerListener{Scheme: l.proto, Addr: addr})
 		}
 	}
 	if n.Peers != nil {
