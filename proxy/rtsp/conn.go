@@ -33,6 +33,7 @@ type Conn struct {
 
 	server    *Server
 	in        Reader
+	first     *wire.Request // the request that package front has read, until it is handled
 	viewer    *proxy.Viewer // result of the last admission check, for the current path
 	failures  int           // requests that failed with 400, 401 or 403
 	lastSetup *Session      // session of the last successful SETUP, until its TEARDOWN
@@ -45,9 +46,11 @@ type Conn struct {
 	drained      chan struct{} // closed when the last owned session ends after the disconnect; nil if none was left
 }
 
-// NewConn returns a Conn that writes its responses to out. Call Serve on it.
+// NewConn returns a Conn that writes its responses to out. It takes over rc.First. Call Serve on it.
 func (s *Server) NewConn(rc *proxy.RTSPConn, out ResponseWriter) *Conn {
-	return &Conn{RTSPConn: rc, Out: out, server: s, in: Reader{from: rc}, viewer: rc.Viewer}
+	c := &Conn{RTSPConn: rc, Out: out, server: s, in: Reader{from: rc}, first: rc.First, viewer: rc.Viewer}
+	rc.First = nil // not later: rc.Close reads all of rc, and End may call it on another goroutine
+	return c
 }
 
 // Viewer returns the client as admission control last checked it.
@@ -79,11 +82,11 @@ func (c *Conn) abort(err error) {
 
 // serveFirst handles the request that package front has already read.
 func (c *Conn) serveFirst(ctx context.Context) error {
-	first := c.First
+	first := c.first
 	if first == nil || len(first.Raw) == 0 {
 		return nil
 	}
-	c.First = nil // free it, because a connection may last for days
+	c.first = nil // free it, because a connection may last for days
 	if _, err := io.CopyN(io.Discard, c.RTSPConn, int64(len(first.Raw))); err != nil {
 		return err
 	}
