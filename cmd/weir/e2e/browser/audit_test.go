@@ -53,11 +53,13 @@ func (b *tab) audit(page string) {
 	}
 }
 
-// waitUntil waits until a JavaScript expression is truthy.
+// waitUntil waits until a JavaScript expression is truthy. It keeps waiting if a navigation interrupts the evaluation,
+// or if the expression throws because the page is still loading.
 func (b *tab) waitUntil(expression string) {
 	b.t.Helper()
-	proxytest.WaitFor(b.t, expression, func() (isTrue bool) {
-		b.eval("Boolean("+expression+")", &isTrue)
-		return isTrue
+	proxytest.WaitFor(b.t, expression, func() bool {
+		var res struct{ Result struct{ Value bool } }
+		err := b.tryCall("Runtime.evaluate", map[string]string{"expression": "Boolean(" + expression + ")"}, &res)
+		return err == nil && res.Result.Value
 	})
 }

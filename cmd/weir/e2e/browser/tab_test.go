@@ -71,6 +71,12 @@ func findTab(port, url string) (target string, err error) {
 // call sends a DevTools command and decodes its result.
 func (b *tab) call(method string, params, result any) {
 	b.t.Helper()
+	proxytest.Must(b.t, b.tryCall(method, params, result))
+}
+
+// tryCall is like call, but returns an error that the browser reports.
+func (b *tab) tryCall(method string, params, result any) error {
+	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), proxytest.Timeout)
 	defer cancel()
 	b.lastID++
@@ -87,10 +93,9 @@ func (b *tab) call(method string, params, result any) {
 			continue
 		}
 		if res.Error != nil {
-			b.t.Fatalf("%s: %s", method, res.Error)
+			return fmt.Errorf("%s: %s", method, res.Error)
 		}
-		proxytest.Must(b.t, json.Unmarshal(res.Result, result))
-		return
+		return json.Unmarshal(res.Result, result)
 	}
 }
 
