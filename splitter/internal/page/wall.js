@@ -51,5 +51,5 @@ $('columns').onchange = update;
 $('full').hidden = !document.fullscreenEnabled;
 $('full').onclick = () => toggleFullscreen(main);
 for (const frame of tiles.querySelectorAll('iframe')) frame.src = addQuery(frame.dataset.src + '?embed=titled', query);
-new ResizeObserver(resize).observe(main);
+new ResizeObserver(() => requestAnimationFrame(resize)).observe(main); // resizing in the callback is a console error
 update();
