@@ -156,7 +156,7 @@ func parseMPEG(p *audioParserState, frame []byte) {
 const maxSyncframes = 72
 
 // ac3Size returns the size of a syncframe. For E-AC-3, that includes the other substreams that follow it. If b ends
-// after a syncframe, the previous frame tells whether more will follow.
+// before as many substreams as the previous frame had, the result exceeds len(b), so that the caller waits for more.
 func ac3Size(p *audioParserState, b []byte) (size int) {
 	for n := 0; n < maxSyncframes && size <= len(b); n++ {
 		rest := b[size:]

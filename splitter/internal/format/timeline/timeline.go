@@ -20,7 +20,7 @@ import (
 // maxDrift is the largest clock drift of a source that is compensated, as a fraction of elapsed time.
 const maxDrift = 0.025
 
-// A StreamNormalizer holds the tracks of one stream. The zero value is ready to use.
+// A StreamNormalizer normalizes the timestamps of one stream's tracks. The zero value is ready to use.
 type StreamNormalizer struct {
 	tracks      []*TrackNormalizer
 	periodStart time.Time // of the period over which arrival delays are measured

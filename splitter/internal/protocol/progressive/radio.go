@@ -35,8 +35,8 @@ func (s *server) serveRadio(w http.ResponseWriter, r *http.Request, f *live.Feed
 	s.serveAudio(w, r, f, ext)
 }
 
-// acceptsMount reports whether a request for a mount point is from a radio player. A browser is redirected to the
-// player page instead, unless the URL has SHOUTcast's semicolon.
+// acceptsMount reports whether a request for a mount point is from a radio player, and should get audio. It is
+// false for a browser, which wants the player page, unless the path has "/;": in SHOUTcast, that asks for the audio.
 func acceptsMount(r *http.Request) bool {
 	return !proxy.ViewerFrom(r.Context()).Peer && (!strings.Contains(r.Header.Get("Accept"), "text/html") ||
 		r.Header["Icy-Metadata"] != nil || strings.Contains(r.URL.Path, web.MountSuffix))

@@ -174,7 +174,7 @@ func (t *track) normalize(data []byte, entry uint8, isKey bool) []byte {
 	return slices.Concat(data[:at], t.inBandSets[entry], data[at:])
 }
 
-// completeEntry gives a video sample entry that has no parameter sets those of the first keyframe.
+// completeEntry copies the first keyframe's parameter sets into a video sample entry that has none.
 func (a *Asset) completeEntry(ctx context.Context, f File) error {
 	t := &a.tracks[0]
 	sink := parameterSetSink{codec: t.nalCodec()}
