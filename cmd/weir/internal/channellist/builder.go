@@ -131,6 +131,7 @@ func (b *snapshotBuilder) resolve(e m3u.Entry) (u *url.URL, problem string) {
 		return nil, "not a URL"
 	case u.Scheme == "":
 		u = b.base.ResolveReference(u)
+		u.Fragment = "" // a redirect may have given the base one, which would be read as options
 	}
 	switch {
 	case !proxy.Schemes[u.Scheme].Dialed:

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -191,5 +192,19 @@ func BenchmarkLoad100000Channels(b *testing.B) {
 		if s, err := build(b, remote, bytes.NewReader(list.Bytes()), nil); err != nil || s.Channels != 100_000 {
 			b.Fatal(err)
 		}
+	}
+}
+
+// A provider chooses the fragment of the list's URL with a redirect, and an entry without a path would inherit it.
+func TestRedirectCannotSetOptions(t *testing.T) {
+	c, err := parseConfig(remote)
+	proxytest.Must(t, err)
+	b := newBuilder(c, nil)
+	b.base = &url.URL{Scheme: "http", Host: "a", Path: "/l", Fragment: "ca=/x"}
+	b.server = netip.MustParseAddr("192.0.2.7")
+	s, err := b.read(strings.NewReader("#EXTINF:-1,A\n//"))
+	proxytest.Must(t, err)
+	if got := s.targets["/tv/a"]; got != "http://a/l#name=A" {
+		t.Errorf("got %s", got)
 	}
 }
