@@ -68,7 +68,7 @@ class Player {
 		const hints = await this.fetchHints(signal);
 		if (hints.mjpeg || signal.aborted) return;
 		const isUnnamed = decodeURIComponent(location.pathname).endsWith(`/${document.title}/`);
-		if (isUnnamed && hints.station?.length > 1) $('station').textContent = hints.station;
+		if (isUnnamed && hints.station) $('station').textContent = hints.station;
 		showRadio(true);
 		if (hints.no_video) $('title').textContent = 'Audio only: ' + hints.no_video + '.';
 		else pollTitle(signal);

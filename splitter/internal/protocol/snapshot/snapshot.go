@@ -111,10 +111,13 @@ type playbackDiagnosis struct {
 
 func hintsOf(f *live.Feed) playbackDiagnosis {
 	tracks := videoOf(f)
-	return playbackDiagnosis{
+	d := playbackDiagnosis{
 		MJPEG: len(tracks.Carried) == 0 && hasJPEG(f), NoVideo: tracks.Warning(), Problem: tracks.Problem(),
-		Station: f.SDP.Name(),
 	}
+	if name := f.SDP.Name(); name != "-" { // the placeholder for no name (RFC 8866 §5.3)
+		d.Station = name
+	}
+	return d
 }
 
 // videoOf returns the video track of the feed's MP4.
