@@ -74,7 +74,8 @@ func (ws *websocketResponse) RespondEarly() {
 	ws.hasResponded = true
 	public := *ws.request
 	public.Host = proxy.PublicURL(ws.request, "").Host // Accept compares it with the page's origin
-	conn, err := websocket.Accept(ws.ResponseWriter, &public, &websocket.AcceptOptions{Subprotocols: []string{playerProtocol}})
+	options := &websocket.AcceptOptions{Subprotocols: []string{playerProtocol}}
+	conn, err := websocket.Accept(ws.ResponseWriter, &public, options)
 	if err != nil {
 		ws.leave()
 		return
