@@ -15,7 +15,7 @@ import (
 )
 
 // skippedCommands matches the manual's commands that other tests cover, or that build, install or change the host.
-var skippedCommands = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|haproxy|sysctl|xdg-open)\b`)
+var skippedCommands = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|haproxy|sysctl|vlc|xdg-open)\b`)
 
 // TestCommandsOfManual runs every shell command in the README and the manual as written, page by page, in network
 // namespaces. The hosts 10.0.0.1 to 10.0.0.4 are origins, and the user is at 10.0.0.5. A YAML block that starts with
@@ -64,6 +64,8 @@ func originFiles(t *testing.T) string {
 			"#EXT-X-ENDLIST\n"
 		proxytest.Must(t, os.WriteFile(filepath.Join(site, name), []byte(playlist), 0o600))
 	}
+	channels := "#EXTM3U\n#EXTINF:-1,BBC One HD\nrtsp://10.0.0.1/live/cam\n"
+	proxytest.Must(t, os.WriteFile(filepath.Join(site, "get.php"), []byte(channels), 0o600))
 	proxytest.Must(t, os.Mkdir(filepath.Join(site, "videos"), 0o755))
 	harness.RunFFmpeg(t, filepath.Join(site, "videos"), "-i", harness.ClipPath(), "-c", "copy", "-bsf:a",
 		"aac_adtstoasc", "alien.mp4")
@@ -105,6 +107,8 @@ func newManualRunner(t *testing.T, site, page string) *manualRunner {
 	weir, err := exec.LookPath("weir")
 	proxytest.Must(t, err)
 	proxytest.Must(t, os.Symlink(weir, filepath.Join(r.dir, "weir")))
+	proxytest.Must(t, os.Symlink(filepath.Join(site, "videos"), filepath.Join(r.dir, "videos")))
+	proxytest.Must(t, os.WriteFile(filepath.Join(r.dir, "url.keys"), []byte("k1 "+strings.Repeat("ab", 32)), 0o600))
 	return r
 }
 
@@ -115,13 +119,13 @@ func (r *manualRunner) command(host, line string) *exec.Cmd {
 		`hostname "$0" && mount -t tmpfs weir /var/cache && exec sh -c "$1"`, host, line)
 	cmd.Dir = r.dir
 	cmd.Stdin = strings.NewReader("PASSWORD\n")
-	cmd.Env = append(os.Environ(), "SDL_VIDEODRIVER=dummy", "SDL_AUDIODRIVER=dummy")
+	cmd.Env = append(os.Environ(), "SDL_VIDEODRIVER=dummy", "SDL_AUDIODRIVER=dummy", "CAM_PASSWORD=secret")
 	return cmd
 }
 
 var (
-	serverPattern = regexp.MustCompile(
-		`^(\./|go run \./cmd/)?weir (-origin|-source|-vod|-udpxy|-config|-mode|-cluster|demo|agent -rtsp|agent -http)`)
+	serverPattern = regexp.MustCompile(`^(WEIR_\w+=\S+ )?(\./|go run \./cmd/)?weir ` +
+		`(-origin|-source|-m3u|-vod|-udpxy|-config|-mode|-cluster|demo|agent -rtsp|agent -http)`)
 	configPattern    = regexp.MustCompile("(?s)```yaml\n(# weir.yaml\n.*?)```")
 	adminPattern     = regexp.MustCompile(`-admin (127\.0\.0\.1:\d+)`)
 	multicastPattern = regexp.MustCompile(`(?:=udp://@|-i udp://|localhost:\d+/udp/)(239\.[\d.]+:\d+)`)
@@ -206,7 +210,7 @@ func (r *manualRunner) startServer(host, line string) {
 		adminAddr = "127.0.0.1:9091"
 	}
 	r.stopServer(host + adminAddr)
-	p := proxytest.Start(r.t, r.command(host, "exec "+line))
+	p := proxytest.Start(r.t, r.command(host, "exec env "+line))
 	r.servers[host+adminAddr] = p
 	proxytest.WaitFor(r.t, line+" is alive", func() bool {
 		if p.HasExited() {
