@@ -57,7 +57,7 @@ class Player {
 			.then(response => response.json()).catch(() => ({}));
 		if (hints.mjpeg && !this.isMJPEG) {
 			this.isMJPEG = this.video.hidden = true;
-			$('frame').hidden = false;
+			$('frame').hidden = $('codec').hidden = false;
 			retry(playMJPEG, () => true, showFailure);
 		}
 		return hints;

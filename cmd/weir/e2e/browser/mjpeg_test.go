@@ -81,4 +81,5 @@ func TestPagePlaysMJPEG(t *testing.T) {
 		}
 		return len(frames) >= 3
 	})
+	page.waitUntil(`document.body.innerText.includes('Motion JPEG')`)
 }
