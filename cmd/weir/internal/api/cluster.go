@@ -53,7 +53,8 @@ const (
 
 func pullTopic(i int) string { return "pulls." + strconv.Itoa(i) }
 
-// A loadReporter gossips an edge's load and pulls. It repeats unchanged pulls only before they expire.
+// A loadReporter gossips an edge's load and pulls. It repeats unchanged pulls only before they expire. Its first report
+// includes the empty topics, to replace what a previous process of the same edge left in them.
 type loadReporter struct {
 	peers  proxy.Peers
 	sent   [pullTopics]string
@@ -67,7 +68,7 @@ func (l *loadReporter) publish(sample LoadSample, live []stream.ActiveStream) {
 	load, _ := json.Marshal(sample) // has no value that can fail
 	l.peers.Tell(loadTopic, load, loadTTL)
 	for i, text := range encodePulls(live) {
-		if text != l.sent[i] || text != "" && time.Since(l.sentAt[i]) > pullsTTL/10 {
+		if l.sentAt[i].IsZero() || text != l.sent[i] || text != "" && time.Since(l.sentAt[i]) > pullsTTL/10 {
 			l.peers.Tell(pullTopic(i), []byte(text), pullsTTL)
 			l.sent[i], l.sentAt[i] = text, time.Now()
 		}

@@ -6,8 +6,27 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/stream"
 )
+
+// A gossipStore keeps the latest message of each topic, as the other edges do.
+type gossipStore struct {
+	proxy.Peers
+	messages map[string]string
+}
+
+func (g *gossipStore) Tell(topic string, b []byte, _ time.Duration) { g.messages[topic] = string(b) }
+
+func TestRestartedEdgeWithdrawsPulls(t *testing.T) {
+	peers := &gossipStore{messages: map[string]string{}}
+	before, after := loadReporter{peers: peers}, loadReporter{peers: peers}
+	before.publish(LoadSample{}, []stream.ActiveStream{{Key: stream.Key{Path: "/a"}}})
+	after.publish(LoadSample{}, nil)
+	if pulls := peers.messages[pullTopic(0)]; pulls != "" {
+		t.Errorf("the other edges still have the pulls %q", pulls)
+	}
+}
 
 func TestGossipedPullsAreBounded(t *testing.T) {
 	live := []stream.ActiveStream{{Key: stream.Key{Path: "/a"}, Origin: "edge b"}}
