@@ -431,6 +431,8 @@ func TestErrorsAreProblemDetails(t *testing.T) {
 	f(401, problem, "GET", "/api/v1/streams", "Authorization", "")
 	f(401, problem, "GET", "/api/v1/events", "Authorization", "Bearer wrong")
 	f(403, problem, "POST", "/api/v1/source-tests", "Sec-Fetch-Site", "cross-site")
+	f(403, problem, "GET", "/api/v1/previews/a", "Sec-Fetch-Site", "cross-site")
+	f(403, problem, "GET", "/api/v1/previews/a", "Sec-Fetch-Site", "same-site")
 	f(404, problem, "GET", "/api/v1/none")
 	f(405, problem, "POST", "/api/v1/streams")
 	f(409, problem, "GET", "/api/v1/cache")

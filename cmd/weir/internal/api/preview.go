@@ -14,13 +14,13 @@ import (
 // them. The operator counts as a viewer.
 func (s *Server) servePreview(w http.ResponseWriter, r *http.Request) error {
 	path, err := cleanPath(r.PathValue("path"))
-	switch {
+	switch site := r.Header.Get("Sec-Fetch-Site"); {
 	case err != nil:
 		return err
+	case site == "cross-site" || site == "same-site": // the latter includes the viewers' port, with an origin's pages
+		return problem.New(http.StatusForbidden, "other sites may not start a stream")
 	case s.splitter == nil:
 		return errNoSplitter
-	case r.Header.Get("Sec-Fetch-Site") == "cross-site":
-		return problem.New(http.StatusForbidden, "other sites may not start a stream")
 	case !s.newCatalog().has(path):
 		return errNoStream
 	}
