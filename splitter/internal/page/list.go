@@ -48,9 +48,12 @@ type Card struct {
 // Link returns the relative URL of the card's page.
 func (c Card) Link() string { return relativeURL(c.Path + "/") }
 
-// LocalLogo returns the relative URL of the logo if that is a path on this server. Pages load nothing from other hosts.
+var imageExtensions = []string{".avif", ".gif", ".ico", ".jpeg", ".jpg", ".png", ".svg", ".webp"}
+
+// LocalLogo returns the relative URL of the logo if that is an image on this server. Pages load nothing from other
+// hosts, and a logo such as /cam/door/live.mjpeg would start a pull.
 func (c Card) LocalLogo() string {
-	if !proxy.IsCleanPath(c.Logo) {
+	if !proxy.IsCleanPath(c.Logo) || !slices.Contains(imageExtensions, strings.ToLower(path.Ext(c.Logo))) {
 		return ""
 	}
 	return relativeURL(c.Logo)

@@ -92,3 +92,12 @@ func TestPagesEscapeTextAndLoadNothingElse(t *testing.T) {
 		}
 	}
 }
+
+func TestLogoStartsNoPull(t *testing.T) {
+	t.Parallel()
+	for logo, want := range map[string]string{"/logos/a.PNG": "./logos/a.PNG", "/cam/live.mjpeg": "", "/cam": ""} {
+		if got := (Card{Logo: logo}).LocalLogo(); got != want {
+			t.Errorf("%s: got %q, want %q", logo, got, want)
+		}
+	}
+}
