@@ -68,9 +68,9 @@ export const stateBadge = ({state, reason}) => badge(stateTones[state], (reason 
 export function copyButton(text, label) {
   const button = el('button.quiet', {type: 'button', 'aria-label': label, title: label, onclick: copy}, icon('copy'));
   async function copy() {
-    if (navigator.clipboard) {
+    try {
       await navigator.clipboard.writeText(text);
-    } else { // plain HTTP has no Clipboard API
+    } catch { // plain HTTP has no Clipboard API, and a frame in another site may not use it
       const field = el('textarea.visually-hidden', text);
       button.after(field);
       field.select();
