@@ -38,8 +38,7 @@ export function edgeView() {
   let settings; // fetched only once, since they may list thousands of sources
 
   function reload() {
-    settings = null;
-    return request('POST', 'config/reload');
+    return request('POST', 'config/reload').finally(() => settings = null);
   }
 
   // showSettings lists the defaults only in a search.
