@@ -20,6 +20,12 @@ import (
 // A dashboard is a tab that shows the dashboard, which the test operates by keyboard.
 type dashboard struct{ *tab }
 
+// dashboardSetup confirms every question, and records the toasts, since a busy machine may miss one.
+const dashboardSetup = `confirm = () => true;
+	toasts = new Set();
+	new MutationObserver(() => toasts.add(document.getElementById('toast')?.textContent))
+		.observe(document, {childList: true, subtree: true})`
+
 // openDashboard logs in to a node's dashboard through a reverse proxy that has it under /weir/.
 func openDashboard(t *testing.T, n *edge.Node, token string) dashboard {
 	admin := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.Admin.Addr().String()})
@@ -29,17 +35,17 @@ func openDashboard(t *testing.T, n *edge.Node, token string) dashboard {
 	d.recordConsole()
 	d.call("Emulation.setFocusEmulationEnabled", map[string]bool{"enabled": true}, new(any))
 	d.call("Page.enable", struct{}{}, new(any))
-	d.call("Page.addScriptToEvaluateOnNewDocument", map[string]string{"source": "confirm = () => true"}, new(any))
+	d.call("Page.addScriptToEvaluateOnNewDocument", map[string]string{"source": dashboardSetup}, new(any))
 	address := strings.Replace(server.URL, "//", "//operator:"+token+"@", 1) + "/weir/"
 	d.call("Page.navigate", map[string]string{"url": address}, new(any))
 	return d
 }
 
-// focus waits for the control whose text or name is label, and focuses it.
+// focus waits for the control whose text, name or ARIA label is label, and focuses it.
 func (d dashboard) focus(label string) {
 	d.t.Helper()
 	d.waitUntil(fmt.Sprintf(`[...document.querySelectorAll('a, button, input')].find(control =>
-		[control.textContent, control.name].includes(%q) && control.tabIndex >= 0 &&
+		[control.textContent, control.name, control.ariaLabel].includes(%q) && control.tabIndex >= 0 &&
 		(control.focus(), control === document.activeElement))`, label))
 }
 
@@ -61,6 +67,12 @@ func (d dashboard) enter(name, text string) {
 func (d dashboard) expect(selector, text string) {
 	d.t.Helper()
 	d.waitUntil(fmt.Sprintf(`document.querySelector(%q)?.innerText.includes(%q)`, selector, text))
+}
+
+// expectToast waits until a toast has shown text.
+func (d dashboard) expectToast(text string) {
+	d.t.Helper()
+	d.waitUntil(fmt.Sprintf(`[...toasts].join().includes(%q)`, text))
 }
 
 func TestDashboard(t *testing.T) {
@@ -94,6 +106,9 @@ func TestDashboard(t *testing.T) {
 	d.press("Play")
 	d.waitUntil(`document.querySelector('video')?.getVideoPlaybackQuality().totalVideoFrames > 1`)
 	d.expect("tbody", markup) // the user agent
+	d.eval(`navigator.clipboard.writeText = async text => window.copied = text, true`, new(bool))
+	d.press("Copy the HLS URL")
+	d.waitUntil(`window.copied?.endsWith('/cam/front%20door/index.m3u8')`)
 	d.emulate(390, "dark")
 	d.audit("stream")
 
@@ -122,20 +137,30 @@ func TestDashboard(t *testing.T) {
 	d.expect("tbody tr", "RTSP")
 	d.press("Disconnect")
 	proxytest.WaitFor(t, "the viewer is disconnected", func() bool { return viewer.Err() != nil })
+	d.enter("Address to ban", "192.0.2.0/24")
+	d.press("Address to ban")
+	d.expect(`[aria-label="Bans table"]`, "192.0.2.0/24")
+	d.press("Unban")
+	d.expect("#view", "No bans.")
 	d.press("Cache")
 	d.enter("value", "/live/")
 	d.press("Purge")
-	d.expect("#toast", "purged")
+	d.expectToast("purged")
 	d.press("Events")
 	d.expect("tbody", "stream up")
 	d.press("Edge")
 	d.press("Drain this edge")
 	d.expect("#node", "draining")
+	d.eval(`(s => (s.value = 'warn', s.dispatchEvent(new Event('change'))))(document.querySelector('select'))`,
+		new(bool))
+	proxytest.WaitFor(t, "the log level is warn", func() bool { return n.Admin.Summary().LogLevel == "warn" })
+	d.press("Reload")
+	d.expectToast("Reloaded. Changed: nothing.")
 	d.audit("edge")
 
 	d.eval(`location.hash = '#/source?path=/cam/front+door'`, new(string))
 	d.press("Remove")
-	d.expect("#toast", "Removed")
+	d.expectToast("Removed")
 	for _, e := range d.consoleErrors {
 		if !strings.Contains(e, "/snapshots/") { // a busy machine may have no keyframe in time
 			t.Error(e)

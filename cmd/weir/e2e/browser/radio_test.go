@@ -34,7 +34,7 @@ func TestRadioPlays(t *testing.T) {
 			var title, message string
 			page.eval("document.getElementById('title').textContent", &title)
 			page.eval("document.getElementById('message').textContent", &message)
-			if strings.HasPrefix(title, "Silence ") {
+			if strings.HasPrefix(title, "Silence <b>") { // markup stays text
 				assets[title] = true
 			}
 			return len(assets) > 1 && message == ""

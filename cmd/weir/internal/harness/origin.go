@@ -61,7 +61,7 @@ func OriginMain() {
 }
 
 // ServeSilentRadio serves an Icecast stream of silent MP3 at 128 kbit/s. With Icy-Metadata: 1, it sends a new title
-// every second.
+// every second, which contains markup.
 func ServeSilentRadio(w http.ResponseWriter, r *http.Request) {
 	frame := append([]byte{0xff, 0xfb, 0x90, 0xc4}, make([]byte, 413)...)
 	w.Header().Set("Content-Type", "audio/mpeg")
@@ -78,7 +78,7 @@ func ServeSilentRadio(w http.ResponseWriter, r *http.Request) {
 		if hasTitles && n%second == 0 {
 			title := make([]byte, 1+32)
 			title[0] = 2
-			copy(title[1:], fmt.Sprintf("StreamTitle='Silence %d';", n/second))
+			copy(title[1:], fmt.Sprintf("StreamTitle='Silence <b>%d';", n/second))
 			w.Write(title) //nolint:errcheck // the client sees the failure
 		}
 		if n > 100 { // the first 100 frames are the initial burst
