@@ -146,7 +146,8 @@ func (s *signOptions) signedURL(token string) (string, error) {
 	if prefix := strings.TrimSuffix(s.prefix, "/"); strings.HasPrefix(p, prefix+"/") {
 		p = p[len(prefix):]
 	}
-	if below := strings.TrimSuffix(s.claim.Path, "/") + "/"; p != s.claim.Path && !strings.HasPrefix(p, below) {
+	isGranted := p == s.claim.Path || strings.HasPrefix(p, strings.TrimSuffix(s.claim.Path, "/")+"/")
+	if !isGranted && p != "/playlist.m3u" { // any token opens the channel list
 		return "", fmt.Errorf("-url: %s is not below -path %s: the token would not grant it (%w)", p,
 			s.claim.Path, cli.ErrUsage)
 	}

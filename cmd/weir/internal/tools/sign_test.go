@@ -83,6 +83,7 @@ func TestSignCommandURL(t *testing.T) {
 	f("/vod", "http://edge/vod/x?b=2&a=%2F#t=5", "http://edge/vod/x?b=2&a=%2F&token=TOKEN#t=5")
 	f("/my movie", "http://edge/my%20movie/x", "http://edge/my%20movie/x?token=TOKEN")
 	f("/cam", "rtsp://edge:8554/cam", "rtsp://edge:8554/cam?token=TOKEN")
+	f("/tv", "http://edge/playlist.m3u", "http://edge/playlist.m3u?token=TOKEN")
 	f("/", "/cam", "/cam?token=TOKEN")
 }
 
