@@ -31,12 +31,18 @@ func (f QueryFilter) Strip(query string) string {
 	if query == "" || len(f) == 0 {
 		return query
 	}
+	kept, isChanged := make([]string, 0, 8), false
 	for param := range strings.SplitSeq(query, "&") {
 		if f.Has(param) {
-			return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), f.Has), "&")
+			isChanged = true
+		} else {
+			kept = append(kept, param)
 		}
 	}
-	return query
+	if !isChanged {
+		return query
+	}
+	return strings.Join(kept, "&")
 }
 
 // Has reports whether the filter matches a parameter, given as "name" or "name=value".
@@ -47,9 +53,9 @@ func (f QueryFilter) Has(param string) bool {
 			name = plain
 		}
 	}
-	name = strings.ToLower(name)
 	return name != "" && slices.ContainsFunc(f, func(pattern string) bool {
 		prefix, isWildcard := strings.CutSuffix(pattern, "*")
-		return name == pattern || isWildcard && strings.HasPrefix(name, prefix)
+		return (len(name) == len(prefix) || isWildcard && len(name) > len(prefix)) &&
+			strings.EqualFold(name[:len(prefix)], prefix)
 	})
 }

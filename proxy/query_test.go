@@ -17,4 +17,13 @@ func TestQueryFilter(t *testing.T) {
 	f("sid,+x", "sid=1&token=2&x", "token=2")
 	f("", "token=x", "token=x")
 	f("token", "", "")
+	f("token,utm_*", "tokens=1&toke=2&utm=3&UTM_=4", "tokens=1&toke=2&utm=3")
+}
+
+// Every blocking playlist request of LL-HLS passes through a filter.
+func TestQueryFilterDoesNotAllocate(t *testing.T) {
+	f := ParseQueryFilter("token,_hls_*", "")
+	if n := testing.AllocsPerRun(100, func() { f.Strip("_HLS_msn=1&_HLS_part=2") }); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
 }
