@@ -33,6 +33,32 @@ func TestFailoverPaused(t *testing.T) {
 	}
 }
 
+// A PAUSE, or the PLAY after it, that is sent to a silent origin does not wait for the response timeout once the
+// balancer considers that origin dead.
+func TestPausedSessionLeavesDeadOrigin(t *testing.T) {
+	for _, lost := range []string{"PAUSE", "PLAY"} {
+		synctest.Test(t, func(t *testing.T) {
+			st := newMemUpstream(packetInterval, "one", "two")
+			st.gone = true
+			withMemViewer(t, st, func(s *memViewer) {
+				s.receiveFor(5 * time.Second)
+				began := time.Now()
+				s.Conn.SetDeadline(began.Add(time.Minute))
+				for _, method := range []string{"PAUSE", "PLAY"} {
+					if method == lost {
+						st.origins[0].setState(frozen)
+					}
+					s.Request(200, method, "")
+				}
+				s.Frame()
+				if d := time.Since(began); d > 1500*time.Millisecond {
+					t.Errorf("the %s was lost: media resumed after %v", lost, d)
+				}
+			})
+		})
+	}
+}
+
 // A viewer that pauses during a handover search holds no migration slot.
 func TestPauseDuringFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

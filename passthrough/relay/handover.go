@@ -245,12 +245,11 @@ func (uc *upstreamConn) holdBye(to *channelRoute, pkt []byte) bool {
 
 // checkHandover interrupts the upstream goroutine if a playing origin has stalled or is draining.
 func (uc *upstreamConn) checkHandover(now time.Time) {
-	if now.Before(uc.nextStallCheck.Load()) || !uc.isStalled(now) && !uc.isDraining() {
+	if now.Before(uc.nextStallCheck.Load()) || !uc.isStalled(now) && !uc.isDraining() || uc.viewer.isBackpressured() {
 		return
 	}
-	if uc.viewer.isBackpressured() || !slices.ContainsFunc(uc.listSessions(), func(s *session) bool {
-		return s.playing.Load()
-	}) {
+	if !slices.ContainsFunc(uc.listSessions(), func(s *session) bool { return s.playing.Load() }) {
+		uc.shortenResponseTimeout(now)
 		return
 	}
 	uc.nextStallCheck.Store(now.Add(stallRecheckDelay))

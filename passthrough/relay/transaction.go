@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -29,6 +30,7 @@ type originTransaction struct {
 	setup           *pendingSetup          // resources reserved for a SETUP
 	transport       string                 // Transport header for the origin
 	cseq            string                 // CSeq on the upstream connection, to match the response
+	sent            time.Time              // when it was written to the upstream connection
 	authRetried     bool                   // already resent with credentials
 	paused          bool                   // this PAUSE cleared session.playing; undone if the origin refuses
 	originSessionID string                 // overrides the session's upstream ID, during a migration

@@ -197,7 +197,7 @@ func (uc *upstreamConn) enqueue(tx *originTransaction) error {
 	}
 	uc.noteDigest(tx.req)
 	uc.cseq++
-	tx.cseq = strconv.Itoa(uc.cseq)
+	tx.cseq, tx.sent = strconv.Itoa(uc.cseq), time.Now()
 	if uc.pending = append(uc.pending, tx); len(uc.pending) == 1 {
 		uc.responseTimer.Reset(uc.relay.opts.Timeout)
 	}

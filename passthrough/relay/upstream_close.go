@@ -16,6 +16,9 @@ import (
 // teardownTimeout limits the wait for the response to a final TEARDOWN.
 const teardownTimeout = 500 * time.Millisecond
 
+// deadOriginTimeout limits the wait for a response from an origin that the balancer considers dead.
+const deadOriginTimeout = 500 * time.Millisecond
+
 // retryAfter is the Retry-After value for viewers whose origin has failed.
 const retryAfter = 5 * time.Second
 
@@ -35,6 +38,21 @@ func (uc *upstreamConn) onResponseTimeout() {
 		return
 	}
 	uc.fail(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: errors.New("response timeout")})
+}
+
+// shortenResponseTimeout times the oldest request out early if the balancer considers the origin dead and the sessions
+// can fail over. A paused session has no media whose absence would start a handover, so a PAUSE or the PLAY after it
+// would otherwise wait for the full timeout.
+func (uc *upstreamConn) shortenResponseTimeout(now time.Time) {
+	if !proxy.OriginsOf(uc.relay.Env.Upstream).Gone(uc.link.Origin) {
+		return
+	}
+	uc.mu.Lock()
+	defer uc.mu.Unlock()
+	if len(uc.pending) > 0 && now.Sub(uc.pending[0].sent) >= deadOriginTimeout && len(uc.sessions) > 0 &&
+		uc.sdpMigrationBlocker() == "" {
+		uc.responseTimer.Reset(0)
+	}
 }
 
 // A closedConnState is the state of a connection at the moment it closed. markClosed fills it in under uc.mu, so that

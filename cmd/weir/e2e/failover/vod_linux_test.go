@@ -213,7 +213,9 @@ func (s *vodViewer) result() (r vodResult) {
 		if !math.IsNaN(last) {
 			r.repeated, r.skipped = max(r.repeated, last-at), max(r.skipped, at-last-0.04)
 		}
-		last = at
+		if last = at; last == s.index.end {
+			break // the origin rewinds at the end, so a PLAY that was delayed until then repeats the clip
+		}
 	}
 	if s.pauses != nil && len(s.plays) < 2 {
 		r.err = errors.Join(r.err, errors.New("the viewer did not pause"))
