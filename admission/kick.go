@@ -22,7 +22,7 @@ type viewerStatus struct {
 	Address  string    `json:"address"`
 	User     string    `json:"user,omitempty"`
 	Path     string    `json:"path"`     // the stream; for an HTTP origin, a playlist's folder or a file
-	Protocol string    `json:"protocol"` // "rtsp" or "http"
+	Protocol string    `json:"protocol"` // see proxy.Viewer
 	Since    time.Time `json:"since"`
 	Bytes    int64     `json:"sent_bytes"`
 
@@ -31,12 +31,8 @@ type viewerStatus struct {
 
 // status returns the admin API entry for the slot. The slot table's mutex must be held.
 func (v *viewerSlot) status() viewerStatus {
-	s := viewerStatus{ID: formatID(v.id), Address: v.addr.String(), User: v.subject, Path: v.stream, Protocol: "rtsp",
-		Since: v.since, Bytes: v.total + v.sent.Load(), UserAgent: v.userAgent}
-	if v.key != (httpSlotKey{}) {
-		s.Protocol = "http"
-	}
-	return s
+	return viewerStatus{ID: formatID(v.id), Address: v.addr.String(), User: v.subject, Path: v.stream,
+		Protocol: v.protocol, Since: v.since, Bytes: v.total + v.sent.Load(), UserAgent: v.userAgent}
 }
 
 func formatID(id uint64) string { return strconv.FormatUint(id, 36) }

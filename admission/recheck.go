@@ -25,8 +25,9 @@ const maxUserAgent = 160
 
 // An admittedViewer holds what is needed to list an admitted viewer, to recheck it and to disconnect it.
 type admittedViewer struct {
-	addr        netip.Addr    // the full address; viewerIdentity.client may be a /64
-	altAddr     *netip.Addr   // from proxy.Viewer.Otherwise
+	addr        netip.Addr  // the full address; viewerIdentity.client may be a /64
+	altAddr     *netip.Addr // from proxy.Viewer.Otherwise
+	protocol    string
 	userAgent   string        // at most maxUserAgent bytes
 	inUsersFile bool          // from credentials.Grant.Listed
 	served      proxy.Stopper // nil for responses that complete immediately, and in an HTTP slot itself
@@ -36,7 +37,7 @@ func newAdmittedViewer(ctx context.Context, v *proxy.Viewer) admittedViewer {
 	c, ok := v.Grant.(*credentials.Grant)
 	return admittedViewer{
 		addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx),
-		userAgent: v.UserAgent[:min(len(v.UserAgent), maxUserAgent)],
+		userAgent: v.UserAgent[:min(len(v.UserAgent), maxUserAgent)], protocol: v.Protocol,
 	}
 }
 

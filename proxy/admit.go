@@ -44,7 +44,7 @@ type Ticket interface {
 // authorization, and removes the parameters that it used from Query. After that the Viewer is not modified.
 type Viewer struct {
 	Addr        netip.AddrPort
-	Protocol    string       // "rtsp" or "http"
+	Protocol    string       // "http", or a protocol with sessions: "rtsp", or a ListenerSpec.Protocol
 	Secure      bool         // the request came over TLS, so media must not be sent unencrypted
 	Peer        bool         // the client is an authenticated edge of this cluster
 	Certificate string       // common name of the verified client certificate; empty if none

@@ -21,6 +21,7 @@ const (
 	ScopeProbe    PanicScope = "probe"    // a health check of an origin
 	ScopeRTSP     PanicScope = "rtsp"     // a viewer's RTSP connection or datagram
 	ScopeHTTP     PanicScope = "http"     // an HTTP request
+	ScopeConn     PanicScope = "conn"     // a client of any other protocol
 	ScopeAuth     PanicScope = "auth"     // a password check, an auth hook request or a JWKS fetch
 	ScopeCluster  PanicScope = "cluster"  // a gossip message, or a reaction to one
 )
@@ -34,7 +35,7 @@ var panics = func() *prometheus.CounterVec {
 	for _, s := range []PanicScope{
 		ScopeSource, ScopeFanout, ScopePackager, ScopeVOD, ScopeFill, ScopeRelay, ScopeProbe, ScopeRTSP,
 		ScopeHTTP, ScopeCluster,
-		ScopeAuth,
+		ScopeAuth, ScopeConn,
 	} {
 		v.WithLabelValues(string(s))
 	}

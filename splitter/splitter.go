@@ -38,11 +38,12 @@ type Splitter struct {
 }
 
 var (
-	_ proxy.Mode            = (*Splitter)(nil)
-	_ proxy.LivenessChecker = (*Splitter)(nil)
-	_ proxy.Resolver        = (*Splitter)(nil)
-	_ proxy.FastHandler     = (*Splitter)(nil)
-	_ proxy.AdminProvider   = (*Splitter)(nil)
+	_ proxy.Mode             = (*Splitter)(nil)
+	_ proxy.LivenessChecker  = (*Splitter)(nil)
+	_ proxy.Resolver         = (*Splitter)(nil)
+	_ proxy.FastHandler      = (*Splitter)(nil)
+	_ proxy.ProtocolProvider = (*Splitter)(nil)
+	_ proxy.AdminProvider    = (*Splitter)(nil)
 )
 
 // The types of Splitter.Status.
@@ -164,6 +165,12 @@ func (s *Splitter) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.env.Rou
 func (s *Splitter) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 	s.servers.RTSP.ServeRTSP(ctx, c)
 }
+
+// Listeners returns the listeners of the splitter's protocols other than HTTP and RTSP.
+func Listeners() []proxy.ListenerSpec { return protocol.Listeners() }
+
+// Protocols implements proxy.ProtocolProvider.
+func (s *Splitter) Protocols() map[string]proxy.ProtocolServer { return s.servers.ByProtocol }
 
 // Hit implements proxy.FastHandler.
 func (s *Splitter) Hit(p *proxy.FastRequest) *proxy.FastResponse { return s.env.Router.Hit(p) }

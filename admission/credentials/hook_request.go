@@ -30,7 +30,7 @@ func newHookRequest(v *proxy.Viewer, s *requestCredentials, query string) hookRe
 	q := hookRequest{
 		IP: v.Addr.Addr().String(), UserAgent: v.UserAgent, clientAddr: v.Addr.Addr(), port: v.Addr.Port(),
 		User: s.user, Password: s.password, Token: s.token,
-		Action: "read", Protocol: "rtsp", Path: v.Path, Query: query,
+		Action: "read", Protocol: v.Protocol, Path: v.Path, Query: query,
 	}
 	if v.Protocol == "http" {
 		q.Protocol, q.Path = "hls", streamOfFile(v.Path)
@@ -63,7 +63,7 @@ func (h *authHook) body(q hookRequest) ([]byte, error) {
 // requests for one stream. It is a hash with a per-process secret, so it can be neither guessed nor traced to a viewer.
 func (h *authHook) sessionID(q *hookRequest) string {
 	parts := []string{q.IP, strconv.Itoa(int(q.port))}
-	if q.Protocol != "rtsp" {
+	if q.Protocol == "hls" || q.Protocol == "" {
 		parts = []string{q.IP, q.Path, q.UserAgent, q.User, q.Password, q.Token}
 	}
 	return uuid.NewHash(sha256.New(), h.seed, []byte(strings.Join(parts, "\n")), 4).String()

@@ -44,7 +44,7 @@ func (p *mediaMTXPermissions) allow(v *proxy.Viewer) (ok, recorded bool) {
 	if path, is := playbackPath(v); is {
 		return path != "" && p.playback.Allows(path), false
 	}
-	if v.Protocol == "rtsp" {
+	if v.Protocol != "http" {
 		live := p.read.allowsStream(v.Path, v.Path)
 		recorded = !live && p.playback.allowsStream(v.Path, v.Path)
 		return live || recorded, recorded

@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 
 	"weir/proxy"
@@ -14,13 +15,13 @@ type Admitter interface {
 	proxy.PathAuthorizer
 }
 
-// A loggingGate logs each refusal, and each RTSP session regardless of the mode that serves it.
+// A loggingGate logs each refusal, and each session of a protocol other than HTTP.
 type loggingGate struct {
 	Admitter
 	log *Log
 }
 
-// Gate wraps g so that refusals and RTSP sessions are logged.
+// Gate wraps g so that refusals and sessions are logged.
 func (l *Log) Gate(g Admitter) proxy.Admitter { return &loggingGate{g, l} }
 
 // Check implements [proxy.Admitter]. It logs refusals, because refused requests never reach the handler.
@@ -36,13 +37,13 @@ func (g *loggingGate) Check(ctx context.Context, v *proxy.Viewer) error {
 func (g *loggingGate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	t, err := g.Admitter.Admit(ctx, v)
 	switch {
-	case v.Protocol != "rtsp":
+	case v.Protocol == "http":
 		return t, err // the HTTP handler logs the request
 	case err != nil:
 		g.logRefusal(v, err)
 		return t, err
 	}
-	s := &loggingTicket{Ticket: t, log: g.log, entry: newEntry(v, "RTSP/1.0")}
+	s := &loggingTicket{Ticket: t, log: g.log, entry: newEntry(v, protocolName(v))}
 	s.method, s.status = "PLAY", 200
 	return s, nil
 }
@@ -51,15 +52,25 @@ func (g *loggingGate) logRefusal(v *proxy.Viewer, err error) {
 	if errors.Is(err, context.Canceled) {
 		return // the client has disconnected
 	}
-	e, r := newEntry(v, "RTSP/1.0"), proxy.Refused(err)
+	e, r := newEntry(v, protocolName(v)), proxy.Refused(err)
 	if e.status, _ = r.RTSP(); v.Protocol != "rtsp" {
-		e.protocol = "HTTP/1.1"
 		e.status, _ = r.HTTP()
 	}
 	g.log.write(&e)
 }
 
-// A loggingTicket logs an RTSP session when its ticket is closed.
+// protocolName returns the protocol of v as the log names it.
+func protocolName(v *proxy.Viewer) string {
+	switch v.Protocol {
+	case "rtsp":
+		return "RTSP/1.0"
+	case "http":
+		return "HTTP/1.1"
+	}
+	return strings.ToUpper(v.Protocol)
+}
+
+// A loggingTicket logs a session when its ticket is closed.
 type loggingTicket struct {
 	proxy.Ticket
 	log  *Log

@@ -48,7 +48,7 @@ const handOverPollInterval = 100 * time.Millisecond
 
 // connections returns the number of open client connections.
 func (f *Front) connections() (n int64) {
-	for _, l := range []*listener{f.rtsp, f.rtsps, f.http, f.https} {
+	for _, l := range f.listeners() {
 		if l != nil {
 			n += l.open.Load()
 		}

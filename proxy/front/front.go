@@ -13,6 +13,9 @@
 // requests are reported to admission control, except those that net/http rejects inside TLS, which are not visible
 // here.
 //
+// Other protocols declare listeners of their own ([proxy.ListenerSpec]). The front accepts their clients in the same way,
+// and leaves everything from the first byte on to a [proxy.ProtocolServer].
+//
 // RTSP may be tunneled through two HTTP connections with the same session cookie ([rtsp.TunnelRegistry]), on the HTTP
 // or the RTSP port. Handlers see an ordinary RTSP connection.
 //
@@ -46,9 +49,10 @@ type Config struct {
 	Options
 	Handler proxy.Handler // the handler chain; a proxy.FastHandler enables the fast path
 	Gate    proxy.Admitter
-	Peer    func(token, path string) bool // verifies the Weir-Peer token for a path; nil without a cluster
-	Estate  *inherit.State                // inherited listeners; may be nil
-	Waits   func() bool                   // reports whether the node is not ready for viewers yet; may be nil
+	Servers map[string]proxy.ProtocolServer // for Options.Protocols, by protocol
+	Peer    func(token, path string) bool   // verifies the Weir-Peer token for a path; nil without a cluster
+	Estate  *inherit.State                  // inherited listeners; may be nil
+	Waits   func() bool                     // reports whether the node is not ready for viewers yet; may be nil
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
 }
@@ -60,6 +64,7 @@ type Front struct {
 	certs            *certStore // nil without TLS
 	http, https      *listener  // nil if disabled
 	rtsp, rtsps      *listener
+	ports            []protocolPort
 	draining         atomic.Bool
 	lastTokenWarning atomic.Int64  // Unix time of the last warning about an invalid peer token
 	drainTimeout     atomic.Int64  // a time.Duration
@@ -93,7 +98,7 @@ func New(cfg Config) (*Front, error) {
 		f.certs.register(cfg.Metrics)
 	}
 	if err := f.bind(); err != nil {
-		for _, l := range []*listener{f.rtsp, f.http, f.rtsps, f.https} {
+		for _, l := range f.listeners() {
 			l.Close() //nolint:errcheck // nothing was accepted yet
 		}
 		return nil, err
@@ -117,7 +122,7 @@ func (f *Front) bind() (err error) {
 			return err
 		}
 	}
-	return nil
+	return f.bindProtocols()
 }
 
 // HTTPAddr returns the address of the HTTP listener, or nil if it is disabled.
@@ -139,12 +144,14 @@ func (f *Front) Run(ctx context.Context) error {
 	serving, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	var wg, accepting sync.WaitGroup
-	for _, l := range []*listener{f.rtsp, f.rtsps, f.http, f.https} {
+	for _, l := range f.listeners() {
 		l.start()
 	}
 	for _, l := range []*listener{f.rtsp, f.rtsps} {
 		accepting.Go(func() { f.acceptRTSP(serving, l) })
 	}
+	stopUDP := f.serveProtocols(serving, &accepting)
+	defer stopUDP()
 	if f.certs != nil {
 		wg.Go(func() { f.certs.watch(serving) })
 	}
@@ -156,11 +163,14 @@ func (f *Front) Run(ctx context.Context) error {
 		zap.String("rtsps", f.rtsps.addrOrOff()), zap.String("https", f.https.addrOrOff()))
 	<-ctx.Done()
 	f.Drain()
-	for _, l := range []*listener{f.rtsp, f.rtsps, f.http, f.https} {
+	for _, l := range f.listeners() {
 		l.Close() //nolint:errcheck // shutting down
 	}
 	accepting.Wait()                       // so that the drain sees the last accepted connection
 	err := errors.Join(<-served, <-served) // Shutdown misses a connection that is just being accepted
+	if f.handedOver.Load() {
+		stopUDP()
+	}
 	f.waitAfterHandOver(srv)
 	f.shutdown(srv)
 	stop()
@@ -215,13 +225,17 @@ func (f *Front) Ping() {
 // Status implements proxy.Part.
 func (f *Front) Status() any {
 	return struct {
-		RTSP        *listenerStatus `json:"rtsp,omitempty"`
-		HTTP        *listenerStatus `json:"http,omitempty"`
-		RTSPS       *listenerStatus `json:"rtsps,omitempty"`
-		HTTPS       *listenerStatus `json:"https,omitempty"`
-		Certificate *certStatus     `json:"certificate,omitempty"`
-		Draining    bool            `json:"draining"`
-	}{f.rtsp.status(), f.http.status(), f.rtsps.status(), f.https.status(), f.certs.status(), f.draining.Load()}
+		RTSP        *listenerStatus            `json:"rtsp,omitempty"`
+		HTTP        *listenerStatus            `json:"http,omitempty"`
+		RTSPS       *listenerStatus            `json:"rtsps,omitempty"`
+		HTTPS       *listenerStatus            `json:"https,omitempty"`
+		Protocols   map[string]*listenerStatus `json:"protocols,omitempty"`
+		Certificate *certStatus                `json:"certificate,omitempty"`
+		Draining    bool                       `json:"draining"`
+	}{
+		f.rtsp.status(), f.http.status(), f.rtsps.status(), f.https.status(), f.protocolStatus(), f.certs.status(),
+		f.draining.Load(),
+	}
 }
 
 // addrOrOff returns the address of l for the log, or "off" if l is nil.

@@ -90,11 +90,16 @@ func (l *listener) register(protocol string, reg prometheus.Registerer) {
 
 func (l *listener) isRTSP() bool { return strings.HasPrefix(l.protocol, "rtsp") }
 
+func (l *listener) isHTTP() bool { return strings.HasPrefix(l.protocol, "http") }
+
 func (l *listener) panicScope() proxy.PanicScope {
-	if l.isRTSP() {
+	switch {
+	case l.isRTSP():
 		return proxy.ScopeRTSP
+	case l.isHTTP():
+		return proxy.ScopeHTTP
 	}
-	return proxy.ScopeHTTP
+	return proxy.ScopeConn
 }
 
 // addr, Close and status may be called on a nil listener, which stands for a disabled one.

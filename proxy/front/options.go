@@ -16,6 +16,8 @@ type Options struct {
 	HTTP, RTSP string // default :8080 and :8554
 	// HTTPS and RTSPS are the listen addresses for TLS.
 	HTTPS, RTSPS string // disabled by default
+	// Protocols are the listeners of other protocols; see Declare.
+	Protocols []*ProtocolListener
 	// Cert and Key name the PEM files of the certificate chain and the private key. They are reloaded when they change.
 	Cert, Key string
 	// ACME is a comma-separated list of host names for which certificates are obtained and renewed, instead of using
@@ -95,9 +97,15 @@ func (o *Options) Validate() error {
 	if o.HTTP == "" && o.RTSP == "" && !o.hasTLS() {
 		errs = append(errs, errors.New("-http, -rtsp, -https and -rtsps are all empty: set at least one"))
 	}
-	for _, a := range []struct{ name, addr string }{
-		{"-http", o.HTTP}, {"-rtsp", o.RTSP}, {"-https", o.HTTPS}, {"-rtsps", o.RTSPS},
-	} {
+	type listenFlag struct{ name, addr string }
+	addrs := []listenFlag{{"-http", o.HTTP}, {"-rtsp", o.RTSP}, {"-https", o.HTTPS}, {"-rtsps", o.RTSPS}}
+	needsCert := "-https and -rtsps need it"
+	for _, p := range o.Protocols {
+		if addrs = append(addrs, listenFlag{"-" + p.Name, p.Addr}); p.usesTLS() {
+			needsCert = "-" + p.Name + " needs it"
+		}
+	}
+	for _, a := range addrs {
 		if a.addr != "" && !strings.Contains(a.addr, ":") {
 			errs = append(errs, fmt.Errorf("%s %s: missing port; use a form such as :8080 or 10.0.0.1:8080",
 				a.name, a.addr))
@@ -105,7 +113,7 @@ func (o *Options) Validate() error {
 	}
 	missing := func(name, file string) {
 		if o.hasTLS() && file == "" && o.ACME == "" {
-			errs = append(errs, fmt.Errorf("%s is empty: -https and -rtsps need it", name))
+			errs = append(errs, fmt.Errorf("%s is empty: %s", name, needsCert))
 		}
 	}
 	missing("-tls.cert", o.Cert)
@@ -133,7 +141,9 @@ func (o *Options) Validate() error {
 }
 
 // hasTLS reports whether a TLS listener is enabled.
-func (o *Options) hasTLS() bool { return o.HTTPS != "" || o.RTSPS != "" }
+func (o *Options) hasTLS() bool {
+	return o.HTTPS != "" || o.RTSPS != "" || slices.ContainsFunc(o.Protocols, (*ProtocolListener).usesTLS)
+}
 
 // Trusted returns the addresses of all trusted proxies and load balancers.
 func (o *Options) Trusted() []netip.Prefix {

@@ -150,9 +150,10 @@ func (p *pendingConns) refuse(c net.Conn, before []byte, r *proxy.Refusal) {
 	}
 }
 
-// canRespond reports whether a refused connection gets a response: only without TLS, and only for lack of capacity.
+// canRespond reports whether a refused connection gets a response: only over plain HTTP or RTSP, and only for
+// lack of capacity.
 func (l *listener) canRespond(r *proxy.Refusal) bool {
-	return l.tls == nil && (r.Reason == proxy.Full || r.Reason == proxy.TooMany)
+	return l.tls == nil && (l.isHTTP() || l.isRTSP()) && (r.Reason == proxy.Full || r.Reason == proxy.TooMany)
 }
 
 // refusalResponse reads a request from c and returns r as a response in the listener's protocol, or nil if there is no

@@ -28,9 +28,10 @@ import (
 
 // A registration describes what one protocol package contributes. Every field is optional.
 type registration struct {
-	schemes map[string]live.OpenSourceFunc // sources, by URL scheme
-	formats []fetch.StreamFormat           // sources at HTTP URLs, which are recognized by their content
-	serve   func(*Dependencies, *Servers)  // registers routes, and adds what must run to the servers
+	schemes   map[string]live.OpenSourceFunc // sources, by URL scheme
+	formats   []fetch.StreamFormat           // sources at HTTP URLs, which are recognized by their content
+	listeners []proxy.ListenerSpec           // ports of its own; serve adds their server to Servers.ByProtocol
+	serve     func(*Dependencies, *Servers)  // registers routes, and adds what must run to the servers
 }
 
 // protocols lists all protocols. Formats and routes are matched in this order.
@@ -83,6 +84,14 @@ var protocols = []registration{
 	},
 }
 
+// Listeners returns the listeners that the protocols declare.
+func Listeners() (all []proxy.ListenerSpec) {
+	for _, p := range protocols {
+		all = append(all, p.listeners...)
+	}
+	return all
+}
+
 // Dependencies is what the splitter offers its protocols. Each takes the parts that it needs into a Config of its own.
 type Dependencies struct {
 	proxy.Env
@@ -110,13 +119,14 @@ type MulticastConfig = rtsp.MulticastConfig
 
 // Servers are the serving sides of all protocols.
 type Servers struct {
-	RTSP    *rtsp.Server // takes the RTSP connections of the front
-	runners []func(context.Context)
+	RTSP       *rtsp.Server                    // takes the RTSP connections of the front
+	ByProtocol map[string]proxy.ProtocolServer // take the clients of the other listeners
+	runners    []func(context.Context)
 }
 
 // NewServers sets up all protocols. It starts nothing.
 func NewServers(e *Dependencies) *Servers {
-	s := &Servers{}
+	s := &Servers{ByProtocol: map[string]proxy.ProtocolServer{}}
 	for _, p := range protocols {
 		if p.serve != nil {
 			p.serve(e, s)

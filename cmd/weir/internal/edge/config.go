@@ -72,6 +72,7 @@ func NewConfig(name string) *Config {
 		lists:    channellist.Flags(fs),
 		isolated: map[*cli.ConfigEntry][]flagValidationResult{},
 	}
+	c.Front.Declare(fs, splitter.Listeners())
 	for _, m := range slices.Sorted(maps.Keys(modes())) {
 		c.modeBuilders[m] = modes()[m](fs)
 	}
@@ -112,6 +113,11 @@ func (c *Config) validate() error {
 	}
 	if len(*c.lists) > 0 && !slices.Contains(c.modeChain(), "splitter") {
 		errs = append(errs, errors.New("-m3u needs splitter in -mode"))
+	}
+	for _, l := range c.Front.Protocols {
+		if l.Addr != "" && !slices.Contains(c.modeChain(), "splitter") {
+			errs = append(errs, fmt.Errorf("-%s needs splitter in -mode", l.Name))
+		}
 	}
 	errs = append(errs, c.ValidateLog())
 	for _, m := range c.modeChain() {

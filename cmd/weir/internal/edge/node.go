@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -151,7 +152,14 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 
 // addFront binds the listeners for viewers, and advertises them to the cluster.
 func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balancer *passthrough.Balancer) (err error) {
+	servers := map[string]proxy.ProtocolServer{}
+	for _, p := range n.Parts {
+		if mode, ok := p.Part.(proxy.ProtocolProvider); ok {
+			maps.Copy(servers, mode.Protocols())
+		}
+	}
 	n.Front, err = front.New(front.Config{
+		Servers: servers,
 		Options: *c.Front, Handler: h, Gate: gate, Peer: n.peerVerifier(), Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,
 	})
@@ -315,6 +323,11 @@ func (n *Node) describe(c *Config) []zap.Field {
 	for _, l := range n.listeners() {
 		if l.addr != nil {
 			fields = append(fields, zap.Stringer(l.proto, l.addr))
+		}
+	}
+	for _, l := range c.Front.Protocols {
+		if addr := n.Front.Addr(l.Name); addr != nil {
+			fields = append(fields, zap.Stringer(l.Name, addr))
 		}
 	}
 	for _, mode := range c.modeChain() {

@@ -1,0 +1,79 @@
+package live
+
+import (
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+)
+
+// A ViewerSession is an admitted viewer of a protocol with a listener of its own, which watches one feed per
+// connection.
+type ViewerSession struct {
+	Feed  *Feed
+	Meter *ViewerTrafficMeter
+
+	viewer *proxy.Viewer
+	ticket proxy.Ticket
+}
+
+// Join authorizes v, opens the feed that it requests, takes a viewer slot and subscribes. ctx must carry the
+// connection's proxy.Stopper. The caller must call Leave on the result. The error is a *proxy.Refusal.
+func (r *Registry) Join(ctx context.Context, gate proxy.Admitter, v *proxy.Viewer) (*ViewerSession, error) {
+	if err := gate.Check(ctx, v); err != nil {
+		return nil, err
+	}
+	s, err := r.join(ctx, gate, v)
+	if errors.Is(err, ErrVOD) {
+		err = &proxy.Refusal{Reason: proxy.NotLive, Err: err}
+	}
+	if err != nil {
+		r.Metrics.CountRefused(proxy.Refused(err).Reason)
+	}
+	return s, err
+}
+
+var errRecordingsOnly = errors.New("the credentials allow only recordings")
+
+func (r *Registry) join(ctx context.Context, gate proxy.Admitter, v *proxy.Viewer) (*ViewerSession, error) {
+	if v.Recorded {
+		return nil, &proxy.Refusal{Reason: proxy.Forbidden, Err: errRecordingsOnly}
+	}
+	f, err := r.OpenFor(ctx, v, r.KeyOf(v.Path, v.Query, v.Taken))
+	if err != nil {
+		return nil, err
+	}
+	ticket, err := gate.Admit(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	s := &ViewerSession{Feed: f, Meter: f.Counters.NewMeter(ticket), viewer: v, ticket: ticket}
+	if err = ticket.Declare(proxy.BitRate(f.SDP.BitRate())); err == nil {
+		err = f.Subscribe(s)
+	}
+	if err != nil {
+		ticket.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Leave unsubscribes the viewer and frees its slot. cause is why the session has ended, and may be nil.
+func (s *ViewerSession) Leave(cause error) {
+	s.Feed.Unsubscribe(s)
+	s.ticket.Close()
+	if errors.Is(cause, os.ErrDeadlineExceeded) {
+		s.Feed.reg.Metrics.Slow.Inc()
+	}
+	s.Feed.Log.Debug("viewer left", zap.Uint64("bytes", s.Meter.Bytes()), zap.Uint64("jumps", s.Meter.Jumps()),
+		zap.Duration("duration", time.Since(s.Meter.Since)), zap.Error(cause))
+}
+
+// Status implements Viewer.
+func (s *ViewerSession) Status() ViewerStatus {
+	return s.Meter.Status(s.viewer.Protocol, s.viewer.Addr.String(), s.viewer.UserAgent)
+}
