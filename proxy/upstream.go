@@ -32,6 +32,7 @@ type DialRequest struct {
 	Direct bool     // bypass peers, because the client is a peer or a peer has failed
 	Origin string   // use only the origin with this name or host:port; empty allows any
 	Avoid  []string // names of origins that have just failed and must be skipped
+	Edge   string   // dial only the edge with this name, and no origin; see Directory
 
 	// AnySource also allows sources that are not RTSP servers; see Link.RTSP. Without it they are refused.
 	AnySource bool
@@ -49,6 +50,8 @@ type Link struct {
 	Leave    <-chan struct{} // closed when a draining origin wants this session moved; may be nil
 	Fail     func(error)     // reports a stall or an error on this link, or success if passed nil; never nil
 
+	// Epoch distinguishes the successive processes of another edge. It is 0 for an origin.
+	Epoch uint64
 	// Transport is the source's own RTSP transport: tcp, udp or auto. It is empty if the source has none.
 	Transport string
 	// LastMedia, if not nil, is where ObserveMedia stores the time at which media last arrived, for the Upstream to

@@ -166,6 +166,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	wg.Go(func() { c.syncLoop(ctx, list) })
 	if c.upstream != nil {
 		wg.Go(func() { c.upstream.probeLoop(ctx) })
+		wg.Go(func() { c.upstream.directory.run(ctx, list) })
 	}
 	c.maintenanceLoop(ctx)
 	c.transport.stopDialing()

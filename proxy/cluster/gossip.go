@@ -173,7 +173,11 @@ var _ memberlist.Delegate = memberlistDelegate{}
 func (d memberlistDelegate) NodeMeta(int) []byte { return d.c.self.meta }
 
 // NotifyMsg implements memberlist.Delegate.
-func (d memberlistDelegate) NotifyMsg(b []byte) { d.c.receive(b, true) }
+func (d memberlistDelegate) NotifyMsg(b []byte) {
+	if u := d.c.upstream; u == nil || !u.directory.receive(b) {
+		d.c.receive(b, true)
+	}
+}
 
 // GetBroadcasts implements memberlist.Delegate.
 func (d memberlistDelegate) GetBroadcasts(overhead, limit int) [][]byte {

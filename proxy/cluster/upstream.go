@@ -37,6 +37,7 @@ const (
 type Upstream struct {
 	c         *Cluster
 	next      proxy.Upstream
+	directory *directory
 	http      *http.Transport
 	pulls     atomic.Uint64 // RTSP links opened to peers
 	fills     atomic.Uint64 // HTTP requests served by peers
@@ -70,6 +71,7 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{},
 	}
 	u.http = u.transport()
+	u.directory = newDirectory(c)
 	c.OnChange(u.migrateLinks)
 	c.upstream = u
 	return u
@@ -80,6 +82,9 @@ func (u *Upstream) Unwrap() proxy.Upstream { return u.next }
 
 // DialRTSP implements proxy.Upstream.
 func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	if w.Edge != "" {
+		return u.dialEdge(ctx, w)
+	}
 	if w.Direct || w.Origin != "" {
 		return u.next.DialRTSP(ctx, w)
 	}
@@ -100,6 +105,25 @@ func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	return u.next.DialRTSP(ctx, w)
 }
 
+// dialEdge connects to the edge that w names. Its link has no Leave, because only the caller knows where else to go.
+func (u *Upstream) dialEdge(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	nodes := u.c.currentView().nodes
+	i := slices.IndexFunc(nodes, func(n Node) bool { return !n.Self && edgeName(&n) == w.Edge })
+	if i < 0 {
+		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: errNoEdge}
+	}
+	link, err := u.dialLink(ctx, &nodes[i], w.Path)
+	if err != nil {
+		if ctx.Err() == nil {
+			u.exclude(&nodes[i], err)
+		}
+		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: &peerError{nodes[i].Name, err}}
+	}
+	u.pulls.Add(1)
+	link.Leave = nil
+	return link, nil
+}
+
 // dialLink opens an unencrypted RTSP connection to a peer.
 func (u *Upstream) dialLink(ctx context.Context, n *Node, path string) (*proxy.Link, error) {
 	addr, ok := n.Addr("rtsp")
@@ -113,7 +137,7 @@ func (u *Upstream) dialLink(ctx context.Context, n *Node, path string) (*proxy.L
 	l := u.trackLink(n, conn)
 	return &proxy.Link{
 		Conn: l, URL: &url.URL{Scheme: "rtsp", Host: addr, Path: path}, Origin: edgeName(n), Mark: u.c.PeerToken(path),
-		Leave: l.leave, Fail: func(err error) { u.exclude(n, err) },
+		Epoch: n.Epoch, Leave: l.leave, Fail: func(err error) { u.exclude(n, err) },
 	}, nil
 }
 

@@ -152,7 +152,7 @@ const oldProcessOrigin = "the process before"
 
 // DialRTSP implements proxy.Upstream.
 func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if !w.Direct && w.Origin == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !u.isGone.Load() {
+	if !w.Direct && w.Origin+w.Edge == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !u.isGone.Load() {
 		if c := u.dialOldProcess(ctx, w.Path); c != nil {
 			return &proxy.Link{
 				Conn: c, URL: &url.URL{Scheme: "rtsp", Host: u.Addr, Path: w.Path}, Origin: oldProcessOrigin,

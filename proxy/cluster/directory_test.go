@@ -1,0 +1,103 @@
+package cluster
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+// A directoryNode is an edge that shares streams.
+type directoryNode struct {
+	*Upstream
+	node *testNode
+}
+
+func startDirectoryNode(t *testing.T, name string, join ...*testNode) directoryNode {
+	t.Helper()
+	n := nodeConfig{name: name, join: join, options: Options{KeyFile: keyFile(t, 'a')}}.build(t)
+	u := n.Upstream(new(proxytest.Upstream)).(*Upstream)
+	return directoryNode{u, n.run()}
+}
+
+// waitForHolders waits until n sees the given holders of key, each written as "name=rank".
+func (n directoryNode) waitForHolders(key string, want ...string) {
+	n.node.t.Helper()
+	proxytest.WaitFor(n.node.t, fmt.Sprintf("%s finds %s at %v", n.Self(), key, want), func() bool {
+		var got []string
+		for _, h := range n.Holders(key) {
+			got = append(got, fmt.Sprintf("%s=%d", h.Edge[len("edge "):], h.Rank))
+		}
+		return slices.Equal(got, want)
+	})
+}
+
+func TestAnnouncementsAreOrderedByRank(t *testing.T) {
+	t.Parallel()
+	a := startDirectoryNode(t, "a")
+	b, c := startDirectoryNode(t, "b", a.node), startDirectoryNode(t, "c", a.node)
+	a.Announce("/cam", 7)
+	b.Announce("/cam", 7)
+	c.waitForHolders("/cam", "a=7", "b=7")
+	withdraw := b.Announce("/cam", 3)
+	c.waitForHolders("/cam", "b=3", "a=7")
+	a.waitForHolders("/cam", "b=3")
+	withdraw()
+	withdraw()
+	c.waitForHolders("/cam", "a=7", "b=7")
+	a.node.leaveAndWait()
+	c.waitForHolders("/cam", "b=7")
+}
+
+// A table of 5,000 streams is 80 times the size of a gossip record.
+func TestLargeTableReachesNewAndRunningEdges(t *testing.T) {
+	t.Parallel()
+	a := startDirectoryNode(t, "a")
+	var withdraw []func()
+	for i := range 5000 {
+		withdraw = append(withdraw, a.Announce(fmt.Sprint("/cam", i), uint64(i)))
+	}
+	b := startDirectoryNode(t, "b", a.node)
+	count := func() (n int) {
+		for i := range withdraw {
+			n += len(b.Holders(fmt.Sprint("/cam", i)))
+		}
+		return n
+	}
+	proxytest.WaitFor(t, "the new edge has the whole table", func() bool { return count() == 5000 })
+	for _, w := range withdraw[:4000] {
+		w()
+	}
+	proxytest.WaitFor(t, "the withdrawals arrive", func() bool { return count() == 1000 })
+	b.waitForHolders("/cam4000", "a=4000")
+}
+
+func TestDialNamedEdge(t *testing.T) {
+	t.Parallel()
+	f := newPeerFixture(t, nil)
+	if _, err := f.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam", Edge: "edge gone"}); err == nil {
+		t.Error("an unknown edge was dialed")
+	}
+	proxytest.WaitFor(t, "a link to the named edge", func() bool {
+		link, err := f.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam", Edge: "edge far", Direct: true})
+		return err == nil && link.Close() == nil && link.Origin == "edge far"
+	})
+}
+
+func FuzzDecodeTableUpdate(f *testing.F) {
+	f.Add((&tableUpdate{epoch: 1, version: 2, entries: []tableEntry{{3, 4}, {5, withdrawn}}}).append(nil))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		u, ok := decodeTableUpdate(b)
+		if !ok {
+			return
+		}
+		if again := u.append(nil); !bytes.Equal(again, b) {
+			t.Errorf("%x is encoded again as %x", b, again)
+		}
+		(&replica{version: 1, ranks: map[uint64]uint64{}}).applyChanges(u, time.Time{})
+	})
+}
