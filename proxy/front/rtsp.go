@@ -213,13 +213,25 @@ func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, er
 	}
 }
 
-// optionsResponse returns the response to RTSP OPTIONS, which load balancers use as a health check. While the node
-// drains, the response is an error whose Retry-After is Options.DrainNotice, the delay before the listener closes.
-func (f *Front) optionsResponse(req *wire.Request) *wire.Response {
+// isHealthCheck reports whether an OPTIONS request is about the server as a whole. Players name their stream instead.
+func isHealthCheck(req *wire.Request) bool {
+	u, err := req.Target()
+	return req.URL == "*" || err != nil || strings.Trim(u.Path, "/") == ""
+}
+
+// healthRefusal returns the refusal for RTSP health checks, or nil if the node is ready. While the node drains, its
+// Retry-After is Options.DrainNotice, the delay before the listener closes.
+func (f *Front) healthRefusal() *proxy.Refusal {
 	if f.draining.Load() && !f.handedOver.Load() { // after an upgrade, clients that are already connected are served
-		return (&proxy.Refusal{Reason: proxy.Draining, RetryAfter: f.cfg.DrainNotice}).Response(req)
+		return &proxy.Refusal{Reason: proxy.Draining, RetryAfter: f.cfg.DrainNotice}
 	}
-	if r := f.notReady(); r != nil {
+	return f.notReady()
+}
+
+// optionsResponse returns the response to RTSP OPTIONS. Only health checks fail while the node drains: a load balancer
+// sends players until it has noticed, and they give up after an error.
+func (f *Front) optionsResponse(req *wire.Request) *wire.Response {
+	if r := f.healthRefusal(); r != nil && isHealthCheck(req) {
 		return r.Response(req)
 	}
 	res := &wire.Response{Code: 200, Phrase: "OK"}

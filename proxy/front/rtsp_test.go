@@ -52,6 +52,21 @@ func TestOptionsWhileDraining(t *testing.T) {
 	}
 }
 
+// A load balancer still sends players until it has noticed a drain, and their first request is OPTIONS.
+func TestOnlyHealthChecksFailDuringDrain(t *testing.T) {
+	t.Parallel()
+	signaled := startFront(t, fakeHandler{})
+	signaled.Drain()
+	ordered := startFront(t, fakeHandler{}, func(c *Config) { c.Waits = func() bool { return true } })
+	for target, want := range map[string]int{"*": 503, "rtsp://edge": 503, "rtsp://edge/": 503, "rtsp://edge/a": 200} {
+		for _, d := range []*testFront{signaled, ordered} {
+			if res := d.sendRTSP(t, message("OPTIONS "+target+" RTSP/1.0", "CSeq: 1")).readRTSP(); res.Code != want {
+				t.Errorf("OPTIONS %s = %d, want %d", target, res.Code, want)
+			}
+		}
+	}
+}
+
 // Health checks over both protocols fail until the node knows its origins.
 func TestOptionsWhileOriginsAreUnknown(t *testing.T) {
 	t.Parallel()
