@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -91,8 +92,12 @@ func (c *FlagConfig) WarnIgnored(log *zap.Logger) {
 	}
 }
 
-// UnknownEnvVars returns the WEIR_ variables in environ that match no flag. It skips those that Kubernetes sets for a
-// service named weir.
+// serviceLink matches the variables that Kubernetes sets for each Service in a pod's namespace.
+var serviceLink = regexp.MustCompile(
+	`^\w+_(SERVICE_(HOST|PORT\w*)=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp)://)`)
+
+// UnknownEnvVars returns the WEIR_ variables in environ that match no flag. It skips those that Kubernetes sets for
+// Services with names such as weir or weir-admin.
 func (c *FlagConfig) UnknownEnvVars(environ []string) (names []string) {
 	known := map[string]bool{}
 	for _, name := range flagNames(c.Flags) {
@@ -100,8 +105,7 @@ func (c *FlagConfig) UnknownEnvVars(environ []string) (names []string) {
 	}
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")
-		if strings.HasPrefix(name, "WEIR_") && !known[name] && !strings.HasPrefix(name, "WEIR_SERVICE_") &&
-			!strings.HasPrefix(name, "WEIR_PORT") {
+		if strings.HasPrefix(name, "WEIR_") && !known[name] && !serviceLink.MatchString(e) {
 			names = append(names, name)
 		}
 	}
