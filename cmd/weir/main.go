@@ -90,6 +90,7 @@ func commands() map[string]command {
 		"origins":    {ctl.OriginsCommand, "list origins and sources with their health, or drain one"},
 		"passwd":     {tools.PasswdCommand, "hash a password for -admission.users"},
 		"purge":      {ctl.PurgeCommand, "remove objects from the cache by URL, prefix or tag"},
+		"reload":     {ctl.ReloadCommand, "make a running edge read its configuration again"},
 		"sign":       {tools.SignCommand, "create a signed URL or token"},
 		"streams":    {ctl.StreamsCommand, "list the streams with their state and viewers"},
 		"upgrade":    {ctl.UpgradeCommand, "replace a running edge without disconnecting viewers"},

@@ -43,14 +43,25 @@ type Options struct {
 	// Token is the secret that operators send as a bearer token or as the password of Basic authentication. If it is
 	// set, loopback needs it too. Without it, a listener on another address serves only health checks.
 	Token string // empty by default
+
+	// MetricsToken is a second secret, which allows nothing but GET /metrics. It works without Token.
+	MetricsToken string // empty by default
 }
 
 // Flags defines the admin API's flags on fs. The Options are valid once fs is parsed.
 func Flags(fs *flag.FlagSet) *Options {
+	o := ClientFlags(fs)
+	fs.Lookup("admin").Usage = "listen `host:port` of the admin API: health checks, metrics and the dashboard. On a " +
+		"non-loopback address, everything but health checks needs -admin.token"
+	fs.StringVar(&o.MetricsToken, "admin.metrics-token", "",
+		"`secret` that allows only GET /metrics, so that a scraper does not need -admin.token")
+	return o
+}
+
+// ClientFlags is like [Flags], but defines only what a client of the admin API needs.
+func ClientFlags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.StringVar(&o.Addr, "admin", "127.0.0.1:9090",
-		"listen `host:port` of the admin API: health checks, metrics and the dashboard. On a non-loopback "+
-			"address, everything but health checks needs -admin.token")
+	fs.StringVar(&o.Addr, "admin", "127.0.0.1:9090", "`host:port` of the admin API to connect to")
 	fs.StringVar(&o.Token, "admin.token", "",
 		"`secret` for the admin API, sent as a bearer token or as the password of Basic authentication. Set it "+
 			"with WEIR_ADMIN_TOKEN, because command lines are visible to other users")

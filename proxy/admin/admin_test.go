@@ -381,7 +381,8 @@ func TestFlags(t *testing.T) {
 	if *o != (Options{Addr: "127.0.0.1:9090"}) {
 		t.Errorf("defaults = %+v", *o)
 	}
-	if err := fs.Parse([]string{"-admin", ":1", "-admin.token", "x"}); err != nil || *o != (Options{":1", "x"}) {
+	err := fs.Parse([]string{"-admin", ":1", "-admin.token", "x", "-admin.metrics-token", "y"})
+	if err != nil || *o != (Options{":1", "x", "y"}) {
 		t.Errorf("parsed = %+v, %v", *o, err)
 	}
 }

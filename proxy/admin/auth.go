@@ -19,9 +19,12 @@ import (
 // The host check stops DNS rebinding, where a web page points its own name at 127.0.0.1; IP addresses and localhost
 // cannot be rebound. Such a page does not have the token, so with a token any host name is allowed, and Prometheus can
 // scrape the node by name.
+//
+// A request for /metrics that has the metrics token is exempt from these rules.
 type authorizer struct {
 	loopback    bool
 	tokenHash   *[sha256.Size]byte // nil without a token
+	metricsHash *[sha256.Size]byte // nil without a metrics token
 	host        string             // the host in -admin
 	crossOrigin *http.CrossOriginProtection
 }
@@ -33,12 +36,29 @@ func newAuthorizer(o Options, bound net.Addr) *authorizer {
 	if tcp, ok := bound.(*net.TCPAddr); ok {
 		g.loopback = tcp.IP.IsLoopback()
 	}
-	if o.Token != "" {
-		sum := sha256.Sum256([]byte(o.Token))
-		g.tokenHash = &sum
-	}
+	g.tokenHash, g.metricsHash = hashToken(o.Token), hashToken(o.MetricsToken)
 	g.host = hostOnly(o.Addr)
 	return g
+}
+
+// hashToken returns the hash of a token, or nil if it is empty.
+func hashToken(token string) *[sha256.Size]byte {
+	if token == "" {
+		return nil
+	}
+	return new(sha256.Sum256([]byte(token)))
+}
+
+// protectMetrics is like protect, but also passes requests that have the metrics token.
+func (g *authorizer) protectMetrics(next http.Handler) http.Handler {
+	protected := g.protect(next)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if g.metricsHash != nil && hasToken(r, g.metricsHash) {
+			next.ServeHTTP(w, r)
+		} else {
+			protected.ServeHTTP(w, r)
+		}
+	})
 }
 
 // protect passes only authorized requests to next.
@@ -64,7 +84,7 @@ func (g *authorizer) authorize(r *http.Request) (code int, reason string) {
 		return http.StatusForbidden,
 			"Without a token, the admin API serves only health checks on a non-loopback address. " +
 				"Set -admin.token, or bind -admin to 127.0.0.1."
-	case g.tokenHash != nil && !g.hasToken(r):
+	case g.tokenHash != nil && !hasToken(r, g.tokenHash):
 		return http.StatusUnauthorized, "Authentication required: send the value of -admin.token as a bearer token, " +
 			"or as the password with any user name."
 	case g.tokenHash == nil && !g.isLocalHost(r.Host):
@@ -76,9 +96,9 @@ func (g *authorizer) authorize(r *http.Request) (code int, reason string) {
 	return 0, ""
 }
 
-// hasToken reports whether r carries the token. It compares hashes in constant time, which also hides the token's
-// length.
-func (g *authorizer) hasToken(r *http.Request) bool {
+// hasToken reports whether r carries the token with the given hash. It compares hashes in constant time, which also
+// hides the token's length.
+func hasToken(r *http.Request, hash *[sha256.Size]byte) bool {
 	got := ""
 	if _, password, ok := r.BasicAuth(); ok {
 		got = password
@@ -87,7 +107,7 @@ func (g *authorizer) hasToken(r *http.Request) bool {
 		got = strings.TrimSpace(rest)
 	}
 	sum := sha256.Sum256([]byte(got))
-	return subtle.ConstantTimeCompare(sum[:], g.tokenHash[:]) == 1
+	return subtle.ConstantTimeCompare(sum[:], hash[:]) == 1
 }
 
 // isLocalHost reports whether a Host header is safe from DNS rebinding. An empty one is, because browsers always send a

@@ -51,6 +51,21 @@ func TestOffLoopbackWithoutToken(t *testing.T) {
 	}
 }
 
+func TestMetricsTokenAllowsOnlyMetrics(t *testing.T) {
+	metrics := []string{"/metrics"}
+	others := slices.DeleteFunc(slices.Clone(protectedPaths), func(p string) bool { return p == "/metrics" })
+	for token, refusal := range map[string]int{"": 403, "s3cret": 401} {
+		addr := startNonLoopback(t, Options{Addr: ":9090", Token: token, MetricsToken: "scrape"}, guardedConfig())
+		expectStatus(t, addr, metrics, 200, "Authorization", "Bearer scrape")
+		expectStatus(t, addr, metrics, refusal, "Authorization", "Bearer scrap")
+		expectStatus(t, addr, metrics, refusal)
+		expectStatus(t, addr, others, refusal, "Authorization", "Bearer scrape")
+		if token != "" {
+			expectStatus(t, addr, metrics, 200, "Authorization", "Bearer "+token)
+		}
+	}
+}
+
 func TestToken(t *testing.T) {
 	f := func(addr string) {
 		t.Helper()

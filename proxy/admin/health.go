@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -18,6 +19,7 @@ const (
 	stateOK       readinessState = "ok"
 	stateDegraded readinessState = "degraded" // counts as ready
 	stateFailed   readinessState = "failed"
+	stateExcluded readinessState = "excluded" // not checked, at the client's request
 )
 
 // A readinessResult is the readiness of one part.
@@ -56,6 +58,8 @@ func (c readinessResult) line(reveal bool) string {
 		s = "[+] " + c.Name + " ok"
 	case stateDegraded:
 		s = "[~] " + c.Name + " degraded"
+	case stateExcluded:
+		s = "[+] " + c.Name + " excluded"
 	case stateFailed:
 		s = "[-] " + c.Name
 	}
@@ -65,11 +69,14 @@ func (c readinessResult) line(reveal bool) string {
 	return s
 }
 
-// checks returns the readiness of each part, and of the node as a whole.
-func (a *Admin) checks() (all []readinessResult, ready bool) {
+// checks returns the readiness of each part, and of the node as a whole. It skips the excluded parts.
+func (a *Admin) checks(excluded ...string) (all []readinessResult, ready bool) {
 	ready = !a.draining.Load()
 	for _, p := range a.conf.Parts {
-		c := a.checkPart(p)
+		c := readinessResult{Name: p.Name, State: stateExcluded}
+		if !slices.Contains(excluded, p.Name) {
+			c = a.checkPart(p)
+		}
 		ready = ready && c.State != stateFailed
 		all = append(all, c)
 	}
@@ -78,8 +85,12 @@ func (a *Admin) checks() (all []readinessResult, ready bool) {
 
 // readyz reports whether the node accepts viewers, and with ?verbose the state of each part. Only authorized requests
 // see the reasons, which may name origins.
+//
+// As in the Kubernetes API server, each ?exclude=NAME leaves one part out. An unknown name is only a warning, so that
+// one probe fits nodes with different modes.
 func (a *Admin) readyz(w http.ResponseWriter, r *http.Request) {
-	all, ready := a.checks()
+	excluded := r.URL.Query()["exclude"]
+	all, ready := a.checks(excluded...)
 	code, body := http.StatusOK, "ok\n"
 	if !ready {
 		code, body = http.StatusServiceUnavailable, "not ready\n"
@@ -87,8 +98,15 @@ func (a *Admin) readyz(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Has("verbose") {
 		refused, _ := a.auth.authorize(r)
 		body = a.verbose(all, refused == 0)
+		if unknown := slices.DeleteFunc(excluded, a.hasPart); len(unknown) > 0 {
+			body += fmt.Sprintf("warning: no check to exclude is named %q\n", unknown)
+		}
 	}
 	writeText(w, code, body)
+}
+
+func (a *Admin) hasPart(name string) bool {
+	return slices.ContainsFunc(a.conf.Parts, func(p NamedPart) bool { return p.Name == name })
 }
 
 func (a *Admin) verbose(all []readinessResult, reveal bool) string {

@@ -37,6 +37,23 @@ func TestReady(t *testing.T) {
 	f(503, "[-] p0: it said  [+] p0 ok\n", errors.New("it said\r\n[+] p0 ok"))
 }
 
+func TestReadyExcludesChecks(t *testing.T) {
+	failed := fakePart{ready: errors.New("no")}
+	a := start(t, Options{}, config(NamedPart{"a", failed}, NamedPart{"b", failed}))
+	f := func(query string, code int, want string) {
+		t.Helper()
+		if got := request(t, "GET", a.Addr().String(), "/readyz?"+query, ""); got.code != code || got.body != want {
+			t.Errorf("%s: %d %q, want %d %q", query, got.code, got.body, code, want)
+		}
+	}
+	f("exclude=a&exclude=b", 200, "ok\n")
+	f("exclude=a&verbose", 503, "[+] a excluded\n[-] b: no\n")
+	f("exclude=a&exclude=c%0A&exclude=b&verbose", 200,
+		"[+] a excluded\n[+] b excluded\nwarning: no check to exclude is named [\"c\\n\"]\n")
+	a.Drain()
+	f("exclude=a&exclude=b&exclude=draining", 503, "not ready\n")
+}
+
 func TestDrain(t *testing.T) {
 	a := start(t, Options{}, config(NamedPart{"splitter", fakePart{}}))
 	get200(t, a, "/readyz")

@@ -31,7 +31,7 @@ func (a *Admin) routes() http.Handler {
 		guarded("GET /{$}", a.serveIndex)
 	}
 	guarded("GET /status.json", a.serveStatus)
-	guarded("GET /metrics", a.metricsHandler().ServeHTTP)
+	mux.Handle("GET /metrics", a.auth.protectMetrics(a.metricsHandler()))
 	guarded("GET /log/level", a.serveLogLevel)
 	guarded("PUT /log/level", a.serveLogLevel)
 	// /debug/pprof/cmdline is left out, because flags may contain credentials.

@@ -59,7 +59,7 @@ func (p *parsedConfigFile) readFile(fs *flag.FlagSet, isShared bool) error {
 	if name == "" {
 		return nil
 	}
-	text, err := textfile.ReadFile(name, textfile.SmallLimit)
+	text, err := p.Inputs.read(name)
 	if err != nil {
 		return ConfigFileError{fmt.Errorf("-config: %w", err)}
 	}

@@ -34,6 +34,7 @@ var (
 // An envVarExpander replaces the references in configuration values, and remembers what it has put in their place.
 type envVarExpander struct {
 	references map[string]string // by the text that replaced them
+	Inputs     InputFiles        // the configuration file and the files that it refers to
 }
 
 // expand replaces the references in text. Within a URL, it escapes their values as their position requires.
@@ -72,7 +73,7 @@ func (e *envVarExpander) lookup(reference string) (string, error) {
 	file, name, fallback := m[1], m[2], m[3]
 	value := os.Getenv(name)
 	if file != "" {
-		text, err := textfile.ReadFile(file, textfile.SmallLimit)
+		text, err := e.Inputs.read(file)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", reference, err)
 		}

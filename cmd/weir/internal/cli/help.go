@@ -110,6 +110,3 @@ func (h CommandHelp) AllSpellings() (all []FlagHelp) {
 	}
 	return all
 }
-
-// AdminClientUsage is the help of -admin in commands that connect to the admin API.
-const AdminClientUsage = "`host:port` of the admin API to connect to"

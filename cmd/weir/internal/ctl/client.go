@@ -1,5 +1,5 @@
 // Package ctl implements the commands that are clients of the admin API: viewers, streams, origins, drain, purge,
-// upgrade, and the -drain and -ready flags of agent.
+// reload, upgrade, and the -drain and -ready flags of agent.
 package ctl
 
 import (
@@ -13,6 +13,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,16 +35,9 @@ type adminClient struct {
 	timeout time.Duration
 }
 
-// clientFlags declares the flags of the admin API, with help for a command that connects to it.
-func clientFlags(fs *flag.FlagSet) *admin.Options {
-	o := admin.Flags(fs)
-	fs.Lookup("admin").Usage = cli.AdminClientUsage
-	return o
-}
-
 // newAdminClient declares the flags that locate the admin API, and returns a client that uses their values.
 func newAdminClient(fs *flag.FlagSet) *adminClient {
-	return &adminClient{clientFlags(fs), requestTimeout}
+	return &adminClient{admin.ClientFlags(fs), requestTimeout}
 }
 
 // An adminRequest is one call of the admin API.
@@ -53,6 +47,8 @@ type adminRequest struct {
 	query    url.Values
 	body     any    // sent as JSON, unless nil
 	notFound string // the likely cause of a 404; empty to show the server's message
+
+	resultCodes []int // statuses besides 200 whose body is a result
 }
 
 // errUnexpectedResponse reports a response that is not what the admin API sends.
@@ -118,7 +114,7 @@ func (c *adminClient) roundTrip(ctx context.Context, u url.URL, r adminRequest, 
 		return errors.New("the token is wrong: check WEIR_ADMIN_TOKEN or -admin.token")
 	case code == http.StatusNotFound && r.notFound != "":
 		return notFoundError(r.notFound)
-	case code != http.StatusOK:
+	case code != http.StatusOK && !slices.Contains(r.resultCodes, code):
 		return fmt.Errorf("status %d: %s", code, cmp.Or(message, http.StatusText(code)))
 	case json.Unmarshal(text, result) != nil:
 		return fmt.Errorf("%.80q: %w", message, errUnexpectedResponse)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/cli"
+	"weir/proxy/admin"
 )
 
 const (
@@ -58,7 +59,7 @@ func PurgeCommand(ctx context.Context, in cli.CommandInvocation) error {
 
 func (p *purgeCommand) parse(in cli.CommandInvocation) (err error) {
 	fs := flag.NewFlagSet("weir purge", flag.ContinueOnError)
-	p.client = &adminClient{clientFlags(fs), purgeTimeout}
+	p.client = &adminClient{admin.ClientFlags(fs), purgeTimeout}
 	fs.BoolVar(&p.request.Soft, "soft", false,
 		"keep the objects, but revalidate them with the origin before their next use")
 	fs.StringVar(&p.request.Prefix, "prefix", "",

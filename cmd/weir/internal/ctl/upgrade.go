@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/cli"
+	"weir/proxy/admin"
 )
 
 // upgradeTimeout limits the upgrade request to the admin API. It is longer than the time that the edge waits for its
@@ -24,7 +25,7 @@ SIGUSR2 has the same effect.`
 // UpgradeCommand runs weir upgrade, which replaces a running edge with a new process.
 func UpgradeCommand(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
-	client := &adminClient{clientFlags(fs), upgradeTimeout}
+	client := &adminClient{admin.ClientFlags(fs), upgradeTimeout}
 	if err := cli.ParseCommand(fs, in, "[flags]", upgradeText); err != nil {
 		return err
 	}

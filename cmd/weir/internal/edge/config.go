@@ -52,6 +52,7 @@ type Config struct {
 
 	mode          string
 	printVersion  bool
+	watch         bool
 	sourceFile    string
 	storedSources dynamicSourceStore                          // read from sourceFile by validate
 	inherited     *inherit.State                              // sockets and state that survive an upgrade
@@ -81,6 +82,8 @@ func NewConfig(name string) *Config {
 	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the "+
 		"admin API (PUT /sources/PATH), passwords included. Each edge needs its own; if empty, the API cannot add "+
 		"sources")
+	fs.BoolVar(&c.watch, "config.watch", false,
+		"reload the configuration when the -config file changes, or a file that it refers to with ${file:PATH}")
 	fs.BoolVar(&c.printVersion, "version", false, "print the version and exit")
 	c.Help = func() cli.CommandHelp { return Help(fs) }
 	return c
@@ -118,6 +121,9 @@ func (c *Config) validate() error {
 		if l.Addr != "" && !slices.Contains(c.modeChain(), "splitter") {
 			errs = append(errs, fmt.Errorf("-%s needs splitter in -mode", l.Name))
 		}
+	}
+	if c.watch && c.Flags.Lookup("config").Value.String() == "" {
+		errs = append(errs, errors.New("-config.watch needs -config"))
 	}
 	errs = append(errs, c.ValidateLog())
 	for _, m := range c.modeChain() {

@@ -17,6 +17,7 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/channellist"
+	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/dashboard"
 	"weir/cmd/weir/internal/service"
 	"weir/cmd/weir/internal/webhook"
@@ -130,7 +131,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler)
 // the upstream that fetches through other edges.
 func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
 	origins := c.storedSources.mergeInto(*c.Origins)
-	origins.Optional = c.vod.HasOwnSources()
+	origins.Optional = c.vod.HasOwnSources() || c.sourceFile != "" // the first source may come through the API
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
 	n.lists, n.initialLists = channellist.New(balancer.SetListedSources, n.log), *c.lists
@@ -255,6 +256,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	n.loadLists()
 	parts := service.Start(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
 	go n.api.Run(serving)
+	defer cli.Spawn(serving, n.reloader.watch)()
 	n.inherited.ReportReady(nil)
 	if n.inherited.IsSuccessor() {
 		go n.reloadWhenReleased(serving)

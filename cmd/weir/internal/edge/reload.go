@@ -1,21 +1,26 @@
 package edge
 
 import (
+	"context"
 	"errors"
 	"flag"
+	"maps"
 	"net/http"
 	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 
 	"weir/admission"
 	"weir/cmd/weir/internal/channellist"
+	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/service"
 	"weir/passthrough"
+	"weir/proxy"
 	"weir/proxy/cluster"
 )
 
@@ -33,16 +38,18 @@ func isReloadable(name string) bool {
 
 // A configReloader applies a changed configuration to a running edge.
 type configReloader struct {
-	log       *zap.Logger
-	level     zap.AtomicLevel
-	peers     *cluster.Cluster // nil without a cluster
-	admission *admission.Gate
-	origins   *passthrough.Balancer
-	lists     *channellist.Loader
-	modes     []reloadableMode
+	log        *zap.Logger
+	level      zap.AtomicLevel
+	peers      *cluster.Cluster // nil without a cluster
+	admission  *admission.Gate
+	origins    *passthrough.Balancer
+	lists      *channellist.Loader
+	modes      []reloadableMode
+	isWatching bool // -config.watch
 
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
+	inputs        cli.InputFiles // as last read, even if they were invalid
 	effective     map[string]effectiveFlag
 	configured    passthrough.OriginOptions
 	storedSources dynamicSourceStore
@@ -83,6 +90,7 @@ func (r *configReloader) reload() (done reloadResult, err error) {
 		return done, nil
 	}
 	next, err := r.reread()
+	r.inputs = next.Inputs
 	if done.Mistakes = next.allErrors(err); len(done.Mistakes) > 0 {
 		return done, errInvalidConfig
 	}
@@ -97,6 +105,25 @@ func (r *configReloader) reload() (done reloadResult, err error) {
 	}
 	next.WarnIgnored(r.log)
 	return done, nil
+}
+
+// watchInterval is how often -config.watch reads the files.
+const watchInterval = time.Second
+
+// watch implements -config.watch until ctx is done. It waits until two successive reads agree, because a file that is
+// written in place is briefly empty, which is a valid configuration without any source.
+func (r *configReloader) watch(ctx context.Context) {
+	var previous cli.InputFiles
+	for r.isWatching && proxy.Sleep(ctx, watchInterval) {
+		r.mu.Lock()
+		loaded := r.inputs
+		r.mu.Unlock()
+		current := loaded.Reread()
+		if !maps.Equal(current, loaded) && maps.Equal(current, previous) {
+			r.reload() //nolint:errcheck // reload logs its errors
+		}
+		previous = current
+	}
 }
 
 // compare returns the changed flags: those that a reload applies, and those that need a restart.
@@ -157,6 +184,7 @@ func (n *Node) initReloader(
 	r := &configReloader{
 		log: n.log, level: level, peers: n.Peers, admission: gate, origins: origins, lists: n.lists, reread: c.reread,
 		effective: map[string]effectiveFlag{}, configured: *c.Origins, storedSources: c.storedSources,
+		isWatching: c.watch, inputs: c.Inputs,
 	}
 	for _, p := range n.Parts {
 		if m, ok := p.Part.(reloadableMode); ok {

@@ -8,9 +8,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
+	"weir/cmd/weir/internal/cli"
 	"weir/proxy/proxytest"
 )
 
@@ -149,5 +153,48 @@ source:
 		r.origins.SourceTarget("/old"), r.origins.SourceTarget("/new"))
 	if i := strings.Index(shown, "hush"); i >= 0 {
 		t.Errorf("a secret is shown: %s", shown[max(0, i-60):i+4])
+	}
+}
+
+func TestWatchReloadsChangedFiles(t *testing.T) {
+	// The kubelet updates a Secret or a ConfigMap by replacing the link to its directory.
+	data := filepath.Join(t.TempDir(), "..data")
+	mount := func(password string) {
+		proxytest.Must(t, os.Symlink(filepath.Dir(proxytest.File(t, "password", []byte(password))), data+"_tmp"))
+		proxytest.Must(t, os.Rename(data+"_tmp", data))
+	}
+	mount("one")
+	text := "config.watch: true\nsource:\n  /a: rtsp://u:${file:" + data + "/password}@10.0.0.1/"
+	r, write := newTestReloader(t, text+"a")
+	core, logs := observer.New(zap.InfoLevel)
+	r.log = zap.New(core)
+	synctest.Test(t, func(t *testing.T) {
+		f := func(wait time.Duration, target string, attempts int) {
+			t.Helper()
+			time.Sleep(wait)
+			synctest.Wait()
+			if got := r.origins.SourceTarget("/a"); got != "rtsp://u:"+target || logs.Len() != attempts {
+				t.Errorf("%s after %d reloads, want %s after %d", got, logs.Len(), target, attempts)
+			}
+		}
+		write(text + "b") // before the watch begins
+		defer cli.Spawn(t.Context(), r.watch)()
+		f(2*watchInterval, "one@10.0.0.1/b", 1)
+		mount("two")
+		f(2*watchInterval, "two@10.0.0.1/b", 2)
+		write("") // truncated, and about to be written
+		f(watchInterval, "two@10.0.0.1/b", 2)
+		write("no-such-flag: 1")
+		f(time.Minute, "two@10.0.0.1/b", 3)
+		write(text + "c")
+		f(time.Minute, "two@10.0.0.1/c", 4)
+	})
+}
+
+func TestNodeIsReadyBeforeItsFirstSource(t *testing.T) {
+	for text, want := range map[string]bool{"": false, "source-file: " + filepath.Join(t.TempDir(), "sources"): true} {
+		if r, _ := newTestReloader(t, text); (r.origins.Usable() == nil) != want {
+			t.Errorf("%q: Usable = %v", text, r.origins.Usable())
+		}
 	}
 }

@@ -27,8 +27,7 @@ func CheckCommand(ctx context.Context, in cli.CommandInvocation) error {
 // edge out of rotation.
 func checkReadiness(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir check", flag.ContinueOnError)
-	api := admin.Flags(fs)
-	fs.Lookup("admin").Usage = cli.AdminClientUsage
+	api := admin.ClientFlags(fs)
 	edge.NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		if fs.Lookup(f.Name) == nil && f.Name != "config" {
 			fs.Var(ignoredFlag(cli.IsBoolFlag(f)), f.Name, "")
