@@ -62,6 +62,7 @@ func TestStreamsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		all = append(all, c)
+		c.Write([]byte{244}) //nolint:errcheck // starts memberlist's label header; the node may have refused it
 	}
 	for range maxStreams + 20 {
 		dial()

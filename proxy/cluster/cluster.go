@@ -17,7 +17,7 @@
 // replay protection is that older records are discarded.
 //
 // Limits: 1,024 nodes, 32 topics per node, 8 MiB of records, and a TTL of 10 minutes. Up to 256 departed nodes are
-// remembered, for at most a day. 128 inbound connections share 64 MiB. Excess is rejected and counted. Datagrams have
+// remembered, for at most a day. 128 inbound gossip connections share 64 MiB. Excess is rejected and counted. Datagrams have
 // at most 1,280 bytes, including headers.
 //
 // Lock order: memberlist's locks, then Cluster.mu, then a queue's. memberlist calls this package with its locks held,
@@ -62,7 +62,9 @@ type Cluster struct {
 	views      membershipCache
 	syncs      inFlightSyncs
 	rejections map[rejectReason]*atomic.Uint64
-	upstream   *Upstream // nil if edges do not share pulls and fills
+	upstream   *Upstream                // nil if edges do not share pulls and fills
+	lacksKeys  bool                     // edges are meant to share, but cannot authenticate
+	listeners  map[string]*peerListener // by ALPN name; not modified after Run starts
 
 	mu          sync.Mutex // guards the fields below, except where their types say otherwise
 	members     memberTable
@@ -93,6 +95,7 @@ func newCluster(cfg Config, t gossipTimings) (*Cluster, error) {
 	c := &Cluster{
 		opt: cfg.Options, tuning: t, log: cfg.Log.Named("cluster"), rejections: map[rejectReason]*atomic.Uint64{},
 		views: membershipCache{changed: make(chan struct{}, 1)}, members: memberTable{all: map[string]*member{}},
+		listeners: map[string]*peerListener{},
 	}
 	for _, reason := range countedReasons {
 		c.rejections[reason] = &atomic.Uint64{}
@@ -107,12 +110,13 @@ func newCluster(cfg Config, t gossipTimings) (*Cluster, error) {
 	}
 	c.table = newRecordTable(c.self.ID)
 	c.broadcaster = newBroadcaster(c.self.Epoch, func() int { return int(c.members.alive.Load()) })
-	if err := c.keyring.load(c.opt.KeyFile); err != nil {
+	if err := c.keyring.load(c.opt.KeyFile, c.opt.Label); err != nil {
 		return nil, err
 	}
 	if err := c.bind(cfg.Estate); err != nil {
 		return nil, err
 	}
+	c.OnChange(c.sharingLogger())
 	cfg.Metrics.MustRegister(metricsCollector{c})
 	return c, nil
 }
@@ -130,6 +134,7 @@ func (c *Cluster) bind(inherited *inherit.State) error {
 		return err
 	}
 	c.transport.reject, c.transport.isUnknown, c.transport.isBlocked = c.reject, c.isUnknownAddr, c.tuning.isBlocked
+	c.transport.log = c.log
 	return nil
 }
 
@@ -148,8 +153,20 @@ func (c *Cluster) OnChange(f func()) { c.views.watchers = append(c.views.watcher
 
 // Run takes part in the cluster until ctx is done, and then leaves it. Leaving takes one to four seconds if there are
 // other nodes.
-func (c *Cluster) Run(ctx context.Context) error {
-	c.transport.start()
+func (c *Cluster) Run(ctx context.Context) error { return c.RunAfter(ctx, nil) }
+
+// RunAfter is like Run, but only serves other edges until released is closed. The new process of an upgrade waits so
+// for the old one to stop gossiping. A nil channel does not delay anything.
+func (c *Cluster) RunAfter(ctx context.Context, released <-chan struct{}) error {
+	c.transport.wg.Go(c.transport.acceptStreams)
+	if released != nil {
+		select {
+		case <-released:
+		case <-ctx.Done():
+			return c.transport.Shutdown()
+		}
+	}
+	c.transport.wg.Go(c.transport.readPackets)
 	list, err := memberlist.Create(c.config())
 	if err != nil {
 		c.transport.Shutdown() //nolint:errcheck // always returns nil
@@ -169,7 +186,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 		wg.Go(func() { c.upstream.directory.run(ctx, list) })
 	}
 	c.maintenanceLoop(ctx)
-	c.transport.stopDialing()
+	c.transport.stopConnecting()
 	wg.Wait()
 	c.syncs.wait()
 	c.leave(list)

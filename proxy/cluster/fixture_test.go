@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -69,7 +70,7 @@ func (s nodeConfig) build(t testing.TB) *testNode {
 		o.Listen = s.options.Listen
 	}
 	o.Join = append(o.Join, s.options.Join...)
-	o.KeyFile = s.options.KeyFile
+	o.KeyFile, o.RequireTLS, o.Label = s.options.KeyFile, s.options.RequireTLS, cmp.Or(s.options.Label, o.Label)
 	if s.identity.Role == "" {
 		s.identity = Identity{
 			Role: Edge, Modes: []string{"splitter", "cache"},

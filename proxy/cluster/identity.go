@@ -48,7 +48,18 @@ type Identity struct {
 	Weight   int       // an origin's load-balancing weight, 1 to 65535; 0 means 1
 	Capacity int       // maximum concurrent sessions; 0 if unknown
 	Paths    []string  // path prefixes that an origin serves; empty for all
+
+	features feature
 }
+
+// A feature is a set of abilities that older releases lack. Nodes use one only with peers that announce it.
+type feature byte
+
+const (
+	featureTLS feature = 1 << iota // serves other edges over TLS at its gossip port
+)
+
+func (i *Identity) has(f feature) bool { return i.features&f != 0 }
 
 // A Service is a listener that a node advertises.
 type Service struct {
@@ -75,6 +86,8 @@ type Node struct {
 	Since  time.Time // when the local node learned of State
 	Bye    bool      // it left gracefully
 	Self   bool
+
+	allUseTLS bool // all edges reach it over TLS, so it needs no unencrypted listener
 }
 
 // HasMode reports whether the node runs the given mode. Every node matches "".

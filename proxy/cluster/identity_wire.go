@@ -21,11 +21,12 @@ const (
 	tagID       = 2 // 16 bytes
 	tagEpoch    = 3 // 8 bytes
 	tagName     = 4
-	tagMode     = 5 // repeated
-	tagService  = 6 // repeated: protocol (1 byte), port (2 bytes), host
-	tagWeight   = 7 // 2 bytes
-	tagCapacity = 8 // 4 bytes
-	tagPath     = 9 // repeated
+	tagMode     = 5  // repeated
+	tagService  = 6  // repeated: protocol (1 byte), port (2 bytes), host
+	tagWeight   = 7  // 2 bytes
+	tagCapacity = 8  // 4 bytes
+	tagPath     = 9  // repeated
+	tagFeatures = 10 // 1 byte; later versions may add more
 )
 
 // In an encoded node identity, a role or a protocol is stored as its index in these lists. Index 0 means none.
@@ -66,6 +67,9 @@ func (i *Identity) encode() ([]byte, error) {
 		return nil, fmt.Errorf(
 			"node metadata needs %d bytes, but the limit is %d: shorten the name, hosts or paths",
 			len(b), maxIdentity)
+	}
+	if i.features != 0 { // beyond the limit, so that the metadata of an older release still fits
+		add(tagFeatures, byte(i.features))
 	}
 	return b, nil
 }
@@ -130,6 +134,8 @@ func (i *Identity) setField(tag byte, v []byte) bool {
 		i.Capacity = int(binary.BigEndian.Uint32(v))
 	case tag == tagPath:
 		i.Paths = append(i.Paths, string(v))
+	case tag == tagFeatures && len(v) > 0:
+		i.features = feature(v[0])
 	default:
 		return tag == 0 || tag > tagPath
 	}

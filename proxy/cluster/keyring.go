@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -17,18 +18,30 @@ type keyring struct {
 	ring     *memberlist.Keyring // nil without keys
 	reloadMu sync.Mutex          // serializes Reload; acquired before Cluster.mu
 
+	credentials atomic.Pointer[peerCredentials] // nil without keys
+
 	// Guarded by Cluster.mu:
 	keys     [][]byte
 	fileInfo os.FileInfo // the key file at its last load
 }
 
 // load reads the initial keys and builds memberlist's keyring.
-func (k *keyring) load(file string) (err error) {
+func (k *keyring) load(file, label string) (err error) {
 	k.fileInfo, _ = os.Stat(file)
 	if k.keys, err = readKeys(file); err != nil || k.keys == nil {
 		return err
 	}
-	k.ring, err = memberlist.NewKeyring(k.keys, k.keys[0])
+	if k.ring, err = memberlist.NewKeyring(k.keys, k.keys[0]); err != nil {
+		return err
+	}
+	return k.deriveCredentials(k.keys, label)
+}
+
+func (k *keyring) deriveCredentials(keys [][]byte, label string) error {
+	p, err := newPeerCredentials(keys, label)
+	if err == nil {
+		k.credentials.Store(p)
+	}
 	return err
 }
 
@@ -53,6 +66,9 @@ func (c *Cluster) Reload() error {
 		return err
 	}
 	if err := installKeys(c.keyring.ring, keys); err != nil {
+		return err
+	}
+	if err := c.keyring.deriveCredentials(keys, c.opt.Label); err != nil {
 		return err
 	}
 	c.log.Info("cluster keys reloaded", zap.Int("keys", len(keys)))

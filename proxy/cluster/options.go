@@ -40,6 +40,9 @@ type Options struct {
 	Label string // default weir
 	// Share is on or off. If on, edges fetch each stream or object through the edge that owns it.
 	Share string // default on
+	// RequireTLS refuses to share with edges of older releases, which use unencrypted connections and do not
+	// authenticate their responses.
+	RequireTLS bool
 }
 
 // Flags defines the cluster's flags on fs.
@@ -62,6 +65,9 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.StringVar(&o.Share, "cluster.share", "on",
 		"whether edges share pulls and cache fills, so that the origin serves each only once: `on|off`. With off, "+
 			"each edge contacts the origins itself")
+	fs.BoolVar(&o.RequireTLS, "cluster.require-tls", false,
+		"share pulls and fills only over TLS, and thus not with edges of older releases. Current edges always use "+
+			"TLS between them")
 	return o
 }
 
@@ -92,6 +98,8 @@ func (o *Options) Validate() error {
 	switch _, err := readKeys(o.KeyFile); {
 	case o.KeyFile != "":
 		errs = append(errs, err)
+	case o.RequireTLS:
+		errs = append(errs, errors.New("-cluster.require-tls: needs -cluster.key-file"))
 	case bad == nil && !listen.Addr().IsLoopback():
 		errs = append(errs, errors.New(
 			"-cluster.key-file: required on a non-loopback address, because anyone can join a cluster without keys"))
@@ -105,7 +113,10 @@ func (o *Options) validateDisabled() error {
 	for _, f := range []struct {
 		flag string
 		set  bool
-	}{{"join", len(o.Join) > 0}, {"advertise", o.Advertise != ""}, {"key-file", o.KeyFile != ""}} {
+	}{
+		{"join", len(o.Join) > 0}, {"advertise", o.Advertise != ""}, {"key-file", o.KeyFile != ""},
+		{"require-tls", o.RequireTLS},
+	} {
 		if f.set {
 			errs = append(errs, fmt.Errorf("-cluster.%s: has no effect without -cluster.listen", f.flag))
 		}

@@ -25,19 +25,6 @@ func (c *Cluster) Owner(key string) (peer string, self bool) {
 
 func skipNone(*Node) bool { return false }
 
-// peerProtocols maps each mode to the protocol over which edges fetch from each other.
-var peerProtocols = map[string]string{"splitter": "rtsp", "cache": "http"}
-
-// lacksPeerListener reports whether a node has listeners, but not the unencrypted one that peers need for mode.
-func (n *Node) lacksPeerListener(mode string) bool {
-	proto := peerProtocols[mode]
-	if proto == "" || len(n.Services) == 0 {
-		return false
-	}
-	_, ok := n.Addr(proto)
-	return !ok
-}
-
 // selectOwner returns the edge with the highest rendezvous hash for key, ignoring those for which skip returns true.
 func selectOwner(edges []Node, mode, key string, skip func(*Node) bool) (best *Node) {
 	var highest uint64

@@ -13,7 +13,8 @@ import (
 
 // A peer token authenticates a request between edges in the Weir-Peer header. It consists of the node's name, a
 // timestamp, and an HMAC of both and the path under the primary cluster key. It is valid for one path and a short time
-// only, because traffic between edges is not encrypted.
+// only, because it is not encrypted on the way to an edge of an older release. Over TLS, the HMAC covers the label as
+// well. Only that kind is accepted with -cluster.require-tls.
 
 const (
 	// peerTokenTTL is a token's lifetime, and also the allowed clock skew.
@@ -25,6 +26,17 @@ const (
 // PeerToken returns the value of the Weir-Peer header for a canonical path. It returns "" in a cluster without keys,
 // where edges cannot authenticate.
 func (c *Cluster) PeerToken(path string) string { return c.peerTokenAt(path, time.Now()) }
+
+// tokenFor returns the Weir-Peer header of a request to n.
+func (c *Cluster) tokenFor(n *Node, path string) string {
+	if c.usesTLS(n) {
+		path = c.withLabel(path)
+	}
+	return c.PeerToken(path)
+}
+
+// withLabel returns what a token covers over TLS. It never equals a path, which starts with a slash.
+func (c *Cluster) withLabel(path string) string { return "label " + c.opt.Label + " " + path }
 
 func (c *Cluster) peerTokenAt(path string, now time.Time) string {
 	keys := c.keys()
@@ -61,7 +73,10 @@ func (c *Cluster) verifyPeerTokenAt(token, path string, now time.Time) bool {
 	if age := now.Sub(time.Unix(at, 0)); !ok || err != nil || err2 != nil || age > peerTokenTTL || age < -peerTokenTTL {
 		return false
 	}
-	return slices.ContainsFunc(c.keys(), func(key []byte) bool { return hmac.Equal(sum, sign(key, text, path)) })
+	return slices.ContainsFunc(c.keys(), func(key []byte) bool {
+		return hmac.Equal(sum, sign(key, text, c.withLabel(path))) ||
+			!c.opt.RequireTLS && hmac.Equal(sum, sign(key, text, path))
+	})
 }
 
 func sign(key []byte, text, path string) []byte {

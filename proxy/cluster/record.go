@@ -47,14 +47,16 @@ const (
 	rejectVersion     rejectReason = "version" // unknown record version
 	rejectOversize    rejectReason = "oversize"
 	rejectExpired     rejectReason = "expired"
-	rejectFull        rejectReason = "full" // a limit on nodes, topics or bytes was reached
-	rejectOwnName     rejectReason = "own"  // has this node's ID, but was not sent by it
-	rejectInvalidNode rejectReason = "node" // missing or invalid identity
+	rejectFull        rejectReason = "full"      // a limit on nodes, topics or bytes was reached
+	rejectOwnName     rejectReason = "own"       // has this node's ID, but was not sent by it
+	rejectInvalidNode rejectReason = "node"      // missing or invalid identity
+	rejectHandshake   rejectReason = "handshake" // a connection failed the TLS handshake between edges
 )
 
 // countedReasons lists the reasons for rejecting a gossip message that are counted in a metric.
 var countedReasons = []rejectReason{
 	rejectMalformed, rejectVersion, rejectOversize, rejectExpired, rejectFull, rejectOwnName, rejectInvalidNode,
+	rejectHandshake,
 }
 
 // append appends the record's wire format to b.

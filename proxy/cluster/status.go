@@ -20,10 +20,12 @@ func (c *Cluster) Ready() error {
 	c.mu.Lock()
 	conflict := c.conflict.addr
 	c.mu.Unlock()
-	switch {
+	switch problem := c.sharingProblem(); {
 	case conflict.IsValid():
 		return proxy.DegradedError(fmt.Sprintf("the node at %v has this node's name, so neither asks the other: give "+
 			"one of them another -cluster.name", conflict))
+	case problem != "":
+		return proxy.DegradedError(problem)
 	case len(c.opt.Join) == 0 || c.members.alive.Load() > 1:
 		return nil
 	}
@@ -61,6 +63,7 @@ type nodeStatus struct {
 	Weight   int       `json:"weight,omitempty"`
 	Capacity int       `json:"capacity,omitempty"`
 	Keys     []string  `json:"keys,omitempty"`
+	TLS      bool      `json:"peer_tls,omitempty"` // it serves other edges over TLS
 }
 
 // Status implements proxy.Part.
@@ -94,7 +97,7 @@ func (c *Cluster) nodeStatus(n *Node, now time.Time) nodeStatus {
 	s := nodeStatus{
 		Name: n.Name, Role: n.Role, State: n.State, Since: n.Since, Started: time.UnixMilli(int64(n.Epoch)),
 		Address: n.Gossip.String(),
-		Modes:   n.Modes, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity,
+		Modes:   n.Modes, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity, TLS: n.has(featureTLS),
 	}
 	for _, v := range n.Services {
 		addr, _ := n.Addr(v.Proto)

@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -11,7 +12,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/inherit"
 )
 
@@ -21,6 +24,11 @@ const (
 	// maxStreams limits concurrent inbound TCP connections. They are unauthenticated at first, and memberlist allows
 	// each five seconds.
 	maxStreams = 128
+	// maxPendingConns limits the inbound connections that await their first byte or are in the TLS handshake. Further
+	// ones wait in the listen queue.
+	maxPendingConns = 256
+	// tlsHandshakeRecord is the first byte of a TLS connection (RFC 8446 §5.1), and no message type of memberlist.
+	tlsHandshakeRecord = 22
 	// maxInboundBytes limits the total bytes read from all open inbound gossip connections. It is needed because
 	// memberlist buffers up to 20 MiB per connection before it checks the encryption key. A full state exchange is
 	// below 10 MiB.
@@ -32,14 +40,16 @@ const (
 // A transport implements memberlist's network layer. Unlike the default one, it binds before anything runs, limits
 // connections and datagrams, counts bytes, and closes all connections at shutdown.
 //
-// start begins reading. memberlist calls Shutdown, which closes everything and waits.
+// RunAfter starts its goroutines. memberlist calls Shutdown, which closes everything and waits.
 type transport struct {
 	tcp       *net.TCPListener
 	udp       *net.UDPConn
 	advertise netip.AddrPort
 	reject    func(rejectReason)
-	isUnknown func(from netip.AddrPort) bool // see Cluster.isUnknownAddr
-	isBlocked func(to string) bool           // simulates a partition in tests; may be nil
+	isUnknown func(from netip.AddrPort) bool  // see Cluster.isUnknownAddr
+	isBlocked func(to string) bool            // simulates a partition in tests; may be nil
+	serveTLS  func(context.Context, net.Conn) // nil if the node serves no other edges
+	log       *zap.Logger
 
 	packets        chan *memberlist.Packet
 	unknownPackets chan nonMemberPacket // capacity 1; read by syncLoop
@@ -100,11 +110,6 @@ func (t *transport) bind(inherited *inherit.State, ip net.IP, port int) error {
 	return err
 }
 
-func (t *transport) start() {
-	t.wg.Go(t.readPackets)
-	t.wg.Go(t.acceptStreams)
-}
-
 func (t *transport) readPackets() {
 	buf := make([]byte, maxDatagram+1)
 	for {
@@ -137,30 +142,48 @@ func (t *transport) readPackets() {
 	}
 }
 
+// acceptStreams accepts connections until the listener is closed.
 func (t *transport) acceptStreams() {
+	pending := make(chan struct{}, maxPendingConns)
 	for {
 		conn, err := t.tcp.AcceptTCP()
-		if t.isClosed() {
-			if err == nil {
-				conn.Close() //nolint:errcheck // nothing was sent
-			}
+		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil { // most likely out of file descriptors
 			t.pause(50 * time.Millisecond)
 			continue
 		}
-		s := t.track(conn, true)
-		if s == nil {
-			conn.Close() //nolint:errcheck // nothing was sent
-			continue
-		}
-		select {
-		case t.streams <- s:
-		case <-t.done:
-			s.Close() //nolint:errcheck // nothing was sent
-			return
-		}
+		pending <- struct{}{}
+		t.wg.Go(func() {
+			defer func() { <-pending }()
+			defer proxy.Recover(t.log, proxy.ScopeCluster, func(error) { conn.Close() })
+			t.dispatch(conn)
+		})
+	}
+}
+
+// dispatch passes an inbound connection to TLS or to memberlist, depending on its first byte.
+func (t *transport) dispatch(socket net.Conn) {
+	ctx, cancel := context.WithTimeout(t.conns.dialCtx, handshakeTimeout)
+	defer cancel()
+	conn, err := peekFirstByte(ctx, socket)
+	if err == nil && conn.first[0] == tlsHandshakeRecord && t.serveTLS != nil {
+		t.serveTLS(ctx, conn)
+		return
+	}
+	var s *gossipConn
+	if err == nil {
+		s = t.track(conn, true)
+	}
+	if s == nil {
+		socket.Close() //nolint:errcheck // nothing was sent
+		return
+	}
+	select {
+	case t.streams <- s:
+	case <-ctx.Done():
+		s.Close() //nolint:errcheck // nothing was sent
 	}
 }
 
@@ -246,8 +269,10 @@ func (t *transport) Shutdown() error {
 	return nil
 }
 
-// stopDialing closes the outbound connections and prevents new ones.
-func (t *transport) stopDialing() {
+// stopConnecting closes the outbound connections, and prevents new ones in either direction. During an upgrade, the
+// new process then accepts all connections of other edges.
+func (t *transport) stopConnecting() {
+	t.tcp.Close() //nolint:errcheck // shutting down
 	t.conns.cancelDials()
 	t.conns.closeConns(false)
 }

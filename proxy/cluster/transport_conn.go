@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"sync"
 )
@@ -114,4 +115,28 @@ func (c *gossipConn) Write(b []byte) (int, error) {
 func (c *gossipConn) Close() error {
 	c.t.conns.remove(c)
 	return c.Conn.Close()
+}
+
+// A peekedConn is a connection whose first byte has been read, and is returned again.
+type peekedConn struct {
+	net.Conn
+	first []byte
+}
+
+// peekFirstByte waits for the first byte of c. It closes c if ctx is done first.
+func peekFirstByte(ctx context.Context, c net.Conn) (*peekedConn, error) {
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+	p := &peekedConn{c, make([]byte, 1)}
+	_, err := io.ReadFull(c, p.first)
+	return p, err
+}
+
+// Read implements net.Conn.
+func (c *peekedConn) Read(b []byte) (int, error) {
+	if len(c.first) == 0 {
+		return c.Conn.Read(b)
+	}
+	n := copy(b, c.first)
+	c.first = c.first[n:]
+	return n, nil
 }

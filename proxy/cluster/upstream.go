@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -64,13 +63,14 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 	if c.opt.Share == "off" || len(c.keys()) == 0 {
 		c.log.Info("edges do not share pulls and fills", zap.String("share", c.opt.Share),
 			zap.Int("keys", len(c.keys())))
+		c.lacksKeys = c.opt.Share != "off"
 		return next
 	}
 	u := &Upstream{
 		c: c, next: next, headerTimeout: peerHeaderTimeout, probeTimeout: peerProbeTimeout,
 		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{},
 	}
-	u.http = u.transport()
+	u.http = c.newTransport(alpnHTTP)
 	u.directory = newDirectory(c)
 	c.OnChange(u.migrateLinks)
 	c.upstream = u
@@ -124,31 +124,18 @@ func (u *Upstream) dialEdge(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	return link, nil
 }
 
-// dialLink opens an unencrypted RTSP connection to a peer.
+// dialLink opens an RTSP connection to a peer.
 func (u *Upstream) dialLink(ctx context.Context, n *Node, path string) (*proxy.Link, error) {
-	addr, ok := n.Addr("rtsp")
-	if !ok {
-		return nil, errNoListener
-	}
-	conn, err := dialPeer(ctx, "tcp", addr)
+	conn, addr, err := u.dialRTSP(ctx, n)
 	if err != nil {
 		return nil, err
 	}
 	l := u.trackLink(n, conn)
 	return &proxy.Link{
-		Conn: l, URL: &url.URL{Scheme: "rtsp", Host: addr, Path: path}, Origin: edgeName(n), Mark: u.c.PeerToken(path),
-		Epoch: n.Epoch, Leave: l.leave, Fail: func(err error) { u.exclude(n, err) },
+		Conn: l, URL: &url.URL{Scheme: "rtsp", Host: addr, Path: path}, Origin: edgeName(n), Epoch: n.Epoch,
+		Mark: u.c.tokenFor(n, path), Leave: l.leave, Fail: func(err error) { u.exclude(n, err) },
 	}, nil
 }
-
-var errNoListener = errors.New("the edge has no unencrypted listener for this protocol")
-
-func dialPeer(ctx context.Context, network, addr string) (net.Conn, error) {
-	return (&net.Dialer{Timeout: peerDialTimeout, KeepAlive: keepAliveInterval}).DialContext(ctx, network, addr)
-}
-
-// keepAliveInterval is the TCP keep-alive interval of connections to peers.
-const keepAliveInterval = 15 * time.Second
 
 // edgeName returns a peer's name as it appears in Link.Origin, and in the list of origins to avoid.
 func edgeName(n *Node) string { return "edge " + n.Name }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -23,15 +22,6 @@ const (
 	// liveStartTimeout limits the wait for a live playlist from a peer, which may have to start the stream first.
 	liveStartTimeout = 30 * time.Second
 )
-
-func (u *Upstream) transport() *http.Transport {
-	http1 := new(http.Protocols)
-	http1.SetHTTP1(true)
-	return &http.Transport{
-		DialContext: dialPeer, Protocols: http1, DisableCompression: true,
-		MaxResponseHeaderBytes: 256 << 10, MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute,
-	}
-}
 
 // RoundTrip implements [http.RoundTripper]. It sends a GET that has a sharing key ([proxy.WithSharedKey]) to the peer
 // that owns the key. It falls back to the origin if that peer fails, or responds with an error that may not have come
@@ -110,20 +100,21 @@ func usedRawPath(req *http.Request, res *http.Response) bool {
 
 // roundTripPeer sends req to a peer, and waits at most timeout for the response header.
 func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Duration) (*http.Response, error) {
-	addr, ok := n.Addr("http")
-	if !ok {
-		return nil, errNoListener
+	ctx, target, err := u.c.httpTarget(req.Context(), n)
+	if err != nil {
+		return nil, err
 	}
 	written := proxy.OriginalPath(req.URL)
 	requested, err := proxy.CleanHTTPPath(written)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancelCause(req.Context())
+	ctx, cancel := context.WithCancelCause(ctx)
 	out := req.Clone(ctx)
-	out.URL = &url.URL{Scheme: "http", Host: addr, RawQuery: req.URL.RawQuery, ForceQuery: req.URL.ForceQuery}
+	target.RawQuery, target.ForceQuery = req.URL.RawQuery, req.URL.ForceQuery
+	out.URL = target
 	proxy.SetPath(out.URL, written)
-	out.Header["Weir-Peer"] = []string{u.c.PeerToken(path.Clean(requested))}
+	out.Header["Weir-Peer"] = []string{u.c.tokenFor(n, path.Clean(requested))}
 	timer := time.AfterFunc(timeout, func() { cancel(errPeerTimeout) })
 	detector := u.newHangDetector(n, func() { cancel(errHung) })
 	detector.begin()

@@ -14,7 +14,7 @@ const migrationSpread = 2 * time.Second
 // A peerRTSPConn is an RTSP connection to another edge. It signals its user to reconnect elsewhere when that edge
 // drains.
 type peerRTSPConn struct {
-	*net.TCPConn
+	net.Conn
 	u          *Upstream
 	peer       ID
 	detector   *peerHangDetector
@@ -25,7 +25,7 @@ type peerRTSPConn struct {
 
 // trackLink wraps a connection to a peer, and tracks it until it is closed.
 func (u *Upstream) trackLink(n *Node, c net.Conn) *peerRTSPConn {
-	l := &peerRTSPConn{TCPConn: c.(*net.TCPConn), u: u, peer: n.ID, leave: make(chan struct{})}
+	l := &peerRTSPConn{Conn: c, u: u, peer: n.ID, leave: make(chan struct{})}
 	l.detector = u.newHangDetector(n, l.abort)
 	u.mu.Lock()
 	u.links[l] = true
@@ -37,14 +37,14 @@ func (u *Upstream) trackLink(n *Node, c net.Conn) *peerRTSPConn {
 // abort closes the connection to an edge that has stopped responding, so that a blocked Read returns errHung.
 func (c *peerRTSPConn) abort() {
 	c.hung.Store(true)
-	c.TCPConn.Close() //nolint:errcheck // the peer does not respond
+	c.Conn.Close() //nolint:errcheck // the peer does not respond
 }
 
 // Read implements net.Conn.
 func (c *peerRTSPConn) Read(b []byte) (int, error) {
 	c.detector.begin()
 	defer c.detector.end()
-	n, err := c.TCPConn.Read(b)
+	n, err := c.Conn.Read(b)
 	if err != nil && c.hung.Load() {
 		c.u.exclude(c.detector.n, errHung)
 		err = errHung
@@ -60,7 +60,7 @@ func (c *peerRTSPConn) Close() error {
 		c.leaveTimer.Stop()
 	}
 	c.u.mu.Unlock()
-	return c.TCPConn.Close()
+	return c.Conn.Close()
 }
 
 // migrateLinks signals the users of RTSP connections to draining edges to reconnect elsewhere, before those edges close

@@ -107,16 +107,19 @@ func (u *Upstream) probe(n *Node) (code int) {
 	return v.(int)
 }
 
-// sendProbe sends OPTIONS to a peer on a new connection.
+// sendProbe sends OPTIONS to a peer.
 func (u *Upstream) sendProbe(n *Node) (code int) {
+	ctx, cancel := context.WithTimeout(context.Background(), u.probeTimeout)
+	defer cancel()
+	if u.c.usesTLS(n) {
+		return u.sendTLSProbe(ctx, n)
+	}
 	protocol := "HTTP/1.1"
 	addr, ok := n.Addr("http")
 	if !ok {
 		protocol = "RTSP/1.0"
 		addr, _ = n.Addr("rtsp")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), u.probeTimeout)
-	defer cancel()
 	c, err := u.http.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return 0
@@ -124,6 +127,19 @@ func (u *Upstream) sendProbe(n *Node) (code int) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	return requestOptions(c, addr, protocol)
+}
+
+// sendTLSProbe reuses connections, because a peer is probed during every blocking playlist reload.
+func (u *Upstream) sendTLSProbe(ctx context.Context, n *Node) (code int) {
+	ctx, target, _ := u.c.httpTarget(ctx, n) // fails only without TLS
+	target.Opaque = "*"
+	req := &http.Request{Method: http.MethodOptions, URL: target, Header: http.Header{}}
+	res, err := u.http.RoundTrip(req.WithContext(ctx))
+	if err != nil {
+		return 0
+	}
+	res.Body.Close() //nolint:errcheck // only the status matters
+	return res.StatusCode
 }
 
 // requestOptions sends OPTIONS on c and returns the status code, or 0.

@@ -48,7 +48,7 @@ const handOverPollInterval = 100 * time.Millisecond
 
 // connections returns the number of open client connections.
 func (f *Front) connections() (n int64) {
-	for _, l := range f.listeners() {
+	for _, l := range append(f.listeners(), f.peerRTSP, f.peerHTTP) {
 		if l != nil {
 			n += l.open.Load()
 		}

@@ -55,21 +55,25 @@ type Config struct {
 	Waits   func() bool                     // reports whether the node is not ready for viewers yet; may be nil
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
+
+	// PeerRTSP and PeerHTTP yield the authenticated connections of other edges. Both or neither may be nil.
+	PeerRTSP, PeerHTTP net.Listener
 }
 
 // A Front serves viewers over HTTP and RTSP, with and without TLS. It is a [proxy.Part].
 type Front struct {
-	cfg              Config
-	log              *zap.Logger
-	certs            *certStore // nil without TLS
-	http, https      *listener  // nil if disabled
-	rtsp, rtsps      *listener
-	ports            []protocolPort
-	draining         atomic.Bool
-	lastTokenWarning atomic.Int64  // Unix time of the last warning about an invalid peer token
-	drainTimeout     atomic.Int64  // a time.Duration
-	handedOver       atomic.Bool   // see HandOver
-	timeoutChanged   chan struct{} // capacity 1; signaled by SetDrainTimeout
+	cfg                Config
+	log                *zap.Logger
+	certs              *certStore // nil without TLS
+	http, https        *listener  // nil if disabled
+	rtsp, rtsps        *listener
+	peerRTSP, peerHTTP *listener // nil without a cluster
+	ports              []protocolPort
+	draining           atomic.Bool
+	lastTokenWarning   atomic.Int64  // Unix time of the last warning about an invalid peer token
+	drainTimeout       atomic.Int64  // a time.Duration
+	handedOver         atomic.Bool   // see HandOver
+	timeoutChanged     chan struct{} // capacity 1; signaled by SetDrainTimeout
 
 	mu      sync.Mutex
 	tunnels rtsp.TunnelRegistry
@@ -103,6 +107,7 @@ func New(cfg Config) (*Front, error) {
 		}
 		return nil, err
 	}
+	f.peerRTSP, f.peerHTTP = f.peerListener("rtsp-peer", cfg.PeerRTSP), f.peerListener("http-peer", cfg.PeerHTTP)
 	return f, nil
 }
 
@@ -155,6 +160,7 @@ func (f *Front) Run(ctx context.Context) error {
 	if f.certs != nil {
 		wg.Go(func() { f.certs.watch(serving) })
 	}
+	stopPeers := f.servePeers(ctx, serving)
 	srv := f.httpServer(serving)
 	served := make(chan error, 2) // results of the HTTP and HTTPS servers
 	go f.serveListener(serving, srv, f.http, served)
@@ -174,6 +180,7 @@ func (f *Front) Run(ctx context.Context) error {
 	f.waitAfterHandOver(srv)
 	f.shutdown(srv)
 	stop()
+	stopPeers()
 	wg.Wait()
 	<-f.whenEmpty() // net/http does not wait for handlers of closed connections
 	f.log.Info("stopped")

@@ -36,6 +36,14 @@ func (n *Node) peerVerifier() func(mark, path string) bool {
 	return n.Peers.VerifyPeerToken
 }
 
+// peerListeners returns the listeners for other edges, or nil without a cluster.
+func (n *Node) peerListeners() (rtsp, http net.Listener) {
+	if n.Peers == nil {
+		return nil, nil
+	}
+	return n.Peers.PeerListeners()
+}
+
 // peerAddrMatcher returns a function that reports whether an address is another edge's, or nil without a cluster.
 func (n *Node) peerAddrMatcher() func(netip.Addr) bool {
 	if n.Peers == nil {
@@ -62,7 +70,7 @@ func (n *Node) peerAddrMatcher() func(netip.Addr) bool {
 	return func(a netip.Addr) bool { return (*known.Load())[a] }
 }
 
-// advertiseListeners announces the node's viewer listeners to the cluster. Other edges connect to them too.
+// advertiseListeners announces the node's viewer listeners to the cluster. Edges of older releases connect to them.
 func (n *Node) advertiseListeners() error {
 	if n.Peers == nil {
 		return nil

@@ -159,7 +159,9 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 			maps.Copy(servers, mode.Protocols())
 		}
 	}
+	peerRTSP, peerHTTP := n.peerListeners()
 	n.Front, err = front.New(front.Config{
+		PeerRTSP: peerRTSP, PeerHTTP: peerHTTP,
 		Servers: servers,
 		Options: *c.Front, Handler: h, Gate: gate, Peer: n.peerVerifier(), Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,

@@ -253,14 +253,7 @@ type delayedStartCluster struct {
 }
 
 // Run implements proxy.Part.
-func (c delayedStartCluster) Run(ctx context.Context) error {
-	select {
-	case <-c.released:
-		return c.Cluster.Run(ctx)
-	case <-ctx.Done():
-		return nil
-	}
-}
+func (c delayedStartCluster) Run(ctx context.Context) error { return c.RunAfter(ctx, c.released) }
 
 // hasNewExecutable reports whether the executable has been replaced since startup.
 func (u *binaryUpgrader) hasNewExecutable() bool {
