@@ -3,6 +3,7 @@ package deploy
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -125,6 +126,31 @@ func (s *balancedEdges) checkHTTP(t *testing.T) {
 	}
 }
 
+// checkStreamAffinity checks that all files of a stream come from one edge, and that both edges get streams. It uses
+// files that do not exist, and tells the edges apart by their Via headers.
+func (s *balancedEdges) checkStreamAffinity(t *testing.T) {
+	t.Helper()
+	edgeOf := func(path string) string {
+		res, err := http.Post("http://"+s.http+path, "", nil) // relayed, whatever its name is
+		proxytest.Must(t, err)
+		res.Body.Close()
+		return res.Header.Get("Via")
+	}
+	edges := map[string]bool{}
+	for i := 0; i < 4 || len(edges) < 2; i++ {
+		dir := fmt.Sprintf("/cam/%d/", i)
+		want := edgeOf(dir + "index.m3u8")
+		if edges[want] = true; want == "" || i == 100 {
+			t.Fatalf("%d streams are at the edges %v", i+1, edges)
+		}
+		for _, name := range []string{"weir_low.m3u8?_HLS_msn=3", "init.mp4", "1.m4s?token=a/b", "manifest.mpd"} {
+			if got := edgeOf(dir + name); got != want {
+				t.Errorf("%s comes from %q, and its playlist from %q", dir+name, got, want)
+			}
+		}
+	}
+}
+
 // checkWebSocket checks that the player's WebSocket delivers video through the load balancer.
 func (s *balancedEdges) checkWebSocket(t *testing.T) {
 	t.Helper()
@@ -157,6 +183,7 @@ func TestHAProxy(t *testing.T) {
 	s.checkHTTP(t)
 	a := s.connectViewers(t)
 	s.checkClientAddresses(t)
+	s.checkStreamAffinity(t)
 	s.edges[0].Signal(syscall.SIGTERM)
 	// This takes two failed checks, one second apart.
 	for _, listener := range []string{"rtsp", "http"} {
@@ -192,6 +219,7 @@ func TestNginx(t *testing.T) {
 	s.checkHTTP(t)
 	a := s.connectViewers(t)
 	s.checkClientAddresses(t)
+	s.checkStreamAffinity(t)
 	s.edges[0].Signal(syscall.SIGTERM)
 	proxytest.WaitFor(t, "edge stops accepting", func() bool { return isRefusing(s.edges[0].rtsp) })
 	s.checkDrain(t, a)
