@@ -58,6 +58,7 @@ type Viewer struct {
 	Authorization string // the Authorization header; never log it
 	Cookie        string // the Cookie header; never log it
 	UserAgent     string
+	Via           string // the Via header of an RTSP request
 
 	Subject string               // the authenticated identity; empty if anonymous
 	Class   string               // priority class, which sets the usable share of the limits; empty is the lowest
@@ -89,6 +90,7 @@ func (v Viewer) ForRequest(req *wire.Request) (*Viewer, error) {
 		Peer:   v.Peer && path == v.Path, // a peer's token covers one path
 		Path:   path, Query: query, Method: req.Method, Target: req.URL,
 		Authorization: req.Header.Get("Authorization"), UserAgent: req.Header.Get("User-Agent"),
+		Via: strings.Join(req.Header.Values("Via"), ","),
 	}, nil
 }
 

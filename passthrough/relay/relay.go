@@ -121,7 +121,7 @@ type Relay struct {
 	metrics     *relayMetrics
 	ports       *portPool        // nil if UDP is disabled
 	Forward     *forward.Handler // handles HTTP requests
-	id          string           // identifies this edge in Via headers
+	id          string           // identifies this edge in the Via headers of RTSP
 	epoch       time.Time
 	readBuffers sync.Pool // of *readBuffer
 	migrations  migrationLimiter
@@ -156,13 +156,13 @@ func New(o Options, env proxy.Env) (*Relay, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	r := &Relay{opts: o, Env: env, log: env.Log.Named("relay"), id: "weir-" + strings.ToLower(rand.Text()[:10]),
+	r := &Relay{opts: o, Env: env, log: env.Log.Named("relay"), id: newViaID(),
 		epoch: time.Now(), sessions: map[string]*session{}, conns: map[*viewerConn]struct{}{},
 		idle: make(chan struct{}), timeouts: defaultTimeouts}
 	r.readBuffers.New = newReadBuffer
 	r.migrations.byOrigin = map[string]*originSemaphore{}
 	r.Forward = forward.New(forward.Options{
-		Upstream: env.Upstream, ID: r.id, Lag: o.Lag, Timeout: o.Timeout, Log: r.log,
+		Upstream: env.Upstream, ID: newViaID(), Lag: o.Lag, Timeout: o.Timeout, Log: r.log,
 	})
 	if lo, hi, _ := o.ports(); hi > 0 {
 		r.ports = newPortPool(lo, hi)
@@ -312,3 +312,7 @@ func (r *Relay) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	defer ticket.Close()
 	r.Forward.Serve(w, req, ticket)
 }
+
+// newViaID returns a random name for Via headers. RTSP has one of its own, because viewers see that of HTTP, and could
+// use it to make a lower tier's shared pull look like a loop.
+func newViaID() string { return "weir-" + strings.ToLower(rand.Text()[:10]) }

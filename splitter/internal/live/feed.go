@@ -53,6 +53,7 @@ type Feed struct {
 	problems  outputProblemLog
 	tracks    trackInfoCache
 	monitor   trackErrorMonitor
+	loops     loopDetector
 
 	lastMedia, lastVideo moment.Time // see ObserveMedia
 
@@ -91,7 +92,7 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 	f.Progress = r.beginPull(f)
 	f.LoginRefusedAt, _ = r.negative.demanded.Peek(f.Path)
 	f.direct.Store(req.forPeer)
-	f.demux.feed = f
+	f.demux.feed, f.loops.id = f, newHopID()
 	f.extendGrace()
 	return f
 }

@@ -124,7 +124,7 @@ func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k StreamKey) (*
 	if err != nil {
 		return nil, err
 	}
-	f, err := r.open(ctx, feedOpenRequest{StreamKey: k, forPeer: v.Peer, allowance: release})
+	f, err := r.open(ctx, feedOpenRequest{StreamKey: k, forPeer: v.Peer, via: v.Via, allowance: release})
 	switch {
 	case IsLoginRefused(err):
 		r.negative.demanded.Add(k.Path, time.Now())
@@ -141,6 +141,7 @@ func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k StreamKey) (*
 type feedOpenRequest struct {
 	StreamKey
 	forPeer   bool   // a new feed pulls from origins only
+	via       string // the request's Via header
 	allowance func() // releases the share that a new feed takes over; may be nil
 }
 
@@ -150,6 +151,9 @@ func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error)
 		req.allowance()
 	}
 	if err != nil {
+		return nil, err
+	}
+	if err := f.admitVia(ctx, req); err != nil { // never for a new feed
 		return nil, err
 	}
 	defer f.hold()()

@@ -93,4 +93,6 @@ type OpenSourceOptions struct {
 	IsReconnect bool
 	// HasAlternative reports whether another origin could serve the stream now.
 	HasAlternative func() bool
+	// Via is the header with which an RTSP source lets edges of other tiers detect a loop; see Feed.Via.
+	Via string
 }

@@ -51,7 +51,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	p := s.sup
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
 		Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
-		HasAlternative: s.hasAlternative,
+		HasAlternative: s.hasAlternative, Via: p.feed.Via(s.isPeer()),
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

@@ -27,6 +27,8 @@ const (
 	// queryHeader, in a response to DESCRIBE, confirms which URL query the stream belongs to. Older edges omit it, and
 	// serve one stream for all queries.
 	queryHeader = "Weir-Query"
+	// loopPhrase is the reason phrase of proxy.Loop, for which RTSP has no status code.
+	loopPhrase = "Loop Detected"
 )
 
 var errOldPeer = errors.New("the edge does not distinguish streams by query")
@@ -82,6 +84,9 @@ func (s *pullSource) isPeer() bool { return s.link.Mark != "" }
 // header returns the request headers that identify this edge to a peer edge. After a reconnect, they also ask the peer
 // to skip its GOP cache, which this edge's viewers have already seen.
 func (s *pullSource) header(method string) (h wire.Header) {
+	if method == "DESCRIBE" && s.opt.Via != "" {
+		h.Add("Via", s.opt.Via)
+	}
 	if s.isPeer() {
 		h.Add("Weir-Peer", s.link.Mark)
 		if s.opt.IsReconnect && method == "PLAY" {
@@ -199,6 +204,8 @@ func (s *pullSource) onRequest(method string) {
 func classify(err error) error {
 	res, isResponse := errors.AsType[*rtspclient.StatusError](err)
 	switch {
+	case isResponse && res.Code == 502 && res.Phrase == loopPhrase: // says nothing of the stream at other origins
+		return &live.SourceError{Reason: proxy.Loop, Err: err}
 	case isResponse:
 		e := &live.SourceError{Reason: reasonOf(res.Code), IsStreamOnly: true, Err: err}
 		if to, err := url.Parse(res.Location); err == nil && to.Host != "" {
