@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"net/http"
 	"net/netip"
@@ -25,6 +26,10 @@ type Upstream interface {
 	// DialRTSP connects to a server that has w.Path. The caller must close the Link.
 	DialRTSP(ctx context.Context, w DialRequest) (*Link, error)
 }
+
+// ErrOnlyHTTPOrigin is the cause of a refusal by DialRTSP while an RTSP origin for the path may yet be discovered, and
+// an HTTP origin is known. HTTP requests need not wait then.
+var ErrOnlyHTTPOrigin = errors.New("only an HTTP origin is known for this path so far")
 
 // A DialRequest specifies the server that Upstream.DialRTSP connects to.
 type DialRequest struct {

@@ -125,6 +125,9 @@ func (h *Health) Probed(ok, dialed bool, now time.Time, rise, fall int) {
 	}
 }
 
+// IsFailingProbes reports whether the last probe failed, which may not have been enough to mark the origin down.
+func (h *Health) IsFailingProbes() bool { return h.failedProbes > 0 }
+
 // NextInterval returns the delay until the next probe: interval, or a fifth of it while probes fail. It adds 10% jitter
 // so that the probes of different edges and origins do not synchronize.
 func (h *Health) NextInterval(interval time.Duration) time.Duration {

@@ -32,8 +32,20 @@ type Probe struct {
 	SignIn       bool // an rtsp probe also sends DESCRIBE, to verify the credentials
 	SignInStatus int  // status code of the response to DESCRIBE; 0 if none
 
+	Edge EdgeState // according to the last response to an rtsp probe
+
 	seen playlistProgress
 }
+
+// An EdgeState says whether a server is a Weir edge, and whether that wants new sessions.
+type EdgeState int
+
+// The states of a probed server.
+const (
+	NoEdge EdgeState = iota
+	EdgeReady
+	EdgeDraining // or it does not know its origins yet
+)
 
 // A Target is the server that a Probe checks.
 type Target struct {

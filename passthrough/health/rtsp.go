@@ -45,11 +45,25 @@ func (p *Probe) options(c net.Conn, t Target) error {
 	u := *t.URL
 	u.User, u.Path, u.RawPath, u.RawQuery = nil, "/", "", ""
 	client := newRTSPClient(c)
-	_, err := client.do(&wire.Request{Method: "OPTIONS", URL: u.String()})
-	if err == nil && p.SignIn {
+	res, err := client.do(&wire.Request{Method: "OPTIONS", URL: u.String()})
+	if err != nil {
+		return err
+	}
+	if p.Edge = edgeState(res); p.SignIn {
 		p.describe(client, t) //nolint:errcheck // a missing stream does not make the server unhealthy
 	}
-	return err
+	return nil
+}
+
+// edgeState interprets a response to OPTIONS.
+func edgeState(res *wire.Response) EdgeState {
+	switch {
+	case res.Header.Get("Server") != "Weir":
+		return NoEdge
+	case res.Code == 503:
+		return EdgeDraining
+	}
+	return EdgeReady
 }
 
 func (p *Probe) describe(c *rtspClient, t Target) error {

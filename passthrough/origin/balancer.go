@@ -62,7 +62,7 @@ type Balancer struct {
 
 	mu                sync.Mutex
 	table             originTable
-	retired           []*origin // removed from the configuration, but still serving sessions
+	retired           []*origin // removed from the configuration or from DNS, but still serving sessions
 	discoveryDeadline time.Time // end of the startup grace period; see ExpectDiscovery
 	probing           bool      // probes are running, so a down origin can recover
 }

@@ -35,13 +35,15 @@ type originConfig struct {
 	header     http.Header // added to HTTP requests; a Host header overrides the URL's host
 	probe      health.Probe
 	trust      tlsVerifyPolicy
+	rank       int  // 0 if preferred; 1 for a backup -origin, or for the first backup of a source, and so on
 	discovered bool // reported by an agent rather than configured
+
+	lookupRequests chan struct{} // see requestLookup; capacity 1
 
 	// Only for a source.
 	always     bool
 	transport  string     // overrides -splitter.transport
 	backups    []string   // the targets of its backup URLs, each of which becomes an entry of its own
-	rank       int        // 0 for the preferred URL, 1 for the first backup, and so on
 	listed     bool       // from a channel list, and in the table only while it is in use
 	listServer netip.Addr // see source.List.Server
 
@@ -84,7 +86,7 @@ func parseConfig(raw string) (*originConfig, []error) {
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return nil, []error{fmt.Errorf("port %s is not between 1 and 65535", port)}
 	}
-	s := &originConfig{url: u, port: port, weight: 1}
+	s := &originConfig{url: u, port: port, weight: 1, lookupRequests: make(chan struct{}, 1)}
 	s.name = strings.TrimSuffix(s.hostport()+u.EscapedPath(), "/")
 	return s, s.readOptions(options)
 }
@@ -125,6 +127,7 @@ func missingScheme(raw string) error {
 func (c *originConfig) hostport() string { return net.JoinHostPort(c.url.Hostname(), c.port) }
 func (c *originConfig) isHTTP() bool     { return proxy.Schemes[c.url.Scheme].HTTP }
 func (c *originConfig) isProbed() bool   { return c.probe.Kind != "off" }
+func (c *originConfig) isBackup() bool   { return c.source == "" && c.rank > 0 }
 func (c *originConfig) isTLS() bool      { return proxy.Schemes[c.url.Scheme].TLS }
 
 // finishOrigin applies the checks and defaults that are specific to -origin.
@@ -143,7 +146,12 @@ func (c *originConfig) finishOrigin(raw string) (problems []error) {
 		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
 	}
 	problems = append(problems, c.forbid("only valid for -source", "program", "transport")...)
-	problems = append(problems, c.forbid("only valid for -source", streamOptions...)...)
+	problems = append(problems, c.forbid("only valid for -source", sourceOptions...)...)
+	if c.backups != nil {
+		if c.rank = 1; !slices.Equal(c.backups, []string{""}) {
+			problems = append(problems, errors.New("backup: takes no value, and is given once, for an -origin"))
+		}
+	}
 	if len(c.paths) == 0 {
 		c.paths = []string{"/"}
 	}
@@ -160,8 +168,8 @@ func (c *originConfig) forbid(reason string, names ...string) (problems []error)
 	return problems
 }
 
-// streamOptions lists the options that apply to a source as a whole, and not to one of its URLs.
-var streamOptions = []string{"always", "name", "logo", "group", "tvg-id", "backup"}
+// sourceOptions lists the options that apply to a source as a whole, and not to an -origin or to one of its URLs.
+var sourceOptions = []string{"always", "name", "logo", "group", "tvg-id"}
 
 // repeatableOptions lists the options that may appear more than once.
 var repeatableOptions = []string{"path", "header", "backup"}

@@ -258,9 +258,13 @@ func (b *Balancer) IsAwaitingDiscovery() bool {
 var errNoRoute = errors.New("no -origin or -source matches this path and protocol")
 
 // noOriginError returns the error for a path that matches no pool. b.mu must be held.
-func (b *Balancer) noOriginError(now time.Time) error {
+func (b *Balancer) noOriginError(path string, now time.Time) error {
 	if now.Before(b.discoveryDeadline) || !b.discoveryDeadline.IsZero() && b.table.isEmpty() {
-		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
+		r := &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
+		if b.table.pool(true, path) != nil {
+			r.Err = proxy.ErrOnlyHTTPOrigin
+		}
+		return r
 	}
 	return &proxy.Refusal{Reason: proxy.NoOrigin, Err: errNoRoute}
 }

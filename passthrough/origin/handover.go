@@ -10,7 +10,7 @@ import (
 type drainHandoverSchedule struct {
 	path   string
 	opened time.Time
-	due    time.Time     // time of the handover; zero unless the origin is draining
+	due    time.Time     // time of the handover; zero unless the link is to move
 	leave  chan struct{} // closed to start the handover
 }
 
@@ -34,7 +34,7 @@ func (b *Balancer) linkClosed(o *origin, c *originConn) {
 	delete(o.links, c)
 }
 
-// handOver signals each RTSP connection to a draining origin to move to another origin, if one is available. The
+// handOver signals each RTSP connection that is better off at another origin to move there; see shouldMove. The
 // signals are spread randomly over -origin.handover. It runs about once a second.
 func (b *Balancer) handOver(now time.Time) {
 	if b.opts.Handover <= 0 || !b.opts.Failover.Has("live") {
@@ -46,16 +46,36 @@ func (b *Balancer) handOver(now time.Time) {
 	for _, o := range all {
 		for c, l := range o.links {
 			switch {
-			case !o.agent.isDraining():
+			case !b.shouldMove(o, l):
 				l.due = time.Time{}
 			case l.due.IsZero():
 				l.due = b.randomHandoverTime(now)
-			case !now.Before(l.due) && b.hasAlternative(l.path, []string{o.name}, (*origin).isUsable):
+			case !now.Before(l.due):
 				close(l.leave)
 				delete(o.links, c)
 			}
 		}
 	}
+}
+
+// shouldMove reports whether a link to o has a better origin, because o is draining or is a backup. A link returns from
+// a backup only to an origin that has recovered since the link was opened. Otherwise it would keep trying one that
+// passes its health checks but lacks the stream. b.mu must be held.
+func (b *Balancer) shouldMove(o *origin, l *drainHandoverSchedule) bool {
+	var isBetter func(*origin) bool
+	switch {
+	case o.agent.isDraining():
+		isBetter = (*origin).isUsable
+	case o.isLeaving:
+		isBetter = b.isVerified
+	case o.isBackup():
+		isBetter = func(to *origin) bool {
+			return !to.isBackup() && b.isVerified(to) && (to.since.After(l.opened) || to.health.Recovered.After(l.opened))
+		}
+	default:
+		return false
+	}
+	return b.hasAlternative(l.path, []string{o.name}, isBetter)
 }
 
 // randomHandoverTime returns a random time within -origin.handover after now.

@@ -31,6 +31,7 @@ func (b *Balancer) recordDial(o *origin, err error, decisive bool) {
 	if err != nil {
 		b.metrics.dialFailures.Inc()
 		o.requestProbe()
+		o.requestLookup()
 	}
 }
 
@@ -65,6 +66,7 @@ func (b *Balancer) recordProbe(o *origin, err error, dialed bool, elapsed time.D
 	b.metrics.probes.Inc()
 	if err != nil {
 		b.metrics.probeFailures.Inc()
+		o.requestLookup()
 	}
 	b.updateState(o, err, func(now time.Time) {
 		o.probes++
@@ -77,6 +79,25 @@ func (b *Balancer) recordProbe(o *origin, err error, dialed bool, elapsed time.D
 			o.login.checkedAt = time.Time{} // recheck the credentials after an outage
 		}
 	})
+}
+
+// recordEdgeProbe records what the last probe has found out about an -origin that is an edge of another tier.
+func (b *Balancer) recordEdgeProbe(o *origin, dialed bool) {
+	b.mu.Lock()
+	was := o.isLeaving
+	// An edge that shuts down closes its listeners before its sessions, possibly before a probe has seen it drain.
+	o.isLeaving = o.checker.Edge == health.EdgeDraining || o.checker.Edge == health.EdgeReady && !dialed
+	is := o.isLeaving
+	if was && !is {
+		o.health.Recovered = time.Now()
+	}
+	b.mu.Unlock()
+	if is {
+		o.requestLookup() // its replacement may have another address
+	}
+	if is && !was && dialed {
+		b.log.Info("origin is an edge that is not ready; preferring others", zap.String("origin", o.name))
+	}
 }
 
 // maxErrorLen limits the error text kept per origin, in characters. Errors may quote the origin's response.

@@ -54,7 +54,7 @@ func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	fs.Var((*urlListFlag)(&o.Origins), "origin",
 		"`URL` of an origin server, as rtsp://, rtsps://, http:// or https://host:port[/base]; repeatable. "+
-			"Options follow a #, separated by commas: weight=N, path=/prefix/, max=SESSIONS, ca=FILE, "+
+			"Options follow a #, separated by commas: weight=N, backup, path=/prefix/, max=SESSIONS, ca=FILE, "+
 			"fingerprint=SHA256, header=Name: value, and probe=tcp, rtsp, describe:/path, http:/path[=200-399], "+
 			"hls:/path or off")
 	// The name has the splitter's prefix because the splitter pulls sources. It is registered here because only this
@@ -81,7 +81,8 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.DurationVar(&o.SlowStart, "origin.slow-start", 30*time.Second,
 		"time over which a recovered origin ramps up to its full weight. 0 disables slow start")
 	fs.DurationVar(&o.Resolve, "origin.resolve", 30*time.Second,
-		"interval between DNS lookups of origin hostnames. 0 resolves them only at startup")
+		"interval between DNS lookups of origin hostnames; a failed dial causes an earlier one. 0 resolves them only "+
+			"at startup")
 	fs.DurationVar(&o.Handover, "origin.handover", 10*time.Second,
 		"period over which live sessions move off a draining origin. 0 leaves them in place")
 	failover.Flag(fs, &o.Failover)

@@ -181,6 +181,8 @@ func TestValidate(t *testing.T) {
 	f("-origin", "http://cam#fingerprint="+strings.Repeat("0a", 32), "only for rtsps:// and https://")
 	f("-origin", "https://cam#ca=/no/such/file", "ca: stat /no/such/file: no such file")
 	f("-origin", "https://cam#ca=/dev/zero", "ca: not a file")
+	f("-origin", "rtsp://cam#backup=rtsp://other", "backup: takes no value")
+	f("-splitter.source", "/cam=rtsp://cam#backup", "backup 1: ")
 	f("-origin", "https://cam#always", "always: only valid for -source")
 	f("-origin", "rtsp://cam#probe=", "probe: must be one of")
 	f("-origin", "rtsp://cam#probe=ping", "probe: must be one of")

@@ -33,7 +33,9 @@ type originState struct {
 	login      sourceLoginResult
 	backoff    loginBackoff
 	links      map[*originConn]*drainHandoverSchedule
-	logged     string // health state that was last logged
+	isLeaving  bool      // it is an edge of another tier that drains or shuts down
+	since      time.Time // time of the last change of health state
+	logged     string    // health state that was last logged
 	sessions   int
 	reserved   int       // sessions that selected this origin but have not started
 	reservedAt time.Time // time of the last reservation
@@ -52,8 +54,7 @@ type originStats struct {
 	lastDial                   time.Time
 	lastErr                    string
 	lastErrAt                  time.Time
-	downReason                 string    // why the origin is down or ejected
-	since                      time.Time // time of the last change of health state
+	downReason                 string // why the origin is down or ejected
 	probes, probeFails, ejects uint64
 	probedAt                   time.Time
 	probeDuration              time.Duration

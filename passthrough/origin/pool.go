@@ -14,15 +14,16 @@ import (
 // A pool is the set of origins for one protocol and path prefix, or the source for one path. Requests never fall back
 // to another pool. Balancer.mu guards origins and rr.
 type pool struct {
-	http    bool
-	path    string // path prefix, or the exact path of a source
-	source  bool
-	configs []*originConfig
-	origins []*origin
-	rr      roundRobinState
-	sampler randomOriginSampler
-	usedAt  time.Time   // when a listed source was last dialed or had a session
-	budget  retryBudget // guarded by httpStreamTracker.mu
+	http      bool
+	path      string // path prefix, or the exact path of a source
+	source    bool
+	hasBackup bool // one of the origins is a backup -origin
+	configs   []*originConfig
+	origins   []*origin
+	rr        roundRobinState
+	sampler   randomOriginSampler
+	usedAt    time.Time   // when a listed source was last dialed or had a session
+	budget    retryBudget // guarded by httpStreamTracker.mu
 }
 
 // A selectionCriteria holds the criteria for selecting an origin.
@@ -50,7 +51,7 @@ func (b *Balancer) candidates(q selectionCriteria) ([]*origin, error) {
 	defer b.mu.Unlock()
 	p := b.table.pool(q.http, q.path)
 	if p == nil {
-		return nil, b.noOriginError(now)
+		return nil, b.noOriginError(q.path, now)
 	}
 	if p.source && !slices.ContainsFunc(p.origins, func(o *origin) bool { return o.name == q.origin }) {
 		q.origin = "" // a redirect may name any host, but a source is always dialed at its own
@@ -65,7 +66,7 @@ func (b *Balancer) candidates(q selectionCriteria) ([]*origin, error) {
 		return nil, &proxy.Refusal{Reason: proxy.Full, RetryAfter: retryAfter}
 	}
 	set.estimateLoads()
-	b.sort(p, q, set)
+	b.sortByRank(p, q, set)
 	if !slices.IsSortedFunc(set.usable, b.compareTier) {
 		slices.SortStableFunc(set.usable, b.compareTier)
 	}
@@ -84,9 +85,22 @@ func (b *Balancer) candidates(q selectionCriteria) ([]*origin, error) {
 	return all, nil
 }
 
-// sort orders the usable candidates by the balancing strategy, best first. b.mu must be held.
-func (b *Balancer) sort(p *pool, q selectionCriteria, set *candidateSet) {
+// sortByRank orders the usable candidates, best first. Backups are balanced among themselves, or they would take turns
+// and shares from the other origins. b.mu must be held.
+func (b *Balancer) sortByRank(p *pool, q selectionCriteria, set *candidateSet) {
 	cs := set.usable
+	if p.hasBackup {
+		slices.SortStableFunc(cs, func(x, y originCandidate) int { return cmp.Compare(x.rank, y.rank) })
+		if i := slices.IndexFunc(cs, func(c originCandidate) bool { return c.isBackup() }); i > 0 {
+			b.sort(p, q, cs[i:], set.sampled)
+			cs = cs[:i]
+		}
+	}
+	b.sort(p, q, cs, set.sampled)
+}
+
+// sort orders candidates by the balancing strategy, best first. b.mu must be held.
+func (b *Balancer) sort(p *pool, q selectionCriteria, cs []originCandidate, isSample bool) {
 	switch {
 	case q.stickyKey != "":
 		rendezvous(cs, q.stickyKey)
@@ -96,7 +110,7 @@ func (b *Balancer) sort(p *pool, q selectionCriteria, set *candidateSet) {
 		p.rr.sort(cs)
 	case b.opts.Balance == "leastconn":
 		leastBusy(cs)
-	case set.sampled:
+	case isSample:
 		lessBusyFirst(cs)
 	default:
 		powerOfTwo(cs)
@@ -182,12 +196,12 @@ func (set *candidateSet) estimateLoads() {
 	}
 }
 
-// compareTier is a sort comparison that puts two kinds of origin last: deprioritized ones, and discovered ones that
-// have no health check result yet. Gossip from an origin's agent does not prove that media can get through. b.mu must
-// be held. The URLs of a source are ordered by preference.
+// compareTier is a sort comparison that puts three kinds of origin last: deprioritized ones, edges that are leaving,
+// and discovered ones that have no health check result yet. Gossip from an origin's agent does not prove that media can
+// get through. Otherwise, backups follow the origins that are preferred to them. b.mu must be held.
 func (b *Balancer) compareTier(x, y originCandidate) int {
 	last := func(c *originCandidate) bool {
-		return c.agent.isDeprioritized() || b.probing && c.discovered && !c.health.Known
+		return c.agent.isDeprioritized() || c.isLeaving || b.probing && c.discovered && !c.health.Known
 	}
 	switch lx := last(&x); {
 	case lx == last(&y):
@@ -252,7 +266,8 @@ func (p *pool) refill(origins map[*originConfig][]*origin) {
 			kept[o.originState] = p.rr[o.originState]
 		}
 	}
-	if p.rr = kept; !p.source { // a sample could lack the preferred URL
+	p.rr, p.hasBackup, p.sampler = kept, slices.ContainsFunc(p.origins, (*origin).isBackup), randomOriginSampler{}
+	if !p.source && !p.hasBackup { // a sample could lack the preferred origins
 		p.sampler = newRandomOriginSampler(p.origins)
 	}
 }

@@ -177,6 +177,9 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 		err = fmt.Errorf("no response to the %s probe within %v", o.checker.Kind, b.opts.Timeout)
 	}
 	b.recordProbe(o, err, dialed, time.Since(began))
+	if o.source == "" {
+		b.recordEdgeProbe(o, dialed)
+	}
 	if o.source != "" && (o.checker.SignInStatus != 0 || err == nil && o.checker.SignIn) {
 		b.recordLoginCheck(o, o.checker.SignInStatus)
 	}

@@ -140,8 +140,8 @@ func (b *Balancer) applyConfig(
 	return left, removed
 }
 
-// handOverRetired is like handOver, but for origins that were removed from the configuration. Sessions of a source move
-// only to a new source for the same path, because an -origin might serve a different stream there. b.mu must be held.
+// handOverRetired is like handOver, but for origins that have left the configuration or DNS. Sessions of a source move
+// only to a source for the same path, because an -origin might serve a different stream there. b.mu must be held.
 func (b *Balancer) handOverRetired(now time.Time) {
 	if b.opts.Handover <= 0 || !b.opts.Failover.Has("live") {
 		b.retired = nil
@@ -162,8 +162,9 @@ func (b *Balancer) handOverRetired(now time.Time) {
 	}
 }
 
-// isVerified reports whether o is safe to move working sessions to: it is usable and, if it is probed, has a probe
-// result.
+// isVerified reports whether o is safe to move working sessions to: it is usable, is not leaving and, if it is probed,
+// has passed its last probe.
 func (b *Balancer) isVerified(o *origin) bool {
-	return o.isUsable() && (o.health.Known || !b.probing || !o.isProbed())
+	return o.isUsable() && !o.isLeaving && !o.health.IsFailingProbes() &&
+		(o.health.Known || !b.probing || !o.isProbed())
 }

@@ -31,8 +31,39 @@ func (b *Balancer) unresolved(s *originConfig) []*origin {
 	return []*origin{b.newOrigin(s, b.newState(s), addr, false)}
 }
 
-// monitor periodically resolves the entry's hostname and keeps its origins probed. A failed lookup keeps the previous
-// addresses.
+// While an origin keeps failing, the delay between the extra lookups of its hostname doubles within these limits.
+const (
+	minLookupDelay = time.Second
+	maxLookupDelay = 4 * time.Second
+)
+
+// requestLookup makes the entry's monitor resolve the hostname ahead of time. It does not block.
+func (c *originConfig) requestLookup() {
+	select {
+	case c.lookupRequests <- struct{}{}:
+	default: // already requested
+	}
+}
+
+// waitForLookup waits until the next lookup of s is due: after -origin.dns-interval, or on request, but then no sooner
+// than after delay. It returns the delay for the next call.
+func (b *Balancer) waitForLookup(ctx context.Context, s *originConfig, delay time.Duration) time.Duration {
+	if b.opts.Resolve == 0 {
+		<-ctx.Done()
+		return delay
+	}
+	earliest := time.Now().Add(min(delay, b.opts.Resolve))
+	select {
+	case <-s.lookupRequests:
+		health.SleepUntil(ctx, earliest)
+		return min(2*delay, maxLookupDelay)
+	case <-time.After(b.opts.Resolve):
+	case <-ctx.Done():
+	}
+	return minLookupDelay
+}
+
+// monitor keeps the entry's hostname resolved and its origins probed. A failed lookup keeps the previous addresses.
 func (b *Balancer) monitor(ctx context.Context, s *originConfig) {
 	w := &originProbers{b: b, running: map[*origin]*goroutineHandle{}}
 	defer w.set(ctx, nil)
@@ -41,7 +72,7 @@ func (b *Balancer) monitor(ctx context.Context, s *originConfig) {
 		<-ctx.Done()
 		return
 	}
-	for failing := false; ; {
+	for failing, delay := false, minLookupDelay; ctx.Err() == nil; delay = b.waitForLookup(ctx, s, delay) {
 		addrs, err := b.resolve(ctx, s)
 		switch {
 		case ctx.Err() != nil:
@@ -53,9 +84,6 @@ func (b *Balancer) monitor(ctx context.Context, s *originConfig) {
 		}
 		failing = err != nil
 		w.set(ctx, b.originsOf(s))
-		if !health.Sleep(ctx, b.opts.Resolve) {
-			return
-		}
 	}
 }
 
@@ -92,20 +120,46 @@ func (b *Balancer) recordLookupFailure(s *originConfig, err error, shouldLog boo
 func (b *Balancer) useAddresses(s *originConfig, addrs []netip.Addr) {
 	before := b.originsOf(s)
 	several := len(addrs) > 1
+	known := slices.Concat(before, b.retiredOf(s))
 	var now []*origin
 	for _, addr := range addrs {
-		now = append(now, b.successor(s, before, addr, several))
+		now = append(now, b.successor(s, known, addr, several))
 	}
 	if slices.Equal(now, before) {
 		return
 	}
 	b.replace(s, now)
+	b.retireAddresses(before, now)
 	for _, o := range before {
 		if !slices.ContainsFunc(now, func(n *origin) bool { return n.http == o.http }) {
 			o.closeIdle()
 		}
 	}
 	b.log.Info("origin resolved", zap.String("origin", s.name), zap.Int("addresses", len(addrs)))
+}
+
+// retiredOf returns the addresses that have left the hostname of s, and still have sessions.
+func (b *Balancer) retiredOf(s *originConfig) []*origin {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(b.retired), func(o *origin) bool { return o.originConfig != s })
+}
+
+// retireAddresses makes RTSP sessions leave the addresses that a lookup has dropped, and stay at those that are back.
+// HTTP sources stay in any case, because a CDN's hostname has other addresses at every lookup. So do sessions that were
+// dialed by hostname.
+func (b *Balancer) retireAddresses(before, now []*origin) {
+	isCurrent := func(o *origin) bool {
+		return slices.ContainsFunc(now, func(n *origin) bool { return n.originState == o.originState })
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.retired = slices.DeleteFunc(b.retired, isCurrent)
+	for _, o := range before {
+		if !isCurrent(o) && o.isRTSP() && o.addr != o.hostport() {
+			b.retired = append(b.retired, o)
+		}
+	}
 }
 
 // successor returns the origin for addr, one of the addresses from a new DNS lookup of s. If before already has an

@@ -8,18 +8,24 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/passthrough/relay"
 	"weir/proxy"
+	"weir/proxy/front"
+	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
 )
 
 // A fakeResolver replaces the system's DNS resolver.
 type fakeResolver struct {
 	mu      sync.Mutex
 	records map[string][]string
+	count   atomic.Int32 // of lookups
 }
 
 func (n *fakeResolver) set(host string, addrs ...string) {
@@ -34,6 +40,7 @@ func (n *fakeResolver) set(host string, addrs ...string) {
 func (n *fakeResolver) lookup(_ context.Context, host string) (addrs []netip.Addr, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.count.Add(1)
 	records, ok := n.records[host]
 	if !ok {
 		return nil, errors.New("no such host")
@@ -213,4 +220,101 @@ func TestSystemResolver(t *testing.T) {
 	if got := dial(t, b, proxy.DialRequest{Path: "/"}).RemoteAddr().String(); got != addr {
 		t.Errorf("dialed %s, want %s", got, addr)
 	}
+}
+
+// withFakeDNS runs f under synctest with a running balancer, whose hostname "pod" has the address 10.0.0.1.
+func withFakeDNS(t *testing.T, f func(*testing.T, *Balancer, *fakeResolver, *fakeNetwork), args ...string) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		b, dns, n := balancer(t, args...), &fakeResolver{}, newFakeNetwork()
+		b.lookup, b.Dial = dns.lookup, n.dial
+		dns.set("pod", "10.0.0.1")
+		proxytest.Background(t, b.Run)
+		synctest.Wait()
+		f(t, b, dns, n)
+	})
+}
+
+func TestFailedDialCausesLookup(t *testing.T) {
+	f := func(want string, args ...string) {
+		t.Helper()
+		withFakeDNS(t, func(t *testing.T, b *Balancer, dns *fakeResolver, n *fakeNetwork) {
+			n.kill("10.0.0.1:554", true)
+			dialFor := func(d time.Duration) {
+				for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+					if b.opts.Check == 0 {
+						b.connect(t.Context(), b.all()[0]) //nolint:errcheck // it is meant to fail
+					}
+				}
+			}
+			if dialFor(21 * time.Second); dns.count.Load() > 8 {
+				t.Errorf("%q: %d lookups in 21 s", args, dns.count.Load())
+			}
+			dns.set("pod", "10.0.0.2")
+			if dialFor(maxLookupDelay + time.Second); b.all()[0].addr != want {
+				t.Errorf("%q: the address is %s, want %s", args, b.all()[0].addr, want)
+			}
+		}, args...)
+	}
+	f("10.0.0.2:554", "-origin=rtsp://pod#probe=tcp")
+	f("10.0.0.2:554", "-origin=rtsp://pod", "-origin.check=0")
+	f("10.0.0.2:554", "-splitter.source=/cam=rtsp://pod/cam#probe=tcp")
+	f("10.0.0.1:554", "-origin=rtsp://pod#probe=tcp", "-origin.resolve=0")
+}
+
+// fakeLink registers a link to o that has no connection.
+func fakeLink(b *Balancer, o *origin) *proxy.Link {
+	return &proxy.Link{Leave: b.linkOpened(o, &originConn{}, "/cam")}
+}
+
+func TestSessionsLeaveAddressThatLeftDNS(t *testing.T) {
+	f := func(origin string, want bool) {
+		t.Helper()
+		withFakeDNS(t, func(t *testing.T, b *Balancer, dns *fakeResolver, n *fakeNetwork) {
+			l := fakeLink(b, b.all()[0])
+			step := func(what string, leaves bool, addrs ...string) {
+				t.Helper()
+				dns.set("pod", addrs...)
+				if time.Sleep(time.Minute); isLeaving(l) != leaves {
+					t.Fatalf("%s, %s: leaving is %v", origin, what, !leaves)
+				}
+			}
+			step("a second address", false, "10.0.0.1", "10.0.0.2")
+			step("an empty answer", false)
+			n.kill("10.0.0.3:554", true)
+			step("only a dead address", false, "10.0.0.3")
+			step("the address is back", false, "10.0.0.1")
+			step("another address", want, "10.0.0.2")
+		}, origin)
+	}
+	f("-origin=rtsp://pod#probe=tcp", true)
+	f("-splitter.source=/cam=rtsp://pod/cam#probe=tcp", true)
+	f("-splitter.source=/cam=http://pod/index.m3u8", false)
+}
+
+// The new address has the origin name of the old one, which a failover would otherwise avoid.
+func TestRelayedSessionFollowsDNS(t *testing.T) {
+	one, two := proxytest.Host(), proxytest.Host()
+	first := edgetest.Origin(t, origintest.Options{Addr: one + ":0"})
+	_, port, _ := strings.Cut(strings.TrimPrefix(first.URL(), "rtsp://"), ":")
+	second := edgetest.Origin(t, origintest.Options{Addr: two + ":" + port})
+	dns := &fakeResolver{}
+	dns.set("pod", one)
+	b := balancer(t, "-origin=rtsp://pod:"+port, "-origin.resolve=10ms", "-origin.handover=1ms")
+	b.lookup = dns.lookup
+	proxytest.Background(t, b.Run)
+	proxytest.WaitFor(t, "the first lookup", func() bool { return b.all()[0].addr == one+":"+port })
+	env := proxytest.Env(t)
+	env.Upstream = b
+	r, err := relay.New(relay.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env)
+	proxytest.Must(t, err)
+	proxytest.Background(t, r.Run)
+	edge, _ := edgetest.Front(t, front.Options{}, r, proxy.Open)
+	viewers := []*edgetest.Watcher{edgetest.Watch(t, "rtsp://"+edge.RTSPAddr().String()+"/live/clock", "tcp")}
+	edgetest.WaitForPackets(t, viewers, 0, 1)
+	dns.set("pod", two)
+	proxytest.WaitFor(t, "the session moves", func() bool {
+		return first.Counts().Playing == 0 && second.Counts().Playing == 1
+	})
+	edgetest.WaitForPackets(t, viewers, 0, 10)
 }

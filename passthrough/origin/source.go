@@ -47,7 +47,8 @@ func parseSource(raw string) ([]*originConfig, []error) {
 		if s != nil {
 			s.raw, s.rank = target, i+1
 			s.name += fmt.Sprintf(" (backup %d)", s.rank) // it may be at the same server
-			all, errs = append(all, s), append(errs, s.forbid("only valid for the source itself", streamOptions...)...)
+			all = append(all, s)
+			errs = append(errs, s.forbid("only valid for the source itself", append(sourceOptions, "backup")...)...)
 		}
 		for _, err := range errs {
 			problems = append(problems, fmt.Errorf("backup %d: %w", i+1, err))

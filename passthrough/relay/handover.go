@@ -113,6 +113,10 @@ func (uc *upstreamConn) startSearch(ctx, connCtx context.Context) {
 		m.cause = errNoMedia
 	}
 	w.cause = m.cause
+	if errors.Is(m.cause, errDraining) &&
+		!proxy.OriginsOf(uc.relay.Env.Upstream).Others(uc.viewer.rc.Viewer.Path, uc.link.Origin) {
+		m.tried.avoid = nil // a hostname's new address has the origin name of the one that it replaces
+	}
 	if errors.Is(m.cause, errStalled) {
 		m.stallGrace = uc.stallGrace()
 	}

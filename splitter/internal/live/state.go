@@ -13,7 +13,8 @@ import (
 func ReasonOf(err error) stream.FailureReason {
 	source, _ := errors.AsType[*SourceError](err)
 	switch reason := proxy.Refused(err).Reason; {
-	case errors.Is(err, ErrVOD), errors.Is(err, errListFull), errors.Is(err, context.Canceled):
+	case errors.Is(err, ErrVOD), errors.Is(err, errListFull), errors.Is(err, context.Canceled),
+		errors.Is(err, proxy.ErrOnlyHTTPOrigin):
 		return ""
 	case reason == proxy.OriginRefused:
 		return stream.AuthFailed

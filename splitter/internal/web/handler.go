@@ -77,7 +77,7 @@ func isUnknownStream(err error) bool {
 	case proxy.NotFound, proxy.NoOrigin, proxy.NotLive:
 		return true
 	}
-	return errors.Is(err, live.ErrVOD)
+	return errors.Is(err, live.ErrVOD) || errors.Is(err, proxy.ErrOnlyHTTPOrigin)
 }
 
 // Admit takes a viewer slot from admission control for r. If it gets none, it writes an error response, counts the

@@ -18,7 +18,7 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 	backup := &cli.YAMLFlagSchema{TargetKey: "url", Fields: endpoint}
 	return map[string]*cli.YAMLFlagSchema{
 		"origin": {TargetKey: "url", ExpandsAuthority: true, Fields: slices.Concat(server, []cli.SchemaField{
-			{Key: "weight"}, {Key: "paths", Option: "path", Kind: cli.List},
+			{Key: "weight"}, {Key: "backup", Kind: cli.Switch}, {Key: "paths", Option: "path", Kind: cli.List},
 		})},
 		"splitter.source": {
 			Path: cli.EscapedPath, TargetKey: "url", ExpandsAuthority: true,
