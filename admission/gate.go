@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/netip"
+	"path"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -185,6 +186,9 @@ func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
 	if errors.Is(err, credentials.ErrBad) {
 		g.bans.recordOffense(v.Addr.Addr(), proxy.Unauthorized, now)
 	}
+	if err != nil && v.Publish { // for all logs: the last element may be a misplaced stream key
+		v.Path = path.Join(path.Dir(v.Path), "…")
+	}
 	return g.logRefusal(v, err)
 }
 
@@ -301,6 +305,10 @@ func (g *Gate) May(v *proxy.Viewer, path string) bool {
 	return g.policy().credentials.CanAccess(v, path, time.Now())
 }
 
+// HasCredentials reports whether any source of credentials is configured. Without one, all clients may watch, and
+// publish where that is enabled.
+func (g *Gate) HasCredentials() bool { return g.policy().credentials != nil }
+
 // Offend implements proxy.Admitter.
 func (g *Gate) Offend(a netip.Addr, r proxy.Reason) {
 	g.bans.recordOffense(a, r, time.Now())
@@ -313,7 +321,10 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	if c, ok := v.Grant.(*credentials.Grant); ok {
 		id.max = c.Max
 	}
-	if v.Protocol != "http" {
+	if v.Publish { // it is no viewer of its stream, which may have reached -admission.per-stream
+		id.stream += "/(publisher)"
+	}
+	if v.Protocol != "http" || v.Publish {
 		return id
 	}
 	id.key.subject, id.key.addr = v.Subject, id.client

@@ -55,6 +55,8 @@ type Options struct {
 	Hook        string
 	HookTimeout time.Duration
 	HookOpen    bool
+	// Anonymous lists the path prefixes that viewers may watch without credentials.
+	Anonymous StringList
 	// Tokens lists the query parameters that may carry a token.
 	Tokens StringList // default: token and jwt
 	// Carry selects how a token in the URL of a playlist or page reaches segment requests: "cookie", "query" (added to
@@ -168,6 +170,8 @@ func (o *Options) credentialFlags(fs *flag.FlagSet) {
 	fs.BoolVar(&o.HookOpen, "admission.hook-open", false,
 		"allow all viewers while -admission.hook is down: unreachable, timing out, or failing for several clients in "+
 			"a row")
+	fs.Var(&o.Anonymous, "admission.anonymous",
+		"`path` at and below which viewers need no credentials, such as /live/; repeatable. Publishers still do")
 	fs.Var(&o.Tokens, "admission.tokens",
 		"`names` of the query parameters that carry a token, which are not forwarded to origins; repeatable. The "+
 			"default is token and jwt")
@@ -215,6 +219,10 @@ func (o *Options) Validate() error {
 	bad(o.Cookie == "" || strings.ContainsAny(o.Cookie, "=;, \t\""), "-admission.cookie %q: invalid cookie name",
 		o.Cookie)
 	bad(strings.ContainsAny(o.Realm, "\"\\"), "-admission.realm %q: must have neither quotes nor backslashes", o.Realm)
+	for _, p := range o.Anonymous {
+		_, err := proxy.CleanPath(p)
+		bad(err != nil || !strings.HasPrefix(p, "/"), "-admission.anonymous %q: must be a path, such as /live/", p)
+	}
 	return errors.Join(errs...)
 }
 
@@ -225,6 +233,11 @@ func (o *Options) credentials() *credentials.Options {
 		JWTPaths: o.JWTPaths,
 		Users:    o.Users, Realm: o.Realm, Hook: o.Hook, HookTimeout: o.HookTimeout, HookOpen: o.HookOpen,
 		Certificates: o.certificates, Tokens: o.Tokens, Cookie: o.Cookie, Trusted: o.trusted,
+	}
+	for _, p := range o.Anonymous {
+		if clean, err := proxy.CleanPath(p); err == nil {
+			c.Anonymous = append(c.Anonymous, clean)
+		}
 	}
 	for _, class := range o.Classes {
 		c.Classes = append(c.Classes, class.Name)

@@ -47,6 +47,7 @@ type Viewer struct {
 	Protocol    string       // "http", or a protocol with sessions: "rtsp", or a ListenerSpec.Protocol
 	Secure      bool         // the request came over TLS, so media must not be sent unencrypted
 	Peer        bool         // the client is an authenticated edge of this cluster
+	Publish     bool         // the client wants to publish the stream at Path, and needs the permission for that
 	Certificate string       // common name of the verified client certificate; empty if none
 	Path        string       // canonical; see CleanPath
 	Otherwise   *netip.Addr  // alternative address if proxy headers disagree; both must pass the address lists

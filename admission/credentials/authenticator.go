@@ -31,6 +31,7 @@ type Authenticator struct {
 	tokenParams []string // query parameters that may carry a token
 	cookie      string
 	realm       string
+	anonymous   *Grant // of viewers without credentials; nil if they may watch nothing
 
 	keys  *reload.File[keyring] // nil if not configured, like the three below
 	jwt   jwtAuthenticator
@@ -81,6 +82,9 @@ func New(o *Options, log *zap.Logger) (*Authenticator, error) {
 	c := &Authenticator{
 		tokenParams: o.TokenParameters(), cookie: o.Cookie, realm: o.Realm, cache: newGrantCache(),
 		class: &unknownClassLogger{classes: o.Classes, log: log},
+	}
+	if len(o.Anonymous) > 0 {
+		c.anonymous = &Grant{scope: o.Anonymous}
 	}
 	c.keepHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie}
 	c.consumeHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie, Authorization: true}
@@ -221,7 +225,7 @@ func (c *Authenticator) authenticate(ctx context.Context, v *proxy.Viewer, query
 	if s.tokenInHeader {
 		v.Taken = c.consumeHeader
 	}
-	if err == nil && v.Protocol == "http" && isWriteMethod(v.Method) {
+	if err == nil && v.Protocol == "http" && !v.Publish && isWriteMethod(v.Method) {
 		err = refuse(proxy.ReadOnly, "viewer credentials are read-only")
 	}
 	if err == nil {

@@ -22,11 +22,14 @@ func (c *Authenticator) authorize(
 	t := authResult{v: v, now: now}
 	isUserToken := c.users != nil && strings.HasPrefix(s.token, userTokenPrefix)
 	switch {
+	case isUserToken && v.Publish: // it is part of the URLs in a channel list
+		return refuse(proxy.Forbidden, "the token of a channel list does not allow publishing")
 	case isUserToken && t.accept(c.users.token(ctx, s.token, v.Addr.Addr())):
 	case s.token != "" && !isUserToken && t.accept(c.token(s.token, now)):
-	case v.Certificate != "" && t.accept(c.certificate(v.Certificate, now)):
+	case v.Certificate != "" && !v.Publish && t.accept(c.certificate(v.Certificate, now)):
 	case s.digest && c.users != nil && t.accept(c.users.digest(v, now)):
 	case s.basic && c.users != nil && t.accept(c.users.basic(ctx, basicLogin{s.user, s.password, v.Addr.Addr()})):
+	case c.anonymous != nil && t.acceptAnonymous(c.anonymous):
 	case c.hook != nil && t.accept(c.queryHook(ctx, v, s, query)):
 	case t.refusal == nil:
 		return refuse(proxy.Unauthorized, "no credentials")
@@ -68,7 +71,7 @@ func (c *Authenticator) queryHook(
 		return nil, refuse(proxy.Forbidden, "invalid recording path")
 	}
 	q, r := newHookRequest(v, s, query), &v.Route
-	if r.Stream == "" || r.Stream[1:] == q.Path {
+	if v.Publish || r.Stream == "" || r.Stream[1:] == q.Path {
 		return c.hook.query(ctx, q)
 	}
 	other := r.Stream[1:]
@@ -144,6 +147,16 @@ func (r *authResult) accept(g *Grant, err error) bool {
 		r.refusal = err
 	}
 	return false
+}
+
+// acceptAnonymous reports whether the grant of viewers without credentials covers the request. Wrong credentials are
+// still refused, so that guessing counts toward a ban, and listings still need credentials.
+func (r *authResult) acceptAnonymous(g *Grant) bool {
+	if r.refusal != nil && proxy.Refused(r.refusal).Reason != proxy.Forbidden {
+		return false
+	}
+	a, err := g.access(r.v, r.now)
+	return (a.file || a.stream) && r.accept(g, err)
 }
 
 // refusalWeight ranks refusals by how informative they are: valid credentials without permission first, then an

@@ -18,6 +18,7 @@ type Grant struct {
 	Max          int                  // limit on concurrent viewers with this Subject; 0 means none
 	scope        pathScope            // nil covers every path
 	permissions  *mediaMTXPermissions // nil allows everything
+	publish      pathScope            // the streams that may be published; nil for none
 	clientPrefix netip.Prefix         // the zero Prefix matches any address
 	Until        time.Time            // expiry, checked only when a session or request starts; zero means never
 	Token        string               // the token that was presented, if any; must not be logged
@@ -77,6 +78,10 @@ func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, erro
 		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials have expired")
 	case g.clientPrefix.IsValid() && !g.clientPrefix.Contains(v.Addr.Addr()):
 		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials are for another address")
+	case v.Publish && (g.publish == nil || !g.publish.allowsStream(v.Path, v.Path)):
+		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials have no publish permission for this path")
+	case v.Publish:
+		return fileOrStreamAccess{file: true, stream: true}, nil
 	}
 	stream := v.Route.Stream
 	a := fileOrStreamAccess{

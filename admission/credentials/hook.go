@@ -80,6 +80,9 @@ func (r *hookRequest) hasCredentials() bool { return r.User != "" || r.Password 
 func (r *hookRequest) grant() *Grant {
 	path := cmp.Or(r.grantPath, "/"+r.Path)
 	g := &Grant{scope: hookPathScope(path), Token: r.Token}
+	if r.Action == publishAction {
+		g.scope, g.publish = PathPrefixes{}, g.scope
+	}
 	if r.Token != "" {
 		g.Path = path
 	}
@@ -230,9 +233,9 @@ func (h *authHook) acquire() bool {
 
 // fallback returns the result for a viewer when the auth hook has made no decision. With Options.HookOpen it allows the
 // viewer, but only while the hook is down. One failed request is not enough, because a viewer might craft a request
-// that makes the hook fail.
+// that makes the hook fail. It never allows a publisher.
 func (h *authHook) fallback(q *hookRequest, down bool, msg string) *hookResult {
-	if h.failOpen && down {
+	if h.failOpen && down && q.Action != publishAction {
 		return &hookResult{grant: q.grant()}
 	}
 	return &hookResult{refusal: refuseUnavailable(msg)}

@@ -42,6 +42,9 @@ func newHookRequest(v *proxy.Viewer, s *requestCredentials, query string) hookRe
 	if path, is := playbackPath(v); is {
 		q.Action, q.Protocol, q.Path, q.grantPath = "playback", "", path, v.Path
 	}
+	if v.Publish {
+		q.Action, q.Protocol, q.Path, q.grantPath = publishAction, v.Protocol, v.Path, ""
+	}
 	q.Path = strings.TrimPrefix(q.Path, "/")
 	return q
 }

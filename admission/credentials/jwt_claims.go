@@ -47,6 +47,9 @@ func (c *jwtClaims) grant(token string) (*Grant, error) {
 	}
 	if c.Permissions != nil { // if there is a path claim too, both must allow the path
 		g.permissions = parsePermissions(c.Permissions)
+		if g.publish = g.permissions.publish; prefixes != nil {
+			g.publish = scopeIntersection{prefixes, g.publish}
+		}
 	}
 	if len(prefixes) == 1 {
 		g.Path = prefixes[0]

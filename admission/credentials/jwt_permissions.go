@@ -17,7 +17,19 @@ const maxPermission = 256
 
 // mediaMTXPermissions holds the mediamtx_permissions claim of a JWT. read covers live streams and files; playback
 // covers only recordings.
-type mediaMTXPermissions struct{ read, playback scopeUnion }
+type mediaMTXPermissions struct{ read, playback, publish scopeUnion }
+
+// publishAction is MediaMTX's name of the permission to publish, in a JWT and in a request to the auth hook.
+const publishAction = "publish"
+
+// A scopeIntersection covers the paths that both of its scopes cover.
+type scopeIntersection [2]pathScope
+
+func (s scopeIntersection) Allows(path string) bool { return s[0].Allows(path) && s[1].Allows(path) }
+
+func (s scopeIntersection) allowsStream(stream, path string) bool {
+	return s[0].allowsStream(stream, path) && s[1].allowsStream(stream, path)
+}
 
 // A scopeUnion covers the paths that any of its scopes covers.
 type scopeUnion []pathScope
@@ -78,7 +90,7 @@ func isRecordingFile(path string) bool {
 }
 
 // parsePermissions parses an array of {action, path} objects, or a JSON string that contains one. Entries with other
-// actions than read and playback, or with invalid paths, allow nothing.
+// actions than read, playback and publish, or with invalid paths, allow nothing.
 func parsePermissions(raw json.RawMessage) *mediaMTXPermissions {
 	var text string
 	if json.Unmarshal(raw, &text) == nil {
@@ -97,6 +109,8 @@ func parsePermissions(raw json.RawMessage) *mediaMTXPermissions {
 			allowed.read = append(allowed.read, s)
 		case p.Action == "playback":
 			allowed.playback = append(allowed.playback, s)
+		case p.Action == publishAction:
+			allowed.publish = append(allowed.publish, s)
 		}
 	}
 	return allowed

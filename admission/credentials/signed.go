@@ -21,6 +21,8 @@ const (
 	// signedVersion is the first line of every signed payload. It keeps a MAC from being valid for another format
 	// version or another use of the key.
 	signedVersion = "weir1"
+	// publishVersion replaces signedVersion in a token that allows publishing. Older edges reject such a token.
+	publishVersion = signedVersion + "-publish"
 	// signedLines is the number of lines in a payload: version, key ID, expiry in Unix seconds, path, client prefix,
 	// class, viewer limit and subject.
 	signedLines = 8
@@ -46,6 +48,7 @@ type Claim struct {
 	Class   string       // priority class; empty for the lowest
 	Subject string       // user name; empty if anonymous
 	Max     int          // limit on concurrent viewers per Subject, or per token if anonymous; 0 means none
+	Publish bool         // the token allows publishing instead of viewing
 }
 
 // Sign returns the token for a signed URL: the payload and its HMAC-SHA256, each in unpadded base64url (RFC 4648 §5),
@@ -106,12 +109,15 @@ func isClaimText(s string) bool {
 
 // payload returns the text to sign, with one field per line. check ensures that no field contains a newline.
 func (c Claim) payload(kid string) []byte {
-	from := ""
+	version, from := signedVersion, ""
+	if c.Publish {
+		version = publishVersion
+	}
 	if c.Addr.IsValid() {
 		from = c.Addr.Masked().String()
 	}
 	return []byte(strings.Join([]string{
-		signedVersion, kid, strconv.FormatInt(c.Until.Unix(), 10), c.Path, from, c.Class,
+		version, kid, strconv.FormatInt(c.Until.Unix(), 10), c.Path, from, c.Class,
 		strconv.Itoa(c.Max), c.Subject,
 	}, "\n"))
 }
@@ -127,7 +133,7 @@ func (k keyring) verify(token string, now time.Time) (*Grant, error) {
 	id, _, _ := strings.Cut(rest, "\n")
 	key, ok := k.find(id)
 	switch {
-	case version != signedVersion:
+	case version != signedVersion && version != publishVersion:
 		return nil, refuse(proxy.Unauthorized, "signed token has an unsupported version")
 	case !ok:
 		return nil, refuse(proxy.Unauthorized, "signed token has an unknown key ID")
@@ -180,6 +186,7 @@ func parseClaim(text string) (c Claim, err error) {
 		return c, err
 	}
 	c.Until, c.Path, c.Class, c.Subject = time.Unix(at, 0), line[3], line[5], line[7]
+	c.Publish = line[0] == publishVersion
 	return c, c.check()
 }
 
@@ -188,6 +195,9 @@ func (c Claim) grant(token string, mac []byte) *Grant {
 		Subject: c.Subject, class: c.Class, Max: c.Max,
 		scope: PathPrefixes{c.Path}, clientPrefix: c.Addr, Until: c.Until,
 		Token: token, Path: c.Path,
+	}
+	if c.Publish {
+		g.scope, g.publish = PathPrefixes{}, g.scope
 	}
 	if g.Max > 0 && g.Subject == "" {
 		g.Subject = "url-" + hex.EncodeToString(mac[:6])

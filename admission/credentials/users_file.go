@@ -142,10 +142,10 @@ func cutBlank(s string) (before, after string) {
 	return s[:i], s[i:]
 }
 
-// options parses user options such as "class=gold max=2 path=/live path=/vod" into g. A space in a path is written as
-// %20.
+// options parses user options such as "class=gold max=2 path=/live publish=/live/a" into g. A space in a path is
+// written as %20.
 func (up userParser) options(g *Grant, s string) error {
-	var paths PathPrefixes
+	var paths, published PathPrefixes
 	for n, option := range strings.Fields(s) {
 		name, value, _ := strings.Cut(option, "=")
 		var err error
@@ -158,8 +158,12 @@ func (up userParser) options(g *Grant, s string) error {
 			var p string
 			p, err = parsePathOption(value)
 			paths = append(paths, p)
+		case "publish":
+			var p string
+			p, err = parsePathOption(value)
+			published = append(published, p)
 		default:
-			err = errors.New("must be class=, max= or path=")
+			err = errors.New("must be class=, max=, path= or publish=")
 		}
 		if err != nil {
 			return fmt.Errorf("option %d: %w", n+1, err)
@@ -167,6 +171,9 @@ func (up userParser) options(g *Grant, s string) error {
 	}
 	if paths != nil {
 		g.scope = paths
+	}
+	if published != nil {
+		g.publish = published
 	}
 	return nil
 }

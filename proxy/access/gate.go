@@ -45,6 +45,9 @@ func (g *loggingGate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket,
 	}
 	s := &loggingTicket{Ticket: t, log: g.log, entry: newEntry(v, protocolName(v))}
 	s.method, s.status = "PLAY", 200
+	if v.Publish {
+		s.method = "PUBLISH"
+	}
 	return s, nil
 }
 

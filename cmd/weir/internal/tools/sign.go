@@ -68,6 +68,8 @@ func parseSignOptions(in cli.CommandInvocation) (*signOptions, error) {
 	fs.StringVar(&s.kid, "key", "", "`name` of the signing key; by default the first in the file")
 	fs.StringVar(&s.claim.Path, "path", "", "grant this `path` and everything below it, not percent-encoded. For "+
 		"HLS and DASH, use the directory that holds the playlist and segments")
+	fs.BoolVar(&s.claim.Publish, "publish", false, "allow publishing instead of viewing. The token is checked "+
+		"whenever the encoder connects, so choose a long -for")
 	fs.DurationVar(&s.validity, "for", defaultValidity,
 		"how long the token is valid. Players request segments until the end, so it must exceed the viewing time")
 	fs.StringVar(&s.addr, "addr", "", "restrict the token to a client address or CIDR `prefix`, such as "+
