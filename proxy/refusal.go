@@ -39,7 +39,7 @@ const (
 	Banned          Reason = "banned"           // the client's address is banned
 	Overloaded      Reason = "overloaded"       // the node is short of CPU, memory or file descriptors
 	BadTransport    Reason = "bad-transport"    // the RTSP transport is not supported
-	ReadOnly        Reason = "read-only"        // publishing is not supported
+	ReadOnly        Reason = "read-only"        // the path does not accept publishers
 	NoSession       Reason = "no-session"       // the RTSP session is unknown, or belongs to another client
 	BadMethod       Reason = "bad-method"       // the method is unknown
 	WrongState      Reason = "wrong-state"      // the RTSP method is invalid in this state
@@ -58,6 +58,7 @@ const (
 	MediaNotReady    Reason = "media-not-ready"   // media arrives, but the output waits, usually for a keyframe
 	BadMedia         Reason = "bad-media"         // media arrives, but cannot be parsed
 	UnsupportedCodec Reason = "unsupported-codec" // the output can carry no track of the stream
+	AlreadyPublished Reason = "already-published" // another publisher delivers this path in the same role
 )
 
 // statusByReason maps each Reason to its RTSP and HTTP status. ffmpeg and other players show the reason phrase to their
@@ -113,7 +114,9 @@ var statusByReason = map[Reason]struct {
 	BadTransport: {461, 400, "Unsupported Transport",
 		"The requested transport is unavailable. Most players try another."},
 	ReadOnly: {405, 405, "Method Not Allowed",
-		"Publishing is not supported."},
+		"The path does not accept publishers: it is not below a -publish prefix, or has a configured source."},
+	AlreadyPublished: {409, 409, "Already Published",
+		"Another encoder is publishing this path in the same role. A second one needs ?backup=1."},
 	NoSession: {454, 400, "Session Not Found",
 		"The session has ended, or belongs to another viewer."},
 	BadMethod: {501, 501, "Not Implemented",

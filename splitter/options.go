@@ -10,6 +10,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/flow"
+	"weir/splitter/internal/publish"
 	"weir/splitter/multicast"
 )
 
@@ -26,6 +27,9 @@ type Options struct {
 	MulticastInterface string
 	// Push lists the push targets as PATH=URL#option,option, separated by spaces.
 	Push string
+	// Publish lists the paths below which encoders may publish as PATH#fallback=PATH, separated by spaces. The option
+	// may be left out.
+	Publish string
 	// Linger is how long a stream is still pulled from its origin after the last viewer leaves, so that a returning
 	// viewer needs no new origin connection.
 	Linger time.Duration // default 10s
@@ -91,13 +95,16 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		"`PATH=URL` sends a stream continuously over UDP, such as /live/cam=udp://239.1.1.1:5004; repeatable. "+
 			"udp:// is MPEG-TS and rtp:// is MPEG-TS in RTP; options follow #, separated by commas: plain, rate=8M, "+
 			"ttl=N, interface=NAME, broadcast, name=TEXT, silent")
+	fs.Var((*pushList)(&o.Publish), "publish",
+		"`PATH` at and below which encoders may publish, such as /live/; repeatable. With #fallback=PATH, viewers see "+
+			"that stream or looped VOD asset while no encoder delivers")
 	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second,
 		"how long a stream is still pulled after its last viewer has left")
 	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second,
 		"how long viewers stay connected while their source is down")
 	fs.DurationVar(&o.Failback, "splitter.failback", 30*time.Second,
-		"how long a source's preferred URL must deliver media before the stream returns to it from a backup. 0 "+
-			"stays with the backup while it works")
+		"how long a source's preferred URL, or a primary publisher, must deliver media before the stream returns to "+
+			"it from a backup. 0 stays with the backup while it works")
 	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second,
 		"how long a viewer may accept no data before it is disconnected")
 	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant,
@@ -166,6 +173,9 @@ func (o *Options) Validate() error {
 	}
 	if _, err := multicast.ParsePushes(o.Push); err != nil {
 		errs = append(errs, fmt.Errorf("-push %w", err))
+	}
+	if _, err := publish.ParseRules(o.Publish); err != nil {
+		errs = append(errs, fmt.Errorf("-publish %w", err))
 	}
 	if o.Linger < 0 {
 		bad("-splitter.linger", o.Linger, "0 or more")

@@ -81,8 +81,10 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	s := &Splitter{opt: o, env: env, pool: flow.NewFanoutPool(runtime.GOMAXPROCS(0), int64(o.Past))}
 	s.pool.SetLogger(env.Log)
 	s.puller = newPuller(o)
+	env.Publishers = newHub(o, env, s.puller.Pull)
 	feeds := live.RegistryConfig{
-		Pull: s.puller.Pull, Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
+		Pull: env.Publishers.Pull, Publishing: env.Publishers,
+		Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
 		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.needsElection(),
 	}
 	router := web.Config{
@@ -99,7 +101,7 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	if env.Feeds = live.NewRegistry(feeds); env.VOD != nil {
 		env.Feeds.AddStatusProvider(env.VOD)
 	}
-	router.Feeds = env.Feeds
+	router.Feeds, env.Publishers.Feeds = env.Feeds, env.Feeds
 	env.Router = web.NewRouter(router)
 	s.servers = protocol.NewServers(env)
 	return s, nil
@@ -188,7 +190,7 @@ func (s *Splitter) Status() any { return s.env.Feeds.Status() }
 
 // Ready implements proxy.Part. A splitter is ready without an origin, since it pulls on demand.
 func (s *Splitter) Ready() error {
-	for _, f := range s.env.Feeds.All() {
+	for _, f := range s.env.Feeds.Streams() {
 		if f.State() == live.Away {
 			return proxy.DegradedError("source of " + f.Path + " is away")
 		}

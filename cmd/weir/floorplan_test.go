@@ -24,7 +24,7 @@ const (
 		"splitter/internal/format/* "
 	core   = " splitter/internal/live "
 	shared = " splitter/internal/web splitter/internal/fetch splitter/internal/remux splitter/internal/netio " +
-		"splitter/internal/election splitter/internal/push splitter/internal/vod/... "
+		"splitter/internal/election splitter/internal/push splitter/internal/publish splitter/internal/vod/... "
 
 	// base is what every service and mode may import.
 	base = system + formats + contract + endpoints

@@ -169,7 +169,7 @@ func (c *originConfig) forbid(reason string, names ...string) (problems []error)
 }
 
 // sourceOptions lists the options that apply to a source as a whole, and not to an -origin or to one of its URLs.
-var sourceOptions = []string{"always", "name", "logo", "group", "tvg-id"}
+var sourceOptions = []string{"always", "fallback", "name", "logo", "group", "tvg-id"}
 
 // repeatableOptions lists the options that may appear more than once.
 var repeatableOptions = []string{"path", "header", "backup"}
@@ -204,11 +204,11 @@ func (c *originConfig) readOptions(options string) (problems []error) {
 // setOption applies one option. Its errors do not quote the value, which may be a secret header.
 func (c *originConfig) setOption(name, value string, hasValue bool) (err error) {
 	switch name {
-	case "always":
+	case "always", "fallback":
 		if hasValue {
 			return errors.New("takes no value")
 		}
-		c.always = true
+		c.always = c.always || name == "always"
 	case "weight":
 		c.weight, err = parseCount(value, 1000)
 	case "max":
@@ -237,7 +237,7 @@ func (c *originConfig) setOption(name, value string, hasValue bool) (err error) 
 		}
 	default:
 		return errors.New("unknown option; use weight, path, max, ca, fingerprint, header, probe, " +
-			"always, interface, program, transport, backup, name, logo, group or tvg-id")
+			"always, fallback, interface, program, transport, backup, name, logo, group or tvg-id")
 	}
 	return err
 }

@@ -22,9 +22,12 @@ const (
 	StreamSwitched Type = "stream.switched" // media arrives from another origin than before
 	OriginUp       Type = "origin.up"
 	OriginDown     Type = "origin.down"
+
+	PublisherConnected    Type = "publisher.connected"
+	PublisherDisconnected Type = "publisher.disconnected"
 )
 
-// An Event is a change in the state of a stream or an origin. It contains no credentials.
+// An Event is a change in the state of a stream, an origin or a publisher. It contains no credentials.
 type Event struct {
 	ID             uint64    `json:"id"` // increases by one with each event of a process
 	Type           Type      `json:"type"`
@@ -34,7 +37,8 @@ type Event struct {
 	Query          string    `json:"query,omitempty"`
 	Origin         string    `json:"origin,omitempty"`
 	PreviousOrigin string    `json:"previous_origin,omitempty"`
-	Reason         string    `json:"reason,omitempty"` // a stream.FailureReason
+	Address        string    `json:"address,omitempty"` // of a publisher
+	Reason         string    `json:"reason,omitempty"`  // a stream.FailureReason
 	Error          string    `json:"error,omitempty"`
 }
 

@@ -58,6 +58,9 @@ type Config struct {
 
 	// PeerRTSP and PeerHTTP yield the authenticated connections of other edges. Both or neither may be nil.
 	PeerRTSP, PeerHTTP net.Listener
+
+	// CanPublish reports that Handler accepts RTSP publishers. Their first request has Viewer.Publish set.
+	CanPublish bool
 }
 
 // A Front serves viewers over HTTP and RTSP, with and without TLS. It is a [proxy.Part].

@@ -146,6 +146,7 @@ func (f *Front) checkRTSP(ctx context.Context, c *conn, req *wire.Request) (*pro
 	if v.Peer, err = f.isPeer(req.Header.Get(peerHeader), v.Path); err != nil {
 		return nil, err
 	}
+	v.Publish = f.cfg.CanPublish && req.Method == "ANNOUNCE"
 	return v, f.cfg.Gate.Check(ctx, v)
 }
 
@@ -236,7 +237,11 @@ func (f *Front) optionsResponse(req *wire.Request) *wire.Response {
 	}
 	res := &wire.Response{Code: 200, Phrase: "OK"}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
-	res.Header.Add("Public", proxy.RTSPMethods)
+	if f.cfg.CanPublish {
+		res.Header.Add("Public", proxy.RTSPMethods+", ANNOUNCE, RECORD")
+	} else {
+		res.Header.Add("Public", proxy.RTSPMethods)
+	}
 	return res
 }
 

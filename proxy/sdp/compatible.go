@@ -32,6 +32,10 @@ func (f *Format) hasSameCodec(o *Format) bool {
 // layoutParams are the fmtp parameters that affect how payloads are depacketized.
 var layoutParams = []string{"packetization-mode", "mode", "config", "sizelength", "indexlength", "indexdeltalength"}
 
+// noSBR is the explicit "no SBR" signal that only some AAC encoders append to the AudioSpecificConfig: the sync word
+// 0x2b7, object type 5 and sbrPresentFlag 0 (ISO 14496-3 §1.6.5.2).
+const noSBR = "56e500"
+
 // fmtpParams returns the parameters of an fmtp line by lowercase name. If only is not nil, it returns only those.
 func fmtpParams(fmtp string, only []string) map[string]string {
 	all := map[string]string{}
@@ -40,6 +44,9 @@ func fmtpParams(fmtp string, only []string) map[string]string {
 		name = strings.ToLower(name)
 		if slices.Contains(layoutParams, name) {
 			v = strings.ToLower(v)
+		}
+		if name == "config" {
+			v = strings.TrimSuffix(v, noSBR)
 		}
 		if name != "" && (only == nil || slices.Contains(only, name)) {
 			all[name] = v

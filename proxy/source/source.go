@@ -15,8 +15,9 @@ import (
 type Config struct {
 	Endpoint // the preferred URL
 	Metadata
-	Always  bool       `json:"always"`            // pull without viewers
-	Backups []Endpoint `json:"backups,omitempty"` // in order of preference
+	Always   bool       `json:"always"`             // pull without viewers
+	Fallback bool       `json:"fallback,omitempty"` // the path accepts publishers, and the source plays without one
+	Backups  []Endpoint `json:"backups,omitempty"`  // in order of preference
 }
 
 // Metadata describes a stream in pages and channel lists. Viewers may see it.
@@ -69,6 +70,8 @@ func (c *Config) set(name, value string) {
 	switch name {
 	case "always":
 		c.Always = true
+	case "fallback":
+		c.Fallback = true
 	case "max":
 		c.Max, _ = strconv.Atoi(value)
 	case "program":
@@ -90,6 +93,9 @@ func (c Config) Target() string {
 	var options []string
 	if c.Always {
 		options = append(options, "always")
+	}
+	if c.Fallback {
+		options = append(options, "fallback")
 	}
 	for _, o := range c.textOptions() {
 		if *o.value != "" {

@@ -197,3 +197,25 @@ func (f *Flow) TrackBySSRC(ssrc uint32) (i, rate int) {
 	}
 	return i, f.tracks[i].Rate
 }
+
+// Arrivals holds when a flow last accepted a packet. A time is zero if there has been none.
+type Arrivals struct {
+	Any      time.Time
+	Video    time.Time // of the first video track
+	Keyframe time.Time // of that track, on the current source connection
+}
+
+// Arrivals returns when packets last arrived.
+func (f *Flow) Arrivals() (a Arrivals) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, t := range f.tracks {
+		if t.arrived.After(a.Any) {
+			a.Any = t.arrived
+		}
+	}
+	if f.video.track >= 0 {
+		a.Video, a.Keyframe = f.tracks[f.video.track].arrived, f.video.gate.lastKey
+	}
+	return a
+}

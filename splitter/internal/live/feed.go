@@ -236,6 +236,12 @@ func (f *Feed) State() FeedState {
 	return s
 }
 
+// Origin returns the server that the feed is pulled from. Its name is empty unless the feed is up.
+func (f *Feed) Origin() Origin {
+	_, from, _ := f.watchState()
+	return from
+}
+
 // Since returns when the state last changed.
 func (f *Feed) Since() time.Time {
 	f.mu.Lock()

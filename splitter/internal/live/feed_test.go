@@ -92,7 +92,7 @@ func TestIdleTime(t *testing.T) {
 		<-time.After(s)
 		f.extendGrace()
 	})
-	f("awaited", 10*s, 7*s, func(f *Feed) { defer f.hold()(); <-time.After(7 * s) })
+	f("awaited", 10*s, 7*s, func(f *Feed) { defer f.Hold()(); <-time.After(7 * s) })
 	f("watched", 10*s, 30*s, func(f *Feed) { f.Subscribe(a); <-time.After(20 * s); f.Unsubscribe(a) })
 	f("watched for hours", 10*s, 5*time.Hour+10*s, func(f *Feed) {
 		f.Subscribe(a)

@@ -14,12 +14,15 @@ type StreamKey struct {
 }
 
 // KeyOf returns the key of a request for path. Credentials and RegistryConfig.IgnoreQuery are removed from the query. A
-// configured source has no query, because its URL already says what to pull.
+// configured source has no query, because its URL already says what to pull, and neither has a published stream.
 func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredentials) StreamKey {
-	if query == "" || r.IsSource(path) {
+	if query == "" || r.IsSource(path) || r.cfg.Publishing.IgnoresQuery(path) {
 		return StreamKey{Path: path}
 	}
-	return StreamKey{path, r.cfg.IgnoreQuery.Strip(credentials.Strip(query))}
+	if k := (StreamKey{path, r.cfg.IgnoreQuery.Strip(credentials.Strip(query))}); !k.IsInput() {
+		return k
+	}
+	return StreamKey{Path: path}
 }
 
 // ID returns the key as one string, which is the same on every edge.
@@ -29,7 +32,7 @@ func (k StreamKey) ID() string { return k.Path + "?" + k.Query }
 // since some cameras take a password in the query.
 var publicParameters = []string{
 	"channel", "channelid", "ch", "cam", "camera", "subtype", "stream", "streamtype", "profile", "track", "unicast",
-	"proto", "starttime", "endtime",
+	"proto", "starttime", "endtime", "weir-input",
 }
 
 // RedactedQuery returns the query for logs and the status, without values that may be secret.

@@ -48,7 +48,7 @@ func (r *Registry) registerMetrics() {
 		func() float64 { _, dropped := pool.CacheStats(); return float64(dropped) })
 	gauge("past_bytes", "Bytes in the GOP caches of all feeds.",
 		func() float64 { cached, _ := pool.CacheStats(); return float64(cached) })
-	gauge("feeds", "Live streams that are running or opening.", func() float64 { return float64(len(r.All())) })
+	gauge("feeds", "Live streams that are running or opening.", func() float64 { return float64(len(r.Streams())) })
 	gauge("viewers",
 		"Viewers over RTSP and HTTP, including edges that pull from this one. weir_admission_viewers excludes those.",
 		func() float64 { return float64(r.viewerCount()) })
@@ -121,6 +121,9 @@ var (
 // collectInput adds the bytes that f has received, and the packets that it has lost, since the last call to f.Counters.
 // The feed must be open.
 func (m *streamMetricsCollector) collectInput(f *Feed) {
+	if f.IsInput() { // the feed of its path counts the same media
+		return
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := ingestCounters{f.Flow.BytesReceived(), f.lost.Load()}
@@ -165,7 +168,7 @@ func (m *streamMetricsCollector) Collect(to chan<- prometheus.Metric) {
 		}
 	}
 	viewers, away := map[*StreamCounters]int64{}, map[*StreamCounters]float64{}
-	for _, f := range m.reg.All() {
+	for _, f := range m.reg.Streams() {
 		if !f.IsOpen() {
 			continue
 		}

@@ -94,7 +94,7 @@ const reportDelay = 5 * time.Second
 // the result of Refusal. start must block until there is media or its context is done, and return true if there is
 // media.
 func (s *TrackSelection) Await(ctx context.Context, timeout time.Duration, start func(context.Context) bool) error {
-	defer s.Feed.hold()()
+	defer s.Feed.Hold()()
 	var refused error
 	for _, d := range []time.Duration{reportDelay, timeout - reportDelay} {
 		limited, cancel := context.WithTimeout(ctx, d)

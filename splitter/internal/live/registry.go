@@ -48,6 +48,8 @@ type RegistryConfig struct {
 	// Channel returns the upstream of a channel that is played out from VOD, or nil. For a near-VOD channel it also
 	// returns the path of the asset. Channel itself may be nil.
 	Channel func(path string) (asset string, up proxy.Upstream)
+	// Publishing describes the paths that accept publishers. It may be nil.
+	Publishing Publishing
 }
 
 // DefaultJoinGrace is how long a feed without viewers waits for the SETUP that follows a DESCRIBE.
@@ -76,6 +78,9 @@ type Registry struct {
 
 // NewRegistry returns an empty registry, and registers its metrics.
 func NewRegistry(cfg RegistryConfig) *Registry {
+	if cfg.Publishing == nil {
+		cfg.Publishing = noPublishing{}
+	}
 	r := &Registry{
 		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: proxy.OriginsOf(cfg.Upstream), allowances: newAllowances(),
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
@@ -120,6 +125,9 @@ func (r *Registry) Open(ctx context.Context, k StreamKey) (*Feed, error) {
 // OpenFor is Open on behalf of a viewer, which may be a peer edge. A feed that it starts counts toward v's
 // pre-admission quota until the feed's first viewer subscribes.
 func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k StreamKey) (*Feed, error) {
+	if input := (StreamKey{k.Path, v.Query}); v.Peer && input.IsInput() {
+		k = input // KeyOf never returns one
+	}
 	release, err := r.reserveFeed(ctx, v, k)
 	if err != nil {
 		return nil, err
@@ -156,7 +164,7 @@ func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error)
 	if err := f.admitVia(ctx, req); err != nil { // never for a new feed
 		return nil, err
 	}
-	defer f.hold()()
+	defer f.Hold()()
 	var start chan<- *Feed
 	if isNew {
 		start = r.start
@@ -206,6 +214,7 @@ func (r *Registry) acquire(ctx context.Context, req feedOpenRequest) (f *Feed, i
 // findOrAdd returns the feed that req names, and registers a new one if necessary, without starting it. If the error is
 // errQueryPending, f is another feed of the same path, and the caller must wait for it to finish opening.
 func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err error) {
+	isPublished, upstream := r.cfg.Publishing.HasPublisher(req.Path), r.cfg.Publishing.UpstreamOf(req.StreamKey)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.find(req.StreamKey)
@@ -219,13 +228,15 @@ func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err erro
 	case !old.isOpening() && old.err != nil: // the error is about to be cached
 		return nil, false, old.err
 	}
-	if err := r.negative.get(req.StreamKey); err != nil {
+	if err := r.negative.get(req.StreamKey); err != nil && !isPublished && upstream == nil {
 		return nil, false, err
 	}
 	if pending, err := r.makeRoom(req.StreamKey); err != nil {
 		return pending, false, err
 	}
-	f = newFeed(r, req)
+	if f = newFeed(r, req); upstream != nil {
+		f.Upstream = upstream
+	}
 	r.feeds[f.Path] = append(slices.DeleteFunc(r.feeds[f.Path], func(o *Feed) bool { return o == old }), f)
 	return f, true, nil
 }
@@ -241,13 +252,13 @@ var (
 // makeRoom checks that a new feed for k would not exceed maxQueries. It first ends the path's feeds that have another
 // query and no viewers. r.mu must be held.
 func (r *Registry) makeRoom(k StreamKey) (pending *Feed, err error) {
-	if k.Query == "" {
+	if k.Query == "" || k.IsInput() {
 		return nil, nil
 	}
 	watched, opening := 0, 0
 	for _, f := range r.feeds[k.Path] {
 		switch {
-		case f.Query == "" || f.StreamKey == k:
+		case f.Query == "" || f.StreamKey == k || f.IsInput():
 		case f.isOpening():
 			opening++
 			pending = f
@@ -360,6 +371,9 @@ func (r *Registry) All() []*Feed {
 	}
 	return all
 }
+
+// Streams is like All, without the inputs.
+func (r *Registry) Streams() []*Feed { return slices.DeleteFunc(r.All(), (*Feed).IsInput) }
 
 // IsSource reports whether path is a configured source, or a multicast group that clients may request.
 func (r *Registry) IsSource(path string) bool { return r.origins.Source(path) }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/stream"
 	"weir/proxy/udp"
@@ -42,6 +44,9 @@ func trackerOf(cfg RegistryConfig) *stream.StateTracker {
 
 // beginPull tells the tracker about a new feed.
 func (r *Registry) beginPull(f *Feed) *stream.PullReporter {
+	if f.IsInput() {
+		return stream.NewStateTracker(zap.NewNop(), nil).Begin(stream.Key{Path: f.Path}, false)
+	}
 	_, _, isGroup := udp.ParseUDPXYPath(f.Path)
 	isConfigured := f.Query == "" && (f.Asset == f.Path || !isGroup && r.IsSource(f.Path))
 	return r.States.Begin(stream.Key{Path: f.Path, Query: f.RedactedQuery()}, isConfigured)
@@ -50,7 +55,7 @@ func (r *Registry) beginPull(f *Feed) *stream.PullReporter {
 // Running returns the streams that have a feed. It leaves out paths that are not configured until they have been
 // opened, since they may not exist.
 func (r *Registry) Running() (all []stream.ActiveStream) {
-	for _, f := range r.All() {
+	for _, f := range r.Streams() {
 		if f.State() != Ended && (f.IsOpen() || r.IsSource(f.Path)) {
 			all = append(all, f.running())
 		}

@@ -105,7 +105,7 @@ func (r *Registry) AddStatusProvider(p StatusProvider) { r.providers = append(r.
 func (r *Registry) Status() Status {
 	st := Status{Feeds: []FeedStatus{}}
 	st.SentBytes, _ = r.paths.totals()
-	for _, f := range r.All() {
+	for _, f := range r.Streams() {
 		st.Feeds = append(st.Feeds, f.Status())
 	}
 	for _, p := range r.providers {

@@ -78,7 +78,7 @@ func (f *Feed) WaitElementary(ctx context.Context) {
 	if f.tsTrack() < 0 {
 		return
 	}
-	defer f.hold()()
+	defer f.Hold()()
 	ctx, cancel := context.WithTimeout(ctx, KeyframeTimeout)
 	defer cancel()
 	ready := f.demux.start()

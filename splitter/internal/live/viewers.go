@@ -88,8 +88,8 @@ func (f *Feed) extendGrace() bool {
 	return f.state != Ended
 }
 
-// hold keeps the feed alive while a request waits for its media.
-func (f *Feed) hold() (release func()) {
+// Hold keeps the feed alive without a viewer, such as while a request waits for its media.
+func (f *Feed) Hold() (release func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.viewers.waiting++

@@ -19,6 +19,7 @@ import (
 	"weir/splitter/internal/protocol/rtsp"
 	"weir/splitter/internal/protocol/snapshot"
 	"weir/splitter/internal/protocol/udp"
+	"weir/splitter/internal/publish"
 	"weir/splitter/internal/push"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
@@ -42,7 +43,7 @@ var protocols = []registration{
 			s.RTSP = rtsp.NewServer(rtsp.Config{
 				Feeds: e.Feeds, VOD: e.VOD, Next: e.Next, Gate: e.Gate, Log: e.Log, Metrics: e.Metrics,
 				Start: e.Start, WriteTimeout: e.WriteTimeout, ReconnectTimeout: e.ReconnectTimeout, UDP: e.UDP,
-				Losses: e.Losses, Multicast: e.Multicast,
+				Losses: e.Losses, Multicast: e.Multicast, Publishers: e.Publishers,
 			})
 			s.runners = append(s.runners, s.RTSP.Run)
 		},
@@ -95,12 +96,13 @@ func Listeners() (all []proxy.ListenerSpec) {
 // Dependencies is what the splitter offers its protocols. Each takes the parts that it needs into a Config of its own.
 type Dependencies struct {
 	proxy.Env
-	Feeds   *live.Registry
-	Router  *web.Router
-	Admin   *http.ServeMux // below /splitter/ on the admin port
-	VOD     *vod.Library   // may be nil
-	Elector *election.SenderElector
-	Decoder *still.Decoder
+	Feeds      *live.Registry
+	Publishers *publish.Hub
+	Router     *web.Router
+	Admin      *http.ServeMux // below /splitter/ on the admin port
+	VOD        *vod.Library   // may be nil
+	Elector    *election.SenderElector
+	Decoder    *still.Decoder
 
 	UDP       *netio.RTPSocketPair // may be nil
 	Losses    *netio.UDPDropCounters

@@ -93,7 +93,7 @@ func (p *reconnectSupervisor) dialOnce(
 	if link.URL = &u; target != nil {
 		given = nil
 		u.Path, u.RawPath, u.RawQuery = target.Path, target.RawPath, target.RawQuery
-	} else if u.RawQuery == "" { // otherwise the origin is configured with a query of its own
+	} else if u.RawQuery == "" && (link.Mark != "" || !p.feed.IsInput()) { // an origin may have a query of its own
 		u.RawQuery = p.feed.Query
 	}
 	others, known := append(slices.Clone(p.mismatched), link.Origin), p.mismatchedAt

@@ -54,6 +54,14 @@ func (l *Library) Channel(at string) (of string, upstream proxy.Upstream) {
 	}}
 }
 
+// LoopOf returns the path of a channel that loops the asset at a path. It returns any other path unchanged.
+func (l *Library) LoopOf(at string) string {
+	if _, upstream := l.Channel(at); upstream != nil || !l.HasRTSPPath(at) {
+		return at
+	}
+	return path.Join(at, channelDir, "0")
+}
+
 // LinearChannels returns the paths of the linear channels, sorted.
 func (l *Library) LinearChannels() []string { return slices.Sorted(maps.Keys(l.channelFiles)) }
 
@@ -117,25 +125,11 @@ func checkSchedulable(others []*Presentation, p *Presentation) error {
 		return errors.New("asset not found; list paths of -vod, which usually omit .mp4")
 	case !p.carousel.canLoop():
 		return fmt.Errorf("the asset is shorter than %v", minLoopDuration)
-	case len(others) > 0 && !haveSameTracks(others[0].Session, p.Session):
+	case len(others) > 0 && !sdp.Compatible(others[0].Session, p.Session, false):
 		return fmt.Errorf("the tracks differ from those of the first asset: %s instead of %s", describeTracks(p),
 			describeTracks(others[0]))
 	}
 	return nil
-}
-
-// haveSameTracks reports whether a player can continue from one asset to the other. It ignores the explicit "no SBR"
-// signal that only some AAC encoders append to the AudioSpecificConfig.
-func haveSameTracks(a, b *sdp.Session) bool {
-	const noSBR = "56e500" // sync word 0x2b7, object type 5, sbrPresentFlag 0
-	normalized := func(s *sdp.Session) *sdp.Session {
-		all := slices.Clone(s.Media)
-		for i := range all {
-			all[i].Fmtp = strings.TrimSuffix(all[i].Fmtp, noSBR)
-		}
-		return &sdp.Session{Media: all}
-	}
-	return sdp.Compatible(normalized(a), normalized(b), false)
 }
 
 func describeTracks(p *Presentation) string {

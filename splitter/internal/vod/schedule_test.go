@@ -181,7 +181,7 @@ func TestEquivalentAACConfigs(t *testing.T) {
 			proxytest.Must(t, err)
 			return s
 		}
-		if got := haveSameTracks(session(a), session(b)); got != want {
+		if got := sdp.Compatible(session(a), session(b), false); got != want {
 			t.Errorf("%s and %s: %v, want %v", a, b, got, want)
 		}
 	}

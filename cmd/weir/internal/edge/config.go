@@ -125,6 +125,9 @@ func (c *Config) validate() error {
 	if c.watch && c.Flags.Lookup("config").Value.String() == "" {
 		errs = append(errs, errors.New("-config.watch needs -config"))
 	}
+	if c.canPublish() && !slices.Contains(c.modeChain(), "splitter") {
+		errs = append(errs, errors.New("-publish needs splitter in -mode"))
+	}
 	errs = append(errs, c.ValidateLog())
 	for _, m := range c.modeChain() {
 		if c.modeBuilders[m] == nil {
@@ -134,6 +137,9 @@ func (c *Config) validate() error {
 	}
 	return errors.Join(errs...)
 }
+
+// canPublish reports whether any path accepts publishers.
+func (c *Config) canPublish() bool { return c.Flags.Lookup("publish").Value.String() != "" }
 
 // modeChain returns the modes in -mode, in order and without duplicates.
 func (c *Config) modeChain() []string {

@@ -25,6 +25,7 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 			Fields: slices.Concat(endpoint, []cli.SchemaField{
 				{Key: "name"}, {Key: "logo"}, {Key: "group"}, {Key: "tvg_id", Option: "tvg-id"},
 				{Key: "always", Kind: cli.Switch},
+				{Key: "fallback", Kind: cli.Switch},
 				{Key: "backups", Option: "backup", Kind: cli.Backups, Item: backup},
 			}),
 		},

@@ -115,6 +115,10 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler)
 	if err != nil {
 		return nil, err
 	}
+	if c.canPublish() && !n.admission.HasCredentials() {
+		n.log.Warn("anyone who can reach this node may publish; require credentials with -admission.users, " +
+			"-admission.keys, -admission.jwt or -admission.hook")
+	}
 	if env.Gate, wrap, err = n.addAccessLog(c, n.admission); err != nil {
 		return nil, err
 	}
@@ -131,7 +135,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler)
 // the upstream that fetches through other edges.
 func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
 	origins := c.storedSources.mergeInto(*c.Origins)
-	origins.Optional = c.vod.HasOwnSources() || c.sourceFile != "" // the first source may come through the API
+	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.sourceFile != "" // the API may add the first source
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
 	n.lists, n.initialLists = channellist.New(balancer.SetListedSources, n.log), *c.lists
@@ -165,6 +169,7 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 		Servers: servers,
 		Options: *c.Front, Handler: h, Gate: gate, Peer: n.peerVerifier(), Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,
+		CanPublish: c.canPublish(),
 	})
 	if err != nil {
 		return err

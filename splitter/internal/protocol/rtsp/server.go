@@ -1,5 +1,6 @@
-// Package rtsp pulls streams from RTSP servers, and serves live feeds and VOD assets to RTSP clients over TCP, UDP and
-// multicast. Package proxy/rtsp handles requests and session state; this package moves the media.
+// Package rtsp pulls streams from RTSP servers, accepts publishers, and serves live feeds and VOD assets to RTSP
+// clients over TCP, UDP and multicast. Package proxy/rtsp handles the requests and sessions of viewers; this package
+// moves their media.
 //
 // Lock order: udpTarget.mu, connWriter.mu, liveSession.mu; and multicastGroup.mu, multicastAddrAllocator.mu. All come
 // before the locks of packages live and flow. connWriter.mu and udpTarget.mu are held across non-blocking writes and
@@ -26,18 +27,20 @@ import (
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
+	"weir/splitter/internal/publish"
 	"weir/splitter/internal/vod"
 	"weir/splitter/multicast"
 )
 
 // Config configures a Server.
 type Config struct {
-	Feeds   *live.Registry
-	VOD     *vod.Library  // may be nil
-	Next    proxy.Handler // gets the connections for other recordings, and for backchannels
-	Gate    proxy.Admitter
-	Log     *zap.Logger
-	Metrics prometheus.Registerer
+	Feeds      *live.Registry
+	Publishers *publish.Hub
+	VOD        *vod.Library  // may be nil
+	Next       proxy.Handler // gets the connections for other recordings, and for backchannels
+	Gate       proxy.Admitter
+	Log        *zap.Logger
+	Metrics    prometheus.Registerer
 
 	Start            string        // a start mode of package flow
 	WriteTimeout     time.Duration // how long a viewer may accept no data
@@ -133,6 +136,10 @@ func sessionsOf(f *live.Feed) (all []*liveSession) {
 
 // ServeRTSP implements the RTSP half of proxy.Handler.
 func (s *Server) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
+	if rc.Viewer.Publish {
+		s.serveRecord(ctx, rc)
+		return
+	}
 	if s.isForNextMode(ctx, rc) {
 		s.cfg.Next.ServeRTSP(ctx, rc)
 		return

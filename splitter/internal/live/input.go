@@ -1,0 +1,46 @@
+package live
+
+import (
+	"strings"
+
+	"weir/proxy"
+)
+
+// Publishing is what a Registry must know of the paths that accept publishers. Package publish implements it.
+type Publishing interface {
+	// HasPublisher reports whether an encoder publishes path at any edge.
+	HasPublisher(path string) bool
+	// IgnoresQuery reports whether all queries of path name the same stream, because origins do not serve it.
+	IgnoresQuery(path string) bool
+	// UpstreamOf returns where the feed of k is pulled from, or nil for RegistryConfig.Upstream.
+	UpstreamOf(k StreamKey) proxy.Upstream
+}
+
+// noPublishing is the Publishing of a registry that only pulls.
+type noPublishing struct{}
+
+func (noPublishing) HasPublisher(string) bool            { return false }
+func (noPublishing) IgnoresQuery(string) bool            { return false }
+func (noPublishing) UpstreamOf(StreamKey) proxy.Upstream { return nil }
+
+// inputQuery begins the query of an input.
+const inputQuery = "weir-input="
+
+// InputKey returns the key of the input with the given name at path. An input is a hidden feed that supplies the feed
+// of its path: a publisher, or the fallback. Only that feed and other edges read it. It appears in no status, metric or
+// event.
+func InputKey(path, name string) StreamKey { return StreamKey{path, inputQuery + name} }
+
+// IsInput reports whether k is a result of InputKey.
+func (k StreamKey) IsInput() bool { return strings.HasPrefix(k.Query, inputQuery) }
+
+// IsReserved reports whether path belongs to a channel or a configured source, and so refuses publishers. A source that
+// is marked as their fallback does not reserve its path.
+func (r *Registry) IsReserved(path string) bool {
+	if r.cfg.Channel != nil {
+		if _, up := r.cfg.Channel(path); up != nil {
+			return true
+		}
+	}
+	return r.IsSource(path) && !r.sourceConfig(path).Fallback
+}

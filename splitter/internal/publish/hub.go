@@ -1,0 +1,247 @@
+// Package publish accepts the streams that encoders push, whatever their protocol, and decides which of them the
+// viewers of a path see.
+//
+//	primary ──► input feed ──┐
+//	backup  ──► input feed ──┼──► selector ──► the path's feed ──► viewers
+//	fallback ─► input feed ──┘
+//
+// Each publisher fills a hidden feed of its own, called an input (see live.StreamKey.IsInput). A standby therefore has
+// a GOP cache to take over from, and other edges can pull one particular publisher. The feed of the path copies the
+// packets of the best input that delivers.
+//
+// A protocol calls Hub.Accept or Hub.Admit, and then Publisher.Run with the connection as a live.Source.
+//
+// Hub.mu is never held while another package is called.
+package publish
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/stream"
+	"weir/splitter/internal/live"
+)
+
+// Config configures a Hub.
+type Config struct {
+	Rules    Rules
+	Pull     live.PullFunc // supplies all feeds that do not come from a publisher at this edge
+	Gate     proxy.Admitter
+	Upstream proxy.Upstream // finds and dials other edges if it is a proxy.Directory
+	Log      *zap.Logger
+	Metrics  prometheus.Registerer
+
+	Timeout          time.Duration // how long a path counts as live without media
+	ReconnectTimeout time.Duration // how long viewers wait for a publisher, and how long a silent one stays connected
+	FailbackDelay    time.Duration // how long a primary must deliver to replace a backup; 0 means never
+	Strict           bool          // inputs of one path must have the same parameter sets, too
+}
+
+// A Hub holds the publishers of a node.
+type Hub struct {
+	// Feeds is the registry whose RegistryConfig has the hub as Publishing and Hub.Pull as Pull. It must be set before
+	// the hub is used.
+	Feeds *live.Registry
+
+	cfg       Config
+	directory proxy.Directory // nil without a cluster
+	metrics   metrics
+
+	mu     sync.Mutex
+	byPath map[string][]*Publisher // at most one of each role
+	lastID publisherID
+}
+
+var _ live.Publishing = (*Hub)(nil)
+
+// NewHub returns a hub without publishers, and registers its metrics.
+func NewHub(cfg Config) *Hub {
+	h := &Hub{cfg: cfg, metrics: newMetrics(cfg.Metrics), byPath: map[string][]*Publisher{}}
+	h.directory, _ = proxy.As[proxy.Directory](cfg.Upstream)
+	return h
+}
+
+// Accept checks the address and the credentials of a client that wants to publish v.Path, and then calls Admit. It is
+// for protocols with a listener of their own.
+func (h *Hub) Accept(ctx context.Context, v *proxy.Viewer) (*Publisher, error) {
+	v.Publish = true
+	if err := h.cfg.Gate.Check(ctx, v); err != nil {
+		return nil, h.refuse(v, err)
+	}
+	return h.Admit(ctx, v)
+}
+
+// Admit reserves v.Path for a client that has passed Admitter.Check with v.Publish set. It may wait for
+// replaceTimeout. Its error is a *proxy.Refusal, whose Detail may be shown to the client. The caller must close the
+// publisher, which also ends when ctx is done.
+func (h *Hub) Admit(ctx context.Context, v *proxy.Viewer) (*Publisher, error) {
+	role, err := h.validate(v)
+	if err != nil {
+		return nil, h.refuse(v, err)
+	}
+	p := newPublisher(ctx, h, v, role)
+	if err = h.claim(p); err == nil {
+		p.ticket, err = h.cfg.Gate.Admit(proxy.WithStopper(ctx, kicker{p}), v)
+	}
+	if err != nil {
+		p.Close()
+		return nil, h.refuse(v, err)
+	}
+	return p, nil
+}
+
+// validate returns the role that v requests, if its path accepts publishers.
+func (h *Hub) validate(v *proxy.Viewer) (stream.Role, error) {
+	switch _, isListed := h.cfg.Rules.match(v.Path); {
+	case !v.Publish || v.Peer:
+		return "", refusal(proxy.Forbidden, "the credentials do not allow publishing")
+	case !isListed:
+		return "", refusal(proxy.ReadOnly, "this path is not open for publishing (-publish)")
+	case h.Feeds.IsReserved(v.Path):
+		return "", refusal(proxy.ReadOnly, "this path has a configured source that is not marked as #fallback")
+	}
+	return parseRole(v.Query)
+}
+
+func refusal(why proxy.Reason, detail string) *proxy.Refusal {
+	return &proxy.Refusal{Reason: why, Detail: detail, Err: errors.New(detail)}
+}
+
+// refuse logs and counts a refusal, and returns it with a Detail. The log has only the folder of the path, since the
+// last element may be a stream key that was meant for another server.
+func (h *Hub) refuse(v *proxy.Viewer, err error) error {
+	r := *proxy.Refused(err)
+	r.Detail = cmp.Or(r.Detail, r.Reason.Description())
+	h.metrics.refused.WithLabelValues(string(r.Reason)).Inc()
+	h.cfg.Log.Info("publisher refused", zap.String("folder", path.Dir(v.Path)), zap.String("protocol", v.Protocol),
+		zap.Stringer("address", v.Addr), zap.Error(err))
+	return &r
+}
+
+// replaceTimeout is how long a publisher waits for the one in its place to fall silent. An encoder often reconnects
+// before its old connection is known to be dead. Replacing one that delivers would let two encoders displace each other
+// for ever.
+const replaceTimeout = 2 * time.Second
+
+var errReplaced = errors.New("replaced by a new connection")
+
+// claim registers p, once its role at its path is free.
+func (h *Hub) claim(p *Publisher) error {
+	for began := time.Now(); ; {
+		switch other := h.register(p); {
+		case other == nil:
+			return nil
+		case other.isSilent(): // it still holds its admission slot, so wait for it to close
+			other.stop(errReplaced)
+		case time.Since(began) > replaceTimeout:
+			return refusal(proxy.AlreadyPublished, fmt.Sprintf("this path already has a %s publisher", p.role))
+		}
+		if !proxy.Sleep(p.ctx, pollInterval/2) {
+			return p.ctx.Err()
+		}
+	}
+}
+
+// register adds p, or returns the publisher that is in its place.
+func (h *Hub) register(p *Publisher) (other *Publisher) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, o := range h.byPath[p.path] {
+		if o.role == p.role {
+			return o
+		}
+	}
+	p.since = time.Now()
+	h.byPath[p.path] = append(h.byPath[p.path], p)
+	return nil
+}
+
+func (h *Hub) unregister(p *Publisher) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.byPath[p.path] = slices.DeleteFunc(h.byPath[p.path], func(o *Publisher) bool { return o == p })
+	if len(h.byPath[p.path]) == 0 {
+		delete(h.byPath, p.path)
+	}
+}
+
+func (h *Hub) nextID() publisherID {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.lastID = max(h.lastID+1, publisherID(time.Now().UnixMicro()))
+	return h.lastID
+}
+
+// sessionsAt returns the sessions of a path's publishers at this edge.
+func (h *Hub) sessionsAt(path string) (all []*session) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, p := range h.byPath[path] {
+		if s := p.session.Load(); s != nil {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// ruleOf returns the rule of a path. ok is false unless the path accepts publishers.
+func (h *Hub) ruleOf(path string) (r Rule, ok bool) {
+	r, ok = h.cfg.Rules.match(path)
+	return r, ok && !h.Feeds.IsReserved(path)
+}
+
+// HasPublisher implements live.Publishing.
+func (h *Hub) HasPublisher(path string) bool {
+	_, ok := h.ruleOf(path)
+	return ok && len(h.offers(path)) > 0
+}
+
+// IgnoresQuery implements live.Publishing.
+func (h *Hub) IgnoresQuery(path string) bool {
+	r, ok := h.ruleOf(path)
+	return ok && (r.Fallback != "" || !h.Feeds.HasOrigins() || len(h.offers(path)) > 0)
+}
+
+// Pull implements live.PullFunc for all feeds of the node.
+func (h *Hub) Pull(ctx context.Context, f *live.Feed) error {
+	if f.Query == "" {
+		if r, ok := h.ruleOf(f.Path); ok {
+			return newSelector(h, f, r).run(ctx)
+		}
+	}
+	for _, s := range h.sessionsAt(f.Path) {
+		if s.id.key(f.Path) == f.StreamKey {
+			return s.pull(ctx, f)
+		}
+	}
+	return h.cfg.Pull(ctx, f)
+}
+
+// Publishers returns the publishers at this edge that have begun to send, sorted by path and then primary first.
+func (h *Hub) Publishers() (all []stream.Publisher) {
+	h.mu.Lock()
+	paths := slices.Collect(maps.Keys(h.byPath))
+	h.mu.Unlock()
+	for _, path := range paths {
+		for _, s := range h.sessionsAt(path) {
+			if f := s.feed.Load(); f != nil {
+				all = append(all, s.status(f))
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b stream.Publisher) int {
+		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(b.Role, a.Role))
+	})
+	return all
+}

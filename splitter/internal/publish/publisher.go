@@ -1,0 +1,91 @@
+package publish
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/stream"
+	"weir/splitter/internal/live"
+)
+
+// A Publisher is one admitted connection of an encoder.
+type Publisher struct {
+	hub    *Hub
+	path   string
+	role   stream.Role
+	client stream.Client
+	log    *zap.Logger
+	ticket proxy.Ticket // nil until it is admitted
+	since  time.Time    // set by Hub.register
+
+	ctx  context.Context
+	stop context.CancelCauseFunc
+
+	session  atomic.Pointer[session] // nil outside Run
+	isStable atomic.Bool             // see offer
+}
+
+// maxUserAgent limits stream.Client.UserAgent, in characters.
+const maxUserAgent = 160
+
+func newPublisher(ctx context.Context, h *Hub, v *proxy.Viewer, role stream.Role) *Publisher {
+	p := &Publisher{
+		hub: h, path: v.Path, role: role,
+		client: stream.Client{
+			Protocol: v.Protocol, Address: v.Addr.String(), User: v.Subject,
+			UserAgent: fmt.Sprintf("%.*s", maxUserAgent, v.UserAgent),
+		},
+		log: h.cfg.Log.With(zap.String("path", v.Path), zap.String("role", string(role)),
+			zap.String("protocol", v.Protocol), zap.Stringer("address", v.Addr)),
+	}
+	p.ctx, p.stop = context.WithCancelCause(ctx)
+	return p
+}
+
+// Context is done when the publisher must be disconnected: it was replaced, kicked or banned, it has timed out, or the
+// context of Admit is done. The protocol must then stop waiting for the client, and call Close.
+func (p *Publisher) Context() context.Context { return p.ctx }
+
+// Log returns a logger with the publisher's path, role and address.
+func (p *Publisher) Log() *zap.Logger { return p.log }
+
+// Run publishes src until it ends or Context is done, and logs and returns why. It does not close src. If the tracks of
+// the connection change, the protocol may end its source and call Run with a new one.
+//
+// src should list video before audio, because viewers can only continue with a publisher that has the same order.
+func (p *Publisher) Run(src live.Source) error {
+	s := &session{Publisher: p, id: p.hub.nextID(), source: src}
+	s.running, s.end = context.WithCancelCause(p.ctx)
+	p.session.Store(s)
+	defer p.session.Store(nil)
+	return s.run()
+}
+
+// Close releases the publisher's path and its admission slot. It is called once, after Run has returned.
+func (p *Publisher) Close() {
+	p.stop(context.Canceled)
+	if p.ticket != nil {
+		p.ticket.Close()
+	}
+	p.hub.unregister(p)
+}
+
+// isSilent reports whether the publisher has stalled, or has had the time to begin and has not.
+func (p *Publisher) isSilent() bool {
+	s := p.session.Load()
+	return (s == nil || !s.isDelivering.Load()) && time.Since(p.since) > minStall
+}
+
+// A kicker lets admission control disconnect a publisher.
+type kicker struct{ *Publisher }
+
+var errKicked = errors.New("disconnected by admission control")
+
+// End implements proxy.Stopper.
+func (k kicker) End() { k.stop(errKicked) }

@@ -1,0 +1,277 @@
+package publish
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/sdp"
+	"weir/proxy/stream"
+	"weir/splitter/internal/live"
+)
+
+// gossipDelay is how long a viewer of a cluster waits for a publisher to be announced, before it gets a 404.
+const gossipDelay = time.Second
+
+var (
+	errGaveUp       = errors.New("no publisher came back")
+	errDisconnected = errors.New("the publisher has disconnected")
+)
+
+// A selector is the live.PullFunc of a path that accepts publishers. It keeps the inputs of all the path's publishers
+// open, also those at other edges, so that a failover waits neither for gossip nor for a connection. The fallback is
+// open only while it is needed.
+type selector struct {
+	hub      *Hub
+	feed     *live.Feed
+	fallback live.StreamKey // zero if there is none
+
+	inputs  []*input      // the best first
+	opened  chan struct{} // capacity 1; an input has tried to open its feed
+	openers sync.WaitGroup
+
+	relay     relay
+	current   *input      // what viewers see, or nil
+	origin    live.Origin // of current, as the feed shows it
+	unshow    func()      // undoes markShown
+	awaySince time.Time   // when current became nil
+}
+
+func newSelector(h *Hub, f *live.Feed, r Rule) *selector {
+	s := &selector{hub: h, feed: f, opened: make(chan struct{}, 1), awaySince: time.Now()}
+	switch _, isPublished := h.ruleOf(r.Fallback); {
+	case r.Fallback == "" || h.Feeds.IsSource(f.Path):
+		s.fallback = fallbackKey(f.Path)
+	case !isPublished: // or two paths could be each other's fallback
+		s.fallback = live.StreamKey{Path: r.Fallback}
+	}
+	return s
+}
+
+func (s *selector) run(ctx context.Context) error {
+	defer s.openers.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer s.leave()
+	if s.hub.directory != nil {
+		s.hub.directory.AwaitAnnouncements(ctx)
+	}
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for {
+		now := time.Now()
+		s.updateInputs(ctx, now)
+		if err := s.step(now); err != nil {
+			return err
+		}
+		select {
+		case <-tick.C:
+		case <-s.opened:
+		case <-ctx.Done():
+			if s.feed.IsOpen() {
+				return nil
+			}
+			return proxy.Refused(ctx.Err())
+		}
+	}
+}
+
+// updateInputs opens and closes inputs as publishers come and go, and polls them.
+func (s *selector) updateInputs(ctx context.Context, now time.Time) {
+	var inputs []*input
+	add := func(k live.StreamKey, o offer) {
+		in := s.inputOf(ctx, k, now)
+		in.offer = o
+		in.poll(now)
+		inputs = append(inputs, in)
+	}
+	for _, o := range s.hub.offers(s.feed.Path) {
+		add(o.id.key(s.feed.Path), o)
+	}
+	// Gossip may lose an edge whose media still arrives.
+	if c := s.current; c != nil && !c.isFallback() && !slices.Contains(inputs, c) && c.isDelivering() {
+		add(c.key, c.offer)
+	}
+	isCovered := slices.ContainsFunc(inputs, func(in *input) bool { return in.isDelivering() || in.isStarting(now) })
+	if s.fallback.Path != "" && (!isCovered || s.current != nil && s.current.isFallback()) {
+		add(s.fallback, offer{})
+	}
+	for _, in := range s.inputs {
+		if !slices.Contains(inputs, in) {
+			in.close()
+			in.feed = nil
+		}
+	}
+	s.inputs = inputs
+}
+
+// inputOf returns the input with the key k, and starts it if it is new.
+func (s *selector) inputOf(ctx context.Context, k live.StreamKey, now time.Time) *input {
+	if i := slices.IndexFunc(s.inputs, func(in *input) bool { return in.key == k }); i >= 0 {
+		return s.inputs[i]
+	}
+	in := &input{key: k, added: now}
+	ctx, in.close = context.WithCancel(ctx)
+	s.openers.Go(func() { in.keepOpen(ctx, s.hub.Feeds, s.opened) })
+	return in
+}
+
+// step switches to another input if necessary. Its error ends the feed.
+func (s *selector) step(now time.Time) error {
+	switch c := s.current; {
+	case c == nil:
+	case c.feed != s.relay.from:
+		s.lose(now, "", errDisconnected)
+	case !c.isDelivering() && now.Sub(c.activity.last) > s.hub.cfg.Timeout:
+		s.lose(now, stream.NoMedia, live.ErrNoMedia)
+	}
+	next, mismatch := s.choose(now)
+	switch {
+	case mismatch != nil:
+		s.feed.Log.Warn("viewers must reconnect", zap.String("to", next.name()), zap.Error(mismatch))
+		return mismatch
+	case next != nil:
+		s.switchTo(next)
+	case s.current == nil:
+		return s.checkAway(now)
+	}
+	s.reportMedia()
+	return nil
+}
+
+// choose returns the input to switch to, or nil to stay. mismatch is set if viewers cannot continue with that input.
+func (s *selector) choose(now time.Time) (next *input, mismatch error) {
+	isStalled := s.current != nil && !s.current.isDelivering()
+	for _, in := range s.inputs {
+		if !s.feed.IsOpen() && in.isStarting(now) {
+			return nil, nil // all edges should begin with the same input
+		}
+		if !in.isDelivering() || s.current != nil && !isStalled && !isPreferred(in, s.current) {
+			continue
+		}
+		err := s.hub.checkTracks(s.feed, in.feed)
+		if err == nil {
+			return in, nil
+		}
+		if next == nil && !isStalled { // a stall may end before Config.Timeout
+			next, mismatch = in, err
+		}
+	}
+	return next, mismatch
+}
+
+// isPreferred reports whether in should replace a current input that delivers.
+func isPreferred(in, current *input) bool {
+	switch {
+	case in.isFallback() || current.isFallback():
+		return !in.isFallback()
+	case in.offer.role == current.offer.role:
+		return in.offer.isStable && in.offer.id < current.offer.id
+	}
+	return in.offer.isStable && in.offer.role == stream.Primary
+}
+
+// checkTracks returns an error unless the viewers of shown can continue with the tracks of next.
+func (h *Hub) checkTracks(shown, next *live.Feed) error {
+	if !shown.IsOpen() || sdp.Compatible(shown.SDP, next.SDP, h.cfg.Strict) {
+		return nil
+	}
+	return fmt.Errorf("the tracks change from %s to %s", describeTracks(shown.SDP), describeTracks(next.SDP))
+}
+
+func describeTracks(s *sdp.Session) (all []string) {
+	for _, m := range s.Media {
+		name := fmt.Sprintf("%.20s/%d", m.Encoding, m.ClockRate)
+		if m.Channels != "" {
+			name += fmt.Sprintf("/%.3s", m.Channels)
+		}
+		all = append(all, name)
+	}
+	return all
+}
+
+func (s *selector) switchTo(next *input) {
+	if s.feed.IsOpen() {
+		s.hub.metrics.switches.Inc()
+		s.feed.Log.Info("switching the input", zap.String("to", next.name()))
+	}
+	s.leave()
+	s.current, s.origin, s.unshow = next, live.Origin{}, s.markShown(next)
+	s.relay.start(next.feed, s.feed)
+}
+
+// markShown makes an input active in the status, if it is a publisher at this edge.
+func (s *selector) markShown(in *input) (undo func()) {
+	for _, local := range s.hub.sessionsAt(s.feed.Path) {
+		if local.id == in.offer.id {
+			local.shownBy.Add(1)
+			return func() { local.shownBy.Add(-1) }
+		}
+	}
+	return func() {}
+}
+
+// reportMedia passes the state of the current input on to the feed. The feed takes the input's origin, so that HLS is
+// packaged at the edge of the publisher.
+func (s *selector) reportMedia() {
+	in := s.current
+	if from := in.feed.Origin(); from != s.origin && from.Name != "" {
+		s.origin = from
+		s.feed.MarkUp(from)
+		s.feed.Progress.Delivering(in.name())
+	}
+	at := in.feed.Flow.Arrivals()
+	s.feed.ObserveMedia(at.Any, at.Video)
+	s.feed.Flow.SetTitle(in.feed.Flow.Title())
+}
+
+func (s *selector) leave() {
+	if s.current != nil {
+		s.relay.stop()
+		s.unshow()
+		s.current = nil
+	}
+}
+
+// lose leaves the current input. Viewers stay connected.
+func (s *selector) lose(now time.Time, reason stream.FailureReason, err error) {
+	s.leave()
+	s.awaySince = now
+	s.feed.Progress.Interrupted(reason, err)
+	if s.feed.IsOpen() {
+		s.feed.MarkAway()
+	}
+}
+
+// checkAway returns an error if the feed has had no input for too long.
+func (s *selector) checkAway(now time.Time) error {
+	away := now.Sub(s.awaySince)
+	if s.feed.IsOpen() {
+		if away > s.hub.cfg.ReconnectTimeout {
+			return errGaveUp
+		}
+		return nil
+	}
+	if away > live.KeyframeTimeout {
+		return refusal(proxy.OriginSlow, "the publisher is connected, but sends no media")
+	}
+	err := notPublished()
+	for _, in := range s.inputs {
+		if err = in.err(); err == nil {
+			return nil
+		}
+	}
+	switch reason := proxy.Refused(err).Reason; {
+	case reason != proxy.NotFound && reason != proxy.NoOrigin:
+		return err
+	case s.hub.directory != nil && away < gossipDelay:
+		return nil
+	}
+	return notPublished()
+}

@@ -1,0 +1,130 @@
+package publish
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy/event"
+	"weir/proxy/stream"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+)
+
+// A session is one call of Publisher.Run: one source, and the input that it fills.
+type session struct {
+	*Publisher
+	id      publisherID
+	source  live.Source
+	running context.Context
+	end     context.CancelCauseFunc
+
+	sourceRun sync.Once                 // held while the source runs
+	feed      atomic.Pointer[live.Feed] // the input; nil until it is open
+
+	isDelivering     atomic.Bool
+	shownBy          atomic.Int32 // the selectors that show it
+	keyframeInterval atomic.Int64 // the last one, in nanoseconds; 0 if unknown
+}
+
+func (s *session) run() error {
+	defer s.sourceRun.Do(func() {}) // waits for the source, or keeps it from starting
+	defer s.end(context.Canceled)
+	f, err := s.hub.Feeds.Open(s.running, s.id.key(s.path))
+	if err != nil {
+		return err
+	}
+	defer f.Hold()()
+	s.warnOfMismatch(f)
+	if s.role == stream.Primary && s.hub.cfg.FailbackDelay > 0 && // without a proven backup, it need not prove itself
+		!slices.ContainsFunc(s.hub.offers(s.path), func(o offer) bool { return o.isStable }) {
+		s.isStable.Store(true)
+	}
+	s.feed.Store(f)
+	s.report(event.PublisherConnected, nil)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { s.hub.Feeds.KeepAlive(s.running, s.path) })
+	(&monitor{session: s, input: f}).run()
+	s.feed.Store(nil)
+	err = context.Cause(s.running)
+	s.report(event.PublisherDisconnected, err)
+	return err
+}
+
+// pull is the live.PullFunc of the input. It fails if a peer requests the input just after its end.
+func (s *session) pull(ctx context.Context, f *live.Feed) error {
+	err := notPublished()
+	s.sourceRun.Do(func() {
+		defer s.end(context.Canceled) // after a panic
+		defer context.AfterFunc(ctx, func() { s.stop(ctx.Err()) })()
+		to := inputSink{f.Attach(s.source.Description()), f}
+		f.MarkUp(live.Origin{Name: originName(s.role)})
+		s.end(s.source.Run(s.running, to))
+		err = nil
+	})
+	return err
+}
+
+// originName returns the name of a publisher in the status and the events of its stream.
+func originName(role stream.Role) string { return string(role) + " publisher" }
+
+// An inputSink is the live.Sink of a publisher.
+type inputSink struct {
+	*flow.Flow
+	feed *live.Feed
+}
+
+func (s inputSink) Report(track int, ntp uint64, ts uint32) { s.SenderReport(track, ntp, ts) }
+func (s inputSink) Lost(n int)                              { s.feed.CountLost(n) }
+func (s inputSink) Title(title string)                      { s.SetTitle(title) }
+
+// warnOfMismatch logs if the viewers of the path could not continue with the input f, so that the operator learns of it
+// before a failover.
+func (s *session) warnOfMismatch(f *live.Feed) {
+	if shown := s.hub.Feeds.Active(live.StreamKey{Path: s.path}); shown != nil {
+		if err := s.hub.checkTracks(shown, f); err != nil {
+			s.log.Warn("a switch to this publisher will disconnect the viewers; give all encoders of a path the "+
+				"same codecs, sample rate and channels", zap.Error(err))
+		}
+	}
+}
+
+// report logs, counts and publishes that the publisher has come or gone.
+func (s *session) report(what event.Type, cause error) {
+	e := event.Event{Type: what, Path: s.path, Origin: originName(s.role), Address: s.client.Address}
+	connected := s.hub.metrics.publishers.WithLabelValues(s.client.Protocol, string(s.role))
+	if what == event.PublisherConnected {
+		connected.Inc()
+		s.hub.metrics.sessions.WithLabelValues(s.client.Protocol).Inc()
+		s.log.Info("publisher connected", zap.String("user", s.client.User))
+	} else {
+		connected.Dec()
+		e.Error = fmt.Sprintf("%.300v", cause)
+		s.log.Info("publisher disconnected", zap.String("cause", e.Error))
+	}
+	s.hub.Feeds.States.Events.Publish(e)
+}
+
+func (s *session) offer() offer { return offer{id: s.id, role: s.role, isStable: s.isStable.Load()} }
+
+func (s *session) status(f *live.Feed) stream.Publisher {
+	stats := f.Stats()
+	p := stream.Publisher{
+		ID: s.id.String(), Path: s.path, Role: s.role, Client: s.client, State: stream.PublisherStandby, Since: s.since,
+		Tracks: stats.Tracks, Bitrate: stats.BitrateIn, Bytes: f.Flow.BytesReceived(), LostPackets: stats.LostPackets,
+		KeyframeInterval: live.Seconds(time.Duration(s.keyframeInterval.Load())),
+	}
+	switch {
+	case !s.isDelivering.Load():
+		p.State = stream.PublisherSilent
+	case s.shownBy.Load() > 0:
+		p.State = stream.PublisherActive
+	}
+	return p
+}

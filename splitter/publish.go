@@ -1,0 +1,25 @@
+package splitter
+
+import (
+	"weir/proxy/stream"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/protocol"
+	"weir/splitter/internal/publish"
+)
+
+// newHub returns the hub of the node's publishers. o must be valid.
+func newHub(o Options, env *protocol.Dependencies, pull live.PullFunc) *publish.Hub {
+	rules, _ := publish.ParseRules(o.Publish)
+	for i, r := range rules {
+		if env.VOD != nil && r.Fallback != "" {
+			rules[i].Fallback = env.VOD.LoopOf(r.Fallback)
+		}
+	}
+	return publish.NewHub(publish.Config{
+		Rules: rules, Pull: pull, Gate: env.Gate, Upstream: env.Upstream, Log: env.Log, Metrics: env.Metrics,
+		Timeout: o.Timeout, ReconnectTimeout: o.Wait, FailbackDelay: o.Failback, Strict: o.Strict,
+	})
+}
+
+// Publishers returns the encoders that publish to this node, sorted by path.
+func (s *Splitter) Publishers() []stream.Publisher { return s.env.Publishers.Publishers() }
