@@ -70,7 +70,8 @@ func (b *Balancer) shouldMove(o *origin, l *drainHandoverSchedule) bool {
 		isBetter = b.isVerified
 	case o.isBackup():
 		isBetter = func(to *origin) bool {
-			return !to.isBackup() && b.isVerified(to) && (to.since.After(l.opened) || to.health.Recovered.After(l.opened))
+			hasRecovered := to.since.After(l.opened) || to.health.Recovered.After(l.opened)
+			return hasRecovered && !to.isBackup() && b.isVerified(to)
 		}
 	default:
 		return false

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -37,6 +39,31 @@ func TestBackupGetsNoShare(t *testing.T) {
 			t.Errorf("%s: %v", strategy, got)
 		}
 	}
+}
+
+func TestHTTPFailsOverToBackup(t *testing.T) {
+	var isBroken atomic.Bool
+	preferred := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if isBroken.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	defer preferred.Close()
+	backup := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "backup")
+	}))
+	defer backup.Close()
+	b := balancer(t, "-origin", backup.URL+"#backup", "-origin", preferred.URL)
+	edge := httpEdge(t, b, &proxytest.FakeAdmitter{})
+	f := func(method, want string) {
+		t.Helper()
+		if res, body, err := request(t, edge, method, "/a", nil); err != nil || res.StatusCode != 200 || body != want {
+			t.Errorf("%s: %s %q, %v, want %q", method, res.Status, body, err, want)
+		}
+	}
+	f("POST", "") // never hedged, however slow the machine is
+	isBroken.Store(true)
+	f("GET", "backup")
 }
 
 func TestSessionsReturnFromBackup(t *testing.T) {
@@ -88,7 +115,9 @@ func TestSessionsLeaveDrainingEdge(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin=rtsp://10.0.0.1", "-origin=rtsp://10.0.0.2")
-			servers := map[string]*fakeRTSPServer{"10.0.0.1:554": {product: product}, "10.0.0.2:554": {product: product}}
+			servers := map[string]*fakeRTSPServer{
+				"10.0.0.1:554": {product: product}, "10.0.0.2:554": {product: product},
+			}
 			b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) { return servers[addr].dial() }
 			respond := func(first, second int32) {
 				servers["10.0.0.1:554"].status.Store(first)
@@ -103,7 +132,8 @@ func TestSessionsLeaveDrainingEdge(t *testing.T) {
 			// Even if all edges drain, they still get sessions.
 			if got := firstChoices(t, b, 20); isLeaving(l) != wantLeave || b.Usable() != nil ||
 				wantLeave && got["10.0.0.2:554"] != 20 {
-				t.Errorf("%s, %d and %d: leaving %v, choices %v, %v", product, first, second, isLeaving(l), got, b.Usable())
+				t.Errorf("%s, %d and %d: leaving %v, choices %v, %v", product, first, second, isLeaving(l), got,
+					b.Usable())
 			}
 		})
 	}

@@ -93,7 +93,8 @@ func TestNewEdgeServesHLSOfUpperTier(t *testing.T) {
 	t.Cleanup(upper.Close)
 	n := startTier(t, "-origin", upper.URL, "-http=127.0.0.1:0", "-cluster.listen", proxytest.Host()+":0")
 	for _, name := range []string{"index.m3u8", "weir_low.m3u8"} {
-		if ok, got := harness.ResponseContains("http://"+n.Front.HTTPAddr().String()+"/cam/"+name, "200", "1.m4s"); !ok {
+		url := "http://" + n.Front.HTTPAddr().String() + "/cam/" + name
+		if ok, got := harness.ResponseContains(url, "200", "1.m4s"); !ok {
 			t.Errorf("%s: %s", name, got)
 		}
 	}

@@ -64,6 +64,10 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 		URL: l.URL.String(), Conn: conn, UserAgent: "Weir", Timeout: o.Timeout, Partial: true, Log: o.Log,
 		Header: s.header, OnPacket: s.onPacket, OnRTCP: s.onRTCP, Refused: s.onKeepaliveRefused, Asked: s.onRequest,
 	})
+	if res, ok := errors.AsType[*rtspclient.StatusError](err); ok && res.Code == 502 && res.Phrase == loopPhrase {
+		// Another origin is worth trying, but a peer that passes this on has not failed.
+		return nil, &live.SourceError{Reason: proxy.Loop, IsStreamOnly: s.isPeer(), Err: err}
+	}
 	if err != nil {
 		return nil, classify(err)
 	}
@@ -204,8 +208,6 @@ func (s *pullSource) onRequest(method string) {
 func classify(err error) error {
 	res, isResponse := errors.AsType[*rtspclient.StatusError](err)
 	switch {
-	case isResponse && res.Code == 502 && res.Phrase == loopPhrase: // says nothing of the stream at other origins
-		return &live.SourceError{Reason: proxy.Loop, Err: err}
 	case isResponse:
 		e := &live.SourceError{Reason: reasonOf(res.Code), IsStreamOnly: true, Err: err}
 		if to, err := url.Parse(res.Location); err == nil && to.Host != "" {
