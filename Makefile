@@ -24,7 +24,7 @@ export CGO_ENABLED := 0
 
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build ./weir
@@ -33,6 +33,20 @@ build: ## build ./weir
 .PHONY: dist
 dist: ## build the release files in dist/: binaries, deb and rpm packages, checksums
 	GO="$(GO)" deploy/package/dist.sh "$(VERSION)"
+
+ARCHES     ?= amd64 arm64
+IMAGE_FILE ?= dist/weir-image.tar
+IMAGE_NAME ?= localhost/weir:$(subst +,_,$(VERSION))
+
+.PHONY: image
+image: imager ## build the container image for amd64 and arm64 as dist/weir-image.tar, without a container engine
+	for arch in $(ARCHES); do GOOS=linux GOARCH=$$arch \
+		$(GO) build -ldflags "-s -w -X main.version=$(VERSION)" -o build/weir-linux-$$arch ./cmd/weir || exit 1; done
+	build/image -o $(IMAGE_FILE) -name $(IMAGE_NAME) $(foreach arch,$(ARCHES),$(arch)=build/weir-linux-$(arch))
+
+.PHONY: imager
+imager:
+	@$(GO) build -C deploy/image -buildvcs=false -o ../../build/image .
 
 .PHONY: demo
 demo: ## run weir demo until Ctrl-C
@@ -94,7 +108,7 @@ lint: ## run gofmt, vet and staticcheck, and type-check for macOS and Windows
 	@files=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); test -z "$$files" || { echo "not gofmt'ed:"; echo "$$files"; exit 1; }
 	@$(GO) build -C deploy/lint -buildvcs=false -o ../../build/ ./... # the binary's hash keys its cache, so omit the commit
 	$(CGO) GOFLAGS="$$($(GO) env GOFLAGS) $(RACE)" build/lint ./...
-	@cd deploy/lint && ../../build/lint ./... && cd ../package && ../../build/lint ./...
+	@for module in lint package image; do (cd deploy/$$module && ../../build/lint ./...) || exit 1; done
 	build/systems
 
 .PHONY: docs
@@ -138,7 +152,7 @@ build/players/axe.min.js:
 # standard library is compiled while the modules download. A failed download is reported by the step that needs it.
 .PHONY: packager
 packager:
-	@for from in "" "-C deploy/package" "-C deploy/lint" -modfile=deploy/pebble.mod; do $(GO) mod download $$from & done; \
+	@for from in "" "-C deploy/package" "-C deploy/lint" "-C deploy/image" -modfile=deploy/pebble.mod; do $(GO) mod download $$from & done; \
 	$(GO) list -export net/http >/dev/null; wait
 	@$(GO) list -C deploy/package -export -deps . >/dev/null
 	@$(GO) list -modfile=deploy/pebble.mod -export -deps github.com/letsencrypt/pebble/v2/cmd/pebble >/dev/null
