@@ -1,0 +1,32 @@
+{{- $flags := include "weir.flags" . | fromJson }}
+
+{{- /* The command line would silently override these. */}}
+{{- $owners := dict "rtsp" "ports" "http" "ports" "cache.dir" "diskCache" "cache.disk" "diskCache"
+  "drain.delay" "drain" "drain.notice" "drain" "drain.timeout" "drain"
+  "admin.token" "existingSecret" "admin.metrics-token" "existingSecret" "cluster.key-file" "existingSecret" }}
+{{- range include "weir.ports" . | fromYamlArray }}{{ $_ := set $owners .flag "ports" }}{{ end }}
+{{- range $flag, $_ := $flags }}
+  {{- if hasKey $owners $flag }}
+    {{- fail (printf "config cannot set %s: use the value %s" $flag (get $owners $flag)) }}
+  {{- else if regexMatch `^(admin|cluster\.(listen|advertise|name))$` $flag }}
+    {{- fail (printf "config cannot set %s: the chart sets it for each pod" $flag) }}
+  {{- end }}
+{{- end }}
+
+{{- $defaults := dict "origin.dns-interval" "2s" "source-file" "/var/lib/weir/sources"
+  "cluster.require-tls" true "cluster.label" (print .Release.Namespace "." .Release.Name) }}
+{{- if not .Values.hostNetwork }}
+  {{- /* A Service would send RTP to another pod than the one that has the RTSP session. */}}
+  {{- $defaults = merge $defaults (dict "splitter.udp" "" "passthrough.udp" "") }}
+{{- end }}
+{{- range $flag, $_ := $flags }}{{ $_ = unset $defaults $flag }}{{ end -}}
+
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "weir.name" . }}
+  labels: {{- include "weir.labels" . | nindent 4 }}
+data:
+  weir.yaml: |
+    {{- with $defaults }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- with .Values.config }}{{ toYaml . | nindent 4 }}{{ end }}

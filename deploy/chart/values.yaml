@@ -1,0 +1,122 @@
+# docs/kubernetes.md explains these values, and values.schema.json checks them.
+
+image:
+  repository: "" # required: where you pushed the result of make image
+  tag: "" # required: such as v1, or v1@sha256:... to pin the digest
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # names of Secrets
+
+replicas: 3 # ignored with autoscaling
+
+# Weir's configuration file. Pods reload a changed origin, source, m3u, log.level or admission flag while they run.
+# Any other change rolls them. The chart itself sets the listeners, admin, cluster.* and drain.*.
+config: {}
+
+# A Secret with the keys cluster-keys, admin-token and metrics-token. If empty, the chart generates one and keeps it
+# across upgrades. Tools that only render the chart, such as Argo CD, need an existing one.
+existingSecret: ""
+
+# Listeners for viewers and publishers. Each is named after its flag, and becomes that flag, a container port, a port
+# of the Service and a rule of the NetworkPolicy. Set rtsp or http to null to disable it.
+ports:
+  rtsp: {port: 8554}
+  http: {port: 8080}
+  # https: {port: 8443, servicePort: 443}
+  # rtp: {port: 8000, protocol: UDP, flag: splitter.udp}    # flag, if it differs from the name; "" sets none
+
+tlsSecret: "" # a Secret of the type kubernetes.io/tls, for the ports https and rtsps
+
+service:
+  type: ClusterIP
+  annotations: {}
+  externalTrafficPolicy: Local # for NodePort and LoadBalancer; Cluster hides the viewers' addresses
+  loadBalancerSourceRanges: []
+
+# Uses the node's network, with one pod per node, and enables RTP over UDP. It needs the Pod Security level privileged.
+hostNetwork: false
+
+# The stages of a pod's shutdown. The grace period is their sum plus 10 s.
+drain:
+  preStopSeconds: 5 # the pod serves as usual while it is removed from the Services
+  delaySeconds: 5 # -drain.delay: health checks fail, for load balancers outside Kubernetes
+  timeoutSeconds: 300 # -drain.timeout: how long connected viewers may stay
+
+rollout:
+  maxSurge: 25% # of a Deployment without hostNetwork; otherwise one pod is replaced at a time
+  minReadySeconds: 5
+
+# Checks that do not count for readiness. Without this one, an outage of the origins would leave the Service without
+# endpoints, although the pods can serve from their caches.
+readiness:
+  exclude: [passthrough]
+
+# Makes the workload a StatefulSet, in which each pod has a volume for -cache.dir.
+diskCache:
+  enabled: false
+  sizeGiB: 50 # of each volume, of which the cache uses 90%
+  storageClassName: null # null is the default class
+
+# The cache and the Go runtime adapt to the memory limit. A CPU limit would stall streams.
+resources:
+  requests: {cpu: 250m, memory: 1Gi}
+  limits: {memory: 1Gi}
+
+podDisruptionBudget:
+  enabled: true
+  maxUnavailable: 1
+
+# Needs an adapter for the custom metrics API. Set either target, or both.
+autoscaling:
+  enabled: false
+  minReplicas: 3
+  maxReplicas: 12
+  viewersPerPod: 0
+  egressMbitPerPod: 0
+  behavior:
+    scaleDown: # slowly, because a pod that stops disconnects its RTSP viewers
+      stabilizationWindowSeconds: 900
+      policies: [{type: Pods, value: 1, periodSeconds: 300}]
+
+# Restricts incoming traffic. The release's pods can always reach each other. Each list holds NetworkPolicyPeers.
+networkPolicy:
+  enabled: false
+  viewers: [] # may reach the ports above; empty allows all
+  admin: [{podSelector: {}}] # may reach the admin API and the metrics; empty allows none
+  agents: [] # may join the gossip; empty allows none
+
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+
+# Routes a host name to the port http.
+ingress:
+  enabled: false
+  host: ""
+  className: ""
+  tlsSecret: ""
+  annotations: {}
+
+# These are passed to the pods unchanged.
+env: []
+envFrom: []
+volumes: []
+volumeMounts: []
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+affinity: {}
+topologySpreadConstraints: [] # if empty, the pods are spread over the nodes where possible
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch # or each start would walk the disk cache
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
