@@ -100,6 +100,22 @@ soak: deps ## run the long tests: all kinds of viewers for SOAK=10m, then repeat
 	$(TESTS) -timeout 10m -run FailoverMany ./passthrough/relay -args -sessions 1000
 	$(GO) test -vet=off -timeout 15m -run LongPlayback ./cmd/weir/e2e/browser -args -play 1m
 
+.PHONY: test-kube
+test-kube: kube-deps ## as root: test the Helm chart and the image in a real Kubernetes; RUN=Fleet/roll selects tests
+	$(GO) test -C deploy/image -run '$(RUN)' .
+	$(GO) test -vet=off -v -count 1 -parallel 5 -timeout 20m -exec $(CURDIR)/deploy/kube/cluster.sh \
+		-run '$(RUN)' ./cmd/weir/e2e/kube -args -kube
+
+.PHONY: kube-deps
+kube-deps: ARCH = $(shell $(GO) env GOHOSTARCH)
+kube-deps: build/kube/pause
+	@$(MAKE) --no-print-directory image ARCHES=$(ARCH) IMAGE_FILE=build/kube/weir.tar \
+		IMAGE_NAME=registry.example.com/weir:v1
+	build/image -o build/kube/pause.tar -name localhost/pause:v1 $(ARCH)=build/kube/pause
+
+build/kube/pause: deploy/kube/fetch.sh
+	deploy/kube/fetch.sh
+
 # With a cold cache, this GOGC saves a third of the linter's CPU time and 5% of the compiler's.
 lint packager: export GOGC := 400
 

@@ -15,7 +15,8 @@ import (
 )
 
 // skippedCommands matches the manual's commands that other tests cover, or that build, install or change the host.
-var skippedCommands = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|haproxy|sysctl|vlc|xdg-open)\b`)
+var skippedCommands = regexp.MustCompile(
+	`^(go build|make (dist|image|test)|apt|docker|skopeo|helm|kubectl|haproxy|sysctl|vlc|xdg-open)\b`)
 
 // TestCommandsOfManual runs every shell command in the README and the manual as written, page by page, in network
 // namespaces. The hosts 10.0.0.1 to 10.0.0.4 are origins, and the user is at 10.0.0.5. A YAML block that starts with

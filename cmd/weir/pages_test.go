@@ -102,6 +102,9 @@ func TestPagesShowValidConfigurations(t *testing.T) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
 		for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1) {
+			if strings.HasPrefix(string(block[1]), "# values.yaml") { // of the Helm chart, for make test-kube
+				continue
+			}
 			text := regexp.MustCompile(`\$\{[^}]+\}`).ReplaceAll(block[1], []byte("secret"))
 			c := edge.NewConfig("weir")
 			err := c.Parse([]string{"-config", proxytest.File(t, "weir.yaml", text)})

@@ -1,0 +1,2 @@
+hostNetwork: true
+replicas: 1
