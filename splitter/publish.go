@@ -23,3 +23,6 @@ func newHub(o Options, env *protocol.Dependencies, pull live.PullFunc) *publish.
 
 // Publishers returns the encoders that publish to this node, sorted by path.
 func (s *Splitter) Publishers() []stream.Publisher { return s.env.Publishers.Publishers() }
+
+// DisconnectPublisher ends the publisher with the given ID, and reports whether there is one.
+func (s *Splitter) DisconnectPublisher(id string) bool { return s.env.Publishers.Disconnect(id) }

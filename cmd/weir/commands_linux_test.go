@@ -126,7 +126,7 @@ func (r *manualRunner) command(host, line string) *exec.Cmd {
 
 var (
 	serverPattern = regexp.MustCompile(`^(WEIR_\w+=\S+ )?(\./|go run \./cmd/)?weir ` +
-		`(-origin|-source|-m3u|-vod|-udpxy|-config|-mode|-cluster|demo|agent -rtsp|agent -http)`)
+		`(-origin|-source|-m3u|-vod|-udpxy|-publish|-config|-mode|-cluster|demo|agent -rtsp|agent -http)`)
 	configPattern    = regexp.MustCompile("(?s)```yaml\n(# weir.yaml\n.*?)```")
 	adminPattern     = regexp.MustCompile(`-admin (127\.0\.0\.1:\d+)`)
 	multicastPattern = regexp.MustCompile(`(?:=udp://@|-i udp://|localhost:\d+/udp/)(239\.[\d.]+:\d+)`)
@@ -164,6 +164,11 @@ func (r *manualRunner) run(line string) {
 			r.t.Errorf("%s\n%s", line, player.Output())
 		}
 		player.Kill()
+	case strings.HasPrefix(line, "ffmpeg") && strings.HasSuffix(line, " &"): // an encoder
+		encoder := proxytest.Start(r.t, r.command(host, "exec "+strings.TrimSuffix(line, "&")))
+		proxytest.WaitFor(r.t, line+" sends", func() bool {
+			return strings.Contains(encoder.Output(), "frame=") || encoder.HasExited()
+		})
 	case strings.Contains(line, "weir load"): // exits with 1 if a busy machine loses a viewer
 		r.ensureEdge(host)
 		if out, _ := r.command(host, line).CombinedOutput(); !regexp.MustCompile(`, [1-9]\d* alive`).Match(out) {

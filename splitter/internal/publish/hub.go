@@ -228,20 +228,34 @@ func (h *Hub) Pull(ctx context.Context, f *live.Feed) error {
 	return h.cfg.Pull(ctx, f)
 }
 
-// Publishers returns the publishers at this edge that have begun to send, sorted by path and then primary first.
-func (h *Hub) Publishers() (all []stream.Publisher) {
+// sessions returns the sessions of all publishers at this edge.
+func (h *Hub) sessions() (all []*session) {
 	h.mu.Lock()
-	paths := slices.Collect(maps.Keys(h.byPath))
+	paths := slices.Sorted(maps.Keys(h.byPath))
 	h.mu.Unlock()
 	for _, path := range paths {
-		for _, s := range h.sessionsAt(path) {
-			if f := s.feed.Load(); f != nil {
-				all = append(all, s.status(f))
-			}
+		all = append(all, h.sessionsAt(path)...)
+	}
+	return all
+}
+
+// Publishers returns the publishers at this edge that have begun to send, sorted by path.
+func (h *Hub) Publishers() (all []stream.Publisher) {
+	for _, s := range h.sessions() {
+		if f := s.feed.Load(); f != nil {
+			all = append(all, s.status(f))
 		}
 	}
-	slices.SortFunc(all, func(a, b stream.Publisher) int {
-		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(b.Role, a.Role))
-	})
 	return all
+}
+
+// Disconnect ends the publisher with the given stream.Publisher.ID, and reports whether there is one.
+func (h *Hub) Disconnect(id string) bool {
+	for _, s := range h.sessions() {
+		if s.id.String() == id {
+			s.stop(errKicked)
+			return true
+		}
+	}
+	return false
 }

@@ -85,7 +85,7 @@ func (p *Publisher) isSilent() bool {
 // A kicker lets admission control disconnect a publisher.
 type kicker struct{ *Publisher }
 
-var errKicked = errors.New("disconnected by admission control")
+var errKicked = errors.New("disconnected by an operator or a ban")
 
 // End implements proxy.Stopper.
 func (k kicker) End() { k.stop(errKicked) }

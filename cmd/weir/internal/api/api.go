@@ -53,6 +53,8 @@ type LiveStreamProvider interface {
 	http.Handler
 	Resolve(method, path string) proxy.Route
 	Running() []stream.ActiveStream
+	Publishers() []stream.Publisher
+	DisconnectPublisher(id string) bool
 	Snapshot(ctx context.Context, k stream.Key) (*stream.Snapshot, error)
 	TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult
 }
@@ -106,6 +108,8 @@ func (s *Server) routes() map[string]handler {
 		"DELETE /sources/{path...}": noContent(s.deleteSource),
 		"POST /source-tests":        returning(s.testSource),
 		"GET /channel-lists":        returning(s.listChannelLists),
+		"GET /publishers":           returning(s.listPublishers),
+		"DELETE /publishers/{id}":   noContent(s.disconnectPublisher),
 		"GET /viewers":              returning(s.listViewers),
 		"DELETE /viewers/{id}":      noContent(s.disconnectViewer),
 		"GET /bans":                 returning(s.listBans),

@@ -275,6 +275,27 @@ paths:
       operationId: unban
       summary: Lift a ban
       responses: *done
+  /publishers:
+    get:
+      operationId: listPublishers
+      summary: The encoders that publish to this edge, by path
+      parameters: [{name: path, in: query, schema: {type: string}, description: Only this stream.}, *limit, *cursor]
+      responses:
+        "200":
+          description: A page of publishers
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Publisher"}}}]
+        default: *problem
+  /publishers/{id}:
+    delete:
+      operationId: disconnectPublisher
+      summary: Disconnect a publisher, which may connect again
+      parameters: [{name: id, in: path, required: true, schema: {type: string}}]
+      responses:
+        "204": {description: It is being disconnected}
+        default: *problem
   /origins:
     get:
       operationId: listOrigins
@@ -478,7 +499,7 @@ components:
             kind:
               type: string
               enum: [source, channel, dynamic]
-              description: A configured source, a linear channel, or another path that is being pulled.
+              description: A configured source, a linear channel, or another path that is being pulled or published.
             origin: {type: string, description: The server or edge that it is pulled from.}
             tracks: &tracks {type: array, items: {$ref: "#/components/schemas/Track"}}
             title: {type: string, description: The now-playing title.}
@@ -546,6 +567,7 @@ components:
           description: An unknown field is an error. In a patch, 0 or an empty value removes an option; null does not.
           properties:
             always: &always {type: boolean, description: Pulls the source even without viewers.}
+            fallback: &fallback {type: boolean, description: "Lets encoders publish the path, and plays without them."}
             backups:
               type: array
               description: In order of preference. A patch replaces all of them.
@@ -560,6 +582,7 @@ components:
           properties:
             path: *text
             always: *always
+            fallback: *fallback
             backups: {type: array, items: *endpoint}
             editable: {type: boolean, description: "It was added through the API, which can therefore change it."}
     SourceTest:
@@ -607,6 +630,27 @@ components:
         max: {type: integer, description: How many channels may be pulled at once.}
         loaded_at: *time
         error: {type: string, description: Why the last attempt to load it failed. The previous channels remain.}
+    Publisher:
+      type: object
+      required: [id, path, role, state, since, protocol, address, in_bits_per_second, received_bytes, lost_packets]
+      properties:
+        id: *text
+        path: *text
+        role: {type: string, enum: [primary, backup]}
+        state:
+          type: string
+          enum: [active, standby, silent]
+          description: Viewers see it; they see another one; or it is connected but does not deliver.
+        since: *time
+        protocol: *text
+        address: *text
+        user: *text
+        user_agent: *text
+        tracks: *tracks
+        in_bits_per_second: {<<: *count, description: The mean of the last 5 to 10 s.}
+        received_bytes: *count
+        lost_packets: *count
+        keyframe_interval_s: {type: number, description: The last one.}
     Origin:
       type: object
       required: [name, scheme, state, draining, discovered, weight, sessions, dials, failures]
@@ -747,12 +791,16 @@ components:
       required: [id, type, time]
       properties:
         id: {<<: *count, description: Increases with each event of a node.}
-        type: {type: string, enum: [stream.up, stream.down, stream.idle, stream.switched, origin.up, origin.down]}
+        type:
+          type: string
+          enum: [stream.up, stream.down, stream.idle, stream.switched, origin.up, origin.down, publisher.connected,
+                 publisher.disconnected]
         time: *time
         node: *text
         path: *text
         query: *text
         origin: *text
         previous_origin: *text
+        address: {type: string, description: Of a publisher.}
         reason: {$ref: "#/components/schemas/Reason"}
         error: *text

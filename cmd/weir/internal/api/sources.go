@@ -32,6 +32,7 @@ type Source struct {
 	RedactedEndpoint
 	source.Metadata
 	Always   bool               `json:"always"`
+	Fallback bool               `json:"fallback,omitempty"`
 	Backups  []RedactedEndpoint `json:"backups,omitempty"`
 	Editable bool               `json:"editable"`
 	stream.Status
@@ -68,7 +69,7 @@ var (
 func (s *Server) describeSource(path string) Source {
 	c := source.Parse(s.cfg.Balancer.SourceTarget(path))
 	out := Source{
-		Path: path, RedactedEndpoint: redact(c.Endpoint), Metadata: c.Metadata, Always: c.Always,
+		Path: path, RedactedEndpoint: redact(c.Endpoint), Metadata: c.Metadata, Always: c.Always, Fallback: c.Fallback,
 		Editable: s.cfg.Sources.IsEditable(path), Status: s.states.Status(path),
 	}
 	for _, b := range c.Backups {

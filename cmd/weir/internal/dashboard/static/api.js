@@ -32,7 +32,10 @@ export const countStreams = node => Object.values(node.streams).reduce((a, b) =>
 // setting returns the value of a flag.
 export const setting = async name => (await get('config')).settings.find(s => s.name === name).value;
 
-const eventTypes = ['stream.up', 'stream.down', 'stream.idle', 'stream.switched', 'origin.up', 'origin.down', 'gap'];
+const eventTypes = [
+  'stream.up', 'stream.down', 'stream.idle', 'stream.switched', 'origin.up', 'origin.down', 'publisher.connected',
+  'publisher.disconnected', 'gap',
+];
 
 // onEvent calls listener after each event of the edge. A browser has only six connections to a server, so one tab reads
 // the events for all. Over plain HTTP, which has no Web Locks, that is the tab with the focus.

@@ -4,11 +4,11 @@ import {listTable} from './table.js';
 import {badge} from './ui.js';
 import {formatTime, hiddenHeading, streamLink} from './widgets.js';
 
-const tones = {up: 'good', down: 'bad', switched: 'warn'};
+const tones = {up: 'good', down: 'bad', switched: 'warn', connected: 'good', disconnected: 'warn'};
 const typeBadge = ({type}) => badge(tones[type.split('.')[1]] ?? 'muted', type.replace('.', ' '));
 
 const describe = event => [
-  event.reason?.replaceAll('_', ' '), event.error,
+  event.reason?.replaceAll('_', ' '), event.address, event.error,
   event.path && event.origin && [event.previous_origin, event.origin].filter(Boolean).join(' → '),
 ].filter(Boolean).join(': ');
 

@@ -1,7 +1,8 @@
-// The first view: problems, load and streams.
+// The first view: problems, load, streams and publishers.
 
 import {get} from './api.js';
 import {loadCharts} from './charts.js';
+import {publisherTable} from './publishers.js';
 import {listTable} from './table.js';
 import {el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
 import {
@@ -9,7 +10,7 @@ import {
 } from './widgets.js';
 
 export function overview(params) {
-  const parts = [problems(), loadCharts(), streams(params)];
+  const parts = [problems(), loadCharts(), streams(params), publisherTable({})];
   return {
     title: 'Overview',
     content: [hiddenHeading('Overview'), parts.map(part => part.content)],

@@ -3,6 +3,7 @@
 import {at, get, url} from './api.js';
 import {eventTable} from './events.js';
 import {cannotDecode, decodeFrame, stopMedia, trackFacts} from './media.js';
+import {publisherTable} from './publishers.js';
 import {removeButton} from './source.js';
 import {copyButton, el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
 import {viewerTable} from './viewers.js';
@@ -16,7 +17,10 @@ export function streamView(params) {
   const key = {path: params.get('path') ?? '', query: params.get('query')};
   const heading = el('.row', el('h1', streamName(key))), notices = el('.stack', {hidden: true});
   const details = el('dl.facts.body'), urls = el('dl.facts.urls.body'), screen = preview(key);
-  const tables = [viewerTable({path: key.path}, {limit: 10}), eventTable({path: key.path}, {limit: 10})];
+  const tables = [
+    publisherTable({path: key.path}), viewerTable({path: key.path}, {limit: 10}),
+    eventTable({path: key.path}, {limit: 10}),
+  ];
 
   async function refreshStream() {
     const stream = await get(at('streams', key.path), {query: key.query});

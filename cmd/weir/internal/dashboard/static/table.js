@@ -56,8 +56,10 @@ export function table({title, columns, key, empty, controls, rowClass, onSort}) 
 }
 
 // listTable creates a table that pages through a list of the API. filter(params) changes the list's parameters.
-export function listTable({operation, params = {}, limit = 100, ...options}) {
+// With isOptional, the table is hidden while the list is empty.
+export function listTable({operation, params = {}, limit = 100, isOptional = false, ...options}) {
   const {content, show, showOrder} = table(options);
+  content.hidden = isOptional;
   let cursors = [], nextCursor, latest; // cursors has one for each page after the first, up to the current one
   const range = el('span.muted');
   const previous = el('button', {type: 'button', onclick: () => turnTo(cursors.slice(0, -1))}, 'Previous');
@@ -68,6 +70,7 @@ export function listTable({operation, params = {}, limit = 100, ...options}) {
     const request = latest = get(operation, {...params, limit, cursor: cursors.at(-1)}), page = await request;
     if (request !== latest) return;
     show(page.items, page.total);
+    content.hidden = isOptional && !page.total;
     const skipped = cursors.length * limit;
     update(range, `${formatCount(skipped + 1)}–${formatCount(skipped + page.items.length)}`,
       ` of ${formatCount(page.total)}${page.truncated ? ' or more' : ''}`);

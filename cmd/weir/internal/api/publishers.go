@@ -1,0 +1,27 @@
+package api
+
+import (
+	"net/http"
+	"slices"
+
+	"weir/proxy/problem"
+	"weir/proxy/stream"
+)
+
+func (s *Server) listPublishers(r *http.Request) (ListPage[stream.Publisher], error) {
+	var all []stream.Publisher
+	if s.splitter != nil {
+		all = s.splitter.Publishers()
+	}
+	if path := r.URL.Query().Get("path"); path != "" {
+		all = slices.DeleteFunc(all, func(p stream.Publisher) bool { return p.Path != path })
+	}
+	return pageOf(r, all, func(p stream.Publisher) string { return p.Path + " " + p.ID })
+}
+
+func (s *Server) disconnectPublisher(r *http.Request) error {
+	if s.splitter == nil || !s.splitter.DisconnectPublisher(r.PathValue("id")) {
+		return problem.New(http.StatusNotFound, "no publisher at this edge has this ID")
+	}
+	return nil
+}
