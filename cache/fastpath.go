@@ -114,7 +114,7 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 	}
 	host := ""
 	if c.keys.Host {
-		host = keys.NormalizeHost(p.Host, false)
+		host = keys.NormalizeHost(p.Host, p.Viewer.Secure)
 	}
 	return lookupRequest{
 		key: c.keys.From(host, keys.NameOf(p.Path, p.RawPath()), p.Query), path: p.Path, directives: noDirectives,

@@ -55,9 +55,6 @@ func (r *abortableRequest) closeOnPanic() {
 
 // http1Conn returns the connection of an HTTP/1 request, or nil for HTTP/2.
 func http1Conn(r *http.Request) *conn {
-	if r.ProtoMajor > 1 {
-		return nil
-	}
 	switch c := r.Context().Value(connContextKey{}).(type) {
 	case *fastPathConn:
 		return c.conn

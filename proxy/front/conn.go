@@ -23,9 +23,10 @@ type conn struct {
 	remote   net.Addr // the client's address, which may come from a proxy
 	peeked   []byte   // read with the PROXY header; owned by the reading goroutine
 	release  func()
-	certName string       // the name in an RTSP client's certificate
-	tunnel   *rtsp.Tunnel // the tunnel whose GET this connection carries, or nil
-	inTunnel bool         // a tunnel owns this connection as its POST
+	records  *recordBatcher // between TLS and this connection; only for HTTPS
+	certName string         // the name in the client's certificate; not set for HTTP/2
+	tunnel   *rtsp.Tunnel   // the tunnel whose GET this connection carries, or nil
+	inTunnel bool           // a tunnel owns this connection as its POST
 
 	transferred atomic.Uint64 // bytes read and written
 	written     atomic.Int64  // bytes written

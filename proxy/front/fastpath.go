@@ -1,6 +1,7 @@
 package front
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -15,33 +16,29 @@ import (
 	"weir/proxy/tcp"
 )
 
-// withFastPath wraps an unencrypted listener so that its connections use the fast path, if the handler is a
-// [proxy.FastHandler]. ctx is the base context of net/http's requests.
-func (f *Front) withFastPath(ctx context.Context, l *listener) net.Listener {
-	h, ok := f.cfg.Handler.(proxy.FastHandler)
-	if !ok {
-		return l
-	}
-	return &fastPathListener{listener: l, f: f, handler: h, check: func(v *proxy.Viewer) error {
-		return f.cfg.Gate.Check(ctx, v)
-	}}
-}
-
-// fastPathListener accepts connections that can serve cache hits without net/http.
+// A fastPathListener accepts unencrypted connections that can serve cache hits without net/http.
 type fastPathListener struct {
 	*listener
-	f       *Front
-	handler proxy.FastHandler
-	check   func(*proxy.Viewer) error // Gate.Check, with the front's context
+	wrap func(*conn) *fastPathConn
 }
 
 // Accept implements [net.Listener]. It returns a *fastPathConn.
-func (l *fastPathListener) Accept() (net.Conn, error) {
+func (l fastPathListener) Accept() (net.Conn, error) {
 	c, err := l.listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &fastPathConn{conn: c.(*conn), l: l, addr: addrPort(c.RemoteAddr())}, nil
+	return l.wrap(c.(*conn)), nil
+}
+
+// newFastPathConn returns a connection that reads requests from stream, which is c or TLS over c. It takes the fast
+// path only if the handler is a [proxy.FastHandler]. ctx is the base context of net/http's requests.
+func (f *Front) newFastPathConn(ctx context.Context, c *conn, stream net.Conn) *fastPathConn {
+	fast := &fastPathConn{conn: c, stream: stream, f: f, ctx: ctx, addr: addrPort(c.RemoteAddr())}
+	if fast.handler, _ = f.cfg.Handler.(proxy.FastHandler); fast.handler == nil {
+		fast.state = untracked
+	}
+	return fast
 }
 
 // A fastPathConn serves cache hits on a connection that belongs to net/http. While net/http waits for the next request,
@@ -57,8 +54,11 @@ func (l *fastPathListener) Accept() (net.Conn, error) {
 // The fields above mu belong to net/http's reading goroutine. Where net/http uses two in turn, it synchronizes them.
 type fastPathConn struct {
 	*conn
-	l    *fastPathListener
-	addr netip.AddrPort
+	stream  net.Conn // conn, or TLS over it
+	f       *Front
+	handler proxy.FastHandler
+	ctx     context.Context // for Gate.Check
+	addr    netip.AddrPort
 
 	state           requestParseState // how far net/http has read
 	betweenRequests bool              // Read takes the fast path
@@ -83,6 +83,9 @@ var _ interface { // optional interfaces that net/http uses
 
 // connState tracks whether a fastPathConn is between requests. It is the server's ConnState.
 func connState(nc net.Conn, s http.ConnState) {
+	if secure, ok := nc.(secureFastPathConn); ok {
+		nc = secure.fastPathConn
+	}
 	c, ok := nc.(*fastPathConn)
 	switch {
 	case !ok:
@@ -102,7 +105,7 @@ func (c *fastPathConn) Read(b []byte) (int, error) {
 	if c.betweenRequests {
 		return c.readFast(b)
 	}
-	n, err := c.conn.Read(b)
+	n, err := c.stream.Read(b)
 	if n > 0 && c.state != untracked {
 		c.trackRead(b, n)
 	}
@@ -124,7 +127,7 @@ func (c *fastPathConn) trackRead(b []byte, n int) {
 // fits most requests.
 func (c *fastPathConn) readFast(b []byte) (int, error) {
 	for {
-		n, err := c.conn.Read(b)
+		n, err := c.stream.Read(b)
 		if n == 0 && c.extendIdle(err) {
 			continue
 		}
@@ -148,7 +151,7 @@ func (c *fastPathConn) extendIdle(err error) bool {
 	if c.lastResponse.IsZero() || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
-	deadline := c.lastResponse.Add(c.l.f.cfg.Idle)
+	deadline := c.lastResponse.Add(c.f.cfg.Idle)
 	return time.Now().Before(deadline) && c.SetReadDeadline(deadline) == nil
 }
 
@@ -157,8 +160,8 @@ func (c *fastPathConn) extendIdle(err error) bool {
 func (c *fastPathConn) passToNetHTTP(b, rest []byte) int {
 	c.betweenRequests, c.state = false, inLine.advance(rest)
 	if !c.lastResponse.IsZero() {
-		c.SetReadDeadline(c.lastResponse.Add(c.l.f.cfg.Idle)) //nolint:errcheck // the next read reports it
-		c.SetWriteDeadline(time.Time{})                       //nolint:errcheck // the next write reports it
+		c.SetReadDeadline(c.lastResponse.Add(c.f.cfg.Idle)) //nolint:errcheck // the next read reports it
+		c.SetWriteDeadline(time.Time{})                     //nolint:errcheck // the next write reports it
 		c.lastResponse, c.stallDeadline = time.Time{}, time.Time{}
 	}
 	return copy(b, rest)
@@ -170,7 +173,7 @@ func (c *fastPathConn) Close() error {
 	if c.deferClose() {
 		return nil
 	}
-	return c.conn.Close()
+	return c.stream.Close()
 }
 
 func (c *fastPathConn) deferClose() bool {
@@ -178,7 +181,7 @@ func (c *fastPathConn) deferClose() bool {
 	defer c.mu.Unlock()
 	if c.busy && !c.closing {
 		c.closing = true
-		c.l.f.track(c, c.abort)
+		c.f.track(c, c.abort)
 	}
 	return c.busy
 }
@@ -231,8 +234,8 @@ func (c *fastPathConn) endRequest() {
 	c.busy = false
 	c.mu.Unlock()
 	if closing {
-		c.conn.Close() //nolint:errcheck // the response is complete
-		c.l.f.untrack(c)
+		c.stream.Close() //nolint:errcheck // the response is complete
+		c.f.untrack(c)
 	}
 }
 
@@ -259,7 +262,7 @@ func (c *fastPathConn) serveAll(b []byte) (done int, err error) {
 
 // serveOne serves the request at the start of b and returns its length, or 0 if it needs net/http.
 func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
-	if c.l.f.draining.Load() {
+	if c.f.draining.Load() {
 		return 0, nil // net/http handles graceful shutdown
 	}
 	r, n := parseFastRequest(b)
@@ -268,9 +271,10 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	}
 	c.beginRequest()
 	defer c.endRequest()
-	q := r.newHitQuery(c.l.f.clientAddr(c.addr, r.get))
-	q.viewer.Forwarded = c.l.f.forwardedURL(c.addr, r.get)
-	if c.refusal = c.l.check(&q.viewer); c.refusal != nil {
+	q := r.newHitQuery(c.f.clientAddr(c.addr, r.get))
+	q.viewer.Forwarded = c.f.forwardedURL(c.addr, r.get)
+	q.viewer.Secure, q.viewer.Certificate = c.records != nil, c.certName
+	if c.refusal = c.f.cfg.Gate.Check(c.ctx, &q.viewer); c.refusal != nil {
 		c.checked = &q.viewer
 		return 0, nil
 	}
@@ -278,7 +282,7 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	q.request.Query = q.viewer.Query // without the credentials
 	var h *proxy.FastResponse
 	if !needsSlashGuard(&q.viewer, r.target) { // otherwise upstreamPath changes the path
-		h = c.l.handler.Hit(&q.request)
+		h = c.handler.Hit(&q.request)
 	}
 	if h != nil && h.Wait == nil && needsPublicWriter(&q.viewer) && hasPathHeader(h.Header) {
 		h.Done(0)
@@ -299,9 +303,20 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 		c.waitForHit(h)
 	}
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
+	if c.records != nil {
+		sent, err = c.writeSecure()
+	} else {
+		sent, err = c.writePlain()
+	}
+	sent -= int64(len(h.Header))
+	c.lastResponse = time.Now()
+	return err
+}
+
+// writePlain writes c.vec to the socket.
+func (c *fastPathConn) writePlain() (sent int64, err error) {
 	c.out = c.vec
-	var expectName tcpAckProgress
-	sent = int64(-len(h.Header))
+	var progress tcpAckProgress
 	for more := true; more; {
 		c.refreshDeadline()
 		var n int64
@@ -309,16 +324,27 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 		c.Sent(int(n))
 		sent += n
 		more = errors.Is(err, os.ErrDeadlineExceeded) &&
-			(n >= minProgress || expectName.hasAdvanced(c.tcp, c.written.Load()))
+			(n >= minProgress || progress.hasAdvanced(c.tcp, c.written.Load()))
 	}
-	c.lastResponse = time.Now()
-	return err
+	return sent, err
+}
+
+// writeSecure writes c.vec through TLS. A timeout is fatal to TLS, so conn extends the deadline below it.
+func (c *fastPathConn) writeSecure() (sent int64, err error) {
+	c.records.cork()
+	for i := 0; i < len(c.vec) && err == nil; i++ {
+		c.refreshDeadline()
+		var n int
+		n, err = c.stream.Write(c.vec[i])
+		sent += int64(n)
+	}
+	return sent, cmp.Or(err, c.records.uncork())
 }
 
 // refreshDeadline moves the write deadline once less than half of the timeout is left. Reading the clock is cheaper
 // than moving the deadline for each write.
 func (c *fastPathConn) refreshDeadline() {
-	d := min(stallTimeout, c.l.f.cfg.Idle)
+	d := min(stallTimeout, c.f.cfg.Idle)
 	if now := time.Now(); c.stallDeadline.Sub(now) < d/2 {
 		c.stallDeadline = now.Add(d)
 		c.SetWriteDeadline(c.stallDeadline) //nolint:errcheck // the write reports it

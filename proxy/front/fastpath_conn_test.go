@@ -156,21 +156,6 @@ func TestFastPathBytesAreCounted(t *testing.T) {
 	}
 }
 
-func TestNoFastPathOverTLS(t *testing.T) {
-	t.Parallel()
-	e := &echoHandler{}
-	configure, clientTLS := tlsFixture(t)
-	d := startFront(t, fakeHandler{}, configure, withHandler(e))
-	c := d.client(t, tlsDialer(d.dialHTTPS, clientTLS))
-	for range 3 {
-		c.send(get)
-		c.readHTTP()
-	}
-	if n := e.hits.Load(); n != 0 {
-		t.Errorf("%d fast-path responses", n)
-	}
-}
-
 // The idle timeout runs from the last response on either path.
 func TestFastPathIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

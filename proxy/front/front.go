@@ -3,8 +3,8 @@
 // request to the handler chain. It also counts bytes on the wire, enforces timeouts, and drains viewers at shutdown.
 // It knows nothing about media.
 //
-// Simple unencrypted HTTP/1.1 requests for which the handler has a response ready ([proxy.FastHandler]) take a fast
-// path that bypasses net/http; see fastPathConn.
+// Simple HTTP/1.1 requests for which the handler has a response ready ([proxy.FastHandler]) take a fast path that
+// bypasses net/http, with or without TLS; see fastPathConn.
 //
 // The client's address comes from a PROXY protocol header, X-Forwarded-For or Forwarded only if the sender is a
 // configured proxy. Credentials that admission control has consumed are removed before the handler sees an HTTP
@@ -165,9 +165,9 @@ func (f *Front) Run(ctx context.Context) error {
 	}
 	stopPeers := f.servePeers(ctx, serving)
 	srv := f.httpServer(serving)
-	served := make(chan error, 2) // results of the HTTP and HTTPS servers
-	go f.serveListener(serving, srv, f.http, served)
-	go f.serveListener(serving, srv, f.https, served)
+	var err error
+	accepting.Go(func() { err = f.acceptHTTP(serving, srv) })
+	accepting.Go(func() { f.acceptHTTPS(serving, srv, &wg) })
 	f.log.Info("started", zap.String("rtsp", f.rtsp.addrOrOff()), zap.String("http", f.http.addrOrOff()),
 		zap.String("rtsps", f.rtsps.addrOrOff()), zap.String("https", f.https.addrOrOff()))
 	<-ctx.Done()
@@ -175,8 +175,7 @@ func (f *Front) Run(ctx context.Context) error {
 	for _, l := range f.listeners() {
 		l.Close() //nolint:errcheck // shutting down
 	}
-	accepting.Wait()                       // so that the drain sees the last accepted connection
-	err := errors.Join(<-served, <-served) // Shutdown misses a connection that is just being accepted
+	accepting.Wait() // so that the drain sees the last accepted connection
 	if f.handedOver.Load() {
 		stopUDP()
 	}

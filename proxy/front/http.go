@@ -18,42 +18,32 @@ import (
 
 const maxHTTPHeader = 64 << 10
 
-// httpServer returns the server for both HTTP and HTTPS. WriteByteTimeout closes an HTTP/2 connection whose socket is
-// full, which a stream's write deadline cannot do.
+// httpServer returns the server for both HTTP and HTTPS.
 func (f *Front) httpServer(ctx context.Context) *http.Server {
-	srv := &http.Server{
+	return &http.Server{
 		Handler:           http.HandlerFunc(f.serveHTTP),
-		ReadHeaderTimeout: f.cfg.FirstByte, // also limits the TLS handshake
+		ReadHeaderTimeout: f.cfg.FirstByte,
 		IdleTimeout:       f.cfg.Idle,
 		MaxHeaderBytes:    maxHTTPHeader,
 		// The built-in handler for "OPTIONS *" waits for a body without a timeout.
 		DisableGeneralOptionsHandler: true,
-		HTTP2:                        &http.HTTP2Config{WriteByteTimeout: f.cfg.Idle},
 		BaseContext:                  func(net.Listener) context.Context { return ctx },
 		ConnContext:                  withConn,
 		ConnState:                    connState,
 		ErrorLog:                     log.New(httpErrorLog{f}, "", 0),
 	}
-	if f.https != nil {
-		srv.TLSConfig = f.https.tls
-	}
-	return srv
 }
 
-// serveListener serves l, if it is enabled, until it is closed.
-func (f *Front) serveListener(ctx context.Context, srv *http.Server, l *listener, done chan<- error) {
-	var err error
-	switch {
-	case l == nil:
-	case l.tls != nil:
-		err = srv.ServeTLS(l, "", "")
-	default:
-		err = srv.Serve(f.withFastPath(ctx, l))
+// acceptHTTP serves the unencrypted HTTP listener, if it is enabled, until it is closed.
+func (f *Front) acceptHTTP(ctx context.Context, srv *http.Server) error {
+	if f.http == nil {
+		return nil
 	}
+	err := srv.Serve(fastPathListener{f.http, func(c *conn) *fastPathConn { return f.newFastPathConn(ctx, c, c) }})
 	if errors.Is(err, net.ErrClosed) {
-		err = nil
+		return nil
 	}
-	done <- err
+	return err
 }
 
 // An httpErrorLog receives net/http's error log, which is the only place where it reports panics and failed TLS
@@ -87,8 +77,11 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {
 		return
 	}
-	if r.ProtoMajor == 2 {
-		h2 := &http2TimeoutWriter{ResponseWriter: w, timeout: f.cfg.Idle}
+	if records, ok := r.Context().Value(connContextKey{}).(*recordBatcher); ok {
+		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle}
+		if r.Method != http.MethodHead { // its body is discarded
+			h2.records = records
+		}
 		defer h2.finish()
 		w = h2
 	}
@@ -261,17 +254,16 @@ func stripCredentials(r *http.Request, t *proxy.ConsumedCredentials) {
 
 type connContextKey struct{}
 
-// withConn stores the client connection in the request context. It is the server's ConnContext.
+// withConn stores the client connection in the request context: a *recordBatcher for HTTP/2, a *conn on the cluster's
+// port, and otherwise a *fastPathConn. It is the server's ConnContext.
 func withConn(ctx context.Context, nc net.Conn) context.Context {
 	switch c := nc.(type) {
-	case *fastPathConn, *conn:
-		return context.WithValue(ctx, connContextKey{}, c)
 	case *tls.Conn:
-		if below, ok := c.NetConn().(*conn); ok {
-			return context.WithValue(ctx, connContextKey{}, below)
-		}
+		nc = c.NetConn()
+	case secureFastPathConn:
+		nc = c.fastPathConn
 	}
-	return ctx
+	return context.WithValue(ctx, connContextKey{}, nc)
 }
 
 // newHTTPViewer describes the viewer of an HTTP request.

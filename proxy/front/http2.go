@@ -10,13 +10,15 @@ import (
 // http2Chunk is the number of bytes that an HTTP/2 client must accept per timeout if the handler sets no deadline.
 const http2Chunk = 64 << 10
 
-// An http2TimeoutWriter resets an HTTP/2 stream whose client stops reading while the handler has set no write deadline.
-// The socket's deadline does not cover this case, because the write waits for the stream's flow-control window.
+// An http2Writer is the ResponseWriter of an HTTP/2 stream. It announces the body to the connection's recordBatcher. It
+// also resets the stream if the client stops reading while the handler has set no write deadline. The socket's deadline
+// does not cover this case, because the write waits for the stream's flow-control window.
 //
 // It uses its own timer: a stream's deadline also fires between writes, and each change costs a message to the
 // connection's goroutine.
-type http2TimeoutWriter struct {
+type http2Writer struct {
 	http.ResponseWriter
+	records     *recordBatcher // nil for HEAD
 	timeout     time.Duration
 	hasDeadline atomic.Bool // the handler has set its own
 	unflushed   bool
@@ -27,17 +29,20 @@ type http2TimeoutWriter struct {
 }
 
 // Unwrap is for [http.ResponseController].
-func (w *http2TimeoutWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *http2Writer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // SetWriteDeadline is for [http.ResponseController].
-func (w *http2TimeoutWriter) SetWriteDeadline(t time.Time) error {
+func (w *http2Writer) SetWriteDeadline(t time.Time) error {
 	w.hasDeadline.Store(!t.IsZero())
 	return http.NewResponseController(w.ResponseWriter).SetWriteDeadline(t)
 }
 
 // Write implements [io.Writer].
-func (w *http2TimeoutWriter) Write(b []byte) (n int, err error) {
+func (w *http2Writer) Write(b []byte) (n int, err error) {
 	w.unflushed = true
+	if w.records != nil {
+		w.records.expect(len(b))
+	}
 	if w.hasDeadline.Load() {
 		return w.ResponseWriter.Write(b)
 	}
@@ -52,10 +57,10 @@ func (w *http2TimeoutWriter) Write(b []byte) (n int, err error) {
 }
 
 // Flush implements [http.Flusher].
-func (w *http2TimeoutWriter) Flush() { _ = w.FlushError() }
+func (w *http2Writer) Flush() { _ = w.FlushError() }
 
 // FlushError is for [http.ResponseController].
-func (w *http2TimeoutWriter) FlushError() error {
+func (w *http2Writer) FlushError() error {
 	w.unflushed = false
 	if !w.hasDeadline.Load() {
 		w.startTimer()
@@ -65,13 +70,13 @@ func (w *http2TimeoutWriter) FlushError() error {
 }
 
 // finish sets a deadline for what net/http flushes after the handler has returned.
-func (w *http2TimeoutWriter) finish() {
+func (w *http2Writer) finish() {
 	if w.unflushed && !w.hasDeadline.Load() {
 		_ = w.SetWriteDeadline(time.Now().Add(w.timeout))
 	}
 }
 
-func (w *http2TimeoutWriter) startTimer() {
+func (w *http2Writer) startTimer() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.writing = true; w.timer == nil {
@@ -81,14 +86,14 @@ func (w *http2TimeoutWriter) startTimer() {
 	}
 }
 
-func (w *http2TimeoutWriter) stopTimer() {
+func (w *http2Writer) stopTimer() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.writing = false
 	w.timer.Stop()
 }
 
-func (w *http2TimeoutWriter) resetStream() {
+func (w *http2Writer) resetStream() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.writing { // otherwise the handler may have returned, and the ResponseWriter is invalid

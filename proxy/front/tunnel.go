@@ -110,8 +110,6 @@ func (f *Front) serveTunnelLeg(w http.ResponseWriter, r *http.Request) bool {
 	h.rest = bytes.Clone(h.rest)
 	if r.TLS == nil {
 		stream = c
-	} else {
-		c.certName = clientCertName(r.TLS)
 	}
 	srv := r.Context().Value(http.ServerContextKey).(*http.Server)
 	ctx, cancel := context.WithCancel(srv.BaseContext(nil)) // the request's context ends with the handler

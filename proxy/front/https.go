@@ -1,0 +1,87 @@
+package front
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"weir/proxy"
+)
+
+// acceptHTTPS accepts connections until the HTTPS listener is closed. Their handshakes run in wg, and end with ctx.
+func (f *Front) acceptHTTPS(ctx context.Context, srv *http.Server, wg *sync.WaitGroup) {
+	for f.https != nil {
+		c, err := f.https.Accept()
+		if err != nil {
+			return
+		}
+		wg.Go(func() { f.serveHTTPS(ctx, srv, c.(*conn)) })
+	}
+}
+
+// serveHTTPS performs the TLS handshake and passes the connection to srv. net/http could do the handshake, but the fast
+// path has to sit between it and TLS, and only if ALPN has not selected HTTP/2.
+func (f *Front) serveHTTPS(ctx context.Context, srv *http.Server, c *conn) {
+	defer proxy.Recover(f.log, proxy.ScopeHTTP, func(error) { c.Close() })
+	c.records = newRecordBatcher(c)
+	secure := tls.Server(c.records, c.l.tls)
+	c.SetDeadline(time.Now().Add(f.cfg.FirstByte)) //nolint:errcheck // the handshake reports it
+	err := secure.HandshakeContext(ctx)
+	c.SetDeadline(time.Time{}) //nolint:errcheck // the next read reports it
+
+	l := &singleConnListener{conn: secure, addr: c.LocalAddr()} // net/http responds to a failed handshake, and logs it
+	state := secure.ConnectionState()
+	if p := state.NegotiatedProtocol; err == nil && (p == "" || p == "http/1.1") {
+		c.certName = clientCertName(&state)
+		l.conn = secureFastPathConn{f.newFastPathConn(ctx, c, secure), secure}
+	}
+	srv.Serve(l)       //nolint:errcheck // it ends with the listener
+	if l.conn != nil { // srv has shut down
+		c.Close()
+	}
+}
+
+// A singleConnListener passes one connection to [http.Server.Serve].
+type singleConnListener struct {
+	conn net.Conn // nil once accepted
+	addr net.Addr
+}
+
+func (l *singleConnListener) Accept() (c net.Conn, err error) {
+	if c, l.conn = l.conn, nil; c == nil {
+		return nil, net.ErrClosed
+	}
+	return c, nil
+}
+
+func (l *singleConnListener) Addr() net.Addr { return l.addr }
+func (l *singleConnListener) Close() error   { return nil }
+
+// A secureFastPathConn is a fastPathConn over TLS.
+type secureFastPathConn struct {
+	*fastPathConn
+	secure *tls.Conn
+}
+
+// ConnectionState is what net/http sets Request.TLS from.
+func (c secureFastPathConn) ConnectionState() tls.ConnectionState { return c.secure.ConnectionState() }
+
+// Write implements [net.Conn].
+func (c secureFastPathConn) Write(b []byte) (int, error) {
+	c.records.cork()
+	n, err := c.secure.Write(b)
+	return n, cmp.Or(err, c.records.uncork())
+}
+
+// ReadFrom hides the socket's method, which would bypass TLS.
+func (c secureFastPathConn) ReadFrom(r io.Reader) (int64, error) {
+	return io.Copy(struct{ io.Writer }{c}, r)
+}
+
+// CloseWrite sends the close_notify alert.
+func (c secureFastPathConn) CloseWrite() error { return c.secure.CloseWrite() }
