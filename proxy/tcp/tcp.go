@@ -7,4 +7,7 @@
 // The garbage collector cannot stop a goroutine during a raw call, so no call writes more than 256 KiB. The package
 // falls back to package net on systems other than Linux, and under the race detector, which relies on package net to
 // order the two ends of a connection.
+//
+// On Linux, large bodies reach a socket without being copied: from another socket through a [Pipe], and from memory by
+// [WritePages].
 package tcp
