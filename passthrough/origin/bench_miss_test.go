@@ -23,7 +23,7 @@ func missAmong(b *testing.B, n int, path string) {
 	}
 	bal := balancer(b, args...)
 	for _, o := range bal.all() {
-		o.http.RegisterProtocol("http", instantTransport{})
+		o.http = instantTransport{o.http}
 	}
 	req, err := http.NewRequestWithContext(b.Context(), http.MethodGet, path, nil)
 	if err != nil {
@@ -40,7 +40,7 @@ func missAmong(b *testing.B, n int, path string) {
 }
 
 // An instantTransport is an HTTP transport that responds without any I/O.
-type instantTransport struct{}
+type instantTransport struct{ originTransport }
 
 func (instantTransport) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: 200, Header: http.Header{}, Body: http.NoBody}, nil

@@ -250,16 +250,16 @@ func (b *Balancer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	return c, err
 }
 
-// dialHTTP opens a plaintext connection for the origin's http.Transport.
+// dialHTTP opens a plaintext connection for the origin's HTTP transport.
 func (b *Balancer) dialHTTP(ctx context.Context, o *origin) (net.Conn, error) {
 	c, err := b.connect(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	return &forward.ICYConn{Conn: c}, nil
+	return &forward.ICYConn{Conn: tcp.Of(c)}, nil
 }
 
-// dialHTTPS opens a TLS connection for the origin's http.Transport.
+// dialHTTPS opens a TLS connection for the origin's HTTP transport.
 func (b *Balancer) dialHTTPS(ctx context.Context, o *origin) (net.Conn, error) {
 	c, err := b.connect(ctx, o)
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -13,30 +12,6 @@ import (
 
 	"weir/proxy"
 )
-
-// newTransport returns the HTTP transport for one origin, so that origins never share idle connections. It sets no
-// response timeout, because LL-HLS playlist requests block and radio streams never end.
-func (b *Balancer) newTransport(o *origin) *http.Transport {
-	http1 := new(http.Protocols)
-	http1.SetHTTP1(true)
-	return &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return b.dialHTTP(ctx, o)
-		},
-		DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return b.dialHTTPS(ctx, o)
-		},
-		Protocols:          http1,
-		DisableCompression: true, // pass bodies through unchanged
-		// Send the body anyway if the origin ignores Expect: 100-continue.
-		ExpectContinueTimeout:  time.Second,
-		MaxResponseHeaderBytes: 256 << 10,
-		// All viewers share a few origins, so the default of 2 idle connections per host would cause constant redialing
-		// under load.
-		MaxIdleConnsPerHost: 256,
-		IdleConnTimeout:     time.Minute,
-	}
-}
 
 // RoundTrip implements [proxy.Upstream]. It tries the candidates in order until one responds.
 //

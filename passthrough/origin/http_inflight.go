@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/proxy/forward"
+	"weir/proxy/tcp"
 )
 
 // Errors for requests that the balancer aborted. errStalled counts against the origin; errHedged only means that
@@ -76,9 +77,13 @@ type inflightBody struct {
 	*inflightRequest
 }
 
-func (b *inflightBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	if err != nil {
+func (b *inflightBody) Read(p []byte) (int, error) { return b.afterRead(b.ReadCloser.Read(p)) }
+
+// ReadToPipe implements [tcp.PipeSource].
+func (b *inflightBody) ReadToPipe(p *tcp.Pipe) (int, error) { return b.afterRead(p.Fill(b.ReadCloser)) }
+
+func (b *inflightBody) afterRead(n int, err error) (int, error) {
+	if err != nil && err != errors.ErrUnsupported {
 		b.end()
 		err = b.wrapErr(err)
 	}

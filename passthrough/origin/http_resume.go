@@ -16,6 +16,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/tcp"
 )
 
 const (
@@ -158,16 +159,31 @@ func (r *resumableBody) attach(src originBody) error {
 
 // Read implements [io.Reader]. It returns io.EOF only after the last byte of the range.
 func (r *resumableBody) Read(p []byte) (int, error) {
+	if len(p) == 0 {
+		return 0, r.err
+	}
+	return r.readWith(func(b *inflightBody) (int, error) { return b.Read(p) })
+}
+
+// ReadToPipe implements [tcp.PipeSource].
+func (r *resumableBody) ReadToPipe(p *tcp.Pipe) (int, error) {
+	return r.readWith(func(b *inflightBody) (int, error) { return b.ReadToPipe(p) })
+}
+
+// readWith calls read on the current origin's body, and on those of other origins while it fails.
+func (r *resumableBody) readWith(read func(*inflightBody) (int, error)) (int, error) {
 	for r.err == nil {
-		n, err := r.read(p)
+		n, err := r.readWatched(read)
 		r.next += int64(n)
 		switch {
 		case r.next > r.fetcher.validator.Last:
 			r.err = io.EOF
 			r.src.from.bodyLatency.observe(r.pauses.longest)
 			return n, r.err
-		case n > 0 || len(p) == 0:
+		case n > 0:
 			return n, nil // the next read repeats any error
+		case err == errors.ErrUnsupported:
+			return 0, err
 		case err != nil:
 			r.err = r.resume(err)
 		}
@@ -175,7 +191,8 @@ func (r *resumableBody) Read(p []byte) (int, error) {
 	return 0, r.err
 }
 
-func (r *resumableBody) read(p []byte) (int, error) {
+// readWatched calls read while the stall timer runs.
+func (r *resumableBody) readWatched(read func(*inflightBody) (int, error)) (int, error) {
 	began := time.Now()
 	r.mu.Lock()
 	r.reading = true
@@ -186,7 +203,7 @@ func (r *resumableBody) read(p []byte) (int, error) {
 		r.stallTimer.Reset(r.pauses.timeout())
 	}
 	r.mu.Unlock()
-	n, err := r.src.body.Read(p)
+	n, err := read(r.src.body)
 	r.mu.Lock()
 	r.reading = false
 	r.stallTimer.Stop()

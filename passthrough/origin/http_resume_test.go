@@ -15,6 +15,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/tcp"
 )
 
 func TestKilledOriginIsNotSeen(t *testing.T) {
@@ -359,6 +362,34 @@ func TestBodyIsGivenUp(t *testing.T) {
 	time.AfterFunc(10*time.Millisecond, res.Body.(*inflightBody).timeOut)
 	if _, err := res.Body.Read(make([]byte, 1)); !errors.Is(err, errStalled) {
 		t.Errorf("the read that waits ends with %v, want %v", err, errStalled)
+	}
+	wantSessionsReleased(t, b)
+}
+
+// A body that is spliced is resumed like one that is copied.
+func TestSplicedBodyIsResumed(t *testing.T) {
+	pipe := tcp.GetPipe()
+	if pipe == nil {
+		t.Skip("no splice on this system")
+	}
+	defer pipe.Release()
+	file := content(2 << 20)
+	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 300_000},
+		&fileOrigin{file: file, header: etag(`"v1"`)})
+	res, err := b.RoundTrip(newRequest(t, "GET", "/movie.mp4", nil))
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	var got bytes.Buffer
+	var spliced int64
+	for err == nil {
+		if _, err = pipe.Fill(res.Body); err == errors.ErrUnsupported {
+			_, err = io.CopyN(&got, res.Body, 1)
+		}
+		n, _ := got.ReadFrom(pipe)
+		spliced += n
+	}
+	if err != io.EOF || !bytes.Equal(got.Bytes(), file) || b.resumed.Load() != 1 || spliced < 2<<20-8<<10 {
+		t.Errorf("%d bytes, %d spliced, %d resumed, %v", got.Len(), spliced, b.resumed.Load(), err)
 	}
 	wantSessionsReleased(t, b)
 }

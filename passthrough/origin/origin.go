@@ -1,7 +1,6 @@
 package origin
 
 import (
-	"net/http"
 	"net/netip"
 	"net/url"
 	"strings"
@@ -19,7 +18,7 @@ type origin struct {
 	*originState
 	name string          // name of the entry, plus @ADDR if it has several addresses
 	addr string          // IP:port to dial, or host:port before the first lookup
-	http *http.Transport // connection pool of this origin; nil for RTSP
+	http originTransport // connection pool of this origin; nil for RTSP
 }
 
 // originState is the mutable state of an origin: health, load and statistics. It is carried over when a change of DNS

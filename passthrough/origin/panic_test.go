@@ -44,7 +44,7 @@ func TestPanicFailsOneProbe(t *testing.T) {
 	})
 }
 
-type panicTransport struct{}
+type panicTransport struct{ originTransport }
 
 func (panicTransport) RoundTrip(*http.Request) (*http.Response, error) { panic("injected") }
 
@@ -69,7 +69,7 @@ func TestPanicInBackgroundRequest(t *testing.T) {
 			b := balancerWithLog(t, panics.Log, roundRobinFlag, "-origin", "http://192.0.2.7", "-origin",
 				"http://192.0.2.8")
 			b.Dial = l.DialContext
-			b.all()[1].http.RegisterProtocol("http", panicTransport{})
+			b.all()[1].http = panicTransport{b.all()[1].http}
 			res, err := b.RoundTrip(newRequest(t, http.MethodGet, "/file", nil))
 			proxytest.Must(t, err)
 			defer res.Body.Close()

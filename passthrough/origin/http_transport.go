@@ -1,0 +1,220 @@
+package origin
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+)
+
+const (
+	// All viewers share a few origins, so net/http's default of 2 idle connections per host would cause constant
+	// redialing under load.
+	maxIdleConns    = 256
+	idleConnTimeout = time.Minute
+
+	maxResponseHeader = 256 << 10
+)
+
+// An originTransport sends HTTP requests to one origin.
+type originTransport interface {
+	http.RoundTripper
+	CloseIdleConnections()
+}
+
+// A syncTransport sends GET and HEAD requests on the caller's goroutine. [http.Transport] passes each request through
+// two more goroutines, which cost a fifth of the CPU of a small miss, and hides the socket from splice(2). It is still
+// used for requests with a body or an upgrade, which have to write and read at the same time.
+type syncTransport struct {
+	duplex *http.Transport
+	dial   func(context.Context) (net.Conn, error)
+	log    *zap.Logger
+
+	mu       sync.Mutex
+	idle     []*httpConn // the oldest first
+	dials    map[*pendingDial]struct{}
+	sweeping bool // a call of sweep is scheduled
+	unused   bool // no request has begun since CloseIdleConnections
+}
+
+// newTransport returns the HTTP transport for one origin, so that origins never share idle connections. It sets no
+// response timeout, because LL-HLS playlist requests block and radio streams never end.
+func (b *Balancer) newTransport(o *origin) originTransport {
+	t := &syncTransport{log: b.log, dials: map[*pendingDial]struct{}{}, dial: func(ctx context.Context) (net.Conn, error) {
+		if o.isTLS() {
+			return b.dialHTTPS(ctx, o)
+		}
+		return b.dialHTTP(ctx, o)
+	}}
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return t.dial(ctx) }
+	t.duplex = &http.Transport{
+		DialContext: dial, DialTLSContext: dial, Protocols: new(http.Protocols),
+		DisableCompression: true, // pass bodies through unchanged
+		// Send the body anyway if the origin ignores Expect: 100-continue.
+		ExpectContinueTimeout:  time.Second,
+		MaxResponseHeaderBytes: maxResponseHeader,
+		MaxIdleConnsPerHost:    maxIdleConns,
+		IdleConnTimeout:        idleConnTimeout,
+	}
+	t.duplex.Protocols.SetHTTP1(true)
+	if runtime.GOOS == "windows" { // see tcp.IsQuiet
+		return t.duplex
+	}
+	return t
+}
+
+// RoundTrip implements [http.RoundTripper]. If a reused connection fails before the first byte of the response, the
+// origin has probably just closed it, and the request is repeated on another (RFC 9112 §9.3.1).
+func (t *syncTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	if req.Method != http.MethodGet && req.Method != http.MethodHead || req.Body != nil || req.Header["Upgrade"] != nil {
+		return t.duplex.RoundTrip(req)
+	}
+	for ctx := req.Context(); ; {
+		c, err := t.conn(ctx)
+		if err != nil {
+			return nil, err
+		}
+		res, err := c.roundTrip(req)
+		if !errors.Is(err, errStaleConn) {
+			return res, err
+		}
+	}
+}
+
+// conn returns an idle connection or a new one.
+func (t *syncTransport) conn(ctx context.Context) (*httpConn, error) {
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	for c := t.takeIdle(); c != nil; c = t.takeIdle() {
+		if c.isQuiet() {
+			return c, nil
+		}
+		c.close()
+	}
+	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	d := &pendingDial{request: ctx, cancel: cancel, dialed: make(chan *httpConn), failed: make(chan error, 1)}
+	t.setPending(d, true)
+	go t.runDial(detached, d)
+	select {
+	case c := <-d.dialed:
+		return c, nil
+	case err := <-d.failed:
+		return nil, err
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// A pendingDial opens a connection for one request. If that request is canceled, such as by a hedge, the dial continues
+// until its timeout, so that an origin that drops packets is still marked as down.
+type pendingDial struct {
+	request context.Context
+	cancel  context.CancelFunc
+	dialed  chan *httpConn
+	failed  chan error // capacity 1
+}
+
+func (t *syncTransport) runDial(ctx context.Context, d *pendingDial) {
+	defer proxy.Recover(t.log, proxy.ScopeHTTP, func(err error) { d.failed <- err })
+	defer t.setPending(d, false)
+	defer d.cancel()
+	nc, err := t.dial(ctx)
+	if err != nil {
+		d.failed <- err
+		return
+	}
+	c := newHTTPConn(t, nc)
+	select {
+	case d.dialed <- c:
+	case <-d.request.Done():
+		t.putIdle(c)
+	}
+}
+
+func (t *syncTransport) setPending(d *pendingDial, isPending bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.dials[d] = struct{}{}; !isPending {
+		delete(t.dials, d)
+	}
+}
+
+// takeIdle returns the most recently used idle connection, or nil.
+func (t *syncTransport) takeIdle() *httpConn {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.unused = false
+	last := len(t.idle) - 1
+	if last < 0 {
+		return nil
+	}
+	c := t.idle[last]
+	t.idle = slices.Delete(t.idle, last, last+1)
+	return c
+}
+
+// putIdle keeps c for a later request, or closes it.
+func (t *syncTransport) putIdle(c *httpConn) {
+	c.idleSince = time.Now()
+	t.mu.Lock()
+	keep := !t.unused && len(t.idle) < maxIdleConns
+	if keep {
+		t.idle = append(t.idle, c)
+		t.scheduleSweep()
+	}
+	t.mu.Unlock()
+	if !keep {
+		c.close()
+	}
+}
+
+// scheduleSweep arranges for sweep to run when the oldest idle connection times out. t.mu must be held.
+func (t *syncTransport) scheduleSweep() {
+	if !t.sweeping && len(t.idle) > 0 {
+		t.sweeping = true
+		time.AfterFunc(idleConnTimeout-time.Since(t.idle[0].idleSince), t.sweep)
+	}
+}
+
+// sweep closes the connections that have been idle for idleConnTimeout.
+func (t *syncTransport) sweep() {
+	t.mu.Lock()
+	n := 0
+	for n < len(t.idle) && time.Since(t.idle[n].idleSince) >= idleConnTimeout {
+		n++
+	}
+	expired := t.idle[:n]
+	t.idle, t.sweeping = slices.Clone(t.idle[n:]), false
+	t.scheduleSweep()
+	t.mu.Unlock()
+	for _, c := range expired {
+		c.close()
+	}
+}
+
+// CloseIdleConnections closes the idle connections, and those that become idle before the next request. It also
+// cancels the dials that no request waits for.
+func (t *syncTransport) CloseIdleConnections() {
+	t.duplex.CloseIdleConnections()
+	t.mu.Lock()
+	for d := range t.dials {
+		if d.request.Err() != nil {
+			d.cancel()
+		}
+	}
+	idle := t.idle
+	t.idle, t.unused = nil, true
+	t.mu.Unlock()
+	for _, c := range idle {
+		c.close()
+	}
+}
