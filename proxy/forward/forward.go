@@ -1,13 +1,15 @@
 // Package forward proxies one HTTP request through an http.RoundTripper according to RFC 9110 §7.6. It removes
 // hop-by-hop headers, and adds Via and Forwarded. Ranges, 1xx responses, trailers, upgrades and bodies of any length
-// pass through unchanged. It builds on httputil.ReverseProxy, and adds the deadlines and flushing that streaming needs.
+// pass through unchanged. Requests with a body or an upgrade go through httputil.ReverseProxy, and the others through
+// a responseRelay. Both get the deadlines and flushing that streaming needs.
 //
 // It does not cache, choose origins, follow redirects or retry. Its header and range functions can also be used without
 // a Handler.
 //
-// Each response in flight holds one 64 KiB buffer, however slow the viewer is. There is no overall deadline, because a
-// body may never end. The response header must arrive within Options.Timeout, and each write to or read from the viewer
-// must finish within Options.Lag. Request trailers are forwarded if they were announced, and response trailers always.
+// Each response in flight holds one 64 KiB buffer and at most one tcp.Pipe, however slow the viewer is. There is no
+// overall deadline, because a body may never end. The response header must arrive within Options.Timeout, and each
+// write to or read from the viewer must finish within Options.Lag. Request trailers are forwarded if they were
+// announced, and response trailers always.
 package forward
 
 import (
@@ -70,7 +72,7 @@ func New(opts Options) *Handler {
 		Rewrite:       restoreRequest,
 		Transport:     headerFilterTransport{opts.Upstream, opts.ID},
 		FlushInterval: flushInterval,
-		BufferPool:    new(bufferPool),
+		BufferPool:    &buffers,
 		ErrorHandler:  h.handleError,
 		ErrorLog:      debugLog(opts.Log),
 	}
@@ -121,14 +123,23 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 		defer up.end(req, a)
 		out.Body = up
 	}
-	if h.headerTimeout > 0 {
-		out = out.WithContext(WithHeaderTimeout(out.Context(), h.headerTimeout))
+	if req.ContentLength == 0 && out.Header["Upgrade"] == nil {
+		h.relay(a, out)
+	} else {
+		h.proxy.ServeHTTP(a, withServerContext(out.WithContext(h.upstreamContext(out))))
 	}
-	h.proxy.ServeHTTP(a, withServerContext(out))
 	if a.panicked != nil {
 		panic(http.ErrAbortHandler)
 	}
 	a.extendDeadline() // for the last chunk and the trailers, which net/http sends when the handler returns
+}
+
+// upstreamContext returns the context of req with the header timeout.
+func (h *Handler) upstreamContext(req *http.Request) context.Context {
+	if h.headerTimeout <= 0 {
+		return req.Context()
+	}
+	return WithHeaderTimeout(req.Context(), h.headerTimeout)
 }
 
 // withServerContext adds an http.Server to the request's context, because ReverseProxy aborts a truncated response only
@@ -150,12 +161,16 @@ func restoreRequest(p *httputil.ProxyRequest) {
 
 // handleError sends the error response when the upstream returns no response.
 func (h *Handler) handleError(w http.ResponseWriter, req *http.Request, err error) {
-	h.log.Debug("upstream request failed", zap.String("path", req.URL.Path), zap.Error(err))
+	h.logFailure(req, err)
 	var refused *proxy.Refusal
 	if errors.Is(req.Context().Err(), context.Canceled) && !errors.As(err, &refused) {
 		panic(http.ErrAbortHandler) // the viewer has disconnected or is being disconnected
 	}
 	proxy.Refused(err).WriteHTTP(w)
+}
+
+func (h *Handler) logFailure(req *http.Request, err error) {
+	h.log.Debug("upstream request failed", zap.String("path", req.URL.Path), zap.Error(err))
 }
 
 // A headerFilterTransport applies Response to each upstream response, before ReverseProxy's simpler removal of
@@ -172,6 +187,8 @@ func (c headerFilterTransport) RoundTrip(req *http.Request) (*http.Response, err
 	}
 	return res, err
 }
+
+var buffers bufferPool
 
 // bufferPool implements httputil.BufferPool.
 type bufferPool struct{ pool sync.Pool }

@@ -10,9 +10,10 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/tcp"
 )
 
-// A deadlineWriter is the http.ResponseWriter that ReverseProxy writes to. It sets a deadline for each write, and
+// A deadlineWriter is the http.ResponseWriter that a response is written to. It sets a deadline for each write, and
 // flushes it immediately. It is not safe for concurrent use.
 type deadlineWriter struct {
 	http.ResponseWriter
@@ -23,6 +24,7 @@ type deadlineWriter struct {
 	panicked    error // of a flush; later writes fail with it
 	multiplexed bool  // HTTP/2, where a deadline resets the stream even between writes
 	wroteHeader bool  // a non-1xx header has been written
+	isLastWrite bool  // net/http flushes it when the handler returns, together with the end of the body
 }
 
 // Unwrap returns the underlying ResponseWriter, for http.ResponseController.
@@ -58,15 +60,28 @@ func (a *deadlineWriter) Write(b []byte) (int, error) {
 	if n > 0 {
 		a.stats.Sent(n)
 	}
-	if err == nil {
+	if err == nil && !a.isLastWrite {
 		_ = a.rc.Flush() // the next write reports the error
 	}
 	return n, err
 }
 
+// writePipe is like Write, for the bytes in p. The ResponseWriter must be an io.ReaderFrom.
+func (a *deadlineWriter) writePipe(p *tcp.Pipe) error {
+	a.extendDeadline()
+	n, err := a.ResponseWriter.(io.ReaderFrom).ReadFrom(p)
+	if n > 0 {
+		a.stats.Sent(int(n))
+	}
+	if err == nil {
+		_ = a.rc.Flush() // the next write reports the error
+	}
+	return err
+}
+
 // FlushError flushes with a deadline. http.ResponseController calls it.
 func (a *deadlineWriter) FlushError() (err error) {
-	// ReverseProxy also flushes from a timer goroutine, where net/http does not recover panics.
+	// The header may be flushed from a timer goroutine, where net/http does not recover panics.
 	defer proxy.Recover(a.log, proxy.ScopeHTTP, func(e error) { a.panicked, err = e, e })
 	a.extendDeadline()
 	defer a.clearDeadline()

@@ -13,6 +13,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/rtsp"
+	"weir/proxy/tcp"
 )
 
 // A conn is a client connection that counts its bytes and gives each write a deadline.
@@ -68,9 +69,12 @@ func (c *conn) Write(b []byte) (int, error) {
 	}
 }
 
-// ReadFrom implements [io.ReaderFrom], so that net/http can use sendfile. Anything but a file goes through Write,
-// where time spent waiting for r does not count against the client.
+// ReadFrom implements [io.ReaderFrom], so that net/http can use sendfile and splice. Anything but a file or a pipe goes
+// through Write, where time spent waiting for r does not count against the client.
 func (c *conn) ReadFrom(r io.Reader) (n int64, err error) {
+	if p, ok := r.(*tcp.Pipe); ok && c.tcp != nil {
+		return c.writePipe(p)
+	}
 	limited, ok := r.(*io.LimitedReader)
 	if !ok {
 		limited = &io.LimitedReader{R: r, N: math.MaxInt64}
@@ -91,6 +95,20 @@ func (c *conn) ReadFrom(r io.Reader) (n int64, err error) {
 		// Retry after a timeout only if every byte read from the file was sent. If the system copied instead of using
 		// sendfile, the unsent bytes are lost.
 		if before-limited.N != m || !c.extendDeadline(m, err) {
+			return n, err
+		}
+	}
+}
+
+func (c *conn) writePipe(p *tcp.Pipe) (n int64, err error) {
+	if err := c.beginWrite(); err != nil {
+		return 0, err
+	}
+	defer c.endWrite()
+	for {
+		m, err := p.Send(c.tcp)
+		c.Sent(m)
+		if n += int64(m); !c.extendDeadline(int64(m), err) {
 			return n, err
 		}
 	}
