@@ -25,6 +25,9 @@ const maxHitChunks = 32
 // it can be aborted. Smaller responses fit in the socket buffer at once for all but the slowest viewers.
 const maxUntrackedSize = 256 << 10
 
+// minZeroCopySize is the size in bytes from which a body is cheaper to send by reference than to copy.
+const minZeroCopySize = 64 << 10
+
 // A serializedHeader is the serialized response header for one objectMetadata, without Age and Cache-Status, which
 // change with each hit.
 type serializedHeader struct {
@@ -91,6 +94,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 		h.release()
 		return nil
 	}
+	h.ZeroCopy = h.size >= minZeroCopySize && !p.Viewer.Secure && h.lend()
 	h.failed = m.Status >= http.StatusBadRequest
 	c.touch(o, m, now)
 	c.metrics.hits.inc()
@@ -177,6 +181,15 @@ func (h *fastPathResponse) pin(o *object, m *objectMetadata) (ok bool) {
 	h.pinned, bufs, ok = o.PinAll(&m.BaseMetadata, h.pinned, h.bufs[:0])
 	h.Body = net.Buffers(bufs)
 	return ok
+}
+
+// lend reports whether the kernel may keep references to all pinned chunks.
+func (h *fastPathResponse) lend() bool {
+	all := true
+	for _, c := range h.pinned {
+		all = c.Lend() && all
+	}
+	return all
 }
 
 // reserve accounts for n bytes that stay pinned until the viewer has received them. Fast-path hits together pin at most

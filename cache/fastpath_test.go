@@ -7,6 +7,8 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -167,4 +169,28 @@ func minAllocs(f func()) float64 {
 		least = min(least, testing.AllocsPerRun(1, f))
 	}
 	return least
+}
+
+// Only large objects that several viewers have requested without TLS are sent by reference.
+func TestPopularHitsAreZeroCopy(t *testing.T) {
+	if runtime.GOOS != "linux" || strconv.IntSize < 64 {
+		t.Skip("chunks are on the Go heap")
+	}
+	f := func(size int, secure, want bool) {
+		inBubble(t, func(t bubble) {
+			r := startCache(t, serveText(randomBytes(size), "Cache-Control", "max-age=600"))
+			r.get("/a.ts")
+			synctest.Wait() // let the fill end
+			for i := range 10 {
+				h := r.Hit(&proxy.FastRequest{Path: "/a.ts", Viewer: &proxy.Viewer{Path: "/a.ts", Secure: secure}})
+				if i == 0 && h.ZeroCopy || i == 9 && h.ZeroCopy != want {
+					t.Errorf("%d bytes, TLS %v: ZeroCopy of hit %d is %v", size, secure, i, h.ZeroCopy)
+				}
+				h.Done(0)
+			}
+		})
+	}
+	f(600_000, false, true)
+	f(600_000, true, false)
+	f(2000, false, false)
 }

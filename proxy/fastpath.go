@@ -47,6 +47,10 @@ type FastResponse struct {
 	Body   net.Buffers   // Content-Length bytes; empty for HEAD
 	Done   func(n int64) // reports n body bytes sent; Header and Body may then be reused
 
+	// ZeroCopy promises that the pages of Body are never written again, not even after Done. The kernel may then send
+	// from them without a copy.
+	ZeroCopy bool
+
 	// Wait, if not nil, blocks until Header and Body are set or soon after ctx is done. It serves responses that are
 	// about to become available, such as the next LL-HLS part.
 	Wait func(ctx context.Context)

@@ -15,6 +15,7 @@ type Chunk struct {
 	length int          // guarded by the object's mu
 	weight int64        // bytes charged to the RAM tier
 	refs   atomic.Int32 // number of pins, plus attachedRef while attached
+	lends  atomic.Int32 // calls of Lend, up to minLends
 }
 
 // attachedRef is the value that an object adds to Chunk.refs. It exceeds any possible number of pins.
@@ -65,6 +66,16 @@ func (c *Chunk) Detach() {
 		c.ram.release(c)
 	}
 }
+
+// minLends is the call of Lend from which it succeeds. The block of a lent chunk cannot be reused with its pages, which
+// costs the next fill about as much as three copies to a socket.
+const minLends = 4
+
+// Lend reports whether the kernel may keep references to the pages of a complete, pinned chunk, even after it has been
+// freed. It refuses until the chunk has proved popular.
+func (c *Chunk) Lend() bool { return canLendPages && (c.isLent() || c.lends.Add(1) >= minLends) }
+
+func (c *Chunk) isLent() bool { return c.lends.Load() >= minLends }
 
 // isPinned reports whether the entry's chunk is pinned, so that evicting it would free nothing.
 func isPinned(it RAMEntry) bool { return it.chunk.refs.Load()%attachedRef != 0 }
@@ -260,7 +271,11 @@ func (r *RAM) Shrink(c *Chunk, extra int64) {
 }
 
 func (r *RAM) release(c *Chunk) {
-	if c.mem != nil {
+	switch {
+	case c.mem == nil:
+	case c.isLent():
+		r.mem.freeLent(c.mem)
+	default:
 		r.mem.free(c.mem)
 	}
 	r.used.Add(-c.weight)

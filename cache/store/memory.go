@@ -63,7 +63,10 @@ func (m *blockAllocator) block(n int) []byte {
 func (m *blockAllocator) trim(b []byte) { m.classOfBlock(b).trim(b) }
 
 // free releases a block. b may be shorter than block returned it, but must have the same start and capacity.
-func (m *blockAllocator) free(b []byte) { m.classOfBlock(b).free(b) }
+func (m *blockAllocator) free(b []byte) { m.classOfBlock(b).free(b, false) }
+
+// freeLent is like free, for a block from whose pages a socket may still send. It gets new pages before it is reused.
+func (m *blockAllocator) freeLent(b []byte) { m.classOfBlock(b).free(b, true) }
 
 func (m *blockAllocator) classOfBlock(b []byte) *sizeClass {
 	i := classOf(int64(cap(b)))

@@ -34,6 +34,9 @@ type sizeClass struct {
 	warm  []uint32 // free slots whose pages are still resident
 }
 
+// canLendPages is true, because a discarded page keeps its content for as long as the kernel refers to it.
+const canLendPages = true
+
 func newSizeClass(size, slots int64, keep int) (*sizeClass, error) {
 	if slots > math.MaxUint32 || slots > math.MaxInt64/size {
 		return nil,
@@ -95,16 +98,19 @@ func (c *sizeClass) trim(b []byte) {
 	c.mustBeInUse(b)
 	page := int(minBlock)
 	if from := (len(b) + page - 1) / page * page; from < cap(b) {
-		discard(b[from:cap(b)])
+		discard(b[from:cap(b)]) //nolint:errcheck // the pages stay resident
 	}
 }
 
-func (c *sizeClass) free(b []byte) {
-	slot, ready := c.release(b)
+func (c *sizeClass) free(b []byte, isLent bool) {
+	slot, ready := c.release(b, isLent)
 	if ready {
 		return
 	}
-	discard(b[:cap(b)]) // takes 70 µs per MiB, so it runs without the lock
+	// This takes 70 µs per MiB, so it runs without the lock.
+	if discard(b[:cap(b)]) != nil && isLent {
+		return // the slot still has the lent pages, and must stay unused
+	}
 	c.mu.Lock()
 	c.clean = append(c.clean, slot)
 	c.mu.Unlock()
@@ -112,12 +118,12 @@ func (c *sizeClass) free(b []byte) {
 
 // release marks a block as free. It returns true if the block's pages stay resident for reuse; otherwise the caller
 // must return them to the OS.
-func (c *sizeClass) release(b []byte) (slot uint32, ready bool) {
+func (c *sizeClass) release(b []byte, isLent bool) (slot uint32, ready bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock() // slotOf may panic
 	slot = c.slotOf(b)
 	c.inUse[slot] = false
-	if ready = len(c.warm) < c.maxWarm; ready {
+	if ready = !isLent && len(c.warm) < c.maxWarm; ready {
 		c.warm = append(c.warm, slot)
 	}
 	return slot, ready
@@ -144,7 +150,7 @@ func (c *sizeClass) slotOf(b []byte) uint32 {
 
 // discard returns pages to the OS; they then read as zeros. It fails only under mlockall, where nothing can be returned
 // anyway.
-func discard(b []byte) { unix.Madvise(b, unix.MADV_DONTNEED) }
+func discard(b []byte) error { return unix.Madvise(b, unix.MADV_DONTNEED) }
 
 // close unmaps the size class. It panics if a block is in use, because a reader would fault or see another mapping.
 func (c *sizeClass) close() {

@@ -4,11 +4,17 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"runtime/debug"
 	"strings"
 	"testing"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/tcp"
 )
 
 // rss returns the resident set size of the process in bytes.
@@ -155,4 +161,43 @@ func TestMemoryRefused(t *testing.T) {
 	f(8<<40-4<<30, "cannot allocate memory") // 16 TiB for each of 19 classes
 	f(8<<40-4<<30, "ulimit -v")
 	f(1<<62, "exceeds the address space")
+}
+
+// A socket that sends from the pages of a lent chunk is not affected by the next user of its block.
+func TestLentPagesAreNotReused(t *testing.T) {
+	r, err := NewRAM(1<<30, MinChunk, "lru")
+	proxytest.Must(t, err)
+	defer r.Close()
+	alloc := func(fill string) *Chunk {
+		c, _ := r.TryAlloc(8<<10, 0, 0)
+		c.Advance(copy(c.AvailableBuffer(), strings.Repeat(fill, 8<<10)))
+		return c
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	proxytest.Must(t, err)
+	defer l.Close()
+	edge, err := net.Dial("tcp", l.Addr().String())
+	proxytest.Must(t, err)
+
+	old := alloc("a")
+	for i := 1; i <= minLends+1; i++ {
+		if lent := old.Lend(); lent != (i >= minLends) {
+			t.Errorf("call %d of Lend = %v", i, lent)
+		}
+	}
+	_, err = tcp.WritePages(edge, &net.Buffers{nil, old.Bytes()})
+	proxytest.Must(t, errors.Join(err, edge.Close()))
+	old.Unpin()
+	next := alloc("b")
+	defer next.Unpin()
+	if &next.mem[0] != &old.mem[0] {
+		t.Fatal("the block was not reused")
+	}
+
+	viewer, err := l.Accept()
+	proxytest.Must(t, err)
+	defer viewer.Close()
+	if got, err := io.ReadAll(viewer); string(got) != strings.Repeat("a", 8<<10) {
+		t.Errorf("read %d bytes, %.10q, %v", len(got), got, err)
+	}
 }

@@ -303,10 +303,13 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 		c.waitForHit(h)
 	}
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
-	if c.records != nil {
+	switch {
+	case c.records != nil:
 		sent, err = c.writeSecure()
-	} else {
-		sent, err = c.writePlain()
+	case h.ZeroCopy:
+		sent, err = c.writePlain(tcp.WritePages)
+	default:
+		sent, err = c.writePlain(tcp.WriteBuffers)
 	}
 	sent -= int64(len(h.Header))
 	c.lastResponse = time.Now()
@@ -314,13 +317,13 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 }
 
 // writePlain writes c.vec to the socket.
-func (c *fastPathConn) writePlain() (sent int64, err error) {
+func (c *fastPathConn) writePlain(write func(net.Conn, *net.Buffers) (int64, error)) (sent int64, err error) {
 	c.out = c.vec
 	var progress tcpAckProgress
 	for more := true; more; {
 		c.refreshDeadline()
 		var n int64
-		n, err = tcp.WriteBuffers(c.Conn, &c.out)
+		n, err = write(c.Conn, &c.out)
 		c.Sent(int(n))
 		sent += n
 		more = errors.Is(err, os.ErrDeadlineExceeded) &&
