@@ -177,6 +177,10 @@ packager:
 bench: ## run the benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
+.PHONY: bench-http
+bench-http: ## compare CPU per HTTP request with nginx and HAProxy; needs wrk and h2load, and takes four minutes
+	$(GO) test -run '^$$' -bench '^BenchmarkHTTP$$' -benchtime 1x ./cmd/weir/e2e/bench
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for ten seconds
 	@for pkg in $$($(GO) list ./...); do \
