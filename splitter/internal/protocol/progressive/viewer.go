@@ -7,6 +7,7 @@ import (
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/netio"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/web"
 	"weir/splitter/mp4"
@@ -65,35 +66,16 @@ func (w *httpViewer) streamTS(
 // behind.
 type skipAheadPackager[P any] interface{ Skip(P) P }
 
-// A chunkNode is one chunk in the linked list of a packager's output.
-type chunkNode[P any] interface {
-	comparable
-	Next(context.Context) P
-	After() P
-	Over() bool
-}
-
 // streamChunks writes chunk after chunk until the feed ends, the viewer leaves, or a write times out. A viewer that
-// falls behind skips to a later start point. A viewer at the live edge is handed to the fan-out workers, unless it uses
-// TLS, HTTP/2 or a WebSocket.
-func streamChunks[P chunkNode[P]](
-	ctx context.Context, x *httpViewer, packager skipAheadPackager[P], p P, write func(P) error,
+// falls behind skips to a later start point.
+func streamChunks[P netio.ChainItem[P]](
+	ctx context.Context, x *httpViewer, packager skipAheadPackager[P], first P, write func(P) error,
 ) error {
-	out, _ := x.out.(*httpWriter)
-	for none := *new(P); p != none; p = p.Next(ctx) {
-		if to := packager.Skip(p); to != p {
-			p = to
-			x.meter.Jumped()
-		}
-		err := write(p)
-		if err == nil && out != nil && out.nonblocking != nil && p.After() == none {
-			p, err = serveFromWorkers(ctx, x.group, out, p, write)
-		}
-		if err != nil {
-			return err
-		}
+	v := netio.ChainViewer[P]{Group: x.group, Write: write, Skip: packager.Skip, Jumped: x.meter.Jumped}
+	if out, ok := x.out.(*httpWriter); ok {
+		v.Conn = &out.stream
 	}
-	return ctx.Err()
+	return v.Stream(ctx, first)
 }
 
 // writeFragment writes a fragment, preceded by its init segment if declare is set.

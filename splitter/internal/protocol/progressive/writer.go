@@ -45,12 +45,9 @@ type httpWriter struct {
 	unchunked   bool   // no chunked encoding; the body ends with the connection
 	chunks      *chunkedEncodingCache
 
-	conn     net.Conn      // the hijacked connection; nil before
-	closed   chan struct{} // closed when watchClose has returned
-	deadline time.Time     // the current write deadline of conn
-
-	nonblocking   *netio.NonblockingWriter // nil if conn supports only blocking writes
-	isNonblocking bool                     // the workers are writing; see enterNonblocking
+	conn   net.Conn         // the hijacked connection; nil before
+	closed chan struct{}    // closed when watchClose has returned
+	stream netio.StreamConn // writes to conn
 }
 
 func (o *httpWriter) setInit(_ context.Context, head *mp4.InitSegment) error {
@@ -69,7 +66,7 @@ func (o *httpWriter) hijack() {
 	if o.usesNetHTTP = err != nil; o.usesNetHTTP { // an in-process request has no connection
 		return
 	}
-	o.conn, o.closed, o.nonblocking = conn, make(chan struct{}), netio.NewNonblockingWriter(conn)
+	o.conn, o.closed, o.stream = conn, make(chan struct{}), netio.NewStreamConn(conn, o.lag)
 	go o.watchClose(from)
 }
 
@@ -85,10 +82,10 @@ func (o *httpWriter) write(_ context.Context, b []byte) error {
 		o.hijack()
 	}
 	if o.conn != nil && o.unchunked {
-		return o.send(b)
+		return o.stream.Send(b)
 	}
 	if o.conn != nil {
-		return o.send(o.chunks.encode(b))
+		return o.stream.Send(o.chunks.encode(b))
 	}
 	o.rc.SetWriteDeadline(time.Now().Add(o.lag)) //nolint:errcheck // unsupported for in-process requests
 	defer o.rc.SetWriteDeadline(time.Time{})     //nolint:errcheck // HTTP/2 would reset the stream during an outage
@@ -122,20 +119,6 @@ func (c *chunkedEncodingCache) encode(data []byte) []byte {
 	return text
 }
 
-// send writes to the hijacked connection. Setting a write deadline costs more than reading the clock, so send renews
-// the deadline only when less than three quarters of the write timeout (o.lag) remain.
-func (o *httpWriter) send(b []byte) error {
-	if o.isNonblocking {
-		return o.nonblocking.Write(b)
-	}
-	if now := time.Now(); o.deadline.Sub(now) < o.lag*3/4 {
-		o.deadline = now.Add(o.lag)
-		o.conn.SetWriteDeadline(o.deadline) //nolint:errcheck // the next write reports the error
-	}
-	_, err := o.conn.Write(b)
-	return err
-}
-
 func (o *httpWriter) end(complete bool) {
 	defer o.cancel()
 	if o.conn == nil {
@@ -143,7 +126,7 @@ func (o *httpWriter) end(complete bool) {
 		return
 	}
 	if complete && !o.unchunked {
-		o.send([]byte("0\r\n\r\n")) //nolint:errcheck // the client may have left
+		o.stream.Send([]byte("0\r\n\r\n")) //nolint:errcheck // the client may have left
 	}
 	o.conn.Close()
 	<-o.closed

@@ -1,4 +1,4 @@
-package progressive
+package netio
 
 import (
 	"bytes"
@@ -11,8 +11,6 @@ import (
 	"weir/proxy/proxytest"
 	"weir/splitter/chain"
 	"weir/splitter/flow"
-	"weir/splitter/internal/live/livetest"
-	"weir/splitter/internal/netio"
 )
 
 // A testChunk is one chunk of a synthetic stream.
@@ -20,11 +18,6 @@ type testChunk struct {
 	chain.Link[testChunk]
 	bytes []byte
 }
-
-// noSkip is a packager that never skips a viewer ahead.
-type noSkip struct{}
-
-func (noSkip) Skip(b *testChunk) *testChunk { return b }
 
 // A countingConn is like a connection of the front, which allows direct writes to its socket.
 type countingConn struct {
@@ -40,7 +33,7 @@ func TestOrderAcrossWorkerHandover(t *testing.T) {
 	t.Parallel()
 	pool := flow.NewFanoutPool(2, 0)
 	proxytest.Background(t, func(ctx context.Context) error {
-		pool.Run(ctx, func() flow.DatagramBatch { return livetest.NoBatch() })
+		pool.Run(ctx, func() flow.DatagramBatch { return NewBatch(nil) })
 		return nil
 	})
 	group := pool.NewGroup()
@@ -55,13 +48,14 @@ func TestOrderAcrossWorkerHandover(t *testing.T) {
 	conn := &countingConn{TCPConn: accepted.(*net.TCPConn)}
 
 	first := &testChunk{chain.New[testChunk](), []byte("first")}
-	out := &httpWriter{
-		conn: conn, nonblocking: netio.NewNonblockingWriter(conn), lag: proxytest.Timeout, cancel: func() {},
+	out := NewStreamConn(conn, proxytest.Timeout)
+	v := ChainViewer[*testChunk]{
+		Group: group, Conn: &out, Write: func(b *testChunk) error { return out.Send(b.bytes) },
+		Skip: func(b *testChunk) *testChunk { return b },
 	}
 	done := make(chan error, 1)
 	go func() {
-		err := streamChunks(t.Context(), &httpViewer{group: group, out: out}, noSkip{}, first,
-			func(b *testChunk) error { return out.send(b.bytes) })
+		err := v.Stream(t.Context(), first)
 		accepted.Close()
 		done <- err
 	}()
@@ -96,7 +90,7 @@ func TestOrderAcrossWorkerHandover(t *testing.T) {
 	tail.End()
 	group.Flush()
 	if err := <-done; err != nil {
-		t.Errorf("streamChunks = %v", err)
+		t.Errorf("Stream = %v", err)
 	}
 	if got := append(some, <-rest...); !bytes.Equal(got, want.Bytes()) {
 		t.Errorf("the %d bytes received differ from the %d sent", len(got), want.Len())
