@@ -53,6 +53,22 @@ func (p *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, em
 	}
 }
 
+// WriteAV1 emits the OBUs of a temporal unit.
+func (p *Packetizer) WriteAV1(frame []byte, isKey bool, ts uint32, emit func(pkt []byte)) {
+	isPending := false // the last packet needs the marker bit
+	codec.PacketizeAV1(frame, isKey, p.Most-1, func(head, body []byte) {
+		if isPending {
+			emit(p.pkt)
+		}
+		p.startPacket(ts, false)
+		p.pkt, isPending = append(append(p.pkt, head...), body...), true
+	})
+	if isPending {
+		p.pkt[1] |= 0x80
+		emit(p.pkt)
+	}
+}
+
 // maxAudioHeader is the length of the longest audio payload header, in bytes.
 const maxAudioHeader = 4
 

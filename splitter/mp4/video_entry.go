@@ -1,6 +1,7 @@
 package mp4
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math/bits"
 
@@ -25,6 +26,14 @@ func videoConfig(l *frames.VideoParams, rate int) *trackConfig {
 		f.setH264(l)
 	}
 	return f
+}
+
+// VideoRecord returns the decoder configuration record for the given parameter sets: the payload of an avcC, hvcC, av1C
+// or vpcC box.
+func VideoRecord(l *frames.VideoParams) []byte {
+	const boxHeader, entryFields = 8, 78
+	config := videoConfig(l, 0).entry[boxHeader+entryFields:]
+	return config[boxHeader:binary.BigEndian.Uint32(config)]
 }
 
 // setAV1 sets the codec string and a sample entry with an av1C box ("AV1 Codec ISO Media File Format Binding" §2.3).

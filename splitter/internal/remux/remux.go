@@ -1,4 +1,4 @@
-// Package remux runs the packagers that turn a feed into one continuous stream: fragmented MP4, MPEG-TS, JPEG or
+// Package remux runs the packagers that turn a feed into one continuous stream: fragmented MP4, MPEG-TS, FLV, JPEG or
 // audio frames. Each runs once per feed, for as long as it has users, and protocols share it.
 package remux
 
@@ -13,6 +13,7 @@ import (
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/rtpjpeg"
 	"weir/splitter/internal/live"
 	"weir/splitter/mp4"
@@ -61,6 +62,12 @@ var (
 	})
 	TS = newKind(packagerFactory[*mpegts.Packager]{
 		name: "MPEG-TS", passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: newTSPackager,
+	})
+	FLV = newKind(packagerFactory[*flv.Packager]{
+		name: "FLV", newReader: (*flow.Flow).NewReader,
+		newPackager: func(from *flow.Reader, media []sdp.Media) (*flv.Packager, error) {
+			return flv.NewPackager(from, media)
+		},
 	})
 	JPEG = newKind(packagerFactory[*rtpjpeg.Packager]{
 		name: "live.mjpeg", mediaType: "video", newReader: (*flow.Flow).NewReader,

@@ -50,6 +50,22 @@ func newTrack(trak *Trak) (t *Track, err error) {
 	return t, nil
 }
 
+// NewNALTrack returns an H.264 or H.265 track, given the payload of its avcC or hvcC box. If record is empty or damaged,
+// the parameter sets must come in band.
+func NewNALTrack(c rtp.Codec, record []byte) *Track {
+	entry, decode := box.NewVisualSampleEntryBox("avc1"), decodeAvcC
+	if c == rtp.H265 {
+		entry, decode = box.NewVisualSampleEntryBox("hvc1"), decodeHvcC
+	}
+	config, framing := decode(record)
+	if config != nil {
+		entry.AddChild(config)
+	}
+	t := videoTrack(entry)
+	t.framing = framing
+	return t
+}
+
 func videoTrack(x *box.VisualSampleEntryBox) *Track {
 	t := &Track{Type: "video", Rate: 90000, codec: NALCodec(x), sets: ParameterSets(x)}
 	switch t.codec {

@@ -1,6 +1,10 @@
 package codec
 
-import "weir/proxy/rtp"
+import (
+	"encoding/binary"
+
+	"weir/proxy/rtp"
+)
 
 // AppendFUHeader appends the RTP payload header for a fragment of a NAL unit (RFC 6184 §5.8, RFC 7798 §4.4.3). The
 // fragments leave out the unit's own header.
@@ -48,4 +52,53 @@ func AppendAC3Header(b []byte, frameSize, offset, fragmentSize int) []byte {
 func AppendEAC3Header(b []byte, frameSize, fragmentSize int) []byte {
 	fragments := (frameSize + fragmentSize - 1) / fragmentSize
 	return append(b, byte(min(fragments-1, 1)), byte(fragments))
+}
+
+// AV1 OBU types that are not sent over RTP.
+const (
+	av1TemporalDelimiter = 2
+	av1TileList          = 8
+)
+
+// PacketizeAV1 splits a temporal unit into RTP payloads, each a header and a body of up to maxBody bytes. It sends each
+// OBU in its own packets, without its size field (RTP payload format for AV1, §4.4).
+func PacketizeAV1(frame []byte, isKey bool, maxBody int, emit func(head, body []byte)) {
+	first := byte(0)
+	if isKey {
+		first = 0x08
+	}
+	for len(frame) > 1 {
+		kind, head := frame[0]>>3&15, []byte{frame[0] &^ 2}
+		rest := frame[1:]
+		if frame[0]&4 != 0 {
+			head, rest = append(head, rest[0]), rest[1:]
+		}
+		size := uint64(len(rest))
+		if frame[0]&2 != 0 {
+			n, length := binary.Uvarint(rest)
+			if length <= 0 {
+				return
+			}
+			rest = rest[length:]
+			size = min(n, uint64(len(rest)))
+		}
+		body := rest[:size]
+		frame = rest[size:]
+		if kind == av1TemporalDelimiter || kind == av1TileList {
+			continue
+		}
+		unit := append(head, body...)
+		for at := 0; at < len(unit); at += maxBody {
+			part := unit[at:min(at+maxBody, len(unit))]
+			descriptor := 0x10 | first
+			if at > 0 {
+				descriptor |= 0x80
+			}
+			if at+len(part) < len(unit) {
+				descriptor |= 0x40
+			}
+			emit([]byte{descriptor}, part)
+			first = 0
+		}
+	}
 }

@@ -1,5 +1,5 @@
 // Package progressive handles live streams that are one continuous HTTP response. It serves fragmented MP4 (also over a
-// WebSocket), MPEG-TS, and audio as from an Icecast server. As sources, it reads MPEG-TS and Icecast streams.
+// WebSocket), MPEG-TS, FLV, and audio as from an Icecast server. As sources, it reads MPEG-TS and Icecast streams.
 package progressive
 
 import (
@@ -9,6 +9,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/udp"
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/web"
@@ -34,6 +35,7 @@ func Register(cfg Config) {
 		web.Route{Kind: kind, Resolve: s.groupOf, Accepts: web.AcceptAll, Serve: s.serveGroup},
 		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: s.withWebSocket(r.WithFeed(s.serveMP4))},
 		web.Route{Kind: kind, Suffix: ".ts", Serve: r.WithFeed(s.serveTS)},
+		web.Route{Kind: kind, Suffix: ".flv", Elementary: true, Serve: r.WithFeed(s.serveFLV)},
 		web.Route{Kind: kind, Suffix: web.MountSuffix, Elementary: true, Accepts: acceptsMount, Serve: s.serveMount},
 		web.Route{Kind: proxy.RoutePreview, Suffix: ".m3u", Serve: s.serveM3U},
 		web.Route{Kind: proxy.RoutePreview, Suffix: "/status-json.xsl", AtRoot: true, Serve: s.serveIcecastStatus},
@@ -78,6 +80,19 @@ func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 			}
 			return err
 		})
+}
+
+// serveFLV serves the feed as HTTP-FLV.
+func (s *server) serveFLV(w http.ResponseWriter, r *http.Request, f *live.Feed) {
+	serveStream(s, w, r, remux.FLV.Of(f), func(x *httpViewer, packager *flv.Packager, first *flv.Burst) (err error) {
+		ctx, out := s.newRawWriter(w, r, "video/x-flv")
+		x.out = out
+		defer out.end(false)
+		if r.Method != http.MethodHead {
+			err = x.streamFLV(ctx, packager, first)
+		}
+		return err
+	})
 }
 
 // serveMP4 serves the feed as fragmented MP4.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"weir/splitter/flow"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
@@ -59,6 +60,23 @@ func (w *httpViewer) streamTS(
 			return w.write(ctx, ts)
 		}
 		return nil
+	})
+}
+
+// streamFLV writes the file header and then bursts, with the codec configurations first and whenever they change.
+func (w *httpViewer) streamFLV(ctx context.Context, packager *flv.Packager, first *flv.Burst) error {
+	head, config := first.Config.FileHeader(), (*flv.Config)(nil)
+	return streamChunks(ctx, w, packager, first, func(b *flv.Burst) error {
+		if b.Config != config {
+			for _, t := range b.ConfigTags(config) {
+				head = t.Append(head)
+			}
+			if err := w.write(ctx, head); err != nil {
+				return err
+			}
+			head, config = nil, b.Config
+		}
+		return w.write(ctx, b.Bytes)
 	})
 }
 

@@ -1,0 +1,138 @@
+package flv
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/sdp"
+	"weir/splitter/internal/format/codec"
+)
+
+// A packetQueue connects a Demuxer to a Packager.
+type packetQueue struct {
+	media   []sdp.Media
+	packets [][]byte
+	tracks  []int
+}
+
+func (q *packetQueue) Align(ts uint32, from, to int) uint32 {
+	return uint32(codec.Rescale(int64(ts), q.media[from].ClockRate, q.media[to].ClockRate))
+}
+
+func (q *packetQueue) Packet() (pkt []byte, track int) {
+	if len(q.packets) > 0 {
+		pkt, track, q.packets, q.tracks = q.packets[0], q.tracks[0], q.packets[1:], q.tracks[1:]
+	}
+	return pkt, track
+}
+
+type queueSink struct{ *packetQueue }
+
+func (queueSink) Report(int, uint64, uint32) {}
+
+func (s queueSink) Packet(track int, pkt []byte, _ time.Time) {
+	s.packets, s.tracks = append(s.packets, bytes.Clone(pkt)), append(s.tracks, track)
+}
+
+// repackage converts tags to RTP and back, and returns the first burst at which a viewer can start.
+func repackage(t *testing.T, steps ...step) *Burst {
+	t.Helper()
+	d, now := &Demuxer{}, time.Now()
+	for _, s := range steps {
+		d.Write(s.Tag, now)
+	}
+	session, err := d.Describe(now.Add(trackTimeout))
+	proxytest.Must(t, err)
+	q := &packetQueue{media: session.Media}
+	proxytest.Must(t, d.Flush(queueSink{q}, now))
+	p, err := NewPackager(q, session.Media)
+	proxytest.Must(t, err)
+	for p.tracker.Newest().Bytes == nil && p.Work(1) {
+	}
+	first := p.tracker.Newest()
+	p.Work(1 << 30)
+	p.Close()
+	return first
+}
+
+func TestEachCodecSurvivesARoundTrip(t *testing.T) {
+	f := func(typ TagType, flags byte, config, frame string) {
+		t.Helper()
+		steps := []step{{Tag: Tag{typ, 0, []byte(config)}}}
+		for i := range uint32(12) {
+			steps = append(steps, step{Tag: Tag{typ, 21 * i, []byte(frame)}})
+		}
+		b := repackage(t, steps...)
+		var gotConfig []byte
+		if tags := b.ConfigTags(nil); len(tags) > 1 {
+			gotConfig = tags[1].Body
+		}
+		got := slices.Collect(Tags(b.Bytes))[0].Body
+		if string(gotConfig) != config || string(got) != frame || b.Config.FileHeader()[4] != flags {
+			t.Errorf("got %q, %q and flags %d, want %q, %q and %d", gotConfig, got, b.Config.FileHeader()[4],
+				config, frame, flags)
+		}
+	}
+	f(Video, 1, videoConfig, key[:5]+"\x00\x00\x00\x19"+sps+"\x00\x00\x00\x04"+pps+idr)
+	f(Video, 1, "\x90av01\x81\x04\x0c\x00"+av1Head, "\x91av01"+av1Head+"\x32\x01\x10")
+	f(Audio, 4, audioConfig, audioFrame)
+	f(Audio, 4, "\x90OpusOpusHead\x01\x02\x38\x01\x80\xbb\x00\x00\x00\x00\x00", "\x91Opus\xf8\xff\xfe")
+	f(Audio, 4, "", "\x2f\xff\xfb\x14\x00"+strings.Repeat("\x00", 92))
+	f(Audio, 4, "", "\x72"+strings.Repeat("\xd5", 168))
+	f(Audio, 4, "", "\x83"+strings.Repeat("\xff", 336))
+}
+
+func TestBursts(t *testing.T) {
+	newConfig := strings.Replace(videoConfig, "\xc0\x28", "\xc0\x29", 2)
+	steps := []step{v(0, videoConfig), a(0, audioConfig), v(0, key)}
+	for ms := uint32(40); ms <= 200; ms += 40 {
+		steps = append(steps, v(ms, delta))
+	}
+	steps = append(steps, a(200, audioFrame), v(240, newConfig), v(240, key), v(280, delta), v(320, delta))
+	first, got, config := repackage(t, steps...), "", (*Config)(nil)
+	for b := first; b != nil; b = b.After() {
+		for _, tag := range b.ConfigTags(config) {
+			got += fmt.Sprintf("config%d ", tag.Type)
+		}
+		for tag := range Tags(b.Bytes) {
+			got += fmt.Sprintf("%d@%d ", tag.Type, tag.Time-first.Time)
+		}
+		got, config = got+"| ", b.Config
+	}
+	want := "config18 config9 config8 9@0 | 9@40 9@80 9@120 | 9@160 8@200 9@200 | config9 9@240 | 9@280 | "
+	if got != want {
+		t.Errorf("\n got %s\nwant %s", got, want)
+	}
+}
+
+// Frames that hardly advance in time do not gather without limit.
+func TestBurstIsBounded(t *testing.T) {
+	steps := []step{v(0, videoConfig), v(0, key)}
+	for ms := range uint32(60) {
+		steps = append(steps, v(ms+1, delta[:5]+"\x00\x01\x00\x00\x41\x9a"+strings.Repeat("\x01", 1<<16-2)))
+	}
+	total := 0
+	for b := repackage(t, steps...); b != nil; b = b.After() {
+		if total += len(b.Bytes); len(b.Bytes) > maxBurst+1<<17 {
+			t.Errorf("a burst of %d bytes", len(b.Bytes))
+		}
+	}
+	if total < 3*maxBurst {
+		t.Errorf("only %d bytes", total)
+	}
+}
+
+func TestTagTimeHasItsTopByteLast(t *testing.T) {
+	b := Tag{Video, 0x01020304, []byte("x")}.Append(nil)
+	if want := "\x09\x00\x00\x01\x02\x03\x04\x01\x00\x00\x00x\x00\x00\x00\x0c"; string(b) != want {
+		t.Errorf("got %q, want %q", b, want)
+	}
+	if tags := slices.Collect(Tags(b)); len(tags) != 1 || tags[0].Time != 0x01020304 {
+		t.Errorf("read back as %v", tags)
+	}
+}
