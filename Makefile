@@ -3,12 +3,14 @@
 GO       ?= go
 # Players, proxies and tools for the end-to-end tests, and gcc for the race detector.
 PROGRAMS := curl ffmpeg ffprobe gst-launch-1.0 gcc haproxy nginx icecast2 cvlc chromium-headless-shell man zsh fish systemd-analyze promtool
-ELEMENTS := playbin rtspsrc rtph264depay rtph264pay rtpmp4gdepay rtpmp4gpay h264parse avdec_h264 avdec_aac openh264enc avenc_aac qtdemux
-FILES    := /usr/lib/nginx/modules/ngx_stream_module.so /usr/lib/*/girepository-1.0/GstRtspServer-1.0.typelib \
+ELEMENTS := playbin rtspsrc rtph264depay rtph264pay rtpmp4gdepay rtpmp4gpay h264parse avdec_h264 avdec_aac openh264enc avenc_aac qtdemux \
+            rtmp2src rtmp2sink flvmux flvdemux
+FILES    := /usr/lib/nginx/modules/ngx_stream_module.so /usr/lib/nginx/modules/ngx_rtmp_module.so \
+            /usr/lib/*/girepository-1.0/GstRtspServer-1.0.typelib \
             /usr/lib/python3/dist-packages/gi
 PACKAGES := curl ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-base gstreamer1.0-plugins-good \
             gstreamer1.0-plugins-bad gstreamer1.0-libav gir1.2-gst-rtsp-server-1.0 python3-gi \
-            haproxy nginx libnginx-mod-stream icecast2 vlc-bin vlc-plugin-base chromium-headless-shell gcc libc6-dev man-db zsh fish systemd prometheus
+            haproxy nginx libnginx-mod-stream libnginx-mod-rtmp icecast2 vlc-bin vlc-plugin-base chromium-headless-shell gcc libc6-dev man-db zsh fish systemd prometheus
 PLAYERS  := build/players/hls.min.js build/players/dash.all.min.js build/players/shaka-player.compiled.js \
             build/players/axe.min.js
 SOAK     ?= 10m
@@ -81,6 +83,13 @@ test: deps lint ## run lint, the unit tests, and the end-to-end tests with real 
 race: deps ## run the tests of make test, all with the race detector
 	$(TESTS) $(E2E_LIMIT) -timeout 30m $(WHOLE)
 	$(TESTS) -timeout 30m $(OTHERS)
+
+# Debian's ffmpeg has no Enhanced RTMP. One that has comes with: micromamba create -p DIR -c conda-forge ffmpeg=9
+NEW_FFMPEG ?= ffmpeg
+
+.PHONY: test-encoders
+test-encoders: ## test publishing with OBS (obs-studio, xvfb) and Enhanced RTMP (NEW_FFMPEG=path of ffmpeg 8 or later)
+	$(GO) test -vet=off -count 1 -parallel 3 -run '^TestEncoders' ./cmd/weir/e2e/media -args -encoders $(NEW_FFMPEG)
 
 .PHONY: check
 check: lint ## run lint and the quick tests, without players, browsers or namespaces

@@ -22,6 +22,8 @@ var Schemes = map[string]Scheme{
 	"rtsps": {Port: "322", Dialed: true, Relayable: true, TLS: true},
 	"http":  {Port: "80", Dialed: true, HTTP: true},
 	"https": {Port: "443", Dialed: true, HTTP: true, TLS: true},
+	"rtmp":  {Port: "1935", Dialed: true},
+	"rtmps": {Port: "443", Dialed: true, TLS: true},
 	"udp":   {},
 	"rtp":   {},
 	"file":  {}, // an SDP file

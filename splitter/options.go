@@ -10,6 +10,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/flow"
+	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/publish"
 	"weir/splitter/multicast"
 )
@@ -92,9 +93,9 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.StringVar(&o.MulticastInterface, "splitter.multicast-interface", "",
 		"`name` of the network interface for multicast. Empty uses the routing table")
 	fs.Var((*pushList)(&o.Push), "splitter.push",
-		"`PATH=URL` sends a stream continuously over UDP, such as /live/cam=udp://239.1.1.1:5004; repeatable. "+
-			"udp:// is MPEG-TS and rtp:// is MPEG-TS in RTP; options follow #, separated by commas: plain, rate=8M, "+
-			"ttl=N, interface=NAME, broadcast, name=TEXT, silent")
+		"`PATH=URL` sends a stream continuously, such as /live/cam=udp://239.1.1.1:5004; repeatable. rtmp:// and "+
+			"rtmps:// publish to a server. udp:// is MPEG-TS and rtp:// is MPEG-TS in RTP; their options follow #, "+
+			"separated by commas: plain, rate=8M, ttl=N, interface=NAME, broadcast, name=TEXT, silent")
 	fs.Var((*pushList)(&o.Publish), "publish",
 		"`PATH` at and below which encoders may publish, such as /live/; repeatable. With #fallback=PATH, viewers see "+
 			"that stream or looped VOD asset while no encoder delivers")
@@ -148,8 +149,8 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 // A pushList is a repeatable flag.
 type pushList string
 
-// String implements flag.Value.
-func (l *pushList) String() string { return string(*l) }
+// String implements flag.Value. It leaves out stream keys.
+func (l *pushList) String() string { return protocol.RedactPushes(string(*l)) }
 
 // Set implements flag.Value.
 func (l *pushList) Set(s string) error {
@@ -171,7 +172,7 @@ func (o *Options) Validate() error {
 			errs = append(errs, fmt.Errorf("-splitter.multicast-ttl: %w", err))
 		}
 	}
-	if _, err := multicast.ParsePushes(o.Push); err != nil {
+	if _, err := protocol.ParsePushes(o.Push); err != nil {
 		errs = append(errs, fmt.Errorf("-push %w", err))
 	}
 	if _, err := publish.ParseRules(o.Publish); err != nil {

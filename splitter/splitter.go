@@ -116,7 +116,7 @@ func newPuller(o Options) *pull.Puller {
 
 // setUpUDP fills in the pushes, the multicast groups and the unicast sockets.
 func setUpUDP(env *protocol.Dependencies, o Options) (err error) {
-	if env.Pushes, err = multicast.ParsePushes(o.Push); err != nil {
+	if env.Pushes, err = protocol.ParsePushes(o.Push); err != nil {
 		return err
 	}
 	if o.Multicast != "" {
@@ -126,7 +126,7 @@ func setUpUDP(env *protocol.Dependencies, o Options) (err error) {
 		if env.Multicast.Groups, err = multicast.ParseGroups(o.Multicast); err != nil {
 			return err
 		}
-		for _, p := range env.Pushes {
+		for _, p := range env.Pushes.UDP {
 			env.Multicast.Reserved = append(env.Multicast.Reserved, p.To.Addr())
 		}
 	}
@@ -137,7 +137,9 @@ func setUpUDP(env *protocol.Dependencies, o Options) (err error) {
 }
 
 // needsElection reports whether there are multicast groups or pushes, for which the edges elect one sender.
-func (s *Splitter) needsElection() bool { return s.env.Multicast != nil || len(s.env.Pushes) > 0 }
+func (s *Splitter) needsElection() bool {
+	return s.env.Multicast != nil || len(s.env.Pushes.UDP)+len(s.env.Pushes.Servers) > 0
+}
 
 // Run implements proxy.Part. When ctx is done, the remaining RTSP viewers get an RTCP BYE, which takes a second at
 // most.

@@ -91,11 +91,11 @@ func parseConfig(raw string) (*originConfig, []error) {
 	return s, s.readOptions(options)
 }
 
-// defaultPorts returns the default port of each scheme that names a server.
+// defaultPorts returns the default port of each scheme that an -origin may have.
 func defaultPorts() map[string]string {
 	ports := map[string]string{}
 	for name, s := range proxy.Schemes {
-		if s.Port != "" {
+		if s.HTTP || s.Relayable {
 			ports[name] = s.Port
 		}
 	}
@@ -132,6 +132,9 @@ func (c *originConfig) isTLS() bool      { return proxy.Schemes[c.url.Scheme].TL
 
 // finishOrigin applies the checks and defaults that are specific to -origin.
 func (c *originConfig) finishOrigin(raw string) (problems []error) {
+	if !c.isHTTP() && !c.isRTSP() {
+		problems = append(problems, errors.New("an origin is an RTSP or HTTP server; use -source to pull one stream"))
+	}
 	if ext := path.Ext(c.url.Path); ext == ".m3u8" || ext == ".mpd" {
 		problems = append(problems,
 			errors.New("an origin is a server, not a playlist; use -source to pull one stream"))

@@ -45,7 +45,7 @@ func (t *tlsVerifyPolicy) check(secure bool) error {
 	case t.roots != nil && t.fingerprint != nil:
 		return errors.New("ca, fingerprint: use only one of them")
 	case !secure && (t.roots != nil || t.fingerprint != nil):
-		return errors.New("ca, fingerprint: only for rtsps:// and https://")
+		return errors.New("ca, fingerprint: only for URLs with TLS, such as rtsps:// and https://")
 	}
 	return nil
 }

@@ -142,6 +142,7 @@ func TestValidate(t *testing.T) {
 	}
 	f("-origin", "", "is missing before the host")
 	f("-origin", "cam:554", "rtsp:// is missing before the host")
+	f("-origin", "rtmp://cam", "an origin is an RTSP or HTTP server")
 	f("-origin", "udp://cam", "must begin with one of http:// https:// rtsp:// rtsps://")
 	f("-origin", "udp://@239.1.1.1:5004", "for multicast, use -source")
 	f("-origin", "rtsp:cam", "is missing before the host")
@@ -178,7 +179,7 @@ func TestValidate(t *testing.T) {
 	f("-origin", "http://cam#header=transfer-encoding: chunked", "header: hop-by-hop headers")
 	f("-origin", "rtsp://cam#header=X-Key: s3cr", "header: only for http:// and https://")
 	f("-origin", "https://cam#fingerprint=abc", "fingerprint: must be 64")
-	f("-origin", "http://cam#fingerprint="+strings.Repeat("0a", 32), "only for rtsps:// and https://")
+	f("-origin", "http://cam#fingerprint="+strings.Repeat("0a", 32), "only for URLs with TLS")
 	f("-origin", "https://cam#ca=/no/such/file", "ca: stat /no/such/file: no such file")
 	f("-origin", "https://cam#ca=/dev/zero", "ca: not a file")
 	f("-origin", "rtsp://cam#backup=rtsp://other", "backup: takes no value")
@@ -200,7 +201,7 @@ func TestValidate(t *testing.T) {
 	f("-splitter.source", "/tv=@239.1.1.1:5004", "udp:// or rtp:// is missing before the multicast address")
 	f("-splitter.source", "/a/../b=rtsp://cam", "invalid path")
 	f("-splitter.source", "/cam=ftp://cam/x",
-		"must begin with one of file:// http:// https:// rtp:// rtsp:// rtsps:// udp://")
+		"must begin with one of file:// http:// https:// rtmp:// rtmps:// rtp:// rtsp:// rtsps:// udp://")
 	f("-splitter.source", "/tv=udp://@239.1.1.1", "needs a port and an optional group")
 	f("-splitter.source", "/tv=udp://@tv.example:5004", "needs a port and an optional group")
 	f("-splitter.source", "/tv="+saved("v=0\nm=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"),

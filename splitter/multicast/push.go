@@ -29,11 +29,14 @@ type PushTarget struct {
 // nextPush matches a comma that starts another push, as opposed to another option.
 var nextPush = regexp.MustCompile(`,\s*(/[^,=]*=[a-z]+://)`)
 
+// SplitPushes splits a list of PATH=URL#option,option entries at spaces or commas.
+func SplitPushes(s string) []string { return source.SplitEntries(nextPush.ReplaceAllString(s, " $1")) }
+
 // ParsePushes parses a list of PATH=URL#option,option entries, separated by spaces or commas.
 func ParsePushes(s string) (all []PushTarget, err error) {
 	var errs []error
 	to := map[netip.AddrPort]string{}
-	for _, text := range source.SplitEntries(nextPush.ReplaceAllString(s, " $1")) {
+	for _, text := range SplitPushes(s) {
 		p, err := parsePush(text)
 		if err == nil && to[p.To] != "" {
 			err = fmt.Errorf("%s is already pushed to this address", to[p.To])

@@ -16,6 +16,7 @@ import (
 	"weir/splitter/internal/protocol/hls"
 	"weir/splitter/internal/protocol/mjpeg"
 	"weir/splitter/internal/protocol/progressive"
+	"weir/splitter/internal/protocol/rtmp"
 	"weir/splitter/internal/protocol/rtsp"
 	"weir/splitter/internal/protocol/snapshot"
 	"weir/splitter/internal/protocol/udp"
@@ -23,7 +24,6 @@ import (
 	"weir/splitter/internal/push"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
-	"weir/splitter/multicast"
 	"weir/splitter/still"
 )
 
@@ -31,6 +31,7 @@ import (
 type registration struct {
 	schemes   map[string]live.OpenSourceFunc // sources, by URL scheme
 	formats   []fetch.StreamFormat           // sources at HTTP URLs, which are recognized by their content
+	pushes    map[string]push.ParseFunc      // push targets, by URL scheme
 	listeners []proxy.ListenerSpec           // ports of its own; serve adds their server to Servers.ByProtocol
 	serve     func(*Dependencies, *Servers)  // registers routes, and adds what must run to the servers
 }
@@ -74,8 +75,19 @@ var protocols = []registration{
 		serve: func(e *Dependencies, s *Servers) {
 			s.runners = append(s.runners, udp.NewPushRunner(udp.PushConfig{
 				Config: push.Config{Feeds: e.Feeds, Elector: e.Elector, Log: e.Log},
-				Pushes: e.Pushes, Router: e.Router, Losses: e.Losses,
+				Pushes: e.Pushes.UDP, Router: e.Router, Losses: e.Losses,
 			}).Run)
+		},
+	},
+	{
+		schemes:   map[string]live.OpenSourceFunc{"rtmp": rtmp.Open, "rtmps": rtmp.Open},
+		pushes:    map[string]push.ParseFunc{"rtmp": rtmp.ParsePush, "rtmps": rtmp.ParsePush},
+		listeners: rtmp.Listeners,
+		serve: func(e *Dependencies, s *Servers) {
+			server := rtmp.NewServer(rtmp.Config{
+				Feeds: e.Feeds, Publishers: e.Publishers, Gate: e.Gate, Log: e.Log, WriteTimeout: e.WriteTimeout,
+			})
+			s.ByProtocol["rtmp"] = proxy.ProtocolServer{ServeConn: server.ServeConn}
 		},
 	},
 	{
@@ -107,7 +119,7 @@ type Dependencies struct {
 	UDP       *netio.RTPSocketPair // may be nil
 	Losses    *netio.UDPDropCounters
 	Multicast *MulticastConfig // may be nil
-	Pushes    []multicast.PushTarget
+	Pushes    Pushes
 
 	// These are copies of the splitter's options.
 	Start                                  string
@@ -134,6 +146,7 @@ func NewServers(e *Dependencies) *Servers {
 			p.serve(e, s)
 		}
 	}
+	serveServerPushes(e, s)
 	return s
 }
 

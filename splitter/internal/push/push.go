@@ -4,6 +4,7 @@ package push
 
 import (
 	"context"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,15 @@ type Target interface {
 	// Send sends a feed until ctx is done, which it is when the feed ends or another edge takes over.
 	Send(ctx context.Context, f *live.Feed, p *Push) error
 }
+
+// A SecretTarget is a Target whose String leaves out a part of its URL, such as a stream key.
+type SecretTarget interface {
+	// Secret returns that part. Other edges see only a hash of it.
+	Secret() string
+}
+
+// A ParseFunc returns the target at a URL. options is the text after the #. Errors must not quote secrets.
+type ParseFunc func(u *url.URL, options string) (Target, error)
 
 // Config holds what all pushes share.
 type Config struct {
@@ -53,7 +63,11 @@ func (p *Push) Run(ctx context.Context) {
 	defer wg.Wait()
 	p.cfg.Elector.AwaitPeers(ctx) // all edges then pull from the path's owner, and have the same sequence numbers
 	wg.Go(func() { p.cfg.Feeds.KeepAlive(ctx, p.path) })
-	claim := &election.LocalCandidateState{Key: election.ClaimKey(p.path + " " + p.target.String()), Path: p.path}
+	name := p.path + " " + p.target.String()
+	if t, ok := p.target.(SecretTarget); ok {
+		name += t.Secret()
+	}
+	claim := &election.LocalCandidateState{Key: election.ClaimKey(name), Path: p.path}
 	p.cfg.Elector.Enter(claim)
 	defer p.cfg.Elector.Leave(claim)
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, time.Second) {

@@ -356,7 +356,7 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 		{404, "deleteSource", "a", "", "no source"},
 		{404, "patchSource", "a", clock, "no source"},
 		{409, "putSource", "fixed", clock, "in the configuration"},
-		{400, "putSource", "a", `{"url":"rtmp://me:s3cret@a/b"}`, "must begin with"},
+		{400, "putSource", "a", `{"url":"ftp://me:s3cret@a/b"}`, "must begin with"},
 		{400, "putSource", "a", `{"url":"rtsp://a/b\n/c=rtsp://d"}`, "control characters"},
 		{400, "putSource", "a", `{"uri":"rtsp://a"}`, "unknown field"},
 		{400, "putSource", "a", `{"url":"rtsp://a","always":"yes"}`, "always must be of type bool"},

@@ -520,6 +520,8 @@ components:
                 dash: *text
                 mp4: *text
                 ts: *text
+                flv: *text
+                rtmp: *text
                 mjpeg: {type: string, description: Only while the stream has Motion JPEG.}
                 radio: {type: string, description: Only while the stream has MP3 or AAC.}
     Metadata:
@@ -606,7 +608,7 @@ components:
         address: *text
         user: *text
         path: *text
-        protocol: {type: string, enum: [rtsp, http]}
+        protocol: {type: string, enum: [rtsp, http, rtmp]}
         user_agent: {type: string, description: The first 160 bytes.}
         since: *time
         sent_bytes: *count

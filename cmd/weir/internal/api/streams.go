@@ -43,13 +43,15 @@ type PlaybackURLs struct {
 	DASH   string `json:"dash,omitempty"`
 	MP4    string `json:"mp4,omitempty"`
 	TS     string `json:"ts,omitempty"`
+	FLV    string `json:"flv,omitempty"`
+	RTMP   string `json:"rtmp,omitempty"`
 	MJPEG  string `json:"mjpeg,omitempty"` // only while the stream has such a track
 	Radio  string `json:"radio,omitempty"` // MP3 or AAC; likewise
 }
 
 // A ViewerListener accepts viewers.
 type ViewerListener struct {
-	Scheme string // rtsp, rtsps, http or https
+	Scheme string // a key of proxy.Schemes
 	Addr   *net.TCPAddr
 }
 
@@ -164,11 +166,14 @@ func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Tra
 		at := func(suffix string) string {
 			return (&url.URL{Scheme: l.Scheme, Host: host, Path: k.Path + suffix, RawQuery: k.Query}).String()
 		}
-		if !proxy.Schemes[l.Scheme].HTTP {
+		switch scheme := proxy.Schemes[l.Scheme]; {
+		case scheme.Relayable:
 			urls.RTSP = at("")
-		} else if s.splitter != nil {
+		case l.Scheme == "rtmp", l.Scheme == "rtmps":
+			urls.RTMP = at("")
+		case scheme.HTTP && s.splitter != nil:
 			urls.Player, urls.HLS, urls.DASH = at("/"), at("/index.m3u8"), at("/manifest.mpd")
-			urls.MP4, urls.TS = at("/live.mp4"), at(".ts")
+			urls.MP4, urls.TS, urls.FLV = at("/live.mp4"), at(".ts"), at(".flv")
 			for _, t := range tracks {
 				if t.Codec == "MJPEG" {
 					urls.MJPEG = at("/live.mjpeg")

@@ -65,7 +65,7 @@ func TestEntries(t *testing.T) {
 	f(remote+"#group=news", one+"http://a", "none of the list's 1 entries is in a selected group")
 	f(remote, "<html>\n", "line 1: not a URL")
 	f(remote, "#EXTM3U\n", "the list is empty")
-	f(remote, one+"rtmp://a", "unsupported protocol")
+	f(remote, one+"mms://a", "unsupported protocol")
 	for _, file := range []string{"/a.sdp", "file:///a.sdp"} {
 		f(remote, one+file, "local file")
 		f("/tv=tv.m3u", one+file, "=file:///a.sdp#name=A")

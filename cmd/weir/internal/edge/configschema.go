@@ -39,7 +39,7 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 		},
 		"splitter.channel": {Path: cli.LiteralPath, TargetKey: "file"},
 		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", Fields: []cli.SchemaField{
-			{Key: "name"}, {Key: "rate"}, {Key: "ttl"}, {Key: "interface"},
+			{Key: "name"}, {Key: "rate"}, {Key: "ttl"}, {Key: "interface"}, {Key: "ca"},
 			{Key: "plain", Kind: cli.Switch}, {Key: "broadcast", Kind: cli.Switch}, {Key: "silent", Kind: cli.Switch},
 		}},
 	}

@@ -208,7 +208,7 @@ func (n *Node) addAdmin(
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
 		Settings: n.reloader.settings, Lists: n.lists.Lists, Peers: proxy.Alone,
 	}
-	for _, l := range n.listeners() {
+	for _, l := range n.allListeners(c) {
 		if addr, _ := l.addr.(*net.TCPAddr); addr != nil {
 			cfg.Listeners = append(cfg.Listeners, api.ViewerListener{Scheme: l.proto, Addr: addr})
 		}
@@ -329,14 +329,9 @@ func (n *Node) addAccessLog(
 // describe returns log fields for the version and for every listener that is enabled.
 func (n *Node) describe(c *Config) []zap.Field {
 	fields := []zap.Field{zap.String("version", c.Version), zap.Stringer("admin", n.Admin.Addr())}
-	for _, l := range n.listeners() {
+	for _, l := range n.allListeners(c) {
 		if l.addr != nil {
 			fields = append(fields, zap.Stringer(l.proto, l.addr))
-		}
-	}
-	for _, l := range c.Front.Protocols {
-		if addr := n.Front.Addr(l.Name); addr != nil {
-			fields = append(fields, zap.Stringer(l.Name, addr))
 		}
 	}
 	for _, mode := range c.modeChain() {
@@ -350,12 +345,22 @@ func (n *Node) describe(c *Config) []zap.Field {
 	return fields
 }
 
-// A listenerAddr is the address of one of the edge's TCP listeners for viewers.
+// A listenerAddr is the address of one of the edge's listeners for viewers.
 type listenerAddr struct {
 	proto string
 	addr  net.Addr // nil if disabled
 }
 
+// allListeners is like listeners, with those of the other protocols.
+func (n *Node) allListeners(c *Config) []listenerAddr {
+	all := n.listeners()
+	for _, l := range c.Front.Protocols {
+		all = append(all, listenerAddr{l.Name, n.Front.Addr(l.Name)})
+	}
+	return all
+}
+
+// listeners returns the listeners for HTTP and RTSP.
 func (n *Node) listeners() []listenerAddr {
 	return []listenerAddr{
 		{"rtsp", n.Front.RTSPAddr()}, {"http", n.Front.HTTPAddr()},

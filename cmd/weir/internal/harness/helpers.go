@@ -98,14 +98,18 @@ func EvenUDP(host string) (net.PacketConn, error) {
 // InsecureTLS returns a client configuration that accepts any certificate.
 func InsecureTLS() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 
-// WriteKeyPair writes a self-signed certificate with the common name name to dir, as cert.pem and key.pem.
-func WriteKeyPair(dir, name string) error {
+// WriteKeyPair writes a self-signed certificate with the common name name, and for the given IP
+// addresses, to dir as cert.pem and key.pem.
+func WriteKeyPair(dir, name string, ips ...string) error {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
 	}
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour)}
+	for _, ip := range ips {
+		template.IPAddresses = append(template.IPAddresses, net.ParseIP(ip))
+	}
 	cert, certErr := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	key, keyErr := x509.MarshalPKCS8PrivateKey(private)
 	write := func(file, kind string, der []byte) error {

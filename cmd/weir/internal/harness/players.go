@@ -39,15 +39,19 @@ func NeedPlayer(t testing.TB, program string) {
 	}
 }
 
-// PlayFFmpeg decodes 3 s of an RTSP stream with ffmpeg. It returns an error for a warning or too few frames.
+// PlayFFmpeg decodes 3 s of a stream with ffmpeg. It returns an error for a warning or too few frames. transport is
+// empty except for RTSP.
 func PlayFFmpeg(t testing.TB, url, transport string) error {
 	t.Helper()
 	NeedPlayer(t, "ffmpeg")
 	defer AcquirePlayerSlot()()
 	ctx, cancel := context.WithTimeout(context.Background(), PlayerTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "warning", "-rtsp_transport", transport, "-i", url,
-		"-t", "3", "-f", "framecrc", "-")
+	args := []string{"-nostdin", "-v", "warning", "-i", url, "-t", "3", "-f", "framecrc", "-"}
+	if transport != "" {
+		args = append([]string{"-rtsp_transport", transport}, args...)
+	}
+	cmd := exec.CommandContext(ctx, "ffmpeg", args...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

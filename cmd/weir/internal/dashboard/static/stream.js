@@ -10,7 +10,8 @@ import {viewerTable} from './viewers.js';
 import {facts, formatCount, formatSince, formatTime, link, panel, streamName, toast, update} from './widgets.js';
 
 const urlLabels = {
-  player: 'Player', rtsp: 'RTSP', hls: 'HLS', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS', mjpeg: 'MJPEG', radio: 'Audio',
+  player: 'Player', rtsp: 'RTSP', hls: 'HLS', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS', flv: 'FLV', rtmp: 'RTMP',
+  mjpeg: 'MJPEG', radio: 'Audio',
 };
 
 export function streamView(params) {

@@ -1,0 +1,74 @@
+package media
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// publishUntilLive starts an encoder, and waits until its stream is live. It returns an error if the encoder ends
+// first, as one does that a pause of the machine has made time out.
+func publishUntilLive(t testing.TB, n *edge.Node, path string, cmd *exec.Cmd) error {
+	t.Helper()
+	p := proxytest.Start(t, cmd)
+	proxytest.WaitFor(t, path+" is live", func() bool { return isLive(t, n, path) || p.HasExited() })
+	if p.HasExited() {
+		return fmt.Errorf("%s has ended:\n%s", cmd.Path, harness.Tail(p.Output()))
+	}
+	return nil
+}
+
+// loopWithFFmpeg returns the command that sends a file to url in real time, again and again.
+func loopWithFFmpeg(program, file, url string, more ...string) *exec.Cmd {
+	args := []string{"-nostdin", "-v", "warning", "-re", "-stream_loop", "-1", "-i", file, "-c", "copy"}
+	return exec.Command(program, append(append(args, more...), "-f", "flv", url)...)
+}
+
+func TestRTMPPublishers(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	harness.RunFFmpeg(t, dir, "-stream_loop", "15", "-i", harness.ClipPath(), "-c", "copy", "clip.flv")
+	clip := filepath.Join(dir, "clip.flv")
+	flags, ca := rtmpFlags(t)
+	n := harness.StartNode(t, append(flags, "-publish", "/live/")...)
+	rtsp := "rtsp://" + n.Front.RTSPAddr().String()
+	// The timestamps pass 24 bits after a second. A second edge gets the stream as a push, also over TLS.
+	t.Run("ffmpeg", func(t *testing.T) {
+		t.Parallel()
+		first := harness.StartNode(t, append(flags, "-publish", "/in/",
+			"-push", "/in/cam="+rtmpURL(n, "rtmps", "/live/pushed#ca="+ca))...)
+		proxytest.Retry(t, func(t testing.TB) error {
+			cmd := loopWithFFmpeg("ffmpeg", clip, rtmpURL(first, "rtmps", "/in/cam"), "-output_ts_offset", "16776")
+			if err := publishUntilLive(t, n, "/live/pushed", cmd); err != nil {
+				return err
+			}
+			return harness.PlayFFmpeg(t, rtmpURL(n, "rtmp", "/live/pushed"), "")
+		})
+	})
+	t.Run("GStreamer", func(t *testing.T) {
+		t.Parallel()
+		harness.NeedPlayer(t, "gst-launch-1.0")
+		proxytest.Retry(t, func(t testing.TB) error {
+			cmd := exec.Command("gst-launch-1.0", strings.Fields("filesrc location="+clip+" ! flvdemux name=d "+
+				"flvmux name=m streamable=true ! rtmp2sink location="+rtmpURL(n, "rtmp", "/live/gst")+
+				" d.video ! queue ! h264parse ! m. d.audio ! queue ! aacparse ! m.")...)
+			if err := publishUntilLive(t, n, "/live/gst", cmd); err != nil {
+				return err
+			}
+			return harness.PlayFFmpeg(t, rtsp+"/live/gst", "tcp")
+		})
+	})
+	t.Run("refused", func(t *testing.T) {
+		t.Parallel()
+		out, err := loopWithFFmpeg("ffmpeg", clip, rtmpURL(n, "rtmp", "/other/cam")).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "Server error: ") {
+			t.Errorf("ffmpeg: %v\n%s", err, out)
+		}
+	})
+}

@@ -1,0 +1,173 @@
+// Package rtmp implements RTMP and RTMPS: a server for publishers and viewers, and a client for sources and pushes.
+// Section numbers refer to Adobe's RTMP specification 1.0. Package flv converts the media.
+//
+// The handshake and the AMF encoder are gortmplib's. Its chunk reader is not used, because that fails at chunk stream
+// IDs from 64 on and accepts 10 MiB before any credentials; nor is its writer, which chunks each frame for each viewer.
+//
+// Limits: a connection has one stream and 64 chunk streams. Its unfinished messages may have 64 KiB together until a
+// publisher is authorized or a source plays, and 17 MiB after that. Adobe's authentication and RTMPE are not supported.
+package rtmp
+
+import (
+	"bufio"
+	"encoding/binary"
+	"fmt"
+	"net"
+
+	"github.com/bluenviron/gortmplib/pkg/amf0"
+
+	"weir/splitter/internal/format/flv"
+)
+
+const (
+	// ackWindow is the number of bytes between acknowledgments, unless the peer sets another.
+	ackWindow = 2_500_000
+	// minAckWindow keeps a peer from demanding a write for each chunk.
+	minAckWindow = 4096
+
+	// The sizes of the read buffer, for commands and for media.
+	commandBuffer = 1024
+	mediaBuffer   = 64 << 10
+)
+
+// The events of user control messages (§7.1.7).
+const (
+	eventStreamBegin     = 0
+	eventStreamEOF       = 1
+	eventSetBufferLength = 3
+	eventPing            = 6
+	eventPong            = 7
+)
+
+// A conn is an RTMP connection after the handshake. One goroutine may read while others send.
+type conn struct {
+	net.Conn
+	in        chunkReader
+	chunkSize int // of what is sent; the first message must announce it
+	window    uint32
+	acked     uint32
+}
+
+func newConn(c net.Conn, chunkSize int) *conn {
+	return &conn{
+		Conn: c, in: newChunkReader(bufio.NewReaderSize(c, commandBuffer)), chunkSize: chunkSize, window: ackWindow,
+	}
+}
+
+// expectMedia raises the limits for a peer that sends a stream.
+func (c *conn) expectMedia() {
+	c.in.budget += mediaBudget - commandBudget
+	c.in.r = bufio.NewReaderSize(c.in.r, mediaBuffer)
+}
+
+// read returns the next message, whose body is valid until the next call. It has then handled a control message, and
+// has turned an AMF3 message into the AMF0 that follows its first byte.
+func (c *conn) read() (message, error) {
+	m, err := c.in.read()
+	if err != nil {
+		return m, err
+	}
+	if c.in.received-c.acked >= c.window {
+		c.acked = c.in.received
+		c.send(0, control(typeAck, c.acked)) //nolint:errcheck // what the peer has sent can still be read
+	}
+	switch {
+	case m.Type <= typePeerBandwidth && len(m.Body) >= 4:
+		return m, c.handleControl(m)
+	case len(m.Body) == 0 || m.Body[0] != 0:
+	case m.Type == typeCommandAMF3:
+		m.Type, m.Body = typeCommand, m.Body[1:]
+	case m.Type == typeDataAMF3:
+		m.Type, m.Body = flv.Data, m.Body[1:]
+	}
+	return m, nil
+}
+
+// handleControl handles a control message, whichever chunk stream it came on.
+func (c *conn) handleControl(m message) error {
+	switch n := binary.BigEndian.Uint32(m.Body); {
+	case m.Type == typeSetChunkSize && int32(n) <= 0:
+		return fmt.Errorf("%w: a chunk size of %d", errProtocol, n)
+	case m.Type == typeSetChunkSize:
+		c.in.chunkSize = int(n)
+	case m.Type == typeAbort:
+		c.in.drop(c.in.streams[int(n)])
+	case m.Type == typeWindowAckSize:
+		c.window = max(n, minAckWindow)
+	case m.Type == typeUserControl && n>>16 == eventPing && len(m.Body) >= 6:
+		c.send(0, event(eventPong, binary.BigEndian.Uint32(m.Body[2:]))) //nolint:errcheck // as for acknowledgments
+	}
+	return nil
+}
+
+// readCommand returns the next command, and skips all other messages.
+func (c *conn) readCommand() (command, error) {
+	for {
+		if m, err := c.read(); err != nil || m.Type == typeCommand {
+			return parseCommand(m.Body), err
+		}
+	}
+}
+
+// send writes messages in one call, so that those of another goroutine cannot come between their chunks.
+func (c *conn) send(stream uint32, messages ...message) error {
+	_, err := c.Write(encode(stream, c.chunkSize, messages))
+	return err
+}
+
+func encode(stream uint32, chunkSize int, messages []message) (b []byte) {
+	for _, m := range messages {
+		b = appendChunks(b, m, stream, chunkSize)
+	}
+	return b
+}
+
+func control(typ flv.TagType, value uint32, more ...byte) message {
+	return message{Type: typ, Body: append(binary.BigEndian.AppendUint32(nil, value), more...)}
+}
+
+func event(typ uint16, values ...uint32) message {
+	body := binary.BigEndian.AppendUint16(nil, typ)
+	for _, v := range values {
+		body = binary.BigEndian.AppendUint32(body, v)
+	}
+	return message{Type: typeUserControl, Body: body}
+}
+
+// call returns a command message (§7.2).
+func call(name string, transaction float64, args ...any) message {
+	return message{Type: typeCommand, Body: flv.EncodeAMF(append([]any{name, transaction}, args...)...)}
+}
+
+// object returns an AMF object with the given keys and values, which alternate.
+func object(pairs ...any) (o amf0.Object) {
+	for i := 0; i < len(pairs); i += 2 {
+		o = append(o, amf0.ObjectEntry{Key: pairs[i].(string), Value: pairs[i+1]})
+	}
+	return o
+}
+
+// A command is a received command. What is missing or has another type is zero.
+type command struct {
+	name        string
+	transaction float64
+	args        amf0.Data // starting with the command object, which is usually null
+}
+
+func parseCommand(body []byte) command {
+	values := flv.DecodeAMF(body)
+	return command{arg[string](values, 0), arg[float64](values, 1), values[min(2, len(values)):]}
+}
+
+func arg[T any](values amf0.Data, i int) (v T) {
+	if i < len(values) {
+		v, _ = values[i].(T)
+	}
+	return v
+}
+
+// field returns the string under key in the i-th argument.
+func (c command) field(i int, key string) string {
+	s, _ := arg[amf0.Object](c.args, i).GetString(key)
+	return s
+}

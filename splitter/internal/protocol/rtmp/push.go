@@ -1,0 +1,159 @@
+package rtmp
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/textfile"
+	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/push"
+)
+
+const (
+	// pushTimeout is how long a server may take to accept a push, and then each write.
+	pushTimeout = 15 * time.Second
+	// maxPushDelay is the longest pause between attempts. A push that has lasted this long starts over without one.
+	maxPushDelay = 15 * time.Second
+)
+
+// A pushTarget is an RTMP server to which a stream is published.
+type pushTarget struct {
+	url   *url.URL
+	tls   *tls.Config   // nil for rtmp://
+	delay time.Duration // before the next attempt
+}
+
+// ParsePush implements push.ParseFunc for rtmp:// and rtmps://. The only option is ca=FILE.
+func ParsePush(u *url.URL, options string) (push.Target, error) {
+	t := &pushTarget{url: u}
+	if app, _ := splitURL(u); u.Hostname() == "" || app == "" {
+		return nil, fmt.Errorf("must be PATH=%s://HOST/APP/KEY", u.Scheme)
+	}
+	if proxy.Schemes[u.Scheme].TLS {
+		t.tls = &tls.Config{ServerName: u.Hostname(), MinVersion: tls.VersionTLS12}
+	}
+	if options == "" {
+		return t, nil
+	}
+	file, ok := strings.CutPrefix(options, "ca=")
+	if !ok || t.tls == nil {
+		return nil, errors.New("the only option is ca=FILE, for rtmps://; write # in a stream key as %23")
+	}
+	file, err := url.PathUnescape(file)
+	if err != nil {
+		return nil, fmt.Errorf("option ca: %w", err)
+	}
+	pem, err := textfile.ReadFile(file, textfile.SmallLimit)
+	if t.tls.RootCAs = x509.NewCertPool(); err != nil || !t.tls.RootCAs.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("option ca: %w", cmp.Or(err, errors.New("the file contains no PEM certificate")))
+	}
+	return t, nil
+}
+
+// String implements push.Target. It leaves out the whole path, since the key may be anywhere in it.
+func (t *pushTarget) String() string { return t.url.Scheme + "://" + t.url.Host }
+
+// Secret implements push.SecretTarget.
+func (t *pushTarget) Secret() string { return t.url.RequestURI() }
+
+// Send implements push.Target.
+func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error {
+	if !proxy.Sleep(ctx, t.delay) {
+		return nil
+	}
+	began := time.Now()
+	err := t.sendFeed(ctx, f, p)
+	if t.delay = min(2*t.delay+time.Second/2, maxPushDelay); ctx.Err() != nil || time.Since(began) > 2*maxPushDelay {
+		t.delay = 0
+	}
+	return err
+}
+
+func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) error {
+	out, _, err := acquireOutput(ctx, f)
+	if err != nil {
+		return err
+	}
+	defer out.release()
+	c, err := t.dial(ctx)
+	if err != nil {
+		return err
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer c.Close()
+	sending, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(sending, func() { c.Close() })()
+	wg.Go(func() {
+		defer proxy.Recover(p.Log, proxy.ScopePackager, cancel)
+		_, err := c.await(func(command) bool { return false })
+		cancel(cause(ctx, err))
+	})
+	p.Started()
+	return cause(sending, c.sendBursts(sending, out.packager, p.Sent))
+}
+
+// dial returns a connection on which the server has accepted the stream.
+func (t *pushTarget) dial(ctx context.Context) (*client, error) {
+	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
+	defer cancel()
+	addr := net.JoinHostPort(t.url.Hostname(), cmp.Or(t.url.Port(), proxy.Schemes[t.url.Scheme].Port))
+	nc, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	c, err := connect(ctx, &proxy.Link{Conn: nc, URL: t.url, TLS: t.tls, Origin: addr})
+	if err == nil {
+		err = c.publish(ctx)
+	}
+	if err != nil {
+		nc.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// sendBursts sends a stream from its last keyframe on. Its times start at 0, which some platforms expect.
+func (c *client) sendBursts(ctx context.Context, from *flv.Packager, count func(n int)) error {
+	var config *flv.Config
+	var start uint32
+	var buf []byte
+	add := func(t flv.Tag) {
+		if t.Type == flv.Data {
+			t.Body = append(flv.EncodeAMF("@setDataFrame"), t.Body...)
+		} else if t.Time -= start; -t.Time < 10_000 { // audio may be slightly older than the first keyframe
+			t.Time = 0
+		}
+		buf = appendChunks(buf, t, c.stream, c.chunkSize)
+	}
+	for b := from.Start(ctx); b != nil; b, buf = b.Next(ctx), buf[:0] {
+		if b = from.Skip(b); config == nil {
+			start = b.Time
+		}
+		for _, t := range b.ConfigTags(config) {
+			add(t)
+		}
+		config = b.Config
+		for t := range flv.Tags(b.Bytes) {
+			add(t)
+		}
+		c.SetWriteDeadline(time.Now().Add(pushTimeout)) //nolint:errcheck // the write reports it
+		n, err := c.Write(buf)
+		if count(n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
