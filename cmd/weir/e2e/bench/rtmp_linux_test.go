@@ -1,0 +1,197 @@
+package bench
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"os/exec"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/bluenviron/gortmplib/pkg/amf0"
+	"github.com/bluenviron/gortmplib/pkg/bytecounter"
+	"github.com/bluenviron/gortmplib/pkg/handshake"
+	"github.com/bluenviron/gortmplib/pkg/message"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+// An audience reads a stream from a measured server on many connections, and counts the bytes.
+type audience struct {
+	*measuredProcess
+	bytes atomic.Int64
+}
+
+func (a *audience) Write(b []byte) (int, error) { a.bytes.Add(int64(len(b))); return len(b), nil }
+
+// read reads from r until the benchmark ends.
+func (a *audience) read(b *testing.B, r io.ReadCloser) {
+	b.Cleanup(func() { r.Close() })
+	go io.CopyBuffer(a, struct{ io.Reader }{r}, make([]byte, 128<<10)) //nolint:errcheck // a low rate shows a failure
+}
+
+// playRTMP adds a viewer of /live/cam. If awaitsKeyframe is set, it returns the time from play to the first keyframe.
+func (a *audience) playRTMP(b *testing.B, awaitsKeyframe bool) time.Duration {
+	c, err := net.Dial("tcp", a.addr)
+	proxytest.Must(b, err)
+	_, _, err = handshake.DoClient(c, false, false)
+	proxytest.Must(b, err)
+	counted := bytecounter.NewReadWriter(struct {
+		io.Reader
+		io.Writer
+	}{bufio.NewReader(c), c})
+	rw := message.NewReadWriter(counted, counted, false)
+	call := func(stream uint32, name string, args ...any) {
+		proxytest.Must(b, rw.Write(&message.CommandAMF0{
+			ChunkStreamID: 3, MessageStreamID: stream << 24, Name: name, CommandID: 1, Arguments: args,
+		}))
+	}
+	call(0, "connect", amf0.Object{{Key: "app", Value: "live"}})
+	call(0, "createStream", nil)
+	began := time.Now()
+	call(1, "play", nil, "cam")
+	for awaitsKeyframe {
+		m, err := rw.Read()
+		proxytest.Must(b, err)
+		v, ok := m.(*message.Video)
+		awaitsKeyframe = !ok || !v.IsKeyFrame || v.Type != message.VideoTypeAU
+	}
+	took := time.Since(began)
+	a.read(b, c)
+	return took
+}
+
+func (a *audience) playHTTP(b *testing.B, path string) {
+	res, err := http.Get("http://" + a.addr + path) //nolint:noctx,bodyclose // read closes it
+	proxytest.Must(b, err)
+	a.read(b, res.Body)
+}
+
+// sample returns a function that returns the server's CPU time per MB, and the Mbit/s of each viewer, since this call.
+func (a *audience) sample(b *testing.B, viewers int) func() (cost, rate float64) {
+	cpu, bytes, began := cpuTime(b, a.pid), a.bytes.Load(), time.Now()
+	return func() (cost, rate float64) {
+		mb := float64(a.bytes.Load()-bytes) / 1e6
+		return float64((cpuTime(b, a.pid) - cpu).Microseconds()) / mb, 8 * mb / time.Since(began).Seconds() / float64(viewers)
+	}
+}
+
+// startAudience runs an edge whose listener is the one that flag names.
+func startAudience(b *testing.B, name, source, flag string, more ...string) *audience {
+	addr := proxytest.ClosedAddr(b)
+	return &audience{measuredProcess: startMeasured(b, name, addr, exec.Command(harness.ReleaseBinary(b), append([]string{
+		"-mode", "splitter", "-source", "/live/cam=rtsp://" + source + "/live#always", "-rtsp", "", "-http", "127.0.0.1:0",
+		"-splitter.udp", "", "-admin", "127.0.0.1:0", "-log.level", "error", flag, addr,
+	}, more...)...))}
+}
+
+// BenchmarkRTMP measures the CPU time per MB for 150 viewers of 4 Mbit/s, on four servers at once: Weir with RTMP, with
+// HTTP-FLV and with MPEG-TS over HTTP, and nginx-rtmp, to which a fifth process pushes the stream.
+func BenchmarkRTMP(b *testing.B) {
+	source, addr := startHelper(b, "source").line(b), proxytest.ClosedAddr(b)
+	nginx := &audience{measuredProcess: startMeasured(b, "nginx", addr, harness.NginxRTMP(b, addr))}
+	startAudience(b, "pusher", source, "-http", "-push", "/live/cam=rtmp://"+addr+"/live/cam")
+	rtmp, flv, ts := startAudience(b, "rtmp", source, "-rtmp"), startAudience(b, "flv", source, "-http"),
+		startAudience(b, "ts", source, "-http")
+	for i := range splitViewers {
+		rtmp.playRTMP(b, false)
+		nginx.playRTMP(b, i == 0)
+		flv.playHTTP(b, "/live/cam.flv")
+		ts.playHTTP(b, "/live/cam.ts")
+	}
+	<-time.After(3 * time.Second)
+	all := []*audience{rtmp, flv, ts, nginx}
+	for b.Loop() {
+		for range splitRounds {
+			var ends []func() (cost, rate float64)
+			for _, a := range all {
+				ends = append(ends, a.sample(b, splitViewers))
+			}
+			<-time.After(splitDuration)
+			for i, a := range all {
+				cost, rate := ends[i]()
+				if a.costs = append(a.costs, cost); rate < 3.7 {
+					b.Fatalf("%s: %.1f Mbit/s for each viewer, want 4: this machine is too slow", a.name, rate)
+				}
+			}
+		}
+	}
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
+	for _, a := range all {
+		b.ReportMetric(harness.Median(a.costs), a.name+"-µs/MB")
+	}
+}
+
+// BenchmarkRTMPArrivals measures memory per viewer and the time from play to the first keyframe, for 300 viewers that
+// arrive 7 ms apart.
+func BenchmarkRTMPArrivals(b *testing.B) {
+	a := startAudience(b, "weir", startHelper(b, "source").line(b), "-rtmp")
+	a.playRTMP(b, true)
+	<-time.After(12 * time.Second) // a new stream's buffers grow at first
+	before := harness.RSS(b, a.pid)
+	var waits []float64
+	for b.Loop() {
+		for range splitArrivals {
+			waits = append(waits, a.playRTMP(b, true).Seconds()*1000)
+			<-time.After(7 * time.Millisecond)
+		}
+	}
+	<-time.After(4 * time.Second)
+	slices.Sort(waits)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(float64(harness.RSS(b, a.pid)-before)/1024/float64(len(waits)), "KB/viewer")
+	b.ReportMetric(harness.Median(waits), "ms-keyframe-p50")
+	b.ReportMetric(waits[len(waits)*99/100], "ms-keyframe-p99")
+}
+
+// BenchmarkRTMPBadClients opens 1,000 connections of each kind beside 20 viewers. It reports when the last was closed,
+// the edge's growth in memory, and the viewers' bitrate.
+func BenchmarkRTMPBadClients(b *testing.B) {
+	const clients, viewers = 1000, 20
+	source := startHelper(b, "source").line(b)
+	hello := append([]byte{3}, make([]byte, 2*1536)...)
+	for name, sent := range map[string][]byte{
+		"handshake": hello[:1000],
+		"oversized": slices.Concat(hello, []byte("\x03\x00\x00\x00\xa0\x00\x00\x14\x00\x00\x00\x00"), make([]byte, 4096)),
+		// The most that a client can make the edge hold: all but the end of a 64 KiB command, in one chunk.
+		"unfinished": slices.Concat(hello, []byte("\x02\x00\x00\x00\x00\x00\x04\x01\x00\x00\x00\x00\x00\x01\x00\x00"),
+			[]byte("\x03\x00\x00\x00\x01\x00\x00\x14\x00\x00\x00\x00"), make([]byte, 65535)),
+	} {
+		b.Run(name, func(b *testing.B) {
+			a := startAudience(b, "weir", source, "-rtmp")
+			for range viewers {
+				a.playRTMP(b, true)
+			}
+			<-time.After(time.Second)
+			before, end := harness.RSS(b, a.pid), a.sample(b, viewers)
+			lasted, grown := make([]time.Duration, clients), int64(0)
+			var wg sync.WaitGroup
+			for b.Loop() {
+				for i := range clients {
+					c, err := net.Dial("tcp", a.addr)
+					proxytest.Must(b, err)
+					wg.Go(func() {
+						defer c.Close()
+						began := time.Now()
+						c.Write(sent)          //nolint:errcheck // the edge may have closed it
+						io.Copy(io.Discard, c) //nolint:errcheck // until it has
+						lasted[i] = time.Since(began)
+					})
+				}
+				<-time.After(4 * time.Second)
+				grown = harness.RSS(b, a.pid) - before
+				wg.Wait()
+			}
+			_, rate := end()
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(slices.Max(lasted).Seconds(), "s-until-closed")
+			b.ReportMetric(float64(grown)/(1<<20), "MB")
+			b.ReportMetric(rate, "Mbit/s/viewer")
+		})
+	}
+}
