@@ -22,9 +22,10 @@ ports:
   rtsp: {port: 8554}
   http: {port: 8080}
   # https: {port: 8443, servicePort: 443}
+  # rtmp: {port: 1935}
   # rtp: {port: 8000, protocol: UDP, flag: splitter.udp}    # flag, if it differs from the name; "" sets none
 
-tlsSecret: "" # a Secret of the type kubernetes.io/tls, for the ports https and rtsps
+tlsSecret: "" # a Secret of the type kubernetes.io/tls, for the ports https, rtsps and rtmps
 
 service:
   type: ClusterIP

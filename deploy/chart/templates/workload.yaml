@@ -95,8 +95,8 @@ spec:
             {{- if .Values.tlsSecret }}
             - -tls.cert=/run/weir/tls/tls.crt
             - -tls.key=/run/weir/tls/tls.key
-            {{- else if or .Values.ports.https .Values.ports.rtsps }}
-            {{- fail "the ports https and rtsps need tlsSecret" }}
+            {{- else if or .Values.ports.https .Values.ports.rtsps .Values.ports.rtmps }}
+            {{- fail "the ports https, rtsps and rtmps need tlsSecret" }}
             {{- end }}
             {{- if $disk.enabled }}
             - -cache.dir=/var/lib/weir/cache
