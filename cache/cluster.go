@@ -16,8 +16,8 @@ import (
 // A playlist is most useful to the edge that has its segments, so playlists and segments are owned per directory. Large
 // files are owned individually, because one directory may hold many. Private requests go directly to the origin.
 //
-// An edge serves a peer only if it considers itself the owner, and then fetches from the origin. Otherwise two edges
-// with different views of the cluster could wait for each other.
+// An edge serves a peer only if it considers itself the owner, and then fetches from the origin or a previous owner's
+// cache. Otherwise two edges with different views of the cluster could wait for each other.
 
 // purgeSettleDelay is how long after a purge this edge fetches directly from the origin instead of from the edge that
 // owns an object, which may not have purged its copy yet. It covers the one-second send interval and the gossip delay,
@@ -35,7 +35,7 @@ func ownerKey(name string) string {
 // withOwner returns a context that routes the fill through the owning edge, if the response can be shared between
 // edges.
 func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
-	if a.fromPeer || !a.isAnonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 ||
+	if !a.isAnonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 ||
 		a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
 		return ctx
 	}

@@ -113,14 +113,16 @@ func TestInvalidatedKeyIsFetchedWithNoCache(t *testing.T) {
 	f("GET", "/page.html", "")
 }
 
-// Only the owner of an object serves a peer's request, and it fetches directly from the origin.
+// Only the owner of an object serves a peer's request. Other edges serve only what they have cached.
 func TestOnlyOwnerServesPeers(t *testing.T) {
 	t.Parallel()
 	r, k, o := startClusterCache(t)
+	var cacheControl string
 	f := func(path string, peer bool, want int, keys ...string) {
 		t.Helper()
 		req := httptest.NewRequest(http.MethodGet, path, nil)
 		req.Header.Set("Via", "1.1 weir-other")
+		req.Header.Set("Cache-Control", cacheControl)
 		v := &proxy.Viewer{Protocol: "http", Path: path, Peer: peer}
 		rec := httptest.NewRecorder()
 		r.ServeHTTP(rec, req.WithContext(proxy.WithViewer(t.Context(), v)))
@@ -132,5 +134,8 @@ func TestOnlyOwnerServesPeers(t *testing.T) {
 	f("/live/1.ts", false, 200, "cache:/live")
 	o.keys = []string{"cache:/live"}
 	f("/live/1.ts", true, 200)
-	f("/live/2.ts", true, 200, "")
+	f("/live/2.ts", true, 200, "cache:/live")
+	o.keys, cacheControl = nil, "only-if-cached"
+	f("/live/2.ts", true, 200)
+	f("/live/3.ts", true, 504)
 }

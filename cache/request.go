@@ -67,7 +67,8 @@ func (v *viewerRequest) serveGet() {
 	if h["Cache-Control"] != nil || h["Pragma"] != nil {
 		q.directives = rules.DirectivesOf(h)
 	}
-	if h["Via"] != nil && (v.rejectLoop() || v.rejectIfNotOwner()) { // peers and looping proxies always add Via
+	// Peers and looping proxies always add Via. A request that starts no fill, as from a new owner, cannot loop.
+	if h["Via"] != nil && !q.directives.OnlyIfCached && (v.rejectLoop() || v.rejectIfNotOwner()) {
 		return
 	}
 	for range maxLookups {

@@ -22,6 +22,7 @@ var (
 	rejectedDesc  = desc("rejected_total", "Rejected gossip messages.", "reason")
 	pullsDesc     = desc("pulls_total", "Live streams pulled from the owning edge.")
 	fillsDesc     = desc("fills_total", "Cache fills served by the owning edge.")
+	inheritedDesc = desc("previous_owner_fills_total", "Cache fills served by an object's previous owner.")
 	fallbacksDesc = desc("fallbacks_total", "Pulls and fills sent to an origin because the owning edge failed.")
 	sentDesc      = desc("sent_bytes_total", "Gossip bytes sent.", "transport")
 	receivedDesc  = desc("received_bytes_total", "Gossip bytes received.", "transport")
@@ -31,7 +32,7 @@ var (
 func (m metricsCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		nodesDesc, recordsDesc, bytesDesc, queuedDesc, healthDesc, rejectedDesc, pullsDesc, fillsDesc, fallbacksDesc,
-		sentDesc, receivedDesc,
+		inheritedDesc, sentDesc, receivedDesc,
 	} {
 		ch <- d
 	}
@@ -68,6 +69,7 @@ func (m metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	if u := c.upstream; u != nil {
 		count(pullsDesc, u.pulls.Load())
 		count(fillsDesc, u.fills.Load())
+		count(inheritedDesc, u.inherited.Load())
 		count(fallbacksDesc, u.fallbacks.Load())
 	}
 	count(sentDesc, t.udpOut.Load(), "udp")

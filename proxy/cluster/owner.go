@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -28,19 +30,36 @@ func skipNone(*Node) bool { return false }
 // selectOwner returns the edge with the highest rendezvous hash for key, ignoring those for which skip returns true.
 func selectOwner(edges []Node, mode, key string, skip func(*Node) bool) (best *Node) {
 	var highest uint64
-	var d xxhash.Digest
 	for i := range edges {
 		n := &edges[i]
 		if !n.HasMode(mode) || n.lacksPeerListener(mode) || skip(n) {
 			continue
 		}
-		d.Reset()
-		d.Write(n.ID[:])   //nolint:errcheck // never fails
-		d.WriteString(key) //nolint:errcheck // never fails
-		sum := d.Sum64()
+		sum := rendezvousHash(n.ID, key)
 		if best == nil || sum > highest || sum == highest && bytes.Compare(n.ID[:], best.ID[:]) > 0 {
 			best, highest = n, sum
 		}
 	}
 	return best
+}
+
+// rankEdges returns the edges among nodes that run mode and have not left, in rendezvous order for key.
+func rankEdges(nodes []Node, mode, key string) (ranked []*Node) {
+	for i := range nodes {
+		if n := &nodes[i]; n.Role == Edge && n.State != Left && n.HasMode(mode) && !n.lacksPeerListener(mode) {
+			ranked = append(ranked, n)
+		}
+	}
+	slices.SortFunc(ranked, func(a, b *Node) int {
+		return cmp.Compare(rendezvousHash(b.ID, key), rendezvousHash(a.ID, key))
+	})
+	return ranked
+}
+
+func rendezvousHash(id ID, key string) uint64 {
+	var d xxhash.Digest
+	d.Reset()
+	d.Write(id[:])     //nolint:errcheck // never fails
+	d.WriteString(key) //nolint:errcheck // never fails
+	return d.Sum64()
 }

@@ -40,9 +40,10 @@ type Upstream struct {
 	http      *http.Transport
 	pulls     atomic.Uint64 // RTSP links opened to peers
 	fills     atomic.Uint64 // HTTP requests served by peers
+	inherited atomic.Uint64 // fills served by an object's previous owner
 	fallbacks atomic.Uint64 // requests sent to an origin because a peer failed
 
-	headerTimeout, probeTimeout time.Duration // changed only by tests
+	headerTimeout, probeTimeout, previousTimeout time.Duration // changed only by tests
 
 	probes     singleflight.Group // by node ID
 	lastProbes sync.Map           // ID to probeResult
@@ -68,7 +69,8 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 	}
 	u := &Upstream{
 		c: c, next: next, headerTimeout: peerHeaderTimeout, probeTimeout: peerProbeTimeout,
-		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{},
+		previousTimeout: previousOwnerTimeout,
+		excluded:        map[ID]time.Time{}, links: map[*peerRTSPConn]bool{},
 	}
 	u.http = c.newTransport(alpnHTTP)
 	u.directory = newDirectory(c)

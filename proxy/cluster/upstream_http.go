@@ -36,7 +36,10 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	mode, _, _ := strings.Cut(key, ":")
 	n := selectOwner(u.c.currentView().edges, mode, key, skipNone)
-	if n == nil || n.Self || u.isExcluded(n.ID, time.Now()) { // the next edge does not consider itself the owner yet
+	if n == nil || n.Self {
+		return u.fillAsOwner(req, mode, key)
+	}
+	if u.isExcluded(n.ID, time.Now()) { // the next edge does not consider itself the owner yet
 		return u.next.RoundTrip(req)
 	}
 	timeout := u.headerTimeout
