@@ -11,12 +11,13 @@ import (
 )
 
 // A usage report is big-endian: the version, the sender's boot ID, its viewer count, its reserved bandwidth, and then
-// per-stream and per-user viewer counts, largest first.
+// per-stream and per-user viewer counts, largest first. The last byte is the sender's usageDemand. Older releases
+// neither send nor read it.
 const (
 	reportVersion   = 1
 	reportHeaderLen = 1 + 8 + 4 + 8
 	reportCountLen  = 1 + 8 + 4
-	maxReportCounts = (maxGossipSize - reportHeaderLen) / reportCountLen
+	maxReportCounts = (maxGossipSize - reportHeaderLen - 1) / reportCountLen
 	// clusterReportBudget limits the combined size of all edges' usage reports, in bytes, because gossip sends every
 	// report to every edge. Even in a large cluster, a report may still list minReportCounts streams or users.
 	clusterReportBudget = 4000
@@ -34,6 +35,34 @@ type usageReport struct {
 	viewers int
 	need    proxy.BitRate
 	counts  []viewerCount // the largest counts, sorted by compareCounts; the capacity is the report's limit
+	demand  usageDemand
+}
+
+// A usageDemand is the set of figures that an edge needs from the others to enforce its limits.
+type usageDemand byte
+
+const (
+	demandViewers usageDemand = 1 << iota
+	demandBandwidth
+)
+
+// demand returns what this edge's limits need. st.mu must be held.
+func (st *viewerSlotTable) demand() (d usageDemand) {
+	if st.o.Viewers > 0 || st.limit(countByStream) > 0 || st.limit(countBySubject) > 0 {
+		d |= demandViewers
+	}
+	if st.o.Bandwidth > 0 {
+		d |= demandBandwidth
+	}
+	return d
+}
+
+// differs reports whether r has changed from last in a figure that is demanded. The measured bandwidth is never
+// constant, so it must change by 2%.
+func (r *usageReport) differs(last *usageReport, d usageDemand) bool {
+	return r.demand != last.demand ||
+		d&demandViewers != 0 && (r.viewers != last.viewers || !slices.Equal(r.counts, last.counts)) ||
+		d&demandBandwidth != 0 && max(r.need-last.need, last.need-r.need) > last.need/50
 }
 
 // A viewerCount is the number of viewers of one stream or one user.
@@ -67,7 +96,7 @@ func insertTop[T any](top []T, c T, order func(a, b T) int) []T {
 func (st *viewerSlotTable) report(counts int) *usageReport {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	g := &usageReport{len(st.slots), max(st.reserved, st.egress), make([]viewerCount, 0, counts)}
+	g := &usageReport{len(st.slots), max(st.reserved, st.egress), make([]viewerCount, 0, counts), st.demand()}
 	if st.limit(countByStream) > 0 {
 		for name, s := range st.streams {
 			g.counts = insertTop(g.counts, viewerCount{countByStream, name, s.viewers}, compareCounts)
@@ -151,40 +180,56 @@ func (r *usageReport) encode(boot uint64) []byte {
 		b = binary.BigEndian.AppendUint64(b, hashName(c.name))
 		b = binary.BigEndian.AppendUint32(b, uint32(c.viewers))
 	}
-	return b
+	return append(b, byte(r.demand))
 }
 
-// A usagePublisher gossips usage reports, periodically and after significant changes. It is used by one goroutine.
+// A usagePublisher gossips usage reports, when they have changed. It is used by one goroutine.
 type usagePublisher struct {
 	slots       *viewerSlotTable
 	peers       proxy.Peers
 	boot        uint64
-	changed     bool // a viewer has joined or left since checkedAt
+	retainer    proxy.RetainingPeers // nil if peers cannot retain messages
+	retained    *usageReport         // the last retained report
+	demand      usageDemand          // of all edges, when it was retained
+	changed     bool                 // a viewer has joined or left since checkedAt
 	checkedAt   time.Time
 	publishedAt time.Time
 	last        *usageReport // the last published report
 }
 
-// publishIfDue publishes a report every refreshInterval, or after publishInterval if usage has drifted.
+// publishIfDue makes a report every refreshInterval, or after publishInterval if usage has drifted.
 func (p *usagePublisher) publishIfDue(now time.Time) {
 	due := p.last == nil || now.Sub(p.publishedAt) >= refreshInterval
 	if !due && (!p.changed || now.Sub(p.checkedAt) < publishInterval) {
 		return
 	}
 	p.checkedAt, p.changed = now, false
-	if g := p.slots.report(countsPerReport(p.slots.edges())); due || p.slots.hasDrifted(p.last, g) {
+	if g := p.slots.report(countsPerReport(p.slots.remoteUsage().edges + 1)); due || p.slots.hasDrifted(p.last, g) {
 		p.publish(g)
 		p.publishedAt, p.last = now, g
 	}
 }
 
+// publish retains a report if it differs from the last in what a limit on any edge needs. Edges of older releases get
+// every report, because their limits are unknown and they let reports expire.
 func (p *usagePublisher) publish(g *usageReport) {
-	p.peers.Tell(usageTopic, g.encode(p.boot), reportTTL)
+	remote := p.slots.remoteUsage()
+	if p.retainer == nil || remote.hasOlderEdge {
+		p.peers.Tell(usageTopic, g.encode(p.boot), reportTTL)
+	}
+	demand := g.demand | remote.demand
+	if demand == 0 {
+		g = &usageReport{} // rather than figures that become stale
+	}
+	if p.retainer != nil && (p.retained == nil || demand != p.demand || g.differs(p.retained, demand)) {
+		p.retainer.Retain(usageTopic, g.encode(p.boot))
+		p.retained, p.demand = g, demand
+	}
 }
 
-// edges returns the number of edges that publish reports, including this one.
-func (st *viewerSlotTable) edges() int {
+// remoteUsage returns the sum of the other edges' reports, which is immutable.
+func (st *viewerSlotTable) remoteUsage() *clusterUsage {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return st.remote.edges + 1
+	return st.remote
 }

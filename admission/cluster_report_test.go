@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"fmt"
+	"iter"
 	"math"
 	"testing"
 	"testing/synctest"
@@ -230,7 +231,7 @@ func TestReportsShrinkWithClusterSize(t *testing.T) {
 		}
 		advance(4 * time.Second)
 		sent := all[0].sentSince(usageTopic, time.Now().Add(-time.Second*3))
-		if b := sent[len(sent)-1].b; len(b) != reportHeaderLen+13*reportCountLen {
+		if b := sent[len(sent)-1].b; len(b) != reportHeaderLen+13*reportCountLen+1 {
 			t.Errorf("report has %d bytes with 20 edges", len(b))
 		}
 		others := all[1].slots.remote
@@ -314,5 +315,49 @@ func TestShutdownPublishesEmptyReport(t *testing.T) {
 		if n := sum(); n != 0 {
 			t.Errorf("%d viewers of an edge that has ended", n)
 		}
+	})
+}
+
+// A retainingPeer is a fakePeer of a current release.
+type retainingPeer struct{ fakePeer }
+
+func (p retainingPeer) Retain(topic string, b []byte) { p.Tell("="+topic, b, 24*time.Hour) }
+
+func (p retainingPeer) Retained(topic string) iter.Seq2[string, []byte] { return p.Told("=" + topic) }
+
+// Usage is sent only if a limit on some edge needs it and it has changed, or if an older release is present.
+func TestReportsAreQuiet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gossip := newFakeGossip(0)
+		start := func(name string, flags ...string) testEdge {
+			e := testEdge{newTestGate(t, append(flags, "-admission.cluster=sum")...), fakePeer{gossip, name}, t}
+			e.Gate.peers = retainingPeer{e.fakePeer}
+			go e.Run(t.Context()) //nolint:errcheck // returns nil when the context is done
+			advance(5 * time.Second)
+			return e
+		}
+		a := start("a")
+		f := func(what string, viewers, want int) {
+			t.Helper()
+			began := time.Now()
+			for n := range viewers {
+				a.join("/a", n)
+			}
+			advance(time.Minute)
+			if got := len(a.sentSince(usageTopic, began)) + len(a.sentSince("="+usageTopic, began)); got != want {
+				t.Errorf("%s: %d reports in a minute, want %d", what, got, want)
+			}
+		}
+		f("without a limit", 3, 0)
+		b := start("b", "-admission.viewers=4")
+		f("with a limit on another edge", 0, 0)
+		f("after a change", 1, 1)
+		if b.join("/a", 9) != nil {
+			t.Error("the limit does not count the viewers of an edge without one")
+		}
+		report := new(usageReport).encode(1)
+		fakePeer{gossip, "older"}.Tell(usageTopic, report[:len(report)-1], time.Hour)
+		advance(time.Second)
+		f("beside an older release", 0, int(time.Minute/refreshInterval))
 	})
 }

@@ -4,13 +4,15 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"maps"
 	"time"
 
 	"weir/proxy"
 )
 
 // Each edge gossips its own usage, and every edge adds up the reports of the others. Reports have a single writer, so
-// nothing needs merging, and the report of a dead node expires after reportTTL.
+// nothing needs merging, and the report of a dead edge ends with its membership. A report is sent only if some edge
+// has a limit that needs it, and only when it has changed.
 //
 // Limits can be exceeded by the viewers that other edges admit while their reports are in transit. That takes
 // maxStaleness plus up to a second of gossip, about two seconds in total. Changes too small for early publication (see
@@ -19,7 +21,7 @@ import (
 const (
 	usageTopic      = "admission"
 	publishInterval = time.Second // minimum time between reports
-	// refreshInterval is the maximum time between reports. It stays below the three seconds after which package cluster
+	// refreshInterval is the longest delay of a change. It stays below the three seconds after which package cluster
 	// would treat a report as new and transmit it twice as often.
 	refreshInterval = 2500 * time.Millisecond
 	receiveInterval = time.Second / 4
@@ -49,6 +51,8 @@ type clusterUsage struct {
 	edges, viewers int
 	need           proxy.BitRate
 	counts         map[usageReportKey]int // only the busiest streams and users of each edge
+	demand         usageDemand            // of all those edges
+	hasOlderEdge   bool                   // one of them runs a release that does not state its demand
 }
 
 func (u *clusterUsage) count(of byte, name string) int {
@@ -79,11 +83,17 @@ func (u *clusterUsage) add(b []byte, boot uint64) {
 		u.counts[usageReportKey{b[0], binary.BigEndian.Uint64(b[1:])}] += int(min(binary.BigEndian.Uint32(b[9:]),
 			1<<24))
 	}
+	if len(b) == 0 {
+		u.hasOlderEdge = true
+	} else {
+		u.demand |= usageDemand(b[0])
+	}
 }
 
 // gossip publishes and receives usage reports until ctx is done. It then publishes an empty report.
 func (st *viewerSlotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
 	t := &usagePublisher{slots: st, peers: peers, boot: boot}
+	t.retainer, _ = peers.(proxy.RetainingPeers)
 	defer t.publish(&usageReport{})
 	tick := time.NewTicker(receiveInterval)
 	defer tick.Stop()
@@ -103,8 +113,12 @@ func (st *viewerSlotTable) gossip(ctx context.Context, peers proxy.Peers, boot u
 
 // receive replaces st.remote with the sum of the other edges' current reports.
 func (st *viewerSlotTable) receive(peers proxy.Peers, boot uint64) {
+	reports := maps.Collect(peers.Told(usageTopic))
+	if r, ok := peers.(proxy.RetainingPeers); ok {
+		maps.Insert(reports, r.Retained(usageTopic))
+	}
 	others := &clusterUsage{}
-	for _, b := range peers.Told(usageTopic) {
+	for _, b := range reports {
 		others.add(b, boot)
 	}
 	st.mu.Lock()

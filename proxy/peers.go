@@ -16,6 +16,14 @@ type Peers interface {
 	Told(topic string) iter.Seq2[string, []byte]
 }
 
+// RetainingPeers are Peers whose messages can last without being repeated. Nodes of older releases do not see those.
+type RetainingPeers interface {
+	// Retain is like Tell, but the message lasts until this node replaces it or leaves the cluster.
+	Retain(topic string, b []byte)
+	// Retained yields the message that each other live node retains on a topic.
+	Retained(topic string) iter.Seq2[string, []byte]
+}
+
 // Alone is the Peers of a node without a cluster.
 var Alone Peers = noPeers{}
 

@@ -41,7 +41,7 @@ func (v *broadcaster) isEcho(r *gossipRecord) bool {
 // queue adds a gossip record to the urgent or the low-priority send queue. The queues never call code that locks
 // Cluster.mu.
 func (v *broadcaster) queue(e *storedGossipRecord) {
-	b := &broadcast{string(e.id[:]) + e.topic, e.append(nil), e}
+	b := &broadcast{string(e.id[:]) + e.topic, e.append(nil), e, e.expires}
 	if e.urgent {
 		v.urgent.QueueBroadcast(b)
 	} else {

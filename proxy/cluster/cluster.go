@@ -11,7 +11,8 @@
 // A node has a name, an ID derived from it, and an epoch, which is its start time. Its [Identity], at most 220 bytes,
 // is part of its membership and never changes. Its messages are records, one per topic, with a single writer. The
 // record with the higher (epoch, sequence number) wins, is relayed by every node to which it is new, and expires with
-// its TTL. All live records are also exchanged on join, and every 30 s with a random node.
+// its TTL, unless it is retained ([Cluster.Retain]). All live records are also exchanged on join, and regularly with a
+// random node.
 //
 // A node that has a cluster key is trusted, except for records in this node's name; all others are ignored. The only
 // replay protection is that older records are discarded.
@@ -181,6 +182,7 @@ func (c *Cluster) RunAfter(ctx context.Context, released <-chan struct{}) error 
 	wg.Go(func() { c.rejoinLoop(ctx, list) })
 	wg.Go(func() { c.conflictLoop(ctx, list) })
 	wg.Go(func() { c.syncLoop(ctx, list) })
+	wg.Go(func() { c.antiEntropyLoop(ctx, list) })
 	if c.upstream != nil {
 		wg.Go(func() { c.upstream.probeLoop(ctx) })
 		wg.Go(func() { c.upstream.directory.run(ctx, list) })
@@ -224,12 +226,13 @@ func (c *Cluster) maintain(now time.Time) {
 func (c *Cluster) expire(now time.Time) []netip.AddrPort {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.extendRetained(now)
 	if c.table.sweep(now) {
 		c.views.invalidate()
 	}
 	c.pruneMembers(now)
 	c.republishSettled(now)
-	if now.Sub(c.broadcaster.statePublished) >= stateInterval {
+	if c.isStateDue(now) {
 		c.publishState(now)
 	}
 	return c.conflict.update(c.conflictingMembers(now))

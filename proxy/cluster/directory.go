@@ -150,7 +150,7 @@ func (d *directory) run(ctx context.Context, list *memberlist.Memberlist) {
 			answering.start(to, func() { d.send(list, to, d.snapshot().append([]byte{msgSnapshot})) })
 		case now := <-tick.C:
 			if record := d.nextRecord(now); record != nil {
-				d.c.Tell(directoryTopic, record.append(nil), maxTTL)
+				d.c.Retain(directoryTopic, record.append(nil))
 			}
 			d.readRecords(now)
 			request, _ := d.c.transport.advertise.AppendBinary([]byte{msgSnapshotRequest}) // never fails
@@ -197,7 +197,7 @@ func (d *directory) snapshot() *tableUpdate {
 
 // readRecords applies the other edges' records to their replicas, and drops the replicas of processes that have left.
 func (d *directory) readRecords(now time.Time) {
-	nodes, records := d.c.currentView().nodes, d.c.messagesByNode(directoryTopic)
+	nodes, records := d.c.currentView().nodes, d.c.messagesByNode(retainedPrefix+directoryTopic)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	replicas := make(map[ID]*replica, len(d.replicas))

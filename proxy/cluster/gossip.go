@@ -123,9 +123,10 @@ func (c *Cluster) receive(b []byte, relay bool) {
 
 // A broadcast is a queued record. Its TTL keeps running while it waits.
 type broadcast struct {
-	name  string
-	wire  []byte
-	entry *storedGossipRecord
+	name    string
+	wire    []byte
+	entry   *storedGossipRecord
+	expires time.Time // a copy, because that of a retained entry changes
 }
 
 var _ memberlist.NamedBroadcast = (*broadcast)(nil)
@@ -146,7 +147,7 @@ func (b *broadcast) Finished() {}
 // releasing the queue's lock. It returns nil if the record has expired or a newer one has replaced it. Such a record
 // can still be queued, because memberlist's queues have no way to remove an entry.
 func (b *broadcast) Message() []byte {
-	left := time.Until(b.entry.expires).Milliseconds()
+	left := time.Until(b.expires).Milliseconds()
 	if left <= 0 || b.entry.replaced.Load() {
 		return nil
 	}

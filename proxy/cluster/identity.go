@@ -56,7 +56,8 @@ type Identity struct {
 type feature byte
 
 const (
-	featureTLS feature = 1 << iota // serves other edges over TLS at its gossip port
+	featureTLS    feature = 1 << iota // serves other edges over TLS at its gossip port
+	featureRetain                     // keeps retained records; see Cluster.Retain
 )
 
 func (i *Identity) has(f feature) bool { return i.features&f != 0 }
@@ -173,7 +174,7 @@ type localNode struct {
 // newLocalNode completes i with the name, ID and epoch, and encodes it.
 func newLocalNode(i Identity, name string, now time.Time) (s localNode, err error) {
 	i.Name, i.ID, i.Epoch = name, newID(name), uint64(max(0, now.UnixMilli()))
-	i.Weight = max(1, i.Weight)
+	i.Weight, i.features = max(1, i.Weight), featureRetain
 	s = localNode{Identity: i, instance: i.instanceName(), since: now}
 	s.meta, err = s.encode()
 	return s, err

@@ -17,8 +17,8 @@ const (
 )
 
 const (
-	// A node announces its state every stateInterval, valid for stateTTL, so that a lost packet does not make a
-	// draining node look alive.
+	// A node repeats its state every stateInterval, valid for stateTTL, while it drains, so that a lost packet does not
+	// make it look alive. It also does for members that do not retain the record.
 	stateInterval = 20 * time.Second
 	stateTTL      = 90 * time.Second
 )
@@ -41,6 +41,13 @@ func (c *Cluster) publishState(now time.Time) {
 	}
 	c.broadcaster.statePublished = now
 	c.publish(gossipRecord{kind: kindState, urgent: true, body: b, ttl: stateTTL}, now)
+}
+
+// isStateDue reports whether this node's state must be published. c.mu must be held.
+func (c *Cluster) isStateDue(now time.Time) bool {
+	b := &c.broadcaster
+	return b.statePublished.IsZero() ||
+		now.Sub(b.statePublished) >= stateInterval && (b.state != stateAlive || !c.allRetain())
 }
 
 // stateOf returns the lifecycle state that m's process last announced, or stateAlive if it has announced none. c.mu

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -48,6 +49,21 @@ func (c *Cluster) syncLoop(ctx context.Context, list *memberlist.Memberlist) {
 		}
 		for _, at := range targets {
 			c.startSync(ctx, list, at)
+		}
+	}
+}
+
+// antiEntropyLoop regularly exchanges the full state with a random member, which repairs what gossip has lost. The
+// state grows with the cluster, and so does the interval. With memberlist's own schedule, each node's traffic would.
+func (c *Cluster) antiEntropyLoop(ctx context.Context, list *memberlist.Memberlist) {
+	for {
+		interval := c.tuning.pushPullInterval * time.Duration(max(10, c.members.alive.Load())) / 10
+		if !proxy.Sleep(ctx, interval/2+rand.N(interval)) {
+			return
+		}
+		others := slices.DeleteFunc(c.Nodes(), func(n Node) bool { return n.Self || n.State == Left })
+		if len(others) > 0 {
+			c.startSync(ctx, list, others[rand.N(len(others))].Gossip)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"iter"
 	"sync/atomic"
 	"time"
@@ -40,7 +41,7 @@ func newRecordTable(own ID) *gossipRecordTable {
 func (t *gossipRecordTable) accept(r gossipRecord, now time.Time) (*storedGossipRecord, rejectReason) {
 	topics := t.nodes[r.id]
 	old := topics[r.topic]
-	if old != nil && (r.epoch < old.epoch || r.epoch == old.epoch && r.seq <= old.seq) {
+	if old != nil && !r.replaces(old) {
 		return nil, rejectDuplicate
 	}
 	grows := r.size()
@@ -61,6 +62,13 @@ func (t *gossipRecordTable) accept(r gossipRecord, now time.Time) (*storedGossip
 	e := &storedGossipRecord{gossipRecord: r, received: now, expires: now.Add(r.ttl)}
 	topics[r.topic] = e
 	return e, accepted
+}
+
+// replaces reports whether r is newer than old. A retained record also replaces its own tombstone, which is left when
+// its writer has seemed dead for a while.
+func (r *gossipRecord) replaces(old *storedGossipRecord) bool {
+	order := cmp.Or(cmp.Compare(r.epoch, old.epoch), cmp.Compare(r.seq, old.seq))
+	return order > 0 || order == 0 && old.isTombstone && r.isRetained()
 }
 
 // hasRoom reports whether a node may add another topic.

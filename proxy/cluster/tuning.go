@@ -38,7 +38,7 @@ const (
 type gossipTimings struct {
 	probeInterval, probeTimeout time.Duration // of memberlist's failure detector
 	gossipInterval              time.Duration // each round sends to three nodes
-	pushPullInterval            time.Duration // full state exchange with one node
+	pushPullInterval            time.Duration // full state exchange with one node, per ten nodes
 	suspicionMult               int           // probe intervals, per digit of the cluster size, until a node is dead
 	gossipToDeadTTL             time.Duration // how long a dead node still receives gossip
 	rejoinInterval              time.Duration
@@ -78,7 +78,7 @@ func (c *Cluster) config() *memberlist.Config {
 	m.TCPTimeout = 5 * time.Second
 	m.DeadNodeReclaimTime = 30 * time.Second
 	m.ProbeInterval, m.ProbeTimeout = c.tuning.probeInterval, c.tuning.probeTimeout
-	m.GossipInterval, m.PushPullInterval = c.tuning.gossipInterval, c.tuning.pushPullInterval
+	m.GossipInterval, m.PushPullInterval = c.tuning.gossipInterval, 0 // see antiEntropyLoop
 	m.SuspicionMult, m.GossipToTheDeadTime = c.tuning.suspicionMult, c.tuning.gossipToDeadTTL
 	return m
 }
