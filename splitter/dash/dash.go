@@ -9,8 +9,6 @@ package dash
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"strconv"
 	"strings"
@@ -28,7 +26,7 @@ const Prefix = hls.Prefix + "dash_"
 type Muxer struct {
 	source *hls.Muxer
 	query  string
-	id     string // random; makes file names unique to this muxer
+	id     string // see hls.Muxer.ID
 
 	mu      sync.Mutex
 	newest  int64  // number of the last segment in text
@@ -39,9 +37,7 @@ type Muxer struct {
 // New returns a muxer for the segments of from. query, without a question mark, is appended to every URL in the
 // manifest.
 func New(from *hls.Muxer, query string) *Muxer {
-	var b [4]byte
-	rand.Read(b[:]) //nolint:errcheck // never fails
-	return &Muxer{source: from, query: query, id: hex.EncodeToString(b[:])}
+	return &Muxer{source: from, query: query, id: from.ID()}
 }
 
 // Manifest returns the current MPD. It waits until there is a complete segment.

@@ -96,10 +96,10 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 		edge = len(m.startup) - 1 // keyframes are too rare, or the media too large, to wait
 	}
 	m.chooseTargets(m.startup[:edge])
-	m.date = m.opt.Date(last).Add(-last.Begins)
 	m.segments = []segment{{
 		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: m.startup[0].Head,
-		start: m.startup[0].Begins, zero: m.clock.next(), derived: &segmentFormatCache{},
+		start: m.startup[0].Begins, zero: m.clock.next(), date: m.opt.Date(last).Add(-last.Begins),
+		derived: &segmentFormatCache{},
 	}}
 	for i, f := range m.startup {
 		m.addFragment(f, i == edge)

@@ -40,30 +40,36 @@ type Options struct {
 	Terms PlaylistContinuity
 }
 
-// A Muxer produces the live HLS of one flow. Add and Close must not be called concurrently. All other methods are safe
-// for concurrent use.
+// A Muxer produces the live HLS of one flow. Add, Seal and Close must not be called concurrently. All other methods are
+// safe for concurrent use.
 type Muxer struct {
-	opt        Options
-	continuity PlaylistContinuity
-	id         string // random; makes file names unique to this muxer
+	opt Options
+	id  string // random, or inherited by Resume; makes file names unique
+	muxerState
 
-	startup []*mp4.Fragment // fragments held until there are enough for a playlist
-	date    time.Time       // capture time of media time 0
+	startup    []*mp4.Fragment // fragments held until there are enough for a playlist
+	isResuming bool            // Resume has made the muxer, and it has had no keyframe yet
+	isSealed   bool
 
-	segments       []segment // the last one is still open
-	listed         int       // number of complete segments in the playlist
-	pending        []*mp4.Fragment
-	partDuration   time.Duration    // of the open part
-	partCount      int              // parts so far
-	lastKey        time.Duration    // start of the last keyframe
-	gops           [2]time.Duration // durations of the last two GOPs
-	framesPerPart  int              // how many frames fit in a part
-	frameCount     int              // frames in the open segment
-	expectedFrames int              // frames in the last regular segment
-	clock          wallClockEstimator
-	rates          variantBitrates
+	segments     []segment // the last one is still open
+	pending      []*mp4.Fragment
+	partDuration time.Duration // of the open part
+	lastKey      time.Duration // start of the last keyframe
+	frameCount   int           // frames in the open segment
+	clock        wallClockEstimator
 
 	current atomic.Pointer[playlistSnapshot]
+}
+
+// muxerState is what Resume copies, besides the segments.
+type muxerState struct {
+	continuity     PlaylistContinuity
+	listed         int              // number of complete segments in the playlist
+	partCount      int              // parts so far
+	gops           [2]time.Duration // durations of the last two GOPs
+	framesPerPart  int              // how many frames fit in a part
+	expectedFrames int              // frames in the last regular segment
+	rates          variantBitrates
 }
 
 // New returns an empty muxer.
@@ -72,7 +78,7 @@ func New(o Options) *Muxer {
 	rand.Read(b[:]) //nolint:errcheck // never fails
 	o.Part = cmp.Or(o.Part, 300*time.Millisecond)
 	o.MaxBytes = cmp.Or(o.MaxBytes, max(256<<20, int64(o.Window/time.Second)*(2<<20)))
-	m := &Muxer{opt: o, continuity: o.Terms, id: hex.EncodeToString(b[:])}
+	m := &Muxer{opt: o, muxerState: muxerState{continuity: o.Terms}, id: hex.EncodeToString(b[:])}
 	m.current.Store(&playlistSnapshot{next: make(chan struct{})})
 	return m
 }
@@ -80,14 +86,19 @@ func New(o Options) *Muxer {
 // Add adds fragments that arrived together, and publishes new playlists if they complete a part. The first call may
 // pass the flow's history.
 func (m *Muxer) Add(fs ...*mp4.Fragment) {
-	if len(fs) == 0 {
+	if len(fs) == 0 || m.isSealed {
 		return
 	}
 	before, last := m.partCount, fs[len(fs)-1]
 	m.clock.note(time.Now().Add(-last.Begins - last.Lasts))
 	if m.segments != nil {
 		for _, f := range fs {
-			m.addFragment(f, false)
+			if m.isResuming && f.Key {
+				m.resumeAt(f)
+			}
+			if !m.isResuming {
+				m.addFragment(f, false)
+			}
 		}
 	} else if !m.maybeStart(fs) {
 		return
@@ -100,7 +111,7 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 // Close wakes all blocked requests and releases the media.
 func (m *Muxer) Close() {
 	old := m.current.Swap(&playlistSnapshot{ended: true})
-	if old.next != nil {
+	if !old.ended {
 		close(old.next)
 	}
 	m.startup, m.segments, m.pending = nil, nil, nil

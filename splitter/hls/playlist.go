@@ -23,7 +23,7 @@ type playlistSnapshot struct {
 	low      []byte
 	plain    []byte
 	rates    variantBitrates
-	ended    bool          // the muxer is closed
+	ended    bool          // the muxer is closed or sealed
 	next     chan struct{} // closed when a newer state is published
 }
 
@@ -40,7 +40,7 @@ func (s *playlistSnapshot) newest() (number int64, partIndex int) {
 func (m *Muxer) publish() {
 	old := m.current.Load()
 	s := &playlistSnapshot{segments: append([]segment(nil), m.segments...), listed: m.listed, next: make(chan struct{})}
-	s.rates, s.low = m.rates, m.renderPlaylist(s, true)
+	s.rates, s.low, s.ended = m.rates, m.renderPlaylist(s, true), m.isSealed
 	if n := len(old.segments); n > 0 && old.segments[n-1].number == m.segments[len(m.segments)-1].number {
 		s.plain = old.plain
 	} else {
@@ -99,7 +99,7 @@ func (m *Muxer) writeSegmentTags(b *strings.Builder, g, first *segment, i int) {
 	if g.init != before.init && !isPacked(g.init) {
 		fmt.Fprintf(b, "#EXT-X-MAP:URI=\"%s\"\n", m.fileName("init", int64(g.initNumber), ".mp4"))
 	}
-	fmt.Fprintf(b, "#EXT-X-PROGRAM-DATE-TIME:%s\n", m.date.Add(g.start).UTC().Format("2006-01-02T15:04:05.000Z"))
+	fmt.Fprintf(b, "#EXT-X-PROGRAM-DATE-TIME:%s\n", g.date.Add(g.start).UTC().Format("2006-01-02T15:04:05.000Z"))
 }
 
 func (m *Muxer) writeParts(b *strings.Builder, g *segment) {

@@ -19,7 +19,8 @@ type segment struct {
 	keySize         int              // bytes of its first fragment if that is a keyframe, or else 0
 	isRefresh       bool             // that keyframe is only an intra refresh
 	parts           []partialSegment // append only, because states share it
-	zero            time.Time
+	zero            time.Time        // see Segment.Zero
+	date            time.Time        // capture time of media time 0
 	derived         *segmentFormatCache
 }
 
@@ -106,7 +107,7 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.frameCount, m.partDuration = 0, 0
 	s := segment{
 		number: last.number + 1, discontinuities: last.discontinuities, initNumber: last.initNumber, init: f.Head,
-		start: f.Begins, zero: m.clock.next(), derived: &segmentFormatCache{},
+		start: f.Begins, zero: m.clock.next(), date: last.date, derived: &segmentFormatCache{},
 	}
 	if discontinuity {
 		s.discontinuities++

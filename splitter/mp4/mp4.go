@@ -21,6 +21,7 @@ import (
 	"weir/splitter/chain"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/backlog"
+	"weir/splitter/internal/format/codec"
 )
 
 // A PacketReader provides the RTP packets of a flow and the sync between its tracks.
@@ -48,6 +49,9 @@ type Packager struct {
 
 	probe        aacConfigProbe
 	omittedAudio string // name of an unsupported audio codec, or ""
+
+	start time.Duration // see StartAt
+	shift time.Duration // added to all decode times
 
 	tail    *Fragment
 	tracker *backlog.LiveEdgeTracker[Fragment]
@@ -85,6 +89,10 @@ func New(src PacketReader, media []sdp.Media) (*Packager, error) {
 	return p, nil
 }
 
+// StartAt makes the first fragment begin at the given decode time, so that the output continues an earlier one. It must
+// be called before Work.
+func (p *Packager) StartAt(at time.Duration) { p.start = at }
+
 // Work packages up to about limit bytes of packets from the source, and reports whether more may be waiting.
 func (p *Packager) Work(limit int) (more bool) {
 	for n := 0; n < limit; {
@@ -115,7 +123,7 @@ func (p *Packager) Date(f *Fragment) time.Time {
 	} else {
 		track, l = p.audio.track, &p.audio.TimestampUnwrapper
 	}
-	return p.src.Date(l.Last, track).Add(f.Begins - p.duration(l.At))
+	return p.src.Date(l.Last, track).Add(f.Begins - p.shift - p.duration(l.At))
 }
 
 // duration converts ticks of the first track to a duration.
@@ -147,6 +155,12 @@ func (p *Packager) timescale() int {
 // Key.
 func (p *Packager) publish(runs []sampleRun, f *Fragment) {
 	f.Link, f.Head, f.number = chain.New[Fragment](), p.init, p.tail.number+1
+	if f.number == 1 && p.start > 0 {
+		p.shift = (max(0, p.start-p.duration(runs[0].dts)) + time.Millisecond).Truncate(time.Millisecond)
+	}
+	for i := range runs {
+		runs[i].dts += codec.Ticks(p.shift, p.init.configs[runs[i].track-1].timescale)
+	}
 	f.Begins, f.Lasts = p.duration(runs[0].dts), p.duration(runs[0].duration())
 	f.Bytes = marshalFragment(f.number, runs)
 	f.offset = p.tail.offset + int64(len(p.tail.Bytes))

@@ -55,6 +55,43 @@ func (s *InitSegment) SplitTracks(fragments ...[]byte) []TrackRun {
 	return ss
 }
 
+// CanSplit reports whether b consists of fragments that SplitTracks can take.
+func (s *InitSegment) CanSplit(b []byte) bool {
+	for len(b) > 0 {
+		if len(b) < moofSize || readUint32(b) < moofSize || readUint32(b) > len(b)-8 {
+			return false
+		}
+		moof := readUint32(b)
+		mdat := readUint32(b[moof:])
+		if mdat < 8 || mdat > len(b)-moof {
+			return false
+		}
+		for t := b[moofSize:moof]; len(t) > 0; t = t[readUint32(t):] {
+			if !s.isValidTraf(t, moof+mdat) {
+				return false
+			}
+		}
+		b = b[moof+mdat:]
+	}
+	return true
+}
+
+// isValidTraf reports whether t starts with a traf box as appendTraf writes it, whose samples end within size bytes.
+func (s *InitSegment) isValidTraf(t []byte, size int) bool {
+	const header = trafSize + trunSize
+	if len(t) < header || readUint32(t) < header || readUint32(t) > len(t) {
+		return false
+	}
+	track, end, entries := readUint32(t[20:]), readUint32(t[60:]), t[header:readUint32(t)]
+	if track < 1 || track > len(s.configs) || int64(len(entries)) != trunEntrySize*int64(readUint32(t[56:])) {
+		return false
+	}
+	for ; len(entries) > 0 && end >= 0 && end <= size && readUint32(entries[4:]) >= 0; entries = entries[trunEntrySize:] {
+		end += readUint32(entries[4:])
+	}
+	return len(entries) == 0 && end >= 0 && end <= size
+}
+
 func readUint32(b []byte) int { return int(binary.BigEndian.Uint32(b)) }
 
 // add appends the samples of a traf box that appendTraf wrote. A gap or overlap between two fragments is absorbed into

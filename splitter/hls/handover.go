@@ -1,0 +1,233 @@
+package hls
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"weir/proxy/rtp"
+	"weir/splitter/mp4"
+)
+
+// A stream moves to another muxer, usually in another process, in three steps: Seal, WriteTo and Read, and Resume. The
+// successor keeps listing the segments under their names, and continues their numbers after a discontinuity. Players
+// see an ordinary playlist update.
+
+// Seal completes the open segment and ends the muxer. Unlike Close, it keeps the media: Get still returns files and the
+// last playlists, but blocking requests fail with ErrEnded. Seal reports false if there has been no playlist.
+func (m *Muxer) Seal() bool {
+	if s := m.current.Load(); len(s.segments) < 2 {
+		m.Close()
+		return false
+	} else if s.ended {
+		return true
+	}
+	if i := slices.IndexFunc(m.pending, isIndependent); i >= 0 { // the successor starts with that keyframe
+		m.partDuration -= totalDuration(m.pending[i:])
+		m.pending = m.pending[:i]
+	}
+	if len(m.pending) > 0 && m.partDuration > 0 {
+		m.closePart()
+	}
+	if m.pending, m.partDuration = nil, 0; len(m.open().parts) > 0 {
+		m.frameCount = m.expectedFrames
+		m.startSegment(&mp4.Fragment{Head: m.open().init, Begins: m.open().start + m.open().duration}, false, false)
+	}
+	m.isSealed = true
+	m.publish()
+	return true
+}
+
+// ID returns the part of the file names that distinguishes them from those of unrelated muxers.
+func (m *Muxer) ID() string { return m.id }
+
+// Resume returns a successor of a sealed muxer. Its first fragment must be a keyframe that begins at start or later.
+// Options.Terms is ignored.
+func (m *Muxer) Resume(o Options) (next *Muxer, start time.Duration) {
+	next = New(o)
+	next.id, next.muxerState, next.isResuming = m.id, m.muxerState, true
+	next.segments = slices.Clone(m.segments)
+	next.publish()
+	last := &m.segments[len(m.segments)-2]
+	start = last.start + last.duration
+	for i, t := range last.tracks() { // audio may end later than video
+		at, length := t.Span()
+		start = max(start, rtp.Duration(at+length, last.init.Tracks()[i].Rate))
+	}
+	return next, start
+}
+
+// maxClockGap is how much media may be lost in a handover before the DASH timeline gets a gap. Players stall at a gap,
+// while a timeline that lags only shortens their buffer until the clock has caught up.
+const maxClockGap = time.Second
+
+// resumeAt starts the open segment of a successor with fragment f. Dates never go back, although f may repeat media.
+func (m *Muxer) resumeAt(f *mp4.Fragment) {
+	last, open := m.segments[len(m.segments)-2], m.open()
+	open.discontinuities, open.initNumber = last.discontinuities+1, last.initNumber+1
+	if bytes.Equal(f.Head.Bytes, last.init.Bytes) {
+		open.initNumber--
+		for i := range m.segments {
+			if m.segments[i].init == last.init {
+				m.segments[i].init = f.Head
+			}
+		}
+	}
+	if m.clock.zero = last.zero; m.clock.earliest.Sub(last.zero) > maxClockGap {
+		m.clock.zero = m.clock.earliest
+	}
+	if open.date = m.opt.Date(f).Add(-f.Begins); open.date.Before(last.date) {
+		open.date = last.date
+	}
+	open.init, open.start, open.zero, open.derived = f.Head, f.Begins, m.clock.zero, &segmentFormatCache{}
+	m.isResuming, m.lastKey = false, f.Begins-m.gops[0]
+}
+
+// A sealed muxer is encoded as the length of a wireMuxer in four bytes, that wireMuxer in JSON, and the bytes of all
+// parts. Processes of different versions exchange it, so fields may only be added.
+type (
+	wireMuxer struct {
+		ID                            string
+		Continuity                    string
+		Listed, Parts                 int
+		FramesPerPart, ExpectedFrames int
+		GOPs                          [2]time.Duration
+		Peak, Average                 int64
+		FrameRate                     float64
+		Inits                         map[int]*mp4.InitSegment
+		Segments                      []wireSegment // the last one is open, and has no parts
+	}
+	wireSegment struct {
+		Number, Discontinuities int64
+		Init, KeySize           int
+		IsRefresh               bool
+		Start                   time.Duration
+		Zero, Date              time.Time
+		Parts                   []wirePart
+	}
+	wirePart struct {
+		Number, Size int
+		Duration     time.Duration
+		Key, Filler  bool
+	}
+)
+
+// maxWireMuxer limits the JSON of a wireMuxer, in bytes. A window of an hour takes about 1.5 MiB.
+const maxWireMuxer = 32 << 20
+
+// WriteTo encodes a sealed muxer for Read.
+func (m *Muxer) WriteTo(w io.Writer) (int64, error) {
+	head := wireMuxer{
+		ID: m.id, Continuity: m.continuity.String(), Listed: m.listed, Parts: m.partCount, GOPs: m.gops,
+		FramesPerPart: m.framesPerPart, ExpectedFrames: m.expectedFrames, Inits: map[int]*mp4.InitSegment{},
+		Peak: m.rates.peakBandwidth, Average: m.rates.averageBandwidth, FrameRate: m.rates.frameRate,
+	}
+	var media []io.Reader
+	for _, g := range m.segments {
+		s := wireSegment{g.number, g.discontinuities, g.initNumber, g.keySize, g.isRefresh, g.start, g.zero, g.date, nil}
+		for _, p := range g.parts {
+			s.Parts = append(s.Parts, wirePart{p.number, len(p.bytes), p.duration, p.key, p.filler})
+			media = append(media, bytes.NewReader(p.bytes))
+		}
+		head.Inits[g.initNumber], head.Segments = g.init, append(head.Segments, s)
+	}
+	text, err := json.Marshal(head)
+	if err != nil {
+		return 0, fmt.Errorf("encode HLS window: %w", err)
+	}
+	text = append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...)
+	return io.Copy(w, io.MultiReader(bytes.NewReader(text), io.MultiReader(media...)))
+}
+
+var errBadWindow = errors.New("invalid or too large")
+
+// Read decodes a sealed muxer that WriteTo has encoded. Of o, it uses Query and the limits.
+func Read(r io.Reader, o Options) (*Muxer, error) {
+	m := New(o)
+	if err := m.read(r); err != nil {
+		return nil, fmt.Errorf("read HLS window: %w", err)
+	}
+	m.isSealed = true
+	m.publish()
+	return m, nil
+}
+
+func (m *Muxer) read(r io.Reader) (err error) {
+	var size uint32
+	if err := binary.Read(r, binary.BigEndian, &size); err != nil {
+		return err
+	}
+	text, err := io.ReadAll(io.LimitReader(r, int64(min(size, maxWireMuxer))))
+	if err != nil {
+		return err
+	}
+	var head wireMuxer
+	if err := json.Unmarshal(text, &head); err != nil {
+		return err
+	}
+	if m.continuity, err = ParseContinuity(head.Continuity); err != nil {
+		return err
+	}
+	if m.continuity.Part == 0 || !head.isValid(m.opt.MaxBytes) {
+		return errBadWindow
+	}
+	m.id, m.listed, m.partCount, m.gops = head.ID, head.Listed, head.Parts, head.GOPs
+	m.framesPerPart, m.expectedFrames = head.FramesPerPart, head.ExpectedFrames
+	m.rates = variantBitrates{head.Peak, head.Average, head.FrameRate}
+	for _, s := range head.Segments {
+		g, err := s.read(r, head.Inits[s.Init])
+		if err != nil {
+			return err
+		}
+		m.segments = append(m.segments, g)
+	}
+	return nil
+}
+
+// isValid reports whether segments and parts are numbered as a muxer does, and their media fits in maxBytes.
+func (w *wireMuxer) isValid(maxBytes int64) bool {
+	n := len(w.Segments) - 1
+	if _, err := hex.DecodeString(w.ID); err != nil || w.Listed < 1 || w.Listed > n || w.FramesPerPart < 1 {
+		return false
+	}
+	next := w.Parts
+	for i, s := range slices.Backward(w.Segments) {
+		if w.Inits[s.Init] == nil || s.Number != w.Segments[0].Number+int64(i) || (len(s.Parts) == 0) != (i == n) ||
+			i < n && (s.KeySize < 0 || s.KeySize > s.Parts[0].Size) {
+			return false
+		}
+		for _, p := range slices.Backward(s.Parts) {
+			if next--; p.Number != next || p.Size < 0 || int64(p.Size) > maxBytes {
+				return false
+			}
+			maxBytes -= int64(p.Size)
+		}
+	}
+	return true
+}
+
+// read returns the segment, with the bytes of its parts from r.
+func (s *wireSegment) read(r io.Reader, init *mp4.InitSegment) (segment, error) {
+	g := segment{
+		number: s.Number, discontinuities: s.Discontinuities, initNumber: s.Init, init: init, start: s.Start,
+		keySize: s.KeySize, isRefresh: s.IsRefresh, zero: s.Zero, date: s.Date, derived: &segmentFormatCache{},
+	}
+	for _, p := range s.Parts {
+		b := make([]byte, p.Size)
+		if _, err := io.ReadFull(r, b); err != nil {
+			return g, err
+		}
+		if !init.CanSplit(b) {
+			return g, errBadWindow
+		}
+		g.parts = append(g.parts, partialSegment{p.Number, p.Duration, p.Key, p.Filler, b})
+		g.size, g.duration = g.size+int64(p.Size), g.duration+p.Duration
+	}
+	return g, nil
+}
