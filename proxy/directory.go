@@ -11,11 +11,13 @@ type Directory interface {
 	// Holders returns the other edges that announce key, the preferred one first. It includes edges that drain, but not
 	// those that have failed. It does not block, and is cheap enough to poll.
 	Holders(key string) []Holder
-	// AwaitAnnouncements waits, for a second at most, if this edge knows that it has missed announcements. That is the
-	// case just after it has joined the cluster.
+	// AwaitAnnouncements waits briefly if this edge knows that it has missed announcements. That is the case while it
+	// joins the cluster.
 	AwaitAnnouncements(ctx context.Context)
 	// Self returns this edge's name as other edges see it in Holder.Edge.
 	Self() string
+	// Epoch identifies the latest process of an edge, as in Link.Epoch. It is 0 if the edge is unknown.
+	Epoch(edge string) uint64
 	// OwnerOf returns the edge that would start a pull of path, or "" if that is this one.
 	OwnerOf(path string) string
 }

@@ -206,6 +206,23 @@ func (s *Splitter) Feeds(path string) bool {
 	return slices.ContainsFunc(s.env.Feeds.AtPath(path), (*live.Feed).IsUpFromOrigin)
 }
 
+// Leave hands the streams that this edge pulls, and their HLS and DASH segments, over to other edges of the cluster.
+// It returns when that is done, after ten seconds at most. Viewers stay connected.
+func (s *Splitter) Leave(ctx context.Context) { s.env.Feeds.Leave(ctx) }
+
+// AwaitNewProcess waits until the new process of an upgrade has fetched the HLS and DASH segments of all streams that
+// have players, for ten seconds at most.
+func (s *Splitter) AwaitNewProcess(ctx context.Context) { s.env.Feeds.AwaitNewProcess(ctx) }
+
+// Segments returns a function that writes a stream's HLS and DASH segments for the new process of an upgrade, which
+// then packages the stream. It returns nil if the stream has no packager. id is the path, "?" and the query.
+func (s *Splitter) Segments(id string) func(io.Writer) error {
+	if o := s.env.Feeds.Transferable(id); o != nil {
+		return o.Transfer
+	}
+	return nil
+}
+
 // Admin implements proxy.AdminProvider:
 //
 //	GET /picture/PATH   the latest keyframe of a running stream as an MP4 file, or 404; it starts no pull

@@ -22,6 +22,9 @@ const (
 	changeTTL = 2 * time.Second
 	// snapshotTimeout is how long an edge waits for a snapshot before it requests it again.
 	snapshotTimeout = time.Second
+	// rejoinTimeout is how long after ExpectPeers new pulls wait for the cluster.
+	rejoinTimeout     = 8 * time.Second
+	awaitPollInterval = 10 * time.Millisecond
 )
 
 // A directory replicates every edge's announcements to all other edges.
@@ -34,6 +37,8 @@ type directory struct {
 	sending inFlightSyncs
 	// requests holds the addresses of the edges that wait for this edge's table.
 	requests chan netip.AddrPort
+	// rejoinBy is set by ExpectPeers, before Run.
+	rejoinBy time.Time
 
 	mu        sync.RWMutex        // never held together with Cluster.mu
 	own       map[uint64][]uint64 // ranks by key hash
@@ -98,15 +103,43 @@ func (u *Upstream) Holders(key string) (all []proxy.Holder) {
 
 // AwaitAnnouncements implements [proxy.Directory].
 func (u *Upstream) AwaitAnnouncements(ctx context.Context) {
+	for u.directory.isRejoining() && proxy.Sleep(ctx, awaitPollInterval) {
+	}
 	u.directory.readRecords(time.Now())
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
-	for u.directory.expectsSnapshot() && proxy.Sleep(ctx, 10*time.Millisecond) {
+	for u.directory.expectsSnapshot() && proxy.Sleep(ctx, awaitPollInterval) {
 	}
+}
+
+// ExpectPeers makes new pulls wait until this node has joined the cluster, for a few seconds at most. The new process
+// of an upgrade needs that, because it has viewers before it gossips. It must be called after Upstream and before Run.
+func (c *Cluster) ExpectPeers() {
+	if c.upstream != nil {
+		c.upstream.directory.rejoinBy = time.Now().Add(rejoinTimeout)
+	}
+}
+
+// isRejoining reports whether this node expects peers, and still lacks them or their records.
+func (d *directory) isRejoining() bool {
+	if time.Now().After(d.rejoinBy) {
+		return false
+	}
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	return d.c.members.alive.Load() < 2 || len(d.c.table.nodes) < 2
 }
 
 // Self implements [proxy.Directory].
 func (u *Upstream) Self() string { return edgeName(&Node{Identity: u.c.self.Identity}) }
+
+// Epoch implements [proxy.Directory].
+func (u *Upstream) Epoch(edge string) uint64 {
+	if n := u.peerNamed(edge); n != nil {
+		return n.Epoch
+	}
+	return 0
+}
 
 // OwnerOf implements [proxy.Directory].
 func (u *Upstream) OwnerOf(path string) string {

@@ -109,17 +109,16 @@ func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 
 // dialEdge connects to the edge that w names. Its link has no Leave, because only the caller knows where else to go.
 func (u *Upstream) dialEdge(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	nodes := u.c.currentView().nodes
-	i := slices.IndexFunc(nodes, func(n Node) bool { return !n.Self && edgeName(&n) == w.Edge })
-	if i < 0 {
+	n := u.peerNamed(w.Edge)
+	if n == nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: errNoEdge}
 	}
-	link, err := u.dialLink(ctx, &nodes[i], w.Path)
+	link, err := u.dialLink(ctx, n, w.Path)
 	if err != nil {
 		if ctx.Err() == nil {
-			u.exclude(&nodes[i], err)
+			u.exclude(n, err)
 		}
-		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: &peerError{nodes[i].Name, err}}
+		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: &peerError{n.Name, err}}
 	}
 	u.pulls.Add(1)
 	link.Leave = nil
@@ -141,6 +140,17 @@ func (u *Upstream) dialLink(ctx context.Context, n *Node, path string) (*proxy.L
 
 // edgeName returns a peer's name as it appears in Link.Origin, and in the list of origins to avoid.
 func edgeName(n *Node) string { return "edge " + n.Name }
+
+// peerNamed returns the other node that has the given edgeName, or nil.
+func (u *Upstream) peerNamed(edge string) *Node {
+	nodes := u.c.currentView().nodes
+	for i := range nodes {
+		if n := &nodes[i]; !n.Self && edgeName(n) == edge {
+			return n
+		}
+	}
+	return nil
+}
 
 // owner returns the peer that owns key, or nil if this edge does. It skips excluded peers and those in avoid.
 func (u *Upstream) owner(mode, key string, avoid []string) *Node {

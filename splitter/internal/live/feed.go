@@ -31,6 +31,7 @@ type Feed struct {
 	StreamKey
 	Log            *zap.Logger
 	Upstream       proxy.Upstream       // where to pull from
+	Directory      proxy.Directory      // nil unless Upstream shares streams with other edges
 	Asset          string               // for a near-VOD channel, the path of its VOD asset
 	LoginRefusedAt time.Time            // when a refused login last turned a viewer of the path away
 	Progress       *stream.PullReporter // where the PullFunc reports media and interruptions
@@ -62,6 +63,7 @@ type Feed struct {
 	since        time.Time     // of the last change of state
 	stateChanged chan struct{} // closed and replaced when the state changes
 	origin       Origin
+	claim        claim
 	isConfigured bool // the path was a configured source at the last connect
 	pulls        int
 	isClosed     bool // the outputs have been closed
@@ -89,6 +91,7 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 			f.Asset, f.Upstream = asset, up
 		}
 	}
+	f.Directory, _ = proxy.As[proxy.Directory](f.Upstream)
 	f.Progress = r.beginPull(f)
 	f.LoginRefusedAt, _ = r.negative.demanded.Peek(f.Path)
 	f.direct.Store(req.forPeer)
@@ -146,6 +149,9 @@ func (f *Feed) MarkUp(from Origin) {
 	isConfigured := proxy.OriginsOf(f.Upstream).Source(f.Path)
 	if f.isOpening() {
 		f.Counters = f.reg.Counters(f.Path)
+	}
+	if from.IsPeer {
+		f.direct.Store(false)
 	}
 	sample := f.sampleTraffic()
 	f.mu.Lock()
@@ -218,6 +224,7 @@ func (f *Feed) markEnded() {
 func (f *Feed) setState(s FeedState, from Origin) {
 	if f.state != Ended {
 		f.state, f.origin, f.since = s, from, time.Now()
+		f.updateClaim()
 		close(f.stateChanged)
 		f.stateChanged = make(chan struct{})
 	}

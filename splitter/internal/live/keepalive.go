@@ -27,19 +27,24 @@ const (
 // source's URL or options change, it lets the feed end once that has no viewers, so that the change takes effect.
 func (r *Registry) KeepAlive(ctx context.Context, path string) {
 	var kept *Feed
-	var keptTarget string // what kept is pulled from
+	var keptTarget string      // what kept is pulled from
+	var keptClaim proxy.Holder // the edge that kept is pulled through
 	var retryAt time.Time
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, DefaultJoinGrace/2) {
 		target := r.pullTarget(path)
 		switch isChanged := target != keptTarget; {
 		case isChanged && kept != nil && kept.State() == Up, !isChanged && time.Now().Before(retryAt):
 			continue
+		case isChanged && kept != nil && slices.Contains(kept.Holders(), keptClaim):
+			continue // this edge would count as a viewer there, and keep the old URL in use
 		case isChanged:
 			r.negative.errors.Remove(StreamKey{Path: path})
 		}
 		f, err := r.Open(ctx, StreamKey{Path: path})
 		if kept, keptTarget, retryAt = f, target, (time.Time{}); err != nil {
 			r.cfg.Log.Debug("cannot start an always-on source", zap.String("path", path), zap.Error(err))
+		} else {
+			keptClaim, _ = f.PreferredHolder()
 		}
 		if IsLoginRefused(err) {
 			retryAt = time.Now().Add(refusedPollInterval)

@@ -18,8 +18,11 @@ const (
 // OwnerKey returns the key by which the cluster assigns a path to an edge (proxy.Peers.Owner).
 func OwnerKey(path string) string { return "splitter:" + path }
 
-// IsDirect reports whether the feed must pull from origins only, because peers pull from it.
-func (f *Feed) IsDirect() bool { return f.direct.Load() }
+// IsDirect reports whether the feed must bypass the owner of its path, because that edge may pull from this one.
+func (f *Feed) IsDirect() bool {
+	_, claims := f.Claim()
+	return claims || f.direct.Load()
+}
 
 // Peer returns the name of the edge that the feed is pulled from, or "".
 func (f *Feed) Peer() string {
@@ -27,6 +30,12 @@ func (f *Feed) Peer() string {
 		return from.Name
 	}
 	return ""
+}
+
+// HasLostPeer reports whether the feed is reconnecting after it came from another edge.
+func (f *Feed) HasLostPeer() bool {
+	state, from, _ := f.watchState()
+	return state == Away && from.IsPeer
 }
 
 // IsUpFromOrigin reports whether a source is playing, and is not another edge.
@@ -45,19 +54,25 @@ func (f *Feed) mayBeWaitingForPeer() bool {
 	return !isOwner && !f.IsDirect()
 }
 
-// canServePeer reports whether another edge may pull from this open feed. It refuses if the feed itself comes from an
-// edge, or two edges could end up waiting for each other. Otherwise it restricts the feed to pulling from origins; see
-// IsDirect.
+// canServePeer reports whether another edge may pull from this open feed. A feed that itself comes from an edge is
+// relayed only while that edge claims the stream, or edges could end up waiting for each other. Any other feed bypasses
+// the owner from now on; see IsDirect.
 func (f *Feed) canServePeer(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, peerWaitTimeout)
 	defer cancel()
 	for {
 		state, from, changed := f.watchState()
 		if state == Up && from.IsPeer {
+			delay := lossNoticeDelay
+			if h, claims := f.Holder(from.Name); claims && !IsLeaving(h) {
+				return true
+			} else if claims {
+				delay = peerWaitTimeout // this edge is probably about to take over
+			}
 			select {
 			case <-changed:
 				continue
-			case <-time.After(lossNoticeDelay):
+			case <-time.After(delay):
 			case <-ctx.Done():
 			}
 			return false

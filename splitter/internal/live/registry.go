@@ -16,6 +16,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -71,6 +72,7 @@ type Registry struct {
 	providers  []StatusProvider
 	start      chan *Feed    // hands a new feed to Run, whose context it runs in
 	draining   chan struct{} // closed by Drain
+	isLeaving  atomic.Bool   // set by Leave
 
 	mu    sync.Mutex
 	feeds map[string][]*Feed // by path; the feeds of a path differ by query

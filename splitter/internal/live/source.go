@@ -91,6 +91,8 @@ type OpenSourceOptions struct {
 	Timeout time.Duration // for each response
 	// IsReconnect reports that viewers are already watching, so the source should start at the live edge.
 	IsReconnect bool
+	// RefuseRelay makes a peer edge that has the stream from another edge count as a failure. It may have it from here.
+	RefuseRelay bool
 	// HasAlternative reports whether another origin could serve the stream now.
 	HasAlternative func() bool
 	// Via is the header with which an RTSP source lets edges of other tiers detect a loop; see Feed.Via.

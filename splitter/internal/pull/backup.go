@@ -75,9 +75,9 @@ func (p *reconnectSupervisor) isWorthTrying(o source.FailoverOrigin) bool {
 // in order of preference, and then the others, the most recent failure last. If none works, it returns the error of the
 // most preferred one.
 func (p *reconnectSupervisor) describeInOrder(
-	ctx context.Context, all []source.FailoverOrigin,
+	ctx context.Context, all []source.FailoverOrigin, direct bool,
 ) (*upstreamSession, error) {
-	now, direct := time.Now(), p.feed.IsDirect()
+	now := time.Now()
 	queue := slices.DeleteFunc(slices.Clone(all), func(o source.FailoverOrigin) bool {
 		return slices.Contains(p.mismatched, o.Name)
 	})
@@ -169,7 +169,7 @@ func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *upstr
 	stop()
 	wg.Wait()
 	switch {
-	case ctx.Err() != nil:
+	case ctx.Err() != nil, errors.As(err, new(moveError)):
 	case result != nil:
 		return result
 	case time.Since(f.sharedAt) < p.cfg.Timeout:

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/proxy"
@@ -38,6 +39,13 @@ type upstreamSession struct {
 	videoGap   time.Duration // the longest that video has paused while other tracks delivered; used only by watch
 	isLive     bool          // its media has been reported; used only by watch
 
+	watchedSince time.Time    // used only by watch
+	hasSeenClaim bool         // the peer has claimed the stream; used only by watch
+	standby      *standbySink // set by replace
+
+	mu      sync.Mutex // held while media is passed to the flow
+	isMuted bool       // another connection has replaced this one
+
 	stop  context.CancelFunc // stops Source.Run
 	ended chan struct{}      // closed when Source.Run has returned; nil while it has not started
 	err   error              // the result of Source.Run
@@ -49,9 +57,10 @@ func (s *upstreamSession) isPeer() bool { return s != nil && s.link.Mark != "" }
 // describe opens the source and reads its SDP.
 func (s *upstreamSession) describe(ctx context.Context) error {
 	p := s.sup
+	_, claims := p.feed.Claim()
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
 		Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
-		HasAlternative: s.hasAlternative, Via: p.feed.Via(s.isPeer()),
+		HasAlternative: s.hasAlternative, Via: p.feed.Via(s.isPeer()), RefuseRelay: claims,
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {
@@ -107,12 +116,15 @@ func (s *upstreamSession) setUp(ctx context.Context) (err error) {
 	return nil
 }
 
-// play starts the source; into is nil for a trial pull. If no packet arrives with TransportAuto, it falls back to TCP.
+// play starts the source; into is nil for a trial pull or a standby. If no packet arrives with TransportAuto, it falls
+// back to TCP.
 func (s *upstreamSession) play(ctx context.Context, into *flow.Flow) error {
 	var sink live.Sink = trialPullSink{s}
 	if s.flow = into; into != nil {
 		sink = s
 		s.connectSplicer()
+	} else if s.standby != nil {
+		sink = s.standby
 	}
 	n, negotiates := s.source.(live.HandshakeSource)
 	if negotiates {
@@ -172,7 +184,7 @@ func (s *upstreamSession) awaitFirstPacket(ctx context.Context) bool {
 	for {
 		select {
 		case <-time.After(10 * time.Millisecond):
-			if _, isActive := s.sup.stall.ActiveFor(); isActive {
+			if last, _ := s.lastDelivery(); !last.IsZero() {
 				return true
 			}
 		case <-s.ended:
@@ -224,7 +236,9 @@ func trackNames(s *sdp.Session) string {
 
 // close ends the session at the origin, and returns when no more packets can arrive.
 func (s *upstreamSession) close() {
-	s.sup.current = nil
+	if s.sup.current == s {
+		s.sup.current = nil
+	}
 	defer s.link.Close()
 	s.closeSource()
 }
@@ -240,8 +254,20 @@ func (s *upstreamSession) closeSource() {
 	}
 }
 
+// mute returns when the connection passes no more media to the flow.
+func (s *upstreamSession) mute() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isMuted = true
+}
+
 // Packet implements live.Sink.
 func (s *upstreamSession) Packet(track int, pkt []byte, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isMuted {
+		return
+	}
 	s.lastPacket[track].Store(now)
 	s.sup.stall.Observe(now)
 	if track != s.tsTrack {
@@ -252,11 +278,21 @@ func (s *upstreamSession) Packet(track int, pkt []byte, now time.Time) {
 }
 
 // Discontinuity implements tsrtp.DiscontinuitySink.
-func (s *upstreamSession) Discontinuity() { s.sup.splicer.Discontinuity() }
+func (s *upstreamSession) Discontinuity() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isMuted {
+		s.sup.splicer.Discontinuity()
+	}
+}
 
 // Report implements live.Sink.
 func (s *upstreamSession) Report(track int, ntp uint64, ts uint32) {
-	s.flow.SenderReport(track, ntp, ts)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isMuted {
+		s.flow.SenderReport(track, ntp, ts)
+	}
 }
 
 // Lost implements live.Sink.

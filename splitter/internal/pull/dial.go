@@ -12,22 +12,34 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// describe connects to the edge that owns the path, or else to an origin, and reads the SDP. On success the caller
-// closes the connection. Errors are *proxy.Refusal.
+// describe connects to an edge that has the stream, or else to the owner of the path or an origin, and reads the SDP.
+// On success the caller closes the connection. Errors are *proxy.Refusal.
 func (p *reconnectSupervisor) describe(ctx context.Context) (*upstreamSession, error) {
+	conn, direct := p.adopt(ctx)
+	if conn != nil {
+		return conn, nil
+	}
+	if edge := p.successor(); edge != "" {
+		return p.dialEdge(ctx, edge)
+	}
+	return p.describeUpstream(ctx, direct)
+}
+
+// describeUpstream is describe without regard to running pulls. direct bypasses the owner.
+func (p *reconnectSupervisor) describeUpstream(ctx context.Context, direct bool) (*upstreamSession, error) {
 	if all := p.sourceOrigins(); all != nil {
-		return p.describeInOrder(ctx, all)
+		return p.describeInOrder(ctx, all, direct)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.Timeout)
 	defer cancel()
-	conn, err := p.dial(ctx, p.feed.IsDirect())
+	conn, err := p.dial(ctx, direct)
 	switch {
 	case err == nil || ctx.Err() != nil:
 	case conn.isPeer(): // a peer's failure says nothing about the origins
 		conn, err = p.dial(ctx, true)
 	// Try once more: either the origin has just died, or another origin may have the stream.
 	case conn != nil && conn.hasAlternative() && (p.hasPlayed || !isRemoteError(err)):
-		conn, err = p.dial(ctx, p.feed.IsDirect())
+		conn, err = p.dial(ctx, direct || p.feed.IsDirect())
 	}
 	if err != nil {
 		return nil, err

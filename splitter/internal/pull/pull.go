@@ -63,7 +63,12 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 		f.Log.Warn("some tracks of the source are not relayed", zap.String("missing", conn.missing))
 	}
 	for conn != nil {
-		if err = p.supervise(ctx, conn); err == nil || ctx.Err() != nil {
+		next, err := p.supervise(ctx, conn)
+		if next != nil {
+			conn = next
+			continue
+		}
+		if err == nil || ctx.Err() != nil {
 			return nil
 		}
 		switch fields := []zap.Field{zap.String("origin", conn.link.Origin), zap.Error(err)}; {
@@ -72,6 +77,8 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 			return err
 		case errors.Is(err, errFailback):
 			f.Log.Info("leaving the backup", fields...)
+		case errors.Is(err, errReleased):
+			f.Log.Info("source disconnected", fields...)
 		default:
 			f.Log.Warn("source disconnected", fields...)
 		}
@@ -96,6 +103,7 @@ type reconnectSupervisor struct {
 	mismatchedAt time.Time // when mismatched last grew
 	mismatch     error     // describes the last of them
 	outage       reconnectState
+	move         moveState
 	stall        rtp.StallDetector    // learns the stream's usual gaps across connections
 	previous     live.ResumableSource // the previous source
 	splicer      *tsrtp.Splicer       // nil unless the feed carries MPEG-TS; used by the source that plays
@@ -177,9 +185,13 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) 
 		conn.close()
 		return err
 	}
+	p.markUp(conn)
+	return nil
+}
+
+func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.hasPlayed = true
 	p.feed.MarkUp(live.Origin{Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own})
-	return nil
 }
 
 // errTrackMissing means that an origin has refused a track that viewers are receiving. Such an origin is skipped if
@@ -199,20 +211,23 @@ func (p *reconnectSupervisor) lacksTrack(s *sdp.Session) bool {
 	return false
 }
 
-// supervise watches a connection until it is lost, which returns an error, or until the feed is idle, which returns
-// nil. It then closes the connection.
-func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSession) error {
+// supervise watches a connection until it is lost, which returns an error, until the feed has moved, which returns the
+// new connection, or until the feed is idle. It then closes conn.
+func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSession) (*upstreamSession, error) {
 	defer conn.close()
 	began := time.Now()
-	err := p.watchWithFailback(ctx, conn)
+	next, err := p.watchAndMove(ctx, conn)
 	switch {
+	case next != nil:
+		p.outage = reconnectState{}
+		return next, nil
 	case errors.Is(err, errFailback), errors.Is(err, errTracksChanged):
 		p.avoid, p.outage = "", reconnectState{origin: conn.link.Origin, hadMedia: true, cause: err}
 		p.reportInterruption("", err)
 		p.feed.MarkAway()
-		return err
+		return nil, err
 	case errors.Is(err, context.Canceled):
-		return nil
+		return nil, nil
 	}
 	if of := (singleStreamError{}); !errors.Is(err, live.ErrOriginDraining) && !(conn.isPeer() && errors.As(err, &of)) {
 		conn.link.Fail(err)
@@ -234,7 +249,7 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 	}
 	p.reportInterruption(reason, err)
 	p.feed.MarkAway()
-	return err
+	return nil, err
 }
 
 // reportInterruption reports an error to the stream's state. The stream does not fail while a failover may still help.

@@ -16,7 +16,10 @@ import (
 func (s *upstreamSession) watch(ctx context.Context) error {
 	tick := time.NewTicker(min(stallCheckInterval, s.sup.cfg.Timeout/4))
 	defer tick.Stop()
-	start := time.Now()
+	if s.watchedSince.IsZero() {
+		s.watchedSince = time.Now()
+	}
+	start := s.watchedSince
 	for {
 		select {
 		case <-ctx.Done():
@@ -27,11 +30,16 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			}
 			return s.err
 		case <-s.link.Leave:
-			return live.ErrOriginDraining
+			if s.link.Leave = nil; !s.hasSeenClaim { // an edge with a claim hands the stream over itself
+				return live.ErrOriginDraining
+			}
 		case now := <-tick.C:
 			s.observeTracks()
 			if err := cmp.Or(s.checkTimeout(start, now), s.checkStall(start, now)); err != nil {
 				return singleStreamError{err}
+			}
+			if err := s.checkMove(now); err != nil {
+				return err
 			}
 		}
 	}

@@ -24,11 +24,14 @@ import (
 // During an upgrade, the new process pulls live streams from the old one over RTSP on loopback, so that no camera gets
 // a second connection. It first sends a line with a secret and a path. The old process replies with one byte that says
 // whether it has the stream; if not, the new process goes to an origin at once.
+//
+// With segmentsPrefix and a stream's ID in place of the path, it gets the stream's HLS and DASH segments instead.
 
 // A streamHandoffEndpoint is where the old process serves its live streams to the new one.
 type streamHandoffEndpoint struct{ Addr, Secret string }
 
 const (
+	segmentsPrefix   = "segments " // an older process takes it for an unknown path
 	replyAvailable   = '+'
 	replyUnavailable = '-'
 	// handoffDialTimeout is how long the new process waits for the old process to reply. It equals the timeout for
@@ -45,6 +48,25 @@ type liveStreamProvider interface {
 	proxy.Handler
 	// Feeds reports whether the stream at path is being pulled from an origin.
 	Feeds(path string) bool
+}
+
+// A streamLeaver is a mode whose live streams move to another edge or process before this one exits.
+type streamLeaver interface {
+	// Leave hands the streams over to other edges.
+	Leave(context.Context)
+	// AwaitNewProcess waits until the new process has fetched the segments that players need.
+	AwaitNewProcess(context.Context)
+	// Segments returns a function that writes the segments of a stream, or nil.
+	Segments(id string) func(io.Writer) error
+}
+
+// forStreamLeavers calls a method of each part that is a streamLeaver.
+func (n *Node) forStreamLeavers(ctx context.Context, method func(streamLeaver, context.Context)) {
+	for _, p := range n.Parts {
+		if l, ok := p.Part.(streamLeaver); ok {
+			method(l, ctx)
+		}
+	}
 }
 
 // A streamHandoffServer serves the old process's live streams to the new process.
@@ -95,6 +117,9 @@ func (s *streamHandoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	if err != nil || subtle.ConstantTimeCompare([]byte(secret), []byte(s.Secret)) == 0 {
 		return
 	}
+	if id, ok := strings.CutPrefix(path, segmentsPrefix); ok && s.serveSegments(c, id) {
+		return
+	}
 	if !s.mode.Feeds(path) {
 		c.Write([]byte{replyUnavailable}) //nolint:errcheck // the client sees the failure
 		return
@@ -115,6 +140,26 @@ func (s *streamHandoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	}
 	again := prefixedConn{c, io.MultiReader(strings.NewReader(string(first.Raw)), in)}
 	s.mode.ServeRTSP(ctx, proxy.NewRTSPConn(again, first, v, c, nil))
+}
+
+// serveSegments writes the segments of a stream, and reports false if it has none.
+func (s *streamHandoffServer) serveSegments(w io.Writer, id string) bool {
+	l, ok := s.mode.(streamLeaver)
+	if !ok {
+		return false
+	}
+	write := l.Segments(id)
+	if write == nil {
+		return false
+	}
+	_, err := w.Write([]byte{replyAvailable})
+	if err == nil {
+		err = write(w)
+	}
+	if err != nil {
+		s.log.Warn("cannot pass segments to the new process", zap.Error(err))
+	}
+	return true
 }
 
 // A prefixedConn is a connection whose reads start with bytes that were already consumed.
@@ -141,6 +186,9 @@ func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
 	if err := n.inherited.DecodeNote(&l); err != nil || l.Streams == nil {
 		return u, err
 	}
+	if l.HasPeers && n.Peers != nil {
+		n.Peers.ExpectPeers()
+	}
 	return &streamHandoffUpstream{Upstream: u, streamHandoffEndpoint: *l.Streams}, nil
 }
 
@@ -152,7 +200,7 @@ const oldProcessOrigin = "the process before"
 
 // DialRTSP implements proxy.Upstream.
 func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if !w.Direct && w.Origin+w.Edge == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !u.isGone.Load() {
+	if w.Origin+w.Edge == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !u.isGone.Load() {
 		if c := u.dialOldProcess(ctx, w.Path); c != nil {
 			return &proxy.Link{
 				Conn: c, URL: &url.URL{Scheme: "rtsp", Host: u.Addr, Path: w.Path}, Origin: oldProcessOrigin,
@@ -161,6 +209,28 @@ func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialReques
 		}
 	}
 	return u.Upstream.DialRTSP(ctx, w)
+}
+
+// OldProcessFeeds reports whether DialRTSP would connect to the old process for path.
+func (u *streamHandoffUpstream) OldProcessFeeds(ctx context.Context, path string) bool {
+	if u.isGone.Load() {
+		return false
+	}
+	c := u.dialOldProcess(ctx, path)
+	return c != nil && c.Close() == nil
+}
+
+// ReadOldProcess returns the HLS and DASH segments that the old process has of a stream, or nil. Reads fail when ctx is
+// done.
+func (u *streamHandoffUpstream) ReadOldProcess(ctx context.Context, id string) io.ReadCloser {
+	if u.isGone.Load() {
+		return nil
+	}
+	c := u.dialOldProcess(ctx, segmentsPrefix+id)
+	if c != nil {
+		context.AfterFunc(ctx, func() { c.Close() })
+	}
+	return c
 }
 
 // dialOldProcess returns a connection on which the old process serves path, or nil.

@@ -291,7 +291,9 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 		go n.stopLateSuccessor(serving)
 	}
 	notice := n.drainNotice
-	if !isGraceful {
+	if isGraceful {
+		parts.DuringNotice = func() { n.forStreamLeavers(base, streamLeaver.Leave) }
+	} else {
 		notice = 0
 		n.Front.SetDrainTimeout(interruptDrainTimeout)
 	}

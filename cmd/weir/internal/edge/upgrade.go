@@ -42,6 +42,8 @@ type upgradeHandoffState struct {
 	Found   []passthrough.DiscoveredOrigin
 	Streams *streamHandoffEndpoint // nil if there is no handoff
 	Orders  admission.AdminState   // bans and the drain state that operators have set
+	// HasPeers says that other edges may have streams, which the new process must learn before it dials an origin.
+	HasPeers bool
 }
 
 var (
@@ -95,6 +97,9 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 		l.Found = n.discovery.snapshot()
 	}
 	l.Orders = n.admission.AdminState()
+	l.HasPeers = n.Peers != nil && slices.ContainsFunc(n.Peers.Nodes(), func(p cluster.Node) bool {
+		return !p.Self && p.Role == cluster.Edge && p.State != cluster.Left
+	})
 	n.log.Info("starting a new process", zap.String("program", program))
 	handoff := n.newHandoffServer()
 	if handoff == nil {
@@ -144,7 +149,11 @@ func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, sign
 	n.Front.HandOver()
 	parts.Drain()
 	down := make(chan error, 1)
-	go func() { down <- parts.Stop() }()
+	go func() {
+		parts.StopPart("front")
+		n.forStreamLeavers(context.Background(), streamLeaver.AwaitNewProcess)
+		down <- parts.Stop()
+	}()
 	go n.releaseResources(successor, parts)
 	wasInterrupted := false
 	others := make(chan *inherit.Successor, 1)

@@ -21,6 +21,9 @@ import (
 
 // A Group holds the running components (parts) of an edge or agent process, and stops them in order.
 type Group struct {
+	// DuringNotice, if set, runs when Shutdown has drained the parts. The notice lasts at least until it returns.
+	DuringNotice func()
+
 	log    *zap.Logger
 	parts  []*runningComponent // in start order
 	failed chan error          // holds the first failure
@@ -108,7 +111,11 @@ func (g *Group) Shutdown(notice time.Duration, signals <-chan os.Signal) error {
 	stopped := make(chan error, 1)
 	go func() {
 		g.Drain()
-		time.Sleep(notice)
+		over := time.After(notice)
+		if g.DuringNotice != nil {
+			g.DuringNotice()
+		}
+		<-over
 		stopped <- g.Stop()
 	}()
 	select {

@@ -24,6 +24,13 @@ type feedOutput struct {
 	// the playlist state of each stream; it outlives the feed, since players remember sequence numbers
 	continuities *lru.Cache[live.StreamKey, hls.PlaylistContinuity]
 
+	ctx    context.Context // of transfers
+	cancel context.CancelFunc
+
+	replacements   atomic.Uint64 // changes when a failed request is worth repeating
+	isTransferring atomic.Bool   // transfers is not empty
+	hasRetired     atomic.Bool   // retired is not empty
+
 	mu           sync.Mutex
 	current      atomic.Pointer[segmentProvider] // nil while stopped; written with mu held
 	leaveFlow    func()                          // removes it from the fan-out; nil while it is not in there
@@ -33,9 +40,15 @@ type feedOutput struct {
 	peerFailures int                             // consecutive failures, each within peerFailureTTL of the previous one
 	lastFailure  time.Time
 	requests     sync.WaitGroup // requests to peers
+	handoverState
 
 	players playerSet
 	gzip    gzipCache
+}
+
+func newFeedOutput(f *live.Feed, cfg *Config, kept *lru.Cache[live.StreamKey, hls.PlaylistContinuity]) *feedOutput {
+	ctx, cancel := context.WithCancel(context.Background()) // canceled by Close
+	return &feedOutput{feed: f, cfg: cfg, continuities: kept, ctx: ctx, cancel: cancel}
 }
 
 // A segmentProvider produces playlists and segments: a localSegmentProvider, or a peerSegmentProvider that fetches them
@@ -43,6 +56,8 @@ type feedOutput struct {
 type segmentProvider interface {
 	// respond returns the file with the given route suffix. After errPeerUnavailable, another backend must take over.
 	respond(ctx context.Context, name string, query url.Values) (*hls.Response, error)
+	// edge returns the edge that the files come from, or "" for this one.
+	edge() string
 	// work processes new packets of the feed, and reports whether more are waiting.
 	work() (left bool)
 	// continuity returns the target durations and sequence numbers that the next backend must continue from.
@@ -58,7 +73,7 @@ const playerTimeout = 5 * time.Second
 // enter records that a player has a request in progress, and subscribes a new player to the feed. When the request
 // ends, the caller must pass the player to playerSet.done.
 func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
-	if _, err := o.ensureBackend(); err != nil {
+	if _, err := o.ensureBackend(); err != nil && !errors.Is(err, errPeerUnavailable) {
 		return nil, err
 	}
 	o.mu.Lock()
@@ -66,7 +81,7 @@ func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
 	if p := o.players.begin(v); p != nil {
 		return p, nil
 	}
-	if o.players.isFull() {
+	if o.players.count() >= maxPlayers {
 		return nil, &proxy.Refusal{Reason: proxy.Full, RetryAfter: playerTimeout}
 	}
 	p := &player{viewer: v, meter: o.feed.Counters.NewMeter(nil)}
@@ -77,16 +92,28 @@ func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
 	return p, nil
 }
 
-// respond returns the playlist, manifest or segment called name. If the peer edge that packages the stream fails,
-// respond waits for the feed to reconnect, and then retries with a new backend.
+// respond returns the playlist, manifest or segment called name. If the packager moves meanwhile, it starts over. If
+// the peer edge that packages the stream fails, it first waits for the feed to reconnect.
 func (o *feedOutput) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	for {
-		m, err := o.ensureBackend()
-		if err != nil {
-			return nil, err
+		replacements := o.replacements.Load()
+		if a := o.retiredFile(name); a != nil {
+			return a, nil
 		}
-		a, err := (*m).respond(ctx, name, query)
-		if !errors.Is(err, errPeerUnavailable) {
+		if !o.awaitTransfers(ctx) {
+			return nil, hls.ErrTimeout
+		}
+		var a *hls.Response
+		m, err := o.ensureBackend()
+		if m != nil {
+			a, err = (*m).respond(ctx, name, query)
+		}
+		switch {
+		case m == nil && err == nil, err != nil && o.replacements.Load() != replacements:
+			continue
+		case errors.Is(err, hls.ErrEnded) && query != nil && m != nil && o.hasRetired.Load():
+			return (*m).respond(ctx, name, nil) // the player's next request goes to the new process
+		case !errors.Is(err, errPeerUnavailable):
 			return a, err
 		}
 		o.dropBackend(m, errors.Is(err, errPeerUnsupported))
@@ -96,48 +123,91 @@ func (o *feedOutput) respond(ctx context.Context, name string, query url.Values)
 	}
 }
 
-// ensureBackend returns the backend, and starts one if necessary.
+// ensureBackend returns the backend, and starts one if necessary. It returns nil and no error during a transfer.
 func (o *feedOutput) ensureBackend() (*segmentProvider, error) {
 	if m := o.current.Load(); m != nil {
 		return m, nil
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if m := o.current.Load(); m != nil {
-		return m, nil
-	}
-	if o.feed.State() == live.Ended { // nothing would stop a backend that starts now
-		return nil, hls.ErrEnded
-	}
-	now := time.Now()
-	// Starting at the Unix time keeps the media sequence from going back for players that come from another edge,
-	// because segments last longer than a second.
-	state, _ := o.continuities.Get(o.feed.StreamKey)
-	state.Number = max(state.Number, now.Unix())
-	m := o.newPeerBackend(state)
-	if m == nil {
-		var err error
-		if m, err = newLocalSegmentProvider(o.feed, o.cfg, state); err != nil {
+	if o.current.Load() == nil {
+		if err := o.startBackend(time.Now()); err != nil {
 			return nil, err
 		}
 	}
-	if o.lastUsed = now; o.leaveFlow == nil {
+	if len(o.transfers) > 0 {
+		return nil, nil
+	}
+	return o.current.Load(), nil
+}
+
+// startBackend starts a backend, unless a transfer must end first. o.mu must be held.
+func (o *feedOutput) startBackend(now time.Time) (err error) {
+	if o.feed.State() == live.Ended { // nothing would stop a backend that starts now
+		return hls.ErrEnded
+	}
+	if o.leaveFlow == nil {
 		src, _ := o.feed.Elementary()
-		o.leaveFlow = src.Join(o)
+		o.leaveFlow, o.lastUsed = src.Join(o), now
+	}
+	state, _ := o.continuities.Get(o.feed.StreamKey)
+	var m segmentProvider
+	switch edge, _ := o.packagerEdge(now); {
+	case edge != "" && o.canAskEdges():
+		if m = o.newPeerBackend(edge, state); o.hasWindowToOffer() {
+			o.offerWindows(edge)
+		}
+	case o.feed.HasLostPeer():
+		return errPeerUnavailable
+	default:
+		if o.requestWindows(); len(o.transfers) > 0 {
+			return nil
+		}
+		if m, err = o.newLocalBackend(state, now); err != nil {
+			return err
+		}
 	}
 	m.work() // catch up on what arrived before Join
 	o.current.Store(&m)
-	return &m, nil
+	return nil
+}
+
+// newLocalBackend returns a backend that continues the retired muxer, if there is exactly one to continue. Otherwise
+// it starts a playlist whose sequence numbers are above all that players have seen. o.mu must be held.
+func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time) (segmentProvider, error) {
+	opt, previous := o.cfg.muxerOptions(o.feed), o.takeRetired(maxRetired)
+	if len(previous) == 1 {
+		return newLocalSegmentProvider(o.feed, opt, previous[0])
+	}
+	for _, m := range previous {
+		c := m.Continuity()
+		state.Number, state.Breaks = max(state.Number, c.Number), max(state.Breaks, c.Breaks)
+	}
+	// Starting at the Unix time keeps the media sequence from going back for players that come from another edge,
+	// because segments last longer than a second.
+	state.Number = max(state.Number, now.Unix())
+	opt.Terms = state
+	return newLocalSegmentProvider(o.feed, opt, nil)
+}
+
+// canServePeer reports whether another edge may get its files here. See packagerEdge.
+func (o *feedOutput) canServePeer() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	edge, isClaimed := o.packagerEdge(time.Now())
+	return edge == "" || isClaimed
 }
 
 // Flush implements flow.Receiver.
 func (o *feedOutput) Flush(flow.DatagramBatch) (left bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	now := time.Now()
 	if m := o.current.Load(); m != nil {
 		left = (*m).work()
+		o.followPackager(*m, now)
 	}
-	if now := time.Now(); o.leaveFlow != nil && now.Sub(o.lastSweep) > time.Second {
+	if o.leaveFlow != nil && now.Sub(o.lastSweep) > time.Second {
 		o.lastSweep = now
 		o.sweep(now)
 	}
@@ -147,6 +217,7 @@ func (o *feedOutput) Flush(flow.DatagramBatch) (left bool) {
 // sweep unsubscribes players that have timed out, and stops the output after the linger time without players. o.mu must
 // be held.
 func (o *feedOutput) sweep(now time.Time) {
+	o.expireRetired(now)
 	target := time.Duration(o.continuity().Segment) * time.Second
 	gone, left := o.players.sweep(now.Add(-playerTimeout - 2*target))
 	for _, p := range gone {
@@ -164,7 +235,7 @@ func (o *feedOutput) sweep(now time.Time) {
 func (o *feedOutput) dropBackend(m *segmentProvider, never bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.current.Load() != m {
+	if m == nil || o.current.Load() != m {
 		return
 	}
 	if e, ok := (*m).(*peerSegmentProvider); ok {
@@ -172,7 +243,7 @@ func (o *feedOutput) dropBackend(m *segmentProvider, never bool) {
 		if now.Sub(o.lastFailure) > peerFailureTTL { // a feed may run for months, and see many restarts of its peer
 			o.peerFailures = 0
 		}
-		o.lastFailure = now
+		o.lastFailure, o.successorUntil = now, time.Time{}
 		if o.peerFailures++; never || o.peerFailures > maxPeerFailures {
 			o.badPeer = e.peer
 		}
@@ -182,6 +253,7 @@ func (o *feedOutput) dropBackend(m *segmentProvider, never bool) {
 
 // Close implements live.Output.
 func (o *feedOutput) Close(context.Context) {
+	o.cancel()
 	o.Reset()
 	o.requests.Wait()
 }
@@ -214,6 +286,8 @@ func (o *feedOutput) adoptContinuity(state hls.PlaylistContinuity) {
 // stop closes the output's backend, and unregisters from the fan-out workers. o.mu must be held.
 func (o *feedOutput) stop() {
 	o.closeBackend()
+	o.retired = nil
+	o.hasRetired.Store(false)
 	if o.leaveFlow != nil {
 		o.leaveFlow()
 		o.leaveFlow = nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/url"
 	"strings"
+	"time"
 
 	"weir/splitter/dash"
 	"weir/splitter/flow"
@@ -19,26 +20,41 @@ type localSegmentProvider struct {
 	last     *mp4.Fragment // the last fragment given to muxer
 	muxer    *hls.Muxer
 	dash     *dash.Muxer // shares the segments of muxer
+	isSealed bool
 
 	stopMonitoring func()
 }
 
-// newLocalSegmentProvider returns a backend that has packaged the feed's GOP cache.
-func newLocalSegmentProvider(f *live.Feed, cfg *Config, state hls.PlaylistContinuity) (segmentProvider, error) {
+// muxerOptions returns the options of a feed's muxers, without Date and Terms.
+func (c *Config) muxerOptions(f *live.Feed) hls.Options {
+	return hls.Options{Part: c.Part, Window: c.Window, MaxBytes: c.MaxBytes, Query: f.Query}
+}
+
+// newLocalSegmentProvider returns a backend that continues previous from the feed's last keyframe. If previous is nil,
+// it starts with opt.Terms, and as far back as the feed's history goes.
+func newLocalSegmentProvider(f *live.Feed, opt hls.Options, previous *hls.Muxer) (segmentProvider, error) {
 	src, media := f.Elementary()
 	c := &localSegmentProvider{reader: src.NewHistoryReader()}
 	var err error
 	if c.packager, err = mp4.New(&c.reader, media); err != nil {
 		return nil, err
 	}
+	if opt.Date = c.packager.Date; previous == nil {
+		c.muxer = hls.New(opt)
+	} else {
+		var start time.Duration
+		c.muxer, start = previous.Resume(opt)
+		c.reader = src.NewReader()
+		c.packager.StartAt(start)
+	}
 	c.last, c.stopMonitoring = c.packager.Newest(), f.MonitorTracks(c.packager)
-	c.muxer = hls.New(hls.Options{Part: cfg.Part, Window: cfg.Window, MaxBytes: cfg.MaxBytes,
-		Query: f.Query, Date: c.packager.Date, Terms: state})
 	c.dash = dash.New(c.muxer, f.Query)
 	for c.packager.Work(live.WorkQuantum) {
 	}
 	return c, nil
 }
+
+func (p *localSegmentProvider) edge() string { return "" }
 
 func (p *localSegmentProvider) work() (left bool) {
 	p.reader.CatchUp()
@@ -52,24 +68,41 @@ func (p *localSegmentProvider) work() (left bool) {
 }
 
 func (p *localSegmentProvider) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
-	switch {
-	case name == indexName:
+	switch name {
+	case indexName:
 		return p.muxer.Index(ctx, hls.LowLatencyPlaylist)
-	case name == plainName:
+	case plainName:
 		return p.muxer.Index(ctx, hls.StandardPlaylist)
-	case name == manifestName:
+	case manifestName:
 		return p.dash.Manifest(ctx)
-	case strings.HasPrefix(name[1:], dash.Prefix):
-		return p.dash.Get(ctx, name[1:])
 	}
-	return p.muxer.Get(ctx, name[1:], query)
+	return getFile(ctx, p.muxer, p.dash, name, query)
+}
+
+// getFile returns a file whose name starts with hls.Prefix.
+func getFile(ctx context.Context, m *hls.Muxer, d *dash.Muxer, name string, query url.Values) (*hls.Response, error) {
+	if strings.HasPrefix(name[1:], dash.Prefix) {
+		return d.Get(ctx, name[1:])
+	}
+	return m.Get(ctx, name[1:], query)
+}
+
+// seal ends the muxer, and reports whether that leaves a window to retire.
+func (p *localSegmentProvider) seal() bool {
+	if p.isSealed {
+		return false
+	}
+	p.isSealed = true
+	return p.muxer.Seal()
 }
 
 func (p *localSegmentProvider) continuity() hls.PlaylistContinuity { return p.muxer.Continuity() }
 
-// close closes the muxer, and stops reading the feed.
+// close closes the muxer unless it is sealed, and stops reading the feed.
 func (p *localSegmentProvider) close() {
-	p.muxer.Close()
+	if !p.isSealed {
+		p.muxer.Close()
+	}
 	p.reader.Stop()
 	p.stopMonitoring()
 }

@@ -22,8 +22,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A peerSegmentProvider fetches a feed's HLS and DASH from the edge that supplies the feed. A stream is thus packaged
-// once per cluster, and has the same segment names on all edges. Identical requests of players are collapsed into one.
+// A peerSegmentProvider fetches a feed's HLS and DASH from the edge that packages it. A stream thus has the same
+// segment names on all edges. Identical requests of players are collapsed into one.
 type peerSegmentProvider struct {
 	peer     string // as in proxy.Link.Origin
 	client   proxy.PeerRequester
@@ -74,20 +74,17 @@ const (
 	maxPeerCacheBytes = 128 << 20
 )
 
-// newPeerBackend returns a backend that fetches from the edge that supplies the feed, or nil if this edge must package
-// the feed itself. o.mu must be held.
-func (o *feedOutput) newPeerBackend(state hls.PlaylistContinuity) segmentProvider {
-	edges, ok := proxy.As[proxy.PeerRequester](o.feed.Upstream)
-	edge := o.feed.Peer()
-	if !ok || edge == "" || edge == o.badPeer {
-		return nil
-	}
+// newPeerBackend returns a backend that fetches from an edge. o.canAskEdges must be true.
+func (o *feedOutput) newPeerBackend(edge string, state hls.PlaylistContinuity) segmentProvider {
+	edges, _ := proxy.As[proxy.PeerRequester](o.feed.Upstream)
 	ctx, stop := context.WithCancel(context.Background()) // canceled by close
 	return &peerSegmentProvider{
 		peer: edge, client: edges, feed: o.feed.StreamKey, log: o.feed.Log, ctx: ctx, stop: stop, requests: &o.requests,
 		state: state, responses: map[string]*peerResponse{},
 	}
 }
+
+func (pp *peerSegmentProvider) edge() string { return pp.peer }
 
 func (pp *peerSegmentProvider) work() bool { return false }
 
@@ -187,10 +184,7 @@ func (pp *peerSegmentProvider) fetch(p *peerResponse, name, query string) {
 
 func (pp *peerSegmentProvider) get(name, query string) (*hls.Response, error) {
 	query = strings.Trim(pp.feed.Query+"&"+query, "&")
-	req := (&http.Request{Method: http.MethodGet, URL: &url.URL{Path: pp.feed.Path + name, RawQuery: query},
-		Header: http.Header{}}).WithContext(pp.ctx)
-	req.Header.Set(continuityHeader, pp.continuity().String())
-	req.Header.Set("User-Agent", "Weir")
+	req := newPeerRequest(pp.ctx, &url.URL{Path: pp.feed.Path + name, RawQuery: query}, pp.continuity())
 	res, err := pp.client.AskEdge(pp.peer, req)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errPeerUnavailable, err)
@@ -204,7 +198,9 @@ func (pp *peerSegmentProvider) get(name, query string) (*hls.Response, error) {
 		return nil, errPeerUnsupported
 	}
 	pp.mu.Lock()
-	pp.state = state
+	if state.Part > 0 { // otherwise the peer has no playlist yet
+		pp.state = state
+	}
 	pp.mu.Unlock()
 	if err := peerError(res); err != nil {
 		return nil, err
@@ -216,6 +212,11 @@ func (pp *peerSegmentProvider) get(name, query string) (*hls.Response, error) {
 	return &hls.Response{
 		Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: parseMaxAge(res.Header.Get("Cache-Control")),
 	}, nil
+}
+
+func newPeerRequest(ctx context.Context, u *url.URL, state hls.PlaylistContinuity) *http.Request {
+	header := http.Header{continuityHeader: {state.String()}, "User-Agent": {"Weir"}}
+	return (&http.Request{Method: http.MethodGet, URL: u, Header: header}).WithContext(ctx)
 }
 
 // read returns the body of a response. Edges always state its length.

@@ -84,8 +84,8 @@ func (s *playerSet) sweep(since time.Time) (gone []*player, left int) {
 // maxPlayers bounds the players of one feed. A client that varies its User-Agent creates one with each request.
 const maxPlayers = 100_000
 
-func (s *playerSet) isFull() bool {
+func (s *playerSet) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.players) >= maxPlayers
+	return len(s.players)
 }

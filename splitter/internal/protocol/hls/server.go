@@ -1,5 +1,6 @@
 // Package hls reads live HLS playlists as sources, and serves feeds as low-latency HLS and DASH. In a cluster, a stream
-// is packaged only by the edge that pulls it from the origin; the other edges fetch from that one.
+// is packaged only by the edge that pulls it from the origin; the other edges fetch from that one. See handover.go for
+// what happens when that edge changes.
 //
 // Lock order: feedOutput.mu, playerSet.mu.
 package hls
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"go.uber.org/zap"
 
 	"weir/proxy"
 	"weir/splitter/dash"
@@ -55,7 +57,7 @@ const maxContinuities = 4096
 func Register(cfg Config) {
 	s := &server{Config: cfg}
 	kept, _ := lru.New[live.StreamKey, hls.PlaylistContinuity](maxContinuities) // fails only for a size below 1
-	s.outputs.New = func(f *live.Feed) *feedOutput { return &feedOutput{feed: f, cfg: &s.Config, continuities: kept} }
+	s.outputs.New = func(f *live.Feed) *feedOutput { return newFeedOutput(f, &s.Config, kept) }
 	route := web.Route{Kind: proxy.RouteSegmented, Elementary: true, Accepts: accepts, Serve: s.serve}
 	for _, route.Suffix = range []string{indexName, plainName, manifestName} {
 		cfg.Router.Handle(route)
@@ -77,7 +79,11 @@ func accepts(r *http.Request) bool {
 // serve is the web.Handler of all HLS and DASH routes.
 func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 	v := proxy.ViewerFrom(r.Context())
-	f, err := s.Router.OpenFeed(r.Context(), v)
+	if v.Peer && v.Route.Suffix == windowName {
+		s.serveWindows(w, r, s.Feeds.Active(web.KeyOf(v)))
+		return true
+	}
+	f, err := s.openFeed(r.Context(), v)
 	switch {
 	case err == nil:
 		s.serveFeed(w, r, f, v.Route.Suffix)
@@ -87,6 +93,32 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 		s.Router.Refuse(w, err)
 	}
 	return true
+}
+
+// openFeed returns the feed that v requests. A peer edge gets a running one whatever its source is, since the packager
+// need not be that source.
+func (s *server) openFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, error) {
+	if v.Peer {
+		if f := s.Feeds.Active(web.KeyOf(v)); f != nil && f.State() != live.Ended {
+			f.WaitElementary(ctx)
+			return f, nil
+		}
+	}
+	return s.Router.OpenFeed(ctx, v)
+}
+
+// serveWindows hands the packaging of f, which may be nil, over to the requesting edge.
+func (s *server) serveWindows(w http.ResponseWriter, r *http.Request, f *live.Feed) {
+	successor := r.Header.Get(successorHeader)
+	if f == nil || successor == "" {
+		s.Router.Refuse(w, &proxy.Refusal{Reason: proxy.NotFound})
+		return
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Cache-Control", "no-store")
+	if err := s.outputs.Of(f).handOver(w, successor); err != nil {
+		f.Log.Warn("handover failed", zap.String("to", successor), zap.Error(err))
+	}
 }
 
 // serveFeed serves one request of a player.
@@ -101,6 +133,11 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	if state, err := hls.ParseContinuity(r.Header.Get(continuityHeader)); v.Peer && err == nil {
 		out.adoptContinuity(state)
 	}
+	if v.Peer && !out.canServePeer() {
+		ticket.Failed()
+		s.Router.Refuse(w, &proxy.Refusal{Reason: proxy.PeerChain})
+		return
+	}
 	p, err := out.enter(v)
 	if err != nil {
 		ticket.Failed()
@@ -108,6 +145,12 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 		return
 	}
 	defer out.players.done(p)
+	if edge := r.Header.Get(offerHeader); v.Peer && edge != "" {
+		out.acceptOffer(r.Context(), edge)
+		w.Header().Set(continuityHeader, out.continuity().String())
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
 	a, err := respond(w, r, out, name)
 	if v.Peer && !errors.Is(err, hls.ErrEnded) {
 		w.Header().Set(continuityHeader, out.continuity().String())

@@ -29,9 +29,14 @@ const (
 	queryHeader = "Weir-Query"
 	// loopPhrase is the reason phrase of proxy.Loop, for which RTSP has no status code.
 	loopPhrase = "Loop Detected"
+	// relayHeader, in a response to DESCRIBE, says that the edge has the stream from another edge.
+	relayHeader = "Weir-Relay"
 )
 
-var errOldPeer = errors.New("the edge does not distinguish streams by query")
+var (
+	errOldPeer = errors.New("the edge does not distinguish streams by query")
+	errRelayed = errors.New("the edge has the stream from another edge")
+)
 
 // A pullSource pulls a stream from an RTSP server.
 type pullSource struct {
@@ -74,6 +79,10 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 	if s.isPeer() && o.Query != "" && s.client.Header().Get(queryHeader) != o.Query {
 		s.Close()
 		return nil, &live.SourceError{Reason: proxy.PeerChain, IsStreamOnly: true, Err: errOldPeer}
+	}
+	if s.isPeer() && o.RefuseRelay && s.client.Header().Get(relayHeader) != "" {
+		s.Close()
+		return nil, &live.SourceError{Reason: proxy.PeerChain, IsStreamOnly: true, Err: errRelayed}
 	}
 	for i, m := range s.Description().Media {
 		if !m.BackChannel {

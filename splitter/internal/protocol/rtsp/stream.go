@@ -138,6 +138,9 @@ func (f *liveStream) Describe(v *proxy.Viewer) (text []byte, header wire.Header)
 	if v.Peer && f.Query != "" {
 		header.Add(queryHeader, f.Query)
 	}
+	if v.Peer && f.Peer() != "" {
+		header.Add(relayHeader, "1")
+	}
 	return f.ViewerSDP, header
 }
 

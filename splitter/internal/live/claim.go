@@ -1,0 +1,159 @@
+package live
+
+import (
+	"context"
+	"io"
+	"slices"
+	"time"
+
+	"weir/proxy"
+)
+
+// A feed that does not come from another edge claims its stream: it announces it to the cluster, so that other edges
+// pull from this one instead of the origin. The rank of a claim is its start time in Unix milliseconds. The oldest
+// pull of a stream thus outranks its duplicates, and stays where it is when the path gets a new owner. A claim lasts
+// through reconnects.
+
+// leavingRank is added to the rank of a claim whose edge is shutting down.
+const leavingRank = 1 << 62
+
+// A claim is a feed's announcement. Its zero value means none.
+type claim struct {
+	rank     uint64
+	withdraw func()
+}
+
+// IsLeaving reports whether a holder is shutting down, and wants another edge to take the stream over.
+func IsLeaving(h proxy.Holder) bool { return h.Rank&leavingRank != 0 }
+
+// updateClaim makes the feed's claim match its state. f.mu must be held.
+func (f *Feed) updateClaim() {
+	old, rank := f.claim, f.claim.rank
+	switch {
+	case f.Directory == nil:
+	case f.state == Ended, f.state == Up && f.origin.IsPeer:
+		rank = 0
+	case f.state == Up && rank == 0:
+		rank = uint64(time.Now().UnixMilli())
+	}
+	if rank != 0 && f.reg.isLeaving.Load() {
+		rank |= leavingRank
+	}
+	if rank == old.rank {
+		return
+	}
+	if f.claim = (claim{rank: rank}); rank != 0 {
+		f.claim.withdraw = f.Directory.Announce(f.ID(), rank)
+	}
+	if old.rank != 0 {
+		old.withdraw()
+	}
+}
+
+// Claim returns this edge as a holder of the stream. ok is false if the feed does not claim it.
+func (f *Feed) Claim() (self proxy.Holder, ok bool) {
+	f.mu.Lock()
+	rank := f.claim.rank
+	f.mu.Unlock()
+	if rank == 0 {
+		return self, false
+	}
+	return proxy.Holder{Edge: f.Directory.Self(), Rank: rank}, true
+}
+
+// Holders returns the other edges that claim the stream, the preferred one first.
+func (f *Feed) Holders() []proxy.Holder {
+	if f.Directory == nil {
+		return nil
+	}
+	return f.Directory.Holders(f.ID())
+}
+
+// Holder returns the claim of the named edge, if it has one.
+func (f *Feed) Holder(edge string) (h proxy.Holder, ok bool) {
+	all := f.Holders()
+	if i := slices.IndexFunc(all, func(h proxy.Holder) bool { return h.Edge == edge }); i >= 0 {
+		return all[i], true
+	}
+	return h, false
+}
+
+// PreferredHolder returns the edge with the best claim to the stream. ok is false if that is this edge, or none.
+func (f *Feed) PreferredHolder() (h proxy.Holder, ok bool) {
+	all := f.Holders()
+	if self, claims := f.Claim(); len(all) == 0 || claims && self.Precedes(all[0]) {
+		return h, false
+	}
+	return all[0], true
+}
+
+// A TransferableOutput is an Output with state that another edge or process should take over before this one exits.
+type TransferableOutput interface {
+	// AwaitsSuccessor reports whether the output still has such state.
+	AwaitsSuccessor() bool
+	// Transfer writes the state for this node's new process.
+	Transfer(w io.Writer) error
+}
+
+const (
+	// successorTimeout is how long a process that is about to exit waits for its streams to be taken over.
+	successorTimeout      = 10 * time.Second
+	successorPollInterval = 50 * time.Millisecond
+)
+
+// Leave asks the other edges to take over the streams that this edge claims. It waits for those that have viewers, for
+// successorTimeout at most. The viewers stay connected, and get the streams from the other edges.
+func (r *Registry) Leave(ctx context.Context) {
+	r.isLeaving.Store(true)
+	for _, f := range r.All() {
+		f.mu.Lock()
+		f.updateClaim()
+		f.mu.Unlock()
+	}
+	r.awaitSuccessors(ctx, func(f *Feed) bool {
+		_, claims := f.Claim()
+		return f.Directory != nil && (claims || f.awaitsSuccessor()) && f.Directory.OwnerOf(f.Path) != ""
+	})
+}
+
+// AwaitNewProcess waits until the new process of an upgrade has taken over the state of the outputs that have viewers,
+// for successorTimeout at most.
+func (r *Registry) AwaitNewProcess(ctx context.Context) {
+	r.awaitSuccessors(ctx, (*Feed).awaitsSuccessor)
+}
+
+func (r *Registry) awaitSuccessors(ctx context.Context, isPending func(*Feed) bool) {
+	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
+	defer cancel()
+	for slices.ContainsFunc(r.All(), func(f *Feed) bool { return f.ViewerCount() > 0 && isPending(f) }) &&
+		proxy.Sleep(ctx, successorPollInterval) {
+	}
+}
+
+func (f *Feed) awaitsSuccessor() bool {
+	o := f.transferable()
+	return o != nil && o.AwaitsSuccessor()
+}
+
+// transferable returns the feed's TransferableOutput, or nil. There is only one kind of them.
+func (f *Feed) transferable() TransferableOutput {
+	for _, o := range f.outputs.Range {
+		if t, ok := o.(TransferableOutput); ok {
+			return t
+		}
+	}
+	return nil
+}
+
+// Transferable returns the TransferableOutput of the feed with the given StreamKey.ID, or nil.
+func (r *Registry) Transferable(id string) TransferableOutput {
+	for i := range id { // a path may contain a question mark too
+		if id[i] != '?' {
+			continue
+		}
+		if f := r.Active(StreamKey{id[:i], id[i+1:]}); f != nil {
+			return f.transferable()
+		}
+	}
+	return nil
+}

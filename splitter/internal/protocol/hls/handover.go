@@ -1,0 +1,400 @@
+package hls
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/splitter/dash"
+	"weir/splitter/hls"
+	"weir/splitter/internal/live"
+)
+
+// A stream is packaged by the edge with the best claim to it. When that changes, the old packager seals its muxer, and
+// the new one fetches this window of segments and continues it. Either side may notice first: the new packager asks the
+// other holders for their windows, and the old one offers its own. Requests wait meanwhile, so that no player sees a
+// playlist that the handover would take back.
+
+const (
+	// windowName is the file that a new packager requests, with its name in successorHeader.
+	windowName      = "/" + hls.Prefix + "window"
+	successorHeader = "Weir-Successor"
+	// offerHeader, in a request for a playlist, names an edge that has a window. Older edges ignore it.
+	offerHeader = "Weir-Offer"
+	// oldProcess stands for the name of an edge if the window is at this node's previous process.
+	oldProcess = "old process"
+
+	// handoverTimeout limits the transfer of a window.
+	handoverTimeout = 10 * time.Second
+	// successorTTL is how long an edge follows the one that has taken its window. By then it has heard of its claim.
+	successorTTL = 5 * time.Second
+	// maxRetired limits the sealed muxers of a feed. When duplicates merge, there are two.
+	maxRetired = 2
+)
+
+// A retiredMuxer is a sealed muxer whose files stay available for players with an older playlist.
+type retiredMuxer struct {
+	*hls.Muxer
+	dash    *dash.Muxer
+	expires time.Time
+	isTaken bool // another muxer continues it
+}
+
+// handoverState is the part of a feedOutput that moves windows. feedOutput.mu guards it.
+type handoverState struct {
+	retired        []*retiredMuxer // oldest first
+	successor      string          // the edge that has taken the window; "" for this node's new process
+	successorUntil time.Time
+	hasAskedOld    bool                       // the window of the previous process has been requested
+	asked          map[string]uint64          // by edge: the rank of the last claim whose window was requested
+	transfers      map[transfer]chan struct{} // closed when the transfer ends
+	sending        int                        // windows that are being written
+}
+
+// A transfer identifies a request for the window of an edge, or an offer to it.
+type transfer struct {
+	edge    string
+	isOffer bool
+}
+
+// An oldProcessReader is an Upstream that can fetch the state of an output from this node's previous process.
+type oldProcessReader interface {
+	// ReadOldProcess returns what live.Registry.Transfer writes there for a feed's ID, or nil.
+	ReadOldProcess(ctx context.Context, id string) io.ReadCloser
+}
+
+// packagerEdge returns the edge that packages the feed, or "" if this one does. isClaimed is false for an edge that is
+// merely the feed's source: it may be an older one that fetches from this edge. o.mu must be held.
+func (o *feedOutput) packagerEdge(now time.Time) (edge string, isClaimed bool) {
+	if o.successor != "" && now.Before(o.successorUntil) {
+		return o.successor, true
+	}
+	if h, ok := o.feed.PreferredHolder(); ok && (h.Edge != o.badPeer || now.Sub(o.lastFailure) > peerFailureTTL) {
+		return h.Edge, true
+	}
+	if edge = o.feed.Peer(); edge == o.badPeer {
+		return "", false
+	}
+	return edge, false
+}
+
+// followPackager replaces the backend if another edge should package the feed, and fetches the windows of edges that
+// should no longer. o.mu must be held.
+func (o *feedOutput) followPackager(m segmentProvider, now time.Time) {
+	if o.successor == "" && now.Before(o.successorUntil) { // the sealed muxer serves the last requests
+		return
+	}
+	edge, _ := o.packagerEdge(now)
+	local, isLocal := m.(*localSegmentProvider)
+	switch {
+	case o.feed.HasLostPeer():
+	case edge != m.edge() && o.canAskEdges(), isLocal && local.isSealed:
+		o.replaceBackend()
+		o.startBackend(now) //nolint:errcheck // the next request gets the error
+	case isLocal:
+		o.requestWindows()
+	}
+}
+
+func (o *feedOutput) canAskEdges() bool {
+	_, ok := proxy.As[proxy.PeerRequester](o.feed.Upstream)
+	return ok
+}
+
+// replaceBackend closes the backend, and makes its pending requests start over. A local muxer is retired. o.mu must be
+// held.
+func (o *feedOutput) replaceBackend() {
+	o.replacements.Add(1)
+	o.sealBackend()
+	o.closeBackend()
+}
+
+// sealBackend retires the muxer of a local backend. o.mu must be held.
+func (o *feedOutput) sealBackend() {
+	if m := o.current.Load(); m != nil {
+		if local, ok := (*m).(*localSegmentProvider); ok && local.seal() {
+			o.retire(local.muxer)
+		}
+	}
+}
+
+// retire keeps a sealed muxer for as long as a player may use its last playlist (RFC 8216 §6.2.2). o.mu must be held.
+func (o *feedOutput) retire(m *hls.Muxer) {
+	ttl := max(o.cfg.Window, 7*m.TargetDuration()) + 2*m.TargetDuration()
+	r := &retiredMuxer{Muxer: m, dash: dash.New(m, o.feed.Query), expires: time.Now().Add(ttl)}
+	o.retired = append(slices.Clone(o.retired[max(0, len(o.retired)+1-maxRetired):]), r)
+	o.hasRetired.Store(true)
+	o.replacements.Add(1)
+}
+
+// retiredFile returns a media file of a retired muxer, or nil.
+func (o *feedOutput) retiredFile(name string) *hls.Response {
+	if !o.hasRetired.Load() || o.gzip.playlist(name) != nil {
+		return nil
+	}
+	o.mu.Lock()
+	retired := o.retired
+	o.mu.Unlock()
+	for _, r := range retired {
+		if a, err := getFile(context.Background(), r.Muxer, r.dash, name, nil); err == nil { // sealed, so it never waits
+			return a
+		}
+	}
+	return nil
+}
+
+// expireRetired drops the retired muxers that have expired by the given time. o.mu must be held.
+func (o *feedOutput) expireRetired(now time.Time) {
+	o.retired = slices.DeleteFunc(slices.Clone(o.retired), func(r *retiredMuxer) bool { return now.After(r.expires) })
+	o.hasRetired.Store(len(o.retired) > 0)
+}
+
+// takeRetired returns up to limit retired muxers that nothing continues yet, and marks them as taken. o.mu must be held.
+func (o *feedOutput) takeRetired(limit int) (all []*hls.Muxer) {
+	for _, r := range o.retired {
+		if !r.isTaken && len(all) < limit {
+			r.isTaken, all = true, append(all, r.Muxer)
+		}
+	}
+	return all
+}
+
+func (o *feedOutput) hasWindowToOffer() bool {
+	return slices.ContainsFunc(o.retired, func(r *retiredMuxer) bool { return !r.isTaken })
+}
+
+// startTransfer runs f on a goroutine, unless the same transfer is in progress. Requests wait until the returned
+// channel is closed. o.mu must be held.
+func (o *feedOutput) startTransfer(t transfer, f func(context.Context)) <-chan struct{} {
+	if done := o.transfers[t]; done != nil {
+		return done
+	}
+	if o.ctx.Err() != nil {
+		return o.ctx.Done()
+	}
+	if o.transfers == nil {
+		o.transfers = map[transfer]chan struct{}{}
+	}
+	done := make(chan struct{})
+	o.transfers[t] = done
+	o.isTransferring.Store(true)
+	o.requests.Go(func() {
+		defer close(done)
+		defer o.endTransfer(t)
+		defer proxy.Recover(o.feed.Log, proxy.ScopePackager, nil)
+		ctx, cancel := context.WithTimeout(o.ctx, handoverTimeout)
+		defer cancel()
+		f(ctx)
+	})
+	return done
+}
+
+func (o *feedOutput) endTransfer(t transfer) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.transfers, t)
+	if o.isTransferring.Store(len(o.transfers) > 0); len(o.transfers) == 0 && o.leaveFlow != nil &&
+		o.current.Load() == nil {
+		o.startBackend(time.Now()) //nolint:errcheck // the next request gets the error
+	}
+}
+
+// awaitTransfers waits until no transfer is in progress. It reports false if ctx is done first.
+func (o *feedOutput) awaitTransfers(ctx context.Context) bool {
+	for o.isTransferring.Load() {
+		select {
+		case <-o.anyTransfer():
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// anyTransfer returns the channel of a transfer in progress, or a closed one.
+func (o *feedOutput) anyTransfer() <-chan struct{} {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, done := range o.transfers {
+		return done
+	}
+	none := make(chan struct{})
+	close(none)
+	return none
+}
+
+// requestWindows fetches the windows of the other holders and of the previous process, once per claim. o.mu must be
+// held.
+func (o *feedOutput) requestWindows() {
+	if !o.hasAskedOld {
+		o.hasAskedOld = true
+		if _, ok := proxy.As[oldProcessReader](o.feed.Upstream); ok {
+			o.requestWindow(oldProcess)
+		}
+	}
+	holders := o.feed.Holders()
+	if len(holders) == 0 {
+		o.asked = nil
+		return
+	}
+	asked := map[string]uint64{}
+	for _, h := range holders {
+		if asked[h.Edge] = h.Rank; o.asked[h.Edge] != h.Rank {
+			o.requestWindow(h.Edge)
+		}
+	}
+	o.asked = asked
+}
+
+// requestWindow starts to fetch the windows of an edge. o.mu must be held.
+func (o *feedOutput) requestWindow(edge string) <-chan struct{} {
+	return o.startTransfer(transfer{edge: edge}, func(ctx context.Context) {
+		windows, err := o.fetchWindows(ctx, edge)
+		if err != nil && o.ctx.Err() == nil {
+			o.feed.Log.Warn("cannot take over the HLS and DASH segments", zap.String("from", edge), zap.Error(err))
+		}
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		for _, m := range windows {
+			o.feed.Log.Info("took over the HLS and DASH segments", zap.String("from", edge))
+			o.successorUntil = time.Time{}
+			o.replaceBackend()
+			o.retire(m)
+		}
+	})
+}
+
+// fetchWindows returns the sealed muxers of an edge, even some of them after an error.
+func (o *feedOutput) fetchWindows(ctx context.Context, edge string) (all []*hls.Muxer, err error) {
+	body, err := o.openWindows(ctx, edge)
+	if body == nil {
+		return nil, err
+	}
+	defer body.Close()
+	var count [1]byte
+	if _, err := io.ReadFull(body, count[:]); err != nil {
+		return nil, err
+	}
+	for range min(count[0], maxRetired) {
+		m, err := hls.Read(body, o.cfg.muxerOptions(o.feed))
+		if err != nil {
+			return all, err
+		}
+		all = append(all, m)
+	}
+	return all, nil
+}
+
+// openWindows returns what handOver writes at an edge, or nil.
+func (o *feedOutput) openWindows(ctx context.Context, edge string) (io.ReadCloser, error) {
+	if old, ok := proxy.As[oldProcessReader](o.feed.Upstream); ok && edge == oldProcess {
+		return old.ReadOldProcess(ctx, o.feed.ID()), nil
+	}
+	res, err := o.askEdge(ctx, edge, windowName, successorHeader)
+	if err != nil {
+		return nil, err
+	}
+	if res.StatusCode != http.StatusOK {
+		return nil, res.Body.Close()
+	}
+	return res.Body, nil
+}
+
+// offerWindows asks the packaging edge to take the retired muxers over. An older edge only learns their sequence
+// numbers. o.mu must be held.
+func (o *feedOutput) offerWindows(edge string) {
+	o.startTransfer(transfer{edge, true}, func(ctx context.Context) {
+		res, err := o.askEdge(ctx, edge, "/"+hls.StandardPlaylist, offerHeader)
+		if err != nil {
+			o.feed.Log.Debug("cannot offer the HLS and DASH segments", zap.String("to", edge), zap.Error(err))
+			return
+		}
+		if res.Body.Close(); res.Header.Get(continuityHeader) != "" {
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			o.takeRetired(maxRetired)
+		}
+	})
+}
+
+// askEdge requests a file of the feed from an edge, with this edge's name in the given header.
+func (o *feedOutput) askEdge(ctx context.Context, edge, name, header string) (*http.Response, error) {
+	edges, ok := proxy.As[proxy.PeerRequester](o.feed.Upstream)
+	if !ok || o.feed.Directory == nil {
+		return nil, errors.ErrUnsupported
+	}
+	req := newPeerRequest(ctx, &url.URL{Path: o.feed.Path + name, RawQuery: o.feed.Query}, o.continuity())
+	req.Header.Set(header, o.feed.Directory.Self())
+	return edges.AskEdge(edge, req)
+}
+
+// acceptOffer takes over the windows of an edge, and returns when that is done or ctx is.
+func (o *feedOutput) acceptOffer(ctx context.Context, edge string) {
+	o.mu.Lock()
+	done := o.requestWindow(edge)
+	o.mu.Unlock()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+var _ live.TransferableOutput = (*feedOutput)(nil)
+
+// Transfer implements live.TransferableOutput.
+func (o *feedOutput) Transfer(w io.Writer) error { return o.handOver(w, "") }
+
+// AwaitsSuccessor implements live.TransferableOutput.
+func (o *feedOutput) AwaitsSuccessor() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if m := o.current.Load(); m != nil {
+		if local, ok := (*m).(*localSegmentProvider); ok && !local.isSealed && o.players.count() > 0 {
+			return true
+		}
+	}
+	return o.sending > 0 || o.hasWindowToOffer()
+}
+
+// handOver makes the named edge the packager, and writes the windows for it: their number in one byte, and then each.
+// A window is given away only once, since two successors would use the same names for different media.
+func (o *feedOutput) handOver(w io.Writer, successor string) error {
+	windows := o.yieldTo(successor)
+	defer func() {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.sending--
+	}()
+	_, err := w.Write([]byte{byte(len(windows))})
+	for _, m := range windows {
+		if err == nil {
+			_, err = m.WriteTo(w)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("hand over the HLS and DASH segments: %w", err)
+	}
+	return nil
+}
+
+// yieldTo stops packaging in favor of successor, and returns the windows to send to it.
+func (o *feedOutput) yieldTo(successor string) []*hls.Muxer {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sending++
+	o.successor, o.successorUntil = successor, time.Now().Add(successorTTL)
+	if successor == "" {
+		o.sealBackend()
+	} else if m := o.current.Load(); m != nil && (*m).edge() != successor {
+		o.replaceBackend()
+	}
+	return o.takeRetired(maxRetired)
+}

@@ -1,0 +1,201 @@
+package pull
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+)
+
+// This file keeps a cluster at one pull per stream. A feed adopts a pull that another edge claims before it dials the
+// origin, and a running feed moves when a better claim appears; see live.Feed.Claim.
+
+const (
+	// A move that fails is repeated every moveInterval for fastRedialPeriod, and then every slowMoveInterval.
+	moveInterval     = 300 * time.Millisecond
+	slowMoveInterval = 10 * time.Second
+	// moveSpread is the longest period over which moves to the origins are staggered, under the name movesKey.
+	moveSpread = 2 * time.Second
+	movesKey   = "moves"
+	// releaseDelay is how long an edge that shuts down keeps its session while the new owner fails to get a second one.
+	releaseDelay = 4 * time.Second
+	// releaseTimeout is how long it then leaves the origin to the new owner.
+	releaseTimeout = 4 * time.Second
+)
+
+// A moveState tracks the attempts to move a running feed to another source.
+type moveState struct {
+	since, next time.Time // of the first and the next attempt; zero while no move is needed
+	releasedAt  time.Time // when the feed gave up its session for the new owner
+}
+
+// A moveError interrupts the watch of a connection, which keeps playing, because there is a better source.
+type moveError struct{ edge string } // "" for the origin
+
+func (e moveError) Error() string { return "moving to another source" }
+
+var errReleased = fmt.Errorf("leaving the session to another edge: %w", live.ErrOriginDraining)
+
+// An oldProcess is an Upstream that dials this node's previous process first, after an upgrade.
+type oldProcess interface {
+	OldProcessFeeds(ctx context.Context, path string) bool
+}
+
+// adopt describes the stream at an edge that already pulls it. Without success, direct reports whether the next attempt
+// must bypass the owner of the path, which would only ask the same edges.
+func (p *reconnectSupervisor) adopt(ctx context.Context) (conn *upstreamSession, direct bool) {
+	f := p.feed
+	if f.Directory == nil {
+		return nil, f.IsDirect()
+	}
+	if old, ok := proxy.As[oldProcess](f.Upstream); ok && old.OldProcessFeeds(ctx, f.Path) {
+		return nil, true
+	}
+	f.Directory.AwaitAnnouncements(ctx)
+	for _, h := range f.Holders() {
+		if slices.Contains(p.mismatched, h.Edge) {
+			direct = true
+			continue
+		}
+		conn, err := p.dialEdge(ctx, h.Edge)
+		if err == nil {
+			return conn, false
+		}
+		direct = direct || isRemoteError(err)
+	}
+	return nil, direct || f.IsDirect()
+}
+
+// dialEdge describes the stream at another edge. It leaves the choice of the origins to avoid as it is.
+func (p *reconnectSupervisor) dialEdge(ctx context.Context, edge string) (*upstreamSession, error) {
+	defer func(avoid string) { p.avoid = avoid }(p.avoid)
+	return p.dialOnce(ctx, proxy.DialRequest{Path: p.feed.Path, Edge: edge}, nil)
+}
+
+// successor returns the edge for which the feed has just released its session, or "".
+func (p *reconnectSupervisor) successor() string {
+	if time.Since(p.move.releasedAt) > releaseTimeout {
+		return ""
+	}
+	return p.feed.Directory.OwnerOf(p.feed.Path)
+}
+
+// checkMove returns a moveError if an attempt to replace the connection is due.
+func (s *upstreamSession) checkMove(now time.Time) error {
+	p := s.sup
+	if p.feed.Directory == nil || s.flow == nil {
+		return nil
+	}
+	edge, ok := s.betterSource()
+	switch {
+	case !ok:
+		p.move.since, p.move.next = time.Time{}, time.Time{}
+		return nil
+	case p.move.since.IsZero():
+		if p.move.since = now; edge == "" { // an edge that shuts down may leave thousands of streams to this one
+			before, done := p.limiter.join(movesKey)
+			p.move.next = now.Add(min(time.Duration(before)*live.ReconnectSpacing, rand.N(moveSpread)))
+			done()
+		}
+	}
+	if now.Before(p.move.next) {
+		return nil
+	}
+	return moveError{edge}
+}
+
+// betterSource returns the edge that should replace the connection, or "" for the origin.
+func (s *upstreamSession) betterSource() (edge string, ok bool) {
+	f := s.sup.feed
+	best, hasBest := f.PreferredHolder()
+	if hasBest && live.IsLeaving(best) && f.Peer() != "" && f.Directory.OwnerOf(f.Path) == "" {
+		return "", true
+	}
+	if h, ok := f.Holder(s.link.Origin); ok && h.Epoch == s.link.Epoch {
+		s.hasSeenClaim = true
+		return "", false // if that edge has a duplicate pull, it moves first
+	}
+	if hasBest && !live.IsLeaving(best) {
+		return best.Edge, true
+	}
+	if self, claims := f.Claim(); claims && live.IsLeaving(self) && f.ViewerCount() > 0 {
+		// The request makes the owner open the stream, and it then dials the origin as above.
+		owner := f.Directory.OwnerOf(f.Path)
+		return owner, owner != ""
+	}
+	// After an upgrade of the peer, its old process waits for this connection to end.
+	return s.link.Origin, s.hasSeenClaim && f.Directory.Epoch(s.link.Origin) > s.link.Epoch
+}
+
+// watchAndMove is like watchWithFailback, but it also moves the feed to a better source. It then returns the connection
+// that has replaced conn.
+func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSession) (*upstreamSession, error) {
+	for {
+		err := p.watchWithFailback(ctx, conn)
+		move, ok := errors.AsType[moveError](err)
+		if !ok {
+			return nil, err
+		}
+		next, err := p.moveTo(ctx, conn, move.edge)
+		if err == nil {
+			p.move.since, p.move.next = time.Time{}, time.Time{}
+			p.feed.Log.Info("source moved", zap.String("from", conn.link.Origin), zap.String("origin", next.link.Origin))
+			return next, nil
+		}
+		p.feed.Log.Debug("cannot move", zap.Error(err))
+		if p.shouldRelease(err) {
+			p.move = moveState{releasedAt: time.Now()}
+			return nil, errReleased
+		}
+		if p.move.next = time.Now().Add(moveInterval); time.Since(p.move.since) > fastRedialPeriod {
+			p.move.next = time.Now().Add(slowMoveInterval)
+		}
+	}
+}
+
+// shouldRelease reports whether an edge that shuts down must close its session, because the new owner has refused the
+// stream with err for a while. The origin may allow only one session.
+func (p *reconnectSupervisor) shouldRelease(err error) bool {
+	self, claims := p.feed.Claim()
+	return claims && live.IsLeaving(self) && p.move.releasedAt.IsZero() && time.Since(p.move.since) >= releaseDelay &&
+		isRemoteError(err) && proxy.Refused(err).Reason != proxy.NotFound
+}
+
+// moveTo connects to an edge, or to an origin if edge is "", and switches the feed from old to that connection at its
+// first keyframe. After an error, old keeps playing.
+func (p *reconnectSupervisor) moveTo(ctx context.Context, old *upstreamSession, edge string) (*upstreamSession, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.Timeout+keyframeTimeout)
+	defer cancel()
+	var next *upstreamSession
+	var err error
+	if edge != "" {
+		next, err = p.dialEdge(ctx, edge)
+	} else {
+		next, err = p.describeUpstream(ctx, true)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err = next.checkTracks(p.feed.SDP); err == nil {
+		err = next.setUp(ctx)
+	}
+	if err == nil && p.lacksTrack(next.sdp) {
+		err = errTrackMissing
+	}
+	if err == nil {
+		err = next.replace(ctx, old)
+	}
+	if p.logins.record(next.link, err); err != nil {
+		next.close()
+		return nil, err
+	}
+	p.markUp(next)
+	return next, nil
+}
