@@ -91,7 +91,6 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 			f.Asset, f.Upstream = asset, up
 		}
 	}
-	f.Directory, _ = proxy.As[proxy.Directory](f.Upstream)
 	f.Progress = r.beginPull(f)
 	f.LoginRefusedAt, _ = r.negative.demanded.Peek(f.Path)
 	f.direct.Store(req.forPeer)

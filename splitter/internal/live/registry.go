@@ -239,6 +239,7 @@ func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err erro
 	if f = newFeed(r, req); upstream != nil {
 		f.Upstream = upstream
 	}
+	f.Directory, _ = proxy.As[proxy.Directory](f.Upstream)
 	r.feeds[f.Path] = append(slices.DeleteFunc(r.feeds[f.Path], func(o *Feed) bool { return o == old }), f)
 	return f, true, nil
 }
