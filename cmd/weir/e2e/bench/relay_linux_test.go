@@ -2,8 +2,6 @@ package bench
 
 import (
 	"bufio"
-	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,10 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
@@ -64,6 +63,7 @@ type measuredProcess struct {
 	name   string
 	addr   string
 	pid    int
+	stop   func()    // ends a process from startMeasured early
 	costs  []float64 // µs per packet, by round
 	delays []float64 // ms, by round
 }
@@ -93,23 +93,13 @@ func (r *measuredProcess) round(b *testing.B) {
 	r.costs, r.delays = append(r.costs, cost), append(r.delays, delay)
 }
 
-// cpuTime returns a process's user and system time, with a resolution of 10 ms. It reads utime and stime (proc(5)),
-// which count 100 Hz ticks on every Linux that Go supports.
+// cpuTime returns a process's user and system time. It reads the process's CPU clock (clock_getcpuclockid(3)), because
+// /proc counts only ticks of 10 ms.
 func cpuTime(b *testing.B, pid int) time.Duration {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		b.Fatal(err)
-	}
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // starts at the third field
-	var ticks int
-	for _, f := range fields[11:13] {
-		n, err := strconv.Atoi(f)
-		if err != nil {
-			b.Fatal(err)
-		}
-		ticks += n
-	}
-	return time.Duration(ticks) * 10 * time.Millisecond
+	const schedClock = 2 // CPUCLOCK_SCHED
+	var t unix.Timespec
+	proxytest.Must(b, unix.ClockGettime(int32(^pid<<3|schedClock), &t))
+	return time.Duration(t.Nano())
 }
 
 // startHAProxy runs HAProxy as a TCP proxy with default tuning, until the benchmark ends.
@@ -150,10 +140,11 @@ func startMeasured(b *testing.B, name, addr string, cmd *exec.Cmd) *measuredProc
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)
 	}
-	b.Cleanup(func() {
+	stop := sync.OnceFunc(func() {
 		cmd.Process.Kill() //nolint:errcheck // Wait returns the result
 		cmd.Wait()         //nolint:errcheck // it was killed
 	})
+	b.Cleanup(stop)
 	proxytest.WaitFor(b, name+" listens", func() bool {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
@@ -161,7 +152,7 @@ func startMeasured(b *testing.B, name, addr string, cmd *exec.Cmd) *measuredProc
 		}
 		return err == nil
 	})
-	return &measuredProcess{name: name, addr: addr, pid: cmd.Process.Pid}
+	return &measuredProcess{name: name, addr: addr, pid: cmd.Process.Pid, stop: stop}
 }
 
 // TestHelperProcess is not a test, but the main function of the benchmarks' sources, viewers and baselines. They run as
@@ -172,12 +163,11 @@ func TestHelperProcess(t *testing.T) {
 	case "source":
 		err = sourceMain(os.Stdin, os.Stdout)
 	case "viewers":
-		err = loadMain(os.Getenv("RELAY_URL"), relayViewers, os.Stdin, os.Stdout)
+		err = loadMain(os.Getenv("RELAY_URL"), envInt("VIEWERS", relayViewers), os.Stdin, os.Stdout)
 	case "sinks":
 		err = sinksMain(splitViewers, os.Stdin, os.Stdout)
 	case "watchers":
-		viewers, _ := strconv.Atoi(os.Getenv("WATCHERS")) // 0 if unset
-		err = httpViewersMain(os.Getenv("WATCHED"), cmp.Or(viewers, splitViewers), os.Stdin, os.Stdout)
+		err = httpViewersMain(os.Getenv("WATCHED"), envInt("WATCHERS", splitViewers), os.Stdin, os.Stdout)
 	case "bare":
 		err = baselineMain(os.Getenv("BARE_TRANSPORT"), os.Getenv("BARE_TO"), splitViewers, os.Stdin, os.Stdout)
 	case "hls":

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -85,15 +86,15 @@ func newSource() *rtspSource {
 	return s
 }
 
-// envFactor returns the bit rate multiplier in the named environment variable, or 1.
-func envFactor(name string) int {
+// envInt returns the number in the named environment variable, or def if there is none.
+func envInt(name string, def int) int {
 	n, _ := strconv.Atoi(os.Getenv(name))
-	return max(n, 1)
+	return cmp.Or(n, def)
 }
 
 // packetizeFrame returns the packets of one H.264 frame as FU-A (RFC 6184 §5.8).
 func packetizeFrame(key bool) (frames [][]byte) {
-	size, kind := sourceFrameSize*envFactor("SOURCE_TIMES"), byte(1)
+	size, kind := sourceFrameSize*envInt("SOURCE_MBITS", 4)/4, byte(1)
 	if key {
 		size, kind = 5*size, 5
 	}

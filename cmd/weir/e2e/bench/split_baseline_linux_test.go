@@ -65,7 +65,7 @@ type onlyWriter struct{ io.Writer }
 // baselineMain writes the same bursts to every sink: with UDP GSO to each address in to, or over that many TCP
 // connections to one address. It returns when stdin is closed.
 func baselineMain(transport, to string, sinks int, stdin io.Reader, stdout io.Writer) error {
-	burst := make([]byte, baselinePacket*baselineBurst*envFactor("BARE_TIMES"))
+	burst := make([]byte, baselinePacket*baselineBurst*envInt("BARE_TIMES", 1))
 	send, err := baselineTCP(to, sinks, burst)
 	if transport == "udp" {
 		send, err = baselineUDP(strings.Split(to, ","), burst)

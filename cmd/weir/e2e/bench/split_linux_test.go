@@ -48,9 +48,9 @@ func splitBy(b *testing.B, binary, source, transport string) {
 	to := map[string]string{"tcp": sinks.line(b), "udp": sinks.line(b)}[transport]
 	// warm-up: the first viewer allocates shared state, and a new stream buffers more at first
 	e.load(b, 5, 12*time.Second, func() {})
-	before := e.resident(b)
+	before := e.process.memoryKB(b, "VmRSS")
 	var after int
-	arrived := e.load(b, splitArrivals, 8*time.Second, func() { after = e.resident(b) })
+	arrived := e.load(b, splitArrivals, 8*time.Second, func() { after = e.process.memoryKB(b, "VmRSS") })
 	var baseline []float64
 	for b.Loop() {
 		for range splitRounds {
@@ -139,14 +139,14 @@ func (e *splitEdge) sent(b *testing.B) float64 {
 	return 0
 }
 
-// resident returns the edge's RSS in KB (VmRSS in proc(5)).
-func (e *splitEdge) resident(b *testing.B) int {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", e.process.pid))
+// memoryKB returns a figure of the process's memory, such as VmRSS (proc(5)).
+func (r *measuredProcess) memoryKB(b *testing.B, name string) int {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.pid))
 	if err != nil {
 		b.Error(err)
 		return 0
 	}
-	_, rest, _ := strings.Cut(string(status), "VmRSS:")
+	_, rest, _ := strings.Cut(string(status), name+":")
 	n, _ := strconv.Atoi(strings.Fields(rest)[0])
 	return n
 }

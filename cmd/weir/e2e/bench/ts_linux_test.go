@@ -15,7 +15,7 @@ import (
 // BenchmarkProgressiveTS measures the edge's CPU time per MB for 150 viewers of an 8 Mbit/s MPEG-TS over HTTP. It
 // alternates with a baseline that only writes as many bytes to as many sockets.
 func BenchmarkProgressiveTS(b *testing.B) {
-	source := startHelper(b, "source", "SOURCE_TIMES=2")
+	source := startHelper(b, "source", "SOURCE_MBITS=8")
 	e := &splitEdge{binary: harness.ReleaseBinary(b), admin: proxytest.ClosedAddr(b)}
 	web := proxytest.ClosedAddr(b)
 	e.process = startMeasured(b, "weir", web,

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -145,14 +146,14 @@ func (v *pollingViewer) count(track byte, frame []byte, now int64) {
 	v.got.Delay += time.Duration(now - int64(binary.BigEndian.Uint64(frame[sendTimeOffset:])))
 }
 
-// loadMain runs many viewers of url. It prints "playing" once all have started, then prints receiveStats for each line
-// on stdin, and returns when stdin is closed.
+// loadMain runs many viewers of url, in which NNN stands for the viewer's number. It prints "playing" once all have
+// started, then prints receiveStats for each line on stdin, and returns when stdin is closed.
 func loadMain(url string, viewers int, stdin io.Reader, stdout io.Writer) error {
 	var mu sync.Mutex // guards got and the viewers
 	var got receiveStats
 	var all []*pollingViewer
-	for range viewers {
-		v, err := openLoad(url, &got)
+	for n := range viewers {
+		v, err := openLoad(strings.ReplaceAll(url, "NNN", strconv.Itoa(n)), &got)
 		if err != nil {
 			return err
 		}

@@ -29,9 +29,21 @@ func ForEachRelease(t *testing.T, test func(t *testing.T, older string)) {
 // OlderBinary returns the path of the weir binary of a released commit. It is built once and kept in build/.
 func OlderBinary(t testing.TB, commit string) string {
 	t.Helper()
+	return buildCommit(t, commit, "weir-"+commit, "-l -dwarf=false") // compiles faster, runs slower
+}
+
+// OptimizedOlderBinary is like OlderBinary, but compiles with the optimizations of a release, as a benchmark needs.
+func OptimizedOlderBinary(t testing.TB, commit string) string {
+	t.Helper()
+	return buildCommit(t, commit, "weir-"+commit+"-optimized", "-dwarf=false")
+}
+
+// buildCommit builds a commit with the given compiler flags as build/name, unless that exists, and returns its path.
+func buildCommit(t testing.TB, commit, name, gcflags string) string {
+	t.Helper()
 	proxytest.Slow(t)
 	root := moduleRoot()
-	program := filepath.Join(root, "build", "weir-"+commit)
+	program := filepath.Join(root, "build", name)
 	unlock, err := lockBuild(program)
 	proxytest.Must(t, err)
 	defer unlock()
@@ -67,8 +79,8 @@ func OlderBinary(t testing.TB, commit string) string {
 	}
 	proxytest.Must(t, run(source, "go", edit...))
 	proxytest.Must(t, run(root, "sh", "-c", `cat go.sum deploy/lint/go.sum >>"$0"`, filepath.Join(source, "go.sum")))
-	quick := "-gcflags=weir/...=-l -dwarf=false" // compiles faster, runs slower
-	if run(source, "go", "build", quick, "-trimpath", "-buildvcs=false", "-mod=mod", "-o", made, "./cmd/weir") != nil {
+	flags := "-gcflags=weir/...=" + gcflags
+	if run(source, "go", "build", flags, "-trimpath", "-buildvcs=false", "-mod=mod", "-o", made, "./cmd/weir") != nil {
 		skip := t.Skipf
 		if os.Getenv("CI") != "" {
 			skip = t.Fatalf
