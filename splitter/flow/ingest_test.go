@@ -567,3 +567,24 @@ func TestOriginSyncReachesViewers(t *testing.T) {
 		t.Errorf("video is at %v and audio at %v; want %v and 200ms before", picture, audio, theirs)
 	}
 }
+
+// A peer that starts at the live edge in the middle of a frame is ahead of the published packets.
+func TestStartAtUnpublishedEdge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, now := newCamera(t, avSDP), time.Now()
+		c.newEpoch(now)
+		c.SendFrame(true, 1, now)
+		for range 3 {
+			c.SendAudio(now)
+		}
+		r := c.NewReader()
+		r.Start(c.FindStart(StartEdge, now))
+		if rest := r.Advance(len(r.Peek(maxBurst))); len(rest) > 0 {
+			t.Errorf("read %d unpublished bytes", len(rest))
+		}
+		c.SendFrame(false, 1, now)
+		if _, track := r.Packet(); track != 0 {
+			t.Errorf("the first packet is of track %d, want the video after the start", track)
+		}
+	})
+}

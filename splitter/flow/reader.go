@@ -101,7 +101,10 @@ func (r *Reader) Peek(limit int) []byte {
 // Advance consumes n bytes of what Peek returned. If they end inside a packet, it consumes that whole packet and
 // returns its remaining bytes.
 func (r *Reader) Advance(n int) (rest []byte) {
-	r.jumped = r.jumped && n == 0
+	if n == 0 { // the reader may be ahead of the published packets; see StartEdge
+		return nil
+	}
+	r.jumped = false
 	c, _ := r.at.normalize()
 	off := c.s.start(c.i) + n
 	i := c.s.find(off) // packets that end at or before off
