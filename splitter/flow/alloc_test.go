@@ -86,3 +86,35 @@ func TestSlowReaderIsBoundedWithoutKeyframes(t *testing.T) {
 		}
 	}
 }
+
+// At any bit rate, slabs take little more memory than their packets, hold about half a second, and split few bursts.
+func TestSlabsFitTheStream(t *testing.T) {
+	const frames, gop = 1000, 50
+	for _, frameSize := range []int{2000, 4600, 18500} { // 0.4, 1 and 4 Mbit/s
+		r, splits := newRing(), 0
+		first := r.tail
+		for n := range frames {
+			size := frameSize * (9 + n%3) / 10
+			if n%gop == 0 {
+				size = 5 * frameSize
+			}
+			r.append(2, 180) // audio
+			from := r.tail
+			for ; size > 0; size -= 1400 {
+				r.append(0, min(size, 1400))
+			}
+			if r.tail != from {
+				splits++
+			}
+			r.publish(time.Time{})
+		}
+		memory, slabs := 0, 0
+		for s := first; s != r.tail; s = s.pendingNext {
+			memory, slabs = memory+len(s.buf)+9*len(s.ends), slabs+1
+		}
+		if media := int(r.tail.base); memory > media*112/100 || slabs < frames/16 || splits > frames/30 {
+			t.Errorf("frames of %d bytes: %d slabs take %d bytes for %d, and split %d bursts", frameSize, slabs, memory,
+				media, splits)
+		}
+	}
+}

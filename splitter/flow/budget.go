@@ -47,3 +47,6 @@ func (b *gopCacheBudget) reserve(r *packetRing, size int64) bool {
 func (b *gopCacheBudget) canAfford(r *packetRing, size int64) bool {
 	return b == nil || b.max == 0 || b.used.Load()-r.reserved+size <= b.max-b.max/4
 }
+
+// isCrowded reports whether more than an eighth of the budget is in use.
+func (b *gopCacheBudget) isCrowded() bool { return b != nil && b.max > 0 && b.used.Load() > b.max/8 }

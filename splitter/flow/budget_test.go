@@ -179,3 +179,23 @@ func TestHistoryRetention(t *testing.T) {
 	f(2*time.Second, 2)
 	f(7*time.Second, 1)
 }
+
+// Above an eighth of the budget, the history is cut to one HLS segment. It grows again when memory is free.
+func TestHistoryIsShortWhenCrowded(t *testing.T) {
+	gops := map[time.Duration][2]int64{time.Second: {2, 3}, 2 * time.Second: {1, 2}, 7 * time.Second: {1, 1}}
+	for every, want := range gops {
+		r, now := newRing(), time.Now()
+		r.budget = &gopCacheBudget{max: 1 << 20}
+		for i, others := range []int64{r.budget.max / 8, -r.budget.max / 8} {
+			r.budget.used.Add(others)
+			for range 10 {
+				cacheGOP(r, 10, now)
+				now = now.Add(every)
+			}
+			got := (r.key.Load().count() - r.historyStart.Load().count()) / 10
+			if isCrowded := i == 0; got != want[i] || r.isHistoryShort.Load() != isCrowded {
+				t.Errorf("a keyframe every %v, crowded %t: %d GOPs are kept, want %d", every, isCrowded, got, want[i])
+			}
+		}
+	}
+}

@@ -4,10 +4,9 @@ import (
 	"sync/atomic"
 )
 
-// Slab sizes in bytes, and the most packets in a slab. A ring's first slab is small so that an audio stream takes
-// little memory. Each further one doubles.
+// Slab sizes in bytes, and the most packets in a slab. See packetRing.addSlab for the sizes in between.
 const (
-	minSlab  = 32 << 10
+	minSlab  = 16 << 10
 	maxSlab  = 256 << 10
 	slabPkts = 4096
 )
@@ -125,11 +124,9 @@ func (c ringCursor) packet() (pkt []byte, channel uint8, after ringCursor) {
 	return c.s.buf[c.s.start(c.i)+headerLen : c.s.ends[c.i]], c.s.chans[c.i], ringCursor{c.s, c.i + 1}
 }
 
-func newSlab(size int, base int64) *packetSlab {
-	// Packets are rarely smaller than 64 bytes. If they are, the slab runs out of entries before it is full.
-	n := min(slabPkts, size/64)
+// newSlab returns a slab for size bytes in at most n packets.
+func newSlab(size, n int) *packetSlab {
 	return &packetSlab{
 		buf: make([]byte, size), ends: make([]uint32, n), chans: make([]uint8, n), shifts: make([]uint32, n),
-		base: base,
 	}
 }

@@ -22,7 +22,7 @@ type catchUpPacketCache struct {
 // slabPool recycles the slabs of fast-start caches, which are large and usually needed for only milliseconds. A slow
 // viewer can hold one for long, so at most maxSlabsInUse are out at a time.
 var (
-	slabPool   = sync.Pool{New: func() any { return newSlab(maxSharedBytes, 0) }}
+	slabPool   = sync.Pool{New: func() any { return newSlab(maxSharedBytes, slabPkts) }}
 	slabsInUse atomic.Int32
 )
 

@@ -9,6 +9,10 @@ import (
 // players start badly with less.
 const videoHistory = 3 * time.Second
 
+// shortVideoHistory replaces videoHistory while the flows of a pool together hold much memory. It is one HLS segment.
+// Most of so many streams never get an HLS viewer.
+const shortVideoHistory = 1950 * time.Millisecond
+
 // audioHistory is how much of an audio-only stream is kept, for the initial burst of radio listeners.
 const audioHistory = 8 * time.Second
 
@@ -19,16 +23,24 @@ type keyframePosition struct {
 }
 
 // archiveGOP runs when a new GOP starts. It adds the finished GOP to the list of older GOPs, and trims that list to the
-// duration videoHistory.
+// duration videoHistory or shortVideoHistory.
 func (r *packetRing) archiveGOP(now time.Time) {
 	if r.gop.s == nil {
 		return
 	}
 	r.history = append(r.history, keyframePosition{r.gop, r.gopTime})
-	for len(r.history) > 1 && now.Sub(r.history[1].at) >= videoHistory {
+	keep := videoHistory
+	if r.budget.isCrowded() {
+		keep = shortVideoHistory
+	}
+	for len(r.history) > 1 && now.Sub(r.history[1].at) >= keep {
 		r.history = slices.Delete(r.history, 0, 1)
 	}
+	r.isHistoryShort.Store(keep == shortVideoHistory)
 }
+
+// HasShortHistory reports whether the flow keeps only about 2 s before its newest keyframe, to save memory.
+func (f *Flow) HasShortHistory() bool { return f.ring.isHistoryShort.Load() }
 
 // updateHistory updates the position at which readers find the history, the GOPs kept before the current one, and
 // returns its size in bytes. If the history is too large or memory is low, it is dropped, so that flows can keep their

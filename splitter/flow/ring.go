@@ -19,7 +19,8 @@ type packetRing struct {
 	tail      *packetSlab // the slab being written; writer only
 	published *packetSlab // the slab where the last publication ended; writer only
 	burst     int         // bytes appended since the last publication
-	peakBurst int         // decaying maximum of the burst size, in bytes
+	meanBurst int         // moving average of the burst size, in bytes
+	peakBurst int         // decaying maximum of the usual burst size, in bytes
 
 	gop     ringCursor // start of the last keyframe's access unit; writer only
 	gopTime time.Time
@@ -29,8 +30,9 @@ type packetRing struct {
 	key          atomic.Pointer[ringCursor] // where a new viewer starts; nil if no GOP is cached
 	historyStart atomic.Pointer[ringCursor] // where a history reader starts; nil if there is none
 
-	hasKeyframes atomic.Bool // keyframes can be detected, and do arrive
-	audioOnly    bool
+	hasKeyframes   atomic.Bool // keyframes can be detected, and do arrive
+	isHistoryShort atomic.Bool // the history was last trimmed to shortVideoHistory
+	audioOnly      bool
 
 	budget       *gopCacheBudget // may be nil; writer only, like the next two fields
 	reserved     int64           // bytes reserved in budget
@@ -38,7 +40,7 @@ type packetRing struct {
 }
 
 func newRing() *packetRing {
-	s := newSlab(minSlab, 0)
+	s := newSlab(minSlab, minSlab/64)
 	r := &packetRing{tail: s, published: s}
 	r.head.Store(&ringCursor{s, 0})
 	return r
@@ -62,16 +64,21 @@ func (r *packetRing) append(channel uint8, size int) []byte {
 // source's jumps and drift.
 func (r *packetRing) setShift(shift uint32) { r.tail.shifts[r.tail.n-1] = shift }
 
-// addSlab starts a new slab of at least need bytes.
+// slabBursts is about how many bursts a slab holds. Larger slabs waste memory at both ends of the ring, and smaller ones
+// between them.
+const slabBursts = 12
+
+// addSlab starts a new slab of at least need bytes. Its index has room for packets of half the size of those in the
+// previous slab. With smaller ones, it runs out of entries before it is full.
 func (r *packetRing) addSlab(need int) {
-	size := min(2*len(r.tail.buf), maxSlab)
-	for size < need || size < 2*r.peakBurst && size < maxSlab {
-		size *= 2
-	}
-	s := newSlab(size, r.tail.base+int64(r.tail.used))
-	s.first = r.tail.first + int64(r.tail.n)
-	r.tail.pendingNext = s
-	r.tail = s
+	const page = 8 << 10 // Go allocates large objects in such units
+	last := r.tail
+	size := min(max(slabBursts*r.meanBurst, 2*r.burst, need, minSlab), maxSlab)
+	size = (size + page - 1) / page * page
+	packetSize := max(last.used/max(last.n, 1)/2, 16)
+	s := newSlab(size, min(size/packetSize+32, slabPkts))
+	s.base, s.first = last.base+int64(last.used), last.first+int64(last.n)
+	last.pendingNext, r.tail = s, s
 }
 
 // markKeyframe records that a keyframe's access unit starts at c.
@@ -112,9 +119,17 @@ func (r *packetRing) publish(now time.Time) {
 	} else {
 		r.updateGOPCache(head, now)
 	}
-	// A contiguous burst takes one write per viewer, so leave the end of a slab unused rather than split the next
-	// burst.
-	r.peakBurst = max(r.burst, r.peakBurst*7/8)
+	r.endBurst()
+}
+
+// endBurst prepares for the next burst. A contiguous burst takes one write per viewer, so it leaves the end of a slab
+// unused rather than split a burst. It does not expect one of three times the mean, such as a keyframe.
+func (r *packetRing) endBurst() {
+	r.meanBurst += (r.burst - r.meanBurst) / 16
+	r.peakBurst = r.peakBurst * 7 / 8
+	if r.burst <= 3*r.meanBurst {
+		r.peakBurst = max(r.peakBurst, r.burst)
+	}
 	r.burst = 0
 	if room := len(r.tail.buf) - r.tail.used; r.tail.n > 0 && room < r.peakBurst {
 		r.addSlab(0)

@@ -88,7 +88,7 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 	}
 	m.startup = m.startup[first:]
 	edge -= first
-	if totalDuration(m.startup[:edge]) < minStartDuration {
+	if !m.canStart(totalDuration(m.startup[:edge]), totalDuration(m.startup[edge:])) {
 		if d := last.Begins - m.startup[0].Begins; d < maxStartDuration &&
 			(size <= m.windowLimit(d) || len(m.startup) == 1) {
 			return false
@@ -106,6 +106,16 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 	}
 	m.startup = nil
 	return true
+}
+
+// shortStartMargin is how much longer than the open segment the complete ones must be for Options.ShortStart. hls.js
+// continues with parts only if they are still longer, by a part, when it has loaded them.
+const shortStartMargin = 700 * time.Millisecond
+
+// canStart reports whether complete segments and an open one of the given durations are enough for a first playlist.
+func (m *Muxer) canStart(complete, open time.Duration) bool {
+	return complete >= minStartDuration ||
+		m.opt.ShortStart && complete >= minSegmentDuration && complete >= open+shortStartMargin
 }
 
 // totalDuration returns the duration of fragments without the gaps between them.

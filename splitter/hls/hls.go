@@ -38,6 +38,9 @@ type Options struct {
 	Date func(*mp4.Fragment) time.Time
 	// Terms is the PlaylistContinuity of the previous muxer for the same players, if there was one.
 	Terms PlaylistContinuity
+	// ShortStart lets the first playlist appear with one short segment. It is for flows that keep no more history, and
+	// whose first viewer would otherwise always wait for a keyframe.
+	ShortStart bool
 }
 
 // A Muxer produces the live HLS of one flow. Add, Seal and Close must not be called concurrently. All other methods are

@@ -132,6 +132,22 @@ func TestOpenSegmentStartsAtNewestKeyframe(t *testing.T) {
 	}
 }
 
+// With ShortStart, one GOP of 2 s is enough for the first playlist, unless the next keyframe is near.
+func TestShortStart(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		isShort bool
+		frames  int
+		want    bool
+	}{{true, 40, false}, {true, 51, true}, {true, 80, true}, {true, 90, false}, {true, 101, true}, {false, 51, false}} {
+		m := newTestMuxer(Options{ShortStart: c.isShort})
+		m.Add(newFragmentSource(40*time.Millisecond, 50).next(c.frames)...)
+		if got := m.current.Load().segments != nil; got != c.want {
+			t.Errorf("ShortStart %t, %d frames: has a playlist %t, want %t", c.isShort, c.frames, got, c.want)
+		}
+	}
+}
+
 // A blocking reload returns when its part or a later one exists, and fails at once if the part is too far ahead.
 func TestBlockingReload(t *testing.T) {
 	t.Parallel()

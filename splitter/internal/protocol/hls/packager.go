@@ -40,6 +40,7 @@ func newLocalSegmentProvider(f *live.Feed, opt hls.Options, previous *hls.Muxer)
 		return nil, err
 	}
 	if opt.Date = c.packager.Date; previous == nil {
+		opt.ShortStart = src.HasShortHistory()
 		c.muxer = hls.New(opt)
 	} else {
 		var start time.Duration
