@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/service"
 	"weir/proxy/inherit"
 )
 
@@ -54,6 +55,7 @@ func Serve(ctx context.Context, in cli.CommandInvocation) (err error) {
 	if err != nil {
 		return err
 	}
+	defer cli.Spawn(context.WithoutCancel(ctx), service.PaceGC)()
 	return n.Run(ctx, in.Signals)
 }
 

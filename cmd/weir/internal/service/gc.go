@@ -1,0 +1,50 @@
+package service
+
+import (
+	"context"
+	"os"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+)
+
+// By default, Go lets the heap grow to twice its live size between collections, because it assumes that their cost is
+// proportional to that size. An edge's heap is mostly media, which has no pointers and costs nothing to mark. The
+// headroom is therefore the largest of these, but never more than Go's default.
+const (
+	minGCHeadroom   = 20 << 20 // bytes
+	scannedHeadroom = 3        // times the bytes that a collection scans
+	minGCPercent    = 10       // of the live heap
+)
+
+// gcPaceInterval is how often PaceGC looks at the heap.
+const gcPaceInterval = time.Second
+
+// PaceGC adjusts the garbage collector's target percentage to the heap until ctx is done. It does nothing if the
+// environment sets GOGC.
+func PaceGC(ctx context.Context) {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+	tick := time.NewTicker(gcPaceInterval)
+	defer tick.Stop()
+	for current := 100; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		metrics.Read(heap)
+		if percent := gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64()); percent != current {
+			debug.SetGCPercent(percent) // stops the world
+			current = percent
+		}
+	}
+}
+
+// gcPercent returns the GOGC value for the given bytes of live heap, and of heap, stacks and globals to scan.
+func gcPercent(live, scanned uint64) int {
+	headroom := max(minGCHeadroom, scannedHeadroom*scanned)
+	return int(min(max(100*headroom/max(live, 1), minGCPercent), 100))
+}
