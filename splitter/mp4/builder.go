@@ -52,11 +52,27 @@ func (b *FragmentBuilder) Shift(number int, ticks int64) {
 
 // Fragment returns the fragment with the given sequence number. Tracks without samples are left out.
 func (b *FragmentBuilder) Fragment(number int64) []byte {
-	var some []sampleRun
+	return marshalFragment(number, b.filledRuns())
+}
+
+// FragmentParts returns the bytes of Fragment without copying the samples: a header, and then the data given to Add.
+func (b *FragmentBuilder) FragmentParts(number int64) [][]byte {
+	runs := b.filledRuns()
+	parts := [][]byte{marshalHeader(number, runs, false)}
+	for _, r := range runs {
+		for _, s := range r.samples {
+			parts = append(parts, s.data)
+		}
+	}
+	return parts
+}
+
+// filledRuns returns the runs that have samples.
+func (b *FragmentBuilder) filledRuns() (some []sampleRun) {
 	for _, r := range b.runs {
 		if len(r.samples) > 0 {
 			some = append(some, r)
 		}
 	}
-	return marshalFragment(number, some)
+	return some
 }

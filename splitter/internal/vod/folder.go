@@ -231,7 +231,7 @@ func (f *cachedFile) localRange(ctx context.Context, e *catalogEntry, name strin
 	if err := f.memory.charge(size); err != nil {
 		return nil, err
 	}
-	data := make([]byte, size)
+	data := f.segment.allocRange(size)
 	if _, err := file.ReadAt(data, from); errors.Is(err, io.EOF) {
 		return nil, errChanged
 	} else if err != nil {

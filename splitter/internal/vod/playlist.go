@@ -255,20 +255,23 @@ func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name strin
 		return nil, err
 	}
 	return &generatedHTTPResponse{
-		status: 200, contentType: "video/mp4", body: body, maxAge: segmentTTL,
+		status: 200, contentType: "video/mp4", segment: body, maxAge: segmentTTL,
 		etag: strings.TrimPrefix(name, namePrefix),
 	}, nil
 }
 
-func muxSegment(ctx context.Context, o *parsedAsset, from *cachedFile, n segmentName) ([]byte, error) {
+func muxSegment(ctx context.Context, o *parsedAsset, from *cachedFile, n segmentName) (_ *segmentBody, err error) {
 	if n.number >= 0 {
-		return o.asset.MuxSegment(ctx, from, n.number, n.track, time.Duration(n.loop)*o.asset.Loop)
+		body, shift := &segmentBody{}, time.Duration(n.loop)*o.asset.Loop
+		from.segment = body
+		body.parts, err = o.asset.MuxSegmentParts(ctx, from, n.number, n.track, shift)
+		return body, err
 	}
 	if n.track == asset.AllTracks {
-		return o.asset.Head.Bytes, nil
+		return &segmentBody{parts: [][]byte{o.asset.Head.Bytes}}, nil
 	}
 	if tracks := o.asset.Head.Tracks(); n.track >= 0 && n.track < len(tracks) {
-		return tracks[n.track].Head, nil
+		return &segmentBody{parts: [][]byte{tracks[n.track].Head}}, nil
 	}
 	return nil, asset.ErrNotFound
 }

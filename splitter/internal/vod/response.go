@@ -13,6 +13,7 @@ type generatedHTTPResponse struct {
 	status      int
 	contentType string
 	body        []byte
+	segment     *segmentBody  // replaces body if not nil; it can be sent only once
 	maxAge      time.Duration // 0 means no-cache
 	etag        string        // without quotes; empty for none
 	header      http.Header
@@ -58,10 +59,14 @@ func (r *generatedHTTPResponse) toHTTP(req *http.Request) *http.Response {
 		}
 	}
 	res.Status = strconv.Itoa(r.status) + " " + http.StatusText(r.status)
-	res.ContentLength = int64(len(r.body))
-	h.Set("Content-Length", strconv.Itoa(len(r.body)))
+	body, size := io.NopCloser(bytes.NewReader(r.body)), len(r.body)
+	if r.segment != nil {
+		body, size = r.segment, r.segment.size()
+	}
+	res.ContentLength = int64(size)
+	h.Set("Content-Length", strconv.Itoa(size))
 	if req.Method != http.MethodHead {
-		res.Body = io.NopCloser(bytes.NewReader(r.body))
+		res.Body = body
 	}
 	return res
 }

@@ -17,6 +17,7 @@ import (
 
 	"weir/proxy"
 	hls "weir/proxy/playlist"
+	"weir/proxy/tcp"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -30,8 +31,12 @@ var (
 
 // newTransport returns the transport for source URLs that have a host, and so bypass the balancer.
 func newTransport() *http.Transport {
+	dialer := &net.Dialer{Timeout: 3 * time.Second, KeepAlive: 15 * time.Second}
 	return &http.Transport{
-		DialContext:           (&net.Dialer{Timeout: 3 * time.Second, KeepAlive: 15 * time.Second}).DialContext,
+		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := dialer.DialContext(ctx, network, addr)
+			return tcp.Of(c), err
+		},
 		TLSHandshakeTimeout:   3 * time.Second,
 		ResponseHeaderTimeout: 10 * time.Second,
 		DisableCompression:    true, // ranges must refer to the stored bytes
@@ -114,6 +119,7 @@ type cachedFile struct {
 	mustRevalidate bool   // accept only a cached copy younger than playlistTTL
 	versions       fileVersions
 	memory         *memoryReservation // set while the asset is being opened
+	segment        *segmentBody       // set while a segment is being muxed for HTTP
 	fileVersion
 }
 
@@ -203,7 +209,7 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 	if err := f.memory.charge(size); err != nil {
 		return nil, err
 	}
-	data := make([]byte, size)
+	data := f.segment.allocRange(size)
 	if _, err := io.ReadFull(res.Body, data); err != nil {
 		return nil, &proxy.Refusal{
 			Reason: proxy.OriginBad, Err: fmt.Errorf("read %d bytes at %d: %w", len(data), from, err),

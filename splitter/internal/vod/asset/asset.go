@@ -15,6 +15,7 @@
 package asset
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -123,6 +124,18 @@ const AllTracks = -1
 func (a *Asset) MuxSegment(
 	ctx context.Context, from File, n, trackIndex int, shift time.Duration,
 ) (segment []byte, err error) {
+	parts, err := a.MuxSegmentParts(ctx, from, n, trackIndex, shift)
+	if err != nil {
+		return nil, err
+	}
+	return bytes.Join(parts, nil), nil
+}
+
+// MuxSegmentParts is like MuxSegment, but does not copy the samples. The parts refer to what File.Range has returned,
+// and the Asset keeps no reference to that.
+func (a *Asset) MuxSegmentParts(
+	ctx context.Context, from File, n, trackIndex int, shift time.Duration,
+) (parts [][]byte, err error) {
 	if trackIndex < AllTracks || trackIndex >= len(a.tracks) {
 		return nil, ErrNotFound
 	}
@@ -137,7 +150,7 @@ func (a *Asset) MuxSegment(
 	for k, i := range tracks {
 		sink.Shift(k+1, rtp.Ticks(shift, a.tracks[i].Rate))
 	}
-	return sink.Fragment(int64(n) + 1), nil
+	return sink.FragmentParts(int64(n) + 1), nil
 }
 
 // Duration returns the length of the asset.
