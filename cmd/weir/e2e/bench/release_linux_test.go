@@ -51,7 +51,7 @@ func compareBuilds(b *testing.B, round func() [2]figures) {
 	for b.Loop() {
 		for range *buildRounds {
 			got := round()
-			b.Logf("new: %.2f, old: %.2f", got[0], got[1])
+			b.Logf("new: %v, old: %v", got[0], got[1])
 			for unit, v := range got[0] {
 				all[unit] = append(all[unit], v)
 				all["old-"+unit] = append(all["old-"+unit], got[1][unit])
