@@ -26,14 +26,14 @@ func frameSender(f *Flow, n int) func() {
 	}
 }
 
-// Ingest allocates a few cursors per frame, and nothing per packet.
+// Ingest allocates one cursor per frame, and nothing per packet.
 func TestIngestAllocations(t *testing.T) {
 	s := parseSDP(t, avSDP)
 	f := NewFanoutPool(1, 0).New(s)
 	f.Begin(s, time.Now())
 	defer f.End(time.Now())
-	if n := testing.AllocsPerRun(100, frameSender(f, 100)); n > 2 {
-		t.Errorf("a frame of 100 packets takes %v allocations, want at most 2", n)
+	if n := testing.AllocsPerRun(100, frameSender(f, 100)); n > 1 {
+		t.Errorf("a frame of 100 packets takes %v allocations, want at most 1", n)
 	}
 }
 

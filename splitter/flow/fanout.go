@@ -61,13 +61,15 @@ func newWorkers(n int) []*fanoutWorker {
 func (w *fanoutWorker) run(ctx context.Context, newBatch func() DatagramBatch) {
 	b := newBatch()
 	var receivers []Receiver // reused for each shard
+	var queue []*receiverShard
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-w.wake:
 		}
-		for _, s := range w.dequeue() {
+		queue = w.dequeue(queue)
+		for _, s := range queue {
 			s.queued.Store(false) // before flushing, so that any later publication queues it again
 			receivers = s.snapshot(receivers)
 			more := s.flush(receivers, b)
@@ -89,11 +91,13 @@ func (w *fanoutWorker) send(b DatagramBatch) (ok bool) {
 	return true
 }
 
-func (w *fanoutWorker) dequeue() []*receiverShard {
+// dequeue returns the queued shards. It reuses the array of done, its previous result, for the next ones.
+func (w *fanoutWorker) dequeue(done []*receiverShard) []*receiverShard {
+	clear(done)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	q := w.queue
-	w.queue = nil
+	w.queue = done[:0]
 	return q
 }
 

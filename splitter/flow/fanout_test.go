@@ -160,20 +160,20 @@ func TestQueuedOnce(t *testing.T) {
 	ws := newWorkers(1) // not running
 	f := newReceiverShardSet(ws)
 	f.publish()
-	if n := len(ws[0].dequeue()); n != 0 {
+	if n := len(ws[0].dequeue(nil)); n != 0 {
 		t.Errorf("%d shards without a viewer are queued", n)
 	}
 	remove := f.add(newRecordingReceiver(new(atomic.Int64)))
 	for range 10 {
 		f.publish()
 	}
-	if n := len(ws[0].dequeue()); n != 1 {
+	if n := len(ws[0].dequeue(nil)); n != 1 {
 		t.Errorf("a shard is queued %d times", n)
 	}
 	remove()
 	f.shards[0].queued.Store(false)
 	f.publish()
-	if n := len(ws[0].dequeue()); n != 0 {
+	if n := len(ws[0].dequeue(nil)); n != 0 {
 		t.Errorf("%d shards are queued after the last viewer has left", n)
 	}
 }

@@ -55,7 +55,7 @@ func (r *packetRing) updateHistory(head ringCursor) int64 {
 		return 0
 	}
 	if old := r.historyStart.Load(); old == nil || *old != first {
-		r.historyStart.Store(&first)
+		r.historyStart.Store(new(first))
 	}
 	return r.gop.offset() - first.offset()
 }
@@ -78,6 +78,6 @@ func (r *packetRing) updateAudioHistory(before, head ringCursor, now time.Time) 
 	if size := head.offset() - first.offset(); size > maxGOPBytes || !r.budget.reserve(r, size) {
 		r.dropCache()
 	} else if old := r.historyStart.Load(); old == nil || *old != first {
-		r.historyStart.Store(&first)
+		r.historyStart.Store(new(first))
 	}
 }
