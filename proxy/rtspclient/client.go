@@ -6,7 +6,7 @@
 // or unicast UDP without TLS. UDP packets are not reordered. HTTP tunnels, multicast and back channels are not
 // supported.
 //
-// A Client over TCP uses two goroutines besides that of Run, and a 64 KiB buffer. UDP adds two goroutines per track,
+// A Client over TCP uses two goroutines besides that of Run, and a 32 KiB buffer. UDP adds two goroutines per track,
 // with buffers of 64 and 4 KiB. The client sends no OPTIONS before DESCRIBE, which saves a round trip.
 package rtspclient
 
@@ -44,6 +44,10 @@ type Options struct {
 	Header func(method string) wire.Header
 	// Partial makes SetUp skip the tracks that the server refuses, unless it refuses all.
 	Partial bool
+	// BatchReads saves CPU time while the process runs 16 or more such clients over TCP. The end of a video frame then
+	// waits in the socket for up to 5 ms, and earlier packets for up to 35 ms. It has an effect only on Linux, and
+	// without TLS.
+	BatchReads bool
 	// Refused is called when a keepalive gets an error response. If it returns an error, Run ends. If Refused is nil,
 	// only status 454 (Session Not Found) ends Run.
 	Refused func(*StatusError) error

@@ -21,7 +21,8 @@ import (
 
 const (
 	maxRedirects   = 3
-	bufferSize     = 64 << 10        // fits any datagram; a larger interleaved frame takes a slower path
+	bufferSize     = 32 << 10        // a larger interleaved frame takes a slower path
+	datagramBuffer = 64 << 10        // fits any datagram
 	smallBuffer    = 4 << 10         // for connections and sockets that carry no RTP
 	reportInterval = 5 * time.Second // the minimum RTCP interval (RFC 3550 §6.2)
 )
@@ -184,12 +185,13 @@ func newClient(o Options, conn net.Conn, u *url.URL, start time.Time) *Client {
 	v := &Client{
 		opts: o, start: start, ssrc: rand.Uint32(), reportInterval: reportInterval, allBye: make(chan struct{}, 1),
 		conn: connection{
-			Conn: conn, secure: u.Scheme == "rtsps", br: bufio.NewReaderSize(conn, size),
+			Conn: conn, secure: u.Scheme == "rtsps", input: batchReader{conn: conn},
 			reading: make(chan struct{}, 1), dead: make(chan struct{}),
 		},
 		pending: pendingRequests{waiting: map[int]pendingRequest{}},
 		session: session{keepAliveMethod: "OPTIONS"},
 	}
+	v.conn.br = bufio.NewReaderSize(&v.conn.input, size)
 	v.conn.msgs = wire.NewLenientReader(v.conn.br)
 	v.creds.User = u.User.Username()
 	v.creds.Password, _ = u.User.Password()

@@ -36,7 +36,7 @@ func (c *Client) Run(ctx context.Context) error {
 			if t.refused {
 				continue
 			}
-			spawn(func() { c.readUDP(t, t.udp.rtp, bufferSize, c.handleRTP) })
+			spawn(func() { c.readUDP(t, t.udp.rtp, datagramBuffer, c.handleRTP) })
 			spawn(func() { c.readUDP(t, t.udp.rtcp, smallBuffer, c.handleRTCP) })
 		}
 	}

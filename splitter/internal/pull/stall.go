@@ -14,7 +14,8 @@ import (
 // watch blocks until the source ends, stalls or times out, and returns the cause. If ctx is done first, it returns the
 // error of ctx.
 func (s *upstreamSession) watch(ctx context.Context) error {
-	tick := time.NewTicker(min(stallCheckInterval, s.sup.cfg.Timeout/4))
+	interval := min(stallCheckInterval, s.sup.cfg.Timeout/4)
+	tick := time.NewTimer(untilTick(interval))
 	defer tick.Stop()
 	if s.watchedSince.IsZero() {
 		s.watchedSince = time.Now()
@@ -41,8 +42,15 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			if err := s.checkMove(now); err != nil {
 				return err
 			}
+			tick.Reset(untilTick(interval))
 		}
 	}
+}
+
+// untilTick returns the time until the next multiple of interval. All pulls are thus checked in one wake-up of the
+// process.
+func untilTick(interval time.Duration) time.Duration {
+	return interval - time.Duration(time.Now().UnixNano())%interval
 }
 
 // A singleStreamError ends one stream at a server that still works. From a peer edge, it says nothing about that edge's
