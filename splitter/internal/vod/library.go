@@ -6,7 +6,7 @@
 //
 // Each range of a file is therefore fetched once, and each segment is muxed once. In a cluster, the edge that owns the
 // asset's directory does both. Segment names contain the asset's version, so a name denotes the same bytes on every
-// edge and at any time.
+// edge and at any time. A large segment is cached in place of its range; see store_once.go.
 //
 // A file in a local folder is read directly instead, and each edge serves its own; see folder.
 //
@@ -19,7 +19,6 @@
 package vod
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"path"
@@ -190,7 +189,7 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 	}
 	var generated *generatedHTTPResponse
 	if errors.Is(err, errNoAsset) {
-		generated, err = l.respond(req.Context(), entry, name, req.URL.RawQuery)
+		generated, err = l.respond(req, entry, name)
 	}
 	var cause *unplayableError
 	switch {
@@ -240,7 +239,8 @@ func (l *Library) logUnplayable(e *catalogEntry, cause error) {
 }
 
 // respond generates the response for the file called name in an asset's directory, such as a playlist or a segment.
-func (l *Library) respond(ctx context.Context, e *catalogEntry, name, query string) (*generatedHTTPResponse, error) {
+func (l *Library) respond(req *http.Request, e *catalogEntry, name string) (*generatedHTTPResponse, error) {
+	ctx := req.Context()
 	switch name {
 	case "":
 		return l.playerPage(ctx, e)
@@ -249,7 +249,7 @@ func (l *Library) respond(ctx context.Context, e *catalogEntry, name, query stri
 	case manifestName:
 		return l.manifest(ctx, e)
 	case nvodName:
-		return l.nvodPlaylist(ctx, e, query)
+		return l.nvodPlaylist(ctx, e, req.URL.RawQuery)
 	}
 	usual, track := cutVideoOnly(name)
 	if channel, variant, ok := parseChannelPlaylistName(usual); ok {
@@ -262,7 +262,7 @@ func (l *Library) respond(ctx context.Context, e *catalogEntry, name, query stri
 		}
 		return mediaPlaylist(o.asset, variant, track), nil
 	}
-	return l.mediaResponse(ctx, e, name)
+	return l.mediaResponse(req, e, name)
 }
 
 // internalError returns the refusal for a recovered panic, which most likely a malformed file has caused.

@@ -129,6 +129,7 @@ func (l *Library) fileOf(o *parsedAsset) *cachedFile {
 	// versions is cloned because the reader may add entries to it.
 	return &cachedFile{
 		library: l, path: o.path, url: o.url, fileVersion: o.versions[o.path], versions: maps.Clone(o.versions),
+		hlsSegments: l.hlsSegmentsOf(o),
 	}
 }
 

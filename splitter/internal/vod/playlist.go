@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"math"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -219,7 +220,8 @@ func mediaPlaylist(a *asset.Asset, number, track int) *generatedHTTPResponse {
 }
 
 // mediaResponse returns the init segment or media segment with the given name.
-func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name string) (*generatedHTTPResponse, error) {
+func (l *Library) mediaResponse(req *http.Request, e *catalogEntry, name string) (*generatedHTTPResponse, error) {
+	ctx := req.Context()
 	seg, ok := parseSegmentName(name)
 	if !ok {
 		return nil, errNoAsset // an unrelated file with a similar name
@@ -240,6 +242,7 @@ func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name strin
 		seg.loop > 0 && !newCarousel(o.asset, e.stagger).isCurrentLoop(seg.loop, time.Now()) {
 		return nil, errNoSegment
 	}
+	from.prepareSegment(req, seg)
 	body, err := muxSegment(ctx, o, from, seg)
 	l.warn(o, o.asset.Warnings()...)
 	var cause asset.FormatError

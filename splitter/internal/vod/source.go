@@ -120,10 +120,15 @@ type cachedFile struct {
 	versions       fileVersions
 	memory         *memoryReservation // set while the asset is being opened
 	segment        *segmentBody       // set while a segment is being muxed for HTTP
+	hlsSegments    *segmentName       // names the cached segments that may stand in for ranges; see store_once.go
+	bypassesCache  bool               // ranges are not stored, because the segment will be
 	fileVersion
 }
 
-var _ asset.PlaylistFile = (*cachedFile)(nil)
+var (
+	_ asset.PlaylistFile = (*cachedFile)(nil)
+	_ asset.MuxedFile    = (*cachedFile)(nil)
+)
 
 // Size implements asset.File.
 func (f *cachedFile) Size() int64 { return f.size }
@@ -178,17 +183,17 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 		}
 		return data, err
 	}
-	// Mark the request as coming from a cluster peer, so that it counts as already admitted and takes no viewer slot.
-	ctx = proxy.WithViewer(ctx, &proxy.Viewer{Peer: true, Protocol: "http", Method: http.MethodGet, Path: f.path})
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, (&url.URL{Path: f.path}).String(), http.NoBody)
-	if err != nil {
-		return nil, err
-	}
+	req := newCacheRequest(ctx, f.path)
 	if !whole {
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", from, to-1))
 	}
 	if f.mustRevalidate {
 		req.Header.Set("Cache-Control", "max-age="+strconv.Itoa(int(playlistTTL/time.Second)))
+	}
+	if f.bypassesCache {
+		if data, err := f.rangePastCache(req, from, to); data != nil || err != nil {
+			return data, err
+		}
 	}
 	res, err := f.library.cache.RoundTrip(req)
 	if err != nil {
@@ -198,6 +203,11 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 	if whole && res.StatusCode == http.StatusOK {
 		return f.readAll(res)
 	}
+	return f.readRange(res, from, to)
+}
+
+// readRange returns the bytes in [from, to) from the response to a request for them.
+func (f *cachedFile) readRange(res *http.Response, from, to int64) ([]byte, error) {
 	skip, err := f.checkResponse(res, from)
 	if err != nil {
 		return nil, err

@@ -33,7 +33,7 @@ func (a *Asset) readLimited(ctx context.Context, from File, n int, tracks []int,
 		return ErrNotFound
 	}
 	limited := sizeLimitedSink{SampleSink: sink}
-	err := a.reader.readSegment(ctx, from, n, tracks, &limited)
+	err := a.readSamples(ctx, from, n, tracks, &limited)
 	if err == nil && limited.isExceeded() {
 		err = malformed("segment %d is too large: %d samples of %d bytes in total", n, limited.samples, limited.bytes)
 	}
