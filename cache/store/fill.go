@@ -163,6 +163,9 @@ func (b *Fill) buffer(ctx context.Context) ([]byte, error) {
 	return b.discard[:min(len(b.discard), b.full-at)], nil
 }
 
+// minPopulated is the chunk size, in bytes, from which a system call is cheaper than the page faults that it saves.
+const minPopulated = 128 << 10
+
 // beginChunk allocates chunk n, unless the object already has it.
 func (b *Fill) beginChunk(ctx context.Context, n int, m *BaseMetadata) error {
 	o := b.o
@@ -173,6 +176,9 @@ func (b *Fill) beginChunk(ctx context.Context, n int, m *BaseMetadata) error {
 	c, err := b.allocChunk(ctx, o.overhead(n))
 	if err != nil {
 		return err
+	}
+	if m.Size >= 0 && b.full >= minPopulated {
+		populate(c.AvailableBuffer())
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 // A sizeClass allocates blocks of one size as slots of one MAP_NORESERVE mapping.
 //
 // Most of a block's cost is the kernel zeroing and mapping its pages. Allocating, writing and freeing 1 MiB took 520
-// µs. With MADV_POPULATE_WRITE it took 430 to 460 µs, too small a gain for committing pages that may stay unused.
+// µs. With MADV_POPULATE_WRITE it took 430 to 460 µs, so that is used where all pages are certain to be written.
 // Reusing the previous block's pages took 28 µs (virtual EPYC, Linux 6.18), so a few free slots are kept warm. Huge
 // pages would take 80 µs, but commit 2 MiB where 4 KiB are needed.
 //
@@ -66,8 +66,7 @@ func (c *sizeClass) take() []byte {
 	}
 	from, to := slot*c.size, (slot+1)*c.size
 	if fresh && slot%populateBatch == 0 && c.size == int(minBlock) {
-		// older kernels fault each page in on first use
-		unix.Madvise(c.mapping[from:min(from+populateBatch*c.size, len(c.mapping))], unix.MADV_POPULATE_WRITE)
+		populate(c.mapping[from:min(from+populateBatch*c.size, len(c.mapping))])
 	}
 	return c.mapping[from:to:to]
 }
@@ -147,6 +146,9 @@ func (c *sizeClass) slotOf(b []byte) uint32 {
 	}
 	return uint32(slot)
 }
+
+// populate faults in the pages of b at once. Older kernels fault each page in on first use.
+func populate(b []byte) { unix.Madvise(b, unix.MADV_POPULATE_WRITE) }
 
 // discard returns pages to the OS; they then read as zeros. It fails only under mlockall, where nothing can be returned
 // anyway.

@@ -17,3 +17,5 @@ func (c *sizeClass) trim([]byte)       {}
 func (c *sizeClass) free([]byte, bool) {}
 func (c *sizeClass) close()            {}
 func (c *sizeClass) ping()             {}
+
+func populate([]byte) {}
