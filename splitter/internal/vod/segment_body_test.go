@@ -33,4 +33,8 @@ func TestSegmentBodyKeepsItsBuffer(t *testing.T) {
 		check(newBody(fill))
 	}
 	check(slow, want[10:])
+	var large segmentBody
+	if large.allocRange(maxPooledRange + 1); large.buffer != nil {
+		t.Error("an oversized buffer would be recycled")
+	}
 }
