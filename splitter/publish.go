@@ -1,6 +1,9 @@
 package splitter
 
 import (
+	"context"
+
+	"weir/proxy"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/protocol"
@@ -16,13 +19,22 @@ func newHub(o Options, env *protocol.Dependencies, pull live.PullFunc) *publish.
 		}
 	}
 	return publish.NewHub(publish.Config{
-		Rules: rules, Pull: pull, Gate: env.Gate, Upstream: env.Upstream, Log: env.Log, Metrics: env.Metrics,
+		Rules: rules, Pull: pull, Open: protocol.Open, Gate: env.Gate, Upstream: env.Upstream, Log: env.Log, Metrics: env.Metrics,
 		Timeout: o.Timeout, ReconnectTimeout: o.Wait, FailbackDelay: o.Failback, Strict: o.Strict,
 	})
 }
 
 // Publishers returns the encoders that publish to this node, sorted by path.
-func (s *Splitter) Publishers() []stream.Publisher { return s.env.Publishers.Publishers() }
+func (s *Splitter) Publishers() []stream.Publisher { return s.env.Publishers.Publishers(false) }
+
+// OwnPublishers is like Publishers, without those of InheritPublisher.
+func (s *Splitter) OwnPublishers() []stream.Publisher { return s.env.Publishers.Publishers(true) }
+
+// InheritPublisher takes over a publisher of an older process, which link leads to. It may be called before Run. The
+// caller must call run, which returns when the publisher has ended or ctx is done.
+func (s *Splitter) InheritPublisher(ctx context.Context, p stream.Publisher, link *proxy.Link) (run func(), err error) {
+	return s.env.Publishers.Inherit(ctx, p, link)
+}
 
 // DisconnectPublisher ends the publisher with the given ID, and reports whether there is one.
 func (s *Splitter) DisconnectPublisher(id string) bool { return s.env.Publishers.Disconnect(id) }

@@ -36,7 +36,8 @@ import (
 // Config configures a Hub.
 type Config struct {
 	Rules    Rules
-	Pull     live.PullFunc // supplies all feeds that do not come from a publisher at this edge
+	Pull     live.PullFunc       // supplies all feeds that do not come from a publisher at this edge
+	Open     live.OpenSourceFunc // for Hub.Inherit
 	Gate     proxy.Admitter
 	Upstream proxy.Upstream // finds and dials other edges if it is a proxy.Directory
 	Log      *zap.Logger
@@ -195,6 +196,20 @@ func (h *Hub) sessionsAt(path string) (all []*session) {
 	return all
 }
 
+// isConnecting reports whether a publisher of the path has just been admitted here, and is about to send.
+func (h *Hub) isConnecting(path string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(h.byPath[path], func(p *Publisher) bool {
+		s := p.session.Load()
+		return (s == nil || s.feed.Load() == nil) && time.Since(p.since) < connectTimeout
+	})
+}
+
+// connectTimeout is how long a new viewer waits for a publisher that is connecting. OBS takes up to 3 s to reveal its
+// tracks.
+const connectTimeout = 5 * time.Second
+
 // ruleOf returns the rule of a path. ok is false unless the path accepts publishers.
 func (h *Hub) ruleOf(path string) (r Rule, ok bool) {
 	r, ok = h.cfg.Rules.match(path)
@@ -239,10 +254,11 @@ func (h *Hub) sessions() (all []*session) {
 	return all
 }
 
-// Publishers returns the publishers at this edge that have begun to send, sorted by path.
-func (h *Hub) Publishers() (all []stream.Publisher) {
+// Publishers returns the publishers at this edge that have begun to send, sorted by path. With ownOnly, it leaves out
+// those of Inherit.
+func (h *Hub) Publishers(ownOnly bool) (all []stream.Publisher) {
 	for _, s := range h.sessions() {
-		if f := s.feed.Load(); f != nil {
+		if f := s.feed.Load(); f != nil && !(ownOnly && s.isInherited) {
 			all = append(all, s.status(f))
 		}
 	}

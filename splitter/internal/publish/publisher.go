@@ -24,6 +24,8 @@ type Publisher struct {
 	ticket proxy.Ticket // nil until it is admitted
 	since  time.Time    // set by Hub.register
 
+	isInherited bool // it is connected to an older process; see Hub.Inherit
+
 	ctx  context.Context
 	stop context.CancelCauseFunc
 
@@ -59,12 +61,14 @@ func (p *Publisher) Log() *zap.Logger { return p.log }
 // the connection change, the protocol may end its source and call Run with a new one.
 //
 // src should list video before audio, because viewers can only continue with a publisher that has the same order.
-func (p *Publisher) Run(src live.Source) error {
-	s := &session{Publisher: p, id: p.hub.nextID(), source: src}
+func (p *Publisher) Run(src live.Source) error { return p.run(p.hub.nextID(), src) }
+
+func (p *Publisher) run(id publisherID, src live.Source) error {
+	s := &session{Publisher: p, id: id, source: src}
 	s.running, s.end = context.WithCancelCause(p.ctx)
 	p.session.Store(s)
 	defer p.session.Store(nil)
-	return s.run()
+	return s.serve()
 }
 
 // Close releases the publisher's path and its admission slot. It is called once, after Run has returned.

@@ -32,7 +32,7 @@ type session struct {
 	keyframeInterval atomic.Int64 // the last one, in nanoseconds; 0 if unknown
 }
 
-func (s *session) run() error {
+func (s *session) serve() error {
 	defer s.sourceRun.Do(func() {}) // waits for the source, or keeps it from starting
 	defer s.end(context.Canceled)
 	f, err := s.hub.Feeds.Open(s.running, s.id.key(s.path))

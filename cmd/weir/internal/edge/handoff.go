@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
+	"encoding/json"
 	"errors"
 	"io"
 	"net"
@@ -120,6 +121,11 @@ func (s *streamHandoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	if id, ok := strings.CutPrefix(path, segmentsPrefix); ok && s.serveSegments(c, id) {
 		return
 	}
+	if host, ok := s.mode.(publisherHost); ok && path == publishersRequest {
+		list, _ := json.Marshal(host.OwnPublishers())
+		c.Write(append([]byte{replyAvailable}, list...)) //nolint:errcheck // the client sees the failure
+		return
+	}
 	if !s.mode.Feeds(path) {
 		c.Write([]byte{replyUnavailable}) //nolint:errcheck // the client sees the failure
 		return
@@ -201,11 +207,8 @@ const oldProcessOrigin = "the process before"
 // DialRTSP implements proxy.Upstream.
 func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if w.Origin+w.Edge == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !u.isGone.Load() {
-		if c := u.dialOldProcess(ctx, w.Path); c != nil {
-			return &proxy.Link{
-				Conn: c, URL: &url.URL{Scheme: "rtsp", Host: u.Addr, Path: w.Path}, Origin: oldProcessOrigin,
-				Mark: "borrowed", Own: true, Fail: func(error) {},
-			}, nil
+		if link := u.dialStream(ctx, w.Path); link != nil {
+			return link, nil
 		}
 	}
 	return u.Upstream.DialRTSP(ctx, w)
@@ -231,6 +234,18 @@ func (u *streamHandoffUpstream) ReadOldProcess(ctx context.Context, id string) i
 		context.AfterFunc(ctx, func() { c.Close() })
 	}
 	return c
+}
+
+// dialStream returns a link to the old process if that has the stream at path, and otherwise nil.
+func (u *streamHandoffUpstream) dialStream(ctx context.Context, path string) *proxy.Link {
+	c := u.dialOldProcess(ctx, path)
+	if c == nil {
+		return nil
+	}
+	return &proxy.Link{
+		Conn: c, URL: &url.URL{Scheme: "rtsp", Host: u.Addr, Path: path}, Origin: oldProcessOrigin,
+		Mark: "borrowed", Own: true, Fail: func(error) {},
+	}
 }
 
 // dialOldProcess returns a connection on which the old process serves path, or nil.

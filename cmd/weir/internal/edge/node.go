@@ -257,6 +257,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	base := context.WithoutCancel(ctx)
 	serving, stopServing := context.WithCancel(base)
 	defer stopServing()
+	defer n.inheritPublishers()()
 	go service.OnHangup(serving, n.handleHangup, n.log)
 	go service.OnSignal(serving, n.handleUpgradeSignal, upgradeSignals...)
 	n.log.Info("starting weir", n.startFields...)

@@ -32,8 +32,9 @@ type binaryUpgrader struct {
 	inherited *inherit.State
 	// held while a new process starts, and forever once it serves; only ever taken with TryLock
 	mu         sync.Mutex
-	successors chan *inherit.Successor // capacity 1; received by Run
-	executable os.FileInfo             // at startup; nil if unknown
+	successors chan *inherit.Successor  // capacity 1; received by Run
+	older      []*streamHandoffUpstream // set by inheritPublishers, before an upgrade can begin
+	executable os.FileInfo              // at startup; nil if unknown
 }
 
 // An upgradeHandoffState is what the old process passes to the new one. Its JSON form is shared with other releases.
@@ -44,6 +45,8 @@ type upgradeHandoffState struct {
 	Orders  admission.AdminState   // bans and the drain state that operators have set
 	// HasPeers says that other edges may have streams, which the new process must learn before it dials an origin.
 	HasPeers bool
+	// Older lists the processes before the old one, which may still have publishers.
+	Older []streamHandoffEndpoint
 }
 
 var (
@@ -96,7 +99,7 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 	if n.discovery != nil {
 		l.Found = n.discovery.snapshot()
 	}
-	l.Orders = n.admission.AdminState()
+	l.Orders, l.Older = n.admission.AdminState(), n.olderProcesses()
 	l.HasPeers = n.Peers != nil && slices.ContainsFunc(n.Peers.Nodes(), func(p cluster.Node) bool {
 		return !p.Self && p.Role == cluster.Edge && p.State != cluster.Left
 	})
