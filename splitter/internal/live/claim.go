@@ -112,7 +112,9 @@ func (r *Registry) Leave(ctx context.Context) {
 	}
 	r.awaitSuccessors(ctx, func(f *Feed) bool {
 		_, claims := f.Claim()
-		return f.Directory != nil && (claims || f.awaitsSuccessor()) && f.Directory.OwnerOf(f.Path) != ""
+		_, from, _ := f.watchState()
+		return f.Directory != nil && (claims && !from.IsInput || f.awaitsSuccessor()) &&
+			f.Directory.OwnerOf(f.Path) != ""
 	})
 }
 

@@ -73,8 +73,9 @@ type Feed struct {
 
 // An Origin identifies the server that a feed is pulled from.
 type Origin struct {
-	Name   string // as in proxy.Link.Origin
-	IsPeer bool   // another edge of the cluster
+	Name    string // as in proxy.Link.Origin
+	IsPeer  bool   // another edge of the cluster
+	IsInput bool   // see InputKey; each edge reads the inputs itself, so none has to take the feed over
 }
 
 func newFeed(r *Registry, req feedOpenRequest) *Feed {
@@ -170,7 +171,7 @@ func (f *Feed) MarkAway() {
 	f.Flow.SourceLost()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.setState(Away, Origin{IsPeer: f.origin.IsPeer})
+	f.setState(Away, Origin{IsPeer: f.origin.IsPeer, IsInput: f.origin.IsInput})
 }
 
 // ObserveMedia records when the source last delivered a packet of any track, and of a video track. Feed.Flow cannot
@@ -240,12 +241,6 @@ func (f *Feed) watchState() (FeedState, Origin, <-chan struct{}) {
 func (f *Feed) State() FeedState {
 	s, _, _ := f.watchState()
 	return s
-}
-
-// Origin returns the server that the feed is pulled from. Its name is empty unless the feed is up.
-func (f *Feed) Origin() Origin {
-	_, from, _ := f.watchState()
-	return from
 }
 
 // Since returns when the state last changed.

@@ -44,3 +44,6 @@ func (r *Registry) IsReserved(path string) bool {
 	}
 	return r.IsSource(path) && !r.sourceConfig(path).Fallback
 }
+
+// HasPublisher reports whether an encoder publishes path at any edge. Its stream then wins over those of origins.
+func (r *Registry) HasPublisher(path string) bool { return r.cfg.Publishing.HasPublisher(path) }

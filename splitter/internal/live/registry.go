@@ -216,7 +216,7 @@ func (r *Registry) acquire(ctx context.Context, req feedOpenRequest) (f *Feed, i
 // findOrAdd returns the feed that req names, and registers a new one if necessary, without starting it. If the error is
 // errQueryPending, f is another feed of the same path, and the caller must wait for it to finish opening.
 func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err error) {
-	isPublished, upstream := r.cfg.Publishing.HasPublisher(req.Path), r.cfg.Publishing.UpstreamOf(req.StreamKey)
+	isPublished, upstream := r.HasPublisher(req.Path), r.cfg.Publishing.UpstreamOf(req.StreamKey)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.find(req.StreamKey)

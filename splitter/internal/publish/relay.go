@@ -23,6 +23,7 @@ type relay struct {
 	tsTrack int // the track that carries MPEG-TS, or -1
 	splicer *tsrtp.Splicer
 	scratch []byte
+	failure error // a panic in Flush
 }
 
 // start begins with the cached GOP of an input. If the feed already has viewers, the GOP's timestamps are compressed,
@@ -95,6 +96,20 @@ func (r *relay) Flush(flow.DatagramBatch) (more bool) {
 		}
 	}
 	return true
+}
+
+// Abort implements flow.AbortableReceiver.
+func (r *relay) Abort(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failure = err
+}
+
+// err returns why the relay has failed, or nil.
+func (r *relay) err() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failure
 }
 
 func (r *relay) copyReport(track int, rtcp []byte) {

@@ -21,7 +21,9 @@ const gossipDelay = time.Second
 
 var (
 	errGaveUp       = errors.New("no publisher came back")
-	errDisconnected = errors.New("the publisher has disconnected")
+	errDisconnected = errors.New("the publisher or fallback has disconnected")
+	errStalled      = errors.New("the publisher or fallback has stalled")
+	errDisplaced    = errors.New("a preferred publisher delivers")
 )
 
 // A selector is the live.PullFunc of a path that accepts publishers. It keeps the inputs of all the path's publishers
@@ -37,18 +39,17 @@ type selector struct {
 	openers sync.WaitGroup
 
 	relay     relay
-	current   *input      // what viewers see, or nil
-	origin    live.Origin // of current, as the feed shows it
-	unshow    func()      // undoes markShown
-	awaySince time.Time   // when current became nil
+	current   *input    // what viewers see, or nil
+	unshow    func()    // undoes markShown
+	awaySince time.Time // when current became nil
 }
 
 func newSelector(h *Hub, f *live.Feed, r Rule) *selector {
 	s := &selector{hub: h, feed: f, opened: make(chan struct{}, 1), awaySince: time.Now()}
 	switch _, isPublished := h.ruleOf(r.Fallback); {
-	case r.Fallback == "" || h.Feeds.IsSource(f.Path):
+	case h.Feeds.IsSource(f.Path), r.Fallback == "" && h.Feeds.HasOrigins():
 		s.fallback = fallbackKey(f.Path)
-	case !isPublished: // or two paths could be each other's fallback
+	case r.Fallback != "" && !isPublished: // or two paths could be each other's fallback
 		s.fallback = live.StreamKey{Path: r.Fallback}
 	}
 	return s
@@ -61,6 +62,8 @@ func (s *selector) run(ctx context.Context) error {
 	defer s.leave()
 	if s.hub.directory != nil {
 		s.hub.directory.AwaitAnnouncements(ctx)
+	}
+	for s.hub.isConnecting(s.feed.Path) && len(s.hub.offers(s.feed.Path)) == 0 && proxy.Sleep(ctx, pollInterval/5) {
 	}
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -127,9 +130,9 @@ func (s *selector) step(now time.Time) error {
 	switch c := s.current; {
 	case c == nil:
 	case c.feed != s.relay.from:
-		s.lose(now, "", errDisconnected)
+		s.lose(now, errDisconnected)
 	case !c.isDelivering() && now.Sub(c.activity.last) > s.hub.cfg.Timeout:
-		s.lose(now, stream.NoMedia, live.ErrNoMedia)
+		s.lose(now, errStalled)
 	}
 	next, mismatch := s.choose(now)
 	switch {
@@ -138,11 +141,13 @@ func (s *selector) step(now time.Time) error {
 		return mismatch
 	case next != nil:
 		s.switchTo(next)
+	case !s.feed.IsOpen():
+		return s.checkOpening(now.Sub(s.awaySince))
 	case s.current == nil:
-		return s.checkAway(now)
+		return s.checkAway(now.Sub(s.awaySince))
 	}
 	s.reportMedia()
-	return nil
+	return s.relay.err()
 }
 
 // choose returns the input to switch to, or nil to stay. mismatch is set if viewers cannot continue with that input.
@@ -196,14 +201,25 @@ func describeTracks(s *sdp.Session) (all []string) {
 	return all
 }
 
+// switchTo makes viewers see next. The feed never counts as coming from another edge, even if its input does. It so
+// claims the stream, and HLS stays with the oldest claim whichever publisher is active.
 func (s *selector) switchTo(next *input) {
 	if s.feed.IsOpen() {
 		s.hub.metrics.switches.Inc()
 		s.feed.Log.Info("switching the input", zap.String("to", next.name()))
 	}
-	s.leave()
-	s.current, s.origin, s.unshow = next, live.Origin{}, s.markShown(next)
+	if c := s.current; c != nil {
+		cause := errStalled
+		if c.isDelivering() {
+			cause = errDisplaced
+		}
+		s.leave()
+		s.feed.Progress.Interrupted("", cause)
+	}
+	s.current, s.unshow = next, s.markShown(next)
 	s.relay.start(next.feed, s.feed)
+	s.feed.MarkUp(live.Origin{Name: next.name(), IsInput: true})
+	s.feed.Progress.Delivering(next.name())
 }
 
 // markShown makes an input active in the status, if it is a publisher at this edge.
@@ -217,18 +233,14 @@ func (s *selector) markShown(in *input) (undo func()) {
 	return func() {}
 }
 
-// reportMedia passes the state of the current input on to the feed. The feed takes the input's origin, so that HLS is
-// packaged at the edge of the publisher.
+// reportMedia passes the arrival times and the title of the current input on to the feed.
 func (s *selector) reportMedia() {
-	in := s.current
-	if from := in.feed.Origin(); from != s.origin && from.Name != "" {
-		s.origin = from
-		s.feed.MarkUp(from)
-		s.feed.Progress.Delivering(in.name())
-	}
-	at := in.feed.Flow.Arrivals()
+	from := s.current.feed.Flow
+	at := from.Arrivals()
 	s.feed.ObserveMedia(at.Any, at.Video)
-	s.feed.Flow.SetTitle(in.feed.Flow.Title())
+	if title := from.Title(); title != s.feed.Flow.Title() {
+		s.feed.Flow.SetTitle(title)
+	}
 }
 
 func (s *selector) leave() {
@@ -240,26 +252,29 @@ func (s *selector) leave() {
 }
 
 // lose leaves the current input. Viewers stay connected.
-func (s *selector) lose(now time.Time, reason stream.FailureReason, err error) {
+func (s *selector) lose(now time.Time, cause error) {
 	s.leave()
 	s.awaySince = now
-	s.feed.Progress.Interrupted(reason, err)
-	if s.feed.IsOpen() {
-		s.feed.MarkAway()
-	}
+	s.feed.Progress.Interrupted("", cause)
+	s.feed.MarkAway()
 }
 
-// checkAway returns an error if the feed has had no input for too long.
-func (s *selector) checkAway(now time.Time) error {
-	away := now.Sub(s.awaySince)
-	if s.feed.IsOpen() {
-		if away > s.hub.cfg.ReconnectTimeout {
-			return errGaveUp
-		}
-		return nil
+// checkAway is called while an open feed has no input. It returns an error once viewers have waited long enough.
+func (s *selector) checkAway(away time.Duration) error {
+	if away > s.hub.cfg.ReconnectTimeout {
+		return errGaveUp
 	}
-	if away > live.KeyframeTimeout {
-		return refusal(proxy.OriginSlow, "the publisher is connected, but sends no media")
+	if away > s.hub.cfg.Timeout && s.feed.Progress.Status().State != stream.Failed {
+		s.feed.Progress.Interrupted(stream.NoMedia, errors.New("no publisher or fallback delivers"))
+	}
+	return nil
+}
+
+// checkOpening is called while a feed waits for its first input. It returns the refusal for the viewers once all inputs
+// have failed: that of the last one, which is the fallback if there is one.
+func (s *selector) checkOpening(waited time.Duration) error {
+	if waited > live.KeyframeTimeout {
+		return refusal(proxy.OriginSlow, "the publisher or the fallback is connected, but sends no media")
 	}
 	err := notPublished()
 	for _, in := range s.inputs {
@@ -270,7 +285,7 @@ func (s *selector) checkAway(now time.Time) error {
 	switch reason := proxy.Refused(err).Reason; {
 	case reason != proxy.NotFound && reason != proxy.NoOrigin:
 		return err
-	case s.hub.directory != nil && away < gossipDelay:
+	case s.hub.directory != nil && waited < gossipDelay:
 		return nil
 	}
 	return notPublished()

@@ -140,7 +140,8 @@ func (s *Router) resolveSuffix(of *Route, path, suffix string) proxy.Route {
 	case !proxy.IsCleanPath(r.Stream): // /cam/sub/...ts would name /cam/sub/..
 		return proxy.Route{Kind: proxy.RouteFile}
 	default:
-		r.Exists = feeds.IsSource(r.Stream) || feeds.Active(live.StreamKey{Path: r.Stream}) != nil
+		r.Exists = feeds.IsSource(r.Stream) || feeds.Active(live.StreamKey{Path: r.Stream}) != nil ||
+			feeds.HasPublisher(r.Stream)
 	}
 	return r
 }

@@ -116,9 +116,11 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return h
 }
 
-// mayBeFile reports whether an origin may have a file at the URL of route. It cannot for a Prefix or Resolve route.
+// mayBeFile reports whether an origin's file may be served at the URL of route. It cannot for a Prefix or Resolve
+// route, or for a published stream.
 func (s *Router) mayBeFile(route proxy.Route) bool {
-	return route.Stream == "" || route.Suffix != "" && s.reserved(route.Suffix) == nil
+	return route.Stream == "" ||
+		route.Suffix != "" && s.reserved(route.Suffix) == nil && !s.cfg.Feeds.HasPublisher(route.Stream)
 }
 
 var errStreamOnly = errors.New("the credentials cover a stream of this name, but not a file")
@@ -208,8 +210,9 @@ func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) boo
 	return err == nil
 }
 
-// IsKnown reports whether path is a configured source, a running feed or a VOD asset. It contacts no origin.
+// IsKnown reports whether path is a configured source, a running feed, a published stream or a VOD asset. It contacts no
+// origin.
 func (s *Router) IsKnown(path string) bool {
 	return s.cfg.IsVOD(path+"/") && !strings.Contains(path[strings.LastIndexByte(path, '/'):], ".") ||
-		s.cfg.Feeds.IsSource(path) || len(s.cfg.Feeds.AtPath(path)) > 0
+		s.cfg.Feeds.IsSource(path) || len(s.cfg.Feeds.AtPath(path)) > 0 || s.cfg.Feeds.HasPublisher(path)
 }

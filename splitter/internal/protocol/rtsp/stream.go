@@ -50,7 +50,7 @@ func (r streamResolver) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Vie
 	case err != nil:
 		return nil, err
 	case v.Method == "DESCRIBE":
-		own.described = n
+		own.described = f.StreamKey // for a peer, it may be an input
 	}
 	return r.s.streams.Of(f), nil
 }

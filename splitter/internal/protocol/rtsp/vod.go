@@ -33,7 +33,7 @@ var (
 // running feeds take precedence, since a library's pattern may cover their paths.
 func (s *Server) openAsset(ctx context.Context, v *proxy.Viewer) (*vod.Presentation, error) {
 	if s.cfg.VOD == nil || !s.cfg.VOD.HasRTSPPath(v.Path) || s.cfg.Feeds.IsSource(v.Path) ||
-		slices.ContainsFunc(s.cfg.Feeds.AtPath(v.Path), (*live.Feed).IsOpen) {
+		s.cfg.Feeds.HasPublisher(v.Path) || slices.ContainsFunc(s.cfg.Feeds.AtPath(v.Path), (*live.Feed).IsOpen) {
 		return nil, nil
 	}
 	release, err := s.cfg.Feeds.ReserveVOD(ctx, v, v.Path)
