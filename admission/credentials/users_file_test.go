@@ -73,7 +73,7 @@ func TestUsersFileErrors(t *testing.T) {
 	f("a\x00n:"+hash, "control characters")
 	f("a\xffn:"+hash, "not in UTF-8")
 	f(strings.Repeat("n", 256)+":"+hash, "more than 255 bytes")
-	f("ann:"+hash+" swordfish", "option 1: must be class=, max= or path=")
+	f("ann:"+hash+" swordfish", "option 1: must be class=, max=, path= or publish=")
 	f("ann:"+hash+" max=2 "+hash, "option 2: must be")
 	f("ann:"+hash+" Path=/a", "must be class=")
 	f("ann:"+hash+" max=0", "a positive number")

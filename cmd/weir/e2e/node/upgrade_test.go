@@ -70,7 +70,7 @@ func newUpgradeTestbed(t *testing.T) *upgradeTestbed {
 		"-origin", r.camera.URL(), "-origin", server.URL, "-rtsp", r.host+harness.RTSPPort, "-http",
 		r.host+harness.HTTPPort, "-admin", r.host+harness.AdminPort,
 		"-splitter.udp", udp.LocalAddr().String(), "-cache.dir", filepath.Join(dir, "cache"), "-cache.disk", "64MiB",
-		"-cluster.listen", r.host+harness.GossipPort, "-cluster.name", "edge1")
+		"-cluster.listen", r.host+harness.GossipPort, "-cluster.name", "edge1", "-publish", "/pushed")
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "NOTIFY_SOCKET="+socket.Name, "PATH="+dir+":"+os.Getenv("PATH"))
 	r.edge = proxytest.Start(t, cmd)
 	t.Cleanup(r.checkLog)
@@ -358,4 +358,34 @@ func TestUpgradeRestartsCrashedSuccessor(t *testing.T) {
 	if err := r.edge.Wait(); err != nil {
 		t.Errorf("the old process: %v", err)
 	}
+}
+
+// A publisher stays connected through two upgrades. The newest process serves its stream, and can replace it.
+func TestUpgradeKeepsPublishers(t *testing.T) {
+	t.Parallel()
+	r := newUpgradeTestbed(t)
+	url := "rtsp://" + r.host + harness.RTSPPort + "/pushed/a"
+	encoder := edgetest.Publish(t, url, 'p')
+	first := edgetest.Watch(t, url, "tcp")
+	var pids [2]int
+	for i := range pids {
+		out, err := r.upgrade()
+		if _, scanErr := fmt.Sscanf(out, "process %d serves", &pids[i]); err != nil || scanErr != nil {
+			t.Fatalf("upgrade: %v, %s", err, out)
+		}
+		r.stopAtCleanup(pids[i])
+		r.nextNotification()
+		proxytest.WaitFor(t, "the old process has closed its admin API", func() bool {
+			log, _ := os.ReadFile(r.log)
+			return bytes.Count(log, []byte("configuration reloaded")) >= 2*(i+1) // before and after
+		})
+	}
+	proxytest.WaitFor(t, "the second process to exit", func() bool { return syscall.Kill(pids[0], 0) != nil })
+	late := edgetest.Watch(t, url, "tcp")
+	edgetest.WaitForMark(t, 'p', first, late)
+	first.Leave()
+	encoder.Conn.Close()
+	proxytest.Must(t, r.edge.Wait())
+	edgetest.Publish(t, url, 'q')
+	edgetest.WaitForMark(t, 'q', late)
 }

@@ -291,6 +291,7 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 	t.Parallel()
 	o := edgetest.Origin(t, origintest.Options{HTTP: proxytest.Host() + ":0"})
 	c := newClient(t, "-origin", o.URL(), "-origin", o.HTTPURL(), "-cluster.listen", "127.0.0.1:0",
+		"-publish", "/pushed",
 		"-admin.token", "t0ken", "-splitter.source", "/fixed=rtsp://me:s3cret@"+proxytest.ClosedAddr(t)+"/s3cret")
 	for range 3 {
 		proxytest.Dial(t, "rtsp://"+c.node.Front.RTSPAddr().String()+"/live/clock").Watch()
@@ -391,6 +392,16 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 			t.Errorf("%s %s: %.1000s, want %s", step.id, step.target, got, step.want)
 		}
 	}
+	encoder := edgetest.Publish(t, "rtsp://"+c.node.Front.RTSPAddr().String()+"/pushed?backup=1&key=s3cret", 'b')
+	var publishers []stream.Publisher
+	proxytest.WaitFor(t, "the publisher is active", func() bool {
+		publishers = result[api.ListPage[stream.Publisher]](c, "listPublishers", "?path=/pushed", "").Items
+		return len(publishers) == 1 && publishers[0].State == stream.PublisherActive
+	})
+	c.do(200, "listEvents", "?path=/pushed", "")
+	c.do(404, "disconnectPublisher", "none", "")
+	c.do(204, "disconnectPublisher", publishers[0].ID, "")
+	encoder.WantEnd()
 	for _, item := range c.doc.Paths.Map() {
 		for _, op := range item.Operations() {
 			if !c.succeeded[op.OperationID] {

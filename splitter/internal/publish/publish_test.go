@@ -1,0 +1,430 @@
+package publish_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/proxy/stream"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/publish"
+)
+
+func TestMain(m *testing.M) { proxytest.Main(m) }
+
+const (
+	failback  = 10 * time.Second
+	reconnect = 30 * time.Second
+	otherSDP  = proxytest.SDPHead + proxytest.SDPH264 + "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 PCMA/8000\r\n"
+)
+
+// sources is an upstream with configured sources, by path. Each sends video with the mark 's'.
+type sources struct {
+	proxy.Upstream
+	proxy.NoOrigins
+	targets map[string]string
+}
+
+func (s sources) Source(path string) bool         { return s.targets[path] != "" }
+func (s sources) SourceTarget(path string) string { return s.targets[path] }
+
+// A node is a hub with its registry, in a synctest bubble.
+type node struct {
+	*publish.Hub
+	t    *testing.T
+	gate proxytest.FakeAdmitter
+	logs *observer.ObservedLogs
+}
+
+// withNode runs a test with -publish /live/ and /loop/#fallback=/slate. An origin has the stream /live/origin.
+func withNode(t *testing.T, test func(t *testing.T, n *node)) {
+	synctest.Test(t, func(t *testing.T) {
+		rules, err := publish.ParseRules("/live/ /loop/#fallback=/slate")
+		proxytest.Must(t, err)
+		up := sources{targets: map[string]string{
+			"/live/camera": "rtsp://a", "/live/gate": "rtsp://a#fallback", "/slate": "rtsp://a",
+		}}
+		core, logs := observer.New(zap.InfoLevel)
+		n := &node{t: t, logs: logs}
+		n.Hub = publish.NewHub(publish.Config{
+			Rules: rules, Gate: &n.gate, Upstream: up, Log: zap.New(core), Metrics: prometheus.NewRegistry(),
+			Timeout: 5 * time.Second, ReconnectTimeout: reconnect, FailbackDelay: failback,
+			Pull: func(ctx context.Context, f *live.Feed) error {
+				if !up.Source(f.Path) && f.Path != "/live/origin" {
+					return &proxy.Refusal{Reason: proxy.NoOrigin}
+				}
+				camera := proxytest.NewCamera(f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio)).Packet)
+				f.MarkUp(live.Origin{Name: "camera"})
+				edgetest.SendMarked(ctx, camera, 's')
+				return nil
+			},
+		})
+		n.Feeds = livetest.NewRegistry(t,
+			live.RegistryConfig{Pull: n.Pull, Publishing: n.Hub, Upstream: up, Log: zap.New(core)}, livetest.NoBatch)
+		test(t, n)
+	})
+}
+
+// wait advances the bubble's clock.
+func wait(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
+}
+
+// An encoder is a live.Source that a test can freeze or kill.
+type encoder struct {
+	sdp  *sdp.Session
+	send func(context.Context, *proxytest.Camera)
+
+	freeze, kill context.CancelFunc
+	sending      context.Context
+	alive        context.Context
+	ended        chan error // the result of Publisher.Run
+}
+
+func (e *encoder) Description() *sdp.Session { return e.sdp }
+func (e *encoder) Close()                    {}
+
+func (e *encoder) Run(ctx context.Context, to live.Sink) error {
+	defer context.AfterFunc(ctx, e.kill)()
+	camera := proxytest.NewCamera(to.Packet)
+	camera.Renumber()
+	e.send(e.sending, camera)
+	<-e.alive.Done()
+	return io.EOF
+}
+
+func (n *node) accept(target string) (*publish.Publisher, error) {
+	v := proxytest.NewViewer("rtsp", "", 1)
+	v.Path, v.Query, _ = strings.Cut(target, "?")
+	return n.Accept(n.t.Context(), v)
+}
+
+func (n *node) publish(target string, mark byte) *encoder {
+	n.t.Helper()
+	return n.publishWith(target, proxytest.SDPVideoAudio,
+		func(ctx context.Context, c *proxytest.Camera) { edgetest.SendMarked(ctx, c, mark) })
+}
+
+func (n *node) publishWith(target, text string, send func(context.Context, *proxytest.Camera)) *encoder {
+	n.t.Helper()
+	p, err := n.accept(target)
+	proxytest.Must(n.t, err)
+	e := &encoder{sdp: proxytest.ParseSDP(n.t, text), send: send, ended: make(chan error, 1)}
+	e.alive, e.kill = context.WithCancel(context.Background())
+	e.sending, e.freeze = context.WithCancel(e.alive)
+	proxytest.Go(n.t, func(context.Context) {
+		defer p.Close()
+		e.ended <- p.Run(e)
+	})
+	synctest.Wait()
+	return e
+}
+
+// A viewer checks that the video of a feed is continuous, and records its longest pause.
+type viewer struct {
+	livetest.IdleViewer
+	t    *testing.T
+	feed *live.Feed
+
+	mu      sync.Mutex
+	reader  flow.Reader
+	last    []byte // RTP packet
+	lastAt  time.Time
+	longest time.Duration
+	lag     time.Duration // how much further the timestamps have advanced than the clock
+}
+
+func (n *node) watch(path string) *viewer {
+	n.t.Helper()
+	f, err := n.Feeds.Open(n.t.Context(), live.StreamKey{Path: path})
+	proxytest.Must(n.t, err)
+	v := &viewer{t: n.t, feed: f, reader: *livetest.NewLiveReader(f)}
+	proxytest.Must(n.t, f.Subscribe(v))
+	n.t.Cleanup(f.Flow.Join(v))
+	return v
+}
+
+func (v *viewer) Flush(flow.DatagramBatch) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, p := range livetest.ReadAll(&v.reader, 0) {
+		if v.last != nil {
+			step := time.Duration(int32(p.Timestamp-rtp.Timestamp(v.last))) * time.Second / 90000
+			nal, mark := rtp.Payload(p.Bytes)[0], rtp.Payload(p.Bytes)[1]
+			if p.Seq != rtp.Seq(v.last)+1 || p.SSRC != rtp.SSRC(v.last) || step <= 0 ||
+				mark != rtp.Payload(v.last)[1] && nal != 0x65 {
+				v.t.Errorf("packet % x cannot follow % x", p.Bytes, v.last)
+			}
+			v.longest, v.lag = max(v.longest, time.Since(v.lastAt)), v.lag+step-time.Since(v.lastAt)
+		}
+		v.last, v.lastAt = p.Bytes, time.Now()
+	}
+	return false
+}
+
+// want checks that the viewer sees an encoder now, with no pause longer than limit since the last call.
+func (v *viewer) want(mark byte, limit time.Duration) {
+	v.t.Helper()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if got := rtp.Payload(v.last)[1]; got != mark || max(v.longest, time.Since(v.lastAt)) > limit ||
+		v.lag.Abs() > 300*time.Millisecond || v.feed.State() != live.Up {
+		v.t.Fatalf("the feed is %s; saw %c %v ago, after a pause of %v, with a lag of %v; want %c within %v",
+			v.feed.State(), got, time.Since(v.lastAt), v.longest, v.lag, mark, limit)
+	}
+	v.longest = 0
+}
+
+func (n *node) wantPublishers(want string) {
+	n.t.Helper()
+	var got []string
+	for _, p := range n.Publishers(false) {
+		got = append(got, string(p.Role)+" "+string(p.State))
+	}
+	if strings.Join(got, ", ") != want {
+		n.t.Errorf("publishers: %q, want %s", got, want)
+	}
+}
+
+const (
+	afterKill   = 200 * time.Millisecond
+	afterFreeze = 1200 * time.Millisecond
+)
+
+func TestBackupTakesOverAndPrimaryReturns(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		n.publish("/live/a?backup=1", 'b')
+		primary := n.publish("/live/a", 'p')
+		v := n.watch("/live/a")
+		wait(13 * time.Second) // in mid-GOP
+		v.want('p', afterKill)
+		n.wantPublishers("backup standby, primary active")
+
+		primary.kill()
+		wait(afterKill)
+		v.want('b', afterKill)
+
+		for range 5 { // a primary that keeps failing is not shown
+			primary = n.publish("/live/a", 'p')
+			wait(failback - time.Second)
+			v.want('b', afterKill)
+			primary.kill()
+		}
+		primary = n.publish("/live/a", 'p')
+		wait(failback + time.Second)
+		v.want('p', afterKill)
+
+		primary.freeze()
+		wait(afterFreeze)
+		v.want('b', afterFreeze)
+		n.wantPublishers("backup active, primary silent")
+		if err := <-primary.ended; !errors.Is(err, live.ErrNoMedia) {
+			t.Errorf("the frozen encoder ended with %v", err)
+		}
+		if feeds := n.Feeds.Status().Feeds; len(feeds) != 1 || len(n.Feeds.Running()) != 1 {
+			t.Errorf("inputs appear in the status: %+v", feeds)
+		}
+	})
+}
+
+func TestBackupThatConnectsAfterTheFailure(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		primary := n.publish("/live/a", 'p')
+		v := n.watch("/live/a")
+		wait(time.Second)
+		primary.kill()
+		wait(20 * time.Second)
+		backup := n.publish("/live/a?backup=true", 'b')
+		wait(time.Second)
+		v.want('b', 20*time.Second+afterKill)
+
+		backup.kill()
+		wait(reconnect + time.Second)
+		if _, err := n.Feeds.Open(t.Context(), v.feed.StreamKey); v.feed.State() != live.Ended ||
+			proxytest.ReasonOf(err) != proxy.NotFound {
+			t.Errorf("without publishers the feed is %s, and a new viewer gets %v", v.feed.State(), err)
+		}
+		n.publish("/live/a", 'p')
+		n.watch("/live/a") // the 404 is not remembered
+		if c := n.gate.Count(); c.Admits != 3 || c.Closes != 2 {
+			t.Errorf("admission: %+v", c)
+		}
+	})
+}
+
+func TestReconnectReplacesOnlyASilentConnection(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		first := n.publish("/live/a", '1')
+		v := n.watch("/live/a")
+		wait(3 * time.Second)
+		if _, err := n.accept("/live/a"); proxytest.ReasonOf(err) != proxy.AlreadyPublished {
+			t.Errorf("a second encoder got %v", err)
+		}
+		v.want('1', afterKill)
+
+		first.freeze()
+		n.publish("/live/a", '2')
+		wait(time.Second)
+		v.want('2', afterFreeze+afterKill)
+		if err := <-first.ended; !strings.Contains(err.Error(), "replaced") {
+			t.Errorf("the old connection ended with %v", err)
+		}
+	})
+}
+
+func TestFallbacks(t *testing.T) {
+	for _, path := range []string{"/live/gate", "/live/origin", "/loop/a"} {
+		withNode(t, func(t *testing.T, n *node) {
+			v := n.watch(path)
+			wait(time.Second)
+			v.want('s', afterKill)
+			backup := n.publish(path+"?backup=1", 'b')
+			wait(5 * time.Second)
+			v.want('b', afterKill)
+			if feeds := n.Feeds.All(); len(feeds) != 2 {
+				t.Errorf("%s: %d feeds; the fallback is still pulled", path, len(feeds))
+			}
+			backup.kill()
+			wait(time.Second)
+			v.want('s', 2*afterKill)
+		})
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		f := func(target string, want proxy.Reason) {
+			t.Helper()
+			if _, err := n.accept(target); proxytest.ReasonOf(err) != want || proxy.Refused(err).Detail == "" {
+				t.Errorf("%s: %v, want %s with a detail", target, err, want)
+			}
+		}
+		f("/other/s3cret?token=s3cret", proxy.ReadOnly)
+		f("/lively", proxy.ReadOnly)
+		f("/live/camera", proxy.ReadOnly)
+		f("/live/a?backup=s3cret", proxy.BadRequest)
+		n.gate.RefuseAdmit = &proxy.Refusal{Reason: proxy.Full}
+		f("/live/a", proxy.Full)
+		f("/live/a", proxy.Full) // the first has not kept the path
+		n.gate.RefuseCheck = &proxy.Refusal{Reason: proxy.Unauthorized}
+		f("/live/s3cret", proxy.Unauthorized)
+		for _, v := range []*proxy.Viewer{{Path: "/live/a"}, {Path: "/live/a", Publish: true, Peer: true}} {
+			if _, err := n.Admit(t.Context(), v); proxytest.ReasonOf(err) != proxy.Forbidden {
+				t.Errorf("%+v: %v", v, err)
+			}
+		}
+		leaks := n.logs.Filter(func(e observer.LoggedEntry) bool {
+			return strings.Contains(fmt.Sprint(e.ContextMap()), "s3cret")
+		})
+		if leaks.Len() > 0 || n.logs.FilterMessage("publisher refused").Len() != 9 {
+			t.Errorf("log: %+v", n.logs.All())
+		}
+	})
+}
+
+func TestViewersCannotRequestAnInput(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		n.publish("/live/a?backup=1", 'b')
+		input := live.InputKey("/live/a", n.Publishers(false)[0].ID)
+		for _, isPeer := range []bool{false, true} {
+			v := &proxy.Viewer{Path: input.Path, Query: input.Query, Peer: isPeer}
+			f, err := n.Feeds.OpenFor(t.Context(), v, n.Feeds.KeyOf(v.Path, v.Query, nil))
+			if err != nil || f.IsInput() != isPeer {
+				t.Errorf("peer %v: %+v, %v", isPeer, f, err)
+			}
+		}
+	})
+}
+
+func TestOtherTracksRestartTheFeed(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		primary := n.publish("/live/a", 'p')
+		v := n.watch("/live/a")
+		n.publishWith("/live/a?backup=1", otherSDP,
+			func(ctx context.Context, c *proxytest.Camera) { edgetest.SendMarked(ctx, c, 'b') })
+		if n.logs.FilterMessageSnippet("will disconnect the viewers").Len() != 1 {
+			t.Error("no warning when the backup connected")
+		}
+		wait(2 * failback)
+		v.want('p', afterKill)
+		primary.kill()
+		wait(time.Second)
+		if next := n.watch("/live/a"); v.feed.State() != live.Ended || next.feed.SDP.Media[1].Encoding != "PCMA" {
+			t.Errorf("the old feed is %s, and the new one has %+v", v.feed.State(), next.feed.SDP.Media)
+		}
+	})
+}
+
+// sendEvery returns an encoder's send function for a frame interval and a GOP length.
+func sendEvery(interval time.Duration, gop int) func(context.Context, *proxytest.Camera) {
+	return func(ctx context.Context, c *proxytest.Camera) {
+		for i := 0; i == 0 || proxy.Sleep(ctx, interval); i++ {
+			c.TS[0] += uint32(interval*90000/time.Second) - 3600
+			c.SendFrame(i%gop == 0, 1, time.Now())
+		}
+	}
+}
+
+func TestLongKeyframeIntervalIsLogged(t *testing.T) {
+	for gop, warnings := range map[int]int{50: 0, 100: 0, 250: 1, 1e6: 1} {
+		withNode(t, func(t *testing.T, n *node) {
+			n.publishWith("/live/a", proxytest.SDPVideoAudio, sendEvery(40*time.Millisecond, gop))
+			wait(25 * time.Second)
+			interval := n.Publishers(false)[0].KeyframeInterval
+			if got := n.logs.FilterMessageSnippet("keyframe interval").Len(); got != warnings ||
+				gop < 250 && interval != float64(gop)/25 {
+				t.Errorf("GOP of %d frames: %d warnings, and an interval of %v s", gop, got, interval)
+			}
+		})
+	}
+}
+
+func TestLowFrameRateIsNoStall(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		n.publishWith("/live/a", proxytest.SDPVideoAudio, sendEvery(2*time.Second, 1))
+		wait(5 * time.Second)
+		n.publish("/live/a?backup=1", 'b')
+		for range 100 {
+			wait(300 * time.Millisecond)
+			if p := n.Publishers(false)[0]; p.State != stream.PublisherActive {
+				t.Fatalf("the primary is %s", p.State)
+			}
+		}
+	})
+}
+
+func TestParseRules(t *testing.T) {
+	for list, want := range map[string]string{
+		"":                                   "[]",
+		"/ /a/b/ /a#fallback=/vod/my%20clip": "[{/a/b } {/a /vod/my clip} {/ }]",
+		"live":                               "live: expected one path",
+		"/a,/b":                              "expected one path",
+		"/live/*":                            "expected one path",
+		"/a /a/":                             "given twice",
+		"/a#always":                          "the only option",
+		"/a#fallback=rtsp://b":               "fallback: expected one path",
+	} {
+		rules, err := publish.ParseRules(list)
+		if got := fmt.Sprint(rules, err); !strings.Contains(got, want) {
+			t.Errorf("%q: %s, want %s", list, got, want)
+		}
+	}
+}
