@@ -92,7 +92,7 @@ func parseLimit(r *http.Request) (int, error) {
 }
 
 func (g *Gate) liftBan(w http.ResponseWriter, r *http.Request) {
-	if p, err := parseBanPrefix(r.PathValue("addr")); err == nil && g.manualBans.lift(p) {
+	if p, err := addresses.ParseBan(r.PathValue("addr")); err == nil && g.manualBans.lift(p) {
 		if c, err := parseBanClient(r.PathValue("addr")); err == nil {
 			g.bans.lift(c, time.Now())
 		}

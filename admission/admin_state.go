@@ -24,11 +24,12 @@ func (g *Gate) AdminState() AdminState {
 
 // RestoreAdminState applies the manual bans and drain state of a previous process.
 func (g *Gate) RestoreAdminState(o AdminState) {
-	now := time.Now()
-	for p, until := range o.Bans {
-		if until.After(now) {
-			g.manualBans.add(p, until.Sub(now), now) //nolint:errcheck // the previous process had the same bound
-		}
-	}
+	g.manualBans.update(o.Bans, time.Now())
 	g.draining.Store(o.Drains)
+}
+
+// UpdateBans bans each prefix until its time, and disconnects its viewers. A time that has passed lifts the manual ban.
+func (g *Gate) UpdateBans(bans map[netip.Prefix]time.Time) {
+	g.manualBans.update(bans, time.Now())
+	g.recheckViewers()
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/admission/addresses"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
@@ -13,7 +14,7 @@ import (
 func TestAdminStateSurvivesUpgrade(t *testing.T) {
 	old, next := newTestGate(t), newTestGate(t)
 	v := proxytest.NewViewer("http", "/x", 1)
-	p, err := parseBanPrefix(v.Addr.Addr().String())
+	p, err := addresses.ParseBan(v.Addr.Addr().String())
 	proxytest.Must(t, err)
 	proxytest.Must(t, old.manualBans.add(p, time.Hour, time.Now()))
 	old.draining.Store(true)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strconv"
 	"time"
@@ -30,7 +29,8 @@ var (
 //
 //	GET /viewers         ?limit=N&address=PREFIX&user=NAME&path=PATH&before=ID: {"viewers": […], "total", "more"}
 //	DELETE /viewers/ID   disconnects a viewer and blocks it from that stream for ?for=1m: {"expelled": {…}}
-//	PUT /bans/ADDR       bans an address or prefix for ?for=24h and disconnects its viewers: {"banned": ADDR}
+//	PUT /blocks          ?address=IP&user=NAME&path=STREAM&for=1m: extends a kick on another edge to this one
+//	PUT /bans/ADDR       bans an address or prefix for ?for=24h and disconnects its viewers: {"banned", "until"}
 //	GET /streams         ?limit=N: {"streams": […], "total": N, "more": …}
 //	GET /drain           {"draining": …}
 //	PUT, DELETE /drain   starts or stops failing the readiness check
@@ -39,6 +39,7 @@ var (
 func (g *Gate) routeViewers(mux *http.ServeMux) {
 	mux.HandleFunc("GET /viewers", g.listViewers)
 	mux.HandleFunc("DELETE /viewers/{id}", g.kickViewer)
+	mux.HandleFunc("PUT /blocks", g.blockViewer)
 	mux.HandleFunc("PUT /bans/{addr...}", g.addBan)
 	mux.HandleFunc("GET /streams", g.listStreams)
 	mux.HandleFunc("GET /drain", g.getDrain)
@@ -94,8 +95,23 @@ func (g *Gate) kickViewer(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, map[string]viewerStatus{"expelled": viewer})
 }
 
+func (g *Gate) blockViewer(w http.ResponseWriter, r *http.Request) {
+	q := r.URL.Query()
+	client, err := parseBanClient(q.Get("address"))
+	d, errFor := parseForDuration(r, defaultKickDuration)
+	if err = cmp.Or(err, errFor); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	key := httpSlotKey{addr: client, subject: q.Get("user"), stream: q.Get("path")}
+	for _, s := range g.slots.block(key, time.Now().Add(d)) {
+		s.End()
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
 func (g *Gate) addBan(w http.ResponseWriter, r *http.Request) {
-	p, err := parseBanPrefix(r.PathValue("addr"))
+	p, err := addresses.ParseBan(r.PathValue("addr"))
 	d, errFor := parseForDuration(r, defaultBanDuration)
 	if err = cmp.Or(err, errFor); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -105,26 +121,14 @@ func (g *Gate) addBan(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, formatPrefix(p)+" is an edge or a trusted proxy, and cannot be banned", http.StatusConflict)
 		return
 	}
-	if err := g.manualBans.add(p, d, time.Now()); err != nil {
+	now := time.Now()
+	if err := g.manualBans.add(p, d, now); err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
 	g.log.Info("address banned by an operator", zap.Stringer("address", p), zap.Duration("for", d))
 	g.recheckViewers()
-	writeJSON(w, map[string]string{"banned": formatPrefix(p)})
-}
-
-// parseBanPrefix parses a prefix or an IP address. An IPv6 address stands for its /64.
-func parseBanPrefix(s string) (netip.Prefix, error) {
-	if a, err := netip.ParseAddr(s); err == nil {
-		c := addresses.Client(a)
-		return netip.PrefixFrom(c, min(c.BitLen(), 64)), nil
-	}
-	p, err := netip.ParsePrefix(s)
-	if p = addresses.Unmapped(p); err != nil || p.Bits() <= 0 {
-		return p, fmt.Errorf("%.60q is not an IP address or prefix", s)
-	}
-	return p, nil
+	writeJSON(w, map[string]string{"banned": formatPrefix(p), "until": now.Add(d).Format(time.RFC3339Nano)})
 }
 
 // parseForDuration returns the ?for parameter of a request, or otherwise if it is absent.

@@ -56,14 +56,36 @@ func (b *manualBans) add(p netip.Prefix, d time.Duration, now time.Time) error {
 	if _, known := t.Get(p); !known && t.Size() >= maxManualBans {
 		return errors.New("too many bans; list the addresses in a file for -admission.deny")
 	}
-	t.Insert(p, &manualBan{
-		now.Add(d), &proxy.Refusal{
-			Reason: proxy.Banned, RetryAfter: min(d, maxBanDuration),
-			Err: errors.New("address was banned by an operator"),
-		},
-	})
+	t.Insert(p, newManualBan(d, now))
 	b.table.Store(t)
 	return nil
+}
+
+func newManualBan(d time.Duration, now time.Time) *manualBan {
+	return &manualBan{now.Add(d), &proxy.Refusal{
+		Reason: proxy.Banned, RetryAfter: min(d, maxBanDuration), Err: errors.New("address was banned by an operator"),
+	}}
+}
+
+// update sets the expiry times of many bans at once. A time that has passed lifts the ban. The caller bounds them.
+func (b *manualBans) update(bans map[netip.Prefix]time.Time, now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t := &bart.Table[*manualBan]{}
+	if old := b.table.Load(); old != nil {
+		t = old.Clone()
+	}
+	for p, until := range bans {
+		if until.After(now) {
+			t.Insert(p, newManualBan(until.Sub(now), now))
+		} else {
+			t.Delete(p)
+		}
+	}
+	if t.Size() == 0 {
+		t = nil
+	}
+	b.table.Store(t)
 }
 
 // lift removes the ban of a prefix, and reports whether there was one.

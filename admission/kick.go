@@ -84,19 +84,43 @@ func (st *viewerSlotTable) kick(id string, until time.Time) (viewer viewerStatus
 		return viewer, nil, false
 	}
 	p := st.slots[i]
+	st.blockKey(p.kickKey(), until)
+	viewer = p.status()
+	return viewer, st.evict(p), true
+}
+
+// block blocks a viewer that another edge has kicked, and frees its HTTP slots, because a player's requests may go to
+// any edge. It returns the responses that the caller must end.
+func (st *viewerSlotTable) block(key httpSlotKey, until time.Time) (served []proxy.Stopper) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.blockKey(key, until)
+	for _, p := range st.http {
+		if p.kickKey() == key {
+			served = append(served, st.evict(p)...)
+		}
+	}
+	return served
+}
+
+// evict frees a slot, and returns its connections and responses. st.mu must be held.
+func (st *viewerSlotTable) evict(p *viewerSlot) (served []proxy.Stopper) {
 	if p.served != nil {
 		served = append(served, p.served)
 	}
 	for v := p.requests; v != nil; v = v.next {
 		served = append(served, v.served)
 	}
+	st.remove(p)
+	return served
+}
+
+// blockKey refuses new slots for a viewer until the given time. st.mu must be held.
+func (st *viewerSlotTable) blockKey(key httpSlotKey, until time.Time) {
 	if st.kicked == nil {
 		st.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	}
-	st.kicked.Add(p.kickKey(), until)
-	viewer = p.status()
-	st.remove(p)
-	return viewer, served, true
+	st.kicked.Add(key, until)
 }
 
 // kickKey returns the key that identifies a kicked viewer when it reconnects, over HTTP or RTSP.

@@ -29,6 +29,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -64,6 +65,7 @@ type Cluster struct {
 	syncs      inFlightSyncs
 	rejections map[rejectReason]*atomic.Uint64
 	upstream   *Upstream                // nil if edges do not share pulls and fills
+	control    *http.ServeMux           // nil without HandleControl
 	lacksKeys  bool                     // edges are meant to share, but cannot authenticate
 	listeners  map[string]*peerListener // by ALPN name; not modified after Run starts
 
@@ -160,6 +162,7 @@ func (c *Cluster) Run(ctx context.Context) error { return c.RunAfter(ctx, nil) }
 // for the old one to stop gossiping. A nil channel does not delay anything.
 func (c *Cluster) RunAfter(ctx context.Context, released <-chan struct{}) error {
 	c.transport.wg.Go(c.transport.acceptStreams)
+	defer c.serveControl()()
 	if released != nil {
 		select {
 		case <-released:

@@ -65,19 +65,49 @@ func (f *countingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%s for the %d. time", r.URL.Path, f.shared.increment(r.URL.Path))
 }
 
-// An edge of each release and a current edge share pulls, fills, purges and bans like edges of one version.
+// An edge of each release and a current edge share pulls, fills, purges, bans and limits like edges of one version.
 func TestMixedCluster(t *testing.T) { harness.ForEachRelease(t, runMixedCluster) }
 
 func runMixedCluster(t *testing.T, older string) {
-	edges := newMixedCluster(t, older, harness.Binary(t))
+	edges := newMixedCluster(t, []string{older, harness.Binary(t)})
 	checkOnePull(t, edges)
 	checkOneFill(t, edges)
 	checkPurgesPropagate(t, edges)
 	checkBansPropagate(t, edges)
+	checkViewersAreCounted(t, edges)
 }
 
-// newMixedCluster starts one edge per binary, and waits until they have joined.
-func newMixedCluster(t testing.TB, programs ...string) (edges []*mixedEdge) {
+// With -cluster.require-tls, nothing is shared with an edge of a release in either direction, and the edge says so.
+func TestMixedClusterRequiringTLS(t *testing.T) {
+	t.Parallel()
+	older := harness.OlderBinary(t, harness.Releases[len(harness.Releases)-1])
+	edges := newMixedCluster(t, []string{older, harness.Binary(t)}, "-cluster.require-tls")
+	for i := range mixedPaths {
+		if path := fmt.Sprint("/movie/", i); edges[0].get(path) == edges[1].get(path) {
+			t.Errorf("both edges have the same fill of %s", path)
+		}
+	}
+	res, err := http.Get("http://" + edges[1].host + harness.AdminPort + "/readyz?verbose")
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	if text := proxytest.ReadAll(t, res.Body); !strings.Contains(text, "older release: upgrade older") {
+		t.Errorf("/readyz does not name the refused edge: %s", text)
+	}
+}
+
+// checkViewersAreCounted checks that each edge knows the viewers of checkOnePull on the other, although the current
+// edge has no limit that needs them.
+func checkViewersAreCounted(t testing.TB, edges []*mixedEdge) {
+	t.Helper()
+	for _, e := range edges {
+		proxytest.WaitFor(t, e.name+" to count the other edge's viewers", func() bool {
+			return e.status().Admission.Others.Viewers >= mixedPaths
+		})
+	}
+}
+
+// newMixedCluster starts one edge per binary, and waits until they have joined. Only the second gets flags.
+func newMixedCluster(t testing.TB, programs []string, flags ...string) (edges []*mixedEdge) {
 	t.Helper()
 	key := filepath.Join(t.TempDir(), "keys")
 	proxytest.Must(t, os.WriteFile(key, []byte(strings.Repeat("5a", 32)), 0o600))
@@ -93,13 +123,17 @@ func newMixedCluster(t testing.TB, programs ...string) (edges []*mixedEdge) {
 	for i, e := range edges {
 		server := httptest.NewServer(e.files)
 		t.Cleanup(server.Close)
-		proxytest.Start(t, exec.Command(programs[i], "-origin", e.camera.URL(), "-origin", server.URL,
+		cmd := exec.Command(programs[i], "-origin", e.camera.URL(), "-origin", server.URL,
 			"-rtsp", e.host+harness.RTSPPort, "-http", e.host+harness.HTTPPort, "-admin", e.host+harness.AdminPort,
 			"-splitter.udp", "", "-passthrough.udp", "",
 			"-cluster.name", e.name, "-cluster.key-file", key, "-cluster.listen", e.host+harness.GossipPort,
 			"-cluster.join", edges[1-i].host+harness.GossipPort,
 			"-admission.cluster", "sum", "-admission.ban", fmt.Sprint(banThreshold), "-splitter.lag", "1m",
-			"-drain.notice", "0s"))
+			"-drain.notice", "0s")
+		if i == 1 {
+			cmd.Args = append(cmd.Args, flags...)
+		}
+		proxytest.Start(t, cmd)
 	}
 	for _, e := range edges {
 		proxytest.WaitFor(t, e.name+" to see both edges", func() bool {
@@ -121,7 +155,8 @@ type mixedStatus struct {
 		Nodes []struct{ Name, State string }
 	}
 	Admission struct {
-		Banned int `json:"banned_addresses"`
+		Banned int                   `json:"banned_addresses"`
+		Others struct{ Viewers int } `json:"other_edges"`
 		Tables map[string]struct{ Entries int }
 	}
 }

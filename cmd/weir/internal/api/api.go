@@ -2,7 +2,7 @@
 //
 // Its only state is the history of the load, and it leaves authorization to package admin. Where a released route does
 // the work, such as a ban or a purge, the API calls that route in process and converts the response. Handlers report
-// errors as *problem.Details.
+// errors as *problem.Details. In a cluster, viewers, bans and loads are requested from the other edges on demand.
 package api
 
 import (
@@ -28,6 +28,7 @@ import (
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/admin"
+	"weir/proxy/cluster"
 	"weir/proxy/problem"
 	"weir/proxy/stream"
 )
@@ -40,7 +41,8 @@ type Config struct {
 	Admin     *admin.Admin
 	Parts     []admin.NamedPart
 	Balancer  *passthrough.Balancer
-	Peers     proxy.Peers
+	Cluster   *cluster.Cluster // nil unless the node is in a cluster that has keys
+	Bans      BanStore         // nil if Cluster is
 	Sources   SourceStore
 	Channels  []string // paths of the linear channels
 	Listeners []ViewerListener
@@ -87,6 +89,7 @@ func New(cfg Config) *Server {
 		mux.Handle(method+" "+Prefix+path, h)
 	}
 	s.Handler = mux
+	s.routeControl()
 	return s
 }
 
@@ -113,8 +116,8 @@ func (s *Server) routes() map[string]handler {
 		"GET /viewers":              returning(s.listViewers),
 		"DELETE /viewers/{id}":      noContent(s.disconnectViewer),
 		"GET /bans":                 returning(s.listBans),
-		"PUT /bans/{address...}":    noContent(s.changeBan),
-		"DELETE /bans/{address...}": noContent(s.changeBan),
+		"PUT /bans/{address...}":    noContent(s.addBan),
+		"DELETE /bans/{address...}": noContent(s.liftBan),
 		"GET /origins":              returning(s.listOrigins),
 		"PATCH /origins/{name...}":  noContent(s.patchOrigin),
 		"GET /cache":                returning(s.cache),

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -417,9 +418,11 @@ func TestClusterShowsLoadAndPullsOfOtherEdges(t *testing.T) {
 		t.Skip("waits for the second sample")
 	}
 	camera := edgetest.Origin(t, origintest.Options{})
-	a := newClient(t, "-cluster.listen", "127.0.0.1:0", "-cluster.name", "a",
+	keys := filepath.Join(t.TempDir(), "keys")
+	proxytest.Must(t, os.WriteFile(keys, []byte(strings.Repeat("5a", 32)), 0o600))
+	a := newClient(t, "-cluster.listen", "127.0.0.1:0", "-cluster.name", "a", "-cluster.key-file", keys,
 		"-source", "/cam="+camera.URL()+"/live/clock#always")
-	b := newClient(t, "-cluster.listen", "127.0.0.1:0", "-cluster.name", "b",
+	b := newClient(t, "-cluster.listen", "127.0.0.1:0", "-cluster.name", "b", "-cluster.key-file", keys,
 		"-cluster.join", result[api.Cluster](a, "getCluster", "", "").Nodes[0].Address)
 	proxytest.WaitFor(t, "b knows what a pulls", func() bool {
 		return slices.ContainsFunc(result[api.Cluster](b, "getCluster", "", "").Nodes, func(n api.ClusterNode) bool {

@@ -2,15 +2,11 @@ package api
 
 import (
 	"cmp"
-	"encoding/json"
-	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"weir/proxy"
 	"weir/proxy/stream"
 )
 
@@ -19,6 +15,8 @@ type Cluster struct {
 	Enabled bool          `json:"enabled"`
 	Name    string        `json:"name"` // of this node
 	Nodes   []ClusterNode `json:"nodes"`
+
+	SharesSources bool `json:"shares_sources"` // sources are stored in the cluster, and need no -source-file
 }
 
 // A ClusterNode is an edge or an agent.
@@ -31,7 +29,7 @@ type ClusterNode struct {
 	Address  string        `json:"address"`
 	Modes    []string      `json:"modes,omitempty"`
 	Services []string      `json:"services,omitempty"`
-	Load     *LoadSample   `json:"load,omitempty"` // nil unless it is an edge that reports it
+	Load     *LoadSample   `json:"load,omitempty"` // nil unless it is an edge that has responded
 	Pulls    []ClusterPull `json:"pulls,omitempty"`
 }
 
@@ -41,42 +39,15 @@ type ClusterPull struct {
 	Peer   string `json:"peer,omitempty"` // the edge that it is pulled from; empty for an origin
 }
 
-// An edge gossips its latest Sample as JSON in loadTopic. Its pulls are lines of "STREAM\tPEER", spread over pullTopics
-// topics.
-const (
-	loadTopic     = "load"
-	pullTopics    = 8
-	maxGossipSize = 1000 // bytes; see proxy.Peers
-	loadTTL       = 6 * sampleInterval
-	pullsTTL      = 10 * time.Minute
-)
+// maxListedPulls limits the pulls that are listed for one edge.
+const maxListedPulls = 1000
 
-func pullTopic(i int) string { return "pulls." + strconv.Itoa(i) }
-
-// A loadReporter gossips an edge's load and pulls. It repeats unchanged pulls only before they expire. Its first report
-// includes the empty topics, to replace what a previous process of the same edge left in them.
-type loadReporter struct {
-	peers  proxy.Peers
-	sent   [pullTopics]string
-	sentAt [pullTopics]time.Time
+// ownLoad returns this edge's load and pulls. If there are too many pulls, it prefers those from origins.
+func (s *Server) ownLoad(*http.Request) (ClusterNode, error) {
+	return ClusterNode{Load: s.samples.latest(), Pulls: listPulls(s.liveStreams())}, nil
 }
 
-func (l *loadReporter) publish(sample LoadSample, live []stream.ActiveStream) {
-	if l.peers == proxy.Alone {
-		return
-	}
-	load, _ := json.Marshal(sample) // has no value that can fail
-	l.peers.Tell(loadTopic, load, loadTTL)
-	for i, text := range encodePulls(live) {
-		if l.sentAt[i].IsZero() || text != l.sent[i] || text != "" && time.Since(l.sentAt[i]) > pullsTTL/10 {
-			l.peers.Tell(pullTopic(i), []byte(text), pullsTTL)
-			l.sent[i], l.sentAt[i] = text, time.Now()
-		}
-	}
-}
-
-// encodePulls returns the messages of the pull topics. If not all pulls fit, it prefers those from origins.
-func encodePulls(live []stream.ActiveStream) (messages [pullTopics]string) {
+func listPulls(live []stream.ActiveStream) []ClusterPull {
 	pulls := make([]ClusterPull, len(live))
 	for i, r := range live {
 		pulls[i].Stream = r.String()
@@ -87,45 +58,20 @@ func encodePulls(live []stream.ActiveStream) (messages [pullTopics]string) {
 	slices.SortFunc(pulls, func(a, b ClusterPull) int {
 		return cmp.Or(cmp.Compare(a.Peer, b.Peer), cmp.Compare(a.Stream, b.Stream))
 	})
-	for _, p := range pulls {
-		line := p.Stream + "\t" + p.Peer + "\n"
-		hasRoom := func(message string) bool { return len(message)+len(line) <= maxGossipSize }
-		if i := slices.IndexFunc(messages[:], hasRoom); i >= 0 {
-			messages[i] += line
-		}
-	}
-	return messages
+	return pulls[:min(len(pulls), maxListedPulls)]
 }
 
-func decodePulls(message []byte) (pulls []ClusterPull) {
-	for line := range strings.Lines(string(message)) {
-		if name, peer, ok := strings.Cut(strings.TrimSuffix(line, "\n"), "\t"); ok {
-			pulls = append(pulls, ClusterPull{name, peer})
-		}
-	}
-	return pulls
-}
-
-func (s *Server) cluster(*http.Request) (c Cluster, err error) {
+func (s *Server) cluster(r *http.Request) (c Cluster, err error) {
 	if part := s.part("cluster"); part != nil {
 		c, err = statusOf[Cluster](part)
 		c.Enabled = true
 	}
-	c.Name, c.Nodes = s.states.Events.Node, append([]ClusterNode{}, c.Nodes...)
-	loads, pulls := maps.Collect(s.cfg.Peers.Told(loadTopic)), map[string][]ClusterPull{}
-	for i := range pullTopics {
-		for name, message := range s.cfg.Peers.Told(pullTopic(i)) {
-			pulls[name] = append(pulls[name], decodePulls(message)...)
-		}
-	}
+	c.Name, c.Nodes, c.SharesSources = s.nodeName(), append([]ClusterNode{}, c.Nodes...), s.cfg.Cluster != nil
+	loads, _ := askPeers[ClusterNode](s, r, toAll(http.MethodGet, controlLoadPath, nil))
+	loads[c.Name], _ = s.ownLoad(r)
 	for i := range c.Nodes {
-		n, load := &c.Nodes[i], new(LoadSample)
-		if n.Name == c.Name {
-			own := encodePulls(s.liveStreams())
-			n.Load, n.Pulls = s.samples.latest(), decodePulls([]byte(strings.Join(own[:], "")))
-		} else if json.Unmarshal(loads[n.Name], load) == nil {
-			n.Load, n.Pulls = load, pulls[n.Name]
-		}
+		n := &c.Nodes[i]
+		n.Load, n.Pulls = loads[n.Name].Load, loads[n.Name].Pulls
 	}
 	return c, err
 }

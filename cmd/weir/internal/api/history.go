@@ -70,15 +70,13 @@ type cumulativeLoadCounters struct {
 	hits, requests uint64
 }
 
-// Run samples the edge's load, and reports it to the cluster, until ctx is done.
+// Run samples the edge's load until ctx is done.
 func (s *Server) Run(ctx context.Context) {
 	var last cumulativeLoadCounters
-	reporter := loadReporter{peers: s.cfg.Peers}
 	for {
-		live, sample := s.liveStreams(), s.sample(&last)
-		sample.LiveStreams = len(live)
+		sample := s.sample(&last)
+		sample.LiveStreams = len(s.liveStreams())
 		s.samples.add(sample)
-		reporter.publish(sample, live)
 		if !proxy.Sleep(ctx, sampleInterval) {
 			return
 		}

@@ -3,11 +3,12 @@ info:
   title: Weir admin API
   version: "1"
   description: |
-    Manages one edge. Except for purges, a change applies only to the edge that receives it.
+    Manages one edge. In a cluster, sources, bans, viewers and purges cover all edges, whichever gets the request. Any
+    other change applies only to the edge that receives it.
 
     Errors are problem details (RFC 9457). Later releases may add fields, operations and event types.
 
-    Sources can be added only to an edge that runs with `-source-file`. To add a camera, `PUT /sources/{path}` with its
+    Sources can be added only in a cluster, or with `-source-file`. To add a camera, `PUT /sources/{path}` with its
     `url` and `"always": true`, then poll that source or read `/events` until `state` is `live` or `failed`. `PATCH`
     corrects single fields, such as `password`. Without `always`, a working source stays `idle` until it has a viewer.
 servers:
@@ -162,9 +163,9 @@ paths:
       operationId: putSource
       summary: Add or replace a source
       description: >-
-        The source is stored in -source-file. A running pull changes over within seconds, but only once it has no
-        viewers, or when it reconnects. The status is 400 if the source is invalid, and 409 if the configuration or a
-        channel list defines it, or -source-file is not set or full.
+        The source is stored on all edges of the cluster, or else in -source-file. A running pull changes over within
+        seconds, but only once it has no viewers, or when it reconnects. The status is 400 if the source is invalid,
+        and 409 if the configuration or a channel list defines it, or if the storage is missing or full.
       requestBody:
         required: true
         content:
@@ -227,6 +228,11 @@ paths:
         - {name: path, in: query, schema: {type: string}, description: "A stream, or a folder of streams."}
         - {name: address, in: query, schema: {type: string}, description: An IP address or prefix.}
         - {name: user, in: query, schema: {type: string}}
+        - &scope
+          name: scope
+          in: query
+          schema: {type: string, enum: [cluster, node], default: cluster}
+          description: With `node`, only the edge that gets the request.
         - *limit
         - *cursor
       responses:
@@ -240,7 +246,7 @@ paths:
   /viewers/{id}:
     delete:
       operationId: disconnectViewer
-      summary: Disconnect a viewer, and block it from that stream for a while
+      summary: Disconnect a viewer, and block it from that stream on all edges for a while
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}}
         - {name: for, in: query, schema: {type: string, default: 1m}, description: "A duration, such as 90s."}
@@ -249,7 +255,7 @@ paths:
     get:
       operationId: listBans
       summary: The banned addresses
-      parameters: [*limit, *cursor]
+      parameters: [*scope, *limit, *cursor]
       responses:
         "200":
           description: A page of the newest 10,000 bans
@@ -265,6 +271,7 @@ paths:
         required: true
         schema: {type: string}
         description: An IP address or prefix. An IPv6 address stands for its /64.
+      - *scope
     put:
       operationId: ban
       summary: Ban an address, and disconnect its viewers
@@ -456,6 +463,7 @@ components:
         total: {type: integer, description: The items of all pages.}
         next_cursor: {type: string, description: Absent on the last page.}
         truncated: {type: boolean, description: More items exist than the pages cover.}
+        unreachable: {type: array, items: {type: string}, description: The edges whose items are missing.}
     State:
       type: string
       enum: [idle, connecting, live, failed]
@@ -604,7 +612,8 @@ components:
       type: object
       required: [id, address, path, protocol, since, sent_bytes]
       properties:
-        id: *text
+        id: {type: string, description: "In a cluster, it ends with `@` and the edge's name."}
+        edge: {type: string, description: The edge that serves it. Absent without a cluster.}
         address: *text
         user: *text
         path: *text
@@ -763,6 +772,7 @@ components:
       properties:
         enabled: {type: boolean}
         name: {type: string, description: Of this node.}
+        shares_sources: {type: boolean, description: "Sources are stored in the cluster, and need no -source-file."}
         nodes:
           type: array
           items:
@@ -780,7 +790,7 @@ components:
               load: *sample
               pulls:
                 type: array
-                description: Its live streams, up to 8,000 bytes of names. `load` has their number.
+                description: Its live streams, up to 1,000. `load` has their number.
                 items:
                   type: object
                   required: [stream]

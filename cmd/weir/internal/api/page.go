@@ -18,6 +18,8 @@ type ListPage[T any] struct {
 	Total      int    `json:"total"`                 // of all pages
 	NextCursor string `json:"next_cursor,omitempty"` // absent on the last page
 	Truncated  bool   `json:"truncated,omitempty"`   // the pages do not cover all that exists
+	// Unreachable lists the edges of the cluster whose items are missing.
+	Unreachable []string `json:"unreachable,omitempty"`
 }
 
 // A pageRequest selects the items that follow a key. Unlike an offset, a key keeps its place while the list changes.
@@ -25,6 +27,8 @@ type pageRequest struct {
 	after string
 	limit int
 }
+
+var errBadCursor = badRequest("cursor must be the next_cursor of a previous page")
 
 func parsePageRequest(r *http.Request) (p pageRequest, err error) {
 	q := r.URL.Query()
@@ -35,7 +39,7 @@ func parsePageRequest(r *http.Request) (p pageRequest, err error) {
 	}
 	after, err := base64.RawURLEncoding.DecodeString(q.Get("cursor"))
 	if p.after = string(after); err != nil {
-		return p, badRequest("cursor must be the next_cursor of a previous page")
+		return p, errBadCursor
 	}
 	return p, nil
 }

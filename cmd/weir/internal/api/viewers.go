@@ -1,15 +1,19 @@
 package api
 
 import (
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
 // A Viewer is a client that holds a viewer slot.
 type Viewer struct {
-	ID        string    `json:"id"`
+	ID        string    `json:"id"`             // in a cluster, ID@EDGE
+	Edge      string    `json:"edge,omitempty"` // empty without a cluster
 	Address   string    `json:"address"`
 	User      string    `json:"user,omitempty"`
 	Path      string    `json:"path"`
@@ -19,62 +23,84 @@ type Viewer struct {
 	SentBytes int64     `json:"sent_bytes"`
 }
 
-func (s *Server) listViewers(r *http.Request) (ListPage[Viewer], error) {
+// An edgeViewers is a page of one edge's viewers, newest first.
+type edgeViewers struct {
+	Viewers []Viewer
+	Total   int
+	More    bool
+}
+
+// listViewers merges the edges' lists. Its cursor holds the last listed ID of each edge.
+func (s *Server) listViewers(r *http.Request) (page ListPage[Viewer], err error) {
 	want, err := parsePageRequest(r)
 	if err != nil {
-		return ListPage[Viewer]{}, err
+		return page, err
 	}
-	query := r.URL.Query()
-	query.Set("limit", strconv.Itoa(want.limit))
-	query.Set("before", want.after)
-	var list struct {
-		Viewers []Viewer
-		Total   int
-		More    bool
+	last, err := url.ParseQuery(want.after)
+	if err != nil || slices.ContainsFunc(slices.Collect(maps.Values(last)), func(v []string) bool { return v[0] == "" }) {
+		return page, errBadCursor
 	}
-	err = s.call(r, legacyRouteRequest{method: http.MethodGet, path: "/admission/viewers", query: query}, &list)
-	page := ListPage[Viewer]{Items: list.Viewers, Total: list.Total}
-	if list.More {
-		page.NextCursor = cursorAfter(list.Viewers[len(list.Viewers)-1].ID)
+	lists, unreachable, err := askEdges[edgeViewers](s, r, func(edge string) legacyRouteRequest {
+		query := r.URL.Query()
+		query.Set("limit", strconv.Itoa(want.limit))
+		query.Set("before", last.Get(edge))
+		return legacyRouteRequest{method: http.MethodGet, path: "/admission/viewers", query: query}
+	})
+	if err != nil {
+		return page, err
 	}
-	return page, err
-}
-
-func (s *Server) disconnectViewer(r *http.Request) error {
-	return s.call(r, legacyRouteRequest{method: r.Method, path: "/admission/viewers/" + r.PathValue("id"), query: r.URL.Query()}, nil)
-}
-
-// A Ban is an address or prefix that may not connect.
-type Ban struct {
-	Address  string    `json:"address"`
-	Until    time.Time `json:"until"`
-	IsManual bool      `json:"manual"`
-}
-
-func (s *Server) listBans(r *http.Request) (ListPage[Ban], error) {
-	var list struct {
-		Bans []struct {
-			Address, By string
-			Left        float64 `json:"left_s"`
+	page = ListPage[Viewer]{Items: []Viewer{}, Unreachable: unreachable}
+	for len(page.Items) < want.limit {
+		edge, v, ok := takeNewest(lists)
+		if !ok {
+			break
 		}
-		More bool
+		if last.Set(edge, v.ID); s.cfg.Cluster != nil {
+			v.ID, v.Edge = v.ID+"@"+edge, edge
+		}
+		page.Items = append(page.Items, v)
 	}
-	query := url.Values{"limit": {strconv.Itoa(maxLimit)}}
-	if err := s.call(r, legacyRouteRequest{method: http.MethodGet, path: "/admission/bans", query: query}, &list); err != nil {
-		return ListPage[Ban]{}, err
+	for _, l := range lists {
+		if page.Total += l.Total; l.More || len(l.Viewers) > 0 {
+			page.NextCursor = cursorAfter(last.Encode())
+		}
 	}
-	var bans []Ban
-	for _, b := range list.Bans {
-		until := time.Now().Add(time.Duration(b.Left * float64(time.Second))).Round(time.Second)
-		bans = append(bans, Ban{b.Address, until, b.By != ""})
-	}
-	page, err := pageOf(r, bans, func(b Ban) string { return b.Address + " " + strconv.FormatBool(b.IsManual) })
-	page.Truncated = list.More
-	return page, err
+	return page, nil
 }
 
-// changeBan serves PUT and DELETE.
-func (s *Server) changeBan(r *http.Request) error {
-	path := "/admission/bans/" + r.PathValue("address")
-	return s.call(r, legacyRouteRequest{method: r.Method, path: path, query: r.URL.Query()}, nil)
+// takeNewest removes the newest viewer from the lists of the edges.
+func takeNewest(lists map[string]edgeViewers) (edge string, newest Viewer, ok bool) {
+	for name, l := range lists {
+		if len(l.Viewers) > 0 && (!ok || l.Viewers[0].Since.After(newest.Since)) {
+			edge, newest, ok = name, l.Viewers[0], true
+		}
+	}
+	if l := lists[edge]; ok {
+		l.Viewers = l.Viewers[1:]
+		lists[edge] = l
+	}
+	return edge, newest, ok
+}
+
+// A kickResult is the response of the released route that disconnects a viewer.
+type kickResult struct{ Expelled Viewer }
+
+// disconnectViewer kicks a viewer at its edge, and blocks it at all others, where its player would reconnect.
+func (s *Server) disconnectViewer(r *http.Request) (err error) {
+	id, edge, _ := strings.Cut(r.PathValue("id"), "@")
+	kick := legacyRouteRequest{method: r.Method, path: "/admission/viewers/" + id, query: r.URL.Query()}
+	var result kickResult
+	if edge == "" || edge == s.nodeName() {
+		err = s.call(r, kick, &result)
+	} else {
+		err = s.callPeer(r, edge, kick, &result)
+	}
+	if err != nil || s.cfg.Cluster == nil {
+		return err
+	}
+	v := result.Expelled
+	block := toAll(http.MethodPut, "/admission/blocks",
+		url.Values{"address": {v.Address}, "user": {v.User}, "path": {v.Path}, "for": {kick.query.Get("for")}})
+	s.callPeers(r, block)
+	return s.call(r, block(s.nodeName()), nil)
 }

@@ -114,6 +114,7 @@ func (c *adminClient) roundTrip(ctx context.Context, u url.URL, r adminRequest, 
 		return errors.New("the token is wrong: check WEIR_ADMIN_TOKEN or -admin.token")
 	case code == http.StatusNotFound && r.notFound != "":
 		return notFoundError(r.notFound)
+	case code == http.StatusNoContent && result == nil:
 	case code != http.StatusOK && !slices.Contains(r.resultCodes, code):
 		return fmt.Errorf("status %d: %s", code, cmp.Or(message, http.StatusText(code)))
 	case json.Unmarshal(text, result) != nil:

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"weir/cmd/weir/internal/cli"
@@ -15,17 +16,22 @@ import (
 
 // A viewerList is the response of GET /admission/viewers.
 type viewerList struct {
-	Viewers []struct {
-		ID       string    `json:"id"`
-		Address  string    `json:"address"`
-		User     string    `json:"user,omitempty"`
-		Path     string    `json:"path"`
-		Protocol string    `json:"protocol"`
-		Since    time.Time `json:"since"`
-		Bytes    int64     `json:"sent_bytes"`
-	} `json:"viewers"`
-	Total int  `json:"total"`
-	More  bool `json:"more"`
+	Viewers []listedViewer `json:"viewers"`
+	Total   int            `json:"total"`
+	More    bool           `json:"more"`
+
+	Unreachable []string `json:"unreachable,omitempty"` // edges that have not responded, with -all
+}
+
+// A listedViewer is one entry of a viewerList.
+type listedViewer struct {
+	ID       string    `json:"id"`
+	Address  string    `json:"address"`
+	User     string    `json:"user,omitempty"`
+	Path     string    `json:"path"`
+	Protocol string    `json:"protocol"`
+	Since    time.Time `json:"since"`
+	Bytes    int64     `json:"sent_bytes"`
 }
 
 // A viewersCommand is one run of weir viewers.
@@ -34,6 +40,7 @@ type viewersCommand struct {
 	kick, ban, unban    string
 	path, user, address string
 	limit               int
+	all                 bool
 	duration            time.Duration
 }
 
@@ -51,6 +58,7 @@ func ViewersCommand(ctx context.Context, in cli.CommandInvocation) error {
 	fs.StringVar(&v.user, "user", "", "list only viewers with this user `name`")
 	fs.StringVar(&v.address, "address", "", "list only viewers from this `address` or CIDR prefix")
 	fs.IntVar(&v.limit, "limit", 100, "maximum number of rows, up to 10000")
+	fs.BoolVar(&v.all, "all", false, "list, kick or ban on all edges of the cluster")
 	if err := v.parse(fs,
 		"Lists the viewers of a running edge, the newest first. It can also kick viewers and ban addresses:\n\n"+
 			"  weir viewers -path /live -watch\n  weir viewers -ban 192.0.2.0/24 -for 2h"); err != nil {
@@ -58,11 +66,11 @@ func ViewersCommand(ctx context.Context, in cli.CommandInvocation) error {
 	}
 	switch {
 	case v.kick != "":
-		return v.modify(ctx, http.MethodDelete, "admission/viewers/"+v.kick, "viewer "+v.kick+" kicked")
+		return v.modify(ctx, http.MethodDelete, "viewers/"+v.kick, "viewer "+v.kick+" kicked")
 	case v.ban != "":
-		return v.modify(ctx, http.MethodPut, "admission/bans/"+v.ban, v.ban+" banned")
+		return v.modify(ctx, http.MethodPut, "bans/"+v.ban, v.ban+" banned")
 	case v.unban != "":
-		return v.modify(ctx, http.MethodDelete, "admission/bans/"+v.unban, v.unban+" unbanned")
+		return v.modify(ctx, http.MethodDelete, "bans/"+v.unban, v.unban+" unbanned")
 	}
 	return v.show(ctx, v.fetch)
 }
@@ -73,7 +81,11 @@ func (v *viewersCommand) modify(ctx context.Context, method, path, done string) 
 	if v.duration != 0 {
 		query.Set("for", v.duration.String())
 	}
-	if err := v.do(ctx, adminRequest{method: method, path: path, query: query}, new(any)); err != nil {
+	prefix, result := "admission/", any(new(any))
+	if v.all {
+		prefix, result = "api/v1/", nil
+	}
+	if err := v.do(ctx, adminRequest{method: method, path: prefix + path, query: query}, result); err != nil {
 		return err
 	}
 	fmt.Fprintln(v.in.Stdout, done)
@@ -87,8 +99,8 @@ func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.TextTable, error)
 			query.Set(name, value)
 		}
 	}
-	var l viewerList
-	if err := v.do(ctx, adminRequest{method: http.MethodGet, path: "admission/viewers", query: query}, &l); err != nil {
+	l, err := v.list(ctx, query)
+	if err != nil {
 		return nil, nil, err
 	}
 	t := &cli.TextTable{Header: []string{"ID", "ADDRESS", "USER", "PATH", "PROTOCOL", "AGE", "SENT"}, TruncateColumn: 3}
@@ -102,5 +114,23 @@ func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.TextTable, error)
 	if l.More {
 		t.Footer += fmt.Sprintf(", of which the newest %d are listed", len(l.Viewers))
 	}
+	if len(l.Unreachable) > 0 {
+		t.Footer += "; no response from " + strings.Join(l.Unreachable, ", ")
+	}
 	return l, t, nil
+}
+
+// list requests the viewers of one edge, or with -all those of the cluster.
+func (v *viewersCommand) list(ctx context.Context, query url.Values) (l viewerList, err error) {
+	if !v.all {
+		err = v.do(ctx, adminRequest{method: http.MethodGet, path: "admission/viewers", query: query}, &l)
+		return l, err
+	}
+	var page struct {
+		viewerList
+		Items []listedViewer
+	}
+	err = v.do(ctx, adminRequest{method: http.MethodGet, path: "api/v1/viewers", query: query}, &page)
+	page.Viewers, page.More = page.Items, page.Total > len(page.Items)
+	return page.viewerList, err
 }

@@ -50,15 +50,16 @@ type Config struct {
 	webhooks     *webhook.Options
 	modeBuilders map[string]proxy.ModeBuilder
 
-	mode          string
-	printVersion  bool
-	watch         bool
-	sourceFile    string
-	storedSources dynamicSourceStore                          // read from sourceFile by validate
-	inherited     *inherit.State                              // sockets and state that survive an upgrade
-	parseErr      error                                       // from Parse; New reports it with the other errors
-	reread        func() (*Config, error)                     // reads the configuration again; nil if it cannot
-	isolated      map[*cli.ConfigEntry][]flagValidationResult // memoizes lineOfValue
+	mode           string
+	printVersion   bool
+	watch          bool
+	sourceFile     string
+	originOptional bool
+	storedSources  dynamicSourceStore                          // read from sourceFile by validate
+	inherited      *inherit.State                              // sockets and state that survive an upgrade
+	parseErr       error                                       // from Parse; New reports it with the other errors
+	reread         func() (*Config, error)                     // reads the configuration again; nil if it cannot
+	isolated       map[*cli.ConfigEntry][]flagValidationResult // memoizes lineOfValue
 }
 
 // NewConfig declares the flags of an edge.
@@ -80,8 +81,10 @@ func NewConfig(name string) *Config {
 	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","),
 		"comma-separated `modes`, tried in order until one handles the request")
 	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the "+
-		"admin API (PUT /sources/PATH), passwords included. Each edge needs its own; if empty, the API cannot add "+
-		"sources")
+		"admin API (PUT /sources/PATH), passwords included. Each edge needs its own; if empty, the API can add "+
+		"sources only in a cluster, which keeps them in memory")
+	fs.BoolVar(&c.originOptional, "origin.optional", false,
+		"be ready without any origin or source, for a cluster whose sources all come through the admin API")
 	fs.BoolVar(&c.watch, "config.watch", false,
 		"reload the configuration when the -config file changes, or a file that it refers to with ${file:PATH}")
 	fs.BoolVar(&c.printVersion, "version", false, "print the version and exit")
@@ -160,3 +163,6 @@ func (c *Config) memoryBudget() proxy.Bytes {
 	}
 	return budget
 }
+
+// expectsAPISources reports whether the first source may come through the admin API, so that the edge needs none.
+func (c *Config) expectsAPISources() bool { return c.sourceFile != "" || c.originOptional }

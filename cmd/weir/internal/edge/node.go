@@ -19,6 +19,7 @@ import (
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/dashboard"
+	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/service"
 	"weir/cmd/weir/internal/webhook"
 	"weir/passthrough"
@@ -45,6 +46,7 @@ type Node struct {
 	admission                 *admission.Gate
 	Peers                     *cluster.Cluster  // nil without a cluster
 	peerUpstream              proxy.Upstream    // fetches through the edge that owns a path; nil without a cluster
+	shared                    *replicated.Map   // sources and bans of the whole cluster; nil without cluster keys
 	Parts                     []admin.NamedPart // in start order, without the admin API
 	lists                     *channellist.Loader
 	initialLists              channellist.Options
@@ -135,7 +137,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler)
 // the upstream that fetches through other edges.
 func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
 	origins := c.storedSources.mergeInto(*c.Origins)
-	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.sourceFile != "" // the API may add the first source
+	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
 	n.lists, n.initialLists = channellist.New(balancer.SetListedSources, n.log), *c.lists
@@ -194,6 +196,9 @@ func (n *Node) addAdmin(
 	c *Config, balancer *passthrough.Balancer, library *splitter.VODLibrary, level zap.AtomicLevel,
 ) (err error) {
 	routes := n.initReloader(c, n.admission, balancer, level)
+	if err := n.addSharedState(c); err != nil {
+		return err
+	}
 	routes[api.Prefix+"/"] = func(w http.ResponseWriter, r *http.Request) { n.api.ServeHTTP(w, r) }
 	dashboard.AddRoutes(routes)
 	n.Admin, err = admin.New(*c.admin, admin.Config{
@@ -206,15 +211,15 @@ func (n *Node) addAdmin(
 	n.Metrics.MustRegister(n.Admin)
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
-		Settings: n.reloader.settings, Lists: n.lists.Lists, Peers: proxy.Alone,
+		Settings: n.reloader.settings, Lists: n.lists.Lists,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, _ := l.addr.(*net.TCPAddr); addr != nil {
 			cfg.Listeners = append(cfg.Listeners, api.ViewerListener{Scheme: l.proto, Addr: addr})
 		}
 	}
-	if n.Peers != nil {
-		cfg.Peers = n.Peers
+	if n.shared != nil {
+		cfg.Cluster, cfg.Bans = n.Peers, sharedBans{n.shared}
 	}
 	n.api = api.New(cfg)
 	return nil

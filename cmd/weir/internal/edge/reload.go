@@ -18,6 +18,7 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/service"
 	"weir/passthrough"
 	"weir/proxy"
@@ -45,7 +46,8 @@ type configReloader struct {
 	origins    *passthrough.Balancer
 	lists      *channellist.Loader
 	modes      []reloadableMode
-	isWatching bool // -config.watch
+	shared     *replicated.Map // nil without cluster keys; it calls the reloader, so never change it with mu held
+	isWatching bool            // -config.watch
 
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
@@ -147,7 +149,7 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 	}
 	kept := r.storedSources
 	if next.storedSources.file == kept.file {
-		kept = next.storedSources // the file may have been edited
+		kept.byPath = next.storedSources.byPath // the file may have been edited
 	}
 	if err := r.origins.Configure(kept.mergeInto(*next.Origins)); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,6 +26,7 @@ import (
 type dynamicSourceStore struct {
 	file   string            // empty if sources cannot be added
 	byPath map[string]string // URL with options, by canonical path
+	shared map[string]string // likewise, of the whole cluster; they override byPath, and are not in file
 }
 
 // sourceFileHeader is the first line of the -source-file file. removeTempFiles also uses it to recognize temporary
@@ -36,7 +38,7 @@ var errSourceFileFull = errors.New("-source-file would exceed its limit of 4 MiB
 
 // readSources reads the source file, which need not exist yet.
 func readSources(file string) (dynamicSourceStore, error) {
-	k := dynamicSourceStore{file, map[string]string{}}
+	k := dynamicSourceStore{file: file, byPath: map[string]string{}}
 	if file == "" {
 		return k, nil
 	}
@@ -76,16 +78,21 @@ func (s dynamicSourceStore) write() error {
 	if b.Len() > textfile.SmallLimit {
 		return errSourceFileFull
 	}
+	return s.replaceFile(s.file, []byte(b.String()))
+}
+
+// replaceFile atomically replaces a file in the directory of the source file.
+func (s dynamicSourceStore) replaceFile(name string, content []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(s.file), filepath.Base(s.file)+".tmp*") // mode 0600, for the passwords
 	if err != nil {
 		return err
 	}
 	defer os.Remove(f.Name()) //nolint:errcheck // fails after a successful rename
-	_, err = f.WriteString(b.String())
+	_, err = f.Write(content)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), s.file)
+	return os.Rename(f.Name(), name)
 }
 
 // with returns a copy of the store in which the stream at path has the source URL target. An empty target removes the
@@ -103,13 +110,18 @@ func (s dynamicSourceStore) with(path, target string) dynamicSourceStore {
 func (s dynamicSourceStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
 	configured := configuredSources(o)
 	o.Sources = slices.Clone(o.Sources)
-	for _, path := range slices.Sorted(maps.Keys(s.byPath)) {
+	paths := slices.AppendSeq(slices.Collect(maps.Keys(s.byPath)), maps.Keys(s.shared))
+	slices.Sort(paths)
+	for _, path := range slices.Compact(paths) {
 		if !configured[path] {
-			o.Sources = append(o.Sources, source.Entry(path, s.byPath[path]))
+			o.Sources = append(o.Sources, source.Entry(path, s.target(path)))
 		}
 	}
 	return o
 }
+
+// target returns the stored source of path, or "".
+func (s dynamicSourceStore) target(path string) string { return cmp.Or(s.shared[path], s.byPath[path]) }
 
 func configuredSources(o passthrough.OriginOptions) map[string]bool {
 	paths := map[string]bool{}

@@ -6,10 +6,13 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/cmd/weir/internal/replicated"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/problem"
@@ -85,7 +88,7 @@ func (r *configReloader) putSource(w http.ResponseWriter, req *http.Request, pat
 	if len(r.sources(path)) == 0 {
 		code = http.StatusCreated
 	}
-	if !writeSourceError(w, r.setSource(path, target)) {
+	if !writeSourceError(w, r.changeSource(path, target, false)) {
 		r.writeSource(w, code, path)
 	}
 }
@@ -95,7 +98,7 @@ func (r *configReloader) deleteSource(w http.ResponseWriter, _ *http.Request, pa
 		r.writeSource(w, http.StatusNotFound, path)
 		return
 	}
-	if !writeSourceError(w, r.setSource(path, "")) {
+	if !writeSourceError(w, r.changeSource(path, "", false)) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
@@ -113,7 +116,8 @@ var errInvalidSource = errors.New("invalid source")
 func sourceProblem(err error) *problem.Details {
 	code := http.StatusInternalServerError
 	switch {
-	case errors.Is(err, errSourceInConfig), errors.Is(err, errNoSourceFile), errors.Is(err, errSourceFileFull):
+	case errors.Is(err, errSourceInConfig), errors.Is(err, errNoSourceFile), errors.Is(err, errSourceFileFull),
+		errors.Is(err, replicated.ErrFull):
 		code = http.StatusConflict
 	case errors.Is(err, errInvalidSource):
 		code = http.StatusBadRequest
@@ -131,7 +135,7 @@ func writeSourceError(w http.ResponseWriter, err error) bool {
 
 // SetSource implements api.SourceStore.
 func (r *configReloader) SetSource(path, target string) error {
-	if err := r.setSource(path, target); err != nil {
+	if err := r.changeSource(path, target, r.shared != nil); err != nil {
 		return sourceProblem(err)
 	}
 	return nil
@@ -141,7 +145,7 @@ func (r *configReloader) SetSource(path, target string) error {
 func (r *configReloader) IsEditable(path string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	stored := r.storedSources.byPath[path]
+	stored := r.storedSources.target(path)
 	return stored != "" && stored == r.origins.SourceTarget(path) // otherwise the configuration overrides it
 }
 
@@ -157,21 +161,38 @@ func (r *configReloader) TrialUpstream(path, target string) (proxy.Upstream, err
 	return passthrough.NewBalancer(o, prometheus.NewRegistry(), zap.NewNop()), nil
 }
 
-// setSource makes the URL target the source of the stream at path, or removes the source if target is empty. It saves
-// the change in the -source-file file before it applies it to the running edge.
-func (r *configReloader) setSource(path, target string) error {
+// changeSource makes the URL target the source of the stream at path, or removes the source if target is empty. The
+// change is made in the whole cluster if toCluster is set, or if the source is already shared.
+func (r *configReloader) changeSource(path, target string, toCluster bool) error {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch {
-	case configuredSources(r.configured)[path]:
+	isConfigured, stored := configuredSources(r.configured)[path], r.storedSources
+	r.mu.Unlock()
+	if isConfigured {
 		return errSourceInConfig
-	case r.storedSources.file == "":
-		return errNoSourceFile
 	}
 	if target != "" {
 		if err := passthrough.ValidateSource(source.Entry(path, target)); err != nil {
 			return fmt.Errorf("%w: %w", errInvalidSource, err)
 		}
+	}
+	if !toCluster && stored.shared[path] == "" {
+		return r.setLocalSource(path, target)
+	}
+	if !utf8.ValidString(target) {
+		return fmt.Errorf("%w: not UTF-8", errInvalidSource)
+	}
+	if err := r.shared.Set(sourceKey(path), target, time.Time{}); err != nil || stored.byPath[path] == "" {
+		return err
+	}
+	return r.setLocalSource(path, "") // or it would return when the shared one is deleted
+}
+
+// setLocalSource saves a change in the -source-file file, and then applies it to the running edge.
+func (r *configReloader) setLocalSource(path, target string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.storedSources.file == "" {
+		return errNoSourceFile
 	}
 	next := r.storedSources.with(path, target)
 	if err := next.write(); err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/service"
 	"weir/passthrough"
 	"weir/proxy"
@@ -46,7 +47,8 @@ type upgradeHandoffState struct {
 	// HasPeers says that other edges may have streams, which the new process must learn before it dials an origin.
 	HasPeers bool
 	// Older lists the processes before the old one, which may still have publishers.
-	Older []streamHandoffEndpoint
+	Older  []streamHandoffEndpoint
+	Shared []replicated.Entry // the sources and bans of the cluster
 }
 
 var (
@@ -103,6 +105,9 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 	l.HasPeers = n.Peers != nil && slices.ContainsFunc(n.Peers.Nodes(), func(p cluster.Node) bool {
 		return !p.Self && p.Role == cluster.Edge && p.State != cluster.Left
 	})
+	if n.shared != nil {
+		l.Shared = n.shared.Entries()
+	}
 	n.log.Info("starting a new process", zap.String("program", program))
 	handoff := n.newHandoffServer()
 	if handoff == nil {

@@ -20,8 +20,10 @@ export function sourceView(params) {
   async function refresh() {
     if (content.hasChildNodes()) return; // a refresh must not touch what the operator has typed
     const [old, file] = await Promise.all([path ? get(at('sources', path)) : {}, setting('splitter.source-file')]);
+    const canSave = file || (await get('cluster')).shares_sources;
     if (content.hasChildNodes()) return;
-    fill(content, !file && el('p.notice.warn', 'Sources can be tested, but not saved: this edge has no -source-file.'),
+    fill(content,
+      !canSave && el('p.notice.warn', 'Sources can be tested, but not saved: this edge has no -source-file.'),
       editor(old));
     content.querySelector('input:not([readonly])').focus();
   }

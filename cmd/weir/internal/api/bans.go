@@ -1,0 +1,102 @@
+package api
+
+import (
+	"maps"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"weir/admission/addresses"
+	"weir/proxy/cluster"
+	"weir/proxy/problem"
+)
+
+// A BanStore changes the bans of a whole cluster. Errors that the client can correct are *problem.Details.
+type BanStore interface {
+	// Ban bans a prefix on all edges, including those that join later.
+	Ban(p netip.Prefix, until time.Time) error
+	// Lift undoes Ban, and reports whether there was such a ban.
+	Lift(p netip.Prefix) (wasBanned bool, err error)
+}
+
+// A Ban is an address or prefix that may not connect.
+type Ban struct {
+	Address  string    `json:"address"`
+	Until    time.Time `json:"until"`
+	IsManual bool      `json:"manual"`
+}
+
+func (b Ban) key() string { return b.Address + " " + strconv.FormatBool(b.IsManual) }
+
+// An edgeBans is the list of one edge's bans.
+type edgeBans struct {
+	Bans []struct {
+		Address, By string
+		Left        float64 `json:"left_s"`
+	}
+	More bool
+}
+
+// listBans lists an address that several edges have banned once, with its longest ban.
+func (s *Server) listBans(r *http.Request) (ListPage[Ban], error) {
+	query := url.Values{"limit": {strconv.Itoa(maxLimit)}}
+	lists, unreachable, err := askEdges[edgeBans](s, r, toAll(http.MethodGet, "/admission/bans", query))
+	if err != nil {
+		return ListPage[Ban]{}, err
+	}
+	bans, isTruncated := map[string]Ban{}, false
+	for _, list := range lists {
+		isTruncated = isTruncated || list.More
+		for _, b := range list.Bans {
+			until := time.Now().Add(time.Duration(b.Left * float64(time.Second))).Round(time.Second)
+			if ban := (Ban{b.Address, until, b.By != ""}); until.After(bans[ban.key()].Until) {
+				bans[ban.key()] = ban
+			}
+		}
+	}
+	page, err := pageOf(r, slices.Collect(maps.Values(bans)), Ban.key)
+	page.Truncated, page.Unreachable = isTruncated, unreachable
+	return page, err
+}
+
+func banRequest(r *http.Request) legacyRouteRequest {
+	return legacyRouteRequest{method: r.Method, path: "/admission/bans/" + r.PathValue("address"), query: r.URL.Query()}
+}
+
+// addBan bans an address on this edge, which validates the request, and then in the cluster.
+func (s *Server) addBan(r *http.Request) error {
+	isCluster, err := s.coversCluster(r)
+	if err != nil {
+		return err
+	}
+	var result struct{ Until time.Time }
+	if err := s.call(r, banRequest(r), &result); err != nil || !isCluster {
+		return err
+	}
+	p, _ := addresses.ParseBan(r.PathValue("address"))
+	return s.cfg.Bans.Ban(p, result.Until)
+}
+
+// liftBan lifts a ban of the cluster, and those that single edges have, such as automatic ones.
+func (s *Server) liftBan(r *http.Request) error {
+	isCluster, err := s.coversCluster(r)
+	if err != nil {
+		return err
+	}
+	lift := banRequest(r)
+	localErr := s.call(r, lift, nil)
+	p, err := addresses.ParseBan(r.PathValue("address"))
+	if !isCluster || err != nil {
+		return localErr
+	}
+	responses := s.callPeers(r, toAll(lift.method, lift.path, nil))
+	wasBanned, err := s.cfg.Bans.Lift(p)
+	hasLifted := func(res cluster.ControlResponse) bool { return res.Code == http.StatusOK }
+	if wasBanned || localErr == nil || slices.ContainsFunc(responses, hasLifted) {
+		return err
+	}
+	return problem.New(http.StatusNotFound, "%v is not banned on any edge", p)
+}

@@ -1,0 +1,144 @@
+package edge
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"net/url"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/cmd/weir/internal/replicated"
+	"weir/passthrough"
+	"weir/proxy"
+	"weir/proxy/admin"
+	"weir/proxy/source"
+	"weir/proxy/textfile"
+)
+
+// The keys of the cluster's shared state. A source's value is its URL with options.
+const (
+	sourceKeyPrefix = "source " // and the escaped path, because JSON cannot carry every byte
+	banKeyPrefix    = "ban "    // and the address prefix
+)
+
+func sourceKey(path string) string { return sourceKeyPrefix + (&url.URL{Path: path}).EscapedPath() }
+
+const (
+	// sharedFileSuffix follows the name of -source-file in the name of the file that stores the shared state.
+	sharedFileSuffix = ".cluster"
+	maxSharedFile    = 32 << 20 // bytes
+)
+
+// addSharedState adds the sources and bans that all edges of a cluster share. It needs keys, with which the edges
+// authenticate.
+func (n *Node) addSharedState(c *Config) error {
+	if n.Peers == nil || c.cluster.KeyFile == "" {
+		return nil
+	}
+	var inherited upgradeHandoffState
+	if err := c.inherited.DecodeNote(&inherited); err != nil {
+		return err
+	}
+	cfg := replicated.Config{
+		Cluster: n.Peers, Initial: inherited.Shared, IsInherited: c.inherited.IsSuccessor(), Apply: n.applyShared,
+		Log: n.log,
+	}
+	if sources := c.storedSources; sources.file != "" {
+		file := sources.file + sharedFileSuffix
+		saved, err := readShared(file)
+		if err != nil {
+			return fmt.Errorf("-source-file: %s: %w", file, err)
+		}
+		cfg.Initial = append(cfg.Initial, saved...)
+		cfg.Save = func(all []replicated.Entry) error { return sources.replaceFile(file, replicated.Encode(all)) }
+	}
+	n.shared = replicated.New(cfg)
+	n.reloader.shared = n.shared
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "shared", Part: n.shared})
+	return nil
+}
+
+// readShared reads the saved shared state, which need not exist yet.
+func readShared(file string) ([]replicated.Entry, error) {
+	text, err := textfile.ReadFile(file, maxSharedFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return replicated.Decode(text)
+}
+
+// applyShared puts changes of the shared state into effect. It ignores the keys of later releases.
+func (n *Node) applyShared(changed []replicated.Entry) {
+	sources, bans := map[string]string{}, map[netip.Prefix]time.Time{}
+	for _, e := range changed {
+		if text, ok := strings.CutPrefix(e.Key, sourceKeyPrefix); ok {
+			if path, err := proxy.CleanPath(text); err == nil {
+				sources[path] = e.Value
+			}
+		} else if text, ok := strings.CutPrefix(e.Key, banKeyPrefix); ok {
+			if p, err := netip.ParsePrefix(text); err == nil {
+				bans[p] = time.UnixMilli(e.Expires) // long past if it was deleted
+			}
+		}
+	}
+	if len(bans) > 0 {
+		n.admission.UpdateBans(bans)
+	}
+	if len(sources) > 0 {
+		n.reloader.applySharedSources(sources)
+	}
+}
+
+// applySharedSources sets the cluster's sources by path, and removes those whose target is empty.
+func (r *configReloader) applySharedSources(targets map[string]string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	shared := map[string]string{}
+	maps.Copy(shared, r.storedSources.shared)
+	for path, target := range targets {
+		delete(shared, path)
+		if target == "" {
+			continue
+		}
+		// It may need a later release, or a file that this host lacks.
+		if err := passthrough.ValidateSource(source.Entry(path, target)); err != nil {
+			r.log.Warn("cannot use a source of the cluster", zap.String("path", path), zap.Error(err))
+			continue
+		}
+		shared[path] = target
+	}
+	r.storedSources.shared = shared
+	if err := r.origins.Configure(r.storedSources.mergeInto(r.configured)); err != nil {
+		r.log.Error("cannot apply the sources of the cluster", zap.Error(err))
+		return
+	}
+	r.log.Info("sources of the cluster changed", zap.Int("changed", len(targets)), zap.Int("sources", len(shared)))
+}
+
+// sharedBans stores the bans of the admin API in the cluster's shared state.
+type sharedBans struct{ shared *replicated.Map }
+
+// Ban implements api.BanStore.
+func (b sharedBans) Ban(p netip.Prefix, until time.Time) error {
+	if err := b.shared.Set(banKeyPrefix+p.String(), "operator", until); err != nil {
+		return sourceProblem(err)
+	}
+	return nil
+}
+
+// Lift implements api.BanStore.
+func (b sharedBans) Lift(p netip.Prefix) (wasBanned bool, err error) {
+	key := banKeyPrefix + p.String()
+	if !b.shared.Has(key) {
+		return false, nil
+	}
+	return true, b.shared.Set(key, "", time.Time{})
+}
