@@ -60,6 +60,7 @@ type Cluster struct {
 	log        *zap.Logger
 	self       localNode
 	transport  *transport
+	inherited  *inherit.State
 	list       atomic.Pointer[memberlist.Memberlist] // nil before Run
 	views      membershipCache
 	syncs      inFlightSyncs
@@ -98,7 +99,7 @@ func newCluster(cfg Config, t gossipTimings) (*Cluster, error) {
 	c := &Cluster{
 		opt: cfg.Options, tuning: t, log: cfg.Log.Named("cluster"), rejections: map[rejectReason]*atomic.Uint64{},
 		views: membershipCache{changed: make(chan struct{}, 1)}, members: memberTable{all: map[string]*member{}},
-		listeners: map[string]*peerListener{},
+		listeners: map[string]*peerListener{}, inherited: cfg.Estate,
 	}
 	for _, reason := range countedReasons {
 		c.rejections[reason] = &atomic.Uint64{}
@@ -141,8 +142,12 @@ func (c *Cluster) bind(inherited *inherit.State) error {
 	return nil
 }
 
-// SetServices sets the listeners that this node advertises. Call it before Run.
-func (c *Cluster) SetServices(services []Service) error { return c.self.setServices(services) }
+// SetServices sets the listeners that this node advertises. Call it before Run, and after PeerListeners.
+func (c *Cluster) SetServices(services []Service) error {
+	c.self.Services = services
+	c.listenOnMediaNetwork()
+	return c.self.setServices(services)
+}
 
 // Address returns the advertised gossip IP address.
 func (c *Cluster) Address() netip.Addr { return c.transport.advertise.Addr() }
@@ -161,7 +166,7 @@ func (c *Cluster) Run(ctx context.Context) error { return c.RunAfter(ctx, nil) }
 // RunAfter is like Run, but only serves other edges until released is closed. The new process of an upgrade waits so
 // for the old one to stop gossiping. A nil channel does not delay anything.
 func (c *Cluster) RunAfter(ctx context.Context, released <-chan struct{}) error {
-	c.transport.wg.Go(c.transport.acceptStreams)
+	c.transport.startAccepting()
 	defer c.serveControl()()
 	if released != nil {
 		select {

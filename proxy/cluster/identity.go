@@ -56,8 +56,9 @@ type Identity struct {
 type feature byte
 
 const (
-	featureTLS    feature = 1 << iota // serves other edges over TLS at its gossip port
-	featureRetain                     // keeps retained records; see Cluster.Retain
+	featureTLS       feature = 1 << iota // serves other edges over TLS at its gossip port
+	featureRetain                        // keeps retained records; see Cluster.Retain
+	featureMediaAddr                     // also accepts TLS at mediaAddr
 )
 
 func (i *Identity) has(f feature) bool { return i.features&f != 0 }

@@ -86,7 +86,7 @@ func (p *peerCredentials) tlsConfig(protocols ...string) *tls.Config {
 
 // dialTLS connects to a service of a node.
 func (c *Cluster) dialTLS(ctx context.Context, n *Node, protocol string) (net.Conn, error) {
-	raw, err := dialPeer(ctx, "tcp", n.Gossip.String())
+	raw, err := dialNode(ctx, n, protocol)
 	if err != nil {
 		return nil, err
 	}

@@ -44,6 +44,7 @@ const (
 type transport struct {
 	tcp       *net.TCPListener
 	udp       *net.UDPConn
+	media     net.Listener // only for TLS; may be nil. See listenOnMediaNetwork
 	advertise netip.AddrPort
 	reject    func(rejectReason)
 	isUnknown func(from netip.AddrPort) bool  // see Cluster.isUnknownAddr
@@ -142,11 +143,25 @@ func (t *transport) readPackets() {
 	}
 }
 
-// acceptStreams accepts connections until the listener is closed.
-func (t *transport) acceptStreams() {
+func (t *transport) startAccepting() {
+	t.wg.Go(func() { t.acceptStreams(t.tcp) })
+	if t.media != nil {
+		t.wg.Go(func() { t.acceptStreams(t.media) })
+	}
+}
+
+func (t *transport) closeListeners() {
+	t.tcp.Close() //nolint:errcheck // shutting down
+	if t.media != nil {
+		t.media.Close() //nolint:errcheck // shutting down
+	}
+}
+
+// acceptStreams accepts connections until l is closed.
+func (t *transport) acceptStreams(l net.Listener) {
 	pending := make(chan struct{}, maxPendingConns)
 	for {
-		conn, err := t.tcp.AcceptTCP()
+		conn, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
@@ -158,13 +173,13 @@ func (t *transport) acceptStreams() {
 		t.wg.Go(func() {
 			defer func() { <-pending }()
 			defer proxy.Recover(t.log, proxy.ScopeCluster, func(error) { conn.Close() })
-			t.dispatch(conn)
+			t.dispatch(conn, l != t.media)
 		})
 	}
 }
 
 // dispatch passes an inbound connection to TLS or to memberlist, depending on its first byte.
-func (t *transport) dispatch(socket net.Conn) {
+func (t *transport) dispatch(socket net.Conn, allowsGossip bool) {
 	ctx, cancel := context.WithTimeout(t.conns.dialCtx, handshakeTimeout)
 	defer cancel()
 	conn, err := peekFirstByte(ctx, socket)
@@ -173,7 +188,7 @@ func (t *transport) dispatch(socket net.Conn) {
 		return
 	}
 	var s *gossipConn
-	if err == nil {
+	if err == nil && allowsGossip {
 		s = t.track(conn, true)
 	}
 	if s == nil {
@@ -261,7 +276,7 @@ func (t *transport) Shutdown() error {
 	t.once.Do(func() {
 		close(t.done)
 		t.conns.cancelDials()
-		t.tcp.Close() //nolint:errcheck // shutting down
+		t.closeListeners()
 		t.udp.Close() //nolint:errcheck // shutting down
 		t.conns.closeConns(true)
 	})
@@ -272,7 +287,7 @@ func (t *transport) Shutdown() error {
 // stopConnecting closes the outbound connections, and prevents new ones in either direction. During an upgrade, the
 // new process then accepts all connections of other edges.
 func (t *transport) stopConnecting() {
-	t.tcp.Close() //nolint:errcheck // shutting down
+	t.closeListeners()
 	t.conns.cancelDials()
 	t.conns.closeConns(false)
 }
