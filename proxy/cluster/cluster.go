@@ -18,8 +18,8 @@
 // replay protection is that older records are discarded.
 //
 // Limits: 1,024 nodes, 32 topics per node, 8 MiB of records, and a TTL of 10 minutes. Up to 256 departed nodes are
-// remembered, for at most a day. 128 inbound gossip connections share 64 MiB. Excess is rejected and counted. Datagrams have
-// at most 1,280 bytes, including headers.
+// remembered, for at most a day. 128 inbound gossip connections share 64 MiB. Excess is rejected and counted. Datagrams
+// have at most 1,280 bytes, including headers.
 //
 // Lock order: memberlist's locks, then Cluster.mu, then a queue's. memberlist calls this package with its locks held,
 // so it must never be called with Cluster.mu held. Some of its goroutines outlive Run for the duration of one probe.

@@ -59,7 +59,8 @@ func (c *Cluster) serveControl() (stop func()) {
 	}
 	srv := &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			defer proxy.Recover(c.log, proxy.ScopeCluster, func(error) { w.WriteHeader(http.StatusInternalServerError) })
+			fail := func(error) { w.WriteHeader(http.StatusInternalServerError) }
+			defer proxy.Recover(c.log, proxy.ScopeCluster, fail)
 			r.Body = http.MaxBytesReader(w, r.Body, maxControlBody)
 			c.control.ServeHTTP(w, r)
 		}),

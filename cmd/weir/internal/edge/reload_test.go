@@ -144,7 +144,7 @@ source:
 	if f("name=Door", "splitter.source"); len(r.origins.SourceOrigins("/front door")) != 3 {
 		t.Errorf("origins %+v", r.origins.SourceOrigins("/front door"))
 	}
-	proxytest.Must(t, r.setSource("/new", "rtsp://10.0.0.4/${KEY}"))
+	proxytest.Must(t, r.changeSource("/new", "rtsp://10.0.0.4/${KEY}", false))
 	file, err := os.ReadFile(stored)
 	if proxytest.Must(t, err); !strings.HasSuffix(string(file), released) {
 		t.Errorf("the sources file has lost a line:\n%s", file)

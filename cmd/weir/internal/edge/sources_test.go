@@ -45,9 +45,9 @@ func TestSourceFileStaysWithinItsReadLimit(t *testing.T) {
 	}
 	proxytest.Must(t, os.WriteFile(file, []byte(text.String()), 0o600))
 	r, _ := newTestReloader(t, "splitter.source-file: "+file)
-	if err := r.setSource("/more", target+strings.Repeat("a", 100)); !errors.Is(err, errSourceFileFull) {
+	if err := r.changeSource("/more", target+strings.Repeat("a", 100), false); !errors.Is(err, errSourceFileFull) {
 		t.Errorf("adding a source to a full file: %v, want %v", err, errSourceFileFull)
 	}
-	proxytest.Must(t, r.setSource("/0", ""))
-	proxytest.Must(t, r.setSource("/more", target))
+	proxytest.Must(t, r.changeSource("/0", "", false))
+	proxytest.Must(t, r.changeSource("/more", target, false))
 }
