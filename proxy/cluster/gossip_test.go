@@ -86,8 +86,13 @@ func TestNewRecordsAreRelayed(t *testing.T) {
 	p := idleNode(t)
 	r := sampleRecord()
 	p.receive(r.append(nil), true)
+	if n := p.broadcaster.queued(); n != 1 {
+		t.Errorf("%d records are queued, want 1", n)
+	}
 	p.mu.Lock()
-	p.table.nodes[r.id][r.topic].expires = time.Now().Add(5 * time.Second)
+	aged := p.table.nodes[r.id][r.topic]
+	aged.expires = time.Now().Add(5 * time.Second)
+	p.enqueue(aged)
 	p.mu.Unlock()
 	got := p.nextBroadcasts(t)
 	if len(got) != 1 || got[0].seq != r.seq || got[0].ttl > 5*time.Second || got[0].ttl < 4*time.Second {

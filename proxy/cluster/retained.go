@@ -10,7 +10,7 @@ import (
 
 // A retained record lasts until it is replaced or its writer leaves, and so costs no gossip while it does not change.
 // Each node extends the lifetime of its own copy for as long as the writer is a live member. A node that has missed the
-// record gets it with the next full state exchange. State records are retained too. To older releases, all of these are
+// record gets it with the next full state exchange. The state "alive" is retained too. To older releases, these are
 // ordinary records that expire.
 const (
 	retainedPrefix = "=" // of the topic
@@ -20,7 +20,10 @@ const (
 var _ proxy.RetainingPeers = (*Cluster)(nil)
 
 func (r *gossipRecord) isRetained() bool {
-	return r.kind == kindState || strings.HasPrefix(r.topic, retainedPrefix)
+	if r.kind == kindState {
+		return len(r.body) > 8 && nodeLifecycleState(r.body[8]) == stateAlive
+	}
+	return strings.HasPrefix(r.topic, retainedPrefix)
 }
 
 // Retain implements [proxy.RetainingPeers].

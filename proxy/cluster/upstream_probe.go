@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"slices"
 	"strings"
 	"sync"
@@ -109,11 +110,11 @@ func (u *Upstream) probe(n *Node) (code int) {
 
 // sendProbe sends OPTIONS to a peer.
 func (u *Upstream) sendProbe(n *Node) (code int) {
+	if u.c.usesTLS(n) {
+		return u.sendTLSProbe(n)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), u.probeTimeout)
 	defer cancel()
-	if u.c.usesTLS(n) {
-		return u.sendTLSProbe(ctx, n)
-	}
 	protocol := "HTTP/1.1"
 	addr, ok := n.Addr("http")
 	if !ok {
@@ -129,8 +130,16 @@ func (u *Upstream) sendProbe(n *Node) (code int) {
 	return requestOptions(c, addr, protocol)
 }
 
-// sendTLSProbe reuses connections, because a peer is probed during every blocking playlist reload.
-func (u *Upstream) sendTLSProbe(ctx context.Context, n *Node) (code int) {
+// sendTLSProbe reuses connections, because a peer is probed during every blocking playlist reload. A completed
+// handshake is a sign of life, and restarts the timeout.
+func (u *Upstream) sendTLSProbe(n *Node) (code int) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	timer := time.AfterFunc(u.probeTimeout, cancel)
+	defer timer.Stop()
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { timer.Reset(u.probeTimeout) },
+	})
 	ctx, target, _ := u.c.httpTarget(ctx, n) // fails only without TLS
 	target.Opaque = "*"
 	req := &http.Request{Method: http.MethodOptions, URL: target, Header: http.Header{}}
