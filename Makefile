@@ -88,8 +88,8 @@ race: deps ## run the tests of make test, all with the race detector
 NEW_FFMPEG ?= ffmpeg
 
 .PHONY: test-encoders
-test-encoders: ## test publishing with OBS (obs-studio, xvfb) and Enhanced RTMP (NEW_FFMPEG=path of ffmpeg 8 or later)
-	$(GO) test -vet=off -count 1 -parallel 3 -run '^TestEncoders' ./cmd/weir/e2e/media -args -encoders $(NEW_FFMPEG)
+test-encoders: ## test publishing with OBS (obs-studio, xvfb) and Enhanced RTMP (NEW_FFMPEG=path of ffmpeg 9)
+	$(GO) test -vet=off -count 1 -parallel 3 -run '^Test(EnhancedRTMP|OBS)' ./cmd/weir/e2e/media -args -encoders $(NEW_FFMPEG)
 
 .PHONY: check
 check: lint ## run lint and the quick tests, without players, browsers or namespaces

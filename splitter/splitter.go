@@ -43,6 +43,7 @@ var (
 	_ proxy.Resolver         = (*Splitter)(nil)
 	_ proxy.FastHandler      = (*Splitter)(nil)
 	_ proxy.ProtocolProvider = (*Splitter)(nil)
+	_ proxy.UpgradeReleaser  = (*Splitter)(nil)
 	_ proxy.AdminProvider    = (*Splitter)(nil)
 )
 
@@ -175,6 +176,9 @@ func Listeners() []proxy.ListenerSpec { return protocol.Listeners() }
 
 // Protocols implements proxy.ProtocolProvider.
 func (s *Splitter) Protocols() map[string]proxy.ProtocolServer { return s.servers.ByProtocol }
+
+// Yield implements proxy.UpgradeReleaser.
+func (s *Splitter) Yield() { s.servers.Yield() }
 
 // Hit implements proxy.FastHandler.
 func (s *Splitter) Hit(p *proxy.FastRequest) *proxy.FastResponse { return s.env.Router.Hit(p) }

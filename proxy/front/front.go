@@ -13,8 +13,8 @@
 // requests are reported to admission control, except those that net/http rejects inside TLS, which are not visible
 // here.
 //
-// Other protocols declare listeners of their own ([proxy.ListenerSpec]). The front accepts their clients in the same way,
-// and leaves everything from the first byte on to a [proxy.ProtocolServer].
+// Other protocols declare listeners of their own ([proxy.ListenerSpec]). The front accepts their clients in the same
+// way, and leaves everything from the first byte on to a [proxy.ProtocolServer].
 //
 // RTSP may be tunneled through two HTTP connections with the same session cookie ([rtsp.TunnelRegistry]), on the HTTP
 // or the RTSP port. Handlers see an ordinary RTSP connection.

@@ -183,7 +183,9 @@ func (f *Front) servePackets(ctx context.Context, p protocolPort, s *packetSocke
 }
 
 // acceptSession counts a session over UDP like a connection.
-func (f *Front) acceptSession(ctx context.Context, l *listener, client netip.AddrPort) (context.Context, func(), error) {
+func (f *Front) acceptSession(
+	ctx context.Context, l *listener, client netip.AddrPort,
+) (context.Context, func(), error) {
 	release, err := l.gate.Accept(client.Addr().Unmap())
 	if err != nil {
 		l.refused.Add(1)

@@ -135,6 +135,7 @@ type MulticastConfig = rtsp.MulticastConfig
 type Servers struct {
 	RTSP       *rtsp.Server                    // takes the RTSP connections of the front
 	ByProtocol map[string]proxy.ProtocolServer // take the clients of the other listeners
+	pushes     *serverPushes
 	runners    []func(context.Context)
 }
 
@@ -146,7 +147,8 @@ func NewServers(e *Dependencies) *Servers {
 			p.serve(e, s)
 		}
 	}
-	serveServerPushes(e, s)
+	s.pushes = newServerPushes(e)
+	s.runners = append(s.runners, s.pushes.run)
 	return s
 }
 

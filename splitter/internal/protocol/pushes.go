@@ -1,12 +1,14 @@
 package protocol
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 
 	"weir/proxy"
 	"weir/splitter/internal/push"
@@ -29,9 +31,12 @@ type ServerPush struct {
 func ParsePushes(list string) (all Pushes, err error) {
 	var udp []string
 	var errs []error
-	for _, entry := range multicast.SplitPushes(list) {
+	entries := multicast.SplitPushes(list)
+	for i, entry := range entries {
 		if !isServerPush(entry) {
 			udp = append(udp, entry)
+		} else if slices.Contains(entries[:i], entry) {
+			errs = append(errs, fmt.Errorf("%s: given twice", RedactPushes(entry)))
 		} else if p, err := parseServerPush(entry); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", RedactPushes(entry), err))
 		} else {
@@ -42,14 +47,23 @@ func ParsePushes(list string) (all Pushes, err error) {
 	return all, errors.Join(append(errs, err)...)
 }
 
+// isServerPush reports whether an entry has a URL with a scheme other than udp and rtp, even if its path is missing.
 func isServerPush(entry string) bool {
-	_, target, _ := strings.Cut(entry, "=")
-	scheme, _, ok := strings.Cut(target, "://")
+	before, _, ok := strings.Cut(entry, "://")
+	scheme := before[strings.IndexByte(before, '=')+1:]
 	return ok && scheme != "udp" && scheme != "rtp"
 }
 
+// cutPush splits an entry that has a URL into its path, which may be missing, and the rest.
+func cutPush(entry string) (path, target string) {
+	if i := strings.IndexByte(entry, '='); i >= 0 && i < strings.Index(entry, "://") {
+		return entry[:i], entry[i+1:]
+	}
+	return "", entry
+}
+
 func parseServerPush(entry string) (p ServerPush, err error) {
-	path, target, _ := strings.Cut(entry, "=")
+	path, target := cutPush(entry)
 	target, options, _ := strings.Cut(target, "#")
 	u, err := url.Parse(target)
 	if err != nil {
@@ -78,9 +92,9 @@ func RedactPushes(list string) string {
 		if !isServerPush(entry) {
 			continue
 		}
-		path, target, _ := strings.Cut(entry, "=")
+		path, target := cutPush(entry)
 		target, _, _ = strings.Cut(target, "#")
-		if entries[i] = path + "=***"; strings.Count(target, "@") == 0 { // a password may look like a host
+		if entries[i] = path + "=***"; !strings.Contains(target, "@") { // a password may look like a host
 			if u, err := url.Parse(target); err == nil {
 				entries[i] = path + "=" + u.Scheme + "://" + u.Host
 			}
@@ -89,11 +103,44 @@ func RedactPushes(list string) string {
 	return strings.Join(entries, " ")
 }
 
-// serveServerPushes adds a runner for each push to a server.
-func serveServerPushes(e *Dependencies, s *Servers) {
+// serverPushes runs the pushes to servers. A server takes one publisher per stream, so in an upgrade the old process
+// stops them before the new one starts.
+type serverPushes struct {
+	all      []*push.Push
+	released <-chan struct{} // closed when the previous process has yielded
+	yielded  context.Context
+	yield    context.CancelFunc
+	done     chan struct{}
+}
+
+func newServerPushes(e *Dependencies) *serverPushes {
+	s := &serverPushes{released: e.Estate.Released(), done: make(chan struct{})}
+	s.yielded, s.yield = context.WithCancel(context.Background())
 	for _, to := range e.Pushes.Servers {
 		p := push.New(push.Config{Feeds: e.Feeds, Elector: e.Elector, Log: e.Log}, to.Path, to.Target)
 		e.Feeds.AddStatusProvider(p)
-		s.runners = append(s.runners, p.Run)
+		s.all = append(s.all, p)
 	}
+	return s
+}
+
+func (s *serverPushes) run(ctx context.Context) {
+	defer close(s.done)
+	defer context.AfterFunc(ctx, s.yield)()
+	select {
+	case <-s.released:
+	case <-s.yielded.Done():
+		return
+	}
+	var wg sync.WaitGroup
+	for _, p := range s.all {
+		wg.Go(func() { p.Run(s.yielded) })
+	}
+	wg.Wait()
+}
+
+// Yield stops the pushes to servers, and waits until they have disconnected. Run must have been called.
+func (s *Servers) Yield() {
+	s.pushes.yield()
+	<-s.pushes.done
 }

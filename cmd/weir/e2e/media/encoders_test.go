@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-var newFFmpeg = flag.String("encoders", "", "run the tests of make test-encoders, with this `ffmpeg` of version 8 or later")
+var newFFmpeg = flag.String("encoders", "", "run the tests of make test-encoders with this recent `ffmpeg`")
 
 func needEncoders(t *testing.T) {
 	if *newFFmpeg == "" {
@@ -23,7 +23,7 @@ func needEncoders(t *testing.T) {
 }
 
 // Each codec goes in over RTMP, and comes out over RTMP, HTTP-FLV and RTSP, in a form that ffmpeg decodes.
-func TestEncodersCodecs(t *testing.T) {
+func TestEnhancedRTMP(t *testing.T) {
 	needEncoders(t)
 	flags, _ := rtmpFlags(t)
 	n := harness.StartNode(t, append(flags, "-publish", "/live/")...)
@@ -59,7 +59,7 @@ func wantDecodes(t *testing.T, input, video, audio string) {
 	defer cancel()
 	var log strings.Builder
 	cmd := exec.CommandContext(ctx, *newFFmpeg, strings.Fields("-nostdin -hide_banner -v level+info -nostats "+
-		"-analyzeduration 500000 "+input+" -t 2 -f framecrc -")...)
+		"-analyzeduration 2000000 "+input+" -t 2 -f framecrc -")...)
 	cmd.Stderr = &log
 	out, err := cmd.Output()
 	frames, text := harness.CountFrames(out), log.String()
@@ -70,7 +70,7 @@ func wantDecodes(t *testing.T, input, video, audio string) {
 }
 
 // OBS publishes an empty scene with the settings of the manual.
-func TestEncodersOBS(t *testing.T) {
+func TestOBSPublishes(t *testing.T) {
 	needEncoders(t)
 	flags, _ := rtmpFlags(t)
 	n := harness.StartNode(t, append(flags, "-publish", "/live/")...)

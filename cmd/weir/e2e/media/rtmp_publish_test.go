@@ -1,11 +1,14 @@
 package media
 
 import (
+	"context"
 	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
@@ -71,4 +74,65 @@ func TestRTMPPublishers(t *testing.T) {
 			t.Errorf("ffmpeg: %v\n%s", err, out)
 		}
 	})
+}
+
+// An RTMP viewer stays, with rising timestamps, when the primary encoder is killed and when its successor freezes.
+func TestRTMPBackup(t *testing.T) {
+	t.Parallel()
+	flags, _ := rtmpFlags(t)
+	n := harness.StartNode(t, append(flags, "-publish", "/live/", "-splitter.wait", "10m",
+		"-splitter.failback", "100ms")...)
+	addr := n.Front.Addr("rtmp").String()
+	publish := func(name string, mark byte) (c *harness.RTMPClient, freeze func()) {
+		c = harness.DialRTMP(t, addr, "publish", name)
+		return c, proxytest.Go(t, func(ctx context.Context) { c.SendFrames(ctx, mark, func() bool { return false }) })
+	}
+	primary, _ := publish("a", 'p')
+	publish("a?backup=1", 'b')
+	waitForAdmin(t, n, "/api/v1/publishers", `"standby"`)
+	waitForAdmin(t, n, "/api/v1/publishers", `"active"`)
+	viewer, last := harness.DialRTMP(t, addr, "play", "a"), time.Duration(-1)
+	waitFor := func(mark byte, limit time.Duration) {
+		t.Helper()
+		began := time.Now()
+		for shown := byte(0); shown != mark; {
+			f := viewer.Frame(t)
+			if f.DTS <= last || time.Since(began) > proxytest.Timeout {
+				t.Fatalf("waiting for %c: a frame at %v follows one at %v", mark, f.DTS, last)
+			}
+			shown, last = f.AU[len(f.AU)-1], f.DTS
+		}
+		took := time.Since(began)
+		if t.Logf("%c after %v", mark, took); *harness.Strict && took > limit {
+			t.Errorf("want at most %v", limit)
+		}
+	}
+	waitFor('p', time.Minute)
+	primary.Conn.Close()
+	waitFor('b', 500*time.Millisecond)
+	proxytest.WaitFor(t, "the primary has left", func() bool {
+		return !strings.Contains(adminText(t, n, "/api/v1/publishers"), `"primary"`)
+	})
+	_, freeze := publish("a", 'q')
+	waitFor('q', time.Minute)
+	freeze()
+	waitFor('b', 2*time.Second)
+}
+
+// Audio that starts late joins the stream, and the encoder stays connected.
+func TestRTMPLateAudio(t *testing.T) {
+	t.Parallel()
+	flags, _ := rtmpFlags(t)
+	n := harness.StartNode(t, append(flags, "-publish", "/live/", "-splitter.wait", "10m")...)
+	var hasAudio atomic.Bool
+	c := harness.DialRTMP(t, n.Front.Addr("rtmp").String(), "publish", "a")
+	proxytest.Go(t, func(ctx context.Context) { c.SendFrames(ctx, 'p', hasAudio.Load) })
+	waitForAdmin(t, n, "/api/v1/streams/live/a", "H.264")
+	hasAudio.Store(true)
+	waitForAdmin(t, n, "/api/v1/streams/live/a", "G.711")
+}
+
+func waitForAdmin(t *testing.T, n *edge.Node, path, text string) {
+	t.Helper()
+	proxytest.WaitFor(t, path+" has "+text, func() bool { return strings.Contains(adminText(t, n, path), text) })
 }

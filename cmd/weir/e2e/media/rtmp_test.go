@@ -83,7 +83,7 @@ func TestRTMPViewers(t *testing.T) {
 	})
 	harness.NeedPlayer(t, "ffmpeg")
 	for target, want := range map[string]string{harness.LivePath: "Unauthorized", "/live/none" + login: "Not Found"} {
-		out, _ := exec.CommandContext(t.Context(), "ffmpeg", "-nostdin", "-i", rtmpURL(n, "rtmp", target)).CombinedOutput()
+		out, _ := exec.Command("ffmpeg", "-nostdin", "-i", rtmpURL(n, "rtmp", target)).CombinedOutput()
 		if !strings.Contains(string(out), "Server error: "+want) {
 			t.Errorf("%s: ffmpeg does not show %q:\n%s", target, want, harness.Tail(string(out)))
 		}
@@ -92,7 +92,8 @@ func TestRTMPViewers(t *testing.T) {
 	proxytest.WaitFor(t, "the access log has a session and a refusal", func() bool {
 		text, _ = os.ReadFile(accessLog)
 		line := `"protocol":"RTMP","method":"PLAY","path":"` + harness.LivePath + `","status":`
-		return strings.Contains(string(text), `"user":"anna",`+line+"200") && strings.Contains(string(text), line+"401")
+		return strings.Contains(string(text), `"user":"anna",`+line+"200") &&
+			strings.Contains(string(text), line+"401")
 	})
 	if strings.Contains(string(text), "s3cret") {
 		t.Errorf("the access log has the password:\n%s", text)
@@ -106,11 +107,13 @@ func TestRTMPPushAndPull(t *testing.T) {
 	nginx := proxytest.Start(t, harness.NginxRTMP(t, addr))
 	core, logs := observer.New(zap.DebugLevel)
 	url := "rtmp://" + addr + "/live/s3cret"
-	n := harness.RunNode(t, zap.New(core), "-rtsp", "127.0.0.1:0", "-splitter.udp", "", "-http", "", "-splitter.lag", "1m",
-		"-admin", "127.0.0.1:0", "-origin", edgetest.Origin(t, origintest.Options{}).URL(),
+	n := harness.RunNode(t, zap.New(core), "-rtsp", "127.0.0.1:0", "-splitter.udp", "", "-http", "",
+		"-splitter.lag", "1m", "-admin", "127.0.0.1:0", "-origin", edgetest.Origin(t, origintest.Options{}).URL(),
 		"-push", harness.LivePath+"="+url, "-source", "/back="+url+"#always")
 	waitForPushes := func(count int) {
-		proxytest.WaitFor(t, "the push starts", func() bool { return logs.FilterMessage("push started").Len() >= count })
+		proxytest.WaitFor(t, "the push starts", func() bool {
+			return logs.FilterMessage("push started").Len() >= count
+		})
 	}
 	waitForPushes(1)
 	nginx.Kill()

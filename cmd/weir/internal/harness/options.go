@@ -15,6 +15,7 @@ const LivePath = "/live/clock"
 const (
 	RTSPPort   = ":18554"
 	HTTPPort   = ":18080"
+	RTMPPort   = ":11935"
 	AdminPort  = ":19090"
 	GossipPort = ":17946"
 )

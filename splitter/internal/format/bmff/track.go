@@ -50,8 +50,8 @@ func newTrack(trak *Trak) (t *Track, err error) {
 	return t, nil
 }
 
-// NewNALTrack returns an H.264 or H.265 track, given the payload of its avcC or hvcC box. If record is empty or damaged,
-// the parameter sets must come in band.
+// NewNALTrack returns an H.264 or H.265 track, given the payload of its avcC or hvcC box. If record is empty or
+// damaged, the parameter sets must come in band.
 func NewNALTrack(c rtp.Codec, record []byte) *Track {
 	entry, decode := box.NewVisualSampleEntryBox("avc1"), decodeAvcC
 	if c == rtp.H265 {

@@ -1,7 +1,6 @@
 package flv
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -122,7 +121,8 @@ func TestSenderQuirks(t *testing.T) {
 	f("DJI: metadata that names no track", av+"@0s: v0.. a0", metadata("duration"), vc, v(0, key), ac, a(0, audioFrame))
 	f("DJI: metadata after the audio", av+"@0s: a0 v0..", ac, a(0, audioFrame), both, vc, v(0, key))
 	f("DJI: empty NAL units and frames", h264+" v0.. v80", onlyVideo, vc,
-		v(0, key[:5]+"\x00\x00\x00\x00"+idr), v(40, delta[:5]), v(50, ""), v(60, delta[:5]+"\x00\x00\x00\x00"), v(80, delta))
+		v(0, key[:5]+"\x00\x00\x00\x00"+idr), v(40, delta[:5]), v(50, ""),
+		v(60, delta[:5]+"\x00\x00\x00\x00"), v(80, delta))
 	f("DJI, Streamlabs: audio is announced and never sent", "H264/90@2s: v0.. v2000",
 		both, vc, v(0, key), v(2000, delta).after(2))
 	f("DJI: times go back", h264+" v0.. v-20 v40", onlyVideo, vc, v(100, key), v(80, delta), v(140, delta))
@@ -130,7 +130,8 @@ func TestSenderQuirks(t *testing.T) {
 		both, vc, ac, v(30_000_000, key), a(30_000_010, audioFrame), vc, ac)
 	f("Osmo Action: late audio, and configurations twice", av+"@1s: v0.. a48000 v1040",
 		both, vc, vc, v(0, key), ac.after(1), ac.after(1), a(1000, audioFrame).after(1), v(1040, delta).after(1))
-	f("Dahua: no videocodecid", av+"@0s: a0 v0..", metadata("width", "audiocodecid"), ac, a(0, audioFrame), vc, v(0, key))
+	f("Dahua: no videocodecid", av+"@0s: a0 v0..",
+		metadata("width", "audiocodecid"), ac, a(0, audioFrame), vc, v(0, key))
 	f("GLive: video after the wait begins a new life", "MPEG4/48@2s: a0 a96000 | "+av+"@3s: v3000.. a144000",
 		both, ac, a(0, audioFrame), a(2000, audioFrame).after(2), vc.after(3), v(3000, key).after(3),
 		a(3000, audioFrame).after(3))
@@ -226,7 +227,8 @@ func FuzzDemuxer(f *testing.F) {
 	for _, steps := range [][]step{
 		{metadata("width"), v(0, videoConfig), v(0, key), a(0, audioConfig), a(0, audioFrame), v(40, delta)},
 		{v(0, "\x90av01\x81\x00\x0c\x00"+av1Head), v(0, "\x91av01\x32\x01\x10"), a(0, "\x91Opus\xf8\xff\xfe")},
-		{v(0, "\x90hvc1\x01"+strings.Repeat("\x03", 30)), v(0, "\x96\x13hvc1\x00\x00\x00\x08"+idr265), a(0, "\x72\xd5")},
+		{v(0, "\x90hvc1\x01"+strings.Repeat("\x03", 30)), v(0, "\x96\x13hvc1\x00\x00\x00\x08"+idr265)},
+		{a(0, "\x72\xd5")},
 		{a(0, "\x91ac-3\x0b\x77\x00\x00\x1e\x40\x40\x00\x00\x00\x00\x00"), a(0, "\x2f\xff\xfb\x14\x00\x00")},
 	} {
 		var file []byte
@@ -238,7 +240,7 @@ func FuzzDemuxer(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, file []byte) {
 		var steps []step
 		for t := range Tags(file) {
-			steps = append(steps, step{Tag{t.Type, t.Time, bytes.Clone(t.Body)}, time.Duration(len(steps)) * time.Second})
+			steps = append(steps, step{Tag: t}.after(time.Duration(len(steps))))
 		}
 		demux(&Demuxer{}, steps...)
 	})

@@ -76,7 +76,9 @@ func audioFormat(p *packet) *trackFormat {
 		return opusFormat(p)
 	case p.isConfig:
 	case p.codec == mp3:
-		return &trackFormat{codec: mp3, rtpmap: "MPA/90000", rate: 90000, audio: frames.MPEG, firstFrame: firstMPEGFrame}
+		return &trackFormat{
+			codec: mp3, rtpmap: "MPA/90000", rate: 90000, audio: frames.MPEG, firstFrame: firstMPEGFrame,
+		}
 	case p.codec == alaw:
 		return g711Format(p, frames.Alaw)
 	case p.codec == mulaw:

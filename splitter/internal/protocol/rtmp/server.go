@@ -84,8 +84,8 @@ func readRequest(c *conn, client proxy.Viewer) (*proxy.Viewer, error) {
 		switch {
 		case err != nil:
 		case r.name == "connect":
-			app, tcURL, client.UserAgent, isConnected = r.field(0, "app"), r.field(0, "tcUrl"), r.field(0, "flashVer"), true
-			err = acceptConnect(c, r)
+			app, tcURL, client.UserAgent = r.field(0, "app"), r.field(0, "tcUrl"), r.field(0, "flashVer")
+			isConnected, err = true, acceptConnect(c, r)
 		case !isConnected:
 		case r.name == "createStream":
 			err = c.send(0, call("_result", r.transaction, nil, float64(streamID)))
