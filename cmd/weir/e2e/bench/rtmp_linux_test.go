@@ -133,9 +133,9 @@ func BenchmarkRTMPBadClients(b *testing.B) {
 		"handshake": hello[:1000],
 		"oversized": slices.Concat(hello, []byte("\x03\x00\x00\x00\xa0\x00\x00\x14\x00\x00\x00\x00"),
 			make([]byte, 4096)),
-		// The most that a client can make the edge hold: all but the end of a 64 KiB command, in one chunk.
+		// The most that a client can make the edge hold: all but the end of a 16 KiB command, in one chunk.
 		"unfinished": slices.Concat(hello, []byte("\x02\x00\x00\x00\x00\x00\x04\x01\x00\x00\x00\x00\x00\x01\x00\x00"),
-			[]byte("\x03\x00\x00\x00\x01\x00\x00\x14\x00\x00\x00\x00"), make([]byte, 65535)),
+			[]byte("\x03\x00\x00\x00\x00\x40\x00\x14\x00\x00\x00\x00"), make([]byte, 16<<10-1)),
 	} {
 		b.Run(name, func(b *testing.B) {
 			a := startAudience(b, "weir", source, "-rtmp")

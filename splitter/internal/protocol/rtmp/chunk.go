@@ -37,7 +37,7 @@ const (
 
 	// Limits on the declared sizes of all unfinished messages of a connection, in bytes: for commands alone, and once
 	// media is expected.
-	commandBudget = flv.MaxAMF
+	commandBudget = 16 << 10
 	mediaBudget   = flv.MaxBody + 1<<20
 )
 

@@ -80,9 +80,9 @@ func TestChunkQuirks(t *testing.T) {
 	f("an unknown type", "\x03"+full(0, 1, 99)+"a"+"\x02"+full(0, 1, typeUserControl)+"b", "99@0x0:a")
 
 	f("an oversized message is refused at its header", "\x03"+full(0, commandBudget+1, typeCommand),
-		"invalid RTMP: a message of 65537 bytes exceeds the limit")
-	f("unfinished messages share one budget", "\x03"+full(0, 40000, 9)+long+"\x04"+full(0, 40000, 9),
-		"invalid RTMP: a message of 40000 bytes exceeds the limit")
+		"invalid RTMP: a message of 16385 bytes exceeds the limit")
+	f("unfinished messages share one budget", "\x03"+full(0, 10000, 9)+long+"\x04"+full(0, 10000, 9),
+		"invalid RTMP: a message of 10000 bytes exceeds the limit")
 	f("a chunk size of 0", four[:len(four)-1]+"\x00", "invalid RTMP: a chunk size of 0")
 	many := ""
 	for i := range byte(maxChunkStreams + 1) {

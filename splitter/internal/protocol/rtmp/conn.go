@@ -4,7 +4,7 @@
 // The handshake and the AMF encoder are gortmplib's. Its chunk reader is not used, because that fails at chunk stream
 // IDs from 64 on and accepts 10 MiB before any credentials; nor is its writer, which chunks each frame for each viewer.
 //
-// Limits: a connection has one stream and 64 chunk streams. Its unfinished messages may have 64 KiB together until a
+// Limits: a connection has one stream and 64 chunk streams. Its unfinished messages may have 16 KiB together until a
 // publisher is authorized or a source plays, and 17 MiB after that. Adobe's authentication and RTMPE are not supported.
 package rtmp
 
