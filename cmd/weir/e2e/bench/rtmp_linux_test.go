@@ -53,32 +53,54 @@ func (a *audience) sample(b *testing.B, viewers int) func() (cost, rate float64)
 	}
 }
 
-// startAudience runs an edge whose listener is the one that flag names.
-func startAudience(b *testing.B, name, source, flag string, more ...string) *audience {
-	addr := proxytest.ClosedAddr(b)
+// startAudience runs an edge whose viewers connect to addr.
+func startAudience(b *testing.B, name, addr string, flags ...string) *audience {
 	cmd := exec.Command(harness.ReleaseBinary(b), append([]string{
-		"-mode", "splitter", "-source", "/live/cam=rtsp://" + source + "/live#always", "-log.level", "error",
-		"-rtsp", "", "-http", "127.0.0.1:0", "-splitter.udp", "", "-admin", "127.0.0.1:0", flag, addr,
-	}, more...)...)
+		"-mode", "splitter", "-rtsp", "", "-http", "127.0.0.1:0", "-splitter.udp", "", "-admin", "127.0.0.1:0",
+		"-log.level", "error", "-admission.shed-cpu", "0",
+	}, flags...)...)
 	return &audience{measuredProcess: startMeasured(b, name, addr, cmd)}
 }
 
-// BenchmarkRTMP measures the CPU time per MB for 150 viewers of 4 Mbit/s, on four servers at once: Weir with RTMP, with
-// HTTP-FLV and with MPEG-TS over HTTP, and nginx-rtmp, to which a fifth process pushes the stream.
+// startPuller runs an edge that pulls /live/cam from an rtspSource, and serves it over RTMP.
+func startPuller(b *testing.B, source string, flags ...string) *audience {
+	addr := proxytest.ClosedAddr(b)
+	return startAudience(b, "weir", addr,
+		append(flags, "-rtmp", addr, "-source", "/live/cam=rtsp://"+source+"/live#always")...)
+}
+
+// BenchmarkRTMP measures the CPU time per MB for 150 viewers of 4 Mbit/s, on five servers at once: Weir with RTMP, with
+// HTTP-FLV and with MPEG-TS over HTTP, and nginx-rtmp with its default chunk size and with Weir's. Another process
+// pushes the same stream to all of them.
 func BenchmarkRTMP(b *testing.B) {
-	source, addr := startHelper(b, "source").line(b), proxytest.ClosedAddr(b)
-	nginx := &audience{measuredProcess: startMeasured(b, "nginx", addr, harness.NginxRTMP(b, addr))}
-	startAudience(b, "pusher", source, "-http", "-push", "/live/cam=rtmp://"+addr+"/live/cam")
-	rtmp, flv, ts := startAudience(b, "rtmp", source, "-rtmp"), startAudience(b, "flv", source, "-http"),
-		startAudience(b, "ts", source, "-http")
-	for i := range splitViewers {
+	var pushes []string
+	pushTo := func() string {
+		addr := proxytest.ClosedAddr(b)
+		pushes = append(pushes, "-push", "/live/cam=rtmp://"+addr+"/live/cam")
+		return addr
+	}
+	nginx := func(name string, chunkSize int) *audience {
+		addr := pushTo()
+		return &audience{measuredProcess: startMeasured(b, name, addr, harness.NginxRTMP(b, addr, chunkSize))}
+	}
+	weir := func(name, addr, input string) *audience {
+		return startAudience(b, name, addr, "-publish", "/live/", "-rtmp", input, "-http", addr)
+	}
+	addr := pushTo()
+	rtmp := startAudience(b, "rtmp", addr, "-publish", "/live/", "-rtmp", addr)
+	flv, ts := weir("flv", proxytest.ClosedAddr(b), pushTo()), weir("ts", proxytest.ClosedAddr(b), pushTo())
+	plain, tuned := nginx("nginx", 4096), nginx("nginx60k", 60000)
+	startPuller(b, startHelper(b, "source").line(b), pushes...)
+	<-time.After(3 * time.Second) // for the pushes to start
+	for range splitViewers {
 		rtmp.playRTMP(b, false)
-		nginx.playRTMP(b, i == 0)
 		flv.playHTTP(b, "/live/cam.flv")
 		ts.playHTTP(b, "/live/cam.ts")
+		plain.playRTMP(b, false)
+		tuned.playRTMP(b, false)
 	}
-	<-time.After(3 * time.Second)
-	all := []*audience{rtmp, flv, ts, nginx}
+	<-time.After(4 * time.Second)
+	all := []*audience{rtmp, flv, ts, plain, tuned}
 	for b.Loop() {
 		for range splitRounds {
 			var ends []func() (cost, rate float64)
@@ -104,7 +126,7 @@ func BenchmarkRTMP(b *testing.B) {
 // BenchmarkRTMPArrivals measures memory per viewer and the time from play to the first keyframe, for 300 viewers that
 // arrive 7 ms apart.
 func BenchmarkRTMPArrivals(b *testing.B) {
-	a := startAudience(b, "weir", startHelper(b, "source").line(b), "-rtmp")
+	a := startPuller(b, startHelper(b, "source").line(b))
 	a.playRTMP(b, true)
 	<-time.After(12 * time.Second) // a new stream's buffers grow at first
 	before := harness.RSS(b, a.pid)
@@ -138,7 +160,7 @@ func BenchmarkRTMPBadClients(b *testing.B) {
 			[]byte("\x03\x00\x00\x00\x00\x40\x00\x14\x00\x00\x00\x00"), make([]byte, 16<<10-1)),
 	} {
 		b.Run(name, func(b *testing.B) {
-			a := startAudience(b, "weir", source, "-rtmp")
+			a := startPuller(b, source)
 			for range viewers {
 				a.playRTMP(b, true)
 			}

@@ -104,7 +104,7 @@ func TestRTMPViewers(t *testing.T) {
 func TestRTMPPushAndPull(t *testing.T) {
 	t.Parallel()
 	addr := proxytest.ClosedAddr(t)
-	nginx := proxytest.Start(t, harness.NginxRTMP(t, addr))
+	nginx := proxytest.Start(t, harness.NginxRTMP(t, addr, 4096))
 	core, logs := observer.New(zap.DebugLevel)
 	url := "rtmp://" + addr + "/live/s3cret"
 	n := harness.RunNode(t, zap.New(core), "-rtsp", "127.0.0.1:0", "-splitter.udp", "", "-http", "",
@@ -118,7 +118,7 @@ func TestRTMPPushAndPull(t *testing.T) {
 	waitForPushes(1)
 	nginx.Kill()
 	before := logs.FilterMessage("push started").Len()
-	proxytest.Start(t, harness.NginxRTMP(t, addr))
+	proxytest.Start(t, harness.NginxRTMP(t, addr, 4096))
 	waitForPushes(before + 1)
 	proxytest.WaitFor(t, "the pull delivers", func() bool { return isLive(t, n, "/back") })
 	wantFFmpegPlays(t, "rtsp://"+n.Front.RTSPAddr().String()+"/back", "tcp")

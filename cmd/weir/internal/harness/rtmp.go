@@ -18,8 +18,9 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// NginxRTMP returns the command for one nginx process that serves the RTMP application "live" at addr.
-func NginxRTMP(t testing.TB, addr string) *exec.Cmd {
+// NginxRTMP returns the command for one nginx process that serves the RTMP application "live" at addr. Its default
+// for chunkSize is 4096.
+func NginxRTMP(t testing.TB, addr string, chunkSize int) *exec.Cmd {
 	t.Helper()
 	const module = "/usr/lib/nginx/modules/ngx_rtmp_module.so"
 	proxytest.Slow(t)
@@ -36,11 +37,11 @@ rtmp {
 	access_log off;
 	server {
 		listen %s;
-		chunk_size 60000;
+		chunk_size %d;
 		application live { live on; }
 	}
 }
-`, module, addr))
+`, module, addr, chunkSize))
 	return exec.Command(FindProgram(t, "nginx", "nginx"), "-e", "stderr", "-p", filepath.Dir(config), "-c", config)
 }
 
