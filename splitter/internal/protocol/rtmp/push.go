@@ -151,6 +151,7 @@ func (c *client) sendBursts(ctx context.Context, from *flv.Packager, count func(
 		}
 		c.SetWriteDeadline(time.Now().Add(pushTimeout)) //nolint:errcheck // the write reports it
 		n, err := c.Write(buf)
+		c.SetWriteDeadline(time.Time{}) //nolint:errcheck // pings must be answered while the source is away
 		if count(n); err != nil {
 			return err
 		}
