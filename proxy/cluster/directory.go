@@ -40,12 +40,13 @@ type directory struct {
 	// rejoinBy is set by ExpectPeers, before Run.
 	rejoinBy time.Time
 
-	mu        sync.RWMutex        // never held together with Cluster.mu
+	mu        sync.RWMutex        // acquired before Upstream.mu; never held with Cluster.mu
 	own       map[uint64][]uint64 // ranks by key hash
 	version   uint64              // number of changes to own
 	recent    []tableChange       // the latest changes, oldest first
 	published uint64              // version of the last record
 	replicas  map[ID]*replica
+	holders   map[uint64][]*replica // by key hash, because each feed looks its key up several times a second
 }
 
 // A tableChange is a change of this edge's table, and its time.
@@ -56,6 +57,7 @@ type tableChange struct {
 
 // A replica is the copy of another process's table.
 type replica struct {
+	id             ID
 	edge           string // see edgeName
 	epoch, version uint64
 	ranks          map[uint64]uint64 // by key hash
@@ -66,6 +68,7 @@ type replica struct {
 func newDirectory(c *Cluster) *directory {
 	return &directory{
 		c: c, requests: make(chan netip.AddrPort, maxNodes), own: map[uint64][]uint64{}, replicas: map[ID]*replica{},
+		holders: map[uint64][]*replica{},
 	}
 }
 
@@ -91,9 +94,9 @@ func (u *Upstream) Holders(key string) (all []proxy.Holder) {
 	hash, d := xxhash.Sum64String(key), u.directory
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	for id, r := range d.replicas {
-		if rank, ok := r.ranks[hash]; ok && !u.isExcluded(id, time.Now()) {
-			h := proxy.Holder{Edge: r.edge, Epoch: r.epoch, Rank: rank}
+	for _, r := range d.holders[hash] {
+		if !u.isExcluded(r.id, time.Now()) {
+			h := proxy.Holder{Edge: r.edge, Epoch: r.epoch, Rank: r.ranks[hash]}
 			i := slices.IndexFunc(append(all, h), func(o proxy.Holder) bool { return !o.Precedes(h) })
 			all = slices.Insert(all, i, h)
 		}
@@ -241,27 +244,53 @@ func (d *directory) readRecords(now time.Time) {
 		}
 		r := d.replicas[n.ID]
 		if r == nil || r.epoch != n.Epoch {
-			r = &replica{edge: edgeName(n), epoch: n.Epoch, ranks: map[uint64]uint64{}}
+			r = &replica{id: n.ID, edge: edgeName(n), epoch: n.Epoch, ranks: map[uint64]uint64{}}
 		}
 		if t, ok := decodeTableUpdate(records[n.Name]); ok && t.epoch == r.epoch {
-			r.applyChanges(t, now)
+			d.applyChanges(r, t, now)
 		}
 		replicas[n.ID] = r
+	}
+	for id, r := range d.replicas {
+		if replicas[id] != r {
+			d.clear(r)
+		}
 	}
 	d.replicas = replicas
 }
 
+// set applies one entry to a replica. d.mu must be held.
+func (d *directory) set(r *replica, e tableEntry) {
+	switch _, exists := r.ranks[e.hash]; {
+	case e.rank == withdrawn:
+		delete(r.ranks, e.hash)
+		d.holders[e.hash] = slices.DeleteFunc(d.holders[e.hash], func(o *replica) bool { return o == r })
+		if len(d.holders[e.hash]) == 0 {
+			delete(d.holders, e.hash)
+		}
+	case exists:
+		r.ranks[e.hash] = e.rank
+	case len(r.ranks) < maxAnnouncements:
+		r.ranks[e.hash], d.holders[e.hash] = e.rank, append(d.holders[e.hash], r)
+	}
+}
+
+// clear empties a replica. d.mu must be held.
+func (d *directory) clear(r *replica) {
+	for hash := range r.ranks {
+		d.set(r, tableEntry{hash, withdrawn})
+	}
+}
+
 // applyChanges applies the changes of a record. After a gap they are still the newest state of their keys, but the
-// replica is then stale until a snapshot arrives.
-func (r *replica) applyChanges(t *tableUpdate, now time.Time) {
+// replica is then stale until a snapshot arrives. d.mu must be held.
+func (d *directory) applyChanges(r *replica, t *tableUpdate, now time.Time) {
 	if t.version <= r.version {
 		return
 	}
 	missing := t.version - r.version
 	for _, e := range t.entries[len(t.entries)-int(min(missing, uint64(len(t.entries)))):] {
-		if delete(r.ranks, e.hash); e.rank != withdrawn && len(r.ranks) < maxAnnouncements {
-			r.ranks[e.hash] = e.rank
-		}
+		d.set(r, e)
 	}
 	if missing <= uint64(len(t.entries)) {
 		r.version, r.staleSince = t.version, time.Time{}
@@ -316,13 +345,13 @@ func (d *directory) receive(b []byte) bool {
 }
 
 func (d *directory) applySnapshot(t *tableUpdate) {
-	ranks := make(map[uint64]uint64, len(t.entries))
-	for _, e := range t.entries {
-		ranks[e.hash] = e.rank
-	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if r := d.replicas[t.id]; r != nil && r.epoch == t.epoch && r.version < t.version {
-		r.ranks, r.version, r.staleSince = ranks, t.version, time.Time{}
+		d.clear(r)
+		for _, e := range t.entries {
+			d.set(r, e)
+		}
+		r.version, r.staleSince = t.version, time.Time{}
 	}
 }

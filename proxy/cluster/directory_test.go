@@ -76,6 +76,22 @@ func TestLargeTableReachesNewAndRunningEdges(t *testing.T) {
 	b.waitForHolders("/cam4000", "a=4000")
 }
 
+func TestAnnouncementsAreBounded(t *testing.T) {
+	t.Parallel()
+	f := newPeerFixture(t, nil)
+	for i := range maxAnnouncements {
+		f.Announce(fmt.Sprint(i), 1)
+	}
+	f.Announce("one more", 1)()
+	table, ok := decodeTableUpdate(f.directory.snapshot().append(nil))
+	if !ok || len(table.entries) != maxAnnouncements || f.c.rejections[rejectFull].Load() != 1 {
+		t.Errorf("%d announcements, of which %d were rejected", len(f.directory.own), f.c.rejections[rejectFull].Load())
+	}
+	if size := len(f.directory.nextRecord(time.Now()).append(nil)); size > maxBody {
+		t.Errorf("the record has %d bytes", size)
+	}
+}
+
 func TestDialNamedEdge(t *testing.T) {
 	t.Parallel()
 	f := newPeerFixture(t, nil)
@@ -98,6 +114,6 @@ func FuzzDecodeTableUpdate(f *testing.F) {
 		if again := u.append(nil); !bytes.Equal(again, b) {
 			t.Errorf("%x is encoded again as %x", b, again)
 		}
-		(&replica{version: 1, ranks: map[uint64]uint64{}}).applyChanges(u, time.Time{})
+		newDirectory(nil).applyChanges(&replica{version: 1, ranks: map[uint64]uint64{}}, u, time.Time{})
 	})
 }
