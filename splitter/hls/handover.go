@@ -130,7 +130,9 @@ func (m *Muxer) WriteTo(w io.Writer) (int64, error) {
 	}
 	var media []io.Reader
 	for _, g := range m.segments {
-		s := wireSegment{g.number, g.discontinuities, g.initNumber, g.keySize, g.isRefresh, g.start, g.zero, g.date, nil}
+		s := wireSegment{
+			g.number, g.discontinuities, g.initNumber, g.keySize, g.isRefresh, g.start, g.zero, g.date, nil,
+		}
 		for _, p := range g.parts {
 			s.Parts = append(s.Parts, wirePart{p.number, len(p.bytes), p.duration, p.key, p.filler})
 			media = append(media, bytes.NewReader(p.bytes))

@@ -82,14 +82,14 @@ func (s *InitSegment) isValidTraf(t []byte, size int) bool {
 	if len(t) < header || readUint32(t) < header || readUint32(t) > len(t) {
 		return false
 	}
-	track, end, entries := readUint32(t[20:]), readUint32(t[60:]), t[header:readUint32(t)]
+	track, end, entries := readUint32(t[20:]), int64(binary.BigEndian.Uint32(t[60:])), t[header:readUint32(t)]
 	if track < 1 || track > len(s.configs) || int64(len(entries)) != trunEntrySize*int64(readUint32(t[56:])) {
 		return false
 	}
-	for ; len(entries) > 0 && end >= 0 && end <= size && readUint32(entries[4:]) >= 0; entries = entries[trunEntrySize:] {
-		end += readUint32(entries[4:])
+	for ; len(entries) > 0; entries = entries[trunEntrySize:] {
+		end += int64(binary.BigEndian.Uint32(entries[4:]))
 	}
-	return len(entries) == 0 && end >= 0 && end <= size
+	return end <= int64(size)
 }
 
 func readUint32(b []byte) int { return int(binary.BigEndian.Uint32(b)) }

@@ -146,7 +146,8 @@ func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSe
 		next, err := p.moveTo(ctx, conn, move.edge)
 		if err == nil {
 			p.move.since, p.move.next = time.Time{}, time.Time{}
-			p.feed.Log.Info("source moved", zap.String("from", conn.link.Origin), zap.String("origin", next.link.Origin))
+			p.feed.Log.Info("source moved", zap.String("from", conn.link.Origin),
+				zap.String("origin", next.link.Origin))
 			return next, nil
 		}
 		p.feed.Log.Debug("cannot move", zap.Error(err))

@@ -27,6 +27,9 @@ const (
 	// windowName is the file that a new packager requests, with its name in successorHeader.
 	windowName      = "/" + hls.Prefix + "window"
 	successorHeader = "Weir-Successor"
+	// retryHeader replaces successorHeader when the response to the previous request was lost.
+	retryHeader = "Weir-Successor-Retry"
+	maxRetries  = 2
 	// offerHeader, in a request for a playlist, names an edge that has a window. Older edges ignore it.
 	offerHeader = "Weir-Offer"
 	// oldProcess stands for the name of an edge if the window is at this node's previous process.
@@ -45,7 +48,8 @@ type retiredMuxer struct {
 	*hls.Muxer
 	dash    *dash.Muxer
 	expires time.Time
-	isTaken bool // another muxer continues it
+	isTaken bool   // another muxer continues it
+	takenBy string // the edge of that muxer, if it is not this one
 }
 
 // handoverState is the part of a feedOutput that moves windows. feedOutput.mu guards it.
@@ -143,8 +147,8 @@ func (o *feedOutput) retiredFile(name string) *hls.Response {
 	o.mu.Lock()
 	retired := o.retired
 	o.mu.Unlock()
-	for _, r := range retired {
-		if a, err := getFile(context.Background(), r.Muxer, r.dash, name, nil); err == nil { // sealed, so it never waits
+	for _, r := range retired { // they are sealed, so getFile never waits
+		if a, err := getFile(context.Background(), r.Muxer, r.dash, name, nil); err == nil {
 			return a
 		}
 	}
@@ -157,11 +161,12 @@ func (o *feedOutput) expireRetired(now time.Time) {
 	o.hasRetired.Store(len(o.retired) > 0)
 }
 
-// takeRetired returns up to limit retired muxers that nothing continues yet, and marks them as taken. o.mu must be held.
-func (o *feedOutput) takeRetired(limit int) (all []*hls.Muxer) {
+// takeRetired returns the retired muxers that nothing continues yet, and marks them as taken by an edge. For a retry,
+// it includes those that the edge has taken before. o.mu must be held.
+func (o *feedOutput) takeRetired(by string, isRetry bool) (all []*hls.Muxer) {
 	for _, r := range o.retired {
-		if !r.isTaken && len(all) < limit {
-			r.isTaken, all = true, append(all, r.Muxer)
+		if !r.isTaken || isRetry && r.takenBy == by {
+			r.isTaken, r.takenBy, all = true, by, append(all, r.Muxer)
 		}
 	}
 	return all
@@ -257,7 +262,10 @@ func (o *feedOutput) requestWindows() {
 // requestWindow starts to fetch the windows of an edge. o.mu must be held.
 func (o *feedOutput) requestWindow(edge string) <-chan struct{} {
 	return o.startTransfer(transfer{edge: edge}, func(ctx context.Context) {
-		windows, err := o.fetchWindows(ctx, edge)
+		windows, err := o.fetchWindows(ctx, edge, successorHeader)
+		for i := 0; i < maxRetries && err != nil && edge != oldProcess; i++ { // a busy edge may seem to hang
+			windows, err = o.fetchWindows(ctx, edge, retryHeader)
+		}
 		if err != nil && o.ctx.Err() == nil {
 			o.feed.Log.Warn("cannot take over the HLS and DASH segments", zap.String("from", edge), zap.Error(err))
 		}
@@ -273,8 +281,8 @@ func (o *feedOutput) requestWindow(edge string) <-chan struct{} {
 }
 
 // fetchWindows returns the sealed muxers of an edge, even some of them after an error.
-func (o *feedOutput) fetchWindows(ctx context.Context, edge string) (all []*hls.Muxer, err error) {
-	body, err := o.openWindows(ctx, edge)
+func (o *feedOutput) fetchWindows(ctx context.Context, edge, header string) (all []*hls.Muxer, err error) {
+	body, err := o.openWindows(ctx, edge, header)
 	if body == nil {
 		return nil, err
 	}
@@ -294,11 +302,11 @@ func (o *feedOutput) fetchWindows(ctx context.Context, edge string) (all []*hls.
 }
 
 // openWindows returns what handOver writes at an edge, or nil.
-func (o *feedOutput) openWindows(ctx context.Context, edge string) (io.ReadCloser, error) {
+func (o *feedOutput) openWindows(ctx context.Context, edge, header string) (io.ReadCloser, error) {
 	if old, ok := proxy.As[oldProcessReader](o.feed.Upstream); ok && edge == oldProcess {
 		return old.ReadOldProcess(ctx, o.feed.ID()), nil
 	}
-	res, err := o.askEdge(ctx, edge, windowName, successorHeader)
+	res, err := o.askEdge(ctx, edge, windowName, header)
 	if err != nil {
 		return nil, err
 	}
@@ -320,7 +328,7 @@ func (o *feedOutput) offerWindows(edge string) {
 		if res.Body.Close(); res.Header.Get(continuityHeader) != "" {
 			o.mu.Lock()
 			defer o.mu.Unlock()
-			o.takeRetired(maxRetired)
+			o.takeRetired("", false)
 		}
 	})
 }
@@ -350,7 +358,7 @@ func (o *feedOutput) acceptOffer(ctx context.Context, edge string) {
 var _ live.TransferableOutput = (*feedOutput)(nil)
 
 // Transfer implements live.TransferableOutput.
-func (o *feedOutput) Transfer(w io.Writer) error { return o.handOver(w, "") }
+func (o *feedOutput) Transfer(w io.Writer) error { return o.handOver(w, "", false) }
 
 // AwaitsSuccessor implements live.TransferableOutput.
 func (o *feedOutput) AwaitsSuccessor() bool {
@@ -365,9 +373,9 @@ func (o *feedOutput) AwaitsSuccessor() bool {
 }
 
 // handOver makes the named edge the packager, and writes the windows for it: their number in one byte, and then each.
-// A window is given away only once, since two successors would use the same names for different media.
-func (o *feedOutput) handOver(w io.Writer, successor string) error {
-	windows := o.yieldTo(successor)
+// A window is given to only one edge, since two successors would use the same names for different media.
+func (o *feedOutput) handOver(w io.Writer, successor string, isRetry bool) error {
+	windows := o.yieldTo(successor, isRetry)
 	defer func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
@@ -386,7 +394,7 @@ func (o *feedOutput) handOver(w io.Writer, successor string) error {
 }
 
 // yieldTo stops packaging in favor of successor, and returns the windows to send to it.
-func (o *feedOutput) yieldTo(successor string) []*hls.Muxer {
+func (o *feedOutput) yieldTo(successor string, isRetry bool) []*hls.Muxer {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.sending++
@@ -396,5 +404,5 @@ func (o *feedOutput) yieldTo(successor string) []*hls.Muxer {
 	} else if m := o.current.Load(); m != nil && (*m).edge() != successor {
 		o.replaceBackend()
 	}
-	return o.takeRetired(maxRetired)
+	return o.takeRetired(successor, isRetry)
 }

@@ -175,7 +175,7 @@ func (o *feedOutput) startBackend(now time.Time) (err error) {
 // newLocalBackend returns a backend that continues the retired muxer, if there is exactly one to continue. Otherwise
 // it starts a playlist whose sequence numbers are above all that players have seen. o.mu must be held.
 func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time) (segmentProvider, error) {
-	opt, previous := o.cfg.muxerOptions(o.feed), o.takeRetired(maxRetired)
+	opt, previous := o.cfg.muxerOptions(o.feed), o.takeRetired("", false)
 	if len(previous) == 1 {
 		return newLocalSegmentProvider(o.feed, opt, previous[0])
 	}

@@ -109,14 +109,15 @@ func (s *server) openFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, err
 
 // serveWindows hands the packaging of f, which may be nil, over to the requesting edge.
 func (s *server) serveWindows(w http.ResponseWriter, r *http.Request, f *live.Feed) {
-	successor := r.Header.Get(successorHeader)
+	retrying := r.Header.Get(retryHeader)
+	successor := cmp.Or(r.Header.Get(successorHeader), retrying)
 	if f == nil || successor == "" {
 		s.Router.Refuse(w, &proxy.Refusal{Reason: proxy.NotFound})
 		return
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Cache-Control", "no-store")
-	if err := s.outputs.Of(f).handOver(w, successor); err != nil {
+	if err := s.outputs.Of(f).handOver(w, successor, retrying != ""); err != nil {
 		f.Log.Warn("handover failed", zap.String("to", successor), zap.Error(err))
 	}
 }
