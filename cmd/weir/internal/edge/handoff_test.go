@@ -2,11 +2,15 @@ package edge
 
 import (
 	"context"
+	"io"
 	"net"
 	"testing"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/splitter"
 )
 
 // A panickingMode has every stream. It panics on a lookup of /panic, and in ServeRTSP.
@@ -43,3 +47,41 @@ func TestHandoffPanicEndsOneConnection(t *testing.T) {
 	player.WantEnd()
 	panics.Expect("panickingMode.ServeRTSP")
 }
+
+// A segmentsMode has the segments of one stream.
+type segmentsMode struct {
+	panickingMode
+	streamLeaver
+}
+
+func (segmentsMode) Feeds(string) bool { return false }
+
+func (segmentsMode) Segments(id string) func(io.Writer) error {
+	if id != "/my cam?channel=2" {
+		return nil
+	}
+	return func(w io.Writer) error { _, err := io.WriteString(w, "window"); return err }
+}
+
+func TestHandoffPassesSegments(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	proxytest.Must(t, err)
+	defer l.Close()
+	server := &streamHandoffServer{streamHandoffEndpoint{l.Addr().String(), "secret"}, l, segmentsMode{}, zap.NewNop()}
+	go server.serve(t.Context())
+	client := &streamHandoffUpstream{streamHandoffEndpoint: server.streamHandoffEndpoint}
+	if client.ReadOldProcess(t.Context(), "/other?") != nil || client.OldProcessFeeds(t.Context(), "/other") {
+		t.Error("the old process has a stream that it does not know")
+	}
+	var r io.ReadCloser
+	proxytest.WaitFor(t, "a connection", func() bool {
+		r = client.ReadOldProcess(t.Context(), "/my cam?channel=2")
+		return r != nil
+	})
+	defer r.Close()
+	if b, err := io.ReadAll(r); string(b) != "window" {
+		t.Errorf("read %q, %v", b, err)
+	}
+}
+
+var _ streamLeaver = (*splitter.Splitter)(nil)

@@ -1,0 +1,306 @@
+package splitter_test
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/wire"
+	"weir/splitter"
+)
+
+// A simCluster is a camera and a cluster of edges on pipes, for use under synctest. The newest edge owns every path,
+// so each edge that joins changes the owner.
+type simCluster struct {
+	t      *testing.T
+	origin scriptedOrigin
+	began  time.Time
+
+	mu             sync.Mutex // guards the fields below, and those of the edges
+	edges          []*simEdge
+	maxSessions    int // of the camera; 0 for any number
+	sessions       int
+	target, dialed string // the URL of /cam if it is an #always source, now and at the last dial
+}
+
+// gossipDelay is how long an announcement takes to reach the other edges.
+const gossipDelay = 150 * time.Millisecond
+
+// A simEdge is an edge of a simCluster, and its own proxy.Upstream.
+type simEdge struct {
+	pipeEdge
+	proxy.Peers
+	proxy.NoOrigins
+	c           *simCluster
+	name        string
+	peerHTTP    *http.Transport
+	previous    *simEdge    // the old process of an upgrade, or nil
+	losesWindow atomic.Bool // the next request for another edge's HLS segments gets no response
+
+	claims             []*simClaim
+	isDraining, isGone bool
+	isCutOff           bool       // from the other edges
+	conns              []net.Conn // to and from other edges
+}
+
+// A simClaim is an announcement, with the period in which other edges see it.
+type simClaim struct {
+	rank        uint64
+	from, until time.Time
+}
+
+func newSimCluster(t *testing.T, maxSessions int) *simCluster {
+	c := &simCluster{t: t, began: time.Now(), maxSessions: maxSessions}
+	c.origin.sdp, c.origin.play = proxytest.SDPVideoAudio, c.play
+	t.Cleanup(c.origin.wg.Wait)
+	return c
+}
+
+// frameInterval is that of the simCluster's camera, which has a keyframe every second.
+const frameInterval = 100 * time.Millisecond
+
+// play sends H.264 of one macroblock, and Opus. All sessions get the same frames, each of which ends with its number.
+func (c *simCluster) play(conn net.Conn) {
+	var seq [2]uint16
+	packet := func(b []byte, track int, ts uint32, isLast bool, payload []byte) []byte {
+		seq[track]++
+		p := interleavedRTP(byte(2*track), byte(96+track), seq[track], payload)
+		if binary.BigEndian.PutUint32(p[8:], ts); !isLast {
+			p[5] &^= 0x80
+		}
+		return append(b, p...)
+	}
+	for n := uint32(time.Since(c.began)/frameInterval) + 1; ; n++ {
+		time.Sleep(time.Until(c.began.Add(time.Duration(n) * frameInterval)))
+		var b []byte
+		slice := binary.BigEndian.AppendUint32(nil, 0x419a002a|n%10<<9)
+		if n%10 == 0 {
+			b = packet(b, 0, n*9000, false, []byte("\x67\x42\xc0\x1e\x95\xa7\x90"))
+			b = packet(b, 0, n*9000, false, []byte("\x68\xce\x38\x80"))
+			slice = []byte("\x65\x88\x80\x48\x68")
+		}
+		b = packet(b, 0, n*9000, true, binary.BigEndian.AppendUint16(slice, uint16(n)|0x8000))
+		for i := range uint32(5) {
+			b = packet(b, 1, n*4800+i*960, false, []byte{0xfc, 0xff, 0xfe})
+		}
+		if _, err := conn.Write(b); err != nil {
+			return
+		}
+	}
+}
+
+func (c *simCluster) dialCamera(path string) (*proxy.Link, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.sessions == c.maxSessions && c.maxSessions > 0 {
+		return nil, &proxy.Refusal{Reason: proxy.OriginDown}
+	}
+	c.sessions, c.dialed = c.sessions+1, c.target
+	client, server := net.Pipe()
+	c.origin.wg.Go(func() {
+		c.origin.serve(server)
+		c.update(func() { c.sessions-- })
+	})
+	u := &url.URL{Scheme: "rtsp", Host: "camera", Path: path}
+	return &proxy.Link{Conn: client, URL: u, Origin: "camera", Fail: func(error) {}}, nil
+}
+
+func (c *simCluster) update(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f()
+}
+
+// add starts an edge.
+func (c *simCluster) add(name string) *simEdge { return c.start(&simEdge{name: name}) }
+
+func (c *simCluster) start(e *simEdge) *simEdge {
+	e.c, e.Peers = c, proxy.Alone
+	o := splitter.Options{Linger: time.Second, Wait: 30 * time.Second, Lag: time.Minute, Timeout: 5 * time.Second}
+	o.Transport, o.Start = "tcp", "burst"
+	e.edge = newUnstartedEdge(c.t, o, proxy.Env{Next: proxy.Refuse, Upstream: e, Gate: proxy.Open, Peers: e})
+	e.stopSplitter = proxytest.Background(c.t, e.Run)
+	transport := func(isPeer bool) *http.Transport {
+		return &http.Transport{DisableKeepAlives: true, DialContext: servePipes(c.t, http.HandlerFunc(
+			func(w http.ResponseWriter, r *http.Request) {
+				v := &proxy.Viewer{Peer: isPeer, Path: r.URL.Path, Query: r.URL.RawQuery, Protocol: "http"}
+				e.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
+			})).DialContext}
+	}
+	e.client, e.peerHTTP = &http.Client{Transport: transport(false)}, transport(true)
+	c.update(func() { c.edges = append(c.edges, e) })
+	return e
+}
+
+// shutDown stops an edge as SIGTERM does, without waiting for its viewers.
+func (e *simEdge) shutDown() {
+	e.c.update(func() { e.isDraining = true })
+	e.Leave(e.c.t.Context())
+	e.c.update(func() { e.isGone = true })
+	time.Sleep(3 * time.Second) // for the requests in progress
+	e.cutOff(true)
+	e.stopSplitter()
+}
+
+// cutOff breaks or restores the edge's connections to the other edges.
+func (e *simEdge) cutOff(on bool) {
+	e.c.update(func() {
+		e.isCutOff = on
+		for _, conn := range e.conns {
+			conn.Close()
+		}
+	})
+}
+
+// reaches reports whether e can connect to o. simCluster.mu must be held.
+func (e *simEdge) reaches(o *simEdge) bool { return e != o && !e.isCutOff && !o.isCutOff }
+
+// peer returns the named edge if e can reach it, and registers a connection between the two.
+func (e *simEdge) peer(name string, conn net.Conn) (to *simEdge, err error) {
+	e.c.update(func() {
+		if i := slices.IndexFunc(e.c.edges, func(o *simEdge) bool { return o.name == name && e.reaches(o) }); i >= 0 {
+			to = e.c.edges[i]
+			e.conns, to.conns = append(e.conns, conn), append(to.conns, conn)
+		}
+	})
+	if to == nil {
+		return nil, errors.New("unreachable")
+	}
+	return to, nil
+}
+
+// DialRTSP implements proxy.Upstream.
+func (e *simEdge) DialRTSP(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	if w.Edge == "" && !w.Direct {
+		w.Edge = e.OwnerOf(w.Path)
+	}
+	if w.Edge == "" {
+		return e.c.dialCamera(w.Path)
+	}
+	client, server := net.Pipe()
+	to, err := e.peer(w.Edge, client)
+	if err != nil {
+		return nil, err
+	}
+	u := &url.URL{Scheme: "rtsp", Host: "edge", Path: w.Path}
+	first, v := &wire.Request{Method: "OPTIONS", URL: u.String()}, &proxy.Viewer{Path: w.Path, Peer: true}
+	e.c.origin.wg.Go(func() {
+		defer server.Close()
+		to.ServeRTSP(e.c.t.Context(), proxy.NewRTSPConn(tcpAddrConn{server}, first, v, nil, nil))
+	})
+	return &proxy.Link{Conn: client, URL: u, Origin: w.Edge, Mark: "peer", Fail: func(error) {}}, nil
+}
+
+// RoundTrip implements proxy.Upstream.
+func (e *simEdge) RoundTrip(*http.Request) (*http.Response, error) { return nil, errors.ErrUnsupported }
+
+// AskEdge implements proxy.PeerRequester.
+func (e *simEdge) AskEdge(edge string, req *http.Request) (*http.Response, error) {
+	req = req.Clone(req.Context())
+	req.URL.Scheme, req.URL.Host = "http", "edge"
+	t := &http.Transport{DisableKeepAlives: true}
+	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		near, far := net.Pipe()
+		to, err := e.peer(edge, near)
+		if err != nil {
+			return nil, err
+		}
+		conn, err := to.peerHTTP.DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		e.c.origin.wg.Go(func() { io.Copy(conn, far); conn.Close() }) //nolint:errcheck // either end may close
+		e.c.origin.wg.Go(func() { io.Copy(far, conn); far.Close() })  //nolint:errcheck // either end may close
+		return near, nil
+	}
+	res, err := t.RoundTrip(req)
+	if err == nil && strings.HasSuffix(req.URL.Path, "/weir_window") && e.losesWindow.Swap(false) {
+		res.Body.Close()
+		return nil, errors.New("the response was lost")
+	}
+	return res, err
+}
+
+// ReadOldProcess returns the segments of the previous process, as the handoff of an upgrade does.
+func (e *simEdge) ReadOldProcess(_ context.Context, id string) io.ReadCloser {
+	if e.previous == nil {
+		return nil
+	}
+	r, w := io.Pipe()
+	go func() { w.CloseWithError(e.previous.Segments(id)(w)) }()
+	return r
+}
+
+// Announce implements proxy.Directory. The cluster has only one stream.
+func (e *simEdge) Announce(_ string, rank uint64) (withdraw func()) {
+	claim := &simClaim{rank, time.Now().Add(gossipDelay), time.Now().Add(time.Hour)}
+	e.c.update(func() { e.claims = append(e.claims, claim) })
+	return func() { e.c.update(func() { claim.until = time.Now().Add(gossipDelay) }) }
+}
+
+// Holders implements proxy.Directory.
+func (e *simEdge) Holders(string) (all []proxy.Holder) {
+	e.c.mu.Lock()
+	defer e.c.mu.Unlock()
+	for _, o := range e.c.edges {
+		for _, c := range o.claims {
+			if now := time.Now(); e.reaches(o) && !now.Before(c.from) && now.Before(c.until) {
+				all = append(all, proxy.Holder{Edge: o.name, Rank: c.rank})
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b proxy.Holder) int {
+		if a.Precedes(b) {
+			return -1
+		}
+		return 1
+	})
+	return all
+}
+
+// OwnerOf implements proxy.Directory.
+func (e *simEdge) OwnerOf(string) string {
+	e.c.mu.Lock()
+	defer e.c.mu.Unlock()
+	for _, o := range slices.Backward(e.c.edges) {
+		switch {
+		case o.isDraining:
+		case o == e:
+			return ""
+		case e.reaches(o):
+			return o.name
+		}
+	}
+	return ""
+}
+
+// SourceTarget returns the configuration of /cam.
+func (e *simEdge) SourceTarget(string) (target string) {
+	e.c.update(func() { target = e.c.target })
+	return target
+}
+
+// Always implements proxy.Origins.
+func (e *simEdge) Always() []string {
+	if e.SourceTarget("/cam") == "" {
+		return nil
+	}
+	return []string{"/cam"}
+}
+
+func (e *simEdge) Owner(string) (string, bool)        { return e.OwnerOf(""), e.OwnerOf("") == "" }
+func (e *simEdge) AwaitAnnouncements(context.Context) {}
+func (e *simEdge) Self() string                       { return e.name }
+func (e *simEdge) Epoch(string) uint64                { return 0 }
