@@ -22,7 +22,7 @@ func TestSegmentBodyKeepsItsBuffer(t *testing.T) {
 	check := func(b *segmentBody, want []byte) {
 		t.Helper()
 		if got, err := io.ReadAll(b); err != nil || !bytes.Equal(got, want) || b.buffer != nil {
-			t.Fatalf("read %d bytes, %v; want the %d of its own ranges, and the buffer recycled", len(got), err, len(want))
+			t.Fatalf("read %d bytes, %v; want its own %d, and the buffer recycled", len(got), err, len(want))
 		}
 	}
 	slow, want := newBody(255)
