@@ -173,6 +173,9 @@ func (c *fastPathConn) Close() error {
 	if c.deferClose() {
 		return nil
 	}
+	if c.records != nil && c.records.isWriting() { // the close_notify alert would wait for a stalled client
+		return c.conn.Close()
+	}
 	return c.stream.Close()
 }
 

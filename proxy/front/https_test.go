@@ -68,6 +68,37 @@ func TestFastPathOverTLSDrainsAndTimesOut(t *testing.T) {
 	f(time.Hour, false, stallTimeout)
 }
 
+// Shutdown does not wait for a stalled client to accept the close_notify alert.
+func TestShutdownClosesStalledTLSConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startSecureFront(t, &echoHandler{size: 1000})
+		d.sendHTTP(t, get)
+		synctest.Wait()
+		start := time.Now()
+		d.SetDrainTimeout(time.Second)
+		d.stop()
+		if <-d.done; time.Since(start) != time.Second {
+			t.Errorf("Run took %v", time.Since(start))
+		}
+	})
+}
+
+// A pending hit, such as an LL-HLS part, is sent over TLS as soon as it is ready.
+func TestFastPathOverTLSWaitsForHit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &delayedHitter{delay: time.Second}
+		c := startSecureFront(t, e).sendHTTP(t, get)
+		c.readHTTP()
+		synctest.Wait()
+		start := time.Now()
+		c.send(get)
+		if c.readHTTP(); e.hits.Load() != 1 || time.Since(start) != e.delay {
+			t.Errorf("%d hits after %v", e.hits.Load(), time.Since(start))
+		}
+		c.Conn.(*tls.Conn).NetConn().Close()
+	})
+}
+
 // A handshake neither delays shutdown, nor is it cut off by an upgrade.
 func TestPendingHandshake(t *testing.T) {
 	enableTLS, clientTLS := tlsFixture(t)

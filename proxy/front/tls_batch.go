@@ -38,6 +38,8 @@ func newRecordBatcher(c *conn) *recordBatcher {
 func (b *recordBatcher) takeTurn() { b.turn <- struct{}{} }
 func (b *recordBatcher) endTurn()  { <-b.turn }
 
+func (b *recordBatcher) isWriting() bool { return len(b.turn) > 0 }
+
 // cork holds records until uncork, except for full batches.
 func (b *recordBatcher) cork() {
 	b.takeTurn()
