@@ -46,8 +46,11 @@ func GetPipe() *Pipe {
 		return nil
 	}
 	p := &Pipe{r: uintptr(fds[0]), w: uintptr(fds[1])}
+	if _, err := unix.FcntlInt(p.w, unix.F_SETPIPE_SZ, pipeSize); err != nil { // a tiny pipe costs more than copying
+		closePipe(fds)
+		return nil
+	}
 	runtime.AddCleanup(p, closePipe, fds)
-	unix.FcntlInt(p.w, unix.F_SETPIPE_SZ, pipeSize) //nolint:errcheck // a smaller pipe only takes more calls
 	return p
 }
 
