@@ -2,6 +2,7 @@ package front
 
 import (
 	"net/http"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,7 @@ type http2Writer struct {
 	timeout     time.Duration
 	hasDeadline atomic.Bool // the handler has set its own
 	unflushed   bool
+	written     int64 // body bytes
 
 	mu      sync.Mutex
 	timer   *time.Timer
@@ -37,12 +39,29 @@ func (w *http2Writer) SetWriteDeadline(t time.Time) error {
 	return http.NewResponseController(w.ResponseWriter).SetWriteDeadline(t)
 }
 
-// Write implements [io.Writer].
-func (w *http2Writer) Write(b []byte) (n int, err error) {
-	w.unflushed = true
+// http2Tail is a number of bytes that net/http buffers until the handler returns.
+const http2Tail = 4000
+
+// Write implements [io.Writer]. It writes the end of the body separately, so that net/http sends it with the END_STREAM
+// flag. That flag would otherwise take a frame and a system call of its own.
+func (w *http2Writer) Write(b []byte) (int, error) {
 	if w.records != nil {
 		w.records.expect(len(b))
 	}
+	w.written += int64(len(b))
+	if len(b) <= 2*http2Tail || w.Header().Get("Content-Length") != strconv.FormatInt(w.written, 10) {
+		return w.write(b)
+	}
+	n, err := w.write(b[:len(b)-http2Tail])
+	if err != nil {
+		return n, err
+	}
+	m, err := w.write(b[n:])
+	return n + m, err
+}
+
+func (w *http2Writer) write(b []byte) (n int, err error) {
+	w.unflushed = true
 	if w.hasDeadline.Load() {
 		return w.ResponseWriter.Write(b)
 	}

@@ -182,7 +182,8 @@ func TestTLSRecordsAreBatched(t *testing.T) {
 	f("HTTP/1.1", 2000, 0, 1, false)
 	f("HTTP/1.1", 200_000, 0, 4, false)
 	f("HTTP/2.0", 2000, 0, 1, false)
-	f("HTTP/2.0", 200_000, 0, 8, false)
+	f("HTTP/2.0", 40_000, 0, 1, false)
+	f("HTTP/2.0", 200_000, 0, 4, false)
 	f("HTTP/2.0", 200_000, 20_000, 40, true)
 }
 
