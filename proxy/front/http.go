@@ -78,6 +78,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if records, ok := r.Context().Value(connContextKey{}).(*recordBatcher); ok {
+		proxy.GrowStack() // each stream has a new goroutine
 		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle}
 		if r.Method != http.MethodHead { // its body is discarded
 			h2.records = records
