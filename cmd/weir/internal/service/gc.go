@@ -17,6 +17,14 @@ const (
 	minGCPercent    = 10       // of the live heap
 )
 
+// A small heap is the opposite case. Thousands of HTTP requests per second fill it dozens of times a second, and the
+// fixed cost of those collections is a tenth of the CPU. A process that allocates minGCHeadroom within gcPaceInterval
+// therefore gets that much headroom for the next busyTTL, up to maxGCPercent.
+const (
+	busyTTL      = 10 * time.Second
+	maxGCPercent = 500
+)
+
 // gcPaceInterval is how often PaceGC looks at the heap.
 const gcPaceInterval = time.Second
 
@@ -26,7 +34,11 @@ func PaceGC(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+	heap := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/heap/allocs:bytes"},
+	}
+	var allocated uint64
+	var lastBusy time.Time
 	tick := time.NewTicker(gcPaceInterval)
 	defer tick.Stop()
 	for current := 100; ; {
@@ -36,7 +48,15 @@ func PaceGC(ctx context.Context) {
 		case <-tick.C:
 		}
 		metrics.Read(heap)
-		if percent := gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64()); percent != current {
+		before := allocated
+		if allocated = heap[2].Value.Uint64(); allocated-before >= minGCHeadroom {
+			lastBusy = time.Now()
+		}
+		percent := gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64())
+		if time.Since(lastBusy) < busyTTL {
+			percent = max(percent, busyGCPercent(heap[0].Value.Uint64()))
+		}
+		if percent != current {
 			debug.SetGCPercent(percent) // stops the world
 			current = percent
 		}
@@ -48,3 +68,6 @@ func gcPercent(live, scanned uint64) int {
 	headroom := max(minGCHeadroom, scannedHeadroom*scanned)
 	return int(min(max(100*headroom/max(live, 1), minGCPercent), 100))
 }
+
+// busyGCPercent returns the least GOGC value of a busy process with the given bytes of live heap.
+func busyGCPercent(live uint64) int { return int(min(100*minGCHeadroom/max(live, 1), maxGCPercent)) }

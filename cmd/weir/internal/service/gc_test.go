@@ -21,3 +21,12 @@ func TestGCPercent(t *testing.T) {
 		}
 	}
 }
+
+// Only a small heap gets more than Go's default headroom.
+func TestBusyGCPercent(t *testing.T) {
+	for live, want := range map[uint64]int{0: 500, 3 << 20: 500, 10 << 20: 200, 80 << 20: 25} {
+		if got := busyGCPercent(live); got != want {
+			t.Errorf("%d bytes: GOGC = %d, want %d", live, got, want)
+		}
+	}
+}
