@@ -27,6 +27,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+	"golang.org/x/time/rate"
 
 	"weir/proxy"
 	"weir/proxy/stream"
@@ -59,6 +60,8 @@ type Hub struct {
 	directory proxy.Directory // nil without a cluster
 	metrics   metrics
 
+	fallbackWarning rate.Sometimes
+
 	mu     sync.Mutex
 	byPath map[string][]*Publisher // at most one of each role
 	lastID publisherID
@@ -69,6 +72,7 @@ var _ live.Publishing = (*Hub)(nil)
 // NewHub returns a hub without publishers, and registers its metrics.
 func NewHub(cfg Config) *Hub {
 	h := &Hub{cfg: cfg, metrics: newMetrics(cfg.Metrics), byPath: map[string][]*Publisher{}}
+	h.fallbackWarning.Interval = time.Minute
 	h.directory, _ = proxy.As[proxy.Directory](cfg.Upstream)
 	return h
 }

@@ -60,11 +60,7 @@ func (s *selector) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.leave()
-	if s.hub.directory != nil {
-		s.hub.directory.AwaitAnnouncements(ctx)
-	}
-	for s.hub.isConnecting(s.feed.Path) && len(s.hub.offers(s.feed.Path)) == 0 && proxy.Sleep(ctx, pollInterval/5) {
-	}
+	s.awaitPublishers(ctx)
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
@@ -82,6 +78,16 @@ func (s *selector) run(ctx context.Context) error {
 			}
 			return proxy.Refused(ctx.Err())
 		}
+	}
+}
+
+// awaitPublishers waits for publishers that are about to be known, so that the feed does not begin with its fallback.
+func (s *selector) awaitPublishers(ctx context.Context) {
+	h, path := s.hub, s.feed.Path
+	if h.directory != nil {
+		h.directory.AwaitAnnouncements(ctx)
+	}
+	for h.isConnecting(path) && len(h.offers(path)) == 0 && proxy.Sleep(ctx, pollInterval/5) {
 	}
 }
 
@@ -104,6 +110,7 @@ func (s *selector) updateInputs(ctx context.Context, now time.Time) {
 	isCovered := slices.ContainsFunc(inputs, func(in *input) bool { return in.isDelivering() || in.isStarting(now) })
 	if s.fallback.Path != "" && (!isCovered || s.current != nil && s.current.isFallback()) {
 		add(s.fallback, offer{})
+		s.warnOfFallback(inputs[len(inputs)-1])
 	}
 	for _, in := range s.inputs {
 		if !slices.Contains(inputs, in) {
@@ -112,6 +119,15 @@ func (s *selector) updateInputs(ctx context.Context, now time.Time) {
 		}
 	}
 	s.inputs = inputs
+}
+
+// warnOfFallback logs if the stream that Rule.Fallback names cannot be opened. Nothing else would show a typo there.
+func (s *selector) warnOfFallback(in *input) {
+	if err := in.err(); err != nil && !in.key.IsInput() {
+		s.hub.fallbackWarning.Do(func() {
+			s.feed.Log.Warn("cannot open the fallback of -publish", zap.String("fallback", in.key.Path), zap.Error(err))
+		})
+	}
 }
 
 // inputOf returns the input with the key k, and starts it if it is new.
