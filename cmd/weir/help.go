@@ -54,7 +54,7 @@ type flagGroup struct {
 var flagGroups = []flagGroup{
 	{"origin", "Origins", []string{"origin"}},
 	{"front", "Listeners and TLS", []string{"rtsp", "rtsps", "http", "https", "rtmp", "rtmps", "tls", "front"}},
-	{"splitter", "Live streams and VOD", []string{"splitter", "m3u"}},
+	{"splitter", "Live streams and VOD", []string{"splitter", "m3u", "publish"}},
 	{"passthrough", "Passthrough (reverse proxy)", []string{"passthrough"}},
 	{"cache", "HTTP cache", []string{"cache"}},
 	{"admission", "Access control and limits", []string{"admission"}},

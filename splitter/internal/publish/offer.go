@@ -12,8 +12,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A publisherID is the time at which a publisher began to send, in Unix microseconds. It names the publisher's input, and
-// makes all edges prefer the same one of two equals.
+// A publisherID is the time at which a publisher began to send, in Unix microseconds. It names the publisher's input,
+// and makes all edges prefer the same one of two equals.
 type publisherID uint64
 
 func (id publisherID) String() string { return strconv.FormatUint(uint64(id), 36) }

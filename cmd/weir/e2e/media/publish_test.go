@@ -169,10 +169,11 @@ func TestRecordSignaling(t *testing.T) {
 		case rtp.Seq(pkt)%2 == 1:
 			held = pkt
 		default:
-			other.Write(append(pkt[:rtp.HeaderLen:rtp.HeaderLen], 0x65, 'x'))           //nolint:errcheck // UDP may drop it anyway
-			own.Write(append(pkt[:rtp.HeaderLen:rtp.HeaderLen], make([]byte, 9000)...)) //nolint:errcheck // too large
-			own.Write(pkt)                                                              //nolint:errcheck // likewise
-			own.Write(held)                                                             //nolint:errcheck // likewise
+			header := pkt[:rtp.HeaderLen:rtp.HeaderLen]
+			other.Write(append(header, 0x65, 'x'))           //nolint:errcheck // UDP may drop it anyway
+			own.Write(append(header, make([]byte, 9000)...)) //nolint:errcheck // too large
+			own.Write(pkt)                                   //nolint:errcheck // UDP may drop it anyway
+			own.Write(held)                                  //nolint:errcheck // likewise
 		}
 	})
 	proxytest.Go(t, func(ctx context.Context) { edgetest.SendMarked(ctx, camera, 'p') })
