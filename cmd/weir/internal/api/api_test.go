@@ -454,6 +454,7 @@ func TestErrorsAreProblemDetails(t *testing.T) {
 	f(404, "text/plain", "GET", "/sources/none")
 	f(404, problem, "GET", "/sources/none", "Accept", "application/json")
 	f(400, "application/json", "PUT", "/log/level")
+	c.node.Admin.Drain()
 	f(503, "text/plain", "GET", "/readyz", "Accept", "application/json")
 }
 
