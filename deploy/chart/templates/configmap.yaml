@@ -13,8 +13,11 @@
   {{- end }}
 {{- end }}
 
-{{- $defaults := dict "origin.dns-interval" "2s" "source-file" "/var/lib/weir/sources"
+{{- $defaults := dict "origin.dns-interval" "2s" "origin.optional" true
   "cluster.require-tls" true "cluster.label" (print .Release.Namespace "." .Release.Name) }}
+{{- if .Values.diskCache.enabled }}
+  {{- $_ := set $defaults "source-file" "/var/lib/weir/sources" }}
+{{- end }}
 {{- if not .Values.hostNetwork }}
   {{- /* A Service would send RTP to another pod than the one that has the RTSP session. */}}
   {{- $defaults = merge $defaults (dict "splitter.udp" "" "passthrough.udp" "") }}

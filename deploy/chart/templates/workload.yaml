@@ -147,7 +147,9 @@ spec:
           volumeMounts:
             - {name: config, mountPath: /etc/weir, readOnly: true}
             - {name: keys, mountPath: /run/weir/keys, readOnly: true}
+            {{- if $disk.enabled }}
             - {name: data, mountPath: /var/lib/weir}
+            {{- end }}
             {{- if .Values.tlsSecret }}
             - {name: tls, mountPath: /run/weir/tls, readOnly: true}
             {{- end }}
@@ -160,10 +162,6 @@ spec:
             secretName: {{ include "weir.secretName" . }}
             items: [{key: cluster-keys, path: cluster-keys}]
             defaultMode: 0440
-        {{- if not $disk.enabled }}
-        - name: data
-          emptyDir: {}
-        {{- end }}
         {{- with .Values.tlsSecret }}
         - name: tls
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
