@@ -144,8 +144,8 @@ func (c *Cluster) addMember(n *memberlist.Node, i Identity, now time.Time) (fres
 			delete(c.members.all, name)
 		}
 	}
+	c.views.invalidate() // first, so that the view has the member once Ready has counted it
 	c.members.recount()
-	c.views.invalidate()
 	return fresh
 }
 

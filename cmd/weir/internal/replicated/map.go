@@ -200,7 +200,8 @@ func (m *Map) Run(ctx context.Context) error {
 }
 
 // fetchFirstCopy waits for the node to join, and merges the copy of every edge. An edge that does not respond is waited
-// for only while the map is empty: those that have responded may be new as well.
+// for only while the map is empty, since those that have responded may be new as well, and not if its digest shows that
+// it has nothing either.
 func (m *Map) fetchFirstCopy(ctx context.Context) {
 	for !m.hasJoined() {
 		if !proxy.Sleep(ctx, startInterval) {
@@ -210,7 +211,9 @@ func (m *Map) fetchFirstCopy(ctx context.Context) {
 	for deadline := time.Now().Add(startTimeout); ; {
 		var errs []error
 		for _, edge := range m.cfg.Cluster.OtherEdges() {
-			errs = append(errs, m.fetch(ctx, edge, ""))
+			if err := m.fetch(ctx, edge, ""); err != nil && !m.isEqualAt(edge) {
+				errs = append(errs, err)
+			}
 		}
 		err := errors.Join(errs...)
 		if err == nil || len(m.table.Load().entries) > 0 {
@@ -225,6 +228,11 @@ func (m *Map) fetchFirstCopy(ctx context.Context) {
 		}
 	}
 	m.isStarted.Store(true)
+}
+
+// isEqualAt reports whether an edge has announced the same digest as this one.
+func (m *Map) isEqualAt(edge string) bool {
+	return string(maps.Collect(m.cfg.Cluster.Retained(digestTopic))[edge]) == m.table.Load().digest
 }
 
 // hasJoined reports whether the node has found the cluster, or has given up waiting for it.

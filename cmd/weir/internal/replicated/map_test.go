@@ -136,6 +136,17 @@ func TestPartitionedWritesConverge(t *testing.T) {
 	})
 }
 
+// A cluster that does not use the map gets its new edges ready while another edge is down.
+func TestEmptyCopyIsNotWaitedFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{edges: map[string]*testEdge{}, isCut: true}
+		n.start(t, "down")
+		late := n.start(t, "late")
+		synctest.Wait()
+		proxytest.Must(t, late.Ready())
+	})
+}
+
 func TestOldCopyDoesNotUndoDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{edges: map[string]*testEdge{}}
