@@ -34,14 +34,15 @@ const (
 // A peer that fails or hangs is excluded until it responds to the probe that it gets every second. Its streams move to
 // the next edge in rendezvous order, so edges that lose the same owner agree on the new one.
 type Upstream struct {
-	c         *Cluster
-	next      proxy.Upstream
-	directory *directory
-	http      *http.Transport
-	pulls     atomic.Uint64 // RTSP links opened to peers
-	fills     atomic.Uint64 // HTTP requests served by peers
-	inherited atomic.Uint64 // fills served by an object's previous owner
-	fallbacks atomic.Uint64 // requests sent to an origin because a peer failed
+	c          *Cluster
+	next       proxy.Upstream
+	directory  *directory
+	http       *http.Transport
+	pulls      atomic.Uint64 // RTSP links opened to peers
+	fills      atomic.Uint64 // HTTP requests served by peers
+	inherited  atomic.Uint64 // fills served by an object's previous owner
+	fallbacks  atomic.Uint64 // requests sent to an origin because a peer failed
+	exclusions atomic.Uint64 // times that a peer was newly excluded
 
 	headerTimeout, probeTimeout, previousTimeout time.Duration // changed only by tests
 
@@ -186,6 +187,7 @@ func (u *Upstream) exclude(n *Node, err error) {
 	u.excluded[n.ID] = now.Add(exclusionTTL)
 	u.mu.Unlock()
 	if fresh {
+		u.exclusions.Add(1)
 		u.c.log.Warn("peer edge failed; excluding it until it responds", zap.String("edge", n.Name), zap.Error(err))
 	}
 }
@@ -195,7 +197,9 @@ func (u *Upstream) status() *peerFetchStatus {
 	if u == nil {
 		return nil
 	}
-	s := &peerFetchStatus{Pulls: u.pulls.Load(), Fills: u.fills.Load(), Fallbacks: u.fallbacks.Load()}
+	s := &peerFetchStatus{
+		Pulls: u.pulls.Load(), Fills: u.fills.Load(), Fallbacks: u.fallbacks.Load(), Exclusions: u.exclusions.Load(),
+	}
 	now := time.Now()
 	for _, n := range u.c.currentView().nodes {
 		if u.isExcluded(n.ID, now) {
@@ -207,10 +211,11 @@ func (u *Upstream) status() *peerFetchStatus {
 
 // peerFetchStatus counts the pulls and fills that went through other edges.
 type peerFetchStatus struct {
-	Pulls     uint64   `json:"pulls_from_edges_total"`
-	Fills     uint64   `json:"fills_from_edges_total"`
-	Fallbacks uint64   `json:"edges_failed_total"`
-	Excluded  []string `json:"edges_passed_over,omitempty"`
+	Pulls      uint64   `json:"pulls_from_edges_total"`
+	Fills      uint64   `json:"fills_from_edges_total"`
+	Fallbacks  uint64   `json:"edges_failed_total"`
+	Exclusions uint64   `json:"edges_excluded_total"`
+	Excluded   []string `json:"edges_passed_over,omitempty"`
 }
 
 // A peerError is the error of a request to a peer.

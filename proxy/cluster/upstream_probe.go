@@ -13,7 +13,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"weir/proxy"
 )
 
 const (
@@ -21,6 +24,8 @@ const (
 	// sum is the time to detect a hung peer. Shorter times would exclude peers that are only busy.
 	probeDelay       = 400 * time.Millisecond
 	peerProbeTimeout = 500 * time.Millisecond
+	// probeSteps is the number of sleeps that make up peerProbeTimeout; see newProbeContext.
+	probeSteps = 5
 	// probeResultTTL is how long a probe's result is reused, because many requests may wait for the same peer.
 	probeResultTTL = 100 * time.Millisecond
 )
@@ -108,12 +113,26 @@ func (u *Upstream) probe(n *Node) (code int) {
 	return v.(int)
 }
 
+// newProbeContext returns a context that ends after the probe timeout, which restart begins again. The timeout is a
+// series of sleeps, so that a stall of this process uses up only one. A single timer would fire as soon as the process
+// resumes, before the response of a healthy peer has been read.
+func (u *Upstream) newProbeContext() (ctx context.Context, restart, cancel func()) {
+	ctx, cancel = context.WithCancel(context.Background())
+	var steps atomic.Int32
+	go func() {
+		defer cancel()
+		for proxy.Sleep(ctx, u.probeTimeout/probeSteps) && steps.Add(1) < probeSteps {
+		}
+	}()
+	return ctx, func() { steps.Store(0) }, cancel
+}
+
 // sendProbe sends OPTIONS to a peer.
 func (u *Upstream) sendProbe(n *Node) (code int) {
 	if u.c.usesTLS(n) {
 		return u.sendTLSProbe(n)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), u.probeTimeout)
+	ctx, _, cancel := u.newProbeContext()
 	defer cancel()
 	protocol := "HTTP/1.1"
 	addr, ok := n.Addr("http")
@@ -133,13 +152,9 @@ func (u *Upstream) sendProbe(n *Node) (code int) {
 // sendTLSProbe reuses connections, because a peer is probed during every blocking playlist reload. A completed
 // handshake is a sign of life, and restarts the timeout.
 func (u *Upstream) sendTLSProbe(n *Node) (code int) {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, restart, cancel := u.newProbeContext()
 	defer cancel()
-	timer := time.AfterFunc(u.probeTimeout, cancel)
-	defer timer.Stop()
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { timer.Reset(u.probeTimeout) },
-	})
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { restart() }})
 	ctx, target, _ := u.c.httpTarget(ctx, n) // fails only without TLS
 	target.Opaque = "*"
 	req := &http.Request{Method: http.MethodOptions, URL: target, Header: http.Header{}}

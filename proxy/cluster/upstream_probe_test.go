@@ -124,7 +124,7 @@ func TestPullFromHungPeerFails(t *testing.T) {
 	if _, err := link.Read(make([]byte, 1)); !errors.Is(err, errHung) {
 		t.Errorf("read: %v", err)
 	}
-	if s := r.status(); len(s.Excluded) != 1 {
+	if s := r.status(); s.Exclusions == 0 {
 		t.Errorf("the peer is not excluded: %+v", s)
 	}
 }

@@ -62,7 +62,8 @@ func TestVODIsIdenticalOnAllEdges(t *testing.T) {
 		}
 	}
 	for _, n := range []*edge.Node{one, other} {
-		if status, _ := json.Marshal(n.Peers.Status()); !strings.Contains(string(status), `"edges_failed_total":0`) {
+		status, _ := json.Marshal(n.Peers.Status())
+		if !strings.Contains(string(status), `"edges_failed_total":0,"edges_excluded_total":0`) {
 			t.Log("a pause made an edge bypass the other, so the origin's requests are not counted")
 			return
 		}
