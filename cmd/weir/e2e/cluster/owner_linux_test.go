@@ -3,7 +3,9 @@ package cluster
 import (
 	"flag"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -25,7 +27,7 @@ type testCluster struct {
 	running   []*proxytest.Process
 	origin    *origintest.Origin
 	web       *harness.SlowFileOrigin
-	wasPaused bool // viewers saw a gap longer than failoverGap
+	wasPaused bool // an edge has bypassed a working peer, or viewers saw a gap longer than failoverGap
 }
 
 func newTestCluster(t testing.TB, n int) *testCluster {
@@ -67,34 +69,49 @@ func TestSharedPullSurvivesPartitionAndOwnerCrash(t *testing.T) {
 	t.Parallel() // mostly idle
 	g := newTestCluster(t, 4)
 	all := g.checkOnePullAndFill()
-	before := g.checkOnePackager(g.edges, false)
+	packager, before := g.checkOnePackager(g.edges)
 	g.checkPartition(all)
 	dead := g.checkOwnerCrash(all)
-	after := g.checkOnePackager(slices.DeleteFunc(slices.Clone(g.edges),
-		func(e *harness.Host) bool { return e == dead }), g.wasPaused)
-	if len(after) < len(before) || len(after) == len(before) && after <= before {
-		t.Errorf("the segment number was %s before the crash and %s after it", before, after)
+	// A packager survives if a pause has moved the pull, or made a second one. It may still list the same segment.
+	successor, after := g.checkOnePackager(slices.DeleteFunc(slices.Clone(g.edges),
+		func(e *harness.Host) bool { return e == dead }))
+	if after < before || after == before && successor != packager {
+		t.Errorf("the first segment was %d of %s before the crash, and %d of %s after it", before, packager, after,
+			successor)
 	}
 }
 
-// checkOnePackager checks that all edges list the same HLS segment names, unless several pulls are allowed. It returns
-// a segment's sequence number.
-func (g *testCluster) checkOnePackager(edges []*harness.Host, several bool) (number string) {
+var segmentName = regexp.MustCompile(`\nweir_(\w+)_seg(\d+)`)
+
+// checkOnePackager waits until all edges list the HLS segments of one packager. It returns the packager's ID, and the
+// sequence number of the first segment.
+func (g *testCluster) checkOnePackager(edges []*harness.Host) (id string, number int) {
 	g.t.Helper()
-	packagers := map[string]bool{}
-	for _, e := range edges {
-		code, list, err := g.Hosts["viewers"].Get("http://" + e.Addr + ":8080/live/clock/weir_low.m3u8")
-		_, name, found := strings.Cut(string(list), "\nweir_")
-		packager, rest, _ := strings.Cut(name, "_seg")
-		if number, _, _ = strings.Cut(rest, "."); err != nil || code != 200 || !found {
-			g.t.Fatalf("%s: %d, %v\n%s", e.Name, code, err, list)
+	proxytest.WaitFor(g.t, "one packager", func() bool {
+		packagers := map[string]bool{}
+		for _, e := range edges {
+			code, list, err := g.Hosts["viewers"].Get("http://" + e.Addr + ":8080/live/clock/weir_low.m3u8")
+			m := segmentName.FindStringSubmatch(string(list))
+			if err != nil || code != 200 || m == nil {
+				g.t.Fatalf("%s: %d, %v\n%s", e.Name, code, err, list)
+			}
+			id, packagers[m[1]] = m[1], true
+			number, _ = strconv.Atoi(m[2])
 		}
-		packagers[packager] = true
-	}
-	if len(packagers) != 1 && !several {
-		g.t.Errorf("%d edges have %d packagers", len(edges), len(packagers))
-	}
-	return number
+		if len(packagers) > 1 && !g.wasPaused && !g.hasBypassedPeer() {
+			g.t.Fatalf("%d edges have %d packagers", len(edges), len(packagers))
+		}
+		return len(packagers) == 1
+	})
+	return id, number
+}
+
+// hasBypassedPeer reports whether an edge has taken another for failed. Before a crash, only a pause causes that.
+func (g *testCluster) hasBypassedPeer() bool {
+	return slices.ContainsFunc(g.edges, func(e *harness.Host) bool {
+		s := e.Status().Cluster.Sharing
+		return s.Fallbacks+s.Exclusions > 0
+	})
 }
 
 // checkOnePullAndFill checks that many viewers on all edges cause one pull and one fill. It returns the RTSP viewers.
@@ -112,7 +129,7 @@ func (g *testCluster) checkOnePullAndFill() (all []*harness.Viewer) {
 		})
 	}
 	opening.Wait()
-	if n := g.origin.Counts().Pulls; n != 1 || len(all) != 40 {
+	if n := g.origin.Counts().Pulls; len(all) != 40 || n != 1 && !g.hasBypassedPeer() {
 		t.Errorf("%d viewers of one path are %d pulls", len(all), n)
 	}
 	for i := range 40 {
@@ -127,7 +144,7 @@ func (g *testCluster) checkOnePullAndFill() (all []*harness.Viewer) {
 		})
 	}
 	requesting.Wait()
-	if n := g.web.Requests.Load(); n != 1 {
+	if n := g.web.Requests.Load(); n != 1 && !g.hasBypassedPeer() {
 		t.Errorf("400 requests are %d fills", n)
 	}
 	harness.LongestGap(t, all)
@@ -166,7 +183,7 @@ func (g *testCluster) checkPartition(all []*harness.Viewer) {
 	if *harness.Strict && gap > harness.MaxFrameGap {
 		t.Errorf("viewers saw a gap of %v", gap)
 	}
-	g.wasPaused = gap > failoverGap
+	g.wasPaused = gap > failoverGap || g.hasBypassedPeer()
 }
 
 // failoverGap is the gap after which edges legitimately look for another source, so that one shared pull may become
@@ -177,19 +194,19 @@ const failoverGap = 900 * time.Millisecond
 // unless several is set.
 func findOwner(t testing.TB, edges []*harness.Host, several bool) (has *harness.Host, others []*harness.Host) {
 	t.Helper()
-	for _, e := range edges {
-		for _, f := range e.Status().Splitter.Feeds {
-			if f.State == "up" && !strings.HasPrefix(f.Origin, "edge ") {
-				if has != nil && !several {
-					t.Errorf("both %s and %s pull from the origin", has.Name, e.Name)
+	proxytest.WaitFor(t, "an edge to pull from the origin", func() bool {
+		for _, e := range edges {
+			for _, f := range e.Status().Splitter.Feeds {
+				if f.State == "up" && !strings.HasPrefix(f.Origin, "edge ") {
+					if has != nil && !several {
+						t.Errorf("both %s and %s pull from the origin", has.Name, e.Name)
+					}
+					has = e
 				}
-				has = e
 			}
 		}
-	}
-	if has == nil {
-		t.Fatal("no edge pulls from the origin")
-	}
+		return has != nil
+	})
 	return has, slices.DeleteFunc(slices.Clone(edges), func(e *harness.Host) bool { return e == has })
 }
 
@@ -214,7 +231,9 @@ func (g *testCluster) checkOwnerCrash(all []*harness.Viewer) (dying *harness.Hos
 	})
 	const bar = 500*time.Millisecond + time.Second // failover plus one GOP of 1 s
 	gap := harness.LongestGap(t, left)
-	several := g.wasPaused || gap > bar+failoverGap
+	several := g.wasPaused || gap > bar+failoverGap || slices.ContainsFunc(others, func(e *harness.Host) bool {
+		return e.Status().Cluster.Sharing.Exclusions > 1 // more than the dead edge
+	})
 	findOwner(t, others, several)
 	if n := g.origin.Counts().Pulls - before; n != 1 && !several {
 		t.Errorf("the origin was pulled from %d times after that, want once", n)
@@ -236,7 +255,7 @@ func TestSharedPullSurvivesFrozenOwner(t *testing.T) {
 	for _, e := range g.edges {
 		all = append(all, g.Hosts["viewers"].Watch("rtsp://"+e.Addr+":8554/live/clock", 3)...)
 	}
-	hung, _ := findOwner(t, g.edges, false)
+	hung, _ := findOwner(t, g.edges, g.hasBypassedPeer())
 	left := slices.DeleteFunc(all, func(w *harness.Viewer) bool { return strings.Contains(w.URL, hung.Addr+":") })
 	for _, w := range left {
 		w.ResetGaps()

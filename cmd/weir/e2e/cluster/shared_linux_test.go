@@ -33,7 +33,7 @@ func startPod(t *testing.T, name string, seed *pod, flags ...string) *pod {
 	proxytest.Must(t, os.WriteFile(key, []byte(strings.Repeat("5a", 32)), 0o600))
 	flags = append(flags, "-mode", "cache", "-rtsp", "", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
 		"-cluster.listen", "127.0.0.1:0", "-cluster.name", name, "-cluster.key-file", key, "-cluster.require-tls",
-		"-origin.optional", "-drain.notice", "0s")
+		"-origin.optional", "-drain.notice", "0s", "-admission.window", "1h")
 	if seed != nil {
 		flags = append(flags, "-cluster.join", seed.node(seed.Peers.Name()).Gossip.String())
 	}
@@ -142,11 +142,11 @@ func TestViewersOfWholeCluster(t *testing.T) {
 	t.Cleanup(origin.Close)
 	a := startPod(t, "a", nil, "-origin", origin.URL)
 	b := startPod(t, "b", a, "-origin", origin.URL)
+	b.play("/one/1.ts")
+	a.play("/two/1.ts")
+	b.play("/three/1.ts")
 	var listed []api.Viewer
-	proxytest.WaitFor(t, "three viewers on pages of two", func() bool { // idle viewers expire
-		b.play("/one/1.ts")
-		a.play("/two/1.ts")
-		b.play("/three/1.ts")
+	proxytest.WaitFor(t, "three viewers on pages of two", func() bool {
 		var first, second api.ListPage[api.Viewer]
 		a.call("GET", api.Prefix+"/viewers?limit=2", "", &first)
 		b.call("GET", api.Prefix+"/viewers?limit=2&cursor="+first.NextCursor, "", &second)

@@ -226,7 +226,11 @@ func (h *Host) Get(url string) (code int, body []byte, err error) {
 // A nodeStatus is the part of /status.json that tests read.
 type nodeStatus struct {
 	Cluster struct {
-		Nodes []struct{ Name, Role, State string }
+		Nodes   []struct{ Name, Role, State string }
+		Sharing struct {
+			Fallbacks  int `json:"edges_failed_total"`
+			Exclusions int `json:"edges_excluded_total"`
+		}
 	}
 	Origins struct {
 		Origins []struct{ Name, State, Word string }
