@@ -11,7 +11,7 @@ import (
 // "a/..." matches a and every package below it, "a/*" only those below it.
 const (
 	system    = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile "
-	formats   = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/internal/* "
+	formats   = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/dtlssrtp proxy/internal/* "
 	state     = " proxy/source proxy/m3u proxy/stream proxy/event proxy/problem proxy/webui "
 	contract  = " proxy " + state
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward "
@@ -62,8 +62,8 @@ var floorPlan = []layer{
 	{"passthrough/...", base + "passthrough/*"},
 	{"admission/...", base + "admission/*"},
 
-	{"cmd/weir/answer cmd/weir/internal/cli", base},
-	{"cmd/weir/load", base + "cmd/weir/answer"},
+	{"cmd/weir/answer cmd/weir/internal/cli cmd/weir/internal/rtcclient", base},
+	{"cmd/weir/load", base + "cmd/weir/answer cmd/weir/internal/rtcclient"},
 	{"cmd/weir/internal/service", base + services + "cmd/weir/internal/cli"},
 	{"cmd/weir/...", base + services + modeTrees + "cmd/weir/*"},
 	{"deploy/...", ""},

@@ -1,0 +1,105 @@
+package dtlssrtp
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"sync"
+	"testing"
+
+	"weir/proxy/proxytest"
+)
+
+func TestMain(m *testing.M) { proxytest.Main(m) }
+
+// handshake connects a client and a server. The side that wrong names expects another certificate.
+func handshake(t testing.TB, wrong int) (keys [2]*Keys, errs [2]error) {
+	var ids [3]*Identity
+	for i := range ids {
+		var err error
+		ids[i], err = NewIdentity()
+		proxytest.Must(t, err)
+	}
+	var conns [2]*Conn
+	for i := range conns {
+		expected := ids[1-i]
+		if i == wrong {
+			expected = ids[2]
+		}
+		peer, err := ParseFingerprint(expected.Fingerprint)
+		proxytest.Must(t, err)
+		conns[i] = NewConn(Config{
+			Identity: ids[i], Peer: peer, IsClient: i == 0, Send: func(b []byte) { conns[1-i].Deliver(b) }, OnClose: func() {},
+		})
+		t.Cleanup(conns[i].Close)
+	}
+	var wg sync.WaitGroup
+	for i, c := range conns {
+		wg.Go(func() { keys[i], errs[i] = c.Handshake(t.Context()) })
+	}
+	wg.Wait()
+	return keys, errs
+}
+
+func TestCertificateMustMatchFingerprint(t *testing.T) {
+	for side := range 2 {
+		if keys, errs := handshake(t, side); keys[side] != nil || !errors.Is(errs[side], errWrongCertificate) {
+			t.Errorf("side %d: %v", side, errs[side])
+		}
+	}
+}
+
+func packet(ssrc uint32, seq uint16) []byte {
+	b := binary.BigEndian.AppendUint16(append(make([]byte, 0, 64), 0x80, 96), seq)
+	return append(binary.BigEndian.AppendUint32(append(b, 0, 0, 0, 0), ssrc), "payload"...)
+}
+
+func TestKeys(t *testing.T) {
+	keys, errs := handshake(t, -1)
+	proxytest.Must(t, errors.Join(errs[:]...))
+	var sent [][]byte
+	for i := range 70000 {
+		sent = append(sent, keys[0].Encrypt(packet(0, uint16(i))))
+		if plain := keys[1].Decrypt(nil, sent[i]); i%1000 == 0 && !bytes.Equal(plain, packet(0, uint16(i))) {
+			t.Fatalf("packet %d is %x", i, plain)
+		}
+	}
+	for _, i := range []int{69999, 65536, 65535, 70000 - 1<<14} {
+		if !bytes.Equal(keys[0].Encrypt(packet(0, uint16(i))), sent[i]) {
+			t.Errorf("the retransmission of packet %d differs", i)
+		}
+	}
+	forged := keys[0].Encrypt(packet(1, 0))
+	if forged[13]++; keys[1].Decrypt(nil, forged) != nil || keys[1].Decrypt(nil, sent[69999]) != nil {
+		t.Error("a forged or replayed packet was accepted")
+	}
+	for ssrc := uint32(1); ssrc < 2*maxSources; ssrc++ {
+		if ok := keys[1].Decrypt(nil, keys[0].Encrypt(packet(ssrc, 1))) != nil; ok != (ssrc < maxSources) {
+			t.Errorf("SSRC %d accepted: %v", ssrc, ok)
+		}
+	}
+}
+
+func TestInputIsBounded(t *testing.T) {
+	c := NewConn(Config{})
+	for range 1000 {
+		c.Deliver(make([]byte, 1000))
+	}
+	if n := c.input.Count(); n != maxInput/1000 {
+		t.Errorf("%d datagrams are buffered", n)
+	}
+}
+
+func FuzzInput(f *testing.F) {
+	keys, _ := handshake(f, -1)
+	f.Add(packet(1, 1))
+	f.Add([]byte("sha-256 00:01"))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if fp, err := ParseFingerprint(string(b)); err == nil && fp.verify([][]byte{b}, nil) == nil {
+			t.Error("a certificate was accepted")
+		}
+		if keys[1].Decrypt(nil, b) != nil {
+			t.Error("a packet was accepted")
+		}
+	})
+}
