@@ -84,12 +84,12 @@ race: deps ## run the tests of make test, all with the race detector
 	$(TESTS) $(E2E_LIMIT) -timeout 30m $(WHOLE)
 	$(TESTS) -timeout 30m $(OTHERS)
 
-# Debian's ffmpeg has no Enhanced RTMP. One that has comes with: micromamba create -p DIR -c conda-forge ffmpeg=9
+# Debian's ffmpeg has no Enhanced RTMP or WHIP. One that has: micromamba create -p DIR -c conda-forge ffmpeg=9
 NEW_FFMPEG ?= ffmpeg
 
 .PHONY: test-encoders
-test-encoders: ## test publishing with OBS (obs-studio, xvfb) and Enhanced RTMP (NEW_FFMPEG=path of ffmpeg 9)
-	$(GO) test -vet=off -count 1 -parallel 3 -run '^Test(EnhancedRTMP|OBS)' ./cmd/weir/e2e/media -args -encoders $(NEW_FFMPEG)
+test-encoders: ## test publishing with OBS (obs-studio, xvfb), Enhanced RTMP and WHIP (NEW_FFMPEG=path of ffmpeg 9)
+	$(GO) test -vet=off -count 1 -parallel 3 -run '^Test(EnhancedRTMP|OBS|FFmpegWHIP)' ./cmd/weir/e2e/media -args -encoders $(NEW_FFMPEG)
 
 .PHONY: check
 check: lint ## run lint and the quick tests, without players, browsers or namespaces

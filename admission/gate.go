@@ -226,6 +226,14 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 	if g.resolver != nil && v.Protocol == "http" {
 		v.Route = g.resolver.Resolve(v.Method, requestPath(v))
 	}
+	switch v.Route.Kind {
+	case proxy.RouteSession:
+		v.Query = "" // it may hold a token, which must not be logged
+		return nil
+	case proxy.RoutePublish:
+		v.Publish, v.Path = true, v.Route.Stream
+	default:
+	}
 	return r.credentials.Check(ctx, v, now)
 }
 

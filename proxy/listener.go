@@ -15,6 +15,7 @@ type ListenerSpec struct {
 	Usage    string // of the flag
 	TLS      bool   // TCP connections use TLS, with the node's certificates
 	UDP      bool
+	AlsoTCP  bool // with UDP: a TCP listener has the same address, and the name Name-tcp
 }
 
 // A ProtocolServer serves the listeners of one protocol. It needs only the function for the kind that it has declared.
@@ -53,6 +54,7 @@ func (c *ClientConn) Sent(n int) { c.OnSent(n) }
 // A PacketListener is the UDP socket of a ListenerSpec. Its functions are safe for concurrent use, and do not block.
 type PacketListener struct {
 	*net.UDPConn
+	TCPPort int // of the listener that ListenerSpec.AlsoTCP adds; it differs only if the flag has port 0
 	// Accept applies bans and connection limits to a new session. Call it once the client has proven its address. ctx
 	// carries a Stopper, and is done when the session must end. The drain waits until leave has been called. The error
 	// is a *Refusal.

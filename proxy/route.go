@@ -39,6 +39,9 @@ const (
 	RouteVOD                              // the page, a playlist or a segment of a VOD asset
 	RouteFolderList                       // the top listing of a VOD folder, which any valid credentials may see
 	RouteChannelList                      // the M3U list of streams, which any valid credentials may see
+	RouteWebRTC                           // an endpoint that creates WebRTC sessions for viewers
+	RoutePublish                          // an endpoint or a page for publishers, which needs their permission
+	RouteSession                          // a WebRTC session, whose secret URL needs no other credentials
 )
 
 // IsPage reports whether the route is the player page of a live stream or a VOD asset.

@@ -11,6 +11,7 @@ import (
 	"weir/proxy"
 	"weir/splitter/flow"
 	"weir/splitter/internal/protocol"
+	"weir/splitter/internal/protocol/webrtc"
 	"weir/splitter/internal/publish"
 	"weir/splitter/multicast"
 )
@@ -76,6 +77,13 @@ type Options struct {
 	// Decoder is the program that converts keyframes to JPEG. It must accept ffmpeg's arguments. Empty disables JPEG
 	// snapshots.
 	Decoder string // default ffmpeg
+	// WebRTC enables the routes of WHEP and WHIP. Package front must then serve the listener "webrtc".
+	WebRTC bool
+	// WebRTCAddress lists the hosts, each with an optional port, at which peers reach that listener. They are separated
+	// by commas or spaces. If it is empty, they are the addresses of this machine.
+	WebRTCAddress string
+	// ICEServers lists the STUN and TURN servers that WebRTC clients are told of, separated by commas or spaces.
+	ICEServers string
 }
 
 // Flags declares the splitter's flags. It is a proxy.ModeRegistrar.
@@ -132,7 +140,16 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 			"playlists get shorter. 0 means 256MiB, or 2MiB per second of -splitter.hls-window if that is more")
 	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg",
 		"path of the ffmpeg `program` that makes snapshot.jpg. Without it, only snapshot.mp4 is available")
+	fs.Var((*pushList)(&o.WebRTCAddress), "webrtc.address",
+		"public `HOST[:PORT]` at which peers reach the -webrtc port, behind NAT or in a container; repeatable. Empty "+
+			"offers the addresses of this machine")
+	fs.Var((*iceServerList)(&o.ICEServers), "webrtc.ice-server",
+		"`URI` of a server that WebRTC clients are told of, as stun:HOST[:PORT] or turn:USER:PASSWORD@HOST[:PORT]; "+
+			"repeatable. Only clients that cannot reach the -webrtc port need one")
 	return func(env proxy.Env) (proxy.Mode, error) {
+		if f := fs.Lookup(webrtc.Protocol); f != nil { // declared by package front
+			o.WebRTC = f.Value.String() != ""
+		}
 		if env.Dry {
 			return nil, o.Validate()
 		}
@@ -158,6 +175,15 @@ func (l *pushList) Set(s string) error {
 	return nil
 }
 
+// An iceServerList is a repeatable flag.
+type iceServerList string
+
+// String implements flag.Value. It leaves out passwords.
+func (l *iceServerList) String() string { return webrtc.RedactICEServers(string(*l)) }
+
+// Set implements flag.Value.
+func (l *iceServerList) Set(s string) error { return (*pushList)(l).Set(s) }
+
 // Validate returns all invalid options in one error, each with the name of its flag.
 func (o *Options) Validate() error {
 	var errs []error
@@ -177,6 +203,9 @@ func (o *Options) Validate() error {
 	}
 	if _, err := publish.ParseRules(o.Publish); err != nil {
 		errs = append(errs, fmt.Errorf("-publish %w", err))
+	}
+	if _, err := webrtc.ParseOptions(o.WebRTCAddress, o.ICEServers); err != nil {
+		errs = append(errs, err)
 	}
 	if o.Linger < 0 {
 		bad("-splitter.linger", o.Linger, "0 or more")

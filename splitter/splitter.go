@@ -21,6 +21,7 @@ import (
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol"
+	"weir/splitter/internal/protocol/webrtc"
 	"weir/splitter/internal/pull"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
@@ -76,6 +77,10 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 		HLSPart: o.Part, HLSWindow: o.Window, HLSMemory: int64(o.HLSMemory),
 	}
 	env.VOD, _ = proxy.As[*vod.Library](node.Upstream)
+	if o.WebRTC {
+		options, _ := webrtc.ParseOptions(o.WebRTCAddress, o.ICEServers) // valid
+		env.WebRTC = &options
+	}
 	if err := setUpUDP(env, o); err != nil {
 		return nil, err
 	}

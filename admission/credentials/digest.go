@@ -80,7 +80,7 @@ func digestURIMatches(uri string, v *proxy.Viewer) bool {
 	}
 	matches := func(escaped string) bool {
 		path, err := proxy.CleanHTTPPath(escaped)
-		return err == nil && (path == v.Path || path == v.Path+"/")
+		return err == nil && (path == v.Path || path == v.Path+"/" || v.Publish && path == v.Path+v.Route.Suffix)
 	}
 	return matches(u.EscapedPath()) || matches(strings.TrimPrefix(u.EscapedPath(), v.Forwarded.Prefix))
 }

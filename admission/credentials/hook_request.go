@@ -45,6 +45,9 @@ func newHookRequest(v *proxy.Viewer, s *requestCredentials, query string) hookRe
 	if v.Publish {
 		q.Action, q.Protocol, q.Path, q.grantPath = publishAction, v.Protocol, v.Path, ""
 	}
+	if kind := v.Route.Kind; kind == proxy.RouteWebRTC || kind == proxy.RoutePublish {
+		q.Protocol = "webrtc"
+	}
 	q.Path = strings.TrimPrefix(q.Path, "/")
 	return q
 }

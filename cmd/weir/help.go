@@ -53,7 +53,9 @@ type flagGroup struct {
 
 var flagGroups = []flagGroup{
 	{"origin", "Origins", []string{"origin"}},
-	{"front", "Listeners and TLS", []string{"rtsp", "rtsps", "http", "https", "rtmp", "rtmps", "tls", "front"}},
+	{"front", "Listeners and TLS", []string{
+		"rtsp", "rtsps", "http", "https", "rtmp", "rtmps", "webrtc", "tls", "front",
+	}},
 	{"splitter", "Live streams and VOD", []string{"splitter", "m3u", "publish"}},
 	{"passthrough", "Passthrough (reverse proxy)", []string{"passthrough"}},
 	{"cache", "HTTP cache", []string{"cache"}},

@@ -56,7 +56,7 @@ func (f *Front) listen(protocol, addr string, tlsConfig *tls.Config) (*listener,
 	l, err := f.cfg.Estate.Listen(addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for %s on %s: %w (choose another with -%s)", protocol, addr,
-			errors.Unwrap(err), protocol)
+			errors.Unwrap(err), strings.TrimSuffix(protocol, "-tcp"))
 	}
 	ln := &listener{Listener: l, protocol: protocol, tls: tlsConfig, gate: f.cfg.Gate,
 		firstByteTimeout: f.cfg.FirstByte,

@@ -56,6 +56,13 @@ func (f *Front) bindProtocols() error {
 			return err
 		}
 		f.ports = append(f.ports, protocolPort{l, p.ListenerSpec, server})
+		if p.AlsoTCP {
+			tcp := proxy.ListenerSpec{Name: p.Name + "-tcp", Protocol: p.Protocol}
+			if l, err = f.listen(tcp.Name, p.Addr, nil); err != nil {
+				return err
+			}
+			f.ports = append(f.ports, protocolPort{l, tcp, server})
+		}
 	}
 	return nil
 }
@@ -177,6 +184,9 @@ func (f *Front) servePackets(ctx context.Context, p protocolPort, s *packetSocke
 			}
 			return f.acceptSession(ctx, p.listener, client)
 		},
+	}
+	if tcp, ok := f.Addr(p.spec.Name + "-tcp").(*net.TCPAddr); ok {
+		l.TCPPort = tcp.Port
 	}
 	defer proxy.Recover(f.log.With(zap.String("protocol", p.spec.Name)), proxy.ScopeConn, nil)
 	p.server.ServePackets(ctx, l)

@@ -1,9 +1,10 @@
 // Package load is the load generator behind weir load. It plays one URL with up to 50,000 simulated viewers, and
-// reports what they received. RTSP viewers decode nothing. HTTP viewers fetch HLS segments like a player, or download
-// any other URL.
+// reports what they received. RTSP and WHEP viewers decode nothing. HTTP viewers fetch HLS segments like a player, or
+// download any other URL.
 package load
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"flag"
@@ -33,12 +34,13 @@ type Options struct {
 // Flags declares the flags of a load test in fs.
 func Flags(fs *flag.FlagSet) *Options {
 	l := &Options{}
-	fs.StringVar(&l.address, "url", "", "`URL` to play: an RTSP stream, an HLS playlist or any HTTP file")
+	fs.StringVar(&l.address, "url", "",
+		"`URL` to play: an RTSP stream, a WHEP endpoint that ends in /whep, an HLS playlist or any HTTP file")
 	fs.IntVar(&l.viewers, "viewers", 1, "number of concurrent `viewers`, each with its own connections")
-	fs.StringVar(&l.transport, "transport", "tcp",
-		"RTSP transport: `tcp|udp`. With udp, an overloaded test machine drops packets itself")
+	fs.StringVar(&l.transport, "transport", "", "transport of RTSP (default tcp) and WHEP (default udp): `tcp|udp`. "+
+		"With udp, an overloaded test machine drops packets itself")
 	fs.DurationVar(&l.Length, "for", 30*time.Second,
-		"duration of the test. RTSP bit rates are measured in its second half")
+		"duration of the test. RTSP and WHEP bit rates are measured in its second half")
 	fs.DurationVar(&l.arrivalInterval, "every", 5*time.Millisecond,
 		"interval between the starts of two viewers; 0 starts all at once")
 	fs.IntVar(&l.stall, "stall", 0, "number of `viewers` that stop reading after their first packet, to test the "+
@@ -49,7 +51,12 @@ func Flags(fs *flag.FlagSet) *Options {
 
 // Validate returns all flag errors together.
 func (options *Options) Validate() error {
-	return errors.Join(options.setURL(options.address), options.check())
+	err := options.setURL(options.address)
+	if options.transport == "" && err == nil && options.isWHEP() {
+		options.transport = "udp"
+	}
+	options.transport = cmp.Or(options.transport, "tcp")
+	return errors.Join(err, options.check())
 }
 
 // setURL parses s. Its errors omit the URL, which may hold credentials.
@@ -91,13 +98,22 @@ func (options *Options) check() error {
 		options.arrivalInterval)
 	f(options.stall >= 0 && options.stall <= options.viewers, "-stall %d: must be 0 to -viewers", options.stall)
 	if options.url != nil {
-		f(options.url.Scheme == "rtsp" || options.transport != "udp", "-transport udp: only rtsp:// supports it")
-		f(options.isRTSP() && options.transport != "udp" || options.stall == 0, "-stall %d: only RTSP over TCP supports it", options.stall)
+		f(options.url.Scheme == "rtsp" || options.isWHEP() || options.transport != "udp",
+			"-transport udp: only rtsp:// and WHEP support it")
+		f(options.isRTSP() && options.transport != "udp" || options.stall == 0,
+			"-stall %d: only RTSP over TCP supports it", options.stall)
 	}
 	return errors.Join(errs...)
 }
 
 func (options *Options) isRTSP() bool { return strings.HasPrefix(options.url.Scheme, "rtsp") }
+
+func (options *Options) isWHEP() bool {
+	return !options.isRTSP() && strings.HasSuffix(options.url.Path, "/whep")
+}
+
+// isRTP reports whether the viewers receive packets, and not responses.
+func (options *Options) isRTP() bool { return options.isRTSP() || options.isWHEP() }
 
 // newClient creates viewer number n.
 func (options *Options) newClient(n int) client {
@@ -113,6 +129,9 @@ func (options *Options) newClient(n int) client {
 			s.o.Timeout = requestTimeout + options.Length
 		}
 		return s
+	}
+	if options.isWHEP() {
+		return newWHEPClient(options.url.String(), options.transport, tlsConfig)
 	}
 	return newHTTPClient(options.url, tlsConfig, maxLatencySamples/options.viewers)
 }

@@ -29,7 +29,8 @@ type Report struct {
 	MbitPerS     float64 `json:"mbit_per_s"`     // total; for RTSP, in the second half of the test
 	MbitMin      float64 `json:"mbit_per_s_min"` // per viewer that is alive
 	MbitMedian   float64 `json:"mbit_per_s_median"`
-	isSecondHalf bool    // rates cover only the second half
+	isWHEP       bool
+	isSecondHalf bool // rates cover only the second half
 
 	*rtspReport
 	*httpReport
@@ -116,7 +117,8 @@ func (l *Load) report() *Report {
 		rep.MbitMin, rep.MbitMedian = rounded(alive[0]), rounded(percentile(alive, 0.5))
 	}
 	rep.MbitPerS = rounded(rep.MbitPerS)
-	rep.rtspReport, rep.httpReport = s.reports(l.isRTSP())
+	rep.rtspReport, rep.httpReport = s.reports(l.isRTP())
+	rep.isWHEP = l.isWHEP()
 	return rep
 }
 

@@ -30,8 +30,8 @@ type client interface {
 	stats() clientStats
 }
 
-// Startup milestones of a viewer. For RTSP they are the PLAY response, the first packet and the first keyframe. For
-// HTTP they are the first playlist, and the first and last byte of the first segment or file.
+// Startup milestones of a viewer. For RTSP and WHEP they are the PLAY response or the answer, the first packet and the
+// first keyframe. For HTTP they are the first playlist, and the first and last byte of the first segment or file.
 const (
 	milestoneResponse = iota
 	milestoneFirstData
@@ -44,7 +44,7 @@ type clientStats struct {
 	stalled    bool                         // deliberately, by -stall
 	milestones [numMilestones]time.Duration // since the viewer started; 0 if not reached
 
-	packets, lost, reordered uint64 // RTSP
+	packets, lost, reordered uint64 // RTSP and WHEP
 
 	requests, segments, missed uint64 // HTTP
 	parts                      uint64 // LL-HLS only
@@ -139,7 +139,7 @@ func (l *Load) wait(ctx context.Context, over <-chan struct{}, bar *progressbar.
 // markHalfTime records each RTSP viewer's byte count halfway through the test, so that bit rates cover only the second
 // half. HTTP rates cover the whole test, because players fetch whole segments ahead of time.
 func (l *Load) markHalfTime() {
-	if !l.isRTSP() {
+	if !l.isRTP() {
 		return
 	}
 	for i, s := range l.clients {

@@ -32,7 +32,7 @@ func (r *Report) Print(w io.Writer, asJSON bool) error {
 	t.row("received", "%.1f MB; %.1f Mbit/s, per viewer %.2f (median), %.2f (min)%s",
 		float64(r.Bytes)/1e6, r.MbitPerS, r.MbitMedian, r.MbitMin, half)
 	if r.rtspReport != nil {
-		t.rtsp(r.rtspReport)
+		t.rtp(r.rtspReport, r.isWHEP)
 	} else {
 		t.http(r.httpReport)
 	}
@@ -46,10 +46,14 @@ func (t *reportTable) row(name, format string, args ...any) {
 	fmt.Fprintf(t, name+"\t"+format+"\n", args...) //nolint:errcheck // Flush returns the error
 }
 
-func (t *reportTable) rtsp(r *rtspReport) {
+func (t *reportTable) rtp(r *rtspReport, isWHEP bool) {
 	t.row("packets", "%d, %d lost, %d reordered", r.Packets, r.Lost, r.Reordered)
 	t.quantileHeader()
-	t.times("PLAY response", r.PlayMs)
+	if isWHEP {
+		t.times("answer", r.PlayMs)
+	} else {
+		t.times("PLAY response", r.PlayMs)
+	}
 	t.times("first packet", r.PacketMs)
 	t.times("first keyframe", r.KeyFrameMs)
 }

@@ -47,6 +47,11 @@ func (r *Registry) join(ctx context.Context, gate proxy.Admitter, v *proxy.Viewe
 	if err != nil {
 		return nil, err
 	}
+	return f.Admit(ctx, gate, v)
+}
+
+// Admit is the last part of Registry.Join, for a viewer that has been authorized by an HTTP request.
+func (f *Feed) Admit(ctx context.Context, gate proxy.Admitter, v *proxy.Viewer) (*ViewerSession, error) {
 	ticket, err := gate.Admit(ctx, v)
 	if err != nil {
 		return nil, err

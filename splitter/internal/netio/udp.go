@@ -73,6 +73,7 @@ type DatagramBatch struct {
 	rtp, rtcp *udp.Batch
 	copies    []byte             // rewritten packets; emptied by Send
 	probation paddingPrimedAddrs // nil unless SendProbation was called
+	ports     []*PortBatch       // see For
 }
 
 func NewBatch(u *RTPSocketPair) *DatagramBatch {
@@ -112,6 +113,9 @@ func (b *DatagramBatch) AddRTCP(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 
 // Send implements Batch. It sends what was added, without blocking.
 func (b *DatagramBatch) Send() {
+	for _, part := range b.ports {
+		part.Send()
+	}
 	if b.sockets != nil {
 		b.sockets.Dropped.Add(uint64(b.rtp.Send() + b.rtcp.Send()))
 		b.copies = b.copies[:0]

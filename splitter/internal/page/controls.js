@@ -93,8 +93,9 @@ function meter() {
 	};
 }
 
-const codecNames = [[/avc[13]/, 'H.264'], [/hvc1|hev1/, 'H.265'], [/av01/, 'AV1'], [/vp09/, 'VP9'], [/mp4a\.40/, 'AAC'],
-	[/mp4a\.6/, 'MP3'], [/opus/i, 'Opus'], [/flac/i, 'FLAC'], [/ac-3/, 'AC-3'], [/ec-3/, 'E-AC-3']];
+const codecNames = [[/avc[13]|H264/, 'H.264'], [/hvc1|hev1|H265/, 'H.265'], [/av01|AV1/, 'AV1'], [/VP8/, 'VP8'],
+	[/vp09|VP9/, 'VP9'], [/PCM[AU]/, 'G.711'], [/G722/, 'G.722'], [/mp4a\.40/, 'AAC'], [/mp4a\.6/, 'MP3'],
+	[/opus/i, 'Opus'], [/flac/i, 'FLAC'], [/ac-3/, 'AC-3'], [/ec-3/, 'E-AC-3']];
 
 // codecsOf names the codecs of a MIME type.
 const codecsOf = type => codecNames.filter(([pattern]) => pattern.test(type)).map(([, name]) => name).join(', ');

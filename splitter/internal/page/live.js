@@ -1,9 +1,13 @@
-// This script plays live.mp4 through Media Source Extensions, or else an MP3 or Motion JPEG stream.
+// This script plays a stream over WebRTC if that carries all of it. Otherwise it plays live.mp4 through Media Source
+// Extensions, or else an MP3 or Motion JPEG stream.
 
 const minLatency = 0.2; // target distance from the live edge, in seconds
 const maxLatency = 2;   // the target grows to this on a bad connection
 const backBuffer = 15;  // seconds of played media to keep
 const idleTimeout = 45; // seconds without data; the edge itself closes after 40 without a source
+
+const fallbackDelay = 1.5; // seconds in which WebRTC must show a frame
+const stallTimeout = 8;    // seconds for which WebRTC may deliver video that is not decoded
 
 // A FatalError is an error that retrying cannot fix.
 class FatalError extends Error {}
@@ -21,6 +25,7 @@ class Player {
 	constructor(video) {
 		this.video = video;
 		this.target = minLatency;
+		this.mayUseWebRTC = 'webrtc' in video.dataset && !!window.RTCPeerConnection && params.get('webrtc') !== '0';
 		video.addEventListener('waiting', () => { if (this.began) this.target = Math.min(maxLatency, this.target * 1.3); });
 		setInterval(() => { if (this.began || Date.now() - this.opened > 500) this.trackLiveEdge(); }, 200);
 	}
@@ -74,8 +79,78 @@ class Player {
 		else pollTitle(signal);
 	}
 
+	// playWebRTC plays over WHEP until the session ends. It returns at once, or within fallbackDelay, if live.mp4 should
+	// be played instead.
+	async playWebRTC(signal) {
+		const late = pause(fallbackDelay * 1000), probing = new AbortController();
+		const probe = await Promise.race([late,
+			fetch(withQuery('whep'), { signal: probing.signal, cache: 'no-store' }).catch(() => null)]);
+		probing.abort(); // a source that is down must not hold one of the browser's six connections
+		counters.withoutWebRTC = probe?.headers.get('Weir-Warning');
+		if (signal.aborted || probe?.status !== 204 || counters.withoutWebRTC) return;
+		const session = new WebRTCSession(probe), aborted = once(signal, 'abort');
+		try {
+			const started = this.startWebRTC(session).catch(() => false);
+			if (!await Promise.race([started, aborted, late])) {
+				counters.withoutWebRTC ||= 'it has shown no frame in time';
+				return;
+			}
+			signal.throwIfAborted();
+			this.session = session;
+			counters.transport = 'WebRTC';
+			counters.connections++;
+			await Promise.race([this.monitorWebRTC(session), session.ended, aborted]);
+		} finally {
+			this.session = this.video.srcObject = null;
+			session.close();
+		}
+		signal.throwIfAborted();
+		this.abort.abort();
+		throw new Error('The stream has ended. Trying again …');
+	}
+
+	// startWebRTC resolves to true at the first frame, and to false if the session lacks a track.
+	async startWebRTC(session) {
+		const transceivers = ['video', 'audio'].map(kind => session.peer.addTransceiver(kind, { direction: 'recvonly' }));
+		const response = await session.connect(withQuery('whep'));
+		if (session.isClosed || (counters.withoutWebRTC = response.headers.get('Weir-Warning'))) return false;
+		const receivers = transceivers.filter(t => t.currentDirection === 'recvonly').map(t => t.receiver);
+		const formats = session.peer.remoteDescription.sdp.matchAll(/^a=msid:\S+ (\w+)[^]*?^a=rtpmap:\d+ (\w+)/gm);
+		const types = [...formats].map(([, kind, encoding]) => `${kind}/${encoding}`);
+		this.type = null;
+		this.video.srcObject = new MediaStream(receivers.map(r => r.track));
+		this.start();
+		await once(this.video, 'loadeddata');
+		if (session.isClosed) return false;
+		this.began = true;
+		this.announced = types.join();
+		updateAudioButton(types.some(type => /^audio/.test(type)) ? 'opus' : '');
+		if (/^audio/.test(types[0])) this.describeAudio(this.abort.signal);
+		else showRadio(false);
+		return true;
+	}
+
+	// monitorWebRTC updates the statistics. It returns if video arrives, but cannot be decoded.
+	async monitorWebRTC(session) {
+		const bytesBefore = counters.bytes;
+		for (let last = {}, stalled = 0; !session.isClosed; await pause(1000)) {
+			const tracks = await session.stats('inbound-rtp'), now = tracks.find(t => t.kind === 'video') || tracks[0] || {};
+			counters.bytes = tracks.reduce((sum, t) => sum + t.bytesReceived, bytesBefore);
+			const delay = (now.jitterBufferDelay - last.jitterBufferDelay) /
+				(now.jitterBufferEmittedCount - last.jitterBufferEmittedCount);
+			if (delay >= 0) $('latency').textContent = delay.toFixed(2) + ' s';
+			const isStalled = now.framesDecoded >= 0 && now.framesDecoded === last.framesDecoded &&
+				now.bytesReceived > last.bytesReceived;
+			stalled = isStalled ? stalled + 1 : 0;
+			if (stalled >= stallTimeout) return this.mayUseWebRTC = false;
+			last = now;
+		}
+	}
+
 	async play() {
 		this.abort = new AbortController();
+		if (this.mayUseWebRTC) await this.playWebRTC(this.abort.signal);
+		this.abort.signal.throwIfAborted?.();
 		const chunks = await this.connect(this.abort.signal);
 		try {
 			const [type, unheard] = (await chunks.next()).value.split('; unheard=');
@@ -177,7 +252,7 @@ class Player {
 	// trackLiveEdge keeps playback near the live edge by adjusting the rate, or by seeking if it is far off.
 	trackLiveEdge() {
 		const v = this.video, ranges = v.buffered;
-		if (this.isMP3 || isPaused || !ranges.length || v.paused && this.began) return;
+		if (this.isMP3 || v.srcObject || isPaused || !ranges.length || v.paused && this.began) return;
 		const start = ranges.start(ranges.length - 1), end = ranges.end(ranges.length - 1);
 		const behind = end - v.currentTime;
 		if (!this.began || v.currentTime < start || behind < -0.1 || behind > this.target + 1) {
@@ -392,6 +467,7 @@ playback.statistics = () => ({
 	'Bitrate': !player.isMP3 && formatBitrate(8 * bitrate(counters.bytes)),
 	'Latency': $('latency').textContent,
 	'Transport': player.isMP3 || player.isMJPEG ? 'HTTP' : counters.transport,
+	'No WebRTC': counters.withoutWebRTC && sentence(counters.withoutWebRTC),
 	'Connections': String(counters.connections),
 });
 playback.files.MP4 = 'live.mp4';

@@ -23,20 +23,23 @@ func read(names ...string) (text string) {
 	return text
 }
 
-func newPlayerPage(script string) *webui.Page[Player] {
-	return webui.NewPage[Player](read("player.html"), read("player.css"), read("common.js", "controls.js", script))
+func newPlayerPage(scripts ...string) *webui.Page[Player] {
+	return webui.NewPage[Player](read("player.html"), read("player.css"),
+		read("common.js", "controls.js")+read(scripts...))
 }
 
 var (
-	livePage        = newPlayerPage("live.js")
+	livePage        = newPlayerPage("webrtc.js", "live.js")
 	vodFilePage     = newPlayerPage("vod_file.js")
 	vodPlaylistPage = newPlayerPage("vod_playlist.js")
 	listPage        = webui.NewPage[CardList](read("list.html"), read("list.css"), read("common.js", "list.js"))
 	wallPage        = webui.NewPage[Wall](read("wall.html"), read("wall.css"), read("common.js", "wall.js"))
+	publishPage     = webui.NewPage[Publisher](read("publish.html"), read("publish.css"),
+		read("common.js", "webrtc.js", "publish.js"))
 )
 
 // PlayerParams are the query parameters that the player page consumes itself, in lower case.
-var PlayerParams = []string{"embed", "latency"}
+var PlayerParams = []string{"embed", "latency", "webrtc"}
 
 // A Player is the page of a live stream or a VOD asset.
 type Player struct {
@@ -45,6 +48,7 @@ type Player struct {
 	Problem string // why a live stream is known to fail
 	File    string // relative URL of a VOD file or HLS playlist; "" for a live stream
 	Type    string // MIME type, with codecs, of the playlist's fMP4 segments; "" for a file
+	WebRTC  bool   // the edge has WHEP
 }
 
 // Render returns the page's HTML, and sets its headers in h. It is the same for all viewers.
@@ -57,6 +61,12 @@ func (p Player) Render(h http.Header) []byte {
 	}
 	return vodPlaylistPage.Render(h, p)
 }
+
+// A Publisher is the page that publishes a camera or a screen over WHIP.
+type Publisher struct{ Name string }
+
+// Render returns the page's HTML, and sets its headers in h.
+func (p Publisher) Render(h http.Header) []byte { return publishPage.Render(h, p) }
 
 // A Wall is a page that plays several streams side by side.
 type Wall struct{ Cards []Card }

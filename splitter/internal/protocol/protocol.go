@@ -20,6 +20,7 @@ import (
 	"weir/splitter/internal/protocol/rtsp"
 	"weir/splitter/internal/protocol/snapshot"
 	"weir/splitter/internal/protocol/udp"
+	"weir/splitter/internal/protocol/webrtc"
 	"weir/splitter/internal/publish"
 	"weir/splitter/internal/push"
 	"weir/splitter/internal/vod"
@@ -91,6 +92,21 @@ var protocols = []registration{
 		},
 	},
 	{
+		listeners: webrtc.Listeners,
+		serve: func(e *Dependencies, s *Servers) {
+			if e.WebRTC == nil {
+				return
+			}
+			server := webrtc.NewServer(webrtc.Config{
+				Options: *e.WebRTC, Feeds: e.Feeds, Publishers: e.Publishers, Router: e.Router, Gate: e.Gate,
+				Drops: e.Losses, Log: e.Log, Metrics: e.Metrics, WriteTimeout: e.WriteTimeout,
+			})
+			s.ByProtocol[webrtc.Protocol] = proxy.ProtocolServer{
+				ServeConn: server.ServeConn, ServePackets: server.ServePackets,
+			}
+		},
+	},
+	{
 		serve: func(e *Dependencies, _ *Servers) {
 			snapshot.Register(snapshot.Config{Feeds: e.Feeds, Router: e.Router, Admin: e.Admin, Decoder: e.Decoder})
 		},
@@ -120,6 +136,7 @@ type Dependencies struct {
 	Losses    *netio.UDPDropCounters
 	Multicast *MulticastConfig // may be nil
 	Pushes    Pushes
+	WebRTC    *webrtc.Options // nil disables its routes
 
 	// These are copies of the splitter's options.
 	Start                                  string

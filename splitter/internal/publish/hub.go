@@ -214,6 +214,12 @@ func (h *Hub) isConnecting(path string) bool {
 // tracks.
 const connectTimeout = 5 * time.Second
 
+// IsOpen reports whether a path accepts publishers.
+func (h *Hub) IsOpen(path string) bool {
+	_, ok := h.ruleOf(path)
+	return ok
+}
+
 // ruleOf returns the rule of a path. ok is false unless the path accepts publishers.
 func (h *Hub) ruleOf(path string) (r Rule, ok bool) {
 	r, ok = h.cfg.Rules.match(path)

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"io"
 	"maps"
@@ -24,6 +25,7 @@ type nextHandlerWriter struct {
 	body        []byte // of a buffered response
 	isTruncated bool   // the body exceeded maxBufferedError
 	wasPresent  bool   // the file existed before, so a server error is passed on too
+	isPost      bool
 
 	// hasStream reports whether the splitter should still try a request that the next mode has refused for lack of a
 	// viewer slot. A page needs no slot, and the viewer may already hold one for the stream.
@@ -47,11 +49,13 @@ func (s *Router) tryFile(
 	w http.ResponseWriter, r *http.Request, route proxy.Route,
 ) (o *nextHandlerWriter, served bool) {
 	key := fileKey(r)
-	if s.files.isAbsent(key) {
+	if s.files.isAbsent(key) || r.Method == http.MethodOptions && !s.files.present.Contains(key) {
 		return nil, false
 	}
-	ctx, cancel := context.WithCancel(r.Context())
+	attempt := fileRequest(r)
+	ctx, cancel := context.WithCancel(attempt.Context())
 	o = &nextHandlerWriter{ResponseWriter: w, header: w.Header().Clone(), wasPresent: s.files.present.Contains(key)}
+	o.isPost = r.Method == http.MethodPost
 	o.hasStream = func() bool { return route.Stream == "" || route.IsPage() || s.IsKnown(route.Stream) }
 	if o.header == nil {
 		o.header = http.Header{}
@@ -70,7 +74,7 @@ func (s *Router) tryFile(
 			<-checked
 		}
 	}()
-	o.serve(s.cfg.Next, r.WithContext(ctx))
+	o.serve(s.cfg.Next, attempt.WithContext(ctx))
 	if o.state.Load() == fileFound {
 		s.files.present.Add(key, struct{}{})
 		return o, true
@@ -79,6 +83,25 @@ func (s *Router) tryFile(
 		s.files.recordError(key, o.code)
 	}
 	return o, false
+}
+
+// maxBufferedBody is how much of a request's body remains for a route after the next mode has read it.
+const maxBufferedBody = 128 << 10
+
+// fileRequest returns r as the next mode is to see it. Both can read the body.
+func fileRequest(r *http.Request) *http.Request {
+	file := *proxy.ViewerFrom(r.Context())
+	if !file.Publish && r.Method != http.MethodPost {
+		return r
+	}
+	file.Publish, file.Path = false, r.URL.Path
+	attempt := r.WithContext(proxy.WithViewer(r.Context(), &file))
+	if r.Method == http.MethodPost && r.ContentLength != 0 {
+		start, _ := io.ReadAll(io.LimitReader(r.Body, maxBufferedBody)) // the next read fails too
+		attempt.Body = io.NopCloser(io.MultiReader(bytes.NewReader(start), r.Body))
+		r.Body = io.NopCloser(bytes.NewReader(start))
+	}
+	return attempt
 }
 
 // serve runs the next mode. It swallows http.ErrAbortHandler unless the response has been committed.
@@ -113,7 +136,7 @@ func (w *nextHandlerWriter) WriteHeader(code int) {
 	}
 	w.code = code
 	isMissing := code == http.StatusNotFound || code == http.StatusGone || code == http.StatusForbidden ||
-		code >= http.StatusInternalServerError && !w.wasPresent
+		code >= http.StatusInternalServerError && !w.wasPresent || code == http.StatusMethodNotAllowed && w.isPost
 	if isMissing || code == http.StatusTooManyRequests && !w.wasPresent && w.hasStream() {
 		w.state.CompareAndSwap(filePending, fileAbsent)
 	} else if w.state.CompareAndSwap(filePending, fileFound) {

@@ -32,7 +32,14 @@ type notFoundResponse struct {
 	expires time.Time
 }
 
-func fileKey(r *http.Request) string { return r.Host + r.URL.EscapedPath() }
+// fileKey returns the key of a request. A resource may exist only for POST, so that has its own, which OPTIONS shares
+// if it is a preflight for POST.
+func fileKey(r *http.Request) string {
+	if r.Method == http.MethodPost || r.Header.Get("Access-Control-Request-Method") == http.MethodPost {
+		return "POST " + r.Host + r.URL.EscapedPath()
+	}
+	return r.Host + r.URL.EscapedPath()
+}
 
 func newFileCache() fileExistenceCache {
 	n := fileExistenceCache{}
@@ -57,7 +64,7 @@ func (n *fileExistenceCache) hasFailed(key string) bool {
 // for the shorter errorTTL if the origin has failed.
 func (n *fileExistenceCache) recordError(key string, code int) {
 	switch code {
-	case http.StatusNotFound, http.StatusGone, http.StatusForbidden:
+	case http.StatusNotFound, http.StatusGone, http.StatusForbidden, http.StatusMethodNotAllowed:
 		n.absent.Add(key, notFoundResponse{code, time.Now().Add(absentTTL)})
 		n.present.Remove(key)
 	default:

@@ -43,6 +43,7 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 		p := page.Player{
 			Name:    cmp.Or(s.cfg.Feeds.Metadata(at).Name, at[1:]),
 			Problem: sentence(s.cfg.Feeds.States.Status(at).Reason.Description()),
+			WebRTC:  s.HasWebRTC,
 		}
 		if s.cfg.Index {
 			p.Back = page.RootOf(at)

@@ -2,6 +2,7 @@ package web
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"weir/proxy"
@@ -28,6 +29,11 @@ type Route struct {
 
 	// Excludes reports whether a file name that ends in Suffix belongs to another route. It may be nil.
 	Excludes func(name string) bool
+	// IsFor reports whether the route exists for a stream's path. If it is nil, it exists for all.
+	IsFor func(stream string) bool
+	// Methods lists the HTTP methods of a route that has others than GET and HEAD. It must then respond to CORS
+	// preflight requests itself.
+	Methods []string
 	// InSourcePath allows the extension to be part of a configured source's path, as in /one.mp3.
 	InSourcePath bool
 	// AtRoot also serves Suffix at the top level, where it names no stream.
@@ -75,8 +81,12 @@ func (s *Router) Handle(routes ...Route) { s.routes = append(s.routes, routes...
 // Resolve implements proxy.Resolver. It is the only place where a URL is mapped to a stream.
 func (s *Router) Resolve(method, path string) proxy.Route {
 	slash := strings.LastIndexByte(path, '/')
-	if method != http.MethodGet && method != http.MethodHead || slash < 0 {
+	if slash < 0 {
 		return proxy.Route{Kind: proxy.RouteFile}
+	}
+	if !isRead(method) {
+		route, _ := s.resolveOwn(method, path, slash)
+		return route
 	}
 	if s.isChannelList(path) {
 		return proxy.Route{Kind: proxy.RouteChannelList}
@@ -99,15 +109,28 @@ func (s *Router) Resolve(method, path string) proxy.Route {
 			return r
 		}
 	}
-	for i := range s.routes {
-		if suffix := s.routes[i].match(path[slash:], slash == 0); suffix != "" {
-			return s.resolveSuffix(&s.routes[i], path, suffix)
-		}
+	if route, ok := s.resolveOwn(method, path, slash); ok {
+		return route
 	}
 	if k := playlist.Of(path); k.IsManifest() || k.IsStreamResource() { // spares cache hits the lock of the sources
 		return proxy.Route{Kind: proxy.RouteFile}
 	}
 	return s.resolveMount(path)
+}
+
+func isRead(method string) bool { return method == http.MethodGet || method == http.MethodHead }
+
+// resolveOwn tries the routes that have a Suffix or a Prefix. slash is the index of the last slash in path.
+func (s *Router) resolveOwn(method, path string, slash int) (route proxy.Route, ok bool) {
+	for i := range s.routes {
+		r := &s.routes[i]
+		suffix := r.match(path[slash:], slash == 0)
+		if suffix != "" && (isRead(method) || slices.Contains(r.Methods, method)) &&
+			(r.IsFor == nil || r.IsFor(path[:slash])) {
+			return s.resolveSuffix(r, path, suffix), true
+		}
+	}
+	return proxy.Route{Kind: proxy.RouteFile}, false
 }
 
 // resolveMount returns the route to the first of paths that is a configured source.

@@ -33,6 +33,8 @@ type Router struct {
 	// FileTimeout is how long a request for a live stream waits for a file of the same name. It may be changed before
 	// the first request.
 	FileTimeout time.Duration
+	// HasWebRTC makes the player page try WHEP. It may be set before the first request.
+	HasWebRTC bool
 
 	cfg     Config
 	routes  []Route
@@ -49,11 +51,15 @@ func NewRouter(cfg Config) *Router {
 
 // ServeHTTP implements http.Handler.
 func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Method == http.MethodOptions && s.servePreflight(w, r) || s.serveFolder(w, r) {
-		return
-	}
 	v := proxy.ViewerFrom(r.Context())
 	route := s.resolved(v, r.Method, r.URL.Path)
+	if route.Kind == proxy.RouteSession { // it has not been authorized for anything else
+		s.entry(route).Serve(w, r.WithContext(proxy.WithViewer(r.Context(), StreamViewer(v, route, live.StreamKey{}))))
+		return
+	}
+	if r.Method == http.MethodOptions && route.Stream == "" && s.servePreflight(w, r) || s.serveFolder(w, r) {
+		return
+	}
 	serve := s.handlerFor(r, route)
 	if serve == nil {
 		s.serveNext(w, r, route)
@@ -94,13 +100,13 @@ func (s *Router) servePreflight(w http.ResponseWriter, r *http.Request) bool {
 func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	route := s.resolved(p.Viewer, http.MethodGet, p.Path)
 	if own := s.reserved(route.Suffix); own != nil {
-		if own.Kind != route.Kind {
+		if own.Kind != route.Kind || own.Hit == nil {
 			return nil
 		}
 		return own.Hit(p, route)
 	}
 	next, ok := s.cfg.Next.(proxy.FastHandler)
-	if !ok || p.Viewer.StreamOnly || !s.mayBeFile(route) {
+	if !ok || p.Viewer.StreamOnly || p.Viewer.Publish || !s.mayBeFile(route) {
 		return nil
 	}
 	h := next.Hit(p)
@@ -147,7 +153,7 @@ func (s *Router) serveNext(w http.ResponseWriter, r *http.Request, route proxy.R
 func (s *Router) handlerFor(r *http.Request, route proxy.Route) Handler {
 	v, path, entry := proxy.ViewerFrom(r.Context()), r.URL.Path, s.entry(route)
 	switch {
-	case r.Method != http.MethodGet && r.Method != http.MethodHead, v.Recorded, route.Kind == proxy.RouteVOD:
+	case !isRead(r.Method) && entry == nil, v.Recorded, route.Kind == proxy.RouteVOD:
 	case entry != nil && (entry.Accepts == nil && !v.Peer || entry.Accepts != nil && entry.Accepts(r)):
 		return s.authorized(route, entry.Serve)
 	case v.Peer, entry != nil && route.Stream != path:
@@ -194,6 +200,8 @@ func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) boo
 	switch {
 	case route.Stream == "": // an origin's home page or list may be slow; other such requests are redirects to a stream
 		return path != "/" && route.Kind != proxy.RouteChannelList
+	case route.Kind == proxy.RoutePublish:
+		return true
 	// A name with an extension, such as .ts, is usually an origin's file unless the stream is known. Keep waiting for
 	// it.
 	case strings.HasPrefix(route.Suffix, ".") && !s.IsKnown(route.Stream):

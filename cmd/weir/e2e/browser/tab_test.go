@@ -29,9 +29,9 @@ type tab struct {
 }
 
 // openTab opens url until the test ends.
-func openTab(t testing.TB, url string) *tab {
+func openTab(t testing.TB, url string, flags ...string) *tab {
 	t.Helper()
-	profile := startChromium(t, url, "--remote-debugging-port=0")
+	profile := startChromium(t, url, append(flags, "--remote-debugging-port=0")...)
 	var target string
 	proxytest.WaitFor(t, "Chromium to open the page", func() bool {
 		port, err := os.ReadFile(filepath.Join(profile, "DevToolsActivePort"))

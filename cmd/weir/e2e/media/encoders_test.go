@@ -103,3 +103,15 @@ func TestOBSPublishes(t *testing.T) {
 	wantDecodes(t, "-i "+rtmpURL(n, "rtmp", "/live/obs"), "h264", "aac")
 	wantDecodes(t, "-i http://"+n.Front.HTTPAddr().String()+"/live/obs/index.m3u8", "h264", "aac")
 }
+
+// ffmpeg's WHIP muxer is the DTLS server, uses AES-CM, and answers no connectivity checks.
+func TestFFmpegWHIP(t *testing.T) {
+	needEncoders(t)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-webrtc", "127.0.0.1:0", "-publish", "/live/")
+	base := "http://" + n.Front.HTTPAddr().String() + "/live/cam"
+	args := "-nostdin -v warning -re -f lavfi -i testsrc2=s=256x144:r=25 -re -f lavfi -i sine=r=48000 " +
+		"-c:v libx264 -preset ultrafast -bf 0 -g 25 -c:a libopus -ac 2 -f whip " + base + "/whip"
+	proxytest.Must(t, publishUntilLive(t, n, "/live/cam", exec.Command(*newFFmpeg, strings.Fields(args)...)))
+	wantDecodes(t, "-rtsp_transport tcp -i rtsp://"+n.Front.RTSPAddr().String()+"/live/cam", "h264", "opus")
+	wantDecodes(t, "-i "+base+"/index.m3u8", "h264", "opus")
+}

@@ -526,6 +526,7 @@ components:
                 player: *text
                 hls: *text
                 dash: *text
+                whep: *text
                 mp4: *text
                 ts: *text
                 flv: *text
@@ -617,7 +618,7 @@ components:
         address: *text
         user: *text
         path: *text
-        protocol: {type: string, enum: [rtsp, http, rtmp]}
+        protocol: {type: string, enum: [rtsp, http, webrtc, rtmp]}
         user_agent: {type: string, description: The first 160 bytes.}
         since: *time
         sent_bytes: *count

@@ -41,6 +41,7 @@ type PlaybackURLs struct {
 	Player string `json:"player,omitempty"`
 	HLS    string `json:"hls,omitempty"`
 	DASH   string `json:"dash,omitempty"`
+	WHEP   string `json:"whep,omitempty"`
 	MP4    string `json:"mp4,omitempty"`
 	TS     string `json:"ts,omitempty"`
 	FLV    string `json:"flv,omitempty"`
@@ -174,6 +175,9 @@ func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Tra
 		case scheme.HTTP && s.splitter != nil:
 			urls.Player, urls.HLS, urls.DASH = at("/"), at("/index.m3u8"), at("/manifest.mpd")
 			urls.MP4, urls.TS, urls.FLV = at("/live.mp4"), at(".ts"), at(".flv")
+			if slices.ContainsFunc(s.cfg.Listeners, func(l ViewerListener) bool { return l.Scheme == "webrtc" }) {
+				urls.WHEP = at("/whep")
+			}
 			for _, t := range tracks {
 				if t.Codec == "MJPEG" {
 					urls.MJPEG = at("/live.mjpeg")

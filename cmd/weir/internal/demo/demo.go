@@ -4,13 +4,16 @@ package demo
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,6 +56,7 @@ func Command(ctx context.Context, in cli.CommandInvocation) error {
 	if err := c.Parse(in.Args); err != nil {
 		return err
 	}
+	enableWebRTC(c)
 	if c.Front.RTSP == "" || d.viewers < 0 || d.killInterval < 0 ||
 		d.killInterval > 0 && d.killInterval < minKillInterval {
 		return fmt.Errorf("the demo needs -rtsp, -viewers of 0 or more, and -kill of 0 or at least %v", minKillInterval)
@@ -62,6 +66,16 @@ func Command(ctx context.Context, in cli.CommandInvocation) error {
 			"-tls.client-ca, set -viewers 0")
 	}
 	return d.run(ctx, c, in)
+}
+
+// enableWebRTC gives WebRTC a free port at the address of -http, unless -webrtc is given or the splitter is off.
+func enableWebRTC(c *edge.Config) {
+	isGiven := false
+	c.Flags.Visit(func(f *flag.Flag) { isGiven = isGiven || f.Name == "webrtc" })
+	host, _, err := net.SplitHostPort(c.Front.HTTP)
+	if !isGiven && err == nil && strings.Contains(c.Flags.Lookup("mode").Value.String(), "splitter") {
+		c.SetDefault("webrtc", net.JoinHostPort(host, "0"))
+	}
 }
 
 // requiresCredentials reports whether every viewer must authenticate. A hook may admit anonymous viewers.
@@ -212,6 +226,9 @@ func (d *demo) welcome() string {
 	page, file := "", ""
 	if a := d.node.Front.HTTPAddr(); a != nil {
 		page = "\n  open     http://" + a.String() + streamPath + "/   live video in a browser\n"
+		if d.node.Front.Addr("webrtc") != nil {
+			page += "  WebRTC   http://" + a.String() + "/live/video/   the same without its AAC audio\n"
+		}
 		if d.killInterval == 0 {
 			page = "\n  browse   http://" + a.String() + "/   cameras, radio and VOD; " + brokenPath +
 				" is broken on purpose" + page

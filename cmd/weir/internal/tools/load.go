@@ -15,7 +15,8 @@ startup times. The exit code is 1 if any viewer failed.
 
 HLS is played like a real player: the variant with the highest bit rate, starting three
 target durations behind the live edge, or three parts with LL-HLS. Any other HTTP file is
-downloaded repeatedly, and a progressive stream such as live.mp4 is read while it lasts.`
+downloaded repeatedly, and a progressive stream such as live.mp4 is read while it lasts.
+A URL that ends in /whep is played over WebRTC.`
 
 // LoadCommand runs weir load. It fails unless every viewer plays to the end.
 func LoadCommand(ctx context.Context, in cli.CommandInvocation) error {

@@ -11,7 +11,7 @@ import {facts, formatCount, formatSince, formatTime, link, panel, streamName, to
 
 const urlLabels = {
   player: 'Player', rtsp: 'RTSP', hls: 'HLS', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS', flv: 'FLV', rtmp: 'RTMP',
-  mjpeg: 'MJPEG', radio: 'Audio',
+  mjpeg: 'MJPEG', radio: 'Audio', whep: 'WHEP',
 };
 
 export function streamView(params) {

@@ -1,0 +1,433 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pion/rtcp"
+
+	"weir/admission"
+	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/harness"
+	"weir/cmd/weir/internal/rtcclient"
+	"weir/cmd/weir/load"
+	"weir/proxy"
+	"weir/proxy/dtlssrtp"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/rtp"
+)
+
+var webrtcFlags = []string{
+	"-http", "127.0.0.1:0", "-webrtc", "127.0.0.1:0", "-publish", "/in/", "-drain.notice", "0s", "-drain.timeout", "1s",
+	"-splitter.timeout", "1m", "-splitter.wait", "5m",
+}
+
+func startWebRTC(t testing.TB, more ...string) (n *edge.Node, base string) {
+	n, _ = harness.StartEdge(t, slices.Concat(webrtcFlags, more)...)
+	return n, "http://" + n.Front.HTTPAddr().String()
+}
+
+var oneShot = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
+// An rtcPeer is a WHEP or WHIP client that records what it receives.
+type rtcPeer struct {
+	*rtcclient.Client
+
+	mu        sync.Mutex
+	video     [][]byte
+	audio     int
+	encrypted map[uint16][]byte // the video
+	resent    [][]byte          // encrypted duplicates
+	feedback  []rtcp.Packet
+}
+
+func (p *rtcPeer) record(encrypted, plain []byte) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case plain == nil:
+		p.resent = append(p.resent, bytes.Clone(encrypted))
+	case dtlssrtp.KindOf(plain) == dtlssrtp.RTCP:
+		packets, _ := rtcp.Unmarshal(bytes.Clone(plain))
+		p.feedback = append(p.feedback, packets...)
+	case plain[1]&0x7f == rtcclient.H264:
+		p.video, p.encrypted[rtp.Seq(plain)] = append(p.video, bytes.Clone(plain)), bytes.Clone(encrypted)
+	default:
+		p.audio++
+	}
+}
+
+// await waits for a condition, which runs with p.mu held.
+func (p *rtcPeer) await(t testing.TB, what string, cond func() bool) {
+	t.Helper()
+	proxytest.WaitFor(t, what, func() bool {
+		proxytest.Must(t, context.Cause(p.Context()))
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return cond()
+	})
+}
+
+func (p *rtcPeer) awaitEnd(t testing.TB) {
+	t.Helper()
+	proxytest.WaitFor(t, "the edge to close the session", func() bool { return p.Context().Err() != nil })
+}
+
+func (p *rtcPeer) send(feedback rtcp.Packet) {
+	b, _ := feedback.Marshal()
+	p.Write(b)
+}
+
+// sendOffer creates a session until the test ends.
+func sendOffer(t testing.TB, o rtcclient.Options) (p *rtcPeer, err error) {
+	p = &rtcPeer{encrypted: map[uint16][]byte{}}
+	o.HTTP, o.OnPacket, o.Publish = oneShot, p.record, strings.Contains(o.URL, "/whip")
+	if o.Network == "" {
+		o.Network = "udp"
+	}
+	if p.Client, err = rtcclient.Offer(t.Context(), o); err == nil {
+		t.Cleanup(p.Close)
+	}
+	return p, err
+}
+
+// connectPeer waits until the offer is accepted, and connects.
+func connectPeer(t testing.TB, o rtcclient.Options) (p *rtcPeer) {
+	t.Helper()
+	proxytest.WaitFor(t, "an answer from "+o.URL, func() bool {
+		var err error
+		p, err = sendOffer(t, o)
+		return err == nil
+	})
+	proxytest.Must(t, p.Connect(t.Context()))
+	return p
+}
+
+// publishCamera publishes until stop is called. Each slice ends with mark. It sends a keyframe only when it is asked.
+func publishCamera(t testing.TB, o rtcclient.Options, mark byte) (p *rtcPeer, stop func()) {
+	p = connectPeer(t, o)
+	camera := proxytest.NewCamera(func(track int, pkt []byte, _ time.Time) {
+		pkt[11] += byte(track) // an SSRC for each
+		p.Write(pkt)
+	})
+	return p, proxytest.Go(t, func(ctx context.Context) {
+		for served := -1; proxy.Sleep(ctx, 40*time.Millisecond); {
+			p.mu.Lock()
+			requests := countOf[*rtcp.PictureLossIndication](p.feedback)
+			p.mu.Unlock()
+			camera.TS[0], camera.TS[1] = camera.TS[0]+3600, camera.TS[1]+1920
+			slice := []byte{0x41, 0x9a, mark}
+			if requests > served {
+				camera.Send(0, time.Time{}, false, 0x67, 0x42, 0xc0, 0x1e, 0xd9)
+				camera.Send(0, time.Time{}, false, 0x68, 0xcb)
+				served, slice = requests, []byte{0x65, 0x88, mark}
+			}
+			camera.Send(0, time.Time{}, true, slice...)
+			camera.Send(1, time.Time{}, false, 0xfc, 0xff, 0xfe)
+		}
+	})
+}
+
+func countOf[T rtcp.Packet](packets []rtcp.Packet) (n int) {
+	for _, p := range packets {
+		if _, ok := p.(T); ok {
+			n++
+		}
+	}
+	return n
+}
+
+func (p *rtcPeer) awaitCamera(t testing.TB, mark byte) {
+	t.Helper()
+	p.await(t, "video and audio", func() bool {
+		return p.audio > 0 && slices.ContainsFunc(p.video, func(pkt []byte) bool { return pkt[len(pkt)-1] == mark })
+	})
+}
+
+// exchange sends a request, and checks the status of the response.
+func exchange(t testing.TB, status int, method, url, body string, header ...string) (http.Header, string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	proxytest.Must(t, err)
+	for pair := range slices.Chunk(header, 2) {
+		req.Header.Set(pair[0], pair[1])
+	}
+	res, err := oneShot.Do(req)
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	if body = proxytest.ReadAll(t, res.Body); res.StatusCode != status {
+		t.Errorf("%s %s: status %d, want %d: %.200s", method, url, res.StatusCode, status, body)
+	}
+	return res.Header, body
+}
+
+func wantText(t testing.TB, got string, parts ...string) {
+	t.Helper()
+	for _, want := range parts {
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
+		}
+	}
+}
+
+// The origin has H.264 with its parameter sets in the SDP, and AAC.
+func TestWHEP(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ network, listen string }{
+		{"udp", "127.0.0.1:0"}, {"tcp", "127.0.0.1:0"}, {"udp", "[::1]:0"}, {"udp", ":0"},
+	} {
+		t.Run(c.network+c.listen, func(t *testing.T) {
+			t.Parallel()
+			if l, err := net.ListenPacket("udp", c.listen); err != nil {
+				t.Skip(err)
+			} else {
+				l.Close()
+			}
+			n, base := startWebRTC(t, "-webrtc", c.listen)
+			p := connectPeer(t, rtcclient.Options{URL: base + harness.LivePath + "/whep", Network: c.network})
+			const warning = "the AAC audio is not supported in WebRTC"
+			wantText(t, p.Response.Header.Get("Weir-Warning"), warning)
+			status, _ := json.Marshal(harness.OnlyFeed(n))
+			wantText(t, string(status), warning)
+			p.await(t, "a keyframe after its SPS, and a sender report", func() bool {
+				isKey := func(pkt []byte) bool { return rtp.H264.IsKey(rtp.Payload(pkt)) }
+				return slices.ContainsFunc(p.video, isKey) && countOf[*rtcp.SenderReport](p.feedback) > 0 &&
+					slices.ContainsFunc(p.video, func(pkt []byte) bool { return rtp.H264.HasParameterSets(rtp.Payload(pkt)) })
+			})
+			p.await(t, "a retransmission", func() bool {
+				last := p.video[len(p.video)-1]
+				p.send(&rtcp.TransportLayerNack{MediaSSRC: rtp.SSRC(last), Nacks: []rtcp.NackPair{{PacketID: rtp.Seq(last)}}})
+				return len(p.resent) > 0 && slices.ContainsFunc(p.resent, func(pkt []byte) bool {
+					if !bytes.Equal(pkt, p.encrypted[rtp.Seq(pkt)]) {
+						t.Fatalf("packet %d has changed", rtp.Seq(pkt))
+					}
+					return true
+				})
+			})
+			p.await(t, "a restart", func() bool {
+				p.send(&rtcp.PictureLossIndication{MediaSSRC: rtp.SSRC(p.video[0])})
+				restarts, _ := harness.Metric(n.Admin.Addr().String(), "weir_webrtc_restarts_total")
+				return restarts > 0
+			})
+			exchange(t, 200, "DELETE", p.Location().String(), "")
+			exchange(t, 404, "DELETE", p.Location().String(), "")
+			p.awaitEnd(t)
+		})
+	}
+}
+
+func TestWHIPFailover(t *testing.T) {
+	t.Parallel()
+	n, base := startWebRTC(t)
+	primary, stop := publishCamera(t, rtcclient.Options{URL: base + "/in/cam/whip"}, 0xaa)
+	var viewers []*rtcPeer
+	for range 50 {
+		viewers = append(viewers, connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whep"}))
+	}
+	for _, v := range viewers {
+		v.awaitCamera(t, 0xaa)
+	}
+	edgetest.WaitForPackets(t,
+		[]*edgetest.Watcher{edgetest.Watch(t, "rtsp://"+n.Front.RTSPAddr().String()+"/in/cam", "tcp")}, 1, 1)
+	primary.await(t, "feedback", func() bool {
+		return countOf[*rtcp.ReceiverEstimatedMaximumBitrate](primary.feedback) > 0 &&
+			countOf[*rtcp.ReceiverReport](primary.feedback) > 0 && countOf[*rtcp.PictureLossIndication](primary.feedback) > 0
+	})
+	publishCamera(t, rtcclient.Options{URL: base + "/in/cam/whip?backup=1", Passive: true, Network: "tcp"}, 0xbb)
+	stop()
+	for _, v := range viewers {
+		v.awaitCamera(t, 0xbb)
+	}
+}
+
+func TestWHIPRequestsLostPackets(t *testing.T) {
+	t.Parallel()
+	_, base := startWebRTC(t)
+	p := connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whip"})
+	camera := proxytest.NewCamera(func(_ int, pkt []byte, _ time.Time) { p.Write(pkt) })
+	p.await(t, "a NACK", func() bool {
+		camera.Seq[0]++
+		camera.SendFrame(true, 1, time.Time{})
+		return countOf[*rtcp.TransportLayerNack](p.feedback) > 0
+	})
+}
+
+func TestWebRTCSignaling(t *testing.T) {
+	t.Parallel()
+	n, base := startWebRTC(t, "-webrtc.address", "127.0.0.1:9", "-webrtc.ice-server", "stun:127.0.0.1:9")
+	whep := base + harness.LivePath + "/whep"
+	p, err := sendOffer(t, rtcclient.Options{URL: whep})
+	proxytest.Must(t, err)
+	wantText(t, p.Answer, " udp 2130706431 127.0.0.1 9 typ host")
+	wantText(t, p.Response.Header.Get("Link"), `<stun:127.0.0.1:9>; rel="ice-server"`)
+	wantText(t, p.Response.Header.Get("Access-Control-Expose-Headers"), "Location", "ETag", "Link")
+	session, tag := p.Location().String(), p.Response.Header.Get("ETag")
+	for url, method := range map[string]string{whep: "POST", base + "/in/cam/whip": "POST", session: "PATCH"} {
+		h, _ := exchange(t, 204, "OPTIONS", url, "", "Origin", "http://localhost", "Access-Control-Request-Method", method,
+			"Access-Control-Request-Headers", "authorization")
+		wantText(t, h.Get("Access-Control-Allow-Methods")+h.Get("Access-Control-Allow-Headers"), method, "authorization")
+	}
+	patch := func(status int, match, body string) (http.Header, string) {
+		return exchange(t, status, "PATCH", session, body, "If-Match", match,
+			"Content-Type", "application/trickle-ice-sdpfrag")
+	}
+	patch(204, tag, "a=end-of-candidates\r\n")
+	patch(400, "*", "a=ice-ufrag:next\r\n")
+	h, body := patch(200, "*", "a=ice-ufrag:next\r\na=ice-pwd:0123456789012345678901\r\n")
+	wantText(t, body, "a=ice-ufrag:"+strings.Trim(h.Get("ETag"), `"`), "a=candidate:")
+	patch(412, tag, "a=end-of-candidates\r\n")
+
+	exchange(t, 415, "POST", whep, "v=0", "Content-Type", "text/plain")
+	exchange(t, 400, "POST", whep, "hello", "Content-Type", "application/sdp")
+	exchange(t, 413, "POST", whep, strings.Repeat("a", 65<<10), "Content-Type", "application/sdp")
+	exchange(t, 404, "POST", base+"/none/whep", "v=0", "Content-Type", "application/sdp")
+	_, body = exchange(t, 405, "POST", base+"/none/whip", "v=0", "Content-Type", "application/sdp")
+	wantText(t, body, "-publish")
+	h, _ = exchange(t, 204, "GET", whep, "")
+	wantText(t, h.Get("Weir-Warning"), "AAC")
+	_, body = exchange(t, 200, "GET", "http://"+n.Admin.Addr().String()+"/api/v1/streams", "")
+	wantText(t, body, whep)
+
+	_, off := startWebRTC(t, "-webrtc", "")
+	for _, path := range []string{harness.LivePath + "/whep", "/in/cam/whip", "/in/cam/publish"} {
+		exchange(t, 404, "GET", off+path, "")
+	}
+}
+
+func TestHTTPOriginWinsOverWebRTC(t *testing.T) {
+	t.Parallel()
+	var hasResource atomic.Bool
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		switch {
+		case hasResource.Load() || r.URL.Path == "/":
+			io.WriteString(w, "origin:"+string(body))
+		case r.Method == http.MethodPost:
+			w.WriteHeader(http.StatusMethodNotAllowed) // as nginx does
+		default:
+			w.WriteHeader(http.StatusNotFound)
+		}
+	}))
+	t.Cleanup(origin.Close)
+	_, base := startWebRTC(t, "-origin", origin.URL)
+	connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whip"})
+	hasResource.Store(true)
+	for _, path := range []string{"/other/whep", "/other/whip", "/in/other/whip"} {
+		_, body := exchange(t, 200, "POST", base+path, "offer", "Content-Type", "application/sdp")
+		wantText(t, body, "origin:offer")
+	}
+}
+
+func TestWebRTCAdmission(t *testing.T) {
+	t.Parallel()
+	g := &securedEdge{keys: []byte("k1 " + strings.Repeat("0123456789abcdef", 3) + "\n")}
+	origin := httptest.NewServer(http.NotFoundHandler()) // the look at it must leave no slot taken
+	t.Cleanup(origin.Close)
+	_, base := startWebRTC(t, "-admission.keys", proxytest.File(t, "keys", g.keys), "-admission.per-stream", "1",
+		"-origin", origin.URL)
+	with := func(path, token string) rtcclient.Options {
+		return rtcclient.Options{URL: base + path, Header: http.Header{"Authorization": {"Bearer " + token}}}
+	}
+	refused := func(o rtcclient.Options, status string) {
+		t.Helper()
+		if _, err := sendOffer(t, o); err == nil || !strings.Contains(err.Error(), "status "+status) {
+			t.Errorf("%s: %v, want status %s", o.URL, err, status)
+		}
+	}
+	read, write := g.sign(t, admission.Claim{Path: "/in/cam"}), g.sign(t, admission.Claim{Path: "/in/cam", Publish: true})
+	refused(rtcclient.Options{URL: base + "/in/cam/whip"}, "401")
+	refused(with("/in/cam/whip", read), "403")
+	refused(with("/in/other/whip", write), "403")
+	exchange(t, 403, "GET", base+"/in/cam/publish?token="+read, "")
+	publishCamera(t, with("/in/cam/whip", write), 0xaa)
+	refused(with("/in/cam/whep", write), "403")
+	refused(with("/a/cam/whep", read), "403")
+
+	first := connectPeer(t, with("/in/cam/whep", read))
+	first.awaitCamera(t, 0xaa)
+	refused(with("/in/cam/whep", read), "503")
+	exchange(t, 200, "DELETE", first.Location().String(), "", "Authorization", "Bearer "+read)
+	second := connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whep?token=" + read})
+	second.Close()
+	connectPeer(t, with("/in/cam/whep", read)) // the DTLS alert has freed the slot
+	exchange(t, 404, "GET", base+"/a/weir-session-none", "")
+}
+
+func TestWebRTCHook(t *testing.T) {
+	t.Parallel()
+	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var q struct{ Action, Path, Protocol, Token string }
+		if json.NewDecoder(r.Body).Decode(&q); q.Path != "in/cam" || q.Protocol != "webrtc" || q.Token != q.Action {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	t.Cleanup(hook.Close)
+	_, base := startWebRTC(t, "-admission.hook", hook.URL)
+	publishCamera(t, rtcclient.Options{URL: base + "/in/cam/whip?token=publish"}, 0xaa)
+	connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whep?token=read"}).awaitCamera(t, 0xaa)
+	if _, err := sendOffer(t, rtcclient.Options{URL: base + "/in/cam/whip?backup=1&token=read"}); err == nil {
+		t.Error("a viewer may publish")
+	}
+}
+
+func TestWHEPExplainsBFrames(t *testing.T) {
+	t.Parallel()
+	n, base := startWebRTC(t)
+	p := connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whip"})
+	camera := proxytest.NewCamera(func(_ int, pkt []byte, _ time.Time) { p.Write(pkt) })
+	const warning = "the H.264 video is not supported in WebRTC because it has referenced B-frames"
+	proxytest.WaitFor(t, "a warning", func() bool {
+		for i, slice := range [][]byte{{0x65, 0x88}, {0x41, 0x9a}, {0x41, 0x9e}} {
+			camera.TS[0] += uint32([]int32{7200, 7200, -3600}[i])
+			camera.Send(0, time.Time{}, true, slice...)
+		}
+		v, err := sendOffer(t, rtcclient.Options{URL: base + "/in/cam/whep"})
+		return err == nil && v.Response.Header.Get("Weir-Warning") == warning
+	})
+	_, status := exchange(t, 200, "GET", "http://"+n.Admin.Addr().String()+"/status.json", "")
+	wantText(t, status, warning)
+}
+
+func TestDrainEndsWebRTCSessions(t *testing.T) {
+	t.Parallel()
+	var p *rtcPeer
+	t.Run("edge", func(edgeT *testing.T) {
+		_, base := startWebRTC(edgeT)
+		p = connectPeer(t, rtcclient.Options{URL: base + harness.LivePath + "/whep", Network: "tcp"})
+	})
+	p.awaitEnd(t)
+}
+
+func TestLoadDrivesWHEP(t *testing.T) {
+	t.Parallel()
+	n, base := startWebRTC(t)
+	fs := flag.NewFlagSet("load", flag.ContinueOnError)
+	options := load.Flags(fs)
+	proxytest.Must(t, fs.Parse([]string{"-url", base + harness.LivePath + "/whep", "-viewers", "3", "-for", "10m"}))
+	proxytest.Must(t, options.Validate())
+	var report *load.Report
+	stop := proxytest.Go(t, func(ctx context.Context) { report = load.New(options).Run(ctx, load.NewBar(nil, time.Hour)) })
+	proxytest.WaitFor(t, "all viewers to be sent two GOPs", func() bool {
+		viewers := harness.OnlyFeed(n).Viewers
+		return len(viewers) == 3 && min(viewers[0].SentBytes, viewers[1].SentBytes, viewers[2].SentBytes) > 100e3
+	})
+	stop()
+	var out strings.Builder
+	proxytest.Must(t, report.Print(&out, false))
+	if wantText(t, out.String(), "answer", "first keyframe"); report.Bytes == 0 {
+		t.Errorf("nothing was received:\n%s", &out)
+	}
+}

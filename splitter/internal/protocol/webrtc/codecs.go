@@ -1,0 +1,102 @@
+package webrtc
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"weir/proxy/sdp"
+)
+
+// A codecSpec is a payload format that WebRTC carries.
+type codecSpec struct {
+	kind, encoding string
+	clockRate      int
+}
+
+// codecs lists them in the order in which a publisher's are preferred: first those that most other outputs can carry.
+var codecs = []codecSpec{
+	{"video", "H264", 90000}, {"video", "H265", 90000}, {"video", "AV1", 90000}, {"video", "VP9", 90000},
+	{"video", "VP8", 90000},
+	{"audio", "opus", 48000}, {"audio", "PCMU", 8000}, {"audio", "PCMA", 8000}, {"audio", "G722", 8000},
+}
+
+func (c codecSpec) matches(f sdp.Format) bool {
+	isMono := f.Channels == "" || f.Channels == "1"
+	return strings.EqualFold(f.Encoding, c.encoding) && f.ClockRate == c.clockRate &&
+		(isMono || f.Channels == "2" && c.encoding == "opus")
+}
+
+// codecOf returns the codec of a track. ok is false if WebRTC cannot carry it.
+func codecOf(m sdp.Media) (c codecSpec, ok bool) {
+	i := slices.IndexFunc(codecs, func(c codecSpec) bool { return c.kind == m.Type && c.matches(m.Format) })
+	if i < 0 {
+		return c, false
+	}
+	return codecs[i], true
+}
+
+// find returns the section's best format for a codec, or nil. fmtp describes the stream, and may be empty.
+func (s *section) find(c codecSpec, fmtp string) (best *sdp.Format) {
+	for i := range s.formats {
+		f := &s.formats[i]
+		if s.kind != c.kind || !c.matches(*f) || c.encoding == "H264" && parameter(f.Fmtp, "packetization-mode") != "1" {
+			continue
+		}
+		if profile(f.Fmtp) == profile(fmtp) {
+			return f
+		}
+		if best == nil { // browsers decode profiles that they do not offer, such as H.264 High
+			best = f
+		}
+	}
+	return best
+}
+
+// profile returns the profile in the format parameters of any video codec, or "".
+func profile(fmtp string) string {
+	if id := parameter(fmtp, "profile-level-id"); len(id) == 6 {
+		return strings.ToLower(id[:2])
+	}
+	return parameter(fmtp, "profile-id") + parameter(fmtp, "profile")
+}
+
+func parameter(fmtp, name string) string {
+	for p := range strings.SplitSeq(fmtp, ";") {
+		if key, value, _ := strings.Cut(strings.TrimSpace(p), "="); strings.EqualFold(key, name) {
+			return value
+		}
+	}
+	return ""
+}
+
+// acceptTrack chooses the section in which a viewer receives a track. It returns nil if the offer has none.
+func (o *offer) acceptTrack(m sdp.Media) *section {
+	c, _ := codecOf(m)
+	for _, s := range o.sections {
+		if f := s.find(c, m.Fmtp); f != nil && s.receives {
+			s.chosen = f
+			return s
+		}
+	}
+	return nil
+}
+
+// acceptPublished chooses the section and the codec in which a publisher sends video or audio. It returns nil if the
+// offer has none.
+func (o *offer) acceptPublished(kind string) *section {
+	for _, s := range o.sections {
+		for _, c := range codecs {
+			if f := s.find(c, ""); f != nil && s.sends && s.kind == kind {
+				s.chosen = f
+				return s
+			}
+		}
+	}
+	return nil
+}
+
+// rtpmap returns the value of a format's a=rtpmap, after the payload type.
+func rtpmap(f *sdp.Format) string {
+	return strings.TrimSuffix(strings.Join([]string{f.Encoding, strconv.Itoa(f.ClockRate), f.Channels}, "/"), "/")
+}

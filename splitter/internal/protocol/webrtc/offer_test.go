@@ -1,0 +1,150 @@
+package webrtc
+
+import (
+	"bytes"
+	"io"
+	"net/netip"
+	"strings"
+	"testing"
+
+	pionsdp "github.com/pion/sdp/v3"
+
+	"weir/proxy/sdp"
+)
+
+var browserOffer = `v=0
+o=- 1 2 IN IP4 127.0.0.1
+s=-
+t=0 0
+a=group:BUNDLE a v d
+a=fingerprint:sha-256 ` + strings.Repeat("AB:", 31) + `AB
+m=audio 9 UDP/TLS/RTP/SAVPF 111 0
+a=ice-ufrag:abcd
+a=ice-pwd:0123456789012345678901
+a=setup:actpass
+a=mid:a
+a=rtpmap:111 opus/48000/2
+m=video 0 UDP/TLS/RTP/SAVPF 96 100 102 104
+a=bundle-only
+a=mid:v
+a=rtpmap:96 VP8/90000
+a=rtpmap:100 H264/90000
+a=fmtp:100 packetization-mode=0;profile-level-id=42e01f
+a=rtpmap:102 H264/90000
+a=fmtp:102 packetization-mode=1;profile-level-id=42e01f
+a=rtpmap:104 H264/90000
+a=fmtp:104 packetization-mode=1;profile-level-id=4d001f
+m=application 9 UDP/DTLS/SCTP webrtc-datachannel
+a=mid:d
+`
+
+var ourTransport = transport{
+	ice: iceCredentials{"ours", "secret"}, fingerprint: "sha-256 00",
+	candidates: []candidate{{netip.MustParseAddr("2001:db8::1"), 8189, 8190}},
+}
+
+func TestCodecChoice(t *testing.T) {
+	for _, c := range []struct {
+		kind   string
+		format sdp.Format
+		want   int
+	}{
+		{"video", sdp.Format{Encoding: "H264", ClockRate: 90000, Fmtp: "profile-level-id=4D4028"}, 104},
+		{"video", sdp.Format{Encoding: "H264", ClockRate: 90000, Fmtp: "profile-level-id=640028"}, 102},
+		{"video", sdp.Format{Encoding: "H265", ClockRate: 90000}, -1},
+		{"audio", sdp.Format{Encoding: "PCMU", ClockRate: 8000}, 0},
+		{"audio", sdp.Format{Encoding: "PCMU", ClockRate: 16000}, -1},
+		{"audio", sdp.Format{Encoding: "OPUS", ClockRate: 48000, Channels: "2"}, 111},
+	} {
+		got := -1
+		if s := must(parseOffer([]byte(browserOffer))).acceptTrack(sdp.Media{Type: c.kind, Format: c.format}); s != nil {
+			got = s.chosen.PayloadType
+		}
+		if got != c.want {
+			t.Errorf("%+v: payload type %d, want %d", c.format, got, c.want)
+		}
+	}
+}
+
+func TestAnswer(t *testing.T) {
+	o := must(parseOffer([]byte(browserOffer)))
+	o.acceptPublished("video")
+	answer := strings.ReplaceAll(o.answer(ourTransport), "\r\n", "|")
+	for _, want := range []string{
+		"|a=ice-lite|a=group:BUNDLE a v|", "|a=setup:passive|",
+		"|m=audio 9 UDP/TLS/RTP/SAVPF 111|c=IN IP4 0.0.0.0|a=mid:a|a=inactive|", // it carries the bundle
+		"|m=video 9 UDP/TLS/RTP/SAVPF 102|c=IN IP4 0.0.0.0|a=mid:v|a=recvonly|", // H.264 before VP8
+		"|m=application 0 ", " 2001:db8::1 8189 typ host|", " 2001:db8::1 8190 typ host tcptype passive|",
+	} {
+		if !strings.Contains(answer, want) {
+			t.Errorf("the answer lacks %s:\n%s", want, answer)
+		}
+	}
+}
+
+func TestBadOffers(t *testing.T) {
+	for _, c := range [][3]string{
+		{"v=0", "hello", "not valid SDP"},
+		{"a=fingerprint:sha-256", "a=fingerprint:md5", "a=fingerprint"},
+		{"a=fingerprint:sha-256 AB:", "a=fingerprint:sha-256 ", "a=fingerprint"},
+		{"a=ice-pwd", "a=other", "a=ice-pwd"},
+		{"a=mid:v", "a=other", "a=mid"},
+		{"a=group:BUNDLE", "a=group:LS", "BUNDLE"},
+		{"a=mid:d\n", strings.Repeat("m=audio 9 RTP/AVP 0\n", maxSections), "1 to 16"},
+	} {
+		_, err := parseOffer([]byte(strings.Replace(browserOffer, c[0], c[1], 1)))
+		if err == nil || !strings.Contains(err.Error(), c[2]) {
+			t.Errorf("with %.30q: %v, want an error about %s", c[1], err, c[2])
+		}
+	}
+}
+
+func FuzzOffer(f *testing.F) {
+	f.Add([]byte(browserOffer))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if c, err := parseFragment(string(b)); err == nil && len(c.ufrag) > 256 {
+			t.Error("a long ufrag was accepted")
+		}
+		if o, err := parseOffer(b); err == nil {
+			o.acceptPublished("video")
+			o.acceptPublished("audio")
+			var d pionsdp.SessionDescription
+			if answer := o.answer(ourTransport); d.UnmarshalString(answer) != nil ||
+				len(d.MediaDescriptions) != len(o.sections) {
+				t.Errorf("invalid answer:\n%s", answer)
+			}
+		}
+	})
+}
+
+func FuzzTCPFrames(f *testing.F) {
+	f.Add([]byte{0, 1, 7, 0, 0, 0xff, 0xff})
+	f.Fuzz(func(t *testing.T, b []byte) {
+		l, r, buf := &tcpLink{}, io.Reader(bytes.NewReader(b)), make([]byte, maxDatagram)
+		for pkt, err := readFrame(r, buf); err == nil; pkt, err = readFrame(r, buf) {
+			l.write(pkt)
+		}
+		if len(b) < maxTCPQueue && !bytes.HasPrefix(b, l.queue) {
+			t.Errorf("read %x from %x", l.queue, b)
+		}
+	})
+}
+
+func TestOptions(t *testing.T) {
+	o, err := ParseOptions("192.0.2.1, [2001:db8::1]:443 2001:db8::2 edge-1.example.com:3478",
+		"stun:stun.example.com turn:ann:p%22w@192.0.2.9:3478?transport=tcp")
+	want := `<turn:192.0.2.9:3478?transport=tcp>; rel="ice-server"; username="ann"; credential="p\"w"; ` +
+		`credential-type="password"`
+	if err != nil || len(o.addresses) != 4 || o.addresses[1] != (publicAddress{"2001:db8::1", 443}) ||
+		o.iceLinks[1] != want {
+		t.Errorf("got %+v, %v", o, err)
+	}
+	for _, bad := range [][2]string{
+		{"0.0.0.0"}, {":8189"}, {"192.0.2.1:0"}, {"192.0.2.300"}, {"http://example.com"}, {"239.1.1.1"},
+		{"", "example.com"}, {"", "turn:example.com"}, {"", "turn:ann:secret@a/b"}, {"", "turn:ann:secret%0a@host"},
+	} {
+		if _, err := ParseOptions(bad[0], bad[1]); err == nil || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%q: %v", bad, err)
+		}
+	}
+}

@@ -1,0 +1,200 @@
+package webrtc
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+)
+
+var outputs = &live.OutputKind[*output]{New: func(f *live.Feed) *output { return &output{feed: f} }}
+
+// An output runs a feed's stream for as long as it has viewers.
+type output struct {
+	feed *live.Feed
+
+	mu      sync.Mutex
+	current *stream // nil without viewers
+}
+
+// A stream adapts the tracks of a feed for WebRTC, once for all viewers.
+type stream struct {
+	*output
+	flow         *flow.Flow
+	viewers      *flow.ReceiverGroup
+	video, audio *track // nil if the feed has none that WebRTC carries
+	omitted      live.TrackSelection
+
+	ctx  context.Context // done when its viewers must leave
+	stop context.CancelCauseFunc
+
+	// These are guarded by output.mu.
+	users        int
+	reader       flow.Reader
+	repacketizer repacketizer
+	leave        func()
+}
+
+// A track is one track of a stream.
+type track struct {
+	sdp.Media
+	number int // in the flow
+	log    *packetLog
+}
+
+var (
+	errEnded         = errors.New("the stream has ended")
+	errTracksChanged = errors.New("the tracks of the stream have changed")
+)
+
+// acquire returns the stream, which has adapted the GOP cache by then. The caller must release it.
+func (o *output) acquire() *stream {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.current == nil {
+		o.current = o.newStream()
+	}
+	o.current.users++
+	return o.current
+}
+
+func (o *output) newStream() *stream {
+	src, media := o.feed.Elementary()
+	s := &stream{output: o, flow: src, viewers: o.feed.NewGroup(), reader: src.NewHistoryReader()}
+	s.ctx, s.stop = context.WithCancelCause(context.Background())
+	s.omitted = live.TrackSelection{Feed: o.feed, Output: "WebRTC"}
+	s.video, s.audio = s.choose(media, "video"), s.choose(media, "audio")
+	if s.video != nil {
+		s.repacketizer = repacketizer{
+			codec: rtp.CodecOf(s.video.Encoding), sets: rtp.ParseParameterSets(s.video.Fmtp), emit: s.video.log.addVideo,
+		}
+	}
+	s.leave = src.Join(s)
+	for s.adapt() {
+	}
+	return s
+}
+
+// choose returns the first track of a kind that WebRTC carries, or else notes what is left out.
+func (s *stream) choose(media []sdp.Media, kind string) *track {
+	carries := func(m sdp.Media, _ []sdp.Media) bool { _, ok := codecOf(m); return ok }
+	s.omitted.Choose(s.feed.ElementaryTracks(), kind, carries)
+	i := slices.IndexFunc(media, func(m sdp.Media) bool { return m.Type == kind && m.IsPlayable() && carries(m, nil) })
+	if i < 0 {
+		return nil
+	}
+	return &track{Media: media[i], number: i, log: newPacketLog(media[i].ClockRate)}
+}
+
+func (o *output) release(s *stream) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if s.users--; s.users == 0 {
+		s.end(context.Canceled)
+	}
+}
+
+// end stops the stream and disconnects its viewers. s may be nil. output.mu must be held.
+func (s *stream) end(cause error) {
+	if s != nil && s.current == s {
+		s.current = nil
+		s.leave()
+		s.reader.Stop()
+		s.stop(cause)
+	}
+}
+
+func (o *output) endCurrent(cause error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.current.end(cause)
+}
+
+// Close implements live.Output.
+func (o *output) Close(context.Context) { o.endCurrent(errEnded) }
+
+// Reset implements live.ResettableOutput.
+func (o *output) Reset() { o.endCurrent(errTracksChanged) }
+
+// Abort implements flow.AbortableReceiver.
+func (o *output) Abort(cause error) { o.endCurrent(cause) }
+
+// Flush implements flow.Receiver.
+func (s *stream) Flush(flow.DatagramBatch) (more bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current != s {
+		return false
+	}
+	s.reader.CatchUp()
+	wasUsable := !s.repacketizer.isUnusable
+	if more = s.adapt(); wasUsable && s.repacketizer.isUnusable {
+		s.end(errTracksChanged) // the next answer says why
+		return false
+	}
+	s.viewers.Publish()
+	return more
+}
+
+// adapt moves packets from the flow to the logs, and reports whether any are left.
+func (s *stream) adapt() (more bool) {
+	size := 0
+	for size < live.WorkQuantum && s.reader.Ready() {
+		pkt, channel, _ := s.reader.Next()
+		if pkt == nil {
+			break
+		}
+		switch size += len(pkt); {
+		case s.video != nil && int(channel) == 2*s.video.number:
+			s.repacketizer.push(pkt)
+		case s.audio != nil && int(channel) == 2*s.audio.number:
+			s.audio.log.addAudio(pkt)
+		}
+	}
+	for _, t := range []*track{s.video, s.audio} {
+		if t != nil {
+			t.log.publish()
+		}
+	}
+	return size >= live.WorkQuantum
+}
+
+// minFramesSeen is how many frames show whether a stream uses the B-frames that its SPS allows.
+const minFramesSeen = 10
+
+// describe returns the tracks that a new viewer can get, and says what it will miss. If report is set, the feed's
+// status and the log show omitted tracks too.
+func (s *stream) describe(report bool) (tracks []*track, warnings []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	selections := []live.TrackSelection{s.omitted}
+	switch r := &s.repacketizer; {
+	case s.video == nil:
+	case r.isUnusable:
+		selections = append(selections, live.TrackSelection{
+			Feed: s.feed, Output: "WebRTC because it has referenced B-frames", Omitted: []sdp.Media{s.video.Media},
+		})
+	case r.hasBFrames || r.frames < minFramesSeen && r.declaresBFrames():
+		warnings = append(warnings, "WebRTC leaves out the B-frames of the video, which lowers its frame rate")
+		fallthrough
+	default:
+		tracks = append(tracks, s.video)
+	}
+	if s.audio != nil {
+		tracks = append(tracks, s.audio)
+	}
+	for _, selection := range selections {
+		if report {
+			selection.ReportOmitted()
+		}
+		if text := selection.Warning(); text != "" {
+			warnings = append(warnings, text)
+		}
+	}
+	return tracks, warnings
+}

@@ -1,0 +1,207 @@
+package webrtc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pion/rtcp"
+
+	"weir/proxy"
+	"weir/proxy/dtlssrtp"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/publish"
+)
+
+const (
+	// maxQueued is how many packets may wait for a publisher's goroutine.
+	maxQueued = 1024
+	// keyframeInterval is how often a publisher is asked for a keyframe. Browsers send none otherwise, and the GOP cache
+	// and HLS need them. A request that had no effect is repeated after pliInterval.
+	keyframeInterval = 2 * time.Second
+	pliInterval      = 500 * time.Millisecond
+	// bitrateLimit is the bandwidth that REMB announces, in bits per second. Without it Chromium starts at 300 kbit/s,
+	// and takes 30 s to reach 2.5 Mbit/s. It lowers its rate when receiver reports show loss.
+	bitrateLimit = 20e6
+	// feedbackInterval is how often gaps are checked, and reportInterval how often reports and REMB are sent.
+	feedbackInterval = 20 * time.Millisecond
+	reportInterval   = 500 * time.Millisecond
+	// feedbackSSRC identifies us in RTCP.
+	feedbackSSRC = 1
+)
+
+// A publisher is the endpoint of a WHIP session, and the live.Source of its stream.
+type publisher struct {
+	*session
+	slot        *publish.Publisher
+	description *sdp.Session
+	queue       chan []byte // encrypted packets
+
+	// These belong to the goroutine of Run.
+	keys       *dtlssrtp.Keys
+	tracks     []*receiver // as in description
+	video      *receiver   // nil if there is none
+	keyframeAt time.Time   // when the next keyframe is to be requested
+	reportAt   time.Time
+}
+
+var errNoCodec = errors.New("the offer sends none of H.264 in packetization mode 1, H.265, AV1, VP9, VP8, Opus, " +
+	"G.711 and G.722")
+
+// newPublisher admits a publisher, and chooses the formats of its offer.
+func newPublisher(c *session, client *proxy.Viewer, o *offer) (e endpoint, err error) {
+	p := &publisher{session: c, queue: make(chan []byte, maxQueued)}
+	text := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n"
+	for _, kind := range []string{"video", "audio"} {
+		if s := o.acceptPublished(kind); s != nil {
+			text += codec.MediaSection(kind, s.chosen.PayloadType, rtpmap(s.chosen), s.chosen.Fmtp)
+			p.addTrack(s)
+		}
+	}
+	if p.description, err = sdp.Parse([]byte(text)); err != nil {
+		return nil, &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: errNoCodec.Error(), Err: errNoCodec}
+	}
+	admit := c.server.cfg.Publishers.Admit
+	if !client.Publish { // admission control has not resolved the route, because another mode comes first
+		admit = c.server.cfg.Publishers.Accept
+	}
+	if p.slot, err = admit(c.ctx, client); err != nil {
+		return nil, err
+	}
+	context.AfterFunc(p.slot.Context(), func() { c.stop(context.Cause(p.slot.Context())) })
+	c.agent.trustsFirst = true
+	return p, nil
+}
+
+func (p *publisher) addTrack(s *section) {
+	r := &receiver{payloadType: uint8(s.chosen.PayloadType), clockRate: s.chosen.ClockRate, holdTimeout: audioHoldTimeout}
+	if p.tracks = append(p.tracks, r); s.kind == "video" {
+		p.video, r.holdTimeout = r, videoHoldTimeout
+	}
+}
+
+func (p *publisher) receive(pkt []byte) {
+	select {
+	case p.queue <- bytes.Clone(pkt):
+	default:
+	}
+}
+
+func (p *publisher) run(keys *dtlssrtp.Keys) error {
+	p.keys = keys
+	return p.slot.Run(p)
+}
+
+func (p *publisher) close(error) { p.slot.Close() }
+
+// Description implements live.Source.
+func (p *publisher) Description() *sdp.Session { return p.description }
+
+// Close implements live.Source.
+func (p *publisher) Close() {}
+
+// Run implements live.Source.
+func (p *publisher) Run(ctx context.Context, to live.Sink) error {
+	for i, r := range p.tracks {
+		format := rtp.CodecOf(p.description.Media[i].Encoding)
+		r.deliver = func(pkt []byte) {
+			now := time.Now()
+			if format.IsKey(rtp.Payload(pkt)) {
+				p.keyframeAt = now.Add(keyframeInterval)
+			}
+			to.Packet(i, pkt, now)
+		}
+	}
+	feedback, second := time.NewTicker(feedbackInterval), time.NewTicker(time.Second)
+	defer feedback.Stop()
+	defer second.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("WebRTC: %w", context.Cause(ctx))
+		case pkt := <-p.queue:
+			p.handle(p.keys.Decrypt(pkt, pkt), to, time.Now())
+		case now := <-feedback.C:
+			p.sendFeedback(to, now)
+		case now := <-second.C:
+			p.keepAlive(now)
+		}
+	}
+}
+
+func (p *publisher) handle(pkt []byte, to live.Sink, now time.Time) {
+	kind := dtlssrtp.KindOf(pkt)
+	if kind == dtlssrtp.Unknown {
+		return
+	}
+	p.agent.confirm(now)
+	for i, r := range p.tracks {
+		if kind == dtlssrtp.RTP && pkt[1]&0x7f == r.payloadType {
+			r.push(pkt, now)
+			return
+		}
+		if kind != dtlssrtp.RTCP {
+			continue
+		}
+		for b := range rtp.RTCPPackets(pkt) {
+			if ssrc, ntp, timestamp, ok := rtp.ParseSenderReport(b); ok && r.isStarted && ssrc == r.ssrc {
+				r.lastReport, r.lastReportAt = rtp.CompactNTP(ntp), now
+				to.Report(i, ntp, timestamp)
+			}
+		}
+	}
+}
+
+// sendFeedback gives up packets that are overdue, and sends the RTCP that is due.
+func (p *publisher) sendFeedback(to live.Sink, now time.Time) {
+	for _, r := range p.tracks {
+		if r.release(now); r.lost > 0 {
+			to.Lost(r.lost)
+			if soon := now.Add(pliInterval / 5); r == p.video && soon.Before(p.keyframeAt) {
+				p.keyframeAt = soon
+			}
+			r.lost = 0
+		}
+	}
+	feedback := p.reports(now)
+	if v := p.video; v != nil && v.isStarted {
+		if missing := v.nacks(now); len(missing) > 0 {
+			feedback = append(feedback, &rtcp.TransportLayerNack{
+				SenderSSRC: feedbackSSRC, MediaSSRC: v.ssrc, Nacks: rtcp.NackPairsFromSequenceNumbers(missing),
+			})
+		}
+		if now.After(p.keyframeAt) {
+			p.keyframeAt = now.Add(pliInterval)
+			feedback = append(feedback, &rtcp.PictureLossIndication{SenderSSRC: feedbackSSRC, MediaSSRC: v.ssrc})
+		}
+	}
+	for _, packet := range feedback { // one by one (RFC 5506), because ffmpeg looks only at the first
+		if b, err := packet.Marshal(); err == nil {
+			p.send(p.keys.Encrypt(b))
+		}
+	}
+}
+
+// reports returns a receiver report and a REMB, if they are due.
+func (p *publisher) reports(now time.Time) []rtcp.Packet {
+	if now.Before(p.reportAt) {
+		return nil
+	}
+	report := &rtcp.ReceiverReport{SSRC: feedbackSSRC}
+	remb := &rtcp.ReceiverEstimatedMaximumBitrate{SenderSSRC: feedbackSSRC, Bitrate: bitrateLimit}
+	for _, r := range p.tracks {
+		if r.isStarted {
+			report.Reports, remb.SSRCs = append(report.Reports, r.report(now)), append(remb.SSRCs, r.ssrc)
+		}
+	}
+	if remb.SSRCs == nil {
+		return nil
+	}
+	p.reportAt = now.Add(reportInterval)
+	return []rtcp.Packet{remb, report}
+}

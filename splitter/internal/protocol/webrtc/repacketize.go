@@ -1,0 +1,257 @@
+package webrtc
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	pioncodecs "github.com/pion/rtp/codecs"
+
+	"weir/proxy/rtp"
+	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
+)
+
+const (
+	// maxPayload keeps a packet with its SRTP, UDP and IPv6 headers below the minimum MTU of 1280 bytes.
+	maxPayload = 1188
+	// Larger frames are dropped.
+	maxFrameBytes = 4 << 20
+	maxFrameUnits = 1024
+)
+
+// A videoFrame is the payloads of one frame, as all viewers get them.
+type videoFrame struct {
+	payloads  [][]byte
+	timestamp uint32
+	isKey     bool
+}
+
+// A repacketizer turns the RTP packets of any source into those that browsers decode. It splits them anew at
+// maxPayload, puts the parameter sets before each keyframe, and leaves out B-frames. It also removes the picture IDs of
+// VP8 and VP9, by which a browser would take a repeated GOP for old.
+type repacketizer struct {
+	codec rtp.Codec
+	emit  func(videoFrame)
+	sets  [][]byte
+
+	frames     int    // emitted so far
+	newest     uint32 // their highest timestamp
+	hasBFrames bool
+	isUnusable bool // other frames refer to a B-frame
+
+	nextSeq   uint16
+	timestamp uint32
+	units     [][]byte // of the current frame: NAL units, OBUs, or the whole frame of VP8 and VP9
+	partial   []byte   // the start of a fragmented unit; nil if there is none
+	size      int
+	isKey     bool
+}
+
+// push takes the next packet of the track.
+func (r *repacketizer) push(pkt []byte) {
+	if rtp.Seq(pkt) != r.nextSeq {
+		r.partial = nil
+	}
+	if rtp.Timestamp(pkt) != r.timestamp {
+		r.endFrame()
+	}
+	payload := rtp.Payload(pkt)
+	r.nextSeq, r.timestamp = rtp.Seq(pkt)+1, rtp.Timestamp(pkt)
+	if r.size += len(payload); len(payload) > 1 && r.size <= maxFrameBytes {
+		r.isKey = r.isKey || r.codec.IsKey(payload)
+		r.split(payload, rtp.Marker(pkt))
+	}
+	if rtp.Marker(pkt) {
+		r.endFrame()
+	}
+}
+
+func (r *repacketizer) split(payload []byte, marker bool) {
+	switch r.codec {
+	case rtp.VP8:
+		var p pioncodecs.VP8Packet
+		if body, err := p.Unmarshal(payload); err == nil {
+			r.add(body, p.S == 1 && p.PID == 0, marker)
+		}
+	case rtp.VP9:
+		var p pioncodecs.VP9Packet
+		if body, err := p.Unmarshal(payload); err == nil {
+			r.add(body, p.B, p.E || marker)
+		}
+	case rtp.AV1:
+		r.splitOBUs(payload[0], payload[1:])
+	default:
+		r.splitNALs(payload)
+	}
+}
+
+// add adds a unit or a fragment of one. A unit that has lost a fragment is dropped.
+func (r *repacketizer) add(data []byte, isFirst, isLast bool) {
+	switch {
+	case isFirst:
+		r.partial = append([]byte{}, data...)
+	case r.partial != nil:
+		r.partial = append(r.partial, data...)
+	}
+	if isLast {
+		if len(r.partial) > 0 && len(r.units) < maxFrameUnits {
+			r.units = append(r.units, r.partial)
+		}
+		r.partial = nil
+	}
+}
+
+// splitNALs takes a payload of H.264 (RFC 6184 §5.2) or H.265 (RFC 7798 §4.4).
+func (r *repacketizer) splitNALs(p []byte) {
+	head, kind, aggregate, fragment := codec.NALHeaderLen(r.codec), codec.NALType(r.codec, p[0]), byte(24), byte(28)
+	if r.codec == rtp.H265 {
+		aggregate, fragment = 48, 49
+	}
+	switch {
+	case kind < aggregate:
+		r.add(p, true, true)
+	case kind == aggregate:
+		for p = p[head:]; len(p) > 2; {
+			end := min(2+int(binary.BigEndian.Uint16(p)), len(p))
+			r.add(p[2:end], true, true)
+			p = p[end:]
+		}
+	case kind == fragment && len(p) > head:
+		flags := p[head]
+		if flags&0x80 != 0 && r.codec == rtp.H265 {
+			r.add([]byte{p[0]&0x81 | flags&63<<1, p[1]}, true, false)
+		} else if flags&0x80 != 0 {
+			r.add([]byte{p[0]&0xe0 | flags&31}, true, false)
+		}
+		r.add(p[head+1:], false, flags&0x40 != 0)
+	}
+}
+
+// splitOBUs takes a payload of AV1 after its aggregation header (RTP payload format for AV1, §4.4).
+func (r *repacketizer) splitOBUs(header byte, p []byte) {
+	continues, isContinued, count := header&0x80 != 0, header&0x40 != 0, int(header>>4&3)
+	for i := 1; len(p) > 0; i++ {
+		size := uint64(len(p))
+		if i != count {
+			var n int
+			if size, n = binary.Uvarint(p); n <= 0 || size > uint64(len(p)-n) {
+				return
+			}
+			p = p[n:]
+		}
+		r.add(p[:size], i > 1 || !continues, size < uint64(len(p)) || !isContinued)
+		p = p[size:]
+	}
+}
+
+func (r *repacketizer) hasNALs() bool { return r.codec == rtp.H264 || r.codec == rtp.H265 }
+
+func (r *repacketizer) endFrame() {
+	if r.hasNALs() {
+		r.filterNALs()
+	}
+	if len(r.units) > 0 && r.size <= maxFrameBytes && !r.isUnusable {
+		f := videoFrame{timestamp: r.timestamp, isKey: r.isKey}
+		for _, unit := range r.units {
+			f.payloads = r.appendPayloads(f.payloads, unit)
+		}
+		r.frames, r.newest = r.frames+1, r.timestamp
+		r.emit(f)
+	}
+	r.units, r.partial, r.size, r.isKey = nil, nil, 0, false
+}
+
+// filterNALs reduces the frame to its slices, and adds the parameter sets to a keyframe. It empties a B-frame. SEI is
+// left out, since browsers make no use of it.
+func (r *repacketizer) filterNALs() {
+	r.units = slices.DeleteFunc(r.units, func(nal []byte) bool {
+		if len(nal) > codec.NALHeaderLen(r.codec) && codec.IsSlice(r.codec, nal) {
+			return false
+		}
+		r.sets = r.codec.UpdateParameterSets(r.sets, nal)
+		return true
+	})
+	switch {
+	case len(r.units) == 0:
+	case r.isKey:
+		r.units = slices.Concat(r.sets, r.units)
+	case r.frames > 0 && int32(r.timestamp-r.newest) < 0 && r.isBSlice(r.units[0]):
+		r.hasBFrames, r.isUnusable = true, r.isUnusable || r.isReference(r.units[0])
+		r.units = nil
+	}
+}
+
+// isBSlice tells the slice of a reordered frame from one with a wrong timestamp.
+func (r *repacketizer) isBSlice(nal []byte) bool {
+	if r.codec == rtp.H265 {
+		return r.declaresBFrames()
+	}
+	bits := codec.BitReader{Data: nal[1:]}
+	golomb := func() int {
+		zeros := 0
+		for zeros < 24 && !bits.Flag() {
+			zeros++
+		}
+		return 1<<zeros - 1 + bits.Read(zeros)
+	}
+	golomb()               // first_mb_in_slice
+	return golomb()%5 == 1 // slice_type (H.264 §7.4.3)
+}
+
+func (r *repacketizer) isReference(nal []byte) bool {
+	if kind := codec.NALType(r.codec, nal[0]); r.codec == rtp.H265 {
+		return kind >= 16 || kind%2 == 1 // H.265 §7.4.2.2
+	}
+	return nal[0]&0x60 != 0
+}
+
+func (r *repacketizer) declaresBFrames() bool {
+	if !r.hasNALs() {
+		return false
+	}
+	params, err := frames.ParseVideoParams(r.codec, r.sets)
+	return err == nil && params.HasBFrames()
+}
+
+// appendPayloads splits a unit into payloads. All but the last have the same length, which UDP GSO needs.
+func (r *repacketizer) appendPayloads(payloads [][]byte, unit []byte) [][]byte {
+	body, headerLen := unit, 1
+	if r.hasNALs() {
+		if len(unit) <= maxPayload {
+			return append(payloads, bytes.Clone(unit))
+		}
+		body, headerLen = unit[codec.NALHeaderLen(r.codec):], codec.NALHeaderLen(r.codec)+1
+	}
+	step := maxPayload - headerLen
+	buf := make([]byte, 0, len(body)+(len(body)/step+1)*headerLen)
+	for at := 0; at < len(body); at += step {
+		end := min(at+step, len(body))
+		if r.hasNALs() {
+			buf = codec.AppendFUHeader(buf, r.codec, unit, at == 0, end == len(body))
+		} else {
+			buf = append(buf, r.descriptor(at == 0, end == len(body), len(payloads) == 0))
+		}
+		buf = append(buf, body[at:end]...)
+		payloads, buf = append(payloads, buf), buf[len(buf):]
+	}
+	return payloads
+}
+
+// descriptor returns the shortest payload header of VP8 (RFC 7741 §4.2), VP9 (RFC 9628 §4.2) or AV1.
+func (r *repacketizer) descriptor(startsUnit, endsUnit, startsFrame bool) byte {
+	bit := func(isSet bool, value byte) byte {
+		if isSet {
+			return value
+		}
+		return 0
+	}
+	switch r.codec {
+	case rtp.VP8:
+		return bit(startsUnit, 0x10)
+	case rtp.VP9:
+		return bit(!r.isKey, 0x40) | bit(startsUnit, 0x08) | bit(endsUnit, 0x04)
+	default:
+		return bit(!startsUnit, 0x80) | bit(!endsUnit, 0x40) | 0x10 | bit(r.isKey && startsFrame, 0x08)
+	}
+}
