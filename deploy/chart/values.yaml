@@ -25,6 +25,13 @@ ports:
   # rtmp: {port: 1935}
   # rtp: {port: 8000, protocol: UDP, flag: splitter.udp}    # flag, if it differs from the name; "" sets none
 
+# WebRTC media must reach the pod that has answered the offer, so its port is a hostPort, and no port of the Service.
+# That allows one pod per node, and needs the Pod Security level privileged.
+webrtc:
+  enabled: false
+  port: 8189
+  address: $(NODE_IPS) # where peers reach the node; also an expression such as $(NODE_NAME).example.com
+
 tlsSecret: "" # a Secret of the type kubernetes.io/tls, for the ports https, rtsps and rtmps
 
 service:

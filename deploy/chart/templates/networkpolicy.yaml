@@ -16,6 +16,10 @@ spec:
         {{- range include "weir.ports" . | fromYamlArray }}
         - {port: {{ .port }}, protocol: {{ .protocol }}}
         {{- end }}
+        {{- if .Values.webrtc.enabled }}
+        - {port: {{ .Values.webrtc.port }}, protocol: UDP}
+        - {port: {{ .Values.webrtc.port }}, protocol: TCP}
+        {{- end }}
       {{- with .Values.networkPolicy.viewers }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}

@@ -2,6 +2,7 @@
 {{- $ports := include "weir.ports" . | fromYamlArray }}
 {{- $disk := .Values.diskCache }}
 {{- $drain := .Values.drain }}
+{{- $webrtc := .Values.webrtc }}
 {{- $repository := required "set image.repository to where you pushed the image" .Values.image.repository }}
 {{- $tag := required "set image.tag to the image's version" .Values.image.tag -}}
 apiVersion: apps/v1
@@ -27,7 +28,7 @@ spec:
         {{- if kindIs "string" $disk.storageClassName }}
         storageClassName: {{ quote $disk.storageClassName }}
         {{- end }}
-  {{- else if .Values.hostNetwork }}
+  {{- else if or .Values.hostNetwork .Values.webrtc.enabled }}
   {{- /* The new pod may need the ports of the old one's node, and so has to wait for its drain. */}}
   strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}
   progressDeadlineSeconds: {{ add $drain.preStopSeconds $drain.delaySeconds $drain.timeoutSeconds 600 }}
@@ -85,6 +86,10 @@ spec:
             - -{{ .flag }}=:{{ .port }}
             {{- end }}
             {{- end }}
+            {{- if $webrtc.enabled }}
+            - -webrtc=:{{ int $webrtc.port }}
+            - {{ print "-webrtc.address=" $webrtc.address | quote }}
+            {{- end }}
             - -cluster.listen=:7946
             - -cluster.advertise=$(POD_IP)
             - -cluster.name=$(POD_NAME)
@@ -107,6 +112,12 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if $webrtc.enabled }}
+            - name: NODE_IPS
+              valueFrom: {fieldRef: {fieldPath: status.hostIPs}}
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            {{- end }}
             - name: WEIR_ADMIN_TOKEN
               valueFrom: {secretKeyRef: {name: {{ include "weir.secretName" . }}, key: admin-token}}
             - name: WEIR_ADMIN_METRICS_TOKEN
@@ -118,6 +129,11 @@ spec:
           ports:
             {{- range $ports }}
             - {name: {{ .name }}, containerPort: {{ .port }}, protocol: {{ .protocol }}}
+            {{- end }}
+            {{- if $webrtc.enabled }}
+            {{- range $name, $protocol := dict "webrtc" "UDP" "webrtc-tcp" "TCP" }}
+            - {name: {{ $name }}, containerPort: {{ $webrtc.port }}, hostPort: {{ $webrtc.port }}, protocol: {{ $protocol }}}
+            {{- end }}
             {{- end }}
             - {name: admin, containerPort: 9090}
             - {name: gossip, containerPort: 7946}

@@ -50,6 +50,18 @@ func TestVariants(t *testing.T) {
 	}
 }
 
+func TestWebRTCAddress(t *testing.T) {
+	needCluster(t)
+	t.Parallel()
+	manifests := run(t, "", "helm", helmArgs("template", "default", "--set", "webrtc.enabled=true")...)
+	run(t, manifests, "kubectl", "apply", "--dry-run=server", "--validate=strict", "--filename=-")
+	for _, want := range []string{"-webrtc=:8189", "-webrtc.address=$(NODE_IPS)", "hostPort: 8189, protocol: UDP"} {
+		if !strings.Contains(manifests, want) {
+			t.Errorf("the manifests lack %q", want)
+		}
+	}
+}
+
 func TestBadValues(t *testing.T) {
 	needCluster(t)
 	t.Parallel()
@@ -58,6 +70,7 @@ func TestBadValues(t *testing.T) {
 		"drain: {timeoutSeconds: 5m}":          "/drain/timeoutSeconds",
 		"ports: {rtmp: {port: 70000}}":         "/ports/rtmp/port",
 		"ports: {admin: {port: 9000}}":         "'admin'",
+		"ports: {webrtc: {port: 8189}}":        "'webrtc'",
 		"ports: {https: {port: 8443}}":         "need tlsSecret",
 		"ports: {rtsp: null, http: null}":      "ports is empty",
 		`image: {repository: ""}`:              "set image.repository",
