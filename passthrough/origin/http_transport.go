@@ -48,12 +48,13 @@ type syncTransport struct {
 // newTransport returns the HTTP transport for one origin, so that origins never share idle connections. It sets no
 // response timeout, because LL-HLS playlist requests block and radio streams never end.
 func (b *Balancer) newTransport(o *origin) originTransport {
-	t := &syncTransport{log: b.log, dials: map[*pendingDial]struct{}{}, dial: func(ctx context.Context) (net.Conn, error) {
+	t := &syncTransport{log: b.log, dials: map[*pendingDial]struct{}{}}
+	t.dial = func(ctx context.Context) (net.Conn, error) {
 		if o.isTLS() {
 			return b.dialHTTPS(ctx, o)
 		}
 		return b.dialHTTP(ctx, o)
-	}}
+	}
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return t.dial(ctx) }
 	t.duplex = &http.Transport{
 		DialContext: dial, DialTLSContext: dial, Protocols: new(http.Protocols),
@@ -74,7 +75,8 @@ func (b *Balancer) newTransport(o *origin) originTransport {
 // RoundTrip implements [http.RoundTripper]. If a reused connection fails before the first byte of the response, the
 // origin has probably just closed it, and the request is repeated on another (RFC 9112 §9.3.1).
 func (t *syncTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	if req.Method != http.MethodGet && req.Method != http.MethodHead || req.Body != nil || req.Header["Upgrade"] != nil {
+	isSafe := req.Method == http.MethodGet || req.Method == http.MethodHead
+	if !isSafe || req.Body != nil || req.Header["Upgrade"] != nil {
 		return t.duplex.RoundTrip(req)
 	}
 	for ctx := req.Context(); ; {

@@ -74,7 +74,8 @@ func (s *scriptedOrigin) transport(t *testing.T, scheme string) *originClient {
 		url := scheme + "://" + l.Addr().String()
 		if scheme == "https" {
 			cert := proxytest.Certificate(t)
-			l = tls.NewListener(l, &tls.Config{Certificates: []tls.Certificate{cert}, DynamicRecordSizingDisabled: true})
+			config := &tls.Config{Certificates: []tls.Certificate{cert}, DynamicRecordSizingDisabled: true}
+			l = tls.NewListener(l, config)
 			url += fmt.Sprintf("#fingerprint=%x", sha256.Sum256(cert.Certificate[0]))
 		}
 		s.serve(t, l)

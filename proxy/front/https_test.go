@@ -161,7 +161,8 @@ func TestTLSRecordsAreBatched(t *testing.T) {
 			d.start(t)
 			browser := d.http2Client(t, clientTLS)
 			tr := browser.Transport.(*http.Transport)
-			tr.HTTP2, tr.ForceAttemptHTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: window}, protocol == "HTTP/2.0"
+			tr.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: window}
+			tr.ForceAttemptHTTP2 = protocol == "HTTP/2.0"
 			for i := range 2 {
 				synctest.Wait()
 				writes.Store(0)

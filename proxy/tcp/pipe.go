@@ -7,8 +7,8 @@ import (
 
 // A PipeSource is a reader that can sometimes move its bytes into a Pipe without copying them.
 type PipeSource interface {
-	// ReadToPipe is like Read into the empty pipe p. If it returns [errors.ErrUnsupported], it has done nothing, and the
-	// caller must Read the next bytes.
+	// ReadToPipe is like Read into the empty pipe p. If it returns [errors.ErrUnsupported], it has done nothing, and
+	// the caller must Read the next bytes.
 	ReadToPipe(p *Pipe) (int, error)
 }
 

@@ -91,8 +91,8 @@ func runWrk(b *testing.B, args ...string) (requests float64) {
 }
 
 func runH2load(b *testing.B, args ...string) (requests float64) {
-	cmd := exec.Command("h2load", append([]string{"-t1", "-c" + cacheConns, "-m1", "-D" + httpRoundSeconds}, args...)...)
-	return runLoad(b, cmd, `(\d+) succeeded`, `[1-9]\d* (failed|errored)`)
+	args = append([]string{"-t1", "-c" + cacheConns, "-m1", "-D" + httpRoundSeconds}, args...)
+	return runLoad(b, exec.Command("h2load", args...), `(\d+) succeeded`, `[1-9]\d* (failed|errored)`)
 }
 
 // runLoad runs a load generator, and returns the number that the expression count captures from its output.
