@@ -13,6 +13,7 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/format"
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 	"github.com/bluenviron/mediacommon/v2/pkg/formats/mpegts"
+	"github.com/bluenviron/mediacommon/v2/pkg/formats/mpegts/codecs"
 	"github.com/pion/rtp"
 )
 
@@ -87,9 +88,9 @@ func (c *clip) readTracks(r *mpegts.Reader) error {
 	for _, t := range r.Tracks() {
 		var err error
 		switch codec := t.Codec.(type) {
-		case *mpegts.CodecH264:
+		case *codecs.H264:
 			err = c.readVideo(r, t)
-		case *mpegts.CodecMPEG4Audio:
+		case *codecs.MPEG4Audio:
 			err = c.readAudio(r, t, codec)
 		}
 		if err != nil {
@@ -124,7 +125,7 @@ func (c *clip) readVideo(r *mpegts.Reader, t *mpegts.Track) error {
 	return nil
 }
 
-func (c *clip) readAudio(r *mpegts.Reader, t *mpegts.Track, codec *mpegts.CodecMPEG4Audio) error {
+func (c *clip) readAudio(r *mpegts.Reader, t *mpegts.Track, codec *codecs.MPEG4Audio) error {
 	f := &format.MPEG4Audio{PayloadTyp: 97, Config: &codec.Config,
 		SizeLength: 13, IndexLength: 3, IndexDeltaLength: 3} // RFC 3640 §3.3.6, AAC-hbr
 	enc, err := f.CreateEncoder()

@@ -185,11 +185,11 @@ func (s *AudioDepacketizer) stripADTS(b []byte, emit func(frame []byte, ticks in
 // mistakes.
 func (s *AudioDepacketizer) followADTS() {
 	h := &s.inBand
-	switch channels := cmp.Or(h.Channels(), s.AAC.ChannelCount); {
+	switch channels := cmp.Or(h.Channels(), codec.AACChannels(&s.AAC)); {
 	case *h == s.adts:
 	case h.HasPCE() && channels > 2, s.adts.HasPCE() && h.Channels() > 0:
 		s.setAACConfig(h.Config())
-	case h.SampleRate() != s.AAC.SampleRate, channels != s.AAC.ChannelCount,
+	case h.SampleRate() != s.AAC.SampleRate, channels != codec.AACChannels(&s.AAC),
 		h.ObjectType() == int(mpeg4audio.ObjectTypeAACLC) && s.AAC.Type != mpeg4audio.ObjectTypeAACLC:
 		s.setAACLC(h.SampleRate(), channels)
 	}

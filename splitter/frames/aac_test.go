@@ -107,7 +107,8 @@ func TestAACConfig(t *testing.T) {
 	f := func(name, config, want string) {
 		t.Helper()
 		s := NewAudioDepacketizer(parseMedia(t, "audio", generic, "config="+config))
-		if got := fmt.Sprintf("%x %d %d %d", s.Config, s.AAC.Type, s.AAC.SampleRate, s.AAC.ChannelCount); got != want {
+		got := fmt.Sprintf("%x %d %d %d", s.Config, s.AAC.Type, s.AAC.SampleRate, codec.AACChannels(&s.AAC))
+		if got != want {
 			t.Errorf("%s: got %s, want %s", name, got, want)
 		}
 	}

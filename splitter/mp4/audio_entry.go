@@ -76,7 +76,7 @@ func (v *audioFormat) aac() *audioFormat {
 	if rate != v.AAC.SampleRate && rate != 2*v.AAC.SampleRate { // the RTP clock is not the sample rate
 		rate = cmp.Or(v.AAC.ExtensionSampleRate, v.AAC.SampleRate)
 	}
-	v.setConfig("mp4a.40."+strconv.Itoa(objectType), v.AAC.ChannelCount, audioentry.AAC(v.Config, rate))
+	v.setConfig("mp4a.40."+strconv.Itoa(objectType), codec.AACChannels(&v.AAC), audioentry.AAC(v.Config, rate))
 	v.sampleRate = rate
 	return v
 }

@@ -133,7 +133,7 @@ func parseLATM(p *audioParserState, frame []byte) {
 	p.frames, _ = p.latm.Split(p.frames, frame[3:])
 	if config := p.latm.Config; config != nil && p.config.aac != string(config) {
 		c, _ := codec.ParseAACConfig(config)
-		p.config = audioConfig{frames.AAC, c.SampleRate, c.ChannelCount, string(config)}
+		p.config = audioConfig{frames.AAC, c.SampleRate, codec.AACChannels(&c), string(config)}
 		p.samples = codec.AACFrameSamples(&c)
 		p.adts, _ = codec.ADTSOf(config)
 	}

@@ -15,8 +15,9 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpmpeg1audio"
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpmpeg4audio"
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpsimpleaudio"
+	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 	"github.com/bluenviron/mediacommon/v2/pkg/formats/fmp4"
-	"github.com/bluenviron/mediacommon/v2/pkg/formats/mp4"
+	"github.com/bluenviron/mediacommon/v2/pkg/formats/mp4/codecs"
 	"github.com/pion/rtp"
 
 	"weir/proxy/proxytest"
@@ -92,12 +93,12 @@ func Encode(t testing.TB, description string, args ...string) *Clip {
 }
 
 // fmtpParameterSets formats a track's parameter sets for the fmtp attribute.
-func fmtpParameterSets(c mp4.Codec) string {
+func fmtpParameterSets(c codecs.Codec) string {
 	text := base64.StdEncoding.EncodeToString
 	switch c := c.(type) {
-	case *mp4.CodecH264:
+	case *codecs.H264:
 		return "sprop-parameter-sets=" + text(c.SPS) + "," + text(c.PPS)
-	case *mp4.CodecH265:
+	case *codecs.H265:
 		return "sprop-vps=" + text(c.VPS) + ";sprop-sps=" + text(c.SPS) + ";sprop-pps=" + text(c.PPS)
 	}
 	return ""
@@ -146,8 +147,8 @@ var packetizers = map[string]func(testing.TB) func(*fmp4.Sample) []*rtp.Packet{
 		e := &rtph264.Encoder{PayloadType: 96, PayloadMaxSize: 400}
 		proxytest.Must(t, e.Init())
 		return func(s *fmp4.Sample) []*rtp.Packet {
-			nalUnits, err := s.GetH264()
-			proxytest.Must(t, err)
+			var nalUnits h264.AVCC
+			proxytest.Must(t, nalUnits.Unmarshal(s.Payload))
 			ps, err := e.Encode(nalUnits)
 			proxytest.Must(t, err)
 			return ps
@@ -157,8 +158,8 @@ var packetizers = map[string]func(testing.TB) func(*fmp4.Sample) []*rtp.Packet{
 		e := &rtph265.Encoder{PayloadType: 96, PayloadMaxSize: 400}
 		proxytest.Must(t, e.Init())
 		return func(s *fmp4.Sample) []*rtp.Packet {
-			nalUnits, err := s.GetH265()
-			proxytest.Must(t, err)
+			var nalUnits h264.AVCC
+			proxytest.Must(t, nalUnits.Unmarshal(s.Payload))
 			ps, err := e.Encode(nalUnits)
 			proxytest.Must(t, err)
 			return ps

@@ -15,6 +15,7 @@ import (
 	"github.com/bluenviron/gohlslib/v2/pkg/codecs"
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 	"github.com/bluenviron/mediacommon/v2/pkg/formats/mpegts"
+	tscodecs "github.com/bluenviron/mediacommon/v2/pkg/formats/mpegts/codecs"
 
 	"weir/proxy/proxytest"
 )
@@ -77,7 +78,7 @@ func clipAccessUnits(t testing.TB) (frames [][][]byte, sps, pps []byte) {
 		t.Fatal(err)
 	}
 	for _, track := range r.Tracks() {
-		if _, ok := track.Codec.(*mpegts.CodecH264); !ok {
+		if _, ok := track.Codec.(*tscodecs.H264); !ok {
 			continue
 		}
 		r.OnDataH264(track, func(_, _ int64, units [][]byte) error {

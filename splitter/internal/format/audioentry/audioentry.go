@@ -38,7 +38,7 @@ func AAC(config []byte, rate int) Entry {
 		config = a.Standard().Config()
 	}
 	c, _ := codec.ParseAACConfig(config)
-	return newEntry("mp4a", c.ChannelCount, rate, box.CreateEsdsBox(config))
+	return newEntry("mp4a", codec.AACChannels(&c), rate, box.CreateEsdsBox(config))
 }
 
 // MPEG returns the entry for MPEG audio. Sample rates below 32 kHz have the MPEG-2 object type (ISO/IEC

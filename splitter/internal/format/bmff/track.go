@@ -119,7 +119,7 @@ func (t *Track) withESDS(d *box.DecoderConfigDescriptor) *Track {
 		return nil
 	}
 	t.audioCodec, t.Rate = frames.AAC, config.SampleRate
-	t.About = codec.AACRTPMap(config.SampleRate, config.ChannelCount)
+	t.About = codec.AACRTPMap(config.SampleRate, codec.AACChannels(&config))
 	t.Fmtp = codec.AACFmtp(d.DecSpecificInfo.DecConfig)
 	return t
 }

@@ -27,6 +27,12 @@ func AACFrameSamples(c *mpeg4audio.AudioSpecificConfig) int {
 	return 1024
 }
 
+// AACChannels returns the number of channels of a configuration from ParseAACConfig.
+func AACChannels(c *mpeg4audio.AudioSpecificConfig) int {
+	//lint:ignore SA1019 its replacement, ChannelConfig, cannot express the layout of a program_config_element
+	return c.ChannelCount
+}
+
 // AACRTPMap returns the value of a=rtpmap for AAC with the given sample rate and number of channels (RFC 3640).
 func AACRTPMap(rate, channels int) string { return fmt.Sprintf("MPEG4-GENERIC/%d/%d", rate, channels) }
 
@@ -50,14 +56,17 @@ func readAACConfig(r *BitReader) (c aacConfig, ok bool) {
 		c.CoreCoderDelay = uint16(r.Read(14))
 	}
 	hasExtension := r.Flag()
-	if c.ChannelCount = aacChannels[c.channelConfig]; c.channelConfig == 0 {
+	channels := aacChannels[c.channelConfig]
+	if c.channelConfig == 0 {
 		c.pce = readPCE(r, start)
-		c.ChannelCount = c.pce.elements.channels()
+		channels = c.pce.elements.channels()
 	}
+	//lint:ignore SA1019 see AACChannels
+	c.ChannelCount = channels
 	if hasExtension {
 		r.Pos++ // extensionFlag3
 	}
-	return c, c.Type >= 1 && c.Type <= 4 && c.SampleRate > 0 && c.ChannelCount > 0 && !r.Overrun()
+	return c, c.Type >= 1 && c.Type <= 4 && c.SampleRate > 0 && channels > 0 && !r.Overrun()
 }
 
 // readAACSampleRate reads a sampling frequency index, or an explicit rate. It returns 0 for a reserved index.

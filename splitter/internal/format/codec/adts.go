@@ -25,7 +25,7 @@ type ADTSConfig struct {
 // NewADTSConfig converts an AudioSpecificConfig with a standard channel layout, and reports whether ADTS can express
 // it. HE-AAC is signaled as its AAC-LC core; decoders detect SBR themselves.
 func NewADTSConfig(c *mpeg4audio.AudioSpecificConfig) (ADTSConfig, bool) {
-	rate, layout := slices.Index(aacSampleRates, c.SampleRate), slices.Index(aacChannels[:8], c.ChannelCount)
+	rate, layout := slices.Index(aacSampleRates, c.SampleRate), slices.Index(aacChannels[:8], AACChannels(c))
 	ok := rate >= 0 && layout >= 1 && c.Type >= 1 && c.Type <= 4
 	return ADTSConfig{objectType: byte(c.Type), rateIndex: byte(rate), channelConfig: byte(max(layout, 0))}, ok
 }

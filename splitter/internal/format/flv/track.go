@@ -95,7 +95,7 @@ func aacFormat(config []byte) *trackFormat {
 		return nil
 	}
 	return &trackFormat{
-		codec: aac, rtpmap: codec.AACRTPMap(c.SampleRate, c.ChannelCount), fmtp: codec.AACFmtp(config),
+		codec: aac, rtpmap: codec.AACRTPMap(c.SampleRate, codec.AACChannels(&c)), fmtp: codec.AACFmtp(config),
 		rate: c.SampleRate, audio: frames.AAC,
 		firstFrame: func(data []byte) (size, ticks int) {
 			if len(data) > codec.MaxAACFrame {

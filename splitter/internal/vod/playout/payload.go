@@ -76,7 +76,7 @@ func mp4aFormat(t *asset.Track) *payloadFormat {
 	if !ok {
 		return nil
 	}
-	rtpmap := codec.AACRTPMap(c.SampleRate, c.ChannelCount)
+	rtpmap := codec.AACRTPMap(c.SampleRate, codec.AACChannels(&c))
 	return &payloadFormat{"audio", 97, c.SampleRate, rtpmap, codec.AACFmtp(t.Config), true, packetizeAAC}
 }
 
