@@ -223,7 +223,8 @@ func TestWHEP(t *testing.T) {
 				return restarts > 0
 			})
 			exchange(t, 200, "DELETE", p.Location().String(), "")
-			exchange(t, 404, "DELETE", p.Location().String(), "")
+			exchange(t, 404, "GET", p.Location().String(), "")
+			exchange(t, 200, "DELETE", p.Location().String(), "")
 			p.awaitEnd(t)
 		})
 	}
@@ -298,7 +299,7 @@ func TestWebRTCSignaling(t *testing.T) {
 	wantText(t, body, "-publish")
 	h, _ = exchange(t, 204, "GET", whep, "")
 	wantText(t, h.Get("Weir-Warning"), "AAC")
-	_, body = exchange(t, 200, "GET", "http://"+n.Admin.Addr().String()+"/api/v1/streams", "")
+	_, body = exchange(t, 200, "GET", "http://"+n.Admin.Addr().String()+"/api/v1/streams"+harness.LivePath, "")
 	wantText(t, body, whep)
 
 	_, off := startWebRTC(t, "-webrtc", "")

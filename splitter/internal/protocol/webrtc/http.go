@@ -177,12 +177,14 @@ func (s *Server) open(r *http.Request, o *offer, newEndpoint endpointFunc) (c *s
 // serveSession serves the URL of a session, whose ID is the only credential that it needs.
 func (s *Server) serveSession(w http.ResponseWriter, r *http.Request) bool {
 	switch c := s.find(strings.TrimPrefix(proxy.ViewerFrom(r.Context()).Route.Suffix, sessionPrefix)); {
+	case r.Method == http.MethodDelete:
+		if c != nil { // the client's DTLS alert often comes first, which is no error
+			c.stop(errDeleted)
+			<-c.done
+		}
+		fmt.Fprintln(w, "OK") // ffmpeg warns of an empty body
 	case c == nil:
 		(&proxy.Refusal{Reason: proxy.NotFound, Detail: "this edge has no such WebRTC session"}).WriteHTTP(w)
-	case r.Method == http.MethodDelete:
-		c.stop(errDeleted)
-		<-c.done
-		fmt.Fprintln(w, "OK") // ffmpeg warns of an empty body
 	case r.Method == http.MethodPatch:
 		s.servePatch(w, r, c)
 	default:
