@@ -88,6 +88,21 @@ func TestRepacketize(t *testing.T) {
 	}
 }
 
+func TestAV1PacketsEndInsideAnOBU(t *testing.T) {
+	for size := maxPayload - 30; size < maxPayload+5; size++ {
+		obus, r := [][]byte{make([]byte, size), {8, 1}, make([]byte, 2*size)}, repacketizer{}
+		payloads := packOBUs(obus, false)
+		for i, p := range payloads {
+			if r.splitOBUs(p[0], p[1:]); len(p) > maxPayload || (p[0]&0x40 != 0) != (i < len(payloads)-1) {
+				t.Errorf("size %d: payload %d has %d bytes, and the header %#x", size, i, len(p), p[0])
+			}
+		}
+		if !slices.EqualFunc(r.units, obus, bytes.Equal) {
+			t.Errorf("size %d: the OBUs have changed", size)
+		}
+	}
+}
+
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)

@@ -153,8 +153,12 @@ func (r *repacketizer) endFrame() {
 	}
 	if len(r.units) > 0 && r.size <= maxFrameBytes && !r.isUnusable {
 		f := videoFrame{timestamp: r.timestamp, isKey: r.isKey}
-		for _, unit := range r.units {
-			f.payloads = r.appendPayloads(f.payloads, unit)
+		if r.codec == rtp.AV1 {
+			f.payloads = packOBUs(r.units, r.isKey)
+		} else {
+			for _, unit := range r.units {
+				f.payloads = r.appendPayloads(f.payloads, unit)
+			}
 		}
 		r.frames, r.newest = r.frames+1, r.timestamp
 		r.emit(f)
@@ -230,7 +234,7 @@ func (r *repacketizer) appendPayloads(payloads [][]byte, unit []byte) [][]byte {
 		if r.hasNALs() {
 			buf = codec.AppendFUHeader(buf, r.codec, unit, at == 0, end == len(body))
 		} else {
-			buf = append(buf, r.descriptor(at == 0, end == len(body), len(payloads) == 0))
+			buf = append(buf, r.descriptor(at == 0, end == len(body)))
 		}
 		buf = append(buf, body[at:end]...)
 		payloads, buf = append(payloads, buf), buf[len(buf):]
@@ -238,20 +242,40 @@ func (r *repacketizer) appendPayloads(payloads [][]byte, unit []byte) [][]byte {
 	return payloads
 }
 
-// descriptor returns the shortest payload header of VP8 (RFC 7741 §4.2), VP9 (RFC 9628 §4.2) or AV1.
-func (r *repacketizer) descriptor(startsUnit, endsUnit, startsFrame bool) byte {
-	bit := func(isSet bool, value byte) byte {
-		if isSet {
-			return value
+// descriptor returns the shortest payload header of VP8 (RFC 7741 §4.2) or VP9 (RFC 9628 §4.2).
+func (r *repacketizer) descriptor(isFirst, isLast bool) byte {
+	if r.codec == rtp.VP8 {
+		return bit(isFirst, 0x10)
+	}
+	return bit(!r.isKey, 0x40) | bit(isFirst, 0x08) | bit(isLast, 0x04)
+}
+
+func bit(isSet bool, value byte) byte {
+	if isSet {
+		return value
+	}
+	return 0
+}
+
+// packOBUs returns the payloads of a temporal unit. All but the last end inside an OBU: Chromium takes any other packet
+// for the end of a frame, and cannot combine such frames.
+func packOBUs(obus [][]byte, isKey bool) (payloads [][]byte) {
+	const continues, isContinued, startsSequence = 0x80, 0x40, 0x08
+	const sizeLen, minElement = 2, 4
+	start := func(header byte) []byte { return append(make([]byte, 0, maxPayload), header) }
+	p := start(bit(isKey, startsSequence))
+	add := func(element []byte) { p = append(binary.AppendUvarint(p, uint64(len(element))), element...) }
+	for _, obu := range obus {
+		if len(obu) < 2 { // a temporal delimiter, which is not sent over RTP
+			continue
 		}
-		return 0
+		for len(p)+sizeLen+len(obu)+minElement > maxPayload {
+			n := min(maxPayload-len(p)-sizeLen, len(obu)-1)
+			add(obu[:n])
+			p[0] |= isContinued
+			payloads, p, obu = append(payloads, p), start(continues), obu[n:]
+		}
+		add(obu)
 	}
-	switch r.codec {
-	case rtp.VP8:
-		return bit(startsUnit, 0x10)
-	case rtp.VP9:
-		return bit(!r.isKey, 0x40) | bit(startsUnit, 0x08) | bit(endsUnit, 0x04)
-	default:
-		return bit(!startsUnit, 0x80) | bit(!endsUnit, 0x40) | 0x10 | bit(r.isKey && startsFrame, 0x08)
-	}
+	return append(payloads, bytes.Clone(p))
 }
