@@ -46,6 +46,7 @@ type Config struct {
 	Sources   SourceStore
 	Channels  []string // paths of the linear channels
 	Listeners []ViewerListener
+	HasWebRTC bool
 	Settings  func() []Setting
 	Lists     func() []channellist.Status
 }

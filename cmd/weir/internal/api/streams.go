@@ -175,7 +175,7 @@ func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Tra
 		case scheme.HTTP && s.splitter != nil:
 			urls.Player, urls.HLS, urls.DASH = at("/"), at("/index.m3u8"), at("/manifest.mpd")
 			urls.MP4, urls.TS, urls.FLV = at("/live.mp4"), at(".ts"), at(".flv")
-			if slices.ContainsFunc(s.cfg.Listeners, func(l ViewerListener) bool { return l.Scheme == "webrtc" }) {
+			if s.cfg.HasWebRTC {
 				urls.WHEP = at("/whep")
 			}
 			for _, t := range tracks {

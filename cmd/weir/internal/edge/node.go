@@ -211,7 +211,7 @@ func (n *Node) addAdmin(
 	n.Metrics.MustRegister(n.Admin)
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
-		Settings: n.reloader.settings, Lists: n.lists.Lists,
+		Settings: n.reloader.settings, Lists: n.lists.Lists, HasWebRTC: n.Front.Addr("webrtc") != nil,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, _ := l.addr.(*net.TCPAddr); addr != nil {
