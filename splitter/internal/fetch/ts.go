@@ -1,0 +1,65 @@
+package fetch
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"weir/proxy/sdp"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+)
+
+// A TSSource is the live.Source for MPEG-TS in a byte stream, such as an HTTP response.
+type TSSource struct {
+	*tsrtp.Packetizer
+	Reader    io.Reader
+	Name      string // of the byte stream in errors, such as "the response"
+	Interrupt func() // makes Reader fail
+	Release   func() // called by Close
+}
+
+// Description implements live.Source.
+func (s *TSSource) Description() *sdp.Session { return tsrtp.Description() }
+
+// Run implements live.Source.
+func (s *TSSource) Run(ctx context.Context, to live.Sink) error {
+	defer context.AfterFunc(ctx, s.Interrupt)()
+	align, buf := tsrtp.PacketAligner{}, make([]byte, 64<<10)
+	for s.Err == nil {
+		n, err := s.Reader.Read(buf)
+		now := time.Now()
+		align.Align(buf[:n], func(ts []byte) { s.Packetize(ts, now, to) })
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			return fmt.Errorf("%s ended: %w", s.Name, err)
+		}
+	}
+	return s.Err
+}
+
+// Close implements live.Source.
+func (s *TSSource) Close() {
+	s.Interrupt()
+	s.Release()
+}
+
+// Peek implements tsrtp.TSSource.
+func (s *TSSource) Peek(ctx context.Context, show func([]byte) bool) error {
+	defer context.AfterFunc(ctx, s.Interrupt)()
+	var early bytes.Buffer
+	in, align, buf := io.TeeReader(s.Reader, &early), tsrtp.PacketAligner{}, make([]byte, 64<<10)
+	for enough := false; !enough && early.Len() < tsrtp.MaxPeek; {
+		n, err := in.Read(buf)
+		align.Align(buf[:n], func(ts []byte) { enough = show(ts) || enough })
+		if err != nil && !enough {
+			return PreferTimeout(ctx, fmt.Errorf("%s ended: %w", s.Name, err))
+		}
+	}
+	s.Reader = io.MultiReader(&early, s.Reader)
+	return nil
+}
