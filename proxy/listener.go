@@ -27,6 +27,9 @@ type ProtocolServer struct {
 	// because two processes would read each other's datagrams. The socket stays open until ServePackets returns, so
 	// that it can notify its clients.
 	ServePackets func(ctx context.Context, l *PacketListener)
+	// DivertsSessions says that an upgrade need not end ServePackets. It stops reading the socket when
+	// PacketListener.HandedOver is closed, and its sessions drain on sockets of their own; see udp.Divert.
+	DivertsSessions bool
 }
 
 // A ProtocolProvider is a Mode that serves protocols other than HTTP and RTSP.
@@ -61,6 +64,8 @@ type PacketListener struct {
 	Accept func(client netip.AddrPort) (ctx context.Context, leave func(), err error)
 	// Count adds to the bytes that the listener has received and sent.
 	Count func(received, sent int)
+	// HandedOver is closed when the new process of an upgrade reads the socket, and also when the server must stop.
+	HandedOver <-chan struct{}
 }
 
 // ForTarget returns a Viewer for a request of the same client, which must then pass Admitter.Check. target is a

@@ -158,7 +158,7 @@ func (f *Front) Run(ctx context.Context) error {
 	for _, l := range []*listener{f.rtsp, f.rtsps} {
 		accepting.Go(func() { f.acceptRTSP(serving, l) })
 	}
-	stopUDP := f.serveProtocols(serving, &accepting)
+	releaseUDP, stopUDP := f.serveProtocols(serving, &accepting)
 	defer stopUDP()
 	if f.certs != nil {
 		wg.Go(func() { f.certs.watch(serving) })
@@ -177,7 +177,7 @@ func (f *Front) Run(ctx context.Context) error {
 	}
 	accepting.Wait() // so that the drain sees the last accepted connection
 	if f.handedOver.Load() {
-		stopUDP()
+		releaseUDP()
 	}
 	f.waitAfterHandOver(srv)
 	f.shutdown(srv)

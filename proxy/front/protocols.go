@@ -116,19 +116,20 @@ func (f *Front) protocolStatus() map[string]*listenerStatus {
 	return all
 }
 
-// serveProtocols starts the servers of all ports. accepting is done when the TCP listeners have been closed. The
-// result stops the UDP servers and waits for them; it may be called more than once.
-func (f *Front) serveProtocols(ctx context.Context, accepting *sync.WaitGroup) (stopUDP func()) {
+// serveProtocols starts the servers of all ports. accepting is done when the TCP listeners have been closed.
+// releaseUDP makes the UDP servers stop reading their ports. stopUDP stops them, and waits for them.
+func (f *Front) serveProtocols(ctx context.Context, accepting *sync.WaitGroup) (releaseUDP, stopUDP func()) {
 	var wg sync.WaitGroup
 	udp, cancel := context.WithCancel(ctx)
+	reading, releaseUDP := context.WithCancel(udp)
 	for _, p := range f.ports {
 		if s, ok := p.Listener.(*packetSocket); ok {
-			wg.Go(func() { f.servePackets(udp, p, s) })
+			wg.Go(func() { f.servePackets(udp, reading, p, s) })
 		} else {
 			accepting.Go(func() { f.acceptConns(ctx, p) })
 		}
 	}
-	return func() { cancel(); wg.Wait() }
+	return releaseUDP, func() { cancel(); wg.Wait() }
 }
 
 func (f *Front) acceptConns(ctx context.Context, p protocolPort) {
@@ -173,11 +174,14 @@ func (s *packetSocket) Accept() (net.Conn, error) { return nil, errors.ErrUnsupp
 func (s *packetSocket) Addr() net.Addr            { return s.socket.LocalAddr() }
 func (s *packetSocket) Close() error              { s.isClosed.Store(true); return nil }
 
-func (f *Front) servePackets(ctx context.Context, p protocolPort, s *packetSocket) {
+func (f *Front) servePackets(ctx, reading context.Context, p protocolPort, s *packetSocket) {
 	defer s.socket.Close()
+	if !p.server.DivertsSessions {
+		ctx = reading
+	}
 	l := &proxy.PacketListener{
-		UDPConn: s.socket,
-		Count:   func(in, out int) { p.in.Add(uint64(in)); p.out.Add(uint64(out)) },
+		UDPConn: s.socket, HandedOver: reading.Done(),
+		Count: func(in, out int) { p.in.Add(uint64(in)); p.out.Add(uint64(out)) },
 		Accept: func(client netip.AddrPort) (context.Context, func(), error) {
 			if s.isClosed.Load() {
 				return nil, nil, &proxy.Refusal{Reason: proxy.Draining}

@@ -1,0 +1,14 @@
+//go:build !linux
+
+package udp
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+)
+
+// Divert needs Linux.
+func Divert(*net.UDPConn, netip.Addr, netip.AddrPort) (*net.UDPConn, error) {
+	return nil, errors.ErrUnsupported
+}
