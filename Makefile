@@ -2,14 +2,15 @@
 
 GO       ?= go
 # Players, proxies and tools for the end-to-end tests, and gcc for the race detector.
-PROGRAMS := curl ffmpeg ffprobe gst-launch-1.0 gcc haproxy nginx icecast2 cvlc chromium-headless-shell man zsh fish systemd-analyze promtool
+PROGRAMS := curl ffmpeg ffprobe gst-launch-1.0 gcc haproxy nginx icecast2 cvlc chromium-headless-shell man zsh fish systemd-analyze promtool \
+            srt-live-transmit
 ELEMENTS := playbin rtspsrc rtph264depay rtph264pay rtpmp4gdepay rtpmp4gpay h264parse avdec_h264 avdec_aac openh264enc avenc_aac qtdemux \
             rtmp2src rtmp2sink flvmux flvdemux
 FILES    := /usr/lib/nginx/modules/ngx_stream_module.so /usr/lib/nginx/modules/ngx_rtmp_module.so \
             /usr/lib/*/girepository-1.0/GstRtspServer-1.0.typelib \
             /usr/lib/python3/dist-packages/gi
 PACKAGES := curl ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-base gstreamer1.0-plugins-good \
-            gstreamer1.0-plugins-bad gstreamer1.0-libav gstreamer1.0-rtsp gir1.2-gst-rtsp-server-1.0 python3-gi \
+            gstreamer1.0-plugins-bad gstreamer1.0-libav gstreamer1.0-rtsp srt-tools gir1.2-gst-rtsp-server-1.0 python3-gi \
             haproxy nginx libnginx-mod-stream libnginx-mod-rtmp icecast2 vlc-bin vlc-plugin-base chromium-headless-shell gcc libc6-dev man-db zsh fish systemd prometheus
 PLAYERS  := build/players/hls.min.js build/players/dash.all.min.js build/players/shaka-player.compiled.js \
             build/players/axe.min.js
@@ -105,6 +106,7 @@ soak: deps ## run the long tests: all kinds of viewers for SOAK=10m, then repeat
 	$(STRICT) ./cmd/weir/e2e/cluster -args -strict -partition 12s
 	$(STRICT) -run Crash ./cmd/weir/e2e/cache -args -strict -kills 20
 	$(STRICT) -run 'Drain|Scrapes' ./cmd/weir/e2e/node -args -strict -scrapes 1000
+	$(STRICT) -run SRTBadNetworks ./cmd/weir/e2e/media -args -strict
 	$(STRICT) -run 'OneSender|MulticastSource|Browsers|Survive|RelayPlayers' $(addprefix ./cmd/weir/e2e/,multicast browser media) -args -strict
 	$(TESTS) -timeout 10m -run FailoverMany ./passthrough/relay -args -sessions 1000
 	$(GO) test -vet=off -timeout 15m -run LongPlayback ./cmd/weir/e2e/browser -args -play 1m

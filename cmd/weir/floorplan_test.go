@@ -24,7 +24,8 @@ const (
 		"splitter/internal/format/* "
 	core   = " splitter/internal/live "
 	shared = " splitter/internal/web splitter/internal/fetch splitter/internal/remux splitter/internal/netio " +
-		"splitter/internal/election splitter/internal/push splitter/internal/publish splitter/internal/vod/... "
+		"splitter/internal/election splitter/internal/push splitter/internal/publish splitter/internal/vod/... " +
+		"splitter/internal/srtconn "
 
 	// base is what every service and mode may import.
 	base = system + formats + contract + endpoints
@@ -48,7 +49,7 @@ var floorPlan = []layer{
 	{"splitter/internal/format/codec", system + formats},
 	{media, system + formats + contract + media}, // formats know no feeds and no viewers
 	{core, base + media},
-	{"splitter/internal/netio", base + media},
+	{"splitter/internal/netio splitter/internal/srtconn", base + media},
 	{"splitter/internal/vod/...", base + media + core + "splitter/internal/vod/*"},
 	{"splitter/internal/push", base + core + "splitter/internal/election"},
 	{shared, base + media + core},

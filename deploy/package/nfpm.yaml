@@ -60,6 +60,9 @@ contents:
   - src: LICENSE
     dst: /usr/share/doc/weir/copyright
     file_info: {mode: 0644}
+  - src: NOTICE
+    dst: /usr/share/doc/weir/NOTICE
+    file_info: {mode: 0644}
 
 scripts:
   preinstall: deploy/package/user.sh

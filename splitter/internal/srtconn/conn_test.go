@@ -1,0 +1,289 @@
+package srtconn
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/datarhei/gosrt/packet"
+
+	"weir/proxy/proxytest"
+)
+
+const (
+	testRTT        = 80 * time.Millisecond
+	testPassphrase = "correct-horse"
+)
+
+var testConfig = Config{Latency: 400 * time.Millisecond, WriteTimeout: 5 * time.Second}
+
+func inBubble(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+}
+
+func TestLossIsRepaired(t *testing.T) {
+	for _, s := range []setup{
+		{testConfig, true, "", 0}, {testConfig, false, "", 0},
+		{testConfig, true, testPassphrase, 32}, {testConfig, false, testPassphrase, 16},
+	} {
+		inBubble(t, fmt.Sprint(s.callerSends, s.keySize), func(t *testing.T) {
+			from, to := newLink(testRTT, 0.05).connect(t, s)
+			transfer(t, from, to, 500, frameInterval)
+			for _, got := range []Stats{from.Stats(), to.Stats()} {
+				if share := float64(got.Lost) / float64(got.Packets); share < 0.03 || share > 0.07 || got.Dropped > 0 ||
+					got.Retransmitted < got.Lost || got.Retransmitted > 4*got.Lost || got.KeyBits != 8*s.keySize ||
+					got.RTT.Round(10*time.Millisecond) != testRTT {
+					t.Errorf("%+v", got)
+				}
+			}
+		})
+	}
+}
+
+// gosrt's receiver does not follow the sender's clock. Here, 1% is 300 ms by the end.
+func TestClockDrift(t *testing.T) {
+	for _, speed := range []float64{0.99, 1.01} {
+		inBubble(t, fmt.Sprint(speed), func(t *testing.T) {
+			l := newLink(testRTT, 0)
+			l.set(0.02, func(b []byte) bool {
+				binary.BigEndian.PutUint32(b[8:], uint32(float64(word(b, 2))*speed))
+				return true
+			})
+			from, to := l.connect(t, setup{Config: testConfig, callerSends: true})
+			delays := transfer(t, from, to, 750, time.Duration(float64(frameInterval)/speed))
+			early, late := slices.Min(delays[50:300]), slices.Min(delays[450:700])
+			if (late - early).Abs() > 2*tickInterval {
+				t.Errorf("the delay went from %v to %v", early, late)
+			}
+		})
+	}
+}
+
+// gosrt returns EOF for a write of more than 1,024 packets.
+func TestLargeKeyframe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, perInstant := newLink(testRTT, 0), map[time.Time]int{}
+		l.set(0.02, func(b []byte) bool {
+			if isData(b) && b[4]&4 == 0 {
+				perInstant[time.Now()]++
+			}
+			return true
+		})
+		from, to := l.connect(t, setup{Config: testConfig})
+		keyframe := noise()[:2<<20]
+		proxytest.Must(t, from.Send(t.Context(), keyframe))
+		if !bytes.Equal(receive(t, to, len(keyframe)), keyframe) {
+			t.Error("the keyframe is damaged")
+		}
+		l.set(0, nil)
+		for _, n := range perInstant {
+			if n > peakPackets {
+				t.Fatalf("%d packets were sent at once", n)
+			}
+		}
+	})
+}
+
+func TestKeyRotation(t *testing.T) {
+	for _, callerSends := range []bool{true, false} {
+		inBubble(t, fmt.Sprint(callerSends), func(t *testing.T) {
+			l, changes, key := newLink(testRTT, 0), 0, byte(1)
+			l.set(0.05, func(b []byte) bool {
+				if isData(b) && bytes.Contains(frame(0), b[headerSize:]) {
+					t.Error("a packet is in the clear")
+				}
+				if isData(b) && b[4]&4 == 0 && b[4]>>3&3 != key {
+					changes, key = changes+1, b[4]>>3&3
+				}
+				return true
+			})
+			s := setup{testConfig, callerSends, testPassphrase, 24}
+			s.KeyLifetime = 500
+			from, to := l.connect(t, s)
+			transfer(t, from, to, 250, frameInterval)
+			if l.set(0, nil); changes < 5 {
+				t.Errorf("the key has changed %d times", changes)
+			}
+		})
+	}
+}
+
+func TestSequenceNumbersWrapAround(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, to := newLink(testRTT, 0.05).connect(t, setup{testConfig, true, testPassphrase, 16})
+		from.await(t.Context(), func() bool { //nolint:errcheck // it succeeds
+			s := from.half.(*sender)
+			s.first, s.message = 1<<31-300, 1<<26-300
+			return true
+		})
+		to.await(t.Context(), func() bool { to.half.(*receiver).next = 1<<31 - 300; return true }) //nolint:errcheck
+		transfer(t, from, to, 50, frameInterval)
+	})
+}
+
+func TestLastPacketIsRepaired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink(testRTT, 0)
+		l.set(0, func(b []byte) bool { return !isData(b) || b[4]&4 != 0 })
+		from, to := l.connect(t, setup{Config: testConfig})
+		proxytest.Must(t, errors.Join(from.Send(t.Context(), []byte("last")), from.Flush(t.Context())))
+		from.Close()
+		<-to.Done()
+		if got := receive(t, to, 4); string(got) != "last" || !errors.Is(to.Err(), ErrShutdown) {
+			t.Errorf("got %q and %v", got, to.Err())
+		}
+	})
+}
+
+func TestGapIsSkippedAfterTheLatency(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink(testRTT, 0)
+		l.set(0, func(b []byte) bool { return !bytes.HasSuffix(b, []byte("lost")) })
+		from, to := l.connect(t, setup{Config: testConfig})
+		for _, text := range []string{"lost", "kept"} {
+			time.Sleep(2 * tickInterval)
+			proxytest.Must(t, from.Send(t.Context(), []byte(text)))
+		}
+		began := time.Now()
+		got := receive(t, to, 4)
+		waited := time.Since(began) - testRTT/2 - testConfig.Latency
+		if s := to.Stats(); string(got) != "kept" || s.Dropped != 1 || waited < 0 || waited > 3*tickInterval {
+			t.Errorf("got %q %v after the latency: %+v", got, waited, s)
+		}
+	})
+}
+
+func TestCutLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink(testRTT, 0)
+		from, to := l.connect(t, setup{Config: testConfig})
+		time.Sleep(time.Minute) // on keep-alives alone
+		l.set(1, nil)
+		for i := range 75 {
+			proxytest.Must(t, from.Send(t.Context(), frame(i)))
+			time.Sleep(frameInterval)
+		}
+		l.set(0, nil)
+		time.Sleep(2 * time.Second)
+		to.Receive(t.Context(), make([]byte, 75*frameSize)) //nolint:errcheck // what could still be repaired
+		transfer(t, from, to, 25, frameInterval)
+		if from.Stats().Dropped == 0 || to.Stats().Dropped == 0 {
+			t.Errorf("no drops are counted: %+v, %+v", from.Stats(), to.Stats())
+		}
+		l.set(1, nil)
+		time.Sleep(idleTimeout + time.Second)
+		if !errors.Is(from.Err(), ErrIdle) || !errors.Is(to.Err(), ErrIdle) {
+			t.Errorf("after a long cut: %v and %v", from.Err(), to.Err())
+		}
+	})
+}
+
+func TestPeerThatDoesNotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink(testRTT, 0)
+		l.set(0, func(b []byte) bool {
+			if word(b, 0) == 1<<31|uint32(packet.CTRLTYPE_ACK)<<16 {
+				clear(b[headerSize+12:][:4]) // the free buffer
+			}
+			return true
+		})
+		from, _ := l.connect(t, setup{Config: testConfig})
+		var err error
+		for ; err == nil; time.Sleep(frameInterval) {
+			err = from.Send(t.Context(), frame(0))
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Error(err)
+		}
+	})
+}
+
+func TestBuffersAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, to := newLink(0, 0).connect(t, setup{Config: testConfig})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Nanosecond)
+		defer cancel()
+		queued := 0
+		for from.Send(ctx, noise()) == nil {
+			queued += len(noise())
+		}
+		proxytest.Must(t, errors.Join(from.Send(t.Context(), frame(0)), from.Flush(t.Context())))
+		held, _ := to.Receive(t.Context(), make([]byte, 2*maxBuffered))
+		if queued != maxBuffered || held > maxBuffered || to.Stats().Dropped == 0 {
+			t.Errorf("the sender queued %d bytes, and the receiver held %d", queued, held)
+		}
+	})
+}
+
+func TestFalseLossReportsAtMostDoubleTheRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink(testRTT, 0)
+		from, to := l.connect(t, setup{Config: testConfig})
+		l.set(0, func(b []byte) bool { // each ACK becomes a NAK for everything
+			if word(b, 0) == 1<<31|uint32(packet.CTRLTYPE_ACK)<<16 {
+				b[1] = byte(packet.CTRLTYPE_NAK)
+				binary.BigEndian.PutUint64(b[headerSize:], uint64(from.peer.firstSeq|1<<31)<<32|uint64(word(b, 4)))
+				copy(b[headerSize+8:], bytes.Repeat(b[headerSize+4:][:4], 5))
+			}
+			return true
+		})
+		transfer(t, from, to, 250, frameInterval)
+		if s := from.Stats(); s.Retransmitted < maxCredit || s.Retransmitted > s.Packets+maxCredit {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
+type discardSocket struct{ Socket }
+
+func (discardSocket) Write(Route, ...[]byte) {}
+
+// FuzzPackets gives both halves a series of datagrams, each preceded by its length.
+func FuzzPackets(f *testing.F) {
+	_, km, _ := newKeyring(testPassphrase, 16)
+	var seed []byte
+	control := func(kind packet.CtrlType, sub packet.CtrlSubType, body []byte) []byte {
+		return marshal(packet.PacketHeader{IsControlPacket: true, ControlType: kind, SubType: sub,
+			TypeSpecific: 1}, body)
+	}
+	for _, b := range [][]byte{
+		marshal(packet.PacketHeader{PacketSequenceNumber: wrap(3), KeyBaseEncryptionFlag: 1}, []byte("data")),
+		marshal(packet.PacketHeader{PacketSequenceNumber: wrap(1 << 20), KeyBaseEncryptionFlag: 1}, []byte("far")),
+		control(packet.CTRLTYPE_NAK, 0, []byte{0x80, 0, 0, 0, 0, 0, 0, 2}), control(packet.CTRLTYPE_ACKACK, 0, nil),
+		control(packet.CTRLTYPE_ACK, 0, encode(&packet.CIFACK{LastACKPacketSequenceNumber: wrap(1)})),
+		control(packet.CTRLTYPE_USER, packet.EXTTYPE_KMREQ, encode(km)),
+	} {
+		seed = append(append(seed, byte(len(b))), b...)
+	}
+	f.Add(seed, true)
+	f.Add(seed, false)
+	f.Fuzz(func(t *testing.T, in []byte, isSender bool) {
+		keys, _ := openKeyring(testPassphrase, km)
+		c := newConn(discardSocket{}, peer{latency: time.Second, mtu: maxMTU, window: window}, keys,
+			Config{IsSender: isSender}, time.Now())
+		defer c.Close()
+		if isSender {
+			proxytest.Must(t, c.Send(t.Context(), frame(0)))
+		}
+		c.mu.Lock() // and call the half directly, so that a panic is not recovered
+		defer c.mu.Unlock()
+		for now := time.Now(); len(in) > 0; now = now.Add(50 * time.Millisecond) {
+			n := min(len(in), 1+int(in[0]))
+			if p := packet.NewPacket(nil); p.Unmarshal(in[1:n]) == nil {
+				c.half.tick(now)
+				c.half.handle(p, now)
+			}
+			if r, ok := c.half.(*receiver); ok && len(r.pending) > window {
+				t.Fatalf("%d packets are pending", len(r.pending))
+			}
+			in = in[n:]
+		}
+	})
+}

@@ -1,0 +1,230 @@
+package srtconn
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/datarhei/gosrt/packet"
+	"go.uber.org/zap"
+
+	"weir/proxy/proxytest"
+)
+
+// gosrt's listener ignores a repeated conclusion, so its callers fail if the fourth handshake is lost.
+func TestLostHandshakes(t *testing.T) {
+	for lost, name := range []string{"induction", "its response", "conclusion", "its response"} {
+		inBubble(t, name, func(t *testing.T) {
+			l, n := newLink(testRTT, 0), 0
+			l.set(0, func([]byte) bool { n++; return n-1 != lost })
+			began := time.Now()
+			from, to := l.connect(t, setup{testConfig, true, testPassphrase, 16})
+			if d := time.Since(began); d < handshakeInterval || d > 2*handshakeInterval {
+				t.Errorf("connected after %v", d)
+			}
+			transfer(t, from, to, 5, frameInterval)
+		})
+	}
+}
+
+func TestSlowDecision(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ids := newLink(testRTT, 0), make(chan string, 100)
+		socket := l.socket()
+		listener := NewListener(socket, zap.NewNop(), func(r *Request) {
+			ids <- r.StreamID()
+			time.Sleep(2 * time.Second)
+			r.Reject(RejectStatus(403))
+		})
+		proxytest.Go(t, func(ctx context.Context) { listener.Run(ctx, nil) })
+		_, err := dial(t, l.socket(), Call{Addr: socket.addr, StreamID: "read:cam1"}, testConfig)
+		if err == nil || err.Error() != "SRT rejection 1403: forbidden" || len(ids) != 1 || <-ids != "read:cam1" {
+			t.Errorf("got %v after %d requests", err, len(ids))
+		}
+	})
+}
+
+func TestPassphrases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := func(caller string, listener []string, want error) {
+			t.Helper()
+			l := newLink(testRTT, 0)
+			socket := l.socket()
+			serve(t, socket, nil, testConfig, listener...)
+			if _, err := dial(t, l.socket(), Call{Addr: socket.addr, Passphrase: caller},
+				testConfig); !errors.Is(err, want) {
+				t.Errorf("%q at %q: got %v, want %v", caller, listener, err, want)
+			}
+		}
+		f(testPassphrase, []string{testPassphrase}, nil)
+		f("wrong passphrase", []string{testPassphrase}, RejectBadSecret)
+		f("", []string{testPassphrase}, RejectUnsecure)
+		f(testPassphrase, nil, RejectUnsecure)
+	})
+}
+
+func TestTheLargerLatencyApplies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, wish := range []time.Duration{120 * time.Millisecond, time.Second} {
+			l := newLink(testRTT, 0)
+			socket := l.socket()
+			server := serve(t, socket, nil, testConfig)
+			c, err := dial(t, l.socket(), Call{Addr: socket.addr}, Config{IsSender: true, Latency: wish})
+			proxytest.Must(t, err)
+			a, b := c.Stats().Latency, (<-server.conns).Stats().Latency
+			if want := max(wish, testConfig.Latency); a != want || b != want {
+				t.Errorf("got %v and %v, want %v", a, b, want)
+			}
+		}
+	})
+}
+
+func conclusion(id, cookie uint32) packet.CIFHandshake {
+	h := newHandshake(packet.HSTYPE_CONCLUSION, id, 1, Route{})
+	h.IsRequest, h.SynCookie, h.HasHS, h.SRTHS = true, cookie, true, newExtension(0)
+	return h
+}
+
+func TestUnsupportedCallers(t *testing.T) {
+	f := func(want Rejection, edit func(*packet.CIFHandshake), extension ...byte) {
+		t.Helper()
+		h := conclusion(1, 0)
+		edit(&h)
+		if got := parseHandshake(append(encode(&h), extension...)).check(); got != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+	f(0, func(h *packet.CIFHandshake) { h.SRTHS.SRTVersion = 0x010300 })
+	f(rejectVersion, func(h *packet.CIFHandshake) { h.Version = 4 })
+	f(rejectRogue, func(h *packet.CIFHandshake) { h.HasHS = false })
+	f(rejectRogue, func(h *packet.CIFHandshake) { h.MaxTransmissionUnitSize = 76 })
+	f(rejectMessageAPI, func(h *packet.CIFHandshake) { h.SRTHS.SRTFlags.STREAM = true })
+	f(rejectCongestion, func(h *packet.CIFHandshake) { h.HasCongestionCtl, h.CongestionCtl = true, "file" })
+	f(rejectFilter, func(*packet.CIFHandshake) {}, 0, 7, 0, 1, 0, 'c', 'e', 'f')
+	f(rejectGroup, func(*packet.CIFHandshake) {}, 0, 8, 0, 1, 0, 0, 0, 0)
+}
+
+func TestHandshakeFloodKeepsNoState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink(0, 0)
+		socket, other := l.socket(), l.socket()
+		server := serve(t, socket, nil, Config{IsSender: true, WriteTimeout: time.Second})
+		viewer, err := dial(t, l.socket(), Call{Addr: socket.addr}, testConfig)
+		proxytest.Must(t, err)
+		from, stolen := <-server.conns, server.cookies.Get(proxytest.Addr(3).String())
+		stop := proxytest.Go(t, func(ctx context.Context) {
+			for id := uint32(1); ctx.Err() == nil; id++ {
+				induction := newHandshake(packet.HSTYPE_INDUCTION, id, 1, Route{})
+				shutdown := marshal(packet.PacketHeader{
+					IsControlPacket: true, ControlType: packet.CTRLTYPE_SHUTDOWN, DestinationSocketId: viewer.peer.id,
+				}, nil)
+				other.Write(Route{Remote: socket.addr}, marshalHandshake(induction, 0, time.Now()), shutdown,
+					marshalHandshake(conclusion(id, 0), 0, time.Now()), marshalHandshake(conclusion(id, stolen),
+						0, time.Now()))
+				time.Sleep(200 * time.Microsecond)
+			}
+		})
+		transfer(t, from, viewer, 25, frameInterval)
+		stop()
+		server.mu.Lock()
+		defer server.mu.Unlock()
+		if n := len(server.byID) + len(server.byCaller) + server.pending; n != 2 || viewer.Stats().Lost > 0 {
+			t.Errorf("%d entries for one viewer, which has %+v", n, viewer.Stats())
+		}
+		if response := <-other.inbox; len(response.b) > headerSize+handshakeSize {
+			t.Errorf("the response has %d bytes", len(response.b))
+		}
+	})
+}
+
+func TestPendingCallersAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink(0, 0)
+		socket, caller := l.socket(), l.socket()
+		listener := NewListener(socket, zap.NewNop(), func(*Request) { <-t.Context().Done() })
+		proxytest.Go(t, func(ctx context.Context) { listener.Run(ctx, nil) })
+		for id := range uint32(maxPending + 1) {
+			h := conclusion(id, listener.cookies.Get(caller.addr.String()))
+			caller.Write(Route{Remote: socket.addr}, marshalHandshake(h, 0, time.Now()))
+			synctest.Wait()
+		}
+		if len(caller.inbox) != 1 ||
+			rejectionOf(parseHandshake((<-caller.inbox).b[headerSize:]).HandshakeType) != rejectBacklog {
+			t.Error("the last caller was not the only one to be rejected")
+		}
+	})
+}
+
+func listenUDP(t testing.TB, ip net.IP) *net.UDPConn {
+	c, err := net.ListenUDP("udp", &net.UDPAddr{IP: ip})
+	proxytest.Must(t, err)
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+// gosrt cannot take a socket. Here a second listener inherits that of the first, whose connection goes on. The
+// socket is bound to all addresses, and must respond from the one that is called.
+func TestInheritedSocket(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs udp.Divert")
+	}
+	socket, handedOver := listenUDP(t, nil), make(chan struct{})
+	file, err := socket.File()
+	proxytest.Must(t, err)
+	inherited, err := net.FilePacketConn(file)
+	proxytest.Must(t, errors.Join(err, file.Close()))
+	t.Cleanup(func() { inherited.Close() })
+	to := Call{Addr: netip.AddrPortFrom(netip.MustParseAddr(proxytest.Host()),
+		socket.LocalAddr().(*net.UDPAddr).AddrPort().Port())}
+	cfg := Config{Latency: time.Minute, WriteTimeout: time.Minute}
+	connect := func(s server) (caller, accepted *Conn) {
+		c, err := dial(t, NewSocket(listenUDP(t, net.IPv4(127, 0, 0, 1)), nil), to, Config{IsSender: true})
+		proxytest.Must(t, err)
+		return c, <-s.conns
+	}
+	first := &divertWatcher{NewSocket(socket, nil), make(chan struct{})}
+	oldCaller, oldConn := connect(serve(t, first, handedOver, cfg))
+	close(handedOver)
+	<-first.diverted
+	newCaller, newConn := connect(serve(t, NewSocket(inherited.(*net.UDPConn), nil), nil, cfg))
+	proxytest.Must(t, errors.Join(oldCaller.Send(t.Context(), frame(1)), newCaller.Send(t.Context(), frame(2))))
+	if !bytes.Equal(receive(t, oldConn, frameSize), frame(1)) || !bytes.Equal(receive(t, newConn, frameSize),
+		frame(2)) {
+		t.Error("a frame is damaged")
+	}
+}
+
+type divertWatcher struct {
+	Socket
+	diverted chan struct{}
+}
+
+func (w *divertWatcher) Divert(r Route) (Socket, error) {
+	defer close(w.diverted)
+	return w.Socket.Divert(r)
+}
+
+func FuzzHandshake(f *testing.F) {
+	h := conclusion(1, 0)
+	_, h.SRTKM, _ = newKeyring(testPassphrase, 16)
+	h.HasKM, h.HasSID, h.StreamId = true, true, "read:cam"
+	f.Add(encode(&h))
+	f.Add(append(encode(&h), 0)) // panics in gosrt
+	f.Fuzz(func(t *testing.T, body []byte) {
+		h := parseHandshake(body)
+		if h == nil {
+			return
+		}
+		if _, why := (&Request{hello: h}).openKeys([]string{testPassphrase}); why == 0 {
+			if p := h.peer(Route{}, Config{}); p.mtu < minMTU || p.mtu > maxMTU || p.window > window {
+				t.Errorf("%+v", p)
+			}
+		}
+	})
+}
