@@ -24,6 +24,7 @@ var Schemes = map[string]Scheme{
 	"https": {Port: "443", Dialed: true, HTTP: true, TLS: true},
 	"rtmp":  {Port: "1935", Dialed: true},
 	"rtmps": {Port: "443", Dialed: true, TLS: true},
+	"srt":   {},
 	"udp":   {},
 	"rtp":   {},
 	"file":  {}, // an SDP file
@@ -45,6 +46,6 @@ func (l *Link) Secure(ctx context.Context) (net.Conn, error) {
 // RTSP reports whether the peer is an RTSP server. It can be false only for a link that was dialed with AnySource.
 func (l *Link) RTSP() bool { return Schemes[l.URL.Scheme].Relayable }
 
-// Dialed reports whether the link has a connection. If not, as for UDP sources and SDP files, its Conn supports only
-// Close.
+// Dialed reports whether the link has a connection. If not, as for UDP and SRT sources and SDP files, its Conn
+// supports only Close.
 func (l *Link) Dialed() bool { return Schemes[l.URL.Scheme].Dialed }

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/source"
 	"weir/splitter/flow"
 	"weir/splitter/internal/protocol"
+	"weir/splitter/internal/protocol/srt"
 	"weir/splitter/internal/protocol/webrtc"
 	"weir/splitter/internal/publish"
 	"weir/splitter/multicast"
@@ -84,6 +86,10 @@ type Options struct {
 	WebRTCAddress string
 	// ICEServers lists the STUN and TURN servers that WebRTC clients are told of, separated by commas or spaces.
 	ICEServers string
+	// SRTLatency is how long a lost packet is waited for on the connections of -srt, unless the client asks for more.
+	SRTLatency time.Duration // default 120ms
+	// SRTPassphrases lists the passphrases of -srt as PATH=PASSPHRASE, separated by white space.
+	SRTPassphrases string
 }
 
 // Flags declares the splitter's flags. It is a proxy.ModeRegistrar.
@@ -101,9 +107,9 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.StringVar(&o.MulticastInterface, "splitter.multicast-interface", "",
 		"`name` of the network interface for multicast. Empty uses the routing table")
 	fs.Var((*pushList)(&o.Push), "splitter.push",
-		"`PATH=URL` sends a stream continuously, such as /live/cam=udp://239.1.1.1:5004; repeatable. rtmp:// and "+
-			"rtmps:// publish to a server. udp:// is MPEG-TS and rtp:// is MPEG-TS in RTP; their options follow #, "+
-			"separated by commas: plain, rate=8M, ttl=N, interface=NAME, broadcast, name=TEXT, silent")
+		"`PATH=URL` sends a stream continuously, such as /live/cam=udp://239.1.1.1:5004; repeatable. rtmp://, "+
+			"rtmps:// and srt:// publish to a server. udp:// is MPEG-TS and rtp:// is MPEG-TS in RTP; their options "+
+			"follow #, separated by commas: plain, rate=8M, ttl=N, interface=NAME, broadcast, name=TEXT, silent")
 	fs.Var((*pushList)(&o.Publish), "publish",
 		"`PATH` at and below which encoders may publish, such as /live/; repeatable. With #fallback=PATH, viewers see "+
 			"that stream or looped VOD asset while no encoder delivers")
@@ -146,6 +152,12 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.Var((*iceServerList)(&o.ICEServers), "webrtc.ice-server",
 		"`URI` of a server that WebRTC clients are told of, as stun:HOST[:PORT] or turn:USER:PASSWORD@HOST[:PORT]; "+
 			"repeatable. Only clients that cannot reach the -webrtc port need one")
+	fs.DurationVar(&o.SRTLatency, "srt.latency", source.DefaultSRTLatency,
+		"how long a lost packet is waited for on the connections of -srt, from 20ms to 10s. It should be at least four "+
+			"round-trip times. A client may ask for more")
+	fs.Var((*passphraseList)(&o.SRTPassphrases), "srt.passphrase",
+		"`PATH=PASSPHRASE` requires AES encryption from the publishers and viewers of -srt at and below PATH; "+
+			"repeatable. The longest PATH applies, and may have several passphrases, each of 10 to 80 bytes")
 	return func(env proxy.Env) (proxy.Mode, error) {
 		if f := fs.Lookup(webrtc.Protocol); f != nil { // declared by package front
 			o.WebRTC = f.Value.String() != ""
@@ -184,6 +196,18 @@ func (l *iceServerList) String() string { return webrtc.RedactICEServers(string(
 // Set implements flag.Value.
 func (l *iceServerList) Set(s string) error { return (*pushList)(l).Set(s) }
 
+// A passphraseList is a repeatable flag.
+type passphraseList string
+
+// String implements flag.Value. It leaves out the passphrases.
+func (l *passphraseList) String() string { return srt.RedactPassphrases(string(*l)) }
+
+// Set implements flag.Value.
+func (l *passphraseList) Set(s string) error {
+	*l += passphraseList(s + "\n")
+	return nil
+}
+
 // Validate returns all invalid options in one error, each with the name of its flag.
 func (o *Options) Validate() error {
 	var errs []error
@@ -206,6 +230,12 @@ func (o *Options) Validate() error {
 	}
 	if _, err := webrtc.ParseOptions(o.WebRTCAddress, o.ICEServers); err != nil {
 		errs = append(errs, err)
+	}
+	if _, err := srt.ParsePassphrases(o.SRTPassphrases); err != nil {
+		errs = append(errs, fmt.Errorf("-srt.passphrase %w", err))
+	}
+	if err := source.CheckSRTLatency(cmp.Or(o.SRTLatency, source.DefaultSRTLatency)); err != nil {
+		errs = append(errs, fmt.Errorf("-srt.latency %v: %w", o.SRTLatency, err))
 	}
 	if o.Linger < 0 {
 		bad("-splitter.linger", o.Linger, "0 or more")

@@ -8,6 +8,7 @@
 package splitter
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -16,11 +17,13 @@ import (
 	"sync"
 
 	"weir/proxy"
+	"weir/proxy/source"
 	"weir/splitter/flow"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol"
+	"weir/splitter/internal/protocol/srt"
 	"weir/splitter/internal/protocol/webrtc"
 	"weir/splitter/internal/pull"
 	"weir/splitter/internal/vod"
@@ -76,6 +79,8 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 		Linger:  o.Linger,
 		HLSPart: o.Part, HLSWindow: o.Window, HLSMemory: int64(o.HLSMemory),
 	}
+	env.SRTLatency = cmp.Or(o.SRTLatency, source.DefaultSRTLatency)
+	env.SRTPassphrases, _ = srt.ParsePassphrases(o.SRTPassphrases) // validated above
 	env.VOD, _ = proxy.As[*vod.Library](node.Upstream)
 	if o.WebRTC {
 		options, _ := webrtc.ParseOptions(o.WebRTCAddress, o.ICEServers) // valid
@@ -86,7 +91,7 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	}
 	s := &Splitter{opt: o, env: env, pool: flow.NewFanoutPool(runtime.GOMAXPROCS(0), int64(o.Past))}
 	s.pool.SetLogger(env.Log)
-	s.puller = newPuller(o)
+	s.puller = s.newPuller()
 	env.Publishers = newHub(o, env, s.puller.Pull)
 	feeds := live.RegistryConfig{
 		Pull: env.Publishers.Pull, Publishing: env.Publishers,
@@ -113,9 +118,13 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	return s, nil
 }
 
-func newPuller(o Options) *pull.Puller {
+func (s *Splitter) newPuller() *pull.Puller {
+	o := s.opt
+	open := func(ctx context.Context, l *proxy.Link, with live.OpenSourceOptions) (live.Source, error) {
+		return s.servers.Open(ctx, l, with) // the servers are made later
+	}
 	return pull.New(pull.Config{
-		Open: protocol.Open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, ReconnectTimeout: o.Wait,
+		Open: open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, ReconnectTimeout: o.Wait,
 		FailbackDelay: o.Failback, Strict: o.Strict,
 	})
 }

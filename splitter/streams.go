@@ -18,6 +18,9 @@ import (
 // Running returns the live streams that are being pulled.
 func (s *Splitter) Running() []stream.ActiveStream { return s.env.Feeds.Running() }
 
+// SRTConnections returns the node's SRT connections, in no particular order.
+func (s *Splitter) SRTConnections() []stream.SRTConnection { return s.env.Feeds.SRTConnections() }
+
 // Snapshot returns the latest keyframe of a running stream. It starts no pull.
 func (s *Splitter) Snapshot(ctx context.Context, k stream.Key) (*stream.Snapshot, error) {
 	for _, f := range s.env.Feeds.AtPath(k.Path) {
@@ -38,7 +41,7 @@ const (
 // registry of its own, so it appears in no status, metric or event.
 func (s *Splitter) TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult {
 	feeds := live.NewRegistry(live.RegistryConfig{
-		Pull: newPuller(s.opt).Pull, Pool: s.pool, Upstream: from, Peers: proxy.Alone,
+		Pull: s.newPuller().Pull, Pool: s.pool, Upstream: from, Peers: proxy.Alone,
 		Log: s.env.Log.WithOptions(zap.IncreaseLevel(zap.ErrorLevel)), Metrics: prometheus.NewRegistry(),
 	})
 	feeds.JoinGrace = time.Hour // keeps the feed without a viewer

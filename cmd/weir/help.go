@@ -54,7 +54,7 @@ type flagGroup struct {
 var flagGroups = []flagGroup{
 	{"origin", "Origins", []string{"origin"}},
 	{"front", "Listeners and TLS", []string{
-		"rtsp", "rtsps", "http", "https", "rtmp", "rtmps", "webrtc", "tls", "front",
+		"rtsp", "rtsps", "http", "https", "rtmp", "rtmps", "srt", "webrtc", "tls", "front",
 	}},
 	{"splitter", "Live streams and VOD", []string{"splitter", "m3u", "publish"}},
 	{"passthrough", "Passthrough (reverse proxy)", []string{"passthrough"}},

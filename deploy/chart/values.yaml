@@ -23,6 +23,7 @@ ports:
   http: {port: 8080}
   # https: {port: 8443, servicePort: 443}
   # rtmp: {port: 1935}
+  # srt: {port: 8890, protocol: UDP}
   # rtp: {port: 8000, protocol: UDP, flag: splitter.udp}    # flag, if it differs from the name; "" sets none
 
 # WebRTC media must reach the pod that has answered the offer, so its port is a hostPort, and no port of the Service.

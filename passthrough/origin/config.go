@@ -69,7 +69,9 @@ func parseConfig(raw string) (*originConfig, []error) {
 	port := scheme.Port
 	if port == "" || u.Opaque != "" {
 		err := schemeError(slices.Collect(maps.Keys(defaultPorts())))
-		if known && port == "" {
+		if u.Scheme == "srt" {
+			err = fmt.Errorf("%w; for SRT, use -source PATH=srt://HOST:PORT", err)
+		} else if known && port == "" {
 			err = fmt.Errorf("%w; for multicast, use -source /tv/one=udp://@239.1.1.1:5004", err)
 		}
 		return nil, []error{err}

@@ -61,7 +61,8 @@ func Flags(fs *flag.FlagSet) *Options {
 	// package knows the addresses of origins.
 	fs.Var((*urlListFlag)(&o.Sources), "splitter.source",
 		"camera or other live source as `PATH=URL`, such as /cam/door=rtsp://10.0.0.9/stream1, with an rtsp(s), "+
-			"http(s), udp or rtp URL or an SDP file; repeatable. Options follow a #, separated by commas: always "+
+			"http(s), rtmp(s), srt, udp or rtp URL or an SDP file; repeatable. Options follow a #, separated by "+
+			"commas: always "+
 			"(pull without viewers), name=TEXT, logo=URL, group=TEXT, tvg-id=ID, transport=tcp|udp|auto, backup=URL, "+
 			"interface=NAME, program=N, and max, ca, fingerprint, header and probe as for -origin")
 	fs.StringVar(&o.Groups, "splitter.groups", "",

@@ -2,6 +2,7 @@ package origin
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -76,6 +77,8 @@ func parseTarget(path, target string) (*originConfig, []error) {
 	case proxy.Schemes[strings.ToLower(name)].Port != "":
 	case name == "file":
 		read = parseFileSource
+	case name == "srt":
+		read = parseSRTSource
 	case known:
 		read = parseUDPSource
 	default:
@@ -100,6 +103,23 @@ func parseUDPSource(raw string) (*originConfig, []error) {
 	}
 	scheme, _, _ := strings.Cut(raw, "://")
 	s := &originConfig{url: in.URL(scheme), port: strconv.Itoa(int(in.At.Port())), weight: 1}
+	return s, s.readOptions(options)
+}
+
+// parseSRTSource parses the URL and options of an srt:// source. One that listens is always on, since its encoder cannot
+// wait for a viewer.
+func parseSRTSource(raw string) (*originConfig, []error) {
+	raw, options, _ := strings.Cut(raw, "#")
+	u, err := url.Parse(raw)
+	if err != nil {
+		return nil, []error{errors.New("not a URL")}
+	}
+	srt, err := source.ParseSRT(u)
+	if err != nil {
+		return nil, []error{err}
+	}
+	u.RawQuery = cmp.Or(u.RawQuery, "transtype=live") // a pull puts the viewer's query in place of an empty one
+	s := &originConfig{url: u, port: u.Port(), weight: 1, always: srt.Listens}
 	return s, s.readOptions(options)
 }
 
@@ -139,13 +159,13 @@ func readRegularFile(name string) ([]byte, error) {
 
 func (c *originConfig) isRTSP() bool { return proxy.Schemes[c.url.Scheme].Relayable }
 
-// isDialed reports whether the balancer connects to a server. If not, the source pushes datagrams to the edge.
+// isDialed reports whether the balancer connects to a server. If not, the source comes in UDP datagrams.
 func (c *originConfig) isDialed() bool { return proxy.Schemes[c.url.Scheme].Dialed }
 
 // setInterface sets the network interface on which a multicast group is joined.
 func (c *originConfig) setInterface(value string) error {
 	switch {
-	case c.isDialed():
+	case c.isDialed(), c.url.Scheme == "srt":
 		return errors.New("only for udp://, rtp:// and SDP files")
 	case value == "":
 		return errors.New("must be the name of an interface, or its address")

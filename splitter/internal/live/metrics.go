@@ -40,7 +40,7 @@ func (r *Registry) registerMetrics() {
 		refused: auto.NewCounterVec(counter("refused_total", "Requests refused."), []string{"reason"}),
 	}
 	r.paths = &streamMetricsCollector{reg: r, byLabel: map[string]*StreamCounters{}}
-	r.cfg.Metrics.MustRegister(r.paths)
+	r.cfg.Metrics.MustRegister(r.paths, &r.srt)
 	auto.NewCounterFunc(counter("sent_bytes_total", "Bytes of media sent to viewers."),
 		func() float64 { sent, _ := r.paths.totals(); return float64(sent) })
 	auto.NewCounterFunc(counter("past_dropped_total",

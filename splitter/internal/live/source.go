@@ -86,6 +86,7 @@ type OpenSourceFunc func(ctx context.Context, l *proxy.Link, o OpenSourceOptions
 // OpenSourceOptions are the parameters of an OpenSourceFunc. Their zero value is valid for any source but a
 // HandshakeSource.
 type OpenSourceOptions struct {
+	Feed    *Feed         // that the source is for; may be nil
 	Log     *zap.Logger   // for panics on the source's goroutines; may be nil
 	Query   string        // of the feed's key
 	Timeout time.Duration // for each response

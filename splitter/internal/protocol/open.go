@@ -14,9 +14,23 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// Open implements live.OpenSourceFunc for every URL scheme. A URL that ends in #program=N selects one program of an
-// MPEG-TS source.
+// Open implements live.OpenSourceFunc for the schemes of all registrations. A URL that ends in #program=N selects one
+// program of an MPEG-TS source.
 func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
+	return openProgram(ctx, open, l, o)
+}
+
+// Open is like the function Open, and also opens the sources that need a running server.
+func (s *Servers) Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
+	if open := s.schemes[l.URL.Scheme]; open != nil {
+		return openProgram(ctx, open, l, o)
+	}
+	return Open(ctx, l, o)
+}
+
+func openProgram(
+	ctx context.Context, open live.OpenSourceFunc, l *proxy.Link, o live.OpenSourceOptions,
+) (live.Source, error) {
 	s, err := open(ctx, l, o)
 	program, _ := strings.CutPrefix(l.URL.Fragment, "program=")
 	if err != nil || program == "" || l.RTSP() {

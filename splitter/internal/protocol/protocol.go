@@ -19,6 +19,7 @@ import (
 	"weir/splitter/internal/protocol/rtmp"
 	"weir/splitter/internal/protocol/rtsp"
 	"weir/splitter/internal/protocol/snapshot"
+	"weir/splitter/internal/protocol/srt"
 	"weir/splitter/internal/protocol/udp"
 	"weir/splitter/internal/protocol/webrtc"
 	"weir/splitter/internal/publish"
@@ -107,6 +108,19 @@ var protocols = []registration{
 		},
 	},
 	{
+		pushes:    map[string]push.ParseFunc{"srt": srt.ParsePush},
+		listeners: srt.Listeners,
+		serve: func(e *Dependencies, s *Servers) {
+			server := srt.NewServer(srt.Config{
+				Feeds: e.Feeds, Publishers: e.Publishers, Gate: e.Gate, Log: e.Log, WriteTimeout: e.WriteTimeout,
+				Latency: e.SRTLatency, Passphrases: e.SRTPassphrases,
+			})
+			s.ByProtocol["srt"] = proxy.ProtocolServer{ServePackets: server.ServePackets, DivertsSessions: true}
+			sources := srt.NewSources(e.Log)
+			s.schemes["srt"], s.runners = sources.Open, append(s.runners, sources.Run)
+		},
+	},
+	{
 		serve: func(e *Dependencies, _ *Servers) {
 			snapshot.Register(snapshot.Config{Feeds: e.Feeds, Router: e.Router, Admin: e.Admin, Decoder: e.Decoder})
 		},
@@ -143,6 +157,8 @@ type Dependencies struct {
 	WriteTimeout, ReconnectTimeout, Linger time.Duration
 	HLSPart, HLSWindow                     time.Duration
 	HLSMemory                              int64
+	SRTLatency                             time.Duration
+	SRTPassphrases                         srt.Passphrases
 }
 
 // MulticastConfig configures the groups of RTSP multicast viewers.
@@ -153,12 +169,13 @@ type Servers struct {
 	RTSP       *rtsp.Server                    // takes the RTSP connections of the front
 	ByProtocol map[string]proxy.ProtocolServer // take the clients of the other listeners
 	pushes     *serverPushes
+	schemes    map[string]live.OpenSourceFunc // sources that depend on a runner
 	runners    []func(context.Context)
 }
 
 // NewServers sets up all protocols. It starts nothing.
 func NewServers(e *Dependencies) *Servers {
-	s := &Servers{ByProtocol: map[string]proxy.ProtocolServer{}}
+	s := &Servers{ByProtocol: map[string]proxy.ProtocolServer{}, schemes: map[string]live.OpenSourceFunc{}}
 	for _, p := range protocols {
 		if p.serve != nil {
 			p.serve(e, s)

@@ -59,7 +59,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	p := s.sup
 	_, claims := p.feed.Claim()
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
-		Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
+		Feed: p.feed, Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
 		HasAlternative: s.hasAlternative, Via: p.feed.Via(s.isPeer()), RefuseRelay: claims,
 	})
 	if err != nil {

@@ -174,6 +174,8 @@ func TestHelperProcess(t *testing.T) {
 		err = baselineHLSMain(os.Stdin, os.Stdout)
 	case "visitors":
 		err = churnClientsMain(os.Getenv("VISITED"), os.Stdin, os.Stdout)
+	case "gosrt":
+		err = gosrtMain(os.Getenv("SRT_ADDR"))
 	case "visited":
 		err = baselineRTSPMain(os.Stdin, os.Stdout)
 	default:

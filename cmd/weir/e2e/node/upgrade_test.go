@@ -42,7 +42,7 @@ type upgradeTestbed struct {
 	finish   func()
 }
 
-func newUpgradeTestbed(t *testing.T) *upgradeTestbed {
+func newUpgradeTestbed(t *testing.T, more ...string) *upgradeTestbed {
 	r := &upgradeTestbed{t: t, host: proxytest.Host(), finished: make(chan struct{})}
 	r.finish = sync.OnceFunc(func() { close(r.finished) })
 	dir := t.TempDir()
@@ -71,6 +71,7 @@ func newUpgradeTestbed(t *testing.T) *upgradeTestbed {
 		r.host+harness.HTTPPort, "-admin", r.host+harness.AdminPort,
 		"-splitter.udp", udp.LocalAddr().String(), "-cache.dir", filepath.Join(dir, "cache"), "-cache.disk", "64MiB",
 		"-cluster.listen", r.host+harness.GossipPort, "-cluster.name", "edge1", "-publish", "/pushed")
+	cmd.Args = append(cmd.Args, more...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "NOTIFY_SOCKET="+socket.Name, "PATH="+dir+":"+os.Getenv("PATH"))
 	r.edge = proxytest.Start(t, cmd)
 	t.Cleanup(r.checkLog)

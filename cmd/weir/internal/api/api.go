@@ -58,6 +58,7 @@ type LiveStreamProvider interface {
 	Running() []stream.ActiveStream
 	Publishers() []stream.Publisher
 	DisconnectPublisher(id string) bool
+	SRTConnections() []stream.SRTConnection
 	Snapshot(ctx context.Context, k stream.Key) (*stream.Snapshot, error)
 	TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult
 }
@@ -112,6 +113,7 @@ func (s *Server) routes() map[string]handler {
 		"DELETE /sources/{path...}": noContent(s.deleteSource),
 		"POST /source-tests":        returning(s.testSource),
 		"GET /channel-lists":        returning(s.listChannelLists),
+		"GET /srt-connections":      returning(s.listSRTConnections),
 		"GET /publishers":           returning(s.listPublishers),
 		"DELETE /publishers/{id}":   noContent(s.disconnectPublisher),
 		"GET /viewers":              returning(s.listViewers),

@@ -375,6 +375,7 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 		{400, "ban", "nonsense", "", "not an IP address"},
 		{400, "ban", "../drain", "", "invalid path"},
 		{200, "listBans", "", "", `"manual":true`},
+		{200, "listSRTConnections", "?path=/live/clock", "", `"total":0`},
 		{204, "unban", "192.0.2.0/24", "", ""},
 		{204, "patchOrigin", origin, `{"draining":true}`, ""},
 		{404, "patchOrigin", "none", `{"draining":true}`, "no origin"},

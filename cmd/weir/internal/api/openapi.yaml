@@ -303,6 +303,19 @@ paths:
       responses:
         "204": {description: It is being disconnected}
         default: *problem
+  /srt-connections:
+    get:
+      operationId: listSRTConnections
+      summary: The SRT connections of this edge with their statistics, by path
+      parameters: [{name: path, in: query, schema: {type: string}, description: Only this stream.}, *limit, *cursor]
+      responses:
+        "200":
+          description: A page of connections
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/SRTConnection"}}}]
+        default: *problem
   /origins:
     get:
       operationId: listOrigins
@@ -531,6 +544,7 @@ components:
                 ts: *text
                 flv: *text
                 rtmp: *text
+                srt: *text
                 mjpeg: {type: string, description: Only while the stream has Motion JPEG.}
                 radio: {type: string, description: Only while the stream has MP3 or AAC.}
     Metadata:
@@ -618,7 +632,7 @@ components:
         address: *text
         user: *text
         path: *text
-        protocol: {type: string, enum: [rtsp, http, webrtc, rtmp]}
+        protocol: {type: string, enum: [rtsp, http, webrtc, rtmp, srt]}
         user_agent: {type: string, description: The first 160 bytes.}
         since: *time
         sent_bytes: *count
@@ -663,6 +677,23 @@ components:
         received_bytes: *count
         lost_packets: *count
         keyframe_interval_s: {type: number, description: The last one.}
+    SRTConnection:
+      type: object
+      required:
+        [path, role, address, since, key_bits, latency_s, rtt_s, packets, lost_packets, retransmitted_packets,
+         dropped_packets]
+      properties:
+        path: *text
+        role: {type: string, enum: [publisher, source, viewer, push]}
+        address: {type: string, description: Of the peer.}
+        since: *time
+        key_bits: {type: integer, description: "The size of the AES key, or 0 without encryption."}
+        latency_s: {type: number, description: As agreed with the peer.}
+        rtt_s: {type: number, description: The smoothed round-trip time.}
+        packets: {<<: *count, description: Data packets sent or received. Each counts once.}
+        lost_packets: {<<: *count, description: "Found missing by the receiver, whether or not they were repaired."}
+        retransmitted_packets: *count
+        dropped_packets: {<<: *count, description: Given up as too late. These damage the media.}
     Origin:
       type: object
       required: [name, scheme, state, draining, discovered, weight, sessions, dials, failures]

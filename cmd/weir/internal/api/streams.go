@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
@@ -46,6 +47,7 @@ type PlaybackURLs struct {
 	TS     string `json:"ts,omitempty"`
 	FLV    string `json:"flv,omitempty"`
 	RTMP   string `json:"rtmp,omitempty"`
+	SRT    string `json:"srt,omitempty"`
 	MJPEG  string `json:"mjpeg,omitempty"` // only while the stream has such a track
 	Radio  string `json:"radio,omitempty"` // MP3 or AAC; likewise
 }
@@ -53,7 +55,7 @@ type PlaybackURLs struct {
 // A ViewerListener accepts viewers.
 type ViewerListener struct {
 	Scheme string // a key of proxy.Schemes
-	Addr   *net.TCPAddr
+	Addr   netip.AddrPort
 }
 
 // A streamCatalog is a snapshot of the streams. It holds no more than a name for each idle one.
@@ -159,11 +161,11 @@ var radioExtensions = map[string]string{"AAC": ".aac", "MPEG": ".mp3"}
 // playbackURLs returns the URLs of a stream. A listener on all addresses gets the host name that r was sent to.
 func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Track) (urls PlaybackURLs) {
 	for _, l := range slices.Backward(s.cfg.Listeners) { // the first of a protocol wins
-		host := l.Addr.IP.String()
-		if l.Addr.IP.IsUnspecified() {
+		host := l.Addr.Addr().Unmap().String()
+		if l.Addr.Addr().Unmap().IsUnspecified() {
 			host = cmp.Or((&url.URL{Host: r.Host}).Hostname(), "localhost")
 		}
-		host = net.JoinHostPort(host, strconv.Itoa(l.Addr.Port))
+		host = net.JoinHostPort(host, strconv.Itoa(int(l.Addr.Port())))
 		at := func(suffix string) string {
 			return (&url.URL{Scheme: l.Scheme, Host: host, Path: k.Path + suffix, RawQuery: k.Query}).String()
 		}
@@ -172,6 +174,9 @@ func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Tra
 			urls.RTSP = at("")
 		case l.Scheme == "rtmp", l.Scheme == "rtmps":
 			urls.RTMP = at("")
+		case l.Scheme == "srt":
+			id := strings.TrimSuffix("read:"+(&url.URL{Path: k.Path[1:]}).EscapedPath()+":"+k.Query, ":")
+			urls.SRT = "srt://" + host + "?streamid=" + strings.ReplaceAll(id, "&", "%26")
 		case scheme.HTTP && s.splitter != nil:
 			urls.Player, urls.HLS, urls.DASH = at("/"), at("/index.m3u8"), at("/manifest.mpd")
 			urls.MP4, urls.TS, urls.FLV = at("/live.mp4"), at(".ts"), at(".flv")

@@ -37,6 +37,7 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 			Path: cli.LiteralPath, TargetKey: "url",
 			Fields: slices.Concat(credentials, []cli.SchemaField{{Key: "mode"}, {Key: "every"}}),
 		},
+		"srt.passphrase":   {Path: cli.EscapedPath, TargetKey: "passphrase"},
 		"splitter.channel": {Path: cli.LiteralPath, TargetKey: "file"},
 		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", Fields: []cli.SchemaField{
 			{Key: "name"}, {Key: "rate"}, {Key: "ttl"}, {Key: "interface"}, {Key: "ca"},

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"slices"
 	"syscall"
@@ -214,8 +215,8 @@ func (n *Node) addAdmin(
 		Settings: n.reloader.settings, Lists: n.lists.Lists, HasWebRTC: n.Front.Addr("webrtc") != nil,
 	}
 	for _, l := range n.allListeners(c) {
-		if addr, _ := l.addr.(*net.TCPAddr); addr != nil {
-			cfg.Listeners = append(cfg.Listeners, api.ViewerListener{Scheme: l.proto, Addr: addr})
+		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {
+			cfg.Listeners = append(cfg.Listeners, api.ViewerListener{Scheme: l.proto, Addr: addr.AddrPort()})
 		}
 	}
 	if n.shared != nil {

@@ -5,13 +5,14 @@ import {eventTable} from './events.js';
 import {cannotDecode, decodeFrame, stopMedia, trackFacts} from './media.js';
 import {publisherTable} from './publishers.js';
 import {removeButton} from './source.js';
+import {srtTable} from './srt.js';
 import {copyButton, el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
 import {viewerTable} from './viewers.js';
 import {facts, formatCount, formatSince, formatTime, link, panel, streamName, toast, update} from './widgets.js';
 
 const urlLabels = {
   player: 'Player', rtsp: 'RTSP', hls: 'HLS', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS', flv: 'FLV', rtmp: 'RTMP',
-  mjpeg: 'MJPEG', radio: 'Audio', whep: 'WHEP',
+  srt: 'SRT', mjpeg: 'MJPEG', radio: 'Audio', whep: 'WHEP',
 };
 
 export function streamView(params) {
@@ -19,7 +20,7 @@ export function streamView(params) {
   const heading = el('.row', el('h1', streamName(key))), notices = el('.stack', {hidden: true});
   const details = el('dl.facts.body'), urls = el('dl.facts.urls.body'), screen = preview(key);
   const tables = [
-    publisherTable({path: key.path}), viewerTable({path: key.path}, {limit: 10}),
+    publisherTable({path: key.path}), srtTable(key.path), viewerTable({path: key.path}, {limit: 10}),
     eventTable({path: key.path}, {limit: 10}),
   ];
 

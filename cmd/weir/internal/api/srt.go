@@ -1,0 +1,22 @@
+package api
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+
+	"weir/proxy/stream"
+)
+
+func (s *Server) listSRTConnections(r *http.Request) (ListPage[stream.SRTConnection], error) {
+	var all []stream.SRTConnection
+	if s.splitter != nil {
+		all = s.splitter.SRTConnections()
+	}
+	if path := r.URL.Query().Get("path"); path != "" {
+		all = slices.DeleteFunc(all, func(c stream.SRTConnection) bool { return c.Path != path })
+	}
+	return pageOf(r, all, func(c stream.SRTConnection) string {
+		return fmt.Sprint(c.Path, " ", c.Role, " ", c.Address, " ", c.Since.UnixNano())
+	})
+}

@@ -1,0 +1,174 @@
+// Package srt carries MPEG-TS over SRT: from publishers and to viewers on the port of -srt, from sources that it calls
+// or listens for, and to the targets of pushes. Package srtconn has the transport, and says which parts of gosrt it
+// replaces and why.
+//
+// Stream IDs and passphrases are secrets, and appear in no log, error or status.
+package srt
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"path"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/stream"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/publish"
+	"weir/splitter/internal/srtconn"
+)
+
+// Listeners declares -srt.
+var Listeners = []proxy.ListenerSpec{{
+	Name: "srt", Protocol: "srt", UDP: true,
+	Usage: "UDP listen `address` for SRT publishers and viewers, usually :8890. Empty disables it",
+}}
+
+const (
+	// acceptDelay is when a viewer is accepted although its stream is not ready, because libsrt gives up after 3 s. A
+	// later refusal can only close the connection.
+	acceptDelay = 2 * time.Second
+	// mediaTimeout is how long a publisher may take to send its first packets.
+	mediaTimeout = 20 * time.Second
+)
+
+// Config configures a Server.
+type Config struct {
+	Feeds        *live.Registry
+	Publishers   *publish.Hub
+	Gate         proxy.Admitter
+	Log          *zap.Logger
+	WriteTimeout time.Duration // how long a viewer may accept no data
+	Latency      time.Duration
+	Passphrases  Passphrases
+}
+
+// A Server serves SRT publishers and viewers.
+type Server struct{ cfg Config }
+
+// NewServer returns a server.
+func NewServer(cfg Config) *Server { return &Server{cfg} }
+
+// ServePackets implements proxy.ProtocolServer.
+func (s *Server) ServePackets(ctx context.Context, l *proxy.PacketListener) {
+	srtconn.NewListener(srtconn.NewSocket(l.UDPConn, l.Count), s.cfg.Log, func(r *srtconn.Request) {
+		ctx, leave, err := l.Accept(r.Addr())
+		if err != nil {
+			s.cfg.Log.Debug("SRT caller refused", zap.Stringer("address", r.Addr()), zap.Error(err))
+			r.Reject(rejectionFor(err))
+			return
+		}
+		defer leave()
+		s.serve(ctx, r)
+	}).Run(ctx, l.HandedOver)
+}
+
+func (s *Server) serve(ctx context.Context, r *srtconn.Request) {
+	v, err := parseStreamID(proxy.Viewer{Addr: r.Addr(), Protocol: "srt"}, r.StreamID())
+	if err != nil {
+		s.cfg.Gate.Offend(r.Addr().Addr(), proxy.BadRequest)
+		s.refuse(r, nil, &proxy.Refusal{Reason: proxy.BadRequest, Err: err})
+		return
+	}
+	switch err = r.Verify(s.cfg.Passphrases.of(v.Path)...); {
+	case err != nil:
+		if errors.Is(err, srtconn.RejectBadSecret) {
+			s.cfg.Gate.Offend(r.Addr().Addr(), proxy.Unauthorized)
+		}
+		s.refuse(r, v, err)
+	case v.Method == methodPublish:
+		s.publish(ctx, r, v)
+	default:
+		s.play(ctx, r, v)
+	}
+}
+
+// refuse rejects a caller and logs why, since most clients show no reason. v may be nil. The log has only the folder of
+// the path, since the last element may be a stream key that was meant for another server.
+func (s *Server) refuse(r *srtconn.Request, v *proxy.Viewer, err error) {
+	fields := []zap.Field{zap.Stringer("address", r.Addr()), zap.Int("code", int(rejectionFor(err))), zap.Error(err)}
+	if v != nil {
+		fields = append(fields, zap.String("method", v.Method), zap.String("folder", path.Dir(v.Path)))
+	}
+	s.cfg.Log.Info("SRT caller refused", fields...)
+	r.Reject(rejectionFor(err))
+}
+
+// rejectionFor returns the code of an error in libsrt's access control guidelines, which have only some of HTTP's.
+func rejectionFor(err error) srtconn.Rejection {
+	if r, ok := errors.AsType[srtconn.Rejection](err); ok && !errors.As(err, new(*proxy.Refusal)) {
+		return r
+	}
+	r := proxy.Refused(err)
+	switch r.Reason {
+	case proxy.TooMany, proxy.TooFast, proxy.Full, proxy.NoBandwidth, proxy.Overloaded:
+		return srtconn.RejectOverload
+	case proxy.OriginDown, proxy.OriginSlow, proxy.Loop:
+		return srtconn.RejectStatus(http.StatusBadGateway)
+	}
+	code, _ := r.HTTP()
+	return srtconn.RejectStatus(code)
+}
+
+func (s *Server) connConfig(isSender bool) srtconn.Config {
+	return srtconn.Config{IsSender: isSender, Latency: s.cfg.Latency, WriteTimeout: s.cfg.WriteTimeout, Log: s.cfg.Log}
+}
+
+func (s *Server) publish(ctx context.Context, r *srtconn.Request, v *proxy.Viewer) {
+	p, err := s.cfg.Publishers.Accept(ctx, v)
+	if err != nil { // it has been logged
+		r.Reject(rejectionFor(err))
+		return
+	}
+	defer p.Close()
+	c := r.Accept(s.connConfig(false))
+	if c == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(p.Context(), mediaTimeout)
+	defer cancel()
+	src, err := openSource(ctx, c, s.cfg.Feeds.WatchSRT(statusOf(c, v.Path, stream.SRTPublisher)))
+	if err != nil {
+		p.Log().Warn("publisher disconnected before its stream began", zap.Error(err))
+		return
+	}
+	defer src.Close()
+	p.Run(src) //nolint:errcheck // it logs the cause
+}
+
+func (s *Server) play(ctx context.Context, r *srtconn.Request, v *proxy.Viewer) {
+	cfg := s.connConfig(true)
+	defer time.AfterFunc(acceptDelay, func() { r.Accept(cfg) }).Stop()
+	session, err := s.cfg.Feeds.Join(ctx, s.cfg.Gate, v)
+	if err != nil {
+		s.refuse(r, v, err)
+		return
+	}
+	defer func() { session.Leave(err) }()
+	out, err := acquireOutput(ctx, session.Feed)
+	if err != nil {
+		s.refuse(r, v, err)
+		return
+	}
+	defer out.release()
+	if c := r.Accept(cfg); c != nil {
+		defer s.cfg.Feeds.WatchSRT(statusOf(c, v.Path, stream.SRTViewer))()
+		err = out.send(ctx, c, session.Meter.Sent, session.Meter.Jumped)
+	}
+}
+
+// statusOf returns the function for live.Registry.WatchSRT.
+func statusOf(c *srtconn.Conn, path string, role stream.SRTRole) func() stream.SRTConnection {
+	since, address := time.Now(), c.RemoteAddr().String()
+	return func() stream.SRTConnection {
+		s := c.Stats()
+		return stream.SRTConnection{
+			Path: path, Role: role, Address: address, Since: since, KeyBits: s.KeyBits,
+			Latency: s.Latency.Seconds(), RTT: s.RTT.Round(time.Microsecond).Seconds(),
+			Packets: s.Packets, Lost: s.Lost, Retransmitted: s.Retransmitted, Dropped: s.Dropped,
+		}
+	}
+}

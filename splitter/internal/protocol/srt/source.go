@@ -1,0 +1,137 @@
+package srt
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/source"
+	"weir/proxy/stream"
+	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/srtconn"
+)
+
+// Sources opens srt:// sources, and holds the ports of those that listen.
+type Sources struct {
+	log     *zap.Logger
+	running sync.WaitGroup // the ports
+
+	mu    sync.Mutex       // also guards the fields of each port
+	ports map[string]*port // by address; nil after Run
+}
+
+// NewSources returns a Sources without ports.
+func NewSources(log *zap.Logger) *Sources { return &Sources{log: log, ports: map[string]*port{}} }
+
+// Run waits until ctx is done, and then closes the ports.
+func (s *Sources) Run(ctx context.Context) {
+	<-ctx.Done()
+	s.mu.Lock()
+	for _, p := range s.ports {
+		p.close()
+	}
+	s.ports = nil
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+// Open implements live.OpenSourceFunc. o.Feed must be set.
+func (s *Sources) Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
+	u, err := source.ParseSRT(l.URL)
+	if err != nil {
+		return nil, err
+	}
+	var c *srtconn.Conn
+	var release func()
+	if u.Listens {
+		c, release, err = s.awaitCaller(ctx, u, o.Feed.Path)
+	} else if c, err = dial(ctx, u, srtconn.Config{Log: o.Log}); err == nil {
+		release = c.Close
+	}
+	if err != nil {
+		return nil, classify(err)
+	}
+	unwatch := o.Feed.WatchSRT(statusOf(c, o.Feed.Path, stream.SRTSource))
+	return openSource(ctx, c, sync.OnceFunc(func() { release(); unwatch() }))
+}
+
+// classify tells package pull what a rejection means.
+func classify(err error) error {
+	r, ok := errors.AsType[srtconn.Rejection](err)
+	if !ok {
+		return err
+	}
+	reason := proxy.OriginBad
+	switch r {
+	case srtconn.RejectBadSecret, srtconn.RejectUnsecure, srtconn.RejectStatus(http.StatusUnauthorized),
+		srtconn.RejectStatus(http.StatusForbidden):
+		reason = proxy.OriginRefused
+	case srtconn.RejectStatus(http.StatusNotFound):
+		reason = proxy.NotFound
+	case srtconn.RejectOverload, srtconn.RejectStatus(http.StatusServiceUnavailable):
+		reason = proxy.OriginDown
+	}
+	return &live.SourceError{Reason: reason, IsStreamOnly: true, Err: err}
+}
+
+// dial calls the listener at a URL, from a socket of its own. It prefers IPv4, which libsrt listens on by default.
+func dial(ctx context.Context, u source.SRT, cfg srtconn.Config) (*srtconn.Conn, error) {
+	host, service, _ := net.SplitHostPort(u.Addr) // ParseSRT has checked both
+	port, _ := net.DefaultResolver.LookupPort(ctx, "udp", service)
+	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil {
+		return nil, err
+	}
+	addr := addrs[max(0, slices.IndexFunc(addrs, func(a netip.Addr) bool { return a.Unmap().Is4() }))].Unmap()
+	socket, err := net.ListenUDP("udp", nil)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Latency = u.Latency
+	return srtconn.Dial(ctx, srtconn.NewSocket(socket, nil), srtconn.Call{
+		Addr: netip.AddrPortFrom(addr, uint16(port)), StreamID: u.StreamID, Passphrase: u.Passphrase,
+		KeySize: u.KeySize,
+	}, cfg)
+}
+
+// headSize is how many bytes show whether a connection carries MPEG-TS.
+const headSize = 12 * tsrtp.PacketSize
+
+// openSource waits until MPEG-TS arrives on c. release is called when that fails, or when the source is closed.
+func openSource(ctx context.Context, c *srtconn.Conn, release func()) (live.Source, error) {
+	head := make([]byte, headSize)
+	if _, err := io.ReadFull(reader{ctx, c}, head); err != nil {
+		release()
+		return nil, fmt.Errorf("connected, but no MPEG-TS received: %w", err)
+	}
+	if _, ok := tsrtp.Find(head); !ok {
+		c.Close()
+		release()
+		return nil, live.BadSourcef("the stream is not MPEG-TS: it starts with % x", head[:8])
+	}
+	reading, cancel := context.WithCancel(context.Background())
+	return &fetch.TSSource{
+		Packetizer: tsrtp.NewPacketizer(true), Reader: io.MultiReader(bytes.NewReader(head), reader{reading, c}),
+		Name: "the stream", Interrupt: cancel, Release: release,
+	}, nil
+}
+
+// A reader reads a connection until ctx is done.
+type reader struct {
+	ctx  context.Context
+	conn *srtconn.Conn
+}
+
+func (r reader) Read(b []byte) (int, error) { return r.conn.Receive(r.ctx, b) }
