@@ -49,6 +49,7 @@ type chunkReader struct {
 	r         *bufio.Reader
 	chunkSize int
 	budget    int // what is left for further unfinished messages
+	open      int // the number of unfinished messages
 	streams   map[int]*chunkStream
 	spare     []byte // the body of the last message, for reuse
 	received  uint32 // bytes; it wraps
@@ -89,7 +90,7 @@ func (c *chunkReader) read() (message, error) {
 // drop forgets the unfinished message of s, which may be nil.
 func (c *chunkReader) drop(s *chunkStream) {
 	if s != nil && s.isOpen {
-		c.budget += s.size
+		c.budget, c.open = c.budget+s.size, c.open-1
 		s.Body, s.isOpen = nil, false
 	}
 }
@@ -146,11 +147,11 @@ func (c *chunkReader) readHeader() (*chunkStream, error) {
 	if s.size > c.budget {
 		return nil, fmt.Errorf("%w: a message of %d bytes exceeds the limit", errProtocol, s.size)
 	}
-	c.budget -= s.size
-	s.Time += s.delta
-	if s.isOpen = true; cap(c.spare) <= 4*s.size+flv.MaxAMF { // an unfinished message holds about what it has declared
+	if c.open == 0 { // or many small messages could each hold a large buffer
 		s.Body, c.spare = c.spare[:0], nil
 	}
+	c.budget, c.open = c.budget-s.size, c.open+1
+	s.Time, s.isOpen = s.Time+s.delta, true
 	return s, nil
 }
 

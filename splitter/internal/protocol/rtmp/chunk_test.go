@@ -99,6 +99,22 @@ func TestMemoryFollowsTheBytesThatArrive(t *testing.T) {
 	}
 }
 
+func TestSmallUnfinishedMessagesHoldNoLargeBuffers(t *testing.T) {
+	large := string(appendChunks(nil, message{Type: typeCommand, Body: make([]byte, 8000)}, 0, initialChunkSize))
+	in := ""
+	for id := range byte(60) {
+		in += large + "\x00" + string(id) + full(0, 129, typeCommand) + strings.Repeat("x", 128)
+	}
+	c, held := newConn(script(in), initialChunkSize), 0
+	readAll(c)
+	for _, s := range c.in.streams {
+		held += cap(s.Body)
+	}
+	if len(c.in.streams) != 61 || held > 2*commandBudget {
+		t.Errorf("%d chunk streams hold %d bytes", len(c.in.streams), held)
+	}
+}
+
 func TestAcknowledgmentsAndPings(t *testing.T) {
 	in := encode(1, initialChunkSize, []message{
 		control(typeWindowAckSize, 5000), event(eventPing, 77), {Type: flv.Video, Body: make([]byte, 5000)},
