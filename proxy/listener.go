@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"strings"
@@ -68,6 +69,9 @@ type PacketListener struct {
 	HandedOver <-chan struct{}
 }
 
+// queryEscaper encodes the printable characters that would end a query in the request to an origin or another edge.
+var queryEscaper = strings.NewReplacer(" ", "%20", "#", "%23")
+
 // ForTarget returns a Viewer for a request of the same client, which must then pass Admitter.Check. target is a
 // percent-encoded path with an optional query. Its errors are *Refusal.
 func (v Viewer) ForTarget(method, target string) (*Viewer, error) {
@@ -76,6 +80,9 @@ func (v Viewer) ForTarget(method, target string) (*Viewer, error) {
 	if err != nil {
 		return nil, &Refusal{Reason: BadRequest, Err: err}
 	}
-	v.Method, v.Target, v.Path, v.Query = method, target, path, query
+	if strings.ContainsFunc(query, isControl) {
+		return nil, &Refusal{Reason: BadRequest, Err: errors.New("control character in the query")}
+	}
+	v.Method, v.Target, v.Path, v.Query = method, target, path, queryEscaper.Replace(query)
 	return &v, nil
 }
