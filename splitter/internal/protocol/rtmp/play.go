@@ -45,19 +45,19 @@ func (s *Server) play(ctx context.Context, c *proxy.ClientConn, v *proxy.Viewer)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() { discard(c); cancel() })
-	to := netio.NewStreamConn(c, s.cfg.WriteTimeout)
 	session, err := s.cfg.Feeds.Join(ctx, s.cfg.Gate, v)
 	if err != nil {
-		to.Send(encodeShared(playRefusal(err))) //nolint:errcheck // closing anyway
+		s.refuse(c, playRefusal(err))
 		return
 	}
 	defer func() { session.Leave(err) }()
 	out, first, err := acquireOutput(ctx, session.Feed)
 	if err != nil {
-		to.Send(encodeShared(playRefusal(err))) //nolint:errcheck // closing anyway
+		s.refuse(c, playRefusal(err))
 		return
 	}
 	defer out.release()
+	to := netio.NewStreamConn(c, s.cfg.WriteTimeout)
 	err = stream(ctx, &to, out, first, session.Meter)
 }
 

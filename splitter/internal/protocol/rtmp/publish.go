@@ -25,10 +25,11 @@ var (
 func (s *Server) publish(ctx context.Context, c *conn, v *proxy.Viewer) {
 	p, err := s.cfg.Publishers.Accept(ctx, v)
 	if err != nil {
-		c.send(streamID, publishRefusal(proxy.Refused(err))) //nolint:errcheck // closing anyway
+		s.refuse(c, publishRefusal(proxy.Refused(err)))
 		return
 	}
 	defer p.Close()
+	defer c.interrupt(p.Context())()
 	started := status("status", "NetStream.Publish.Start", "Publishing")
 	if c.send(streamID, event(eventStreamBegin, streamID), started) != nil {
 		return

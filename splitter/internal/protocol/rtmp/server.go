@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -149,6 +150,15 @@ func newViewer(client proxy.Viewer, method, target string) (*proxy.Viewer, error
 		v.Authorization = "Basic " + base64.StdEncoding.EncodeToString([]byte(query.Get("user")+":"+query.Get("pass")))
 	}
 	return v, nil
+}
+
+// refuse sends a status, and gives the client the write timeout to disconnect. ffmpeg goes on writing after its
+// request, and would report a broken pipe instead of the status if the connection were closed at once.
+func (s *Server) refuse(c net.Conn, status message) {
+	c.SetDeadline(time.Now().Add(s.cfg.WriteTimeout)) //nolint:errcheck // the write reports it
+	if _, err := c.Write(encodeShared(status)); err == nil {
+		discard(c)
+	}
 }
 
 // status returns an onStatus command.

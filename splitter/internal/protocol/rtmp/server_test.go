@@ -2,9 +2,12 @@ package rtmp
 
 import (
 	"errors"
+	"net"
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -45,7 +48,11 @@ func TestRequestTargets(t *testing.T) {
 	f("live?token=a", "cam?token=a", "rtmp://edge/live?token=a", "/live/cam token=a")
 	f("live", "cam", "rtmp://edge/live?token=a", "/live/cam token=a")
 	f("live", "cam?user=anna&pass=s%26&backup=1", "", "/live/cam backup=1 "+proxytest.BasicAuth("anna", "s&"))
+	f("live", "cam?title=take #2", "", "/live/cam title=take%20%232")
+	f("live", "cam?a=b\r\nVia: c", "", "refused")
 	f("live", "../secret", "", "refused")
+	f("live/..", "secret", "", "refused")
+	f("live", "%2e%2e/secret", "", "refused")
 	f("live", "cam?"+strings.Repeat("x", maxURL), "", "refused")
 }
 
@@ -55,6 +62,24 @@ func TestOtherProtocolsAreRefusedAtTheFirstByte(t *testing.T) {
 			t.Errorf("%q: %v", in, err)
 		}
 	}
+}
+
+func TestRefusedClientMayWriteUntilTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		refusal, began := playRefusal(&proxy.Refusal{Reason: proxy.NotFound}), time.Now()
+		go func() {
+			defer server.Close()
+			NewServer(Config{WriteTimeout: time.Second}).refuse(server, refusal)
+		}()
+		c := newConn(client, initialChunkSize)
+		r, err := c.readCommand()
+		proxytest.Must(t, errors.Join(err, c.send(0, event(eventSetBufferLength, streamID, 3000))))
+		_, err = c.read()
+		if r.field(1, "code") != "NetStream.Play.StreamNotFound" || time.Since(began) != time.Second {
+			t.Errorf("got %v, and %v after %v", r, err, time.Since(began))
+		}
+	})
 }
 
 func FuzzRequest(f *testing.F) {
