@@ -128,8 +128,10 @@ func (c *Config) validate() error {
 	if c.watch && c.Flags.Lookup("config").Value.String() == "" {
 		errs = append(errs, errors.New("-config.watch needs -config"))
 	}
-	if c.canPublish() && !slices.Contains(c.modeChain(), "splitter") {
-		errs = append(errs, errors.New("-publish needs splitter in -mode"))
+	// The relay takes every RTSP connection, and would let a client watch that is authorized only to publish.
+	if i := slices.Index(c.modeChain(), "splitter"); c.canPublish() &&
+		(i < 0 || slices.Contains(c.modeChain()[:i], "passthrough")) {
+		errs = append(errs, errors.New("-publish needs splitter in -mode, before any passthrough"))
 	}
 	errs = append(errs, c.ValidateLog())
 	for _, m := range c.modeChain() {
