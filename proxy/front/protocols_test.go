@@ -3,6 +3,7 @@ package front
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -108,8 +109,8 @@ func TestUDPSessionsEndAtAnUpgrade(t *testing.T) {
 	<-ctx.Done()
 	leave()
 	<-d.done
-	if _, err := l.WriteTo([]byte("x"), &net.UDPAddr{}); err == nil {
-		t.Error("the socket is still open")
+	if _, err := l.WriteTo([]byte("x"), d.Addr("toy")); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("the socket is still open: %v", err)
 	}
 }
 

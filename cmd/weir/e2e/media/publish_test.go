@@ -45,6 +45,7 @@ func startPublishEdge(t *testing.T, flags ...string) publishEdge {
 		"-rtsp", "127.0.0.1:0", "-rtsps", "127.0.0.1:0", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
 		"-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key", filepath.Join(dir, "key.pem"),
 		"-splitter.udp", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.wait", "10m",
+		"-splitter.timeout", "1m", "-request-timeout", "1m",
 	}, flags...)...)
 	e := publishEdge{
 		"rtsp://" + n.Front.RTSPAddr().String(), "rtsps://" + n.Front.RTSPSAddr().String(),
@@ -72,6 +73,16 @@ func (e publishEdge) waitFor(t testing.TB, path, text string) {
 		ok, _ := harness.ResponseContains(e.admin+path, "200", text)
 		return ok
 	})
+}
+
+// describe returns the SDP of a path in lower case, or "" if the edge refuses it or closes the connection.
+func (e publishEdge) describe(t testing.TB, path string) string {
+	p := proxytest.Dial(t, e.rtsp+path)
+	defer p.Conn.Close()
+	if res := p.Try("DESCRIBE", ""); res != nil && res.Code == 200 {
+		return strings.ToLower(string(res.Body))
+	}
+	return ""
 }
 
 // ffmpeg and GStreamer publish over each transport, and their video and audio come out as RTSP and MP4.
@@ -199,6 +210,7 @@ func TestPublisherLimitsAndBans(t *testing.T) {
 	t.Parallel()
 	e := startPublishEdge(t, "-admission.per-stream", "1", "-admission.max-viewers", "2")
 	encoder := edgetest.Publish(t, e.rtsp+"/live/a"+e.token, 'p')
+	e.waitFor(t, "/api/v1/publishers", `"active"`)
 	edgetest.WaitForMark(t, 'p', edgetest.Watch(t, e.rtsp+"/live/a", "tcp"))
 	if res := edgetest.Announce(proxytest.Dial(t, e.rtsp+"/live/b"+e.token), proxytest.SDPVideoAudio); res.Code != 453 {
 		t.Errorf("a publisher beyond the limit got %d %s", res.Code, res.Phrase)
@@ -224,8 +236,7 @@ func TestPublisherWinsOverOrigins(t *testing.T) {
 		t.Helper()
 		proxytest.WaitFor(t, "the stream has "+encoding, func() bool {
 			ok, _ := harness.ResponseContains(e.http+harness.LivePath+"/", "200", text)
-			res := proxytest.Dial(t, e.rtsp+harness.LivePath).Try("DESCRIBE", "")
-			return ok && strings.Contains(strings.ToLower(string(res.Body)), encoding)
+			return ok && strings.Contains(e.describe(t, harness.LivePath), encoding)
 		})
 	}
 	want("a file", "mpeg4-generic")
@@ -252,9 +263,7 @@ func TestBackupAtAnotherEdge(t *testing.T) {
 	publish(edges[1], "&backup=1", 'b')
 	var viewers []*edgetest.Watcher
 	for _, e := range edges {
-		proxytest.WaitFor(t, "the stream is known", func() bool {
-			return proxytest.Dial(t, e.rtsp+"/live/a").Try("DESCRIBE", "").Code == 200
-		})
+		proxytest.WaitFor(t, "the stream is known", func() bool { return e.describe(t, "/live/a") != "" })
 		viewers = append(viewers, edgetest.Watch(t, e.rtsp+"/live/a", "tcp"))
 	}
 	edgetest.WaitForMark(t, 'p', viewers...)

@@ -16,6 +16,7 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy"
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
@@ -28,7 +29,7 @@ func rtmpFlags(t testing.TB) (flags []string, ca string) {
 	ca = filepath.Join(dir, "cert.pem")
 	return []string{
 		"-rtmp", "127.0.0.1:0", "-rtmps", "127.0.0.1:0", "-http", "127.0.0.1:0", "-request-timeout", "1m",
-		"-tls.cert", ca, "-tls.key", filepath.Join(dir, "key.pem"), "-splitter.lag", "1m",
+		"-tls.cert", ca, "-tls.key", filepath.Join(dir, "key.pem"), "-splitter.lag", "1m", "-splitter.timeout", "1m",
 	}, ca
 }
 
@@ -61,10 +62,11 @@ func isLive(t testing.TB, n *edge.Node, path string) bool {
 // Players get a stream from an RTSP origin over RTMP, RTMPS and HTTP-FLV, with a password that the access log omits.
 func TestRTMPViewers(t *testing.T) {
 	t.Parallel()
-	flags, _ := rtmpFlags(t)
+	flags, ca := rtmpFlags(t)
 	accessLog := filepath.Join(t.TempDir(), "access.log")
-	n, _ := harness.StartEdge(t, append(flags, "-log.access", accessLog,
-		"-admission.users", proxytest.File(t, "users", fmt.Appendf(nil, "anna:Weir:%x\n", md5.Sum([]byte("anna:Weir:s3cret")))))...)
+	users := proxytest.File(t, "users", fmt.Appendf(nil, "anna:Weir:%x\n", md5.Sum([]byte("anna:Weir:s3cret"))))
+	n, _ := harness.StartEdge(t, append(flags, "-log.access", accessLog, "-admission.users", users,
+		"-publish", "/live/in")...)
 	const login = "?user=anna&pass=s3cret"
 	t.Run("players", func(t *testing.T) {
 		for name, url := range map[string]string{
@@ -80,6 +82,15 @@ func TestRTMPViewers(t *testing.T) {
 				return harness.PlayGStreamer(t, rtmpURL(n, "rtmp", harness.LivePath+login), "tcp", 25, 45, nil)
 			})
 		})
+	})
+	t.Run("an edge pulls over RTMPS", func(t *testing.T) {
+		source := "rtmps://anna:s3cret@" + n.Front.Addr("rtmps").String() + harness.LivePath + "#always,ca=" + ca
+		puller := harness.StartNode(t, "-source", "/pulled="+source)
+		proxytest.WaitFor(t, "the pull delivers", func() bool { return isLive(t, puller, "/pulled") })
+	})
+	t.Run("a viewer's password does not allow publishing", func(t *testing.T) {
+		harness.DialRTMP(t, n.Front.Addr("rtmp").String(), "publish", "in"+login)
+		waitForAdmin(t, n, "/metrics", `weir_publish_refused_total{reason="`+string(proxy.Forbidden)+`"} 1`)
 	})
 	harness.NeedPlayer(t, "ffmpeg")
 	for target, want := range map[string]string{harness.LivePath: "Unauthorized", "/live/none" + login: "Not Found"} {
