@@ -136,16 +136,16 @@ func (w *responseWriter) ReadFrom(src io.Reader) (n int64, err error) {
 	case w.pacer == nil:
 		return io.Copy(w.ResponseWriter, src)
 	}
-	return w.readPaced(src)
+	if limit, ok := src.(*io.LimitedReader); ok {
+		return w.readPaced(limit)
+	}
+	// The pacer charges for a chunk before it is read, and src, such as a pipe, may end within the chunk.
+	return io.Copy(struct{ io.Writer }{w}, src)
 }
 
-// readPaced copies src in paced chunks. It unwraps an io.LimitedReader before applying its own, because package net
-// uses sendfile only for a file inside a single LimitedReader.
-func (w *responseWriter) readPaced(src io.Reader) (n int64, err error) {
-	limit, ok := src.(*io.LimitedReader)
-	if !ok {
-		limit = &io.LimitedReader{R: src, N: 1<<63 - 1}
-	}
+// readPaced copies limit in paced chunks. It unwraps limit before applying its own, because package net uses sendfile
+// only for a file inside a single LimitedReader.
+func (w *responseWriter) readPaced(limit *io.LimitedReader) (n int64, err error) {
 	for limit.N > 0 {
 		k, err := w.waitForChunk(limit.N)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strconv"
 	"sync"
@@ -389,6 +390,26 @@ func TestPaceKeepsSendfile(t *testing.T) {
 	if out.bytes != 1<<20 || out.writes != 0 || out.pieces < 10 || out.largest > 100<<10 {
 		t.Errorf("%+v", *out)
 	}
+}
+
+// A body that arrives in many calls of ReadFrom, as a spliced one does, gets the whole burst and then the rate.
+func TestPaceShortReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const part, burst, perSecond = 1000, 500_000, 100_000
+		const size = burst + 10*perSecond
+		h := wrapFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", strconv.Itoa(size))
+			for sent, start := part, time.Now(); sent <= size; sent += part {
+				_, err := w.(io.ReaderFrom).ReadFrom(bytes.NewReader(make([]byte, part)))
+				proxytest.Must(t, err)
+				want := time.Duration(max(sent-burst, 0)) * time.Second / perSecond
+				if took := time.Since(start); (took - want).Abs() > 2*paceInterval {
+					t.Fatalf("%d bytes in %v, want %v", sent, took, want)
+				}
+			}
+		}, Options{Pace: 8 * perSecond, Burst: burst})
+		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/movie.mp4", nil))
+	})
 }
 
 // A sendfileRecorder is an http.ResponseWriter that counts calls of Write and ReadFrom.
