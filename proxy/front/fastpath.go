@@ -335,14 +335,17 @@ func (c *fastPathConn) writePlain(write func(net.Conn, *net.Buffers) (int64, err
 	return sent, err
 }
 
-// writeSecure writes c.vec through TLS. A timeout is fatal to TLS, so conn extends the deadline below it.
+// writeSecure writes c.vec through TLS. A timeout is fatal to TLS, so conn extends the deadline below it. That needs
+// Linux, so the deadline also moves after each batch.
 func (c *fastPathConn) writeSecure() (sent int64, err error) {
 	c.records.cork()
-	for i := 0; i < len(c.vec) && err == nil; i++ {
-		c.refreshDeadline()
-		var n int
-		n, err = c.stream.Write(c.vec[i])
-		sent += int64(n)
+	for _, b := range c.vec {
+		for len(b) > 0 && err == nil {
+			c.refreshDeadline()
+			var n int
+			n, err = c.stream.Write(b[:min(len(b), batchSize)])
+			b, sent = b[n:], sent+int64(n)
+		}
 	}
 	return sent, cmp.Or(err, c.records.uncork())
 }

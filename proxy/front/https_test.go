@@ -68,6 +68,26 @@ func TestFastPathOverTLSDrainsAndTimesOut(t *testing.T) {
 	f(time.Hour, false, stallTimeout)
 }
 
+// A client that keeps reading gets a large hit over TLS, however many timeouts that takes.
+func TestFastPathOverTLSServesSlowClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &echoHandler{size: 16 * batchSize}
+		c := startSecureFront(t, e).sendHTTP(t, get)
+		c.readHTTP()
+		synctest.Wait()
+		c.send(get)
+		res, err := http.ReadResponse(c.br, nil)
+		proxytest.Must(t, err)
+		for i := range e.size / batchSize {
+			advanceClock(stallTimeout / 6)
+			if _, err := io.CopyN(io.Discard, res.Body, batchSize); err != nil || e.hits.Load() != 1 {
+				t.Fatalf("after %d batches of %d hits: %v", i, e.hits.Load(), err)
+			}
+		}
+		c.Conn.(*tls.Conn).NetConn().Close()
+	})
+}
+
 // Shutdown does not wait for a stalled client to accept the close_notify alert.
 func TestShutdownClosesStalledTLSConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
