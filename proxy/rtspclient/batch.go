@@ -90,6 +90,7 @@ type batchReader struct {
 	isBatching bool             // SO_RCVLOWAT is raised, so a read without input could block although more has arrived
 	wasFull    bool             // the last read filled its buffer
 	hasInput   bool             // the result of peek
+	err        error            // the socket's error, if peek has taken it
 	peek       func(fd uintptr) // allocated once
 }
 
@@ -98,7 +99,7 @@ type batchReader struct {
 func (r *batchReader) start(b *readBatcher) {
 	if r.socket = pollableSocket(r.conn); r.socket != nil {
 		r.batcher, r.wake = b, make(chan struct{}, 1)
-		r.peek = func(fd uintptr) { r.hasInput = hasInput(fd) }
+		r.peek = func(fd uintptr) { r.hasInput, r.err = peekSocket(fd) }
 		b.readers.Add(1)
 	}
 }
@@ -122,6 +123,9 @@ func (r *batchReader) Read(b []byte) (int, error) {
 		r.setBatching(true)
 		r.batcher.wait(r)
 		r.setBatching(r.hasInput) // without input, the batcher has too few readers left
+	}
+	if r.err != nil {
+		return 0, r.err
 	}
 	n, err := r.conn.Read(b)
 	r.wasFull = n == len(b)

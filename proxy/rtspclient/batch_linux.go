@@ -2,6 +2,7 @@ package rtspclient
 
 import (
 	"io"
+	"os"
 	"syscall"
 	"unsafe"
 
@@ -16,13 +17,16 @@ func pollableSocket(conn io.Reader) (socket syscall.RawConn) {
 	return socket
 }
 
-// hasInput reports whether a read would return data, EOF or an error. The system call is a raw one, for the reason
-// that package tcp gives.
-func hasInput(fd uintptr) bool {
+// peekSocket reports whether a read would return without blocking. It returns the socket's error, which the kernel
+// reports only once. The system call is a raw one, for the reason that package tcp gives.
+func peekSocket(fd uintptr) (isReadable bool, err error) {
 	var b byte
 	_, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&b)), 1,
 		unix.MSG_PEEK|unix.MSG_DONTWAIT, 0, 0)
-	return errno != unix.EAGAIN && errno != unix.EINTR
+	if errno == 0 || errno == unix.EAGAIN || errno == unix.EINTR {
+		return errno == 0, nil
+	}
+	return true, os.NewSyscallError("read", errno)
 }
 
 // setLowWater sets SO_RCVLOWAT.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -83,6 +84,12 @@ func TestBatchedReadEndsWithItsConnection(t *testing.T) {
 	readers[1].conn.(net.Conn).Close()
 	if err := <-done; !errors.Is(err, net.ErrClosed) {
 		t.Errorf("after Close: %v, want net.ErrClosed", err)
+	}
+	done = readOnceWaiting(t, readers[2])
+	proxytest.Must(t, servers[2].(*net.TCPConn).SetLinger(0))
+	servers[2].Close()
+	if err := <-done; !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("after a reset: %v, want ECONNRESET", err)
 	}
 }
 
