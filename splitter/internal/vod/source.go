@@ -191,8 +191,8 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 		req.Header.Set("Cache-Control", "max-age="+strconv.Itoa(int(playlistTTL/time.Second)))
 	}
 	if f.bypassesCache {
-		if data, err := f.rangePastCache(req, from, to); data != nil || err != nil {
-			return data, err
+		if data := f.rangePastCache(req, from, to); data != nil {
+			return data, nil
 		}
 	}
 	res, err := f.library.cache.RoundTrip(req)

@@ -42,22 +42,22 @@ func (f *cachedFile) prepareSegment(req *http.Request, name segmentName) {
 	f.bypassesCache = req.Method == http.MethodGet && req.Header["Cache-Control"] == nil
 }
 
-// rangePastCache returns a range from the cache if it is there, and otherwise from the origin without storing it. After
-// an unusable response it returns nil and no error, because the cache can resume a transfer, and knows which of several
-// origins has this version.
-func (f *cachedFile) rangePastCache(req *http.Request, from, to int64) ([]byte, error) {
+// rangePastCache returns a range from the cache if it is fresh there, and otherwise from the origin without storing it.
+// It returns nil after any failure. The cache may then still succeed: it can serve a stale range or resume a transfer,
+// and knows which of several origins has this version.
+func (f *cachedFile) rangePastCache(req *http.Request, from, to int64) []byte {
 	res := f.library.getIfCached(req)
 	if res == nil {
 		var err error
 		req = req.Clone(req.Context())
 		req.Header.Set("User-Agent", "Weir")
 		if res, err = f.library.proxyFile(req, f.url); err != nil {
-			return nil, proxy.Refused(err)
+			return nil
 		}
 	}
 	defer res.Body.Close() //nolint:errcheck // the body is only read
 	data, _ := f.readRange(res, from, to)
-	return data, nil
+	return data
 }
 
 // MuxedSegment implements asset.MuxedFile.
