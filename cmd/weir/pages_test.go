@@ -105,7 +105,7 @@ func TestPagesShowValidConfigurations(t *testing.T) {
 			if strings.HasPrefix(string(block[1]), "# values.yaml") { // of the Helm chart, for make test-kube
 				continue
 			}
-			text := regexp.MustCompile(`\$\{[^}]+\}`).ReplaceAll(block[1], []byte("secret"))
+			text := regexp.MustCompile(`\$\{[^}]+\}`).ReplaceAll(block[1], []byte("a-long-secret"))
 			c := edge.NewConfig("weir")
 			err := c.Parse([]string{"-config", proxytest.File(t, "weir.yaml", text)})
 			if err = cmp.Or(err, c.Origins.Validate()); err != nil {

@@ -201,7 +201,7 @@ func TestValidate(t *testing.T) {
 	f("-splitter.source", "/tv=@239.1.1.1:5004", "udp:// or rtp:// is missing before the multicast address")
 	f("-splitter.source", "/a/../b=rtsp://cam", "invalid path")
 	f("-splitter.source", "/cam=ftp://cam/x",
-		"must begin with one of file:// http:// https:// rtmp:// rtmps:// rtp:// rtsp:// rtsps:// udp://")
+		"must begin with one of file:// http:// https:// rtmp:// rtmps:// rtp:// rtsp:// rtsps:// srt:// udp://")
 	f("-splitter.source", "/tv=udp://@239.1.1.1", "needs a port and an optional group")
 	f("-splitter.source", "/tv=udp://@tv.example:5004", "needs a port and an optional group")
 	f("-splitter.source", "/tv="+saved("v=0\nm=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"),

@@ -105,7 +105,7 @@ func TestDashboard(t *testing.T) {
 	d.expect("h1", markup)
 	d.press("Play")
 	d.waitUntil(`document.querySelector('video')?.getVideoPlaybackQuality().totalVideoFrames > 1`)
-	d.expect("tbody", markup) // the user agent
+	d.expect(`[aria-label="Viewers table"]`, markup) // the user agent
 	d.eval(`navigator.clipboard.writeText = async text => window.copied = text, true`, new(bool))
 	d.press("Copy the HLS URL")
 	d.waitUntil(`window.copied?.endsWith('/cam/front%20door/index.m3u8')`)
