@@ -47,7 +47,7 @@ type session struct {
 
 	ctx   context.Context // carries a proxy.Stopper
 	stop  context.CancelCauseFunc
-	done  chan struct{} // closed when the session has sent its last packet
+	done  chan struct{} // closed when the session has sent its last packet, and is released
 	leave func()
 
 	// These are guarded by Server.mu.
@@ -162,7 +162,7 @@ func (c *session) sendTo(p *path, packets ...[]byte) {
 func (c *session) close() {
 	c.stop(context.Canceled)
 	c.dtls.Close()
-	close(c.done)
 	c.leave()
 	c.server.remove(c)
+	close(c.done)
 }
