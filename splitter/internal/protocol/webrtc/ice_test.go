@@ -179,11 +179,14 @@ func TestAddressesAreSharedWithinBounds(t *testing.T) {
 func TestPendingSessionsAreBounded(t *testing.T) {
 	s := &Server{byID: map[string]*session{}, pending: map[*session]netip.Addr{}, offers: rate.NewLimiter(rate.Inf, 0)}
 	offer := func(client int) error { return s.add(&session{}, netip.AddrFrom4([4]byte{10, 0, 0, byte(client)})) }
+	host := netip.MustParseAddr("2001:db8::")
 	for range 2 * maxPendingPerClient {
 		offer(0)
+		host = host.Next()
+		s.add(&session{}, host)
 	}
-	if len(s.pending) != maxPendingPerClient {
-		t.Errorf("one client has %d sessions", len(s.pending))
+	if len(s.pending) != 2*maxPendingPerClient {
+		t.Errorf("an IPv4 address and an IPv6 /64 have %d sessions", len(s.pending))
 	}
 	for i := range maxPending {
 		offer(i)

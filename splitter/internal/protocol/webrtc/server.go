@@ -241,6 +241,9 @@ func (s *Server) unclaim(addr netip.AddrPort, c *session) {
 
 // add registers a pending session. Unless it fails, the caller must call remove.
 func (s *Server) add(c *session, client netip.Addr) error {
+	if client.Is6() { // one host usually controls a whole /64
+		client = netip.PrefixFrom(client, 64).Masked().Addr()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	same := 0
