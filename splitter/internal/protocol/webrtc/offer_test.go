@@ -142,6 +142,7 @@ func TestOptions(t *testing.T) {
 	for _, bad := range [][2]string{
 		{"0.0.0.0"}, {":8189"}, {"192.0.2.1:0"}, {"192.0.2.300"}, {"http://example.com"}, {"239.1.1.1"},
 		{"", "example.com"}, {"", "turn:example.com"}, {"", "turn:ann:secret@a/b"}, {"", "turn:ann:secret%0a@host"},
+		{"", "turn:ann:secret:2@a/b"},
 	} {
 		if _, err := ParseOptions(bad[0], bad[1]); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: %v", bad, err)

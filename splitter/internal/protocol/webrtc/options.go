@@ -69,11 +69,11 @@ func parseAddress(text string) (a publicAddress, ok bool) {
 
 var (
 	iceServer   = regexp.MustCompile(`^(stuns?|turns?):(?:([^:]+):(.+)@)?([\w.:\[\]-]+(?:\?transport=(?:udp|tcp))?)$`)
-	icePassword = regexp.MustCompile(`[^:\s,]+@`)
+	iceUserinfo = regexp.MustCompile(`(turns?:)?[^\s,]*@`)
 )
 
-// RedactICEServers hides the passwords in the value of -webrtc.ice-server.
-func RedactICEServers(list string) string { return icePassword.ReplaceAllString(list, "xxxxx@") }
+// RedactICEServers hides the users and passwords in the value of -webrtc.ice-server.
+func RedactICEServers(list string) string { return iceUserinfo.ReplaceAllString(list, "${1}xxxxx@") }
 
 // parseICEServer converts a URI such as turn:USER:PASSWORD@HOST:PORT to a Link header (RFC 9725 §4.6).
 func parseICEServer(text string) (link string, err error) {
