@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"strconv"
 	"strings"
 )
 
@@ -58,12 +59,12 @@ func (o *offer) answer(t transport) string {
 }
 
 func (w *sdpWriter) media(s *section) {
-	f, format := s.chosen, any(s.firstFormat)
+	f, format := s.chosen, s.firstFormat
 	if f == nil && len(s.formats) > 0 {
 		f = &s.formats[0]
 	}
 	if f != nil {
-		format = f.PayloadType
+		format = strconv.Itoa(f.PayloadType)
 	}
 	w.line("m=%s 9 %s %v\r\nc=IN IP4 0.0.0.0\r\na=mid:%s", s.kind, s.protocol, format, s.mid)
 	switch {

@@ -72,12 +72,11 @@ func (s *Server) withHeaders(methods string, serve web.Handler) web.Handler {
 	}
 }
 
-// serveWHEP creates a viewer. The response to GET only tells what WebRTC leaves out of the stream.
+// serveWHEP creates a viewer. The response to GET only reports what WebRTC leaves out of the stream.
 func (s *Server) serveWHEP(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	if r.Method != http.MethodPost {
-		out := outputs.Of(f)
-		st := out.acquire()
-		defer out.release(st)
+		st := outputs.Of(f).acquire()
+		defer st.release()
 		_, warnings := st.describe(false)
 		addWarnings(w, warnings)
 		w.WriteHeader(http.StatusNoContent)

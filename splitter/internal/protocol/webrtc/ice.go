@@ -158,7 +158,7 @@ func (a *agent) find(l link) *path {
 	return nil
 }
 
-// check returns our own connectivity check for p. Its transaction ID is known only to who receives at that address.
+// check returns our own connectivity check for p. Only a receiver at that address learns its transaction ID.
 func (p *path) check() []byte {
 	const peerReflexive = "\x6e\xff\xff\xff" // a priority (RFC 8445 §7.1.1)
 	s := p.credentials

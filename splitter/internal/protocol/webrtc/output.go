@@ -91,9 +91,9 @@ func (s *stream) choose(media []sdp.Media, kind string) *track {
 	return &track{Media: media[i], number: i, log: newPacketLog(media[i].ClockRate)}
 }
 
-func (o *output) release(s *stream) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (s *stream) release() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.users--; s.users == 0 {
 		s.end(context.Canceled)
 	}

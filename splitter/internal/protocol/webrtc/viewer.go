@@ -71,14 +71,14 @@ func newViewer(c *session, client *proxy.Viewer, f *live.Feed, o *offer) (e endp
 		v.slot, err = f.Admit(c.ctx, c.server.cfg.Gate, client)
 	}
 	if err != nil {
-		v.stream.release(v.stream)
+		v.stream.release()
 		return nil, warnings, err
 	}
 	return v, warnings, nil
 }
 
 func (v *viewer) close(cause error) {
-	v.stream.release(v.stream)
+	v.stream.release()
 	v.slot.Leave(cause)
 }
 
