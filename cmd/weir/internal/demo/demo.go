@@ -68,11 +68,15 @@ func Command(ctx context.Context, in cli.CommandInvocation) error {
 	return d.run(ctx, c, in)
 }
 
-// enableWebRTC gives WebRTC a free port at the address of -http, unless -webrtc is given or the splitter is off.
+// enableWebRTC gives WebRTC a free port at the address of -http, unless -webrtc is given or the splitter is off. All of
+// 127.0.0.0/8 maps to 127.0.0.1, because ports on the other addresses are often picked before they are bound.
 func enableWebRTC(c *edge.Config) {
 	isGiven := false
 	c.Flags.Visit(func(f *flag.Flag) { isGiven = isGiven || f.Name == "webrtc" })
 	host, _, err := net.SplitHostPort(c.Front.HTTP)
+	if strings.HasPrefix(host, "127.") {
+		host = "127.0.0.1"
+	}
 	if !isGiven && err == nil && strings.Contains(c.Flags.Lookup("mode").Value.String(), "splitter") {
 		c.SetDefault("webrtc", net.JoinHostPort(host, "0"))
 	}
