@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"weir/proxy/proxytest"
@@ -12,15 +13,14 @@ import (
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
-// handshake connects a client and a server. The side that wrong names expects another certificate.
-func handshake(t testing.TB, wrong int) (keys [2]*Keys, errs [2]error) {
+// newPair returns a client and a server. The side that wrong names expects another certificate.
+func newPair(t testing.TB, wrong int) (conns [2]*Conn) {
 	var ids [3]*Identity
 	for i := range ids {
 		var err error
 		ids[i], err = NewIdentity()
 		proxytest.Must(t, err)
 	}
-	var conns [2]*Conn
 	for i := range conns {
 		expected := ids[1-i]
 		if i == wrong {
@@ -33,6 +33,10 @@ func handshake(t testing.TB, wrong int) (keys [2]*Keys, errs [2]error) {
 		})
 		t.Cleanup(conns[i].Close)
 	}
+	return conns
+}
+
+func handshake(t testing.TB, conns [2]*Conn) (keys [2]*Keys, errs [2]error) {
 	var wg sync.WaitGroup
 	for i, c := range conns {
 		wg.Go(func() { keys[i], errs[i] = c.Handshake(t.Context()) })
@@ -43,9 +47,22 @@ func handshake(t testing.TB, wrong int) (keys [2]*Keys, errs [2]error) {
 
 func TestCertificateMustMatchFingerprint(t *testing.T) {
 	for side := range 2 {
-		if keys, errs := handshake(t, side); keys[side] != nil || !errors.Is(errs[side], errWrongCertificate) {
+		keys, errs := handshake(t, newPair(t, side))
+		if keys[side] != nil || !errors.Is(errs[side], errWrongCertificate) {
 			t.Errorf("side %d: %v", side, errs[side])
 		}
+	}
+}
+
+func TestCloseNotifiesThePeer(t *testing.T) {
+	for side := range 2 {
+		var isClosed atomic.Bool
+		conns := newPair(t, -1)
+		conns[1-side].cfg.OnClose = func() { isClosed.Store(true) }
+		_, errs := handshake(t, conns)
+		proxytest.Must(t, errors.Join(errs[:]...))
+		conns[side].Close()
+		proxytest.WaitFor(t, "the other side to close", isClosed.Load)
 	}
 }
 
@@ -55,7 +72,7 @@ func packet(ssrc uint32, seq uint16) []byte {
 }
 
 func TestKeys(t *testing.T) {
-	keys, errs := handshake(t, -1)
+	keys, errs := handshake(t, newPair(t, -1))
 	proxytest.Must(t, errors.Join(errs[:]...))
 	var sent [][]byte
 	for i := range 70000 {
@@ -91,7 +108,7 @@ func TestInputIsBounded(t *testing.T) {
 }
 
 func FuzzInput(f *testing.F) {
-	keys, _ := handshake(f, -1)
+	keys, _ := handshake(f, newPair(f, -1))
 	f.Add(packet(1, 1))
 	f.Add([]byte("sha-256 00:01"))
 	f.Fuzz(func(t *testing.T, b []byte) {

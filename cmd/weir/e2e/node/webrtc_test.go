@@ -5,10 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -32,7 +34,7 @@ import (
 
 var webrtcFlags = []string{
 	"-http", "127.0.0.1:0", "-webrtc", "127.0.0.1:0", "-publish", "/in/", "-drain.notice", "0s", "-drain.timeout", "1s",
-	"-splitter.timeout", "1m", "-splitter.wait", "5m",
+	"-origin.timeout", "1m", "-splitter.timeout", "1m", "-splitter.wait", "5m",
 }
 
 func startWebRTC(t testing.TB, more ...string) (n *edge.Node, base string) {
@@ -49,22 +51,36 @@ type rtcPeer struct {
 	mu        sync.Mutex
 	video     [][]byte
 	audio     int
-	encrypted map[uint16][]byte // the video
-	resent    [][]byte          // encrypted duplicates
+	encrypted map[packetID][]byte
+	resent    int        // duplicates
+	reused    []packetID // duplicates that differ from the original
 	feedback  []rtcp.Packet
+}
+
+// A packetID determines the SRTP nonce of a packet. No test runs until sequence numbers repeat.
+type packetID struct {
+	ssrc uint32
+	seq  uint16
 }
 
 func (p *rtcPeer) record(encrypted, plain []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if dtlssrtp.KindOf(encrypted) == dtlssrtp.RTP {
+		id := packetID{rtp.SSRC(encrypted), rtp.Seq(encrypted)}
+		if original, ok := p.encrypted[id]; !ok {
+			p.encrypted[id] = bytes.Clone(encrypted)
+		} else if p.resent++; !bytes.Equal(original, encrypted) {
+			p.reused = append(p.reused, id)
+		}
+	}
 	switch {
 	case plain == nil:
-		p.resent = append(p.resent, bytes.Clone(encrypted))
 	case dtlssrtp.KindOf(plain) == dtlssrtp.RTCP:
 		packets, _ := rtcp.Unmarshal(bytes.Clone(plain))
 		p.feedback = append(p.feedback, packets...)
 	case plain[1]&0x7f == rtcclient.H264:
-		p.video, p.encrypted[rtp.Seq(plain)] = append(p.video, bytes.Clone(plain)), bytes.Clone(encrypted)
+		p.video = append(p.video, bytes.Clone(plain))
 	default:
 		p.audio++
 	}
@@ -81,6 +97,32 @@ func (p *rtcPeer) await(t testing.TB, what string, cond func() bool) {
 	})
 }
 
+// awaitRetransmission requests the newest video packet and the 16 before it, until one arrives again.
+func (p *rtcPeer) awaitRetransmission(t testing.TB) {
+	t.Helper()
+	before := -1
+	p.await(t, "a retransmission", func() bool {
+		if before < 0 {
+			before = p.resent
+		}
+		last := p.video[len(p.video)-1]
+		p.send(&rtcp.TransportLayerNack{
+			MediaSSRC: rtp.SSRC(last), Nacks: []rtcp.NackPair{{PacketID: rtp.Seq(last) - 16, LostPackets: 0xffff}},
+		})
+		return p.resent > before
+	})
+}
+
+// awaitRestart sends PLIs until the edge has started the video again. It must be the only viewer that sends any.
+func (p *rtcPeer) awaitRestart(t testing.TB, n *edge.Node) {
+	t.Helper()
+	p.await(t, "a restart", func() bool {
+		p.send(&rtcp.PictureLossIndication{MediaSSRC: rtp.SSRC(p.video[0])})
+		restarts, _ := harness.Metric(n.Admin.Addr().String(), "weir_webrtc_restarts_total")
+		return restarts > 0
+	})
+}
+
 func (p *rtcPeer) awaitEnd(t testing.TB) {
 	t.Helper()
 	proxytest.WaitFor(t, "the edge to close the session", func() bool { return p.Context().Err() != nil })
@@ -91,15 +133,19 @@ func (p *rtcPeer) send(feedback rtcp.Packet) {
 	p.Write(b)
 }
 
-// sendOffer creates a session until the test ends.
+// sendOffer creates a session until the test ends. The test fails if the edge uses a nonce for two different packets.
 func sendOffer(t testing.TB, o rtcclient.Options) (p *rtcPeer, err error) {
-	p = &rtcPeer{encrypted: map[uint16][]byte{}}
+	p = &rtcPeer{encrypted: map[packetID][]byte{}}
 	o.HTTP, o.OnPacket, o.Publish = oneShot, p.record, strings.Contains(o.URL, "/whip")
 	if o.Network == "" {
 		o.Network = "udp"
 	}
 	if p.Client, err = rtcclient.Offer(t.Context(), o); err == nil {
-		t.Cleanup(p.Close)
+		t.Cleanup(func() {
+			if p.Close(); len(p.reused) > 0 {
+				t.Errorf("different packets had the same SSRC and sequence number: %v", p.reused)
+			}
+		})
 	}
 	return p, err
 }
@@ -183,11 +229,12 @@ func wantText(t testing.TB, got string, parts ...string) {
 	}
 }
 
-// The origin has H.264 with its parameter sets in the SDP, and AAC.
+// The origin has H.264 with its parameter sets in the SDP, and AAC. A wildcard listener could take a port that another
+// test has reserved, so TestCommandsOfManual covers that in a network namespace.
 func TestWHEP(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ network, listen string }{
-		{"udp", "127.0.0.1:0"}, {"tcp", "127.0.0.1:0"}, {"udp", "[::1]:0"}, {"udp", ":0"},
+		{"udp", "127.0.0.1:0"}, {"tcp", "127.0.0.1:0"}, {"udp", "[::1]:0"},
 	} {
 		t.Run(c.network+c.listen, func(t *testing.T) {
 			t.Parallel()
@@ -207,25 +254,15 @@ func TestWHEP(t *testing.T) {
 				return slices.ContainsFunc(p.video, isKey) && countOf[*rtcp.SenderReport](p.feedback) > 0 &&
 					slices.ContainsFunc(p.video, func(pkt []byte) bool { return rtp.H264.HasParameterSets(rtp.Payload(pkt)) })
 			})
-			p.await(t, "a retransmission", func() bool {
-				last := p.video[len(p.video)-1]
-				p.send(&rtcp.TransportLayerNack{MediaSSRC: rtp.SSRC(last), Nacks: []rtcp.NackPair{{PacketID: rtp.Seq(last)}}})
-				return len(p.resent) > 0 && slices.ContainsFunc(p.resent, func(pkt []byte) bool {
-					if !bytes.Equal(pkt, p.encrypted[rtp.Seq(pkt)]) {
-						t.Fatalf("packet %d has changed", rtp.Seq(pkt))
-					}
-					return true
-				})
-			})
-			p.await(t, "a restart", func() bool {
-				p.send(&rtcp.PictureLossIndication{MediaSSRC: rtp.SSRC(p.video[0])})
-				restarts, _ := harness.Metric(n.Admin.Addr().String(), "weir_webrtc_restarts_total")
-				return restarts > 0
-			})
+			p.awaitRetransmission(t)
+			p.awaitRestart(t, n)
+			p.awaitRetransmission(t)
 			exchange(t, 200, "DELETE", p.Location().String(), "")
 			exchange(t, 404, "GET", p.Location().String(), "")
 			exchange(t, 200, "DELETE", p.Location().String(), "")
-			p.awaitEnd(t)
+			if c.network == "tcp" { // the one datagram of a DTLS alert may be lost
+				p.awaitEnd(t)
+			}
 		})
 	}
 }
@@ -252,6 +289,9 @@ func TestWHIPFailover(t *testing.T) {
 	for _, v := range viewers {
 		v.awaitCamera(t, 0xbb)
 	}
+	viewers[0].awaitRetransmission(t)
+	viewers[0].awaitRestart(t, n)
+	viewers[0].awaitRetransmission(t)
 }
 
 func TestWHIPRequestsLostPackets(t *testing.T) {
@@ -308,6 +348,37 @@ func TestWebRTCSignaling(t *testing.T) {
 	}
 }
 
+// A fingerprintChanger sends offers with the fingerprint of another certificate.
+type fingerprintChanger struct{}
+
+func (fingerprintChanger) RoundTrip(r *http.Request) (*http.Response, error) {
+	offer, _ := io.ReadAll(r.Body)
+	offer = regexp.MustCompile(`sha-256 \S+`).ReplaceAll(offer, []byte("sha-256 "+strings.Repeat("00:", 31)+"00"))
+	r = r.Clone(r.Context())
+	r.Body = io.NopCloser(bytes.NewReader(offer))
+	return oneShot.Transport.RoundTrip(r)
+}
+
+func TestWebRTCCertificateMustMatchTheOffer(t *testing.T) {
+	t.Parallel()
+	n, base := startWebRTC(t)
+	for _, isPassive := range []bool{false, true} {
+		c, err := rtcclient.Offer(t.Context(), rtcclient.Options{
+			URL: base + harness.LivePath + "/whep", HTTP: &http.Client{Transport: fingerprintChanger{}},
+			Network: "tcp", Passive: isPassive, OnPacket: func(_, _ []byte) {},
+		})
+		proxytest.Must(t, err)
+		t.Cleanup(c.Close)
+		if c.Connect(t.Context()) == nil {
+			t.Errorf("with setup:passive %v, the handshake has succeeded", isPassive)
+		}
+	}
+	proxytest.WaitFor(t, "two failures to be counted", func() bool {
+		failures, _ := harness.Metric(n.Admin.Addr().String(), `weir_webrtc_failures_total{stage="dtls"}`)
+		return failures == 2
+	})
+}
+
 func TestHTTPOriginWinsOverWebRTC(t *testing.T) {
 	t.Parallel()
 	var hasResource atomic.Bool
@@ -326,10 +397,19 @@ func TestHTTPOriginWinsOverWebRTC(t *testing.T) {
 	_, base := startWebRTC(t, "-origin", origin.URL)
 	connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whip"})
 	hasResource.Store(true)
-	for _, path := range []string{"/other/whep", "/other/whip", "/in/other/whip"} {
+	for _, path := range []string{"/other/whep", "/other/whip"} {
 		_, body := exchange(t, 200, "POST", base+path, "offer", "Content-Type", "application/sdp")
 		wantText(t, body, "origin:offer")
 	}
+	// Below a -publish path, the edge does not wait for a slow origin, and remembers the miss for that URL.
+	i := 0
+	proxytest.WaitFor(t, "the origin's response below a -publish path", func() bool {
+		i++
+		res, err := oneShot.Post(fmt.Sprintf("%s/in/%d/whip", base, i), "application/sdp", strings.NewReader("offer"))
+		proxytest.Must(t, err)
+		defer res.Body.Close()
+		return proxytest.ReadAll(t, res.Body) == "origin:offer"
+	})
 }
 
 func TestWebRTCAdmission(t *testing.T) {
@@ -356,6 +436,12 @@ func TestWebRTCAdmission(t *testing.T) {
 	publishCamera(t, with("/in/cam/whip", write), 0xaa)
 	refused(with("/in/cam/whep", write), "403")
 	refused(with("/a/cam/whep", read), "403")
+	// These tokens are for other streams, whose paths are the URLs of this one.
+	refused(with("/in/cam/whep", g.sign(t, admission.Claim{Path: "/in/cam/whep"})), "403")
+	refused(with("/in/cam/whip?backup=1", g.sign(t, admission.Claim{Path: "/in/cam/whip", Publish: true})), "403")
+	h, _ := exchange(t, 204, "OPTIONS", base+"/in/cam/whip", "", "Origin", "http://localhost",
+		"Access-Control-Request-Method", "POST", "Access-Control-Request-Headers", "authorization")
+	wantText(t, h.Get("Access-Control-Allow-Methods")+h.Get("Access-Control-Allow-Headers"), "POST", "authorization")
 
 	first := connectPeer(t, with("/in/cam/whep", read))
 	first.awaitCamera(t, 0xaa)
@@ -390,11 +476,15 @@ func TestWHEPExplainsBFrames(t *testing.T) {
 	p := connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whip"})
 	camera := proxytest.NewCamera(func(_ int, pkt []byte, _ time.Time) { p.Write(pkt) })
 	const warning = "the H.264 video is not supported in WebRTC because it has referenced B-frames"
-	proxytest.WaitFor(t, "a warning", func() bool {
-		for i, slice := range [][]byte{{0x65, 0x88}, {0x41, 0x9a}, {0x41, 0x9e}} {
-			camera.TS[0] += uint32([]int32{7200, 7200, -3600}[i])
-			camera.Send(0, time.Time{}, true, slice...)
+	proxytest.Go(t, func(ctx context.Context) { // an offer waits for media
+		for proxy.Sleep(ctx, 120*time.Millisecond) {
+			for i, slice := range [][]byte{{0x65, 0x88}, {0x41, 0x9a}, {0x41, 0x9e}} {
+				camera.TS[0] += uint32([]int32{7200, 7200, -3600}[i])
+				camera.Send(0, time.Time{}, true, slice...)
+			}
 		}
+	})
+	proxytest.WaitFor(t, "a warning", func() bool {
 		v, err := sendOffer(t, rtcclient.Options{URL: base + "/in/cam/whep"})
 		return err == nil && v.Response.Header.Get("Weir-Warning") == warning
 	})
