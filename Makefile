@@ -45,7 +45,8 @@ IMAGE_NAME ?= localhost/weir:$(subst +,_,$(VERSION))
 image: imager ## build the container image for amd64 and arm64 as dist/weir-image.tar, without a container engine
 	for arch in $(ARCHES); do GOOS=linux GOARCH=$$arch \
 		$(GO) build -ldflags "-s -w -X main.version=$(VERSION)" -o build/weir-linux-$$arch ./cmd/weir || exit 1; done
-	build/image -o $(IMAGE_FILE) -name $(IMAGE_NAME) $(foreach arch,$(ARCHES),$(arch)=build/weir-linux-$(arch))
+	build/image -o $(IMAGE_FILE) -name $(IMAGE_NAME) -doc LICENSE -doc NOTICE \
+		$(foreach arch,$(ARCHES),$(arch)=build/weir-linux-$(arch))
 
 .PHONY: imager
 imager:

@@ -14,6 +14,7 @@ RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.version=$VERSION" -
 
 FROM gcr.io/distroless/static-debian12:nonroot
 COPY --from=build /weir /weir
+COPY LICENSE NOTICE /usr/share/doc/weir/
 # RTSP, HTTP, RTP and RTCP, and the admin API; RTSPS and HTTPS if enabled.
 EXPOSE 8554 8080 8000-8001/udp 9090 8322 8443
 # Configure through the environment (WEIR_ORIGIN for -origin). The health check reads it too, and so finds the admin

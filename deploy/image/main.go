@@ -1,10 +1,10 @@
 // Image writes Weir's container image as an OCI archive, without a container engine:
 //
-//	image -o FILE -name NAME:TAG ARCH=BINARY...
+//	image -o FILE -name NAME:TAG [-doc FILE]... ARCH=BINARY...
 //
-// The image holds the static binary, Mozilla's CA certificates and an unprivileged user. The same arguments and
-// binaries give the same bytes: all times are zero, and the certificates come from a module, not from the host.
-// It is a separate module, because nothing else needs its dependencies.
+// The image holds the static binary, Mozilla's CA certificates, an unprivileged user and the files of -doc. The same
+// arguments and files give the same bytes: all times are zero, and the certificates come from a module, not from the
+// host. It is a separate module, because nothing else needs its dependencies.
 package main
 
 import (
@@ -30,24 +30,40 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
+// docDir is where the deb and rpm packages have their licenses too.
+const docDir = "usr/share/doc/weir/"
+
 func main() {
 	out := flag.String("o", "", "`file` to write")
 	reference := flag.String("name", "", "`name:tag` under which container engines import the image")
+	var docs []string
+	flag.Func("doc", "`file` to put in /"+docDir+", such as a license; repeatable", func(path string) error {
+		docs = append(docs, path)
+		return nil
+	})
 	flag.Parse()
 	if *out == "" || *reference == "" || flag.NArg() == 0 {
-		fmt.Fprintln(os.Stderr, "usage: image -o FILE -name NAME:TAG ARCH=BINARY...")
+		fmt.Fprintln(os.Stderr, "usage: image -o FILE -name NAME:TAG [-doc FILE]... ARCH=BINARY...")
 		os.Exit(2)
 	}
-	if err := run(*out, *reference, flag.Args()); err != nil {
+	if err := run(*out, *reference, flag.Args(), docs...); err != nil {
 		fmt.Fprintln(os.Stderr, "image:", err)
 		os.Exit(1)
 	}
 }
 
-func run(out, reference string, binaries []string) error {
+func run(out, reference string, binaries []string, docs ...string) error {
 	tag, err := name.NewTag(reference)
 	if err != nil {
 		return err
+	}
+	base := baseFiles()
+	for _, path := range docs {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		base = append(base, file{name: docDir + filepath.Base(path), mode: 0o644, data: data})
 	}
 	var index v1.ImageIndex = empty.Index
 	for _, arg := range binaries {
@@ -55,7 +71,7 @@ func run(out, reference string, binaries []string) error {
 		if !ok {
 			return fmt.Errorf("%q is not ARCH=BINARY", arg)
 		}
-		image, err := newImage(arch, binary, tag.TagStr())
+		image, err := newImage(arch, binary, tag.TagStr(), base)
 		if err != nil {
 			return fmt.Errorf("build for %s: %w", arch, err)
 		}
@@ -76,7 +92,7 @@ func run(out, reference string, binaries []string) error {
 }
 
 // newImage returns the image of one architecture. The binary has a layer of its own, so that versions share the other.
-func newImage(arch, binary, version string) (v1.Image, error) {
+func newImage(arch, binary, version string, base []file) (v1.Image, error) {
 	program, err := os.ReadFile(binary)
 	if err != nil {
 		return nil, err
@@ -99,7 +115,7 @@ func newImage(arch, binary, version string) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, files := range [][]file{baseFiles(), {{name: "weir", mode: 0o755, data: program}}} {
+	for _, files := range [][]file{base, {{name: "weir", mode: 0o755, data: program}}} {
 		layer, err := newLayer(files)
 		if err != nil {
 			return nil, err
@@ -123,6 +139,10 @@ func baseFiles() []file {
 		{name: "home/", mode: 0o755},
 		{name: "home/nonroot/", mode: 0o700, owner: 65532},
 		{name: "tmp/", mode: 0o1777},
+		{name: "usr/", mode: 0o755},
+		{name: "usr/share/", mode: 0o755},
+		{name: "usr/share/doc/", mode: 0o755},
+		{name: docDir, mode: 0o755},
 	}
 }
 

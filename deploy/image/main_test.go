@@ -30,8 +30,9 @@ func build(t *testing.T, modified time.Time) []byte {
 		must(0, os.WriteFile(arch, []byte(arch), 0o600))
 		must(0, os.Chtimes(arch, modified, modified))
 	}
+	must(0, os.WriteFile("NOTICE", []byte("a license"), 0o600))
 	out := filepath.Join("dist", "image.tar")
-	must(0, run(out, "localhost/weir:v1", []string{"amd64=amd64", "arm64=arm64"}))
+	must(0, run(out, "localhost/weir:v1", []string{"amd64=amd64", "arm64=arm64"}, "./NOTICE"))
 	return must(os.ReadFile(out))
 }
 
@@ -77,6 +78,9 @@ func TestArchiveHasAnImagePerArchitecture(t *testing.T) {
 		}
 		if string(root["weir"]) != arch {
 			t.Errorf("%s has the binary of %q", arch, root["weir"])
+		}
+		if got := root["usr/share/doc/weir/NOTICE"]; string(got) != "a license" {
+			t.Errorf("%s has the notice %q", arch, got)
 		}
 		if !x509.NewCertPool().AppendCertsFromPEM(root["etc/ssl/certs/ca-certificates.crt"]) {
 			t.Errorf("%s has no CA certificates", arch)
