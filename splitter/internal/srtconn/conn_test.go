@@ -241,6 +241,29 @@ func TestFalseLossReportsAtMostDoubleTheRate(t *testing.T) {
 	})
 }
 
+func TestOverlappingLossReportsAreCutShort(t *testing.T) {
+	c := &Conn{socket: discardSocket{}, peer: peer{mtu: maxMTU}}
+	s := newSender(c)
+	s.credit, s.sent = 0, make([]sentPacket, 100)
+	report := func(ends ...uint32) {
+		var nak packet.CIFNAK
+		for _, seq := range ends {
+			nak.LostPacketSequenceNumber = append(nak.LostPacketSequenceNumber, wrap(seq))
+		}
+		p := packet.NewPacket(nil)
+		proxytest.Must(t, p.Unmarshal(marshal(
+			packet.PacketHeader{IsControlPacket: true, ControlType: packet.CTRLTYPE_NAK}, encode(&nak))))
+		s.handle(p, time.Now())
+	}
+	const far = 1<<30 + 30 // after 59 and before 0, so that gosrt takes the list for sorted
+	if report(0, 59, far, far, 0, 59, far, far, 0, 99); c.stats.Lost != 60 {
+		t.Errorf("with an overlap, %d packets count as lost", c.stats.Lost)
+	}
+	if report(90, 99, 0, 89); c.stats.Lost != 100 {
+		t.Errorf("without an overlap, %d packets count as lost", c.stats.Lost)
+	}
+}
+
 type discardSocket struct{ Socket }
 
 func (discardSocket) Write(Route, ...[]byte) {}

@@ -172,8 +172,9 @@ func (s *sender) handle(p packet.Packet, now time.Time) {
 		if nak.Unmarshal(p.Data()) != nil {
 			return
 		}
-		for ends := nak.LostPacketSequenceNumber; len(ends) > 0; ends = ends[2:] {
-			s.request(ends[0].Val(), ends[1].Val(), now)
+		for ends, budget := nak.LostPacketSequenceNumber, len(s.sent); len(ends) > 0 && budget >= 0; ends = ends[2:] {
+			// Only overlapping ranges exceed the budget. They would hold up the reader of a shared socket.
+			budget -= s.request(ends[0].Val(), ends[1].Val(), now)
 		}
 		s.retransmit(now)
 	case h.ControlType == packet.CTRLTYPE_USER && h.SubType == packet.EXTTYPE_KMRSP:
@@ -197,8 +198,9 @@ func (s *sender) handleACK(number uint32, body []byte) {
 	}
 }
 
-// request marks a range of packets for retransmission, except those that have just been retransmitted.
-func (s *sender) request(first, last uint32, now time.Time) {
+// request marks a range of packets for retransmission, except those that have just been retransmitted. It
+// returns how many sent packets the range has.
+func (s *sender) request(first, last uint32, now time.Time) int {
 	from, to := seqDiff(first, s.first), min(seqDiff(last, s.first)+1, len(s.sent))
 	if from < 0 && from < to && s.credit > 0 { // a peer without too-late packet drop would wait for ever (§3.2.9)
 		s.credit--
@@ -215,6 +217,7 @@ func (s *sender) request(first, last uint32, now time.Time) {
 		}
 		p.isLost, p.isRequested, s.hasRequests = true, true, true
 	}
+	return max(0, to-max(from, 0))
 }
 
 // retransmit sends the oldest of the requested packets.
