@@ -57,7 +57,8 @@ func (s *Server) ServePackets(ctx context.Context, l *proxy.PacketListener) {
 	srtconn.NewListener(srtconn.NewSocket(l.UDPConn, l.Count), s.cfg.Log, func(r *srtconn.Request) {
 		ctx, leave, err := l.Accept(r.Addr())
 		if err != nil {
-			s.cfg.Log.Debug("SRT caller refused", zap.Stringer("address", r.Addr()), zap.Error(err))
+			s.cfg.Log.Debug("SRT caller refused", zap.Stringer("address", r.Addr()),
+				zap.Int("code", int(rejectionFor(err))), zap.Error(err))
 			r.Reject(rejectionFor(err))
 			return
 		}
