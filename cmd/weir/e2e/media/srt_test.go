@@ -37,7 +37,8 @@ func startSRTEdge(t testing.TB, more ...string) srtEdge {
 	core, logs := observer.New(zap.DebugLevel)
 	n := harness.RunNode(t, zap.New(core), append([]string{
 		"-rtsp", "", "-splitter.udp", "", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.lag", "1m",
-		"-srt", "127.0.0.1:0", "-publish", "/live/", "-publish", "/aes/", "-srt.passphrase", "/aes/=" + srtPassphrase,
+		"-srt", "127.0.0.1:0", "-publish", "/live/", "-publish", "/aes/", "-admission.shed-cpu", "0",
+		"-config", proxytest.File(t, "weir.yaml", []byte("srt.passphrase:\n  /aes/: "+srtPassphrase)),
 	}, more...)...)
 	e := srtEdge{n, n.Front.Addr("srt").String(), logs}
 	t.Cleanup(func() {

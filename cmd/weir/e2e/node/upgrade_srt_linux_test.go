@@ -21,19 +21,18 @@ func upgradeWithSRT(t *testing.T, ts *harness.NumberedTS) error {
 	addr := harness.FreeUDPAddr(t)
 	r := newUpgradeTestbed(t, "-srt", addr, "-srt.latency", "1s")
 	url := "srt://" + addr + "?conntimeo=60000&peeridletimeo=60000&streamid="
+	encoder, _ := ts.Publish(t, url+"publish:pushed/a", 1)
 	awaitMedia := func(viewers ...*harness.TSChecker) error {
 		for i, v := range viewers {
 			want := v.Matched.Load() + 100_000
-			if proxytest.WaitFor(t, "media", func() bool {
-				return v.Matched.Load() > want ||
-					v.Ended.Load()
-			}); v.Ended.Load() {
-				return fmt.Errorf("viewer %d was disconnected", i+1)
+			hasEnded := func() bool { return v.Ended.Load() || encoder.HasExited() }
+			proxytest.WaitFor(t, "media", func() bool { return v.Matched.Load() > want || hasEnded() })
+			if hasEnded() {
+				return fmt.Errorf("viewer %d or the encoder was disconnected", i+1)
 			}
 		}
 		return nil
 	}
-	encoder, _ := ts.Publish(t, url+"publish:pushed/a", 1)
 	proxytest.WaitFor(t, "the stream is live", func() bool {
 		is, _ := harness.ResponseContains("http://"+r.host+harness.AdminPort+"/api/v1/streams/pushed/a", "200",
 			`"state":"live"`)
