@@ -188,8 +188,18 @@ func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
 	}
 	if err != nil && v.Publish { // for all logs: the last element may be a misplaced stream key
 		v.Path = path.Join(path.Dir(v.Path), "…")
+		g.logRefusedPublisher(v, err)
 	}
 	return g.logRefusal(v, err)
+}
+
+// logRefusedPublisher logs the refusal of an RTSP or WHIP publisher, which never reaches the splitter. The other
+// protocols call Check themselves, and log its error. A challenge is not logged, since most logins begin with one.
+func (g *Gate) logRefusedPublisher(v *proxy.Viewer, err error) {
+	if (v.Protocol == "rtsp" || v.Route.Kind == proxy.RoutePublish) && !errors.Is(err, credentials.ErrChallenged) {
+		g.log.Info("publisher refused", zap.String("folder", path.Dir(v.Path)), zap.String("protocol", v.Protocol),
+			zap.Stringer("address", v.Addr), zap.Error(err))
+	}
 }
 
 // logRefusal logs and counts err if it is not nil, and returns it. err must not contain credentials.

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"weir/admission/credentials"
 	"weir/proxy"
@@ -257,6 +259,30 @@ func TestChallengesAreCountedSeparately(t *testing.T) {
 	f(shows("http", "z=1&token=", ""), 3, 0, false)
 	f(shows("http", "token=bad", ""), 0, 2, true)
 	f(shows("rtsp", "", proxytest.BasicAuth("bob", "wrong")), 0, 2, true)
+}
+
+func TestRefusedPublishersAreLogged(t *testing.T) {
+	g := newTestGate(t, "-admission.users="+proxytest.File(t, "users", []byte(userLine("bob", "s3cret"))))
+	core, logs := observer.New(zap.InfoLevel)
+	g.log = zap.New(core)
+	f := func(protocol string, kind proxy.RouteKind, authorization, want string) {
+		t.Helper()
+		v := proxytest.NewViewer(protocol, "/live/s3cret", 1)
+		v.Publish, v.Authorization, v.Route = true, authorization, proxy.Route{Kind: kind, Stream: v.Path}
+		err, got := g.Check(t.Context(), v), ""
+		for _, e := range logs.TakeAll() {
+			got += fmt.Sprint(e.Message, e.ContextMap())
+		}
+		if err == nil || (got == "") != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "s3cret") {
+			t.Errorf("%s: %v; logged %q, want %q", protocol, err, got, want)
+		}
+	}
+	viewer := proxytest.BasicAuth("bob", "s3cret")
+	f("rtsp", 0, "", "")
+	f("rtsp", 0, proxytest.BasicAuth("bob", "s3cret2"), "bad credentials")
+	f("rtsp", 0, viewer, "no publish permission")
+	f("http", proxy.RoutePublish, viewer, "no publish permission")
+	f("rtmp", 0, viewer, "")
 }
 
 // counterValue returns the value of the counter in c that has the given label value.
