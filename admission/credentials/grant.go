@@ -79,7 +79,9 @@ func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, erro
 	case g.clientPrefix.IsValid() && !g.clientPrefix.Contains(v.Addr.Addr()):
 		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials are for another address")
 	case v.Publish && (g.publish == nil || !g.publish.allowsStream(v.Path, v.Path)):
-		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials have no publish permission for this path")
+		r := refuse(proxy.Forbidden, "credentials have no publish permission for this path")
+		r.Detail = r.Err.Error()
+		return fileOrStreamAccess{}, r
 	case v.Publish:
 		return fileOrStreamAccess{file: true, stream: true}, nil
 	}

@@ -66,6 +66,12 @@ func TestUsersNeedThePublishOption(t *testing.T) {
 	p.want(as("other", "pw"), proxy.Forbidden, proxy.Forbidden)
 	p.want(proxy.Viewer{Query: "token=" + p.users.issueToken("encoder", "pw")}, "", proxy.Forbidden)
 
+	v := as("viewer", "pw")
+	v.Protocol, v.Path, v.Publish = "rtmp", "/live/a", true
+	if got := proxy.Refused(p.Check(t.Context(), &v, signedAt)).Detail; !strings.Contains(got, "publish permission") {
+		t.Errorf("the encoder is shown %q", got)
+	}
+
 	o.Anonymous = PathPrefixes{"/live"}
 	p = newAccessProbe(t, o)
 	p.want(proxy.Viewer{}, "", proxy.Unauthorized)

@@ -2,6 +2,7 @@ package live
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -84,7 +85,9 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 		allowance: req.allowance, opened: make(chan struct{}), viewers: newViewerSet(),
 		state: Opening, since: time.Now(), stateChanged: make(chan struct{}),
 	}
-	if f.Query != "" {
+	if name, isInput := strings.CutPrefix(f.Query, inputQuery); isInput {
+		f.Log = f.Log.With(zap.String("input", name))
+	} else if f.Query != "" {
 		f.Log = f.Log.With(zap.String("query", f.RedactedQuery()))
 	}
 	if r.cfg.Channel != nil {

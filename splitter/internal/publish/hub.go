@@ -127,6 +127,9 @@ func refusal(why proxy.Reason, detail string) *proxy.Refusal {
 // last element may be a stream key that was meant for another server.
 func (h *Hub) refuse(v *proxy.Viewer, err error) error {
 	r := *proxy.Refused(err)
+	if r.Reason == proxy.Unauthorized { // its description mentions a challenge, which RTMP and SRT do not have
+		r.Detail = cmp.Or(r.Detail, "the user name, password or token is missing or wrong")
+	}
 	r.Detail = cmp.Or(r.Detail, r.Reason.Description())
 	h.metrics.refused.WithLabelValues(string(r.Reason)).Inc()
 	h.cfg.Log.Info("publisher refused", zap.String("folder", path.Dir(v.Path)), zap.String("protocol", v.Protocol),

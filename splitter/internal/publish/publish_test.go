@@ -337,6 +337,9 @@ func TestRefusals(t *testing.T) {
 		if leaks.Len() > 0 || n.logs.FilterMessage("publisher refused").Len() != 9 {
 			t.Errorf("log: %+v", n.logs.All())
 		}
+		if _, err := n.accept("/live/a"); !strings.Contains(proxy.Refused(err).Detail, "password or token") {
+			t.Errorf("an encoder with a wrong password is shown %q", proxy.Refused(err).Detail)
+		}
 	})
 }
 
@@ -350,6 +353,16 @@ func TestViewersCannotRequestAnInput(t *testing.T) {
 			if err != nil || f.IsInput() != isPeer {
 				t.Errorf("peer %v: %+v, %v", isPeer, f, err)
 			}
+		}
+	})
+}
+
+func TestLogNamesAnInputByItsPublisherID(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		n.publish("/live/a", 'p')
+		if n.logs.FilterField(zap.String("input", n.Publishers(false)[0].ID)).Len() == 0 ||
+			n.logs.FilterFieldKey("query").Len() > 0 {
+			t.Errorf("log: %+v", n.logs.All())
 		}
 	})
 }
