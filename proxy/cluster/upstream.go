@@ -186,10 +186,15 @@ func (u *Upstream) exclude(n *Node, err error) {
 	u.mu.Lock()
 	u.excluded[n.ID] = now.Add(exclusionTTL)
 	u.mu.Unlock()
-	if fresh {
-		u.exclusions.Add(1)
-		u.c.log.Warn("peer edge failed; excluding it until it responds", zap.String("edge", n.Name), zap.Error(err))
+	if !fresh {
+		return
 	}
+	u.exclusions.Add(1)
+	if current := u.peerNamed(edgeName(n)); current != nil && current.State == Draining {
+		u.c.log.Info("draining peer edge no longer responds", zap.String("edge", n.Name), zap.Error(err))
+		return
+	}
+	u.c.log.Warn("peer edge failed; excluding it until it responds", zap.String("edge", n.Name), zap.Error(err))
 }
 
 // status returns the counts of fetches through other edges for the cluster's status, or nil if u is nil.

@@ -18,6 +18,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
@@ -276,6 +279,20 @@ func TestPeerWithoutHTTPListener(t *testing.T) {
 	if r.owner("splitter", "splitter:/cam", nil) == nil ||
 		r.owner("splitter", "splitter:/cam", []string{"edge far"}) != nil {
 		t.Error("the pull's owner is skipped, or chosen although it is to be avoided")
+	}
+}
+
+// A draining peer is expected to stop, so its exclusion is no warning.
+func TestDrainingPeerIsExcludedWithoutWarning(t *testing.T) {
+	for state, want := range map[State]int{Alive: 1, Draining: 0} {
+		core, logs := observer.New(zap.WarnLevel)
+		u := &Upstream{c: &Cluster{log: zap.New(core)}, excluded: map[ID]time.Time{}}
+		dialed := Node{Identity: Identity{Name: "far", ID: newID("far")}, State: Alive}
+		u.c.views.last.Store(&membershipView{nodes: []Node{{Identity: dialed.Identity, State: state}}})
+		u.exclude(&dialed, io.EOF)
+		if logs.Len() != want || len(u.excluded) != 1 {
+			t.Errorf("%s: %d warnings and %d exclusions, want %d and 1", state, logs.Len(), len(u.excluded), want)
+		}
 	}
 }
 
