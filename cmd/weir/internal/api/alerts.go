@@ -15,7 +15,7 @@ type Alert struct {
 	Query   string    `json:"query,omitempty"`
 	Origin  string    `json:"origin,omitempty"`
 	Message string    `json:"message"`
-	Error   string    `json:"error,omitempty"` // the last error of a failed stream
+	Error   string    `json:"error,omitempty"` // the last error of a failed stream or reload
 	Since   time.Time `json:"since,omitzero"`
 }
 
@@ -33,6 +33,11 @@ func (s *Server) edgeAlerts(hasDetails bool) (all []Alert) {
 	summary := s.cfg.Admin.Summary()
 	if summary.Draining {
 		all = append(all, Alert{Message: "draining, so load balancers send no new viewers"})
+	}
+	if s.cfg.ReloadFailure != nil {
+		if a := s.cfg.ReloadFailure(); a != nil {
+			all = append(all, *a)
+		}
 	}
 	var outages string
 	for _, p := range summary.Problems {

@@ -49,6 +49,8 @@ type Config struct {
 	HasWebRTC bool
 	Settings  func() []Setting
 	Lists     func() []channellist.Status
+
+	ReloadFailure func() *Alert // returns nil unless the last configuration reload has failed; may be nil
 }
 
 // A LiveStreamProvider is the part that pulls live streams.

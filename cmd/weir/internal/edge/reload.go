@@ -11,11 +11,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
 	"weir/admission"
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/replicated"
@@ -48,6 +50,8 @@ type configReloader struct {
 	modes      []reloadableMode
 	shared     *replicated.Map // nil without cluster keys; it calls the reloader, so never change it with mu held
 	isWatching bool            // -config.watch
+
+	failure atomic.Pointer[api.Alert] // of the last reload; nil if it succeeded
 
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
@@ -84,9 +88,15 @@ func (r *configReloader) reload() (done reloadResult, err error) {
 	defer r.mu.Unlock()
 	keys := service.ReloadClusterKeys(r.peers) // even if the configuration is invalid
 	defer func() {
-		if err = errors.Join(err, keys); err != nil {
-			r.log.Warn("configuration reload failed", zap.Error(err), zap.Strings("mistakes", done.Mistakes))
+		if err = errors.Join(err, keys); err == nil {
+			r.failure.Store(nil)
+			return
 		}
+		r.log.Warn("configuration reload failed", zap.Error(err), zap.Strings("mistakes", done.Mistakes))
+		r.failure.Store(&api.Alert{
+			Message: "configuration reload failed", Since: time.Now(),
+			Error: strings.Join(append([]string{err.Error()}, done.Mistakes...), "; "),
+		})
 	}()
 	if r.reread == nil { // weir demo
 		return done, nil

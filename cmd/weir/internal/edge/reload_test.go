@@ -3,6 +3,8 @@ package edge
 import (
 	"flag"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,6 +23,13 @@ import (
 // newTestReloader builds an edge from a configuration file, without starting it. write replaces the file.
 func newTestReloader(t testing.TB, text string) (r *configReloader, write func(string)) {
 	t.Helper()
+	n, write := newReloadableNode(t, text)
+	return n.reloader, write
+}
+
+// newReloadableNode is like newTestReloader, but returns the whole edge.
+func newReloadableNode(t testing.TB, text string) (n *Node, write func(string)) {
+	t.Helper()
 	file := filepath.Join(t.TempDir(), "weir.yaml")
 	write = func(text string) { proxytest.Must(t, os.WriteFile(file, []byte(text), 0o600)) }
 	write(text)
@@ -33,9 +42,27 @@ func newTestReloader(t testing.TB, text string) (r *configReloader, write func(s
 	c, err := read()
 	proxytest.Must(t, err)
 	c.reread = read
-	n, err := New(c, zap.NewNop(), zap.NewAtomicLevel())
+	n, err = New(c, zap.NewNop(), zap.NewAtomicLevel())
 	proxytest.Must(t, err)
-	return n.reloader, write
+	return n, write
+}
+
+func TestFailedReloadIsAnAlert(t *testing.T) {
+	n, write := newReloadableNode(t, "")
+	f := func(text string, isInvalid bool) {
+		t.Helper()
+		write(text)
+		_, err := n.reloader.reload()
+		w := httptest.NewRecorder()
+		n.api.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/alerts", nil))
+		got := w.Body.String()
+		if w.Code != http.StatusOK || (err != nil) != isInvalid || strings.Contains(got, "reload failed") != isInvalid ||
+			strings.Contains(got, "admision") != isInvalid {
+			t.Errorf("%q: %v; the alerts are %s", text, err, got)
+		}
+	}
+	f("admision.max-viewers: 5", true)
+	f("admission.max-viewers: 5", false)
 }
 
 // A reload detects a changed password in a URL. A log level set through the admin API stays until the file's level
