@@ -43,3 +43,31 @@ func TestKeyframeSubstitutes(t *testing.T) {
 	f("KpipKpRpKpIp", "K...K...K...")
 	f("KpKpppipppppppppppppppppip", "K.K.....................K.")
 }
+
+// In an open GOP of one I-frame and its leading frames, only those of the first GOPs are dropped.
+func TestGOPsWithoutTrailingFrames(t *testing.T) {
+	c := testH264
+	intra := [][]byte{[]byte("\x06\x06\x01\xc4\x80"), []byte("\x41\x88intra")} // with a recovery point
+	f := func(fps, maxDropped int) {
+		t.Helper()
+		var packets [][]byte
+		send := func(position int, units [][]byte) {
+			all := c.payloads(t, units)
+			for i, p := range all {
+				packets = append(packets, newPacket(len(packets), uint32(position*90000/fps), i == len(all)-1, p))
+			}
+		}
+		const last = 30
+		send(0, c.units(0, 1))
+		for n := 3; n <= last; n += 3 {
+			send(n, intra)
+			send(n-1, c.units(1, 1))
+			send(n-2, c.units(1, 1))
+		}
+		if frames, err := c.depacketize(t, packets); err != nil || len(frames) < last-maxDropped {
+			t.Errorf("%d fps: %d of %d frames: %v", fps, len(frames), last, err)
+		}
+	}
+	f(25, 2)
+	f(1, 6) // the first step is taken for a gap, and the frame duration is learned after it
+}

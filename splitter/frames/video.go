@@ -166,7 +166,8 @@ func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 			v.err.Store(&noError)
 		}
 	}
-	v.inLeadingFrames = times.resumes || v.needsKeyframe || v.inLeadingFrames && (f.key || f.isLeading)
+	// A keyframe that follows dropped leading frames ends them too, because a GOP may have no trailing frames.
+	v.inLeadingFrames = times.resumes || v.needsKeyframe || v.inLeadingFrames && (f.isLeading || f.key && done != nil)
 	v.On, v.needsKeyframe, v.hasHole = true, false, false
 	if !v.inLeadingFrames || !f.isLeading {
 		v.admitted = timestampedFrame{times, v.params, f.key, lacksStart, f.key && v.keys.isPromoted && !f.isIntra}
