@@ -5,7 +5,7 @@ GO       ?= go
 PROGRAMS := curl ffmpeg ffprobe gst-launch-1.0 gcc haproxy nginx icecast2 cvlc chromium-headless-shell man zsh fish systemd-analyze promtool \
             srt-live-transmit
 ELEMENTS := playbin rtspsrc rtph264depay rtph264pay rtpmp4gdepay rtpmp4gpay h264parse avdec_h264 avdec_aac openh264enc avenc_aac qtdemux \
-            rtmp2src rtmp2sink flvmux flvdemux rtspclientsink
+            rtmp2src rtmp2sink flvmux flvdemux srtsink rtspclientsink
 FILES    := /usr/lib/nginx/modules/ngx_stream_module.so /usr/lib/nginx/modules/ngx_rtmp_module.so \
             /usr/lib/*/girepository-1.0/GstRtspServer-1.0.typelib \
             /usr/lib/python3/dist-packages/gi

@@ -1,8 +1,10 @@
 package media
 
 import (
+	"context"
 	"crypto/md5"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -10,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -29,18 +32,23 @@ const srtPassphrase = "s3cret+phrase"
 // An srtEdge is an edge that accepts SRT publishers at /live/, and with a passphrase at /aes/.
 type srtEdge struct {
 	*edge.Node
-	addr string
-	logs *observer.ObservedLogs
+	addr    string
+	logs    *observer.ObservedLogs
+	signals chan os.Signal
 }
 
 func startSRTEdge(t testing.TB, more ...string) srtEdge {
 	core, logs := observer.New(zap.DebugLevel)
-	n := harness.RunNode(t, zap.New(core), append([]string{
+	c := edge.NewConfig("weir")
+	proxytest.Must(t, c.Parse(append([]string{
 		"-rtsp", "", "-splitter.udp", "", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.lag", "1m",
 		"-srt", "127.0.0.1:0", "-publish", "/live/", "-publish", "/aes/", "-admission.shed-cpu", "0",
 		"-config", proxytest.File(t, "weir.yaml", []byte("srt.passphrase:\n  /aes/: "+srtPassphrase)),
-	}, more...)...)
-	e := srtEdge{n, n.Front.Addr("srt").String(), logs}
+	}, more...)))
+	n, err := edge.New(c, zap.New(core), zap.NewAtomicLevelAt(zap.DebugLevel))
+	proxytest.Must(t, err)
+	e := srtEdge{n, n.Front.Addr("srt").String(), logs, make(chan os.Signal, 1)}
+	proxytest.Background(t, func(ctx context.Context) error { return n.Run(ctx, e.signals) })
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(harness.Tail(e.log()))
@@ -130,6 +138,90 @@ func TestSRTOverLossyLinks(t *testing.T) {
 		}
 		e.wantNoSecret(t)
 		return nil
+	})
+}
+
+// libsrt publishes at one edge and plays at another, where GStreamer is the backup. The primary outlasts the start of
+// a drain, and the viewer continues with the backup once it is gone.
+func TestSRTBackupAtAnotherEdge(t *testing.T) {
+	t.Parallel()
+	harness.NeedPlayer(t, "gst-launch-1.0")
+	if exec.Command("gst-inspect-1.0", "--exists", "srtsink").Run() != nil {
+		proxytest.Missing(t, "srtsink", "gstreamer1.0-plugins-bad")
+	}
+	ts := harness.NewNumberedTS(t, 1e6, 0)
+	half := len(ts.Bytes) / 2 / 188 * 188 // where the backup starts, so that its bytes can be told apart
+	key := proxytest.File(t, "key", []byte(strings.Repeat("ab", 32)))
+	proxytest.Retry(t, func(t testing.TB) error {
+		seed := proxytest.Host() + harness.GossipPort
+		start := func(name, listen string) srtEdge {
+			return startSRTEdge(t, "-cluster.listen", listen, "-cluster.join", seed, "-cluster.name", name,
+				"-cluster.key-file", key, "-drain.delay", "0s", "-splitter.wait", "10m", "-srt.latency", "500ms")
+		}
+		a, b := start("a", seed), start("b", "127.0.0.1:0")
+		const query = "?conntimeo=60000&peeridletimeo=60000&passphrase=" + srtPassphrase + "&streamid="
+		primary, _ := ts.Publish(t, "srt://"+a.addr+query+"publish:aes/tv", 1)
+		needed := []*proxytest.Process{primary} // libsrt times out if it is paused
+		var viewer *harness.TSChecker
+		await := func(what string, cond func() bool) (err error) {
+			proxytest.WaitFor(t, what, func() bool {
+				if slices.ContainsFunc(needed, (*proxytest.Process).HasExited) || viewer != nil && viewer.Ended.Load() {
+					err = fmt.Errorf("a client has ended before %s", what)
+				}
+				return err != nil || cond()
+			})
+			return err
+		}
+		// isIntact is true after 2 s of the stream without a changed or missing byte.
+		isIntact := func() func() bool {
+			var from, breaks int64 = 0, -1
+			return func() bool {
+				matched := viewer.Matched.Load()
+				if n := viewer.Breaks.Load(); n != breaks {
+					from, breaks = viewer.Matched.Load(), n
+				}
+				return matched-from > 250_000
+			}
+		}
+		if err := await("the other edge has the stream", func() bool {
+			res, err := http.Get("http://" + b.Front.HTTPAddr().String() + "/aes/tv.ts")
+			return err == nil && res.Body.Close() == nil && res.StatusCode == http.StatusOK
+		}); err != nil {
+			return err
+		}
+		viewer = ts.Play(t, "srt://"+b.addr+query+"read:aes/tv")
+		if err := await("the primary arrives intact", isIntact()); err != nil {
+			return err
+		}
+
+		backup, _ := (&harness.NumberedTS{Bytes: ts.Bytes[half:], Due: ts.Due}).Pipe(t, exec.Command("gst-launch-1.0",
+			"-q", "fdsrc", "blocksize=1316", "!", "srtsink", "sync=false", "uri=srt://"+b.addr,
+			"passphrase="+srtPassphrase, "streamid=publish:aes/tv:backup=1"), 1)
+		needed = append(needed, backup)
+		a.signals <- syscall.SIGTERM
+		if err := await("the draining edge refuses a viewer", func() bool {
+			harness.SRTLiveTransmit(t, "srt://"+a.addr+"?streamid=read:aes/tv", "udp://"+harness.FreeUDPAddr(t)).
+				Run() //nolint:errcheck // it is refused, before the drain for its lack of a passphrase
+			return slices.ContainsFunc(a.logs.FilterMessage("SRT caller refused").All(),
+				func(e observer.LoggedEntry) bool { return e.ContextMap()["code"] == int64(1503) })
+		}); err != nil {
+			return err
+		}
+		received := func() float64 { // 0 if the edge has exited, because its publisher has timed out
+			n, _ := harness.Metric(a.Admin.Addr().String(), `weir_srt_packets_total{role="publisher",stream="/aes/tv"}`)
+			return n
+		}
+		before := received()
+		if err := await("the primary goes on in the drain", func() bool {
+			return received() > before+50
+		}); err != nil {
+			return err
+		}
+
+		needed = needed[1:]
+		primary.Kill()
+		return errors.Join(await("the backup takes over", func() bool { return viewer.Offset.Load() > int64(half) }),
+			await("the backup arrives intact", isIntact()))
 	})
 }
 

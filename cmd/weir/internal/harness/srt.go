@@ -60,10 +60,14 @@ func isNull(p []byte) bool { return p[1]&0x1f == 0x1f && p[2] == 0xff }
 // Publish sends the stream to an SRT URL with libsrt until the test ends, by a clock of the given speed. It returns
 // the time at which that clock starts. more is as for SRTLiveTransmit.
 func (ts *NumberedTS) Publish(t testing.TB, url string, speed float64, more ...string) (*proxytest.Process, time.Time) {
+	return ts.Pipe(t, SRTLiveTransmit(t, "file://con", url, more...), speed)
+}
+
+// Pipe is like Publish, for any command that reads the stream from its standard input.
+func (ts *NumberedTS) Pipe(t testing.TB, cmd *exec.Cmd, speed float64) (*proxytest.Process, time.Time) {
 	r, w, err := os.Pipe()
 	proxytest.Must(t, err)
 	defer r.Close()
-	cmd := SRTLiveTransmit(t, "file://con", url, more...)
 	cmd.Stdin = r
 	p, began := proxytest.Start(t, cmd), time.Now()
 	proxytest.Go(t, func(ctx context.Context) {
