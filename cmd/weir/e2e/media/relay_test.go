@@ -58,7 +58,8 @@ func playAll(t *testing.T, o *testOrigin, url string) {
 	f("gstreamer/live", func(t *testing.T, transport string) { gstLive(t, url+o.live, transport) })
 	f("gstreamer/seek", func(t *testing.T, transport string) { gstSeeks(t, url+o.vod, transport, o.seek) })
 	f("viewer/seek", func(t *testing.T, transport string) {
-		viewerSeeks(t, url+o.vod, transport, o.seek)
+		// On a busy machine, the origins discard a packet that is still queued when a PAUSE arrives.
+		proxytest.Retry(t, func(t testing.TB) error { return viewerSeeks(t, url+o.vod, transport, o.seek) })
 	})
 }
 

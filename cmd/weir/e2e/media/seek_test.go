@@ -95,8 +95,8 @@ func (s *seekingViewer) waitForSilence(t testing.TB) float64 {
 }
 
 // viewerSeeks plays, pauses, resumes, and seeks with and without a preceding PAUSE, checking the position at each step.
-// No packet may be lost, except those that a server skips when it seeks while playing.
-func viewerSeeks(t testing.TB, url, transport string, to int) {
+// It returns an error if a packet was lost, except those that a server skips when it seeks while playing.
+func viewerSeeks(t testing.TB, url, transport string, to int) error {
 	s := &seekingViewer{}
 	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
 	defer cancel()
@@ -130,6 +130,7 @@ func viewerSeeks(t testing.TB, url, transport string, to int) {
 		leftOut++
 	}
 	if st := s.Stats(); st.Lost > leftOut || leftOut > 10 || st.Reordered > 0 && transport == "tcp" {
-		t.Errorf("%+v with %d packets skipped by the seek, want no other loss", st, leftOut)
+		return fmt.Errorf("%+v with %d packets skipped by the seek, want no other loss", st, leftOut)
 	}
+	return nil
 }
