@@ -131,7 +131,9 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 	if a.panicked != nil {
 		panic(http.ErrAbortHandler)
 	}
-	a.extendDeadline() // for the last chunk and the trailers, which net/http sends when the handler returns
+	if !a.hasFinalDeadline {
+		a.extendDeadline() // for the last chunk and the trailers, which net/http sends when the handler returns
+	}
 }
 
 // upstreamContext returns the context of req with the header timeout.

@@ -32,8 +32,10 @@ func removeHopByHop(h http.Header) {
 		}
 	}
 	trailers := hasToken(h["Te"], "trailers")
-	for _, name := range hopByHop {
-		delete(h, name)
+	for name := range h {
+		if slices.Contains(hopByHop, name) {
+			delete(h, name)
+		}
 	}
 	if trailers {
 		h["Te"] = []string{"trailers"}

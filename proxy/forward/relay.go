@@ -26,16 +26,25 @@ type responseRelay struct {
 	mu          sync.Mutex // guards w against 1xx responses, which may come from other goroutines
 	hasResponse bool
 
+	trace       httptrace.ClientTrace
 	headerFlush sync.WaitGroup
+}
+
+// IsBuffered reports whether a response body is known to be in memory up to its end, so that reading it needs no
+// timeout. A body says so with a method of the same name.
+func IsBuffered(body io.Reader) bool {
+	b, ok := body.(interface{ IsBuffered() bool })
+	return ok && b.IsBuffered()
 }
 
 // relay sends out upstream, and writes the response to w.
 func (h *Handler) relay(w *deadlineWriter, out *http.Request) {
 	r := &responseRelay{w: w}
-	ctx := httptrace.WithClientTrace(h.upstreamContext(out), &httptrace.ClientTrace{Got1xxResponse: r.writeInterim})
+	r.trace.Got1xxResponse = r.writeInterim
+	*out = *out.WithContext(httptrace.WithClientTrace(h.upstreamContext(out), &r.trace))
 	u := *out.URL // the upstream may change it
 	out.URL, out.Body = &u, nil
-	res, err := h.proxy.Transport.RoundTrip(out.WithContext(ctx))
+	res, err := h.proxy.Transport.RoundTrip(out)
 	r.mu.Lock()
 	r.hasResponse = true
 	r.mu.Unlock()
@@ -129,6 +138,9 @@ func (r *responseRelay) copyBody(res *http.Response, canSplice bool) error {
 func (r *responseRelay) readFirst(res *http.Response, buf []byte) (int, error) {
 	if res.ContentLength < 0 {
 		r.w.FlushError() //nolint:errcheck // the next write reports it
+		return res.Body.Read(buf)
+	}
+	if IsBuffered(res.Body) {
 		return res.Body.Read(buf)
 	}
 	r.headerFlush.Add(1)

@@ -2,7 +2,6 @@ package forward
 
 import (
 	"net/http"
-	"net/netip"
 	"strconv"
 	"strings"
 
@@ -56,29 +55,30 @@ func setForwarded(h http.Header, req *http.Request) {
 	if !addr.IsValid() {
 		return // the edge's own request
 	}
-	public := proxy.PublicURL(req, "")
-	h.Set("Forwarded", forwardedElement(addr, public.Host, public.Scheme))
-	h.Set("X-Forwarded-For", addr.String())
-	h.Set("X-Forwarded-Proto", public.Scheme)
-	if public.Host != "" {
-		h.Set("X-Forwarded-Host", public.Host)
-	}
-	if v.Forwarded.Prefix != "" {
-		h.Set("X-Forwarded-Prefix", v.Forwarded.Prefix)
+	public, client := proxy.PublicURL(req, ""), addr.String()
+	values := [...]string{forwardedElement(client, public.Host, public.Scheme), client, public.Scheme, public.Host,
+		v.Forwarded.Prefix}
+	for i, name := range forwardedNames {
+		if values[i] != "" {
+			h[name] = values[i : i+1 : i+1]
+		}
 	}
 }
 
+var forwardedNames = [...]string{
+	"Forwarded", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Forwarded-Prefix",
+}
+
 // forwardedElement formats one element of the Forwarded header (RFC 7239 §4).
-func forwardedElement(addr netip.Addr, host, proto string) string {
-	node := addr.String()
-	if addr.Is6() {
-		node = `"[` + node + `]"`
+func forwardedElement(addr, host, proto string) string {
+	if strings.Contains(addr, ":") {
+		addr = `"[` + addr + `]"`
 	}
-	s := "for=" + node
+	b := append(append(make([]byte, 0, 128), "for="...), addr...)
 	if host != "" {
-		s += ";host=" + strconv.Quote(host)
+		b = strconv.AppendQuote(append(b, ";host="...), host)
 	}
-	return s + ";proto=" + proto
+	return string(append(append(b, ";proto="...), proto...))
 }
 
 // handleMaxForwards decrements the Max-Forwards header of an OPTIONS or TRACE request (RFC 9110 §7.6.2). If the value

@@ -25,6 +25,8 @@ type deadlineWriter struct {
 	multiplexed bool  // HTTP/2, where a deadline resets the stream even between writes
 	wroteHeader bool  // a non-1xx header has been written
 	isLastWrite bool  // net/http flushes it when the handler returns, together with the end of the body
+
+	hasFinalDeadline bool // the last write has left its deadline for that flush
 }
 
 // Unwrap returns the underlying ResponseWriter, for http.ResponseController.
@@ -35,9 +37,10 @@ func (a *deadlineWriter) WriteHeader(code int) {
 	if code == http.StatusContinue {
 		return // net/http sends its own 100 when the transport starts reading the body
 	}
-	a.extendDeadline()
-	defer a.clearDeadline()
-	if code >= http.StatusOK {
+	if code < http.StatusOK { // any other header is only buffered
+		a.extendDeadline()
+		defer a.clearDeadline()
+	} else {
 		a.wroteHeader = true
 		if h := a.Header(); h["Content-Type"] == nil {
 			h["Content-Type"] = nil
@@ -55,7 +58,9 @@ func (a *deadlineWriter) Write(b []byte) (int, error) {
 		return 0, a.panicked
 	}
 	a.extendDeadline()
-	defer a.clearDeadline()
+	if a.hasFinalDeadline = a.isLastWrite; !a.isLastWrite {
+		defer a.clearDeadline()
+	}
 	n, err := a.ResponseWriter.Write(b)
 	if n > 0 {
 		a.stats.Sent(n)
