@@ -105,31 +105,14 @@ func (b *Balancer) send(o *origin, out *http.Request, w headerTimeout) (*http.Re
 		}
 	}
 	viewer := out.Context()
-	e := &inflightRequest{release: o.acquire()}
-	if w.soft > 0 || w.hard > 0 { // without a timeout, the request needs no cancelable context
-		ctx, cancel := context.WithCancel(viewer)
-		e.cancel, out = cancel, out.WithContext(ctx)
-	}
-	if w.soft > 0 {
-		defer time.AfterFunc(w.soft, func() {
-			end, blamed := true, !w.blameless
-			if w.onExpiry != nil {
-				end, blamed = w.onExpiry()
-			}
-			if e.blameless.Store(!blamed); end {
-				e.timeOut()
-			}
-		}).Stop()
-	}
-	if w.hard > 0 {
-		limit := e.startTimer(w.hard)
-		defer limit.stop(true)
-		if out.Body != nil {
-			out.Body = &uploadBody{out.Body, limit}
-		}
+	e := &inflightRequest{ctx: viewer, timeout: w, start: time.Now(), release: o.acquire()}
+	defer e.disarm()
+	if out.Body != nil && w.hard > 0 {
+		e.arm()
+		out.Body = &uploadBody{out.Body, e.hardTimer}
 	}
 	o.awaitingHeader.Add(1)
-	res, err := o.http.RoundTrip(out)
+	res, err := roundTrip(o.http, out, e.arm)
 	o.awaitingHeader.Add(-1)
 	if err != nil {
 		e.end()

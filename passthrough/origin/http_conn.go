@@ -2,6 +2,7 @@ package origin
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -21,11 +22,22 @@ import (
 	"weir/proxy/tcp"
 )
 
+const (
+	// quickWait is how long a request on a reused connection waits for its response before anything watches its
+	// context and its timeouts. Most responses take less, and arming those is 6% of the CPU of a small one.
+	quickWait = 50 * time.Millisecond
+	// maxQuickRequest is the size of a request that fits into any socket buffer, so that sending it cannot block.
+	maxQuickRequest = 4 << 10
+)
+
+// An armFunc starts the timeouts of a request, and returns a context that they cancel. A transport calls it before any
+// wait that may be long, and may call it again.
+type armFunc func() context.Context
+
 // errStaleConn means that a reused connection failed before the origin responded.
 var errStaleConn = errors.New("the origin has closed the connection")
 
-// An httpConn is an HTTP/1.1 connection of a syncTransport. It carries one request at a time. net/http writes the
-// request and parses the response, so both transports agree on where a message ends.
+// An httpConn is an HTTP/1.1 connection of a syncTransport. It carries one request at a time.
 type httpConn struct {
 	transport *syncTransport
 	stream    net.Conn
@@ -34,12 +46,12 @@ type httpConn struct {
 	isTLS     bool
 	limited   io.LimitedReader // of stream; limits a response header
 	r         *bufio.Reader    // of limited
-	w         *bufio.Writer
+	request   []byte
 	idleSince time.Time // zero for a new connection
 }
 
 func newHTTPConn(t *syncTransport, stream net.Conn) *httpConn {
-	c := &httpConn{transport: t, stream: stream, socket: stream.(*forward.ICYConn).Conn, w: bufio.NewWriter(stream)}
+	c := &httpConn{transport: t, stream: stream, socket: stream.(*forward.ICYConn).Conn}
 	c.limited = io.LimitedReader{R: stream, N: math.MaxInt64}
 	c.r = bufio.NewReader(&c.limited)
 	if secure, ok := c.socket.(*tls.Conn); ok {
@@ -56,27 +68,23 @@ func (c *httpConn) close() {
 	c.socket.Close() //nolint:errcheck // nothing is waiting to be sent
 }
 
-// isQuiet reports whether the idle connection is open and has received nothing since the last response. Such bytes
-// would be taken for the response to the next request.
-func (c *httpConn) isQuiet() bool {
-	if c.r.Buffered() > 0 || c.raw != nil && !tcp.IsQuiet(c.raw) {
-		return false
-	}
+// hasUnreadBytes reports whether the idle connection holds bytes that came after the last response. They would be
+// taken for the response to the next request.
+func (c *httpConn) hasUnreadBytes() bool {
 	if !c.isTLS && c.raw != nil {
-		return true
+		return c.r.Buffered() > 0
 	}
 	// TLS has a buffer of its own. An expired deadline reads only that.
 	c.stream.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // the read reports it
 	_, err := c.r.Peek(1)
-	return errors.Is(err, os.ErrDeadlineExceeded) && c.stream.SetReadDeadline(time.Time{}) == nil
+	return !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // roundTrip sends req and reads the response header. The response body then owns the connection. After an error, the
 // connection is closed.
-func (c *httpConn) roundTrip(req *http.Request) (*http.Response, error) {
+func (c *httpConn) roundTrip(req *http.Request, arm armFunc) (*http.Response, error) {
 	b := &httpConnBody{conn: c, ctx: req.Context()}
-	b.stopWatching = context.AfterFunc(b.ctx, c.close)
-	res, err := c.exchange(req)
+	res, err := c.exchange(req, func() { b.watch(arm()) })
 	if err != nil {
 		return nil, b.end(err)
 	}
@@ -90,26 +98,27 @@ func (c *httpConn) roundTrip(req *http.Request) (*http.Response, error) {
 	}
 	// An ICYConn may hold bytes of a response that it has changed to HTTP/1.0.
 	b.left, b.canSplice = res.ContentLength, b.decoded == nil && c.raw != nil && !c.isTLS && res.ProtoAtLeast(1, 1)
-	res.Body = b
+	if res.Body = b; !b.IsBuffered() {
+		b.watch(b.ctx)
+	}
 	return res, nil
 }
 
-func (c *httpConn) exchange(req *http.Request) (*http.Response, error) {
+// exchange calls watch before any wait that may be longer than quickWait.
+func (c *httpConn) exchange(req *http.Request, watch func()) (res *http.Response, err error) {
+	if cap(c.request) > 2*maxQuickRequest {
+		c.request = nil
+	}
+	if c.request, err = appendRequest(c.request[:0], req); err != nil {
+		return nil, err
+	}
 	c.limited.N = maxResponseHeader
-	if err := req.Write(c.w); err != nil && c.w.Flush() == nil { // the request is at fault, and not the connection
-		return nil, err
-	}
-	err := c.w.Flush()
-	if err == nil {
-		_, err = c.r.Peek(1)
-	}
-	switch {
-	case err != nil && !c.idleSince.IsZero():
+	if err := c.send(watch); err != nil && !c.idleSince.IsZero() {
 		return nil, errStaleConn
-	case err != nil:
+	} else if err != nil {
 		return nil, err
 	}
-	res, err := c.readFinalResponse(req)
+	res, err = c.readFinalResponse(req)
 	if err != nil && c.limited.N == 0 {
 		err = fmt.Errorf("response header exceeds %d bytes", maxResponseHeader)
 	}
@@ -117,8 +126,47 @@ func (c *httpConn) exchange(req *http.Request) (*http.Response, error) {
 	return res, err
 }
 
+// send writes c.request, and waits for the first byte of the response.
+func (c *httpConn) send(watch func()) (err error) {
+	isReused := !c.idleSince.IsZero()
+	if isReused && c.hasUnreadBytes() {
+		return errStaleConn
+	}
+	write := func() bool {
+		_, err = c.stream.Write(c.request)
+		return err == nil
+	}
+	if isReused && c.raw != nil && len(c.request) <= maxQuickRequest {
+		c.stream.SetReadDeadline(time.Now().Add(quickWait)) //nolint:errcheck // the read reports it
+	} else {
+		watch()
+	}
+	if !isReused || c.raw == nil {
+		write()
+	} else if !tcp.SendIfQuiet(c.raw, write) {
+		return errStaleConn
+	}
+	if err != nil || c.hasFinalHeader() {
+		return err
+	}
+	watch()
+	_, err = c.r.Peek(1)
+	return err
+}
+
+// hasFinalHeader reads once, and reports whether that has brought the whole header of a response other than 1xx.
+func (c *httpConn) hasFinalHeader() bool {
+	c.r.Peek(1) //nolint:errcheck // a timeout is no error, and any other recurs
+	b, _ := c.r.Peek(c.r.Buffered())
+	return bytes.HasPrefix(b, []byte("HTTP/1.1 ")) && bytes.Contains(b, []byte("\r\n\r\n")) &&
+		!bytes.HasPrefix(bytes.TrimLeft(b[len("HTTP/1.1"):], " +0"), []byte("1"))
+}
+
 // readFinalResponse reads responses up to the first that is not 1xx, and passes the others to the request's trace.
 func (c *httpConn) readFinalResponse(req *http.Request) (*http.Response, error) {
+	if res := readPlainResponse(c.r, req); res != nil {
+		return res, nil
+	}
 	for {
 		res, err := http.ReadResponse(c.r, req)
 		switch {
@@ -141,7 +189,7 @@ func (c *httpConn) readFinalResponse(req *http.Request) (*http.Response, error) 
 type httpConnBody struct {
 	conn         *httpConn
 	ctx          context.Context // of the request
-	stopWatching func() bool     // stops closing the connection when ctx is done
+	stopWatching func() bool     // stops closing the connection when ctx is done; nil before watch
 	isReusable   bool
 	canSplice    bool
 
@@ -149,6 +197,19 @@ type httpConnBody struct {
 	decoded io.Reader // any other body
 	err     error     // has ended the body
 	ended   atomic.Bool
+}
+
+// watch ends the quick wait. From now on, the connection is closed when ctx is done.
+func (b *httpConnBody) watch(ctx context.Context) {
+	if b.stopWatching == nil {
+		b.conn.stream.SetReadDeadline(time.Time{}) //nolint:errcheck // the next read reports it
+		b.ctx, b.stopWatching = ctx, context.AfterFunc(ctx, b.conn.close)
+	}
+}
+
+// IsBuffered is for [forward.IsBuffered].
+func (b *httpConnBody) IsBuffered() bool {
+	return !b.ended.Load() && b.decoded == nil && b.left <= int64(b.conn.r.Buffered())
 }
 
 // Read implements [io.Reader].
@@ -200,7 +261,7 @@ func (b *httpConnBody) Close() error {
 func (b *httpConnBody) end(err error) error {
 	switch {
 	case b.ended.Swap(true):
-	case b.stopWatching() && err == io.EOF && b.isReusable:
+	case (b.stopWatching == nil || b.stopWatching()) && err == io.EOF && b.isReusable:
 		b.conn.transport.putIdle(b.conn)
 	default:
 		b.conn.close()

@@ -23,12 +23,54 @@ var (
 
 // An inflightRequest tracks one request to one origin until its response body ends.
 type inflightRequest struct {
+	ctx       context.Context // the viewer's until arm, and then canceled by cancel
+	timeout   headerTimeout
+	start     time.Time
+	softTimer *time.Timer
+	hardTimer *pausableHeaderTimer
 	cancel    context.CancelFunc // nil if the request is aborted by closing respBody
 	respBody  io.Closer          // nil until the response arrives
 	release   func()
 	once      sync.Once
 	timedOut  atomic.Bool
 	blameless atomic.Bool // the timeout does not count against the origin
+}
+
+// arm is the request's armFunc.
+func (r *inflightRequest) arm() context.Context {
+	w := r.timeout
+	if r.cancel != nil || w.soft <= 0 && w.hard <= 0 { // without a timeout, the request needs no cancelable context
+		return r.ctx
+	}
+	r.ctx, r.cancel = context.WithCancel(r.ctx)
+	elapsed := time.Since(r.start)
+	if w.soft > 0 {
+		r.softTimer = time.AfterFunc(w.soft-elapsed, r.onSoftTimeout)
+	}
+	if w.hard > 0 {
+		r.hardTimer = &pausableHeaderTimer{timeout: w.hard, timer: time.AfterFunc(w.hard-elapsed, r.timeOut)}
+	}
+	return r.ctx
+}
+
+// disarm stops the header timeouts.
+func (r *inflightRequest) disarm() {
+	if r.softTimer != nil {
+		r.softTimer.Stop()
+	}
+	if r.hardTimer != nil {
+		r.hardTimer.stop(true)
+	}
+}
+
+func (r *inflightRequest) onSoftTimeout() {
+	end, blamed := true, !r.timeout.blameless
+	if r.timeout.onExpiry != nil {
+		end, blamed = r.timeout.onExpiry()
+	}
+	if r.blameless.Store(!blamed); end {
+		r.timeOut()
+	}
 }
 
 // end stops counting the request toward its origin's load. It may be called repeatedly.
@@ -78,6 +120,9 @@ type inflightBody struct {
 }
 
 func (b *inflightBody) Read(p []byte) (int, error) { return b.afterRead(b.ReadCloser.Read(p)) }
+
+// IsBuffered is for [forward.IsBuffered].
+func (b *inflightBody) IsBuffered() bool { return forward.IsBuffered(b.ReadCloser) }
 
 // ReadToPipe implements [tcp.PipeSource].
 func (b *inflightBody) ReadToPipe(p *tcp.Pipe) (int, error) { return b.afterRead(p.Fill(b.ReadCloser)) }
@@ -144,11 +189,6 @@ type pausableHeaderTimer struct {
 
 	mu    sync.Mutex
 	timer *time.Timer // nil once stopped for good
-}
-
-// startTimer returns a running timer that aborts the request after limit.
-func (r *inflightRequest) startTimer(limit time.Duration) *pausableHeaderTimer {
-	return &pausableHeaderTimer{timeout: limit, timer: time.AfterFunc(limit, r.timeOut)}
 }
 
 func (t *pausableHeaderTimer) stop(over bool) {

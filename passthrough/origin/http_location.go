@@ -13,8 +13,8 @@ import (
 // its address.
 func (o *origin) rewriteLocation(h http.Header, host string) {
 	for _, name := range []string{"Location", "Content-Location"} {
-		if v := h.Get(name); v != "" {
-			h.Set(name, localURL(v, o.url, host))
+		if v := h[name]; len(v) > 0 && v[0] != "" {
+			h.Set(name, localURL(v[0], o.url, host))
 		}
 	}
 }

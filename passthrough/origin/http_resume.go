@@ -91,7 +91,7 @@ func (v resumeValidator) request(req *http.Request, next int64) *http.Request {
 // makeResumable wraps the body of res so that it continues on another origin after a failure, if that is enabled and
 // safe.
 func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response, q selectionCriteria) {
-	if !b.opts.Failover.Has("http") {
+	if forward.IsBuffered(res.Body) || !b.opts.Failover.Has("http") {
 		return
 	}
 	p, ok := newResumeValidator(req, res)

@@ -66,42 +66,50 @@ func (b *Balancer) newTransport(o *origin) originTransport {
 		IdleConnTimeout:        idleConnTimeout,
 	}
 	t.duplex.Protocols.SetHTTP1(true)
-	if runtime.GOOS == "windows" { // see tcp.IsQuiet
+	if runtime.GOOS == "windows" { // see tcp.SendIfQuiet
 		return t.duplex
 	}
 	return t
 }
 
-// RoundTrip implements [http.RoundTripper]. If a reused connection fails before the first byte of the response, the
-// origin has probably just closed it, and the request is repeated on another (RFC 9112 §9.3.1).
+// RoundTrip implements [http.RoundTripper].
 func (t *syncTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	return roundTrip(t, req, req.Context)
+}
+
+// roundTrip sends req through transport. If a reused connection fails before the first byte of the response, the origin
+// has probably just closed it, and the request is repeated on another (RFC 9112 §9.3.1).
+func roundTrip(transport originTransport, req *http.Request, arm armFunc) (*http.Response, error) {
+	t, ok := transport.(*syncTransport)
+	if !ok {
+		return transport.RoundTrip(req.WithContext(arm()))
+	}
 	isSafe := req.Method == http.MethodGet || req.Method == http.MethodHead
 	if !isSafe || req.Body != nil || req.Header["Upgrade"] != nil {
-		return t.duplex.RoundTrip(req)
+		return t.duplex.RoundTrip(req.WithContext(arm()))
 	}
-	for ctx := req.Context(); ; {
-		c, err := t.conn(ctx)
+	for {
+		c, err := t.conn(req.Context(), arm)
 		if err != nil {
 			return nil, err
 		}
-		res, err := c.roundTrip(req)
+		res, err := c.roundTrip(req, arm)
 		if !errors.Is(err, errStaleConn) {
 			return res, err
 		}
+		req = req.WithContext(arm()) // the last attempt may have started the timeouts
 	}
 }
 
 // conn returns an idle connection or a new one.
-func (t *syncTransport) conn(ctx context.Context) (*httpConn, error) {
+func (t *syncTransport) conn(ctx context.Context, arm armFunc) (*httpConn, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	for c := t.takeIdle(); c != nil; c = t.takeIdle() {
-		if c.isQuiet() {
-			return c, nil
-		}
-		c.close()
+	if c := t.takeIdle(); c != nil {
+		return c, nil
 	}
+	ctx = arm()
 	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	d := &pendingDial{request: ctx, cancel: cancel, dialed: make(chan *httpConn), failed: make(chan error, 1)}
 	t.setPending(d, true)

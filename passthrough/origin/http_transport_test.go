@@ -157,7 +157,10 @@ func TestBytesOnIdleConnectionAreNoResponse(t *testing.T) {
 	c.get("GET", "/a")
 	idle := c.o.http.(*syncTransport).idle[0]
 	io.WriteString(*s.last.Load(), "HTTP/1.1 408 Request Timeout\r\n\r\n") //nolint:errcheck // awaited below
-	proxytest.WaitFor(t, "the bytes have arrived", func() bool { return !tcp.IsQuiet(idle.raw) })
+	proxytest.Must(t, idle.stream.SetReadDeadline(time.Time{}))
+	proxytest.WaitFor(t, "the bytes have arrived", func() bool {
+		return !tcp.SendIfQuiet(idle.raw, func() bool { return false })
+	})
 	if got := c.get("GET", "/b"); got != "ok" || s.conns.Load() != 2 {
 		t.Errorf("got %q on connection %d", got, s.conns.Load())
 	}
@@ -192,6 +195,33 @@ func TestUnfinishedResponseClosesConnection(t *testing.T) {
 	}
 	f(io.ErrClosedPipe, func(body io.Closer, _ context.CancelCauseFunc) { body.Close() })
 	f(errStalled, func(_ io.Closer, cancel context.CancelCauseFunc) { cancel(errStalled) })
+}
+
+// On a reused socket, timeouts and cancellation are armed only once the response is late, wherever it then stops.
+func TestLateResponseOnReusedConnectionIsWatched(t *testing.T) {
+	t.Parallel()
+	const ok = "HTTP/1.1 200 OK\r\n"
+	for _, scheme := range []string{"http", "https"} {
+		for _, script := range []string{"", ok, "HTTP/1.1 103 Early Hints\r\n\r\n", ok + "Content-Length: 2\r\n\r\na"} {
+			s := &scriptedOrigin{script: script}
+			c := s.transport(t, scheme)
+			c.get("GET", "/a")
+			ctx, cancel := context.WithCancelCause(t.Context())
+			req := c.b.originRequest(newRequest(t, "GET", "/script", nil).WithContext(ctx), c.o)
+			timeout := headerTimeout{hard: time.Millisecond}
+			if strings.HasSuffix(script, "a") {
+				timeout = headerTimeout{}
+			}
+			res, err := c.b.send(c.o, req, timeout)
+			if cancel(errStalled); err == nil {
+				_, err = io.ReadAll(res.Body)
+			}
+			if !errors.Is(err, errStalled) || s.conns.Load() != 1 {
+				t.Errorf("%s %q: %v on connection %d", scheme, script, err, s.conns.Load())
+			}
+			proxytest.WaitFor(t, "the connection is closed", func() bool { return s.open.Load() == 0 })
+		}
+	}
 }
 
 func TestIdleConnectionsAreBounded(t *testing.T) {

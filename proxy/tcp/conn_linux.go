@@ -78,12 +78,11 @@ func (c *conn) Read(b []byte) (int, error) {
 	x.trap, x.ptr, x.size, x.blocking = syscall.SYS_READ, unsafe.Pointer(&b[0]), len(b), true
 	err := c.raw.Read(x.try)
 	x.ptr = nil
-	var failed *net.OpError
 	switch {
-	case errors.As(err, &failed):
-		failed.Op = "read" // net/http checks Op
-		return 0, err
 	case err != nil:
+		if failed, ok := errors.AsType[*net.OpError](err); ok {
+			failed.Op = "read" // net/http checks Op
+		}
 		return 0, err
 	case x.errno != 0:
 		return 0, &net.OpError{
@@ -152,25 +151,21 @@ func (c *conn) writev(v *net.Buffers) (taken int64) {
 			x.size++
 		}
 	}
-	taken = int64(c.write(x))
-	left := taken
-	for len(*v) > 0 && left >= int64(len((*v)[0])) {
-		left -= int64(len((*v)[0]))
-		(*v)[0] = nil
-		*v = (*v)[1:]
-	}
-	if left > 0 {
-		(*v)[0] = (*v)[0][left:]
-	}
-	return taken
+	n := c.write(x)
+	consume(v, n)
+	return int64(n)
 }
 
 // Write writes b to the non-blocking socket fd.
-func Write(fd uintptr, b []byte) (int, error) {
+func Write(fd uintptr, b []byte) (int, error) { return transfer(syscall.SYS_WRITE, fd, b) }
+
+func read(fd uintptr, b []byte) (int, error) { return transfer(syscall.SYS_READ, fd, b) }
+
+func transfer(trap, fd uintptr, b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
-	n, _, errno := syscall.RawSyscall(syscall.SYS_WRITE, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
+	n, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
 	if errno != 0 {
 		return 0, errno
 	}

@@ -178,30 +178,34 @@ func (w *pageWriter) attempt(fd uintptr) (done bool) {
 	}
 	defer p.Release()
 	for len(*w.rest) > 0 {
-		b := (*w.rest)[0]
-		if len(b) == 0 {
-			*w.rest = (*w.rest)[1:]
-			continue
-		}
-		if p.load(b, len(*w.rest) == w.all) != 0 {
-			return true
-		}
-		loaded, flags := p.buffered, uintptr(0)
-		if loaded < len(b) || len(*w.rest) > 1 && len((*w.rest)[1]) > 0 {
+		flags := uintptr(0)
+		if !p.loadAll(*w.rest, len(*w.rest) == w.all) {
 			flags = unix.SPLICE_F_MORE
 		}
+		loaded := p.buffered
 		errno := p.flush(fd, flags)
-		n := loaded - p.buffered
-		if (*w.rest)[0], w.sent = b[n:], w.sent+int64(n); errno != 0 {
+		consume(w.rest, loaded-p.buffered)
+		if w.sent += int64(loaded - p.buffered); errno != 0 || loaded == 0 {
 			return errno != unix.EAGAIN
 		}
 	}
 	return true
 }
 
-// load puts as much of b as fits into the empty pipe p, as a copy or by reference.
-func (p *Pipe) load(b []byte, mustCopy bool) (errno syscall.Errno) {
+// loadAll puts as much of v as fits into the empty pipe p, and reports whether that was all.
+func (p *Pipe) loadAll(v net.Buffers, copiesFirst bool) bool {
+	for i, b := range v {
+		if len(b) > 0 && p.load(b, i == 0 && copiesFirst) < len(b) {
+			return false
+		}
+	}
+	return true
+}
+
+// load puts as much of b as fits into p, as a copy or by reference, and returns that length.
+func (p *Pipe) load(b []byte, mustCopy bool) int {
 	var n uintptr
+	var errno syscall.Errno
 	if mustCopy {
 		n, _, errno = unix.RawSyscall(unix.SYS_WRITE, p.w, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
 	} else {
@@ -210,8 +214,9 @@ func (p *Pipe) load(b []byte, mustCopy bool) (errno syscall.Errno) {
 		n, _, errno = unix.RawSyscall6(unix.SYS_VMSPLICE, p.w, uintptr(unsafe.Pointer(&iov)), 1, unix.SPLICE_F_NONBLOCK,
 			0, 0)
 	}
-	if errno == 0 {
-		p.buffered = int(n)
+	if errno != 0 {
+		return 0
 	}
-	return errno
+	p.buffered += int(n)
+	return int(n)
 }

@@ -4,5 +4,5 @@ package tcp
 
 import "syscall"
 
-// IsQuiet returns false, because this system cannot poll a socket for its state.
-func IsQuiet(syscall.RawConn) bool { return false }
+// SendIfQuiet returns false, because this system cannot poll a socket for its state.
+func SendIfQuiet(syscall.RawConn, func() bool) bool { return false }
