@@ -313,6 +313,10 @@ func (r *Relay) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r.Forward.Serve(w, req, ticket)
 }
 
+// Hit implements [proxy.FastHandler]. The relay stores no responses, but the front then calls ServeHTTP with less
+// overhead.
+func (r *Relay) Hit(*proxy.FastRequest) *proxy.FastResponse { return nil }
+
 // newViaID returns a random name for Via headers. RTSP has one of its own, because viewers see that of HTTP, and could
 // use it to make a lower tier's shared pull look like a loop.
 func newViaID() string { return "weir-" + strings.ToLower(rand.Text()[:10]) }

@@ -1,13 +1,14 @@
 package front
 
 import (
-	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"os"
 	"sync"
 	"time"
@@ -32,18 +33,18 @@ func (l fastPathListener) Accept() (net.Conn, error) {
 }
 
 // newFastPathConn returns a connection that reads requests from stream, which is c or TLS over c. It takes the fast
-// path only if the handler is a [proxy.FastHandler]. ctx is the base context of net/http's requests.
-func (f *Front) newFastPathConn(ctx context.Context, c *conn, stream net.Conn) *fastPathConn {
-	fast := &fastPathConn{conn: c, stream: stream, f: f, ctx: ctx, addr: addrPort(c.RemoteAddr())}
+// path only if the handler is a [proxy.FastHandler].
+func (f *Front) newFastPathConn(c *conn, stream net.Conn) *fastPathConn {
+	fast := &fastPathConn{conn: c, stream: stream, wire: stream, f: f, addr: addrPort(c.RemoteAddr())}
 	if fast.handler, _ = f.cfg.Handler.(proxy.FastHandler); fast.handler == nil {
 		fast.state = untracked
 	}
 	return fast
 }
 
-// A fastPathConn serves cache hits on a connection that belongs to net/http. While net/http waits for the next request,
-// Read serves qualifying requests itself and returns only when another kind arrives. The first request always goes to
-// net/http, so that Shutdown sees a connection on the fast path as idle.
+// A fastPathConn serves simple requests on a connection that belongs to net/http. While net/http waits for the next
+// request, Read serves them itself, as a hit or inline, and returns only when another kind arrives. The first request
+// always goes to net/http, so that Shutdown sees a connection on the fast path as idle.
 //
 // A connection is between requests if net/http reports it idle and has read exactly one header block since it was last
 // idle. Once net/http has read more than that plus one byte, such as a body or a pipelined request, the connection
@@ -55,24 +56,37 @@ func (f *Front) newFastPathConn(ctx context.Context, c *conn, stream net.Conn) *
 type fastPathConn struct {
 	*conn
 	stream  net.Conn // conn, or TLS over it
+	wire    net.Conn // stream, with the records of each write joined
 	f       *Front
 	handler proxy.FastHandler
-	ctx     context.Context // for Gate.Check
 	addr    netip.AddrPort
+
+	// What net/http would put into a request.
+	requestCtx context.Context // canceled by the watcher, and by abort
+	remoteAddr string
+	tlsState   *tls.ConnectionState
+	watcher    disconnectWatcher
+	header     http.Header // of the inline response; the map is reused
 
 	state           requestParseState // how far net/http has read
 	betweenRequests bool              // Read takes the fast path
 	lastResponse    time.Time         // end of the last fast-path response; zero after passToNetHTTP
 	stallDeadline   time.Time         // current write deadline, or zero
-	checked         *proxy.Viewer     // already checked for the request just passed to net/http
+	pipelined       []byte            // read after the current request
+	checked         *proxy.Viewer     // already checked for the request just passed to the handler
 	refusal         error             // the result of that check
 	vec, out        net.Buffers       // the current response, and its unwritten part
 
-	mu         sync.Mutex // acquired before Front.mu
-	busy       bool       // a request is in progress; Close is deferred
-	closing    bool       // Close was deferred; the connection is in Front.viewers
-	cancelWait func()     // cancels FastResponse.Wait; nil if none is running
-	aborted    bool       // set by abort
+	mu       sync.Mutex // acquired before Front.mu
+	busy     bool       // a request is in progress; Close is deferred
+	closing  bool       // Close was deferred; the connection is in Front.viewers
+	hijacked bool       // by an inline request; the reading goroutine may read it without mu
+}
+
+// setContext sets the context of the requests that c serves itself. ctx is that of the connection.
+func (c *fastPathConn) setContext(ctx context.Context) {
+	c.remoteAddr, c.watcher.c = c.RemoteAddr().String(), c
+	c.requestCtx, c.watcher.cancel = context.WithCancel(context.WithValue(ctx, http.LocalAddrContextKey, c.LocalAddr()))
 }
 
 var _ interface { // optional interfaces that net/http uses
@@ -89,8 +103,9 @@ func connState(nc net.Conn, s http.ConnState) {
 	c, ok := nc.(*fastPathConn)
 	switch {
 	case !ok:
-	case s == http.StateHijacked:
+	case s == http.StateHijacked, s == http.StateClosed:
 		c.state = untracked
+		c.watcher.cancel()
 	case s == http.StateIdle && c.state == atHeaderEnd:
 		c.betweenRequests = true
 	case s == http.StateIdle && c.state == oneByteAhead:
@@ -105,11 +120,21 @@ func (c *fastPathConn) Read(b []byte) (int, error) {
 	if c.betweenRequests {
 		return c.readFast(b)
 	}
-	n, err := c.stream.Read(b)
+	n, err := c.readStream(b)
 	if n > 0 && c.state != untracked {
 		c.trackRead(b, n)
 	}
 	return n, err
+}
+
+// readStream returns what the watcher has read, or else reads from the stream.
+func (c *fastPathConn) readStream(b []byte) (int, error) {
+	if len(c.watcher.ahead) == 0 {
+		return c.stream.Read(b)
+	}
+	n := copy(b, c.watcher.ahead)
+	c.watcher.ahead = c.watcher.ahead[n:]
+	return n, nil
 }
 
 // trackRead updates c.state, the position within the HTTP request, after net/http has read n bytes into b. A one-byte
@@ -127,7 +152,7 @@ func (c *fastPathConn) trackRead(b []byte, n int) {
 // fits most requests.
 func (c *fastPathConn) readFast(b []byte) (int, error) {
 	for {
-		n, err := c.stream.Read(b)
+		n, err := c.readStream(b)
 		if n == 0 && c.extendIdle(err) {
 			continue
 		}
@@ -186,7 +211,20 @@ func (c *fastPathConn) deferClose() bool {
 		c.closing = true
 		c.f.track(c, c.abort)
 	}
-	return c.busy
+	return c.busy || c.hijacked
+}
+
+func (c *fastPathConn) isClosing() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.closing
+}
+
+// setHijacked keeps net/http from closing the connection.
+func (c *fastPathConn) setHijacked() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hijacked = true
 }
 
 // End implements [proxy.Stopper] for a fast-path response.
@@ -197,30 +235,8 @@ func (c *fastPathConn) End() {
 
 // abort closes the connection, even in the middle of a response.
 func (c *fastPathConn) abort() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.aborted = true
 	c.conn.Close() //nolint:errcheck // the pending write fails
-	if c.cancelWait != nil {
-		c.cancelWait()
-	}
-}
-
-// waitForHit blocks until a pending response, such as an LL-HLS part, is ready. A disconnect is noticed only afterward.
-func (c *fastPathConn) waitForHit(h *proxy.FastResponse) {
-	ctx, cancel := context.WithCancel(context.Background()) // the front's context ends too late
-	defer cancel()
-	c.setCancelWait(cancel)
-	h.Wait(ctx)
-	c.setCancelWait(nil)
-}
-
-func (c *fastPathConn) setCancelWait(notify func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.cancelWait = notify; c.aborted && notify != nil {
-		notify()
-	}
+	c.watcher.cancel()
 }
 
 func (c *fastPathConn) beginRequest() {
@@ -237,7 +253,7 @@ func (c *fastPathConn) endRequest() {
 	c.busy = false
 	c.mu.Unlock()
 	if closing {
-		c.stream.Close() //nolint:errcheck // the response is complete
+		c.Close() //nolint:errcheck // the response is complete
 		c.f.untrack(c)
 	}
 }
@@ -272,30 +288,38 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	if n == 0 {
 		return 0, nil
 	}
+	c.pipelined = b[n:]
 	c.beginRequest()
 	defer c.endRequest()
 	q := r.newHitQuery(c.f.clientAddr(c.addr, r.get))
 	q.viewer.Forwarded = c.f.forwardedURL(c.addr, r.get)
 	q.viewer.Secure, q.viewer.Certificate = c.records != nil, c.certName
-	if c.refusal = c.f.cfg.Gate.Check(c.ctx, &q.viewer); c.refusal != nil {
-		c.checked = &q.viewer
+	if c.refusal = c.f.cfg.Gate.Check(c.requestCtx, &q.viewer); c.refusal == nil && !r.isConditional {
+		q.request.Served = c
+		if h := findHit(c.handler, &q.request); h != nil {
+			return n, c.writeHit(h)
+		}
+	}
+	c.checked = &q.viewer
+	u, err := url.ParseRequestURI(r.target)
+	if err != nil {
 		return 0, nil
 	}
-	q.request.Served = c
-	q.request.Query = q.viewer.Query // without the credentials
-	var h *proxy.FastResponse
-	if !needsSlashGuard(&q.viewer, r.target) { // otherwise upstreamPath changes the path
-		h = c.handler.Hit(&q.request)
+	return n, c.serveInline(&r, u)
+}
+
+// findHit returns the handler's response to an admitted request, or nil if it needs ServeHTTP.
+func findHit(handler proxy.FastHandler, r *proxy.FastRequest) *proxy.FastResponse {
+	if needsSlashGuard(r.Viewer, r.Viewer.Target) { // upstreamPath changes the path
+		return nil
 	}
-	if h != nil && h.Wait == nil && needsPublicWriter(&q.viewer) && hasPathHeader(h.Header) {
+	r.Query = r.Viewer.Query // without the credentials
+	h := handler.Hit(r)
+	if h != nil && h.Wait == nil && needsPublicWriter(r.Viewer) && hasPathHeader(h.Header) {
 		h.Done(0)
-		h = nil
+		return nil
 	}
-	if h == nil {
-		c.checked = &q.viewer
-		return 0, nil
-	}
-	return n, c.writeHit(h)
+	return h
 }
 
 // writeHit sends a response. It fails if the client stalls, but not if it is merely slow.
@@ -303,7 +327,7 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 	var sent int64
 	defer func() { h.Done(max(sent, 0)) }() // also if Wait panics
 	if h.Wait != nil {
-		c.waitForHit(h)
+		h.Wait(c.requestCtx) // a disconnect is noticed only afterward
 	}
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
 	switch {
@@ -338,7 +362,19 @@ func (c *fastPathConn) writePlain(write func(net.Conn, *net.Buffers) (int64, err
 // writeSecure writes c.vec through TLS. A timeout is fatal to TLS, so conn extends the deadline below it. That needs
 // Linux, so the deadline also moves after each batch.
 func (c *fastPathConn) writeSecure() (sent int64, err error) {
-	c.records.cork()
+	size := 0
+	for _, b := range c.vec {
+		size += len(b)
+	}
+	if c.records.expect(size); size <= maxRecordPayload { // one record costs less than two, even with the copy
+		record := recordPool.Get().(*[maxRecordPayload]byte)
+		defer recordPool.Put(record)
+		joined := record[:0]
+		for _, b := range c.vec {
+			joined = append(joined, b...)
+		}
+		c.vec = append(c.vec[:0], joined)
+	}
 	for _, b := range c.vec {
 		for len(b) > 0 && err == nil {
 			c.refreshDeadline()
@@ -347,7 +383,7 @@ func (c *fastPathConn) writeSecure() (sent int64, err error) {
 			b, sent = b[n:], sent+int64(n)
 		}
 	}
-	return sent, cmp.Or(err, c.records.uncork())
+	return sent, err
 }
 
 // refreshDeadline moves the write deadline once less than half of the timeout is left. Reading the clock is cheaper
@@ -361,7 +397,7 @@ func (c *fastPathConn) refreshDeadline() {
 }
 
 // takeCheckResult returns the viewer and admission control's decision if the fast path checked the request for target
-// before passing it to net/http. Otherwise it returns nil. Only that request's handler may call it.
+// before passing it on. Otherwise it returns nil. Only that request's handler may call it.
 func (c *fastPathConn) takeCheckResult(target string) (v *proxy.Viewer, refusal error) {
 	v, refusal = c.checked, c.refusal
 	c.checked, c.refusal = nil, nil

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"net/http"
 	"net/netip"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -56,8 +57,11 @@ func FuzzParseFastRequest(f *testing.F) {
 			!strings.HasSuffix(in[:n], "\r\n\r\n") {
 			t.Errorf("%q: %+v", in[:n], h)
 		}
+		if got := r.header(); !reflect.DeepEqual(got, h.Header) {
+			t.Errorf("%q: header %q, net/http has %q", in[:n], got, h.Header)
+		}
 		for name := range h.Header {
-			if isSlowPathHeader(name) {
+			if netHTTPHeaders.has(name) || conditionalHeaders.has(name) && !r.isConditional {
 				t.Errorf("%q is plain with %s", in[:n], name)
 			}
 		}

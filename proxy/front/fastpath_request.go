@@ -2,6 +2,7 @@ package front
 
 import (
 	"bytes"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -50,6 +51,8 @@ type fastPathRequest struct {
 	raw                     bool // see proxy.FastRequest
 	host                    string
 	hosts                   int
+	fields                  string // the header lines
+	isConditional           bool   // it has one of conditionalHeaders, and so cannot be a hit
 	headers                 [len(keptHeaders)]headerValueCount
 }
 
@@ -66,13 +69,25 @@ type headerValueCount struct {
 	count int
 }
 
-// A request goes to net/http if it has one of slowPathHeaders, or a header that starts with one of slowPathPrefixes.
+// A headerNames lists header names. One that ends in a hyphen is a prefix.
+type headerNames []string
+
 var (
-	slowPathHeaders = []string{"Range", "Cache-Control", "Pragma", "Upgrade", "Expect", "Content-Length",
-		"Transfer-Encoding",
-		"TE", "Trailer", "Via", "Max-Forwards", "Http2-Settings"}
-	slowPathPrefixes = []string{"If-", "Proxy-", "Weir-"}
+	// netHTTPHeaders send a request to net/http.
+	netHTTPHeaders = headerNames{"Upgrade", "Expect", "Content-Length", "Transfer-Encoding", "TE", "Trailer", "Pragma",
+		"Http2-Settings", tunnelCookieHeader, "Proxy-", "Weir-"}
+	// conditionalHeaders ask for something other than a stored response as it is.
+	conditionalHeaders = headerNames{"Range", "Cache-Control", "Via", "Max-Forwards", "If-"}
 )
+
+func (names headerNames) has(name string) bool {
+	for _, n := range names {
+		if equalFold(name, n) || n[len(n)-1] == '-' && len(name) > len(n) && equalFold(name[:len(n)], n) {
+			return true
+		}
+	}
+	return false
+}
 
 // parseFastRequest parses the request at the start of b and returns its length, or 0 if it is incomplete, malformed or
 // does not qualify for the fast path. It is stricter than net/http, which gets everything rejected here, so that no
@@ -89,7 +104,7 @@ func parseFastRequest(b []byte) (r fastPathRequest, n int) {
 	if !r.parseRequestLine(line) {
 		return r, 0
 	}
-	for headers != "" {
+	for r.fields = headers; headers != ""; {
 		line, headers, _ = strings.Cut(headers, "\r\n")
 		if !r.parseHeader(line) {
 			return r, 0
@@ -149,21 +164,8 @@ func (r *fastPathRequest) parseHeader(line string) bool {
 			return true
 		}
 	}
-	return !isSlowPathHeader(name)
-}
-
-func isSlowPathHeader(name string) bool {
-	for _, p := range slowPathPrefixes {
-		if len(name) > len(p) && equalFold(name[:len(p)], p) {
-			return true
-		}
-	}
-	for _, n := range slowPathHeaders {
-		if equalFold(name, n) {
-			return true
-		}
-	}
-	return false
+	r.isConditional = r.isConditional || conditionalHeaders.has(name)
+	return !netHTTPHeaders.has(name)
 }
 
 // equalFold is [strings.EqualFold] with a shortcut: nearly all header names differ in length.
@@ -185,12 +187,15 @@ type fastPathArgs struct {
 	viewer  proxy.Viewer
 }
 
-func (r *fastPathRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
-	method := "GET"
+func (r *fastPathRequest) method() string {
 	if r.head {
-		method = "HEAD"
+		return http.MethodHead
 	}
-	q := &fastPathArgs{viewer: newHTTPViewer(remote, method, r.target, r.viewerPath, r.query, r.get)}
+	return http.MethodGet
+}
+
+func (r *fastPathRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
+	q := &fastPathArgs{viewer: newHTTPViewer(remote, r.method(), r.target, r.viewerPath, r.query, r.get)}
 	q.request = proxy.FastRequest{
 		Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer,
 		AcceptEncoding: r.get("Accept-Encoding"), Origin: r.get("Origin"),

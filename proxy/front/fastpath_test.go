@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -114,10 +115,15 @@ func (d *testFront) exchange(t *testing.T, chunks ...string) string {
 	c.Close()
 	wg.Wait()
 	synctest.Wait()
-	return dateHeader.ReplaceAllString(got.String(), "")
+	return fieldLines.ReplaceAllStringFunc(dateHeader.ReplaceAllString(got.String(), ""), func(lines string) string {
+		return strings.Join(slices.Sorted(strings.Lines(lines)), "")
+	})
 }
 
-var dateHeader = regexp.MustCompile("Date: .*GMT\r\n")
+var (
+	dateHeader = regexp.MustCompile("Date: .*GMT\r\n")
+	fieldLines = regexp.MustCompile("(?m)(^[A-Za-z-]+: .*\r\n)+")
+)
 
 // compareWithNetHTTP runs one front with the fast path and one without. The function passed to test sends chunks to
 // both, checks that the output is equal, and returns it with the number of fast-path responses.
@@ -179,8 +185,10 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 		f(2, httpRequest("GET /a", "X: "+strings.Repeat("y", 3900)))
 		f(3, get+get)
 		f(4, get+httpRequest("HEAD /x")+get)
+		f(2, httpRequest("GET /miss")+get)
+		f(3, get+httpRequest("GET /miss")+get)
 
-		// These go to net/http, and only the next request takes the fast path.
+		// These go to ServeHTTP, and only the next request is a hit.
 		f(1, httpRequest("GET /miss"))
 		f(2, httpRequest("GET /a?b\"c"))
 		f(1, httpRequest("GET /%2e%2e/a"))
@@ -240,8 +248,6 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 		f(0, httpRequest("POST /a", "Content-Length: 5")+"hello")
 		f(0, httpRequest("POST /a", "Content-Length: 60")+get+get) // a body that looks like requests
 		f(0, httpRequest("POST /a", "Transfer-Encoding: chunked")+"5\r\nhello\r\n0\r\n\r\n")
-		f(0, httpRequest("GET /miss")+get)
-		f(1, get+httpRequest("GET /miss")+get)
 		f(0, httpRequest("GET /hijack", "Upgrade: x", "Connection: upgrade")+get)
 	})
 }

@@ -166,7 +166,7 @@ func (f *Front) Run(ctx context.Context) error {
 	stopPeers := f.servePeers(ctx, serving)
 	srv := f.httpServer(serving)
 	var err error
-	accepting.Go(func() { err = f.acceptHTTP(serving, srv) })
+	accepting.Go(func() { err = f.acceptHTTP(srv) })
 	accepting.Go(func() { f.acceptHTTPS(serving, srv, &wg) })
 	f.log.Info("started", zap.String("rtsp", f.rtsp.addrOrOff()), zap.String("http", f.http.addrOrOff()),
 		zap.String("rtsps", f.rtsps.addrOrOff()), zap.String("https", f.https.addrOrOff()))

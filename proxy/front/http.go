@@ -35,11 +35,11 @@ func (f *Front) httpServer(ctx context.Context) *http.Server {
 }
 
 // acceptHTTP serves the unencrypted HTTP listener, if it is enabled, until it is closed.
-func (f *Front) acceptHTTP(ctx context.Context, srv *http.Server) error {
+func (f *Front) acceptHTTP(srv *http.Server) error {
 	if f.http == nil {
 		return nil
 	}
-	err := srv.Serve(fastPathListener{f.http, func(c *conn) *fastPathConn { return f.newFastPathConn(ctx, c, c) }})
+	err := srv.Serve(fastPathListener{f.http, func(c *conn) *fastPathConn { return f.newFastPathConn(c, c) }})
 	if errors.Is(err, net.ErrClosed) {
 		return nil
 	}
@@ -138,9 +138,13 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 		w.Header()[proxy.PathHeader] = []string{raw}
 	}
 	stripCredentials(r, v.Taken)
+	c, ok := r.Context().Value(connContextKey{}).(*fastPathConn)
+	isInline := ok && c.betweenRequests
 	ctx, cancel := context.WithCancel(proxy.WithViewer(r.Context(), v))
-	f.track(r, cancel)
-	defer f.untrack(r)
+	if !isInline { // otherwise a drain finds the connection; see fastPathConn.Close
+		f.track(r, cancel)
+		defer f.untrack(r)
+	}
 	defer cancel()
 	s := &abortableRequest{cancel: cancel, socket: http1Conn(r), w: w}
 	defer s.finish()
@@ -150,7 +154,8 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 		defer public.adapt(http.StatusOK) // for a handler that writes nothing
 		w = public
 	}
-	f.cfg.Handler.ServeHTTP(w, r.WithContext(proxy.WithStopper(ctx, s)))
+	*r = *r.WithContext(proxy.WithStopper(ctx, s))
+	f.cfg.Handler.ServeHTTP(w, r)
 	if s.finish() { // an aborted response must not look complete, nor its connection be reused
 		panic(http.ErrAbortHandler)
 	}
@@ -264,7 +269,11 @@ func withConn(ctx context.Context, nc net.Conn) context.Context {
 	case secureFastPathConn:
 		nc = c.fastPathConn
 	}
-	return context.WithValue(ctx, connContextKey{}, nc)
+	ctx = context.WithValue(ctx, connContextKey{}, nc)
+	if c, ok := nc.(*fastPathConn); ok {
+		c.setContext(ctx)
+	}
+	return ctx
 }
 
 // newHTTPViewer describes the viewer of an HTTP request.

@@ -1,7 +1,6 @@
 package front
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"io"
@@ -38,7 +37,9 @@ func (f *Front) serveHTTPS(ctx context.Context, srv *http.Server, c *conn) {
 	state := secure.ConnectionState()
 	if p := state.NegotiatedProtocol; err == nil && (p == "" || p == "http/1.1") {
 		c.certName = clientCertName(&state)
-		l.conn = secureFastPathConn{f.newFastPathConn(ctx, c, secure), secure}
+		fast := f.newFastPathConn(c, secure)
+		fast.wire, fast.tlsState = batchingTLSConn{secure, c.records}, &state
+		l.conn = secureFastPathConn{fast, secure}
 	}
 	srv.Serve(l)       //nolint:errcheck // it ends with the listener
 	if l.conn != nil { // srv has shut down
@@ -62,6 +63,18 @@ func (l *singleConnListener) Accept() (c net.Conn, err error) {
 func (l *singleConnListener) Addr() net.Addr { return l.addr }
 func (l *singleConnListener) Close() error   { return nil }
 
+// A batchingTLSConn sends the records of one write together.
+type batchingTLSConn struct {
+	*tls.Conn
+	records *recordBatcher
+}
+
+// Write implements [net.Conn].
+func (c batchingTLSConn) Write(b []byte) (int, error) {
+	c.records.expect(len(b))
+	return c.Conn.Write(b)
+}
+
 // A secureFastPathConn is a fastPathConn over TLS.
 type secureFastPathConn struct {
 	*fastPathConn
@@ -72,11 +85,7 @@ type secureFastPathConn struct {
 func (c secureFastPathConn) ConnectionState() tls.ConnectionState { return c.secure.ConnectionState() }
 
 // Write implements [net.Conn].
-func (c secureFastPathConn) Write(b []byte) (int, error) {
-	c.records.cork()
-	n, err := c.secure.Write(b)
-	return n, cmp.Or(err, c.records.uncork())
-}
+func (c secureFastPathConn) Write(b []byte) (int, error) { return c.wire.Write(b) }
 
 // ReadFrom hides the socket's method, which would bypass TLS.
 func (c secureFastPathConn) ReadFrom(r io.Reader) (int64, error) {

@@ -9,13 +9,20 @@ import (
 const (
 	// batchSize is the number of bytes at which a batch of TLS records is sent.
 	batchSize = 64 << 10
-	// maxRecordSize is the size of the largest TLS record (RFC 5246 §6.2.3).
-	maxRecordSize = 5 + 16<<10 + 2<<10
+	// The size of the largest TLS record, and of its plaintext (RFC 5246 §6.2).
+	maxRecordSize    = 5 + maxRecordPayload + 2<<10
+	maxRecordPayload = 16 << 10
 	// batchDelay is how long records wait for announced bytes, which HTTP/2 flow control may hold back.
 	batchDelay = 2 * time.Millisecond
+	// maxLateBatches is how many batches may wait for batchDelay before the rest of the announced bytes go unbatched.
+	// On a busy machine, one is often late only because the writer was preempted.
+	maxLateBatches = 3
 )
 
-var batchPool = sync.Pool{New: func() any { return new([batchSize + maxRecordSize]byte) }}
+var (
+	batchPool  = sync.Pool{New: func() any { return new([batchSize + maxRecordSize]byte) }}
+	recordPool = sync.Pool{New: func() any { return new([maxRecordPayload]byte) }}
+)
 
 // A recordBatcher sits below TLS, and joins records into fewer writes while more are known to follow. crypto/tls writes
 // each record separately, and net/http's HTTP/2 server needs two for a small response and two for each 16 KiB frame. It
@@ -24,11 +31,11 @@ type recordBatcher struct {
 	*conn
 	expected atomic.Int64 // bytes announced by expect, and not written yet
 
-	turn   chan struct{} // capacity 1; orders the writes and guards the fields below, but Close does not wait for it
-	corked bool
-	batch  []byte // from batchPool, or nil
-	timer  *time.Timer
-	err    error // of the first failed write
+	turn  chan struct{} // capacity 1; orders the writes and guards the fields below, but Close does not wait for it
+	late  int           // batches that have waited for batchDelay, since the announced bytes were last complete
+	batch []byte        // from batchPool, or nil
+	timer *time.Timer
+	err   error // of the first failed write
 }
 
 func newRecordBatcher(c *conn) *recordBatcher {
@@ -40,31 +47,18 @@ func (b *recordBatcher) endTurn()  { <-b.turn }
 
 func (b *recordBatcher) isWriting() bool { return len(b.turn) > 0 }
 
-// cork holds records until uncork, except for full batches.
-func (b *recordBatcher) cork() {
-	b.takeTurn()
-	defer b.endTurn()
-	b.corked = true
-}
-
-func (b *recordBatcher) uncork() error {
-	b.takeTurn()
-	defer b.endTurn()
-	b.corked = false
-	return b.flush()
-}
-
-// expect announces that another goroutine is about to encrypt n bytes. Records are held until as many bytes have been
-// written, or for batchDelay. Framing only adds bytes, so the last record never waits.
+// expect announces that n bytes are about to be encrypted. Records are held until as many bytes have been written, or
+// for batchDelay. Framing only adds bytes, so the last record never waits.
 func (b *recordBatcher) expect(n int) { b.expected.Add(int64(n)) }
 
 // Write implements [net.Conn].
 func (b *recordBatcher) Write(p []byte) (int, error) {
 	b.takeTurn()
 	defer b.endTurn()
-	isLast := !b.corked && b.expected.Add(int64(-len(p))) <= 0
+	isLast := b.expected.Add(int64(-len(p))) <= 0
 	if isLast {
 		b.expected.Store(0)
+		b.late = 0
 	}
 	switch {
 	case b.err != nil:
@@ -85,20 +79,20 @@ func (b *recordBatcher) Write(p []byte) (int, error) {
 // begin starts a batch. The caller has the turn.
 func (b *recordBatcher) begin() {
 	b.batch = batchPool.Get().(*[batchSize + maxRecordSize]byte)[:0]
-	switch {
-	case b.corked:
-	case b.timer == nil:
+	if b.timer == nil {
 		b.timer = time.AfterFunc(batchDelay, b.flushLate)
-	default:
+	} else {
 		b.timer.Reset(batchDelay)
 	}
 }
 
-// flushLate gives up on the announced bytes.
+// flushLate sends a batch that has waited for batchDelay.
 func (b *recordBatcher) flushLate() {
 	b.takeTurn()
 	defer b.endTurn()
-	b.expected.Store(0)
+	if b.late++; b.late >= maxLateBatches {
+		b.expected.Store(0)
+	}
 	if b.flush() != nil {
 		b.conn.Close() //nolint:errcheck // no writer is there to see the error; the reader fails
 	}
@@ -109,9 +103,7 @@ func (b *recordBatcher) flush() error {
 	if b.batch == nil {
 		return b.err
 	}
-	if b.timer != nil {
-		b.timer.Stop()
-	}
+	b.timer.Stop()
 	_, b.err = b.conn.Write(b.batch)
 	batchPool.Put((*[batchSize + maxRecordSize]byte)(b.batch[:batchSize+maxRecordSize]))
 	b.batch = nil
