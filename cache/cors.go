@@ -10,6 +10,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
+	"weir/proxy/forward"
 	"weir/proxy/playlist"
 )
 
@@ -59,7 +60,7 @@ func grantIn(h http.Header, site string) *corsGrant {
 	if exposed != "" && len(site)+len(exposed) <= maxCORSBytes {
 		g.Set("Access-Control-Expose-Headers", g.Get("Access-Control-Expose-Headers")+", "+exposed)
 	}
-	return &corsGrant{g, appendHeader(nil, g)}
+	return &corsGrant{g, forward.AppendFields(nil, g)}
 }
 
 func allowsCredentials(h http.Header) bool {

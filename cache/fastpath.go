@@ -13,6 +13,7 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
+	"weir/proxy/forward"
 )
 
 var _ proxy.FastHandler = (*Cache)(nil)
@@ -140,7 +141,7 @@ func (c *Cache) cachedHeader(o *object, m *objectMetadata) *serializedHeader {
 	if text != nil && c.hasMediaRules(m.Class) {
 		cors := http.Header{}
 		setCORSHeaders(cors, nil, m.CORSBySite)
-		h.text = appendHeader(text, cors)
+		h.text = forward.AppendFields(text, cors)
 	}
 	o.header.Store(h)
 	return h
@@ -158,20 +159,7 @@ func (c *Cache) renderHeader(m *objectMetadata) []byte {
 	delete(headers, "Cache-Status")
 	delete(headers, "Age")
 	headers["Content-Length"] = []string{strconv.FormatInt(m.Size, 10)}
-	return appendHeader([]byte("HTTP/1.1 "+strconv.Itoa(m.Status)+" "+status+"\r\n"), headers)
-}
-
-// appendHeader appends the lines of h to b. It returns nil if one is not safe to write as it is.
-func appendHeader(b []byte, h http.Header) []byte {
-	for name, values := range h {
-		for _, v := range values {
-			if strings.ContainsAny(v, "\r\n\x00") || strings.ContainsAny(name, "\r\n\x00: ") {
-				return nil
-			}
-			b = append(b, name+": "+v+"\r\n"...)
-		}
-	}
-	return b
+	return forward.AppendFields([]byte("HTTP/1.1 "+strconv.Itoa(m.Status)+" "+status+"\r\n"), headers)
 }
 
 // pin keeps all chunks of o in RAM while the response is sent. It returns false if any chunk is incomplete or not in

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -168,7 +169,7 @@ func acceptsRanges(h http.Header) bool { return h.Get("Accept-Ranges") == "bytes
 // passed to the viewer that started the fill.
 func (t *fillResponse) newMeta() *objectMetadata {
 	viewers := *t.res
-	viewers.Header = t.res.Header.Clone()
+	viewers.Header = maps.Clone(t.res.Header) // values are replaced, never modified
 	forward.Response(&viewers, t.c.id)
 	h := viewers.Header
 	rules.Strip(h)
@@ -213,7 +214,9 @@ func (t *fillResponse) setVariant(m *objectMetadata) {
 	m.Vary = t.request.varyHeaders(slices.DeleteFunc(names, func(name string) bool {
 		return !t.c.forwardsHeader(name, t.request.class) || name == "Accept-Encoding" && t.c.canGzip(m)
 	}), m.Header)
-	m.Asks = http.Header{}
+	if len(m.Vary) > 0 {
+		m.Asks = http.Header{}
+	}
 	for _, name := range m.Vary {
 		if v, ok := t.request.header[name]; ok {
 			m.Asks[name] = v

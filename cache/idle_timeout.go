@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/forward"
 )
 
 // An originIdleTimer cancels an origin request if the header, or any read of the body, takes too long. The timer does
@@ -33,7 +34,9 @@ func (s *originIdleTimer) stop() {
 // wrap is called once the response header has arrived. It returns a reader that applies the idle timeout to each read
 // of the body r.
 func (s *originIdleTimer) wrap(r io.Reader) io.Reader {
-	s.timer.Stop()
+	if s.timer.Stop(); forward.IsBuffered(r) {
+		return r
+	}
 	return idleTimeoutReader{s, r}
 }
 

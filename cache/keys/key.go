@@ -123,8 +123,8 @@ func NormalizeHost(host string, tls bool) string {
 
 // trimHLSDirectives removes the _HLS_* query parameters from id.
 func trimHLSDirectives(id string) string {
-	path, query, ok := strings.Cut(id, "?")
-	if !ok {
+	path, query, _ := strings.Cut(id, "?")
+	if !strings.Contains(query, "_HLS_") {
 		return id
 	}
 	var rest []string
