@@ -90,6 +90,9 @@ func TestHLSAndDASHResponses(t *testing.T) {
 		!strings.Contains(string(hit.Header), "Content-Length: "+strconv.Itoa(len(bytes.Join(hit.Body, nil)))+"\r\n") {
 		t.Fatalf("%s: no valid fast path response: %v", seg, hit)
 	}
+	if _, err := http.ParseTime(between(string(hit.Header), "\r\nDate: ", "\r")); err != nil {
+		t.Errorf("a downstream cache cannot tell the age of %s: %v", seg, err)
+	}
 	hit.Done(1000)
 	proxytest.WaitFor(t, "all slots are released", func() bool { c := gate.Count(); return c.Admits == c.Closes })
 }

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"weir/proxy"
 	"weir/splitter/internal/live"
@@ -75,7 +76,8 @@ func directives(query string) url.Values {
 
 // encodeHeader returns the HTTP/1.1 header that writeResponse would send.
 func encodeHeader(a *encodedResponse) []byte {
-	b := append(make([]byte, 0, 224), "HTTP/1.1 200 OK\r\nContent-Type: "...)
+	b := time.Now().UTC().AppendFormat(append(make([]byte, 0, 256), "HTTP/1.1 200 OK\r\nDate: "...), http.TimeFormat)
+	b = append(b, "\r\nContent-Type: "...)
 	b = strconv.AppendInt(append(append(b, a.Type...), "\r\nContent-Length: "...), int64(a.Size()), 10)
 	if a.varies {
 		b = append(b, "\r\nVary: Accept-Encoding"...)
@@ -92,6 +94,7 @@ func (s *server) encodeRefusal(f *live.Feed, err error) (head []byte, body net.B
 	rec := &responseRecorder{header: http.Header{}}
 	s.refuse(rec, f, err)
 	rec.header.Set("Content-Length", strconv.Itoa(rec.body.Len()))
+	rec.header.Set("Date", time.Now().UTC().Format(http.TimeFormat))
 	var b bytes.Buffer
 	b.WriteString("HTTP/1.1 " + strconv.Itoa(rec.code) + " " + http.StatusText(rec.code) + "\r\n")
 	rec.header.Write(&b) //nolint:errcheck // a bytes.Buffer never fails
