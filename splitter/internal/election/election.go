@@ -59,10 +59,12 @@ type CandidateAnnouncement struct {
 	Sends, ownsPath bool
 }
 
+// NewSenderElector returns an elector that exchanges claims with the other edges through peers.
 func NewSenderElector(peers proxy.Peers) *SenderElector {
 	return &SenderElector{peers: peers, id: rand.Uint64() | 1, claims: map[*LocalCandidateState]struct{}{}}
 }
 
+// ClaimKey returns the key under which the edges claim what is to be sent. It is the same on all of them.
 func ClaimKey(what string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(what)) //nolint:errcheck // never fails

@@ -172,6 +172,7 @@ const (
 	maxPCRJump = ClockRate
 )
 
+// Ticks converts d to ticks of the 90 kHz clock, modulo 2^32.
 func Ticks(d time.Duration) uint32 { return uint32(d / time.Microsecond * 9 / 100) }
 
 // parsePCR returns the 90 kHz base of a packet's PCR, modulo 2^32.
