@@ -60,7 +60,7 @@ function request() n = n + 1; return wrk.format("GET", wrk.path .. "?v=" .. run 
 				for _, s := range []*cacheServer{cache, nginx} {
 					warmObject(b, s.url+"/"+size.name+".m4s")
 				}
-				compareCPU(b, []*cacheServer{w.weir, w.peer}, func(s *cacheServer) float64 {
+				compareCPU(b, [2]*cacheServer{w.weir, w.peer}, func(s *cacheServer) float64 {
 					return w.load(b, s.url+"/"+size.name+".m4s")
 				})
 			})
@@ -68,21 +68,33 @@ function request() n = n + 1; return wrk.format("GET", wrk.path .. "?v=" .. run 
 	}
 }
 
-// compareCPU runs load, which returns its number of requests, on the servers in turn, and reports their CPU times.
-func compareCPU(b *testing.B, servers []*cacheServer, load func(*cacheServer) float64) {
-	for _, s := range servers {
-		s.costs = nil
-	}
+// compareCPU runs load, which returns its number of requests, on the servers in turn, and reports their CPU times. It
+// also reports the ratio for the whole machine, because the kernel may do a server's sending on the client's time.
+func compareCPU(b *testing.B, servers [2]*cacheServer, load func(*cacheServer) float64) {
+	var machine [2][]float64
+	servers[0].costs, servers[1].costs = nil, nil
 	for b.Loop() {
 		for range cacheRounds {
-			for _, s := range servers {
-				before := s.cpuTime(b)
+			for i, s := range servers {
+				before, ticks := s.cpuTime(b), busyTicks(b)
 				n := load(s)
 				s.costs = append(s.costs, float64((s.cpuTime(b)-before).Microseconds())/n)
+				machine[i] = append(machine[i], (busyTicks(b)-ticks)/n)
 			}
 		}
 	}
-	report(b, "µs/req", servers)
+	report(b, "µs/req", servers[:])
+	b.ReportMetric(harness.Median(machine[0])/harness.Median(machine[1]), "machine-ratio")
+}
+
+// busyTicks returns the clock ticks for which the machine's processors have not been idle.
+func busyTicks(b *testing.B) float64 {
+	stat, err := os.ReadFile("/proc/stat")
+	proxytest.Must(b, err)
+	var user, nice, system, idle, iowait, irq, softirq float64
+	_, err = fmt.Sscanf(string(stat), "cpu %f %f %f %f %f %f %f", &user, &nice, &system, &idle, &iowait, &irq, &softirq)
+	proxytest.Must(b, err)
+	return user + nice + system + irq + softirq
 }
 
 func runWrk(b *testing.B, args ...string) (requests float64) {
