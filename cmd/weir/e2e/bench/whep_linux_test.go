@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"os/exec"
@@ -21,14 +22,18 @@ import (
 
 var whepHTTP = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
-// playWHEP adds viewers of /live/cam, which count their RTP packets, and leave when the benchmark ends.
-func playWHEP(b *testing.B, server *measuredProcess, viewers int, packets *atomic.Int64) {
+// A delivery counts the authentic RTP packets that viewers have received, and the bytes of their payloads.
+type delivery struct{ packets, bytes atomic.Int64 }
+
+// playWHEP adds viewers of /live/cam, one after the other. They leave when the benchmark ends.
+func playWHEP(b *testing.B, server *measuredProcess, viewers int, got *delivery) {
 	for range viewers {
 		c, err := rtcclient.Offer(b.Context(), rtcclient.Options{
 			URL: "http://" + server.addr + "/live/cam/whep", HTTP: whepHTTP, Network: "udp",
 			OnPacket: func(_, plain []byte) {
 				if dtlssrtp.KindOf(plain) == dtlssrtp.RTP {
-					packets.Add(1)
+					got.packets.Add(1)
+					got.bytes.Add(int64(len(rtp.Payload(plain))))
 				}
 			},
 		})
@@ -75,49 +80,70 @@ func startWHEPPeer(b *testing.B, source string) (p *measuredProcess, feed func()
 	}
 }
 
-// BenchmarkWHEP measures the CPU time per delivered packet for 150 viewers of 4 Mbit/s, first with Weir and then with
-// pion/webrtc. Both at once would overload two cores.
+// BenchmarkWHEP measures the CPU time per delivered packet of a 4 Mbit/s stream, first with Weir and then with
+// pion/webrtc, because both at once would overload two cores. The viewers, the video and the packet size are the same.
+// A server that cannot keep up delivers less than 100% of the stream, so there is also a round with fewer viewers.
 func BenchmarkWHEP(b *testing.B) {
 	source := startHelper(b, "source").line(b)
-	measure := func(b *testing.B, server *measuredProcess, packets *atomic.Int64) {
-		<-time.After(3 * time.Second)
-		var rates []float64
-		for b.Loop() {
-			for range splitRounds {
-				cpu, before := cpuTime(b, server.pid), packets.Load()
-				<-time.After(splitDuration / 2)
-				n := float64(packets.Load() - before)
-				server.costs = append(server.costs, float64((cpuTime(b, server.pid)-cpu).Microseconds())/n)
-				rates = append(rates, n/(splitDuration/2).Seconds()/splitViewers)
+	for _, viewers := range []int{splitViewers / 3, splitViewers} {
+		var weir float64
+		b.Run(fmt.Sprintf("viewers=%d/weir", viewers), func(b *testing.B) {
+			var got delivery
+			server := startWHEPEdge(b, source)
+			playWHEP(b, server, viewers, &got)
+			weir = measureWHEP(b, server, viewers, &got)
+		})
+		b.Run(fmt.Sprintf("viewers=%d/pion", viewers), func(b *testing.B) {
+			var got delivery
+			server, feed := startWHEPPeer(b, source)
+			playWHEP(b, server, viewers, &got)
+			feed()
+			if pion := measureWHEP(b, server, viewers, &got); weir > 0 {
+				b.ReportMetric(pion/weir, "pion/weir")
 			}
-		}
-		b.ReportMetric(0, "ns/op")
-		b.ReportMetric(harness.Median(server.costs), "µs/packet")
-		b.ReportMetric(harness.Median(rates), "packets/s/viewer")
+		})
 	}
-	b.Run("weir", func(b *testing.B) {
-		var packets atomic.Int64
-		server := startWHEPEdge(b, source)
-		playWHEP(b, server, splitViewers, &packets)
-		measure(b, server, &packets)
-	})
-	b.Run("pion", func(b *testing.B) {
-		var packets atomic.Int64
-		server, feed := startWHEPPeer(b, source)
-		playWHEP(b, server, splitViewers, &packets)
-		feed()
-		measure(b, server, &packets)
-	})
 }
 
-// BenchmarkWHEPMemory measures what 300 more viewers add to the edge's heap and stacks after a garbage collection, and
-// to its resident memory.
+// measureWHEP reports the medians of five GOPs, and returns the cost of a packet.
+func measureWHEP(b *testing.B, server *measuredProcess, viewers int, got *delivery) (cost float64) {
+	<-time.After(3 * time.Second)
+	var shares []float64
+	for b.Loop() {
+		for range 5 {
+			began, cpu, packets, bytes := time.Now(), cpuTime(b, server.pid), got.packets.Load(), got.bytes.Load()
+			<-time.After(sourcePeriod)
+			cpu, packets, bytes = cpuTime(b, server.pid)-cpu, got.packets.Load()-packets, got.bytes.Load()-bytes
+			server.costs = append(server.costs, float64(cpu.Microseconds())/float64(packets))
+			shares = append(shares, float64(bytes)/float64(viewers)/time.Since(began).Seconds()/sourceRate)
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(harness.Median(server.costs), "µs/packet")
+	b.ReportMetric(100*harness.Median(shares), "%-delivered")
+	return harness.Median(server.costs)
+}
+
+// BenchmarkWHEPMemory measures what 300 viewers add to an edge that has had one viewer for 15 s. They join as fast as
+// one client can. It reports the growth of:
+//
+//   - resident: VmRSS, at its highest from 15 to 25 s after the last has joined. No collection is forced, so this
+//     includes the collector's headroom.
+//   - peak: VmRSS, at its highest before that. For 10 s after a burst of allocations, such as these handshakes, the
+//     collector gets 20 MiB of headroom, however many viewers there are.
+//   - live: the heap and the stacks, after a forced collection.
 func BenchmarkWHEPMemory(b *testing.B) {
-	var packets atomic.Int64
+	var got delivery
 	admin := proxytest.ClosedAddr(b)
 	server := startWHEPEdge(b, startHelper(b, "source").line(b), "-admin", admin)
-	usage := func(wait time.Duration) (live, resident float64) {
-		<-time.After(wait)
+	residentKB := func(seconds int) (highest float64) {
+		for range 10 * seconds {
+			<-time.After(100 * time.Millisecond)
+			highest = max(highest, float64(server.memoryKB(b, "VmRSS")))
+		}
+		return highest
+	}
+	liveKB := func() (sum float64) {
 		for range 2 { // the second collection empties the pools
 			res, err := whepHTTP.Get("http://" + admin + "/debug/pprof/heap?gc=1")
 			proxytest.Must(b, err)
@@ -126,17 +152,18 @@ func BenchmarkWHEPMemory(b *testing.B) {
 		for _, name := range []string{"go_memstats_heap_alloc_bytes", "go_memstats_stack_inuse_bytes"} {
 			bytes, err := harness.Metric(admin, name)
 			proxytest.Must(b, err)
-			live += bytes
+			sum += bytes / 1024
 		}
-		return live, float64(harness.RSS(b, server.pid))
+		return sum
 	}
-	playWHEP(b, server, 1, &packets)
-	liveBefore, residentBefore := usage(10 * time.Second) // a new stream's buffers grow at first
+	playWHEP(b, server, 1, &got)
+	<-time.After(10 * time.Second) // a new stream's buffers grow at first
+	liveBefore, residentBefore := liveKB(), residentKB(5)
 	for b.Loop() {
-		playWHEP(b, server, splitArrivals, &packets)
+		playWHEP(b, server, splitArrivals, &got)
 	}
-	live, resident := usage(4 * time.Second)
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric((live-liveBefore)/1024/splitArrivals, "KB-live/viewer")
-	b.ReportMetric((resident-residentBefore)/1024/splitArrivals, "KB-resident/viewer")
+	b.ReportMetric((residentKB(15)-residentBefore)/splitArrivals, "KB-peak/viewer")
+	b.ReportMetric((residentKB(10)-residentBefore)/splitArrivals, "KB-resident/viewer")
+	b.ReportMetric((liveKB()-liveBefore)/splitArrivals, "KB-live/viewer")
 }
