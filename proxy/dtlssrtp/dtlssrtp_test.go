@@ -2,11 +2,14 @@ package dtlssrtp
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/pion/dtls/v3/pkg/protocol"
 
 	"weir/proxy/proxytest"
 )
@@ -66,6 +69,48 @@ func TestCloseNotifiesThePeer(t *testing.T) {
 	}
 }
 
+func TestForgedAlertIsIgnored(t *testing.T) {
+	conns := newPair(t, -1)
+	isClosed := false
+	conns[1].cfg.OnClose = func() { isClosed = true }
+	_, errs := handshake(t, conns)
+	proxytest.Must(t, errors.Join(errs[:]...))
+	forged := bytes.Clone(conns[0].ownAlert)
+	forged[len(forged)-1]++
+	unencrypted := []byte{21, 0xfe, 0xfd, 0, 0, 0, 0, 0, 0, 0, 9, 0, 2, 1, 0}
+	for _, alert := range [][]byte{forged, unencrypted, conns[1].ownAlert} {
+		if conns[1].Deliver(alert); isClosed {
+			t.Fatalf("%x has closed the connection", alert)
+		}
+	}
+	if conns[0].Close(); !isClosed {
+		t.Error("the peer's alert has not closed the connection")
+	}
+}
+
+func TestLastFlightIsRepeated(t *testing.T) {
+	conns := newPair(t, -1)
+	var isServerDone atomic.Bool
+	conns[1].cfg.Send = func(b []byte) {
+		if isServerDone.Load() || protocol.ContentType(b[0]) != protocol.ContentTypeChangeCipherSpec {
+			conns[0].Deliver(b)
+		}
+	}
+	var server sync.WaitGroup
+	defer server.Wait()
+	server.Go(func() {
+		if _, err := conns[1].Handshake(t.Context()); err != nil {
+			t.Error(err)
+		}
+		isServerDone.Store(true)
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
+	defer cancel()
+	if _, err := conns[0].Handshake(ctx); err != nil || !isServerDone.Load() {
+		t.Errorf("error: %v; a flight was lost: %v", err, isServerDone.Load())
+	}
+}
+
 func packet(ssrc uint32, seq uint16) []byte {
 	b := binary.BigEndian.AppendUint16(append(make([]byte, 0, 64), 0x80, 96), seq)
 	return append(binary.BigEndian.AppendUint32(append(b, 0, 0, 0, 0), ssrc), "payload"...)
@@ -108,7 +153,10 @@ func TestInputIsBounded(t *testing.T) {
 }
 
 func FuzzInput(f *testing.F) {
-	keys, _ := handshake(f, newPair(f, -1))
+	conns := newPair(f, -1)
+	keys, _ := handshake(f, conns)
+	f.Add(conns[1].ownAlert)
+	f.Add(conns[0].lastFlight)
 	f.Add(packet(1, 1))
 	f.Add([]byte("sha-256 00:01"))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -117,6 +165,9 @@ func FuzzInput(f *testing.F) {
 		}
 		if keys[1].Decrypt(nil, b) != nil {
 			t.Error("a packet was accepted")
+		}
+		if _, isClosed := (&Conn{alerts: conns[1].alerts}).receive(b); isClosed {
+			t.Error("an alert was accepted")
 		}
 	})
 }

@@ -27,14 +27,9 @@ type Keys struct {
 	header  rtp.Header // reused, to save an allocation per packet
 }
 
-func newKeys(c *dtls.Conn, isClient bool) (*Keys, error) {
-	profile, hasProfile := c.SelectedSRTPProtectionProfile()
-	state, hasState := c.ConnectionState()
-	if !hasProfile || !hasState {
-		return nil, errors.New("no SRTP profile in common")
-	}
+func newKeys(state *dtls.State, profile dtls.SRTPProtectionProfile, isClient bool) (*Keys, error) {
 	cfg := srtp.Config{Profile: srtp.ProtectionProfile(profile)}
-	if err := cfg.ExtractSessionKeysFromDTLS(&state, isClient); err != nil {
+	if err := cfg.ExtractSessionKeysFromDTLS(state, isClient); err != nil {
 		return nil, err
 	}
 	in, errIn := srtp.CreateContext(cfg.Keys.RemoteMasterKey, cfg.Keys.RemoteMasterSalt, cfg.Profile,
