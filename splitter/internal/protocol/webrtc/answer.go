@@ -103,10 +103,16 @@ func (w *sdpWriter) candidates(all []candidate) {
 	w.line("a=end-of-candidates")
 }
 
-// restartAnswer returns the response to an ICE restart (RFC 9725 §4.3.3). first is the first section of the offer.
-func restartAnswer(first *section, t transport) string {
+// bundle returns the lines that identify the section which carries the transport.
+func (o *offer) bundle() string {
+	s := o.sections[0]
+	return fmt.Sprintf("m=%s 9 %s %s\r\na=mid:%s", s.kind, s.protocol, s.firstFormat, s.mid)
+}
+
+// restartAnswer returns the response to an ICE restart (RFC 9725 §4.3.3).
+func restartAnswer(bundle string, t transport) string {
 	var w sdpWriter
-	w.line("a=ice-lite\r\nm=%s 9 %s %s\r\na=mid:%s", first.kind, first.protocol, first.firstFormat, first.mid)
+	w.line("a=ice-lite\r\n%s", bundle)
 	w.credentials(t.ice)
 	w.candidates(t.candidates)
 	return w.String()

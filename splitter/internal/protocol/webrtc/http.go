@@ -208,7 +208,7 @@ func (s *Server) servePatch(w http.ResponseWriter, r *http.Request, c *session) 
 		w.WriteHeader(http.StatusNoContent)
 	default:
 		t := transport{ice: c.restartICE(remote), candidates: s.candidates(r)}
-		respond(w, http.StatusOK, fragmentType, t.ice, restartAnswer(&c.bundle, t))
+		respond(w, http.StatusOK, fragmentType, t.ice, restartAnswer(c.bundle, t))
 	}
 }
 

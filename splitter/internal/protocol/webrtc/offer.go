@@ -56,7 +56,7 @@ func parseOffer(body []byte) (*offer, error) {
 		if !ok {
 			value, _ = d.Attribute(name)
 		}
-		return value
+		return strings.Clone(value) // or the session would keep the whole offer
 	}
 	o := &offer{
 		ice:       iceCredentials{transport("ice-ufrag"), transport("ice-pwd")},
@@ -143,9 +143,9 @@ func parseFragment(body string) (c iceCredentials, err error) {
 	for line := range strings.Lines(body) {
 		switch name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); name {
 		case "a=ice-ufrag":
-			c.ufrag = value
+			c.ufrag = strings.Clone(value)
 		case "a=ice-pwd":
-			c.password = value
+			c.password = strings.Clone(value)
 		}
 	}
 	if c != (iceCredentials{}) {

@@ -43,7 +43,9 @@ type repacketizer struct {
 	nextSeq   uint16
 	timestamp uint32
 	units     [][]byte // of the current frame: NAL units, OBUs, or the whole frame of VP8 and VP9
-	partial   []byte   // the start of a fragmented unit; nil if there is none
+	buf       []byte   // holds units; reused for each frame
+	unitStart int      // where the last unit begins in buf
+	isPartial bool     // that unit awaits its next fragment
 	size      int
 	isKey     bool
 }
@@ -51,7 +53,7 @@ type repacketizer struct {
 // push takes the next packet of the track.
 func (r *repacketizer) push(pkt []byte) {
 	if rtp.Seq(pkt) != r.nextSeq {
-		r.partial = nil
+		r.isPartial = false
 	}
 	if rtp.Timestamp(pkt) != r.timestamp {
 		r.endFrame()
@@ -88,17 +90,17 @@ func (r *repacketizer) split(payload []byte, marker bool) {
 
 // add adds a unit or a fragment of one. A unit that has lost a fragment is dropped.
 func (r *repacketizer) add(data []byte, isFirst, isLast bool) {
-	switch {
-	case isFirst:
-		r.partial = append([]byte{}, data...)
-	case r.partial != nil:
-		r.partial = append(r.partial, data...)
+	if isFirst {
+		r.unitStart, r.isPartial = len(r.buf), true
 	}
-	if isLast {
-		if len(r.partial) > 0 && len(r.units) < maxFrameUnits {
-			r.units = append(r.units, r.partial)
+	if !r.isPartial {
+		return
+	}
+	if r.buf = append(r.buf, data...); isLast {
+		if unit := slices.Clip(r.buf[r.unitStart:]); len(unit) > 0 && len(r.units) < maxFrameUnits {
+			r.units = append(r.units, unit)
 		}
-		r.partial = nil
+		r.isPartial = false
 	}
 }
 
@@ -163,7 +165,7 @@ func (r *repacketizer) endFrame() {
 		r.frames, r.newest = r.frames+1, r.timestamp
 		r.emit(f)
 	}
-	r.units, r.partial, r.size, r.isKey = nil, nil, 0, false
+	r.units, r.buf, r.isPartial, r.size, r.isKey = nil, r.buf[:0], false, 0, false
 }
 
 // filterNALs reduces the frame to its slices, and adds the parameter sets to a keyframe. It empties a B-frame. SEI is

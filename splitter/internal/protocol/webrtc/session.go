@@ -43,7 +43,7 @@ type session struct {
 	agent    *agent
 	dtls     *dtlssrtp.Conn
 	endpoint endpoint
-	bundle   section // the first of the offer, without its formats
+	bundle   string // see offer.bundle
 
 	ctx   context.Context // carries a proxy.Stopper
 	stop  context.CancelCauseFunc
@@ -62,15 +62,13 @@ func (s *Server) newSession(v *proxy.Viewer, o *offer, identity *dtlssrtp.Identi
 		return nil, err
 	}
 	c := &session{
-		id: rand.Text(), server: s, agent: newAgent(), done: make(chan struct{}), leave: leave,
-		log: s.cfg.Log.With(zap.String("path", v.Path), zap.Stringer("address", v.Addr)),
+		id: rand.Text(), server: s, agent: newAgent(), done: make(chan struct{}), leave: leave, bundle: o.bundle(),
+		log: s.cfg.Log.WithLazy(zap.String("path", v.Path), zap.Stringer("address", v.Addr)),
 	}
 	if err := s.add(c, v.Addr.Addr()); err != nil {
 		leave()
 		return nil, err
 	}
-	first := o.sections[0]
-	c.bundle = section{kind: first.kind, protocol: first.protocol, mid: first.mid, firstFormat: first.firstFormat}
 	c.ctx, c.stop = context.WithCancelCause(ctx)
 	c.dtls = dtlssrtp.NewConn(dtlssrtp.Config{
 		Identity: identity, Peer: o.fingerprint, IsClient: o.isPassive,
