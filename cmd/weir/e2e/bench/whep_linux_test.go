@@ -85,7 +85,7 @@ func startWHEPPeer(b *testing.B, source string) (p *measuredProcess, feed func()
 // A server that cannot keep up delivers less than 100% of the stream, so there is also a round with fewer viewers.
 func BenchmarkWHEP(b *testing.B) {
 	source := startHelper(b, "source").line(b)
-	for _, viewers := range []int{splitViewers / 3, splitViewers} {
+	for _, viewers := range []int{splitViewers / 2, splitViewers} {
 		var weir float64
 		b.Run(fmt.Sprintf("viewers=%d/weir", viewers), func(b *testing.B) {
 			var got delivery
@@ -107,7 +107,7 @@ func BenchmarkWHEP(b *testing.B) {
 
 // measureWHEP reports the medians of five GOPs, and returns the cost of a packet.
 func measureWHEP(b *testing.B, server *measuredProcess, viewers int, got *delivery) (cost float64) {
-	<-time.After(3 * time.Second)
+	<-time.After(8 * time.Second) // the buffers for retransmissions fill, and the heap grows
 	var shares []float64
 	for b.Loop() {
 		for range 5 {

@@ -3,11 +3,14 @@
 package main
 
 import (
+	"bytes"
 	"flag"
 	"io"
 	"log"
 	"net"
 	"net/http"
+	"runtime"
+	"sync/atomic"
 
 	"github.com/pion/webrtc/v4"
 )
@@ -21,19 +24,38 @@ func main() {
 	settings.SetNetworkTypes([]webrtc.NetworkType{webrtc.NetworkTypeUDP4})
 	settings.SetLite(true)
 	api := webrtc.NewAPI(webrtc.WithSettingEngine(settings))
-	track := must(webrtc.NewTrackLocalStaticRTP(webrtc.RTPCodecCapability{MimeType: webrtc.MimeTypeH264}, "v", "s"))
-	go forward(must(net.ListenPacket("udp", *input)).(*net.UDPConn), track)
+	var tracks []*webrtc.TrackLocalStaticRTP
+	for range runtime.GOMAXPROCS(0) { // one goroutine writes to all viewers of a track
+		codec := webrtc.RTPCodecCapability{MimeType: webrtc.MimeTypeH264}
+		tracks = append(tracks, must(webrtc.NewTrackLocalStaticRTP(codec, "v", "s")))
+	}
+	go forward(must(net.ListenPacket("udp", *input)).(*net.UDPConn), tracks)
+	var viewers atomic.Int64
 	log.Fatal(http.ListenAndServe(*listen, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		track := tracks[int(viewers.Add(1))%len(tracks)]
 		answer := play(api, track, string(must(io.ReadAll(r.Body))))
 		w.WriteHeader(http.StatusCreated)
 		io.WriteString(w, answer)
 	})))
 }
 
-func forward(c *net.UDPConn, track *webrtc.TrackLocalStaticRTP) {
+func forward(c *net.UDPConn, tracks []*webrtc.TrackLocalStaticRTP) {
+	var queues []chan []byte
+	for _, track := range tracks {
+		queue := make(chan []byte, 1024)
+		queues = append(queues, queue)
+		go func() {
+			for pkt := range queue {
+				track.Write(pkt)
+			}
+		}()
+	}
 	c.SetReadBuffer(4 << 20)
 	for buf := make([]byte, 1500); ; {
-		track.Write(buf[:must(c.Read(buf))])
+		pkt := buf[:must(c.Read(buf))]
+		for _, queue := range queues {
+			queue <- bytes.Clone(pkt)
+		}
 	}
 }
 
