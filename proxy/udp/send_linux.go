@@ -22,6 +22,7 @@ type mmsgSender struct {
 	oobs [batchSize][2*unix.SizeofCmsghdr + 8 + 24]byte // UDP_SEGMENT and IPV6_PKTINFO, with padding
 
 	n     int // messages to send; after the call, messages sent
+	bytes int // in those messages
 	errno syscall.Errno
 	call  func(fd uintptr) // s.sendmmsg, bound once to avoid an allocation per call
 }
@@ -56,8 +57,9 @@ func (closedSocketSender) wait()                         {}
 
 // send implements platformSender.
 func (s *mmsgSender) send(msgs []message) (int, error) {
-	s.iovs = s.iovs[:0]
+	s.iovs, s.bytes = s.iovs[:0], 0
 	for i := range msgs {
+		s.bytes += msgs[i].length
 		for _, b := range msgs[i].bufs {
 			s.iovs = append(s.iovs, iovec(b))
 		}
@@ -96,10 +98,17 @@ func (s *mmsgSender) send(msgs []message) (int, error) {
 	return s.n, nil
 }
 
+// maxRawSend is the most bytes that are sent with a raw system call. Package tcp explains the gain and the limit.
+const maxRawSend = 256 << 10
+
 // sendmmsg sends the first s.n messages without blocking, and sets s.n and s.errno.
 func (s *mmsgSender) sendmmsg(fd uintptr) {
-	for {
-		n, _, errno := unix.Syscall6(unix.SYS_SENDMMSG, fd, uintptr(unsafe.Pointer(&s.ms[0])), uintptr(s.n),
+	call := unix.Syscall6
+	if s.bytes <= maxRawSend {
+		call = unix.RawSyscall6
+	}
+	for { // s is on the heap, so its address stays valid
+		n, _, errno := call(unix.SYS_SENDMMSG, fd, uintptr(unsafe.Pointer(&s.ms[0])), uintptr(s.n),
 			unix.MSG_DONTWAIT, 0, 0)
 		if errno != unix.EINTR {
 			s.n, s.errno = int(n), errno
