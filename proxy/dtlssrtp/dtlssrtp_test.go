@@ -113,7 +113,7 @@ func TestLastFlightIsRepeated(t *testing.T) {
 
 func packet(ssrc uint32, seq uint16) []byte {
 	b := binary.BigEndian.AppendUint16(append(make([]byte, 0, 64), 0x80, 96), seq)
-	return append(binary.BigEndian.AppendUint32(append(b, 0, 0, 0, 0), ssrc), "payload"...)
+	return append(binary.BigEndian.AppendUint32(append(b, 0, 0, 0, 0), 0x01020300+ssrc), "payload"...)
 }
 
 func TestKeys(t *testing.T) {
@@ -127,6 +127,9 @@ func TestKeys(t *testing.T) {
 		}
 	}
 	for _, i := range []int{69999, 65536, 65535, 70000 - 1<<14} {
+		if pkt := packet(0, uint16(i)); !bytes.Equal(keys[0].EncryptRTP(pkt[:12:12], pkt[12:], int64(i)), sent[i]) {
+			t.Errorf("EncryptRTP differs from pion/srtp for packet %d", i)
+		}
 		if !bytes.Equal(keys[0].Encrypt(packet(0, uint16(i))), sent[i]) {
 			t.Errorf("the retransmission of packet %d differs", i)
 		}

@@ -22,6 +22,7 @@ const (
 
 // Keys protect the RTP and RTCP packets of a connection (RFC 3711, RFC 7714). They are not safe for concurrent use.
 type Keys struct {
+	gcm     gcmSealer // zero with AES-CM
 	in, out *srtp.Context
 	sources []uint32   // SSRCs of authentic packets
 	header  rtp.Header // reused, to save an allocation per packet
@@ -35,7 +36,20 @@ func newKeys(state *dtls.State, profile dtls.SRTPProtectionProfile, isClient boo
 	in, errIn := srtp.CreateContext(cfg.Keys.RemoteMasterKey, cfg.Keys.RemoteMasterSalt, cfg.Profile,
 		srtp.SRTPReplayProtection(replayWindow), srtp.SRTCPReplayProtection(64))
 	out, errOut := srtp.CreateContext(cfg.Keys.LocalMasterKey, cfg.Keys.LocalMasterSalt, cfg.Profile)
-	return &Keys{in: in, out: out}, errors.Join(errIn, errOut)
+	k, errGCM := &Keys{in: in, out: out}, error(nil)
+	if profile == dtls.SRTP_AEAD_AES_128_GCM {
+		k.gcm, errGCM = newGCMSealer(cfg.Keys.LocalMasterKey, cfg.Keys.LocalMasterSalt)
+	}
+	return k, errors.Join(errIn, errOut, errGCM)
+}
+
+// EncryptRTP is like Encrypt for a packet in two parts, and cheaper. It appends to header, and leaves payload as it is.
+// index is the sequence number, extended by the times that it has wrapped around (RFC 3711 §3.3.1).
+func (k *Keys) EncryptRTP(header, payload []byte, index int64) []byte {
+	if k.gcm.aead == nil {
+		return k.Encrypt(append(header, payload...))
+	}
+	return k.gcm.seal(header, payload, index)
 }
 
 // Encrypt encrypts an RTP or RTCP packet, in place if it has a spare capacity of Overhead. It returns nil if the packet

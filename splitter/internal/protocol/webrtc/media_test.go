@@ -159,6 +159,9 @@ func TestSenderNeverReusesANumber(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	l := newPacketLog(90000)
 	s := newSender(&track{log: l}, &section{chosen: &sdp.Format{PayloadType: 96}, ssrc: 1})
+	packetAt := func(w *window, position int64) []byte {
+		return append(s.appendHeader(nil, w, position), w.at(position).payload...)
+	}
 	sent, previous, resent := map[int64][]byte{}, []byte(nil), 0
 	for frame := range 20000 {
 		payload := binary.BigEndian.AppendUint32(nil, uint32(frame))
@@ -172,7 +175,7 @@ func TestSenderNeverReusesANumber(t *testing.T) {
 			}
 		}
 		for n := random.IntN(20); n > 0 && s.next < w.end(); n-- {
-			pkt := s.appendPacket(nil, w, s.next)
+			pkt := packetAt(w, s.next)
 			if previous != nil && (rtp.Seq(pkt) != rtp.Seq(previous)+1 ||
 				rtp.Marker(previous) != (int32(rtp.Timestamp(pkt)-rtp.Timestamp(previous)) > 0)) {
 				t.Fatalf("%x follows %x", pkt, previous)
@@ -182,8 +185,8 @@ func TestSenderNeverReusesANumber(t *testing.T) {
 		}
 		index := s.index + 5 - random.Int64N(100)
 		if position, ok := s.find(uint16(index)); ok && w.has(position) {
-			if resent++; !bytes.Equal(s.appendPacket(nil, w, position), sent[index]) {
-				t.Fatalf("packet %d was %x, and is now %x", index, sent[index], s.appendPacket(nil, w, position))
+			if resent++; !bytes.Equal(packetAt(w, position), sent[index]) {
+				t.Fatalf("packet %d was %x, and is now %x", index, sent[index], packetAt(w, position))
 			}
 		}
 	}

@@ -75,7 +75,8 @@ func (o *output) newStream() *stream {
 		}
 	}
 	s.leave = src.Join(s)
-	for s.adapt() {
+	for more := true; more; s.publish() {
+		more = s.adapt()
 	}
 	return s
 }
@@ -137,8 +138,21 @@ func (s *stream) Flush(flow.DatagramBatch) (more bool) {
 		s.end(errTracksChanged) // the next answer says why
 		return false
 	}
-	s.viewers.Publish()
+	if s.publish() { // not for a part of a frame, or for a track that is left out
+		s.viewers.Publish()
+	}
 	return more
+}
+
+// publish shows the new packets of the logs to the viewers, and reports whether there are any.
+func (s *stream) publish() (hasNew bool) {
+	for _, t := range []*track{s.video, s.audio} {
+		if t != nil && t.log.end() > t.log.published.Load().end() {
+			t.log.publish()
+			hasNew = true
+		}
+	}
+	return hasNew
 }
 
 // adapt moves packets from the flow to the logs, and reports whether any are left.
@@ -154,11 +168,6 @@ func (s *stream) adapt() (more bool) {
 			s.repacketizer.push(pkt)
 		case s.audio != nil && int(channel) == 2*s.audio.number:
 			s.audio.log.addAudio(pkt)
-		}
-	}
-	for _, t := range []*track{s.video, s.audio} {
-		if t != nil {
-			t.log.publish()
 		}
 	}
 	return size >= live.WorkQuantum

@@ -25,7 +25,7 @@ const (
 	// and HLS need them. A request that had no effect is repeated after pliInterval.
 	keyframeInterval = 2 * time.Second
 	pliInterval      = 500 * time.Millisecond
-	// bitrateLimit is the bandwidth that REMB announces, in bits per second. Without it Chromium starts at 300 kbit/s,
+	// bitrateLimit is the bandwidth that REMB announces, in bits per keepAlive. Without it Chromium starts at 300 kbit/s,
 	// and takes 30 s to reach 2.5 Mbit/s. It lowers its rate when receiver reports show loss.
 	bitrateLimit = 20e6
 	// feedbackInterval is how often gaps are checked, and reportInterval how often reports and REMB are sent.
@@ -117,9 +117,9 @@ func (p *publisher) Run(ctx context.Context, to live.Sink) error {
 			to.Packet(i, pkt, now)
 		}
 	}
-	feedback, second := time.NewTicker(feedbackInterval), time.NewTicker(time.Second)
+	feedback, keepAlive := time.NewTicker(feedbackInterval), time.NewTicker(keepAliveInterval)
 	defer feedback.Stop()
-	defer second.Stop()
+	defer keepAlive.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -128,7 +128,7 @@ func (p *publisher) Run(ctx context.Context, to live.Sink) error {
 			p.handle(p.keys.Decrypt(pkt, pkt), to, time.Now())
 		case now := <-feedback.C:
 			p.sendFeedback(to, now)
-		case now := <-second.C:
+		case now := <-keepAlive.C:
 			p.keepAlive(now)
 		}
 	}

@@ -69,15 +69,18 @@ func (r *run) timestamp(p *packet) int64 {
 	return max(p.timestamp, r.base+(p.timestamp-r.key.timestamp)/r.speed+int64(p.frame-r.key.frame))
 }
 
-// appendPacket appends the RTP packet at a position of the current run.
-func (s *sender) appendPacket(b []byte, w *window, position int64) []byte {
+// indexAt returns the extended sequence number of a position of the current run.
+func (s *sender) indexAt(position int64) int64 { return s.run.index + position - s.run.position }
+
+// appendHeader appends the RTP header of the packet at a position of the current run.
+func (s *sender) appendHeader(b []byte, w *window, position int64) []byte {
 	p, kind := w.at(position), s.payloadType
 	if p.marker {
 		kind |= 0x80
 	}
-	b = binary.BigEndian.AppendUint16(append(b, 0x80, kind), uint16(s.run.index+position-s.run.position))
+	b = binary.BigEndian.AppendUint16(append(b, 0x80, kind), uint16(s.indexAt(position)))
 	b = binary.BigEndian.AppendUint32(b, uint32(s.run.timestamp(p)))
-	return append(binary.BigEndian.AppendUint32(b, s.ssrc), p.payload...)
+	return binary.BigEndian.AppendUint32(b, s.ssrc)
 }
 
 // advance counts the packet at s.next as sent.

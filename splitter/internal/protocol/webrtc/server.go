@@ -7,7 +7,7 @@
 // packet to each viewer with a system call of its own, and keeps a copy per viewer for retransmission;
 // docs/performance.md compares the two.
 //
-// Lock order: output.mu, viewer.mu, then any one of agent.mu, Server.mu and tcpLink.mu.
+// Lock order: output.mu, viewer.mu, then any one of agent.mu, Server.mu, tcpLink.mu and those of the flow.
 package webrtc
 
 import (

@@ -13,8 +13,12 @@ import (
 	"weir/proxy/dtlssrtp"
 )
 
-// connectTimeout is how long a peer may take from the answer to the end of the DTLS handshake.
-const connectTimeout = 20 * time.Second
+const (
+	// connectTimeout is how long a peer may take from the answer to the end of the DTLS handshake.
+	connectTimeout = 20 * time.Second
+	// keepAliveInterval is how often an endpoint calls session.keepAlive.
+	keepAliveInterval = consentInterval / 2
+)
 
 var (
 	errUnreachable = errors.New("no connectivity check has succeeded; see that the peer can reach the -webrtc port " +
@@ -123,8 +127,7 @@ func (c *session) connect() (keys *dtlssrtp.Keys, err error) {
 	return keys, err
 }
 
-// keepAlive asks for the peer's consent when that is due, and ends the session without it. An endpoint calls it about
-// once a second.
+// keepAlive asks for the peer's consent when that is due, and ends the session without it.
 func (c *session) keepAlive(now time.Time) {
 	switch check, ok := c.agent.refreshConsent(now); {
 	case !ok:

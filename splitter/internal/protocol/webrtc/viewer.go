@@ -28,6 +28,8 @@ const (
 	firstRestartDelay = 150 * time.Millisecond
 	// maxResendCredit is how many bytes a viewer can have retransmitted at once. It earns half of what it is sent.
 	maxResendCredit = 512 << 10
+
+	senderReportInterval = time.Second
 )
 
 // A viewer is the endpoint of a WHEP session. The fan-out workers send it the live packets, and its own goroutine paces
@@ -44,6 +46,7 @@ type viewer struct {
 	pacer        *pacer         // nil at the live edge
 	wantsKey     bool           // the video must start at a keyframe
 	nextRestart  time.Time
+	nextReport   time.Time
 	resendCredit int
 }
 
@@ -91,10 +94,9 @@ func (v *viewer) setKeys(keys *dtlssrtp.Keys) {
 func (v *viewer) run(keys *dtlssrtp.Keys) error {
 	v.setKeys(keys)
 	defer v.setKeys(nil)
-	v.sendReports(time.Now())
 	defer v.stream.viewers.Join(v)()
-	second := time.NewTicker(time.Second)
-	defer second.Stop()
+	keepAlive := time.NewTicker(keepAliveInterval)
+	defer keepAlive.Stop()
 	pace := time.NewTimer(0)
 	defer pace.Stop()
 	for {
@@ -103,9 +105,8 @@ func (v *viewer) run(keys *dtlssrtp.Keys) error {
 			return context.Cause(v.ctx)
 		case <-v.stream.ctx.Done():
 			return context.Cause(v.stream.ctx)
-		case now := <-second.C:
+		case now := <-keepAlive.C:
 			v.keepAlive(now)
-			v.sendReports(now)
 		case <-v.wake:
 			pace.Reset(0)
 		case <-pace.C:
@@ -122,6 +123,7 @@ func (v *viewer) pace(now time.Time) (more bool) {
 	defer v.mu.Unlock()
 	b := v.server.port.Batch()
 	defer b.Release() // under mu, so that the workers' packets cannot overtake it
+	v.sendReports(b, now)
 	w := v.positionVideo(now)
 	if v.pacer == nil {
 		return false
@@ -142,8 +144,9 @@ func (v *viewer) Flush(batch flow.DatagramBatch) (more bool) {
 		return false
 	}
 	const limit = netio.MaxFlushPackets * maxPayload
-	b := batch.(*netio.DatagramBatch).For(v.server.port)
-	if w := v.positionVideo(time.Now()); w != nil && v.pacer == nil {
+	b, now := batch.(*netio.DatagramBatch).For(v.server.port), time.Now()
+	v.sendReports(b, now)
+	if w := v.positionVideo(now); w != nil && v.pacer == nil {
 		_, more = v.send(b, v.video, w, limit)
 	}
 	if s := v.audio; s != nil {
@@ -211,23 +214,29 @@ func (v *viewer) send(b *netio.PortBatch, s *sender, w *window, limit int) (size
 
 // transmit builds and encrypts a packet in the batch's buffer, and returns its size.
 func (v *viewer) transmit(b *netio.PortBatch, to *path, s *sender, w *window, position int64) int {
-	size := rtp.HeaderLen + len(w.at(position).payload)
-	to.send(b, v.keys.Encrypt(s.appendPacket(b.Reserve(size+dtlssrtp.Overhead), w, position)))
+	payload := w.at(position).payload
+	size := rtp.HeaderLen + len(payload)
+	header := s.appendHeader(b.Reserve(size+dtlssrtp.Overhead), w, position)
+	to.send(b, v.keys.EncryptRTP(header, payload, s.indexAt(position)))
 	return size
 }
 
-// sendReports sends the flow's current sender reports, by which the browser synchronizes audio and video.
-func (v *viewer) sendReports(now time.Time) {
+// sendReports sends the flow's current sender reports if they are due. The browser synchronizes audio and video by
+// them. They travel in the batch of the media, because a timer and a system call of their own cost as much as 30
+// packets.
+func (v *viewer) sendReports(b *netio.PortBatch, now time.Time) {
+	if now.Before(v.nextReport) {
+		return
+	}
+	v.nextReport = now.Add(senderReportInterval)
 	reports := v.stream.flow.FindStart(flow.StartEdge, now).Reports()
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	for _, s := range []*sender{v.video, v.audio} {
 		if s == nil {
 			continue
 		}
 		if _, ntp, timestamp, ok := rtp.ParseSenderReport(reports[s.number]); ok {
 			r := rtp.SenderReport{SSRC: s.ssrc, Time: rtp.FromNTP(ntp), RTP: timestamp, Packets: s.packets, Octets: s.octets}
-			v.session.send(v.keys.Encrypt(r.Append(nil, cname)))
+			v.agent.selected.Load().send(b, v.keys.Encrypt(r.Append(nil, cname)))
 		}
 	}
 }
