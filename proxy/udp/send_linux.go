@@ -57,20 +57,16 @@ func (closedSocketSender) wait()                         {}
 
 // send implements platformSender.
 func (s *mmsgSender) send(msgs []message) (int, error) {
+	var starts [batchSize + 1]int // of each message in iovs
 	s.iovs, s.bytes = s.iovs[:0], 0
 	for i := range msgs {
-		s.bytes += msgs[i].length
-		for _, b := range msgs[i].bufs {
-			s.iovs = append(s.iovs, iovec(b))
-		}
+		s.iovs = appendIovecs(s.iovs, msgs[i].bufs)
+		starts[i+1], s.bytes = len(s.iovs), s.bytes+msgs[i].length
 	}
-	at := 0
 	for i := range msgs {
-		p := &msgs[i]
-		h := &s.ms[i].hdr
+		p, h, at := &msgs[i], &s.ms[i].hdr, starts[i]
 		*h = unix.Msghdr{Name: (*byte)(unsafe.Pointer(&s.to[i])), Namelen: s.putAddress(i, p.to), Iov: &s.iovs[at]}
-		h.SetIovlen(len(p.bufs))
-		at += len(p.bufs)
+		h.SetIovlen(starts[i+1] - at)
 		oob, n := s.oobs[i][:], 0
 		if len(p.bufs) > 1 {
 			n = putSegmentSize(oob, p.segmentSize)
@@ -125,10 +121,19 @@ func (s *mmsgSender) wait() {
 	})
 }
 
-func iovec(b []byte) unix.Iovec {
-	v := unix.Iovec{Base: unsafe.SliceData(b)}
-	v.SetLen(len(b))
-	return v
+// appendIovecs appends one iovec for each run of buffers that are adjacent in memory.
+func appendIovecs(iovs []unix.Iovec, bufs [][]byte) []unix.Iovec {
+	var end uintptr
+	for i, b := range bufs {
+		base := unsafe.SliceData(b)
+		if i == 0 || uintptr(unsafe.Pointer(base)) != end {
+			iovs = append(iovs, unix.Iovec{Base: base})
+		}
+		last := &iovs[len(iovs)-1]
+		last.SetLen(int(last.Len) + len(b))
+		end = uintptr(unsafe.Pointer(base)) + uintptr(len(b))
+	}
+	return iovs
 }
 
 // putAddress stores the destination of message i in the socket's address family, and returns its length. For an address

@@ -49,18 +49,20 @@ type PortBatch struct {
 	bytes int
 }
 
-// Reserve returns an empty slice with a capacity of size bytes, in which to build the argument of the next Add.
+// Reserve returns an empty slice with a capacity of at least size bytes, in which to build the argument of the next
+// Add. Such datagrams are adjacent, so that the kernel copies them in one piece.
 func (b *PortBatch) Reserve(size int) []byte {
 	if len(b.space)+size > cap(b.space) {
 		b.Send()
 	}
-	at := len(b.space)
-	b.space = b.space[:at+size]
-	return b.space[at:at:len(b.space)]
+	return b.space[len(b.space):]
 }
 
 // Add adds a datagram, which must stay valid until Send; see udp.Batch.AddFrom.
 func (b *PortBatch) Add(datagram []byte, to *net.UDPAddr, from netip.Addr) {
+	if free := b.space[len(b.space):cap(b.space)]; min(len(free), len(datagram)) > 0 && &free[0] == &datagram[0] {
+		b.space = b.space[:len(b.space)+len(datagram)]
+	}
 	b.batch.AddFrom(datagram, to, from)
 	b.bytes += len(datagram)
 }

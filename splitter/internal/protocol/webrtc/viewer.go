@@ -30,6 +30,8 @@ const (
 	maxResendCredit = 512 << 10
 
 	senderReportInterval = time.Second
+	// keepAliveSlot aligns the timers of viewers, so that the process wakes once for many of them.
+	keepAliveSlot = keepAliveInterval / 4
 )
 
 // A viewer is the endpoint of a WHEP session. The fan-out workers send it the live packets, and its own goroutine paces
@@ -95,7 +97,7 @@ func (v *viewer) run(keys *dtlssrtp.Keys) error {
 	v.setKeys(keys)
 	defer v.setKeys(nil)
 	defer v.stream.viewers.Join(v)()
-	keepAlive := time.NewTicker(keepAliveInterval)
+	keepAlive := time.NewTimer(keepAliveInterval)
 	defer keepAlive.Stop()
 	pace := time.NewTimer(0)
 	defer pace.Stop()
@@ -107,6 +109,7 @@ func (v *viewer) run(keys *dtlssrtp.Keys) error {
 			return context.Cause(v.stream.ctx)
 		case now := <-keepAlive.C:
 			v.keepAlive(now)
+			keepAlive.Reset(keepAliveInterval - time.Duration(now.UnixNano())%keepAliveSlot)
 		case <-v.wake:
 			pace.Reset(0)
 		case <-pace.C:
