@@ -73,6 +73,10 @@ func joinReusePort(first, fd, family int, to unix.Sockaddr) (err error) {
 			return os.NewSyscallError("setsockopt SO_REUSEPORT", err)
 		}
 	}
+	// This lets it coexist with the sockets of Divert. The port stays exclusive, because first lacks the option.
+	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+		return os.NewSyscallError("setsockopt SO_REUSEADDR", err)
+	}
 	if err := unix.Bind(fd, to); err != nil {
 		return os.NewSyscallError("bind", err)
 	}

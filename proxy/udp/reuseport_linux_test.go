@@ -1,6 +1,7 @@
 package udp
 
 import (
+	"errors"
 	"net"
 	"testing"
 	"time"
@@ -62,6 +63,37 @@ func TestSendSocketsShareThePort(t *testing.T) {
 	f(nil, loopback)
 	f(net.IPv6unspecified, net.IPv6loopback)
 	f(net.IPv6loopback, net.IPv6loopback)
+}
+
+// The new process of an upgrade may open its send sockets after the old one has diverted a peer.
+func TestDivertBesideSendSockets(t *testing.T) {
+	for _, at := range []net.IP{net.IPv4(127, 0, 0, 1), net.IPv4zero, nil} {
+		p, err := Listen(net.UDPAddr{IP: at})
+		proxytest.Must(t, err)
+		defer p.Close()
+		p.OpenSendSockets()
+		edge := &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1).To4(), Port: p.Port()}
+		var peers [2]*net.UDPConn
+		for i := range peers {
+			peers[i], err = net.DialUDP("udp", nil, edge)
+			proxytest.Must(t, err)
+			defer peers[i].Close()
+		}
+		diverted, err := Divert(p.RTP, edge.AddrPort().Addr(), peers[0].LocalAddr().(*net.UDPAddr).AddrPort())
+		proxytest.Must(t, err)
+		defer diverted.Close()
+		later, err := openSendSocket(p.RTP, spareBuffer, false)
+		proxytest.Must(t, err)
+		defer later.Close()
+		for i, c := range []*net.UDPConn{diverted, p.RTP} {
+			b := []byte{byte(i)}
+			_, err := peers[i].Write(b)
+			proxytest.Must(t, errors.Join(err, c.SetReadDeadline(time.Now().Add(proxytest.Timeout))))
+			if _, err := c.Read(b); err != nil || int(b[0]) != i {
+				t.Errorf("%v: socket %d got the datagram of peer %d: %v", at, i, b[0], err)
+			}
+		}
+	}
 }
 
 // After a failed join, no other socket can bind to the port.
