@@ -74,6 +74,7 @@ func TestPageSurvivesLossOfPrimary(t *testing.T) {
 	primary = publish("", primaryIsActive)
 	want("returned", 0.5)
 	primary.Signal(syscall.SIGSTOP)
+	defer primary.Kill() // it would not react to the interrupt at the end of the test
 	want("frozen", 2)
 	if now := harness.OnlyFeed(n).Viewers; len(now) != 1 || now[0].Address != viewer {
 		t.Errorf("the page has reconnected: %+v", now)
