@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"weir/proxy"
 	"weir/splitter/internal/live"
@@ -18,8 +19,9 @@ import (
 const (
 	sdpType      = "application/sdp"
 	fragmentType = "application/trickle-ice-sdpfrag"
-	// sessionPrefix begins the last element of a session's URL, which follows the stream's path.
-	sessionPrefix = "/weir-session-"
+	// sessionPrefix begins the last element of a session's URL, which follows the stream's path. proxy.RedactPath keeps
+	// what follows the "=" out of logs.
+	sessionPrefix = "/weir-session="
 
 	endpointMethods = "GET, HEAD, POST, OPTIONS"
 	sessionMethods  = "GET, HEAD, PATCH, DELETE, OPTIONS"
@@ -124,6 +126,9 @@ type endpointFunc func(*session, *proxy.Viewer, *offer) (endpoint, error)
 
 // serveOffer creates a session, and responds with the answer.
 func (s *Server) serveOffer(w http.ResponseWriter, r *http.Request, newEndpoint endpointFunc) {
+	if !s.allowOffer(w, r) {
+		return
+	}
 	body, ok := readBody(w, r, sdpType)
 	if !ok {
 		return
@@ -143,6 +148,15 @@ func (s *Server) serveOffer(w http.ResponseWriter, r *http.Request, newEndpoint 
 	w.Header().Set("Location", location.EscapedPath())
 	w.Header().Set("Accept-Patch", fragmentType)
 	respond(w, http.StatusCreated, sdpType, t.ice, o.answer(t))
+}
+
+// allowOffer counts an offer or an ICE restart. If it is one too many, allowOffer writes an error response.
+func (s *Server) allowOffer(w http.ResponseWriter, r *http.Request) bool {
+	wait := s.offers.take(proxy.ViewerFrom(r.Context()).Addr.Addr(), time.Now())
+	if wait > 0 {
+		(&proxy.Refusal{Reason: proxy.TooFast, RetryAfter: wait, Detail: "too many WebRTC offers"}).WriteHTTP(w)
+	}
+	return wait == 0
 }
 
 func (s *Server) open(r *http.Request, o *offer, newEndpoint endpointFunc) (c *session, t transport, err error) {
@@ -181,7 +195,7 @@ func (s *Server) serveSession(w http.ResponseWriter, r *http.Request) bool {
 			c.stop(errDeleted)
 			<-c.done
 		}
-		fmt.Fprintln(w, "OK") // ffmpeg warns of an empty body
+		w.WriteHeader(http.StatusOK) // OBS accepts no other status
 	case c == nil:
 		(&proxy.Refusal{Reason: proxy.NotFound, Detail: "this edge has no such WebRTC session"}).WriteHTTP(w)
 	case r.Method == http.MethodPatch:
@@ -206,7 +220,7 @@ func (s *Server) servePatch(w http.ResponseWriter, r *http.Request, c *session) 
 		http.Error(w, "Precondition Failed: ICE has been restarted since", http.StatusPreconditionFailed)
 	case remote.ufrag == "" || remote == current.remote:
 		w.WriteHeader(http.StatusNoContent)
-	default:
+	case s.allowOffer(w, r):
 		t := transport{ice: c.restartICE(remote), candidates: s.candidates(r)}
 		respond(w, http.StatusOK, fragmentType, t.ice, restartAnswer(c.bundle, t))
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pion/stun/v4"
-	"golang.org/x/time/rate"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -177,7 +176,7 @@ func TestAddressesAreSharedWithinBounds(t *testing.T) {
 }
 
 func TestPendingSessionsAreBounded(t *testing.T) {
-	s := &Server{byID: map[string]*session{}, pending: map[*session]netip.Addr{}, offers: rate.NewLimiter(rate.Inf, 0)}
+	s := &Server{byID: map[string]*session{}, pending: map[*session]netip.Addr{}}
 	offer := func(client int) error { return s.add(&session{}, netip.AddrFrom4([4]byte{10, 0, 0, byte(client)})) }
 	host := netip.MustParseAddr("2001:db8::")
 	for range 2 * maxPendingPerClient {
@@ -193,6 +192,32 @@ func TestPendingSessionsAreBounded(t *testing.T) {
 	}
 	if err := offer(1); len(s.pending) != maxPending || proxytest.ReasonOf(err) != proxy.TooFast {
 		t.Errorf("%d sessions, and then %v", len(s.pending), err)
+	}
+}
+
+func TestOneClientCannotTakeAllOffers(t *testing.T) {
+	var l offerLimiter
+	now := time.Unix(1e9, 0)
+	accepted := func(client netip.Addr) (n int) {
+		for range 2 * maxOffers {
+			if l.take(client, now) == 0 {
+				n++
+			}
+		}
+		return n
+	}
+	host := netip.MustParseAddr("2001:db8::1")
+	if first, same := accepted(host), accepted(host.Next()); first != maxOffers/2 || same != 0 {
+		t.Errorf("two addresses of a /64 got %d and %d offers", first, same)
+	}
+	if n := accepted(proxytest.Addr(0).Addr()); n != fairOffers {
+		t.Errorf("another client got %d offers", n)
+	}
+	for i := range 200 {
+		accepted(netip.AddrFrom4([4]byte{10, 1, 0, byte(i)}))
+	}
+	if wait := l.take(netip.IPv6Loopback(), now); l.total != maxOffers || l.take(host, now.Add(wait)) != 0 {
+		t.Errorf("%d offers in the window, or none after %v", l.total, wait)
 	}
 }
 

@@ -24,7 +24,6 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
-	"golang.org/x/time/rate"
 
 	"weir/proxy"
 	"weir/proxy/dtlssrtp"
@@ -59,11 +58,10 @@ type Config struct {
 	WriteTimeout time.Duration // for peers over TCP
 }
 
-// Limits on offers, whatever admission control allows. A session is pending until its DTLS handshake is complete.
+// Limits on sessions that have not completed their DTLS handshake, whatever admission control allows.
 const (
 	maxPending          = 2048
 	maxPendingPerClient = 256
-	offerRate           = 500 // per second, with a burst of maxPending
 )
 
 // maxSessionsPerAddr is how many sessions may claim one UDP address. All of them get its datagrams, so that a check
@@ -74,7 +72,7 @@ const maxSessionsPerAddr = 4
 type Server struct {
 	cfg      Config
 	metrics  metrics
-	offers   *rate.Limiter
+	offers   offerLimiter
 	identity func() (*dtlssrtp.Identity, error)
 
 	started  chan struct{} // closed when the next two fields are set
@@ -93,7 +91,7 @@ type Server struct {
 // NewServer returns a server, and registers its routes and metrics.
 func NewServer(cfg Config) *Server {
 	s := &Server{
-		cfg: cfg, metrics: newMetrics(cfg.Metrics), offers: rate.NewLimiter(offerRate, maxPending),
+		cfg: cfg, metrics: newMetrics(cfg.Metrics),
 		identity: sync.OnceValues(dtlssrtp.NewIdentity), started: make(chan struct{}),
 		byID: map[string]*session{}, byUfrag: map[string]*session{}, byAddr: map[netip.AddrPort][]*session{},
 		pending: map[*session]netip.Addr{},
@@ -241,9 +239,7 @@ func (s *Server) unclaim(addr netip.AddrPort, c *session) {
 
 // add registers a pending session. Unless it fails, the caller must call remove.
 func (s *Server) add(c *session, client netip.Addr) error {
-	if client.Is6() { // one host usually controls a whole /64
-		client = netip.PrefixFrom(client, 64).Masked().Addr()
-	}
+	client = hostOf(client)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	same := 0
@@ -255,7 +251,7 @@ func (s *Server) add(c *session, client netip.Addr) error {
 	switch {
 	case s.isStopped:
 		return &proxy.Refusal{Reason: proxy.Draining}
-	case len(s.pending) >= maxPending || same >= maxPendingPerClient || !s.offers.Allow():
+	case len(s.pending) >= maxPending || same >= maxPendingPerClient:
 		return &proxy.Refusal{
 			Reason: proxy.TooFast, RetryAfter: time.Second, Detail: "too many WebRTC sessions are still connecting",
 		}
