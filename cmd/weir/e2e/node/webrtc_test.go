@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -10,15 +11,18 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pion/rtcp"
+	"go.uber.org/zap"
 
 	"weir/admission"
 	"weir/cmd/weir/internal/edge"
@@ -27,6 +31,7 @@ import (
 	"weir/cmd/weir/load"
 	"weir/proxy"
 	"weir/proxy/dtlssrtp"
+	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/rtp"
@@ -79,7 +84,7 @@ func (p *rtcPeer) record(encrypted, plain []byte) {
 	case dtlssrtp.KindOf(plain) == dtlssrtp.RTCP:
 		packets, _ := rtcp.Unmarshal(bytes.Clone(plain))
 		p.feedback = append(p.feedback, packets...)
-	case plain[1]&0x7f == rtcclient.H264:
+	case rtcclient.Encodings[plain[1]&0x7f] != "":
 		p.video = append(p.video, bytes.Clone(plain))
 	default:
 		p.audio++
@@ -123,6 +128,20 @@ func (p *rtcPeer) awaitRestart(t testing.TB, n *edge.Node) {
 	})
 }
 
+// awaitMoreVideo waits for more packets than are usually in flight.
+func awaitMoreVideo(t testing.TB, viewers ...*rtcPeer) {
+	t.Helper()
+	var before []int
+	for _, p := range viewers {
+		p.mu.Lock()
+		before = append(before, len(p.video))
+		p.mu.Unlock()
+	}
+	for i, p := range viewers {
+		p.await(t, "more video", func() bool { return len(p.video) > before[i]+20 })
+	}
+}
+
 func (p *rtcPeer) awaitEnd(t testing.TB) {
 	t.Helper()
 	proxytest.WaitFor(t, "the edge to close the session", func() bool { return p.Context().Err() != nil })
@@ -136,10 +155,8 @@ func (p *rtcPeer) send(feedback rtcp.Packet) {
 // sendOffer creates a session until the test ends. The test fails if the edge uses a nonce for two different packets.
 func sendOffer(t testing.TB, o rtcclient.Options) (p *rtcPeer, err error) {
 	p = &rtcPeer{encrypted: map[packetID][]byte{}}
-	o.HTTP, o.OnPacket, o.Publish = oneShot, p.record, strings.Contains(o.URL, "/whip")
-	if o.Network == "" {
-		o.Network = "udp"
-	}
+	o.HTTP, o.OnPacket, o.Publish = cmp.Or(o.HTTP, oneShot), p.record, strings.Contains(o.URL, "/whip")
+	o.Network = cmp.Or(o.Network, "udp")
 	if p.Client, err = rtcclient.Offer(t.Context(), o); err == nil {
 		t.Cleanup(func() {
 			if p.Close(); len(p.reused) > 0 {
@@ -158,7 +175,9 @@ func connectPeer(t testing.TB, o rtcclient.Options) (p *rtcPeer) {
 		p, err = sendOffer(t, o)
 		return err == nil
 	})
-	proxytest.Must(t, p.Connect(t.Context()))
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
+	defer cancel()
+	proxytest.Must(t, p.Connect(ctx))
 	return p
 }
 
@@ -294,6 +313,56 @@ func TestWHIPFailover(t *testing.T) {
 	viewers[0].awaitRetransmission(t)
 }
 
+func TestWHEPSurvivesLossOfSource(t *testing.T) {
+	t.Parallel()
+	primary, backup := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})
+	config := fmt.Appendf(nil, "source:\n  /cam: [%s%s, %s%[2]s]\n", primary.URL(), harness.LivePath, backup.URL())
+	_, base := startWebRTC(t, "-config", proxytest.File(t, "weir.yaml", config))
+	var viewers []*rtcPeer
+	for range 50 {
+		viewers = append(viewers, connectPeer(t, rtcclient.Options{URL: base + "/cam/whep"}))
+	}
+	awaitMoreVideo(t, viewers...)
+	primary.Die()
+	proxytest.WaitFor(t, "a pull from the backup", func() bool { return backup.Counts().Playing > 0 })
+	awaitMoreVideo(t, viewers...)
+}
+
+// Edge a has the primary publisher, and b the backup. Both have viewers of that stream, and of a pulled one.
+func TestWebRTCInCluster(t *testing.T) {
+	t.Parallel()
+	origin := edgetest.Origin(t, origintest.Options{})
+	key, seed := proxytest.File(t, "key", bytes.Repeat([]byte("ab"), 32)), proxytest.Host()+harness.GossipPort
+	start := func(name, listen string) (base string) {
+		n := harness.StartNode(t, slices.Concat(webrtcFlags, []string{
+			"-origin", origin.URL(), "-splitter.lag", "1m", "-admission.shed-cpu", "0", "-drain.delay", "0s",
+			"-cluster.listen", listen, "-cluster.join", seed, "-cluster.name", name, "-cluster.key-file", key,
+		})...)
+		return "http://" + n.Front.HTTPAddr().String()
+	}
+	a, b := start("a", seed), start("b", "127.0.0.1:0")
+	watch := func(path string) []*rtcPeer {
+		return []*rtcPeer{
+			connectPeer(t, rtcclient.Options{URL: a + path + "/whep"}),
+			connectPeer(t, rtcclient.Options{URL: b + path + "/whep"}),
+		}
+	}
+	primary, stop := publishCamera(t, rtcclient.Options{URL: a + "/in/cam/whip"}, 0xaa)
+	viewers := watch("/in/cam")
+	for _, v := range viewers {
+		v.awaitCamera(t, 0xaa)
+	}
+	awaitMoreVideo(t, watch(harness.LivePath)...)
+	proxytest.WaitFor(t, "one pull for both edges", func() bool { return origin.Counts().Playing == 1 })
+
+	publishCamera(t, rtcclient.Options{URL: b + "/in/cam/whip?backup=1"}, 0xbb)
+	stop()
+	primary.Close()
+	for _, v := range viewers {
+		v.awaitCamera(t, 0xbb)
+	}
+}
+
 func TestWHIPRequestsLostPackets(t *testing.T) {
 	t.Parallel()
 	_, base := startWebRTC(t)
@@ -348,12 +417,19 @@ func TestWebRTCSignaling(t *testing.T) {
 	}
 }
 
-// A fingerprintChanger sends offers with the fingerprint of another certificate.
-type fingerprintChanger struct{}
+// editOffer returns a client that replaces a regular expression in its offers, with text of the same length.
+func editOffer(pattern, text string) *http.Client {
+	return &http.Client{Transport: offerEditor{regexp.MustCompile(pattern), text}}
+}
 
-func (fingerprintChanger) RoundTrip(r *http.Request) (*http.Response, error) {
+type offerEditor struct {
+	pattern *regexp.Regexp
+	text    string
+}
+
+func (e offerEditor) RoundTrip(r *http.Request) (*http.Response, error) {
 	offer, _ := io.ReadAll(r.Body)
-	offer = regexp.MustCompile(`sha-256 \S+`).ReplaceAll(offer, []byte("sha-256 "+strings.Repeat("00:", 31)+"00"))
+	offer = e.pattern.ReplaceAll(offer, []byte(e.text))
 	r = r.Clone(r.Context())
 	r.Body = io.NopCloser(bytes.NewReader(offer))
 	return oneShot.Transport.RoundTrip(r)
@@ -362,9 +438,10 @@ func (fingerprintChanger) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestWebRTCCertificateMustMatchTheOffer(t *testing.T) {
 	t.Parallel()
 	n, base := startWebRTC(t)
+	otherFingerprint := "sha-256 " + strings.Repeat("00:", 31) + "00"
 	for _, isPassive := range []bool{false, true} {
 		c, err := rtcclient.Offer(t.Context(), rtcclient.Options{
-			URL: base + harness.LivePath + "/whep", HTTP: &http.Client{Transport: fingerprintChanger{}},
+			URL: base + harness.LivePath + "/whep", HTTP: editOffer(`sha-256 \S+`, otherFingerprint),
 			Network: "tcp", Passive: isPassive, OnPacket: func(_, _ []byte) {},
 		})
 		proxytest.Must(t, err)
@@ -450,7 +527,7 @@ func TestWebRTCAdmission(t *testing.T) {
 	second := connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whep?token=" + read})
 	second.Close()
 	connectPeer(t, with("/in/cam/whep", read)) // the DTLS alert has freed the slot
-	exchange(t, 404, "GET", base+"/a/weir-session-none", "")
+	exchange(t, 404, "GET", base+"/a/weir-session=none", "")
 }
 
 func TestWebRTCHook(t *testing.T) {
@@ -468,6 +545,30 @@ func TestWebRTCHook(t *testing.T) {
 	if _, err := sendOffer(t, rtcclient.Options{URL: base + "/in/cam/whip?backup=1&token=read"}); err == nil {
 		t.Error("a viewer may publish")
 	}
+}
+
+func TestH265WhereOffered(t *testing.T) {
+	t.Parallel()
+	_, base := startWebRTC(t)
+	const h265 = 98
+	p := connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whip", HTTP: editOffer("H264/", "H263/")})
+	camera := proxytest.NewCamera(func(track int, pkt []byte, _ time.Time) {
+		pkt[1], pkt[11] = pkt[1]&0x80|[]byte{h265, rtcclient.Opus}[track], pkt[11]+byte(track)
+		p.Write(pkt)
+	})
+	proxytest.Go(t, func(ctx context.Context) {
+		for proxy.Sleep(ctx, 40*time.Millisecond) {
+			camera.TS[0], camera.TS[1] = camera.TS[0]+3600, camera.TS[1]+1920
+			camera.Send(0, time.Time{}, true, 19<<1, 1, 0x80, 0xaa) // an IDR slice
+			camera.Send(1, time.Time{}, false, 0xfc, 0xff, 0xfe)
+		}
+	})
+	viewer := connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whep"})
+	wantText(t, viewer.Answer, "a=rtpmap:98 H265/90000")
+	viewer.awaitCamera(t, 0xaa)
+	viewer = connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whep", HTTP: editOffer("H265/", "H263/")})
+	wantText(t, viewer.Response.Header.Get("Weir-Warning"), "the offer has no H.265 video")
+	viewer.await(t, "audio", func() bool { return viewer.audio > 0 })
 }
 
 func TestWHEPExplainsBFrames(t *testing.T) {
@@ -500,6 +601,30 @@ func TestDrainEndsWebRTCSessions(t *testing.T) {
 		p = connectPeer(t, rtcclient.Options{URL: base + harness.LivePath + "/whep", Network: "tcp"})
 	})
 	p.awaitEnd(t)
+}
+
+func TestDrainWaitsForWebRTCSessions(t *testing.T) {
+	t.Parallel()
+	c := edge.NewConfig("weir")
+	proxytest.Must(t, c.Parse(slices.Concat(webrtcFlags, []string{
+		"-http", proxytest.ClosedAddr(t), "-rtsp", "", "-splitter.udp", "", "-admin", "127.0.0.1:0",
+		"-drain.delay", "0s", "-drain.timeout", "1h",
+	})))
+	n, err := edge.New(c, proxytest.Logger(t), zap.NewAtomicLevel())
+	proxytest.Must(t, err)
+	signals, hasExited := make(chan os.Signal, 1), new(atomic.Bool)
+	proxytest.Background(t, func(ctx context.Context) error { defer hasExited.Store(true); return n.Run(ctx, signals) })
+	host := n.Front.HTTPAddr().String()
+	base := "http://" + host + "/in/cam"
+	publisher, _ := publishCamera(t, rtcclient.Options{URL: base + "/whip"}, 0xaa)
+	viewer := connectPeer(t, rtcclient.Options{URL: base + "/whep"})
+	signals <- syscall.SIGTERM
+	proxytest.WaitFor(t, "the HTTP port to close", func() bool { return harness.Connect(host) != nil })
+	awaitMoreVideo(t, viewer)
+	viewer.awaitRetransmission(t)
+	viewer.Close()
+	publisher.Close()
+	proxytest.WaitFor(t, "the edge to exit", hasExited.Load)
 }
 
 func TestLoadDrivesWHEP(t *testing.T) {
