@@ -24,13 +24,10 @@ type ProtocolServer struct {
 	// ServeConn serves a TCP connection that has passed Admitter.Accept. ctx carries a Stopper. The caller closes c
 	// when ServeConn returns, and also when ctx is done.
 	ServeConn func(ctx context.Context, c *ClientConn)
-	// ServePackets reads a UDP socket until ctx is done, which is after the drain. In an upgrade there is no drain,
-	// because two processes would read each other's datagrams. The socket stays open until ServePackets returns, so
-	// that it can notify its clients.
-	ServePackets func(ctx context.Context, l *PacketListener)
-	// DivertsSessions says that an upgrade need not end ServePackets. It stops reading the socket when
+	// ServePackets serves a UDP socket until ctx is done, which is after the drain. The socket stays open until
+	// ServePackets returns, so that it can notify its clients. In an upgrade it must stop reading the socket when
 	// PacketListener.HandedOver is closed, and its sessions drain on sockets of their own; see udp.Divert.
-	DivertsSessions bool
+	ServePackets func(ctx context.Context, l *PacketListener)
 }
 
 // A ProtocolProvider is a Mode that serves protocols other than HTTP and RTSP.

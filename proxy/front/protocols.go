@@ -176,9 +176,6 @@ func (s *packetSocket) Close() error              { s.isClosed.Store(true); retu
 
 func (f *Front) servePackets(ctx, reading context.Context, p protocolPort, s *packetSocket) {
 	defer s.socket.Close()
-	if !p.server.DivertsSessions {
-		ctx = reading
-	}
 	l := &proxy.PacketListener{
 		UDPConn: s.socket, HandedOver: reading.Done(),
 		Count: func(in, out int) { p.in.Add(uint64(in)); p.out.Add(uint64(out)) },

@@ -100,13 +100,15 @@ func TestUDPSessionsDelayTheDrain(t *testing.T) {
 	}
 }
 
-func TestUDPSessionsEndAtAnUpgrade(t *testing.T) {
+func TestUDPSessionsOutliveAnUpgrade(t *testing.T) {
 	d, l := startUDPProtocol(t)
 	ctx, leave, err := l.Accept(proxytest.Addr(1))
 	proxytest.Must(t, err)
 	d.HandOver()
 	d.stop()
-	<-ctx.Done()
+	if <-l.HandedOver; ctx.Err() != nil {
+		t.Error("the session has ended")
+	}
 	leave()
 	<-d.done
 	if _, err := l.WriteTo([]byte("x"), d.Addr("toy")); !errors.Is(err, net.ErrClosed) {

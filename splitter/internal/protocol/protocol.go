@@ -115,7 +115,7 @@ var protocols = []registration{
 				Feeds: e.Feeds, Publishers: e.Publishers, Gate: e.Gate, Log: e.Log, WriteTimeout: e.WriteTimeout,
 				Latency: e.SRTLatency, Passphrases: e.SRTPassphrases,
 			})
-			s.ByProtocol["srt"] = proxy.ProtocolServer{ServePackets: server.ServePackets, DivertsSessions: true}
+			s.ByProtocol["srt"] = proxy.ProtocolServer{ServePackets: server.ServePackets}
 			sources := srt.NewSources(e.Log)
 			s.schemes["srt"], s.runners = sources.Open, append(s.runners, sources.Run)
 		},

@@ -12,8 +12,11 @@ package webrtc
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -100,21 +103,55 @@ func NewServer(cfg Config) *Server {
 	return s
 }
 
-// ServePackets implements proxy.ProtocolServer. It returns when all sessions have ended.
+// ServePackets implements proxy.ProtocolServer. It returns when ctx is done and all sessions have ended.
 func (s *Server) ServePackets(ctx context.Context, l *proxy.PacketListener) {
 	s.listener, s.port = l, netio.NewPort(l, s.cfg.Drops)
+	defer s.port.Close()
 	udp.SetReceiveBuffer(l.UDPConn, udp.BufferSize)
+	var readers sync.WaitGroup
+	defer readers.Wait()
 	localAddr := enableLocalAddr(l.UDPConn)
 	close(s.started)
-	var reader sync.WaitGroup
-	reader.Go(func() { s.read(ctx, localAddr) })
+	readers.Go(func() { s.read(l.UDPConn, localAddr) })
+	<-l.HandedOver
+	l.SetReadDeadline(time.Now()) //nolint:errcheck // if it is closed, reading has ended too
+	for _, c := range s.refuseOffers() {
+		if ctx.Err() == nil {
+			s.divert(c, &readers)
+		}
+	}
 	<-ctx.Done()
-	s.mu.Lock()
-	s.isStopped = true
-	s.mu.Unlock()
 	s.running.Wait()
-	s.port.Close()
-	reader.Wait()
+}
+
+// refuseOffers stops the creation of sessions, and returns those that exist.
+func (s *Server) refuseOffers() []*session {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isStopped = true
+	return slices.Collect(maps.Values(s.byID))
+}
+
+// divert lets a session outlive an upgrade, after which the new process reads the port. The selected path gets a socket
+// of its own, unless it has one because it uses TCP. The session's other paths stop working.
+func (s *Server) divert(c *session, readers *sync.WaitGroup) {
+	p := c.agent.selected.Load()
+	if p == nil {
+		c.stop(errUpgraded)
+		return
+	}
+	if p.tcp != nil {
+		return
+	}
+	socket, err := udp.Divert(s.listener.UDPConn, p.local, p.remote)
+	if err != nil {
+		c.log.Warn("a WebRTC session cannot outlive the upgrade", zap.Error(err))
+		c.stop(errUpgraded)
+		return
+	}
+	udp.SetReceiveBuffer(socket, udp.BufferSize)
+	readers.Go(func() { s.read(socket, func([]byte) net.IP { return p.local.AsSlice() }) })
+	readers.Go(func() { <-c.done; socket.Close() })
 }
 
 // enableLocalAddr makes c report the destination of each datagram, and returns the parser of that control message. On a
@@ -140,12 +177,15 @@ func enableLocalAddr(c *net.UDPConn) func(oob []byte) net.IP {
 // maxDatagram is the longest packet that a peer may send, over UDP or TCP.
 const maxDatagram = 2048
 
-func (s *Server) read(ctx context.Context, localAddr func(oob []byte) net.IP) {
+// read dispatches the datagrams of a socket, until it is closed or its deadline passes.
+func (s *Server) read(socket *net.UDPConn, localAddr func(oob []byte) net.IP) {
 	buf, oob := make([]byte, maxDatagram), make([]byte, 128)
-	for ctx.Err() == nil {
-		n, oobLen, _, remote, err := s.listener.ReadMsgUDPAddrPort(buf, oob)
-		if err != nil {
-			continue // such as an ICMP error on Windows
+	for {
+		n, oobLen, _, remote, err := socket.ReadMsgUDPAddrPort(buf, oob)
+		if errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) {
+			return
+		} else if err != nil {
+			continue // such as an ICMP error
 		}
 		s.listener.Count(n, 0)
 		from := link{remote: netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port())}

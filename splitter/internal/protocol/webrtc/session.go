@@ -25,6 +25,7 @@ var (
 		"at the addresses in the answer (-webrtc.address)")
 	errNoConsent = errors.New("the peer has stopped responding")
 	errClosed    = errors.New("the peer has closed the connection")
+	errUpgraded  = errors.New("a new process has taken over the port")
 	errDeleted   = errors.New("the peer has deleted the session")
 )
 

@@ -1,0 +1,39 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/cmd/weir/internal/rtcclient"
+	"weir/proxy/proxytest"
+)
+
+// A WHIP publisher and its viewers stay with the old process, while the new one serves a new viewer on the same port.
+func TestUpgradeKeepsWebRTCSessions(t *testing.T) {
+	t.Parallel()
+	r := newUpgradeTestbed(t, "-webrtc", harness.FreeUDPAddr(t), "-origin.timeout", "1m", "-splitter.timeout", "1m")
+	base := "http://" + r.host + harness.HTTPPort + "/pushed/a"
+	publishCamera(t, rtcclient.Options{URL: base + "/whip"}, 0xaa)
+	watch := func(network string) *rtcPeer {
+		return connectPeer(t, rtcclient.Options{URL: base + "/whep", Network: network})
+	}
+	viewers, pid := []*rtcPeer{watch("udp"), watch("tcp")}, 0
+	awaitMoreVideo(t, viewers...)
+	out, err := r.upgrade()
+	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
+		t.Fatalf("upgrade: %v, %s", err, out)
+	}
+	r.stopAtCleanup(pid)
+	proxytest.WaitFor(t, "the old process has released the port", func() bool {
+		log, _ := os.ReadFile(r.log)
+		return bytes.Count(log, []byte("configuration reloaded")) >= 2 // before and after
+	})
+	viewers = append(viewers, watch("udp"))
+	awaitMoreVideo(t, viewers...)
+	for _, v := range viewers {
+		v.awaitRetransmission(t)
+	}
+}
