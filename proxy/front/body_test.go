@@ -90,3 +90,18 @@ func TestHTTPOptions(t *testing.T) {
 		t.Errorf("OPTIONS *: %+v %q", res, body)
 	}
 }
+
+// net/http closes the connection after a large unread body. It must do so even if the handler has replaced
+// Request.Body, or the body would be parsed as the next request.
+func TestUnreadBodyIsNoRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startFrontOnPipes(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodPost {
+				t.Errorf("the body was served as %s %s", r.Method, r.URL)
+			}
+			_ = http.NewResponseController(w).EnableFullDuplex()
+			r.Body = http.NoBody
+		}})
+		d.exchange(t, httpRequest("POST /a", "Content-Length: 1000000"), get)
+	})
+}

@@ -154,7 +154,11 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 		defer public.adapt(http.StatusOK) // for a handler that writes nothing
 		w = public
 	}
-	*r = *r.WithContext(proxy.WithStopper(ctx, s))
+	if ctx = proxy.WithStopper(ctx, s); r.ContentLength == 0 {
+		*r = *r.WithContext(ctx) // saves an allocation
+	} else { // a handler may replace Body, from which net/http learns that the connection has unread bytes
+		r = r.WithContext(ctx)
+	}
 	f.cfg.Handler.ServeHTTP(w, r)
 	if s.finish() { // an aborted response must not look complete, nor its connection be reused
 		panic(http.ErrAbortHandler)
