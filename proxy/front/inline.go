@@ -33,7 +33,7 @@ func (c *fastPathConn) serveInline(r *fastPathRequest, u *url.URL) error {
 	w := newInlineWriter(c, r.head)
 	c.watcher.begin()
 	defer c.watcher.end() // also if the handler panics
-	defer w.abort()
+	defer w.release()
 	c.f.serveHTTP(w, req.WithContext(c.requestCtx))
 	err := w.finish()
 	if !c.hijacked {

@@ -80,7 +80,7 @@ func TestInlineResponsesMatchNetHTTP(t *testing.T) {
 		{"Connection: close", "a"}, {"Transfer-Encoding: identity", "a"}, {"Transfer-Encoding: chunked", "a"},
 		{"Transfer-Encoding: chunked", "Content-Length: 1", "a"},
 		{"Trailer: Sum", "a", "Sum: 1"}, {"a", "flush", http.TrailerPrefix + "Sum: 1"},
-		{http.TrailerPrefix + "Sum: 1", "a"},
+		{http.TrailerPrefix + "Sum: 1", "a"}, {"Trailer: Sum", "Sum: 1", "a"}, {"Trailer: Content-Type", typed, "a"},
 		{"abort"}, {"a", "abort"}, {"a", "flush", "abort"}, {"Content-Length: 2", "a", "flush", "abort"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -176,11 +176,101 @@ func TestDrainWaitsForInlineRequest(t *testing.T) {
 			d.SetDrainTimeout(time.Minute)
 			go d.stop()
 			got, _ := io.ReadAll(r)
-			if strings.HasSuffix(string(got), "Connection: close\r\n\r\ndone") != wantBody || !wantBody && len(got) > 0 {
+			hasBody := strings.HasSuffix(string(got), "Connection: close\r\n\r\ndone")
+			if hasBody != wantBody || !wantBody && len(got) > 0 {
 				t.Errorf("a request of %v got %q", takes, got)
 			}
 		})
 	}
 	f(30*time.Second, true)
 	f(time.Hour, false)
+}
+
+// A ResponseWriter that outlives its handler cannot write into the next response.
+func TestInlineWriterEndsWithHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var first http.ResponseWriter
+		_, c, r := dialInline(t, func(w http.ResponseWriter, r *http.Request) {
+			if first == nil {
+				first = w
+			}
+			respondWith("flush", r.URL.Path)(first, r)
+			respondWith("flush")(w, r)
+		})
+		for _, want := range []string{"/cam", ""} {
+			io.WriteString(c, get) //nolint:errcheck // the read reports it
+			if body, _ := readBody(t, r); body != want {
+				t.Errorf("got %q, want %q", body, want)
+			}
+		}
+	})
+}
+
+// forEachScheme calls test in a synctest bubble for HTTP and for HTTPS, after it has sent an inline request to serve.
+func forEachScheme(t *testing.T, serve http.HandlerFunc, test func(*testing.T, *testFront, *client)) {
+	for _, isSecure := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			h := missHandler{serve: serve, inline: new(atomic.Int64)}
+			d := startSecureFront(t, h)
+			if !isSecure {
+				d = startFrontOnPipes(t, fakeHandler{}, withHandler(h))
+			}
+			c := d.sendHTTP(t, firstRequest)
+			c.readHTTP()
+			synctest.Wait()
+			c.send(get)
+			if synctest.Wait(); h.inline.Load() != 1 {
+				t.Fatal("the request was not served inline")
+			}
+			test(t, d, c)
+			if synctest.Wait(); d.connections() != 0 {
+				t.Errorf("TLS %v: the connection is still open", isSecure)
+			}
+		})
+	}
+}
+
+// A hijacked connection has the byte that the watcher has read, no deadline, and outlasts an upgrade.
+func TestHijackOfInlineRequest(t *testing.T) {
+	forEachScheme(t, func(w http.ResponseWriter, _ *http.Request) {
+		advanceClock(time.Minute)
+		c, rw, err := http.NewResponseController(w).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer c.Close()
+		io.CopyN(c, rw, 2) //nolint:errcheck // the client checks it
+	}, func(t *testing.T, d *testFront, c *client) {
+		c.send("a")
+		d.HandOver()
+		d.stop()
+		go func() {
+			advanceClock(time.Hour)
+			io.WriteString(c, "b") //nolint:errcheck // the read reports it
+		}()
+		if got := c.readUntilClosed(); got != "ab" {
+			t.Errorf("got %q", got)
+		}
+	})
+}
+
+// A client that reads nothing of an inline response is disconnected after the idle timeout, or at once by End.
+func TestStalledClientOfInlineRequest(t *testing.T) {
+	for _, isKicked := range []bool{false, true} {
+		forEachScheme(t, func(w http.ResponseWriter, r *http.Request) {
+			if isKicked {
+				time.AfterFunc(time.Second, proxy.StopperFrom(r.Context()).End)
+			}
+			w.Write(make([]byte, 3*batchSize)) //nolint:errcheck // the connection is checked
+		}, func(t *testing.T, d *testFront, _ *client) {
+			if advanceClock(time.Second); !isKicked {
+				advanceClock(d.cfg.Idle - 2*time.Second)
+				if d.connections() != 1 {
+					t.Error("the connection was closed before the timeout")
+				}
+				advanceClock(time.Second)
+			}
+		})
+	}
 }

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/net/http/httpguts"
+
 	"weir/proxy/forward"
 )
 
@@ -44,7 +46,7 @@ type inlineWriter struct {
 	committed bool   // the header is complete
 	chunked   bool
 	written   int64
-	err       error // of the first failed flush
+	err       error // of the first failed flush, or set by release
 }
 
 func newInlineWriter(c *fastPathConn, isHead bool) *inlineWriter {
@@ -94,8 +96,9 @@ func (w *inlineWriter) WriteHeader(code int) {
 	b := strconv.AppendInt(append(w.buffer().AvailableBuffer(), "HTTP/1.1 "...), int64(code), 10)
 	b = append(append(append(b, ' '), cmp.Or(http.StatusText(code), "Unknown")...), "\r\n"...)
 	if code < http.StatusOK && code != http.StatusSwitchingProtocols {
-		w.out.Write(append(forward.AppendFields(b, w.header, omitFraming...), "\r\n"...)) //nolint:errcheck // see flush
-		w.flush()                                                                         //nolint:errcheck // the next write reports it
+		b = forward.AppendFields(b, w.header, omitFraming...)
+		w.out.Write(append(b, "\r\n"...)) //nolint:errcheck // flush reports it
+		w.flush()                         //nolint:errcheck // the next write reports it
 		return
 	}
 	w.status = code
@@ -148,7 +151,7 @@ func (w *inlineWriter) commit(next []byte, isComplete bool) {
 	}
 	switch {
 	case w.length >= 0 || !w.allowsBody():
-	case isComplete && w.coding == "" && len(w.finalTrailer()) == 0 && w.trailers == nil && (!w.isHead || w.written > 0):
+	case isComplete && w.coding == "" && !w.hasTrailer() && (!w.isHead || w.written > 0):
 		w.length = w.written
 		b = append(strconv.AppendInt(append(b, "Content-Length: "...), w.length, 10), "\r\n"...)
 	case w.isHead:
@@ -265,12 +268,16 @@ func (w *inlineWriter) finish() error {
 	return nil
 }
 
-// abort sends what a handler has written before it panicked. It does nothing after finish.
-func (w *inlineWriter) abort() {
+// release sends what a handler has written before it panicked. It makes later writes fail, because they would become
+// part of the next response.
+func (w *inlineWriter) release() {
 	if w.committed {
-		w.flush() //nolint:errcheck // the connection is about to be closed
+		w.flush() //nolint:errcheck // after finish, nothing is left; otherwise the connection is about to be closed
 	}
+	w.err = net.ErrClosed
 }
+
+func (w *inlineWriter) hasTrailer() bool { return w.trailers != nil || len(w.finalTrailer()) > 0 }
 
 // finalTrailer returns the announced trailer fields, and those with [http.TrailerPrefix].
 func (w *inlineWriter) finalTrailer() http.Header {
@@ -281,7 +288,7 @@ func (w *inlineWriter) finalTrailer() http.Header {
 		}
 	}
 	for _, name := range w.trailers {
-		if values := w.header[name]; values != nil {
+		if values := w.header[name]; values != nil && httpguts.ValidTrailerHeader(name) {
 			trailer[name] = append(trailer[name], values...)
 		}
 	}
