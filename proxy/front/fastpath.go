@@ -17,7 +17,7 @@ import (
 	"weir/proxy/tcp"
 )
 
-// A fastPathListener accepts unencrypted connections that can serve cache hits without net/http.
+// A fastPathListener accepts unencrypted connections that can serve simple requests without net/http.
 type fastPathListener struct {
 	*listener
 	wrap func(*conn) *fastPathConn
@@ -338,6 +338,7 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 	default:
 		sent, err = c.writePlain(tcp.WriteBuffers)
 	}
+	clear(c.vec[:cap(c.vec)]) // an idle connection holds no body and no record
 	sent -= int64(len(h.Header))
 	c.lastResponse = time.Now()
 	return err

@@ -42,8 +42,8 @@ func (p requestParseState) advance(b []byte) requestParseState {
 	return p
 }
 
-// A fastPathRequest is a parsed GET or HEAD that qualifies for the fast path; see [proxy.FastRequest]. Its strings
-// share one copy of the header block.
+// A fastPathRequest is a parsed GET or HEAD that the fast path serves, as a hit (see [proxy.FastRequest]) or inline.
+// Its strings share one copy of the header block.
 type fastPathRequest struct {
 	head                    bool
 	target                  string // as received
@@ -180,8 +180,8 @@ func (r *fastPathRequest) get(name string) string {
 	return r.headers[i].value
 }
 
-// A fastPathArgs holds the request and the viewer for FastHandler.Hit, so that both take one allocation. The fast
-// path's only other allocation is the copy of the header block.
+// A fastPathArgs holds the request and the viewer for FastHandler.Hit, so that both take one allocation. The only
+// other allocation of a hit is the copy of the header block.
 type fastPathArgs struct {
 	request proxy.FastRequest
 	viewer  proxy.Viewer
