@@ -127,39 +127,47 @@ func (c *httpConn) exchange(req *http.Request, watch func()) (res *http.Response
 }
 
 // send writes c.request, and waits for the first byte of the response.
-func (c *httpConn) send(watch func()) (err error) {
-	isReused := !c.idleSince.IsZero()
-	if isReused && c.hasUnreadBytes() {
-		return errStaleConn
+func (c *httpConn) send(watch func()) error {
+	if err := c.writeRequest(watch); err != nil {
+		return err
 	}
-	write := func() bool {
-		_, err = c.stream.Write(c.request)
-		return err == nil
-	}
-	if isReused && c.raw != nil && len(c.request) <= maxQuickRequest {
-		c.stream.SetReadDeadline(time.Now().Add(quickWait)) //nolint:errcheck // the read reports it
-	} else {
-		watch()
-	}
-	if !isReused || c.raw == nil {
-		write()
-	} else if !tcp.SendIfQuiet(c.raw, write) {
-		return errStaleConn
-	}
-	if err != nil || c.hasFinalHeader() {
+	if _, err := c.r.Peek(1); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) || c.hasFinalHeader() {
 		return err
 	}
 	watch()
-	_, err = c.r.Peek(1)
+	_, err := c.r.Peek(1)
 	return err
 }
 
-// hasFinalHeader reads once, and reports whether that has brought the whole header of a response other than 1xx.
+// writeRequest writes c.request, unless a reused connection has been closed or has unread bytes. It either calls watch,
+// or sets the read deadline to quickWait.
+func (c *httpConn) writeRequest(watch func()) error {
+	write := func() error {
+		_, err := c.stream.Write(c.request)
+		return err
+	}
+	switch isReused := !c.idleSince.IsZero(); {
+	case isReused && c.hasUnreadBytes():
+		return errStaleConn
+	case !isReused || c.raw == nil:
+		watch()
+		return write()
+	case len(c.request) <= maxQuickRequest:
+		c.stream.SetReadDeadline(time.Now().Add(quickWait)) //nolint:errcheck // the read reports it
+		// On a busy machine, the deadline may pass before the request is written.
+		if err := tcp.SendIfQuiet(c.raw, write); !errors.Is(err, os.ErrDeadlineExceeded) {
+			return err
+		}
+	}
+	watch()
+	return tcp.SendIfQuiet(c.raw, write)
+}
+
+// hasFinalHeader reports whether the whole header of a response other than 1xx is buffered.
 func (c *httpConn) hasFinalHeader() bool {
-	c.r.Peek(1) //nolint:errcheck // a timeout is no error, and any other recurs
 	b, _ := c.r.Peek(c.r.Buffered())
-	return bytes.HasPrefix(b, []byte("HTTP/1.1 ")) && bytes.Contains(b, []byte("\r\n\r\n")) &&
-		!bytes.HasPrefix(bytes.TrimLeft(b[len("HTTP/1.1"):], " +0"), []byte("1"))
+	status, ok := bytes.CutPrefix(b, []byte("HTTP/1.1 "))
+	return ok && !bytes.HasPrefix(bytes.TrimLeft(status, " "), []byte("1")) && bytes.Contains(b, []byte("\r\n\r\n"))
 }
 
 // readFinalResponse reads responses up to the first that is not 1xx, and passes the others to the request's trace.

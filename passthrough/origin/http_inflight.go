@@ -28,7 +28,7 @@ type inflightRequest struct {
 	start     time.Time
 	softTimer *time.Timer
 	hardTimer *pausableHeaderTimer
-	cancel    context.CancelFunc // nil if the request is aborted by closing respBody
+	cancel    context.CancelFunc // set by arm; if it is nil, closing respBody aborts the request
 	respBody  io.Closer          // nil until the response arrives
 	release   func()
 	once      sync.Once

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,7 +26,7 @@ const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 // A scriptedOrigin responds to /script with fixed bytes, and to other paths with okResponse.
 type scriptedOrigin struct {
-	script string // the connection is closed at "<close>"
+	script string // the connection is closed at "<close>", and reset if the script is "<reset>"
 	conns  atomic.Int64
 	open   atomic.Int64
 	last   atomic.Pointer[net.Conn] // of the last request
@@ -56,8 +57,20 @@ func (s *scriptedOrigin) serveConn(c net.Conn) {
 		if req.URL.Path == "/script" {
 			response, closes = strings.CutSuffix(s.script, "<close>")
 		}
+		if response == "<reset>" {
+			reset(c)
+			return
+		}
 		io.WriteString(c, response) //nolint:errcheck // the client reports it
 	}
+}
+
+func reset(c net.Conn) {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	c.(*net.TCPConn).SetLinger(0) //nolint:errcheck // the client reports it
+	c.Close()
 }
 
 // transport starts the origin on a socket, or on pipes for the scheme "pipe", and returns its transport.
@@ -147,6 +160,7 @@ func TestConnectionReuse(t *testing.T) {
 		f("GET", ok+strings.Repeat("A: "+long+"\r\n", 30), "response header exceeds", 2)
 		f("GET", strings.Repeat("HTTP/1.1 102 "+long+"\r\n\r\n", 30), "response header exceeds", 2)
 		f("GET", "<close>", "EOF", 2)
+		f("GET", "<reset>", "read tcp", 2)
 	}
 }
 
@@ -159,9 +173,34 @@ func TestBytesOnIdleConnectionAreNoResponse(t *testing.T) {
 	io.WriteString(*s.last.Load(), "HTTP/1.1 408 Request Timeout\r\n\r\n") //nolint:errcheck // awaited below
 	proxytest.Must(t, idle.stream.SetReadDeadline(time.Time{}))
 	proxytest.WaitFor(t, "the bytes have arrived", func() bool {
-		return !tcp.SendIfQuiet(idle.raw, func() bool { return false })
+		return tcp.SendIfQuiet(idle.raw, func() error { return io.EOF }) != io.EOF
 	})
 	if got := c.get("GET", "/b"); got != "ok" || s.conns.Load() != 2 {
+		t.Errorf("got %q on connection %d", got, s.conns.Load())
+	}
+}
+
+// A pausedSocket is the socket of a process that is paused for longer than quickWait before its first read.
+type pausedSocket struct {
+	syscall.RawConn
+	pause func()
+}
+
+func (s pausedSocket) Read(f func(uintptr) bool) error {
+	s.pause()
+	return s.RawConn.Read(f)
+}
+
+func TestPauseDoesNotMakeConnectionStale(t *testing.T) {
+	t.Parallel()
+	s := &scriptedOrigin{}
+	c := s.transport(t, "http")
+	c.get("GET", "/a")
+	idle := c.o.http.(*syncTransport).idle[0]
+	idle.raw = pausedSocket{idle.raw, sync.OnceFunc(func() {
+		proxytest.Must(t, idle.stream.SetReadDeadline(time.Unix(1, 0)))
+	})}
+	if got := c.get("GET", "/b"); got != "ok" || s.conns.Load() != 1 {
 		t.Errorf("got %q on connection %d", got, s.conns.Load())
 	}
 }

@@ -2,7 +2,10 @@
 
 package tcp
 
-import "syscall"
+import (
+	"errors"
+	"syscall"
+)
 
-// SendIfQuiet returns false, because this system cannot poll a socket for its state.
-func SendIfQuiet(syscall.RawConn, func() bool) bool { return false }
+// SendIfQuiet fails, because this system cannot poll a socket for its state.
+func SendIfQuiet(syscall.RawConn, func() error) error { return errors.ErrUnsupported }
