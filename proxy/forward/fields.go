@@ -37,7 +37,8 @@ func ParseFields(h http.Header, lines string) (ok bool) {
 	for line := range strings.Lines(lines) {
 		line, isTerminated := strings.CutSuffix(line, "\r\n")
 		name, value, hasColon := strings.Cut(line, ":")
-		if !isTerminated || !hasColon || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
+		if !isTerminated || !hasColon ||
+			!httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
 			return false
 		}
 		name, values = textproto.CanonicalMIMEHeaderKey(name), append(values, textproto.TrimString(value))
