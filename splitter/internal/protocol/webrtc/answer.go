@@ -28,7 +28,7 @@ type sdpWriter struct{ strings.Builder }
 
 func (w *sdpWriter) line(format string, args ...any) { fmt.Fprintf(w, format+"\r\n", args...) }
 
-// answer returns the SDP that accepts the chosen formats (RFC 8829 §5.3). It negotiates no header extensions and no
+// answer returns the SDP that accepts the chosen formats (RFC 8829 §5.3). A viewer gets no header extensions and no
 // RTX, so a packet is retransmitted as it was.
 func (o *offer) answer(t transport) string {
 	var w sdpWriter
@@ -74,6 +74,9 @@ func (w *sdpWriter) media(s *section) {
 		w.line("a=sendonly\r\na=msid:%s %s\r\na=ssrc:%d cname:%[1]s", cname, s.kind, s.ssrc)
 	default:
 		w.line("a=recvonly\r\na=rtcp-fb:%v goog-remb", format)
+		if s.twccID != 0 {
+			w.line("a=rtcp-fb:%v transport-cc\r\na=extmap:%d %s", format, s.twccID, twccURI)
+		}
 	}
 	if f == nil {
 		return

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/bluenviron/gortsplib/v4/pkg/format"
+	"github.com/pion/rtcp"
 	pionrtp "github.com/pion/rtp"
 
 	"weir/proxy/proxytest"
@@ -261,6 +262,57 @@ func TestReceiver(t *testing.T) {
 	if report := r.report(now); report.FractionLost != 256/3 || report.LastSequenceNumber != 1<<16+3 {
 		t.Errorf("report: %+v", report)
 	}
+}
+
+// numbered returns a packet with a transport-wide sequence number in the extension 3.
+func numbered(seq uint16) []byte {
+	pkt := rtpPacket(0, 0, false, 0xbe, 0xde, 0, 1, 0x31, byte(seq>>8), byte(seq), 0, 0xa)
+	pkt[0] |= 0x10
+	return pkt
+}
+
+func TestArrivalReports(t *testing.T) {
+	l, start := arrivalLog{extension: 3}, time.Unix(1e9, 0)
+	ms := func(n int) time.Time { return start.Add(time.Duration(n) * time.Millisecond) }
+	want := func(now int, text string) {
+		t.Helper()
+		var report rtcp.TransportLayerCC
+		proxytest.Must(t, report.Unmarshal(must(l.report(ms(now)).Marshal())))
+		got, at := fmt.Sprint(report.BaseSequenceNumber, report.PacketStatusCount), 64000*int64(report.ReferenceTime)
+		for _, d := range report.RecvDeltas {
+			at += d.Delta
+			got += fmt.Sprintf(" %dms", at/1000)
+		}
+		if got != text {
+			t.Errorf("got %s, want %s", got, text)
+		}
+	}
+	for _, p := range [][2]int{{65534, 0}, {0, 5}, {65535, 7}, {7, 200}} { // sequence number and time
+		l.add(numbered(uint16(p[0])), ms(p[1]))
+	}
+	want(200, "65534 10 0ms 7ms 5ms 200ms")
+	l.add(numbered(6), ms(201))
+	l.add(numbered(9), ms(202))
+	if l.report(ms(210)) != nil {
+		t.Error("a second report came too soon")
+	}
+	want(250, "8 2 202ms")
+	l.add(numbered(40000), ms(60000))
+	want(60000, "40000 1 60000ms")
+}
+
+func FuzzArrivals(f *testing.F) {
+	f.Add(numbered(1), numbered(maxArrivals), uint16(9000))
+	f.Fuzz(func(t *testing.T, first, second []byte, delay uint16) {
+		l, now := arrivalLog{extension: 3}, time.Unix(1e9, 0)
+		l.add(first, now)
+		l.add(second, now.Add(time.Duration(delay)*time.Millisecond))
+		if report := l.report(now); report != nil {
+			if _, err := rtcp.Unmarshal(must(report.Marshal())); err != nil || report.MarshalSize() > maxPayload {
+				t.Errorf("a report of %d bytes: %v", report.MarshalSize(), err)
+			}
+		}
+	})
 }
 
 func FuzzReceiver(f *testing.F) {

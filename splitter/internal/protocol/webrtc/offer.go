@@ -34,6 +34,7 @@ type section struct {
 	firstFormat         string       // as in the m= line, also of a data channel
 	formats             []sdp.Format // in the peer's order
 	sends, receives     bool         // the peer's direction
+	twccID              uint8        // of that header extension, or 0
 
 	chosen *sdp.Format // nil if the section is not used
 	ssrc   uint32      // ours, if we send
@@ -114,6 +115,9 @@ func parseSection(m *pionsdp.MediaDescription) (*section, error) {
 	for _, a := range m.Attributes {
 		number, value, _ := strings.Cut(a.Value, " ")
 		values[a.Key+number] = value
+		if id, err := strconv.ParseUint(number, 10, 8); a.Key == "extmap" && value == twccURI && err == nil {
+			s.twccID = uint8(id)
+		}
 	}
 	for _, number := range m.MediaName.Formats[:min(len(m.MediaName.Formats), 128)] {
 		rtpmap, ok := values["rtpmap"+number]

@@ -27,6 +27,7 @@ a=rtpmap:111 opus/48000/2
 m=video 0 UDP/TLS/RTP/SAVPF 96 100 102 104
 a=bundle-only
 a=mid:v
+a=extmap:3 ` + twccURI + `
 a=rtpmap:96 VP8/90000
 a=rtpmap:100 H264/90000
 a=fmtp:100 packetization-mode=0;profile-level-id=42e01f
@@ -74,6 +75,7 @@ func TestAnswer(t *testing.T) {
 		"|a=ice-lite|a=group:BUNDLE a v|", "|a=setup:passive|",
 		"|m=audio 9 UDP/TLS/RTP/SAVPF 111|c=IN IP4 0.0.0.0|a=mid:a|a=inactive|", // it carries the bundle
 		"|m=video 9 UDP/TLS/RTP/SAVPF 102|c=IN IP4 0.0.0.0|a=mid:v|a=recvonly|", // H.264 before VP8
+		"|a=rtcp-fb:102 transport-cc|a=extmap:3 " + twccURI + "|",
 		"|m=application 0 ", " 2001:db8::1 8189 typ host|", " 2001:db8::1 8190 typ host tcptype passive|",
 	} {
 		if !strings.Contains(answer, want) {

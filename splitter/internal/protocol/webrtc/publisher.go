@@ -2,6 +2,7 @@ package webrtc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,8 +26,8 @@ const (
 	// and HLS need them. A request that had no effect is repeated after pliInterval.
 	keyframeInterval = 2 * time.Second
 	pliInterval      = 500 * time.Millisecond
-	// bitrateLimit is the bandwidth that REMB announces, in bits per keepAlive. Without it Chromium starts at 300 kbit/s,
-	// and takes 30 s to reach 2.5 Mbit/s. It lowers its rate when receiver reports show loss.
+	// bitrateLimit is the bandwidth that REMB announces, in bits per second. It is for senders without transport-wide
+	// congestion control, which otherwise take 30 s to get from 300 kbit/s to 2.5 Mbit/s.
 	bitrateLimit = 20e6
 	// feedbackInterval is how often gaps are checked, and reportInterval how often reports and REMB are sent.
 	feedbackInterval = 20 * time.Millisecond
@@ -40,14 +41,21 @@ type publisher struct {
 	*session
 	slot        *publish.Publisher
 	description *sdp.Session
-	queue       chan []byte // encrypted packets
+	queue       chan arrival
 
 	// These belong to the goroutine of Run.
 	keys       *dtlssrtp.Keys
 	tracks     []*receiver // as in description
 	video      *receiver   // nil if there is none
-	keyframeAt time.Time   // when the next keyframe is to be requested
+	arrivals   arrivalLog
+	keyframeAt time.Time // when the next keyframe is to be requested
 	reportAt   time.Time
+}
+
+// An arrival is a packet that waits to be decrypted.
+type arrival struct {
+	pkt []byte
+	at  time.Time
 }
 
 var errNoCodec = errors.New("the offer sends none of H.264 in packetization mode 1, H.265, AV1, VP9, VP8, Opus, " +
@@ -55,7 +63,7 @@ var errNoCodec = errors.New("the offer sends none of H.264 in packetization mode
 
 // newPublisher admits a publisher, and chooses the formats of its offer.
 func newPublisher(c *session, client *proxy.Viewer, o *offer) (e endpoint, err error) {
-	p := &publisher{session: c, queue: make(chan []byte, maxQueued)}
+	p := &publisher{session: c, queue: make(chan arrival, maxQueued)}
 	text := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n"
 	for _, kind := range []string{"video", "audio"} {
 		if s := o.acceptPublished(kind); s != nil {
@@ -80,6 +88,7 @@ func newPublisher(c *session, client *proxy.Viewer, o *offer) (e endpoint, err e
 
 func (p *publisher) addTrack(s *section) {
 	r := &receiver{payloadType: uint8(s.chosen.PayloadType), clockRate: s.chosen.ClockRate, holdTimeout: audioHoldTimeout}
+	p.arrivals.extension = cmp.Or(s.twccID, p.arrivals.extension) // the same in all sections of a bundle
 	if p.tracks = append(p.tracks, r); s.kind == "video" {
 		p.video, r.holdTimeout = r, videoHoldTimeout
 	}
@@ -87,7 +96,7 @@ func (p *publisher) addTrack(s *section) {
 
 func (p *publisher) receive(pkt []byte) {
 	select {
-	case p.queue <- bytes.Clone(pkt):
+	case p.queue <- arrival{bytes.Clone(pkt), time.Now()}:
 	default:
 	}
 }
@@ -124,8 +133,8 @@ func (p *publisher) Run(ctx context.Context, to live.Sink) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("WebRTC: %w", context.Cause(ctx))
-		case pkt := <-p.queue:
-			p.handle(p.keys.Decrypt(pkt, pkt), to, time.Now())
+		case a := <-p.queue:
+			p.handle(p.keys.Decrypt(a.pkt, a.pkt), to, a.at)
 		case now := <-feedback.C:
 			p.sendFeedback(to, now)
 		case now := <-keepAlive.C:
@@ -139,7 +148,9 @@ func (p *publisher) handle(pkt []byte, to live.Sink, now time.Time) {
 	if kind == dtlssrtp.Unknown {
 		return
 	}
-	p.agent.confirm(now)
+	if p.agent.confirm(now); kind == dtlssrtp.RTP {
+		p.arrivals.add(pkt, now)
+	}
 	for i, r := range p.tracks {
 		if kind == dtlssrtp.RTP && pkt[1]&0x7f == r.payloadType {
 			r.push(pkt, now)
@@ -169,6 +180,9 @@ func (p *publisher) sendFeedback(to live.Sink, now time.Time) {
 		}
 	}
 	feedback := p.reports(now)
+	if report := p.arrivals.report(now); report != nil {
+		feedback = append(feedback, report)
+	}
 	if v := p.video; v != nil && v.isStarted {
 		if missing := v.nacks(now); len(missing) > 0 {
 			feedback = append(feedback, &rtcp.TransportLayerNack{

@@ -15,7 +15,8 @@ const (
 	// How long they wait. Audio is not requested again, and only has to be put in order.
 	videoHoldTimeout = 500 * time.Millisecond
 	audioHoldTimeout = 40 * time.Millisecond
-	// nackInterval is how often a missing packet is requested.
+	// nackInterval is how soon a missing packet is requested again. It doubles each time, because on a congested line
+	// the retransmissions would cause further loss.
 	nackInterval = 50 * time.Millisecond
 	// maxNACKs is the most packets in one request.
 	maxNACKs = 256
@@ -45,7 +46,11 @@ type receiver struct {
 	lastReportAt  time.Time
 }
 
-type gap struct{ since, requested time.Time }
+// A gap is a missing packet.
+type gap struct {
+	since, requested time.Time
+	wait             time.Duration // from requested until the next request
+}
 
 // push takes an authentic packet, and retains it.
 func (r *receiver) push(pkt []byte, now time.Time) {
@@ -120,8 +125,8 @@ func (r *receiver) pop() {
 // nacks returns the missing packets that are due to be requested.
 func (r *receiver) nacks(now time.Time) (due []uint16) {
 	for seq := r.next; seq < r.end && len(due) < maxNACKs; seq++ {
-		if g, ok := r.missing[seq]; ok && now.Sub(g.requested) >= nackInterval {
-			r.missing[seq], due = gap{g.since, now}, append(due, uint16(seq))
+		if g, ok := r.missing[seq]; ok && now.Sub(g.requested) >= g.wait {
+			r.missing[seq], due = gap{g.since, now, max(2*g.wait, nackInterval)}, append(due, uint16(seq))
 		}
 	}
 	return due
