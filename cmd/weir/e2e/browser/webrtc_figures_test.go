@@ -4,8 +4,8 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"net"
+	"net/http"
 	"os/exec"
 	"slices"
 	"strings"
@@ -16,6 +16,7 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
+	"weir/cmd/weir/internal/rtcclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/rtspclient"
@@ -39,66 +40,6 @@ func publishFile(t testing.TB, n *edge.Node, file, target string) *proxytest.Pro
 		"rtsp://"+n.Front.RTSPAddr().String()+target))
 }
 
-// A lossyLine relays UDP to an edge with a delay of 20 ms each way, and drops a share of the packets in both
-// directions.
-type lossyLine struct {
-	*net.UDPConn
-	percent atomic.Int32
-}
-
-func listenLossy(t testing.TB) *lossyLine {
-	c, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	proxytest.Must(t, err)
-	return &lossyLine{UDPConn: c}
-}
-
-// run relays between the edge and each client, through a socket per client.
-func (l *lossyLine) run(ctx context.Context, to net.Addr) {
-	type packet struct {
-		data []byte
-		from *net.UDPConn
-		to   net.Addr
-		due  time.Time
-	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	queue := make(chan packet, 4096)
-	read := func(c *net.UDPConn, route func(from net.Addr) (*net.UDPConn, net.Addr)) {
-		defer context.AfterFunc(ctx, func() { c.Close() })()
-		c.SetReadBuffer(4 << 20)
-		for {
-			buf := make([]byte, 1500)
-			n, from, err := c.ReadFrom(buf)
-			if err != nil {
-				return
-			}
-			if out, to := route(from); rand.Int32N(100) >= l.percent.Load() && len(queue) < cap(queue)/2 {
-				queue <- packet{buf[:n], out, to, time.Now().Add(20 * time.Millisecond)}
-			}
-		}
-	}
-	sockets := map[string]*net.UDPConn{} // by client
-	wg.Go(func() {
-		read(l.UDPConn, func(client net.Addr) (*net.UDPConn, net.Addr) {
-			if sockets[client.String()] == nil {
-				c, _ := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-				sockets[client.String()] = c
-				wg.Go(func() { read(c, func(net.Addr) (*net.UDPConn, net.Addr) { return l.UDPConn, client }) })
-			}
-			return sockets[client.String()], to
-		})
-	})
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case p := <-queue:
-			harness.SleepUntil(ctx, p.due)
-			p.from.WriteTo(p.data, p.to)
-		}
-	}
-}
-
 // wait lets the page run for a time.
 func (b *tab) wait(d time.Duration) { harness.SleepUntil(b.t.Context(), time.Now().Add(d)) }
 
@@ -117,6 +58,7 @@ func TestWebRTCFigures(t *testing.T) {
 	}
 	for name, measure := range map[string]func(*testing.T){
 		"join": measureJoin, "loss": measureLoss, "publish": measurePublish, "codecs": measureCodecs,
+		"ice": measureICE, "uplink": measureUplink, "screen": measureScreen,
 	} {
 		t.Run(name, measure)
 	}
@@ -129,7 +71,7 @@ func openWHEPTab(t testing.TB, base string) *tab {
 	return b
 }
 
-// measureJoin also kills the source under a viewer, and looks at the player page.
+// measureJoin also kills the source under 50 viewers, and looks at the player page.
 func measureJoin(t *testing.T) {
 	n, base := startWebRTCNode(t)
 	file := encode(t, x264)
@@ -157,19 +99,56 @@ func measureJoin(t *testing.T) {
 	if harness.Median(first) > 500 || harness.Median(delays) > 250 {
 		t.Error("want at most 500 ms and 250 ms")
 	}
+	others := addViewers(t, base+"/in/cam/whep", 49)
+	b.wait(time.Second)
+	r = b.awaitWHEP(1)
 	primary.Kill()
 	after := b.awaitWHEP(r.Video.FramesDecoded + 100)
+	for i := range others {
+		if silence := time.Since(time.UnixMilli(others[i].Load())); silence > 2*time.Second {
+			t.Errorf("a viewer has received nothing for %v", silence)
+		}
+	}
 	t.Logf("failover: longest freeze %.0f ms; %+v", after.longestGap(len(r.Frames)-1), after.Video)
 	b.navigate(base + "/in/cam/")
 	b.waitUntil(isLive + " && document.querySelector('video').srcObject")
 	b.eval("document.getElementById('info').click(), true", new(bool))
 	b.wait(2500 * time.Millisecond)
 	b.screenshot("webrtc-player")
-	b.navigate(base + harness.LivePath + "/")
-	b.waitUntil(isLive)
-	b.eval("document.getElementById('info').click(), true", new(bool))
-	b.waitUntil("/AAC audio is not supported/.test(document.getElementById('figures').textContent)")
+	b.wantFallback(base+harness.LivePath+"/", "AAC audio is not supported")
 	b.screenshot("webrtc-fallback")
+	publishFile(t, n, encode(t, "-c:v libx264 -preset veryfast -bf 3 -b_strategy 0"), "/in/b")
+	b.wait(2 * time.Second)
+	b.wantFallback(base+"/in/b/", "referenced B-frames")
+	b.screenshot("webrtc-bframes")
+}
+
+// wantFallback checks that the player page plays without WebRTC within 2 s, and gives the reason.
+func (b *tab) wantFallback(url, reason string) {
+	b.t.Helper()
+	b.navigate(url)
+	b.waitUntil(isLive + " && !document.querySelector('video').srcObject")
+	var took float64
+	b.eval("document.getElementById('info').click(), performance.now()", &took)
+	b.waitUntil(fmt.Sprintf("document.getElementById('figures').textContent.includes(%q)", reason))
+	if b.t.Logf("%s: the page plays after %.0f ms", reason, took); took > 2000 {
+		b.t.Error("want at most 2 s")
+	}
+}
+
+// addViewers starts viewers that never reconnect, and returns when each got its last packet, in Unix milliseconds.
+func addViewers(t testing.TB, url string, n int) []atomic.Int64 {
+	last := make([]atomic.Int64, n)
+	for i := range last {
+		c, err := rtcclient.Offer(t.Context(), rtcclient.Options{
+			URL: url, HTTP: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, Network: "udp",
+			OnPacket: func(_, _ []byte) { last[i].Store(time.Now().UnixMilli()) },
+		})
+		proxytest.Must(t, err)
+		t.Cleanup(c.Close)
+		proxytest.Must(t, c.Connect(t.Context()))
+	}
+	return last
 }
 
 // watchArrivals records when an RTSP viewer first sees each video timestamp, in Unix milliseconds.
@@ -185,7 +164,7 @@ func watchArrivals(t testing.TB, url string) *sync.Map {
 	return arrivals
 }
 
-// measureLoss also checks that the player page falls back when the port is unreachable.
+// measureLoss also checks that consent expires and the player page falls back when the port is unreachable.
 func measureLoss(t *testing.T) {
 	line := listenLossy(t)
 	n, base := startWebRTCNode(t, "-webrtc.address", line.LocalAddr().String())
@@ -215,18 +194,52 @@ func measureLoss(t *testing.T) {
 	t.Logf("after an outage, video resumes in %.0f ms, with a longest freeze of %.0f ms; %+v",
 		r.Frames[first].Date-restored, r.longestGap(first), r.Video)
 	line.percent.Store(100)
-	b.navigate(base + "/in/cam/")
-	b.waitUntil(isLive + " && !document.querySelector('video').srcObject")
-	var took float64
-	b.eval("performance.now()", &took)
-	t.Logf("with the port unreachable, the page plays after %.0f ms", took)
+	cut := time.Now()
+	proxytest.WaitFor(t, "the edge to end the session", func() bool { return len(harness.OnlyFeed(n).Viewers) == 0 })
+	t.Logf("consent has expired after %.0f s", time.Since(cut).Seconds())
+	b.wantFallback(base+"/in/cam/", "no frame in time")
 }
 
-func measurePublish(t *testing.T) {
-	n, base := startWebRTCNode(t)
+// restartScript restarts ICE (RFC 9725 §4.3.3).
+const restartScript = `(async () => {
+	peer.restartIce();
+	await peer.setLocalDescription();
+	const credentials = /a=ice-ufrag:.*\r\na=ice-pwd:.*\r\n/g;
+	const response = await fetch(sessionURL, {method: 'PATCH', body: peer.localDescription.sdp.match(credentials)[0],
+		headers: {'Content-Type': 'application/trickle-ice-sdpfrag', 'If-Match': '*'}});
+	const sdp = peer.remoteDescription.sdp.replace(credentials, (await response.text()).match(credentials)[0]);
+	await peer.setRemoteDescription({type: 'answer', sdp});
+	return true;
+})()`
+
+// measureICE plays over each kind of path, and restarts ICE on it.
+func measureICE(t *testing.T) {
+	file := encode(t, x264)
+	for _, c := range []struct{ protocol, address, hidden string }{
+		{"udp", "127.0.0.1", "tcp"}, {"tcp", "127.0.0.1", "udp"}, {"udp", "::1", "tcp"},
+	} {
+		t.Run(c.protocol+c.address, func(t *testing.T) {
+			n, base := startWebRTCNode(t, "-webrtc", net.JoinHostPort(c.address, "0"))
+			publishFile(t, n, file, "/in/cam")
+			b := openWHEPTab(t, base)
+			b.eval(fmt.Sprintf(`window.hiddenLines = /a=candidate:.* %s .*\r\n/g; true`, c.hidden), new(bool))
+			b.watchWHEP("/in/cam/whep")
+			before := b.awaitWHEP(75)
+			b.eval(restartScript, new(bool))
+			r := b.awaitWHEP(before.Video.FramesDecoded + 75)
+			gap := r.longestGap(len(before.Frames) - 1)
+			t.Logf("from %+v to %+v with a longest freeze of %.0f ms; %+v", before.Path, r.Path, gap, r.Video)
+			if r.Path.Protocol != c.protocol || r.Path.Address != c.address || r.Path == before.Path || gap > 500 {
+				t.Error("want another path of the same kind, and no freeze over 500 ms")
+			}
+		})
+	}
+}
+
+// publishNoise publishes /in/cam with the edge's page. The fake camera is too simple for 2 Mbit/s.
+func publishNoise(t testing.TB, base string) *tab {
 	b := openTab(t, base+"/in/cam/publish", webrtcFlags...)
 	b.waitUntil("navigator.mediaDevices && document.readyState === 'complete'")
-	// The fake camera is too simple for 2 Mbit/s, so noise replaces it.
 	b.eval(`const open = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices), Peer = RTCPeerConnection;
 		window.RTCPeerConnection = function(c) { const p = new Peer(c); window.publisher ??= p; return p; };
 		navigator.mediaDevices.getUserMedia = async () => {
@@ -239,20 +252,79 @@ func measurePublish(t *testing.T) {
 			window.began = performance.now();
 			return new MediaStream([...canvas.captureStream().getTracks(), ...(await open({audio: true})).getTracks()]);
 		}; true`, new(bool))
-	b.publishCamera()
-	var rates []struct{ At, Target, Sent float64 }
-	b.eval(`(async () => {
+	b.publish("camera")
+	return b
+}
+
+// A publishRate describes one second of publishNoise.
+type publishRate struct {
+	At           float64 // seconds since the capture began
+	Target, Sent float64 // kbit/s
+	RTT          float64 // ms
+}
+
+func (b *tab) publishRates(seconds int) (rates []publishRate) {
+	b.eval(fmt.Sprintf(`(async () => {
 		const rates = [];
-		for (let last; performance.now() - began < 5500; await new Promise(done => setTimeout(done, 1000))) {
-			const s = [...(await publisher.getStats()).values()].find(s => s.type === 'outbound-rtp' && s.kind === 'video');
-			if (last) rates.push({at: performance.now() - began, target: s.targetBitrate / 1000,
-				sent: 8 * (s.bytesSent - last.bytesSent) / (s.timestamp - last.timestamp)});
+		for (let last; ; await new Promise(done => setTimeout(done, 1000))) {
+			const all = await publisher.getStats();
+			const s = [...all.values()].find(s => s.type === 'outbound-rtp' && s.kind === 'video');
+			if (last) rates.push({at: (performance.now() - began) / 1000, target: s.targetBitrate / 1000,
+				sent: 8 * (s.bytesSent - last.bytesSent) / (s.timestamp - last.timestamp),
+				rtt: 1000 * all.get(s.remoteId)?.roundTripTime});
+			if (rates.length === %d) return rates;
 			last = s;
 		}
-		return rates;
-	})()`, &rates)
-	t.Logf("ms, target and sent kbit/s: %.0f", rates)
-	if !slices.ContainsFunc(rates, func(r struct{ At, Target, Sent float64 }) bool { return r.Sent >= 2000 }) {
+	})()`, seconds), &rates)
+	b.t.Logf("s, target and sent kbit/s, RTT in ms: %.0f", rates)
+	return rates
+}
+
+func hasFullBitrate(r publishRate) bool { return r.Sent >= 2000 }
+
+// measureUplink narrows a publisher's line to 1 Mbit/s, and widens it again.
+func measureUplink(t *testing.T) {
+	line := listenLossy(t)
+	n, base := startWebRTCNode(t, "-webrtc.address", line.LocalAddr().String())
+	proxytest.Go(t, func(ctx context.Context) { line.run(ctx, n.Front.Addr("webrtc")) })
+	b := publishNoise(t, base)
+	b.publishRates(5)
+	line.uplink.Store(1e6)
+	b.publishRates(5)
+	b.eval(whepScript, new(bool))
+	b.watchWHEP("whep")
+	before := b.awaitWHEP(1)
+	var sent, rtts []float64
+	for _, r := range b.publishRates(12) {
+		sent, rtts = append(sent, r.Sent), append(rtts, r.RTT)
+	}
+	r := b.awaitWHEP(1)
+	gap := r.longestGap(len(before.Frames) - 1)
+	t.Logf("%.0f kbit/s with an RTT of %.0f ms; a viewer's longest freeze is %.0f ms; %+v",
+		harness.Median(sent), harness.Median(rtts), gap, r.Video)
+	if harness.Median(sent) < 500 || harness.Median(rtts) > 150 || gap > 500 {
+		t.Error("want half of the line, a short queue, and no freeze over 500 ms")
+	}
+	line.uplink.Store(0)
+	if !slices.ContainsFunc(b.publishRates(30), hasFullBitrate) {
+		t.Error("want 2 Mbit/s again")
+	}
+}
+
+func measureScreen(t *testing.T) {
+	_, base := startWebRTCNode(t)
+	b := openWHEPTab(t, base)
+	b.publish("screen")
+	b.waitUntil("document.querySelector('video').srcObject.getVideoTracks()[0].getSettings().displaySurface")
+	b.watchWHEP("whep")
+	t.Logf("WHEP: %+v", b.awaitWHEP(25).Video)
+	b.screenshot("webrtc-screen")
+}
+
+func measurePublish(t *testing.T) {
+	n, base := startWebRTCNode(t)
+	b := publishNoise(t, base)
+	if !slices.ContainsFunc(b.publishRates(5), func(r publishRate) bool { return r.At <= 5 && hasFullBitrate(r) }) {
 		t.Error("want 2 Mbit/s within 5 s")
 	}
 	b.eval(whepScript, new(bool))
@@ -276,6 +348,19 @@ func measurePublish(t *testing.T) {
 		if err != nil || frames["0"] < 10 || frames["1"] < 10 {
 			t.Errorf("want video and audio; %v", err)
 		}
+	}
+	needBrowser(t)
+	page := openLivePlayers(t, "hls "+base+"/in/cam/index.m3u8")
+	page.waitUntil("window.look")
+	page.wait(8 * time.Second)
+	var low struct {
+		liveReport
+		AudioBytes, Parts int
+	}
+	page.eval(`({...look()[0], audioBytes: players[0].video.webkitAudioDecodedByteCount,
+		parts: players[0].hls?.latestLevelDetails?.partList?.length})`, &low)
+	if t.Logf("hls.js: %+v", low); low.Frames < 100 || low.AudioBytes == 0 || low.Parts == 0 {
+		t.Error("want LL-HLS with video and audio")
 	}
 }
 
@@ -302,7 +387,7 @@ func measureCodecs(t *testing.T) {
 			if (track.kind === 'video') t.setCodecPreferences(all.filter(c => c.mimeType === 'video/AV1'));
 			return t;
 		}; true`, new(bool))
-	b.publishCamera()
+	b.publish("camera")
 	b.watchWHEP("whep")
 	t.Logf("AV1: %+v", b.awaitWHEP(25).Video)
 	b.waitUntil("peer.remoteDescription.sdp.includes('AV1')")

@@ -21,7 +21,8 @@ func startWebRTCNode(t testing.TB, more ...string) (n *edge.Node, base string) {
 	return n, "http://" + n.Front.HTTPAddr().String()
 }
 
-// whepScript defines a WHEP player that records when it shows each frame.
+// whepScript defines a WHEP player that records when it shows each frame. It ignores what hiddenLines matches in the
+// answer.
 const whepScript = `
 window.watch = async url => {
 	window.peer?.close();
@@ -41,20 +42,31 @@ window.watch = async url => {
 	video.requestVideoFrameCallback(note);
 	const response = await fetch(url, {method: 'POST', headers: {'Content-Type': 'application/sdp'},
 		body: peer.localDescription.sdp});
-	if (response.ok) await peer.setRemoteDescription({type: 'answer', sdp: await response.text()});
+	const sdp = (await response.text()).replace(window.hiddenLines ?? '', '');
+	if (response.ok) await peer.setRemoteDescription({type: 'answer', sdp});
+	window.sessionURL = response.headers.get('Location');
 	video.srcObject = new MediaStream(tracks);
 	return response.status;
 };
 window.look = async () => {
 	const look = {frames: shownFrames};
-	for (const s of (await peer.getStats()).values()) if (s.type === 'inbound-rtp') look[s.kind] = s;
+	const all = await peer.getStats();
+	for (const s of all.values()) {
+		if (s.type === 'inbound-rtp') look[s.kind] = s;
+		const pair = all.get(s.selectedCandidatePairId);
+		if (pair) look.path = {...all.get(pair.remoteCandidateId), localPort: all.get(pair.localCandidateId).port};
+	}
 	return look;
 };
 true`
 
 // A whepReport is the result of look in whepScript. Times are in milliseconds.
 type whepReport struct {
-	Frames       []shownFrame
+	Frames []shownFrame
+	Path   struct {
+		Protocol, Address string
+		LocalPort         int
+	}
 	Video, Audio struct {
 		FramesDecoded, FrameWidth, NackCount, PliCount, FreezeCount, PacketsReceived, PacketsLost int
 		TotalSamplesReceived, ConcealedSamples, TotalAudioEnergy                                  float64
@@ -93,11 +105,12 @@ func (b *tab) navigate(url string) {
 
 const isLive = "document.getElementById('state').textContent === 'live'"
 
-// publishCamera clicks the button of the publish page, and waits until that is live.
-func (b *tab) publishCamera() {
+// publish clicks the button camera or screen of the publish page, and waits until that is live.
+func (b *tab) publish(button string) {
 	b.t.Helper()
 	b.waitUntil("document.readyState === 'complete' && document.querySelector('#camera svg')")
-	b.eval("document.getElementById('camera').click(), true", new(bool))
+	click := fmt.Sprintf("document.getElementById(%q).click()", button)
+	b.call("Runtime.evaluate", map[string]any{"expression": click, "userGesture": true}, new(any))
 	b.waitUntil(isLive)
 }
 
@@ -110,7 +123,7 @@ func TestWebRTC(t *testing.T) {
 	b.waitUntil("navigator.mediaDevices && document.readyState === 'complete'")
 	b.eval(`const open = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices);
 		navigator.mediaDevices.getUserMedia = c => open({...c, video: {height: 180, frameRate: 10}}); true`, new(bool))
-	b.publishCamera()
+	b.publish("camera")
 	b.eval(whepScript, new(bool))
 	proxytest.Retry(t, func(testing.TB) error {
 		b.watchWHEP("whep")
