@@ -68,8 +68,7 @@ func (t *fillResponse) isUnchanged() bool {
 		_, size, _ = rules.ParseContentRange(h.Get("Content-Range"))
 	}
 	return rules.StrongMatch(rules.SingleValue(h, "Etag"), rules.SingleValue(m.Header, "Etag")) && size == m.Size &&
-		size > 0 &&
-		h.Get("Content-Encoding") == m.Header.Get("Content-Encoding") && !t.stale.IsInvalid()
+		size > 0 && h.Get("Content-Encoding") == m.Header.Get("Content-Encoding") && !t.stale.IsInvalid()
 }
 
 // handleNotModified refreshes the cached object from a 304 (RFC 9111 §4.3.4). If the 304 is for a different version, it
@@ -178,7 +177,7 @@ func (t *fillResponse) newMeta() *objectMetadata {
 			ID: rand.Uint64(), Key: t.request.key.ID, Size: -1, Chunk: t.c.store.tiers.ChunkFor(-1),
 			Answered: t.responseTime,
 		},
-		Path: t.request.name, Query: t.request.key.Query, Host: t.request.host,
+		Path: t.request.name, Query: t.request.key.Query, Host: strings.Clone(t.request.host),
 		Status: t.res.StatusCode, Header: h, Asked: t.requestTime, Class: media.Classify(t.request.path, h),
 		Tags: rules.TagsOf(h), Written: true,
 	}
@@ -218,8 +217,8 @@ func (t *fillResponse) setVariant(m *objectMetadata) {
 		m.Asks = http.Header{}
 	}
 	for _, name := range m.Vary {
-		if v, ok := t.request.header[name]; ok {
-			m.Asks[name] = v
+		for _, v := range t.request.header[name] {
+			m.Asks[name] = append(m.Asks[name], strings.Clone(v)) // v shares its memory with the whole header
 		}
 	}
 	m.Variant = rules.VariantOf(m.Vary, t.request.header)

@@ -33,13 +33,18 @@ func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 	return append(forward.AppendFields(b, req.Header, omit...), "\r\n"...), nil
 }
 
+// maxPlainHeader is the size of the largest header that readPlainResponse parses. The fields share their memory, so a
+// cached object keeps even those that it does not store.
+const maxPlainHeader = 1 << 10
+
 // readPlainResponse parses the header of an HTTP/1.1 response with the status 200 or 206, a Content-Length and a
 // persistent connection, if r has buffered all of it. Otherwise it reads nothing and returns nil. The caller sets the
 // body.
 func readPlainResponse(r *bufio.Reader, req *http.Request) *http.Response {
 	b, _ := r.Peek(r.Buffered())
 	end := bytes.Index(b, []byte("\r\n\r\n"))
-	if end < 0 || !bytes.HasPrefix(b, []byte("HTTP/1.1 200 ")) && !bytes.HasPrefix(b, []byte("HTTP/1.1 206 ")) {
+	if end < 0 || end > maxPlainHeader ||
+		!bytes.HasPrefix(b, []byte("HTTP/1.1 200 ")) && !bytes.HasPrefix(b, []byte("HTTP/1.1 206 ")) {
 		return nil
 	}
 	line, fields, _ := strings.Cut(string(b[len("HTTP/1.1 "):end+2]), "\r\n")

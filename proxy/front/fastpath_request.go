@@ -42,8 +42,8 @@ func (p requestParseState) advance(b []byte) requestParseState {
 	return p
 }
 
-// A fastPathRequest is a parsed GET or HEAD that the fast path serves, as a hit (see [proxy.FastRequest]) or inline.
-// Its strings share one copy of the header block.
+// A fastPathRequest is a parsed GET or HEAD that qualifies for the fast path; see [proxy.FastRequest]. Its strings are
+// parts of a copy of the request line, and of one of the header.
 type fastPathRequest struct {
 	head                    bool
 	target                  string // as received
@@ -100,7 +100,8 @@ func parseFastRequest(b []byte) (r fastPathRequest, n int) {
 	if end < 0 {
 		return r, 0
 	}
-	line, headers, _ := strings.Cut(string(b[:end+2]), "\r\n")
+	first, rest, _ := bytes.Cut(b[:end+2], []byte("\r\n"))
+	line, headers := string(first), string(rest) // two copies, because a cached object keeps its path
 	if !r.parseRequestLine(line) {
 		return r, 0
 	}
@@ -180,8 +181,8 @@ func (r *fastPathRequest) get(name string) string {
 	return r.headers[i].value
 }
 
-// A fastPathArgs holds the request and the viewer for FastHandler.Hit, so that both take one allocation. The only
-// other allocation of a hit is the copy of the header block.
+// A fastPathArgs holds the request and the viewer for FastHandler.Hit, so that both take one allocation. A hit's only
+// other allocations are the copies of the request's text.
 type fastPathArgs struct {
 	request proxy.FastRequest
 	viewer  proxy.Viewer
