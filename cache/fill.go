@@ -107,7 +107,6 @@ func (c *Cache) joinFill(
 // run sends the origin request, publishes the result and reads the body into the cache. It outlives the request that
 // started it.
 func (f *cacheFill) run() {
-	proxy.GrowStack()
 	defer proxy.Recover(f.c.log, proxy.ScopeFill, f.abort)
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onEarlyHints})
 	ctx, idle := withIdleTimeout(ctx, f.c.opt.Timeout)

@@ -78,7 +78,6 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if records, ok := r.Context().Value(connContextKey{}).(*recordBatcher); ok {
-		proxy.GrowStack() // each stream has a new goroutine
 		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle}
 		if r.Method != http.MethodHead { // its body is discarded
 			h2.records = records
@@ -154,9 +153,9 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 		defer public.adapt(http.StatusOK) // for a handler that writes nothing
 		w = public
 	}
-	if ctx = proxy.WithStopper(ctx, s); r.ContentLength == 0 {
+	if ctx = proxy.WithStopper(ctx, s); isInline {
 		*r = *r.WithContext(ctx) // saves an allocation
-	} else { // a handler may replace Body, from which net/http learns that the connection has unread bytes
+	} else { // net/http reads its Request again, such as Body to find unread bytes, and a handler may change that
 		r = r.WithContext(ctx)
 	}
 	f.cfg.Handler.ServeHTTP(w, r)
