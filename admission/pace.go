@@ -83,6 +83,7 @@ func (w *responseWriter) waitForChunk(n int64) (int64, error) {
 	if wait <= 0 {
 		return n, nil
 	}
+	_ = w.rc.Flush() // or small chunks would collect in a buffer; the next write reports an error
 	began := time.Now()
 	w.setDeadline(time.Time{})
 	ctx := w.req.Context()

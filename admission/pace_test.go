@@ -76,6 +76,19 @@ func TestPaceNumbered(t *testing.T) {
 }
 
 // The pacer holds any rate to within 5% over ten seconds.
+// A chunk reaches the viewer before the pause that follows it, however small it is.
+func TestPacedChunksAreFlushed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMiddleware(handlerFunc{}, &Options{Pace: 100e3, Burst: 1}, newStreamIndex(), nil).(*middleware)
+		rec := httptest.NewRecorder()
+		w := m.newWriter(rec, httptest.NewRequest(http.MethodGet, "/movie.mp4", nil))
+		w.Header().Set("Content-Length", strconv.Itoa(3*minChunk))
+		if _, err := w.Write(make([]byte, 3*minChunk)); err != nil || !rec.Flushed {
+			t.Errorf("error %v, flushed %v", err, rec.Flushed)
+		}
+	})
+}
+
 func TestPacerRate(t *testing.T) {
 	f := func(r proxy.BitRate, write int64) {
 		t.Helper()
