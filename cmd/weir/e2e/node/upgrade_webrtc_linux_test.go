@@ -31,7 +31,14 @@ func TestUpgradeKeepsWebRTCSessions(t *testing.T) {
 		log, _ := os.ReadFile(r.log)
 		return bytes.Count(log, []byte("configuration reloaded")) >= 2 // before and after
 	})
-	viewers = append(viewers, watch("udp"))
+	var late *rtcPeer
+	proxytest.WaitFor(t, "an answer of the new process", func() bool {
+		late, err = sendOffer(t, rtcclient.Options{URL: base + "/whep"})
+		sessions, _ := harness.Metric(r.host+harness.AdminPort, `weir_front_connections{protocol="webrtc"}`)
+		return err == nil && sessions > 0
+	})
+	late.connect(t)
+	viewers = append(viewers, late)
 	awaitMoreVideo(t, viewers...)
 	for _, v := range viewers {
 		v.awaitRetransmission(t)

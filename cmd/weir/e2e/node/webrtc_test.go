@@ -175,10 +175,15 @@ func connectPeer(t testing.TB, o rtcclient.Options) (p *rtcPeer) {
 		p, err = sendOffer(t, o)
 		return err == nil
 	})
+	p.connect(t)
+	return p
+}
+
+func (p *rtcPeer) connect(t testing.TB) {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	proxytest.Must(t, p.Connect(ctx))
-	return p
 }
 
 // publishCamera publishes until stop is called. Each slice ends with mark. It sends a keyframe only when it is asked.
