@@ -70,15 +70,15 @@ func (s *Server) newSession(v *proxy.Viewer, o *offer, identity *dtlssrtp.Identi
 		id: rand.Text(), server: s, agent: newAgent(), done: make(chan struct{}), leave: leave, bundle: o.bundle(),
 		log: s.cfg.Log.WithLazy(zap.String("path", v.Path), zap.Stringer("address", v.Addr)),
 	}
-	if err := s.add(c, v.Addr.Addr()); err != nil {
-		leave()
-		return nil, err
-	}
 	c.ctx, c.stop = context.WithCancelCause(ctx)
 	c.dtls = dtlssrtp.NewConn(dtlssrtp.Config{
 		Identity: identity, Peer: o.fingerprint, IsClient: o.isPassive,
 		Send: c.send, OnClose: func() { c.stop(errClosed) },
 	})
+	if err := s.add(c, v.Addr.Addr()); err != nil { // last, because an upgrade may stop it from here on
+		leave()
+		return nil, err
+	}
 	return c, nil
 }
 
