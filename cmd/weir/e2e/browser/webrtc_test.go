@@ -16,7 +16,8 @@ var webrtcFlags = []string{
 
 func startWebRTCNode(t testing.TB, more ...string) (n *edge.Node, base string) {
 	n, _ = harness.StartEdge(t, append([]string{
-		"-http", "127.0.0.1:0", "-webrtc", "127.0.0.1:0", "-publish", "/in/", "-drain.notice", "0s", "-drain.timeout", "1s",
+		"-http", "127.0.0.1:0", "-webrtc", "127.0.0.1:0", "-publish", "/in/", "-admission.shed-cpu", "0",
+		"-drain.delay", "0s", "-drain.timeout", "1s",
 	}, more...)...)
 	return n, "http://" + n.Front.HTTPAddr().String()
 }
@@ -54,7 +55,7 @@ window.look = async () => {
 	for (const s of all.values()) {
 		if (s.type === 'inbound-rtp') look[s.kind] = s;
 		const pair = all.get(s.selectedCandidatePairId);
-		if (pair) look.path = {...all.get(pair.remoteCandidateId), localPort: all.get(pair.localCandidateId).port};
+		if (pair) look.path = {...all.get(pair.remoteCandidateId), localPort: all.get(pair.localCandidateId)?.port};
 	}
 	return look;
 };

@@ -14,7 +14,7 @@ import (
 // A WHIP publisher and its viewers stay with the old process, while the new one serves a new viewer on the same port.
 func TestUpgradeKeepsWebRTCSessions(t *testing.T) {
 	t.Parallel()
-	r := newUpgradeTestbed(t, "-webrtc", harness.FreeUDPAddr(t), "-origin.timeout", "1m", "-splitter.timeout", "1m")
+	r := newUpgradeTestbed(t, append([]string{"-webrtc", harness.FreeUDPAddr(t)}, busyMachineFlags...)...)
 	base := "http://" + r.host + harness.HTTPPort + "/pushed/a"
 	publishCamera(t, rtcclient.Options{URL: base + "/whip"}, 0xaa)
 	watch := func(network string) *rtcPeer {
@@ -27,7 +27,7 @@ func TestUpgradeKeepsWebRTCSessions(t *testing.T) {
 		t.Fatalf("upgrade: %v, %s", err, out)
 	}
 	r.stopAtCleanup(pid)
-	proxytest.WaitFor(t, "the old process has released the port", func() bool {
+	proxytest.WaitFor(t, "the old process has released the admin API", func() bool {
 		log, _ := os.ReadFile(r.log)
 		return bytes.Count(log, []byte("configuration reloaded")) >= 2 // before and after
 	})

@@ -37,10 +37,15 @@ import (
 	"weir/proxy/rtp"
 )
 
-var webrtcFlags = []string{
-	"-http", "127.0.0.1:0", "-webrtc", "127.0.0.1:0", "-publish", "/in/", "-drain.notice", "0s", "-drain.timeout", "1s",
-	"-origin.timeout", "1m", "-splitter.timeout", "1m", "-splitter.wait", "5m",
+// busyMachineFlags keep an edge from refusing or disconnecting peers when the machine is overloaded or pauses.
+var busyMachineFlags = []string{
+	"-origin.timeout", "1m", "-request-timeout", "1m", "-splitter.timeout", "1m", "-splitter.write-timeout", "1m",
+	"-splitter.reconnect-timeout", "5m", "-admission.shed-cpu", "0",
 }
+
+var webrtcFlags = slices.Concat(busyMachineFlags, []string{
+	"-http", "127.0.0.1:0", "-webrtc", "127.0.0.1:0", "-publish", "/in/", "-drain.delay", "0s", "-drain.timeout", "1s",
+})
 
 func startWebRTC(t testing.TB, more ...string) (n *edge.Node, base string) {
 	n, _ = harness.StartEdge(t, slices.Concat(webrtcFlags, more)...)
@@ -340,7 +345,7 @@ func TestWebRTCInCluster(t *testing.T) {
 	key, seed := proxytest.File(t, "key", bytes.Repeat([]byte("ab"), 32)), proxytest.Host()+harness.GossipPort
 	start := func(name, listen string) (base string) {
 		n := harness.StartNode(t, slices.Concat(webrtcFlags, []string{
-			"-origin", origin.URL(), "-splitter.lag", "1m", "-admission.shed-cpu", "0", "-drain.delay", "0s",
+			"-origin", origin.URL(),
 			"-cluster.listen", listen, "-cluster.join", seed, "-cluster.name", name, "-cluster.key-file", key,
 		})...)
 		return "http://" + n.Front.HTTPAddr().String()
@@ -613,7 +618,7 @@ func TestDrainWaitsForWebRTCSessions(t *testing.T) {
 	c := edge.NewConfig("weir")
 	proxytest.Must(t, c.Parse(slices.Concat(webrtcFlags, []string{
 		"-http", proxytest.ClosedAddr(t), "-rtsp", "", "-splitter.udp", "", "-admin", "127.0.0.1:0",
-		"-drain.delay", "0s", "-drain.timeout", "1h",
+		"-drain.timeout", "1h",
 	})))
 	n, err := edge.New(c, proxytest.Logger(t), zap.NewAtomicLevel())
 	proxytest.Must(t, err)
