@@ -32,7 +32,8 @@ func newPair(t testing.TB, wrong int) (conns [2]*Conn) {
 		peer, err := ParseFingerprint(expected.Fingerprint)
 		proxytest.Must(t, err)
 		conns[i] = NewConn(Config{
-			Identity: ids[i], Peer: peer, IsClient: i == 0, Send: func(b []byte) { conns[1-i].Deliver(b) }, OnClose: func() {},
+			Identity: ids[i], Peer: peer, IsClient: i == 0,
+			Send: func(b []byte) { conns[1-i].Deliver(b) }, OnClose: func() {},
 		})
 		t.Cleanup(conns[i].Close)
 	}

@@ -35,8 +35,8 @@ func encode(t testing.TB, options string) string {
 const x264 = "-c:v libx264 -preset ultrafast -b:v 2M -minrate 2M -maxrate 2M -bufsize 1M"
 
 func publishFile(t testing.TB, n *edge.Node, file, target string) *proxytest.Process {
-	return proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "warning", "-re", "-stream_loop", "-1", "-i", file,
-		"-c", "copy", "-strict", "experimental", "-f", "rtsp", "-rtsp_transport", "tcp",
+	return proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "warning", "-re", "-stream_loop", "-1",
+		"-i", file, "-c", "copy", "-strict", "experimental", "-f", "rtsp", "-rtsp_transport", "tcp",
 		"rtsp://"+n.Front.RTSPAddr().String()+target))
 }
 
@@ -154,11 +154,12 @@ func addViewers(t testing.TB, url string, n int) []atomic.Int64 {
 // watchArrivals records when an RTSP viewer first sees each video timestamp, in Unix milliseconds.
 func watchArrivals(t testing.TB, url string) *sync.Map {
 	arrivals := new(sync.Map)
-	c, err := rtspclient.Open(t.Context(), rtspclient.Options{URL: url, Transport: "tcp", OnPacket: func(i int, p []byte) {
-		if i == 0 {
+	record := func(track int, p []byte) {
+		if track == 0 {
 			arrivals.LoadOrStore(rtp.Timestamp(p), float64(time.Now().UnixMilli()))
 		}
-	}})
+	}
+	c, err := rtspclient.Open(t.Context(), rtspclient.Options{URL: url, Transport: "tcp", OnPacket: record})
 	proxytest.Must(t, err)
 	proxytest.Go(t, func(ctx context.Context) { c.Run(ctx) })
 	return arrivals
@@ -177,7 +178,8 @@ func measureLoss(t *testing.T) {
 		line.percent.Store(percent)
 		b.wait(10 * time.Second)
 		r := b.awaitWHEP(1)
-		gap, samples := r.longestGap(len(before.Frames)-1), r.Audio.TotalSamplesReceived-before.Audio.TotalSamplesReceived
+		gap := r.longestGap(len(before.Frames) - 1)
+		samples := r.Audio.TotalSamplesReceived - before.Audio.TotalSamplesReceived
 		concealed := (r.Audio.ConcealedSamples - before.Audio.ConcealedSamples) / samples
 		t.Logf("%d %% loss: longest freeze %.0f ms, %d frames, %.1f %% of %.1f s of audio concealed; %+v", percent, gap,
 			r.Video.FramesDecoded-before.Video.FramesDecoded, 100*concealed, samples/48000, r.Video)

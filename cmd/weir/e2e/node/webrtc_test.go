@@ -280,8 +280,9 @@ func TestWHEP(t *testing.T) {
 			wantText(t, string(status), warning)
 			p.await(t, "a keyframe after its SPS, and a sender report", func() bool {
 				isKey := func(pkt []byte) bool { return rtp.H264.IsKey(rtp.Payload(pkt)) }
-				return slices.ContainsFunc(p.video, isKey) && countOf[*rtcp.SenderReport](p.feedback) > 0 &&
-					slices.ContainsFunc(p.video, func(pkt []byte) bool { return rtp.H264.HasParameterSets(rtp.Payload(pkt)) })
+				hasSets := func(pkt []byte) bool { return rtp.H264.HasParameterSets(rtp.Payload(pkt)) }
+				return slices.ContainsFunc(p.video, isKey) && slices.ContainsFunc(p.video, hasSets) &&
+					countOf[*rtcp.SenderReport](p.feedback) > 0
 			})
 			p.awaitRetransmission(t)
 			p.awaitRestart(t, n)
@@ -311,7 +312,8 @@ func TestWHIPFailover(t *testing.T) {
 		[]*edgetest.Watcher{edgetest.Watch(t, "rtsp://"+n.Front.RTSPAddr().String()+"/in/cam", "tcp")}, 1, 1)
 	primary.await(t, "feedback", func() bool {
 		return countOf[*rtcp.ReceiverEstimatedMaximumBitrate](primary.feedback) > 0 &&
-			countOf[*rtcp.ReceiverReport](primary.feedback) > 0 && countOf[*rtcp.PictureLossIndication](primary.feedback) > 0
+			countOf[*rtcp.ReceiverReport](primary.feedback) > 0 &&
+			countOf[*rtcp.PictureLossIndication](primary.feedback) > 0
 	})
 	publishCamera(t, rtcclient.Options{URL: base + "/in/cam/whip?backup=1", Passive: true, Network: "tcp"}, 0xbb)
 	stop()
@@ -396,9 +398,10 @@ func TestWebRTCSignaling(t *testing.T) {
 	wantText(t, p.Response.Header.Get("Access-Control-Expose-Headers"), "Location", "ETag", "Link")
 	session, tag := p.Location().String(), p.Response.Header.Get("ETag")
 	for url, method := range map[string]string{whep: "POST", base + "/in/cam/whip": "POST", session: "PATCH"} {
-		h, _ := exchange(t, 204, "OPTIONS", url, "", "Origin", "http://localhost", "Access-Control-Request-Method", method,
-			"Access-Control-Request-Headers", "authorization")
-		wantText(t, h.Get("Access-Control-Allow-Methods")+h.Get("Access-Control-Allow-Headers"), method, "authorization")
+		h, _ := exchange(t, 204, "OPTIONS", url, "", "Origin", "http://localhost",
+			"Access-Control-Request-Method", method, "Access-Control-Request-Headers", "authorization")
+		wantText(t, h.Get("Access-Control-Allow-Methods"), method)
+		wantText(t, h.Get("Access-Control-Allow-Headers"), "authorization")
 	}
 	patch := func(status int, match, body string) (http.Header, string) {
 		return exchange(t, status, "PATCH", session, body, "If-Match", match,
@@ -515,7 +518,8 @@ func TestWebRTCAdmission(t *testing.T) {
 			t.Errorf("%s: %v, want status %s", o.URL, err, status)
 		}
 	}
-	read, write := g.sign(t, admission.Claim{Path: "/in/cam"}), g.sign(t, admission.Claim{Path: "/in/cam", Publish: true})
+	read := g.sign(t, admission.Claim{Path: "/in/cam"})
+	write := g.sign(t, admission.Claim{Path: "/in/cam", Publish: true})
 	refused(rtcclient.Options{URL: base + "/in/cam/whip"}, "401")
 	refused(with("/in/cam/whip", read), "403")
 	refused(with("/in/other/whip", write), "403")
@@ -645,7 +649,8 @@ func TestLoadDrivesWHEP(t *testing.T) {
 	proxytest.Must(t, fs.Parse([]string{"-url", base + harness.LivePath + "/whep", "-viewers", "3", "-for", "10m"}))
 	proxytest.Must(t, options.Validate())
 	var report *load.Report
-	stop := proxytest.Go(t, func(ctx context.Context) { report = load.New(options).Run(ctx, load.NewBar(nil, time.Hour)) })
+	bar := load.NewBar(nil, time.Hour)
+	stop := proxytest.Go(t, func(ctx context.Context) { report = load.New(options).Run(ctx, bar) })
 	proxytest.WaitFor(t, "all viewers to be sent two GOPs", func() bool {
 		viewers := harness.OnlyFeed(n).Viewers
 		return len(viewers) == 3 && min(viewers[0].SentBytes, viewers[1].SentBytes, viewers[2].SentBytes) > 100e3

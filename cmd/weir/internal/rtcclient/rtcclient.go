@@ -69,7 +69,8 @@ func Offer(ctx context.Context, opt Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{
-		opt: opt, ufrag: rand.Text()[:8], password: rand.Text(), checked: make(chan struct{}), keyed: make(chan struct{}),
+		opt: opt, ufrag: rand.Text()[:8], password: rand.Text(),
+		checked: make(chan struct{}), keyed: make(chan struct{}),
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, opt.URL, strings.NewReader(c.offer(id)))
 	if err != nil {

@@ -40,7 +40,8 @@ func codecOf(m sdp.Media) (c codecSpec, ok bool) {
 func (s *section) find(c codecSpec, fmtp string) (best *sdp.Format) {
 	for i := range s.formats {
 		f := &s.formats[i]
-		if s.kind != c.kind || !c.matches(*f) || c.encoding == "H264" && parameter(f.Fmtp, "packetization-mode") != "1" {
+		if s.kind != c.kind || !c.matches(*f) ||
+			c.encoding == "H264" && parameter(f.Fmtp, "packetization-mode") != "1" {
 			continue
 		}
 		if profile(f.Fmtp) == profile(fmtp) {

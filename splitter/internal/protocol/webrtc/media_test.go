@@ -250,7 +250,8 @@ func TestReceiver(t *testing.T) {
 	for _, pkt := range [][]byte{rtpPacket(65534, 0, false, 0xa), extended, padding, rtpPacket(3, 0, false, 0xd)} {
 		r.push(pkt, now)
 	}
-	if nacks := fmt.Sprint(r.nacks(now), r.nacks(now), r.nacks(now.Add(nackInterval))); nacks != "[65535 2] [] [65535 2]" {
+	nacks := fmt.Sprint(r.nacks(now), r.nacks(now), r.nacks(now.Add(nackInterval)))
+	if nacks != "[65535 2] [] [65535 2]" {
 		t.Errorf("NACKs: %s", nacks)
 	}
 	r.push(rtpPacket(65535, 0, false, 0xb), now)

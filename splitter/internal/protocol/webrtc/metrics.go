@@ -29,7 +29,8 @@ func newMetrics(reg prometheus.Registerer) metrics {
 		}),
 		failures: with.NewCounterVec(prometheus.CounterOpts{
 			Name: "weir_webrtc_failures_total",
-			Help: "WebRTC sessions that failed: ice if the port was never reached, dtls, or consent if the peer vanished.",
+			Help: "WebRTC sessions that failed: ice if the port was never reached, dtls, " +
+				"or consent if the peer vanished.",
 		}, []string{"stage"}),
 	}
 	for _, stage := range []string{stageICE, stageDTLS, stageConsent} {

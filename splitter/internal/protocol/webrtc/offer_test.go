@@ -57,8 +57,8 @@ func TestCodecChoice(t *testing.T) {
 		{"audio", sdp.Format{Encoding: "PCMU", ClockRate: 16000}, -1},
 		{"audio", sdp.Format{Encoding: "OPUS", ClockRate: 48000, Channels: "2"}, 111},
 	} {
-		got := -1
-		if s := must(parseOffer([]byte(browserOffer))).acceptTrack(sdp.Media{Type: c.kind, Format: c.format}); s != nil {
+		got, o := -1, must(parseOffer([]byte(browserOffer)))
+		if s := o.acceptTrack(sdp.Media{Type: c.kind, Format: c.format}); s != nil {
 			got = s.chosen.PayloadType
 		}
 		if got != c.want {

@@ -71,7 +71,8 @@ func (o *output) newStream() *stream {
 	s.video, s.audio = s.choose(media, "video"), s.choose(media, "audio")
 	if s.video != nil {
 		s.repacketizer = repacketizer{
-			codec: rtp.CodecOf(s.video.Encoding), sets: rtp.ParseParameterSets(s.video.Fmtp), emit: s.video.log.addVideo,
+			codec: rtp.CodecOf(s.video.Encoding), sets: rtp.ParseParameterSets(s.video.Fmtp),
+			emit: s.video.log.addVideo,
 		}
 	}
 	s.leave = src.Join(s)

@@ -22,8 +22,8 @@ import (
 const (
 	// maxQueued is how many packets may wait for a publisher's goroutine.
 	maxQueued = 1024
-	// keyframeInterval is how often a publisher is asked for a keyframe. Browsers send none otherwise, and the GOP cache
-	// and HLS need them. A request that had no effect is repeated after pliInterval.
+	// keyframeInterval is how often a publisher is asked for a keyframe. Browsers send none otherwise, and the GOP
+	// cache and HLS need them. A request that had no effect is repeated after pliInterval.
 	keyframeInterval = 2 * time.Second
 	pliInterval      = 500 * time.Millisecond
 	// bitrateLimit is the bandwidth that REMB announces, in bits per second. It is for senders without transport-wide
@@ -87,7 +87,9 @@ func newPublisher(c *session, client *proxy.Viewer, o *offer) (e endpoint, err e
 }
 
 func (p *publisher) addTrack(s *section) {
-	r := &receiver{payloadType: uint8(s.chosen.PayloadType), clockRate: s.chosen.ClockRate, holdTimeout: audioHoldTimeout}
+	r := &receiver{
+		payloadType: uint8(s.chosen.PayloadType), clockRate: s.chosen.ClockRate, holdTimeout: audioHoldTimeout,
+	}
 	p.arrivals.extension = cmp.Or(s.twccID, p.arrivals.extension) // the same in all sections of a bundle
 	if p.tracks = append(p.tracks, r); s.kind == "video" {
 		p.video, r.holdTimeout = r, videoHoldTimeout

@@ -13,7 +13,7 @@ import (
 const twccURI = "http://www.ietf.org/id/draft-holmer-rmcat-transport-wide-cc-extensions-01"
 
 const (
-	// twccInterval is how often arrivals are reported.
+	// twccInterval is the least time between two reports. They are sent at the next feedbackInterval.
 	twccInterval = 50 * time.Millisecond
 	// maxArrivals is how many sequence numbers one report covers, so that it fits into a datagram.
 	maxArrivals = 480
@@ -36,10 +36,14 @@ type arrivalLog struct {
 
 // add records an authentic RTP packet. One that has already been reported as missing stays so.
 func (l *arrivalLog) add(pkt []byte, at time.Time) {
-	if _, err := l.header.Unmarshal(pkt); err != nil || l.extension == 0 || len(l.header.GetExtension(l.extension)) < 2 {
+	if _, err := l.header.Unmarshal(pkt); err != nil || l.extension == 0 {
 		return
 	}
-	seq := binary.BigEndian.Uint16(l.header.GetExtension(l.extension))
+	number := l.header.GetExtension(l.extension)
+	if len(number) < 2 {
+		return
+	}
+	seq := binary.BigEndian.Uint16(number)
 	if l.start.IsZero() {
 		l.start, l.base = at, seq
 	}
@@ -63,14 +67,17 @@ func (l *arrivalLog) report(now time.Time) rtcp.Packet {
 	reference := l.ticks[first] / ticksPerReference
 	b := []byte{0x80 | rtcp.FormatTCC, byte(rtcp.TypeTransportSpecificFeedback), 0, 0}
 	for _, word := range []uint32{
-		feedbackSSRC, l.header.SSRC, uint32(l.base)<<16 | uint32(len(l.ticks)), uint32(reference)<<8 | uint32(l.reports),
+		feedbackSSRC, l.header.SSRC,
+		uint32(l.base)<<16 | uint32(len(l.ticks)),
+		uint32(reference)<<8 | uint32(l.reports),
 	} {
 		b = binary.BigEndian.AppendUint32(b, word)
 	}
 	b = appendArrivals(b, l.ticks, reference*ticksPerReference)
 	b = append(b, make([]byte, -len(b)&3)...)
 	binary.BigEndian.PutUint16(b[2:], uint16(len(b)/4-1))
-	l.base, l.ticks, l.reports, l.reportAt = l.base+uint16(len(l.ticks)), l.ticks[:0], l.reports+1, now.Add(twccInterval)
+	l.base, l.ticks = l.base+uint16(len(l.ticks)), l.ticks[:0]
+	l.reports, l.reportAt = l.reports+1, now.Add(twccInterval)
 	return new(rtcp.RawPacket(b))
 }
 

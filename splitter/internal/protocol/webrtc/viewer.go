@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// restartInterval is how often a viewer may start again at the last keyframe. A browser that cannot decode asks every
-	// 200 ms. The first request is served sooner, since it usually means that the first packet was lost.
+	// restartInterval is how often a viewer may start again at the last keyframe. A browser that cannot decode asks
+	// every 200 ms. The first request is served sooner, since it usually means that the first packet was lost.
 	restartInterval   = time.Second
 	firstRestartDelay = 150 * time.Millisecond
 	// maxResendCredit is how many bytes a viewer can have retransmitted at once. It earns half of what it is sent.
@@ -238,7 +238,9 @@ func (v *viewer) sendReports(b *netio.PortBatch, now time.Time) {
 			continue
 		}
 		if _, ntp, timestamp, ok := rtp.ParseSenderReport(reports[s.number]); ok {
-			r := rtp.SenderReport{SSRC: s.ssrc, Time: rtp.FromNTP(ntp), RTP: timestamp, Packets: s.packets, Octets: s.octets}
+			r := rtp.SenderReport{
+				SSRC: s.ssrc, Time: rtp.FromNTP(ntp), RTP: timestamp, Packets: s.packets, Octets: s.octets,
+			}
 			v.agent.selected.Load().send(b, v.keys.Encrypt(r.Append(nil, cname)))
 		}
 	}
