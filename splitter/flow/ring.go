@@ -66,7 +66,7 @@ func (r *packetRing) setShift(shift uint32) { r.tail.shifts[r.tail.n-1] = shift 
 
 // slabBursts is about how many bursts a slab holds. Larger slabs waste memory at both ends of the ring, and smaller ones
 // between them.
-const slabBursts = 12
+const slabBursts = 8
 
 // addSlab starts a new slab of at least need bytes. Its index has room for packets of half the size of those in the
 // previous slab. With smaller ones, it runs out of entries before it is full.

@@ -13,7 +13,7 @@ import (
 // headroom is therefore the largest of these, but never more than Go's default.
 const (
 	minGCHeadroom   = 20 << 20 // bytes
-	scannedHeadroom = 3        // times the bytes that a collection scans
+	scannedHeadroom = 2        // times the bytes that a collection scans
 	minGCPercent    = 10       // of the live heap
 )
 

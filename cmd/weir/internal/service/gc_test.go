@@ -13,7 +13,7 @@ func TestGCPercent(t *testing.T) {
 		{"small", 12 * MiB, 2 * MiB, 100},
 		{"mostly pointers", 900 * MiB, 600 * MiB, 100},
 		{"some media", 80 * MiB, 4 * MiB, 25},
-		{"media and many viewers", 600 * MiB, 60 * MiB, 30},
+		{"media and many viewers", 600 * MiB, 60 * MiB, 20},
 		{"nearly all media", 4000 * MiB, 20 * MiB, 10},
 	} {
 		if got := gcPercent(c.live, c.scanned); got != c.want {
