@@ -88,6 +88,9 @@ func newStreamList(live, watched []listedStream, limit uint) streamList {
 		}
 	}
 	for _, w := range watched {
+		if strings.HasSuffix(w.Path, "/(publisher)") { // the slot of a stream's publisher
+			continue
+		}
 		path, _, _ := strings.Cut(w.Path, "?")
 		if i, ok := index[path]; !ok {
 			l.Streams = append(l.Streams, w)

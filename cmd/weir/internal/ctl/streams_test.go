@@ -16,7 +16,7 @@ func TestStreamsTable(t *testing.T) {
 			"tracks": [{"codec": "H.264", "width": 640, "height": 360}, {"codec": "AAC"}]},
 		{"path": "/c", "state": "failed", "reason": "not_found", "last_error": "404"}]`), &live))
 	proxytest.Must(t, json.Unmarshal([]byte(`[
-		{"path": "/b", "viewers": 1}, {"path": "/vod", "viewers": 2}]`), &watched))
+		{"path": "/b", "viewers": 1}, {"path": "/b/(publisher)", "viewers": 1}, {"path": "/vod", "viewers": 2}]`), &watched))
 	l := newStreamList(live, watched, 0)
 	table := l.table()
 	for i, want := range []string{
