@@ -85,6 +85,8 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	if o.WebRTC {
 		options, _ := webrtc.ParseOptions(o.WebRTCAddress, o.ICEServers) // valid
 		env.WebRTC = &options
+	} else if o.WebRTCAddress != "" || o.ICEServers != "" {
+		env.Log.Warn("-webrtc.address and -webrtc.ice-server have no effect without -webrtc, such as -webrtc :8189")
 	}
 	if err := setUpUDP(env, o); err != nil {
 		return nil, err

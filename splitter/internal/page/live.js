@@ -92,7 +92,7 @@ class Player {
 		try {
 			const started = this.startWebRTC(session).catch(() => false);
 			if (!await Promise.race([started, aborted, late])) {
-				counters.withoutWebRTC ||= 'it has shown no frame in time';
+				counters.withoutWebRTC ||= 'it has shown no frame in time; its port may be unreachable';
 				return;
 			}
 			signal.throwIfAborted();

@@ -36,6 +36,13 @@ func codecOf(m sdp.Media) (c codecSpec, ok bool) {
 	return codecs[i], true
 }
 
+// hasUnusualRate reports whether WebRTC carries the codec of a track, but not with its clock rate or channels.
+func hasUnusualRate(m sdp.Media) bool {
+	_, ok := codecOf(m)
+	isNamed := func(c codecSpec) bool { return strings.EqualFold(m.Encoding, c.encoding) }
+	return !ok && slices.ContainsFunc(codecs, isNamed)
+}
+
 // find returns the section's best format for a codec, or nil. fmtp describes the stream, and may be empty.
 func (s *section) find(c codecSpec, fmtp string) (best *sdp.Format) {
 	for i := range s.formats {

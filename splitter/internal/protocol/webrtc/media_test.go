@@ -331,3 +331,16 @@ func FuzzReceiver(f *testing.F) {
 		r.report(now)
 	})
 }
+
+func TestHasUnusualRate(t *testing.T) {
+	for format, want := range map[sdp.Format]bool{
+		{Encoding: "PCMU", ClockRate: 8000}:                false,
+		{Encoding: "PCMU", ClockRate: 16000}:               true,
+		{Encoding: "PCMA", ClockRate: 8000, Channels: "2"}: true,
+		{Encoding: "MPEG4-GENERIC", ClockRate: 48000}:      false,
+	} {
+		if got := hasUnusualRate(sdp.Media{Type: "audio", Format: format}); got != want {
+			t.Errorf("%+v: %v, want %v", format, got, want)
+		}
+	}
+}

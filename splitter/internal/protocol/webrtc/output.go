@@ -27,8 +27,8 @@ type stream struct {
 	*output
 	flow         *flow.Flow
 	viewers      *flow.ReceiverGroup
-	video, audio *track // nil if the feed has none that WebRTC carries
-	omitted      live.TrackSelection
+	video, audio *track                // nil if the feed has none that WebRTC carries
+	selections   []live.TrackSelection // one for each kind
 
 	ctx  context.Context // done when its viewers must leave
 	stop context.CancelCauseFunc
@@ -67,7 +67,6 @@ func (o *output) newStream() *stream {
 	src, media := o.feed.Elementary()
 	s := &stream{output: o, flow: src, viewers: o.feed.NewGroup(), reader: src.NewHistoryReader()}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
-	s.omitted = live.TrackSelection{Feed: o.feed, Output: "WebRTC"}
 	s.video, s.audio = s.choose(media, "video"), s.choose(media, "audio")
 	if s.video != nil {
 		s.repacketizer = repacketizer{
@@ -85,7 +84,12 @@ func (o *output) newStream() *stream {
 // choose returns the first track of a kind that WebRTC carries, or else notes what is left out.
 func (s *stream) choose(media []sdp.Media, kind string) *track {
 	carries := func(m sdp.Media, _ []sdp.Media) bool { _, ok := codecOf(m); return ok }
-	s.omitted.Choose(s.feed.ElementaryTracks(), kind, carries)
+	selection := live.TrackSelection{Feed: s.feed, Output: "WebRTC"}
+	selection.Choose(s.feed.ElementaryTracks(), kind, carries)
+	if slices.ContainsFunc(selection.Omitted, hasUnusualRate) {
+		selection.Output += " with this sample rate or number of channels"
+	}
+	s.selections = append(s.selections, selection)
 	i := slices.IndexFunc(media, func(m sdp.Media) bool { return m.Type == kind && m.IsPlayable() && carries(m, nil) })
 	if i < 0 {
 		return nil
@@ -182,17 +186,19 @@ const minFramesSeen = 10
 func (s *stream) describe(report bool) (tracks []*track, warnings []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	selections := []live.TrackSelection{s.omitted}
+	selections := slices.Clip(s.selections)
 	switch r := &s.repacketizer; {
 	case s.video == nil:
 	case r.isUnusable:
 		selections = append(selections, live.TrackSelection{
 			Feed: s.feed, Output: "WebRTC because it has referenced B-frames", Omitted: []sdp.Media{s.video.Media},
 		})
-	case r.hasBFrames || r.frames < minFramesSeen && r.declaresBFrames():
+	case r.hasBFrames:
 		warnings = append(warnings, "WebRTC leaves out the B-frames of the video, which lowers its frame rate")
-		fallthrough
-	default:
+	case r.frames < minFramesSeen && r.declaresBFrames():
+		warnings = append(warnings, "the video may have B-frames, which WebRTC cannot carry")
+	}
+	if s.video != nil && !s.repacketizer.isUnusable {
 		tracks = append(tracks, s.video)
 	}
 	if s.audio != nil {
