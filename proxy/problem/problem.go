@@ -24,6 +24,7 @@ func New(status int, format string, args ...any) *Details {
 	}
 }
 
+// Error implements the error interface.
 func (d *Details) Error() string { return d.Detail }
 
 // Write sends the response.

@@ -60,7 +60,10 @@ type SourceError struct {
 	Err          error
 }
 
+// Error implements the error interface.
 func (e *SourceError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
 func (e *SourceError) Unwrap() error { return e.Err }
 
 // BadSourcef returns the error for a source that responds, but with something that cannot be played.

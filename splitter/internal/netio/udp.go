@@ -76,6 +76,7 @@ type DatagramBatch struct {
 	ports     []*PortBatch       // see For
 }
 
+// NewBatch returns an empty batch that sends RTP and RTCP through u. If u is nil, it serves only other ports; see For.
 func NewBatch(u *RTPSocketPair) *DatagramBatch {
 	if u == nil {
 		return &DatagramBatch{}

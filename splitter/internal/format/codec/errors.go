@@ -31,8 +31,10 @@ func NewTrackError(media, encoding string, reason error) *TrackError {
 	return &TrackError{media, Name(encoding), reason}
 }
 
+// Error implements the error interface.
 func (e *TrackError) Error() string { return e.Codec + " " + e.Media + ": " + e.Err.Error() }
 
+// Unwrap returns the cause.
 func (e *TrackError) Unwrap() error { return e.Err }
 
 // AppendUnsupported appends ErrUnsupported for the first playable track of a media type, if there is one.
