@@ -27,9 +27,9 @@ type videoFrame struct {
 	isKey     bool
 }
 
-// A repacketizer turns the RTP packets of any source into those that browsers decode. It splits them anew at
+// A repacketizer turns the RTP packets of any source into those that browsers decode. It fragments frames at
 // maxPayload, puts the parameter sets before each keyframe, and leaves out B-frames. It also removes the picture IDs of
-// VP8 and VP9, by which a browser would take a repeated GOP for old.
+// VP8 and VP9, which would make a browser discard a repeated GOP as stale.
 type repacketizer struct {
 	codec rtp.Codec
 	emit  func(videoFrame)
