@@ -14,6 +14,7 @@ import (
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol/hls"
+	"weir/splitter/internal/protocol/hlssource"
 	"weir/splitter/internal/protocol/mjpeg"
 	"weir/splitter/internal/protocol/progressive"
 	"weir/splitter/internal/protocol/rtmp"
@@ -63,7 +64,7 @@ var protocols = []registration{
 		},
 	},
 	{
-		formats: []fetch.StreamFormat{hls.Format},
+		formats: []fetch.StreamFormat{hlssource.Format},
 		serve: func(e *Dependencies, _ *Servers) {
 			hls.Register(hls.Config{
 				Feeds: e.Feeds, Router: e.Router, Gate: e.Gate,

@@ -1,6 +1,5 @@
-// Package hls reads live HLS playlists as sources, and serves feeds as low-latency HLS and DASH. In a cluster, a stream
-// is packaged only by the edge that pulls it from the origin; the other edges fetch from that one. See handover.go for
-// what happens when that edge changes.
+// Package hls serves feeds as low-latency HLS and DASH. In a cluster, a stream is packaged only by the edge that pulls
+// it from the origin; the other edges fetch from that one. See handover.go for what happens when that edge changes.
 //
 // Lock order: feedOutput.mu, playerSet.mu.
 package hls

@@ -1,4 +1,5 @@
-package hls
+// Package hlssource reads live HLS playlists as sources. Segments may be MPEG-TS, fragmented MP4 or packed audio.
+package hlssource
 
 import (
 	"bytes"
