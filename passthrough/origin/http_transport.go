@@ -78,7 +78,8 @@ func (t *syncTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // roundTrip sends req through transport. If a reused connection fails before the first byte of the response, the origin
-// has probably just closed it, and the request is repeated on another (RFC 9112 §9.3.1).
+// has probably just closed it, and the request is repeated (RFC 9112 §9.3.1). That happens once, on a new connection,
+// because the request itself may be what makes the origin close it (RFC 9110 §9.2.2).
 func roundTrip(transport originTransport, req *http.Request, arm armFunc) (*http.Response, error) {
 	t, ok := transport.(*syncTransport)
 	if !ok {
@@ -88,28 +89,28 @@ func roundTrip(transport originTransport, req *http.Request, arm armFunc) (*http
 	if !isSafe || req.Body != nil || req.Header["Upgrade"] != nil {
 		return t.duplex.RoundTrip(req.WithContext(arm()))
 	}
-	for {
-		c, err := t.conn(req.Context(), arm)
-		if err != nil {
-			return nil, err
-		}
+	if req.Context().Err() != nil {
+		return nil, context.Cause(req.Context())
+	}
+	if c := t.takeIdle(); c != nil {
 		res, err := c.roundTrip(req, arm)
 		if !errors.Is(err, errStaleConn) {
 			return res, err
 		}
-		req = req.WithContext(arm()) // the last attempt may have started the timeouts
+		req = req.WithContext(arm()) // the attempt may have started the timeouts
 	}
+	c, err := t.newConn(arm())
+	if err != nil {
+		return nil, err
+	}
+	return c.roundTrip(req, arm)
 }
 
-// conn returns an idle connection or a new one.
-func (t *syncTransport) conn(ctx context.Context, arm armFunc) (*httpConn, error) {
+// newConn opens a connection for the request with the context ctx.
+func (t *syncTransport) newConn(ctx context.Context) (*httpConn, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	if c := t.takeIdle(); c != nil {
-		return c, nil
-	}
-	ctx = arm()
 	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	d := &pendingDial{request: ctx, cancel: cancel, dialed: make(chan *httpConn), failed: make(chan error, 1)}
 	t.setPending(d, true)

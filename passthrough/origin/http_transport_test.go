@@ -210,9 +210,19 @@ func TestRequestIsRepeatedOnNewConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &scriptedOrigin{script: "<close>"}
 		c := s.transport(t, "pipe")
-		c.get("GET", "/a")
-		if got := c.get("GET", "/script"); got != "EOF" || s.conns.Load() != 2 {
+		var bodies []io.Reader
+		for range 5 {
+			res, err := c.send(t.Context(), "GET", "/a")
+			proxytest.Must(t, err)
+			bodies = append(bodies, res.Body)
+		}
+		_, err := io.ReadAll(io.MultiReader(bodies...))
+		proxytest.Must(t, err)
+		if got := c.get("GET", "/script"); got != "EOF" || s.conns.Load() != 6 {
 			t.Errorf("got %q after %d connections, want one retry", got, s.conns.Load())
+		}
+		if synctest.Wait(); s.open.Load() != 4 {
+			t.Errorf("%d of 5 idle connections are left, want 4", s.open.Load())
 		}
 	})
 }
