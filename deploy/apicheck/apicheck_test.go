@@ -23,7 +23,7 @@ import (
 const moduleRoot = "../.."
 
 // releases are the commits whose exported API is a promise.
-var releases = []string{"255d6a9", "041f2c9"}
+var releases = []string{"255d6a9", "041f2c9", "01fd1061"}
 
 func TestReleasedAPIStillCompiles(t *testing.T) {
 	proxytest.Slow(t)
