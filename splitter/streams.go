@@ -19,7 +19,7 @@ import (
 func (s *Splitter) Running() []stream.ActiveStream { return s.env.Feeds.Running() }
 
 // SRTConnections returns the node's SRT connections, in no particular order.
-func (s *Splitter) SRTConnections() []stream.SRTConnection { return s.env.Feeds.SRTConnections() }
+func (s *Splitter) SRTConnections() []stream.SRTConnection { return s.servers.SRT.List() }
 
 // Snapshot returns the latest keyframe of a running stream. It starts no pull.
 func (s *Splitter) Snapshot(ctx context.Context, k stream.Key) (*stream.Snapshot, error) {

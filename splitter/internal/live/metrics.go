@@ -40,7 +40,7 @@ func (r *Registry) registerMetrics() {
 		refused: auto.NewCounterVec(counter("refused_total", "Requests refused."), []string{"reason"}),
 	}
 	r.paths = &streamMetricsCollector{reg: r, byLabel: map[string]*StreamCounters{}}
-	r.cfg.Metrics.MustRegister(r.paths, &r.srt)
+	r.cfg.Metrics.MustRegister(r.paths)
 	auto.NewCounterFunc(counter("sent_bytes_total", "Bytes of media sent to viewers."),
 		func() float64 { sent, _ := r.paths.totals(); return float64(sent) })
 	auto.NewCounterFunc(counter("past_dropped_total",
@@ -73,6 +73,9 @@ type StreamCounters struct {
 }
 
 type ingestCounters struct{ bytes, lostPackets uint64 }
+
+// Label returns the value of the stream label.
+func (c *StreamCounters) Label() string { return c.label }
 
 // Sent counts n bytes of media sent to viewers.
 func (c *StreamCounters) Sent(n int) { c.sent.Add(uint64(n)) }

@@ -70,7 +70,6 @@ type Registry struct {
 	negative   negativeCache
 	slots      pullSlots
 	providers  []StatusProvider
-	srt        srtConnections
 	start      chan *Feed    // hands a new feed to Run, whose context it runs in
 	draining   chan struct{} // closed by Drain
 	isLeaving  atomic.Bool   // set by Leave

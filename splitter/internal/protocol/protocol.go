@@ -112,12 +112,17 @@ var protocols = []registration{
 		pushes:    map[string]push.ParseFunc{"srt": srt.ParsePush},
 		listeners: srt.Listeners,
 		serve: func(e *Dependencies, s *Servers) {
+			s.SRT = srt.NewConnections(e.Feeds)
+			e.Metrics.MustRegister(s.SRT)
+			for _, p := range e.Pushes.Servers {
+				s.SRT.AddPush(p.Target)
+			}
 			server := srt.NewServer(srt.Config{
 				Feeds: e.Feeds, Publishers: e.Publishers, Gate: e.Gate, Log: e.Log, WriteTimeout: e.WriteTimeout,
-				Latency: e.SRTLatency, Passphrases: e.SRTPassphrases,
+				Latency: e.SRTLatency, Passphrases: e.SRTPassphrases, Connections: s.SRT,
 			})
 			s.ByProtocol["srt"] = proxy.ProtocolServer{ServePackets: server.ServePackets}
-			sources := srt.NewSources(e.Log)
+			sources := srt.NewSources(e.Log, s.SRT)
 			s.schemes["srt"], s.runners = sources.Open, append(s.runners, sources.Run)
 		},
 	},
@@ -169,6 +174,7 @@ type MulticastConfig = rtsp.MulticastConfig
 type Servers struct {
 	RTSP       *rtsp.Server                    // takes the RTSP connections of the front
 	ByProtocol map[string]proxy.ProtocolServer // take the clients of the other listeners
+	SRT        *srt.Connections
 	pushes     *serverPushes
 	schemes    map[string]live.OpenSourceFunc // sources that depend on a runner
 	runners    []func(context.Context)

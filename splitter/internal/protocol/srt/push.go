@@ -23,8 +23,9 @@ const (
 
 // A pushTarget is an SRT listener to which a stream is sent.
 type pushTarget struct {
-	url   source.SRT
-	delay time.Duration // before the next attempt
+	url         source.SRT
+	connections *Connections  // set by AddPush
+	delay       time.Duration // before the next attempt
 }
 
 // ParsePush implements push.ParseFunc for srt://.
@@ -39,6 +40,13 @@ func ParsePush(u *url.URL, options string) (push.Target, error) {
 		return nil, errors.New("a push calls a listener, and needs its host; use -srt for viewers that call")
 	}
 	return &pushTarget{url: parsed}, nil
+}
+
+// AddPush lists the connections of a push, if it is one of ParsePush. It must be called before the push runs.
+func (all *Connections) AddPush(target push.Target) {
+	if t, ok := target.(*pushTarget); ok {
+		t.connections = all
+	}
 }
 
 // String implements push.Target.
@@ -62,7 +70,7 @@ func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error
 		return err
 	}
 	defer c.Close()
-	defer f.WatchSRT(statusOf(c, f.Path, stream.SRTPush))()
+	defer t.connections.watch(c, f.Path, stream.SRTPush)()
 	p.Started()
 	return out.send(ctx, c, p.Sent, f.Counters.Jumped)
 }

@@ -39,6 +39,7 @@ const (
 type Config struct {
 	Feeds        *live.Registry
 	Publishers   *publish.Hub
+	Connections  *Connections
 	Gate         proxy.Admitter
 	Log          *zap.Logger
 	WriteTimeout time.Duration // how long a viewer may accept no data
@@ -131,7 +132,7 @@ func (s *Server) publish(ctx context.Context, r *srtconn.Request, v *proxy.Viewe
 	}
 	ctx, cancel := context.WithTimeout(p.Context(), mediaTimeout)
 	defer cancel()
-	src, err := openSource(ctx, c, s.cfg.Feeds.WatchSRT(statusOf(c, v.Path, stream.SRTPublisher)))
+	src, err := openSource(ctx, c, s.cfg.Connections.watch(c, v.Path, stream.SRTPublisher))
 	if err != nil {
 		p.Log().Warn("publisher disconnected before its stream began", zap.Error(err))
 		return
@@ -156,20 +157,7 @@ func (s *Server) play(ctx context.Context, r *srtconn.Request, v *proxy.Viewer) 
 	}
 	defer out.release()
 	if c := r.Accept(cfg); c != nil {
-		defer s.cfg.Feeds.WatchSRT(statusOf(c, v.Path, stream.SRTViewer))()
+		defer s.cfg.Connections.watch(c, v.Path, stream.SRTViewer)()
 		err = out.send(ctx, c, session.Meter.Sent, session.Meter.Jumped)
-	}
-}
-
-// statusOf returns the function for live.Registry.WatchSRT.
-func statusOf(c *srtconn.Conn, path string, role stream.SRTRole) func() stream.SRTConnection {
-	since, address := time.Now(), c.RemoteAddr().String()
-	return func() stream.SRTConnection {
-		s := c.Stats()
-		return stream.SRTConnection{
-			Path: path, Role: role, Address: address, Since: since, KeyBits: s.KeyBits,
-			Latency: s.Latency.Seconds(), RTT: s.RTT.Round(time.Microsecond).Seconds(),
-			Packets: s.Packets, Lost: s.Lost, Retransmitted: s.Retransmitted, Dropped: s.Dropped,
-		}
 	}
 }

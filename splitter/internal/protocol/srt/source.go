@@ -16,7 +16,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/source"
-	"weir/proxy/stream"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
@@ -25,15 +24,18 @@ import (
 
 // Sources opens srt:// sources, and holds the ports of those that listen.
 type Sources struct {
-	log     *zap.Logger
-	running sync.WaitGroup // the ports
+	log         *zap.Logger
+	connections *Connections
+	running     sync.WaitGroup // the ports
 
 	mu    sync.Mutex       // also guards the fields of each port
 	ports map[string]*port // by address; nil after Run
 }
 
 // NewSources returns a Sources without ports.
-func NewSources(log *zap.Logger) *Sources { return &Sources{log: log, ports: map[string]*port{}} }
+func NewSources(log *zap.Logger, connections *Connections) *Sources {
+	return &Sources{log: log, connections: connections, ports: map[string]*port{}}
+}
 
 // Run waits until ctx is done, and then closes the ports.
 func (s *Sources) Run(ctx context.Context) {
@@ -63,7 +65,7 @@ func (s *Sources) Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOpti
 	if err != nil {
 		return nil, classify(err)
 	}
-	unwatch := o.Feed.WatchSRT(statusOf(c, o.Feed.Path, stream.SRTSource))
+	unwatch := s.connections.watchSource(c, o.Feed)
 	return openSource(ctx, c, sync.OnceFunc(func() { release(); unwatch() }))
 }
 

@@ -1,0 +1,144 @@
+package srt
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weir/proxy/stream"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/srtconn"
+)
+
+// Connections lists the SRT connections of all streams, and is the collector of their metrics.
+type Connections struct {
+	feeds *live.Registry
+
+	mu    sync.Mutex // acquired before the lock of a connection
+	open  map[*connection]struct{}
+	ended map[series]totals // entries are never removed, since a counter must not decrease
+}
+
+type connection struct {
+	conn   *srtconn.Conn
+	series series
+	path   string
+	since  time.Time
+}
+
+func (c *connection) status() stream.SRTConnection {
+	s := c.conn.Stats()
+	return stream.SRTConnection{
+		Path: c.path, Role: c.series.role, Address: c.conn.RemoteAddr().String(), Since: c.since, KeyBits: s.KeyBits,
+		Latency: s.Latency.Seconds(), RTT: s.RTT.Round(time.Microsecond).Seconds(),
+		Packets: s.Packets, Lost: s.Lost, Retransmitted: s.Retransmitted, Dropped: s.Dropped,
+	}
+}
+
+type series struct {
+	label string
+	role  stream.SRTRole
+}
+
+type totals struct {
+	packets, lost, retransmitted, dropped uint64
+	connections                           int     // that are open
+	rtt                                   float64 // the longest of those
+}
+
+func (t totals) add(c stream.SRTConnection) totals {
+	t.packets += c.Packets
+	t.lost += c.Lost
+	t.retransmitted += c.Retransmitted
+	t.dropped += c.Dropped
+	return t
+}
+
+// NewConnections returns an empty list for the streams of feeds.
+func NewConnections(feeds *live.Registry) *Connections {
+	return &Connections{feeds: feeds, open: map[*connection]struct{}{}, ended: map[series]totals{}}
+}
+
+// watch shows a connection in the API and the metrics until done is called.
+func (all *Connections) watch(conn *srtconn.Conn, path string, role stream.SRTRole) (done func()) {
+	c := &connection{conn, series{all.feeds.Counters(path).Label(), role}, path, time.Now()}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.open[c] = struct{}{}
+	return func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		delete(all.open, c)
+		all.ended[c.series] = all.ended[c.series].add(c.status())
+	}
+}
+
+// watchSource is watch for the source of a feed. It leaves out the test of a source, which has a registry of its own.
+func (all *Connections) watchSource(conn *srtconn.Conn, f *live.Feed) (done func()) {
+	if !slices.Contains(all.feeds.AtPath(f.Path), f) {
+		return func() {}
+	}
+	return all.watch(conn, f.Path, stream.SRTSource)
+}
+
+// List returns the open connections, in no particular order.
+func (all *Connections) List() (list []stream.SRTConnection) {
+	all.mu.Lock()
+	open := slices.Collect(maps.Keys(all.open))
+	all.mu.Unlock()
+	for _, c := range open {
+		list = append(list, c.status())
+	}
+	return list
+}
+
+func srtDesc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("weir_srt_"+name, help, []string{"stream", "role"}, nil)
+}
+
+var (
+	srtOpen    = srtDesc("connections", "SRT connections of a stream. The role is publisher, source, viewer or push.")
+	srtRTT     = srtDesc("rtt_seconds", "The longest round-trip time of a stream's SRT connections.")
+	srtPackets = srtDesc("packets_total", "SRT data packets sent or received, each counted once.")
+	srtLost    = srtDesc("lost_packets_total", "SRT packets found missing, whether or not they were repaired.")
+	srtResent  = srtDesc("retransmitted_packets_total", "SRT retransmissions sent or received.")
+	srtDropped = srtDesc("dropped_packets_total", "SRT packets given up as too late, which damages the media.")
+)
+
+// Describe implements prometheus.Collector.
+func (*Connections) Describe(to chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{srtOpen, srtRTT, srtPackets, srtLost, srtResent, srtDropped} {
+		to <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (all *Connections) Collect(to chan<- prometheus.Metric) {
+	for series, t := range all.bySeries() {
+		send := func(d *prometheus.Desc, kind prometheus.ValueType, v float64) {
+			to <- prometheus.MustNewConstMetric(d, kind, v, series.label, string(series.role))
+		}
+		send(srtOpen, prometheus.GaugeValue, float64(t.connections))
+		send(srtRTT, prometheus.GaugeValue, t.rtt)
+		send(srtPackets, prometheus.CounterValue, float64(t.packets))
+		send(srtLost, prometheus.CounterValue, float64(t.lost))
+		send(srtResent, prometheus.CounterValue, float64(t.retransmitted))
+		send(srtDropped, prometheus.CounterValue, float64(t.dropped))
+	}
+}
+
+func (all *Connections) bySeries() map[series]totals {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	sums := maps.Clone(all.ended)
+	for c := range all.open {
+		status := c.status()
+		t := sums[c.series].add(status)
+		t.connections, t.rtt = t.connections+1, max(t.rtt, status.RTT)
+		sums[c.series] = t
+	}
+	return sums
+}
