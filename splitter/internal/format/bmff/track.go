@@ -1,6 +1,7 @@
 package bmff
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"time"
@@ -164,12 +165,15 @@ func (t *Track) nalUnits(data []byte) (all [][]byte) {
 		key, sets = key || t.codec.IsRandomAccess(u), sets || t.codec.HasParameterSets(u)
 		all = append(all, u)
 	}
-	if key && !sets {
-		at := 0
-		if codec.IsDelimiter(t.codec, all[0]) {
-			at = 1 // the access unit delimiter must stay first
-		}
-		return slices.Insert(all, at, t.sets...)
+	if !key || sets {
+		return all
 	}
-	return all
+	if !codec.IsDelimiter(t.codec, all[0]) {
+		return slices.Insert(all, 0, t.sets...)
+	}
+	// The access unit delimiter must stay first. Some encoders put the frame under its length, after a start code.
+	if delimiter, rest, _ := bytes.Cut(all[0], []byte{0, 0, 1}); len(rest) > 0 {
+		all = slices.Replace(all, 0, 1, bytes.TrimRight(delimiter, "\x00"), rest)
+	}
+	return slices.Insert(all, 1, t.sets...)
 }
