@@ -112,6 +112,7 @@ type Packager struct {
 type videoOutput struct {
 	*frames.VideoDepacketizer
 	track     int
+	declared  declaredRates
 	codec     fourCC
 	params    *frames.VideoParams // those in Packager.config
 	last      time.Duration       // the DTS of the last frame
@@ -121,6 +122,7 @@ type videoOutput struct {
 type audioOutput struct {
 	*frames.AudioDepacketizer
 	track    int
+	declared declaredRates
 	id       int    // for the metadata
 	head     []byte // of each frame
 	config   []byte // the AudioSpecificConfig in Packager.config
@@ -147,7 +149,7 @@ func NewPackager(src PacketReader, media []sdp.Media) (*Packager, error) {
 		}
 		if v, c := frames.NewVideoDepacketizer(m), videoFourCCs[rtp.CodecOf(m.Encoding)]; v != nil && c != "" &&
 			p.video == nil {
-			p.video = &videoOutput{VideoDepacketizer: v, track: i, codec: c}
+			p.video = &videoOutput{VideoDepacketizer: v, track: i, declared: ratesOf(m), codec: c}
 		}
 		if p.audio == nil {
 			p.audio = newAudioOutput(m, i)
@@ -165,7 +167,9 @@ func newAudioOutput(m *sdp.Media, track int) *audioOutput {
 	if d == nil {
 		return nil
 	}
-	a := &audioOutput{AudioDepacketizer: d, track: track, placer: timeline.GaplessAudioAligner{Rate: d.Rate}}
+	a := &audioOutput{
+		AudioDepacketizer: d, track: track, declared: ratesOf(m), placer: timeline.GaplessAudioAligner{Rate: d.Rate},
+	}
 	switch isG711 := d.Rate == 8000 && d.Channels <= 2; { // the low bits say 16 bits and stereo, and 44 kHz or less
 	case d.Voice == frames.AAC:
 		a.head = []byte{0xaf, packetFrame}
@@ -282,25 +286,15 @@ func (p *Packager) audioPTS(ts uint32) int64 {
 // configure replaces p.config after a change in either track.
 func (p *Packager) configure() {
 	c, metadata := &Config{}, amf0.ECMAArray{}
-	set := func(key string, n int) { metadata = append(metadata, amf0.ObjectEntry{Key: key, Value: float64(n)}) }
 	if v := p.video; v != nil && v.params != nil {
 		c.video = append(v.header(keyFrame, packetConfig, 0), mp4.VideoRecord(v.params)...)
-		id := 7
-		if v.codec != h264 {
-			id = int(binary.BigEndian.Uint32([]byte(v.codec)))
-		}
-		set("videocodecid", id)
-		set("width", v.params.Width)
-		set("height", v.params.High)
+		metadata = append(metadata, v.metadata()...)
 	}
 	if a := p.audio; a != nil {
 		a.config, c.audio, c.hasAudio = bytes.Clone(a.Config), a.configBody(), true
-		set("audiocodecid", a.id)
-		if a.Voice != frames.MPEG { // its RTP clock is not its sample rate
-			set("audiosamplerate", a.Rate)
-		}
+		metadata = append(metadata, a.metadata()...)
 	}
-	c.metadata, p.config = EncodeAMF("onMetaData", metadata), c
+	c.metadata, p.config = encodeMetadata(metadata), c
 }
 
 // configBody returns the body of the tag with the audio configuration, or nil if the codec needs none.

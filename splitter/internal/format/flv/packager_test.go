@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 )
 
@@ -85,6 +87,29 @@ func TestEachCodecSurvivesARoundTrip(t *testing.T) {
 	f(Audio, 4, "", "\x2f\xff\xfb\x14\x00"+strings.Repeat("\x00", 92))
 	f(Audio, 4, "", "\x72"+strings.Repeat("\xd5", 168))
 	f(Audio, 4, "", "\x83"+strings.Repeat("\xff", 336))
+}
+
+func TestMetadata(t *testing.T) {
+	f := func(videoLines, audioLines, want string) {
+		t.Helper()
+		session, err := sdp.Parse([]byte(codec.MediaSection("video", 96, "H264/90000", "") + videoLines +
+			codec.MediaSection("audio", 97, "MPEG4-GENERIC/48000", codec.AACFmtp([]byte(audioConfig[2:]))) + audioLines))
+		proxytest.Must(t, err)
+		p, err := NewPackager(nil, session.Media)
+		proxytest.Must(t, err)
+		p.video.params, err = frames.ParseVideoParams(rtp.H264, [][]byte{[]byte(sps), []byte(pps)})
+		proxytest.Must(t, err)
+		p.configure()
+		want = "[onMetaData [{videocodecid 7} {width 1920} {height 1080} " + want +
+			"{audiosamplerate 48000} {audiosamplesize 16} {audiochannels 2} {stereo true} {encoder Weir}]]"
+		if got := fmt.Sprint(DecodeAMF(p.config.metadata)); got != want {
+			t.Errorf("\n got %s\nwant %s", got, want)
+		}
+	}
+	f("", "", "{framerate 30} {audiocodecid 10} ") // from the SPS
+	f("a=framerate:NaN\n", "a=x-datarate:-1\n", "{framerate 30} {audiocodecid 10} ")
+	f("a=framerate:29.97\nb=AS:2500\n", "a=x-datarate:128\n",
+		"{framerate 29.97} {videodatarate 2500} {audiocodecid 10} {audiodatarate 128} ")
 }
 
 func TestBursts(t *testing.T) {
