@@ -17,6 +17,7 @@ import (
 
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/manifest"
 )
 
 // Prefix starts the name of every file in a manifest.
@@ -51,7 +52,8 @@ func (mux *Muxer) Manifest(ctx context.Context) (*hls.Response, error) {
 	if n := all[len(all)-1].Number; n > mux.newest {
 		mux.newest, mux.text = n, mux.render(all[len(all)-listed:])
 	}
-	return &hls.Response{Type: "application/dash+xml", Pieces: [][]byte{mux.text, manifestFooter()}}, nil
+	end := manifest.AppendLiveEnd(nil, time.Now())
+	return &hls.Response{Type: manifest.MPDType, Pieces: [][]byte{mux.text, end}}, nil
 }
 
 // ErrRetry is returned by Get for a segment that was completed during the request. The next manifest lists it.

@@ -1,10 +1,8 @@
 package dash
 
 import (
-	"encoding/xml"
 	"fmt"
 	"hash/crc32"
-	"math"
 	"strings"
 	"time"
 
@@ -12,6 +10,7 @@ import (
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/manifest"
 )
 
 // A period is a DASH Period: the segments that share an init segment. Its attributes never change, except for sapType.
@@ -19,29 +18,25 @@ import (
 type period struct {
 	initNumber int
 	id         string
-	start      time.Duration // since the Unix epoch
-	attributes []string      // Representation attributes, by track
-	sapType    int           // the highest among its video segments so far; 0 if one started without a keyframe
+	start      time.Duration        // since the Unix epoch
+	renditions []manifest.Rendition // by track
+	sapType    int                  // the highest among its video segments so far; 0 if one had no keyframe first
 }
 
 // render returns the manifest for the given segments, without its footer.
 func (mux *Muxer) render(all []hls.Segment) []byte {
-	target := mux.source.TargetDuration().Seconds()
+	target := mux.source.TargetDuration()
 	var window, longest time.Duration
 	for i := range all {
 		window += all[i].Lasts
 		longest = max(longest, all[i].Lasts)
 	}
-	var b strings.Builder
-	b.WriteString(xml.Header)
 	// Listed segments are complete, and players poll every half target duration, so a delay of two target durations is
 	// enough.
-	fmt.Fprintf(&b,
-		`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="dynamic"`+
-			` availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s" minimumUpdatePeriod="PT%.3gS"`+
-			` timeShiftBufferDepth="PT%.3fS" suggestedPresentationDelay="PT%.3gS"`+
-			` minBufferTime="PT%.3gS" maxSegmentDuration="PT%.3fS">`+"\n",
-		formatTime(time.Now()), target/2, max(window.Seconds(), 7*target), 2*target+1, target, longest.Seconds())
+	mpd := manifest.MPD{MinBufferTime: target, MaxSegmentDuration: longest, Live: &manifest.Live{
+		PublishTime: time.Now(), UpdateInterval: target / 2, TimeShiftDepth: max(window, 7*target),
+		PresentationDelay: 2*target + time.Second,
+	}}
 	var periods []*period
 	for from := 0; from < len(all); {
 		to := from + 1
@@ -51,20 +46,12 @@ func (mux *Muxer) render(all []hls.Segment) []byte {
 		p := mux.period(all[from:to])
 		p.updateSAPType(all[from:to])
 		periods = append(periods, p)
-		mux.writePeriod(&b, p, all[from:to])
+		mpd.Periods = append(mpd.Periods, mux.describePeriod(p, all[from:to]))
 		from = to
 	}
 	mux.periods = periods
-	return []byte(b.String())
+	return mpd.AppendMPD(nil)
 }
-
-// manifestFooter returns the end of the manifest, with the current time for players whose clock is wrong.
-func manifestFooter() []byte {
-	return []byte(`<UTCTiming schemeIdUri="urn:mpeg:dash:utc:direct:2014" value="` + formatTime(time.Now()) +
-		"\"/>\n</MPD>\n")
-}
-
-func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
 // period returns the period of the given segments, creating it if it is new. A muxer's first period starts at the Unix
 // epoch, so that another muxer of the same stream describes it identically.
@@ -81,7 +68,7 @@ func (mux *Muxer) period(all []hls.Segment) *period {
 		p.id += fmt.Sprintf("-%d", p.start/time.Millisecond)
 	}
 	for i := range all[0].Head.Tracks() {
-		p.attributes = append(p.attributes, representationAttrs(all, i))
+		p.renditions = append(p.renditions, describeTrack(all, i))
 	}
 	return p
 }
@@ -94,9 +81,8 @@ func (p *period) updateSAPType(all []hls.Segment) {
 	}
 }
 
-// representationAttrs returns the attributes of a track's Representation. The bandwidth is 25% above the peak of the
-// given segments.
-func representationAttrs(all []hls.Segment, track int) string {
+// describeTrack returns the rendition of a track. The bandwidth is 25% above the peak of the given segments.
+func describeTrack(all []hls.Segment, track int) manifest.Rendition {
 	t := all[0].Head.Tracks()[track]
 	var peak float64 // bits per second
 	var samples int
@@ -109,65 +95,46 @@ func representationAttrs(all []hls.Segment, track int) string {
 			samples, length = samples+n, length+seconds
 		}
 	}
-	attrs := fmt.Sprintf(`bandwidth="%d" codecs="%s"`, max(1, int(peak*5/4)), t.Codec)
-	if t.Width == 0 {
-		return attrs + fmt.Sprintf(` audioSamplingRate="%d"`, t.Hertz)
+	bandwidth := max(1, int64(peak*5/4))
+	r := manifest.Rendition{Codecs: t.Codec, Bandwidth: bandwidth, SampleRate: t.Hertz, Channels: t.Channels}
+	if t.Width > 0 {
+		rate := bmff.VideoFormatOf(t.Head).FrameRate(float64(samples) / length)
+		r.Video = manifest.NewVideo(t.Width, t.Height, t.Head, rate)
 	}
-	if d := codec.DisplayOf(t.Width, t.Height, t.Head); d.IsAnamorphic() {
-		attrs += fmt.Sprintf(` sar="%s"`, d.SAR())
-	}
-	return attrs + fmt.Sprintf(` width="%d" height="%d" frameRate="%s"`, t.Width, t.Height,
-		frameRate(bmff.VideoFormatOf(t.Head).FrameRate(float64(samples)/length)))
+	return r
 }
 
-// frameRate formats a frame rate as an integer, or else as a fraction.
-func frameRate(rate float64) string {
-	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 { // keep 29.97 distinct from 30
-		return fmt.Sprint(int(whole))
+// describePeriod returns a Period with one AdaptationSet per track.
+func (mux *Muxer) describePeriod(p *period, all []hls.Segment) manifest.Period {
+	described := manifest.Period{ID: p.id, Start: p.start}
+	for track, r := range p.renditions {
+		id, sapType := "audio", 1
+		if r.Video != nil {
+			id, sapType = "video", p.sapType
+		}
+		described.Sets = append(described.Sets, manifest.AdaptationSet{
+			SAPType: sapType, Template: mux.template(p, all, track),
+			Representations: []manifest.Representation{{ID: id, Rendition: r}},
+		})
 	}
-	return fmt.Sprintf("%d/1000", int(math.Round(rate*1000)))
+	return described
 }
 
-// writePeriod writes a Period element with one AdaptationSet per track.
-func (mux *Muxer) writePeriod(b *strings.Builder, p *period, all []hls.Segment) {
-	fmt.Fprintf(b, "<Period id=\"%s\" start=\"PT%.3fS\">\n", p.id, p.start.Seconds())
-	for i, t := range all[0].Head.Tracks() {
-		kind, channels, attrs := "video", "", ""
-		if t.Width == 0 {
-			kind, attrs = "audio", ` startWithSAP="1"`
-			channels = fmt.Sprintf(`<AudioChannelConfiguration`+
-				` schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`, t.Channels)
-		} else if p.sapType > 0 {
-			attrs = fmt.Sprintf(` startWithSAP="%d"`, p.sapType)
-		}
-		if d := codec.DisplayOf(t.Width, t.Height, t.Head); d.IsAnamorphic() {
-			attrs += fmt.Sprintf(` par="%s"`, d.PAR())
-		}
-		fmt.Fprintf(b, `<AdaptationSet id="%d" contentType="%s" mimeType="%s/mp4" segmentAlignment="true"%s>`+"\n",
-			i, kind, kind, attrs)
-		fmt.Fprintf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d"`+
-			` initialization="%s%d.mp4%s" media="%s$Time$.m4s%s"><SegmentTimeline>`+"\n",
-			t.Rate, codec.Ticks(p.start, t.Rate), mux.filePrefix(i, "init"), p.initNumber, mux.escapedQuery(),
-			mux.filePrefix(i, "seg"), mux.escapedQuery())
-		for k := range all {
-			if at, duration, _ := trackSpan(&all[k], i); duration > 0 {
-				fmt.Fprintf(b, "<S t=\"%d\" d=\"%d\"/>\n", at, duration)
-			}
-		}
-		fmt.Fprintf(b, "</SegmentTimeline></SegmentTemplate>\n<Representation id=\"%s\" %s>%s</Representation>\n",
-			kind, p.attributes[i], channels)
-		b.WriteString("</AdaptationSet>\n")
+// template lists the segments of one track of a period.
+func (mux *Muxer) template(p *period, all []hls.Segment, track int) *manifest.SegmentTemplate {
+	rate, query := all[0].Head.Tracks()[track].Rate, ""
+	if mux.query != "" {
+		query = "?" + strings.ReplaceAll(mux.query, "$", "$$")
 	}
-	b.WriteString("</Period>\n")
-}
-
-// escapedQuery returns the query, escaped for a SegmentTemplate attribute.
-func (mux *Muxer) escapedQuery() string {
-	if mux.query == "" {
-		return ""
+	t := &manifest.SegmentTemplate{
+		Timescale: rate, TimeOffset: codec.Ticks(p.start, rate),
+		Init:  fmt.Sprintf("%s%d.mp4%s", mux.filePrefix(track, "init"), p.initNumber, query),
+		Media: mux.filePrefix(track, "seg") + "$Time$.m4s" + query,
 	}
-	var b strings.Builder
-	query := "?" + strings.ReplaceAll(mux.query, "$", "$$")
-	xml.EscapeText(&b, []byte(query)) //nolint:errcheck // a strings.Builder never fails
-	return b.String()
+	for i := range all {
+		if at, duration, _ := trackSpan(&all[i], track); duration > 0 {
+			t.Timeline = append(t.Timeline, manifest.Span{Start: at, Duration: duration})
+		}
+	}
+	return t
 }

@@ -343,3 +343,15 @@ func TestLastPartIsNotShort(t *testing.T) {
 	f(time.Second, 40*time.Millisecond, 60)
 	f(0, 107*time.Millisecond, 1) // audio only
 }
+
+// BenchmarkPublish measures the work that a muxer does for every part: a snapshot, and the low-latency playlist.
+func BenchmarkPublish(b *testing.B) {
+	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 50)
+	for _, f := range camera.next(1020) {
+		m.Add(f)
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		m.publish()
+	}
+}

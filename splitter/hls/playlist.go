@@ -1,12 +1,12 @@
 package hls
 
 import (
-	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/manifest"
 )
 
 // Names of the media playlists, and the prefix of all generated names.
@@ -40,83 +40,83 @@ func (s *playlistSnapshot) newest() (number int64, partIndex int) {
 func (m *Muxer) publish() {
 	old := m.current.Load()
 	s := &playlistSnapshot{segments: append([]segment(nil), m.segments...), listed: m.listed, next: make(chan struct{})}
-	s.rates, s.low, s.ended = m.rates, m.renderPlaylist(s, true), m.isSealed
+	s.rates, s.low, s.ended = m.rates, m.renderPlaylist(s, true, len(old.low)), m.isSealed
 	if n := len(old.segments); n > 0 && old.segments[n-1].number == m.segments[len(m.segments)-1].number {
 		s.plain = old.plain
 	} else {
-		s.plain = m.renderPlaylist(s, false)
+		s.plain = m.renderPlaylist(s, false, len(old.plain))
 	}
 	m.current.Store(s)
 	close(old.next)
 }
 
-// renderPlaylist returns a media playlist, with parts if low is set.
-func (m *Muxer) renderPlaylist(s *playlistSnapshot, low bool) []byte {
-	n := len(s.segments) - 1
-	low = low && !isPacked(s.segments[n].init)
-	first := &s.segments[n-s.listed]
-	var b strings.Builder
-	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n", m.continuity.Segment)
-	if low {
-		part := m.continuity.Part.Seconds()
-		fmt.Fprintf(&b, "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=%.3f\n", 3*part)
-		fmt.Fprintf(&b, "#EXT-X-PART-INF:PART-TARGET=%.3f\n", part)
-	}
-	fmt.Fprintf(&b, "#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-DISCONTINUITY-SEQUENCE:%d\n", first.number, first.discontinuities)
-	var length time.Duration
-	for i := range s.segments {
-		length += s.segments[i].duration
-	}
-	for i := range s.segments {
-		g := &s.segments[i]
-		length -= g.duration // now the time from g's end to the live edge
-		if g.number < first.number || i == n && (!low || len(g.parts) == 0) {
-			continue
-		}
-		m.writeSegmentTags(&b, g, first, i)
-		if low && length < 3*time.Duration(m.continuity.Segment)*time.Second {
-			m.writeParts(&b, g)
-		}
-		if i < n {
-			fmt.Fprintf(&b, "#EXTINF:%.5f,\n%s\n", g.duration.Seconds(), m.fileName("seg", g.number, g.extension()))
-		}
+// renderPlaylist returns a media playlist, with parts if low is set. lastSize is the size of its previous version.
+func (m *Muxer) renderPlaylist(s *playlistSnapshot, low bool, lastSize int) []byte {
+	listed := s.segments[len(s.segments)-1-s.listed:]
+	first, open := &listed[0], &listed[s.listed]
+	low = low && !isPacked(open.init)
+	p := manifest.MediaPlaylist{
+		TargetDuration: m.TargetDuration(), MediaSequence: first.number, DiscontinuitySequence: &first.discontinuities,
+		Init: m.initName(first), Segments: make([]manifest.Segment, 0, len(listed)),
 	}
 	if low {
-		fmt.Fprintf(&b, "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"%s\"\n", m.fileName("part", int64(m.partCount), ".m4s"))
+		p.PartTarget, p.PreloadHint = m.continuity.Part, m.fileName("part", int64(m.partCount), ".m4s")
 	}
-	return []byte(b.String())
+	if !low || len(open.parts) == 0 {
+		listed = listed[:s.listed]
+	}
+	var remaining time.Duration // from the end of a segment to the live edge
+	for i := range listed {
+		remaining += listed[i].duration
+	}
+	for i := range listed {
+		g := &listed[i]
+		entry := m.describeSegment(g, &listed[max(i-1, 0)])
+		if g != open {
+			entry.URI = m.fileName("seg", g.number, g.extension())
+		}
+		remaining -= g.duration
+		if low && remaining < 3*p.TargetDuration {
+			entry.Parts = m.describeParts(g)
+		}
+		p.Segments = append(p.Segments, entry)
+	}
+	const growth = 256 // a part, and the tags of a new segment
+	return p.AppendHLS(make([]byte, 0, lastSize+growth))
 }
 
-// writeSegmentTags writes the discontinuity, map and date tags that precede segment g, which has index i.
-func (m *Muxer) writeSegmentTags(b *strings.Builder, g, first *segment, i int) {
-	var before segment
-	if g != first {
-		before = m.segments[i-1]
-		if g.discontinuities != before.discontinuities {
-			b.WriteString("#EXT-X-DISCONTINUITY\n")
-		}
+// describeSegment returns the playlist entry of g without its URI and parts. previous is g itself for the first entry.
+func (m *Muxer) describeSegment(g, previous *segment) manifest.Segment {
+	entry := manifest.Segment{
+		Duration: g.duration, Date: g.date.Add(g.start), IsDiscontinuity: g.discontinuities != previous.discontinuities,
 	}
-	if g.init != before.init && !isPacked(g.init) {
-		fmt.Fprintf(b, "#EXT-X-MAP:URI=\"%s\"\n", m.fileName("init", int64(g.initNumber), ".mp4"))
+	if g.init != previous.init {
+		entry.Init = m.initName(g)
 	}
-	fmt.Fprintf(b, "#EXT-X-PROGRAM-DATE-TIME:%s\n", g.date.Add(g.start).UTC().Format("2006-01-02T15:04:05.000Z"))
+	return entry
 }
 
-func (m *Muxer) writeParts(b *strings.Builder, g *segment) {
-	for i := range g.parts {
-		p := &g.parts[i]
-		key := ""
-		if p.key {
-			key = ",INDEPENDENT=YES"
-		}
-		fmt.Fprintf(b, "#EXT-X-PART:DURATION=%.5f,URI=\"%s\"%s\n", p.duration.Seconds(),
-			m.fileName("part", int64(p.number), ".m4s"), key)
+func (m *Muxer) describeParts(g *segment) []manifest.Part {
+	parts := make([]manifest.Part, len(g.parts))
+	for i, p := range g.parts {
+		uri := m.fileName("part", int64(p.number), ".m4s")
+		parts[i] = manifest.Part{URI: uri, Duration: p.duration, IsIndependent: p.key}
 	}
+	return parts
+}
+
+// initName returns the URI of a segment's init segment, or "" if it needs none.
+func (m *Muxer) initName(g *segment) string {
+	if isPacked(g.init) {
+		return ""
+	}
+	return m.fileName("init", int64(g.initNumber), ".mp4")
 }
 
 // fileName returns the URI of an init segment, segment or part.
 func (m *Muxer) fileName(kind string, number int64, extension string) string {
-	return fmt.Sprintf("%s%s_%s%d%s%s", Prefix, m.id, kind, number, extension, m.query())
+	digits := strconv.AppendInt(make([]byte, 0, 20), number, 10)
+	return Prefix + m.id + "_" + kind + string(digits) + extension + m.query()
 }
 
 func (m *Muxer) query() string {
@@ -132,18 +132,13 @@ func (m *Muxer) query() string {
 // video may outgrow the target duration.
 func (m *Muxer) renderMultivariant(s *playlistSnapshot, name string) []byte {
 	head := s.segments[len(s.segments)-1].init
-	attrs := fmt.Sprintf("BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=\"%s\"", s.rates.peakBandwidth,
-		s.rates.averageBandwidth, codecString(head))
-	independent := "#EXT-X-INDEPENDENT-SEGMENTS\n"
+	v := manifest.Variant{AverageBandwidth: s.rates.averageBandwidth, URI: name + m.query()}
+	v.Codecs, v.Bandwidth = codecString(head), s.rates.peakBandwidth
 	if head.Width > 0 {
-		independent = ""
-		video := bmff.VideoFormatOf(head.Bytes)
-		attrs += fmt.Sprintf(",RESOLUTION=%s,FRAME-RATE=%.3f",
-			codec.DisplayOf(head.Width, head.Height, head.Bytes).Resolution(), video.FrameRate(s.rates.frameRate))
-		if name := video.Range(); name != "" {
-			attrs += ",VIDEO-RANGE=" + name
-		}
+		format := bmff.VideoFormatOf(head.Bytes)
+		v.Video = manifest.NewVideo(head.Width, head.Height, head.Bytes, format.FrameRate(s.rates.frameRate))
+		v.Video.Range = format.Range()
 	}
-	return []byte("#EXTM3U\n#EXT-X-VERSION:6\n" + independent + "#EXT-X-STREAM-INF:" + attrs + "\n" + name +
-		m.query() + "\n")
+	p := manifest.MultivariantPlaylist{Variants: []manifest.Variant{v}, IsIndependent: v.Video == nil}
+	return p.AppendHLS(nil)
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"weir/splitter/internal/format/manifest"
 )
 
 // A Response is a playlist, manifest or media file. Its body is the concatenation of Pieces.
@@ -31,8 +33,6 @@ var (
 	ErrNotFound   = errors.New("no such segment or part")
 )
 
-const playlistType = "application/vnd.apple.mpegurl"
-
 // Index returns the multivariant playlist, which points to the media playlist called name. It waits until the muxer has
 // a first segment.
 func (m *Muxer) Index(ctx context.Context, name string) (*Response, error) {
@@ -40,7 +40,7 @@ func (m *Muxer) Index(ctx context.Context, name string) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Response{Type: playlistType, Pieces: [][]byte{m.renderMultivariant(s, name)}}, nil
+	return &Response{Type: manifest.PlaylistType, Pieces: [][]byte{m.renderMultivariant(s, name)}}, nil
 }
 
 // Get returns a media playlist, or a file that one lists. It blocks for a playlist with delivery directives in query,
@@ -52,7 +52,7 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 	}
 	switch name {
 	case StandardPlaylist:
-		return &Response{Type: playlistType, Pieces: [][]byte{s.plain}}, nil
+		return &Response{Type: manifest.PlaylistType, Pieces: [][]byte{s.plain}}, nil
 	case LowLatencyPlaylist:
 		return m.blockingReload(ctx, s, query)
 	}
@@ -84,7 +84,7 @@ func (m *Muxer) parseFileName(name string) (kind string, number int64) {
 // blockingReload returns the low-latency playlist once it contains the part that query names, or a later one
 // (rfc8216bis §6.2.5.2).
 func (m *Muxer) blockingReload(ctx context.Context, s *playlistSnapshot, query url.Values) (*Response, error) {
-	a := &Response{Type: playlistType}
+	a := &Response{Type: manifest.PlaylistType}
 	segment, partIndex := query.Get("_HLS_msn"), query.Get("_HLS_part")
 	if segment != "" || partIndex != "" {
 		number, err := strconv.ParseInt(segment, 10, 64)

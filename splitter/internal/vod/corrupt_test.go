@@ -172,8 +172,8 @@ func TestPlaylistLimits(t *testing.T) {
 func TestChannelPlaylistIsBounded(t *testing.T) {
 	durations := make([]float64, 1000)
 	durations[0] = 0.001
-	playlist := newCarousel(assetWithSegments(durations...), defaultStagger).
-		playlist(0, 0, asset.AllTracks, time.Unix(1800000000, 0))
+	playlist := string(newCarousel(assetWithSegments(durations...), defaultStagger).
+		playlist(0, 0, asset.AllTracks, time.Unix(1800000000, 0)))
 	if n := strings.Count(playlist, "#EXTINF"); n != maxChannelSegments {
 		t.Errorf("the playlist has %d segments, want %d", n, maxChannelSegments)
 	}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -38,7 +39,7 @@ type mediaFileType struct {
 var mediaFormats = map[string]mediaFileType{
 	".mp4": {"video/mp4", true}, ".m4v": {"video/mp4", true}, ".f4v": {"video/mp4", true},
 	".m4a": {"audio/mp4", true}, ".m4b": {"audio/mp4", true},
-	".mov": {"video/quicktime", true}, ".3gp": {"video/3gpp", true}, ".m3u8": {playlistType, true},
+	".mov": {"video/quicktime", true}, ".3gp": {"video/3gpp", true}, ".m3u8": {manifest.PlaylistType, true},
 	".ts": {"video/mp2t", true}, ".m2ts": {"video/mp2t", true}, ".mts": {"video/mp2t", true},
 	".m2t": {"video/mp2t", true}, ".trp": {"video/mp2t", true},
 

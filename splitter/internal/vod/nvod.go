@@ -2,14 +2,13 @@ package vod
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -128,7 +127,7 @@ func (l *Library) channelPlaylist(
 	if int64(channel) >= c.count {
 		return nil, errNoSegment
 	}
-	res := playlistResponse(playlistType, c.playlist(channel, variant, track, time.Now()))
+	res := playlistResponse(manifest.PlaylistType, c.playlist(channel, variant, track, time.Now()))
 	res.maxAge = time.Second
 	return res, nil
 }
@@ -138,14 +137,15 @@ const maxChannelSegments = 4096
 
 // playlist returns a channel's live media playlist. It extends three target durations into the future, because players
 // start that far before the end (RFC 8216 §6.3.3).
-func (c nvodChannelSet) playlist(channel, variant, track int, now time.Time) string {
+func (c nvodChannelSet) playlist(channel, variant, track int, now time.Time) []byte {
 	last := c.Loop - c.Segments[len(c.Segments)-1].Begins + c.Segments[0].Begins
 	target := targetDuration(max(c.MaxSegmentDuration(), last))
 	loop, offset := c.position(channel, now)
 	start := now.Add(-offset) // of this loop
 	n := 0
 	stepBack := func() {
-		if n--; n < 0 {
+		n--
+		if n < 0 {
 			n, loop, start = len(c.Segments)-1, loop-1, start.Add(-c.Loop)
 		}
 	}
@@ -163,17 +163,17 @@ func (c nvodChannelSet) playlist(channel, variant, track int, now time.Time) str
 		stepBack()
 	}
 	name := segmentName{variant: variant, version: c.Version, track: track, number: -1}
-	var b strings.Builder
-	fmt.Fprintf(&b,
-		"#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-MAP:URI=\"%s\"\n",
-		int(target/time.Second), loop*int64(len(c.Segments))+int64(n), name)
-	for listed := 0; listed < maxChannelSegments && segmentStart().Before(now.Add(3*target)); listed++ {
+	p := manifest.MediaPlaylist{
+		TargetDuration: target, MediaSequence: loop*int64(len(c.Segments)) + int64(n), Init: name.String(),
+	}
+	for len(p.Segments) < maxChannelSegments && segmentStart().Before(now.Add(3*target)) {
 		name.number, name.loop = n, loop
-		fmt.Fprintf(&b, "#EXT-X-PROGRAM-DATE-TIME:%s\n#EXTINF:%.5f,\n%s\n",
-			segmentStart().UTC().Format("2006-01-02T15:04:05.000Z"), duration().Seconds(), name)
-		if n++; n == len(c.Segments) {
+		entry := manifest.Segment{URI: name.String(), Duration: duration(), Date: segmentStart()}
+		p.Segments = append(p.Segments, entry)
+		n++
+		if n == len(c.Segments) {
 			n, loop, start = 0, loop+1, start.Add(c.Loop)
 		}
 	}
-	return b.String()
+	return p.AppendHLS(nil)
 }

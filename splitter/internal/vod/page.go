@@ -36,7 +36,7 @@ func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHT
 	}
 	header := http.Header{}
 	html := p.Render(header)
-	a := playlistResponse(header.Get("Content-Type"), string(html))
+	a := playlistResponse(header.Get("Content-Type"), html)
 	a.header = header
 	return a, nil
 }

@@ -14,11 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/proxy"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/vod/asset"
 )
-
-const playlistType = "application/vnd.apple.mpegurl"
 
 // A variant is a playable asset of a catalog entry, with the number that names it in URLs.
 type variant struct {
@@ -133,26 +131,28 @@ func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*generate
 
 // multivariantPlaylist returns an HLS multivariant playlist. name gives the URI of each media playlist.
 func multivariantPlaylist(all []variant, name func(variant int) string) *generatedHTTPResponse {
-	var b strings.Builder
-	b.WriteString("#EXTM3U\n#EXT-X-VERSION:6\n")
-	if hasIndependentSegments(all) {
-		b.WriteString("#EXT-X-INDEPENDENT-SEGMENTS\n")
-	}
+	p := manifest.MultivariantPlaylist{IsIndependent: true}
+	var videoOnly []manifest.Variant
+	hasPortableVideo := false
 	for _, v := range all {
-		peak, average := v.Bitrates()
-		v.writeStreamInf(&b, peak, average, v.Head.Codecs)
-		b.WriteString(name(v.number) + "\n")
-	}
-	// Browsers refuse the video too if they lack its audio codec. Other players keep to the higher bandwidth.
-	if !slices.ContainsFunc(all, func(v variant) bool { return v.Head.Width > 0 && !v.hasBroadcastAudio() }) {
-		for _, v := range all {
-			if peak, average := v.Bitrates(); v.hasBroadcastAudio() {
-				v.writeStreamInf(&b, max(1, peak-1), max(1, average-1), v.Head.Tracks()[0].Codec)
-				b.WriteString(strings.TrimSuffix(name(v.number), ".m3u8") + videoOnlySuffix + "\n")
-			}
+		entry := v.describe(name(v.number))
+		p.Variants = append(p.Variants, entry)
+		p.IsIndependent = p.IsIndependent && v.Keyed
+		switch {
+		case v.hasBroadcastAudio():
+			entry.Bandwidth, entry.AverageBandwidth = max(1, entry.Bandwidth-1), max(1, entry.AverageBandwidth-1)
+			entry.Codecs = v.Head.Tracks()[0].Codec
+			entry.URI = strings.TrimSuffix(entry.URI, ".m3u8") + videoOnlySuffix
+			videoOnly = append(videoOnly, entry)
+		case entry.Video != nil:
+			hasPortableVideo = true
 		}
 	}
-	return playlistResponse(playlistType, b.String())
+	// Browsers refuse the video too if they lack its audio codec. Other players keep to the higher bandwidth.
+	if !hasPortableVideo {
+		p.Variants = append(p.Variants, videoOnly...)
+	}
+	return playlistResponse(manifest.PlaylistType, p.AppendHLS(nil))
 }
 
 // hasBroadcastAudio reports whether the variant has video with MPEG audio, AC-3, E-AC-3, DTS or Vorbis.
@@ -161,37 +161,29 @@ func (v variant) hasBroadcastAudio() bool {
 	return slices.Contains([]string{"mp4a.69", "mp4a.6B", "mp4a.A9", "mp4a.DD", "ac-3", "ec-3"}, audio)
 }
 
-// writeStreamInf writes the variant's EXT-X-STREAM-INF line.
-func (v variant) writeStreamInf(b *strings.Builder, peak, average int64, codecs string) {
-	fmt.Fprintf(b, "#EXT-X-STREAM-INF:BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=%q", peak, average, codecs)
+// describe returns the variant's entry in a multivariant playlist.
+func (v variant) describe(uri string) manifest.Variant {
+	entry := manifest.Variant{Rendition: manifest.Rendition{Codecs: v.Head.Codecs}, URI: uri}
+	entry.Bandwidth, entry.AverageBandwidth = v.Bitrates()
 	if v.Head.Width > 0 {
-		b.WriteString(",RESOLUTION=" + codec.DisplayOf(v.Head.Width, v.Head.Height, v.Head.Bytes).Resolution())
+		entry.Video = v.describeVideo()
 	}
-	if v.Rate >= 0.001 { // otherwise it is a still image
-		fmt.Fprintf(b, ",FRAME-RATE=%.3f", v.Rate)
-	}
-	if name := v.Video.Range(); name != "" {
-		b.WriteString(",VIDEO-RANGE=" + name)
-	}
-	b.WriteString("\n")
+	return entry
 }
 
-func hasIndependentSegments(all []variant) bool {
-	for _, v := range all {
-		if !v.Keyed {
-			return false
-		}
-	}
-	return true
+func (v variant) describeVideo() *manifest.Video {
+	video := manifest.NewVideo(v.Head.Width, v.Head.Height, v.Head.Bytes, v.Rate)
+	video.Range, video.Transfer = v.Video.Range(), int(v.Video.Transfer)
+	return video
 }
 
 // playlistResponse returns the response for a playlist or manifest. Unlike a segment, it changes when the asset is
 // replaced.
-func playlistResponse(kind, text string) *generatedHTTPResponse {
+func playlistResponse(kind string, text []byte) *generatedHTTPResponse {
 	h := fnv.New64a()
-	h.Write([]byte(text)) //nolint:errcheck // a hash never fails
+	h.Write(text) //nolint:errcheck // a hash never fails
 	return &generatedHTTPResponse{
-		status: 200, contentType: kind, body: []byte(text), maxAge: playlistTTL, etag: fmt.Sprintf("%016x", h.Sum64()),
+		status: 200, contentType: kind, body: text, maxAge: playlistTTL, etag: fmt.Sprintf("%016x", h.Sum64()),
 	}
 }
 
@@ -203,20 +195,15 @@ func targetDuration(longest time.Duration) time.Duration {
 // mediaPlaylist returns the on-demand HLS media playlist of a variant.
 func mediaPlaylist(a *asset.Asset, number, track int) *generatedHTTPResponse {
 	name := segmentName{variant: number, version: a.Version, track: track, number: -1}
-	var b strings.Builder
-	b.Grow(200 + 64*len(a.Segments))
-	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:0\n"+
-		"#EXT-X-PLAYLIST-TYPE:VOD\n#EXT-X-MAP:URI=\"%s\"\n",
-		targetDuration(a.MaxSegmentDuration())/time.Second, name)
-	if a.LeadIn > 0 {
-		fmt.Fprintf(&b, "#EXT-X-START:TIME-OFFSET=%.3f,PRECISE=YES\n", a.LeadIn.Seconds())
+	p := manifest.MediaPlaylist{
+		TargetDuration: targetDuration(a.MaxSegmentDuration()), IsVOD: true, Start: a.LeadIn, Init: name.String(),
+		Segments: make([]manifest.Segment, len(a.Segments)),
 	}
 	for n, s := range a.Segments {
 		name.number = n
-		fmt.Fprintf(&b, "#EXTINF:%.5f,\n%s\n", s.Lasts.Seconds(), name)
+		p.Segments[n] = manifest.Segment{URI: name.String(), Duration: s.Lasts}
 	}
-	b.WriteString("#EXT-X-ENDLIST\n")
-	return playlistResponse(playlistType, b.String())
+	return playlistResponse(manifest.PlaylistType, p.AppendHLS(make([]byte, 0, 200+64*len(a.Segments))))
 }
 
 // mediaResponse returns the init segment or media segment with the given name.

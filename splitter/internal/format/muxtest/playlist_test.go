@@ -172,5 +172,5 @@ func TestManifestAttributes(t *testing.T) {
 	pal := h264 // 720x576 in 16:9
 	pal.fmtp = "sprop-parameter-sets=Z2QAHqzZQLQSb/wBAAC0QAAAAwBAAAAMg8WLZYA=,aOvjyyLA"
 	f(checkFrames(t, pal, func(int, *int, *int) {}),
-		`startWithSAP="1" par="16:9"`, `sar="64:45" width="720" height="576"`, "RESOLUTION=1024x576")
+		`startWithSAP="1" par="16:9"`, `width="720" height="576" frameRate="25" sar="64:45"`, "RESOLUTION=1024x576")
 }

@@ -1,0 +1,189 @@
+package manifest
+
+import (
+	"encoding/xml"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+)
+
+// An MPD is a DASH manifest.
+type MPD struct {
+	Live               *Live         // nil for a static MPD
+	Duration           time.Duration // of a static MPD
+	MinBufferTime      time.Duration
+	MaxSegmentDuration time.Duration
+	Periods            []Period
+}
+
+// Live has the attributes of a dynamic MPD, whose timeline is Unix time.
+type Live struct {
+	PublishTime       time.Time
+	UpdateInterval    time.Duration
+	TimeShiftDepth    time.Duration
+	PresentationDelay time.Duration
+}
+
+// A Period is a stretch of time in which the renditions do not change. ID and Start are for a dynamic MPD.
+type Period struct {
+	ID    string
+	Start time.Duration
+	Sets  []AdaptationSet
+}
+
+// An AdaptationSet has the renditions of one track, between which a player may switch. It has at least one.
+type AdaptationSet struct {
+	SAPType int // the highest type of stream access point that starts a segment; 0 if some start without one
+	// Template is set if all representations have the same segment boundaries and URIs. Otherwise each has its own.
+	Template        *SegmentTemplate
+	Representations []Representation
+}
+
+// A Representation is a rendition of one track.
+type Representation struct {
+	Rendition
+	ID       string
+	Template *SegmentTemplate
+}
+
+// A SegmentTemplate lists the segments of a representation. Its times are in ticks of Timescale.
+type SegmentTemplate struct {
+	Timescale   int
+	TimeOffset  int64  // the time at which the period starts
+	Init, Media string // URI templates. $Number$ counts from 0, and is only for a static MPD.
+	Timeline    []Span
+}
+
+// A Span is the start and the duration of a segment.
+type Span struct{ Start, Duration int64 }
+
+// AppendMPD appends the MPD to b. A dynamic MPD lacks its end, which AppendLiveEnd adds for each response.
+func (m *MPD) AppendMPD(b []byte) []byte {
+	b = append(b, xml.Header+
+		`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011"`...)
+	if l := m.Live; l != nil {
+		b = fmt.Appendf(b, ` type="dynamic" availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s"`+
+			` minimumUpdatePeriod="PT%.3gS" timeShiftBufferDepth="PT%.3fS" suggestedPresentationDelay="PT%.3gS"`+
+			` minBufferTime="PT%.3gS"`, appendDate(nil, l.PublishTime), l.UpdateInterval.Seconds(),
+			l.TimeShiftDepth.Seconds(), l.PresentationDelay.Seconds(), m.MinBufferTime.Seconds())
+	} else {
+		b = fmt.Appendf(b, ` type="static" mediaPresentationDuration="PT%.3fS" minBufferTime="PT%.3fS"`,
+			m.Duration.Seconds(), m.MinBufferTime.Seconds())
+	}
+	b = fmt.Appendf(b, ` maxSegmentDuration="PT%.3fS">`+"\n", m.MaxSegmentDuration.Seconds())
+	for _, p := range m.Periods {
+		b = m.appendPeriod(b, p)
+	}
+	if m.Live == nil {
+		b = append(b, "</MPD>\n"...)
+	}
+	return b
+}
+
+// AppendLiveEnd appends the end of a dynamic MPD, with the current time for players whose clock is wrong.
+func AppendLiveEnd(b []byte, now time.Time) []byte {
+	b = append(b, `<UTCTiming schemeIdUri="urn:mpeg:dash:utc:direct:2014" value="`...)
+	return append(appendDate(b, now), "\"/>\n</MPD>\n"...)
+}
+
+func (m *MPD) appendPeriod(b []byte, p Period) []byte {
+	b = append(b, "<Period"...)
+	if m.Live != nil {
+		b = fmt.Appendf(b, ` id="%s" start="PT%.3fS"`, p.ID, p.Start.Seconds())
+	}
+	b = append(b, ">\n"...)
+	for id, set := range p.Sets {
+		b = m.appendAdaptationSet(b, id, set)
+	}
+	return append(b, "</Period>\n"...)
+}
+
+func (m *MPD) appendAdaptationSet(b []byte, id int, set AdaptationSet) []byte {
+	kind, video := "audio", set.Representations[0].Video
+	if video != nil {
+		kind = "video"
+	}
+	b = append(b, "<AdaptationSet"...)
+	if m.Live != nil { // players match the sets of successive MPDs by ID
+		b = fmt.Appendf(b, ` id="%d"`, id)
+	}
+	b = fmt.Appendf(b, ` contentType="%s" mimeType="%s/mp4"`, kind, kind)
+	isAligned := set.Template != nil
+	if isAligned {
+		b = append(b, ` segmentAlignment="true"`...)
+	}
+	if set.SAPType > 0 {
+		b = fmt.Appendf(b, ` startWithSAP="%d"`, set.SAPType)
+	}
+	hasOnePicture := isAligned && video != nil // unaligned files may differ in their aspect ratio
+	if hasOnePicture && video.Display.IsAnamorphic() {
+		b = fmt.Appendf(b, ` par="%s"`, video.Display.PAR())
+	}
+	b = m.appendTemplate(append(b, ">\n"...), set.Template)
+	for _, r := range set.Representations {
+		b = m.appendRepresentation(b, r)
+	}
+	return append(b, "</AdaptationSet>\n"...)
+}
+
+func (m *MPD) appendRepresentation(b []byte, r Representation) []byte {
+	b = fmt.Appendf(b, `<Representation id="%s" bandwidth="%d" codecs="%s"`, r.ID, r.Bandwidth, r.Codecs)
+	if r.Video != nil {
+		b = m.appendVideo(b, r.Video)
+	} else {
+		b = fmt.Appendf(b, ` audioSamplingRate="%d">`+"\n", r.SampleRate)
+	}
+	if r.Channels > 0 {
+		b = fmt.Appendf(b, `<AudioChannelConfiguration`+
+			` schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`+"\n", r.Channels)
+	}
+	b = m.appendTemplate(b, r.Template)
+	return append(b, "</Representation>\n"...)
+}
+
+// appendVideo appends the rest of a Representation's start tag, and its properties.
+func (m *MPD) appendVideo(b []byte, v *Video) []byte {
+	b = fmt.Appendf(b, ` width="%d" height="%d" frameRate="%s"`, v.Width, v.Height, m.frameRate(v.FrameRate))
+	if v.Display.IsAnamorphic() {
+		b = fmt.Appendf(b, ` sar="%s"`, v.Display.SAR())
+	}
+	b = append(b, ">\n"...)
+	if v.Range != "" {
+		b = fmt.Appendf(b, `<SupplementalProperty schemeIdUri="urn:mpeg:mpegB:cicp:TransferCharacteristics"`+
+			` value="%d"/>`+"\n", v.Transfer)
+	}
+	return b
+}
+
+// frameRate formats a frame rate as a fraction. A live rate is a measurement, and is rounded if it is nearly whole.
+func (m *MPD) frameRate(rate float64) string {
+	whole := math.Round(rate)
+	isWhole := math.Abs(rate-whole) < whole/2000 // keep 29.97 distinct from 30
+	if m.Live != nil && isWhole {
+		return fmt.Sprint(int(whole))
+	}
+	return fmt.Sprintf("%d/1000", max(1, int(rate*1000+0.5)))
+}
+
+// appendTemplate appends t, unless it is nil.
+func (m *MPD) appendTemplate(b []byte, t *SegmentTemplate) []byte {
+	if t == nil {
+		return b
+	}
+	b = fmt.Appendf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d"`, t.Timescale, t.TimeOffset)
+	if m.Live == nil {
+		b = append(b, ` startNumber="0"`...)
+	}
+	b = fmt.Appendf(b, ` initialization="%s" media="%s"><SegmentTimeline>`+"\n", escape(t.Init), escape(t.Media))
+	for _, s := range t.Timeline {
+		b = fmt.Appendf(b, `<S t="%d" d="%d"/>`+"\n", s.Start, s.Duration)
+	}
+	return append(b, "</SegmentTimeline></SegmentTemplate>\n"...)
+}
+
+func escape(attribute string) string {
+	var b strings.Builder
+	xml.EscapeText(&b, []byte(attribute)) //nolint:errcheck // a strings.Builder never fails
+	return b.String()
+}
