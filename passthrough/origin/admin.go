@@ -55,7 +55,7 @@ func (b *Balancer) drain(name string, on bool, now time.Time) (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, o := range all {
-		if o.name != name && o.originConfig.name != name {
+		if o.name != name && o.Entry.Name != name {
 			continue
 		}
 		n++

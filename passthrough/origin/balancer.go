@@ -32,6 +32,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
+	"weir/passthrough/internal/catalog"
 	"weir/proxy"
 	"weir/proxy/stream"
 )
@@ -44,7 +45,7 @@ const (
 // A Balancer distributes RTSP sessions and HTTP requests over origins. It implements [proxy.Upstream] and [proxy.Part].
 type Balancer struct {
 	opts      Options
-	groups    multicastAllowlist
+	groups    catalog.Groups
 	groupHint rate.Sometimes // rate-limits the log hint about -udpxy
 	log       *zap.Logger
 	metrics   *metrics
@@ -76,16 +77,16 @@ var (
 
 // NewBalancer returns a Balancer for o. It panics if o is not valid; see [Options.Validate].
 func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balancer {
-	origins, err1 := o.origins()
-	sources, err2 := o.sources()
-	groups, err3 := o.groups()
+	origins, err1 := catalog.ParseOrigins(o.Origins)
+	sources, err2 := catalog.ParseSources(o.Sources)
+	groups, err3 := catalog.ParseGroups(o.Groups)
 	if err := errors.Join(err1, err2, err3, o.validateScalars()); err != nil {
 		panic(fmt.Sprintf("BUG: origin.NewBalancer with options that were not validated: %v", err))
 	}
-	o.Optional = o.Optional || len(groups.networks) > 0
+	o.Optional = o.Optional || len(groups.Networks) > 0
 	b := &Balancer{opts: o, groups: groups, groupHint: rate.Sometimes{Interval: time.Minute},
 		log: log.Named("passthrough"), table: newOriginTable(origins, sources),
-		discoveryState: discoveryState{discovered: map[string]*originConfig{}, invalid: map[string]bool{}},
+		discoveryState: discoveryState{discovered: map[string]*catalog.Entry{}, invalid: map[string]bool{}},
 		changed:        make(chan struct{}, 1)}
 	b.Dial = (&net.Dialer{KeepAlive: keepAlive, ControlContext: checkListedDial}).DialContext
 	b.lookup = lookup
@@ -104,8 +105,8 @@ func (b *Balancer) Always() (paths []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, s := range b.table.configs {
-		if s.always {
-			paths = append(paths, s.source)
+		if s.Always {
+			paths = append(paths, s.Source)
 		}
 	}
 	slices.Sort(paths)
@@ -121,7 +122,7 @@ func (b *Balancer) Sources() []string {
 
 // Source reports whether path has a -source or names an allowed multicast group.
 func (b *Balancer) Source(path string) bool {
-	_, isGroup := b.groups.lookup(path)
+	_, isGroup := b.groups.Lookup(path)
 	return isGroup || b.hasSource(path)
 }
 
@@ -158,7 +159,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 	}
 	b.setProbing(b.opts.Check > 0)
 	running := configMonitors{}
-	start := func(s *originConfig) *goroutineHandle {
+	start := func(s *catalog.Entry) *goroutineHandle {
 		ctx, stop := context.WithCancel(ctx)
 		w := &goroutineHandle{stop, make(chan struct{})}
 		go func() {

@@ -1,9 +1,11 @@
 package origin
 
+import "weir/passthrough/internal/catalog"
+
 // Ports maps the URL schemes of origins to their default ports.
 //
 // Deprecated: Use [weir/proxy.Schemes].
-var Ports = defaultPorts()
+var Ports = catalog.DefaultPorts()
 
 // Shortest is the former name of MinInterval.
 //

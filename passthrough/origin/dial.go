@@ -2,6 +2,7 @@ package origin
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -21,8 +22,8 @@ import (
 // from before the dial until the link is closed. If all healthy origins fail, it also tries those marked down, since
 // one may have recovered.
 func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if in, ok := b.groups.lookup(w.Path); ok && !b.hasSource(w.Path) {
-		return in.link(w)
+	if in, ok := b.groups.Lookup(w.Path); ok && !b.hasSource(w.Path) {
+		return groupLink(in, w)
 	}
 	if err := b.activateListed(w.Path); err != nil {
 		return nil, err
@@ -57,7 +58,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if link == nil {
 		return nil, dialRefusal(ctx, errs)
 	}
-	if o := link.Conn.(*originConn).o; o.hasCredentials() && !w.AnySource {
+	if o := link.Conn.(*originConn).o; o.HasCredentials() && !w.AnySource {
 		b.trackLogin(link, o, w.Path)
 	}
 	return link, nil
@@ -142,7 +143,7 @@ func (r *dialRace) start(first bool) bool {
 		if !ok {
 			continue // it has reached its session limit in the meantime
 		}
-		if r.pending++; !o.isDialed() {
+		if r.pending++; !o.IsDialed() {
 			r.done <- dialResult{o: o, release: release}
 			return true
 		}
@@ -205,21 +206,21 @@ func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path st
 	fail := func(err error) { b.recordFailure(o, err) }
 	if conn != nil {
 		c.reader = tcp.Of(conn)
-	} else if !o.isDialed() { // the source pushes datagrams to the edge, so its sessions stand in for dials
+	} else if !o.IsDialed() { // the source pushes datagrams to the edge, so its sessions stand in for dials
 		fail = func(err error) { b.recordDial(o, err, true) }
 	}
 	return &proxy.Link{
 		Conn:   c,
 		Leave:  b.linkOpened(o, c, path),
-		URL:    o.target((&url.URL{Path: path}).EscapedPath()),
-		Header: o.header,
-		TLS:    o.tlsConfig(),
+		URL:    o.Target((&url.URL{Path: path}).EscapedPath()),
+		Header: o.Header,
+		TLS:    o.TLSConfig(),
 		Origin: o.name,
 		Fail:   fail,
 
-		Transport:  o.transport,
+		Transport:  o.Transport,
 		LastMedia:  &c.lastMedia,
-		ListServer: o.listServer,
+		ListServer: o.ListServer,
 	}
 }
 
@@ -237,8 +238,8 @@ func (e *dialError) Unwrap() error { return e.err }
 func (b *Balancer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	dctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
-	if o.listServer.IsValid() {
-		dctx = context.WithValue(dctx, listServerKey{}, o.listServer)
+	if o.ListServer.IsValid() {
+		dctx = context.WithValue(dctx, listServerKey{}, o.ListServer)
 	}
 	c, err := b.Dial(dctx, "tcp", o.addr)
 	if err != nil {
@@ -267,9 +268,19 @@ func (b *Balancer) dialHTTPS(ctx context.Context, o *origin) (net.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
-	secure, err := handshake(ctx, c, o.tlsConfig())
+	secure, err := handshake(ctx, c, o.TLSConfig())
 	if err != nil {
 		return nil, err
 	}
 	return &forward.ICYConn{Conn: secure}, nil
+}
+
+// handshake performs a TLS client handshake on c, and closes c if it fails.
+func handshake(ctx context.Context, c net.Conn, cfg *tls.Config) (net.Conn, error) {
+	secure := tls.Client(c, cfg)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		c.Close() //nolint:errcheck // the handshake error takes precedence
+		return nil, err
+	}
+	return secure, nil
 }

@@ -6,7 +6,9 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"weir/passthrough/health"
@@ -35,7 +37,7 @@ func TestTrust(t *testing.T) {
 		l := dial(t, b, proxy.DialRequest{Path: "/live/clock"})
 		c := tls.Client(l.Conn, l.TLS)
 		probe := b.all()[0].checker.Do(t.Context(), health.Target{
-			URL: b.all()[0].probeURL(), Addr: b.all()[0].addr, TLS: b.all()[0].tlsConfig(),
+			URL: b.all()[0].ProbeURL(), Addr: b.all()[0].addr, TLS: b.all()[0].TLSConfig(),
 		})
 		err := c.HandshakeContext(t.Context())
 		if (err == nil) != (probe == nil) {
@@ -56,7 +58,7 @@ func TestTrust(t *testing.T) {
 	if err := handshake(""); !errors.As(err, &authority) {
 		t.Errorf("with the system's authorities: %v", err)
 	}
-	if err := handshake("fingerprint=" + hex.EncodeToString(problems[:])); !errors.Is(err, errFingerprint) {
+	if err := handshake("fingerprint=" + hex.EncodeToString(problems[:])); !strings.Contains(fmt.Sprint(err), "not match") {
 		t.Errorf("with configured fingerprint: %v", err)
 	}
 }

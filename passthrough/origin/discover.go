@@ -2,7 +2,6 @@ package origin
 
 import (
 	"errors"
-	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -11,15 +10,16 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/passthrough/internal/catalog"
 	"weir/passthrough/report"
 	"weir/proxy"
 )
 
 // discoveryState holds the origins that were passed to Discover.
 type discoveryState struct {
-	configMu   sync.Mutex               // serializes Discover and Configure; acquired before Balancer.mu
-	discovered map[string]*originConfig // keyed by URL
-	invalid    map[string]bool          // invalid URLs that have already been logged
+	configMu   sync.Mutex                // serializes Discover and Configure; acquired before Balancer.mu
+	discovered map[string]*catalog.Entry // keyed by URL
+	invalid    map[string]bool           // invalid URLs that have already been logged
 }
 
 // Discover replaces the set of origins reported by agents, along with their state. Call it at least every few seconds.
@@ -31,7 +31,7 @@ func (b *Balancer) Discover(found []report.DiscoveredOrigin) {
 	now := time.Now()
 	b.configMu.Lock()
 	defer b.configMu.Unlock()
-	kept := map[*originConfig]bool{}
+	kept := map[*catalog.Entry]bool{}
 	reported := map[*originState]bool{}
 	seen := map[string]bool{}
 	found = slices.Clone(found)
@@ -102,11 +102,11 @@ func (b *Balancer) findConfigured(f report.DiscoveredOrigin) *origin {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, s := range b.table.configs {
-		if s.discovered || s.url.Scheme != u.Scheme {
+		if s.Discovered || s.URL.Scheme != u.Scheme {
 			continue
 		}
 		for _, o := range b.table.origins[s] {
-			if o.addr == u.Host || strings.EqualFold(s.hostport(), u.Host) {
+			if o.addr == u.Host || strings.EqualFold(s.HostPort(), u.Host) {
 				return o
 			}
 		}
@@ -117,8 +117,8 @@ func (b *Balancer) findConfigured(f report.DiscoveredOrigin) *origin {
 // upsertDiscovered returns the configuration entry for the discovered origin f, or nil if f is invalid. It creates an
 // entry if f is new, and replaces the entry if f's weight or paths have changed. The origin's health and load carry
 // over to the replacement.
-func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
-	s, err := discoveredConfig(f)
+func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *catalog.Entry {
+	s, err := catalog.ParseDiscovered(f)
 	if err != nil {
 		if !b.invalid[f.URL] && len(b.invalid) < maxInvalidURLs {
 			b.invalid[f.URL] = true
@@ -127,7 +127,7 @@ func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 		return nil
 	}
 	old := b.discovered[f.URL]
-	if old != nil && old.weight == s.weight && slices.Equal(old.paths, s.paths) {
+	if old != nil && old.Weight == s.Weight && slices.Equal(old.Paths, s.Paths) {
 		return old
 	}
 	st := b.newState(s)
@@ -135,11 +135,11 @@ func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 		st = b.originsOf(old)[0].originState
 		b.remove(old)
 	} else {
-		b.log.Info("origin discovered", zap.String("origin", s.name), zap.String("agent", f.Node),
-			zap.Strings("paths", s.paths))
+		b.log.Info("origin discovered", zap.String("origin", s.Name), zap.String("agent", f.Node),
+			zap.Strings("paths", s.Paths))
 	}
 	b.discovered[f.URL] = s
-	addr, _ := s.literalAddr()
+	addr, _ := s.LiteralAddr()
 	o := b.newOrigin(s, st, addr, false)
 	b.mu.Lock()
 	defer b.mu.Unlock() // add the entry and its origin atomically: monitor reads the origins only once
@@ -153,40 +153,13 @@ func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 // maxInvalidURLs limits the number of invalid discovered URLs that are logged and remembered.
 const maxInvalidURLs = 1000
 
-// maxWeight is the largest weight that -origin accepts.
-const maxWeight = 1000
-
-// discoveredConfig builds the configuration entry for a discovered origin. The host must be an IP address; only
-// configured hostnames are resolved.
-func discoveredConfig(f report.DiscoveredOrigin) (*originConfig, error) {
-	s, problems := parseConfig(f.URL)
-	if len(problems) > 0 {
-		return nil, problems[0]
-	}
-	if _, ok := s.literalAddr(); !ok {
-		return nil, &net.AddrError{Err: "not an IP address", Addr: s.url.Hostname()}
-	}
-	s.url = &url.URL{Scheme: s.url.Scheme, Host: s.url.Host}
-	s.discovered, s.weight = true, min(max(1, f.Weight), maxWeight)
-	for _, p := range f.Paths {
-		if err := s.addPath(p); err != nil {
-			return nil, err
-		}
-	}
-	if len(s.paths) == 0 {
-		s.paths = []string{"/"}
-	}
-	slices.Sort(s.paths)
-	return s, nil
-}
-
 // pruneDiscovered removes the discovered origins whose configuration entries are not in the set kept. For each origin
 // that is not in the set reported, it also forgets what the origin's agent last reported.
-func (b *Balancer) pruneDiscovered(kept map[*originConfig]bool, reported map[*originState]bool) {
+func (b *Balancer) pruneDiscovered(kept map[*catalog.Entry]bool, reported map[*originState]bool) {
 	for where, s := range b.discovered {
 		if !kept[s] {
 			delete(b.discovered, where)
-			b.log.Info("discovered origin is gone", zap.String("origin", s.name))
+			b.log.Info("discovered origin is gone", zap.String("origin", s.Name))
 			b.remove(s)
 		}
 	}
@@ -200,7 +173,7 @@ func (b *Balancer) pruneDiscovered(kept map[*originConfig]bool, reported map[*or
 }
 
 // remove deletes an entry from its pools and closes its idle connections.
-func (b *Balancer) remove(s *originConfig) {
+func (b *Balancer) remove(s *catalog.Entry) {
 	gone := b.originsOf(s)
 	b.mu.Lock()
 	b.table.remove(s)
@@ -211,14 +184,14 @@ func (b *Balancer) remove(s *originConfig) {
 }
 
 // A configMonitors holds the monitor goroutine of each configuration entry while Run is active.
-type configMonitors map[*originConfig]*goroutineHandle
+type configMonitors map[*catalog.Entry]*goroutineHandle
 
 // syncMonitors starts monitors for new entries and stops those of removed ones.
-func (b *Balancer) syncMonitors(start func(*originConfig) *goroutineHandle, running configMonitors) {
+func (b *Balancer) syncMonitors(start func(*catalog.Entry) *goroutineHandle, running configMonitors) {
 	b.mu.Lock()
 	configs := slices.Clone(b.table.configs)
 	b.mu.Unlock()
-	current := make(map[*originConfig]bool, len(configs))
+	current := make(map[*catalog.Entry]bool, len(configs))
 	for _, s := range configs {
 		current[s] = true
 	}
@@ -230,7 +203,7 @@ func (b *Balancer) syncMonitors(start func(*originConfig) *goroutineHandle, runn
 		}
 	}
 	for _, s := range configs {
-		if running[s] == nil && !s.listed {
+		if running[s] == nil && !s.Listed {
 			running[s] = start(s)
 		}
 	}

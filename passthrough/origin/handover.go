@@ -68,10 +68,10 @@ func (b *Balancer) shouldMove(o *origin, l *drainHandoverSchedule) bool {
 		isBetter = (*origin).isUsable
 	case o.isLeaving:
 		isBetter = b.isVerified
-	case o.isBackup():
+	case o.IsBackup():
 		isBetter = func(to *origin) bool {
 			hasRecovered := to.since.After(l.opened) || to.health.Recovered.After(l.opened)
-			return hasRecovered && !to.isBackup() && b.isVerified(to)
+			return hasRecovered && !to.IsBackup() && b.isVerified(to)
 		}
 	default:
 		return false
@@ -92,7 +92,7 @@ func (b *Balancer) Others(path string, excluded ...string) bool {
 	if !b.opts.Failover.Has("live") {
 		return false
 	}
-	if _, ok := b.groups.lookup(path); ok && !b.hasSource(path) {
+	if _, ok := b.groups.Lookup(path); ok && !b.hasSource(path) {
 		return false // a multicast group has no alternative source
 	}
 	b.mu.Lock()
@@ -106,7 +106,7 @@ func (b *Balancer) HasOrigins() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, s := range b.table.configs {
-		if s.source == "" {
+		if s.Source == "" {
 			return true
 		}
 	}

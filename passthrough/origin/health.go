@@ -22,7 +22,7 @@ func (b *Balancer) recordDial(o *origin, err error, decisive bool) {
 		case err == nil:
 			o.health.DialWorked(now)
 		case decisive:
-			o.health.DialFailed(now, b.probing && o.isProbed())
+			o.health.DialFailed(now, b.probing && o.IsProbed())
 		}
 		if err != nil {
 			o.failures++
@@ -31,7 +31,7 @@ func (b *Balancer) recordDial(o *origin, err error, decisive bool) {
 	if err != nil {
 		b.metrics.dialFailures.Inc()
 		o.requestProbe()
-		o.requestLookup()
+		b.requestLookup(o.Entry)
 	}
 }
 
@@ -66,7 +66,7 @@ func (b *Balancer) recordProbe(o *origin, err error, dialed bool, elapsed time.D
 	b.metrics.probes.Inc()
 	if err != nil {
 		b.metrics.probeFailures.Inc()
-		o.requestLookup()
+		b.requestLookup(o.Entry)
 	}
 	b.updateState(o, err, func(now time.Time) {
 		o.probes++
@@ -93,7 +93,7 @@ func (b *Balancer) recordEdgeProbe(o *origin, dialed bool) {
 	}
 	b.mu.Unlock()
 	if is {
-		o.requestLookup() // its replacement may have another address
+		b.requestLookup(o.Entry) // its replacement may have another address
 	}
 	if is && !was && dialed {
 		b.log.Info("origin is an edge that is not ready; preferring others", zap.String("origin", o.name))
@@ -107,7 +107,7 @@ const maxErrorLen = 1000
 // err with credentials removed.
 func (b *Balancer) updateState(o *origin, err error, change func(now time.Time)) (text string) {
 	if err != nil {
-		text = fmt.Sprintf("%.*s", maxErrorLen, o.redact(err.Error()))
+		text = fmt.Sprintf("%.*s", maxErrorLen, o.Redact(err.Error()))
 	}
 	now := time.Now()
 	b.mu.Lock()
@@ -140,8 +140,8 @@ func (b *Balancer) updateState(o *origin, err error, change func(now time.Time))
 		}
 		b.log.Log(level, "origin "+after, zap.String("origin", o.name), sourceField(o), reasonField(text))
 	}
-	if o.source != "" {
-		b.reportChecks(o.source)
+	if o.Source != "" {
+		b.reportChecks(o.Source)
 	} else if changed {
 		b.publishHealth(o, after, text)
 	}
@@ -150,10 +150,10 @@ func (b *Balancer) updateState(o *origin, err error, change func(now time.Time))
 
 // sourceField returns a log field with a source's path. It distinguishes cameras that share one recorder's address.
 func sourceField(o *origin) zap.Field {
-	if o.source == "" {
+	if o.Source == "" {
 		return zap.Skip()
 	}
-	return zap.String("path", o.source)
+	return zap.String("path", o.Source)
 }
 
 func reasonField(text string) zap.Field {
@@ -171,7 +171,7 @@ func (b *Balancer) canEject(o *origin, now time.Time) bool {
 			return false
 		}
 	}
-	p := b.table.sources[o.source] // nil for an -origin, and for a removed source
+	p := b.table.sources[o.Source] // nil for an -origin, and for a removed source
 	return p == nil || p.canEject(now)
 }
 

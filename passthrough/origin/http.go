@@ -5,9 +5,7 @@ import (
 	"errors"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/proxy"
@@ -96,7 +94,7 @@ type headerTimeout struct {
 // send sends one request to one origin. The request counts toward the origin's load until the response body is fully
 // read, fails or is closed.
 func (b *Balancer) send(o *origin, out *http.Request, w headerTimeout) (*http.Response, error) {
-	if o.hasCredentials() {
+	if o.HasCredentials() {
 		if _, err := b.beginLogin(out.URL.Path, o); err != nil {
 			if out.Body != nil {
 				out.Body.Close() //nolint:errcheck // required by http.RoundTripper
@@ -118,11 +116,11 @@ func (b *Balancer) send(o *origin, out *http.Request, w headerTimeout) (*http.Re
 		e.end()
 		return nil, b.reportError(viewer, o, e.wrapErr(err))
 	}
-	if code := res.StatusCode; o.hasCredentials() && (code == http.StatusUnauthorized || code < http.StatusBadRequest) {
+	if code := res.StatusCode; o.HasCredentials() && (code == http.StatusUnauthorized || code < http.StatusBadRequest) {
 		b.finishLogin(o, out.URL.Path, code != http.StatusUnauthorized)
 	}
 	res.Body = e.wrapBody(res.Body)
-	o.rewriteLocation(res.Header, out.Host)
+	o.RewriteLocation(res.Header, out.Host)
 	return res, nil
 }
 
@@ -142,17 +140,17 @@ func (b *Balancer) reportError(viewer context.Context, o *origin, err error) err
 func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 	out := new(http.Request)
 	*out = *req
-	if req.Header == nil || len(o.header) > 0 || o.url.User != nil { // otherwise the header map can be shared
+	if req.Header == nil || len(o.Header) > 0 || o.URL.User != nil { // otherwise the header map can be shared
 		out.Header = http.Header{}
 		maps.Copy(out.Header, req.Header)
-		maps.Copy(out.Header, o.header)
+		maps.Copy(out.Header, o.Header)
 	}
-	out.URL = o.httpURL(req.URL)
+	out.URL = o.HTTPURL(req.URL)
 	out.URL.RawQuery, out.URL.ForceQuery = req.URL.RawQuery, req.URL.ForceQuery
 	if b.opts.Host != "preserve" {
 		out.Host = ""
 	}
-	if host := o.header.Get("Host"); host != "" {
+	if host := o.Header.Get("Host"); host != "" {
 		out.Host = host
 	}
 	if user := out.URL.User; user != nil { // unlike http.Client, a Transport ignores URL.User
@@ -161,14 +159,4 @@ func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 		out.URL.User = nil
 	}
 	return out
-}
-
-// httpURL returns the URL to request from this origin for u. It appends the path with its original escaping. A source
-// always uses its own URL.
-func (c *originConfig) httpURL(u *url.URL) *url.URL {
-	out := *c.url
-	if c.source == "" {
-		proxy.SetPath(&out, strings.TrimSuffix(out.EscapedPath(), "/")+proxy.OriginalPath(u))
-	}
-	return &out
 }

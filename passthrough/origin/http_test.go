@@ -245,7 +245,7 @@ func TestHTTPHeadersForTheOrigin(t *testing.T) {
 		if b.opts.Host = "origin"; preserve {
 			b.opts.Host = "preserve"
 		}
-		b.all()[0].header = header
+		b.all()[0].Header = header
 		req := newRequest(t, "GET", "/x", nil)
 		req.Host = "viewers.example"
 		req.Header.Set("X-Key", "the viewer's")

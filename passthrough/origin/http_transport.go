@@ -50,7 +50,7 @@ type syncTransport struct {
 func (b *Balancer) newTransport(o *origin) originTransport {
 	t := &syncTransport{log: b.log, dials: map[*pendingDial]struct{}{}}
 	t.dial = func(ctx context.Context) (net.Conn, error) {
-		if o.isTLS() {
+		if o.IsTLS() {
 			return b.dialHTTPS(ctx, o)
 		}
 		return b.dialHTTP(ctx, o)

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/passthrough/internal/catalog"
 	"weir/proxy"
 	"weir/proxy/source"
 )
@@ -27,7 +28,7 @@ func (b *Balancer) SetListedSources(targets map[string]string, lists ...source.L
 	before := b.table.listed
 	b.table.listed, b.table.lists, b.table.sorted = targets, lists, nil
 	b.table.dropListed(func(p *pool) bool {
-		return before[p.path] != targets[p.path] || p.configs[0].listServer != b.table.listOf(p.path).Server
+		return before[p.path] != targets[p.path] || p.configs[0].ListServer != b.table.listOf(p.path).Server
 	})
 	b.mu.Unlock()
 	for path := range before {
@@ -63,7 +64,7 @@ func (b *Balancer) IsListed(path string) bool {
 
 func (t *originTable) isListed(path string) bool {
 	if p := t.sources[path]; p != nil {
-		return p.configs[0].listed
+		return p.configs[0].Listed
 	}
 	return t.listed[path] != ""
 }
@@ -77,7 +78,7 @@ func (t *originTable) listOf(channel string) source.List {
 	return source.List{}
 }
 
-// listServerKey is the context key under which a dial carries originConfig.listServer.
+// listServerKey is the context key under which a dial carries Entry.ListServer.
 type listServerKey struct{}
 
 // checkListedDial is the dialer's ControlContext function. It refuses the addresses that a fetched list must not name.
@@ -99,7 +100,7 @@ func (b *Balancer) activateListed(path string) error {
 	if target == "" || p != nil {
 		return nil
 	}
-	urls, problems := parseSource(source.Entry(path, target)) // may read files
+	urls, problems := catalog.ParseSource(source.Entry(path, target)) // may read files
 	if len(problems) > 0 {
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.Join(problems...)}
 	}
@@ -110,7 +111,7 @@ func (b *Balancer) activateListed(path string) error {
 		return nil // another dial or a new list came first
 	}
 	for _, s := range urls {
-		s.listed, s.listServer, s.always, s.probe.Kind = true, t.listOf(path).Server, false, "off"
+		s.Listed, s.ListServer, s.Always, s.Probe.Kind = true, t.listOf(path).Server, false, "off"
 		t.configs, t.origins[s], t.byName = append(t.configs, s), b.unresolved(s), nil
 		t.addSource(s)
 	}
@@ -130,14 +131,14 @@ func (t *originTable) dropIdleListed(now time.Time) {
 
 // dropListed removes the entries of the listed sources whose pool matches.
 func (t *originTable) dropListed(matches func(*pool) bool) {
-	t.configs = slices.DeleteFunc(t.configs, func(s *originConfig) bool {
-		if !s.listed {
+	t.configs = slices.DeleteFunc(t.configs, func(s *catalog.Entry) bool {
+		if !s.Listed {
 			return false
 		}
-		if p := t.sources[s.source]; p != nil && !matches(p) { // nil for the backups of one that was just removed
+		if p := t.sources[s.Source]; p != nil && !matches(p) { // nil for the backups of one that was just removed
 			return false
 		}
-		delete(t.sources, s.source)
+		delete(t.sources, s.Source)
 		delete(t.origins, s)
 		t.byName = nil
 		return true

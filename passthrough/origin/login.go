@@ -42,7 +42,7 @@ func (l *sourceLoginResult) isDue(now time.Time) bool {
 }
 
 func (b *Balancer) isLoginCheckDue(o *origin) bool {
-	if o.source == "" || o.checker.Kind != "rtsp" {
+	if o.Source == "" || o.checker.Kind != "rtsp" {
 		return false
 	}
 	b.mu.Lock()
@@ -63,16 +63,16 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	}
 	o.login = now
 	b.mu.Unlock()
-	b.reportChecks(o.source)
+	b.reportChecks(o.Source)
 }
 
 // loginProblem describes why a source refuses its stream: a wrong path, or missing or wrong credentials. It returns two
 // texts: trouble for the admin API, where scripts may compare it, and cause for the stream's state.
-func (c *originConfig) loginProblem(l sourceLoginResult) (trouble, cause string) {
+func (o *origin) loginProblem() (trouble, cause string) {
 	switch {
-	case !l.isRejected():
+	case !o.login.isRejected():
 		return "has no such stream", "stream not found" // omit the path: some cameras put the password in it
-	case c.url.User == nil:
+	case o.URL.User == nil:
 		return "wants a password, and its URL has none", "credentials required"
 	}
 	return "refuses the password", "authentication failed"
@@ -92,10 +92,10 @@ func (b *Balancer) handleRejection(o *origin, err error) bool {
 	if !errors.As(err, &refusal) || refusal.Reason != proxy.OriginRefused && refusal.Reason != proxy.NotFound {
 		return false
 	}
-	if o.source == "" { // a viewer requested a missing or forbidden path
+	if o.Source == "" { // a viewer requested a missing or forbidden path
 		return true
 	}
-	if !o.isRTSP() { // only RTSP sources have a login check
+	if !o.IsRTSP() { // only RTSP sources have a login check
 		return false
 	}
 	b.mu.Lock()
@@ -116,8 +116,8 @@ func (b *Balancer) failingSources() string {
 	for _, s := range b.table.configs {
 		for _, o := range b.table.origins[s] {
 			if o.login.isFailing() {
-				trouble, _ := s.loginProblem(o.login)
-				all = append(all, fmt.Sprintf("source %s (%s) %s", s.source, o.name, trouble))
+				trouble, _ := o.loginProblem()
+				all = append(all, fmt.Sprintf("source %s (%s) %s", s.Source, o.name, trouble))
 			}
 		}
 	}

@@ -65,11 +65,6 @@ func (l *loginBackoff) finish(path uint64, accepted bool, now time.Time) {
 	l.paths[path] = l.retryAt
 }
 
-// hasCredentials reports whether the edge logs in to the origin.
-func (c *originConfig) hasCredentials() bool {
-	return c.url.User != nil || c.header["Authorization"] != nil
-}
-
 // loginKey returns the key of path in loginBackoff.paths.
 func (b *Balancer) loginKey(path string) uint64 { return b.streams.id(resourceKey{path: path}) }
 
@@ -127,9 +122,9 @@ func (b *Balancer) finishProbeLogin(o *origin, err error) {
 	switch l := &o.backoff; {
 	case err == nil:
 		l.probeDelay = 0
-	case health.IsAuthFailure(err) && o.hasCredentials():
+	case health.IsAuthFailure(err) && o.HasCredentials():
 		l.probeDelay = min(max(loginRetryDelay, 2*l.probeDelay), rejectedLoginInterval)
-		if o.source != "" {
+		if o.Source != "" {
 			l.probeDelay = rejectedLoginInterval
 		}
 		l.probeErr, l.probeRetryAt = err, time.Now().Add(l.probeDelay)

@@ -127,9 +127,9 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 	c.b.mu.Lock()
 	defer c.b.mu.Unlock()
 	for _, cfg := range c.b.table.configs {
-		l := originLabels{cfg.name, cfg.source}
-		if cfg.discovered {
-			l.origin = c.discoveredNames.Label(cfg.name)
+		l := originLabels{cfg.Name, cfg.Source}
+		if cfg.Discovered {
+			l.origin = c.discoveredNames.Label(cfg.Name)
 		}
 		s := sums[l]
 		if s == nil {
@@ -139,7 +139,7 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 		for _, o := range c.b.table.origins[cfg] {
 			s.add(o)
 		}
-		if status := active[cfg.source]; status.State == stream.Failed {
+		if status := active[cfg.Source]; status.State == stream.Failed {
 			s.up = 0
 			if status.Reason == stream.AuthFailed {
 				s.rejected = 1

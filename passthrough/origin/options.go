@@ -4,12 +4,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"weir/passthrough/failover"
+	"weir/passthrough/internal/catalog"
 )
 
 // Options configures a Balancer. Origins and sources are stored unparsed, because package flag would print a rejected
@@ -52,14 +52,14 @@ const MinInterval = 10 * time.Millisecond
 // Flags registers the balancer's flags in fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.Var((*urlListFlag)(&o.Origins), "origin",
+	fs.Var((*catalog.ListFlag)(&o.Origins), "origin",
 		"`URL` of an origin server, as rtsp://, rtsps://, http:// or https://host:port[/base]; repeatable. "+
 			"Options follow a #, separated by commas: weight=N, backup, path=/prefix/, max=SESSIONS, ca=FILE, "+
 			"fingerprint=SHA256, header=Name: value, and probe=tcp, rtsp, describe:/path, http:/path[=200-399], "+
 			"hls:/path or off")
 	// The name has the splitter's prefix because the splitter pulls sources. It is registered here because only this
 	// package knows the addresses of origins.
-	fs.Var((*urlListFlag)(&o.Sources), "splitter.source",
+	fs.Var((*catalog.ListFlag)(&o.Sources), "splitter.source",
 		"camera or other live source as `PATH=URL`, such as /cam/door=rtsp://10.0.0.9/stream1, with an rtsp(s), "+
 			"http(s), rtmp(s), srt, udp or rtp URL or an SDP file; repeatable. Options follow a #, separated by "+
 			"commas: always "+
@@ -96,9 +96,9 @@ func Flags(fs *flag.FlagSet) *Options {
 // Validate returns an error that lists every invalid option with its flag name and without credentials. It reads the
 // files that the options refer to.
 func (o Options) Validate() error {
-	_, err1 := o.origins()
-	_, err2 := o.sources()
-	_, err3 := o.groups()
+	_, err1 := catalog.ParseOrigins(o.Origins)
+	_, err2 := catalog.ParseSources(o.Sources)
+	_, err3 := catalog.ParseGroups(o.Groups)
 	return errors.Join(err1, err2, err3, o.validateScalars())
 }
 
@@ -121,143 +121,8 @@ func (o Options) validateScalars() error {
 	return errors.Join(errs...)
 }
 
-// origins parses the -origin entries, in order.
-func (o Options) origins() (configs []*originConfig, err error) {
-	var errs []error
-	seen := map[string]bool{} // protocol and name must be unique, since a dial can request an origin by name
-	for _, raw := range o.Origins {
-		s, problems := parseConfig(raw)
-		if s != nil {
-			s.raw = raw
-			problems = append(problems, s.finishOrigin(raw)...)
-			key := fmt.Sprint(s.isHTTP(), strings.ToLower(s.name))
-			if seen[key] {
-				problems = append(problems, errors.New("given twice"))
-			}
-			seen[key] = true
-		}
-		for _, err := range problems {
-			errs = append(errs, fmt.Errorf("-origin %s: %w", redactText(raw), err))
-		}
-		configs = append(configs, s)
-	}
-	return configs, errors.Join(errs...)
-}
-
-// sources parses the -source entries, in order. Each is followed by its backups.
-func (o Options) sources() (configs []*originConfig, err error) {
-	var errs []error
-	seen := map[string]bool{}
-	for _, raw := range o.Sources {
-		urls, problems := parseSource(raw)
-		if urls != nil {
-			if seen[urls[0].source] {
-				problems = append(problems, errors.New("the path is given twice"))
-			}
-			seen[urls[0].source] = true
-		}
-		for _, err := range problems {
-			errs = append(errs, fmt.Errorf("-source %s: %w", redactSource(raw), err))
-		}
-		configs = append(configs, urls...)
-	}
-	return configs, errors.Join(errs...)
-}
-
 // ValidateSource checks one entry of Options.Sources. The error contains no credentials.
 func ValidateSource(s string) error {
-	_, err := Options{Sources: []string{s}}.sources()
+	_, err := catalog.ParseSources([]string{s})
 	return err
-}
-
-// redactSource is like redactText for PATH=URL, and keeps the PATH.
-func redactSource(raw string) string {
-	if path, target, ok := strings.Cut(raw, "="); ok && strings.HasPrefix(path, "/") {
-		return path + "=" + redactText(target)
-	}
-	return redactText(raw)
-}
-
-// redactText is like proxy.Redact for text that may not be a valid URL. It keeps only the scheme and host, because some
-// cameras put the password in the path. If an unescaped password may extend past the host, it keeps only the scheme.
-func redactText(raw string) string {
-	scheme, rest, ok := strings.Cut(raw, "://")
-	if ok {
-		scheme += "://"
-	} else {
-		scheme, rest = "", raw
-	}
-	authority, behind := rest, ""
-	if i := strings.IndexAny(rest, "/?#"); i >= 0 {
-		authority, behind = rest[:i], rest[i:]
-	}
-	if strings.Contains(behind, "@") {
-		return scheme + "***"
-	}
-	return scheme + authority[strings.LastIndexByte(authority, '@')+1:]
-}
-
-// A urlListFlag is a repeatable flag. One value may also hold several URLs separated by spaces or commas, as in an
-// environment variable. The options after a URL may contain spaces.
-type urlListFlag []string
-
-// These patterns match a comma or newline that is followed by the next origin or source. Any other comma is part of a
-// URL or its options.
-var (
-	nextOrigin = regexp.MustCompile(`\s*[,\n]\s*([A-Za-z][A-Za-z0-9+.-]*://)`)
-	nextSource = regexp.MustCompile(`\s*[,\n]\s*(/[^\s,=]*(?: [^\s,=/]+)*=[A-Za-z][A-Za-z0-9+.-]*://)`)
-)
-
-// inHeaderOption matches an origin or source that ends within a header option, whose value may contain URLs.
-var inHeaderOption = regexp.MustCompile(`[#,]header=[^,]*$`)
-
-// These patterns tell the spaces within a source from those between sources.
-var (
-	// urlOption matches the end of an option's value that has spaces, if an option with a URL follows.
-	urlOption = regexp.MustCompile(`^([^/]*,)?(backup|logo)=\w+://`)
-	// spacedPath matches the start of a source whose path has spaces.
-	spacedPath = regexp.MustCompile(`^/[^\s=#,]*( +[^\s=#,/][^\s=#,]*)+=\w+://`)
-)
-
-// Set implements [flag.Value].
-func (l *urlListFlag) Set(s string) error {
-	next := nextOrigin
-	if before, _, _ := strings.Cut(s, "://"); strings.Contains(before, "=") {
-		next = nextSource
-	}
-	words := strings.Split(next.ReplaceAllString(strings.TrimSpace(s), " $1"), " ")
-	value := words[0]
-	for i, w := range words[1:] {
-		startsNext := strings.Contains(w, "://")
-		switch {
-		case strings.HasPrefix(value, "/") && !strings.Contains(value, "="): // within a path
-			startsNext = false
-		case inHeaderOption.MatchString(value):
-			startsNext = startsNext && next.MatchString(","+w) && !strings.HasSuffix(strings.TrimSpace(value), ":")
-		case startsNext:
-			startsNext = !strings.Contains(value, "#") || !urlOption.MatchString(w)
-		case next == nextSource && strings.HasPrefix(w, "/"):
-			startsNext = spacedPath.MatchString(strings.Join(words[i+1:], " "))
-		}
-		if startsNext {
-			*l = append(*l, strings.TrimSpace(value))
-			value = w
-		} else {
-			value += " " + w
-		}
-	}
-	*l = append(*l, strings.TrimSpace(value))
-	return nil
-}
-
-// String implements [flag.Value]. It omits credentials.
-func (l *urlListFlag) String() string {
-	if l == nil {
-		return ""
-	}
-	var b []string
-	for _, s := range *l {
-		b = append(b, redactText(s))
-	}
-	return strings.Join(b, " ")
 }

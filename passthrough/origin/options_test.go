@@ -2,7 +2,6 @@ package origin
 
 import (
 	"cmp"
-	"encoding/hex"
 	"flag"
 	"io"
 	"maps"
@@ -16,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/passthrough/internal/catalog"
 	"weir/proxy/proxytest"
 )
 
@@ -29,17 +29,6 @@ func parse(t testing.TB, args ...string) Options {
 		t.Fatalf("parse %q: %v", args, err)
 	}
 	return *o
-}
-
-// configOf parses one -origin value.
-func configOf(t testing.TB, raw string) *originConfig {
-	t.Helper()
-	o := Options{Origins: []string{raw}}
-	configs, err := o.origins()
-	if err != nil {
-		t.Fatalf("-origin %s: %v", raw, err)
-	}
-	return configs[0]
 }
 
 func TestFlags(t *testing.T) {
@@ -60,54 +49,6 @@ func TestFlags(t *testing.T) {
 	if got := strings.Join(o.Origins, " ") + " " + strings.Join(o.Sources,
 		" "); got != "rtsp://a http://b/vod /x=rtsp://c" {
 		t.Errorf("flags = %q", got)
-	}
-}
-
-func TestOriginURL(t *testing.T) {
-	f := func(raw, name, addr string) {
-		t.Helper()
-		s := configOf(t, raw)
-		if s.name != name || s.hostport() != addr {
-			t.Errorf("%q = name %q, address %q, want %q, %q", raw, s.name, s.hostport(), name, addr)
-		}
-	}
-	f("rtsp://cam", "cam:554", "cam:554")
-	f("rtsps://cam", "cam:322", "cam:322")
-	f("http://cam", "cam:80", "cam:80")
-	f("https://cam", "cam:443", "cam:443")
-	f("RTSP://cam", "cam:554", "cam:554")
-	f("rtsp://cam:8554/", "cam:8554", "cam:8554")
-	f("rtsp://cam:8554/live/", "cam:8554/live", "cam:8554")
-	f("rtsp://admin:s%2Fcret@10.0.0.9/live", "10.0.0.9:554/live", "10.0.0.9:554")
-	f("rtsp://[::1]", "[::1]:554", "[::1]:554")
-	f("rtsp://[2001:db8::1]:8554/live", "[2001:db8::1]:8554/live", "[2001:db8::1]:8554")
-	f("rtsp://[fe80::1%25eth0]:8554", "[fe80::1%eth0]:8554", "[fe80::1%eth0]:8554")
-}
-
-func TestOriginOptionsOfURL(t *testing.T) {
-	fingerprint := strings.Repeat("0a", 32)
-	s := configOf(t, "https://cdn/base#weight=3,path=/vod/,path=/a%2Cb,max=500,header=X-Key: s,header=x-key: "+
-		"t%2Cu,fingerprint="+fingerprint+",probe=http:/up?a=b=200-299")
-	if s.weight != 3 || s.max != 500 || !slices.Equal(s.paths, []string{"/vod", "/a,b"}) ||
-		hex.EncodeToString(s.trust.fingerprint) != fingerprint {
-		t.Errorf("site = %+v", s)
-	}
-	if got := s.header.Values("X-Key"); !slices.Equal(got, []string{"s", "t,u"}) {
-		t.Errorf("header = %q", got)
-	}
-	if p := s.probe; p.Kind != "http" || p.Path != "/up" || p.Query != "a=b" || p.Low != 200 || p.High != 299 {
-		t.Errorf("probe = %+v", p)
-	}
-	if s := configOf(t, "rtsp://cam"); s.weight != 1 || s.max != 0 || !slices.Equal(s.paths, []string{"/"}) ||
-		s.probe.Kind != "rtsp" {
-		t.Errorf("defaults of rtsp = %+v", s)
-	}
-	if s := configOf(t, "http://cdn#"); s.probe.Kind != "tcp" {
-		t.Errorf("defaults of http = %+v", s)
-	}
-	colons := strings.ToUpper(strings.TrimSuffix(strings.Repeat("0a:", 32), ":"))
-	if s := configOf(t, "rtsps://cam#fingerprint="+colons); hex.EncodeToString(s.trust.fingerprint) != fingerprint {
-		t.Errorf("a fingerprint with colons is read as %x", s.trust.fingerprint)
 	}
 }
 
@@ -297,25 +238,6 @@ func TestFlagValueHidesCredentials(t *testing.T) {
 	f("splitter.source", "/cam=rtsp://b")
 }
 
-func TestRedactText(t *testing.T) {
-	f := func(raw, want string) {
-		t.Helper()
-		if got := redactText(raw); got != want {
-			t.Errorf("redactText(%q) = %q, want %q", raw, got, want)
-		}
-	}
-	f("rtsp://u:p@cam:554/x?y#z", "rtsp://cam:554")
-	f("/cam=rtsp://u:p@cam/x", "/cam=rtsp://cam")
-	f("cam:554", "cam:554")
-	f("u:p@cam", "cam")
-	f("rtsp://u:p/q@cam", "rtsp://***")
-	f("rtsp://u:p?q@cam", "rtsp://***")
-	f("rtsp://u:p#q@cam", "rtsp://***")
-	f("rtsp://u:p@cam/user=a@b", "rtsp://***")
-	f("http://cam#header=From: a@b", "http://***")
-	f("", "")
-}
-
 func TestNewBalancerWantsValidOptions(t *testing.T) {
 	defer func() {
 		if p, _ := recover().(string); !strings.HasPrefix(p, "BUG: ") {
@@ -323,43 +245,6 @@ func TestNewBalancerWantsValidOptions(t *testing.T) {
 		}
 	}()
 	NewBalancer(Options{Origins: []string{"ftp://a"}, Timeout: time.Second}, prometheus.NewRegistry(), zap.NewNop())
-}
-
-// One flag value may hold several URLs separated by spaces or commas. Commas within a URL are preserved.
-func TestSeveralURLsInOneFlag(t *testing.T) {
-	f := func(value string, want ...string) {
-		t.Helper()
-		var l urlListFlag
-		if err := l.Set(value); err != nil || !slices.Equal(l, want) {
-			t.Errorf("Set(%q) gives %q, %v, want %q", value, l, err, want)
-		}
-	}
-	f("rtsp://a", "rtsp://a")
-	f("rtsp://a rtsp://b", "rtsp://a", "rtsp://b")
-	f(" rtsp://a   rtsp://b ", "rtsp://a", "rtsp://b")
-	f("/x=rtsp://a /y=rtsp://b", "/x=rtsp://a", "/y=rtsp://b")
-	f("http://a#header=X-Key: k rtsp://b", "http://a#header=X-Key: k", "rtsp://b")
-	f("http://a#header=Referer: http://r/ rtsp://b", "http://a#header=Referer: http://r/", "rtsp://b")
-	f("/x=http://a#always,header=Origin:  https://r /y=rtsp://b", "/x=http://a#always,header=Origin:  https://r",
-		"/y=rtsp://b")
-	f("http://a#header=User-Agent: TV (+http://r/)", "http://a#header=User-Agent: TV (+http://r/)")
-	f("", "")
-	f("rtsp://a,rtsp://b", "rtsp://a", "rtsp://b")
-	f("rtsp://a , http://b, rtsps://c", "rtsp://a", "http://b", "rtsps://c")
-	f("rtsp://a#weight=2,max=3,rtsp://b#path=/x", "rtsp://a#weight=2,max=3", "rtsp://b#path=/x")
-	f("rtsp://u:a,b@h/x,y,rtsp://u:,@b", "rtsp://u:a,b@h/x,y", "rtsp://u:,@b")
-	f("http://a/x,y/,z", "http://a/x,y/,z")
-	f("rtsp://a\nrtsp://b\n", "rtsp://a", "rtsp://b")
-	f("/x=rtsp://a,/y=rtsp://b", "/x=rtsp://a", "/y=rtsp://b")
-	f("/x=rtsp://a/p?u=1,2,rtsp://cam,/y=rtsp://b", "/x=rtsp://a/p?u=1,2,rtsp://cam", "/y=rtsp://b")
-	f("/x=rtsp://a#name=Front door,backup=rtsp://b /y=rtsp://c", "/x=rtsp://a#name=Front door,backup=rtsp://b",
-		"/y=rtsp://c")
-	f("/x=rtsp://a#name=A B,max=2,logo=http://b", "/x=rtsp://a#name=A B,max=2,logo=http://b")
-	f("/x=rtsp://a#always, backup=rtsp://b", "/x=rtsp://a#always, backup=rtsp://b")
-	f("/x=rtsp://a#name=A /B /y=rtsp://b", "/x=rtsp://a#name=A /B", "/y=rtsp://b")
-	for _, between := range []string{" ", ",", "\n"} {
-		f("/a b=rtsp://a"+between+"/cam/front door=rtsp://b", "/a b=rtsp://a", "/cam/front door=rtsp://b")
-	}
 }
 
 // FuzzOptions checks that no configuration causes a panic or leaks its password in an error, and that accepted
@@ -386,13 +271,13 @@ func FuzzOptions(f *testing.F) {
 			(strings.Contains(err.Error(), secret) || strings.Contains(err.Error(), "T0p")) {
 			t.Errorf("password %q, options %q: %v", secret, options, err)
 		}
-		if s := (*urlListFlag)(&o.Origins).String(); strings.Contains(s, secret) || strings.Contains(s, "T0p") {
+		if s := (*catalog.ListFlag)(&o.Origins).String(); strings.Contains(s, secret) || strings.Contains(s, "T0p") {
 			t.Errorf("password %q prints as %q", secret, s)
 		}
 		if err == nil {
 			b := NewBalancer(o, prometheus.NewRegistry(), zap.NewNop())
 			for _, s := range slices.Collect(maps.Keys(b.table.origins)) {
-				s.redact(s.target("/x").String())
+				s.Redact(s.Target("/x").String())
 			}
 		}
 	})

@@ -2,19 +2,18 @@ package origin
 
 import (
 	"net/netip"
-	"net/url"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/catalog"
 )
 
-// An origin is one server, that is, one resolved address of an originConfig. Everything but its originState is
+// An origin is one server, that is, one resolved address of an Entry. Everything but its originState is
 // immutable.
 type origin struct {
-	*originConfig
+	*catalog.Entry
 	*originState
 	name string          // name of the entry, plus @ADDR if it has several addresses
 	addr string          // IP:port to dial, or host:port before the first lookup
@@ -63,36 +62,24 @@ type originStats struct {
 // scheduling delays.
 const reservationTTL = time.Second
 
-func (b *Balancer) newState(s *originConfig) *originState {
-	return &originState{mu: &b.mu, wake: make(chan struct{}, 1), logged: health.Idle, checker: s.probe}
+func (b *Balancer) newState(s *catalog.Entry) *originState {
+	return &originState{mu: &b.mu, wake: make(chan struct{}, 1), logged: health.Idle, checker: s.Probe}
 }
 
 // newOrigin returns the origin of s at addr, or at the unresolved hostname if addr is zero. If several is true, the
 // origin's name includes the address.
-func (b *Balancer) newOrigin(s *originConfig, st *originState, addr netip.Addr, several bool) *origin {
-	o := &origin{originConfig: s, originState: st, name: s.name, addr: s.hostport()}
+func (b *Balancer) newOrigin(s *catalog.Entry, st *originState, addr netip.Addr, several bool) *origin {
+	o := &origin{Entry: s, originState: st, name: s.Name, addr: s.HostPort()}
 	if addr.IsValid() {
-		o.addr = hostport(addr, s.port)
+		o.addr = hostport(addr, s.Port)
 	}
 	if several {
 		o.name += "@" + addr.String()
 	}
-	if s.isHTTP() {
+	if s.IsHTTP() {
 		o.http = b.newTransport(o)
 	}
 	return o
-}
-
-// target returns the URL to request from this origin for an escaped path. A source always uses its own URL.
-func (c *originConfig) target(escaped string) *url.URL {
-	u := *c.url
-	if c.source != "" {
-		return &u
-	}
-	if u.Path == "" {
-		u.Path = "/" // otherwise JoinPath returns a relative path
-	}
-	return u.JoinPath(escaped)
 }
 
 // acquire counts a session or request toward the origin's load until release is called. release is idempotent.
@@ -151,7 +138,7 @@ func (o *origin) load(now time.Time) int {
 // agent reports. o.mu must be held.
 func (o *origin) isFull(now time.Time) bool {
 	own := o.load(now)
-	if o.max > 0 && own >= o.max {
+	if o.Max > 0 && own >= o.Max {
 		return true
 	}
 	all := own
@@ -173,26 +160,4 @@ func (s *originState) requestProbe() {
 	case s.wake <- struct{}{}:
 	default: // already requested
 	}
-}
-
-// redact removes the origin's credentials from arbitrary text. A short password may also mask unrelated text, which is
-// better than leaking it.
-func (c *originConfig) redact(text string) string {
-	var secrets []string
-	for _, q := range []string{c.url.RawQuery, c.probe.Query} {
-		if q != "" {
-			secrets = append(secrets, "?"+q, "")
-		}
-	}
-	if user := c.url.User; user != nil {
-		secrets = append(secrets, user.String()+"@", "")
-		if password, _ := user.Password(); password != "" {
-			secrets = append(secrets, password, "***", url.QueryEscape(password), "***",
-				url.PathEscape(password), "***")
-		}
-	}
-	if c.source != "" && c.isDialed() && len(c.url.Path) > 1 { // some cameras put the password in the path
-		secrets = append(secrets, c.url.EscapedPath(), "/***", c.url.Path, "/***")
-	}
-	return strings.NewReplacer(secrets...).Replace(text)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/catalog"
 	"weir/proxy"
 )
 
@@ -18,7 +19,7 @@ type pool struct {
 	path      string // path prefix, or the exact path of a source
 	source    bool
 	hasBackup bool // one of the origins is a backup -origin
-	configs   []*originConfig
+	configs   []*catalog.Entry
 	origins   []*origin
 	rr        roundRobinState
 	sampler   randomOriginSampler
@@ -90,8 +91,8 @@ func (b *Balancer) candidates(q selectionCriteria) ([]*origin, error) {
 func (b *Balancer) sortByRank(p *pool, q selectionCriteria, set *candidateSet) {
 	cs := set.usable
 	if p.hasBackup {
-		slices.SortStableFunc(cs, func(x, y originCandidate) int { return cmp.Compare(x.rank, y.rank) })
-		if i := slices.IndexFunc(cs, func(c originCandidate) bool { return c.isBackup() }); i > 0 {
+		slices.SortStableFunc(cs, func(x, y originCandidate) int { return cmp.Compare(x.Rank, y.Rank) })
+		if i := slices.IndexFunc(cs, func(c originCandidate) bool { return c.IsBackup() }); i > 0 {
 			b.sort(p, q, cs[i:], set.sampled)
 			cs = cs[:i]
 		}
@@ -139,7 +140,7 @@ type candidateSet struct {
 func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, slowStart time.Duration) *candidateSet {
 	set := &candidateSet{usable: make([]originCandidate, 0, len(sampled))}
 	for _, o := range sampled {
-		if q.rtspOnly && !o.isRTSP() || q.origin != "" && o.name != q.origin && (p.source || !o.matches(q.origin)) {
+		if q.rtspOnly && !o.IsRTSP() || q.origin != "" && o.name != q.origin && (p.source || !o.matches(q.origin)) {
 			continue
 		}
 		set.matched++
@@ -157,7 +158,7 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 			set.full = set.full || o.isUsable()
 			set.anyFull = true
 		case o.isUsable():
-			set.add(o, float64(o.weight)*o.health.WeightFactor(now, slowStart), load)
+			set.add(o, float64(o.Weight)*o.health.WeightFactor(now, slowStart), load)
 		case o.health.Down || o.agent.unhealthy:
 			set.down = append(set.down, o)
 		default:
@@ -201,11 +202,11 @@ func (set *candidateSet) estimateLoads() {
 // get through. Otherwise, backups follow the origins that are preferred to them. b.mu must be held.
 func (b *Balancer) compareTier(x, y originCandidate) int {
 	last := func(c *originCandidate) bool {
-		return c.agent.isDeprioritized() || c.isLeaving || b.probing && c.discovered && !c.health.Known
+		return c.agent.isDeprioritized() || c.isLeaving || b.probing && c.Discovered && !c.health.Known
 	}
 	switch lx := last(&x); {
 	case lx == last(&y):
-		return cmp.Compare(x.rank, y.rank)
+		return cmp.Compare(x.Rank, y.Rank)
 	case lx:
 		return 1
 	}
@@ -240,14 +241,14 @@ func (set *candidateSet) addLastResort(all []*origin) []*origin {
 
 // matches reports whether where is the name or the host:port of o. The scheme's default port may be omitted.
 func (o *origin) matches(where string) bool {
-	if where == o.name || where == o.originConfig.name || where == o.addr {
+	if where == o.name || where == o.Entry.Name || where == o.addr {
 		return true
 	}
 	host, port, err := net.SplitHostPort(where)
 	if err != nil {
-		host, port = strings.TrimSuffix(strings.TrimPrefix(where, "["), "]"), proxy.Schemes[o.url.Scheme].Port
+		host, port = strings.TrimSuffix(strings.TrimPrefix(where, "["), "]"), proxy.Schemes[o.URL.Scheme].Port
 	}
-	return port == o.port && strings.EqualFold(host, o.url.Hostname())
+	return port == o.Port && strings.EqualFold(host, o.URL.Hostname())
 }
 
 // isUnder reports whether path equals prefix or lies below it.
@@ -257,7 +258,7 @@ func isUnder(path, prefix string) bool {
 }
 
 // refill rebuilds the pool from the current origins of its entries. Balancer.mu must be held.
-func (p *pool) refill(origins map[*originConfig][]*origin) {
+func (p *pool) refill(origins map[*catalog.Entry][]*origin) {
 	p.origins = nil
 	kept := roundRobinState{}
 	for _, s := range p.configs {
@@ -266,7 +267,7 @@ func (p *pool) refill(origins map[*originConfig][]*origin) {
 			kept[o.originState] = p.rr[o.originState]
 		}
 	}
-	p.rr, p.hasBackup, p.sampler = kept, slices.ContainsFunc(p.origins, (*origin).isBackup), randomOriginSampler{}
+	p.rr, p.hasBackup, p.sampler = kept, slices.ContainsFunc(p.origins, (*origin).IsBackup), randomOriginSampler{}
 	if !p.source && !p.hasBackup { // a sample could lack the preferred origins
 		p.sampler = newRandomOriginSampler(p.origins)
 	}

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"time"
 
@@ -42,7 +41,7 @@ func (p *originProbers) set(ctx context.Context, origins []*origin) {
 		}
 	}
 	for _, o := range origins {
-		if p.running[o] == nil && o.isProbed() {
+		if p.running[o] == nil && o.IsProbed() {
 			ctx, stop := context.WithCancel(ctx)
 			p.running[o] = &goroutineHandle{stop, make(chan struct{})}
 			go p.b.probeLoop(ctx, o, p.running[o].done)
@@ -89,7 +88,7 @@ func (o *origin) isDelivering() bool {
 func (b *Balancer) atSameServer(o *origin) []*origin {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := b.table.sources[o.source]
+	p := b.table.sources[o.Source]
 	if p == nil {
 		return nil
 	}
@@ -112,7 +111,7 @@ func awaitHandshakes(ctx context.Context, origins []*origin) {
 // hasSourceLink reports whether o is a -source with an open connection for which matches returns true. matches receives
 // the times at which the connection last received media and was opened.
 func (o *origin) hasSourceLink(matches func(lastMedia, opened time.Time) bool) bool {
-	if o.source == "" {
+	if o.Source == "" {
 		return false
 	}
 	o.mu.Lock()
@@ -168,7 +167,7 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 	}
 	o.checker.SignIn, o.checker.SignInStatus = b.isLoginCheckDue(o), 0
 	err := b.runProbe(dctx, o, health.Target{
-		URL: o.probeURL(), Addr: o.addr, TLS: o.tlsConfig(), Header: o.header, Dial: dial,
+		URL: o.ProbeURL(), Addr: o.addr, TLS: o.TLSConfig(), Header: o.Header, Dial: dial,
 	})
 	if ctx.Err() != nil || health.IsLocalError(err) {
 		return // not the origin's fault
@@ -177,10 +176,10 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 		err = fmt.Errorf("no response to the %s probe within %v", o.checker.Kind, b.opts.Timeout)
 	}
 	b.recordProbe(o, err, dialed, time.Since(began))
-	if o.source == "" {
+	if o.Source == "" {
 		b.recordEdgeProbe(o, dialed)
 	}
-	if o.source != "" && (o.checker.SignInStatus != 0 || err == nil && o.checker.SignIn) {
+	if o.Source != "" && (o.checker.SignInStatus != 0 || err == nil && o.checker.SignIn) {
 		b.recordLoginCheck(o, o.checker.SignInStatus)
 	}
 }
@@ -194,14 +193,4 @@ func (b *Balancer) runProbe(ctx context.Context, o *origin, t health.Target) (er
 	err = o.checker.Do(ctx, t)
 	b.finishProbeLogin(o, err)
 	return err
-}
-
-// probeURL returns the base URL for the origin's probe. For a source, a probe path replaces the source's own path and
-// query.
-func (o *origin) probeURL() *url.URL {
-	u := *o.url
-	if o.source != "" && o.originConfig.probe.Path != "" {
-		u.Path, u.RawPath, u.RawQuery = "", "", ""
-	}
-	return &u
 }

@@ -330,7 +330,7 @@ func TestProbeURL(t *testing.T) {
 	f := func(flag, value, want string) {
 		t.Helper()
 		o := balancer(t, flag, value).all()[0]
-		if got := o.checker.URL(health.Target{URL: o.probeURL()}).String(); got != want {
+		if got := o.checker.URL(health.Target{URL: o.ProbeURL()}).String(); got != want {
 			t.Errorf("%s %s: probed at %s, want %s", flag, value, got, want)
 		}
 	}

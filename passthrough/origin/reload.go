@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"weir/passthrough/internal/catalog"
 )
 
 // Configure replaces the origins and sources with those of o, without interrupting viewers. It ignores the other fields
@@ -16,8 +18,8 @@ import (
 // origins get no new sessions, and their live sessions move within -origin.handover if there is an alternative. On
 // error, nothing changes.
 func (b *Balancer) Configure(o Options) error {
-	origins, err1 := o.origins()
-	sources, err2 := o.sources()
+	origins, err1 := catalog.ParseOrigins(o.Origins)
+	sources, err2 := catalog.ParseSources(o.Sources)
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
@@ -40,32 +42,23 @@ func (b *Balancer) Configure(o Options) error {
 	return nil
 }
 
-// An originConfigKey identifies a configured origin across changes of its options.
-type originConfigKey struct {
-	http   bool
-	source string
-	name   string
-}
-
-func (c *originConfig) key() originConfigKey { return originConfigKey{c.isHTTP(), c.source, c.name} }
-
 // diffConfig compares given with the current configuration. Unchanged entries are reused. For new and changed entries
 // it creates the origins, which keep their state if only options have changed. added counts the new entries.
 func (b *Balancer) diffConfig(
-	given []*originConfig,
-) (configs []*originConfig, successors map[*originConfig][]*origin, added int) {
-	before := map[originConfigKey]*originConfig{}
+	given []*catalog.Entry,
+) (configs []*catalog.Entry, successors map[*catalog.Entry][]*origin, added int) {
+	before := map[catalog.Key]*catalog.Entry{}
 	b.mu.Lock()
 	for _, s := range b.table.configs {
-		if !s.discovered && !s.listed {
-			before[s.key()] = s
+		if !s.Discovered && !s.Listed {
+			before[s.Key()] = s
 		}
 	}
 	b.mu.Unlock()
-	successors = map[*originConfig][]*origin{}
+	successors = map[*catalog.Entry][]*origin{}
 	for _, s := range given {
-		old := before[s.key()]
-		if old != nil && old.raw == s.raw {
+		old := before[s.Key()]
+		if old != nil && old.Raw == s.Raw {
 			configs = append(configs, old)
 			continue
 		}
@@ -74,7 +67,7 @@ func (b *Balancer) diffConfig(
 		case old == nil:
 			added++
 			successors[s] = b.unresolved(s)
-		case s.isSameTarget(old):
+		case s.IsSameTarget(old):
 			successors[s] = b.inherit(s, b.originsOf(old))
 		default:
 			successors[s] = b.unresolved(s)
@@ -83,20 +76,13 @@ func (b *Balancer) diffConfig(
 	return configs, successors, added
 }
 
-// isSameTarget reports whether c and old have the same URL, apart from credentials, and the same probe.
-func (c *originConfig) isSameTarget(old *originConfig) bool {
-	a, b := *c.url, *old.url
-	a.User, b.User = nil, nil
-	return a == b && reflect.DeepEqual(c.probe, old.probe)
-}
-
-func (b *Balancer) inherit(s *originConfig, from []*origin) (all []*origin) {
+func (b *Balancer) inherit(s *catalog.Entry, from []*origin) (all []*origin) {
 	for _, o := range from {
-		if !reflect.DeepEqual(s.url.User, o.url.User) || !reflect.DeepEqual(s.header, o.header) {
+		if !reflect.DeepEqual(s.URL.User, o.URL.User) || !reflect.DeepEqual(s.Header, o.Header) {
 			b.resetLogin(o.originState)
 		}
 		at, _ := netip.ParseAddrPort(o.addr) // zero if the hostname has not been resolved yet
-		all = append(all, b.newOrigin(s, o.originState, at.Addr(), o.name != o.originConfig.name))
+		all = append(all, b.newOrigin(s, o.originState, at.Addr(), o.name != o.Entry.Name))
 	}
 	return all
 }
@@ -104,12 +90,12 @@ func (b *Balancer) inherit(s *originConfig, from []*origin) (all []*origin) {
 // applyConfig installs the given entries. It returns the origins of all replaced or removed entries, and the number of
 // removed entries.
 func (b *Balancer) applyConfig(
-	configs []*originConfig, successors map[*originConfig][]*origin,
+	configs []*catalog.Entry, successors map[*catalog.Entry][]*origin,
 ) (left []*origin, removed int) {
-	kept, known, inherited := map[*originConfig]bool{}, map[originConfigKey]bool{}, map[*originState]bool{}
+	kept, known, inherited := map[*catalog.Entry]bool{}, map[catalog.Key]bool{}, map[*originState]bool{}
 	paths := map[string]bool{}
 	for _, s := range configs {
-		kept[s], known[s.key()], paths[s.source] = true, true, true
+		kept[s], known[s.Key()], paths[s.Source] = true, true, true
 		for _, o := range successors[s] {
 			inherited[o.originState] = true
 		}
@@ -119,12 +105,12 @@ func (b *Balancer) applyConfig(
 	now := slices.Clone(configs)
 	for _, s := range b.table.configs {
 		switch {
-		case s.discovered, s.listed && !paths[s.source]:
+		case s.Discovered, s.Listed && !paths[s.Source]:
 			now = append(now, s)
 		case !kept[s]:
 			left = append(left, b.table.origins[s]...)
 			delete(b.table.origins, s)
-			if !known[s.key()] {
+			if !known[s.Key()] {
 				removed++
 			}
 		}
@@ -153,7 +139,7 @@ func (b *Balancer) handOverRetired(now time.Time) {
 			if l.due.IsZero() {
 				l.due = b.randomHandoverTime(now)
 			}
-			if !now.Before(l.due) && (o.source == "" || b.table.sources[l.path] != nil) &&
+			if !now.Before(l.due) && (o.Source == "" || b.table.sources[l.path] != nil) &&
 				b.hasAlternative(l.path, nil, b.isVerified) {
 				close(l.leave)
 				delete(o.links, c)
@@ -166,5 +152,5 @@ func (b *Balancer) handOverRetired(now time.Time) {
 // has passed its last probe.
 func (b *Balancer) isVerified(o *origin) bool {
 	return o.isUsable() && !o.isLeaving && !o.health.IsFailingProbes() &&
-		(o.health.Known || !b.probing || !o.isProbed())
+		(o.health.Known || !b.probing || !o.IsProbed())
 }

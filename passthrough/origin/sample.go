@@ -35,7 +35,7 @@ func newRandomOriginSampler(all []*origin) (r randomOriginSampler) {
 	r.names = make(map[string]*origin, len(all))
 	sum := 0.0
 	for _, o := range all {
-		sum += float64(o.weight)
+		sum += float64(o.Weight)
 		r.cumWeights = append(r.cumWeights, sum)
 		r.names[o.name] = o
 	}
@@ -104,7 +104,7 @@ func (p *pool) sampleByKey(key string) []*origin {
 	byScore := func(a, b scored) int { return cmp.Compare(a.score, b.score) }
 	first := make([]scored, 0, sampleSize+1)
 	for _, o := range p.origins {
-		s := scored{o, -math.Log(hash(o.name, key)) / float64(o.weight)}
+		s := scored{o, -math.Log(hash(o.name, key)) / float64(o.Weight)}
 		if len(first) == sampleSize && s.score >= first[sampleSize-1].score {
 			continue
 		}

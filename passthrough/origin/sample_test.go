@@ -50,7 +50,7 @@ func TestStreamsAmongManyOrigins(t *testing.T) {
 		key := fmt.Sprintf("/live/%d", i)
 		var all []originCandidate
 		for _, o := range b.all() {
-			all = append(all, originCandidate{origin: o, weight: float64(o.weight)})
+			all = append(all, originCandidate{origin: o, weight: float64(o.Weight)})
 		}
 		rendezvous(all, key)
 		for range 2 { // the second round uses the cache

@@ -66,7 +66,7 @@ func (b *Balancer) Status() any {
 // Servers returns the status of the origins that are not sources.
 func (b *Balancer) Servers() (all []OriginStatus) {
 	for _, o := range b.all() {
-		if o.source == "" {
+		if o.Source == "" {
 			all = append(all, b.status(o))
 		}
 	}
@@ -74,7 +74,7 @@ func (b *Balancer) Servers() (all []OriginStatus) {
 }
 
 func (b *Balancer) status(o *origin) OriginStatus {
-	probe := o.originConfig.probe.Kind
+	probe := o.Entry.Probe.Kind
 	if b.opts.Check == 0 {
 		probe = "off"
 	}
@@ -82,8 +82,8 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	defer b.mu.Unlock()
 	o.health.EndEjection(time.Now())
 	s := OriginStatus{
-		Name: o.name, Scheme: o.url.Scheme, Path: o.source, Pools: o.paths, Weight: o.weight, Sessions: o.sessions,
-		Discovered: o.discovered,
+		Name: o.name, Scheme: o.URL.Scheme, Path: o.Source, Pools: o.Paths, Weight: o.Weight, Sessions: o.sessions,
+		Discovered: o.Discovered,
 		State:      o.health.State(), Since: o.since, Worse: o.login.since,
 		Dials: o.dials, Failures: o.failures, Ejections: o.ejects,
 		LastError: o.lastErr, LastErrorAt: o.lastErrAt,
@@ -94,9 +94,9 @@ func (b *Balancer) status(o *origin) OriginStatus {
 		s.Reason = o.downReason
 	}
 	if o.login.isFailing() {
-		s.Trouble, _ = o.loginProblem(o.login)
+		s.Trouble, _ = o.loginProblem()
 	}
-	if status := b.states.Status(o.source); status.State != stream.Idle {
+	if status := b.states.Status(o.Source); status.State != stream.Idle {
 		s.Stream = status
 	}
 	if s.Stream.State == stream.Failed && !o.health.Down {
@@ -122,8 +122,8 @@ func (b *Balancer) Ready() error {
 	}
 	pools := slices.Clone(b.table.pools)
 	for _, s := range b.table.configs {
-		if s.source != "" {
-			pools = append(pools, b.table.sources[s.source])
+		if s.Source != "" {
+			pools = append(pools, b.table.sources[s.Source])
 		}
 	}
 	if problems := strings.Trim(outages(pools)+"; "+b.failingSources(), "; "); problems != "" {

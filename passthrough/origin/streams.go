@@ -30,7 +30,7 @@ func (b *Balancer) reportChecks(path string) {
 
 // checkFailure returns why the origin of a source fails its health checks, or "". o.mu must be held.
 func (o *origin) checkFailure() (stream.FailureReason, string) {
-	_, cause := o.loginProblem(o.login)
+	_, cause := o.loginProblem()
 	switch {
 	case o.health.Down && (o.health.Undialed || !o.login.isFailing()):
 		return stream.Unreachable, o.downReason
@@ -57,7 +57,7 @@ func (b *Balancer) redactSourceError(path, text string) string {
 	defer b.mu.Unlock()
 	if p := b.table.sources[path]; p != nil {
 		for _, s := range p.configs {
-			text = s.redact(text)
+			text = s.Redact(text)
 		}
 	}
 	return text
@@ -67,11 +67,11 @@ func (b *Balancer) redactSourceError(path, text string) string {
 func (b *Balancer) resetStreams(left []*origin) {
 	for _, o := range left {
 		switch {
-		case o.source == "":
-		case b.hasSource(o.source):
-			b.states.Reset(o.source)
+		case o.Source == "":
+		case b.hasSource(o.Source):
+			b.states.Reset(o.Source)
 		default:
-			b.states.Remove(o.source)
+			b.states.Remove(o.Source)
 		}
 	}
 }

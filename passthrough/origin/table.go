@@ -4,26 +4,29 @@ import (
 	"maps"
 	"slices"
 
+	"weir/passthrough/internal/catalog"
 	"weir/proxy/source"
 )
 
 // An originTable maps paths to pools of origins. Each configuration entry belongs to the pools of its path prefixes and
 // has one origin per resolved address. Balancer.mu guards it.
 type originTable struct {
-	configs []*originConfig // -origin entries in order, then sources, then discovered origins
+	configs []*catalog.Entry // -origin entries in order, then sources, then discovered origins
 	pools   []*pool
-	sources map[string]*pool            // keyed by path
-	listed  map[string]string           // the targets of listed sources by path; see listed.go
-	lists   []source.List               // where those come from
-	origins map[*originConfig][]*origin // has an entry for every element of configs
-	byName  map[string]*origin          // built on demand by named; nil after any change
-	sorted  []string                    // the keys of sources and listed; built on demand by sourcePaths
+	sources map[string]*pool                 // keyed by path
+	listed  map[string]string                // the targets of listed sources by path; see listed.go
+	lists   []source.List                    // where those come from
+	origins map[*catalog.Entry][]*origin     // has an entry for every element of configs
+	lookups map[*catalog.Entry]chan struct{} // of the entries whose hostname is monitored; see requestLookup
+	byName  map[string]*origin               // built on demand by named; nil after any change
+	sorted  []string                         // the keys of sources and listed; built on demand by sourcePaths
 }
 
 // newOriginTable returns a table whose entries have no origins yet.
-func newOriginTable(origins, sources []*originConfig) originTable {
+func newOriginTable(origins, sources []*catalog.Entry) originTable {
 	t := originTable{
-		configs: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*originConfig][]*origin{},
+		configs: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*catalog.Entry][]*origin{},
+		lookups: map[*catalog.Entry]chan struct{}{},
 	}
 	for _, s := range t.configs {
 		t.origins[s] = nil
@@ -38,11 +41,11 @@ func newOriginTable(origins, sources []*originConfig) originTable {
 }
 
 // addSource adds one URL of a source to its pool. The URLs must be added in order of preference.
-func (t *originTable) addSource(s *originConfig) {
-	p := t.sources[s.source]
+func (t *originTable) addSource(s *catalog.Entry) {
+	p := t.sources[s.Source]
 	if p == nil {
-		p = &pool{path: s.source, source: true}
-		t.sources[s.source] = p
+		p = &pool{path: s.Source, source: true}
+		t.sources[s.Source] = p
 	}
 	p.configs = append(p.configs, s)
 	p.refill(t.origins)
@@ -101,19 +104,19 @@ func (t *originTable) pool(isHTTP bool, path string) *pool {
 }
 
 // add adds an entry to the pools of its path prefixes.
-func (t *originTable) add(s *originConfig) {
-	for _, path := range s.paths {
-		i := slices.IndexFunc(t.pools, func(p *pool) bool { return p.http == s.isHTTP() && p.path == path })
+func (t *originTable) add(s *catalog.Entry) {
+	for _, path := range s.Paths {
+		i := slices.IndexFunc(t.pools, func(p *pool) bool { return p.http == s.IsHTTP() && p.path == path })
 		if i < 0 {
 			i = len(t.pools)
-			t.pools = append(t.pools, &pool{http: s.isHTTP(), path: path, rr: roundRobinState{}})
+			t.pools = append(t.pools, &pool{http: s.IsHTTP(), path: path, rr: roundRobinState{}})
 		}
 		t.pools[i].configs = append(t.pools[i].configs, s)
 	}
 }
 
 // replace sets the origins of a configuration entry and updates its pools.
-func (t *originTable) replace(s *originConfig, origins []*origin) {
+func (t *originTable) replace(s *catalog.Entry, origins []*origin) {
 	if _, ok := t.origins[s]; !ok {
 		return // removed while its hostname was being resolved
 	}
@@ -123,19 +126,19 @@ func (t *originTable) replace(s *originConfig, origins []*origin) {
 			p.refill(t.origins)
 		}
 	}
-	if s.source != "" {
-		t.sources[s.source].refill(t.origins)
+	if s.Source != "" {
+		t.sources[s.Source].refill(t.origins)
 	}
 }
 
 // remove deletes an entry, and any pools that become empty.
-func (t *originTable) remove(s *originConfig) {
-	t.configs = slices.DeleteFunc(t.configs, func(x *originConfig) bool { return x == s })
+func (t *originTable) remove(s *catalog.Entry) {
+	t.configs = slices.DeleteFunc(t.configs, func(x *catalog.Entry) bool { return x == s })
 	delete(t.origins, s)
 	t.byName = nil
 	for _, p := range t.pools {
 		if slices.Contains(p.configs, s) {
-			p.configs = slices.DeleteFunc(slices.Clone(p.configs), func(x *originConfig) bool { return x == s })
+			p.configs = slices.DeleteFunc(slices.Clone(p.configs), func(x *catalog.Entry) bool { return x == s })
 			p.refill(t.origins)
 		}
 	}
@@ -147,16 +150,16 @@ func (t *originTable) prune() {
 }
 
 // regroup updates the pools after a reload: it adds new entries and drops removed ones.
-func (t *originTable) regroup(kept map[*originConfig]bool, successors map[*originConfig][]*origin) {
+func (t *originTable) regroup(kept map[*catalog.Entry]bool, successors map[*catalog.Entry][]*origin) {
 	for _, p := range t.pools {
-		p.configs = slices.DeleteFunc(slices.Clone(p.configs), func(s *originConfig) bool {
-			return !s.discovered && !kept[s]
+		p.configs = slices.DeleteFunc(slices.Clone(p.configs), func(s *catalog.Entry) bool {
+			return !s.Discovered && !kept[s]
 		})
 	}
 	t.sources, t.byName, t.sorted = map[string]*pool{}, nil, nil
 	for _, s := range t.configs {
 		switch {
-		case s.source != "":
+		case s.Source != "":
 			t.addSource(s)
 		case successors[s] != nil:
 			t.add(s)

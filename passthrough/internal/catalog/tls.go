@@ -1,14 +1,12 @@
-package origin
+package catalog
 
 import (
-	"context"
 	"crypto/sha256"
 	"crypto/subtle"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
-	"net"
 	"strings"
 )
 
@@ -64,26 +62,16 @@ func (t *tlsVerifyPolicy) verify(cs tls.ConnectionState) error {
 	return nil
 }
 
-// tlsConfig returns a new TLS configuration for the origin, or nil if it uses plaintext.
-func (c *originConfig) tlsConfig() *tls.Config {
-	if !c.isTLS() {
+// TLSConfig returns a new TLS configuration for the origin, or nil if it uses plaintext.
+func (c *Entry) TLSConfig() *tls.Config {
+	if !c.IsTLS() {
 		return nil
 	}
-	host, _, _ := strings.Cut(c.url.Hostname(), "%") // certificates do not contain IPv6 zones
+	host, _, _ := strings.Cut(c.URL.Hostname(), "%") // certificates do not contain IPv6 zones
 	cfg := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, RootCAs: c.trust.roots}
 	if c.trust.fingerprint != nil {
 		cfg.InsecureSkipVerify = true // VerifyConnection checks the fingerprint instead
 		cfg.VerifyConnection = c.trust.verify
 	}
 	return cfg
-}
-
-// handshake performs a TLS client handshake on c, and closes c if it fails.
-func handshake(ctx context.Context, c net.Conn, cfg *tls.Config) (net.Conn, error) {
-	secure := tls.Client(c, cfg)
-	if err := secure.HandshakeContext(ctx); err != nil {
-		c.Close() //nolint:errcheck // the handshake error takes precedence
-		return nil, err
-	}
-	return secure, nil
 }

@@ -1,4 +1,4 @@
-package origin
+package catalog
 
 import (
 	"net/http"
@@ -8,9 +8,9 @@ import (
 func TestLocation(t *testing.T) {
 	f := func(base, host, in, want string) {
 		t.Helper()
-		o := httpBalancer(t, "-origin", base).all()[0]
+		o := configOf(t, base)
 		h := http.Header{"Location": {in}, "Content-Location": {in}, "Link": {in}}
-		o.rewriteLocation(h, host)
+		o.RewriteLocation(h, host)
 		if got := h.Get("Location"); got != want || h.Get("Content-Location") != want || h.Get("Link") != in {
 			t.Errorf("%s: Location %q becomes %q, want %q", base, in, got, want)
 		}

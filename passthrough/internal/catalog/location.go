@@ -1,4 +1,4 @@
-package origin
+package catalog
 
 import (
 	"net/http"
@@ -8,13 +8,13 @@ import (
 	"weir/proxy"
 )
 
-// rewriteLocation turns Location and Content-Location headers that point to the origin into paths on the edge, without
+// RewriteLocation turns Location and Content-Location headers that point to the origin into paths on the edge, without
 // the origin's base path. Other URLs are unchanged. host is the Host header that was sent to the origin, or empty for
 // its address.
-func (o *origin) rewriteLocation(h http.Header, host string) {
+func (c *Entry) RewriteLocation(h http.Header, host string) {
 	for _, name := range []string{"Location", "Content-Location"} {
 		if v := h[name]; len(v) > 0 && v[0] != "" {
-			h.Set(name, localURL(v[0], o.url, host))
+			h.Set(name, localURL(v[0], c.URL, host))
 		}
 	}
 }

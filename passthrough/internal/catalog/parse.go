@@ -1,4 +1,4 @@
-package origin
+package catalog
 
 import (
 	"errors"
@@ -17,42 +17,13 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"weir/passthrough/health"
+	"weir/passthrough/report"
 	"weir/proxy"
 )
 
-// An originConfig is one parsed -origin or -source entry, or a discovered origin. Its host may resolve to
-// several addresses, each of which is an origin. It is immutable.
-type originConfig struct {
-	raw    string // the entry as configured, including credentials
-	name   string // host:port plus any base path; used in logs and to request this origin
-	port   string
-	url    *url.URL // includes credentials; the path is the base path, or a source's stream
-	source string   // the path that a source serves; empty for an -origin
-
-	paths      []string // canonical path prefixes of its pools
-	weight     int
-	max        int         // session limit; 0 means unlimited
-	header     http.Header // added to HTTP requests; a Host header overrides the URL's host
-	probe      health.Probe
-	trust      tlsVerifyPolicy
-	rank       int  // 0 if preferred; 1 for a backup -origin, or for the first backup of a source, and so on
-	discovered bool // reported by an agent rather than configured
-
-	lookupRequests chan struct{} // see requestLookup; capacity 1
-
-	// Only for a source.
-	always     bool
-	transport  string     // overrides -splitter.transport
-	backups    []string   // the targets of its backup URLs, each of which becomes an entry of its own
-	listed     bool       // from a channel list, and in the table only while it is in use
-	listServer netip.Addr // see source.List.Server
-
-	given []string // names of the options that were set
-}
-
 // parseConfig parses URL#options. The errors never quote the input, because a malformed URL may have a password
 // anywhere. The result is nil if the URL itself is invalid.
-func parseConfig(raw string) (*originConfig, []error) {
+func parseConfig(raw string) (*Entry, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	if strings.Contains(options, "@") {
 		return nil, []error{errors.New("write # in a user name or password as %23, and @ in an option as %40")}
@@ -68,7 +39,7 @@ func parseConfig(raw string) (*originConfig, []error) {
 	scheme, known := proxy.Schemes[u.Scheme]
 	port := scheme.Port
 	if port == "" || u.Opaque != "" {
-		err := schemeError(slices.Collect(maps.Keys(defaultPorts())))
+		err := schemeError(slices.Collect(maps.Keys(DefaultPorts())))
 		if u.Scheme == "srt" {
 			err = fmt.Errorf("%w; for SRT, use -source PATH=srt://HOST:PORT", err)
 		} else if known && port == "" {
@@ -88,13 +59,13 @@ func parseConfig(raw string) (*originConfig, []error) {
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return nil, []error{fmt.Errorf("port %s is not between 1 and 65535", port)}
 	}
-	s := &originConfig{url: u, port: port, weight: 1, lookupRequests: make(chan struct{}, 1)}
-	s.name = strings.TrimSuffix(s.hostport()+u.EscapedPath(), "/")
+	s := &Entry{URL: u, Port: port, Weight: 1}
+	s.Name = strings.TrimSuffix(s.HostPort()+u.EscapedPath(), "/")
 	return s, s.readOptions(options)
 }
 
-// defaultPorts returns the default port of each scheme that an -origin may have.
-func defaultPorts() map[string]string {
+// DefaultPorts returns the default port of each scheme that an -origin may have.
+func DefaultPorts() map[string]string {
 	ports := map[string]string{}
 	for name, s := range proxy.Schemes {
 		if s.HTTP || s.Relayable {
@@ -118,7 +89,7 @@ func missingScheme(raw string) error {
 		return errors.New("udp:// or rtp:// is missing before the multicast address")
 	}
 	_, port, _ := net.SplitHostPort(host)
-	for scheme, usual := range defaultPorts() {
+	for scheme, usual := range DefaultPorts() {
 		if port == usual || port == "8"+usual || port == usual+"80" {
 			return fmt.Errorf("%s:// is missing before the host", scheme)
 		}
@@ -126,45 +97,40 @@ func missingScheme(raw string) error {
 	return errNoScheme
 }
 
-func (c *originConfig) hostport() string { return net.JoinHostPort(c.url.Hostname(), c.port) }
-func (c *originConfig) isHTTP() bool     { return proxy.Schemes[c.url.Scheme].HTTP }
-func (c *originConfig) isProbed() bool   { return c.probe.Kind != "off" }
-func (c *originConfig) isBackup() bool   { return c.source == "" && c.rank > 0 }
-func (c *originConfig) isTLS() bool      { return proxy.Schemes[c.url.Scheme].TLS }
-
 // finishOrigin applies the checks and defaults that are specific to -origin.
-func (c *originConfig) finishOrigin(raw string) (problems []error) {
-	if !c.isHTTP() && !c.isRTSP() {
+func (c *Entry) finishOrigin(raw string) (problems []error) {
+	if !c.IsHTTP() && !c.IsRTSP() {
 		problems = append(problems, errors.New("an origin is an RTSP or HTTP server; use -source to pull one stream"))
 	}
-	if ext := path.Ext(c.url.Path); ext == ".m3u8" || ext == ".mpd" {
+	if ext := path.Ext(c.URL.Path); ext == ".m3u8" || ext == ".mpd" {
 		problems = append(problems,
 			errors.New("an origin is a server, not a playlist; use -source to pull one stream"))
 	}
 	raw, _, _ = strings.Cut(raw, "#")
-	if c.url.RawQuery != "" || c.url.ForceQuery || strings.Contains(c.url.EscapedPath(), "@") ||
-		strings.HasSuffix(raw, "?") {
+	hasQuery := c.URL.RawQuery != "" || c.URL.ForceQuery || strings.HasSuffix(raw, "?")
+	if hasQuery || strings.Contains(c.URL.EscapedPath(), "@") {
 		problems = append(problems,
 			errors.New("the base path must not contain ? or @ (in credentials, write ? @ / as %3F %40 %2F)"))
 	}
-	if c.probe.Kind == "describe" && c.probe.Path == "" {
+	if c.Probe.Kind == "describe" && c.Probe.Path == "" {
 		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
 	}
 	problems = append(problems, c.forbid("only valid for -source", "program", "transport")...)
 	problems = append(problems, c.forbid("only valid for -source", sourceOptions...)...)
 	if c.backups != nil {
-		if c.rank = 1; !slices.Equal(c.backups, []string{""}) {
+		c.Rank = 1
+		if !slices.Equal(c.backups, []string{""}) {
 			problems = append(problems, errors.New("backup: takes no value, and is given once, for an -origin"))
 		}
 	}
-	if len(c.paths) == 0 {
-		c.paths = []string{"/"}
+	if len(c.Paths) == 0 {
+		c.Paths = []string{"/"}
 	}
 	return problems
 }
 
 // forbid returns an error with the given reason for each of the named options that was set.
-func (c *originConfig) forbid(reason string, names ...string) (problems []error) {
+func (c *Entry) forbid(reason string, names ...string) (problems []error) {
 	for _, name := range names {
 		if slices.Contains(c.given, name) {
 			problems = append(problems, fmt.Errorf("%s: %s", name, reason))
@@ -179,11 +145,12 @@ var sourceOptions = []string{"always", "fallback", "name", "logo", "group", "tvg
 // repeatableOptions lists the options that may appear more than once.
 var repeatableOptions = []string{"path", "header", "backup"}
 
-func (c *originConfig) readOptions(options string) (problems []error) {
-	c.probe = c.defaultProbe()
+func (c *Entry) readOptions(options string) (problems []error) {
+	c.Probe = c.defaultProbe()
 	for option := range strings.SplitSeq(options, ",") {
 		name, value, hasValue := strings.Cut(option, "=")
-		if name = strings.TrimSpace(name); name == "" && !hasValue {
+		name = strings.TrimSpace(name)
+		if name == "" && !hasValue {
 			continue
 		}
 		value, err := url.PathUnescape(value)
@@ -200,24 +167,24 @@ func (c *originConfig) readOptions(options string) (problems []error) {
 			problems = append(problems, fmt.Errorf("%s: %w", optionName(name), err))
 		}
 	}
-	if err := c.trust.check(c.isTLS()); err != nil {
+	if err := c.trust.check(c.IsTLS()); err != nil {
 		problems = append(problems, err)
 	}
 	return problems
 }
 
 // setOption applies one option. Its errors do not quote the value, which may be a secret header.
-func (c *originConfig) setOption(name, value string, hasValue bool) (err error) {
+func (c *Entry) setOption(name, value string, hasValue bool) (err error) {
 	switch name {
 	case "always", "fallback":
 		if hasValue {
 			return errors.New("takes no value")
 		}
-		c.always = c.always || name == "always"
+		c.Always = c.Always || name == "always"
 	case "weight":
-		c.weight, err = parseCount(value, 1000)
+		c.Weight, err = parseCount(value, 1000)
 	case "max":
-		c.max, err = parseCount(value, 1e6)
+		c.Max, err = parseCount(value, 1e6)
 	case "path":
 		err = c.addPath(value)
 	case "header":
@@ -264,15 +231,15 @@ func parseCount(value string, limit int) (int, error) {
 	return n, nil
 }
 
-func (c *originConfig) addPath(value string) error {
+func (c *Entry) addPath(value string) error {
 	path, err := proxy.CleanPath((&url.URL{Path: value}).EscapedPath())
 	if err != nil || !strings.HasPrefix(value, "/") {
 		return errors.New("must be a path like /vod/")
 	}
-	if slices.Contains(c.paths, path) {
+	if slices.Contains(c.Paths, path) {
 		return errors.New("duplicate path")
 	}
-	c.paths = append(c.paths, path)
+	c.Paths = append(c.Paths, path)
 	return nil
 }
 
@@ -281,41 +248,91 @@ var hopByHopHeaders = []string{
 	"Connection", "Content-Length", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 }
 
-func (c *originConfig) addHeader(value string) error {
+func (c *Entry) addHeader(value string) error {
 	name, content, ok := strings.Cut(value, ":")
 	name, content = http.CanonicalHeaderKey(strings.TrimSpace(name)), strings.Trim(content, " \t")
 	switch {
-	case !c.isHTTP():
+	case !c.IsHTTP():
 		return errors.New("only for http:// and https://")
 	case !ok || !httpguts.ValidHeaderFieldName(name) || strings.ContainsFunc(content, isControl):
 		return errors.New("must be Name: value")
 	case slices.Contains(hopByHopHeaders, name):
 		return errors.New("hop-by-hop headers cannot be set")
 	}
-	if c.header == nil {
-		c.header = http.Header{}
+	if c.Header == nil {
+		c.Header = http.Header{}
 	}
-	c.header.Add(name, content)
+	c.Header.Add(name, content)
 	return nil
 }
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
-func (c *originConfig) setProbe(value string) error {
+func (c *Entry) setProbe(value string) error {
 	if value == "off" {
-		c.probe = health.Probe{Kind: value}
+		c.Probe = health.Probe{Kind: value}
 		return nil
 	}
 	p, err := health.ParseProbe(value)
 	if err != nil {
 		return err
 	}
-	if !c.isDialed() {
+	if !c.IsDialed() {
 		return errors.New("this source has no server to probe")
 	}
-	if p.Kind != "tcp" && p.IsHTTP() != c.isHTTP() {
-		return fmt.Errorf("the %s probe does not apply to %s://", p.Kind, c.url.Scheme)
+	if p.Kind != "tcp" && p.IsHTTP() != c.IsHTTP() {
+		return fmt.Errorf("the %s probe does not apply to %s://", p.Kind, c.URL.Scheme)
 	}
-	c.probe = p
+	c.Probe = p
 	return nil
+}
+
+// ParseOrigins parses the -origin entries, in order.
+func ParseOrigins(raws []string) (configs []*Entry, err error) {
+	var errs []error
+	seen := map[string]bool{} // protocol and name must be unique, since a dial can request an origin by name
+	for _, raw := range raws {
+		s, problems := parseConfig(raw)
+		if s != nil {
+			s.Raw = raw
+			problems = append(problems, s.finishOrigin(raw)...)
+			key := fmt.Sprint(s.IsHTTP(), strings.ToLower(s.Name))
+			if seen[key] {
+				problems = append(problems, errors.New("given twice"))
+			}
+			seen[key] = true
+		}
+		for _, err := range problems {
+			errs = append(errs, fmt.Errorf("-origin %s: %w", redactText(raw), err))
+		}
+		configs = append(configs, s)
+	}
+	return configs, errors.Join(errs...)
+}
+
+// maxWeight is the largest weight that -origin accepts.
+const maxWeight = 1000
+
+// ParseDiscovered builds the configuration entry for a discovered origin. The host must be an IP address; only
+// configured hostnames are resolved.
+func ParseDiscovered(f report.DiscoveredOrigin) (*Entry, error) {
+	s, problems := parseConfig(f.URL)
+	if len(problems) > 0 {
+		return nil, problems[0]
+	}
+	if _, ok := s.LiteralAddr(); !ok {
+		return nil, &net.AddrError{Err: "not an IP address", Addr: s.URL.Hostname()}
+	}
+	s.URL = &url.URL{Scheme: s.URL.Scheme, Host: s.URL.Host}
+	s.Discovered, s.Weight = true, min(max(1, f.Weight), maxWeight)
+	for _, p := range f.Paths {
+		if err := s.addPath(p); err != nil {
+			return nil, err
+		}
+	}
+	if len(s.Paths) == 0 {
+		s.Paths = []string{"/"}
+	}
+	slices.Sort(s.Paths)
+	return s, nil
 }

@@ -1,0 +1,144 @@
+package catalog
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"reflect"
+	"strings"
+
+	"weir/passthrough/health"
+	"weir/proxy"
+)
+
+// An Entry is one parsed -origin or -source entry, or a discovered origin. Its host may resolve to
+// several addresses, each of which is an origin. It is immutable.
+type Entry struct {
+	Raw    string // the entry as configured, including credentials
+	Name   string // host:port plus any base path; used in logs and to request this origin
+	Port   string
+	URL    *url.URL // includes credentials; the path is the base path, or a source's stream
+	Source string   // the path that a source serves; empty for an -origin
+
+	Paths      []string // canonical path prefixes of its pools
+	Weight     int
+	Max        int         // session limit; 0 means unlimited
+	Header     http.Header // added to HTTP requests; a Host header overrides the URL's host
+	Probe      health.Probe
+	trust      tlsVerifyPolicy
+	Rank       int  // 0 if preferred; 1 for a backup -origin, or for the first backup of a source, and so on
+	Discovered bool // reported by an agent rather than configured
+
+	// Only for a source.
+	Always     bool
+	Transport  string     // overrides -splitter.transport
+	backups    []string   // the targets of its backup URLs, each of which becomes an entry of its own
+	Listed     bool       // from a channel list, and in the table only while it is in use
+	ListServer netip.Addr // see source.List.Server
+
+	given []string // names of the options that were set
+}
+
+// HostPort returns the host and port of the URL.
+func (c *Entry) HostPort() string { return net.JoinHostPort(c.URL.Hostname(), c.Port) }
+
+// LiteralAddr returns the entry's host as an IP address, if it is one.
+func (c *Entry) LiteralAddr() (netip.Addr, bool) {
+	addr, err := netip.ParseAddr(c.URL.Hostname())
+	return addr, err == nil
+}
+
+// IsHTTP reports whether the URL is http:// or https://.
+func (c *Entry) IsHTTP() bool { return proxy.Schemes[c.URL.Scheme].HTTP }
+
+// IsRTSP reports whether the URL is rtsp:// or rtsps://.
+func (c *Entry) IsRTSP() bool { return proxy.Schemes[c.URL.Scheme].Relayable }
+
+// IsDialed reports whether the balancer connects to a server. If not, the source comes in UDP datagrams.
+func (c *Entry) IsDialed() bool { return proxy.Schemes[c.URL.Scheme].Dialed }
+
+// IsTLS reports whether the URL's scheme uses TLS.
+func (c *Entry) IsTLS() bool { return proxy.Schemes[c.URL.Scheme].TLS }
+
+// IsProbed reports whether the entry has a health check.
+func (c *Entry) IsProbed() bool { return c.Probe.Kind != "off" }
+
+// IsBackup reports whether the entry is a backup -origin.
+func (c *Entry) IsBackup() bool { return c.Source == "" && c.Rank > 0 }
+
+// HasCredentials reports whether the edge logs in to the origin.
+func (c *Entry) HasCredentials() bool {
+	return c.URL.User != nil || c.Header["Authorization"] != nil
+}
+
+// A Key identifies a configured origin across changes of its options.
+type Key struct {
+	http   bool
+	source string
+	name   string
+}
+
+// Key returns the identity of the entry.
+func (c *Entry) Key() Key { return Key{c.IsHTTP(), c.Source, c.Name} }
+
+// IsSameTarget reports whether c and old have the same URL, apart from credentials, and the same probe.
+func (c *Entry) IsSameTarget(old *Entry) bool {
+	a, b := *c.URL, *old.URL
+	a.User, b.User = nil, nil
+	return a == b && reflect.DeepEqual(c.Probe, old.Probe)
+}
+
+// Target returns the URL to request from this origin for an escaped path. A source always uses its own URL.
+func (c *Entry) Target(escaped string) *url.URL {
+	u := *c.URL
+	if c.Source != "" {
+		return &u
+	}
+	if u.Path == "" {
+		u.Path = "/" // otherwise JoinPath returns a relative path
+	}
+	return u.JoinPath(escaped)
+}
+
+// HTTPURL returns the URL to request from this origin for u. It appends the path with its original escaping. A source
+// always uses its own URL.
+func (c *Entry) HTTPURL(u *url.URL) *url.URL {
+	out := *c.URL
+	if c.Source == "" {
+		proxy.SetPath(&out, strings.TrimSuffix(out.EscapedPath(), "/")+proxy.OriginalPath(u))
+	}
+	return &out
+}
+
+// ProbeURL returns the base URL for the origin's probe. For a source, a probe path replaces the source's own path and
+// query.
+func (c *Entry) ProbeURL() *url.URL {
+	u := *c.URL
+	if c.Source != "" && c.Probe.Path != "" {
+		u.Path, u.RawPath, u.RawQuery = "", "", ""
+	}
+	return &u
+}
+
+// Redact removes the origin's credentials from arbitrary text. A short password may also mask unrelated text, which is
+// better than leaking it.
+func (c *Entry) Redact(text string) string {
+	var secrets []string
+	for _, q := range []string{c.URL.RawQuery, c.Probe.Query} {
+		if q != "" {
+			secrets = append(secrets, "?"+q, "")
+		}
+	}
+	if user := c.URL.User; user != nil {
+		secrets = append(secrets, user.String()+"@", "")
+		if password, _ := user.Password(); password != "" {
+			secrets = append(secrets, password, "***", url.QueryEscape(password), "***",
+				url.PathEscape(password), "***")
+		}
+	}
+	if c.Source != "" && c.IsDialed() && len(c.URL.Path) > 1 { // some cameras put the password in the path
+		secrets = append(secrets, c.URL.EscapedPath(), "/***", c.URL.Path, "/***")
+	}
+	return strings.NewReplacer(secrets...).Replace(text)
+}

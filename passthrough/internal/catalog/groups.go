@@ -1,0 +1,63 @@
+package catalog
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"weir/proxy/udp"
+)
+
+// Groups lists the multicast groups that viewers may request by address (see udp.ParseUDPXYPath).
+type Groups struct {
+	Networks []netip.Prefix
+	iface    string // interface on which to join; empty means the default route
+}
+
+// ParseGroups parses -udpxy.
+func ParseGroups(flag string) (g Groups, err error) {
+	networks, options, _ := strings.Cut(flag, "#")
+	for text := range strings.SplitSeq(networks, ",") {
+		text = strings.TrimSpace(text)
+		if text == "" {
+			continue
+		}
+		network, err := netip.ParsePrefix(text)
+		if addr, single := netip.ParseAddr(text); single == nil {
+			network, err = addr.Prefix(addr.BitLen())
+		}
+		least := 4 // 224.0.0.0/4
+		if network.Addr().Is6() {
+			least = 8 // ff00::/8
+		}
+		if err != nil || !network.Addr().IsMulticast() || network.Addr().Is4In6() || network.Bits() < least {
+			return g, fmt.Errorf("-udpxy %s: must be a multicast network, such as 239.1.0.0/16", text)
+		}
+		g.Networks = append(g.Networks, network)
+	}
+	if on, ok := strings.CutPrefix(options, "interface="); ok && on != "" && !strings.Contains(on, ",") {
+		g.iface = on
+	} else if options != "" {
+		return g, fmt.Errorf("-udpxy: #%s: the only option is #interface=NAME, once and at the end", options)
+	}
+	return g, nil
+}
+
+// Lookup returns the group that path names, if it is allowed. path must be in the canonical form returned by
+// udp.ParseUDPXYPath.
+func (a *Groups) Lookup(path string) (udp.ListenConfig, bool) {
+	if len(a.Networks) == 0 {
+		return udp.ListenConfig{}, false
+	}
+	one, in, ok := udp.ParseUDPXYPath(path)
+	if !ok || one != path {
+		return udp.ListenConfig{}, false
+	}
+	in.Interface = a.iface
+	for _, network := range a.Networks {
+		if network.Contains(in.At.Addr()) {
+			return in, true
+		}
+	}
+	return udp.ListenConfig{}, false
+}

@@ -1,0 +1,229 @@
+package catalog
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"weir/passthrough/health"
+	"weir/proxy"
+	"weir/proxy/sdp"
+	"weir/proxy/source"
+	"weir/proxy/textfile"
+	"weir/proxy/udp"
+)
+
+// maxBackups limits the backup URLs of one source.
+const maxBackups = 15
+
+// ParseSource parses PATH=URL#options. It returns an entry for the URL and one for each backup, or nil if the URL is
+// invalid.
+func ParseSource(raw string) ([]*Entry, []error) {
+	path, target, ok := strings.Cut(raw, "=")
+	if !ok || path == "" {
+		return nil, []error{errors.New("must be PATH=URL")}
+	}
+	path, err := proxy.CleanPath(path)
+	if err != nil {
+		return nil, []error{err}
+	}
+	first, problems := parseTarget(path, target)
+	if first == nil {
+		return nil, problems
+	}
+	if len(first.backups) > maxBackups {
+		return nil, append(problems, fmt.Errorf("backup: a source can have at most %d", maxBackups))
+	}
+	first.Raw = raw
+	all := []*Entry{first}
+	for i, target := range first.backups {
+		s, errs := parseTarget(path, target)
+		if s != nil {
+			s.Raw, s.Rank = target, i+1
+			s.Name += fmt.Sprintf(" (backup %d)", s.Rank) // it may be at the same server
+			all = append(all, s)
+			errs = append(errs, s.forbid("only valid for the source itself", append(sourceOptions, "backup")...)...)
+		}
+		for _, err := range errs {
+			problems = append(problems, fmt.Errorf("backup %d: %w", i+1, err))
+		}
+	}
+	return all, problems
+}
+
+// parseTarget parses one URL#options of the source at path. The entry's name is only its address, because some cameras
+// put the password in the path.
+func parseTarget(path, target string) (*Entry, []error) {
+	if strings.HasPrefix(target, "/") {
+		target = "file://" + target
+	}
+	if !strings.Contains(target, "://") {
+		err := missingScheme(target)
+		if errors.Is(err, errNoScheme) { // most sources are RTSP cameras
+			err = errors.New("rtsp:// is missing before the host, or http:// for a radio station")
+		}
+		return nil, []error{err}
+	}
+	read := parseConfig
+	name, _, _ := strings.Cut(target, "://")
+	switch _, known := proxy.Schemes[name]; {
+	case proxy.Schemes[strings.ToLower(name)].Port != "":
+	case name == "file":
+		read = parseFileSource
+	case name == "srt":
+		read = parseSRTSource
+	case known:
+		read = parseUDPSource
+	default:
+		return nil, []error{schemeError(slices.Collect(maps.Keys(proxy.Schemes)))}
+	}
+	s, problems := read(target)
+	if s == nil {
+		return nil, problems
+	}
+	s.Source, s.Name = path, s.HostPort()
+	if s.URL.Scheme == "file" {
+		s.Name = s.URL.Path
+	}
+	return s, append(problems, s.forbid("only valid for -origin", "weight", "path")...)
+}
+
+// parseUDPSource parses the URL and options of a udp:// or rtp:// source.
+func parseUDPSource(raw string) (*Entry, []error) {
+	raw, options, _ := strings.Cut(raw, "#")
+	in, err := udp.ParseListenURL(raw)
+	if err != nil {
+		return nil, []error{err}
+	}
+	scheme, _, _ := strings.Cut(raw, "://")
+	s := &Entry{URL: in.URL(scheme), Port: strconv.Itoa(int(in.At.Port())), Weight: 1}
+	return s, s.readOptions(options)
+}
+
+// parseSRTSource parses the URL and options of an srt:// source. One that listens is always on, since its encoder cannot
+// wait for a viewer.
+func parseSRTSource(raw string) (*Entry, []error) {
+	raw, options, _ := strings.Cut(raw, "#")
+	u, err := url.Parse(raw)
+	if err != nil {
+		return nil, []error{errors.New("not a URL")}
+	}
+	srt, err := source.ParseSRT(u)
+	if err != nil {
+		return nil, []error{err}
+	}
+	u.RawQuery = cmp.Or(u.RawQuery, "transtype=live") // a pull puts the viewer's query in place of an empty one
+	s := &Entry{URL: u, Port: u.Port(), Weight: 1, Always: srt.Listens}
+	return s, s.readOptions(options)
+}
+
+// parseFileSource parses the URL and options of an SDP file source, and validates the file.
+func parseFileSource(raw string) (*Entry, []error) {
+	raw, options, _ := strings.Cut(raw, "#")
+	u, err := url.Parse(raw)
+	if err != nil || u.Host != "" || u.Path == "" {
+		return nil, []error{errors.New("must be the absolute path of an SDP file, as in file:///etc/weir/one.sdp")}
+	}
+	s := &Entry{URL: u, Weight: 1}
+	problems := s.readOptions(options)
+	text, err := readRegularFile(u.Path)
+	if err == nil {
+		_, err = sdp.ParseFile(text)
+	}
+	if err != nil && bytes.Contains(text, []byte("#EXTINF")) {
+		err = errors.New("this is not an SDP file; use -m3u for a channel list")
+	}
+	if err != nil {
+		problems = append(problems, err)
+	}
+	return s, problems
+}
+
+// readRegularFile returns the text of a file that an option names. It refuses pipes and devices, since reading them
+// might never finish.
+func readRegularFile(name string) ([]byte, error) {
+	if info, err := os.Stat(name); err != nil {
+		return nil, err
+	} else if !info.Mode().IsRegular() {
+		return nil, errors.New("not a file")
+	}
+	text, err := textfile.ReadFile(name, textfile.SmallLimit)
+	return textfile.Clean(text), err
+}
+
+// setInterface sets the network interface on which a multicast group is joined.
+func (c *Entry) setInterface(value string) error {
+	switch {
+	case c.IsDialed(), c.URL.Scheme == "srt":
+		return errors.New("only for udp://, rtp:// and SDP files")
+	case value == "":
+		return errors.New("must be the name of an interface, or its address")
+	}
+	query := c.URL.Query()
+	query.Set("interface", value)
+	c.URL.RawQuery = query.Encode()
+	return nil
+}
+
+// setTransport sets how media is pulled from an RTSP server.
+func (c *Entry) setTransport(value string) error {
+	switch {
+	case !c.IsRTSP():
+		return errors.New("only for rtsp:// and rtsps://")
+	case value != "tcp" && value != "udp" && value != "auto":
+		return errors.New("must be tcp, udp or auto")
+	}
+	c.Transport = value
+	return nil
+}
+
+// setProgram selects one program of a multi-program transport stream. The number is stored in the URL fragment, which
+// the demuxer reads and the server never sees.
+func (c *Entry) setProgram(value string) error {
+	if c.IsRTSP() {
+		return errors.New("not for rtsp://")
+	}
+	n, err := parseCount(value, 65535)
+	if err == nil {
+		c.URL.Fragment = "program=" + strconv.Itoa(n)
+	}
+	return err
+}
+
+// defaultProbe returns the health check to use if there is no probe= option.
+func (c *Entry) defaultProbe() health.Probe {
+	switch {
+	case c.IsRTSP():
+		return health.Probe{Kind: "rtsp"}
+	case c.IsDialed():
+		return health.Probe{Kind: "tcp"}
+	}
+	return health.Probe{Kind: "off"}
+}
+
+// ParseSources parses the -source entries, in order. Each is followed by its backups.
+func ParseSources(raws []string) (configs []*Entry, err error) {
+	var errs []error
+	seen := map[string]bool{}
+	for _, raw := range raws {
+		urls, problems := ParseSource(raw)
+		if urls != nil {
+			if seen[urls[0].Source] {
+				problems = append(problems, errors.New("the path is given twice"))
+			}
+			seen[urls[0].Source] = true
+		}
+		for _, err := range problems {
+			errs = append(errs, fmt.Errorf("-source %s: %w", redactSource(raw), err))
+		}
+		configs = append(configs, urls...)
+	}
+	return configs, errors.Join(errs...)
+}
