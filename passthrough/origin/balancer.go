@@ -45,7 +45,7 @@ const (
 // A Balancer distributes RTSP sessions and HTTP requests over origins. It implements [proxy.Upstream] and [proxy.Part].
 type Balancer struct {
 	opts      Options
-	groups    catalog.Groups
+	catalog   *catalog.Catalog
 	groupHint rate.Sometimes // rate-limits the log hint about -udpxy
 	log       *zap.Logger
 	metrics   *metrics
@@ -83,9 +83,11 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	if err := errors.Join(err1, err2, err3, o.validateScalars()); err != nil {
 		panic(fmt.Sprintf("BUG: origin.NewBalancer with options that were not validated: %v", err))
 	}
-	o.Optional = o.Optional || len(groups.Networks) > 0
-	b := &Balancer{opts: o, groups: groups, groupHint: rate.Sometimes{Interval: time.Minute},
-		log: log.Named("passthrough"), table: newOriginTable(origins, sources),
+	o.Optional = o.Optional || !groups.IsEmpty()
+	c := catalog.New(groups)
+	c.SetConfigured(sources)
+	b := &Balancer{opts: o, catalog: c, groupHint: rate.Sometimes{Interval: time.Minute},
+		log: log.Named("passthrough"), table: newOriginTable(c, origins, sources),
 		discoveryState: discoveryState{discovered: map[string]*catalog.Entry{}, invalid: map[string]bool{}},
 		changed:        make(chan struct{}, 1)}
 	b.Dial = (&net.Dialer{KeepAlive: keepAlive, ControlContext: checkListedDial}).DialContext
@@ -98,32 +100,6 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	b.metrics = newMetrics(reg, b)
 	b.streams = newStreamTracker(reg)
 	return b
-}
-
-// Always returns the sorted paths of the sources that are pulled even without viewers.
-func (b *Balancer) Always() (paths []string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, s := range b.table.configs {
-		if s.Always {
-			paths = append(paths, s.Source)
-		}
-	}
-	slices.Sort(paths)
-	return paths
-}
-
-// Sources returns the paths that have a -source, sorted.
-func (b *Balancer) Sources() []string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.table.sourcePaths())
-}
-
-// Source reports whether path has a -source or names an allowed multicast group.
-func (b *Balancer) Source(path string) bool {
-	_, isGroup := b.groups.Lookup(path)
-	return isGroup || b.hasSource(path)
 }
 
 // dialRefusal returns the error for a viewer when no origin could be dialed. errs holds the dial errors.

@@ -22,7 +22,7 @@ import (
 // from before the dial until the link is closed. If all healthy origins fail, it also tries those marked down, since
 // one may have recovered.
 func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if in, ok := b.groups.Lookup(w.Path); ok && !b.hasSource(w.Path) {
+	if in, ok := b.catalog.Group(w.Path); ok {
 		return groupLink(in, w)
 	}
 	if err := b.activateListed(w.Path); err != nil {

@@ -58,7 +58,8 @@ func TestTrust(t *testing.T) {
 	if err := handshake(""); !errors.As(err, &authority) {
 		t.Errorf("with the system's authorities: %v", err)
 	}
-	if err := handshake("fingerprint=" + hex.EncodeToString(problems[:])); !strings.Contains(fmt.Sprint(err), "not match") {
+	err := handshake("fingerprint=" + hex.EncodeToString(problems[:]))
+	if !strings.Contains(fmt.Sprint(err), "not match") {
 		t.Errorf("with configured fingerprint: %v", err)
 	}
 }

@@ -203,7 +203,7 @@ func (b *Balancer) syncMonitors(start func(*catalog.Entry) *goroutineHandle, run
 		}
 	}
 	for _, s := range configs {
-		if running[s] == nil && !s.Listed {
+		if running[s] == nil && !s.IsListed() {
 			running[s] = start(s)
 		}
 	}

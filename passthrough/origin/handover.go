@@ -92,7 +92,7 @@ func (b *Balancer) Others(path string, excluded ...string) bool {
 	if !b.opts.Failover.Has("live") {
 		return false
 	}
-	if _, ok := b.groups.Lookup(path); ok && !b.hasSource(path) {
+	if _, ok := b.catalog.Group(path); ok {
 		return false // a multicast group has no alternative source
 	}
 	b.mu.Lock()

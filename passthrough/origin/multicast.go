@@ -20,8 +20,7 @@ func groupLink(g udp.ListenConfig, w proxy.DialRequest) (*proxy.Link, error) {
 // hintAtGroups logs, at most once a minute, that a request failed because its multicast group is not in
 // -udpxy.
 func (b *Balancer) hintAtGroups(path string, detail error) {
-	one, _, named := udp.ParseUDPXYPath(path)
-	if _, may := b.groups.Lookup(one); named && !may && proxy.Refused(detail).Reason == proxy.NoOrigin {
+	if b.catalog.IsForbiddenGroup(path) && proxy.Refused(detail).Reason == proxy.NoOrigin {
 		b.groupHint.Do(func() {
 			b.log.Info("requested multicast group is not allowed; add it to -udpxy", zap.String("path", path))
 		})
@@ -33,10 +32,3 @@ type nopConn struct{ net.Conn }
 
 // Close implements [net.Conn].
 func (nopConn) Close() error { return nil }
-
-// hasSource reports whether a path has a -source.
-func (b *Balancer) hasSource(path string) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.table.hasSource(path)
-}

@@ -50,7 +50,7 @@ func (b *Balancer) diffConfig(
 	before := map[catalog.Key]*catalog.Entry{}
 	b.mu.Lock()
 	for _, s := range b.table.configs {
-		if !s.Discovered && !s.Listed {
+		if !s.Discovered && !s.IsListed() {
 			before[s.Key()] = s
 		}
 	}
@@ -105,7 +105,7 @@ func (b *Balancer) applyConfig(
 	now := slices.Clone(configs)
 	for _, s := range b.table.configs {
 		switch {
-		case s.Discovered, s.Listed && !paths[s.Source]:
+		case s.Discovered, s.IsListed() && !paths[s.Source]:
 			now = append(now, s)
 		case !kept[s]:
 			left = append(left, b.table.origins[s]...)
@@ -120,6 +120,7 @@ func (b *Balancer) applyConfig(
 			b.retired = append(b.retired, o)
 		}
 	}
+	b.catalog.SetConfigured(configs)
 	b.table.configs = now
 	maps.Copy(b.table.origins, successors)
 	b.table.regroup(kept, successors)

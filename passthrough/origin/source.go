@@ -3,7 +3,6 @@ package origin
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"weir/passthrough/internal/catalog"
 	"weir/proxy/source"
@@ -23,16 +22,50 @@ func (o Options) NonRelayableSources() (paths []string) {
 	return slices.Compact(paths)
 }
 
+// Always returns the sorted paths of the sources that are pulled even without viewers.
+func (b *Balancer) Always() []string { return b.catalog.Always() }
+
+// Sources returns the paths that have a -source, sorted.
+func (b *Balancer) Sources() []string { return b.catalog.Paths() }
+
+// Source reports whether path has a -source or names an allowed multicast group.
+func (b *Balancer) Source(path string) bool {
+	_, isGroup := b.catalog.Group(path)
+	return isGroup || b.catalog.Has(path)
+}
+
 // SourceTarget returns the URL and options of the source at path, credentials included, or "" if there is none.
 // source.Parse takes it apart.
-func (b *Balancer) SourceTarget(path string) string {
+func (b *Balancer) SourceTarget(path string) string { return b.catalog.Target(path) }
+
+// SetListedSources replaces the sources from channel lists. targets maps canonical paths to URL#options, and must not
+// be modified afterward. A -source with the same path takes precedence. Running sessions are not interrupted, and a
+// changed target applies from the next dial. Each of lists describes the targets directly below its path.
+func (b *Balancer) SetListedSources(targets map[string]string, lists ...source.List) {
 	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.table.sources[path]; p != nil {
-		_, target, _ := strings.Cut(p.configs[0].Raw, "=")
-		return target
+	before := b.catalog.SetListed(targets, lists)
+	b.table.dropListed(func(p *pool) bool { return !b.catalog.IsCurrent(p.configs[0]) })
+	b.mu.Unlock()
+	for path := range before {
+		if targets[path] == "" && !b.catalog.Has(path) {
+			b.states.Remove(path)
+		}
 	}
-	return b.table.listed[path]
+}
+
+// Lists returns the channel lists. The caller must not modify them.
+func (b *Balancer) Lists() []source.List { return b.catalog.Lists() }
+
+// ListOf returns the list that the source at path comes from. Its Path is empty if there is none.
+func (b *Balancer) ListOf(path string) source.List {
+	_, list := b.catalog.Listed(path)
+	return list
+}
+
+// IsListed reports whether the source at path comes from a channel list.
+func (b *Balancer) IsListed(path string) bool {
+	target, _ := b.catalog.Listed(path)
+	return target != ""
 }
 
 // SourceOrigins returns the origins of the source at path in order of preference, or nil unless it has backups.

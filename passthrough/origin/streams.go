@@ -68,7 +68,7 @@ func (b *Balancer) resetStreams(left []*origin) {
 	for _, o := range left {
 		switch {
 		case o.Source == "":
-		case b.hasSource(o.Source):
+		case b.catalog.Has(o.Source):
 			b.states.Reset(o.Source)
 		default:
 			b.states.Remove(o.Source)

@@ -1,31 +1,28 @@
 package origin
 
 import (
-	"maps"
 	"slices"
 
 	"weir/passthrough/internal/catalog"
-	"weir/proxy/source"
 )
 
 // An originTable maps paths to pools of origins. Each configuration entry belongs to the pools of its path prefixes and
 // has one origin per resolved address. Balancer.mu guards it.
 type originTable struct {
+	catalog *catalog.Catalog
 	configs []*catalog.Entry // -origin entries in order, then sources, then discovered origins
 	pools   []*pool
 	sources map[string]*pool                 // keyed by path
-	listed  map[string]string                // the targets of listed sources by path; see listed.go
-	lists   []source.List                    // where those come from
 	origins map[*catalog.Entry][]*origin     // has an entry for every element of configs
 	lookups map[*catalog.Entry]chan struct{} // of the entries whose hostname is monitored; see requestLookup
 	byName  map[string]*origin               // built on demand by named; nil after any change
-	sorted  []string                         // the keys of sources and listed; built on demand by sourcePaths
 }
 
 // newOriginTable returns a table whose entries have no origins yet.
-func newOriginTable(origins, sources []*catalog.Entry) originTable {
+func newOriginTable(c *catalog.Catalog, origins, sources []*catalog.Entry) originTable {
 	t := originTable{
-		configs: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*catalog.Entry][]*origin{},
+		catalog: c, configs: slices.Concat(origins, sources), sources: map[string]*pool{},
+		origins: map[*catalog.Entry][]*origin{},
 		lookups: map[*catalog.Entry]chan struct{}{},
 	}
 	for _, s := range t.configs {
@@ -51,23 +48,8 @@ func (t *originTable) addSource(s *catalog.Entry) {
 	p.refill(t.origins)
 }
 
-// hasSource reports whether path has a configured or a listed source.
-func (t *originTable) hasSource(path string) bool {
-	return t.sources[path] != nil || t.listed[path] != ""
-}
-
 // isEmpty reports whether there is no origin or source of any kind.
-func (t *originTable) isEmpty() bool { return len(t.configs) == 0 && len(t.listed) == 0 }
-
-// sourcePaths returns the paths of the sources, sorted. The caller must not modify them.
-func (t *originTable) sourcePaths() []string {
-	if t.sorted == nil {
-		t.sorted = slices.AppendSeq(slices.Collect(maps.Keys(t.sources)), maps.Keys(t.listed))
-		slices.Sort(t.sorted)
-		t.sorted = slices.Compact(t.sorted)
-	}
-	return t.sorted
-}
+func (t *originTable) isEmpty() bool { return len(t.configs) == 0 && t.catalog.IsEmpty() }
 
 // all returns the origins of all entries, in order.
 func (t *originTable) all() (all []*origin) {
@@ -91,7 +73,7 @@ func (t *originTable) lookup(name string) *origin {
 // pool returns the pool for path: that of a source with exactly this path, or else the one with the longest prefix that
 // ends at a segment boundary.
 func (t *originTable) pool(isHTTP bool, path string) *pool {
-	if !isHTTP && t.hasSource(path) {
+	if !isHTTP && t.catalog.Has(path) {
 		return t.sources[path]
 	}
 	var best *pool
@@ -156,7 +138,7 @@ func (t *originTable) regroup(kept map[*catalog.Entry]bool, successors map[*cata
 			return !s.Discovered && !kept[s]
 		})
 	}
-	t.sources, t.byName, t.sorted = map[string]*pool{}, nil, nil
+	t.sources, t.byName = map[string]*pool{}, nil
 	for _, s := range t.configs {
 		switch {
 		case s.Source != "":

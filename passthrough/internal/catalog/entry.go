@@ -31,11 +31,11 @@ type Entry struct {
 	Discovered bool // reported by an agent rather than configured
 
 	// Only for a source.
-	Always     bool
-	Transport  string     // overrides -splitter.transport
-	backups    []string   // the targets of its backup URLs, each of which becomes an entry of its own
-	Listed     bool       // from a channel list, and in the table only while it is in use
-	ListServer netip.Addr // see source.List.Server
+	Always       bool
+	Transport    string     // overrides -splitter.transport
+	backups      []string   // the targets of its backup URLs, each of which becomes an entry of its own
+	listedTarget string     // empty unless it comes from a channel list
+	ListServer   netip.Addr // see source.List.Server
 
 	given []string // names of the options that were set
 }
@@ -60,6 +60,9 @@ func (c *Entry) IsDialed() bool { return proxy.Schemes[c.URL.Scheme].Dialed }
 
 // IsTLS reports whether the URL's scheme uses TLS.
 func (c *Entry) IsTLS() bool { return proxy.Schemes[c.URL.Scheme].TLS }
+
+// IsListed reports whether the entry comes from a channel list.
+func (c *Entry) IsListed() bool { return c.listedTarget != "" }
 
 // IsProbed reports whether the entry has a health check.
 func (c *Entry) IsProbed() bool { return c.Probe.Kind != "off" }

@@ -10,7 +10,7 @@ import (
 
 // Groups lists the multicast groups that viewers may request by address (see udp.ParseUDPXYPath).
 type Groups struct {
-	Networks []netip.Prefix
+	networks []netip.Prefix
 	iface    string // interface on which to join; empty means the default route
 }
 
@@ -33,7 +33,7 @@ func ParseGroups(flag string) (g Groups, err error) {
 		if err != nil || !network.Addr().IsMulticast() || network.Addr().Is4In6() || network.Bits() < least {
 			return g, fmt.Errorf("-udpxy %s: must be a multicast network, such as 239.1.0.0/16", text)
 		}
-		g.Networks = append(g.Networks, network)
+		g.networks = append(g.networks, network)
 	}
 	if on, ok := strings.CutPrefix(options, "interface="); ok && on != "" && !strings.Contains(on, ",") {
 		g.iface = on
@@ -43,10 +43,13 @@ func ParseGroups(flag string) (g Groups, err error) {
 	return g, nil
 }
 
-// Lookup returns the group that path names, if it is allowed. path must be in the canonical form returned by
+// IsEmpty reports whether no group is allowed.
+func (a *Groups) IsEmpty() bool { return len(a.networks) == 0 }
+
+// lookup returns the group that path names, if it is allowed. path must be in the canonical form returned by
 // udp.ParseUDPXYPath.
-func (a *Groups) Lookup(path string) (udp.ListenConfig, bool) {
-	if len(a.Networks) == 0 {
+func (a *Groups) lookup(path string) (udp.ListenConfig, bool) {
+	if a.IsEmpty() {
 		return udp.ListenConfig{}, false
 	}
 	one, in, ok := udp.ParseUDPXYPath(path)
@@ -54,7 +57,7 @@ func (a *Groups) Lookup(path string) (udp.ListenConfig, bool) {
 		return udp.ListenConfig{}, false
 	}
 	in.Interface = a.iface
-	for _, network := range a.Networks {
+	for _, network := range a.networks {
 		if network.Contains(in.At.Addr()) {
 			return in, true
 		}

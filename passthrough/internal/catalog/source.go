@@ -23,9 +23,9 @@ import (
 // maxBackups limits the backup URLs of one source.
 const maxBackups = 15
 
-// ParseSource parses PATH=URL#options. It returns an entry for the URL and one for each backup, or nil if the URL is
+// parseSource parses PATH=URL#options. It returns an entry for the URL and one for each backup, or nil if the URL is
 // invalid.
-func ParseSource(raw string) ([]*Entry, []error) {
+func parseSource(raw string) ([]*Entry, []error) {
 	path, target, ok := strings.Cut(raw, "=")
 	if !ok || path == "" {
 		return nil, []error{errors.New("must be PATH=URL")}
@@ -107,8 +107,8 @@ func parseUDPSource(raw string) (*Entry, []error) {
 	return s, s.readOptions(options)
 }
 
-// parseSRTSource parses the URL and options of an srt:// source. One that listens is always on, since its encoder cannot
-// wait for a viewer.
+// parseSRTSource parses the URL and options of an srt:// source. One that listens is always on, since its encoder
+// cannot wait for a viewer.
 func parseSRTSource(raw string) (*Entry, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	u, err := url.Parse(raw)
@@ -213,7 +213,7 @@ func ParseSources(raws []string) (configs []*Entry, err error) {
 	var errs []error
 	seen := map[string]bool{}
 	for _, raw := range raws {
-		urls, problems := ParseSource(raw)
+		urls, problems := parseSource(raw)
 		if urls != nil {
 			if seen[urls[0].Source] {
 				problems = append(problems, errors.New("the path is given twice"))
