@@ -18,7 +18,7 @@ import (
 // origins get no new sessions, and their live sessions move within -origin.handover if there is an alternative. On
 // error, nothing changes.
 func (b *Balancer) Configure(o Options) error {
-	origins, err1 := catalog.ParseOrigins(o.Origins)
+	origins, err1 := b.parseOrigins(o.Origins)
 	sources, err2 := catalog.ParseSources(o.Sources)
 	if err := errors.Join(err1, err2); err != nil {
 		return err
@@ -40,6 +40,19 @@ func (b *Balancer) Configure(o Options) error {
 	default: // already signaled
 	}
 	return nil
+}
+
+// parseOrigins returns the current -origin entries if raws has not changed. Parsing reads the files that they name, and
+// one that has been deleted since must not keep the sources from changing.
+func (b *Balancer) parseOrigins(raws []string) ([]*catalog.Entry, error) {
+	b.mu.Lock()
+	current := slices.Clone(b.table.configs)
+	b.mu.Unlock()
+	current = slices.DeleteFunc(current, func(s *catalog.Entry) bool { return s.Discovered || s.Source != "" })
+	if slices.EqualFunc(current, raws, func(s *catalog.Entry, raw string) bool { return s.Raw == raw }) {
+		return current, nil
+	}
+	return catalog.ParseOrigins(raws)
 }
 
 // diffConfig compares given with the current configuration. Unchanged entries are reused. For new and changed entries

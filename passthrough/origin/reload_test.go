@@ -1,8 +1,11 @@
 package origin
 
 import (
+	"encoding/pem"
 	"errors"
 	"fmt"
+	"net/http/httptest"
+	"os"
 	"testing"
 	"time"
 
@@ -104,4 +107,16 @@ func BenchmarkConfigure(b *testing.B) {
 			proxytest.Must(b, balancer.Configure(few))
 		}
 	})
+}
+
+func TestConfigureDoesNotRereadUnchangedOrigins(t *testing.T) {
+	server := httptest.NewTLSServer(nil)
+	defer server.Close()
+	ca := proxytest.File(t, "ca", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
+	origin := "-origin=" + server.URL + "#ca=" + ca
+	b, next := balancer(t, origin), parse(t, origin, "-splitter.source=/cam=rtsp://127.0.0.1:1")
+	proxytest.Must(t, os.Remove(ca))
+	if err := b.Configure(next); err != nil || len(status(b)) != 2 {
+		t.Errorf("%v, with the origins %+v", err, status(b))
+	}
 }
