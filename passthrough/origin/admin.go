@@ -3,7 +3,9 @@ package origin
 import (
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -65,6 +67,44 @@ func (b *Balancer) drain(name string, on bool, now time.Time) (n int) {
 		o.agent.adminDrain = on
 	}
 	return n
+}
+
+// Drains returns the names of the origins that an operator has drained.
+func (b *Balancer) Drains() (names []string) {
+	all := b.all()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, o := range all {
+		if o.agent.adminDrain {
+			names = append(names, o.name)
+		}
+	}
+	return slices.AppendSeq(names, maps.Keys(b.pendingDrains))
+}
+
+// RestoreDrains applies the result of Drains in a previous process. Call it before Run.
+func (b *Balancer) RestoreDrains(names []string) {
+	pending := map[string]bool{}
+	for _, name := range names {
+		if b.drain(name, true, time.Now()) == 0 {
+			pending[name] = true
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.pendingDrains = pending
+}
+
+// applyPendingDrains drains those of the newly resolved origins that RestoreDrains has named.
+func (b *Balancer) applyPendingDrains(resolved []*origin) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, o := range resolved {
+		if b.pendingDrains[o.name] {
+			o.agent.adminDrain = true
+			delete(b.pendingDrains, o.name)
+		}
+	}
 }
 
 func writeJSON(w http.ResponseWriter, v any) {

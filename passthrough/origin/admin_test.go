@@ -2,6 +2,7 @@ package origin
 
 import (
 	"net/http/httptest"
+	"slices"
 	"testing"
 	"time"
 
@@ -50,5 +51,24 @@ func TestOperatorDrains(t *testing.T) {
 	ask("DELETE", a, 200)
 	if n := visits(); n == 0 {
 		t.Error("no session went to the undrained origin")
+	}
+}
+
+func TestDrainsAreRestored(t *testing.T) {
+	dns := &fakeResolver{}
+	dns.set("pair", "127.0.0.1", "127.0.0.2")
+	b := balancer(t, "-origin.check=0", "-origin=rtsp://127.0.0.3:1", "-origin=rtsp://pair:1")
+	b.lookup = dns.lookup
+	drains := []string{"127.0.0.3:1", "pair:1@127.0.0.2"}
+	b.RestoreDrains(drains)
+	proxytest.Background(t, b.Run)
+	proxytest.WaitFor(t, "the lookup", func() bool { return len(status(b)) == 3 })
+	for _, s := range status(b) {
+		if (s.Word == "draining") != slices.Contains(drains, s.Name) {
+			t.Errorf("%s is %q", s.Name, s.Word)
+		}
+	}
+	if got := b.Drains(); !slices.Equal(got, drains) {
+		t.Errorf("Drains = %q, want %q", got, drains)
 	}
 }

@@ -66,6 +66,8 @@ type Balancer struct {
 	retired           []*origin // removed from the configuration or from DNS, but still serving sessions
 	discoveryDeadline time.Time // end of the startup grace period; see ExpectDiscovery
 	probing           bool      // probes are running, so a down origin can recover
+
+	pendingDrains map[string]bool // of RestoreDrains: addresses of hostnames that are not resolved yet
 }
 
 var (

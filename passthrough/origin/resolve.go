@@ -142,6 +142,7 @@ func (b *Balancer) useAddresses(s *catalog.Entry, addrs []netip.Addr) {
 	if slices.Equal(now, before) {
 		return
 	}
+	b.applyPendingDrains(now)
 	b.replace(s, now)
 	b.retireAddresses(before, now)
 	for _, o := range before {
