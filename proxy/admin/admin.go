@@ -84,6 +84,9 @@ type Config struct {
 	Routes  map[string]http.HandlerFunc // additional routes by pattern; they need authorization
 	Estate  *inherit.State              // provides an inherited listener
 	Log     *zap.Logger
+
+	// Middleware, if set, wraps each route that needs authorization. It sees only authorized requests.
+	Middleware func(http.Handler) http.Handler
 }
 
 // An Admin is the admin API's server. Its methods are safe for concurrent use, but Run may be called only once.

@@ -26,7 +26,12 @@ func (a *Admin) routes() http.Handler {
 	mux.HandleFunc("GET /healthz", a.livez)
 	mux.HandleFunc("GET /readyz", a.readyz)
 
-	guarded := func(pattern string, h http.HandlerFunc) { mux.Handle(pattern, a.auth.protect(h)) }
+	guarded := func(pattern string, h http.HandlerFunc) {
+		if a.conf.Middleware != nil {
+			h = a.conf.Middleware(h).ServeHTTP
+		}
+		mux.Handle(pattern, a.auth.protect(h))
+	}
 	if a.conf.Routes["GET /{$}"] == nil {
 		guarded("GET /{$}", a.serveIndex)
 	}
