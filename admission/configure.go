@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/admission/credentials"
+	"weir/admission/internal/shed"
 	"weir/proxy"
 )
 
@@ -68,7 +69,7 @@ func (g *Gate) Configure(o Options) error {
 	g.current.Store(r)
 	g.slots.configure(&o)
 	g.connections.configure(o.Connections, o.ClientConnections)
-	g.shedder.newOptions.Store(&o)
+	g.shedder.SetLimits(o.shedLimits())
 	if g.handler != nil {
 		g.handler.Store(newMiddleware(g.next, &o, g.streams, g.isPlaying))
 	}
@@ -168,4 +169,8 @@ var _ proxy.FastHandler = reloadableFastHandler{}
 // Hit implements proxy.FastHandler.
 func (h reloadableFastHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return (*h.current.Load()).(proxy.FastHandler).Hit(p)
+}
+
+func (o *Options) shedLimits() shed.Limits {
+	return shed.Limits{CPU: o.ShedCPU, Memory: o.ShedMemory, Files: o.ShedFiles}
 }

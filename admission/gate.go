@@ -18,6 +18,7 @@ import (
 
 	"weir/admission/addresses"
 	"weir/admission/credentials"
+	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/playlist"
 )
@@ -49,7 +50,7 @@ type Gate struct {
 	manualBans  manualBans
 	draining    atomic.Bool // set through the admin API
 	connections *connLimiter
-	shedder     *loadShedder
+	shedder     *shed.Shedder
 	next        proxy.Handler      // the argument of Wrap
 	handler     *reloadableHandler // the result of Wrap; nil before it is called
 	resolver    proxy.Resolver     // next, if it is one
@@ -82,7 +83,7 @@ func New(cfg Config) (*Gate, error) {
 	g.manualBans.exempt = exempt
 	g.bans = newBanTable(g.o.Ban, exempt, g.log)
 	g.connections = newConnLimiter(g.o.Connections, g.o.ClientConnections, exempt)
-	g.shedder = newLoadShedder(&g.o, g.log)
+	g.shedder = shed.New(g.o.shedLimits(), g.log)
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
 	g.registerMetrics(cfg.Metrics)
 	if open := g.o.credentials().Warnings(); len(open) > 0 {
@@ -108,7 +109,7 @@ func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
 func (g *Gate) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { g.runPolicy(ctx) })
-	wg.Go(func() { g.shedder.run(ctx) })
+	wg.Go(func() { g.shedder.Run(ctx) })
 	if g.o.Cluster == "sum" && g.peers != proxy.Alone {
 		boot := rand.Uint64()
 		wg.Go(func() { g.restartOnPanic(ctx, func() { g.slots.gossip(ctx, g.peers, boot) }) })
@@ -163,7 +164,7 @@ func (g *Gate) Ready() error {
 		return errDraining
 	}
 	r := g.policy()
-	return proxy.JoinReadiness(g.shedder.ready(), r.acl.ready(), r.credentials.Ready())
+	return proxy.JoinReadiness(g.shedder.Ready(), r.acl.ready(), r.credentials.Ready())
 }
 
 // checkBans returns a refusal if the address is banned, manually or automatically.
@@ -299,8 +300,8 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 // checkNewViewer applies load shedding and rate limits. It is called once for each new viewer that is within the viewer
 // and bandwidth limits.
 func (g *Gate) checkNewViewer(a netip.Addr) error {
-	if err := g.shedder.check(); err != nil {
-		return err
+	if reason := g.shedder.Reason(); reason != "" {
+		return refuseWithRetry(proxy.Overloaded, reason, 5*time.Second, 10*time.Second)
 	}
 	return g.policy().rates.take(a, time.Now())
 }

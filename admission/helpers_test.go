@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
@@ -30,7 +31,7 @@ func newTestGate(t testing.TB, flags ...string) *Gate {
 		t.Fatal(err)
 	}
 	// ignore the load of the test machine
-	g.shedder.measure = func(time.Time) resourceUtilization { return resourceUtilization{unknown, unknown, unknown} }
+	g.shedder.Measure = func(time.Time) shed.Utilization { return shed.Utilization{} }
 	return g
 }
 

@@ -115,7 +115,7 @@ func (g *Gate) Status() any {
 		n, high := known.CacheSize()
 		s.Tables["verified credentials"] = tableSizeStatus{n, high}
 	}
-	s.Pressure = g.shedder.status()
+	s.Pressure = g.shedder.Status()
 	g.refusals.mu.Lock()
 	defer g.refusals.mu.Unlock()
 	s.Refused = map[proxy.Reason]uint64{}

@@ -1,4 +1,4 @@
-package admission
+package shed
 
 import (
 	"math"
@@ -46,7 +46,7 @@ func writeGroup(t *testing.T, name, text string) {
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	writeFile(t, name, text)
+	proxytest.Must(t, os.WriteFile(name, []byte(text), 0o600))
 }
 
 func TestCgroupMemory(t *testing.T) {
@@ -119,7 +119,7 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 		return m.memory(cgroupStats{})
 	}
 	first, before := measure(now), own()
-	if first.cpu != unknown || first.memory <= 0 || first.memory > 100 || first.files <= 0 || first.files > 100 {
+	if first.CPU != unknown || first.Memory <= 0 || first.Memory > 100 || first.Files <= 0 || first.Files > 100 {
 		t.Fatalf("measured %+v", first)
 	}
 	burnCPU(t, 200*time.Millisecond)
@@ -136,11 +136,11 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 	}
 	second := measure(now.Add(cpuSpan))
 	low := 100 * 0.2 / 5 / float64(runtime.GOMAXPROCS(0))
-	if second.cpu < low || second.cpu > 200 {
-		t.Errorf("%v %% of cpu, want %v at least", second.cpu, low)
+	if second.CPU < low || second.CPU > 200 {
+		t.Errorf("%v %% of cpu, want %v at least", second.CPU, low)
 	}
-	if second.files <= first.files {
-		t.Errorf("%v %% of files after 100 more, %v before", second.files, first.files)
+	if second.Files <= first.Files {
+		t.Errorf("%v %% of files after 100 more, %v before", second.Files, first.Files)
 	}
 	if after := own(); after <= before {
 		t.Errorf("%v %% of memory after 64 MiB more, %v before", after, before)

@@ -1,4 +1,4 @@
-package admission
+package shed
 
 import (
 	"os"
@@ -26,11 +26,11 @@ type resourceSampler struct {
 	counted     time.Time
 }
 
-func newSampler() func(time.Time) resourceUtilization {
+func newSampler() func(time.Time) Utilization {
 	m := &resourceSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
 	cpu, memory := cgroupStats{cgroup.Of("cpu")}, cgroupStats{cgroup.Of("memory")}
-	return func(now time.Time) resourceUtilization {
-		return resourceUtilization{m.cpuPercent(cpu, now), m.memory(memory), m.files(now)}
+	return func(now time.Time) Utilization {
+		return Utilization{m.cpuPercent(cpu, now), m.memory(memory), m.files(now)}
 	}
 }
 

@@ -1,4 +1,5 @@
-package admission
+// Package shed measures the load of the process, and decides when new viewers are refused.
+package shed
 
 import (
 	"context"
@@ -8,28 +9,29 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-
-	"weir/proxy"
 )
 
 const (
 	shedHysteresis = 5                // percentage points below the limit at which shedding stops
 	unreadyDelay   = 10 * time.Second // shedding must last this long to fail readiness, to avoid flapping
-	unknown        = -1.0             // a resourceUtilization value that has not been or cannot be measured
+	unknown        = -1.0             // a Utilization value that has not been or cannot be measured
 )
 
-// A resourceUtilization is the process's use of each resource, as a percentage of what is available to it.
-type resourceUtilization struct{ cpu, memory, files float64 }
+// A Utilization is the process's use of each resource, as a percentage of what is available to it.
+type Utilization struct{ CPU, Memory, Files float64 }
 
-// A loadShedder refuses new viewers while the node is short of CPU, memory or file descriptors.
-type loadShedder struct {
+// Limits are the percentages of CPU, memory and file descriptors in use at which shedding starts. 0 disables a limit.
+type Limits struct{ CPU, Memory, Files int }
+
+// A Shedder refuses new viewers while the node is short of CPU, memory or file descriptors.
+type Shedder struct {
 	limits  []*overloadThreshold
-	measure func(now time.Time) resourceUtilization // called once a second
+	Measure func(now time.Time) Utilization // called once a second; may be replaced before Run
 	log     *zap.Logger
 
-	newOptions atomic.Pointer[Options] // limits for the next update to apply; nil if unchanged
-	last       atomic.Pointer[resourceUtilization]
-	state      atomic.Pointer[overloadState] // nil while not overloaded
+	newLimits atomic.Pointer[Limits] // for the next update to apply; nil if unchanged
+	last      atomic.Pointer[Utilization]
+	state     atomic.Pointer[overloadState] // nil while not overloaded
 }
 
 // An overloadState records why and since when new viewers are refused.
@@ -39,33 +41,36 @@ type overloadState struct {
 }
 
 // An overloadThreshold is an overload threshold with hysteresis, which keeps the node from flapping around its limit.
-// Only loadShedder.run uses it.
+// Only Shedder.Run uses it.
 type overloadThreshold struct {
 	resource string
 	limit    float64 // percent; 0 disables it
-	usage    func(resourceUtilization) float64
+	usage    func(Utilization) float64
 	over     bool
 }
 
-// newLoadShedder returns a shedder that refuses no viewer until run has measured an overload.
-func newLoadShedder(o *Options, log *zap.Logger) *loadShedder {
-	return &loadShedder{
+// New returns a shedder that refuses no viewer until Run has measured an overload.
+func New(o Limits, log *zap.Logger) *Shedder {
+	return &Shedder{
 		limits: []*overloadThreshold{
-			{resource: "cpu", limit: float64(o.ShedCPU), usage: func(l resourceUtilization) float64 { return l.cpu }},
-			{resource: "memory", limit: float64(o.ShedMemory), usage: func(l resourceUtilization) float64 {
-				return l.memory
+			{resource: "cpu", limit: float64(o.CPU), usage: func(l Utilization) float64 { return l.CPU }},
+			{resource: "memory", limit: float64(o.Memory), usage: func(l Utilization) float64 {
+				return l.Memory
 			}},
-			{resource: "files", limit: float64(o.ShedFiles), usage: func(l resourceUtilization) float64 {
-				return l.files
+			{resource: "files", limit: float64(o.Files), usage: func(l Utilization) float64 {
+				return l.Files
 			}},
 		},
-		measure: newSampler(),
+		Measure: newSampler(),
 		log:     log,
 	}
 }
 
-// run samples resource usage once a second until ctx is done.
-func (ls *loadShedder) run(ctx context.Context) {
+// SetLimits replaces the limits, from the next sample on.
+func (ls *Shedder) SetLimits(l Limits) { ls.newLimits.Store(&l) }
+
+// Run samples resource usage once a second until ctx is done.
+func (ls *Shedder) Run(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
@@ -78,14 +83,14 @@ func (ls *loadShedder) run(ctx context.Context) {
 	}
 }
 
-func (ls *loadShedder) update(now time.Time) {
-	if o := ls.newOptions.Swap(nil); o != nil {
-		for i, percent := range []int{o.ShedCPU, o.ShedMemory, o.ShedFiles} {
+func (ls *Shedder) update(now time.Time) {
+	if o := ls.newLimits.Swap(nil); o != nil {
+		for i, percent := range []int{o.CPU, o.Memory, o.Files} {
 			ls.limits[i].limit = float64(percent)
 			ls.limits[i].over = ls.limits[i].over && percent > 0
 		}
 	}
-	l := ls.measure(now)
+	l := ls.Measure(now)
 	ls.last.Store(&l)
 	msg := ""
 	for _, w := range ls.limits {
@@ -114,7 +119,7 @@ func (t *overloadThreshold) cross(percent float64) bool {
 	return t.over != prev
 }
 
-func (ls *loadShedder) logTransition(w *overloadThreshold, percent float64) {
+func (ls *Shedder) logTransition(w *overloadThreshold, percent float64) {
 	what := []zap.Field{
 		zap.String("of", w.resource), zap.Float64("percent", math.Round(percent)), zap.Float64("limit", w.limit),
 	}
@@ -125,7 +130,7 @@ func (ls *loadShedder) logTransition(w *overloadThreshold, percent float64) {
 	}
 }
 
-func (ls *loadShedder) set(msg string, now time.Time) {
+func (ls *Shedder) set(msg string, now time.Time) {
 	if msg == "" {
 		ls.state.Store(nil)
 		return
@@ -137,25 +142,24 @@ func (ls *loadShedder) set(msg string, now time.Time) {
 	ls.state.Store(&overloadState{since, msg})
 }
 
-// check returns a refusal while the node is overloaded.
-func (ls *loadShedder) check() error {
-	s := ls.state.Load()
-	if s == nil {
-		return nil
+// Reason returns why the node is overloaded, or "" if it is not.
+func (ls *Shedder) Reason() string {
+	if s := ls.state.Load(); s != nil {
+		return s.reason
 	}
-	return refuseWithRetry(proxy.Overloaded, s.reason, 5*time.Second, 10*time.Second)
+	return ""
 }
 
-// ready returns an error once the node has been overloaded for unreadyDelay.
-func (ls *loadShedder) ready() error {
+// Ready returns an error once the node has been overloaded for unreadyDelay.
+func (ls *Shedder) Ready() error {
 	if s := ls.state.Load(); s != nil && time.Since(s.since) > unreadyDelay {
 		return fmt.Errorf("overloaded: %s", s.reason)
 	}
 	return nil
 }
 
-// An overloadStatus is the load shedder's part of the status JSON. Unknown values are omitted.
-type overloadStatus struct {
+// A Status is the load shedder's part of the status JSON. Unknown values are omitted.
+type Status struct {
 	CPU      *float64 `json:"cpu_percent,omitempty"`    // of GOMAXPROCS, averaged over five seconds
 	Memory   *float64 `json:"memory_percent,omitempty"` // of the cgroup limit, or else of physical memory
 	Files    *float64 `json:"files_percent,omitempty"`  // of RLIMIT_NOFILE
@@ -163,10 +167,11 @@ type overloadStatus struct {
 	Why      string   `json:"why,omitempty"`
 }
 
-func (ls *loadShedder) status() overloadStatus {
-	var st overloadStatus
+// Status returns the last sample, and the state of shedding.
+func (ls *Shedder) Status() Status {
+	var st Status
 	if l := ls.last.Load(); l != nil {
-		st.CPU, st.Memory, st.Files = roundPercent(l.cpu), roundPercent(l.memory), roundPercent(l.files)
+		st.CPU, st.Memory, st.Files = roundPercent(l.CPU), roundPercent(l.Memory), roundPercent(l.Files)
 	}
 	if s := ls.state.Load(); s != nil {
 		st.Shedding, st.Why = true, s.reason

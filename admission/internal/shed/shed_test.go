@@ -1,0 +1,155 @@
+package shed
+
+import (
+	"encoding/json"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+)
+
+var testTime = time.Date(2020, 2, 29, 12, 0, 0, 0, time.UTC)
+
+// newTestShedder returns a Shedder whose measurements are read from *now.
+func newTestShedder(o Limits, log *zap.Logger) (p *Shedder, now *Utilization) {
+	now = &Utilization{unknown, unknown, unknown}
+	p = New(o, log)
+	p.Measure = func(time.Time) Utilization { return *now }
+	return p, now
+}
+
+func TestShedderWatermarks(t *testing.T) {
+	p, now := newTestShedder(Limits{CPU: 95, Memory: 90, Files: 80}, zap.NewNop())
+	f := func(cpu, memory, files float64, want string) {
+		t.Helper()
+		*now = Utilization{cpu, memory, files}
+		p.update(testTime)
+		if got := p.Reason(); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("load %v: %q, want %q in it", *now, got, want)
+		}
+	}
+	f(unknown, unknown, unknown, "")
+	f(94.9, 89.9, 79.9, "")
+	f(95, 0, 0, "cpu at 95 % of at most 95")
+	f(90.1, 0, 0, "cpu at 90 %")
+	f(90, 0, 0, "")
+	f(94, 0, 0, "") // shedding resumes only at the limit
+	f(0, 97, 0, "memory at 97 % of at most 90")
+	f(0, 86, 81, "memory")
+	f(0, 85, 81, "files at 81 %")
+	f(0, 0, 75, "")
+	f(250, 0, 0, "cpu")
+	f(unknown, unknown, unknown, "") // unknown usage ends shedding
+}
+
+func TestShedderSmallLimits(t *testing.T) {
+	p, now := newTestShedder(Limits{}, zap.NewNop())
+	*now = Utilization{100, 100, 100}
+	p.update(testTime)
+	if got := p.Reason(); got != "" {
+		t.Errorf("limits of 0: %s", got)
+	}
+	// Shedding also ends if the limit is below shedHysteresis.
+	p, now = newTestShedder(Limits{CPU: 2}, zap.NewNop())
+	f := func(cpu float64, want bool) {
+		t.Helper()
+		now.CPU = cpu
+		p.update(testTime)
+		if got := p.Reason(); (got != "") != want {
+			t.Errorf("limit of 2, usage %v: %q", cpu, got)
+		}
+	}
+	f(2, true)
+	f(1.1, true)
+	f(1, false)
+}
+
+// Sustained overload fails the readiness check, but a short peak does not.
+func TestShedderReadiness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var now atomic.Pointer[Utilization]
+		p := New(Limits{CPU: 95, Memory: 90}, zap.NewNop())
+		p.Measure = func(time.Time) Utilization { return *now.Load() }
+		now.Store(&Utilization{})
+		if p.Reason() != "" || p.Ready() != nil {
+			t.Error("overloaded before anything was measured")
+		}
+		go p.Run(t.Context())
+		synctest.Wait()
+		f := func(l Utilization, after time.Duration, want bool) {
+			t.Helper()
+			time.Sleep(100 * time.Millisecond) // change the usage between two ticks
+			now.Store(&l)
+			time.Sleep(after)
+			synctest.Wait()
+			if err := p.Ready(); (err == nil) != want {
+				t.Errorf("load %v for %v: ready = %v", l, after, err)
+			}
+		}
+		f(Utilization{99, 0, 0}, 2*time.Second, true)
+		f(Utilization{99, 0, 0}, 8*time.Second, true)
+		f(Utilization{0, 0, 0}, 2*time.Second, true)
+		f(Utilization{99, 0, 0}, 9*time.Second, true)
+		f(Utilization{0, 95, 0}, 4*time.Second, false) // another resource continues the same overload
+		f(Utilization{0, 0, 0}, 1500*time.Millisecond, true)
+	})
+}
+
+func TestShedderLog(t *testing.T) {
+	core, logs := observer.New(zap.DebugLevel)
+	p, now := newTestShedder(Limits{CPU: 95, Files: 90}, zap.New(core))
+	f := func(l Utilization, want ...string) {
+		t.Helper()
+		*now = l
+		p.update(testTime)
+		var got []string
+		for _, e := range logs.TakeAll() {
+			b, _ := json.Marshal(e.ContextMap())
+			got = append(got, e.Message+" "+string(b))
+		}
+		if strings.Join(got, "\n") != strings.Join(want, "\n") {
+			t.Errorf("load %v logged %q, want %q", l, got, want)
+		}
+	}
+	f(Utilization{50, 0, 50})
+	f(Utilization{96.4, 0, 50}, `overloaded, new viewers are refused {"limit":95,"of":"cpu","percent":96}`)
+	f(Utilization{99, 0, 50})
+	f(Utilization{92, 0, 91}, `overloaded, new viewers are refused {"limit":90,"of":"files","percent":91}`)
+	f(Utilization{80, 0, 91}, `no longer overloaded {"limit":95,"of":"cpu","percent":80}`)
+	f(Utilization{80, 0, 10}, `no longer overloaded {"limit":90,"of":"files","percent":10}`)
+	f(Utilization{80, 0, 10})
+}
+
+func TestShedderStatus(t *testing.T) {
+	p, now := newTestShedder(Limits{CPU: 95}, zap.NewNop())
+	f := func(want string) {
+		t.Helper()
+		b, err := json.Marshal(p.Status())
+		if err != nil || string(b) != want {
+			t.Errorf("status %s, %v; want %s", b, err, want)
+		}
+		p.update(testTime)
+	}
+	f(`{"shedding":false}`)
+	*now = Utilization{12.345, unknown, 0}
+	f(`{"shedding":false}`)
+	*now = Utilization{97, 3, 1}
+	f(`{"cpu_percent":12.3,"files_percent":0,"shedding":false}`)
+	f(`{"cpu_percent":97,"memory_percent":3,"files_percent":1,"shedding":true,"why":"cpu at 97 % of at most 95"}`)
+}
+
+// The check should cost one atomic load.
+func BenchmarkShedderCheck(b *testing.B) {
+	p, _ := newTestShedder(Limits{CPU: 95}, zap.NewNop())
+	p.update(testTime)
+	b.ReportAllocs()
+	for b.Loop() {
+		if p.Reason() != "" {
+			b.Fatal("overloaded")
+		}
+	}
+}
