@@ -9,16 +9,14 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/source"
 	"weir/splitter/flow"
 	"weir/splitter/internal/protocol"
-	"weir/splitter/internal/protocol/srt"
-	"weir/splitter/internal/protocol/webrtc"
 	"weir/splitter/internal/publish"
 	"weir/splitter/multicast"
 )
 
-// Options are the splitter's flags.
+// Options are the splitter's flags. Each protocol declares its own flags; those without a field here have their
+// defaults in New.
 type Options struct {
 	// UDP is the address of the RTP and RTCP port pair for UDP viewers. The port must be even. Empty disables UDP.
 	UDP string // default :8000
@@ -136,34 +134,13 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.StringVar(&o.Index, "front.index", "on",
 		"`on|off`: list the live streams that a viewer may watch at / and in /playlist.m3u, and the files "+
 			"of local VOD folders")
-	fs.DurationVar(&o.Part, "splitter.hls-part", 300*time.Millisecond,
-		"duration of a low-latency HLS part, from 100ms to 2s. It should be at least three round-trip times to the "+
-			"viewers")
-	fs.DurationVar(&o.Window, "splitter.hls-window", 14*time.Second,
-		"duration of a live HLS playlist, which has at least seven segments")
-	fs.Var(&o.HLSMemory, "splitter.hls-memory",
-		"memory limit in `bytes` for the live HLS and DASH segments of one stream, at least 16MiB; at the limit, "+
-			"playlists get shorter. 0 means 256MiB, or 2MiB per second of -splitter.hls-window if that is more")
 	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg",
 		"path of the ffmpeg `program` that makes snapshot.jpg. Without it, only snapshot.mp4 is available")
-	fs.Var((*pushList)(&o.WebRTCAddress), "webrtc.address",
-		"public `HOST[:PORT]` at which peers reach the -webrtc port, behind NAT or in a container; repeatable. Empty "+
-			"offers the addresses of this machine")
-	fs.Var((*iceServerList)(&o.ICEServers), "webrtc.ice-server",
-		"`URI` of a server that WebRTC clients are told of, as stun:HOST[:PORT] or turn:USER:PASSWORD@HOST[:PORT]; "+
-			"repeatable. Only clients that cannot reach the -webrtc port need one")
-	fs.DurationVar(&o.SRTLatency, "srt.latency", source.DefaultSRTLatency,
-		"how long a lost packet is waited for on the connections of -srt, from 20ms to 10s. It should be at least four "+
-			"round-trip times. A client may ask for more")
-	fs.Var((*passphraseList)(&o.SRTPassphrases), "srt.passphrase",
-		"`PATH=PASSPHRASE` requires AES encryption from the publishers and viewers of -srt at and below PATH; "+
-			"repeatable. The longest PATH applies, and may have several passphrases, each of 10 to 80 bytes")
+	var protocols protocol.Flags
+	protocols.Declare(fs)
 	return func(env proxy.Env) (proxy.Mode, error) {
-		if f := fs.Lookup(webrtc.Protocol); f != nil { // declared by package front
-			o.WebRTC = f.Value.String() != ""
-		}
 		if env.Dry {
-			return nil, o.Validate()
+			return nil, o.validate(&protocols)
 		}
 		if f := fs.Lookup("origin.strict"); f != nil { // declared by the origins, and shared with the relay
 			o.Strict = f.Value.String() == "true"
@@ -171,8 +148,19 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		if f := fs.Lookup("cache.ignore-query"); f != nil {
 			o.Ignore = strings.Join(proxy.ParseQueryFilter(cmp.Or(f.Value.String(), f.DefValue), f.DefValue), ",")
 		}
-		return New(*o, env)
+		return newSplitter(*o, &protocols, env)
 	}
+}
+
+// protocolFlags returns the defaults of the protocols' flags, with the values for which Options has a field.
+func (o *Options) protocolFlags() *protocol.Flags {
+	var f protocol.Flags
+	f.Declare(flag.NewFlagSet("", flag.ContinueOnError))
+	f.HLS.Part, f.HLS.Window, f.HLS.Memory = o.Part, o.Window, o.HLSMemory
+	f.SRT.Latency, f.SRT.Passphrases = o.SRTLatency, o.SRTPassphrases
+	f.WebRTC.Addresses, f.WebRTC.ICEServers = o.WebRTCAddress, o.ICEServers
+	f.WebRTC.IsEnabled = func() bool { return o.WebRTC }
+	return &f
 }
 
 // A pushList is a repeatable flag.
@@ -187,30 +175,11 @@ func (l *pushList) Set(s string) error {
 	return nil
 }
 
-// An iceServerList is a repeatable flag.
-type iceServerList string
-
-// String implements flag.Value. It leaves out passwords.
-func (l *iceServerList) String() string { return webrtc.RedactICEServers(string(*l)) }
-
-// Set implements flag.Value.
-func (l *iceServerList) Set(s string) error { return (*pushList)(l).Set(s) }
-
-// A passphraseList is a repeatable flag.
-type passphraseList string
-
-// String implements flag.Value. It leaves out the passphrases.
-func (l *passphraseList) String() string { return srt.RedactPassphrases(string(*l)) }
-
-// Set implements flag.Value.
-func (l *passphraseList) Set(s string) error {
-	*l += passphraseList(s + "\n")
-	return nil
-}
-
 // Validate returns all invalid options in one error, each with the name of its flag.
-func (o *Options) Validate() error {
-	var errs []error
+func (o *Options) Validate() error { return o.validate(o.protocolFlags()) }
+
+func (o *Options) validate(protocols *protocol.Flags) error {
+	errs := []error{protocols.Validate()}
 	bad := func(flag string, v any, want string) {
 		errs = append(errs, fmt.Errorf("%s %v: must be %s", flag, v, want))
 	}
@@ -227,15 +196,6 @@ func (o *Options) Validate() error {
 	}
 	if _, err := publish.ParseRules(o.Publish); err != nil {
 		errs = append(errs, fmt.Errorf("-publish %w", err))
-	}
-	if _, err := webrtc.ParseOptions(o.WebRTCAddress, o.ICEServers); err != nil {
-		errs = append(errs, err)
-	}
-	if _, err := srt.ParsePassphrases(o.SRTPassphrases); err != nil {
-		errs = append(errs, fmt.Errorf("-srt.passphrase %w", err))
-	}
-	if err := source.CheckSRTLatency(cmp.Or(o.SRTLatency, source.DefaultSRTLatency)); err != nil {
-		errs = append(errs, fmt.Errorf("-srt.latency %v: %w", o.SRTLatency, err))
 	}
 	if o.Linger < 0 {
 		bad("-splitter.linger", o.Linger, "0 or more")
@@ -254,15 +214,6 @@ func (o *Options) Validate() error {
 	}
 	if o.Past != 0 && o.Past < flow.MinCacheBytes {
 		bad("-gop-cache", o.Past, "0, or 16MiB or more")
-	}
-	if o.Part != 0 && (o.Part < 100*time.Millisecond || o.Part > 2*time.Second) {
-		bad("-splitter.hls-part", o.Part, "100ms to 2s")
-	}
-	if o.Window < 0 || o.Window > 12*time.Hour {
-		bad("-splitter.hls-window", o.Window, "0 to 12h")
-	}
-	if o.HLSMemory != 0 && o.HLSMemory < 16<<20 {
-		bad("-splitter.hls-memory", o.HLSMemory, "0, or 16MiB or more")
 	}
 	switch o.Start {
 	case flow.StartInstant, flow.StartBurst, flow.StartKeyframe:

@@ -9,6 +9,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/protocol"
 )
 
 // checkErrorContains checks that the text of err contains all the words.
@@ -72,9 +73,14 @@ func TestFlags(t *testing.T) {
 	want := Options{Wait: 30 * time.Second, Failback: 30 * time.Second, Lag: 5 * time.Second,
 		Start: "instant", Past: 512 << 20,
 		Timeout: 5 * time.Second, Transport: "auto", Index: "on", MulticastTTL: 1,
-		Part: 300 * time.Millisecond, Window: 14 * time.Second, Decoder: "ffmpeg", SRTLatency: 120 * time.Millisecond}
+		Decoder: "ffmpeg"}
 	if got := m.(*Splitter).opt; got != want {
 		t.Errorf("options %+v, want %+v", got, want)
+	}
+	var f protocol.Flags
+	f.Declare(flag.NewFlagSet("", flag.ContinueOnError))
+	if f.HLS.Part != 300*time.Millisecond || f.HLS.Window != 14*time.Second || f.SRT.Latency != 120*time.Millisecond {
+		t.Errorf("the protocols' defaults are %+v", f)
 	}
 	for _, past := range []string{"0", "16MiB"} {
 		if _, err := buildFromFlags(t, "-splitter.udp=", "-splitter.past", past); err != nil {
@@ -84,5 +90,24 @@ func TestFlags(t *testing.T) {
 	var o Options
 	if err := o.Validate(); err == nil {
 		t.Error("the zero Options are valid")
+	}
+}
+
+// The fields of Options for HLS, SRT and WebRTC reach those protocols.
+func TestProtocolOptions(t *testing.T) {
+	o := Options{
+		Part: 1, Window: -1, HLSMemory: 1, SRTLatency: 1, SRTPassphrases: "/=short", ICEServers: "stun",
+	}
+	checkErrorContains(t, o.Validate(), "-splitter.hls-part", "-splitter.hls-window", "-splitter.hls-memory",
+		"-srt.latency", "-srt.passphrase", "-webrtc.ice-server")
+	o = Options{Lag: time.Second, Timeout: time.Second, Start: "instant", Transport: "tcp", WebRTCAddress: "0.0.0.0"}
+	checkErrorContains(t, o.Validate(), "-webrtc.address")
+	o.WebRTCAddress = ""
+	for _, o.WebRTC = range []bool{false, true} {
+		s, err := New(o, proxytest.Env(t))
+		proxytest.Must(t, err)
+		if _, isServed := s.Protocols()["webrtc"]; isServed != o.WebRTC {
+			t.Errorf("with WebRTC %v, the protocols are %v", o.WebRTC, s.Protocols())
+		}
 	}
 }

@@ -8,7 +8,6 @@
 package splitter
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -17,14 +16,11 @@ import (
 	"sync"
 
 	"weir/proxy"
-	"weir/proxy/source"
 	"weir/splitter/flow"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol"
-	"weir/splitter/internal/protocol/srt"
-	"weir/splitter/internal/protocol/webrtc"
 	"weir/splitter/internal/pull"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
@@ -69,25 +65,20 @@ type (
 
 // New returns a splitter, and binds its UDP ports.
 func New(o Options, node proxy.Env) (*Splitter, error) {
-	if err := o.Validate(); err != nil {
+	return newSplitter(o, o.protocolFlags(), node)
+}
+
+func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, error) {
+	if err := o.validate(flags); err != nil {
 		return nil, err
 	}
 	node.Log = node.Log.Named("splitter")
 	env := &protocol.Dependencies{
 		Env: node, Admin: newAdminMux(), Elector: election.NewSenderElector(node.Peers), Decoder: still.New(o.Decoder),
 		Losses: netio.NewUDPDropCounters(node.Metrics), Start: o.Start, WriteTimeout: o.Lag, ReconnectTimeout: o.Wait,
-		Linger:  o.Linger,
-		HLSPart: o.Part, HLSWindow: o.Window, HLSMemory: int64(o.HLSMemory),
+		Linger: o.Linger,
 	}
-	env.SRTLatency = cmp.Or(o.SRTLatency, source.DefaultSRTLatency)
-	env.SRTPassphrases, _ = srt.ParsePassphrases(o.SRTPassphrases) // validated above
 	env.VOD, _ = proxy.As[*vod.Library](node.Upstream)
-	if o.WebRTC {
-		options, _ := webrtc.ParseOptions(o.WebRTCAddress, o.ICEServers) // valid
-		env.WebRTC = &options
-	} else if o.WebRTCAddress != "" || o.ICEServers != "" {
-		env.Log.Warn("-webrtc.address and -webrtc.ice-server have no effect without -webrtc, such as -webrtc :8189")
-	}
 	if err := setUpUDP(env, o); err != nil {
 		return nil, err
 	}
@@ -111,12 +102,13 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 			router.Folders = env.VOD
 		}
 	}
-	if env.Feeds = live.NewRegistry(feeds); env.VOD != nil {
+	env.Feeds = live.NewRegistry(feeds)
+	if env.VOD != nil {
 		env.Feeds.AddStatusProvider(env.VOD)
 	}
 	router.Feeds, env.Publishers.Feeds = env.Feeds, env.Feeds
 	env.Router = web.NewRouter(router)
-	s.servers = protocol.NewServers(env)
+	s.servers = protocol.NewServers(env, flags)
 	return s, nil
 }
 

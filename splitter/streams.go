@@ -3,6 +3,7 @@ package splitter
 import (
 	"context"
 	"errors"
+	"net/url"
 	"sync"
 	"time"
 
@@ -12,11 +13,18 @@ import (
 	"weir/proxy"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/protocol/snapshot"
 )
 
 // Running returns the live streams that are being pulled.
 func (s *Splitter) Running() []stream.ActiveStream { return s.env.Feeds.Running() }
+
+// PlaybackURLs returns the URLs of a stream by their keys in the API, such as "hls". Each listener has its name as its
+// scheme, and a host with a port.
+func PlaybackURLs(listeners []url.URL, k stream.Key, tracks []stream.Track) map[string]string {
+	return protocol.PlaybackURLs(listeners, k, tracks)
+}
 
 // SRTConnections returns the node's SRT connections, in no particular order.
 func (s *Splitter) SRTConnections() []stream.SRTConnection { return s.servers.SRT.List() }

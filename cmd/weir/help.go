@@ -12,6 +12,7 @@ import (
 
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
+	"weir/splitter"
 )
 
 // overviewFlags is the part of weir -h that lists the flags most users need.
@@ -53,15 +54,21 @@ type flagGroup struct {
 
 var flagGroups = []flagGroup{
 	{"origin", "Origins", []string{"origin"}},
-	{"front", "Listeners and TLS", []string{
-		"rtsp", "rtsps", "http", "https", "rtmp", "rtmps", "srt", "webrtc", "tls", "front",
-	}},
+	{"front", "Listeners and TLS", append(listenerNames(), "tls", "front")},
 	{"splitter", "Live streams and VOD", []string{"splitter", "m3u", "publish"}},
 	{"passthrough", "Passthrough (reverse proxy)", []string{"passthrough"}},
 	{"cache", "HTTP cache", []string{"cache"}},
 	{"admission", "Access control and limits", []string{"admission"}},
 	{"cluster", "Cluster", []string{"cluster"}},
 	{"node", "Configuration, admin API and logging", []string{"mode", "config", "admin", "log", "drain", "version"}},
+}
+
+func listenerNames() []string {
+	names := []string{"rtsp", "rtsps", "http", "https"}
+	for _, l := range splitter.Listeners() {
+		names = append(names, l.Name)
+	}
+	return names
 }
 
 // has reports whether the flag belongs to g.

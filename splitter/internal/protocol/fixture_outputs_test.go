@@ -70,7 +70,8 @@ func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, fra
 		Feeds: e.feeds, Router: e.router, Admin: http.NewServeMux(), Decoder: still.New(""),
 	})
 	hls.Register(hls.Config{
-		Feeds: e.feeds, Router: e.router, Gate: e.gate, Part: time.Second / 2, Window: time.Minute, MaxBytes: 1 << 24,
+		Feeds: e.feeds, Router: e.router, Gate: e.gate,
+		Flags: hls.Flags{Part: time.Second / 2, Window: time.Minute, Memory: 1 << 24},
 	})
 	var err error
 	e.feed, err = e.feeds.Open(t.Context(), live.StreamKey{Path: "/cam"})

@@ -4,6 +4,8 @@ package protocol
 
 import (
 	"context"
+	"errors"
+	"flag"
 	"net/http"
 	"sync"
 	"time"
@@ -36,13 +38,30 @@ type registration struct {
 	formats   []fetch.StreamFormat           // sources at HTTP URLs, which are recognized by their content
 	pushes    map[string]push.ParseFunc      // push targets, by URL scheme
 	listeners []proxy.ListenerSpec           // ports of its own; serve adds their server to Servers.ByProtocol
+	flags     func(*Flags) flagGroup         // selects its field of Flags
+	urls      []playbackURL                  // what the API lists for each stream
 	serve     func(*Dependencies, *Servers)  // registers routes, and adds what must run to the servers
+}
+
+// A flagGroup holds the values of one protocol's flags. Their names begin with that of its listener, or with
+// "splitter.", which selects their section of the help.
+type flagGroup interface {
+	Declare(*flag.FlagSet)
+	Validate() error
+}
+
+// Flags has a field for each protocol that has flags.
+type Flags struct {
+	HLS    hls.Flags
+	SRT    srt.Flags
+	WebRTC webrtc.Flags
 }
 
 // protocols lists all protocols. Formats and routes are matched in this order.
 var protocols = []registration{
 	{
 		schemes: map[string]live.OpenSourceFunc{"rtsp": rtsp.Open, "rtsps": rtsp.Open},
+		urls:    []playbackURL{{key: "rtsp", scheme: "rtsp"}},
 		serve: func(e *Dependencies, s *Servers) {
 			s.RTSP = rtsp.NewServer(rtsp.Config{
 				Feeds: e.Feeds, VOD: e.VOD, Next: e.Next, Gate: e.Gate, Log: e.Log, Metrics: e.Metrics,
@@ -54,21 +73,34 @@ var protocols = []registration{
 	},
 	{
 		formats: []fetch.StreamFormat{progressive.TSFormat, progressive.RadioFormat},
+		urls: []playbackURL{
+			{key: "mp4", scheme: "http", suffix: "/live.mp4"},
+			{key: "ts", scheme: "http", suffix: ".ts"},
+			{key: "flv", scheme: "http", suffix: ".flv"},
+			{key: "radio", scheme: "http", suffix: ".aac", track: "audio/AAC"},
+			{key: "radio", scheme: "http", suffix: ".mp3", track: "audio/MPEG"},
+		},
 		serve: func(e *Dependencies, _ *Servers) {
 			progressive.Register(progressive.Config{Feeds: e.Feeds, Router: e.Router, WriteTimeout: e.WriteTimeout})
 		},
 	},
 	{
+		urls: []playbackURL{{key: "mjpeg", scheme: "http", suffix: "/live.mjpeg", track: "video/MJPEG"}},
 		serve: func(e *Dependencies, _ *Servers) {
 			mjpeg.Register(mjpeg.Config{Router: e.Router, Lag: e.WriteTimeout})
 		},
 	},
 	{
 		formats: []fetch.StreamFormat{hlssource.Format},
-		serve: func(e *Dependencies, _ *Servers) {
+		flags:   func(f *Flags) flagGroup { return &f.HLS },
+		urls: []playbackURL{
+			{key: "player", scheme: "http", suffix: "/"},
+			{key: "hls", scheme: "http", suffix: "/index.m3u8"},
+			{key: "dash", scheme: "http", suffix: "/manifest.mpd"},
+		},
+		serve: func(e *Dependencies, s *Servers) {
 			hls.Register(hls.Config{
-				Feeds: e.Feeds, Router: e.Router, Gate: e.Gate,
-				Part: e.HLSPart, Window: e.HLSWindow, MaxBytes: e.HLSMemory, Linger: e.Linger,
+				Flags: s.flags.HLS, Feeds: e.Feeds, Router: e.Router, Gate: e.Gate, Linger: e.Linger,
 			})
 		},
 	},
@@ -86,6 +118,7 @@ var protocols = []registration{
 		schemes:   map[string]live.OpenSourceFunc{"rtmp": rtmp.Open, "rtmps": rtmp.Open},
 		pushes:    map[string]push.ParseFunc{"rtmp": rtmp.ParsePush, "rtmps": rtmp.ParsePush},
 		listeners: rtmp.Listeners,
+		urls:      []playbackURL{{key: "rtmp", scheme: "rtmp"}},
 		serve: func(e *Dependencies, s *Servers) {
 			server := rtmp.NewServer(rtmp.Config{
 				Feeds: e.Feeds, Publishers: e.Publishers, Gate: e.Gate, Log: e.Log, WriteTimeout: e.WriteTimeout,
@@ -95,12 +128,15 @@ var protocols = []registration{
 	},
 	{
 		listeners: webrtc.Listeners,
+		flags:     func(f *Flags) flagGroup { return &f.WebRTC },
+		urls:      []playbackURL{{key: "whep", scheme: "http", suffix: "/whep", needs: webrtc.Protocol}},
 		serve: func(e *Dependencies, s *Servers) {
-			if e.WebRTC == nil {
+			options, isEnabled := s.flags.WebRTC.Options(e.Log)
+			if !isEnabled {
 				return
 			}
 			server := webrtc.NewServer(webrtc.Config{
-				Options: *e.WebRTC, Feeds: e.Feeds, Publishers: e.Publishers, Router: e.Router, Gate: e.Gate,
+				Options: options, Feeds: e.Feeds, Publishers: e.Publishers, Router: e.Router, Gate: e.Gate,
 				Drops: e.Losses, Log: e.Log, Metrics: e.Metrics, WriteTimeout: e.WriteTimeout,
 			})
 			s.ByProtocol[webrtc.Protocol] = proxy.ProtocolServer{
@@ -111,16 +147,18 @@ var protocols = []registration{
 	{
 		pushes:    map[string]push.ParseFunc{"srt": srt.ParsePush},
 		listeners: srt.Listeners,
+		flags:     func(f *Flags) flagGroup { return &f.SRT },
+		urls:      []playbackURL{{key: "srt", scheme: "srt", format: srt.PlaybackURL}},
 		serve: func(e *Dependencies, s *Servers) {
 			s.SRT = srt.NewConnections(e.Feeds)
 			e.Metrics.MustRegister(s.SRT)
 			for _, p := range e.Pushes.Servers {
 				s.SRT.AddPush(p.Target)
 			}
-			server := srt.NewServer(srt.Config{
+			server := srt.NewServer(s.flags.SRT.Apply(srt.Config{
 				Feeds: e.Feeds, Publishers: e.Publishers, Gate: e.Gate, Log: e.Log, WriteTimeout: e.WriteTimeout,
-				Latency: e.SRTLatency, Passphrases: e.SRTPassphrases, Connections: s.SRT,
-			})
+				Connections: s.SRT,
+			}))
 			s.ByProtocol["srt"] = proxy.ProtocolServer{ServePackets: server.ServePackets}
 			sources := srt.NewSources(e.Log, s.SRT)
 			s.schemes["srt"], s.runners = sources.Open, append(s.runners, sources.Run)
@@ -141,6 +179,25 @@ func Listeners() (all []proxy.ListenerSpec) {
 	return all
 }
 
+// Declare declares the flags of all protocols, and sets f to their defaults.
+func (f *Flags) Declare(fs *flag.FlagSet) {
+	for _, p := range protocols {
+		if p.flags != nil {
+			p.flags(f).Declare(fs)
+		}
+	}
+}
+
+// Validate returns all invalid values in one error, each with the name of its flag.
+func (f *Flags) Validate() (err error) {
+	for _, p := range protocols {
+		if p.flags != nil {
+			err = errors.Join(err, p.flags(f).Validate())
+		}
+	}
+	return err
+}
+
 // Dependencies is what the splitter offers its protocols. Each takes the parts that it needs into a Config of its own.
 type Dependencies struct {
 	proxy.Env
@@ -156,15 +213,10 @@ type Dependencies struct {
 	Losses    *netio.UDPDropCounters
 	Multicast *MulticastConfig // may be nil
 	Pushes    Pushes
-	WebRTC    *webrtc.Options // nil disables its routes
 
 	// These are copies of the splitter's options.
 	Start                                  string
 	WriteTimeout, ReconnectTimeout, Linger time.Duration
-	HLSPart, HLSWindow                     time.Duration
-	HLSMemory                              int64
-	SRTLatency                             time.Duration
-	SRTPassphrases                         srt.Passphrases
 }
 
 // MulticastConfig configures the groups of RTSP multicast viewers.
@@ -175,14 +227,17 @@ type Servers struct {
 	RTSP       *rtsp.Server                    // takes the RTSP connections of the front
 	ByProtocol map[string]proxy.ProtocolServer // take the clients of the other listeners
 	SRT        *srt.Connections
+	flags      *Flags
 	pushes     *serverPushes
 	schemes    map[string]live.OpenSourceFunc // sources that depend on a runner
 	runners    []func(context.Context)
 }
 
-// NewServers sets up all protocols. It starts nothing.
-func NewServers(e *Dependencies) *Servers {
-	s := &Servers{ByProtocol: map[string]proxy.ProtocolServer{}, schemes: map[string]live.OpenSourceFunc{}}
+// NewServers sets up all protocols. It starts nothing. The flags must be valid.
+func NewServers(e *Dependencies, flags *Flags) *Servers {
+	s := &Servers{
+		ByProtocol: map[string]proxy.ProtocolServer{}, flags: flags, schemes: map[string]live.OpenSourceFunc{},
+	}
 	for _, p := range protocols {
 		if p.serve != nil {
 			p.serve(e, s)

@@ -46,7 +46,6 @@ type Config struct {
 	Sources   SourceStore
 	Channels  []string // paths of the linear channels
 	Listeners []ViewerListener
-	HasWebRTC bool
 	Settings  func() []Setting
 	Lists     func() []channellist.Status
 

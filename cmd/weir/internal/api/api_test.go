@@ -230,7 +230,7 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 		s = result[api.Stream](c, "getStream", "cam/front door", "")
 		return s.State == stream.Live && s.BitrateIn > 0 && s.Tracks[0].Height > 0 && s.Tracks[0].FrameRate == 25
 	})
-	for _, u := range []string{s.URLs.Player, s.URLs.MP4, s.URLs.TS} {
+	for _, u := range []string{s.URLs["player"], s.URLs["mp4"], s.URLs["ts"]} {
 		if res := c.at(u).send("GET", "", "", "Authorization", ""); res.StatusCode != http.StatusOK {
 			t.Errorf("%s: %s", u, res.Status)
 		}
@@ -240,8 +240,8 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 		return s.Viewers == 2 && s.BitrateOut > 0 && result[api.NodeSummary](c, "getNode", "", "").BitrateOut > 0
 	})
 
-	if res := c.at(s.URLs.Radio).send("GET", "", "", "Authorization", ""); res.StatusCode != http.StatusOK {
-		t.Errorf("%s: %s", s.URLs.Radio, res.Status)
+	if res := c.at(s.URLs["radio"]).send("GET", "", "", "Authorization", ""); res.StatusCode != http.StatusOK {
+		t.Errorf("%s: %s", s.URLs["radio"], res.Status)
 	}
 
 	resumed := bufio.NewScanner(c.send("GET", "/api/v1/events", "", "Last-Event-ID", fmt.Sprint(down.ID)).Body)

@@ -14,6 +14,7 @@ import (
 	"weir/proxy/problem"
 	"weir/proxy/source"
 	"weir/proxy/stream"
+	"weir/splitter"
 )
 
 // A StreamKind says where a stream comes from.
@@ -33,23 +34,7 @@ type Stream struct {
 	source.Metadata
 	stream.Status
 	stream.Stats
-	URLs PlaybackURLs `json:"urls"`
-}
-
-// PlaybackURLs are the URLs of a stream on this node's listeners. They carry no credentials.
-type PlaybackURLs struct {
-	RTSP   string `json:"rtsp,omitempty"`
-	Player string `json:"player,omitempty"`
-	HLS    string `json:"hls,omitempty"`
-	DASH   string `json:"dash,omitempty"`
-	WHEP   string `json:"whep,omitempty"`
-	MP4    string `json:"mp4,omitempty"`
-	TS     string `json:"ts,omitempty"`
-	FLV    string `json:"flv,omitempty"`
-	RTMP   string `json:"rtmp,omitempty"`
-	SRT    string `json:"srt,omitempty"`
-	MJPEG  string `json:"mjpeg,omitempty"` // only while the stream has such a track
-	Radio  string `json:"radio,omitempty"` // MP3 or AAC; likewise
+	URLs map[string]string `json:"urls"` // for playback on this node's listeners, without credentials
 }
 
 // A ViewerListener accepts viewers.
@@ -156,43 +141,21 @@ func (c streamCatalog) describe(r *http.Request, name string) Stream {
 	return s
 }
 
-var radioExtensions = map[string]string{"AAC": ".aac", "MPEG": ".mp3"}
-
 // playbackURLs returns the URLs of a stream. A listener on all addresses gets the host name that r was sent to.
-func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Track) (urls PlaybackURLs) {
-	for _, l := range slices.Backward(s.cfg.Listeners) { // the first of a protocol wins
+func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Track) map[string]string {
+	var listeners []url.URL
+	for _, l := range s.cfg.Listeners {
+		if s.splitter == nil && proxy.Schemes[l.Scheme].HTTP {
+			continue // the other modes serve only the origin's own URLs
+		}
 		host := l.Addr.Addr().Unmap().String()
 		if l.Addr.Addr().Unmap().IsUnspecified() {
 			host = cmp.Or((&url.URL{Host: r.Host}).Hostname(), "localhost")
 		}
 		host = net.JoinHostPort(host, strconv.Itoa(int(l.Addr.Port())))
-		at := func(suffix string) string {
-			return (&url.URL{Scheme: l.Scheme, Host: host, Path: k.Path + suffix, RawQuery: k.Query}).String()
-		}
-		switch scheme := proxy.Schemes[l.Scheme]; {
-		case scheme.Relayable:
-			urls.RTSP = at("")
-		case l.Scheme == "rtmp", l.Scheme == "rtmps":
-			urls.RTMP = at("")
-		case l.Scheme == "srt":
-			id := strings.TrimSuffix("read:"+(&url.URL{Path: k.Path[1:]}).EscapedPath()+":"+k.Query, ":")
-			urls.SRT = "srt://" + host + "?streamid=" + strings.ReplaceAll(id, "&", "%26")
-		case scheme.HTTP && s.splitter != nil:
-			urls.Player, urls.HLS, urls.DASH = at("/"), at("/index.m3u8"), at("/manifest.mpd")
-			urls.MP4, urls.TS, urls.FLV = at("/live.mp4"), at(".ts"), at(".flv")
-			if s.cfg.HasWebRTC {
-				urls.WHEP = at("/whep")
-			}
-			for _, t := range tracks {
-				if t.Codec == "MJPEG" {
-					urls.MJPEG = at("/live.mjpeg")
-				} else if ext := radioExtensions[t.Codec]; ext != "" && t.Type == "audio" {
-					urls.Radio = at(ext)
-				}
-			}
-		}
+		listeners = append(listeners, url.URL{Scheme: l.Scheme, Host: host})
 	}
-	return urls
+	return splitter.PlaybackURLs(listeners, k, tracks)
 }
 
 func (s *Server) listStreams(r *http.Request) (ListPage[Stream], error) {

@@ -212,8 +212,7 @@ func (n *Node) addAdmin(
 	n.Metrics.MustRegister(n.Admin)
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
-		Settings: n.reloader.settings, Lists: n.lists.Lists, HasWebRTC: n.Front.Addr("webrtc") != nil,
-		ReloadFailure: n.reloader.failure.Load,
+		Settings: n.reloader.settings, Lists: n.lists.Lists, ReloadFailure: n.reloader.failure.Load,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {

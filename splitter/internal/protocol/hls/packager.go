@@ -27,7 +27,7 @@ type localSegmentProvider struct {
 
 // muxerOptions returns the options of a feed's muxers, without Date and Terms.
 func (c *Config) muxerOptions(f *live.Feed) hls.Options {
-	return hls.Options{Part: c.Part, Window: c.Window, MaxBytes: c.MaxBytes, Query: f.Query}
+	return hls.Options{Part: c.Part, Window: c.Window, MaxBytes: int64(c.Memory), Query: f.Query}
 }
 
 // newLocalSegmentProvider returns a backend that continues previous from the feed's last keyframe. If previous is nil,

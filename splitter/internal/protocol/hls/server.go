@@ -34,14 +34,12 @@ const (
 
 // Config configures the HLS and DASH outputs.
 type Config struct {
+	Flags
 	Feeds  *live.Registry
 	Router *web.Router
 	Gate   proxy.Admitter
 
-	Part     time.Duration // target duration of a part
-	Window   time.Duration // length of the playlists
-	MaxBytes int64         // of one stream's segments
-	Linger   time.Duration // how long packaging continues after the last player
+	Linger time.Duration // how long packaging continues after the last player
 }
 
 type server struct {

@@ -1,0 +1,67 @@
+package srt
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+
+	"weir/proxy/source"
+	"weir/proxy/stream"
+)
+
+// Flags are the values of the -srt.* flags.
+type Flags struct {
+	Latency     time.Duration // 0 for the default
+	Passphrases string        // see ParsePassphrases
+}
+
+// Declare declares the flags.
+func (f *Flags) Declare(fs *flag.FlagSet) {
+	fs.DurationVar(&f.Latency, "srt.latency", source.DefaultSRTLatency,
+		"how long a lost packet is waited for on the connections of -srt, from 20ms to 10s. It should be at least four "+
+			"round-trip times. A client may ask for more")
+	fs.Var((*passphraseList)(&f.Passphrases), "srt.passphrase",
+		"`PATH=PASSPHRASE` requires AES encryption from the publishers and viewers of -srt at and below PATH; "+
+			"repeatable. The longest PATH applies, and may have several passphrases, each of 10 to 80 bytes")
+}
+
+// Validate returns all invalid values in one error.
+func (f *Flags) Validate() error {
+	var errs []error
+	if _, err := ParsePassphrases(f.Passphrases); err != nil {
+		errs = append(errs, fmt.Errorf("-srt.passphrase %w", err))
+	}
+	if err := source.CheckSRTLatency(f.Latency); err != nil && f.Latency != 0 {
+		errs = append(errs, fmt.Errorf("-srt.latency %v: %w", f.Latency, err))
+	}
+	return errors.Join(errs...)
+}
+
+// Apply returns cfg with the values of the flags, which must be valid.
+func (f *Flags) Apply(cfg Config) Config {
+	cfg.Latency = cmp.Or(f.Latency, source.DefaultSRTLatency)
+	cfg.Passphrases, _ = ParsePassphrases(f.Passphrases)
+	return cfg
+}
+
+// A passphraseList is a repeatable flag.
+type passphraseList string
+
+// String implements flag.Value. It leaves out the passphrases.
+func (l *passphraseList) String() string { return RedactPassphrases(string(*l)) }
+
+// Set implements flag.Value.
+func (l *passphraseList) Set(s string) error {
+	*l += passphraseList(s + "\n")
+	return nil
+}
+
+// PlaybackURL returns the URL that plays a stream from the listener at host.
+func PlaybackURL(host string, k stream.Key) string {
+	id := strings.TrimSuffix("read:"+(&url.URL{Path: k.Path[1:]}).EscapedPath()+":"+k.Query, ":")
+	return "srt://" + host + "?streamid=" + strings.ReplaceAll(id, "&", "%26")
+}
