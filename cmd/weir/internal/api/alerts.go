@@ -22,7 +22,11 @@ type Alert struct {
 // listAlerts lists the alerts of the edge, then those of origins, then those of streams.
 func (s *Server) listAlerts(r *http.Request) (ListPage[Alert], error) {
 	all := append(s.originAlerts(), s.streamAlerts()...)
-	return pageOf(r, append(all, s.edgeAlerts(len(all) > 0)...), func(a Alert) string {
+	all = append(all, s.edgeAlerts(len(all) > 0)...)
+	for path, d := range s.cfg.Sources.DisabledSources() {
+		all = append(all, Alert{Path: path, Message: "the source is disabled", Error: d.Error, Since: d.Since})
+	}
+	return pageOf(r, all, func(a Alert) string {
 		return string(appendNatural(nil, a.Path)) + a.Query + "\x00" + a.Origin + "\x00" + a.Message
 	})
 }

@@ -3,8 +3,10 @@ package api
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,6 +26,20 @@ type SourceStore interface {
 	SetSource(path, target string) error
 	// TrialUpstream returns an upstream that has only the given source. It changes nothing.
 	TrialUpstream(path, target string) (proxy.Upstream, error)
+	// DisabledSources returns the sources that the balancer lacks, by path. The caller must not modify them.
+	DisabledSources() map[string]DisabledSource
+}
+
+// A DisabledSource is a source that this edge cannot use, for example because a file that it names is gone.
+type DisabledSource struct {
+	Target string
+	Error  string // without credentials
+	Since  time.Time
+}
+
+// sourceTarget returns the target of the source at path, even if it is disabled, or "".
+func (s *Server) sourceTarget(path string) string {
+	return cmp.Or(s.cfg.Sources.DisabledSources()[path].Target, s.cfg.Balancer.SourceTarget(path))
 }
 
 // A Source is a configured source.
@@ -67,10 +83,13 @@ var (
 )
 
 func (s *Server) describeSource(path string) Source {
-	c := source.Parse(s.cfg.Balancer.SourceTarget(path))
+	c := source.Parse(s.sourceTarget(path))
 	out := Source{
 		Path: path, RedactedEndpoint: redact(c.Endpoint), Metadata: c.Metadata, Always: c.Always, Fallback: c.Fallback,
 		Editable: s.cfg.Sources.IsEditable(path), Status: s.states.Status(path),
+	}
+	if d, ok := s.cfg.Sources.DisabledSources()[path]; ok {
+		out.Status = stream.Status{State: stream.Failed, Since: d.Since, LastError: d.Error, LastErrorAt: d.Since}
 	}
 	for _, b := range c.Backups {
 		out.Backups = append(out.Backups, redact(b))
@@ -79,7 +98,12 @@ func (s *Server) describeSource(path string) Source {
 }
 
 func (s *Server) listSources(r *http.Request) (ListPage[Source], error) {
-	paths, err := streamCatalog{Server: s, active: s.states.Active()}.filter(r, s.cfg.Balancer.Sources())
+	c := streamCatalog{Server: s, active: s.states.Active()}
+	disabled := slices.Sorted(maps.Keys(s.cfg.Sources.DisabledSources()))
+	for _, path := range disabled {
+		c.active[path] = stream.Status{State: stream.Failed}
+	}
+	paths, err := c.filter(r, union(s.cfg.Balancer.Sources(), disabled))
 	if err != nil {
 		return ListPage[Source]{}, err
 	}
@@ -92,7 +116,7 @@ func (s *Server) listChannelLists(r *http.Request) (ListPage[channellist.Status]
 
 // existingSource returns the canonical path of a source.
 func (s *Server) existingSource(name string) (path string, err error) {
-	if path, err = cleanPath(name); err == nil && s.cfg.Balancer.SourceTarget(path) == "" {
+	if path, err = cleanPath(name); err == nil && s.sourceTarget(path) == "" {
 		err = errNoSource
 	}
 	return path, err
@@ -123,7 +147,7 @@ func (s *Server) saveSource(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) editSource(path string, body []byte, isPatch bool) (code int, err error) {
 	s.editing.Lock()
 	defer s.editing.Unlock()
-	old := s.cfg.Balancer.SourceTarget(path)
+	old := s.sourceTarget(path)
 	switch code = http.StatusOK; {
 	case old == "" && isPatch:
 		return 0, errNoSource
@@ -175,7 +199,7 @@ func (s *Server) trialTarget(r *http.Request) (string, error) {
 	if s.cfg.Balancer.IsListed(path) { // a trial lacks the restrictions that apply to an untrusted list
 		return "", problem.New(http.StatusConflict, "a channel of a list cannot be tested; play it instead")
 	}
-	return patchTarget(s.cfg.Balancer.SourceTarget(path), body)
+	return patchTarget(s.sourceTarget(path), body)
 }
 
 // testSource pulls a source without saving it.

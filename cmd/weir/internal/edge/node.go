@@ -137,7 +137,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler)
 // addOrigins builds the origin balancer and the VOD library on top of it. In a cluster, it adds origin discovery and
 // the upstream that fetches through other edges.
 func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
-	origins := c.storedSources.mergeInto(*c.Origins)
+	origins := *c.Origins
 	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
@@ -196,10 +196,14 @@ func (n *Node) addEvents(c *Config, events *event.Log) {
 func (n *Node) addAdmin(
 	c *Config, balancer *passthrough.Balancer, library *splitter.VODLibrary, level zap.AtomicLevel,
 ) (err error) {
-	routes := n.initReloader(c, n.admission, balancer, level)
+	if err := n.addReloader(c, balancer, level); err != nil {
+		return err
+	}
 	if err := n.addSharedState(c); err != nil {
 		return err
 	}
+	routes := n.reloader.routes()
+	routes["POST /upgrade"] = n.serveUpgrade
 	routes[api.Prefix+"/"] = func(w http.ResponseWriter, r *http.Request) { n.api.ServeHTTP(w, r) }
 	dashboard.AddRoutes(routes)
 	n.Admin, err = admin.New(*c.admin, admin.Config{

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"maps"
-	"net/http"
 	"os"
 	"reflect"
 	"slices"
@@ -52,6 +51,7 @@ type configReloader struct {
 	isWatching bool            // -config.watch
 
 	failure atomic.Pointer[api.Alert] // of the last reload; nil if it succeeded
+	applied atomic.Pointer[appliedSources]
 
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
@@ -161,10 +161,9 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 	if next.storedSources.file == kept.file {
 		kept.byPath = next.storedSources.byPath // the file may have been edited
 	}
-	if err := r.origins.Configure(kept.mergeInto(*next.Origins)); err != nil {
+	if err := r.applySources(*next.Origins, kept); err != nil {
 		return err
 	}
-	r.configured, r.storedSources = *next.Origins, kept
 	r.lists.Configure(*next.lists, listLoadTimeout)
 	for _, m := range r.modes {
 		m.Change(next.Flags)
@@ -189,14 +188,11 @@ func (r *configReloader) recordEffective(next *Config, done reloadResult) {
 	})
 }
 
-// initReloader creates the node's reloader, and returns the admin routes for reloads, sources and upgrades.
-func (n *Node) initReloader(
-	c *Config, gate *admission.Gate, origins *passthrough.Balancer, level zap.AtomicLevel,
-) map[string]http.HandlerFunc {
+// addReloader creates the node's reloader, and applies the stored sources.
+func (n *Node) addReloader(c *Config, origins *passthrough.Balancer, level zap.AtomicLevel) error {
 	r := &configReloader{
-		log: n.log, level: level, peers: n.Peers, admission: gate, origins: origins, lists: n.lists, reread: c.reread,
-		effective: map[string]effectiveFlag{}, configured: *c.Origins, storedSources: c.storedSources,
-		isWatching: c.watch, inputs: c.Inputs,
+		log: n.log, level: level, peers: n.Peers, admission: n.admission, origins: origins, lists: n.lists,
+		reread: c.reread, effective: map[string]effectiveFlag{}, isWatching: c.watch, inputs: c.Inputs,
 	}
 	for _, p := range n.Parts {
 		if m, ok := p.Part.(reloadableMode); ok {
@@ -205,9 +201,8 @@ func (n *Node) initReloader(
 	}
 	r.recordEffective(c, reloadResult{})
 	n.reloader = r
-	routes := r.routes()
-	routes["POST /upgrade"] = n.serveUpgrade
-	return routes
+	r.applied.Store(&appliedSources{})
+	return r.applySources(*c.Origins, c.storedSources)
 }
 
 // handleHangup reloads the configuration on SIGHUP. Under systemd, it also starts a binary upgrade if the executable

@@ -13,10 +13,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cmd/weir/internal/replicated"
-	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/admin"
-	"weir/proxy/source"
 	"weir/proxy/textfile"
 )
 
@@ -101,26 +99,17 @@ func (n *Node) applyShared(changed []replicated.Entry) {
 func (r *configReloader) applySharedSources(targets map[string]string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	shared := map[string]string{}
-	maps.Copy(shared, r.storedSources.shared)
-	for path, target := range targets {
-		delete(shared, path)
-		if target == "" {
-			continue
-		}
-		// It may need a later release, or a file that this host lacks.
-		if err := passthrough.ValidateSource(source.Entry(path, target)); err != nil {
-			r.log.Warn("cannot use a source of the cluster", zap.String("path", path), zap.Error(err))
-			continue
-		}
-		shared[path] = target
-	}
-	r.storedSources.shared = shared
-	if err := r.origins.Configure(r.storedSources.mergeInto(r.configured)); err != nil {
+	stored := r.storedSources
+	stored.shared = map[string]string{}
+	maps.Copy(stored.shared, r.storedSources.shared)
+	maps.Copy(stored.shared, targets)
+	maps.DeleteFunc(stored.shared, func(_, target string) bool { return target == "" })
+	if err := r.applySources(r.configured, stored); err != nil {
 		r.log.Error("cannot apply the sources of the cluster", zap.Error(err))
 		return
 	}
-	r.log.Info("sources of the cluster changed", zap.Int("changed", len(targets)), zap.Int("sources", len(shared)))
+	r.log.Info("sources of the cluster changed", zap.Int("changed", len(targets)),
+		zap.Int("sources", len(stored.shared)))
 }
 
 // sharedBans stores the bans of the admin API in the cluster's shared state.

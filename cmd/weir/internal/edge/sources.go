@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cmd/weir/internal/api"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/source"
@@ -36,7 +37,7 @@ const sourceFileHeader = "# Sources that came by request. Weir writes this file.
 // errSourceFileFull rejects a change that would make the -source-file file too large to be read at the next start.
 var errSourceFileFull = errors.New("-source-file would exceed its limit of 4 MiB; delete other sources first")
 
-// readSources reads the source file, which need not exist yet.
+// readSources reads the source file, which need not exist yet. It leaves the validation of URLs to applySources.
 func readSources(file string) (dynamicSourceStore, error) {
 	k := dynamicSourceStore{file: file, byPath: map[string]string{}}
 	if file == "" {
@@ -57,8 +58,8 @@ func readSources(file string) (dynamicSourceStore, error) {
 		}
 		path, target, _ := strings.Cut(line, "=")
 		path, err := proxy.CleanPath(path)
-		if err == nil {
-			err = passthrough.ValidateSource(source.Entry(path, target))
+		if err == nil && target == "" {
+			err = errors.New("must be PATH=URL")
 		}
 		if err != nil {
 			return k, fmt.Errorf("-source-file %s: line %d: %w", file, n, err)
@@ -108,12 +109,12 @@ func (s dynamicSourceStore) with(path, target string) dynamicSourceStore {
 // mergeInto returns o with the stored sources added. A source in the configuration wins over a stored one with the same
 // path.
 func (s dynamicSourceStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
-	configured := configuredSources(o)
+	configured := sourceTargets(o)
 	o.Sources = slices.Clone(o.Sources)
 	paths := slices.AppendSeq(slices.Collect(maps.Keys(s.byPath)), maps.Keys(s.shared))
 	slices.Sort(paths)
 	for _, path := range slices.Compact(paths) {
-		if !configured[path] {
+		if configured[path] == "" {
 			o.Sources = append(o.Sources, source.Entry(path, s.target(path)))
 		}
 	}
@@ -123,15 +124,59 @@ func (s dynamicSourceStore) mergeInto(o passthrough.OriginOptions) passthrough.O
 // target returns the stored source of path, or "".
 func (s dynamicSourceStore) target(path string) string { return cmp.Or(s.shared[path], s.byPath[path]) }
 
-func configuredSources(o passthrough.OriginOptions) map[string]bool {
-	paths := map[string]bool{}
+// sourceTargets returns the URL and options of each source in o, by canonical path.
+func sourceTargets(o passthrough.OriginOptions) map[string]string {
+	targets := make(map[string]string, len(o.Sources))
 	for _, s := range o.Sources {
-		path, _, _ := strings.Cut(s, "=")
+		path, target, _ := strings.Cut(s, "=")
 		if path, err := proxy.CleanPath(path); err == nil {
-			paths[path] = true
+			targets[path] = target
 		}
 	}
-	return paths
+	return targets
+}
+
+// appliedSources is the immutable result of applySources. Its keys are canonical paths.
+type appliedSources struct {
+	targets  map[string]string // including those of disabled sources
+	disabled map[string]api.DisabledSource
+}
+
+// applySources puts the configured and the stored sources into effect. A source that is invalid now disables only
+// itself: a file that it names may be gone, or it may need a later release. r.mu must be held.
+func (r *configReloader) applySources(configured passthrough.OriginOptions, stored dynamicSourceStore) error {
+	o := stored.mergeInto(configured)
+	next := appliedSources{targets: sourceTargets(o)}
+	if r.origins.Configure(o) != nil {
+		o.Sources, next.disabled = r.separateInvalid(o.Sources)
+		if err := r.origins.Configure(o); err != nil {
+			return err
+		}
+	}
+	r.configured, r.storedSources = configured, stored
+	r.applied.Store(&next)
+	return nil
+}
+
+// separateInvalid returns the valid ones of the entries PATH=URL, and the others by path. It logs new errors.
+func (r *configReloader) separateInvalid(entries []string) (valid []string, disabled map[string]api.DisabledSource) {
+	disabled = map[string]api.DisabledSource{}
+	for _, entry := range entries {
+		err := passthrough.ValidateSource(entry)
+		if err == nil {
+			valid = append(valid, entry)
+			continue
+		}
+		path, target, _ := strings.Cut(entry, "=")
+		path, _ = proxy.CleanPath(path) // it has been validated
+		s := r.DisabledSources()[path]
+		if s.Target != target || s.Error != err.Error() {
+			s = api.DisabledSource{Target: target, Error: err.Error(), Since: time.Now()}
+			r.log.Warn("source disabled", zap.String("path", path), zap.Error(err))
+		}
+		disabled[path] = s
+	}
+	return valid, disabled
 }
 
 // removeTempFiles deletes the copies of the source file, passwords included, that a crash during a write left behind.

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -12,8 +14,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/replicated"
 	"weir/passthrough"
+	"weir/passthrough/health"
 	"weir/proxy"
 	"weir/proxy/problem"
 	"weir/proxy/source"
@@ -37,12 +41,19 @@ func (r *configReloader) listSources(w http.ResponseWriter, _ *http.Request) {
 // sources returns the source of path, or all sources if path is empty.
 func (r *configReloader) sources(path string) []sourceStatus {
 	r.mu.Lock()
-	configured := configuredSources(r.configured)
+	configured := sourceTargets(r.configured)
 	r.mu.Unlock()
 	all := []sourceStatus{}
 	for _, o := range r.origins.Status().(passthrough.Status).Origins {
 		if o.Path != "" && (path == "" || path == o.Path) {
-			all = append(all, sourceStatus{!configured[o.Path], o})
+			all = append(all, sourceStatus{configured[o.Path] == "", o})
+		}
+	}
+	disabled := r.DisabledSources()
+	for _, p := range slices.Sorted(maps.Keys(disabled)) {
+		if path == "" || path == p {
+			o := passthrough.OriginStatus{Path: p, State: health.Down, Reason: disabled[p].Error, Since: disabled[p].Since}
+			all = append(all, sourceStatus{configured[p] == "", o})
 		}
 	}
 	return all
@@ -146,7 +157,12 @@ func (r *configReloader) IsEditable(path string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	stored := r.storedSources.target(path)
-	return stored != "" && stored == r.origins.SourceTarget(path) // otherwise the configuration overrides it
+	return stored != "" && stored == r.applied.Load().targets[path] // otherwise the configuration overrides it
+}
+
+// DisabledSources implements api.SourceStore.
+func (r *configReloader) DisabledSources() map[string]api.DisabledSource {
+	return r.applied.Load().disabled
 }
 
 // TrialUpstream implements api.SourceStore. The balancer is never run, so it makes no health checks.
@@ -165,7 +181,7 @@ func (r *configReloader) TrialUpstream(path, target string) (proxy.Upstream, err
 // change is made in the whole cluster if toCluster is set, or if the source is already shared.
 func (r *configReloader) changeSource(path, target string, toCluster bool) error {
 	r.mu.Lock()
-	isConfigured, stored := configuredSources(r.configured)[path], r.storedSources
+	isConfigured, stored := sourceTargets(r.configured)[path] != "", r.storedSources
 	r.mu.Unlock()
 	if isConfigured {
 		return errSourceInConfig
@@ -175,13 +191,24 @@ func (r *configReloader) changeSource(path, target string, toCluster bool) error
 			return fmt.Errorf("%w: %w", errInvalidSource, err)
 		}
 	}
-	if !toCluster && stored.shared[path] == "" {
-		return r.setLocalSource(path, target)
+	var err error
+	if toCluster || stored.shared[path] != "" {
+		err = r.setSharedSource(path, target, stored.byPath[path] != "")
+	} else {
+		err = r.setLocalSource(path, target)
 	}
+	if s, ok := r.DisabledSources()[path]; ok && err == nil { // its file has changed since the validation
+		return fmt.Errorf("the source is stored, but disabled: %s", s.Error)
+	}
+	return err
+}
+
+// setSharedSource changes a source in the whole cluster. isLocal says that the -source-file file has the path too.
+func (r *configReloader) setSharedSource(path, target string, isLocal bool) error {
 	if !utf8.ValidString(target) {
 		return fmt.Errorf("%w: not UTF-8", errInvalidSource)
 	}
-	if err := r.shared.Set(sourceKey(path), target, time.Time{}); err != nil || stored.byPath[path] == "" {
+	if err := r.shared.Set(sourceKey(path), target, time.Time{}); err != nil || !isLocal {
 		return err
 	}
 	return r.setLocalSource(path, "") // or it would return when the shared one is deleted
@@ -198,10 +225,9 @@ func (r *configReloader) setLocalSource(path, target string) error {
 	if err := next.write(); err != nil {
 		return fmt.Errorf("store the source: %w", err)
 	}
-	if err := r.origins.Configure(next.mergeInto(r.configured)); err != nil {
+	if err := r.applySources(r.configured, next); err != nil {
 		return err
 	}
-	r.storedSources = next
 	r.log.Info("source changed through the admin API", zap.String("path", path), zap.Bool("removed", target == ""))
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -50,4 +51,51 @@ func TestSourceFileStaysWithinItsReadLimit(t *testing.T) {
 	}
 	proxytest.Must(t, r.changeSource("/0", "", false))
 	proxytest.Must(t, r.changeSource("/more", target, false))
+}
+
+// callAdmin sends a request to the admin API of an edge, and returns the response.
+func callAdmin(n *Node, method, target, body string) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	n.Admin.ServeHTTP(w, httptest.NewRequest(method, "http://127.0.0.1"+target, strings.NewReader(body)))
+	return w
+}
+
+func wantResponse(t *testing.T, w *httptest.ResponseRecorder, code int, text string) {
+	t.Helper()
+	if w.Code != code || !strings.Contains(w.Body.String(), text) {
+		t.Errorf("got %d %s, want %d with %s", w.Code, w.Body, code, text)
+	}
+}
+
+func TestBrokenSourceDisablesOnlyItself(t *testing.T) {
+	const description = "v=0\no=- 1 1 IN IP4 127.0.0.1\ns=x\nc=IN IP4 127.0.0.1\nt=0 0\nm=video 5004 RTP/AVP 33\n"
+	keys := proxytest.File(t, "keys", []byte(strings.Repeat("5a", 32)))
+	for _, cluster := range []string{"", "\ncluster.listen: 127.0.0.1:0\ncluster.key-file: " + keys} {
+		sdp, fixed := proxytest.File(t, "a.sdp", []byte(description)), proxytest.File(t, "b.sdp", []byte(description))
+		config := "source-file: " + filepath.Join(t.TempDir(), "sources") + cluster
+		n, _ := newReloadableNode(t, config+"\nsource: /fixed="+fixed)
+		const camera = `{"url": "rtsp://127.0.0.1:1/"}`
+		wantResponse(t, callAdmin(n, "PUT", "/api/v1/sources/tv", `{"url": "`+sdp+`"}`), 201, "")
+		wantResponse(t, callAdmin(n, "PUT", "/api/v1/sources/old", camera), 201, "")
+		proxytest.Must(t, errors.Join(os.Remove(sdp), os.Remove(fixed)))
+		wantResponse(t, callAdmin(n, "PUT", "/api/v1/sources/new", camera), 201, "")
+		wantResponse(t, callAdmin(n, "DELETE", "/api/v1/sources/old", ""), 204, "")
+		wantResponse(t, callAdmin(n, "GET", "/api/v1/alerts", ""), 200, `"/fixed","message":"the source is disabled"`)
+
+		restarted, _ := newReloadableNode(t, config)
+		for _, n := range []*Node{n, restarted} {
+			if got := n.reloader.origins.Sources(); !slices.Equal(got, []string{"/new"}) {
+				t.Errorf("the sources in effect are %q", got)
+			}
+			wantResponse(t, callAdmin(n, "GET", "/api/v1/alerts", ""), 200, "a.sdp: no such file")
+			wantResponse(t, callAdmin(n, "GET", "/api/v1/sources?state=failed", ""), 200, `"path":"/tv"`)
+			wantResponse(t, callAdmin(n, "GET", "/sources/tv", ""), 200, `"state": "down"`)
+		}
+		wantResponse(t, callAdmin(n, "DELETE", "/api/v1/sources/tv", ""), 204, "")
+		wantResponse(t, callAdmin(n, "GET", "/api/v1/sources/tv", ""), 404, "")
+
+		proxytest.Must(t, os.WriteFile(sdp, []byte(description), 0o600))
+		wantResponse(t, callAdmin(restarted, "PUT", "/api/v1/sources/old", camera), 201, "")
+		wantResponse(t, callAdmin(restarted, "GET", "/api/v1/sources/tv", ""), 200, `"state":"idle"`)
+	}
 }
