@@ -61,16 +61,20 @@ func (e pipeEdge) get(t *testing.T, path string) *http.Response {
 // watch starts an RTSP viewer of a path.
 func (e pipeEdge) watch(t *testing.T, path string) *edgetest.Watcher {
 	t.Helper()
-	client, server := net.Pipe()
-	o := rtspclient.Options{URL: "rtsp://edge" + path, Conn: client}
-	first := &wire.Request{Method: "OPTIONS", URL: o.URL}
-	proxytest.Go(t, func(ctx context.Context) {
-		e.ServeRTSP(ctx, proxy.NewRTSPConn(tcpAddrConn{server}, first, &proxy.Viewer{Path: path}, nil, nil))
-	})
-	w, err := edgetest.Open(o)
+	w, err := edgetest.Open(rtspclient.Options{URL: "rtsp://edge" + path, Conn: e.dialRTSP(t, path)})
 	proxytest.Must(t, err)
 	t.Cleanup(w.Leave)
 	return w
+}
+
+// dialRTSP returns an RTSP connection for a path.
+func (e pipeEdge) dialRTSP(t *testing.T, path string) net.Conn {
+	client, server := net.Pipe()
+	first := &wire.Request{Method: "OPTIONS", URL: "rtsp://edge" + path}
+	proxytest.Go(t, func(ctx context.Context) {
+		e.ServeRTSP(ctx, proxy.NewRTSPConn(tcpAddrConn{server}, first, &proxy.Viewer{Path: path}, nil, nil))
+	})
+	return client
 }
 
 // A tcpAddrConn is a pipe with a TCP remote address.
@@ -100,7 +104,12 @@ func newPipeCamera(t *testing.T) *pipeCamera {
 	c := &pipeCamera{}
 	proxytest.Must(t, mpegts.NewDemuxer(c).Demux(livetest.Clip(t)))
 	slices.SortStableFunc(c.packets, func(a, b timedPacket) int { return cmp.Compare(a.at, b.at) })
-	origin := &scriptedOrigin{sdp: string(c.desc.ForViewers()), play: c.play}
+	c.serve(t, &scriptedOrigin{sdp: string(c.desc.ForViewers()), play: c.play})
+	return c
+}
+
+// serve makes origin respond to each connection.
+func (c *pipeCamera) serve(t *testing.T, origin *scriptedOrigin) {
 	t.Cleanup(origin.wg.Wait)
 	c.DialFunc = func(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		client, server := net.Pipe()
@@ -112,7 +121,6 @@ func newPipeCamera(t *testing.T) *pipeCamera {
 		u := &url.URL{Scheme: "rtsp", Host: "camera", Path: w.Path}
 		return &proxy.Link{Conn: client, URL: u, Origin: "camera", Fail: func(error) {}}, nil
 	}
-	return c
 }
 
 // Begin implements mpegts.Sink.

@@ -4,16 +4,19 @@
 //	item ──► item ──► item ──► …
 //	  └ a reader        └ another reader
 //
-// Items embed a Link. Nothing is ever removed: an item keeps all later items alive, and the garbage collector frees
-// those that every reader has passed.
+// Items embed a Link. An item keeps all later items alive, and the garbage collector frees those that every reader has
+// passed. The writer can bypass items with Relink.
 package chain
 
-import "context"
+import (
+	"context"
+	"sync/atomic"
+)
 
 // A Link points from one item to the next. Create it with New.
 type Link[T any] struct {
 	done chan struct{} // closed when next is set or the list ends
-	next *T
+	next atomic.Pointer[T]
 }
 
 // New returns a link that has no next item yet.
@@ -23,12 +26,12 @@ func New[T any]() Link[T] { return Link[T]{done: make(chan struct{})} }
 func (l *Link[T]) Next(ctx context.Context) *T {
 	select {
 	case <-l.done:
-		return l.next
+		return l.next.Load()
 	default:
 	}
 	select {
 	case <-l.done:
-		return l.next
+		return l.next.Load()
 	case <-ctx.Done():
 		return nil
 	}
@@ -38,7 +41,7 @@ func (l *Link[T]) Next(ctx context.Context) *T {
 func (l *Link[T]) After() *T {
 	select {
 	case <-l.done:
-		return l.next
+		return l.next.Load()
 	default:
 		return nil
 	}
@@ -48,7 +51,7 @@ func (l *Link[T]) After() *T {
 func (l *Link[T]) Over() bool {
 	select {
 	case <-l.done:
-		return l.next == nil
+		return l.next.Load() == nil
 	default:
 		return false
 	}
@@ -56,9 +59,12 @@ func (l *Link[T]) Over() bool {
 
 // Add sets the next item and wakes the waiting readers. Call either Add or End, once.
 func (l *Link[T]) Add(next *T) {
-	l.next = next
+	l.next.Store(next)
 	l.End()
 }
+
+// Relink replaces the next item, which Add has set, with a later one.
+func (l *Link[T]) Relink(next *T) { l.next.Store(next) }
 
 // End ends the list at this item and wakes the waiting readers.
 func (l *Link[T]) End() { close(l.done) }

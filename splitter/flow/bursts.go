@@ -89,6 +89,7 @@ func (f *Flow) flush(now time.Time) {
 		return
 	}
 	f.maybeReport(now)
+	f.video.frame.expire(f.ring.writePosition().offset())
 	f.ring.publish(now)
 	f.publish()
 	f.resetCatchUp()

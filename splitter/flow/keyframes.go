@@ -110,8 +110,7 @@ func (f *Flow) trackFrame(pkt []byte, at ringCursor, key bool, now time.Time) {
 	if d := int32(ts - p.maxPTS); p.at.s == nil || d > 0 || d < -maxReorder {
 		p.maxPTS = ts
 	}
-	// A frame that never ends would keep all later slabs alive.
-	if begins || p.at.s == nil || at.offset()-p.at.offset() > maxGOPBytes {
+	if begins || p.at.s == nil {
 		p.at, p.isKey = at, false
 	}
 	if key && !p.isKey {
@@ -119,6 +118,14 @@ func (f *Flow) trackFrame(pkt []byte, at ringCursor, key bool, now time.Time) {
 		f.ring.markKeyframe(p.at, now)
 	} else if tables && !f.ring.hasKeyframes.Load() {
 		f.ring.markStart(at, now)
+	}
+}
+
+// expire forgets the position of a frame that has not ended within the size of a GOP, as when the video has stopped
+// and the audio goes on. end is the ring offset of the next packet.
+func (p *currentFrame) expire(end int64) {
+	if p.at.s != nil && end-p.at.offset() > maxGOPBytes {
+		p.at = ringCursor{}
 	}
 }
 

@@ -47,7 +47,7 @@ func (r *Reader) Start(o *StartPoint) {
 	r.flow, r.at, r.waiting, r.after, r.catchUp, r.splice = o.flow, o.at, o.waiting, o.after, o.catchUp, o.splice
 }
 
-// Stop releases the reader's position. An idle reader must be stopped, because a position keeps all later packets in
+// Stop releases the reader's position. Stop an idle reader, because a position keeps up to 20 MiB of later packets in
 // memory.
 func (r *Reader) Stop() {
 	r.at, r.waiting = ringCursor{}, false
@@ -94,6 +94,7 @@ func (r *Reader) More() bool {
 // Peek returns up to about limit bytes of the next published packets, each with its RTSP interleaved header (RFC 2326
 // §10.12). It does not copy or consume them; Advance consumes them.
 func (r *Reader) Peek(limit int) []byte {
+	r.at, _ = r.at.normalize() // the ring may be trimmed before Advance
 	b, _ := r.at.contiguous(limit)
 	return b
 }

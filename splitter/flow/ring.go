@@ -3,6 +3,8 @@ package flow
 import (
 	"sync/atomic"
 	"time"
+
+	"weir/splitter/internal/format/backlog"
 )
 
 // Limits of the GOP cache. If a GOP exceeds one, new viewers wait for the next keyframe.
@@ -21,6 +23,8 @@ type packetRing struct {
 	burst     int         // bytes appended since the last publication
 	meanBurst int         // moving average of the burst size, in bytes
 	peakBurst int         // decaying maximum of the usual burst size, in bytes
+
+	trimmer backlog.Trimmer[packetSlab]
 
 	gop     ringCursor // start of the last keyframe's access unit; writer only
 	gopTime time.Time
@@ -119,7 +123,14 @@ func (r *packetRing) publish(now time.Time) {
 	} else {
 		r.updateGOPCache(head, now)
 	}
+	r.trimmer.Add(r.published, r.published.base, r.relink)
 	r.endBurst()
+}
+
+// relink makes the newest slab follow an old one that only idle cursors hold. To their readers it is packet loss.
+func (r *packetRing) relink(old *packetSlab) {
+	old.pendingNext = r.published
+	old.next.Store(r.published)
 }
 
 // endBurst prepares for the next burst. A contiguous burst takes one write per viewer, so it leaves the end of a slab

@@ -15,7 +15,7 @@ const (
 )
 
 // A StartPoint is where a new viewer starts in a flow, with the values for its RTP-Info header. Discard it once the
-// viewer has started, because it keeps all later packets in memory.
+// viewer has started, because it keeps later packets in memory.
 type StartPoint struct {
 	flow    *Flow
 	at      ringCursor

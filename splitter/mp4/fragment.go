@@ -25,6 +25,8 @@ type Fragment struct {
 	offset int64 // bytes of the stream before it
 }
 
+func (f *Fragment) position() (offset int64, at time.Duration) { return f.offset, f.Begins }
+
 // A sample is a video or audio frame.
 type sample struct {
 	data      []byte

@@ -60,7 +60,7 @@ type Packager struct {
 // New returns a packager for the flow that media describes.
 func New(src PacketReader, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, media: media, tail: &Fragment{Link: chain.New[Fragment]()}}
-	p.tracker = backlog.New(p.tail, func(f *Fragment) (int64, time.Duration) { return f.offset, f.Begins })
+	p.tracker = backlog.New(p.tail, (*Fragment).position, (*Fragment).Relink)
 	for i := range media {
 		m := &media[i]
 		if !m.IsPlayable() {

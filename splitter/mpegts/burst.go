@@ -19,3 +19,5 @@ type PacketBurst struct {
 
 	offset int64 // bytes of the stream before it
 }
+
+func (b *PacketBurst) position() (offset int64, at time.Duration) { return b.offset, b.At }

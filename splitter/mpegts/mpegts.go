@@ -66,7 +66,7 @@ type Packager struct {
 // New returns a packager for the flow that media describes.
 func New(src PacketReader, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, tail: &PacketBurst{Link: chain.New[PacketBurst]()}}
-	p.tracker = backlog.New(p.tail, func(b *PacketBurst) (int64, time.Duration) { return b.offset, b.At })
+	p.tracker = backlog.New(p.tail, (*PacketBurst).position, (*PacketBurst).Relink)
 	for i := range media {
 		if m := &media[i]; m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T {
 			p.stream = &passthroughChunker{p: p, track: i}

@@ -19,6 +19,7 @@ import (
 	"weir/proxy/sdp"
 	"weir/splitter/chain"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/backlog"
 )
 
 // A PacketReader provides the RTP packets of a flow and its now-playing title.
@@ -88,6 +89,7 @@ type Packager struct {
 	end      time.Duration // stream time at the end of tail
 
 	newest, start atomic.Pointer[Chunk]
+	trimmer       backlog.Trimmer[Chunk]
 }
 
 // New returns a packager for the first track in media that has the format's codec.
@@ -187,6 +189,7 @@ func (p *Packager) publish() {
 		first = first.After()
 	}
 	p.start.Store(first)
+	p.trimmer.Add(next, next.offset, func(old *Chunk) { old.Relink(first) })
 }
 
 // TrackErrors says why the audio yields no frames, and names the codec. It is safe for concurrent use.

@@ -1,8 +1,9 @@
 // Package backlog decides where the viewers of a progressive stream start, and where slow ones skip to. The stream
-// is a [weir/splitter/chain] list, in which a viewer's position keeps all later items in memory.
+// is a [weir/splitter/chain] list, in which a viewer's position keeps later items in memory, up to MaxRetained.
 package backlog
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -26,14 +27,16 @@ const (
 // viewer can begin. One goroutine calls Add; the other methods are safe for concurrent use.
 type LiveEdgeTracker[T any] struct {
 	position func(*T) (offset int64, at time.Duration)
+	relink   func(old, next *T)
 	newest   atomic.Pointer[T]
 	start    atomic.Pointer[T] // nil if there is no recent keyframe
+	trimmer  Trimmer[T]
 }
 
 // New returns a tracker for the list that follows the empty item head. position returns the number of bytes before
-// an item, and its media time.
-func New[T any](head *T, position func(*T) (offset int64, at time.Duration)) *LiveEdgeTracker[T] {
-	t := &LiveEdgeTracker[T]{position: position}
+// an item, and its media time. relink is the Relink method of the item's link.
+func New[T any](head *T, position func(*T) (int64, time.Duration), relink func(old, next *T)) *LiveEdgeTracker[T] {
+	t := &LiveEdgeTracker[T]{position: position, relink: relink}
 	t.newest.Store(head)
 	return t
 }
@@ -52,6 +55,8 @@ func (t *LiveEdgeTracker[T]) Add(item, start *T) {
 			t.start.Store(nil)
 		}
 	}
+	offset, _ := t.position(item)
+	t.trimmer.Add(item, offset, func(old *T) { t.relink(old, cmp.Or(t.start.Load(), item)) })
 }
 
 // Start returns the newest item at which a new viewer can begin. If there is none, it calls next to wait for more

@@ -45,6 +45,8 @@ type Burst struct {
 	encoded []byte
 }
 
+func (b *Burst) position() (offset int64, at time.Duration) { return b.offset, b.at }
+
 // Encoded returns the result of encode, which it calls once for all viewers.
 func (b *Burst) Encoded(encode func(*Burst) []byte) []byte {
 	b.once.Do(func() { b.encoded = encode(b) })
@@ -141,7 +143,7 @@ var (
 // NewPackager returns a packager for the flow that media describes.
 func NewPackager(src PacketReader, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, tail: &Burst{Link: chain.New[Burst]()}}
-	p.tracker = backlog.New(p.tail, func(b *Burst) (int64, time.Duration) { return b.offset, b.at })
+	p.tracker = backlog.New(p.tail, (*Burst).position, (*Burst).Relink)
 	for i := range media {
 		m := &media[i]
 		if !m.IsPlayable() {
