@@ -83,6 +83,19 @@ func (s *Session) MediaSections(port int) string {
 	return b.String()
 }
 
+// FormatSection returns the track's m= section with nothing but its a=rtpmap and a=fmtp lines.
+func (m *Media) FormatSection() string {
+	var b strings.Builder
+	payloadTypes := strings.Fields(m.lines[0][2:])[3:]
+	b.WriteString("m=" + m.Type + " 0 RTP/AVP " + strings.Join(payloadTypes, " ") + "\r\n")
+	for _, l := range m.lines {
+		if strings.HasPrefix(l, "a=rtpmap:") || strings.HasPrefix(l, "a=fmtp:") {
+			b.WriteString(l + "\r\n")
+		}
+	}
+	return b.String()
+}
+
 // originLine returns an o= line with the origin's session ID and version, but without its address.
 func originLine(lines []string) string {
 	for _, l := range lines {

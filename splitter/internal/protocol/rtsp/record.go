@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -119,6 +120,7 @@ func (c *recordConn) serve(m any, to live.Sink) error {
 	case *wire.Frame:
 		for i, t := range c.tracks {
 			if which := slices.Index(t.channels[:], int(m.Channel)); which >= 0 && to != nil {
+				t.observe(m.Payload, which == 1)
 				deliver(to, i, m.Payload, which == 1)
 			}
 		}
@@ -137,11 +139,9 @@ func deliver(to live.Sink, track int, pkt []byte, isRTCP bool) {
 }
 
 // handle returns the additional headers of the response to req, or a refusal. The ANNOUNCE has authorized the whole
-// connection, so no later URL can select another path.
+// connection, so no later URL can select another path. Nor can a Session header, which is ignored: libstreaming sends
+// "null", and then only the digits of the ID.
 func (c *recordConn) handle(req *wire.Request) (wire.Header, error) {
-	if id, _ := wire.ParseSession(req.Header.Get("Session")); id != "" && id != c.session {
-		return nil, &proxy.Refusal{Reason: proxy.NoSession}
-	}
 	switch req.Method {
 	case "OPTIONS":
 		return wire.Header{{Name: "Public", Value: recordMethods}}, nil
@@ -170,10 +170,15 @@ func (c *recordConn) respond(req *wire.Request, header wire.Header, refusal erro
 	}
 	res.Header = append(res.Header, header...)
 	res.Header.Add("Server", "Weir")
+	return c.write(res.Append(nil))
+}
+
+// write sends a message in one call, so that a receiver report cannot come between its parts.
+func (c *recordConn) write(b []byte) error {
 	if err := c.conn.SetWriteDeadline(time.Now().Add(c.server.cfg.WriteTimeout)); err != nil {
 		return err
 	}
-	_, err := c.conn.Write(res.Append(nil))
+	_, err := c.conn.Write(b)
 	return err
 }
 
@@ -225,6 +230,8 @@ func (c *recordConn) accept(t *recordTrack, offer rtsp.Transport) (chosen string
 		c.log.Warn("cannot receive UDP from a publisher", zap.Error(err))
 		return "", false
 	}
+	reportTo := netip.AddrPortFrom(c.conn.Viewer.Addr.Addr(), uint16(offer.Ports[1]))
+	t.reportTo.Store(&reportTo)
 	return fmt.Sprintf("%s;server_port=%d-%d", offer, t.ports.Port(), t.ports.Port()+1), true
 }
 
@@ -250,6 +257,7 @@ func (c *recordConn) Description() *sdp.Session { return c.sdp }
 func (c *recordConn) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, func() { c.conn.Close() })()
 	defer c.receiveUDP(to)()
+	defer c.startReports()()
 	for {
 		m, err := c.in.Next()
 		switch {

@@ -2,87 +2,66 @@ package rtsp
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
-
-	"github.com/bluenviron/gortsplib/v4/pkg/description"
-	gortsdp "github.com/bluenviron/gortsplib/v4/pkg/sdp"
+	"sync/atomic"
 
 	"weir/proxy/rtsp"
+	"weir/proxy/rtspclient"
 	"weir/proxy/sdp"
 	"weir/proxy/udp"
 )
 
-// Limits of an announced SDP.
-const (
-	maxAnnouncementBytes = 64 << 10
-	maxAnnouncedTracks   = 32
-)
+// maxAnnouncementBytes limits an announced SDP.
+const maxAnnouncementBytes = 64 << 10
 
 // A recordTrack is one track that a publisher has announced.
 type recordTrack struct {
-	media    description.Media // only its type and formats
-	control  string
+	media    sdp.Media
 	channels [2]int    // interleaved, for RTP and RTCP; rtsp.NoPair unless it is set up over TCP
 	ports    *udp.Pair // nil unless it is set up over UDP
+
+	reporter *rtspclient.Reporter
+	reportTo atomic.Pointer[netip.AddrPort] // the publisher's RTCP port, over UDP
 }
 
 func (t *recordTrack) isSetUp() bool { return t.channels != rtsp.NoPair || t.ports != nil }
 
-// parseAnnouncement validates the SDP of an ANNOUNCE, and returns its tracks: video, audio, then others. Encoders list
-// them in any order, but a backup must have the order of the primary.
+// parseAnnouncement parses the SDP of an ANNOUNCE like that of a source, and returns its tracks: video, audio, then
+// others. Encoders list them in any order, but a backup must have the order of the primary.
 func parseAnnouncement(body []byte) (tracks []*recordTrack, err error) {
 	if len(body) > maxAnnouncementBytes {
 		return nil, fmt.Errorf("the SDP has more than %d bytes", maxAnnouncementBytes)
 	}
-	var lines gortsdp.SessionDescription
-	if lines.Unmarshal(body) != nil { // its error quotes a line, which may hold the URL and its stream key
-		return nil, errors.New("the body is not a valid SDP")
+	announced, err := sdp.Parse(body)
+	if err != nil {
+		return nil, fmt.Errorf("the body is not a valid SDP: %w", err)
 	}
-	var announced description.Session
-	if err := announced.Unmarshal(&lines); err != nil {
-		return nil, fmt.Errorf("invalid SDP: %+.120q", err)
-	}
-	if len(announced.Medias) > maxAnnouncedTracks {
-		return nil, fmt.Errorf("the SDP has more than %d tracks", maxAnnouncedTracks)
-	}
-	for i, m := range announced.Medias {
+	for i, m := range announced.Media {
 		switch {
-		case m.Secure:
+		case m.Encrypted():
 			return nil, fmt.Errorf("track %d uses SRTP; publish RTP/AVP over rtsps instead", i+1)
-		case slices.ContainsFunc(tracks, func(t *recordTrack) bool { return t.control == m.Control }):
+		case slices.ContainsFunc(tracks, func(t *recordTrack) bool { return t.media.Control == m.Control }):
 			return nil, fmt.Errorf("track %d has no control URL of its own", i+1)
 		}
-		tracks = append(tracks, &recordTrack{
-			media: description.Media{Type: m.Type, Formats: m.Formats}, control: m.Control, channels: rtsp.NoPair,
-		})
+		tracks = append(tracks, &recordTrack{media: m, channels: rtsp.NoPair, reporter: rtspclient.NewReporter()})
 	}
-	order := []description.MediaType{description.MediaTypeAudio, description.MediaTypeVideo}
+	order := []string{"audio", "video"}
 	slices.SortStableFunc(tracks, func(a, b *recordTrack) int {
 		return cmp.Compare(slices.Index(order, b.media.Type), slices.Index(order, a.media.Type))
 	})
-	_, err = describeTracks(tracks)
-	return tracks, err
+	return tracks, nil
 }
 
 // describeTracks returns an SDP with nothing of the publisher's but the formats of its tracks.
 func describeTracks(tracks []*recordTrack) (*sdp.Session, error) {
-	var own description.Session
+	text := []byte("v=0\r\n")
 	for _, t := range tracks {
-		own.Medias = append(own.Medias, &t.media)
+		text = append(text, t.media.FormatSection()...)
 	}
-	text, err := own.Marshal(false)
-	if err != nil {
-		return nil, err
-	}
-	s, err := sdp.Parse(text)
-	if err != nil || len(s.Media) != len(tracks) ||
-		slices.ContainsFunc(s.Media, func(m sdp.Media) bool { return !m.IsPlayable() }) {
-		return nil, errors.New("the SDP has a track with an invalid type or format")
-	}
-	return s, nil
+	return sdp.Parse(text)
 }
 
 // findTrack returns the track that the URL of a SETUP names, or nil. ffmpeg appends the control to the query, and
@@ -90,8 +69,9 @@ func describeTracks(tracks []*recordTrack) (*sdp.Session, error) {
 func findTrack(tracks []*recordTrack, url string) *recordTrack {
 	path, _, _ := strings.Cut(url, "?")
 	for _, t := range tracks {
-		suffix := "/" + strings.TrimPrefix(t.control, "/")
-		if len(tracks) == 1 || url == t.control || strings.HasSuffix(url, suffix) || strings.HasSuffix(path, suffix) {
+		suffix := "/" + strings.TrimPrefix(t.media.Control, "/")
+		isNamed := url == t.media.Control || strings.HasSuffix(url, suffix) || strings.HasSuffix(path, suffix)
+		if isNamed || len(tracks) == 1 {
 			return t
 		}
 	}

@@ -36,20 +36,39 @@ func TestAnnouncementKeepsOnlyTheFormats(t *testing.T) {
 	}
 }
 
+// A flaw that does not keep a source from playing does not refuse a publisher either.
+func TestAnnouncementTolerance(t *testing.T) {
+	const aac = "m=audio 0 RTP/AVP 98\r\na=rtpmap:98 MPEG4-GENERIC/48000\r\n"
+	for text, want := range map[string]int{
+		gstreamerSDP + "m=application 0 RTP/AVP 98\r\n": 3,
+		gstreamerSDP + aac: 3,
+		gstreamerSDP + aac + "a=fmtp:98 mode=AAC-hbr;config=0988\r\n":      3,
+		gstreamerSDP + "a=fmtp:96 sprop-parameter-sets=AAAA,AAAA\r\n":      2,
+		strings.Replace(gstreamerSDP, "c=IN IP4 192.0.2.7", "c=IN ", 1):    2,
+		strings.Replace(gstreamerSDP, "a=ssrc", "a=sendonly\r\na=ssrc", 1): 2,
+	} {
+		tracks, err := parseAnnouncement([]byte(text))
+		proxytest.Must(t, err)
+		s, err := describeTracks(tracks)
+		proxytest.Must(t, err)
+		if len(s.Media) != want || s.Media[0].Encoding != "H264" || !s.Media[1].IsPlayable() {
+			t.Errorf("%q becomes %q", text, s.ForViewers())
+		}
+	}
+}
+
 func TestInvalidAnnouncements(t *testing.T) {
 	many := proxytest.SDPHead
-	for i := range maxAnnouncedTracks + 1 {
+	for i := range 33 {
 		many += fmt.Sprintf("m=audio 0 RTP/AVP 8\r\na=control:%d\r\n", i)
 	}
 	for text, want := range map[string]string{
 		"s3cret":          "not a valid SDP",
 		proxytest.SDPHead: "no media",
-		many:              "more than 32 tracks",
-		gstreamerSDP + strings.Repeat("a=x\r\n", 1<<14):                                   "more than 65536 bytes",
-		proxytest.SDPHead + proxytest.SDPH264 + proxytest.SDPH264:                         "no control URL of its own",
-		proxytest.SDPHead + "m=audio 0 RTP/SAVP 8\r\n":                                    "SRTP",
-		proxytest.SDPHead + "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000\r\n": "config is missing",
-		proxytest.SDPHead + "m=video 0 RTP/AVP 96\r\n":                                    "invalid SDP",
+		many:              "over 32 media",
+		gstreamerSDP + strings.Repeat("a=x\r\n", 1<<14):           "more than 65536 bytes",
+		proxytest.SDPHead + proxytest.SDPH264 + proxytest.SDPH264: "no control URL of its own",
+		proxytest.SDPHead + "m=audio 0 RTP/SAVP 8\r\n":            "SRTP",
 	} {
 		_, err := parseAnnouncement([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {

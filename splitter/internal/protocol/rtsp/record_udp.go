@@ -37,8 +37,8 @@ func (c *recordConn) receiveUDP(to live.Sink) (stop func()) {
 	for i, t := range c.tracks {
 		if t.ports != nil {
 			usesUDP = true
-			wg.Go(func() { c.readRTP(t.ports.RTP, i, to) })
-			wg.Go(func() { c.readDatagrams(t.ports.RTCP, func(pkt []byte) { deliver(to, i, pkt, true) }) })
+			wg.Go(func() { c.readRTP(i, to) })
+			wg.Go(func() { c.readRTCP(i, to) })
 		}
 	}
 	warning := time.AfterFunc(firstDatagramTimeout, func() {
@@ -53,22 +53,33 @@ func (c *recordConn) receiveUDP(to live.Sink) (stop func()) {
 	}
 }
 
-func (c *recordConn) readRTP(port *net.UDPConn, track int, to live.Sink) {
+func (c *recordConn) readRTP(track int, to live.Sink) {
 	var order rtp.ReorderBuffer
-	c.readDatagrams(port, func(pkt []byte) {
+	t := c.tracks[track]
+	c.readDatagrams(t.ports.RTP, func(pkt []byte, _ netip.AddrPort) {
 		if !rtp.Valid(pkt) {
 			return
 		}
 		c.hasDatagrams.Store(true)
+		t.reporter.ObserveRTP(pkt)
 		if lost := order.Push(pkt, time.Now(), func(pkt []byte) { deliver(to, track, pkt, false) }); lost > 0 {
 			to.Lost(lost)
 		}
 	})
 }
 
+func (c *recordConn) readRTCP(track int, to live.Sink) {
+	t := c.tracks[track]
+	c.readDatagrams(t.ports.RTCP, func(pkt []byte, from netip.AddrPort) {
+		t.reportTo.Store(&from)
+		t.reporter.ObserveRTCP(pkt)
+		deliver(to, track, pkt, true)
+	})
+}
+
 // readDatagrams passes on the publisher's datagrams until the port is closed. They must come from the address of the
 // RTSP connection, but from any port, because a NAT changes the one in the Transport header.
-func (c *recordConn) readDatagrams(port *net.UDPConn, handle func(pkt []byte)) {
+func (c *recordConn) readDatagrams(port *net.UDPConn, handle func(pkt []byte, from netip.AddrPort)) {
 	defer proxy.Recover(c.log, proxy.ScopeSource, func(error) { c.conn.Close() })
 	b, publisher := make([]byte, maxRecordDatagram+1), c.conn.Viewer.Addr.Addr().Unmap().WithZone("")
 	for {
@@ -77,7 +88,7 @@ func (c *recordConn) readDatagrams(port *net.UDPConn, handle func(pkt []byte)) {
 			return
 		}
 		if err == nil && n <= maxRecordDatagram && from.Addr().Unmap().WithZone("") == publisher {
-			handle(b[:n])
+			handle(b[:n], from)
 		}
 	}
 }
