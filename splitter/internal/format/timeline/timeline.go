@@ -158,6 +158,6 @@ func (t *TrackNormalizer) duration(ticks uint32) time.Duration {
 func (t *TrackNormalizer) ticks(d time.Duration) uint32 { return uint32(rtp.Ticks(d, t.cfg.Rate)) }
 
 // agreed returns the one of two estimates that is nearer to zero, or zero if their signs differ.
-func agreed[T time.Duration | float64](a, b T) T { return max(min(a, b), min(max(a, b), 0)) }
+func agreed[T ~int64 | float64](a, b T) T { return max(min(a, b), min(max(a, b), 0)) }
 
 func scale(d time.Duration, by float64) time.Duration { return time.Duration(float64(d) * by) }

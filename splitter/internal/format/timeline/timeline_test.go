@@ -136,3 +136,39 @@ func TestAudioPlacerFollowsDrift(t *testing.T) {
 		}
 	}
 }
+
+// Frames that are stamped by a wall clock are contiguous, and only a lasting error moves them.
+func TestAudioPlacerIgnoresJitter(t *testing.T) {
+	const ms, frame = 48, 1024
+	r := rand.New(rand.NewPCG(1, 0))
+	for name, stamp := range map[string]func(i int64) int64{
+		"tidy":           func(i int64) int64 { return i * frame },
+		"groups of 3":    func(i int64) int64 { return i/3*3*frame + i%3*ms },
+		"groups of 8":    func(i int64) int64 { return (i+2)/8*8*frame + (i+2)%8*ms },
+		"jitter":         func(i int64) int64 { return i*frame + r.Int64N(80*ms) - 40*ms },
+		"one late frame": func(i int64) int64 { return i*frame + 90*ms*max(1-abs(i%100-50), 0) },
+	} {
+		for _, gap := range []int64{0, 180 * ms, -180 * ms, 1000 * ms} {
+			p, before := GaplessAudioAligner{Rate: 48000}, int64(0)
+			for i := range int64(1000) {
+				pts := stamp(i)
+				if i == 500 {
+					before = p.End
+				}
+				if i >= 500 {
+					pts += gap
+				}
+				at, ok := p.Place(pts, frame)
+				if isIntact := ok && at == p.End; !isIntact && p.Started && (i < 500 || gap == 0) {
+					t.Fatalf("%s: frame %d is dropped or follows a gap", name, i)
+				}
+				if ok {
+					p.Add(at, frame)
+				}
+			}
+			if moved := p.End - before - 500*frame; abs(moved-gap) > 150*ms {
+				t.Errorf("%s: a gap of %d ms has moved the audio by %d ms", name, gap/ms, moved/ms)
+			}
+		}
+	}
+}
