@@ -13,12 +13,29 @@ import (
 // A Source is the input interface: one connection that delivers a stream as RTP. Its owner calls Run at most once, and
 // Close after Run has returned. A Source does not reconnect.
 type Source interface {
-	// Description returns the SDP of the stream.
+	// Description returns the SDP of the stream. If Run has returned because the tracks changed, it may return the new
+	// ones.
 	Description() *sdp.Session
 	// Run delivers the stream to a sink, including what was read while the source was opened. It returns when ctx is
 	// done or the stream ends, always with an error that says why.
 	Run(ctx context.Context, to Sink) error
 	Close()
+}
+
+// ExpectedTracks are the tracks that a stream has had. If one of them starts late on a new connection, the source
+// describes it all the same, so that viewers can continue. The zero value expects nothing.
+type ExpectedTracks struct {
+	SDP     *sdp.Session
+	Timeout time.Duration // how long after the first frame a track that has not started is given up
+}
+
+// ExpectedTracks returns the tracks that the feed's viewers have. f may be nil.
+func (f *Feed) ExpectedTracks() ExpectedTracks {
+	const keyframeInterval = 10 * time.Second // the longest that is usual
+	if f == nil || !f.IsOpen() {
+		return ExpectedTracks{}
+	}
+	return ExpectedTracks{f.SDP, keyframeInterval}
 }
 
 // A Sink receives a stream until Source.Run returns. Its methods must not block, and may be called concurrently for
@@ -96,6 +113,8 @@ type OpenSourceOptions struct {
 	RefuseRelay bool
 	// HasAlternative reports whether another origin could serve the stream now.
 	HasAlternative func() bool
+	// Expected are the tracks that a source should assume if it learns its tracks from the media.
+	Expected ExpectedTracks
 	// Via is the header with which an RTSP source lets edges of other tiers detect a loop; see Feed.Via.
 	Via string
 }

@@ -57,6 +57,12 @@ func (p *Publisher) Context() context.Context { return p.ctx }
 // Log returns a logger with the publisher's path, role and address.
 func (p *Publisher) Log() *zap.Logger { return p.log }
 
+// ExpectedTracks returns the tracks that the viewers of the path have, for a protocol that learns its tracks from the
+// media.
+func (p *Publisher) ExpectedTracks() live.ExpectedTracks {
+	return p.hub.Feeds.Active(live.StreamKey{Path: p.path}).ExpectedTracks()
+}
+
 // Run publishes src until it ends or Context is done, and logs and returns why. It does not close src. If the tracks of
 // the connection change, the protocol may end its source and call Run with a new one.
 //

@@ -61,6 +61,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
 		Feed: p.feed, Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
 		HasAlternative: s.hasAlternative, Via: p.feed.Via(s.isPeer()), RefuseRelay: claims,
+		Expected: p.expectedTracks(),
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

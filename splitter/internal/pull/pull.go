@@ -40,12 +40,15 @@ type Puller struct {
 	limiter  *reconnectLimiter
 	logins   *loginBackoff
 	failures *lru.Cache[sourceOriginKey, time.Time] // of the origins of sources with backups
+
+	changedTracks *lru.Cache[live.StreamKey, *sdp.Session] // see noteChangedTracks
 }
 
 // New returns a Puller.
 func New(cfg Config) *Puller {
 	u := &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: newLoginBackoff()}
 	u.failures, _ = lru.New[sourceOriginKey, time.Time](maxFailures) // fails only for a size below 1
+	u.changedTracks, _ = lru.New[live.StreamKey, *sdp.Session](maxChangedStreams)
 	return u
 }
 
@@ -191,6 +194,7 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) 
 
 func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.hasPlayed = true
+	p.changedTracks.Remove(p.feed.StreamKey)
 	p.feed.MarkUp(live.Origin{Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own})
 }
 

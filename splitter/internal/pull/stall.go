@@ -26,6 +26,7 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-s.ended:
+			s.noteChangedTracks()
 			if isRemoteError(s.err) || errors.Is(s.err, live.ErrOriginDraining) {
 				return singleStreamError{s.err}
 			}
@@ -102,19 +103,36 @@ func (s *upstreamSession) observeTracks() {
 }
 
 // checkTimeout returns an error if no track has delivered for Config.Timeout, or if a video track that once delivered
-// has stopped for twice as long. Audio may pause for any time, as it does when a microphone is switched off.
+// has stopped for twice as long and another connection may help. Audio may pause for any time, as it does when a
+// microphone is switched off.
 func (s *upstreamSession) checkTimeout(start, now time.Time) error {
+	timeout := s.sup.cfg.Timeout
+	if s.isInputOfPeer() {
+		timeout = max(timeout, s.sup.cfg.ReconnectTimeout)
+	}
 	for i := range s.lastPacket {
 		at := s.lastPacket[i].Load()
-		if s.sdp.Media[i].Type == "video" && !at.IsZero() && now.Sub(at) > 2*s.sup.cfg.Timeout {
+		hasStopped := s.sdp.Media[i].Type == "video" && !at.IsZero() && now.Sub(at) > 2*timeout
+		if hasStopped && s.mayRecoverVideo() {
 			return fmt.Errorf("track %d, after %v: %w", i, now.Sub(at).Round(time.Second), live.ErrNoMedia)
 		}
 	}
 	last, _ := s.lastDelivery()
-	if d := min(now.Sub(last), now.Sub(start)); d > s.sup.cfg.Timeout {
+	if d := min(now.Sub(last), now.Sub(start)); d > timeout {
 		return fmt.Errorf("after %v: %w", d.Round(time.Second), live.ErrNoMedia)
 	}
 	return nil
+}
+
+// isInputOfPeer reports whether the source is a publisher or fallback at another edge. That edge decides when it is
+// lost, and a reconnect in a pause would only lose the rest of the GOP.
+func (s *upstreamSession) isInputOfPeer() bool { return s.isPeer() && s.sup.feed.IsInput() }
+
+// mayRecoverVideo reports whether a new connection may bring back video that has stopped while the audio goes on. An
+// RTSP camera streams each track by itself, and one may hang. A server that relays an encoder has no more to send.
+func (s *upstreamSession) mayRecoverVideo() bool {
+	_, isRTSP := s.source.(live.HandshakeSource)
+	return isRTSP && !s.isPeer() || s.hasAlternative()
 }
 
 // A stalled source is abandoned early only if there is an alternative; see rtp.StallDetector. Redialing the same origin

@@ -88,6 +88,39 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 func newIdleConnection(t *testing.T) *upstreamSession {
 	return &upstreamSession{
 		sdp: parseSDP(t, sdpThreeTracks), sup: newTestSupervisor(nil), lastPacket: make([]moment.Time, 3),
+		link: &proxy.Link{}, source: idleCamera{}, hasAlternative: func() bool { return false },
+	}
+}
+
+// An idleCamera has the type of an RTSP source.
+type idleCamera struct {
+	live.Source
+	live.HandshakeSource
+}
+
+// A pause is waited out if a new connection would only lead to the same encoder.
+func TestPauseOfARelayedEncoderIsNoTimeout(t *testing.T) {
+	start := time.Now()
+	conn := newIdleConnection(t)
+	conn.source = nil
+	conn.lastPacket[0].Store(start)
+	conn.lastPacket[1].Store(start.Add(time.Minute))
+	if err := conn.checkTimeout(start, start.Add(time.Minute)); err != nil {
+		t.Errorf("an RTMP source whose audio goes on: %v", err)
+	}
+	conn.hasAlternative = func() bool { return true }
+	if conn.checkTimeout(start, start.Add(time.Minute)) == nil {
+		t.Error("a source without video is kept, although there is another")
+	}
+
+	conn = newIdleConnection(t)
+	conn.link.Mark, conn.sup.feed.StreamKey = "peer", live.InputKey("/live/a", "1")
+	conn.lastPacket[0].Store(start)
+	if err := conn.checkTimeout(start, start.Add(30*time.Second)); err != nil {
+		t.Errorf("a publisher at another edge: %v", err)
+	}
+	if conn.checkTimeout(start, start.Add(31*time.Second)) == nil {
+		t.Error("a silent edge is kept for longer than the reconnect timeout")
 	}
 }
 

@@ -3,7 +3,6 @@ package flv
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -14,24 +13,22 @@ import (
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/timeline"
 )
 
 const (
-	// trackTimeout is how long after the first frame a Demuxer waits for a track that may still come.
-	trackTimeout = 2 * time.Second
-	// maxHeld bounds the frames that are kept meanwhile, in bytes. Each counts for frameOverhead more than its size.
+	// maxHeld bounds the frames that are kept until Describe, in bytes. Each counts for frameOverhead more than its size.
 	maxHeld       = 8 << 20
 	frameOverhead = 128
 	// maxConfig is the size of the largest codec configuration that is used, in bytes.
 	maxConfig = 16 << 10
 	// maxPayload is the RTP payload size that fits in the MTU of all common paths.
 	maxPayload = 1400
-	// audioTolerance is how far the time of an audio tag may be from the count of samples before it is believed.
-	audioTolerance = 30 * time.Millisecond
 )
 
 var (
-	// ErrTracksChanged is returned by Demuxer.Flush if a track has been added, or has changed its format.
+	// ErrTracksChanged is returned by Demuxer.Flush if a track has been added, has changed its format, or was
+	// expected in vain.
 	ErrTracksChanged = errors.New("the tracks have changed")
 	// ErrNoTrack is wrapped by Demuxer.Describe if frames arrive, but none that can be used.
 	ErrNoTrack = errors.New("no supported track")
@@ -48,14 +45,19 @@ type Sink interface {
 //
 // Metadata is only a hint: encoders omit it, omit tracks from it, and announce tracks that they never send.
 type Demuxer struct {
-	// DropsLateTracks makes Flush ignore a track that starts after Describe, instead of returning ErrTracksChanged.
-	DropsLateTracks bool
+	// Expected is the SDP that viewers already have, or nil. A track of it that is yet to start is described as it is
+	// there, so that they can continue. If that track has not started within ExpectedTimeout, the tracks change.
+	Expected        *sdp.Session
+	ExpectedTimeout time.Duration
+	// OnMissing, if set, receives the result of Missing if a track is left out after Describe, once for each track.
+	OnMissing func(reason string)
 
 	video, audio track
 	hasMetadata  bool
 	isDescribed  bool
 	isReported   bool      // the sink has had sender reports
 	firstFrame   time.Time // when it arrived
+	waitLimit    time.Time // when Describe stops waiting for further tracks at the latest; may be zero
 
 	hasTime  bool
 	lastTime uint32        // of the last tag with a frame
@@ -70,12 +72,16 @@ type track struct {
 	isAnnounced bool
 	format      *trackFormat // nil until it is known
 	unusable    fourCC       // the codec of the last frame, if that had no format
+	isWarnedOf  bool         // Missing has reported it as unusable
+	adts        codec.ADTSConfig
 
 	described *trackFormat // as in the SDP; nil if it is not there
+	isAwaited bool         // described comes from Demuxer.Expected
 	index     int
 	out       frames.Packetizer
 	next      uint32 // the RTP timestamp after the last audio frame
 	hasNext   bool
+	jitter    timeline.AudioJitterFilter
 }
 
 // A frame is a packet that waits for Flush.
@@ -103,18 +109,59 @@ func (d *Demuxer) Write(t Tag, now time.Time) {
 	if !ok || p.isConfig && len(p.data) > maxConfig {
 		return
 	}
-	if of.configure(t.Type, &p); p.isConfig { // its time means nothing: ffmpeg sends 0
+	if p.isConfig { // its time means nothing: ffmpeg sends 0
+		of.configure(t.Type, &p)
 		return
 	}
 	if d.firstFrame.IsZero() {
 		d.firstFrame = now
 	}
-	if dts := d.unwrap(t.Time); of.format != nil && d.heldBytes <= maxHeld {
-		if !d.isDescribed {
-			p.data = bytes.Clone(p.data)
+	dts := d.unwrap(t.Time)
+	if p.codec == aac && codec.HasADTSSync(p.data) {
+		d.holdADTS(of, p, dts)
+		return
+	}
+	of.configure(t.Type, &p)
+	d.hold(of, p, dts)
+}
+
+// hold keeps a frame for Flush, if it can be used.
+func (d *Demuxer) hold(of *track, p packet, dts time.Duration) {
+	if of.format == nil {
+		d.warnOfMissing(of)
+		return
+	}
+	if d.heldBytes > maxHeld {
+		return
+	}
+	if !d.isDescribed {
+		p.data = bytes.Clone(p.data)
+	}
+	d.held = append(d.held, frame{p, of, of.format, dts})
+	d.heldBytes += len(p.data) + frameOverhead
+}
+
+// holdADTS holds the AAC frames of a packet on which the encoder has left ADTS headers. These replace a sequence header
+// that is missing or differs from them.
+func (d *Demuxer) holdADTS(of *track, p packet, dts time.Duration) {
+	const frameSamples = 1024
+	for rest := p.data; ; {
+		_, _, size := codec.ParseADTS(rest)
+		if size == 0 || size > len(rest) {
+			return
 		}
-		d.held = append(d.held, frame{p, of, of.format, dts})
-		d.heldBytes += len(p.data) + frameOverhead
+		before := of.adts
+		blocks := of.adts.Split(nil, rest[:size])
+		isConfigured := of.format != nil && of.format.codec == aac
+		if !isConfigured || of.adts != before {
+			of.format, of.unusable = aacFormat(of.adts.Config()), ""
+		}
+		for _, block := range blocks {
+			p.data = block
+			d.hold(of, p, dts)
+			dts += rtp.Duration(frameSamples, of.adts.SampleRate())
+		}
+		rest = rest[size:]
 	}
 }
 
@@ -134,6 +181,9 @@ func (t *track) configure(typ TagType, p *packet) {
 	}
 	if f != nil || !isSameCodec {
 		t.format, t.unusable = f, ""
+	}
+	if f != nil && f.codec == aac {
+		t.adts, _ = codec.ADTSOf(p.data)
 	}
 	if t.format == nil && !p.isConfig {
 		t.unusable = p.codec
@@ -172,78 +222,32 @@ func (d *Demuxer) unwrap(ms uint32) time.Duration {
 	return d.at
 }
 
-// Describe returns the SDP of the stream, or nil while the Demuxer waits for more tracks.
-func (d *Demuxer) Describe(now time.Time) (*sdp.Session, error) {
-	isSettled := func(t *track) bool { return t.format != nil || d.hasMetadata && !t.isAnnounced }
-	switch isLate := now.Sub(d.firstFrame) >= trackTimeout || d.heldBytes > maxHeld; {
-	case d.firstFrame.IsZero(), !isLate && (len(d.held) == 0 || !isSettled(&d.video) || !isSettled(&d.audio)):
-		return nil, nil
-	case d.video.format != nil, d.audio.format != nil:
-	case d.video.isUnsupported() || d.video.unusable == "" && d.audio.isUnsupported():
-		return nil, fmt.Errorf("%w: %s", ErrNoTrack, d.Missing())
-	default:
-		return nil, nil // a configuration or a keyframe may still come
-	}
-	text, n := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n", 0
-	for _, t := range []*track{&d.video, &d.audio} {
-		if t.described = t.format; t.format != nil {
-			t.index, t.out = n, frames.Packetizer{Type: uint8(96 + n), SSRC: uint32(n) + 1, Most: maxPayload}
-			t.hasNext = false
-			text += codec.MediaSection(d.mediaType(t), int(t.out.Type), t.format.rtpmap, t.format.fmtp)
-			n++
-		}
-	}
-	d.held = slices.DeleteFunc(d.held, func(f frame) bool {
-		return f.track.described == nil || !f.format.canFollow(f.track.described)
-	})
-	d.isDescribed, d.isReported = true, false
-	return sdp.Parse([]byte(text))
-}
-
-func (d *Demuxer) mediaType(t *track) string {
-	if t == &d.video {
-		return "video"
-	}
-	return "audio"
-}
-
-func (t *track) isUnsupported() bool {
-	return t.unusable != "" && !slices.Contains(FourCCs, string(t.unusable))
-}
-
-// Missing describes the tracks whose frames cannot be used, or returns "".
-func (d *Demuxer) Missing() string {
-	var all []string
-	for _, t := range []*track{&d.video, &d.audio} {
-		if t.unusable == "" {
-			continue
-		}
-		reason := "has no configuration"
-		if t.isUnsupported() {
-			reason = "is not supported"
-		}
-		all = append(all, fmt.Sprintf("the %s (%q) %s", d.mediaType(t), t.unusable, reason))
-	}
-	return strings.Join(all, "; ")
-}
-
 // Flush passes on the frames that have been written. After ErrTracksChanged, the caller continues with Describe.
 func (d *Demuxer) Flush(to Sink, now time.Time) error {
 	for i := range d.held {
-		switch f := &d.held[i]; {
-		case f.track.described == nil && d.DropsLateTracks:
-		case f.track.described == nil || !f.format.canFollow(f.track.described):
-			d.held, d.isDescribed = []frame{*f}, false
-			d.held[0].data = bytes.Clone(f.data)
-			return ErrTracksChanged
-		default:
-			d.report(to, f.dts, now)
-			f.write(func(pkt []byte) { to.Packet(f.track.index, pkt, now) })
+		f := &d.held[i]
+		if !f.track.accepts(f.format) {
+			return d.changeTracks(d.held[i:], now)
 		}
+		d.report(to, f.dts, now)
+		f.write(func(pkt []byte) { to.Packet(f.track.index, pkt, now) })
 	}
 	clear(d.held)
 	d.held, d.heldBytes = d.held[:0:min(cap(d.held), 1)], 0
+	isAwaiting := d.video.isAwaited || d.audio.isAwaited
+	if isAwaiting && now.Sub(d.firstFrame) > d.ExpectedTimeout {
+		return d.changeTracks(nil, now)
+	}
 	return nil
+}
+
+// changeTracks prepares for another call of Describe, which will not wait. rest is what has not been flushed.
+func (d *Demuxer) changeTracks(rest []frame, now time.Time) error {
+	for i := range rest {
+		rest[i].data = bytes.Clone(rest[i].data)
+	}
+	d.held, d.isDescribed, d.Expected, d.waitLimit = rest, false, nil, now
+	return ErrTracksChanged
 }
 
 // report sends the sender reports that put the tracks on one clock, once after Describe.
@@ -259,7 +263,8 @@ func (d *Demuxer) report(to Sink, at time.Duration, now time.Time) {
 	}
 }
 
-// write emits the RTP packets of f. Tags have whole milliseconds, so audio is timed by its samples while the two agree.
+// write emits the RTP packets of f. Audio is timed by its samples, and follows the times of its tags only where the two
+// keep differing: those have whole milliseconds, and may come from a wall clock.
 func (f *frame) write(emit func(pkt []byte)) {
 	t, format := f.track, f.format
 	if format.writeVideo != nil {
@@ -267,7 +272,7 @@ func (f *frame) write(emit func(pkt []byte)) {
 		return
 	}
 	ts := uint32(rtp.Ticks(f.dts, format.rate))
-	if rtp.Duration(int64(int32(ts-t.next)), format.rate).Abs() > audioTolerance || !t.hasNext {
+	if !t.hasNext {
 		t.next, t.hasNext = ts, true
 	}
 	for data := f.data; len(data) > 0; {
@@ -275,7 +280,8 @@ func (f *frame) write(emit func(pkt []byte)) {
 		if size == 0 {
 			return
 		}
+		t.next += uint32(t.jitter.Correction(int64(int32(ts-t.next)), int64(ticks), format.rate))
 		t.out.WriteAudio(format.audio, data[:size], t.next, emit)
-		t.next, data = t.next+uint32(ticks), data[size:]
+		t.next, ts, data = t.next+uint32(ticks), ts+uint32(ticks), data[size:]
 	}
 }

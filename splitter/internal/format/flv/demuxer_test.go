@@ -1,14 +1,18 @@
 package flv
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
+	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 )
 
@@ -72,41 +76,68 @@ func (r *transcript) Packet(track int, pkt []byte, _ time.Time) {
 	}
 }
 
-// demux returns a transcript in which each SDP appears as its encodings, with the second at which it was known.
-func demux(d *Demuxer, steps ...step) string {
-	r, start, isDescribed := &transcript{}, time.Unix(1e9, 0), false
-	for _, s := range steps {
-		now := start.Add(s.arrival)
-		if d.Write(s.Tag, now); !isDescribed {
-			session, err := d.Describe(now)
-			if err != nil {
-				return err.Error()
-			} else if session == nil {
-				continue
-			}
-			isDescribed, r.isVideo = true, nil
-			for _, m := range session.Media {
+// A script is a connection that sends steps in a synctest bubble, and is closed a minute after the last one.
+type script struct {
+	start time.Time
+	steps []step
+}
+
+func (s *script) untilNext() time.Duration {
+	if len(s.steps) == 0 {
+		return time.Minute
+	}
+	return s.steps[0].arrival - time.Since(s.start)
+}
+
+func (s *script) AwaitTag(_ context.Context, deadline time.Time) bool {
+	arrives := s.untilNext() <= time.Until(deadline)
+	<-time.After(min(s.untilNext(), time.Until(deadline)))
+	return arrives
+}
+
+func (s *script) ReadTag() (t Tag, err error) {
+	if len(s.steps) == 0 {
+		return t, io.EOF
+	}
+	<-time.After(s.untilNext())
+	t, s.steps = s.steps[0].Tag, s.steps[1:]
+	return t, nil
+}
+
+// demux returns a transcript in which each SDP appears as its encodings, with the time at which it was known.
+func demux(t *testing.T, d Demuxer, steps ...step) (text string) {
+	synctest.Test(t, func(t *testing.T) {
+		r, start := &transcript{}, time.Now()
+		s := &Stream{Tags: &script{start, steps}, Demuxer: d}
+		err := s.Describe(t.Context())
+		for err == nil {
+			r.isVideo = nil
+			for _, m := range s.Description().Media {
 				fmt.Fprintf(r, " %.5s/%d", m.Encoding, m.ClockRate/1000)
 				r.isVideo = append(r.isVideo, m.Type == "video")
 			}
-			fmt.Fprintf(r, "@%v:", s.arrival)
+			fmt.Fprintf(r, "@%v:", time.Since(start))
+			if err = s.Run(r); errors.Is(err, ErrTracksChanged) {
+				r.WriteString(" |")
+				err = s.Describe(t.Context())
+			}
 		}
-		if err := d.Flush(r, now); errors.Is(err, ErrTracksChanged) {
-			isDescribed = false
-			r.WriteString(" |")
+		if err != io.EOF {
+			r.WriteString(err.Error())
 		}
-	}
-	return strings.TrimSpace(r.String())
+		text = strings.TrimSpace(r.String())
+	})
+	return text
 }
 
 func TestSenderQuirks(t *testing.T) {
 	both, onlyVideo, onlyAudio := metadata("videocodecid", "audiocodecid"), metadata("videocodecid"),
 		metadata("audiocodecid")
 	vc, ac := v(0, videoConfig), a(0, audioConfig)
-	const av, h264, aac = "H264/90 MPEG4/48", "H264/90@0s:", "MPEG4/48@0s:"
+	const av, h264, aac = "H264/90 MPEG4/48", "H264/90@500ms:", "MPEG4/48@500ms:"
 	f := func(name, want string, steps ...step) {
 		t.Helper()
-		if got := demux(&Demuxer{}, steps...); got != want {
+		if got := demux(t, Demuxer{}, steps...); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, want)
 		}
 	}
@@ -132,17 +163,24 @@ func TestSenderQuirks(t *testing.T) {
 		both, vc, vc, v(0, key), ac.after(1), ac.after(1), a(1000, audioFrame).after(1), v(1040, delta).after(1))
 	f("Dahua: no videocodecid", av+"@0s: a0 v0..",
 		metadata("width", "audiocodecid"), ac, a(0, audioFrame), vc, v(0, key))
-	f("GLive: video after the wait begins a new life", "MPEG4/48@2s: a0 a96000 | "+av+"@3s: v3000.. a144000",
-		both, ac, a(0, audioFrame), a(2000, audioFrame).after(2), vc.after(3), v(3000, key).after(3),
-		a(3000, audioFrame).after(3))
+	f("GLive: video after the wait begins a new life", "MPEG4/48@10s: a0 a96000 | "+av+"@13s: v13000.. a624000",
+		both, ac, a(0, audioFrame), a(2000, audioFrame).after(2), vc.after(13), v(13000, key).after(13),
+		a(13000, audioFrame).after(13))
+	f("nginx-rtmp: video begins with the next keyframe", av+"@8s: a0 v8000..",
+		both, ac, a(0, audioFrame), vc.after(8), v(8000, key).after(8))
+	f("a camera's metadata omits its audio", av+"@20ms: v0.. a960", onlyVideo, vc, v(0, key),
+		step{ac.Tag, 20 * time.Millisecond}, step{a(20, audioFrame).Tag, 20 * time.Millisecond})
+	f("audio is switched on later", h264+" v0.. | "+av+"@5s: a240000", onlyVideo, vc, v(0, key), ac.after(5),
+		a(5000, audioFrame).after(5))
+	f("a cached GOP without audio starts at once", "H264/90@0s: v0.. v600", onlyVideo, vc, v(0, key), v(600, delta))
 	f("audio alone", aac+" a0", onlyAudio, ac, a(0, audioFrame))
 	f("no configuration: parameter sets in band", h264+" v40..", onlyVideo, v(0, delta),
 		v(40, key[:5]+"\x00\x00\x00\x19"+sps+"\x00\x00\x00\x04"+pps+idr))
 	f("start codes instead of lengths", h264+" v0..", onlyVideo, vc, v(0, key[:5]+"\x00\x00\x00\x01\x65\x88\x84\x21"))
 	f("a new video configuration", h264+" v0.. v40..", onlyVideo, vc, v(0, key),
 		v(40, strings.Replace(videoConfig, "\xc0\x28", "\xc0\x29", 2)), v(40, key))
-	f("a new sample rate begins a new life", aac+" a0 | MPEG4/44@0s: a926 a1950", onlyAudio, ac, a(0, audioFrame),
-		a(0, "\xaf\x00\x12\x10"), a(21, audioFrame), a(44, audioFrame))
+	f("a new sample rate begins a new life", aac+" a0 | MPEG4/44@1s: a926 a1950", onlyAudio, ac, a(0, audioFrame),
+		a(0, "\xaf\x00\x12\x10").after(1), a(21, audioFrame), a(44, audioFrame))
 
 	f("the composition offset is signed", h264+" v80.. v0", onlyVideo, vc,
 		v(0, "\x17\x01\x00\x00\x50"+idr), v(40, "\x27\x01\xff\xff\xd8"+slice))
@@ -151,37 +189,101 @@ func TestSenderQuirks(t *testing.T) {
 			v(uint32(uint64(1)<<bits-30), key), v(10, delta))
 	}
 	f("times pass 24 bits", h264+" v0.. v40", onlyVideo, vc, v(1<<24-30, key), v(1<<24+10, delta))
-	f("AAC is counted in samples until the times part", aac+" a0 a1024 a2048 a9600 a10624", onlyAudio, ac,
-		a(0, audioFrame), a(21, audioFrame), a(43, audioFrame), a(200, audioFrame), a(221, audioFrame))
+	f("AAC is counted in samples until the times part", aac+" a0 a1024 a2048 a14400 a15424", onlyAudio, ac,
+		a(0, audioFrame), a(21, audioFrame), a(43, audioFrame), a(300, audioFrame), a(321, audioFrame))
+	f("AAC is stamped in groups", aac+" a0 a1024 a2048 a3072 a4096", onlyAudio, ac,
+		a(0, audioFrame), a(1, audioFrame), a(2, audioFrame), a(3, audioFrame), a(85, audioFrame))
 
 	f("silence, command frames, ends of sequence and unknown tags are skipped", av+"@0s: v0.. v40", both, vc, ac,
 		v(0, key), a(0, ""), v(0, "\x57\x00"), v(0, "\x17\x02\x00\x00\x00"), step{Tag: Tag{Type: 99, Body: []byte{1}}},
 		v(0, "\x94hvc1\x02\x00\x09colorInfo"), a(0, "\x94Opus\x01\x02"), v(0, "\x9fwhat?"), v(40, delta))
-	f("the unofficial ID of H.265", "H265/90@0s: v0", onlyVideo, v(0, "\x1c\x01\x00\x00\x00"+idr265))
-	f("Enhanced H.265, with and without an offset", "H265/90@0s: v40 v80", onlyVideo,
+	f("the unofficial ID of H.265", "H265/90@500ms: v0", onlyVideo, v(0, "\x1c\x01\x00\x00\x00"+idr265))
+	f("Enhanced H.265, with and without an offset", "H265/90@500ms: v40 v80", onlyVideo,
 		v(0, "\x91hvc1\x00\x00\x28"+idr265), v(80, "\x93hvc1"+idr265))
-	f("AV1 gets its sequence header", "AV1/90@0s: v0. v40", onlyVideo, v(0, "\x90av01\x81\x00\x0c\x00"+av1Head),
+	f("AV1 gets its sequence header", "AV1/90@500ms: v0. v40", onlyVideo, v(0, "\x90av01\x81\x00\x0c\x00"+av1Head),
 		v(0, "\x91av01\x12\x00\x32\x01\x10"), v(40, "\xa1av01\x32\x01\x30"))
 	f("ModEx", h264+" v0..", onlyVideo, vc, v(0, "\x97\x02\x00\x00\x01\x03avc1"+idr))
 	f("another track beside the original form", h264+" v0..", onlyVideo, vc, v(0, "\x96\x03hvc1\x01"+idr265), v(0, key))
 	f("many tracks in a message", h264+" v0..", onlyVideo, vc,
 		v(0, "\x96\x13avc1\x01\x00\x00\x07"+slice+"\x00\x00\x00\x07"+idr))
-	f("many codecs in a message", "opus/48@0s: a0", onlyAudio,
+	f("many codecs in a message", "opus/48@500ms: a0", onlyAudio,
 		a(0, "\x95\x21mp4a\x01\x00\x00\x01\x21Opus\x00\x00\x00\x02\xf8\xff"))
-	f("Opus", "opus/48@0s: a0 a960", onlyAudio, a(0, "\x91Opus\xf8\xff\xfe"), a(21, "\x91Opus\xf8\xff\xfe"))
+	f("Opus", "opus/48@500ms: a0 a960", onlyAudio, a(0, "\x91Opus\xf8\xff\xfe"), a(21, "\x91Opus\xf8\xff\xfe"))
 	mp3Frame := "\xff\xfb\x14\x00" + strings.Repeat("\x00", 92) // 24 ms
-	f("MP3, two frames in a tag", "MPA/90@0s: a0 a2160", onlyAudio, a(0, "\x2f"+mp3Frame+mp3Frame))
-	f("G.711 is split", "PCMA/8@0s: a0 a1024", onlyAudio, a(0, "\x72"+strings.Repeat("\xd5", 1600)))
-	f("E-AC-3", "eac3/48@0s: a0", onlyAudio, a(0, "\x91ec-3\x0b\x77\x00\x05\x34\x87\x00\x00\x00\x00\x00\x00"))
+	f("MP3, two frames in a tag", "MPA/90@500ms: a0 a2160", onlyAudio, a(0, "\x2f"+mp3Frame+mp3Frame))
+	f("G.711 is split", "PCMA/8@500ms: a0 a1024", onlyAudio, a(0, "\x72"+strings.Repeat("\xd5", 1600)))
+	f("E-AC-3", "eac3/48@500ms: a0", onlyAudio, a(0, "\x91ec-3\x0b\x77\x00\x05\x34\x87\x00\x00\x00\x00\x00\x00"))
 	f("only unsupported codecs", `no supported track: the video ("Sorenson") is not supported`,
 		v(0, "\x12\x00\x00\x84\x00"), v(2000, "\x12\x00\x00\x84\x00").after(2))
 }
 
-func TestLateTrackCanBeDropped(t *testing.T) {
-	got := demux(&Demuxer{DropsLateTracks: true}, metadata("videocodecid"), v(0, videoConfig), v(0, key),
-		a(0, audioConfig), a(0, audioFrame), v(40, delta))
-	if want := "H264/90@0s: v0.. v40"; got != want {
-		t.Errorf("got %s, want %s", got, want)
+func TestExpectedTracks(t *testing.T) {
+	viewers := proxytest.ParseSDP(t, proxytest.SDPHead+proxytest.SDPH264+"m=audio 0 RTP/AVP 97\r\n"+
+		"a=rtpmap:97 mpeg4-generic/48000/2\r\n"+
+		"a=fmtp:97 mode=AAC-hbr; sizelength=13; indexlength=3; indexdeltalength=3; config=119056E500\r\n")
+	vc, ac := v(0, videoConfig), a(0, audioConfig)
+	const av = "H264/90 mpeg4/48@0s:"
+	f := func(name, want string, steps ...step) {
+		t.Helper()
+		got := demux(t, Demuxer{Expected: viewers, ExpectedTimeout: 10 * time.Second}, steps...)
+		if !strings.EqualFold(got, want) {
+			t.Errorf("%s:\n got %s\nwant %s", name, got, want)
+		}
+	}
+	f("late audio", av+" v0.. a240000 v20000", metadata("width"), vc, v(0, key), ac.after(5),
+		a(5000, audioFrame).after(5), v(20000, delta).after(20))
+	f("late video", av+" a0 v3000..", ac, a(0, audioFrame), vc.after(3), v(3000, key).after(3))
+	f("the audio is gone", av+" v0.. v11000 | H264/90@11s: v12000", vc, v(0, key), v(11000, delta).after(11),
+		v(12000, delta).after(12))
+	f("other audio", av+" v0.. | H264/90 PCMA/8@1s: a8000", vc, v(0, key), a(1000, "\x72\xd5").after(1))
+	f("other video", "H265/90@2s: v0", v(0, "\x1c\x01\x00\x00\x00"+idr265))
+}
+
+func TestWaitEndsBeforeTheCallersDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		s := Stream{Tags: &script{time.Now(), []step{metadata("width"), a(0, audioConfig), a(0, audioFrame)}}}
+		if err := s.Describe(ctx); err != nil || ctx.Err() != nil || !strings.Contains(s.Missing(), "video is announced") {
+			t.Errorf("%v, %v; missing: %q", err, ctx.Err(), s.Missing())
+		}
+	})
+}
+
+func TestLateUnusableTrackIsReportedOnce(t *testing.T) {
+	var reasons []string
+	speex := a(0, "\xb2\x01").after(3)
+	demux(t, Demuxer{OnMissing: func(reason string) { reasons = append(reasons, reason) }},
+		v(0, videoConfig), v(0, key), speex, speex)
+	if len(reasons) != 1 || reasons[0] != `the audio ("Speex") is not supported` {
+		t.Errorf("%q", reasons)
+	}
+}
+
+// A payloads is a Sink that keeps the payloads of all packets.
+type payloads []string
+
+func (*payloads) Report(int, uint64, uint32) {}
+
+func (p *payloads) Packet(_ int, pkt []byte, _ time.Time) {
+	*p = append(*p, fmt.Sprintf("%d:%x", rtp.Timestamp(pkt), rtp.Payload(pkt)))
+}
+
+func TestADTSHeadersAreRemoved(t *testing.T) {
+	const adts = "\xff\xf1\x4c\x80\x01\x5f\xfc\x21\x10\x04" // AAC-LC, 48 kHz, stereo
+	for name, config := range map[string]string{"none": "", "right": audioConfig, "wrong": "\xaf\x00\x12\x08"} {
+		d, now := &Demuxer{}, time.Now()
+		for _, s := range []step{a(0, config), a(0, "\xaf\x01"+adts+adts), a(43, "\xaf\x01"+adts+adts[:8])} {
+			d.Write(s.Tag, now)
+		}
+		session, err := d.Describe(now.Add(trackTimeout))
+		proxytest.Must(t, err)
+		var got payloads
+		proxytest.Must(t, d.Flush(&got, now))
+		if fmt.Sprint(got) != "[0:00100018211004 1024:00100018211004 2048:00100018211004]" ||
+			!strings.Contains(session.Media[0].Fmtp, "config=1190") {
+			t.Errorf("sequence header %s: %s, %v", name, session.Media[0].Fmtp, got)
+		}
 	}
 }
 
@@ -237,11 +339,11 @@ func FuzzDemuxer(f *testing.F) {
 		}
 		f.Add(file)
 	}
-	f.Fuzz(func(_ *testing.T, file []byte) {
+	f.Fuzz(func(t *testing.T, file []byte) {
 		var steps []step
 		for t := range Tags(file) {
 			steps = append(steps, step{Tag: t}.after(time.Duration(len(steps))))
 		}
-		demux(&Demuxer{}, steps...)
+		demux(t, Demuxer{}, steps...)
 	})
 }

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
+
+	"go.uber.org/zap"
 
 	"weir/proxy"
 	"weir/proxy/sdp"
@@ -19,21 +22,32 @@ type source struct {
 	// onCommand returns an error if a command ends the stream.
 	onCommand func(command) error
 
-	demuxer flv.Demuxer
-	sdp     *sdp.Session
+	stream  flv.Stream
 	pending []message // the rest of an aggregate message
 }
 
-var _ live.TrackOmittingSource = (*source)(nil)
+var (
+	_ live.TrackOmittingSource = (*source)(nil)
+	_ flv.TagWaiter            = (*source)(nil)
+)
+
+// expect sets the tracks that viewers already have, and the log for a track that is left out later, which may be nil.
+func (s *source) expect(tracks live.ExpectedTracks, log *zap.Logger) {
+	d := &s.stream.Demuxer
+	d.Expected, d.ExpectedTimeout = tracks.SDP, tracks.Timeout
+	if log != nil {
+		d.OnMissing = func(reason string) { log.Warn("a track is left out", zap.String("reason", reason)) }
+	}
+}
 
 // Open implements live.OpenSourceFunc for rtmp:// and rtmps://.
-func Open(ctx context.Context, l *proxy.Link, _ live.OpenSourceOptions) (live.Source, error) {
+func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
 	c, err := connect(ctx, l)
 	if err != nil {
 		return nil, err
 	}
 	s := &source{conn: c.conn, onCommand: c.checkStatus}
-	s.demuxer.DropsLateTracks = true // they would be late again after a reconnect
+	s.expect(o.Expected, o.Log)
 	if err := c.play(); err != nil {
 		return nil, err
 	}
@@ -52,35 +66,45 @@ func (c *conn) interrupt(ctx context.Context) (stop func() bool) {
 }
 
 // describe reads until the tracks are known.
-func (s *source) describe(ctx context.Context) (err error) {
+func (s *source) describe(ctx context.Context) error {
 	defer s.conn.interrupt(ctx)()
-	for s.sdp = nil; s.sdp == nil; {
-		if err := s.feed(); err != nil {
-			return cause(ctx, err)
-		}
-		if s.sdp, err = s.demuxer.Describe(time.Now()); err != nil {
-			return err
-		}
+	s.stream.Tags = s
+	if err := s.stream.Describe(ctx); err != nil {
+		return cause(ctx, err)
 	}
 	return nil
 }
 
-// feed passes the next message to the demuxer.
-func (s *source) feed() (err error) {
-	var m message
+// ReadTag implements flv.TagReader. It also returns the messages that are no media, after handling them.
+func (s *source) ReadTag() (m message, err error) {
 	if len(s.pending) > 0 {
 		m, s.pending = s.pending[0], s.pending[1:]
 	} else if m, err = s.conn.read(); err != nil {
-		return err
+		return m, err
 	}
 	switch m.Type {
 	case typeCommand:
-		return s.onCommand(parseCommand(m.Body))
+		err = s.onCommand(parseCommand(m.Body))
 	case typeAggregate:
 		s.pending = splitAggregate(m)
 	}
-	s.demuxer.Write(m, time.Now())
-	return nil
+	return m, err
+}
+
+// AwaitTag implements flv.TagWaiter. It may undo the interrupt for ctx, and therefore reports false if that is done.
+func (s *source) AwaitTag(ctx context.Context, deadline time.Time) bool {
+	if len(s.pending) > 0 {
+		return true
+	}
+	if s.conn.SetReadDeadline(deadline) != nil {
+		return true // ReadTag will fail
+	}
+	if ctx.Err() != nil {
+		return false
+	}
+	_, err := s.conn.in.r.Peek(1)
+	s.conn.SetReadDeadline(time.Time{}) //nolint:errcheck // as above
+	return !errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() == nil
 }
 
 // splitAggregate returns the media in an aggregate message, whose own time is that of the first tag (§7.1.6).
@@ -110,22 +134,15 @@ func cause(ctx context.Context, err error) error {
 }
 
 // Description implements live.Source.
-func (s *source) Description() *sdp.Session { return s.sdp }
+func (s *source) Description() *sdp.Session { return s.stream.Description() }
 
 // Missing implements live.TrackOmittingSource.
-func (s *source) Missing() string { return s.demuxer.Missing() }
+func (s *source) Missing() string { return s.stream.Missing() }
 
 // Run implements live.Source. After flv.ErrTracksChanged, the source can be described and run again.
 func (s *source) Run(ctx context.Context, to live.Sink) error {
 	defer s.conn.interrupt(ctx)()
-	for {
-		if err := s.demuxer.Flush(to, time.Now()); err != nil {
-			return err
-		}
-		if err := s.feed(); err != nil {
-			return cause(ctx, err)
-		}
-	}
+	return cause(ctx, s.stream.Run(to))
 }
 
 // Close implements live.Source. The connection belongs to the caller.

@@ -1,0 +1,172 @@
+package flv
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/proxy/sdp"
+	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
+)
+
+// How long after the first frame a Demuxer waits for a track that may still come.
+const (
+	// keyframeTimeout is for video that is announced, or has begun in mid-GOP. A server without a GOP cache, such as
+	// nginx-rtmp, sends the sequence header only with the next keyframe, and OBS sends one every 8.3 s by default.
+	keyframeTimeout = 10 * time.Second
+	// unannouncedTimeout is for a track that the metadata omits, as some cameras do with their audio.
+	unannouncedTimeout = 500 * time.Millisecond
+	trackTimeout       = 2 * time.Second // for any other
+)
+
+// Describe returns the SDP of the stream, or nil while the Demuxer waits for more tracks.
+func (d *Demuxer) Describe(now time.Time) (*sdp.Session, error) {
+	if d.firstFrame.IsZero() {
+		return nil, nil
+	}
+	video, audio, isExpected := d.expectedFormats()
+	if !isExpected {
+		video, audio = d.video.format, d.audio.format
+	}
+	isUnsupported := d.video.isUnsupported() || d.video.unusable == "" && d.audio.isUnsupported()
+	switch isWaiting := now.Before(d.deadline()) && d.heldBytes <= maxHeld; {
+	case isWaiting && !isExpected:
+		return nil, nil
+	case video != nil || audio != nil:
+		d.adopt(video, audio)
+		return describe(video, audio)
+	case isUnsupported:
+		return nil, fmt.Errorf("%w: %s", ErrNoTrack, d.Missing())
+	}
+	return nil, nil // a configuration or a keyframe may still come
+}
+
+// deadline returns when Describe stops waiting for further tracks. It is zero before the first frame.
+func (d *Demuxer) deadline() time.Time {
+	if d.firstFrame.IsZero() {
+		return time.Time{}
+	}
+	deadline := d.firstFrame.Add(max(d.timeoutOf(&d.video), d.timeoutOf(&d.audio)))
+	if !d.waitLimit.IsZero() && d.waitLimit.Before(deadline) {
+		return d.waitLimit
+	}
+	return deadline
+}
+
+// timeoutOf returns how long after the first frame it is worth waiting for the format of a track.
+func (d *Demuxer) timeoutOf(t *track) time.Duration {
+	hasEvidence := t.isAnnounced || t.unusable != ""
+	switch {
+	case t.format != nil, t.isUnsupported():
+		return 0
+	case t == &d.video && hasEvidence:
+		return keyframeTimeout
+	case hasEvidence || !d.hasMetadata:
+		return trackTimeout
+	case d.at >= unannouncedTimeout: // a server has sent its cached GOP
+		return 0
+	}
+	return unannouncedTimeout
+}
+
+// expectedFormats completes a single known track with the other one of Expected, if that has two. ok is false unless
+// viewers of Expected can continue with the result.
+func (d *Demuxer) expectedFormats() (video, audio *trackFormat, ok bool) {
+	video, audio = d.video.format, d.audio.format
+	switch {
+	case d.Expected == nil, video == nil && audio == nil:
+		return nil, nil, false
+	case len(d.Expected.Media) != 2:
+	case audio == nil && !d.audio.isUnsupported():
+		audio = formatOf(&d.Expected.Media[1])
+	case video == nil && !d.video.isUnsupported():
+		video = formatOf(&d.Expected.Media[0])
+	}
+	s, err := describe(video, audio)
+	return video, audio, err == nil && sdp.Compatible(d.Expected, s, false)
+}
+
+// formatOf returns a format that only describes a track, and cannot packetize it.
+func formatOf(m *sdp.Media) *trackFormat {
+	rtpmap := strings.TrimSuffix(fmt.Sprintf("%s/%d/%s", m.Encoding, m.ClockRate, m.Channels), "/")
+	return &trackFormat{rtpmap: rtpmap, fmtp: m.Fmtp, rate: m.ClockRate}
+}
+
+// firstPayloadType is that of the first track.
+const firstPayloadType = 96
+
+// describe returns the SDP of two formats, of which one may be nil.
+func describe(video, audio *trackFormat) (*sdp.Session, error) {
+	text, payloadType := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n", firstPayloadType
+	if video != nil {
+		text += codec.MediaSection("video", payloadType, video.rtpmap, video.fmtp)
+		payloadType++
+	}
+	if audio != nil {
+		text += codec.MediaSection("audio", payloadType, audio.rtpmap, audio.fmtp)
+	}
+	return sdp.Parse([]byte(text))
+}
+
+// adopt makes two formats those of the SDP, and drops the held frames that do not match them.
+func (d *Demuxer) adopt(video, audio *trackFormat) {
+	d.video.described, d.audio.described = video, audio
+	n := 0
+	for _, t := range []*track{&d.video, &d.audio} {
+		t.isAwaited, t.isWarnedOf, t.hasNext = t.described != t.format, t.unusable != "", false
+		if t.described != nil {
+			t.index = n
+			t.out = frames.Packetizer{Type: uint8(firstPayloadType + n), SSRC: uint32(n) + 1, Most: maxPayload}
+			n++
+		}
+	}
+	d.held = slices.DeleteFunc(d.held, func(f frame) bool { return !f.track.accepts(f.format) })
+	d.isDescribed, d.isReported = true, false
+}
+
+// accepts reports whether frames in the format f match the track's SDP. The first of an awaited track ends the wait.
+func (t *track) accepts(f *trackFormat) bool {
+	if t.isAwaited && f.isCompatible(t.described) {
+		t.described, t.isAwaited = f, false
+	}
+	return t.described != nil && f.canFollow(t.described)
+}
+
+// isCompatible is like canFollow for a format that another protocol may have worded differently.
+func (f *trackFormat) isCompatible(o *trackFormat) bool {
+	a, errA := describe(f, nil)
+	b, errB := describe(o, nil)
+	return errA == nil && errB == nil && sdp.Compatible(a, b, false)
+}
+
+func (t *track) isUnsupported() bool {
+	return t.unusable != "" && !slices.Contains(FourCCs, string(t.unusable))
+}
+
+// Missing describes the tracks that are left out and why, or returns "".
+func (d *Demuxer) Missing() string {
+	var all []string
+	for i, t := range []*track{&d.video, &d.audio} {
+		switch name := []string{"video", "audio"}[i]; {
+		case t.isUnsupported():
+			all = append(all, fmt.Sprintf("the %s (%q) is not supported", name, t.unusable))
+		case t.isAwaited, t.format != nil:
+		case t.unusable != "":
+			all = append(all, fmt.Sprintf("the %s (%q) has no configuration", name, t.unusable))
+		case t.isAnnounced:
+			all = append(all, fmt.Sprintf("the %s is announced in the metadata, but has not started", name))
+		}
+	}
+	return strings.Join(all, "; ")
+}
+
+// warnOfMissing calls OnMissing if the frames of a track have begun to be unusable after Describe.
+func (d *Demuxer) warnOfMissing(t *track) {
+	isNew := d.isDescribed && !t.isWarnedOf && !t.isAwaited
+	if isNew && d.OnMissing != nil {
+		t.isWarnedOf = true
+		d.OnMissing(d.Missing())
+	}
+}
