@@ -138,14 +138,7 @@ func (f *Feed) awaitsSuccessor() bool {
 }
 
 // transferable returns the feed's TransferableOutput, or nil. There is only one kind of them.
-func (f *Feed) transferable() TransferableOutput {
-	for _, o := range f.outputs.Range {
-		if t, ok := o.(TransferableOutput); ok {
-			return t
-		}
-	}
-	return nil
-}
+func (f *Feed) transferable() TransferableOutput { return findOutput[TransferableOutput](f) }
 
 // Transferable returns the TransferableOutput of the feed with the given StreamKey.ID, or nil.
 func (r *Registry) Transferable(id string) TransferableOutput {

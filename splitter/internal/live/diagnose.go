@@ -26,44 +26,47 @@ func refusal(why proxy.Reason, retryAfter time.Duration, detail string) *proxy.R
 }
 
 // diagnose returns why a new viewer of a track would get nothing now, or nil if it finds no cause.
-func (f *Feed) diagnose(m *sdp.Media) *proxy.Refusal {
-	switch name := trackName(m); {
+func diagnose(f *Feed, m *sdp.Media) *proxy.Refusal {
+	lastMedia, lastVideo := f.LastMedia()
+	name := trackName(m)
+	switch {
 	case f.State() != Up:
 		return refusal(proxy.OriginDown, time.Second,
 			cmp.Or(f.Progress.Status().Reason.Description(), "the source is disconnected"))
-	case time.Since(f.lastMedia.Load()) > silenceTimeout:
+	case time.Since(lastMedia) > silenceTimeout:
 		return refusal(proxy.OriginSlow, time.Second, "the source is connected, but sends no media")
 	case m.Type != "video":
 		return nil
-	case time.Since(f.lastVideo.Load()) > silenceTimeout:
+	case time.Since(lastVideo) > silenceTimeout:
 		return refusal(proxy.MediaNotReady, time.Second, "the source announces "+name+", but sends none")
 	case rtp.CodecOf(m.Encoding) == rtp.MP2T:
 		return refusal(proxy.MediaNotReady, time.Second, "waiting for the PMT of the MPEG-TS")
 	}
-	switch err := f.checkGOP(m); {
+	switch err := checkGOP(f, m); {
 	case err == nil:
 		return nil
 	case errors.Is(err, codec.ErrPacketLoss):
-		return refusal(proxy.MediaNotReady, time.Second, "the last keyframe of the "+trackName(m)+" has lost packets")
+		return refusal(proxy.MediaNotReady, time.Second, "the last keyframe of the "+name+" has lost packets")
 	case !errors.Is(err, codec.ErrNoKeyframe):
-		return refusal(proxy.BadMedia, 0, describeUnusable(trackName(m), err))
+		return refusal(proxy.BadMedia, 0, describeUnusable(name, err))
 	case rtpjpeg.IsTrack(m):
-		return refusal(proxy.MediaNotReady, time.Second, "waiting for a complete frame of the "+trackName(m))
+		return refusal(proxy.MediaNotReady, time.Second, "waiting for a complete frame of the "+name)
 	}
 	return refusal(proxy.MediaNotReady, time.Second,
-		"waiting for a keyframe of the "+trackName(m)+"; a shorter keyframe interval at the source helps")
+		"waiting for a keyframe of the "+name+"; a shorter keyframe interval at the source helps")
 }
 
 // checkGOP depacketizes the cached GOP of a video track, and returns why it has no usable frame, or nil. It cannot get
 // the cause from the HLS packager, because that may run on another edge.
-func (f *Feed) checkGOP(m *sdp.Media) (err error) {
-	check := newFrameCheck(m)
-	if err = codec.ErrNoKeyframe; check == nil {
+func checkGOP(f *Feed, m *sdp.Media) error {
+	check, err := newFrameCheck(m), codec.ErrNoKeyframe
+	if check == nil {
 		return err
 	}
-	for pkt := range f.cachedPackets(m, (*flow.Flow).NewReader) {
+	for pkt := range cachedPackets(f, m, (*flow.Flow).NewReader) {
 		var hasFrame bool
-		if hasFrame, err = check(pkt); hasFrame {
+		hasFrame, err = check(pkt)
+		if hasFrame {
 			break
 		}
 	}
@@ -74,14 +77,15 @@ func (f *Feed) checkGOP(m *sdp.Media) (err error) {
 const maxConfigGap = 100
 
 // lacksAudioConfig reports whether an audio track has a usable configuration neither in the SDP nor in band.
-func (f *Feed) lacksAudioConfig(m *sdp.Media) bool {
+func lacksAudioConfig(f *Feed, m *sdp.Media) bool {
 	d, n := frames.NewAudioDepacketizer(m), 0
 	if d == nil || d.Err() == nil {
 		return false
 	}
-	for pkt := range f.cachedPackets(m, (*flow.Flow).NewHistoryReader) {
+	for pkt := range cachedPackets(f, m, (*flow.Flow).NewHistoryReader) {
 		d.Depacketize(pkt, func([]byte, uint32, int) {})
-		if n++; d.Err() == nil {
+		n++
+		if d.Err() == nil {
 			return false
 		}
 	}
@@ -90,7 +94,7 @@ func (f *Feed) lacksAudioConfig(m *sdp.Media) bool {
 
 // cachedPackets yields the buffered RTP packets of the track m. The reader that newReader creates determines the first
 // one.
-func (f *Feed) cachedPackets(m *sdp.Media, newReader func(*flow.Flow) flow.Reader) iter.Seq[[]byte] {
+func cachedPackets(f *Feed, m *sdp.Media, newReader func(*flow.Flow) flow.Reader) iter.Seq[[]byte] {
 	src, media := f.Elementary()
 	index := slices.IndexFunc(media, func(o sdp.Media) bool { return o.IsPlayable() && o.Encoding == m.Encoding })
 	return func(yield func([]byte) bool) {

@@ -52,9 +52,7 @@ type Feed struct {
 	collected ingestCounters // what Counters includes so far; guarded by streamMetricsCollector.mu
 	outputs   sync.Map       // Output by *OutputKind
 	demux     tsDemux
-	problems  outputProblemLog
 	tracks    trackInfoCache
-	monitor   trackErrorMonitor
 	loops     loopDetector
 
 	lastMedia, lastVideo moment.Time // see ObserveMedia
@@ -179,15 +177,20 @@ func (f *Feed) MarkAway() {
 
 // ObserveMedia records when the source last delivered a packet of any track, and of a video track. Feed.Flow cannot
 // provide these times, since it drops packets until a keyframe arrives. The PullFunc must call it regularly, because
-// it also updates TrackProblem.
+// it also drives the DiagnosticOutput.
 func (f *Feed) ObserveMedia(last, video time.Time) {
 	f.lastMedia.Store(last)
 	f.lastVideo.Store(video)
 	if f.IsOpen() {
 		f.advanceTraffic()
 	}
-	f.checkTracks(time.Now())
+	if d := findOutput[DiagnosticOutput](f); d != nil {
+		d.Check(time.Now())
+	}
 }
+
+// LastMedia returns the times that ObserveMedia has recorded.
+func (f *Feed) LastMedia() (last, video time.Time) { return f.lastMedia.Load(), f.lastVideo.Load() }
 
 // CountLost counts packets that were lost upstream.
 func (f *Feed) CountLost(n int) { f.lost.Add(uint64(n)) }

@@ -24,6 +24,14 @@ type ResettableOutput interface {
 	Reset()
 }
 
+// A DiagnosticOutput is an Output that explains why the feed's other outputs lack media.
+type DiagnosticOutput interface {
+	// Check is called regularly while a source plays.
+	Check(now time.Time)
+	// Problems returns why viewers get no media, or "", and which tracks the outputs omit.
+	Problems() (problem string, warnings []string)
+}
+
 // An OutputKind identifies a type of Output. Each feed has at most one output of a kind.
 type OutputKind[T Output] struct {
 	// New returns an idle output. It must start nothing, since its result is discarded if another call wins a race.
@@ -69,12 +77,28 @@ func (f *Feed) closeOutputs(ctx context.Context) {
 }
 
 func (f *Feed) resetOutputs() {
-	f.problems.reset()
 	for _, out := range f.allOutputs() {
 		if r, ok := out.(ResettableOutput); ok {
 			r.Reset()
 		}
 	}
+}
+
+// findOutput returns an output of the feed that implements the interface T, or nil.
+func findOutput[T any](f *Feed) (none T) {
+	for _, out := range f.outputs.Range {
+		if found, ok := out.(T); ok {
+			return found
+		}
+	}
+	return none
+}
+
+func (f *Feed) problems() (problem string, warnings []string) {
+	if d := findOutput[DiagnosticOutput](f); d != nil {
+		return d.Problems()
+	}
+	return "", nil
 }
 
 // NewGroup returns an empty group of receivers that the feed's fan-out workers serve.
@@ -83,6 +107,6 @@ func (f *Feed) NewGroup() *flow.ReceiverGroup { return f.reg.cfg.Pool.NewGroup()
 const (
 	// WorkQuantum is how many bytes of packets an output processes in one Flush, before its worker serves others.
 	WorkQuantum = 256 << 10
-	// KeyframeTimeout is how long a new viewer waits for its first keyframe. See TrackSelection.Await.
+	// KeyframeTimeout is how long a new viewer waits for its first keyframe.
 	KeyframeTimeout = 15 * time.Second
 )

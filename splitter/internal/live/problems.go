@@ -28,11 +28,13 @@ type TrackSelection struct {
 // includes audio that the source announces but does not deliver.
 func (s *TrackSelection) Choose(media []sdp.Media, mediaType string, carries func(sdp.Media, []sdp.Media) bool) {
 	isOther := func(m sdp.Media) bool {
-		return m.Type != mediaType || m.BackChannel || m.Missing && (mediaType != "audio" || m.Encoding == "unknown")
+		isAnnouncedAudio := mediaType == "audio" && m.Encoding != "unknown"
+		isAbsent := m.Missing && !isAnnouncedAudio
+		return m.Type != mediaType || m.BackChannel || isAbsent
 	}
 	media = slices.DeleteFunc(slices.Clone(media), isOther)
 	isUsable := func(m sdp.Media) bool {
-		return m.IsPlayable() && carries(m, s.Carried) && !s.Feed.lacksAudioConfig(&m)
+		return m.IsPlayable() && carries(m, s.Carried) && !lacksAudioConfig(s.Feed, &m)
 	}
 	isPlayable := func(m sdp.Media) bool { return m.IsPlayable() }
 	if i := slices.IndexFunc(media, isUsable); i >= 0 {
@@ -54,7 +56,7 @@ func (s *TrackSelection) Warning() string {
 // ReportOmitted shows the omitted tracks in the feed's status. It logs each track once, however many outputs omit it.
 func (s *TrackSelection) ReportOmitted() {
 	for i := range s.Omitted {
-		if m := &s.Omitted[i]; s.Feed.problems.addOmission(m, s.Output) {
+		if m := &s.Omitted[i]; MonitorOf(s.Feed).problems.addOmission(m, s.Output) {
 			s.Feed.Log.Warn("an output omits a track", zap.String("reason", describeOmission(m, s.Output)))
 		}
 	}
@@ -69,7 +71,7 @@ func (s *TrackSelection) Refusal() *proxy.Refusal {
 		}
 		return refusal(proxy.UnsupportedCodec, 0, detail)
 	}
-	if r := s.Feed.reportProblem(&s.Carried[0]); r != nil {
+	if r := MonitorOf(s.Feed).reportProblem(&s.Carried[0]); r != nil {
 		return r
 	}
 	return refusal(proxy.MediaNotReady, time.Second, "too little usable "+trackName(&s.Carried[0])+" has arrived")
@@ -79,7 +81,7 @@ func (s *TrackSelection) Refusal() *proxy.Refusal {
 // the feed's status.
 func (s *TrackSelection) Problem() string {
 	if len(s.Carried) > 0 {
-		if r := s.Feed.diagnose(&s.Carried[0]); r != nil {
+		if r := diagnose(s.Feed, &s.Carried[0]); r != nil {
 			return r.Detail
 		}
 	}
@@ -127,33 +129,6 @@ func AwaitStart[T any](ctx context.Context, s *TrackSelection, start func(contex
 	return nil, refusal(proxy.MediaNotReady, time.Second, "the tracks have changed, or the packager has failed")
 }
 
-// reportProblem returns why a new viewer of a track would get nothing, or nil. If the cause lies in the media, it logs
-// that cause once and keeps it for the status. Package pull logs problems with the source.
-func (f *Feed) reportProblem(m *sdp.Media) *proxy.Refusal {
-	r := f.diagnose(m)
-	if isMediaProblem(r) && f.problems.addBlocked(m, r.Detail) {
-		f.Log.Warn("viewers cannot start", zap.String("reason", r.Detail))
-	}
-	return r
-}
-
-// currentProblem returns the last reported problem if it persists, and otherwise TrackProblem.
-func (f *Feed) currentProblem() string {
-	m := f.problems.blocked.Load()
-	if m == nil {
-		return f.TrackProblem()
-	}
-	if r := f.diagnose(m); isMediaProblem(r) {
-		return r.Detail
-	}
-	f.problems.blocked.CompareAndSwap(m, nil)
-	return f.TrackProblem()
-}
-
-func isMediaProblem(r *proxy.Refusal) bool {
-	return r != nil && (r.Reason == proxy.MediaNotReady || r.Reason == proxy.BadMedia)
-}
-
 // An outputProblemLog records which tracks a feed's outputs have omitted, and why their viewers could not start.
 type outputProblemLog struct {
 	blocked atomic.Pointer[sdp.Media] // the track that viewers last waited for in vain
@@ -182,7 +157,8 @@ func (p *outputProblemLog) addBlocked(m *sdp.Media, cause string) (isNew bool) {
 func (p *outputProblemLog) addCause(cause string) (isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if isNew = len(p.logged) < maxLoggedCauses && !slices.Contains(p.logged, cause); isNew {
+	isNew = len(p.logged) < maxLoggedCauses && !slices.Contains(p.logged, cause)
+	if isNew {
 		p.logged = append(p.logged, cause)
 	}
 	return isNew

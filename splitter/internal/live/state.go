@@ -69,7 +69,7 @@ func (f *Feed) running() stream.ActiveStream {
 		Key: stream.Key{Path: f.Path, Query: f.RedactedQuery()}, Status: f.Progress.Status(), Stats: f.Stats,
 	}
 	if f.IsOpen() {
-		r.Problem = f.currentProblem()
+		r.Problem, _ = f.problems()
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -25,10 +25,11 @@ func (f *Feed) Stats() stream.Stats {
 		return s
 	}
 	s.Tracks, s.Title, s.LostPackets = f.tracks.get(f, s.Reconnects), f.Flow.Title(), f.lost.Load()
-	if problem := f.currentProblem(); problem != "" {
+	problem, warnings := f.problems()
+	if problem != "" {
 		s.Warnings = []string{problem}
 	}
-	s.Warnings = append(s.Warnings, f.problems.warnings()...)
+	s.Warnings = append(s.Warnings, warnings...)
 	if status := f.Progress.Status(); status.State == stream.Live {
 		s.Uptime = int64(time.Since(status.Since).Seconds())
 		s.BitrateIn, s.BitrateOut = f.sampleTraffic().bitratesSince(older)

@@ -148,7 +148,7 @@ func (f *Feed) Status() FeedStatus {
 	}
 	st.Tracks, st.Title = TrackList(f.SDP.Media), f.Flow.Title()
 	st.InBytes, st.InLost = f.Flow.BytesReceived(), f.lost.Load()
-	st.Problem, st.Warnings = f.currentProblem(), f.problems.warnings()
+	st.Problem, st.Warnings = f.problems()
 	for _, out := range f.allOutputs() {
 		if p, ok := out.(FeedStatusProvider); ok {
 			p.AddFeedStatus(&st)

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -9,7 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/moment"
+	"weir/proxy/sdp"
 	"weir/splitter/internal/format/codec"
 )
 
@@ -19,48 +22,94 @@ type TrackErrorReporter interface {
 	TrackErrors() []error
 }
 
-// trackCheckInterval is how often a feed asks its packagers for track errors.
+// trackCheckInterval is how often a monitor asks the packagers for track errors.
 const trackCheckInterval = time.Second
 
-// A trackErrorMonitor finds tracks that become unusable while viewers play them.
-type trackErrorMonitor struct {
-	sources   sync.Map // the keys are TrackErrorReporter
-	lastCheck moment.Time
-	problem   atomic.Value // string
+// A Monitor is the output that records the problems of a feed's other outputs, for its status and the log. It also
+// finds tracks that become unusable while viewers play them.
+type Monitor struct {
+	feed         *Feed
+	problems     outputProblemLog
+	packagers    sync.Map // the keys are TrackErrorReporter
+	lastCheck    moment.Time
+	trackProblem atomic.Value // string
 }
 
-// MonitorTracks makes the feed report the errors of a running packager, until stop is called.
-func (f *Feed) MonitorTracks(p TrackErrorReporter) (stop func()) {
-	f.monitor.sources.Store(p, nil)
-	return func() { f.monitor.sources.Delete(p) }
+var (
+	_ DiagnosticOutput = (*Monitor)(nil)
+	_ ResettableOutput = (*Monitor)(nil)
+)
+
+var monitors = OutputKind[*Monitor]{New: func(f *Feed) *Monitor { return &Monitor{feed: f} }}
+
+// MonitorOf returns the monitor of a feed.
+func MonitorOf(f *Feed) *Monitor { return monitors.Of(f) }
+
+// Close implements Output.
+func (m *Monitor) Close(context.Context) {}
+
+// Reset implements ResettableOutput.
+func (m *Monitor) Reset() { m.problems.reset() }
+
+// Watch reports the errors of a running packager, until stop is called.
+func (m *Monitor) Watch(p TrackErrorReporter) (stop func()) {
+	m.packagers.Store(p, nil)
+	return func() { m.packagers.Delete(p) }
 }
 
 // TrackProblem says which track the running packagers cannot use and why, or returns "". It is cheap.
-func (f *Feed) TrackProblem() string {
-	text, _ := f.monitor.problem.Load().(string)
+func (m *Monitor) TrackProblem() string {
+	text, _ := m.trackProblem.Load().(string)
 	return text
 }
 
-// checkTracks updates TrackProblem if that is due, and logs each cause once.
-func (f *Feed) checkTracks(now time.Time) {
-	m, problem := &f.monitor, ""
+// Check implements DiagnosticOutput. It updates TrackProblem if that is due, and logs each cause once.
+func (m *Monitor) Check(now time.Time) {
 	if now.Sub(m.lastCheck.Load()) < trackCheckInterval {
 		return
 	}
 	m.lastCheck.Store(now)
-	for p := range m.sources.Range {
+	problem := ""
+	for p := range m.packagers.Range {
 		for _, err := range p.(TrackErrorReporter).TrackErrors() {
 			e, ok := errors.AsType[*codec.TrackError](err)
 			if !ok || !isBadMedia(e) {
 				continue
 			}
 			text := describeUnusable(e.Codec+" "+e.Media, e.Err)
-			if problem = max(problem, text); f.problems.addCause(text) { // max, because the map has no order
-				f.Log.Warn("a track is unusable", zap.String("reason", text))
+			problem = max(problem, text) // max, because the map has no order
+			if m.problems.addCause(text) {
+				m.feed.Log.Warn("a track is unusable", zap.String("reason", text))
 			}
 		}
 	}
-	m.problem.Store(problem)
+	m.trackProblem.Store(problem)
+}
+
+// Problems implements DiagnosticOutput. The problem is the last reported one if it persists, and otherwise
+// TrackProblem.
+func (m *Monitor) Problems() (problem string, warnings []string) {
+	if track := m.problems.blocked.Load(); track != nil {
+		if r := diagnose(m.feed, track); isMediaProblem(r) {
+			return r.Detail, m.problems.warnings()
+		}
+		m.problems.blocked.CompareAndSwap(track, nil)
+	}
+	return m.TrackProblem(), m.problems.warnings()
+}
+
+// reportProblem returns why a new viewer of a track would get nothing, or nil. If the cause lies in the media, it logs
+// that cause once and keeps it for the status. Package pull logs problems with the source.
+func (m *Monitor) reportProblem(track *sdp.Media) *proxy.Refusal {
+	r := diagnose(m.feed, track)
+	if isMediaProblem(r) && m.problems.addBlocked(track, r.Detail) {
+		m.feed.Log.Warn("viewers cannot start", zap.String("reason", r.Detail))
+	}
+	return r
+}
+
+func isMediaProblem(r *proxy.Refusal) bool {
+	return r != nil && (r.Reason == proxy.MediaNotReady || r.Reason == proxy.BadMedia)
 }
 
 // isBadMedia reports whether a track error lasts until the source sends something else. Other errors end by waiting,

@@ -163,7 +163,7 @@ func (o *PackagerOutput[P]) Acquire() (P, error) {
 		}
 		o.packager, o.users, o.leave = packager, 0, src.Join(o)
 		if p, ok := any(packager).(live.TrackErrorReporter); ok {
-			leave, unmonitor := o.leave, o.feed.MonitorTracks(p)
+			leave, unmonitor := o.leave, live.MonitorOf(o.feed).Watch(p)
 			o.leave = func() { leave(); unmonitor() }
 		}
 		packager.Work(live.WorkQuantum) // catch up on what arrived before Join

@@ -106,7 +106,7 @@ func SetContinuousHeaders(h http.Header, contentType string) {
 // names a track that has become unusable.
 func WarnOfOmitted(w http.ResponseWriter, tracks *live.TrackSelection) {
 	tracks.ReportOmitted()
-	for _, text := range []string{tracks.Warning(), tracks.Feed.TrackProblem()} {
+	for _, text := range []string{tracks.Warning(), live.MonitorOf(tracks.Feed).TrackProblem()} {
 		if text != "" {
 			w.Header().Add("Weir-Warning", text)
 		}

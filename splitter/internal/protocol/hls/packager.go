@@ -48,7 +48,7 @@ func newLocalSegmentProvider(f *live.Feed, opt hls.Options, previous *hls.Muxer)
 		c.reader = src.NewReader()
 		c.packager.StartAt(start)
 	}
-	c.last, c.stopMonitoring = c.packager.Newest(), f.MonitorTracks(c.packager)
+	c.last, c.stopMonitoring = c.packager.Newest(), live.MonitorOf(f).Watch(c.packager)
 	c.dash = dash.New(c.muxer, f.Query)
 	for c.packager.Work(live.WorkQuantum) {
 	}

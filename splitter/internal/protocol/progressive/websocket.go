@@ -121,7 +121,7 @@ func (ws *websocketResponse) setInit(ctx context.Context, head *mp4.InitSegment)
 }
 
 func (ws *websocketResponse) write(ctx context.Context, b []byte) error {
-	if problem := ws.feed.TrackProblem(); problem != ws.problem {
+	if problem := live.MonitorOf(ws.feed).TrackProblem(); problem != ws.problem {
 		ws.problem = problem
 		if err := ws.notify(ctx, playerErrorNotice{Text: problem}); err != nil {
 			return err
