@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/live"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/remux"
 )
 
@@ -217,7 +217,7 @@ func TestOutputsNameMissingAudio(t *testing.T) {
 		e := startOutputs(t, sdpGoodH264, sendH264(10))
 		media := proxytest.ParseSDP(t, sdpG711).Media
 		media[0].Missing = true
-		s := live.TrackSelection{Feed: e.feed, Output: "MP4"}
+		s := diagnose.TrackSelection{Feed: e.feed, Output: "MP4"}
 		s.Choose(media, "audio", nil)
 		s.ReportOmitted()
 		e.wantReported("announces G.711 audio, but has delivered no usable frames")

@@ -12,6 +12,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/rtpjpeg"
@@ -111,12 +112,12 @@ func audioKinds() map[string]*live.OutputKind[*PackagerOutput[*radio.Packager]] 
 }
 
 // Select returns the tracks that the stream carries, and those that it leaves out. It starts nothing.
-func (o *PackagerOutput[P]) Select() live.TrackSelection {
+func (o *PackagerOutput[P]) Select() diagnose.TrackSelection {
 	media := o.feed.SDP.Media
 	if !o.passesTS {
 		media = o.feed.ElementaryTracks()
 	}
-	tracks := live.TrackSelection{Feed: o.feed, Output: o.name}
+	tracks := diagnose.TrackSelection{Feed: o.feed, Output: o.name}
 	isTS := func(m sdp.Media) bool { return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T }
 	if i := slices.IndexFunc(media, isTS); i >= 0 && o.mediaType != "video" { // passed through, or not demuxed yet
 		tracks.Carried = []sdp.Media{media[i]}
@@ -162,8 +163,8 @@ func (o *PackagerOutput[P]) Acquire() (P, error) {
 		for packager.Work(live.WorkQuantum) {
 		}
 		o.packager, o.users, o.leave = packager, 0, src.Join(o)
-		if p, ok := any(packager).(live.TrackErrorReporter); ok {
-			leave, unmonitor := o.leave, live.MonitorOf(o.feed).Watch(p)
+		if p, ok := any(packager).(diagnose.TrackErrorReporter); ok {
+			leave, unmonitor := o.leave, diagnose.MonitorOf(o.feed).Watch(p)
 			o.leave = func() { leave(); unmonitor() }
 		}
 		packager.Work(live.WorkQuantum) // catch up on what arrived before Join

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
 )
 
@@ -17,7 +18,7 @@ import (
 type SharedPackager[P any] interface {
 	Acquire() (P, error)
 	Release(P)
-	Select() live.TrackSelection
+	Select() diagnose.TrackSelection
 }
 
 // A startablePackager is a packager whose Start method waits for the first chunk that a new viewer gets, of type F.
@@ -67,7 +68,7 @@ func ServeContinuous[P startablePackager[F], F any](
 	if early, ok := w.(EarlyHeaderWriter); ok {
 		early.RespondEarly()
 	}
-	first, err := live.AwaitStart(r.Context(), &tracks, packager.Start)
+	first, err := diagnose.AwaitStart(r.Context(), &tracks, packager.Start)
 	if err != nil {
 		refuse(err)
 		return
@@ -104,9 +105,9 @@ func SetContinuousHeaders(h http.Header, contentType string) {
 
 // WarnOfOmitted reports the tracks that an output leaves out, and names them in the Weir-Warning header. That also
 // names a track that has become unusable.
-func WarnOfOmitted(w http.ResponseWriter, tracks *live.TrackSelection) {
+func WarnOfOmitted(w http.ResponseWriter, tracks *diagnose.TrackSelection) {
 	tracks.ReportOmitted()
-	for _, text := range []string{tracks.Warning(), live.MonitorOf(tracks.Feed).TrackProblem()} {
+	for _, text := range []string{tracks.Warning(), diagnose.MonitorOf(tracks.Feed).TrackProblem()} {
 		if text != "" {
 			w.Header().Add("Weir-Warning", text)
 		}

@@ -9,6 +9,7 @@ import (
 	"weir/splitter/dash"
 	"weir/splitter/flow"
 	"weir/splitter/hls"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
 	"weir/splitter/mp4"
 )
@@ -48,7 +49,7 @@ func newLocalSegmentProvider(f *live.Feed, opt hls.Options, previous *hls.Muxer)
 		c.reader = src.NewReader()
 		c.packager.StartAt(start)
 	}
-	c.last, c.stopMonitoring = c.packager.Newest(), live.MonitorOf(f).Watch(c.packager)
+	c.last, c.stopMonitoring = c.packager.Newest(), diagnose.MonitorOf(f).Watch(c.packager)
 	c.dash = dash.New(c.muxer, f.Query)
 	for c.packager.Work(live.WorkQuantum) {
 	}

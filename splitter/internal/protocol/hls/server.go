@@ -18,6 +18,7 @@ import (
 	"weir/proxy"
 	"weir/splitter/dash"
 	"weir/splitter/hls"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/web"
@@ -185,7 +186,7 @@ func respond(w http.ResponseWriter, r *http.Request, out *feedOutput, name strin
 	return a, cmp.Or(refused, err)
 }
 
-func tracksOf(f *live.Feed) live.TrackSelection {
+func tracksOf(f *live.Feed) diagnose.TrackSelection {
 	tracks := remux.MP4.Of(f).Select()
 	tracks.Output = "HLS and DASH"
 	return tracks

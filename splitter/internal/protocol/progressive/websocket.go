@@ -10,6 +10,7 @@ import (
 	"github.com/coder/websocket"
 
 	"weir/proxy"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/web"
 	"weir/splitter/mp4"
@@ -121,7 +122,7 @@ func (ws *websocketResponse) setInit(ctx context.Context, head *mp4.InitSegment)
 }
 
 func (ws *websocketResponse) write(ctx context.Context, b []byte) error {
-	if problem := live.MonitorOf(ws.feed).TrackProblem(); problem != ws.problem {
+	if problem := diagnose.MonitorOf(ws.feed).TrackProblem(); problem != ws.problem {
 		ws.problem = problem
 		if err := ws.notify(ctx, playerErrorNotice{Text: problem}); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"weir/proxy"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
@@ -29,7 +30,7 @@ func acquireOutput(ctx context.Context, f *live.Feed) (o output, first *flv.Burs
 	if o.packager, err = o.Acquire(); err != nil {
 		return o, nil, tracks.Refusal()
 	}
-	if first, err = live.AwaitStart(ctx, &tracks, o.packager.Start); err != nil {
+	if first, err = diagnose.AwaitStart(ctx, &tracks, o.packager.Start); err != nil {
 		o.release()
 	}
 	return o, first, err

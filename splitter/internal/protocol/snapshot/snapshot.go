@@ -15,6 +15,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/sdp"
 	"weir/proxy/stream"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/web"
@@ -121,7 +122,7 @@ func hintsOf(f *live.Feed) playbackDiagnosis {
 }
 
 // videoOf returns the video track of the feed's MP4.
-func videoOf(f *live.Feed) live.TrackSelection {
+func videoOf(f *live.Feed) diagnose.TrackSelection {
 	tracks := remux.MP4.Of(f).Select()
 	isAudio := func(m sdp.Media) bool { return m.Type == "audio" }
 	tracks.Carried = slices.DeleteFunc(tracks.Carried, isAudio)
@@ -154,7 +155,7 @@ func latestJPEG(ctx context.Context, f *live.Feed) (jpeg []byte, err error) {
 	}
 	defer stream.Release(packager)
 	tracks := stream.Select()
-	frame, err := live.AwaitStart(ctx, &tracks, packager.Start)
+	frame, err := diagnose.AwaitStart(ctx, &tracks, packager.Start)
 	if err != nil {
 		return nil, err
 	}

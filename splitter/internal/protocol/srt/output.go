@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
@@ -28,7 +29,7 @@ func acquireOutput(ctx context.Context, f *live.Feed) (o output, err error) {
 	if o.packager, err = o.Acquire(); err != nil {
 		return o, tracks.Refusal()
 	}
-	if _, err = live.AwaitStart(ctx, &tracks, o.packager.Start); err != nil {
+	if _, err = diagnose.AwaitStart(ctx, &tracks, o.packager.Start); err != nil {
 		o.release()
 	}
 	return o, err

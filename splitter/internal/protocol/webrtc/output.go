@@ -9,6 +9,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
 )
 
@@ -27,8 +28,8 @@ type stream struct {
 	*output
 	flow         *flow.Flow
 	viewers      *flow.ReceiverGroup
-	video, audio *track                // nil if the feed has none that WebRTC carries
-	selections   []live.TrackSelection // one for each kind
+	video, audio *track                    // nil if the feed has none that WebRTC carries
+	selections   []diagnose.TrackSelection // one for each kind
 
 	ctx  context.Context // done when its viewers must leave
 	stop context.CancelCauseFunc
@@ -84,7 +85,7 @@ func (o *output) newStream() *stream {
 // choose returns the first track of a kind that WebRTC carries, or else notes what is left out.
 func (s *stream) choose(media []sdp.Media, kind string) *track {
 	carries := func(m sdp.Media, _ []sdp.Media) bool { _, ok := codecOf(m); return ok }
-	selection := live.TrackSelection{Feed: s.feed, Output: "WebRTC"}
+	selection := diagnose.TrackSelection{Feed: s.feed, Output: "WebRTC"}
 	selection.Choose(s.feed.ElementaryTracks(), kind, carries)
 	if slices.ContainsFunc(selection.Omitted, hasUnusualRate) {
 		selection.Output += " with this sample rate or number of channels"
@@ -190,7 +191,7 @@ func (s *stream) describe(report bool) (tracks []*track, warnings []string) {
 	switch r := &s.repacketizer; {
 	case s.video == nil:
 	case r.isUnusable:
-		selections = append(selections, live.TrackSelection{
+		selections = append(selections, diagnose.TrackSelection{
 			Feed: s.feed, Output: "WebRTC because it has referenced B-frames", Omitted: []sdp.Media{s.video.Media},
 		})
 	case r.hasBFrames:

@@ -1,4 +1,6 @@
-package live
+// Package diagnose explains to viewers and operators why an output of a feed omits a track, or has no media. It looks
+// at the feed's state and its GOP cache only when asked, and so costs nothing per packet.
+package diagnose
 
 import (
 	"cmp"
@@ -16,6 +18,7 @@ import (
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/rtpjpeg"
+	"weir/splitter/internal/live"
 )
 
 // silenceTimeout is how long after its last packet a source or a track counts as silent.
@@ -26,11 +29,11 @@ func refusal(why proxy.Reason, retryAfter time.Duration, detail string) *proxy.R
 }
 
 // diagnose returns why a new viewer of a track would get nothing now, or nil if it finds no cause.
-func diagnose(f *Feed, m *sdp.Media) *proxy.Refusal {
+func diagnose(f *live.Feed, m *sdp.Media) *proxy.Refusal {
 	lastMedia, lastVideo := f.LastMedia()
 	name := trackName(m)
 	switch {
-	case f.State() != Up:
+	case f.State() != live.Up:
 		return refusal(proxy.OriginDown, time.Second,
 			cmp.Or(f.Progress.Status().Reason.Description(), "the source is disconnected"))
 	case time.Since(lastMedia) > silenceTimeout:
@@ -58,7 +61,7 @@ func diagnose(f *Feed, m *sdp.Media) *proxy.Refusal {
 
 // checkGOP depacketizes the cached GOP of a video track, and returns why it has no usable frame, or nil. It cannot get
 // the cause from the HLS packager, because that may run on another edge.
-func checkGOP(f *Feed, m *sdp.Media) error {
+func checkGOP(f *live.Feed, m *sdp.Media) error {
 	check, err := newFrameCheck(m), codec.ErrNoKeyframe
 	if check == nil {
 		return err
@@ -77,7 +80,7 @@ func checkGOP(f *Feed, m *sdp.Media) error {
 const maxConfigGap = 100
 
 // lacksAudioConfig reports whether an audio track has a usable configuration neither in the SDP nor in band.
-func lacksAudioConfig(f *Feed, m *sdp.Media) bool {
+func lacksAudioConfig(f *live.Feed, m *sdp.Media) bool {
 	d, n := frames.NewAudioDepacketizer(m), 0
 	if d == nil || d.Err() == nil {
 		return false
@@ -94,7 +97,7 @@ func lacksAudioConfig(f *Feed, m *sdp.Media) bool {
 
 // cachedPackets yields the buffered RTP packets of the track m. The reader that newReader creates determines the first
 // one.
-func cachedPackets(f *Feed, m *sdp.Media, newReader func(*flow.Flow) flow.Reader) iter.Seq[[]byte] {
+func cachedPackets(f *live.Feed, m *sdp.Media, newReader func(*flow.Flow) flow.Reader) iter.Seq[[]byte] {
 	src, media := f.Elementary()
 	index := slices.IndexFunc(media, func(o sdp.Media) bool { return o.IsPlayable() && o.Encoding == m.Encoding })
 	return func(yield func([]byte) bool) {

@@ -1,4 +1,4 @@
-package live
+package diagnose
 
 import (
 	"context"
@@ -12,12 +12,13 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/sdp"
+	"weir/splitter/internal/live"
 )
 
 // A TrackSelection lists the tracks of a feed that one output carries, and those that it omits. It explains to viewers
 // and operators why the output lacks a track, or cannot start.
 type TrackSelection struct {
-	Feed    *Feed
+	Feed    *live.Feed
 	Output  string      // its name in messages
 	Carried []sdp.Media // video first
 	Omitted []sdp.Media
@@ -114,16 +115,16 @@ func (s *TrackSelection) Await(ctx context.Context, timeout time.Duration, start
 }
 
 // AwaitStart is like Await, for the Start method of a packager, which returns nil if the packager closes or its context
-// is done. It waits for at most KeyframeTimeout.
+// is done. It waits for at most live.KeyframeTimeout.
 func AwaitStart[T any](ctx context.Context, s *TrackSelection, start func(context.Context) *T) (first *T, err error) {
-	err = s.Await(ctx, KeyframeTimeout, func(ctx context.Context) bool {
+	err = s.Await(ctx, live.KeyframeTimeout, func(ctx context.Context) bool {
 		first = start(ctx)
 		return first != nil || ctx.Err() == nil
 	})
 	switch {
 	case first != nil || err != nil:
 		return first, err
-	case s.Feed.State() == Ended:
+	case s.Feed.State() == live.Ended:
 		return nil, refusal(proxy.OriginDown, time.Second, "the stream has ended")
 	}
 	return nil, refusal(proxy.MediaNotReady, time.Second, "the tracks have changed, or the packager has failed")

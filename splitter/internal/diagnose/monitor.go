@@ -1,4 +1,4 @@
-package live
+package diagnose
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"weir/proxy/moment"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/live"
 )
 
 // A TrackErrorReporter is a packager that knows why its tracks yield no frames.
@@ -28,7 +29,7 @@ const trackCheckInterval = time.Second
 // A Monitor is the output that records the problems of a feed's other outputs, for its status and the log. It also
 // finds tracks that become unusable while viewers play them.
 type Monitor struct {
-	feed         *Feed
+	feed         *live.Feed
 	problems     outputProblemLog
 	packagers    sync.Map // the keys are TrackErrorReporter
 	lastCheck    moment.Time
@@ -36,19 +37,19 @@ type Monitor struct {
 }
 
 var (
-	_ DiagnosticOutput = (*Monitor)(nil)
-	_ ResettableOutput = (*Monitor)(nil)
+	_ live.DiagnosticOutput = (*Monitor)(nil)
+	_ live.ResettableOutput = (*Monitor)(nil)
 )
 
-var monitors = OutputKind[*Monitor]{New: func(f *Feed) *Monitor { return &Monitor{feed: f} }}
+var monitors = live.OutputKind[*Monitor]{New: func(f *live.Feed) *Monitor { return &Monitor{feed: f} }}
 
 // MonitorOf returns the monitor of a feed.
-func MonitorOf(f *Feed) *Monitor { return monitors.Of(f) }
+func MonitorOf(f *live.Feed) *Monitor { return monitors.Of(f) }
 
-// Close implements Output.
+// Close implements live.Output.
 func (m *Monitor) Close(context.Context) {}
 
-// Reset implements ResettableOutput.
+// Reset implements live.ResettableOutput.
 func (m *Monitor) Reset() { m.problems.reset() }
 
 // Watch reports the errors of a running packager, until stop is called.
@@ -63,7 +64,7 @@ func (m *Monitor) TrackProblem() string {
 	return text
 }
 
-// Check implements DiagnosticOutput. It updates TrackProblem if that is due, and logs each cause once.
+// Check implements live.DiagnosticOutput. It updates TrackProblem if that is due, and logs each cause once.
 func (m *Monitor) Check(now time.Time) {
 	if now.Sub(m.lastCheck.Load()) < trackCheckInterval {
 		return
@@ -86,7 +87,7 @@ func (m *Monitor) Check(now time.Time) {
 	m.trackProblem.Store(problem)
 }
 
-// Problems implements DiagnosticOutput. The problem is the last reported one if it persists, and otherwise
+// Problems implements live.DiagnosticOutput. The problem is the last reported one if it persists, and otherwise
 // TrackProblem.
 func (m *Monitor) Problems() (problem string, warnings []string) {
 	if track := m.problems.blocked.Load(); track != nil {
