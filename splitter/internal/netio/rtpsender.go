@@ -4,10 +4,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/udp"
 	"weir/splitter/flow"
 )
 
@@ -18,7 +15,7 @@ type RTPSender struct {
 	Aborted func(cause error) // is called after a panic on a worker; it must not block
 
 	flow *flow.Flow
-	to   []trackAddrs // by track
+	to   RTPTarget
 
 	mu     sync.Mutex
 	batch  *DatagramBatch
@@ -27,16 +24,13 @@ type RTPSender struct {
 	pacing bool   // the start burst is being sent
 }
 
-// trackAddrs are the destinations of one track.
-type trackAddrs struct{ rtp, rtcp *net.UDPAddr }
-
 // NewRTPSender returns a stopped sender. The first track goes to the port of to, and each further track two ports
 // higher.
 func NewRTPSender(f *flow.Flow, tracks int, out *RTPSocketPair, to netip.AddrPort) *RTPSender {
 	o := &RTPSender{flow: f, batch: NewBatch(out)}
 	for i := range tracks {
 		port := int(to.Port()) + 2*i
-		o.to = append(o.to, trackAddrs{
+		o.to.Tracks = append(o.to.Tracks, TrackAddrs{
 			&net.UDPAddr{IP: to.Addr().AsSlice(), Port: port}, &net.UDPAddr{IP: to.Addr().AsSlice(), Port: port + 1},
 		})
 	}
@@ -71,30 +65,19 @@ func (o *RTPSender) Stop() {
 func (o *RTPSender) SendReports(reports [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for i, r := range reports {
-		if r != nil {
-			o.batch.AddRTCP(r, o.to[i].rtcp, netip.Addr{})
-		}
-	}
+	o.to.AddReports(o.batch, reports)
 	o.batch.Send()
 }
 
 // Pace sends the initial burst of cached packets slowly enough for network switches to buffer it. It returns when the
 // sender has reached the live edge or is stopped.
 func (o *RTPSender) Pace() {
-	tick := time.NewTicker(PaceInterval)
-	defer tick.Stop()
-	for o.paceOnce() {
-		<-tick.C
-	}
-}
-
-// paceOnce sends the next few packets of the initial burst from the cache, and reports whether more remain.
-func (o *RTPSender) paceOnce() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.pacing = o.leave != nil && o.send(PacePackets)
-	return o.pacing
+	Pace(nil, func() bool {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.pacing = o.leave != nil && o.send(PacePackets)
+		return !o.pacing
+	})
 }
 
 // Flush implements flow.Receiver.
@@ -114,28 +97,13 @@ func (o *RTPSender) send(n int) (left bool) {
 	}
 	o.reader.CatchUp()
 	defer o.batch.Send()
-	for range n {
-		pkt, ch, needsRewrite := o.reader.Next()
-		if needsRewrite {
-			pkt = o.batch.Copy(pkt)
-			o.reader.Restamp(pkt)
-		}
-		switch {
-		case pkt == nil:
-			return false
-		case ch%2 == 1:
-			o.batch.AddRTCP(pkt, o.to[ch/2].rtcp, netip.Addr{})
-		case len(pkt) > udp.MaxPayload || !rtp.Valid(pkt):
-			o.batch.CountTooLong()
-		default:
-			o.batch.AddRTP(pkt, o.to[ch/2].rtp, netip.Addr{})
-			o.Sent(len(pkt))
-		}
+	if bytes, _ := o.to.AddPackets(o.batch, &o.reader, n); bytes > 0 {
+		o.Sent(bytes)
 	}
 	return o.reader.More()
 }
 
 // Ports returns the destination ports of a track.
 func (o *RTPSender) Ports(track int) (rtp, rtcp int) {
-	return o.to[track].rtp.Port, o.to[track].rtcp.Port
+	return o.to.Tracks[track].RTP.Port, o.to.Tracks[track].RTCP.Port
 }

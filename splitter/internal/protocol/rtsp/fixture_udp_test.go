@@ -42,8 +42,8 @@ func newUDPFixture(t *testing.T, addr string) *udpFixture {
 	r.session.udp = newUDPTarget(2)
 	for i := range 2 {
 		r.session.setUp(i, 2*i)
-		r.rtp[i], r.session.udp.rtp[i] = listenLoopback(t)
-		r.rtcp[i], r.session.udp.rtcp[i] = listenLoopback(t)
+		r.rtp[i], r.session.udp.to.Tracks[i].RTP = listenLoopback(t)
+		r.rtcp[i], r.session.udp.to.Tracks[i].RTCP = listenLoopback(t)
 	}
 	t.Cleanup(func() { r.session.stop(stateEnded); r.waitPacer(t) })
 	return r

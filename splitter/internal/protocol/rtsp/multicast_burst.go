@@ -24,22 +24,15 @@ func (u *udpTarget) sendUnicastBurst(s *liveSession, reports [][]byte, stop chan
 		return
 	}
 	u.addReports(b, reports)
-	tick := time.NewTicker(netio.PaceInterval)
-	defer tick.Stop()
-	for began := time.Now(); ; {
+	began := time.Now()
+	netio.Pace(stop, func() bool {
 		caughtUp, stopped := u.burstOnce(b, stop)
-		if stopped {
-			return
-		}
 		if caughtUp && time.Since(began) > joinDelay {
 			u.halt()
-			return
+			return true
 		}
-		select {
-		case <-stop:
-		case <-tick.C:
-		}
-	}
+		return stopped
+	})
 }
 
 func (u *udpTarget) burstOnce(b *netio.DatagramBatch, stop chan struct{}) (caughtUp, stopped bool) {

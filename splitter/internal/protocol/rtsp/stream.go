@@ -86,7 +86,7 @@ func (r streamResolver) join(ctx context.Context, of *rtsp.Session, t rtsp.Track
 	s := newLiveSession(f, of.Conn().Out.(*connWriter), of, ticket)
 	if t.RTP != nil {
 		s.udp = newUDPTarget(len(s.channels))
-		s.udp.from = s.conn.DialedAddr()
+		s.udp.to.From = s.conn.DialedAddr()
 	}
 	if t.Group != nil {
 		err = f.group.join(s)

@@ -2,36 +2,30 @@ package rtsp
 
 import (
 	"net"
-	"net/netip"
 	"sync"
-	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/udp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/netio"
 )
 
 // A udpTarget sends one session's media over UDP.
 type udpTarget struct {
-	from netip.Addr // the source address: the one that the viewer dialed
-
-	mu        sync.Mutex
-	rtp, rtcp []*net.UDPAddr // by track; nil if the track is not set up
-	s         *liveSession   // nil while it does not play
-	pacing    bool           // its own goroutine is sending the start burst
-	stop      chan struct{}  // closed to end the pacing
+	mu     sync.Mutex
+	to     netio.RTPTarget // from the address that the viewer dialed
+	s      *liveSession    // nil while it does not play
+	pacing bool            // its own goroutine is sending the start burst
+	stop   chan struct{}   // closed to end the pacing
 }
 
 func newUDPTarget(tracks int) *udpTarget {
-	return &udpTarget{rtp: make([]*net.UDPAddr, tracks), rtcp: make([]*net.UDPAddr, tracks)}
+	return &udpTarget{to: netio.RTPTarget{Tracks: make([]netio.TrackAddrs, tracks)}}
 }
 
 // setUp sets a track's destination. It locks, because the pacing of an earlier PLAY may still be running.
 func (u *udpTarget) setUp(track int, rtp, rtcp *net.UDPAddr) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.rtp[track], u.rtcp[track] = rtp, rtcp
+	u.to.Tracks[track] = netio.TrackAddrs{RTP: rtp, RTCP: rtcp}
 }
 
 // start sends the cached packets that a new viewer gets first, paced by a goroutine of their own. The fan-out workers
@@ -62,14 +56,7 @@ func (u *udpTarget) pace(s *liveSession, reports [][]byte, stop <-chan struct{})
 	}()
 	u.addReports(b, reports)
 	s.joinFlow(u) // the workers skip it while pacing is set
-	tick := time.NewTicker(netio.PaceInterval)
-	defer tick.Stop()
-	for !u.paceOnce(b, stop) {
-		select {
-		case <-stop:
-		case <-tick.C:
-		}
-	}
+	netio.Pace(stop, func() bool { return u.paceOnce(b, stop) })
 }
 
 // paceOnce sends the next few packets of the initial burst from the cache, and reports whether the burst is finished or
@@ -89,11 +76,7 @@ func (u *udpTarget) paceOnce(b *netio.DatagramBatch, stop <-chan struct{}) (done
 func (u *udpTarget) addReports(b *netio.DatagramBatch, reports [][]byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for i, r := range reports {
-		if u.rtcp[i] != nil && r != nil {
-			b.AddRTCP(r, u.rtcp[i], u.from)
-		}
-	}
+	u.to.AddReports(b, reports)
 }
 
 // halt stops sending. A packet that is already in a batch is still sent.
@@ -140,25 +123,10 @@ func (u *udpTarget) addPackets(b *netio.DatagramBatch, n int) bool {
 	if !s.Ready() {
 		return true
 	}
-	for range n {
-		pkt, ch, needsRewrite := s.next()
-		if needsRewrite {
-			pkt = b.Copy(pkt)
-			s.Restamp(pkt)
-		}
-		switch {
-		case pkt == nil:
-			return true
-		case ch%2 == 1:
-			b.AddRTCP(pkt, u.rtcp[ch/2], u.from)
-		case len(pkt) > udp.MaxPayload || !rtp.Valid(pkt):
-			b.CountTooLong()
-			continue
-		default:
-			b.AddRTP(pkt, u.rtp[ch/2], u.from)
-		}
-		s.meter.Sent(len(pkt))
-		s.conn.Sent(len(pkt))
+	rtpBytes, rtcpBytes := u.to.AddPackets(b, &s.Reader, n)
+	if bytes := rtpBytes + rtcpBytes; bytes > 0 {
+		s.meter.Sent(bytes)
+		s.conn.Sent(bytes)
 	}
 	return !s.More()
 }

@@ -162,7 +162,7 @@ func TestSenderReportsUseRTCPPort(t *testing.T) {
 func TestTooLongForUDP(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
-	r.session.udp.rtp[1] = nil
+	r.session.udp.to.Tracks[1].RTP = nil
 	r.cam.SendFrame(true, 1, time.Now())
 	r.play()
 	readDatagram(r.rtp[0])
@@ -318,15 +318,16 @@ func TestUDPLeavesFromDialedAddress(t *testing.T) {
 		t.Skip("needs a second loopback address")
 	}
 	r := newUDPFixture(t, ":0")
-	r.session.udp.from = netip.MustParseAddr("127.0.0.2")
+	r.session.udp.to.From = netip.MustParseAddr("127.0.0.2")
 	r.cam.SendFrame(true, 3, time.Now())
 	r.play()
 	proxytest.WaitFor(t, "start burst sent", func() bool { return r.session.meter.Bytes() > 0 })
 	r.feed.Flow.End(time.Now())
 	for _, c := range []*net.UDPConn{r.rtp[0], r.rtcp[0]} {
 		c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
-		if _, from, err := c.ReadFromUDPAddrPort(make([]byte, 2048)); err != nil || from.Addr() != r.session.udp.from {
-			t.Errorf("datagram from %v, %v; want %v", from, err, r.session.udp.from)
+		_, from, err := c.ReadFromUDPAddrPort(make([]byte, 2048))
+		if err != nil || from.Addr() != r.session.udp.to.From {
+			t.Errorf("datagram from %v, %v; want %v", from, err, r.session.udp.to.From)
 		}
 	}
 }
@@ -334,7 +335,7 @@ func TestUDPLeavesFromDialedAddress(t *testing.T) {
 func TestNearVODLeavesFromDialedAddress(t *testing.T) {
 	r := newUDPFixture(t, "127.0.0.1:0")
 	v := &vodSession{conn: r.conn, meter: r.session.meter, udp: true}
-	if got, want := v.session(r.feed).udp.from, netip.MustParseAddr("127.0.0.1"); got != want {
+	if got, want := v.session(r.feed).udp.to.From, netip.MustParseAddr("127.0.0.1"); got != want {
 		t.Errorf("a channel's datagrams leave from %v, want %v", got, want)
 	}
 }

@@ -95,7 +95,7 @@ func (v *vodSession) session(f *liveStream) *liveSession {
 	s.meter.Since = v.meter.Since
 	if v.udp {
 		s.udp = newUDPTarget(len(s.channels))
-		s.udp.from = v.conn.DialedAddr()
+		s.udp.to.From = v.conn.DialedAddr()
 	}
 	for _, t := range v.tracks {
 		if v.udp {
