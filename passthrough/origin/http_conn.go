@@ -46,7 +46,7 @@ type httpConn struct {
 	isTLS     bool
 	limited   io.LimitedReader // of stream; limits a response header
 	r         *bufio.Reader    // of limited
-	request   []byte
+	request   bytes.Buffer
 	idleSince time.Time // zero for a new connection
 }
 
@@ -96,9 +96,12 @@ func (c *httpConn) roundTrip(req *http.Request, arm armFunc) (*http.Response, er
 	case res.ContentLength < 0:
 		b.decoded = res.Body
 	}
+	b.left = res.ContentLength
+	isPlainSocket := c.raw != nil && !c.isTLS
 	// An ICYConn may hold bytes of a response that it has changed to HTTP/1.0.
-	b.left, b.canSplice = res.ContentLength, b.decoded == nil && c.raw != nil && !c.isTLS && res.ProtoAtLeast(1, 1)
-	if res.Body = b; !b.IsBuffered() {
+	b.canSplice = b.decoded == nil && isPlainSocket && res.ProtoAtLeast(1, 1)
+	res.Body = b
+	if !b.IsBuffered() {
 		b.watch(b.ctx)
 	}
 	return res, nil
@@ -106,10 +109,11 @@ func (c *httpConn) roundTrip(req *http.Request, arm armFunc) (*http.Response, er
 
 // exchange calls watch before any wait that may be longer than quickWait.
 func (c *httpConn) exchange(req *http.Request, watch func()) (res *http.Response, err error) {
-	if cap(c.request) > 2*maxQuickRequest {
-		c.request = nil
+	if c.request.Cap() > 2*maxQuickRequest {
+		c.request = bytes.Buffer{}
 	}
-	if c.request, err = appendRequest(c.request[:0], req); err != nil {
+	c.request.Reset()
+	if err := req.Write(&c.request); err != nil {
 		return nil, err
 	}
 	c.limited.N = maxResponseHeader
@@ -131,11 +135,13 @@ func (c *httpConn) send(watch func()) error {
 	if err := c.writeRequest(watch); err != nil {
 		return err
 	}
-	if _, err := c.r.Peek(1); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) || c.hasFinalHeader() {
+	_, err := c.r.Peek(1)
+	hasFailed := err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+	if hasFailed || c.hasFinalHeader() {
 		return err
 	}
 	watch()
-	_, err := c.r.Peek(1)
+	_, err = c.r.Peek(1)
 	return err
 }
 
@@ -143,7 +149,7 @@ func (c *httpConn) send(watch func()) error {
 // or sets the read deadline to quickWait.
 func (c *httpConn) writeRequest(watch func()) error {
 	write := func() error {
-		_, err := c.stream.Write(c.request)
+		_, err := c.stream.Write(c.request.Bytes())
 		return err
 	}
 	switch isReused := !c.idleSince.IsZero(); {
@@ -152,7 +158,7 @@ func (c *httpConn) writeRequest(watch func()) error {
 	case !isReused || c.raw == nil:
 		watch()
 		return write()
-	case len(c.request) <= maxQuickRequest:
+	case c.request.Len() <= maxQuickRequest:
 		c.stream.SetReadDeadline(time.Now().Add(quickWait)) //nolint:errcheck // the read reports it
 		// On a busy machine, the deadline may pass before the request is written.
 		if err := tcp.SendIfQuiet(c.raw, write); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -172,9 +178,6 @@ func (c *httpConn) hasFinalHeader() bool {
 
 // readFinalResponse reads responses up to the first that is not 1xx, and passes the others to the request's trace.
 func (c *httpConn) readFinalResponse(req *http.Request) (*http.Response, error) {
-	if res := readPlainResponse(c.r, req); res != nil {
-		return res, nil
-	}
 	for {
 		res, err := http.ReadResponse(c.r, req)
 		switch {
@@ -247,7 +250,8 @@ func (b *httpConnBody) ReadToPipe(p *tcp.Pipe) (int, error) {
 
 // advance accounts for a read from a body with a Content-Length. It returns io.EOF together with the last bytes.
 func (b *httpConnBody) advance(n int, err error) (int, error) {
-	switch b.left -= int64(n); {
+	b.left -= int64(n)
+	switch {
 	case b.left == 0:
 		b.err = b.end(io.EOF)
 	case err == io.EOF:

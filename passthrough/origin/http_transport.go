@@ -154,7 +154,9 @@ func (t *syncTransport) runDial(ctx context.Context, d *pendingDial) {
 func (t *syncTransport) setPending(d *pendingDial, isPending bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.dials[d] = struct{}{}; !isPending {
+	if isPending {
+		t.dials[d] = struct{}{}
+	} else {
 		delete(t.dials, d)
 	}
 }
