@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+
+	"weir/passthrough/internal/httpclient"
 )
 
 // BenchmarkMiss measures origin selection for a file and for a segment, without the network. The cost should be the
@@ -40,7 +42,7 @@ func missAmong(b *testing.B, n int, path string) {
 }
 
 // An instantTransport is an HTTP transport that responds without any I/O.
-type instantTransport struct{ originTransport }
+type instantTransport struct{ httpclient.Transport }
 
 func (instantTransport) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: 200, Header: http.Header{}, Body: http.NoBody}, nil

@@ -13,7 +13,6 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/forward"
 	"weir/proxy/moment"
 	"weir/proxy/tcp"
 )
@@ -251,30 +250,6 @@ func (b *Balancer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	return c, err
 }
 
-// dialHTTP opens a plaintext connection for the origin's HTTP transport.
-func (b *Balancer) dialHTTP(ctx context.Context, o *origin) (net.Conn, error) {
-	c, err := b.connect(ctx, o)
-	if err != nil {
-		return nil, err
-	}
-	return &forward.ICYConn{Conn: tcp.Of(c)}, nil
-}
-
-// dialHTTPS opens a TLS connection for the origin's HTTP transport.
-func (b *Balancer) dialHTTPS(ctx context.Context, o *origin) (net.Conn, error) {
-	c, err := b.connect(ctx, o)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
-	defer cancel()
-	secure, err := handshake(ctx, c, o.TLSConfig())
-	if err != nil {
-		return nil, err
-	}
-	return &forward.ICYConn{Conn: secure}, nil
-}
-
 // handshake performs a TLS client handshake on c, and closes c if it fails.
 func handshake(ctx context.Context, c net.Conn, cfg *tls.Config) (net.Conn, error) {
 	secure := tls.Client(c, cfg)
@@ -283,4 +258,18 @@ func handshake(ctx context.Context, c net.Conn, cfg *tls.Config) (net.Conn, erro
 		return nil, err
 	}
 	return secure, nil
+}
+
+// dialHTTP opens a connection for the origin's HTTP transport.
+func (b *Balancer) dialHTTP(ctx context.Context, o *origin) (net.Conn, error) {
+	c, err := b.connect(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	if !o.IsTLS() {
+		return tcp.Of(c), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
+	defer cancel()
+	return handshake(ctx, c, o.TLSConfig())
 }

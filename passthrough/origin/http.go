@@ -6,9 +6,12 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/forward"
 )
 
 // RoundTrip implements [proxy.Upstream]. It tries the candidates in order until one responds.
@@ -24,18 +27,18 @@ import (
 // The response headers must arrive within the timeout that package forward stores in the request's context. After that,
 // GET and HEAD move to the next origin, and other methods fail with OriginSlow. Only the context limits the total time.
 func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
-	body := newRetryableBody(req.Body)
+	body := httpclient.NewRetryableBody(req.Body)
 	res, err := b.tryOrigins(req, body)
-	body.release(err == nil)
+	body.Release(err == nil)
 	return res, err
 }
 
-func (b *Balancer) tryOrigins(req *http.Request, body *retryableBody) (*http.Response, error) {
+func (b *Balancer) tryOrigins(req *http.Request, body *httpclient.RetryableBody) (*http.Response, error) {
 	q := selectionCriteria{
 		http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path), origin: req.URL.Host,
 	}
 	rr := &retryableRequest{b: b, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now()}
-	if body.isEmpty() { // a request with a body cannot safely be duplicated
+	if body.IsEmpty() { // a request with a body cannot safely be duplicated
 		rr.pool = b.failoverPool(q, req)
 		rr.stream = b.newStreamRequest(rr.pool, q, req)
 	}
@@ -57,7 +60,7 @@ func (b *Balancer) tryOrigins(req *http.Request, body *retryableBody) (*http.Res
 		switch {
 		case err == nil && !last && rr.seeksOtherVersion(res):
 			rr.keepFallback(res)
-		case err == nil && !last && shouldRetry(req, res) && (body.isEmpty() || req.GetBody != nil):
+		case err == nil && !last && shouldRetry(req, res) && (body.IsEmpty() || req.GetBody != nil):
 			rr.log.failed = append(rr.log.failed, o)
 			rr.keepFallback(res)
 		case err == nil && rr.discardIfWorse(res):
@@ -82,18 +85,9 @@ func (b *Balancer) otherOrigins(q selectionCriteria, o *origin) []*origin {
 	return slices.DeleteFunc(slices.Clone(others), func(other *origin) bool { return other == o })
 }
 
-// A headerTimeout limits the wait for an origin's response headers.
-type headerTimeout struct {
-	soft      time.Duration             // time until onExpiry runs; 0 disables it
-	onExpiry  func() (end, blamed bool) // decides whether to abort and blame the origin; nil aborts
-	blameless bool                      // a timeout does not count against the origin
-
-	hard time.Duration // time until the request is aborted regardless; 0 disables it
-}
-
 // send sends one request to one origin. The request counts toward the origin's load until the response body is fully
 // read, fails or is closed.
-func (b *Balancer) send(o *origin, out *http.Request, w headerTimeout) (*http.Response, error) {
+func (b *Balancer) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
 	if o.HasCredentials() {
 		if _, err := b.beginLogin(out.URL.Path, o); err != nil {
 			if out.Body != nil {
@@ -102,24 +96,15 @@ func (b *Balancer) send(o *origin, out *http.Request, w headerTimeout) (*http.Re
 			return nil, err
 		}
 	}
-	viewer := out.Context()
-	e := &inflightRequest{ctx: viewer, timeout: w, start: time.Now(), release: o.acquire()}
-	defer e.disarm()
-	if out.Body != nil && w.hard > 0 {
-		e.arm()
-		out.Body = &uploadBody{out.Body, e.hardTimer}
-	}
 	o.awaitingHeader.Add(1)
-	res, err := roundTrip(o.http, out, e.arm)
+	res, err := httpclient.Send(o.http, out, w, o.acquire())
 	o.awaitingHeader.Add(-1)
 	if err != nil {
-		e.end()
-		return nil, b.reportError(viewer, o, e.wrapErr(err))
+		return nil, b.reportError(out.Context(), o, err)
 	}
 	if code := res.StatusCode; o.HasCredentials() && (code == http.StatusUnauthorized || code < http.StatusBadRequest) {
 		b.finishLogin(o, out.URL.Path, code != http.StatusUnauthorized)
 	}
-	res.Body = e.wrapBody(res.Body)
 	o.RewriteLocation(res.Header, out.Host)
 	return res, nil
 }
@@ -129,7 +114,8 @@ func (b *Balancer) send(o *origin, out *http.Request, w headerTimeout) (*http.Re
 func (b *Balancer) reportError(viewer context.Context, o *origin, err error) error {
 	var dial *dialError
 	var refused *proxy.Refusal
-	if viewer.Err() == nil && !errors.As(err, &dial) && !errors.As(err, &refused) && !errors.Is(err, errHedged) {
+	isExcused := errors.As(err, &dial) || errors.As(err, &refused) || errors.Is(err, httpclient.ErrHedged)
+	if viewer.Err() == nil && !isExcused {
 		b.recordFailure(o, err)
 	}
 	return err
@@ -159,4 +145,19 @@ func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 		out.URL.User = nil
 	}
 	return out
+}
+
+// slowRequestFactor multiplies the header timeout for requests that are slow by design: a blocking playlist reload
+// waits up to three target durations, and an upload needs processing time. It also limits the total time of all
+// attempts.
+const slowRequestFactor = 3
+
+// headerTimeoutOf returns the time allowed for the response headers of req. Zero means that only the request's context
+// applies.
+func headerTimeoutOf(req *http.Request, body *httpclient.RetryableBody) time.Duration {
+	limit := forward.HeaderTimeout(req.Context())
+	if !body.IsEmpty() || strings.Contains(req.URL.RawQuery, blockingPrefix+"msn=") {
+		limit *= slowRequestFactor
+	}
+	return limit
 }

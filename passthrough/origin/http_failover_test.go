@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy/proxytest"
 )
 
@@ -237,7 +238,7 @@ func TestHangingRequestsDoNotPreventEjection(t *testing.T) {
 		o.sessions = 300
 		o.awaitingHeader.Store(hanging)
 		for range health.MaxFailures {
-			b.recordFailure(o, errStalled)
+			b.recordFailure(o, httpclient.ErrStalled)
 		}
 		if s := status(b)[0].State; s != want {
 			t.Errorf("%d of 300 hang: %s, want %s", hanging, s, want)
@@ -279,7 +280,7 @@ func TestBrokenPlaylist(t *testing.T) {
 	}
 	for _, part := range []string{"", "#EXT", "#EXTM3U\n#EXT-X-VERSION:3\n"} {
 		f(part, false, 0)
-		f(part, true, minStallTimeout)
+		f(part, true, httpclient.MinStallTimeout)
 	}
 }
 

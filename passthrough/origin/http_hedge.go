@@ -8,31 +8,12 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 )
 
-const (
-	// A request is hedged after hedgeFactor times the origin's typical latency, but no sooner than minHedgeDelay. Lower
-	// values duplicate requests on every hiccup; higher ones keep viewers waiting for a stalled origin.
-	minHedgeDelay = time.Second
-	hedgeFactor   = 5
-	// budgetPollInterval is how often a hedged request rechecks an exhausted retry budget.
-	budgetPollInterval = 250 * time.Millisecond
-)
-
-// A peakLatencyEstimator is a decaying maximum of recent latencies. A larger sample takes effect at once and decays
-// over a few dozen smaller ones. Concurrent updates may be lost.
-type peakLatencyEstimator struct{ ns atomic.Int64 }
-
-func (e *peakLatencyEstimator) observe(d time.Duration) {
-	old := e.ns.Load()
-	e.ns.Store(max(int64(d), old-old/32))
-}
-
-// threshold returns the latency above which a request counts as slow, between minHedgeDelay and limit.
-func (e *peakLatencyEstimator) threshold(limit time.Duration) time.Duration {
-	return min(max(minHedgeDelay, hedgeFactor*time.Duration(e.ns.Load())), limit)
-}
+// budgetPollInterval is how often a hedged request rechecks an exhausted retry budget.
+const budgetPollInterval = 250 * time.Millisecond
 
 // A hedgedRequest sends a slow request to other origins while the first attempt continues. The first good response
 // wins, and the other attempt is canceled. Only safe methods are hedged (RFC 9110 §9.2.1), and only within the pool's
@@ -88,13 +69,13 @@ func (r originResponse) close() {
 // timeout.
 func (rr *retryableRequest) sendHedged(o *origin, others []*origin) (*origin, *http.Response, error) {
 	if rr.fallback != nil && responseRank(rr.fallback) == rankSuccess {
-		rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
+		rr.timeout = httpclient.HeaderTimeout{Soft: rr.b.opts.Timeout}
 		res, err := rr.attempt(o)
 		return o, res, err
 	}
 	h := rr.newHedge(o, others)
 	if h == nil {
-		rr.timeout = headerTimeout{}
+		rr.timeout = httpclient.HeaderTimeout{}
 		res, err := rr.attempt(o)
 		return o, res, err
 	}
@@ -105,14 +86,14 @@ func (rr *retryableRequest) sendHedged(o *origin, others []*origin) (*origin, *h
 // newHedge prepares a hedgedRequest and sets rr.timeout, so that the hedge starts when o's response headers are late.
 // It returns nil if the request must not be hedged.
 func (rr *retryableRequest) newHedge(o *origin, others []*origin) *hedgedRequest {
-	if rr.pool == nil || len(others) == 0 || !rr.body.isEmpty() || rr.req.Header.Get("Upgrade") != "" {
+	if rr.pool == nil || len(others) == 0 || !rr.body.IsEmpty() || rr.req.Header.Get("Upgrade") != "" {
 		return nil
 	}
 	s, limit := rr.stream, rr.b.opts.Timeout
-	late := o.headerLatency.threshold(limit)
+	late := o.headerLatency.Threshold(limit)
 	switch {
 	case s == nil: // not a streaming request, so it may be slow by design
-		late = o.headerLatency.threshold(time.Hour)
+		late = o.headerLatency.Threshold(time.Hour)
 	case s.blocking && s.progress.target == 0:
 		return nil
 	case s.blocking: // a blocking reload is held for about one target duration
@@ -124,7 +105,7 @@ func (rr *retryableRequest) newHedge(o *origin, others []*origin) *hedgedRequest
 	if s != nil && s.blocking {
 		h.blameAfter = limit
 	}
-	rr.timeout = headerTimeout{soft: late, onExpiry: h.run}
+	rr.timeout = httpclient.HeaderTimeout{Soft: late, OnExpiry: h.run}
 	return h
 }
 
@@ -155,9 +136,9 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 		others = h.others[:1]
 	}
 	for i, o := range others {
-		w := headerTimeout{blameless: true}
+		w := httpclient.HeaderTimeout{Blameless: true}
 		if i < len(others)-1 { // the last origin gets no timeout
-			w.soft = max(h.attemptTimeout, o.headerLatency.threshold(time.Hour))
+			w.Soft = max(h.attemptTimeout, o.headerLatency.Threshold(time.Hour))
 		}
 		if i > 0 && h.parent.isExpired() || !h.awaitBudget() {
 			break
@@ -165,7 +146,7 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 		began := time.Now()
 		if res := h.send(o, w); res != nil {
 			return h.commit(originResponse{o, res}),
-				time.Since(h.start) >= max(h.blameAfter, hedgeFactor*time.Since(began))
+				time.Since(h.start) >= max(h.blameAfter, httpclient.HedgeFactor*time.Since(began))
 		}
 	}
 	if h.fallback.res == nil {
@@ -202,7 +183,7 @@ func (h *hedgedRequest) awaitBudget() bool {
 
 // send sends one hedge to o and returns the response if it is good. Otherwise it returns nil and keeps the best error
 // response as the fallback.
-func (h *hedgedRequest) send(o *origin, w headerTimeout) *http.Response {
+func (h *hedgedRequest) send(o *origin, w httpclient.HeaderTimeout) *http.Response {
 	out := h.parent.b.originRequest(h.parent.req, o).WithContext(h.hedgeCtx.ctx)
 	out.Body = nil
 	h.parent.dropSkipDirective(o, out)

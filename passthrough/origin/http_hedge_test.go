@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/httpclient"
 )
 
 // hedgingBalancer returns a balancer with two origins, of which the second responds immediately, and a directory that
@@ -77,7 +78,7 @@ func TestHungFileOriginIsHedged(t *testing.T) {
 			if d != 0 {
 				late++
 			}
-			if d != 0 && d != minHedgeDelay {
+			if d != 0 && d != httpclient.MinHedgeDelay {
 				t.Errorf("took %v", d)
 			}
 		}
@@ -174,11 +175,12 @@ func TestHedgesAreBounded(t *testing.T) {
 		b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
 		b.streams.credit(b.table.pools[0], -retryBurst, time.Now())
 		b.streams.credit(b.table.pools[0], -1, time.Now())
-		if d := latency(t, b, "GET", dir+"/seg7.ts"); d < minHedgeDelay || d > minHedgeDelay+2*budgetPollInterval {
+		d := latency(t, b, "GET", dir+"/seg7.ts")
+		if d < httpclient.MinHedgeDelay || d > httpclient.MinHedgeDelay+2*budgetPollInterval {
 			t.Errorf("took %v", d) // the budget has refilled in the meantime
 		}
 		b.streams.credit(b.table.pools[0], -5*retryRate, time.Now()) // five seconds' worth of tokens
-		d := latency(t, b, "GET", dir+"/seg7.ts")
+		d = latency(t, b, "GET", dir+"/seg7.ts")
 		if d < 4*time.Second || d > 6*time.Second {
 			t.Errorf("took %v, want that it waits for the budget", d)
 		}
@@ -187,9 +189,9 @@ func TestHedgesAreBounded(t *testing.T) {
 		for i := range cap(went) {
 			go func() { went <- latency(t, b, "GET", fmt.Sprintf("%s/seg%d.ts", dir, i)) }()
 		}
-		b.recordFailure(b.all()[0], errStalled) // third consecutive failure
+		b.recordFailure(b.all()[0], httpclient.ErrStalled) // third consecutive failure
 		for range cap(went) {
-			if d := <-went; d > minHedgeDelay+2*budgetPollInterval {
+			if d := <-went; d > httpclient.MinHedgeDelay+2*budgetPollInterval {
 				t.Errorf("took %v though the origin has been found out", d)
 			}
 		}
@@ -242,7 +244,7 @@ func TestHedgeWithTheEjected(t *testing.T) {
 		for range health.MaxFailures {
 			b.recordFailure(b.all()[1], errServerFailure)
 		}
-		if d := latency(t, b, "GET", dir+"/7.ts"); d != minHedgeDelay {
+		if d := latency(t, b, "GET", dir+"/7.ts"); d != httpclient.MinHedgeDelay {
 			t.Errorf("took %v", d)
 		}
 		closeIdle(b)
@@ -261,30 +263,10 @@ func TestHedgeWhileDialing(t *testing.T) {
 			}
 			return dial(ctx, network, addr)
 		}
-		if d := latency(t, b, "GET", dir+"/7.ts"); d != minHedgeDelay {
+		if d := latency(t, b, "GET", dir+"/7.ts"); d != httpclient.MinHedgeDelay {
 			t.Errorf("took %v", d)
 		}
 		wantSessionsReleased(t, b)
 		closeIdle(b)
 	})
-}
-
-func TestLatencyEstimate(t *testing.T) {
-	f := func(limit, want time.Duration, elapsed ...time.Duration) {
-		t.Helper()
-		var u peakLatencyEstimator
-		for _, d := range elapsed {
-			u.observe(d)
-		}
-		if got := u.threshold(limit); got != want {
-			t.Errorf("%v: late after %v, want %v", elapsed, got, want)
-		}
-	}
-	f(3*time.Second, time.Second)
-	f(3*time.Second, time.Second, 100*time.Millisecond)
-	f(3*time.Second, 2*time.Second, 100*time.Millisecond, 400*time.Millisecond)
-	f(3*time.Second, 3*time.Second, 5*time.Second)
-	f(500*time.Millisecond, 500*time.Millisecond)
-	many := make([]time.Duration, 100)
-	f(3*time.Second, time.Second, append([]time.Duration{3 * time.Second}, many...)...)
 }

@@ -101,8 +101,8 @@ func liveBalancer(t testing.TB, b *Balancer, origins ...*liveOrigin) *Balancer {
 // withLongTimeouts raises b's latency estimates, so that a slow machine triggers no hedges or stall timeouts.
 func withLongTimeouts(b *Balancer) *Balancer {
 	for _, o := range b.all() {
-		o.headerLatency.observe(time.Hour)
-		o.bodyLatency.observe(time.Hour)
+		o.headerLatency.Observe(time.Hour)
+		o.bodyLatency.Observe(time.Hour)
 	}
 	return b
 }

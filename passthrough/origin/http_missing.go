@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"weir/passthrough/internal/httpclient"
 )
 
 const (
@@ -100,9 +102,9 @@ func (rr *retryableRequest) untried(origins []*origin, limit int) []*origin {
 // That response can still be served, so sendExtra waits only as long as the dial timeout, or longer for an LL-HLS
 // blocking playlist reload.
 func (rr *retryableRequest) sendExtra(o *origin) (*http.Response, error) {
-	rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
+	rr.timeout = httpclient.HeaderTimeout{Soft: rr.b.opts.Timeout}
 	if rr.stream.blocking {
-		rr.timeout.soft = maxStallTimeout
+		rr.timeout.Soft = httpclient.MaxStallTimeout
 	}
 	return rr.attempt(o)
 }

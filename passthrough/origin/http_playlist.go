@@ -1,15 +1,14 @@
 package origin
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/playlist"
 )
@@ -46,9 +45,9 @@ func (rr *retryableRequest) scanResponse(o *origin, out *http.Request, res *http
 	timeout := time.Duration(0)
 	switch {
 	case watched && rr.stream.blocking: // the origin may send the headers early and hold back the body
-		timeout = maxStallTimeout
+		timeout = httpclient.MaxStallTimeout
 	case watched:
-		timeout = min(max(minStallTimeout, stallFactor*time.Duration(o.bodyLatency.ns.Load())), maxStallTimeout)
+		timeout = httpclient.StallTimeout(o.bodyLatency.Peak(), 0)
 	default: // the viewer is still waiting for the response headers
 		timeout = rr.hardTimeout
 	}
@@ -67,64 +66,6 @@ func canCompare(res *http.Response) bool {
 	return res.StatusCode == http.StatusOK && res.ContentLength <= maxScannedBytes && h.Get("Set-Cookie") == "" &&
 		slices.Contains([]string{"", "identity"}, strings.ToLower(h.Get("Content-Encoding"))) &&
 		!strings.Contains(strings.ToLower(h.Get("Cache-Control")), "private")
-}
-
-// readPlaylist replaces the body of res with a playlistBody if it is a media playlist of at most maxScannedBytes.
-// Otherwise the body's content is unchanged. If timeout is not zero, a read that blocks for that long fails.
-func readPlaylist(res *http.Response, timeout time.Duration) error {
-	src, ok := res.Body.(*inflightBody)
-	if !ok {
-		return nil
-	}
-	inner := src.ReadCloser
-	watch := &timeoutReader{Reader: inner, timeout: timeout}
-	if timeout > 0 {
-		watch.request = src.inflightRequest
-	}
-	r := bufio.NewReaderSize(watch, playlist.HeadSize)
-	head, err := r.Peek(playlist.HeadSize)
-	if err != nil && err != io.EOF {
-		src.end()
-		return src.wrapErr(err)
-	}
-	src.ReadCloser = prefixedBody{r, inner}
-	if !playlist.IsHLS(head) {
-		watch.request = nil
-		return nil
-	}
-	text, err := io.ReadAll(io.LimitReader(src, maxScannedBytes+1))
-	if err != nil {
-		return err
-	}
-	s, ok := scanPlaylist(text)
-	if len(text) > maxScannedBytes || !ok {
-		watch.request = nil
-		src.ReadCloser = prefixedBody{io.MultiReader(bytes.NewReader(text), r), inner}
-		return nil
-	}
-	src.Close() //nolint:errcheck // already read to the end
-	res.Body = &playlistBody{bytes.NewReader(text), s, text}
-	return nil
-}
-
-// A prefixedBody is a response body that first replays bytes that were read ahead.
-type prefixedBody struct {
-	io.Reader
-	io.Closer
-}
-
-// A timeoutReader aborts its request when a single read takes too long.
-type timeoutReader struct {
-	io.Reader
-	request *inflightRequest // nil disables the timeout
-	timeout time.Duration
-}
-
-func (r *timeoutReader) Read(p []byte) (int, error) {
-	if r.request != nil {
-		defer time.AfterFunc(r.timeout, r.request.timeOut).Stop()
-	}
-	return r.Reader.Read(p)
 }
 
 // maxTargetDuration caps a playlist's target duration, so that a bogus value cannot keep a stale playlist in use for
@@ -185,3 +126,25 @@ var (
 	perViewerParams = proxy.QueryFilter{"_hls_*", "token", "jwt", "sig", "signature", "hmac", "exp", "expires",
 		"hdnts", "hdnea", "hdntl", "policy", "key-pair-id"}
 )
+
+// readPlaylist replaces the body of res with a playlistBody if it is a media playlist of at most maxScannedBytes.
+// Otherwise the body's content is unchanged. If timeout is not zero, a read that blocks for that long fails.
+func readPlaylist(res *http.Response, timeout time.Duration) error {
+	src, ok := res.Body.(*httpclient.Body)
+	if !ok {
+		return nil
+	}
+	head, err := src.Peek(playlist.HeadSize, timeout)
+	if err != nil || !playlist.IsHLS(head) {
+		return err
+	}
+	text, err := src.Peek(maxScannedBytes+1, timeout)
+	if err != nil || len(text) > maxScannedBytes {
+		return err
+	}
+	if info, ok := scanPlaylist(text); ok {
+		src.Close() //nolint:errcheck // already read to the end
+		res.Body = &playlistBody{bytes.NewReader(text), info, text}
+	}
+	return nil
+}

@@ -2,7 +2,6 @@ package origin
 
 import (
 	"bytes"
-	"io"
 	"net/http"
 	"path"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/httpclient"
 )
 
 const (
@@ -106,13 +106,9 @@ func (rr *retryableRequest) serveCached(res *http.Response, best playlistInfo) b
 
 // bufferBody reads a short response body into memory, so that it no longer counts toward the origin's load.
 func bufferBody(res *http.Response) {
-	text, err := io.ReadAll(io.LimitReader(res.Body, maxCachedPlaylistBytes))
-	if err != nil || len(text) == maxCachedPlaylistBytes {
-		res.Body = prefixedBody{io.MultiReader(bytes.NewReader(text), res.Body), res.Body}
-		return
+	if body, ok := res.Body.(*httpclient.Body); ok {
+		body.Peek(maxCachedPlaylistBytes, 0) //nolint:errcheck // the viewer's read repeats it
 	}
-	res.Body.Close() //nolint:errcheck // already read to the end
-	res.Body = io.NopCloser(bytes.NewReader(text))
 }
 
 // retrySegment polls o for a segment that o does not have yet, if another origin's playlist has listed it. That happens

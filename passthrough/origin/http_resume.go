@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/forward"
 	"weir/proxy/tcp"
@@ -24,15 +25,6 @@ const (
 	// resumeProgress bytes, so that only a download that keeps failing is abandoned.
 	maxResumeAttempts = 3
 	resumeProgress    = 1 << 20
-
-	// A response body counts as stalled when a read blocks for stallFactor times the longest pause seen in this or
-	// other files from the origin. That timeout is clamped between minStallTimeout and maxStallTimeout. The minimum
-	// doubles after each stall, so that a shared network problem does not bounce the download between origins. Only
-	// static files are timed, and they have no reason to pause: bodies that wait for live media have no Content-Length
-	// and are never resumed.
-	minStallTimeout = time.Second
-	stallFactor     = 5
-	maxStallTimeout = 10 * time.Second
 
 	// clockSkew is how much older than Date the Last-Modified time must be to serve as a strong validator (RFC 9110
 	// §8.8.2.2).
@@ -95,7 +87,7 @@ func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response
 		return
 	}
 	p, ok := newResumeValidator(req, res)
-	src, open := res.Body.(*inflightBody)
+	src, open := res.Body.(*httpclient.Body)
 	if !ok || !open { // a buffered playlist needs no resuming
 		return
 	}
@@ -128,7 +120,7 @@ type resumableBody struct {
 // An originBody is the response body from one origin. The zero value means none.
 type originBody struct {
 	from *origin
-	body *inflightBody
+	body *httpclient.Body
 }
 
 // A stallTimeoutEstimator derives the stall timeout of a body from the pauses seen so far.
@@ -140,7 +132,7 @@ type stallTimeoutEstimator struct {
 
 // timeout returns how long a read may block before the origin counts as stalled.
 func (e *stallTimeoutEstimator) timeout() time.Duration {
-	return min(max(minStallTimeout<<min(e.searches, 4), stallFactor*max(e.longest, e.typical)), maxStallTimeout)
+	return httpclient.StallTimeout(max(e.longest, e.typical), e.searches)
 }
 
 // attach makes r continue reading from src, an origin's response body. If r has been closed, attach closes src and
@@ -152,7 +144,7 @@ func (r *resumableBody) attach(src originBody) error {
 		src.close()
 		return http.ErrBodyReadAfterClose
 	}
-	r.src, r.pauses.typical = src, time.Duration(src.from.bodyLatency.ns.Load())
+	r.src, r.pauses.typical = src, src.from.bodyLatency.Peak()
 	r.mu.Unlock()
 	return nil
 }
@@ -162,23 +154,23 @@ func (r *resumableBody) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, r.err
 	}
-	return r.readWith(func(b *inflightBody) (int, error) { return b.Read(p) })
+	return r.readWith(func(b *httpclient.Body) (int, error) { return b.Read(p) })
 }
 
 // ReadToPipe implements [tcp.PipeSource].
 func (r *resumableBody) ReadToPipe(p *tcp.Pipe) (int, error) {
-	return r.readWith(func(b *inflightBody) (int, error) { return b.ReadToPipe(p) })
+	return r.readWith(func(b *httpclient.Body) (int, error) { return b.ReadToPipe(p) })
 }
 
 // readWith calls read on the current origin's body, and on those of other origins while it fails.
-func (r *resumableBody) readWith(read func(*inflightBody) (int, error)) (int, error) {
+func (r *resumableBody) readWith(read func(*httpclient.Body) (int, error)) (int, error) {
 	for r.err == nil {
 		n, err := r.readWatched(read)
 		r.next += int64(n)
 		switch {
 		case r.next > r.fetcher.validator.Last:
 			r.err = io.EOF
-			r.src.from.bodyLatency.observe(r.pauses.longest)
+			r.src.from.bodyLatency.Observe(r.pauses.longest)
 			return n, r.err
 		case n > 0:
 			return n, nil // the next read repeats any error
@@ -192,7 +184,7 @@ func (r *resumableBody) readWith(read func(*inflightBody) (int, error)) (int, er
 }
 
 // readWatched calls read while the stall timer runs.
-func (r *resumableBody) readWatched(read func(*inflightBody) (int, error)) (int, error) {
+func (r *resumableBody) readWatched(read func(*httpclient.Body) (int, error)) (int, error) {
 	began := time.Now()
 	r.mu.Lock()
 	r.reading = true
@@ -245,7 +237,7 @@ func (r *resumableBody) onStall() {
 	if found.body != nil && waiting && r.reads == read {
 		r.standby = found
 		r.mu.Unlock()
-		stalled.timeOut()
+		stalled.TimeOut()
 		return
 	}
 	if waiting {
@@ -266,8 +258,8 @@ func (r *resumableBody) findStandby(at int64, searches int) originBody {
 		if r.mismatched[o] {
 			continue
 		}
-		src, err := r.fetcher.fetch(o, at,
-			headerTimeout{soft: min(o.headerLatency.threshold(maxStallTimeout)<<min(2*searches-2, 8), maxStallTimeout)})
+		limit := o.headerLatency.Threshold(httpclient.MaxStallTimeout) << min(2*searches-2, 8)
+		src, err := r.fetcher.fetch(o, at, httpclient.HeaderTimeout{Soft: min(limit, httpclient.MaxStallTimeout)})
 		if err == nil {
 			return src
 		}
@@ -316,13 +308,13 @@ func (r *resumableBody) retry(cause error) error {
 	errs := []error{fmt.Errorf("origin %s: %w", r.src.from.name, cause)}
 	var slow []*origin
 	try := func(o *origin, limit time.Duration) (ok bool) {
-		src, err := r.fetcher.fetch(o, r.next, headerTimeout{soft: limit})
+		src, err := r.fetcher.fetch(o, r.next, httpclient.HeaderTimeout{Soft: limit})
 		if err == nil {
 			r.logResume(cause)
 			err = r.attach(src)
 			return err == nil
 		}
-		if errors.Is(err, errStalled) {
+		if errors.Is(err, httpclient.ErrStalled) {
 			slow = append(slow, o)
 		}
 		errs = append(errs, fmt.Errorf("origin %s: %w", o.name, err))
@@ -332,12 +324,12 @@ func (r *resumableBody) retry(cause error) error {
 		if r.tries++; r.tries > maxResumeAttempts || ctx.Err() != nil || r.isClosed() {
 			break
 		}
-		if try(o, o.headerLatency.threshold(maxStallTimeout)) {
+		if try(o, o.headerLatency.Threshold(httpclient.MaxStallTimeout)) {
 			return nil
 		}
 	}
 	for _, o := range slices.Clone(slow) { // try the slow origins again with the maximum timeout
-		if ctx.Err() == nil && !r.isClosed() && try(o, maxStallTimeout) {
+		if ctx.Err() == nil && !r.isClosed() && try(o, httpclient.MaxStallTimeout) {
 			return nil
 		}
 	}
@@ -373,12 +365,12 @@ type resumeRequester struct {
 func (r *resumeRequester) others() []*origin { return r.b.otherOrigins(r.query, r.first) }
 
 // fetch requests the body from o, starting at the given offset.
-func (r *resumeRequester) fetch(o *origin, at int64, w headerTimeout) (originBody, error) {
+func (r *resumeRequester) fetch(o *origin, at int64, w httpclient.HeaderTimeout) (originBody, error) {
 	res, err := r.b.send(o, r.b.originRequest(r.validator.request(r.req, at), o), w)
 	if err != nil {
 		return originBody{}, err
 	}
-	if body, ok := res.Body.(*inflightBody); ok && r.validator.isContinuation(res, at) {
+	if body, ok := res.Body.(*httpclient.Body); ok && r.validator.isContinuation(res, at) {
 		return originBody{o, body}, nil
 	}
 	res.Body.Close() //nolint:errcheck // the response is discarded

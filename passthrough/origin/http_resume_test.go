@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/tcp"
 )
@@ -234,7 +235,7 @@ func stallingOrigin(t testing.TB, addr string, c net.Conn) {
 	n, _ := c.Read(buf)
 	req := string(buf[:n])
 	if strings.HasPrefix(addr, "slow:") {
-		time.Sleep(2 * minHedgeDelay)
+		time.Sleep(2 * httpclient.MinHedgeDelay)
 	}
 	switch {
 	case strings.HasPrefix(addr, "mute"):
@@ -267,7 +268,8 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 			}
 			start := time.Now()
 			got, _ := io.ReadAll(res.Body)
-			if elapsed := time.Since(start); string(got) != want || elapsed < minStallTimeout || elapsed > after {
+			elapsed := time.Since(start)
+			if string(got) != want || elapsed < httpclient.MinStallTimeout || elapsed > after {
 				t.Errorf("%v: read %q after %v, want %q after %v", origins, got, time.Since(start), want, after)
 			}
 			res.Body.Close()
@@ -276,12 +278,13 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 			}
 		})
 	}
-	f("0123456789", minStallTimeout, "-origin", "http://a", "-origin", "http://b")
-	f("0123456789", minStallTimeout+minHedgeDelay, "-origin", "http://a", "-origin", "http://mute",
+	const stall, hedge = httpclient.MinStallTimeout, httpclient.MinHedgeDelay
+	f("0123456789", stall, "-origin", "http://a", "-origin", "http://b")
+	f("0123456789", stall+hedge, "-origin", "http://a", "-origin", "http://mute",
 		"-origin", "http://b")
-	f("0123456789", minStallTimeout+2*minHedgeDelay, "-origin", "http://a", "-origin", "http://mute1", "-origin",
+	f("0123456789", stall+2*hedge, "-origin", "http://a", "-origin", "http://mute1", "-origin",
 		"http://mute2", "-origin", "http://b")
-	f("0123456789", minStallTimeout+5*minHedgeDelay, "-origin", "http://a", "-origin", "http://slow")
+	f("0123456789", stall+5*hedge, "-origin", "http://a", "-origin", "http://slow")
 	f("01234", time.Minute, "-origin", "http://a") // with no other origin, the read keeps waiting
 }
 
@@ -292,13 +295,13 @@ func TestStallTimeout(t *testing.T) {
 			t.Errorf("gap %v, %d moves: quiet = %v, want %v", gap, moves, got, want)
 		}
 	}
-	f(0, 0, minStallTimeout)
-	f(150*time.Millisecond, 0, minStallTimeout)
+	f(0, 0, httpclient.MinStallTimeout)
+	f(150*time.Millisecond, 0, httpclient.MinStallTimeout)
 	f(time.Second, 0, 5*time.Second)
-	f(time.Minute, 0, maxStallTimeout)
+	f(time.Minute, 0, httpclient.MaxStallTimeout)
 	f(time.Second, 1, 5*time.Second)
 	f(0, 2, 4*time.Second)
-	f(0, 1000, maxStallTimeout)
+	f(0, 1000, httpclient.MaxStallTimeout)
 }
 
 // Closing a body during a read neither counts against the origin nor triggers a resume.
@@ -352,16 +355,17 @@ func TestBodyIsGivenUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	res, err := b.send(origins[0], b.originRequest(newRequest(t, "GET", "/a", nil), origins[0]), headerTimeout{})
+	res, err := b.send(origins[0], b.originRequest(newRequest(t, "GET", "/a", nil), origins[0]),
+		httpclient.HeaderTimeout{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(res.Body, make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	time.AfterFunc(10*time.Millisecond, res.Body.(*inflightBody).timeOut)
-	if _, err := res.Body.Read(make([]byte, 1)); !errors.Is(err, errStalled) {
-		t.Errorf("the read that waits ends with %v, want %v", err, errStalled)
+	time.AfterFunc(10*time.Millisecond, res.Body.(*httpclient.Body).TimeOut)
+	if _, err := res.Body.Read(make([]byte, 1)); !errors.Is(err, httpclient.ErrStalled) {
+		t.Errorf("the read that waits ends with %v, want %v", err, httpclient.ErrStalled)
 	}
 	wantSessionsReleased(t, b)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 )
 
@@ -29,11 +30,11 @@ func isServerFailure(code int) bool {
 type retryableRequest struct {
 	b    *Balancer
 	req  *http.Request
-	body *retryableBody
+	body *httpclient.RetryableBody
 
-	pool    *pool               // origins that can serve the request; nil disables failover
-	stream  *multiOriginRequest // nil unless responses of different origins are compared
-	timeout headerTimeout       // for the next attempt
+	pool    *pool                    // origins that can serve the request; nil disables failover
+	stream  *multiOriginRequest      // nil unless responses of different origins are compared
+	timeout httpclient.HeaderTimeout // for the next attempt
 
 	hardTimeout time.Duration // header timeout of each attempt; 0 disables it
 	start       time.Time
@@ -61,7 +62,7 @@ func (a *originAttempts) add(more originAttempts) {
 func (rr *retryableRequest) attempt(o *origin) (*http.Response, error) {
 	out := rr.b.originRequest(rr.req, o)
 	var err error
-	if out.Body, err = rr.body.next(rr.req.GetBody); err != nil {
+	if out.Body, err = rr.body.Next(rr.req.GetBody); err != nil {
 		rr.log.errs = append(rr.log.errs, err)
 		return nil, err
 	}
@@ -75,17 +76,17 @@ func (rr *retryableRequest) attempt(o *origin) (*http.Response, error) {
 }
 
 // send performs one attempt. A hedged request calls it concurrently.
-func (rr *retryableRequest) send(o *origin, out *http.Request, w headerTimeout) (*http.Response, error) {
+func (rr *retryableRequest) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
 	began := time.Now()
-	w.hard = rr.hardTimeout
+	w.Hard = rr.hardTimeout
 	res, err := rr.b.send(o, out, w)
 	if err != nil {
 		return nil, err
 	}
 	if rr.stream == nil || !rr.stream.blocking {
-		o.headerLatency.observe(time.Since(began))
+		o.headerLatency.Observe(time.Since(began))
 	}
-	if err := rr.scanResponse(o, out, res, w.soft > 0); err != nil {
+	if err := rr.scanResponse(o, out, res, w.Soft > 0); err != nil {
 		return nil, err
 	}
 	return res, nil
@@ -176,12 +177,12 @@ func (rr *retryableRequest) canRetry(err error) bool {
 	var refused *proxy.Refusal
 	switch {
 	case errors.As(err, &dial):
-		return rr.body.isUnread() || rr.req.GetBody != nil
+		return rr.body.IsUnread() || rr.req.GetBody != nil
 	case errors.As(err, &refused): // caused by the viewer, or by the login backoff
 		return false
-	case isTimeout(err): // the origin may still be processing the request
+	case httpclient.IsTimeout(err): // the origin may still be processing the request
 		return rr.req.Method == http.MethodGet || rr.req.Method == http.MethodHead
-	case rr.body.isEmpty() || rr.req.GetBody != nil:
+	case rr.body.IsEmpty() || rr.req.GetBody != nil:
 		return idempotent[rr.req.Method]
 	}
 	return false
@@ -206,7 +207,7 @@ func (rr *retryableRequest) giveUp() (*http.Response, error) {
 		return nil, ctx.Err() // the viewer has disconnected
 	case errors.As(err, &refused):
 		return nil, refused
-	case ctx.Err() != nil || slices.ContainsFunc(rr.log.errs, isTimeout):
+	case ctx.Err() != nil || slices.ContainsFunc(rr.log.errs, httpclient.IsTimeout):
 		return nil, &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: err}
 	case slices.ContainsFunc(rr.log.errs, isAfterDial):
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, RetryAfter: retryAfter, Err: err}
@@ -218,4 +219,9 @@ func (rr *retryableRequest) giveUp() (*http.Response, error) {
 func isAfterDial(err error) bool {
 	var dial *dialError
 	return !errors.As(err, &dial)
+}
+
+// isExpired reports whether the request has taken too long to try another origin.
+func (rr *retryableRequest) isExpired() bool {
+	return rr.hardTimeout > 0 && time.Since(rr.start) >= slowRequestFactor*rr.hardTimeout
 }

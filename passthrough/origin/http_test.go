@@ -26,7 +26,7 @@ func httpBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
 	b := rankedBalancer(t, args...)
 	for _, o := range b.all() {
-		o.headerLatency.observe(proxytest.Timeout)
+		o.headerLatency.Observe(proxytest.Timeout)
 	}
 	return b
 }

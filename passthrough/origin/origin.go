@@ -1,6 +1,8 @@
 package origin
 
 import (
+	"context"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -8,6 +10,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/passthrough/internal/catalog"
+	"weir/passthrough/internal/httpclient"
 )
 
 // An origin is one server, that is, one resolved address of an Entry. Everything but its originState is
@@ -15,9 +18,9 @@ import (
 type origin struct {
 	*catalog.Entry
 	*originState
-	name string          // name of the entry, plus @ADDR if it has several addresses
-	addr string          // IP:port to dial, or host:port before the first lookup
-	http originTransport // connection pool of this origin; nil for RTSP
+	name string               // name of the entry, plus @ADDR if it has several addresses
+	addr string               // IP:port to dial, or host:port before the first lookup
+	http httpclient.Transport // connection pool of this origin; nil for RTSP
 }
 
 // originState is the mutable state of an origin: health, load and statistics. It is carried over when a change of DNS
@@ -38,7 +41,7 @@ type originState struct {
 	reserved   int       // sessions that selected this origin but have not started
 	reservedAt time.Time // time of the last reservation
 
-	headerLatency, bodyLatency peakLatencyEstimator // HTTP time to headers, and pauses within bodies
+	headerLatency, bodyLatency httpclient.Latency // HTTP time to headers, and pauses within bodies
 	// HTTP requests without a response; they do not count as working sessions
 	awaitingHeader atomic.Int64
 
@@ -77,7 +80,8 @@ func (b *Balancer) newOrigin(s *catalog.Entry, st *originState, addr netip.Addr,
 		o.name += "@" + addr.String()
 	}
 	if s.IsHTTP() {
-		o.http = b.newTransport(o)
+		dial := func(ctx context.Context) (net.Conn, error) { return b.dialHTTP(ctx, o) }
+		o.http = httpclient.NewTransport(dial, b.log)
 	}
 	return o
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
@@ -44,7 +45,7 @@ func TestPanicFailsOneProbe(t *testing.T) {
 	})
 }
 
-type panicTransport struct{ originTransport }
+type panicTransport struct{ httpclient.Transport }
 
 func (panicTransport) RoundTrip(*http.Request) (*http.Response, error) { panic("injected") }
 

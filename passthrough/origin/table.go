@@ -48,7 +48,7 @@ func (t *originTable) addSource(s *catalog.Entry) {
 	p.refill(t.origins)
 }
 
-// isEmpty reports whether there is no origin or source of any kind.
+// IsEmpty reports whether there is no origin or source of any kind.
 func (t *originTable) isEmpty() bool { return len(t.configs) == 0 && t.catalog.IsEmpty() }
 
 // all returns the origins of all entries, in order.

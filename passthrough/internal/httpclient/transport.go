@@ -1,4 +1,6 @@
-package origin
+// Package httpclient sends HTTP/1.1 requests to one origin, with timeouts for the response header and for stalls. It
+// has a transport of its own, because [net/http.Transport] hides the socket from splice(2).
+package httpclient
 
 import (
 	"context"
@@ -13,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/forward"
 )
 
 const (
@@ -24,10 +27,37 @@ const (
 	maxResponseHeader = 256 << 10
 )
 
-// An originTransport sends HTTP requests to one origin.
-type originTransport interface {
+// A Transport sends HTTP requests to one origin.
+type Transport interface {
 	http.RoundTripper
 	CloseIdleConnections()
+}
+
+// NewTransport returns the transport for the one origin that dial connects to, so that origins never share idle
+// connections. It sets no response timeout, because LL-HLS playlist requests block and radio streams never end.
+func NewTransport(dial func(context.Context) (net.Conn, error), log *zap.Logger) Transport {
+	t := &syncTransport{dial: dial, log: log, dials: map[*pendingDial]struct{}{}}
+	dialICY := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		c, err := dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return &forward.ICYConn{Conn: c}, nil
+	}
+	t.duplex = &http.Transport{
+		DialContext: dialICY, DialTLSContext: dialICY, Protocols: new(http.Protocols),
+		DisableCompression: true, // pass bodies through unchanged
+		// Send the body anyway if the origin ignores Expect: 100-continue.
+		ExpectContinueTimeout:  time.Second,
+		MaxResponseHeaderBytes: maxResponseHeader,
+		MaxIdleConnsPerHost:    maxIdleConns,
+		IdleConnTimeout:        idleConnTimeout,
+	}
+	t.duplex.Protocols.SetHTTP1(true)
+	if runtime.GOOS == "windows" { // see tcp.SendIfQuiet
+		return t.duplex
+	}
+	return t
 }
 
 // A syncTransport sends GET and HEAD requests on the caller's goroutine. [http.Transport] passes each request through
@@ -45,33 +75,6 @@ type syncTransport struct {
 	unused   bool // no request has begun since CloseIdleConnections
 }
 
-// newTransport returns the HTTP transport for one origin, so that origins never share idle connections. It sets no
-// response timeout, because LL-HLS playlist requests block and radio streams never end.
-func (b *Balancer) newTransport(o *origin) originTransport {
-	t := &syncTransport{log: b.log, dials: map[*pendingDial]struct{}{}}
-	t.dial = func(ctx context.Context) (net.Conn, error) {
-		if o.IsTLS() {
-			return b.dialHTTPS(ctx, o)
-		}
-		return b.dialHTTP(ctx, o)
-	}
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return t.dial(ctx) }
-	t.duplex = &http.Transport{
-		DialContext: dial, DialTLSContext: dial, Protocols: new(http.Protocols),
-		DisableCompression: true, // pass bodies through unchanged
-		// Send the body anyway if the origin ignores Expect: 100-continue.
-		ExpectContinueTimeout:  time.Second,
-		MaxResponseHeaderBytes: maxResponseHeader,
-		MaxIdleConnsPerHost:    maxIdleConns,
-		IdleConnTimeout:        idleConnTimeout,
-	}
-	t.duplex.Protocols.SetHTTP1(true)
-	if runtime.GOOS == "windows" { // see tcp.SendIfQuiet
-		return t.duplex
-	}
-	return t
-}
-
 // RoundTrip implements [http.RoundTripper].
 func (t *syncTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return roundTrip(t, req, req.Context)
@@ -80,7 +83,7 @@ func (t *syncTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 // roundTrip sends req through transport. If a reused connection fails before the first byte of the response, the origin
 // has probably just closed it, and the request is repeated (RFC 9112 §9.3.1). That happens once, on a new connection,
 // because the request itself may be what makes the origin close it (RFC 9110 §9.2.2).
-func roundTrip(transport originTransport, req *http.Request, arm armFunc) (*http.Response, error) {
+func roundTrip(transport Transport, req *http.Request, arm armFunc) (*http.Response, error) {
 	t, ok := transport.(*syncTransport)
 	if !ok {
 		return transport.RoundTrip(req.WithContext(arm()))

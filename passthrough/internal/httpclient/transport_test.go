@@ -1,12 +1,10 @@
-package origin
+package httpclient
 
 import (
 	"bufio"
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -17,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"go.uber.org/zap"
 
 	"weir/proxy/proxytest"
 	"weir/proxy/tcp"
@@ -75,39 +75,54 @@ func reset(c net.Conn) {
 
 // transport starts the origin on a socket, or on pipes for the scheme "pipe", and returns its transport.
 func (s *scriptedOrigin) transport(t *testing.T, scheme string) *originClient {
-	var b *Balancer
+	var dial func(context.Context) (net.Conn, error)
 	if scheme == "pipe" {
 		l := proxytest.NewPipeListener()
 		s.serve(t, l)
-		b = balancer(t, "-origin", "http://192.0.2.7")
-		b.Dial = l.DialContext
+		dial = func(ctx context.Context) (net.Conn, error) { return l.DialContext(ctx, "tcp", "192.0.2.7:80") }
 	} else {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		proxytest.Must(t, err)
-		url := scheme + "://" + l.Addr().String()
-		if scheme == "https" {
-			cert := proxytest.Certificate(t)
-			config := &tls.Config{Certificates: []tls.Certificate{cert}, DynamicRecordSizingDisabled: true}
-			l = tls.NewListener(l, config)
-			url += fmt.Sprintf("#fingerprint=%x", sha256.Sum256(cert.Certificate[0]))
-		}
-		s.serve(t, l)
-		b = balancer(t, "-origin", url)
+		dial = s.listen(t, scheme == "https")
 	}
-	c := &originClient{t, b, b.all()[0]}
-	t.Cleanup(c.o.closeIdle)
+	c := &originClient{t, NewTransport(dial, zap.NewNop())}
+	t.Cleanup(c.transport.CloseIdleConnections)
 	return c
 }
 
-// An originClient uses the transport of one origin, without failover.
+// listen starts the origin on a socket, and returns the function that dials it.
+func (s *scriptedOrigin) listen(t *testing.T, isTLS bool) func(context.Context) (net.Conn, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	proxytest.Must(t, err)
+	if isTLS {
+		certificates := []tls.Certificate{proxytest.Certificate(t)}
+		l = tls.NewListener(l, &tls.Config{Certificates: certificates, DynamicRecordSizingDisabled: true})
+	}
+	s.serve(t, l)
+	return func(context.Context) (net.Conn, error) {
+		if isTLS {
+			return tls.Dial("tcp", l.Addr().String(), &tls.Config{InsecureSkipVerify: true})
+		}
+		c, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			return nil, err
+		}
+		return tcp.Of(c), nil
+	}
+}
+
+// An originClient uses the transport of one origin.
 type originClient struct {
-	t *testing.T
-	b *Balancer
-	o *origin
+	t         *testing.T
+	transport Transport
+}
+
+func (c *originClient) request(ctx context.Context, method, path string) *http.Request {
+	req, err := http.NewRequestWithContext(ctx, method, "http://origin"+path, nil)
+	proxytest.Must(c.t, err)
+	return req
 }
 
 func (c *originClient) send(ctx context.Context, method, path string) (*http.Response, error) {
-	return c.o.http.RoundTrip(c.b.originRequest(newRequest(c.t, method, path, nil).WithContext(ctx), c.o))
+	return c.transport.RoundTrip(c.request(ctx, method, path))
 }
 
 // get returns the body, followed by the text of any error.
@@ -169,7 +184,7 @@ func TestBytesOnIdleConnectionAreNoResponse(t *testing.T) {
 	s := &scriptedOrigin{}
 	c := s.transport(t, "http")
 	c.get("GET", "/a")
-	idle := c.o.http.(*syncTransport).idle[0]
+	idle := c.transport.(*syncTransport).idle[0]
 	io.WriteString(*s.last.Load(), "HTTP/1.1 408 Request Timeout\r\n\r\n") //nolint:errcheck // awaited below
 	proxytest.Must(t, idle.stream.SetReadDeadline(time.Time{}))
 	proxytest.WaitFor(t, "the bytes have arrived", func() bool {
@@ -196,7 +211,7 @@ func TestPauseDoesNotMakeConnectionStale(t *testing.T) {
 	s := &scriptedOrigin{}
 	c := s.transport(t, "http")
 	c.get("GET", "/a")
-	idle := c.o.http.(*syncTransport).idle[0]
+	idle := c.transport.(*syncTransport).idle[0]
 	idle.raw = pausedSocket{idle.raw, sync.OnceFunc(func() {
 		proxytest.Must(t, idle.stream.SetReadDeadline(time.Unix(1, 0)))
 	})}
@@ -243,7 +258,7 @@ func TestUnfinishedResponseClosesConnection(t *testing.T) {
 		})
 	}
 	f(io.ErrClosedPipe, func(body io.Closer, _ context.CancelCauseFunc) { body.Close() })
-	f(errStalled, func(_ io.Closer, cancel context.CancelCauseFunc) { cancel(errStalled) })
+	f(ErrStalled, func(_ io.Closer, cancel context.CancelCauseFunc) { cancel(ErrStalled) })
 }
 
 // On a reused socket, timeouts and cancellation are armed only once the response is late, wherever it then stops.
@@ -256,16 +271,16 @@ func TestLateResponseOnReusedConnectionIsWatched(t *testing.T) {
 			c := s.transport(t, scheme)
 			c.get("GET", "/a")
 			ctx, cancel := context.WithCancelCause(t.Context())
-			req := c.b.originRequest(newRequest(t, "GET", "/script", nil).WithContext(ctx), c.o)
-			timeout := headerTimeout{hard: time.Millisecond}
+			req := c.request(ctx, "GET", "/script")
+			timeout := HeaderTimeout{Hard: time.Millisecond}
 			if strings.HasSuffix(script, "a") {
-				timeout = headerTimeout{}
+				timeout = HeaderTimeout{}
 			}
-			res, err := c.b.send(c.o, req, timeout)
-			if cancel(errStalled); err == nil {
+			res, err := Send(c.transport, req, timeout, func() {})
+			if cancel(ErrStalled); err == nil {
 				_, err = io.ReadAll(res.Body)
 			}
-			if !errors.Is(err, errStalled) || s.conns.Load() != 1 {
+			if !errors.Is(err, ErrStalled) || s.conns.Load() != 1 {
 				t.Errorf("%s %q: %v on connection %d", scheme, script, err, s.conns.Load())
 			}
 			proxytest.WaitFor(t, "the connection is closed", func() bool { return s.open.Load() == 0 })
@@ -293,6 +308,31 @@ func TestIdleConnectionsAreBounded(t *testing.T) {
 			if i == 0 {
 				c.get("GET", "/a")
 			}
+		}
+	})
+}
+
+func TestPeek(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := (&scriptedOrigin{script: "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\na"}).transport(t, "pipe")
+		released := 0
+		open := func(path string) *Body {
+			req := c.request(t.Context(), "GET", path)
+			res, err := Send(c.transport, req, HeaderTimeout{}, func() { released++ })
+			proxytest.Must(t, err)
+			return res.Body.(*Body)
+		}
+		body := open("/a")
+		for n, want := range []string{"", "o", "ok", "ok"} {
+			if got, err := body.Peek(n, time.Second); string(got) != want || err != nil {
+				t.Errorf("Peek(%d) = %q, %v", n, got, err)
+			}
+		}
+		if got, err := io.ReadAll(body); string(got) != "ok" || err != nil || released != 1 {
+			t.Errorf("read %q, %v; released %d times", got, err, released)
+		}
+		if _, err := open("/script").Peek(2, time.Second); !errors.Is(err, ErrStalled) {
+			t.Errorf("a stalled body: %v", err)
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package origin
+package httpclient
 
 import (
 	"bufio"
@@ -50,8 +50,9 @@ type httpConn struct {
 	idleSince time.Time // zero for a new connection
 }
 
-func newHTTPConn(t *syncTransport, stream net.Conn) *httpConn {
-	c := &httpConn{transport: t, stream: stream, socket: stream.(*forward.ICYConn).Conn}
+func newHTTPConn(t *syncTransport, conn net.Conn) *httpConn {
+	stream := &forward.ICYConn{Conn: conn}
+	c := &httpConn{transport: t, stream: stream, socket: conn}
 	c.limited = io.LimitedReader{R: stream, N: math.MaxInt64}
 	c.r = bufio.NewReader(&c.limited)
 	if secure, ok := c.socket.(*tls.Conn); ok {

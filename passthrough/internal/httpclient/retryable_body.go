@@ -1,4 +1,4 @@
-package origin
+package httpclient
 
 import (
 	"errors"
@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 )
 
-// A retryableBody wraps a request body so that it can be offered to several origins. A transport closes the body even
+// A RetryableBody wraps a request body so that it can be offered to several origins. A transport closes the body even
 // when the dial fails; the wrapper defers that close, because an unread body can still be sent elsewhere.
-type retryableBody struct {
+type RetryableBody struct {
 	body io.ReadCloser
 	used atomic.Bool // Read has been called
 
@@ -20,23 +20,26 @@ type retryableBody struct {
 	copied   bool // a copy from GetBody was sent instead
 }
 
-// newRetryableBody takes ownership of body. A nil body is treated as http.NoBody.
-func newRetryableBody(body io.ReadCloser) *retryableBody {
+// NewRetryableBody takes ownership of body. A nil body is treated as http.NoBody.
+func NewRetryableBody(body io.ReadCloser) *RetryableBody {
 	if body == nil {
 		body = http.NoBody
 	}
-	return &retryableBody{body: body}
+	return &RetryableBody{body: body}
 }
 
-func (b *retryableBody) isEmpty() bool  { return b.body == http.NoBody }
-func (b *retryableBody) isUnread() bool { return b.isEmpty() || !b.used.Load() }
+// IsEmpty reports whether the request has no body.
+func (b *RetryableBody) IsEmpty() bool { return b.body == http.NoBody }
 
-// next returns the body to send to the next origin.
-func (b *retryableBody) next(getBody func() (io.ReadCloser, error)) (io.ReadCloser, error) {
+// IsUnread reports whether no transport has begun to send the body.
+func (b *RetryableBody) IsUnread() bool { return b.IsEmpty() || !b.used.Load() }
+
+// Next returns the body to send to the next origin.
+func (b *RetryableBody) Next(getBody func() (io.ReadCloser, error)) (io.ReadCloser, error) {
 	switch {
-	case b.isEmpty():
+	case b.IsEmpty():
 		return nil, nil // a nil body lets the transport retry on its own
-	case b.isUnread():
+	case b.IsUnread():
 		b.mu.Lock()
 		b.closed = false // the previous transport closed it without reading
 		b.mu.Unlock()
@@ -53,14 +56,14 @@ func (b *retryableBody) next(getBody func() (io.ReadCloser, error)) (io.ReadClos
 var errBodyConsumed = errors.New("the request body has already been sent")
 
 // Read implements [io.Reader].
-func (b *retryableBody) Read(p []byte) (int, error) {
+func (b *RetryableBody) Read(p []byte) (int, error) {
 	b.used.Store(true)
 	return b.body.Read(p)
 }
 
 // Close implements [io.Closer]. Until release has been called, it leaves the request body open for a retry and only
 // records that Close was called.
-func (b *retryableBody) Close() error {
+func (b *RetryableBody) Close() error {
 	b.mu.Lock()
 	closable := b.closable
 	b.closed = true
@@ -71,11 +74,11 @@ func (b *retryableBody) Close() error {
 	return b.body.Close()
 }
 
-// release is called after the last attempt. It closes the body, unless the transport of the responding origin may still
+// Release is called after the last attempt. It closes the body, unless the transport of the responding origin may still
 // be reading it.
-func (b *retryableBody) release(responded bool) {
+func (b *RetryableBody) Release(responded bool) {
 	b.mu.Lock()
-	unused := !responded || b.closed || b.copied || b.isEmpty()
+	unused := !responded || b.closed || b.copied || b.IsEmpty()
 	b.closable = !unused
 	b.mu.Unlock()
 	if unused {

@@ -1,0 +1,260 @@
+package httpclient
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/proxy/forward"
+	"weir/proxy/tcp"
+)
+
+// Errors for aborted requests. ErrStalled counts against the origin; ErrHedged only means that
+// another origin was faster.
+var (
+	ErrStalled = errors.New("timed out waiting for data")
+	ErrHedged  = errors.New("canceled because another origin responded first")
+)
+
+// A HeaderTimeout limits the wait for an origin's response headers.
+type HeaderTimeout struct {
+	Soft      time.Duration             // time until OnExpiry runs; 0 disables it
+	OnExpiry  func() (end, blamed bool) // decides whether to abort and blame the origin; nil aborts
+	Blameless bool                      // a timeout does not count against the origin
+
+	Hard time.Duration // time until the request is aborted regardless; 0 disables it
+}
+
+// Send sends req through t. It calls release once: when it fails, or when the response body is fully read, fails
+// or is closed. That body is a *Body, unless the connection was upgraded.
+func Send(t Transport, req *http.Request, w HeaderTimeout, release func()) (*http.Response, error) {
+	r := &inflightRequest{ctx: req.Context(), timeout: w, start: time.Now(), release: release}
+	defer r.disarm()
+	if req.Body != nil && w.Hard > 0 {
+		r.arm()
+		req.Body = &uploadBody{req.Body, r.hardTimer}
+	}
+	res, err := roundTrip(t, req, r.arm)
+	if err != nil {
+		r.end()
+		return nil, r.wrapErr(err)
+	}
+	res.Body = r.wrapBody(res.Body)
+	return res, nil
+}
+
+// An inflightRequest tracks one request to one origin until its response body ends.
+type inflightRequest struct {
+	ctx       context.Context // the viewer's until arm, and then canceled by cancel
+	timeout   HeaderTimeout
+	start     time.Time
+	softTimer *time.Timer
+	hardTimer *pausableHeaderTimer
+	cancel    context.CancelFunc // set by arm; if it is nil, closing respBody aborts the request
+	respBody  io.Closer          // nil until the response arrives
+	release   func()
+	once      sync.Once
+	timedOut  atomic.Bool
+	blameless atomic.Bool // the timeout does not count against the origin
+}
+
+// arm is the request's armFunc.
+func (r *inflightRequest) arm() context.Context {
+	w := r.timeout
+	if r.cancel != nil || w.Soft <= 0 && w.Hard <= 0 { // without a timeout, the request needs no cancelable context
+		return r.ctx
+	}
+	r.ctx, r.cancel = context.WithCancel(r.ctx)
+	elapsed := time.Since(r.start)
+	if w.Soft > 0 {
+		r.softTimer = time.AfterFunc(w.Soft-elapsed, r.onSoftTimeout)
+	}
+	if w.Hard > 0 {
+		r.hardTimer = &pausableHeaderTimer{timeout: w.Hard, timer: time.AfterFunc(w.Hard-elapsed, r.TimeOut)}
+	}
+	return r.ctx
+}
+
+// disarm stops the header timeouts.
+func (r *inflightRequest) disarm() {
+	if r.softTimer != nil {
+		r.softTimer.Stop()
+	}
+	if r.hardTimer != nil {
+		r.hardTimer.stop(true)
+	}
+}
+
+func (r *inflightRequest) onSoftTimeout() {
+	end, blamed := true, !r.timeout.Blameless
+	if r.timeout.OnExpiry != nil {
+		end, blamed = r.timeout.OnExpiry()
+	}
+	r.blameless.Store(!blamed)
+	if end {
+		r.TimeOut()
+	}
+}
+
+// end stops counting the request toward its origin's load. It may be called repeatedly.
+func (r *inflightRequest) end() {
+	r.once.Do(func() {
+		if r.cancel != nil {
+			r.cancel()
+		}
+		r.release()
+	})
+}
+
+// TimeOut aborts the request because the origin has stalled.
+func (r *inflightRequest) TimeOut() {
+	r.timedOut.Store(true)
+	if r.cancel != nil {
+		r.cancel()
+		return
+	}
+	r.respBody.Close() //nolint:errcheck // the response is abandoned
+}
+
+// wrapErr replaces err with ErrStalled or ErrHedged if TimeOut aborted the request.
+func (r *inflightRequest) wrapErr(err error) error {
+	switch {
+	case r.timedOut.Load() && r.blameless.Load():
+		return ErrHedged
+	case r.timedOut.Load():
+		return ErrStalled
+	}
+	return err
+}
+
+// wrapBody returns a response body that ends the request when it is finished or closed.
+func (r *inflightRequest) wrapBody(body io.ReadCloser) io.ReadCloser {
+	r.respBody = body
+	if rw, ok := body.(io.ReadWriteCloser); ok {
+		return &upgradedBody{rw, r}
+	}
+	return &Body{body, r}
+}
+
+// A Body is a response body that ends its request when it ends.
+type Body struct {
+	io.ReadCloser
+	*inflightRequest
+}
+
+// Read implements [io.Reader].
+func (b *Body) Read(p []byte) (int, error) { return b.afterRead(b.ReadCloser.Read(p)) }
+
+// IsBuffered is for [forward.IsBuffered].
+func (b *Body) IsBuffered() bool { return forward.IsBuffered(b.ReadCloser) }
+
+// ReadToPipe implements [tcp.PipeSource].
+func (b *Body) ReadToPipe(p *tcp.Pipe) (int, error) { return b.afterRead(p.Fill(b.ReadCloser)) }
+
+// Peek returns the next n bytes, or fewer at the end of the body, and leaves them unread. If timeout is not zero, a
+// read that blocks for that long fails with ErrStalled.
+func (b *Body) Peek(n int, timeout time.Duration) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(timeoutReader{b, timeout}, int64(n)))
+	b.ReadCloser = prefixedBody{io.MultiReader(bytes.NewReader(text), b.ReadCloser), b.ReadCloser}
+	return text, err
+}
+
+// A prefixedBody is a response body that first replays bytes that were read ahead.
+type prefixedBody struct {
+	io.Reader
+	io.Closer
+}
+
+// A timeoutReader aborts its request when a single read takes too long.
+type timeoutReader struct {
+	body    *Body
+	timeout time.Duration // 0 disables it
+}
+
+func (r timeoutReader) Read(p []byte) (int, error) {
+	if r.timeout > 0 {
+		defer time.AfterFunc(r.timeout, r.body.TimeOut).Stop()
+	}
+	return r.body.Read(p)
+}
+
+func (b *Body) afterRead(n int, err error) (int, error) {
+	if err != nil && err != errors.ErrUnsupported {
+		b.end()
+		err = b.wrapErr(err)
+	}
+	return n, err
+}
+
+// Close implements [io.Closer].
+func (b *Body) Close() error {
+	defer b.end()
+	return b.ReadCloser.Close()
+}
+
+// An upgradedBody is the body of a 101 response: a bidirectional stream that supports half-close.
+type upgradedBody struct {
+	io.ReadWriteCloser
+	*inflightRequest
+}
+
+func (b *upgradedBody) Close() error {
+	defer b.end()
+	return b.ReadWriteCloser.Close()
+}
+
+// CloseWrite lets a proxy forward a half-close.
+func (b *upgradedBody) CloseWrite() error {
+	if c, ok := b.ReadWriteCloser.(interface{ CloseWrite() error }); ok {
+		return c.CloseWrite()
+	}
+	return http.ErrNotSupported
+}
+
+// IsTimeout reports whether a request was aborted because the origin did not respond in time.
+func IsTimeout(err error) bool { return errors.Is(err, ErrStalled) || errors.Is(err, ErrHedged) }
+
+// A pausableHeaderTimer aborts a request whose response headers are overdue. It pauses while an upload waits for the
+// client, and restarts after each chunk of the upload.
+type pausableHeaderTimer struct {
+	timeout time.Duration
+
+	mu    sync.Mutex
+	timer *time.Timer // nil once stopped for good
+}
+
+func (t *pausableHeaderTimer) stop(over bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.timer != nil {
+		t.timer.Stop()
+	}
+	if over {
+		t.timer = nil
+	}
+}
+
+func (t *pausableHeaderTimer) restart() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.timer != nil {
+		t.timer.Reset(t.timeout)
+	}
+}
+
+// An uploadBody is a request body that pauses the header timer while it waits for the client.
+type uploadBody struct {
+	io.ReadCloser
+	timer *pausableHeaderTimer
+}
+
+func (b *uploadBody) Read(p []byte) (int, error) {
+	b.timer.stop(false)
+	defer b.timer.restart()
+	return b.ReadCloser.Read(p)
+}
