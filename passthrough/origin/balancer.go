@@ -25,7 +25,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -33,6 +32,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/passthrough/internal/catalog"
+	"weir/passthrough/internal/download"
 	"weir/proxy"
 	"weir/proxy/stream"
 )
@@ -55,8 +55,8 @@ type Balancer struct {
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 	lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 
-	resumed atomic.Uint64 // response bodies resumed with a range request
-	streams *httpStreamTracker
+	downloads *download.Tracker
+	streams   *httpStreamTracker
 
 	discoveryState
 	changed chan struct{} // signals that origins were added or removed; capacity 1
@@ -99,6 +99,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	for _, s := range b.table.configs {
 		b.replace(s, b.unresolved(s))
 	}
+	b.downloads = download.NewTracker(b.log)
 	b.metrics = newMetrics(reg, b)
 	b.streams = newStreamTracker(reg)
 	return b

@@ -140,8 +140,8 @@ func cpu(b *testing.B, c *exec.Cmd) float64 {
 	return float64(sum) / ticks
 }
 
-// download fetches the body n times over two connections, and returns the bytes served per CPU second of the server.
-func download(b *testing.B, server *exec.Cmd, addr string, n int) float64 {
+// downloadAll fetches the body n times over two connections, and returns the bytes served per CPU second of the server.
+func downloadAll(b *testing.B, server *exec.Cmd, addr string, n int) float64 {
 	b.Helper()
 	before := cpu(b, server)
 	var viewers sync.WaitGroup
@@ -187,9 +187,9 @@ func BenchmarkForward(b *testing.B) {
 	var weir, hap, spliced []float64
 	for b.Loop() {
 		for range rounds {
-			weir = append(weir, download(b, edge, edgeAddr, downloads))
-			hap = append(hap, download(b, plain, plainAddr, downloads))
-			spliced = append(spliced, download(b, splice, spliceAddr, downloads))
+			weir = append(weir, downloadAll(b, edge, edgeAddr, downloads))
+			hap = append(hap, downloadAll(b, plain, plainAddr, downloads))
+			spliced = append(spliced, downloadAll(b, splice, spliceAddr, downloads))
 		}
 	}
 	b.ReportMetric(median(weir), "weir-MB/CPU-s")

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
+	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/forward"
@@ -45,8 +45,9 @@ func (b *Balancer) tryOrigins(req *http.Request, body *httpclient.RetryableBody)
 	if rr.stream != nil {
 		q.prefer = b.streams.pinnedOrigin(rr.stream.streamID, time.Now())
 	}
-	if rr.mirrored = b.isMirrored(q, req); rr.mirrored && q.prefer == "" {
-		q.prefer = b.streams.mirrorOf(req)
+	rr.mirrored = b.isMirrored(q, req)
+	if rr.mirrored && q.prefer == "" {
+		q.prefer = b.downloads.MirrorOf(req)
 	}
 	origins, err := b.candidates(q)
 	if err != nil {
@@ -75,14 +76,40 @@ func (b *Balancer) tryOrigins(req *http.Request, body *httpclient.RetryableBody)
 	return rr.giveUp()
 }
 
-// otherOrigins returns the candidates for q other than o, without reserving any.
-func (b *Balancer) otherOrigins(q selectionCriteria, o *origin) []*origin {
-	q.avoid, q.dryRun = []string{o.name}, true
-	others, err := b.candidates(q)
-	if err != nil {
-		return nil
+// makeResumable makes the body of res, the response of o, continue on another origin for q after a failure, if that is
+// enabled and safe.
+func (b *Balancer) makeResumable(req *http.Request, res *http.Response, o *origin, q selectionCriteria) {
+	if forward.IsBuffered(res.Body) || !b.opts.Failover.Has("http") {
+		return
 	}
-	return slices.DeleteFunc(slices.Clone(others), func(other *origin) bool { return other == o })
+	b.downloads.MakeResumable(req, res, mirror{b, o}, func() (others []download.Origin) {
+		q := q
+		q.avoid, q.dryRun = []string{o.name}, true
+		candidates, _ := b.candidates(q) // none after an error
+		for _, other := range candidates {
+			if other != o {
+				others = append(others, mirror{b, other})
+			}
+		}
+		return others
+	})
+}
+
+// A mirror implements [download.Origin].
+type mirror struct {
+	b *Balancer
+	o *origin
+}
+
+func (m mirror) Name() string            { return m.o.name }
+func (m mirror) RecordFailure(err error) { m.b.recordFailure(m.o, err) }
+
+func (m mirror) Latency() (header, body *httpclient.Latency) {
+	return &m.o.headerLatency, &m.o.bodyLatency
+}
+
+func (m mirror) Send(req *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
+	return m.b.send(m.o, m.b.originRequest(req, m.o), w)
 }
 
 // send sends one request to one origin. The request counts toward the origin's load until the response body is fully

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 )
@@ -173,7 +174,7 @@ func (h *hedgedRequest) commit(r originResponse) bool {
 func (h *hedgedRequest) awaitBudget() bool {
 	for h.hedgeCtx.ctx.Err() == nil {
 		gone := h.primaryCtx.ctx.Err() != nil || len(h.parent.b.filterUsable([]*origin{h.primary})) == 0
-		if gone || h.parent.b.streams.spend(h.parent.pool, time.Now()) {
+		if gone || h.parent.pool.budget.spend() {
 			return true
 		}
 		health.SleepUntil(h.primaryCtx.ctx, time.Now().Add(budgetPollInterval))
@@ -195,7 +196,7 @@ func (h *hedgedRequest) send(o *origin, w httpclient.HeaderTimeout) *http.Respon
 	case shouldRetry(out, res):
 		h.log.failed = append(h.log.failed, o)
 		res.Body.Close() //nolint:errcheck // the response is discarded
-	case res.StatusCode < http.StatusBadRequest && !isOtherVersion(out, res):
+	case res.StatusCode < http.StatusBadRequest && !download.IsOtherVersion(out, res):
 		return res
 	case h.fallback.res != nil && responseRank(h.fallback.res) >= responseRank(res):
 		res.Body.Close() //nolint:errcheck // the response is discarded
@@ -218,7 +219,7 @@ func (h *hedgedRequest) result(res *http.Response, err error) (*origin, *http.Re
 	}
 	t := h.parent
 	failed := err != nil || shouldRetry(t.req, res) ||
-		res.StatusCode >= http.StatusBadRequest && isOtherVersion(t.req, res)
+		res.StatusCode >= http.StatusBadRequest && download.IsOtherVersion(t.req, res)
 	if !failed && !h.won.Swap(true) {
 		h.hedgeCtx.cancel()
 	}

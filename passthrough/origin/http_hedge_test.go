@@ -173,18 +173,18 @@ func TestHedgeLearns(t *testing.T) {
 func TestHedgesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
-		b.streams.credit(b.table.pools[0], -retryBurst, time.Now())
-		b.streams.credit(b.table.pools[0], -1, time.Now())
+		b.table.pools[0].budget.credit(-retryBurst)
+		b.table.pools[0].budget.credit(-1)
 		d := latency(t, b, "GET", dir+"/seg7.ts")
 		if d < httpclient.MinHedgeDelay || d > httpclient.MinHedgeDelay+2*budgetPollInterval {
 			t.Errorf("took %v", d) // the budget has refilled in the meantime
 		}
-		b.streams.credit(b.table.pools[0], -5*retryRate, time.Now()) // five seconds' worth of tokens
+		b.table.pools[0].budget.credit(-5 * retryRate) // five seconds' worth of tokens
 		d = latency(t, b, "GET", dir+"/seg7.ts")
 		if d < 4*time.Second || d > 6*time.Second {
 			t.Errorf("took %v, want that it waits for the budget", d)
 		}
-		b.streams.credit(b.table.pools[0], -1000*retryRate, time.Now())
+		b.table.pools[0].budget.credit(-1000 * retryRate)
 		went := make(chan time.Duration, 10)
 		for i := range cap(went) {
 			go func() { went <- latency(t, b, "GET", fmt.Sprintf("%s/seg%d.ts", dir, i)) }()

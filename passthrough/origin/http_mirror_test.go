@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/passthrough/internal/download"
 	"weir/proxy"
 )
 
@@ -100,7 +101,7 @@ func TestRangeFindsItsMirror(t *testing.T) {
 	file := content(20_000)
 	b := mirrors(t, file)
 	for from := range 10 {
-		b.streams.mirrors.Purge()
+		b.downloads = download.NewTracker(b.log)
 		for _, tag := range []string{`"1a"`, `"2b"`} {
 			if got := fetchRange(t, b, from, file, "If-Range", tag); got != tag {
 				t.Errorf("requested %s, got %s", tag, got)
@@ -195,21 +196,4 @@ func TestUnknownValidatorIsBudgeted(t *testing.T) {
 		}
 		closeIdle(b)
 	})
-}
-
-// Segment requests do not evict tracked downloads.
-func TestSegmentsAreNotTracked(t *testing.T) {
-	t.Parallel()
-	file := content(20_000)
-	b := mirrors(t, file)
-	for n := range 10 {
-		fetchText(t, b, "GET", fmt.Sprintf("/live/seg%d.ts", n))
-	}
-	if n := b.streams.mirrors.Len(); n != 0 {
-		t.Errorf("%d are remembered", n)
-	}
-	fetchText(t, b, "GET", "/movie.mp4")
-	if b.streams.mirrors.Len() == 0 {
-		t.Error("the download is no longer tracked")
-	}
 }

@@ -120,7 +120,7 @@ func TestMissingRetriesAreBudgeted(t *testing.T) {
 			t.Errorf("%v failed", failed)
 		}
 		// Once the budget has refilled, an existing file is found again.
-		b.streams.credit(b.table.pools[0], 1, time.Now())
+		b.table.pools[0].budget.credit(1)
 		two.first.Store(700)
 		if code, _ := fetchText(t, b, "GET", "/live/seg701.ts"); code != 200 {
 			t.Errorf("a segment that one origin has: %d", code)

@@ -126,7 +126,7 @@ func (rr *retryableRequest) retrySegment(o *origin, res *http.Response) *http.Re
 			break
 		}
 		// the last attempt ignores the budget, since the segment is known to exist
-		if !m.spend(s.pool, time.Now()) && i < segmentRetries-1 {
+		if !s.pool.budget.spend() && i < segmentRetries-1 {
 			continue
 		}
 		found, err := rr.sendExtra(o)

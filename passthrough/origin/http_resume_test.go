@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/tcp"
@@ -34,8 +35,8 @@ func TestKilledOriginIsNotSeen(t *testing.T) {
 	if n, err := io.Copy(sum, res.Body); err != nil || n != 10<<20 || [32]byte(sum.Sum(nil)) != sha256.Sum256(file) {
 		t.Errorf("%d bytes, %v, or another hash", n, err)
 	}
-	if failed := failureCounts(b); b.resumed.Load() != 1 || failed[0] != 1 || failed[1] != 0 {
-		t.Errorf("%d resumed, %v failed, want 1, [1 0]", b.resumed.Load(), failed)
+	if failed := failureCounts(b); b.downloads.Resumed.Load() != 1 || failed[0] != 1 || failed[1] != 0 {
+		t.Errorf("%d resumed, %v failed, want 1, [1 0]", b.downloads.Resumed.Load(), failed)
 	}
 	wantSessionsReleased(t, b)
 }
@@ -85,7 +86,7 @@ func TestUnsafeResumeFails(t *testing.T) {
 		if err == nil {
 			t.Errorf("%s: %d bytes and a clean end", what, n)
 		}
-		if b.resumed.Load() != 0 {
+		if b.downloads.Resumed.Load() != 0 {
 			t.Errorf("%s: resumed", what)
 		}
 		wantSessionsReleased(t, b)
@@ -141,8 +142,8 @@ func TestResumeByHand(t *testing.T) {
 	file := content(1 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 300_000},
 		&fileOrigin{header: etag(`"v1"`), hook: rangeHandler(file, 206, 0, 0, "/1048576")})
-	if n, err := fetch(t, b, file); err != nil || b.resumed.Load() != 1 {
-		t.Errorf("%d bytes, %v, %d resumed", n, err, b.resumed.Load())
+	if n, err := fetch(t, b, file); err != nil || b.downloads.Resumed.Load() != 1 {
+		t.Errorf("%d bytes, %v, %d resumed", n, err, b.downloads.Resumed.Load())
 	}
 }
 
@@ -176,11 +177,11 @@ func TestResumeGivesUp(t *testing.T) {
 		http.ServeContent(&resettingWriter{ResponseWriter: w, left: 100}, r, "x", filesDate, bytes.NewReader(file))
 	}
 	b := fileBalancer(t, s)
-	if n, err := fetch(t, b, file); !errors.Is(err, io.ErrUnexpectedEOF) || n > 100*(maxResumeAttempts+1) {
+	if n, err := fetch(t, b, file); !errors.Is(err, io.ErrUnexpectedEOF) || n > 100*(download.MaxResumeAttempts+1) {
 		t.Errorf("%d bytes, %v", n, err)
 	}
-	if got := s.asked.Load(); got != maxResumeAttempts+1 {
-		t.Errorf("%d requests, want %d", got, maxResumeAttempts+1)
+	if got := s.asked.Load(); got != download.MaxResumeAttempts+1 {
+		t.Errorf("%d requests, want %d", got, download.MaxResumeAttempts+1)
 	}
 }
 
@@ -197,8 +198,8 @@ func TestResumeAfterEarlyEnd(t *testing.T) {
 		fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nEtag: \"v1\"\r\nContent-Length: %d\r\n\r\n%s", len(file), file[:1000])
 	}}
 	b := fileBalancer(t, short, &fileOrigin{file: file, header: etag(`"v1"`)})
-	if n, err := fetch(t, b, file); err != nil || b.resumed.Load() != 1 {
-		t.Errorf("%d bytes, %v, %d resumed", n, err, b.resumed.Load())
+	if n, err := fetch(t, b, file); err != nil || b.downloads.Resumed.Load() != 1 {
+		t.Errorf("%d bytes, %v, %d resumed", n, err, b.downloads.Resumed.Load())
 	}
 	if n, err := fetch(t, fileBalancer(t, short), file); err == nil {
 		t.Errorf("single origin: %d bytes and a clean end", n)
@@ -221,8 +222,8 @@ func TestViewerLeavingHurtsNoOrigin(t *testing.T) {
 	if _, err := io.Copy(io.Discard, res.Body); !errors.Is(err, context.Canceled) {
 		t.Errorf("read: %v, want context.Canceled", err)
 	}
-	if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 || b.resumed.Load() != 0 {
-		t.Errorf("%v failed, %d resumed", failed, b.resumed.Load())
+	if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 || b.downloads.Resumed.Load() != 0 {
+		t.Errorf("%v failed, %d resumed", failed, b.downloads.Resumed.Load())
 	}
 	wantSessionsReleased(t, b)
 }
@@ -286,22 +287,6 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 		"http://mute2", "-origin", "http://b")
 	f("0123456789", stall+5*hedge, "-origin", "http://a", "-origin", "http://slow")
 	f("01234", time.Minute, "-origin", "http://a") // with no other origin, the read keeps waiting
-}
-
-func TestStallTimeout(t *testing.T) {
-	f := func(gap time.Duration, moves int, want time.Duration) {
-		t.Helper()
-		if got := (&stallTimeoutEstimator{longest: gap, searches: moves}).timeout(); got != want {
-			t.Errorf("gap %v, %d moves: quiet = %v, want %v", gap, moves, got, want)
-		}
-	}
-	f(0, 0, httpclient.MinStallTimeout)
-	f(150*time.Millisecond, 0, httpclient.MinStallTimeout)
-	f(time.Second, 0, 5*time.Second)
-	f(time.Minute, 0, httpclient.MaxStallTimeout)
-	f(time.Second, 1, 5*time.Second)
-	f(0, 2, 4*time.Second)
-	f(0, 1000, httpclient.MaxStallTimeout)
 }
 
 // Closing a body during a read neither counts against the origin nor triggers a resume.
@@ -392,8 +377,8 @@ func TestSplicedBodyIsResumed(t *testing.T) {
 		n, _ := got.ReadFrom(pipe)
 		spliced += n
 	}
-	if err != io.EOF || !bytes.Equal(got.Bytes(), file) || b.resumed.Load() != 1 || spliced < 2<<20-8<<10 {
-		t.Errorf("%d bytes, %d spliced, %d resumed, %v", got.Len(), spliced, b.resumed.Load(), err)
+	if err != io.EOF || !bytes.Equal(got.Bytes(), file) || b.downloads.Resumed.Load() != 1 || spliced < 2<<20-8<<10 {
+		t.Errorf("%d bytes, %d spliced, %d resumed, %v", got.Len(), spliced, b.downloads.Resumed.Load(), err)
 	}
 	wantSessionsReleased(t, b)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 )
@@ -95,7 +96,7 @@ func (rr *retryableRequest) send(o *origin, out *http.Request, w httpclient.Head
 // seeksOtherVersion reports whether to try another origin because res shows that this one lacks the file version named
 // in If-Range. It spends one token of the retry budget, which finish refunds on success.
 func (rr *retryableRequest) seeksOtherVersion(res *http.Response) bool {
-	if rr.pool == nil || !isOtherVersion(rr.req, res) || !rr.b.streams.spend(rr.pool, time.Now()) {
+	if rr.pool == nil || !download.IsOtherVersion(rr.req, res) || !rr.pool.budget.spend() {
 		return false
 	}
 	rr.spent++
@@ -150,8 +151,8 @@ func (rr *retryableRequest) closeFallback() {
 // everywhere could otherwise get all origins ejected.
 func (rr *retryableRequest) finish(o *origin, res *http.Response, q selectionCriteria) *http.Response {
 	rr.closeFallback()
-	if rr.spent > 0 && !isOtherVersion(rr.req, res) { // refund a successful search
-		rr.b.streams.credit(rr.pool, float64(rr.spent), time.Now())
+	if rr.spent > 0 && !download.IsOtherVersion(rr.req, res) { // refund a successful search
+		rr.pool.budget.credit(float64(rr.spent))
 	}
 	if !isServerFailure(res.StatusCode) {
 		rr.b.recordSuccess(o)
@@ -160,9 +161,9 @@ func (rr *retryableRequest) finish(o *origin, res *http.Response, q selectionCri
 		}
 	}
 	if rr.mirrored {
-		rr.b.streams.recordDownload(rr.req, res, o)
+		rr.b.downloads.Record(rr.req, res, o.name)
 	}
-	makeResumable(rr.b, rr.req, o, res, q)
+	rr.b.makeResumable(rr.req, res, o, q)
 	if rr.mirrored && rr.stream == nil {
 		rr.b.streams.sniff(rr.req.URL.Path, res)
 	}

@@ -36,7 +36,7 @@ func (b *Balancer) failoverPool(q selectionCriteria, req *http.Request) *pool {
 	if p == nil || b.poolSize(p) < 2 {
 		return nil
 	}
-	b.streams.earn(p, time.Now())
+	p.budget.credit(retryRatio)
 	return p
 }
 

@@ -70,7 +70,6 @@ type httpStreamTracker struct {
 	lastPlaylists *simplelru.LRU[uint64, cachedPlaylist] // limited by maxCachedPlaylists
 	pins          *simplelru.LRU[uint64, originAffinity]
 	dirs          *simplelru.LRU[uint64, time.Time] // time of the last successful request
-	mirrors       *simplelru.LRU[uint64, string]    // name of the origin that serves a download
 	playlists     *simplelru.LRU[uint64, struct{}]  // paths recognized as playlists by their content
 	warned        time.Time                         // time of the last warning about a playlist that moved backward
 }
@@ -98,7 +97,6 @@ func newStreamTracker(reg prometheus.Registerer) *httpStreamTracker {
 	m.lastPlaylists, _ = simplelru.NewLRU[uint64, cachedPlaylist](maxCachedPlaylists, nil)
 	m.pins, _ = simplelru.NewLRU[uint64, originAffinity](maxStreamEntries, nil)
 	m.dirs, _ = simplelru.NewLRU[uint64, time.Time](maxStreamEntries, nil)
-	m.mirrors, _ = simplelru.NewLRU[uint64, string](maxMirrors, nil)
 	m.playlists, _ = simplelru.NewLRU[uint64, struct{}](maxStreamEntries, nil)
 	return m
 }

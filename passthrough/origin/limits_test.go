@@ -63,18 +63,17 @@ func TestPathTablesAreBounded(t *testing.T) {
 	}
 	b := balancer(t, args...)
 	m, p := b.streams, b.table.pools[0]
-	for i := range maxMirrors + 1 {
+	for i := range maxStreamEntries + 1 {
 		req := newRequest(t, http.MethodGet, fmt.Sprint("/file", i), nil)
 		res := &http.Response{StatusCode: 200, ContentLength: 8, Header: http.Header{"Etag": {`"1"`}},
 			Body: io.NopCloser(strings.NewReader("#EXTM3U\n"))}
-		m.recordDownload(req, res, b.all()[0])
 		m.sniff(req.URL.Path, res)
 		io.Copy(io.Discard, res.Body) //nolint:errcheck // reads from memory
 		p.sampleByKey(req.URL.Path)
 	}
-	if m.mirrors.Len() != maxMirrors || m.playlists.Len() != maxStreamEntries ||
+	if m.playlists.Len() != maxStreamEntries ||
 		p.sampler.nearest.Len() != maxRendezvousKeys {
-		t.Errorf("table sizes: %d, %d, %d", m.mirrors.Len(), m.playlists.Len(), p.sampler.nearest.Len())
+		t.Errorf("table sizes: %d, %d", m.playlists.Len(), p.sampler.nearest.Len())
 	}
 }
 

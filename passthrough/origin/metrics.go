@@ -40,7 +40,7 @@ func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
 		Name: "weir_passthrough_resumed_total",
 		Help: "Interrupted HTTP responses that were resumed with a range request.",
 	},
-		func() float64 { return float64(b.resumed.Load()) }))
+		func() float64 { return float64(b.downloads.Resumed.Load()) }))
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "weir_passthrough_origin_sessions", Help: "Sessions and requests in progress at origins.",
 	},

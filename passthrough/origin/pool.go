@@ -23,8 +23,8 @@ type pool struct {
 	origins   []*origin
 	rr        roundRobinState
 	sampler   randomOriginSampler
-	usedAt    time.Time   // when a listed source was last dialed or had a session
-	budget    retryBudget // guarded by httpStreamTracker.mu
+	usedAt    time.Time // when a listed source was last dialed or had a session
+	budget    retryBudget
 }
 
 // A selectionCriteria holds the criteria for selecting an origin.

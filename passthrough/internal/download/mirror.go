@@ -1,19 +1,45 @@
-package origin
+// Package download keeps the bytes of a file consistent across origins: it routes the ranges of a download to one
+// mirror, and resumes an interrupted body at another.
+//
+// Mirrors may serve the same file with different validators, for example ETags derived from the inode. A client that
+// combined ranges from two of them would see two different files. A download therefore stays on its first origin, and
+// moves only to origins with the same validator.
+package download
 
 import (
+	"hash/maphash"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+	"go.uber.org/zap"
 
 	"weir/proxy"
 	"weir/proxy/playlist"
 )
 
-// Mirrors may serve the same file with different validators, for example ETags derived from the inode. A client that
-// combined ranges from two of them would see two different files. A download therefore stays on its first origin, and
-// moves only to origins with the same validator.
-
 // maxMirrors limits the number of ranged downloads whose origin is remembered, at about 100 bytes each.
 const maxMirrors = 16384
+
+// A Tracker remembers where downloads began, and resumes their bodies. It is safe for concurrent use.
+type Tracker struct {
+	Resumed atomic.Uint64 // response bodies resumed with a range request
+
+	log  *zap.Logger
+	seed maphash.Seed
+
+	mu      sync.Mutex
+	mirrors *simplelru.LRU[uint64, string] // name of the origin that serves a download
+}
+
+// NewTracker returns an empty Tracker.
+func NewTracker(log *zap.Logger) *Tracker {
+	t := &Tracker{log: log, seed: maphash.MakeSeed()}
+	t.mirrors, _ = simplelru.NewLRU[uint64, string](maxMirrors, nil) // fails only if the size is not positive
+	return t
+}
 
 // A rangeDownloadKey identifies a file that is being downloaded in ranges.
 type rangeDownloadKey struct {
@@ -46,9 +72,9 @@ func clientKey(req *http.Request) string {
 	return ""
 }
 
-// mirrorOf returns the name of the origin on which the download in req began. It returns "" if that is unknown or
+// MirrorOf returns the name of the origin on which the download in req began. It returns "" if that is unknown or
 // several origins have the same version.
-func (t *httpStreamTracker) mirrorOf(req *http.Request) string {
+func (t *Tracker) MirrorOf(req *http.Request) string {
 	r, ok := downloadOf(req)
 	if !ok {
 		return ""
@@ -59,14 +85,14 @@ func (t *httpStreamTracker) mirrorOf(req *http.Request) string {
 	return name
 }
 
-func (t *httpStreamTracker) downloadID(r rangeDownloadKey) uint64 {
-	return t.id(resourceKey{path: r.path, query: r.tag})
+func (t *Tracker) downloadID(r rangeDownloadKey) uint64 {
+	return maphash.Comparable(t.seed, r)
 }
 
-// recordDownload records which origin served the file in res.
-func (t *httpStreamTracker) recordDownload(req *http.Request, res *http.Response, o *origin) {
-	if req.Method != http.MethodGet ||
-		res.StatusCode != http.StatusOK && res.StatusCode != http.StatusPartialContent || res.ContentLength <= 0 {
+// Record records which origin served the file in res.
+func (t *Tracker) Record(req *http.Request, res *http.Response, origin string) {
+	hasFile := res.StatusCode == http.StatusOK || res.StatusCode == http.StatusPartialContent
+	if req.Method != http.MethodGet || !hasFile || res.ContentLength <= 0 {
 		return
 	}
 	if res.StatusCode == http.StatusOK && playlist.Of(req.URL.Path).IsStreamResource() {
@@ -76,7 +102,7 @@ func (t *httpStreamTracker) recordDownload(req *http.Request, res *http.Response
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, is := range []string{res.Header.Get("Etag"), res.Header.Get("Last-Modified")} {
-		id, name := t.downloadID(rangeDownloadKey{path, is}), o.name
+		id, name := t.downloadID(rangeDownloadKey{path, is}), origin
 		if old, ok := t.mirrors.Get(id); ok && old != name {
 			name = "" // both origins have this version, so either may continue
 		}
@@ -85,12 +111,12 @@ func (t *httpStreamTracker) recordDownload(req *http.Request, res *http.Response
 		}
 	}
 	if by := clientKey(req); by != "" {
-		t.mirrors.Add(t.downloadID(rangeDownloadKey{path, by}), o.name)
+		t.mirrors.Add(t.downloadID(rangeDownloadKey{path, by}), origin)
 	}
 }
 
-// isOtherVersion reports whether res shows that the origin lacks the file version named by the If-Range header of req.
-func isOtherVersion(req *http.Request, res *http.Response) bool {
+// IsOtherVersion reports whether res shows that the origin lacks the file version named by the If-Range header of req.
+func IsOtherVersion(req *http.Request, res *http.Response) bool {
 	is := req.Header.Get("If-Range")
 	if is == "" || req.Header.Get("Range") == "" {
 		return false

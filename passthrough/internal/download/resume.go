@@ -1,4 +1,4 @@
-package origin
+package download
 
 import (
 	"cmp"
@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	// maxResumeAttempts limits the attempts to resume a body before the viewer gets an error. The count resets after
+	// MaxResumeAttempts limits the attempts to resume a body before the viewer gets an error. The count resets after
 	// resumeProgress bytes, so that only a download that keeps failing is abandoned.
-	maxResumeAttempts = 3
+	MaxResumeAttempts = 3
 	resumeProgress    = 1 << 20
 
 	// clockSkew is how much older than Date the Last-Modified time must be to serve as a strong validator (RFC 9110
@@ -43,7 +43,8 @@ type resumeValidator struct {
 // GET, a known length and a strong validator.
 func newResumeValidator(req *http.Request, res *http.Response) (resumeValidator, bool) {
 	e, ok := forward.BodyRange(res)
-	if !ok || e.Size < 0 || req.Method != http.MethodGet || res.ContentLength != e.Len() || len(res.Trailer) > 0 {
+	hasKnownLength := ok && e.Size >= 0 && res.ContentLength == e.Len()
+	if !hasKnownLength || req.Method != http.MethodGet || len(res.Trailer) > 0 {
 		return resumeValidator{}, false
 	}
 	p := resumeValidator{ContentRange: e, etag: res.Header.Get("Etag"), encoding: res.Header.Get("Content-Encoding")}
@@ -67,11 +68,12 @@ func strongDate(h http.Header) string {
 // isContinuation reports whether res holds exactly the rest of the original body, starting at offset next.
 func (v resumeValidator) isContinuation(res *http.Response, next int64) bool {
 	e, ok := forward.BodyRange(res)
-	return ok && res.StatusCode == http.StatusPartialContent &&
-		e == forward.ContentRange{First: next, Last: v.Last, Size: v.Size} &&
-		res.ContentLength == e.Len() && len(res.Trailer) == 0 &&
-		res.Header.Get("Etag") == v.etag && (v.etag != "" || res.Header.Get("Last-Modified") == v.modified) &&
+	rest := forward.ContentRange{First: next, Last: v.Last, Size: v.Size}
+	isRest := ok && res.StatusCode == http.StatusPartialContent && e == rest
+	isFramedAlike := res.ContentLength == e.Len() && len(res.Trailer) == 0 &&
 		res.Header.Get("Content-Encoding") == v.encoding
+	isSameVersion := res.Header.Get("Etag") == v.etag && (v.etag != "" || res.Header.Get("Last-Modified") == v.modified)
+	return isRest && isFramedAlike && isSameVersion
 }
 
 // request returns a range request for the rest of the body. It drops the viewer's preconditions, which have already
@@ -80,18 +82,26 @@ func (v resumeValidator) request(req *http.Request, next int64) *http.Request {
 	return forward.ResumeRequest(req, next, v.Last, cmp.Or(v.etag, v.modified))
 }
 
-// makeResumable wraps the body of res so that it continues on another origin after a failure, if that is enabled and
-// safe.
-func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response, q selectionCriteria) {
-	if forward.IsBuffered(res.Body) || !b.opts.Failover.Has("http") {
-		return
-	}
+// An Origin is a server that may have the file. Values for the same server must be equal.
+type Origin interface {
+	Name() string
+	// Latency returns the estimates of the time to a response header, and of the pauses within a body.
+	Latency() (header, body *httpclient.Latency)
+	// Send sends a request for a path of the edge.
+	Send(*http.Request, httpclient.HeaderTimeout) (*http.Response, error)
+	// RecordFailure reports that a body has broken off or stalled.
+	RecordFailure(error)
+}
+
+// MakeResumable wraps the body of res, the response of o, so that it continues on another origin after a failure, if
+// that is safe. others returns the origins that might have the same file, best first.
+func (t *Tracker) MakeResumable(req *http.Request, res *http.Response, o Origin, others func() []Origin) {
 	p, ok := newResumeValidator(req, res)
 	src, open := res.Body.(*httpclient.Body)
 	if !ok || !open { // a buffered playlist needs no resuming
 		return
 	}
-	r := &resumableBody{fetcher: resumeRequester{b, req, o, q, p}, next: p.First, retryOffset: p.First}
+	r := &resumableBody{tracker: t, fetcher: resumeRequester{req, others, p}, next: p.First, retryOffset: p.First}
 	_ = r.attach(originBody{o, src}) // fails only after Close
 	res.Body = r
 }
@@ -99,6 +109,7 @@ func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response
 // A resumableBody is a response body that switches to another origin with a range request when its origin fails or
 // stalls. Close may be called concurrently with Read.
 type resumableBody struct {
+	tracker     *Tracker
 	fetcher     resumeRequester
 	next        int64 // file offset of the next byte
 	retryOffset int64 // file offset at which tries was last reset
@@ -109,17 +120,17 @@ type resumableBody struct {
 	mu         sync.Mutex
 	src        originBody
 	closed     bool
-	stallTimer *time.Timer      // calls onStall
-	reads      int              // number of reads started
-	reading    bool             // a read is blocked; next and pauses.longest do not change meanwhile
-	searching  bool             // a check is in progress
-	mismatched map[*origin]bool // origins that have a different version of the file
-	standby    originBody       // replacement opened while src is stalled
+	stallTimer *time.Timer     // calls onStall
+	reads      int             // number of reads started
+	reading    bool            // a read is blocked; next and pauses.longest do not change meanwhile
+	searching  bool            // a check is in progress
+	mismatched map[Origin]bool // origins that have a different version of the file
+	standby    originBody      // replacement opened while src is stalled
 }
 
 // An originBody is the response body from one origin. The zero value means none.
 type originBody struct {
-	from *origin
+	from Origin
 	body *httpclient.Body
 }
 
@@ -144,7 +155,8 @@ func (r *resumableBody) attach(src originBody) error {
 		src.close()
 		return http.ErrBodyReadAfterClose
 	}
-	r.src, r.pauses.typical = src, src.from.bodyLatency.Peak()
+	_, pauses := src.from.Latency()
+	r.src, r.pauses.typical = src, pauses.Peak()
 	r.mu.Unlock()
 	return nil
 }
@@ -170,7 +182,8 @@ func (r *resumableBody) readWith(read func(*httpclient.Body) (int, error)) (int,
 		switch {
 		case r.next > r.fetcher.validator.Last:
 			r.err = io.EOF
-			r.src.from.bodyLatency.Observe(r.pauses.longest)
+			_, pauses := r.src.from.Latency()
+			pauses.Observe(r.pauses.longest)
 			return n, r.err
 		case n > 0:
 			return n, nil // the next read repeats any error
@@ -250,7 +263,7 @@ func (r *resumableBody) onStall() {
 // findStandby requests the rest of a stalled response body, from offset at, from each of the other origins in turn. It
 // returns the first matching body, or the zero value. searches counts the calls so far; the timeout grows with it.
 func (r *resumableBody) findStandby(at int64, searches int) originBody {
-	defer proxy.Recover(r.fetcher.b.log, proxy.ScopeHTTP, nil) // the body stays with its current origin
+	defer proxy.Recover(r.tracker.log, proxy.ScopeHTTP, nil) // the body stays with its current origin
 	for _, o := range r.fetcher.others() {
 		if r.isClosed() || r.fetcher.req.Context().Err() != nil {
 			break
@@ -258,14 +271,14 @@ func (r *resumableBody) findStandby(at int64, searches int) originBody {
 		if r.mismatched[o] {
 			continue
 		}
-		limit := o.headerLatency.Threshold(httpclient.MaxStallTimeout) << min(2*searches-2, 8)
+		limit := headerTimeout(o) << min(2*searches-2, 8)
 		src, err := r.fetcher.fetch(o, at, httpclient.HeaderTimeout{Soft: min(limit, httpclient.MaxStallTimeout)})
 		if err == nil {
 			return src
 		}
 		if errors.Is(err, errVersionMismatch) {
 			if r.mismatched == nil {
-				r.mismatched = map[*origin]bool{}
+				r.mismatched = map[Origin]bool{}
 			}
 			r.mismatched[o] = true
 		}
@@ -285,7 +298,7 @@ func (r *resumableBody) resume(cause error) error {
 	if cause == io.EOF { // the body ended before its declared length
 		cause = io.ErrUnexpectedEOF
 	}
-	r.fetcher.b.recordFailure(r.src.from, cause)
+	r.src.from.RecordFailure(cause)
 	r.src.body.Close() //nolint:errcheck // the body has already failed
 	r.mu.Lock()
 	found := r.standby
@@ -305,9 +318,9 @@ func (r *resumableBody) retry(cause error) error {
 	if r.next-r.retryOffset >= resumeProgress {
 		r.retryOffset, r.tries = r.next, 0
 	}
-	errs := []error{fmt.Errorf("origin %s: %w", r.src.from.name, cause)}
-	var slow []*origin
-	try := func(o *origin, limit time.Duration) (ok bool) {
+	errs := []error{fmt.Errorf("origin %s: %w", r.src.from.Name(), cause)}
+	var slow []Origin
+	try := func(o Origin, limit time.Duration) (ok bool) {
 		src, err := r.fetcher.fetch(o, r.next, httpclient.HeaderTimeout{Soft: limit})
 		if err == nil {
 			r.logResume(cause)
@@ -317,14 +330,15 @@ func (r *resumableBody) retry(cause error) error {
 		if errors.Is(err, httpclient.ErrStalled) {
 			slow = append(slow, o)
 		}
-		errs = append(errs, fmt.Errorf("origin %s: %w", o.name, err))
+		errs = append(errs, fmt.Errorf("origin %s: %w", o.Name(), err))
 		return false
 	}
 	for _, o := range append(r.fetcher.others(), r.src.from) { // the failed origin may have recovered
-		if r.tries++; r.tries > maxResumeAttempts || ctx.Err() != nil || r.isClosed() {
+		r.tries++
+		if r.tries > MaxResumeAttempts || ctx.Err() != nil || r.isClosed() {
 			break
 		}
-		if try(o, o.headerLatency.Threshold(httpclient.MaxStallTimeout)) {
+		if try(o, headerTimeout(o)) {
 			return nil
 		}
 	}
@@ -337,9 +351,9 @@ func (r *resumableBody) retry(cause error) error {
 }
 
 func (r *resumableBody) logResume(cause error) {
-	r.fetcher.b.log.Debug("body resumed", zap.String("origin", r.src.from.name), zap.Int64("at", r.next),
+	r.tracker.log.Debug("body resumed", zap.String("origin", r.src.from.Name()), zap.Int64("at", r.next),
 		zap.NamedError("cause", cause))
-	r.fetcher.b.resumed.Add(1)
+	r.tracker.Resumed.Add(1)
 }
 
 func truncatedError(ctx context.Context, r *resumableBody, errs []error) error {
@@ -354,19 +368,20 @@ var errVersionMismatch = errors.New("cannot resume: the file is missing or diffe
 
 // A resumeRequester requests the rest of an interrupted body from other origins.
 type resumeRequester struct {
-	b         *Balancer
 	req       *http.Request
-	first     *origin // origin of the initial response
-	query     selectionCriteria
+	others    func() []Origin
 	validator resumeValidator
 }
 
-// others returns the origins that might have the same file.
-func (r *resumeRequester) others() []*origin { return r.b.otherOrigins(r.query, r.first) }
+// headerTimeout returns how long o may take to respond to a range request.
+func headerTimeout(o Origin) time.Duration {
+	header, _ := o.Latency()
+	return header.Threshold(httpclient.MaxStallTimeout)
+}
 
 // fetch requests the body from o, starting at the given offset.
-func (r *resumeRequester) fetch(o *origin, at int64, w httpclient.HeaderTimeout) (originBody, error) {
-	res, err := r.b.send(o, r.b.originRequest(r.validator.request(r.req, at), o), w)
+func (r *resumeRequester) fetch(o Origin, at int64, w httpclient.HeaderTimeout) (originBody, error) {
+	res, err := o.Send(r.validator.request(r.req, at), w)
 	if err != nil {
 		return originBody{}, err
 	}
