@@ -11,7 +11,7 @@
 // origins (discover.go).
 //
 // Locking: Balancer.mu guards the pools and the state of all origins. It is never held during I/O, logging or sending
-// metrics. Discover and Configure are serialized by configMu, which is acquired first. httpStreamTracker.mu is never
+// metrics. Discover and Configure are serialized by configMu, which is acquired first. Tracker.mu is never
 // held together with another lock.
 package origin
 
@@ -32,6 +32,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/passthrough/internal/catalog"
+	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/download"
 	"weir/proxy"
 	"weir/proxy/stream"
@@ -56,7 +57,7 @@ type Balancer struct {
 	lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 
 	downloads *download.Tracker
-	streams   *httpStreamTracker
+	streams   *consistency.Tracker
 
 	discoveryState
 	changed chan struct{} // signals that origins were added or removed; capacity 1
@@ -101,7 +102,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	}
 	b.downloads = download.NewTracker(b.log)
 	b.metrics = newMetrics(reg, b)
-	b.streams = newStreamTracker(reg)
+	b.streams = consistency.NewTracker(consistency.Config{ByHost: b.KeepsHost(), Metrics: reg, Log: b.log})
 	return b
 }
 
@@ -176,7 +177,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 
 // Ping implements [proxy.LivenessChecker].
 func (b *Balancer) Ping() {
-	b.streams.progressOf(0) // takes the lock of the HTTP stream tables
+	b.streams.Ping()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 }

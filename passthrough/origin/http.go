@@ -5,9 +5,9 @@ import (
 	"errors"
 	"maps"
 	"net/http"
-	"strings"
 	"time"
 
+	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
@@ -20,9 +20,9 @@ import (
 // requests are (RFC 9110 §9.2.2). GET and HEAD are also retried after 500, 502, 503 and 504; the last such response is
 // returned if no origin does better.
 //
-// With several origins, RoundTrip also retries missing segments (http_missing.go), keeps live playlists from moving
-// backward (http_playlist_order.go), fetches all ranges of a file from one origin (http_mirror.go), resumes interrupted
-// bodies (http_resume.go), and hedges slow requests (http_hedge.go).
+// With several origins, RoundTrip also retries missing segments and keeps live playlists from moving backward (package
+// consistency), fetches all ranges of a file from one origin and resumes interrupted bodies (package download), and
+// hedges slow requests (http_hedge.go).
 //
 // The response headers must arrive within the timeout that package forward stores in the request's context. After that,
 // GET and HEAD move to the next origin, and other methods fail with OriginSlow. Only the context limits the total time.
@@ -35,15 +35,15 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 
 func (b *Balancer) tryOrigins(req *http.Request, body *httpclient.RetryableBody) (*http.Response, error) {
 	q := selectionCriteria{
-		http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path), origin: req.URL.Host,
+		http: true, path: req.URL.Path, stickyKey: b.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
 	}
 	rr := &retryableRequest{b: b, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now()}
 	if body.IsEmpty() { // a request with a body cannot safely be duplicated
 		rr.pool = b.failoverPool(q, req)
-		rr.stream = b.newStreamRequest(rr.pool, q, req)
 	}
-	if rr.stream != nil {
-		q.prefer = b.streams.pinnedOrigin(rr.stream.streamID, time.Now())
+	if rr.pool != nil && q.stickyKey != "" {
+		rr.stream = b.streams.NewRequest(req, rr.pool.path, q.stickyKey)
+		q.prefer = rr.stream.PinnedOrigin()
 	}
 	rr.mirrored = b.isMirrored(q, req)
 	if rr.mirrored && q.prefer == "" {
@@ -56,7 +56,7 @@ func (b *Balancer) tryOrigins(req *http.Request, body *httpclient.RetryableBody)
 	}
 	for left := origins; len(left) > 0; {
 		o, res, err := rr.sendHedged(left[0], left[1:])
-		left = rr.untried(left[1:], len(left))
+		left = rr.untried(left[1:])
 		last := len(left) == 0 || req.Context().Err() != nil || rr.isExpired()
 		switch {
 		case err == nil && !last && rr.seeksOtherVersion(res):
@@ -183,7 +183,7 @@ const slowRequestFactor = 3
 // applies.
 func headerTimeoutOf(req *http.Request, body *httpclient.RetryableBody) time.Duration {
 	limit := forward.HeaderTimeout(req.Context())
-	if !body.IsEmpty() || strings.Contains(req.URL.RawQuery, blockingPrefix+"msn=") {
+	if !body.IsEmpty() || consistency.IsBlockingReload(req.URL) {
 		limit *= slowRequestFactor
 	}
 	return limit

@@ -95,15 +95,15 @@ func (rr *retryableRequest) newHedge(o *origin, others []*origin) *hedgedRequest
 	switch {
 	case s == nil: // not a streaming request, so it may be slow by design
 		late = o.headerLatency.Threshold(time.Hour)
-	case s.blocking && s.progress.target == 0:
+	case s.IsBlocking() && s.TargetDuration() == 0:
 		return nil
-	case s.blocking: // a blocking reload is held for about one target duration
-		late, limit = max(late, s.progress.target*3/2), max(limit, 3*s.progress.target)
+	case s.IsBlocking(): // a blocking reload is held for about one target duration
+		late, limit = max(late, s.TargetDuration()*3/2), max(limit, 3*s.TargetDuration())
 	}
 	h := &hedgedRequest{
 		parent: rr, primary: o, others: others, attemptTimeout: limit, blameAfter: late, start: time.Now(),
 	}
-	if s != nil && s.blocking {
+	if s.IsBlocking() {
 		h.blameAfter = limit
 	}
 	rr.timeout = httpclient.HeaderTimeout{Soft: late, OnExpiry: h.run}
@@ -187,7 +187,7 @@ func (h *hedgedRequest) awaitBudget() bool {
 func (h *hedgedRequest) send(o *origin, w httpclient.HeaderTimeout) *http.Response {
 	out := h.parent.b.originRequest(h.parent.req, o).WithContext(h.hedgeCtx.ctx)
 	out.Body = nil
-	h.parent.dropSkipDirective(o, out)
+	h.parent.stream.DropSkipDirective(o.name, out.URL)
 	h.log.tried = append(h.log.tried, o)
 	res, err := h.parent.send(o, out, w)
 	switch {
@@ -236,6 +236,6 @@ func (h *hedgedRequest) result(res *http.Response, err error) (*origin, *http.Re
 	if err == nil { // the primary responded too late and was canceled
 		res.Body.Close() //nolint:errcheck // the response is discarded
 	}
-	t.b.streams.hedged.Add(1)
+	t.b.metrics.hedged.Add(1)
 	return h.best.o, h.best.res, nil
 }

@@ -135,8 +135,8 @@ func TestNotHedged(t *testing.T) {
 			b := balancer(t, append(flags, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")...)
 			url := dirPreferring(t, b, 0) + "/seg7.ts"
 			servePipes(b, func(string, *http.Request) (string, time.Duration) { return "", 20 * time.Second })
-			if d := latency(t, b, method, url); d != 20*time.Second || b.streams.hedged.Load() != 0 {
-				t.Errorf("%s: took %v, %d hedged", method, d, b.streams.hedged.Load())
+			if d := latency(t, b, method, url); d != 20*time.Second || b.metrics.hedged.Load() != 0 {
+				t.Errorf("%s: took %v, %d hedged", method, d, b.metrics.hedged.Load())
 			}
 			closeIdle(b)
 		})

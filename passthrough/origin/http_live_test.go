@@ -12,6 +12,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"weir/passthrough/internal/consistency"
+	"weir/proxy/playlist"
 )
 
 // A liveOrigin serves a six-segment live playlist and its segments in any directory. The target duration is long, so
@@ -159,21 +162,21 @@ func fetchText(t testing.TB, b *Balancer, method, url string, header ...string) 
 func sequence(t testing.TB, b *Balancer, url string) uint64 {
 	t.Helper()
 	code, body := fetchText(t, b, "GET", url)
-	s, ok := scanPlaylist([]byte(body))
-	if code != http.StatusOK || !ok {
+	s, err := playlist.ReadHLS([]byte(body))
+	if code != http.StatusOK || err != nil || s.Misnumbered {
 		t.Errorf("%s: %d %q", url, code, body)
 	}
-	return s.first
+	return s.Sequence
 }
 
-// ageProgress makes all of b's playlist positions older by d.
+// ageProgress advances the clock of b's playlist positions by d.
 func ageProgress(b *Balancer, d time.Duration) {
-	m := b.streams
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, id := range m.progress.Keys() {
-		at, _ := m.progress.Peek(id)
-		at.advanced, at.searchFailed = at.advanced.Add(-d), at.searchFailed.Add(-d)
-		m.progress.Add(id, at)
-	}
+	now := b.streams.Now
+	b.streams.Now = func() time.Time { return now().Add(d) }
+}
+
+// markDirKnown makes b assume that a request in dir has succeeded.
+func markDirKnown(t *testing.T, b *Balancer, dir string) {
+	r := b.streams.NewRequest(newRequest(t, http.MethodGet, dir+"/x.ts", nil), "/", dir)
+	r.Improve(t.Context(), consistency.Response{Response: &http.Response{StatusCode: http.StatusOK}}, nil)
 }

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 // statusOrigin returns an origin that responds to paths under /live/ with code, or not at all if code is 0.
@@ -36,7 +34,7 @@ func TestMissingIsLookedForElsewhere(t *testing.T) {
 		b := newLiveBalancer(t, origins...)
 		dir := dirPreferring(t, b, 0)
 		if len(codes) > 1 {
-			b.streams.recordDir(b.table.pools[0], dir+"/x", time.Now())
+			markDirKnown(t, b, dir)
 		}
 		code, body := fetchText(t, b, method, dir+"/"+name)
 		if code != want || method != "HEAD" && body != fmt.Sprint(want) {
@@ -74,7 +72,7 @@ func TestMissingIsLookedForElsewhere(t *testing.T) {
 func TestMissingAtManyOrigins(t *testing.T) {
 	one, two, three := statusOrigin(t, 404), statusOrigin(t, 404), statusOrigin(t, 404)
 	b := newLiveBalancer(t, one, two, three)
-	b.streams.recordDir(b.table.pools[0], "/live/x", time.Now())
+	markDirKnown(t, b, "/live")
 	if code, _ := fetchText(t, b, "GET", "/live/seg1.ts"); code != 404 {
 		t.Errorf("code = %d", code)
 	}
@@ -84,7 +82,7 @@ func TestMissingAtManyOrigins(t *testing.T) {
 	one, two = statusOrigin(t, 404), statusOrigin(t, 0)
 	b = newLiveBalancer(t, one, two)
 	dir := dirPreferring(t, b, 0)
-	b.streams.recordDir(b.table.pools[0], dir+"/x", time.Now())
+	markDirKnown(t, b, dir)
 	if code, body := fetchText(t, b, "GET", dir+"/seg1.ts"); code != 404 || body != "404" {
 		t.Errorf("%d %q, want 404", code, body)
 	}
@@ -135,36 +133,13 @@ func TestMissingIsFoundHoweverOften(t *testing.T) {
 	one, two := newLiveOrigin(t, 1), newLiveOrigin(t, 1000)
 	b := newLiveBalancer(t, one, two)
 	dir := dirPreferring(t, b, 0)
-	b.streams.recordDir(b.table.pools[0], dir+"/x", time.Now())
+	markDirKnown(t, b, dir)
 	for i := range 100 {
 		if code, _ := fetchText(t, b, "GET", dir+"/seg1001.ts"); code != 200 {
 			t.Fatalf("request %d: %d", i, code)
 		}
 	}
-	if n := b.streams.found.Load(); n != 100 {
+	if n := b.streams.Found.Load(); n != 100 {
 		t.Errorf("%d found, want 100", n)
 	}
-}
-
-func TestKnownDirs(t *testing.T) {
-	now := time.Now()
-	m := newStreamTracker(prometheus.NewRegistry())
-	p := &pool{}
-	m.recordDir(p, "/live/a/12/seg.ts", now)
-	f := func(in *pool, path string, at time.Duration, want bool) {
-		t.Helper()
-		if got := m.hasDir(in, path, now.Add(at)); got != want {
-			t.Errorf("knows(%q) after %v = %v", path, at, got)
-		}
-	}
-	f(p, "/live/a/12/other.ts", 0, true)
-	f(p, "/live/a/13/seg.ts", 0, true) // the directory for the next hour
-	f(p, "/live/a/index.m3u8", 0, true)
-	f(p, "/live/b/seg.ts", 0, false)
-	f(p, "/seg.ts", 0, false)
-	f(p, "/live/a/12/other.ts", dirTTL, false)
-	f(&pool{}, "/live/a/12/other.ts", 0, false)
-	m.recordDir(p, "/seg.ts", now)
-	f(p, "/other.ts", 0, true)
-	f(p, "/new/other.ts", 0, false)
 }

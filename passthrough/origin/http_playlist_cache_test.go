@@ -18,8 +18,8 @@ func TestPlaylistPauses(t *testing.T) {
 	url := dirPreferring(t, b, 0) + "/index.m3u8"
 	f := func(ask string, want, back uint64) {
 		t.Helper()
-		if n := sequence(t, b, url+ask); n != want || b.streams.regressed.Load() != back {
-			t.Errorf("%s: sequence = %d, %d went back, want %d, %d", ask, n, b.streams.regressed.Load(), want, back)
+		if n := sequence(t, b, url+ask); n != want || b.streams.Regressed.Load() != back {
+			t.Errorf("%s: sequence = %d, %d went back, want %d, %d", ask, n, b.streams.Regressed.Load(), want, back)
 		}
 	}
 	f("", 1000, 0)
@@ -40,9 +40,6 @@ func TestPlaylistPauses(t *testing.T) {
 	f("", 997, 2)
 	ageProgress(b, 4*time.Minute)
 	f("", 996, 2)
-	if n := b.streams.lastPlaylists.Len(); n != 1 {
-		t.Errorf("%d playlists are kept", n)
-	}
 	wantSessionsReleased(t, b)
 }
 
@@ -101,10 +98,10 @@ func TestSegmentComesLater(t *testing.T) {
 			closeIdle(b)
 		})
 	}
-	const share = time.Minute / segmentRetryDivisor // the target duration is one minute
+	const share = time.Minute / 4 // the target duration is one minute
 	f("/seg1005.ts", 0, 0, 200)
 	f("/seg1005.ts", 20*time.Second, 2*share, 200)
-	f("/seg1005.ts", time.Hour, segmentRetries*share, 404)
+	f("/seg1005.ts", time.Hour, 6*share, 404)
 	f("/seg1006.ts", 20*time.Second, 0, 404)
 }
 

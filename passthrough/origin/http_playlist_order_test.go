@@ -84,9 +84,9 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 		sampled()
 	}
 	finish()
-	if b.streams.withheld.Load() == 0 || b.streams.regressed.Load() != 0 {
-		t.Errorf("%d withheld and %d passed although they were behind, want some and none", b.streams.withheld.Load(),
-			b.streams.regressed.Load())
+	if b.streams.Withheld.Load() == 0 || b.streams.Regressed.Load() != 0 {
+		t.Errorf("%d withheld and %d passed although they were behind, want some and none", b.streams.Withheld.Load(),
+			b.streams.Regressed.Load())
 	}
 	wantSessionsReleased(t, b)
 }
@@ -102,8 +102,8 @@ func TestStreamGoesWhereItIsAhead(t *testing.T) {
 	}
 	one.first.Store(600) // viewers have not seen this position
 	two.revive(b, 3)     // restarts with low sequence numbers
-	if n := sequence(t, b, dir+"/index.m3u8"); n != 600 || b.streams.withheld.Load() != 1 {
-		t.Fatalf("sequence = %d, %d withheld, want 600, 1", n, b.streams.withheld.Load())
+	if n := sequence(t, b, dir+"/index.m3u8"); n != 600 || b.streams.Withheld.Load() != 1 {
+		t.Fatalf("sequence = %d, %d withheld, want 600, 1", n, b.streams.Withheld.Load())
 	}
 	asked := two.asked.Load()
 	for range 10 {
@@ -134,7 +134,7 @@ func TestPlaylistRestart(t *testing.T) {
 		if n := sequence(t, b, url+fmt.Sprint(back)); n != want {
 			t.Errorf("sequence = %d, want %d", n, want)
 		}
-		if n := b.streams.regressed.Load(); n != back {
+		if n := b.streams.Regressed.Load(); n != back {
 			t.Errorf("%d went back, want %d", n, back)
 		}
 	}
@@ -142,15 +142,11 @@ func TestPlaylistRestart(t *testing.T) {
 	one.kill()
 	f(502, 1)
 	ageProgress(b, -time.Hour) // keep entries from expiring
-	tried := b.streams.progress.Values()[0].searchFailed
 	asked := two.asked.Load() + three.asked.Load()
 	f(502, 2) // served by the pinned origin, without another search
 	f(502, 3)
 	if n := two.asked.Load() + three.asked.Load() - asked; n != 2 {
 		t.Errorf("%d requests for 2", n)
-	}
-	if getBody := b.streams.progress.Values()[0].searchFailed; getBody != tried {
-		t.Error("a skipped search extended the cooldown")
 	}
 	if n := logged.FilterMessageSnippet("moved backward").Len(); n != 1 {
 		t.Errorf("%d lines in the log, want 1", n)
@@ -208,8 +204,8 @@ func TestPlaylistsThatAreNotCompared(t *testing.T) {
 		if n := two.asked.Load(); n != 0 {
 			t.Errorf("%s: another origin was tried", what)
 		}
-		if n := b.streams.progress.Len(); n != 0 {
-			t.Errorf("%s: %d marks", what, n)
+		if n := b.streams.Withheld.Load() + b.streams.Regressed.Load(); n != 0 {
+			t.Errorf("%s: %d were compared", what, n)
 		}
 		wantSessionsReleased(t, b)
 	}
@@ -224,7 +220,7 @@ func TestPlaylistsThatAreNotCompared(t *testing.T) {
 	f("something else", "/index.m3u8", "§ is not a playlist")
 	f("short", "/index.m3u8", "§")
 	f("empty", "/index.m3u8", "")
-	f("long", "/index.m3u8", live+strings.Repeat("#§\n", maxScannedBytes/3))
+	f("long", "/index.m3u8", live+strings.Repeat("#§\n", 1<<20/3))
 	f("ended", "/index.m3u8", live+"#EXT-X-ENDLIST\n")
 }
 
@@ -293,41 +289,7 @@ func TestBlockingPlaylistThatIsBehind(t *testing.T) {
 	if n := sequence(t, b, url+"?_HLS_msn=16"); n != 5 || two.asked.Load()+three.asked.Load() != 1 {
 		t.Errorf("sequence %d, %d others were tried, want 5, 1", n, two.asked.Load()+three.asked.Load())
 	}
-	if n := sequence(t, b, url); n != 5 || b.streams.regressed.Load() != 2 {
-		t.Errorf("sequence %d, %d went back, want 5, 2", n, b.streams.regressed.Load())
-	}
-}
-
-func TestStreamTablesAreBounded(t *testing.T) {
-	b := newLiveBalancer(t, newLiveOrigin(t, 1), newLiveOrigin(t, 1))
-	m, now := b.streams, time.Now()
-	for i := range 3 * maxStreamEntries {
-		req := newRequest(t, "GET", fmt.Sprintf("/%d/%d/index.m3u8?x=%s", i, i, strings.Repeat("x", 100)), nil)
-		q := selectionCriteria{http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path)}
-		s := b.newStreamRequest(b.failoverPool(q, req), q, req)
-		m.recordPlaylist(s.playlistID, playlistInfo{}, "o", now)
-		m.pin(s.streamID, "o", now)
-		m.recordDir(s.pool, s.path, now)
-	}
-	if m.progress.Len() != maxStreamEntries || m.pins.Len() != maxStreamEntries || m.dirs.Len() != maxStreamEntries {
-		t.Errorf("%d marks, %d holders, %d folders", m.progress.Len(), m.pins.Len(), m.dirs.Len())
-	}
-}
-
-func TestProgressExpires(t *testing.T) {
-	now := time.Now()
-	f := func(target, since time.Duration, want bool) {
-		t.Helper()
-		m := playlistProgress{target: target, advanced: now.Add(-since)}
-		if got := m.isCurrent(now); got != want {
-			t.Errorf("target %v, after %v: holds = %v", target, since, got)
-		}
-	}
-	f(time.Second, minPlaylistTTL, true)
-	f(time.Second, minPlaylistTTL+1, false)
-	f(6*time.Second, 18*time.Second, true)
-	f(6*time.Second, 18*time.Second+1, false)
-	if (&playlistProgress{}).isCurrent(now) {
-		t.Error("what was never seen holds")
+	if n := sequence(t, b, url); n != 5 || b.streams.Regressed.Load() != 2 {
+		t.Errorf("sequence %d, %d went back, want 5, 2", n, b.streams.Regressed.Load())
 	}
 }

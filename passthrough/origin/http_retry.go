@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
@@ -34,7 +35,7 @@ type retryableRequest struct {
 	body *httpclient.RetryableBody
 
 	pool    *pool                    // origins that can serve the request; nil disables failover
-	stream  *multiOriginRequest      // nil unless responses of different origins are compared
+	stream  *consistency.Request     // nil unless responses of different origins are compared
 	timeout httpclient.HeaderTimeout // for the next attempt
 
 	hardTimeout time.Duration // header timeout of each attempt; 0 disables it
@@ -68,7 +69,7 @@ func (rr *retryableRequest) attempt(o *origin) (*http.Response, error) {
 		return nil, err
 	}
 	rr.log.tried = append(rr.log.tried, o)
-	rr.dropSkipDirective(o, out)
+	rr.stream.DropSkipDirective(o.name, out.URL)
 	res, err := rr.send(o, out, rr.timeout)
 	if err != nil {
 		rr.log.errs = append(rr.log.errs, err)
@@ -84,7 +85,7 @@ func (rr *retryableRequest) send(o *origin, out *http.Request, w httpclient.Head
 	if err != nil {
 		return nil, err
 	}
-	if rr.stream == nil || !rr.stream.blocking {
+	if !rr.stream.IsBlocking() {
 		o.headerLatency.Observe(time.Since(began))
 	}
 	if err := rr.scanResponse(o, out, res, w.Soft > 0); err != nil {
@@ -165,7 +166,7 @@ func (rr *retryableRequest) finish(o *origin, res *http.Response, q selectionCri
 	}
 	rr.b.makeResumable(rr.req, res, o, q)
 	if rr.mirrored && rr.stream == nil {
-		rr.b.streams.sniff(rr.req.URL.Path, res)
+		rr.b.streams.Sniff(rr.req.URL.Path, res)
 	}
 	return res
 }
@@ -225,4 +226,115 @@ func isAfterDial(err error) bool {
 // isExpired reports whether the request has taken too long to try another origin.
 func (rr *retryableRequest) isExpired() bool {
 	return rr.hardTimeout > 0 && time.Since(rr.start) >= slowRequestFactor*rr.hardTimeout
+}
+
+// failoverPool returns the pool of origins that can serve req interchangeably. It returns nil if HTTP failover is off,
+// the pool has only one origin, q asks for a specific origin, or the method is not GET or HEAD. Otherwise it also
+// credits the pool's retry budget for the request.
+func (b *Balancer) failoverPool(q selectionCriteria, req *http.Request) *pool {
+	isSafe := req.Method == http.MethodGet || req.Method == http.MethodHead
+	if !b.opts.Failover.Has("http") || q.origin != "" || !isSafe {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.table.pool(true, q.path)
+	if p == nil || len(p.origins) < 2 {
+		return nil
+	}
+	p.budget.credit(retryRatio)
+	return p
+}
+
+// isMirrored reports whether more than one origin can serve the GET request req.
+func (b *Balancer) isMirrored(q selectionCriteria, req *http.Request) bool {
+	if q.origin != "" || req.Method != http.MethodGet {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.table.pool(true, q.path)
+	return p != nil && len(p.origins) > 1
+}
+
+// filterUsable returns the origins that are neither down nor ejected.
+func (b *Balancer) filterUsable(origins []*origin) (usable []*origin) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	for _, o := range origins {
+		o.health.EndEjection(now)
+		if o.health.Usable() {
+			usable = append(usable, o)
+		}
+	}
+	return usable
+}
+
+// untried returns the origins that this request has not tried yet.
+func (rr *retryableRequest) untried(origins []*origin) []*origin {
+	return slices.DeleteFunc(slices.Clone(origins), func(o *origin) bool { return slices.Contains(rr.log.tried, o) })
+}
+
+// scanResponse buffers and parses res if it is a playlist that should be compared. An error counts against the origin,
+// and the request may be retried elsewhere.
+func (rr *retryableRequest) scanResponse(o *origin, out *http.Request, res *http.Response, watched bool) error {
+	if rr.stream == nil {
+		return nil
+	}
+	timeout := time.Duration(0)
+	switch {
+	case watched && rr.stream.IsBlocking(): // the origin may send the headers early and hold back the body
+		timeout = httpclient.MaxStallTimeout
+	case watched:
+		timeout = httpclient.StallTimeout(o.bodyLatency.Peak(), 0)
+	default: // the viewer is still waiting for the response headers
+		timeout = rr.hardTimeout
+	}
+	err := rr.stream.Scan(res, timeout)
+	if err != nil {
+		res.Body.Close() //nolint:errcheck // the body has already failed
+		return rr.b.reportError(out.Context(), o, err)
+	}
+	return nil
+}
+
+// improve returns a better response than res if another of the candidates has one; see [consistency.Request.Improve].
+func (rr *retryableRequest) improve(o *origin, res *http.Response, candidates []*origin) (*origin, *http.Response) {
+	if rr.stream == nil {
+		return o, res
+	}
+	origins := &streamOrigins{rr, candidates}
+	best := rr.stream.Improve(rr.req.Context(), consistency.Response{Response: res, Origin: o.name}, origins)
+	return origins.named(best.Origin), best.Response
+}
+
+// streamOrigins implements [consistency.Origins] for the candidates of a request.
+type streamOrigins struct {
+	rr         *retryableRequest
+	candidates []*origin
+}
+
+func (s *streamOrigins) named(name string) *origin {
+	return s.candidates[slices.IndexFunc(s.candidates, func(o *origin) bool { return o.name == name })]
+}
+
+func (s *streamOrigins) Spend() bool { return s.rr.pool.budget.spend() }
+func (s *streamOrigins) Refund()     { s.rr.pool.budget.credit(1) }
+
+func (s *streamOrigins) Untried() (names []string) {
+	for _, o := range s.rr.untried(s.rr.b.filterUsable(s.candidates)) {
+		names = append(names, o.name)
+	}
+	return names
+}
+
+// Send waits only as long as the dial timeout, or longer for a blocking playlist reload, because the poor response that
+// is at hand can still be served.
+func (s *streamOrigins) Send(name string) (*http.Response, error) {
+	s.rr.timeout = httpclient.HeaderTimeout{Soft: s.rr.b.opts.Timeout}
+	if s.rr.stream.IsBlocking() {
+		s.rr.timeout.Soft = httpclient.MaxStallTimeout
+	}
+	return s.rr.attempt(s.named(name))
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"testing"
 	"time"
 )
 
@@ -54,21 +53,4 @@ func serveConn(c net.Conn, addr string, a responder) {
 		}
 		<-gone
 	}
-}
-
-func TestMoveToFront(t *testing.T) {
-	one, two, three := &origin{name: "1"}, &origin{name: "2"}, &origin{name: "3"}
-	f := func(name string, usable []*origin, want ...*origin) {
-		t.Helper()
-		got := moveToFront([]*origin{one, two, three}, usable, name)
-		for i := range want {
-			if got[i] != want[i] {
-				t.Errorf("%s: %d is %s, want %s", name, i, got[i].name, want[i].name)
-			}
-		}
-	}
-	f("1", []*origin{one, two}, one, two, three)
-	f("2", []*origin{one, two}, two, one, three)
-	f("3", []*origin{one, two}, one, two, three)
-	f("4", nil, one, two, three)
 }

@@ -3,8 +3,6 @@ package origin
 import (
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -42,38 +40,18 @@ func TestErrorTextIsBounded(t *testing.T) {
 	}
 }
 
-func TestPlaylistCacheIsBounded(t *testing.T) {
-	m := newStreamTracker(prometheus.NewRegistry())
-	m.cachePlaylist(&multiOriginRequest{cacheID: 1}, cachedPlaylist{text: make([]byte, maxCachedPlaylistBytes+1)})
-	if m.lastPlaylists.Len() != 0 {
-		t.Error("kept an oversized playlist")
-	}
-	for i := range uint64(2 * maxCachedPlaylists) {
-		m.cachePlaylist(&multiOriginRequest{cacheID: i + 1}, cachedPlaylist{})
-	}
-	if n := m.lastPlaylists.Len(); n != maxCachedPlaylists {
-		t.Errorf("kept %d playlists, want %d", n, maxCachedPlaylists)
-	}
-}
-
-func TestPathTablesAreBounded(t *testing.T) {
+func TestRendezvousCacheIsBounded(t *testing.T) {
 	var args []string
 	for i := range sampleSize + 1 {
 		args = append(args, "-origin", fmt.Sprintf("http://o%d", i))
 	}
 	b := balancer(t, args...)
-	m, p := b.streams, b.table.pools[0]
-	for i := range maxStreamEntries + 1 {
-		req := newRequest(t, http.MethodGet, fmt.Sprint("/file", i), nil)
-		res := &http.Response{StatusCode: 200, ContentLength: 8, Header: http.Header{"Etag": {`"1"`}},
-			Body: io.NopCloser(strings.NewReader("#EXTM3U\n"))}
-		m.sniff(req.URL.Path, res)
-		io.Copy(io.Discard, res.Body) //nolint:errcheck // reads from memory
-		p.sampleByKey(req.URL.Path)
+	p := b.table.pools[0]
+	for i := range maxRendezvousKeys + 1 {
+		p.sampleByKey(fmt.Sprint("/file", i))
 	}
-	if m.playlists.Len() != maxStreamEntries ||
-		p.sampler.nearest.Len() != maxRendezvousKeys {
-		t.Errorf("table sizes: %d, %d", m.playlists.Len(), p.sampler.nearest.Len())
+	if n := p.sampler.nearest.Len(); n != maxRendezvousKeys {
+		t.Errorf("%d keys are remembered, want %d", n, maxRendezvousKeys)
 	}
 }
 

@@ -2,6 +2,7 @@ package origin
 
 import (
 	"errors"
+	"hash/maphash"
 	"slices"
 	"time"
 
@@ -66,12 +67,14 @@ func (l *loginBackoff) finish(path uint64, accepted bool, now time.Time) {
 }
 
 // loginKey returns the key of path in loginBackoff.paths.
-func (b *Balancer) loginKey(path string) uint64 { return b.streams.id(resourceKey{path: path}) }
+func loginKey(path string) uint64 { return maphash.String(loginSeed, path) }
+
+var loginSeed = maphash.MakeSeed()
 
 // beginLogin returns the origins that are not in login backoff for path, and records a login attempt at the first of
 // them. It returns a *proxy.Refusal if all are in backoff.
 func (b *Balancer) beginLogin(path string, origins ...*origin) ([]*origin, error) {
-	key, now := b.loginKey(path), time.Now()
+	key, now := loginKey(path), time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	origins = slices.DeleteFunc(origins, func(o *origin) bool { return o.backoff.isDelayed(key, now) })
@@ -86,7 +89,7 @@ var errLoginDelayed = errors.New("the origin rejected the edge's credentials a m
 
 // finishLogin records whether o accepted the edge's credentials for path.
 func (b *Balancer) finishLogin(o *origin, path string, accepted bool) {
-	key := b.loginKey(path)
+	key := loginKey(path)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	o.backoff.finish(key, accepted, time.Now())

@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -13,6 +14,7 @@ import (
 // metrics holds the counters summed over all origins. originCollector exports the per-origin metrics.
 type metrics struct {
 	dials, dialFailures, probes, probeFailures, ejections prometheus.Counter
+	hedged                                                atomic.Uint64
 }
 
 func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
@@ -30,6 +32,10 @@ func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
 		probeFailures: counter("probe_failures", "Failed health checks of origins."),
 		ejections:     counter("ejections", "Temporary ejections of origins after repeated failures."),
 	}
+	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "weir_passthrough_hedged_total",
+		Help: "Slow HTTP requests that a hedged request to another origin completed.",
+	}, func() float64 { return float64(m.hedged.Load()) }))
 	reg.MustRegister(&originCollector{b: b})
 	for _, state := range []string{health.Idle, health.Up, health.Down, health.Ejected} {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_origins",

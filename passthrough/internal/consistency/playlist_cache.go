@@ -1,15 +1,8 @@
-package origin
+package consistency
 
 import (
 	"bytes"
-	"net/http"
-	"path"
-	"slices"
-	"strings"
 	"time"
-
-	"weir/passthrough/health"
-	"weir/passthrough/internal/httpclient"
 )
 
 const (
@@ -17,9 +10,6 @@ const (
 	// may move backward once after a failover.
 	maxCachedPlaylists     = 256
 	maxCachedPlaylistBytes = 64 << 10
-	// A segment that a lagging origin does not have yet is retried up to segmentRetries times, at intervals of the
-	// target duration divided by segmentRetryDivisor.
-	segmentRetryDivisor, segmentRetries = 4, 6
 )
 
 // A cachedPlaylist is the most recently served version of a live playlist.
@@ -33,7 +23,7 @@ type cachedPlaylist struct {
 
 // cachePlaylist stores a served playlist, for use if its origin dies and the others lag behind. It skips responses that
 // are specific to one request.
-func (t *httpStreamTracker) cachePlaylist(s *multiOriginRequest, l cachedPlaylist) {
+func (t *Tracker) cachePlaylist(s *Request, l cachedPlaylist) {
 	if s.hasDirectives || l.info.ended || len(l.text) > maxCachedPlaylistBytes {
 		return
 	}
@@ -47,7 +37,7 @@ func (t *httpStreamTracker) cachePlaylist(s *multiOriginRequest, l cachedPlaylis
 
 // cachedInsteadOf returns the cached playlist to serve in place of behind, an origin's outdated playlist. ok is false
 // if there is no suitable cached playlist, or if behind cannot catch up with it.
-func (t *httpStreamTracker) cachedInsteadOf(s *multiOriginRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
+func (t *Tracker) cachedInsteadOf(s *Request, behind playlistInfo) (l cachedPlaylist, ok bool) {
 	if s.hasDirectives {
 		return cachedPlaylist{}, false
 	}
@@ -57,15 +47,15 @@ func (t *httpStreamTracker) cachedInsteadOf(s *multiOriginRequest, behind playli
 	return l, ok && !l.info.isBefore(s.progress.playlistPosition) && behind.canCatchUp(l.info.playlistPosition)
 }
 
-// findListing reports whether an origin other than o recently served a playlist that lists the segment file name, and
-// returns that playlist's target duration. It searches the cached playlists of the stream identified by key.
-func (t *httpStreamTracker) findListing(key uint64, name string, o *origin) (target time.Duration, ok bool) {
+// findListing reports whether an origin other than the named one recently served a playlist that lists the segment file
+// name, and returns that playlist's target duration. It searches the cached playlists of the stream identified by key.
+func (t *Tracker) findListing(key uint64, name, origin string) (target time.Duration, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range t.lastPlaylists.Keys() {
 		l, _ := t.lastPlaylists.Peek(id)
-		if l.streamID == key && l.origin != o.name && time.Since(l.at) < 3*l.info.target+minPlaylistTTL &&
-			l.references(name) {
+		isOfOtherOrigin := l.streamID == key && l.origin != origin
+		if isOfOtherOrigin && t.Now().Sub(l.at) < 3*l.info.target+minPlaylistTTL && l.references(name) {
 			return l.info.target, true
 		}
 	}
@@ -89,8 +79,8 @@ func (p *cachedPlaylist) references(name string) bool {
 
 // serveCached replaces a slightly outdated playlist in res with the cached one, so that players see a pause rather than
 // a jump backward. It reports whether it did.
-func (rr *retryableRequest) serveCached(res *http.Response, best playlistInfo) bool {
-	l, ok := rr.b.streams.cachedInsteadOf(rr.stream, best)
+func (r *Request) serveCached(res Response) bool {
+	l, ok := r.tracker.cachedInsteadOf(r, res.playlist().info)
 	if !ok {
 		return false
 	}
@@ -102,43 +92,4 @@ func (rr *retryableRequest) serveCached(res *http.Response, best playlistInfo) b
 		res.Header.Del(name)
 	}
 	return true
-}
-
-// bufferBody reads a short response body into memory, so that it no longer counts toward the origin's load.
-func bufferBody(res *http.Response) {
-	if body, ok := res.Body.(*httpclient.Body); ok {
-		body.Peek(maxCachedPlaylistBytes, 0) //nolint:errcheck // the viewer's read repeats it
-	}
-}
-
-// retrySegment polls o for a segment that o does not have yet, if another origin's playlist has listed it. That happens
-// after a failover from an origin that was ahead, and o should have the segment soon.
-func (rr *retryableRequest) retrySegment(o *origin, res *http.Response) *http.Response {
-	s, m := rr.stream, rr.b.streams
-	name := path.Base(s.path)
-	target, ok := m.findListing(s.streamID, name, o)
-	if !ok || slices.Contains([]string{"/", "."}, name) || strings.HasSuffix(name, ".m3u8") {
-		return res
-	}
-	bufferBody(res)
-	for i := range segmentRetries {
-		if !health.SleepUntil(rr.req.Context(), time.Now().Add(target/segmentRetryDivisor)) {
-			break
-		}
-		// the last attempt ignores the budget, since the segment is known to exist
-		if !s.pool.budget.spend() && i < segmentRetries-1 {
-			continue
-		}
-		found, err := rr.sendExtra(o)
-		if err != nil {
-			break
-		}
-		if found.StatusCode < http.StatusBadRequest {
-			res.Body.Close() //nolint:errcheck // the response is discarded
-			m.found.Add(1)
-			return found
-		}
-		found.Body.Close() //nolint:errcheck // the response is discarded
-	}
-	return res
 }

@@ -1,4 +1,4 @@
-package origin
+package consistency
 
 import (
 	"bytes"
@@ -27,7 +27,7 @@ type playlistBody struct {
 // Close implements [io.Closer].
 func (playlistBody) Close() error { return nil }
 
-// playlistInfoOf returns the parsed playlist in res, if scanResponse found one.
+// playlistInfoOf returns the parsed playlist in res, if Scan found one.
 func playlistInfoOf(res *http.Response) (s playlistInfo, ok bool) {
 	body, ok := res.Body.(*playlistBody)
 	if ok {
@@ -36,36 +36,14 @@ func playlistInfoOf(res *http.Response) (s playlistInfo, ok bool) {
 	return s, ok
 }
 
-// scanResponse buffers and parses res if it is a playlist that should be compared. An error counts against the origin,
-// and the request may be retried elsewhere.
-func (rr *retryableRequest) scanResponse(o *origin, out *http.Request, res *http.Response, watched bool) error {
-	if rr.stream == nil || !rr.stream.compare || !canCompare(res) {
-		return nil
-	}
-	timeout := time.Duration(0)
-	switch {
-	case watched && rr.stream.blocking: // the origin may send the headers early and hold back the body
-		timeout = httpclient.MaxStallTimeout
-	case watched:
-		timeout = httpclient.StallTimeout(o.bodyLatency.Peak(), 0)
-	default: // the viewer is still waiting for the response headers
-		timeout = rr.hardTimeout
-	}
-	err := readPlaylist(res, timeout)
-	if err != nil {
-		res.Body.Close() //nolint:errcheck // the body has already failed
-		return rr.b.reportError(out.Context(), o, err)
-	}
-	return nil
-}
-
 // canCompare reports whether the headers of res allow its playlist to be compared with others. Compressed bodies are
 // not decoded, and private responses differ between viewers.
 func canCompare(res *http.Response) bool {
 	h := res.Header
-	return res.StatusCode == http.StatusOK && res.ContentLength <= maxScannedBytes && h.Get("Set-Cookie") == "" &&
-		slices.Contains([]string{"", "identity"}, strings.ToLower(h.Get("Content-Encoding"))) &&
-		!strings.Contains(strings.ToLower(h.Get("Cache-Control")), "private")
+	isPlain := slices.Contains([]string{"", "identity"}, strings.ToLower(h.Get("Content-Encoding")))
+	isPrivate := h.Get("Set-Cookie") != "" || strings.Contains(strings.ToLower(h.Get("Cache-Control")), "private")
+	isSmallFile := res.StatusCode == http.StatusOK && res.ContentLength <= maxScannedBytes
+	return isSmallFile && isPlain && !isPrivate
 }
 
 // maxTargetDuration caps a playlist's target duration, so that a bogus value cannot keep a stale playlist in use for
@@ -87,7 +65,7 @@ func (p playlistPosition) isBefore(q playlistPosition) bool {
 		cmp.Compare(p.discontinuity, q.discontinuity)) < 0
 }
 
-// playlistInfo holds the fields of a media playlist that the balancer compares.
+// playlistInfo holds the fields of a media playlist that are compared.
 type playlistInfo struct {
 	playlistPosition
 	target time.Duration // capped at maxTargetDuration

@@ -1,4 +1,6 @@
-package origin
+// Package consistency hides from players that the origins of an HLS stream lag behind each other. It keeps a live
+// playlist from moving backward, and looks for a missing segment at other origins. It knows origins only by name.
+package consistency
 
 import (
 	"hash/maphash"
@@ -11,17 +13,18 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
 
 	"weir/proxy/playlist"
 )
 
 const (
-	// maxStreamEntries limits each table of an httpStreamTracker. Keys are hashes, so an entry takes about 200 bytes
+	// maxStreamEntries limits each table of a Tracker. Keys are hashes, so an entry takes about 200 bytes
 	// for any URL. After eviction, a playlist may move backward once.
 	maxStreamEntries = 4096
 
-	// minPlaylistTTL is the minimum time, counted from a live playlist's last new segment, during which the balancer
-	// avoids serving an older version of that playlist. It allows for short encoder stalls.
+	// minPlaylistTTL is the minimum time, counted from a live playlist's last new segment, during which an older
+	// version of that playlist is not served. It allows for short encoder stalls.
 	minPlaylistTTL = 6 * time.Second
 	// pinTTL is how long a stream stays pinned to the origin that was ahead of the others. A shorter time causes
 	// constant double requests; a longer one defeats load balancing.
@@ -54,16 +57,26 @@ func (p *playlistProgress) supersedes(got playlistInfo, origin string, now time.
 	if !got.isBefore(p.playlistPosition) {
 		return false
 	}
-	return p.isCurrent(now) || origin != p.origin && !got.ended && got.canCatchUp(p.playlistPosition) &&
-		now.Sub(p.advanced) <= 2*got.maxLag()
+	isLagging := origin != p.origin && !got.ended && got.canCatchUp(p.playlistPosition)
+	return p.isCurrent(now) || isLagging && now.Sub(p.advanced) <= 2*got.maxLag()
 }
 
-// An httpStreamTracker holds the balancer's state about HTTP streams: playlist positions, pinned origins and known
-// directories. All of its tables are bounded LRU caches.
-type httpStreamTracker struct {
+// Config configures a Tracker.
+type Config struct {
+	ByHost  bool // the Host header reaches the origins, and so is part of a playlist's identity
+	Metrics prometheus.Registerer
+	Log     *zap.Logger
+}
+
+// A Tracker holds the state of HTTP streams: playlist positions, pinned origins and known directories. All of its
+// tables are bounded LRU caches. It is safe for concurrent use, and takes no other lock.
+type Tracker struct {
+	Now func() time.Time // the clock, which tests replace
+
+	cfg  Config
 	seed maphash.Seed
 
-	withheld, regressed, sought, found, hedged atomic.Uint64 // counters; see their help texts in newStreamTracker
+	Withheld, Regressed, Sought, Found atomic.Uint64 // counters; see their help texts in NewTracker
 
 	mu            sync.Mutex
 	progress      *simplelru.LRU[uint64, playlistProgress]
@@ -80,18 +93,17 @@ type originAffinity struct {
 	until  time.Time
 }
 
-func newStreamTracker(reg prometheus.Registerer) *httpStreamTracker {
-	m := &httpStreamTracker{seed: maphash.MakeSeed()}
+// NewTracker returns an empty Tracker, and registers its metrics.
+func NewTracker(cfg Config) *Tracker {
+	m := &Tracker{Now: time.Now, cfg: cfg, seed: maphash.MakeSeed()}
 	counter := func(n *atomic.Uint64, name, help string) {
-		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_passthrough_" + name + "_total",
-			Help: help},
-			func() float64 { return float64(n.Load()) }))
+		opts := prometheus.CounterOpts{Name: "weir_passthrough_" + name + "_total", Help: help}
+		cfg.Metrics.MustRegister(prometheus.NewCounterFunc(opts, func() float64 { return float64(n.Load()) }))
 	}
-	counter(&m.withheld, "playlists_withheld", "Stale live playlists that were replaced with a newer one.")
-	counter(&m.regressed, "playlists_back", "Stale live playlists that were served because no origin had a newer one.")
-	counter(&m.sought, "missing_sought", "Missing playlists and segments that were retried on another origin.")
-	counter(&m.found, "missing_found", "Missing playlists and segments that a retry found.")
-	counter(&m.hedged, "hedged", "Slow HTTP requests that a hedged request to another origin completed.")
+	counter(&m.Withheld, "playlists_withheld", "Stale live playlists that were replaced with a newer one.")
+	counter(&m.Regressed, "playlists_back", "Stale live playlists that were served because no origin had a newer one.")
+	counter(&m.Sought, "missing_sought", "Missing playlists and segments that were retried on another origin.")
+	counter(&m.Found, "missing_found", "Missing playlists and segments that a retry found.")
 	// fails only if the size is not positive
 	m.progress, _ = simplelru.NewLRU[uint64, playlistProgress](maxStreamEntries, nil)
 	m.lastPlaylists, _ = simplelru.NewLRU[uint64, cachedPlaylist](maxCachedPlaylists, nil)
@@ -101,18 +113,21 @@ func newStreamTracker(reg prometheus.Registerer) *httpStreamTracker {
 	return m
 }
 
+// Ping returns once the tracker's lock is free.
+func (t *Tracker) Ping() { t.progressOf(0) }
+
 // A resourceKey identifies a resource within one pool.
 type resourceKey struct {
-	pool              *pool
+	pool              string
 	host, path, query string
 	credentials       string // the Authorization and Cookie headers
 }
 
 // id hashes a key for use in the tables. The seed is random, so clients cannot construct collisions.
-func (t *httpStreamTracker) id(n resourceKey) uint64 { return maphash.Comparable(t.seed, n) }
+func (t *Tracker) id(n resourceKey) uint64 { return maphash.Comparable(t.seed, n) }
 
 // progressOf returns the furthest served position of a playlist.
-func (t *httpStreamTracker) progressOf(id uint64) playlistProgress {
+func (t *Tracker) progressOf(id uint64) playlistProgress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at, _ := t.progress.Get(id)
@@ -121,7 +136,7 @@ func (t *httpStreamTracker) progressOf(id uint64) playlistProgress {
 
 // recordPlaylist records the position of a served playlist. Responses may complete out of order, so an older position
 // is ignored while the newer one is current.
-func (t *httpStreamTracker) recordPlaylist(id uint64, s playlistInfo, origin string, now time.Time) {
+func (t *Tracker) recordPlaylist(id uint64, s playlistInfo, origin string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old, _ := t.progress.Peek(id)
@@ -141,28 +156,29 @@ func (t *httpStreamTracker) recordPlaylist(id uint64, s playlistInfo, origin str
 
 // recordFailedSearch records that every origin's playlist is older than the one already served. It reports whether to
 // log a warning, which happens at most once a minute across all streams.
-func (t *httpStreamTracker) recordFailedSearch(id uint64, now time.Time) (shouldLog bool) {
+func (t *Tracker) recordFailedSearch(id uint64, now time.Time) (shouldLog bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if old, ok := t.progress.Peek(id); ok {
 		old.searchFailed = now
 		t.progress.Add(id, old)
 	}
-	if shouldLog = now.Sub(t.warned) >= time.Minute; shouldLog {
+	shouldLog = now.Sub(t.warned) >= time.Minute
+	if shouldLog {
 		t.warned = now
 	}
 	return shouldLog
 }
 
 // pin routes a stream's requests to the named origin for pinTTL.
-func (t *httpStreamTracker) pin(key uint64, origin string, now time.Time) {
+func (t *Tracker) pin(key uint64, origin string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.pins.Add(key, originAffinity{origin, now.Add(pinTTL)})
 }
 
 // pinnedOrigin returns the name of the origin to which a stream is pinned, or "".
-func (t *httpStreamTracker) pinnedOrigin(key uint64, now time.Time) string {
+func (t *Tracker) pinnedOrigin(key uint64, now time.Time) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if h, ok := t.pins.Get(key); ok && now.Before(h.until) {
@@ -172,7 +188,7 @@ func (t *httpStreamTracker) pinnedOrigin(key uint64, now time.Time) string {
 }
 
 // recordDir records that the directory of p and its parent exist.
-func (t *httpStreamTracker) recordDir(in *pool, p string, now time.Time) {
+func (t *Tracker) recordDir(in string, p string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, dir := range dirsOf(p) {
@@ -182,7 +198,7 @@ func (t *httpStreamTracker) recordDir(in *pool, p string, now time.Time) {
 
 // hasDir reports whether a request recently succeeded in the directory of p or a sibling directory. Siblings count
 // because packagers often start a new directory every hour.
-func (t *httpStreamTracker) hasDir(in *pool, p string, now time.Time) bool {
+func (t *Tracker) hasDir(in string, p string, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, dir := range dirsOf(p) {
@@ -202,7 +218,7 @@ func dirsOf(p string) []string {
 	return []string{dir}
 }
 
-// streamKey returns the sticky-routing key for path p. Origins segment live streams independently, so a viewer that
+// StreamKey returns the sticky-routing key for path p. Origins segment live streams independently, so a viewer that
 // alternated between them would see EXT-X-MEDIA-SEQUENCE move backward. Playlists and segments use their directory as
 // the key, and progressive streams use their path. Other files have no key and are balanced by load.
 //
@@ -210,7 +226,7 @@ func dirsOf(p string) []string {
 //
 // Numbered files are assumed to be segments, so a directory of numbered VOD files sticks to one origin, up to that
 // origin's load bound.
-func (t *httpStreamTracker) streamKey(p string) string {
+func (t *Tracker) StreamKey(p string) string {
 	switch k := playlist.Of(p); {
 	case playlist.MayBeContinuous(p):
 		return p
@@ -221,7 +237,7 @@ func (t *httpStreamTracker) streamKey(p string) string {
 }
 
 // isPlaylist reports whether p is an HLS playlist, judging by its extension or by its content when it was last fetched.
-func (t *httpStreamTracker) isPlaylist(p string) bool {
+func (t *Tracker) isPlaylist(p string) bool {
 	if k := playlist.Of(p); k == playlist.Playlist || !playlist.MayBeManifest(p) {
 		return k == playlist.Playlist
 	}
@@ -231,8 +247,8 @@ func (t *httpStreamTracker) isPlaylist(p string) bool {
 	return ok
 }
 
-// sniff arranges to inspect the first bytes of res if p might be a playlist without a playlist extension.
-func (t *httpStreamTracker) sniff(p string, res *http.Response) {
+// Sniff arranges to inspect the first bytes of res if p might be a playlist without a playlist extension.
+func (t *Tracker) Sniff(p string, res *http.Response) {
 	if res.StatusCode == http.StatusOK && playlist.MayBeManifest(p) && !playlist.Of(p).IsManifest() {
 		res.Body = &playlistSniffingBody{ReadCloser: res.Body, m: t, path: p}
 	}
@@ -241,7 +257,7 @@ func (t *httpStreamTracker) sniff(p string, res *http.Response) {
 // A playlistSniffingBody is a response body that marks its path as a playlist if it starts with #EXTM3U.
 type playlistSniffingBody struct {
 	io.ReadCloser
-	m    *httpStreamTracker
+	m    *Tracker
 	path string
 	seen bool
 }

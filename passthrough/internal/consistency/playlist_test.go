@@ -1,4 +1,4 @@
-package origin
+package consistency
 
 import (
 	"strings"
@@ -68,7 +68,7 @@ func TestPlaylistQuery(t *testing.T) {
 }
 
 func FuzzScanPlaylist(f *testing.F) {
-	f.Add([]byte(livePlaylist(7, 3)))
+	f.Add([]byte(playlistText(7, 3)))
 	f.Add([]byte("\ufeff#EXTM3U\r\n#EXT-X-TARGETDURATION:6\r\n#EXT-X-SKIP:SKIPPED-SEGMENTS=3\r\na\r\n#EXT-X-ENDLIST"))
 	f.Add([]byte("#EXTM3U\n#EXT-X-STREAM-INF:\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
@@ -89,7 +89,7 @@ func FuzzScanPlaylist(f *testing.F) {
 // BenchmarkScanPlaylist parses a typical live playlist and one of the maximum size.
 func BenchmarkScanPlaylist(b *testing.B) {
 	f := func(name string, segments int) {
-		text := []byte(livePlaylist(1_000_000, segments))
+		text := []byte(playlistText(1_000_000, segments))
 		b.Run(name, func(b *testing.B) {
 			b.SetBytes(int64(len(text)))
 			b.ReportAllocs()

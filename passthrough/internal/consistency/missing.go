@@ -1,0 +1,77 @@
+package consistency
+
+import (
+	"context"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+
+	"weir/passthrough/internal/httpclient"
+	"weir/proxy"
+)
+
+// A segment that a lagging origin does not have yet is retried up to segmentRetries times, at intervals of the target
+// duration divided by segmentRetryDivisor.
+const segmentRetryDivisor, segmentRetries = 4, 6
+
+// isNotFound reports whether res has status 404 or 410.
+func (res Response) isNotFound() bool {
+	return res.StatusCode == http.StatusNotFound || res.StatusCode == http.StatusGone
+}
+
+// retryMissing tries one other origin after a 404 or 410, because origins lag behind each other and a restarted one has
+// no old segments. It does so only if a request in the same or a sibling directory succeeded recently and the retry
+// budget allows it. If the retry fails too, it returns res. A missing file does not count against an origin's health.
+func (r *Request) retryMissing(res Response, origins Origins) Response {
+	t, others := r.tracker, origins.Untried()
+	if len(others) == 0 || !t.hasDir(r.pool, r.path, t.Now()) || !origins.Spend() {
+		return res
+	}
+	t.Sought.Add(1)
+	found, err := origins.Send(others[0])
+	if err != nil {
+		return res
+	}
+	if found.StatusCode >= http.StatusBadRequest {
+		found.Body.Close() //nolint:errcheck // the response is discarded
+		return res
+	}
+	t.Found.Add(1)
+	origins.Refund()
+	res.Body.Close() //nolint:errcheck // the response is discarded
+	return Response{found, others[0]}
+}
+
+// retrySegment polls the origin of res for a segment that it does not have yet, if another origin's playlist has listed
+// it. That happens after a failover from an origin that was ahead, and this one should have the segment soon.
+func (r *Request) retrySegment(ctx context.Context, res Response, origins Origins) Response {
+	name := path.Base(r.path)
+	target, ok := r.tracker.findListing(r.streamID, name, res.Origin)
+	if !ok || slices.Contains([]string{"/", "."}, name) || strings.HasSuffix(name, ".m3u8") {
+		return res
+	}
+	if body, ok := res.Body.(*httpclient.Body); ok { // once read, it no longer counts toward the origin's load
+		body.Peek(maxCachedPlaylistBytes, 0) //nolint:errcheck // the viewer's read repeats it
+	}
+	for i := range segmentRetries {
+		if !proxy.Sleep(ctx, target/segmentRetryDivisor) {
+			break
+		}
+		// the last attempt ignores the budget, since the segment is known to exist
+		if !origins.Spend() && i < segmentRetries-1 {
+			continue
+		}
+		found, err := origins.Send(res.Origin)
+		if err != nil {
+			break
+		}
+		if found.StatusCode < http.StatusBadRequest {
+			res.Body.Close() //nolint:errcheck // the response is discarded
+			r.tracker.Found.Add(1)
+			return Response{found, res.Origin}
+		}
+		found.Body.Close() //nolint:errcheck // the response is discarded
+	}
+	return res
+}
