@@ -52,12 +52,13 @@ type chunkReader struct {
 	open      int // the number of unfinished messages
 	streams   map[int]*chunkStream
 	spare     []byte // the body of the last message, for reuse
-	received  uint32 // bytes; it wraps
+	streamID  uint32 // the message stream of the last message
 }
 
 // A chunkStream holds the header fields that later chunks may omit, and the unfinished message.
 type chunkStream struct {
 	message
+	streamID   uint32
 	size       int
 	delta      uint32 // the timestamp field of the last header
 	isExtended bool   // delta needed four bytes
@@ -80,7 +81,7 @@ func (c *chunkReader) read() (message, error) {
 		}
 		if len(s.Body) == s.size {
 			m := s.message
-			c.spare = m.Body
+			c.spare, c.streamID = m.Body, s.streamID
 			c.drop(s)
 			return m, nil
 		}
@@ -101,7 +102,6 @@ func (c *chunkReader) next(n int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.received += uint32(n)
 	_, err = c.r.Discard(n)
 	return b, err
 }
@@ -155,15 +155,15 @@ func (c *chunkReader) readHeader() (*chunkStream, error) {
 	return s, nil
 }
 
-// readMessageHeader reads a header of type 0, 1 or 2 (§5.3.1.2). The message stream ID is ignored, since a connection
-// has one stream.
+// readMessageHeader reads a header of type 0, 1 or 2 (§5.3.1.2).
 func (c *chunkReader) readMessageHeader(s *chunkStream, format int) error {
 	b, err := c.next([]int{11, 7, 3}[format])
 	if err != nil {
 		return err
 	}
-	if s.delta = uint24(b); format == 0 {
-		s.Time = 0
+	s.delta = uint24(b)
+	if format == 0 {
+		s.Time, s.streamID = 0, binary.LittleEndian.Uint32(b[7:])
 	}
 	if format < 2 {
 		s.size, s.Type = int(uint24(b[3:])), flv.TagType(b[6])

@@ -8,6 +8,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/iotest"
+	"time"
 
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/flv"
@@ -26,6 +28,8 @@ func script(in string) *scriptedConn { return &scriptedConn{in: strings.NewReade
 
 func (c *scriptedConn) Read(b []byte) (int, error)  { return c.in.Read(b) }
 func (c *scriptedConn) Write(b []byte) (int, error) { return c.out.Write(b) }
+
+func (c *scriptedConn) SetDeadline(time.Time) error { return nil }
 
 // readAll describes each message other than protocol control as type@time:body, and then the error unless it is EOF.
 func readAll(c *conn) string {
@@ -121,7 +125,25 @@ func TestAcknowledgmentsAndPings(t *testing.T) {
 	})
 	peer := script(string(in))
 	readAll(newConn(peer, initialChunkSize))
-	want := encode(0, initialChunkSize, []message{event(eventPong, 77), control(typeAck, uint32(len(in)))})
+	const pastHalf = 3 * commandBuffer // the first read that ends after half the window
+	want := encode(0, initialChunkSize, []message{event(eventPong, 77), control(typeAck, pastHalf)})
+	if got := peer.out.Bytes(); !bytes.Equal(got, want) {
+		t.Errorf("sent %x, want %x", got, want)
+	}
+}
+
+// A sender that stops when its window is full may do so within a chunk, and may count the handshake.
+func TestAcknowledgmentsDoNotWaitForAMessage(t *testing.T) {
+	peer := script(clientHello + string(encode(1, flv.MaxBody, []message{
+		control(typeSetChunkSize, flv.MaxBody), {Type: flv.Video, Body: make([]byte, ackWindow)},
+	})))
+	peer.in = iotest.HalfReader(io.LimitReader(peer.in, ackWindow/2))
+	d := &dialog{conn: newConn(peer, initialChunkSize)}
+	proxytest.Must(t, d.handshake())
+	d.expectMedia()
+	peer.out.Reset()
+	readAll(d.conn)
+	want := encode(0, initialChunkSize, []message{control(typeAck, ackWindow/2)})
 	if got := peer.out.Bytes(); !bytes.Equal(got, want) {
 		t.Errorf("sent %x, want %x", got, want)
 	}

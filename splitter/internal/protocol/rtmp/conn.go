@@ -4,14 +4,16 @@
 // The handshake and the AMF encoder are gortmplib's. Its chunk reader is not used, because that fails at chunk stream
 // IDs from 64 on and accepts 10 MiB before any credentials; nor is its writer, which chunks each frame for each viewer.
 //
-// Limits: a connection has one stream and 64 chunk streams. Its unfinished messages may have 16 KiB together until a
-// publisher is authorized or a source plays, and 17 MiB after that. Adobe's authentication and RTMPE are not supported.
+// Limits: a connection has one stream at a time, and 64 chunk streams. Its unfinished messages may have 16 KiB together
+// until a publisher is authorized or a source plays, and 17 MiB after that. RTMPE is not supported, and Adobe's
+// authentication only as a client.
 package rtmp
 
 import (
 	"bufio"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
@@ -20,7 +22,7 @@ import (
 )
 
 const (
-	// ackWindow is the number of bytes between acknowledgments, unless the peer sets another.
+	// ackWindow is the number of bytes that a peer may send without an acknowledgment, unless it sets a smaller one.
 	ackWindow = 2_500_000
 	// minAckWindow keeps a peer from demanding a write for each chunk.
 	minAckWindow = 4096
@@ -43,33 +45,52 @@ const (
 type conn struct {
 	net.Conn
 	in        chunkReader
-	chunkSize int // of what is sent; the first message must announce it
-	window    uint32
-	acked     uint32
+	out       io.Writer // for send
+	chunkSize int       // of what is sent; the first message must announce it
+
+	isExpectingMedia bool
+	onlyStream       uint32 // if it is not 0, read skips the media of all other message streams
+
+	window          uint32
+	received, acked uint32 // bytes; they wrap
 }
 
-func newConn(c net.Conn, chunkSize int) *conn {
-	return &conn{
-		Conn: c, in: newChunkReader(bufio.NewReaderSize(c, commandBuffer)), chunkSize: chunkSize, window: ackWindow,
+func newConn(nc net.Conn, chunkSize int) *conn {
+	c := &conn{Conn: nc, out: nc, chunkSize: chunkSize, window: ackWindow}
+	c.in = newChunkReader(bufio.NewReaderSize(c, commandBuffer))
+	return c
+}
+
+// Read acknowledges what has arrived before it waits for more (§5.4.3). It does so at half the window, since a sender
+// may stop at any byte when the window is full (§5.4.5).
+func (c *conn) Read(b []byte) (int, error) {
+	if c.received-c.acked >= c.window/2 {
+		c.acked = c.received
+		c.send(0, control(typeAck, c.acked)) //nolint:errcheck // what the peer has sent can still be read
 	}
+	n, err := c.Conn.Read(b)
+	c.received += uint32(n)
+	return n, err
 }
 
 // expectMedia raises the limits for a peer that sends a stream.
 func (c *conn) expectMedia() {
-	c.in.budget += mediaBudget - commandBudget
-	c.in.r = bufio.NewReaderSize(c.in.r, mediaBuffer)
+	if !c.isExpectingMedia {
+		c.isExpectingMedia = true
+		c.in.budget += mediaBudget - commandBudget
+		c.in.r = bufio.NewReaderSize(c.in.r, mediaBuffer)
+	}
 }
 
 // read returns the next message, whose body is valid until the next call. It has then handled a control message, and
 // has turned an AMF3 message into the AMF0 that follows its first byte.
 func (c *conn) read() (message, error) {
 	m, err := c.in.read()
+	for err == nil && isMedia(m) && c.isOtherStream(c.in.streamID) {
+		m, err = c.in.read()
+	}
 	if err != nil {
 		return m, err
-	}
-	if c.in.received-c.acked >= c.window {
-		c.acked = c.in.received
-		c.send(0, control(typeAck, c.acked)) //nolint:errcheck // what the peer has sent can still be read
 	}
 	switch {
 	case m.Type <= typePeerBandwidth && len(m.Body) >= 4:
@@ -83,6 +104,12 @@ func (c *conn) read() (message, error) {
 	return m, nil
 }
 
+func isMedia(m message) bool {
+	return m.Type > typePeerBandwidth && m.Type != typeCommand && m.Type != typeCommandAMF3
+}
+
+func (c *conn) isOtherStream(id uint32) bool { return c.onlyStream != 0 && id != c.onlyStream }
+
 // handleControl handles a control message, whichever chunk stream it came on.
 func (c *conn) handleControl(m message) error {
 	switch n := binary.BigEndian.Uint32(m.Body); {
@@ -93,7 +120,7 @@ func (c *conn) handleControl(m message) error {
 	case m.Type == typeAbort:
 		c.in.drop(c.in.streams[int(n)])
 	case m.Type == typeWindowAckSize:
-		c.window = max(n, minAckWindow)
+		c.window = min(max(n, minAckWindow), ackWindow)
 	case m.Type == typeUserControl && n>>16 == eventPing && len(m.Body) >= 6:
 		c.send(0, event(eventPong, binary.BigEndian.Uint32(m.Body[2:]))) //nolint:errcheck // as for acknowledgments
 	}
@@ -111,8 +138,16 @@ func (c *conn) readCommand() (command, error) {
 
 // send writes messages in one call, so that those of another goroutine cannot come between their chunks.
 func (c *conn) send(stream uint32, messages ...message) error {
-	_, err := c.Write(encode(stream, c.chunkSize, messages))
+	_, err := c.out.Write(encode(stream, c.chunkSize, messages))
 	return err
+}
+
+// reply sends the result of a call, unless the transaction ID 0 says that none is expected (§7.2.1.2).
+func (c *conn) reply(r command, result any) error {
+	if r.transaction == 0 || r.isResponse() {
+		return nil
+	}
+	return c.send(0, call("_result", r.transaction, nil, result))
 }
 
 func encode(stream uint32, chunkSize int, messages []message) (b []byte) {
@@ -157,6 +192,10 @@ type command struct {
 func parseCommand(body []byte) command {
 	values := flv.DecodeAMF(body)
 	return command{arg[string](values, 0), arg[float64](values, 1), values[min(2, len(values)):]}
+}
+
+func (c command) isResponse() bool {
+	return c.name == "_result" || c.name == "_error" || c.name == "onStatus"
 }
 
 func arg[T any](values amf0.Data, i int) (v T) {

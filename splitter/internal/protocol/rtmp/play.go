@@ -2,8 +2,7 @@ package rtmp
 
 import (
 	"context"
-	"io"
-	"net"
+	"fmt"
 	"sync"
 
 	"weir/proxy"
@@ -38,33 +37,46 @@ func acquireOutput(ctx context.Context, f *live.Feed) (o output, first *flv.Burs
 
 func (o output) release() { o.Release(o.packager) }
 
-// play serves a viewer. It reads and drops what the viewer sends, only to notice that it has left.
-func (s *Server) play(ctx context.Context, c *proxy.ClientConn, v *proxy.Viewer) {
+// play serves a viewer, whose connection ends with its stream.
+func (s *Server) play(ctx context.Context, d *dialog) error {
+	v, err := d.viewer()
+	if err != nil {
+		s.refuse(d, playRefusal(err))
+		return fmt.Errorf("%w: %w", errProtocol, err)
+	}
+	p := &player{streamID: d.request.streamID, replies: make(replyQueue, maxReplies)}
+	d.out = p.replies
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer c.Close()
+	defer d.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	wg.Go(func() { discard(c); cancel() })
+	wg.Go(func() {
+		defer proxy.Recover(s.cfg.Log, proxy.ScopeConn, nil)
+		defer cancel()
+		d.serveWhilePlaying()
+	})
+	p.to = netio.NewStreamConn(d.Conn, s.cfg.WriteTimeout)
+	if err := s.join(ctx, p, v); err != nil && p.to.Send(encodeFor(p.streamID, playRefusal(err))) == nil {
+		proxy.Sleep(ctx, s.cfg.WriteTimeout) // as in refuse
+	}
+	return errDone
+}
+
+// join plays the feed that v requests until it ends. It returns an error only if it refuses to begin.
+func (s *Server) join(ctx context.Context, p *player, v *proxy.Viewer) error {
 	session, err := s.cfg.Feeds.Join(ctx, s.cfg.Gate, v)
 	if err != nil {
-		s.refuse(c, playRefusal(err))
-		return
+		return err
 	}
 	defer func() { session.Leave(err) }()
 	out, first, err := acquireOutput(ctx, session.Feed)
 	if err != nil {
-		s.refuse(c, playRefusal(err))
-		return
+		return err
 	}
 	defer out.release()
-	to := netio.NewStreamConn(c, s.cfg.WriteTimeout)
-	err = stream(ctx, &to, out, first, session.Meter)
-}
-
-func discard(c net.Conn) {
-	// io.Copy would hold 8 KiB for as long as the viewer stays.
-	io.CopyBuffer(struct{ io.Writer }{io.Discard}, c, make([]byte, 128)) //nolint:errcheck // it has left
+	err = p.stream(ctx, out, first, session.Meter)
+	return nil
 }
 
 func playRefusal(err error) message {
@@ -78,40 +90,87 @@ func playRefusal(err error) message {
 	return status("error", code, describeRefusal(r))
 }
 
+// maxReplies is how many replies to a viewer may wait for the next burst.
+const maxReplies = 8
+
+// A replyQueue holds the replies to a viewer's pings and calls. They must go between two bursts, which the fan-out
+// workers may write in pieces.
+type replyQueue chan []byte
+
+// Write takes b over, or drops it if the queue is full.
+func (q replyQueue) Write(b []byte) (int, error) {
+	select {
+	case q <- b:
+	default:
+	}
+	return len(b), nil
+}
+
+// A player is the sending side of a viewer's connection.
+type player struct {
+	to       netio.StreamConn
+	streamID uint32
+	replies  replyQueue
+	config   *flv.Config // of the last burst
+}
+
 // stream sends bursts from first on, until the feed ends, the viewer leaves or a write times out.
-func stream(ctx context.Context, to *netio.StreamConn, out output, first *flv.Burst, m *live.ViewerTrafficMeter) error {
-	err := to.Send(encodeShared(event(eventStreamBegin, streamID), status("status", "NetStream.Play.Start", "Playing")))
-	if err != nil {
+func (p *player) stream(ctx context.Context, out output, first *flv.Burst, m *live.ViewerTrafficMeter) error {
+	if err := p.announce(eventStreamBegin, "NetStream.Play.Start", "Playing"); err != nil {
 		return err
 	}
-	var config *flv.Config
-	v := netio.ChainViewer[*flv.Burst]{Group: out.Viewers, Conn: to, Skip: out.packager.Skip, Jumped: m.Jumped}
+	v := netio.ChainViewer[*flv.Burst]{Group: out.Viewers, Conn: &p.to, Skip: out.packager.Skip, Jumped: m.Jumped}
 	v.Write = func(b *flv.Burst) error {
-		if b.Config != config {
-			if err := to.Send(encodeShared(b.ConfigTags(config)...)); err != nil {
-				return err
-			}
-			config = b.Config
+		if err := p.sendPreamble(b); err != nil {
+			return err
 		}
-		chunks := b.Encoded(encodeBurst)
+		chunks := p.chunksOf(b)
 		m.Sent(len(chunks))
-		return to.Send(chunks)
+		return p.to.Send(chunks)
 	}
 	if err := v.Stream(ctx, first); err != nil {
 		return err
 	}
-	return to.Send(encodeShared(event(eventStreamEOF, streamID), status("status", "NetStream.Play.Stop", "Ended")))
+	return p.announce(eventStreamEOF, "NetStream.Play.Stop", "Ended")
 }
 
-// encodeShared returns the chunks of messages as every client of the server gets them.
-func encodeShared(messages ...message) []byte {
-	return encode(streamID, serverChunkSize, messages)
+func (p *player) announce(typ uint16, code, description string) error {
+	return p.to.Send(encodeFor(p.streamID, event(typ, p.streamID), status("status", code, description)))
 }
 
-func encodeBurst(b *flv.Burst) []byte {
+// sendPreamble sends the waiting replies, and the configuration of b if it is new.
+func (p *player) sendPreamble(b *flv.Burst) error {
+	var chunks []byte
+	for range len(p.replies) {
+		chunks = append(chunks, <-p.replies...)
+	}
+	if b.Config != p.config {
+		chunks = append(chunks, encodeFor(p.streamID, b.ConfigTags(p.config)...)...)
+		p.config = b.Config
+	}
+	if len(chunks) == 0 {
+		return nil
+	}
+	return p.to.Send(chunks)
+}
+
+// chunksOf returns the chunks of a burst. All viewers that play on their first message stream share them.
+func (p *player) chunksOf(b *flv.Burst) []byte {
+	if p.streamID != streamID {
+		return encodeBurst(b, p.streamID)
+	}
+	return b.Encoded(func(b *flv.Burst) []byte { return encodeBurst(b, streamID) })
+}
+
+// encodeFor returns the chunks of messages for a client of the server.
+func encodeFor(stream uint32, messages ...message) []byte {
+	return encode(stream, serverChunkSize, messages)
+}
+
+func encodeBurst(b *flv.Burst, stream uint32) []byte {
 	chunks := make([]byte, 0, len(b.Bytes)+256)
 	for t := range flv.Tags(b.Bytes) {
-		chunks = appendChunks(chunks, t, streamID, serverChunkSize)
+		chunks = appendChunks(chunks, t, stream, serverChunkSize)
 	}
 	return chunks
 }

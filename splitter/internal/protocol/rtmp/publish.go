@@ -16,27 +16,39 @@ import (
 // mediaTimeout is how long a publisher may take to send its first usable frame. OBS needs 3 s at 10 fps.
 const mediaTimeout = 20 * time.Second
 
-var (
-	errUnpublished = errors.New("the encoder has ended the stream")
-	errNoMedia     = fmt.Errorf("no usable frame within %v", mediaTimeout)
-)
+var errNoMedia = fmt.Errorf("no usable frame within %v", mediaTimeout)
 
-// publish serves a publisher.
-func (s *Server) publish(ctx context.Context, c *conn, v *proxy.Viewer) {
+// publish serves a publisher, and returns why it has ended. The client has not been told of a *proxy.Refusal yet.
+func (s *Server) publish(ctx context.Context, d *dialog) error {
+	v, err := d.viewer()
+	if err != nil {
+		s.cfg.Log.Info("publisher refused", zap.String("protocol", d.client.Protocol),
+			zap.Stringer("address", d.client.Addr), zap.Error(err))
+		return err
+	}
 	p, err := s.cfg.Publishers.Accept(ctx, v)
 	if err != nil {
-		s.refuse(c, publishRefusal(proxy.Refused(err)))
-		return
+		return err
 	}
 	defer p.Close()
-	defer c.interrupt(p.Context())()
-	started := status("status", "NetStream.Publish.Start", "Publishing")
-	if c.send(streamID, event(eventStreamBegin, streamID), started) != nil {
-		return
+	defer d.interrupt(p.Context())()
+	d.log = p.Log()
+	if err := d.confirmPublish(); err != nil {
+		return err
 	}
-	c.expectMedia()
-	src := &source{conn: c, onCommand: checkUnpublish}
-	for describePublisher(p, src) && errors.Is(p.Run(src), flv.ErrTracksChanged) {
+	d.expectMedia()
+	return runPublisher(p, &source{conn: d.conn, onCommand: d.handleWhilePublishing})
+}
+
+// runPublisher publishes src until it ends, through any changes of its tracks.
+func runPublisher(p *publish.Publisher, src *source) error {
+	for {
+		if err := describePublisher(p, src); err != nil {
+			return err
+		}
+		if err := p.Run(src); !errors.Is(err, flv.ErrTracksChanged) {
+			return err
+		}
 	}
 }
 
@@ -52,26 +64,19 @@ func publishRefusal(r *proxy.Refusal) message {
 	return status("error", code, describeRefusal(r))
 }
 
-func checkUnpublish(r command) error {
-	if r.name == "FCUnpublish" || r.name == "deleteStream" || r.name == "closeStream" {
-		return errUnpublished
-	}
-	return nil
-}
-
-// describePublisher waits for the tracks of src, and reports whether it has any.
-func describePublisher(p *publish.Publisher, src *source) bool {
+// describePublisher waits for the tracks of src.
+func describePublisher(p *publish.Publisher, src *source) error {
 	ctx, cancel := context.WithTimeoutCause(p.Context(), mediaTimeout, errNoMedia)
 	defer cancel()
 	err := src.describe(ctx)
 	switch {
-	case errors.Is(err, flv.ErrNoTrack):
-		src.conn.send(streamID, status("error", "NetStream.Publish.Rejected", err.Error())) //nolint:errcheck // closing
-		fallthrough
 	case err != nil:
 		p.Log().Warn("publisher disconnected before its stream began", zap.Error(err))
 	case src.Missing() != "":
 		p.Log().Warn("a publisher's track is left out", zap.String("reason", src.Missing()))
 	}
-	return err == nil
+	if errors.Is(err, flv.ErrNoTrack) || errors.Is(err, errNoMedia) {
+		return &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: err.Error(), Err: err}
+	}
+	return err
 }

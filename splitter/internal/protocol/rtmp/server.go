@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/bluenviron/gortmplib/pkg/handshake"
+	"github.com/bluenviron/gortmplib/pkg/amf0"
 	"go.uber.org/zap"
 
 	"weir/proxy"
@@ -29,7 +29,7 @@ var Listeners = []proxy.ListenerSpec{
 }
 
 const (
-	// streamID is the one message stream of a client's connection.
+	// streamID is the first message stream of a client's connection, and usually the only one.
 	streamID = 1
 	// serverChunkSize keeps most frames in one chunk. Old players take at most 65536.
 	serverChunkSize = 60000
@@ -52,75 +52,39 @@ func NewServer(cfg Config) *Server { return &Server{cfg} }
 
 // ServeConn implements proxy.ProtocolServer.
 func (s *Server) ServeConn(ctx context.Context, client *proxy.ClientConn) {
-	c := newConn(client, serverChunkSize)
-	v, err := readRequest(c, client.Client)
+	d := &dialog{conn: newConn(client, serverChunkSize), client: client.Client}
+	err := d.handshake()
+	for err == nil {
+		err = s.serveRequest(ctx, d)
+	}
 	if errors.Is(err, errProtocol) {
 		s.cfg.Log.Debug("bad RTMP request", zap.Stringer("from", client.Client.Addr), zap.Error(err))
 		s.cfg.Gate.Offend(client.Client.Addr.Addr(), proxy.BadRequest)
 	}
-	switch {
-	case err != nil, client.SetDeadline(time.Time{}) != nil:
-	case v.Method == methodPublish:
-		s.publish(ctx, c, v)
-	default:
-		s.play(ctx, client, v)
-	}
 }
 
-// The values of proxy.Viewer.Method.
-const (
-	methodPlay    = "PLAY"
-	methodPublish = "PUBLISH"
-)
+// errDone ends a connection whose request has been served or refused.
+var errDone = errors.New("the request has ended")
 
-// readRequest performs the handshake, and responds to commands until the client asks to play or to publish. It skips
-// the commands that it does not know.
-func readRequest(c *conn, client proxy.Viewer) (*proxy.Viewer, error) {
-	if err := acceptHandshake(c); err != nil {
-		return nil, err
-	}
-	var app, tcURL string
-	for isConnected := false; ; {
-		r, err := c.readCommand()
-		switch {
-		case err != nil:
-		case r.name == "connect":
-			app, tcURL, client.UserAgent = r.field(0, "app"), r.field(0, "tcUrl"), r.field(0, "flashVer")
-			isConnected, err = true, acceptConnect(c, r)
-		case !isConnected:
-		case r.name == "createStream":
-			err = c.send(0, call("_result", r.transaction, nil, float64(streamID)))
-		case r.name == "play", r.name == "publish":
-			return newViewer(client, strings.ToUpper(r.name), joinTarget(app, arg[string](r.args, 1), tcURL))
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-}
-
-// acceptHandshake verifies nothing but the version, since some encoders do not echo S1.
-func acceptHandshake(c *conn) error {
-	const plain = 3
-	if version, err := c.in.r.Peek(1); err != nil {
+// serveRequest waits for a play or a publish command, and serves it. It returns nil if another one may follow.
+func (s *Server) serveRequest(ctx context.Context, d *dialog) error {
+	if err := d.readRequest(); err != nil {
 		return err
-	} else if version[0] != plain {
-		return fmt.Errorf("%w: version %d", errProtocol, version[0])
 	}
-	_, _, err := handshake.DoServer(struct {
-		io.Reader
-		io.Writer
-	}{c.in.r, c}, false)
-	return err
-}
-
-func acceptConnect(c *conn, r command) error {
-	const dynamicLimit = 2
-	return c.send(0, control(typeWindowAckSize, ackWindow), control(typePeerBandwidth, ackWindow, dynamicLimit),
-		control(typeSetChunkSize, serverChunkSize),
-		call("_result", r.transaction, object("fmsVer", "FMS/3,0,1,123", "capabilities", 31.0), object(
-			"level", "status", "code", "NetConnection.Connect.Success", "description", "Connected",
-			"objectEncoding", 0.0)))
+	if err := d.SetDeadline(time.Time{}); err != nil {
+		return err
+	}
+	if d.request.method == methodPlay {
+		return s.play(ctx, d)
+	}
+	err := s.publish(ctx, d)
+	if r, ok := errors.AsType[*proxy.Refusal](err); ok {
+		s.refuse(d, publishRefusal(r))
+	}
+	if !errors.Is(err, errUnpublished) {
+		return errDone
+	}
+	return d.unpublish()
 }
 
 // joinTarget returns the path and query that a client means. Clients split a URL into application and key at different
@@ -138,12 +102,17 @@ func joinTarget(app, key, tcURL string) string {
 // passwordParameters carry a user's name and password, as in MediaMTX.
 var passwordParameters = proxy.QueryFilter{"user", "pass"}
 
+// errBadName does not quote the name, which may hold a secret.
+var errBadName = errors.New("the stream name is too long, or has a control character, a backslash, \"..\" or a " +
+	"bad percent escape; write % as %25")
+
+// newViewer returns the viewer of a request. Its error is a *proxy.Refusal.
 func newViewer(client proxy.Viewer, method, target string) (*proxy.Viewer, error) {
 	const maxUserAgent = 160
 	client.UserAgent = strings.Clone(client.UserAgent[:min(len(client.UserAgent), maxUserAgent)])
 	v, err := client.ForTarget(method, target)
 	if err != nil || len(target) > maxURL {
-		return nil, fmt.Errorf("%w: bad stream name", errProtocol)
+		return nil, &proxy.Refusal{Reason: proxy.BadRequest, Detail: errBadName.Error(), Err: errBadName}
 	}
 	if query, _ := url.ParseQuery(v.Query); query.Has("user") && query.Has("pass") {
 		v.Query = passwordParameters.Strip(v.Query)
@@ -154,16 +123,25 @@ func newViewer(client proxy.Viewer, method, target string) (*proxy.Viewer, error
 
 // refuse sends a status, and gives the client the write timeout to disconnect. ffmpeg goes on writing after its
 // request, and would report a broken pipe instead of the status if the connection were closed at once.
-func (s *Server) refuse(c net.Conn, status message) {
-	c.SetDeadline(time.Now().Add(s.cfg.WriteTimeout)) //nolint:errcheck // the write reports it
-	if _, err := c.Write(encodeShared(status)); err == nil {
-		discard(c)
+func (s *Server) refuse(d *dialog, status message) {
+	d.SetDeadline(time.Now().Add(s.cfg.WriteTimeout)) //nolint:errcheck // the write reports it
+	if _, err := d.Write(encodeFor(d.request.streamID, status)); err == nil {
+		discard(d.Conn)
 	}
+}
+
+func discard(c net.Conn) {
+	// io.Copy would hold 8 KiB for as long as the client stays.
+	io.CopyBuffer(struct{ io.Writer }{io.Discard}, c, make([]byte, 128)) //nolint:errcheck // it has left
 }
 
 // status returns an onStatus command.
 func status(level, code, description string) message {
-	return call("onStatus", 0, nil, object("level", level, "code", code, "description", description))
+	return call("onStatus", 0, nil, statusObject(level, code, description))
+}
+
+func statusObject(level, code, description string) amf0.Object {
+	return object("level", level, "code", code, "description", description)
 }
 
 // describeRefusal returns the text of a refusal, which ffmpeg shows to its user.

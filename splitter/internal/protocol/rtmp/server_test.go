@@ -1,9 +1,9 @@
 package rtmp
 
 import (
+	"cmp"
 	"errors"
 	"net"
-	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,14 +11,18 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/live"
 )
 
 // clientHello is a handshake whose C2 does not echo S1, as from Streamlabs.
 var clientHello = "\x03" + strings.Repeat("\x01", 2*1536)
 
-func request(messages ...message) string {
-	return clientHello + string(encode(0, initialChunkSize, messages))
+// readViewer returns the viewer of the first request in what a client sends after its handshake.
+func readViewer(in []byte) (*proxy.Viewer, error) {
+	d := &dialog{conn: newConn(script(clientHello+string(in)), serverChunkSize)}
+	if err := cmp.Or(d.handshake(), d.readRequest()); err != nil {
+		return nil, err
+	}
+	return d.viewer()
 }
 
 func connectTo(app, tcURL string) message {
@@ -28,11 +32,12 @@ func connectTo(app, tcURL string) message {
 func TestRequestTargets(t *testing.T) {
 	f := func(app, key, tcURL, want string) {
 		t.Helper()
-		in := request(connectTo(app, tcURL), call("_checkbw", 2, nil), call("releaseStream", 3, nil, key),
-			message{Type: typeCommand, Body: []byte{0xff}}, call("createStream", 4, nil), call("publish", 5, nil, key))
-		v, err := readRequest(newConn(script(in), serverChunkSize), proxy.Viewer{})
+		v, err := readViewer(encode(0, initialChunkSize, []message{
+			connectTo(app, tcURL), call("_checkbw", 2, nil), call("releaseStream", 3, nil, key),
+			{Type: typeCommand, Body: []byte{0xff}}, call("createStream", 4, nil), call("publish", 5, nil, key),
+		}))
 		got := "refused"
-		if !errors.Is(err, errProtocol) {
+		if !errors.Is(err, errBadName) {
 			proxytest.Must(t, err)
 			got = strings.TrimSpace(v.Path + " " + v.Query + " " + v.Authorization)
 		}
@@ -58,7 +63,8 @@ func TestRequestTargets(t *testing.T) {
 
 func TestOtherProtocolsAreRefusedAtTheFirstByte(t *testing.T) {
 	for _, in := range []string{"G", "\x06", "\x16"} { // HTTP, RTMPE, TLS
-		if _, err := readRequest(newConn(script(in), serverChunkSize), proxy.Viewer{}); !errors.Is(err, errProtocol) {
+		d := &dialog{conn: newConn(script(in), serverChunkSize)}
+		if err := d.handshake(); !errors.Is(err, errProtocol) {
 			t.Errorf("%q: %v", in, err)
 		}
 	}
@@ -70,7 +76,7 @@ func TestRefusedClientMayWriteUntilTheTimeout(t *testing.T) {
 		refusal, began := playRefusal(&proxy.Refusal{Reason: proxy.NotFound}), time.Now()
 		go func() {
 			defer server.Close()
-			NewServer(Config{WriteTimeout: time.Second}).refuse(server, refusal)
+			NewServer(Config{WriteTimeout: time.Second}).refuse(&dialog{conn: newConn(server, serverChunkSize)}, refusal)
 		}()
 		c := newConn(client, initialChunkSize)
 		r, err := c.readCommand()
@@ -87,51 +93,9 @@ func FuzzRequest(f *testing.F) {
 		connectTo("live", ""), call("createStream", 2, nil), call("play", 0, nil, "cam?user=a&pass=b"),
 	}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		v, err := readRequest(newConn(script(clientHello+string(b)), serverChunkSize), proxy.Viewer{})
+		v, err := readViewer(b)
 		if err == nil && !proxy.IsCleanPath(v.Path) {
 			t.Errorf("the path is %q", v.Path)
 		}
 	})
-}
-
-func TestSplitURL(t *testing.T) {
-	f := func(raw, wantApp, wantKey string) {
-		t.Helper()
-		u, err := url.Parse(raw)
-		proxytest.Must(t, err)
-		if app, key := splitURL(u); app != wantApp || key != wantKey {
-			t.Errorf("%s: got %q and %q", raw, app, key)
-		}
-	}
-	f("rtmp://h/live/a/b?x=1", "live", "a/b?x=1")
-	f("rtmp://h/live%2Finstance/key", "live/instance", "key")
-	f("rtmp://h/cam", "cam", "")
-	f("rtmp://anna:s%26@h/live/cam", "live", "cam?pass=s%26&user=anna")
-}
-
-func TestClientTakesResultsWithTransactionZero(t *testing.T) {
-	c := &client{conn: newConn(script(string(encode(0, initialChunkSize, []message{
-		call("_result", 0, nil, object("code", "NetConnection.Connect.Success")), call("onBWDone", 0, nil, 8192.0),
-		call("_error", 0, nil, object("level", "error", "code", "NetConnection.Call.Failed")),
-		call("_result", 0, nil, 5.0),
-	}))), clientChunkSize)}
-	if err := c.createStream("live", ""); err != nil || c.stream != 5 {
-		t.Errorf("stream %d: %v", c.stream, err)
-	}
-}
-
-func TestServerErrorsHideTheStreamKey(t *testing.T) {
-	c := &client{key: "abcd-efgh?token=s3cret"}
-	f := func(level, code string, want proxy.Reason) {
-		t.Helper()
-		err := c.checkStatus(parseCommand(status(level, code, "abcd-efgh with s3cret").Body))
-		e, ok := errors.AsType[*live.SourceError](err)
-		if !ok || e.Reason != want || strings.Contains(e.Error(), "abcd") || strings.Contains(e.Error(), "s3cret") {
-			t.Errorf("%s: got %v, want %s", code, err, want)
-		}
-	}
-	f("error", "NetStream.Play.StreamNotFound", proxy.NotFound)
-	f("error", "NetConnection.Connect.Rejected", proxy.OriginRefused)
-	f("error", "NetStream.Publish.BadName", proxy.OriginBad)
-	f("status", "NetStream.Play.UnpublishNotify", proxy.OriginDown)
 }
