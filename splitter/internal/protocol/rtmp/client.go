@@ -2,9 +2,10 @@ package rtmp
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"net/url"
+	"net"
 	"strings"
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
@@ -15,54 +16,75 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// clientChunkSize is the chunk size of OBS, which every platform accepts.
-const clientChunkSize = 4096
+const (
+	// clientChunkSize is the chunk size of OBS, which every platform accepts.
+	clientChunkSize = 4096
+	// maxURL bounds the URL of a source or a push, so that its parts fit AMF strings.
+	maxURL = 8 << 10
+	// maxConnections limits the connections of one attempt. Adobe's authentication takes three, and a redirect one more.
+	maxConnections = 8
+)
 
 // A client is a connection to an RTMP server, with one message stream.
 type client struct {
 	*conn
-	key    string // the stream name, which is often a secret
+	endpoint
 	stream uint32
 }
 
-// splitURL returns the application and the stream key of a URL. The application is the first segment of the path, in
-// which %2F stands for a slash. The key is the rest with the query, to which a user and password are added in the form
-// that Weir and MediaMTX take.
-func splitURL(u *url.URL) (app, key string) {
-	app, key, _ = strings.Cut(strings.TrimPrefix(u.EscapedPath(), "/"), "/")
-	app, _ = url.PathUnescape(app) // it has been parsed
-	query := u.RawQuery
-	if password, ok := u.User.Password(); ok {
-		query += "&" + url.Values{"user": {u.User.Username()}, "pass": {password}}.Encode()
+// A borrowedConn is the connection of a proxy.Link, which only the link's owner may close.
+type borrowedConn struct{ net.Conn }
+
+// Close only tells the server that nothing more will come.
+func (c borrowedConn) Close() error {
+	if tcp, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return tcp.CloseWrite()
 	}
-	if query != "" {
-		key += "?" + strings.TrimPrefix(query, "&")
-	}
-	return app, key
+	return nil
 }
 
-// maxURL bounds the URL of a source or a push, so that its parts fit AMF strings.
-const maxURL = 8 << 10
+// connect connects to the application of e over nc, and creates a stream. For a redirect or an authentication, it makes
+// further connections to the IP address of nc. It closes each connection but the one that it returns.
+func connect(ctx context.Context, nc net.Conn, e endpoint) (*client, error) {
+	for n := 1; ; n++ {
+		c := &client{endpoint: e}
+		err := c.open(ctx, nc)
+		if err == nil {
+			return c, nil
+		}
+		nc.Close()
+		rejected, ok := errors.AsType[*statusError](err)
+		if !ok || n == maxConnections {
+			return nil, err
+		}
+		if err := e.follow(rejected); err != nil {
+			return nil, fmt.Errorf("RTMP connect: %w", err)
+		}
+		ip, _, _ := net.SplitHostPort(nc.RemoteAddr().String())
+		_, port := e.hostPort()
+		if nc, err = (&net.Dialer{}).DialContext(ctx, "tcp", net.JoinHostPort(ip, port)); err != nil {
+			return nil, err
+		}
+	}
+}
 
-// connect performs the handshakes on a link, connects to the application of its URL, and creates a stream.
-func connect(ctx context.Context, l *proxy.Link) (*client, error) {
-	if len(l.URL.String()) > maxURL {
-		return nil, fmt.Errorf("the URL has over %d bytes", maxURL)
+func (c *client) open(ctx context.Context, nc net.Conn) error {
+	if len(c.tcURL())+len(c.auth)+len(c.streamName()) > maxURL {
+		return fmt.Errorf("the URL has over %d bytes", maxURL)
 	}
-	nc, err := l.Secure(ctx)
+	nc, err := (&proxy.Link{Conn: nc, TLS: c.tls, Origin: c.host}).Secure(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	app, key := splitURL(l.URL)
-	c := &client{conn: newConn(nc, clientChunkSize), key: key}
+	c.conn = newConn(nc, clientChunkSize)
 	defer c.interrupt(ctx)()
-	if _, _, err := handshake.DoClient(nc, false, false); err != nil {
-		return nil, fmt.Errorf("RTMP handshake: %w", cause(ctx, err))
+	if _, _, err := handshake.DoClient(c.conn, false, false); err != nil {
+		return fmt.Errorf("RTMP handshake: %w", cause(ctx, err))
 	}
-	if err := c.createStream(app, l.URL.Scheme+"://"+l.URL.Host+"/"+app); err != nil {
-		return nil, fmt.Errorf("RTMP connect: %w", cause(ctx, err))
+	if err := c.createStream(withQuery(c.app, c.auth), withQuery(c.tcURL(), c.auth)); err != nil {
+		return fmt.Errorf("RTMP connect: %w", cause(ctx, err))
 	}
-	return c, nil
+	return nil
 }
 
 func (c *client) createStream(app, tcURL string) error {
@@ -71,9 +93,10 @@ func (c *client) createStream(app, tcURL string) error {
 		codecs = append(codecs, name)
 	}
 	const allAudio, allVideo = 4071.0, 252.0 // nginx-rtmp sends a player only the codecs that it names
+	const canReconnect = 1.0                 // Enhanced RTMP's capsEx
 	err := c.send(0, control(typeSetChunkSize, clientChunkSize), call("connect", 1, object(
 		"app", app, "type", "nonprivate", "flashVer", "FMLE/3.0 (compatible; Weir)", "tcUrl", tcURL,
-		"audioCodecs", allAudio, "videoCodecs", allVideo, "fourCcList", codecs)))
+		"audioCodecs", allAudio, "videoCodecs", allVideo, "fourCcList", codecs, "capsEx", canReconnect)))
 	if err == nil {
 		_, err = c.await(func(r command) bool { return r.name == "_result" })
 	}
@@ -94,7 +117,7 @@ func (c *client) await(matches func(command) bool) (command, error) {
 	for {
 		r, err := c.readCommand()
 		if err == nil {
-			err = c.checkStatus(r)
+			err = c.handle(r)
 		}
 		if err != nil || matches(r) {
 			return r, err
@@ -102,29 +125,49 @@ func (c *client) await(matches func(command) bool) (command, error) {
 	}
 }
 
-// checkStatus returns an error if a command says that the server has refused or ended the stream.
+// handle responds to a call of the server, such as a bandwidth check, and then checks it as a status.
+func (c *client) handle(r command) error {
+	c.reply(r, nil) //nolint:errcheck // what the server has sent can still be read
+	return c.checkStatus(r)
+}
+
+// codeReconnect is the status with which an Enhanced RTMP server asks a client to connect again.
+const codeReconnect = "NetConnection.Connect.ReconnectRequest"
+
+// A statusError is a command with which a server has refused or ended a stream.
+type statusError struct {
+	status command
+	err    *live.SourceError
+}
+
+func (e *statusError) Error() string { return e.err.Error() }
+func (e *statusError) Unwrap() error { return e.err }
+
+// checkStatus returns a *statusError if a command says that the server has refused or ended the stream.
 func (c *client) checkStatus(r command) error {
 	code, reason := r.field(1, "code"), proxy.OriginBad
 	switch {
 	case strings.HasSuffix(code, "NotFound"):
 		reason = proxy.NotFound
-	case code == "NetStream.Play.Stop", code == "NetStream.Play.UnpublishNotify":
-		return &live.SourceError{
+	case code == "NetStream.Play.Stop", code == "NetStream.Play.UnpublishNotify", code == codeReconnect:
+		return &statusError{r, &live.SourceError{
 			Reason: proxy.OriginDown, IsStreamOnly: true, Err: fmt.Errorf("the server sent %s: %w", code, io.EOF),
-		}
+		}}
 	case strings.HasSuffix(code, ".Rejected"), strings.HasSuffix(code, ".Unauthorized"):
 		reason = proxy.OriginRefused
 	case r.field(1, "level") != "error", code == "NetConnection.Call.Failed": // the latter for an optional command
 		return nil
 	}
 	err := fmt.Errorf("the server sent %.60q: %.200q", c.conceal(code), c.conceal(r.field(1, "description")))
-	return &live.SourceError{Reason: reason, IsStreamOnly: true, Err: err}
+	return &statusError{r, &live.SourceError{Reason: reason, IsStreamOnly: true, Err: err}}
 }
 
-// conceal removes the parts of the stream key from a server's text.
+// conceal removes the parts of the stream key and the credentials from a server's text.
 func (c *client) conceal(text string) string {
 	const minSecret = 4
-	for part := range strings.FieldsFuncSeq(c.key, func(r rune) bool { return strings.ContainsRune("/?&=", r) }) {
+	_, response, _ := strings.Cut(c.auth, "&response=")
+	isSeparator := func(r rune) bool { return strings.ContainsRune("/?&=", r) }
+	for part := range strings.FieldsFuncSeq(c.streamName()+"&"+response, isSeparator) {
 		if len(part) >= minSecret {
 			text = strings.ReplaceAll(text, part, "***")
 		}
@@ -136,16 +179,17 @@ func (c *client) conceal(text string) string {
 func (c *client) play() error {
 	const liveOrRecorded, bufferMillis = -2000.0, 3000
 	c.expectMedia()
-	return c.send(c.stream, call("play", 0, nil, c.key, liveOrRecorded),
+	return c.send(c.stream, call("play", 0, nil, c.streamName(), liveOrRecorded),
 		event(eventSetBufferLength, c.stream, bufferMillis))
 }
 
 // publish announces the stream, and waits until the server accepts it.
 func (c *client) publish(ctx context.Context) error {
 	defer c.interrupt(ctx)()
-	err := c.send(0, call("releaseStream", 0, nil, c.key), call("FCPublish", 0, nil, c.key))
+	name := c.streamName()
+	err := c.send(0, call("releaseStream", 0, nil, name), call("FCPublish", 0, nil, name))
 	if err == nil {
-		err = c.send(c.stream, call("publish", 0, nil, c.key, "live"))
+		err = c.send(c.stream, call("publish", 0, nil, name, "live"))
 	}
 	if err == nil {
 		_, err = c.await(func(r command) bool {

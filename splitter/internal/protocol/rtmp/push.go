@@ -14,7 +14,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/sdp"
 	"weir/proxy/textfile"
+	"weir/splitter/frames"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
@@ -86,47 +88,102 @@ func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) e
 		return err
 	}
 	defer out.release()
-	c, err := t.dial(ctx)
-	if err != nil {
-		return err
+	for to := newEndpoint(t.url, t.tls); ; {
+		c, err := dialPush(ctx, to)
+		if err != nil {
+			return err
+		}
+		p.Started()
+		if err := checkAudio(out.Select().Carried); err != nil {
+			p.Warn(err)
+		}
+		tcURL, err := c.push(ctx, out.packager, p)
+		if !errors.Is(err, errReconnect) {
+			return err
+		}
+		p.Log.Info("the server of a push has asked for a new connection")
+		to = c.endpoint
+		if err := to.redirect(tcURL); err != nil {
+			p.Warn(err)
+			to = newEndpoint(t.url, t.tls)
+		}
 	}
+}
+
+// checkAudio returns an error unless the tracks have audio that platforms accept.
+func checkAudio(tracks []sdp.Media) error {
+	const advice = "platforms such as YouTube may show nothing without AAC or MP3 audio"
+	for i := range tracks {
+		switch d := frames.NewAudioDepacketizer(&tracks[i]); {
+		case d == nil:
+		case d.Voice == frames.AAC, d.Voice == frames.MPEG:
+			return nil
+		default:
+			return fmt.Errorf("the audio is %s; %s", d.Voice, advice)
+		}
+	}
+	return errors.New("the push has no audio; " + advice)
+}
+
+// dialPush returns a connection on which the server has accepted the stream.
+func dialPush(ctx context.Context, to endpoint) (*client, error) {
+	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
+	defer cancel()
+	nc, err := (&net.Dialer{}).DialContext(ctx, "tcp", net.JoinHostPort(to.hostPort()))
+	if err != nil {
+		return nil, err
+	}
+	c, err := connect(ctx, nc, to)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.publish(ctx); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+var errReconnect = errors.New("the server has asked for a new connection")
+
+// push sends a stream, and closes the connection. After a reconnect request, it returns errReconnect before the next
+// keyframe, and the tcUrl of the request if that has one.
+func (c *client) push(ctx context.Context, from *flv.Packager, p *push.Push) (tcURL string, err error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer c.Close()
 	sending, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(sending, func() { c.Close() })()
+	reconnect := make(chan string, 1)
 	wg.Go(func() {
 		defer proxy.Recover(p.Log, proxy.ScopePackager, cancel)
-		_, err := c.await(func(command) bool { return false })
-		cancel(cause(ctx, err))
+		cancel(cause(ctx, c.readWhilePushing(reconnect)))
 	})
-	p.Started()
-	return cause(sending, c.sendBursts(sending, out.packager, p.Sent))
+	err = c.sendBursts(sending, from, p.Sent, func() bool { return len(reconnect) > 0 })
+	if errors.Is(err, errReconnect) {
+		return <-reconnect, errReconnect
+	}
+	return "", cause(sending, err)
 }
 
-// dial returns a connection on which the server has accepted the stream.
-func (t *pushTarget) dial(ctx context.Context) (*client, error) {
-	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
-	defer cancel()
-	addr := net.JoinHostPort(t.url.Hostname(), cmp.Or(t.url.Port(), proxy.Schemes[t.url.Scheme].Port))
-	nc, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return nil, err
+// readWhilePushing responds to the server until that ends the stream. It passes on the first reconnect request.
+func (c *client) readWhilePushing(reconnect chan<- string) error {
+	for {
+		r, err := c.await(func(command) bool { return false })
+		if r.field(1, "code") != codeReconnect {
+			return err
+		}
+		select {
+		case reconnect <- r.field(1, "tcUrl"):
+		default:
+		}
 	}
-	c, err := connect(ctx, &proxy.Link{Conn: nc, URL: t.url, TLS: t.tls, Origin: addr})
-	if err == nil {
-		err = c.publish(ctx)
-	}
-	if err != nil {
-		nc.Close()
-		return nil, err
-	}
-	return c, nil
 }
 
-// sendBursts sends a stream from its last keyframe on. Its times start at 0, which some platforms expect.
-func (c *client) sendBursts(ctx context.Context, from *flv.Packager, count func(n int)) error {
+// sendBursts sends a stream from its last keyframe on. Its times start at 0, which some platforms expect. Once
+// mustMove reports true, it returns errReconnect at the burst with which a new connection would start.
+func (c *client) sendBursts(ctx context.Context, from *flv.Packager, count func(n int), mustMove func() bool) error {
 	var config *flv.Config
 	var start uint32
 	var buf []byte
@@ -139,8 +196,11 @@ func (c *client) sendBursts(ctx context.Context, from *flv.Packager, count func(
 		buf = appendChunks(buf, t, c.stream, c.chunkSize)
 	}
 	for b := from.Start(ctx); b != nil; b, buf = b.Next(ctx), buf[:0] {
-		if b = from.Skip(b); config == nil {
+		b = from.Skip(b)
+		if config == nil {
 			start = b.Time
+		} else if mustMove() && b == from.Start(ctx) {
+			return errReconnect
 		}
 		for _, t := range b.ConfigTags(config) {
 			add(t)

@@ -41,12 +41,17 @@ func (s *source) expect(tracks live.ExpectedTracks, log *zap.Logger) {
 }
 
 // Open implements live.OpenSourceFunc for rtmp:// and rtmps://.
-func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
-	c, err := connect(ctx, l)
+func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (_ live.Source, err error) {
+	c, err := connect(ctx, borrowedConn{l.Conn}, newEndpoint(l.URL, l.TLS))
 	if err != nil {
 		return nil, err
 	}
-	s := &source{conn: c.conn, onCommand: c.checkStatus}
+	defer func() {
+		if err != nil {
+			c.Close()
+		}
+	}()
+	s := &source{conn: c.conn, onCommand: c.handle}
 	s.expect(o.Expected, o.Log)
 	if err := c.play(); err != nil {
 		return nil, err
@@ -145,5 +150,5 @@ func (s *source) Run(ctx context.Context, to live.Sink) error {
 	return cause(ctx, s.stream.Run(to))
 }
 
-// Close implements live.Source. The connection belongs to the caller.
-func (s *source) Close() {}
+// Close implements live.Source.
+func (s *source) Close() { s.conn.Close() }
