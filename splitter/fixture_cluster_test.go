@@ -19,6 +19,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/wire"
 	"weir/splitter"
+	"weir/splitter/internal/live"
 )
 
 // A simCluster is a camera and a cluster of edges on pipes, for use under synctest. The newest edge owns every path,
@@ -43,6 +44,7 @@ type simEdge struct {
 	pipeEdge
 	proxy.Peers
 	proxy.NoOrigins
+	live.NoCatalog
 	c           *simCluster
 	name        string
 	peerHTTP    *http.Transport

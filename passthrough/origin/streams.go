@@ -8,6 +8,8 @@ import (
 	"weir/proxy/stream"
 )
 
+var _ stream.Catalog = (*Balancer)(nil)
+
 // Streams returns the tracker of the stream states. The balancer reports its health checks of sources to it, and the
 // splitter its pulls.
 func (b *Balancer) Streams() *stream.StateTracker { return b.states }

@@ -12,27 +12,11 @@ import (
 	"weir/proxy/source"
 )
 
-// A listProvider is a proxy.Origins that has sources from M3U channel lists.
-type listProvider interface {
-	Lists() []source.List
-	ListOf(path string) source.List
-}
-
 // Lists returns the channel lists. The caller must not modify them.
-func (r *Registry) Lists() []source.List {
-	if p, ok := r.origins.(listProvider); ok {
-		return p.Lists()
-	}
-	return nil
-}
+func (r *Registry) Lists() []source.List { return r.catalog.Lists() }
 
 // ListOf returns the channel list that the source at path comes from. Its Path is empty if there is none.
-func (r *Registry) ListOf(path string) source.List {
-	if p, ok := r.origins.(listProvider); ok {
-		return p.ListOf(path)
-	}
-	return source.List{}
-}
+func (r *Registry) ListOf(path string) source.List { return r.catalog.ListOf(path) }
 
 // errListFull means that a feed got no pull slot, or lost it before it opened. It says nothing about the source.
 var errListFull = errors.New("the channel list has reached its limit of concurrent pulls (max)")

@@ -20,10 +20,10 @@ import (
 type listUpstream struct {
 	proxy.Upstream
 	proxy.NoOrigins
+	live.NoCatalog
 }
 
 func (listUpstream) Source(string) bool        { return true }
-func (listUpstream) Lists() []source.List      { return nil }
 func (listUpstream) ListOf(string) source.List { return source.List{Path: "/", MaxPulls: 1} }
 
 func TestListLimitsPulls(t *testing.T) {

@@ -65,6 +65,7 @@ type Registry struct {
 
 	cfg        RegistryConfig
 	origins    proxy.Origins
+	catalog    stream.Catalog
 	paths      *streamMetricsCollector
 	allowances *preAdmissionLimits
 	negative   negativeCache
@@ -85,6 +86,7 @@ func NewRegistry(cfg RegistryConfig) *Registry {
 	}
 	r := &Registry{
 		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: proxy.OriginsOf(cfg.Upstream), allowances: newAllowances(),
+		catalog:  CatalogOf(cfg.Upstream),
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
 		feeds: map[string][]*Feed{}, States: trackerOf(cfg),
 	}
@@ -382,10 +384,7 @@ func (r *Registry) Streams() []*Feed { return slices.DeleteFunc(r.All(), (*Feed)
 func (r *Registry) IsSource(path string) bool { return r.origins.Source(path) }
 
 // HasOrigins reports whether paths other than the configured sources may be live streams at an origin.
-func (r *Registry) HasOrigins() bool {
-	o, ok := r.origins.(interface{ HasOrigins() bool })
-	return !ok || o.HasOrigins()
-}
+func (r *Registry) HasOrigins() bool { return r.catalog.HasOrigins() }
 
 // Sources returns the paths of the configured sources.
 func (r *Registry) Sources() []string { return r.origins.Sources() }
@@ -395,10 +394,7 @@ func (r *Registry) Metadata(path string) source.Metadata { return r.sourceConfig
 
 // sourceConfig returns the configuration of the source at path, credentials included. It is zero if there is none.
 func (r *Registry) sourceConfig(path string) source.Config {
-	if u, ok := r.origins.(interface{ SourceTarget(path string) string }); ok {
-		return source.Parse(u.SourceTarget(path))
-	}
-	return source.Config{}
+	return source.Parse(r.catalog.SourceTarget(path))
 }
 
 // wait reports whether done is closed before ctx is done.

@@ -37,8 +37,8 @@ func ReasonOf(err error) stream.FailureReason {
 
 // trackerOf returns the tracker that the upstream reports its health checks to, or else a new one.
 func trackerOf(cfg RegistryConfig) *stream.StateTracker {
-	if u, ok := proxy.As[interface{ Streams() *stream.StateTracker }](cfg.Upstream); ok {
-		return u.Streams()
+	if tracker := CatalogOf(cfg.Upstream).Streams(); tracker != nil {
+		return tracker
 	}
 	return stream.NewStateTracker(cfg.Log, nil)
 }

@@ -39,6 +39,7 @@ const (
 type sources struct {
 	proxy.Upstream
 	proxy.NoOrigins
+	live.NoCatalog
 	targets map[string]string
 }
 

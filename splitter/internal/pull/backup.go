@@ -13,6 +13,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/sdp"
 	"weir/proxy/source"
+	"weir/splitter/internal/live"
 )
 
 // The URLs of a source with backups are the origins of its path, so the usual failover switches between them. This file
@@ -36,12 +37,7 @@ type sourceOriginKey struct{ path, origin string }
 
 // sourceOrigins returns the origins of the feed's source in order of preference, or nil unless it has backups.
 func (p *reconnectSupervisor) sourceOrigins() []source.FailoverOrigin {
-	if u, ok := proxy.As[interface {
-		SourceOrigins(string) []source.FailoverOrigin
-	}](p.feed.Upstream); ok {
-		return u.SourceOrigins(p.feed.Path)
-	}
-	return nil
+	return live.CatalogOf(p.feed.Upstream).SourceOrigins(p.feed.Path)
 }
 
 func (p *reconnectSupervisor) hasBackups() bool { return p.sourceOrigins() != nil }

@@ -38,12 +38,13 @@ func newBackupSource(t *testing.T, n int) *backupSource {
 	for _, o := range s.origins {
 		t.Cleanup(o.close)
 	}
-	s.node = newNode(t, testOptions{}, backupUpstream{s.originPool, s})
+	s.node = newNode(t, testOptions{}, backupUpstream{originPool: s.originPool, s: s})
 	return s
 }
 
 type backupUpstream struct {
 	*originPool
+	live.NoCatalog
 	s *backupSource
 }
 

@@ -22,6 +22,7 @@ import (
 type scriptedCamera struct {
 	proxytest.Upstream
 	proxy.NoOrigins
+	live.NoCatalog
 	sdp  *sdp.Session
 	mode atomic.Pointer[cameraMode]
 }
