@@ -43,6 +43,9 @@ type Feed struct {
 	Flow      *flow.Flow
 	Counters  *StreamCounters
 
+	// IsBuffering is set on the input of a publisher while its BufferingSource reports so.
+	IsBuffering atomic.Bool
+
 	reg       *Registry
 	allowance func()         // see releaseAllowance
 	opened    chan struct{}  // closed when the first source plays, or err is set
@@ -52,6 +55,7 @@ type Feed struct {
 	collected ingestCounters // what Counters includes so far; guarded by streamMetricsCollector.mu
 	outputs   sync.Map       // Output by *OutputKind
 	demux     tsDemux
+	warnings  recentWarnings
 	tracks    trackInfoCache
 	loops     loopDetector
 

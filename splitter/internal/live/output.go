@@ -96,9 +96,9 @@ func findOutput[T any](f *Feed) (none T) {
 
 func (f *Feed) problems() (problem string, warnings []string) {
 	if d := findOutput[DiagnosticOutput](f); d != nil {
-		return d.Problems()
+		problem, warnings = d.Problems()
 	}
-	return "", nil
+	return problem, append(warnings, f.warnings.list()...)
 }
 
 // NewGroup returns an empty group of receivers that the feed's fan-out workers serve.

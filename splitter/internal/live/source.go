@@ -90,6 +90,20 @@ type TrackOmittingSource interface {
 	Missing() string
 }
 
+// A BufferingSource is a Source whose transport may hold media back for a bounded time, in order to repair losses.
+type BufferingSource interface {
+	// IsBuffering reports whether the source pauses for that reason. Such a pause is not a stall.
+	IsBuffering() bool
+	// LastArrival returns when media last reached the transport, which may be long before the source delivers it.
+	LastArrival() time.Time
+}
+
+// IsBuffering reports whether s is a BufferingSource that pauses.
+func IsBuffering(s Source) bool {
+	b, ok := s.(BufferingSource)
+	return ok && b.IsBuffering()
+}
+
 // An InProcessSourceOpener is the Conn of a link to a stream that is produced in this process, such as a linear
 // channel.
 type InProcessSourceOpener interface {

@@ -51,7 +51,9 @@ func (in *input) poll(now time.Time) {
 	in.feed = nil
 	if r := in.opened.Load(); r != nil && r.err == nil && r.feed.State() == live.Up {
 		in.feed = r.feed
-		in.activity.observe(in.feed.Flow.Arrivals(), now)
+		if !in.feed.IsBuffering.Load() {
+			in.activity.observe(in.feed.Flow.Arrivals(), now)
+		}
 	}
 }
 

@@ -36,12 +36,17 @@ func (m *monitor) run() {
 	defer func() { withdraw() }()
 	m.input.Progress.Delivering(originName(m.role))
 	for proxy.Sleep(m.running, pollInterval) {
+		if live.IsBuffering(m.source) {
+			m.input.IsBuffering.Store(true)
+			continue
+		}
 		wasStable := m.isStable.Load()
 		if m.poll(m.input.Flow.Arrivals(), time.Now()); m.isStable.Load() != wasStable {
 			previous := withdraw
 			withdraw = m.announce()
 			previous()
 		}
+		m.input.IsBuffering.Store(false)
 	}
 }
 

@@ -89,7 +89,7 @@ func (p *Publisher) Close() {
 // isSilent reports whether the publisher has stalled, or has had the time to begin and has not.
 func (p *Publisher) isSilent() bool {
 	s := p.session.Load()
-	return (s == nil || !s.isDelivering.Load()) && time.Since(p.since) > minStall
+	return (s == nil || s.isSilent()) && time.Since(p.since) > minStall
 }
 
 // A kicker lets admission control disconnect a publisher.

@@ -111,6 +111,17 @@ func (s *session) report(what event.Type, cause error) {
 	s.hub.Feeds.States.Events.Publish(e)
 }
 
+// isSilent reports whether another connection may replace this one. An encoder that reconnects need not wait until the
+// transport has played out what it holds of its old connection.
+func (s *session) isSilent() bool {
+	if b, ok := s.source.(live.BufferingSource); ok && time.Since(b.LastArrival()) > minStall {
+		return true
+	}
+	f := s.feed.Load()
+	isBuffering := f != nil && f.IsBuffering.Load()
+	return !s.isDelivering.Load() && !isBuffering
+}
+
 func (s *session) offer() offer { return offer{id: s.id, role: s.role, isStable: s.isStable.Load()} }
 
 func (s *session) status(f *live.Feed) stream.Publisher {

@@ -40,6 +40,7 @@ type upstreamSession struct {
 	isLive     bool          // its media has been reported; used only by watch
 
 	watchedSince time.Time    // used only by watch
+	hasBuffered  bool         // a live.BufferingSource has filled its buffer; used only by watch
 	hasSeenClaim bool         // the peer has claimed the stream; used only by watch
 	standby      *standbySink // set by replace
 

@@ -20,7 +20,6 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 	if s.watchedSince.IsZero() {
 		s.watchedSince = time.Now()
 	}
-	start := s.watchedSince
 	for {
 		select {
 		case <-ctx.Done():
@@ -37,7 +36,7 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			}
 		case now := <-tick.C:
 			s.observeTracks()
-			if err := cmp.Or(s.checkTimeout(start, now), s.checkStall(start, now)); err != nil {
+			if err := s.checkSilence(now); err != nil {
 				return singleStreamError{err}
 			}
 			if err := s.checkMove(now); err != nil {
@@ -100,6 +99,19 @@ func (s *upstreamSession) observeTracks() {
 		s.sup.feed.Progress.Delivering(s.link.Origin)
 	}
 	s.sup.feed.ObserveMedia(last, video)
+}
+
+// checkSilence returns an error if the source has timed out or stalled. The time for its first media begins when its
+// transport has passed something on.
+func (s *upstreamSession) checkSilence(now time.Time) error {
+	if !live.IsBuffering(s.source) {
+		s.hasBuffered = true
+		return cmp.Or(s.checkTimeout(s.watchedSince, now), s.checkStall(s.watchedSince, now))
+	}
+	if !s.hasBuffered {
+		s.watchedSince = now
+	}
+	return nil
 }
 
 // checkTimeout returns an error if no track has delivered for Config.Timeout, or if a video track that once delivered

@@ -237,3 +237,26 @@ func TestByeTriggersReconnect(t *testing.T) {
 		}
 	})
 }
+
+type bufferingSource struct {
+	idleCamera
+	live.BufferingSource
+	isBuffering bool
+}
+
+func (s *bufferingSource) IsBuffering() bool { return s.isBuffering }
+
+func TestBufferingIsNoTimeout(t *testing.T) {
+	start, conn, source := time.Now(), newIdleConnection(t), &bufferingSource{}
+	conn.source, conn.watchedSince = source, start
+	for _, step := range []struct {
+		after               time.Duration
+		isBuffering, hasErr bool
+	}{{10 * time.Second, true, false}, {11 * time.Second, false, false}, {20 * time.Second, true, false},
+		{21 * time.Second, false, true}} {
+		source.isBuffering = step.isBuffering
+		if err := conn.checkSilence(start.Add(step.after)); (err != nil) != step.hasErr {
+			t.Errorf("after %v: %v", step.after, err)
+		}
+	}
+}
