@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"time"
 
+	"weir/proxy/login"
 	"weir/proxy/moment"
 )
 
@@ -65,6 +66,8 @@ type Link struct {
 	// ListServer is the address of the server whose channel list named URL, or zero. The source may lead to a loopback
 	// or link-local address only if that server has one.
 	ListServer netip.Addr
+	// Logins, if not nil, holds the rejected logins that the Upstream knows of, for a pull to share.
+	Logins *login.Backoff
 }
 
 // ObserveMedia records that media arrived on the link at the given time. The link's user calls it at least once a

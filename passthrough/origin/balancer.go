@@ -35,6 +35,7 @@ import (
 	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/download"
 	"weir/proxy"
+	"weir/proxy/login"
 	"weir/proxy/stream"
 )
 
@@ -56,6 +57,7 @@ type Balancer struct {
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 	lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 
+	logins    *login.Backoff
 	downloads *download.Tracker
 	streams   *consistency.Tracker
 
@@ -100,6 +102,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	for _, s := range b.table.configs {
 		b.replace(s, b.unresolved(s))
 	}
+	b.logins = login.NewBackoff()
 	b.downloads = download.NewTracker(b.log)
 	b.metrics = newMetrics(reg, b)
 	b.streams = consistency.NewTracker(consistency.Config{ByHost: b.KeepsHost(), Metrics: reg, Log: b.log})

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/url"
 	"slices"
 	"time"
 
@@ -34,7 +33,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 		return nil, err
 	}
 	if !w.AnySource {
-		if all, err = b.beginLogin(w.Path, all...); err != nil {
+		if all, err = b.beginLogin(w.Path, all); err != nil {
 			return nil, err
 		}
 	}
@@ -46,7 +45,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 		}
 		rest, err := b.candidates(q)
 		if err == nil && !w.AnySource {
-			rest, err = b.beginLogin(w.Path, rest...)
+			rest, err = b.beginLogin(w.Path, rest)
 		}
 		if err == nil {
 			var more []error
@@ -58,7 +57,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 		return nil, dialRefusal(ctx, errs)
 	}
 	if o := link.Conn.(*originConn).o; o.HasCredentials() && !w.AnySource {
-		b.trackLogin(link, o, w.Path)
+		trackLogin(link, o.sessionLogin(w.Path))
 	}
 	return link, nil
 }
@@ -211,7 +210,7 @@ func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path st
 	return &proxy.Link{
 		Conn:   c,
 		Leave:  b.linkOpened(o, c, path),
-		URL:    o.Target((&url.URL{Path: path}).EscapedPath()),
+		URL:    o.targetOf(path),
 		Header: o.Header,
 		TLS:    o.TLSConfig(),
 		Origin: o.name,
@@ -220,6 +219,7 @@ func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path st
 		Transport:  o.Transport,
 		LastMedia:  &c.lastMedia,
 		ListServer: o.ListServer,
+		Logins:     b.logins,
 	}
 }
 

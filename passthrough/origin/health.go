@@ -76,7 +76,7 @@ func (b *Balancer) recordProbe(o *origin, err error, dialed bool, elapsed time.D
 		}
 		o.health.Probed(err == nil, dialed, now, b.opts.Rise, b.opts.Fall)
 		if err != nil && o.health.Down {
-			o.login.checkedAt = time.Time{} // recheck the credentials after an outage
+			o.login.checkedAt, o.login.isPostponed = time.Time{}, false // recheck the credentials after an outage
 		}
 	})
 }

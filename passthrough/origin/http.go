@@ -115,13 +115,12 @@ func (m mirror) Send(req *http.Request, w httpclient.HeaderTimeout) (*http.Respo
 // send sends one request to one origin. The request counts toward the origin's load until the response body is fully
 // read, fails or is closed.
 func (b *Balancer) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
-	if o.HasCredentials() {
-		if _, err := b.beginLogin(out.URL.Path, o); err != nil {
-			if out.Body != nil {
-				out.Body.Close() //nolint:errcheck // required by http.RoundTripper
-			}
-			return nil, err
+	attempt := o.loginTo(out.URL.Path)
+	if o.HasCredentials() && b.logins.Begin(attempt) != nil {
+		if out.Body != nil {
+			out.Body.Close() //nolint:errcheck // required by http.RoundTripper
 		}
+		return nil, loginRefusal()
 	}
 	o.awaitingHeader.Add(1)
 	res, err := httpclient.Send(o.http, out, w, o.acquire())
@@ -129,8 +128,12 @@ func (b *Balancer) send(o *origin, out *http.Request, w httpclient.HeaderTimeout
 	if err != nil {
 		return nil, b.reportError(out.Context(), o, err)
 	}
-	if code := res.StatusCode; o.HasCredentials() && (code == http.StatusUnauthorized || code < http.StatusBadRequest) {
-		b.finishLogin(o, out.URL.Path, code != http.StatusUnauthorized)
+	switch {
+	case !o.HasCredentials():
+	case res.StatusCode == http.StatusUnauthorized:
+		b.logins.Reject(attempt, loginRefusal())
+	case res.StatusCode < http.StatusBadRequest:
+		b.logins.Accept(attempt)
 	}
 	o.RewriteLocation(res.Header, out.Host)
 	return res, nil

@@ -3,17 +3,19 @@ package origin
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/login"
 )
 
 // Intervals at which a probe sends DESCRIBE to verify a source's URL and credentials. Cameras lock out clients after
 // repeated failed logins, so a rejected login is rarely retried.
 const (
 	loginCheckInterval    = time.Hour
-	rejectedLoginInterval = 5 * time.Minute
+	rejectedLoginInterval = login.MaxDelay
 	missingStreamInterval = 30 * time.Second // the source responded with 404 or 410
 )
 
@@ -23,6 +25,8 @@ type sourceLoginResult struct {
 	status    int       // 401, 403, 404 or 410; 0 if the check succeeded
 	since     time.Time // when status was first seen; zero if the check succeeded
 	checkedAt time.Time // zero schedules a check with the next probe
+	// isPostponed means that the check was not made, because the same credentials have just been rejected elsewhere.
+	isPostponed bool
 }
 
 // isFailing reports whether the source refuses the stream, and isRejected whether that is due to the credentials.
@@ -38,7 +42,7 @@ func (l *sourceLoginResult) isDue(now time.Time) bool {
 	case l.isFailing():
 		pause = missingStreamInterval
 	}
-	return l.checkedAt.IsZero() || now.Sub(l.checkedAt) >= pause
+	return l.isPostponed || l.checkedAt.IsZero() || now.Sub(l.checkedAt) >= pause
 }
 
 func (b *Balancer) isLoginCheckDue(o *origin) bool {
@@ -48,6 +52,24 @@ func (b *Balancer) isLoginCheckDue(o *origin) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return o.login.isDue(time.Now())
+}
+
+func (o *origin) isLoginPostponed() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.login.isPostponed
+}
+
+// recordPostponedLogin records that the login backoff has kept a source from being checked. It counts as rejected until
+// the check can be made.
+func (b *Balancer) recordPostponedLogin(o *origin) {
+	b.mu.Lock()
+	if !o.login.isRejected() {
+		o.login.status, o.login.since = http.StatusUnauthorized, time.Now()
+	}
+	o.login.isPostponed = true
+	b.mu.Unlock()
+	b.reportChecks(o.Source)
 }
 
 // recordLoginCheck records the status with which a source responded to DESCRIBE, or 0 for no response.
@@ -78,11 +100,11 @@ func (o *origin) loginProblem() (trouble, cause string) {
 	return "refuses the password", "authentication failed"
 }
 
-// resetLogin clears the login state and backoff after the credentials have changed.
+// resetLogin clears the login state after the credentials have changed.
 func (b *Balancer) resetLogin(s *originState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s.login, s.backoff = sourceLoginResult{}, loginBackoff{}
+	s.login = sourceLoginResult{}
 }
 
 // handleRejection reports whether err means that the origin refused a stream, which is not a health failure. For an

@@ -11,6 +11,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/login"
 	"weir/proxy/proxytest"
 )
 
@@ -34,7 +35,7 @@ func basicAuthServer(t *testing.T, b *Balancer, reject *atomic.Bool) *atomic.Int
 func getSucceeds(t *testing.T, b *Balancer, path string) bool {
 	res, err := b.RoundTrip(newRequest(t, http.MethodGet, path, nil))
 	if err != nil {
-		wantRefusal(t, err, proxy.OriginRefused, loginRetryDelay)
+		wantRefusal(t, err, proxy.OriginRefused, login.MinDelay)
 		return false
 	}
 	defer res.Body.Close()
@@ -51,11 +52,11 @@ func TestHTTPBacksOffAfterRejectedLogin(t *testing.T) {
 			getSucceeds(t, b, fmt.Sprint("/", i))
 			time.Sleep(100 * time.Millisecond)
 		}
-		if n := rejected.Load(); n > maxLoginFailures+6 {
+		if n := rejected.Load(); n > 3+6 {
 			t.Errorf("%d failed logins in a minute", n)
 		}
 		reject.Store(false)
-		time.Sleep(loginRetryDelay)
+		time.Sleep(login.MinDelay)
 		if !getSucceeds(t, b, "/a") || !getSucceeds(t, b, "/b") {
 			t.Error("requests still fail after the origin has accepted the password")
 		}
@@ -66,18 +67,16 @@ func TestRejectedPathsDoNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin", "http://u:p@192.0.2.7")
 		rejected := basicAuthServer(t, b, new(atomic.Bool))
-		for i := range 2 * maxRejectedPaths {
+		const paths = 512
+		for i := range paths {
 			if !getSucceeds(t, b, "/public") {
 				t.Fatal("a public path is refused")
 			}
 			getSucceeds(t, b, fmt.Sprint("/private/", i))
 			getSucceeds(t, b, fmt.Sprint("/private/", i))
 		}
-		if n := rejected.Load(); n != 2*maxRejectedPaths {
+		if n := rejected.Load(); n != paths {
 			t.Errorf("%d failed logins, want one per path", n)
-		}
-		if n := len(b.all()[0].backoff.paths); n > maxRejectedPaths {
-			t.Errorf("%d paths are remembered", n)
 		}
 	})
 }
@@ -130,6 +129,64 @@ func TestProbesAddNoLoginsToRejectedPulls(t *testing.T) {
 		}
 		if n := cam.asked.Load() / 2; n != 1 {
 			t.Errorf("probes made %d failed logins, want 1", n)
+		}
+	})
+}
+
+// newRecorder returns a balancer for 16 channels of a camera that has the password "right", and forbids channel 0.
+func newRecorder(t *testing.T, password string) (*Balancer, *fakeCamera) {
+	var args []string
+	for n := range 16 {
+		args = append(args, fmt.Sprintf("-splitter.source=/cam%d=rtsp://admin:%s@192.0.2.7/%d/s", n, password, n))
+	}
+	b, cam := balancer(t, args...), &fakeCamera{forbidden: "/0/s"}
+	cam.password.Store("right")
+	b.Dial = cam.dial
+	return b, cam
+}
+
+func countTroubled(b *Balancer) (n int) {
+	for _, s := range status(b) {
+		if s.Trouble == "refuses the password" {
+			n++
+		}
+	}
+	return n
+}
+
+func TestWrongPasswordIsRejectedOnceForAllChannels(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, cam := newRecorder(t, "wrong")
+		proxytest.Background(t, b.Run)
+		<-time.After(login.MinDelay - time.Second)
+		if n := cam.asked.Load() / 2; n != 1 || countTroubled(b) != 16 {
+			t.Errorf("%d rejected logins and %d channels in trouble, want 1 and 16", n, countTroubled(b))
+		}
+		<-time.After(2 * time.Hour)
+		before := cam.asked.Load()
+		<-time.After(time.Hour)
+		if n := (cam.asked.Load() - before) / 2; n > 12 {
+			t.Errorf("%d rejected logins in an hour, want one every five minutes", n)
+		}
+		cam.password.Store("wrong")
+		<-time.After(3 * login.MaxDelay)
+		if n := countTroubled(b); n != 1 {
+			t.Errorf("%d channels are in trouble once the password is right, want the forbidden one", n)
+		}
+	})
+}
+
+func TestForbiddenChannelDoesNotBlockOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := newRecorder(t, "right")
+		b.probe(t.Context(), b.all()[0])
+		if _, err := b.beginLogin("/cam1", b.all()[1:2]); err != nil {
+			t.Errorf("a viewer of another channel gets %v", err)
+		}
+		proxytest.Background(t, b.Run)
+		<-time.After(2 * login.MinDelay)
+		if n := countTroubled(b); n != 1 || status(b)[0].Trouble == "" {
+			t.Errorf("%d channels are in trouble, want the forbidden one", n)
 		}
 	})
 }

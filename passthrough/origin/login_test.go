@@ -22,9 +22,10 @@ import (
 
 // A fakeCamera accepts OPTIONS without credentials, and DESCRIBE only with the right password.
 type fakeCamera struct {
-	password atomic.Value // holds a string
-	asked    atomic.Int64 // number of DESCRIBE requests
-	off      atomic.Bool
+	password  atomic.Value // holds a string
+	asked     atomic.Int64 // number of DESCRIBE requests
+	off       atomic.Bool
+	forbidden string // the end of a URL that gets 401 with any password
 }
 
 func (c *fakeCamera) dial(context.Context, string, string) (net.Conn, error) {
@@ -53,7 +54,8 @@ func (c *fakeCamera) serve(conn net.Conn) {
 		} else if req.Method == "DESCRIBE" {
 			c.asked.Add(1)
 			knows := base64.StdEncoding.EncodeToString([]byte("admin:" + c.password.Load().(string)))
-			if !strings.HasSuffix(req.Header.Get("Authorization"), knows) {
+			isForbidden := c.forbidden != "" && strings.HasSuffix(req.URL, c.forbidden)
+			if isForbidden || !strings.HasSuffix(req.Header.Get("Authorization"), knows) {
 				res.Code, res.Phrase = 401, "Unauthorized"
 				res.Header.Add("WWW-Authenticate", `Basic realm="cam"`)
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,7 +33,6 @@ type originState struct {
 	health     health.Health
 	agent      reportedOriginState
 	login      sourceLoginResult
-	backoff    loginBackoff
 	links      map[*originConn]*drainHandoverSchedule
 	isLeaving  bool      // it is an edge of another tier that drains or shuts down
 	since      time.Time // time of the last change of health state
@@ -84,6 +84,11 @@ func (b *Balancer) newOrigin(s *catalog.Entry, st *originState, addr netip.Addr,
 		o.http = httpclient.NewTransport(dial, b.log)
 	}
 	return o
+}
+
+// targetOf returns the URL to request from o for a canonical path.
+func (o *origin) targetOf(path string) *url.URL {
+	return o.Target((&url.URL{Path: path}).EscapedPath())
 }
 
 // acquire counts a session or request toward the origin's load until release is called. release is idempotent.

@@ -128,7 +128,6 @@ func (o *origin) hasSourceLink(matches func(lastMedia, opened time.Time) bool) b
 // delivering media.
 func (b *Balancer) recordDelivery(o *origin) {
 	b.recordReachable(o)
-	b.finishProbeLogin(o, nil)
 	b.recordLoginCheck(o, http.StatusOK)
 }
 
@@ -157,6 +156,9 @@ func (b *Balancer) probeInterval(o *origin) time.Duration {
 
 // probe runs one health check of o and records the result.
 func (b *Balancer) probe(ctx context.Context, o *origin) {
+	isLoginDue := b.isLoginCheckDue(o)
+	o.checker.SignIn, o.checker.SignInStatus = isLoginDue, 0
+	endLogin, rejection := b.awaitProbeLogin(ctx, o)
 	dctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
 	began, dialed := time.Now(), false
@@ -165,10 +167,10 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 		dialed = err == nil
 		return c, err
 	}
-	o.checker.SignIn, o.checker.SignInStatus = b.isLoginCheckDue(o), 0
-	err := b.runProbe(dctx, o, health.Target{
+	err := b.runProbe(dctx, o, rejection, health.Target{
 		URL: o.ProbeURL(), Addr: o.addr, TLS: o.TLSConfig(), Header: o.Header, Dial: dial,
 	})
+	endLogin(err)
 	if ctx.Err() != nil || health.IsLocalError(err) {
 		return // not the origin's fault
 	}
@@ -176,21 +178,50 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 		err = fmt.Errorf("no response to the %s probe within %v", o.checker.Kind, b.opts.Timeout)
 	}
 	b.recordProbe(o, err, dialed, time.Since(began))
-	if o.Source == "" {
+	switch {
+	case o.Source == "":
 		b.recordEdgeProbe(o, dialed)
-	}
-	if o.Source != "" && (o.checker.SignInStatus != 0 || err == nil && o.checker.SignIn) {
+	case rejection != nil && dialed && o.IsRTSP():
+		b.recordPostponedLogin(o)
+	case o.checker.SignInStatus != 0, err == nil && isLoginDue:
 		b.recordLoginCheck(o, o.checker.SignInStatus)
 	}
 }
 
-// runProbe runs one health check. A panic, for example in a parser, counts as a failed check.
-func (b *Balancer) runProbe(ctx context.Context, o *origin, t health.Target) (err error) {
+// awaitProbeLogin returns the last rejection if the next health check of o has a login that must not be made yet. end
+// records the result of the check.
+func (b *Balancer) awaitProbeLogin(ctx context.Context, o *origin) (end func(error), rejection error) {
+	attempt, ok := o.probeLogin()
+	if !ok {
+		return func(error) {}, nil
+	}
+	endTurn, rejection := b.logins.Await(ctx, attempt)
+	if rejection != nil {
+		return func(error) {}, rejection
+	}
+	return func(err error) {
+		defer endTurn(false)
+		switch status := o.checker.SignInStatus; {
+		case health.IsAuthFailure(err):
+			b.logins.Reject(attempt, err)
+		case status == http.StatusUnauthorized, status == http.StatusForbidden:
+			b.logins.Reject(attempt, loginRefusal())
+		case status == http.StatusOK, err == nil && !o.checker.SignIn:
+			b.logins.Accept(attempt)
+		}
+	}, nil
+}
+
+// runProbe runs one health check, without its login if there is a rejection. A panic, for example in a parser, counts
+// as a failed check.
+func (b *Balancer) runProbe(ctx context.Context, o *origin, rejection error, t health.Target) (err error) {
 	defer proxy.Recover(b.log, proxy.ScopeProbe, func(cause error) { err = cause })
-	if rejection := b.probeRejection(o); rejection != nil { // only check that the origin is reachable
+	switch {
+	case rejection == nil:
+	case o.checker.SignIn:
+		o.checker.SignIn = false
+	default: // only check that the origin is reachable
 		return cmp.Or((&health.Probe{Kind: "tcp"}).Do(ctx, t), rejection)
 	}
-	err = o.checker.Do(ctx, t)
-	b.finishProbeLogin(o, err)
-	return err
+	return o.checker.Do(ctx, t)
 }

@@ -221,7 +221,8 @@ func (p *reconnectSupervisor) pullTrial(ctx context.Context, origin string) (*up
 	if err = conn.setUp(opening); err == nil {
 		err = conn.play(opening, nil)
 	}
-	if p.logins.record(conn.link, err); err != nil {
+	conn.recordLogin(err)
+	if err != nil {
 		return nil, err
 	}
 	began := time.Now()

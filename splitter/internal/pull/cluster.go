@@ -193,7 +193,8 @@ func (p *reconnectSupervisor) moveTo(ctx context.Context, old *upstreamSession, 
 	if err == nil {
 		err = next.replace(ctx, old)
 	}
-	if p.logins.record(next.link, err); err != nil {
+	next.recordLogin(err)
+	if err != nil {
 		next.close()
 		return nil, err
 	}

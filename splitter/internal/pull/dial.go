@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/login"
 	"weir/splitter/internal/live"
 )
 
@@ -119,18 +121,22 @@ func (p *reconnectSupervisor) dialOnce(
 		return p.hasAlternative(others...)
 	}
 	p.current = conn
-	if err := p.logins.check(link, p.feed.LoginRefusedAt); err != nil {
+	endLogin, err := conn.awaitLogin(ctx)
+	if err != nil {
 		conn.close()
 		p.avoid = link.Origin
 		return conn, err
 	}
 	bounded, cancel := context.WithTimeout(ctx, p.describeTimeout(conn))
 	defer cancel()
-	if err = conn.describe(bounded); err == nil {
+	err = conn.describe(bounded)
+	if err == nil {
+		endLogin(true)
 		return conn, nil
 	}
 	conn.close()
-	p.logins.record(link, err)
+	conn.recordLogin(err)
+	endLogin(errors.Is(err, live.ErrVOD))
 	if redirectTarget(err) == nil {
 		p.avoid = link.Origin
 	}
@@ -174,4 +180,35 @@ func isRemoteError(err error) bool {
 // hasAlternative reports whether the path has a healthy origin or peer besides those named.
 func (p *reconnectSupervisor) hasAlternative(than ...string) bool {
 	return proxy.OriginsOf(p.feed.Upstream).Others(p.feed.Path, than...)
+}
+
+// login returns the backoff for the session's server, and its login there.
+func (s *upstreamSession) login() (*login.Backoff, login.Attempt) {
+	l := s.link
+	return cmp.Or(l.Logins, s.sup.logins), login.Attempt{
+		Server: l.Origin, User: l.URL.User, Header: l.Header, Resource: l.URL.RequestURI(),
+		DemandedAt: s.sup.feed.LoginRefusedAt,
+	}
+}
+
+// awaitLogin is [login.Backoff.Await] for the session.
+func (s *upstreamSession) awaitLogin(ctx context.Context) (end func(hasWorked bool), err error) {
+	backoff, attempt := s.login()
+	attempt.IsBackground = slices.Contains(proxy.OriginsOf(s.sup.feed.Upstream).Always(), s.sup.feed.Path)
+	end, err = backoff.Await(ctx, attempt)
+	if err != nil && !live.IsLoginRefused(err) { // that of a health check
+		err = &proxy.Refusal{Reason: proxy.OriginRefused, Err: err}
+	}
+	return end, err
+}
+
+// recordLogin notes the outcome of the session's login. Errors other than a refused login are ignored.
+func (s *upstreamSession) recordLogin(err error) {
+	backoff, attempt := s.login()
+	switch {
+	case err == nil:
+		backoff.Accept(attempt)
+	case s.link.Mark == "" && live.IsLoginRefused(err):
+		backoff.Reject(attempt, err)
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/login"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/live"
 )
@@ -78,7 +79,7 @@ func TestCorrectedPasswordIsTriedAtOnce(t *testing.T) {
 		proxytest.Go(t, func(ctx context.Context) { s.KeepAlive(ctx, "/cam") })
 		time.Sleep(time.Hour)
 		password.Store("s3cret")
-		time.Sleep(minLoginDelay)
+		time.Sleep(login.MinDelay)
 		if s.Active(live.StreamKey{Path: "/cam"}) == nil {
 			t.Error("the camera is not pulled with the corrected password")
 		}

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/login"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/proxy/stream"
@@ -38,7 +39,7 @@ type Puller struct {
 
 	cfg      Config
 	limiter  *reconnectLimiter
-	logins   *loginBackoff
+	logins   *login.Backoff                         // for links that have none
 	failures *lru.Cache[sourceOriginKey, time.Time] // of the origins of sources with backups
 
 	changedTracks *lru.Cache[live.StreamKey, *sdp.Session] // see noteChangedTracks
@@ -46,7 +47,7 @@ type Puller struct {
 
 // New returns a Puller.
 func New(cfg Config) *Puller {
-	u := &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: newLoginBackoff()}
+	u := &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: login.NewBackoff()}
 	u.failures, _ = lru.New[sourceOriginKey, time.Time](maxFailures) // fails only for a size below 1
 	u.changedTracks, _ = lru.New[live.StreamKey, *sdp.Session](maxChangedStreams)
 	return u
@@ -183,7 +184,7 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) 
 	if err == nil {
 		err = conn.play(ctx, p.feed.Attach(conn.sdp))
 	}
-	p.logins.record(conn.link, err)
+	conn.recordLogin(err)
 	if err != nil {
 		conn.close()
 		return err
