@@ -188,6 +188,7 @@ func (c *Cluster) RunAfter(ctx context.Context, released <-chan struct{}) error 
 	defer timeout.Stop()
 	var wg sync.WaitGroup
 	wg.Go(func() { c.rejoinLoop(ctx, list) })
+	wg.Go(func() { c.lostSeedLoop(ctx, list) })
 	wg.Go(func() { c.conflictLoop(ctx, list) })
 	wg.Go(func() { c.syncLoop(ctx, list) })
 	wg.Go(func() { c.antiEntropyLoop(ctx, list) })

@@ -128,3 +128,22 @@ func TestLostPackets(t *testing.T) {
 		waitForMessages(t, p, "t", strings.Join(want, " "))
 	}
 }
+
+// Only a seed that has been a member is contacted frequently, also after the node has forgotten that member.
+func TestLostSeeds(t *testing.T) {
+	t.Parallel()
+	seed := startNode(t, "seed")
+	config := nodeConfig{name: "edge", join: []*testNode{seed}, options: Options{Join: []string{proxytest.ClosedAddr(t)}}}
+	edge := config.build(t).run()
+	waitForMembership(t, seed, edge)
+	known, lost := edge.lostSeeds(nil)
+	if len(known) != 1 || len(lost) != 0 {
+		t.Errorf("known seeds %v, lost ones %v", known, lost)
+	}
+	seed.leaveAndWait()
+	proxytest.WaitFor(t, "the seed to be lost", func() bool {
+		edge.maintain(time.Now().Add(2 * leftNodeTTL))
+		_, lost := edge.lostSeeds(known)
+		return slices.Equal(lost, known)
+	})
+}

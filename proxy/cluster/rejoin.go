@@ -25,6 +25,8 @@ const (
 	// After a node fails, each of the next eagerRejoinAttempts rounds of join attempts contacts it. After that, only
 	// one round in lazyRejoinEvery does.
 	eagerRejoinAttempts, lazyRejoinEvery = 60, 10
+	// seedRetriesPerRound is how much more often than that a seed is contacted that has been a member.
+	seedRetriesPerRound = 10
 	// lookupTimeout limits one DNS lookup.
 	lookupTimeout = 3 * time.Second
 )
@@ -33,9 +35,10 @@ var errJoining = errors.New("no node of -cluster.join has responded yet")
 
 // seedJoinState is the outcome of contacting the seed nodes of -cluster.join.
 type seedJoinState struct {
-	joined     atomic.Bool // a seed has responded
-	timedOut   atomic.Bool // the join timeout has passed
-	unresolved []string    // seeds whose names do not resolve; guarded by Cluster.mu
+	joined     atomic.Bool      // a seed has responded
+	timedOut   atomic.Bool      // the join timeout has passed
+	unresolved []string         // seeds whose names do not resolve; guarded by Cluster.mu
+	addrs      []netip.AddrPort // of the last lookup; likewise
 }
 
 // setResolved records whether a seed's name resolves, and reports whether that has changed.
@@ -68,7 +71,7 @@ func (s *seedJoinState) ready() error {
 // disconnected.
 func (c *Cluster) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	for {
-		c.joinMissing(ctx, list)
+		c.join(ctx, list, c.missingAddrs(c.resolveSeeds(ctx)))
 		wait := c.tuning.rejoinInterval
 		if time.Since(c.self.since) < leftNodeTTL { // retry faster while other nodes may be starting, too
 			wait /= 20
@@ -80,12 +83,43 @@ func (c *Cluster) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	}
 }
 
-// joinMissing makes one round of join attempts.
-func (c *Cluster) joinMissing(ctx context.Context, list *memberlist.Memberlist) {
+// lostSeedLoop frequently contacts the seeds that have been members and are gone, until ctx is done. A seed may have no
+// -cluster.join of its own. After a restart, it then waits only briefly for the cluster before it is ready. A seed that
+// has never been a member is left to rejoinLoop, since its address may only lead to one, as a virtual IP does.
+func (c *Cluster) lostSeedLoop(ctx context.Context, list *memberlist.Memberlist) {
+	var known, lost []netip.AddrPort
+	for proxy.Sleep(ctx, c.tuning.rejoinInterval/seedRetriesPerRound) {
+		known, lost = c.lostSeeds(known)
+		c.join(ctx, list, lost)
+	}
+}
+
+// lostSeeds returns the seeds that are members, have been members or are in before, and those that are no longer.
+func (c *Cluster) lostSeeds(before []netip.AddrPort) (known, lost []netip.AddrPort) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isLive := map[netip.AddrPort]bool{}
+	for _, m := range c.members.all {
+		isLive[m.gossip] = isLive[m.gossip] || !m.left
+	}
+	for _, addr := range c.seeds.addrs {
+		if _, ok := isLive[addr]; !ok && !slices.Contains(before, addr) {
+			continue
+		}
+		known = append(known, addr)
+		if !isLive[addr] {
+			lost = append(lost, addr)
+		}
+	}
+	return known, lost
+}
+
+// join makes one round of join attempts.
+func (c *Cluster) join(ctx context.Context, list *memberlist.Memberlist, addrs []netip.AddrPort) {
 	tokens := make(chan struct{}, maxConcurrentJoins)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, addr := range c.missingAddrs(c.resolveSeeds(ctx)) {
+	for _, addr := range addrs {
 		select {
 		case <-ctx.Done():
 			return
@@ -141,6 +175,9 @@ func (c *Cluster) resolveSeeds(ctx context.Context) (all []netip.AddrPort) {
 		c.logResolution(s, err)
 		all = append(all, addrs...)
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.seeds.addrs = slices.Clone(all)
 	return all
 }
 

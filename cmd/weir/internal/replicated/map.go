@@ -35,10 +35,15 @@ const (
 	startInterval = 100 * time.Millisecond
 	// startTimeout is how long a new edge stays unready while it cannot get any copy.
 	startTimeout = 30 * time.Second
+	// contactTimeout is how long an edge without seeds waits to be contacted. The others try that every second.
+	contactTimeout = 2500 * time.Millisecond
 )
 
 // ErrFull rejects a write that would make the map too large.
 var ErrFull = errors.New("the cluster's sources and bans would exceed their limit of 4 MiB; delete others first")
+
+// ErrStopped rejects a write that no other edge could copy any more.
+var ErrStopped = errors.New("this edge is leaving the cluster; repeat the request at another")
 
 // A Cluster connects a Map to the other edges. *[cluster.Cluster] implements it.
 type Cluster interface {
@@ -60,6 +65,9 @@ type Config struct {
 
 	// IsInherited says that Initial is the current copy of a running process, so that the map is ready at once.
 	IsInherited bool
+	// IsSeedless says that the edge has no -cluster.join. It cannot tell a new cluster from one that it has left for a
+	// restart, until another edge contacts it.
+	IsSeedless bool
 }
 
 // A Map is one edge's copy of the map. It is a [proxy.Part], which is ready once it has the other edges' entries.
@@ -69,7 +77,8 @@ type Map struct {
 	isStarted atomic.Bool       // the first copy is complete
 	merged    map[string]string // by edge, the digest at which its copy was last merged; used only by Run
 
-	mu sync.Mutex // serializes changes, including Save and Apply; readers never wait for it
+	mu        sync.Mutex // serializes changes, including Save and Apply; readers never wait for it
+	isStopped bool
 }
 
 // New applies the initial entries, and registers the map with the cluster, which must not run yet.
@@ -100,18 +109,25 @@ func (m *Map) Set(key, value string, expires time.Time) error {
 	if err := m.write(&e); err != nil {
 		return err
 	}
-	requests, body := map[string]cluster.ControlRequest{}, Encode([]Entry{e})
-	for _, edge := range m.cfg.Cluster.OtherEdges() {
+	m.send(m.cfg.Cluster.OtherEdges(), []Entry{e})
+	return nil // an edge that has failed fetches the entry later
+}
+
+func (m *Map) send(edges []string, entries []Entry) {
+	requests, body := map[string]cluster.ControlRequest{}, Encode(entries)
+	for _, edge := range edges {
 		requests[edge] = cluster.ControlRequest{Method: http.MethodPost, Target: controlPath, Body: body}
 	}
 	m.cfg.Cluster.Control(context.Background(), requests)
-	return nil // an edge that has failed fetches the entry later
 }
 
 // write gives e its version, and stores it on this edge.
 func (m *Map) write(e *Entry) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.isStopped {
+		return ErrStopped
+	}
 	now, old := time.Now(), m.table.Load()
 	e.Version = max(now.UnixMicro(), old.entries[e.Key].Version+1)
 	next, changed := old.merge([]Entry{*e}, now)
@@ -125,12 +141,16 @@ func (m *Map) write(e *Entry) error {
 	return nil
 }
 
-// merge takes the later ones of another edge's encoded entries.
-func (m *Map) merge(encoded []byte) error {
+func (m *Map) mergeEncoded(encoded []byte) error {
 	entries, err := Decode(encoded)
 	if err != nil {
 		return err
 	}
+	return m.Merge(entries)
+}
+
+// Merge takes the later ones of the entries of another edge or process.
+func (m *Map) Merge(entries []Entry) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old := m.table.Load()
@@ -179,15 +199,16 @@ func (m *Map) serveCopy(w http.ResponseWriter, r *http.Request) {
 func (m *Map) serveWrite(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err == nil {
-		err = m.merge(body)
+		err = m.mergeEncoded(body)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	}
 }
 
-// Run keeps this copy up to date until ctx is done.
+// Run keeps this copy up to date until ctx is done, and then hands it to the edges that may lack some of it.
 func (m *Map) Run(ctx context.Context) error {
+	defer m.handOver()
 	m.fetchFirstCopy(ctx)
 	for proxy.Sleep(ctx, syncInterval) {
 		// Digests also differ while gossip is under way, so one edge at a time is enough. Map order spreads the choice.
@@ -199,11 +220,21 @@ func (m *Map) Run(ctx context.Context) error {
 	return nil
 }
 
+// handOver ends all writes, and sends this copy to each edge that has announced another digest, or none yet.
+func (m *Map) handOver() {
+	m.mu.Lock()
+	m.isStopped = true
+	m.mu.Unlock()
+	if entries := m.Entries(); len(entries) > 0 {
+		m.send(slices.DeleteFunc(m.cfg.Cluster.OtherEdges(), m.isEqualAt), entries)
+	}
+}
+
 // fetchFirstCopy waits for the node to join, and merges the copy of every edge. An edge that does not respond is waited
 // for only while the map is empty, since those that have responded may be new as well, and not if its digest shows that
 // it has nothing either.
 func (m *Map) fetchFirstCopy(ctx context.Context) {
-	for !m.hasJoined() {
+	for began := time.Now(); !m.hasJoined(began); {
 		if !proxy.Sleep(ctx, startInterval) {
 			return
 		}
@@ -236,7 +267,10 @@ func (m *Map) isEqualAt(edge string) bool {
 }
 
 // hasJoined reports whether the node has found the cluster, or has given up waiting for it.
-func (m *Map) hasJoined() bool {
+func (m *Map) hasJoined(began time.Time) bool {
+	if m.cfg.IsSeedless && len(m.cfg.Cluster.OtherEdges()) == 0 {
+		return time.Since(began) >= contactTimeout
+	}
 	err := m.cfg.Cluster.Ready()
 	_, isDegraded := errors.AsType[proxy.DegradedError](err)
 	return err == nil || isDegraded
@@ -262,7 +296,7 @@ func (m *Map) fetch(ctx context.Context, edge, digest string) (err error) {
 	req := cluster.ControlRequest{Method: http.MethodGet, Target: controlPath + "?digest=" + m.table.Load().digest}
 	for _, res := range m.cfg.Cluster.Control(ctx, map[string]cluster.ControlRequest{edge: req}) {
 		if err = res.Err; err == nil {
-			err = m.merge(res.Body)
+			err = m.mergeEncoded(res.Body)
 		}
 		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return fmt.Errorf("edge %s: %w", edge, err)

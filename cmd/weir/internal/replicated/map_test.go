@@ -29,6 +29,8 @@ type network struct {
 	edges    map[string]*testEdge
 	isCut    bool
 	requests int
+
+	isSeedless bool // no edge has -cluster.join
 }
 
 type testEdge struct {
@@ -38,17 +40,21 @@ type testEdge struct {
 	mux     http.ServeMux
 	digest  []byte
 	applied map[string]string
+	stop    context.CancelFunc
 }
 
 func (n *network) start(t *testing.T, name string, initial ...Entry) *testEdge {
 	e := &testEdge{net: n, name: name, applied: map[string]string{}}
-	e.Map = New(Config{Cluster: edgeView{e}, Initial: initial, Log: zap.NewNop(), Apply: func(changed []Entry) {
+	apply := func(changed []Entry) {
 		for _, c := range changed {
 			e.applied[c.Key] = c.Value
 		}
-	}})
+	}
+	e.Map = New(Config{Cluster: edgeView{e}, Initial: initial, Log: zap.NewNop(), Apply: apply, IsSeedless: n.isSeedless})
 	n.locked(func() { n.edges[name] = e })
-	go e.Run(t.Context()) //nolint:errcheck // returns nil when the context is done
+	ctx, stop := context.WithCancel(t.Context())
+	e.stop = stop
+	go e.Run(ctx) //nolint:errcheck // returns nil when the context is done
 	return e
 }
 
@@ -187,5 +193,41 @@ func FuzzDecode(f *testing.F) {
 			t.Errorf("%v becomes %v, %v", entries, again, err)
 		}
 		new(table).merge(entries, time.Now())
+	})
+}
+
+// An edge without seeds that restarts is not ready before the cluster has had the time to contact it.
+func TestSeedlessEdgeWaitsForContact(t *testing.T) {
+	for _, isContacted := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			n := &network{edges: map[string]*testEdge{}, isSeedless: true}
+			seed := n.start(t, "seed")
+			if advance(contactTimeout / 2); seed.Ready() == nil {
+				t.Error("the edge is ready at once")
+			}
+			if isContacted {
+				n.start(t, "other", Entry{Key: "k", Value: "v", Version: 1})
+				advance(startInterval)
+			} else {
+				advance(contactTimeout)
+			}
+			if seed.Ready() != nil || seed.Has("k") != isContacted {
+				t.Errorf("contacted: %v, ready: %v, entries: %v", isContacted, seed.Ready(), seed.Entries())
+			}
+		})
+	}
+}
+
+func TestStoppingEdgeHandsOverItsCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{edges: map[string]*testEdge{}}
+		empty := n.start(t, "empty")
+		synctest.Wait()
+		last := n.start(t, "last", Entry{Key: "k", Value: "v", Version: 1})
+		last.stop()
+		synctest.Wait()
+		if err := last.Set("late", "v", time.Time{}); !empty.Has("k") || !errors.Is(err, ErrStopped) {
+			t.Errorf("the other edge has %v, and a late write gets %v", empty.Entries(), err)
+		}
 	})
 }
