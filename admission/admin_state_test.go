@@ -30,3 +30,26 @@ func TestAdminStateSurvivesUpgrade(t *testing.T) {
 		t.Errorf("another viewer gets %v", err)
 	}
 }
+
+func TestBlocksAndAutomaticBansSurviveUpgrade(t *testing.T) {
+	old, next := newTestGate(t, "-admission.ban=1"), newTestGate(t, "-admission.ban=1")
+	kicked, offender := proxytest.NewViewer("rtsp", "/x", 1), proxytest.NewViewer("rtsp", "/x", 2)
+	_, err := old.admit(kicked)
+	proxytest.Must(t, err)
+	viewers, _, _ := old.slots.list(viewerFilter{}, 1)
+	old.slots.kick(viewers[0].ID, time.Now().Add(time.Hour))
+	old.Offend(offender.Addr.Addr(), proxy.BadRequest)
+	b, err := json.Marshal(old.AdminState())
+	proxytest.Must(t, err)
+	var state AdminState
+	proxytest.Must(t, json.Unmarshal(b, &state))
+	next.RestoreAdminState(state)
+	for _, v := range []*proxy.Viewer{kicked, offender} {
+		if _, err := next.admit(v); proxytest.ReasonOf(err) != proxy.Banned {
+			t.Errorf("%v gets %v", v.Addr, err)
+		}
+	}
+	if _, err := next.admit(proxytest.NewViewer("rtsp", "/y", 1)); err != nil {
+		t.Errorf("the kicked viewer gets %v for another stream", err)
+	}
+}

@@ -47,6 +47,8 @@ type viewerFilter struct {
 	user   string
 	path   string // matches this path and everything below it
 	before uint64 // if not 0, the list starts below this ID; the total ignores it
+
+	isConnected bool // leaves out the HTTP viewers that are between two requests
 }
 
 func (f *viewerFilter) matches(p *viewerSlot) bool {
@@ -59,6 +61,9 @@ func (f *viewerFilter) matches(p *viewerSlot) bool {
 func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int, more bool) {
 	st.mu.Lock()
 	all := slices.Clone(st.slots)
+	if w.isConnected {
+		all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return p.key != (httpSlotKey{}) && p.open == 0 })
+	}
 	st.mu.Unlock()
 	all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return !w.matches(p) }) // reads only immutable fields
 	total = len(all)
@@ -121,6 +126,16 @@ func (st *viewerSlotTable) blockKey(key httpSlotKey, until time.Time) {
 		st.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	}
 	st.kicked.Add(key, until)
+}
+
+// blockedUntil returns the end of a viewer's block, or the zero time.
+func (st *viewerSlotTable) blockedUntil(key httpSlotKey) (until time.Time) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.kicked != nil {
+		until, _ = st.kicked.Peek(key)
+	}
+	return until
 }
 
 // kickKey returns the key that identifies a kicked viewer when it reconnects, over HTTP or RTSP.

@@ -44,13 +44,15 @@ func newAdmittedViewer(ctx context.Context, v *proxy.Viewer) admittedViewer {
 // isStillAllowed reports whether an admitted viewer may stay: its address is neither denied nor manually banned, and
 // its user still exists. Limits and token expiry apply only at admission.
 func (g *Gate) isStillAllowed(w *admittedViewer, subject string) bool {
-	r := g.policy()
-	for _, a := range []*netip.Addr{&w.addr, w.altAddr} {
-		if a != nil && (r.acl.check(*a) != nil || g.manualBans.check(*a) != nil) {
-			return false
-		}
+	if !g.IsAddressAllowed(w.addr) || w.altAddr != nil && !g.IsAddressAllowed(*w.altAddr) {
+		return false
 	}
-	return !w.inUsersFile || r.credentials.HasUser(subject)
+	return !w.inUsersFile || g.policy().credentials.HasUser(subject)
+}
+
+// IsAddressAllowed reports whether an address is neither denied nor manually banned.
+func (g *Gate) IsAddressAllowed(a netip.Addr) bool {
+	return g.policy().acl.check(a) == nil && g.manualBans.check(a) == nil
 }
 
 // recheckViewers disconnects the viewers that are no longer allowed. If a connection is still open at the next call,
