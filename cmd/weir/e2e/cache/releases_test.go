@@ -71,11 +71,13 @@ func storedBytes(t *testing.T, dir string) (n int64) {
 	return n
 }
 
-// TestReadsOlderSourcesAndPurges kills the last release after it has stored a source and purged a prefix and a tag.
+// TestReadsOlderSourcesAndPurges kills a release after it has stored a source and purged a prefix and a tag.
 // The current binary must have the source, and must not serve what was purged.
 func TestReadsOlderSourcesAndPurges(t *testing.T) {
-	t.Parallel()
-	older := harness.OlderBinary(t, harness.Releases[len(harness.Releases)-1])
+	harness.ForEachReleaseSince(t, "041f2c9", readsOlderSourcesAndPurges)
+}
+
+func readsOlderSourcesAndPurges(t *testing.T, older string) {
 	camera := edgetest.Origin(t, origintest.Options{User: "me", Password: "secret"})
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")

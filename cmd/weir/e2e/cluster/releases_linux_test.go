@@ -77,10 +77,10 @@ func runMixedCluster(t *testing.T, older string) {
 	checkViewersAreCounted(t, edges)
 }
 
-// With -cluster.require-tls, nothing is shared with an edge of a release in either direction, and the edge says so.
+// With -cluster.require-tls, nothing is shared with a release without TLS in either direction, and the edge says so.
 func TestMixedClusterRequiringTLS(t *testing.T) {
 	t.Parallel()
-	older := harness.OlderBinary(t, harness.Releases[len(harness.Releases)-1])
+	older := harness.NeedRelease(t, "041f2c9")
 	edges := newMixedCluster(t, []string{older, harness.Binary(t)}, "-cluster.require-tls")
 	for i := range mixedPaths {
 		if path := fmt.Sprint("/movie/", i); edges[0].get(path) == edges[1].get(path) {
@@ -130,7 +130,9 @@ func newMixedCluster(t testing.TB, programs []string, flags ...string) (edges []
 			"-cluster.join", edges[1-i].host+harness.GossipPort,
 			"-admission.cluster", "sum", "-admission.ban", fmt.Sprint(banThreshold), "-splitter.lag", "1m",
 			"-drain.notice", "0s")
-		if i == 1 {
+		if i == 0 {
+			cmd.Args = append(cmd.Args, "-admission.viewers", "1000") // edges report viewers only if a limit needs them
+		} else {
 			cmd.Args = append(cmd.Args, flags...)
 		}
 		proxytest.Start(t, cmd)

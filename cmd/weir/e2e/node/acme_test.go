@@ -106,11 +106,13 @@ func issuerCertificate(t *testing.T, host string) []byte {
 	return root
 }
 
-// TestReadsOlderACMEDirectory starts on the ACME directory of the last release. The CA is unreachable, so the
+// TestReadsOlderACMEDirectory starts on the ACME directory of a release. The CA is unreachable, so the
 // certificate can only be the stored one. Temporary copies of keys are removed.
 func TestReadsOlderACMEDirectory(t *testing.T) {
-	t.Parallel()
-	older := harness.OlderBinary(t, harness.Releases[len(harness.Releases)-1])
+	harness.ForEachReleaseSince(t, "041f2c9", readsOlderACMEDirectory)
+}
+
+func readsOlderACMEDirectory(t *testing.T, older string) {
 	host, dir := proxytest.Host(), t.TempDir()
 	startPebble(t, host, dir, 24*time.Hour)
 	start := func(program, ca string) (*proxytest.Process, *x509.Certificate) {

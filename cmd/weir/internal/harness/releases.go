@@ -2,28 +2,47 @@ package harness
 
 import (
 	"archive/zip"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 
 	"weir/proxy/proxytest"
 )
 
-// Releases are the commits that users run. Their stored files and cluster protocol must keep working.
-var Releases = []string{"255d6a9", "041f2c9"}
+// Releases are the commits that users run, oldest first. Their stored files and cluster protocol must keep working.
+var Releases = []string{"255d6a9", "041f2c9", "01fd1061"}
+
+// allReleases is set by make test-releases. Building the earlier releases takes as long as building the last.
+var allReleases = flag.Bool("releases", false, "test with every release, not only with the last")
 
 // ForEachRelease runs test as a parallel subtest with the binary of each release.
 func ForEachRelease(t *testing.T, test func(t *testing.T, older string)) {
+	ForEachReleaseSince(t, Releases[0], test)
+}
+
+// ForEachReleaseSince is like ForEachRelease, for what the releases before first lack.
+func ForEachReleaseSince(t *testing.T, first string, test func(t *testing.T, older string)) {
 	t.Parallel()
-	for _, commit := range Releases {
+	for _, commit := range Releases[slices.Index(Releases, first):] {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			test(t, OlderBinary(t, commit))
+			test(t, NeedRelease(t, commit))
 		})
 	}
+}
+
+// NeedRelease is like OlderBinary, but skips the test unless the release is the last one or -releases is set.
+func NeedRelease(t testing.TB, commit string) string {
+	t.Helper()
+	if !*allReleases && commit != Releases[len(Releases)-1] {
+		t.Skip("make test-releases runs this")
+	}
+	return OlderBinary(t, commit)
 }
 
 // OlderBinary returns the path of the weir binary of a released commit. It is built once and kept in build/.
