@@ -43,11 +43,15 @@ type upgradeTestbed struct {
 }
 
 func newUpgradeTestbed(t *testing.T, more ...string) *upgradeTestbed {
+	return newUpgradeTestbedOf(t, harness.Binary(t), more...)
+}
+
+func newUpgradeTestbedOf(t *testing.T, binary string, more ...string) *upgradeTestbed {
 	r := &upgradeTestbed{t: t, host: proxytest.Host(), finished: make(chan struct{})}
 	r.finish = sync.OnceFunc(func() { close(r.finished) })
 	dir := t.TempDir()
 	r.program, r.log = filepath.Join(dir, "weir"), filepath.Join(dir, "log")
-	r.install(harness.Binary(t))
+	r.install(binary)
 	r.camera = edgetest.Origin(t, origintest.Options{})
 	files := http.NewServeMux()
 	stream := harness.NewLiveHLSOrigin(time.Second, 20*time.Minute)

@@ -36,6 +36,9 @@ import (
 // Prefix starts the path of every route.
 const Prefix = "/api/v1"
 
+// RetryAfter is the Retry-After header of a change that is refused for now, in seconds.
+const RetryAfter = "1"
+
 // Config holds the API's dependencies.
 type Config struct {
 	Admin     *admin.Admin
@@ -50,6 +53,8 @@ type Config struct {
 	Lists     func() []channellist.Status
 
 	ReloadFailure func() *Alert // returns nil unless the last configuration reload has failed; may be nil
+	// DisconnectPublisher ends a publisher in any process of this node, and reports whether there was one.
+	DisconnectPublisher func(id string) bool
 }
 
 // A LiveStreamProvider is the part that pulls live streams.
@@ -58,7 +63,6 @@ type LiveStreamProvider interface {
 	Resolve(method, path string) proxy.Route
 	Running() []stream.ActiveStream
 	Publishers() []stream.Publisher
-	DisconnectPublisher(id string) bool
 	SRTConnections() []stream.SRTConnection
 	Snapshot(ctx context.Context, k stream.Key) (*stream.Snapshot, error)
 	TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult
@@ -155,6 +159,9 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p, ok := errors.AsType[*problem.Details](err)
 		if !ok {
 			p = problem.New(http.StatusInternalServerError, "%v", err)
+		}
+		if p.Status == http.StatusServiceUnavailable {
+			w.Header().Set("Retry-After", RetryAfter)
 		}
 		p.Write(w)
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weir/admission/addresses"
-	"weir/proxy/cluster"
 	"weir/proxy/problem"
 )
 
@@ -94,9 +93,17 @@ func (s *Server) liftBan(r *http.Request) error {
 	}
 	responses := s.callPeers(r, toAll(lift.method, lift.path, nil))
 	wasBanned, err := s.cfg.Bans.Lift(p)
-	hasLifted := func(res cluster.ControlResponse) bool { return res.Code == http.StatusOK }
-	if wasBanned || localErr == nil || slices.ContainsFunc(responses, hasLifted) {
+	if err != nil {
 		return err
+	}
+	for _, res := range responses {
+		if res.Code == http.StatusServiceUnavailable {
+			return problem.New(res.Code, "edge %s is being upgraded; repeat the request", res.Edge)
+		}
+		wasBanned = wasBanned || res.Code == http.StatusOK
+	}
+	if wasBanned || localErr == nil {
+		return nil
 	}
 	return problem.New(http.StatusNotFound, "%v is not banned on any edge", p)
 }

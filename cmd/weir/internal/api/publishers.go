@@ -20,7 +20,7 @@ func (s *Server) listPublishers(r *http.Request) (ListPage[stream.Publisher], er
 }
 
 func (s *Server) disconnectPublisher(r *http.Request) error {
-	if s.splitter == nil || !s.splitter.DisconnectPublisher(r.PathValue("id")) {
+	if !s.cfg.DisconnectPublisher(r.PathValue("id")) {
 		return problem.New(http.StatusNotFound, "no publisher at this edge has this ID")
 	}
 	return nil

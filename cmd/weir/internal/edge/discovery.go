@@ -11,7 +11,6 @@ import (
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/cluster"
-	"weir/proxy/inherit"
 )
 
 // originDiscovery passes the origins that agents announce by gossip to the balancer. It has its own goroutine, because
@@ -34,14 +33,11 @@ type originDiscovery struct {
 const inheritedOriginTTL = 30 * time.Second
 
 // inherit adopts the origins that the old process had discovered before a binary upgrade. Call it before Run.
-func (d *originDiscovery) inherit(inherited *inherit.State) error {
-	var l upgradeHandoffState
-	if err := inherited.DecodeNote(&l); err != nil || len(l.Found) == 0 {
-		return err
+func (d *originDiscovery) inherit(found []passthrough.DiscoveredOrigin) {
+	if len(found) > 0 {
+		d.inherited, d.inheritedUntil = found, time.Now().Add(inheritedOriginTTL)
+		d.refresh()
 	}
-	d.inherited, d.inheritedUntil = l.Found, time.Now().Add(inheritedOriginTTL)
-	d.refresh()
-	return nil
 }
 
 // snapshot returns the origins that were most recently read from gossip.

@@ -5,8 +5,8 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
-	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/url"
@@ -26,7 +26,8 @@ import (
 // a second connection. It first sends a line with a secret and a path. The old process replies with one byte that says
 // whether it has the stream; if not, the new process goes to an origin at once.
 //
-// With segmentsPrefix and a stream's ID in place of the path, it gets the stream's HLS and DASH segments instead.
+// With segmentsPrefix and a stream's ID in place of the path, it gets the stream's HLS and DASH segments instead. The
+// other requests are in handoff_requests.go.
 
 // A streamHandoffEndpoint is where the old process serves its live streams to the new one.
 type streamHandoffEndpoint struct{ Addr, Secret string }
@@ -70,26 +71,27 @@ func (n *Node) forStreamLeavers(ctx context.Context, method func(streamLeaver, c
 	}
 }
 
-// A streamHandoffServer serves the old process's live streams to the new process.
+// A streamHandoffServer serves the old process's live streams and state to newer processes.
 type streamHandoffServer struct {
 	streamHandoffEndpoint
 	net.Listener
-	mode liveStreamProvider
-	log  *zap.Logger
+	mode     liveStreamProvider // nil if no mode has live streams
+	handlers map[string]handoffHandler
+	log      *zap.Logger
 }
 
-// newHandoffServer returns nil if no mode has live streams, or if it cannot listen.
-func (n *Node) newHandoffServer() *streamHandoffServer {
+func (n *Node) newHandoffServer() (*streamHandoffServer, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, fmt.Errorf("listen for the new process: %w", err)
+	}
+	s := &streamHandoffServer{streamHandoffEndpoint{l.Addr().String(), rand.Text()}, l, nil, n.handoffHandlers(), n.log}
 	for _, p := range n.Parts {
-		f, ok := p.Part.(liveStreamProvider)
-		if !ok {
-			continue
-		}
-		if l, err := net.Listen("tcp", "127.0.0.1:0"); err == nil {
-			return &streamHandoffServer{streamHandoffEndpoint{l.Addr().String(), rand.Text()}, l, f, n.log}
+		if mode, ok := p.Part.(liveStreamProvider); ok {
+			s.mode = mode
 		}
 	}
-	return nil
+	return s, nil
 }
 
 // serve accepts connections until the listener is closed.
@@ -121,12 +123,13 @@ func (s *streamHandoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	if id, ok := strings.CutPrefix(path, segmentsPrefix); ok && s.serveSegments(c, id) {
 		return
 	}
-	if host, ok := s.mode.(publisherHost); ok && path == publishersRequest {
-		list, _ := json.Marshal(host.OwnPublishers())
-		c.Write(append([]byte{replyAvailable}, list...)) //nolint:errcheck // the client sees the failure
+	if handle := s.handlers[path]; handle != nil {
+		c.SetDeadline(time.Now().Add(handoffResultTimeout)) //nolint:errcheck // the next read or write fails too
+		c.Write([]byte{replyAvailable})                     //nolint:errcheck // a change applies without a client
+		handle(in, c)                                       //nolint:errcheck // the client sees the failure
 		return
 	}
-	if !s.mode.Feeds(path) {
+	if s.mode == nil || !s.mode.Feeds(path) {
 		c.Write([]byte{replyUnavailable}) //nolint:errcheck // the client sees the failure
 		return
 	}
@@ -181,21 +184,32 @@ type streamHandoffUpstream struct {
 	proxy.Upstream
 	streamHandoffEndpoint
 	isGone atomic.Bool // the old process has exited
+
+	// hasSameSource reports whether both processes have the same source at a path. If the source has been changed or
+	// deleted, the old process has the wrong stream.
+	hasSameSource func(path string) bool
 }
 
 var _ proxy.UpstreamWrapper = (*streamHandoffUpstream)(nil)
 
 // withHandoff wraps u so that it pulls live streams from the old process of a binary upgrade first. It returns u
 // unchanged if no old process offers streams.
-func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
-	var l upgradeHandoffState
-	if err := n.inherited.DecodeNote(&l); err != nil || l.Streams == nil {
-		return u, err
+func (n *Node) withHandoff(u proxy.Upstream) proxy.Upstream {
+	if n.handed.Streams == nil {
+		return u
 	}
-	if l.HasPeers && n.Peers != nil {
+	if n.handed.HasPeers && n.Peers != nil {
 		n.Peers.ExpectPeers()
 	}
-	return &streamHandoffUpstream{Upstream: u, streamHandoffEndpoint: *l.Streams}, nil
+	return &streamHandoffUpstream{
+		Upstream: u, streamHandoffEndpoint: *n.handed.Streams,
+		hasSameSource: func(path string) bool { return n.reloader.hasInitialSource(path) }, // it is built later
+	}
+}
+
+// mayHave reports whether it is worth asking the old process for the stream at path.
+func (u *streamHandoffUpstream) mayHave(path string) bool {
+	return !u.isGone.Load() && u.hasSameSource(path)
 }
 
 // Unwrap implements proxy.UpstreamWrapper.
@@ -206,7 +220,7 @@ const oldProcessOrigin = "the process before"
 
 // DialRTSP implements proxy.Upstream.
 func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if w.Origin+w.Edge == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !u.isGone.Load() {
+	if w.Origin+w.Edge == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && u.mayHave(w.Path) {
 		if link := u.dialStream(ctx, w.Path); link != nil {
 			return link, nil
 		}
@@ -216,7 +230,7 @@ func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialReques
 
 // OldProcessFeeds reports whether DialRTSP would connect to the old process for path.
 func (u *streamHandoffUpstream) OldProcessFeeds(ctx context.Context, path string) bool {
-	if u.isGone.Load() {
+	if !u.mayHave(path) {
 		return false
 	}
 	c := u.dialOldProcess(ctx, path)

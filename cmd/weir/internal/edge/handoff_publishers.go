@@ -2,15 +2,17 @@ package edge
 
 import (
 	"context"
-	"encoding/json"
+	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
+	"weir/admission"
 	"weir/proxy"
-	"weir/proxy/admin"
 	"weir/proxy/stream"
 )
 
@@ -18,94 +20,159 @@ import (
 // each older one for its publishers, because one may still be in its handshake during the upgrade, and pulls them.
 
 const (
-	// publishersRequest takes the place of a path in a handoff request. The reply is followed by a JSON list. Releases
-	// without publishing reply that they have no such stream.
-	publishersRequest = "publishers"
 	// publishersInterval is how often an older process is polled.
 	publishersInterval = time.Second
+	// maxConcurrentInherits limits the publishers that are being dialed. On a busy machine, each reply waits for the
+	// scheduler of both processes.
+	maxConcurrentInherits = 64
 )
 
 // A publisherHost is a mode that accepts publishers.
 type publisherHost interface {
 	OwnPublishers() []stream.Publisher
 	InheritPublisher(ctx context.Context, p stream.Publisher, link *proxy.Link) (run func(), err error)
+	DisconnectPublisher(id string) bool
 }
 
-// olderProcesses returns the older processes of this node that are not known to have exited.
-func (n *Node) olderProcesses() (all []streamHandoffEndpoint) {
-	for _, u := range n.older {
-		if !u.isGone.Load() {
-			all = append(all, u.streamHandoffEndpoint)
+// An inheritanceState says what has become of a publisher of an older process.
+type inheritanceState int
+
+const (
+	publisherNew inheritanceState = iota
+	publisherPulled
+	publisherEnded  // it was replaced or banned, or its pull has failed
+	publisherKicked // releases up to 01fd1061 cannot be asked to disconnect it, so it must stay off the air
+)
+
+// publisherHost returns the part that accepts publishers, or nil.
+func (n *Node) publisherHost() publisherHost {
+	for _, p := range n.Parts {
+		if host, ok := p.Part.(publisherHost); ok {
+			return host
 		}
 	}
-	return all
+	return nil
+}
+
+// disconnectPublisher ends a publisher in all processes of this node, and reports whether there was one.
+func (n *Node) disconnectPublisher(id string) bool {
+	isFound := n.publisherHost() != nil && n.dropPublisher(id)
+	for _, p := range n.older {
+		if wasThere, _ := callOlder[bool](context.Background(), p, disconnectRequest, id); wasThere {
+			isFound = true
+		}
+	}
+	return isFound
+}
+
+// dropPublisher ends a publisher in this process for good, and reports whether there was one.
+func (n *Node) dropPublisher(id string) bool {
+	for _, p := range n.older {
+		p.setPublisherState(id, publisherKicked, publisherPulled, publisherEnded)
+	}
+	return n.publisherHost().DisconnectPublisher(id)
+}
+
+// setPublisherState changes the state of a publisher if it is one of from, and reports whether it did.
+func (p *olderProcess) setPublisherState(id string, to inheritanceState, from ...inheritanceState) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !slices.Contains(from, p.publishers[id]) {
+		return false
+	}
+	p.publishers[id] = to
+	return true
+}
+
+// forgetPublishersExcept drops the state of the publishers that have disconnected.
+func (p *olderProcess) forgetPublishersExcept(connected []stream.Publisher) {
+	isConnected := map[string]bool{}
+	for _, pub := range connected {
+		isConnected[pub.ID] = true
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.publishers, func(id string, _ inheritanceState) bool { return !isConnected[id] })
+}
+
+// kickedPublishers returns the IDs of the kicked publishers that may still be connected to an older process.
+func (all olderProcesses) kickedPublishers() (ids []string) {
+	for _, p := range all {
+		p.mu.Lock()
+		for id, state := range p.publishers {
+			if state == publisherKicked && !p.isGone.Load() {
+				ids = append(ids, id)
+			}
+		}
+		p.mu.Unlock()
+	}
+	return ids
 }
 
 // inheritPublishers takes over the publishers of older processes, and goes on doing so until stop is called. It is
 // called before viewers are accepted, so that none gets a 404.
 func (n *Node) inheritPublishers() (stop func()) {
-	i := slices.IndexFunc(n.Parts, func(p admin.NamedPart) bool { _, ok := p.Part.(publisherHost); return ok })
-	var state upgradeHandoffState
-	if i < 0 || n.inherited.DecodeNote(&state) != nil || state.Streams == nil {
+	h := &publisherHeir{host: n.publisherHost(), gate: n.admission, log: n.log}
+	if h.host == nil {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	for _, at := range append(state.Older, *state.Streams) {
-		h := &publisherHeir{
-			from: &streamHandoffUpstream{streamHandoffEndpoint: at}, host: n.Parts[i].Part.(publisherHost), wg: &wg,
-			log: n.log,
-		}
-		n.older = append(n.older, h.from)
-		h.poll(ctx)
-		wg.Go(func() {
-			for !h.from.isGone.Load() && proxy.Sleep(ctx, publishersInterval) {
-				h.poll(ctx)
+	for _, from := range n.older {
+		h.poll(ctx, from)
+		h.wg.Go(func() {
+			for !from.isGone.Load() && proxy.Sleep(ctx, publishersInterval) {
+				h.poll(ctx, from)
 			}
 		})
 	}
-	return func() { cancel(); wg.Wait() }
+	return func() { cancel(); h.wg.Wait() }
 }
 
-// A publisherHeir takes over the publishers of one older process.
+// A publisherHeir takes over the publishers of older processes.
 type publisherHeir struct {
-	from *streamHandoffUpstream
 	host publisherHost
-	wg   *sync.WaitGroup
+	gate *admission.Gate
 	log  *zap.Logger
-
-	taken []string // IDs; one that has been replaced or kicked here is not taken again
+	wg   sync.WaitGroup
 }
 
-func (h *publisherHeir) poll(ctx context.Context) {
-	c := h.from.dialOldProcess(ctx, publishersRequest)
-	if c == nil {
+func (h *publisherHeir) poll(ctx context.Context, from *olderProcess) {
+	all, ok := askOlder[[]stream.Publisher](ctx, from, publishersRequest)
+	if !ok {
 		return
 	}
-	defer c.Close()
-	var all []stream.Publisher
-	if c.SetDeadline(time.Now().Add(handoffDialTimeout)) != nil || json.NewDecoder(c).Decode(&all) != nil {
-		return
-	}
-	var taken []string
+	from.forgetPublishersExcept(all)
+	var dials errgroup.Group
+	dials.SetLimit(maxConcurrentInherits)
 	for _, p := range all {
-		if slices.Contains(h.taken, p.ID) || h.inherit(ctx, p) {
-			taken = append(taken, p.ID)
+		wanted := []inheritanceState{publisherNew}
+		if p.State != stream.PublisherSilent { // a silent one would compete with the connection that replaces it
+			wanted = append(wanted, publisherEnded)
+		}
+		if addr, err := netip.ParseAddrPort(p.Address); err == nil && !h.gate.IsAddressAllowed(addr.Addr()) {
+			h.host.DisconnectPublisher(p.ID) // its own process may be of a release that cannot be sent bans
+		} else if from.setPublisherState(p.ID, publisherPulled, wanted...) {
+			dials.Go(func() error { h.inherit(ctx, from, p); return nil })
 		}
 	}
-	h.taken = taken
+	dials.Wait() //nolint:errcheck // no function returns one
 }
 
-func (h *publisherHeir) inherit(ctx context.Context, p stream.Publisher) bool {
-	link := h.from.dialStream(ctx, p.Path)
+func (h *publisherHeir) inherit(ctx context.Context, from *olderProcess, p stream.Publisher) {
+	end := func() { from.setPublisherState(p.ID, publisherEnded, publisherPulled) }
+	link := from.dialStream(ctx, p.Path)
 	if link == nil {
-		return false
+		end()
+		return
 	}
 	run, err := h.host.InheritPublisher(ctx, p, link)
 	if err != nil {
 		h.log.Debug("cannot inherit a publisher", zap.String("path", p.Path), zap.Error(err))
-		return false
+		end()
+		return
 	}
-	h.wg.Go(run)
-	return true
+	h.wg.Go(func() {
+		defer end()
+		run()
+	})
 }

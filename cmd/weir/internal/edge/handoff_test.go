@@ -25,12 +25,16 @@ func (panickingMode) Feeds(path string) bool {
 
 func (panickingMode) ServeRTSP(context.Context, *proxy.RTSPConn) { panic("injected") }
 
+func endpointOf(l net.Listener) streamHandoffEndpoint {
+	return streamHandoffEndpoint{l.Addr().String(), "secret"}
+}
+
 func TestHandoffPanicEndsOneConnection(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeRTSP)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
 	defer l.Close()
-	server := &streamHandoffServer{streamHandoffEndpoint{l.Addr().String(), "secret"}, l, panickingMode{}, panics.Log}
+	server := &streamHandoffServer{endpointOf(l), l, panickingMode{}, nil, panics.Log}
 	go server.serve(t.Context())
 	client := &streamHandoffUpstream{streamHandoffEndpoint: server.streamHandoffEndpoint}
 	if client.dialOldProcess(t.Context(), "/panic") != nil {
@@ -67,9 +71,10 @@ func TestHandoffPassesSegments(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
 	defer l.Close()
-	server := &streamHandoffServer{streamHandoffEndpoint{l.Addr().String(), "secret"}, l, segmentsMode{}, zap.NewNop()}
+	server := &streamHandoffServer{endpointOf(l), l, segmentsMode{}, nil, zap.NewNop()}
 	go server.serve(t.Context())
 	client := &streamHandoffUpstream{streamHandoffEndpoint: server.streamHandoffEndpoint}
+	client.hasSameSource = func(string) bool { return true }
 	if client.ReadOldProcess(t.Context(), "/other?") != nil || client.OldProcessFeeds(t.Context(), "/other") {
 		t.Error("the old process has a stream that it does not know")
 	}

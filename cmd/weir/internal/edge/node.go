@@ -45,6 +45,9 @@ type Node struct {
 	api                       *api.Server // built after Admin, whose released routes it calls
 	Front                     *front.Front
 	admission                 *admission.Gate
+	bans                      *banKeeper
+	sourceFile                string
+	adminToken                string
 	Peers                     *cluster.Cluster  // nil without a cluster
 	peerUpstream              proxy.Upstream    // fetches through the edge that owns a path; nil without a cluster
 	shared                    *replicated.Map   // sources and bans of the whole cluster; nil without cluster keys
@@ -61,11 +64,15 @@ type Node struct {
 
 // New builds all parts and binds their sockets, but starts nothing. It returns all configuration errors together.
 func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
+	upgrader, err := newBinaryUpgrader(c.inherited)
+	if err != nil {
+		return nil, err
+	}
 	reg := service.NewRegistry()
 	reg.MustRegister(proxy.PanicMetrics())
 	n := &Node{
 		log: log, drainNotice: c.Front.DrainNotice, drainTimeout: c.Front.DrainTimeout, Metrics: reg,
-		binaryUpgrader: newBinaryUpgrader(c.inherited),
+		sourceFile: c.sourceFile, adminToken: c.admin.Token, binaryUpgrader: upgrader,
 	}
 	env := proxy.Env{
 		Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited,
@@ -103,8 +110,9 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	}
 	c.inherited.CloseUnused()
 	n.startFields = n.describe(c)
-	if !c.inherited.IsSuccessor() { // after an upgrade, the old process may still be writing
+	if !n.isOldProcessWritable() { // otherwise catchUp does this
 		n.reloader.removeTempFiles()
+		n.changes.open()
 	}
 	return n, nil
 }
@@ -125,12 +133,9 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler)
 	if env.Gate, wrap, err = n.addAccessLog(c, n.admission); err != nil {
 		return nil, err
 	}
-	var state upgradeHandoffState
-	if err := c.inherited.DecodeNote(&state); err != nil {
-		return nil, err
-	}
-	n.admission.RestoreAdminState(state.Orders)
-	n.Parts = append(n.Parts, admin.NamedPart{Name: "admission", Part: n.admission})
+	n.bans = &banKeeper{gate: n.admission, sourceFile: c.sourceFile, older: n.older}
+	n.Parts = append(n.Parts,
+		admin.NamedPart{Name: "admission", Part: admissionPart{n.admission, n.bans, n.older, n.changes}})
 	return wrap, nil
 }
 
@@ -155,7 +160,8 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 	n.peerUpstream = n.Peers.Upstream(library)
 	n.discovery = newOriginDiscovery(n.Peers, balancer, n.log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.discovery})
-	return balancer, library, n.discovery.inherit(c.inherited)
+	n.discovery.inherit(n.handed.Found)
+	return balancer, library, nil
 }
 
 // addFront binds the listeners for viewers, and advertises them to the cluster.
@@ -202,13 +208,16 @@ func (n *Node) addAdmin(
 	if err := n.addSharedState(c); err != nil {
 		return err
 	}
+	if err := n.restoreState(); err != nil {
+		return err
+	}
 	routes := n.reloader.routes()
 	routes["POST /upgrade"] = n.serveUpgrade
 	routes[api.Prefix+"/"] = func(w http.ResponseWriter, r *http.Request) { n.api.ServeHTTP(w, r) }
 	dashboard.AddRoutes(routes)
 	n.Admin, err = admin.New(*c.admin, admin.Config{
 		Parts: n.Parts, Level: level, Metrics: n.Metrics, Version: c.Version, Estate: c.inherited, Log: n.log,
-		Routes: routes,
+		Routes: routes, Middleware: n.changes.wrap,
 	})
 	if err != nil {
 		return err
@@ -216,7 +225,7 @@ func (n *Node) addAdmin(
 	n.Metrics.MustRegister(n.Admin)
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
-		Settings: n.reloader.settings, Lists: n.lists.Lists, ReloadFailure: n.reloader.failure.Load,
+		Settings: n.reloader.settings, Lists: n.lists.Lists, ReloadFailure: n.reloader.failure.Load, DisconnectPublisher: n.disconnectPublisher,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {
@@ -244,10 +253,7 @@ func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 			given.Upstream = n.peerUpstream
 		}
 		if name == "splitter" {
-			var err error
-			if given.Upstream, err = n.withHandoff(given.Upstream); err != nil {
-				return nil, err
-			}
+			given.Upstream = n.withHandoff(given.Upstream)
 		}
 		m, err := build(given)
 		if err != nil {
@@ -271,13 +277,15 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	go service.OnHangup(serving, n.handleHangup, n.log)
 	go service.OnSignal(serving, n.handleUpgradeSignal, upgradeSignals...)
 	n.log.Info("starting weir", n.startFields...)
-	n.loadLists()
+	if err := n.loadState(ctx); err != nil {
+		return err
+	}
 	parts := service.Start(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
 	go n.api.Run(serving)
 	defer cli.Spawn(serving, n.reloader.watch)()
 	n.inherited.ReportReady(nil)
 	if n.inherited.IsSuccessor() {
-		go n.reloadWhenReleased(serving)
+		go n.catchUp(serving)
 		go service.FeedWatchdog(serving, n.Admin.Live, n.log)
 	} else {
 		go service.NotifySystemd(serving, n.Admin.Live, n.log)
@@ -314,13 +322,19 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 // listLoadTimeout is how long a start or a reload waits for channel lists. Slower ones load in the background.
 const listLoadTimeout = 3 * time.Second
 
-// loadLists starts loading the channel lists. After an upgrade it waits longer, since the old process still serves.
-func (n *Node) loadLists() {
-	timeout := listLoadTimeout
-	if n.inherited.IsSuccessor() {
-		timeout *= 5
+// loadState gets the channel lists, and in an upgrade the rest of what the old process has not passed at the start.
+func (n *Node) loadState(ctx context.Context) error {
+	if !n.inherited.IsSuccessor() {
+		n.lists.Configure(n.initialLists, listLoadTimeout)
+		return nil
 	}
-	n.lists.Configure(n.initialLists, timeout)
+	if err := n.inheritLists(ctx); err != nil || n.handed.IsFrozen {
+		return err
+	}
+	if err := n.copyFromAdminAPI(ctx); err != nil {
+		n.log.Warn("cannot ask the old process for its latest bans, drains and log level", zap.Error(err))
+	}
+	return nil
 }
 
 // addAccessLog wraps admission and the handler chain in the access log, if one is configured. The log starts before the

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"weir/admission"
 	"weir/cmd/weir/internal/api"
@@ -52,6 +53,7 @@ type configReloader struct {
 
 	failure atomic.Pointer[api.Alert] // of the last reload; nil if it succeeded
 	applied atomic.Pointer[appliedSources]
+	initial *appliedSources // at startup
 
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
@@ -83,7 +85,16 @@ type reloadResult struct {
 var errInvalidConfig = errors.New("the configuration is invalid; keeping the previous one")
 
 // reload rereads the command line, the environment and the configuration file, and applies the changes.
-func (r *configReloader) reload() (done reloadResult, err error) {
+// It also fetches the channel lists.
+func (r *configReloader) reload() (reloadResult, error) { return r.reloadWith(true) }
+
+// reloadForUpgrade is like reload, but leaves unchanged channel lists alone. The new process fetches them at its start,
+// and providers limit how often that may happen.
+func (r *configReloader) reloadForUpgrade() {
+	r.reloadWith(false) //nolint:errcheck // it logs its errors, and a new process reports them too
+}
+
+func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	keys := service.ReloadClusterKeys(r.peers) // even if the configuration is invalid
@@ -109,6 +120,9 @@ func (r *configReloader) reload() (done reloadResult, err error) {
 	done.Changed, done.Restart = r.compare(next)
 	if err := r.apply(next, done.Changed); err != nil {
 		return done, err
+	}
+	if fetchLists || slices.Contains(done.Changed, "m3u") {
+		r.lists.Configure(*next.lists, listLoadTimeout)
 	}
 	r.recordEffective(next, done)
 	r.log.Info("configuration reloaded", zap.Strings("changed", done.Changed))
@@ -164,7 +178,6 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 	if err := r.applySources(*next.Origins, kept); err != nil {
 		return err
 	}
-	r.lists.Configure(*next.lists, listLoadTimeout)
 	for _, m := range r.modes {
 		m.Change(next.Flags)
 	}
@@ -172,6 +185,16 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 		return r.level.UnmarshalText([]byte(next.LogLevel))
 	}
 	return nil
+}
+
+// changedLevel returns the log level if the admin API has changed it, and otherwise nil.
+func (r *configReloader) changedLevel() *zapcore.Level {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.level.String() == r.effective["log.level"].flag.Value.String() {
+		return nil
+	}
+	return new(r.level.Level())
 }
 
 // recordEffective stores the flag values that are in effect after a reload. A flag that needs a restart keeps its old

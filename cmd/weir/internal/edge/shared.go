@@ -38,22 +38,20 @@ func (n *Node) addSharedState(c *Config) error {
 	if n.Peers == nil || c.cluster.KeyFile == "" {
 		return nil
 	}
-	var inherited upgradeHandoffState
-	if err := c.inherited.DecodeNote(&inherited); err != nil {
-		return err
-	}
 	cfg := replicated.Config{
-		Cluster: n.Peers, Initial: inherited.Shared, IsInherited: c.inherited.IsSuccessor(), Apply: n.applyShared,
-		Log: n.log,
+		Cluster: n.Peers, Initial: n.handed.Shared, IsInherited: c.inherited.IsSuccessor(), Apply: n.applyShared,
+		IsSeedless: len(c.cluster.Join) == 0, Log: n.log,
 	}
-	if sources := c.storedSources; sources.file != "" {
-		file := sources.file + sharedFileSuffix
-		saved, err := readShared(file)
-		if err != nil {
-			return fmt.Errorf("-source-file: %s: %w", file, err)
+	if n.sourceFile != "" {
+		cfg.Save = func(all []replicated.Entry) error {
+			return replaceFile(n.sourceFile, sharedFileSuffix, replicated.Encode(all))
 		}
-		cfg.Initial = append(cfg.Initial, saved...)
-		cfg.Save = func(all []replicated.Entry) error { return sources.replaceFile(file, replicated.Encode(all)) }
+	}
+	if !cfg.IsInherited { // otherwise the old process may still be writing
+		var err error
+		if cfg.Initial, err = readShared(n.sourceFile); err != nil {
+			return err
+		}
 	}
 	n.shared = replicated.New(cfg)
 	n.reloader.shared = n.shared
@@ -61,21 +59,36 @@ func (n *Node) addSharedState(c *Config) error {
 	return nil
 }
 
+// mergeSavedShared merges the shared state that another process of this node has saved.
+func (n *Node) mergeSavedShared() error {
+	if n.shared == nil {
+		return nil
+	}
+	saved, err := readShared(n.sourceFile)
+	if err != nil {
+		return err
+	}
+	return n.shared.Merge(saved)
+}
+
 // readShared reads the saved shared state, which need not exist yet.
-func readShared(file string) ([]replicated.Entry, error) {
-	text, err := textfile.ReadFile(file, maxSharedFile)
-	if errors.Is(err, fs.ErrNotExist) {
+func readShared(sourceFile string) (entries []replicated.Entry, err error) {
+	if sourceFile == "" {
 		return nil, nil
 	}
-	if err != nil {
-		return nil, err
+	text, err := textfile.ReadFile(sourceFile+sharedFileSuffix, maxSharedFile)
+	if err == nil {
+		entries, err = replicated.Decode(text)
 	}
-	return replicated.Decode(text)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("-source-file: %s: %w", sourceFile+sharedFileSuffix, err)
+	}
+	return entries, nil
 }
 
 // applyShared puts changes of the shared state into effect. It ignores the keys of later releases.
 func (n *Node) applyShared(changed []replicated.Entry) {
-	sources, bans := map[string]string{}, map[netip.Prefix]time.Time{}
+	sources, bans := map[string]string{}, banSet{}
 	for _, e := range changed {
 		if text, ok := strings.CutPrefix(e.Key, sourceKeyPrefix); ok {
 			if path, err := proxy.CleanPath(text); err == nil {
@@ -88,10 +101,20 @@ func (n *Node) applyShared(changed []replicated.Entry) {
 		}
 	}
 	if len(bans) > 0 {
-		n.admission.UpdateBans(bans)
+		n.applySharedBans(bans)
 	}
 	if len(sources) > 0 {
 		n.reloader.applySharedSources(sources)
+	}
+}
+
+func (n *Node) applySharedBans(bans banSet) {
+	n.admission.UpdateBans(bans)
+	if n.shared == nil { // these are the initial entries, which restoreState has yet to complete
+		return
+	}
+	if err := n.bans.sync(); err != nil {
+		n.log.Warn("cannot store the bans of this edge", zap.Error(err))
 	}
 }
 
@@ -117,7 +140,11 @@ type sharedBans struct{ shared *replicated.Map }
 
 // Ban implements api.BanStore.
 func (b sharedBans) Ban(p netip.Prefix, until time.Time) error {
-	if err := b.shared.Set(banKeyPrefix+p.String(), "operator", until); err != nil {
+	return b.set(banKeyPrefix+p.String(), "operator", until)
+}
+
+func (b sharedBans) set(key, value string, until time.Time) error {
+	if err := b.shared.Set(key, value, until); err != nil {
 		return sourceProblem(err)
 	}
 	return nil
@@ -129,5 +156,5 @@ func (b sharedBans) Lift(p netip.Prefix) (wasBanned bool, err error) {
 	if !b.shared.Has(key) {
 		return false, nil
 	}
-	return true, b.shared.Set(key, "", time.Time{})
+	return true, b.set(key, "", time.Time{})
 }

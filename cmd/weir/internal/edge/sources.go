@@ -79,12 +79,12 @@ func (s dynamicSourceStore) write() error {
 	if b.Len() > textfile.SmallLimit {
 		return errSourceFileFull
 	}
-	return s.replaceFile(s.file, []byte(b.String()))
+	return replaceFile(s.file, "", []byte(b.String()))
 }
 
-// replaceFile atomically replaces a file in the directory of the source file.
-func (s dynamicSourceStore) replaceFile(name string, content []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(s.file), filepath.Base(s.file)+".tmp*") // mode 0600, for the passwords
+// replaceFile atomically replaces the file whose name is that of the source file with a suffix.
+func replaceFile(sourceFile, suffix string, content []byte) error {
+	f, err := os.CreateTemp(filepath.Dir(sourceFile), filepath.Base(sourceFile)+".tmp*") // mode 0600, for the passwords
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (s dynamicSourceStore) replaceFile(name string, content []byte) error {
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), name)
+	return os.Rename(f.Name(), sourceFile+suffix)
 }
 
 // with returns a copy of the store in which the stream at path has the source URL target. An empty target removes the
@@ -156,6 +156,11 @@ func (r *configReloader) applySources(configured passthrough.OriginOptions, stor
 	r.configured, r.storedSources = configured, stored
 	r.applied.Store(&next)
 	return nil
+}
+
+// hasInitialSource reports whether path has the source that it had at startup, or still has none.
+func (r *configReloader) hasInitialSource(path string) bool {
+	return r.applied.Load().targets[path] == r.initial.targets[path]
 }
 
 // separateInvalid returns the valid ones of the entries PATH=URL, and the others by path. It logs new errors.

@@ -130,6 +130,8 @@ func sourceProblem(err error) *problem.Details {
 	case errors.Is(err, errSourceInConfig), errors.Is(err, errNoSourceFile), errors.Is(err, errSourceFileFull),
 		errors.Is(err, replicated.ErrFull):
 		code = http.StatusConflict
+	case errors.Is(err, replicated.ErrStopped):
+		code = http.StatusServiceUnavailable
 	case errors.Is(err, errInvalidSource):
 		code = http.StatusBadRequest
 	}
@@ -138,6 +140,9 @@ func sourceProblem(err error) *problem.Details {
 
 // writeSourceError responds with err unless it is nil, and reports whether it did.
 func writeSourceError(w http.ResponseWriter, err error) bool {
+	if errors.Is(err, replicated.ErrStopped) {
+		w.Header().Set("Retry-After", api.RetryAfter)
+	}
 	if err != nil {
 		http.Error(w, err.Error(), sourceProblem(err).Status)
 	}

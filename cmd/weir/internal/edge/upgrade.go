@@ -16,11 +16,8 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"go.uber.org/zap"
 
-	"weir/admission"
 	"weir/cmd/weir/internal/cli"
-	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/service"
-	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
@@ -33,22 +30,11 @@ type binaryUpgrader struct {
 	inherited *inherit.State
 	// held while a new process starts, and forever once it serves; only ever taken with TryLock
 	mu         sync.Mutex
-	successors chan *inherit.Successor  // capacity 1; received by Run
-	older      []*streamHandoffUpstream // set by inheritPublishers, before an upgrade can begin
-	executable os.FileInfo              // at startup; nil if unknown
-}
-
-// An upgradeHandoffState is what the old process passes to the new one. Its JSON form is shared with other releases.
-type upgradeHandoffState struct {
-	// origins announced by agents, so that the new process need not wait for gossip
-	Found   []passthrough.DiscoveredOrigin
-	Streams *streamHandoffEndpoint // nil if there is no handoff
-	Orders  admission.AdminState   // bans and the drain state that operators have set
-	// HasPeers says that other edges may have streams, which the new process must learn before it dials an origin.
-	HasPeers bool
-	// Older lists the processes before the old one, which may still have publishers.
-	Older  []streamHandoffEndpoint
-	Shared []replicated.Entry // the sources and bans of the cluster
+	successors chan *inherit.Successor // capacity 1; received by Run
+	executable os.FileInfo             // at startup; nil if unknown
+	handed     upgradeHandoffState     // by the old process; zero if there is none
+	older      olderProcesses
+	changes    *changeGate
 }
 
 var (
@@ -58,12 +44,16 @@ var (
 		"this process is PID 1, so its container would exit with it: replace the container instead")
 )
 
-func newBinaryUpgrader(inherited *inherit.State) *binaryUpgrader {
-	s := &binaryUpgrader{inherited: inherited, successors: make(chan *inherit.Successor, 1)}
+func newBinaryUpgrader(inherited *inherit.State) (*binaryUpgrader, error) {
+	s := &binaryUpgrader{inherited: inherited, successors: make(chan *inherit.Successor, 1), changes: newChangeGate()}
+	if err := inherited.DecodeNote(&s.handed); err != nil {
+		return nil, fmt.Errorf("read the state of the old process: %w", err)
+	}
+	s.older = newOlderProcesses(s.handed)
 	if program, err := executablePath(); err == nil {
 		s.executable, _ = os.Stat(program) //nolint:errcheck // nil means unknown
 	}
-	return s
+	return s, nil
 }
 
 // upgrade starts the executable again with the same arguments, and returns the new process once it serves.
@@ -78,7 +68,7 @@ func (n *Node) upgrade() (*inherit.Successor, error) {
 		return nil, errUpgradeInProgress
 	}
 	<-n.inherited.Released() // wait for the upgrade that started this process
-	successor, err := n.startSuccessor()
+	successor, err := n.freezeAndStart()
 	if err != nil {
 		n.mu.Unlock()
 		n.log.Error("upgrade failed; this process keeps serving", zap.Error(err))
@@ -86,6 +76,18 @@ func (n *Node) upgrade() (*inherit.Successor, error) {
 	}
 	n.successors <- successor
 	return successor, nil
+}
+
+// freezeAndStart starts a new process. Unless that fails, the admin API of this one accepts no more changes.
+func (n *Node) freezeAndStart() (*inherit.Successor, error) {
+	if err := n.changes.freeze(); err != nil {
+		return nil, err
+	}
+	successor, err := n.startSuccessor()
+	if err != nil {
+		n.changes.thaw()
+	}
+	return successor, err
 }
 
 func (n *Node) startSuccessor() (*inherit.Successor, error) {
@@ -97,25 +99,13 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	// Drop WATCHDOG_PID, which names this process, so that the new process also feeds systemd's watchdog.
 	cmd.Env = slices.DeleteFunc(os.Environ(), isWatchdogPID)
-	var l upgradeHandoffState
-	if n.discovery != nil {
-		l.Found = n.discovery.snapshot()
-	}
-	l.Orders, l.Older = n.admission.AdminState(), n.olderProcesses()
-	l.HasPeers = n.Peers != nil && slices.ContainsFunc(n.Peers.Nodes(), func(p cluster.Node) bool {
-		return !p.Self && p.Role == cluster.Edge && p.State != cluster.Left
-	})
-	if n.shared != nil {
-		l.Shared = n.shared.Entries()
+	handoff, err := n.newHandoffServer()
+	if err != nil {
+		return nil, err
 	}
 	n.log.Info("starting a new process", zap.String("program", program))
-	handoff := n.newHandoffServer()
-	if handoff == nil {
-		return n.inherited.Start(cmd, l)
-	}
-	l.Streams = &handoff.streamHandoffEndpoint
 	go handoff.serve(context.Background()) // until this process exits or the upgrade fails
-	successor, err := n.inherited.Start(cmd, l)
+	successor, err := n.inherited.Start(cmd, n.exportState(&handoff.streamHandoffEndpoint))
 	if err != nil {
 		handoff.Close() //nolint:errcheck // it has no client
 	}
@@ -127,7 +117,7 @@ func isWatchdogPID(variable string) bool { return strings.HasPrefix(variable, "W
 // reloadAndUpgrade reloads the configuration and then starts a binary upgrade. The new process requests live streams
 // from this one by path, so both must map paths to the same sources.
 func (n *Node) reloadAndUpgrade() (*inherit.Successor, error) {
-	n.reloader.reload() //nolint:errcheck // reload logs its errors, and the new process reports them too
+	n.reloader.reloadForUpgrade()
 	return n.upgrade()
 }
 
@@ -226,28 +216,21 @@ func (n *Node) stopLateSuccessor(ctx context.Context) {
 }
 
 // releaseResources hands the new process of an upgrade the resources that only one process can hold: the admin API,
-// gossip and the cache directory.
+// gossip, the polling of channel lists and the cache directory.
 func (n *Node) releaseResources(successor *inherit.Successor, parts *service.Group) {
 	defer successor.Release()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { parts.StopPart("admin") })
-	wg.Go(func() { parts.StopPart("cluster") })
+	wg.Go(func() { parts.StopPart("m3u") })
+	wg.Go(func() {
+		parts.StopPart("shared") // it needs the cluster to the end
+		parts.StopPart("cluster")
+	})
 	for _, p := range n.Parts {
 		if y, ok := p.Part.(proxy.UpgradeReleaser); ok {
 			wg.Go(y.Yield)
 		}
-	}
-}
-
-// reloadWhenReleased runs in the new process after an upgrade. It waits until the old process has closed its admin API
-// and then reloads, to pick up any sources that were added through that API in the meantime.
-func (n *Node) reloadWhenReleased(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-n.inherited.Released():
-		n.reloader.removeTempFiles()
-		n.reloader.reload() //nolint:errcheck // reload logs its errors
 	}
 }
 

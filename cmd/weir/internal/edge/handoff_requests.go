@@ -1,0 +1,135 @@
+package edge
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+
+	"weir/admission"
+)
+
+// These requests take the place of a path on a handoff connection, and are followed by a line with a JSON argument. The
+// reply is followed by the JSON result. A release that lacks a request replies that it has no such stream. A process
+// that is stalled finds the request in its socket later, so a kick or a ban still reaches it.
+const (
+	publishersRequest = "publishers" // the process's own publishers
+	disconnectRequest = "disconnect" // ends the publisher with an ID, and reports whether there was one
+	setBansRequest    = "bans"       // replaces the manual bans
+	blocksRequest     = "blocks"     // the blocks of kicked viewers
+	admissionRequest  = "admission"  // an adminRequest, and its adminResponse
+	listsRequest      = "lists"      // the channel lists
+)
+
+// handoffResultTimeout limits the transfer of a result, which for channel lists may have hundreds of megabytes.
+const handoffResultTimeout = 30 * time.Second
+
+// A handoffHandler reads the argument of a request, and writes its result.
+type handoffHandler func(in io.Reader, out io.Writer) error
+
+func withResult[R any](f func() R) handoffHandler {
+	return func(_ io.Reader, out io.Writer) error { return json.NewEncoder(out).Encode(f()) }
+}
+
+func withArgument[A, R any](f func(A) R) handoffHandler {
+	return func(in io.Reader, out io.Writer) error {
+		var arg A
+		if err := json.NewDecoder(in).Decode(&arg); err != nil {
+			return err
+		}
+		return json.NewEncoder(out).Encode(f(arg))
+	}
+}
+
+// handoffHandlers returns what this process does for newer ones, by request.
+func (n *Node) handoffHandlers() map[string]handoffHandler {
+	handlers := map[string]handoffHandler{
+		blocksRequest:  withResult(n.admission.Blocks),
+		listsRequest:   withResult(n.lists.Export),
+		setBansRequest: withArgument(func(bans banSet) (_ struct{}) { n.bans.replace(bans); return }),
+		admissionRequest: withArgument(func(r adminRequest) *adminResponse {
+			req := &http.Request{Method: r.Method, URL: &url.URL{Path: r.Path, RawQuery: r.Query}}
+			return record(n.admission.Admin(), req)
+		}),
+	}
+	if host := n.publisherHost(); host != nil {
+		handlers[publishersRequest] = withResult(host.OwnPublishers)
+		handlers[disconnectRequest] = withArgument(n.dropPublisher)
+	}
+	return handlers
+}
+
+// An olderProcess is a process of this node that has been upgraded, and may still have viewers and publishers.
+type olderProcess struct {
+	streamHandoffUpstream
+
+	mu         sync.Mutex
+	publishers map[string]inheritanceState // by ID; a publisher that is missing has yet to be inherited
+}
+
+// olderProcesses lists the older processes of a node, oldest first.
+type olderProcesses []*olderProcess
+
+func newOlderProcesses(state upgradeHandoffState) (all olderProcesses) {
+	endpoints := state.Older
+	if state.Streams != nil {
+		endpoints = append(endpoints, *state.Streams)
+	}
+	for _, at := range endpoints {
+		p := &olderProcess{publishers: map[string]inheritanceState{}}
+		p.streamHandoffEndpoint = at
+		for _, id := range state.Kicked {
+			p.publishers[id] = publisherKicked
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+// newest returns the process that has started this one, or nil.
+func (all olderProcesses) newest() *olderProcess {
+	if len(all) == 0 {
+		return nil
+	}
+	return all[len(all)-1]
+}
+
+// running returns the processes that are not known to have exited.
+func (all olderProcesses) running() (endpoints []streamHandoffEndpoint) {
+	for _, p := range all {
+		if !p.isGone.Load() {
+			endpoints = append(endpoints, p.streamHandoffEndpoint)
+		}
+	}
+	return endpoints
+}
+
+// callOlder sends a request to an older process. ok is false if that has exited, is stalled, or lacks the request.
+func callOlder[R, A any](ctx context.Context, p *olderProcess, request string, arg A) (result R, ok bool) {
+	if p.isGone.Load() {
+		return result, false
+	}
+	line, _ := json.Marshal(arg) // no argument has a value that can fail
+	c := p.dialOldProcess(ctx, request+"\n"+string(line))
+	if c == nil {
+		return result, false
+	}
+	defer c.Close()
+	c.SetDeadline(time.Now().Add(handoffResultTimeout)) //nolint:errcheck // the read fails too
+	err := json.NewDecoder(c).Decode(&result)
+	return result, err == nil
+}
+
+// askOlder is callOlder for a request without an argument.
+func askOlder[R any](ctx context.Context, p *olderProcess, request string) (result R, ok bool) {
+	return callOlder[R](ctx, p, request, struct{}{})
+}
+
+// copyBlocks adds the blocks of the process to gate.
+func (p *olderProcess) copyBlocks(gate *admission.Gate) {
+	blocks, _ := askOlder[[]admission.Block](context.Background(), p, blocksRequest)
+	gate.AddBlocks(blocks)
+}

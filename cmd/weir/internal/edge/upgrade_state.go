@@ -1,0 +1,126 @@
+package edge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+
+	"weir/admission"
+	"weir/cmd/weir/internal/channellist"
+	"weir/cmd/weir/internal/replicated"
+	"weir/passthrough"
+	"weir/proxy/cluster"
+)
+
+// An upgradeHandoffState is what the old process passes to the new one. Its JSON form is shared with other releases.
+// docs/design/upgrades.md lists all state, and how it is carried.
+type upgradeHandoffState struct {
+	// origins announced by agents, so that the new process need not wait for gossip
+	Found   []passthrough.DiscoveredOrigin
+	Streams *streamHandoffEndpoint // nil if there is no handoff
+	Orders  admission.AdminState
+	// HasPeers says that other edges may have streams, which the new process must learn before it dials an origin.
+	HasPeers bool
+	// Older lists the processes before the old one, which may still have viewers and publishers.
+	Older  []streamHandoffEndpoint
+	Shared []replicated.Entry // the sources and bans of the cluster
+
+	// IsFrozen says that the admin API of the old process accepts no more changes. Releases up to 01fd1061 lack this
+	// field and those below.
+	IsFrozen     bool
+	Kicked       []string       // IDs of publishers that are still connected to Older
+	OriginDrains []string       // names
+	LogLevel     *zapcore.Level // nil unless it differs from -log.level
+}
+
+// exportState returns the state for a new process. The admin API must be frozen.
+func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
+	s := upgradeHandoffState{
+		Streams: handoff, Orders: n.admission.AdminState(), Older: n.older.running(), IsFrozen: true,
+		Kicked: n.older.kickedPublishers(), OriginDrains: n.reloader.origins.Drains(), LogLevel: n.reloader.changedLevel(),
+	}
+	if n.discovery != nil {
+		s.Found = n.discovery.snapshot()
+	}
+	s.HasPeers = n.Peers != nil && slices.ContainsFunc(n.Peers.Nodes(), func(p cluster.Node) bool {
+		return !p.Self && p.Role == cluster.Edge && p.State != cluster.Left
+	})
+	if n.shared != nil {
+		s.Shared = n.shared.Entries()
+	}
+	return s
+}
+
+// restoreState applies what operators had set before an upgrade or a restart. It follows the cluster's state, which a
+// change at this edge alone overrides.
+func (n *Node) restoreState() error {
+	n.reloader.initial = n.reloader.applied.Load()
+	if !n.inherited.IsSuccessor() {
+		return n.bans.load()
+	}
+	n.admission.RestoreAdminState(n.handed.Orders)
+	n.bans.replace(n.handed.Orders.Bans)
+	n.reloader.origins.RestoreDrains(n.handed.OriginDrains)
+	if n.handed.LogLevel != nil {
+		n.reloader.level.SetLevel(*n.handed.LogLevel)
+	}
+	return nil
+}
+
+// isOldProcessWritable reports whether an upgrade has started this process, and the old one still accepts changes.
+func (n *Node) isOldProcessWritable() bool { return n.inherited.IsSuccessor() && !n.handed.IsFrozen }
+
+// successorListTimeout is how long the new process of an upgrade waits for channel lists that it has not inherited.
+// The old process waits for a minute.
+const successorListTimeout = 45 * time.Second
+
+// inheritLists takes the channels of the old process, and loads the lists in the background. A release may be unable to
+// pass them. The upgrade then fails unless every list loads.
+func (n *Node) inheritLists(ctx context.Context) error {
+	if len(n.initialLists) == 0 {
+		return nil
+	}
+	if old := n.older.newest(); old != nil {
+		if lists, ok := askOlder[[]channellist.LoadedList](ctx, old, listsRequest); ok {
+			n.lists.Import(lists)
+			n.lists.Configure(n.initialLists, 0)
+			return nil
+		}
+	}
+	n.lists.Configure(n.initialLists, successorListTimeout)
+	var errs []error
+	for _, l := range n.lists.Lists() {
+		if l.Channels == 0 {
+			errs = append(errs, fmt.Errorf("the channels of -m3u %s would be lost: %s", l.Path,
+				cmp.Or(l.Error, "the list has not loaded in time")))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// catchUp runs in the new process of an upgrade. Once the old process has closed its admin API and left the cluster, it
+// picks up what that has accepted since it copied its state.
+func (n *Node) catchUp(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-n.inherited.Released():
+	}
+	if n.isOldProcessWritable() {
+		defer n.changes.open()
+		n.reloader.removeTempFiles()
+	}
+	if old := n.older.newest(); old != nil {
+		old.copyBlocks(n.admission)
+	}
+	n.reloader.reloadForUpgrade()
+	if err := errors.Join(n.mergeSavedShared(), n.bans.sync()); err != nil {
+		n.log.Error("cannot use the files of -source-file", zap.Error(err))
+	}
+}
