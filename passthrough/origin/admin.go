@@ -42,7 +42,7 @@ func adminHelp(w http.ResponseWriter, _ *http.Request) {
 
 func (b *Balancer) serveDrain(w http.ResponseWriter, r *http.Request) {
 	name, on := r.PathValue("name"), r.Method == http.MethodPut
-	n := b.drain(name, on, time.Now())
+	n := b.table.drain(name, on, time.Now())
 	if n == 0 {
 		http.Error(w, "no origin has this name; weir origins lists them", http.StatusNotFound)
 		return
@@ -52,10 +52,10 @@ func (b *Balancer) serveDrain(w http.ResponseWriter, r *http.Request) {
 }
 
 // drain starts or ends the drain of all origins with the given name, and returns their number.
-func (b *Balancer) drain(name string, on bool, now time.Time) (n int) {
-	all := b.all()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (t *originTable) drain(name string, on bool, now time.Time) (n int) {
+	all := t.all()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, o := range all {
 		if o.name != name && o.Entry.Name != name {
 			continue
@@ -71,38 +71,38 @@ func (b *Balancer) drain(name string, on bool, now time.Time) (n int) {
 
 // Drains returns the names of the origins that an operator has drained.
 func (b *Balancer) Drains() (names []string) {
-	all := b.all()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	all := b.table.all()
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
 	for _, o := range all {
 		if o.agent.adminDrain {
 			names = append(names, o.name)
 		}
 	}
-	return slices.AppendSeq(names, maps.Keys(b.pendingDrains))
+	return slices.AppendSeq(names, maps.Keys(b.table.pendingDrains))
 }
 
 // RestoreDrains applies the result of Drains in a previous process. Call it before Run.
 func (b *Balancer) RestoreDrains(names []string) {
 	pending := map[string]bool{}
 	for _, name := range names {
-		if b.drain(name, true, time.Now()) == 0 {
+		if b.table.drain(name, true, time.Now()) == 0 {
 			pending[name] = true
 		}
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.pendingDrains = pending
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	b.table.pendingDrains = pending
 }
 
 // applyPendingDrains drains those of the newly resolved origins that RestoreDrains has named.
-func (b *Balancer) applyPendingDrains(resolved []*origin) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (t *originTable) applyPendingDrains(resolved []*origin) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, o := range resolved {
-		if b.pendingDrains[o.name] {
+		if t.pendingDrains[o.name] {
 			o.agent.adminDrain = true
-			delete(b.pendingDrains, o.name)
+			delete(t.pendingDrains, o.name)
 		}
 	}
 }

@@ -41,8 +41,8 @@ func TestOperatorDrains(t *testing.T) {
 	if s := b.Status().(Status).Origins[0]; s.Word != "draining" {
 		t.Errorf("status is %q", s.Word)
 	}
-	b.handOver(time.Now())
-	b.handOver(time.Now().Add(11 * time.Second))
+	b.table.handOver(time.Now())
+	b.table.handOver(time.Now().Add(11 * time.Second))
 	select {
 	case <-before.Leave:
 	default:
@@ -58,7 +58,7 @@ func TestDrainsAreRestored(t *testing.T) {
 	dns := &fakeResolver{}
 	dns.set("pair", "127.0.0.1", "127.0.0.2")
 	b := balancer(t, "-origin.check=0", "-origin=rtsp://127.0.0.3:1", "-origin=rtsp://pair:1")
-	b.lookup = dns.lookup
+	b.monitor.lookup = dns.lookup
 	drains := []string{"127.0.0.3:1", "pair:1@127.0.0.2"}
 	b.RestoreDrains(drains)
 	proxytest.Background(t, b.Run)

@@ -7,7 +7,7 @@ import (
 )
 
 // reportedOriginState is the state of an origin as reported by its agent or set by an operator. The zero value means
-// that there is neither. Balancer.mu guards it.
+// that there is neither. originTable.mu guards it.
 type reportedOriginState struct {
 	node                             string // name of the agent; empty if there is none
 	draining, unreachable, unhealthy bool

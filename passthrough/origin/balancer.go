@@ -10,9 +10,10 @@
 // An agent on the origin's host can report its state and load (agent_state.go), for both configured and discovered
 // origins (discover.go).
 //
-// Locking: Balancer.mu guards the pools and the state of all origins. It is never held during I/O, logging or sending
-// metrics. Discover and Configure are serialized by configMu, which is acquired first. Tracker.mu is never
-// held together with another lock.
+// What is configured is in package catalog, and requests are sent by package httpclient.
+//
+// Locking: originTable.mu guards the pools and the state of all origins. It is never held during I/O, logging or
+// sending metrics. Lock order: Balancer.configMu, originTable.mu, and then the lock of the catalog or a retry budget.
 package origin
 
 import (
@@ -21,7 +22,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"slices"
 	"sync"
@@ -45,32 +45,27 @@ const (
 )
 
 // A Balancer distributes RTSP sessions and HTTP requests over origins. It implements [proxy.Upstream] and [proxy.Part].
+//
+// It is the front of the types in this package, none of which refers back to it.
 type Balancer struct {
-	opts      Options
-	catalog   *catalog.Catalog
-	groupHint rate.Sometimes // rate-limits the log hint about -udpxy
+	// Dial opens the connections to origins. Tests replace it to inject faults.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+
+	opts      *Options
 	log       *zap.Logger
-	metrics   *metrics
+	groupHint rate.Sometimes // rate-limits the log hint about -udpxy
 	states    *stream.StateTracker
+	changed   chan struct{} // signals that origins were added or removed; capacity 1
 
-	// Tests replace Dial and lookup to inject faults.
-	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
-	lookup func(ctx context.Context, host string) ([]netip.Addr, error)
+	catalog  *catalog.Catalog
+	table    *originTable
+	recorder *healthRecorder
+	dialer   *dialer
+	monitor  *monitor
+	router   *httpRouter
 
-	logins    *login.Backoff
-	downloads *download.Tracker
-	streams   *consistency.Tracker
-
-	discoveryState
-	changed chan struct{} // signals that origins were added or removed; capacity 1
-
-	mu                sync.Mutex
-	table             originTable
-	retired           []*origin // removed from the configuration or from DNS, but still serving sessions
-	discoveryDeadline time.Time // end of the startup grace period; see ExpectDiscovery
-	probing           bool      // probes are running, so a down origin can recover
-
-	pendingDrains map[string]bool // of RestoreDrains: addresses of hostnames that are not resolved yet
+	configMu  sync.Mutex // serializes Discover and Configure
+	discovery *discovery
 }
 
 var (
@@ -89,24 +84,43 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 		panic(fmt.Sprintf("BUG: origin.NewBalancer with options that were not validated: %v", err))
 	}
 	o.Optional = o.Optional || !groups.IsEmpty()
-	c := catalog.New(groups)
-	c.SetConfigured(sources)
-	b := &Balancer{opts: o, catalog: c, groupHint: rate.Sometimes{Interval: time.Minute},
-		log: log.Named("passthrough"), table: newOriginTable(c, origins, sources),
-		discoveryState: discoveryState{discovered: map[string]*catalog.Entry{}, invalid: map[string]bool{}},
-		changed:        make(chan struct{}, 1)}
-	b.Dial = (&net.Dialer{KeepAlive: keepAlive, ControlContext: checkListedDial}).DialContext
-	b.lookup = lookup
-	b.states = stream.NewStateTracker(log.Named("source"), b.redactSourceError)
-	reg.MustRegister(b.states)
-	for _, s := range b.table.configs {
-		b.replace(s, b.unresolved(s))
+	b := &Balancer{
+		Dial: (&net.Dialer{KeepAlive: keepAlive, ControlContext: checkListedDial}).DialContext,
+		opts: &o, log: log.Named("passthrough"), groupHint: rate.Sometimes{Interval: time.Minute},
+		changed: make(chan struct{}, 1), catalog: catalog.New(groups),
 	}
-	b.logins = login.NewBackoff()
-	b.downloads = download.NewTracker(b.log)
-	b.metrics = newMetrics(reg, b)
-	b.streams = consistency.NewTracker(consistency.Config{ByHost: b.KeepsHost(), Metrics: reg, Log: b.log})
+	b.catalog.SetConfigured(sources)
+	b.table = newOriginTable(b.opts, b.catalog, origins, sources)
+	b.states = stream.NewStateTracker(log.Named("source"), b.table.redactSourceError)
+	reg.MustRegister(b.states)
+	b.wire(reg)
+	for _, s := range b.table.configs {
+		b.table.setOrigins(s, b.dialer.unresolved(s))
+	}
 	return b
+}
+
+// wire creates the parts that work on the table.
+func (b *Balancer) wire(reg prometheus.Registerer) {
+	opts, table, log := b.opts, b.table, b.log
+	logins, downloads := login.NewBackoff(), download.NewTracker(log)
+	metrics := newMetrics(reg, table, b.states, downloads)
+	b.recorder = &healthRecorder{opts: opts, table: table, metrics: metrics, states: b.states, log: log}
+	b.dialer = &dialer{
+		opts: opts, table: table, recorder: b.recorder, logins: logins, log: log,
+		dial: func(ctx context.Context, network, addr string) (net.Conn, error) { return b.Dial(ctx, network, addr) },
+	}
+	b.monitor = &monitor{
+		opts: opts, table: table, recorder: b.recorder, dialer: b.dialer, logins: logins, log: log, lookup: lookup,
+		running: map[*catalog.Entry]*goroutineHandle{},
+	}
+	b.router = &httpRouter{
+		opts: opts, table: table, recorder: b.recorder, logins: logins, downloads: downloads, metrics: metrics,
+		streams: consistency.NewTracker(consistency.Config{ByHost: b.KeepsHost(), Metrics: reg, Log: log}), log: log,
+	}
+	b.discovery = &discovery{
+		table: table, dialer: b.dialer, log: log, discovered: map[string]*catalog.Entry{}, invalid: map[string]bool{},
+	}
 }
 
 // dialRefusal returns the error for a viewer when no origin could be dialed. errs holds the dial errors.
@@ -140,39 +154,26 @@ func (b *Balancer) Run(ctx context.Context) error {
 		b.log.Warn("no origin is configured or discovered yet; set -origin or -source",
 			zap.Int("viewers_are_answered", code))
 	}
-	b.setProbing(b.opts.Check > 0)
-	running := configMonitors{}
-	start := func(s *catalog.Entry) *goroutineHandle {
-		ctx, stop := context.WithCancel(ctx)
-		w := &goroutineHandle{stop, make(chan struct{})}
-		go func() {
-			defer close(w.done)
-			b.monitor(ctx, s)
-		}()
-		return w
-	}
+	b.table.setProbing(b.opts.Check > 0)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	b.syncMonitors(start, running)
+	b.monitor.syncMonitors(ctx)
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
 		case <-b.changed:
-			b.syncMonitors(start, running)
+			b.monitor.syncMonitors(ctx)
 		case now := <-tick.C:
-			b.handOver(now) // without a cluster, Discover is never called to do this
-			b.mu.Lock()
-			b.handOverRetired(now)
+			b.table.handOver(now) // without a cluster, Discover is never called to do this
+			b.table.mu.Lock()
+			b.table.handOverRetired(now)
 			b.table.dropIdleListed(now)
-			b.mu.Unlock()
+			b.table.mu.Unlock()
 		}
 	}
-	for _, w := range running {
-		w.stop()
-		<-w.done
-	}
-	b.setProbing(false)
-	for _, o := range b.all() {
+	b.monitor.stopExcept(nil)
+	b.table.setProbing(false)
+	for _, o := range b.table.all() {
 		o.closeIdle()
 	}
 	return nil
@@ -180,15 +181,15 @@ func (b *Balancer) Run(ctx context.Context) error {
 
 // Ping implements [proxy.LivenessChecker].
 func (b *Balancer) Ping() {
-	b.streams.Ping()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.router.streams.Ping()
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
 }
 
-func (b *Balancer) setProbing(on bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.probing = on
+func (t *originTable) setProbing(on bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.probing = on
 }
 
 func (o *origin) closeIdle() {
@@ -198,8 +199,8 @@ func (o *origin) closeIdle() {
 }
 
 // all returns the current origins in configuration order, with sources last.
-func (b *Balancer) all() []*origin {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.table.all()
+func (t *originTable) all() []*origin {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.allLocked()
 }

@@ -107,7 +107,7 @@ func TestRefusedDialMovesOn(t *testing.T) {
 func TestRecoveredOriginIsLastResort(t *testing.T) {
 	first, second := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
 	b := balancer(t, roundRobinFlag, "-origin", "rtsp://"+first, "-origin", "rtsp://"+second)
-	b.setProbing(true)
+	b.table.setProbing(true)
 	at := map[string]string{} // redirects each configured address to a live listener
 	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, network, cmp.Or(at[addr], addr))
@@ -176,7 +176,7 @@ func TestTargetURL(t *testing.T) {
 	f := func(base, path, want string) {
 		t.Helper()
 		b := balancer(t, "-origin", base)
-		l := b.newLink(nil, nil, b.all()[0], path)
+		l := b.dialer.newLink(nil, nil, b.table.all()[0], path)
 		if got := l.URL.String(); got != want {
 			t.Errorf("%s requested %s: %s, want %s", base, path, got, want)
 		}
@@ -199,7 +199,7 @@ func TestTLS(t *testing.T) {
 	f := func(base, want string) {
 		t.Helper()
 		b := balancer(t, "-origin", base)
-		cfg := b.newLink(nil, nil, b.all()[0], "/").TLS
+		cfg := b.dialer.newLink(nil, nil, b.table.all()[0], "/").TLS
 		if cfg == nil || cfg.ServerName != want || cfg.MinVersion != tls.VersionTLS12 || cfg.InsecureSkipVerify {
 			t.Errorf("%s: TLS = %+v, want server %q, at least 1.2", base, cfg, want)
 		}

@@ -24,7 +24,7 @@ func missAmong(b *testing.B, n int, path string) {
 		args = append(args, fmt.Sprintf("-origin=http://10.0.%d.%d", i/250, i%250+1))
 	}
 	bal := balancer(b, args...)
-	for _, o := range bal.all() {
+	for _, o := range bal.table.all() {
 		o.http = instantTransport{o.http}
 	}
 	req, err := http.NewRequestWithContext(b.Context(), http.MethodGet, path, nil)

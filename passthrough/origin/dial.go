@@ -10,8 +10,11 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/login"
 	"weir/proxy/moment"
 	"weir/proxy/tcp"
 )
@@ -27,29 +30,29 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 		return nil, err
 	}
 	q := selectionCriteria{path: w.Path, origin: w.Origin, avoid: w.Avoid, rtspOnly: !w.AnySource}
-	all, err := b.candidates(q)
+	all, err := b.table.candidates(q)
 	if err != nil {
 		b.hintAtGroups(w.Path, err)
 		return nil, err
 	}
 	if !w.AnySource {
-		if all, err = b.beginLogin(w.Path, all); err != nil {
+		if all, err = b.dialer.beginLogin(w.Path, all); err != nil {
 			return nil, err
 		}
 	}
-	link, errs := b.dialAny(ctx, all, w.Path)
+	link, errs := b.dialer.dialAny(ctx, all, w.Path)
 	if link == nil && len(errs) > 0 && ctx.Err() == nil && w.Origin == "" {
 		q.avoid = slices.Clone(q.avoid)
 		for _, o := range all {
 			q.avoid = append(q.avoid, o.name)
 		}
-		rest, err := b.candidates(q)
+		rest, err := b.table.candidates(q)
 		if err == nil && !w.AnySource {
-			rest, err = b.beginLogin(w.Path, rest)
+			rest, err = b.dialer.beginLogin(w.Path, rest)
 		}
 		if err == nil {
 			var more []error
-			link, more = b.dialAny(ctx, rest, w.Path)
+			link, more = b.dialer.dialAny(ctx, rest, w.Path)
 			errs = append(errs, more...)
 		}
 	}
@@ -62,6 +65,16 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	return link, nil
 }
 
+// A dialer connects to origins for viewers, and records the results.
+type dialer struct {
+	opts     *Options
+	table    *originTable
+	recorder *healthRecorder
+	logins   *login.Backoff
+	log      *zap.Logger
+	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
 // fallbackDelay is how long a dial may take before the next origin is dialed in parallel. It leaves time for one
 // retransmission of a lost SYN (RFC 6298 §2.1).
 const fallbackDelay = 1500 * time.Millisecond
@@ -69,7 +82,7 @@ const fallbackDelay = 1500 * time.Millisecond
 // A dialRace dials origins in order until one connects. It starts the next dial when the previous one fails or exceeds
 // fallbackDelay.
 type dialRace struct {
-	b         *Balancer
+	dialer    *dialer
 	ctx       context.Context
 	remaining []*origin // not dialed yet
 	pending   int       // dials in progress
@@ -86,9 +99,9 @@ type dialResult struct {
 
 // dialAny returns a link to the first origin that connects, or nil if none does. Dials that lose the race continue in
 // the background, so that their results update the origins' health.
-func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (link *proxy.Link, errs []error) {
+func (d *dialer) dialAny(ctx context.Context, all []*origin, path string) (link *proxy.Link, errs []error) {
 	dials, cancel := withDeadlineOnly(ctx)
-	r := &dialRace{b: b, ctx: dials, remaining: all, done: make(chan dialResult, len(all))}
+	r := &dialRace{dialer: d, ctx: dials, remaining: all, done: make(chan dialResult, len(all))}
 	defer func() {
 		if r.pending == 0 {
 			cancel()
@@ -111,7 +124,7 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 			r.pending--
 			if f.err == nil {
 				conn, _ := f.c.(*net.TCPConn)
-				return b.newLink(conn, f.release, f.o, path), nil
+				return d.newLink(conn, f.release, f.o, path), nil
 			}
 			f.release()
 			errs = append(errs, f.err)
@@ -131,7 +144,7 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 }
 
 // start dials the next origin in the background, and returns false if none is left. first is true for the first origin
-// of the race, on which Balancer.candidates has already reserved a session.
+// of the race, on which originTable.candidates has already reserved a session.
 func (r *dialRace) start(first bool) bool {
 	for len(r.remaining) > 0 {
 		o := r.remaining[0]
@@ -141,12 +154,13 @@ func (r *dialRace) start(first bool) bool {
 		if !ok {
 			continue // it has reached its session limit in the meantime
 		}
-		if r.pending++; !o.IsDialed() {
+		r.pending++
+		if !o.IsDialed() {
 			r.done <- dialResult{o: o, release: release}
 			return true
 		}
 		go func() {
-			c, err := r.b.connect(r.ctx, o)
+			c, err := r.dialer.connect(r.ctx, o)
 			r.done <- dialResult{o, release, c, err}
 		}()
 		return true
@@ -159,7 +173,8 @@ func (r *dialRace) cleanUp(cancel context.CancelFunc) {
 	defer cancel()
 	for range r.pending {
 		f := <-r.done
-		if f.release(); f.c != nil {
+		f.release()
+		if f.c != nil {
 			f.c.Close()
 		}
 	}
@@ -180,7 +195,6 @@ func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc)
 type originConn struct {
 	*net.TCPConn // nil for sources that are not dialed
 	reader       io.Reader
-	b            *Balancer
 	o            *origin
 	release      func()
 	lastMedia    moment.Time // set by the user of the link
@@ -192,24 +206,24 @@ func (c *originConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 // Close implements [net.Conn].
 func (c *originConn) Close() error {
 	c.release()
-	c.b.linkClosed(c.o, c)
+	c.o.linkClosed(c)
 	if c.TCPConn == nil {
 		return nil
 	}
 	return c.TCPConn.Close()
 }
 
-func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path string) *proxy.Link {
-	c := &originConn{TCPConn: conn, b: b, o: o, release: release}
-	fail := func(err error) { b.recordFailure(o, err) }
+func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, path string) *proxy.Link {
+	c := &originConn{TCPConn: conn, o: o, release: release}
+	fail := func(err error) { d.recorder.recordFailure(o, err) }
 	if conn != nil {
 		c.reader = tcp.Of(conn)
 	} else if !o.IsDialed() { // the source pushes datagrams to the edge, so its sessions stand in for dials
-		fail = func(err error) { b.recordDial(o, err, true) }
+		fail = func(err error) { d.recorder.recordDial(o, err, true) }
 	}
 	return &proxy.Link{
 		Conn:   c,
-		Leave:  b.linkOpened(o, c, path),
+		Leave:  o.linkOpened(c, path),
 		URL:    o.targetOf(path),
 		Header: o.Header,
 		TLS:    o.TLSConfig(),
@@ -219,7 +233,7 @@ func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path st
 		Transport:  o.Transport,
 		LastMedia:  &c.lastMedia,
 		ListServer: o.ListServer,
-		Logins:     b.logins,
+		Logins:     d.logins,
 	}
 }
 
@@ -234,18 +248,18 @@ func (e *dialError) Unwrap() error { return e.err }
 
 // connect dials an origin for a viewer and records the result. Its errors are of type *dialError and contain no
 // credentials.
-func (b *Balancer) connect(ctx context.Context, o *origin) (net.Conn, error) {
-	dctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
+func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
+	dctx, cancel := context.WithTimeout(ctx, d.opts.Timeout)
 	defer cancel()
 	if o.ListServer.IsValid() {
 		dctx = context.WithValue(dctx, listServerKey{}, o.ListServer)
 	}
-	c, err := b.Dial(dctx, "tcp", o.addr)
+	c, err := d.dial(dctx, "tcp", o.addr)
 	if err != nil {
 		err = &dialError{o.name, err}
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) { // a dial canceled by the viewer is not the origin's fault
-		b.recordDial(o, err, err == nil || ctx.Err() == nil && !health.IsLocalError(err))
+		d.recorder.recordDial(o, err, err == nil || ctx.Err() == nil && !health.IsLocalError(err))
 	}
 	return c, err
 }
@@ -261,15 +275,15 @@ func handshake(ctx context.Context, c net.Conn, cfg *tls.Config) (net.Conn, erro
 }
 
 // dialHTTP opens a connection for the origin's HTTP transport.
-func (b *Balancer) dialHTTP(ctx context.Context, o *origin) (net.Conn, error) {
-	c, err := b.connect(ctx, o)
+func (d *dialer) dialHTTP(ctx context.Context, o *origin) (net.Conn, error) {
+	c, err := d.connect(ctx, o)
 	if err != nil {
 		return nil, err
 	}
 	if !o.IsTLS() {
 		return tcp.Of(c), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, d.opts.Timeout)
 	defer cancel()
 	return handshake(ctx, c, o.TLSConfig())
 }

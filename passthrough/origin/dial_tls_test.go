@@ -36,8 +36,8 @@ func TestTrust(t *testing.T) {
 		b := balancer(t, "-origin", o.URL()+"#"+option)
 		l := dial(t, b, proxy.DialRequest{Path: "/live/clock"})
 		c := tls.Client(l.Conn, l.TLS)
-		probe := b.all()[0].checker.Do(t.Context(), health.Target{
-			URL: b.all()[0].ProbeURL(), Addr: b.all()[0].addr, TLS: b.all()[0].TLSConfig(),
+		probe := b.table.all()[0].checker.Do(t.Context(), health.Target{
+			URL: b.table.all()[0].ProbeURL(), Addr: b.table.all()[0].addr, TLS: b.table.all()[0].TLSConfig(),
 		})
 		err := c.HandshakeContext(t.Context())
 		if (err == nil) != (probe == nil) {

@@ -5,7 +5,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,9 +14,12 @@ import (
 	"weir/proxy"
 )
 
-// discoveryState holds the origins that were passed to Discover.
-type discoveryState struct {
-	configMu   sync.Mutex                // serializes Discover and Configure; acquired before Balancer.mu
+// A discovery adds the origins that agents report to the table, and removes them. Balancer.configMu guards it.
+type discovery struct {
+	table  *originTable
+	dialer *dialer
+	log    *zap.Logger
+
 	discovered map[string]*catalog.Entry // keyed by URL
 	invalid    map[string]bool           // invalid URLs that have already been logged
 }
@@ -31,6 +33,21 @@ func (b *Balancer) Discover(found []report.DiscoveredOrigin) {
 	now := time.Now()
 	b.configMu.Lock()
 	defer b.configMu.Unlock()
+	b.discovery.apply(found, now)
+	b.table.handOver(now)
+	b.signalChange()
+}
+
+// signalChange makes Run start and stop monitors for the entries that were added or removed.
+func (b *Balancer) signalChange() {
+	select {
+	case b.changed <- struct{}{}:
+	default: // already signaled
+	}
+}
+
+// apply brings the table in line with the reports of all agents.
+func (d *discovery) apply(found []report.DiscoveredOrigin, now time.Time) {
 	kept := map[*catalog.Entry]bool{}
 	reported := map[*originState]bool{}
 	seen := map[string]bool{}
@@ -41,29 +58,24 @@ func (b *Balancer) Discover(found []report.DiscoveredOrigin) {
 			continue
 		}
 		seen[f.URL] = true
-		if o := b.findConfigured(f); o != nil {
+		if o := d.table.findConfigured(f); o != nil {
 			if !f.Gone {
-				b.updateAgentState(o, f, now)
+				d.updateAgentState(o, f, now)
 				reported[o.originState] = true
 			}
 			continue
 		}
-		s := b.upsertDiscovered(f)
+		s := d.upsertDiscovered(f)
 		if s == nil {
 			continue
 		}
 		kept[s] = true
-		for _, o := range b.originsOf(s) {
-			b.updateAgentState(o, f, now)
+		for _, o := range d.table.originsOf(s) {
+			d.updateAgentState(o, f, now)
 			reported[o.originState] = true
 		}
 	}
-	b.pruneDiscovered(kept, reported)
-	b.handOver(now)
-	select {
-	case b.changed <- struct{}{}:
-	default: // already signaled
-	}
+	d.pruneDiscovered(kept, reported)
 }
 
 // agentRank orders reports of the same origin: live agents first, then unreachable ones, then those that have left.
@@ -78,8 +90,8 @@ func agentRank(f report.DiscoveredOrigin) int {
 }
 
 // updateAgentState applies an agent's report to o. An origin that returns to rotation begins a slow start.
-func (b *Balancer) updateAgentState(o *origin, f report.DiscoveredOrigin, now time.Time) {
-	b.mu.Lock()
+func (d *discovery) updateAgentState(o *origin, f report.DiscoveredOrigin, now time.Time) {
+	d.table.mu.Lock()
 	was := o.agent.rejectsSessions()
 	before := o.agent.label()
 	o.agent.update(f, now)
@@ -87,25 +99,25 @@ func (b *Balancer) updateAgentState(o *origin, f report.DiscoveredOrigin, now ti
 		o.health.Recovered = now
 	}
 	after := o.agent.label()
-	b.mu.Unlock()
+	d.table.mu.Unlock()
 	if before != after && (before != "" || after != "ready") {
-		b.log.Info("agent reports origin as "+after, zap.String("origin", o.name), zap.String("agent", f.Node))
+		d.log.Info("agent reports origin as "+after, zap.String("origin", o.name), zap.String("agent", f.Node))
 	}
 }
 
 // findConfigured returns the configured origin that has the address of f, or nil.
-func (b *Balancer) findConfigured(f report.DiscoveredOrigin) *origin {
+func (t *originTable) findConfigured(f report.DiscoveredOrigin) *origin {
 	u, err := url.Parse(f.URL)
 	if err != nil {
 		return nil
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, s := range b.table.configs {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.configs {
 		if s.Discovered || s.URL.Scheme != u.Scheme {
 			continue
 		}
-		for _, o := range b.table.origins[s] {
+		for _, o := range t.origins[s] {
 			if o.addr == u.Host || strings.EqualFold(s.HostPort(), u.Host) {
 				return o
 			}
@@ -117,36 +129,36 @@ func (b *Balancer) findConfigured(f report.DiscoveredOrigin) *origin {
 // upsertDiscovered returns the configuration entry for the discovered origin f, or nil if f is invalid. It creates an
 // entry if f is new, and replaces the entry if f's weight or paths have changed. The origin's health and load carry
 // over to the replacement.
-func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *catalog.Entry {
+func (d *discovery) upsertDiscovered(f report.DiscoveredOrigin) *catalog.Entry {
 	s, err := catalog.ParseDiscovered(f)
 	if err != nil {
-		if !b.invalid[f.URL] && len(b.invalid) < maxInvalidURLs {
-			b.invalid[f.URL] = true
-			b.log.Warn("ignoring invalid discovered origin", zap.String("agent", f.Node), zap.Error(err))
+		if !d.invalid[f.URL] && len(d.invalid) < maxInvalidURLs {
+			d.invalid[f.URL] = true
+			d.log.Warn("ignoring invalid discovered origin", zap.String("agent", f.Node), zap.Error(err))
 		}
 		return nil
 	}
-	old := b.discovered[f.URL]
+	old := d.discovered[f.URL]
 	if old != nil && old.Weight == s.Weight && slices.Equal(old.Paths, s.Paths) {
 		return old
 	}
-	st := b.newState(s)
+	st := d.table.newState(s)
 	if old != nil {
-		st = b.originsOf(old)[0].originState
-		b.remove(old)
+		st = d.table.originsOf(old)[0].originState
+		d.table.removeEntry(old)
 	} else {
-		b.log.Info("origin discovered", zap.String("origin", s.Name), zap.String("agent", f.Node),
+		d.log.Info("origin discovered", zap.String("origin", s.Name), zap.String("agent", f.Node),
 			zap.Strings("paths", s.Paths))
 	}
-	b.discovered[f.URL] = s
+	d.discovered[f.URL] = s
 	addr, _ := s.LiteralAddr()
-	o := b.newOrigin(s, st, addr, false)
-	b.mu.Lock()
-	defer b.mu.Unlock() // add the entry and its origin atomically: monitor reads the origins only once
-	b.table.configs = append(b.table.configs, s)
-	b.table.origins[s] = nil
-	b.table.add(s)
-	b.table.replace(s, []*origin{o})
+	o := d.dialer.newOrigin(s, st, addr, false)
+	d.table.mu.Lock()
+	defer d.table.mu.Unlock() // add the entry and its origin atomically: monitor reads the origins only once
+	d.table.configs = append(d.table.configs, s)
+	d.table.origins[s] = nil
+	d.table.add(s)
+	d.table.replace(s, []*origin{o})
 	return s
 }
 
@@ -155,57 +167,31 @@ const maxInvalidURLs = 1000
 
 // pruneDiscovered removes the discovered origins whose configuration entries are not in the set kept. For each origin
 // that is not in the set reported, it also forgets what the origin's agent last reported.
-func (b *Balancer) pruneDiscovered(kept map[*catalog.Entry]bool, reported map[*originState]bool) {
-	for where, s := range b.discovered {
+func (d *discovery) pruneDiscovered(kept map[*catalog.Entry]bool, reported map[*originState]bool) {
+	for where, s := range d.discovered {
 		if !kept[s] {
-			delete(b.discovered, where)
-			b.log.Info("discovered origin is gone", zap.String("origin", s.Name))
-			b.remove(s)
+			delete(d.discovered, where)
+			d.log.Info("discovered origin is gone", zap.String("origin", s.Name))
+			d.table.removeEntry(s)
 		}
 	}
-	for _, o := range b.all() {
-		b.mu.Lock()
+	for _, o := range d.table.all() {
+		d.table.mu.Lock()
 		if !reported[o.originState] {
 			o.agent = reportedOriginState{adminDrain: o.agent.adminDrain}
 		}
-		b.mu.Unlock()
+		d.table.mu.Unlock()
 	}
 }
 
-// remove deletes an entry from its pools and closes its idle connections.
-func (b *Balancer) remove(s *catalog.Entry) {
-	gone := b.originsOf(s)
-	b.mu.Lock()
-	b.table.remove(s)
-	b.mu.Unlock()
+// removeEntry deletes an entry from its pools and closes its idle connections.
+func (t *originTable) removeEntry(s *catalog.Entry) {
+	gone := t.originsOf(s)
+	t.mu.Lock()
+	t.remove(s)
+	t.mu.Unlock()
 	for _, o := range gone {
 		o.closeIdle()
-	}
-}
-
-// A configMonitors holds the monitor goroutine of each configuration entry while Run is active.
-type configMonitors map[*catalog.Entry]*goroutineHandle
-
-// syncMonitors starts monitors for new entries and stops those of removed ones.
-func (b *Balancer) syncMonitors(start func(*catalog.Entry) *goroutineHandle, running configMonitors) {
-	b.mu.Lock()
-	configs := slices.Clone(b.table.configs)
-	b.mu.Unlock()
-	current := make(map[*catalog.Entry]bool, len(configs))
-	for _, s := range configs {
-		current[s] = true
-	}
-	for s, w := range running {
-		if !current[s] {
-			w.stop()
-			<-w.done
-			delete(running, s)
-		}
-	}
-	for _, s := range configs {
-		if running[s] == nil && !s.IsListed() {
-			running[s] = start(s)
-		}
 	}
 }
 
@@ -216,25 +202,25 @@ const discoveryGrace = 15 * time.Second
 // retryable error instead of a 404 while no origin is known. For the first 15 seconds they also get it for a path that
 // no known origin serves, because an edge that has just started has not received all gossip.
 func (b *Balancer) ExpectDiscovery() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.discoveryDeadline = time.Now().Add(discoveryGrace)
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	b.table.discoveryDeadline = time.Now().Add(discoveryGrace)
 }
 
 // IsAwaitingDiscovery reports whether the edge cannot serve viewers until the first origin is discovered.
 func (b *Balancer) IsAwaitingDiscovery() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return !b.discoveryDeadline.IsZero() && b.table.isEmpty() && !b.opts.Optional
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	return !b.table.discoveryDeadline.IsZero() && b.table.isEmpty() && !b.opts.Optional
 }
 
 var errNoRoute = errors.New("no -origin or -source matches this path and protocol")
 
-// noOriginError returns the error for a path that matches no pool. b.mu must be held.
-func (b *Balancer) noOriginError(path string, now time.Time) error {
-	if now.Before(b.discoveryDeadline) || !b.discoveryDeadline.IsZero() && b.table.isEmpty() {
+// noOriginError returns the error for a path that matches no pool. t.mu must be held.
+func (t *originTable) noOriginError(path string, now time.Time) error {
+	if now.Before(t.discoveryDeadline) || !t.discoveryDeadline.IsZero() && t.isEmpty() {
 		r := &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
-		if b.table.pool(true, path) != nil {
+		if t.pool(true, path) != nil {
 			r.Err = proxy.ErrOnlyHTTPOrigin
 		}
 		return r

@@ -101,7 +101,7 @@ func TestDrainOfOnlyHTTPOrigin(t *testing.T) {
 		b.Discover(append(others, report.DiscoveredOrigin{
 			Node: "a", URL: "http://192.0.2.1:80", Weight: 1, Draining: true,
 		}))
-		all, err := b.candidates(selectionCriteria{http: true, path: "/live/index.m3u8"})
+		all, err := b.table.candidates(selectionCriteria{http: true, path: "/live/index.m3u8"})
 		if err != nil || all[0].name != want {
 			t.Errorf("%v, %v, want %s first", all, err, want)
 		}
@@ -129,7 +129,7 @@ func TestDrainIsHonored(t *testing.T) {
 			}
 		}
 		b.Discover([]report.DiscoveredOrigin{rtspAt(a), rtspAt(z)})
-		if h := b.all()[0].health; h.Recovered.IsZero() {
+		if h := b.table.all()[0].health; h.Recovered.IsZero() {
 			t.Error("an origin that is back in rotation gets all of its share at once")
 		}
 	}
@@ -340,7 +340,7 @@ func BenchmarkCandidates(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for range b.N {
-				if _, err := bal.candidates(selectionCriteria{path: "/cam", dryRun: true}); err != nil {
+				if _, err := bal.table.candidates(selectionCriteria{path: "/cam", dryRun: true}); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -403,14 +403,14 @@ func TestOthers(t *testing.T) {
 	f(two, a, true)
 	f(two, "edge b", true)
 	for range health.MaxFailures {
-		two.recordFailure(two.all()[1], errors.New("reset"))
+		two.recorder.recordFailure(two.table.all()[1], errors.New("reset"))
 	}
 	if s := status(two)[1].State; s != health.Ejected {
 		t.Errorf("the other one is %s", s)
 	}
 	f(two, a, true) // an ejected origin is better than a stalled one
-	two.setProbing(true)
-	two.recordDial(two.all()[1], errors.New("no route"), true)
+	two.table.setProbing(true)
+	two.recorder.recordDial(two.table.all()[1], errors.New("no route"), true)
 	f(two, a, false)
 	f(balancer(t, "-origin.failover=vod", "-origin=rtsp://"+a, "-origin=rtsp://"+z), a, false)
 }
@@ -426,10 +426,10 @@ func TestGone(t *testing.T) {
 		}
 	}
 	f("well", false)
-	b.setProbing(true)
-	b.recordDial(b.all()[0], errors.New("no route"), true)
+	b.table.setProbing(true)
+	b.recorder.recordDial(b.table.all()[0], errors.New("no route"), true)
 	f("down", true)
-	b.recordDial(b.all()[0], nil, true)
+	b.recorder.recordDial(b.table.all()[0], nil, true)
 	f("back", false)
 	silent := rtspAt(a)
 	silent.Silent = true
@@ -462,19 +462,19 @@ func TestHandover(t *testing.T) {
 	draining.Draining = true
 	b.Discover([]report.DiscoveredOrigin{draining})
 	now := time.Now()
-	b.handOver(now.Add(time.Minute))
+	b.table.handOver(now.Add(time.Minute))
 	if n := told(); n != 0 {
 		t.Errorf("%d were signaled to leave, and there is nowhere to go", n)
 	}
 	b.Discover([]report.DiscoveredOrigin{rtspAt(a), rtspAt(z)})
-	b.handOver(now.Add(time.Minute))
+	b.table.handOver(now.Add(time.Minute))
 	b.Discover([]report.DiscoveredOrigin{draining, rtspAt(z)})
-	b.handOver(now)
-	b.handOver(now.Add(5 * time.Second))
+	b.table.handOver(now)
+	b.table.handOver(now.Add(5 * time.Second))
 	if n := told(); n < 5 || n > 35 {
 		t.Errorf("%d of 39 were signaled to leave in half of the time", n)
 	}
-	b.handOver(now.Add(11 * time.Second))
+	b.table.handOver(now.Add(11 * time.Second))
 	if n := told(); n != 39 {
 		t.Errorf("%d were signaled to leave, want 39", n)
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// drainHandoverSchedule schedules the move of one link away from a draining origin. Balancer.mu guards it.
+// drainHandoverSchedule schedules the move of one link away from a draining origin. originTable.mu guards it.
 type drainHandoverSchedule struct {
 	path   string
 	opened time.Time
@@ -16,10 +16,10 @@ type drainHandoverSchedule struct {
 
 // linkOpened registers a new RTSP connection to o. It returns a channel that signals when the connection's sessions
 // should move to another origin.
-func (b *Balancer) linkOpened(o *origin, c *originConn, path string) <-chan struct{} {
+func (o *origin) linkOpened(c *originConn, path string) <-chan struct{} {
 	l := &drainHandoverSchedule{path: path, opened: time.Now(), leave: make(chan struct{})}
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	if o.links == nil {
 		o.links = map[*originConn]*drainHandoverSchedule{}
 	}
@@ -28,28 +28,28 @@ func (b *Balancer) linkOpened(o *origin, c *originConn, path string) <-chan stru
 }
 
 // linkClosed removes the closed RTSP connection c from the open connections of o.
-func (b *Balancer) linkClosed(o *origin, c *originConn) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (o *origin) linkClosed(c *originConn) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	delete(o.links, c)
 }
 
 // handOver signals each RTSP connection that is better off at another origin to move there; see shouldMove. The
 // signals are spread randomly over -origin.handover. It runs about once a second.
-func (b *Balancer) handOver(now time.Time) {
-	if b.opts.Handover <= 0 || !b.opts.Failover.Has("live") {
+func (t *originTable) handOver(now time.Time) {
+	if t.opts.Handover <= 0 || !t.opts.Failover.Has("live") {
 		return
 	}
-	all := b.all()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	all := t.all()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, o := range all {
 		for c, l := range o.links {
 			switch {
-			case !b.shouldMove(o, l):
+			case !t.shouldMove(o, l):
 				l.due = time.Time{}
 			case l.due.IsZero():
-				l.due = b.randomHandoverTime(now)
+				l.due = t.randomHandoverTime(now)
 			case !now.Before(l.due):
 				close(l.leave)
 				delete(o.links, c)
@@ -60,28 +60,28 @@ func (b *Balancer) handOver(now time.Time) {
 
 // shouldMove reports whether a link to o has a better origin, because o is draining or is a backup. A link returns from
 // a backup only to an origin that has recovered since the link was opened. Otherwise it would keep trying one that
-// passes its health checks but lacks the stream. b.mu must be held.
-func (b *Balancer) shouldMove(o *origin, l *drainHandoverSchedule) bool {
+// passes its health checks but lacks the stream. t.mu must be held.
+func (t *originTable) shouldMove(o *origin, l *drainHandoverSchedule) bool {
 	var isBetter func(*origin) bool
 	switch {
 	case o.agent.isDraining():
 		isBetter = (*origin).isUsable
 	case o.isLeaving:
-		isBetter = b.isVerified
+		isBetter = t.isVerified
 	case o.IsBackup():
 		isBetter = func(to *origin) bool {
 			hasRecovered := to.since.After(l.opened) || to.health.Recovered.After(l.opened)
-			return hasRecovered && !to.IsBackup() && b.isVerified(to)
+			return hasRecovered && !to.IsBackup() && t.isVerified(to)
 		}
 	default:
 		return false
 	}
-	return b.hasAlternative(l.path, []string{o.name}, isBetter)
+	return t.hasAlternative(l.path, []string{o.name}, isBetter)
 }
 
 // randomHandoverTime returns a random time within -origin.handover after now.
-func (b *Balancer) randomHandoverTime(now time.Time) time.Time {
-	return now.Add(rand.N(b.opts.Handover))
+func (t *originTable) randomHandoverTime(now time.Time) time.Time {
+	return now.Add(rand.N(t.opts.Handover))
 }
 
 // Others reports whether a live stream could fail over: whether a reachable origin, other than those named in excluded,
@@ -95,16 +95,16 @@ func (b *Balancer) Others(path string, excluded ...string) bool {
 	if _, ok := b.catalog.Group(path); ok {
 		return false // a multicast group has no alternative source
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.hasAlternative(path, excluded, (*origin).isReachable)
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	return b.table.hasAlternative(path, excluded, (*origin).isReachable)
 }
 
 // HasOrigins reports whether there is a configured or discovered origin. A -source, which serves only one path, does
 // not count.
 func (b *Balancer) HasOrigins() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
 	for _, s := range b.table.configs {
 		if s.Source == "" {
 			return true
@@ -116,16 +116,16 @@ func (b *Balancer) HasOrigins() bool {
 // Gone reports whether dials, probes or its agent indicate that the named origin is dead. A stall on such an origin is
 // unlikely to be a mere pause.
 func (b *Balancer) Gone(origin string) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
 	o := b.table.lookup(origin)
 	return o != nil && (o.health.Down || o.agent.unhealthy || o.agent.unreachable)
 }
 
 // hasAlternative reports whether a live path has an origin that is not excluded, is not full and satisfies the
-// predicate. b.mu must be held.
-func (b *Balancer) hasAlternative(path string, excluded []string, accept func(*origin) bool) bool {
-	p := b.table.pool(false, path)
+// predicate. t.mu must be held.
+func (t *originTable) hasAlternative(path string, excluded []string, accept func(*origin) bool) bool {
+	p := t.pool(false, path)
 	if p == nil {
 		return false
 	}

@@ -21,7 +21,7 @@ func firstChoices(t *testing.T, b *Balancer, n int) map[string]int {
 	t.Helper()
 	counts := map[string]int{}
 	for i := range n {
-		all, err := b.candidates(selectionCriteria{path: fmt.Sprint("/", i)})
+		all, err := b.table.candidates(selectionCriteria{path: fmt.Sprint("/", i)})
 		proxytest.Must(t, err)
 		counts[all[0].name]++
 	}
@@ -68,7 +68,7 @@ func TestHTTPFailsOverToBackup(t *testing.T) {
 
 func TestSessionsReturnFromBackup(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
-		backup := b.all()[1]
+		backup := b.table.all()[1]
 		f := func(isDead bool, want string) {
 			t.Helper()
 			n.kill("10.0.0.1:554", isDead)
@@ -126,7 +126,7 @@ func TestSessionsLeaveDrainingEdge(t *testing.T) {
 			respond(200, 200)
 			proxytest.Background(t, b.Run)
 			synctest.Wait()
-			l := fakeLink(b, b.all()[0])
+			l := fakeLink(b, b.table.all()[0])
 			respond(first, second)
 			time.Sleep(time.Minute)
 			// Even if all edges drain, they still get sessions.

@@ -9,72 +9,83 @@ import (
 	"go.uber.org/zap"
 
 	"weir/passthrough/health"
+	"weir/proxy/stream"
 )
+
+// A healthRecorder applies the results of dials, sessions and probes to the state of origins. It reports changes to the
+// log, the metrics and the stream states.
+type healthRecorder struct {
+	opts    *Options
+	table   *originTable
+	metrics *metrics
+	states  *stream.StateTracker
+	log     *zap.Logger
+}
 
 // recordDial records the result of a dial for a viewer. If decisive is false, a failure may not be the origin's fault,
 // and it only triggers a probe.
-func (b *Balancer) recordDial(o *origin, err error, decisive bool) {
-	b.metrics.dials.Inc()
-	b.updateState(o, err, func(now time.Time) {
+func (r *healthRecorder) recordDial(o *origin, err error, decisive bool) {
+	r.metrics.dials.Inc()
+	r.updateState(o, err, func(now time.Time) {
 		o.dials++
 		o.lastDial = now
 		switch {
 		case err == nil:
 			o.health.DialWorked(now)
 		case decisive:
-			o.health.DialFailed(now, b.probing && o.IsProbed())
+			o.health.DialFailed(now, r.table.probing && o.IsProbed())
 		}
 		if err != nil {
 			o.failures++
 		}
 	})
 	if err != nil {
-		b.metrics.dialFailures.Inc()
+		r.metrics.dialFailures.Inc()
 		o.requestProbe()
-		b.requestLookup(o.Entry)
+		r.table.requestLookup(o.Entry)
 	}
 }
 
 // recordFailure records that a session or request failed after connecting, for example by a reset, a stall or a 5xx
 // response. It ignores dial errors, which connect records, and cancellations by the viewer.
-func (b *Balancer) recordFailure(o *origin, err error) {
+func (r *healthRecorder) recordFailure(o *origin, err error) {
 	var dial *dialError
-	if err == nil || errors.As(err, &dial) || errors.Is(err, context.Canceled) || b.handleRejection(o, err) {
+	if err == nil || errors.As(err, &dial) || errors.Is(err, context.Canceled) || o.handleRejection(err) {
 		return
 	}
 	ejected := false
-	text := b.updateState(o, err, func(now time.Time) {
-		ejected = o.health.Failed(now, o.sessions-int(o.awaitingHeader.Load()), b.canEject(o, now))
+	text := r.updateState(o, err, func(now time.Time) {
+		ejected = o.health.Failed(now, o.sessions-int(o.awaitingHeader.Load()), r.table.canEject(o, now))
 		if ejected {
 			o.ejects++
 		}
 	})
-	b.log.Debug("origin failed", zap.String("origin", o.name), zap.String("error", text))
+	r.log.Debug("origin failed", zap.String("origin", o.name), zap.String("error", text))
 	if ejected {
-		b.metrics.ejections.Inc()
+		r.metrics.ejections.Inc()
 	}
 	o.requestProbe()
 }
 
 // recordSuccess records that the origin served a request.
-func (b *Balancer) recordSuccess(o *origin) {
-	b.updateState(o, nil, func(time.Time) { o.health.Succeeded() })
+func (r *healthRecorder) recordSuccess(o *origin) {
+	r.updateState(o, nil, func(time.Time) { o.health.Succeeded() })
 }
 
 // recordProbe records the result of a probe. dialed reports whether the probe was able to connect.
-func (b *Balancer) recordProbe(o *origin, err error, dialed bool, elapsed time.Duration) {
-	b.metrics.probes.Inc()
+func (r *healthRecorder) recordProbe(o *origin, err error, dialed bool, elapsed time.Duration) {
+	r.metrics.probes.Inc()
 	if err != nil {
-		b.metrics.probeFailures.Inc()
-		b.requestLookup(o.Entry)
+		r.metrics.probeFailures.Inc()
+		r.table.requestLookup(o.Entry)
 	}
-	b.updateState(o, err, func(now time.Time) {
+	r.updateState(o, err, func(now time.Time) {
 		o.probes++
 		o.probedAt, o.probeDuration = now, elapsed
 		if err != nil {
 			o.probeFails++
 		}
-		o.health.Probed(err == nil, dialed, now, b.opts.Rise, b.opts.Fall)
+		o.health.Probed(err == nil, dialed, now, r.opts.Rise, r.opts.Fall)
 		if err != nil && o.health.Down {
 			o.login.checkedAt, o.login.isPostponed = time.Time{}, false // recheck the credentials after an outage
 		}
@@ -82,8 +93,8 @@ func (b *Balancer) recordProbe(o *origin, err error, dialed bool, elapsed time.D
 }
 
 // recordEdgeProbe records what the last probe has found out about an -origin that is an edge of another tier.
-func (b *Balancer) recordEdgeProbe(o *origin, dialed bool) {
-	b.mu.Lock()
+func (r *healthRecorder) recordEdgeProbe(o *origin, dialed bool) {
+	r.table.mu.Lock()
 	was := o.isLeaving
 	// An edge that shuts down closes its listeners before its sessions, possibly before a probe has seen it drain.
 	o.isLeaving = o.checker.Edge == health.EdgeDraining || o.checker.Edge == health.EdgeReady && !dialed
@@ -91,26 +102,26 @@ func (b *Balancer) recordEdgeProbe(o *origin, dialed bool) {
 	if was && !is {
 		o.health.Recovered = time.Now()
 	}
-	b.mu.Unlock()
+	r.table.mu.Unlock()
 	if is {
-		b.requestLookup(o.Entry) // its replacement may have another address
+		r.table.requestLookup(o.Entry) // its replacement may have another address
 	}
 	if is && !was && dialed {
-		b.log.Info("origin is an edge that is not ready; preferring others", zap.String("origin", o.name))
+		r.log.Info("origin is an edge that is not ready; preferring others", zap.String("origin", o.name))
 	}
 }
 
 // maxErrorLen limits the error text kept per origin, in characters. Errors may quote the origin's response.
 const maxErrorLen = 1000
 
-// updateState calls change with b.mu held, and logs any resulting change of o's health state. It returns the text of
-// err with credentials removed.
-func (b *Balancer) updateState(o *origin, err error, change func(now time.Time)) (text string) {
+// updateState calls change with originTable.mu held, and logs any resulting change of o's health state. It returns the
+// text of err with credentials removed.
+func (r *healthRecorder) updateState(o *origin, err error, change func(now time.Time)) (text string) {
 	if err != nil {
 		text = fmt.Sprintf("%.*s", maxErrorLen, o.Redact(err.Error()))
 	}
 	now := time.Now()
-	b.mu.Lock()
+	r.table.mu.Lock()
 	o.health.EndEjection(now)
 	before := o.health.State()
 	change(now)
@@ -132,18 +143,18 @@ func (b *Balancer) updateState(o *origin, err error, change func(now time.Time))
 	if changed {
 		o.logged = after
 	}
-	b.mu.Unlock()
+	r.table.mu.Unlock()
 	if changed {
 		level := zap.InfoLevel
 		if after != health.Up {
 			level = zap.WarnLevel
 		}
-		b.log.Log(level, "origin "+after, zap.String("origin", o.name), sourceField(o), reasonField(text))
+		r.log.Log(level, "origin "+after, zap.String("origin", o.name), sourceField(o), reasonField(text))
 	}
 	if o.Source != "" {
-		b.reportChecks(o.Source)
+		r.reportChecks(o.Source)
 	} else if changed {
-		b.publishHealth(o, after, text)
+		r.publishHealth(o, after, text)
 	}
 	return text
 }
@@ -164,14 +175,14 @@ func reasonField(text string) zap.Field {
 }
 
 // canEject reports whether o may be ejected (taken out of rotation after repeated failures). Every pool that contains o
-// must allow one more ejection. b.mu must be held.
-func (b *Balancer) canEject(o *origin, now time.Time) bool {
-	for _, p := range b.table.pools {
+// must allow one more ejection. t.mu must be held.
+func (t *originTable) canEject(o *origin, now time.Time) bool {
+	for _, p := range t.pools {
 		if p.has(o) && !p.canEject(now) {
 			return false
 		}
 	}
-	p := b.table.sources[o.Source] // nil for an -origin, and for a removed source
+	p := t.sources[o.Source] // nil for an -origin, and for a removed source
 	return p == nil || p.canEject(now)
 }
 

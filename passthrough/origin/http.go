@@ -7,11 +7,14 @@ import (
 	"net/http"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/login"
 )
 
 // RoundTrip implements [proxy.Upstream]. It tries the candidates in order until one responds.
@@ -28,30 +31,46 @@ import (
 // GET and HEAD move to the next origin, and other methods fail with OriginSlow. Only the context limits the total time.
 func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 	body := httpclient.NewRetryableBody(req.Body)
-	res, err := b.tryOrigins(req, body)
+	res, err := b.router.tryOrigins(req, body)
 	body.Release(err == nil)
+	if err != nil {
+		b.hintAtGroups(req.URL.Path, err)
+	}
 	return res, err
 }
 
-func (b *Balancer) tryOrigins(req *http.Request, body *httpclient.RetryableBody) (*http.Response, error) {
+// An httpRouter sends HTTP requests to the origins of their pool, with failover.
+type httpRouter struct {
+	opts      *Options
+	table     *originTable
+	recorder  *healthRecorder
+	logins    *login.Backoff
+	streams   *consistency.Tracker
+	downloads *download.Tracker
+	metrics   *metrics
+	log       *zap.Logger
+}
+
+func (hr *httpRouter) tryOrigins(req *http.Request, body *httpclient.RetryableBody) (*http.Response, error) {
 	q := selectionCriteria{
-		http: true, path: req.URL.Path, stickyKey: b.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
+		http: true, path: req.URL.Path, stickyKey: hr.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
 	}
-	rr := &retryableRequest{b: b, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now()}
+	rr := &retryableRequest{
+		router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now(),
+	}
 	if body.IsEmpty() { // a request with a body cannot safely be duplicated
-		rr.pool = b.failoverPool(q, req)
+		rr.pool = hr.table.failoverPool(q, req)
 	}
 	if rr.pool != nil && q.stickyKey != "" {
-		rr.stream = b.streams.NewRequest(req, rr.pool.path, q.stickyKey)
+		rr.stream = hr.streams.NewRequest(req, rr.pool.path, q.stickyKey)
 		q.prefer = rr.stream.PinnedOrigin()
 	}
-	rr.mirrored = b.isMirrored(q, req)
+	rr.mirrored = hr.table.isMirrored(q, req)
 	if rr.mirrored && q.prefer == "" {
-		q.prefer = b.downloads.MirrorOf(req)
+		q.prefer = hr.downloads.MirrorOf(req)
 	}
-	origins, err := b.candidates(q)
+	origins, err := hr.table.candidates(q)
 	if err != nil {
-		b.hintAtGroups(q.path, err)
 		return nil, err
 	}
 	for left := origins; len(left) > 0; {
@@ -78,17 +97,17 @@ func (b *Balancer) tryOrigins(req *http.Request, body *httpclient.RetryableBody)
 
 // makeResumable makes the body of res, the response of o, continue on another origin for q after a failure, if that is
 // enabled and safe.
-func (b *Balancer) makeResumable(req *http.Request, res *http.Response, o *origin, q selectionCriteria) {
-	if forward.IsBuffered(res.Body) || !b.opts.Failover.Has("http") {
+func (hr *httpRouter) makeResumable(req *http.Request, res *http.Response, o *origin, q selectionCriteria) {
+	if forward.IsBuffered(res.Body) || !hr.opts.Failover.Has("http") {
 		return
 	}
-	b.downloads.MakeResumable(req, res, mirror{b, o}, func() (others []download.Origin) {
+	hr.downloads.MakeResumable(req, res, mirror{hr, o}, func() (others []download.Origin) {
 		q := q
 		q.avoid, q.dryRun = []string{o.name}, true
-		candidates, _ := b.candidates(q) // none after an error
+		candidates, _ := hr.table.candidates(q) // none after an error
 		for _, other := range candidates {
 			if other != o {
-				others = append(others, mirror{b, other})
+				others = append(others, mirror{hr, other})
 			}
 		}
 		return others
@@ -97,26 +116,26 @@ func (b *Balancer) makeResumable(req *http.Request, res *http.Response, o *origi
 
 // A mirror implements [download.Origin].
 type mirror struct {
-	b *Balancer
-	o *origin
+	router *httpRouter
+	o      *origin
 }
 
 func (m mirror) Name() string            { return m.o.name }
-func (m mirror) RecordFailure(err error) { m.b.recordFailure(m.o, err) }
+func (m mirror) RecordFailure(err error) { m.router.recorder.recordFailure(m.o, err) }
 
 func (m mirror) Latency() (header, body *httpclient.Latency) {
 	return &m.o.headerLatency, &m.o.bodyLatency
 }
 
 func (m mirror) Send(req *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
-	return m.b.send(m.o, m.b.originRequest(req, m.o), w)
+	return m.router.send(m.o, m.router.originRequest(req, m.o), w)
 }
 
 // send sends one request to one origin. The request counts toward the origin's load until the response body is fully
 // read, fails or is closed.
-func (b *Balancer) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
+func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
 	attempt := o.loginTo(out.URL.Path)
-	if o.HasCredentials() && b.logins.Begin(attempt) != nil {
+	if o.HasCredentials() && hr.logins.Begin(attempt) != nil {
 		if out.Body != nil {
 			out.Body.Close() //nolint:errcheck // required by http.RoundTripper
 		}
@@ -126,14 +145,14 @@ func (b *Balancer) send(o *origin, out *http.Request, w httpclient.HeaderTimeout
 	res, err := httpclient.Send(o.http, out, w, o.acquire())
 	o.awaitingHeader.Add(-1)
 	if err != nil {
-		return nil, b.reportError(out.Context(), o, err)
+		return nil, hr.reportError(out.Context(), o, err)
 	}
 	switch {
 	case !o.HasCredentials():
 	case res.StatusCode == http.StatusUnauthorized:
-		b.logins.Reject(attempt, loginRefusal())
+		hr.logins.Reject(attempt, loginRefusal())
 	case res.StatusCode < http.StatusBadRequest:
-		b.logins.Accept(attempt)
+		hr.logins.Accept(attempt)
 	}
 	o.RewriteLocation(res.Header, out.Host)
 	return res, nil
@@ -141,19 +160,19 @@ func (b *Balancer) send(o *origin, out *http.Request, w httpclient.HeaderTimeout
 
 // reportError records err as a failure of o if the origin is at fault, and returns err. Dial errors have already been
 // recorded by connect.
-func (b *Balancer) reportError(viewer context.Context, o *origin, err error) error {
+func (hr *httpRouter) reportError(viewer context.Context, o *origin, err error) error {
 	var dial *dialError
 	var refused *proxy.Refusal
 	isExcused := errors.As(err, &dial) || errors.As(err, &refused) || errors.Is(err, httpclient.ErrHedged)
 	if viewer.Err() == nil && !isExcused {
-		b.recordFailure(o, err)
+		hr.recorder.recordFailure(o, err)
 	}
 	return err
 }
 
 // originRequest returns a shallow copy of req, addressed to o. The copy shares the trailers, which are filled in after
 // the body has been read.
-func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
+func (hr *httpRouter) originRequest(req *http.Request, o *origin) *http.Request {
 	out := new(http.Request)
 	*out = *req
 	if req.Header == nil || len(o.Header) > 0 || o.URL.User != nil { // otherwise the header map can be shared
@@ -163,7 +182,7 @@ func (b *Balancer) originRequest(req *http.Request, o *origin) *http.Request {
 	}
 	out.URL = o.HTTPURL(req.URL)
 	out.URL.RawQuery, out.URL.ForceQuery = req.URL.RawQuery, req.URL.ForceQuery
-	if b.opts.Host != "preserve" {
+	if hr.opts.Host != "preserve" {
 		out.Host = ""
 	}
 	if host := o.Header.Get("Host"); host != "" {

@@ -67,7 +67,7 @@ func TestPausedBodyCompletes(t *testing.T) {
 					}
 					return dial(ctx, network, addr)
 				}
-				b.recordDial(b.all()[1], io.ErrClosedPipe, true)
+				b.recorder.recordDial(b.table.all()[1], io.ErrClosedPipe, true)
 			}
 			res, err := b.RoundTrip(newRequest(t, "GET", "/movie.mp4", nil))
 			if err != nil {
@@ -193,7 +193,7 @@ func TestUniformLatencyIsNoFailure(t *testing.T) {
 			all.Go(func() { latency(t, b, "GET", fmt.Sprintf("/report/%d", i)) })
 		}
 		all.Wait()
-		for i, o := range b.all() {
+		for i, o := range b.table.all() {
 			if o.ejects > 0 || failureCounts(b)[i] > 0 {
 				t.Errorf("%s has failures %d, and was ejected %d times", o.name, failureCounts(b)[i], o.ejects)
 			}
@@ -202,7 +202,7 @@ func TestUniformLatencyIsNoFailure(t *testing.T) {
 	})
 	synctest.Test(t, func(t *testing.T) {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-		dir, one := dirPreferring(t, b, 0), b.all()[0]
+		dir, one := dirPreferring(t, b, 0), b.table.all()[0]
 		var next time.Time // when the next segment becomes available
 		serveRaw(b, func(addr string, r *http.Request, c net.Conn) {
 			if d := time.Until(next); strings.Contains(r.URL.RawQuery, "msn") && d > 0 {
@@ -233,12 +233,12 @@ func TestUniformLatencyIsNoFailure(t *testing.T) {
 func TestHangingRequestsDoNotPreventEjection(t *testing.T) {
 	for hanging, want := range map[int64]string{0: health.Up, 300: health.Ejected} {
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-		o := b.all()[0]
-		b.recordSuccess(o)
+		o := b.table.all()[0]
+		b.recorder.recordSuccess(o)
 		o.sessions = 300
 		o.awaitingHeader.Store(hanging)
 		for range health.MaxFailures {
-			b.recordFailure(o, httpclient.ErrStalled)
+			b.recorder.recordFailure(o, httpclient.ErrStalled)
 		}
 		if s := status(b)[0].State; s != want {
 			t.Errorf("%d of 300 hang: %s, want %s", hanging, s, want)
@@ -252,7 +252,7 @@ func TestBrokenPlaylist(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-			dir, one := dirPreferring(t, b, 0), b.all()[0]
+			dir, one := dirPreferring(t, b, 0), b.table.all()[0]
 			var broken atomic.Bool
 			serveRaw(b, func(addr string, _ *http.Request, c net.Conn) {
 				p := livePlaylist(7, 3)

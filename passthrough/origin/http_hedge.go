@@ -70,7 +70,7 @@ func (r originResponse) close() {
 // timeout.
 func (rr *retryableRequest) sendHedged(o *origin, others []*origin) (*origin, *http.Response, error) {
 	if rr.fallback != nil && responseRank(rr.fallback) == rankSuccess {
-		rr.timeout = httpclient.HeaderTimeout{Soft: rr.b.opts.Timeout}
+		rr.timeout = httpclient.HeaderTimeout{Soft: rr.router.opts.Timeout}
 		res, err := rr.attempt(o)
 		return o, res, err
 	}
@@ -90,7 +90,7 @@ func (rr *retryableRequest) newHedge(o *origin, others []*origin) *hedgedRequest
 	if rr.pool == nil || len(others) == 0 || !rr.body.IsEmpty() || rr.req.Header.Get("Upgrade") != "" {
 		return nil
 	}
-	s, limit := rr.stream, rr.b.opts.Timeout
+	s, limit := rr.stream, rr.router.opts.Timeout
 	late := o.headerLatency.Threshold(limit)
 	switch {
 	case s == nil: // not a streaming request, so it may be slow by design
@@ -131,8 +131,8 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 		return false, false
 	}
 	defer close(h.done)
-	defer proxy.Recover(h.parent.b.log, proxy.ScopeHTTP, nil) // the request keeps waiting for the first origin
-	others := h.parent.b.filterUsable(h.others)
+	defer proxy.Recover(h.parent.router.log, proxy.ScopeHTTP, nil) // the request keeps waiting for the first origin
+	others := h.parent.router.table.filterUsable(h.others)
 	if len(others) == 0 { // none is healthy, so try the best of the rest
 		others = h.others[:1]
 	}
@@ -173,7 +173,7 @@ func (h *hedgedRequest) commit(r originResponse) bool {
 // origin responds in the meantime.
 func (h *hedgedRequest) awaitBudget() bool {
 	for h.hedgeCtx.ctx.Err() == nil {
-		gone := h.primaryCtx.ctx.Err() != nil || len(h.parent.b.filterUsable([]*origin{h.primary})) == 0
+		gone := h.primaryCtx.ctx.Err() != nil || len(h.parent.router.table.filterUsable([]*origin{h.primary})) == 0
 		if gone || h.parent.pool.budget.spend() {
 			return true
 		}
@@ -185,7 +185,7 @@ func (h *hedgedRequest) awaitBudget() bool {
 // send sends one hedge to o and returns the response if it is good. Otherwise it returns nil and keeps the best error
 // response as the fallback.
 func (h *hedgedRequest) send(o *origin, w httpclient.HeaderTimeout) *http.Response {
-	out := h.parent.b.originRequest(h.parent.req, o).WithContext(h.hedgeCtx.ctx)
+	out := h.parent.router.originRequest(h.parent.req, o).WithContext(h.hedgeCtx.ctx)
 	out.Body = nil
 	h.parent.stream.DropSkipDirective(o.name, out.URL)
 	h.log.tried = append(h.log.tried, o)
@@ -236,6 +236,6 @@ func (h *hedgedRequest) result(res *http.Response, err error) (*origin, *http.Re
 	if err == nil { // the primary responded too late and was canceled
 		res.Body.Close() //nolint:errcheck // the response is discarded
 	}
-	t.b.metrics.hedged.Add(1)
+	t.router.metrics.hedged.Add(1)
 	return h.best.o, h.best.res, nil
 }

@@ -21,7 +21,7 @@ func hedgingBalancer(t testing.TB, first responder) (b *Balancer, dir string) {
 	b = balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
 	dir = dirPreferring(t, b, 0)
 	servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {
-		if addr == b.all()[0].addr {
+		if addr == b.table.all()[0].addr {
 			return first(addr, r)
 		}
 		return livePlaylist(7, 3), 0
@@ -90,7 +90,7 @@ func TestHungFileOriginIsHedged(t *testing.T) {
 }
 
 func closeIdle(b *Balancer) {
-	for _, o := range b.all() {
+	for _, o := range b.table.all() {
 		o.closeIdle()
 	}
 }
@@ -101,7 +101,7 @@ func TestSlowOriginIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := 1500 * time.Millisecond
 		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
-		url, one := dirPreferring(t, b, 0)+"/seg7.ts", b.all()[0]
+		url, one := dirPreferring(t, b, 0)+"/seg7.ts", b.table.all()[0]
 		var asked [2]atomic.Int32
 		servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
 			if addr == one.addr {
@@ -135,8 +135,8 @@ func TestNotHedged(t *testing.T) {
 			b := balancer(t, append(flags, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")...)
 			url := dirPreferring(t, b, 0) + "/seg7.ts"
 			servePipes(b, func(string, *http.Request) (string, time.Duration) { return "", 20 * time.Second })
-			if d := latency(t, b, method, url); d != 20*time.Second || b.metrics.hedged.Load() != 0 {
-				t.Errorf("%s: took %v, %d hedged", method, d, b.metrics.hedged.Load())
+			if d := latency(t, b, method, url); d != 20*time.Second || b.router.metrics.hedged.Load() != 0 {
+				t.Errorf("%s: took %v, %d hedged", method, d, b.router.metrics.hedged.Load())
 			}
 			closeIdle(b)
 		})
@@ -157,7 +157,7 @@ func TestHedgeLearns(t *testing.T) {
 			latency(t, b, "GET", "/poll")
 			synctest.Wait() // let the connection return to the pool
 		}
-		for _, o := range b.all() {
+		for _, o := range b.table.all() {
 			if asked += o.dials; o.ejects > 0 || o.failures > 0 {
 				t.Errorf("%s: %d failures, %d ejections", o.name, o.failures, o.ejects)
 			}
@@ -189,7 +189,7 @@ func TestHedgesAreBounded(t *testing.T) {
 		for i := range cap(went) {
 			go func() { went <- latency(t, b, "GET", fmt.Sprintf("%s/seg%d.ts", dir, i)) }()
 		}
-		b.recordFailure(b.all()[0], httpclient.ErrStalled) // third consecutive failure
+		b.recorder.recordFailure(b.table.all()[0], httpclient.ErrStalled) // third consecutive failure
 		for range cap(went) {
 			if d := <-went; d > httpclient.MinHedgeDelay+2*budgetPollInterval {
 				t.Errorf("took %v though the origin has been found out", d)
@@ -209,7 +209,7 @@ func TestHedge(t *testing.T) {
 			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
 			url := dirPreferring(t, b, 0) + name
 			servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
-				if addr == b.all()[0].addr {
+				if addr == b.table.all()[0].addr {
 					return first, after
 				}
 				return second, later
@@ -242,7 +242,7 @@ func TestHedgeWithTheEjected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "", time.Hour })
 		for range health.MaxFailures {
-			b.recordFailure(b.all()[1], errServerFailure)
+			b.recorder.recordFailure(b.table.all()[1], errServerFailure)
 		}
 		if d := latency(t, b, "GET", dir+"/7.ts"); d != httpclient.MinHedgeDelay {
 			t.Errorf("took %v", d)
@@ -257,7 +257,7 @@ func TestHedgeWhileDialing(t *testing.T) {
 		b, dir := hedgingBalancer(t, nil)
 		dial := b.Dial
 		b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if addr == b.all()[0].addr {
+			if addr == b.table.all()[0].addr {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}

@@ -89,7 +89,7 @@ func TestICYResponseOverTLS(t *testing.T) {
 func TestProbeAcceptsICY(t *testing.T) {
 	t.Parallel()
 	o := balancer(t, "-origin",
-		"http://"+icyServer(t, nil, "ICY 200 OK\r\nicy-name:Test\r\n\r\nsound")+"#probe=http:/").all()[0]
+		"http://"+icyServer(t, nil, "ICY 200 OK\r\nicy-name:Test\r\n\r\nsound")+"#probe=http:/").table.all()[0]
 	if err := o.checker.Do(t.Context(), health.Target{URL: o.ProbeURL(), Addr: o.addr}); err != nil {
 		t.Error(err)
 	}

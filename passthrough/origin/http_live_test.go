@@ -103,7 +103,7 @@ func liveBalancer(t testing.TB, b *Balancer, origins ...*liveOrigin) *Balancer {
 
 // withLongTimeouts raises b's latency estimates, so that a slow machine triggers no hedges or stall timeouts.
 func withLongTimeouts(b *Balancer) *Balancer {
-	for _, o := range b.all() {
+	for _, o := range b.table.all() {
 		o.headerLatency.Observe(time.Hour)
 		o.bodyLatency.Observe(time.Hour)
 	}
@@ -125,9 +125,9 @@ func dirPreferring(t testing.TB, b *Balancer, i int) string {
 	t.Helper()
 	for n := range 1000 {
 		dir := fmt.Sprintf("/live/%d", n)
-		if all, err := b.candidates(selectionCriteria{http: true, path: dir, stickyKey: dir,
+		if all, err := b.table.candidates(selectionCriteria{http: true, path: dir, stickyKey: dir,
 			dryRun: true}); err == nil &&
-			all[0] == b.all()[i] {
+			all[0] == b.table.all()[i] {
 			return dir
 		}
 	}
@@ -171,12 +171,12 @@ func sequence(t testing.TB, b *Balancer, url string) uint64 {
 
 // ageProgress advances the clock of b's playlist positions by d.
 func ageProgress(b *Balancer, d time.Duration) {
-	now := b.streams.Now
-	b.streams.Now = func() time.Time { return now().Add(d) }
+	now := b.router.streams.Now
+	b.router.streams.Now = func() time.Time { return now().Add(d) }
 }
 
 // markDirKnown makes b assume that a request in dir has succeeded.
 func markDirKnown(t *testing.T, b *Balancer, dir string) {
-	r := b.streams.NewRequest(newRequest(t, http.MethodGet, dir+"/x.ts", nil), "/", dir)
+	r := b.router.streams.NewRequest(newRequest(t, http.MethodGet, dir+"/x.ts", nil), "/", dir)
 	r.Improve(t.Context(), consistency.Response{Response: &http.Response{StatusCode: http.StatusOK}}, nil)
 }

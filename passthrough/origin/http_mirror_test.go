@@ -26,7 +26,7 @@ func mirrors(t *testing.T, file []byte) *Balancer {
 }
 
 func roundRobin(b *Balancer) *Balancer {
-	for _, o := range b.all() {
+	for _, o := range b.table.all() {
 		o.sessions = 0
 	}
 	b.opts.Balance = "roundrobin"
@@ -101,7 +101,7 @@ func TestRangeFindsItsMirror(t *testing.T) {
 	file := content(20_000)
 	b := mirrors(t, file)
 	for from := range 10 {
-		b.downloads = download.NewTracker(b.log)
+		b.router.downloads = download.NewTracker(b.log)
 		for _, tag := range []string{`"1a"`, `"2b"`} {
 			if got := fetchRange(t, b, from, file, "If-Range", tag); got != tag {
 				t.Errorf("requested %s, got %s", tag, got)
@@ -120,7 +120,7 @@ func TestMirrorThatDied(t *testing.T) {
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"1a"`)}, &fileOrigin{file: file, header: etag(`"2b"`)},
 		&fileOrigin{file: file, header: etag(`"3c"`)})
 	// use up the one allowed dial
-	if c, err := dialOnce(b, b.all()[0].addr).Dial(t.Context(), "tcp", b.all()[0].addr); err == nil {
+	if c, err := dialOnce(b, b.table.all()[0].addr).Dial(t.Context(), "tcp", b.table.all()[0].addr); err == nil {
 		c.Close()
 	}
 	if n, err := fetch(t, b, file, "Range", "bytes=5000-", "If-Range", `"1a"`); err != nil || n != len(file) {
@@ -142,7 +142,7 @@ func TestWholeFileWhenRangeIsGone(t *testing.T) {
 		dial := b.Dial
 		b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			for i, code := range codes {
-				if code == 0 && b.all()[i+1].addr == addr {
+				if code == 0 && b.table.all()[i+1].addr == addr {
 					return nil, errors.New("dead")
 				}
 			}

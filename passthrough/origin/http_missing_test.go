@@ -139,7 +139,7 @@ func TestMissingIsFoundHoweverOften(t *testing.T) {
 			t.Fatalf("request %d: %d", i, code)
 		}
 	}
-	if n := b.streams.Found.Load(); n != 100 {
+	if n := b.router.streams.Found.Load(); n != 100 {
 		t.Errorf("%d found, want 100", n)
 	}
 }

@@ -18,8 +18,9 @@ func TestPlaylistPauses(t *testing.T) {
 	url := dirPreferring(t, b, 0) + "/index.m3u8"
 	f := func(ask string, want, back uint64) {
 		t.Helper()
-		if n := sequence(t, b, url+ask); n != want || b.streams.Regressed.Load() != back {
-			t.Errorf("%s: sequence = %d, %d went back, want %d, %d", ask, n, b.streams.Regressed.Load(), want, back)
+		if n := sequence(t, b, url+ask); n != want || b.router.streams.Regressed.Load() != back {
+			t.Errorf("%s: sequence = %d, %d went back, want %d, %d",
+				ask, n, b.router.streams.Regressed.Load(), want, back)
 		}
 	}
 	f("", 1000, 0)
@@ -80,11 +81,11 @@ func TestSegmentComesLater(t *testing.T) {
 			began := time.Now()
 			servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {
 				switch {
-				case addr == b.all()[0].addr && gone.Load():
+				case addr == b.table.all()[0].addr && gone.Load():
 					return hangUp, 0
 				case strings.HasSuffix(r.URL.Path, ".m3u8"):
 					return livePlaylist(1000, 6), 0
-				case addr == b.all()[0].addr || time.Since(began) >= behind:
+				case addr == b.table.all()[0].addr || time.Since(began) >= behind:
 					return "media", 0
 				}
 				return "404 Not Found", 0
@@ -118,7 +119,7 @@ func TestPlaylistWaitsForLaggingOrigin(t *testing.T) {
 			}
 			servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
 				switch n := uint64(time.Since(began) / (2 * time.Second)); {
-				case addr != b.all()[0].addr:
+				case addr != b.table.all()[0].addr:
 					return playlistAt(1000 - lag + n), 0
 				case n == 0:
 					return playlistAt(1000), 0

@@ -84,9 +84,9 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 		sampled()
 	}
 	finish()
-	if b.streams.Withheld.Load() == 0 || b.streams.Regressed.Load() != 0 {
-		t.Errorf("%d withheld and %d passed although they were behind, want some and none", b.streams.Withheld.Load(),
-			b.streams.Regressed.Load())
+	if b.router.streams.Withheld.Load() == 0 || b.router.streams.Regressed.Load() != 0 {
+		t.Errorf("%d withheld and %d passed although they were behind, want some and none",
+			b.router.streams.Withheld.Load(), b.router.streams.Regressed.Load())
 	}
 	wantSessionsReleased(t, b)
 }
@@ -102,8 +102,8 @@ func TestStreamGoesWhereItIsAhead(t *testing.T) {
 	}
 	one.first.Store(600) // viewers have not seen this position
 	two.revive(b, 3)     // restarts with low sequence numbers
-	if n := sequence(t, b, dir+"/index.m3u8"); n != 600 || b.streams.Withheld.Load() != 1 {
-		t.Fatalf("sequence = %d, %d withheld, want 600, 1", n, b.streams.Withheld.Load())
+	if n := sequence(t, b, dir+"/index.m3u8"); n != 600 || b.router.streams.Withheld.Load() != 1 {
+		t.Fatalf("sequence = %d, %d withheld, want 600, 1", n, b.router.streams.Withheld.Load())
 	}
 	asked := two.asked.Load()
 	for range 10 {
@@ -134,7 +134,7 @@ func TestPlaylistRestart(t *testing.T) {
 		if n := sequence(t, b, url+fmt.Sprint(back)); n != want {
 			t.Errorf("sequence = %d, want %d", n, want)
 		}
-		if n := b.streams.Regressed.Load(); n != back {
+		if n := b.router.streams.Regressed.Load(); n != back {
 			t.Errorf("%d went back, want %d", n, back)
 		}
 	}
@@ -204,7 +204,7 @@ func TestPlaylistsThatAreNotCompared(t *testing.T) {
 		if n := two.asked.Load(); n != 0 {
 			t.Errorf("%s: another origin was tried", what)
 		}
-		if n := b.streams.Withheld.Load() + b.streams.Regressed.Load(); n != 0 {
+		if n := b.router.streams.Withheld.Load() + b.router.streams.Regressed.Load(); n != 0 {
 			t.Errorf("%s: %d were compared", what, n)
 		}
 		wantSessionsReleased(t, b)
@@ -289,7 +289,7 @@ func TestBlockingPlaylistThatIsBehind(t *testing.T) {
 	if n := sequence(t, b, url+"?_HLS_msn=16"); n != 5 || two.asked.Load()+three.asked.Load() != 1 {
 		t.Errorf("sequence %d, %d others were tried, want 5, 1", n, two.asked.Load()+three.asked.Load())
 	}
-	if n := sequence(t, b, url); n != 5 || b.streams.Regressed.Load() != 2 {
-		t.Errorf("sequence %d, %d went back, want 5, 2", n, b.streams.Regressed.Load())
+	if n := sequence(t, b, url); n != 5 || b.router.streams.Regressed.Load() != 2 {
+		t.Errorf("sequence %d, %d went back, want 5, 2", n, b.router.streams.Regressed.Load())
 	}
 }

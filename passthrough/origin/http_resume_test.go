@@ -35,8 +35,8 @@ func TestKilledOriginIsNotSeen(t *testing.T) {
 	if n, err := io.Copy(sum, res.Body); err != nil || n != 10<<20 || [32]byte(sum.Sum(nil)) != sha256.Sum256(file) {
 		t.Errorf("%d bytes, %v, or another hash", n, err)
 	}
-	if failed := failureCounts(b); b.downloads.Resumed.Load() != 1 || failed[0] != 1 || failed[1] != 0 {
-		t.Errorf("%d resumed, %v failed, want 1, [1 0]", b.downloads.Resumed.Load(), failed)
+	if failed := failureCounts(b); b.router.downloads.Resumed.Load() != 1 || failed[0] != 1 || failed[1] != 0 {
+		t.Errorf("%d resumed, %v failed, want 1, [1 0]", b.router.downloads.Resumed.Load(), failed)
 	}
 	wantSessionsReleased(t, b)
 }
@@ -82,11 +82,11 @@ func TestUnsafeResumeFails(t *testing.T) {
 			second.header = first
 		}
 		b := fileBalancer(t, &fileOrigin{file: file, header: first, dieAt: 300_000}, second)
-		n, err := fetch(t, dialOnce(b, b.all()[0].addr), file, ask...)
+		n, err := fetch(t, dialOnce(b, b.table.all()[0].addr), file, ask...)
 		if err == nil {
 			t.Errorf("%s: %d bytes and a clean end", what, n)
 		}
-		if b.downloads.Resumed.Load() != 0 {
+		if b.router.downloads.Resumed.Load() != 0 {
 			t.Errorf("%s: resumed", what)
 		}
 		wantSessionsReleased(t, b)
@@ -142,8 +142,8 @@ func TestResumeByHand(t *testing.T) {
 	file := content(1 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 300_000},
 		&fileOrigin{header: etag(`"v1"`), hook: rangeHandler(file, 206, 0, 0, "/1048576")})
-	if n, err := fetch(t, b, file); err != nil || b.downloads.Resumed.Load() != 1 {
-		t.Errorf("%d bytes, %v, %d resumed", n, err, b.downloads.Resumed.Load())
+	if n, err := fetch(t, b, file); err != nil || b.router.downloads.Resumed.Load() != 1 {
+		t.Errorf("%d bytes, %v, %d resumed", n, err, b.router.downloads.Resumed.Load())
 	}
 }
 
@@ -198,8 +198,8 @@ func TestResumeAfterEarlyEnd(t *testing.T) {
 		fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nEtag: \"v1\"\r\nContent-Length: %d\r\n\r\n%s", len(file), file[:1000])
 	}}
 	b := fileBalancer(t, short, &fileOrigin{file: file, header: etag(`"v1"`)})
-	if n, err := fetch(t, b, file); err != nil || b.downloads.Resumed.Load() != 1 {
-		t.Errorf("%d bytes, %v, %d resumed", n, err, b.downloads.Resumed.Load())
+	if n, err := fetch(t, b, file); err != nil || b.router.downloads.Resumed.Load() != 1 {
+		t.Errorf("%d bytes, %v, %d resumed", n, err, b.router.downloads.Resumed.Load())
 	}
 	if n, err := fetch(t, fileBalancer(t, short), file); err == nil {
 		t.Errorf("single origin: %d bytes and a clean end", n)
@@ -222,8 +222,8 @@ func TestViewerLeavingHurtsNoOrigin(t *testing.T) {
 	if _, err := io.Copy(io.Discard, res.Body); !errors.Is(err, context.Canceled) {
 		t.Errorf("read: %v, want context.Canceled", err)
 	}
-	if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 || b.downloads.Resumed.Load() != 0 {
-		t.Errorf("%v failed, %d resumed", failed, b.downloads.Resumed.Load())
+	if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 || b.router.downloads.Resumed.Load() != 0 {
+		t.Errorf("%v failed, %d resumed", failed, b.router.downloads.Resumed.Load())
 	}
 	wantSessionsReleased(t, b)
 }
@@ -274,7 +274,7 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 				t.Errorf("%v: read %q after %v, want %q after %v", origins, got, time.Since(start), want, after)
 			}
 			res.Body.Close()
-			for _, o := range b.all() {
+			for _, o := range b.table.all() {
 				o.http.CloseIdleConnections()
 			}
 		})
@@ -336,11 +336,11 @@ func TestBodyIsGivenUp(t *testing.T) {
 	}))
 	defer origin.Close()
 	b := httpBalancer(t, "-origin", origin.URL)
-	origins, err := b.candidates(selectionCriteria{http: true, path: "/a"})
+	origins, err := b.table.candidates(selectionCriteria{http: true, path: "/a"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	res, err := b.send(origins[0], b.originRequest(newRequest(t, "GET", "/a", nil), origins[0]),
+	res, err := b.router.send(origins[0], b.router.originRequest(newRequest(t, "GET", "/a", nil), origins[0]),
 		httpclient.HeaderTimeout{})
 	if err != nil {
 		t.Fatal(err)
@@ -377,8 +377,9 @@ func TestSplicedBodyIsResumed(t *testing.T) {
 		n, _ := got.ReadFrom(pipe)
 		spliced += n
 	}
-	if err != io.EOF || !bytes.Equal(got.Bytes(), file) || b.downloads.Resumed.Load() != 1 || spliced < 2<<20-8<<10 {
-		t.Errorf("%d bytes, %d spliced, %d resumed, %v", got.Len(), spliced, b.downloads.Resumed.Load(), err)
+	if err != io.EOF || !bytes.Equal(got.Bytes(), file) || b.router.downloads.Resumed.Load() != 1 ||
+		spliced < 2<<20-8<<10 {
+		t.Errorf("%d bytes, %d spliced, %d resumed, %v", got.Len(), spliced, b.router.downloads.Resumed.Load(), err)
 	}
 	wantSessionsReleased(t, b)
 }

@@ -30,9 +30,9 @@ func isServerFailure(code int) bool {
 
 // A retryableRequest is the state of one HTTP request across its attempts at different origins.
 type retryableRequest struct {
-	b    *Balancer
-	req  *http.Request
-	body *httpclient.RetryableBody
+	router *httpRouter
+	req    *http.Request
+	body   *httpclient.RetryableBody
 
 	pool    *pool                    // origins that can serve the request; nil disables failover
 	stream  *consistency.Request     // nil unless responses of different origins are compared
@@ -62,7 +62,7 @@ func (a *originAttempts) add(more originAttempts) {
 }
 
 func (rr *retryableRequest) attempt(o *origin) (*http.Response, error) {
-	out := rr.b.originRequest(rr.req, o)
+	out := rr.router.originRequest(rr.req, o)
 	var err error
 	if out.Body, err = rr.body.Next(rr.req.GetBody); err != nil {
 		rr.log.errs = append(rr.log.errs, err)
@@ -81,7 +81,7 @@ func (rr *retryableRequest) attempt(o *origin) (*http.Response, error) {
 func (rr *retryableRequest) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
 	began := time.Now()
 	w.Hard = rr.hardTimeout
-	res, err := rr.b.send(o, out, w)
+	res, err := rr.router.send(o, out, w)
 	if err != nil {
 		return nil, err
 	}
@@ -156,17 +156,17 @@ func (rr *retryableRequest) finish(o *origin, res *http.Response, q selectionCri
 		rr.pool.budget.credit(float64(rr.spent))
 	}
 	if !isServerFailure(res.StatusCode) {
-		rr.b.recordSuccess(o)
+		rr.router.recorder.recordSuccess(o)
 		for _, bad := range rr.log.failed {
-			rr.b.recordFailure(bad, errServerFailure)
+			rr.router.recorder.recordFailure(bad, errServerFailure)
 		}
 	}
 	if rr.mirrored {
-		rr.b.downloads.Record(rr.req, res, o.name)
+		rr.router.downloads.Record(rr.req, res, o.name)
 	}
-	rr.b.makeResumable(rr.req, res, o, q)
+	rr.router.makeResumable(rr.req, res, o, q)
 	if rr.mirrored && rr.stream == nil {
-		rr.b.streams.Sniff(rr.req.URL.Path, res)
+		rr.router.streams.Sniff(rr.req.URL.Path, res)
 	}
 	return res
 }
@@ -231,14 +231,14 @@ func (rr *retryableRequest) isExpired() bool {
 // failoverPool returns the pool of origins that can serve req interchangeably. It returns nil if HTTP failover is off,
 // the pool has only one origin, q asks for a specific origin, or the method is not GET or HEAD. Otherwise it also
 // credits the pool's retry budget for the request.
-func (b *Balancer) failoverPool(q selectionCriteria, req *http.Request) *pool {
+func (t *originTable) failoverPool(q selectionCriteria, req *http.Request) *pool {
 	isSafe := req.Method == http.MethodGet || req.Method == http.MethodHead
-	if !b.opts.Failover.Has("http") || q.origin != "" || !isSafe {
+	if !t.opts.Failover.Has("http") || q.origin != "" || !isSafe {
 		return nil
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.table.pool(true, q.path)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.pool(true, q.path)
 	if p == nil || len(p.origins) < 2 {
 		return nil
 	}
@@ -247,20 +247,20 @@ func (b *Balancer) failoverPool(q selectionCriteria, req *http.Request) *pool {
 }
 
 // isMirrored reports whether more than one origin can serve the GET request req.
-func (b *Balancer) isMirrored(q selectionCriteria, req *http.Request) bool {
+func (t *originTable) isMirrored(q selectionCriteria, req *http.Request) bool {
 	if q.origin != "" || req.Method != http.MethodGet {
 		return false
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.table.pool(true, q.path)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.pool(true, q.path)
 	return p != nil && len(p.origins) > 1
 }
 
 // filterUsable returns the origins that are neither down nor ejected.
-func (b *Balancer) filterUsable(origins []*origin) (usable []*origin) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (t *originTable) filterUsable(origins []*origin) (usable []*origin) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	now := time.Now()
 	for _, o := range origins {
 		o.health.EndEjection(now)
@@ -294,7 +294,7 @@ func (rr *retryableRequest) scanResponse(o *origin, out *http.Request, res *http
 	err := rr.stream.Scan(res, timeout)
 	if err != nil {
 		res.Body.Close() //nolint:errcheck // the body has already failed
-		return rr.b.reportError(out.Context(), o, err)
+		return rr.router.reportError(out.Context(), o, err)
 	}
 	return nil
 }
@@ -323,7 +323,7 @@ func (s *streamOrigins) Spend() bool { return s.rr.pool.budget.spend() }
 func (s *streamOrigins) Refund()     { s.rr.pool.budget.credit(1) }
 
 func (s *streamOrigins) Untried() (names []string) {
-	for _, o := range s.rr.untried(s.rr.b.filterUsable(s.candidates)) {
+	for _, o := range s.rr.untried(s.rr.router.table.filterUsable(s.candidates)) {
 		names = append(names, o.name)
 	}
 	return names
@@ -332,7 +332,7 @@ func (s *streamOrigins) Untried() (names []string) {
 // Send waits only as long as the dial timeout, or longer for a blocking playlist reload, because the poor response that
 // is at hand can still be served.
 func (s *streamOrigins) Send(name string) (*http.Response, error) {
-	s.rr.timeout = httpclient.HeaderTimeout{Soft: s.rr.b.opts.Timeout}
+	s.rr.timeout = httpclient.HeaderTimeout{Soft: s.rr.router.opts.Timeout}
 	if s.rr.stream.IsBlocking() {
 		s.rr.timeout.Soft = httpclient.MaxStallTimeout
 	}

@@ -89,10 +89,10 @@ func fixedStatusOrigin(t testing.TB, code int, header ...string) string {
 
 // failureCounts returns the consecutive failures of each origin, in order.
 func failureCounts(b *Balancer) (failed []int) {
-	for _, o := range b.all() {
-		b.mu.Lock()
+	for _, o := range b.table.all() {
+		b.table.mu.Lock()
 		failed = append(failed, o.health.Strikes)
-		b.mu.Unlock()
+		b.table.mu.Unlock()
 	}
 	return failed
 }

@@ -25,7 +25,7 @@ const loadStep = 1000
 func httpBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
 	b := rankedBalancer(t, args...)
-	for _, o := range b.all() {
+	for _, o := range b.table.all() {
 		o.headerLatency.Observe(proxytest.Timeout)
 	}
 	return b
@@ -36,7 +36,7 @@ func httpBalancer(t testing.TB, args ...string) *Balancer {
 func rankedBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
 	b := balancer(t, append([]string{"-origin.balance=leastconn", "-origin.check=0"}, args...)...)
-	for i, o := range b.all() {
+	for i, o := range b.table.all() {
 		o.sessions = i * loadStep
 	}
 	return b
@@ -44,10 +44,10 @@ func rankedBalancer(t testing.TB, args ...string) *Balancer {
 
 // resetHealth clears the health state of all origins.
 func resetHealth(b *Balancer) {
-	for _, o := range b.all() {
-		b.mu.Lock()
+	for _, o := range b.table.all() {
+		b.table.mu.Lock()
 		o.health = health.Health{}
-		b.mu.Unlock()
+		b.table.mu.Unlock()
 	}
 }
 
@@ -193,10 +193,10 @@ func (c *closeCounter) Close() error { c.n.Add(1); return nil }
 // wantSessionsReleased checks that each request was released from its origin's load exactly once.
 func wantSessionsReleased(t testing.TB, b *Balancer) {
 	t.Helper()
-	for _, o := range b.all() {
+	for _, o := range b.table.all() {
 		proxytest.WaitFor(t, "sessions at origin "+o.name+" are given back, once", func() bool {
-			b.mu.Lock()
-			defer b.mu.Unlock()
+			b.table.mu.Lock()
+			defer b.table.mu.Unlock()
 			return o.sessions%loadStep == 0
 		})
 	}
@@ -215,12 +215,12 @@ func TestHTTPSessionsAreReleased(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o := b.all()[1]
-		b.mu.Lock()
+		o := b.table.all()[1]
+		b.table.mu.Lock()
 		if o.sessions%loadStep != 1 {
 			t.Errorf("%d slots are taken while the body is read", o.sessions)
 		}
-		b.mu.Unlock()
+		b.table.mu.Unlock()
 		end(res.Body)
 		wantSessionsReleased(t, b)
 		res.Body.Close()
@@ -245,7 +245,7 @@ func TestHTTPHeadersForTheOrigin(t *testing.T) {
 		if b.opts.Host = "origin"; preserve {
 			b.opts.Host = "preserve"
 		}
-		b.all()[0].Header = header
+		b.table.all()[0].Header = header
 		req := newRequest(t, "GET", "/x", nil)
 		req.Host = "viewers.example"
 		req.Header.Set("X-Key", "the viewer's")

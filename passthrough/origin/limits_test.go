@@ -21,7 +21,7 @@ func TestScrapeWithThousandsOfSources(t *testing.T) {
 	}
 	b := NewBalancer(o, prometheus.NewRegistry(), zap.NewNop())
 	metrics, n := make(chan prometheus.Metric), 0
-	go func() { (&originCollector{b: b}).Collect(metrics); close(metrics) }()
+	go func() { (&originCollector{table: b.table, states: b.states}).Collect(metrics); close(metrics) }()
 	for range metrics {
 		b.Ping()
 		b.Gone("cam4999.example:554")
@@ -34,7 +34,7 @@ func TestScrapeWithThousandsOfSources(t *testing.T) {
 
 func TestErrorTextIsBounded(t *testing.T) {
 	b := balancer(t, "-origin", "http://a")
-	b.recordFailure(b.all()[0], errors.New(strings.Repeat("x", 2*maxErrorLen)))
+	b.recorder.recordFailure(b.table.all()[0], errors.New(strings.Repeat("x", 2*maxErrorLen)))
 	if n := len(status(b)[0].LastError); n != maxErrorLen {
 		t.Errorf("kept %d bytes, want %d", n, maxErrorLen)
 	}
@@ -61,7 +61,7 @@ func TestInvalidDiscoveriesAreBounded(t *testing.T) {
 	for i := range maxInvalidURLs + 1 {
 		found = append(found, report.DiscoveredOrigin{URL: fmt.Sprintf("rtsp://name%d", i)})
 	}
-	if b.Discover(found); len(b.invalid) != maxInvalidURLs {
-		t.Errorf("%d URLs are remembered, want %d", len(b.invalid), maxInvalidURLs)
+	if b.Discover(found); len(b.discovery.invalid) != maxInvalidURLs {
+		t.Errorf("%d URLs are remembered, want %d", len(b.discovery.invalid), maxInvalidURLs)
 	}
 }

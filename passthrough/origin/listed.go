@@ -30,12 +30,12 @@ func checkListedDial(ctx context.Context, _, address string, _ syscall.RawConn) 
 
 // activateListed adds the entries of the listed source at path to the table, if it has one that is not there yet.
 func (b *Balancer) activateListed(path string) error {
-	b.mu.Lock()
+	b.table.mu.Lock()
 	p := b.table.sources[path]
 	if p != nil {
 		p.usedAt = time.Now()
 	}
-	b.mu.Unlock()
+	b.table.mu.Unlock()
 	if p != nil {
 		return nil
 	}
@@ -46,14 +46,14 @@ func (b *Balancer) activateListed(path string) error {
 	if urls == nil {
 		return nil
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	t := &b.table
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	t := b.table
 	if t.sources[path] != nil || !b.catalog.IsCurrent(urls[0]) {
 		return nil // another dial or a new list came first
 	}
 	for _, s := range urls {
-		t.configs, t.origins[s], t.byName = append(t.configs, s), b.unresolved(s), nil
+		t.configs, t.origins[s], t.byName = append(t.configs, s), b.dialer.unresolved(s), nil
 		t.addSource(s)
 	}
 	t.sources[path].usedAt = time.Now()

@@ -23,8 +23,8 @@ func TestListedSourcesAreCheap(t *testing.T) {
 	if n := testing.AllocsPerRun(1, func() { b.SetListedSources(targets) }); n > 1000 {
 		t.Errorf("%v allocations", n)
 	}
-	if n := len(b.Sources()); n != len(targets) || !b.Source("/tv/7") || len(b.all()) > 0 || b.Ready() != nil {
-		t.Errorf("%d sources, %d origins, ready: %v", n, len(b.all()), b.Ready())
+	if n := len(b.Sources()); n != len(targets) || !b.Source("/tv/7") || len(b.table.all()) > 0 || b.Ready() != nil {
+		t.Errorf("%d sources, %d origins, ready: %v", n, len(b.table.all()), b.Ready())
 	}
 }
 
@@ -55,7 +55,7 @@ func TestListedSourceLifecycle(t *testing.T) {
 		}
 		l.Close()
 		time.Sleep(2 * listedTTL)
-		if n := len(b.all()); n != 1 {
+		if n := len(b.table.all()); n != 1 {
 			t.Errorf("%d origins after use, want 1", n)
 		}
 		dial("/tv", "5004").Close()

@@ -20,7 +20,7 @@ const (
 )
 
 // sourceLoginResult is the result of the last DESCRIBE check of a source. The regular probe cannot detect wrong
-// credentials, because cameras accept OPTIONS without them. Balancer.mu guards it.
+// credentials, because cameras accept OPTIONS without them. originTable.mu guards it.
 type sourceLoginResult struct {
 	status    int       // 401, 403, 404 or 410; 0 if the check succeeded
 	since     time.Time // when status was first seen; zero if the check succeeded
@@ -45,12 +45,12 @@ func (l *sourceLoginResult) isDue(now time.Time) bool {
 	return l.isPostponed || l.checkedAt.IsZero() || now.Sub(l.checkedAt) >= pause
 }
 
-func (b *Balancer) isLoginCheckDue(o *origin) bool {
+func (o *origin) isLoginCheckDue() bool {
 	if o.Source == "" || o.checker.Kind != "rtsp" {
 		return false
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	return o.login.isDue(time.Now())
 }
 
@@ -62,30 +62,30 @@ func (o *origin) isLoginPostponed() bool {
 
 // recordPostponedLogin records that the login backoff has kept a source from being checked. It counts as rejected until
 // the check can be made.
-func (b *Balancer) recordPostponedLogin(o *origin) {
-	b.mu.Lock()
+func (r *healthRecorder) recordPostponedLogin(o *origin) {
+	r.table.mu.Lock()
 	if !o.login.isRejected() {
 		o.login.status, o.login.since = http.StatusUnauthorized, time.Now()
 	}
 	o.login.isPostponed = true
-	b.mu.Unlock()
-	b.reportChecks(o.Source)
+	r.table.mu.Unlock()
+	r.reportChecks(o.Source)
 }
 
 // recordLoginCheck records the status with which a source responded to DESCRIBE, or 0 for no response.
-func (b *Balancer) recordLoginCheck(o *origin, status int) {
+func (r *healthRecorder) recordLoginCheck(o *origin, status int) {
 	now := sourceLoginResult{checkedAt: time.Now()}
 	if status == 401 || status == 403 || status == 404 || status == 410 {
 		now.status, now.since = status, now.checkedAt
 	}
-	b.mu.Lock()
+	r.table.mu.Lock()
 	was := o.login
 	if status == 0 || now.status == was.status { // a missing response does not change the result
 		now.status, now.since = was.status, was.since
 	}
 	o.login = now
-	b.mu.Unlock()
-	b.reportChecks(o.Source)
+	r.table.mu.Unlock()
+	r.reportChecks(o.Source)
 }
 
 // loginProblem describes why a source refuses its stream: a wrong path, or missing or wrong credentials. It returns two
@@ -101,15 +101,15 @@ func (o *origin) loginProblem() (trouble, cause string) {
 }
 
 // resetLogin clears the login state after the credentials have changed.
-func (b *Balancer) resetLogin(s *originState) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	s.login = sourceLoginResult{}
+func (o *origin) resetLogin() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.login = sourceLoginResult{}
 }
 
 // handleRejection reports whether err means that the origin refused a stream, which is not a health failure. For an
 // RTSP source, it also schedules a DESCRIBE check.
-func (b *Balancer) handleRejection(o *origin, err error) bool {
+func (o *origin) handleRejection(err error) bool {
 	refusal := (*proxy.Refusal)(nil)
 	if !errors.As(err, &refusal) || refusal.Reason != proxy.OriginRefused && refusal.Reason != proxy.NotFound {
 		return false
@@ -120,23 +120,23 @@ func (b *Balancer) handleRejection(o *origin, err error) bool {
 	if !o.IsRTSP() { // only RTSP sources have a login check
 		return false
 	}
-	b.mu.Lock()
+	o.mu.Lock()
 	switch {
 	case !o.login.isFailing():
 		o.login.checkedAt = time.Time{}
 	case o.login.isRejected() && refusal.Reason == proxy.OriginRefused: // a probe would only fail once more
 		o.login.checkedAt = time.Now()
 	}
-	b.mu.Unlock()
+	o.mu.Unlock()
 	o.requestProbe()
 	return true
 }
 
-// failingSources describes the sources that refuse their stream, or returns "". b.mu must be held.
-func (b *Balancer) failingSources() string {
+// failingSources describes the sources that refuse their stream, or returns "". t.mu must be held.
+func (t *originTable) failingSources() string {
 	var all []string
-	for _, s := range b.table.configs {
-		for _, o := range b.table.origins[s] {
+	for _, s := range t.configs {
+		for _, o := range t.origins[s] {
 			if o.login.isFailing() {
 				trouble, _ := o.loginProblem()
 				all = append(all, fmt.Sprintf("source %s (%s) %s", s.Source, o.name, trouble))

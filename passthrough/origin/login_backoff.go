@@ -29,11 +29,11 @@ func (o *origin) sessionLogin(path string) login.Attempt {
 
 // beginLogin returns the origins that are not in login backoff for a relayed session at path, and begins the login at
 // the first of them.
-func (b *Balancer) beginLogin(path string, origins []*origin) ([]*origin, error) {
+func (d *dialer) beginLogin(path string, origins []*origin) ([]*origin, error) {
 	origins = slices.DeleteFunc(origins, func(o *origin) bool {
-		return o.HasCredentials() && b.logins.Check(o.sessionLogin(path)) != nil
+		return o.HasCredentials() && d.logins.Check(o.sessionLogin(path)) != nil
 	})
-	if len(origins) == 0 || origins[0].HasCredentials() && b.logins.Begin(origins[0].sessionLogin(path)) != nil {
+	if len(origins) == 0 || origins[0].HasCredentials() && d.logins.Begin(origins[0].sessionLogin(path)) != nil {
 		return nil, loginRefusal()
 	}
 	return origins, nil

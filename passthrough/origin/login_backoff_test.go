@@ -119,10 +119,10 @@ func TestProbesAddNoLoginsToRejectedPulls(t *testing.T) {
 		cam.password.Store("new")
 		b.Dial = cam.dial
 		proxytest.Background(t, b.Run)
-		o := b.all()[0]
+		o := b.table.all()[0]
 		for range 60 {
 			time.Sleep(10 * time.Second)
-			link := b.newLink(nil, o.acquire(), o, "/cam")
+			link := b.dialer.newLink(nil, o.acquire(), o, "/cam")
 			link.Fail(&proxy.Refusal{Reason: proxy.OriginRefused})
 			time.Sleep(time.Second)
 			link.Close()
@@ -179,8 +179,8 @@ func TestWrongPasswordIsRejectedOnceForAllChannels(t *testing.T) {
 func TestForbiddenChannelDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, _ := newRecorder(t, "right")
-		b.probe(t.Context(), b.all()[0])
-		if _, err := b.beginLogin("/cam1", b.all()[1:2]); err != nil {
+		b.monitor.probe(t.Context(), b.table.all()[0])
+		if _, err := b.dialer.beginLogin("/cam1", b.table.all()[1:2]); err != nil {
 			t.Errorf("a viewer of another channel gets %v", err)
 		}
 		proxytest.Background(t, b.Run)

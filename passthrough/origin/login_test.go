@@ -166,11 +166,11 @@ func TestOriginDownIsAWarning(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	reg := prometheus.NewPedanticRegistry()
 	b := NewBalancer(parse(t, "-origin", "rtsp://u:s3cr@a", "-splitter.source", "/cam=rtsp://b"), reg, zap.New(core))
-	b.setProbing(true)
+	b.table.setProbing(true)
 	f := func(err error, up float64) {
 		t.Helper()
 		for range 3 {
-			b.recordProbe(b.all()[0], err, true, time.Millisecond)
+			b.recorder.recordProbe(b.table.all()[0], err, true, time.Millisecond)
 		}
 		if got := gaugesBySource(t, reg, "weir_passthrough_origin_up"); len(got) != 2 || got[""] != up ||
 			got["/cam"] != 1 {
@@ -179,7 +179,7 @@ func TestOriginDownIsAWarning(t *testing.T) {
 	}
 	f(context.DeadlineExceeded, 0)
 	f(nil, 1)
-	b.drain("a:554", true, time.Now()) // a planned drain must not trigger an alert
+	b.table.drain("a:554", true, time.Now()) // a planned drain must not trigger an alert
 	f(nil, 1)
 	var got []string
 	for _, e := range logs.All() {

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/download"
 	"weir/proxy"
 	"weir/proxy/stream"
 )
@@ -17,7 +18,9 @@ type metrics struct {
 	hedged                                                atomic.Uint64
 }
 
-func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
+func newMetrics(
+	reg prometheus.Registerer, t *originTable, states *stream.StateTracker, downloads *download.Tracker,
+) *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		c := prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "weir_passthrough_origin_" + name + "_total", Help: help,
@@ -36,29 +39,29 @@ func newMetrics(reg prometheus.Registerer, b *Balancer) *metrics {
 		Name: "weir_passthrough_hedged_total",
 		Help: "Slow HTTP requests that a hedged request to another origin completed.",
 	}, func() float64 { return float64(m.hedged.Load()) }))
-	reg.MustRegister(&originCollector{b: b})
+	reg.MustRegister(&originCollector{table: t, states: states})
 	for _, state := range []string{health.Idle, health.Up, health.Down, health.Ejected} {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_passthrough_origins",
 			Help:        "Origins by health state.",
-			ConstLabels: prometheus.Labels{"state": state}}, func() float64 { return float64(b.countInState(state)) }))
+			ConstLabels: prometheus.Labels{"state": state}}, func() float64 { return float64(t.countInState(state)) }))
 	}
 	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "weir_passthrough_resumed_total",
 		Help: "Interrupted HTTP responses that were resumed with a range request.",
 	},
-		func() float64 { return float64(b.downloads.Resumed.Load()) }))
+		func() float64 { return float64(downloads.Resumed.Load()) }))
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "weir_passthrough_origin_sessions", Help: "Sessions and requests in progress at origins.",
 	},
-		func() float64 { return float64(b.sessions()) }))
+		func() float64 { return float64(t.sessions()) }))
 	return m
 }
 
 // countInState returns the number of origins in the given health state.
-func (b *Balancer) countInState(state string) (n int) {
-	all := b.all()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (t *originTable) countInState(state string) (n int) {
+	all := t.all()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	now := time.Now()
 	for _, o := range all {
 		o.health.EndEjection(now)
@@ -69,10 +72,10 @@ func (b *Balancer) countInState(state string) (n int) {
 	return n
 }
 
-func (b *Balancer) sessions() (n int) {
-	all := b.all()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (t *originTable) sessions() (n int) {
+	all := t.all()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, o := range all {
 		n += o.sessions
 	}
@@ -82,7 +85,8 @@ func (b *Balancer) sessions() (n int) {
 // An originCollector exports per-origin metrics. Configured origins always have their own label, even while down.
 // Discovered origins get one within the limit of proxy.LabelLimiter. All addresses of a hostname share one label.
 type originCollector struct {
-	b               *Balancer
+	table           *originTable
+	states          *stream.StateTracker
 	discoveredNames proxy.LabelLimiter
 }
 
@@ -129,10 +133,10 @@ func (c *originCollector) Collect(to chan<- prometheus.Metric) {
 }
 
 func (c *originCollector) sums() map[originLabels]*originTotals {
-	sums, active := map[originLabels]*originTotals{}, c.b.states.Active()
-	c.b.mu.Lock()
-	defer c.b.mu.Unlock()
-	for _, cfg := range c.b.table.configs {
+	sums, active := map[originLabels]*originTotals{}, c.states.Active()
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	for _, cfg := range c.table.configs {
 		l := originLabels{cfg.Name, cfg.Source}
 		if cfg.Discovered {
 			l.origin = c.discoveredNames.Label(cfg.Name)
@@ -142,7 +146,7 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 			s = &originTotals{}
 			sums[l] = s
 		}
-		for _, o := range c.b.table.origins[cfg] {
+		for _, o := range c.table.origins[cfg] {
 			s.add(o)
 		}
 		if status := active[cfg.Source]; status.State == stream.Failed {
@@ -155,7 +159,7 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 	return sums
 }
 
-// add adds o to the totals. Balancer.mu must be held.
+// add adds o to the totals. originTable.mu must be held.
 func (t *originTotals) add(o *origin) {
 	o.health.EndEjection(time.Now())
 	t.inUse += o.sessions

@@ -27,7 +27,7 @@ type origin struct {
 // originState is the mutable state of an origin: health, load and statistics. It is carried over when a change of DNS
 // records or options replaces the origin value.
 type originState struct {
-	mu   *sync.Mutex   // Balancer.mu, because selection reads a whole pool at once
+	mu   *sync.Mutex   // originTable.mu, because selection reads a whole pool at once
 	wake chan struct{} // requests an immediate probe; capacity 1
 
 	health     health.Health
@@ -49,7 +49,7 @@ type originState struct {
 	originStats
 }
 
-// originStats holds statistics for /status.json and metrics. They do not affect routing. Balancer.mu guards them.
+// originStats holds statistics for /status.json and metrics. They do not affect routing. originTable.mu guards them.
 type originStats struct {
 	dials, failures            uint64
 	lastDial                   time.Time
@@ -65,13 +65,13 @@ type originStats struct {
 // scheduling delays.
 const reservationTTL = time.Second
 
-func (b *Balancer) newState(s *catalog.Entry) *originState {
-	return &originState{mu: &b.mu, wake: make(chan struct{}, 1), logged: health.Idle, checker: s.Probe}
+func (t *originTable) newState(s *catalog.Entry) *originState {
+	return &originState{mu: &t.mu, wake: make(chan struct{}, 1), logged: health.Idle, checker: s.Probe}
 }
 
 // newOrigin returns the origin of s at addr, or at the unresolved hostname if addr is zero. If several is true, the
 // origin's name includes the address.
-func (b *Balancer) newOrigin(s *catalog.Entry, st *originState, addr netip.Addr, several bool) *origin {
+func (d *dialer) newOrigin(s *catalog.Entry, st *originState, addr netip.Addr, several bool) *origin {
 	o := &origin{Entry: s, originState: st, name: s.Name, addr: s.HostPort()}
 	if addr.IsValid() {
 		o.addr = hostport(addr, s.Port)
@@ -80,8 +80,8 @@ func (b *Balancer) newOrigin(s *catalog.Entry, st *originState, addr netip.Addr,
 		o.name += "@" + addr.String()
 	}
 	if s.IsHTTP() {
-		dial := func(ctx context.Context) (net.Conn, error) { return b.dialHTTP(ctx, o) }
-		o.http = httpclient.NewTransport(dial, b.log)
+		dial := func(ctx context.Context) (net.Conn, error) { return d.dialHTTP(ctx, o) }
+		o.http = httpclient.NewTransport(dial, d.log)
 	}
 	return o
 }
@@ -98,7 +98,7 @@ func (o *origin) acquire() (release func()) {
 	return o.acquireLocked()
 }
 
-// tryAcquire is like acquire, but fails if the origin is at its session limit. first is true if Balancer.candidates
+// tryAcquire is like acquire, but fails if the origin is at its session limit. first is true if originTable.candidates
 // ranked o first and so reserved a session on it; the limit is then not checked.
 func (o *origin) tryAcquire(first bool) (release func(), ok bool) {
 	o.mu.Lock()

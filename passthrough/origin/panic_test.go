@@ -70,7 +70,7 @@ func TestPanicInBackgroundRequest(t *testing.T) {
 			b := balancerWithLog(t, panics.Log, roundRobinFlag, "-origin", "http://192.0.2.7", "-origin",
 				"http://192.0.2.8")
 			b.Dial = l.DialContext
-			b.all()[1].http = panicTransport{b.all()[1].http}
+			b.table.all()[1].http = panicTransport{b.table.all()[1].http}
 			res, err := b.RoundTrip(newRequest(t, http.MethodGet, "/file", nil))
 			proxytest.Must(t, err)
 			defer res.Body.Close()

@@ -13,7 +13,7 @@ import (
 )
 
 // A pool is the set of origins for one protocol and path prefix, or the source for one path. Requests never fall back
-// to another pool. Balancer.mu guards origins and rr.
+// to another pool. originTable.mu guards origins and rr.
 type pool struct {
 	http      bool
 	path      string // path prefix, or the exact path of a source
@@ -46,18 +46,18 @@ const maxLastResort = 2
 // returns only the best few (sample.go). Down and ejected origins are included as a last resort, since they may have
 // recovered. The error is a *proxy.Refusal: NoOrigin if no pool matches the path, or Full if all usable origins are at
 // their limit.
-func (b *Balancer) candidates(q selectionCriteria) ([]*origin, error) {
+func (t *originTable) candidates(q selectionCriteria) ([]*origin, error) {
 	now := time.Now()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.table.pool(q.http, q.path)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.pool(q.http, q.path)
 	if p == nil {
-		return nil, b.noOriginError(q.path, now)
+		return nil, t.noOriginError(q.path, now)
 	}
 	if p.source && !slices.ContainsFunc(p.origins, func(o *origin) bool { return o.name == q.origin }) {
 		q.origin = "" // a redirect may name any host, but a source is always dialed at its own
 	}
-	set := b.collect(p, q, now)
+	set := t.collect(p, q, now)
 	switch {
 	case set.matched == 0 && p.source:
 		return nil, &proxy.Refusal{Reason: proxy.NeedsSplitter, Err: errNotRelayed}
@@ -67,9 +67,9 @@ func (b *Balancer) candidates(q selectionCriteria) ([]*origin, error) {
 		return nil, &proxy.Refusal{Reason: proxy.Full, RetryAfter: retryAfter}
 	}
 	set.estimateLoads()
-	b.sortByRank(p, q, set)
-	if !slices.IsSortedFunc(set.usable, b.compareTier) {
-		slices.SortStableFunc(set.usable, b.compareTier)
+	t.sortByRank(p, q, set)
+	if !slices.IsSortedFunc(set.usable, t.compareTier) {
+		slices.SortStableFunc(set.usable, t.compareTier)
 	}
 	set.promote(q.prefer)
 	all := make([]*origin, 0, len(set.usable)+maxLastResort)
@@ -87,29 +87,29 @@ func (b *Balancer) candidates(q selectionCriteria) ([]*origin, error) {
 }
 
 // sortByRank orders the usable candidates, best first. Backups are balanced among themselves, or they would take turns
-// and shares from the other origins. b.mu must be held.
-func (b *Balancer) sortByRank(p *pool, q selectionCriteria, set *candidateSet) {
+// and shares from the other origins. t.mu must be held.
+func (t *originTable) sortByRank(p *pool, q selectionCriteria, set *candidateSet) {
 	cs := set.usable
 	if p.hasBackup {
 		slices.SortStableFunc(cs, func(x, y originCandidate) int { return cmp.Compare(x.Rank, y.Rank) })
 		if i := slices.IndexFunc(cs, func(c originCandidate) bool { return c.IsBackup() }); i > 0 {
-			b.sort(p, q, cs[i:], set.sampled)
+			t.sort(p, q, cs[i:], set.sampled)
 			cs = cs[:i]
 		}
 	}
-	b.sort(p, q, cs, set.sampled)
+	t.sort(p, q, cs, set.sampled)
 }
 
-// sort orders candidates by the balancing strategy, best first. b.mu must be held.
-func (b *Balancer) sort(p *pool, q selectionCriteria, cs []originCandidate, isSample bool) {
+// sort orders candidates by the balancing strategy, best first. t.mu must be held.
+func (t *originTable) sort(p *pool, q selectionCriteria, cs []originCandidate, isSample bool) {
 	switch {
 	case q.stickyKey != "":
 		rendezvous(cs, q.stickyKey)
-	case b.opts.Balance == "hash":
+	case t.opts.Balance == "hash":
 		rendezvous(cs, q.path)
-	case b.opts.Balance == "roundrobin" && !q.dryRun: // a dry run must not advance the rotation
+	case t.opts.Balance == "roundrobin" && !q.dryRun: // a dry run must not advance the rotation
 		p.rr.sort(cs)
-	case b.opts.Balance == "leastconn":
+	case t.opts.Balance == "leastconn":
 		leastBusy(cs)
 	case isSample:
 		lessBusyFirst(cs)
@@ -136,7 +136,7 @@ type candidateSet struct {
 	draining      []*origin // HTTP origins only
 }
 
-// classify groups the given origins of p by state. Balancer.mu must be held.
+// classify groups the given origins of p by state. originTable.mu must be held.
 func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, slowStart time.Duration) *candidateSet {
 	set := &candidateSet{usable: make([]originCandidate, 0, len(sampled))}
 	for _, o := range sampled {
@@ -199,10 +199,10 @@ func (set *candidateSet) estimateLoads() {
 
 // compareTier is a sort comparison that puts three kinds of origin last: deprioritized ones, edges that are leaving,
 // and discovered ones that have no health check result yet. Gossip from an origin's agent does not prove that media can
-// get through. Otherwise, backups follow the origins that are preferred to them. b.mu must be held.
-func (b *Balancer) compareTier(x, y originCandidate) int {
+// get through. Otherwise, backups follow the origins that are preferred to them. t.mu must be held.
+func (t *originTable) compareTier(x, y originCandidate) int {
 	last := func(c *originCandidate) bool {
-		return c.agent.isDeprioritized() || c.isLeaving || b.probing && c.Discovered && !c.health.Known
+		return c.agent.isDeprioritized() || c.isLeaving || t.probing && c.Discovered && !c.health.Known
 	}
 	switch lx := last(&x); {
 	case lx == last(&y):
@@ -257,7 +257,7 @@ func isUnder(path, prefix string) bool {
 	return ok && (rest == "" || rest[0] == '/')
 }
 
-// refill rebuilds the pool from the current origins of its entries. Balancer.mu must be held.
+// refill rebuilds the pool from the current origins of its entries. originTable.mu must be held.
 func (p *pool) refill(origins map[*catalog.Entry][]*origin) {
 	p.origins = nil
 	kept := roundRobinState{}
@@ -274,7 +274,7 @@ func (p *pool) refill(origins map[*catalog.Entry][]*origin) {
 }
 
 // canEject reports whether one more ejection keeps at most half of the pool ejected. Origins that were ejected because
-// they cannot be dialed do not count. Balancer.mu must be held.
+// they cannot be dialed do not count. originTable.mu must be held.
 func (p *pool) canEject(now time.Time) bool {
 	n := 0
 	for _, o := range p.origins {

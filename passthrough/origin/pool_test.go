@@ -17,7 +17,7 @@ import (
 // candidateNames returns the sorted names of the candidates for q.
 func candidateNames(t testing.TB, b *Balancer, q selectionCriteria) (all []string) {
 	t.Helper()
-	origins, err := b.candidates(q)
+	origins, err := b.table.candidates(q)
 	if err != nil {
 		return nil
 	}
@@ -100,11 +100,11 @@ func TestNamedOrigin(t *testing.T) {
 func TestLastResort(t *testing.T) {
 	b := balancer(t, roundRobinFlag, "-origin", "rtsp://a", "-origin", "rtsp://b", "-origin", "rtsp://c",
 		"-origin", "rtsp://d")
-	b.setProbing(true)
+	b.table.setProbing(true)
 	gone := errors.New("no route")
 	take := func(i int) {
-		b.recordDial(b.all()[i], gone, true)
-		b.all()[i].lastDial = time.Unix(int64(i), 0)
+		b.recorder.recordDial(b.table.all()[i], gone, true)
+		b.table.all()[i].lastDial = time.Unix(int64(i), 0)
 	}
 	take(1)
 	take(0)
@@ -116,7 +116,7 @@ func TestLastResort(t *testing.T) {
 	if got := candidateNames(t, b, selectionCriteria{path: "/"}); !slices.Equal(got, []string{"a:554", "b:554"}) {
 		t.Errorf("all are down: candidates = %q, want the two tried longest ago", got)
 	}
-	b.recordDial(b.all()[0], nil, true)
+	b.recorder.recordDial(b.table.all()[0], nil, true)
 	if got := candidateNames(t, b, selectionCriteria{path: "/"}); !slices.Equal(got, []string{"a:554"}) ||
 		status(b)[0].State != "up" {
 		t.Errorf("a was there after all: candidates = %q", got)
@@ -127,10 +127,10 @@ func TestLastResort(t *testing.T) {
 func TestEjectedComesLast(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b")
 	for range health.MaxFailures {
-		b.recordFailure(b.all()[0], errors.New("reset"))
+		b.recorder.recordFailure(b.table.all()[0], errors.New("reset"))
 	}
 	for range 20 {
-		all, err := b.candidates(selectionCriteria{http: true, path: "/"})
+		all, err := b.table.candidates(selectionCriteria{http: true, path: "/"})
 		if err != nil || len(all) != 2 || all[0].name != "b:80" {
 			t.Fatalf("candidates = %v, %v, want b and then a", all, err)
 		}
@@ -164,7 +164,7 @@ func TestCap(t *testing.T) {
 // A fallback dial does not consume another caller's reservation.
 func TestFallbackKeepsReservation(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://127.0.0.1:1#max=2")
-	all, err := b.candidates(selectionCriteria{path: "/"})
+	all, err := b.table.candidates(selectionCriteria{path: "/"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 
 // An originProbers runs one probe goroutine for each origin of a configuration entry.
 type originProbers struct {
-	b       *Balancer
+	monitor *monitor
 	running map[*origin]*goroutineHandle
 }
 
@@ -30,7 +30,7 @@ type goroutineHandle struct {
 // set starts and stops goroutines so that exactly the given origins are probed. It waits for the stopped ones, so that
 // a renamed origin is never probed twice concurrently.
 func (p *originProbers) set(ctx context.Context, origins []*origin) {
-	if p.b.opts.Check <= 0 {
+	if p.monitor.opts.Check <= 0 {
 		return
 	}
 	for _, o := range slices.Collect(maps.Keys(p.running)) {
@@ -44,27 +44,27 @@ func (p *originProbers) set(ctx context.Context, origins []*origin) {
 		if p.running[o] == nil && o.IsProbed() {
 			ctx, stop := context.WithCancel(ctx)
 			p.running[o] = &goroutineHandle{stop, make(chan struct{})}
-			go p.b.probeLoop(ctx, o, p.running[o].done)
+			go p.monitor.probeLoop(ctx, o, p.running[o].done)
 		}
 	}
 }
 
 // probeLoop probes an origin until ctx is done.
-func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{}) {
+func (m *monitor) probeLoop(ctx context.Context, o *origin, done chan<- struct{}) {
 	defer close(done)
 	for {
 		began := time.Now()
-		sharing := b.atSameServer(o)
+		sharing := m.table.atSameServer(o)
 		switch awaitHandshakes(ctx, sharing); {
 		case o.isDelivering():
-			b.recordDelivery(o)
+			m.recorder.recordDelivery(o)
 		case slices.ContainsFunc(sharing, (*origin).isDelivering):
-			b.recordReachable(o)
+			m.recorder.recordReachable(o)
 		default:
-			b.probe(ctx, o)
+			m.probe(ctx, o)
 		}
-		if !o.waitForProbe(ctx, b.probeInterval(o)) ||
-			!health.SleepUntil(ctx, began.Add(min(health.MinProbeInterval, b.opts.Check))) {
+		if !o.waitForProbe(ctx, m.table.probeInterval(o)) ||
+			!health.SleepUntil(ctx, began.Add(min(health.MinProbeInterval, m.opts.Check))) {
 			return
 		}
 	}
@@ -85,10 +85,10 @@ func (o *origin) isDelivering() bool {
 }
 
 // atSameServer returns the origins of o's source that share its server, o included. It returns nil for an -origin.
-func (b *Balancer) atSameServer(o *origin) []*origin {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.table.sources[o.Source]
+func (t *originTable) atSameServer(o *origin) []*origin {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.sources[o.Source]
 	if p == nil {
 		return nil
 	}
@@ -126,14 +126,14 @@ func (o *origin) hasSourceLink(matches func(lastMedia, opened time.Time) bool) b
 
 // recordDelivery records a successful health check and login for the source o without probing it, because o is
 // delivering media.
-func (b *Balancer) recordDelivery(o *origin) {
-	b.recordReachable(o)
-	b.recordLoginCheck(o, http.StatusOK)
+func (r *healthRecorder) recordDelivery(o *origin) {
+	r.recordReachable(o)
+	r.recordLoginCheck(o, http.StatusOK)
 }
 
 // recordReachable records a successful health check of o without probing it.
-func (b *Balancer) recordReachable(o *origin) {
-	b.updateState(o, nil, func(now time.Time) { o.health.Probed(true, true, now, b.opts.Rise, b.opts.Fall) })
+func (r *healthRecorder) recordReachable(o *origin) {
+	r.updateState(o, nil, func(now time.Time) { o.health.Probed(true, true, now, r.opts.Rise, r.opts.Fall) })
 }
 
 // waitForProbe waits for d or until a probe is requested. It returns false if ctx ended.
@@ -148,26 +148,26 @@ func (o *origin) waitForProbe(ctx context.Context, d time.Duration) bool {
 }
 
 // probeInterval returns the delay until the next probe of o.
-func (b *Balancer) probeInterval(o *origin) time.Duration {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return o.health.NextInterval(b.opts.Check)
+func (t *originTable) probeInterval(o *origin) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return o.health.NextInterval(t.opts.Check)
 }
 
 // probe runs one health check of o and records the result.
-func (b *Balancer) probe(ctx context.Context, o *origin) {
-	isLoginDue := b.isLoginCheckDue(o)
+func (m *monitor) probe(ctx context.Context, o *origin) {
+	isLoginDue := o.isLoginCheckDue()
 	o.checker.SignIn, o.checker.SignInStatus = isLoginDue, 0
-	endLogin, rejection := b.awaitProbeLogin(ctx, o)
-	dctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
+	endLogin, rejection := m.awaitProbeLogin(ctx, o)
+	dctx, cancel := context.WithTimeout(ctx, m.opts.Timeout)
 	defer cancel()
 	began, dialed := time.Now(), false
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		c, err := b.Dial(ctx, network, addr)
+		c, err := m.dialer.dial(ctx, network, addr)
 		dialed = err == nil
 		return c, err
 	}
-	err := b.runProbe(dctx, o, rejection, health.Target{
+	err := m.runProbe(dctx, o, rejection, health.Target{
 		URL: o.ProbeURL(), Addr: o.addr, TLS: o.TLSConfig(), Header: o.Header, Dial: dial,
 	})
 	endLogin(err)
@@ -175,27 +175,27 @@ func (b *Balancer) probe(ctx context.Context, o *origin) {
 		return // not the origin's fault
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no response to the %s probe within %v", o.checker.Kind, b.opts.Timeout)
+		err = fmt.Errorf("no response to the %s probe within %v", o.checker.Kind, m.opts.Timeout)
 	}
-	b.recordProbe(o, err, dialed, time.Since(began))
+	m.recorder.recordProbe(o, err, dialed, time.Since(began))
 	switch {
 	case o.Source == "":
-		b.recordEdgeProbe(o, dialed)
+		m.recorder.recordEdgeProbe(o, dialed)
 	case rejection != nil && dialed && o.IsRTSP():
-		b.recordPostponedLogin(o)
+		m.recorder.recordPostponedLogin(o)
 	case o.checker.SignInStatus != 0, err == nil && isLoginDue:
-		b.recordLoginCheck(o, o.checker.SignInStatus)
+		m.recorder.recordLoginCheck(o, o.checker.SignInStatus)
 	}
 }
 
 // awaitProbeLogin returns the last rejection if the next health check of o has a login that must not be made yet. end
 // records the result of the check.
-func (b *Balancer) awaitProbeLogin(ctx context.Context, o *origin) (end func(error), rejection error) {
+func (m *monitor) awaitProbeLogin(ctx context.Context, o *origin) (end func(error), rejection error) {
 	attempt, ok := o.probeLogin()
 	if !ok {
 		return func(error) {}, nil
 	}
-	endTurn, rejection := b.logins.Await(ctx, attempt)
+	endTurn, rejection := m.logins.Await(ctx, attempt)
 	if rejection != nil {
 		return func(error) {}, rejection
 	}
@@ -203,19 +203,19 @@ func (b *Balancer) awaitProbeLogin(ctx context.Context, o *origin) (end func(err
 		defer endTurn(false)
 		switch status := o.checker.SignInStatus; {
 		case health.IsAuthFailure(err):
-			b.logins.Reject(attempt, err)
+			m.logins.Reject(attempt, err)
 		case status == http.StatusUnauthorized, status == http.StatusForbidden:
-			b.logins.Reject(attempt, loginRefusal())
+			m.logins.Reject(attempt, loginRefusal())
 		case status == http.StatusOK, err == nil && !o.checker.SignIn:
-			b.logins.Accept(attempt)
+			m.logins.Accept(attempt)
 		}
 	}, nil
 }
 
 // runProbe runs one health check, without its login if there is a rejection. A panic, for example in a parser, counts
 // as a failed check.
-func (b *Balancer) runProbe(ctx context.Context, o *origin, rejection error, t health.Target) (err error) {
-	defer proxy.Recover(b.log, proxy.ScopeProbe, func(cause error) { err = cause })
+func (m *monitor) runProbe(ctx context.Context, o *origin, rejection error, t health.Target) (err error) {
+	defer proxy.Recover(m.log, proxy.ScopeProbe, func(cause error) { err = cause })
 	switch {
 	case rejection == nil:
 	case o.checker.SignIn:

@@ -72,7 +72,7 @@ func withFakeClock(t *testing.T, f func(t *testing.T, b *Balancer, n *fakeNetwor
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		b, n := balancer(t, args...), newFakeNetwork()
-		b.Dial, b.lookup = n.dial, (&fakeResolver{}).lookup
+		b.Dial, b.monitor.lookup = n.dial, (&fakeResolver{}).lookup
 		proxytest.Background(t, b.Run)
 		synctest.Wait()
 		f(t, b, n)
@@ -140,11 +140,11 @@ func TestQuickCheckIsNeverSlower(t *testing.T) {
 // have succeeded.
 func TestKillAndReturn(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
-		a := b.all()[0]
+		a := b.table.all()[0]
 		time.Sleep(time.Second)
 		n.kill("a:80", true)
 		before := status(b)[0].Probes
-		if _, err := b.connect(t.Context(), a); err == nil {
+		if _, err := b.dialer.connect(t.Context(), a); err == nil {
 			t.Fatal("dialed a dead origin")
 		}
 		synctest.Wait()
@@ -152,7 +152,7 @@ func TestKillAndReturn(t *testing.T) {
 			t.Errorf("after the first dial: %+v, want down, and a probe at once", s)
 		}
 		for range 100 {
-			if all, err := b.candidates(selectionCriteria{http: true, path: "/"}); err != nil || len(all) != 1 ||
+			if all, err := b.table.candidates(selectionCriteria{http: true, path: "/"}); err != nil || len(all) != 1 ||
 				all[0] == a {
 				t.Fatalf("candidates = %v, %v, want b alone", all, err)
 			}
@@ -186,7 +186,7 @@ func TestProbesAreBounded(t *testing.T) {
 func TestEjectionEnds(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		for range health.MaxFailures {
-			b.recordFailure(b.all()[0], errors.New("reset"))
+			b.recorder.recordFailure(b.table.all()[0], errors.New("reset"))
 		}
 		f := func(want string) {
 			t.Helper()
@@ -200,7 +200,7 @@ func TestEjectionEnds(t *testing.T) {
 		f("ejected")
 		time.Sleep(200 * time.Millisecond)
 		f("up")
-		if got := b.all()[0].health.WeightFactor(time.Now(), 30*time.Second); got > 0.2 {
+		if got := b.table.all()[0].health.WeightFactor(time.Now(), 30*time.Second); got > 0.2 {
 			t.Errorf("it has %.2f of its weight at once", got)
 		}
 	}, "-origin", "http://a", "-origin", "http://b")
@@ -212,11 +212,11 @@ func TestSlowStartOfReturned(t *testing.T) {
 		share := func() float64 {
 			got := 0
 			for range 1000 {
-				all, err := b.candidates(selectionCriteria{http: true, path: "/"})
+				all, err := b.table.candidates(selectionCriteria{http: true, path: "/"})
 				if err != nil {
 					t.Fatal(err)
 				}
-				if all[0] == b.all()[0] {
+				if all[0] == b.table.all()[0] {
 					got++
 				}
 			}
@@ -248,7 +248,7 @@ func TestCheckOff(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		time.Sleep(time.Minute)
 		n.kill("a:80", true)
-		if _, err := b.connect(t.Context(), b.all()[0]); err == nil {
+		if _, err := b.dialer.connect(t.Context(), b.table.all()[0]); err == nil {
 			t.Fatal("dialed a dead origin")
 		}
 		if s := status(b)[0]; s.Probes != 0 || s.Probe != "off" || s.State != "ejected" {
@@ -296,7 +296,7 @@ func TestOriginDiesAndComesBack(t *testing.T) {
 	first.Die()
 	state(0, "down")
 	for range 20 {
-		if got := dial(t, b, proxy.DialRequest{Path: "/live/clock"}).Origin; got != b.all()[1].name {
+		if got := dial(t, b, proxy.DialRequest{Path: "/live/clock"}).Origin; got != b.table.all()[1].name {
 			t.Fatalf("a viewer went to %s", got)
 		}
 	}
@@ -329,7 +329,7 @@ func TestProbeTimeout(t *testing.T) {
 func TestProbeURL(t *testing.T) {
 	f := func(flag, value, want string) {
 		t.Helper()
-		o := balancer(t, flag, value).all()[0]
+		o := balancer(t, flag, value).table.all()[0]
 		if got := o.checker.URL(health.Target{URL: o.ProbeURL()}).String(); got != want {
 			t.Errorf("%s %s: probed at %s, want %s", flag, value, got, want)
 		}
@@ -348,9 +348,9 @@ func TestRunEnds(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- b.Run(ctx) }()
 	proxytest.WaitFor(t, "the origins are probed", func() bool {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		return b.probing
+		b.table.mu.Lock()
+		defer b.table.mu.Unlock()
+		return b.table.probing
 	})
 	cancel()
 	if err := <-done; err != nil {
@@ -368,7 +368,7 @@ func TestDeliveringSourceIsNotProbed(t *testing.T) {
 		const addr = "192.0.2.7:554"
 		n.kill(addr, true)
 		time.Sleep(time.Minute)
-		link := b.newLink(nil, func() {}, b.all()[0], "/cam")
+		link := b.dialer.newLink(nil, func() {}, b.table.all()[0], "/cam")
 		defer link.Close()
 		n.gaps(addr)
 		time.Sleep(2 * time.Second) // the handshake
@@ -391,7 +391,7 @@ func TestServerOfDeliveringBackupIsNotProbed(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		const same, other = "192.0.2.7:554", "192.0.2.8:554"
 		time.Sleep(time.Minute)
-		link := b.newLink(nil, func() {}, b.all()[1], "/cam")
+		link := b.dialer.newLink(nil, func() {}, b.table.all()[1], "/cam")
 		defer link.Close()
 		n.gaps(same)
 		n.gaps(other)

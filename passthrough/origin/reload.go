@@ -18,7 +18,7 @@ import (
 // origins get no new sessions, and their live sessions move within -origin.handover if there is an alternative. On
 // error, nothing changes.
 func (b *Balancer) Configure(o Options) error {
-	origins, err1 := b.parseOrigins(o.Origins)
+	origins, err1 := b.table.parseOrigins(o.Origins)
 	sources, err2 := catalog.ParseSources(o.Sources)
 	if err := errors.Join(err1, err2); err != nil {
 		return err
@@ -26,7 +26,7 @@ func (b *Balancer) Configure(o Options) error {
 	b.configMu.Lock()
 	defer b.configMu.Unlock()
 	configs, successors, added := b.diffConfig(slices.Concat(origins, sources))
-	left, removed := b.applyConfig(configs, successors)
+	left, removed := b.table.applyConfig(configs, successors)
 	for _, o := range left {
 		o.closeIdle()
 	}
@@ -35,19 +35,16 @@ func (b *Balancer) Configure(o Options) error {
 		b.log.Info("origins changed", zap.Int("added", added), zap.Int("removed", removed),
 			zap.Int("sites", len(configs)))
 	}
-	select {
-	case b.changed <- struct{}{}:
-	default: // already signaled
-	}
+	b.signalChange()
 	return nil
 }
 
 // parseOrigins returns the current -origin entries if raws has not changed. Parsing reads the files that they name, and
 // one that has been deleted since must not keep the sources from changing.
-func (b *Balancer) parseOrigins(raws []string) ([]*catalog.Entry, error) {
-	b.mu.Lock()
-	current := slices.Clone(b.table.configs)
-	b.mu.Unlock()
+func (t *originTable) parseOrigins(raws []string) ([]*catalog.Entry, error) {
+	t.mu.Lock()
+	current := slices.Clone(t.configs)
+	t.mu.Unlock()
 	current = slices.DeleteFunc(current, func(s *catalog.Entry) bool { return s.Discovered || s.Source != "" })
 	if slices.EqualFunc(current, raws, func(s *catalog.Entry, raw string) bool { return s.Raw == raw }) {
 		return current, nil
@@ -61,13 +58,13 @@ func (b *Balancer) diffConfig(
 	given []*catalog.Entry,
 ) (configs []*catalog.Entry, successors map[*catalog.Entry][]*origin, added int) {
 	before := map[catalog.Key]*catalog.Entry{}
-	b.mu.Lock()
+	b.table.mu.Lock()
 	for _, s := range b.table.configs {
 		if !s.Discovered && !s.IsListed() {
 			before[s.Key()] = s
 		}
 	}
-	b.mu.Unlock()
+	b.table.mu.Unlock()
 	successors = map[*catalog.Entry][]*origin{}
 	for _, s := range given {
 		old := before[s.Key()]
@@ -79,30 +76,30 @@ func (b *Balancer) diffConfig(
 		switch {
 		case old == nil:
 			added++
-			successors[s] = b.unresolved(s)
+			successors[s] = b.dialer.unresolved(s)
 		case s.IsSameTarget(old):
-			successors[s] = b.inherit(s, b.originsOf(old))
+			successors[s] = b.dialer.inherit(s, b.table.originsOf(old))
 		default:
-			successors[s] = b.unresolved(s)
+			successors[s] = b.dialer.unresolved(s)
 		}
 	}
 	return configs, successors, added
 }
 
-func (b *Balancer) inherit(s *catalog.Entry, from []*origin) (all []*origin) {
+func (d *dialer) inherit(s *catalog.Entry, from []*origin) (all []*origin) {
 	for _, o := range from {
 		if !reflect.DeepEqual(s.URL.User, o.URL.User) || !reflect.DeepEqual(s.Header, o.Header) {
-			b.resetLogin(o.originState)
+			o.resetLogin()
 		}
 		at, _ := netip.ParseAddrPort(o.addr) // zero if the hostname has not been resolved yet
-		all = append(all, b.newOrigin(s, o.originState, at.Addr(), o.name != o.Entry.Name))
+		all = append(all, d.newOrigin(s, o.originState, at.Addr(), o.name != o.Entry.Name))
 	}
 	return all
 }
 
 // applyConfig installs the given entries. It returns the origins of all replaced or removed entries, and the number of
 // removed entries.
-func (b *Balancer) applyConfig(
+func (t *originTable) applyConfig(
 	configs []*catalog.Entry, successors map[*catalog.Entry][]*origin,
 ) (left []*origin, removed int) {
 	kept, known, inherited := map[*catalog.Entry]bool{}, map[catalog.Key]bool{}, map[*originState]bool{}
@@ -113,16 +110,16 @@ func (b *Balancer) applyConfig(
 			inherited[o.originState] = true
 		}
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	now := slices.Clone(configs)
-	for _, s := range b.table.configs {
+	for _, s := range t.configs {
 		switch {
 		case s.Discovered, s.IsListed() && !paths[s.Source]:
 			now = append(now, s)
 		case !kept[s]:
-			left = append(left, b.table.origins[s]...)
-			delete(b.table.origins, s)
+			left = append(left, t.origins[s]...)
+			delete(t.origins, s)
 			if !known[s.Key()] {
 				removed++
 			}
@@ -130,31 +127,31 @@ func (b *Balancer) applyConfig(
 	}
 	for _, o := range left {
 		if !inherited[o.originState] {
-			b.retired = append(b.retired, o)
+			t.retired = append(t.retired, o)
 		}
 	}
-	b.catalog.SetConfigured(configs)
-	b.table.configs = now
-	maps.Copy(b.table.origins, successors)
-	b.table.regroup(kept, successors)
+	t.catalog.SetConfigured(configs)
+	t.configs = now
+	maps.Copy(t.origins, successors)
+	t.regroup(kept, successors)
 	return left, removed
 }
 
 // handOverRetired is like handOver, but for origins that have left the configuration or DNS. Sessions of a source move
-// only to a source for the same path, because an -origin might serve a different stream there. b.mu must be held.
-func (b *Balancer) handOverRetired(now time.Time) {
-	if b.opts.Handover <= 0 || !b.opts.Failover.Has("live") {
-		b.retired = nil
+// only to a source for the same path, because an -origin might serve a different stream there. t.mu must be held.
+func (t *originTable) handOverRetired(now time.Time) {
+	if t.opts.Handover <= 0 || !t.opts.Failover.Has("live") {
+		t.retired = nil
 		return
 	}
-	b.retired = slices.DeleteFunc(b.retired, func(o *origin) bool { return len(o.links) == 0 })
-	for _, o := range b.retired {
+	t.retired = slices.DeleteFunc(t.retired, func(o *origin) bool { return len(o.links) == 0 })
+	for _, o := range t.retired {
 		for c, l := range o.links {
 			if l.due.IsZero() {
-				l.due = b.randomHandoverTime(now)
+				l.due = t.randomHandoverTime(now)
 			}
-			if !now.Before(l.due) && (o.Source == "" || b.table.sources[l.path] != nil) &&
-				b.hasAlternative(l.path, nil, b.isVerified) {
+			if !now.Before(l.due) && (o.Source == "" || t.sources[l.path] != nil) &&
+				t.hasAlternative(l.path, nil, t.isVerified) {
 				close(l.leave)
 				delete(o.links, c)
 			}
@@ -164,7 +161,7 @@ func (b *Balancer) handOverRetired(now time.Time) {
 
 // isVerified reports whether o is safe to move working sessions to: it is usable, is not leaving and, if it is probed,
 // has passed its last probe.
-func (b *Balancer) isVerified(o *origin) bool {
+func (t *originTable) isVerified(o *origin) bool {
 	return o.isUsable() && !o.isLeaving && !o.health.IsFailingProbes() &&
-		(o.health.Known || !b.probing || !o.IsProbed())
+		(o.health.Known || !t.probing || !o.IsProbed())
 }

@@ -25,10 +25,10 @@ func isLeaving(l *proxy.Link) bool {
 
 // advanceHandover runs the handover of removed origins as if d had passed.
 func advanceHandover(b *Balancer, d time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.handOverRetired(time.Now())
-	b.handOverRetired(time.Now().Add(d))
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	b.table.handOverRetired(time.Now())
+	b.table.handOverRetired(time.Now().Add(d))
 }
 
 // Added origins are used at once, removed ones get no new sessions, and the others keep theirs.

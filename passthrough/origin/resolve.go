@@ -21,9 +21,9 @@ func hostport(addr netip.Addr, port string) string { return net.JoinHostPort(add
 
 // unresolved returns the initial origins of an entry: a single one that is dialed by hostname until the first DNS
 // lookup.
-func (b *Balancer) unresolved(s *catalog.Entry) []*origin {
+func (d *dialer) unresolved(s *catalog.Entry) []*origin {
 	addr, _ := s.LiteralAddr()
-	return []*origin{b.newOrigin(s, b.newState(s), addr, false)}
+	return []*origin{d.newOrigin(s, d.table.newState(s), addr, false)}
 }
 
 // While an origin keeps failing, the delay between the extra lookups of its hostname doubles within these limits.
@@ -33,79 +33,79 @@ const (
 )
 
 // requestLookup makes the entry's monitor resolve the hostname ahead of time. It does not block.
-func (b *Balancer) requestLookup(s *catalog.Entry) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (t *originTable) requestLookup(s *catalog.Entry) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	select {
-	case b.table.lookups[s] <- struct{}{}:
+	case t.lookups[s] <- struct{}{}:
 	default: // already requested, or not monitored
 	}
 }
 
 // lookupRequests returns the channel on which requestLookup signals for s, until stop is called.
-func (b *Balancer) lookupRequests(s *catalog.Entry) (_ <-chan struct{}, stop func()) {
+func (t *originTable) lookupRequests(s *catalog.Entry) (_ <-chan struct{}, stop func()) {
 	requests := make(chan struct{}, 1)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.table.lookups[s] = requests
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.lookups[s] = requests
 	return requests, func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		delete(b.table.lookups, s)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		delete(t.lookups, s)
 	}
 }
 
 // waitForLookup waits until the next lookup is due: after -origin.dns-interval, or on request, but then no sooner
 // than after delay. It returns the delay for the next call.
-func (b *Balancer) waitForLookup(ctx context.Context, requests <-chan struct{}, delay time.Duration) time.Duration {
-	if b.opts.Resolve == 0 {
+func (m *monitor) waitForLookup(ctx context.Context, requests <-chan struct{}, delay time.Duration) time.Duration {
+	if m.opts.Resolve == 0 {
 		<-ctx.Done()
 		return delay
 	}
-	earliest := time.Now().Add(min(delay, b.opts.Resolve))
+	earliest := time.Now().Add(min(delay, m.opts.Resolve))
 	select {
 	case <-requests:
 		health.SleepUntil(ctx, earliest)
 		return min(2*delay, maxLookupDelay)
-	case <-time.After(b.opts.Resolve):
+	case <-time.After(m.opts.Resolve):
 	case <-ctx.Done():
 	}
 	return minLookupDelay
 }
 
-// monitor keeps the entry's hostname resolved and its origins probed. A failed lookup keeps the previous addresses.
-func (b *Balancer) monitor(ctx context.Context, s *catalog.Entry) {
-	w := &originProbers{b: b, running: map[*origin]*goroutineHandle{}}
+// watch keeps the entry's hostname resolved and its origins probed. A failed lookup keeps the previous addresses.
+func (m *monitor) watch(ctx context.Context, s *catalog.Entry) {
+	w := &originProbers{monitor: m, running: map[*origin]*goroutineHandle{}}
 	defer w.set(ctx, nil)
 	if _, ok := s.LiteralAddr(); ok || !s.IsDialed() {
-		w.set(ctx, b.originsOf(s))
+		w.set(ctx, m.table.originsOf(s))
 		<-ctx.Done()
 		return
 	}
-	requests, stop := b.lookupRequests(s)
+	requests, stop := m.table.lookupRequests(s)
 	defer stop()
 	failing, delay := false, minLookupDelay
 	for ctx.Err() == nil {
-		addrs, err := b.resolve(ctx, s)
+		addrs, err := m.resolve(ctx, s)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
-			b.useAddresses(s, addrs)
+			m.useAddresses(s, addrs)
 		default:
-			b.recordLookupFailure(s, err, !failing)
+			m.recorder.recordLookupFailure(s, err, !failing)
 		}
 		failing = err != nil
-		w.set(ctx, b.originsOf(s))
-		delay = b.waitForLookup(ctx, requests, delay)
+		w.set(ctx, m.table.originsOf(s))
+		delay = m.waitForLookup(ctx, requests, delay)
 	}
 }
 
 // resolve returns the sorted addresses of the entry's hostname. An empty result is an error.
-func (b *Balancer) resolve(ctx context.Context, s *catalog.Entry) ([]netip.Addr, error) {
-	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
+func (m *monitor) resolve(ctx context.Context, s *catalog.Entry) ([]netip.Addr, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.opts.Timeout)
 	defer cancel()
-	addrs, err := b.lookup(ctx, s.URL.Hostname())
+	addrs, err := m.lookup(ctx, s.URL.Hostname())
 	if err != nil {
 		return nil, err
 	}
@@ -120,67 +120,67 @@ func (b *Balancer) resolve(ctx context.Context, s *catalog.Entry) ([]netip.Addr,
 }
 
 // recordLookupFailure records a failed DNS lookup. Only the first of consecutive failures is logged.
-func (b *Balancer) recordLookupFailure(s *catalog.Entry, err error, shouldLog bool) {
+func (r *healthRecorder) recordLookupFailure(s *catalog.Entry, err error, shouldLog bool) {
 	if shouldLog {
-		b.log.Warn("DNS lookup of origin failed", zap.String("origin", s.Name), zap.Error(err))
+		r.log.Warn("DNS lookup of origin failed", zap.String("origin", s.Name), zap.Error(err))
 	}
-	for _, o := range b.originsOf(s) {
-		b.updateState(o, err, func(time.Time) {})
+	for _, o := range r.table.originsOf(s) {
+		r.updateState(o, err, func(time.Time) {})
 	}
 }
 
 // useAddresses replaces the origins of s with one per address. Known addresses keep their state, and a single address
 // inherits the state of the unresolved hostname.
-func (b *Balancer) useAddresses(s *catalog.Entry, addrs []netip.Addr) {
-	before := b.originsOf(s)
+func (m *monitor) useAddresses(s *catalog.Entry, addrs []netip.Addr) {
+	before := m.table.originsOf(s)
 	several := len(addrs) > 1
-	known := slices.Concat(before, b.retiredOf(s))
+	known := slices.Concat(before, m.table.retiredOf(s))
 	var now []*origin
 	for _, addr := range addrs {
-		now = append(now, b.successor(s, known, addr, several))
+		now = append(now, m.dialer.successor(s, known, addr, several))
 	}
 	if slices.Equal(now, before) {
 		return
 	}
-	b.applyPendingDrains(now)
-	b.replace(s, now)
-	b.retireAddresses(before, now)
+	m.table.applyPendingDrains(now)
+	m.table.setOrigins(s, now)
+	m.table.retireAddresses(before, now)
 	for _, o := range before {
 		if !slices.ContainsFunc(now, func(n *origin) bool { return n.http == o.http }) {
 			o.closeIdle()
 		}
 	}
-	b.log.Info("origin resolved", zap.String("origin", s.Name), zap.Int("addresses", len(addrs)))
+	m.log.Info("origin resolved", zap.String("origin", s.Name), zap.Int("addresses", len(addrs)))
 }
 
 // retiredOf returns the addresses that have left the hostname of s, and still have sessions.
-func (b *Balancer) retiredOf(s *catalog.Entry) []*origin {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(b.retired), func(o *origin) bool { return o.Entry != s })
+func (t *originTable) retiredOf(s *catalog.Entry) []*origin {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(t.retired), func(o *origin) bool { return o.Entry != s })
 }
 
 // retireAddresses makes RTSP sessions leave the addresses that a lookup has dropped, and stay at those that are back.
 // HTTP sources stay in any case, because a CDN's hostname has other addresses at every lookup. So do sessions that were
 // dialed by hostname.
-func (b *Balancer) retireAddresses(before, now []*origin) {
+func (t *originTable) retireAddresses(before, now []*origin) {
 	isCurrent := func(o *origin) bool {
 		return slices.ContainsFunc(now, func(n *origin) bool { return n.originState == o.originState })
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.retired = slices.DeleteFunc(b.retired, isCurrent)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.retired = slices.DeleteFunc(t.retired, isCurrent)
 	for _, o := range before {
 		if !isCurrent(o) && o.IsRTSP() && o.addr != o.HostPort() {
-			b.retired = append(b.retired, o)
+			t.retired = append(t.retired, o)
 		}
 	}
 }
 
 // successor returns the origin for addr, one of the addresses from a new DNS lookup of s. If before already has an
 // origin at addr, successor reuses it. It renames a copy if the hostname has gone from one address to several, or back.
-func (b *Balancer) successor(s *catalog.Entry, before []*origin, addr netip.Addr, several bool) *origin {
-	st := b.newState(s)
+func (d *dialer) successor(s *catalog.Entry, before []*origin, addr netip.Addr, several bool) *origin {
+	st := d.table.newState(s)
 	for _, o := range before {
 		if o.addr == hostport(addr, s.Port) {
 			if o.name == s.Name != several {
@@ -196,19 +196,19 @@ func (b *Balancer) successor(s *catalog.Entry, before []*origin, addr netip.Addr
 			st = o.originState
 		}
 	}
-	return b.newOrigin(s, st, addr, several)
+	return d.newOrigin(s, st, addr, several)
 }
 
 // originsOf returns the current origins of an entry.
-func (b *Balancer) originsOf(s *catalog.Entry) []*origin {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.table.origins[s])
+func (t *originTable) originsOf(s *catalog.Entry) []*origin {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.origins[s])
 }
 
-// replace sets the origins of a configuration entry and updates its pools.
-func (b *Balancer) replace(s *catalog.Entry, origins []*origin) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.table.replace(s, origins)
+// setOrigins sets the origins of a configuration entry and updates its pools.
+func (t *originTable) setOrigins(s *catalog.Entry, origins []*origin) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.replace(s, origins)
 }

@@ -54,7 +54,7 @@ func (n *fakeResolver) lookup(_ context.Context, host string) (addrs []netip.Add
 // origins returns the names and addresses of all origins.
 func origins(b *Balancer) string {
 	var all []string
-	for _, o := range b.all() {
+	for _, o := range b.table.all() {
 		all = append(all, o.name+"="+o.addr)
 	}
 	return strings.Join(all, " ")
@@ -64,7 +64,7 @@ func TestNamesAreFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, dns, n := balancer(t, "-origin", "http://cdn/base", "-origin", "http://10.9.9.9:81", "-splitter.source",
 			"/cam=rtsp://camera/x"), &fakeResolver{}, newFakeNetwork()
-		b.lookup, b.Dial = dns.lookup, n.dial
+		b.monitor.lookup, b.Dial = dns.lookup, n.dial
 		dns.set("cdn", "10.0.0.2", "10.0.0.1", "::ffff:10.0.0.1", "2001:db8::1")
 		dns.set("camera", "10.0.0.7")
 		f := func(what, want string) {
@@ -84,9 +84,9 @@ func TestNamesAreFollowed(t *testing.T) {
 			t.Errorf("the host and port name %q, want all three", got)
 		}
 
-		kept := b.all()[0]
+		kept := b.table.all()[0]
 		release := kept.acquire()
-		b.recordFailure(kept, errors.New("reset"))
+		b.recorder.recordFailure(kept, errors.New("reset"))
 		dns.set("cdn", "10.0.0.1")
 		time.Sleep(30 * time.Second)
 		f("one is left", "cdn:80/base=10.0.0.1:80")
@@ -123,8 +123,8 @@ func TestUnresolvedIsDialedByName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, n := balancer(t, "-origin", "http://cdn"), newFakeNetwork()
 		dns := &fakeResolver{}
-		b.lookup, b.Dial = dns.lookup, n.dial
-		c, err := b.connect(t.Context(), b.all()[0])
+		b.monitor.lookup, b.Dial = dns.lookup, n.dial
+		c, err := b.dialer.connect(t.Context(), b.table.all()[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -158,11 +158,13 @@ func TestTwoRecords(t *testing.T) {
 	dns.set("pair.example", one, two)
 	b := balancer(t, roundRobinFlag, "-origin.resolve", "10ms", "-origin.check", "0", "-origin",
 		"rtsp://pair.example:"+port+"/live")
-	b.lookup = dns.lookup
+	b.monitor.lookup = dns.lookup
 	proxytest.Background(t, b.Run)
 	wait := func(what string, n int) {
 		t.Helper()
-		proxytest.WaitFor(t, what, func() bool { return len(b.all()) == n && b.all()[0].addr != "pair.example:"+port })
+		proxytest.WaitFor(t, what, func() bool {
+			return len(b.table.all()) == n && b.table.all()[0].addr != "pair.example:"+port
+		})
 	}
 	wait("both are found", 2)
 	seen := map[string]int{}
@@ -216,7 +218,7 @@ func TestSystemResolver(t *testing.T) {
 	}
 	b := balancer(t, "-origin", "rtsp://localhost:"+port, "-origin.check", "0")
 	proxytest.Background(t, b.Run)
-	proxytest.WaitFor(t, "localhost is found", func() bool { return b.all()[0].addr != "localhost:"+port })
+	proxytest.WaitFor(t, "localhost is found", func() bool { return b.table.all()[0].addr != "localhost:"+port })
 	if got := dial(t, b, proxy.DialRequest{Path: "/"}).RemoteAddr().String(); got != addr {
 		t.Errorf("dialed %s, want %s", got, addr)
 	}
@@ -227,7 +229,7 @@ func withFakeDNS(t *testing.T, f func(*testing.T, *Balancer, *fakeResolver, *fak
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		b, dns, n := balancer(t, args...), &fakeResolver{}, newFakeNetwork()
-		b.lookup, b.Dial = dns.lookup, n.dial
+		b.monitor.lookup, b.Dial = dns.lookup, n.dial
 		dns.set("pod", "10.0.0.1")
 		proxytest.Background(t, b.Run)
 		synctest.Wait()
@@ -243,7 +245,7 @@ func TestFailedDialCausesLookup(t *testing.T) {
 			dialFor := func(d time.Duration) {
 				for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 					if b.opts.Check == 0 {
-						b.connect(t.Context(), b.all()[0]) //nolint:errcheck // it is meant to fail
+						b.dialer.connect(t.Context(), b.table.all()[0]) //nolint:errcheck // it is meant to fail
 					}
 				}
 			}
@@ -251,8 +253,8 @@ func TestFailedDialCausesLookup(t *testing.T) {
 				t.Errorf("%q: %d lookups in 21 s", args, dns.count.Load())
 			}
 			dns.set("pod", "10.0.0.2")
-			if dialFor(maxLookupDelay + time.Second); b.all()[0].addr != want {
-				t.Errorf("%q: the address is %s, want %s", args, b.all()[0].addr, want)
+			if dialFor(maxLookupDelay + time.Second); b.table.all()[0].addr != want {
+				t.Errorf("%q: the address is %s, want %s", args, b.table.all()[0].addr, want)
 			}
 		}, args...)
 	}
@@ -264,14 +266,14 @@ func TestFailedDialCausesLookup(t *testing.T) {
 
 // fakeLink registers a link to o that has no connection.
 func fakeLink(b *Balancer, o *origin) *proxy.Link {
-	return &proxy.Link{Leave: b.linkOpened(o, &originConn{}, "/cam")}
+	return &proxy.Link{Leave: o.linkOpened(&originConn{}, "/cam")}
 }
 
 func TestSessionsLeaveAddressThatLeftDNS(t *testing.T) {
 	f := func(origin string, want bool) {
 		t.Helper()
 		withFakeDNS(t, func(t *testing.T, b *Balancer, dns *fakeResolver, n *fakeNetwork) {
-			l := fakeLink(b, b.all()[0])
+			l := fakeLink(b, b.table.all()[0])
 			step := func(what string, leaves bool, addrs ...string) {
 				t.Helper()
 				dns.set("pod", addrs...)
@@ -301,9 +303,9 @@ func TestRelayedSessionFollowsDNS(t *testing.T) {
 	dns := &fakeResolver{}
 	dns.set("pod", one)
 	b := balancer(t, "-origin=rtsp://pod:"+port, "-origin.resolve=10ms", "-origin.handover=1ms")
-	b.lookup = dns.lookup
+	b.monitor.lookup = dns.lookup
 	proxytest.Background(t, b.Run)
-	proxytest.WaitFor(t, "the first lookup", func() bool { return b.all()[0].addr == one+":"+port })
+	proxytest.WaitFor(t, "the first lookup", func() bool { return b.table.all()[0].addr == one+":"+port })
 	env := proxytest.Env(t)
 	env.Upstream = b
 	r, err := relay.New(relay.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env)

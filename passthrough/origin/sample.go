@@ -44,28 +44,28 @@ func newRandomOriginSampler(all []*origin) (r randomOriginSampler) {
 }
 
 // collect returns the origins in p that could serve q, grouped by state. In a large pool it examines only a sample: the
-// origins that the balancing strategy is most likely to choose. b.mu must be held.
-func (b *Balancer) collect(p *pool, q selectionCriteria, now time.Time) *candidateSet {
-	if sampled := b.sample(p, q, now); sampled != nil {
-		if set := p.classify(sampled, q, now, b.opts.SlowStart); len(set.usable) >= minUsableSample {
+// origins that the balancing strategy is most likely to choose. t.mu must be held.
+func (t *originTable) collect(p *pool, q selectionCriteria, now time.Time) *candidateSet {
+	if sampled := t.sample(p, q, now); sampled != nil {
+		if set := p.classify(sampled, q, now, t.opts.SlowStart); len(set.usable) >= minUsableSample {
 			set.sampled = true
 			return set
 		}
 	}
-	return p.classify(p.origins, q, now, b.opts.SlowStart)
+	return p.classify(p.origins, q, now, t.opts.SlowStart)
 }
 
 // sample returns a few origins of p, or nil if the whole pool must be scanned.
-func (b *Balancer) sample(p *pool, q selectionCriteria, now time.Time) (sampled []*origin) {
+func (t *originTable) sample(p *pool, q selectionCriteria, now time.Time) (sampled []*origin) {
 	switch {
 	case p.sampler.cumWeights == nil || q.origin != "" || len(q.avoid) > minUsableSample:
 		return nil
 	case q.stickyKey != "":
 		sampled = p.sampleByKey(q.stickyKey)
-	case b.opts.Balance == "hash":
+	case t.opts.Balance == "hash":
 		sampled = p.sampleByKey(q.path)
-	case b.opts.Balance == "p2c":
-		sampled = p.sampleByWeight(now, b.opts.SlowStart)
+	case t.opts.Balance == "p2c":
+		sampled = p.sampleByWeight(now, t.opts.SlowStart)
 	default:
 		return nil
 	}

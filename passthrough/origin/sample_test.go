@@ -24,7 +24,7 @@ func largeBalancer(t *testing.T, flags ...string) *Balancer {
 func candidatesOf(t *testing.T, b *Balancer, q selectionCriteria) []*origin {
 	t.Helper()
 	q.http, q.dryRun = true, true
-	all, err := b.candidates(q)
+	all, err := b.table.candidates(q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestStreamsAmongManyOrigins(t *testing.T) {
 	for i := range 50 {
 		key := fmt.Sprintf("/live/%d", i)
 		var all []originCandidate
-		for _, o := range b.all() {
+		for _, o := range b.table.all() {
 			all = append(all, originCandidate{origin: o, weight: float64(o.Weight)})
 		}
 		rendezvous(all, key)
@@ -66,7 +66,7 @@ func TestStreamsAmongManyOrigins(t *testing.T) {
 // The few healthy origins in a large, mostly dead pool are found.
 func TestFewOfManyOriginsLive(t *testing.T) {
 	b := largeBalancer(t)
-	for _, o := range b.all()[2:] {
+	for _, o := range b.table.all()[2:] {
 		o.health.Down = true
 	}
 	for _, key := range []string{"", "/live/a"} {
@@ -80,7 +80,7 @@ func TestFewOfManyOriginsLive(t *testing.T) {
 // The preferred origin goes first even if it is not in the sample.
 func TestPreferredOfMany(t *testing.T) {
 	b := largeBalancer(t)
-	for _, o := range b.all() {
+	for _, o := range b.table.all() {
 		if all := candidatesOf(t, b, selectionCriteria{path: "/", prefer: o.name}); all[0] != o {
 			t.Errorf("%s is not the first", o.name)
 		}
@@ -90,7 +90,7 @@ func TestPreferredOfMany(t *testing.T) {
 // Slow start also applies when a large pool is sampled.
 func TestSlowStartAmongMany(t *testing.T) {
 	b := largeBalancer(t)
-	heavy := b.all()[99]
+	heavy := b.table.all()[99]
 	heavy.health.Recovered = time.Now()
 	n := 0
 	for range 1000 {

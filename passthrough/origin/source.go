@@ -42,10 +42,10 @@ func (b *Balancer) SourceTarget(path string) string { return b.catalog.Target(pa
 // be modified afterward. A -source with the same path takes precedence. Running sessions are not interrupted, and a
 // changed target applies from the next dial. Each of lists describes the targets directly below its path.
 func (b *Balancer) SetListedSources(targets map[string]string, lists ...source.List) {
-	b.mu.Lock()
+	b.table.mu.Lock()
 	before := b.catalog.SetListed(targets, lists)
 	b.table.dropListed(func(p *pool) bool { return !b.catalog.IsCurrent(p.configs[0]) })
-	b.mu.Unlock()
+	b.table.mu.Unlock()
 	for path := range before {
 		if targets[path] == "" && !b.catalog.Has(path) {
 			b.states.Remove(path)
@@ -71,8 +71,8 @@ func (b *Balancer) IsListed(path string) bool {
 // SourceOrigins returns the origins of the source at path in order of preference, or nil unless it has backups.
 func (b *Balancer) SourceOrigins(path string) (all []source.FailoverOrigin) {
 	b.activateListed(path) //nolint:errcheck // DialRTSP reports it
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
 	if p := b.table.sources[path]; p != nil && len(p.configs) > 1 {
 		for _, o := range p.origins {
 			all = append(all, source.FailoverOrigin{

@@ -57,7 +57,7 @@ type OriginStatus struct {
 // Status implements [proxy.Part].
 func (b *Balancer) Status() any {
 	s := Status{Origins: []OriginStatus{}}
-	for _, o := range b.all() {
+	for _, o := range b.table.all() {
 		s.Origins = append(s.Origins, b.status(o))
 	}
 	return s
@@ -65,7 +65,7 @@ func (b *Balancer) Status() any {
 
 // Servers returns the status of the origins that are not sources.
 func (b *Balancer) Servers() (all []OriginStatus) {
-	for _, o := range b.all() {
+	for _, o := range b.table.all() {
 		if o.Source == "" {
 			all = append(all, b.status(o))
 		}
@@ -78,8 +78,8 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	if b.opts.Check == 0 {
 		probe = "off"
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
 	o.health.EndEjection(time.Now())
 	s := OriginStatus{
 		Name: o.name, Scheme: o.URL.Scheme, Path: o.Source, Pools: o.Paths, Weight: o.Weight, Sessions: o.sessions,
@@ -112,8 +112,8 @@ var errNoOrigins = errors.New("no origin is configured")
 // Ready implements [proxy.Part]. A pool without a usable origin only makes the node degraded, because it can still
 // serve cached content and other pools.
 func (b *Balancer) Ready() error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
 	if b.table.isEmpty() {
 		if b.opts.Optional {
 			return nil
@@ -126,7 +126,7 @@ func (b *Balancer) Ready() error {
 			pools = append(pools, b.table.sources[s.Source])
 		}
 	}
-	if problems := strings.Trim(outages(pools)+"; "+b.failingSources(), "; "); problems != "" {
+	if problems := strings.Trim(outages(pools)+"; "+b.table.failingSources(), "; "); problems != "" {
 		return proxy.DegradedError(problems)
 	}
 	return nil
@@ -136,8 +136,8 @@ func (b *Balancer) Ready() error {
 // configured, unless Options.Optional is set. One working pool is enough: all edges share the same origins, so one dead
 // pool must not make load balancers remove every edge. For the same reason, sources are ignored.
 func (b *Balancer) Usable() error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
 	if b.table.isEmpty() && !b.opts.Optional {
 		return errNoOrigins
 	}
@@ -156,7 +156,7 @@ func (b *Balancer) KeepsHost() bool { return b.opts.Host == "preserve" }
 // maxListed limits the pools or sources that one readiness message names.
 const maxListed = 5
 
-// outages describes the pools that have no usable origin, or returns "". Balancer.mu must be held.
+// outages describes the pools that have no usable origin, or returns "". originTable.mu must be held.
 func outages(pools []*pool) string {
 	var all []string
 	now := time.Now()
@@ -175,7 +175,7 @@ func shorten(all []string) []string {
 	return all
 }
 
-// outage describes why the pool has no usable origin, or returns "" if it has one. Balancer.mu must be held.
+// outage describes why the pool has no usable origin, or returns "" if it has one. originTable.mu must be held.
 func (p *pool) outage(now time.Time) string {
 	var detail []string
 	for _, o := range p.origins {

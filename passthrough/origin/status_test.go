@@ -47,16 +47,16 @@ func TestFailIsRemembered(t *testing.T) {
 func TestOnlyStateChangesAreLogged(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	b := balancerWithLog(t, zap.New(core), "-origin", "rtsp://u:s3cr@a", "-origin", "rtsp://b")
-	b.setProbing(true)
-	a := b.all()[0]
+	b.table.setProbing(true)
+	a := b.table.all()[0]
 	for range 3 {
-		b.recordDial(a, errors.New("no route as s3cr"), true)
+		b.recorder.recordDial(a, errors.New("no route as s3cr"), true)
 	}
 	for range 3 {
-		b.recordProbe(a, nil, true, time.Millisecond)
+		b.recorder.recordProbe(a, nil, true, time.Millisecond)
 	}
 	for range 5 {
-		b.recordFailure(a, errors.New("reset"))
+		b.recorder.recordFailure(a, errors.New("reset"))
 	}
 	var got []string
 	for _, e := range logs.All() {
@@ -78,9 +78,9 @@ func TestHalfOfAPoolStays(t *testing.T) {
 		}
 		b := balancer(t, args...)
 		got := 0
-		for _, o := range b.all() {
+		for _, o := range b.table.all() {
 			for range health.MaxFailures {
-				b.recordFailure(o, errors.New("reset"))
+				b.recorder.recordFailure(o, errors.New("reset"))
 			}
 			if o.health.State() == health.Ejected {
 				got++
@@ -102,12 +102,12 @@ func TestHalfOfAPoolStays(t *testing.T) {
 // twice.
 func TestSuccessResetsFailures(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b")
-	a := b.all()[0]
+	a := b.table.all()[0]
 	for range 2 * health.MaxFailures {
-		b.recordFailure(a, errors.New("answer 502"))
-		b.recordFailure(a, fmt.Errorf("get: %w", context.Canceled))
-		b.recordFailure(a, fmt.Errorf("get: %w", &dialError{"a:80", errors.New("no route")}))
-		b.recordSuccess(a)
+		b.recorder.recordFailure(a, errors.New("answer 502"))
+		b.recorder.recordFailure(a, fmt.Errorf("get: %w", context.Canceled))
+		b.recorder.recordFailure(a, fmt.Errorf("get: %w", &dialError{"a:80", errors.New("no route")}))
+		b.recorder.recordSuccess(a)
 	}
 	if s := status(b)[0]; s.State != "up" || s.Ejections != 0 || s.LastError != "answer 502" {
 		t.Errorf("status = %+v, want up", s)
@@ -141,14 +141,14 @@ func TestReady(t *testing.T) {
 		}
 	}
 	f("before the first dial", "<nil>", "<nil>")
-	all := b.all()
+	all := b.table.all()
 	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"})
 	wantRefusal(t, err, proxy.OriginDown, 5*time.Second)
 	cam := "no origin for source /cam: c:554 ejected (origin c:554: no route as s3cr to c:554)"
 	f("a dead camera", cam, "<nil>")
 	for range b.opts.Fall {
-		b.recordProbe(all[2], errors.New("http probe: status 503"), true, time.Second)
-		b.recordProbe(all[1], errors.New("rtsp probe: EOF"), true, time.Second)
+		b.recorder.recordProbe(all[2], errors.New("http probe: status 503"), true, time.Second)
+		b.recorder.recordProbe(all[1], errors.New("rtsp probe: EOF"), true, time.Second)
 	}
 	isHTTP := "no origin for http /vod: w:80 down (http probe: status 503)"
 	f("a pool that is gone", isHTTP+"; "+cam, "<nil>")
@@ -182,14 +182,14 @@ func TestStatusMarshals(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	b := NewBalancer(parse(t, "-origin", "rtsp://a", "-origin", "rtsp://b", "-origin", "rtsp://c"), reg, zap.NewNop())
-	all := b.all()
-	b.setProbing(true)
-	b.recordDial(all[0], errors.New("no route"), true)
-	b.recordDial(all[1], nil, true)
+	all := b.table.all()
+	b.table.setProbing(true)
+	b.recorder.recordDial(all[0], errors.New("no route"), true)
+	b.recorder.recordDial(all[1], nil, true)
 	all[1].acquire()
-	b.recordProbe(all[0], errors.New("no route"), true, 0)
+	b.recorder.recordProbe(all[0], errors.New("no route"), true, 0)
 	for range health.MaxFailures {
-		b.recordFailure(all[1], errors.New("reset"))
+		b.recorder.recordFailure(all[1], errors.New("reset"))
 	}
 	families, err := reg.Gather()
 	if err != nil {

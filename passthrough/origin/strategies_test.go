@@ -20,7 +20,7 @@ import (
 func spread(t testing.TB, b *Balancer, n int) (counts []int) {
 	t.Helper()
 	for i := range n {
-		all, err := b.candidates(selectionCriteria{path: fmt.Sprintf("/live/%d", i)})
+		all, err := b.table.candidates(selectionCriteria{path: fmt.Sprintf("/live/%d", i)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +92,7 @@ func TestReservationsCount(t *testing.T) {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://a#weight=2", "-origin", "rtsp://b")
 		var chosen []*origin
 		for range 300 {
-			all, err := b.candidates(selectionCriteria{path: "/"})
+			all, err := b.table.candidates(selectionCriteria{path: "/"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -101,9 +101,9 @@ func TestReservationsCount(t *testing.T) {
 		for _, o := range chosen {
 			o.acquire()
 		}
-		if s := status(b); !near(s[0].Sessions, 200) || !near(s[1].Sessions, 100) || b.all()[0].reserved != 0 {
+		if s := status(b); !near(s[0].Sessions, 200) || !near(s[1].Sessions, 100) || b.table.all()[0].reserved != 0 {
 			t.Errorf("%s: %d and %d sessions, %d still promised, want 200, 100 and 0", strategy, s[0].Sessions,
-				s[1].Sessions, b.all()[0].reserved)
+				s[1].Sessions, b.table.all()[0].reserved)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestOneByOne(t *testing.T) {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "http://a#weight=2", "-origin", "http://b")
 		picks := map[string]int{}
 		for range 3000 {
-			all, err := b.candidates(selectionCriteria{http: true, path: "/"})
+			all, err := b.table.candidates(selectionCriteria{http: true, path: "/"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -131,7 +131,7 @@ func TestRoundRobinIsSmooth(t *testing.T) {
 	b := balancer(t, roundRobinFlag, "-origin", "http://a#weight=2", "-origin", "http://b")
 	got := ""
 	for range 6 {
-		all, err := b.candidates(selectionCriteria{http: true, path: "/"})
+		all, err := b.table.candidates(selectionCriteria{http: true, path: "/"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -145,7 +145,8 @@ func TestRoundRobinIsSmooth(t *testing.T) {
 func choices(loads ...int) []originCandidate {
 	var cs []originCandidate
 	for i, load := range loads {
-		cs = append(cs, originCandidate{origin: &origin{name: fmt.Sprintf("10.0.0.%d:554", i+1)}, weight: 1, load: load})
+		o := &origin{name: fmt.Sprintf("10.0.0.%d:554", i+1)}
+		cs = append(cs, originCandidate{origin: o, weight: 1, load: load})
 	}
 	return cs
 }
@@ -211,20 +212,20 @@ func TestHashIsStable(t *testing.T) {
 func TestHashBound(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
 	q := selectionCriteria{http: true, path: "/", stickyKey: "/famous"}
-	all, err := b.candidates(q)
+	all, err := b.table.candidates(q)
 	if err != nil {
 		t.Fatal(err)
 	}
 	home := all[0]
 	home.acquire()
 	for range 7 {
-		if all, err = b.candidates(q); err != nil || all[0] != home {
+		if all, err = b.table.candidates(q); err != nil || all[0] != home {
 			t.Fatalf("%s before there is any load, want %s", all[0].name, home.name)
 		}
 		all[0].acquire()
 	}
 	for range 292 {
-		if all, err = b.candidates(q); err != nil {
+		if all, err = b.table.candidates(q); err != nil {
 			t.Fatal(err)
 		}
 		all[0].acquire()
@@ -237,7 +238,7 @@ func TestHashBound(t *testing.T) {
 // A sticky key is hashed under every strategy. Without one, the hash strategy uses the path.
 func TestStickyKey(t *testing.T) {
 	first := func(b *Balancer, q selectionCriteria) string {
-		all, err := b.candidates(q)
+		all, err := b.table.candidates(q)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -261,13 +262,13 @@ func TestStickyKey(t *testing.T) {
 
 func TestReservationsExpire(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://a#max=1")
-	if _, err := b.candidates(selectionCriteria{path: "/"}); err != nil {
+	if _, err := b.table.candidates(selectionCriteria{path: "/"}); err != nil {
 		t.Fatal(err)
 	}
-	_, err := b.candidates(selectionCriteria{path: "/"})
+	_, err := b.table.candidates(selectionCriteria{path: "/"})
 	wantRefusal(t, err, proxy.Full, 5*time.Second)
-	b.all()[0].reservedAt = time.Now().Add(-2 * reservationTTL)
-	if _, err := b.candidates(selectionCriteria{path: "/"}); err != nil {
+	b.table.all()[0].reservedAt = time.Now().Add(-2 * reservationTTL)
+	if _, err := b.table.candidates(selectionCriteria{path: "/"}); err != nil {
 		t.Errorf("an unused reservation did not expire: %v", err)
 	}
 }
@@ -285,7 +286,7 @@ func BenchmarkPick(b *testing.B) {
 				bal := balancer(b, args...)
 				b.ReportAllocs()
 				for b.Loop() {
-					all, err := bal.candidates(selectionCriteria{http: true, path: "/live/stream/segment1.ts"})
+					all, err := bal.table.candidates(selectionCriteria{http: true, path: "/live/stream/segment1.ts"})
 					if err != nil {
 						b.Fatal(err)
 					}

@@ -15,19 +15,19 @@ var _ stream.Catalog = (*Balancer)(nil)
 func (b *Balancer) Streams() *stream.StateTracker { return b.states }
 
 // reportChecks passes the health of the source at path to the tracker. The source fails only if all its origins do.
-func (b *Balancer) reportChecks(path string) {
+func (r *healthRecorder) reportChecks(path string) {
 	var failure stream.FailureReason
 	var text string
-	b.mu.Lock()
-	if p := b.table.sources[path]; p != nil {
+	r.table.mu.Lock()
+	if p := r.table.sources[path]; p != nil {
 		for _, o := range slices.Backward(p.origins) {
 			if failure, text = o.checkFailure(); failure == "" {
 				break
 			}
 		}
 	}
-	b.mu.Unlock()
-	b.states.Checked(path, failure, text)
+	r.table.mu.Unlock()
+	r.states.Checked(path, failure, text)
 }
 
 // checkFailure returns why the origin of a source fails its health checks, or "". o.mu must be held.
@@ -45,19 +45,19 @@ func (o *origin) checkFailure() (stream.FailureReason, string) {
 }
 
 // publishHealth publishes the new health state of an -origin.
-func (b *Balancer) publishHealth(o *origin, state, text string) {
+func (r *healthRecorder) publishHealth(o *origin, state, text string) {
 	e := event.Event{Type: event.OriginDown, Origin: o.name, Error: text}
 	if state == health.Up {
 		e.Type = event.OriginUp
 	}
-	b.states.Events.Publish(e)
+	r.states.Events.Publish(e)
 }
 
 // redactSourceError removes the credentials of the source at path from text.
-func (b *Balancer) redactSourceError(path, text string) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.table.sources[path]; p != nil {
+func (t *originTable) redactSourceError(path, text string) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.sources[path]; p != nil {
 		for _, s := range p.configs {
 			text = s.Redact(text)
 		}

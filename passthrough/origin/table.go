@@ -2,26 +2,36 @@ package origin
 
 import (
 	"slices"
+	"sync"
+	"time"
 
 	"weir/passthrough/internal/catalog"
 )
 
 // An originTable maps paths to pools of origins. Each configuration entry belongs to the pools of its path prefixes and
-// has one origin per resolved address. Balancer.mu guards it.
+// has one origin per resolved address.
 type originTable struct {
 	catalog *catalog.Catalog
+	opts    *Options
+
+	mu      sync.Mutex
 	configs []*catalog.Entry // -origin entries in order, then sources, then discovered origins
 	pools   []*pool
 	sources map[string]*pool                 // keyed by path
 	origins map[*catalog.Entry][]*origin     // has an entry for every element of configs
 	lookups map[*catalog.Entry]chan struct{} // of the entries whose hostname is monitored; see requestLookup
 	byName  map[string]*origin               // built on demand by named; nil after any change
+
+	retired           []*origin       // removed from the configuration or from DNS, but still serving sessions
+	discoveryDeadline time.Time       // end of the startup grace period; see ExpectDiscovery
+	probing           bool            // probes are running, so a down origin can recover
+	pendingDrains     map[string]bool // of RestoreDrains: addresses of hostnames that are not resolved yet
 }
 
 // newOriginTable returns a table whose entries have no origins yet.
-func newOriginTable(c *catalog.Catalog, origins, sources []*catalog.Entry) originTable {
-	t := originTable{
-		catalog: c, configs: slices.Concat(origins, sources), sources: map[string]*pool{},
+func newOriginTable(opts *Options, c *catalog.Catalog, origins, sources []*catalog.Entry) *originTable {
+	t := &originTable{
+		opts: opts, catalog: c, configs: slices.Concat(origins, sources), sources: map[string]*pool{},
 		origins: map[*catalog.Entry][]*origin{},
 		lookups: map[*catalog.Entry]chan struct{}{},
 	}
@@ -51,8 +61,8 @@ func (t *originTable) addSource(s *catalog.Entry) {
 // IsEmpty reports whether there is no origin or source of any kind.
 func (t *originTable) isEmpty() bool { return len(t.configs) == 0 && t.catalog.IsEmpty() }
 
-// all returns the origins of all entries, in order.
-func (t *originTable) all() (all []*origin) {
+// allLocked returns the origins of all entries, in order. t.mu must be held.
+func (t *originTable) allLocked() (all []*origin) {
 	for _, s := range t.configs {
 		all = append(all, t.origins[s]...)
 	}
@@ -63,7 +73,7 @@ func (t *originTable) all() (all []*origin) {
 func (t *originTable) lookup(name string) *origin {
 	if t.byName == nil {
 		t.byName = map[string]*origin{}
-		for _, o := range slices.Backward(t.all()) {
+		for _, o := range slices.Backward(t.allLocked()) {
 			t.byName[o.name] = o
 		}
 	}
