@@ -13,6 +13,8 @@ type Packetizer struct {
 	Type uint8 // RTP payload type
 	SSRC uint32
 	Most int // largest payload in bytes; Opus and G.711 are never fragmented
+	// HeadersAreExtra leaves payload headers out of Most, so that each fragment has that many bytes of the frame.
+	HeadersAreExtra bool
 
 	seq uint16
 	pkt []byte
@@ -30,6 +32,14 @@ func (p *Packetizer) startPacket(ts uint32, last bool) {
 	p.pkt = binary.BigEndian.AppendUint32(p.pkt, p.SSRC)
 }
 
+// fragmentSize returns how many bytes of a frame fit behind a payload header.
+func (p *Packetizer) fragmentSize(headerSize int) int {
+	if p.HeadersAreExtra {
+		return p.Most
+	}
+	return p.Most - headerSize
+}
+
 // WriteNAL emits a NAL unit, fragmented if necessary (RFC 6184 §5.8, RFC 7798 §4.4.3). last marks the final unit of a
 // frame.
 func (p *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, emit func(pkt []byte)) {
@@ -44,7 +54,7 @@ func (p *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, em
 		return
 	}
 	for rest := unit[head:]; len(rest) > 0; {
-		n := min(p.Most-head-1, len(rest))
+		n := min(p.fragmentSize(head+1), len(rest))
 		p.startPacket(ts, last && n == len(rest))
 		p.pkt = codec.AppendFUHeader(p.pkt, c, unit, len(rest) == len(unit)-head, n == len(rest))
 		p.pkt = append(p.pkt, rest[:n]...)
@@ -56,7 +66,7 @@ func (p *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, em
 // WriteAV1 emits the OBUs of a temporal unit.
 func (p *Packetizer) WriteAV1(frame []byte, isKey bool, ts uint32, emit func(pkt []byte)) {
 	isPending := false // the last packet needs the marker bit
-	codec.PacketizeAV1(frame, isKey, p.Most-1, func(head, body []byte) {
+	codec.PacketizeAV1(frame, isKey, p.fragmentSize(1), func(head, body []byte) {
 		if isPending {
 			emit(p.pkt)
 		}
@@ -66,6 +76,25 @@ func (p *Packetizer) WriteAV1(frame []byte, isKey bool, ts uint32, emit func(pkt
 	if isPending {
 		p.pkt[1] |= 0x80
 		emit(p.pkt)
+	}
+}
+
+// WriteVP9 emits a frame without picture IDs (RFC 9628 §4.2).
+func (p *Packetizer) WriteVP9(frame []byte, isKey bool, ts uint32, emit func(pkt []byte)) {
+	const isPredicted, startsFrame, endsFrame = 0x40, 0x08, 0x04
+	descriptor := byte(startsFrame)
+	if !isKey {
+		descriptor |= isPredicted
+	}
+	for len(frame) > 0 {
+		n := min(p.fragmentSize(1), len(frame))
+		if n == len(frame) {
+			descriptor |= endsFrame
+		}
+		p.startPacket(ts, n == len(frame))
+		p.pkt = append(append(p.pkt, descriptor), frame[:n]...)
+		emit(p.pkt)
+		frame, descriptor = frame[n:], descriptor&^startsFrame
 	}
 }
 
@@ -85,7 +114,7 @@ func (p *Packetizer) WriteAudio(audioCodec AudioCodec, frame []byte, ts uint32, 
 		}
 		frame = frame[h.Size:]
 	}
-	fragmentSize := p.Most - maxAudioHeader
+	fragmentSize := p.fragmentSize(maxAudioHeader)
 	if audioCodec != AAC && audioCodec != MPEG && audioCodec != AC3 && audioCodec != EAC3 {
 		fragmentSize = max(1, len(frame))
 	}

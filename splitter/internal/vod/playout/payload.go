@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"weir/proxy/rtp"
+	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
-
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -19,13 +19,18 @@ type payloadFormat struct {
 	rtpmap      string // the value of a=rtpmap
 	fmtp        string // the value of a=fmtp
 	setsMarker  bool   // the last packet of a frame has the marker bit
-	packetize   func(frame []byte, isKey bool, emit emitPayloadFunc)
+	packetize   packetizeFunc
 }
 
-// emitPayloadFunc receives an RTP payload as a header and a body. It copies both.
-type emitPayloadFunc func(head, body []byte)
+// A packetizeFunc emits the packets of a sample. Only their payloads are used.
+type packetizeFunc func(p *frames.Packetizer, frame []byte, isKey bool, emit func(pkt []byte))
 
-// maxPayload leaves room for tunnel headers in an MTU of 1500 bytes.
+// newPacketizer returns a packetizer that leaves room for tunnel headers in an MTU of 1500 bytes. Its sizes must stay
+// the same in every release, because edges that share a multicast group must send the same packets.
+func newPacketizer() *frames.Packetizer {
+	return &frames.Packetizer{Most: maxPayload, HeadersAreExtra: true}
+}
+
 const maxPayload = 1400
 
 // formatOf returns the payload format of a track, or nil if its codec is not supported over RTP.
@@ -49,13 +54,13 @@ func formatOf(t *asset.Track) *payloadFormat {
 	case "Opus":
 		rtpmap, fmtp := codec.OpusMapping(t.Config).SDP()
 		fmtp = cmp.Or(fmtp, fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1))
-		return &payloadFormat{"audio", 97, 48000, rtpmap, fmtp, false, packetizeOpus}
+		return &payloadFormat{"audio", 97, 48000, rtpmap, fmtp, false, audioPacketizer(frames.Opus)}
 	case "ac-3":
 		if t.Hertz == 0 {
 			return nil
 		}
 		rtpmap := fmt.Sprintf("ac3/%d/%d", t.Hertz, t.Channels)
-		return &payloadFormat{"audio", 97, t.Hertz, rtpmap, "", true, packetizeAC3}
+		return &payloadFormat{"audio", 97, t.Hertz, rtpmap, "", true, audioPacketizer(frames.AC3)}
 	case "ec-3":
 		if t.Hertz == 0 {
 			return nil
@@ -70,72 +75,59 @@ func formatOf(t *asset.Track) *payloadFormat {
 // mp4aFormat returns the payload format for an mp4a sample entry, which is AAC or MPEG audio.
 func mp4aFormat(t *asset.Track) *payloadFormat {
 	if t.Codec == "mp4a.69" || t.Codec == "mp4a.6B" {
-		return &payloadFormat{"audio", 14, 90000, "MPA/90000", "", false, packetizeMPEGAudio}
+		return &payloadFormat{"audio", 14, 90000, "MPA/90000", "", false, audioPacketizer(frames.MPEG)}
 	}
 	c, ok := codec.ParseAACConfig(t.Config)
 	if !ok {
 		return nil
 	}
 	rtpmap := codec.AACRTPMap(c.SampleRate, codec.AACChannels(&c))
-	return &payloadFormat{"audio", 97, c.SampleRate, rtpmap, codec.AACFmtp(t.Config), true, packetizeAAC}
+	fmtp := codec.AACFmtp(t.Config)
+	return &payloadFormat{"audio", 97, c.SampleRate, rtpmap, fmtp, true, audioPacketizer(frames.AAC)}
 }
 
 // maxOpusFrameSize is the size of the largest Opus packet: 48 frames of 1275 bytes and a header (RFC 6716 §3.4).
 const maxOpusFrameSize = 62000
 
-// packetizeOpus emits a frame as one packet. It drops an oversized frame, which is invalid and could overflow the
-// length field of interleaved RTP.
-func packetizeOpus(frame []byte, _ bool, emit emitPayloadFunc) {
-	if len(frame) <= maxOpusFrameSize {
-		emit(nil, frame)
+// audioPacketizer returns the packetizer for an audio codec. It drops an oversized Opus frame, which is invalid and
+// could overflow the length field of interleaved RTP.
+func audioPacketizer(c frames.AudioCodec) packetizeFunc {
+	return func(p *frames.Packetizer, frame []byte, _ bool, emit func([]byte)) {
+		if c != frames.Opus || len(frame) <= maxOpusFrameSize {
+			p.WriteAudio(c, frame, 0, emit)
+		}
 	}
 }
 
-// fragment splits a frame into parts of up to maxPayload bytes, and passes each with its offset.
-func fragment(frame []byte, do func(at int, part []byte)) {
-	for at := 0; at < len(frame); at += maxPayload {
-		do(at, frame[at:min(at+maxPayload, len(frame))])
-	}
-}
-
-// packetizeAAC follows RFC 3640 §3.3.6: every fragment carries the size of the whole frame.
-func packetizeAAC(frame []byte, _ bool, emit emitPayloadFunc) {
-	head := codec.AppendAACHeader(nil, len(frame))
-	fragment(frame, func(_ int, part []byte) { emit(head, part) })
-}
-
-// packetizeMPEGAudio follows RFC 2250 §3.5.
-func packetizeMPEGAudio(frame []byte, _ bool, emit emitPayloadFunc) {
-	fragment(frame, func(at int, part []byte) { emit(codec.AppendMPEGAudioHeader(nil, at), part) })
-}
-
-// packetizeAC3 follows RFC 4184 §4.1.
-func packetizeAC3(frame []byte, _ bool, emit emitPayloadFunc) {
-	fragment(frame, func(at int, part []byte) { emit(codec.AppendAC3Header(nil, len(frame), at, maxPayload), part) })
-}
-
-// packetizeEAC3 follows RFC 4598 §4.1. Each syncframe of a sample is fragmented on its own.
-func packetizeEAC3(frame []byte, _ bool, emit emitPayloadFunc) {
+// packetizeEAC3 emits the complete syncframes of a sample.
+func packetizeEAC3(p *frames.Packetizer, frame []byte, _ bool, emit func([]byte)) {
 	for h, ok := codec.ParseAC3(frame); ok && h.Size <= len(frame); h, ok = codec.ParseAC3(frame) {
-		head := codec.AppendEAC3Header(nil, h.Size, maxPayload)
-		fragment(frame[:h.Size], func(_ int, part []byte) { emit(head, part) })
+		p.WriteAudio(frames.EAC3, frame[:h.Size], 0, emit)
 		frame = frame[h.Size:]
 	}
 }
 
-// packetizeVP9 follows RFC 9628 §4.2, without picture IDs.
-func packetizeVP9(frame []byte, isKey bool, emit emitPayloadFunc) {
-	fragment(frame, func(at int, part []byte) {
-		descriptor := byte(0)
-		if !isKey {
-			descriptor |= 0x40
+// nalPacketizer returns the packetizer for H.264 or H.265. It sends the parameter sets before every keyframe, because
+// a viewer that joins a multicast group may have no other source for them.
+func nalPacketizer(c rtp.Codec, sets [][]byte) packetizeFunc {
+	return func(p *frames.Packetizer, frame []byte, isKey bool, emit func([]byte)) {
+		if isKey && !codec.HasSPS(c, frame) {
+			for _, nal := range sets {
+				p.WriteNAL(c, nal, 0, false, emit)
+			}
 		}
-		if at == 0 {
-			descriptor |= 0x08
+		for nal := range codec.NALUnits(frame) {
+			if len(nal) > codec.NALHeaderLen(c) && !codec.IsDelimiter(c, nal) && !codec.IsFiller(c, nal) {
+				p.WriteNAL(c, nal, 0, false, emit)
+			}
 		}
-		if at+len(part) == len(frame) {
-			descriptor |= 0x04
-		}
-		emit([]byte{descriptor}, part)
-	})
+	}
+}
+
+func packetizeAV1(p *frames.Packetizer, frame []byte, isKey bool, emit func([]byte)) {
+	p.WriteAV1(frame, isKey, 0, emit)
+}
+
+func packetizeVP9(p *frames.Packetizer, frame []byte, isKey bool, emit func([]byte)) {
+	p.WriteVP9(frame, isKey, 0, emit)
 }

@@ -18,6 +18,7 @@ import (
 
 	"weir/proxy/proxytest"
 	weirrtp "weir/proxy/rtp"
+	"weir/splitter/frames"
 )
 
 // filled returns n bytes that start with the given ones.
@@ -37,24 +38,25 @@ func lengthPrefixed(units ...[]byte) (frame []byte) {
 
 // An oversized Opus frame is dropped, because it would corrupt the framing of interleaved RTP.
 func TestOversizedOpusFrameIsDropped(t *testing.T) {
-	packetizeOpus(make([]byte, 70000), true, func(_, body []byte) { t.Errorf("a packet of %d bytes", len(body)) })
+	audioPacketizer(frames.Opus)(newPacketizer(), make([]byte, 70000), true, func(pkt []byte) {
+		t.Errorf("a packet of %d bytes", len(pkt))
+	})
 }
 
 // gortsplib's depacketizers reassemble frames of any size.
 func TestPacketizersRoundTrip(t *testing.T) {
 	type decoder = func(*rtp.Packet) ([][]byte, error)
-	f := func(
-		name string, packetize func([]byte, bool, emitPayloadFunc), frame []byte, decode decoder, want ...[]byte,
-	) {
+	f := func(name string, packetize packetizeFunc, frame []byte, decode decoder, want ...[]byte) {
 		t.Helper()
 		var packets []*rtp.Packet
-		packetize(frame, true, func(head, body []byte) {
-			if len(head)+len(body) > maxPayload+4 {
-				t.Errorf("%s: a payload of %d bytes", name, len(head)+len(body))
+		packetize(newPacketizer(), frame, true, func(pkt []byte) {
+			payload := slices.Clone(pkt[weirrtp.HeaderLen:])
+			if len(payload) > maxPayload+4 {
+				t.Errorf("%s: a payload of %d bytes", name, len(payload))
 			}
 			p := &rtp.Packet{
 				Header:  rtp.Header{Version: 2, SequenceNumber: uint16(len(packets)), Timestamp: 9},
-				Payload: slices.Concat(head, body),
+				Payload: payload,
 			}
 			packets = append(packets, p)
 		})
@@ -99,10 +101,10 @@ func TestPacketizersRoundTrip(t *testing.T) {
 	}, filled(4000, 0x82))
 	aac := &rtpmpeg4audio.Decoder{SizeLength: 13, IndexLength: 3, IndexDeltaLength: 3}
 	proxytest.Must(t, aac.Init())
-	f("AAC", packetizeAAC, filled(400), aac.Decode, filled(400))
+	f("AAC", audioPacketizer(frames.AAC), filled(400), aac.Decode, filled(400))
 	var parts []byte
 	// gortsplib expects the size of each fragment, unlike RFC 3640 §3.2.1.1
-	f("AAC of many channels", packetizeAAC, filled(3000), func(p *rtp.Packet) ([][]byte, error) {
+	f("AAC of many channels", audioPacketizer(frames.AAC), filled(3000), func(p *rtp.Packet) ([][]byte, error) {
 		if size := binary.BigEndian.Uint16(p.Payload[2:]) >> 3; size != 3000 {
 			t.Errorf("a fragment gives the frame size as %d, want 3000", size)
 		}
@@ -114,7 +116,8 @@ func TestPacketizersRoundTrip(t *testing.T) {
 	ac3 := &rtpac3.Decoder{}
 	proxytest.Must(t, ac3.Init())
 	// An AC-3 frame at 48 kHz and 448 kbit/s has 1792 bytes.
-	f("AC-3", packetizeAC3, filled(1792, 0x0b, 0x77, 0, 0, 0x1e), ac3.Decode, filled(1792, 0x0b, 0x77, 0, 0, 0x1e))
+	syncframe := filled(1792, 0x0b, 0x77, 0, 0, 0x1e)
+	f("AC-3", audioPacketizer(frames.AC3), syncframe, ac3.Decode, syncframe)
 }
 
 func TestEAC3SyncframesAreFragmentedSeparately(t *testing.T) {
@@ -122,8 +125,32 @@ func TestEAC3SyncframesAreFragmentedSeparately(t *testing.T) {
 	short := append([]byte("\x0b\x77\x40\x05\x34\x87"), make([]byte, 6)...)
 	var got string
 	frame := slices.Concat(long, short)
-	packetizeEAC3(frame, true, func(head, body []byte) { got += fmt.Sprintf("%x:%d ", head, len(body)) })
+	packetizeEAC3(newPacketizer(), frame, true, func(pkt []byte) {
+		payload := pkt[weirrtp.HeaderLen:]
+		got += fmt.Sprintf("%x:%d ", payload[:2], len(payload)-2)
+	})
 	if want := "0102:1400 0102:600 0001:12 "; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
+}
+
+// Edges of different releases that share a multicast group must split frames at the same bytes.
+func TestPayloadSizes(t *testing.T) {
+	f := func(name string, packetize packetizeFunc, frame []byte, want ...int) {
+		t.Helper()
+		var got []int
+		packetize(newPacketizer(), frame, false, func(pkt []byte) { got = append(got, len(pkt)-weirrtp.HeaderLen) })
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: payloads of %v bytes, want %v", name, got, want)
+		}
+	}
+	f("H.264", nalPacketizer(weirrtp.H264, nil), lengthPrefixed(filled(1400, 1), filled(1401, 1), filled(1402, 1)),
+		1400, 1402, 1402, 3)
+	f("H.265", nalPacketizer(weirrtp.H265, nil), lengthPrefixed(filled(1403, 2, 1)), 1403, 4)
+	f("AV1", packetizeAV1, filled(1401, 6<<3), 1401, 2)
+	f("VP9", packetizeVP9, filled(1401), 1401, 2)
+	f("AAC", audioPacketizer(frames.AAC), filled(1401), 1404, 5)
+	f("MPEG audio", audioPacketizer(frames.MPEG), filled(1401), 1404, 5)
+	f("AC-3", audioPacketizer(frames.AC3), filled(1401), 1402, 3)
+	f("Opus", audioPacketizer(frames.Opus), filled(3000), 3000)
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
-
+	"weir/splitter/frames"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -157,11 +157,14 @@ func (p *RTPAsset) Packetize(ctx context.Context, from asset.File, segment int) 
 	}
 	// stable, so video stays first
 	slices.SortStableFunc(f.frames, func(a, b pendingFrame) int { return cmp.Compare(a.due, b.due) })
-	seg := segmentBuilder{Segment: &Segment{hasVideo: p.Session.Media[0].Type == "video"}, remaining: f.size}
+	seg := segmentBuilder{
+		Segment: &Segment{hasVideo: p.Session.Media[0].Type == "video"}, packetizer: newPacketizer(), remaining: f.size,
+	}
 	s := p.timeline.segment(segment)
 	for i := range f.frames {
 		f.frames[i].due = min(f.frames[i].due, s.Begins+s.Lasts+maxOverhang)
-		if seg.add(&f.frames[i]); seg.size > maxSegmentSize {
+		seg.add(&f.frames[i])
+		if seg.size > maxSegmentSize {
 			return nil, errSegmentTooLarge
 		}
 	}
@@ -172,10 +175,11 @@ func (p *RTPAsset) Packetize(ctx context.Context, from asset.File, segment int) 
 // A segmentBuilder appends packetized frames to a Segment.
 type segmentBuilder struct {
 	*Segment
-	last      *packetChunk
-	size      int // bytes of the packets so far, with their index
-	count     int // packets so far
-	remaining int // bytes of frames still to be added
+	packetizer *frames.Packetizer
+	last       *packetChunk
+	size       int // bytes of the packets so far, with their index
+	count      int // packets so far
+	remaining  int // bytes of frames still to be added
 }
 
 // add appends the packets of a frame.
@@ -184,11 +188,11 @@ func (b *segmentBuilder) add(f *pendingFrame) {
 		b.keyframes = append(b.keyframes, keyframeIndexEntry{b.count, f.pts})
 	}
 	to, last := b.chunkFor(len(f.data)), -1
-	f.packetize(f.data, f.isKey, func(head, body []byte) {
+	f.packetize(b.packetizer, f.data, f.isKey, func(pkt []byte) {
 		last = len(to.data)
 		to.data = append(to.data, 0x80, byte(f.payloadType), 0, 0)
 		to.data = binary.BigEndian.AppendUint32(to.data, uint32(rtp.Ticks(f.pts, f.clockRate)))
-		to.data = append(append(append(to.data, 0, 0, 0, 0), head...), body...)
+		to.data = append(append(to.data, 0, 0, 0, 0), pkt[rtp.HeaderLen:]...)
 		to.packets = append(to.packets, packetRef{f.due, int32(len(to.data)), int32(f.number)})
 		b.count++
 		b.size += len(to.data) - last + 16
