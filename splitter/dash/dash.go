@@ -68,7 +68,10 @@ func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	track, kind, number := mux.parseFileName(name)
+	id, track, kind, number := parseFileName(name)
+	if id != mux.id {
+		return nil, hls.ErrNotFound
+	}
 	for i := range all {
 		if pieces := file(&all[i], track, kind, number); pieces != nil {
 			return &hls.Response{Type: "video/mp4", Pieces: pieces, Keeps: 6 * mux.source.TargetDuration()}, nil
@@ -111,26 +114,29 @@ func (mux *Muxer) filePrefix(track int, kind string) string {
 	return Prefix + mux.id + "_" + strconv.Itoa(track) + "_" + kind + "_"
 }
 
-// parseFileName splits the name of one of this muxer's files. kind is "" for any other name.
-func (mux *Muxer) parseFileName(name string) (track int, kind string, number int64) {
-	rest, ours := strings.CutPrefix(name, Prefix+mux.id+"_")
+// parseFileName splits the name of a muxer's file. id is "" for any other name.
+func parseFileName(name string) (id string, track int, kind string, number int64) {
+	rest, hasPrefix := strings.CutPrefix(name, Prefix)
 	rest, _, _ = strings.Cut(rest, ".")
 	fields := strings.Split(rest, "_")
-	if !ours || len(fields) != 3 {
-		return 0, "", 0
+	if !hasPrefix || len(fields) != 4 {
+		return "", 0, "", 0
 	}
-	track, err := strconv.Atoi(fields[0])
-	number, bad := strconv.ParseInt(fields[2], 10, 64)
+	track, err := strconv.Atoi(fields[1])
+	number, bad := strconv.ParseInt(fields[3], 10, 64)
 	if err != nil || bad != nil {
-		return 0, "", 0
+		return "", 0, "", 0
 	}
-	return track, fields[1], number
+	return fields[0], track, fields[2], number
 }
 
 // trackSpan returns the start and duration of one track of s on the manifest's timeline. offset is manifest time minus
 // media time. All three are in the track's ticks, and the duration is 0 if the track has no samples.
 func trackSpan(s *hls.Segment, track int) (at, duration, offset int64) {
-	offset = codec.Ticks(time.Duration(s.Zero.UnixNano()), s.Head.Tracks()[track].Rate)
+	offset = ticksAt(s.Zero, s.Head.Tracks()[track].Rate)
 	at, duration = s.Tracks()[track].Span()
 	return at + offset, duration, offset
 }
+
+// ticksAt returns the manifest time of t.
+func ticksAt(t time.Time, rate int) int64 { return codec.Ticks(time.Duration(t.UnixNano()), rate) }

@@ -262,3 +262,68 @@ func TestDrift(t *testing.T) {
 		})
 	}
 }
+
+// A player that has the manifest of one muxer gets the listed files from another one, whenever that has started.
+func TestSubstitute(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newPipeline(t, &camera{}), newPipeline(t, &camera{})
+		first, second := New(a.muxer, ""), New(b.muxer, "")
+		go a.run(25*12 + 3)
+		time.Sleep(6*time.Second + 30*time.Millisecond) // b cuts 30 ms after a
+		go b.run(25*6 + 3)
+		time.Sleep(6*time.Second + 20*time.Millisecond)
+		substitute := func(name string) []byte {
+			t.Helper()
+			res, err := second.Substitute(t.Context(), name)
+			if err != nil || res.Keeps != 0 {
+				t.Fatalf("%s: %+v, %v", name, res, err)
+			}
+			return bytes.Join(res.Pieces, nil)
+		}
+		p := newPlayer(t, first)
+		for _, set := range p.reload().Period[0].Sets {
+			if string(substitute(set.Template.Init)) != p.seen[set.Template.Init] {
+				t.Errorf("the %s init segment differs", set.Type)
+			}
+			elapsed := func(ticks int64) int64 { // in seconds
+				return (ticks - set.Template.S[0].T + set.Template.Rate/2) / set.Template.Rate
+			}
+			got := "" // the start of each listed segment, and those of the fragments that replace it
+			for _, s := range set.Template.S {
+				var parts fmp4.Parts
+				name := strings.Replace(set.Template.Media, "$Time$", fmt.Sprint(s.T), 1)
+				proxytest.Must(t, parts.Unmarshal(substitute(name)))
+				starts := []int64{}
+				for _, part := range parts {
+					if track := part.Tracks[0]; len(track.Samples) > 0 {
+						starts = append(starts, elapsed(int64(track.BaseTime)))
+					}
+				}
+				got += fmt.Sprintf("%d%v ", elapsed(s.T), starts)
+			}
+			if want := "0[] 2[] 3[] 5[6] 7[6 8] 9[9] "; got != want {
+				t.Errorf("%s: got %s, want %s", set.Type, got, want)
+			}
+		}
+		at := func(d time.Duration) string { return fmt.Sprint(ticksAt(time.Now().Add(d), 90000), ".m4s") }
+		for _, name := range []string{
+			first.filePrefix(0, "seg") + at(time.Second), first.filePrefix(0, "seg") + at(-2*maxGapAge),
+			first.filePrefix(0, "seg") + "9223372036854775807.m4s", first.filePrefix(0, "seg") + "-1.m4s",
+			first.filePrefix(2, "init") + "0.mp4", first.filePrefix(0, "x") + "0.mp4",
+			second.filePrefix(0, "init") + "9.mp4", "weir_dash_0_0_init_0.mp4", "weir_plain.m3u8",
+		} {
+			if _, err := second.Substitute(t.Context(), name); !errors.Is(err, hls.ErrNotFound) {
+				t.Errorf("%s: %v, want %v", name, err, hls.ErrNotFound)
+			}
+		}
+		time.Sleep(time.Second)
+		go b.run(25 * 2) // a segment that only the first muxer has completed is waited for
+		var parts fmp4.Parts
+		proxytest.Must(t, parts.Unmarshal(substitute(first.filePrefix(0, "seg")+at(-2*time.Second))))
+		if len(parts[0].Tracks[0].Samples) == 0 {
+			t.Error("the newest segment is empty")
+		}
+		time.Sleep(2 * time.Second)
+	})
+}

@@ -39,9 +39,13 @@ func TestLiveDASHPlays(t *testing.T) {
 				"-admission.keys", file, "-admission.carry", "query")
 		}
 		n := startEdge()
-		var active atomic.Pointer[edge.Node]
+		var active, next atomic.Pointer[edge.Node]
 		active.Store(n)
 		balancer := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+			// The switch comes at the worst time: between a manifest and a segment that it lists.
+			if to := next.Load(); to != nil && strings.HasSuffix(r.In.URL.Path, ".m4s") {
+				active.Store(to)
+			}
 			r.SetURL(&url.URL{Scheme: "http", Host: active.Load().Front.HTTPAddr().String()})
 		}})
 		t.Cleanup(balancer.Close)
@@ -85,7 +89,9 @@ func TestLiveDASHPlays(t *testing.T) {
 		if err := shows("another source", time.Now().Add(time.Second)); err != nil {
 			return err
 		}
-		active.Store(startEdge())
-		return shows("another edge", time.Now().Add(2*time.Second))
+		next.Store(startEdge())
+		proxytest.WaitFor(t, "the switch", func() bool { return active.Load() != n })
+		proxytest.Must(t, shows("another edge", time.Now().Add(6*time.Second)))
+		return nil
 	})
 }

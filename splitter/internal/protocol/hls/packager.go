@@ -2,6 +2,7 @@ package hls
 
 import (
 	"context"
+	"errors"
 	"net/url"
 	"strings"
 	"time"
@@ -78,7 +79,11 @@ func (p *localSegmentProvider) respond(ctx context.Context, name string, query u
 	case manifestName:
 		return p.dash.Manifest(ctx)
 	}
-	return getFile(ctx, p.muxer, p.dash, name, query)
+	a, err := getFile(ctx, p.muxer, p.dash, name, query)
+	if errors.Is(err, hls.ErrNotFound) {
+		return p.dash.Substitute(ctx, name[1:])
+	}
+	return a, err
 }
 
 // getFile returns a file whose name starts with hls.Prefix.
