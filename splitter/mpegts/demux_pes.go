@@ -3,6 +3,8 @@ package mpegts
 import (
 	"bytes"
 	"encoding/binary"
+
+	"weir/splitter/internal/format/codec"
 )
 
 // A pesHeader holds the fields of a PES header (§2.4.3.6). Its timestamps have 33 bits.
@@ -67,7 +69,7 @@ func (c *continuityCounter) check(p, payload []byte) (gap continuityGapKind) {
 	switch {
 	case isFirst, step == 0 && !c.advances:
 		return noGap
-	case !startsUnit(p):
+	case !codec.TSStartsUnit(p):
 		if c.advances = c.advances || step == 1; step == 1 {
 			return noGap
 		}
@@ -97,12 +99,12 @@ func hasStuffing(p []byte) bool {
 
 // addPacket passes the payload of a TS packet to its track.
 func (d *Demuxer) addPacket(t *trackDemuxState, p []byte) {
-	r, data := &t.pes, payloadOf(p)
+	r, data := &t.pes, codec.TSPayload(p)
 	gap := r.counter.check(p, data)
 	switch {
 	case len(data) == 0, gap == duplicate:
 		return
-	case startsUnit(p):
+	case codec.TSStartsUnit(p):
 		r.gap, r.inPayload = gap, false
 		r.isPadded = r.isPadded && r.remaining < 0 || r.remaining == 0
 		data = d.addHeader(t, append(r.header[:0], data...))

@@ -108,7 +108,7 @@ func skipGolomb(r *codec.BitReader) {
 // sniffVideo returns the stream type of a video PES packet that starts in a TS packet, if it begins with a delimiter or
 // a parameter set of H.264 or H.265. Otherwise it returns 0.
 func sniffVideo(p []byte) (streamType byte) {
-	pes := payloadOf(p)
+	pes := codec.TSPayload(p)
 	if _, b := parsePES(pes); len(b) >= 6 && pes[3]>>4 == 0xe && string(b[:4]) == "\x00\x00\x00\x01" {
 		switch {
 		case b[4] == 0x09 && b[5]&0x1f == 0x10, b[4]&0x9f == 0x07 && b[4] != 0x07:

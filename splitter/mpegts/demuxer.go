@@ -115,7 +115,7 @@ func (d *Demuxer) demuxPacket(p []byte) error {
 	if p[1]&0x80 != 0 || p[3]&0xc0 != 0 || p[3]&0x20 != 0 && p[4] >= payloadSize {
 		return nil
 	}
-	if d.session == nil && startsUnit(p) && d.psi.correctVideoType(p) {
+	if d.session == nil && codec.TSStartsUnit(p) && d.psi.correctVideoType(p) {
 		d.selectTracks() //nolint:errcheck // cannot fail while probing
 	}
 	if t := d.byPID[pidOf(p)]; t != nil {

@@ -33,21 +33,6 @@ func Restamp(packet []byte, at time.Duration) {
 // pidOf returns the PID of a TS packet.
 func pidOf(p []byte) uint16 { return binary.BigEndian.Uint16(p[1:]) & 0x1fff }
 
-// startsUnit reports whether a PES packet or a PSI section starts in a TS packet.
-func startsUnit(p []byte) bool { return p[1]&0x40 != 0 }
-
-// payloadOf returns the payload of a TS packet, or nil if it has none.
-func payloadOf(p []byte) []byte {
-	data := p[headerSize:]
-	switch {
-	case p[3]&0x10 == 0:
-		return nil
-	case p[3]&0x20 == 0:
-		return data
-	}
-	return data[min(1+int(data[0]), len(data)):]
-}
-
 // hasPCR reports whether a packet has a program clock reference (§2.4.3.5).
 func hasPCR(p []byte) bool { return p[3]&0x20 != 0 && p[4] >= 7 && p[5]&0x10 != 0 }
 

@@ -53,7 +53,7 @@ func (t *psiParser) isPSI(pid uint16) bool { return pid == patPID || t.sections[
 // consume handles a TS packet, and reports whether it completed a PAT or PMT with new content. A packet may end one
 // section and hold several more.
 func (t *psiParser) consume(p []byte) (changed bool) {
-	pid, data := pidOf(p), payloadOf(p)
+	pid, data := pidOf(p), codec.TSPayload(p)
 	if !t.isPSI(pid) || len(data) == 0 {
 		return false
 	}
@@ -61,14 +61,14 @@ func (t *psiParser) consume(p []byte) (changed bool) {
 		t.sections = map[uint16]*sectionBuffer{patPID: {}}
 	}
 	s, next := t.sections[pid], []byte(nil)
-	if startsUnit(p) {
+	if codec.TSStartsUnit(p) {
 		pointer := min(1+int(data[0]), len(data))
 		data, next = data[1:pointer], data[pointer:]
 	}
 	if len(s.partial) > 0 {
 		changed = t.parseSections(pid, append(s.partial, data...))
 	}
-	return startsUnit(p) && t.parseSections(pid, next) || changed
+	return codec.TSStartsUnit(p) && t.parseSections(pid, next) || changed
 }
 
 // parseSections parses the complete sections in b, and keeps an incomplete one for the next packet.
@@ -204,8 +204,8 @@ func (t *psiParser) selected() (first []pmtEntry) {
 
 // startsTable reports whether a PSI packet starts with a section that makes all earlier ones on its PID obsolete.
 func (t *psiParser) startsTable(p []byte) bool {
-	b := payloadOf(p)
-	if !startsUnit(p) || len(b) < 8 || b[0] != 0 || b[7] != 0 { // pointer_field, section_number
+	b := codec.TSPayload(p)
+	if !codec.TSStartsUnit(p) || len(b) < 8 || b[0] != 0 || b[7] != 0 { // pointer_field, section_number
 		return false
 	}
 	all := t.programsOn(pidOf(p))
@@ -242,8 +242,8 @@ func (t *psiParser) guess(pieces ...[]byte) {
 	for _, ts := range pieces {
 		for ; len(ts) >= packetSize; ts = ts[packetSize:] {
 			p := ts[:packetSize]
-			pes := payloadOf(p)
-			if !startsUnit(p) || p[3]&0xc0 != 0 || len(pes) < 4 || !bytes.HasPrefix(pes, startCode) {
+			pes := codec.TSPayload(p)
+			if !codec.TSStartsUnit(p) || p[3]&0xc0 != 0 || len(pes) < 4 || !bytes.HasPrefix(pes, startCode) {
 				continue
 			}
 			if kind := sniffVideo(p); kind != 0 {

@@ -68,7 +68,7 @@ func (e *KeyframeGate) Filter(ts []byte, now time.Time) ([]byte, error) {
 func (e *KeyframeGate) HasProgram() bool { return len(e.programPIDs) > 0 }
 
 func (e *KeyframeGate) filterPacket(p []byte) error {
-	pid, begins, data := pidOf(p), startsUnit(p), payloadOf(p)
+	pid, begins, data := pidOf(p), codec.TSStartsUnit(p), codec.TSPayload(p)
 	if e.psi.isPSI(pid) {
 		if e.psi.consume(p) && e.Program != 0 {
 			if err := e.selectProgram(); err != nil {
@@ -261,7 +261,7 @@ func (e *KeyframeGate) MarkRandomAccess(p []byte) {
 	if p[1]&0x40 == 0 || p[3]&0x30 != 0x30 || p[4] == 0 {
 		return
 	}
-	data := payloadOf(p)
+	data := codec.TSPayload(p)
 	if len(data) < 4 || data[3]>>4 != 0xe || !bytes.HasPrefix(data, startCode) {
 		return
 	}

@@ -37,7 +37,7 @@ func filterAll(t *testing.T, e *KeyframeGate, stream []byte) (passes []byte) {
 // countFrames returns the number of video frames, and how many have random_access_indicator set.
 func countFrames(stream []byte) (videoFrames, marked int) {
 	for p := range slices.Chunk(stream, packetSize) {
-		if data := payloadOf(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe &&
+		if data := codec.TSPayload(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe &&
 			bytes.HasPrefix(data, startCode) {
 			if videoFrames++; rtp.MP2T.IsKey(p) {
 				marked++
@@ -67,13 +67,13 @@ func TestStartFilter(t *testing.T) {
 			}
 			var first []byte
 			for p := range slices.Chunk(passes[begins:], packetSize) {
-				if data := payloadOf(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe &&
+				if data := codec.TSPayload(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe &&
 					bytes.HasPrefix(data, startCode) {
 					first = p
 					break
 				}
 			}
-			if first == nil || !hasParameterSets(payloadOf(first)) {
+			if first == nil || !hasParameterSets(codec.TSPayload(first)) {
 				t.Errorf("%s from packet %d: PAT after %d of %d bytes, and no keyframe after it", name, from,
 					begins, len(passes))
 			}

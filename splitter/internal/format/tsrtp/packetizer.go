@@ -111,20 +111,6 @@ func (p *Packetizer) emit(ts []byte, now time.Time, to RTPSink) {
 // PID returns the packet identifier of a TS packet.
 func PID(ts []byte) int { return int(ts[1]&0x1f)<<8 | int(ts[2]) }
 
-// startsUnit reports whether a PES packet or a PSI section starts in a TS packet.
-func startsUnit(p []byte) bool { return p[1]&0x40 != 0 }
-
-// payloadOf returns the payload of a TS packet, or nil if it has none.
-func payloadOf(p []byte) []byte {
-	switch p[3] & 0x30 {
-	case 0x10:
-		return p[4:]
-	case 0x30:
-		return p[min(5+int(p[4]), len(p)):]
-	}
-	return nil
-}
-
 const (
 	UnknownPID = -1
 	NullPID    = 0x1fff // stuffing packets

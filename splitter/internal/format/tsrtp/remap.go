@@ -80,8 +80,8 @@ func (m *pidRemapper) remapPacket(p []byte, isFixed bool) {
 
 // sectionIn returns the intact section of a table that starts in p, or nil. It gives up if one continues beyond p.
 func (m *pidRemapper) sectionIn(p []byte, table byte) []byte {
-	b := payloadOf(p)
-	if !startsUnit(p) || p[1]&0x80 != 0 || len(b) == 0 {
+	b := codec.TSPayload(p)
+	if !codec.TSStartsUnit(p) || p[1]&0x80 != 0 || len(b) == 0 {
 		return nil
 	}
 	if b = b[min(1+int(b[0]), len(b)):]; len(b) < 3 || b[0] != table {

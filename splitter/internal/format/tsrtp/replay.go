@@ -4,6 +4,8 @@ import (
 	"hash/crc32"
 	"slices"
 	"time"
+
+	"weir/splitter/internal/format/codec"
 )
 
 const (
@@ -27,10 +29,10 @@ type pesID struct {
 
 // parsePESID returns the ID of the PES packet that starts in the TS packet p, if one with a PTS does.
 func parsePESID(p []byte) (id pesID, ok bool) {
-	if !startsUnit(p) || p[3]&0xc0 != 0 { // scrambled
+	if !codec.TSStartsUnit(p) || p[3]&0xc0 != 0 { // scrambled
 		return id, false
 	}
-	b := payloadOf(p)
+	b := codec.TSPayload(p)
 	if len(b) < 14 || string(b[:3]) != "\x00\x00\x01" || b[7]&0x80 == 0 {
 		return id, false
 	}

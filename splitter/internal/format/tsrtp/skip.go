@@ -1,6 +1,10 @@
 package tsrtp
 
-import "slices"
+import (
+	"slices"
+
+	"weir/splitter/internal/format/codec"
+)
 
 // skipWindow is for how many bytes after a skip the first packet of each PID is marked: over 0.3 s at 100 Mbit/s.
 const skipWindow = 4 << 20
@@ -49,7 +53,7 @@ func (s *ViewerSkipSplicer) observe(p []byte) (keep, jumps bool) {
 	switch {
 	case PID(p) == NullPID:
 		return true, false
-	case hasPayload && !seen.payload && !startsUnit(p):
+	case hasPayload && !seen.payload && !codec.TSStartsUnit(p):
 		delete(s.seen, PID(p)) // the counter jumps again
 		return false, false
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/mpegts"
 )
 
@@ -151,7 +152,7 @@ func (s *Splicer) dropReplay(ts []byte, now time.Time) []byte {
 
 // observe reports whether a packet is delivered, and whether it needs a discontinuity_indicator.
 func (s *Splicer) observe(p []byte, now time.Time) (keep, jumps bool) {
-	starts := startsUnit(p)
+	starts := codec.TSStartsUnit(p)
 	if starts && PID(p) == 0 {
 		s.pat, s.needsPAT = append(s.pat[:0], p...), false
 	}
