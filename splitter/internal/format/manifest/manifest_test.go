@@ -75,13 +75,12 @@ func TestDynamicMPD(t *testing.T) {
 <AdaptationSet id="0" contentType="video" mimeType="video/mp4" segmentAlignment="true" par="16:9">
 ` + segments +
 		`<Representation id="v" bandwidth="900" codecs="avc1.64001F" width="720" height="576" frameRate="25"` +
-		` sar="64:45">
-</Representation>
+		` sar="64:45"></Representation>
 </AdaptationSet>
 <AdaptationSet id="1" contentType="audio" mimeType="audio/mp4" segmentAlignment="true" startWithSAP="1">
-` + segments + `<Representation id="a" bandwidth="90" codecs="opus" audioSamplingRate="48000">
-<AudioChannelConfiguration schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="2"/>
-</Representation>
+` + segments + `<Representation id="a" bandwidth="90" codecs="opus" audioSamplingRate="48000">` +
+		`<AudioChannelConfiguration schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011"` +
+		` value="2"/></Representation>
 </AdaptationSet>
 </Period>
 <UTCTiming schemeIdUri="urn:mpeg:dash:utc:direct:2014" value="1970-01-01T00:01:00.000Z"/>

@@ -129,31 +129,28 @@ func (m *MPD) appendAdaptationSet(b []byte, id int, set AdaptationSet) []byte {
 
 func (m *MPD) appendRepresentation(b []byte, r Representation) []byte {
 	b = fmt.Appendf(b, `<Representation id="%s" bandwidth="%d" codecs="%s"`, r.ID, r.Bandwidth, r.Codecs)
-	if r.Video != nil {
-		b = m.appendVideo(b, r.Video)
+	v := r.Video
+	if v == nil {
+		b = fmt.Appendf(b, ` audioSamplingRate="%d"`, r.SampleRate)
 	} else {
-		b = fmt.Appendf(b, ` audioSamplingRate="%d">`+"\n", r.SampleRate)
+		b = fmt.Appendf(b, ` width="%d" height="%d" frameRate="%s"`, v.Width, v.Height, m.frameRate(v.FrameRate))
 	}
-	if r.Channels > 0 {
-		b = fmt.Appendf(b, `<AudioChannelConfiguration`+
-			` schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`+"\n", r.Channels)
-	}
-	b = m.appendTemplate(b, r.Template)
-	return append(b, "</Representation>\n"...)
-}
-
-// appendVideo appends the rest of a Representation's start tag, and its properties.
-func (m *MPD) appendVideo(b []byte, v *Video) []byte {
-	b = fmt.Appendf(b, ` width="%d" height="%d" frameRate="%s"`, v.Width, v.Height, m.frameRate(v.FrameRate))
-	if v.Display.IsAnamorphic() {
+	if v != nil && v.Display.IsAnamorphic() {
 		b = fmt.Appendf(b, ` sar="%s"`, v.Display.SAR())
 	}
-	b = append(b, ">\n"...)
-	if v.Range != "" {
+	b = append(b, '>')
+	if r.Template != nil { // otherwise the element takes one line
+		b = append(b, '\n')
+	}
+	if v != nil && v.Range != "" {
 		b = fmt.Appendf(b, `<SupplementalProperty schemeIdUri="urn:mpeg:mpegB:cicp:TransferCharacteristics"`+
 			` value="%d"/>`+"\n", v.Transfer)
 	}
-	return b
+	if r.Channels > 0 {
+		b = fmt.Appendf(b, `<AudioChannelConfiguration`+
+			` schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`, r.Channels)
+	}
+	return append(m.appendTemplate(b, r.Template), "</Representation>\n"...)
 }
 
 // frameRate formats a frame rate as a fraction. A live rate is a measurement, and is rounded if it is nearly whole.
