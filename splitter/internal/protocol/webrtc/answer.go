@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -46,19 +47,24 @@ func (o *offer) answer(t transport) string {
 	}
 	for i, s := range o.sections {
 		if i > 0 && s.chosen == nil { // the first section cannot be rejected, since it carries the bundle
-			w.line("m=%s 0 %s %s\r\nc=IN IP4 0.0.0.0\r\na=mid:%s", s.kind, s.protocol, s.firstFormat, s.mid)
+			w.media(s, 0)
 			continue
 		}
-		w.media(s)
-		w.line("a=rtcp-mux\r\na=rtcp-rsize\r\na=setup:%s\r\na=fingerprint:%s", setup, t.fingerprint)
-		if w.credentials(t.ice); i == 0 {
+		w.media(s, 9)
+		w.line("a=rtcp-mux\r\na=setup:%s\r\na=fingerprint:%s", setup, t.fingerprint)
+		if s.hasReducedRTCP {
+			w.line("a=rtcp-rsize")
+		}
+		w.credentials(t.ice)
+		if i == 0 {
 			w.candidates(t.candidates)
 		}
 	}
 	return w.String()
 }
 
-func (w *sdpWriter) media(s *section) {
+// media describes a section. An unused one needs a valid format too, because pion looks up every payload type.
+func (w *sdpWriter) media(s *section, port int) {
 	f, format := s.chosen, s.firstFormat
 	if f == nil && len(s.formats) > 0 {
 		f = &s.formats[0]
@@ -66,26 +72,38 @@ func (w *sdpWriter) media(s *section) {
 	if f != nil {
 		format = strconv.Itoa(f.PayloadType)
 	}
-	w.line("m=%s 9 %s %v\r\nc=IN IP4 0.0.0.0\r\na=mid:%s", s.kind, s.protocol, format, s.mid)
+	w.line("m=%s %d %s %s\r\nc=IN IP4 0.0.0.0\r\na=mid:%s", s.kind, port, s.protocol, format, s.mid)
 	switch {
 	case s.chosen == nil:
 		w.line("a=inactive")
 	case s.ssrc != 0:
 		w.line("a=sendonly\r\na=msid:%s %s\r\na=ssrc:%d cname:%[1]s", cname, s.kind, s.ssrc)
 	default:
-		w.line("a=recvonly\r\na=rtcp-fb:%v goog-remb", format)
+		w.line("a=recvonly")
+		w.feedback(s, format, "goog-remb")
 		if s.twccID != 0 {
-			w.line("a=rtcp-fb:%v transport-cc\r\na=extmap:%d %s", format, s.twccID, twccURI)
+			w.feedback(s, format, "transport-cc")
+			w.line("a=extmap:%d %s", s.twccID, twccURI)
 		}
 	}
 	if f == nil {
 		return
 	}
-	if w.line("a=rtpmap:%v %s", format, rtpmap(f)); f.Fmtp != "" {
-		w.line("a=fmtp:%v %s", format, f.Fmtp)
+	w.line("a=rtpmap:%s %s", format, rtpmap(f))
+	if f.Fmtp != "" {
+		w.line("a=fmtp:%s %s", format, f.Fmtp)
 	}
 	if s.kind == "video" {
-		w.line("a=rtcp-fb:%v nack\r\na=rtcp-fb:%[1]v nack pli", format)
+		w.feedback(s, format, "nack", "nack pli")
+	}
+}
+
+// feedback accepts those kinds of RTCP feedback that the offer has (RFC 4585 §4.2).
+func (w *sdpWriter) feedback(s *section, format string, kinds ...string) {
+	for _, kind := range kinds {
+		if slices.Contains(s.feedback, format+" "+kind) || slices.Contains(s.feedback, "* "+kind) {
+			w.line("a=rtcp-fb:%s %s", format, kind)
+		}
 	}
 }
 

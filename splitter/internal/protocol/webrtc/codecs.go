@@ -1,11 +1,13 @@
 package webrtc
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/codec"
 )
 
 // A codecSpec is a payload format that WebRTC carries.
@@ -44,21 +46,31 @@ func hasUnusualRate(m sdp.Media) bool {
 }
 
 // find returns the section's best format for a codec, or nil. fmtp describes the stream, and may be empty.
-func (s *section) find(c codecSpec, fmtp string) (best *sdp.Format) {
-	for i := range s.formats {
-		f := &s.formats[i]
-		if s.kind != c.kind || !c.matches(*f) ||
-			c.encoding == "H264" && parameter(f.Fmtp, "packetization-mode") != "1" {
-			continue
+//
+// H.264 is best in packetization mode 1. An offer that names no mode means 0 (RFC 6184 §8.1), but clients that write
+// such offers, such as GStreamer, take fragments all the same. A publisher may use mode 0, which is a subset.
+func (s *section) find(c codecSpec, fmtp string, isPublished bool) *sdp.Format {
+	modes := []string{"1", ""}
+	if isPublished {
+		modes = append(modes, "0")
+	}
+	for _, mode := range modes {
+		var first *sdp.Format
+		for i := range s.formats {
+			f := &s.formats[i]
+			isUsable := s.kind == c.kind && c.matches(*f) && parameter(f.Fmtp, "packetization-mode") == mode
+			if isUsable && profile(f.Fmtp) == profile(fmtp) {
+				return f
+			}
+			if isUsable && first == nil {
+				first = f
+			}
 		}
-		if profile(f.Fmtp) == profile(fmtp) {
-			return f
-		}
-		if best == nil { // browsers decode profiles that they do not offer, such as H.264 High
-			best = f
+		if first != nil {
+			return first // browsers decode profiles that they do not offer, such as H.264 High
 		}
 	}
-	return best
+	return nil
 }
 
 // profile returns the profile in the format parameters of any video codec, or "".
@@ -78,16 +90,22 @@ func parameter(fmtp, name string) string {
 	return ""
 }
 
-// acceptTrack chooses the section in which a viewer receives a track. It returns nil if the offer has none.
-func (o *offer) acceptTrack(m sdp.Media) *section {
+// acceptTrack chooses the section in which a viewer receives a track. Its error is meant for the peer.
+func (o *offer) acceptTrack(m sdp.Media) (*section, error) {
 	c, _ := codecOf(m)
+	name := codec.Name(m.Encoding) + " " + m.Type
+	err := fmt.Errorf("the offer has no %s", name)
 	for _, s := range o.sections {
-		if f := s.find(c, m.Fmtp); f != nil && s.receives {
+		switch f := s.find(c, m.Fmtp, false); {
+		case !s.receives:
+		case f != nil:
 			s.chosen = f
-			return s
+			return s, nil
+		case s.find(c, m.Fmtp, true) != nil:
+			err = fmt.Errorf("the offer has %s only with packetization-mode=0, and needs 1", name)
 		}
 	}
-	return nil
+	return nil, err
 }
 
 // acceptPublished chooses the section and the codec in which a publisher sends video or audio. It returns nil if the
@@ -95,7 +113,7 @@ func (o *offer) acceptTrack(m sdp.Media) *section {
 func (o *offer) acceptPublished(kind string) *section {
 	for _, s := range o.sections {
 		for _, c := range codecs {
-			if f := s.find(c, ""); f != nil && s.sends && s.kind == kind {
+			if f := s.find(c, "", true); f != nil && s.sends && s.kind == kind {
 				s.chosen = f
 				return s
 			}
@@ -103,6 +121,19 @@ func (o *offer) acceptPublished(kind string) *section {
 	}
 	return nil
 }
+
+// omittedTracks returns a warning for each track that a publisher offers, and acceptPublished has not chosen.
+func (o *offer) omittedTracks() (warnings []string) {
+	for _, s := range o.sections {
+		isMedia := s.kind == "video" || s.kind == "audio"
+		if isMedia && s.sends && s.chosen == nil {
+			warnings = append(warnings, fmt.Sprintf("the %s in section %s is left out: %s", s.kind, s.mid, publishable))
+		}
+	}
+	return warnings
+}
+
+const publishable = "a publisher can send one track of H.264, H.265, AV1, VP9 or VP8, and one of Opus, G.711 or G.722"
 
 // rtpmap returns the value of a format's a=rtpmap, after the payload type.
 func rtpmap(f *sdp.Format) string {

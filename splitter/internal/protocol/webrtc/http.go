@@ -81,17 +81,22 @@ func (s *Server) serveWHEP(w http.ResponseWriter, r *http.Request, f *live.Feed)
 		defer st.release()
 		_, warnings := st.describe(false)
 		addWarnings(w, warnings)
-		w.WriteHeader(http.StatusNoContent)
+		describeEndpoint(w)
 		return
 	}
-	s.serveOffer(w, r, func(c *session, v *proxy.Viewer, o *offer) (endpoint, error) {
+	s.serveOffer(w, r, func(c *session, v *proxy.Viewer, o *offer) (endpoint, []string, error) {
 		e, warnings, err := newViewer(c, v, f, o)
-		addWarnings(w, warnings)
 		if err != nil {
 			s.cfg.Feeds.Metrics.CountRefused(proxy.Refused(err).Reason)
 		}
-		return e, err
+		return e, warnings, err
 	})
+}
+
+// describeEndpoint responds to GET and HEAD. A client recognizes an endpoint by the Content-Type.
+func describeEndpoint(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", sdpType)
+	w.WriteHeader(http.StatusNoContent)
 }
 
 func addWarnings(w http.ResponseWriter, warnings []string) {
@@ -104,7 +109,7 @@ func (s *Server) serveWHIP(w http.ResponseWriter, r *http.Request) bool {
 	if r.Method == http.MethodPost {
 		s.serveOffer(w, r, newPublisher)
 	} else {
-		w.WriteHeader(http.StatusNoContent)
+		describeEndpoint(w)
 	}
 	return true
 }
@@ -121,8 +126,9 @@ func servePage(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// An endpointFunc admits the client of an offer, and chooses the formats of its sections.
-type endpointFunc func(*session, *proxy.Viewer, *offer) (endpoint, error)
+// An endpointFunc admits the client of an offer, and chooses the formats of its sections. The warnings say what is
+// left out.
+type endpointFunc func(*session, *proxy.Viewer, *offer) (e endpoint, warnings []string, err error)
 
 // serveOffer creates a session, and responds with the answer.
 func (s *Server) serveOffer(w http.ResponseWriter, r *http.Request, newEndpoint endpointFunc) {
@@ -138,7 +144,7 @@ func (s *Server) serveOffer(w http.ResponseWriter, r *http.Request, newEndpoint 
 		badRequest(err).WriteHTTP(w)
 		return
 	}
-	c, t, err := s.open(r, o, newEndpoint)
+	c, t, err := s.open(w, r, o, newEndpoint)
 	if err != nil {
 		proxy.Refused(err).WriteHTTP(w)
 		return
@@ -159,7 +165,10 @@ func (s *Server) allowOffer(w http.ResponseWriter, r *http.Request) bool {
 	return wait == 0
 }
 
-func (s *Server) open(r *http.Request, o *offer, newEndpoint endpointFunc) (c *session, t transport, err error) {
+// open starts the session of an offer, and adds its warnings to the header of w.
+func (s *Server) open(
+	w http.ResponseWriter, r *http.Request, o *offer, newEndpoint endpointFunc,
+) (c *session, t transport, err error) {
 	select {
 	case <-s.started:
 	case <-r.Context().Done():
@@ -180,7 +189,8 @@ func (s *Server) open(r *http.Request, o *offer, newEndpoint endpointFunc) (c *s
 			c.close()
 		}
 	}()
-	e, err := newEndpoint(c, &v, o)
+	e, warnings, err := newEndpoint(c, &v, o)
+	addWarnings(w, warnings)
 	if err == nil {
 		t.ice = c.start(e, o.ice)
 	}
@@ -212,8 +222,9 @@ func (s *Server) servePatch(w http.ResponseWriter, r *http.Request, c *session) 
 	if !ok {
 		return
 	}
-	remote, err := parseFragment(string(body))
-	switch current, match := c.agent.current(), strings.Trim(r.Header.Get("If-Match"), `"`); {
+	current := c.agent.current()
+	remote, err := parseFragment(string(body), current.remote)
+	switch match := strings.Trim(r.Header.Get("If-Match"), `"`); {
 	case err != nil:
 		badRequest(err).WriteHTTP(w)
 	case match != "" && match != "*" && match != current.local.ufrag:

@@ -3,6 +3,7 @@ package webrtc
 import (
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -35,6 +36,9 @@ type section struct {
 	formats             []sdp.Format // in the peer's order
 	sends, receives     bool         // the peer's direction
 	twccID              uint8        // of that header extension, or 0
+	feedback            []string     // the values of a=rtcp-fb
+	ssrcs               []uint32     // the peer's
+	hasReducedRTCP      bool
 
 	chosen *sdp.Format // nil if the section is not used
 	ssrc   uint32      // ours, if we send
@@ -70,7 +74,8 @@ func parseOffer(body []byte) (*offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if group, _ := d.Attribute("group"); len(d.MediaDescriptions) > 1 && !strings.HasPrefix(group, "BUNDLE ") {
+	isBundle := func(a pionsdp.Attribute) bool { return a.Key == "group" && strings.HasPrefix(a.Value, "BUNDLE ") }
+	if len(d.MediaDescriptions) > 1 && !slices.ContainsFunc(d.Attributes, isBundle) {
 		return nil, errors.New("the offer must put its media sections in a=group:BUNDLE")
 	}
 	for _, m := range d.MediaDescriptions {
@@ -107,16 +112,23 @@ func parseSection(m *pionsdp.MediaDescription) (*section, error) {
 		return nil, errors.New("each media section needs a format and a=mid")
 	}
 	s.firstFormat = m.MediaName.Formats[0]
-	if has("inactive") || m.MediaName.Port.Value == 0 && !has("bundle-only") {
-		return s, nil
+	isDisabled := m.MediaName.Port.Value == 0 && !has("bundle-only")
+	if !isDisabled && !has("inactive") {
+		s.sends, s.receives = !has("recvonly"), !has("sendonly")
 	}
-	s.sends, s.receives = !has("recvonly"), !has("sendonly")
+	s.hasReducedRTCP = has("rtcp-rsize")
 	values := map[string]string{} // by attribute and payload type, such as "rtpmap96"
 	for _, a := range m.Attributes {
 		number, value, _ := strings.Cut(a.Value, " ")
 		values[a.Key+number] = value
-		if id, err := strconv.ParseUint(number, 10, 8); a.Key == "extmap" && value == twccURI && err == nil {
-			s.twccID = uint8(id)
+		switch n, err := strconv.ParseUint(number, 10, 32); {
+		case a.Key == "rtcp-fb":
+			s.feedback = append(s.feedback, a.Value)
+		case err != nil:
+		case a.Key == "ssrc":
+			s.ssrcs = append(s.ssrcs, uint32(n))
+		case a.Key == "extmap" && value == twccURI && n <= math.MaxUint8:
+			s.twccID = uint8(n)
 		}
 	}
 	for _, number := range m.MediaName.Formats[:min(len(m.MediaName.Formats), 128)] {
@@ -142,8 +154,8 @@ func parseFormat(number, rtpmap, fmtp string) (f sdp.Format, ok bool) {
 }
 
 // parseFragment returns the ICE credentials in the body of a PATCH request (RFC 8840 §9). They are empty if it has
-// only candidates, which a lite agent does not need.
-func parseFragment(body string) (c iceCredentials, err error) {
+// only candidates, which a lite agent does not need. Some peers label those with their current ufrag alone.
+func parseFragment(body string, current iceCredentials) (c iceCredentials, err error) {
 	for line := range strings.Lines(body) {
 		switch name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); name {
 		case "a=ice-ufrag":
@@ -151,6 +163,9 @@ func parseFragment(body string) (c iceCredentials, err error) {
 		case "a=ice-pwd":
 			c.password = strings.Clone(value)
 		}
+	}
+	if c == (iceCredentials{ufrag: current.ufrag}) {
+		return current, nil
 	}
 	if c != (iceCredentials{}) {
 		err = c.validate()

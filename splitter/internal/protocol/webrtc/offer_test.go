@@ -2,13 +2,19 @@ package webrtc
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"io"
 	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	pionsdp "github.com/pion/sdp/v3"
 
+	"weir/proxy/proxytest"
 	"weir/proxy/sdp"
 )
 
@@ -32,6 +38,7 @@ a=rtpmap:96 VP8/90000
 a=rtpmap:100 H264/90000
 a=fmtp:100 packetization-mode=0;profile-level-id=42e01f
 a=rtpmap:102 H264/90000
+a=rtcp-fb:102 transport-cc
 a=fmtp:102 packetization-mode=1;profile-level-id=42e01f
 a=rtpmap:104 H264/90000
 a=fmtp:104 packetization-mode=1;profile-level-id=4d001f
@@ -58,7 +65,7 @@ func TestCodecChoice(t *testing.T) {
 		{"audio", sdp.Format{Encoding: "OPUS", ClockRate: 48000, Channels: "2"}, 111},
 	} {
 		got, o := -1, must(parseOffer([]byte(browserOffer)))
-		if s := o.acceptTrack(sdp.Media{Type: c.kind, Format: c.format}); s != nil {
+		if s, err := o.acceptTrack(sdp.Media{Type: c.kind, Format: c.format}); err == nil {
 			got = s.chosen.PayloadType
 		}
 		if got != c.want {
@@ -84,6 +91,131 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
+// pionCodecs returns the encodings of an answer's formats as pion looks them up, and fails if it would refuse one.
+func pionCodecs(t *testing.T, answer string) (names []string) {
+	t.Helper()
+	var d pionsdp.SessionDescription
+	proxytest.Must(t, d.UnmarshalString(answer))
+	for _, m := range d.MediaDescriptions {
+		if m.MediaName.Media == "application" {
+			continue
+		}
+		alone := pionsdp.SessionDescription{MediaDescriptions: []*pionsdp.MediaDescription{m}}
+		for _, format := range m.MediaName.Formats {
+			c, err := alone.GetCodecForPayloadType(uint8(must(strconv.Atoi(format))))
+			if err != nil {
+				t.Errorf("payload type %s: %v\n%s", format, err, answer)
+			}
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// offerOf returns an offer with a=group:LS first, as libdatachannel may write it. Each section's lines are separated
+// by "|".
+func offerOf(sections ...string) *offer {
+	text, _, _ := strings.Cut(strings.Replace(browserOffer, "a=group", "a=group:LS 0 1\na=group", 1), "m=")
+	text += "a=ice-ufrag:abcd\na=ice-pwd:0123456789012345678901\n"
+	for i, s := range sections {
+		text += fmt.Sprintf("%s\na=mid:%d\n", strings.ReplaceAll(s, "|", "\n"), i)
+	}
+	return must(parseOffer([]byte(text)))
+}
+
+const (
+	h264Section = "m=video 9 UDP/TLS/RTP/SAVPF 96|a=rtpmap:96 H264/90000"
+	opusSection = "m=audio 9 UDP/TLS/RTP/SAVPF 111 0|a=rtpmap:111 opus/48000/2"
+)
+
+var h264Track = sdp.Media{Type: "video", Format: sdp.Format{Encoding: "H264", ClockRate: 90000}}
+
+func TestPionParsesUnusedSections(t *testing.T) {
+	for _, sections := range [][]string{
+		{h264Section, opusSection}, {opusSection, h264Section}, {h264Section, opusSection + "|a=inactive"},
+		{h264Section, strings.Replace(opusSection, " 9 ", " 0 ", 1)},
+	} {
+		o := offerOf(sections...)
+		must(o.acceptTrack(h264Track))
+		if got := pionCodecs(t, o.answer(ourTransport)); !slices.Contains(got, "opus") || len(got) != 2 {
+			t.Errorf("%q: the answer has %q", sections, got)
+		}
+	}
+}
+
+func TestAnswerAddsNoFeedback(t *testing.T) {
+	for offered, want := range map[string]string{
+		"":                                      "",
+		"|a=rtcp-fb:97 nack|a=rtcp-fb:96 other": "",
+		"|a=rtcp-fb:96 nack pli|a=rtcp-rsize":   "a=rtcp-fb:96 nack pli|a=rtcp-rsize",
+		"|a=rtcp-fb:* nack|a=rtcp-fb:96 goog-remb": "a=rtcp-fb:96 goog-remb|a=rtcp-fb:96 nack",
+	} {
+		o := offerOf(h264Section + offered)
+		o.acceptPublished("video")
+		lines := regexp.MustCompile(`a=rtcp-(fb|rsize)[^\r]*`).FindAllString(o.answer(ourTransport), -1)
+		if got := strings.Join(lines, "|"); got != want {
+			t.Errorf("for %q, the answer has %q, want %q", offered, got, want)
+		}
+	}
+}
+
+func TestPacketizationModes(t *testing.T) {
+	const mode0, mode1 = "|a=fmtp:96 packetization-mode=0", "|a=rtpmap:97 H264/90000|a=fmtp:97 packetization-mode=1"
+	for _, c := range []struct{ section, viewer, publisher string }{
+		{h264Section, "96", "96 packetization-mode=1"},
+		{h264Section + mode0, "only with packetization-mode=0", "96 packetization-mode=0"},
+		{strings.Replace(h264Section, " 96", " 96 97", 1) + mode1, "97", "97 packetization-mode=1"},
+	} {
+		s, err := offerOf(c.section).acceptTrack(h264Track)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(s.chosen.PayloadType)
+		}
+		if !strings.Contains(got, c.viewer) {
+			t.Errorf("%s: a viewer gets %s, want %s", c.section, got, c.viewer)
+		}
+		var p publisher
+		proxytest.Must(t, p.acceptTracks(offerOf(c.section)))
+		if m := p.description.Media[0]; fmt.Sprint(m.PayloadType, " ", m.Fmtp) != c.publisher {
+			t.Errorf("%s: a publisher sends %+v, want %s", c.section, m.Format, c.publisher)
+		}
+	}
+}
+
+func TestOmittedTracksAreNamed(t *testing.T) {
+	o := offerOf("m=video 9 UDP/TLS/RTP/SAVPF 26|a=rtpmap:26 JPEG/90000", opusSection, opusSection,
+		h264Section+"|a=recvonly", "m=application 9 UDP/DTLS/SCTP webrtc-datachannel")
+	proxytest.Must(t, new(publisher).acceptTracks(o))
+	got := o.omittedTracks()
+	if len(got) != 2 || !strings.Contains(got[0], "video in section 0") || !strings.Contains(got[1], "section 2") {
+		t.Errorf("warnings: %q", got)
+	}
+}
+
+func TestOnePayloadTypeForBothTracks(t *testing.T) {
+	const opus = "m=audio 9 UDP/TLS/RTP/SAVPF 96|a=rtpmap:96 opus/48000/2"
+	var p publisher
+	proxytest.Must(t, p.acceptTracks(offerOf(h264Section+"|a=ssrc:6 cname:a", opus+"|a=ssrc:7 cname:a")))
+	if pkt := rtpPacket(0, 0, false); p.tracks[0].accepts(pkt) || !p.tracks[1].accepts(pkt) {
+		t.Error("a packet with the SSRC of the audio is not taken for audio")
+	}
+	for _, ssrc := range []string{"", "|a=ssrc:7 cname:a"} {
+		err := new(publisher).acceptTracks(offerOf(h264Section+ssrc, opus+"|a=ssrc:7 cname:a"))
+		if !errors.Is(err, errSharedPayloadType) {
+			t.Errorf("with %q: %v", ssrc, err)
+		}
+	}
+}
+
+func TestTrickledCandidateNeedsNoPassword(t *testing.T) {
+	if got, err := parseFragment("a=ice-ufrag:peer\r\na=candidate:1", peerCredentials); got != peerCredentials {
+		t.Errorf("got %v, %v", got, err)
+	}
+	if _, err := parseFragment("a=ice-ufrag:next\r\n", peerCredentials); err == nil {
+		t.Error("an ICE restart needs no password")
+	}
+}
+
 func TestBadOffers(t *testing.T) {
 	for _, c := range [][3]string{
 		{"v=0", "hello", "not valid SDP"},
@@ -104,7 +236,7 @@ func TestBadOffers(t *testing.T) {
 func FuzzOffer(f *testing.F) {
 	f.Add([]byte(browserOffer))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if c, err := parseFragment(string(b)); err == nil && len(c.ufrag) > 256 {
+		if c, err := parseFragment(string(b), peerCredentials); err == nil && len(c.ufrag) > 256 {
 			t.Error("a long ufrag was accepted")
 		}
 		if o, err := parseOffer(b); err == nil {

@@ -6,9 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pion/rtcp"
+	"go.uber.org/zap"
 
 	"weir/proxy"
 	"weir/proxy/dtlssrtp"
@@ -58,32 +60,66 @@ type arrival struct {
 	at  time.Time
 }
 
-var errNoCodec = errors.New("the offer sends none of H.264 in packetization mode 1, H.265, AV1, VP9, VP8, Opus, " +
-	"G.711 and G.722")
+var (
+	errNoCodec           = errors.New("the offer sends no supported codec: " + publishable)
+	errSharedPayloadType = errors.New("video and audio have the same payload type, and no distinct a=ssrc; " +
+		"give each its own payload type")
+)
 
-// newPublisher admits a publisher, and chooses the formats of its offer.
-func newPublisher(c *session, client *proxy.Viewer, o *offer) (e endpoint, err error) {
+// newPublisher admits a publisher, and chooses the formats of its offer. The warnings name the tracks that it leaves
+// out.
+func newPublisher(c *session, client *proxy.Viewer, o *offer) (e endpoint, warnings []string, err error) {
 	p := &publisher{session: c, queue: make(chan arrival, maxQueued)}
-	text := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n"
-	for _, kind := range []string{"video", "audio"} {
-		if s := o.acceptPublished(kind); s != nil {
-			text += codec.MediaSection(kind, s.chosen.PayloadType, rtpmap(s.chosen), s.chosen.Fmtp)
-			p.addTrack(s)
-		}
-	}
-	if p.description, err = sdp.Parse([]byte(text)); err != nil {
-		return nil, &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: errNoCodec.Error(), Err: errNoCodec}
+	if err := p.acceptTracks(o); err != nil {
+		return nil, nil, err
 	}
 	admit := c.server.cfg.Publishers.Admit
 	if !client.Publish { // admission control has not resolved the route, because another mode comes first
 		admit = c.server.cfg.Publishers.Accept
 	}
 	if p.slot, err = admit(c.ctx, client); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	context.AfterFunc(p.slot.Context(), func() { c.stop(context.Cause(p.slot.Context())) })
 	c.agent.trustsFirst = true
-	return p, nil
+	warnings = o.omittedTracks()
+	if warnings != nil {
+		c.log.Warn("tracks of a WebRTC publisher are left out", zap.Strings("reasons", warnings))
+	}
+	return p, warnings, nil
+}
+
+// acceptTracks sets up the receivers and the description.
+func (p *publisher) acceptTracks(o *offer) (err error) {
+	video, audio := o.acceptPublished("video"), o.acceptPublished("audio")
+	text := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n"
+	for _, s := range []*section{video, audio} {
+		if s != nil {
+			text += codec.MediaSection(s.kind, s.chosen.PayloadType, rtpmap(s.chosen), publishedFmtp(s.chosen))
+			p.addTrack(s)
+		}
+	}
+	if p.description, err = sdp.Parse([]byte(text)); err != nil {
+		return &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: errNoCodec.Error(), Err: errNoCodec}
+	}
+	if len(p.tracks) < 2 || video.chosen.PayloadType != audio.chosen.PayloadType {
+		return nil
+	}
+	// GStreamer's default is 96 for both, so only the SSRCs tell their packets apart (RFC 8843 §9.2).
+	if len(video.ssrcs) == 0 || len(audio.ssrcs) == 0 || video.ssrcs[0] == audio.ssrcs[0] {
+		return badRequest(errSharedPayloadType)
+	}
+	p.tracks[0].offeredSSRC, p.tracks[1].offeredSSRC = new(video.ssrcs[0]), new(audio.ssrcs[0])
+	return nil
+}
+
+// publishedFmtp returns the format parameters that viewers get. A publisher that names no packetization mode for H.264
+// may still send fragments.
+func publishedFmtp(f *sdp.Format) string {
+	if strings.EqualFold(f.Encoding, "H264") && parameter(f.Fmtp, "packetization-mode") == "" {
+		return strings.TrimSuffix("packetization-mode=1;"+f.Fmtp, ";")
+	}
+	return f.Fmtp
 }
 
 func (p *publisher) addTrack(s *section) {
@@ -154,7 +190,7 @@ func (p *publisher) handle(pkt []byte, to live.Sink, now time.Time) {
 		p.arrivals.add(pkt, now)
 	}
 	for i, r := range p.tracks {
-		if kind == dtlssrtp.RTP && pkt[1]&0x7f == r.payloadType {
+		if kind == dtlssrtp.RTP && r.accepts(pkt) {
 			r.push(pkt, now)
 			return
 		}

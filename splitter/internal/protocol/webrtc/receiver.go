@@ -26,6 +26,7 @@ const (
 // it waits long enough for retransmissions. It does no I/O, and is not safe for concurrent use.
 type receiver struct {
 	payloadType uint8
+	offeredSSRC *uint32 // nil if the payload type identifies the track
 	clockRate   int
 	holdTimeout time.Duration
 	deliver     func(pkt []byte)
@@ -50,6 +51,11 @@ type receiver struct {
 type gap struct {
 	since, requested time.Time
 	wait             time.Duration // from requested until the next request
+}
+
+// accepts reports whether an RTP packet belongs to the track.
+func (r *receiver) accepts(pkt []byte) bool {
+	return pkt[1]&0x7f == r.payloadType && (r.offeredSSRC == nil || *r.offeredSSRC == rtp.SSRC(pkt))
 }
 
 // push takes an authentic packet, and retains it.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -16,7 +15,6 @@ import (
 	"weir/proxy/dtlssrtp"
 	"weir/proxy/rtp"
 	"weir/splitter/flow"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 )
@@ -58,9 +56,9 @@ func newViewer(c *session, client *proxy.Viewer, f *live.Feed, o *offer) (e endp
 	tracks, warnings := v.stream.describe(true)
 	ssrc := 1 + rand.Uint32N(1<<31)
 	for i, t := range tracks {
-		s := o.acceptTrack(t.Media)
-		if s == nil {
-			warnings = append(warnings, fmt.Sprintf("the offer has no %s %s", codec.Name(t.Encoding), t.Type))
+		s, err := o.acceptTrack(t.Media)
+		if err != nil {
+			warnings = append(warnings, err.Error())
 			continue
 		}
 		if s.ssrc = ssrc + uint32(i); t.Type == "video" {
