@@ -162,10 +162,11 @@ func (a *agent) find(l link) *path {
 func (p *path) check() []byte {
 	const peerReflexive = "\x6e\xff\xff\xff" // a priority (RFC 8445 §7.1.1)
 	s := p.credentials
+	tieBreaker := s.local.ufrag[:8] // must be random (RFC 8445 §16.1); libjuice refuses 0
 	return stun.MustBuild(stun.NewTransactionIDSetter(p.transaction), stun.BindingRequest,
 		stun.NewUsername(s.remote.ufrag+":"+s.local.ufrag),
 		stun.RawAttribute{Type: stun.AttrPriority, Value: []byte(peerReflexive)},
-		stun.RawAttribute{Type: stun.AttrICEControlled, Value: make([]byte, 8)},
+		stun.RawAttribute{Type: stun.AttrICEControlled, Value: []byte(tieBreaker)},
 		stun.NewShortTermIntegrity(s.remote.password), stun.Fingerprint).Raw
 }
 
@@ -185,14 +186,15 @@ func (a *agent) handleResponse(m *stun.Message, from link, now time.Time) {
 	a.consider(p, now)
 }
 
-// consider selects p if it is proven, and either the first such path or nominated. Some peers nominate every path that
-// works, so TCP does not replace a nominated UDP path that is still in use.
+// consider selects p if it is proven, and either the first such path, or nominated, or the one to which the peer's
+// checks have moved: Firefox does not nominate again after its NAT has changed the port. Some peers nominate every path
+// that works, so TCP does not replace a nominated UDP path that is still in use.
 func (a *agent) consider(p *path, now time.Time) {
 	switch old := a.selected.Load(); {
 	case p == old || p.answered.IsZero():
-	case old == nil:
+	case old == nil, p.checked.Sub(old.checked) > consentInterval:
 		a.choose(p, now)
-	case p.isNominated && (p.tcp == nil || !old.isNominated || now.Sub(old.checked) > consentInterval):
+	case p.isNominated && (p.tcp == nil || !old.isNominated):
 		old.isNominated = false
 		a.choose(p, now)
 	}

@@ -160,6 +160,31 @@ func TestTCPReplacesOnlyAnIdleUDPPath(t *testing.T) {
 	p.wantSelected(t, "after UDP has fallen silent", tcp)
 }
 
+func TestMediaFollowsChecksWithoutNomination(t *testing.T) {
+	p := newICEPeer()
+	p.connect(linkOf(1))
+	check := func(from link) []byte {
+		_, replies := p.handleRequest(stun.MustBuild(stun.TransactionID, stun.BindingRequest,
+			stun.NewUsername(p.session.local.ufrag+":"+p.session.remote.ufrag),
+			stun.NewShortTermIntegrity(p.session.local.password)), from, p.now)
+		return replies[0]
+	}
+	p.answer(check(linkOf(2)), linkOf(2))
+	p.wantSelected(t, "while the peer checks the first path", linkOf(1))
+	p.now = p.now.Add(5 * time.Second)
+	ours := check(linkOf(3))
+	p.wantSelected(t, "before the new port is proven", linkOf(1))
+	p.answer(ours, linkOf(3))
+	p.wantSelected(t, "after the checks have moved", linkOf(3))
+}
+
+func TestTieBreakerIsRandom(t *testing.T) {
+	of := func(p *icePeer) string { return string(must(decoded(p.nominate(linkOf(1))[0]).Get(stun.AttrICEControlled))) }
+	if a, b := of(newICEPeer()), of(newICEPeer()); a == b || len(a) != 8 {
+		t.Errorf("two agents have the tie-breakers %x and %x", a, b)
+	}
+}
+
 func TestAddressesAreSharedWithinBounds(t *testing.T) {
 	s := &Server{byID: map[string]*session{}, byAddr: map[netip.AddrPort][]*session{}}
 	for i := range maxSessionsPerAddr + 1 {
