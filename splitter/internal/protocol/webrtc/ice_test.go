@@ -179,7 +179,9 @@ func TestMediaFollowsChecksWithoutNomination(t *testing.T) {
 }
 
 func TestTieBreakerIsRandom(t *testing.T) {
-	of := func(p *icePeer) string { return string(must(decoded(p.nominate(linkOf(1))[0]).Get(stun.AttrICEControlled))) }
+	of := func(p *icePeer) string {
+		return string(must(decoded(p.nominate(linkOf(1))[0]).Get(stun.AttrICEControlled)))
+	}
 	if a, b := of(newICEPeer()), of(newICEPeer()); a == b || len(a) != 8 {
 		t.Errorf("two agents have the tie-breakers %x and %x", a, b)
 	}

@@ -1,21 +1,14 @@
 package webrtc
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
-	"time"
-
-	"go.uber.org/zap"
 )
 
 // Options are the parsed values of the -webrtc.* flags.
@@ -91,55 +84,4 @@ func parseICEServer(text string) (link string, err error) {
 		return "", errors.New("the user and the password must be percent-encoded ASCII")
 	}
 	return fmt.Sprintf(`%s; username=%q; credential=%q; credential-type="password"`, link, user, password), nil
-}
-
-const (
-	maxCandidates = 8
-	lookupTimeout = 2 * time.Second
-)
-
-// candidates returns the addresses to offer to the client of r. Names are resolved each time, for dynamic DNS.
-func (s *Server) candidates(r *http.Request) (all []candidate) {
-	bound := s.listener.LocalAddr().(*net.UDPAddr).AddrPort()
-	add := func(addr netip.Addr, port int) {
-		c := candidate{addr.Unmap().WithZone(""), cmp.Or(port, int(bound.Port())), cmp.Or(port, s.listener.TCPPort)}
-		if len(all) < maxCandidates && !slices.Contains(all, c) {
-			all = append(all, c)
-		}
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), lookupTimeout)
-	defer cancel()
-	for _, a := range s.cfg.addresses {
-		addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", a.host)
-		if err != nil {
-			s.cfg.Log.Warn("cannot resolve -webrtc.address", zap.Error(err))
-		}
-		for _, addr := range addrs {
-			add(addr, a.port)
-		}
-	}
-	if len(all) == 0 {
-		for _, addr := range localAddrs(r, bound.Addr()) {
-			add(addr, 0)
-		}
-	}
-	return all
-}
-
-// localAddrs returns the addresses of a listener that is bound to the given one. The first is the one that r was sent
-// to, since the client is known to reach it.
-func localAddrs(r *http.Request, bound netip.Addr) (all []netip.Addr) {
-	if !bound.IsUnspecified() {
-		return []netip.Addr{bound}
-	}
-	if local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
-		all = append(all, local.AddrPort().Addr().Unmap())
-	}
-	interfaces, _ := net.InterfaceAddrs() // the first address may do
-	for _, a := range interfaces {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
-			all = append(all, p.Addr())
-		}
-	}
-	return slices.DeleteFunc(all, func(a netip.Addr) bool { return bound.Is4() && !a.Is4() })
 }

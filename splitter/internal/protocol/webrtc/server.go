@@ -27,6 +27,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
+	"golang.org/x/time/rate"
 
 	"weir/proxy"
 	"weir/proxy/dtlssrtp"
@@ -78,6 +79,8 @@ type Server struct {
 	offers   offerLimiter
 	identity func() (*dtlssrtp.Identity, error)
 
+	candidateWarning rate.Sometimes
+
 	started  chan struct{} // closed when the next two fields are set
 	listener *proxy.PacketListener
 	port     *netio.Port
@@ -97,7 +100,7 @@ func NewServer(cfg Config) *Server {
 		cfg: cfg, metrics: newMetrics(cfg.Metrics),
 		identity: sync.OnceValues(dtlssrtp.NewIdentity), started: make(chan struct{}),
 		byID: map[string]*session{}, byUfrag: map[string]*session{}, byAddr: map[netip.AddrPort][]*session{},
-		pending: map[*session]netip.Addr{},
+		pending: map[*session]netip.Addr{}, candidateWarning: rate.Sometimes{Interval: time.Hour},
 	}
 	s.addRoutes()
 	return s
