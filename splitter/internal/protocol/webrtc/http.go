@@ -59,7 +59,9 @@ func (s *Server) withHeaders(methods string, serve web.Handler) web.Handler {
 		h.Set("Access-Control-Expose-Headers", "Location, ETag, Link, Accept-Post, Accept-Patch, Weir-Warning")
 		h.Set("Cache-Control", "no-store")
 		if r.Header["Access-Control-Request-Method"] == nil && methods == endpointMethods {
-			h["Link"] = s.cfg.iceLinks
+			for _, server := range s.cfg.iceServers {
+				h.Add("Link", server.link(time.Now()))
+			}
 		}
 		if r.Method != http.MethodOptions {
 			return serve(w, r)

@@ -2,6 +2,9 @@ package webrtc
 
 import (
 	"bytes"
+	"crypto/hmac"
+	"crypto/sha1"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	pionsdp "github.com/pion/sdp/v3"
 
@@ -270,7 +274,7 @@ func TestOptions(t *testing.T) {
 	want := `<turn:192.0.2.9:3478?transport=tcp>; rel="ice-server"; username="ann"; credential="p\"w"; ` +
 		`credential-type="password"`
 	if err != nil || len(o.addresses) != 4 || o.addresses[1] != (publicAddress{"2001:db8::1", 443}) ||
-		o.iceLinks[1] != want {
+		o.iceServers[1].link(time.Time{}) != want {
 		t.Errorf("got %+v, %v", o, err)
 	}
 	for _, bad := range [][2]string{
@@ -281,5 +285,18 @@ func TestOptions(t *testing.T) {
 		if _, err := ParseOptions(bad[0], bad[1]); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: %v", bad, err)
 		}
+	}
+}
+
+func TestTURNCredentialsExpire(t *testing.T) {
+	link := must(parseICEServer("turns:AUTH_SECRET:north%2Fwind@turn.example.com")).link(time.Unix(1e9, 0))
+	m := regexp.MustCompile(`username="(1000086400:\w+)"; credential="(.*?)"`).FindStringSubmatch(link)
+	if m == nil || strings.Contains(link, "wind") {
+		t.Fatalf("got %s, want a user that expires in a day, and no secret", link)
+	}
+	mac := hmac.New(sha1.New, []byte("north/wind"))
+	io.WriteString(mac, m[1])
+	if want := base64.StdEncoding.EncodeToString(mac.Sum(nil)); m[2] != want {
+		t.Errorf("the password is %s, want %s", m[2], want)
 	}
 }
