@@ -123,14 +123,17 @@ func (p *rtcPeer) awaitRetransmission(t testing.TB) {
 	})
 }
 
-// awaitRestart sends PLIs until the edge has started the video again. It must be the only viewer that sends any.
-func (p *rtcPeer) awaitRestart(t testing.TB, n *edge.Node) {
+// wantNoRestart sends a PLI, and checks that the edge does not start the video again.
+func (p *rtcPeer) wantNoRestart(t testing.TB, n *edge.Node) {
 	t.Helper()
-	p.await(t, "a restart", func() bool {
-		p.send(&rtcp.PictureLossIndication{MediaSSRC: rtp.SSRC(p.video[0])})
-		restarts, _ := harness.Metric(n.Admin.Addr().String(), "weir_webrtc_restarts_total")
-		return restarts > 0
-	})
+	p.mu.Lock()
+	p.send(&rtcp.PictureLossIndication{MediaSSRC: rtp.SSRC(p.video[0])})
+	p.mu.Unlock()
+	p.awaitRetransmission(t) // the edge has handled the PLI by then
+	restarts, err := harness.Metric(n.Admin.Addr().String(), "weir_webrtc_restarts_total")
+	if restarts != 0 || err != nil {
+		t.Errorf("%v restarts after a PLI; %v", restarts, err)
+	}
 }
 
 // awaitMoreVideo waits for more packets than are usually in flight.
@@ -285,8 +288,7 @@ func TestWHEP(t *testing.T) {
 					countOf[*rtcp.SenderReport](p.feedback) > 0
 			})
 			p.awaitRetransmission(t)
-			p.awaitRestart(t, n)
-			p.awaitRetransmission(t)
+			p.wantNoRestart(t, n)
 			exchange(t, 200, "DELETE", p.Location().String(), "")
 			exchange(t, 404, "GET", p.Location().String(), "")
 			exchange(t, 200, "DELETE", p.Location().String(), "")
@@ -321,8 +323,7 @@ func TestWHIPFailover(t *testing.T) {
 		v.awaitCamera(t, 0xbb)
 	}
 	viewers[0].awaitRetransmission(t)
-	viewers[0].awaitRestart(t, n)
-	viewers[0].awaitRetransmission(t)
+	viewers[0].wantNoRestart(t, n)
 }
 
 func TestWHEPSurvivesLossOfSource(t *testing.T) {

@@ -42,8 +42,10 @@ type path struct {
 	// These are guarded by agent.mu.
 	credentials iceSession
 	transaction [stun.TransactionIDSize]byte // of our own check
+	asked       time.Time                    // when it was last sent
 	checked     time.Time                    // last check of the peer
 	answered    time.Time                    // last answer to our own check; zero while the address is unproven
+	rtt         time.Duration                // of that check
 	isNominated bool
 }
 
@@ -121,7 +123,7 @@ func (a *agent) handleRequest(m *stun.Message, from link, now time.Time) (p *pat
 	p.credentials, p.checked = a.sessions[i], now
 	if p.answered.IsZero() || p != a.selected.Load() && now.Sub(p.answered) > consentInterval {
 		p.answered = time.Time{}
-		replies = append(replies, p.check())
+		replies = append(replies, p.check(now))
 	}
 	if m.Contains(stun.AttrUseCandidate) {
 		p.isNominated = true
@@ -159,8 +161,9 @@ func (a *agent) find(l link) *path {
 }
 
 // check returns our own connectivity check for p. Only a receiver at that address learns its transaction ID.
-func (p *path) check() []byte {
+func (p *path) check(now time.Time) []byte {
 	const peerReflexive = "\x6e\xff\xff\xff" // a priority (RFC 8445 §7.1.1)
+	p.asked = now
 	s := p.credentials
 	tieBreaker := s.local.ufrag[:8] // must be random (RFC 8445 §16.1); libjuice refuses 0
 	return stun.MustBuild(stun.NewTransactionIDSetter(p.transaction), stun.BindingRequest,
@@ -179,7 +182,7 @@ func (a *agent) handleResponse(m *stun.Message, from link, now time.Time) {
 		stun.NewShortTermIntegrity(p.credentials.remote.password).Check(m) != nil {
 		return
 	}
-	p.answered, p.transaction = now, stun.NewTransactionID()
+	p.answered, p.rtt, p.transaction = now, now.Sub(p.asked), stun.NewTransactionID()
 	if p == a.selected.Load() {
 		a.consent = now
 	}
@@ -212,9 +215,16 @@ func (a *agent) refreshConsent(now time.Time) (check []byte, ok bool) {
 	defer a.mu.Unlock()
 	age := now.Sub(a.consent)
 	if age >= consentInterval {
-		check = a.selected.Load().check()
+		check = a.selected.Load().check(now)
 	}
 	return check, age < consentTimeout
+}
+
+// roundTrip returns the round-trip time of the selected path, which must exist.
+func (a *agent) roundTrip() time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.selected.Load().rtt
 }
 
 // confirm counts authentic media from a publisher as consent.

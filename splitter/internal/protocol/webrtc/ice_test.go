@@ -80,7 +80,7 @@ func TestMediaGoesOnlyToProvenAddresses(t *testing.T) {
 
 	unseen := p.nominate(other)[0]
 	p.answer(check, other)
-	p.answer(p.paths[0].check(), other)
+	p.answer(p.paths[0].check(p.now), other)
 	p.wantSelected(t, "after answers with the transaction IDs of another address", own)
 	p.answer(unseen, own)
 	p.wantSelected(t, "after an answer from another address", own)

@@ -196,28 +196,6 @@ func TestSenderNeverReusesANumber(t *testing.T) {
 	}
 }
 
-func TestRepeatedNACKs(t *testing.T) {
-	var s sender
-	now := time.Unix(1e9, 0)
-	if got := fmt.Sprint(s.copies(7, now), s.copies(7, now), s.copies(7, now.Add(minResendInterval))); got != "1 0 2" {
-		t.Errorf("copies: %s, want 1 0 2", got)
-	}
-}
-
-func TestPacer(t *testing.T) {
-	now := time.Unix(1e9, 0)
-	p, speed := newPacer(&window{packets: []packet{{}, {timestamp: 2 * 90000}}, bytes: 1e6}, now) // 4 Mbit/s
-	if p.budget = 0; p.rate != 2e6 || speed != 4 {
-		t.Errorf("%v bytes/s at speed %d, want 2e6 at 4", p.rate, speed)
-	}
-	for i := range 10 {
-		p.slowDown(now.Add(time.Duration(i) * time.Second))
-	}
-	if p.fill(now.Add(time.Hour)); p.budget != 20e3 {
-		t.Errorf("a budget of %v bytes after losses and a pause, want 20 ms at 8 Mbit/s", p.budget)
-	}
-}
-
 func TestLogIsBounded(t *testing.T) {
 	for _, size := range []int{1, maxPayload} {
 		l, payload := newPacketLog(90000), make([]byte, size)

@@ -6,8 +6,8 @@ import (
 )
 
 type metrics struct {
-	retransmitted, restarts prometheus.Counter
-	failures                *prometheus.CounterVec
+	retransmitted, restarts, congestions prometheus.Counter
+	failures                             *prometheus.CounterVec
 }
 
 // The values of the label stage.
@@ -25,7 +25,11 @@ func newMetrics(reg prometheus.Registerer) metrics {
 		}),
 		restarts: with.NewCounter(prometheus.CounterOpts{
 			Name: "weir_webrtc_restarts_total",
-			Help: "Times that a WebRTC viewer could not decode, and started again at the last keyframe.",
+			Help: "Times that a WebRTC viewer had lost a keyframe, and started again at it.",
+		}),
+		congestions: with.NewCounter(prometheus.CounterOpts{
+			Name: "weir_webrtc_congestions_total",
+			Help: "Times that heavy loss on the line of a WebRTC viewer made the edge pace its video.",
 		}),
 		failures: with.NewCounterVec(prometheus.CounterOpts{
 			Name: "weir_webrtc_failures_total",

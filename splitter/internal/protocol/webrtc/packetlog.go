@@ -28,6 +28,7 @@ type window struct {
 	first   int64 // position of packets[0]
 	key     int64 // position of the last keyframe; less than first if there is none
 	bytes   int
+	gopRate float64 // bytes per second in the last complete GOPs; 0 if there are none yet
 }
 
 func (w *window) end() int64                { return w.first + int64(len(w.packets)) }
@@ -39,6 +40,15 @@ func (w *window) ticks() int64 {
 	return w.packets[len(w.packets)-1].timestamp - w.packets[0].timestamp
 }
 
+// byteRate returns the bytes per second of a video track. Whole GOPs are the better measure, since a keyframe may be
+// most of one.
+func (w *window) byteRate() float64 {
+	if w.gopRate > 0 || len(w.packets) == 0 {
+		return w.gopRate
+	}
+	return float64(w.bytes) * videoClockRate / float64(max(w.ticks(), videoClockRate/2))
+}
+
 // A packetLog holds the recent packets of one track. It is the GOP cache, the send queue and the retransmission buffer
 // of all viewers. It has one writer, and readers take no lock.
 type packetLog struct {
@@ -47,6 +57,9 @@ type packetLog struct {
 
 	window
 	last packet
+	// gopBytes have been added since the keyframe with the timestamp gopStart.
+	gopBytes int
+	gopStart uint32
 }
 
 func newPacketLog(clockRate int) *packetLog {
@@ -57,12 +70,26 @@ func newPacketLog(clockRate int) *packetLog {
 
 func (l *packetLog) addVideo(f videoFrame) {
 	if f.isKey {
+		l.measureGOP(f.timestamp)
 		l.key = l.end()
 	}
 	l.last.frame++
 	for i, payload := range f.payloads {
 		l.add(payload, f.timestamp, i == len(f.payloads)-1)
+		l.gopBytes += rtp.HeaderLen + len(payload)
 	}
+}
+
+// measureGOP updates gopRate at a keyframe. GOPs of less than a second are measured together.
+func (l *packetLog) measureGOP(timestamp uint32) {
+	switch ticks := int32(timestamp - l.gopStart); {
+	case l.key < 0 || ticks < 0:
+	case ticks < videoClockRate:
+		return
+	default:
+		l.gopRate = float64(l.gopBytes) * videoClockRate / float64(ticks)
+	}
+	l.gopBytes, l.gopStart = 0, timestamp
 }
 
 // addAudio copies a packet. G.711 and G.722 have one byte per tick, and are split if need be. Opus cannot be.

@@ -20,39 +20,29 @@ import (
 )
 
 const (
-	// restartInterval is how often a viewer may start again at the last keyframe. A browser that cannot decode asks
-	// every 200 ms. The first request is served sooner, since it usually means that the first packet was lost.
-	restartInterval   = time.Second
-	firstRestartDelay = 150 * time.Millisecond
-	// maxResendCredit is how many bytes a viewer can have retransmitted at once. It earns half of what it is sent.
-	maxResendCredit = 512 << 10
-
 	senderReportInterval = time.Second
 	// keepAliveSlot aligns the timers of viewers, so that the process wakes once for many of them.
 	keepAliveSlot = keepAliveInterval / 4
 )
 
-// A viewer is the endpoint of a WHEP session. The fan-out workers send it the live packets, and its own goroutine paces
-// the cached GOP.
+// A viewer is the endpoint of a WHEP session. The fan-out workers send it the live packets, and its own goroutine sends
+// the video that a pacer holds back.
 type viewer struct {
 	*session
 	stream *stream
 	slot   *live.ViewerSession
-	wake   chan struct{} // pacing has begun
+	wake   chan struct{} // the pacer holds video back
 
-	mu           sync.Mutex
-	keys         *dtlssrtp.Keys // nil outside run
-	video, audio *sender        // nil if the viewer does not get the track
-	pacer        *pacer         // nil at the live edge
-	wantsKey     bool           // the video must start at a keyframe
-	nextRestart  time.Time
-	nextReport   time.Time
-	resendCredit int
+	mu         sync.Mutex
+	keys       *dtlssrtp.Keys // nil outside run
+	video      *videoSender   // nil if the viewer gets none
+	audio      *sender        // likewise
+	nextReport time.Time
 }
 
 // newViewer admits a viewer of f, and chooses the formats of its offer. The warnings say what it will miss.
 func newViewer(c *session, client *proxy.Viewer, f *live.Feed, o *offer) (e endpoint, warnings []string, err error) {
-	v := &viewer{session: c, stream: outputs.Of(f).acquire(), wake: make(chan struct{}, 1), wantsKey: true}
+	v := &viewer{session: c, stream: outputs.Of(f).acquire(), wake: make(chan struct{}, 1)}
 	tracks, warnings := v.stream.describe(true)
 	ssrc := 1 + rand.Uint32N(1<<31)
 	for i, t := range tracks {
@@ -62,7 +52,7 @@ func newViewer(c *session, client *proxy.Viewer, f *live.Feed, o *offer) (e endp
 			continue
 		}
 		if s.ssrc = ssrc + uint32(i); t.Type == "video" {
-			v.video = newSender(t, s)
+			v.video = &videoSender{sender: newSender(t, s), metrics: &c.server.metrics, onSkip: v.countSkip}
 		} else {
 			v.audio = newSender(t, s)
 		}
@@ -84,6 +74,8 @@ func (v *viewer) close(cause error) {
 	v.stream.release()
 	v.slot.Leave(cause)
 }
+
+func (v *viewer) countSkip() { v.slot.Meter.Jumped() }
 
 func (v *viewer) setKeys(keys *dtlssrtp.Keys) {
 	v.mu.Lock()
@@ -118,23 +110,14 @@ func (v *viewer) run(keys *dtlssrtp.Keys) error {
 	}
 }
 
-// pace sends the next part of the cached GOP, and reports whether more is left.
+// pace sends the video that is due, and reports whether more is left.
 func (v *viewer) pace(now time.Time) (more bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	b := v.server.port.Batch()
 	defer b.Release() // under mu, so that the workers' packets cannot overtake it
 	v.sendReports(b, now)
-	w := v.positionVideo(now)
-	if v.pacer == nil {
-		return false
-	}
-	v.pacer.fill(now)
-	size, more := v.send(b, v.video, w, int(v.pacer.budget))
-	if v.pacer.budget -= float64(size); !more {
-		v.pacer = nil
-	}
-	return more
+	return v.video != nil && v.sendVideo(b, now)
 }
 
 // Flush implements flow.Receiver.
@@ -144,18 +127,21 @@ func (v *viewer) Flush(batch flow.DatagramBatch) (more bool) {
 	if v.keys == nil {
 		return false
 	}
-	const limit = netio.MaxFlushPackets * maxPayload
 	b, now := batch.(*netio.DatagramBatch).For(v.server.port), time.Now()
 	v.sendReports(b, now)
-	if w := v.positionVideo(now); w != nil && v.pacer == nil {
-		_, more = v.send(b, v.video, w, limit)
+	switch {
+	case v.video == nil:
+	case v.video.isPaced(now):
+		signal(v.wake) // a worker's batch leaves later, so the goroutine's packets would overtake it
+	default:
+		more = v.sendVideo(b, now)
 	}
 	if s := v.audio; s != nil {
 		w := s.log.published.Load()
 		if s.run == nil || s.next < w.first {
 			s.startLive(w.end())
 		}
-		v.send(b, s, w, maxLogBytes)
+		v.count(s.sendNew(w, maxLogBytes, v.transmitter(b, s)))
 	}
 	return more
 }
@@ -163,63 +149,28 @@ func (v *viewer) Flush(batch flow.DatagramBatch) (more bool) {
 // Abort implements flow.AbortableReceiver.
 func (v *viewer) Abort(cause error) { v.stop(cause) }
 
-// positionVideo moves the video to the last keyframe if that is wanted, or if it is a shortcut to the live edge. It
-// returns the log's packets, or nil if there is no video to send.
-func (v *viewer) positionVideo(now time.Time) *window {
-	s := v.video
-	if s == nil {
-		return nil
-	}
-	w := s.log.published.Load()
-	isLost := s.run == nil || s.next < w.first
-	isWanted := isLost || v.wantsKey && !now.Before(v.nextRestart) || v.pacer != nil && w.key > s.next
-	switch {
-	case !w.has(w.key) && isLost:
-		v.pacer = nil
-		return nil
-	case w.has(w.key) && isWanted:
-		v.restart(w, now)
-	}
-	return w
+// sendVideo sends the video that is due, and reports whether more is left.
+func (v *viewer) sendVideo(b *netio.PortBatch, now time.Time) (more bool) {
+	size, more := v.video.send(netio.MaxFlushPackets*maxPayload, now, v.transmitter(b, v.video.sender))
+	v.count(size)
+	return more
 }
 
-func (v *viewer) restart(w *window, now time.Time) {
-	switch {
-	case v.video.run == nil:
-		v.nextRestart = now.Add(firstRestartDelay)
-	case v.wantsKey:
-		v.nextRestart = now.Add(restartInterval)
-		v.server.metrics.restarts.Inc()
-	case v.pacer == nil:
-		v.slot.Meter.Jumped()
-	}
-	var speed int64
-	v.pacer, speed = newPacer(w, now)
-	v.video.startAtKeyframe(w, speed)
-	v.wantsKey = false
-	signal(v.wake)
-}
-
-// send sends new packets of a track until it has reached limit bytes. It returns their size, and whether any are left.
-func (v *viewer) send(b *netio.PortBatch, s *sender, w *window, limit int) (size int, more bool) {
-	to := v.agent.selected.Load()
-	for ; size < limit && s.next < w.end(); s.advance(w) {
-		size += v.transmit(b, to, s, w, s.next)
-	}
+func (v *viewer) count(size int) {
 	if size > 0 {
-		v.resendCredit = min(v.resendCredit+size/2, maxResendCredit)
 		v.slot.Meter.Sent(size)
 	}
-	return size, s.next < w.end()
 }
 
-// transmit builds and encrypts a packet in the batch's buffer, and returns its size.
-func (v *viewer) transmit(b *netio.PortBatch, to *path, s *sender, w *window, position int64) int {
-	payload := w.at(position).payload
-	size := rtp.HeaderLen + len(payload)
-	header := s.appendHeader(b.Reserve(size+dtlssrtp.Overhead), w, position)
-	to.send(b, v.keys.EncryptRTP(header, payload, s.indexAt(position)))
-	return size
+// transmitter returns a function that builds and encrypts a packet of s in the batch's buffer.
+func (v *viewer) transmitter(b *netio.PortBatch, s *sender) transmitFunc {
+	return func(w *window, position int64) int {
+		payload := w.at(position).payload
+		size := rtp.HeaderLen + len(payload)
+		header := s.appendHeader(b.Reserve(size+dtlssrtp.Overhead), w, position)
+		v.agent.selected.Load().send(b, v.keys.EncryptRTP(header, payload, s.indexAt(position)))
+		return size
+	}
 }
 
 // sendReports sends the flow's current sender reports if they are due. The browser synchronizes audio and video by
@@ -230,8 +181,12 @@ func (v *viewer) sendReports(b *netio.PortBatch, now time.Time) {
 		return
 	}
 	v.nextReport = now.Add(senderReportInterval)
+	senders := [2]*sender{1: v.audio}
+	if v.video != nil {
+		senders[0] = v.video.sender
+	}
 	reports := v.stream.flow.FindStart(flow.StartEdge, now).Reports()
-	for _, s := range []*sender{v.video, v.audio} {
+	for _, s := range senders {
 		if s == nil {
 			continue
 		}
@@ -256,44 +211,12 @@ func (v *viewer) receive(pkt []byte) {
 		var nack rtcp.TransportLayerNack
 		switch kind, format := rtcp.PacketType(b[1]), b[0]&31; {
 		case kind == rtcp.TypePayloadSpecificFeedback && (format == rtcp.FormatPLI || format == rtcp.FormatFIR):
-			v.requestKeyframe(now)
+			v.video.handlePLI(now)
 		case kind == rtcp.TypeTransportSpecificFeedback && nack.Unmarshal(b) == nil && nack.MediaSSRC == v.video.ssrc:
-			v.retransmit(nack.Nacks, now)
+			v.video.handleNACK(nack.Nacks, v.agent.roundTrip(), now)
+		default:
+			continue
 		}
-	}
-}
-
-// requestKeyframe ignores a request that may have been sent before the last restart took effect.
-func (v *viewer) requestKeyframe(now time.Time) {
-	if v.nextRestart.Sub(now) < restartInterval/2 {
-		v.wantsKey = true
-		v.positionVideo(now)
-	}
-}
-
-// retransmit answers a NACK. If a packet is no longer in the log, the viewer starts again at the last keyframe: a
-// browser would wait for seconds before it asks for that.
-func (v *viewer) retransmit(nacks []rtcp.NackPair, now time.Time) {
-	b := v.server.port.Batch()
-	defer b.Release()
-	s, w, to, size := v.video, v.video.log.published.Load(), v.agent.selected.Load(), 0
-	for _, pair := range nacks {
-		for seq := range pair.Range {
-			position, ok := s.find(seq)
-			if ok && !w.has(position) {
-				v.requestKeyframe(now)
-			} else if ok && size < v.resendCredit {
-				for range s.copies(seq, now) {
-					size += v.transmit(b, to, s, w, position)
-					v.server.metrics.retransmitted.Inc()
-				}
-			}
-		}
-	}
-	v.resendCredit -= size
-	v.slot.Meter.Sent(size)
-	if v.pacer != nil {
-		v.pacer.budget -= float64(size)
-		v.pacer.slowDown(now)
+		signal(v.wake)
 	}
 }
