@@ -6,8 +6,9 @@ const maxLatency = 2;   // the target grows to this on a bad connection
 const backBuffer = 15;  // seconds of played media to keep
 const idleTimeout = 45; // seconds without data; the edge itself closes after 40 without a source
 
-const fallbackDelay = 1.5; // seconds in which WebRTC must show a frame
-const stallTimeout = 8;    // seconds for which WebRTC may deliver video that is not decoded
+const stallTimeout = 2;   // seconds without a new frame, after which the stream is not called live
+const connectTimeout = 6; // seconds from the WebRTC answer to the connection
+const decodeTimeout = 8;  // seconds for which WebRTC may deliver video that is not decoded
 
 // A FatalError is an error that retrying cannot fix.
 class FatalError extends Error {}
@@ -25,9 +26,11 @@ class Player {
 	constructor(video) {
 		this.video = video;
 		this.target = minLatency;
+		this.advanced = 0; // when the last new frame was noticed
 		this.mayUseWebRTC = 'webrtc' in video.dataset && !!window.RTCPeerConnection && params.get('webrtc') !== '0';
 		video.addEventListener('waiting', () => { if (this.began) this.target = Math.min(maxLatency, this.target * 1.3); });
 		setInterval(() => { if (this.began || Date.now() - this.opened > 500) this.trackLiveEdge(); }, 200);
+		setInterval(() => this.checkProgress(), 250);
 	}
 
 	// run plays the stream for as long as the page is open. Next to Motion JPEG it plays only the audio, and stays quiet
@@ -79,88 +82,131 @@ class Player {
 		else pollTitle(signal);
 	}
 
-	// playWebRTC plays over WHEP until the session ends. It returns at once, or within fallbackDelay, if live.mp4 should
-	// be played instead.
-	async playWebRTC(signal) {
-		const late = pause(fallbackDelay * 1000), probing = new AbortController();
-		const probe = await Promise.race([late,
-			fetch(withQuery('whep'), { signal: probing.signal, cache: 'no-store' }).catch(() => null)]);
-		probing.abort(); // a source that is down must not hold one of the browser's six connections
-		counters.withoutWebRTC = probe?.headers.get('Weir-Warning');
-		if (signal.aborted || probe?.status !== 204 || counters.withoutWebRTC) return;
-		const session = new WebRTCSession(probe), aborted = once(signal, 'abort');
+	// play plays until the connection ends, and throws why. It opens live.mp4 and WebRTC at once, and changes to WebRTC
+	// when that is ready.
+	async play() {
+		const abort = this.abort = new AbortController(), mp4Abort = new AbortController();
+		abort.signal.addEventListener('abort', () => mp4Abort.abort());
+		this.hasMP4 = false;
+		const connections = counters.connections + 1, connecting = this.connect(mp4Abort.signal);
+		const mp4 = connecting.then(chunks => this.playMP4(chunks, mp4Abort)).catch(err => err);
+		const closeMP4 = () => { this.hasMP4 = false; mp4Abort.abort(); return mp4; };
+		const opening = this.mayUseWebRTC &&
+			probeWHEP(connecting).then(probe => this.openWebRTC(probe, abort.signal, closeMP4));
 		try {
-			const started = this.startWebRTC(session).catch(() => false);
-			if (!await Promise.race([started, aborted, late])) {
-				counters.withoutWebRTC ||= 'it has shown no frame in time; its port may be unreachable';
-				return;
-			}
-			signal.throwIfAborted();
-			this.session = session;
-			counters.transport = 'WebRTC';
-			counters.connections++;
-			await Promise.race([this.monitorWebRTC(session), session.ended, aborted]);
+			const session = await Promise.race([opening, mp4.then(() => !this.hasMP4 && opening)]);
+			if (!session) throw await mp4;
+			await closeMP4();
+			counters.connections = connections;
+			await this.playWebRTC(session, abort.signal);
 		} finally {
-			this.session = this.video.srcObject = null;
-			session.close();
+			abort.abort();
 		}
-		signal.throwIfAborted();
-		this.abort.abort();
-		throw new Error('The stream has ended. Trying again …');
 	}
 
-	// startWebRTC resolves to true at the first frame, and to false if the session lacks a track.
-	async startWebRTC(session) {
-		const transceivers = ['video', 'audio'].map(kind => session.peer.addTransceiver(kind, { direction: 'recvonly' }));
-		const response = await session.connect(withQuery('whep'));
-		if (session.isClosed || (counters.withoutWebRTC = response.headers.get('Weir-Warning'))) return false;
-		const receivers = transceivers.filter(t => t.currentDirection === 'recvonly').map(t => t.receiver);
-		const formats = session.peer.remoteDescription.sdp.matchAll(/^a=msid:\S+ (\w+)[^]*?^a=rtpmap:\d+ (\w+)/gm);
-		const types = [...formats].map(([, kind, encoding]) => `${kind}/${encoding}`);
-		this.type = null;
-		this.video.srcObject = new MediaStream(receivers.map(r => r.track));
-		this.start();
-		await once(this.video, 'loadeddata');
-		if (session.isClosed) return false;
-		this.began = true;
-		this.announced = types.join();
-		updateAudioButton(types.some(type => /^audio/.test(type)) ? 'opus' : '');
-		if (/^audio/.test(types[0])) this.describeAudio(this.abort.signal);
-		else showRadio(false);
-		return true;
+	// openWebRTC returns a session that is ready to be shown, or null. The session ends with the signal.
+	async openWebRTC(probe, signal, closeMP4) {
+		if (signal.aborted || probe?.status !== 204) return null;
+		const session = new WebRTCSession(probe);
+		signal.addEventListener('abort', session.close);
+		try {
+			rejectWarning(probe);
+			for (const kind of ['video', 'audio']) session.peer.addTransceiver(kind, { direction: 'recvonly' });
+			rejectWarning(await session.connect(withQuery('whep')).catch(async err => {
+				if (!err.body?.startsWith('Too Many Sessions')) throw err;
+				await closeMP4(); // it has taken the user's last slot
+				await pause(200);
+				this.mayUseWebRTC = false; // until this has worked
+				return session.connect(withQuery('whep'));
+			}));
+			await awaitConnection(session);
+			session.endWhenGone(() => Date.now() - this.advanced > 1000);
+			await this.awaitFrames(session);
+			this.mayUseWebRTC = true;
+			counters.withoutWebRTC = '';
+			return session;
+		} catch (err) {
+			if (!signal.aborted) counters.withoutWebRTC = err.message.replace(/\.$/, '');
+			session.close();
+			return null;
+		}
 	}
 
-	// monitorWebRTC updates the statistics. It returns if video arrives, but cannot be decoded.
-	async monitorWebRTC(session) {
-		const bytesBefore = counters.bytes;
-		for (let last = {}, stalled = 0; !session.isClosed; await pause(1000)) {
-			const tracks = await session.stats('inbound-rtp'), now = tracks.find(t => t.kind === 'video') || tracks[0] || {};
-			counters.bytes = tracks.reduce((sum, t) => sum + t.bytesReceived, bytesBefore);
-			const delay = (now.jitterBufferDelay - last.jitterBufferDelay) /
-				(now.jitterBufferEmittedCount - last.jitterBufferEmittedCount);
-			if (delay >= 0) $('latency').textContent = delay.toFixed(2) + ' s';
-			const isStalled = now.framesDecoded >= 0 && now.framesDecoded === last.framesDecoded &&
-				now.bytesReceived > last.bytesReceived;
-			stalled = isStalled ? stalled + 1 : 0;
-			if (stalled >= stallTimeout) return this.mayUseWebRTC = false;
+	// awaitFrames waits until a session decodes. If live.mp4 is playing, it also waits for the end of the cached GOP,
+	// which arrives faster than any live video, and would repeat frames.
+	async awaitFrames(session) {
+		const maxFrameRate = 65, maxSamples = 15;
+		let samples = 0, liveSamples = 0;
+		for await (const { frameRate } of this.sampleWebRTC(session, () => this.hasMP4 ? 200 : 20)) {
+			if (!frameRate) continue;
+			liveSamples = frameRate < maxFrameRate ? liveSamples + 1 : 0;
+			if (!this.hasMP4 || liveSamples === 2 || ++samples > maxSamples) return;
+		}
+		throw new Error('its connection was lost');
+	}
+
+	// sampleWebRTC yields the progress of a session until it ends. It throws if video arrives, but is not decoded.
+	async* sampleWebRTC(session, interval) {
+		let last = await session.progress(), undecoded = 0;
+		for (await pause(interval()); !session.isClosed; await pause(interval())) {
+			const now = await session.progress(), seconds = (now.at - last.at) / 1000;
+			if (now.frames > last.frames) undecoded = 0;
+			else if (now.track.bytesReceived > last.track.bytesReceived) undecoded += Math.min(seconds, 1);
+			if (undecoded > decodeTimeout) {
+				this.mayUseWebRTC = false;
+				throw new Error(counters.withoutWebRTC = 'The browser does not decode the video that arrives over WebRTC');
+			}
+			yield { ...now, last, frameRate: (now.frames - last.frames) / seconds };
 			last = now;
 		}
 	}
 
-	async play() {
-		this.abort = new AbortController();
-		if (this.mayUseWebRTC) await this.playWebRTC(this.abort.signal);
-		this.abort.signal.throwIfAborted?.();
-		const chunks = await this.connect(this.abort.signal);
+	// playWebRTC shows a session until it ends, and throws why. It keeps a session whose source has stopped, because a
+	// new one would show the cached GOP again.
+	async playWebRTC(session, signal) {
+		const types = session.types(), bytesBefore = counters.bytes;
+		this.type = null;
+		this.isMP3 = false;
+		this.began = true;
+		this.announced = types.join();
+		counters.transport = 'WebRTC';
+		$('problem').textContent = '';
+		updateAudioButton(/audio/.test(this.announced) ? 'opus' : '');
+		if (/video/.test(this.announced)) showRadio(false);
+		else this.describeAudio(signal);
+		this.video.removeAttribute('src');
+		this.video.srcObject = new MediaStream(session.receivers().map(r => r.track));
+		this.start();
+		try {
+			for await (const { frames, bytes, track, last } of this.sampleWebRTC(session, () => 500)) {
+				this.webRTCFrames = frames;
+				counters.bytes = bytesBefore + bytes;
+				const delay = (track.jitterBufferDelay - last.track.jitterBufferDelay) /
+					(track.jitterBufferEmittedCount - last.track.jitterBufferEmittedCount);
+				if (delay >= 0) $('latency').textContent = delay.toFixed(2) + ' s';
+			}
+		} finally {
+			this.video.srcObject = null;
+		}
+		signal.throwIfAborted();
+		throw new Error('The stream has ended. Trying again …');
+	}
+
+	// playMP4 plays live.mp4 until it ends or is aborted, and throws why.
+	async playMP4(chunks, abort) {
 		try {
 			const [type, unheard] = (await chunks.next()).value.split('; unheard=');
 			this.announced = type;
 			counters.connections++;
 			updateAudioButton(type, unheard);
-			if (/mp4a\.6/.test(type)) return await this.playMP3();
-			if (/^audio/.test(type)) this.describeAudio(this.abort.signal);
+			if (/mp4a\.6/.test(type)) {
+				abort.abort();
+				return await this.playMP3();
+			}
+			if (/^audio/.test(type)) this.describeAudio(abort.signal);
 			else showRadio(false);
 			const buffer = await this.open(type);
+			this.hasMP4 = !abort.signal.aborted;
 			for await (const chunk of chunks) {
 				counters.bytes += chunk.byteLength;
 				this.resetIdleTimer();
@@ -168,9 +214,29 @@ class Player {
 			}
 		} finally {
 			clearTimeout(this.idleTimer);
-			this.abort.abort();
+			abort.abort();
 		}
 		throw new Error('The stream has ended. Trying again …');
+	}
+
+	// progress returns a number that changes with each new frame, or as audio plays.
+	progress() {
+		const v = this.video;
+		if (this.isMJPEG) return counters.jpegs;
+		if (v.srcObject) return this.webRTCFrames;
+		return v.videoWidth ? v.getVideoPlaybackQuality().totalVideoFrames : v.currentTime;
+	}
+
+	// checkProgress takes the label "live" from a stream that stands still, and gives it back.
+	checkProgress() {
+		const progress = this.progress(), state = $('state').textContent;
+		if (progress !== this.lastProgress) {
+			this.lastProgress = progress;
+			this.advanced = Date.now();
+			if (state === 'no signal') showLive();
+		} else if (state === 'live' && Date.now() - this.advanced > stallTimeout * 1000) {
+			showState('warn', 'no signal', '');
+		}
 	}
 
 	// start starts the video element. If the browser demands a click for that, the page shows its play button.
@@ -186,8 +252,6 @@ class Player {
 
 	// playMP3 plays an MP3 stream from its own URL, because most browsers do not accept MP3 in MP4.
 	async playMP3() {
-		this.abort.abort();
-		this.abort = new AbortController();
 		this.type = null;
 		this.isMP3 = true;
 		this.describeAudio(this.abort.signal);
@@ -268,10 +332,36 @@ class Player {
 	}
 }
 
-// retry calls play again and again with backoff, until it fails with a FatalError. It waits during a pause, and while
-// the page is hidden if mayPause allows that.
+// probeWHEP returns the response to a GET of the endpoint, or null. A source that is slow to start must not hold one of
+// the browser's six connections, so a second request waits until live.mp4 has found the stream.
+async function probeWHEP(connecting) {
+	const probe = timeout =>
+		fetch(withQuery('whep'), { signal: AbortSignal.timeout?.(timeout), cache: 'no-store' }).catch(() => null);
+	const isUp = connecting.then(() => true, err => err instanceof FatalError);
+	return await probe(1500) || (await isUp ? probe(10000) : null);
+}
+
+// rejectWarning throws if a response of the WHEP endpoint says that WebRTC leaves out a part of the stream.
+function rejectWarning(response) {
+	if (response.headers.has('Weir-Warning')) throw new Error(response.headers.get('Weir-Warning'));
+}
+
+// awaitConnection waits until an answered session is connected, and otherwise throws the likely cause.
+async function awaitConnection(session) {
+	const addresses = [...session.peer.remoteDescription.sdp.matchAll(/^a=candidate:(?:\S+ ){4}(\S+)/gm)];
+	const isLoopback = /Firefox/.test(navigator.userAgent) && addresses.every(([, a]) => /^127\.|^::1$/.test(a));
+	const cause = isLoopback ? 'Firefox does not connect to a loopback address such as 127.0.0.1; use -webrtc :8189' :
+		'it has not connected; its port may be unreachable';
+	counters.withoutWebRTC = isLoopback && cause;
+	if (!await Promise.race([session.connected, session.ended, pause(connectTimeout * 1000)])) throw new Error(cause);
+}
+
+// retry calls play again and again, until it fails with a FatalError. It backs off far only from a busy server, so that
+// a stream is shown soon after its return. It waits during a pause, and while the page is hidden if mayPause allows
+// that.
 async function retry(play, mayPause, report) {
-	for (let wait = 250; ; wait = Math.min(wait * 2, 8000)) {
+	for (let wait = 250, maxWait; ; wait = Math.min(wait * 2, maxWait)) {
+		maxWait = 1200;
 		if (isPaused) await once(resumed, 'resume');
 		if (isInBackground() && mayPause()) await once(document, 'visibilitychange');
 		const began = Date.now();
@@ -280,6 +370,7 @@ async function retry(play, mayPause, report) {
 		} catch (err) {
 			if (err instanceof FatalError) return report(err.message);
 			if (err.name !== 'AbortError' && !isPaused) report(err.message);
+			if (err.isBusy) maxWait = 8000;
 		}
 		if (Date.now() - began > 10000) wait = 250;
 		await Promise.race([pause(wait * (0.5 + Math.random())), isPaused || once(resumed, 'resume')]);
@@ -407,7 +498,8 @@ function statusError(status, body) {
 	case 401: case 403: return new FatalError(cause);
 	case 415: return new FatalError(cause + ' Use a player such as VLC over RTSP.');
 	}
-	return new Error(cause + ' Trying again …');
+	const isBusy = status === 429 || /^(Capacity Reached|Not Enough Bandwidth|Overloaded)/.test(body);
+	return Object.assign(new Error(cause + ' Trying again …'), { isBusy });
 }
 
 // unsupported explains why the browser cannot play a MIME type, and what to do instead.
@@ -473,7 +565,10 @@ playback.statistics = () => ({
 playback.files.MP4 = 'live.mp4';
 
 $('latency').hidden = !params.has('latency');
-video.addEventListener('playing', () => player.isMJPEG || showLive());
+video.addEventListener('playing', () => {
+	player.advanced = Date.now();
+	if (!player.isMJPEG) showLive();
+});
 video.addEventListener('play', () => isPaused && !video.paused && playback.play()); // by a media key, for example
 video.addEventListener('click', () => isPaused || playback.play()); // jumps to the live edge
 // Disconnect while the page is hidden and muted.
