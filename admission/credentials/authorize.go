@@ -21,6 +21,7 @@ func (c *Authenticator) authorize(
 ) error {
 	t := authResult{v: v, now: now}
 	isUserToken := c.users != nil && strings.HasPrefix(s.token, userTokenPrefix)
+	user, password, hasLogin := s.login()
 	switch {
 	case isUserToken && v.Publish: // it is part of the URLs in a channel list
 		return refuse(proxy.Forbidden, "the token of a channel list does not allow publishing")
@@ -28,7 +29,7 @@ func (c *Authenticator) authorize(
 	case s.token != "" && !isUserToken && t.accept(c.token(s.token, now)):
 	case v.Certificate != "" && !v.Publish && t.accept(c.certificate(v.Certificate, now)):
 	case s.digest && c.users != nil && t.accept(c.users.digest(v, now)):
-	case s.basic && c.users != nil && t.accept(c.users.basic(ctx, basicLogin{s.user, s.password, v.Addr.Addr()})):
+	case hasLogin && c.users != nil && t.accept(c.users.basic(ctx, basicLogin{user, password, v.Addr.Addr()})):
 	case c.anonymous != nil && t.acceptAnonymous(c.anonymous):
 	case c.hook != nil && t.accept(c.queryHook(ctx, v, s, query)):
 	case t.refusal == nil:
@@ -38,7 +39,7 @@ func (c *Authenticator) authorize(
 	}
 	if v.Route.Kind == proxy.RouteChannelList && t.grant.Listed && t.grant.Token == "" {
 		t.grant = new(*t.grant)
-		t.grant.userToken = c.users.issueToken(t.grant.Subject, s.password)
+		t.grant.userToken = c.users.issueToken(t.grant.Subject, password)
 	}
 	c.apply(t.grant, v, now)
 	v.Recorded, v.StreamOnly = t.access.recorded, !t.access.file

@@ -132,6 +132,15 @@ func (c *requestCredentials) readBasic(text string) {
 	}
 }
 
+// login returns the user name and password of Basic authentication, or of "Bearer user:password". That is MediaMTX's
+// form for clients that can only send a token, such as OBS over WHIP.
+func (c *requestCredentials) login() (user, password string, ok bool) {
+	if c.basic || !c.tokenInHeader {
+		return c.user, c.password, c.basic
+	}
+	return strings.Cut(c.token, ":")
+}
+
 // looksLikeToken reports whether s has the form of a signed-URL token or a JWT, which a password is unlikely to have.
 func looksLikeToken(s string) bool {
 	if strings.ContainsFunc(s, func(r rune) bool { return !isBase64URL(r) && r != '.' }) {

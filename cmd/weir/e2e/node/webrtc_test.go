@@ -23,6 +23,7 @@ import (
 
 	"github.com/pion/rtcp"
 	"go.uber.org/zap"
+	"golang.org/x/crypto/bcrypt"
 
 	"weir/admission"
 	"weir/cmd/weir/internal/edge"
@@ -543,6 +544,17 @@ func TestWebRTCAdmission(t *testing.T) {
 	second.Close()
 	connectPeer(t, with("/in/cam/whep", read)) // the DTLS alert has freed the slot
 	exchange(t, 404, "GET", base+"/a/weir-session=none", "")
+}
+
+func TestWHIPWithPasswordAsToken(t *testing.T) {
+	t.Parallel()
+	hash, err := bcrypt.GenerateFromPassword([]byte("a:b"), bcrypt.MinCost)
+	proxytest.Must(t, err)
+	users := proxytest.File(t, "users", fmt.Appendf(nil, "anna:%s publish=/in/\n", hash))
+	_, base := startWebRTC(t, "-admission.users", users)
+	exchange(t, 401, "GET", base+"/in/cam/whip", "", "Authorization", "Bearer anna:wrong")
+	header := http.Header{"Authorization": {"Bearer anna:a:b"}}
+	connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whip", Header: header})
 }
 
 func TestWebRTCHook(t *testing.T) {
