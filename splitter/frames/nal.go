@@ -11,58 +11,24 @@ import (
 // NALType returns the type of an H.264 or H.265 NAL unit, given its first byte.
 func NALType(c rtp.Codec, first byte) byte { return codec.NALType(c, first) }
 
-// addNALs appends the NAL units of a payload (RFC 6184 §5.6 to §5.8, RFC 7798 §4.4), each after its length.
+// addNALs appends the NAL units of a payload, each after its length.
 func (a *videoFrameAssembler) addNALs(p []byte) {
-	header, aggregation, fragment := 1, byte(24), byte(28)
-	if a.codec == rtp.H265 {
-		header, aggregation, fragment = 2, 48, 49
-	}
-	if len(p) <= header {
-		return
-	}
-	switch kind := NALType(a.codec, p[0]); {
-	case kind == fragment:
-		a.addFragment(p, header)
-	case kind < aggregation:
-		a.addNAL(p)
-	case kind == aggregation:
-		for p = p[header:]; len(p) > 2; {
-			n := int(binary.BigEndian.Uint16(p))
-			if len(p) < 2+n {
-				a.lose()
-				return
-			}
-			if n > 0 {
-				a.addNAL(p[2 : 2+n])
-			}
-			p = p[2+n:]
-		}
+	if !codec.SplitNALs(a.codec, p, a.addNALPart) {
+		a.lose()
 	}
 }
 
-func (a *videoFrameAssembler) addNAL(nal []byte) {
-	a.beginNAL()
-	a.data = append(a.data, nal...)
-	a.endNAL()
-}
-
-// addFragment appends a fragmentation unit. From the first one it reconstructs the NAL unit header.
-func (a *videoFrameAssembler) addFragment(p []byte, header int) {
-	flags := p[header]
-	nalHeader := [2]byte{p[0]&0xe0 | flags&31}
-	if a.codec == rtp.H265 {
-		nalHeader = [2]byte{p[0]&0x81 | flags&63<<1, p[1]}
-	}
-	if flags&0x80 != 0 {
+func (a *videoFrameAssembler) addNALPart(p codec.NALPart) {
+	if p.IsFirst {
 		a.beginNAL()
-		a.data = append(a.data, nalHeader[:header]...)
+		a.data = append(a.data, p.Header[:p.HeaderLen]...)
 	} else if !a.inFragment { // the first fragment was lost
 		a.lose()
-		a.damaged = a.damaged || a.isSlice(nalHeader[:])
+		a.damaged = a.damaged || a.isSlice(p.Header[:])
 		return
 	}
-	a.data = append(a.data, p[header+1:]...)
-	if flags&0x40 != 0 {
+	a.data = append(a.data, p.Data...)
+	if p.IsLast {
 		a.endNAL()
 	}
 }

@@ -348,11 +348,11 @@ func TestStartCodesInPayloads(t *testing.T) {
 func TestLateStartCodes(t *testing.T) {
 	u, c := videoFrameAssembler{codec: rtp.H264}, testH264
 	for range 2 * trustedAfter {
-		u.addNAL([]byte(c.delta))
+		u.addNALs([]byte(c.delta))
 	}
 	for _, pair := range [][2]string{{c.key, c.moreKey}, {c.delta, c.moreDelta}} {
 		u.reset()
-		if u.addNAL([]byte(pair[0] + "\x00\x00\x01" + pair[1])); u.slices != 2 {
+		if u.addNALs([]byte(pair[0] + "\x00\x00\x01" + pair[1])); u.slices != 2 {
 			t.Errorf("%q: %d slices", pair, u.slices)
 		}
 	}

@@ -94,7 +94,8 @@ func TestAV1PacketsEndInsideAnOBU(t *testing.T) {
 		obus, r := [][]byte{make([]byte, size), {8, 1}, make([]byte, 2*size)}, repacketizer{}
 		payloads := packOBUs(obus, false)
 		for i, p := range payloads {
-			if r.splitOBUs(p[0], p[1:]); len(p) > maxPayload || (p[0]&0x40 != 0) != (i < len(payloads)-1) {
+			r.addOBUs(p, uint16(i))
+			if len(p) > maxPayload || (p[0]&0x40 != 0) != (i < len(payloads)-1) {
 				t.Errorf("size %d: payload %d has %d bytes, and the header %#x", size, i, len(p), p[0])
 			}
 		}

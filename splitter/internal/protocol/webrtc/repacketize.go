@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpav1"
+	pionrtp "github.com/pion/rtp"
 	pioncodecs "github.com/pion/rtp/codecs"
 
 	"weir/proxy/rtp"
@@ -46,6 +48,7 @@ type repacketizer struct {
 	buf       []byte   // holds units; reused for each frame
 	unitStart int      // where the last unit begins in buf
 	isPartial bool     // that unit awaits its next fragment
+	av1       rtpav1.Decoder
 	size      int
 	isKey     bool
 }
@@ -62,14 +65,14 @@ func (r *repacketizer) push(pkt []byte) {
 	r.nextSeq, r.timestamp = rtp.Seq(pkt)+1, rtp.Timestamp(pkt)
 	if r.size += len(payload); len(payload) > 1 && r.size <= maxFrameBytes {
 		r.isKey = r.isKey || r.codec.IsKey(payload)
-		r.split(payload, rtp.Marker(pkt))
+		r.split(payload, rtp.Seq(pkt), rtp.Marker(pkt))
 	}
 	if rtp.Marker(pkt) {
 		r.endFrame()
 	}
 }
 
-func (r *repacketizer) split(payload []byte, marker bool) {
+func (r *repacketizer) split(payload []byte, seq uint16, marker bool) {
 	switch r.codec {
 	case rtp.VP8:
 		var p pioncodecs.VP8Packet
@@ -82,9 +85,9 @@ func (r *repacketizer) split(payload []byte, marker bool) {
 			r.add(body, p.B, p.E || marker)
 		}
 	case rtp.AV1:
-		r.splitOBUs(payload[0], payload[1:])
+		r.addOBUs(payload, seq)
 	default:
-		r.splitNALs(payload)
+		codec.SplitNALs(r.codec, payload, r.addNALPart)
 	}
 }
 
@@ -104,46 +107,20 @@ func (r *repacketizer) add(data []byte, isFirst, isLast bool) {
 	}
 }
 
-// splitNALs takes a payload of H.264 (RFC 6184 §5.2) or H.265 (RFC 7798 §4.4).
-func (r *repacketizer) splitNALs(p []byte) {
-	head, kind, aggregate, fragment := codec.NALHeaderLen(r.codec), codec.NALType(r.codec, p[0]), byte(24), byte(28)
-	if r.codec == rtp.H265 {
-		aggregate, fragment = 48, 49
+func (r *repacketizer) addNALPart(p codec.NALPart) {
+	if p.IsFirst {
+		r.add(p.Header[:p.HeaderLen], true, false)
 	}
-	switch {
-	case kind < aggregate:
-		r.add(p, true, true)
-	case kind == aggregate:
-		for p = p[head:]; len(p) > 2; {
-			end := min(2+int(binary.BigEndian.Uint16(p)), len(p))
-			r.add(p[2:end], true, true)
-			p = p[end:]
-		}
-	case kind == fragment && len(p) > head:
-		flags := p[head]
-		if flags&0x80 != 0 && r.codec == rtp.H265 {
-			r.add([]byte{p[0]&0x81 | flags&63<<1, p[1]}, true, false)
-		} else if flags&0x80 != 0 {
-			r.add([]byte{p[0]&0xe0 | flags&31}, true, false)
-		}
-		r.add(p[head+1:], false, flags&0x40 != 0)
-	}
+	r.add(p.Data, false, p.IsLast)
 }
 
-// splitOBUs takes a payload of AV1 after its aggregation header (RTP payload format for AV1, §4.4).
-func (r *repacketizer) splitOBUs(header byte, p []byte) {
-	continues, isContinued, count := header&0x80 != 0, header&0x40 != 0, int(header>>4&3)
-	for i := 1; len(p) > 0; i++ {
-		size := uint64(len(p))
-		if i != count {
-			var n int
-			if size, n = binary.Uvarint(p); n <= 0 || size > uint64(len(p)-n) {
-				return
-			}
-			p = p[n:]
-		}
-		r.add(p[:size], i > 1 || !continues, size < uint64(len(p)) || !isContinued)
-		p = p[size:]
+// addOBUs adds the OBUs that a payload of AV1 completes. The decoder keeps its fragments, and sees a marker bit on
+// every packet, because it would otherwise refuse temporal units of more than ten OBUs.
+func (r *repacketizer) addOBUs(payload []byte, seq uint16) {
+	header := pionrtp.Header{SequenceNumber: seq, Marker: true}
+	obus, _ := r.av1.Decode(&pionrtp.Packet{Header: header, Payload: bytes.Clone(payload)})
+	for _, obu := range obus {
+		r.add(obu, true, true)
 	}
 }
 
@@ -166,6 +143,7 @@ func (r *repacketizer) endFrame() {
 		r.emit(f)
 	}
 	r.units, r.buf, r.isPartial, r.size, r.isKey = nil, r.buf[:0], false, 0, false
+	r.av1 = rtpav1.Decoder{}
 }
 
 // filterNALs reduces the frame to its slices, and adds the parameter sets to a keyframe. It empties a B-frame. SEI is
