@@ -39,8 +39,6 @@ func newPacer(w *window, now time.Time) *pacer {
 	return &pacer{rate: catchUpRate(w), until: now.Add(feedbackDelay), budget: 4 * maxPayload, filled: now}
 }
 
-func (p *pacer) canCatchUp(w *window) bool { return p.rate >= minCatchUpFactor*w.byteRate() }
-
 // fill adds the budget for the time that has passed. A late timer or a pause earns only a short burst.
 func (p *pacer) fill(w *window, now time.Time) {
 	rate := max(p.rate, minFactor*w.byteRate())

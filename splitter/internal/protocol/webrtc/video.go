@@ -119,10 +119,14 @@ func (s *videoSender) restart(w *window, now time.Time) {
 	s.isWaiting, s.resends = false, nil
 }
 
+// isNarrow reports whether the line has shown that it is too slow to catch up on.
+func (s *videoSender) isNarrow(w *window) bool {
+	return s.pacer != nil && s.pacer.isCongested && s.pacer.rate < minCatchUpFactor*w.byteRate()
+}
+
 // replay starts the last GOP again, unless it has done so before or the line is too narrow. It reports whether it has.
 func (s *videoSender) replay(w *window, now time.Time) bool {
-	isNarrow := s.pacer != nil && !s.pacer.canCatchUp(w)
-	if !w.has(w.key) || w.key < s.replayEnd || isNarrow {
+	if !w.has(w.key) || w.key < s.replayEnd || s.isNarrow(w) {
 		return false
 	}
 	s.restart(w, now)
@@ -202,7 +206,7 @@ func (s *videoSender) sinceResent(position int64, now time.Time) (age time.Durat
 func (s *videoSender) resend(w *window, limit int, now time.Time, transmit transmitFunc) (size int) {
 	for ; len(s.resends) > 0 && size < limit; s.resends = s.resends[1:] {
 		position, copies := s.resends[0], 1
-		if !w.has(position) || size >= s.resendCredit {
+		if !s.isWorthResending(w, position) || size >= s.resendCredit {
 			continue
 		}
 		if _, isRepeated := s.sinceResent(position, now); isRepeated && s.pacer == nil {
@@ -243,13 +247,22 @@ func (s *videoSender) yield(w *window, now time.Time) {
 	}
 	s.pacer.limit(max(0.9*share*s.pacer.rate, floor*w.byteRate()), now)
 	s.losses = lossBurst{next: s.index} // earlier packets were sent at the old rate
-	if len(s.resends) > 0 && !s.pacer.canCatchUp(w) && s.isBeyondRepair(w, s.resends[len(s.resends)-1]) {
+	if s.isNarrow(w) && s.isBeyondRepair(w) {
 		s.isWaiting, s.resends = true, nil
 	}
 }
 
-// isBeyondRepair reports whether a lost packet is far behind the live edge, and no later keyframe has been sent.
-func (s *videoSender) isBeyondRepair(w *window, position int64) bool {
+// isBeyondRepair reports whether the last lost packet is needed, and far behind the live edge.
+func (s *videoSender) isBeyondRepair(w *window) bool {
+	if len(s.resends) == 0 {
+		return false
+	}
+	last := s.resends[len(s.resends)-1]
+	return s.isWorthResending(w, last) && w.at(w.end()-1).timestamp-w.at(last).timestamp > maxRepairLag
+}
+
+// isWorthResending reports whether a packet is in the log, and would not delay a later keyframe on a narrow line.
+func (s *videoSender) isWorthResending(w *window, position int64) bool {
 	isSuperseded := position < w.key && w.key < s.next
-	return w.has(position) && !isSuperseded && w.at(w.end()-1).timestamp-w.at(position).timestamp > maxRepairLag
+	return w.has(position) && (!isSuperseded || !s.isNarrow(w))
 }
