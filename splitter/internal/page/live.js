@@ -82,8 +82,8 @@ class Player {
 		else pollTitle(signal);
 	}
 
-	// play plays until the connection ends, and throws why. It opens live.mp4 and WebRTC at once, and changes to WebRTC
-	// when that is ready.
+	// play plays until the connection ends, and throws why. It starts with live.mp4, and changes to WebRTC when that is
+	// ready.
 	async play() {
 		const abort = this.abort = new AbortController(), mp4Abort = new AbortController();
 		abort.signal.addEventListener('abort', () => mp4Abort.abort());
@@ -91,8 +91,10 @@ class Player {
 		const connections = counters.connections + 1, connecting = this.connect(mp4Abort.signal);
 		const mp4 = connecting.then(chunks => this.playMP4(chunks, mp4Abort)).catch(err => err);
 		const closeMP4 = () => { this.hasMP4 = false; mp4Abort.abort(); return mp4; };
+		// Setting up a peer connection keeps the browser busy, and would delay the first frame.
 		const opening = this.mayUseWebRTC &&
-			probeWHEP(connecting).then(probe => this.openWebRTC(probe, abort.signal, closeMP4));
+			Promise.all([probeWHEP(connecting), Promise.race([once(this.video, 'playing'), mp4, pause(1000)])])
+				.then(([probe]) => this.openWebRTC(probe, abort.signal, closeMP4));
 		try {
 			const session = await Promise.race([opening, mp4.then(() => !this.hasMP4 && opening)]);
 			if (!session) throw await mp4;
