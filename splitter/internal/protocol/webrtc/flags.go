@@ -21,7 +21,8 @@ func (f *Flags) Declare(fs *flag.FlagSet) {
 			"offers the addresses of this machine")
 	fs.Var((*listFlag)(&f.ICEServers), "webrtc.ice-server",
 		"`URI` of a server that WebRTC clients are told of, as stun:HOST[:PORT] or turn:USER:PASSWORD@HOST[:PORT]; "+
-			"repeatable. Only clients that cannot reach the -webrtc port need one")
+			"repeatable. With the USER AUTH_SECRET, PASSWORD is the TURN server's shared secret, and clients get "+
+			"passwords that expire. Only clients that cannot reach the -webrtc port need one")
 	f.IsEnabled = func() bool {
 		listener := fs.Lookup(Protocol)
 		return listener != nil && listener.Value.String() != ""
