@@ -93,6 +93,10 @@ NEW_FFMPEG ?= ffmpeg
 test-encoders: ## test publishing with OBS (obs-studio, xvfb), Enhanced RTMP and WHIP (NEW_FFMPEG=path of ffmpeg 9)
 	$(GO) test -vet=off -count 1 -parallel 3 -run '^Test(EnhancedRTMP|OBS|FFmpegWHIP)' ./cmd/weir/e2e/media -args -encoders $(NEW_FFMPEG)
 
+.PHONY: test-webrtc
+test-webrtc: ## test WebRTC with firefox-esr, pion, coturn and webrtcbin (gstreamer1.0-nice, gir1.2-gst-plugins-bad-1.0)
+	$(GO) test -vet=off -count 1 -run '^TestClients' ./cmd/weir/e2e/browser -args -clients
+
 .PHONY: check
 check: lint ## run lint and the quick tests, without players, browsers or namespaces
 	$(GO) test -vet=off -p 4 -parallel 16 -timeout 5m -short ./...

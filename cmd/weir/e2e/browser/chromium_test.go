@@ -32,14 +32,7 @@ func needBrowser(t testing.TB, more ...string) {
 // startChromium opens url in Chromium until the test ends, and returns the profile directory.
 func startChromium(t testing.TB, url string, flags ...string) (profile string) {
 	t.Helper()
-	profile, err := os.MkdirTemp("", "weir-chromium-") // t.TempDir would not retry the removal
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		// Chromium's child processes may still be writing.
-		proxytest.WaitFor(t, "remove "+profile, func() bool { return os.RemoveAll(profile) == nil })
-	})
+	profile = tempProfile(t)
 	args := []string{"--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
 		"--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--mute-audio",
 		"--autoplay-policy=no-user-gesture-required", "--window-size=1024,700", "--user-data-dir=" + profile}
@@ -47,6 +40,18 @@ func startChromium(t testing.TB, url string, flags ...string) (profile string) {
 		args = append(args, "--no-sandbox") // the sandbox does not work as root
 	}
 	spawnProgram(t, profile, chromium, append(append(args, flags...), url)...)
+	return profile
+}
+
+// tempProfile returns a directory for a browser. t.TempDir would not retry its removal.
+func tempProfile(t testing.TB) string {
+	t.Helper()
+	profile, err := os.MkdirTemp("", "weir-browser-")
+	proxytest.Must(t, err)
+	t.Cleanup(func() {
+		// The browser's child processes may still be writing.
+		proxytest.WaitFor(t, "remove "+profile, func() bool { return os.RemoveAll(profile) == nil })
+	})
 	return profile
 }
 

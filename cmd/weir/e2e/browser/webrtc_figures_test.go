@@ -35,9 +35,12 @@ func encode(t testing.TB, options string) string {
 const x264 = "-c:v libx264 -preset ultrafast -b:v 2M -minrate 2M -maxrate 2M -bufsize 1M"
 
 func publishFile(t testing.TB, n *edge.Node, file, target string) *proxytest.Process {
+	return publishTo(t, file, "rtsp://"+n.Front.RTSPAddr().String()+target)
+}
+
+func publishTo(t testing.TB, file, url string) *proxytest.Process {
 	return proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "warning", "-re", "-stream_loop", "-1",
-		"-i", file, "-c", "copy", "-strict", "experimental", "-f", "rtsp", "-rtsp_transport", "tcp",
-		"rtsp://"+n.Front.RTSPAddr().String()+target))
+		"-i", file, "-c", "copy", "-strict", "experimental", "-f", "rtsp", "-rtsp_transport", "tcp", url))
 }
 
 // wait lets the page run for a time.
@@ -199,7 +202,7 @@ func measureLoss(t *testing.T) {
 	cut := time.Now()
 	proxytest.WaitFor(t, "the edge to end the session", func() bool { return len(harness.OnlyFeed(n).Viewers) == 0 })
 	t.Logf("consent has expired after %.0f s", time.Since(cut).Seconds())
-	b.wantFallback(base+"/in/cam/", "no frame in time")
+	b.wantFallback(base+"/in/cam/", "port may be unreachable")
 }
 
 // restartScript restarts ICE (RFC 9725 §4.3.3).
