@@ -9,9 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
+	"weir/proxy/forward"
 )
 
 // A cacheFill is one origin request on behalf of all viewers that want the same object. They wait for its result. The
@@ -127,7 +129,9 @@ func (f *cacheFill) run() {
 		return
 	}
 	defer res.Body.Close() //nolint:errcheck // read-only
-	if f.request.isDeniedWithHiddenHeaders(res) {
+	// A blank response may be an older edge's for a canceled request. As media, it would be stored for an hour.
+	isBlankMedia := f.request.class != media.Other && forward.IsBlank(res)
+	if isBlankMedia || f.request.isDeniedWithHiddenHeaders(res) {
 		f.finish(outcomeBypass, nil)
 		return
 	}

@@ -290,3 +290,16 @@ func TestBrokenFillIsNotStored(t *testing.T) {
 		}
 	})
 }
+
+// An older upper tier responds with a blank 200 to a request that its drain cancels.
+func TestBlankSegmentIsNotStored(t *testing.T) {
+	var isDraining atomic.Bool
+	isDraining.Store(true)
+	r := startCache(t, func(w http.ResponseWriter, _ *http.Request) {
+		if !isDraining.Swap(false) {
+			w.Write([]byte("segment")) //nolint:errcheck // the client reports it
+		}
+	})
+	r.expect(r.get("/a/1.m4s"), 200, "segment", "fwd=uri-miss")
+	r.expect(r.get("/a/1.m4s"), 200, "segment", "stored")
+}

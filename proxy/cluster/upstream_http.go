@@ -127,6 +127,10 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 		res.Body.Close() //nolint:errcheck // it arrived too late
 		err = errPeerTimeout
 	}
+	if err == nil && forward.IsBlank(res) && res.Header["Cache-Status"] == nil { // otherwise it is the origin's
+		res.Body.Close() //nolint:errcheck // it is empty
+		err = errPeerCanceled
+	}
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
@@ -141,7 +145,10 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	return res, nil
 }
 
-var errPeerTimeout = errors.New("timeout awaiting the response header")
+var (
+	errPeerTimeout  = errors.New("timeout awaiting the response header")
+	errPeerCanceled = errors.New("empty response to a request that the edge has canceled")
+)
 
 // A peerResponseBody is the body of a response from another edge. If that edge fails, the rest of the body is fetched
 // from the origin.

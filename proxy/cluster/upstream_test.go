@@ -207,6 +207,10 @@ func TestPeerRefusalFallsBackToOrigin(t *testing.T) {
 		if n := r.conns.Load(); n != 1 {
 			t.Errorf("%d connections: refusals must not exclude a peer", n)
 		}
+		code = http.StatusOK // what older releases send for a canceled request
+		if got, err := r.get("/a", "cache:/a"); got != "origin" || err != nil {
+			t.Errorf("after a blank 200 of the peer: %q, %v", got, err)
+		}
 	})
 }
 

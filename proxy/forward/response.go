@@ -2,6 +2,7 @@ package forward
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -19,6 +20,17 @@ func Response(res *http.Response, id string) {
 	}
 	addVia(res.Header, res.ProtoMajor, res.ProtoMinor, id)
 }
+
+// IsBlank reports whether res is the 200 that net/http sends for a handler that has written nothing: it has no body,
+// and no field that describes one. Older releases of Weir respond like that to a request that a drain has canceled.
+func IsBlank(res *http.Response) bool {
+	if res.StatusCode != http.StatusOK || res.ContentLength != 0 {
+		return false
+	}
+	return !slices.ContainsFunc(descriptiveFields, func(name string) bool { return res.Header[name] != nil })
+}
+
+var descriptiveFields = []string{"Content-Type", "Etag", "Last-Modified", "Cache-Control", "Expires"}
 
 // addVia appends id and the received protocol version to the Via header (RFC 9110 §7.6.3).
 func addVia(h http.Header, major, minor int, id string) {
