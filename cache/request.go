@@ -157,7 +157,7 @@ func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, time
 	res, end := v.waitForFill(f, first, timeout)
 	switch end {
 	case viewerLeft:
-		return true
+		panic(http.ErrAbortHandler)
 	case waitTimedOut:
 		v.status = cacheStatus{hit: true, stale: true}
 		return v.respond(o, m, time.Now())

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -44,12 +45,13 @@ func (t handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 
 func (t handlerTransport) serve(w *pipeResponseWriter, req *http.Request) {
 	defer func() {
-		if p := recover(); p != nil { // as in net/http, the client sees a truncated response
-			if p != http.ErrAbortHandler { //nolint:errorlint // net/http compares it the same way
-				ReportPanic(t.log, ScopeHTTP, p) //nolint:errcheck // the client sees a truncated body
-			}
+		p := recover()
+		if p != nil && p != http.ErrAbortHandler { //nolint:errorlint // net/http compares it the same way
+			ReportPanic(t.log, ScopeHTTP, p) //nolint:errcheck // the client sees a truncated body
+		}
+		if p != nil || req.Context().Err() != nil { // a canceled handler may have stopped anywhere
 			w.WriteHeader(http.StatusInternalServerError)
-			w.body.CloseWithError(io.ErrUnexpectedEOF)
+			w.body.CloseWithError(cmp.Or(req.Context().Err(), io.ErrUnexpectedEOF))
 			return
 		}
 		w.WriteHeader(http.StatusOK)

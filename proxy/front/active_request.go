@@ -12,7 +12,8 @@ import (
 // An abortableRequest lets admission control abort an HTTP request or an RTSP connection that a handler is serving.
 type abortableRequest struct {
 	cancel context.CancelFunc
-	socket *conn // set only for HTTP/1
+	socket *conn         // set only for HTTP/1
+	guard  responseGuard // of an HTTP request; it is here to save an allocation
 
 	mu    sync.Mutex
 	w     http.ResponseWriter // nil for RTSP, and after the handler has returned
@@ -28,7 +29,7 @@ func (r *abortableRequest) End() {
 	defer r.mu.Unlock()
 	if r.w != nil {
 		r.ended = true
-		r.socket.resetOnClose()
+		r.socket.setResetOnClose(true)
 		_ = http.NewResponseController(r.w).SetWriteDeadline(time.Unix(1, 0)) // in-process writers have no deadlines
 	}
 }
@@ -64,9 +65,16 @@ func http1Conn(r *http.Request) *conn {
 	return nil
 }
 
-// resetOnClose makes Close discard unsent data. The kernel may hold megabytes, a minute of playback for a slow viewer.
-func (c *conn) resetOnClose() {
-	if c != nil && c.tcp != nil {
-		c.tcp.SetLinger(0) //nolint:errcheck // closing anyway
+// setResetOnClose sets whether Close resets the connection. A reset is an error for the client, and discards unsent
+// data. The kernel may hold megabytes, a minute of playback for a slow viewer.
+func (c *conn) setResetOnClose(resets bool) {
+	if c == nil || c.tcp == nil {
+		return
 	}
+	linger := -1
+	if resets {
+		linger = 0
+	}
+	c.resets.Store(resets)
+	c.tcp.SetLinger(linger) //nolint:errcheck // fails only after Close
 }

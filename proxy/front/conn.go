@@ -32,6 +32,7 @@ type conn struct {
 	transferred atomic.Uint64 // bytes read and written
 	written     atomic.Int64  // bytes written
 	closed      atomic.Bool
+	resets      atomic.Bool // see setResetOnClose
 
 	deadline writeDeadlineState
 }

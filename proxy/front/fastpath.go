@@ -62,7 +62,7 @@ type fastPathConn struct {
 	addr    netip.AddrPort
 
 	// What net/http would put into a request.
-	requestCtx context.Context // canceled by the watcher, and by abort
+	requestCtx context.Context // canceled by the watcher, and by End
 	remoteAddr string
 	tlsState   *tls.ConnectionState
 	watcher    disconnectWatcher
@@ -198,7 +198,8 @@ func (c *fastPathConn) Close() error {
 	if c.deferClose() {
 		return nil
 	}
-	if c.records != nil && c.records.isWriting() { // the close_notify alert would wait for a stalled client
+	// The close_notify alert would wait for a stalled client, or make an aborted response look complete.
+	if c.records != nil && (c.records.isWriting() || c.resets.Load()) {
 		return c.conn.Close()
 	}
 	return c.stream.Close()
@@ -209,7 +210,7 @@ func (c *fastPathConn) deferClose() bool {
 	defer c.mu.Unlock()
 	if c.busy && !c.closing {
 		c.closing = true
-		c.f.track(c, c.abort)
+		c.f.track(c, c.End)
 	}
 	return c.busy || c.hijacked
 }
@@ -227,14 +228,9 @@ func (c *fastPathConn) setHijacked() {
 	c.hijacked = true
 }
 
-// End implements [proxy.Stopper] for a fast-path response.
+// End implements [proxy.Stopper] for a fast-path response. It resets the connection, even in the middle of one.
 func (c *fastPathConn) End() {
-	c.resetOnClose()
-	c.abort()
-}
-
-// abort closes the connection, even in the middle of a response.
-func (c *fastPathConn) abort() {
+	c.setResetOnClose(true)
 	c.conn.Close() //nolint:errcheck // the pending write fails
 	c.watcher.cancel()
 }
@@ -327,7 +323,10 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 	var sent int64
 	defer func() { h.Done(max(sent, 0)) }() // also if Wait panics
 	if h.Wait != nil {
-		h.Wait(c.requestCtx) // a disconnect is noticed only afterward
+		h.Wait(c.requestCtx)                       // a disconnect is noticed only afterward
+		if err := c.requestCtx.Err(); err != nil { // the response may be that of a wait that was cut short
+			return err
+		}
 	}
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
 	switch {

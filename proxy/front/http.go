@@ -148,6 +148,11 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	s := &abortableRequest{cancel: cancel, socket: http1Conn(r), w: w}
 	defer s.finish()
 	defer s.closeOnPanic()
+	s.guard = responseGuard{
+		ResponseWriter: w, ctx: ctx, socket: s.socket, isHead: r.Method == http.MethodHead,
+		isHTTP10: !r.ProtoAtLeast(1, 1),
+	}
+	w = &s.guard
 	if needsPublicWriter(v) {
 		public := &publicURLResponseWriter{ResponseWriter: w, viewer: v}
 		defer public.adapt(http.StatusOK) // for a handler that writes nothing
@@ -159,16 +164,17 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 		r = r.WithContext(ctx)
 	}
 	f.cfg.Handler.ServeHTTP(w, r)
-	if s.finish() { // an aborted response must not look complete, nor its connection be reused
+	isComplete := s.guard.finish()
+	if s.finish() || !isComplete { // an aborted response must not look complete, nor its connection be reused
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// limitBody sets a deadline for a request body that the handler does not read. net/http discards such a body before it
-// responds, without a timeout, so one byte a minute would hold the connection for hours. Handlers that read bodies set
-// a deadline before each read, and net/http clears it at the end of the body. HTTP/2 does not wait for unread bodies.
+// limitBody sets a deadline for a request body. net/http has none, even while it discards an unread body before it
+// responds, so one byte a minute would hold the request for hours. Handlers that read long bodies set a deadline before
+// each read, and net/http clears it at the end of the body.
 func (f *Front) limitBody(w http.ResponseWriter, r *http.Request) {
-	if r.ProtoMajor == 1 && r.Body != nil && r.Body != http.NoBody {
+	if r.ContentLength != 0 {
 		// in-process writers have no deadlines
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(min(stallTimeout, f.cfg.Idle)))
 	}

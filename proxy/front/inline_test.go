@@ -26,7 +26,7 @@ type missHandler struct {
 func (missHandler) Hit(*proxy.FastRequest) *proxy.FastResponse { return nil }
 
 func (h missHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if _, ok := w.(*inlineWriter); ok && h.inline != nil {
+	if _, ok := w.(*responseGuard).ResponseWriter.(*inlineWriter); ok && h.inline != nil {
 		h.inline.Add(1)
 	}
 	if r.URL.Path != "/first" {

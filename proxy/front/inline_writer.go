@@ -129,14 +129,10 @@ func (w *inlineWriter) inspectHeader() (omit []string) {
 	switch {
 	case w.status == http.StatusNotModified:
 		return omitContent
-	case !w.allowsBody(), w.length < 0:
+	case !allowsBody(w.status), w.length < 0:
 		return omitFraming
 	}
 	return omitCoding
-}
-
-func (w *inlineWriter) allowsBody() bool {
-	return w.status >= http.StatusOK && w.status != http.StatusNoContent && w.status != http.StatusNotModified
 }
 
 // commit ends the header, and writes the held bytes. next follows them, and isComplete means that nothing else does.
@@ -150,7 +146,7 @@ func (w *inlineWriter) commit(next []byte, isComplete bool) {
 		b = append(time.Now().UTC().AppendFormat(append(b, "Date: "...), http.TimeFormat), "\r\n"...)
 	}
 	switch {
-	case w.length >= 0 || !w.allowsBody():
+	case w.length >= 0 || !allowsBody(w.status):
 	case isComplete && w.coding == "" && !w.hasTrailer() && (!w.isHead || w.written > 0):
 		w.length = w.written
 		b = append(strconv.AppendInt(append(b, "Content-Length: "...), w.length, 10), "\r\n"...)
@@ -179,7 +175,7 @@ func (w *inlineWriter) Write(b []byte) (int, error) {
 		return 0, http.ErrHijacked
 	case w.err != nil || len(b) == 0:
 		return 0, w.err
-	case !w.allowsBody():
+	case !allowsBody(w.status):
 		return 0, http.ErrBodyNotAllowed
 	}
 	if w.written += int64(len(b)); w.length >= 0 && w.written > w.length {
@@ -207,7 +203,7 @@ func (w *inlineWriter) writeBody(b []byte) (int, error) {
 func (w *inlineWriter) ReadFrom(r io.Reader) (int64, error) {
 	w.WriteHeader(http.StatusOK)
 	socket, ok := w.c.wire.(io.ReaderFrom)
-	if !ok || w.length < 0 || w.isHead || !w.allowsBody() || w.needsType && !w.committed || w.c.hijacked {
+	if !ok || w.length < 0 || w.isHead || !allowsBody(w.status) || w.needsType && !w.committed || w.c.hijacked {
 		return io.Copy(struct{ io.Writer }{w}, r)
 	}
 	if err := w.FlushError(); err != nil {
@@ -261,7 +257,7 @@ func (w *inlineWriter) finish() error {
 		w.finalTrailer().Write(w.out)   //nolint:errcheck // as above
 		w.out.WriteString("\r\n")       //nolint:errcheck // as above
 	}
-	isTruncated := w.length >= 0 && w.written != w.length && !w.isHead && w.allowsBody()
+	isTruncated := w.length >= 0 && w.written != w.length && !w.isHead && allowsBody(w.status)
 	if w.flush() != nil || w.closes || isTruncated {
 		return errConnNotReusable
 	}

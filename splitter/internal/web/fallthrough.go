@@ -79,6 +79,9 @@ func (s *Router) tryFile(
 		s.files.present.Add(key, struct{}{})
 		return o, true
 	}
+	if r.Context().Err() != nil && o.code == 0 {
+		panic(http.ErrAbortHandler) // the file may exist, so nothing else may be served in its place
+	}
 	if r.Context().Err() == nil && o.code != http.StatusTooManyRequests {
 		s.files.recordError(key, o.code)
 	}
@@ -115,7 +118,9 @@ func (w *nextHandlerWriter) serve(next http.Handler, r *http.Request) {
 		}
 	}()
 	next.ServeHTTP(w, r)
-	w.WriteHeader(http.StatusOK)
+	if r.Context().Err() == nil {
+		w.WriteHeader(http.StatusOK)
+	}
 }
 
 // Unwrap supports http.ResponseController.

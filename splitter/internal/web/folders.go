@@ -77,9 +77,13 @@ func (s *Router) serveFolder(w http.ResponseWriter, r *http.Request) bool {
 // listFolder lists the entries that the viewer may open, and that match the request's search.
 func (s *Router) listFolder(r *http.Request, at string, number int) *page.FolderListing {
 	v, matches := proxy.ViewerFrom(r.Context()), page.Matcher(r.URL.Query().Get("q"))
-	return s.cfg.Folders.List(r.Context(), at, number, func(path string) bool {
+	list := s.cfg.Folders.List(r.Context(), at, number, func(path string) bool {
 		return matches(strings.TrimPrefix(path, at)) && s.MayList(v, path)
 	})
+	if list == nil && r.Context().Err() != nil {
+		panic(http.ErrAbortHandler) // the folder may exist
+	}
+	return list
 }
 
 // folderPage returns one page, counted from 1, of a folder's listing for browsers.

@@ -3,7 +3,6 @@
 package mjpeg
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -64,8 +63,11 @@ func (v *viewer) stream(ctx context.Context, packager *rtpjpeg.Packager, frame *
 			return err
 		}
 		next := packager.Next(ctx, frame)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		if next == nil {
-			return cmp.Or(ctx.Err(), v.write([]byte("--\r\n")))
+			return v.write([]byte("--\r\n"))
 		}
 		if next.Number > frame.Number+1 {
 			v.meter.Jumped()

@@ -75,7 +75,7 @@ func (s *server) serveAudio(w http.ResponseWriter, r *http.Request, f *live.Feed
 		func(of *httpViewer, packager *radio.Packager, first *radio.Chunk) (err error) {
 			ctx, out := s.newRawWriter(w, r, radio.Formats[ext].Type)
 			of.out = out
-			defer out.end(false)
+			defer func() { out.end(err == nil) }()
 			x := &icecastViewer{httpViewer: of}
 			if radio.Formats[ext].HasICYMetadata() {
 				x.titles.Every = metaInt(r)

@@ -74,7 +74,7 @@ func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 		func(x *httpViewer, packager *mpegts.Packager, first *mpegts.PacketBurst) (err error) {
 			ctx, out := s.newRawWriter(w, r, "video/mp2t")
 			x.out = out
-			defer out.end(false)
+			defer func() { out.end(err == nil) }()
 			if r.Method != http.MethodHead {
 				err = x.streamTS(ctx, packager, first)
 			}
@@ -87,7 +87,7 @@ func (s *server) serveFLV(w http.ResponseWriter, r *http.Request, f *live.Feed) 
 	serveStream(s, w, r, remux.FLV.Of(f), func(x *httpViewer, packager *flv.Packager, first *flv.Burst) (err error) {
 		ctx, out := s.newRawWriter(w, r, "video/x-flv")
 		x.out = out
-		defer out.end(false)
+		defer func() { out.end(err == nil) }()
 		if r.Method != http.MethodHead {
 			err = x.streamFLV(ctx, packager, first)
 		}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/proxy"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/web"
@@ -40,9 +41,10 @@ type httpWriter struct {
 	w           http.ResponseWriter
 	rc          *http.ResponseController
 	lag         time.Duration
-	cancel      func() // cancels the response's context
-	usesNetHTTP bool   // the connection cannot be hijacked
-	unchunked   bool   // no chunked encoding; the body ends with the connection
+	cancel      func()        // cancels the response's context
+	usesNetHTTP bool          // the connection cannot be hijacked
+	unchunked   bool          // no chunked encoding; the body ends with the connection
+	stopper     proxy.Stopper // resets the connection, which alone shows that an unchunked body is cut off; may be nil
 	chunks      *chunkedEncodingCache
 
 	conn   net.Conn         // the hijacked connection; nil before
@@ -125,8 +127,11 @@ func (o *httpWriter) end(complete bool) {
 		o.rc.SetWriteDeadline(time.Time{}) //nolint:errcheck // as above
 		return
 	}
-	if complete && !o.unchunked {
+	switch {
+	case complete && !o.unchunked:
 		o.stream.Send([]byte("0\r\n\r\n")) //nolint:errcheck // the client may have left
+	case !complete && o.stopper != nil:
+		o.stopper.End()
 	}
 	o.conn.Close()
 	<-o.closed
@@ -139,6 +144,6 @@ func (s *server) newRawWriter(w http.ResponseWriter, r *http.Request, media stri
 	ctx, leave := context.WithCancel(r.Context())
 	return ctx, &httpWriter{
 		w: w, rc: http.NewResponseController(w), lag: s.WriteTimeout, cancel: leave, usesNetHTTP: r.ProtoMajor != 1,
-		unchunked: true,
+		unchunked: true, stopper: proxy.StopperFrom(ctx),
 	}
 }

@@ -1,0 +1,153 @@
+package front
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+)
+
+// A responseGuard is the ResponseWriter below every handler. It follows the response, so that the front can abort one
+// that is incomplete: net/http would end it in good order, and turn silence into an empty 200, which caches store.
+//
+// A handler may therefore just return when its context is canceled. The exception is a body of unknown length that it
+// has never flushed, which counts as complete: a client that half-closes after its request still gets a page or a list.
+type responseGuard struct {
+	http.ResponseWriter
+	ctx      context.Context
+	socket   *conn // nil for HTTP/2
+	isHead   bool
+	isHTTP10 bool
+
+	status           int
+	length           int64 // from Content-Length, or -1
+	written          int64
+	isCloseDelimited bool
+	isFlushed        bool
+	isHijacked       bool
+	hasFailed        bool // a write has failed
+}
+
+// Unwrap is for [http.ResponseController].
+func (w *responseGuard) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// WriteHeader implements [http.ResponseWriter].
+func (w *responseGuard) WriteHeader(code int) {
+	isInterim := code < http.StatusOK && code != http.StatusSwitchingProtocols
+	switch {
+	case isInterim && w.isHTTP10: // the client would take it for the final response (RFC 9110 §15.2)
+		return
+	case code == http.StatusNotFound && w.ctx.Err() != nil: // the search was cut short, and caches store a 404 too
+		panic(http.ErrAbortHandler)
+	case !isInterim:
+		w.begin(code)
+	}
+	w.ResponseWriter.WriteHeader(code)
+}
+
+// begin records the final header. Only the first call has an effect.
+//
+// A body that ends with the connection looks complete after any close but a reset (RFC 9112 §8). The socket is set to
+// that in advance, which also covers a drain that closes it, and a crash.
+func (w *responseGuard) begin(code int) {
+	if w.status != 0 {
+		return
+	}
+	h := w.Header()
+	w.status, w.length = code, -1
+	if length := h["Content-Length"]; len(length) > 0 {
+		w.length, _ = strconv.ParseInt(length[0], 10, 64)
+	} else if w.isHTTP10 || h.Get("Transfer-Encoding") == "identity" {
+		w.isCloseDelimited = true
+		w.socket.setResetOnClose(true)
+	}
+}
+
+// Write implements [http.ResponseWriter].
+func (w *responseGuard) Write(b []byte) (int, error) {
+	w.begin(http.StatusOK)
+	n, err := w.ResponseWriter.Write(b)
+	w.record(int64(n), err)
+	return n, err
+}
+
+// ReadFrom implements [io.ReaderFrom], for sendfile and splice.
+func (w *responseGuard) ReadFrom(r io.Reader) (int64, error) {
+	w.begin(http.StatusOK)
+	n, err := io.Copy(w.ResponseWriter, r)
+	w.record(n, err)
+	return n, err
+}
+
+// Flush implements [http.Flusher].
+func (w *responseGuard) Flush() { _ = w.FlushError() }
+
+// FlushError is for [http.ResponseController].
+func (w *responseGuard) FlushError() error {
+	w.begin(http.StatusOK)
+	w.isFlushed = true
+	err := http.NewResponseController(w.ResponseWriter).Flush()
+	w.record(0, err)
+	return err
+}
+
+func (w *responseGuard) record(n int64, err error) {
+	w.written += n
+	if err != nil {
+		w.hasFailed = true
+	}
+}
+
+// Hijack implements [http.Hijacker]. The handler then ends the response itself, and aborts it with its [proxy.Stopper].
+func (w *responseGuard) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	c, buffered, err := http.NewResponseController(w.ResponseWriter).Hijack()
+	if err == nil {
+		w.isHijacked = true
+		w.allowClose()
+	}
+	return c, buffered, err
+}
+
+// finish reports whether the response is complete. It is called when the handler has returned.
+func (w *responseGuard) finish() (isComplete bool) {
+	if w.isCloseDelimited && w.written > maxHeldBody {
+		w.record(0, http.NewResponseController(w.ResponseWriter).Flush()) // net/http would ignore this error
+	}
+	if !w.isComplete() {
+		return false
+	}
+	w.allowClose()
+	return true
+}
+
+func (w *responseGuard) isComplete() bool {
+	switch {
+	case w.isHijacked:
+		return true
+	case w.status == 0:
+		return w.ctx.Err() == nil || w.isHead && w.Header()["Content-Type"] != nil
+	case w.isHead || !allowsBody(w.status):
+		return true
+	case w.length >= 0:
+		return w.written >= w.length
+	case w.ctx.Err() != nil && w.isFlushed:
+		return false
+	case w.ctx.Err() != nil && w.written == 0:
+		return w.status != http.StatusOK
+	}
+	return !w.hasFailed
+}
+
+// allowClose undoes what begin has done to the socket.
+func (w *responseGuard) allowClose() {
+	if w.isCloseDelimited {
+		w.isCloseDelimited = false
+		w.socket.setResetOnClose(false)
+	}
+}
+
+func allowsBody(status int) bool {
+	return status >= http.StatusOK && status != http.StatusNoContent && status != http.StatusNotModified
+}
