@@ -11,11 +11,12 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/proxy/tcp"
 )
 
 const (
 	// maxChecks limits concurrent agent checks. Each load balancer needs only one, briefly.
-	maxChecks = 16
+	maxChecks = 128
 	// checkTimeout limits the duration of one agent check.
 	checkTimeout = time.Second
 	// maxCheckRequestBytes limits what is read from an agent-check client, and maxReasonLen limits the reason in the
@@ -35,19 +36,18 @@ func (a *Agent) serveChecks(ctx context.Context) {
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	slots := make(chan struct{}, maxChecks)
+	open := tcp.Limiter{Max: maxChecks}
 	for ctx.Err() == nil {
 		c, err := a.checkListener.Accept()
 		if err != nil {
 			health.Sleep(ctx, checkTimeout/10) // out of file descriptors, or shutting down
 			continue
 		}
-		select {
-		case slots <- struct{}{}:
-			wg.Go(func() { a.serveCheck(c); <-slots })
-		default:
-			c.Close()
-		}
+		open.Add(c)
+		wg.Go(func() {
+			defer open.Remove(c)
+			a.serveCheck(c)
+		})
 	}
 }
 
@@ -59,8 +59,8 @@ func (a *Agent) serveCheck(c net.Conn) {
 	if _, err := io.WriteString(c, a.checkLine()); err != nil {
 		return
 	}
-	if tcp, ok := c.(*net.TCPConn); ok {
-		tcp.CloseWrite() //nolint:errcheck // the connection is closed anyway
+	if socket, ok := c.(*net.TCPConn); ok {
+		socket.CloseWrite() //nolint:errcheck // the connection is closed anyway
 	}
 	io.CopyN(io.Discard, c, maxCheckRequestBytes) //nolint:errcheck // the client may have disconnected
 }

@@ -58,15 +58,14 @@ func TestAgentCheck(t *testing.T) {
 			t.Errorf("after %q: %q, %v", say, got, err)
 		}
 	}
-	for range 3 * maxChecks { // clients that keep their connections open
+	for range maxChecks + 1 { // clients that keep their connections open
 		c, err := net.Dial("tcp", a.CheckAddr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 	}
-	proxytest.WaitFor(t, "a response again", func() bool {
-		got, err := ask("")
-		return err == nil && strings.HasPrefix(got, "ready up ")
-	})
+	if got, err := ask(""); err != nil || !strings.HasPrefix(got, "ready up ") {
+		t.Errorf("beside idle clients: %q, %v", got, err)
+	}
 }

@@ -29,6 +29,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/inherit"
+	"weir/proxy/tcp"
 )
 
 // shutdownTimeout limits each of the two steps of a shutdown: waiting for running requests, and waiting for the
@@ -191,10 +192,14 @@ func serve(srv *http.Server, ln net.Listener, served chan<- error) {
 	served <- srv.Serve(deadlineListener{ln})
 }
 
+// maxConns limits the open connections. They need no token, and would otherwise use up the viewers' file descriptors.
+const maxConns = 1024
+
 // server returns the admin API's HTTP server, whose requests end with ctx. It has no ReadTimeout or WriteTimeout,
 // because either would cancel a long pprof profile. conns counts the connection goroutines. The count is exact, because
 // net/http reports StateNew before it starts such a goroutine, and the final state as the goroutine ends.
 func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server {
+	open := tcp.Limiter{Max: maxConns}
 	return &http.Server{
 		Handler:           a,
 		ReadHeaderTimeout: 5 * time.Second,
@@ -202,11 +207,13 @@ func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server 
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          stdLog(a.log),
 		BaseContext:       func(net.Listener) context.Context { return ctx },
-		ConnState: func(_ net.Conn, s http.ConnState) {
+		ConnState: func(c net.Conn, s http.ConnState) {
 			switch s {
 			case http.StateNew:
 				conns.Add(1)
+				open.Add(c)
 			case http.StateClosed, http.StateHijacked:
+				open.Remove(c)
 				conns.Done()
 			}
 		},

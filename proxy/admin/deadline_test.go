@@ -2,6 +2,7 @@ package admin
 
 import (
 	"io"
+	"net"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -34,5 +35,28 @@ func TestWriteTimeoutEndsOnlyStalledClients(t *testing.T) {
 		if err := <-ended; !proxytest.TimedOut(err) || time.Since(stalled) > 2*writeTimeout {
 			t.Errorf("the write ended after %v with %v, want a timeout", time.Since(stalled), err)
 		}
+	})
+}
+
+func TestIdleConnectionsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pipes := proxytest.NewPipeListener()
+		run(t, newAdmin(Options{}, config(), pipes))
+		var conns []net.Conn
+		for range maxConns + 1 {
+			c, err := pipes.Dial()
+			proxytest.Must(t, err)
+			defer c.Close()
+			conns = append(conns, c)
+		}
+		synctest.Wait()
+		const request = "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"
+		if _, err := io.WriteString(conns[0], request); err == nil {
+			t.Error("the oldest connection is still open")
+		}
+		_, err := io.WriteString(conns[maxConns], request)
+		proxytest.Must(t, err)
+		_, err = conns[maxConns].Read(make([]byte, 1000))
+		proxytest.Must(t, err)
 	})
 }

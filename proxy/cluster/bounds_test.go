@@ -51,50 +51,39 @@ func TestMembersAreBounded(t *testing.T) {
 	}
 }
 
-// Inbound connections are limited, and their slots are released.
+// Connections that send nothing, or stall after their first byte, are limited and do not keep a node from joining.
 func TestStreamsAreBounded(t *testing.T) {
 	t.Parallel()
 	a := nodeConfig{name: "a", quiet: true}.build(t).run()
-	var all []net.Conn
-	dial := func() {
-		c, err := net.Dial("tcp", a.transport.advertise.String())
-		if err != nil {
-			t.Fatal(err)
+	dial := func(n int, first ...byte) (all []net.Conn) {
+		for range n {
+			c, err := net.Dial("tcp", a.transport.advertise.String())
+			proxytest.Must(t, err)
+			t.Cleanup(func() { c.Close() })
+			c.Write(first) //nolint:errcheck // the node may have closed it
+			all = append(all, c)
 		}
-		all = append(all, c)
-		c.Write([]byte{244}) //nolint:errcheck // starts memberlist's label header; the node may have refused it
+		return all
 	}
-	for range maxStreams + 20 {
-		dial()
+	silent := dial(maxPendingConns + 1)
+	if _, err := silent[0].Read(make([]byte, 1)); err == nil {
+		t.Error("the oldest silent connection is served")
 	}
+	stalled := dial(maxStreams+20, 244) // starts memberlist's label header
 	open := func() int {
 		a.transport.conns.mu.Lock()
 		defer a.transport.conns.mu.Unlock()
-		return a.transport.conns.inbound
+		return len(a.transport.conns.streams)
 	}
-	proxytest.WaitFor(t, "all slots in use", func() bool {
-		n := open()
-		if n > maxStreams {
-			t.Errorf("%d connections are served", n)
-		}
-		for range maxStreams - n + 1 { // idle ones time out after a few seconds
-			dial()
-		}
-		return n == maxStreams
-	})
-	refused := all[len(all)-1]
-	if err := refused.SetReadDeadline(time.Now().Add(proxytest.Timeout)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := refused.Read(make([]byte, 1)); err == nil {
-		t.Error("one too many is served")
-	}
-	for _, c := range all {
-		c.Close() //nolint:errcheck // nothing was sent
-	}
-	proxytest.WaitFor(t, "all slots released", func() bool { return open() == 0 })
 	b := startNode(t, "b", a)
 	waitForMembership(t, a, b)
+	if n := open(); n > maxStreams+10 { // some are outbound, or about to be closed
+		t.Errorf("%d connections are served", n)
+	}
+	for _, c := range stalled {
+		c.Close() //nolint:errcheck // nothing is waiting to be sent
+	}
+	proxytest.WaitFor(t, "all slots released", func() bool { return open() == 0 })
 }
 
 // An endlessConn always has data to read.

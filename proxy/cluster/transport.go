@@ -16,17 +16,18 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/inherit"
+	"weir/proxy/tcp"
 )
 
 const (
 	// maxDatagram limits a received datagram. Nodes send only shorter ones.
 	maxDatagram = 2048
 	// maxStreams limits concurrent inbound TCP connections. They are unauthenticated at first, and memberlist allows
-	// each five seconds.
+	// each five seconds. See tcp.Limiter for what happens at this limit and the next.
 	maxStreams = 128
-	// maxPendingConns limits the inbound connections that await their first byte or are in the TLS handshake. Further
-	// ones wait in the listen queue.
-	maxPendingConns = 256
+	// maxPendingConns limits the inbound connections that await their first byte or are in the TLS handshake. It
+	// leaves room for the hundreds of handshakes that follow an edge's failure.
+	maxPendingConns = 1024
 	// tlsHandshakeRecord is the first byte of a TLS connection (RFC 8446 §5.1), and no message type of memberlist.
 	tlsHandshakeRecord = 22
 	// maxInboundBytes limits the total bytes read from all open inbound gossip connections. It is needed because
@@ -72,8 +73,9 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 func bind(inherited *inherit.State, listen, advertise netip.AddrPort) (*transport, error) {
 	t := &transport{
 		packets: make(chan *memberlist.Packet), unknownPackets: make(chan nonMemberPacket, 1),
-		streams: make(chan net.Conn),
-		done:    make(chan struct{}), conns: connSet{streams: map[*gossipConn]struct{}{}},
+		streams:   make(chan net.Conn),
+		done:      make(chan struct{}),
+		conns:     connSet{streams: map[*gossipConn]struct{}{}, inbound: tcp.Limiter{Max: maxStreams}},
 		reject:    func(rejectReason) {},
 		isUnknown: func(netip.AddrPort) bool { return false },
 	}
@@ -159,7 +161,7 @@ func (t *transport) closeListeners() {
 
 // acceptStreams accepts connections until l is closed.
 func (t *transport) acceptStreams(l net.Listener) {
-	pending := make(chan struct{}, maxPendingConns)
+	pending := tcp.Limiter{Max: maxPendingConns}
 	for {
 		conn, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -169,9 +171,9 @@ func (t *transport) acceptStreams(l net.Listener) {
 			t.pause(50 * time.Millisecond)
 			continue
 		}
-		pending <- struct{}{}
+		pending.Add(conn)
 		t.wg.Go(func() {
-			defer func() { <-pending }()
+			defer pending.Remove(conn)
 			defer proxy.Recover(t.log, proxy.ScopeCluster, func(error) { conn.Close() })
 			t.dispatch(conn, l != t.media)
 		})
@@ -195,6 +197,7 @@ func (t *transport) dispatch(socket net.Conn, allowsGossip bool) {
 		socket.Close() //nolint:errcheck // nothing was sent
 		return
 	}
+	t.conns.inbound.Add(s)
 	select {
 	case t.streams <- s:
 	case <-ctx.Done():

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"sync"
+
+	"weir/proxy/tcp"
 )
 
 // A gossipConn is a TCP connection that the transport counts and tracks.
@@ -20,39 +22,24 @@ type gossipConn struct {
 type connSet struct {
 	dialCtx     context.Context // memberlist's dial methods take no context
 	cancelDials context.CancelFunc
+	inbound     tcp.Limiter
 
 	mu       sync.Mutex
 	streams  map[*gossipConn]struct{}
-	inbound  int
 	received int // bytes read from the open inbound streams
 }
 
-// track registers a connection. It returns nil if the limit is reached or the transport is shutting down.
+// track registers a connection. It returns nil if the transport is shutting down.
 func (t *transport) track(conn net.Conn, inbound bool) *gossipConn {
 	t.conns.mu.Lock()
 	defer t.conns.mu.Unlock()
-	if t.isClosed() || !t.conns.hasRoom(inbound) {
+	canDial := t.conns.dialCtx.Err() == nil
+	if t.isClosed() || !inbound && !canDial {
 		return nil
 	}
 	s := &gossipConn{Conn: conn, t: t, inbound: inbound}
-	t.conns.add(s)
+	t.conns.streams[s] = struct{}{}
 	return s
-}
-
-// hasRoom reports whether another connection is allowed. c.mu must be held.
-func (c *connSet) hasRoom(inbound bool) bool {
-	if inbound {
-		return c.inbound < maxStreams
-	}
-	return c.dialCtx.Err() == nil
-}
-
-// add registers a connection. c.mu must be held.
-func (c *connSet) add(s *gossipConn) {
-	c.streams[s] = struct{}{}
-	if s.inbound {
-		c.inbound++
-	}
 }
 
 // remove unregisters a connection. It may be called more than once.
@@ -61,10 +48,7 @@ func (c *connSet) remove(s *gossipConn) {
 	defer c.mu.Unlock()
 	if _, ok := c.streams[s]; ok {
 		delete(c.streams, s)
-		if s.inbound {
-			c.inbound--
-			c.received -= s.received
-		}
+		c.received -= s.received
 	}
 }
 
@@ -113,6 +97,7 @@ func (c *gossipConn) Write(b []byte) (int, error) {
 
 // Close implements net.Conn.
 func (c *gossipConn) Close() error {
+	c.t.conns.inbound.Remove(c)
 	c.t.conns.remove(c)
 	return c.Conn.Close()
 }
