@@ -1,14 +1,18 @@
 package web
 
 import (
-	"bufio"
 	"cmp"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
+	"sync/atomic"
+
+	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
 	"weir/proxy/m3u"
+	"weir/proxy/source"
 )
 
 // channelListPath is the URL of the M3U list of all streams.
@@ -23,11 +27,35 @@ func (s *Router) isChannelList(path string) bool {
 // all audio codecs and starts at once.
 var streamSuffixes = map[string]string{"": ".ts", "ts": ".ts", "hls": "/index.m3u8"}
 
-// serveChannelList lists the live streams that the viewer may watch. It starts no pull, and reports false if the node
-// has no stream at all.
+// A batch of the list ends after this many bytes or channels.
+const batchBytes, batchChannels = 32 << 10, 4096
+
+// listExports bounds what the responses to channelListPath cost together.
+type listExports struct {
+	// workers is held while a batch is made, but not while it is sent, so that slow readers delay no other.
+	workers *semaphore.Weighted
+	paths   atomic.Pointer[[]string] // the last result of unlistedPaths, which responses share while it is current
+}
+
+// run calls f when a worker is free. It aborts the response if the request is canceled while it waits.
+func (e *listExports) run(r *http.Request, f func()) {
+	if !e.workers.TryAcquire(1) && e.workers.Acquire(r.Context(), 1) != nil {
+		panic(http.ErrAbortHandler)
+	}
+	defer e.workers.Release(1)
+	f()
+}
+
+// serveChannelList lists the live streams that the viewer may watch. Those of channel lists come last, in their
+// provider's order. It starts no pull, and reports false if the node has no stream at all.
 func (s *Router) serveChannelList(w http.ResponseWriter, r *http.Request) bool {
-	v, paths := proxy.ViewerFrom(r.Context()), s.channelPaths()
-	if len(paths) == 0 {
+	lists := s.cfg.Feeds.Lists()
+	hasChannels := slices.ContainsFunc(lists, func(l source.List) bool { return len(l.Channels) > 0 })
+	var unlisted []string
+	if r.Method != http.MethodHead || !hasChannels {
+		s.exports.run(r, func() { unlisted = s.unlistedPaths() })
+	}
+	if len(unlisted) == 0 && !hasChannels {
 		return false
 	}
 	suffix, ok := streamSuffixes[r.URL.Query().Get("format")]
@@ -39,21 +67,20 @@ func (s *Router) serveChannelList(w http.ResponseWriter, r *http.Request) bool {
 	h.Set("Content-Type", "audio/x-mpegurl; charset=utf-8")
 	h.Set("Cache-Control", "no-store")
 	h.Set("Access-Control-Allow-Origin", "*")
-	out, query := bufio.NewWriterSize(w, 32<<10), tokenQuery(v)
-	defer out.Flush() //nolint:errcheck // the client has left
-	_, err := out.WriteString(m3u.Header)
-	for _, path := range paths {
-		if err == nil && s.MayList(v, path) {
-			m, u := s.cfg.Feeds.Metadata(path), proxy.PublicURL(r, path+suffix)
-			m.Name, u.RawQuery = cmp.Or(m.Name, m.TVGID, path[1:]), query
-			_, err = out.Write(m3u.AppendEntry(out.AvailableBuffer(), m, u.String()))
-		}
+	if r.Method == http.MethodHead {
+		return true
+	}
+	out := listWriter{router: s, w: w, r: r, suffix: suffix}
+	_, out.err = io.WriteString(w, m3u.Header)
+	out.write(unlisted, nil)
+	for _, list := range lists {
+		out.write(list.Channels, unlisted) // a -source replaces a channel
 	}
 	return true
 }
 
-// channelPaths returns the paths of all live streams. Those of channel lists come last, in their provider's order.
-func (s *Router) channelPaths() []string {
+// unlistedPaths returns the sorted paths of the live streams that come from no channel list.
+func (s *Router) unlistedPaths() []string {
 	feeds := s.cfg.Feeds
 	paths := slices.Concat(feeds.Sources(), s.cfg.Channels)
 	for _, f := range feeds.All() {
@@ -64,14 +91,49 @@ func (s *Router) channelPaths() []string {
 	paths = slices.DeleteFunc(paths, func(path string) bool { return feeds.ListOf(path).Path != "" })
 	slices.Sort(paths)
 	paths = slices.Compact(paths)
-	for _, list := range feeds.Lists() {
-		for _, path := range list.Channels {
-			if feeds.ListOf(path).Path != "" { // otherwise a -source has replaced it
-				paths = append(paths, path)
-			}
-		}
+	if last := s.exports.paths.Load(); last != nil && slices.Equal(*last, paths) {
+		return *last
 	}
+	paths = append([]string(nil), paths...) // the array had room for all channels
+	s.exports.paths.Store(&paths)
 	return paths
+}
+
+// A listWriter writes the entries of one response in batches.
+type listWriter struct {
+	router *Router
+	w      io.Writer
+	r      *http.Request
+	suffix string // of each URL's path
+	batch  []byte
+	err    error
+}
+
+// write writes the entries of paths, except those in the sorted slice skipped.
+func (l *listWriter) write(paths, skipped []string) {
+	for len(paths) > 0 && l.err == nil {
+		l.router.exports.run(l.r, func() { paths = l.fill(paths, skipped) })
+		_, l.err = l.w.Write(l.batch)
+	}
+}
+
+// fill makes the next batch, and returns the remaining paths.
+func (l *listWriter) fill(paths, skipped []string) (rest []string) {
+	v := proxy.ViewerFrom(l.r.Context())
+	query := tokenQuery(v)
+	l.batch = l.batch[:0]
+	for i, path := range paths {
+		if i == batchChannels || len(l.batch) >= batchBytes {
+			return paths[i:]
+		}
+		if _, isSkipped := slices.BinarySearch(skipped, path); isSkipped || !l.router.MayList(v, path) {
+			continue
+		}
+		m, u := l.router.cfg.Feeds.Metadata(path), proxy.PublicURL(l.r, path+l.suffix)
+		m.Name, u.RawQuery = cmp.Or(m.Name, m.TVGID, path[1:]), query
+		l.batch = m3u.AppendEntry(l.batch, m, u.String())
+	}
+	return nil
 }
 
 // tokenQuery returns the query that authenticates v in other URLs, or "". Players pass neither a password nor a cookie

@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"runtime"
 	"strings"
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
 	"weir/splitter/internal/live"
@@ -40,11 +42,13 @@ type Router struct {
 	routes  []Route
 	files   fileExistenceCache
 	sources catalogCache
+	exports listExports
 }
 
 // NewRouter returns a router that has only the route of the player page.
 func NewRouter(cfg Config) *Router {
 	s := &Router{FileTimeout: defaultFileTimeout, cfg: cfg, files: newFileCache()}
+	s.exports.workers = semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))
 	s.Handle(Route{Kind: proxy.RoutePage, Suffix: "/", Serve: s.servePlayer, Accepts: acceptsPage})
 	return s
 }
