@@ -1,7 +1,7 @@
 // Package m3u reads and writes M3U channel lists, as IPTV providers publish them.
 //
 // The format has no specification. A channel is an #EXTINF line with attributes and a name, any number of other #
-// lines, and a URL. The reader follows VLC and Kodi, and holds only one line in memory.
+// lines, and a URL. The reader follows VLC and Kodi, and holds 256 KiB of a list in memory.
 package m3u
 
 import (
@@ -36,7 +36,7 @@ const (
 type Entry struct {
 	source.Metadata
 	Line    int               // where the entry ends, counted from 1
-	URL     string            // as written, without |headers
+	URL     string            // without |headers, and with a literal % escaped
 	Header  map[string]string // by canonical name; nil if there are none
 	Program int               // of a multi-program transport stream, or 0
 	HasInfo bool              // an #EXTINF line precedes the URL
@@ -51,6 +51,7 @@ type Reader struct {
 	// Charset decodes the lines that are not UTF-8. If it is nil, the Reader guesses Windows-1251 or Windows-1252.
 	Charset *charmap.Charmap
 
+	guess charsetGuess
 	in    *bufio.Reader
 	line  int
 	next  Entry  // what the lines since the last URL have set
@@ -94,10 +95,9 @@ func (r *Reader) Next() (Entry, error) {
 // readLine returns up to maxLine bytes of the next line, in UTF-8 and without surrounding space.
 func (r *Reader) readLine() (line string, isTooLong bool, err error) {
 	b, err := r.in.ReadSlice('\n')
-	if utf8.Valid(b) {
-		line = string(b)
-	} else {
-		line, _ = cmp.Or(r.Charset, guessCharset(b)).NewDecoder().String(string(b)) // code pages do not fail
+	line = string(b)
+	if !errors.Is(err, bufio.ErrBufferFull) { // a part of a line may end within a character
+		line = r.decode(line)
 	}
 	for errors.Is(err, bufio.ErrBufferFull) {
 		isTooLong = true
@@ -110,17 +110,17 @@ func (r *Reader) readLine() (line string, isTooLong bool, err error) {
 	return strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")), isTooLong, nil
 }
 
-// guessCharset distinguishes Cyrillic, whose words consist of high bytes, from Western text with an occasional accent.
-func guessCharset(line []byte) *charmap.Charmap {
-	run := 0
-	for _, c := range line {
-		if run++; c < 0xc0 {
-			run = 0
-		} else if run == 3 {
-			return charmap.Windows1251
-		}
+// decode converts a line to UTF-8.
+func (r *Reader) decode(line string) string {
+	if utf8.ValidString(line) {
+		return line
 	}
-	return charmap.Windows1252
+	charset := r.Charset
+	if charset == nil {
+		charset = r.guess.next(line, r.in)
+	}
+	line, _ = charset.NewDecoder().String(line) // code pages do not fail
+	return line
 }
 
 // take returns the pending entry, and starts the next one.
@@ -137,9 +137,25 @@ func (r *Reader) finish(line string) Entry {
 	if len(address) > maxValue {
 		return r.take("line too long")
 	}
-	r.next.URL = strings.TrimSpace(address)
+	r.next.URL = escapeLiteralPercent(strings.TrimSpace(address))
 	r.next.readHeaders(headers)
 	return r.take("")
+}
+
+// percentSign matches an IPv6 host, whose zone follows a %, a query, which may contain any, and other percent signs.
+var percentSign = regexp.MustCompile(`^[^/]*//[^/]*\]|\?.*|%(?:[[:xdigit:]]{2})?`)
+
+// escapeLiteralPercent escapes each % that begins no percent-encoding, as players do.
+func escapeLiteralPercent(address string) string {
+	if !strings.Contains(address, "%") {
+		return address
+	}
+	return percentSign.ReplaceAllStringFunc(address, func(match string) string {
+		if match == "%" {
+			return "%25"
+		}
+		return match
+	})
 }
 
 func (r *Reader) readTag(tag, value string) {
@@ -174,17 +190,19 @@ func (e *Entry) readInfo(text string, isTooLong bool) {
 	for {
 		text = strings.TrimLeft(text, " \t")
 		i := strings.IndexAny(text, "=, \t")
-		switch {
-		case i < 0:
+		if i < 0 {
 			return
+		}
+		afterEquals, isAttribute := strings.CutPrefix(strings.TrimLeft(text[i:], " \t"), "=")
+		switch {
 		case text[i] == ',' && lateAttribute.MatchString(text[i:]):
 			text = text[i+1:]
 		case text[i] == ',':
 			e.Name = cmp.Or(cleanText(text[i+1:]), e.Name)
 			return
-		case text[i] == '=':
+		case isAttribute:
 			key, value := strings.ToLower(text[:i]), ""
-			value, text = cutValue(text[i+1:])
+			value, text = cutValue(afterEquals)
 			e.setAttribute(key, value)
 		default: // the duration
 			text = text[i:]
@@ -193,18 +211,18 @@ func (e *Entry) readInfo(text string, isTooLong bool) {
 }
 
 // lateAttribute matches a stray comma before an attribute.
-var lateAttribute = regexp.MustCompile(`^,\s*(tvg-\w+|group-title)=`)
+var lateAttribute = regexp.MustCompile(`^,\s*(tvg-\w+|group-title)\s*=`)
 
 // valueEnd matches the end of an unquoted value, which may contain spaces.
-var valueEnd = regexp.MustCompile(`,|\s+[\w-]+=`)
+var valueEnd = regexp.MustCompile(`,|\s+[\w-]+\s*=`)
 
 // cutValue splits text after the attribute value at its start. A value without a closing quote counts as unquoted.
 func cutValue(text string) (value, rest string) {
-	if text != "" && (text[0] == '"' || text[0] == '\'') {
-		if value, rest, ok := strings.Cut(text[1:], text[:1]); ok {
+	if quoted := strings.TrimLeft(text, " \t"); strings.HasPrefix(quoted, `"`) || strings.HasPrefix(quoted, "'") {
+		if value, rest, ok := strings.Cut(quoted[1:], quoted[:1]); ok {
 			return value, rest
 		}
-		text = text[1:]
+		text = quoted[1:]
 	}
 	if at := valueEnd.FindStringIndex(text); at != nil {
 		return text[:at[0]], text[at[0]:]

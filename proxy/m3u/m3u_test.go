@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/text/encoding/charmap"
 	"unicode/utf8"
 
 	"weir/proxy/proxytest"
@@ -49,6 +52,11 @@ func TestReader(t *testing.T) {
 		"#KODIPROP:inputstream.adaptive.license_type=clearkey\nu\nv":               "2: DRM\n||||v",
 		"#EXT-X-TARGETDURATION:2\n#EXTINF:2,\na.ts":                                ErrHLS.Error(),
 
+		`#EXTINF:-1 tvg-id = "a" tvg-logo =l group-title= 'b, c',One` + "\nu": "One|b, c|a|l|u",
+		`#EXTINF:-1, tvg-id = a b group-title = c,One = 1` + "\nu":            "One = 1|c|a b||u",
+		"http://u:5%@h/100%/a%20b%2?c=%\nudp://[ff05::1%eth0]:1": "" +
+			"||||http://u:5%25@h/100%25/a%20b%252?c=%\n||||udp://[ff05::1%eth0]:1",
+
 		"#EXTVLCOPT:http-referrer=r\n#EXTVLCOPT:http-user-agent=\"a, b\"\n#EXTVLCOPT:program=5\nu\nv": "" +
 			"||||u map[Referer:r User-Agent:a, b] 5\n||||v",
 		"u|user-agent=a%20b&Host=h&Cookie=a%0D%0Ab&Origin=o": "||||u map[Origin:o User-Agent:a b] 0",
@@ -69,6 +77,20 @@ func TestEncodings(t *testing.T) {
 			t.Errorf("%s: %q", name, got)
 		}
 	}
+}
+
+func TestCodePageIsGuessedPerFile(t *testing.T) {
+	f := func(charset *charmap.Charmap, names ...string) {
+		t.Helper()
+		list, err := charset.NewEncoder().String("#EXTINF:-1," + strings.Join(names, "\nu\n#EXTINF:-1,") + "\nu")
+		proxytest.Must(t, err)
+		if got, want := describe([]byte(list)), strings.Join(names, "||||u\n")+"||||u"; got != want {
+			t.Errorf("got %.200q, want %.200q", got, want)
+		}
+	}
+	f(charmap.Windows1251, "Ю", "ТВ 3", "Че", "MTVХ", "Первый канал")
+	f(charmap.Windows1251, slices.Concat([]string{"Мир"}, slices.Repeat([]string{"One"}, maxLine/10), []string{"Ю"})...)
+	f(charmap.Windows1252, "ÅÄÖ", "À la une", "Canção", "Télé Québec", "Südwest")
 }
 
 // FuzzReader checks that any entry can be written as exactly one entry.
