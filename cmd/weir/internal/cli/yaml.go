@@ -93,6 +93,9 @@ func redactYAMLError(err error, text []byte) error {
 	if strings.Contains(err.Error(), "did not find expected ','") && bytes.Contains(text, []byte("${")) {
 		return fmt.Errorf("%w; within [ ] or { }, quote a value that contains ${", err)
 	}
+	if n := tabIndentedLine(err, text); n > 0 {
+		return fmt.Errorf("line %d is indented with a tab: YAML allows only spaces", n)
+	}
 	word := "!"
 	if _, name, ok := strings.Cut(err.Error(), "unknown anchor '"); ok {
 		word = "*" + strings.TrimSuffix(name, "' referenced")
@@ -103,6 +106,21 @@ func redactYAMLError(err error, text []byte) error {
 		return err
 	}
 	return fmt.Errorf("line %d: %w", 1+bytes.Count(text[:at[1]], []byte("\n")), missingQuotes(word))
+}
+
+var tabIndent = regexp.MustCompile(`^[ -]*\t`)
+
+// tabIndentedLine returns the number of the line that err is about if its cause is a tab there, and otherwise 0.
+func tabIndentedLine(err error, text []byte) int {
+	if !strings.Contains(err.Error(), "cannot start any token") {
+		return 0
+	}
+	n := 1
+	fmt.Sscanf(err.Error(), "yaml: line %d:", &n) //nolint:errcheck // the first line has no number
+	if lines := bytes.Split(text, []byte("\n")); n > len(lines) || !tabIndent.Match(lines[n-1]) {
+		return 0
+	}
+	return n
 }
 
 // missingQuotes returns the error for a value that needs quotes. It reveals only the first character.

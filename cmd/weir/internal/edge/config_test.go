@@ -146,6 +146,8 @@ func TestConfigErrorsHideSecrets(t *testing.T) {
 		}
 	}
 	f("http: :1\nadmin.token: !hush", "line 2: a value that begins with ! must be quoted")
+	f("admin:\n\ttoken: hush", "line 2 is indented with a tab")
+	f("\tadmin.token: hush", "line 1 is indented with a tab")
 	f("admin.token: !hush hush", "line 1: a value that begins with ! must be quoted")
 	f("http: :1\nadmin.token: !hush!hush", "line 2: a value that begins with ! must be quoted")
 	f("http: :1\nadmin.token: &hush", "line 2: a value that begins with & must be quoted")
