@@ -39,6 +39,18 @@ func (l *LabelLimiter) Label(name string) string {
 	return name
 }
 
+// RedactPhrase returns a server's reason phrase without the words that may be part of a URL. Some servers repeat the
+// request's, whose path or query may hold a password.
+func RedactPhrase(phrase string) string {
+	words := strings.Split(phrase, " ")
+	for i, word := range words {
+		if strings.ContainsAny(word, "/?=") {
+			words[i] = "***"
+		}
+	}
+	return strings.Join(words, " ")
+}
+
 // RedactPath returns a path as valid UTF-8 for labels and logs. It removes everything after "=" in each segment,
 // because some cameras take a password in the path, as in /user=admin_password=x_channel=1.
 func RedactPath(path string) string {

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/forward"
 	"weir/proxy/playlist"
 )
@@ -60,7 +61,7 @@ func (p *Probe) get(c net.Conn, t Target) error {
 	}
 	defer res.Body.Close()
 	if res.StatusCode < p.Low || res.StatusCode > p.High {
-		return &statusError{res.StatusCode, res.Status}
+		return &statusError{res.StatusCode, proxy.RedactPhrase(res.Status)}
 	}
 	return nil
 }
@@ -72,7 +73,7 @@ func (p *Probe) playlist(c net.Conn, t Target, now time.Time) error {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return &statusError{res.StatusCode, res.Status}
+		return &statusError{res.StatusCode, proxy.RedactPhrase(res.Status)}
 	}
 	text, err := io.ReadAll(io.LimitReader(res.Body, playlist.MaxSize))
 	if err != nil {

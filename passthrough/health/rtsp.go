@@ -6,6 +6,7 @@ import (
 	"net"
 	"strconv"
 
+	"weir/proxy"
 	"weir/proxy/auth"
 	"weir/proxy/sdp"
 	"weir/proxy/wire"
@@ -81,7 +82,7 @@ func (p *Probe) describe(c *rtspClient, t Target) error {
 		return err
 	}
 	if p.SignInStatus = res.Code; res.Code != 200 {
-		return &statusError{res.Code, fmt.Sprintf("%d %.60q", res.Code, res.Phrase)}
+		return &statusError{res.Code, fmt.Sprintf("%d %.60q", res.Code, proxy.RedactPhrase(res.Phrase))}
 	}
 	_, err = sdp.Parse(res.Body)
 	return err

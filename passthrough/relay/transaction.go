@@ -231,7 +231,7 @@ func (uc *upstreamConn) rewriteResponse(tx *originTransaction, res *wire.Respons
 	if tx.session != nil && h.Get("RTP-Info") != "" && tx.session.splicers != nil {
 		editHeader(h, "RTP-Info", tx.session.rewriteRTPInfo)
 	}
-	return &wire.Response{Code: res.Code, Phrase: res.Phrase, Header: h, Body: uc.rewriteBody(res)}
+	return &wire.Response{Code: res.Code, Phrase: proxy.RedactPhrase(res.Phrase), Header: h, Body: uc.rewriteBody(res)}
 }
 
 // headerForViewer rewrites an origin's headers for the viewer. It drops a Session header that has no session on the

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/wire"
 )
 
@@ -27,7 +28,7 @@ var ErrBadResponse = errors.New("unusable response")
 
 // Error implements error.
 func (e *StatusError) Error() string {
-	return strings.TrimSpace(fmt.Sprintf("%s: %d %s", e.Method, e.Code, e.Phrase))
+	return strings.TrimSpace(fmt.Sprintf("%s: %d %s", e.Method, e.Code, proxy.RedactPhrase(e.Phrase)))
 }
 
 // Pause sends PAUSE. A response other than 2xx yields a *StatusError.

@@ -143,5 +143,8 @@ func (c *Entry) Redact(text string) string {
 	if c.Source != "" && c.IsDialed() && len(c.URL.Path) > 1 { // some cameras put the password in the path
 		secrets = append(secrets, c.URL.EscapedPath(), "/***", c.URL.Path, "/***")
 	}
+	if c.Source != "" && len(c.Probe.Path) > 1 {
+		secrets = append(secrets, c.Probe.Path, "/***")
+	}
 	return strings.NewReplacer(secrets...).Replace(text)
 }

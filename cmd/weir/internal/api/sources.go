@@ -72,7 +72,7 @@ func redact(e source.Endpoint) RedactedEndpoint {
 		}
 	}
 	r.URL, r.Headers = "", nil
-	r.Probe, _, _ = strings.Cut(r.Probe, "?")
+	r.Probe, _, _ = strings.Cut(r.Probe, ":") // only its kind
 	return r
 }
 
