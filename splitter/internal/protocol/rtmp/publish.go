@@ -37,7 +37,9 @@ func (s *Server) publish(ctx context.Context, d *dialog) error {
 		return err
 	}
 	d.expectMedia()
-	return runPublisher(p, &source{conn: d.conn, onCommand: d.handleWhilePublishing})
+	src := &source{conn: d.conn, onCommand: d.handleWhilePublishing}
+	src.expect(p.ExpectedTracks(), p.Log())
+	return runPublisher(p, src)
 }
 
 // runPublisher publishes src until it ends, through any changes of its tracks.
