@@ -18,8 +18,12 @@ func newHub(o Options, env *protocol.Dependencies, pull live.PullFunc) *publish.
 			rules[i].Fallback = env.VOD.LoopOf(r.Fallback)
 		}
 	}
+	var isAsset func(string) bool
+	if env.VOD != nil {
+		isAsset = env.VOD.HasRTSPPath
+	}
 	return publish.NewHub(publish.Config{
-		Rules: rules, Pull: pull, Open: protocol.Open, Gate: env.Gate, Upstream: env.Upstream,
+		Rules: rules, IsAsset: isAsset, Pull: pull, Open: protocol.Open, Gate: env.Gate, Upstream: env.Upstream,
 		Log: env.Log, Metrics: env.Metrics,
 		Timeout: o.Timeout, ReconnectTimeout: o.Wait, FailbackDelay: o.Failback, Strict: o.Strict,
 	})

@@ -94,3 +94,10 @@ func (f *Flow) flush(now time.Time) {
 	f.publish()
 	f.resetCatchUp()
 }
+
+// Flush publishes the packets that wait for the end of their burst.
+func (f *Flow) Flush() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.flush(time.Now())
+}

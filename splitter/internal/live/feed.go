@@ -43,9 +43,6 @@ type Feed struct {
 	Flow      *flow.Flow
 	Counters  *StreamCounters
 
-	// IsBuffering is set on the input of a publisher while its BufferingSource reports so.
-	IsBuffering atomic.Bool
-
 	reg       *Registry
 	allowance func()         // see releaseAllowance
 	opened    chan struct{}  // closed when the first source plays, or err is set

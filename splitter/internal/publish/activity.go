@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"sync"
 	"time"
 
 	"weir/proxy/rtp"
@@ -8,37 +9,112 @@ import (
 )
 
 const (
-	// pollInterval is how often inputs are examined. It is most of the time that a failover takes after a disconnect.
-	pollInterval = 100 * time.Millisecond
 	// minStall is the shortest silence that counts as a stall.
 	minStall = time.Second
+	// checkInterval is how often a stream is examined if nothing happens: for its timeouts, bit rates and title.
+	checkInterval = time.Second
+	// keyframeSpread is how long the slices of one keyframe may take to arrive.
+	keyframeSpread = 100 * time.Millisecond
+	// keyframeTimeout is how long a keyframe is waited for. A flow drops its GOP cache then.
+	keyframeTimeout = 10 * time.Second
 )
 
-// An activity tells from the arrival times of a flow whether its source delivers. If there is video, only video counts,
-// because an encoder whose capture has frozen may go on sending audio. The zero value is ready to use.
-type activity struct {
-	gaps  rtp.StallDetector
-	last  time.Time // when media last arrived
-	since time.Time // when the source began to deliver; zero while it does not
+// A delivery describes how the media of a source has arrived. If there is video, only video counts as delivering,
+// because an encoder whose capture has frozen may go on sending audio.
+type delivery struct {
+	flow.Arrivals
+	last     time.Time // when media that counts last arrived; zero if none has
+	stallsAt time.Time // when the source counts as stalled, unless more arrives
+	since    time.Time // when it began to deliver, or resumed
+	pausedAt time.Time // the value of last in its last stall; zero if there was none
+
+	keyframeInterval time.Duration // the last one without a stall; 0 if unknown
 }
 
-// observe updates the activity. It must be called about every pollInterval.
-func (a *activity) observe(at flow.Arrivals, now time.Time) {
-	latest := at.Video
+func (d delivery) isDelivering(now time.Time) bool { return now.Before(d.stallsAt) }
+
+// hasNewGOP reports whether the source has sent a keyframe since its last stall, or cannot be expected to.
+func (d delivery) hasNewGOP() bool {
+	return d.Keyframe.IsZero() || d.Keyframe.After(d.pausedAt) || d.last.Sub(d.since) > keyframeTimeout
+}
+
+// untilCheck returns how long the state of the source stays the same at least, up to checkInterval, unless it resumes.
+func (d delivery) untilCheck(now time.Time) time.Duration {
+	if d.isDelivering(now) {
+		return min(d.stallsAt.Sub(now), checkInterval)
+	}
+	return checkInterval
+}
+
+// An activity follows the arrival times of a flow. The zero value is ready to use.
+type activity struct {
+	mu       sync.Mutex
+	state    delivery
+	gaps     rtp.StallDetector
+	gopBegan time.Time
+}
+
+func (a *activity) load() delivery {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.state
+}
+
+// postponeStall excuses the current pause until a time, and returns the new state.
+func (a *activity) postponeStall(until time.Time) delivery {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if until.After(a.state.stallsAt) {
+		a.state.stallsAt = until
+		a.gaps.Reset() // or the pause would count as a usual gap
+	}
+	return a.state
+}
+
+// observe must be called whenever media has arrived. It reports whether that may change a selector's choice.
+func (a *activity) observe(at flow.Arrivals) (isNews bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	d, latest := &a.state, at.Video
 	if latest.IsZero() {
 		latest = at.Any
 	}
-	if latest.After(a.last) {
-		a.gaps.Paced, a.last = true, latest
-		if a.gaps.Observe(latest); a.since.IsZero() {
-			a.since = now
+	hadNewGOP := d.hasNewGOP()
+	d.Arrivals = at
+	if latest.After(d.last) {
+		isNews = !d.isDelivering(latest)
+		if isNews {
+			a.resume(latest)
 		}
+		a.gaps.Observe(latest)
+		_, _, limit := a.gaps.Silence(latest)
+		d.last, d.stallsAt = latest, latest.Add(max(limit, minStall))
 	}
-	if silence, _, limit := a.gaps.Silence(now); silence > max(limit, minStall) {
-		a.gaps.TolerateGap(silence)
-		a.gaps.Reset() // or the stall would count as a usual gap
-		a.since = time.Time{}
-	}
+	a.measureGOP()
+	return isNews || !hadNewGOP && d.hasNewGOP()
 }
 
-func (a *activity) isDelivering() bool { return !a.since.IsZero() }
+// resume records that media has arrived for the first time, or after a stall.
+func (a *activity) resume(now time.Time) {
+	d := &a.state
+	if !d.last.IsZero() { // a low frame rate looks like a stall at first
+		a.gaps.TolerateGap(min(now.Sub(d.last), d.stallsAt.Sub(d.last)*9/8))
+	}
+	a.gaps.Paced = true
+	a.gaps.Reset() // or the stall would count as a usual gap
+	d.since, d.pausedAt = now, d.last
+}
+
+// measureGOP updates the keyframe interval, at a keyframe or when one is long overdue.
+func (a *activity) measureGOP() {
+	d := &a.state
+	isUnbroken := a.gopBegan.After(d.pausedAt)
+	if interval := d.Keyframe.Sub(a.gopBegan); interval > keyframeSpread {
+		a.gopBegan = d.Keyframe
+		if isUnbroken {
+			d.keyframeInterval = interval
+		}
+	} else if age := d.Video.Sub(a.gopBegan); isUnbroken && age >= keyframeTimeout {
+		d.keyframeInterval = age
+	}
+}

@@ -37,8 +37,9 @@ import (
 // Config configures a Hub.
 type Config struct {
 	Rules    Rules
-	Pull     live.PullFunc       // supplies all feeds that do not come from a publisher at this edge
-	Open     live.OpenSourceFunc // for Hub.Inherit
+	Pull     live.PullFunc          // supplies all feeds that do not come from a publisher at this edge
+	Open     live.OpenSourceFunc    // for Hub.Inherit
+	IsAsset  func(path string) bool // reports whether -vod maps a path; may be nil
 	Gate     proxy.Admitter
 	Upstream proxy.Upstream // finds and dials other edges if it is a proxy.Directory
 	Log      *zap.Logger
@@ -60,18 +61,23 @@ type Hub struct {
 	directory proxy.Directory // nil without a cluster
 	metrics   metrics
 
+	fallbacks       *fallbackLimiter
 	fallbackWarning rate.Sometimes
 
-	mu     sync.Mutex
-	byPath map[string][]*Publisher // at most one of each role
-	lastID publisherID
+	mu        sync.Mutex
+	byPath    map[string][]*Publisher // at most one of each role
+	selectors map[string]*selector    // the newest of each path
+	lastID    publisherID
 }
 
 var _ live.Publishing = (*Hub)(nil)
 
 // NewHub returns a hub without publishers, and registers its metrics.
 func NewHub(cfg Config) *Hub {
-	h := &Hub{cfg: cfg, metrics: newMetrics(cfg.Metrics), byPath: map[string][]*Publisher{}}
+	h := &Hub{
+		cfg: cfg, metrics: newMetrics(cfg.Metrics), fallbacks: newFallbackLimiter(),
+		byPath: map[string][]*Publisher{}, selectors: map[string]*selector{},
+	}
 	h.fallbackWarning.Interval = time.Minute
 	h.directory, _ = proxy.As[proxy.Directory](cfg.Upstream)
 	return h
@@ -108,13 +114,15 @@ func (h *Hub) Admit(ctx context.Context, v *proxy.Viewer) (*Publisher, error) {
 
 // validate returns the role that v requests, if its path accepts publishers.
 func (h *Hub) validate(v *proxy.Viewer) (stream.Role, error) {
-	switch _, isListed := h.cfg.Rules.match(v.Path); {
+	switch r, isListed := h.cfg.Rules.match(v.Path); {
 	case !v.Publish || v.Peer:
 		return "", refusal(proxy.Forbidden, "the credentials do not allow publishing")
 	case !isListed:
 		return "", refusal(proxy.ReadOnly, "this path is not open for publishing (-publish)")
 	case h.Feeds.IsReserved(v.Path):
 		return "", refusal(proxy.ReadOnly, "this path has a configured source that is not marked as #fallback")
+	case h.isAsset(r, v.Path):
+		return "", refusal(proxy.ReadOnly, "this path belongs to a VOD asset (-vod)")
 	}
 	return parseRole(v.Query)
 }
@@ -191,6 +199,29 @@ func (h *Hub) nextID() publisherID {
 	return h.lastID
 }
 
+// addSelector makes wakeSelector reach s, until remove is called.
+func (h *Hub) addSelector(s *selector) (remove func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.selectors[s.feed.Path] = s
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if h.selectors[s.feed.Path] == s {
+			delete(h.selectors, s.feed.Path)
+		}
+	}
+}
+
+// wakeSelector makes the selector of a path, if there is one, look at the path's publishers again.
+func (h *Hub) wakeSelector(path string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if s := h.selectors[path]; s != nil {
+		s.wake()
+	}
+}
+
 // sessionsAt returns the sessions of a path's publishers at this edge.
 func (h *Hub) sessionsAt(path string) (all []*session) {
 	h.mu.Lock()
@@ -226,7 +257,18 @@ func (h *Hub) IsOpen(path string) bool {
 // ruleOf returns the rule of a path. ok is false unless the path accepts publishers.
 func (h *Hub) ruleOf(path string) (r Rule, ok bool) {
 	r, ok = h.cfg.Rules.match(path)
-	return r, ok && !h.Feeds.IsReserved(path)
+	return r, ok && !h.Feeds.IsReserved(path) && !h.isAsset(r, path)
+}
+
+// isAsset reports whether a path of the rule r belongs to VOD. It does not if r is the more specific of the two, as
+// /live is beside the pattern /*.
+func (h *Hub) isAsset(r Rule, path string) bool {
+	isMapped := h.cfg.IsAsset
+	if isMapped == nil || !isMapped(path) {
+		return false
+	}
+	isInsidePattern := isMapped(r.Prefix) && isMapped(r.Prefix+"/*")
+	return !isInsidePattern
 }
 
 // HasPublisher implements live.Publishing.

@@ -6,71 +6,54 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 )
 
-// reopenDelay is how long an input waits before it opens its feed again.
-const reopenDelay = time.Second
-
-// An input keeps one of the feeds open that a selector chooses from. Only keepOpen runs on a goroutine of its own.
+// An input is one of the feeds that a selector chooses from. It belongs to the selector's goroutine.
 type input struct {
-	key    live.StreamKey
-	offer  offer // zero for the fallback
-	added  time.Time
-	close  context.CancelFunc
-	opened atomic.Pointer[openResult] // of the last attempt; nil during the first
+	key   live.StreamKey
+	offer offer // zero for the fallback
+	added time.Time
+	pull  *inputPull // nil for a publisher at this edge, whose session holds the feed
 
-	feed     *live.Feed // nil unless it is up
-	activity activity
+	feed *live.Feed // nil unless it is up
+	delivery
 }
 
-type openResult struct {
-	feed *live.Feed
-	err  error
-}
-
-// keepOpen holds the input's feed until ctx is done, and signals each attempt to open it.
-func (in *input) keepOpen(ctx context.Context, feeds *live.Registry, opened chan<- struct{}) {
-	for ; ctx.Err() == nil; proxy.Sleep(ctx, reopenDelay) {
-		f, err := feeds.Open(ctx, in.key)
-		in.opened.Store(&openResult{f, err})
-		select {
-		case opened <- struct{}{}:
-		default:
-		}
-		if err == nil {
-			release := f.Hold()
-			f.WaitEnded(ctx)
-			release()
-		}
+// refresh updates feed and delivery.
+func (in *input) refresh(now time.Time) {
+	if in.pull != nil {
+		in.feed, in.delivery = in.pull.feed.Load(), in.pull.activity.load()
+	} else {
+		in.feed, in.delivery = in.offer.local.feed.Load(), in.offer.local.delivery(now)
 	}
 }
 
-// poll updates feed and activity.
-func (in *input) poll(now time.Time) {
+func (in *input) close() {
 	in.feed = nil
-	if r := in.opened.Load(); r != nil && r.err == nil && r.feed.State() == live.Up {
-		in.feed = r.feed
-		if !in.feed.IsBuffering.Load() {
-			in.activity.observe(in.feed.Flow.Arrivals(), now)
-		}
+	if in.pull != nil {
+		in.pull.cancel()
 	}
 }
 
 // err returns why the feed could not be opened, or nil.
 func (in *input) err() error {
-	if r := in.opened.Load(); r != nil {
-		return r.err
+	if in.pull == nil || in.pull.err.Load() == nil {
+		return nil
 	}
-	return nil
+	return *in.pull.err.Load()
 }
 
-func (in *input) isFallback() bool   { return in.offer.role == "" }
-func (in *input) isDelivering() bool { return in.feed != nil && in.activity.isDelivering() }
+func (in *input) isFallback() bool { return in.offer.role == "" }
+
+func (in *input) isDelivering(now time.Time) bool {
+	return in.feed != nil && in.delivery.isDelivering(now)
+}
 
 // isStarting reports whether the input has had no time to deliver yet.
 func (in *input) isStarting(now time.Time) bool {
-	return in.activity.last.IsZero() && in.err() == nil && now.Sub(in.added) < minStall
+	return in.last.IsZero() && in.err() == nil && now.Sub(in.added) < minStall
 }
 
 // name returns the input's name in the status and the events of the stream.
@@ -82,4 +65,76 @@ func (in *input) name() string {
 		return originName(in.offer.role) + " at " + in.offer.edge
 	}
 	return originName(in.offer.role)
+}
+
+// An inputPull keeps the feed of an input open that is pulled: a fallback, or a publisher at another edge.
+type inputPull struct {
+	wake   func() // the selector
+	cancel context.CancelFunc
+
+	feed     atomic.Pointer[live.Feed] // nil unless it is up
+	err      atomic.Pointer[error]     // of the last attempt to open it; nil during the first
+	activity activity
+}
+
+// run returns when ctx is done.
+func (p *inputPull) run(ctx context.Context, feeds *live.Registry, key live.StreamKey) {
+	keepOpen(ctx, feeds, key, func(f *live.Feed, err error) {
+		p.err.Store(&err)
+		if err == nil {
+			p.follow(ctx, f)
+		}
+		p.feed.Store(nil)
+		p.wake()
+	})
+}
+
+// follow reports the state of f to the selector, until f has ended or ctx is done.
+func (p *inputPull) follow(ctx context.Context, f *live.Feed) {
+	defer f.Flow.Join(p)()
+	for ctx.Err() == nil {
+		state, changed := f.WatchState()
+		switch state {
+		case live.Ended:
+			return
+		case live.Up:
+			p.feed.Store(f)
+			p.activity.observe(f.Flow.Arrivals())
+		default:
+			p.feed.Store(nil)
+		}
+		p.wake()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// burstDelay is how long a source may take to send its cached GOP. A switch skips ahead only in what has arrived.
+const burstDelay = 50 * time.Millisecond
+
+// Flush implements flow.Receiver.
+func (p *inputPull) Flush(flow.DatagramBatch) (more bool) {
+	if f := p.feed.Load(); f != nil && p.activity.observe(f.Flow.Arrivals()) {
+		time.AfterFunc(burstDelay, p.wake)
+	}
+	return false
+}
+
+// reopenDelay is how long keepOpen waits before it opens a feed again.
+const reopenDelay = time.Second
+
+// keepOpen opens a feed over and over until ctx is done, and holds it while use runs.
+func keepOpen(ctx context.Context, feeds *live.Registry, key live.StreamKey, use func(*live.Feed, error)) {
+	for ; ctx.Err() == nil; proxy.Sleep(ctx, reopenDelay) {
+		f, err := feeds.Open(ctx, key)
+		if err != nil {
+			use(nil, err)
+			continue
+		}
+		release := f.Hold()
+		use(f, nil)
+		release()
+	}
 }

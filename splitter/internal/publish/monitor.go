@@ -2,97 +2,101 @@ package publish
 
 import (
 	"fmt"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 )
 
-const (
-	// maxKeyframeInterval is the longest keyframe interval that is not warned of: the 4 s that the large platforms
-	// allow, and a margin for jitter. OBS sends a keyframe every 250 frames unless it is configured otherwise.
-	maxKeyframeInterval = 4500 * time.Millisecond
-	// keyframeTimeout is when the warning is given without waiting for the next keyframe. A flow drops its GOP cache
-	// then.
-	keyframeTimeout = 10 * time.Second
-)
+// maxKeyframeInterval is the longest keyframe interval that is not warned of: the 4 s that the large platforms allow,
+// and a margin for jitter. OBS sends a keyframe every 250 frames unless it is configured otherwise.
+const maxKeyframeInterval = 4500 * time.Millisecond
 
-// A monitor watches a running publisher, and announces it to the other edges.
+// A monitor watches a running publisher from a timer, and announces it to the selectors of all edges.
 type monitor struct {
 	*session
 	input *live.Feed
 
-	activity     activity
-	lastKeyframe time.Time
-	hasWarned    bool
+	mu        sync.Mutex
+	timer     *time.Timer // nil once it is closed
+	withdraw  func()      // its announcement; may be nil
+	hasWarned bool
 }
 
-// run returns when the session has ended.
-func (m *monitor) run() {
-	withdraw := m.announce()
-	defer func() { withdraw() }()
-	m.input.Progress.Delivering(originName(m.role))
-	for proxy.Sleep(m.running, pollInterval) {
-		if live.IsBuffering(m.source) {
-			m.input.IsBuffering.Store(true)
-			continue
-		}
-		wasStable := m.isStable.Load()
-		if m.poll(m.input.Flow.Arrivals(), time.Now()); m.isStable.Load() != wasStable {
-			previous := withdraw
-			withdraw = m.announce()
-			previous()
-		}
-		m.input.IsBuffering.Store(false)
+// startMonitor returns a running monitor, which must be closed.
+func startMonitor(s *session, input *live.Feed) *monitor {
+	m := &monitor{session: s, input: input}
+	input.Progress.Delivering(originName(s.role))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.announce()
+	m.timer = time.AfterFunc(checkInterval, m.check)
+	return m
+}
+
+func (m *monitor) close() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.timer.Stop()
+	m.timer = nil
+	if m.withdraw != nil {
+		m.withdraw()
 	}
 }
 
-func (m *monitor) announce() (withdraw func()) {
+// announce replaces the publisher's offer with its current one.
+func (m *monitor) announce() {
+	m.hub.wakeSelector(m.path)
 	if m.hub.directory == nil {
-		return func() {}
-	}
-	return m.hub.directory.Announce(announcementKey(m.path, m.role), m.offer().rank())
-}
-
-func (m *monitor) poll(at flow.Arrivals, now time.Time) {
-	cfg, a := &m.hub.cfg, &m.activity
-	m.input.ObserveMedia(at.Any, at.Video)
-	a.observe(at, now)
-	wasDelivering := m.isDelivering.Swap(a.isDelivering())
-	switch timeout := max(cfg.ReconnectTimeout, cfg.Timeout); {
-	case a.isDelivering():
-		if cfg.FailbackDelay > 0 && now.Sub(a.since) >= cfg.FailbackDelay {
-			m.isStable.Store(true)
-		}
-		m.checkKeyframes(at)
-	case wasDelivering:
-		m.isStable.Store(false)
-		m.lastKeyframe = time.Time{}
-	case now.Sub(a.last) > timeout && now.Sub(m.since) > timeout:
-		m.stop(fmt.Errorf("after %v: %w", timeout, live.ErrNoMedia))
-	}
-}
-
-// checkKeyframes measures the keyframe interval, and warns once if it is too long. An encoder cannot be asked for a
-// keyframe.
-func (m *monitor) checkKeyframes(at flow.Arrivals) {
-	if m.lastKeyframe.IsZero() {
-		if m.activity.since.Sub(at.Keyframe) < minStall { // not one from before a stall
-			m.lastKeyframe = at.Keyframe
-		}
 		return
 	}
-	interval := at.Keyframe.Sub(m.lastKeyframe)
-	if interval == 0 {
-		if interval = at.Video.Sub(m.lastKeyframe); interval < keyframeTimeout {
-			return
-		}
+	previous := m.withdraw
+	m.withdraw = m.hub.directory.Announce(announcementKey(m.path, m.role), m.offer().rank())
+	if previous != nil {
+		previous()
 	}
-	m.lastKeyframe = at.Keyframe
-	m.keyframeInterval.Store(int64(interval))
+}
+
+// check runs every checkInterval, and when the publisher would count as stalled.
+func (m *monitor) check() {
+	defer proxy.Recover(m.log, proxy.ScopeSource, m.stop)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.timer == nil {
+		return
+	}
+	now := time.Now()
+	d := m.delivery(now)
+	m.input.ObserveMedia(d.Any, d.Video)
+	m.checkStability(d, now)
+	m.checkKeyframes(d.keyframeInterval)
+	timeout := max(m.hub.cfg.ReconnectTimeout, m.hub.cfg.Timeout)
+	if !d.isDelivering(now) && min(now.Sub(d.Any), now.Sub(m.since)) > timeout {
+		m.stop(fmt.Errorf("after %v: %w", timeout, live.ErrNoMedia))
+	}
+	m.timer.Reset(d.untilCheck(now))
+}
+
+// checkStability makes the publisher stable once it has delivered for Config.FailbackDelay, and unstable at a stall.
+func (m *monitor) checkStability(d delivery, now time.Time) {
+	isStable, delay := m.isStable.Load(), m.hub.cfg.FailbackDelay
+	switch {
+	case d.last.IsZero():
+	case !d.isDelivering(now):
+		isStable = false
+	case delay > 0 && now.Sub(d.since) >= delay:
+		isStable = true
+	}
+	if m.isStable.Swap(isStable) != isStable {
+		m.announce()
+	}
+}
+
+// checkKeyframes warns once if the keyframe interval is too long. An encoder cannot be asked for a keyframe.
+func (m *monitor) checkKeyframes(interval time.Duration) {
 	if interval > maxKeyframeInterval && !m.hasWarned {
 		m.hasWarned = true
 		m.log.Warn("the keyframe interval is long, which delays HLS and makes viewers slow to start and to recover; "+

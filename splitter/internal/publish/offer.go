@@ -24,8 +24,9 @@ func (id publisherID) key(path string) live.StreamKey { return live.InputKey(pat
 type offer struct {
 	id       publisherID
 	role     stream.Role
-	isStable bool   // its edge has seen it deliver for Config.FailbackDelay
-	edge     string // empty for this edge
+	isStable bool     // its edge has seen it deliver for Config.FailbackDelay
+	edge     string   // empty for this edge
+	local    *session // nil for another edge
 }
 
 // tier orders offers: a stable primary, a stable backup, and then all that are not stable.

@@ -1,6 +1,7 @@
 package publish_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,10 +55,11 @@ type node struct {
 	logs *observer.ObservedLogs
 }
 
-// withNode runs a test with -publish /live/ and /loop/#fallback=/slate. An origin has the stream /live/origin.
+// withNode runs a test with -publish /live/ and /loop/#fallback=/slate. An origin has the stream /live/origin,
+// and /live/vod/* is VOD.
 func withNode(t *testing.T, test func(t *testing.T, n *node)) {
 	synctest.Test(t, func(t *testing.T) {
-		rules, err := publish.ParseRules("/live/ /loop/#fallback=/slate")
+		rules, err := publish.ParseRules("/live/ /live/vod/talks/ /loop/#fallback=/slate /loop/listed#fallback=/slate")
 		proxytest.Must(t, err)
 		up := sources{targets: map[string]string{
 			"/live/camera": "rtsp://a", "/live/gate": "rtsp://a#fallback", "/slate": "rtsp://a",
@@ -67,6 +69,7 @@ func withNode(t *testing.T, test func(t *testing.T, n *node)) {
 		n.Hub = publish.NewHub(publish.Config{
 			Rules: rules, Gate: &n.gate, Upstream: up, Log: zap.New(core), Metrics: prometheus.NewRegistry(),
 			Timeout: 5 * time.Second, ReconnectTimeout: reconnect, FailbackDelay: failback,
+			IsAsset: func(path string) bool { return strings.HasPrefix(path, "/live/vod/") },
 			Pull: func(ctx context.Context, f *live.Feed) error {
 				if !up.Source(f.Path) && f.Path != "/live/origin" {
 					return &proxy.Refusal{Reason: proxy.NoOrigin}
@@ -93,6 +96,7 @@ func wait(d time.Duration) {
 type encoder struct {
 	sdp  *sdp.Session
 	send func(context.Context, *proxytest.Camera)
+	sink live.Sink // set before send is called
 
 	freeze, kill context.CancelFunc
 	sending      context.Context
@@ -107,6 +111,7 @@ func (e *encoder) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, e.kill)()
 	camera := proxytest.NewCamera(to.Packet)
 	camera.Renumber()
+	e.sink = to
 	e.send(e.sending, camera)
 	<-e.alive.Done()
 	return io.EOF
@@ -308,6 +313,44 @@ func TestFallbacks(t *testing.T) {
 			v.want('s', 2*afterKill)
 		})
 	}
+}
+
+func TestInventedPathsBelowAFallbackAreBounded(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		n.publish("/loop/show", 'p').kill()
+		wait(time.Minute)
+		var first *viewer
+		for i := range 10 {
+			first = cmp.Or(first, n.watch(fmt.Sprint("/loop/x", i)))
+		}
+		_, err := n.Feeds.Open(t.Context(), live.StreamKey{Path: "/loop/y"})
+		if proxytest.ReasonOf(err) != proxy.NotFound || n.logs.FilterMessageSnippet("too many paths").Len() != 1 {
+			t.Errorf("one path too many: %v", err)
+		}
+		for path, want := range map[string]bool{"/loop/x0": true, "/loop/show": false, "/loop/listed": false} {
+			v := n.watch(path)
+			wait(time.Second)
+			v.want('s', afterKill)
+			if n.Feeds.IsUnlisted(path) != want {
+				t.Errorf("%s: unlisted is not %v", path, want)
+			}
+		}
+
+		n.publish("/loop/x0", 'p')
+		wait(time.Second)
+		first.want('p', afterKill)
+		n.watch("/loop/z") // in the place of x0
+	})
+}
+
+func TestVODPathsRefusePublishers(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		if _, err := n.accept("/live/vod/clip"); proxytest.ReasonOf(err) != proxy.ReadOnly || n.IsOpen("/live/vod/clip") {
+			t.Errorf("at an asset's path: %v", err)
+		}
+		n.publish("/live/vod/talks/a", 'p')
+		n.watch("/live/vod/talks/a")
+	})
 }
 
 func TestRefusals(t *testing.T) {

@@ -14,45 +14,46 @@ import (
 
 // A relay copies the packets of one input at a time to the feed of a path. The zero value is stopped.
 type relay struct {
-	from  *live.Feed // the input that was started last
-	leave func()     // removes the relay from that input's fan-out
+	leave func() // removes the relay from the input's fan-out
 
-	mu      sync.Mutex // acquired before the locks of package flow
-	to      *flow.Flow // nil while stopped
-	reader  flow.Reader
-	tsTrack int // the track that carries MPEG-TS, or -1
-	splicer *tsrtp.Splicer
-	scratch []byte
-	failure error // a panic in Flush
+	mu       sync.Mutex // acquired before the locks of package flow
+	from     *live.Feed // the input that was started last; written only by the selector
+	to       *flow.Flow // nil while stopped
+	reader   flow.Reader
+	isSynced []bool // by track: a sender report has been copied
+	tsTrack  int    // the track that carries MPEG-TS, or -1
+	splicer  *tsrtp.Splicer
+	scratch  []byte
+	failure  error // a panic in Flush
 }
 
-// start begins with the cached GOP of an input. If the feed already has viewers, the GOP's timestamps are compressed,
-// so that their video resumes at once and their latency does not grow.
-func (r *relay) start(from, to *live.Feed) {
-	mode := flow.StartBurst
-	if to.IsOpen() {
-		mode = flow.StartInstant
-	}
-	r.from = from
-	r.position(from.Flow.FindStart(mode, time.Now()), from.SDP, to.Attach(from.SDP))
+// start begins with the cached GOP of an input, in one of the start modes of package flow.
+func (r *relay) start(from, to *live.Feed, mode string) {
+	from.Flow.Flush() // the newest keyframe may be pending
+	r.position(from, from.Flow.FindStart(mode, time.Now()), to.Attach(from.SDP))
 	r.leave = from.Flow.Join(r)
-	for r.Flush(nil) { // what arrived before Join
-	}
+	r.drain() // what arrived before Join
 }
 
-func (r *relay) position(at *flow.StartPoint, desc *sdp.Session, to *flow.Flow) {
+func (r *relay) position(from *live.Feed, at *flow.StartPoint, to *flow.Flow) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.to = to
+	media := from.SDP.Media
+	r.from, r.to, r.isSynced = from, to, make([]bool, len(media))
 	r.reader.Start(at)
-	r.tsTrack = slices.IndexFunc(desc.Media, func(m sdp.Media) bool { return rtp.CodecOf(m.Encoding) == rtp.MP2T })
+	r.tsTrack = slices.IndexFunc(media, func(m sdp.Media) bool { return rtp.CodecOf(m.Encoding) == rtp.MP2T })
 	if r.splicer != nil {
 		r.splicer.Switch()
 	} else if r.tsTrack >= 0 {
 		r.splicer = new(tsrtp.Splicer)
 	}
-	for track, report := range at.Reports() {
-		r.copyReport(track, report)
+	r.copyReports(at)
+}
+
+// drain copies all that the input has received.
+func (r *relay) drain() {
+	r.from.Flow.Flush()
+	for r.Flush(nil) {
 	}
 }
 
@@ -81,21 +82,32 @@ func (r *relay) Flush(flow.DatagramBatch) (more bool) {
 		if pkt == nil {
 			return false
 		}
-		if n += len(pkt); needsRestamp {
+		n += len(pkt)
+		if needsRestamp {
 			r.scratch = append(r.scratch[:0], pkt...)
 			pkt = r.scratch
 			r.reader.Restamp(pkt)
 		}
-		switch track := int(channel / 2); {
-		case channel%2 == 1:
+		if track := int(channel / 2); channel%2 == 1 {
 			r.copyReport(track, pkt)
-		case track == r.tsTrack:
-			r.splicer.Splice(pkt, now, func(pkt []byte) { r.to.Packet(track, pkt, now) })
-		default:
-			r.to.Packet(track, pkt, now)
+		} else {
+			r.copyPacket(track, pkt, now)
 		}
 	}
 	return true
+}
+
+// copyPacket passes an RTP packet on. The ring has a track's first sender report only after its first packets, or
+// seconds later if the track starts late, so the report is fetched ahead. Arrival times alone would set a wrong sync.
+func (r *relay) copyPacket(track int, pkt []byte, now time.Time) {
+	if !r.isSynced[track] {
+		r.copyReports(r.from.Flow.FindStart(flow.StartEdge, now))
+	}
+	if track == r.tsTrack {
+		r.splicer.Splice(pkt, now, func(pkt []byte) { r.to.Packet(track, pkt, now) })
+	} else {
+		r.to.Packet(track, pkt, now)
+	}
 }
 
 // Abort implements flow.AbortableReceiver.
@@ -112,8 +124,15 @@ func (r *relay) err() error {
 	return r.failure
 }
 
+func (r *relay) copyReports(at *flow.StartPoint) {
+	for track, report := range at.Reports() {
+		r.copyReport(track, report)
+	}
+}
+
 func (r *relay) copyReport(track int, rtcp []byte) {
 	if _, ntp, ts, ok := rtp.ParseSenderReport(rtcp); ok {
 		r.to.SenderReport(track, ntp, ts)
+		r.isSynced[track] = true
 	}
 }

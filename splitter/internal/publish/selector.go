@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,11 +14,16 @@ import (
 	"weir/proxy"
 	"weir/proxy/sdp"
 	"weir/proxy/stream"
+	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 )
 
-// gossipDelay is how long a viewer of a cluster waits for a publisher to be announced, before it gets a 404.
-const gossipDelay = time.Second
+const (
+	// gossipDelay is how long a viewer of a cluster waits for a publisher to be announced, before it gets a 404.
+	gossipDelay = time.Second
+	// pollInterval is how often a selector that lacks a publisher looks for one at other edges.
+	pollInterval = 100 * time.Millisecond
+)
 
 var (
 	errGaveUp       = errors.New("no publisher came back")
@@ -29,23 +35,27 @@ var (
 // A selector is the live.PullFunc of a path that accepts publishers. It keeps the inputs of all the path's publishers
 // open, also those at other edges, so that a failover waits neither for gossip nor for a connection. The fallback is
 // open only while it is needed.
+//
+// An input is left only for another one that delivers, or when it has disconnected. Until then the relay copies
+// whatever it sends, so that a pause loses nothing and repeats nothing.
 type selector struct {
 	hub      *Hub
 	feed     *live.Feed
+	rule     Rule
 	fallback live.StreamKey // zero if there is none
+	news     chan struct{}  // capacity 1; see wake
 
-	inputs  []*input      // the best first
-	opened  chan struct{} // capacity 1; an input has tried to open its feed
-	openers sync.WaitGroup
+	inputs       []*input // the best first
+	pulls        sync.WaitGroup
+	hadPublisher bool
 
 	relay     relay
 	current   *input    // what viewers see, or nil
-	unshow    func()    // undoes markShown
-	awaySince time.Time // when current became nil
+	awaySince time.Time // when the feed was left without media; zero while it has some
 }
 
 func newSelector(h *Hub, f *live.Feed, r Rule) *selector {
-	s := &selector{hub: h, feed: f, opened: make(chan struct{}, 1), awaySince: time.Now()}
+	s := &selector{hub: h, feed: f, rule: r, news: make(chan struct{}, 1), awaySince: time.Now()}
 	switch _, isPublished := h.ruleOf(r.Fallback); {
 	case h.Feeds.IsSource(f.Path), r.Fallback == "" && h.Feeds.HasOrigins():
 		s.fallback = fallbackKey(f.Path)
@@ -55,23 +65,34 @@ func newSelector(h *Hub, f *live.Feed, r Rule) *selector {
 	return s
 }
 
+// wake makes the selector decide again. It does not block.
+func (s *selector) wake() {
+	select {
+	case s.news <- struct{}{}:
+	default:
+	}
+}
+
 func (s *selector) run(ctx context.Context) error {
-	defer s.openers.Wait()
+	defer s.hub.addSelector(s)()
+	defer s.hub.fallbacks.release(s)
+	defer s.pulls.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.leave()
 	s.awaitPublishers(ctx)
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
+	timer := time.NewTimer(checkInterval)
+	defer timer.Stop()
 	for {
 		now := time.Now()
 		s.updateInputs(ctx, now)
 		if err := s.step(now); err != nil {
 			return err
 		}
+		timer.Reset(s.untilCheck(now))
 		select {
-		case <-tick.C:
-		case <-s.opened:
+		case <-timer.C:
+		case <-s.news:
 		case <-ctx.Done():
 			if s.feed.IsOpen() {
 				return nil
@@ -79,6 +100,19 @@ func (s *selector) run(ctx context.Context) error {
 			return proxy.Refused(ctx.Err())
 		}
 	}
+}
+
+// untilCheck returns how long the selector may sleep. Inputs wake it when they come, go or resume, but a stall is a
+// deadline, and announcements of other edges must be polled.
+func (s *selector) untilCheck(now time.Time) time.Duration {
+	c := s.current
+	switch hasPublisher := c != nil && !c.isFallback() && c.isDelivering(now); {
+	case hasPublisher:
+		return c.untilCheck(now)
+	case s.hub.directory != nil, !s.feed.IsOpen():
+		return pollInterval
+	}
+	return checkInterval
 }
 
 // awaitPublishers waits for publishers that are about to be known, so that the feed does not begin with its fallback.
@@ -91,34 +125,47 @@ func (s *selector) awaitPublishers(ctx context.Context) {
 	}
 }
 
-// updateInputs opens and closes inputs as publishers come and go, and polls them.
+// updateInputs opens and closes inputs as publishers come and go, and refreshes them.
 func (s *selector) updateInputs(ctx context.Context, now time.Time) {
 	var inputs []*input
-	add := func(k live.StreamKey, o offer) {
-		in := s.inputOf(ctx, k, now)
-		in.offer = o
-		in.poll(now)
-		inputs = append(inputs, in)
-	}
 	for _, o := range s.hub.offers(s.feed.Path) {
-		add(o.id.key(s.feed.Path), o)
+		inputs = append(inputs, s.inputOf(ctx, o.id.key(s.feed.Path), o, now))
 	}
-	// Gossip may lose an edge whose media still arrives.
-	if c := s.current; c != nil && !c.isFallback() && !slices.Contains(inputs, c) && c.isDelivering() {
-		add(c.key, c.offer)
+	if len(inputs) > 0 && !s.hadPublisher {
+		s.hadPublisher = true
+		s.hub.fallbacks.markKnown(s)
 	}
-	isCovered := slices.ContainsFunc(inputs, func(in *input) bool { return in.isDelivering() || in.isStarting(now) })
-	if s.fallback.Path != "" && (!isCovered || s.current != nil && s.current.isFallback()) {
-		add(s.fallback, offer{})
-		s.warnOfFallback(inputs[len(inputs)-1])
+	if c := s.current; c != nil && c.offer.edge != "" && !slices.Contains(inputs, c) {
+		c.refresh(now)
+		if c.isDelivering(now) { // gossip may lose an edge whose media still arrives
+			inputs = append(inputs, c)
+		}
+	}
+	if s.wantsFallback(inputs, now) {
+		in := s.inputOf(ctx, s.fallback, offer{}, now)
+		inputs = append(inputs, in)
+		s.warnOfFallback(in)
 	}
 	for _, in := range s.inputs {
 		if !slices.Contains(inputs, in) {
 			in.close()
-			in.feed = nil
 		}
 	}
 	s.inputs = inputs
+}
+
+// wantsFallback reports whether the fallback should be open beside the given publishers.
+func (s *selector) wantsFallback(publishers []*input, now time.Time) bool {
+	isUsable := func(in *input) bool { return in.isDelivering(now) || in.isStarting(now) }
+	switch {
+	case s.fallback.Path == "":
+		return false
+	case s.current != nil && s.current.isFallback():
+		return true
+	case slices.ContainsFunc(publishers, isUsable):
+		return false
+	}
+	return s.fallback.IsInput() || s.hadPublisher || s.hub.fallbacks.acquire(s)
 }
 
 // warnOfFallback logs if the stream that Rule.Fallback names cannot be opened. Nothing else would show a typo there.
@@ -130,25 +177,33 @@ func (s *selector) warnOfFallback(in *input) {
 	}
 }
 
-// inputOf returns the input with the key k, and starts it if it is new.
-func (s *selector) inputOf(ctx context.Context, k live.StreamKey, now time.Time) *input {
-	if i := slices.IndexFunc(s.inputs, func(in *input) bool { return in.key == k }); i >= 0 {
-		return s.inputs[i]
+// inputOf returns the refreshed input of an offer, whose key is k. It starts the input if it is new.
+func (s *selector) inputOf(ctx context.Context, k live.StreamKey, o offer, now time.Time) *input {
+	var in *input
+	if i := slices.IndexFunc(s.inputs, func(in *input) bool { return in.key == k && in.offer.local == o.local }); i >= 0 {
+		in = s.inputs[i]
+	} else {
+		in = s.newInput(ctx, k, o.local == nil, now)
 	}
-	in := &input{key: k, added: now}
-	ctx, in.close = context.WithCancel(ctx)
-	s.openers.Go(func() { in.keepOpen(ctx, s.hub.Feeds, s.opened) })
+	in.offer = o
+	in.refresh(now)
 	return in
+}
+
+func (s *selector) newInput(ctx context.Context, k live.StreamKey, isPulled bool, now time.Time) *input {
+	if !isPulled {
+		return &input{key: k, added: now}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	pull := &inputPull{wake: s.wake, cancel: cancel}
+	s.pulls.Go(func() { pull.run(ctx, s.hub.Feeds, k) })
+	return &input{key: k, added: now, pull: pull}
 }
 
 // step switches to another input if necessary. Its error ends the feed.
 func (s *selector) step(now time.Time) error {
-	switch c := s.current; {
-	case c == nil:
-	case c.feed != s.relay.from:
-		s.lose(now, errDisconnected)
-	case !c.isDelivering() && now.Sub(c.activity.last) > s.hub.cfg.Timeout:
-		s.lose(now, errStalled)
+	if c := s.current; c != nil && c.feed != s.relay.from {
+		s.lose(now)
 	}
 	next, mismatch := s.choose(now)
 	switch {
@@ -156,31 +211,35 @@ func (s *selector) step(now time.Time) error {
 		s.feed.Log.Warn("viewers must reconnect", zap.String("to", next.name()), zap.Error(mismatch))
 		return mismatch
 	case next != nil:
-		s.switchTo(next)
+		s.switchTo(next, now)
 	case !s.feed.IsOpen():
 		return s.checkOpening(now.Sub(s.awaySince))
 	case s.current == nil:
-		return s.checkAway(now.Sub(s.awaySince))
+		return s.checkAway(now)
 	}
-	s.reportMedia()
+	s.reportMedia(now)
 	return s.relay.err()
 }
 
 // choose returns the input to switch to, or nil to stay. mismatch is set if viewers cannot continue with that input.
 func (s *selector) choose(now time.Time) (next *input, mismatch error) {
-	isStalled := s.current != nil && !s.current.isDelivering()
+	c := s.current
+	isDelivering := c != nil && c.isDelivering(now)
+	mayResume := c != nil && !isDelivering && now.Sub(c.last) <= s.hub.cfg.Timeout
 	for _, in := range s.inputs {
 		if !s.feed.IsOpen() && in.isStarting(now) {
 			return nil, nil // all edges should begin with the same input
 		}
-		if !in.isDelivering() || s.current != nil && !isStalled && !isPreferred(in, s.current) {
+		// Viewers may have seen a part of the GOP in which an input has stalled, or it may be gone from the cache.
+		canTakeOver := !isDelivering || isPreferred(in, c) && in.hasNewGOP()
+		if !in.isDelivering(now) || !canTakeOver {
 			continue
 		}
 		err := s.hub.checkTracks(s.feed, in.feed)
 		if err == nil {
 			return in, nil
 		}
-		if next == nil && !isStalled { // a stall may end before Config.Timeout
+		if next == nil && !mayResume {
 			next, mismatch = in, err
 		}
 	}
@@ -219,71 +278,95 @@ func describeTracks(s *sdp.Session) (all []string) {
 
 // switchTo makes viewers see next. The feed never counts as coming from another edge, even if its input does. It so
 // claims the stream, and HLS stays with the oldest claim whichever publisher is active.
-func (s *selector) switchTo(next *input) {
+func (s *selector) switchTo(next *input, now time.Time) {
 	if s.feed.IsOpen() {
 		s.hub.metrics.switches.Inc()
 		s.feed.Log.Info("switching the input", zap.String("to", next.name()))
 	}
 	if c := s.current; c != nil {
 		cause := errStalled
-		if c.isDelivering() {
+		if c.isDelivering(now) {
 			cause = errDisplaced
 		}
 		s.leave()
 		s.feed.Progress.Interrupted("", cause)
 	}
-	s.current, s.unshow = next, s.markShown(next)
-	s.relay.start(next.feed, s.feed)
+	s.current, s.awaySince = next, time.Time{}
+	s.countShown(1)
+	s.relay.start(next.feed, s.feed, s.startMode(next, now))
 	s.feed.MarkUp(live.Origin{Name: next.name(), IsInput: true})
 	s.feed.Progress.Delivering(next.name())
 }
 
-// markShown makes an input active in the status, if it is a publisher at this edge.
-func (s *selector) markShown(in *input) (undo func()) {
-	for _, local := range s.hub.sessionsAt(s.feed.Path) {
-		if local.id == in.offer.id {
-			local.shownBy.Add(1)
-			return func() { local.shownBy.Add(-1) }
-		}
+// startMode returns how the feed begins with the cached GOP of an input. If it already has viewers, the GOP's timestamps
+// are compressed and its audio is left out, so that their video resumes at once and their latency does not grow. An
+// encoder that has only just begun has nothing to skip.
+func (s *selector) startMode(in *input, now time.Time) string {
+	hasJustBegun := in.pull == nil && in.hasNewGOP() && now.Sub(in.since) < pollInterval
+	if !s.feed.IsOpen() || hasJustBegun {
+		return flow.StartBurst
 	}
-	return func() {}
+	return flow.StartInstant
 }
 
-// reportMedia passes the arrival times and the title of the current input on to the feed.
-func (s *selector) reportMedia() {
-	from := s.current.feed.Flow
-	at := from.Arrivals()
-	s.feed.ObserveMedia(at.Any, at.Video)
-	if title := from.Title(); title != s.feed.Flow.Title() {
+// countShown makes the current input active in the status or undoes that, if it is a publisher at this edge.
+func (s *selector) countShown(delta int32) {
+	if local := s.current.offer.local; local != nil {
+		local.shownBy.Add(delta)
+	}
+}
+
+// reportMedia passes the arrival times and the title of the current input on to the feed, and reports a long silence.
+func (s *selector) reportMedia(now time.Time) {
+	c := s.current
+	s.feed.ObserveMedia(c.Any, c.Video)
+	if title := c.feed.Flow.Title(); title != s.feed.Flow.Title() {
 		s.feed.Flow.SetTitle(title)
+	}
+	isSilent := !c.isDelivering(now) && now.Sub(c.Any) > s.hub.cfg.Timeout
+	switch wasSilent := !s.awaySince.IsZero(); {
+	case isSilent && wasSilent:
+		s.reportFailure(now)
+	case isSilent:
+		s.awaySince = now
+		s.feed.Progress.Interrupted("", errStalled)
+	case wasSilent:
+		s.awaySince = time.Time{}
+		s.feed.Progress.Delivering(c.name())
 	}
 }
 
 func (s *selector) leave() {
 	if s.current != nil {
 		s.relay.stop()
-		s.unshow()
+		s.countShown(-1)
 		s.current = nil
 	}
 }
 
-// lose leaves the current input. Viewers stay connected.
-func (s *selector) lose(now time.Time, cause error) {
+// lose leaves the current input, which has disconnected. Viewers get its last packets, and stay connected.
+func (s *selector) lose(now time.Time) {
+	s.relay.drain()
 	s.leave()
-	s.awaySince = now
-	s.feed.Progress.Interrupted("", cause)
+	s.awaySince = cmp.Or(s.awaySince, now)
+	s.feed.Progress.Interrupted("", errDisconnected)
 	s.feed.MarkAway()
 }
 
 // checkAway is called while an open feed has no input. It returns an error once viewers have waited long enough.
-func (s *selector) checkAway(away time.Duration) error {
-	if away > s.hub.cfg.ReconnectTimeout {
+func (s *selector) checkAway(now time.Time) error {
+	if now.Sub(s.awaySince) >= s.hub.cfg.ReconnectTimeout {
 		return errGaveUp
 	}
-	if away > s.hub.cfg.Timeout && s.feed.Progress.Status().State != stream.Failed {
+	s.reportFailure(now)
+	return nil
+}
+
+// reportFailure makes the stream count as failed, once the feed has been away for Config.Timeout.
+func (s *selector) reportFailure(now time.Time) {
+	if now.Sub(s.awaySince) >= s.hub.cfg.Timeout && s.feed.Progress.Status().State != stream.Failed {
 		s.feed.Progress.Interrupted(stream.NoMedia, errors.New("no publisher or fallback delivers"))
 	}
-	return nil
 }
 
 // checkOpening is called while a feed waits for its first input. It returns the refusal for the viewers once all inputs

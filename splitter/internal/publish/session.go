@@ -27,9 +27,8 @@ type session struct {
 	sourceRun sync.Once                 // held while the source runs
 	feed      atomic.Pointer[live.Feed] // the input; nil until it is open
 
-	isDelivering     atomic.Bool
-	shownBy          atomic.Int32 // the selectors that show it
-	keyframeInterval atomic.Int64 // the last one, in nanoseconds; 0 if unknown
+	activity activity
+	shownBy  atomic.Int32 // the selectors that show it
 }
 
 func (s *session) serve() error {
@@ -47,14 +46,22 @@ func (s *session) serve() error {
 	}
 	s.feed.Store(f)
 	s.report(event.PublisherConnected, nil)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { s.hub.Feeds.KeepAlive(s.running, s.path) })
-	(&monitor{session: s, input: f}).run()
-	s.feed.Store(nil)
+	s.hold(f)
 	err = context.Cause(s.running)
 	s.report(event.PublisherDisconnected, err)
 	return err
+}
+
+// hold offers the input to the selectors, and keeps the path's feed running, until the session ends.
+func (s *session) hold(input *live.Feed) {
+	defer s.hub.wakeSelector(s.path)
+	defer s.feed.Store(nil)
+	defer startMonitor(s, input).close()
+	keepOpen(s.running, s.hub.Feeds, live.StreamKey{Path: s.path}, func(shown *live.Feed, err error) {
+		if err == nil {
+			shown.WaitEnded(s.running)
+		}
+	})
 }
 
 // pull is the live.PullFunc of the input. It fails if a peer requests the input just after its end.
@@ -63,7 +70,7 @@ func (s *session) pull(ctx context.Context, f *live.Feed) error {
 	s.sourceRun.Do(func() {
 		defer s.end(context.Canceled) // after a panic
 		defer context.AfterFunc(ctx, func() { s.stop(ctx.Err()) })()
-		to := inputSink{f.Attach(s.source.Description()), f}
+		to := inputSink{f.Attach(s.source.Description()), f, s}
 		f.MarkUp(live.Origin{Name: originName(s.role)})
 		s.end(s.source.Run(s.running, to))
 		err = nil
@@ -77,7 +84,16 @@ func originName(role stream.Role) string { return string(role) + " publisher" }
 // An inputSink is the live.Sink of a publisher.
 type inputSink struct {
 	*flow.Flow
-	feed *live.Feed
+	feed    *live.Feed
+	session *session
+}
+
+// Packet implements live.Sink.
+func (s inputSink) Packet(track int, pkt []byte, now time.Time) {
+	s.Flow.Packet(track, pkt, now)
+	if s.session.activity.observe(s.Arrivals()) {
+		s.session.hub.wakeSelector(s.session.path)
+	}
 }
 
 func (s inputSink) Report(track int, ntp uint64, ts uint32) { s.SenderReport(track, ntp, ts) }
@@ -111,28 +127,43 @@ func (s *session) report(what event.Type, cause error) {
 	s.hub.Feeds.States.Events.Publish(e)
 }
 
+func (s *session) offer() offer {
+	return offer{id: s.id, role: s.role, isStable: s.isStable.Load(), local: s}
+}
+
+// delivery returns the state of the publisher. A pause in which its transport repairs a loss is no stall.
+func (s *session) delivery(now time.Time) delivery {
+	d := s.activity.load()
+	hasJustStalled := !d.isDelivering(now) && now.Sub(d.stallsAt) < minStall
+	if hasJustStalled && live.IsBuffering(s.source) {
+		return s.activity.postponeStall(now.Add(pollInterval))
+	}
+	return d
+}
+
+func (s *session) isDelivering() bool {
+	now := time.Now()
+	return s.delivery(now).isDelivering(now)
+}
+
 // isSilent reports whether another connection may replace this one. An encoder that reconnects need not wait until the
 // transport has played out what it holds of its old connection.
 func (s *session) isSilent() bool {
 	if b, ok := s.source.(live.BufferingSource); ok && time.Since(b.LastArrival()) > minStall {
 		return true
 	}
-	f := s.feed.Load()
-	isBuffering := f != nil && f.IsBuffering.Load()
-	return !s.isDelivering.Load() && !isBuffering
+	return !s.isDelivering() && !live.IsBuffering(s.source)
 }
-
-func (s *session) offer() offer { return offer{id: s.id, role: s.role, isStable: s.isStable.Load()} }
 
 func (s *session) status(f *live.Feed) stream.Publisher {
 	stats := f.Stats()
 	p := stream.Publisher{
 		ID: s.id.String(), Path: s.path, Role: s.role, Client: s.client, State: stream.PublisherStandby, Since: s.since,
 		Tracks: stats.Tracks, Bitrate: stats.BitrateIn, Bytes: f.Flow.BytesReceived(), LostPackets: stats.LostPackets,
-		KeyframeInterval: live.Seconds(time.Duration(s.keyframeInterval.Load())),
+		KeyframeInterval: live.Seconds(s.activity.load().keyframeInterval),
 	}
 	switch {
-	case !s.isDelivering.Load():
+	case !s.isDelivering():
 		p.State = stream.PublisherSilent
 	case s.shownBy.Load() > 0:
 		p.State = stream.PublisherActive

@@ -101,7 +101,7 @@ func (s *Router) Resolve(method, path string) proxy.Route {
 	if slash > 0 && slash == len(path)-1 && s.isTopFolder(path[:slash]) {
 		return proxy.Route{Kind: proxy.RouteFolderList}
 	}
-	if s.cfg.IsVOD(path) {
+	if s.cfg.IsVOD(path) && !s.cfg.Feeds.HasPublisher(path[:slash]) {
 		return proxy.Route{Kind: proxy.RouteVOD, Stream: path[:slash], Suffix: path[slash:], Exists: true}
 	}
 	if strings.HasPrefix(path[slash:], MountSuffix) {
