@@ -84,7 +84,8 @@ func (s *Router) unlistedPaths() []string {
 	feeds := s.cfg.Feeds
 	paths := slices.Concat(feeds.Sources(), s.cfg.Channels)
 	for _, f := range feeds.All() {
-		if f.Query == "" && f.Asset == "" && f.IsOpen() {
+		isStream := f.Query == "" && f.Asset == "" && f.IsOpen()
+		if isStream && !feeds.IsUnlisted(f.Path) {
 			paths = append(paths, f.Path)
 		}
 	}
