@@ -2,6 +2,7 @@ package live
 
 import (
 	"errors"
+	"strings"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -10,9 +11,10 @@ import (
 )
 
 const (
-	storedTTL    = 30 * time.Second // how long a path is known to be a recording
-	openErrorTTL = time.Second      // how long any other error is returned without contacting the origin
-	maxCached    = 4096             // entries in each table
+	storedTTL      = 30 * time.Second // how long a path is known to be a recording
+	openErrorTTL   = time.Second      // how long any other error is returned without contacting the origin
+	maxCached      = 4096             // entries in each table
+	maxCachedQuery = 1 << 10          // bytes; a key with a longer query is not cached
 )
 
 // A negativeCache remembers the errors of streams that recently failed to open.
@@ -46,15 +48,22 @@ func (c *negativeCache) get(k StreamKey) error {
 
 func (c *negativeCache) add(k StreamKey, err error) {
 	if errors.Is(err, ErrVOD) {
-		c.errors.Add(StreamKey{Path: k.Path}, cachedError{err, time.Now().Add(storedTTL)})
+		addBounded(c.errors, StreamKey{Path: k.Path}, cachedError{err, time.Now().Add(storedTTL)})
 		return
 	}
-	c.errors.Add(k, cachedError{err, time.Now().Add(openErrorTTL)})
+	addBounded(c.errors, k, cachedError{err, time.Now().Add(openErrorTTL)})
 }
 
 // isRepeated records the reason why k failed, and reports whether the previous failure had the same one.
 func (c *negativeCache) isRepeated(k StreamKey, reason proxy.Reason) bool {
 	previous, _ := c.logged.Get(k)
-	c.logged.Add(k, reason)
+	addBounded(c.logged, k, reason)
 	return previous == reason
+}
+
+// addBounded adds an entry of bounded size. Clients choose the key, whose strings may be parts of a long request line.
+func addBounded[V any](table *lru.Cache[StreamKey, V], k StreamKey, value V) {
+	if len(k.Query) <= maxCachedQuery {
+		table.Add(StreamKey{strings.Clone(k.Path), strings.Clone(k.Query)}, value)
+	}
 }

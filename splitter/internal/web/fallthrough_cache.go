@@ -1,6 +1,7 @@
 package web
 
 import (
+	"hash/maphash"
 	"net/http"
 	"time"
 
@@ -22,8 +23,8 @@ const maxFiles = 4096
 
 // A fileExistenceCache remembers which files the next mode has, by host and path.
 type fileExistenceCache struct {
-	absent  *lru.Cache[string, notFoundResponse]
-	present *lru.Cache[string, struct{}] // files that existed at their last request
+	absent  *lru.Cache[uint64, notFoundResponse]
+	present *lru.Cache[uint64, struct{}] // files that existed at their last request
 }
 
 // A notFoundResponse is the next mode's error response for a file.
@@ -32,37 +33,41 @@ type notFoundResponse struct {
 	expires time.Time
 }
 
-// fileKey returns the key of a request. A resource may exist only for POST, so that has its own, which OPTIONS shares
-// if it is a preflight for POST.
-func fileKey(r *http.Request) string {
-	if r.Method == http.MethodPost || r.Header.Get("Access-Control-Request-Method") == http.MethodPost {
-		return "POST " + r.Host + r.URL.EscapedPath()
+var fileKeySeed = maphash.MakeSeed()
+
+// fileKey returns the key of a request. It is a hash, because a client can send a Host of 64 KiB. A resource may exist
+// only for POST, so that has its own key, which OPTIONS shares if it is a preflight for POST.
+func fileKey(r *http.Request) uint64 {
+	type file struct {
+		host, path string
+		isPost     bool
 	}
-	return r.Host + r.URL.EscapedPath()
+	isPost := r.Method == http.MethodPost || r.Header.Get("Access-Control-Request-Method") == http.MethodPost
+	return maphash.Comparable(fileKeySeed, file{r.Host, r.URL.EscapedPath(), isPost})
 }
 
 func newFileCache() fileExistenceCache {
 	n := fileExistenceCache{}
-	n.absent, _ = lru.New[string, notFoundResponse](maxFiles) // fails only for a size below 1
-	n.present, _ = lru.New[string, struct{}](maxFiles)
+	n.absent, _ = lru.New[uint64, notFoundResponse](maxFiles) // fails only for a size below 1
+	n.present, _ = lru.New[uint64, struct{}](maxFiles)
 	return n
 }
 
 // isAbsent reports whether the file is known to be missing.
-func (n *fileExistenceCache) isAbsent(key string) bool {
+func (n *fileExistenceCache) isAbsent(key uint64) bool {
 	f, ok := n.absent.Get(key)
 	return ok && time.Now().Before(f.expires)
 }
 
 // hasFailed reports whether the cache holds an error status other than 404 for the file.
-func (n *fileExistenceCache) hasFailed(key string) bool {
+func (n *fileExistenceCache) hasFailed(key uint64) bool {
 	f, ok := n.absent.Get(key)
 	return ok && f.code != http.StatusNotFound
 }
 
 // recordError caches the next mode's error status for a file: for absentTTL if the file is missing or forbidden, and
 // for the shorter errorTTL if the origin has failed.
-func (n *fileExistenceCache) recordError(key string, code int) {
+func (n *fileExistenceCache) recordError(key uint64, code int) {
 	switch code {
 	case http.StatusNotFound, http.StatusGone, http.StatusForbidden, http.StatusMethodNotAllowed:
 		n.absent.Add(key, notFoundResponse{code, time.Now().Add(absentTTL)})
