@@ -2,6 +2,8 @@ package admission
 
 import (
 	"encoding/json"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -51,5 +53,24 @@ func TestBlocksAndAutomaticBansSurviveUpgrade(t *testing.T) {
 	}
 	if _, err := next.admit(proxytest.NewViewer("rtsp", "/y", 1)); err != nil {
 		t.Errorf("the kicked viewer gets %v for another stream", err)
+	}
+}
+
+// An older process lists only the viewers that are still its own.
+func TestConnectedViewers(t *testing.T) {
+	g := newTestGate(t)
+	for i, protocol := range []string{"rtsp", "http", "http"} {
+		ticket, err := g.admit(proxytest.NewViewer(protocol, "/live/1.ts", i+1))
+		proxytest.Must(t, err)
+		if i == 2 {
+			ticket.Close()
+		}
+	}
+	for query, want := range map[string]string{"": `"total":3`, "?connected=true": `"total":2`} {
+		w := httptest.NewRecorder()
+		g.Admin().ServeHTTP(w, httptest.NewRequest("GET", "/viewers"+query, nil))
+		if !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%q: %s, want %s", query, w.Body, want)
+		}
 	}
 }

@@ -133,8 +133,8 @@ func TestLostPackets(t *testing.T) {
 func TestLostSeeds(t *testing.T) {
 	t.Parallel()
 	seed := startNode(t, "seed")
-	config := nodeConfig{name: "edge", join: []*testNode{seed}, options: Options{Join: []string{proxytest.ClosedAddr(t)}}}
-	edge := config.build(t).run()
+	unused := Options{Join: []string{proxytest.ClosedAddr(t)}}
+	edge := nodeConfig{name: "edge", join: []*testNode{seed}, options: unused}.build(t).run()
 	waitForMembership(t, seed, edge)
 	known, lost := edge.lostSeeds(nil)
 	if len(known) != 1 || len(lost) != 0 {

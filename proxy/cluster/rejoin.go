@@ -94,7 +94,8 @@ func (c *Cluster) lostSeedLoop(ctx context.Context, list *memberlist.Memberlist)
 	}
 }
 
-// lostSeeds returns the seeds that are members, have been members or are in before, and those that are no longer.
+// lostSeeds returns the seeds that are or have been members, and those of them that are gone. before is the first
+// result of the last call, since the member table forgets a node that has left.
 func (c *Cluster) lostSeeds(before []netip.AddrPort) (known, lost []netip.AddrPort) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -253,31 +255,44 @@ func upgradeFromRelease(t *testing.T, older string) {
 	r.leave(viewer)
 }
 
-// An upgrade with 1,000 publishers of 10 frames per second takes seconds.
+// publishSlowly starts an encoder that sends 10 video packets per second.
+func publishSlowly(t *testing.T, url string) {
+	encoder := edgetest.Publish(t, url, 'a')
+	encoder.Freeze()
+	camera := proxytest.NewCamera(func(_ int, pkt []byte, _ time.Time) {
+		encoder.Conn.Write(append([]byte{'$', 0, 0, byte(len(pkt))}, pkt...)) //nolint:errcheck // the API shows it
+	})
+	proxytest.Go(t, func(ctx context.Context) {
+		for proxy.Sleep(ctx, 100*time.Millisecond) {
+			camera.TS[0] += 9000
+			camera.Send(0, time.Now(), true, 0x65, 'a', 0)
+		}
+	})
+}
+
+// An upgrade with 1,000 publishers takes seconds.
 func TestUpgradeWithManyPublishers(t *testing.T) {
 	if !*harness.Strict {
 		t.Skip("make soak runs this")
 	}
 	const publishers, limit = 1000, 10 * time.Second
 	r := newUpgradeTestbed(t, "-admission.shed-cpu", "0", "-log.level", "warn")
+	var connecting errgroup.Group
+	connecting.SetLimit(100)
 	for i := range publishers {
-		encoder := edgetest.Publish(t, fmt.Sprint("rtsp://", r.host, harness.RTSPPort, "/pushed/", i), 'a')
-		encoder.Freeze()
-		camera := proxytest.NewCamera(func(_ int, pkt []byte, _ time.Time) {
-			encoder.Conn.Write(append([]byte{'$', 0, 0, byte(len(pkt))}, pkt...)) //nolint:errcheck // the API shows it
-		})
-		proxytest.Go(t, func(ctx context.Context) {
-			for proxy.Sleep(ctx, 100*time.Millisecond) {
-				camera.TS[0] += 9000
-				camera.Send(0, time.Now(), true, 0x65, 'a', 0)
-			}
+		connecting.Go(func() error {
+			publishSlowly(t, fmt.Sprint("rtsp://", r.host, harness.RTSPPort, "/pushed/", i))
+			return nil
 		})
 	}
+	proxytest.Must(t, connecting.Wait())
 	areActive := func() bool {
+		proxy.Sleep(t.Context(), 500*time.Millisecond) // listing them without a pause would take a core
 		_, text, _ := harness.AdminClient{T: t, Host: r.host}.Try("GET", "/publishers?limit=10000", "")
 		return bytes.Count(text, []byte(`"active"`)) == publishers
 	}
 	proxytest.WaitFor(t, "all publishers", areActive)
+	t.Log("all publishers are active")
 	began, pid := time.Now(), 0
 	out, err := r.upgrade()
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {

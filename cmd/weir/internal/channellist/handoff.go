@@ -44,6 +44,7 @@ func (l *Loader) Import(all []LoadedList) {
 		for i := range min(len(from.Channels), len(from.Targets)) {
 			s.targets[from.Channels[i]] = from.Targets[i]
 		}
-		l.lists = append(l.lists, &listState{listConfig: listConfig{path: from.Path}, current: s, loadedAt: from.LoadedAt})
+		li := &listState{listConfig: listConfig{path: from.Path}, current: s, loadedAt: from.LoadedAt}
+		l.lists = append(l.lists, li)
 	}
 }

@@ -46,8 +46,8 @@ type Node struct {
 	Front                     *front.Front
 	admission                 *admission.Gate
 	bans                      *banKeeper
-	sourceFile                string
-	adminToken                string
+	sourceFile                string            // -source-file
+	adminToken                string            // for the admin API of an old process
 	Peers                     *cluster.Cluster  // nil without a cluster
 	peerUpstream              proxy.Upstream    // fetches through the edge that owns a path; nil without a cluster
 	shared                    *replicated.Map   // sources and bans of the whole cluster; nil without cluster keys
@@ -225,7 +225,8 @@ func (n *Node) addAdmin(
 	n.Metrics.MustRegister(n.Admin)
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
-		Settings: n.reloader.settings, Lists: n.lists.Lists, ReloadFailure: n.reloader.failure.Load, DisconnectPublisher: n.disconnectPublisher,
+		Settings: n.reloader.settings, Lists: n.lists.Lists, ReloadFailure: n.reloader.failure.Load,
+		DisconnectPublisher: n.disconnectPublisher,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {

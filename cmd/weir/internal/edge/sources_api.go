@@ -52,7 +52,8 @@ func (r *configReloader) sources(path string) []sourceStatus {
 	disabled := r.DisabledSources()
 	for _, p := range slices.Sorted(maps.Keys(disabled)) {
 		if path == "" || path == p {
-			o := passthrough.OriginStatus{Path: p, State: health.Down, Reason: disabled[p].Error, Since: disabled[p].Since}
+			d := disabled[p]
+			o := passthrough.OriginStatus{Path: p, State: health.Down, Reason: d.Error, Since: d.Since}
 			all = append(all, sourceStatus{configured[p] == "", o})
 		}
 	}

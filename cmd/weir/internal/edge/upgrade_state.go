@@ -43,7 +43,8 @@ type upgradeHandoffState struct {
 func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 	s := upgradeHandoffState{
 		Streams: handoff, Orders: n.admission.AdminState(), Older: n.older.running(), IsFrozen: true,
-		Kicked: n.older.kickedPublishers(), OriginDrains: n.reloader.origins.Drains(), LogLevel: n.reloader.changedLevel(),
+		Kicked: n.older.kickedPublishers(), OriginDrains: n.reloader.origins.Drains(),
+		LogLevel: n.reloader.changedLevel(),
 	}
 	if n.discovery != nil {
 		s.Found = n.discovery.snapshot()
@@ -57,8 +58,8 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 	return s
 }
 
-// restoreState applies what operators had set before an upgrade or a restart. It follows the cluster's state, which a
-// change at this edge alone overrides.
+// restoreState applies what operators had set before an upgrade or a restart. It comes after the cluster's state,
+// because a ban at this edge alone overrides that.
 func (n *Node) restoreState() error {
 	n.reloader.initial = n.reloader.applied.Load()
 	if !n.inherited.IsSuccessor() {

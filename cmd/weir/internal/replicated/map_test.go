@@ -50,7 +50,9 @@ func (n *network) start(t *testing.T, name string, initial ...Entry) *testEdge {
 			e.applied[c.Key] = c.Value
 		}
 	}
-	e.Map = New(Config{Cluster: edgeView{e}, Initial: initial, Log: zap.NewNop(), Apply: apply, IsSeedless: n.isSeedless})
+	e.Map = New(Config{
+		Cluster: edgeView{e}, Initial: initial, Log: zap.NewNop(), Apply: apply, IsSeedless: n.isSeedless,
+	})
 	n.locked(func() { n.edges[name] = e })
 	ctx, stop := context.WithCancel(t.Context())
 	e.stop = stop
