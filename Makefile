@@ -97,6 +97,11 @@ test-encoders: ## test publishing with OBS (obs-studio, xvfb), Enhanced RTMP and
 test-webrtc: ## test WebRTC with firefox-esr, pion, coturn and webrtcbin (gstreamer1.0-nice, gir1.2-gst-plugins-bad-1.0)
 	$(GO) test -vet=off -count 1 -run '^TestClients' ./cmd/weir/e2e/browser -args -clients
 
+.PHONY: test-releases
+test-releases: deps ## test stored files, mixed clusters and upgrades with every release, not only with the last
+	$(GO) test -vet=off -ldflags=-w $(E2E_LIMIT) -timeout 20m -run 'MixedCluster|ReadsOlder|FromRelease' \
+		$(addprefix ./cmd/weir/e2e/,cluster cache node) -args -releases
+
 .PHONY: check
 check: lint ## run lint and the quick tests, without players, browsers or namespaces
 	$(GO) test -vet=off -p 4 -parallel 16 -timeout 5m -short ./...
@@ -110,7 +115,7 @@ soak: deps ## run the long tests: all kinds of viewers for SOAK=10m, then repeat
 	$(STRICT) ./cmd/weir/e2e/failover -args -strict -originkills 20
 	$(STRICT) ./cmd/weir/e2e/cluster -args -strict -partition 12s
 	$(STRICT) -run Crash ./cmd/weir/e2e/cache -args -strict -kills 20
-	$(STRICT) -run 'Drain|Scrapes' ./cmd/weir/e2e/node -args -strict -scrapes 1000
+	$(STRICT) -run 'Drain|Scrapes|ManyPublishers' ./cmd/weir/e2e/node -args -strict -scrapes 1000
 	$(STRICT) -run SRTBadNetworks ./cmd/weir/e2e/media -args -strict
 	$(STRICT) -run 'OneSender|MulticastSource|Browsers|Survive|RelayPlayers' $(addprefix ./cmd/weir/e2e/,multicast browser media) -args -strict
 	$(STRICT) -run WebRTCFigures ./cmd/weir/e2e/browser -args -webrtc
