@@ -31,6 +31,7 @@ import (
 type SourceHTTPClient struct {
 	Link        *proxy.Link
 	Log         *zap.Logger
+	Expected    live.ExpectedTracks // as in live.OpenSourceOptions
 	HTTP        http.Client
 	entry       listEntry   // the last one with headers that Open has followed
 	linkUsed    atomic.Bool // the link's connection has been used

@@ -40,6 +40,9 @@ type ProbedResponse struct {
 // IsSDP reports whether the body is an SDP file.
 func (r *ProbedResponse) IsSDP() bool { return bytes.HasPrefix(textfile.Clean(r.Head), []byte("v=0")) }
 
+// IsFLV reports whether the body is FLV.
+func (r *ProbedResponse) IsFLV() bool { return bytes.HasPrefix(r.Head, []byte("FLV\x01")) }
+
 // Open requests the URL of the client's link, and opens the first format that matches the response. The content
 // decides, because file extensions and content types are often wrong.
 func Open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat) (_ live.Source, err error) {
@@ -71,7 +74,7 @@ func Open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat) (_ l
 		return nil, PreferTimeout(ctx, err)
 	}
 	return nil, live.BadSourcef(
-		"unsupported format, want MPEG-TS, HLS, Icecast or SDP: the response starts with %.16q", res.Head)
+		"unsupported format, want MPEG-TS, HLS, FLV, Icecast or SDP: the response starts with %.16q", res.Head)
 }
 
 // sniffSize is how many bytes of a body are read to recognize its format.

@@ -55,7 +55,9 @@ func open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 		formats = append(formats, p.formats...)
 	}
 	if l.URL.Scheme == "http" || l.URL.Scheme == "https" {
-		return fetch.Open(ctx, fetch.NewSourceHTTPClient(l, o.Log), formats)
+		client := fetch.NewSourceHTTPClient(l, o.Log)
+		client.Expected = o.Expected
+		return fetch.Open(ctx, client, formats)
 	}
 	return nil, fmt.Errorf("unsupported URL scheme %s://", l.URL.Scheme)
 }

@@ -5,7 +5,7 @@
 //	RTP ──► Packager ──► burst ──► burst ──► …   (a list; each viewer has a position in it)
 //
 // A stream has at most one video track (H.264, H.265 or AV1) and one audio track (AAC, MP3, G.711, Opus, AC-3 or
-// E-AC-3). The package does no I/O and starts no goroutines.
+// E-AC-3). The package opens no connections and starts no goroutines.
 //
 // It does not use gortmplib's reader, which ends a stream at an empty frame, a late track or a message that it does not
 // know, and always holds back the first two seconds.
@@ -34,7 +34,8 @@ type Tag struct {
 }
 
 const (
-	tagHeaderLen = 11
+	tagHeaderLen  = 11
+	tagTrailerLen = 4 // PreviousTagSize
 	// MaxBody is the size of the largest body that a tag or an RTMP message can have.
 	MaxBody = 1<<24 - 1
 )
@@ -54,15 +55,21 @@ func appendTag(b []byte, typ TagType, ms uint32, head, data []byte) []byte {
 // Tags iterates over the complete tags in b, which is a Burst, an RTMP aggregate message, or a file after its header.
 func Tags(b []byte) iter.Seq[Tag] {
 	return func(yield func(Tag) bool) {
-		for r := (reader{data: b}); ; r.bytes(4) {
-			t, size := Tag{Type: TagType(r.uint(1))}, r.uint(3)
-			t.Time = uint32(r.uint(3)) | uint32(r.uint(1))<<24
-			r.bytes(3)
+		for r := (reader{data: b}); ; r.bytes(tagTrailerLen) {
+			t, size := readTagHeader(&r)
 			if t.Body = r.bytes(size); r.isShort || !yield(t) {
 				return
 			}
 		}
 	}
+}
+
+// readTagHeader returns a tag without its body, and the size of that.
+func readTagHeader(r *reader) (t Tag, size int) {
+	t.Type, size = TagType(r.uint(1)), r.uint(3)
+	t.Time = uint32(r.uint(3)) | uint32(r.uint(1))<<24
+	r.bytes(3)
+	return t, size
 }
 
 // A reader reads big-endian fields. Past the end of its data it returns zero values.

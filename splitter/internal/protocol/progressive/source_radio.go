@@ -27,7 +27,7 @@ var RadioFormat = fetch.StreamFormat{Matches: mayBeRadio, Open: openRadio}
 // mayBeRadio reports whether a response may be an Icecast or SHOUTcast stream. It accepts a missing or generic
 // Content-Type, since icy.Open checks the body.
 func mayBeRadio(res *fetch.ProbedResponse) bool {
-	if playlist.IsHLS(res.Head) || res.IsSDP() {
+	if playlist.IsHLS(res.Head) || res.IsSDP() || res.IsFLV() {
 		return false
 	}
 	media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type"))

@@ -1,5 +1,6 @@
 // Package rtmp implements RTMP and RTMPS: a server for publishers and viewers, and a client for sources and pushes.
-// Section numbers refer to Adobe's RTMP specification 1.0. Package flv converts the media.
+// Section numbers refer to Adobe's RTMP specification 1.0. Package flv converts the media. The source for
+// HTTP-FLV is here too, since it differs only in how the tags arrive.
 //
 // The handshake and the AMF encoder are gortmplib's. Its chunk reader is not used, because that fails at chunk stream
 // IDs from 64 on and accepts 10 MiB before any credentials; nor is its writer, which chunks each frame for each viewer.
@@ -11,10 +12,12 @@ package rtmp
 
 import (
 	"bufio"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
+	"time"
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
@@ -71,6 +74,14 @@ func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.received += uint32(n)
 	return n, err
+}
+
+// expire makes the connection's reads and writes fail.
+func (c *conn) expire() { c.SetDeadline(time.Unix(1, 0)) } //nolint:errcheck // it is closed
+
+// interrupt calls expire once ctx is done, until stop is called.
+func (c *conn) interrupt(ctx context.Context) (stop func() bool) {
+	return context.AfterFunc(ctx, c.expire)
 }
 
 // expectMedia raises the limits for a peer that sends a stream.

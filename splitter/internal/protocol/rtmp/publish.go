@@ -37,13 +37,13 @@ func (s *Server) publish(ctx context.Context, d *dialog) error {
 		return err
 	}
 	d.expectMedia()
-	src := &source{conn: d.conn, onCommand: d.handleWhilePublishing}
-	src.expect(p.ExpectedTracks(), p.Log())
-	return runPublisher(p, src)
+	tags := &mediaReader{conn: d.conn, onCommand: d.handleWhilePublishing}
+	return runPublisher(p, &source{stream: flv.Stream{Tags: tags}, abort: d.expire})
 }
 
 // runPublisher publishes src until it ends, through any changes of its tracks.
 func runPublisher(p *publish.Publisher, src *source) error {
+	src.expect(p.ExpectedTracks(), p.Log())
 	for {
 		if err := describePublisher(p, src); err != nil {
 			return err

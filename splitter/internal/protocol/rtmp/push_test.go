@@ -13,6 +13,8 @@ import (
 	"weir/splitter/internal/push"
 )
 
+var audioMetadata = message{Type: flv.Data, Body: flv.EncodeAMF("onMetaData", object("audiocodecid", 7.0))}
+
 func TestPushNeedsAudioThatPlatformsAccept(t *testing.T) {
 	f := func(audio, want string) {
 		t.Helper()
@@ -30,8 +32,7 @@ func TestPushNeedsAudioThatPlatformsAccept(t *testing.T) {
 func TestPushFollowsAReconnectRequest(t *testing.T) {
 	e := newEdge(t)
 	encoder := e.dial("live")
-	proxytest.Must(t, encoder.send(1, call("publish", 0, nil, "a"),
-		message{Type: flv.Data, Body: flv.EncodeAMF("onMetaData", object("audiocodecid", 7.0))}))
+	proxytest.Must(t, encoder.send(1, call("publish", 0, nil, "a"), audioMetadata))
 	proxytest.Go(t, func(ctx context.Context) {
 		for ctx.Err() == nil {
 			encoder.sendAudio(frameDuration, "a")

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -16,20 +14,13 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A source is the live.Source for the media that arrives on a connection, from a publisher or from a server.
+// A source is the live.Source for the FLV tags of a publisher, an RTMP server or an HTTP response.
 type source struct {
-	conn *conn
-	// onCommand returns an error if a command ends the stream.
-	onCommand func(command) error
-
-	stream  flv.Stream
-	pending []message // the rest of an aggregate message
+	stream flv.Stream
+	abort  func() // makes reading fail
 }
 
-var (
-	_ live.TrackOmittingSource = (*source)(nil)
-	_ flv.TagWaiter            = (*source)(nil)
-)
+var _ live.TrackOmittingSource = (*source)(nil)
 
 // expect sets the tracks that viewers already have, and the log for a track that is left out later, which may be nil.
 func (s *source) expect(tracks live.ExpectedTracks, log *zap.Logger) {
@@ -41,90 +32,43 @@ func (s *source) expect(tracks live.ExpectedTracks, log *zap.Logger) {
 }
 
 // Open implements live.OpenSourceFunc for rtmp:// and rtmps://.
-func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (_ live.Source, err error) {
+func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
 	c, err := connect(ctx, borrowedConn{l.Conn}, newEndpoint(l.URL, l.TLS))
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err != nil {
-			c.Close()
-		}
-	}()
-	s := &source{conn: c.conn, onCommand: c.handle}
-	s.expect(o.Expected, o.Log)
 	if err := c.play(); err != nil {
+		c.Close()
 		return nil, err
 	}
-	switch err := s.describe(ctx); {
-	case errors.Is(err, flv.ErrNoTrack):
-		return nil, live.BadSourcef("the stream has %w: %s", live.ErrNoSupportedTrack, s.Missing())
-	case err != nil:
-		return nil, err
-	}
-	return s, nil
+	s := &source{stream: flv.Stream{Tags: &mediaReader{conn: c.conn, onCommand: c.handle}}, abort: func() {
+		c.Close()
+		c.expire()
+	}}
+	s.expect(o.Expected, o.Log)
+	return s.open(ctx)
 }
 
-// interrupt makes the connection's reads and writes fail once ctx is done, until stop is called.
-func (c *conn) interrupt(ctx context.Context) (stop func() bool) {
-	return context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) }) //nolint:errcheck // it is closed
+// open returns s once its tracks are known, or else closes it.
+func (s *source) open(ctx context.Context) (live.Source, error) {
+	err := s.describe(ctx)
+	if err == nil {
+		return s, nil
+	}
+	s.Close()
+	if errors.Is(err, flv.ErrNoTrack) {
+		return nil, live.BadSourcef("the stream has %w: %s", live.ErrNoSupportedTrack, s.Missing())
+	}
+	return nil, err
 }
 
 // describe reads until the tracks are known.
 func (s *source) describe(ctx context.Context) error {
-	defer s.conn.interrupt(ctx)()
-	s.stream.Tags = s
+	defer context.AfterFunc(ctx, s.abort)()
 	if err := s.stream.Describe(ctx); err != nil {
 		return cause(ctx, err)
 	}
 	return nil
-}
-
-// ReadTag implements flv.TagReader. It also returns the messages that are no media, after handling them.
-func (s *source) ReadTag() (m message, err error) {
-	if len(s.pending) > 0 {
-		m, s.pending = s.pending[0], s.pending[1:]
-	} else if m, err = s.conn.read(); err != nil {
-		return m, err
-	}
-	switch m.Type {
-	case typeCommand:
-		err = s.onCommand(parseCommand(m.Body))
-	case typeAggregate:
-		s.pending = splitAggregate(m)
-	}
-	return m, err
-}
-
-// AwaitTag implements flv.TagWaiter. It may undo the interrupt for ctx, and therefore reports false if that is done.
-func (s *source) AwaitTag(ctx context.Context, deadline time.Time) bool {
-	if len(s.pending) > 0 {
-		return true
-	}
-	if s.conn.SetReadDeadline(deadline) != nil {
-		return true // ReadTag will fail
-	}
-	if ctx.Err() != nil {
-		return false
-	}
-	_, err := s.conn.in.r.Peek(1)
-	s.conn.SetReadDeadline(time.Time{}) //nolint:errcheck // as above
-	return !errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() == nil
-}
-
-// splitAggregate returns the media in an aggregate message, whose own time is that of the first tag (§7.1.6).
-func splitAggregate(m message) (all []message) {
-	const maxTags = 4096
-	var shift uint32
-	for t := range flv.Tags(m.Body) {
-		if all == nil {
-			shift = m.Time - t.Time
-		}
-		if t.Time += shift; t.Type != typeAggregate && len(all) < maxTags {
-			all = append(all, t)
-		}
-	}
-	return all
 }
 
 // cause returns why a read has failed.
@@ -146,9 +90,9 @@ func (s *source) Missing() string { return s.stream.Missing() }
 
 // Run implements live.Source. After flv.ErrTracksChanged, the source can be described and run again.
 func (s *source) Run(ctx context.Context, to live.Sink) error {
-	defer s.conn.interrupt(ctx)()
+	defer context.AfterFunc(ctx, s.abort)()
 	return cause(ctx, s.stream.Run(to))
 }
 
 // Close implements live.Source.
-func (s *source) Close() { s.conn.Close() }
+func (s *source) Close() { s.abort() }

@@ -1,0 +1,25 @@
+package rtmp
+
+import (
+	"context"
+
+	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/live"
+)
+
+// FLVFormat reads a continuous FLV response.
+var FLVFormat = fetch.StreamFormat{Matches: (*fetch.ProbedResponse).IsFLV, Open: openFLV}
+
+func openFLV(ctx context.Context, res *fetch.ProbedResponse) (live.Source, error) {
+	if res.IsFile() {
+		return nil, live.BadSourcef("the URL is a file of %d bytes, not a live stream", res.ContentLength)
+	}
+	tags := flv.NewReader(res.Reader)
+	if err := tags.SkipHeader(); err != nil {
+		return nil, cause(ctx, err)
+	}
+	s := &source{stream: flv.Stream{Tags: tags}, abort: res.Cancel}
+	s.expect(res.Client.Expected, res.Client.Log)
+	return s.open(ctx)
+}
