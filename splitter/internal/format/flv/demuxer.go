@@ -70,6 +70,7 @@ type Demuxer struct {
 // A track is what is known of the video or the audio of a stream.
 type track struct {
 	isAnnounced bool
+	declared    declaredRates
 	format      *trackFormat // nil until it is known
 	unusable    fourCC       // the codec of the last frame, if that had no format
 	isWarnedOf  bool         // Missing has reported it as unusable
@@ -197,6 +198,7 @@ func (d *Demuxer) readMetadata(values amf0.Data) {
 		return
 	}
 	object, _ := values[i+1].(amf0.Object)
+	d.video.declared, d.audio.declared = ratesIn(object)
 	for _, e := range object {
 		switch {
 		case e.Value == nil, e.Value == 0.0, e.Value == false:

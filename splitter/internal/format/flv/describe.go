@@ -36,7 +36,7 @@ func (d *Demuxer) Describe(now time.Time) (*sdp.Session, error) {
 		return nil, nil
 	case video != nil || audio != nil:
 		d.adopt(video, audio)
-		return describe(video, audio)
+		return describe(video.declaring(d.video.declared), audio.declaring(d.audio.declared))
 	case isUnsupported:
 		return nil, fmt.Errorf("%w: %s", ErrNoTrack, d.Missing())
 	}
@@ -101,11 +101,11 @@ const firstPayloadType = 96
 func describe(video, audio *trackFormat) (*sdp.Session, error) {
 	text, payloadType := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n", firstPayloadType
 	if video != nil {
-		text += codec.MediaSection("video", payloadType, video.rtpmap, video.fmtp)
+		text += codec.MediaSection("video", payloadType, video.rtpmap, video.fmtp) + video.attributes
 		payloadType++
 	}
 	if audio != nil {
-		text += codec.MediaSection("audio", payloadType, audio.rtpmap, audio.fmtp)
+		text += codec.MediaSection("audio", payloadType, audio.rtpmap, audio.fmtp) + audio.attributes
 	}
 	return sdp.Parse([]byte(text))
 }

@@ -3,6 +3,7 @@ package flv
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -33,6 +34,32 @@ func ratesOf(m *sdp.Media) declaredRates {
 	return declaredRates{
 		plausible(frameRate, maxFrameRate), cmp.Or(plausible(dataRate, maxDataRate), float64(m.BitRate)/1000),
 	}
+}
+
+// ratesIn returns the rates in the object of an onMetaData.
+func ratesIn(metadata amf0.Object) (video, audio declaredRates) {
+	get := func(key string, limit float64) float64 {
+		rate, _ := metadata.GetFloat64(key)
+		return plausible(rate, limit)
+	}
+	video.frames = cmp.Or(get("framerate", maxFrameRate), get("fps", maxFrameRate))
+	video.data, audio.data = get("videodatarate", maxDataRate), get("audiodatarate", maxDataRate)
+	return video, audio
+}
+
+// declaring returns a copy of f whose SDP has the rates, for ratesOf. f may be nil.
+func (f *trackFormat) declaring(r declaredRates) *trackFormat {
+	if f == nil {
+		return nil
+	}
+	with := *f
+	if r.frames > 0 {
+		with.attributes += fmt.Sprintf("a=framerate:%.5g\r\n", r.frames)
+	}
+	if r.data > 0 {
+		with.attributes += fmt.Sprintf("a=x-datarate:%.7g\r\n", r.data)
+	}
+	return &with
 }
 
 // plausible returns rate if it is positive and at most limit, or else 0.

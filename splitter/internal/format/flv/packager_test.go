@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bluenviron/gortmplib/pkg/amf0"
+
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
@@ -110,6 +112,18 @@ func TestMetadata(t *testing.T) {
 	f("a=framerate:NaN\n", "a=x-datarate:-1\n", "{framerate 30} {audiocodecid 10} ")
 	f("a=framerate:29.97\nb=AS:2500\n", "a=x-datarate:128\n",
 		"{framerate 29.97} {videodatarate 2500} {audiocodecid 10} {audiodatarate 128} ")
+}
+
+func TestMetadataKeepsTheRatesOfTheEncoder(t *testing.T) {
+	rates := amf0.ECMAArray{number("framerate", 29.97), number("videodatarate", 2500), number("audiodatarate", 160)}
+	b := repackage(t, step{Tag: Tag{Type: Data, Body: EncodeAMF("onMetaData", rates)}},
+		v(0, videoConfig), a(0, audioConfig), v(0, key), v(40, delta), v(80, delta))
+	got := DecodeAMF(b.Config.metadata)[1].(amf0.Object)
+	for _, want := range rates {
+		if !slices.Contains(got, want) {
+			t.Errorf("%v lacks %v", got, want)
+		}
+	}
 }
 
 func TestBursts(t *testing.T) {

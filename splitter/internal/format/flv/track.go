@@ -16,6 +16,7 @@ import (
 type trackFormat struct {
 	codec        fourCC
 	rtpmap, fmtp string
+	attributes   string // further lines of its SDP
 	rate         int
 
 	// writeVideo emits the packets of a video frame. It is nil for audio.
