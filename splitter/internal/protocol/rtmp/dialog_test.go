@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -220,6 +221,32 @@ func TestStreamsOfOneConnectionAreNeverMixed(t *testing.T) {
 		p.ask(1, call("publish", 0, nil, "c"), "1:Publish.Rejected")
 		if e.cfg.Publishers.HasPublisher("/live/a") {
 			t.Error("the media of c would go to a")
+		}
+	})
+}
+
+func TestDefaultInstance(t *testing.T) {
+	withEdge(t, func(t *testing.T, e *edge) {
+		f := func(app, key string, wantPaths ...string) {
+			t.Helper()
+			p := e.publishAudio(app, key, key)
+			short, long := e.watch("live", key), e.watch("live/_definst_", key)
+			p.sendAudio(time.Second, key)
+			short.wantAudio("1" + key)
+			long.wantAudio("1" + key)
+			var paths []string
+			for _, publisher := range e.cfg.Publishers.Publishers(false) {
+				paths = append(paths, publisher.Path)
+			}
+			if !slices.Equal(paths, wantPaths) {
+				t.Errorf("%s publishes %v, want %v", app, paths, wantPaths)
+			}
+			p.ask(1, call("closeStream", 0, nil), "1:Unpublish.Success")
+		}
+		f("live/_definst_", "a", "/live/_definst_/a", "/live/a")
+		f("live", "b", "/live/b")
+		if n := e.gate.Count().Checks; n != 7 {
+			t.Errorf("%d checks for 3 published paths and 4 viewers", n)
 		}
 	})
 }

@@ -18,7 +18,7 @@ const mediaTimeout = 20 * time.Second
 
 var errNoMedia = fmt.Errorf("no usable frame within %v", mediaTimeout)
 
-// publish serves a publisher, and returns why it has ended. The client has not been told of a *proxy.Refusal yet.
+// publish serves a publisher, and returns why it has ended. The caller must send the status of a *proxy.Refusal.
 func (s *Server) publish(ctx context.Context, d *dialog) error {
 	v, err := d.viewer()
 	if err != nil {
@@ -26,23 +26,29 @@ func (s *Server) publish(ctx context.Context, d *dialog) error {
 			zap.Stringer("address", d.client.Addr), zap.Error(err))
 		return err
 	}
-	p, err := s.cfg.Publishers.Accept(ctx, v)
+	admitted, err := s.accept(ctx, v)
 	if err != nil {
 		return err
 	}
-	defer p.Close()
-	defer d.interrupt(p.Context())()
-	d.log = p.Log()
+	for _, p := range admitted {
+		defer p.Close()
+		defer d.interrupt(p.Context())()
+	}
+	d.log = admitted[0].Log()
 	if err := d.confirmPublish(); err != nil {
 		return err
 	}
 	d.expectMedia()
 	tags := &mediaReader{conn: d.conn, onCommand: d.handleWhilePublishing}
-	return runPublisher(p, &source{stream: flv.Stream{Tags: tags}, abort: d.expire})
+	if len(admitted) > 1 {
+		return runBoth(admitted[0], admitted[1], tags)
+	}
+	return runPublisher(admitted[0], tags, d.expire)
 }
 
-// runPublisher publishes src until it ends, through any changes of its tracks.
-func runPublisher(p *publish.Publisher, src *source) error {
+// runPublisher publishes tags until they end, through any changes of their tracks. abort must make reading them fail.
+func runPublisher(p *publish.Publisher, tags flv.TagReader, abort func()) error {
+	src := &source{stream: flv.Stream{Tags: tags}, abort: abort}
 	src.expect(p.ExpectedTracks(), p.Log())
 	for {
 		if err := describePublisher(p, src); err != nil {
