@@ -250,3 +250,17 @@ func TestDefaultInstance(t *testing.T) {
 		}
 	})
 }
+
+func TestRepliesToAViewerAreBounded(t *testing.T) {
+	withEdge(t, func(t *testing.T, e *edge) {
+		p, v := e.publishAudio("live", "a", "a"), e.watch("live", "a")
+		p.sendAudio(time.Second, "a")
+		v.want("1:Play.Start")
+		for range 10 * maxReplies {
+			proxytest.Must(t, v.send(0, event(eventPing, 1)))
+		}
+		synctest.Wait()
+		p.sendAudio(time.Second, "a")
+		v.want(strings.TrimSpace(strings.Repeat("pong ", maxReplies)))
+	})
+}
