@@ -94,8 +94,9 @@ func TestEachCodecSurvivesARoundTrip(t *testing.T) {
 func TestMetadata(t *testing.T) {
 	f := func(videoLines, audioLines, want string) {
 		t.Helper()
-		session, err := sdp.Parse([]byte(codec.MediaSection("video", 96, "H264/90000", "") + videoLines +
-			codec.MediaSection("audio", 97, "MPEG4-GENERIC/48000", codec.AACFmtp([]byte(audioConfig[2:]))) + audioLines))
+		video := codec.MediaSection("video", 96, "H264/90000", "")
+		audio := codec.MediaSection("audio", 97, "MPEG4-GENERIC/48000", codec.AACFmtp([]byte(audioConfig[2:])))
+		session, err := sdp.Parse([]byte(video + videoLines + audio + audioLines))
 		proxytest.Must(t, err)
 		p, err := NewPackager(nil, session.Media)
 		proxytest.Must(t, err)

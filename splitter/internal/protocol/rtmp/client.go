@@ -21,7 +21,7 @@ const (
 	clientChunkSize = 4096
 	// maxURL bounds the URL of a source or a push, so that its parts fit AMF strings.
 	maxURL = 8 << 10
-	// maxConnections limits the connections of one attempt. Adobe's authentication takes three, and a redirect one more.
+	// maxConnections limits the connections of one attempt. Adobe's authentication takes three.
 	maxConnections = 8
 )
 

@@ -115,7 +115,7 @@ func acceptLikeWowza(d *dialog) bool {
 		reject(d, "description", "[ AccessManager.Reject ] : [ code=403 need auth; authmod=adobe ] : ")
 	case !q.Has("response"):
 		reject(d, "description", "[ authmod=adobe ] : ?reason=needauth&user=anna&salt=a+b=&challenge=c&opaque=o+/=")
-	case q.Get("response") != hash(hash("annaa+b=s3cret")+q.Get("opaque")+q.Get("challenge")), q.Get("opaque") != "o+/=":
+	case q.Get("response") != hash(hash("annaa+b=s3cret")+"o+/="+q.Get("challenge")), q.Get("opaque") != "o+/=":
 		reject(d, "description", "[ authmod=adobe ] : ?reason=authfailed")
 	default:
 		return d.connect(r) == nil && d.readRequest() == nil
@@ -155,7 +155,7 @@ func TestConnectFollowsRedirectsAndAuthenticates(t *testing.T) {
 	f(wowza, "anna:wrong@", errWrongPassword.Error())
 	f(wowza, "", errNoPassword.Error())
 	f(redirectTo(wowza+"/other"), "anna:s3cret@", "other show.")
-	f(redirectTo(strings.Replace(wowza, "127.0.0.1", "localhost", 1)), "anna:s3cret@", "only to the scheme and the host")
+	f(redirectTo(strings.Replace(wowza, "127.0.0.1", "localhost", 1)), "anna:s3cret@", "only to the scheme")
 	f(redirectTo("/again"), "", "Connect.Rejected")
 }
 

@@ -38,7 +38,8 @@ func newEdge(t *testing.T) *edge {
 		Timeout: time.Minute, ReconnectTimeout: time.Hour,
 		Pull: func(context.Context, *live.Feed) error { return &proxy.Refusal{Reason: proxy.NoOrigin} },
 	})
-	hub.Feeds = livetest.NewRegistry(t, live.RegistryConfig{Pull: hub.Pull, Publishing: hub, Log: log}, livetest.NoBatch)
+	hub.Feeds = livetest.NewRegistry(t,
+		live.RegistryConfig{Pull: hub.Pull, Publishing: hub, Log: log}, livetest.NoBatch)
 	e.Server = NewServer(Config{Feeds: hub.Feeds, Publishers: hub, Gate: &e.gate, Log: log, WriteTimeout: time.Minute})
 	return e
 }

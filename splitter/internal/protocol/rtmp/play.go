@@ -57,7 +57,8 @@ func (s *Server) play(ctx context.Context, d *dialog) error {
 		d.serveWhilePlaying()
 	})
 	p.to = netio.NewStreamConn(d.Conn, s.cfg.WriteTimeout)
-	if err := s.join(ctx, p, s.resolveInstance(v)); err != nil && p.to.Send(encodeFor(p.streamID, playRefusal(err))) == nil {
+	err = s.join(ctx, p, s.resolveInstance(v))
+	if err != nil && p.to.Send(encodeFor(p.streamID, playRefusal(err))) == nil {
 		proxy.Sleep(ctx, s.cfg.WriteTimeout) // as in refuse
 	}
 	return errDone

@@ -76,7 +76,8 @@ func TestRefusedClientMayWriteUntilTheTimeout(t *testing.T) {
 		refusal, began := playRefusal(&proxy.Refusal{Reason: proxy.NotFound}), time.Now()
 		go func() {
 			defer server.Close()
-			NewServer(Config{WriteTimeout: time.Second}).refuse(&dialog{conn: newConn(server, serverChunkSize)}, refusal)
+			s := NewServer(Config{WriteTimeout: time.Second})
+			s.refuse(&dialog{conn: newConn(server, serverChunkSize)}, refusal)
 		}()
 		c := newConn(client, initialChunkSize)
 		r, err := c.readCommand()
