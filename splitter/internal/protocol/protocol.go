@@ -116,6 +116,7 @@ var protocols = []registration{
 	},
 	{
 		schemes:   map[string]live.OpenSourceFunc{"rtmp": rtmp.Open, "rtmps": rtmp.Open},
+		formats:   []fetch.StreamFormat{rtmp.FLVFormat},
 		pushes:    map[string]push.ParseFunc{"rtmp": rtmp.ParsePush, "rtmps": rtmp.ParsePush},
 		listeners: rtmp.Listeners,
 		urls:      []playbackURL{{key: "rtmp", scheme: "rtmp"}},
