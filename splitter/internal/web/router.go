@@ -61,6 +61,7 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.entry(route).Serve(w, r.WithContext(proxy.WithViewer(r.Context(), StreamViewer(v, route, live.StreamKey{}))))
 		return
 	}
+	w = s.allowErrorReads(w, r, route)
 	if r.Method == http.MethodOptions && route.Stream == "" && s.servePreflight(w, r) || s.serveFolder(w, r) {
 		return
 	}

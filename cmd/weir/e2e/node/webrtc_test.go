@@ -421,6 +421,8 @@ func TestWebRTCSignaling(t *testing.T) {
 	exchange(t, 404, "POST", base+"/none/whep", "v=0", "Content-Type", "application/sdp")
 	_, body = exchange(t, 405, "POST", base+"/none/whip", "v=0", "Content-Type", "application/sdp")
 	wantText(t, body, "-publish")
+	h, _ = exchange(t, 204, "HEAD", whep, "")
+	wantText(t, h.Get("Content-Type"), "application/sdp")
 	h, _ = exchange(t, 204, "GET", whep, "")
 	wantText(t, h.Get("Weir-Warning"), "AAC")
 	_, body = exchange(t, 200, "GET", "http://"+n.Admin.Addr().String()+"/api/v1/streams"+harness.LivePath, "")
@@ -429,6 +431,32 @@ func TestWebRTCSignaling(t *testing.T) {
 	_, off := startWebRTC(t, "-webrtc", "")
 	for _, path := range []string{harness.LivePath + "/whep", "/in/cam/whip", "/in/cam/publish"} {
 		exchange(t, 404, "GET", off+path, "")
+	}
+}
+
+func TestWebRTCErrorsAllowCORS(t *testing.T) {
+	t.Parallel()
+	origin := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(origin.Close)
+	for _, flags := range [][]string{nil, {"-origin", origin.URL}} {
+		_, base := startWebRTC(t, flags...)
+		for _, c := range [][2]string{
+			{"POST", "/in/cam/whep"}, {"GET", "/in/cam/whep"}, {"HEAD", "/none/whep"}, {"GET", "/none/whip"},
+			{"PUT", "/in/cam/whep"}, {"PATCH", "/in/cam/weir-session=none"}, {"POST", "/in/cam/weir-session=none"},
+		} {
+			for range 2 { // the second response may come from the cache
+				req, err := http.NewRequestWithContext(t.Context(), c[0], base+c[1], nil)
+				proxytest.Must(t, err)
+				req.Header.Set("Origin", "http://localhost")
+				res, err := oneShot.Do(req)
+				proxytest.Must(t, err)
+				res.Body.Close()
+				got := res.Header["Access-Control-Allow-Origin"]
+				if res.StatusCode < 400 || !slices.Equal(got, []string{"*"}) {
+					t.Errorf("%s with %v: status %d for the origins %q", c, flags, res.StatusCode, got)
+				}
+			}
+		}
 	}
 }
 
