@@ -95,7 +95,9 @@ test-encoders: ## test publishing with OBS (obs-studio, xvfb), Enhanced RTMP and
 
 .PHONY: test-webrtc
 test-webrtc: ## test WebRTC with firefox-esr, pion, coturn and webrtcbin (gstreamer1.0-nice, gir1.2-gst-plugins-bad-1.0)
-	$(GO) test -vet=off -count 1 -run '^TestClients' ./cmd/weir/e2e/browser -args -clients
+	$(GO) mod download && $(GO) mod download -C cmd/weir/e2e/bench/testdata/wheppeer # the tests have no network
+	$(GO) test -vet=off -count 1 -exec $(CURDIR)/cmd/weir/e2e/browser/testdata/isolated.sh \
+		-run '^TestClients' ./cmd/weir/e2e/browser -args -clients
 
 .PHONY: test-releases
 test-releases: deps ## test stored files, mixed clusters and upgrades with every release, not only with the last

@@ -14,17 +14,10 @@ import (
 
 const firefox = "firefox-esr"
 
-// firefoxPrefs keep Firefox off the network, give it a camera, and let it reach a port on the loopback interface.
 const firefoxPrefs = `
-user_pref("network.dns.disabled", true);
 user_pref("services.settings.server", "data:,");
 user_pref("fission.autostart", false);
 user_pref("media.autoplay.default", 0);
-user_pref("media.navigator.streams.fake", true);
-user_pref("media.navigator.permission.disabled", true);
-user_pref("media.peerconnection.ice.obfuscate_host_addresses", false);
-user_pref("media.peerconnection.ice.force_interface", "lo");
-user_pref("media.peerconnection.ice.loopback", true);
 `
 
 // A firefoxTab is a Firefox page that a test controls through WebDriver BiDi, whose messages have the form of those of
@@ -34,12 +27,12 @@ type firefoxTab struct {
 	context string
 }
 
-// openFirefox opens an empty page until the test ends. prefs are further lines of user.js.
-func openFirefox(t testing.TB, prefs string) *firefoxTab {
+// openFirefox opens an empty page until the test ends.
+func openFirefox(t testing.TB) *firefoxTab {
 	t.Helper()
 	proxytest.Need(t, firefox, firefox)
 	profile := tempProfile(t)
-	proxytest.Must(t, os.WriteFile(filepath.Join(profile, "user.js"), []byte(firefoxPrefs+prefs), 0o600))
+	proxytest.Must(t, os.WriteFile(filepath.Join(profile, "user.js"), []byte(firefoxPrefs), 0o600))
 	spawnProgram(t, profile, "env", "HOME="+profile, firefox, "--headless", "--no-remote", "--window-size=640,480",
 		"--profile", profile, "--remote-debugging-port=0")
 	var server struct {

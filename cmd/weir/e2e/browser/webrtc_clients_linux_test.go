@@ -17,6 +17,9 @@ import (
 
 var testClients = flag.Bool("clients", false, "test WebRTC with Firefox, pion, GStreamer and coturn")
 
+// lanAddr is an address of testdata/isolated.sh, in which these tests run. Firefox does not connect to loopback.
+const lanAddr = "10.77.0.1:0"
+
 func needClients(t testing.TB) {
 	if !*testClients {
 		t.Skip("run make test-webrtc")
@@ -32,7 +35,7 @@ type page interface {
 func inEachBrowser(t *testing.T, test func(*testing.T, page)) {
 	needClients(t)
 	t.Run("Chromium", func(t *testing.T) { t.Parallel(); test(t, openTab(t, "about:blank", webrtcFlags...)) })
-	t.Run("Firefox", func(t *testing.T) { t.Parallel(); test(t, openFirefox(t, "")) })
+	t.Run("Firefox", func(t *testing.T) { t.Parallel(); test(t, openFirefox(t)) })
 }
 
 const (
@@ -54,7 +57,8 @@ func awaitStream(t testing.TB, url string) {
 
 func TestClientsSeeASourceStop(t *testing.T) {
 	inEachBrowser(t, func(t *testing.T, b page) {
-		n, base := startWebRTCNode(t, "-splitter.timeout", "1m", "-splitter.reconnect-timeout", "5m")
+		n, base := startWebRTCNode(t, "-webrtc", lanAddr, "-splitter.timeout", "1m",
+			"-splitter.reconnect-timeout", "5m")
 		source := publishFile(t, n, encode(t, vp9), "/in/cam")
 		awaitStream(t, base+"/in/cam/")
 		for query, transport := range map[string]string{"": isWebRTC, "?webrtc=0": "!" + isWebRTC} {
@@ -76,7 +80,7 @@ func TestClientsReturnAfterACrash(t *testing.T) {
 		web, rtsp, file := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t), encode(t, vp9)
 		start := func() *proxytest.Process {
 			weir := proxytest.Start(t, exec.Command(harness.Binary(t), "-http", web, "-rtsp", rtsp, "-admin", "",
-				"-webrtc", "127.0.0.1:0", "-publish", "/in/", "-splitter.udp", "", "-passthrough.udp", "",
+				"-webrtc", lanAddr, "-publish", "/in/", "-splitter.udp", "", "-passthrough.udp", "",
 				"-admission.shed-cpu", "0"))
 			proxytest.WaitFor(t, "the edge to start", func() bool { return harness.Connect(rtsp) == nil })
 			publishTo(t, file, "rtsp://"+rtsp+"/in/cam")
@@ -116,7 +120,7 @@ func TestClientsFirefoxExplainsLoopback(t *testing.T) {
 	n, base := startWebRTCNode(t)
 	publishFile(t, n, encode(t, vp9), "/in/cam")
 	awaitStream(t, base+"/in/cam/")
-	b := openFirefox(t, `user_pref("media.peerconnection.ice.loopback", false);`)
+	b := openFirefox(t)
 	b.navigate(base + "/in/cam/")
 	b.waitUntil(isLive + " && (document.getElementById('info').click(), true)")
 	b.waitUntil("document.getElementById('figures').textContent.includes('loopback address')")
