@@ -19,6 +19,8 @@ type TSSource struct {
 	Name      string // of the byte stream in errors, such as "the response"
 	Interrupt func() // makes Reader fail
 	Release   func() // called by Close
+	// OnSyncLoss is called when Run discards bytes between TS packets. It may be nil.
+	OnSyncLoss func()
 }
 
 // Description implements live.Source.
@@ -27,7 +29,7 @@ func (s *TSSource) Description() *sdp.Session { return tsrtp.Description() }
 // Run implements live.Source.
 func (s *TSSource) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, s.Interrupt)()
-	align, buf := tsrtp.PacketAligner{}, make([]byte, 64<<10)
+	align, buf := tsrtp.PacketAligner{OnSyncLoss: s.OnSyncLoss}, make([]byte, 64<<10)
 	for s.Err == nil {
 		n, err := s.Reader.Read(buf)
 		now := time.Now()

@@ -14,6 +14,9 @@ var strides = []int{PacketSize, 192, 204}
 // A PacketAligner extracts TS packets from a byte stream that is split at arbitrary points. The zero value is ready to
 // use.
 type PacketAligner struct {
+	// OnSyncLoss is called when a packet is followed by bytes that are not one. It may be nil.
+	OnSyncLoss func()
+
 	stride   int // 0 until the stream is synchronized
 	skip     int // bytes to skip before the next packet
 	partial  []byte
@@ -40,6 +43,9 @@ func (a *PacketAligner) Align(b []byte, emit func(ts []byte)) {
 		if n == 0 {
 			if len(b) > 0 && b[0] != SyncByte {
 				a.stride = 0
+				if a.OnSyncLoss != nil {
+					a.OnSyncLoss()
+				}
 				continue
 			}
 			break
