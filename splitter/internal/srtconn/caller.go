@@ -20,13 +20,14 @@ type Call struct {
 	Addr       netip.AddrPort
 	StreamID   string
 	Passphrase string // empty for no encryption
-	KeySize    int    // in bytes; 0 means 16
+	KeySize    int    // in bytes; 0 means the size that the listener advertises, or else 16
 }
 
 // A caller performs the handshake (§4.3.1) on the goroutine that reads its socket.
 type caller struct {
 	socket Socket
 	cfg    Config
+	call   Call
 	route  Route
 	start  time.Time
 	keys   *keyring
@@ -41,17 +42,11 @@ type caller struct {
 // Dial connects to a listener, and takes over the socket: it closes it when it fails, or with the connection. ctx
 // bounds only the handshake. A refusal is returned as a Rejection.
 func Dial(ctx context.Context, s Socket, to Call, cfg Config) (*Conn, error) {
-	c := &caller{socket: s, cfg: cfg, route: Route{Remote: to.Addr}, start: time.Now(), done: make(chan struct{})}
+	c := &caller{socket: s, cfg: cfg, call: to, route: Route{Remote: to.Addr}, start: time.Now()}
+	c.done = make(chan struct{})
 	c.request = newHandshake(packet.HSTYPE_INDUCTION, randomID(), randomID(), c.route)
 	c.request.IsRequest, c.request.HasHS, c.request.SRTHS = true, true, newExtension(cfg.Latency)
 	c.request.HasSID, c.request.StreamId = true, to.StreamID
-	if c.request.HasKM = to.Passphrase != ""; c.request.HasKM {
-		var err error
-		if c.keys, c.request.SRTKM, err = newKeyring(to.Passphrase, cmp.Or(to.KeySize, 16)); err != nil {
-			s.Close()
-			return nil, err
-		}
-	}
 	var reader sync.WaitGroup
 	reader.Go(func() { readPackets(s, cfg.Log, c.dispatch) })
 	release := sync.OnceFunc(func() { s.Close(); reader.Wait() })
@@ -94,7 +89,7 @@ func (c *caller) poll(ctx context.Context) (*Conn, error) {
 func (c *caller) sendRequest() {
 	h := c.request
 	if h.HandshakeType == packet.HSTYPE_INDUCTION {
-		h.Version, h.HasHS, h.HasKM, h.HasSID = 4, false, false, false
+		h.Version, h.HasHS, h.HasSID = 4, false, false
 	}
 	c.socket.Write(c.route, marshalHandshake(h, 0, c.start))
 }
@@ -105,37 +100,57 @@ func (c *caller) dispatch(p packet.Packet, from Route) {
 	switch {
 	case from.Remote != c.route.Remote, p.Header().DestinationSocketId != c.request.SRTSocketId, c.err != nil:
 	case c.conn != nil:
-		c.conn.handle(p)
+		c.conn.handle(p, from)
 	case isHandshake(p):
-		if h := parseHandshake(p.Data()); h != nil {
-			if c.conn, c.err = c.handleResponse(h); c.conn != nil || c.err != nil {
-				close(c.done)
-			}
+		c.conn, c.err = c.handleResponse(p.Data())
+		if c.conn != nil || c.err != nil {
+			close(c.done)
 		}
 	}
 }
 
 // handleResponse returns neither a connection nor an error while the handshake goes on.
-func (c *caller) handleResponse(h *handshake) (*Conn, error) {
+func (c *caller) handleResponse(body []byte) (*Conn, error) {
+	h, err := parseHandshake(body)
 	switch {
+	case err != nil:
+		return nil, err
 	case h.HandshakeType.IsRejection():
 		return nil, rejectionOf(h.HandshakeType)
+	case h.HandshakeType == packet.HSTYPE_WAVEHAND:
+		return nil, errRendezvous
 	case h.HandshakeType != c.request.HandshakeType:
 		return nil, nil
 	case h.HandshakeType == packet.HSTYPE_INDUCTION && (h.Version != 5 || h.ExtensionField != magic):
 		return nil, rejectVersion
 	case h.HandshakeType == packet.HSTYPE_INDUCTION:
-		c.request.HandshakeType, c.request.SynCookie = packet.HSTYPE_CONCLUSION, h.SynCookie
-		c.sendRequest()
-		return nil, nil
+		return nil, c.conclude(h)
+	case h.check() != 0:
+		return nil, h.check()
 	case h.HasKM != c.request.HasKM:
 		return nil, RejectUnsecure
 	case h.HasKM && !bytes.Equal(h.SRTKM.Wrap, c.request.SRTKM.Wrap):
 		return nil, RejectBadSecret
-	case h.check() != 0:
-		return nil, h.check()
 	}
 	p := h.peer(c.route, c.cfg)
 	p.firstSeq = c.request.InitialPacketSequenceNumber.Val()
 	return newConn(c.socket, p, c.keys, c.cfg, c.start), nil
+}
+
+// conclude answers the induction response with the conclusion request (§4.3.1.2).
+func (c *caller) conclude(induction *handshake) (err error) {
+	if c.call.Passphrase != "" {
+		advertised := 8 * int(induction.EncryptionField)
+		if advertised != 24 && advertised != 32 {
+			advertised = 16
+		}
+		c.keys, c.request.SRTKM, err = newKeyring(c.call.Passphrase, cmp.Or(c.call.KeySize, advertised))
+		if err != nil {
+			return err
+		}
+		c.request.HasKM = true
+	}
+	c.request.HandshakeType, c.request.SynCookie = packet.HSTYPE_CONCLUSION, induction.SynCookie
+	c.sendRequest()
+	return nil
 }

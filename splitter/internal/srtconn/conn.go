@@ -8,7 +8,7 @@
 //     be put on another socket.
 //   - Its listener ignores a repeated conclusion, so one lost response fails the caller.
 //   - Its receiver delivers by the sender's timestamps, but does not follow the sender's clock. At 50 ppm, that adds
-//     4 s of delay a day, or leaves no time for retransmissions after 40 minutes. The receiver here ignores timestamps.
+//     4 s of delay a day, or leaves no time for retransmissions after 40 minutes.
 //   - A write of more than 1,024 packets returns EOF, and one keyframe can be that large.
 //
 // Only the last could be worked around from outside. Rendezvous, file mode, packet filters, bonding, AES-GCM and the
@@ -39,9 +39,10 @@ const (
 	// tickInterval is how often a connection acknowledges (§4.8.1), or sends a share of its queue.
 	tickInterval      = 10 * time.Millisecond
 	keepAliveInterval = time.Second
-	idleTimeout       = 5 * time.Second
-	initialRTT        = 100 * time.Millisecond // §4.10
-	maxRTT            = 5 * time.Second
+
+	// A connection ends when its peer has been silent for minIdleTimeout, or for idleMargin beyond the latency.
+	minIdleTimeout = 5 * time.Second
+	idleMargin     = 2 * time.Second
 
 	// window is the most packets that either side holds for retransmissions.
 	window = 16384
@@ -53,14 +54,19 @@ const (
 // The errors with which a connection ends, besides net.ErrClosed.
 var (
 	ErrShutdown = errors.New("the peer closed the SRT connection")
-	ErrIdle     = fmt.Errorf("the SRT peer has sent nothing for %v", idleTimeout)
+	ErrIdle     = errors.New("the SRT peer has sent nothing")
 )
 
 // Config configures one side of a connection.
 type Config struct {
 	IsSender bool
-	// Latency is how long a lost packet is waited for. The larger value of the two sides applies.
+	// Latency is how long the receiver delays packets, and so how long a repair may take. The larger value of the two
+	// sides applies.
 	Latency time.Duration
+	// IsImmediate makes a receiver deliver packets as soon as they are in order. It then pauses at each gap.
+	IsImmediate bool
+	// Unwrap returns the part of a payload that a receiver delivers. It is called in order, and may be nil.
+	Unwrap func(payload []byte) []byte
 	// WriteTimeout is how long the peer's buffer may stay full.
 	WriteTimeout time.Duration
 	// KeyLifetime is how many packets a sender encrypts with one key. 0 means 2^24 (§6.1.6).
@@ -77,15 +83,20 @@ type Stats struct {
 	Lost          uint64 // found missing by the receiver
 	Retransmitted uint64
 	Dropped       uint64 // given up as too late
+
+	LastArrival time.Time // of a new packet at a receiver
+	Problem     error     // the latest of those that OnProblem reports, or nil
 }
 
 // A half is the sending or the receiving state of a Conn. Its methods are called with Conn.mu held.
 type half interface {
 	handle(p packet.Packet, now time.Time)
-	tick(now time.Time)
+	// tick does what is due, and returns when more will be, or zero if nothing is planned.
+	tick(now time.Time) (next time.Time)
 }
 
-// A Conn is an established connection. It has no goroutine: the reader of its socket and a timer drive it.
+// A Conn is an established connection. It has no goroutine: the reader of its socket and a timer drive it. The
+// timer is set only for what is due, so an idle connection wakes once a second.
 type Conn struct {
 	cfg     Config
 	socket  Socket
@@ -95,15 +106,17 @@ type Conn struct {
 	wake    chan struct{} // capacity 1; wakes Receive, Send or Flush
 	release func()        // called by Close; may be nil
 
-	mu       sync.Mutex
-	err      error
-	half     half
-	keys     *keyring // nil without encryption
-	stats    Stats
-	timer    *time.Timer
-	lastTick time.Time
-	lastSent time.Time
-	silence  time.Duration // since the peer's last packet
+	mu        sync.Mutex
+	err       error
+	half      half
+	keys      *keyring // nil without encryption
+	stats     Stats
+	rtt       rttEstimate
+	problems  problemLog
+	timer     *time.Timer
+	timerAt   time.Time // when timer fires
+	lastSent  time.Time
+	lastHeard time.Time // later than the peer's last packet if this process has been paused since
 }
 
 // A peer is what the handshake has told about the other side.
@@ -114,22 +127,31 @@ type peer struct {
 	latency  time.Duration
 	mtu      int
 	window   int
+
+	// These are from its flags (§3.2.1.1.1).
+	hasTSBPD    bool // it stamps packets for timed delivery, or delivers by their timestamps
+	canDrop     bool // as a receiver, it gives up packets that are too late
+	repeatsNAKs bool // as a receiver, it reports a loss more than once
 }
 
 func newConn(s Socket, p peer, keys *keyring, cfg Config, start time.Time) *Conn {
 	c := &Conn{
 		cfg: cfg, socket: s, peer: p, start: start, done: make(chan struct{}), wake: make(chan struct{}, 1),
-		keys: keys, stats: Stats{Latency: p.latency, RTT: initialRTT}, lastTick: time.Now(),
+		keys: keys, stats: Stats{Latency: p.latency}, rtt: newRTTEstimate(),
 	}
-	if c.half = newReceiver(c); cfg.IsSender {
+	if cfg.IsSender {
 		c.half = newSender(c)
+	} else {
+		c.half = newReceiver(c)
 	}
 	if keys != nil {
 		c.stats.KeyBits = 8 * keys.size
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lastSent, c.timer = c.lastTick, time.AfterFunc(tickInterval, c.tick)
+	now := time.Now()
+	c.lastSent, c.lastHeard, c.timerAt = now, now, now.Add(keepAliveInterval)
+	c.timer = time.AfterFunc(keepAliveInterval, c.onTimer)
 	return c
 }
 
@@ -140,7 +162,9 @@ func (c *Conn) RemoteAddr() netip.AddrPort { return c.peer.Remote }
 func (c *Conn) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.stats
+	s := c.stats
+	s.RTT = c.rtt.mean
+	return s
 }
 
 // Done is closed when the connection has ended.
@@ -155,7 +179,9 @@ func (c *Conn) Err() error {
 
 // Close notifies the peer, and interrupts Receive and Send. It may be called more than once, and concurrently.
 func (c *Conn) Close() {
-	if c.abort(net.ErrClosed); c.release != nil {
+	c.abort(net.ErrClosed)
+	c.reportProblems()
+	if c.release != nil {
 		c.release()
 	}
 }
@@ -180,39 +206,68 @@ func (c *Conn) end(cause error) {
 	close(c.done)
 }
 
-// handle processes a packet of the peer, and does not keep it.
-func (c *Conn) handle(p packet.Packet) {
+// handle processes a packet with the connection's socket ID, and does not keep it.
+func (c *Conn) handle(p packet.Packet, from Route) {
 	defer proxy.Recover(c.cfg.Log, proxy.ScopeConn, c.abort)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
 		return
 	}
-	c.silence = 0
+	if from.Remote != c.peer.Remote {
+		c.warn(ErrMoved)
+		return
+	}
+	c.lastHeard = time.Now()
 	if h := p.Header(); h.IsControlPacket && h.ControlType == packet.CTRLTYPE_SHUTDOWN {
 		c.end(ErrShutdown)
 		return
 	}
-	c.half.handle(p, time.Now())
+	c.half.handle(p, c.lastHeard)
+}
+
+func (c *Conn) onTimer() {
+	defer proxy.Recover(c.cfg.Log, proxy.ScopeConn, c.abort)
+	c.tick()
+	c.reportProblems()
 }
 
 func (c *Conn) tick() {
-	defer proxy.Recover(c.cfg.Log, proxy.ScopeConn, c.abort)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	// After a pause of this process, the peer's packets are still in the socket.
-	if c.silence += min(now.Sub(c.lastTick), keepAliveInterval); c.silence > idleTimeout {
-		c.end(ErrIdle)
+	if pause := now.Sub(c.timerAt); pause > keepAliveInterval { // the peer's packets are still in the socket
+		c.lastHeard = now
 	}
-	if c.lastTick = now; c.err != nil {
+	if timeout := max(minIdleTimeout, c.peer.latency+idleMargin); now.Sub(c.lastHeard) > timeout {
+		c.end(fmt.Errorf("%w for %v", ErrIdle, timeout))
+	}
+	if c.err != nil {
 		return
 	}
-	// All connections tick at the same time, so that the process wakes once for them.
-	c.timer.Reset(tickInterval - time.Duration(now.UnixNano())%tickInterval)
-	if c.half.tick(now); now.Sub(c.lastSent) >= keepAliveInterval {
+	next := c.half.tick(now)
+	if now.Sub(c.lastSent) >= keepAliveInterval {
 		c.sendControl(packet.PacketHeader{ControlType: packet.CTRLTYPE_KEEPALIVE}, nil)
 	}
+	c.timerAt = c.lastSent.Add(keepAliveInterval)
+	if !next.IsZero() && next.Before(c.timerAt) {
+		c.timerAt = next
+	}
+	c.timer.Reset(c.timerAt.Sub(now))
+}
+
+// schedule makes the timer fire no later than at.
+func (c *Conn) schedule(at time.Time) {
+	if c.err == nil && at.Before(c.timerAt) {
+		c.timerAt = at
+		c.timer.Reset(time.Until(at))
+	}
+}
+
+// nextTick returns the first multiple of interval after t. All connections thus tick at the same times, and the process
+// wakes once for them.
+func nextTick(t time.Time, interval time.Duration) time.Time {
+	return t.Add(interval - time.Duration(t.UnixNano())%interval)
 }
 
 // await calls try with the lock held, whenever the half has called notify, until it succeeds, the connection ends or
@@ -247,7 +302,7 @@ func (c *Conn) notify() {
 
 func (c *Conn) send(datagrams ...[]byte) {
 	if len(datagrams) > 0 {
-		c.lastSent = c.lastTick
+		c.lastSent = time.Now()
 		c.socket.Write(c.peer.Route, datagrams...)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"testing"
@@ -148,13 +149,14 @@ func TestGapIsSkippedAfterTheLatency(t *testing.T) {
 		l.set(0, func(b []byte) bool { return !bytes.HasSuffix(b, []byte("lost")) })
 		from, to := l.connect(t, setup{Config: testConfig})
 		for _, text := range []string{"lost", "kept"} {
-			time.Sleep(2 * tickInterval)
+			time.Sleep(quietInterval + tickInterval)
 			proxytest.Must(t, from.Send(t.Context(), []byte(text)))
 		}
 		began := time.Now()
 		got := receive(t, to, 4)
 		waited := time.Since(began) - testRTT/2 - testConfig.Latency
-		if s := to.Stats(); string(got) != "kept" || s.Dropped != 1 || waited < 0 || waited > 3*tickInterval {
+		isOnTime := waited >= 0 && waited <= quietInterval+tickInterval
+		if s := to.Stats(); string(got) != "kept" || s.Dropped != 1 || !isOnTime {
 			t.Errorf("got %q %v after the latency: %+v", got, waited, s)
 		}
 	})
@@ -178,7 +180,7 @@ func TestCutLink(t *testing.T) {
 			t.Errorf("no drops are counted: %+v, %+v", from.Stats(), to.Stats())
 		}
 		l.set(1, nil)
-		time.Sleep(idleTimeout + time.Second)
+		time.Sleep(minIdleTimeout + time.Second)
 		if !errors.Is(from.Err(), ErrIdle) || !errors.Is(to.Err(), ErrIdle) {
 			t.Errorf("after a long cut: %v and %v", from.Err(), to.Err())
 		}
@@ -189,7 +191,7 @@ func TestPeerThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(testRTT, 0)
 		l.set(0, func(b []byte) bool {
-			if word(b, 0) == 1<<31|uint32(packet.CTRLTYPE_ACK)<<16 {
+			if isControl(b, packet.CTRLTYPE_ACK) {
 				clear(b[headerSize+12:][:4]) // the free buffer
 			}
 			return true
@@ -207,7 +209,9 @@ func TestPeerThatDoesNotRead(t *testing.T) {
 
 func TestBuffersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		from, to := newLink(0, 0).connect(t, setup{Config: testConfig})
+		cfg := testConfig
+		cfg.IsImmediate = true
+		from, to := newLink(0, 0).connect(t, setup{Config: cfg})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Nanosecond)
 		defer cancel()
 		queued := 0
@@ -227,7 +231,7 @@ func TestFalseLossReportsAtMostDoubleTheRate(t *testing.T) {
 		l := newLink(testRTT, 0)
 		from, to := l.connect(t, setup{Config: testConfig})
 		l.set(0, func(b []byte) bool { // each ACK becomes a NAK for everything
-			if word(b, 0) == 1<<31|uint32(packet.CTRLTYPE_ACK)<<16 {
+			if isControl(b, packet.CTRLTYPE_ACK) {
 				b[1] = byte(packet.CTRLTYPE_NAK)
 				binary.BigEndian.PutUint64(b[headerSize:], uint64(from.peer.firstSeq|1<<31)<<32|uint64(word(b, 4)))
 				copy(b[headerSize+8:], bytes.Repeat(b[headerSize+4:][:4], 5))
@@ -307,6 +311,141 @@ func FuzzPackets(f *testing.F) {
 				t.Fatalf("%d packets are pending", len(r.pending))
 			}
 			in = in[n:]
+		}
+	})
+}
+
+func isControl(b []byte, kind packet.CtrlType) bool { return word(b, 0)>>16 == 1<<15|uint32(kind) }
+
+func TestPeerThatNeverDrops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, arrived := newLink(testRTT, 0), 0
+		from, to := l.connect(t, setup{Config: testConfig})
+		edit(from, func() { from.peer.canDrop = false })
+		edit(to, func() {
+			to.peer.canDrop = false
+			to.half = &referenceReceiver{receiver: newReceiver(to), deliver: func(b []byte) { arrived += len(b) }}
+		})
+		cutLater(l, 2500*time.Millisecond)
+		for i := range 100 {
+			proxytest.Must(t, from.Send(t.Context(), frame(i)))
+			time.Sleep(frameInterval)
+		}
+		proxytest.Must(t, from.Flush(t.Context()))
+		to.Close()
+		if arrived != 100*frameSize {
+			t.Errorf("%d bytes have arrived: %+v", arrived, from.Stats())
+		}
+	})
+}
+
+// With a full buffer, libsrt up to 1.5.2 reports two free packets, discards them, and sends no more ACKs.
+func TestBlockedSenderProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, cfg := newLink(testRTT, 0), Config{Latency: 3 * time.Second, WriteTimeout: time.Minute}
+		from, to := l.connect(t, setup{Config: cfg})
+		edit(from, func() { from.half.(*sender).room = 2 })
+		fullUntil := time.Now().Add(300 * time.Millisecond)
+		l.set(0, func(b []byte) bool { return !isData(b) || time.Now().After(fullUntil) })
+		if most := slices.Max(transfer(t, from, to, 25, frameInterval)); most > cfg.Latency+time.Second {
+			t.Errorf("the delay is %v", most)
+		}
+	})
+}
+
+func TestPeakFollowsTheBitRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newConn(discardSocket{}, peer{mtu: maxMTU, window: 1 << 20, repeatsNAKs: true}, nil,
+			Config{IsSender: true}, time.Now())
+		defer c.Close()
+		const perTick = 50_000_000 / 8 / 100
+		for range 250 {
+			proxytest.Must(t, c.Send(t.Context(), noise()[:perTick]))
+			time.Sleep(tickInterval)
+		}
+		edit(c, func() {
+			if delay := time.Duration(c.half.(*sender).queued/perTick) * tickInterval; delay > smoothing*3/2 {
+				t.Errorf("the queue holds %v at 50 Mbit/s", delay)
+			}
+		})
+	})
+}
+
+func TestACKsReportTheRates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ack := newLink(testRTT, 0), packet.CIFACK{}
+		from, to := l.connect(t, setup{Config: testConfig})
+		bottleneck := trial{impairment: impairment{capacity: 2.5}, began: time.Now().Add(-warmUp)}
+		bottleneck.copies = map[uint32]uint64{}
+		l.setShape(func(b []byte, s *linkSocket) fate {
+			if isControl(b, packet.CTRLTYPE_ACK) {
+				must(ack.Unmarshal(b[headerSize:]))
+			}
+			return bottleneck.shape(b, s == from.socket)
+		})
+		transfer(t, from, to, 60, frameInterval)
+		l.setShape(nil)
+		isNear := func(got uint32, want float64) bool { return math.Abs(float64(got)/want-1) < 0.1 }
+		if !isNear(ack.PacketsReceivingRate, 380) || !isNear(8*ack.ReceivingRate, 4e6) ||
+			!isNear(8*fullPayload*ack.EstimatedLinkCapacity, 10e6) {
+			t.Errorf("%+v", ack)
+		}
+	})
+}
+
+func TestProblemsAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, problems := newLink(testRTT, 0), make(chan error, 10)
+		from, to := l.connect(t, setup{testConfig, true, testPassphrase, 16})
+		to.OnProblem(func(err error) { problems <- err })
+		until := time.Now().Add(time.Second)
+		l.set(0, func(b []byte) bool {
+			if isData(b) && time.Now().Before(until) {
+				b[4] &^= 3 << 3 // not encrypted
+			}
+			return true
+		})
+		for i := range 50 {
+			proxytest.Must(t, from.Send(t.Context(), frame(i)))
+			time.Sleep(frameInterval)
+		}
+		l.socket().Write(from.peer.Route, marshal(packet.PacketHeader{DestinationSocketId: from.peer.id}, nil))
+		time.Sleep(2 * time.Second)
+		for _, want := range []error{ErrUndecryptable, ErrTooLate, ErrMoved} {
+			if len(problems) == 0 || !errors.Is(<-problems, want) {
+				t.Fatalf("not reported: %v", want)
+			}
+		}
+		if len(problems) > 0 {
+			t.Errorf("reported again: %v", <-problems)
+		}
+	})
+}
+
+// A countingHalf counts how often its connection wakes.
+type countingHalf struct {
+	half
+	ticks int
+}
+
+func (h *countingHalf) tick(now time.Time) time.Time {
+	h.ticks++
+	return h.half.tick(now)
+}
+
+func TestIdleConnectionWakesOnlyForKeepAlives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, to := newLink(testRTT, 0).connect(t, setup{Config: testConfig})
+		transfer(t, from, to, 5, frameInterval)
+		for _, c := range []*Conn{from, to} {
+			var h countingHalf
+			edit(c, func() { h.half, c.half = c.half, &h })
+			time.Sleep(10 * time.Second)
+			edit(c, func() {
+				if h.ticks > 11 || c.err != nil {
+					t.Errorf("%d wakeups in 10 s: %v", h.ticks, c.err)
+				}
+			})
 		}
 	})
 }

@@ -3,6 +3,7 @@ package srtconn
 import (
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -19,6 +20,8 @@ const (
 	maxMTU        = 1500
 	minMTU        = overhead + tsPacketSize
 )
+
+var errRendezvous = errors.New("the SRT peer is in rendezvous mode, which is not supported")
 
 // A Rejection is the reason for refusing a handshake, as srt_getrejectreason in libsrt returns it. From 1000 on, it is
 // 1000 plus an HTTP status code, with the exception of RejectOverload.
@@ -87,19 +90,43 @@ func isHandshake(p packet.Packet) bool {
 	return p.Header().IsControlPacket && p.Header().ControlType == packet.CTRLTYPE_HANDSHAKE
 }
 
-// parseHandshake returns nil for a malformed body.
-func parseHandshake(body []byte) *handshake {
+// parseHandshake parses the body of a handshake packet, which it may modify.
+func parseHandshake(body []byte) (*handshake, error) {
+	if len(body) < handshakeSize || len(body)%4 != 0 { // Unmarshal panics on a partial word after the extensions
+		return nil, fmt.Errorf("%w: it has %d bytes", errMalformed, len(body))
+	}
+	const keySizeAt = 4 + 15 // in the extension, in words (§3.2.2)
 	var h handshake
-	// Unmarshal panics on a partial word after the extensions.
-	if len(body)%4 != 0 || h.Unmarshal(body) != nil {
-		return nil
+	for rest := body[handshakeSize:]; len(rest) > 0; {
+		size := min(len(rest), 4+4*int(word(rest, 0)&0xffff))
+		switch packet.CtrlSubType(binary.BigEndian.Uint16(rest)) {
+		case packet.EXTTYPE_FILTER:
+			h.hasFilter = true
+		case packet.EXTTYPE_GROUP:
+			h.hasGroup = true
+		case packet.EXTTYPE_KMREQ, packet.EXTTYPE_KMRSP:
+			if size == 8 { // instead of a key, the state of a listener that does not enforce encryption
+				return nil, keyStateRejection(rest[4] | rest[7])
+			}
+			// Unmarshal wants the Encryption Field to match the key, but libsrt has its own setting there.
+			if size > keySizeAt {
+				binary.BigEndian.PutUint16(body[4:], uint16(rest[keySizeAt]/2))
+			}
+		}
+		rest = rest[size:]
 	}
-	for rest := body[handshakeSize:]; len(rest) > 0; rest = rest[min(len(rest), 4+4*int(word(rest, 0)&0xffff)):] {
-		extension := packet.CtrlSubType(binary.BigEndian.Uint16(rest))
-		h.hasFilter = h.hasFilter || extension == packet.EXTTYPE_FILTER
-		h.hasGroup = h.hasGroup || extension == packet.EXTTYPE_GROUP
+	if err := h.Unmarshal(body); err != nil {
+		return nil, fmt.Errorf("%w: %s", errMalformed, err.Error())
 	}
-	return &h
+	return &h, nil
+}
+
+// keyStateRejection takes a KM state (§3.2.2), which peers send in either byte order.
+func keyStateRejection(state byte) Rejection {
+	if uint32(state) == packet.KM_NOSECRET {
+		return RejectUnsecure
+	}
+	return RejectBadSecret
 }
 
 // check returns why the peer's conclusion is unacceptable, or 0.
@@ -125,14 +152,16 @@ func (h *handshake) check() Rejection {
 
 // peer describes the sender of a conclusion that has passed check.
 func (h *handshake) peer(at Route, cfg Config) peer {
-	latency := h.SRTHS.SendTSBPDDelay
+	flags := h.SRTHS.SRTFlags
+	latency, hasTSBPD := h.SRTHS.SendTSBPDDelay, flags.TSBPDSND
 	if cfg.IsSender {
-		latency = h.SRTHS.RecvTSBPDDelay
+		latency, hasTSBPD = h.SRTHS.RecvTSBPDDelay, flags.TSBPDRCV
 	}
 	return peer{
 		Route: at, id: h.SRTSocketId, firstSeq: h.InitialPacketSequenceNumber.Val(),
 		latency: max(cfg.Latency, time.Duration(latency)*time.Millisecond),
 		mtu:     int(min(h.MaxTransmissionUnitSize, maxMTU)), window: int(min(h.MaxFlowWindowSize, window)),
+		hasTSBPD: hasTSBPD, canDrop: hasTSBPD && flags.TLPKTDROP, repeatsNAKs: flags.PERIODICNAK,
 	}
 }
 

@@ -25,7 +25,8 @@ type link struct {
 	mu      sync.Mutex
 	loss    float64
 	rand    *rand.Rand
-	filter  func(datagram []byte) (passes bool) // may modify the datagram; may be nil
+	filter  func(datagram []byte) (passes bool)          // may modify the datagram; may be nil
+	shape   func(datagram []byte, from *linkSocket) fate // may be nil
 	sockets map[netip.AddrPort]*linkSocket
 }
 
@@ -39,6 +40,19 @@ func (l *link) set(loss float64, filter func([]byte) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.loss, l.filter = loss, filter
+}
+
+func (l *link) setShape(shape func([]byte, *linkSocket) fate) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.shape = shape
+}
+
+// A fate is what happens to a datagram.
+type fate struct {
+	isLost bool
+	queued time.Duration // later datagrams wait behind it
+	detour time.Duration // later datagrams overtake it
 }
 
 type datagram struct {
@@ -83,16 +97,38 @@ func (s *linkSocket) Write(to Route, datagrams ...[]byte) {
 			l.sockets[to.Remote] == nil {
 			continue
 		}
-		select {
-		case l.sockets[to.Remote].inbox <- datagram{b, s.addr, time.Now().Add(l.delay)}:
-		default:
+		var f fate
+		if l.shape != nil {
+			f = l.shape(b, s)
 		}
+		d, peer := datagram{b, s.addr, time.Now().Add(l.delay + f.queued + f.detour)}, l.sockets[to.Remote]
+		switch {
+		case f.isLost:
+		case f.detour > 0:
+			time.AfterFunc(f.detour, func() { peer.put(d) })
+		default:
+			peer.put(d)
+		}
+	}
+}
+
+func (s *linkSocket) put(d datagram) {
+	select {
+	case s.inbox <- d:
+	default:
 	}
 }
 
 func (*linkSocket) Divert(Route) (Socket, error) { return nil, errors.ErrUnsupported }
 func (s *linkSocket) Interrupt()                 { s.interrupt() }
 func (s *linkSocket) Close()                     { s.interrupt() }
+
+// edit calls f with the lock of c.
+func edit(c *Conn, f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f()
+}
 
 func isData(b []byte) bool { return b[0]&0x80 == 0 }
 

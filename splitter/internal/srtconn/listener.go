@@ -2,10 +2,14 @@ package srtconn
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	srtnet "github.com/datarhei/gosrt/net"
@@ -21,16 +25,30 @@ const (
 	// handshakeBacklog is how many handshakes may wait to be parsed. They have a goroutine of their own, so that in a
 	// flood they are dropped, and the packets of connections do not wait behind them.
 	handshakeBacklog = 512
+	// ignoredLogInterval is the shortest time between two log entries for one cause of ignoring a handshake.
+	ignoredLogInterval = 10 * time.Second
+)
+
+// The causes for which a handshake never reaches the handler, besides errRendezvous and rejectBacklog.
+var (
+	errMalformed = errors.New("malformed SRT handshake")
+	errFlood     = errors.New("more handshakes arrive than can be processed")
+	errCookie    = errors.New("wrong cookie; a NAT or a load balancer may have changed the caller's address or edge")
 )
 
 // A Listener accepts callers on one socket. It keeps no state for a caller that has not returned its cookie.
 type Listener struct {
-	socket   Socket
-	log      *zap.Logger
-	handler  func(*Request)
-	cookies  *srtnet.SYNCookie
-	handlers sync.WaitGroup
-	hellos   chan hello
+	// OnIgnored gets the cause of each log entry about a handshake that did not reach the handler. It may be nil.
+	OnIgnored func(error)
+
+	socket    Socket
+	log       *zap.Logger
+	handler   func(*Request)
+	cookies   *srtnet.SYNCookie
+	handlers  sync.WaitGroup
+	hellos    chan hello
+	isFlooded atomic.Bool         // a hello has not fit
+	loggedAt  map[error]time.Time // by cause; only serveHandshakes uses it
 
 	mu       sync.Mutex
 	byCaller map[callerKey]*Request
@@ -57,7 +75,7 @@ func NewListener(s Socket, log *zap.Logger, handler func(*Request)) *Listener {
 	must(err) // crypto/rand never fails
 	return &Listener{
 		socket: s, log: log, handler: handler, cookies: cookies, hellos: make(chan hello, handshakeBacklog),
-		byCaller: map[callerKey]*Request{}, byID: map[uint32]*Request{},
+		byCaller: map[callerKey]*Request{}, byID: map[uint32]*Request{}, loggedAt: map[error]time.Time{},
 	}
 }
 
@@ -123,34 +141,61 @@ func (l *Listener) dispatch(p packet.Packet, from Route) {
 		select {
 		case l.hellos <- hello{bytes.Clone(p.Data()), from}:
 		default: // the caller repeats it
+			l.isFlooded.Store(true)
 		}
 		return
 	}
 	l.mu.Lock()
 	r := l.byID[p.Header().DestinationSocketId]
 	l.mu.Unlock()
-	if r != nil && r.route.Remote == from.Remote {
-		if c := r.connection(); c != nil {
-			c.handle(p)
-		}
+	if r == nil {
+		return
+	}
+	if c := r.connection(); c != nil {
+		c.handle(p, from)
 	}
 }
 
 func (l *Listener) handleHandshake(body []byte, from Route) {
 	defer proxy.Recover(l.log, proxy.ScopeConn, nil)
-	switch h := parseHandshake(body); {
-	case h == nil:
+	if l.isFlooded.Swap(false) {
+		l.logIgnored(errFlood, from)
+	}
+	switch h, err := parseHandshake(body); {
+	case err != nil:
+		l.logIgnored(err, from)
+	case h.HandshakeType == packet.HSTYPE_WAVEHAND:
+		l.logIgnored(errRendezvous, from)
 	case h.HandshakeType == packet.HSTYPE_INDUCTION: // the response is no larger than the request
 		response := newHandshake(h.HandshakeType, h.SRTSocketId, h.InitialPacketSequenceNumber.Val(), from)
 		response.ExtensionField, response.SynCookie = magic, l.cookies.Get(from.Remote.String())
 		l.socket.Write(from, marshalHandshake(response, h.SRTSocketId, time.Now()))
-	case h.HandshakeType == packet.HSTYPE_CONCLUSION && l.cookies.Verify(h.SynCookie, from.Remote.String()):
+	case h.HandshakeType != packet.HSTYPE_CONCLUSION:
+		l.logIgnored(fmt.Errorf("%w: it has the type %v", errMalformed, h.HandshakeType), from)
+	case !l.cookies.Verify(h.SynCookie, from.Remote.String()):
+		l.logIgnored(errCookie, from)
+	default:
 		r := &Request{listener: l, hello: h, route: from, start: time.Now()}
 		if known, why := l.register(r); known != nil {
 			known.repeatResponse()
 		} else if why != 0 {
 			r.respond(r.rejection(why))
+			l.logIgnored(why, from)
 		}
+	}
+}
+
+// logIgnored logs a handshake that does not reach the handler. Anyone can send those, so the log has a limit for each
+// cause that an error wraps.
+func (l *Listener) logIgnored(err error, from Route) {
+	cause := cmp.Or(errors.Unwrap(err), err)
+	if time.Since(l.loggedAt[cause]) < ignoredLogInterval {
+		return
+	}
+	l.loggedAt[cause] = time.Now()
+	l.log.Info("SRT handshake ignored", zap.Stringer("address", from.Remote), zap.Error(err))
+	if l.OnIgnored != nil {
+		l.OnIgnored(err)
 	}
 }
 
@@ -213,6 +258,14 @@ func (r *Request) Addr() netip.AddrPort { return r.route.Remote }
 
 // StreamID returns the caller's stream ID, which may contain credentials.
 func (r *Request) StreamID() string { return r.hello.StreamId }
+
+// Check returns a Rejection if the caller's version or settings are not supported. Verify includes it.
+func (r *Request) Check() error {
+	if why := r.hello.check(); why != 0 {
+		return why
+	}
+	return nil
+}
 
 // Verify checks that the caller's settings are supported, and that it has one of the passphrases, or none if there are
 // none. Otherwise it rejects the caller, and returns the Rejection.

@@ -4,15 +4,18 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"runtime"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/datarhei/gosrt/packet"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy/proxytest"
 )
@@ -91,12 +94,18 @@ func conclusion(id, cookie uint32) packet.CIFHandshake {
 	return h
 }
 
+func mustParse(t *testing.T, body []byte) *handshake {
+	h, err := parseHandshake(body)
+	proxytest.Must(t, err)
+	return h
+}
+
 func TestUnsupportedCallers(t *testing.T) {
 	f := func(want Rejection, edit func(*packet.CIFHandshake), extension ...byte) {
 		t.Helper()
 		h := conclusion(1, 0)
 		edit(&h)
-		if got := parseHandshake(append(encode(&h), extension...)).check(); got != want {
+		if got := mustParse(t, append(encode(&h), extension...)).check(); got != want {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	}
@@ -155,7 +164,7 @@ func TestPendingCallersAreBounded(t *testing.T) {
 			synctest.Wait()
 		}
 		if len(caller.inbox) != 1 ||
-			rejectionOf(parseHandshake((<-caller.inbox).b[headerSize:]).HandshakeType) != rejectBacklog {
+			rejectionOf(mustParse(t, (<-caller.inbox).b[headerSize:]).HandshakeType) != rejectBacklog {
 			t.Error("the last caller was not the only one to be rejected")
 		}
 	})
@@ -182,7 +191,7 @@ func TestInheritedSocket(t *testing.T) {
 	t.Cleanup(func() { inherited.Close() })
 	to := Call{Addr: netip.AddrPortFrom(netip.MustParseAddr(proxytest.Host()),
 		socket.LocalAddr().(*net.UDPAddr).AddrPort().Port())}
-	cfg := Config{Latency: time.Minute, WriteTimeout: time.Minute}
+	cfg := Config{Latency: time.Minute, IsImmediate: true, WriteTimeout: time.Minute}
 	connect := func(s server) (caller, accepted *Conn) {
 		c, err := dial(t, NewSocket(listenUDP(t, net.IPv4(127, 0, 0, 1)), nil), to, Config{IsSender: true})
 		proxytest.Must(t, err)
@@ -217,14 +226,89 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(encode(&h))
 	f.Add(append(encode(&h), 0)) // panics in gosrt
 	f.Fuzz(func(t *testing.T, body []byte) {
-		h := parseHandshake(body)
-		if h == nil {
+		h, err := parseHandshake(body)
+		if err != nil {
 			return
 		}
 		if _, why := (&Request{hello: h}).openKeys([]string{testPassphrase}); why == 0 {
 			if p := h.peer(Route{}, Config{}); p.mtu < minMTU || p.mtu > maxMTU || p.window > window {
 				t.Errorf("%+v", p)
 			}
+		}
+	})
+}
+
+// libsrt advertises its key size in the induction, and repeats that setting in the conclusion whatever the key is.
+func TestKeySizeOfTheListener(t *testing.T) {
+	for _, c := range []struct{ listener, caller, want int }{{32, 0, 32}, {0, 0, 16}, {0, 32, 32}, {24, 16, 16}} {
+		inBubble(t, fmt.Sprint(c), func(t *testing.T) {
+			l := newLink(testRTT, 0)
+			l.set(0, func(b []byte) bool {
+				if isResponse := word(b, 3) != 0; isResponse && isControl(b, packet.CTRLTYPE_HANDSHAKE) {
+					b[headerSize+5] = byte(c.listener / 8)
+				}
+				return true
+			})
+			from, to := l.connect(t, setup{testConfig, true, testPassphrase, c.caller})
+			transfer(t, from, to, 1, frameInterval)
+			if got := to.Stats().KeyBits; got != 8*c.want {
+				t.Errorf("the key has %d bits", got)
+			}
+		})
+	}
+}
+
+func TestCallerNamesABadResponse(t *testing.T) {
+	f := func(want error, extension ...byte) {
+		t.Helper()
+		h := conclusion(1, 0)
+		c := caller{request: h}
+		c.request.HasKM = true
+		if _, err := c.handleResponse(append(encode(&h), extension...)); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}
+	f(errMalformed, 0, 2, 0, 9)
+	f(errMalformed, 0)
+	f(RejectUnsecure, 0, 4, 0, 1, 3, 0, 0, 0) // the state of a listener's key instead of the key
+	f(RejectBadSecret, 0, 4, 0, 1, 4, 0, 0, 0)
+}
+
+func TestPeerFlags(t *testing.T) {
+	f := func(edit func(*packet.CIFHandshakeExtensionFlags), canDrop, repeatsNAKs bool) {
+		t.Helper()
+		h := conclusion(1, 0)
+		edit(&h.SRTHS.SRTFlags)
+		p := mustParse(t, encode(&h)).peer(Route{}, Config{IsSender: true})
+		if p.canDrop != canDrop || p.repeatsNAKs != repeatsNAKs {
+			t.Errorf("%+v gives %+v", h.SRTHS.SRTFlags, p)
+		}
+	}
+	f(func(f *packet.CIFHandshakeExtensionFlags) { f.TLPKTDROP = false }, false, true)
+	f(func(f *packet.CIFHandshakeExtensionFlags) { f.TSBPDRCV = false }, false, true)
+	f(func(f *packet.CIFHandshakeExtensionFlags) { f.PERIODICNAK = false }, true, false)
+}
+
+func TestIgnoredHandshakesAreLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink(0, 0)
+		socket, other := l.socket(), l.socket()
+		core, logs := observer.New(zap.InfoLevel)
+		listener := NewListener(socket, zap.New(core), func(*Request) {})
+		proxytest.Go(t, func(ctx context.Context) { listener.Run(ctx, nil) })
+		wrongCookie := marshalHandshake(conclusion(1, 0), 0, time.Now())
+		rendezvous := marshalHandshake(newHandshake(packet.HSTYPE_WAVEHAND, 1, 1, Route{}), 0, time.Now())
+		for range 3 {
+			other.Write(Route{Remote: socket.addr}, wrongCookie, rendezvous, wrongCookie[:30])
+		}
+		synctest.Wait()
+		var got []string
+		for _, entry := range logs.All() {
+			got = append(got, fmt.Sprint(entry.ContextMap()["error"]))
+		}
+		want := []string{errCookie.Error(), errRendezvous.Error(), "malformed SRT handshake: it has 14 bytes"}
+		if !slices.Equal(got, want) {
+			t.Errorf("the log has %q", got)
 		}
 	})
 }

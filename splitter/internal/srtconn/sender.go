@@ -3,7 +3,6 @@ package srtconn
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"os"
 	"time"
@@ -17,24 +16,29 @@ const (
 	maxPayload = 7 * tsPacketSize
 	// overhead is the size of the IPv6, UDP and SRT headers.
 	overhead = 40 + 8 + headerSize
-	// minRetention is the shortest time for which a packet can be retransmitted (§4.6).
-	minRetention = time.Second
-	// peakPackets is the most packets per tick, or 34 Mbit/s, while the queue is short enough. A receiver's socket
-	// holds about 90 with the default net.core.rmem_max.
+	// peakPackets is the most packets per tick, or 34 Mbit/s, unless the stream needs more. A receiver's socket holds
+	// about 90 with the default net.core.rmem_max.
 	peakPackets = 32
-	// maxCredit is how many retransmissions a sender can save up.
-	maxCredit = 2048
+	// smoothing is the mean time that a packet waits in the queue, which evens out the frames.
+	smoothing = 100 * time.Millisecond
+	// maxQueueDelay is how long the queue may get before the rate exceeds the peak.
+	maxQueueDelay = 500 * time.Millisecond
+	// quietInterval replaces tickInterval while the link is clean. Each burst costs a send, an ACK and an ACKACK.
+	quietInterval = 3 * tickInterval
+	// lossTTL is how long after a loss report a link counts as clean again.
+	lossTTL = 10 * time.Second
 )
 
 var errBufferFull = fmt.Errorf("the peer's buffer stays full: %w", os.ErrDeadlineExceeded)
 
-// A sender paces what Send has queued, and retransmits what the peer reports as lost. It stamps each packet with the
-// time of sending, so that time in the queue does not count against the latency.
+// A sender paces what Send has queued, and retransmits what the peer has lost. It stamps each packet with the time of
+// sending, so that time in the queue does not count against the latency.
 type sender struct {
 	*Conn
 	queue   [][]byte // not sent yet
 	queued  int      // bytes in queue
 	payload []byte   // scratch; its capacity is the payload size
+	rate    float64  // of new packets per second, on average
 
 	first        uint32       // the sequence number of sent[0]
 	sent         []sentPacket // not acknowledged yet
@@ -42,17 +46,14 @@ type sender struct {
 	room         int          // in the peer's buffer, in packets
 	blockedSince time.Time    // zero unless room has held packets back
 
-	hasRequests bool // a packet in sent may have isRequested set
+	lastLoss    time.Time // when the peer last reported one
+	hasRequests bool      // a packet in sent may have isRequested set
+	capacity    float64   // of the link in packets per second, as the peer estimates it
+	spare       float64   // how many retransmissions a congested link has room for, at spareAt
+	spareAt     time.Time
 	// credit is how many packets may be retransmitted. Each new packet earns one, so that neither a congested link nor
 	// false loss reports can more than double the bit rate.
 	credit int
-}
-
-type sentPacket struct {
-	datagram    []byte
-	first, last time.Time // when it was sent
-	isLost      bool      // it has been reported
-	isRequested bool      // it is to be retransmitted
 }
 
 func newSender(c *Conn) *sender {
@@ -67,11 +68,13 @@ func newSender(c *Conn) *sender {
 func (c *Conn) Send(ctx context.Context, b []byte) error {
 	s := c.half.(*sender)
 	return c.await(ctx, func() bool {
-		if c.err != nil || s.queued >= maxBuffered || !s.blockedSince.IsZero() {
+		if c.err != nil || s.queued >= maxBuffered || s.isBlocked() {
 			return false
 		}
 		if len(b) > 0 {
 			s.queue, s.queued = append(s.queue, b), s.queued+len(b)
+			now := time.Now()
+			s.schedule(nextTick(now, s.interval(now)))
 		}
 		return true
 	})
@@ -91,30 +94,58 @@ func (c *Conn) Flush(ctx context.Context) error {
 	return nil
 }
 
-func (s *sender) tick(now time.Time) {
+// IsCongested reports whether packets queue up on the link.
+func (c *Conn) IsCongested() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.half.(*sender).isCongested()
+}
+
+// isCongested takes a longer RTT for jitter if the link has ample capacity.
+func (s *sender) isCongested() bool {
+	return s.rtt.mean > s.rtt.least+congestionDelay && s.capacity < 2*s.rate
+}
+
+func (s *sender) isBlocked() bool { return !s.blockedSince.IsZero() }
+
+func (s *sender) tick(now time.Time) (next time.Time) {
 	defer s.notify()
-	for retention := max(minRetention, s.peer.latency) + s.stats.RTT; len(s.sent) > 0 &&
-		now.Sub(s.sent[0].first) > retention; s.stats.Dropped++ {
-		s.forget(1)
-	}
-	// The peer cannot notice the loss of the last packet.
-	if n := len(s.sent); n > 0 && s.queued == 0 && now.Sub(s.sent[n-1].last) > s.stats.RTT+4*tickInterval {
-		s.sent[n-1].isRequested, s.hasRequests = true, true
-	}
+	s.expire(now)
+	s.requestOverdue(now)
 	s.retransmit(now)
 	s.sendShare(now)
 	if km := s.keys.announcement(cmp.Or(s.cfg.KeyLifetime, 1<<24), now); km != nil {
 		s.sendControl(packet.PacketHeader{ControlType: packet.CTRLTYPE_USER, SubType: packet.EXTTYPE_KMREQ}, km)
 	}
+	if s.queued == 0 && len(s.sent) == 0 {
+		return time.Time{}
+	}
+	return nextTick(now, s.interval(now))
 }
 
-// share returns how many of the queued packets to send in one tick. A tenth smooths frames into an even rate, for a
-// delay of 100 ms. Beyond peakPackets, the delay may grow to 500 ms before the rate does.
-func share(queued int) int { return min((queued+9)/10, max(peakPackets, queued/50)) }
+// interval returns the time between two bursts. They are long apart only while that keeps them small.
+func (s *sender) interval(now time.Time) time.Duration {
+	if now.Sub(s.lastLoss) < lossTTL || s.share(quietInterval) > peakPackets {
+		return tickInterval
+	}
+	return quietInterval
+}
+
+// peak returns the most packets to send in an interval.
+func (s *sender) peak(interval time.Duration) int {
+	return max(peakPackets*int(interval/tickInterval), int(2*s.rate*interval.Seconds()))
+}
+
+// share returns how many of the queued packets to send in an interval.
+func (s *sender) share(interval time.Duration) int {
+	queued := time.Duration((s.queued + cap(s.payload) - 1) / cap(s.payload))
+	even, least := int((queued*interval+smoothing-1)/smoothing), int(queued*interval/maxQueueDelay)
+	return min(even, max(s.peak(interval), least))
+}
 
 func (s *sender) sendShare(now time.Time) {
-	size := cap(s.payload)
-	n, room := share((s.queued+size-1)/size), max(0, s.room-len(s.sent))
+	interval := s.interval(now)
+	n, room := s.share(interval), max(0, s.room-len(s.sent))
 	switch {
 	case n <= room:
 		s.blockedSince = time.Time{}
@@ -130,7 +161,8 @@ func (s *sender) sendShare(now time.Time) {
 		s.sent = append(s.sent, sentPacket{datagram: datagrams[i], first: now, last: now})
 	}
 	s.stats.Packets += uint64(len(datagrams))
-	s.credit = min(s.credit+len(datagrams), maxCredit)
+	s.rate += float64(len(datagrams)) - s.rate*interval.Seconds()
+	s.credit = min(s.credit+n, maxCredit) // also while it is blocked, or it could never fill the peer's gaps
 	s.send(datagrams...)
 }
 
@@ -156,27 +188,13 @@ func (s *sender) nextDatagram() []byte {
 	}, payload)
 }
 
-// forget removes the oldest n sent packets.
-func (s *sender) forget(n int) {
-	clear(s.sent[:n])
-	s.sent, s.first = s.sent[n:], s.first+uint32(n)
-}
-
 func (s *sender) handle(p packet.Packet, now time.Time) {
 	switch h := p.Header(); {
 	case !h.IsControlPacket:
 	case h.ControlType == packet.CTRLTYPE_ACK:
 		s.handleACK(h.TypeSpecific, p.Data())
 	case h.ControlType == packet.CTRLTYPE_NAK:
-		var nak packet.CIFNAK
-		if nak.Unmarshal(p.Data()) != nil {
-			return
-		}
-		for ends, budget := nak.LostPacketSequenceNumber, len(s.sent); len(ends) > 0 && budget >= 0; ends = ends[2:] {
-			// Only overlapping ranges exceed the budget. They would hold up the reader of a shared socket.
-			budget -= s.request(ends[0].Val(), ends[1].Val(), now)
-		}
-		s.retransmit(now)
+		s.handleNAK(p.Data(), now)
 	case h.ControlType == packet.CTRLTYPE_USER && h.SubType == packet.EXTTYPE_KMRSP:
 		s.keys.confirm(p.Data())
 	}
@@ -192,51 +210,11 @@ func (s *sender) handleACK(number uint32, body []byte) {
 		s.forget(n)
 	}
 	if len(body) >= 16 {
-		s.stats.RTT = min(time.Duration(word(body, 1))*time.Microsecond, maxRTT)
+		s.rtt.set(time.Duration(word(body, 1))*time.Microsecond, time.Duration(word(body, 2))*time.Microsecond)
 		s.room = int(min(word(body, 3), window))
 		s.sendControl(packet.PacketHeader{ControlType: packet.CTRLTYPE_ACKACK, TypeSpecific: number}, nil)
 	}
-}
-
-// request marks a range of packets for retransmission, except those that have just been retransmitted. It
-// returns how many sent packets the range has.
-func (s *sender) request(first, last uint32, now time.Time) int {
-	from, to := seqDiff(first, s.first), min(seqDiff(last, s.first)+1, len(s.sent))
-	if from < 0 && from < to && s.credit > 0 { // a peer without too-late packet drop would wait for ever (§3.2.9)
-		s.credit--
-		body := binary.BigEndian.AppendUint32(nil, first)
-		body = binary.BigEndian.AppendUint32(body, wrap(s.first+uint32(min(to, 0)-1)).Val())
-		s.sendControl(packet.PacketHeader{ControlType: packet.CRTLTYPE_DROPREQ}, body)
+	if len(body) >= 24 {
+		s.capacity = float64(word(body, 5))
 	}
-	for i := max(from, 0); i < to; i++ {
-		p := &s.sent[i]
-		if !p.isLost {
-			s.stats.Lost++
-		} else if now.Sub(p.last) < max(s.stats.RTT/3, tickInterval) {
-			continue
-		}
-		p.isLost, p.isRequested, s.hasRequests = true, true, true
-	}
-	return max(0, to-max(from, 0))
-}
-
-// retransmit sends the oldest of the requested packets.
-func (s *sender) retransmit(now time.Time) {
-	const retransmittedFlag = 1 << 2
-	if !s.hasRequests {
-		return
-	}
-	var datagrams [][]byte
-	limit := min(s.credit, peakPackets)
-	for i := 0; i < len(s.sent) && len(datagrams) < limit; i++ {
-		if p := &s.sent[i]; p.isRequested {
-			p.isRequested, p.last = false, now
-			p.datagram[4] |= retransmittedFlag
-			datagrams = append(datagrams, p.datagram)
-		}
-	}
-	s.hasRequests = len(datagrams) == limit
-	s.credit -= len(datagrams)
-	s.stats.Retransmitted += uint64(len(datagrams))
-	s.send(datagrams...)
 }
