@@ -21,6 +21,8 @@ type SRT struct {
 	Passphrase string
 	KeySize    int // of AES, in bytes; 0 for the default
 	Latency    time.Duration
+	// IsImmediate makes a source deliver packets as soon as they are in order, and not after the latency.
+	IsImmediate bool
 }
 
 // ParseSRT parses srt://HOST:PORT?NAME=VALUE&…. Its errors quote nothing of the URL.
@@ -76,13 +78,18 @@ func (s *SRT) set(name, value string) (err error) {
 			return errors.New("latency: needs a unit, as in 400ms; without one, ffmpeg means microseconds")
 		}
 		err = CheckSRTLatency(s.Latency)
+	case "immediate":
+		if s.IsImmediate, err = strconv.ParseBool(value); err != nil {
+			err = errors.New("must be true or false")
+		}
 	case "transtype":
 		if value != "live" {
 			err = errors.New("must be live")
 		}
 	case "pkt_size": // common in URLs that were written for ffmpeg
 	default:
-		return errors.New("unknown parameter; use streamid, passphrase, pbkeylen, latency or mode, and write & as %26")
+		return errors.New(
+			"unknown parameter; use streamid, passphrase, pbkeylen, latency, immediate or mode, and write & as %26")
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)

@@ -18,8 +18,9 @@ func parseSRT(raw string) (SRT, error) {
 func TestParseSRT(t *testing.T) {
 	const usual = DefaultSRTLatency
 	for raw, want := range map[string]SRT{
-		"srt://h:9000/": {Addr: "h:9000", Latency: usual},
-		"srt://:9000":   {Addr: ":9000", Listens: true, Latency: usual},
+		"srt://h:9000/":            {Addr: "h:9000", Latency: usual},
+		"srt://h:1?immediate=true": {Addr: "h:1", Latency: usual, IsImmediate: true},
+		"srt://:9000":              {Addr: ":9000", Listens: true, Latency: usual},
 		"srt://[::]:9000?transtype=live&pkt_size=1316": {Addr: "[::]:9000", Listens: true, Latency: usual},
 		"srt://10.0.0.1:1?mode=listener&latency=1s":    {Addr: "10.0.0.1:1", Listens: true, Latency: time.Second},
 		"srt://h:1?streamid=%23!::r=a?b=c%26d,m=publish&passphrase=0123+56789=&pbkeylen=32": {
@@ -39,7 +40,7 @@ func TestParseSRT(t *testing.T) {
 		"srt://h:1?pbkeylen=8":      "24",
 		"srt://h:1?mode=rendezvous": "caller or listener", "srt://:1?mode=caller": "needs a host",
 		"srt://h:1?mode=listener": "IP address", "srt://:1?streamid=s3cret": "caller",
-		"srt://h:1?transtype=file": "live",
+		"srt://h:1?transtype=file": "live", "srt://h:1?immediate": "true or false",
 	} {
 		if _, err := parseSRT(raw); err == nil || !strings.Contains(err.Error(), want) ||
 			strings.Contains(err.Error(), "s3cret") {

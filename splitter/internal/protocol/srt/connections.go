@@ -1,12 +1,14 @@
 package srt
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
 
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
@@ -62,9 +64,11 @@ func NewConnections(feeds *live.Registry) *Connections {
 	return &Connections{feeds: feeds, open: map[*connection]struct{}{}, ended: map[series]totals{}}
 }
 
-// watch shows a connection in the API and the metrics until done is called.
-func (all *Connections) watch(conn *srtconn.Conn, path string, role stream.SRTRole) (done func()) {
+// watch shows a connection in the API and the metrics until the returned function is called. log must name the
+// stream.
+func (all *Connections) watch(conn *srtconn.Conn, path string, role stream.SRTRole, log *zap.Logger) func() {
 	c := &connection{conn, series{all.feeds.Counters(path).Label(), role}, path, time.Now()}
+	conn.OnProblem(func(problem error) { all.report(c, problem, log) })
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.open[c] = struct{}{}
@@ -76,12 +80,25 @@ func (all *Connections) watch(conn *srtconn.Conn, path string, role stream.SRTRo
 	}
 }
 
+// report logs a problem of a connection. Unless only a viewer has it, the stream's status shows it too.
+func (all *Connections) report(c *connection, problem error, log *zap.Logger) {
+	level := zap.InfoLevel
+	if c.series.role != stream.SRTViewer {
+		level = zap.WarnLevel
+		for _, f := range all.feeds.AtPath(c.path) {
+			f.Warn(fmt.Sprintf("SRT %s: %v", c.series.role, problem))
+		}
+	}
+	log.Log(level, "SRT connection impaired", zap.String("role", string(c.series.role)),
+		zap.Stringer("address", c.conn.RemoteAddr()), zap.Error(problem))
+}
+
 // watchSource is watch for the source of a feed. It leaves out the test of a source, which has a registry of its own.
 func (all *Connections) watchSource(conn *srtconn.Conn, f *live.Feed) (done func()) {
 	if !slices.Contains(all.feeds.AtPath(f.Path), f) {
 		return func() {}
 	}
-	return all.watch(conn, f.Path, stream.SRTSource)
+	return all.watch(conn, f.Path, stream.SRTSource, f.Log)
 }
 
 // List returns the open connections, in no particular order.

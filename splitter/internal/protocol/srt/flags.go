@@ -16,14 +16,18 @@ import (
 // Flags are the values of the -srt.* flags.
 type Flags struct {
 	Latency     time.Duration // 0 for the default
-	Passphrases string        // see ParsePassphrases
+	IsImmediate bool
+	Passphrases string // see ParsePassphrases
 }
 
 // Declare declares the flags.
 func (f *Flags) Declare(fs *flag.FlagSet) {
 	fs.DurationVar(&f.Latency, "srt.latency", source.DefaultSRTLatency,
-		"how long a lost packet is waited for on the connections of -srt, from 20ms to 10s. It should be at least four "+
+		"the delay within which the connections of -srt repair losses, from 20ms to 10s. It should be at least four "+
 			"round-trip times. A client may ask for more")
+	fs.BoolVar(&f.IsImmediate, "srt.immediate", false,
+		"pass on the packets of -srt publishers as soon as they are in order, and not after the latency. Each repair "+
+			"then pauses the stream")
 	fs.Var((*passphraseList)(&f.Passphrases), "srt.passphrase",
 		"`PATH=PASSPHRASE` requires AES encryption from the publishers and viewers of -srt at and below PATH; "+
 			"repeatable. The longest PATH applies, and may have several passphrases, each of 10 to 80 bytes")
@@ -44,6 +48,7 @@ func (f *Flags) Validate() error {
 // Apply returns cfg with the values of the flags, which must be valid.
 func (f *Flags) Apply(cfg Config) Config {
 	cfg.Latency = cmp.Or(f.Latency, source.DefaultSRTLatency)
+	cfg.IsImmediate = f.IsImmediate
 	cfg.Passphrases, _ = ParsePassphrases(f.Passphrases)
 	return cfg
 }

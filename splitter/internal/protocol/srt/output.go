@@ -37,12 +37,39 @@ func acquireOutput(ctx context.Context, f *live.Feed) (o output, err error) {
 
 func (o output) release() { o.Release(o.packager) }
 
-// catchUpSpeed is how much faster than real time the GOP cache is sent. SRT has no congestion control, so a link with
-// little headroom would lose most of it if it came at once.
-const catchUpSpeed = 2
+const (
+	// catchUpSpeed is how much faster than real time the GOP cache is sent, unless the link is congested. SRT has no
+	// congestion control, and links are commonly sized with a headroom of 25%, which retransmissions need too.
+	catchUpSpeed = 1.1
+	// maxPushLag is how old the keyframe may be at which a push starts.
+	maxPushLag = 500 * time.Millisecond
+)
 
-// send sends the stream from its last keyframe on, until the feed or the connection ends or ctx is done.
-func (o output) send(ctx context.Context, c *srtconn.Conn, sent func(n int), jumped func()) error {
+// liveStart returns the last keyframe if it is recent, as in a stream that has just begun, and otherwise the newest
+// burst. It returns nil if the stream has ended.
+func (o output) liveStart(ctx context.Context) *mpegts.PacketBurst {
+	keyframe := o.packager.Start(ctx)
+	if keyframe == nil {
+		return nil
+	}
+	newest := keyframe
+	for newest.After() != nil {
+		newest = newest.After()
+	}
+	if newest.At-keyframe.At <= maxPushLag {
+		return keyframe
+	}
+	return newest
+}
+
+// A meter counts what is sent.
+type meter struct {
+	sent   func(n int)
+	jumped func()
+}
+
+// send sends the stream from b on, until the feed or the connection ends or ctx is done.
+func (o output) send(ctx context.Context, c *srtconn.Conn, b *mpegts.PacketBurst, m meter) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -55,20 +82,19 @@ func (o output) send(ctx context.Context, c *srtconn.Conn, sent func(n int), jum
 		}
 	})
 	var marker tsrtp.ViewerSkipSplicer
-	b := o.packager.Start(ctx)
 	for due, isCached := time.Now(), true; b != nil; b = b.Next(ctx) {
 		if to := o.packager.Skip(b); to != b {
 			b, due, isCached = to, time.Now(), true
 			marker.Skip()
-			jumped()
+			m.jumped()
 		}
 		ts := marker.Mark(b.Bytes)
 		if err := c.Send(ctx, ts); err != nil {
 			return err
 		}
-		sent(len(ts))
+		m.sent(len(ts))
 		if next := b.After(); isCached && next != nil {
-			due = due.Add(min(max(next.At-b.At, 0), time.Second) / catchUpSpeed)
+			due = due.Add(catchUpDelay(c, next.At-b.At))
 			proxy.Sleep(ctx, time.Until(due))
 		} else {
 			isCached = false
@@ -78,4 +104,13 @@ func (o output) send(ctx context.Context, c *srtconn.Conn, sent func(n int), jum
 		return context.Cause(ctx)
 	}
 	return c.Flush(ctx)
+}
+
+// catchUpDelay returns how long to take for cached media of a duration.
+func catchUpDelay(c *srtconn.Conn, d time.Duration) time.Duration {
+	d = min(max(d, 0), time.Second)
+	if c.IsCongested() {
+		return d
+	}
+	return time.Duration(float64(d) / catchUpSpeed)
 }

@@ -11,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/source"
+	"weir/splitter/internal/live"
 	"weir/splitter/internal/srtconn"
 )
 
@@ -20,6 +21,8 @@ const (
 	portLinger = 15 * time.Second
 	// replaceTimeout is how long the encoder at a port must be silent for a new one to replace it.
 	replaceTimeout = time.Second
+	// refusalTTL is how long a refused caller explains why the source has no encoder.
+	refusalTTL = time.Minute
 )
 
 // A port is the socket of a source that listens. It has one encoder at a time, whose connection it lends to the pulls
@@ -33,9 +36,11 @@ type port struct {
 	close  context.CancelFunc
 
 	// Sources.mu guards these.
-	url    source.SRT
-	isUsed bool
-	linger *time.Timer
+	url       source.SRT
+	isUsed    bool
+	linger    *time.Timer
+	refusal   error // of the last caller; nil if it was accepted
+	refusedAt time.Time
 }
 
 // awaitCaller returns the connection of the encoder at a source's port. It stays open after release.
@@ -49,6 +54,9 @@ func (s *Sources) awaitCaller(ctx context.Context, u source.SRT, path string) (*
 		return c, p.release, nil
 	case <-ctx.Done():
 		p.release()
+		if refusal := p.recentRefusal(); refusal != nil {
+			return nil, nil, live.BadSourcef("an encoder was refused: %s", refusal.Error())
+		}
 		return nil, nil, fmt.Errorf("no encoder has called: %w", ctx.Err())
 	}
 }
@@ -82,7 +90,9 @@ func (s *Sources) openPort(addr, path string) (*port, error) {
 	p.linger, s.ports[addr] = time.AfterFunc(portLinger, p.expire), p
 	s.running.Go(func() {
 		defer socket.Close()
-		srtconn.NewListener(srtconn.NewSocket(socket.(*net.UDPConn), nil), s.log, p.serve).Run(ctx, nil)
+		l := srtconn.NewListener(srtconn.NewSocket(socket.(*net.UDPConn), nil), p.log, p.serve)
+		l.OnIgnored = p.setRefusal
+		l.Run(ctx, nil)
 	})
 	return p, nil
 }
@@ -103,8 +113,25 @@ func (p *port) expire() {
 	}
 }
 
+func (p *port) setRefusal(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.refusal, p.refusedAt = err, time.Now()
+}
+
+// recentRefusal returns why the last caller was not accepted, or nil.
+func (p *port) recentRefusal() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.refusedAt) > refusalTTL {
+		return nil
+	}
+	return p.refusal
+}
+
 func (p *port) serve(r *srtconn.Request) {
 	c, err := p.accept(r)
+	p.setRefusal(err)
 	if err != nil {
 		p.log.Info("SRT caller refused", zap.String("path", p.path), zap.Stringer("address", r.Addr()), zap.Error(err))
 	}
@@ -131,7 +158,7 @@ func (p *port) accept(r *srtconn.Request) (*srtconn.Conn, error) {
 	case p.turn <- struct{}{}:
 		defer func() { <-p.turn }()
 		if p.conn == nil || closeIfSilent(p.conn) {
-			p.conn = r.Accept(srtconn.Config{Latency: u.Latency, Log: p.log})
+			p.conn = r.Accept(receiverConfig(u.Latency, u.IsImmediate, p.log))
 			return p.conn, nil
 		}
 	default:

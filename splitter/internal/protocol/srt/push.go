@@ -36,6 +36,8 @@ func ParsePush(u *url.URL, options string) (push.Target, error) {
 		return nil, err
 	case options != "":
 		return nil, errors.New("srt:// takes no options after #; write # in a parameter as %23")
+	case parsed.IsImmediate:
+		return nil, errors.New("immediate applies only to sources, since the receiver chooses when to deliver")
 	case parsed.Listens:
 		return nil, errors.New("a push calls a listener, and needs its host; use -srt for viewers that call")
 	}
@@ -70,16 +72,18 @@ func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error
 		return err
 	}
 	defer c.Close()
-	defer t.connections.watch(c, f.Path, stream.SRTPush)()
+	defer t.connections.watch(c, f.Path, stream.SRTPush, p.Log)()
 	p.Started()
-	return out.send(ctx, c, p.Sent, f.Counters.Jumped)
+	return out.send(ctx, c, out.liveStart(ctx), meter{p.Sent, f.Counters.Jumped})
 }
 
 // dial backs off only after a rejection, so that a push returns as soon as its link does.
 func (t *pushTarget) dial(ctx context.Context, p *push.Push) (*srtconn.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
-	c, err := dial(ctx, t.url, srtconn.Config{IsSender: true, WriteTimeout: pushTimeout, Log: p.Log})
+	c, err := dial(ctx, t.url, srtconn.Config{
+		IsSender: true, Latency: t.url.Latency, WriteTimeout: pushTimeout, Log: p.Log,
+	})
 	if t.delay = min(2*t.delay+time.Second/2, maxPushDelay); !errors.As(err, new(srtconn.Rejection)) {
 		t.delay = 0
 	}

@@ -44,6 +44,7 @@ type Config struct {
 	Log          *zap.Logger
 	WriteTimeout time.Duration // how long a viewer may accept no data
 	Latency      time.Duration
+	IsImmediate  bool // see srtconn.Config
 	Passphrases  Passphrases
 }
 
@@ -69,6 +70,10 @@ func (s *Server) ServePackets(ctx context.Context, l *proxy.PacketListener) {
 }
 
 func (s *Server) serve(ctx context.Context, r *srtconn.Request) {
+	if err := r.Check(); err != nil { // before the stream ID, which an old caller cannot send
+		s.refuse(r, nil, err)
+		return
+	}
 	v, err := parseStreamID(proxy.Viewer{Addr: r.Addr(), Protocol: "srt"}, r.StreamID())
 	if err != nil {
 		s.cfg.Gate.Offend(r.Addr().Addr(), proxy.BadRequest)
@@ -115,10 +120,6 @@ func rejectionFor(err error) srtconn.Rejection {
 	return srtconn.RejectStatus(code)
 }
 
-func (s *Server) connConfig(isSender bool) srtconn.Config {
-	return srtconn.Config{IsSender: isSender, Latency: s.cfg.Latency, WriteTimeout: s.cfg.WriteTimeout, Log: s.cfg.Log}
-}
-
 func (s *Server) publish(ctx context.Context, r *srtconn.Request, v *proxy.Viewer) {
 	p, err := s.cfg.Publishers.Accept(ctx, v)
 	if err != nil { // it has been logged
@@ -126,13 +127,13 @@ func (s *Server) publish(ctx context.Context, r *srtconn.Request, v *proxy.Viewe
 		return
 	}
 	defer p.Close()
-	c := r.Accept(s.connConfig(false))
+	c := r.Accept(receiverConfig(s.cfg.Latency, s.cfg.IsImmediate, s.cfg.Log))
 	if c == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(p.Context(), mediaTimeout)
 	defer cancel()
-	src, err := openSource(ctx, c, s.cfg.Connections.watch(c, v.Path, stream.SRTPublisher))
+	src, err := openSource(ctx, c, s.cfg.Connections.watch(c, v.Path, stream.SRTPublisher, p.Log()))
 	if err != nil {
 		p.Log().Warn("publisher disconnected before its stream began", zap.Error(err))
 		return
@@ -142,7 +143,7 @@ func (s *Server) publish(ctx context.Context, r *srtconn.Request, v *proxy.Viewe
 }
 
 func (s *Server) play(ctx context.Context, r *srtconn.Request, v *proxy.Viewer) {
-	cfg := s.connConfig(true)
+	cfg := srtconn.Config{IsSender: true, Latency: s.cfg.Latency, WriteTimeout: s.cfg.WriteTimeout, Log: s.cfg.Log}
 	defer time.AfterFunc(acceptDelay, func() { r.Accept(cfg) }).Stop()
 	session, err := s.cfg.Feeds.Join(ctx, s.cfg.Gate, v)
 	if err != nil {
@@ -157,7 +158,7 @@ func (s *Server) play(ctx context.Context, r *srtconn.Request, v *proxy.Viewer) 
 	}
 	defer out.release()
 	if c := r.Accept(cfg); c != nil {
-		defer s.cfg.Connections.watch(c, v.Path, stream.SRTViewer)()
-		err = out.send(ctx, c, session.Meter.Sent, session.Meter.Jumped)
+		defer s.cfg.Connections.watch(c, v.Path, stream.SRTViewer, session.Feed.Log)()
+		err = out.send(ctx, c, out.packager.Start(ctx), meter{session.Meter.Sent, session.Meter.Jumped})
 	}
 }

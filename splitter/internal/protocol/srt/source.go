@@ -1,7 +1,6 @@
 package srt
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -59,7 +59,7 @@ func (s *Sources) Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOpti
 	var release func()
 	if u.Listens {
 		c, release, err = s.awaitCaller(ctx, u, o.Feed.Path)
-	} else if c, err = dial(ctx, u, srtconn.Config{Log: o.Log}); err == nil {
+	} else if c, err = dial(ctx, u, receiverConfig(u.Latency, u.IsImmediate, o.Log)); err == nil {
 		release = c.Close
 	}
 	if err != nil {
@@ -101,7 +101,6 @@ func dial(ctx context.Context, u source.SRT, cfg srtconn.Config) (*srtconn.Conn,
 	if err != nil {
 		return nil, err
 	}
-	cfg.Latency = u.Latency
 	return srtconn.Dial(ctx, srtconn.NewSocket(socket, nil), srtconn.Call{
 		Addr: netip.AddrPortFrom(addr, uint16(port)), StreamID: u.StreamID, Passphrase: u.Passphrase,
 		KeySize: u.KeySize,
@@ -111,11 +110,22 @@ func dial(ctx context.Context, u source.SRT, cfg srtconn.Config) (*srtconn.Conn,
 // headSize is how many bytes show whether a connection carries MPEG-TS.
 const headSize = 12 * tsrtp.PacketSize
 
-// openSource waits until MPEG-TS arrives on c. release is called when that fails, or when the source is closed.
+// receiverConfig returns the configuration of one connection that receives.
+func receiverConfig(latency time.Duration, isImmediate bool, log *zap.Logger) srtconn.Config {
+	return srtconn.Config{Latency: latency, IsImmediate: isImmediate, Unwrap: new(rtpStripper).strip, Log: log}
+}
+
+var errNotTS = errors.New("bytes that are not MPEG-TS packets were discarded")
+
+// openSource waits until MPEG-TS arrives on c, but not until it is due. release is called when that fails, or when the
+// source is closed.
 func openSource(ctx context.Context, c *srtconn.Conn, release func()) (live.Source, error) {
 	head := make([]byte, headSize)
-	if _, err := io.ReadFull(reader{ctx, c}, head); err != nil {
+	if _, err := io.ReadFull(&peeker{ctx: ctx, conn: c}, head); err != nil {
 		release()
+		if problem := c.Stats().Problem; problem != nil {
+			return nil, live.BadSourcef("connected, but no MPEG-TS received: %w", problem)
+		}
 		return nil, fmt.Errorf("connected, but no MPEG-TS received: %w", err)
 	}
 	if _, ok := tsrtp.Find(head); !ok {
@@ -124,11 +134,29 @@ func openSource(ctx context.Context, c *srtconn.Conn, release func()) (live.Sour
 		return nil, live.BadSourcef("the stream is not MPEG-TS: it starts with % x", head[:8])
 	}
 	reading, cancel := context.WithCancel(context.Background())
-	return &fetch.TSSource{
-		Packetizer: tsrtp.NewPacketizer(true), Reader: io.MultiReader(bytes.NewReader(head), reader{reading, c}),
-		Name: "the stream", Interrupt: cancel, Release: release,
-	}, nil
+	return &connSource{conn: c, TSSource: fetch.TSSource{
+		Packetizer: tsrtp.NewPacketizer(true), Reader: reader{reading, c},
+		Name: "the stream", Interrupt: cancel, Release: release, OnSyncLoss: func() { c.Warn(errNotTS) },
+	}}, nil
 }
+
+// A connSource is the live.Source of a connection.
+type connSource struct {
+	fetch.TSSource
+	conn *srtconn.Conn
+}
+
+// Peek implements tsrtp.TSSource. It does not wait for the latency, which may be longer than ctx allows.
+func (s *connSource) Peek(ctx context.Context, show func([]byte) bool) error {
+	early := fetch.TSSource{Reader: &peeker{ctx: ctx, conn: s.conn}, Name: s.Name, Interrupt: func() {}}
+	return early.Peek(ctx, show)
+}
+
+// IsBuffering implements live.BufferingSource.
+func (s *connSource) IsBuffering() bool { return s.conn.IsBuffering() }
+
+// LastArrival implements live.BufferingSource.
+func (s *connSource) LastArrival() time.Time { return s.conn.Stats().LastArrival }
 
 // A reader reads a connection until ctx is done.
 type reader struct {
@@ -137,3 +165,16 @@ type reader struct {
 }
 
 func (r reader) Read(b []byte) (int, error) { return r.conn.Receive(r.ctx, b) }
+
+// A peeker reads what has arrived on a connection without consuming it, until ctx is done.
+type peeker struct {
+	ctx    context.Context
+	conn   *srtconn.Conn
+	offset int
+}
+
+func (p *peeker) Read(b []byte) (int, error) {
+	n, err := p.conn.Peek(p.ctx, b, p.offset)
+	p.offset += n
+	return n, err
+}
