@@ -1,7 +1,9 @@
 package hls
 
 import (
+	"hash/maphash"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,23 +20,43 @@ type playerSet struct {
 
 // A playerID distinguishes players, as far as their requests allow.
 type playerID struct {
-	addr               netip.Addr
-	subject, userAgent string
+	addr netip.Addr
+	name uint64 // a hash of the subject and the User-Agent
 }
 
-func idOf(v *proxy.Viewer) playerID { return playerID{v.Addr.Addr(), v.Subject, v.UserAgent} }
+var playerSeed = maphash.MakeSeed()
+
+func idOf(v *proxy.Viewer) playerID {
+	return playerID{v.Addr.Addr(), maphash.Comparable(playerSeed, [2]string{v.Subject, v.UserAgent})}
+}
 
 // A player is a viewer of HLS or DASH.
 type player struct {
-	viewer   *proxy.Viewer // of its first request
 	meter    *live.ViewerTrafficMeter
 	pending  int       // requests in progress; guarded by playerSet.mu
 	lastSeen time.Time // when the last request ended; guarded by playerSet.mu
+
+	mu     sync.Mutex    // acquired after playerSet.mu
+	viewer *proxy.Viewer // of its first request; see forgetRequest
+}
+
+// maxUserAgent is the number of bytes that a player keeps of its User-Agent.
+const maxUserAgent = 256
+
+// forgetRequest keeps only what Status needs. A player outlives its first request, whose header may have 64 KiB.
+func (p *player) forgetRequest() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	agent := p.viewer.UserAgent
+	p.viewer = &proxy.Viewer{Addr: p.viewer.Addr, UserAgent: strings.Clone(agent[:min(len(agent), maxUserAgent)])}
 }
 
 // Status implements live.Viewer.
 func (p *player) Status() live.ViewerStatus {
-	return p.meter.Status("http", p.viewer.Addr.String(), p.viewer.UserAgent)
+	p.mu.Lock()
+	v := p.viewer
+	p.mu.Unlock()
+	return p.meter.Status("http", v.Addr.String(), v.UserAgent)
 }
 
 // begin records that a known player has a request in progress, and returns the player. The caller must pass it to done
@@ -58,6 +80,7 @@ func (s *playerSet) add(p *player) {
 	}
 	p.pending++
 	s.players[idOf(p.viewer)] = p
+	p.forgetRequest()
 }
 
 func (s *playerSet) done(p *player) {
