@@ -12,9 +12,9 @@ type Publishing interface {
 	HasPublisher(path string) bool
 	// IgnoresQuery reports whether all queries of path name the same stream, because origins do not serve it.
 	IgnoresQuery(path string) bool
-	// IsUnlisted reports whether path can only show the fallback of its prefix, and has never had a publisher. A client
-	// may have invented it.
-	IsUnlisted(path string) bool
+	// IsFallbackOnly reports whether path can only show the fallback of its prefix, and has never had a publisher. A
+	// client may have invented it.
+	IsFallbackOnly(path string) bool
 	// UpstreamOf returns where the feed of k is pulled from, or nil for RegistryConfig.Upstream.
 	UpstreamOf(k StreamKey) proxy.Upstream
 }
@@ -24,7 +24,7 @@ type noPublishing struct{}
 
 func (noPublishing) HasPublisher(string) bool            { return false }
 func (noPublishing) IgnoresQuery(string) bool            { return false }
-func (noPublishing) IsUnlisted(string) bool              { return false }
+func (noPublishing) IsFallbackOnly(string) bool          { return false }
 func (noPublishing) UpstreamOf(StreamKey) proxy.Upstream { return nil }
 
 // inputQuery begins the query of an input.
@@ -52,8 +52,8 @@ func (r *Registry) IsReserved(path string) bool {
 // HasPublisher reports whether an encoder publishes path at any edge. Its stream then wins over those of origins.
 func (r *Registry) HasPublisher(path string) bool { return r.cfg.Publishing.HasPublisher(path) }
 
-// IsUnlisted reports whether the stream at path must be left out of the lists that viewers get.
-func (r *Registry) IsUnlisted(path string) bool { return r.cfg.Publishing.IsUnlisted(path) }
+// IsFallbackOnly is Publishing.IsFallbackOnly. The lists that viewers get leave such a path out.
+func (r *Registry) IsFallbackOnly(path string) bool { return r.cfg.Publishing.IsFallbackOnly(path) }
 
 // WatchState returns the state, and a channel that is closed when it changes.
 func (f *Feed) WatchState() (FeedState, <-chan struct{}) {

@@ -78,8 +78,8 @@ func (l *fallbackLimiter) release(s *selector) {
 	delete(l.unknown, s)
 }
 
-// IsUnlisted implements live.Publishing.
-func (h *Hub) IsUnlisted(path string) bool {
+// IsFallbackOnly implements live.Publishing.
+func (h *Hub) IsFallbackOnly(path string) bool {
 	r, ok := h.ruleOf(path)
 	isBelowFallback := ok && r.Fallback != "" && path != r.Prefix
 	return isBelowFallback && !h.Feeds.IsSource(path) && !h.fallbacks.known.Contains(path)

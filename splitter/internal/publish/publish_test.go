@@ -331,8 +331,8 @@ func TestInventedPathsBelowAFallbackAreBounded(t *testing.T) {
 			v := n.watch(path)
 			wait(time.Second)
 			v.want('s', afterKill)
-			if n.Feeds.IsUnlisted(path) != want {
-				t.Errorf("%s: unlisted is not %v", path, want)
+			if n.Feeds.IsFallbackOnly(path) != want {
+				t.Errorf("%s: IsFallbackOnly is not %v", path, want)
 			}
 		}
 

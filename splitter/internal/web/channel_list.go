@@ -85,7 +85,7 @@ func (s *Router) unlistedPaths() []string {
 	paths := slices.Concat(feeds.Sources(), s.cfg.Channels)
 	for _, f := range feeds.All() {
 		isStream := f.Query == "" && f.Asset == "" && f.IsOpen()
-		if isStream && !feeds.IsUnlisted(f.Path) {
+		if isStream && !feeds.IsFallbackOnly(f.Path) {
 			paths = append(paths, f.Path)
 		}
 	}
