@@ -345,7 +345,8 @@ func TestInventedPathsBelowAFallbackAreBounded(t *testing.T) {
 
 func TestVODPathsRefusePublishers(t *testing.T) {
 	withNode(t, func(t *testing.T, n *node) {
-		if _, err := n.accept("/live/vod/clip"); proxytest.ReasonOf(err) != proxy.ReadOnly || n.IsOpen("/live/vod/clip") {
+		_, err := n.accept("/live/vod/clip")
+		if proxytest.ReasonOf(err) != proxy.ReadOnly || n.IsOpen("/live/vod/clip") {
 			t.Errorf("at an asset's path: %v", err)
 		}
 		n.publish("/live/vod/talks/a", 'p')

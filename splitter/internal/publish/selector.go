@@ -180,7 +180,8 @@ func (s *selector) warnOfFallback(in *input) {
 // inputOf returns the refreshed input of an offer, whose key is k. It starts the input if it is new.
 func (s *selector) inputOf(ctx context.Context, k live.StreamKey, o offer, now time.Time) *input {
 	var in *input
-	if i := slices.IndexFunc(s.inputs, func(in *input) bool { return in.key == k && in.offer.local == o.local }); i >= 0 {
+	isSame := func(in *input) bool { return in.key == k && in.offer.local == o.local }
+	if i := slices.IndexFunc(s.inputs, isSame); i >= 0 {
 		in = s.inputs[i]
 	} else {
 		in = s.newInput(ctx, k, o.local == nil, now)
@@ -298,9 +299,9 @@ func (s *selector) switchTo(next *input, now time.Time) {
 	s.feed.Progress.Delivering(next.name())
 }
 
-// startMode returns how the feed begins with the cached GOP of an input. If it already has viewers, the GOP's timestamps
-// are compressed and its audio is left out, so that their video resumes at once and their latency does not grow. An
-// encoder that has only just begun has nothing to skip.
+// startMode returns how the feed begins with the cached GOP of an input. If it already has viewers, the GOP's
+// timestamps are compressed and its audio is left out, so that their video resumes at once and their latency does not
+// grow. An encoder that has only just begun has nothing to skip.
 func (s *selector) startMode(in *input, now time.Time) string {
 	hasJustBegun := in.pull == nil && in.hasNewGOP() && now.Sub(in.since) < pollInterval
 	if !s.feed.IsOpen() || hasJustBegun {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxHeld bounds the frames that are kept until Describe, in bytes. Each counts for frameOverhead more than its size.
+	// maxHeld bounds the frames that wait for Describe, in bytes. Each counts for frameOverhead more than its size.
 	maxHeld       = 8 << 20
 	frameOverhead = 128
 	// maxConfig is the size of the largest codec configuration that is used, in bytes.

@@ -244,7 +244,8 @@ func TestWaitEndsBeforeTheCallersDeadline(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		s := Stream{Tags: &script{time.Now(), []step{metadata("width"), a(0, audioConfig), a(0, audioFrame)}}}
-		if err := s.Describe(ctx); err != nil || ctx.Err() != nil || !strings.Contains(s.Missing(), "video is announced") {
+		err := s.Describe(ctx)
+		if err != nil || ctx.Err() != nil || !strings.Contains(s.Missing(), "video is announced") {
 			t.Errorf("%v, %v; missing: %q", err, ctx.Err(), s.Missing())
 		}
 	})
