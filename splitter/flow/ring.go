@@ -36,6 +36,7 @@ type packetRing struct {
 
 	hasKeyframes   atomic.Bool // keyframes can be detected, and do arrive
 	isHistoryShort atomic.Bool // the history was last trimmed to shortVideoHistory
+	omitsHistory   atomic.Bool // see Flow.OmitHistory
 	audioOnly      bool
 
 	budget       *gopCacheBudget // may be nil; writer only, like the next two fields
@@ -93,9 +94,16 @@ func (r *packetRing) markKeyframe(c ringCursor, now time.Time) {
 
 // markStart makes c the start point for new viewers, whether or not it is a keyframe.
 func (r *packetRing) markStart(c ringCursor, now time.Time) {
-	r.archiveGOP(now)
+	if r.omitsHistory.Load() {
+		r.dropHistory()
+	} else {
+		r.archiveGOP(now)
+	}
 	r.gop, r.gopTime = c, now
 }
+
+// OmitHistory sets whether a flow with video keeps only its current GOP, from its next keyframe on.
+func (f *Flow) OmitHistory(omit bool) { f.ring.omitsHistory.Store(omit) }
 
 // dropCache drops the GOP cache and the history. There is no start point until the next keyframe.
 func (r *packetRing) dropCache() {

@@ -215,3 +215,19 @@ func TestTrackThatStartsLateIsInSync(t *testing.T) {
 		}
 	})
 }
+
+func TestHistoryIsKeptOnce(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		n.publish("/live/a", 'p')
+		wait(10*time.Second + frameInterval/2) // just after a keyframe
+		for _, f := range n.Feeds.All() {
+			r := f.Flow.NewHistoryReader()
+			if frames := len(livetest.ReadAll(&r, 0)); (frames == 1) != f.IsInput() {
+				t.Errorf("%s keeps %d frames", f.ID(), frames)
+			}
+		}
+		if tracks := n.Publishers(false)[0].Tracks; tracks[video].FrameRate != 25 {
+			t.Errorf("the publisher has the tracks %+v", tracks)
+		}
+	})
+}

@@ -32,7 +32,8 @@ func (r *relay) start(from, to *live.Feed, mode string) {
 	from.Flow.Flush() // the newest keyframe may be pending
 	r.position(from, from.Flow.FindStart(mode, time.Now()), to.Attach(from.SDP))
 	r.leave = from.Flow.Join(r)
-	r.drain() // what arrived before Join
+	from.Flow.OmitHistory(from.IsInput()) // the path's feed has it, and only a fallback may have other viewers
+	r.drain()                             // what arrived before Join
 }
 
 func (r *relay) position(from *live.Feed, at *flow.StartPoint, to *flow.Flow) {
@@ -60,6 +61,7 @@ func (r *relay) drain() {
 // stop returns when no more packets are copied.
 func (r *relay) stop() {
 	r.leave()
+	r.from.Flow.OmitHistory(false)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.to = nil

@@ -162,6 +162,9 @@ func (s *session) status(f *live.Feed) stream.Publisher {
 		Tracks: stats.Tracks, Bitrate: stats.BitrateIn, Bytes: f.Flow.BytesReceived(), LostPackets: stats.LostPackets,
 		KeyframeInterval: live.Seconds(s.activity.load().keyframeInterval),
 	}
+	if shown := s.hub.Feeds.Active(live.StreamKey{Path: s.path}); shown != nil && s.shownBy.Load() > 0 {
+		p.Tracks = shown.Stats().Tracks // the input has too few frames to measure their rate
+	}
 	switch {
 	case !s.isDelivering():
 		p.State = stream.PublisherSilent
