@@ -20,9 +20,10 @@ const (
 
 // senderReportSchedule is the state for sending periodic sender reports.
 type senderReportSchedule struct {
-	cname string // RTCP CNAME of all tracks
-	last  time.Time
-	timer *time.Timer // sends reports when there are no bursts; nil until the first burst
+	cname  string // RTCP CNAME of all tracks
+	last   time.Time
+	tracks int         // that the last reports covered
+	timer  *time.Timer // sends reports when there are no bursts; nil until the first burst
 }
 
 // newCNAME returns a random RTCP CNAME (RFC 7022 §4.2). Receivers synchronize the tracks that share one.
@@ -38,7 +39,9 @@ func (f *Flow) maybeReport(now time.Time) {
 	if f.ended {
 		return
 	}
-	if f.clock.settle(now) && now.Sub(f.reports.last) >= reportInterval {
+	hasNewTrack := f.clock.countStarted() > f.reports.tracks // it cannot be played in sync without a report
+	isDue := hasNewTrack || now.Sub(f.reports.last) >= reportInterval
+	if f.clock.settle(now) && isDue {
 		f.report(now)
 	}
 	if f.reports.timer == nil {
@@ -64,12 +67,13 @@ func (f *Flow) reportOnTimer() {
 
 // report appends a sender report to the ring for each track that has sent a packet.
 func (f *Flow) report(now time.Time) {
-	f.reports.last = now
+	f.reports.last, f.reports.tracks = now, 0
 	f.clock.slew(now)
 	f.clock.recordOffset(now)
 	for i, t := range f.tracks {
 		if t.num.Started() {
 			f.appendRTCP(i, f.buildReport(t, now))
+			f.reports.tracks++
 		}
 	}
 	if f.reports.timer != nil {

@@ -204,6 +204,10 @@ func TestTrackThatStartsLateIsInSync(t *testing.T) {
 		wait(afterKill)
 
 		reader := r.feed.Flow.NewReader()
+		if len(livetest.ReadAll(&reader, 2*audio+1)) == 0 {
+			t.Error("RTSP viewers have no sender report for the audio")
+		}
+		reader = r.feed.Flow.NewReader()
 		var began [2]time.Time
 		for pkt, track := reader.Packet(); pkt != nil; pkt, track = reader.Packet() {
 			if began[track].IsZero() {

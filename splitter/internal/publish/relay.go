@@ -99,8 +99,8 @@ func (r *relay) Flush(flow.DatagramBatch) (more bool) {
 	return true
 }
 
-// copyPacket passes an RTP packet on. The ring has a track's first sender report only after its first packets, or
-// seconds later if the track starts late, so the report is fetched ahead. Arrival times alone would set a wrong sync.
+// copyPacket passes an RTP packet on. The ring has a track's first sender report only after its first packets, so the
+// report is fetched ahead. Arrival times alone would set a wrong sync.
 func (r *relay) copyPacket(track int, pkt []byte, now time.Time) {
 	if !r.isSynced[track] {
 		r.copyReports(r.from.Flow.FindStart(flow.StartEdge, now))
