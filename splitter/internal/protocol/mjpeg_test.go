@@ -51,7 +51,9 @@ func TestMJPEGViewers(t *testing.T) {
 		var viewers sync.WaitGroup
 		watch := func(delay time.Duration, want int) {
 			viewers.Go(func() {
-				if got := countJPEGs(t, e.get("/live.mjpeg", 5*time.Second, delay)); got < want-2 || got > want+2 {
+				w := e.get("/live.mjpeg", 5*time.Second, delay)
+				w.Body.WriteString("--\r\n") // a canceled response lacks the last boundary, so as not to look complete
+				if got := countJPEGs(t, w); got < want-2 || got > want+2 {
 					t.Errorf("a viewer that takes %v per frame got %d, want about %d", delay, got, want)
 				}
 			})
