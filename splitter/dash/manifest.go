@@ -11,6 +11,7 @@ import (
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/manifest"
+	"weir/splitter/internal/format/media"
 )
 
 // A period is a DASH Period: the segments that share an init segment. Its attributes never change, except for sapType.
@@ -97,7 +98,7 @@ func describeTrack(all []hls.Segment, track int) manifest.Rendition {
 	}
 	bandwidth := max(1, int64(peak*5/4))
 	r := manifest.Rendition{Codecs: t.Codec, Bandwidth: bandwidth, SampleRate: t.Hertz, Channels: t.Channels}
-	if t.Width > 0 {
+	if t.Kind == media.Video {
 		rate := bmff.VideoFormatOf(t.Head).FrameRate(float64(samples) / length)
 		r.Video = manifest.NewVideo(t.Width, t.Height, t.Head, rate)
 	}

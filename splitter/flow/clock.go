@@ -22,6 +22,7 @@ type mediaClock struct {
 	fromOrigin bool             // media time follows the origin's sender reports
 	epoch      int
 	normalizer timeline.StreamNormalizer
+	timeline   streamTimeline
 
 	shift      time.Duration      // media time minus the origin's clock
 	shiftEpoch int                // the epoch in which shift was measured

@@ -58,12 +58,8 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 		b[1] = b[1]&0x80 | kind
 	}
 	switch since := now.Sub(t.arrived); {
-	case !t.started:
-		f.clock.startTrack(t, b, now)
-		t.startTimeline(pkt, now)
-	case since > longSilence:
-		t.reanchor(rtp.Timestamp(b), f.clock.now(now))
-		t.startTimeline(pkt, now)
+	case !t.started || since > longSilence:
+		f.startTrack(t, pkt, now)
 	case t.isClockJump(rtp.Timestamp(b), since):
 		t.bridgeJump(b, since)
 	}
@@ -73,13 +69,30 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 	if i == f.video.track {
 		codec = f.video.codec
 	}
-	f.ring.setShift(t.normalize(pkt, rtp.Timestamp(b), codec, now))
+	shift := t.normalize(pkt, rtp.Timestamp(b), codec, now)
+	f.ring.setShift(shift)
+	f.clock.timeline.advance(t, rtp.Timestamp(b)+shift)
 	t.arrived = now
 	t.packets++
 	t.octets += uint32(len(rtp.Payload(b)))
 	f.bytes += uint64(len(b))
 	if i == f.video.track {
 		f.trackFrame(b, at, key, now)
+	}
+}
+
+// startTrack maps a track to the clock, at its first packet of an epoch or after a long silence.
+func (f *Flow) startTrack(t *rtpTrackState, pkt []byte, now time.Time) {
+	c, ts := &f.clock, rtp.Timestamp(pkt)
+	zero := c.timeline.zero()
+	if t.started {
+		t.reanchor(ts, c.now(now))
+	} else {
+		c.startTrack(t, pkt, now)
+	}
+	t.startTimeline(pkt, now)
+	if t == c.reference() {
+		c.timeline.start(t, t.num.MapTimestamp(ts)+t.shift, zero)
 	}
 }
 

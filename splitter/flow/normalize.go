@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
-	"weir/splitter/frames"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/timeline"
 )
 
@@ -84,7 +84,7 @@ func (f *Flow) declareReordering() {
 	v := &f.video
 	v.sets.changed = false
 	if line := f.tracks[v.track].line; line != nil {
-		params, err := frames.ParseVideoParams(v.codec, v.sets.current)
+		params, err := media.ParseVideoParams(v.codec, v.sets.current)
 		line.Reorders = v.codec == rtp.MPEG || err == nil && params.HasBFrames()
 	}
 }

@@ -102,7 +102,7 @@ func (s *AudioDepacketizer) setAACConfig(config []byte) (ok bool) {
 	if !ok || !isAudioRate(c.SampleRate) {
 		return false
 	}
-	s.AAC, s.Config = c, config
+	s.AAC, s.Config, s.params = c, config, nil
 	s.adts, s.fitsADTS = codec.ADTSOf(config)
 	return true
 }

@@ -1,7 +1,6 @@
 package frames
 
 import (
-	"strings"
 	"sync/atomic"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
@@ -9,20 +8,21 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // An AudioCodec is an audio encoding name from SDP, in upper case.
-type AudioCodec string
+type AudioCodec = media.Codec
 
 // The supported audio codecs.
 const (
-	AAC   AudioCodec = "MPEG4-GENERIC" // RFC 3640; also stands for MP4A-LATM (RFC 6416)
-	MPEG  AudioCodec = "MPA"           // MPEG audio, including MP3 (RFC 2250)
-	AC3   AudioCodec = "AC3"           // RFC 4184
-	EAC3  AudioCodec = "EAC3"          // RFC 4598; a frame is the syncframes of all substreams for one time
-	Opus  AudioCodec = "OPUS"          // RFC 7587; also stands for multiopus
-	Mulaw AudioCodec = "PCMU"          // G.711; each packet counts as one frame
-	Alaw  AudioCodec = "PCMA"
+	AAC   = media.AAC // also stands for LATM
+	MPEG  = media.MPEGAudio
+	AC3   = media.AC3
+	EAC3  = media.EAC3
+	Opus  = media.Opus // also stands for multiopus
+	Mulaw = media.Mulaw
+	Alaw  = media.Alaw
 )
 
 // An AudioDepacketizer extracts the frames from the RTP packets of one audio track. Its Voice field is the codec.
@@ -36,7 +36,8 @@ type AudioDepacketizer struct {
 	Config []byte
 	AAC    mpeg4audio.AudioSpecificConfig
 
-	adts          codec.ADTSConfig // Config in another form
+	params        *media.AudioParams // the last result of Params, unless Config has changed
+	adts          codec.ADTSConfig   // Config in another form
 	fitsADTS      bool
 	inBand        codec.ADTSConfig // of the last ADTS frame
 	frames        [][]byte         // scratch space for the frames within it
@@ -55,29 +56,39 @@ type AudioDepacketizer struct {
 
 // NewAudioDepacketizer returns a depacketizer for an audio track, or nil if its codec or configuration is unsupported.
 func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
-	s := &AudioDepacketizer{
-		Voice: AudioCodec(strings.ToUpper(m.Encoding)), Rate: m.ClockRate, Channels: max(1, atoi(m.Channels)),
+	return newAudioDepacketizer(new(media.TrackOf(m, 0)))
+}
+
+// AudioParamsOf returns the configuration that a track declares, or nil if it is not supported audio.
+func AudioParamsOf(t *media.Track) *media.AudioParams {
+	if s := newAudioDepacketizer(t); s != nil {
+		return s.Params()
 	}
-	if m.Type != "audio" {
+	return nil
+}
+
+func newAudioDepacketizer(t *media.Track) *AudioDepacketizer {
+	if t.Kind != media.Audio {
 		return nil
 	}
+	s := &AudioDepacketizer{Voice: t.Codec, Rate: t.ClockRate, Channels: max(1, t.Channels)}
 	switch s.Voice {
-	case Opus: // always 48 kHz stereo in RTP
-		s.Rate, s.Channels = 48000, 2
-	case "MULTIOPUS":
-		mapping := codec.ParseOpusMapping(fmtpValue(m.Fmtp, "num_streams"), fmtpValue(m.Fmtp, "coupled_streams"),
-			fmtpValue(m.Fmtp, "channel_mapping"))
+	case Opus: // always stereo in RTP
+		s.Channels = 2
+	case media.MultiOpus:
+		mapping := codec.ParseOpusMapping(fmtpValue(t.Config, "num_streams"), fmtpValue(t.Config, "coupled_streams"),
+			fmtpValue(t.Config, "channel_mapping"))
 		if mapping == nil {
 			return nil
 		}
-		s.Voice, s.Rate, s.Channels, s.Config = Opus, 48000, mapping.Channels(), mapping
+		s.Voice, s.Channels, s.Config = Opus, mapping.Channels(), mapping
 	case AAC:
-		if !s.configureAAC(m.Fmtp) {
+		if !s.configureAAC(t.Config) {
 			return nil
 		}
-	case "MP4A-LATM":
+	case media.LATM:
 		s.Voice = AAC
-		s.configureLATM(m.Fmtp)
+		s.configureLATM(t.Config)
 	case MPEG, AC3, EAC3, Mulaw, Alaw:
 	default:
 		return nil
@@ -86,6 +97,17 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 		return nil
 	}
 	return s
+}
+
+// Params returns the current configuration.
+func (s *AudioDepacketizer) Params() *media.AudioParams {
+	if s.params == nil {
+		s.params = &media.AudioParams{
+			Codec: s.Voice, Channels: s.Channels, Config: s.Config, AAC: s.AAC, ADTS: s.adts, FitsADTS: s.fitsADTS,
+			IsPlaceholder: s.lacksConfig.Load(),
+		}
+	}
+	return s.params
 }
 
 // isAudioRate reports whether rate is a plausible sample rate or RTP clock rate for audio. Muxers size silence by it,

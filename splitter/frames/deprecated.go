@@ -3,7 +3,44 @@ package frames
 import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
+
+// An AccessUnit is one video frame, as [VideoDepacketizer.Depacketize] returns it. Its times are in ticks.
+type AccessUnit struct {
+	Data []byte       // an MP4 sample: for H.264 and H.265, NAL units after their four-byte lengths
+	Look *VideoParams // the pointer changes when the parameter sets do
+	Key  bool         // a decoder can start here
+	Away bool         // a timeline gap precedes it, as after a source outage
+
+	// IntraRefresh qualifies Key: the frame is only a recovery point, and the picture is complete some frames later.
+	IntraRefresh bool
+
+	Shown, Decoded int64 // PTS and DTS
+	Lasts          int64 // duration; before a gap, that of the previous frame
+}
+
+// Depacketize is like Push, with times in ticks.
+func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
+	f := v.Push(pkt)
+	if f == nil {
+		return nil
+	}
+	v.accessUnit = AccessUnit{
+		Data: f.Data, Look: f.Video, Key: f.IsKey, Away: f.IsAfterGap, IntraRefresh: f.IsIntraRefresh,
+		Shown: codec.Ticks(f.PTS, v.Rate), Decoded: codec.Ticks(f.DTS, v.Rate), Lasts: codec.Ticks(f.Duration, v.Rate),
+	}
+	return &v.accessUnit
+}
+
+// NewMPEG2Depacketizer returns a depacketizer for an MPEG-1 or MPEG-2 video track, and nil for any other.
+func NewMPEG2Depacketizer(m *sdp.Media) *VideoDepacketizer {
+	if t := media.TrackOf(m, 0); t.Codec == media.MPEG2Video {
+		return newVideoDepacketizer(&t)
+	}
+	return nil
+}
 
 // Picture is the former name of AccessUnit.
 //
@@ -88,11 +125,6 @@ const MaxLag = MaxReorderDepth
 //
 // Deprecated: Use [ErrNoParameterSets].
 var ErrSets = ErrNoParameterSets
-
-// OfKind is the former name of SetsOfType.
-//
-// Deprecated: Use [VideoParams.SetsOfType].
-func (p *VideoParams) OfKind(kind byte) (some [][]byte) { return p.SetsOfType(kind) }
 
 // Usual is the former name of FrameDuration.
 //

@@ -1,9 +1,13 @@
 package frames
 
-import "slices"
+import (
+	"slices"
+
+	"weir/splitter/internal/format/media"
+)
 
 // MaxReorderDepth is the largest number of frames that can be reordered (H.264 §A.3.1, H.265 §A.4.2).
-const MaxReorderDepth = 16
+const MaxReorderDepth = media.MaxReorderDepth
 
 // A dtsEstimator derives DTS from PTS. RTP carries only PTS, and with B-frames the two differ. With a reorder depth of
 // n, a frame's DTS is the (n+1)th largest PTS seen so far, so no look-ahead is needed.

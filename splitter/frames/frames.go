@@ -1,7 +1,7 @@
 // Package frames converts between RTP packets and video and audio frames, and derives the frames' PTS and DTS.
 //
-//	RTP ──► VideoDepacketizer ──► AccessUnit: NAL units, parameter sets, PTS, DTS
-//	    └─► AudioDepacketizer ──► audio frame, timestamp, duration
+//	RTP ──► Reader ──► VideoDepacketizer ──► media.Frame ──► sinks
+//	              └──► AudioDepacketizer ──┘
 //
 // Packetizer does the reverse. Each track needs its own value, and none is safe for concurrent use. The package decodes
 // nothing and knows no containers. AV1, VP9 and LATM go through gortsplib's depacketizers. The other codecs do not,
@@ -14,9 +14,24 @@ package frames
 import (
 	"strconv"
 	"strings"
+
+	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
-// TimelineStart is the time of a track's first frame, in ticks. It leaves room for a DTS that precedes the first PTS.
+// VideoParams holds a video track's parameter sets and the values parsed from them. It is immutable.
+type VideoParams = media.VideoParams
+
+// ErrNoParameterSets means that a parameter set that decoders need is missing.
+var ErrNoParameterSets = codec.ErrNoParameterSets
+
+// ParseVideoParams parses parameter sets, which must be in the order VPS, SPS, PPS.
+func ParseVideoParams(c rtp.Codec, sets [][]byte) (*VideoParams, error) {
+	return media.ParseVideoParams(c, sets)
+}
+
+// TimelineStart is the earliest PTS, in ticks. It leaves room for a DTS that precedes the first PTS.
 const TimelineStart = 1 << 20
 
 // A TimestampUnwrapper extends wrapping 32-bit RTP timestamps to 64-bit times. The zero value is ready to use.

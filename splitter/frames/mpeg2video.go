@@ -1,20 +1,6 @@
 package frames
 
-import (
-	"bytes"
-
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
-)
-
-// NewMPEG2Depacketizer returns a depacketizer for an MPEG-1 or MPEG-2 video track, and nil for any other. The Data of
-// its access units is the raw elementary stream, without length prefixes or separate parameter sets.
-func NewMPEG2Depacketizer(m *sdp.Media) *VideoDepacketizer {
-	if m.Type != "video" || rtp.CodecOf(m.Encoding) != rtp.MPEG {
-		return nil
-	}
-	return &VideoDepacketizer{Rate: 90000, encoding: m.Encoding, current: videoFrameAssembler{codec: rtp.MPEG}}
-}
+import "bytes"
 
 // addMPEG2 appends an MPEG video payload (RFC 2250 §3.4). It reads the picture type from the picture header, because
 // ffmpeg's RTP header is wrong for pictures that fit in one packet.

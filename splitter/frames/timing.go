@@ -1,5 +1,7 @@
 package frames
 
+import "weir/splitter/internal/format/media"
+
 // frameTimes holds a video frame's PTS and DTS, and whether it follows a gap or lost frames.
 type frameTimes struct {
 	pts, dts int64
@@ -19,10 +21,15 @@ type videoTimingState struct {
 func (v *VideoDepacketizer) stamp(ts uint32, key bool) frameTimes {
 	t, step := &v.timing, v.Unwrap(ts)-v.At
 	at, contiguous := v.Advance(ts, v.Rate, v.longestStep(key))
+	if v.clock != nil {
+		if pts := v.clock(ts); !contiguous {
+			at, v.At = pts, pts
+		}
+	}
 	if !contiguous {
-		t.dts.reset(at, v.params.reorderDepth, v.Rate/25)
+		t.dts.reset(at, v.params.ReorderDepth, v.Rate/25)
 	} else if key {
-		t.dts.startGOP(v.params.reorderDepth)
+		t.dts.startGOP(v.params.ReorderDepth)
 	}
 	if step > 0 && t.newest != (frameTimes{}) {
 		t.lastStep = step
@@ -44,17 +51,15 @@ func (v *VideoDepacketizer) longestStep(key bool) int64 {
 	return max(second*5/4, min(usual, 10*second), 4*t.frameDuration)
 }
 
-// HasBFrames reports whether the parameter sets declare that frames may be reordered.
-func (p *VideoParams) HasBFrames() bool { return p.reorderDepth > 0 }
-
-// setTimes sets the PTS and DTS of access unit u from f. u's duration is the DTS difference to the following frame. If
+// setTimes sets the PTS and DTS of u from f. u's duration is the DTS difference to the following frame. If
 // there is a gap between the two frames, u gets the previous frame's duration.
-func (v *VideoDepacketizer) setTimes(u *AccessUnit, f frameTimes) {
+func (v *VideoDepacketizer) setTimes(u *media.Frame, f frameTimes) {
 	t := &v.timing
 	if !t.newest.afterGap || t.frameDuration == 0 {
 		t.frameDuration = t.newest.dts - f.dts
 	}
-	u.Away, u.Shown, u.Decoded, u.Lasts = f.afterGap, f.pts, f.dts, t.frameDuration
+	u.PTS, u.DTS = media.Time(f.pts, v.Rate), media.Time(f.dts, v.Rate)
+	u.Duration, u.IsAfterGap = media.Time(t.frameDuration, v.Rate), f.afterGap
 }
 
 // FrameDuration returns the duration of the last frame in ticks, or 0 before there is one.

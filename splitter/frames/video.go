@@ -7,21 +7,8 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
-
-// An AccessUnit is one video frame. Its times are in ticks of its track, counted from TimelineStart.
-type AccessUnit struct {
-	Data []byte       // an MP4 sample: for H.264 and H.265, NAL units after their four-byte lengths
-	Look *VideoParams // the pointer changes when the parameter sets do
-	Key  bool         // a decoder can start here
-	Away bool         // a timeline gap precedes it, as after a source outage
-
-	// IntraRefresh qualifies Key: the frame is only a recovery point, and the picture is complete some frames later.
-	IntraRefresh bool
-
-	Shown, Decoded int64 // PTS and DTS
-	Lasts          int64 // duration; before a gap, that of the previous frame
-}
 
 // A timestampedFrame is a decodable video frame with its PTS and DTS. It is held until the next frame arrives, which
 // determines its duration.
@@ -30,10 +17,10 @@ type timestampedFrame struct {
 	params     *VideoParams // nil if there is no frame
 	key        bool
 	lacksStart bool // a keyframe whose first slice is not at the start of the picture
-	isRefresh  bool // see AccessUnit.IntraRefresh
+	isRefresh  bool // see media.Frame.IsIntraRefresh
 }
 
-// A VideoDepacketizer assembles the RTP packets of one video track into access units. It returns only frames that are
+// A VideoDepacketizer assembles the RTP packets of one video track into frames. It returns only frames that are
 // complete and decodable: after packet loss it drops all up to the next keyframe, because browsers and hardware
 // decoders stop at an error that ffmpeg would conceal.
 type VideoDepacketizer struct {
@@ -42,7 +29,8 @@ type VideoDepacketizer struct {
 	Line      // of the frames' PTS
 
 	encoding string
-	params   *VideoParams // nil until a keyframe arrives with valid parameter sets
+	clock    func(ts uint32) int64 // optional: the PTS on the stream's timeline, in ticks
+	params   *VideoParams          // nil until a keyframe arrives with valid parameter sets
 	timing   videoTimingState
 	err      atomic.Pointer[error] // nil before the first frame or error
 
@@ -53,13 +41,14 @@ type VideoDepacketizer struct {
 	marker   markerBitTracker
 	rhythm   frameLossDetector
 
-	current   videoFrameAssembler
-	currentTS uint32
-	isJudged  bool             // admit has seen current
-	admitted  timestampedFrame // current, if admit has accepted it
-	held      timestampedFrame // the frame before it
-	heldData  []byte
-	output    AccessUnit
+	current    videoFrameAssembler
+	currentTS  uint32
+	isJudged   bool             // admit has seen current
+	admitted   timestampedFrame // current, if admit has accepted it
+	held       timestampedFrame // the frame before it
+	heldData   []byte
+	output     media.Frame
+	accessUnit AccessUnit // the result of Depacketize
 
 	needsKeyframe   bool // a frame has been lost since the last one
 	hasHole         bool // a frame was dropped after the one before it had been returned
@@ -68,29 +57,30 @@ type VideoDepacketizer struct {
 	keys keyframeFallbackDetector
 }
 
-// maxVideoRate is the highest RTP clock rate that is believed. Higher ones overflow tick conversions.
-const maxVideoRate = 100_000_000
-
 // NewVideoDepacketizer returns a depacketizer for an H.264, H.265, AV1 or VP9 track, and nil for any other.
 func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
-	c := rtp.CodecOf(m.Encoding)
-	if m.Type != "video" || c != rtp.H264 && c != rtp.H265 && c != rtp.AV1 && c != rtp.VP9 {
+	if t := media.TrackOf(m, 0); t.Codec != media.MPEG2Video {
+		return newVideoDepacketizer(&t)
+	}
+	return nil
+}
+
+// newVideoDepacketizer also takes MPEG-1 and MPEG-2 video, whose frames are the raw elementary stream.
+func newVideoDepacketizer(t *media.Track) *VideoDepacketizer {
+	if t.Kind != media.Video || !media.Is(media.H264, media.H265, media.AV1, media.VP9, media.MPEG2Video)(t) {
 		return nil
 	}
-	v := &VideoDepacketizer{Rate: m.ClockRate, encoding: m.Encoding, current: videoFrameAssembler{codec: c}}
-	if v.Rate <= 0 || v.Rate > maxVideoRate {
-		v.Rate = 90000
-	}
+	c := t.Codec.RTP()
+	v := &VideoDepacketizer{Rate: t.ClockRate, encoding: string(t.Codec), current: videoFrameAssembler{codec: c}}
 	if c == rtp.H264 || c == rtp.H265 {
-		v.current.sets = rtp.ParseParameterSets(m.Fmtp)
+		v.current.sets = rtp.ParseParameterSets(t.Config)
 	}
 	return v
 }
 
-// Depacketize consumes an RTP packet. If the packet completes a frame, Depacketize returns the previous frame, whose
-// duration is only now known. Without reliable marker bits it does so after the first slice. The result is valid until
-// the next call.
-func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
+// Push consumes an RTP packet. If the packet completes a frame, Push returns the previous frame, whose duration is only
+// now known. Without reliable marker bits it does so after the first slice. The result is valid until the next call.
+func (v *VideoDepacketizer) Push(pkt []byte) (done *media.Frame) {
 	f := &v.current
 	afterLoss, isStale := v.sequence.observe(pkt)
 	if isStale {
@@ -115,7 +105,7 @@ func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 
 // endFrame finishes the video frame being assembled and starts the next. An intact frame is held until its duration is
 // known. The result is the previously held frame, if that is now complete and has not been returned yet.
-func (v *VideoDepacketizer) endFrame(beforeLoss bool) (done *AccessUnit) {
+func (v *VideoDepacketizer) endFrame(beforeLoss bool) (done *media.Frame) {
 	f := &v.current
 	if f.inFragment && !beforeLoss && v.marker.lastMarker && (f.codec == rtp.H264 || f.codec == rtp.H265) {
 		f.endNAL() // the source does not set the end bit of fragments
@@ -149,7 +139,7 @@ func (v *VideoDepacketizer) endFrame(beforeLoss bool) (done *AccessUnit) {
 
 // admit assigns PTS and DTS to the current frame, and returns the previous frame, whose duration is now known. It
 // returns nil if the current frame is not decodable or no previous frame is held.
-func (v *VideoDepacketizer) admit() (done *AccessUnit) {
+func (v *VideoDepacketizer) admit() (done *media.Frame) {
 	f := &v.current
 	v.isJudged = true
 	if !v.isDecodable() {
@@ -159,7 +149,9 @@ func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 	times.afterGap = times.afterGap || v.hasHole
 	lacksStart := f.key && !f.hasStart && !v.held.key
 	if v.held.params != nil {
-		v.output = AccessUnit{Data: v.heldData, Look: v.held.params, Key: v.held.key, IntraRefresh: v.held.isRefresh}
+		v.output = media.Frame{
+			Data: v.heldData, Video: v.held.params, IsKey: v.held.key, IsIntraRefresh: v.held.isRefresh,
+		}
 		v.setTimes(&v.output, v.held.frameTimes)
 		v.held, done = timestampedFrame{}, &v.output
 		if !v.hasBadSets && v.err.Load() != &noError {
@@ -201,6 +193,13 @@ func (v *VideoDepacketizer) isDecodable() bool {
 	return v.params != nil && (f.key || v.On && !v.needsKeyframe)
 }
 
+// agreesWith reports whether v and o, which have consumed the same last packet, will return the same next frames.
+func (v *VideoDepacketizer) agreesWith(o *VideoDepacketizer) bool {
+	hasSameTimes := v.timing.newest == o.timing.newest && v.held.frameTimes == o.held.frameTimes
+	hasSameLosses := v.needsKeyframe == o.needsKeyframe && v.inLeadingFrames == o.inLeadingFrames
+	return hasSameTimes && hasSameLosses && v.params.Equal(o.params)
+}
+
 // updateParams parses the current parameter sets. If they are invalid, the previous ones stay in use.
 func (v *VideoDepacketizer) updateParams() (ok bool) {
 	params, err := ParseVideoParams(v.current.codec, v.current.sets)
@@ -212,12 +211,12 @@ func (v *VideoDepacketizer) updateParams() (ok bool) {
 	return true
 }
 
-// noError is a nil error. VideoDepacketizer.err points to it once Depacketize has returned a frame.
+// noError is a nil error. VideoDepacketizer.err points to it once Push has returned a frame.
 var noError error
 
 func (v *VideoDepacketizer) setErr(reason error) { v.err.Store(&reason) }
 
-// Err says why Depacketize has not returned a frame yet, and names the codec. After the first frame it returns nil,
+// Err says why Push has not returned a frame yet, and names the codec. After the first frame it returns nil,
 // except while the stream's parameter sets cannot be parsed and frames carry the previous ones. It is safe for
 // concurrent use.
 func (v *VideoDepacketizer) Err() error {

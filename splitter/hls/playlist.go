@@ -134,7 +134,7 @@ func (m *Muxer) renderMultivariant(s *playlistSnapshot, name string) []byte {
 	head := s.segments[len(s.segments)-1].init
 	v := manifest.Variant{AverageBandwidth: s.rates.averageBandwidth, URI: name + m.query()}
 	v.Codecs, v.Bandwidth = codecString(head), s.rates.peakBandwidth
-	if head.Width > 0 {
+	if head.HasVideo() {
 		format := bmff.VideoFormatOf(head.Bytes)
 		v.Video = manifest.NewVideo(head.Width, head.Height, head.Bytes, format.FrameRate(s.rates.frameRate))
 		v.Video.Range = format.Range()

@@ -4,8 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/splitter/frames"
+	"weir/splitter/internal/format/media"
 )
 
 // Limits on how long and how much video is held back while the packager waits for the first AAC frame.
@@ -15,66 +14,50 @@ const (
 	maxProbeSize       = 4 << 20                // in bytes
 )
 
-// An aacConfigProbe holds back the start of a stream with video and AAC until the first audio frame. Its ADTS header or
-// LATM configuration overrides the SDP, and some players read only the first init segment.
-type aacConfigProbe struct {
-	audio    *frames.AudioDepacketizer // nil once the look-ahead has ended
-	held     []bufferedPacket
-	size     int
-	firstTS  uint32
-	hasVideo bool
+// A startupBuffer holds back the start of a stream with video and audio: until the first video frame, at which the
+// audio starts, and for AAC until the first audio frame too. Its ADTS header or LATM configuration overrides the SDP,
+// and some players read only the first init segment.
+type startupBuffer struct {
+	frames             []media.Frame
+	size               int
+	firstPTS           time.Duration // of the video
+	hasVideo, hasAudio bool
 }
 
-type bufferedPacket struct {
-	pkt   []byte
-	track int
-}
-
-// startProbe makes the packager hold packets back until the first AAC frame, if the stream has both video and AAC.
-func (p *Packager) startProbe() {
-	if p.video != nil && p.audio != nil && p.audio.Voice == frames.AAC {
-		p.probe.audio = frames.NewAudioDepacketizer(&p.media[p.audio.track])
+// hold adds a frame to the startup buffer, and writes all of them if that ends the wait.
+func (p *Packager) hold(f *media.Frame) {
+	s, a := p.startup, p.audio
+	held := *f
+	held.Data = bytes.Clone(f.Data)
+	s.frames, s.size = append(s.frames, held), s.size+len(f.Data)+sampleOverhead
+	switch {
+	case f.Audio != nil && !s.hasAudio:
+		s.hasAudio, a.params = true, f.Audio
+	case f.Video != nil && !s.hasVideo:
+		s.hasVideo, s.firstPTS = true, f.PTS
 	}
-}
-
-// nextPacket is like PacketReader.Packet, but holds packets back while the packager waits for the first AAC frame. It
-// then returns them in order.
-func (p *Packager) nextPacket() (pkt []byte, track int) {
-	s := &p.probe
-	for s.audio != nil {
-		if pkt, track = p.src.Packet(); pkt == nil {
-			return nil, 0
+	if !s.hasVideo {
+		if s.size > maxProbeSize {
+			s.frames, s.size = nil, 0
 		}
-		s.held, s.size = append(s.held, bufferedPacket{bytes.Clone(pkt), track}), s.size+len(pkt)+sampleOverhead
-		if p.endsProbe(pkt, track) || s.size > maxProbeSize {
-			p.audio.CopyAACConfig(s.audio)
-			s.audio = nil
-		}
+		return
 	}
-	if s.held == nil {
-		return p.src.Packet()
+	if s.awaitsAAC(a.params, (f.PTS + f.Duration - s.firstPTS).Abs()) {
+		return
 	}
-	next := s.held[0]
-	if s.held = s.held[1:]; len(s.held) == 0 {
-		s.held = nil
+	p.startup = nil
+	a.start(s.firstPTS)
+	for i := range s.frames {
+		p.WriteFrame(&s.frames[i])
 	}
-	return next.pkt, next.track
 }
 
-// endsProbe reports whether the wait for the first AAC frame ends with pkt: either pkt completes that frame, or its
-// video timestamp is past the timeout.
-func (p *Packager) endsProbe(pkt []byte, track int) (ends bool) {
-	switch s := &p.probe; track {
-	case p.audio.track:
-		s.audio.Depacketize(pkt, func([]byte, uint32, int) { ends = true })
-	case p.video.track:
-		if !s.hasVideo {
-			s.hasVideo, s.firstTS = true, rtp.Timestamp(pkt)
-		}
-		waited := p.duration(int64(int32(rtp.Timestamp(pkt) - s.firstTS))).Abs()
-		ends = waited > inBandProbeTimeout || waited > probeTimeout && s.audio.Err() == nil
+// awaitsAAC reports whether the packager goes on waiting for the first AAC frame after the given duration of video.
+func (s *startupBuffer) awaitsAAC(params *media.AudioParams, waited time.Duration) bool {
+	if params.Codec != media.AAC || s.hasAudio || s.size > maxProbeSize {
+		return false
 	}
-	return ends
+	return waited <= probeTimeout || params.IsPlaceholder && waited <= inBandProbeTimeout
 }
 
 // followAACConfig updates the init segment if the AAC configuration has changed, and reports whether audio frames can
@@ -82,7 +65,7 @@ func (p *Packager) endsProbe(pkt []byte, track int) (ends bool) {
 // frames can carry a new layout in band, but not a new sample rate.
 func (p *Packager) followAACConfig() (fits bool) {
 	a := p.audio
-	now, isADTS := a.ADTS()
+	now, isADTS := a.params.ADTS, a.params.FitsADTS
 	switch {
 	case !a.isOutdated():
 	case p.video == nil:

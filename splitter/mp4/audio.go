@@ -1,8 +1,9 @@
 package mp4
 
 import (
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
+	"time"
+
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/timeline"
 )
 
@@ -10,48 +11,60 @@ import (
 // gap, so gaps are filled with silence.
 type audioTrack struct {
 	*audioFormat
-	track                     int
-	frames.TimestampUnwrapper      // used only without video
-	started                   bool // set at the first keyframe, or at once without video
-	placer                    timeline.GaplessAudioAligner
-	arrived                   bool  // audio has arrived since the last video frame
-	lastAudioAt               int64 // stream time at which audio last arrived, in ticks
-	afterGap                  bool  // a gap precedes the pending samples
-	samples                   []sample
-	starts                    []int64 // start time of each pending sample
-	size                      int     // bytes that samples take, overhead included
+	placer      timeline.GaplessAudioAligner
+	arrived     bool  // audio has arrived since the last video frame
+	lastAudioAt int64 // stream time at which audio last arrived, in ticks
+	afterGap    bool  // a gap precedes the pending samples
+	samples     []sample
+	starts      []int64 // start time of each pending sample
+	size        int     // bytes that samples take, overhead included
 }
 
-// start begins the audio track's timeline at the video timestamp at, whose clock rate is rate.
-func (a *audioTrack) start(at int64, rate int) {
-	a.started, a.lastAudioAt = true, a.rescale(at, rate)
-	a.placer = timeline.GaplessAudioAligner{Rate: a.Rate, End: a.lastAudioAt}
+// selectAudio returns the audio track of the output, or nil. MPEG audio is a last resort without video, because
+// browsers refuse an MP4 with both.
+func selectAudio(tracks []media.Track, hasVideo bool) *audioTrack {
+	t := media.Select(tracks, media.Audio, func(t *media.Track) bool {
+		return t.Codec != media.MPEGAudio && newAudioFormat(t) != nil
+	})
+	if t == nil && !hasVideo {
+		t = media.Select(tracks, media.Audio, func(t *media.Track) bool { return newAudioFormat(t) != nil })
+	}
+	if t == nil {
+		return nil
+	}
+	return &audioTrack{audioFormat: newAudioFormat(t)}
 }
 
-// rescale converts the time at from the given clock rate to the audio track's clock rate.
-func (a *audioTrack) rescale(at int64, rate int) int64 { return codec.Rescale(at, rate, a.Rate) }
+// start begins the audio at the given PTS.
+func (a *audioTrack) start(pts time.Duration) {
+	a.lastAudioAt = a.track.Ticks(pts)
+	a.placer = timeline.GaplessAudioAligner{Rate: a.track.ClockRate, End: a.lastAudioAt}
+}
 
-// writeAudio handles an audio packet. Without video, it publishes a fragment every 100 ms.
-func (p *Packager) writeAudio(pkt []byte) {
+// writeAudio queues an audio frame. Without video, it publishes a fragment every 100 ms.
+func (p *Packager) writeAudio(f *media.Frame) {
 	a := p.audio
-	if !a.started {
+	a.params, a.arrived = f.Audio, true
+	if a.params.Codec == media.MPEGAudio {
+		p.updateMPEGInit(f.Data)
+	} else if !p.followAACConfig() {
 		return
 	}
-	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) {
-		a.arrived = true
-		if a.Voice == frames.MPEG {
-			p.updateMPEGInit(frame)
-		} else if !p.followAACConfig() {
-			return
-		}
-		a.place(p.audioPTS(ts), frame, ticks, p.maxSilence())
-	})
-	switch full := a.size > maxPendingAudio; {
-	case p.video == nil && (full || len(a.starts) > 0 && a.placer.End-a.starts[0] >= int64(a.Rate/10)):
+	ticks := a.track.Ticks(f.Duration)
+	a.place(a.track.Ticks(f.PTS), f.Data, int(ticks), p.maxSilence())
+	switch isFull := a.size > maxPendingAudio; {
+	case p.video == nil && (isFull || a.isDue(ticks)):
 		p.publishAudio()
-	case full:
+	case isFull:
 		a.reset()
 	}
+}
+
+// isDue reports whether the pending frames, which last the given ticks each, make a fragment without video. It has as
+// many as fill 100 ms, counted from the start of the timeline, so that all packagers of a stream group them alike.
+func (a *audioTrack) isDue(ticks int64) bool {
+	span := (int64(a.track.ClockRate/10) + ticks - 1) / ticks * ticks
+	return len(a.starts) > 0 && a.placer.End/span != a.starts[0]/span
 }
 
 const (
@@ -75,22 +88,12 @@ func (p *Packager) publishAudio() {
 	p.publish(a.drain(nil, 1), &Fragment{Key: true, Away: afterGap})
 }
 
-// audioPTS converts an RTP timestamp to a PTS in audio ticks. If there is video, it shares the video's timeline.
-func (p *Packager) audioPTS(ts uint32) int64 {
-	a, v := p.audio, p.video
-	if v == nil {
-		at, _ := a.Advance(ts, a.Rate, 0)
-		return at
-	}
-	return a.rescale(v.Unwrap(p.src.Align(ts, a.track, v.track)), v.Rate)
-}
-
 // maxSilence returns the longest gap that is filled with silence, in audio ticks. A longer one is a source outage. At
 // low frame rates a pause is noticed late, so more must be filled.
 func (p *Packager) maxSilence() int64 {
-	second := int64(p.audio.Rate)
+	second := int64(p.audio.track.ClockRate)
 	if v := p.video; v != nil {
-		return second + 2*min(p.audio.rescale(v.FrameDuration(), v.Rate), second)
+		return second + 2*min(p.audio.track.Ticks(v.frameDuration), second)
 	}
 	return second
 }
@@ -134,7 +137,7 @@ func (a *audioTrack) fillIfSilent(until, maxSilence int64) {
 	if a.arrived {
 		a.arrived, a.lastAudioAt = false, max(until, a.placer.End)
 	}
-	if until-a.lastAudioAt > int64(a.Rate/2) {
+	if until-a.lastAudioAt > int64(a.track.ClockRate/2) {
 		a.placer.End = max(a.placer.End, until-maxSilence)
 		a.appendSilence(until)
 	}

@@ -7,10 +7,10 @@ import (
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/g711"
 
-	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // Silent frames: AAC-LC of 1024 samples, and Opus of 20 ms. They must not be modified.
@@ -23,7 +23,8 @@ var (
 // An audioFormat describes how one audio codec is stored in MP4.
 type audioFormat struct {
 	trackConfig
-	*frames.AudioDepacketizer
+	track   media.Track
+	params  *media.AudioParams               // those of the last frame
 	pack    func(frame []byte) []byte        // converts a frame to a newly allocated sample
 	silence func() (frame []byte, ticks int) // nil if gaps cannot be filled
 
@@ -32,22 +33,22 @@ type audioFormat struct {
 	isLayoutNew          bool             // decoders may not know the layout of the next frame
 }
 
-// newAudioFormat returns the MP4 format of an audio track, or nil if browsers do not play its codec in an MP4 with
-// video.
-func newAudioFormat(m *sdp.Media) *audioFormat {
-	s := frames.NewAudioDepacketizer(m)
-	if s == nil {
+// newAudioFormat returns the MP4 format of an audio track, or nil if browsers do not play its codec in an MP4.
+func newAudioFormat(t *media.Track) *audioFormat {
+	v := &audioFormat{track: *t, params: frames.AudioParamsOf(t), pack: bytes.Clone}
+	if v.params == nil {
 		return nil
 	}
-	v := &audioFormat{AudioDepacketizer: s, pack: bytes.Clone}
-	switch s.Voice {
-	case frames.AAC:
+	switch v.params.Codec {
+	case media.MPEGAudio: // see updateMPEGInit
+		return v
+	case media.AAC:
 		return v.aac()
-	case frames.Opus:
+	case media.Opus:
 		return v.opus()
-	case frames.Mulaw:
+	case media.Mulaw:
 		return v.g711(func(b []byte) []byte { var c g711.Mulaw; c.Unmarshal(b); return c })
-	case frames.Alaw:
+	case media.Alaw:
 		return v.g711(func(b []byte) []byte { var c g711.Alaw; c.Unmarshal(b); return c })
 	}
 	return nil
@@ -55,28 +56,28 @@ func newAudioFormat(m *sdp.Media) *audioFormat {
 
 // setConfig sets the audio track's codec string and sample entry.
 func (v *audioFormat) setConfig(codec string, channels int, entry audioentry.Entry) *audioFormat {
+	rate := v.track.ClockRate
 	v.trackConfig = trackConfig{
-		codec: codec, handler: "soun", timescale: v.Rate, sampleRate: v.Rate, channels: channels, entry: entry.Bytes(),
+		codec: codec, handler: "soun", timescale: rate, sampleRate: rate, channels: channels, entry: entry.Bytes(),
 	}
 	return v
 }
 
 func (v *audioFormat) aac() *audioFormat {
-	v.aacConfig = v.Config
-	v.entryADTS, _ = v.ADTS()
+	config, rate := &v.params.AAC, v.track.ClockRate
+	v.aacConfig, v.entryADTS = v.params.Config, v.params.ADTS
 	v.frameADTS, v.silence, v.pack = v.entryADTS, nil, v.packAAC
-	if ticks := 1024 * v.Rate / v.AAC.SampleRate; v.entryADTS.Channels() > 0 {
+	if ticks := 1024 * rate / config.SampleRate; v.entryADTS.Channels() > 0 {
 		v.silence = func() ([]byte, int) { return v.packAAC(v.frameADTS.Silence()), ticks }
 	}
-	objectType := int(cmp.Or(v.AAC.ExtensionType, v.AAC.Type))
+	objectType := int(cmp.Or(config.ExtensionType, config.Type))
 	if objectType <= 4 { // browsers reject the codec strings of Main, SSR and LTP, which cameras declare for AAC-LC
 		objectType = 2
 	}
-	rate := v.Rate
-	if rate != v.AAC.SampleRate && rate != 2*v.AAC.SampleRate { // the RTP clock is not the sample rate
-		rate = cmp.Or(v.AAC.ExtensionSampleRate, v.AAC.SampleRate)
+	if rate != config.SampleRate && rate != 2*config.SampleRate { // the RTP clock is not the sample rate
+		rate = cmp.Or(config.ExtensionSampleRate, config.SampleRate)
 	}
-	v.setConfig("mp4a.40."+strconv.Itoa(objectType), codec.AACChannels(&v.AAC), audioentry.AAC(v.Config, rate))
+	v.setConfig("mp4a.40."+strconv.Itoa(objectType), codec.AACChannels(config), audioentry.AAC(v.aacConfig, rate))
 	v.sampleRate = rate
 	return v
 }
@@ -94,19 +95,19 @@ func (v *audioFormat) packAAC(frame []byte) []byte {
 
 // isOutdated reports whether the stream's AAC configuration has changed since the MP4 sample entry was built.
 func (v *audioFormat) isOutdated() bool {
-	return v.Voice == frames.AAC && !bytes.Equal(v.Config, v.aacConfig)
+	return v.params.Codec == media.AAC && !bytes.Equal(v.params.Config, v.aacConfig)
 }
 
 func (v *audioFormat) opus() *audioFormat {
-	silent := codec.OpusMapping(v.Config).Silence()
+	silent := codec.OpusMapping(v.params.Config).Silence()
 	v.silence = func() ([]byte, int) { return silent, 960 }
-	return v.setConfig("Opus", v.Channels, audioentry.Opus(v.Config))
+	return v.setConfig("Opus", v.params.Channels, audioentry.Opus(v.params.Config))
 }
 
 // g711 configures the track for G.711, which browsers do not play in MP4. It is decoded and stored as uncompressed
 // FLAC, which needs no encoder.
 func (v *audioFormat) g711(decode func([]byte) []byte) *audioFormat {
-	rate, channels := v.Rate, v.Channels
+	rate, channels := v.track.ClockRate, v.params.Channels
 	if channels > 2 {
 		return nil
 	}

@@ -1,5 +1,7 @@
 package mp4
 
+import "weir/splitter/internal/format/media"
+
 // A StoredTrack describes a track of a stored file.
 type StoredTrack struct {
 	Codec         string // RFC 6381 codec string
@@ -8,6 +10,8 @@ type StoredTrack struct {
 	Channels      int    // 0 for video
 	Entry         []byte // the sample entry box
 	Matrix        []byte // display matrix as in tkhd; nil for the identity
+
+	Kind media.Kind // if empty, video is what has a width
 }
 
 // NewInitSegment returns an init segment for the tracks of a stored file, numbered from 1.
@@ -18,7 +22,7 @@ func NewInitSegment(tracks []StoredTrack) *InitSegment {
 			codec: t.Codec, handler: "soun", timescale: t.Rate, sampleRate: t.Rate, channels: t.Channels,
 			width: t.Width, height: t.Height, entry: t.Entry, matrix: t.Matrix,
 		}
-		if t.Width > 0 {
+		if t.Kind == media.Video || t.Kind == "" && t.Width > 0 {
 			f.handler = "vide"
 		}
 		configs = append(configs, f)

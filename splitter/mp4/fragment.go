@@ -20,6 +20,7 @@ type Fragment struct {
 	IntraRefresh bool
 
 	Begins, Lasts time.Duration // decode time and duration
+	PTS           time.Duration // of its first frame on the flow's timeline, which Packager.StartAt does not shift
 
 	number int64
 	offset int64 // bytes of the stream before it

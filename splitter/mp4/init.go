@@ -41,21 +41,24 @@ func newInitSegment(configs []*trackConfig) *InitSegment {
 	var tracks, trex []byte
 	var codecs []string
 	h := &InitSegment{configs: configs}
-	media := "audio/mp4"
+	mimeType := "audio/mp4"
 	for i, f := range configs {
 		tracks = append(tracks, f.trak(i+1, 0, 0, emptyTables)...)
 		trex = append(trex, fullBox("trex", 0, 0, uint32s(i+1, 1, 0, 0, 0))...)
 		codecs = append(codecs, f.codec)
 		if f.handler == "vide" {
-			media, h.Width, h.Height = "video/mp4", f.width, f.height
+			mimeType, h.Width, h.Height = "video/mp4", f.width, f.height
 		}
 	}
 	h.Codecs = strings.Join(codecs, ",")
-	h.Type = media + `; codecs="` + strings.Join(codecs, ", ") + `"`
+	h.Type = mimeType + `; codecs="` + strings.Join(codecs, ", ") + `"`
 	h.Bytes = append(box("ftyp", []byte("iso5"), uint32s(512), []byte("iso5iso6mp41")),
 		box("moov", mvhd(0, len(configs)), tracks, box("mvex", trex))...)
 	return h
 }
+
+// HasVideo reports whether one of the tracks is video.
+func (s *InitSegment) HasVideo() bool { return s.Width > 0 }
 
 // identityMatrix is the display matrix of untransformed video.
 var identityMatrix = uint32s(1<<16, 0, 0, 0, 1<<16, 0, 0, 0, 1<<30)

@@ -4,7 +4,7 @@ import "slices"
 
 // Snapshot returns a complete MP4 file with only the fragment's video frame, or nil if that is not a keyframe.
 func (f *Fragment) Snapshot() []byte {
-	if !f.Key || f.Head.Width == 0 {
+	if !f.Key || !f.Head.HasVideo() {
 		return nil
 	}
 	form, frame := f.Head.configs[0], f.Head.SplitTracks(f.Bytes)[0].samples[0]

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/media"
 )
 
 // A Track describes one track of an init segment.
@@ -14,7 +15,11 @@ type Track struct {
 	Width, Height int    // in pixels; 0 for audio
 	Channels      int    // 0 for video
 	Head          []byte // an init segment for this track alone
+	Kind          media.Kind
 }
+
+// handlerKinds maps the handler type of a track (ISO/IEC 14496-12 §8.4.3) to its kind.
+var handlerKinds = map[string]media.Kind{"vide": media.Video, "soun": media.Audio}
 
 // Tracks describes the tracks, in the order in which SplitTracks returns them.
 func (s *InitSegment) Tracks() []Track {
@@ -22,7 +27,7 @@ func (s *InitSegment) Tracks() []Track {
 		for _, f := range s.configs {
 			s.tracks = append(s.tracks, Track{
 				f.codec, f.timescale, f.sampleRate, f.width, f.height, f.channels,
-				newInitSegment([]*trackConfig{f}).Bytes,
+				newInitSegment([]*trackConfig{f}).Bytes, handlerKinds[f.handler],
 			})
 		}
 	})

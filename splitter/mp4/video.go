@@ -2,53 +2,55 @@ package mp4
 
 import (
 	"fmt"
+	"time"
 
-	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // videoTrack is the state of the packager's video track.
 type videoTrack struct {
-	*frames.VideoDepacketizer
-	track  int
-	params *frames.VideoParams // those in the init segment; nil before the first frame
-}
-
-// writeVideo handles a video packet, and starts the audio track once there has been a keyframe.
-func (p *Packager) writeVideo(pkt []byte) {
-	v := p.video
-	f := v.Depacketize(pkt)
-	if f != nil {
-		p.publishFrame(f)
-	}
-	if v.On && p.audio != nil && !p.audio.started {
-		p.audio.start(v.At, v.Rate)
-	}
+	media.Track
+	params        *media.VideoParams // those in the init segment; nil before the first frame
+	frameDuration time.Duration      // of the last frame
 }
 
 // updateInit builds a new init segment from changed parameter sets.
-func (p *Packager) updateInit(l *frames.VideoParams) {
-	p.video.params = l
-	configs := []*trackConfig{videoConfig(l, p.video.Rate)}
+func (p *Packager) updateInit(params *media.VideoParams) {
+	p.video.params = params
+	configs := []*trackConfig{videoConfig(params, p.video.ClockRate)}
 	if p.audio != nil {
 		if p.audio.isOutdated() {
 			p.audio.aac()
 		}
 		configs = append(configs, new(p.audio.trackConfig))
 	}
-	if p.init = newInitSegment(configs); p.omittedAudio != "" {
-		p.init.Type += fmt.Sprintf("; unheard=%q", p.omittedAudio)
+	p.init = newInitSegment(configs)
+	if p.omitted != nil { // the player page explains with it why there is no audio
+		p.init.Type += fmt.Sprintf("; unheard=%q", audioName(p.omitted.Codec))
 	}
 }
 
-// publishFrame publishes a video frame and the pending audio as one fragment.
-func (p *Packager) publishFrame(f *frames.AccessUnit) {
-	if f.Look != p.video.params || f.Key && p.audio != nil && p.audio.isOutdated() {
-		p.updateInit(f.Look)
+func audioName(c media.Codec) string {
+	if c == media.MPEGAudio {
+		return "MPEG audio"
 	}
-	runs := []sampleRun{{1, f.Decoded, []sample{{f.Data, int(f.Lasts), int(f.Shown - f.Decoded), f.Key}}}}
-	if a := p.audio; a != nil {
-		a.fillIfSilent(a.rescale(f.Decoded+f.Lasts, p.video.Rate), p.maxSilence())
+	return codec.Name(string(c))
+}
+
+// writeVideo publishes a video frame and the pending audio as one fragment.
+func (p *Packager) writeVideo(f *media.Frame) {
+	v, a := p.video, p.audio
+	canUpdateAudio := f.IsKey && a != nil && a.isOutdated()
+	if !f.Video.Equal(v.params) || canUpdateAudio {
+		p.updateInit(f.Video)
+	}
+	v.frameDuration = f.Duration
+	dts, ticks := v.Ticks(f.DTS), v.Ticks(f.Duration)
+	runs := []sampleRun{{1, dts, []sample{{f.Data, int(ticks), int(v.Ticks(f.PTS) - dts), f.IsKey}}}}
+	if a != nil {
+		a.fillIfSilent(codec.Rescale(dts+ticks, v.ClockRate, a.track.ClockRate), p.maxSilence())
 		runs = a.drain(runs, 2)
 	}
-	p.publish(runs, &Fragment{Key: f.Key, IntraRefresh: f.IntraRefresh, Away: f.Away})
+	p.publish(runs, &Fragment{Key: f.IsKey, IntraRefresh: f.IsIntraRefresh, Away: f.IsAfterGap})
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 
 	"weir/proxy/rtp"
-	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // videoConfig returns the track configuration for the given parameter sets.
-func videoConfig(l *frames.VideoParams, rate int) *trackConfig {
-	f := &trackConfig{handler: "vide", timescale: rate, width: l.Width, height: l.High}
+func videoConfig(l *media.VideoParams, rate int) *trackConfig {
+	f := &trackConfig{handler: "vide", timescale: rate, width: l.Width, height: l.Height}
 	switch l.Codec {
 	case rtp.H265:
 		f.setH265(l)
@@ -30,20 +30,20 @@ func videoConfig(l *frames.VideoParams, rate int) *trackConfig {
 
 // VideoRecord returns the decoder configuration record for the given parameter sets: the payload of an avcC, hvcC, av1C
 // or vpcC box.
-func VideoRecord(l *frames.VideoParams) []byte {
+func VideoRecord(l *media.VideoParams) []byte {
 	const boxHeader, entryFields = 8, 78
 	config := videoConfig(l, 0).entry[boxHeader+entryFields:]
 	return config[boxHeader:binary.BigEndian.Uint32(config)]
 }
 
 // setAV1 sets the codec string and a sample entry with an av1C box ("AV1 Codec ISO Media File Format Binding" §2.3).
-func (c *trackConfig) setAV1(l *frames.VideoParams) {
+func (c *trackConfig) setAV1(l *media.VideoParams) {
 	av1, _ := codec.ParseAV1(l.Sets[0])
 	c.codec, c.entry = av1.Codec, c.visualSampleEntry("av01", box("av1C", av1.Record[:], l.Sets[0]))
 }
 
 // setVP9 sets the codec string and a sample entry with a vpcC box ("VP Codec ISO Media File Format Binding" §2.2).
-func (c *trackConfig) setVP9(l *frames.VideoParams) {
+func (c *trackConfig) setVP9(l *media.VideoParams) {
 	record := l.Sets[0][:codec.VP9RecordLen]
 	c.codec = fmt.Sprintf("vp09.%02d.%02d.%02d", record[0], record[1], record[2]>>4)
 	c.entry = c.visualSampleEntry("vp09", fullBox("vpcC", 1, 0, record))
@@ -51,7 +51,7 @@ func (c *trackConfig) setVP9(l *frames.VideoParams) {
 
 // pasp returns a box with the pixel aspect ratio (ISO/IEC 14496-12 §12.1.4), or nil for square pixels. Browsers ignore
 // the ratio in the SPS.
-func pasp(l *frames.VideoParams) []byte {
+func pasp(l *media.VideoParams) []byte {
 	if h, v, ok := codec.PixelAspect(l.H264, l.H265); ok {
 		return box("pasp", uint32s(h, v))
 	}
@@ -59,7 +59,7 @@ func pasp(l *frames.VideoParams) []byte {
 }
 
 // setH264 sets the codec string and a sample entry with an avcC box (ISO/IEC 14496-15 §5.3.3).
-func (c *trackConfig) setH264(l *frames.VideoParams) {
+func (c *trackConfig) setH264(l *media.VideoParams) {
 	s, p := l.SetsOfType(7), l.SetsOfType(8)
 	info := s[0][1:4] // profile, constraint flags, level
 	c.codec = fmt.Sprintf("avc1.%X", info)
@@ -74,7 +74,7 @@ func (c *trackConfig) setH264(l *frames.VideoParams) {
 }
 
 // setH265 sets the codec string and a sample entry with an hvcC box (ISO/IEC 14496-15 §8.3.3).
-func (c *trackConfig) setH265(l *frames.VideoParams) {
+func (c *trackConfig) setH265(l *media.VideoParams) {
 	sps, plain := l.H265, h264.EmulationPreventionRemove(l.SetsOfType(33)[0])
 	info := plain[3:15] // profile, compatibility flags, constraint flags, level
 	c.codec = h265Codec(info)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"iter"
 	"slices"
+	"strings"
 
 	"weir/splitter/internal/format/codec"
 )
@@ -128,6 +129,20 @@ func withMainAudio(all []pmtEntry) []pmtEntry {
 
 // unlabeledStreamType marks private data that may be audio. The value is reserved, and so unused in a PMT.
 const unlabeledStreamType = 0
+
+// language returns the stream's ISO 639 code in lower case, or "" if it has none.
+func (e *pmtEntry) language() string {
+	for tag, b := range e.allDescriptors() {
+		if tag != languageTag || len(b) < 3 {
+			continue
+		}
+		code := strings.ToLower(string(b[:3]))
+		if code != "und" && strings.Trim(code, "abcdefghijklmnopqrstuvwxyz") == "" {
+			return code
+		}
+	}
+	return ""
+}
 
 // opusMapping returns the channel mapping of an Opus stream.
 func (e *pmtEntry) opusMapping() codec.OpusMapping {

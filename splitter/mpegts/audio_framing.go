@@ -1,10 +1,9 @@
 package mpegts
 
 import (
-	"fmt"
-
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // An audioFraming is one way in which an elementary stream delimits audio frames.
@@ -49,21 +48,18 @@ type audioParserState struct {
 	syncframes int               // in the last E-AC-3 frame
 }
 
-// sdp returns the RTP clock rate, and the values of a=rtpmap and a=fmtp, for the last frame.
-func (p *audioParserState) sdp() (rate int, rtpmap, fmtp string) {
-	switch c := &p.config; c.codec {
-	case frames.AAC:
-		return c.rate, codec.AACRTPMap(c.rate, c.channels),
-			fmt.Sprintf("sizelength=13;indexlength=3;indexdeltalength=3;config=%x", c.aac)
-	case frames.AC3:
-		return c.rate, fmt.Sprintf("AC3/%d/%d", c.rate, c.channels), ""
-	case frames.EAC3:
-		return c.rate, fmt.Sprint("eac3/", c.rate), ""
-	case frames.Opus:
-		rtpmap, fmtp = p.opus.SDP()
-		return c.rate, rtpmap, fmtp
+// track describes the audio by its last frame.
+func (p *audioParserState) track() media.Track {
+	c := &p.config
+	switch c.codec {
+	case media.AAC:
+		t, _ := media.AACTrack([]byte(c.aac))
+		t.ClockRate, t.Channels = c.rate, c.channels
+		return t
+	case media.Opus:
+		return media.OpusTrack(p.opus)
 	}
-	return 90000, "MPA/90000", ""
+	return media.AudioTrack(c.codec, c.rate, c.channels)
 }
 
 // detect switches to the framing that a PES payload really has, as ffmpeg does when the PMT is wrong. It reports

@@ -7,12 +7,13 @@ import (
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // The formats that the demuxer supports.
 var (
-	h264Format      = &streamFormat{media: "video", rtpmap: "H264/90000", codec: rtp.H264}
-	h265Format      = &streamFormat{media: "video", rtpmap: "H265/90000", codec: rtp.H265}
+	h264Format      = &streamFormat{Track: media.VideoTrack(media.H264), codec: rtp.H264}
+	h265Format      = &streamFormat{Track: media.VideoTrack(media.H265), codec: rtp.H265}
 	adtsFormat      = newAudioFormat(frames.AAC, adtsFraming)
 	latmFormat      = newAudioFormat(frames.AAC, latmFraming)
 	mpegAudioFormat = newAudioFormat(frames.MPEG, mpegFraming)
@@ -23,7 +24,7 @@ var (
 )
 
 func newAudioFormat(c frames.AudioCodec, f *audioFraming) *streamFormat {
-	return &streamFormat{media: "audio", audioCodec: c, framing: f}
+	return &streamFormat{Track: media.Track{Kind: media.Audio, Codec: c, ClockRate: 90000}, framing: f}
 }
 
 // isOptional reports whether a stream may come and go without a restart of the outputs, since browser and radio outputs
@@ -65,7 +66,7 @@ func (t *trackDemuxState) parseAudio(data []byte, at int64, hasPTS bool, put fun
 			size = 0 // frame data can look like a sync word
 		}
 		if size == 0 {
-			if !isChecked && p.detect(data, t.rtpmap == "" && !p.isLost) {
+			if !isChecked && p.detect(data, !t.isAnnounced && !p.isLost) {
 				off = -1
 			}
 			off, isChecked, p.isLost = off+1, true, true
@@ -96,10 +97,10 @@ func (t *trackDemuxState) parseAudio(data []byte, at int64, hasPTS bool, put fun
 
 // announceAudio describes the track by its first usable frame. Until then, the track's clock is the PES clock.
 func (t *trackDemuxState) announceAudio() {
-	if a := &t.audio; t.rtpmap == "" && a.frames[0] != nil {
-		rate, rtpmap, fmtp := a.sdp()
-		t.pts = t.pts * int64(rate) / t.rate
-		a.announced, t.rate, t.rtpmap, t.fmtp = a.config, int64(rate), rtpmap, fmtp
+	if a := &t.audio; !t.isAnnounced && a.frames[0] != nil {
+		t.track, t.isAnnounced, a.announced = a.track(), true, a.config
+		rate := int64(t.track.ClockRate)
+		t.pts, t.rate = t.pts*rate/t.rate, rate
 	}
 }
 

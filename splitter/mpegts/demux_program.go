@@ -1,8 +1,6 @@
 package mpegts
 
 import (
-	"strings"
-
 	"weir/proxy/sdp"
 )
 
@@ -18,11 +16,7 @@ var unsupportedStreams = map[byte]struct{ media, codec string }{
 func (d *Demuxer) Program() (supported, unsupported []sdp.Media) {
 	for _, e := range withMainAudio(d.psi.selected()) {
 		if f := e.format(); f != nil && f != unlabeledFormat {
-			encoding, _, _ := strings.Cut(f.rtpmap, "/")
-			if f.audioCodec != "" {
-				encoding = string(f.audioCodec)
-			}
-			supported = append(supported, sdp.Media{Type: f.media, Format: sdp.Format{Encoding: encoding}})
+			supported = append(supported, sdp.Media{Type: string(f.Kind), Format: sdp.Format{Encoding: string(f.Codec)}})
 		} else if s, ok := unsupportedStreams[e.streamType]; ok {
 			unsupported = append(unsupported, sdp.Media{Type: s.media, Format: sdp.Format{Encoding: s.codec}})
 		} else if name := e.unsupportedAudio(); name != "" {

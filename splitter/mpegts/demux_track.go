@@ -2,24 +2,25 @@ package mpegts
 
 import (
 	"cmp"
-	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // A trackDemuxState is the demuxer's state for one elementary stream.
 type trackDemuxState struct {
-	pid    uint16
-	index  int // in the SDP
-	format *streamFormat
-	rtpmap string // encoding for the SDP rtpmap attribute
-	fmtp   string
-	rate   int64 // RTP clock rate
+	pid         uint16
+	index       int // in the SDP
+	format      *streamFormat
+	track       media.Track // that of format, until audio has been announced
+	language    string
+	isAnnounced bool  // the first audio frame has set track
+	rate        int64 // RTP clock rate
 
 	pes          pesReader
 	video        *frameSplitter // nil for audio
@@ -41,11 +42,9 @@ type trackDemuxState struct {
 
 // A streamFormat describes how one type of elementary stream is converted to RTP.
 type streamFormat struct {
-	media      string            // "video" or "audio"
-	rtpmap     string            // "" if it depends on the first frame
-	codec      rtp.Codec         // for video
-	audioCodec frames.AudioCodec // for audio
-	framing    *audioFraming     // for audio, until the content shows another
+	media.Track               // for audio, only Kind and Codec are final
+	codec       rtp.Codec     // for video
+	framing     *audioFraming // for audio, until the content shows another
 }
 
 // frameTime returns the DTS and PTS of the frame being emitted.
@@ -69,8 +68,8 @@ func (d *Demuxer) newTrack(e *pmtEntry, number int) *trackDemuxState {
 		return nil
 	}
 	t := d.newCodecTrack(v, number)
-	t.pid, t.audio.opus = e.pid, e.opusMapping()
-	if v.media == "video" {
+	t.pid, t.language, t.audio.opus = e.pid, e.language(), e.opusMapping()
+	if v.Kind == media.Video {
 		t.video = &frameSplitter{codec: v.codec, maxSize: maxOtherFrame}
 		t.video.emit = func(f *videoFrame) { d.emitVideo(t, f) }
 	}
@@ -78,7 +77,7 @@ func (d *Demuxer) newTrack(e *pmtEntry, number int) *trackDemuxState {
 }
 
 func (d *Demuxer) newCodecTrack(v *streamFormat, number int) *trackDemuxState {
-	return &trackDemuxState{index: number, format: v, rtpmap: v.rtpmap, rate: 90000,
+	return &trackDemuxState{index: number, format: v, track: v.Track, rate: 90000,
 		audio:      audioDemuxState{isSDPBinding: d.Most != 0},
 		packetizer: frames.Packetizer{Type: payloadType, SSRC: uint32(number), Most: cmp.Or(d.Most, maxPayload)}}
 }
@@ -88,25 +87,15 @@ const payloadType = 96
 
 // describe builds the SDP for tracks. Tracks without a frame so far are marked as missing.
 func describe(tracks []*trackDemuxState) (*sdp.Session, error) {
-	var b strings.Builder
-	b.WriteString("v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n")
-	found := 0
-	for _, t := range tracks {
-		info := t.rtpmap
-		if t.hasFrames {
-			found++
-		} else if info == "" {
-			info = cmp.Or(string(t.format.audioCodec), "unknown") + "/90000"
-		}
-		fmt.Fprintf(&b, "m=%s 0 RTP/AVP %d\r\na=rtpmap:%d %s\r\n", t.format.media, payloadType, payloadType, info)
-		if t.fmtp != "" {
-			fmt.Fprintf(&b, "a=fmtp:%d %s\r\n", payloadType, t.fmtp)
-		}
-	}
-	if found == 0 {
+	if !slices.ContainsFunc(tracks, func(t *trackDemuxState) bool { return t.hasFrames }) {
 		return nil, ErrNoSupportedTracks
 	}
-	s, err := sdp.Parse([]byte(b.String()))
+	all := make([]media.Track, len(tracks))
+	for i, t := range tracks {
+		all[i] = t.track
+		all[i].Codec, all[i].Language = cmp.Or(t.track.Codec, "unknown"), t.language
+	}
+	s, err := media.Describe(all, func(int) int { return payloadType })
 	if err != nil {
 		return nil, err
 	}

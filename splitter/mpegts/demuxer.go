@@ -296,7 +296,7 @@ func (d *Demuxer) deliver(t *trackDemuxState, pkt []byte, at FrameTime) {
 		d.sink.Packet(t.index, pkt)
 	} else if d.EmptyTrackTimeout > 0 && !d.hasLateTrack {
 		d.hasLateTrack = !slices.ContainsFunc(d.session.Media[:t.index], func(m sdp.Media) bool {
-			return m.Type == t.format.media && m.IsPlayable()
+			return m.Type == string(t.format.Kind) && m.IsPlayable()
 		})
 	}
 }

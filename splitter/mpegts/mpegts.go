@@ -2,10 +2,10 @@
 //
 // A Packager turns a live flow into one transport stream for all viewers:
 //
-//	RTP ──► video and audio frames ──► burst ──► burst ──► …   (a list; each viewer has a position in it)
-//	 └───── a flow that is already MPEG-TS ──┘
+//	video and audio frames ──────────┬──► burst ──► burst ──► …   (a list; each viewer has a position in it)
+//	a flow that is already MPEG-TS ──┘
 //
-// The caller calls Work when the flow has new packets. A viewer reads bursts:
+// A viewer reads bursts:
 //
 //	for b := p.Start(ctx); b != nil; b = p.Skip(b.Next(ctx)) { … }
 //
@@ -28,85 +28,64 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 	"weir/splitter/chain"
 	"weir/splitter/internal/format/backlog"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/standalone"
 )
 
-// A PacketReader provides the RTP packets of a flow and the sync between its tracks.
-type PacketReader interface {
-	// Packet returns the next RTP packet and its track index, or nil if there is none yet. The packet is valid until
-	// the next call.
-	Packet() (pkt []byte, track int)
-	// Align converts a timestamp of track from to the timestamp of track to for the same instant.
-	Align(ts uint32, from, to int) uint32
-}
-
-// ErrTracks is returned by New if the flow has no track that MPEG-TS can carry.
+// ErrTracks is returned for a flow that has no track that MPEG-TS can carry.
 var ErrTracks = errors.New("no track that MPEG-TS can carry")
 
-// A Packager turns one flow into bursts of TS packets. Work and Close must not be called concurrently. Start and Skip
-// are safe for concurrent use.
+// A Packager turns the frames of one flow into bursts of TS packets. WriteFrame, Flush and Close must not be called
+// concurrently. The other methods are safe for concurrent use.
 type Packager struct {
-	// Gather is the minimum duration of a burst, except before a keyframe. Set it before calling Work. Long bursts are
-	// cheaper to send over TCP. A paced sender leaves it at 0, which gives one burst per frame.
+	// Gather is the minimum duration of a burst, except before a keyframe. Set it before the first frame. Long bursts
+	// are cheaper to send over TCP. A paced sender leaves it at 0, which gives one burst per frame.
 	Gather time.Duration
 
-	src    PacketReader
-	stream interface {
-		consume(pkt []byte, track int)
-		flush() // called when the source has no more packets for now
-	}
+	tracks      []media.Track
+	muxer       *muxer // nil if the flow is already MPEG-TS
+	passthrough passthroughChunker
 
 	tail    *PacketBurst
 	tracker *backlog.LiveEdgeTracker[PacketBurst]
+
+	reader *standalone.Reader // set by New
 }
 
-// New returns a packager for the flow that media describes.
-func New(src PacketReader, media []sdp.Media) (*Packager, error) {
-	p := &Packager{src: src, tail: &PacketBurst{Link: chain.New[PacketBurst]()}}
+// NewPackager returns a packager for a flow with the given tracks.
+func NewPackager(tracks []media.Track) (*Packager, error) {
+	p := &Packager{tail: &PacketBurst{Link: chain.New[PacketBurst]()}}
 	p.tracker = backlog.New(p.tail, (*PacketBurst).position, (*PacketBurst).Relink)
-	for i := range media {
-		if m := &media[i]; m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T {
-			p.stream = &passthroughChunker{p: p, track: i}
-			return p, nil
-		}
+	if i := slices.IndexFunc(tracks, func(t media.Track) bool { return t.Codec == media.MPEGTS }); i >= 0 {
+		p.tracks, p.passthrough.p = tracks[i:i+1], p
+		return p, nil
 	}
-	mux := newMuxer(p, media)
-	if mux == nil {
+	p.muxer, p.tracks = newMuxer(p, tracks)
+	if len(p.tracks) == 0 {
 		return nil, ErrTracks
 	}
-	p.stream = mux
 	return p, nil
 }
 
-// Work packages up to about limit bytes of packets from the source, and reports whether more may be waiting.
-func (p *Packager) Work(limit int) (left bool) {
-	for n := 0; n < limit; {
-		pkt, track := p.src.Packet()
-		if pkt == nil {
-			p.stream.flush()
-			return false
-		}
-		n += len(pkt)
-		p.stream.consume(pkt, track)
+// Tracks implements frames.Sink.
+func (p *Packager) Tracks() []media.Track { return p.tracks }
+
+// WriteFrame implements frames.Sink.
+func (p *Packager) WriteFrame(f *media.Frame) {
+	switch {
+	case p.muxer == nil:
+		p.passthrough.write(f)
+	case f.Video != nil:
+		p.muxer.writeVideo(f)
+	default:
+		p.muxer.writeAudio(f)
 	}
-	return true
 }
 
-// TrackErrors says why tracks of the output yield no frames. The errors name the codec. It is safe for concurrent use.
-func (p *Packager) TrackErrors() (errs []error) {
-	if m, ok := p.stream.(*muxer); ok {
-		if m.video != nil {
-			errs = append(errs, m.video.Err())
-		}
-		for _, a := range m.audio {
-			errs = append(errs, a.Err())
-		}
-	}
-	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-}
+// Flush publishes the packets of a flow that is already MPEG-TS. Call it when no more are waiting.
+func (p *Packager) Flush() { p.passthrough.flush() }
 
 // Close ends the stream for all viewers.
 func (p *Packager) Close() { p.tail.End() }

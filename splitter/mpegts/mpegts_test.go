@@ -17,6 +17,7 @@ import (
 	"weir/proxy/proxytest/cliptest"
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/media"
 )
 
 const (
@@ -204,9 +205,10 @@ func TestG711AsS302M(t *testing.T) {
 func TestS302MFitsPES(t *testing.T) {
 	m := cliptest.G711Tone(t, 0).Media[0]
 	for _, n := range []int{160, 320, 1000} { // samples per RTP packet
-		a := newAudioStream(&m)
+		a := newAudioStream(new(media.TrackOf(&m, 0)))
 		for at := 0; at < 8000; at += n {
-			a.add(int64(at)*90000/8000, make([]byte, n), n)
+			pts, length := media.Time(int64(at), 8000), media.Time(int64(n), 8000)
+			a.add(&media.Frame{Data: make([]byte, n), PTS: pts, Duration: length})
 		}
 		all := 0
 		for _, c := range a.runs {

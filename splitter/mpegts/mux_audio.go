@@ -1,17 +1,17 @@
 package mpegts
 
 import (
-	"weir/proxy/sdp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/timeline"
 )
 
 // audioStream is the state of one of the muxer's audio tracks. The audio between two video frames forms one PES packet.
 type audioStream struct {
-	*frames.AudioDepacketizer
-	frames.TimestampUnwrapper // used only without video
 	pidWriter
-	track      int
+	track      media.Track
+	params     *media.AudioParams // those of the last frame
 	streamType streamType
 	streamID   byte                         // PES stream_id
 	wrap       func(b, frame []byte) []byte // appends a frame in its TS framing
@@ -37,40 +37,36 @@ const maxRunSize = 60000
 const maxPESAudio = 0xffff - 12
 
 // newAudioStream returns the muxer's state for an audio track, or nil if TS players do not support its codec.
-func newAudioStream(m *sdp.Media) *audioStream {
-	s := frames.NewAudioDepacketizer(m)
+func newAudioStream(t *media.Track) *audioStream {
+	s := frames.AudioParamsOf(t)
 	if s == nil {
 		return nil
 	}
-	a := &audioStream{AudioDepacketizer: s, streamID: 0xc0, wrap: func(b, frame []byte) []byte {
-		return append(b, frame...)
-	}}
+	a := &audioStream{track: *t, streamID: 0xc0, wrap: func(b, frame []byte) []byte { return append(b, frame...) }}
 	a.placer.Rate = 90000
-	switch s.Voice {
-	case frames.AAC:
-		if _, ok := s.ADTS(); !ok {
+	switch s.Codec {
+	case media.AAC:
+		if !s.FitsADTS {
 			return nil
 		}
-		a.streamType, a.wrap = streamType{0x0f, nil}, func(b, frame []byte) []byte {
-			adts, _ := s.ADTS() // the configuration may change in band
-			return adts.AppendFrame(b, frame)
-		}
-	case frames.MPEG:
+		a.streamType = streamType{0x0f, nil}
+		a.wrap = func(b, frame []byte) []byte { return a.params.ADTS.AppendFrame(b, frame) }
+	case media.MPEGAudio:
 		a.streamType = streamType{0x03, nil}
-	case frames.AC3:
+	case media.AC3:
 		a.streamID, a.streamType = 0xbd, streamType{0x81, registration("AC-3")}
-	case frames.EAC3:
+	case media.EAC3:
 		a.streamID, a.streamType = 0xbd, streamType{0x87, registration("EAC3")}
-	case frames.Opus:
+	case media.Opus:
 		code, ok := opusChannelConfig(s.Config)
 		if !ok {
 			return nil
 		}
 		a.streamID, a.streamType, a.wrap = 0xbd,
 			streamType{0x06, append(registration("Opus"), extensionTag, 2, opusExtension, code)}, appendOpus
-	case frames.Mulaw, frames.Alaw:
+	case media.Mulaw, media.Alaw:
 		a.streamID, a.streamType, a.wrap, a.prefix = 0xbd, streamType{0x06, registration("BSSD")},
-			newS302MEncoder(s), s302mHeader
+			newS302MEncoder(s, t.ClockRate), s302mHeader
 	}
 	if a.wrap == nil {
 		return nil
@@ -78,14 +74,16 @@ func newAudioStream(m *sdp.Media) *audioStream {
 	return a
 }
 
-// add queues a frame with the given PTS.
-func (a *audioStream) add(pts int64, frame []byte, ticks int) {
-	length := to90kHz(a.samples+int64(ticks), a.Rate) - to90kHz(a.samples, a.Rate) // rounding does not add up
-	at, ok := a.placer.Place(pts, length)
+// add queues a frame.
+func (a *audioStream) add(f *media.Frame) {
+	ticks, rate := a.track.Ticks(f.Duration), a.track.ClockRate
+	length := codec.Rescale(a.samples+ticks, rate, 90000) - codec.Rescale(a.samples, rate, 90000) // without drift
+	at, ok := a.placer.Place(to90kHz(f.PTS), length)
 	if !ok {
 		return
 	}
-	a.frame = a.wrap(a.frame[:0], frame)
+	a.params = f.Audio
+	a.frame = a.wrap(a.frame[:0], f.Data)
 	if len(a.frame) > maxPESAudio {
 		return
 	}
@@ -97,7 +95,7 @@ func (a *audioStream) add(pts int64, frame []byte, ticks int) {
 	c.data = append(c.data, a.frame...)
 	a.pending += len(a.frame)
 	a.placer.Add(at, length)
-	a.samples += int64(ticks)
+	a.samples += ticks
 }
 
 // pendingSpan returns the start and end PTS of the pending audio. They are equal if there is none.

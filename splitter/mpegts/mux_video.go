@@ -2,21 +2,12 @@ package mpegts
 
 import (
 	"weir/proxy/rtp"
-	"weir/proxy/sdp"
-	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
-// newVideoDepacketizer returns nil for video that TS players do not support.
-func newVideoDepacketizer(m *sdp.Media) *frames.VideoDepacketizer {
-	if c := rtp.CodecOf(m.Encoding); c == rtp.H264 || c == rtp.H265 {
-		return frames.NewVideoDepacketizer(m)
-	}
-	return frames.NewMPEG2Depacketizer(m)
-}
-
-func videoStreamType(m *sdp.Media) streamType {
-	switch rtp.CodecOf(m.Encoding) {
+func videoStreamType(c media.Codec) streamType {
+	switch c.RTP() {
 	case rtp.H265:
 		return streamType{0x24, registration("HEVC")}
 	case rtp.MPEG:
@@ -27,8 +18,8 @@ func videoStreamType(m *sdp.Media) streamType {
 
 // appendAnnexB appends a frame in Annex B format, after an access unit delimiter. A keyframe without an SPS gets the
 // parameter sets. MPEG-2 video is appended unchanged.
-func appendAnnexB(b []byte, f *frames.AccessUnit) []byte {
-	c := f.Look.Codec
+func appendAnnexB(b []byte, f *media.Frame) []byte {
+	c := f.Video.Codec
 	switch c {
 	case rtp.MPEG:
 		return append(b, f.Data...)
@@ -37,8 +28,8 @@ func appendAnnexB(b []byte, f *frames.AccessUnit) []byte {
 	default:
 		b = append(b, 0, 0, 0, 1, 9, 0xf0)
 	}
-	if f.Key && !codec.HasSPS(c, f.Data) {
-		for _, s := range f.Look.Sets {
+	if f.IsKey && !codec.HasSPS(c, f.Data) {
+		for _, s := range f.Video.Sets {
 			b = append(append(b, 0, 0, 0, 1), s...)
 		}
 	}

@@ -6,9 +6,8 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
-	"weir/proxy/sdp"
-	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // PIDs of the muxer's output. Elementary streams are numbered from firstPID.
@@ -40,7 +39,7 @@ const (
 	maxPMTEntries = payloadSize - 17
 )
 
-// A muxer multiplexes RTP tracks into a transport stream.
+// A muxer multiplexes frames into a transport stream.
 type muxer struct {
 	p     *Packager
 	video *videoStream   // nil for an audio-only stream
@@ -61,43 +60,37 @@ type muxer struct {
 
 // videoStream is the state of the muxer's video track.
 type videoStream struct {
-	*frames.VideoDepacketizer
 	pidWriter
-	track int
+	frameDuration time.Duration // of the last frame
 }
 
-// newMuxer returns a muxer for the supported tracks in media, or nil if there are none.
-func newMuxer(p *Packager, media []sdp.Media) *muxer {
-	m := &muxer{p: p, pat: pidWriter{pid: patPID}, pmt: pidWriter{pid: pmtPID}}
-	pid := uint16(firstPID)
-	for i := range media {
-		if !media[i].IsPlayable() {
-			continue
-		}
+// newMuxer returns a muxer, and the tracks that it carries: one of video, and as many of audio as fit in the PMT.
+func newMuxer(p *Packager, tracks []media.Track) (m *muxer, carried []media.Track) {
+	m = &muxer{p: p, pat: pidWriter{pid: patPID}, pmt: pidWriter{pid: pmtPID}}
+	video := media.Select(tracks, media.Video, media.Is(media.H264, media.H265, media.MPEG2Video))
+	for i := range tracks {
 		if len(m.pmtBody)+maxPMTEntry > maxPMTEntries {
 			break
 		}
-		if v := newVideoDepacketizer(&media[i]); v != nil && m.video == nil {
-			m.video = &videoStream{v, pidWriter{pid: pid}, i}
-			m.pmtBody = appendPMTEntry(m.pmtBody, pid, videoStreamType(&media[i]))
-			m.pcr = &m.video.pidWriter
-			pid++
-		}
-		if a := newAudioStream(&media[i]); a != nil {
-			a.pid, a.track = pid, i
-			m.audio = append(m.audio, a)
+		t, pid := &tracks[i], firstPID+uint16(len(carried))
+		if t == video {
+			m.video = &videoStream{pidWriter: pidWriter{pid: pid}}
+			m.pmtBody = appendPMTEntry(m.pmtBody, pid, videoStreamType(t.Codec))
+			m.pcr, carried = &m.video.pidWriter, slices.Insert(carried, 0, *t)
+		} else if a := newAudioStream(t); a != nil {
+			a.pid = pid
 			m.pmtBody = appendPMTEntry(m.pmtBody, pid, a.streamType)
-			pid++
+			m.audio, carried = append(m.audio, a), append(carried, *t)
 		}
 	}
-	if m.video == nil && len(m.audio) == 0 {
-		return nil
+	if len(carried) == 0 {
+		return nil, nil
 	}
 	if m.pcr == nil {
 		m.pcr = &m.audio[0].pidWriter
 	}
 	m.pmtBody = append(binary.BigEndian.AppendUint16(nil, 0xe000|m.pcr.pid), append([]byte{0xf0, 0}, m.pmtBody...)...)
-	return m
+	return m, carried
 }
 
 // A streamType is how a PMT declares a codec: a stream_type value and descriptors.
@@ -114,51 +107,25 @@ func appendPMTEntry(b []byte, pid uint16, k streamType) []byte {
 // registration returns a registration descriptor with the given format identifier.
 func registration(name string) []byte { return append([]byte{5, byte(len(name))}, name...) }
 
-func (m *muxer) consume(pkt []byte, track int) {
-	if v := m.video; v != nil && track == v.track {
-		if f := v.Depacketize(pkt); f != nil {
-			m.writeFrame(f)
-		}
-		return
-	}
-	i := slices.IndexFunc(m.audio, func(a *audioStream) bool { return a.track == track })
-	if i < 0 || m.video != nil && !m.video.On {
-		return
-	}
-	a := m.audio[i]
-	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) { a.add(m.audioPTS(a, ts), frame, ticks) })
-	m.maybeFlushAudio(a)
-}
-
-func (m *muxer) flush() {}
-
-// audioPTS converts an audio RTP timestamp to a 90 kHz PTS on the video track's timeline. Without video, it uses the
-// first audio track's timeline.
-func (m *muxer) audioPTS(a *audioStream, ts uint32) int64 {
-	if v := m.video; v != nil {
-		return to90kHz(v.Unwrap(m.p.src.Align(ts, a.track, v.track)), v.Rate)
-	}
-	first := m.audio[0]
-	if a != first {
-		ts = m.p.src.Align(ts, a.track, first.track)
-	}
-	at, _ := first.Advance(ts, first.Rate, 0) // the first track may have no packets
-	return to90kHz(at, first.Rate)
-}
-
-// to90kHz converts the time at from the given clock rate to 90 kHz.
-func to90kHz(at int64, rate int) int64 { return codec.Rescale(at, rate, 90000) }
+func to90kHz(d time.Duration) int64 { return codec.Ticks(d, 90000) }
 
 func duration(ticks int64) time.Duration { return rtp.Duration(ticks, 90000) }
 
-// writeFrame multiplexes a video frame and the pending audio.
-func (m *muxer) writeFrame(f *frames.AccessUnit) {
+// writeVideo multiplexes a video frame and the pending audio.
+func (m *muxer) writeVideo(f *media.Frame) {
 	v := m.video
-	pts, dts := to90kHz(f.Shown, v.Rate), to90kHz(f.Decoded, v.Rate)
-	m.beginFrame(f.Key, duration(dts)-muxDelay)
+	pts, dts := to90kHz(f.PTS), to90kHz(f.DTS)
+	v.frameDuration = duration(to90kHz(f.Duration))
+	m.beginFrame(f.IsKey, duration(dts)-muxDelay)
 	m.pes = appendAnnexB(appendPESHeader(m.pes[:0], 0xe0, 0, pts, dts), f)
-	m.buf = v.appendPES(m.buf, m.pes, nil, adaptationFlags{pcr: true, key: f.Key})
-	m.finishFrame(duration(dts)-muxDelay, min(duration(to90kHz(f.Lasts, v.Rate)), maxFrameSpread), f.Key)
+	m.buf = v.appendPES(m.buf, m.pes, nil, adaptationFlags{pcr: true, key: f.IsKey})
+	m.finishFrame(duration(dts)-muxDelay, min(v.frameDuration, maxFrameSpread), f.IsKey)
+}
+
+func (m *muxer) writeAudio(f *media.Frame) {
+	a := m.audio[slices.IndexFunc(m.audio, func(a *audioStream) bool { return a.track.ID == f.Track })]
+	a.add(f)
+	m.maybeFlushAudio(a)
 }
 
 // maybeFlushAudio sends pending audio without a video frame, if the stream has no video or its video has stalled. In an
@@ -168,7 +135,7 @@ func (m *muxer) maybeFlushAudio(a *audioStream) {
 	from, to := a.pendingSpan()
 	wait := 100 * time.Millisecond
 	if m.video != nil {
-		wait = max(audioWaitTimeout, 4*duration(to90kHz(m.video.FrameDuration(), m.video.Rate)))
+		wait = max(audioWaitTimeout, 4*m.video.frameDuration)
 	} else if a != m.audio[0] {
 		wait = audioWaitTimeout
 	}

@@ -6,12 +6,12 @@ import (
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/backlog"
+	"weir/splitter/internal/format/media"
 )
 
 // passthroughChunker cuts a flow that is already MPEG-TS into bursts, without changing its bytes.
 type passthroughChunker struct {
 	p        *Packager
-	track    int
 	timeline frames.TimestampUnwrapper // of RTP timestamps, which are send times
 
 	buf           []byte
@@ -30,16 +30,12 @@ const (
 	keylessTimeout = 3 * 90000
 )
 
-func (v *passthroughChunker) consume(pkt []byte, track int) {
-	if track != v.track {
-		return
-	}
-	at, _ := v.timeline.Advance(rtp.Timestamp(pkt), 90000, 0)
+func (v *passthroughChunker) write(f *media.Frame) {
+	at, _ := v.timeline.Advance(uint32(to90kHz(f.PTS)), 90000, 0)
 	if v.lastKey == 0 {
 		v.lastKey = at
 	}
-	p := rtp.Payload(pkt)
-	p = p[:len(p)/packetSize*packetSize]
+	p := f.Data[:len(f.Data)/packetSize*packetSize]
 	for len(p) >= packetSize && rtp.MP2T.HasPAT(p) {
 		n := 0
 		for !rtp.MP2T.HasPAT(p[n:][:packetSize]) {

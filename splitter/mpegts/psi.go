@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // A psiParser reassembles and parses the PAT and the PMTs (§2.4.4).
@@ -341,10 +342,10 @@ func HasAudio(ts []byte) bool {
 
 func (e pmtEntry) isAudio() bool {
 	v := e.format()
-	return v != nil && v.media == "audio"
+	return v != nil && v.Kind == media.Audio
 }
 
 func (e pmtEntry) isVideo() bool {
 	v := e.format()
-	return v != nil && v.media == "video"
+	return v != nil && v.Kind == media.Video
 }

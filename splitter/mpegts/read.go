@@ -8,6 +8,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // An ElementaryStream holds the frames of one track in part of a stored transport stream.
@@ -44,9 +45,9 @@ func Read(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	}
 	r.flushAll()
 	var all []ElementaryStream
-	for _, media := range []string{"video", "audio"} {
+	for _, kind := range []media.Kind{media.Video, media.Audio} {
 		for _, t := range r.tracks {
-			if s := r.streams[t.format]; s != nil && len(s.Frames) > 0 && t.format.media == media &&
+			if s := r.streams[t.format]; s != nil && len(s.Frames) > 0 && t.format.Kind == kind &&
 				s.describe(s.track) {
 				all = append(all, s.ElementaryStream)
 				delete(r.streams, t.format)
@@ -80,7 +81,8 @@ type collectedStream struct {
 
 // describe sets the stream's rate and audio configuration from its track, and reports whether the stream is usable.
 func (s *ElementaryStream) describe(t *trackDemuxState) bool {
-	if s.Rate = int(t.rate); t.format.media == "video" {
+	s.Rate = int(t.rate)
+	if t.format.Kind == media.Video {
 		return true
 	}
 	t.hasFrames = true

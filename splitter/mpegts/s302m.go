@@ -6,7 +6,7 @@ import (
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/g711"
 
-	"weir/splitter/frames"
+	"weir/splitter/internal/format/media"
 )
 
 // TS players do not support G.711, but do support SMPTE 302M PCM, which needs no encoder. The muxer writes it as 48
@@ -18,14 +18,14 @@ const (
 
 // newS302MEncoder returns a function that decodes G.711 and appends it as SMPTE 302M, upsampled by linear
 // interpolation. It returns nil for more than two channels, or a rate that does not divide 48000.
-func newS302MEncoder(s *frames.AudioDepacketizer) func(b, frame []byte) []byte {
-	steps := s302mRate / s.Rate
-	if s.Channels > 2 || steps*s.Rate != s302mRate {
+func newS302MEncoder(s *media.AudioParams, rate int) func(b, frame []byte) []byte {
+	steps := s302mRate / rate
+	if s.Channels > 2 || steps*rate != s302mRate {
 		return nil
 	}
 	last, n := [2]int{}, 0
 	return func(b, frame []byte) []byte {
-		dts := decodeG711(s.Voice, frame)
+		dts := decodeG711(s.Codec, frame)
 		for len(dts) >= 2*s.Channels {
 			var next [2]int
 			for c := range 2 {
@@ -43,8 +43,8 @@ func newS302MEncoder(s *frames.AudioDepacketizer) func(b, frame []byte) []byte {
 	}
 }
 
-func decodeG711(v frames.AudioCodec, frame []byte) []byte {
-	if v == frames.Alaw {
+func decodeG711(v media.Codec, frame []byte) []byte {
+	if v == media.Alaw {
 		var c g711.Alaw
 		c.Unmarshal(frame)
 		return c

@@ -1,12 +1,12 @@
 // Package radio packages the audio of a live flow as an Icecast-style stream: MP3, AAC in ADTS (ISO/IEC 14496-3
 // §1.A.3), or Opus in Ogg. The stream is built once, in chunks that all viewers share.
 //
-//	RTP ──► audio frames ──► chunk ──► chunk ──► …   (a list; each viewer has a position in it)
+//	audio frames ──► chunk ──► chunk ──► …   (a list; each viewer has a position in it)
 //
 // Each chunk carries the now-playing title. An ICYInterleaver inserts it into the audio at the interval that one viewer
 // has negotiated.
 //
-// The package starts no goroutines and knows nothing of HTTP. The caller calls Work when the flow has new packets.
+// The package starts no goroutines and knows nothing of HTTP.
 package radio
 
 import (
@@ -20,40 +20,37 @@ import (
 	"weir/splitter/chain"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/backlog"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/standalone"
 )
-
-// A PacketReader provides the RTP packets of a flow and its now-playing title.
-type PacketReader interface {
-	// Packet returns the next RTP packet and its track index, or nil if there is none yet. The packet is valid until
-	// the next call.
-	Packet() (pkt []byte, track int)
-	// Title returns the current now-playing title, or "" if there is none.
-	Title() string
-}
 
 // A Format is an output format for audio streams.
 type Format struct {
 	Type  string // MIME type
-	codec frames.AudioCodec
+	codec media.Codec
 }
 
 // Formats maps file extensions to formats.
 var Formats = map[string]Format{
-	".mp3":  {"audio/mpeg", frames.MPEG},
-	".aac":  {"audio/aac", frames.AAC},
-	".opus": {"audio/ogg", frames.Opus},
+	".mp3":  {"audio/mpeg", media.MPEGAudio},
+	".aac":  {"audio/aac", media.AAC},
+	".opus": {"audio/ogg", media.Opus},
 }
 
 // HasICYMetadata reports whether titles are inserted with an ICYInterleaver. Ogg carries them in its own headers.
-func (f Format) HasICYMetadata() bool { return f.codec != frames.Opus }
+func (f Format) HasICYMetadata() bool { return f.codec != media.Opus }
+
+func (f Format) supports(t *media.Track) bool {
+	params := frames.AudioParamsOf(t)
+	return params != nil && params.Codec == f.codec
+}
 
 // Carries reports whether the format can carry a track.
 func (f Format) Carries(m *sdp.Media) bool {
-	s := frames.NewAudioDepacketizer(m)
-	return s != nil && s.Voice == f.codec && m.IsPlayable()
+	return m.IsPlayable() && f.supports(new(media.TrackOf(m, 0)))
 }
 
-// ErrTracks is returned by New if the flow has no audio track that fits the format.
+// ErrTracks is returned for a flow that has no audio track that fits the format.
 var ErrTracks = errors.New("no audio track in this format")
 
 const (
@@ -74,13 +71,12 @@ const (
 	maxBacklog   = 3 * maxBurstSize
 )
 
-// A Packager turns the audio of one flow into chunks. Work and Close must not be called concurrently. Start and Skip
-// are safe for concurrent use.
+// A Packager turns the audio of one flow into chunks. WriteFrame and Close must not be called concurrently. The other
+// methods are safe for concurrent use.
 type Packager struct {
-	src   PacketReader
-	audio *frames.AudioDepacketizer
-	track int
-	ogg   *oggWriter // nil for other formats
+	track      media.Track
+	nowPlaying func() string
+	ogg        *oggWriter // nil for other formats
 
 	data     []byte        // the chunk being built
 	duration time.Duration // parts so far
@@ -90,47 +86,31 @@ type Packager struct {
 
 	newest, start atomic.Pointer[Chunk]
 	trimmer       backlog.Trimmer[Chunk]
+
+	reader *standalone.Reader // set by New
 }
 
-// New returns a packager for the first track in media that has the format's codec.
-func New(src PacketReader, media []sdp.Media, f Format) (*Packager, error) {
-	for i := range media {
-		if !f.Carries(&media[i]) {
-			continue
-		}
-		s := frames.NewAudioDepacketizer(&media[i])
-		p := &Packager{src: src, audio: s, track: i, title: &NowPlayingTitle{}, tail: &Chunk{Link: chain.New[Chunk]()}}
-		if s.Voice == frames.AAC {
-			if _, ok := s.ADTS(); !ok {
-				return nil, ErrTracks
-			}
-		}
-		if s.Voice == frames.Opus {
-			p.ogg = &oggWriter{mapping: p.audio.Config}
-			p.ogg.begin("")
-		}
-		p.newest.Store(p.tail)
-		p.start.Store(p.tail)
-		return p, nil
+// NewPackager returns a packager for the track that has the format's codec. title returns the now-playing title, or "".
+func NewPackager(tracks []media.Track, f Format, title func() string) (*Packager, error) {
+	t := media.Select(tracks, media.Audio, f.supports)
+	if t == nil {
+		return nil, ErrTracks
 	}
-	return nil, ErrTracks
+	p := &Packager{track: *t, nowPlaying: title, title: &NowPlayingTitle{}, tail: &Chunk{Link: chain.New[Chunk]()}}
+	switch params := frames.AudioParamsOf(t); {
+	case f.codec == media.AAC && !params.FitsADTS:
+		return nil, ErrTracks
+	case f.codec == media.Opus:
+		p.ogg = &oggWriter{mapping: params.Config}
+		p.ogg.begin("")
+	}
+	p.newest.Store(p.tail)
+	p.start.Store(p.tail)
+	return p, nil
 }
 
-// Work packages up to about limit bytes of packets from the source, and reports whether more may be waiting.
-func (p *Packager) Work(limit int) (more bool) {
-	for n := 0; n < limit; {
-		pkt, track := p.src.Packet()
-		if pkt == nil {
-			return false
-		}
-		n += len(pkt)
-		if track == p.track {
-			p.setTitle(p.src.Title())
-			p.audio.Depacketize(pkt, p.addFrame)
-		}
-	}
-	return true
-}
+// Tracks implements frames.Sink.
+func (p *Packager) Tracks() []media.Track { return []media.Track{p.track} }
 
 // setTitle starts a new chunk if the title has changed.
 func (p *Packager) setTitle(title string) {
@@ -146,17 +126,19 @@ func (p *Packager) setTitle(title string) {
 	}
 }
 
-func (p *Packager) addFrame(frame []byte, _ uint32, ticks int) {
-	switch p.audio.Voice {
-	case frames.Opus:
-		p.data = p.ogg.appendPacket(p.data, frame, ticks)
-	case frames.AAC:
-		adts, _ := p.audio.ADTS() // the configuration may change in band
-		p.data = adts.AppendFrame(p.data, frame)
+// WriteFrame implements frames.Sink.
+func (p *Packager) WriteFrame(f *media.Frame) {
+	p.setTitle(p.nowPlaying())
+	ticks := p.track.Ticks(f.Duration)
+	switch f.Audio.Codec {
+	case media.Opus:
+		p.data = p.ogg.appendPacket(p.data, f.Data, int(ticks))
+	case media.AAC:
+		p.data = f.Audio.ADTS.AppendFrame(p.data, f.Data)
 	default:
-		p.data = append(p.data, frame...)
+		p.data = append(p.data, f.Data...)
 	}
-	p.duration += rtp.Duration(int64(ticks), p.audio.Rate)
+	p.duration += rtp.Duration(ticks, p.track.ClockRate)
 	// p.end is the duration published so far. A chunk ends at a quarter of that, so chunks grow from one frame to
 	// chunkDuration. Audio then starts at once even if the flow has no history, and the wait for the next chunk is
 	// short compared with the audio that precedes it.
@@ -190,14 +172,6 @@ func (p *Packager) publish() {
 	}
 	p.start.Store(first)
 	p.trimmer.Add(next, next.offset, func(old *Chunk) { old.Relink(first) })
-}
-
-// TrackErrors says why the audio yields no frames, and names the codec. It is safe for concurrent use.
-func (p *Packager) TrackErrors() []error {
-	if err := p.audio.Err(); err != nil {
-		return []error{err}
-	}
-	return nil
 }
 
 // Close ends the stream for all viewers.

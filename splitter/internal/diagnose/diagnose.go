@@ -17,6 +17,7 @@ import (
 	"weir/splitter/flow"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/rtpjpeg"
 	"weir/splitter/internal/live"
 )
@@ -98,8 +99,8 @@ func lacksAudioConfig(f *live.Feed, m *sdp.Media) bool {
 // cachedPackets yields the buffered RTP packets of the track m. The reader that newReader creates determines the first
 // one.
 func cachedPackets(f *live.Feed, m *sdp.Media, newReader func(*flow.Flow) flow.Reader) iter.Seq[[]byte] {
-	src, media := f.Elementary()
-	index := slices.IndexFunc(media, func(o sdp.Media) bool { return o.IsPlayable() && o.Encoding == m.Encoding })
+	src, sections := f.Elementary()
+	index := slices.IndexFunc(sections, func(o sdp.Media) bool { return o.IsPlayable() && o.Encoding == m.Encoding })
 	return func(yield func([]byte) bool) {
 		r := newReader(src)
 		defer r.Stop()
@@ -126,7 +127,7 @@ func newFrameCheck(m *sdp.Media) func(pkt []byte) (hasFrame bool, err error) {
 		return nil
 	}
 	return func(pkt []byte) (bool, error) {
-		hasFrame := d.Depacketize(pkt) != nil
+		hasFrame := d.Push(pkt) != nil
 		if err := errors.Unwrap(d.Err()); !d.On || !errors.Is(err, codec.ErrNoKeyframe) {
 			return hasFrame, err
 		}
@@ -146,6 +147,12 @@ func describeOmission(m *sdp.Media, outputs string) string {
 		text += ", and its SDP has no usable configuration"
 	}
 	return text
+}
+
+// describeFurther returns a message that an audio track is left out in favor of another.
+func describeFurther(t *media.Track) string {
+	name := fmt.Sprintf("%+.32q", strings.TrimSpace(codec.Name(string(t.Codec))+" "+t.Language))
+	return fmt.Sprintf("audio track %d (%s) is left out of outputs that carry only one", t.ID, name[1:len(name)-1])
 }
 
 // trackName returns a name such as "H.264 video". It is safe in a header and on a terminal, whatever the SDP says.

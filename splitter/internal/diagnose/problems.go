@@ -12,6 +12,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 )
 
@@ -22,26 +23,25 @@ type TrackSelection struct {
 	Output  string      // its name in messages
 	Carried []sdp.Media // video first
 	Omitted []sdp.Media
+	Further []media.Track // audio that is left out because the output carries another track
 }
 
-// Choose selects one track of mediaType. It adds to Carried the first track that the output supports together with
-// those already there. If it supports none, Choose adds the first track of that type, if any, to Omitted. That
-// includes audio that the source announces but does not deliver.
-func (s *TrackSelection) Choose(media []sdp.Media, mediaType string, carries func(sdp.Media, []sdp.Media) bool) {
-	isOther := func(m sdp.Media) bool {
-		isAnnouncedAudio := mediaType == "audio" && m.Encoding != "unknown"
-		isAbsent := m.Missing && !isAnnouncedAudio
-		return m.Type != mediaType || m.BackChannel || isAbsent
-	}
-	media = slices.DeleteFunc(slices.Clone(media), isOther)
-	isUsable := func(m sdp.Media) bool {
-		return m.IsPlayable() && carries(m, s.Carried) && !lacksAudioConfig(s.Feed, &m)
-	}
-	isPlayable := func(m sdp.Media) bool { return m.IsPlayable() }
-	if i := slices.IndexFunc(media, isUsable); i >= 0 {
-		s.Carried = append(s.Carried, media[i])
-	} else if len(media) > 0 {
-		s.Omitted = append(s.Omitted, media[max(0, slices.IndexFunc(media, isPlayable))])
+// Choose adds to Carried the track of a kind that media.Select chooses. If there is none, it adds the first track of
+// that kind, if any, to Omitted. That includes audio that the source announces but does not deliver.
+func (s *TrackSelection) Choose(sections []sdp.Media, kind media.Kind, supports func(*media.Track) bool) {
+	tracks := media.Tracks(sections)
+	isUsable := func(t *media.Track) bool { return supports(t) && !lacksAudioConfig(s.Feed, &sections[t.ID]) }
+	isUndelivered := func(m sdp.Media) bool { return m.Type == "audio" && m.Missing && m.Encoding != "unknown" }
+	if t := media.Select(tracks, kind, isUsable); t != nil {
+		id := t.ID
+		s.Carried = append(s.Carried, sections[id])
+		if kind == media.Audio {
+			s.Further = slices.DeleteFunc(tracks, func(o media.Track) bool { return o.Kind != kind || o.ID == id })
+		}
+	} else if t := media.Select(tracks, kind, media.Any); t != nil {
+		s.Omitted = append(s.Omitted, sections[t.ID])
+	} else if i := slices.IndexFunc(sections, isUndelivered); i >= 0 && kind == media.Audio {
+		s.Omitted = append(s.Omitted, sections[i])
 	}
 }
 
@@ -59,6 +59,11 @@ func (s *TrackSelection) ReportOmitted() {
 	for i := range s.Omitted {
 		if m := &s.Omitted[i]; MonitorOf(s.Feed).problems.addOmission(m, s.Output) {
 			s.Feed.Log.Warn("an output omits a track", zap.String("reason", describeOmission(m, s.Output)))
+		}
+	}
+	for i := range s.Further {
+		if text := describeFurther(&s.Further[i]); MonitorOf(s.Feed).problems.addFurther(text) {
+			s.Feed.Log.Warn("an output omits a track", zap.String("reason", text))
 		}
 	}
 }
@@ -137,6 +142,7 @@ type outputProblemLog struct {
 	mu      sync.Mutex
 	logged  []string // causes, at most maxLoggedCauses
 	omitted []omittedTrack
+	further []string // see describeFurther; at most one for each track
 }
 
 // An omittedTrack is a track, and the outputs that leave it out.
@@ -178,13 +184,24 @@ func (p *outputProblemLog) addOmission(m *sdp.Media, output string) (isNew bool)
 	return i < 0
 }
 
+// addFurther records that outputs leave out a further audio track, and reports whether that is new.
+func (p *outputProblemLog) addFurther(text string) (isNew bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	isNew = !slices.Contains(p.further, text)
+	if isNew {
+		p.further = append(p.further, text)
+	}
+	return isNew
+}
+
 func (p *outputProblemLog) warnings() (all []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, o := range p.omitted {
 		all = append(all, describeOmission(&o.track, strings.Join(o.outputs, ", ")))
 	}
-	return all
+	return append(all, p.further...)
 }
 
 // reset clears the recorded problems when the feed's tracks have changed.
@@ -192,5 +209,5 @@ func (p *outputProblemLog) reset() {
 	p.blocked.Store(nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.logged, p.omitted = nil, nil
+	p.logged, p.omitted, p.further = nil, nil, nil
 }

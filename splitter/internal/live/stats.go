@@ -160,8 +160,8 @@ func (p *videoFormatProbe) Packet(track int, pkt []byte) {
 	switch payload := rtp.Payload(pkt); {
 	case p.width > 0:
 	case p.depacketizer != nil:
-		if frame := p.depacketizer.Depacketize(pkt); frame != nil {
-			p.width, p.height = frame.Look.Width, frame.Look.High
+		if frame := p.depacketizer.Push(pkt); frame != nil {
+			p.width, p.height = frame.Video.Width, frame.Video.Height
 		}
 	case rtpjpeg.IsTrack(&p.media[track]) && len(payload) >= 8: // RFC 2435 §3.1
 		p.width, p.height = 8*int(payload[6]), 8*int(payload[7])

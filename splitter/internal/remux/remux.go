@@ -1,20 +1,20 @@
 // Package remux runs the packagers that turn a feed into one continuous stream: fragmented MP4, MPEG-TS, FLV, JPEG or
-// audio frames. Each runs once per feed, for as long as it has users, and protocols share it.
+// audio frames. Each runs once per feed, for as long as it has users, and protocols share it. All packagers of a
+// feed, that of HLS too, get their frames from one Stage.
 package remux
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
 
-	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/frames"
 	"weir/splitter/internal/diagnose"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/rtpjpeg"
 	"weir/splitter/internal/live"
 	"weir/splitter/mp4"
@@ -31,50 +31,47 @@ type PackagerOutput[P Packager] struct {
 	packagerFactory[P]
 
 	mu       sync.Mutex
-	reader   flow.Reader
 	packager P // nil while there are no users
 	users    int
-	leave    func() // removes it from the fan-out
+	leave    func() // removes it from the stage
 }
 
-// A Packager produces a continuous stream from the packets of a flow. It must be a pointer type.
+// A Packager produces a continuous stream from frames. It must be a pointer type.
 type Packager interface {
 	comparable
-	Work(limit int) (left bool)
+	frames.Sink
 	Close()
 }
 
 // A packagerFactory says how to start the packager of one kind of stream.
 type packagerFactory[P Packager] struct {
-	name      string // of the output, in messages
-	mediaType string // "video" or "audio" if the output carries only that
-	passesTS  bool   // the packager takes an MPEG-TS feed as it is, without demuxing
+	name     string     // of the output, in messages
+	kind     media.Kind // set if the output carries only video or only audio
+	passesTS bool       // the packager takes an MPEG-TS feed as it is, without demuxing
 
 	newReader   func(*flow.Flow) flow.Reader // chooses where in the flow to start
-	newPackager func(from *flow.Reader, media []sdp.Media) (P, error)
+	newPackager func(*live.Feed, []media.Track) (P, error)
+}
+
+// ofTracks adapts a constructor that needs only the tracks.
+func ofTracks[P Packager](newPackager func([]media.Track) (P, error)) func(*live.Feed, []media.Track) (P, error) {
+	return func(_ *live.Feed, tracks []media.Track) (P, error) { return newPackager(tracks) }
 }
 
 // The kinds of streams.
 var (
 	MP4 = newKind(packagerFactory[*mp4.Packager]{
-		name:        "MP4",
-		newReader:   (*flow.Flow).NewReader,
-		newPackager: func(from *flow.Reader, media []sdp.Media) (*mp4.Packager, error) { return mp4.New(from, media) },
+		name: "MP4", newReader: (*flow.Flow).NewReader, newPackager: ofTracks(mp4.NewPackager),
 	})
 	TS = newKind(packagerFactory[*mpegts.Packager]{
-		name: "MPEG-TS", passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: newTSPackager,
+		name: "MPEG-TS", passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: ofTracks(newTSPackager),
 	})
 	FLV = newKind(packagerFactory[*flv.Packager]{
-		name: "FLV", newReader: (*flow.Flow).NewReader,
-		newPackager: func(from *flow.Reader, media []sdp.Media) (*flv.Packager, error) {
-			return flv.NewPackager(from, media)
-		},
+		name: "FLV", newReader: (*flow.Flow).NewReader, newPackager: ofTracks(flv.NewPackager),
 	})
 	JPEG = newKind(packagerFactory[*rtpjpeg.Packager]{
-		name: "live.mjpeg", mediaType: "video", newReader: (*flow.Flow).NewReader,
-		newPackager: func(from *flow.Reader, media []sdp.Media) (*rtpjpeg.Packager, error) {
-			return rtpjpeg.NewPackager(from, media)
-		},
+		name: "live.mjpeg", kind: media.Video, newReader: (*flow.Flow).NewReader,
+		newPackager: ofTracks(rtpjpeg.NewPackager),
 	})
 	// Audio holds one kind of audio-only output for each file extension in radio.Formats.
 	Audio = audioKinds()
@@ -90,8 +87,8 @@ func newKind[P Packager](of packagerFactory[P]) *live.OutputKind[*PackagerOutput
 // viewers of 8 Mbit/s, one write per frame took 1.6 times the CPU of a bare writer, and this interval 1.1 times.
 const tsWriteInterval = 200 * time.Millisecond
 
-func newTSPackager(from *flow.Reader, media []sdp.Media) (*mpegts.Packager, error) {
-	p, err := mpegts.New(from, media)
+func newTSPackager(tracks []media.Track) (*mpegts.Packager, error) {
+	p, err := mpegts.NewPackager(tracks)
 	if err == nil {
 		p.Gather = tsWriteInterval
 	}
@@ -102,9 +99,10 @@ func audioKinds() map[string]*live.OutputKind[*PackagerOutput[*radio.Packager]] 
 	kinds := map[string]*live.OutputKind[*PackagerOutput[*radio.Packager]]{}
 	for ext, audio := range radio.Formats {
 		kinds[ext] = newKind(packagerFactory[*radio.Packager]{
-			name: "the " + ext + " stream", mediaType: "audio", newReader: (*flow.Flow).NewHistoryReader,
-			newPackager: func(from *flow.Reader, media []sdp.Media) (*radio.Packager, error) {
-				return radio.New(from, media, audio)
+			name: "the " + ext + " stream", kind: media.Audio, newReader: (*flow.Flow).NewHistoryReader,
+			newPackager: func(f *live.Feed, tracks []media.Track) (*radio.Packager, error) {
+				src, _ := f.Elementary()
+				return radio.NewPackager(tracks, audio, src.Title)
 			},
 		})
 	}
@@ -113,34 +111,29 @@ func audioKinds() map[string]*live.OutputKind[*PackagerOutput[*radio.Packager]] 
 
 // Select returns the tracks that the stream carries, and those that it leaves out. It starts nothing.
 func (o *PackagerOutput[P]) Select() diagnose.TrackSelection {
-	media := o.feed.SDP.Media
+	sections := o.feed.SDP.Media
 	if !o.passesTS {
-		media = o.feed.ElementaryTracks()
+		sections = o.feed.ElementaryTracks()
 	}
-	tracks := diagnose.TrackSelection{Feed: o.feed, Output: o.name}
-	isTS := func(m sdp.Media) bool { return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T }
-	if i := slices.IndexFunc(media, isTS); i >= 0 && o.mediaType != "video" { // passed through, or not demuxed yet
-		tracks.Carried = []sdp.Media{media[i]}
-		return tracks
+	selection, tracks := diagnose.TrackSelection{Feed: o.feed, Output: o.name}, media.Tracks(sections)
+	ts := slices.IndexFunc(tracks, func(t media.Track) bool { return t.Codec == media.MPEGTS })
+	if ts >= 0 && o.kind != media.Video { // passed through, or not demuxed yet
+		selection.Carried = []sdp.Media{sections[tracks[ts].ID]}
+		return selection
 	}
-	for _, mediaType := range []string{"video", "audio"} {
-		if o.mediaType == "" || o.mediaType == mediaType {
-			tracks.Choose(media, mediaType, o.carries)
+	// A packager that never runs shows what it carries, so that no second list of codecs has to be maintained.
+	var carried []media.Track
+	if packager, err := o.newPackager(o.feed, tracks); err == nil {
+		carried = packager.Tracks()
+	}
+	isCarried := func(t media.Track) bool { return slices.Contains(carried, t) }
+	for _, kind := range []media.Kind{media.Video, media.Audio} {
+		if o.kind == "" || o.kind == kind {
+			selection.Choose(sections, kind, func(t *media.Track) bool { return isCarried(*t) })
 		}
 	}
-	return tracks
-}
-
-// carries reports whether the packager supports track in combination with others. It finds out by creating a packager
-// that never runs, so that no second list of codecs has to be maintained.
-func (o *PackagerOutput[P]) carries(track sdp.Media, others []sdp.Media) bool {
-	unread := o.feed.Flow.NewReader()
-	if _, err := o.newPackager(&unread, []sdp.Media{track}); err != nil {
-		return false
-	}
-	packager, _ := o.newPackager(&unread, append(slices.Clone(others), track))
-	p, ok := any(packager).(*mp4.Packager) // only MP4 refuses combinations
-	return !ok || !errors.Is(errors.Join(p.TrackErrors()...), codec.ErrUnsupported)
+	selection.Further = slices.DeleteFunc(selection.Further, isCarried)
+	return selection
 }
 
 // Acquire returns the packager, and starts it if necessary; it has then processed the GOP cache. Each successful call
@@ -150,27 +143,54 @@ func (o *PackagerOutput[P]) Acquire() (P, error) {
 	defer o.mu.Unlock()
 	var none P
 	if o.packager == none {
-		src, media := o.feed.Flow, o.feed.SDP.Media
-		if !o.passesTS {
-			src, media = o.feed.Elementary()
-		}
-		o.reader = o.newReader(src)
-		packager, err := o.newPackager(&o.reader, media)
+		stage := o.stage()
+		packager, err := o.newPackager(o.feed, stage.Tracks)
 		if err != nil {
-			o.reader.Stop()
 			return none, err
 		}
-		for packager.Work(live.WorkQuantum) {
-		}
-		o.packager, o.users, o.leave = packager, 0, src.Join(o)
-		if p, ok := any(packager).(diagnose.TrackErrorReporter); ok {
-			leave, unmonitor := o.leave, diagnose.MonitorOf(o.feed).Watch(p)
-			o.leave = func() { leave(); unmonitor() }
-		}
-		packager.Work(live.WorkQuantum) // catch up on what arrived before Join
+		member := stage.Join(o)
+		detach := member.Attach(packager, o.newReader)
+		o.packager, o.users, o.leave = packager, 0, func() { detach(); member.Leave() }
 	}
 	o.users++
 	return o.packager, nil
+}
+
+func (o *PackagerOutput[P]) stage() *Stage {
+	if o.passesTS {
+		return stageOf(o.feed, o.feed.Flow, o.feed.SDP.Media)
+	}
+	return ElementaryStage(o.feed)
+}
+
+// A Share is one user's part in a running packager. The user must call Leave.
+type Share[P Packager] struct {
+	*PackagerOutput[P]
+	Packager P
+}
+
+// Leave releases the packager.
+func (s Share[P]) Leave() { s.Release(s.Packager) }
+
+// Open acquires the packager of o, reports the tracks that it omits, and waits for the item at which a viewer starts.
+// start is the packager's Start method. An error is a refusal that names the cause.
+func Open[P Packager, T any](
+	ctx context.Context, o *PackagerOutput[P], start func(P, context.Context) *T,
+) (Share[P], *T, error) {
+	if !o.passesTS {
+		o.feed.WaitElementary(ctx)
+	}
+	tracks := o.Select()
+	tracks.ReportOmitted()
+	packager, err := o.Acquire()
+	if err != nil {
+		return Share[P]{}, nil, tracks.Refusal()
+	}
+	first, err := diagnose.AwaitStart(ctx, &tracks, func(ctx context.Context) *T { return start(packager, ctx) })
+	if err != nil {
+		o.Release(packager)
+	}
+	return Share[P]{o, packager}, first, err
 }
 
 // Release undoes one call of Acquire. The packager stops when its last user has released it.
@@ -190,34 +210,24 @@ func (o *PackagerOutput[P]) end() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var none P
-	if o.packager != none {
-		o.packager.Close()
-		o.Viewers.Flush() // the workers may have stopped
+	if packager := o.packager; packager != none {
 		o.stop()
+		packager.Close()
+		o.Viewers.Flush() // the workers may have stopped
 	}
 }
 
-// stop drops the packager, unregisters from the fan-out workers, and stops reading the feed. The stream's lock must be
-// held.
+// stop drops the packager and leaves the stage. o.mu must be held.
 func (o *PackagerOutput[P]) stop() {
 	o.leave()
-	o.reader.Stop()
 	var none P
 	o.packager = none
 }
 
 // Flush implements flow.Receiver.
-func (o *PackagerOutput[P]) Flush(flow.DatagramBatch) (left bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	var none P
-	if o.packager == none {
-		return false
-	}
-	o.reader.CatchUp()
-	left = o.packager.Work(live.WorkQuantum)
+func (o *PackagerOutput[P]) Flush(flow.DatagramBatch) (more bool) {
 	o.Viewers.Publish()
-	return left
+	return false
 }
 
 // Abort implements flow.AbortableReceiver. The viewers are disconnected, and the next one gets a new packager.

@@ -6,8 +6,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )
@@ -30,23 +30,24 @@ func TestRefusedOutputRetainsNoMedia(t *testing.T) {
 	if _, err := Audio[".mp3"].Of(f).Acquire(); err == nil {
 		t.Fatal("got an MP3 packager for a stream without MP3")
 	}
-	media := livetest.NewRetainedMemoryProbe(f)
+	probe := livetest.NewRetainedMemoryProbe(f)
 	for n := range 1000 { // 8 MB
 		sendFrame(n)
-		media.Sample()
+		probe.Sample()
 	}
-	proxytest.WaitFor(t, "old media is garbage collected", func() bool { return media.RetainedBytes() <= 4<<20 })
+	proxytest.WaitFor(t, "old media is garbage collected", func() bool { return probe.RetainedBytes() <= 4<<20 })
 }
 
 type buggyPackager struct{ armed, closed bool }
 
 func (p *buggyPackager) Close() { p.closed = true }
 
-func (p *buggyPackager) Work(int) bool {
+func (p *buggyPackager) Tracks() []media.Track { return []media.Track{{Kind: media.Data}} }
+
+func (p *buggyPackager) WriteFrame(*media.Frame) {
 	if p.armed {
 		panic("injected")
 	}
-	return false
 }
 
 func TestPanicInPackagerEndsOneOutput(t *testing.T) {
@@ -55,9 +56,11 @@ func TestPanicInPackagerEndsOneOutput(t *testing.T) {
 		time.Now())
 	out := newKind(packagerFactory[*buggyPackager]{
 		newReader:   (*flow.Flow).NewReader,
-		newPackager: func(*flow.Reader, []sdp.Media) (*buggyPackager, error) { return &buggyPackager{}, nil },
+		newPackager: func(*live.Feed, []media.Track) (*buggyPackager, error) { return &buggyPackager{}, nil },
 	}).Of(f)
 	first, err := out.Acquire()
+	proxytest.Must(t, err)
+	other, err := FLV.Of(f).Acquire()
 	proxytest.Must(t, err)
 	first.armed = true
 	cam.SendFrame(true, 1, time.Now())
@@ -69,5 +72,8 @@ func TestPanicInPackagerEndsOneOutput(t *testing.T) {
 	})
 	if !first.closed {
 		t.Error("the viewers of the failed packager were not disconnected")
+	}
+	if again, _ := FLV.Of(f).Acquire(); again != other {
+		t.Error("another output of the feed has ended too")
 	}
 }

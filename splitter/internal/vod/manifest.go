@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"weir/splitter/internal/format/manifest"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -22,7 +23,7 @@ func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*generatedHTTP
 	}
 	minSize := 0 // checked first, to bound the memory that writing takes
 	for _, v := range all {
-		if v.Head.Width > 0 {
+		if v.Head.HasVideo() {
 			minSize += len(v.Segments) * len(`<S t="0" d="1"/>`)
 		}
 	}
@@ -49,7 +50,7 @@ func describeMPD(all []variant) *manifest.MPD {
 		}
 		for i, track := range v.Head.Tracks() {
 			switch {
-			case track.Width > 0:
+			case track.Kind == media.Video:
 				video.Representations = append(video.Representations, v.representation(i))
 			case audio.Representations == nil:
 				audio.Representations = append(audio.Representations, v.representation(i))
@@ -80,7 +81,7 @@ func (v variant) representation(i int) manifest.Representation {
 	track := v.Head.Tracks()[i]
 	r := manifest.Representation{ID: fmt.Sprintf("%d-%d", v.number, i), Template: template}
 	r.Codecs, r.Bandwidth = track.Codec, v.TrackBitrate(i)
-	if track.Width > 0 {
+	if track.Kind == media.Video {
 		r.Video = v.describeVideo()
 	} else {
 		r.SampleRate = sampleRate(v.Tracks()[i])

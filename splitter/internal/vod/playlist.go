@@ -165,7 +165,7 @@ func (v variant) hasBroadcastAudio() bool {
 func (v variant) describe(uri string) manifest.Variant {
 	entry := manifest.Variant{Rendition: manifest.Rendition{Codecs: v.Head.Codecs}, URI: uri}
 	entry.Bandwidth, entry.AverageBandwidth = v.Bitrates()
-	if v.Head.Width > 0 {
+	if v.Head.HasVideo() {
 		entry.Video = v.describeVideo()
 	}
 	return entry

@@ -38,7 +38,7 @@ func TestFFmpegSegments(t *testing.T) {
 		}
 		h, all := parse(t, file("init.mp4"), file("list0.m4s"))
 		_, more := parse(t, file("init.mp4"), file("list1.m4s"))
-		if len(h.Tracks) != 2 || h.Tracks[0].About != config[0] || h.Tracks[1].About != config[1] {
+		if len(h.Tracks) != 2 || h.Tracks[0].RTPMap() != config[0] || h.Tracks[1].RTPMap() != config[1] {
 			t.Fatalf("%s: %+v", name, h.Tracks)
 		}
 		var first, last [2]time.Duration

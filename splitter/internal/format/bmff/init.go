@@ -15,9 +15,8 @@ import (
 	"slices"
 	"sync"
 
-	"weir/splitter/internal/format/codec"
-
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/media"
 )
 
 // An InitSegment is a parsed init segment.
@@ -65,9 +64,9 @@ func ReadInit(b []byte) (*InitSegment, error) {
 
 // Describe returns the SDP for some tracks, which may come from several init segments.
 func Describe(tracks []*Track) (*sdp.Session, error) {
-	text := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n"
-	for i, t := range tracks {
-		text += codec.MediaSection(t.Type, payloadType(i), t.About, t.Fmtp)
+	var all []media.Track
+	for _, t := range tracks {
+		all = append(all, t.Track)
 	}
-	return sdp.Parse([]byte(text))
+	return media.Describe(all, payloadType)
 }

@@ -5,30 +5,24 @@ import (
 	"errors"
 	"hash/crc32"
 	"slices"
-	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/media"
 )
-
-// A Sample is a video or audio frame, with its DTS, PTS and duration on the timeline that all tracks share.
-type Sample struct {
-	Track                 int // index in InitSegment.Tracks
-	Decoded, Shown, Lasts time.Duration
-	Data                  []byte // a slice of the segment
-}
 
 // maxSamples bounds the samples of a live segment. Each takes memory, and a few bytes can declare a thousand.
 const maxSamples = 1 << 17
 
-// Samples returns the samples of a media segment in DTS order. After an error, it returns those that it has read.
-// A segment without tfdt boxes continues the one before it, unless it is that segment again.
-func (seg *InitSegment) Samples(segment []byte) ([]Sample, error) {
+// Frames returns the frames of a media segment in DTS order, with Track as an index in Tracks, and Data as a slice of
+// the segment. After an error, it returns those that it has read. A segment without tfdt boxes continues the one before
+// it, unless it is that segment again.
+func (seg *InitSegment) Frames(segment []byte) ([]media.Frame, error) {
 	all, err := seg.readSamples(segment)
-	slices.SortStableFunc(all, func(a, b Sample) int { return cmp.Compare(a.Decoded, b.Decoded) })
+	slices.SortStableFunc(all, func(a, b media.Frame) int { return cmp.Compare(a.DTS, b.DTS) })
 	return all, err
 }
 
-func (seg *InitSegment) readSamples(segment []byte) (all []Sample, err error) {
+func (seg *InitSegment) readSamples(segment []byte) (all []media.Frame, err error) {
 	seg.mu.Lock()
 	defer seg.mu.Unlock()
 	size, isFirst := 0, true
@@ -62,9 +56,9 @@ func (seg *InitSegment) readSamples(segment []byte) (all []Sample, err error) {
 				if size += len(data); err != nil || size > len(segment) {
 					return all, cmp.Or(err, errors.New("the segment is corrupt: its samples overlap"))
 				}
-				all = append(all, Sample{
-					i, rtp.Duration(dts, t.timescale), rtp.Duration(dts+int64(s.PTSOffset), t.timescale),
-					rtp.Duration(int64(s.Duration), t.timescale), data,
+				all = append(all, media.Frame{
+					Track: i, Data: data, Duration: rtp.Duration(int64(s.Duration), t.timescale),
+					DTS: rtp.Duration(dts, t.timescale), PTS: rtp.Duration(dts+int64(s.PTSOffset), t.timescale),
 				})
 				dts += int64(s.Duration)
 			}

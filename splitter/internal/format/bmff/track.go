@@ -2,12 +2,12 @@ package bmff
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 	"time"
 
 	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
@@ -17,18 +17,22 @@ import (
 
 // A Track is a track of an init segment that can be sent over RTP.
 type Track struct {
-	Type  string // "video" or "audio"
-	About string // the value of a=rtpmap
-	Fmtp  string
-	Rate  int // RTP clock rate
+	media.Track
 
-	codec      rtp.Codec // for video
-	sets       [][]byte  // parameter sets, in decoding order
-	framing    NALFraming
-	audioCodec frames.AudioCodec
+	Type, About, Fmtp string // Deprecated: Use Kind, RTPMap and Config.
+	Rate              int    // Deprecated: Use ClockRate.
+
+	codec   rtp.Codec // for video
+	sets    [][]byte  // parameter sets, in decoding order
+	framing NALFraming
 
 	timescale int64 // ticks per second in the file
 	dtsOffset int64 // from the edit list, in ticks
+}
+
+// NewTrack returns a track that has no parameter sets and no timescale.
+func NewTrack(t media.Track) *Track {
+	return &Track{Track: t, Type: string(t.Kind), About: t.RTPMap(), Fmtp: t.Config, Rate: t.ClockRate}
 }
 
 // newTrack returns nil for an unsupported codec, and an error for an encrypted track.
@@ -38,7 +42,9 @@ func newTrack(trak *Trak) (t *Track, err error) {
 	case *box.VisualSampleEntryBox:
 		t = videoTrack(x)
 	case *box.AudioSampleEntryBox:
-		t = audioTrack(x)
+		if track, ok := audioTrack(x); ok {
+			t = NewTrack(track)
+		}
 	}
 	if t == nil {
 		return nil, err
@@ -68,61 +74,38 @@ func NewNALTrack(c rtp.Codec, record []byte) *Track {
 }
 
 func videoTrack(x *box.VisualSampleEntryBox) *Track {
-	t := &Track{Type: "video", Rate: 90000, codec: NALCodec(x), sets: ParameterSets(x)}
-	switch t.codec {
-	case rtp.H264:
-		var profileLevel []byte
-		if c := x.AvcC; c != nil {
-			profileLevel = []byte{c.AVCProfileIndication, c.ProfileCompatibility, c.AVCLevelIndication}
-		}
-		t.About, t.Fmtp = "H264/90000", codec.H264Fmtp(profileLevel, t.sets)
-	case rtp.H265:
-		t.About, t.Fmtp = "H265/90000", codec.H265Fmtp(t.sets)
-	default:
+	nalCodec, sets := NALCodec(x), ParameterSets(x)
+	if nalCodec == rtp.Other {
 		return nil
 	}
+	var profileLevel []byte
+	if c := x.AvcC; c != nil {
+		profileLevel = []byte{c.AVCProfileIndication, c.ProfileCompatibility, c.AVCLevelIndication}
+	}
+	t := NewTrack(media.NALTrack(nalCodec, profileLevel, sets))
+	t.codec, t.sets = nalCodec, sets
 	return t
 }
 
-func audioTrack(x *box.AudioSampleEntryBox) *Track {
-	t := &Track{Type: "audio"}
+func audioTrack(x *box.AudioSampleEntryBox) (t media.Track, ok bool) {
 	switch {
 	case x.Type() == "Opus":
-		t.audioCodec, t.Rate = frames.Opus, 48000
-		t.About, t.Fmtp = audioentry.OpusMapping(x).SDP()
+		return media.OpusTrack(audioentry.OpusMapping(x)), true
 	case x.Dac3 != nil && x.Dac3.FSCod < 3: // 3 is reserved
 		channels, _ := x.Dac3.ChannelInfo()
-		t.audioCodec, t.Rate = frames.AC3, x.Dac3.SamplingFrequency()
-		t.About = fmt.Sprintf("AC3/%d/%d", t.Rate, channels)
+		return media.AudioTrack(media.AC3, x.Dac3.SamplingFrequency(), channels), true
 	case x.Dec3 != nil && x.SampleRate > 0:
-		t.audioCodec, t.Rate = frames.EAC3, int(x.SampleRate)
-		t.About = fmt.Sprint("eac3/", t.Rate)
-	case x.Esds != nil && x.Esds.DecConfigDescriptor != nil:
-		return t.withESDS(x.Esds.DecConfigDescriptor)
-	default:
-		return nil
+		return media.AudioTrack(media.EAC3, int(x.SampleRate), 0), true
+	case x.Esds == nil || x.Esds.DecConfigDescriptor == nil:
+		return t, false
 	}
-	return t
-}
-
-// withESDS completes an AAC or MPEG audio track from its decoder configuration (ISO/IEC 14496-1 §7.2.6.6). It returns
-// nil if the configuration is invalid.
-func (t *Track) withESDS(d *box.DecoderConfigDescriptor) *Track {
-	if d.ObjectType == 0x69 || d.ObjectType == 0x6b {
-		t.audioCodec, t.Rate, t.About = frames.MPEG, 90000, "MPA/90000"
-		return t
+	switch d := x.Esds.DecConfigDescriptor; { // ISO/IEC 14496-1 §7.2.6.6
+	case d.ObjectType == 0x69 || d.ObjectType == 0x6b:
+		return media.AudioTrack(media.MPEGAudio, 0, 0), true
+	case d.DecSpecificInfo != nil:
+		return media.AACTrack(d.DecSpecificInfo.DecConfig)
 	}
-	if d.DecSpecificInfo == nil {
-		return nil
-	}
-	config, ok := codec.ParseAACConfig(d.DecSpecificInfo.DecConfig)
-	if !ok {
-		return nil
-	}
-	t.audioCodec, t.Rate = frames.AAC, config.SampleRate
-	t.About = codec.AACRTPMap(config.SampleRate, codec.AACChannels(&config))
-	t.Fmtp = codec.AACFmtp(d.DecSpecificInfo.DecConfig)
-	return t
+	return t, false
 }
 
 // payloadType returns the RTP payload type of the track with the given index in the SDP.
@@ -136,23 +119,17 @@ func (t *Track) NewPacketizer(number int) *frames.Packetizer {
 // maxPayload is the RTP payload size that fits in the MTU of all common paths.
 const maxPayload = 1400
 
-// IsCompatible reports whether a player that was set up for track t can also play track o. Video parameter sets may
-// differ, because they are sent in band.
-func (t *Track) IsCompatible(o *Track) bool {
-	return t.About == o.About && (t.Type == "video" || t.Fmtp == o.Fmtp)
-}
-
 // Timestamp converts a sample's time to an RTP timestamp.
-func (t *Track) Timestamp(at time.Duration) uint32 { return uint32(rtp.Ticks(at, t.Rate)) }
+func (t *Track) Timestamp(at time.Duration) uint32 { return uint32(rtp.Ticks(at, t.ClockRate)) }
 
-// Packetize passes the RTP packets of a sample to emit.
-func (t *Track) Packetize(w *frames.Packetizer, s *Sample, emit func(pkt []byte)) {
-	ts := t.Timestamp(s.Shown)
-	if t.Type == "audio" {
-		w.WriteAudio(t.audioCodec, s.Data, ts, emit)
+// WriteFrame passes the RTP packets of a frame to emit.
+func (t *Track) WriteFrame(w *frames.Packetizer, f *media.Frame, emit func(pkt []byte)) {
+	ts := t.Timestamp(f.PTS)
+	if t.Kind == media.Audio {
+		w.WriteAudio(t.Codec, f.Data, ts, emit)
 		return
 	}
-	units := t.nalUnits(s.Data)
+	units := t.nalUnits(f.Data)
 	for i, u := range units {
 		w.WriteNAL(t.codec, u, ts, i == len(units)-1, emit)
 	}

@@ -1,8 +1,6 @@
 package codec
 
 import (
-	"fmt"
-
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
 )
 
@@ -32,9 +30,6 @@ func AACChannels(c *mpeg4audio.AudioSpecificConfig) int {
 	//lint:ignore SA1019 its replacement, ChannelConfig, cannot express the layout of a program_config_element
 	return c.ChannelCount
 }
-
-// AACRTPMap returns the value of a=rtpmap for AAC with the given sample rate and number of channels (RFC 3640).
-func AACRTPMap(rate, channels int) string { return fmt.Sprintf("MPEG4-GENERIC/%d/%d", rate, channels) }
 
 // An aacConfig is an AudioSpecificConfig with its channel layout.
 type aacConfig struct {

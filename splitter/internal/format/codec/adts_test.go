@@ -132,6 +132,6 @@ func FuzzAudioParsers(f *testing.F) {
 		if h, ok := ParseAC3(b); ok && (h.Size < AC3HeaderLen || h.Rate <= 0 || h.Channels() == 0) {
 			t.Errorf("ParseAC3 returned %+v", h)
 		}
-		ParseOpusMapping("2", "1", string(b)).SDP()
+		ParseOpusMapping("2", "1", string(b)).Fmtp()
 	})
 }

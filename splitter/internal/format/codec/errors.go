@@ -3,8 +3,6 @@ package codec
 import (
 	"errors"
 	"strings"
-
-	"weir/proxy/sdp"
 )
 
 // The reasons why a track yields no frames.
@@ -36,16 +34,6 @@ func (e *TrackError) Error() string { return e.Codec + " " + e.Media + ": " + e.
 
 // Unwrap returns the cause.
 func (e *TrackError) Unwrap() error { return e.Err }
-
-// AppendUnsupported appends ErrUnsupported for the first playable track of a media type, if there is one.
-func AppendUnsupported(errs []error, media []sdp.Media, mediaType string) []error {
-	for i := range media {
-		if m := &media[i]; m.Type == mediaType && m.IsPlayable() {
-			return append(errs, NewTrackError(m.Type, m.Encoding, ErrUnsupported))
-		}
-	}
-	return errs
-}
 
 var names = map[string]string{
 	"H264": "H.264", "H265": "H.265", "MPV": "MPEG-2", "MP4V-ES": "MPEG-4", "JPEG": "MJPEG",

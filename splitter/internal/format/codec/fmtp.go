@@ -50,12 +50,3 @@ func AACFmtp(config []byte) string {
 	const params = "streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3"
 	return fmt.Sprintf("%s;config=%x", params, config)
 }
-
-// MediaSection returns the SDP media section of an RTP track. fmtp may be empty.
-func MediaSection(mediaType string, payloadType int, rtpmap, fmtp string) string {
-	s := fmt.Sprintf("m=%s 0 RTP/AVP %d\r\na=rtpmap:%[2]d %s\r\n", mediaType, payloadType, rtpmap)
-	if fmtp != "" {
-		s += fmt.Sprintf("a=fmtp:%d %s\r\n", payloadType, fmtp)
-	}
-	return s
-}

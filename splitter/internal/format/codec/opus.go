@@ -59,15 +59,13 @@ func (m OpusMapping) Family() byte {
 	return 255
 }
 
-// SDP returns the values of a=rtpmap and a=fmtp. RFC 7587 covers only a single stream; for several, it uses the
-// multiopus format of libwebrtc, which GStreamer and gortsplib know too.
-func (m OpusMapping) SDP() (rtpmap, fmtp string) {
+// Fmtp returns the SDP format parameters of multiopus, or "" for a single stream.
+func (m OpusMapping) Fmtp() string {
 	if len(m) < 3 {
-		return "opus/48000/2", ""
+		return ""
 	}
 	indexes := strings.ReplaceAll(strings.Trim(fmt.Sprint([]byte(m[2:])), "[]"), " ", ",")
-	return fmt.Sprint("multiopus/48000/", m.Channels()),
-		fmt.Sprintf("num_streams=%d;coupled_streams=%d;channel_mapping=%s", m[0], m[1], indexes)
+	return fmt.Sprintf("num_streams=%d;coupled_streams=%d;channel_mapping=%s", m[0], m[1], indexes)
 }
 
 // Silence returns a silent packet of 20 ms. All streams but the last are self-delimited (RFC 6716 appendix B).

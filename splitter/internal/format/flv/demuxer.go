@@ -260,7 +260,7 @@ func (d *Demuxer) report(to Sink, at time.Duration, now time.Time) {
 	d.isReported = true
 	for _, t := range []*track{&d.video, &d.audio} {
 		if t.described != nil {
-			to.Report(t.index, rtp.NTP(now.Add(at-d.at)), uint32(rtp.Ticks(at, t.described.rate)))
+			to.Report(t.index, rtp.NTP(now.Add(at-d.at)), uint32(rtp.Ticks(at, t.described.ClockRate)))
 		}
 	}
 }
@@ -273,7 +273,7 @@ func (f *frame) write(emit func(pkt []byte)) {
 		format.writeVideo(&t.out, &f.packet, f.dts+time.Duration(f.offset)*time.Millisecond, emit)
 		return
 	}
-	ts := uint32(rtp.Ticks(f.dts, format.rate))
+	ts := uint32(rtp.Ticks(f.dts, format.ClockRate))
 	if !t.hasNext {
 		t.next, t.hasNext = ts, true
 	}
@@ -282,8 +282,8 @@ func (f *frame) write(emit func(pkt []byte)) {
 		if size == 0 {
 			return
 		}
-		t.next += uint32(t.jitter.Correction(int64(int32(ts-t.next)), int64(ticks), format.rate))
-		t.out.WriteAudio(format.audio, data[:size], t.next, emit)
+		t.next += uint32(t.jitter.Correction(int64(int32(ts-t.next)), int64(ticks), format.ClockRate))
+		t.out.WriteAudio(format.Codec, data[:size], t.next, emit)
 		t.next, ts, data = t.next+uint32(ticks), ts+uint32(ticks), data[size:]
 	}
 }

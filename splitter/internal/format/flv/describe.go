@@ -8,7 +8,7 @@ import (
 
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // How long after the first frame a Demuxer waits for a track that may still come.
@@ -89,25 +89,20 @@ func (d *Demuxer) expectedFormats() (video, audio *trackFormat, ok bool) {
 }
 
 // formatOf returns a format that only describes a track, and cannot packetize it.
-func formatOf(m *sdp.Media) *trackFormat {
-	rtpmap := strings.TrimSuffix(fmt.Sprintf("%s/%d/%s", m.Encoding, m.ClockRate, m.Channels), "/")
-	return &trackFormat{rtpmap: rtpmap, fmtp: m.Fmtp, rate: m.ClockRate}
-}
+func formatOf(m *sdp.Media) *trackFormat { return &trackFormat{Track: media.TrackOf(m, 0)} }
 
 // firstPayloadType is that of the first track.
 const firstPayloadType = 96
 
 // describe returns the SDP of two formats, of which one may be nil.
 func describe(video, audio *trackFormat) (*sdp.Session, error) {
-	text, payloadType := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n", firstPayloadType
-	if video != nil {
-		text += codec.MediaSection("video", payloadType, video.rtpmap, video.fmtp) + video.attributes
-		payloadType++
+	var tracks []media.Track
+	for _, f := range []*trackFormat{video, audio} {
+		if f != nil {
+			tracks = append(tracks, f.Track)
+		}
 	}
-	if audio != nil {
-		text += codec.MediaSection("audio", payloadType, audio.rtpmap, audio.fmtp) + audio.attributes
-	}
-	return sdp.Parse([]byte(text))
+	return media.Describe(tracks, func(i int) int { return firstPayloadType + i })
 }
 
 // adopt makes two formats those of the SDP, and drops the held frames that do not match them.
@@ -131,10 +126,10 @@ func (t *track) accepts(f *trackFormat) bool {
 	if t.isAwaited && f.isCompatible(t.described) {
 		t.described, t.isAwaited = f, false
 	}
-	return t.described != nil && f.canFollow(t.described)
+	return t.described != nil && f.CanFollow(&t.described.Track)
 }
 
-// isCompatible is like canFollow for a format that another protocol may have worded differently.
+// isCompatible is like CanFollow for a format that another protocol may have worded differently.
 func (f *trackFormat) isCompatible(o *trackFormat) bool {
 	a, errA := describe(f, nil)
 	b, errB := describe(o, nil)

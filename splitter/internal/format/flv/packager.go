@@ -12,11 +12,11 @@ import (
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
 	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 	"weir/splitter/chain"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/timeline"
 	"weir/splitter/mp4"
 )
@@ -87,23 +87,15 @@ func (c *Config) FileHeader() []byte {
 	return []byte{'F', 'L', 'V', 1, flags, 0, 0, 0, 9, 0, 0, 0, 0}
 }
 
-// A PacketReader provides the RTP packets of a flow and the sync between its tracks.
-type PacketReader interface {
-	// Packet returns the next RTP packet and its track index, or nil if there is none yet.
-	Packet() (pkt []byte, track int)
-	// Align converts a timestamp of track from to the timestamp of track to for the same instant.
-	Align(ts uint32, from, to int) uint32
-}
-
-// A Packager turns one flow into bursts. Work and Close must not be called concurrently. The other methods are safe for
-// concurrent use.
+// A Packager turns the frames of one flow into bursts. WriteFrame and Close must not be called concurrently. The other
+// methods are safe for concurrent use.
 type Packager struct {
-	src   PacketReader
 	video *videoOutput // nil for an audio-only stream
 	audio *audioOutput // nil for a video-only stream
 
-	config  *Config // nil before the first frame
-	buf     []byte  // the burst being built
+	config  *Config       // nil before the first frame
+	base    time.Duration // is subtracted from the times of the flow; see rebase
+	buf     []byte        // the burst being built
 	at      time.Duration
 	isStart bool // viewers can start at buf
 
@@ -112,23 +104,18 @@ type Packager struct {
 }
 
 type videoOutput struct {
-	*frames.VideoDepacketizer
-	track     int
-	declared  declaredRates
+	media.Track
 	codec     fourCC
-	params    *frames.VideoParams // those in Packager.config
-	last      time.Duration       // the DTS of the last frame
-	published time.Duration       // the DTS of the frame that last ended a burst
+	params    *media.VideoParams // those in Packager.config
+	last      time.Duration      // the DTS of the last frame
+	published time.Duration      // the DTS of the frame that last ended a burst
 }
 
 type audioOutput struct {
-	*frames.AudioDepacketizer
-	track    int
-	declared declaredRates
-	id       int    // for the metadata
-	head     []byte // of each frame
-	config   []byte // the AudioSpecificConfig in Packager.config
-	line     frames.TimestampUnwrapper
+	media.Track
+	params   *media.AudioParams // those in Packager.config
+	id       int                // for the metadata
+	head     []byte             // of each frame
 	placer   timeline.GaplessAudioAligner
 	buffered time.Duration // in the burst being built
 }
@@ -136,26 +123,19 @@ type audioOutput struct {
 var (
 	errNoTrack = errors.New("no track that FLV can carry")
 
-	videoFourCCs = map[rtp.Codec]fourCC{rtp.H264: h264, rtp.H265: h265, rtp.AV1: av1}
-	audioFourCCs = map[frames.AudioCodec]fourCC{frames.Opus: opus, frames.AC3: ac3, frames.EAC3: eac3}
+	videoFourCCs = map[media.Codec]fourCC{media.H264: h264, media.H265: h265, media.AV1: av1}
+	audioFourCCs = map[media.Codec]fourCC{media.Opus: opus, media.AC3: ac3, media.EAC3: eac3}
 )
 
-// NewPackager returns a packager for the flow that media describes.
-func NewPackager(src PacketReader, media []sdp.Media) (*Packager, error) {
-	p := &Packager{src: src, tail: &Burst{Link: chain.New[Burst]()}}
+// NewPackager returns a packager for a flow with the given tracks.
+func NewPackager(tracks []media.Track) (*Packager, error) {
+	p := &Packager{tail: &Burst{Link: chain.New[Burst]()}}
 	p.tracker = backlog.New(p.tail, (*Burst).position, (*Burst).Relink)
-	for i := range media {
-		m := &media[i]
-		if !m.IsPlayable() {
-			continue
-		}
-		if v, c := frames.NewVideoDepacketizer(m), videoFourCCs[rtp.CodecOf(m.Encoding)]; v != nil && c != "" &&
-			p.video == nil {
-			p.video = &videoOutput{VideoDepacketizer: v, track: i, declared: ratesOf(m), codec: c}
-		}
-		if p.audio == nil {
-			p.audio = newAudioOutput(m, i)
-		}
+	if t := media.Select(tracks, media.Video, media.Is(media.H264, media.H265, media.AV1)); t != nil {
+		p.video = &videoOutput{Track: *t, codec: videoFourCCs[t.Codec]}
+	}
+	if t := media.Select(tracks, media.Audio, func(t *media.Track) bool { return newAudioOutput(t) != nil }); t != nil {
+		p.audio = newAudioOutput(t)
 	}
 	if p.video == nil && p.audio == nil {
 		return nil, errNoTrack
@@ -164,25 +144,23 @@ func NewPackager(src PacketReader, media []sdp.Media) (*Packager, error) {
 }
 
 // newAudioOutput returns nil if FLV cannot carry the track.
-func newAudioOutput(m *sdp.Media, track int) *audioOutput {
-	d := frames.NewAudioDepacketizer(m)
+func newAudioOutput(t *media.Track) *audioOutput {
+	d := frames.AudioParamsOf(t)
 	if d == nil {
 		return nil
 	}
-	a := &audioOutput{
-		AudioDepacketizer: d, track: track, declared: ratesOf(m), placer: timeline.GaplessAudioAligner{Rate: d.Rate},
-	}
-	switch isG711 := d.Rate == 8000 && d.Channels <= 2; { // the low bits say 16 bits and stereo, and 44 kHz or less
-	case d.Voice == frames.AAC:
+	a := &audioOutput{Track: *t, params: d, placer: timeline.GaplessAudioAligner{Rate: t.ClockRate}}
+	switch isG711 := t.ClockRate == 8000 && d.Channels <= 2; { // the low bits say 16 bits and stereo, and 44 kHz or less
+	case d.Codec == media.AAC:
 		a.head = []byte{0xaf, packetFrame}
-	case d.Voice == frames.MPEG:
+	case d.Codec == media.MPEGAudio:
 		a.head = []byte{0x2f}
-	case d.Voice == frames.Alaw && isG711:
+	case d.Codec == media.Alaw && isG711:
 		a.head = []byte{0x72 | byte(d.Channels-1)}
-	case d.Voice == frames.Mulaw && isG711:
+	case d.Codec == media.Mulaw && isG711:
 		a.head = []byte{0x82 | byte(d.Channels-1)}
-	case audioFourCCs[d.Voice] != "":
-		a.head = append([]byte{enhancedAudio<<4 | packetFrame}, audioFourCCs[d.Voice]...)
+	case audioFourCCs[d.Codec] != "":
+		a.head = append([]byte{enhancedAudio<<4 | packetFrame}, audioFourCCs[d.Codec]...)
 		a.id = int(binary.BigEndian.Uint32(a.head[1:]))
 		return a
 	default:
@@ -192,47 +170,54 @@ func newAudioOutput(m *sdp.Media, track int) *audioOutput {
 	return a
 }
 
-// Work packages up to about limit bytes of packets from the source, and reports whether more may be waiting.
-func (p *Packager) Work(limit int) (more bool) {
-	for n := 0; n < limit; {
-		pkt, track := p.src.Packet()
-		if pkt == nil {
-			return false
-		}
-		n += len(pkt)
-		switch v, a := p.video, p.audio; {
-		case v != nil && track == v.track:
-			if f := v.Depacketize(pkt); f != nil {
-				p.writeVideo(f)
-			}
-		case a != nil && track == a.track:
-			a.Depacketize(pkt, p.writeAudio)
-		}
+// Tracks implements frames.Sink.
+func (p *Packager) Tracks() (tracks []media.Track) {
+	if p.video != nil {
+		tracks = append(tracks, p.video.Track)
 	}
-	return true
+	if p.audio != nil {
+		tracks = append(tracks, p.audio.Track)
+	}
+	return tracks
 }
 
+// WriteFrame implements frames.Sink.
+func (p *Packager) WriteFrame(f *media.Frame) {
+	if p.config == nil {
+		p.rebase(f.DTS)
+	}
+	if f.Video != nil {
+		p.writeVideo(f)
+	} else {
+		p.writeAudio(f)
+	}
+}
+
+// rebase removes the whole hours before the first frame from all timestamps. A flow's timeline may start anywhere, but
+// after 4.6 hours RTMP needs extended timestamps, on which its implementations disagree.
+func (p *Packager) rebase(first time.Duration) { p.base = (first - time.Minute).Truncate(time.Hour) }
+
 // writeVideo adds a frame. A keyframe starts a burst and ends it too, so that a new viewer never waits for the rest.
-func (p *Packager) writeVideo(f *frames.AccessUnit) {
+func (p *Packager) writeVideo(f *media.Frame) {
 	const maxHeader = 8
 	if len(f.Data) > MaxBody-maxHeader {
 		return
 	}
 	v, frameType := p.video, interFrame
-	if f.Key {
+	if f.IsKey {
 		p.publish()
 		p.isStart, frameType = true, keyFrame
 	}
-	if f.Look != v.params {
-		v.params = f.Look
+	if !f.Video.Equal(v.params) {
+		v.params = f.Video
 		p.configure()
 	}
 	// After a change of source, frames may be less than a millisecond apart. Players need distinct times.
-	dts := max(rtp.Duration(f.Decoded, v.Rate), v.last+time.Millisecond)
-	offset := max(0, rtp.Duration(f.Shown, v.Rate).Milliseconds()-dts.Milliseconds())
+	dts := max(f.DTS, v.last+time.Millisecond)
+	offset := max(0, f.PTS.Milliseconds()-dts.Milliseconds())
 	v.last = dts
 	p.add(Video, dts, v.header(frameType, packetFrame, offset), f.Data)
-	if f.Key || dts-v.published >= burstDuration || len(p.buf) >= maxBurst {
+	if f.IsKey || dts-v.published >= burstDuration || len(p.buf) >= maxBurst {
 		v.published = dts
 		p.publish()
 	}
@@ -250,39 +235,29 @@ func (v *videoOutput) header(frameType, kind int, offset int64) []byte {
 	return append(b, byte(offset>>16), byte(offset>>8), byte(offset))
 }
 
-// writeAudio adds a frame. Audio before the first video frame is dropped.
-func (p *Packager) writeAudio(frame []byte, ts uint32, ticks int) {
+// writeAudio adds a frame.
+func (p *Packager) writeAudio(f *media.Frame) {
 	v, a := p.video, p.audio
-	if v != nil && !v.On {
-		return
-	}
-	at, ok := a.placer.Place(p.audioPTS(ts), int64(ticks))
+	ticks := a.Ticks(f.Duration)
+	at, ok := a.placer.Place(a.Ticks(f.PTS), ticks)
 	if !ok {
 		return
 	}
-	a.placer.Add(at, int64(ticks))
-	if p.config == nil || !bytes.Equal(a.config, a.Config) {
+	a.placer.Add(at, ticks)
+	if p.config == nil || !bytes.Equal(a.params.Config, f.Audio.Config) {
 		p.publish()
+		a.params = f.Audio
 		p.configure()
 	}
-	p.add(Audio, rtp.Duration(at, a.Rate), a.head, frame)
+	p.add(Audio, rtp.Duration(at, a.ClockRate), a.head, f.Data)
 	wait := audioWaitTimeout
 	if v == nil {
 		wait, p.isStart = burstDuration, true
 	}
-	if a.buffered += rtp.Duration(int64(ticks), a.Rate); a.buffered >= wait || len(p.buf) >= maxBurst {
+	a.buffered += f.Duration
+	if a.buffered >= wait || len(p.buf) >= maxBurst {
 		p.publish()
 	}
-}
-
-// audioPTS converts an RTP timestamp to a PTS in audio ticks. If there is video, it shares the video's timeline.
-func (p *Packager) audioPTS(ts uint32) int64 {
-	v, a := p.video, p.audio
-	if v == nil {
-		at, _ := a.line.Advance(ts, a.Rate, 0)
-		return at
-	}
-	return codec.Rescale(v.Unwrap(p.src.Align(ts, a.track, v.track)), v.Rate, a.Rate)
 }
 
 // configure replaces p.config after a change in either track.
@@ -293,7 +268,7 @@ func (p *Packager) configure() {
 		metadata = append(metadata, v.metadata()...)
 	}
 	if a := p.audio; a != nil {
-		a.config, c.audio, c.hasAudio = bytes.Clone(a.Config), a.configBody(), true
+		c.audio, c.hasAudio = a.configBody(), true
 		metadata = append(metadata, a.metadata()...)
 	}
 	c.metadata, p.config = encodeMetadata(metadata), c
@@ -301,11 +276,11 @@ func (p *Packager) configure() {
 
 // configBody returns the body of the tag with the audio configuration, or nil if the codec needs none.
 func (a *audioOutput) configBody() []byte {
-	switch a.Voice {
-	case frames.AAC:
-		return append([]byte{a.head[0], packetConfig}, a.Config...)
-	case frames.Opus: // RFC 7845 §5.1: version 1, a pre-skip of 312 samples, 48 kHz, no gain
-		m := codec.OpusMapping(a.Config)
+	switch a.params.Codec {
+	case media.AAC:
+		return append([]byte{a.head[0], packetConfig}, a.params.Config...)
+	case media.Opus: // RFC 7845 §5.1: version 1, a pre-skip of 312 samples, 48 kHz, no gain
+		m := codec.OpusMapping(a.params.Config)
 		return slices.Concat([]byte{enhancedAudio<<4 | packetConfig}, []byte(opus+"OpusHead"),
 			[]byte{1, byte(m.Channels()), 0x38, 1, 0x80, 0xbb, 0, 0, 0, 0, m.Family()}, m)
 	}
@@ -313,6 +288,7 @@ func (a *audioOutput) configBody() []byte {
 }
 
 func (p *Packager) add(typ TagType, at time.Duration, head, data []byte) {
+	at -= p.base
 	if len(p.buf) == 0 {
 		p.at = at
 	}
@@ -338,17 +314,6 @@ func (p *Packager) publish() {
 	if p.audio != nil {
 		p.audio.buffered = 0
 	}
-}
-
-// TrackErrors says why tracks of the output yield no frames.
-func (p *Packager) TrackErrors() (errs []error) {
-	if p.video != nil {
-		errs = append(errs, p.video.Err())
-	}
-	if p.audio != nil {
-		errs = append(errs, p.audio.Err())
-	}
-	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
 // Close ends the stream for all viewers.

@@ -15,6 +15,8 @@ import (
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/standalone"
 )
 
 // A packetQueue connects a Demuxer to a Packager.
@@ -54,12 +56,13 @@ func repackage(t *testing.T, steps ...step) *Burst {
 	proxytest.Must(t, err)
 	q := &packetQueue{media: session.Media}
 	proxytest.Must(t, d.Flush(queueSink{q}, now))
-	p, err := NewPackager(q, session.Media)
+	p, err := NewPackager(media.Tracks(session.Media))
 	proxytest.Must(t, err)
-	for p.tracker.Newest().Bytes == nil && p.Work(1) {
+	reader := standalone.NewReader(q, p)
+	for p.tracker.Newest().Bytes == nil && reader.Work(1) {
 	}
 	first := p.tracker.Newest()
-	p.Work(1 << 30)
+	reader.Work(1 << 30)
 	p.Close()
 	return first
 }
@@ -94,11 +97,11 @@ func TestEachCodecSurvivesARoundTrip(t *testing.T) {
 func TestMetadata(t *testing.T) {
 	f := func(videoLines, audioLines, want string) {
 		t.Helper()
-		video := codec.MediaSection("video", 96, "H264/90000", "")
-		audio := codec.MediaSection("audio", 97, "MPEG4-GENERIC/48000", codec.AACFmtp([]byte(audioConfig[2:])))
-		session, err := sdp.Parse([]byte(video + videoLines + audio + audioLines))
+		video := media.VideoTrack(media.H264)
+		audio, _ := media.AACTrack([]byte(audioConfig[2:]))
+		session, err := sdp.Parse([]byte(video.Section(96) + videoLines + audio.Section(97) + audioLines))
 		proxytest.Must(t, err)
-		p, err := NewPackager(nil, session.Media)
+		p, err := NewPackager(media.Tracks(session.Media))
 		proxytest.Must(t, err)
 		p.video.params, err = frames.ParseVideoParams(rtp.H264, [][]byte{[]byte(sps), []byte(pps)})
 		proxytest.Must(t, err)

@@ -2,7 +2,7 @@
 // "Video File Format Specification" 10.1, and "Enhanced RTMP" v2 for the newer codecs.
 //
 //	tags ──► Demuxer ──► RTP
-//	RTP ──► Packager ──► burst ──► burst ──► …   (a list; each viewer has a position in it)
+//	frames ──► Packager ──► burst ──► burst ──► …   (a list; each viewer has a position in it)
 //
 // A stream has at most one video track (H.264, H.265 or AV1) and one audio track (AAC, MP3, G.711, Opus, AC-3 or
 // E-AC-3). The package opens no connections and starts no goroutines.

@@ -2,7 +2,6 @@ package flv
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 	"time"
 
@@ -10,25 +9,18 @@ import (
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // A trackFormat is one configuration of a track's codec, with its RTP payload format. It is immutable.
 type trackFormat struct {
-	codec        fourCC
-	rtpmap, fmtp string
-	attributes   string // further lines of its SDP
-	rate         int
+	media.Track
+	codec fourCC
 
 	// writeVideo emits the packets of a video frame. It is nil for audio.
 	writeVideo func(w *frames.Packetizer, p *packet, pts time.Duration, emit func(pkt []byte))
-	audio      frames.AudioCodec
 	// firstFrame returns the size of the first audio frame in data, or 0 if it is damaged, and its duration in ticks.
 	firstFrame func(data []byte) (size, ticks int)
-}
-
-// canFollow reports whether viewers that have received the SDP of o can continue with f.
-func (f *trackFormat) canFollow(o *trackFormat) bool {
-	return f.rtpmap == o.rtpmap && (f.writeVideo != nil || f.fmtp == o.fmtp)
 }
 
 // videoFormat returns the format that a configuration describes, or nil for an unsupported codec. Without a
@@ -46,9 +38,9 @@ func videoFormat(c fourCC, config []byte) *trackFormat {
 }
 
 func nalFormat(c fourCC, t *bmff.Track) *trackFormat {
-	return &trackFormat{codec: c, rtpmap: t.About, fmtp: t.Fmtp, rate: t.Rate,
+	return &trackFormat{Track: t.Track, codec: c,
 		writeVideo: func(w *frames.Packetizer, p *packet, pts time.Duration, emit func([]byte)) {
-			t.Packetize(w, &bmff.Sample{Shown: pts, Data: p.data}, emit)
+			t.WriteFrame(w, &media.Frame{PTS: pts, Data: p.data}, emit)
 		},
 	}
 }
@@ -56,7 +48,7 @@ func nalFormat(c fourCC, t *bmff.Track) *trackFormat {
 // av1Format returns the format of AV1. Keyframes that lack a sequence header get the given one.
 func av1Format(sequenceHeader []byte) *trackFormat {
 	const temporalDelimiter, sequenceHeaderType = "\x12\x00", 1
-	return &trackFormat{codec: av1, rtpmap: "AV1/90000", rate: 90000,
+	return &trackFormat{Track: media.VideoTrack(media.AV1), codec: av1,
 		writeVideo: func(w *frames.Packetizer, p *packet, pts time.Duration, emit func([]byte)) {
 			data := bytes.TrimPrefix(p.data, []byte(temporalDelimiter))
 			if p.isKey && len(data) > 0 && data[0]>>3&15 != sequenceHeaderType {
@@ -77,13 +69,11 @@ func audioFormat(p *packet) *trackFormat {
 		return opusFormat(p)
 	case p.isConfig:
 	case p.codec == mp3:
-		return &trackFormat{
-			codec: mp3, rtpmap: "MPA/90000", rate: 90000, audio: frames.MPEG, firstFrame: firstMPEGFrame,
-		}
+		return &trackFormat{Track: media.AudioTrack(media.MPEGAudio, 0, 0), codec: mp3, firstFrame: firstMPEGFrame}
 	case p.codec == alaw:
-		return g711Format(p, frames.Alaw)
+		return g711Format(p, media.Alaw)
 	case p.codec == mulaw:
-		return g711Format(p, frames.Mulaw)
+		return g711Format(p, media.Mulaw)
 	case p.codec == ac3, p.codec == eac3:
 		return ac3Format(p)
 	}
@@ -95,9 +85,8 @@ func aacFormat(config []byte) *trackFormat {
 	if !ok {
 		return nil
 	}
-	return &trackFormat{
-		codec: aac, rtpmap: codec.AACRTPMap(c.SampleRate, codec.AACChannels(&c)), fmtp: codec.AACFmtp(config),
-		rate: c.SampleRate, audio: frames.AAC,
+	track, _ := media.AACTrack(config)
+	return &trackFormat{Track: track, codec: aac,
 		firstFrame: func(data []byte) (size, ticks int) {
 			if len(data) > codec.MaxAACFrame {
 				return 0, 0
@@ -119,14 +108,12 @@ func opusFormat(p *packet) *trackFormat {
 	if p.isConfig && len(p.data) > opusMappingAt && p.data[opusChannelsAt] > 2 {
 		mapping = p.data[opusMappingAt:min(len(p.data), opusMappingAt+2+int(p.data[opusChannelsAt]))]
 	}
-	f := &trackFormat{codec: opus, rate: 48000, audio: frames.Opus, firstFrame: func(data []byte) (size, ticks int) {
+	return &trackFormat{Track: media.OpusTrack(mapping), codec: opus, firstFrame: func(data []byte) (size, ticks int) {
 		if len(data) > maxPacket {
 			return 0, 0
 		}
 		return len(data), frames.OpusTicks(data)
 	}}
-	f.rtpmap, f.fmtp = mapping.SDP()
-	return f
 }
 
 func firstMPEGFrame(data []byte) (size, ticks int) {
@@ -138,13 +125,13 @@ func firstMPEGFrame(data []byte) (size, ticks int) {
 }
 
 // g711Format returns the format of G.711, which FLV has only at 8 kHz.
-func g711Format(p *packet, c frames.AudioCodec) *trackFormat {
+func g711Format(p *packet, c media.Codec) *trackFormat {
 	const maxPacket = 1024
 	channels := 1
 	if p.isStereo {
 		channels = 2
 	}
-	return &trackFormat{codec: p.codec, rtpmap: fmt.Sprintf("%s/8000/%d", c, channels), rate: 8000, audio: c,
+	return &trackFormat{Track: media.AudioTrack(c, 8000, channels), codec: p.codec,
 		firstFrame: func(data []byte) (size, ticks int) {
 			size = min(len(data), maxPacket)
 			return size, size / channels
@@ -158,11 +145,11 @@ func ac3Format(p *packet) *trackFormat {
 	if !ok {
 		return nil
 	}
-	f := &trackFormat{codec: p.codec, rtpmap: fmt.Sprint("eac3/", h.Rate), rate: h.Rate, audio: frames.EAC3,
+	c := media.EAC3
+	if p.codec == ac3 {
+		c = media.AC3
+	}
+	return &trackFormat{Track: media.AudioTrack(c, h.Rate, h.Channels()), codec: p.codec,
 		firstFrame: func(data []byte) (size, ticks int) { return min(len(data), maxFrame), h.Samples },
 	}
-	if p.codec == ac3 {
-		f.rtpmap, f.audio = fmt.Sprintf("AC3/%d/%d", h.Rate, h.Channels()), frames.AC3
-	}
-	return f
 }

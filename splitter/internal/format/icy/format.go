@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 
 	"weir/proxy/sdp"
-	"weir/splitter/frames"
 )
 
 // An audioFormat is what a decoder needs before the first frame. MPEG audio needs nothing, and may change its sample
@@ -36,37 +36,23 @@ func (f audioFormat) payloadType() int {
 	return 96
 }
 
-// clockRate returns the RTP clock rate.
-func (f audioFormat) clockRate() int {
+// track returns the description of the audio.
+func (f audioFormat) track() media.Track {
 	switch f.codec {
 	case mpeg:
-		return 90000
+		return media.AudioTrack(media.MPEGAudio, 0, 0)
 	case opus:
-		return 48000
+		t := media.OpusTrack(codec.OpusMapping(f.opus))
+		t.Config = cmp.Or(t.Config, "sprop-stereo=1")
+		return t
 	}
-	return f.aac.SampleRate()
-}
-
-// frameCodec returns the codec for the packetizer.
-func (f audioFormat) frameCodec() frames.AudioCodec {
-	return [...]frames.AudioCodec{mpeg: frames.MPEG, aac: frames.AAC, opus: frames.Opus}[f.codec]
-}
-
-// rtpmap returns the values of a=rtpmap and a=fmtp.
-func (f audioFormat) rtpmap() (name, parameters string) {
-	switch f.codec {
-	case mpeg:
-		return "MPA/90000", ""
-	case opus:
-		name, parameters = codec.OpusMapping(f.opus).SDP()
-		return name, cmp.Or(parameters, "sprop-stereo=1")
-	}
-	return codec.AACRTPMap(f.aac.SampleRate(), f.aac.Channels()), codec.AACFmtp(f.aac.Config())
+	t, _ := media.AACTrack(f.aac.Config())
+	t.ClockRate, t.Channels = f.aac.SampleRate(), f.aac.Channels()
+	return t
 }
 
 // describe returns the SDP, with the name, description, genre and bitrate from the ICY headers.
 func (f audioFormat) describe(h http.Header) (*sdp.Session, error) {
-	name, parameters := f.rtpmap()
 	var b strings.Builder
 	line := func(before, what string) {
 		if what != "" {
@@ -80,11 +66,9 @@ func (f audioFormat) describe(h http.Header) (*sdp.Session, error) {
 	line("t=", "0 0")
 	line("a=keywds:", icyHeader(h, "Genre"))
 	line("a="+stationAttribute+":", encodeStation(h))
-	kind := strconv.Itoa(f.payloadType())
-	line("m=", "audio 0 RTP/AVP "+kind)
+	t := f.track()
+	b.WriteString(t.Section(f.payloadType()))
 	line("b=AS:", bitRate(h))
-	line("a=rtpmap:"+kind+" ", name)
-	line("a=fmtp:"+kind+" ", parameters)
 	return sdp.Parse([]byte(b.String()))
 }
 

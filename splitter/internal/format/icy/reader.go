@@ -15,6 +15,7 @@ import (
 
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/media"
 )
 
 // ErrFormat is returned for a stream in an unsupported format.
@@ -33,6 +34,7 @@ type Reader struct {
 	body       *liveEdgeDetector
 	first      *frame // read by Open; nil once it is delivered
 	format     audioFormat
+	track      media.Track
 	packetizer frames.Packetizer
 	played     time.Duration // duration of the audio delivered so far
 	title      string        // the current one
@@ -70,6 +72,7 @@ func Open(h http.Header, body io.Reader) (*Reader, error) {
 		return nil, err
 	}
 	r.format = r.first.format
+	r.track = r.format.track()
 	r.packetizer = frames.Packetizer{Type: uint8(r.format.payloadType()), Most: maxPayload}
 	r.About, err = r.format.describe(h)
 	return r, err
@@ -138,8 +141,8 @@ const maxPayload = 1400
 
 // emit sends a frame to sink as RTP.
 func (r *Reader) emit(f *frame, now time.Time, sink AudioSink) {
-	clock := time.Duration(f.format.clockRate())
+	clock := time.Duration(r.track.ClockRate)
 	ts := uint32(r.played/time.Second*clock + r.played%time.Second*clock/time.Second)
 	r.played += f.duration
-	r.packetizer.WriteAudio(f.format.frameCodec(), f.data, ts, func(pkt []byte) { sink.Packet(0, pkt, now) })
+	r.packetizer.WriteAudio(r.track.Codec, f.data, ts, func(pkt []byte) { sink.Packet(0, pkt, now) })
 }

@@ -18,6 +18,8 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/frames"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 	"weir/splitter/mpegts"
 )
@@ -43,23 +45,23 @@ func capturedAt(data []byte) float64 {
 }
 
 // startPackagers starts an MP4 and a TS packager from the flow's history.
-func startPackagers(t *testing.T, f *flow.Flow, media []sdp.Media) (work func(), outputs func() []output) {
-	a, b := f.NewHistoryReader(), f.NewHistoryReader()
-	toMP4, err := mp4.New(&a, media)
+func startPackagers(t *testing.T, f *flow.Flow, sections []sdp.Media) (work func(), outputs func() []output) {
+	toMP4, err := mp4.NewPackager(media.Tracks(sections))
 	proxytest.Must(t, err)
-	toTS, err := mpegts.New(&b, media)
+	toTS, err := mpegts.NewPackager(media.Tracks(sections))
 	proxytest.Must(t, err)
+	a, b := frames.NewReader(new(f.NewHistoryReader()), toMP4), frames.NewReader(new(f.NewHistoryReader()), toTS)
 	before, first := toMP4.Newest(), (*mpegts.PacketBurst)(nil)
 	work = func() {
-		for toMP4.Work(1 << 30); first == nil && toTS.Work(1); {
+		for a.Work(1 << 30); first == nil && b.Work(1); {
 			first = toTS.Start(canceled())
 		}
-		toTS.Work(1 << 30)
+		b.Work(1 << 30)
 	}
 	return work, func() []output {
 		return []output{
-			readMP4(collect(before.After(), (*mp4.Fragment).After), media),
-			readTS(joinBursts(collect(first, (*mpegts.PacketBurst).After)), media),
+			readMP4(collect(before.After(), (*mp4.Fragment).After), sections),
+			readTS(joinBursts(collect(first, (*mpegts.PacketBurst).After)), sections),
 		}
 	}
 }

@@ -5,27 +5,19 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"weir/proxy/sdp"
+	"weir/splitter/internal/format/media"
 )
-
-// A PacketReader provides the RTP packets of a flow.
-type PacketReader interface {
-	// Packet returns the next RTP packet and its track index, or nil if there is none yet.
-	Packet() (pkt []byte, track int)
-}
 
 // ErrTracks is returned by NewPackager if the flow has no RTP/JPEG track.
 var ErrTracks = errors.New("no Motion JPEG track")
 
-// A Packager depacketizes a flow once for all viewers, and keeps only the newest frame. Each frame is complete in
-// itself, so a slow viewer skips frames and holds just one in memory.
+// A Packager keeps the newest frame of a flow for all viewers. Each frame is complete in itself, so a slow viewer skips
+// frames and holds just one in memory.
 //
-// Work and Close must not be called concurrently. Start and Next are safe for concurrent use.
+// WriteFrame and Close must not be called concurrently. Start and Next are safe for concurrent use.
 type Packager struct {
-	src          PacketReader
-	track        int
-	depacketizer Depacketizer
-	newest       atomic.Pointer[Frame] // has no JPEG before the first frame
+	track  media.Track
+	newest atomic.Pointer[Frame] // has no JPEG before the first frame
 }
 
 // A Frame is one picture of the stream. It is immutable.
@@ -36,35 +28,25 @@ type Frame struct {
 	superseded chan struct{} // closed when there is a newer frame, or the stream has ended
 }
 
-// NewPackager returns a packager for the first RTP/JPEG track in media.
-func NewPackager(src PacketReader, media []sdp.Media) (*Packager, error) {
-	for i := range media {
-		if media[i].IsPlayable() && IsTrack(&media[i]) {
-			p := &Packager{src: src, track: i}
-			p.newest.Store(&Frame{superseded: make(chan struct{})})
-			return p, nil
-		}
+// NewPackager returns a packager for the JPEG track among tracks.
+func NewPackager(tracks []media.Track) (*Packager, error) {
+	t := media.Select(tracks, media.Video, media.Is(media.JPEG))
+	if t == nil {
+		return nil, ErrTracks
 	}
-	return nil, ErrTracks
+	p := &Packager{track: *t}
+	p.newest.Store(&Frame{superseded: make(chan struct{})})
+	return p, nil
 }
 
-// Work consumes up to about limit bytes of packets from the source, and reports whether more may be waiting.
-func (p *Packager) Work(limit int) (more bool) {
-	for n := 0; n < limit; {
-		pkt, track := p.src.Packet()
-		if pkt == nil {
-			return false
-		}
-		if n += len(pkt); track != p.track {
-			continue
-		}
-		if jpeg := p.depacketizer.Depacketize(pkt); jpeg != nil {
-			old := p.newest.Load()
-			p.newest.Store(&Frame{JPEG: jpeg, Number: old.Number + 1, superseded: make(chan struct{})})
-			close(old.superseded)
-		}
-	}
-	return true
+// Tracks implements frames.Sink.
+func (p *Packager) Tracks() []media.Track { return []media.Track{p.track} }
+
+// WriteFrame implements frames.Sink. It keeps the frame's data, which Depacketizer never reuses.
+func (p *Packager) WriteFrame(f *media.Frame) {
+	old := p.newest.Load()
+	p.newest.Store(&Frame{JPEG: f.Data, Number: old.Number + 1, superseded: make(chan struct{})})
+	close(old.superseded)
 }
 
 // Close ends the stream for all viewers.

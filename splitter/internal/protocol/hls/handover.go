@@ -206,7 +206,7 @@ func (o *feedOutput) endTransfer(t transfer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.transfers, t)
-	if o.isTransferring.Store(len(o.transfers) > 0); len(o.transfers) == 0 && o.leaveFlow != nil &&
+	if o.isTransferring.Store(len(o.transfers) > 0); len(o.transfers) == 0 && o.member != nil &&
 		o.current.Load() == nil {
 		o.startBackend(time.Now()) //nolint:errcheck // the next request gets the error
 	}

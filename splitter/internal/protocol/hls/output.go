@@ -14,6 +14,7 @@ import (
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/remux"
 )
 
 // A feedOutput serves one feed as HLS and DASH. It packages the feed once for all players, from the first request until
@@ -33,7 +34,7 @@ type feedOutput struct {
 
 	mu           sync.Mutex
 	current      atomic.Pointer[segmentProvider] // nil while stopped; written with mu held
-	leaveFlow    func()                          // removes it from the fan-out; nil while it is not in there
+	member       *remux.Member                   // nil while the output is not flushed
 	lastSweep    time.Time                       // when idle players were last removed
 	lastUsed     time.Time                       // when there last was a player
 	badPeer      string                          // a peer that supplies the feed but cannot package it
@@ -58,8 +59,8 @@ type segmentProvider interface {
 	respond(ctx context.Context, name string, query url.Values) (*hls.Response, error)
 	// edge returns the edge that the files come from, or "" for this one.
 	edge() string
-	// work processes new packets of the feed, and reports whether more are waiting.
-	work() (left bool)
+	// work processes the feed's new frames.
+	work()
 	// continuity returns the target durations and sequence numbers that the next backend must continue from.
 	continuity() hls.PlaylistContinuity
 	// close must not block.
@@ -146,10 +147,7 @@ func (o *feedOutput) startBackend(now time.Time) (err error) {
 	if o.feed.State() == live.Ended { // nothing would stop a backend that starts now
 		return hls.ErrEnded
 	}
-	if o.leaveFlow == nil {
-		src, _ := o.feed.Elementary()
-		o.leaveFlow, o.lastUsed = src.Join(o), now
-	}
+	o.joinStage(now)
 	state, _ := o.continuities.Get(o.feed.StreamKey)
 	var m segmentProvider
 	switch edge, _ := o.packagerEdge(now); {
@@ -167,9 +165,22 @@ func (o *feedOutput) startBackend(now time.Time) (err error) {
 			return err
 		}
 	}
-	m.work() // catch up on what arrived before Join
+	m.work() // on the history
 	o.current.Store(&m)
 	return nil
+}
+
+// joinStage makes the output a member of the feed's stage, which changes once an MPEG-TS has been demuxed. o.mu must be
+// held.
+func (o *feedOutput) joinStage(now time.Time) {
+	stage := remux.ElementaryStage(o.feed)
+	if o.member != nil && o.member.Stage == stage {
+		return
+	}
+	if o.member != nil {
+		o.member.Leave()
+	}
+	o.member, o.lastUsed = stage.Join(o), now
 }
 
 // newLocalBackend returns a backend that continues the retired muxer, if there is exactly one to continue. Otherwise
@@ -177,7 +188,7 @@ func (o *feedOutput) startBackend(now time.Time) (err error) {
 func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time) (segmentProvider, error) {
 	opt, previous := o.cfg.muxerOptions(o.feed), o.takeRetired("", false)
 	if len(previous) == 1 {
-		return newLocalSegmentProvider(o.feed, opt, previous[0])
+		return newLocalSegmentProvider(o.member, opt, previous[0])
 	}
 	for _, m := range previous {
 		c := m.Continuity()
@@ -187,7 +198,7 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 	// because segments last longer than a second.
 	state.Number = max(state.Number, now.Unix())
 	opt.Terms = state
-	return newLocalSegmentProvider(o.feed, opt, nil)
+	return newLocalSegmentProvider(o.member, opt, nil)
 }
 
 // canServePeer reports whether another edge may get its files here. See packagerEdge.
@@ -199,19 +210,19 @@ func (o *feedOutput) canServePeer() bool {
 }
 
 // Flush implements flow.Receiver.
-func (o *feedOutput) Flush(flow.DatagramBatch) (left bool) {
+func (o *feedOutput) Flush(flow.DatagramBatch) (more bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
 	if m := o.current.Load(); m != nil {
-		left = (*m).work()
+		(*m).work()
 		o.followPackager(*m, now)
 	}
-	if o.leaveFlow != nil && now.Sub(o.lastSweep) > time.Second {
+	if o.member != nil && now.Sub(o.lastSweep) > time.Second {
 		o.lastSweep = now
 		o.sweep(now)
 	}
-	return left
+	return false
 }
 
 // sweep unsubscribes players that have timed out, and stops the output after the linger time without players. o.mu must
@@ -288,9 +299,9 @@ func (o *feedOutput) stop() {
 	o.closeBackend()
 	o.retired = nil
 	o.hasRetired.Store(false)
-	if o.leaveFlow != nil {
-		o.leaveFlow()
-		o.leaveFlow = nil
+	if o.member != nil {
+		o.member.Leave()
+		o.member = nil
 	}
 }
 

@@ -10,64 +10,56 @@ import (
 	"weir/splitter/dash"
 	"weir/splitter/flow"
 	"weir/splitter/hls"
-	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/remux"
 	"weir/splitter/mp4"
 )
 
 // A localSegmentProvider packages a feed as HLS and DASH on this edge. Calls of work must not overlap.
 type localSegmentProvider struct {
-	reader   flow.Reader
-	packager *mp4.Packager
 	last     *mp4.Fragment // the last fragment given to muxer
 	muxer    *hls.Muxer
 	dash     *dash.Muxer // shares the segments of muxer
 	isSealed bool
-
-	stopMonitoring func()
+	detach   func() // the MP4 packager from the stage
 }
 
-// muxerOptions returns the options of a feed's muxers, without Date and Terms.
+// muxerOptions returns the options of a feed's muxers, without the clocks and Terms.
 func (c *Config) muxerOptions(f *live.Feed) hls.Options {
 	return hls.Options{Part: c.Part, Window: c.Window, MaxBytes: int64(c.Memory), Query: f.Query}
 }
 
 // newLocalSegmentProvider returns a backend that continues previous from the feed's last keyframe. If previous is nil,
 // it starts with opt.Terms, and as far back as the feed's history goes.
-func newLocalSegmentProvider(f *live.Feed, opt hls.Options, previous *hls.Muxer) (segmentProvider, error) {
-	src, media := f.Elementary()
-	c := &localSegmentProvider{reader: src.NewHistoryReader()}
-	var err error
-	if c.packager, err = mp4.New(&c.reader, media); err != nil {
+func newLocalSegmentProvider(m *remux.Member, opt hls.Options, previous *hls.Muxer) (segmentProvider, error) {
+	packager, err := mp4.NewPackager(m.Stage.Tracks)
+	if err != nil {
 		return nil, err
 	}
-	if opt.Date = c.packager.Date; previous == nil {
+	src, newReader := m.Stage.Flow, (*flow.Flow).NewHistoryReader
+	opt.Date = func(f *mp4.Fragment) time.Time { return src.DateOf(f.PTS) }
+	c := &localSegmentProvider{last: packager.Newest()}
+	if previous == nil {
 		opt.ShortStart = src.HasShortHistory()
 		c.muxer = hls.New(opt)
 	} else {
 		var start time.Duration
 		c.muxer, start = previous.Resume(opt)
-		c.reader = src.NewReader()
-		c.packager.StartAt(start)
+		packager.StartAt(start)
+		newReader = (*flow.Flow).NewReader
 	}
-	c.last, c.stopMonitoring = c.packager.Newest(), diagnose.MonitorOf(f).Watch(c.packager)
-	c.dash = dash.New(c.muxer, f.Query)
-	for c.packager.Work(live.WorkQuantum) {
-	}
+	c.dash, c.detach = dash.New(c.muxer, opt.Query), m.Attach(packager, newReader)
 	return c, nil
 }
 
 func (p *localSegmentProvider) edge() string { return "" }
 
-func (p *localSegmentProvider) work() (left bool) {
-	p.reader.CatchUp()
-	left = p.packager.Work(live.WorkQuantum)
+func (p *localSegmentProvider) work() {
 	var fs []*mp4.Fragment
 	for f := p.last.After(); f != nil; f = f.After() {
 		fs, p.last = append(fs, f), f
 	}
 	p.muxer.Add(fs...)
-	return left
 }
 
 func (p *localSegmentProvider) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
@@ -110,6 +102,5 @@ func (p *localSegmentProvider) close() {
 	if !p.isSealed {
 		p.muxer.Close()
 	}
-	p.reader.Stop()
-	p.stopMonitoring()
+	p.detach()
 }

@@ -86,7 +86,7 @@ func (o *feedOutput) newPeerBackend(edge string, state hls.PlaylistContinuity) s
 
 func (pp *peerSegmentProvider) edge() string { return pp.peer }
 
-func (pp *peerSegmentProvider) work() bool { return false }
+func (pp *peerSegmentProvider) work() {}
 
 func (pp *peerSegmentProvider) close() {
 	pp.mu.Lock()

@@ -7,6 +7,7 @@ import (
 
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )
@@ -18,9 +19,9 @@ type segmentDemuxer interface {
 	// read calls emit for each sample of a segment in decoding order, and returns the first error of emit. It returns
 	// errTracksChanged if the segment has different tracks, and any other error if it is damaged. The last segment may
 	// be read again.
-	read(s *downloadedSegment, emit func(*bmff.Sample) error) error
+	read(s *downloadedSegment, emit func(*media.Frame) error) error
 	// write packetizes the sample that emit has been called with. The caller may have shifted its timestamps.
-	write(x *bmff.Sample, to func(pkt []byte))
+	write(x *media.Frame, to func(pkt []byte))
 }
 
 // errStopReading is returned by an emit function that needs no more samples.
@@ -29,7 +30,7 @@ var errStopReading = errors.New("stop reading")
 // newSegmentDemuxer returns a reader for the format of s, a playlist's first segment. first is the SDP index of the
 // reader's first track. From MPEG-TS, it reads only one track, of the given kind. near is the timestamp of the other
 // tracks, which is needed to unwrap that track's 33-bit PTS.
-func newSegmentDemuxer(s *downloadedSegment, kind string, first int, near time.Duration) (segmentDemuxer, error) {
+func newSegmentDemuxer(s *downloadedSegment, kind media.Kind, first int, near time.Duration) (segmentDemuxer, error) {
 	if _, isTS := tsrtp.Find(s.data); isTS || isPackedAudio(s) {
 		return newTSReader(s, kind, first, near)
 	}
@@ -68,7 +69,7 @@ type fmp4Reader struct {
 
 func (b *fmp4Reader) tracks() []*bmff.Track { return b.movie.Tracks }
 
-func (b *fmp4Reader) read(s *downloadedSegment, emit func(*bmff.Sample) error) error {
+func (b *fmp4Reader) read(s *downloadedSegment, emit func(*media.Frame) error) error {
 	if init := s.initSection(); init != nil && !bytes.Equal(init, b.init) {
 		desc, err := bmff.ReadInit(init)
 		if err == nil {
@@ -79,7 +80,7 @@ func (b *fmp4Reader) read(s *downloadedSegment, emit func(*bmff.Sample) error) e
 		}
 		b.movie, b.init = desc, init
 	}
-	samples, err := b.movie.Samples(s.data)
+	samples, err := b.movie.Frames(s.data)
 	for i := range samples {
 		if err := emit(&samples[i]); err != nil {
 			return err
@@ -88,6 +89,6 @@ func (b *fmp4Reader) read(s *downloadedSegment, emit func(*bmff.Sample) error) e
 	return err
 }
 
-func (b *fmp4Reader) write(x *bmff.Sample, to func(pkt []byte)) {
-	b.movie.Tracks[x.Track].Packetize(b.out[x.Track], x, to)
+func (b *fmp4Reader) write(x *media.Frame, to func(pkt []byte)) {
+	b.movie.Tracks[x.Track].WriteFrame(b.out[x.Track], x, to)
 }

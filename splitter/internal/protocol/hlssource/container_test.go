@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/media"
 )
 
 // Without EXT-X-MAP, a segment's own moov box describes it and the segments that follow.
@@ -21,7 +21,7 @@ func TestSegmentsWithTheirOwnMoov(t *testing.T) {
 	proxytest.Must(t, err)
 	frames := 0
 	for _, s := range []*downloadedSegment{first, {data: file("fmp4_1.m4s")}} {
-		proxytest.Must(t, r.read(s, func(x *bmff.Sample) error { frames += 1 - x.Track; return nil }))
+		proxytest.Must(t, r.read(s, func(x *media.Frame) error { frames += 1 - x.Track; return nil }))
 	}
 	if frames != 24 {
 		t.Errorf("%d video frames, want 24", frames)

@@ -5,13 +5,12 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
-	"strconv"
 	"time"
 
-	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/mpegts"
@@ -19,7 +18,7 @@ import (
 
 // A tsReader reads one track from MPEG-TS or packed audio segments.
 type tsReader struct {
-	kind  string // "video" or "audio"
+	kind  media.Kind
 	track *bmff.Track
 	out   *frames.Packetizer // provides only the payload type and the SSRC
 
@@ -33,16 +32,16 @@ type tsReader struct {
 	last       time.Duration // DTS of the last packet
 	step       time.Duration // the last difference between two DTS
 
-	emit func(*bmff.Sample) error
+	emit func(*media.Frame) error
 	err  error // why the rest of this segment is skipped
 }
 
 var _ mpegts.Sink = (*tsReader)(nil)
 
 // newTSReader reads a segment until its track is known.
-func newTSReader(s *downloadedSegment, kind string, number int, near time.Duration) (*tsReader, error) {
+func newTSReader(s *downloadedSegment, kind media.Kind, number int, near time.Duration) (*tsReader, error) {
 	d := &tsReader{kind: kind, last: near}
-	if err := d.read(s, func(*bmff.Sample) error { return errStopReading }); d.track == nil {
+	if err := d.read(s, func(*media.Frame) error { return errStopReading }); d.track == nil {
 		return nil, live.BadSourcef("the playlist's segments have %w for %s: %w", live.ErrNoSupportedTrack, kind,
 			cmp.Or(err, errEmpty))
 	}
@@ -52,7 +51,7 @@ func newTSReader(s *downloadedSegment, kind string, number int, near time.Durati
 
 func (d *tsReader) tracks() []*bmff.Track { return []*bmff.Track{d.track} }
 
-func (d *tsReader) read(s *downloadedSegment, emit func(*bmff.Sample) error) error {
+func (d *tsReader) read(s *downloadedSegment, emit func(*media.Frame) error) error {
 	if d.demuxer == nil || s.discontinuity || s.next != d.next+1 {
 		d.demuxer, d.isFirst = mpegts.NewDemuxer(d), true
 		d.demuxer.Most = maxPayload
@@ -82,31 +81,16 @@ func (d *tsReader) demux(s *downloadedSegment) (err error) {
 
 // Begin implements mpegts.Sink.
 func (d *tsReader) Begin(s *sdp.Session, _ []uint32) {
-	i := slices.IndexFunc(s.Media, func(m sdp.Media) bool { return m.Type == d.kind && m.IsPlayable() })
-	if i < 0 {
+	selected := media.Select(media.Tracks(s.Media), d.kind, media.Any)
+	if selected == nil {
 		d.err = errTracksChanged
 		return
 	}
-	t := trackOf(&s.Media[i])
+	t := bmff.NewTrack(*selected)
 	if d.track == nil {
 		d.track = t
 	}
-	d.number, d.err = i, cmp.Or(d.err, sameTracks(d.tracks(), []*bmff.Track{t}))
-}
-
-// trackOf converts a demuxed track to one with the fmtp that RTSP players expect.
-func trackOf(m *sdp.Media) *bmff.Track {
-	t := &bmff.Track{Type: m.Type, About: m.Encoding + "/" + strconv.Itoa(m.ClockRate), Fmtp: m.Fmtp, Rate: m.ClockRate}
-	if m.Channels != "" {
-		t.About += "/" + m.Channels
-	}
-	switch {
-	case rtp.CodecOf(m.Encoding) == rtp.H264:
-		t.Fmtp = "packetization-mode=1"
-	case frames.AudioCodec(m.Encoding) == frames.AAC:
-		t.Fmtp = "streamtype=5;profile-level-id=1;mode=AAC-hbr;" + m.Fmtp
-	}
-	return t
+	d.number, d.err = t.ID, cmp.Or(d.err, sameTracks(d.tracks(), []*bmff.Track{t}))
 }
 
 // maxPayload is the RTP payload size that fits common MTUs, in bytes.
@@ -124,22 +108,22 @@ func (d *tsReader) Packet(track int, pkt []byte) {
 	if d.isFirst && d.last != 0 {
 		d.wrapOffset = time.Duration(math.Round(float64(d.last-at.Decoded)/float64(ptsWrap))) * ptsWrap
 	}
-	x := bmff.Sample{Decoded: at.Decoded + d.wrapOffset, Shown: at.Shown + d.wrapOffset, Data: pkt}
-	if step := x.Decoded - d.last; step > 0 && !d.isFirst {
+	x := media.Frame{DTS: at.Decoded + d.wrapOffset, PTS: at.Shown + d.wrapOffset, Data: pkt}
+	if step := x.DTS - d.last; step > 0 && !d.isFirst {
 		d.step = step
 	}
-	x.Lasts = min(d.step, maxOverlap)
-	d.isFirst, d.last = false, x.Decoded
+	x.Duration = min(d.step, maxOverlap)
+	d.isFirst, d.last = false, x.DTS
 	d.err = d.emit(&x)
 }
 
 // write implements segmentDemuxer. The demuxer has already packetized the sample, so only the header is rewritten.
-func (d *tsReader) write(x *bmff.Sample, to func(pkt []byte)) {
+func (d *tsReader) write(x *media.Frame, to func(pkt []byte)) {
 	d.seq++
 	pkt := x.Data
 	pkt[1] = pkt[1]&0x80 | d.out.Type
 	binary.BigEndian.PutUint16(pkt[2:], d.seq)
-	binary.BigEndian.PutUint32(pkt[4:], d.track.Timestamp(x.Shown))
+	binary.BigEndian.PutUint32(pkt[4:], d.track.Timestamp(x.PTS))
 	binary.BigEndian.PutUint32(pkt[8:], d.out.SSRC)
 	to(pkt)
 }

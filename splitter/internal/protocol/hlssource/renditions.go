@@ -13,6 +13,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )
@@ -63,17 +64,17 @@ func openRenditionSource(
 	if err != nil {
 		return nil, err
 	}
-	err = main.reader.read(first, func(x *bmff.Sample) error {
+	err = main.reader.read(first, func(x *media.Frame) error {
 		if x.Track > 0 {
 			return nil
 		}
-		r.startPTS = x.Shown
+		r.startPTS = x.PTS
 		return errStopReading
 	})
 	if !errors.Is(err, errStopReading) {
 		return nil, live.BadSourcef("the first segment cannot be read: %w", cmp.Or(err, errEmpty))
 	}
-	if all := main.reader.tracks(); audio != nil && all[len(all)-1].Type != "audio" {
+	if all := main.reader.tracks(); audio != nil && all[len(all)-1].Kind != media.Audio {
 		if err := r.addAudio(ctx, audio, l.durationFrom(l.next-1)+l.latest.Target); err != nil {
 			r.missing = missingAudio(err)
 		}
@@ -111,9 +112,9 @@ func (ds *demuxingSource) addAudio(ctx context.Context, audio *playlistFollower,
 
 // add adds a playlist whose first segment has been downloaded.
 func (ds *demuxingSource) add(l *playlistFollower, first *downloadedSegment) (*rendition, error) {
-	kind := "video"
+	kind := media.Video
 	if len(ds.all) > 0 {
-		kind = "audio"
+		kind = media.Audio
 	}
 	s := &rendition{playlistFollower: l, first: first, firstTrack: len(ds.tracks())}
 	var err error
@@ -198,17 +199,17 @@ func (s *rendition) play(ctx context.Context, r *demuxingSource, next *downloade
 		return nil
 	}
 	placed := false
-	err := s.reader.read(next, func(x *bmff.Sample) error {
+	err := s.reader.read(next, func(x *media.Frame) error {
 		if !placed {
-			s.align(r, x.Decoded)
+			s.align(r, x.DTS)
 			placed = true
-			if s.lateness(r, x.Decoded+s.offset) > next.duration {
+			if s.lateness(r, x.DTS+s.offset) > next.duration {
 				return errTooLate
 			}
 		}
-		x.Decoded, x.Shown = x.Decoded+s.offset, x.Shown+s.offset
-		s.endDTS = max(s.endDTS, x.Decoded+x.Lasts)
-		if x.Shown >= r.startPTS {
+		x.DTS, x.PTS = x.DTS+s.offset, x.PTS+s.offset
+		s.endDTS = max(s.endDTS, x.DTS+x.Duration)
+		if x.PTS >= r.startPTS {
 			s.emit(ctx, r, x, to)
 		}
 		return ctx.Err()
@@ -233,19 +234,19 @@ func (s *rendition) play(ctx context.Context, r *demuxingSource, next *downloade
 const maxAudioLateness = time.Second
 
 // emit delivers a sample when it is due.
-func (s *rendition) emit(ctx context.Context, r *demuxingSource, x *bmff.Sample, to live.Sink) {
-	by := s.lateness(r, x.Decoded)
-	if by > maxAudioLateness && s.reader.tracks()[x.Track].Type == "audio" {
+func (s *rendition) emit(ctx context.Context, r *demuxingSource, x *media.Frame, to live.Sink) {
+	by := s.lateness(r, x.DTS)
+	if by > maxAudioLateness && s.reader.tracks()[x.Track].Kind == media.Audio {
 		return
 	}
 	if by == 0 {
-		r.pacer.WaitUntil(ctx, tsrtp.Ticks(x.Decoded))
+		r.pacer.WaitUntil(ctx, tsrtp.Ticks(x.DTS))
 	}
 	if ctx.Err() == nil {
 		now := time.Now()
 		s.reader.write(x, func(pkt []byte) { to.Packet(s.firstTrack+x.Track, pkt, now) })
 		r.mu.Lock()
-		r.newestDTS = max(r.newestDTS, x.Decoded)
+		r.newestDTS = max(r.newestDTS, x.DTS)
 		r.mu.Unlock()
 	}
 }
@@ -280,7 +281,7 @@ var errTracksChanged = errors.New("the playlist's tracks have changed")
 // sameTracks returns errTracksChanged unless players can continue from one set of tracks to the other. Video parameter
 // sets may change.
 func sameTracks(before, now []*bmff.Track) error {
-	if !slices.EqualFunc(before, now, func(a, b *bmff.Track) bool { return b.IsCompatible(a) }) {
+	if !slices.EqualFunc(before, now, func(a, b *bmff.Track) bool { return b.CanFollow(&a.Track) }) {
 		return errTracksChanged
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/media"
 )
 
 // trackStats holds the RTP timestamps of a track's last sender report and first packet, and its packet count.
@@ -89,20 +90,20 @@ func TestFMP4Playlists(t *testing.T) {
 
 	desc, err := bmff.ReadInit(s.init.Bytes)
 	proxytest.Must(t, err)
-	samples := func(segment int) []bmff.Sample {
-		all, err := desc.Samples(files[fmt.Sprint(segment)])
+	samples := func(segment int) []media.Frame {
+		all, err := desc.Frames(files[fmt.Sprint(segment)])
 		proxytest.Must(t, err)
 		return all
 	}
 	played := samples(n - holdBack)
-	start := played[slices.IndexFunc(played, func(x bmff.Sample) bool { return x.Track == 0 })].Shown
-	f := func(name string, audioSamples []bmff.Sample) {
+	start := played[slices.IndexFunc(played, func(x media.Frame) bool { return x.Track == 0 })].PTS
+	f := func(name string, audioSamples []media.Frame) {
 		t.Helper()
-		media := playTwoTracks(t, server.URL+"/"+name+".m3u8")
+		stats := playTwoTracks(t, server.URL+"/"+name+".m3u8")
 		want := audioSamples[slices.IndexFunc(audioSamples,
-			func(x bmff.Sample) bool { return x.Track == 1 && x.Shown >= start })].Shown - start
+			func(x media.Frame) bool { return x.Track == 1 && x.PTS >= start })].PTS - start
 		after := func(i int) time.Duration {
-			return time.Duration(int32(media[i].first-media[i].report)) * time.Second / time.Duration(
+			return time.Duration(int32(stats[i].first-stats[i].report)) * time.Second / time.Duration(
 				desc.Tracks[i].Rate)
 		}
 		if got := after(1) - after(0); (got-want).Abs() > time.Millisecond || after(0).Abs() > time.Millisecond {

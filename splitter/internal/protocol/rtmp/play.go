@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"weir/proxy"
-	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
@@ -14,28 +13,7 @@ import (
 )
 
 // An output is a share in the FLV packager of a feed.
-type output struct {
-	*remux.PackagerOutput[*flv.Packager]
-	packager *flv.Packager
-}
-
-// acquireOutput starts the feed's packager if necessary, and waits for the burst at which to start. The caller
-// releases the output.
-func acquireOutput(ctx context.Context, f *live.Feed) (o output, first *flv.Burst, err error) {
-	f.WaitElementary(ctx)
-	o.PackagerOutput = remux.FLV.Of(f)
-	tracks := o.Select()
-	tracks.ReportOmitted()
-	if o.packager, err = o.Acquire(); err != nil {
-		return o, nil, tracks.Refusal()
-	}
-	if first, err = diagnose.AwaitStart(ctx, &tracks, o.packager.Start); err != nil {
-		o.release()
-	}
-	return o, first, err
-}
-
-func (o output) release() { o.Release(o.packager) }
+type output = remux.Share[*flv.Packager]
 
 // play serves a viewer, whose connection ends with its stream.
 func (s *Server) play(ctx context.Context, d *dialog) error {
@@ -71,11 +49,11 @@ func (s *Server) join(ctx context.Context, p *player, v *proxy.Viewer) error {
 		return err
 	}
 	defer func() { session.Leave(err) }()
-	out, first, err := acquireOutput(ctx, session.Feed)
+	out, first, err := remux.Open(ctx, remux.FLV.Of(session.Feed), (*flv.Packager).Start)
 	if err != nil {
 		return err
 	}
-	defer out.release()
+	defer out.Leave()
 	err = p.stream(ctx, out, first, session.Meter)
 	return nil
 }
@@ -120,7 +98,7 @@ func (p *player) stream(ctx context.Context, out output, first *flv.Burst, m *li
 	if err := p.announce(eventStreamBegin, "NetStream.Play.Start", "Playing"); err != nil {
 		return err
 	}
-	v := netio.ChainViewer[*flv.Burst]{Group: out.Viewers, Conn: &p.to, Skip: out.packager.Skip, Jumped: m.Jumped}
+	v := netio.ChainViewer[*flv.Burst]{Group: out.Viewers, Conn: &p.to, Skip: out.Packager.Skip, Jumped: m.Jumped}
 	v.Write = func(b *flv.Burst) error {
 		if err := p.sendPreamble(b); err != nil {
 			return err

@@ -20,6 +20,7 @@ import (
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
+	"weir/splitter/internal/remux"
 )
 
 const (
@@ -83,11 +84,11 @@ func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error
 }
 
 func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) error {
-	out, _, err := acquireOutput(ctx, f)
+	out, _, err := remux.Open(ctx, remux.FLV.Of(f), (*flv.Packager).Start)
 	if err != nil {
 		return err
 	}
-	defer out.release()
+	defer out.Leave()
 	for to := newEndpoint(t.url, t.tls); ; {
 		c, err := dialPush(ctx, to)
 		if err != nil {
@@ -97,7 +98,7 @@ func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) e
 		if err := checkAudio(out.Select().Carried); err != nil {
 			p.Warn(err)
 		}
-		tcURL, err := c.push(ctx, out.packager, p)
+		tcURL, err := c.push(ctx, out.Packager, p)
 		if !errors.Is(err, errReconnect) {
 			return err
 		}

@@ -6,36 +6,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/format/tsrtp"
-	"weir/splitter/internal/live"
-	"weir/splitter/internal/remux"
 	"weir/splitter/internal/srtconn"
 	"weir/splitter/mpegts"
 )
-
-// An output is a share in the MPEG-TS packager of a feed.
-type output struct {
-	*remux.PackagerOutput[*mpegts.Packager]
-	packager *mpegts.Packager
-}
-
-// acquireOutput starts the feed's packager if necessary, and waits until it has a keyframe. The caller releases the
-// output.
-func acquireOutput(ctx context.Context, f *live.Feed) (o output, err error) {
-	o.PackagerOutput = remux.TS.Of(f)
-	tracks := o.Select()
-	tracks.ReportOmitted()
-	if o.packager, err = o.Acquire(); err != nil {
-		return o, tracks.Refusal()
-	}
-	if _, err = diagnose.AwaitStart(ctx, &tracks, o.packager.Start); err != nil {
-		o.release()
-	}
-	return o, err
-}
-
-func (o output) release() { o.Release(o.packager) }
 
 const (
 	// catchUpSpeed is how much faster than real time the GOP cache is sent, unless the link is congested. SRT has no
@@ -47,8 +21,8 @@ const (
 
 // liveStart returns the last keyframe if it is recent, as in a stream that has just begun, and otherwise the newest
 // burst. It returns nil if the stream has ended.
-func (o output) liveStart(ctx context.Context) *mpegts.PacketBurst {
-	keyframe := o.packager.Start(ctx)
+func liveStart(ctx context.Context, packager *mpegts.Packager) *mpegts.PacketBurst {
+	keyframe := packager.Start(ctx)
 	if keyframe == nil {
 		return nil
 	}
@@ -69,7 +43,7 @@ type meter struct {
 }
 
 // send sends the stream from b on, until the feed or the connection ends or ctx is done.
-func (o output) send(ctx context.Context, c *srtconn.Conn, b *mpegts.PacketBurst, m meter) error {
+func send(ctx context.Context, packager *mpegts.Packager, c *srtconn.Conn, b *mpegts.PacketBurst, m meter) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -83,7 +57,7 @@ func (o output) send(ctx context.Context, c *srtconn.Conn, b *mpegts.PacketBurst
 	})
 	var marker tsrtp.ViewerSkipSplicer
 	for due, isCached := time.Now(), true; b != nil; b = b.Next(ctx) {
-		if to := o.packager.Skip(b); to != b {
+		if to := packager.Skip(b); to != b {
 			b, due, isCached = to, time.Now(), true
 			marker.Skip()
 			m.jumped()

@@ -11,7 +11,9 @@ import (
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
+	"weir/splitter/internal/remux"
 	"weir/splitter/internal/srtconn"
+	"weir/splitter/mpegts"
 )
 
 const (
@@ -62,11 +64,11 @@ func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error
 	if !proxy.Sleep(ctx, t.delay) {
 		return nil
 	}
-	out, err := acquireOutput(ctx, f)
+	out, _, err := remux.Open(ctx, remux.TS.Of(f), (*mpegts.Packager).Start)
 	if err != nil {
 		return err
 	}
-	defer out.release()
+	defer out.Leave()
 	c, err := t.dial(ctx, p)
 	if err != nil {
 		return err
@@ -74,7 +76,7 @@ func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error
 	defer c.Close()
 	defer t.connections.watch(c, f.Path, stream.SRTPush, p.Log)()
 	p.Started()
-	return out.send(ctx, c, out.liveStart(ctx), meter{p.Sent, f.Counters.Jumped})
+	return send(ctx, out.Packager, c, liveStart(ctx, out.Packager), meter{p.Sent, f.Counters.Jumped})
 }
 
 // dial backs off only after a rejection, so that a push returns as soon as its link does.

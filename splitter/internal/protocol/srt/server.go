@@ -18,7 +18,9 @@ import (
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/publish"
+	"weir/splitter/internal/remux"
 	"weir/splitter/internal/srtconn"
+	"weir/splitter/mpegts"
 )
 
 // Listeners declares -srt.
@@ -151,14 +153,14 @@ func (s *Server) play(ctx context.Context, r *srtconn.Request, v *proxy.Viewer) 
 		return
 	}
 	defer func() { session.Leave(err) }()
-	out, err := acquireOutput(ctx, session.Feed)
+	out, _, err := remux.Open(ctx, remux.TS.Of(session.Feed), (*mpegts.Packager).Start)
 	if err != nil {
 		s.refuse(r, v, err)
 		return
 	}
-	defer out.release()
+	defer out.Leave()
 	if c := r.Accept(cfg); c != nil {
 		defer s.cfg.Connections.watch(c, v.Path, stream.SRTViewer, session.Feed.Log)()
-		err = out.send(ctx, c, out.packager.Start(ctx), meter{session.Meter.Sent, session.Meter.Jumped})
+		err = send(ctx, out.Packager, c, out.Packager.Start(ctx), meter{session.Meter.Sent, session.Meter.Jumped})
 	}
 }

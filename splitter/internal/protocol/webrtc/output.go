@@ -10,6 +10,7 @@ import (
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/diagnose"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 )
 
@@ -65,10 +66,10 @@ func (o *output) acquire() *stream {
 }
 
 func (o *output) newStream() *stream {
-	src, media := o.feed.Elementary()
+	src, sections := o.feed.Elementary()
 	s := &stream{output: o, flow: src, viewers: o.feed.NewGroup(), reader: src.NewHistoryReader()}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
-	s.video, s.audio = s.choose(media, "video"), s.choose(media, "audio")
+	s.video, s.audio = s.choose(sections, media.Video), s.choose(sections, media.Audio)
 	if s.video != nil {
 		s.repacketizer = repacketizer{
 			codec: rtp.CodecOf(s.video.Encoding), sets: rtp.ParseParameterSets(s.video.Fmtp),
@@ -82,20 +83,22 @@ func (o *output) newStream() *stream {
 	return s
 }
 
-// choose returns the first track of a kind that WebRTC carries, or else notes what is left out.
-func (s *stream) choose(media []sdp.Media, kind string) *track {
-	carries := func(m sdp.Media, _ []sdp.Media) bool { _, ok := codecOf(m); return ok }
-	selection := diagnose.TrackSelection{Feed: s.feed, Output: "WebRTC"}
-	selection.Choose(s.feed.ElementaryTracks(), kind, carries)
+// choose returns the track of a kind that WebRTC carries, or else notes what is left out.
+func (s *stream) choose(sections []sdp.Media, kind media.Kind) *track {
+	carriesOf := func(all []sdp.Media) func(*media.Track) bool {
+		return func(t *media.Track) bool { _, ok := codecOf(all[t.ID]); return ok }
+	}
+	selection, announced := diagnose.TrackSelection{Feed: s.feed, Output: "WebRTC"}, s.feed.ElementaryTracks()
+	selection.Choose(announced, kind, carriesOf(announced))
 	if slices.ContainsFunc(selection.Omitted, hasUnusualRate) {
 		selection.Output += " with this sample rate or number of channels"
 	}
 	s.selections = append(s.selections, selection)
-	i := slices.IndexFunc(media, func(m sdp.Media) bool { return m.Type == kind && m.IsPlayable() && carries(m, nil) })
-	if i < 0 {
+	t := media.Select(media.Tracks(sections), kind, carriesOf(sections))
+	if t == nil {
 		return nil
 	}
-	return &track{Media: media[i], number: i, log: newPacketLog(media[i].ClockRate)}
+	return &track{Media: sections[t.ID], number: t.ID, log: newPacketLog(sections[t.ID].ClockRate)}
 }
 
 func (s *stream) release() {

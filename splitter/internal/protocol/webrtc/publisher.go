@@ -16,7 +16,7 @@ import (
 	"weir/proxy/dtlssrtp"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/publish"
 )
@@ -95,7 +95,9 @@ func (p *publisher) acceptTracks(o *offer) (err error) {
 	text := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n"
 	for _, s := range []*section{video, audio} {
 		if s != nil {
-			text += codec.MediaSection(s.kind, s.chosen.PayloadType, rtpmap(s.chosen), publishedFmtp(s.chosen))
+			t := media.TrackOf(&sdp.Media{Type: s.kind, Format: *s.chosen}, 0)
+			t.Config = publishedFmtp(s.chosen)
+			text += t.Section(s.chosen.PayloadType)
 			p.addTrack(s)
 		}
 	}

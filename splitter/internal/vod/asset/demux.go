@@ -32,7 +32,7 @@ func newTSDemuxer(
 	}
 	slices.SortStableFunc(all, compareBroadcastAudio)
 	for _, x := range all {
-		if n := len(d.tracks); n > 0 && (x.Sound == nil || d.tracks[n-1].Width == 0) {
+		if n := len(d.tracks); n > 0 && (x.Sound == nil || d.tracks[n-1].isAudio()) {
 			d.hasUnusedTracks = true
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 
 	"weir/proxy/playlist"
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/media"
 )
 
 // hlsOpener holds the state of opening one variant of an HLS playlist.
@@ -200,7 +201,7 @@ func (o *hlsOpener) openMediaPlaylist(m **mediaPlaylist, uri string, h *playlist
 	return first, nil
 }
 
-func (t track) isAudio() bool { return t.Width == 0 }
+func (t track) isAudio() bool { return t.Kind == media.Audio }
 
 // isAudioLagging reports whether a segment's audio ends so long before its video that the rest must be in the next
 // segment. Over RTSP, that audio would be sent too late.
@@ -308,7 +309,7 @@ func (o *hlsOpener) finish(h *playlist.HLS, first, audio []sampleRun) {
 		f.Segments[i].Size = int64(float64(o.bandwidth) / 8 * f.Segments[i].Lasts.Seconds())
 	}
 	f.Loop = max(f.Duration(), o.endDTS+time.Millisecond) // covers rounding
-	if video := &first[0]; f.tracks[0].Width > 0 {
+	if video := &first[0]; f.tracks[0].Kind == media.Video {
 		f.Rate = video.frameRate(f.tracks[0].Rate)
 	}
 	f.Version, f.Keyed = versionHash(dataSize(first), o.texts), h.Independent

@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // openProgressive indexes an MP4 whose moov box describes all samples. It chooses the segment boundaries, and converts
@@ -103,7 +104,7 @@ func (p *segmentPlanner) size(i, n int) int64 {
 func (p *segmentPlanner) planBoundaries(tracks []track) (isKeyed bool) {
 	p.starts = make([][]int, len(p.tracks))
 	lead, rate := p.tracks[0], tracks[0].Rate
-	p.starts[0], isKeyed = lead.segmentStarts(rate, tracks[0].Width > 0)
+	p.starts[0], isKeyed = lead.segmentStarts(rate, tracks[0].Kind == media.Video)
 	for i := 1; i < len(p.tracks); i++ {
 		t := p.tracks[i]
 		when := func(n int) int64 { // the PTS of video sample n, in this track's ticks

@@ -15,6 +15,7 @@ import (
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 )
 
@@ -241,13 +242,13 @@ func (t *track) describe(entry box.Box) bool {
 	t.config, t.bareEntry = decoderConfig(entry), nil
 	switch x := entry.(type) {
 	case *box.VisualSampleEntryBox:
-		t.Codec = videoCodec(x)
+		t.Kind, t.Codec = media.Video, videoCodec(x)
 		if c := bmff.NALCodec(x); c != rtp.Other {
 			params, err := frames.ParseVideoParams(c, t.config.Sets)
 			if errors.Is(err, codec.ErrNoParameterSets) {
 				t.bareEntry = x
 			} else if err == nil && min(x.Width, x.Height) == 0 {
-				x.Width, x.Height = uint16(params.Width), uint16(params.High)
+				x.Width, x.Height = uint16(params.Width), uint16(params.Height)
 			}
 		}
 		if t.Width, t.Height = int(x.Width), int(x.Height); t.Width == 0 || t.Height == 0 {
@@ -255,7 +256,7 @@ func (t *track) describe(entry box.Box) bool {
 		}
 	case *box.AudioSampleEntryBox:
 		x = t.moveLayoutInBand(x)
-		entry, t.Codec, t.Channels = x, audioCodec(x), int(x.ChannelCount)
+		entry, t.Kind, t.Codec, t.Channels = x, media.Audio, audioCodec(x), int(x.ChannelCount)
 	}
 	var b bytes.Buffer
 	if t.Codec == "" || entry.Encode(&b) != nil {

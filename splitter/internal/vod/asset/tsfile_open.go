@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
@@ -55,7 +56,7 @@ func (a *Asset) openTS(s *boxScanner) error {
 		a.Segments = append(a.Segments, x)
 	}
 	a.Loop = last + time.Millisecond // covers rounding
-	if a.tracks[0].Width > 0 {
+	if a.tracks[0].Kind == media.Video {
 		a.Rate = first.frameRate(a.tracks[0].Rate)
 	}
 	var audio string

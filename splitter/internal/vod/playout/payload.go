@@ -8,17 +8,15 @@ import (
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset"
 )
 
 // A payloadFormat is the RTP payload format of a codec.
 type payloadFormat struct {
-	mediaType   string // "video" or "audio"
+	rtp         media.Track
 	payloadType int
-	clockRate   int
-	rtpmap      string // the value of a=rtpmap
-	fmtp        string // the value of a=fmtp
-	setsMarker  bool   // the last packet of a frame has the marker bit
+	setsMarker  bool // the last packet of a frame has the marker bit
 	packetize   packetizeFunc
 }
 
@@ -42,48 +40,35 @@ func formatOf(t *asset.Track) *payloadFormat {
 		if len(t.Sets) > 0 && len(t.Sets[0]) > 3 {
 			profileLevel = t.Sets[0][1:4]
 		}
-		fmtp := codec.H264Fmtp(profileLevel, t.Sets)
-		return &payloadFormat{"video", 96, 90000, "H264/90000", fmtp, true, nalPacketizer(rtp.H264, t.Sets)}
+		return &payloadFormat{media.NALTrack(rtp.H264, profileLevel, t.Sets), 96, true, nalPacketizer(rtp.H264, t.Sets)}
 	case "hvc1", "hev1":
-		fmtp := codec.H265Fmtp(t.Sets)
-		return &payloadFormat{"video", 96, 90000, "H265/90000", fmtp, true, nalPacketizer(rtp.H265, t.Sets)}
+		return &payloadFormat{media.NALTrack(rtp.H265, nil, t.Sets), 96, true, nalPacketizer(rtp.H265, t.Sets)}
 	case "av01":
-		return &payloadFormat{"video", 96, 90000, "AV1/90000", "", true, packetizeAV1}
+		return &payloadFormat{media.VideoTrack(media.AV1), 96, true, packetizeAV1}
 	case "vp09":
-		return &payloadFormat{"video", 96, 90000, "VP9/90000", "", true, packetizeVP9}
+		return &payloadFormat{media.VideoTrack(media.VP9), 96, true, packetizeVP9}
 	case "Opus":
-		rtpmap, fmtp := codec.OpusMapping(t.Config).SDP()
-		fmtp = cmp.Or(fmtp, fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1))
-		return &payloadFormat{"audio", 97, 48000, rtpmap, fmtp, false, audioPacketizer(frames.Opus)}
+		opus := media.OpusTrack(t.Config)
+		opus.Config = cmp.Or(opus.Config, fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1))
+		return &payloadFormat{opus, 97, false, audioPacketizer(media.Opus)}
 	case "ac-3":
-		if t.Hertz == 0 {
-			return nil
+		if t.Hertz > 0 {
+			ac3 := media.AudioTrack("ac3", t.Hertz, t.Channels) // as RFC 4184 and earlier releases spell it
+			return &payloadFormat{ac3, 97, true, audioPacketizer(media.AC3)}
 		}
-		rtpmap := fmt.Sprintf("ac3/%d/%d", t.Hertz, t.Channels)
-		return &payloadFormat{"audio", 97, t.Hertz, rtpmap, "", true, audioPacketizer(frames.AC3)}
 	case "ec-3":
-		if t.Hertz == 0 {
-			return nil
+		if t.Hertz > 0 {
+			return &payloadFormat{media.AudioTrack(media.EAC3, t.Hertz, 0), 97, true, packetizeEAC3}
 		}
-		return &payloadFormat{"audio", 97, t.Hertz, fmt.Sprint("eac3/", t.Hertz), "", true, packetizeEAC3}
 	case "mp4a":
-		return mp4aFormat(t)
+		if t.Codec == "mp4a.69" || t.Codec == "mp4a.6B" {
+			return &payloadFormat{media.AudioTrack(media.MPEGAudio, 0, 0), 14, false, audioPacketizer(media.MPEGAudio)}
+		}
+		if aac, ok := media.AACTrack(t.Config); ok {
+			return &payloadFormat{aac, 97, true, audioPacketizer(media.AAC)}
+		}
 	}
 	return nil
-}
-
-// mp4aFormat returns the payload format for an mp4a sample entry, which is AAC or MPEG audio.
-func mp4aFormat(t *asset.Track) *payloadFormat {
-	if t.Codec == "mp4a.69" || t.Codec == "mp4a.6B" {
-		return &payloadFormat{"audio", 14, 90000, "MPA/90000", "", false, audioPacketizer(frames.MPEG)}
-	}
-	c, ok := codec.ParseAACConfig(t.Config)
-	if !ok {
-		return nil
-	}
-	rtpmap := codec.AACRTPMap(c.SampleRate, codec.AACChannels(&c))
-	fmtp := codec.AACFmtp(t.Config)
-	return &payloadFormat{"audio", 97, c.SampleRate, rtpmap, fmtp, true, audioPacketizer(frames.AAC)}
 }
 
 // maxOpusFrameSize is the size of the largest Opus packet: 48 frames of 1275 bytes and a header (RFC 6716 §3.4).

@@ -92,7 +92,7 @@ func New(a *asset.Asset, name string, loader SegmentLoader) (*RTPAsset, error) {
 			continue
 		}
 		p.tracks = append(p.tracks, &track{t, format, number})
-		b.WriteString(codec.MediaSection(format.mediaType, format.payloadType, format.rtpmap, format.fmtp))
+		b.WriteString(format.rtp.Section(format.payloadType))
 		number++
 	}
 	if number == 0 {

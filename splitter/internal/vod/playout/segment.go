@@ -191,7 +191,7 @@ func (b *segmentBuilder) add(f *pendingFrame) {
 	f.packetize(b.packetizer, f.data, f.isKey, func(pkt []byte) {
 		last = len(to.data)
 		to.data = append(to.data, 0x80, byte(f.payloadType), 0, 0)
-		to.data = binary.BigEndian.AppendUint32(to.data, uint32(rtp.Ticks(f.pts, f.clockRate)))
+		to.data = binary.BigEndian.AppendUint32(to.data, uint32(rtp.Ticks(f.pts, f.rtp.ClockRate)))
 		to.data = append(append(to.data, 0, 0, 0, 0), pkt[rtp.HeaderLen:]...)
 		to.packets = append(to.packets, packetRef{f.due, int32(len(to.data)), int32(f.number)})
 		b.count++

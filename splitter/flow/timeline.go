@@ -1,0 +1,73 @@
+package flow
+
+import (
+	"time"
+
+	"weir/proxy/rtp"
+	"weir/splitter/frames"
+	"weir/splitter/internal/format/media"
+)
+
+// A streamTimeline gives all frames of a flow their PTS, whoever reads them and since when. It is the normalized RTP
+// timestamp of the clock's reference track, extended to 64 bits, plus frames.TimelineStart. Flows of the same source
+// therefore agree, until one has to remove a jump or to bridge a reconnect that the other has not seen.
+type streamTimeline struct {
+	track *rtpTrackState // nil before the first packet
+	ts    uint32         // its last normalized timestamp
+	ticks int64          // the PTS of that
+}
+
+// start makes the timeline follow track t from its normalized timestamp ts on. zero is the result of zero before t's
+// clock mapping changed.
+func (l *streamTimeline) start(t *rtpTrackState, ts uint32, zero time.Time) {
+	ticks := frames.TimelineStart + int64(ts)
+	if l.track != nil {
+		ticks = rtp.Ticks(t.date(ts).Sub(zero), t.Rate)
+	}
+	*l = streamTimeline{t, ts, ticks}
+}
+
+// advance records a normalized timestamp of track t.
+func (l *streamTimeline) advance(t *rtpTrackState, ts uint32) {
+	if t == l.track {
+		l.ts, l.ticks = ts, l.unwrap(ts)
+	}
+}
+
+func (l *streamTimeline) unwrap(ts uint32) int64 { return l.ticks + int64(int32(ts-l.ts)) }
+
+// zero returns the media time of PTS 0, or the zero time before the first packet.
+func (l *streamTimeline) zero() time.Time {
+	if l.track == nil {
+		return time.Time{}
+	}
+	return l.track.date(l.ts).Add(-rtp.Duration(l.ticks, l.track.Rate))
+}
+
+// PTS returns the time of a track's normalized timestamp on the flow's timeline.
+func (r *Reader) PTS(ts uint32, track int) time.Duration {
+	r.flow.mu.Lock()
+	defer r.flow.mu.Unlock()
+	t, l := r.flow.tracks[track], &r.flow.clock.timeline
+	if t == l.track {
+		return media.Time(l.unwrap(ts), t.Rate)
+	}
+	return t.date(ts).Sub(l.zero())
+}
+
+// DateOf returns the media time of a PTS, which approximates the capture time.
+func (f *Flow) DateOf(pts time.Duration) time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.clock.timeline.zero().Add(pts)
+}
+
+// SourceTimeOf returns the current source's own timestamp for a frame's PTS. It wraps as the RTP timestamp does, and is
+// the same in all flows that receive the frame.
+func (f *Flow) SourceTimeOf(pts time.Duration) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	l := &f.clock.timeline
+	ts := l.ts + uint32(rtp.Ticks(pts, l.track.Rate)-l.ticks)
+	return rtp.Duration(int64(ts-l.track.out+l.track.in), l.track.Rate)
+}

@@ -1,0 +1,190 @@
+package frames
+
+import (
+	"slices"
+	"time"
+
+	"weir/proxy/rtp"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/rtpjpeg"
+)
+
+// A Source provides the RTP packets of a stream, and its clock.
+type Source interface {
+	// Packet returns the next RTP packet and its track index, or nil if there is none yet. The packet is valid until
+	// the next call.
+	Packet() (pkt []byte, track int)
+	// PTS returns the time of a track's RTP timestamp on the stream's timeline.
+	PTS(ts uint32, track int) time.Duration
+}
+
+// A Sink takes frames, as a packager does.
+type Sink interface {
+	// Tracks returns the tracks that it takes, video first. They never change.
+	Tracks() []media.Track
+	// WriteFrame takes a frame, which is valid only during the call and must not be modified.
+	WriteFrame(*media.Frame)
+}
+
+// A Flusher is a Sink that wants to know when no more frames are waiting.
+type Flusher interface{ Flush() }
+
+// A Reader converts the packets of a Source to frames, once for all its sinks. It depacketizes only the tracks that
+// they take. Errors is safe for concurrent use with Work, but no other method is.
+type Reader struct {
+	src    Source
+	tracks []*trackReader
+	sinks  []Sink
+	// firstVideo is the first sink's video, if it has any. Other frames are dropped until that has had a keyframe.
+	firstVideo *VideoDepacketizer
+	frame      media.Frame
+}
+
+// A trackReader holds the depacketizer of one track. If it has none, each payload is a frame.
+type trackReader struct {
+	media.Track
+	sinks []Sink
+	video *VideoDepacketizer
+	audio *AudioDepacketizer
+	jpeg  *rtpjpeg.Depacketizer
+}
+
+// NewReader returns a reader with one sink.
+func NewReader(src Source, sink Sink) *Reader {
+	r := &Reader{src: src, sinks: []Sink{sink}}
+	for _, track := range sink.Tracks() {
+		t := &trackReader{Track: track, sinks: []Sink{sink}}
+		t.video, t.audio = newVideoDepacketizer(&track), newAudioDepacketizer(&track)
+		if track.Codec == media.JPEG {
+			t.jpeg = &rtpjpeg.Depacketizer{}
+		}
+		if t.video != nil {
+			r.firstVideo = t.video
+			r.useClock(t)
+		}
+		r.tracks = append(r.tracks, t)
+	}
+	return r
+}
+
+func (r *Reader) useClock(t *trackReader) {
+	t.video.clock = func(ts uint32) int64 { return t.Ticks(r.src.PTS(ts, t.ID)) }
+}
+
+func (r *Reader) track(id int) *trackReader {
+	for _, t := range r.tracks {
+		if t.ID == id {
+			return t
+		}
+	}
+	return nil
+}
+
+// Work converts up to about limit bytes of packets, and reports whether more may be waiting.
+func (r *Reader) Work(limit int) (more bool) {
+	for n := 0; n < limit; {
+		pkt, id := r.src.Packet()
+		if pkt == nil {
+			r.flush()
+			return false
+		}
+		n += len(pkt)
+		if t := r.track(id); t != nil {
+			r.depacketize(t, pkt)
+		}
+	}
+	return true
+}
+
+func (r *Reader) flush() {
+	for _, s := range r.sinks {
+		if f, ok := s.(Flusher); ok {
+			f.Flush()
+		}
+	}
+}
+
+func (r *Reader) depacketize(t *trackReader, pkt []byte) {
+	switch {
+	case t.video != nil:
+		if f := t.video.Push(pkt); f != nil {
+			t.write(f)
+		}
+	case t.audio != nil:
+		t.audio.Depacketize(pkt, func(data []byte, ts uint32, ticks int) { r.emit(t, data, ts, ticks) })
+	case t.jpeg != nil:
+		r.emit(t, t.jpeg.Depacketize(pkt), rtp.Timestamp(pkt), 0)
+	default:
+		r.emit(t, rtp.Payload(pkt), rtp.Timestamp(pkt), 0)
+	}
+}
+
+// emit writes a frame that depends on no other, unless it is empty.
+func (r *Reader) emit(t *trackReader, data []byte, ts uint32, ticks int) {
+	if len(data) == 0 || r.isWaiting() {
+		return
+	}
+	pts := r.src.PTS(ts, t.ID)
+	r.frame = media.Frame{Data: data, PTS: pts, DTS: pts, IsKey: true}
+	if t.audio != nil {
+		r.frame.Duration, r.frame.Audio = media.Time(int64(ticks), t.ClockRate), t.audio.Params()
+	}
+	t.write(&r.frame)
+	r.frame.Data = nil // it may be part of the ring
+}
+
+func (t *trackReader) write(f *media.Frame) {
+	f.Track = t.ID
+	for _, s := range t.sinks {
+		s.WriteFrame(f)
+	}
+}
+
+func (r *Reader) isWaiting() bool { return r.firstVideo != nil && !r.firstVideo.On }
+
+// Merge moves the sinks of o to r, if they will not notice: both readers must be about to return the same video frame
+// with the same times. The caller ensures that their sources are at the same packet, and discards o on success.
+func (r *Reader) Merge(o *Reader) (ok bool) {
+	differs := func(theirs *trackReader) bool {
+		ours := r.track(theirs.ID)
+		return ours != nil && ours.video != nil && !ours.video.agreesWith(theirs.video)
+	}
+	if r.isWaiting() || o.isWaiting() || slices.ContainsFunc(o.tracks, differs) {
+		return false
+	}
+	for _, t := range o.tracks {
+		if ours := r.track(t.ID); ours != nil {
+			ours.sinks = append(ours.sinks, t.sinks...)
+			continue
+		}
+		r.tracks = append(r.tracks, t)
+		if t.video != nil {
+			r.useClock(t)
+		}
+	}
+	r.sinks = append(r.sinks, o.sinks...)
+	return true
+}
+
+// Remove removes a sink if the reader has it, and reports whether any other is left.
+func (r *Reader) Remove(sink Sink) (hasSinks bool) {
+	isSink := func(s Sink) bool { return s == sink }
+	r.sinks = slices.DeleteFunc(r.sinks, isSink)
+	r.tracks = slices.DeleteFunc(r.tracks, func(t *trackReader) bool {
+		t.sinks = slices.DeleteFunc(t.sinks, isSink)
+		return len(t.sinks) == 0
+	})
+	return len(r.sinks) > 0
+}
+
+// Errors says why tracks yield no frames. The errors name the codec.
+func (r *Reader) Errors() (errs []error) {
+	for _, t := range r.tracks {
+		if t.video != nil {
+			errs = append(errs, t.video.Err())
+		} else if t.audio != nil {
+			errs = append(errs, t.audio.Err())
+		}
+	}
+	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+}

@@ -1,0 +1,41 @@
+package media
+
+import (
+	"time"
+
+	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
+
+	"weir/splitter/internal/format/codec"
+)
+
+// A Frame is one access unit of video, one frame of audio, or one payload of a sparse track. All frames of a stream
+// share one timeline.
+type Frame struct {
+	Track int    // Track.ID
+	Data  []byte // an MP4 sample: for H.264 and H.265, NAL units after their four-byte lengths
+
+	PTS, DTS time.Duration
+	Duration time.Duration // of video before a gap, that of the previous frame; 0 if unknown
+
+	IsKey          bool // a decoder can start here
+	IsIntraRefresh bool // qualifies IsKey: the picture is complete only some frames later
+	IsAfterGap     bool // video is missing before it, as after a source outage
+
+	Video *VideoParams // set for video other than JPEG
+	Audio *AudioParams // set for audio
+}
+
+// AudioParams is the decoder configuration of an audio track, which may change in band. It is immutable.
+type AudioParams struct {
+	Codec    Codec // AAC also for LATM, and Opus also for MultiOpus
+	Channels int   // from the SDP; at least 1
+
+	// Config is the encoded AudioSpecificConfig of AAC, or the channel mapping table of Opus with several streams (RFC
+	// 7845 §5.1.1).
+	Config   []byte
+	AAC      mpeg4audio.AudioSpecificConfig
+	ADTS     codec.ADTSConfig // valid if FitsADTS is set
+	FitsADTS bool
+
+	IsPlaceholder bool // the real configuration has yet to arrive in band
+}

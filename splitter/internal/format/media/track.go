@@ -1,0 +1,109 @@
+// Package media defines the tracks and frames that all formats exchange, and how an output chooses among tracks.
+//
+// Edges exchange nothing but SDP and RTP, so every field of a Track has a form in SDP.
+package media
+
+import (
+	"slices"
+	"time"
+
+	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
+)
+
+// A Kind is the media type of a track in SDP.
+type Kind string
+
+// Text and Data tracks are sparse: they may be silent for minutes, so nothing waits for them.
+const (
+	Video Kind = "video"
+	Audio Kind = "audio"
+	Text  Kind = "text"        // subtitles
+	Data  Kind = "application" // markers and metadata
+)
+
+// A Codec is an encoding name from SDP, in upper case.
+type Codec string
+
+// The codecs that package frames converts.
+const (
+	H264       Codec = "H264"
+	H265       Codec = "H265"
+	AV1        Codec = "AV1"
+	VP9        Codec = "VP9"
+	MPEG2Video Codec = "MPV"
+	JPEG       Codec = "JPEG"
+	MPEGTS     Codec = "MP2T" // a whole transport stream in one track
+
+	AAC       Codec = "MPEG4-GENERIC" // RFC 3640
+	LATM      Codec = "MP4A-LATM"     // RFC 6416
+	MPEGAudio Codec = "MPA"           // including MP3 (RFC 2250)
+	AC3       Codec = "AC3"           // RFC 4184
+	EAC3      Codec = "EAC3"          // RFC 4598; a frame is the syncframes of all substreams for one time
+	Opus      Codec = "OPUS"          // RFC 7587
+	MultiOpus Codec = "MULTIOPUS"     // libwebrtc's format for more than two channels
+	Mulaw     Codec = "PCMU"          // G.711; each packet counts as one frame
+	Alaw      Codec = "PCMA"
+)
+
+// RTP returns the payload format of a video codec, or rtp.Other.
+func (c Codec) RTP() rtp.Codec { return rtp.CodecOf(string(c)) }
+
+// A Role says for whom a track is meant, in the terms of DASH (ISO/IEC 23009-1 §5.8.5.5).
+type Role string
+
+// Roles of a track.
+const (
+	Main          Role = ""
+	Supplementary Role = "supplementary" // such as an audio description or a commentary
+)
+
+// A Track describes one elementary stream.
+type Track struct {
+	ID        int // index among the SDP's media sections
+	Kind      Kind
+	Codec     Codec
+	Config    string // format parameters, as in a=fmtp
+	ClockRate int    // of RTP timestamps, in Hz
+	Channels  int    // 0 for video, and if unknown
+
+	Language string // a tag of RFC 5646 or ISO 639; "" if unknown
+	Role     Role
+	Label    string // for a player's menu
+
+	FrameRate float64 // as the sender declares it, or 0
+	BitRate   int     // likewise, in bits per second
+}
+
+// Ticks converts a frame's time to the track's clock rate.
+func (t *Track) Ticks(d time.Duration) int64 { return codec.Ticks(d, t.ClockRate) }
+
+// Time converts ticks of a clock rate to a frame's time. It rounds up, so that Track.Ticks restores them exactly.
+func Time(ticks int64, rate int) time.Duration {
+	r := int64(rate)
+	return time.Duration(ticks/r)*time.Second + time.Duration((ticks%r*int64(time.Second)+r-1)/r)
+}
+
+// Select returns the track of a kind for an output that carries only one: the first that the output supports,
+// preferring main tracks. It returns nil if there is none.
+func Select(tracks []Track, kind Kind, supports func(*Track) bool) *Track {
+	var fallback *Track
+	for i := range tracks {
+		switch t := &tracks[i]; {
+		case t.Kind != kind || !supports(t):
+		case t.Role == Main:
+			return t
+		case fallback == nil:
+			fallback = t
+		}
+	}
+	return fallback
+}
+
+// Is returns a predicate for Select that accepts the given codecs.
+func Is(codecs ...Codec) func(*Track) bool {
+	return func(t *Track) bool { return slices.Contains(codecs, t.Codec) }
+}
+
+// Any is the predicate for Select that accepts every track.
+func Any(*Track) bool { return true }

@@ -1,0 +1,217 @@
+package remux
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"weir/proxy"
+	"weir/proxy/sdp"
+	"weir/splitter/flow"
+	"weir/splitter/frames"
+	"weir/splitter/internal/diagnose"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/live"
+)
+
+// A Stage converts the packets of one flow to frames, once for all its packagers. It is the flow's only receiver on
+// their behalf, so one worker runs them all while each frame is still in its cache.
+//
+// The stage keeps no frames. A new packager starts in the ring's GOP cache or history with a reader of its own, which
+// is merged into the oldest one as soon as both return the same frames.
+//
+// Lock order: an output's lock comes before Stage.mu.
+type Stage struct {
+	Flow   *flow.Flow
+	Tracks []media.Track
+	feed   *live.Feed
+
+	mu      sync.Mutex
+	readers []*stageReader
+	members []*Member // replaced, never modified, because Flush uses it without mu
+	stop    func()    // nil while there are no members
+}
+
+// A stageReader is a frame reader with its position in the ring.
+type stageReader struct {
+	*frames.Reader
+	packets flow.Reader
+}
+
+// feedStages holds the stages of a feed.
+type feedStages struct {
+	mu           sync.Mutex
+	own, demuxed *Stage
+}
+
+// Close implements live.Output. A stage stops when its last member has left.
+func (*feedStages) Close(context.Context) {}
+
+var stages = live.OutputKind[*feedStages]{New: func(*live.Feed) *feedStages { return &feedStages{} }}
+
+// ElementaryStage returns the stage of Feed.Elementary.
+func ElementaryStage(f *live.Feed) *Stage {
+	src, sections := f.Elementary()
+	return stageOf(f, src, sections)
+}
+
+func stageOf(f *live.Feed, src *flow.Flow, sections []sdp.Media) *Stage {
+	all := stages.Of(f)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	s := &all.demuxed
+	if src == f.Flow {
+		s = &all.own
+	}
+	if *s == nil || (*s).Flow != src {
+		*s = &Stage{Flow: src, Tracks: media.Tracks(sections), feed: f}
+	}
+	return *s
+}
+
+// An Output is flushed after the stage has converted new packets, and aborted after a panic.
+type Output interface {
+	flow.Receiver
+	flow.AbortableReceiver
+}
+
+// Join adds an output to the stage, until it calls Leave.
+func (s *Stage) Join(out Output) *Member {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stop == nil {
+		leave, unwatch := s.Flow.Join(s), diagnose.MonitorOf(s.feed).Watch(s)
+		s.stop = func() { leave(); unwatch() }
+	}
+	m := &Member{Stage: s, output: out}
+	s.members = append(slices.Clip(s.members), m)
+	return m
+}
+
+// Flush implements flow.Receiver.
+func (s *Stage) Flush(b flow.DatagramBatch) (more bool) {
+	members, more := s.work()
+	for _, m := range members {
+		m.flushOutput(b)
+	}
+	return more
+}
+
+func (s *Stage) work() (members []*Member, more bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.readers {
+		r.packets.CatchUp()
+		more = r.Work(live.WorkQuantum) || more
+	}
+	if n := len(s.readers); n > 1 {
+		s.readers = s.readers[:1+len(slices.DeleteFunc(s.readers[1:], s.readers[0].absorb))]
+	}
+	return s.members, more
+}
+
+// absorb merges o into r if both are at the live edge and agree, and reports whether it did.
+func (r *stageReader) absorb(o *stageReader) bool {
+	hasPositions := r.packets.Ready() && o.packets.Ready()
+	if !hasPositions || r.packets.More() || o.packets.More() || !r.Merge(o.Reader) {
+		return false
+	}
+	o.packets.Stop()
+	return true
+}
+
+// Abort implements flow.AbortableReceiver. A panic in a depacketizer ends all outputs.
+func (s *Stage) Abort(cause error) {
+	s.mu.Lock()
+	members := s.members
+	s.readers = nil
+	s.setMembers(nil)
+	s.mu.Unlock()
+	for _, m := range members {
+		m.output.Abort(cause)
+	}
+}
+
+// setMembers replaces the members, and stops the stage if there are none. s.mu must be held.
+func (s *Stage) setMembers(members []*Member) {
+	s.members = members
+	if len(members) == 0 && s.stop != nil {
+		s.stop()
+		s.stop = nil
+	}
+}
+
+// TrackErrors implements diagnose.TrackErrorReporter.
+func (s *Stage) TrackErrors() (errs []error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.readers {
+		errs = append(errs, r.Errors()...)
+	}
+	return errs
+}
+
+// A Member is an output in a stage. A panic in the output or its packager aborts only that output.
+type Member struct {
+	Stage   *Stage
+	output  Output
+	failure atomic.Pointer[error]
+}
+
+// Attach passes frames to a packager until detach has returned. It starts where newReader does, and has passed all
+// published frames when it returns.
+func (m *Member) Attach(packager frames.Sink, newReader func(*flow.Flow) flow.Reader) (detach func()) {
+	s, sink := m.Stage, &guardedSink{packager, m}
+	r := &stageReader{packets: newReader(s.Flow)}
+	r.Reader = frames.NewReader(&r.packets, sink)
+	for r.Work(live.WorkQuantum) {
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r.Work(live.WorkQuantum) // what the last Flush has passed to the others
+	s.readers = append(s.readers, r)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.readers = slices.DeleteFunc(s.readers, func(r *stageReader) bool { return !r.Remove(sink) })
+	}
+}
+
+// Leave removes the output from the stage. It may still be flushed once.
+func (m *Member) Leave() {
+	s := m.Stage
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.setMembers(slices.DeleteFunc(slices.Clone(s.members), func(o *Member) bool { return o == m }))
+}
+
+func (m *Member) fail(cause error) { m.failure.Store(&cause) }
+
+func (m *Member) flushOutput(b flow.DatagramBatch) {
+	defer proxy.Recover(m.Stage.feed.Log, proxy.ScopeFanout, m.output.Abort)
+	if cause := m.failure.Swap(nil); cause != nil {
+		m.output.Abort(*cause)
+		return
+	}
+	m.output.Flush(b)
+}
+
+// A guardedSink turns a panic in a packager into the failure of its member.
+type guardedSink struct {
+	frames.Sink
+	member *Member
+}
+
+func (g *guardedSink) WriteFrame(f *media.Frame) {
+	defer proxy.Recover(g.member.Stage.feed.Log, proxy.ScopeFanout, g.member.fail)
+	if g.member.failure.Load() == nil {
+		g.Sink.WriteFrame(f)
+	}
+}
+
+func (g *guardedSink) Flush() {
+	if f, ok := g.Sink.(frames.Flusher); ok {
+		f.Flush()
+	}
+}
