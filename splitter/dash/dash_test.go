@@ -253,7 +253,9 @@ func TestDrift(t *testing.T) {
 			p.reload()
 			for began, i := p.latency, 0; i < 20; i++ { // 200 ms of drift in total
 				f.run(25 * 10)
-				if p.reload(); (p.latency - began).Abs() > 50*time.Millisecond {
+				p.reload()
+				off := p.latency - began // the cuts move by a whole GOP when the keyframes have drifted across the grid
+				if (off - off.Round(time.Second)).Abs() > 50*time.Millisecond {
 					t.Fatalf("after %d s the last segment ended %v ago, and %v at first", f.videoFrames/25,
 						p.latency, began)
 				}
@@ -270,9 +272,9 @@ func TestSubstitute(t *testing.T) {
 		a, b := newPipeline(t, &camera{}), newPipeline(t, &camera{})
 		first, second := New(a.muxer, ""), New(b.muxer, "")
 		go a.run(25*12 + 3)
-		time.Sleep(6*time.Second + 30*time.Millisecond) // b cuts 30 ms after a
-		go b.run(25*6 + 3)
-		time.Sleep(6*time.Second + 20*time.Millisecond)
+		time.Sleep(5*time.Second + 30*time.Millisecond) // b cuts 1.03 s after a
+		go b.run(25*7 + 3)
+		time.Sleep(7*time.Second + 20*time.Millisecond)
 		substitute := func(name string) []byte {
 			t.Helper()
 			res, err := second.Substitute(t.Context(), name)
@@ -302,7 +304,7 @@ func TestSubstitute(t *testing.T) {
 				}
 				got += fmt.Sprintf("%d%v ", elapsed(s.T), starts)
 			}
-			if want := "0[] 2[] 3[] 5[6] 7[6 8] 9[9] "; got != want {
+			if want := "0[] 2[] 4[5] 6[5 7] 8[7 9] "; got != want {
 				t.Errorf("%s: got %s, want %s", set.Type, got, want)
 			}
 		}

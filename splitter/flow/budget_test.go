@@ -175,14 +175,14 @@ func TestHistoryRetention(t *testing.T) {
 			t.Errorf("%d bytes are kept after the source is lost", r.reserved)
 		}
 	}
-	f(500*time.Millisecond, 6)
+	f(500*time.Millisecond, 10)
 	f(2*time.Second, 2)
 	f(7*time.Second, 1)
 }
 
 // Above an eighth of the budget, the history is cut to one HLS segment. It grows again when memory is free.
 func TestHistoryIsShortWhenCrowded(t *testing.T) {
-	gops := map[time.Duration][2]int64{time.Second: {2, 3}, 2 * time.Second: {1, 2}, 7 * time.Second: {1, 1}}
+	gops := map[time.Duration][2]int64{time.Second: {2, 5}, 2 * time.Second: {1, 2}, 7 * time.Second: {1, 1}}
 	for every, want := range gops {
 		r, now := newRing(), time.Now()
 		r.budget = &gopCacheBudget{max: 1 << 20}

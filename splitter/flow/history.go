@@ -9,6 +9,10 @@ import (
 // players start badly with less.
 const videoHistory = 3 * time.Second
 
+// segmentHistory is the least that a flow keeps at the end of a GOP. With short GOPs, that is two whole HLS segments
+// and the open one.
+const segmentHistory = 5500 * time.Millisecond
+
 // shortVideoHistory replaces videoHistory while the flows of a pool together hold much memory. It is one HLS segment.
 // Most of so many streams never get an HLS viewer.
 const shortVideoHistory = 1950 * time.Millisecond
@@ -29,7 +33,7 @@ func (r *packetRing) archiveGOP(now time.Time) {
 		return
 	}
 	r.history = append(r.history, keyframePosition{r.gop, r.gopTime})
-	keep := videoHistory
+	keep := max(videoHistory, segmentHistory-now.Sub(r.gopTime))
 	if r.budget.isCrowded() {
 		keep = shortVideoHistory
 	}

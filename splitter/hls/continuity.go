@@ -3,6 +3,7 @@ package hls
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"weir/splitter/mp4"
@@ -20,8 +21,9 @@ type PlaylistContinuity struct {
 // Limits for segments and playlists.
 const (
 	minStartDuration   = 2900 * time.Millisecond // needed for the first playlist; with less, hls.js stalls or lags
-	minSegmentDuration = 1900 * time.Millisecond // a segment ends at the first keyframe after this
-	minCutDuration     = 1100 * time.Millisecond // or after this, if the next keyframe would come too late
+	minSegmentDuration = 1900 * time.Millisecond // of a regular segment
+	minCutDuration     = 1100 * time.Millisecond // of one that ends because the next keyframe would come too late
+	minGridDuration    = 450 * time.Millisecond  // of one that ends on the grid
 	maxStartDuration   = 10 * time.Second        // the first playlist waits this long for a second keyframe
 	maxGOP             = 30 * time.Second        // a longer GOP does not raise the target duration
 	targetTolerance    = 400 * time.Millisecond  // how far a segment is planned to exceed the target duration
@@ -68,44 +70,70 @@ func ParseContinuity(text string) (t PlaylistContinuity, err error) {
 	return t, nil
 }
 
-// maybeStart collects fragments until there is enough media before the newest keyframe, then builds the first segments
-// and returns true. The open segment starts at that keyframe, because players start there.
+// maybeStart collects fragments until there is enough media before the newest cut on the grid, then builds the first
+// segments and returns true. The open segment starts at that cut, because players start there.
 func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 	m.startup = append(m.startup, fs...)
-	first, edge := -1, -1
-	var size int64
-	for i, f := range m.startup {
-		if size += int64(len(f.Bytes)); f.Key {
-			if edge = i; first < 0 {
-				first = i
-			}
-		}
-	}
-	last := m.startup[len(m.startup)-1]
+	first := slices.IndexFunc(m.startup, func(f *mp4.Fragment) bool { return f.Key })
 	if first < 0 {
 		m.startup = nil
 		return false
 	}
-	m.startup = m.startup[first:]
-	edge -= first
-	if !m.canStart(totalDuration(m.startup[:edge]), totalDuration(m.startup[edge:])) {
-		if d := last.Begins - m.startup[0].Begins; d < maxStartDuration &&
-			(size <= m.windowLimit(d) || len(m.startup) == 1) {
-			return false
-		}
-		edge = len(m.startup) - 1 // keyframes are too rare, or the media too large, to wait
+	all := m.startup[first:]
+	firstCut, edge := m.gridCuts(all)
+	switch open := totalDuration(all[edge:]); {
+	case m.canStart(totalDuration(all[firstCut:edge]), open):
+		all, edge = all[firstCut:], edge-firstCut
+	case m.canStart(totalDuration(all[:edge]), open): // with the end of a segment, rather than later
+	case m.canWait(all):
+		m.startup = all
+		return false
+	default:
+		edge = len(all) - 1
 	}
-	m.chooseTargets(m.startup[:edge])
+	m.chooseTargets(all[:edge])
 	m.segments = []segment{{
-		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: m.startup[0].Head,
-		start: m.startup[0].Begins, zero: m.clock.next(), date: m.opt.Date(last).Add(-last.Begins),
-		derived: &segmentFormatCache{},
+		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: all[0].Head, start: all[0].Begins,
+		zero: m.clock.next(), date: m.dateOf(all[0]), derived: &segmentFormatCache{},
 	}}
-	for i, f := range m.startup {
+	for i, f := range all {
 		m.addFragment(f, i == edge)
 	}
 	m.startup = nil
 	return true
+}
+
+// gridCuts returns the indexes of the first and the last keyframe that start a grid cell, or 0. fs starts with a
+// keyframe. Whether that starts a cell is judged by the length of its GOP.
+func (m *Muxer) gridCuts(fs []*mp4.Fragment) (first, last int) {
+	cell, phase := m.cellOf(fs[0])
+	isFirstKnown, hasGOP := false, false
+	for i, f := range fs {
+		if i == 0 || !f.Key {
+			continue
+		}
+		if !hasGOP {
+			hasGOP, isFirstKnown = true, phase < f.Begins-fs[0].Begins
+		}
+		if next, _ := m.cellOf(f); next != cell {
+			cell, last = next, i
+			if !isFirstKnown {
+				first, isFirstKnown = i, true
+			}
+		}
+	}
+	return first, last
+}
+
+// canWait reports whether the first playlist may wait for a keyframe after fs. It does not if keyframes are too rare,
+// or the media too large.
+func (m *Muxer) canWait(fs []*mp4.Fragment) bool {
+	var size int64
+	for _, f := range fs {
+		size += int64(len(f.Bytes))
+	}
+	d := fs[len(fs)-1].Begins - fs[0].Begins
+	return d < maxStartDuration && (size <= m.windowLimit(d) || len(fs) == 1)
 }
 
 // shortStartMargin is how much longer than the open segment the complete ones must be for Options.ShortStart. hls.js
@@ -142,7 +170,7 @@ func (m *Muxer) chooseTargets(fragments []*mp4.Fragment) {
 	}
 	length := max(totalDuration(fragments), time.Millisecond)
 	average := max(length/time.Duration(len(fragments)), 1)
-	if fragments[0].Head.Width > 0 {
+	if fragments[0].Head.HasVideo() {
 		m.rates.frameRate = frameRate(average)
 	}
 	m.rates.averageBandwidth = bitRate(size, length)
@@ -197,7 +225,7 @@ func (b *variantBitrates) observe(g *segment, frames int) {
 		return
 	}
 	b.peakBandwidth = max(b.peakBandwidth, bitRate(g.size, g.duration))
-	if g.init.Width > 0 && float64(frames-1) > b.frameRate*g.duration.Seconds() {
+	if g.init.HasVideo() && float64(frames-1) > b.frameRate*g.duration.Seconds() {
 		b.frameRate = frameRate(g.duration / time.Duration(frames))
 	}
 }

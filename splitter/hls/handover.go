@@ -82,7 +82,8 @@ func (m *Muxer) resumeAt(f *mp4.Fragment) {
 	if m.clock.zero = last.zero; m.clock.earliest.Sub(last.zero) > maxClockGap {
 		m.clock.zero = m.clock.earliest
 	}
-	if open.date = m.opt.Date(f).Add(-f.Begins); open.date.Before(last.date) {
+	open.date = m.dateOf(f)
+	if open.date.Before(last.date) {
 		open.date = last.date
 	}
 	open.init, open.start, open.zero, open.derived = f.Head, f.Begins, m.clock.zero, &segmentFormatCache{}

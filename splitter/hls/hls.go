@@ -36,6 +36,9 @@ type Options struct {
 	Query string
 	// Date returns the capture time of a fragment, for EXT-X-PROGRAM-DATE-TIME.
 	Date func(*mp4.Fragment) time.Time
+	// SourceTime returns a fragment's time by a clock that other muxers of the same frames share. They then cut their
+	// segments at the same keyframes. The default is the time since the muxer's first fragment.
+	SourceTime func(*mp4.Fragment) time.Duration
 	// Terms is the PlaylistContinuity of the previous muxer for the same players, if there was one.
 	Terms PlaylistContinuity
 	// ShortStart lets the first playlist appear with one short segment. It is for flows that keep no more history, and
@@ -58,7 +61,9 @@ type Muxer struct {
 	pending      []*mp4.Fragment
 	partDuration time.Duration // of the open part
 	lastKey      time.Duration // start of the last keyframe
+	lastCell     int64         // grid cell of the last keyframe; see cellOf
 	frameCount   int           // frames in the open segment
+	keyCount     int           // keyframes among them
 	clock        wallClockEstimator
 
 	current atomic.Pointer[playlistSnapshot]
@@ -71,7 +76,7 @@ type muxerState struct {
 	partCount      int              // parts so far
 	gops           [2]time.Duration // durations of the last two GOPs
 	framesPerPart  int              // how many frames fit in a part
-	expectedFrames int              // frames in the last regular segment
+	expectedFrames int              // in the open segment; see predictFrames
 	rates          variantBitrates
 }
 
@@ -93,6 +98,10 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 		return
 	}
 	before, last := m.partCount, fs[len(fs)-1]
+	if m.opt.SourceTime == nil {
+		first := fs[0].Begins
+		m.opt.SourceTime = func(f *mp4.Fragment) time.Duration { return f.Begins - first }
+	}
 	m.clock.note(time.Now().Add(-last.Begins - last.Lasts))
 	if m.segments != nil {
 		for _, f := range fs {

@@ -3,6 +3,7 @@ package hls
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 	"strings"
 	"testing"
@@ -34,12 +35,12 @@ func TestPlaylistsFollowSpec(t *testing.T) {
 		})
 	}
 	f("a keyframe every 2 s", 40*time.Millisecond, 50, 110, "2")
-	f("each 0.5 s", 40*time.Millisecond, 12, 90, "2")
-	f("each 1.2 s", 40*time.Millisecond, 30, 110, "3")
+	f("each 0.5 s", 40*time.Millisecond, 12, 110, "2")
+	f("each 1.2 s", 40*time.Millisecond, 30, 125, "3")
 	f("every 7 s, 30 fps", time.Second/30, 210, 215, "7")
 	f("5 fps", 200*time.Millisecond, 10, 30, "2")
 	f("1 fps", time.Second, 4, 9, "4")
-	f("sound", 100*time.Millisecond, 1, 35, "2")
+	f("sound", 100*time.Millisecond, 1, 45, "2")
 }
 
 // The multivariant playlist gives the stream's codecs, resolution, frame rate and bandwidth, and keeps the query.
@@ -120,16 +121,27 @@ func TestIntraRefreshIsNotIndependent(t *testing.T) {
 // first part has the remainder.
 const eighthOfSegment = 250 * time.Millisecond
 
-// The first open segment starts at the newest keyframe, however short that makes the segment before it.
-func TestOpenSegmentStartsAtNewestKeyframe(t *testing.T) {
+// The first open segment starts at the newest keyframe on the grid. The first segment starts on the grid too, unless
+// the playlist would have to wait for that.
+func TestFirstSegments(t *testing.T) {
 	t.Parallel()
-	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 15)
-	m.Add(camera.next(15*6 + 4)...) // 3.6 s of history; the first segment ends at 2.4 s
-	s := m.current.Load()
-	if n := len(s.segments); n != 3 || s.segments[1].duration > 1300*time.Millisecond ||
-		m.lastKey != s.segments[2].start {
-		t.Errorf("%d segments, the open one does not begin with the newest keyframe", n)
+	f := func(from, to int, want string) {
+		t.Helper()
+		m := newTestMuxer(Options{SourceTime: func(f *mp4.Fragment) time.Duration { return f.Begins }})
+		m.Add(newFragmentSource(40*time.Millisecond, 15).next(to)[from:]...)
+		got := ""
+		for _, g := range m.current.Load().segments {
+			got += fmt.Sprintf("%.1f ", g.start.Seconds())
+		}
+		if got != want {
+			t.Errorf("frames %d to %d: segments start at %s, want %s", from, to, got, want)
+		}
 	}
+	f(0, 100, "") // keyframes are 0.6 s apart
+	f(0, 110, "0.0 2.4 4.2 ")
+	f(15, 110, "0.6 2.4 4.2 ")
+	f(15, 160, "2.4 4.2 6.0 ")
+	f(60, 160, "2.4 4.2 6.0 ")
 }
 
 // With ShortStart, one GOP of 2 s is enough for the first playlist, unless the next keyframe is near.

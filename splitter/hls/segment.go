@@ -48,6 +48,11 @@ func (m *Muxer) longestSegment() time.Duration { return m.TargetDuration() + 490
 func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 	newInit := f.Head != m.open().init
 	hole := f.Begins - m.open().start - m.elapsed()
+	startsCell := false
+	if f.Key {
+		cell, _ := m.cellOf(f)
+		startsCell, m.lastCell = cell != m.lastCell, cell
+	}
 	switch hasHole := hole >= timeResolution; {
 	case m.frameCount == 0:
 	case newInit || f.Away || hasHole && m.elapsed()+hole > m.longestSegment():
@@ -56,12 +61,13 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 		if hasHole {
 			m.extendPart(hole)
 		}
-		if edge || m.isFull(f) || m.shouldEndSegment(f) {
+		if edge || m.isFull(f) || m.shouldEndSegment(f, startsCell) {
 			m.startSegment(f, false, false)
 		}
 	}
 	if f.Key {
 		m.lastKey, m.gops = f.Begins, [2]time.Duration{f.Begins - m.lastKey, m.gops[0]}
+		m.keyCount++
 		if m.frameCount == 0 {
 			m.open().keySize, m.open().isRefresh = len(f.Bytes), f.IntraRefresh
 		}
@@ -78,19 +84,34 @@ func (m *Muxer) isFull(f *mp4.Fragment) bool {
 	return size+int64(len(f.Bytes)) > limit || f.Key && size > limit/2
 }
 
-// shouldEndSegment reports whether the current segment is long enough to end before fragment f. The target duration
-// cannot change, so a longer GOP is cut between keyframes. If long GOPs recur, each is cut into equal segments, so that
-// the next keyframe starts a segment again.
-func (m *Muxer) shouldEndSegment(f *mp4.Fragment) bool {
+// Segments start at the first keyframe in each cell of a grid on the source's clock, so the cuts do not depend on when
+// a muxer started.
+const (
+	cellDuration = 2 * time.Second
+	// cellLead moves the grid away from whole seconds, where many encoders put their keyframes, give or take a rounding
+	// error.
+	cellLead = cellDuration - minSegmentDuration
+)
+
+// cellOf returns the grid cell in which f starts, and the time from the start of that cell.
+func (m *Muxer) cellOf(f *mp4.Fragment) (cell int64, phase time.Duration) {
+	at := m.opt.SourceTime(f) + cellLead
+	return int64(at / cellDuration), at % cellDuration
+}
+
+// shouldEndSegment reports whether the open segment ends before fragment f. startsCell says that f is the first
+// keyframe in its grid cell. Other cuts only keep the target duration, which cannot change: at a keyframe if the next
+// would come too late, or within a longer GOP. If long GOPs recur, each is cut into equal segments, so that the next
+// keyframe starts a segment again.
+func (m *Muxer) shouldEndSegment(f *mp4.Fragment, startsCell bool) bool {
 	elapsed, longest := m.elapsed(), m.longestSegment()
 	switch {
-	case elapsed+f.Lasts > longest:
+	case elapsed+f.Lasts > longest, startsCell && elapsed >= minGridDuration:
 		return true
 	case elapsed < minCutDuration:
 		return false
 	case f.Key:
-		return elapsed >= minSegmentDuration || m.open().keySize == 0 ||
-			elapsed+f.Begins-m.lastKey > m.TargetDuration()+targetTolerance
+		return m.open().keySize == 0 || elapsed+f.Begins-m.lastKey > m.TargetDuration()+targetTolerance
 	}
 	nextKey := m.lastKey + min(m.gops[0], m.gops[1]) - m.open().start
 	return nextKey > longest && elapsed >= nextKey/(nextKey/longest+1)
@@ -101,13 +122,13 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.closePart()
 	last := m.open()
 	m.rates.observe(last, m.frameCount)
-	if !discontinuity && last.duration >= minSegmentDuration {
-		m.expectedFrames = m.frameCount
+	if !discontinuity {
+		m.expectedFrames = m.predictFrames(last, f)
 	}
-	m.frameCount, m.partDuration = 0, 0
+	m.frameCount, m.keyCount, m.partDuration = 0, 0, 0
 	s := segment{
 		number: last.number + 1, discontinuities: last.discontinuities, initNumber: last.initNumber, init: f.Head,
-		start: f.Begins, zero: m.clock.next(), date: last.date, derived: &segmentFormatCache{},
+		start: f.Begins, zero: m.clock.next(), date: m.nextDate(last, f), derived: &segmentFormatCache{},
 	}
 	if discontinuity {
 		s.discontinuities++
@@ -118,6 +139,31 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.segments = append(m.segments, s)
 	m.slideWindow()
 }
+
+// predictFrames returns how many frames the segment that starts at f will have, if the GOPs stay as they were in last.
+func (m *Muxer) predictFrames(last *segment, f *mp4.Fragment) int {
+	gop := last.duration / time.Duration(max(m.keyCount, 1))
+	hasWholeGOPs := f.Key && last.keySize > 0 && gop > 0
+	switch {
+	case hasWholeGOPs:
+		_, phase := m.cellOf(f)
+		gops := min((cellDuration-phase+gop-1)/gop, (m.TargetDuration()+targetTolerance)/gop)
+		return max(int(gops), 1) * m.frameCount / m.keyCount
+	case last.duration >= minSegmentDuration:
+		return m.frameCount
+	}
+	return m.expectedFrames
+}
+
+// nextDate returns the date of media time 0 for the segment that starts at f. That is the stream's own, unless it would
+// jump, as after a handover: then it is approached by half a percent of each segment's duration.
+func (m *Muxer) nextDate(last *segment, f *mp4.Fragment) time.Time {
+	limit := last.duration / 200
+	return last.date.Add(min(max(m.dateOf(f).Sub(last.date), -limit), limit))
+}
+
+// dateOf returns the date of media time 0, by the date of f.
+func (m *Muxer) dateOf(f *mp4.Fragment) time.Time { return m.opt.Date(f).Add(-f.Begins) }
 
 // slideWindow slides the playlist window after a segment is complete, and drops the segments that players can no longer
 // ask for. The window is bounded by duration, by count and in bytes.

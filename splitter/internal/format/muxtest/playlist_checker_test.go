@@ -223,8 +223,12 @@ func (c *playlistChecker) checkSegment(p *mediaPlaylist, i int) {
 	c.require(next.init == s.init, "the init segment changes after %s without a discontinuity", s.uri)
 	after := c.samples(s.init, following)[0]
 	c.require(math.Abs(after.dts-first.dts-s.duration) < 0.002, "%s lasts %v s", s.uri, after.dts-first.dts)
-	c.require(s.duration > 1 || s.duration+after.duration > p.target || p.sequence+i < c.first.end(),
-		"%s is needlessly short", s.uri)
+	isForced := s.duration+after.duration > p.target || p.sequence+i < c.first.end()
+	mayEndOnGrid := after.sync && s.duration >= 0.45
+	if i >= 2 && p.segments[i-2].discontinuities == s.discontinuities && p.sequence+i > c.first.end() {
+		mayEndOnGrid = mayEndOnGrid && p.segments[i-2].duration+p.segments[i-1].duration+s.duration > 2
+	}
+	c.require(s.duration > 1 || isForced || mayEndOnGrid, "%s is needlessly short", s.uri)
 }
 
 // checkMultivariant checks that CODECS and RESOLUTION agree with the newest init segment.

@@ -12,7 +12,9 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/frames"
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 )
 
@@ -27,19 +29,22 @@ func (c *unsteadyCamera) playHLS(t *testing.T, start float64, o hls.Options) (ch
 			}
 		}()
 		var p *mp4.Packager
+		var reader *frames.Reader
 		var last *mp4.Fragment
-		c.stream(t, func(f *flow.Flow, media []sdp.Media, at float64) {
+		c.stream(t, func(f *flow.Flow, sections []sdp.Media, at float64) {
 			if at < start {
 				return
 			}
 			if p == nil {
 				var err error
-				p, err = mp4.New(new(f.NewHistoryReader()), media)
+				p, err = mp4.NewPackager(media.Tracks(sections))
 				proxytest.Must(t, err)
-				o.Date, o.Terms.Number = p.Date, 1
+				reader, o.Terms.Number = frames.NewReader(new(f.NewHistoryReader()), p), 1
+				o.Date = func(x *mp4.Fragment) time.Time { return f.DateOf(x.PTS) }
+				o.SourceTime = func(x *mp4.Fragment) time.Duration { return f.SourceTimeOf(x.PTS) }
 				last, checker = p.Newest(), newPlaylistChecker(t, hls.New(o))
 			}
-			if p.Work(1 << 30); last != p.Newest() {
+			if reader.Work(1 << 30); last != p.Newest() {
 				checker.muxer.Add(collect(last.After(), (*mp4.Fragment).After)...)
 				last = p.Newest()
 				checker.reload()
@@ -116,7 +121,7 @@ func TestSegmentsOfAnIdleCamera(t *testing.T) {
 	}
 	f(5, 2, "K2.0 K2.0 K2.0")
 	f(1, 2, "K2.0 K2.0 K2.0")
-	f(1, 3, "K2.0 2.0 2.0 K2.0")
+	f(1, 3, "K2.0 1.0 K2.0")
 	f(25, 3, "K1.5 1.5 K1.5")
 	f(25, 6, "K2.0 2.0 2.0 K2.0")
 }

@@ -38,6 +38,7 @@ func newLocalSegmentProvider(m *remux.Member, opt hls.Options, previous *hls.Mux
 	}
 	src, newReader := m.Stage.Flow, (*flow.Flow).NewHistoryReader
 	opt.Date = func(f *mp4.Fragment) time.Time { return src.DateOf(f.PTS) }
+	opt.SourceTime = func(f *mp4.Fragment) time.Duration { return src.SourceTimeOf(f.PTS) }
 	c := &localSegmentProvider{last: packager.Newest()}
 	if previous == nil {
 		opt.ShortStart = src.HasShortHistory()
