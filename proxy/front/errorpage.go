@@ -40,6 +40,11 @@ body { display: grid; place-items: center; min-height: 100vh; padding: 16px; }
 main.panel { display: grid; justify-items: center; gap: 12px; width: min(440px, 100%); padding: 32px 24px; }
 main { text-align: center; overflow-wrap: anywhere; }
 .status { font-size: 56px; font-weight: 700; line-height: 1; }
+@media (max-height: 340px) {
+  body { padding: 0; background: var(--panel); }
+  main.panel { gap: 4px; padding: 8px; border: 0; font-size: 13px; }
+  .status, code { display: none; }
+}
 `
 
 func newErrorPage(status, title, advice string) errorPage {
@@ -55,12 +60,18 @@ func isNavigation(r *http.Request) bool {
 	return strings.HasPrefix(accept, "text/html") && !strings.Contains(accept, " *;") && r.Method == http.MethodGet
 }
 
+// isEmbedded reports whether r loads a page into a frame. Browsers send Sec-Fetch-Dest only over HTTPS.
+func isEmbedded(r *http.Request) bool {
+	return r.Header.Get("Sec-Fetch-Dest") == "iframe" || r.URL.Query().Has("embed")
+}
+
 // An errorPageWriter wraps a plain-text error, as [http.Error] writes it, in an errorPage. All other responses pass
 // unchanged, such as an origin's own error page.
 type errorPageWriter struct {
 	http.ResponseWriter
-	target string // of the request, as received
-	isPage bool
+	target     string // of the request, as received
+	isEmbedded bool
+	isPage     bool
 }
 
 // Unwrap supports [http.ResponseController].
@@ -84,11 +95,12 @@ func (w *errorPageWriter) WriteHeader(status int) {
 	io.WriteString(w.ResponseWriter, w.homeLink(status)+`<code class="muted">`) //nolint:errcheck // as above
 }
 
-// homeLink returns a link to the top level, unless that is the page itself or would get the same refusal. The link is
-// relative because of reverse proxies, and keeps the query because it may hold a token.
+// homeLink returns a link to the top level, unless that is the page itself, would get the same refusal, or would open
+// in a frame. The link is relative because of reverse proxies, and keeps the query because it may hold a token.
 func (w *errorPageWriter) homeLink(status int) string {
 	path, query, hasQuery := strings.Cut(w.target, "?")
-	if status == http.StatusUnauthorized || path == "/" || !strings.HasPrefix(path, "/") {
+	isBelowHome := path != "/" && strings.HasPrefix(path, "/")
+	if status == http.StatusUnauthorized || w.isEmbedded || !isBelowHome {
 		return ""
 	}
 	to := "./" + strings.Repeat("../", strings.Count(path, "/")-1)

@@ -31,6 +31,9 @@ func TestErrorPagesAreOnlyForBrowsers(t *testing.T) {
 		if want == nil && body != text || want != nil && !isPage {
 			t.Errorf("%s for %s: %.200q", target, accept, body)
 		}
+		if strings.Contains(target, "embed") && strings.Contains(body, "home page") {
+			t.Errorf("%s links to the home page", target)
+		}
 		for _, part := range want {
 			if !strings.Contains(body, part) {
 				t.Errorf("%s lacks %q", target, part)
@@ -40,6 +43,7 @@ func TestErrorPagesAreOnlyForBrowsers(t *testing.T) {
 	f("/401", browser, "Sign-in required")
 	f("/403", browser, "Access denied")
 	f(`/404/cam/?token=a&b="`, browser, "Not found", `href="./../../?token=a&amp;b=&#34;"`)
+	f("/403/cam/?embed&token=a", browser, "Access denied")
 	f("/429", "text/html", "Limit reached")
 	f("/404", "*/*")
 	f("/404", "text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2") // Java

@@ -86,7 +86,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		w = h2
 	}
 	if isNavigation(r) {
-		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI}
+		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r)}
 	}
 	f.limitBody(w, r)
 	switch {
