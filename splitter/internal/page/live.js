@@ -31,12 +31,39 @@ class Player {
 		video.addEventListener('waiting', () => { if (this.began) this.target = Math.min(maxLatency, this.target * 1.3); });
 		setInterval(() => { if (this.began || Date.now() - this.opened > 500) this.trackLiveEdge(); }, 200);
 		setInterval(() => this.checkProgress(), 250);
+		// The edge keeps the connection for a while after the encoder has left.
+		setInterval(() => $('state').textContent === 'no signal' && this.checkEncoder(), 1000);
 	}
 
 	// run plays the stream for as long as the page is open. Next to Motion JPEG it plays only the audio, and stays quiet
 	// about errors.
 	run() {
-		return retry(() => this.play(), () => this.video.muted, text => this.isMJPEG || showFailure(text));
+		return retry(() => this.playOrWait(), () => this.video.muted, text => this.isMJPEG || showFailure(text));
+	}
+
+	// playOrWait is like play, but waits if the stream lacks its encoder. It returns after a while even so, because a
+	// fallback or an origin may have the stream by then.
+	async playOrWait() {
+		try {
+			await this.play();
+		} catch (err) {
+			if (err instanceof FatalError || err.name === 'AbortError' || !await this.checkEncoder()) throw err;
+			for (let polls = 0; polls < 10; polls++) {
+				await pause(1000 + 1000 * Math.random());
+				if (!await this.checkEncoder()) return;
+			}
+		}
+	}
+
+	// checkEncoder reports whether the stream waits for its encoder, and shows that. It costs the edge one request.
+	async checkEncoder() {
+		if (!('published' in this.video.dataset) || isPaused) return false;
+		const { waiting } = await this.fetchHints();
+		if (waiting && !isPaused) {
+			showState('muted', 'waiting', counters.connections ? 'The stream has ended. It plays here if it starts again.' :
+				'The stream has not started yet. It plays here as soon as it does.');
+		}
+		return waiting;
 	}
 
 	// connect opens live.mp4. While that takes long, it shows why.
@@ -233,9 +260,9 @@ class Player {
 	checkProgress() {
 		const progress = this.progress(), state = $('state').textContent;
 		if (progress !== this.lastProgress) {
+			if (state === 'no signal' || state === 'waiting' && progress > this.lastProgress) showLive();
 			this.lastProgress = progress;
 			this.advanced = Date.now();
-			if (state === 'no signal') showLive();
 		} else if (state === 'live' && Date.now() - this.advanced > stallTimeout * 1000) {
 			showState('warn', 'no signal', '');
 		}
@@ -522,6 +549,7 @@ function updateAudioButton(type, unheard) {
 
 function showState(tone, text, message) {
 	if ($('state').textContent !== text) Object.assign($('state'), { className: 'badge ' + tone, textContent: text });
+	$('poster').hidden = text !== 'waiting' && !(text === 'offline' && $('poster').firstChild);
 	showMessage(message);
 	updateControls();
 }
@@ -566,6 +594,9 @@ playback.statistics = () => ({
 });
 playback.files.MP4 = 'live.mp4';
 
+if ($('poster').dataset.src) {
+	fill($('poster'), el('img', { alt: '', src: withQuery($('poster').dataset.src) })).hidden = false;
+}
 $('latency').hidden = !params.has('latency');
 video.addEventListener('playing', () => {
 	player.advanced = Date.now();

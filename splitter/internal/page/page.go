@@ -38,6 +38,8 @@ var (
 		read("common.js", "webrtc.js", "publish.js"))
 )
 
+const policyHeader = "Content-Security-Policy"
+
 // PlayerParams are the query parameters that the player page consumes itself, in lower case.
 var PlayerParams = []string{"embed", "latency", "webrtc"}
 
@@ -49,17 +51,25 @@ type Player struct {
 	File    string // relative URL of a VOD file or HLS playlist; "" for a live stream
 	Type    string // MIME type, with codecs, of the playlist's fMP4 segments; "" for a file
 	WebRTC  bool   // the edge has WHEP
+
+	AcceptsPublishers bool     // the player waits for an encoder
+	Poster            string   // relative URL of the image that is shown while there is no video, or ""
+	EmbedSites        []string // the only other sites that may show the page in a frame; all may if there are none
 }
 
 // Render returns the page's HTML, and sets its headers in h. It is the same for all viewers.
 func (p Player) Render(h http.Header) []byte {
-	switch {
-	case p.File == "":
-		return livePage.Render(h, p)
-	case p.Type == "":
-		return vodFilePage.Render(h, p)
+	template := vodPlaylistPage
+	if p.File == "" {
+		template = livePage
+	} else if p.Type == "" {
+		template = vodFilePage
 	}
-	return vodPlaylistPage.Render(h, p)
+	html := template.Render(h, p)
+	if len(p.EmbedSites) > 0 { // the wall needs 'self'
+		h.Set(policyHeader, h.Get(policyHeader)+"; frame-ancestors 'self' "+strings.Join(p.EmbedSites, " "))
+	}
+	return html
 }
 
 // A Publisher is the page that publishes a camera or a screen over WHIP.

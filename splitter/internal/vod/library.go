@@ -43,6 +43,8 @@ type Library struct {
 	proxy.Upstream
 	// HasIndex makes player pages link back to the list. It may be set before the first request.
 	HasIndex bool
+	// EmbedSites is page.Player.EmbedSites. It may be set before the first request.
+	EmbedSites []string
 
 	mounts         []*mount
 	hasFolders     bool                // one of the mounts is local

@@ -25,7 +25,7 @@ func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHT
 	if err != nil {
 		return nil, err
 	}
-	p := page.Player{Name: path.Base(e.path), File: fileName(v.number)}
+	p := page.Player{Name: path.Base(e.path), File: fileName(v.number), EmbedSites: l.EmbedSites}
 	if !v.Plays {
 		p.File, p.Type = playlistName(v.number), v.Head.Type
 	}

@@ -3,8 +3,10 @@ package web
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
+	"path"
 	"strings"
 
 	"weir/proxy"
@@ -28,8 +30,20 @@ func redirectToPlayer(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// servePlayer serves the player page. A configured source has one even while it is down, because the player retries.
-// Its page waits only briefly for the feed, since a wall of dead cameras would use up a browser's six connections.
+// lacksPlayerSlash reports whether at is the path of a player page without its trailing slash.
+func (s *Router) lacksPlayerSlash(at string) bool {
+	isAwaited := path.Ext(at) == "" && s.AcceptsPublishers(at)
+	return !strings.HasSuffix(at, "/") && (isAwaited || s.IsKnown(at))
+}
+
+// AcceptsPublishers reports whether an encoder may publish path.
+func (s *Router) AcceptsPublishers(path string) bool {
+	return s.cfg.Publishing != nil && s.cfg.Publishing.IsOpen(path)
+}
+
+// servePlayer serves the player page. A configured source has one even while it is down, and so has a path that awaits
+// its encoder, because the player retries. The page of a source waits only briefly for the feed, since a wall of dead
+// cameras would use up a browser's six connections.
 func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 	ctx, v := r.Context(), proxy.ViewerFrom(r.Context())
 	at, isSource := v.Route.Stream, s.cfg.Feeds.IsSource(v.Route.Stream)
@@ -38,12 +52,20 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 		ctx, cancel = context.WithTimeout(ctx, s.FileTimeout)
 		defer cancel()
 	}
-	switch _, err := s.OpenFeed(ctx, v); {
-	case err == nil, isSource:
+	_, err := s.OpenFeed(ctx, v)
+	isAwaited := s.AcceptsPublishers(at) && !errors.Is(err, live.ErrVOD)
+	switch {
+	case err == nil, isSource, isAwaited:
 		p := page.Player{
 			Name:    cmp.Or(s.cfg.Feeds.Metadata(at).Name, at[1:]),
 			Problem: sentence(s.cfg.Feeds.States.Status(at).Reason.Description()),
-			WebRTC:  s.HasWebRTC,
+			WebRTC:  s.HasWebRTC, AcceptsPublishers: isAwaited, EmbedSites: s.cfg.EmbedSites,
+		}
+		if err != nil && isAwaited {
+			p.Problem = "" // the player finds out whether it must wait
+		}
+		if s.hasPoster(at) {
+			p.Poster = posterName
 		}
 		if s.cfg.Index {
 			p.Back = page.RootOf(at)
@@ -54,5 +76,17 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 	default:
 		return false
 	}
+	return true
+}
+
+// posterName is the name of the poster below a stream's path. It has no usual extension, so it hides no origin's file.
+const posterName = "poster.img"
+
+func (s *Router) hasPoster(stream string) bool { return s.cfg.Posters.of(stream) != "" }
+
+// servePoster serves the poster of a stream. It reads the file each time, so that the operator can replace it.
+func (s *Router) servePoster(w http.ResponseWriter, r *http.Request) bool {
+	w.Header().Set("Cache-Control", "private, no-cache")
+	http.ServeFile(w, r, s.cfg.Posters.of(proxy.ViewerFrom(r.Context()).Route.Stream))
 	return true
 }

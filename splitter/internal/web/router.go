@@ -28,6 +28,15 @@ type Config struct {
 	Folders  FolderLister           // may be nil
 	Channels []string               // paths of the linear channels
 	Assets   []string               // paths of the VOD assets that have a mount of their own
+
+	Publishing Publishing // may be nil
+	Posters    Posters
+	EmbedSites []string // see page.Player
+}
+
+// Publishing describes the paths that accept publishers. publish.Hub implements it, and documents the methods.
+type Publishing interface {
+	IsOpen(path string) bool
 }
 
 // A Router is the splitter's HTTP handler.
@@ -45,11 +54,12 @@ type Router struct {
 	exports listExports
 }
 
-// NewRouter returns a router that has only the route of the player page.
+// NewRouter returns a router that has only the routes of the player page.
 func NewRouter(cfg Config) *Router {
 	s := &Router{FileTimeout: defaultFileTimeout, cfg: cfg, files: newFileCache()}
 	s.exports.workers = semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))
 	s.Handle(Route{Kind: proxy.RoutePage, Suffix: "/", Serve: s.servePlayer, Accepts: acceptsPage})
+	s.Handle(Route{Kind: proxy.RoutePreview, Suffix: "/" + posterName, Serve: s.servePoster, IsFor: s.hasPoster})
 	return s
 }
 
@@ -168,7 +178,7 @@ func (s *Router) handlerFor(r *http.Request, route proxy.Route) Handler {
 		return s.serveChannelList
 	case path == "/" && s.cfg.Index && acceptsPage(r):
 		return s.serveIndex
-	case !strings.HasSuffix(path, "/") && strings.Contains(r.Header.Get("Accept"), "text/html") && s.IsKnown(path):
+	case strings.Contains(r.Header.Get("Accept"), "text/html") && s.lacksPlayerSlash(path):
 		return redirectToPlayer
 	}
 	return nil

@@ -52,7 +52,8 @@ func Register(cfg Config) {
 func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	v := proxy.ViewerFrom(r.Context())
 	f := s.Feeds.Active(web.KeyOf(v))
-	if f == nil && !s.Router.IsKnown(v.Route.Stream) {
+	isWaiting := v.Route.Suffix == hintsName && s.lacksEncoder(v.Route.Stream, f)
+	if f == nil && !isWaiting && !s.Router.IsKnown(v.Route.Stream) {
 		return false
 	}
 	ticket := s.Router.Admit(w, r)
@@ -62,8 +63,9 @@ func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	defer ticket.Close()
 	ticket.Failed() // a preview keeps no slot, since one page shows many
 	w.Header().Set("Access-Control-Allow-Origin", "*")
-	if f == nil && v.Route.Suffix == hintsName { // an error would show in the browser's console
-		ticket.Sent(web.WriteBody(w, r, "application/json", 0, []byte("{}")))
+	if isWaiting || f == nil && v.Route.Suffix == hintsName { // an error would show in the browser's console
+		hints, _ := json.Marshal(playbackDiagnosis{Waiting: isWaiting}) // never fails
+		ticket.Sent(web.WriteBody(w, r, "application/json", 0, hints))
 		return true
 	}
 	if f == nil {
@@ -80,6 +82,12 @@ func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	ticket.Sent(n)
 	f.Counters.Sent(n)
 	return true
+}
+
+// lacksEncoder reports whether path accepts publishers, but has none, and no fallback plays. f is its feed, or nil.
+func (s server) lacksEncoder(path string, f *live.Feed) bool {
+	isPlaying := f != nil && f.State() == live.Up
+	return !isPlaying && s.Router.AcceptsPublishers(path) && !s.Feeds.HasPublisher(path)
 }
 
 func (s server) preview(ctx context.Context, f *live.Feed, name string) (contentType string, body []byte, err error) {
@@ -108,6 +116,7 @@ type playbackDiagnosis struct {
 	NoVideo string `json:"no_video,omitempty"` // why live.mp4 lacks the stream's video
 	Problem string `json:"problem,omitempty"`  // why live.mp4 does not start
 	Station string `json:"station,omitempty"`  // the name that the source gives itself
+	Waiting bool   `json:"waiting,omitempty"`  // see lacksEncoder
 }
 
 func hintsOf(f *live.Feed) playbackDiagnosis {
