@@ -38,7 +38,7 @@ class Player {
 	// run plays the stream for as long as the page is open. Next to Motion JPEG it plays only the audio, and stays quiet
 	// about errors.
 	run() {
-		return retry(() => this.playOrWait(), () => this.video.muted, text => this.isMJPEG || showFailure(text));
+		return retry(() => this.playOrWait(), () => this.video.muted, err => this.isMJPEG || showFailure(err));
 	}
 
 	// playOrWait is like play, but waits if the stream lacks its encoder. It returns after a while even so, because a
@@ -232,6 +232,9 @@ class Player {
 				abort.abort();
 				return await this.playMP3();
 			}
+			if (/flac/i.test(type)) this.fetchHints(abort.signal).then(({ audio }) => {
+				if (audio && this.announced === type) this.announced = type.replace(/flac/i, audio);
+			});
 			if (/^audio/.test(type)) this.describeAudio(abort.signal);
 			else showRadio(false);
 			const buffer = await this.open(type);
@@ -397,8 +400,8 @@ async function retry(play, mayPause, report) {
 		try {
 			await play();
 		} catch (err) {
-			if (err instanceof FatalError) return report(err.message);
-			if (err.name !== 'AbortError' && !isPaused) report(err.message);
+			if (err instanceof FatalError) return report(err);
+			if (err.name !== 'AbortError' && !isPaused) report(err);
 			if (err.isBusy) maxWait = 8000;
 		}
 		if (Date.now() - began > 10000) wait = 250;
@@ -555,7 +558,7 @@ function showState(tone, text, message) {
 }
 
 const showLive = () => isPaused || showState('good', 'live', '');
-const showFailure = text => showState('bad', 'offline', text);
+const showFailure = err => showState('bad', err instanceof FatalError ? 'cannot play' : 'offline', err.message);
 
 // pollTitle shows the now-playing title of an audio stream.
 async function pollTitle(signal) {
