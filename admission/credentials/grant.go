@@ -29,6 +29,9 @@ type Grant struct {
 // URLToken returns a token that gives other URLs the same grant, or "" if there is none.
 func (g *Grant) URLToken() string { return cmp.Or(g.Token, g.userToken) }
 
+// ViewerLimit returns Max, for packages that do not import this one.
+func (g *Grant) ViewerLimit() int { return g.Max }
+
 // A pathScope is the set of canonical paths (see proxy.CleanPath) that a grant covers.
 type pathScope interface {
 	// Allows reports whether the scope covers the file at path.

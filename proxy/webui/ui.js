@@ -34,6 +34,7 @@ const icons = {
   fullscreen: 'M4 9V4h5m6 0h5v5m0 6v5h-5m-6 0H4v-5',
   grid: 'M4 4h6v6H4zm10 0h6v6h-6zM4 14h6v6H4zm10 0h6v6h-6z',
   muted: 'M3 9h4l5-4v14l-5-4H3zm13 0 6 6m0-6-6 6',
+  next: 'M5 12h14m-6-7 7 7-7 7',
   pause: 'M8 5v14M16 5v14',
   pip: 'M9 19H3V5h18v5m-8 4h8v6h-8z',
   play: 'M7 4v16l13-8z',

@@ -152,13 +152,19 @@ func (r *Registry) reserveFeed(ctx context.Context, v *proxy.Viewer, n StreamKey
 	if v.Peer || r.lookup(n) != nil {
 		return nil, nil
 	}
-	if !r.IsSource(n.Path) {
-		return r.allowances.pulls.acquire(ctx, v.Addr.Addr(), n)
+	quota := r.quotaOf(n.Path)
+	if quota == &r.allowances.pulls && r.IsSource(n.Path) {
+		return nil, nil
 	}
-	if _, _, isGroup := udp.ParseUDPXYPath(n.Path); isGroup {
-		return r.allowances.groups.acquire(ctx, v.Addr.Addr(), n)
+	return quota.acquire(ctx, v.Addr.Addr(), n)
+}
+
+// quotaOf returns the quota for starting the feed of path.
+func (r *Registry) quotaOf(path string) *preAdmissionQuota {
+	if _, _, isGroup := udp.ParseUDPXYPath(path); isGroup && r.IsSource(path) {
+		return &r.allowances.groups
 	}
-	return nil, nil
+	return &r.allowances.pulls
 }
 
 // ReserveVOD counts the opening of the VOD asset at path toward v's pre-admission quota, until release is called.

@@ -136,6 +136,21 @@ func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k StreamKey) (*
 	if err != nil {
 		return nil, err
 	}
+	return r.openReserved(ctx, v, k, release)
+}
+
+// OpenForPreview is like OpenFor, but a configured source counts toward the quota too, until its feed ends or gets a
+// viewer. A preview keeps no viewer slot, so nothing else limits how many sources its client starts.
+func (r *Registry) OpenForPreview(ctx context.Context, v *proxy.Viewer, k StreamKey) (*Feed, error) {
+	release, err := r.quotaOf(k.Path).acquire(ctx, v.Addr.Addr(), k)
+	if err != nil {
+		return nil, err
+	}
+	return r.openReserved(ctx, v, k, release)
+}
+
+// openReserved opens the feed of k for v. release, which may be nil, gives up its share of the pre-admission quota.
+func (r *Registry) openReserved(ctx context.Context, v *proxy.Viewer, k StreamKey, release func()) (*Feed, error) {
 	f, err := r.open(ctx, feedOpenRequest{StreamKey: k, forPeer: v.Peer, via: v.Via, allowance: release})
 	switch {
 	case IsLoginRefused(err):

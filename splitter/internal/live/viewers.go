@@ -80,6 +80,13 @@ func (f *Feed) ViewerCount() int {
 	return len(f.viewers.members)
 }
 
+// IsLingering reports whether the feed has lost its last viewer within the linger time.
+func (f *Feed) IsLingering() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.viewers.members) == 0 && time.Now().Before(f.viewers.lingerUntil)
+}
+
 // extendGrace keeps the feed alive for a viewer that is about to subscribe. It reports false if the feed has ended.
 func (f *Feed) extendGrace() bool {
 	f.mu.Lock()

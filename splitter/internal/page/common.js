@@ -11,6 +11,8 @@ const params = new URLSearchParams(location.search);
 const queryWithout = names =>
 	location.search.slice(1).split('&').filter(p => p && !names.test(p.split('=')[0])).join('&');
 const addQuery = (url, query) => query ? url + (url.includes('?') ? '&' : '?') + query : url;
+// queryOf encodes those pairs of a name and a value whose value is set.
+const queryOf = pairs => String(new URLSearchParams(pairs.filter(([, value]) => value)));
 
 function drawIcons(root) {
 	for (const node of root.querySelectorAll('[data-icon]')) node.prepend(icon(node.dataset.icon));

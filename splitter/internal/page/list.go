@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/stream"
@@ -42,7 +43,8 @@ type Card struct {
 	Status stream.Status // of a live stream
 	Detail string        // a line below the name
 
-	Thumbnail string // the name of the stream's snapshot, or ""
+	Thumbnail string    // the name of the stream's snapshot, or ""
+	TakenAt   time.Time // of the thumbnail, unless the stream is running
 }
 
 // Link returns the relative URL of the card's page.
@@ -172,17 +174,36 @@ func Matcher(search string) func(text string) bool {
 	}
 }
 
+// selector returns a function that reports whether an entry matches the parameters q and group of query.
+func selector(query url.Values) func(*catalogEntry) bool {
+	matches, group := Matcher(query.Get("q")), query.Get("group")
+	return func(e *catalogEntry) bool { return (group == "" || group == e.Group) && matches(e.text) }
+}
+
+// Search yields the cards of two catalogs that match the parameters q and group of query, in order.
+func Search(query url.Values, a, b CardCatalog) iter.Seq[Card] {
+	isSelected := selector(query)
+	return func(yield func(Card) bool) {
+		for e := range merge(a, b) {
+			if isSelected(e) && !yield(e.Card) {
+				return
+			}
+		}
+	}
+}
+
 // NewList returns the page that the parameters q, group and page of query select from the cards of two catalogs. It
 // leaves out those for whose path isVisible is false.
 func NewList(query url.Values, a, b CardCatalog, isVisible func(path string) bool) CardList {
 	number, _ := strconv.ParseUint(query.Get("page"), 10, 16)
 	l := CardList{Search: query.Get("q"), Group: query.Get("group"), Previous: max(int(number)-1, 0)}
-	matches, skipped, total := Matcher(l.Search), l.Previous*cardsPerPage, 0
+	isSelected, skipped, total := selector(query), l.Previous*cardsPerPage, 0
 	for e := range merge(a, b) {
 		if !isVisible(e.Path) {
 			continue
 		}
-		if l.countGroup(e.Group); l.Group != "" && l.Group != e.Group || !matches(e.text) {
+		l.countGroup(e.Group)
+		if !isSelected(e) {
 			continue
 		}
 		if total++; total > skipped && len(l.Cards) < cardsPerPage {

@@ -9,7 +9,7 @@ const chosen = new Set(params.getAll('choose').filter(Boolean)); // paths for th
 function listURL(page) {
 	const own = [['q', $('search').value], ['group', $('group')?.value], ['page', page > 1 && page],
 		...[...chosen].map(path => ['choose', path]), ['cols', params.get('cols')]];
-	return addQuery(addQuery('./', String(new URLSearchParams(own.filter(([, value]) => value)))), query);
+	return addQuery(addQuery('./', queryOf(own)), query);
 }
 
 let pageNumber = Number(params.get('page'));
@@ -22,11 +22,12 @@ function updateLinks() {
 		box.checked = chosen.has(box.closest('li').dataset.path);
 		box.disabled = !box.checked && chosen.size >= maxTiles;
 	}
-	document.body.classList.toggle('choosing', chosen.size > 0 || params.has('choose'));
 	if (!$('wall')) return;
 	const layout = [...chosen].map(path => 'wall=' + encodeURIComponent(path).replaceAll('%2F', '/'));
-	if (params.has('cols')) layout.push('cols=' + Number(params.get('cols')));
-	$('wall').href = addQuery('./?' + (chosen.size ? layout.join('&') : 'wall'), query);
+	if (!chosen.size) layout.push('wall', queryOf([['q', $('search').value], ['group', $('group')?.value]]));
+	layout.push(queryOf([['cols', params.get('cols')]]));
+	$('wall').href = addQuery('./?' + layout.filter(Boolean).join('&'), query);
+	$('all').textContent = chosen.size ? 'Select none' : 'Select all';
 	$('wall').classList.toggle('primary', chosen.size > 0);
 	$('chosen').textContent = chosen.size ? `(${chosen.size})` : '';
 }
@@ -68,13 +69,21 @@ async function showThumbnail(card) {
 	const event = await Promise.race([...['load', 'loadeddata', 'error'].map(e => once(node, e)), pause(5000)]);
 	URL.revokeObjectURL(node.src);
 	if (event?.type === 'error') {
-		card.dataset.thumbnail = isJPEG ? '' : 'snapshot.jpg';
+		card.dataset.thumbnail = isJPEG ? '' : name.replace('.mp4', '.jpg');
 		return requestThumbnail(card);
 	}
 	const old = card.querySelector('.thumbnail');
 	card.querySelector('.screen').append(node);
 	await pause(old ? 100 : 0); // until the new one is painted
 	old?.remove();
+}
+
+// showAge shows how old the thumbnail of an idle stream is.
+function showAge(card) {
+	const time = card.querySelector('time');
+	if (!time) return;
+	const age = formatDuration((Date.now() - Date.parse(time.dateTime)) / 1000);
+	time.textContent = age.split(' ', 2).join(' ') + ' ago';
 }
 
 const sources = new WeakMap(); // the HTML that the server sent for a card or for the results
@@ -88,6 +97,7 @@ function prepareCard(card) {
 		const src = addQuery(screen.dataset.logo, query);
 		screen.append(el('img.logo', { alt: '', loading: 'lazy', src, onerror: e => e.target.remove() }));
 	}
+	showAge(card);
 	observer.observe(card);
 }
 
@@ -134,7 +144,8 @@ function load() {
 const refreshTimer = setInterval(() => {
 	if (document.hidden) return;
 	load();
-	visibleCards.forEach(requestThumbnail);
+	for (const card of visibleCards) if (!card.querySelector('time')) requestThumbnail(card);
+	document.querySelectorAll('.card').forEach(showAge);
 }, refreshInterval);
 
 let searchTimer;
@@ -151,6 +162,12 @@ document.querySelector('main').onchange = ({ target }) => {
 	chosen[target.checked ? 'add' : 'delete'](target.closest('li').dataset.path);
 	updateLinks();
 };
+$('all')?.addEventListener('click', () => {
+	const boxes = [...document.querySelectorAll('.choose input')].slice(0, maxTiles);
+	if (chosen.size) chosen.clear();
+	else for (const box of boxes) chosen.add(box.closest('li').dataset.path);
+	updateLinks();
+});
 
 sources.set($('results'), $('results').innerHTML);
 for (const a of document.querySelectorAll('header a')) a.href = addQuery(a.getAttribute('href'), query);

@@ -78,7 +78,8 @@ func TestPagesEscapeTextAndLoadNothingElse(t *testing.T) {
 		})
 	}
 	for _, p := range []interface{ Render(http.Header) []byte }{
-		CardList{Title: markup, Search: markup, Cards: cards, Groups: []CardGroup{{markup, 1}, {"b", 1}}}, Wall{cards},
+		CardList{Title: markup, Search: markup, Cards: cards, Groups: []CardGroup{{markup, 1}, {"b", 1}}},
+		Wall{Cards: cards},
 		Player{Name: markup, Problem: markup}, Player{Name: markup, File: markup, Type: markup},
 	} {
 		h := http.Header{}

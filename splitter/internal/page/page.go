@@ -79,7 +79,11 @@ type Publisher struct{ Name string }
 func (p Publisher) Render(h http.Header) []byte { return publishPage.Render(h, p) }
 
 // A Wall is a page that plays several streams side by side.
-type Wall struct{ Cards []Card }
+type Wall struct {
+	Cards   []Card
+	Number  int // of the page, from 1; 0 if the URL names the streams
+	HasNext bool
+}
 
 // Render returns the page's HTML, and sets its headers in h.
 func (w Wall) Render(h http.Header) []byte { return wallPage.Render(h, w) }

@@ -1,6 +1,7 @@
-// Each tile of the wall is an embedded player. The layout is in the URL: wall=PATH for each tile, and cols=N.
+// Each tile of the wall is an embedded player. The layout is in the URL: wall=PATH for each tile, and cols=N. If it
+// names no stream, the server pages through those that match q and group, until the viewer moves or removes a tile.
 
-const query = queryWithout(/^(wall|cols)$/);
+const query = queryWithout(/^(wall|cols|page|q|group)$/);
 const main = document.querySelector('main'), tiles = $('tiles');
 const gap = 6, minWidth = 240; // in pixels; the gap is also the padding
 
@@ -25,8 +26,15 @@ function layoutQuery(name) {
 	return addQuery('./?' + all.join('&'), query);
 }
 
+function pageURL(number) {
+	const own = { q: params.get('q'), group: params.get('group'), cols: $('columns').value, page: number > 1 && number };
+	return addQuery(addQuery('./?wall', queryOf(Object.entries(own))), query);
+}
+
 function update() {
-	history.replaceState(null, '', layoutQuery('wall'));
+	const number = Number($('pages')?.dataset.number);
+	history.replaceState(null, '', 'paged' in tiles.dataset ? pageURL(number) : layoutQuery('wall'));
+	for (const a of document.querySelectorAll('[data-step]')) a.href = pageURL(number + Number(a.dataset.step));
 	$('choose').href = layoutQuery('choose');
 	$('empty').hidden = !(tiles.hidden = !tiles.children.length);
 	resize();
@@ -35,6 +43,8 @@ function update() {
 tiles.onclick = ({ target }) => {
 	const button = target.closest('button'), tile = target.closest('li');
 	if (!button) return;
+	delete tiles.dataset.paged;
+	$('pages')?.remove();
 	if (button.dataset.action === 'remove') {
 		const neighbor = tile.nextElementSibling || tile.previousElementSibling;
 		(neighbor?.querySelector('[data-action=remove]') || $('choose')).focus();

@@ -17,7 +17,7 @@ import (
 func (s *Router) OpenFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, error) {
 	f, err := s.cfg.Feeds.OpenFor(ctx, v, KeyOf(v))
 	if err != nil {
-		return f, explain(err, s.cfg.Feeds.IsSource(v.Route.Stream))
+		return f, Explain(err, s.cfg.Feeds.IsSource(v.Route.Stream))
 	}
 	if s.entry(v.Route).Elementary {
 		f.WaitElementary(ctx)
@@ -25,9 +25,9 @@ func (s *Router) OpenFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, err
 	return f, nil
 }
 
-// explain adds a hint for the viewer to the error of a feed that cannot be opened. The hints are fixed strings, because
+// Explain adds a hint for the viewer to the error of a feed that cannot be opened. The hints are fixed strings, because
 // the error's own text may reveal the source's URL.
-func explain(err error, isSource bool) error {
+func Explain(err error, isSource bool) error {
 	r := *proxy.Refused(err) // viewers share the original
 	switch reason := live.ReasonOf(err); {
 	case r.Detail != "":

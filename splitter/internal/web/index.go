@@ -3,6 +3,7 @@ package web
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"path"
 	"slices"
@@ -19,9 +20,6 @@ const (
 	// A catalog of more than largeCatalog sources is reused for catalogTTL, because sorting 100,000 takes 0.7 s.
 	largeCatalog = 1000
 	catalogTTL   = 30 * time.Second
-
-	maxTiles     = 36 // of a wall
-	defaultTiles = 16 // of a wall whose URL names no streams
 )
 
 // A catalogCache holds the sorted cards of the configured sources.
@@ -74,39 +72,54 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 			running[f.Path] = f
 		}
 	}
+	others := s.otherCards(running)
 	if query.Has("wall") {
-		page.Serve(w, r, s.wall(v, query["wall"], running))
+		wall := s.chosenWall(v, query["wall"])
+		if len(wall.Cards) == 0 {
+			wall = s.pagedWall(v, query, page.NewCatalog(others), running)
+		}
+		page.Serve(w, r, wall)
 		return true
 	}
-	others := s.vodCards(r)
-	for _, at := range s.cfg.Channels {
-		if _, isRunning := running[at]; !isRunning {
-			others = append(others, s.streamCard(at))
-		}
-	}
-	for at := range running {
-		if !s.cfg.Feeds.IsSource(at) {
-			others = append(others, s.streamCard(at))
-		}
-	}
-	list := page.NewList(query, s.sourceCatalog(), page.NewCatalog(others),
+	list := page.NewList(query, s.sourceCatalog(), page.NewCatalog(append(others, s.vodCards(r)...)),
 		func(path string) bool { return s.MayList(v, path) })
 	list.Title, list.IsIndex, list.HasOrigins = "Streams", true, s.cfg.Feeds.HasOrigins()
 	for i, c := range list.Cards {
 		if f, isRunning := running[c.Path]; isRunning {
 			list.Cards[i] = describe(c, f.Status, f.Stats())
 		} else if c.IsStream() {
-			list.Cards[i] = describe(c, s.cfg.Feeds.States.Status(c.Path), stream.Stats{})
+			list.Cards[i] = s.describeIdle(c)
 		}
 	}
 	page.Serve(w, r, list)
 	return true
 }
 
+// otherCards returns the cards of the live streams that are not configured sources.
+func (s *Router) otherCards(running map[string]stream.ActiveStream) (cards []page.Card) {
+	paths := slices.AppendSeq(slices.Clone(s.cfg.Channels), maps.Keys(running))
+	slices.Sort(paths)
+	for _, at := range slices.Compact(paths) {
+		if !s.cfg.Feeds.IsSource(at) {
+			cards = append(cards, s.streamCard(at))
+		}
+	}
+	return cards
+}
+
+// describeIdle is describe for a stream that this edge does not pull.
+func (s *Router) describeIdle(c page.Card) page.Card {
+	c = describe(c, s.cfg.Feeds.States.Status(c.Path), stream.Stats{})
+	if t, ok := s.Thumbnails.Get(c.Path); ok {
+		c.Thumbnail, c.TakenAt = t.name(), t.At
+	}
+	c.Detail = cmp.Or(c.Detail, "Starts when it is opened")
+	return c
+}
+
 // thumbnails names the snapshot that a browser may be able to show, by video codec.
 var thumbnails = map[string]string{
-	"H.264": "snapshot.mp4", "H.265": "snapshot.mp4", "AV1": "snapshot.mp4", "VP9": "snapshot.mp4",
-	"MJPEG": "snapshot.jpg",
+	"H.264": LastMP4Name, "H.265": LastMP4Name, "AV1": LastMP4Name, "VP9": LastMP4Name, "MJPEG": LastJPEGName,
 }
 
 // describe adds the state of a live stream to its card.
@@ -137,33 +150,4 @@ func sentence(text string) string {
 		return ""
 	}
 	return strings.ToUpper(text[:1]) + text[1:] + "."
-}
-
-// wall returns the wall of the streams at paths. Without any, it has those that are live, and so wakes no camera.
-func (s *Router) wall(v *proxy.Viewer, paths []string, running map[string]stream.ActiveStream) (wall page.Wall) {
-	for _, at := range paths {
-		switch {
-		case !proxy.IsCleanPath(at) || at == "/" || len(wall.Cards) == maxTiles:
-		case s.MayList(v, at):
-			wall.Cards = append(wall.Cards, s.streamCard(at))
-		default: // the name is private, but a hook may still admit the tile's request
-			wall.Cards = append(wall.Cards, page.Card{Path: at, Name: at})
-		}
-	}
-	if len(wall.Cards) > 0 {
-		return wall
-	}
-	var cards []page.Card
-	for at, f := range running {
-		if f.Status.State == stream.Live && s.MayList(v, at) {
-			cards = append(cards, s.streamCard(at))
-		}
-	}
-	for _, e := range page.NewCatalog(cards) {
-		f := running[e.Path]
-		if len(wall.Cards) < defaultTiles && describe(e.Card, f.Status, f.Stats()).Thumbnail != "" {
-			wall.Cards = append(wall.Cards, e.Card)
-		}
-	}
-	return wall
 }

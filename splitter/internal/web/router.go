@@ -46,6 +46,8 @@ type Router struct {
 	FileTimeout time.Duration
 	// HasWebRTC makes the player page try WHEP. It may be set before the first request.
 	HasWebRTC bool
+	// Thumbnails holds the pictures for the cards of idle sources.
+	Thumbnails *Thumbnails
 
 	cfg     Config
 	routes  []Route
@@ -56,7 +58,7 @@ type Router struct {
 
 // NewRouter returns a router that has only the routes of the player page.
 func NewRouter(cfg Config) *Router {
-	s := &Router{FileTimeout: defaultFileTimeout, cfg: cfg, files: newFileCache()}
+	s := &Router{FileTimeout: defaultFileTimeout, Thumbnails: newThumbnails(), cfg: cfg, files: newFileCache()}
 	s.exports.workers = semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))
 	s.Handle(Route{Kind: proxy.RoutePage, Suffix: "/", Serve: s.servePlayer, Accepts: acceptsPage})
 	s.Handle(Route{Kind: proxy.RoutePreview, Suffix: "/" + posterName, Serve: s.servePoster, IsFor: s.hasPoster})
@@ -227,7 +229,7 @@ func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) boo
 		return false
 	}
 	if route.Kind == proxy.RoutePreview {
-		return s.cfg.Feeds.Active(KeyOf(v)) != nil
+		return s.cfg.Feeds.Active(KeyOf(v)) != nil || s.cfg.Feeds.IsSource(route.Stream)
 	}
 	_, err = s.OpenFeed(ctx, v)
 	return err == nil

@@ -115,7 +115,7 @@ func TestViewerPages(t *testing.T) {
 	b.activate("#back")
 	b.waitUntil(`location.pathname === '/vod/'`)
 	for _, e := range b.consoleErrors {
-		if !strings.Contains(e, "/snapshot.") { // the feed may end between the list and its thumbnail
+		if !strings.Contains(e, "snapshot.") { // the feed may end between the list and its thumbnail
 			t.Error(e)
 		}
 	}

@@ -1,5 +1,5 @@
-// Package snapshot serves previews of running feeds: the latest keyframe as MP4 or JPEG, the now-playing title, and
-// hints for the player page. A preview never starts a pull.
+// Package snapshot serves previews of live streams: the latest keyframe as MP4 or JPEG, the now-playing title, and
+// hints for the player page. Only the snapshot of a configured source starts a pull.
 package snapshot
 
 import (
@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -40,20 +41,26 @@ type Config struct {
 
 type server struct{ Config }
 
-// Register adds the routes of the previews, and GET /picture/PATH of the admin API.
-func Register(cfg Config) {
+// lastSnapshots maps the suffixes that start no pull to those of the same format.
+var lastSnapshots = map[string]string{"/" + web.LastJPEGName: jpegName, "/" + web.LastMP4Name: mp4Name}
+
+// Register adds the routes of the previews, and GET /picture/PATH of the admin API. run keeps the thumbnails of the
+// sources until its context is done.
+func Register(cfg Config) (run func(context.Context)) {
 	s := server{cfg}
-	for _, name := range []string{jpegName, mp4Name, titleName, hintsName} {
+	for _, name := range slices.AppendSeq([]string{jpegName, mp4Name, titleName, hintsName}, maps.Keys(lastSnapshots)) {
 		cfg.Router.Handle(web.Route{Kind: proxy.RoutePreview, Suffix: name, Serve: s.serve})
 	}
 	cfg.Admin.HandleFunc("GET /picture/{path...}", s.serveAdmin)
+	return s.keepThumbnails
 }
 
 func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	v := proxy.ViewerFrom(r.Context())
+	path, suffix := v.Route.Stream, v.Route.Suffix
 	f := s.Feeds.Active(web.KeyOf(v))
-	isWaiting := v.Route.Suffix == hintsName && s.lacksEncoder(v.Route.Stream, f)
-	if f == nil && !isWaiting && !s.Router.IsKnown(v.Route.Stream) {
+	isWaiting := suffix == hintsName && s.lacksEncoder(path, f)
+	if f == nil && !isWaiting && !s.Router.IsKnown(path) {
 		return false
 	}
 	ticket := s.Router.Admit(w, r)
@@ -63,25 +70,45 @@ func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	defer ticket.Close()
 	ticket.Failed() // a preview keeps no slot, since one page shows many
 	w.Header().Set("Access-Control-Allow-Origin", "*")
-	if isWaiting || f == nil && v.Route.Suffix == hintsName { // an error would show in the browser's console
+	switch {
+	case f != nil && !isWaiting:
+		ticket.Sent(s.servePreview(w, r, f, cmp.Or(lastSnapshots[suffix], suffix)))
+	case suffix == hintsName: // an error would show in the browser's console
 		hints, _ := json.Marshal(playbackDiagnosis{Waiting: isWaiting}) // never fails
 		ticket.Sent(web.WriteBody(w, r, "application/json", 0, hints))
-		return true
+	case suffix == titleName || !s.Feeds.IsSource(path):
+		http.Error(w, "The stream is idle. This preview is available while it has a viewer.", http.StatusNotFound)
+	case lastSnapshots[suffix] != "":
+		ticket.Sent(s.serveThumbnail(w, r, path, lastSnapshots[suffix]))
+	default:
+		ticket.Sent(s.serveIdleSource(w, r, v))
 	}
-	if f == nil {
-		http.Error(w, "The stream is idle. Previews are available while it has a viewer, or with #always.",
-			http.StatusNotFound)
-		return true
+	return true
+}
+
+// serveIdleSource starts a source for one snapshot. The feed has no viewer, so it ends after the join grace.
+func (s server) serveIdleSource(w http.ResponseWriter, r *http.Request, v *proxy.Viewer) (sent int) {
+	f, err := s.Feeds.OpenForPreview(r.Context(), v, web.KeyOf(v))
+	if err != nil {
+		s.Router.Refuse(w, web.Explain(err, true))
+		return 0
 	}
-	contentType, body, err := s.preview(r.Context(), f, v.Route.Suffix)
+	sent = s.servePreview(w, r, f, v.Route.Suffix)
+	s.keepThumbnail(r.Context(), f)
+	return sent
+}
+
+// servePreview serves the preview of f that is called name, and returns the bytes sent.
+func (s server) servePreview(w http.ResponseWriter, r *http.Request, f *live.Feed, name string) (sent int) {
+	defer f.Hold()()
+	contentType, body, err := s.preview(r.Context(), f, name)
 	if err != nil {
 		s.refuse(w, err)
-		return true
+		return 0
 	}
-	n := web.WriteBody(w, r, contentType, 0, body)
-	ticket.Sent(n)
-	f.Counters.Sent(n)
-	return true
+	sent = web.WriteBody(w, r, contentType, 0, body)
+	f.Counters.Sent(sent)
+	return sent
 }
 
 // lacksEncoder reports whether path accepts publishers, but has none, and no fallback plays. f is its feed, or nil.
@@ -116,6 +143,7 @@ type playbackDiagnosis struct {
 	NoVideo string `json:"no_video,omitempty"` // why live.mp4 lacks the stream's video
 	Problem string `json:"problem,omitempty"`  // why live.mp4 does not start
 	Station string `json:"station,omitempty"`  // the name that the source gives itself
+	Audio   string `json:"audio,omitempty"`    // the codec at the source; live.mp4 carries G.711 as FLAC
 	Waiting bool   `json:"waiting,omitempty"`  // see lacksEncoder
 }
 
@@ -123,6 +151,11 @@ func hintsOf(f *live.Feed) playbackDiagnosis {
 	tracks := videoOf(f)
 	d := playbackDiagnosis{
 		MJPEG: len(tracks.Carried) == 0 && hasJPEG(f), NoVideo: tracks.Warning(), Problem: tracks.Problem(),
+	}
+	for _, m := range remux.MP4.Of(f).Select().Carried {
+		if m.Type == "audio" {
+			d.Audio = m.Encoding
+		}
 	}
 	if name := f.SDP.Name(); name != "-" { // the placeholder for no name (RFC 8866 §5.3)
 		d.Station = name
