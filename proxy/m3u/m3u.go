@@ -35,6 +35,7 @@ const (
 // An Entry is one channel of a list. Nothing in it has been checked for safety.
 type Entry struct {
 	source.Metadata
+	Number  string            // the channel number, such as 7 or 7.1, or ""
 	Line    int               // where the entry ends, counted from 1
 	URL     string            // without |headers, and with a literal % escaped
 	Header  map[string]string // by canonical name; nil if there are none
@@ -50,6 +51,8 @@ var ErrHLS = errors.New("this is an HLS playlist, not a channel list; use -sourc
 type Reader struct {
 	// Charset decodes the lines that are not UTF-8. If it is nil, the Reader guesses Windows-1251 or Windows-1252.
 	Charset *charmap.Charmap
+	// Guides holds the URLs of the XMLTV guides that the header names, once Next has read it.
+	Guides []string
 
 	guess charsetGuess
 	in    *bufio.Reader
@@ -77,6 +80,8 @@ func (r *Reader) Next() (Entry, error) {
 		case line == "":
 		case line[0] != '#':
 			return r.finish(line), nil
+		case strings.HasPrefix(line, "#EXTM3U"):
+			r.readGuides(line)
 		case tag == "#EXT-X-TARGETDURATION", tag == "#EXT-X-STREAM-INF":
 			return Entry{}, ErrHLS
 		case !strings.EqualFold(tag, "#EXTINF"):
@@ -158,6 +163,27 @@ func escapeLiteralPercent(address string) string {
 	})
 }
 
+var (
+	guideAttributes = []string{"x-tvg-url", "url-tvg", "tvg-url"}
+	guideAttribute  = regexp.MustCompile(`(?i)\s(?:` + strings.Join(guideAttributes, "|") + `)\s*=\s*("[^"]*"|\S+)`)
+)
+
+// maxGuides limits Reader.Guides. A list of all countries names about a hundred.
+const maxGuides = 256
+
+// readGuides parses the header. An attribute may hold several URLs, separated by commas.
+func (r *Reader) readGuides(line string) {
+	for _, match := range guideAttribute.FindAllStringSubmatch(line, len(guideAttributes)) {
+		for guide := range strings.SplitSeq(match[1], ",") {
+			guide = strings.Trim(guide, `"' `)
+			isNew := guide != "" && !slices.Contains(r.Guides, guide)
+			if isNew && isValue(guide) && len(r.Guides) < maxGuides {
+				r.Guides = append(r.Guides, strings.Clone(guide))
+			}
+		}
+	}
+}
+
 func (r *Reader) readTag(tag, value string) {
 	name, setting, _ := strings.Cut(value, "=")
 	switch e := &r.next; {
@@ -230,10 +256,14 @@ func cutValue(text string) (value, rest string) {
 	return text, ""
 }
 
+var channelNumber = regexp.MustCompile(`^\d{1,9}([.-]\d{1,4})?$`)
+
 func (e *Entry) setAttribute(key, value string) {
 	switch key {
 	case "tvg-id":
 		e.TVGID = cleanText(value)
+	case "tvg-chno", "channel-number":
+		e.Number = strings.Clone(channelNumber.FindString(strings.TrimSpace(value)))
 	case "tvg-name":
 		e.Name = cleanText(value)
 	case "group-title":
@@ -291,18 +321,32 @@ func controlToSpace(r rune) rune {
 	return r
 }
 
-// Header is the first line of a list.
-const Header = "#EXTM3U\n"
+// AppendHeader appends the first line of a list, with the URLs of its XMLTV guides. Players differ in the attribute
+// that they read.
+func AppendHeader(b []byte, guides []string) []byte {
+	b = append(b, "#EXTM3U"...)
+	for _, name := range guideAttributes[:2] {
+		b = appendAttribute(b, name, strings.Join(guides, ","))
+	}
+	return append(b, '\n')
+}
 
-// AppendEntry appends a channel to a list. M3U has no escapes, so quotes in attributes become apostrophes.
-func AppendEntry(b []byte, m source.Metadata, address string) []byte {
+// Append appends the entry's metadata, number and URL to a list.
+func (e Entry) Append(b []byte) []byte {
 	b = append(b, "#EXTINF:-1"...)
 	for _, a := range [...][2]string{
-		{"tvg-id", m.TVGID}, {"tvg-name", m.Name}, {"tvg-logo", m.Logo}, {"group-title", m.Group},
+		{"tvg-id", e.TVGID}, {"tvg-chno", e.Number}, {"tvg-name", e.Name}, {"tvg-logo", e.Logo},
+		{"group-title", e.Group},
 	} {
-		if a[1] != "" {
-			b = append(b, " "+a[0]+`="`+strings.ReplaceAll(strings.Map(controlToSpace, a[1]), `"`, "'")+`"`...)
-		}
+		b = appendAttribute(b, a[0], a[1])
 	}
-	return append(b, ","+strings.Map(controlToSpace, m.Name)+"\n"+address+"\n"...)
+	return append(b, ","+strings.Map(controlToSpace, e.Name)+"\n"+e.URL+"\n"...)
+}
+
+// appendAttribute appends an attribute unless it is empty. M3U has no escapes, so quotes become apostrophes.
+func appendAttribute(b []byte, name, value string) []byte {
+	if value == "" {
+		return b
+	}
+	return append(b, " "+name+`="`+strings.ReplaceAll(strings.Map(controlToSpace, value), `"`, "'")+`"`...)
 }

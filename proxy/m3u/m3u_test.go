@@ -99,7 +99,7 @@ func FuzzReader(f *testing.F) {
 	f.Fuzz(func(t *testing.T, list []byte) {
 		r := NewReader(bytes.NewReader(list))
 		for e, err := r.Next(); err == nil; e, err = r.Next() {
-			out := AppendEntry(nil, e.Metadata, "u")
+			out := Entry{Metadata: e.Metadata, Number: e.Number, URL: "u"}.Append(nil)
 			again, err := NewReader(bytes.NewReader(out)).Next()
 			if err != nil || again.URL != "u" || bytes.Count(out, []byte("\n")) != 2 || !utf8.Valid(out) {
 				t.Fatalf("%q is read as %+v, %v", out, again, err)
@@ -109,7 +109,7 @@ func FuzzReader(f *testing.F) {
 }
 
 func TestAppendEntry(t *testing.T) {
-	got := AppendEntry(nil, source.Metadata{Name: "A \"b\",\nc", Group: "g"}, "u")
+	got := Entry{Metadata: source.Metadata{Name: "A \"b\",\nc", Group: "g"}, URL: "u"}.Append(nil)
 	if want := `#EXTINF:-1 tvg-name="A 'b', c" group-title="g",A "b", c` + "\nu\n"; string(got) != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

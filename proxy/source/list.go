@@ -11,6 +11,9 @@ type List struct {
 	Channels []string   // their paths, in the order of the list
 	MaxPulls int        // how many may be pulled at once; 0 means no limit
 	Server   netip.Addr // where the list was fetched from; zero for a local file, which is trusted
+
+	Numbers map[string]string // of the channels that have one, by path
+	Guides  []string          // URLs of the XMLTV guides that viewers may know
 }
 
 // CheckReferral prevents server-side request forgery. The server at from may direct the edge to a loopback or

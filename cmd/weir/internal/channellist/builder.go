@@ -27,6 +27,10 @@ type listSnapshot struct {
 	targets map[string]string // URL#options by path
 	paths   []string          // in the order of the list
 	server  netip.Addr        // see source.List
+	numbers map[string]string // as above
+	guides  []string          // as above
+
+	privateGuides int // how many were left out
 }
 
 // EntryCounts says what became of the entries of a list.
@@ -62,8 +66,8 @@ type snapshotBuilder struct {
 
 // A channel is an entry that has been accepted.
 type channel struct {
-	path, target string
-	id           uint32 // see identify
+	path, target, number string
+	id                   uint32 // see identify
 }
 
 func newBuilder(c listConfig, previous map[string]string) *snapshotBuilder {
@@ -91,7 +95,7 @@ func (b *snapshotBuilder) add(e m3u.Entry) {
 	if name == "" { // the URL may hold a password, and its other parts may change with a token
 		name = fmt.Sprintf("channel-%08x", crc32.ChecksumIEEE([]byte(c.Name+u.Host+path.Base(u.Path))))
 	}
-	added := channel{path.Join(b.path, name), c.Target(), identify(c.Metadata)}
+	added := channel{path.Join(b.path, name), c.Target(), e.Number, identify(c.Metadata)}
 	if old := b.previous[added.path]; old == added.target {
 		added.target = old // shares the memory
 	}
@@ -218,12 +222,20 @@ func (b *snapshotBuilder) publicMetadata(m source.Metadata) source.Metadata {
 			*text = ""
 		}
 	}
-	u, err := url.Parse(m.Logo)
-	if err != nil || !proxy.Schemes[u.Scheme].HTTP || u.User != nil || u.RawQuery != "" && secretsOf(u) != nil ||
-		slices.ContainsFunc(b.secrets, func(s string) bool { return strings.Contains(m.Logo, s) }) {
+	if b.isPrivate(m.Logo) {
 		m.Logo = ""
 	}
 	return m
+}
+
+// isPrivate reports whether address is anything but an HTTP URL without credentials.
+func (b *snapshotBuilder) isPrivate(address string) bool {
+	u, err := url.Parse(address)
+	if err != nil || !proxy.Schemes[u.Scheme].HTTP || u.User != nil {
+		return true
+	}
+	hasListSecret := slices.ContainsFunc(b.secrets, func(s string) bool { return strings.Contains(address, s) })
+	return hasListSecret || u.RawQuery != "" && secretsOf(u) != nil
 }
 
 // maxSlug limits the name in a channel's path, in bytes.
@@ -267,7 +279,7 @@ func (b *snapshotBuilder) finish() (*listSnapshot, error) {
 		}
 	}
 	s, repeats := b.listSnapshot, map[string]int{}
-	s.Channels = len(b.channels)
+	s.Channels, s.numbers = len(b.channels), map[string]string{}
 	s.targets, s.paths = make(map[string]string, s.Channels), make([]string, 0, s.Channels)
 	for _, c := range b.channels {
 		if id, ok := owners[c.path]; !ok || id != c.id {
@@ -278,6 +290,9 @@ func (b *snapshotBuilder) finish() (*listSnapshot, error) {
 			c.path += "~" + strconv.Itoa(repeats[c.path]+1)
 		}
 		s.targets[c.path], s.paths = c.target, append(s.paths, c.path)
+		if c.number != "" {
+			s.numbers[c.path] = c.number
+		}
 	}
 	return &s, nil
 }

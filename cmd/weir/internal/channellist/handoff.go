@@ -14,6 +14,8 @@ type LoadedList struct {
 	Targets  []string // in the same order
 	Server   netip.Addr
 	LoadedAt time.Time
+	Numbers  map[string]string
+	Guides   []string
 }
 
 // Export returns the current version of each list.
@@ -26,7 +28,9 @@ func (l *Loader) Export() (all []LoadedList) {
 		for i, path := range s.paths {
 			targets[i] = s.targets[path]
 		}
-		all = append(all, LoadedList{li.path, s.EntryCounts, s.paths, targets, s.server, li.loadedAt})
+		all = append(all, LoadedList{
+			li.path, s.EntryCounts, s.paths, targets, s.server, li.loadedAt, s.numbers, s.guides,
+		})
 	}
 	return all
 }
@@ -39,6 +43,7 @@ func (l *Loader) Import(all []LoadedList) {
 	for _, from := range all {
 		s := &listSnapshot{
 			EntryCounts: from.Counts, paths: from.Channels, server: from.Server,
+			numbers: from.Numbers, guides: from.Guides,
 			targets: make(map[string]string, len(from.Channels)),
 		}
 		for i := range min(len(from.Channels), len(from.Targets)) {

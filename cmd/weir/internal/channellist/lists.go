@@ -109,6 +109,7 @@ func (l *Loader) publishAll() {
 		}
 		lists = append(lists, source.List{
 			Path: li.path, Channels: li.current.paths, MaxPulls: li.maxPulls, Server: li.current.server,
+			Numbers: li.current.numbers, Guides: li.current.guides,
 		})
 	}
 	l.publish(targets, lists...)
@@ -176,6 +177,9 @@ func (l *Loader) load(ctx context.Context, li *listState) bool {
 	}
 	log.Info("channel list loaded",
 		zap.Int("channels", s.Channels), zap.Int("filtered", s.Filtered), zap.Int("skipped", s.Skipped))
+	if s.privateGuides > 0 {
+		log.Info("/playlist.m3u leaves out a guide of the channel list, because its URL has credentials or is not HTTP")
+	}
 	if s.Skipped > 0 {
 		log.Warn("skipped entries of the channel list", zap.Int("skipped", s.Skipped),
 			zap.Stringers("first", s.SkippedLines))

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -128,6 +129,8 @@ func (b *snapshotBuilder) read(r io.Reader) (_ *listSnapshot, err error) {
 		case limited.N == 0, b.size > maxSize, len(b.channels) > maxChannels:
 			return nil, errTooLarge
 		case err == io.EOF:
+			b.guides = slices.DeleteFunc(entries.Guides, b.isPrivate)
+			b.privateGuides = len(entries.Guides) - len(b.guides)
 			return b.finish()
 		case err != nil:
 			return nil, err
