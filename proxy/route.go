@@ -37,7 +37,7 @@ const (
 	RoutePreview                          // a snapshot, the now-playing title or a station's status
 	RouteSDP                              // the SDP file of a multicast push
 	RouteVOD                              // the page, a playlist or a segment of a VOD asset
-	RouteFolderList                       // the top listing of a VOD folder, which any valid credentials may see
+	RouteFolderList                       // the index or a VOD folder's top listing, which any valid credentials may see
 	RouteChannelList                      // the M3U list of streams, which any valid credentials may see
 	RouteWebRTC                           // an endpoint that creates WebRTC sessions for viewers
 	RoutePublish                          // an endpoint or a page for publishers, which needs their permission

@@ -30,7 +30,7 @@ func (c *Authenticator) authorize(
 	case v.Certificate != "" && !v.Publish && t.accept(c.certificate(v.Certificate, now)):
 	case s.digest && c.users != nil && t.accept(c.users.digest(v, now)):
 	case hasLogin && c.users != nil && t.accept(c.users.basic(ctx, basicLogin{user, password, v.Addr.Addr()})):
-	case c.anonymous != nil && t.acceptAnonymous(c.anonymous):
+	case c.anonymous != nil && t.acceptAnonymous(c.anonymous, c.users == nil && c.hook == nil):
 	case c.hook != nil && t.accept(c.queryHook(ctx, v, s, query)):
 	case t.refusal == nil:
 		return refuse(proxy.Unauthorized, "no credentials")
@@ -151,13 +151,17 @@ func (r *authResult) accept(g *Grant, err error) bool {
 }
 
 // acceptAnonymous reports whether the grant of viewers without credentials covers the request. Wrong credentials are
-// still refused, so that guessing counts toward a ban, and listings still need credentials.
-func (r *authResult) acceptAnonymous(g *Grant) bool {
+// still refused, so that guessing counts toward a ban. With mayList, the index and the channel list show the open
+// streams to a client without credentials. That must be false if there are passwords, which clients send only after a
+// challenge.
+func (r *authResult) acceptAnonymous(g *Grant, mayList bool) bool {
 	if r.refusal != nil && proxy.Refused(r.refusal).Reason != proxy.Forbidden {
 		return false
 	}
 	a, err := g.access(r.v, r.now)
-	return (a.file || a.stream) && r.accept(g, err)
+	isList := r.v.Route.Kind == proxy.RouteChannelList || r.v.Route.Kind == proxy.RouteFolderList && r.v.Path == "/"
+	isOpenList := isList && mayList && r.refusal == nil
+	return (a.file || a.stream || isOpenList) && r.accept(g, err)
 }
 
 // refusalWeight ranks refusals by how informative they are: valid credentials without permission first, then an

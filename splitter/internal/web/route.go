@@ -98,7 +98,8 @@ func (s *Router) Resolve(method, path string) proxy.Route {
 			}
 		}
 	}
-	if slash > 0 && slash == len(path)-1 && s.isTopFolder(path[:slash]) {
+	isTopFolder := slash > 0 && slash == len(path)-1 && s.isTopFolder(path[:slash])
+	if isTopFolder || path == "/" && s.cfg.Index {
 		return proxy.Route{Kind: proxy.RouteFolderList}
 	}
 	if s.cfg.IsVOD(path) && !s.cfg.Feeds.HasPublisher(path[:slash]) {
