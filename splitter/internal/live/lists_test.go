@@ -2,6 +2,7 @@ package live_test
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -72,6 +73,33 @@ func TestListLimitsPulls(t *testing.T) {
 		}
 		if _, err = open("/one", time.Second/2); err != nil {
 			t.Fatalf("an abandoned attempt does not give way: %v", err)
+		}
+	})
+}
+
+// A sourceUpstream has a configured source at every path.
+type sourceUpstream struct{ listUpstream }
+
+func (sourceUpstream) ListOf(string) source.List { return source.List{} }
+
+func TestPreviewsOfSourcesCountTowardTheQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var pulls atomic.Int32
+		pull := func(ctx context.Context, _ *live.Feed) error {
+			pulls.Add(1)
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		r := livetest.NewRegistry(t, live.RegistryConfig{Upstream: sourceUpstream{}, Pull: pull}, nil)
+		errs := make(chan error, 49)
+		for i := range cap(errs) {
+			go func() {
+				_, err := r.OpenForPreview(t.Context(), &proxy.Viewer{}, live.StreamKey{Path: "/" + strconv.Itoa(i)})
+				errs <- err
+			}()
+		}
+		if err := <-errs; !live.IsAllowanceExceeded(err) || pulls.Load() != 48 {
+			t.Errorf("%d pulls, and the error %v", pulls.Load(), err)
 		}
 	})
 }
