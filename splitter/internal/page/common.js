@@ -44,7 +44,7 @@ const refusals = new Map(Object.entries({
 // explain returns the cause of an HTTP error as a sentence.
 function explain(status, body) {
 	const [, detail] = /^[\w ]+: (.+?)\.?\n?$/.exec(body) || []; // a proxy's error page has none
-	if (detail) return sentence(detail);
+	if (detail) return sentence(detail.split('; check ')[0]); // the advice is for operators
 	if (status === 404) return 'There is no such stream now.';
 	return refusals.get(body.trim()) || (status === 401 || status === 403 ? refusals.get('Unauthorized') :
 		`The server responds with status ${status}.`);

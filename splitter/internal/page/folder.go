@@ -13,6 +13,7 @@ type FolderListing struct {
 	Entries     []FolderEntry `json:"entries"`
 	Next        string        `json:"next,omitempty"`      // URL of the next page
 	IsTruncated bool          `json:"truncated,omitempty"` // the directory is too large to be listed in full
+	Warning     string        `json:"warning,omitempty"`   // names the media files that cannot be played, and why
 	HasNextPage bool          `json:"-"`
 }
 

@@ -52,8 +52,17 @@ func (c Card) Link() string { return relativeURL(c.Path + "/") }
 
 var imageExtensions = []string{".avif", ".gif", ".ico", ".jpeg", ".jpg", ".png", ".svg", ".webp"}
 
-// LocalLogo returns the relative URL of the logo if that is an image on this server. Pages load nothing from other
-// hosts, and a logo such as /cam/door/live.mjpeg would start a pull.
+// RemoteLogo returns the logo if that is an HTTP URL without credentials. The viewer's token is not sent there.
+func (c Card) RemoteLogo() string {
+	u, err := url.Parse(c.Logo)
+	if err != nil || !proxy.Schemes[u.Scheme].HTTP || u.User != nil {
+		return ""
+	}
+	return c.Logo
+}
+
+// LocalLogo returns the relative URL of the logo if that is an image on this server. A logo such as
+// /cam/door/live.mjpeg would start a pull.
 func (c Card) LocalLogo() string {
 	if !proxy.IsCleanPath(c.Logo) || !slices.Contains(imageExtensions, strings.ToLower(path.Ext(c.Logo))) {
 		return ""
@@ -156,6 +165,7 @@ type CardList struct {
 
 	Previous, Next int    // numbers of the adjacent pages, or 0
 	Note           string // follows the cards
+	Warning        string // precedes them
 }
 
 // A CardGroup is a folder or M3U group.
@@ -239,4 +249,10 @@ func (l CardList) Sections() (all [][]Card) {
 }
 
 // Render returns the page's HTML, and sets its headers in h.
-func (l CardList) Render(h http.Header) []byte { return listPage.Render(h, l) }
+func (l CardList) Render(h http.Header) []byte {
+	html := listPage.Render(h, l)
+	if l.IsIndex { // for the logos
+		h.Set(policyHeader, strings.Replace(h.Get(policyHeader), "img-src", "img-src http: https:", 1))
+	}
+	return html
+}

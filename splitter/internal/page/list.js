@@ -93,10 +93,8 @@ function prepareCard(card) {
 	const link = card.querySelector('a'), screen = card.querySelector('.screen');
 	link.href = addQuery(link.getAttribute('href'), query);
 	link.title = card.querySelector('.caption').innerText;
-	if (screen.dataset.logo) {
-		const src = addQuery(screen.dataset.logo, query);
-		screen.append(el('img.logo', { alt: '', loading: 'lazy', src, onerror: e => e.target.remove() }));
-	}
+	const src = screen.dataset.logo ? addQuery(screen.dataset.logo, query) : screen.dataset.remoteLogo;
+	if (src) screen.append(el('img.logo', { alt: '', loading: 'lazy', src, onerror: e => e.target.remove() }));
 	showAge(card);
 	observer.observe(card);
 }

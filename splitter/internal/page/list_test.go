@@ -72,7 +72,10 @@ func TestPagesEscapeTextAndLoadNothingElse(t *testing.T) {
 	t.Parallel()
 	const markup = `"><marquee>`
 	var cards []Card
-	for _, logo := range []string{"https://elsewhere/a.png", "//elsewhere/a.png", "/logos/../../elsewhere"} {
+	for _, logo := range []string{
+		"https://me:secret@elsewhere/a.png", "javascript://elsewhere",
+		"//elsewhere/a.png", "/logos/../../elsewhere",
+	} {
 		cards = append(cards, Card{
 			Kind: VideoCard, Path: "/" + markup, Name: markup, Group: markup, Detail: markup, Logo: logo,
 		})

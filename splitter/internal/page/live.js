@@ -60,7 +60,8 @@ class Player {
 		if (!('published' in this.video.dataset) || isPaused) return false;
 		const { waiting } = await this.fetchHints();
 		if (waiting && !isPaused) {
-			showState('muted', 'waiting', counters.connections ? 'The stream has ended. It plays here if it starts again.' :
+			showState('muted', 'waiting', counters.connections ?
+				'The stream has ended. It plays here if it starts again.' :
 				'The stream has not started yet. It plays here as soon as it does.');
 		}
 		return waiting;

@@ -1,6 +1,6 @@
 // Package page renders the HTML pages for viewers: the live and VOD players, the list and the wall. Each page has its
-// CSS and JavaScript inline, and loads only media from the same server. The package knows nothing of feeds or
-// authorization.
+// CSS and JavaScript inline, and loads only media from the same server, and the logos of channels. The package knows
+// nothing of feeds or authorization.
 package page
 
 import (

@@ -48,6 +48,9 @@ var mediaFormats = map[string]mediaFileType{
 	".mkv": {"video/x-matroska", false}, ".webm": {"video/webm", false}, ".avi": {"video/x-msvideo", false},
 }
 
+// unsupportedFormats has the extensions of the containers that a listing reports as not playable.
+var unsupportedFormats = []string{".mkv", ".webm", ".avi", ".flv", ".wmv", ".mpg", ".mpeg", ".ogv"}
+
 func formatOf(name string) mediaFileType { return mediaFormats[strings.ToLower(path.Ext(name))] }
 
 // isHidden reports whether an element of a relative path starts with a dot, as ".." does too.

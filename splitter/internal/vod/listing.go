@@ -3,6 +3,7 @@ package vod
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io/fs"
 	"net/url"
 	"os"
@@ -19,6 +20,7 @@ const (
 	maxListedNames = 50_000 // directory entries that are read, of up to 255 bytes each
 	listPageSize   = 1000
 	maxListings    = 4 // in progress
+	maxWarnedNames = 10
 )
 
 // Folders returns the paths, without a trailing slash, at which local folders have a listing.
@@ -77,6 +79,8 @@ type listedFile struct {
 	page.FolderEntry
 	name  string // in the folder
 	order string // see page.NaturalKey
+
+	isUnsupported bool // see unsupportedFormats
 }
 
 // List returns one page, counted from 1, of the subfolders and assets at a path for which may returns true. Subfolders
@@ -96,6 +100,8 @@ func (l *Library) List(ctx context.Context, at string, number int, may func(path
 	var all []listedFile
 	all, list.IsTruncated = m.readDirectory(file, dir, maxListedNames)
 	all = slices.DeleteFunc(all, func(f listedFile) bool { return !may(f.Path) })
+	list.Warning = unsupportedWarning(all)
+	all = slices.DeleteFunc(all, func(f listedFile) bool { return f.isUnsupported })
 	all = all[min(len(all), (min(number, maxListedNames)-1)*listPageSize):]
 	list.HasNextPage = len(all) > listPageSize
 	for _, f := range all[:min(len(all), listPageSize)] {
@@ -107,6 +113,24 @@ func (l *Library) List(ctx context.Context, at string, number int, may func(path
 		}
 	}
 	return list
+}
+
+// unsupportedWarning names the first of the files that cannot be played, with the remedy. It is "" if there are none.
+func unsupportedWarning(files []listedFile) string {
+	var names []string
+	for _, f := range files {
+		if f.isUnsupported {
+			names = append(names, path.Base(f.name))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	if more := len(names) - maxWarnedNames; more > 0 {
+		names = append(names[:maxWarnedNames], fmt.Sprintf("and %d more", more))
+	}
+	return "Not playable, because the container is neither MP4 nor MPEG-TS: " + strings.Join(names, ", ") +
+		". To convert a file without re-encoding: ffmpeg -i FILE -c copy FILE.mp4"
 }
 
 // readDirectory returns the sorted candidates among the first limit entries of the open directory called dir.
@@ -154,6 +178,8 @@ func (m *mount) candidate(name string, mode fs.FileMode) (f listedFile, ok bool)
 		f.Type, f.Path, f.Name = page.SubfolderEntry, m.pathPrefix+below, path.Base(below)
 	case mode.IsRegular() && hasSuffix && formatOf(name).isListed:
 		f.Type, f.Path, f.Name = page.AssetEntry, m.pathPrefix+wildcard+m.pathSuffix, path.Base(wildcard)
+	case mode.IsRegular() && hasSuffix && slices.Contains(unsupportedFormats, strings.ToLower(path.Ext(name))):
+		f.isUnsupported, f.Path, f.Name = true, m.pathPrefix+wildcard+m.pathSuffix, path.Base(wildcard)
 	default:
 		return f, false
 	}

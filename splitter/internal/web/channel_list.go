@@ -71,18 +71,30 @@ func (s *Router) serveChannelList(w http.ResponseWriter, r *http.Request) bool {
 		return true
 	}
 	out := listWriter{router: s, w: w, r: r, suffix: suffix}
-	_, out.err = io.WriteString(w, m3u.Header)
+	_, out.err = w.Write(m3u.AppendHeader(nil, s.guidesFor(proxy.ViewerFrom(r.Context()), lists)))
 	out.write(unlisted, nil)
 	for _, list := range lists {
+		out.numbers = list.Numbers
 		out.write(list.Channels, unlisted) // a -source replaces a channel
 	}
 	return true
 }
 
+// guidesFor returns the guides of the lists in which v may watch a channel.
+func (s *Router) guidesFor(v *proxy.Viewer, lists []source.List) (guides []string) {
+	mayList := func(path string) bool { return s.MayList(v, path) }
+	for _, list := range lists {
+		if len(list.Guides) > 0 && slices.ContainsFunc(list.Channels, mayList) {
+			guides = append(guides, list.Guides...)
+		}
+	}
+	return guides
+}
+
 // unlistedPaths returns the sorted paths of the live streams that come from no channel list.
 func (s *Router) unlistedPaths() []string {
 	feeds := s.cfg.Feeds
-	paths := slices.Concat(feeds.Sources(), s.cfg.Channels)
+	paths := slices.Concat(feeds.Sources(), s.cfg.Channels, s.publishedPaths())
 	for _, f := range feeds.All() {
 		isStream := f.Query == "" && f.Asset == "" && f.IsOpen()
 		if isStream && !feeds.IsFallbackOnly(f.Path) {
@@ -102,12 +114,13 @@ func (s *Router) unlistedPaths() []string {
 
 // A listWriter writes the entries of one response in batches.
 type listWriter struct {
-	router *Router
-	w      io.Writer
-	r      *http.Request
-	suffix string // of each URL's path
-	batch  []byte
-	err    error
+	router  *Router
+	w       io.Writer
+	r       *http.Request
+	suffix  string            // of each URL's path
+	numbers map[string]string // see source.List
+	batch   []byte
+	err     error
 }
 
 // write writes the entries of paths, except those in the sorted slice skipped.
@@ -132,7 +145,7 @@ func (l *listWriter) fill(paths, skipped []string) (rest []string) {
 		}
 		m, u := l.router.cfg.Feeds.Metadata(path), proxy.PublicURL(l.r, path+l.suffix)
 		m.Name, u.RawQuery = cmp.Or(m.Name, m.TVGID, path[1:]), query
-		l.batch = m3u.AppendEntry(l.batch, m, u.String())
+		l.batch = m3u.Entry{Metadata: m, Number: l.numbers[path], URL: u.String()}.Append(l.batch)
 	}
 	return nil
 }

@@ -90,6 +90,7 @@ func (s *Router) listFolder(r *http.Request, at string, number int) *page.Folder
 func (s *Router) folderPage(f *page.FolderListing, search string, number int) page.CardList {
 	at := strings.TrimSuffix(f.Path, "/")
 	l := page.CardList{Title: at[1:], Back: page.RootOf(at), Search: search, Cards: f.Cards(), Previous: number - 1}
+	l.Warning = f.Warning
 	if parent, _ := path.Split(at); s.cfg.Folders.IsFolder(parent) {
 		l.Back = "../"
 	}
@@ -103,7 +104,8 @@ func (s *Router) folderPage(f *page.FolderListing, search string, number int) pa
 }
 
 // vodCards returns the index page's cards for the local folders, and for the assets that are configured one by one.
-func (s *Router) vodCards(r *http.Request) (cards []page.Card) {
+// warning is that of a folder at the root.
+func (s *Router) vodCards(r *http.Request) (cards []page.Card, warning string) {
 	for _, at := range s.cfg.Assets {
 		cards = append(cards, page.Card{Kind: page.AssetCard, Path: at, Name: at})
 	}
@@ -112,12 +114,12 @@ func (s *Router) vodCards(r *http.Request) (cards []page.Card) {
 			if at != "" {
 				cards = append(cards, page.Card{Kind: page.FolderCard, Path: at, Name: at, Detail: "Library"})
 			} else if root := s.listFolder(r, "/", 1); root != nil {
-				cards = append(cards, root.Cards()...)
+				cards, warning = append(cards, root.Cards()...), root.Warning
 			}
 		}
 	}
 	for i := range cards {
 		cards[i].Group = "Video on demand"
 	}
-	return cards
+	return cards, warning
 }

@@ -81,9 +81,10 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 		page.Serve(w, r, wall)
 		return true
 	}
-	list := page.NewList(query, s.sourceCatalog(), page.NewCatalog(append(others, s.vodCards(r)...)),
+	assets, warning := s.vodCards(r)
+	list := page.NewList(query, s.sourceCatalog(), page.NewCatalog(append(others, assets...)),
 		func(path string) bool { return s.MayList(v, path) })
-	list.Title, list.IsIndex, list.HasOrigins = "Streams", true, s.cfg.Feeds.HasOrigins()
+	list.Title, list.IsIndex, list.HasOrigins, list.Warning = "Streams", true, s.cfg.Feeds.HasOrigins(), warning
 	for i, c := range list.Cards {
 		if f, isRunning := running[c.Path]; isRunning {
 			list.Cards[i] = describe(c, f.Status, f.Stats())
@@ -97,7 +98,7 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 
 // otherCards returns the cards of the live streams that are not configured sources.
 func (s *Router) otherCards(running map[string]stream.ActiveStream) (cards []page.Card) {
-	paths := slices.AppendSeq(slices.Clone(s.cfg.Channels), maps.Keys(running))
+	paths := slices.AppendSeq(slices.Concat(s.cfg.Channels, s.publishedPaths()), maps.Keys(running))
 	slices.Sort(paths)
 	for _, at := range slices.Compact(paths) {
 		if !s.cfg.Feeds.IsSource(at) {
@@ -107,8 +108,19 @@ func (s *Router) otherCards(running map[string]stream.ActiveStream) (cards []pag
 	return cards
 }
 
+// publishedPaths returns the paths that have a publisher at any edge.
+func (s *Router) publishedPaths() []string {
+	if s.cfg.Publishing == nil {
+		return nil
+	}
+	return s.cfg.Publishing.Paths()
+}
+
 // describeIdle is describe for a stream that this edge does not pull.
 func (s *Router) describeIdle(c page.Card) page.Card {
+	if s.cfg.Feeds.HasPublisher(c.Path) { // at another edge
+		return describe(c, stream.Status{State: stream.Live}, stream.Stats{})
+	}
 	c = describe(c, s.cfg.Feeds.States.Status(c.Path), stream.Stats{})
 	if t, ok := s.Thumbnails.Get(c.Path); ok {
 		c.Thumbnail, c.TakenAt = t.name(), t.At
@@ -128,7 +140,7 @@ func describe(c page.Card, status stream.Status, stats stream.Stats) page.Card {
 	video := slices.IndexFunc(stats.Tracks, func(t stream.Track) bool { return t.Type == "video" })
 	switch {
 	case status.State == stream.Failed:
-		c.Detail = sentence(status.Reason.Description())
+		c.Detail = problemOf(status)
 	case status.State != stream.Live || len(stats.Tracks) == 0:
 		if c.Name != c.Path {
 			c.Detail = c.Path
@@ -144,8 +156,9 @@ func describe(c page.Card, status stream.Status, stats stream.Stats) page.Card {
 	return c
 }
 
-// sentence capitalizes an English text and ends it with a period.
-func sentence(text string) string {
+// problemOf returns why a stream has failed as a sentence, or "". It leaves out the advice, which is for operators.
+func problemOf(status stream.Status) string {
+	text, _, _ := strings.Cut(status.Reason.Description(), "; check ")
 	if text == "" {
 		return ""
 	}

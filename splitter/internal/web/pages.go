@@ -58,7 +58,7 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 	case err == nil, isSource, isAwaited:
 		p := page.Player{
 			Name:    cmp.Or(s.cfg.Feeds.Metadata(at).Name, at[1:]),
-			Problem: sentence(s.cfg.Feeds.States.Status(at).Reason.Description()),
+			Problem: problemOf(s.cfg.Feeds.States.Status(at)),
 			WebRTC:  s.HasWebRTC, AcceptsPublishers: isAwaited, EmbedSites: s.cfg.EmbedSites,
 		}
 		if err != nil && isAwaited {

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -48,7 +47,7 @@ func ParseEmbedSites(list string) ([]string, error) {
 	sites := strings.Fields(strings.ReplaceAll(list, ",", " "))
 	for _, site := range sites {
 		if !sitePattern.MatchString(site) {
-			return nil, errors.New(site + ": expected a site without a path, such as https://example.com or *.example.com")
+			return nil, fmt.Errorf("%s: expected a site such as https://example.com or *.example.com", site)
 		}
 	}
 	return sites, nil

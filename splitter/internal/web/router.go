@@ -34,9 +34,10 @@ type Config struct {
 	EmbedSites []string // see page.Player
 }
 
-// Publishing describes the paths that accept publishers. publish.Hub implements it, and documents the methods.
+// Publishing describes the paths that accept publishers. publish.Listing implements it, and documents the methods.
 type Publishing interface {
 	IsOpen(path string) bool
+	Paths() []string
 }
 
 // A Router is the splitter's HTTP handler.
