@@ -2,7 +2,8 @@
 
 const $ = id => document.getElementById(id);
 const pause = ms => new Promise(done => setTimeout(done, ms));
-const once = (target, event) => new Promise(done => target.addEventListener(event, done, { once: true }));
+const once = (target, event, signal) =>
+	new Promise(done => target.addEventListener(event, done, { once: true, signal }));
 const sentence = text => text[0].toUpperCase() + text.slice(1) + '.';
 const params = new URLSearchParams(location.search);
 

@@ -120,9 +120,9 @@ class Player {
 		const mp4 = connecting.then(chunks => this.playMP4(chunks, mp4Abort)).catch(err => err);
 		const closeMP4 = () => { this.hasMP4 = false; mp4Abort.abort(); return mp4; };
 		// Setting up a peer connection keeps the browser busy, and would delay the first frame.
-		const opening = this.mayUseWebRTC &&
-			Promise.all([probeWHEP(connecting), Promise.race([once(this.video, 'playing'), mp4, pause(1000)])])
-				.then(([probe]) => this.openWebRTC(probe, abort.signal, closeMP4));
+		const settled = Promise.race([once(this.video, 'playing', abort.signal), mp4, pause(1000)]);
+		const opening = this.mayUseWebRTC && Promise.all([probeWHEP(connecting), settled])
+			.then(([probe]) => this.openWebRTC(probe, abort.signal, closeMP4));
 		try {
 			const session = await Promise.race([opening, mp4.then(() => !this.hasMP4 && opening)]);
 			if (!session) throw await mp4;
@@ -143,7 +143,7 @@ class Player {
 			rejectWarning(probe);
 			for (const kind of ['video', 'audio']) session.peer.addTransceiver(kind, { direction: 'recvonly' });
 			rejectWarning(await session.connect(withQuery('whep')).catch(async err => {
-				if (!err.body?.startsWith('Too Many Sessions')) throw err;
+				if (!this.hasMP4 || !err.body?.startsWith('Too Many Sessions')) throw err;
 				await closeMP4(); // it has taken the user's last slot
 				await pause(200);
 				this.mayUseWebRTC = false; // until this has worked
@@ -184,7 +184,7 @@ class Player {
 			else if (now.track.bytesReceived > last.track.bytesReceived) undecoded += Math.min(seconds, 1);
 			if (undecoded > decodeTimeout) {
 				this.mayUseWebRTC = false;
-				throw new Error(counters.withoutWebRTC = 'The browser does not decode the video that arrives over WebRTC');
+				throw new Error(counters.withoutWebRTC = 'The browser cannot decode the video over WebRTC');
 			}
 			yield { ...now, last, frameRate: (now.frames - last.frames) / seconds };
 			last = now;

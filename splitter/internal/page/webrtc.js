@@ -64,8 +64,8 @@ class WebRTCSession {
 		return [...formats].map(([, kind, encoding]) => `${kind}/${encoding}`);
 	}
 
-	// progress returns the frames that have been decoded, or the packets of an audio stream, with the statistics of that
-	// track, and the bytes of all.
+	// progress returns the frames that have been decoded, or the packets of an audio stream, with the statistics of
+	// that track, and the bytes of all.
 	async progress() {
 		const kind = this.receivers().some(r => r.track.kind === 'video') ? 'video' : 'audio';
 		const tracks = await this.stats('inbound-rtp'), track = tracks.find(t => t.kind === kind) || {};
