@@ -79,9 +79,9 @@ func TestClientsReturnAfterACrash(t *testing.T) {
 	inEachBrowser(t, func(t *testing.T, b page) {
 		web, rtsp, file := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t), encode(t, vp9)
 		start := func() *proxytest.Process {
-			weir := proxytest.Start(t, exec.Command(harness.Binary(t), "-http", web, "-rtsp", rtsp, "-admin", "",
-				"-webrtc", lanAddr, "-publish", "/in/", "-splitter.udp", "", "-passthrough.udp", "",
-				"-admission.shed-cpu", "0"))
+			weir := proxytest.Start(t, exec.Command(harness.Binary(t), "-http", web, "-rtsp", rtsp,
+				"-admin", "127.0.0.1:0", "-webrtc", lanAddr, "-publish", "/in/", "-splitter.udp", "",
+				"-passthrough.udp", "", "-admission.shed-cpu", "0"))
 			proxytest.WaitFor(t, "the edge to start", func() bool { return harness.Connect(rtsp) == nil })
 			publishTo(t, file, "rtsp://"+rtsp+"/in/cam")
 			return weir

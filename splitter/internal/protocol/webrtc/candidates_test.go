@@ -31,7 +31,8 @@ func TestAddressOrder(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]bool{"eth0": false, "br0": false, "docker0": true, "br-5f2c": true} {
-		if isUnlikely(net.Interface{Name: name, Flags: net.FlagRunning}) != want || !isUnlikely(net.Interface{Name: name}) {
+		up, down := net.Interface{Name: name, Flags: net.FlagRunning}, net.Interface{Name: name}
+		if isUnlikely(up) != want || !isUnlikely(down) {
 			t.Errorf("%s has the wrong rank", name)
 		}
 	}

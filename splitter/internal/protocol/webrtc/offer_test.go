@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -143,6 +144,20 @@ func TestPionParsesUnusedSections(t *testing.T) {
 		must(o.acceptTrack(h264Track))
 		if got := pionCodecs(t, o.answer(ourTransport)); !slices.Contains(got, "opus") || len(got) != 2 {
 			t.Errorf("%q: the answer has %q", sections, got)
+		}
+	}
+}
+
+// libdatachannel is the stack of OBS. It offers audio first, and has its ICE credentials at the session level.
+func TestOffersOfLibdatachannel(t *testing.T) {
+	viewer := must(parseOffer(must(os.ReadFile("testdata/libdatachannel-whep.sdp"))))
+	must(viewer.acceptTrack(h264Track))
+	sender := must(parseOffer(must(os.ReadFile("testdata/libdatachannel-whip.sdp"))))
+	proxytest.Must(t, new(publisher).acceptTracks(sender))
+	for _, o := range []*offer{viewer, sender} {
+		answer := o.answer(ourTransport)
+		if got := fmt.Sprint(pionCodecs(t, answer), o.omittedTracks()); got != "[opus H264] []" {
+			t.Errorf("the formats and warnings are %s:\n%s", got, answer)
 		}
 	}
 }

@@ -346,3 +346,17 @@ func TestPacingEndsWhenTheLineRecovers(t *testing.T) {
 		t.Errorf("pacing has ended after %v", elapsed)
 	}
 }
+
+func TestResendsAreBounded(t *testing.T) {
+	c := wideLine
+	c.bitrate, c.end = 8e6, c.join+time.Second
+	s := c.run(1)
+	var lost []uint16
+	for i := range 3 * maxResends {
+		lost = append(lost, uint16(s.sender.index-3*maxResends+int64(i)))
+	}
+	s.handleNACK(lost)
+	if len(s.sender.resends) != maxResends {
+		t.Errorf("%d packets are queued", len(s.sender.resends))
+	}
+}
