@@ -15,6 +15,8 @@ const (
 	minNAKInterval = 20 * time.Millisecond
 	// maxRandomGap is the longest gap that is taken for random loss, and not for an outage or a full queue.
 	maxRandomGap = 16
+	// burstDelay is how long the retransmissions for a longer gap may queue up behind each other, on top of the RTT.
+	burstDelay = 50 * time.Millisecond
 	// reorderTTL is how long a receiver remembers the link's reordering.
 	reorderTTL = 10 * time.Second
 )
@@ -288,8 +290,11 @@ func (r *receiver) isCongested() bool {
 func (r *receiver) planReport(s *slot, now time.Time) {
 	roundTrip := max(minNAKInterval, min(r.rtt.limit(), r.rtt.floor()+minNAKInterval)+time.Millisecond)
 	soon, wait := max(tickInterval, roundTrip/8), roundTrip/2
-	switch s.reports++; {
-	case r.isCongested(), s.isInBurst:
+	s.reports++
+	switch {
+	case s.isInBurst && s.reports == 1:
+		wait = max(roundTrip, r.rtt.limit()) + burstDelay
+	case s.isInBurst, r.isCongested():
 		wait = max(roundTrip, r.rtt.limit())
 	case s.reports == 2:
 		wait = roundTrip - soon
