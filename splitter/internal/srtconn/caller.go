@@ -35,6 +35,7 @@ type caller struct {
 
 	mu      sync.Mutex
 	request packet.CIFHandshake // the conclusion; it has no cookie during the induction
+	stray   netip.AddrPort      // another address than the listener's from which a response has come
 	conn    *Conn
 	err     error
 }
@@ -78,6 +79,8 @@ func (c *caller) poll(ctx context.Context) (*Conn, error) {
 	defer c.mu.Unlock()
 	switch {
 	case c.conn != nil, c.err != nil:
+	case ctx.Err() != nil && c.stray.IsValid():
+		c.err = fmt.Errorf("the response to the SRT handshake comes from %v; call that address", c.stray)
 	case ctx.Err() != nil:
 		c.err = fmt.Errorf("no response to the SRT handshake: %w", ctx.Err())
 	default:
@@ -98,9 +101,11 @@ func (c *caller) dispatch(p packet.Packet, from Route) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case from.Remote != c.route.Remote, p.Header().DestinationSocketId != c.request.SRTSocketId, c.err != nil:
+	case p.Header().DestinationSocketId != c.request.SRTSocketId, c.err != nil:
 	case c.conn != nil:
 		c.conn.handle(p, from)
+	case from.Remote != c.route.Remote:
+		c.stray = from.Remote
 	case isHandshake(p):
 		c.conn, c.err = c.handleResponse(p.Data())
 		if c.conn != nil || c.err != nil {

@@ -393,6 +393,17 @@ func TestACKsReportTheRates(t *testing.T) {
 	})
 }
 
+func TestDataFromAViewerIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, to := newLink(0, 0).connect(t, setup{Config: testConfig})
+		to.socket.Write(to.peer.Route, marshal(packet.PacketHeader{DestinationSocketId: to.peer.id}, nil))
+		synctest.Wait()
+		if got := from.Stats().Problem; !errors.Is(got, ErrNotReceiving) {
+			t.Error(got)
+		}
+	})
+}
+
 func TestProblemsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, problems := newLink(testRTT, 0), make(chan error, 10)

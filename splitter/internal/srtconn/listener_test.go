@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -272,6 +273,19 @@ func TestCallerNamesABadResponse(t *testing.T) {
 	f(errMalformed, 0)
 	f(RejectUnsecure, 0, 4, 0, 1, 3, 0, 0, 0) // the state of a listener's key instead of the key
 	f(RejectBadSecret, 0, 4, 0, 1, 4, 0, 0, 0)
+}
+
+func TestResponseFromAnotherAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink(0, 0)
+		socket, alias := l.socket(), l.socket()
+		l.sockets[alias.addr] = socket
+		serve(t, socket, nil, testConfig)
+		_, err := dial(t, l.socket(), Call{Addr: alias.addr}, testConfig)
+		if err == nil || !strings.Contains(err.Error(), socket.addr.String()) {
+			t.Error(err)
+		}
+	})
 }
 
 func TestPeerFlags(t *testing.T) {

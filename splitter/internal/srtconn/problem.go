@@ -16,7 +16,8 @@ var (
 	ErrUnread        = fmt.Errorf("packets were dropped, because %d MiB have not been read", maxBuffered>>20)
 	ErrEarly         = fmt.Errorf(
 		"packets are delivered early, because the latency holds more than %d MiB; lower it", maxHeld>>20)
-	ErrMoved = errors.New("packets were discarded, because they come from another address; a NAT may have changed it")
+	ErrNotReceiving = errors.New("packets were discarded, because the peer sends on a connection that is for playing")
+	ErrMoved        = errors.New("packets from another address were discarded; a NAT may have changed it")
 )
 
 // A problemLog holds the problems of a connection until they are reported. Conn.mu guards it.

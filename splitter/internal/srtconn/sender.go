@@ -191,6 +191,7 @@ func (s *sender) nextDatagram() []byte {
 func (s *sender) handle(p packet.Packet, now time.Time) {
 	switch h := p.Header(); {
 	case !h.IsControlPacket:
+		s.warn(ErrNotReceiving)
 	case h.ControlType == packet.CTRLTYPE_ACK:
 		s.handleACK(h.TypeSpecific, p.Data())
 	case h.ControlType == packet.CTRLTYPE_NAK:
