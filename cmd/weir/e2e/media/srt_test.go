@@ -324,3 +324,29 @@ func TestSRTPushAndSources(t *testing.T) {
 		e.wantNoSecret(t)
 	}
 }
+
+// The status of a source that listens names why an encoder is refused, and what is discarded of the next one. Its
+// latency is longer than the timeout for a silent source.
+func TestSRTProblemsShowInTheStatus(t *testing.T) {
+	t.Parallel()
+	port, ts := harness.FreeUDPAddr(t), harness.NewNumberedTS(t, 1e6, 0)
+	e := startSRTEdge(t, "-splitter.timeout", "500ms",
+		"-source", "/in=srt://"+port+"?mode=listener&latency=1s&passphrase="+srtPassphrase)
+	await := func(want string) {
+		proxytest.WaitFor(t, "the status has "+want, func() bool {
+			return strings.Contains(adminText(t, e.Node, "/api/v1/streams/in"), want)
+		})
+	}
+	wrong, _ := ts.Publish(t, "srt://"+port+"?passphrase=wrong-s3cret", 1, "-a:yes")
+	await("an encoder was refused: SRT rejection 10: wrong passphrase")
+	wrong.Kill()
+
+	for at := 100 * 188; at < len(ts.Bytes); at += 500 * 188 {
+		ts.Bytes[at] = 0 // a sync byte
+	}
+	ts.Publish(t, "srt://"+port+"?passphrase="+srtPassphrase, 1, "-a:yes")
+	await(`"state":"live"`)
+	await("SRT source: bytes that are not MPEG-TS packets were discarded")
+	proxytest.WaitFor(t, "the log has it too", func() bool { return strings.Contains(e.log(), "are not MPEG-TS") })
+	e.wantNoSecret(t)
+}
