@@ -393,6 +393,27 @@ func TestACKsReportTheRates(t *testing.T) {
 	})
 }
 
+func TestHeadroom(t *testing.T) {
+	for link, want := range map[impairment]Headroom{
+		{capacity: 20}: HeadroomAmple, {capacity: 20, loss: 0.05}: HeadroomUnknown,
+		{capacity: 1.5}: HeadroomUnknown, {capacity: 0.9}: HeadroomNone,
+	} {
+		inBubble(t, fmt.Sprint(link.capacity, link.loss), func(t *testing.T) {
+			l := newLink(testRTT, 0)
+			from, _ := l.connect(t, setup{Config: testConfig})
+			r := trial{impairment: link, began: time.Now().Add(-warmUp / 2), copies: map[uint32]uint64{}}
+			l.setShape(func(b []byte, s *linkSocket) fate { return r.shape(b, s == from.socket) })
+			for i := range 50 {
+				proxytest.Must(t, from.Send(t.Context(), frame(i)))
+				time.Sleep(frameInterval)
+			}
+			if got := from.Headroom(); got != want {
+				t.Errorf("got %v, want %v", got, want)
+			}
+		})
+	}
+}
+
 func TestDataFromAViewerIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from, to := newLink(0, 0).connect(t, setup{Config: testConfig})

@@ -94,11 +94,35 @@ func (c *Conn) Flush(ctx context.Context) error {
 	return nil
 }
 
-// IsCongested reports whether packets queue up on the link.
-func (c *Conn) IsCongested() bool {
+// A Headroom says how much more a sender's link and its peer could take.
+type Headroom int
+
+// The values of Headroom.
+const (
+	HeadroomUnknown Headroom = iota
+	HeadroomNone             // packets queue up on the link
+	HeadroomAmple            // twice the rate would fit
+)
+
+// Headroom returns the estimate of a sender.
+func (c *Conn) Headroom() Headroom {
+	const (
+		minCapacity = 2000                 // libsrt reports 1000 until it has measured, which takes about 200 packets
+		maxLANRTT   = 5 * time.Millisecond // any queue soon exceeds it
+	)
+	s := c.half.(*sender)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.half.(*sender).isCongested()
+	rate := max(s.rate, float64(s.queued/cap(s.payload))/smoothing.Seconds()) // the average lags at the start
+	isFast := s.capacity > max(minCapacity, 4*rate) || s.rtt.mean < maxLANRTT
+	hasBuffer := s.room > s.peer.window*3/4
+	switch {
+	case s.isCongested():
+		return HeadroomNone
+	case isFast && hasBuffer && time.Since(s.lastLoss) > lossTTL:
+		return HeadroomAmple
+	}
+	return HeadroomUnknown
 }
 
 // isCongested takes a longer RTT for jitter if the link has ample capacity.

@@ -11,13 +11,8 @@ import (
 	"weir/splitter/mpegts"
 )
 
-const (
-	// catchUpSpeed is how much faster than real time the GOP cache is sent, unless the link is congested. SRT has no
-	// congestion control, and links are commonly sized with a headroom of 25%, which retransmissions need too.
-	catchUpSpeed = 1.1
-	// maxPushLag is how old the keyframe may be at which a push starts.
-	maxPushLag = 500 * time.Millisecond
-)
+// maxPushLag is how old the keyframe may be at which a push starts.
+const maxPushLag = 500 * time.Millisecond
 
 // liveStart returns the last keyframe if it is recent, as in a stream that has just begun, and otherwise the newest
 // burst. It returns nil if the stream has ended.
@@ -80,11 +75,16 @@ func send(ctx context.Context, packager *mpegts.Packager, c *srtconn.Conn, b *mp
 	return c.Flush(ctx)
 }
 
-// catchUpDelay returns how long to take for cached media of a duration.
+// catchUpDelay returns how long to take for cached media of a duration. SRT has no congestion control, and links are
+// commonly sized with a headroom of 25%, which retransmissions need too.
 func catchUpDelay(c *srtconn.Conn, d time.Duration) time.Duration {
 	d = min(max(d, 0), time.Second)
-	if c.IsCongested() {
+	switch c.Headroom() {
+	case srtconn.HeadroomNone:
 		return d
+	case srtconn.HeadroomAmple:
+		return d / 2
+	default:
+		return d * 10 / 11
 	}
-	return time.Duration(float64(d) / catchUpSpeed)
 }
