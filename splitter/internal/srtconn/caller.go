@@ -80,7 +80,7 @@ func (c *caller) poll(ctx context.Context) (*Conn, error) {
 	switch {
 	case c.conn != nil, c.err != nil:
 	case ctx.Err() != nil && c.stray.IsValid():
-		c.err = fmt.Errorf("the response to the SRT handshake comes from %v; call that address", c.stray)
+		c.err = fmt.Errorf("the SRT handshake is answered only from another address, %v: %w", c.stray, ctx.Err())
 	case ctx.Err() != nil:
 		c.err = fmt.Errorf("no response to the SRT handshake: %w", ctx.Err())
 	default:

@@ -11,7 +11,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/source"
-	"weir/splitter/internal/live"
 	"weir/splitter/internal/srtconn"
 )
 
@@ -55,7 +54,7 @@ func (s *Sources) awaitCaller(ctx context.Context, u source.SRT, path string) (*
 	case <-ctx.Done():
 		p.release()
 		if refusal := p.recentRefusal(); refusal != nil {
-			return nil, nil, live.BadSourcef("an encoder was refused: %s", refusal.Error())
+			return nil, nil, fmt.Errorf("an encoder was refused: %s: %w", refusal.Error(), ctx.Err())
 		}
 		return nil, nil, fmt.Errorf("no encoder has called: %w", ctx.Err())
 	}

@@ -124,7 +124,7 @@ func openSource(ctx context.Context, c *srtconn.Conn, release func()) (live.Sour
 	if _, err := io.ReadFull(&peeker{ctx: ctx, conn: c}, head); err != nil {
 		release()
 		if problem := c.Stats().Problem; problem != nil {
-			return nil, live.BadSourcef("connected, but no MPEG-TS received: %w", problem)
+			err = fmt.Errorf("%w: %w", problem, err)
 		}
 		return nil, fmt.Errorf("connected, but no MPEG-TS received: %w", err)
 	}
