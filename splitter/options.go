@@ -106,9 +106,10 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		"`name` of the network interface for multicast. Empty uses the routing table")
 	fs.Var((*pushList)(&o.Push), "splitter.push",
 		"`PATH=URL` sends a stream continuously, such as /live/cam=udp://239.1.1.1:5004; repeatable. rtmp://, "+
-			"rtmps:// and srt:// publish to a server. udp:// is MPEG-TS and rtp:// is MPEG-TS in RTP; their options "+
-			"follow #, separated by commas: plain, rate=8M, ttl=N, interface=NAME, broadcast, name=TEXT, silent")
-	fs.Var((*pushList)(&o.Publish), "publish",
+			"rtmps:// and srt:// publish to a server, also from /live/* to a URL with a *. udp:// is MPEG-TS and "+
+			"rtp:// is MPEG-TS in RTP. Options follow #, separated by commas: id=NAME, paused, published-only, and "+
+			"for UDP plain, rate=8M, ttl=N, interface=NAME, broadcast, name=TEXT, silent")
+	fs.Var((*entryList)(&o.Publish), "publish",
 		"`PATH` at and below which encoders may publish, such as /live/; repeatable. With #fallback=PATH, viewers see "+
 			"that stream or looped VOD asset while no encoder delivers")
 	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second,
@@ -163,17 +164,26 @@ func (o *Options) protocolFlags() *protocol.Flags {
 	return &f
 }
 
-// A pushList is a repeatable flag.
-type pushList string
+// An entryList is a repeatable flag.
+type entryList string
+
+// String implements flag.Value.
+func (l *entryList) String() string { return string(*l) }
+
+// Set implements flag.Value.
+func (l *entryList) Set(s string) error {
+	*l = entryList(strings.TrimSpace(string(*l) + " " + s))
+	return nil
+}
+
+// A pushList is an entryList with secrets.
+type pushList entryList
 
 // String implements flag.Value. It leaves out stream keys.
 func (l *pushList) String() string { return protocol.RedactPushes(string(*l)) }
 
 // Set implements flag.Value.
-func (l *pushList) Set(s string) error {
-	*l = pushList(strings.TrimSpace(string(*l) + " " + s))
-	return nil
-}
+func (l *pushList) Set(s string) error { return (*entryList)(l).Set(s) }
 
 // Validate returns all invalid options in one error, each with the name of its flag.
 func (o *Options) Validate() error { return o.validate(o.protocolFlags()) }

@@ -21,7 +21,9 @@ import (
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol"
+	"weir/splitter/internal/protocol/udp"
 	"weir/splitter/internal/pull"
+	"weir/splitter/internal/push"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
 	"weir/splitter/multicast"
@@ -79,7 +81,8 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		Linger: o.Linger,
 	}
 	env.VOD, _ = proxy.As[*vod.Library](node.Upstream)
-	if err := setUpUDP(env, o); err != nil {
+	pushes, _ := protocol.ParsePushes(o.Push) // validated above
+	if err := setUpUDP(env, o, pushes); err != nil {
 		return nil, err
 	}
 	s := &Splitter{opt: o, env: env, pool: flow.NewFanoutPool(runtime.GOMAXPROCS(0), int64(o.Past))}
@@ -89,7 +92,8 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 	feeds := live.RegistryConfig{
 		Pull: env.Publishers.Pull, Publishing: env.Publishers,
 		Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
-		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.needsElection(),
+		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""),
+		StableSSRC: env.Multicast != nil || len(pushes) > 0,
 	}
 	router := web.Config{
 		Gate: env.Gate, Next: env.Next, Log: env.Log, Index: o.Index != "off",
@@ -109,6 +113,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 	router.Feeds, env.Publishers.Feeds = env.Feeds, env.Feeds
 	env.Router = web.NewRouter(router)
 	s.servers = protocol.NewServers(env, flags)
+	s.servers.Pushes.SetConfigured(pushes)
 	return s, nil
 }
 
@@ -123,11 +128,8 @@ func (s *Splitter) newPuller() *pull.Puller {
 	})
 }
 
-// setUpUDP fills in the pushes, the multicast groups and the unicast sockets.
-func setUpUDP(env *protocol.Dependencies, o Options) (err error) {
-	if env.Pushes, err = protocol.ParsePushes(o.Push); err != nil {
-		return err
-	}
+// setUpUDP fills in the multicast groups and the unicast sockets.
+func setUpUDP(env *protocol.Dependencies, o Options, pushes []push.Rule) (err error) {
 	if o.Multicast != "" {
 		env.Multicast = &protocol.MulticastConfig{
 			Socket: multicast.SocketConfig{TTL: o.MulticastTTL, Interface: o.MulticastInterface}, Elector: env.Elector,
@@ -135,19 +137,16 @@ func setUpUDP(env *protocol.Dependencies, o Options) (err error) {
 		if env.Multicast.Groups, err = multicast.ParseGroups(o.Multicast); err != nil {
 			return err
 		}
-		for _, p := range env.Pushes.UDP {
-			env.Multicast.Reserved = append(env.Multicast.Reserved, p.To.Addr())
+		for _, p := range pushes {
+			if group, ok := udp.GroupOf(p.Target); ok {
+				env.Multicast.Reserved = append(env.Multicast.Reserved, group)
+			}
 		}
 	}
 	if o.UDP != "" {
 		env.UDP, err = netio.ListenUDP(env.Estate, o.UDP, env.Losses)
 	}
 	return err
-}
-
-// needsElection reports whether there are multicast groups or pushes, for which the edges elect one sender.
-func (s *Splitter) needsElection() bool {
-	return s.env.Multicast != nil || len(s.env.Pushes.UDP)+len(s.env.Pushes.Servers) > 0
 }
 
 // Run implements proxy.Part. When ctx is done, the remaining RTSP viewers get an RTCP BYE, which takes a second at
@@ -162,9 +161,7 @@ func (s *Splitter) Run(ctx context.Context) error {
 	if s.env.VOD != nil {
 		wg.Go(func() { s.env.VOD.Run(core) })
 	}
-	if s.needsElection() {
-		wg.Go(func() { s.env.Elector.Run(core) })
-	}
+	wg.Go(func() { s.env.Elector.Run(core) })
 	wg.Go(func() { <-ctx.Done(); s.env.Feeds.Drain() })
 	s.servers.Run(ctx)
 	s.env.UDP.Close()
@@ -186,7 +183,7 @@ func Listeners() []proxy.ListenerSpec { return protocol.Listeners() }
 func (s *Splitter) Protocols() map[string]proxy.ProtocolServer { return s.servers.ByProtocol }
 
 // Yield implements proxy.UpgradeReleaser.
-func (s *Splitter) Yield() { s.servers.Yield() }
+func (s *Splitter) Yield() { s.servers.Pushes.Yield() }
 
 // Hit implements proxy.FastHandler.
 func (s *Splitter) Hit(p *proxy.FastRequest) *proxy.FastResponse { return s.env.Router.Hit(p) }

@@ -25,9 +25,13 @@ const (
 
 	PublisherConnected    Type = "publisher.connected"
 	PublisherDisconnected Type = "publisher.disconnected"
+
+	PushUp   Type = "push.up"   // a push has begun to send
+	PushDown Type = "push.down" // it has failed, and is retried
+	PushIdle Type = "push.idle" // it no longer sends or fails at this edge
 )
 
-// An Event is a change in the state of a stream, an origin or a publisher. It contains no credentials.
+// An Event is a change in the state of a stream, an origin, a publisher or a push. It contains no credentials.
 type Event struct {
 	ID             uint64    `json:"id"` // increases by one with each event of a process
 	Type           Type      `json:"type"`
@@ -38,6 +42,7 @@ type Event struct {
 	Origin         string    `json:"origin,omitempty"`
 	PreviousOrigin string    `json:"previous_origin,omitempty"`
 	Address        string    `json:"address,omitempty"` // of a publisher
+	Push           string    `json:"push,omitempty"`    // the ID of a push
 	Reason         string    `json:"reason,omitempty"`  // a stream.FailureReason
 	Error          string    `json:"error,omitempty"`
 }

@@ -56,10 +56,19 @@ func parsePush(s string) (p PushTarget, err error) {
 	path, target, ok := strings.Cut(s, "=")
 	target, options, _ := strings.Cut(target, "#")
 	u, uerr := url.Parse(target)
-	if !ok || uerr != nil || u.Scheme != "udp" && u.Scheme != "rtp" || strings.Trim(u.Path, "/") != "" {
+	path, err = proxy.CleanPath(path)
+	if !ok || uerr != nil || err != nil || path == "/" {
 		return p, errPush
 	}
-	if p.Path, err = proxy.CleanPath(path); err != nil || p.Path == "/" {
+	p, err = ParsePushURL(u, options)
+	p.Path = path
+	return p, err
+}
+
+// ParsePushURL returns the target at a URL, without a Path. options is the text after the #.
+func ParsePushURL(u *url.URL, options string) (p PushTarget, err error) {
+	isUDP := u.Scheme == "udp" || u.Scheme == "rtp"
+	if !isUDP || strings.Trim(u.Path, "/") != "" {
 		return p, errPush
 	}
 	if p.To, err = netip.ParseAddrPort(strings.TrimPrefix(u.Host, "@")); err != nil || !p.To.Addr().Is4() ||

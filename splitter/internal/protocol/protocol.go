@@ -107,11 +107,11 @@ var protocols = []registration{
 	{
 		schemes: map[string]live.OpenSourceFunc{"udp": udp.OpenTS, "rtp": udp.OpenTS, "file": udp.OpenSDPFile},
 		formats: []fetch.StreamFormat{udp.SDPFormat},
+		pushes:  map[string]push.ParseFunc{"udp": udp.ParsePush, "rtp": udp.ParsePush},
 		serve: func(e *Dependencies, s *Servers) {
-			s.runners = append(s.runners, udp.NewPushRunner(udp.PushConfig{
-				Config: push.Config{Feeds: e.Feeds, Elector: e.Elector, Log: e.Log},
-				Pushes: e.Pushes.UDP, Router: e.Router, Losses: e.Losses,
-			}).Run)
+			pushes := udp.Pushes{Manager: s.Pushes, Router: e.Router, Losses: e.Losses}
+			pushes.Register()
+			s.preparePush = append(s.preparePush, pushes.Prepare)
 		},
 	},
 	{
@@ -153,9 +153,7 @@ var protocols = []registration{
 		serve: func(e *Dependencies, s *Servers) {
 			s.SRT = srt.NewConnections(e.Feeds)
 			e.Metrics.MustRegister(s.SRT)
-			for _, p := range e.Pushes.Servers {
-				s.SRT.AddPush(p.Target)
-			}
+			s.preparePush = append(s.preparePush, s.SRT.AddPush)
 			server := srt.NewServer(s.flags.SRT.Apply(srt.Config{
 				Feeds: e.Feeds, Publishers: e.Publishers, Gate: e.Gate, Log: e.Log, WriteTimeout: e.WriteTimeout,
 				Connections: s.SRT,
@@ -213,7 +211,6 @@ type Dependencies struct {
 	UDP       *netio.RTPSocketPair // may be nil
 	Losses    *netio.UDPDropCounters
 	Multicast *MulticastConfig // may be nil
-	Pushes    Pushes
 
 	// These are copies of the splitter's options.
 	Start                                  string
@@ -225,13 +222,14 @@ type MulticastConfig = rtsp.MulticastConfig
 
 // Servers are the serving sides of all protocols.
 type Servers struct {
-	RTSP       *rtsp.Server                    // takes the RTSP connections of the front
-	ByProtocol map[string]proxy.ProtocolServer // take the clients of the other listeners
-	SRT        *srt.Connections
-	flags      *Flags
-	pushes     *serverPushes
-	schemes    map[string]live.OpenSourceFunc // sources that depend on a runner
-	runners    []func(context.Context)
+	RTSP        *rtsp.Server                    // takes the RTSP connections of the front
+	ByProtocol  map[string]proxy.ProtocolServer // take the clients of the other listeners
+	SRT         *srt.Connections
+	Pushes      *push.Manager
+	flags       *Flags
+	preparePush []func(push.Target)            // each gives the targets of one protocol what they need to send
+	schemes     map[string]live.OpenSourceFunc // sources that depend on a runner
+	runners     []func(context.Context)
 }
 
 // NewServers sets up all protocols. It starts nothing. The flags must be valid.
@@ -239,13 +237,13 @@ func NewServers(e *Dependencies, flags *Flags) *Servers {
 	s := &Servers{
 		ByProtocol: map[string]proxy.ProtocolServer{}, flags: flags, schemes: map[string]live.OpenSourceFunc{},
 	}
+	s.Pushes = newPushManager(e, s)
+	s.runners = append(s.runners, s.Pushes.Run)
 	for _, p := range protocols {
 		if p.serve != nil {
 			p.serve(e, s)
 		}
 	}
-	s.pushes = newServerPushes(e)
-	s.runners = append(s.runners, s.pushes.run)
 	return s
 }
 

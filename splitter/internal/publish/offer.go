@@ -3,6 +3,7 @@ package publish
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -66,6 +67,18 @@ func (h *Hub) offers(path string) (all []offer) {
 	}
 	slices.SortFunc(all, func(a, b offer) int { return cmp.Compare(a.rank(), b.rank()) })
 	return all
+}
+
+// IsDelivering reports whether an encoder delivers path. One at another edge counts for as long as it is announced.
+func (h *Hub) IsDelivering(path string) bool {
+	return slices.ContainsFunc(h.offers(path), func(o offer) bool { return o.local == nil || !o.local.isSilent() })
+}
+
+// PublishedPaths returns the paths that have a publisher at this edge.
+func (h *Hub) PublishedPaths() []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Collect(maps.Keys(h.byPath))
 }
 
 // UpstreamOf implements live.Publishing.

@@ -70,6 +70,18 @@ func (rules Rules) match(path string) (Rule, bool) {
 	return Rule{}, false
 }
 
+// Overlaps reports whether a path at or below the given one may accept publishers.
+func (rules Rules) Overlaps(path string) bool {
+	isBelow := func(r Rule) bool { return strings.HasPrefix(r.Prefix, path+"/") }
+	return rules.Accepts(path) || slices.ContainsFunc(rules, isBelow)
+}
+
+// Accepts reports whether path is at or below the prefix of a rule.
+func (rules Rules) Accepts(path string) bool {
+	_, ok := rules.match(path)
+	return ok
+}
+
 // parseRole returns the role that a publisher's query requests.
 func parseRole(query string) (stream.Role, error) {
 	values, _ := url.ParseQuery(query) // other parameters may be malformed

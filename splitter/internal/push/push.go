@@ -1,5 +1,8 @@
-// Package push keeps a live stream flowing to a fixed destination, whether or not it has viewers. It keeps the feed
-// alive, restarts the target when the feed is replaced, and lets only one edge of a cluster send.
+// Package push sends live streams to fixed destinations, whether or not they have viewers. A Manager turns rules into
+// one Push per stream and destination. That keeps the feed alive, restarts its Target when the feed is replaced, and
+// lets only one edge of a cluster send.
+//
+// Lock order: Manager.changing, Push.mu, then the lock of the event log.
 package push
 
 import (
@@ -12,6 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/event"
+	"weir/proxy/stream"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"
 )
@@ -33,57 +38,96 @@ type SecretTarget interface {
 // A ParseFunc returns the target at a URL. options is the text after the #. Errors must not quote secrets.
 type ParseFunc func(u *url.URL, options string) (Target, error)
 
+// Publishers describes the encoders of a node and its cluster.
+type Publishers interface {
+	IsOpen(path string) bool       // the path accepts publishers
+	IsDelivering(path string) bool // at any edge
+	PublishedPaths() []string      // at this edge
+}
+
 // Config holds what all pushes share.
 type Config struct {
-	Feeds   *live.Registry
-	Elector *election.SenderElector
-	Log     *zap.Logger
+	Feeds      *live.Registry
+	Publishers Publishers
+	Elector    *election.SenderElector
+	Events     *event.Log // may be nil
+	Log        *zap.Logger
+
+	Parse    ParseFunc       // for all schemes
+	Prepare  func(Target)    // is called with each target before it sends
+	Released <-chan struct{} // closed when the previous process of an upgrade has yielded
 }
 
 // A Push sends the stream at one path to one target.
 type Push struct {
-	Log *zap.Logger
+	Path   string
+	Target Target
+	Log    *zap.Logger
 
-	cfg       Config
-	path      string
-	target    Target
-	sent      atomic.Uint64
-	isSending atomic.Bool
-	lastError atomic.Value // string
+	cfg  Config
+	sent atomic.Uint64
+
+	mu         sync.Mutex
+	id         string // of its rule
+	status     stream.PushStatus
+	lastLogged string // the last error since the push has started
+	sampledAt  time.Time
 }
 
 // New returns a push that does not run yet.
 func New(cfg Config, path string, t Target) *Push {
-	return &Push{Log: cfg.Log.With(zap.String("path", path), zap.Stringer("to", t)), cfg: cfg, path: path, target: t}
+	return &Push{
+		Path: path, Target: t, Log: cfg.Log.With(zap.String("path", path), zap.Stringer("to", t)), cfg: cfg,
+		status: stream.PushStatus{Path: path, State: stream.PushStandby, Since: time.Now()}, sampledAt: time.Now(),
+	}
 }
 
-// Run sends until ctx is done.
-func (p *Push) Run(ctx context.Context) {
+// run sends until ctx is done. isNew says that other edges may be starting the push at the same time. The election then
+// gets time to settle, or each of them would connect to the server.
+func (p *Push) run(ctx context.Context, isNew bool) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	p.cfg.Elector.AwaitPeers(ctx) // all edges then pull from the path's owner, and have the same sequence numbers
-	wg.Go(func() { p.cfg.Feeds.KeepAlive(ctx, p.path) })
-	name := p.path + " " + p.target.String()
-	if t, ok := p.target.(SecretTarget); ok {
+	wg.Go(func() { p.cfg.Feeds.KeepAlive(ctx, p.Path) })
+	name := p.Path + " " + p.Target.String()
+	if t, ok := p.Target.(SecretTarget); ok {
 		name += t.Secret()
 	}
-	claim := &election.LocalCandidateState{Key: election.ClaimKey(name), Path: p.path}
+	claim := &election.LocalCandidateState{Key: election.ClaimKey(name), Path: p.Path}
 	p.cfg.Elector.Enter(claim)
 	defer p.cfg.Elector.Leave(claim)
-	for ; ctx.Err() == nil; proxy.Sleep(ctx, time.Second) {
+	if isNew {
+		p.cfg.Elector.AwaitPeers(ctx)
+	}
+	for ctx.Err() == nil {
 		term, done := p.cfg.Elector.Await(ctx, claim)
-		if err := p.sendFeed(term); err != nil && term.Err() == nil {
-			p.Warn(err)
-		}
+		p.sendDuring(term)
 		done()
-		p.isSending.Store(false)
 	}
 }
 
+// sendDuring sends, and retries, for as long as this edge is the sender.
+func (p *Push) sendDuring(term context.Context) {
+	defer p.setState(stream.PushStandby)
+	p.setState(stream.PushConnecting)
+	for ; term.Err() == nil; proxy.Sleep(term, time.Second) {
+		switch err := p.sendFeed(term); {
+		case term.Err() != nil:
+		case err != nil:
+			p.fail(err)
+		default:
+			p.setState(stream.PushWaiting)
+		}
+	}
+}
+
+// sendFeed returns nil when the feed has ended, or has yet to be published.
 func (p *Push) sendFeed(ctx context.Context) (err error) {
 	defer proxy.Recover(p.Log, proxy.ScopePackager, func(cause error) { err = cause })
-	f, err := p.cfg.Feeds.Open(ctx, live.StreamKey{Path: p.path})
+	f, err := p.cfg.Feeds.Open(ctx, live.StreamKey{Path: p.Path})
 	if err != nil {
+		if p.cfg.Publishers.IsOpen(p.Path) && !p.cfg.Publishers.IsDelivering(p.Path) {
+			return nil
+		}
 		return err
 	}
 	var wg sync.WaitGroup
@@ -91,20 +135,61 @@ func (p *Push) sendFeed(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() { f.WaitEnded(ctx); cancel() })
-	return p.target.Send(ctx, f, p)
+	if p.Status().State == stream.PushWaiting {
+		p.setState(stream.PushConnecting)
+	}
+	if err := p.Target.Send(ctx, f, p); ctx.Err() == nil {
+		return err
+	}
+	return nil
 }
 
 // Started records that the push has begun to send. Its Target must call it.
 func (p *Push) Started(details ...zap.Field) {
-	p.isSending.Store(true)
-	p.lastError.Store("")
+	p.setState(stream.PushSending)
 	p.Log.Info("push started", details...)
 }
 
-// Warn logs an error, unless it repeats the previous one.
+// Warn records an error, and logs it unless it repeats the previous one.
 func (p *Push) Warn(err error) {
-	if text := err.Error(); p.lastError.Swap(text) != text {
+	text := err.Error()
+	p.mu.Lock()
+	isRepeated := text == p.lastLogged
+	p.lastLogged, p.status.LastError, p.status.LastErrorAt = text, text, time.Now()
+	p.mu.Unlock()
+	if !isRepeated {
 		p.Log.Warn("push failed or incomplete", zap.Error(err))
+	}
+}
+
+func (p *Push) fail(err error) {
+	p.Warn(err)
+	p.mu.Lock()
+	p.status.Failures++
+	p.mu.Unlock()
+	p.setState(stream.PushFailed)
+}
+
+// setState publishes an event when the push begins or ceases to send or to fail.
+func (p *Push) setState(state stream.PushState) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	old := p.status.State
+	if state == old {
+		return
+	}
+	p.status.State, p.status.Since = state, time.Now()
+	e := event.Event{Path: p.Path, Push: p.id}
+	switch {
+	case state == stream.PushSending:
+		e.Type, p.lastLogged = event.PushUp, ""
+	case state == stream.PushFailed:
+		e.Type, e.Error = event.PushDown, p.status.LastError
+	case old == stream.PushSending, old == stream.PushFailed:
+		e.Type = event.PushIdle
+	}
+	if e.Type != "" && p.cfg.Events != nil {
+		p.cfg.Events.Publish(e)
 	}
 }
 
@@ -114,13 +199,32 @@ func (p *Push) Sent(n int) { p.sent.Add(uint64(n)) }
 // Bytes returns the bytes sent so far.
 func (p *Push) Bytes() uint64 { return p.sent.Load() }
 
-// AddStatus implements live.StatusProvider.
-func (p *Push) AddStatus(st *live.Status) {
-	state := "waits"
-	if p.isSending.Load() {
-		state = "sends"
+// bitrateInterval is the time over which the bit rate is averaged.
+const bitrateInterval = 4 * time.Second
+
+// update sets the ID of the push's rule, and measures the bit rate if that is due.
+func (p *Push) update(id string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.id = id
+	if elapsed := time.Since(p.sampledAt); elapsed >= bitrateInterval {
+		sent := p.Bytes()
+		p.status.Bitrate = int64(8 * float64(sent-p.status.Bytes) / elapsed.Seconds())
+		p.status.Bytes, p.sampledAt = sent, time.Now()
 	}
-	st.Pushes = append(st.Pushes, live.PushStatus{
-		Path: p.path, To: p.target.String(), State: state, SentBytes: p.Bytes(),
-	})
+}
+
+// Status returns the state and the figures of the push.
+func (p *Push) Status() stream.PushStatus {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := p.status
+	s.Bytes = p.Bytes()
+	if s.State != stream.PushSending {
+		s.Bitrate = 0
+	}
+	if s.State != stream.PushStandby && p.cfg.Events != nil {
+		s.Node = p.cfg.Events.Node
+	}
+	return s
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,83 +28,90 @@ import (
 	"weir/splitter/multicast"
 )
 
-// PushConfig configures the pushes.
-type PushConfig struct {
-	push.Config
-	Pushes []multicast.PushTarget
-	Router *web.Router
-	Losses *netio.UDPDropCounters
-}
-
-// A PushRunner runs the UDP pushes of a node.
-type PushRunner struct {
-	cfg     PushConfig
-	targets []*pushTarget
+// Pushes holds what the UDP pushes of a node share.
+type Pushes struct {
+	Manager *push.Manager
+	Router  *web.Router
+	Losses  *netio.UDPDropCounters
 }
 
 // A pushTarget is the destination of one push.
 type pushTarget struct {
 	multicast.PushTarget
-	push   *push.Push
-	losses *netio.UDPDropCounters
-	pacer  *multicast.Pacer       // outlives feeds, so that its clock and counters continue
-	sdp    atomic.Pointer[string] // for players; nil while nothing is sent
+	push      *push.Push             // set by Send, like Path
+	losses    *netio.UDPDropCounters // set by Pushes.Prepare
+	hasWarned bool                   // of a broadcast
+	pacer     *multicast.Pacer       // outlives feeds, so that its clock and counters continue
+	sdp       atomic.Pointer[string] // for players; nil while nothing is sent
 }
 
-// NewPushRunner registers the pushes' status and the route of their SDP files.
-func NewPushRunner(cfg PushConfig) *PushRunner {
-	s := &PushRunner{cfg: cfg}
-	for _, p := range cfg.Pushes {
-		t := &pushTarget{PushTarget: p, losses: cfg.Losses, pacer: &multicast.Pacer{RTP: p.RTP, Rate: p.Rate}}
-		t.push = push.New(cfg.Config, p.Path, t)
-		cfg.Feeds.AddStatusProvider(t.push)
-		s.targets = append(s.targets, t)
+// ParsePush implements push.ParseFunc for udp:// and rtp://.
+func ParsePush(u *url.URL, options string) (push.Target, error) {
+	p, err := multicast.ParsePushURL(u, options)
+	if err != nil {
+		return nil, err
 	}
-	cfg.Router.Handle(web.Route{
-		Kind: proxy.RouteSDP, Resolve: s.streamOfSDP, Accepts: web.AcceptAll, Serve: s.serveSDP,
-	})
-	return s
+	return &pushTarget{PushTarget: p, pacer: &multicast.Pacer{RTP: p.RTP, Rate: p.Rate}}, nil
 }
 
-// Run sends until ctx is done.
-func (pr *PushRunner) Run(ctx context.Context) {
-	var wg sync.WaitGroup
-	for _, t := range pr.targets {
-		wg.Go(func() { t.push.Run(ctx) })
-		if t.Broadcast {
-			wg.Go(func() { t.warnOfBroadcast(ctx) })
+// GroupOf returns the address to which a target sends, if it is one of ParsePush.
+func GroupOf(target push.Target) (addr netip.Addr, ok bool) {
+	if t, ok := target.(*pushTarget); ok {
+		return t.To.Addr(), true
+	}
+	return addr, false
+}
+
+// Register adds the route of the pushes' SDP files.
+func (all Pushes) Register() {
+	all.Router.Handle(web.Route{
+		Kind: proxy.RouteSDP, Resolve: all.streamOfSDP, Accepts: web.AcceptAll, Serve: all.serveSDP,
+	})
+}
+
+// Prepare must be called before a target of ParsePush sends. It ignores other targets.
+func (all Pushes) Prepare(target push.Target) {
+	if t, ok := target.(*pushTarget); ok {
+		t.losses = all.Losses
+	}
+}
+
+// find returns a target of the stream at path, or nil. It prefers one that sends plain RTP, since players can open an
+// MPEG-TS push without an SDP file.
+func (all Pushes) find(path string) (found *pushTarget) {
+	for _, p := range all.Manager.Pushes() {
+		t, ok := p.Target.(*pushTarget)
+		if !ok || p.Path != path {
+			continue
+		}
+		if found == nil || t.Plain {
+			found = t
 		}
 	}
-	wg.Wait()
+	return found
 }
 
 // streamOfSDP returns the stream whose SDP file is at path, or "".
-func (pr *PushRunner) streamOfSDP(path string) string {
+func (all Pushes) streamOfSDP(path string) string {
 	if path, ok := strings.CutPrefix(path, "/sdp"); ok {
-		for _, t := range pr.targets {
-			if rest, ok := strings.CutPrefix(path, t.Path); ok && (rest == "" || rest == ".sdp") {
-				return t.Path
+		for _, stream := range []string{path, strings.TrimSuffix(path, ".sdp")} {
+			if all.find(stream) != nil {
+				return stream
 			}
 		}
 	}
 	return ""
 }
 
-// serveSDP serves the SDP file of a stream's push. If the stream has several, it prefers one that sends plain RTP,
-// since players can open an MPEG-TS push without an SDP file.
-func (pr *PushRunner) serveSDP(w http.ResponseWriter, r *http.Request) bool {
-	var found *pushTarget
-	for _, t := range pr.targets {
-		if t.Path == proxy.ViewerFrom(r.Context()).Route.Stream && (found == nil || t.Plain) {
-			found = t
-		}
-	}
+// serveSDP serves the SDP file of a stream's push.
+func (all Pushes) serveSDP(w http.ResponseWriter, r *http.Request) bool {
+	found := all.find(proxy.ViewerFrom(r.Context()).Route.Stream)
 	if found == nil {
 		return false
 	}
 	text := found.sdp.Load()
 	if text == nil {
-		pr.cfg.Router.Refuse(w, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})
+		all.Router.Refuse(w, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})
 		return true
 	}
 	w.Header().Set("Content-Type", "application/sdp")
@@ -116,18 +124,18 @@ func (pr *PushRunner) serveSDP(w http.ResponseWriter, r *http.Request) bool {
 // push's bit rate, measured over ten seconds.
 func (t *pushTarget) warnOfBroadcast(ctx context.Context) {
 	const interval = 10 * time.Second
-	for before := uint64(0); proxy.Sleep(ctx, interval); before = t.push.Bytes() {
-		if before > 0 {
-			t.push.Log.Warn(
-				"a broadcast reaches every host of the network segment, and can saturate Wi-Fi; prefer multicast",
-				zap.Stringer("rate", proxy.BitRate(float64(8*(t.push.Bytes()-before))/interval.Seconds())))
-			return
-		}
+	before := t.push.Bytes()
+	if proxy.Sleep(ctx, interval) {
+		t.hasWarned = true
+		t.push.Log.Warn(
+			"a broadcast reaches every host of the network segment, and can saturate Wi-Fi; prefer multicast",
+			zap.Stringer("rate", proxy.BitRate(float64(8*(t.push.Bytes()-before))/interval.Seconds())))
 	}
 }
 
 // Send implements push.Target.
 func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error {
+	t.push, t.Path = p, p.Path
 	out, err := t.Way.Open(t.To.Addr())
 	if err != nil {
 		return err
@@ -143,6 +151,9 @@ func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() { t.announce(ctx, out.Source, text) })
+	if t.Broadcast && !t.hasWarned {
+		wg.Go(func() { t.warnOfBroadcast(ctx) })
+	}
 	if t.Plain {
 		t.sendRTP(ctx, f, out)
 		return nil

@@ -1,0 +1,70 @@
+package splitter
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+
+	"weir/proxy/stream"
+	"weir/splitter/internal/protocol"
+	"weir/splitter/internal/publish"
+	"weir/splitter/internal/push"
+)
+
+// pushRules returns the valid values of -push in fs, which Flags has declared.
+func pushRules(fs *flag.FlagSet) []push.Rule {
+	rules, _ := protocol.ParsePushes(string(*fs.Lookup("splitter.push").Value.(*pushList)))
+	return rules
+}
+
+// Change applies the value of -push in fs. Pushes that stay the same keep their connections.
+func (s *Splitter) Change(fs *flag.FlagSet) { s.servers.Pushes.SetConfigured(pushRules(fs)) }
+
+// SetStoredPushes replaces the pushes of the admin API, by ID. When it returns, those that are gone have disconnected.
+func (s *Splitter) SetStoredPushes(all map[string]stream.PushConfig) { s.servers.Pushes.SetStored(all) }
+
+// CheckPush returns an error unless SetStoredPushes could add or replace a push. The error contains no stream key.
+func (s *Splitter) CheckPush(id string, c stream.PushConfig) error {
+	return s.servers.Pushes.Check(id, c)
+}
+
+// Pushes describes the pushes as this edge sees them. They are not summarized yet.
+func (s *Splitter) Pushes() []stream.Push { return s.servers.Pushes.List() }
+
+// CheckPaths reports the pushes and fallbacks in fs whose streams can never exist. canPull reports whether a source or
+// an origin may have the stream at a path, or below one that ends in "/*". isPublic says that publishers need no
+// credentials.
+func CheckPaths(
+	fs *flag.FlagSet, library *VODLibrary, canPull func(path string) bool, isPublic bool,
+) (warnings []string, err error) {
+	rules, _ := publish.ParseRules(fs.Lookup("publish").Value.String())
+	canExist := func(path string) bool {
+		_, channel := library.Channel(path)
+		return channel != nil || canPull(path) || rules.Accepts(path)
+	}
+	var errs []error
+	for _, r := range rules {
+		if r.Fallback != "" && !canExist(library.LoopOf(r.Fallback)) {
+			errs = append(errs, fmt.Errorf(
+				"-publish %s: the fallback %s is not a VOD asset, source, channel or published path",
+				r.Prefix, r.Fallback))
+		}
+	}
+	for _, r := range pushRules(fs) {
+		name := fmt.Sprintf("-push %s=%s", r.Path, r.Target)
+		isPublished := rules.Accepts(r.Path) || r.IsWildcard() && rules.Overlaps(strings.TrimSuffix(r.Path, "/*"))
+		switch {
+		case isPublished && isPublic && r.IsWildcard():
+			warnings = append(warnings, name+": anyone may publish below this path, and so to that server; require "+
+				"credentials with -admission.users, -admission.keys, -admission.jwt or -admission.hook")
+		case isPublished:
+		case r.PublishedOnly:
+			errs = append(errs, errors.New(name+": it waits for an encoder, but -publish lacks this path"))
+		case !canExist(r.Path):
+			errs = append(errs, errors.New(name+": no source, channel or published stream can have this path"))
+		}
+	}
+	return slices.Compact(warnings), errors.Join(errs...)
+}
