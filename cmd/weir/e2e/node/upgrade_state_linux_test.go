@@ -149,6 +149,7 @@ func upgradeCarriesState(t *testing.T, r *stateTestbed) {
 	proxytest.Dial(t, r.url("/pushed/a"), kicked).Watch()
 	r.api.Do("DELETE", "/viewers/"+r.idOf("/viewers?address="+kicked)+"?for=1h", "")
 	viewer := edgetest.Watch(t, r.url("/door"), "tcp")
+	r.api.Do("PUT", "/pushes/tube", `{"path": "/door", "url": "rtmp://127.0.0.1:1/live/key", "paused": true}`)
 	settings, clients := r.settings(), r.clients()
 
 	var refusals atomic.Int64
@@ -189,6 +190,7 @@ func upgradeCarriesState(t *testing.T, r *stateTestbed) {
 	r.wantSame("settings", slices.DeleteFunc(r.settings(), isUnanswered), settings)
 	proxytest.WaitFor(t, "the publisher", func() bool { return len(r.clients()) >= len(clients) })
 	r.wantSame("clients", r.clients(), clients)
+	r.wantSame("pushes", r.api.List("/pushes", "id", "state"), []string{"tube paused"})
 	r.wantBlocked("/pushed/a", kicked)
 
 	r.api.Do("PUT", "/sources/door", `{"url": "`+r.camera.URL()+`/missing"}`) // the old process still has the stream

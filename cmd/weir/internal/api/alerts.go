@@ -14,6 +14,7 @@ type Alert struct {
 	Path    string    `json:"path,omitempty"`
 	Query   string    `json:"query,omitempty"`
 	Origin  string    `json:"origin,omitempty"`
+	Push    string    `json:"push,omitempty"` // the ID of a push of the stream
 	Message string    `json:"message"`
 	Error   string    `json:"error,omitempty"` // the last error of a failed stream or reload
 	Since   time.Time `json:"since,omitzero"`
@@ -23,6 +24,7 @@ type Alert struct {
 func (s *Server) listAlerts(r *http.Request) (ListPage[Alert], error) {
 	all := append(s.originAlerts(), s.streamAlerts()...)
 	all = append(all, s.edgeAlerts(len(all) > 0)...)
+	all = append(all, s.pushAlerts()...)
 	for path, d := range s.cfg.Sources.DisabledSources() {
 		all = append(all, Alert{Path: path, Message: "the source is disabled", Error: d.Error, Since: d.Since})
 	}

@@ -47,6 +47,7 @@ type Config struct {
 	Cluster   *cluster.Cluster // nil unless the node is in a cluster that has keys
 	Bans      BanStore         // nil if Cluster is
 	Sources   SourceStore
+	Pushes    PushStore
 	Channels  []string // paths of the linear channels
 	Listeners []ViewerListener
 	Settings  func() []Setting
@@ -64,6 +65,8 @@ type LiveStreamProvider interface {
 	Running() []stream.ActiveStream
 	Publishers() []stream.Publisher
 	SRTConnections() []stream.SRTConnection
+	Pushes() []stream.Push
+	CheckPush(id string, c stream.PushConfig) error
 	Snapshot(ctx context.Context, k stream.Key) (*stream.Snapshot, error)
 	TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult
 }
@@ -79,7 +82,7 @@ type Server struct {
 	tests    chan struct{}        // a semaphore for source tests
 	samples  loadSampleLog
 	natural  atomic.Pointer[naturalSortKeys] // of the last sorted list
-	editing  sync.Mutex                      // serializes changes of sources, which read before they write
+	editing  sync.Mutex                      // serializes changes of sources and pushes, which read before they write
 }
 
 // New returns the API of a node.
@@ -121,6 +124,11 @@ func (s *Server) routes() map[string]handler {
 		"GET /srt-connections":      returning(s.listSRTConnections),
 		"GET /publishers":           returning(s.listPublishers),
 		"DELETE /publishers/{id}":   noContent(s.disconnectPublisher),
+		"GET /pushes":               returning(s.listPushes),
+		"GET /pushes/{id}":          returning(s.push),
+		"PUT /pushes/{id}":          s.savePush,
+		"PATCH /pushes/{id}":        s.savePush,
+		"DELETE /pushes/{id}":       noContent(s.deletePush),
 		"GET /viewers":              returning(s.listViewers),
 		"DELETE /viewers/{id}":      noContent(s.disconnectViewer),
 		"GET /bans":                 returning(s.listBans),

@@ -303,6 +303,60 @@ paths:
       responses:
         "204": {description: It is being disconnected}
         default: *problem
+  /pushes:
+    get:
+      operationId: listPushes
+      summary: The pushes, by path
+      description: In a cluster, each stream has the state and the figures of the edge that sends it.
+      parameters:
+        - {name: path, in: query, schema: {type: string}, description: "Only this stream, also of a wildcard."}
+        - {name: scope, in: query, schema: {type: string, enum: [cluster, node], default: cluster}}
+        - *limit
+        - *cursor
+      responses:
+        "200":
+          description: A page of pushes
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Push"}}}]
+        default: *problem
+  /pushes/{id}:
+    parameters: [{name: id, in: path, required: true, schema: {type: string}, example: youtube}]
+    get:
+      operationId: getPush
+      summary: One push
+      responses:
+        "200": &push
+          description: The push
+          content: {application/json: {schema: {$ref: "#/components/schemas/Push"}}}
+        default: *problem
+    put:
+      operationId: putPush
+      summary: Add or replace a push
+      description: >-
+        The ID has up to 64 letters, digits, dots, hyphens and underscores. The push is stored like a source, and
+        connects after the response. The status is 400 if it is invalid, and 409 if the configuration defines it, or if
+        the storage is missing or full.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {allOf: [{$ref: "#/components/schemas/PushInput"}, {required: [path, url]}]}
+            example: {path: /live/show, url: "rtmps://a.rtmps.youtube.com/live2/KEY", published_only: true}
+      responses: {"200": *push, "201": *push, default: *problem}
+    patch:
+      operationId: patchPush
+      summary: Pause or resume a push, or change other fields
+      description: Fields that the body lacks keep their value. A new `path` or `url` makes the push reconnect.
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/PushInput"}}}
+      responses: {"200": *push, default: *problem}
+    delete:
+      operationId: deletePush
+      summary: Disconnect and remove a push
+      responses: *done
   /srt-connections:
     get:
       operationId: listSRTConnections
@@ -793,11 +847,49 @@ components:
         cache_hit_ratio: {type: number, description: From 0 to 1. Absent without cacheable requests.}
         cpu_cores: {type: number, description: Absent in the first sample.}
         memory_bytes: *count
+    PushInput:
+      type: object
+      properties:
+        path: {type: string, description: "A stream, or a wildcard such as /live/*, which needs a * in `url` too."}
+        url: {type: string, writeOnly: true, description: "With the stream key, and the protocol's options after a #."}
+        paused: {type: boolean}
+        published_only: {type: boolean, description: "Send only while an encoder delivers, and so never a fallback."}
+    PushStatus:
+      type: object
+      required: [path, state, out_bits_per_second, sent_bytes, failures]
+      properties:
+        path: *text
+        state:
+          type: string
+          enum: [paused, waiting, standby, connecting, sending, failed]
+          description: >-
+            `waiting` for an encoder, or for a stream that the wildcard matches. `standby` while another edge sends, or
+            the edges elect one. `failed` lasts through retries.
+        since: *time
+        node: {type: string, description: "The edge that sends, or tries to."}
+        out_bits_per_second: *count
+        sent_bytes: *count
+        failures: *count
+        last_error: {type: string, description: Stays after a recovery.}
+        last_error_at: *time
+    Push:
+      description: Its figures are the sums of its `streams`, and its state is the last in the enum that one has.
+      allOf:
+        - {$ref: "#/components/schemas/PushStatus"}
+        - type: object
+          required: [id, server, paused, published_only, editable]
+          properties:
+            id: *text
+            server: {type: string, description: The scheme and the host of its URL.}
+            paused: {type: boolean}
+            published_only: {type: boolean}
+            editable: {type: boolean, description: It was added through this API.}
+            streams: {type: array, items: {$ref: "#/components/schemas/PushStatus"}}
     Alert:
       type: object
       description: It concerns the stream at `path`, or `origin`, or else the edge.
       required: [message]
-      properties: {path: *text, query: *text, origin: *text, message: *text, error: *text, since: *time}
+      properties: {path: *text, query: *text, origin: *text, push: *text, message: *text, error: *text, since: *time}
     Cluster:
       type: object
       required: [enabled, name, nodes]
@@ -838,7 +930,7 @@ components:
         type:
           type: string
           enum: [stream.up, stream.down, stream.idle, stream.switched, origin.up, origin.down, publisher.connected,
-                 publisher.disconnected]
+                 publisher.disconnected, push.up, push.down, push.idle]
         time: *time
         node: *text
         path: *text
@@ -846,5 +938,6 @@ components:
         origin: *text
         previous_origin: *text
         address: {type: string, description: Of a publisher.}
+        push: {type: string, description: The ID of a push.}
         reason: {$ref: "#/components/schemas/Reason"}
         error: *text

@@ -9,6 +9,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/cluster"
 	"weir/proxy/problem"
+	"weir/proxy/stream"
 )
 
 // controlLoadPath is where other edges request this edge's load and pulls.
@@ -21,6 +22,8 @@ func (s *Server) routeControl() {
 		return
 	}
 	s.cfg.Cluster.HandleControl("GET "+controlLoadPath, returning(s.ownLoad))
+	s.cfg.Cluster.HandleControl("GET "+controlPushesPath,
+		returning(func(*http.Request) ([]stream.Push, error) { return s.ownPushes(), nil }))
 	gate := http.StripPrefix("/admission", s.part("admission").(proxy.AdminProvider).Admin())
 	for _, pattern := range []string{
 		"GET /admission/viewers", "DELETE /admission/viewers/{id}", "PUT /admission/blocks",

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"weir/proxy"
+	"weir/proxy/stream"
 )
 
 // Options holds the values of -m3u, each PATH=URL#option,option. They are stored unparsed, because package flag would
@@ -71,6 +73,15 @@ func (o Options) Validate() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// MayHave reports whether a list may have a channel at path, or below a path that ends in "/*".
+func (o Options) MayHave(path string) bool {
+	return slices.ContainsFunc(o, func(raw string) bool {
+		c, _ := parseConfig(raw)
+		_, isBelowWildcard := stream.MatchPush(path, c.path)
+		return isBelowWildcard || strings.HasPrefix(path, strings.TrimSuffix(c.path, "/")+"/")
+	})
 }
 
 func statFile(name string) (os.FileInfo, error) {

@@ -25,6 +25,8 @@ type YAMLFlagSchema struct {
 	// ExpandsAuthority expands a plain value with a reference in its credentials or its host, even without expandKey.
 	// Set it only if the flag rejects such a value otherwise.
 	ExpandsAuthority bool
+	// RepeatsPath makes a list under a path stand for several entries with that path.
+	RepeatsPath bool
 }
 
 // A FlagPathSyntax says how a flag's value begins.
@@ -106,6 +108,19 @@ func isPath(key string, value *yaml.Node) bool {
 	}
 	return strings.HasPrefix(key, "/") || value.Kind != yaml.ScalarNode || strings.Contains(value.Value, "://") ||
 		strings.Contains(value.Value, "${")
+}
+
+// readEntries adds the value n of the key path as values of the flag name.
+func (f *yamlFlattener) readEntries(s *YAMLFlagSchema, name string, path, n *yaml.Node) {
+	if !s.RepeatsPath || n.Kind != yaml.SequenceNode {
+		f.readEntry(s, name, path, n)
+		return
+	}
+	for _, item := range f.items(n) {
+		key := *path
+		key.Line = item.Line // for errors
+		f.readEntry(s, name, &key, item)
+	}
 }
 
 // readEntry adds the entry n as a value of the flag name. path is its key, or nil if it has none.

@@ -179,7 +179,7 @@ func (f *yamlFlattener) section(name string, n *yaml.Node) error {
 		switch s, entry := f.schemas[f.aliases[name]], cmp.Or(value.Alias, value); {
 		case strings.HasPrefix(full, "x-"): // holds anchors, as in a Compose file
 		case s != nil && s.Path != NoPath && f.aliases[full] == "" && isPath(key.Value, entry):
-			f.readEntry(s, name, key, entry)
+			f.readEntries(s, name, key, entry)
 			err = f.count(name, entry)
 		default:
 			err = f.read(full, value, false)

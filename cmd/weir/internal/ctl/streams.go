@@ -24,6 +24,7 @@ type streamList struct {
 	Total    int             `json:"total"`
 	More     bool            `json:"more"`
 	Problems []streamProblem `json:"problems,omitempty"`
+	Pushes   []stream.Push   `json:"pushes,omitempty"`
 }
 
 // A listedStream is a live stream, or else a path that admission control has viewers of, which has no state.
@@ -43,7 +44,7 @@ func StreamsCommand(ctx context.Context, in cli.CommandInvocation) error {
 	b := newListCommand(fs, in)
 	limit := fs.Uint("limit", 0, "maximum number of rows; 0 lists all")
 	if err := b.parse(fs, "Lists the configured live streams of a running edge with their state, and all other "+
-		"streams that have viewers, the most watched first."); err != nil {
+		"streams that have viewers, the most watched first. Pushes follow the table."); err != nil {
 		return err
 	}
 	return b.show(ctx, func(ctx context.Context) (any, *cli.TextTable, error) {
@@ -52,23 +53,26 @@ func StreamsCommand(ctx context.Context, in cli.CommandInvocation) error {
 			query: url.Values{"limit": {"10000"}}}, &watched); err != nil {
 			return nil, nil, err
 		}
-		live, err := b.fetchLiveStreams(ctx)
+		live, err := fetchAll[listedStream](ctx, b, "api/v1/streams")
 		if err != nil {
 			return nil, nil, err
 		}
 		l := newStreamList(live, watched.Streams, *limit)
+		if l.Pushes, err = fetchAll[stream.Push](ctx, b, "api/v1/pushes"); err != nil {
+			return nil, nil, err
+		}
 		return l, l.table(), nil
 	})
 }
 
-// fetchLiveStreams reads all pages of the stream list. An edge of an older release has none.
-func (b *listCommand) fetchLiveStreams(ctx context.Context) (all []listedStream, err error) {
+// fetchAll reads all pages of a list. An edge of an older release has none.
+func fetchAll[T any](ctx context.Context, b *listCommand, path string) (all []T, err error) {
 	const noAPI = "no API v1"
 	r := adminRequest{
-		method: http.MethodGet, path: "api/v1/streams", query: url.Values{"limit": {"5000"}}, notFound: noAPI,
+		method: http.MethodGet, path: path, query: url.Values{"limit": {"5000"}}, notFound: noAPI,
 	}
 	for {
-		var page api.ListPage[listedStream]
+		var page api.ListPage[T]
 		if err = b.do(ctx, r, &page); errors.Is(err, notFoundError(noAPI)) {
 			return nil, nil
 		}
@@ -118,6 +122,9 @@ func (l *streamList) table() *cli.TextTable {
 	}
 	for _, p := range l.Problems {
 		t.Footer += "\n" + strings.Map(cli.SanitizeRune, p.Path+": "+p.Problem)
+	}
+	for _, p := range l.Pushes {
+		t.Footer += pushLines(p)
 	}
 	return t
 }

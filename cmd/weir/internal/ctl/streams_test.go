@@ -18,6 +18,8 @@ func TestStreamsTable(t *testing.T) {
 	proxytest.Must(t, json.Unmarshal([]byte(`[
 		{"path": "/b", "viewers": 1}, {"path": "/b/(publisher)", "viewers": 1}, {"path": "/vod", "viewers": 2}]`), &watched))
 	l := newStreamList(live, watched, 0)
+	proxytest.Must(t, json.Unmarshal([]byte(`[
+		{"id": "x", "path": "/b", "server": "rtmp://h", "state": "failed", "last_error": "refused"}]`), &l.Pushes))
 	table := l.table()
 	for i, want := range []string{
 		"/vod|2|-|-|-|-|-", "/b|1|live|H.264, AAC|640x360|2.5 Mbit/s|-",
@@ -27,7 +29,7 @@ func TestStreamsTable(t *testing.T) {
 			t.Errorf("row %q, want %q", got, want)
 		}
 	}
-	if want := "4 streams\n/b: no keyframe"; table.Footer != want {
+	if want := "4 streams\n/b: no keyframe\n/b: push x to rtmp://h: failed: refused"; table.Footer != want {
 		t.Errorf("footer %q, want %q", table.Footer, want)
 	}
 }

@@ -55,7 +55,8 @@ type Config struct {
 	watch          bool
 	sourceFile     string
 	originOptional bool
-	storedSources  dynamicSourceStore                          // read from sourceFile by validate
+	storedSources  entryStore                                  // read from sourceFile by validate
+	storedPushes   entryStore                                  // likewise
 	inherited      *inherit.State                              // sockets and state that survive an upgrade
 	parseErr       error                                       // from Parse; New reports it with the other errors
 	reread         func() (*Config, error)                     // reads the configuration again; nil if it cannot
@@ -81,8 +82,8 @@ func NewConfig(name string) *Config {
 	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","),
 		"comma-separated `modes`, tried in order until one handles the request")
 	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the "+
-		"admin API (PUT /sources/PATH), passwords included. Each edge needs its own; if empty, the API can add "+
-		"sources only in a cluster, which keeps them in memory")
+		"admin API (PUT /sources/PATH), passwords included; pushes go to FILE.pushes. Each edge needs its own; if "+
+		"empty, the API can add them only in a cluster, which keeps them in memory")
 	fs.BoolVar(&c.originOptional, "origin.optional", false,
 		"be ready without any origin or source, for a cluster whose sources all come through the admin API")
 	fs.BoolVar(&c.watch, "config.watch", false,
@@ -101,15 +102,16 @@ func (c *Config) isEmpty() bool {
 
 // validate returns all flag errors together. It skips each mode's own flags, which are checked when that mode is built.
 func (c *Config) validate() error {
-	var err error
-	c.storedSources, err = readSources(c.sourceFile)
+	var err, pushErr error
+	c.storedSources, err = readEntries(c.sourceFile)
+	c.storedPushes, pushErr = readPushes(c.sourceFile)
 	// The agents of a cluster may announce HTTP origins.
 	c.vod.LocalPaths = c.cluster.Off() && !slices.ContainsFunc(c.Origins.Origins, func(url string) bool {
 		return strings.Contains(strings.ToLower(url), "http")
 	})
 	errs := []error{
 		err, c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(),
-		c.access.Validate(), c.webhooks.Validate(), c.lists.Validate(),
+		c.access.Validate(), c.webhooks.Validate(), c.lists.Validate(), pushErr,
 	}
 	if len(c.modeChain()) == 0 {
 		errs = append(errs, errors.New("-mode is empty: name at least one mode"))

@@ -39,7 +39,9 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 		},
 		"srt.passphrase":   {Path: cli.EscapedPath, TargetKey: "passphrase"},
 		"splitter.channel": {Path: cli.LiteralPath, TargetKey: "file"},
-		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", Fields: []cli.SchemaField{
+		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", RepeatsPath: true, Fields: []cli.SchemaField{
+			{Key: "id"}, {Key: "paused", Kind: cli.Switch},
+			{Key: "published_only", Option: "published-only", Kind: cli.Switch},
 			{Key: "name"}, {Key: "rate"}, {Key: "ttl"}, {Key: "interface"}, {Key: "ca"},
 			{Key: "plain", Kind: cli.Switch}, {Key: "broadcast", Kind: cli.Switch}, {Key: "silent", Kind: cli.Switch},
 		}},

@@ -20,9 +20,15 @@ import (
 // testConfig reports every error that starting with the configuration file would cause. It binds no socket.
 func testConfig(file string, w io.Writer) error {
 	c := NewConfig("weir")
-	errs := c.allErrors(c.Parse([]string{"-config", file}))
-	for _, text := range c.Ignored {
-		fmt.Fprintf(w, "%s: warning: %s\n", file, text)
+	parsed := c.Parse([]string{"-config", file})
+	var warnings []string
+	var pathErr error
+	if parsed == nil {
+		warnings, pathErr = c.checkPaths()
+	}
+	errs := c.allErrors(parsed, pathErr)
+	for _, text := range slices.Concat(c.Ignored, warnings) {
+		fmt.Fprintf(w, "%s: warning: %s\n", file, c.Conceal(text))
 	}
 	if n := len(errs); n > 0 {
 		return fmt.Errorf("%s has %s:\n%s", file, cli.Plural(n, "error"), strings.Join(errs, "\n"))
@@ -32,15 +38,15 @@ func testConfig(file string, w io.Writer) error {
 }
 
 // allErrors returns the message of every configuration error, sorted by line; errors without a line come first. parsed
-// is the result of Parse. It reads the files that flags name.
-func (c *Config) allErrors(parsed error) (texts []string) {
+// is the result of Parse, and more are those of other checks. It reads the files that flags name.
+func (c *Config) allErrors(parsed error, more ...error) (texts []string) {
 	if parsed != nil && len(c.Errors) == 0 {
 		return []string{parsed.Error()}
 	}
 	all := slices.Clone(c.Errors)
-	for _, err := range []error{
+	for _, err := range append([]error{
 		c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateAdmission(), c.vod.CheckFolders(),
-	} {
+	}, more...) {
 		if err == nil {
 			continue
 		}
@@ -90,11 +96,16 @@ func (c *Config) validateModes() error {
 
 // validateAdmission reads and checks the files that the admission flags name.
 func (c *Config) validateAdmission() error {
-	_, err := admission.New(admission.Config{
+	_, err := c.newTrialGate()
+	return err
+}
+
+// newTrialGate returns admission control that is never run.
+func (c *Config) newTrialGate() (*admission.Gate, error) {
+	return admission.New(admission.Config{
 		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "",
 		Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
 	})
-	return err
 }
 
 var flagPattern = regexp.MustCompile(`(?:^|\s)-([a-z][\w.-]*\w)`)

@@ -226,7 +226,7 @@ func (n *Node) addAdmin(
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
 		Settings: n.reloader.settings, Lists: n.lists.Lists, ReloadFailure: n.reloader.failure.Load,
-		DisconnectPublisher: n.disconnectPublisher,
+		DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {

@@ -30,7 +30,7 @@ import (
 // isReloadable reports whether a change of the flag takes effect without a restart.
 func isReloadable(name string) bool {
 	switch name {
-	case "origin", "splitter.source", "m3u", "log.level",
+	case "origin", "splitter.source", "splitter.push", "m3u", "log.level",
 		"cache.media", "cache.frozen", "cache.prefetch", "cache.cookies":
 		return true
 	case "admission.ban", "admission.cluster":
@@ -48,6 +48,7 @@ type configReloader struct {
 	origins    *passthrough.Balancer
 	lists      *channellist.Loader
 	modes      []reloadableMode
+	pushes     pushRunner      // nil without the splitter
 	shared     *replicated.Map // nil without cluster keys; it calls the reloader, so never change it with mu held
 	isWatching bool            // -config.watch
 
@@ -60,7 +61,8 @@ type configReloader struct {
 	inputs        cli.InputFiles // as last read, even if they were invalid
 	effective     map[string]effectiveFlag
 	configured    passthrough.OriginOptions
-	storedSources dynamicSourceStore
+	storedSources entryStore
+	storedPushes  entryStore
 }
 
 // A reloadableMode is a mode that can apply some of its flags without a restart.
@@ -171,15 +173,14 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 	if err := r.admission.Configure(*next.Admission); err != nil {
 		return err
 	}
-	kept := r.storedSources
-	if next.storedSources.file == kept.file {
-		kept.byPath = next.storedSources.byPath // the file may have been edited
-	}
-	if err := r.applySources(*next.Origins, kept); err != nil {
+	if err := r.applySources(*next.Origins, r.storedSources.reread(next.storedSources)); err != nil {
 		return err
 	}
 	for _, m := range r.modes {
 		m.Change(next.Flags)
+	}
+	if err := r.applyPushes(r.storedPushes.reread(next.storedPushes)); err != nil {
+		return err
 	}
 	if slices.Contains(changed, "log.level") { // otherwise a level set through the admin API stays
 		return r.level.UnmarshalText([]byte(next.LogLevel))
@@ -211,7 +212,7 @@ func (r *configReloader) recordEffective(next *Config, done reloadResult) {
 	})
 }
 
-// addReloader creates the node's reloader, and applies the stored sources.
+// addReloader creates the node's reloader, and applies the stored sources and pushes.
 func (n *Node) addReloader(c *Config, origins *passthrough.Balancer, level zap.AtomicLevel) error {
 	r := &configReloader{
 		log: n.log, level: level, peers: n.Peers, admission: n.admission, origins: origins, lists: n.lists,
@@ -221,11 +222,14 @@ func (n *Node) addReloader(c *Config, origins *passthrough.Balancer, level zap.A
 		if m, ok := p.Part.(reloadableMode); ok {
 			r.modes = append(r.modes, m)
 		}
+		if m, ok := p.Part.(pushRunner); ok {
+			r.pushes = m
+		}
 	}
 	r.recordEffective(c, reloadResult{})
 	n.reloader = r
 	r.applied.Store(&appliedSources{})
-	return r.applySources(*c.Origins, c.storedSources)
+	return errors.Join(r.applySources(*c.Origins, c.storedSources), r.applyPushes(c.storedPushes))
 }
 
 // handleHangup reloads the configuration on SIGHUP. Under systemd, it also starts a binary upgrade if the executable

@@ -4,27 +4,19 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"net/netip"
-	"net/url"
 	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
 	"weir/cmd/weir/internal/replicated"
-	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/textfile"
 )
 
-// The keys of the cluster's shared state. A source's value is its URL with options.
-const (
-	sourceKeyPrefix = "source " // and the escaped path, because JSON cannot carry every byte
-	banKeyPrefix    = "ban "    // and the address prefix
-)
-
-func sourceKey(path string) string { return sourceKeyPrefix + (&url.URL{Path: path}).EscapedPath() }
+// banKeyPrefix and the address prefix are the key of a ban in the cluster's shared state.
+const banKeyPrefix = "ban "
 
 const (
 	// sharedFileSuffix follows the name of -source-file in the name of the file that stores the shared state.
@@ -32,8 +24,8 @@ const (
 	maxSharedFile    = 32 << 20 // bytes
 )
 
-// addSharedState adds the sources and bans that all edges of a cluster share. It needs keys, with which the edges
-// authenticate.
+// addSharedState adds the sources, pushes and bans that all edges of a cluster share. It needs keys, with which the
+// edges authenticate.
 func (n *Node) addSharedState(c *Config) error {
 	if n.Peers == nil || c.cluster.KeyFile == "" {
 		return nil
@@ -88,13 +80,9 @@ func readShared(sourceFile string) (entries []replicated.Entry, err error) {
 
 // applyShared puts changes of the shared state into effect. It ignores the keys of later releases.
 func (n *Node) applyShared(changed []replicated.Entry) {
-	sources, bans := map[string]string{}, banSet{}
+	bans := banSet{}
 	for _, e := range changed {
-		if text, ok := strings.CutPrefix(e.Key, sourceKeyPrefix); ok {
-			if path, err := proxy.CleanPath(text); err == nil {
-				sources[path] = e.Value
-			}
-		} else if text, ok := strings.CutPrefix(e.Key, banKeyPrefix); ok {
+		if text, ok := strings.CutPrefix(e.Key, banKeyPrefix); ok {
 			if p, err := netip.ParsePrefix(text); err == nil {
 				bans[p] = time.UnixMilli(e.Expires) // long past if it was deleted
 			}
@@ -103,9 +91,8 @@ func (n *Node) applyShared(changed []replicated.Entry) {
 	if len(bans) > 0 {
 		n.applySharedBans(bans)
 	}
-	if len(sources) > 0 {
-		n.reloader.applySharedSources(sources)
-	}
+	n.reloader.applyShared(n.reloader.sourceKind(), changed)
+	n.reloader.applyShared(n.reloader.pushKind(), changed)
 }
 
 func (n *Node) applySharedBans(bans banSet) {
@@ -116,23 +103,6 @@ func (n *Node) applySharedBans(bans banSet) {
 	if err := n.bans.sync(); err != nil {
 		n.log.Warn("cannot store the bans of this edge", zap.Error(err))
 	}
-}
-
-// applySharedSources sets the cluster's sources by path, and removes those whose target is empty.
-func (r *configReloader) applySharedSources(targets map[string]string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	stored := r.storedSources
-	stored.shared = map[string]string{}
-	maps.Copy(stored.shared, r.storedSources.shared)
-	maps.Copy(stored.shared, targets)
-	maps.DeleteFunc(stored.shared, func(_, target string) bool { return target == "" })
-	if err := r.applySources(r.configured, stored); err != nil {
-		r.log.Error("cannot apply the sources of the cluster", zap.Error(err))
-		return
-	}
-	r.log.Info("sources of the cluster changed", zap.Int("changed", len(targets)),
-		zap.Int("sources", len(stored.shared)))
 }
 
 // sharedBans stores the bans of the admin API in the cluster's shared state.

@@ -22,11 +22,11 @@ import (
 	"weir/proxy/textfile"
 )
 
-// A dynamicSourceStore holds the sources that were added through the admin API. Its file has one line PATH=URL#options
-// per source, in the syntax of -source.
-type dynamicSourceStore struct {
-	file   string            // empty if sources cannot be added
-	byPath map[string]string // URL with options, by canonical path
+// An entryStore holds the entries of one storedKind. Its file has one line PATH=VALUE per entry. For sources, that is
+// the syntax of -source.
+type entryStore struct {
+	file   string            // empty if entries cannot be added
+	byPath map[string]string // values by canonical path
 	shared map[string]string // likewise, of the whole cluster; they override byPath, and are not in file
 }
 
@@ -37,9 +37,9 @@ const sourceFileHeader = "# Sources that came by request. Weir writes this file.
 // errSourceFileFull rejects a change that would make the -source-file file too large to be read at the next start.
 var errSourceFileFull = errors.New("-source-file would exceed its limit of 4 MiB; delete other sources first")
 
-// readSources reads the source file, which need not exist yet. It leaves the validation of URLs to applySources.
-func readSources(file string) (dynamicSourceStore, error) {
-	k := dynamicSourceStore{file: file, byPath: map[string]string{}}
+// readEntries reads the file of a store, which need not exist yet. It does not validate the values.
+func readEntries(file string) (entryStore, error) {
+	k := entryStore{file: file, byPath: map[string]string{}}
 	if file == "" {
 		return k, nil
 	}
@@ -70,7 +70,7 @@ func readSources(file string) (dynamicSourceStore, error) {
 }
 
 // write replaces the source file atomically.
-func (s dynamicSourceStore) write() error {
+func (s entryStore) write() error {
 	var b strings.Builder
 	b.WriteString(sourceFileHeader)
 	for _, path := range slices.Sorted(maps.Keys(s.byPath)) {
@@ -98,7 +98,7 @@ func replaceFile(sourceFile, suffix string, content []byte) error {
 
 // with returns a copy of the store in which the stream at path has the source URL target. An empty target removes the
 // path.
-func (s dynamicSourceStore) with(path, target string) dynamicSourceStore {
+func (s entryStore) with(path, target string) entryStore {
 	s.byPath = maps.Clone(s.byPath)
 	if s.byPath[path] = target; target == "" {
 		delete(s.byPath, path)
@@ -108,12 +108,10 @@ func (s dynamicSourceStore) with(path, target string) dynamicSourceStore {
 
 // mergeInto returns o with the stored sources added. A source in the configuration wins over a stored one with the same
 // path.
-func (s dynamicSourceStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
+func (s entryStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
 	configured := sourceTargets(o)
 	o.Sources = slices.Clone(o.Sources)
-	paths := slices.AppendSeq(slices.Collect(maps.Keys(s.byPath)), maps.Keys(s.shared))
-	slices.Sort(paths)
-	for _, path := range slices.Compact(paths) {
+	for _, path := range s.paths() {
 		if configured[path] == "" {
 			o.Sources = append(o.Sources, source.Entry(path, s.target(path)))
 		}
@@ -121,8 +119,23 @@ func (s dynamicSourceStore) mergeInto(o passthrough.OriginOptions) passthrough.O
 	return o
 }
 
-// target returns the stored source of path, or "".
-func (s dynamicSourceStore) target(path string) string { return cmp.Or(s.shared[path], s.byPath[path]) }
+// paths returns the paths of all entries, sorted.
+func (s entryStore) paths() []string {
+	paths := slices.AppendSeq(slices.Collect(maps.Keys(s.byPath)), maps.Keys(s.shared))
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+// reread returns the store with the entries of next, if that was read from the same file, which may have been edited.
+func (s entryStore) reread(next entryStore) entryStore {
+	if next.file == s.file {
+		s.byPath = next.byPath
+	}
+	return s
+}
+
+// target returns the stored value of path, or "".
+func (s entryStore) target(path string) string { return cmp.Or(s.shared[path], s.byPath[path]) }
 
 // sourceTargets returns the URL and options of each source in o, by canonical path.
 func sourceTargets(o passthrough.OriginOptions) map[string]string {
@@ -144,7 +157,7 @@ type appliedSources struct {
 
 // applySources puts the configured and the stored sources into effect. A source that is invalid now disables only
 // itself: a file that it names may be gone, or it may need a later release. r.mu must be held.
-func (r *configReloader) applySources(configured passthrough.OriginOptions, stored dynamicSourceStore) error {
+func (r *configReloader) applySources(configured passthrough.OriginOptions, stored entryStore) error {
 	o := stored.mergeInto(configured)
 	next := appliedSources{targets: sourceTargets(o)}
 	if r.origins.Configure(o) != nil {

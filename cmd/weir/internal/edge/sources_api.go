@@ -8,8 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
-	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
@@ -118,7 +116,7 @@ func (r *configReloader) deleteSource(w http.ResponseWriter, _ *http.Request, pa
 // These errors map to 409: the request is valid, but conflicts with the edge's configuration.
 var (
 	errSourceInConfig = errors.New("this source is defined in the configuration; change it there")
-	errNoSourceFile   = errors.New("sources cannot be stored: set -source-file")
+	errNoSourceFile   = errors.New("sources and pushes cannot be stored: set -source-file")
 )
 
 // errInvalidSource is wrapped by errors in a source URL.
@@ -183,11 +181,11 @@ func (r *configReloader) TrialUpstream(path, target string) (proxy.Upstream, err
 	return passthrough.NewBalancer(o, prometheus.NewRegistry(), zap.NewNop()), nil
 }
 
-// changeSource makes the URL target the source of the stream at path, or removes the source if target is empty. The
-// change is made in the whole cluster if toCluster is set, or if the source is already shared.
+// changeSource makes the URL target the source of the stream at path, or removes the source if target is empty.
+// See store for toCluster.
 func (r *configReloader) changeSource(path, target string, toCluster bool) error {
 	r.mu.Lock()
-	isConfigured, stored := sourceTargets(r.configured)[path] != "", r.storedSources
+	isConfigured := sourceTargets(r.configured)[path] != ""
 	r.mu.Unlock()
 	if isConfigured {
 		return errSourceInConfig
@@ -197,45 +195,11 @@ func (r *configReloader) changeSource(path, target string, toCluster bool) error
 			return fmt.Errorf("%w: %w", errInvalidSource, err)
 		}
 	}
-	var err error
-	if toCluster || stored.shared[path] != "" {
-		err = r.setSharedSource(path, target, stored.byPath[path] != "")
-	} else {
-		err = r.setLocalSource(path, target)
-	}
+	err := r.store(r.sourceKind(), path, target, toCluster)
 	if s, ok := r.DisabledSources()[path]; ok && err == nil { // its file has changed since the validation
 		return fmt.Errorf("the source is stored, but disabled: %s", s.Error)
 	}
 	return err
-}
-
-// setSharedSource changes a source in the whole cluster. isLocal says that the -source-file file has the path too.
-func (r *configReloader) setSharedSource(path, target string, isLocal bool) error {
-	if !utf8.ValidString(target) {
-		return fmt.Errorf("%w: not UTF-8", errInvalidSource)
-	}
-	if err := r.shared.Set(sourceKey(path), target, time.Time{}); err != nil || !isLocal {
-		return err
-	}
-	return r.setLocalSource(path, "") // or it would return when the shared one is deleted
-}
-
-// setLocalSource saves a change in the -source-file file, and then applies it to the running edge.
-func (r *configReloader) setLocalSource(path, target string) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.storedSources.file == "" {
-		return errNoSourceFile
-	}
-	next := r.storedSources.with(path, target)
-	if err := next.write(); err != nil {
-		return fmt.Errorf("store the source: %w", err)
-	}
-	if err := r.applySources(r.configured, next); err != nil {
-		return err
-	}
-	r.log.Info("source changed through the admin API", zap.String("path", path), zap.Bool("removed", target == ""))
-	return nil
 }
 
 // removeTempFiles deletes leftover temporary copies of the -source-file file. It holds r.mu, so that it cannot delete a
@@ -244,4 +208,5 @@ func (r *configReloader) removeTempFiles() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	removeTempFiles(r.storedSources.file, r.log)
+	removeTempFiles(r.storedPushes.file, r.log)
 }

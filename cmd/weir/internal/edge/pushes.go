@@ -1,0 +1,68 @@
+package edge
+
+import (
+	"encoding/json"
+
+	"go.uber.org/zap"
+
+	"weir/proxy/stream"
+)
+
+// pushFileSuffix follows the name of -source-file in the name of the file that stores an edge's own pushes. They are
+// not in -source-file itself, which older releases must still be able to read. The path of an entry is "/" and the
+// push's ID, and its value is a stream.PushConfig in JSON.
+const pushFileSuffix = ".pushes"
+
+// A pushRunner is the mode that sends pushes.
+type pushRunner interface {
+	SetStoredPushes(map[string]stream.PushConfig)
+}
+
+// readPushes reads the file of pushes, which need not exist yet.
+func readPushes(sourceFile string) (entryStore, error) {
+	if sourceFile == "" {
+		return readEntries("")
+	}
+	return readEntries(sourceFile + pushFileSuffix)
+}
+
+// applyPushes puts the stored pushes into effect. r.mu must be held.
+func (r *configReloader) applyPushes(stored entryStore) error {
+	r.storedPushes = stored
+	all := map[string]stream.PushConfig{}
+	for _, path := range stored.paths() {
+		all[path[1:]] = r.decodePush(path)
+	}
+	if r.pushes != nil {
+		r.pushes.SetStoredPushes(all)
+	}
+	return nil
+}
+
+// decodePush returns a stored push. A damaged one has no URL, so that it is listed as failed. r.mu must be held.
+func (r *configReloader) decodePush(path string) (c stream.PushConfig) {
+	if json.Unmarshal([]byte(r.storedPushes.target(path)), &c) != nil {
+		r.log.Warn("a stored push is not valid JSON", zap.String("push", path[1:]))
+		return stream.PushConfig{}
+	}
+	return c
+}
+
+// StoredPush implements api.PushStore.
+func (r *configReloader) StoredPush(id string) stream.PushConfig {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.decodePush("/" + id)
+}
+
+// SetPush implements api.PushStore.
+func (r *configReloader) SetPush(id string, c *stream.PushConfig) error {
+	var value []byte
+	if c != nil {
+		value, _ = json.Marshal(c) // has no value that can fail
+	}
+	if err := r.store(r.pushKind(), "/"+id, string(value), r.shared != nil); err != nil {
+		return sourceProblem(err)
+	}
+	return nil
+}

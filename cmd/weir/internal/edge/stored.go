@@ -1,0 +1,99 @@
+package edge
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"go.uber.org/zap"
+
+	"weir/cmd/weir/internal/replicated"
+	"weir/proxy"
+)
+
+// A storedKind is one kind of entry that the admin API stores, in the cluster or else in a file: sources, or pushes.
+type storedKind struct {
+	name    string                 // in messages, and at the start of its keys in the cluster's shared state
+	current *entryStore            // guarded by configReloader.mu
+	apply   func(entryStore) error // puts a store into effect, and makes it current; configReloader.mu must be held
+}
+
+func (r *configReloader) sourceKind() storedKind {
+	return storedKind{"source", &r.storedSources, func(s entryStore) error { return r.applySources(r.configured, s) }}
+}
+
+func (r *configReloader) pushKind() storedKind {
+	return storedKind{"push", &r.storedPushes, r.applyPushes}
+}
+
+// sharedKey returns the key of an entry in the cluster. Its path is escaped, because JSON cannot carry every byte.
+func (k storedKind) sharedKey(path string) string {
+	return k.name + " " + (&url.URL{Path: path}).EscapedPath()
+}
+
+// store saves and applies an entry, or removes it if value is empty. The change is made in the whole cluster if
+// toCluster is set, or if the entry is already shared.
+func (r *configReloader) store(k storedKind, path, value string, toCluster bool) error {
+	r.mu.Lock()
+	isShared, isLocal := k.current.shared[path] != "", k.current.byPath[path] != ""
+	r.mu.Unlock()
+	if !toCluster && !isShared {
+		return r.storeLocally(k, path, value)
+	}
+	if !utf8.ValidString(value) {
+		return fmt.Errorf("%w: not UTF-8", errInvalidSource)
+	}
+	if err := r.shared.Set(k.sharedKey(path), value, time.Time{}); err != nil || !isLocal {
+		return err
+	}
+	return r.storeLocally(k, path, "") // or it would return when the shared one is deleted
+}
+
+// storeLocally saves a change in the edge's own file, and then applies it.
+func (r *configReloader) storeLocally(k storedKind, path, value string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if k.current.file == "" {
+		return errNoSourceFile
+	}
+	next := k.current.with(path, value)
+	if err := next.write(); err != nil {
+		return fmt.Errorf("store the %s: %w", k.name, err)
+	}
+	if err := k.apply(next); err != nil {
+		return err
+	}
+	r.log.Info(k.name+" changed through the admin API", zap.String("path", path), zap.Bool("removed", value == ""))
+	return nil
+}
+
+// applyShared puts into effect those changes of the cluster's shared state that are of one kind.
+func (r *configReloader) applyShared(k storedKind, changed []replicated.Entry) {
+	values := map[string]string{}
+	for _, e := range changed {
+		if text, ok := strings.CutPrefix(e.Key, k.name+" "); ok {
+			if path, err := proxy.CleanPath(text); err == nil {
+				values[path] = e.Value
+			}
+		}
+	}
+	if len(values) == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next := *k.current
+	next.shared = map[string]string{}
+	maps.Copy(next.shared, k.current.shared)
+	maps.Copy(next.shared, values)
+	maps.DeleteFunc(next.shared, func(_, value string) bool { return value == "" })
+	if err := k.apply(next); err != nil {
+		r.log.Error("cannot apply a change of the cluster", zap.String("kind", k.name), zap.Error(err))
+		return
+	}
+	r.log.Info("shared state of the cluster changed", zap.String("kind", k.name), zap.Int("changed", len(values)),
+		zap.Int("entries", len(next.shared)))
+}
