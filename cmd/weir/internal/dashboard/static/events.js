@@ -8,7 +8,7 @@ const tones = {up: 'good', down: 'bad', switched: 'warn', connected: 'good', dis
 const typeBadge = ({type}) => badge(tones[type.split('.')[1]] ?? 'muted', type.replace('.', ' '));
 
 const describe = event => [
-  event.reason?.replaceAll('_', ' '), event.address, event.error,
+  event.reason?.replaceAll('_', ' '), event.address, event.push, event.error,
   event.path && event.origin && [event.previous_origin, event.origin].filter(Boolean).join(' → '),
 ].filter(Boolean).join(': ');
 

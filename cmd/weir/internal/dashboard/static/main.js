@@ -10,6 +10,7 @@ import {edgeView} from './edge.js';
 import {eventsView} from './events.js';
 import {originsView} from './origins.js';
 import {overview} from './overview.js';
+import {pushesView, pushView} from './pushes.js';
 import {sourceView} from './source.js';
 import {streamView} from './stream.js';
 import {viewersView} from './viewers.js';
@@ -17,6 +18,7 @@ import {viewersView} from './viewers.js';
 const views = new Map(Object.entries({
   '#/': overview, '#/stream': streamView, '#/source': sourceView, '#/viewers': viewersView, '#/origins': originsView,
   '#/cache': cacheView, '#/cluster': clusterView, '#/events': eventsView, '#/edge': edgeView,
+  '#/pushes': pushesView, '#/push': pushView,
 }));
 
 // Figures are polled. An event brings the next refresh forward, but a flood of events must not load the edge.

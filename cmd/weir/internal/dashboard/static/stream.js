@@ -4,6 +4,7 @@ import {at, get, url} from './api.js';
 import {eventTable} from './events.js';
 import {cannotDecode, decodeFrame, stopMedia, trackFacts} from './media.js';
 import {publisherTable} from './publishers.js';
+import {pushTable} from './pushes.js';
 import {removeButton} from './source.js';
 import {srtTable} from './srt.js';
 import {copyButton, el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
@@ -20,8 +21,8 @@ export function streamView(params) {
   const heading = el('.row', el('h1', streamName(key))), notices = el('.stack', {hidden: true});
   const details = el('dl.facts.body'), urls = el('dl.facts.urls.body'), screen = preview(key);
   const tables = [
-    publisherTable({path: key.path}), srtTable(key.path), viewerTable({path: key.path}, {limit: 10}),
-    eventTable({path: key.path}, {limit: 10}),
+    publisherTable({path: key.path}), pushTable({path: key.path}), srtTable(key.path),
+    viewerTable({path: key.path}, {limit: 10}), eventTable({path: key.path}, {limit: 10}),
   ];
 
   async function refreshStream() {
