@@ -107,10 +107,11 @@ func BenchmarkManyStreams(b *testing.B) {
 }
 
 // BenchmarkFanOut measures the CPU time for one stream of 4 Mbit/s with 1 and 100 viewers. Both builds run at the same
-// time, so that other load on the machine affects them equally.
+// time, so that other load on the machine affects them equally. "mixed" has that many viewers of each of LL-HLS,
+// FLV and MPEG-TS.
 func BenchmarkFanOut(b *testing.B) {
 	binaries, source := builds(b), startHelper(b, "source").line(b)
-	for _, output := range []string{"tcp", "udp", "llhls"} {
+	for _, output := range []string{"tcp", "udp", "llhls", "mixed"} {
 		for _, viewers := range []int{1, 100} {
 			b.Run(fmt.Sprintf("output=%s/viewers=%d", output, viewers), func(b *testing.B) {
 				compareBuilds(b, func() [2]figures { return fanOutRound(b, binaries, source, output, viewers) })
@@ -119,30 +120,38 @@ func BenchmarkFanOut(b *testing.B) {
 	}
 }
 
+// suffixes lists the URLs of BenchmarkFanOut's outputs over HTTP.
+var suffixes = map[string][]string{"llhls": {"/index.m3u8"}, "mixed": {"/index.m3u8", ".flv", ".ts"}}
+
 // fanOutRound measures fresh processes of both builds.
 func fanOutRound(b *testing.B, binaries [2]string, source, output string, viewers int) (got [2]figures) {
 	const duration = 2 * sourcePeriod
 	warmUp := 2 * time.Second
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	if output == "llhls" {
+	if suffixes[output] != nil {
 		warmUp = hlsWarmUp + sourcePeriod
 	}
 	for i, binary := range binaries {
 		weir, rtsp := startBuild(b, binary, "-origin", "rtsp://"+source)
-		args := []string{"-url", "rtsp://" + rtsp + "/live", "-transport", output}
-		if output == "llhls" {
-			args = []string{"-url", "http://" + weir.addr + "/live/index.m3u8"}
+		var loads sync.WaitGroup
+		watch := func(args ...string) {
+			load := exec.Command(binaries[1], append([]string{"load", "-viewers", strconv.Itoa(viewers),
+				"-for", (warmUp + duration + time.Second/4).String()}, args...)...)
+			load.Stderr = os.Stderr
+			loads.Go(func() {
+				if out, err := load.Output(); err != nil {
+					b.Errorf("weir load: %v\n%s", err, out)
+				}
+			})
 		}
-		load := exec.Command(binaries[1], append([]string{"load", "-viewers", strconv.Itoa(viewers),
-			"-for", (warmUp + duration + time.Second/4).String()}, args...)...)
-		load.Stderr = os.Stderr
-		wg.Go(func() {
-			defer weir.stop()
-			if out, err := load.Output(); err != nil {
-				b.Errorf("weir load: %v\n%s", err, out)
-			}
-		})
+		for _, suffix := range suffixes[output] {
+			watch("-url", "http://"+weir.addr+"/live"+suffix)
+		}
+		if suffixes[output] == nil {
+			watch("-url", "rtsp://"+rtsp+"/live", "-transport", output)
+		}
+		wg.Go(func() { loads.Wait(); weir.stop() })
 		wg.Go(func() {
 			<-time.After(warmUp)
 			before := cpuTime(b, weir.pid)
