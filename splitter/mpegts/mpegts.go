@@ -87,6 +87,12 @@ func (p *Packager) WriteFrame(f *media.Frame) {
 // Flush publishes the packets of a flow that is already MPEG-TS. Call it when no more are waiting.
 func (p *Packager) Flush() { p.passthrough.flush() }
 
+// Position returns the number of bytes that have been published.
+func (p *Packager) Position() int64 {
+	b := p.tracker.Newest()
+	return b.offset + int64(len(b.Bytes))
+}
+
 // Close ends the stream for all viewers.
 func (p *Packager) Close() { p.tail.End() }
 

@@ -33,6 +33,7 @@ type PackagerOutput[P Packager] struct {
 	mu       sync.Mutex
 	packager P // nil while there are no users
 	users    int
+	position int64  // of a burstPackager at the last Flush
 	leave    func() // removes it from the stage
 }
 
@@ -150,7 +151,7 @@ func (o *PackagerOutput[P]) Acquire() (P, error) {
 		}
 		member := stage.Join(o)
 		detach := member.Attach(packager, o.newReader)
-		o.packager, o.users, o.leave = packager, 0, func() { detach(); member.Leave() }
+		o.packager, o.position, o.leave = packager, -1, func() { detach(); member.Leave() }
 	}
 	o.users++
 	return o.packager, nil
@@ -221,13 +222,35 @@ func (o *PackagerOutput[P]) end() {
 func (o *PackagerOutput[P]) stop() {
 	o.leave()
 	var none P
-	o.packager = none
+	o.packager, o.users = none, 0
 }
 
 // Flush implements flow.Receiver.
 func (o *PackagerOutput[P]) Flush(flow.DatagramBatch) (more bool) {
-	o.Viewers.Publish()
+	if o.hasNewOutput() {
+		o.Viewers.Publish()
+	}
 	return false
+}
+
+// A burstPackager gathers several frames before it publishes them.
+type burstPackager interface {
+	// Position returns a number that changes with each burst. It is safe for concurrent use.
+	Position() int64
+}
+
+// hasNewOutput reports whether the viewers may have something to write. Waking them for nothing is most of the cost of
+// a stream with few viewers.
+func (o *PackagerOutput[P]) hasNewOutput() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	p, ok := any(o.packager).(burstPackager)
+	if !ok || o.users == 0 {
+		return o.users > 0
+	}
+	last := o.position
+	o.position = p.Position()
+	return o.position != last
 }
 
 // Abort implements flow.AbortableReceiver. The viewers are disconnected, and the next one gets a new packager.

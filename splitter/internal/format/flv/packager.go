@@ -316,6 +316,12 @@ func (p *Packager) publish() {
 	}
 }
 
+// Position returns the number of bytes that have been published.
+func (p *Packager) Position() int64 {
+	b := p.tracker.Newest()
+	return b.offset + int64(len(b.Bytes))
+}
+
 // Close ends the stream for all viewers.
 func (p *Packager) Close() {
 	p.publish()
