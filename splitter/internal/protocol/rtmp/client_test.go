@@ -15,6 +15,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
 )
 
 func endpointAt(t testing.TB, raw string) endpoint {
@@ -157,6 +158,23 @@ func TestConnectFollowsRedirectsAndAuthenticates(t *testing.T) {
 	f(redirectTo(wowza+"/other"), "anna:s3cret@", "other show.")
 	f(redirectTo(strings.Replace(wowza, "127.0.0.1", "localhost", 1)), "anna:s3cret@", "only to the scheme")
 	f(redirectTo("/again"), "", "Connect.Rejected")
+}
+
+func TestOnlyPushesConnectAsEncoders(t *testing.T) {
+	names := make(chan string, 1)
+	server := listen(t, func(d *dialog) {
+		r, _ := d.readCommand()
+		names <- r.field(0, "flashVer")
+		reject(d)
+	}) + "/live/show"
+	_, err := Open(t.Context(), livetest.Dial(t, t.Context(), server), live.OpenSourceOptions{})
+	if name := <-names; !strings.HasPrefix(name, "LNX ") {
+		t.Errorf("a source connects as %q: %v", name, err)
+	}
+	_, err = dialPush(t.Context(), endpointAt(t, server))
+	if name := <-names; !strings.HasPrefix(name, "FMLE/") {
+		t.Errorf("a push connects as %q: %v", name, err)
+	}
 }
 
 func TestClientRespondsToCalls(t *testing.T) {

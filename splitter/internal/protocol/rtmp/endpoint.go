@@ -21,6 +21,7 @@ type endpoint struct {
 	user         *url.Userinfo
 	tls          *tls.Config // nil for rtmp://
 	auth         string      // the query of the current step of Adobe's authentication
+	isSource     bool        // the stream is played, not published
 }
 
 // keyUnescaper decodes the only characters of a stream key that a URL cannot hold as they are.
@@ -50,6 +51,15 @@ func newEndpoint(u *url.URL, config *tls.Config) endpoint {
 }
 
 func (e *endpoint) tcURL() string { return e.scheme + "://" + e.host + "/" + e.app }
+
+// flashVer returns the client's name. Wowza takes FMLE for an encoder, and by default demands a publisher's password of
+// it. A source therefore has the name of a player, as in ffmpeg.
+func (e *endpoint) flashVer() string {
+	if e.isSource {
+		return "LNX 9,0,124,2 (compatible; Weir)"
+	}
+	return "FMLE/3.0 (compatible; Weir)"
+}
 
 func (e *endpoint) hostPort() (host, port string) {
 	u := url.URL{Host: e.host}

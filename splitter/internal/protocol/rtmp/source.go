@@ -33,7 +33,9 @@ func (s *source) expect(tracks live.ExpectedTracks, log *zap.Logger) {
 
 // Open implements live.OpenSourceFunc for rtmp:// and rtmps://.
 func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
-	c, err := connect(ctx, borrowedConn{l.Conn}, newEndpoint(l.URL, l.TLS))
+	from := newEndpoint(l.URL, l.TLS)
+	from.isSource = true
+	c, err := connect(ctx, borrowedConn{l.Conn}, from)
 	if err != nil {
 		return nil, err
 	}
