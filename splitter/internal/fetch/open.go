@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -80,8 +81,12 @@ func Open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat) (_ l
 // sniffSize is how many bytes of a body are read to recognize its format.
 const sniffSize = 1 << 10
 
-// IsFile reports whether the body has a finite length. Some live servers declare a length larger than any file.
-func (r *ProbedResponse) IsFile() bool { return r.ContentLength >= 0 && r.ContentLength < 1<<40 }
+// IsFile reports whether the body has a finite length. Some live servers declare a length larger than any file, or
+// the largest that fits in 32 bits.
+func (r *ProbedResponse) IsFile() bool {
+	isEndless := r.ContentLength >= 1<<40 || r.ContentLength == math.MaxInt32 || r.ContentLength == math.MaxUint32
+	return r.ContentLength >= 0 && !isEndless
+}
 
 // PreferTimeout returns the error of ctx if it is done, since err is then only a consequence. Otherwise it returns err.
 func PreferTimeout(ctx context.Context, err error) error {
