@@ -60,7 +60,7 @@ type Demuxer struct {
 	probed  int              // bytes read while probing
 	held    []bufferedPacket // output held back while probing
 
-	hasLateTrack bool // see EmptyTrackTimeout
+	hasLateTrack bool
 
 	// collector, if set, receives the frames instead of the sink. Read uses it.
 	collector *frameCollector
@@ -83,6 +83,9 @@ func NewDemuxer(to Sink) *Demuxer { return &Demuxer{sink: to} }
 
 // Now returns the times of the frame whose packet is being delivered. Call it only from Sink.Packet.
 func (d *Demuxer) Now() FrameTime { return d.now }
+
+// HasLateTrack reports whether the main audio or video track has appeared after the demuxer began without it.
+func (d *Demuxer) HasLateTrack() bool { return d.hasLateTrack }
 
 // Demux consumes whole 188-byte packets. After an error, the demuxer must not be used again.
 func (d *Demuxer) Demux(b []byte) error {
@@ -119,7 +122,8 @@ func (d *Demuxer) demuxPacket(p []byte) error {
 		d.selectTracks() //nolint:errcheck // cannot fail while probing
 	}
 	if t := d.byPID[pidOf(p)]; t != nil {
-		if d.addPacket(t, p); d.hasLateTrack {
+		d.addPacket(t, p)
+		if d.hasLateTrack && d.EmptyTrackTimeout > 0 {
 			return ErrTracksChanged
 		}
 		return d.checkAudioFormat(t)
@@ -294,7 +298,7 @@ func (d *Demuxer) deliver(t *trackDemuxState, pkt []byte, at FrameTime) {
 	if d.session.Media[t.index].IsPlayable() {
 		d.now = at
 		d.sink.Packet(t.index, pkt)
-	} else if d.EmptyTrackTimeout > 0 && !d.hasLateTrack {
+	} else if !d.hasLateTrack {
 		d.hasLateTrack = !slices.ContainsFunc(d.session.Media[:t.index], func(m sdp.Media) bool {
 			return m.Type == string(t.format.Kind) && m.IsPlayable()
 		})

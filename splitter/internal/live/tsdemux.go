@@ -28,7 +28,8 @@ type tsDemux struct {
 	ready     chan struct{}   // closed when the tracks are known, or the demuxer has stopped
 	leave     func()          // removes it from the feed's fan-out
 	lastUsed  time.Time
-	restarts  int // demuxers that have failed
+	restarts  int       // demuxers that have failed
+	warnedAt  time.Time // of a late track; zero for a new demuxer
 
 	pending, unsupported []sdp.Media // the last result of Demuxer.Program
 }
@@ -115,6 +116,7 @@ func (a *tsDemux) start() (ready <-chan struct{}) {
 var emptyTrackTimeouts = []time.Duration{750 * time.Millisecond, 2 * time.Second, 2 * time.Second, 0}
 
 func (a *tsDemux) newDemuxer() *mpegts.Demuxer {
+	a.warnedAt = time.Time{}
 	d := mpegts.NewDemuxer(a)
 	d.EmptyTrackTimeout = emptyTrackTimeouts[min(a.restarts, len(emptyTrackTimeouts)-1)]
 	return d
@@ -222,7 +224,21 @@ func (a *tsDemux) flush() (more bool, err error) {
 		a.stop()
 		return false, err
 	}
+	a.warnOfLateTrack(now)
 	return more, nil
+}
+
+// warnOfLateTrack logs a track that no longer restarts the outputs, and keeps it in the status. a.mu must be held.
+func (a *tsDemux) warnOfLateTrack(now time.Time) {
+	const text = "an MPEG-TS track has started late and is left out, since the tracks have changed too often"
+	if !a.demuxer.HasLateTrack() || now.Sub(a.warnedAt) < warningTTL/2 {
+		return
+	}
+	if a.warnedAt.IsZero() {
+		a.feed.Log.Warn(text)
+	}
+	a.warnedAt = now
+	a.feed.Warn(text)
 }
 
 // close is called when the feed has ended.

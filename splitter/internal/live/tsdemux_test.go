@@ -76,6 +76,37 @@ func TestDemuxUsesCurrentPMT(t *testing.T) {
 	}
 }
 
+// A late track that no longer restarts the outputs shows in the status.
+func TestDemuxWarnsOfLateTrack(t *testing.T) {
+	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
+	proxytest.Must(t, err)
+	const audioPID = 0x101
+	var silent []byte
+	for p := range slices.Chunk(clip, 188) {
+		if binary.BigEndian.Uint16(p[1:])&0x1fff != audioPID {
+			silent = append(silent, p...)
+		}
+	}
+	f := newTSFeed(t, silent)
+	f.demux.restarts = len(emptyTrackTimeouts)
+	f.demux.start()
+	defer f.demux.close()
+	warnings := func() []string {
+		for more := true; more; {
+			more, err = f.demux.flush()
+			proxytest.Must(t, err)
+		}
+		return f.warnings.list()
+	}
+	if got := warnings(); len(got) != 0 {
+		t.Errorf("warnings before the audio starts: %q", got)
+	}
+	sendTS(f, clip, uint16((len(silent)+1315)/1316), time.Now())
+	if got := warnings(); len(got) != 1 {
+		t.Errorf("warnings after the audio has started: %q", got)
+	}
+}
+
 // A request that waits for the first keyframe keeps the feed alive, and then has time to subscribe.
 func TestWaitingRequestKeepsFeedAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
