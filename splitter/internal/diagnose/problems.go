@@ -27,11 +27,11 @@ type TrackSelection struct {
 }
 
 // Choose adds to Carried the track of a kind that media.Select chooses. If there is none, it adds the first track of
-// that kind, if any, to Omitted. That includes audio that the source announces but does not deliver.
+// that kind, if any, to Omitted. That includes a track that the source announces but does not deliver.
 func (s *TrackSelection) Choose(sections []sdp.Media, kind media.Kind, supports func(*media.Track) bool) {
 	tracks := media.Tracks(sections)
 	isUsable := func(t *media.Track) bool { return supports(t) && !lacksAudioConfig(s.Feed, &sections[t.ID]) }
-	isUndelivered := func(m sdp.Media) bool { return m.Type == "audio" && m.Missing && m.Encoding != "unknown" }
+	isUndelivered := func(m sdp.Media) bool { return m.Type == string(kind) && m.Missing && m.Encoding != "unknown" }
 	if t := media.Select(tracks, kind, isUsable); t != nil {
 		id := t.ID
 		s.Carried = append(s.Carried, sections[id])
@@ -40,7 +40,7 @@ func (s *TrackSelection) Choose(sections []sdp.Media, kind media.Kind, supports 
 		}
 	} else if t := media.Select(tracks, kind, media.Any); t != nil {
 		s.Omitted = append(s.Omitted, sections[t.ID])
-	} else if i := slices.IndexFunc(sections, isUndelivered); i >= 0 && kind == media.Audio {
+	} else if i := slices.IndexFunc(sections, isUndelivered); i >= 0 {
 		s.Omitted = append(s.Omitted, sections[i])
 	}
 }

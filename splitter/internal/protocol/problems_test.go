@@ -212,15 +212,19 @@ func TestOutputsNameOmittedTrack(t *testing.T) {
 	f(sdpJPEG+sdpG711, both, "live.mjpeg", `"mjpeg":true`)
 }
 
-func TestOutputsNameMissingAudio(t *testing.T) {
+func TestOutputsNameMissingTracks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := startOutputs(t, sdpGoodH264, sendH264(10))
-		media := proxytest.ParseSDP(t, sdpG711).Media
-		media[0].Missing = true
+		media := proxytest.ParseSDP(t, sdpGoodH264+sdpG711).Media
+		media[0].Missing, media[1].Missing = true, true
 		s := diagnose.TrackSelection{Feed: e.feed, Output: "MP4"}
 		s.Choose(media, "audio", nil)
 		s.ReportOmitted()
 		e.wantReported("announces G.711 audio, but has delivered no usable frames")
+		s.Choose(media, "video", nil)
+		if got := s.Warning(); !strings.Contains(got, "video, but has delivered no usable frames") {
+			t.Errorf("the warning does not name the video: %s", got)
+		}
 	})
 }
 
