@@ -89,8 +89,9 @@ func (all *Connections) report(c *connection, problem error, log *zap.Logger) {
 			f.Warn(fmt.Sprintf("SRT %s: %v", c.series.role, problem))
 		}
 	}
-	log.Log(level, "SRT connection impaired", zap.String("role", string(c.series.role)),
-		zap.Stringer("address", c.conn.RemoteAddr()), zap.Error(problem))
+	// A publisher's log has the keys role and address already.
+	log.Log(level, "SRT connection impaired", zap.String("connection", string(c.series.role)),
+		zap.Stringer("remote", c.conn.RemoteAddr()), zap.Error(problem))
 }
 
 // watchSource is watch for the source of a feed. It leaves out the test of a source, which has a registry of its own.
