@@ -12,6 +12,7 @@ import (
 	"weir/splitter/flow"
 	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/publish"
+	"weir/splitter/internal/web"
 	"weir/splitter/multicast"
 )
 
@@ -66,6 +67,10 @@ type Options struct {
 	Ignore string // default: the value of -cache.ignore-query, or its default if that is empty
 	// Index is on or off. If it is on, "/" lists the streams that the viewer may watch.
 	Index string // default on
+	// Posters lists the images that live players show while there is no video, as PATH=FILE, separated by spaces.
+	Posters string
+	// EmbedSites lists the sites that may embed the players, separated by commas or spaces. Empty allows all.
+	EmbedSites string
 	// Part is the duration of an LL-HLS part. Shorter parts lower the latency and cost more requests. It should be at
 	// least three round-trip times.
 	Part time.Duration // default 300ms
@@ -135,6 +140,12 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.StringVar(&o.Index, "front.index", "on",
 		"`on|off`: list the live streams that a viewer may watch at / and in /playlist.m3u, and the files "+
 			"of local VOD folders")
+	fs.Var((*entryList)(&o.Posters), "front.poster",
+		"`PATH=FILE` is an image that the players of the live streams at and below PATH show while there is no "+
+			"video, such as /live/=poster.jpg; repeatable")
+	fs.Var((*entryList)(&o.EmbedSites), "front.embed-site",
+		"a `site` whose pages may embed the players, such as https://example.com or *.example.com; repeatable. "+
+			"Without one, all may")
 	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg",
 		"path of the ffmpeg `program` that makes snapshot.jpg. Without it, only snapshot.mp4 is available")
 	var protocols protocol.Flags
@@ -206,6 +217,12 @@ func (o *Options) validate(protocols *protocol.Flags) error {
 	}
 	if _, err := publish.ParseRules(o.Publish); err != nil {
 		errs = append(errs, fmt.Errorf("-publish %w", err))
+	}
+	if _, err := web.ParsePosters(o.Posters); err != nil {
+		errs = append(errs, fmt.Errorf("-front.poster %w", err))
+	}
+	if _, err := web.ParseEmbedSites(o.EmbedSites); err != nil {
+		errs = append(errs, fmt.Errorf("-front.embed-site %w", err))
 	}
 	if o.Linger < 0 {
 		bad("-splitter.linger", o.Linger, "0 or more")

@@ -22,6 +22,7 @@ import (
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/protocol/udp"
+	"weir/splitter/internal/publish"
 	"weir/splitter/internal/pull"
 	"weir/splitter/internal/push"
 	"weir/splitter/internal/vod"
@@ -36,6 +37,7 @@ type Splitter struct {
 	env     *protocol.Dependencies
 	pool    *flow.FanoutPool
 	puller  *pull.Puller
+	listing publish.Listing
 	servers *protocol.Servers
 }
 
@@ -95,11 +97,15 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""),
 		StableSSRC: env.Multicast != nil || len(pushes) > 0,
 	}
+	s.listing = publish.NewListing(env.Publishers, env.Peers)
 	router := web.Config{
 		Gate: env.Gate, Next: env.Next, Log: env.Log, Index: o.Index != "off",
-		IsVOD: func(string) bool { return false },
+		IsVOD: func(string) bool { return false }, Publishing: s.listing,
 	}
+	router.Posters, _ = web.ParsePosters(o.Posters) // both have been validated
+	router.EmbedSites, _ = web.ParseEmbedSites(o.EmbedSites)
 	if env.VOD != nil {
+		env.VOD.EmbedSites = router.EmbedSites
 		feeds.Channel, router.IsVOD, env.VOD.HasIndex = env.VOD.Channel, env.VOD.HasHTTPPath, router.Index
 		router.Assets, router.Channels = env.VOD.Assets(), env.VOD.LinearChannels()
 		if len(env.VOD.Folders()) > 0 {
@@ -158,6 +164,7 @@ func (s *Splitter) Run(ctx context.Context) error {
 	defer stop()
 	wg.Go(func() { s.pool.Run(core, func() flow.DatagramBatch { return netio.NewBatch(s.env.UDP) }) })
 	wg.Go(func() { s.env.Feeds.Run(core) })
+	wg.Go(func() { s.listing.Run(core) })
 	if s.env.VOD != nil {
 		wg.Go(func() { s.env.VOD.Run(core) })
 	}

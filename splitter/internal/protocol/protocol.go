@@ -164,8 +164,9 @@ var protocols = []registration{
 		},
 	},
 	{
-		serve: func(e *Dependencies, _ *Servers) {
-			snapshot.Register(snapshot.Config{Feeds: e.Feeds, Router: e.Router, Admin: e.Admin, Decoder: e.Decoder})
+		serve: func(e *Dependencies, s *Servers) {
+			cfg := snapshot.Config{Feeds: e.Feeds, Router: e.Router, Admin: e.Admin, Decoder: e.Decoder}
+			s.runners = append(s.runners, snapshot.Register(cfg))
 		},
 	},
 }
