@@ -61,6 +61,9 @@ func parseSource(raw string) ([]*Entry, []error) {
 // parseTarget parses one URL#options of the source at path. The entry's name is only its address, because some cameras
 // put the password in the path.
 func parseTarget(path, target string) (*Entry, []error) {
+	if err := findCommonMistake(target); err != nil {
+		return nil, []error{err}
+	}
 	if strings.HasPrefix(target, "/") {
 		target = "file://" + target
 	}
