@@ -57,6 +57,8 @@ type Options struct {
 	HookOpen    bool
 	// Anonymous lists the path prefixes that viewers may watch without credentials.
 	Anonymous StringList
+	// AnonymousFrom, if not empty, limits Anonymous to these IP prefixes or addresses.
+	AnonymousFrom StringList
 	// Tokens lists the query parameters that may carry a token.
 	Tokens StringList // default: token and jwt
 	// Carry selects how a token in the URL of a playlist or page reaches segment requests: "cookie", "query" (added to
@@ -172,6 +174,9 @@ func (o *Options) credentialFlags(fs *flag.FlagSet) {
 			"a row")
 	fs.Var(&o.Anonymous, "admission.anonymous",
 		"`path` at and below which viewers need no credentials, such as /live/; repeatable. Publishers still do")
+	fs.Var(&o.AnonymousFrom, "admission.anonymous-from",
+		"IP `prefix` of the clients that -admission.anonymous applies to, such as 192.168.0.0/16; repeatable. If "+
+			"empty, it applies to all")
 	fs.Var(&o.Tokens, "admission.tokens",
 		"`names` of the query parameters that carry a token, which are not forwarded to origins; repeatable. The "+
 			"default is token and jwt")
@@ -223,6 +228,11 @@ func (o *Options) Validate() error {
 		_, err := proxy.CleanPath(p)
 		bad(err != nil || !strings.HasPrefix(p, "/"), "-admission.anonymous %q: must be a path, such as /live/", p)
 	}
+	for _, s := range o.AnonymousFrom {
+		_, err := parsePrefix(s)
+		bad(err != nil, "-admission.anonymous-from %q: must be an IP address or prefix", s)
+	}
+	bad(len(o.AnonymousFrom) > 0 && len(o.Anonymous) == 0, "-admission.anonymous-from needs -admission.anonymous")
 	return errors.Join(errs...)
 }
 
@@ -238,6 +248,10 @@ func (o *Options) credentials() *credentials.Options {
 		if clean, err := proxy.CleanPath(p); err == nil {
 			c.Anonymous = append(c.Anonymous, clean)
 		}
+	}
+	for _, s := range o.AnonymousFrom {
+		p, _ := parsePrefix(s) // an invalid one matches no address
+		c.AnonymousFrom = append(c.AnonymousFrom, p)
 	}
 	for _, class := range o.Classes {
 		c.Classes = append(c.Classes, class.Name)

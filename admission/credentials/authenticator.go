@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -28,10 +29,11 @@ import (
 // An Authenticator checks a viewer's credentials against the configured sources, cheapest first, until one accepts
 // them. A nil Authenticator allows every viewer.
 type Authenticator struct {
-	tokenParams []string // query parameters that may carry a token
-	cookie      string
-	realm       string
-	anonymous   *Grant // of viewers without credentials; nil if they may watch nothing
+	tokenParams   []string // query parameters that may carry a token
+	cookie        string
+	realm         string
+	anonymous     *Grant         // of viewers without credentials; nil if they may watch nothing
+	anonymousFrom []netip.Prefix // empty for all addresses
 
 	keys  *reload.File[keyring] // nil if not configured, like the three below
 	jwt   jwtAuthenticator
@@ -84,7 +86,7 @@ func New(o *Options, log *zap.Logger) (*Authenticator, error) {
 		class: &unknownClassLogger{classes: o.Classes, log: log},
 	}
 	if len(o.Anonymous) > 0 {
-		c.anonymous = &Grant{scope: o.Anonymous}
+		c.anonymous, c.anonymousFrom = &Grant{scope: o.Anonymous}, o.AnonymousFrom
 	}
 	c.keepHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie}
 	c.consumeHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie, Authorization: true}
@@ -100,6 +102,9 @@ func (c *Authenticator) readKeys(o *Options, log *zap.Logger) (err error) {
 	}
 	if c.keys, err = reload.Open("admission.keys", o.Keys, parseKeys, log); err == nil {
 		c.keys.Changed = c.cache.clear
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf(`%w; create it with: echo "k1 $(openssl rand -hex 32)" > %s`, err, o.Keys)
 	}
 	return err
 }

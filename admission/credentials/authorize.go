@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"net/netip"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,7 +32,7 @@ func (c *Authenticator) authorize(
 	case v.Certificate != "" && !v.Publish && t.accept(c.certificate(v.Certificate, now)):
 	case s.digest && c.users != nil && t.accept(c.users.digest(v, now)):
 	case hasLogin && c.users != nil && t.accept(c.users.basic(ctx, basicLogin{user, password, v.Addr.Addr()})):
-	case c.anonymous != nil && t.acceptAnonymous(c.anonymous, c.users == nil && c.hook == nil):
+	case c.canBeAnonymous(v) && t.acceptAnonymous(c.anonymous, c.users == nil && c.hook == nil):
 	case c.hook != nil && t.accept(c.queryHook(ctx, v, s, query)):
 	case t.refusal == nil:
 		return refuse(proxy.Unauthorized, "no credentials")
@@ -51,6 +53,19 @@ func (c *Authenticator) authorize(
 		v.StreamCheck = denyAllStreamChecker{}
 	}
 	return nil
+}
+
+// canBeAnonymous reports whether viewers at v's address may have the anonymous grant. If proxy headers disagree about
+// the address, both must qualify.
+func (c *Authenticator) canBeAnonymous(v *proxy.Viewer) bool {
+	if len(c.anonymousFrom) == 0 {
+		return c.anonymous != nil
+	}
+	isListed := func(a netip.Addr) bool {
+		a = a.Unmap().WithZone("")
+		return slices.ContainsFunc(c.anonymousFrom, func(p netip.Prefix) bool { return p.Contains(a) })
+	}
+	return isListed(v.Addr.Addr()) && (v.Otherwise == nil || isListed(*v.Otherwise))
 }
 
 // apply stores the grant g in v, along with the user name (subject) and priority class that it assigns.

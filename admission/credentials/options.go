@@ -23,6 +23,8 @@ type Options struct {
 	HookOpen    bool
 	// Anonymous holds the canonical paths that viewers may watch without credentials.
 	Anonymous PathPrefixes
+	// AnonymousFrom, if not empty, limits Anonymous to these client addresses.
+	AnonymousFrom []netip.Prefix
 	// Certificates reports that the listener verifies client certificates, which then count as credentials.
 	Certificates bool
 	// Tokens lists the query parameters that may carry a token; the default is token and jwt. Cookie is the name of the

@@ -3,6 +3,7 @@ package credentials
 import (
 	"encoding/json"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -79,6 +80,16 @@ func TestUsersNeedThePublishOption(t *testing.T) {
 	p.want(as("encoder", "wrong"), proxy.Unauthorized, proxy.Unauthorized)
 	o.Anonymous = PathPrefixes{"/live/b"}
 	newAccessProbe(t, o).want(proxy.Viewer{}, proxy.Unauthorized, proxy.Unauthorized)
+}
+
+func TestAnonymousFromNeedsBothForwardedAddresses(t *testing.T) {
+	c := &Authenticator{anonymous: &Grant{}, anonymousFrom: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}
+	for other, want := range map[string]bool{"::ffff:10.0.0.2": true, "192.0.2.1": false} {
+		v := &proxy.Viewer{Addr: netip.MustParseAddrPort("10.0.0.1:1"), Otherwise: new(netip.MustParseAddr(other))}
+		if got := c.canBeAnonymous(v); got != want {
+			t.Errorf("with the other address %s: %v, want %v", other, got, want)
+		}
+	}
 }
 
 func TestJWTNeedsThePublishAction(t *testing.T) {
