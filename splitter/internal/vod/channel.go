@@ -88,7 +88,7 @@ func (l *Library) nvodSchedule(ctx context.Context, assetPath string, number int
 // linearSchedule returns a source that loops the assets listed in a linear channel's file. It skips assets that cannot
 // play after the first one.
 func (l *Library) linearSchedule(ctx context.Context, file string) (*playoutSource, error) {
-	paths, err := readChannelFile(file)
+	paths, err := readChannelList(file)
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %w", file, err)}
 	}
@@ -146,6 +146,28 @@ func describeTracks(p *Presentation) string {
 
 var errNotAList = errors.New("must be a YAML list of asset paths, such as - /vod/movie")
 
+// readChannelList returns the asset paths of a channel. list names a file, or is #asset=PATH,asset=PATH.
+func readChannelList(list string) (paths []string, err error) {
+	options, isInline := strings.CutPrefix(list, "#asset=")
+	if !isInline {
+		return readChannelFile(list)
+	}
+	for escaped := range strings.SplitSeq(options, ",asset=") {
+		text, _ := url.PathUnescape(escaped) // empty if it is invalid
+		at, ok := cleanAssetPath(text)
+		if !ok {
+			return nil, fmt.Errorf("asset %d is not a path, such as /vod/movie", len(paths)+1)
+		}
+		paths = append(paths, at)
+	}
+	return paths, nil
+}
+
+func cleanAssetPath(text string) (at string, ok bool) {
+	at, err := proxy.CleanPath((&url.URL{Path: text}).EscapedPath())
+	return at, err == nil && strings.HasPrefix(text, "/")
+}
+
 // readChannelFile reads a YAML list of asset paths. It accepts tabs, which YAML forbids but editors insert.
 func readChannelFile(file string) (paths []string, err error) {
 	text, err := textfile.ReadFile(file, textfile.SmallLimit)
@@ -163,8 +185,8 @@ func readChannelFile(file string) (paths []string, err error) {
 		if n.Tag == "!!null" { // an empty list item
 			continue
 		}
-		at, err := proxy.CleanPath((&url.URL{Path: n.Value}).EscapedPath())
-		if err != nil || !strings.HasPrefix(n.Value, "/") {
+		at, ok := cleanAssetPath(n.Value)
+		if !ok {
 			return nil, fmt.Errorf("line %d is not an asset path, such as - /vod/movie", n.Line)
 		}
 		paths = append(paths, at)

@@ -27,7 +27,8 @@ type Options struct {
 	Join string // default closest
 	// Window bounds the buffer for recordings at RTSP origins.
 	Window RecordingBufferLimits // default 1m,256MiB
-	// Channels are linear channels of the form PATH=FILE, where FILE lists the assets to play.
+	// Channels are linear channels of the form PATH=FILE, where FILE lists the assets to play, or
+	// PATH=#asset=PATH,asset=PATH.
 	Channels []string
 	// Memory bounds the packets that RTSP viewers are playing. An on-demand viewer holds one or two segments, which
 	// viewers at the same position share. Zero means no limit.
@@ -57,7 +58,7 @@ func Flags(fs *flag.FlagSet) *Options {
 			"viewers get status 453; 0 means no limit")
 	fs.Var((*channelsFlag)(&o.Channels), "splitter.channel",
 		"`PATH=FILE` serves a linear channel that loops the VOD assets listed in a YAML file, one "+
-			"\"- /vod/movie\" per line. Repeatable")
+			"\"- /vod/movie\" per line, or inline as PATH=#asset=/vod/a,asset=/vod/b. Repeatable")
 	return o
 }
 
@@ -102,7 +103,7 @@ func (o *Options) parseChannels() (map[string]string, error) {
 		if err != nil || !strings.HasPrefix(at, "/") || clean == "/" || file == "" {
 			err = errors.New("must be PATH=FILE, as in /tv/one=one.yaml")
 		} else {
-			_, err = readChannelFile(file)
+			_, err = readChannelList(file)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("-channel %s: %w", s, err))

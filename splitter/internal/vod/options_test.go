@@ -83,6 +83,18 @@ func TestReadChannelFile(t *testing.T) {
 	f("- '/a\n", "yaml: ")
 }
 
+func TestInlineChannelList(t *testing.T) {
+	for list, want := range map[string]string{
+		"#asset=/a,asset=%2Fb%2C%20c,asset=/a": "[/a /b, c /a] <nil>",
+		"#asset=/a,asset=b.mp4":                "asset 2 is not a path",
+		"#asset=/100%":                         "asset 1 is not a path",
+	} {
+		if got := fmt.Sprint(readChannelList(list)); !strings.Contains(got, want) {
+			t.Errorf("%s: %s, want %s", list, got, want)
+		}
+	}
+}
+
 // A segment name survives a round trip, and no other spelling of it is accepted.
 func TestSegmentNamesAreCanonical(t *testing.T) {
 	for _, p := range []segmentName{

@@ -21,6 +21,7 @@ import (
 type YAMLFlagSchema struct {
 	Path      FlagPathSyntax
 	TargetKey string // the key of what follows PATH=: "url" or "file"
+	ListKey   string // a List field that can replace TargetKey, and that a list under a path stands for
 	Fields    []SchemaField
 	// ExpandsAuthority expands a plain value with a reference in its credentials or its host, even without expandKey.
 	// Set it only if the flag rejects such a value otherwise.
@@ -148,12 +149,17 @@ func (c *yamlEntryConverter) fail(at *yaml.Node, err error) {
 	c.value.errs = append(c.value.errs, ConfigLineError{Line: at.Line, Err: err})
 }
 
-// entryPairs returns the keys of an entry. One that is not a mapping stands for its URL, or its list of URLs.
+// entryPairs returns the keys of an entry. One that is not a mapping stands for its URL, or its list of URLs,
+// unless the schema has a ListKey.
 func (c *yamlEntryConverter) entryPairs(s *YAMLFlagSchema, n *yaml.Node) []yamlPair {
 	if n.Kind == yaml.MappingNode {
 		return c.pairs(n)
 	}
-	return []yamlPair{{&yaml.Node{Value: s.TargetKey, Line: n.Line}, n}}
+	key := s.TargetKey
+	if n.Kind == yaml.SequenceNode {
+		key = cmp.Or(s.ListKey, key)
+	}
+	return []yamlPair{{&yaml.Node{Value: key, Line: n.Line}, n}}
 }
 
 func (c *yamlEntryConverter) withPath(s *YAMLFlagSchema, n *yaml.Node, target string) string {
@@ -201,8 +207,13 @@ func (c *yamlEntryConverter) target(s *YAMLFlagSchema, pairs []yamlPair, prefix 
 		}
 		seen[field.Key] = true
 	}
-	if t.url == "" && len(c.value.errs) == failures {
-		c.fail(&yaml.Node{Line: c.value.Line}, fmt.Errorf("%s%s is missing", prefix, s.TargetKey))
+	entry, hasList := &yaml.Node{Line: c.value.Line}, seen[s.ListKey] && len(t.options) > 0
+	switch {
+	case len(c.value.errs) > failures:
+	case t.url == "" && !hasList:
+		c.fail(entry, fmt.Errorf("%s%s is missing", prefix, s.TargetKey))
+	case t.url != "" && hasList:
+		c.fail(entry, fmt.Errorf("give either %s or %s", s.TargetKey, s.ListKey))
 	}
 	for i, n := range t.backups {
 		prefix := fmt.Sprintf("backup %d: ", i+1)

@@ -37,8 +37,10 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 			Path: cli.LiteralPath, TargetKey: "url",
 			Fields: slices.Concat(credentials, []cli.SchemaField{{Key: "mode"}, {Key: "every"}}),
 		},
-		"srt.passphrase":   {Path: cli.EscapedPath, TargetKey: "passphrase"},
-		"splitter.channel": {Path: cli.LiteralPath, TargetKey: "file"},
+		"srt.passphrase": {Path: cli.EscapedPath, TargetKey: "passphrase"},
+		"splitter.channel": {Path: cli.LiteralPath, TargetKey: "file", ListKey: "assets", Fields: []cli.SchemaField{
+			{Key: "assets", Option: "asset", Kind: cli.List},
+		}},
 		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", RepeatsPath: true, Fields: []cli.SchemaField{
 			{Key: "id"}, {Key: "paused", Kind: cli.Switch},
 			{Key: "published_only", Option: "published-only", Kind: cli.Switch},

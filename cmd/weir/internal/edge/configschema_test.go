@@ -118,6 +118,8 @@ vod:
 channel:
   - /tv/my one: `+list+`
   - /tv/two=`+list+` /tv/my three=`+list+`
+  - /tv/four: [/vod/a b, /vod/c, /vod/c]
+  - {path: /tv/five, assets: /vod/c}
 push:
   - /my cam: {url: rtp://239.1.1.1:5004, name: "A, B", ttl: 4, plain: true, silent: no}
   - /my tv=udp://239.1.1.2:5004#name=My TV
@@ -130,7 +132,8 @@ push:
 	}
 	f(c.vod.Titles, "/vod/*=http://a/My%20Videos/*_{720,1080}.mp4",
 		"/my show=http://u:p%40@a/show.mp4#mode=near,every=2m")
-	f(c.vod.Channels, "/tv/my one="+list, "/tv/two="+list, "/tv/my three="+list)
+	f(c.vod.Channels, "/tv/my one="+list, "/tv/two="+list, "/tv/my three="+list,
+		"/tv/four=#asset=%2Fvod%2Fa%20b,asset=%2Fvod%2Fc,asset=%2Fvod%2Fc", "/tv/five=#asset=%2Fvod%2Fc")
 	pushes, _ := multicast.ParsePushes(c.Flags.Lookup("splitter.push").Value.String())
 	var got []string
 	for _, p := range pushes {
