@@ -111,6 +111,9 @@ func unknownCommand(name string) string {
 	if strings.Contains(name, "://") {
 		return "a URL must follow a flag: weir -origin URL, or weir -source PATH=URL"
 	}
+	if hint := cli.ConfigHint(name); hint != "" {
+		return fmt.Sprintf("unknown command %q%s", name, hint)
+	}
 	if near := cli.Suggest(name, slices.Sorted(maps.Keys(commands()))); len(near) > 0 {
 		return fmt.Sprintf("unknown command %q%s", name, cli.DidYouMean(near))
 	}

@@ -20,6 +20,7 @@ import (
 	"net/http"
 	"os"
 	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -110,6 +111,9 @@ func New(o Options, c Config) (*Admin, error) {
 	}
 	if o.Addr == "" { // net.Listen would pick any port on all interfaces
 		return nil, errors.New("admin: no address to listen on (set -admin)")
+	}
+	if strings.Trim(o.Addr, "0123456789") == "" {
+		return nil, fmt.Errorf("-admin %s: missing host before the port; write 127.0.0.1:%[1]s", o.Addr)
 	}
 	ln, err := c.Estate.Listen(o.Addr)
 	if err != nil {

@@ -106,7 +106,11 @@ func (o *Options) Validate() error {
 		}
 	}
 	for _, a := range addrs {
-		if a.addr != "" && !strings.Contains(a.addr, ":") {
+		switch {
+		case a.addr == "" || strings.Contains(a.addr, ":"):
+		case strings.Trim(a.addr, "0123456789") == "":
+			errs = append(errs, fmt.Errorf("%s %s: missing colon before the port; write :%[2]s", a.name, a.addr))
+		default:
 			errs = append(errs, fmt.Errorf("%s %s: missing port; use a form such as :8080 or 10.0.0.1:8080",
 				a.name, a.addr))
 		}

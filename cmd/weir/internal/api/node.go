@@ -86,6 +86,7 @@ func (s *Server) patchNode(r *http.Request) (NodeSummary, error) {
 // A Setting is the effective value of a flag, without secrets.
 type Setting struct {
 	Name         string `json:"name"`
+	Alias        string `json:"alias,omitempty"` // the name that the manual uses, if it differs
 	Value        string `json:"value"`
 	Source       string `json:"source,omitempty"` // where it was set; empty for a default
 	NeedsRestart bool   `json:"needs_restart,omitempty"`

@@ -801,6 +801,7 @@ components:
       required: [name, value]
       properties:
         name: *text
+        alias: {type: string, description: "The name that the manual uses, if it differs."}
         value: *text
         source: {type: string, description: Where it was set. Absent for a default.}
         needs_restart: {type: boolean, description: The configuration has a newer value.}

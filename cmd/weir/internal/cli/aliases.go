@@ -3,6 +3,7 @@ package cli
 import (
 	"flag"
 	"regexp"
+	"slices"
 )
 
 // aliases maps hard-to-guess flag names from earlier releases to clearer aliases. The help shows the alias first. Both
@@ -46,6 +47,17 @@ var aliases = map[string]string{
 // Alias returns the standard alias of a flag, or "" if it has none.
 func Alias(released string) string { return aliases[released] }
 
+// PreferredNames returns the names that the manual uses for the flags, sorted.
+func PreferredNames(released []string) (names []string) {
+	for _, name := range released {
+		names = append(names, preferredName(name))
+	}
+	slices.Sort(names)
+	return names
+}
+
+func preferredName(released string) string { return spellings(released)[0] }
+
 // spellings returns the names of a flag, the preferred one first.
 func spellings(released string) []string {
 	if alias := aliases[released]; alias != "" {
@@ -70,6 +82,6 @@ var flagMention = regexp.MustCompile(`\B-[a-z][a-z.-]*[a-z]`)
 // PreferAliases replaces each flag that text mentions with its alias, if it has one.
 func PreferAliases(text string) string {
 	return flagMention.ReplaceAllStringFunc(text, func(mention string) string {
-		return "-" + spellings(mention[1:])[0]
+		return "-" + preferredName(mention[1:])
 	})
 }

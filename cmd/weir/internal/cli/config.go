@@ -66,7 +66,7 @@ func (c *FlagConfig) Parse(args []string) error {
 	}
 	c.onCommandLine = setFlags(c.Flags)
 	if len(rest) > 0 {
-		err = errors.Join(err, fmt.Errorf("%q is not a flag", rest[0]))
+		err = errors.Join(err, fmt.Errorf("%q is not a flag%s", rest[0], ConfigHint(rest[0])))
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, ErrUsage)
@@ -78,6 +78,14 @@ func (c *FlagConfig) Parse(args []string) error {
 		return fmt.Errorf("%w (%w)", err, ErrUsage)
 	}
 	return nil
+}
+
+// ConfigHint returns the end of an error message about a stray argument that looks like a configuration file, or "".
+func ConfigHint(arg string) string {
+	if !strings.HasSuffix(arg, ".yaml") && !strings.HasSuffix(arg, ".yml") {
+		return ""
+	}
+	return DidYouMean([]string{"-config " + arg})
 }
 
 // envName returns the name of a flag's environment variable.

@@ -124,7 +124,7 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 		}
 		if s.selectValues(f) {
 			p.Ignored = append(p.Ignored, fmt.Sprintf("%s takes one value: using line %d and ignoring earlier ones",
-				s.Name, s.Values[0].Line))
+				preferredName(s.Name), s.Values[0].Line))
 		}
 		if !slices.Contains(given, s.Name) {
 			p.expandValues(s, mode)
@@ -142,12 +142,16 @@ func (p *parsedConfigFile) rejectKey(fs *flag.FlagSet, s *ConfigEntry) {
 	}
 }
 
-// apply sets a flag to the values of s, and records their errors.
+// apply sets a flag to the values of s, and records their errors. An error in an anchor is recorded only once.
 func (p *parsedConfigFile) apply(fs *flag.FlagSet, s *ConfigEntry) {
+	recorded := map[string]bool{}
 	for _, v := range s.Values {
 		for _, e := range v.errs {
-			e.Err = fmt.Errorf("%s: %w", spellings(s.Name)[0], e.Err)
-			p.Errors = append(p.Errors, e)
+			e.Err = fmt.Errorf("%s: %w", preferredName(s.Name), e.Err)
+			if !recorded[e.Error()] {
+				recorded[e.Error()] = true
+				p.Errors = append(p.Errors, e)
+			}
 		}
 		if len(v.errs) > 0 {
 			continue

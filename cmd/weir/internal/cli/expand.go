@@ -84,6 +84,9 @@ func (e *envVarExpander) lookup(reference string) (string, error) {
 		return fallback[len(":-"):], nil
 	case value == "" && file != "":
 		return "", fmt.Errorf("%s: the file is empty", reference)
+	case value == "" && os.Getenv("NOTIFY_SOCKET") != "":
+		return "", fmt.Errorf("%s: the environment variable is not set; systemd reads the service's "+
+			"EnvironmentFile only at a start or a restart", reference)
 	case value == "":
 		return "", fmt.Errorf("%s: the environment variable is not set", reference)
 	}

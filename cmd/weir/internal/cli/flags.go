@@ -68,23 +68,24 @@ func IsBoolFlag(f *flag.Flag) bool {
 // invalidValue returns an error that describes a valid value of f. It quotes the value only if it is a number, because
 // any other may be a secret.
 func invalidValue(f *flag.Flag, value string, err error) error {
+	name := preferredName(f.Name)
 	_, notNumber := strconv.ParseFloat(value, 64)
 	if v, ok := f.Value.(flag.Getter); ok {
 		switch v.Get().(type) {
 		case time.Duration:
 			if notNumber == nil {
-				return fmt.Errorf("-%s %s: missing unit, as in %[2]ss or %[2]sm", f.Name, value)
+				return fmt.Errorf("-%s %s: missing unit, as in %[2]ss or %[2]sm", name, value)
 			}
-			return fmt.Errorf("-%s: must be a duration such as 90s or 1h30m", f.Name)
+			return fmt.Errorf("-%s: must be a duration such as 90s or 1h30m", name)
 		case int:
-			return fmt.Errorf("-%s: must be a whole number", f.Name)
+			return fmt.Errorf("-%s: must be a whole number", name)
 		case float64:
-			return fmt.Errorf("-%s: must be a number", f.Name)
+			return fmt.Errorf("-%s: must be a number", name)
 		case bool:
-			return fmt.Errorf("-%s: must be true or false", f.Name)
+			return fmt.Errorf("-%s: must be true or false", name)
 		}
 	}
-	return fmt.Errorf("-%s: %w", f.Name, err)
+	return fmt.Errorf("-%s: %w", name, err)
 }
 
 func unknownFlag(fs *flag.FlagSet, name string) error {

@@ -43,12 +43,13 @@ func ReloadCommand(ctx context.Context, in cli.CommandInvocation) error {
 	case len(result.Mistakes) > 0:
 		return fmt.Errorf("the reload failed:\n%s", join(result.Mistakes, "\n"))
 	case len(result.Changed) > 0:
-		fmt.Fprintln(in.Stdout, "applied:", join(result.Changed, ", "))
+		fmt.Fprintln(in.Stdout, "applied:", join(cli.PreferredNames(result.Changed), ", "))
 	case len(result.NeedRestart) == 0:
 		fmt.Fprintln(in.Stdout, "no flag has changed")
 	}
 	if len(result.NeedRestart) > 0 {
-		fmt.Fprintln(in.Stdout, "waiting for weir upgrade or a restart:", join(result.NeedRestart, ", "))
+		fmt.Fprintln(in.Stdout, "waiting for weir upgrade or a restart:",
+			join(cli.PreferredNames(result.NeedRestart), ", "))
 	}
 	return nil
 }

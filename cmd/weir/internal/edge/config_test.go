@@ -161,7 +161,7 @@ func TestConfigErrorsHideSecrets(t *testing.T) {
 	f("http: :1\nno.such: 1", "line 2", `unknown option "no.such"`)
 	f("\nsplitter.linger: 10", "line 2: -splitter.linger 10: missing unit")
 	f("http: :1\nno.such: 1\nadmission.viewers: many", "weir.yaml: line 2: ",
-		"weir.yaml: line 3: -admission.viewers: must be a whole number")
+		"weir.yaml: line 3: -admission.max-viewers: must be a whole number")
 	f("origin:http://a", "line 1: must be KEY: VALUE")
 	f("# caf\xe9\nhttp: :1", "line 1 is not valid UTF-8")
 	f("http: :1\n  rtsp: :2", "line 2")

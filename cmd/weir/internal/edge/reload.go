@@ -76,7 +76,7 @@ type effectiveFlag struct {
 	needsRestart bool // the configuration has a newer value, which needs a restart
 }
 
-// A reloadResult is the response of POST /config/reload.
+// A reloadResult is the response of POST /config/reload. It has the flags' original names, which clients depend on.
 type reloadResult struct {
 	Changed  []string `json:"changed"`
 	Restart  []string `json:"need_restart"`       // changed, but not yet in effect
@@ -127,9 +127,10 @@ func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err err
 		r.lists.Configure(*next.lists, listLoadTimeout)
 	}
 	r.recordEffective(next, done)
-	r.log.Info("configuration reloaded", zap.Strings("changed", done.Changed))
+	r.log.Info("configuration reloaded", zap.Strings("changed", cli.PreferredNames(done.Changed)))
 	if len(done.Restart) > 0 {
-		r.log.Warn("some changes take effect only after weir upgrade or a restart", zap.Strings("flags", done.Restart))
+		r.log.Warn("some changes take effect only after weir upgrade or a restart",
+			zap.Strings("flags", cli.PreferredNames(done.Restart)))
 	}
 	next.WarnIgnored(r.log)
 	return done, nil

@@ -83,8 +83,9 @@ func (r *configReloader) settings() (all []api.Setting) {
 	defer r.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(r.effective)) {
 		v := r.effective[name]
-		all = append(all,
-			api.Setting{Name: name, Value: v.shown, Source: v.source, NeedsRestart: v.needsRestart})
+		all = append(all, api.Setting{
+			Name: name, Alias: cli.Alias(name), Value: v.shown, Source: v.source, NeedsRestart: v.needsRestart,
+		})
 	}
 	return all
 }

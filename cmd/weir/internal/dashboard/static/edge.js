@@ -13,9 +13,6 @@ const drainButton = ({draining}) => actionButton(draining ? 'Resume this edge' :
   done: draining ? 'This edge is no longer draining.' : 'This edge is draining.',
 });
 
-const describeReload = ({changed, need_restart: pending}) => `Reloaded. Changed: ${changed?.join(', ') || 'nothing'}.` +
-  (pending ? ` Needs a restart: ${pending.join(', ')}.` : '');
-
 const links = {
   'OpenAPI document': 'api/v1/openapi.json', 'Metrics': 'metrics', 'Readiness': 'readyz?verbose',
   'status.json': 'status.json', 'Profiles': 'debug/pprof/',
@@ -30,12 +27,18 @@ export function edgeView() {
     title: 'Settings', key: setting => setting.name, empty: 'No settings match.',
     controls: [search, actionButton('Reload', {run: reload, done: describeReload})],
     columns: [
-      {title: 'Name', cell: s => [s.name, s.needs_restart && [' ', badge('warn', 'needs a restart')]]},
+      {title: 'Name', cell: s => [s.alias ?? s.name, s.needs_restart && [' ', badge('warn', 'needs a restart')]]},
       {title: 'Set by', cell: s => s.source ?? 'default'},
       {title: 'Value', kind: 'wide', isUnlabeled: true, cell: s => el('code', s.value)},
     ],
   });
   let settings; // fetched only once, since they may list thousands of sources
+  let aliases = new Map();
+
+  function describeReload({changed = [], need_restart: pending}) {
+    const list = names => names.map(name => aliases.get(name) ?? name).join(', ');
+    return `Reloaded. Changed: ${list(changed) || 'nothing'}.` + (pending ? ` Needs a restart: ${list(pending)}.` : '');
+  }
 
   function reload() {
     return request('POST', 'config/reload').finally(() => settings = null);
@@ -44,7 +47,8 @@ export function edgeView() {
   // showSettings lists the defaults only in a search.
   function showSettings() {
     const text = search.value.trim();
-    configuration.show((settings ?? []).filter(s => text ? s.name.includes(text) : s.source || s.needs_restart));
+    const matches = s => s.name.includes(text) || s.alias?.includes(text);
+    configuration.show((settings ?? []).filter(s => text ? matches(s) : s.source || s.needs_restart));
   }
 
   async function refresh(nodePromise) {
@@ -56,6 +60,7 @@ export function edgeView() {
     update(drain, drainButton(node));
     if (document.activeElement !== level) level.value = node.log_level;
     settings ??= (await get('config')).settings;
+    aliases = new Map(settings.map(s => [s.name, s.alias]));
     showSettings();
   }
 
