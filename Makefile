@@ -37,6 +37,13 @@ build: ## build ./weir
 dist: ## build the release files in dist/: binaries, deb and rpm packages, checksums
 	GO="$(GO)" deploy/package/dist.sh "$(VERSION)"
 
+.PHONY: deb rpm
+deb: ## build only the Debian package for this machine, in dist/
+rpm: ## build only the RPM package for this machine, in dist/
+deb rpm: build
+	mkdir -p dist
+	GO="$(GO)" deploy/package/build.sh dist "$(VERSION)" $$($(GO) env GOARCH) ./weir ./weir $@
+
 ARCHES     ?= amd64 arm64
 IMAGE_FILE ?= dist/weir-image.tar
 IMAGE_NAME ?= localhost/weir:$(subst +,_,$(VERSION))

@@ -30,13 +30,22 @@ func TestPackageOnDebian(t *testing.T) {
 	if out := d.run(t, "systemd-analyze", "verify", "weir.service"); out != "" {
 		t.Errorf("systemd-analyze verify:\n%s", out)
 	}
-	if unit := d.run(t, "cat", "/usr/lib/systemd/system/weir.service"); !strings.Contains(unit,
-		"\nNotifyAccess=all\n") {
-		t.Error("the unit lacks NotifyAccess=all, so systemd ignores the process that replaces a crashed one")
+	unit := d.run(t, "cat", "/usr/lib/systemd/system/weir.service")
+	for line, otherwise := range map[string]string{
+		"NotifyAccess=all":                    "systemd ignores the process that replaces a crashed one",
+		"RestartKillSignal=SIGINT":            "one viewer can keep the ports closed for the whole drain",
+		"EnvironmentFile=-/etc/weir/weir.env": "weir.yaml has no variables",
+	} {
+		if !strings.Contains(unit, "\n"+line+"\n") {
+			t.Errorf("the unit lacks %s, so %s", line, otherwise)
+		}
+	}
+	if got := d.run(t, "stat", "--format=%a %U", "/etc/weir/weir.env"); got != "600 root\n" {
+		t.Errorf("weir.env has mode and owner %q, want only root to read it", got)
 	}
 	for _, file := range []string{
 		"man/man1/weir.1.gz", "bash-completion/completions/weir", "zsh/vendor-completions/_weir",
-		"fish/vendor_completions.d/weir.fish",
+		"fish/vendor_completions.d/weir.fish", "doc/weir/docs/migrate/mediamtx.md",
 	} {
 		if !d.has("/usr/share/" + file) {
 			t.Errorf("%s is missing", file)

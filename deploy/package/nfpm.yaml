@@ -26,6 +26,10 @@ contents:
     type: config|noreplace
     expand: true
     file_info: {mode: 0640, group: weir}
+  - src: deploy/package/weir.env
+    dst: /etc/weir/weir.env
+    type: config|noreplace
+    file_info: {mode: 0600}
   - dst: /var/cache/weir
     type: dir
     file_info: {mode: 0750, owner: weir, group: weir}
@@ -60,6 +64,9 @@ contents:
   - src: LICENSE
     dst: /usr/share/doc/weir/copyright
     file_info: {mode: 0644}
+  - src: docs
+    dst: /usr/share/doc/weir/docs
+    type: tree
   - src: NOTICE
     dst: /usr/share/doc/weir/NOTICE
     file_info: {mode: 0644}
