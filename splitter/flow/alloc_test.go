@@ -87,6 +87,22 @@ func TestSlowReaderIsBoundedWithoutKeyframes(t *testing.T) {
 	}
 }
 
+// A reader that keeps up loses nothing before a keyframe of over maxLagBytes, but one that is a GOP behind skips.
+func TestLargeKeyframeCausesNoSkip(t *testing.T) {
+	c, now := newCamera(t, avSDP), time.Now()
+	c.newEpoch(now)
+	c.SendFrame(true, 1, now)
+	r := c.NewReader()
+	r.Ready()
+	c.SendAudio(now)
+	for _, want := range []bool{false, true} {
+		c.SendFrame(true, 2*maxLagBytes/1000, now)
+		if got := r.CatchUp(); got != want {
+			t.Fatalf("the reader skips: %v, want %v", got, want)
+		}
+	}
+}
+
 // At any bit rate, slabs take little more memory than their packets, hold about half a second, and split few bursts.
 func TestSlabsFitTheStream(t *testing.T) {
 	const frames, gop = 1000, 50

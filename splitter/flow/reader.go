@@ -7,8 +7,13 @@ import (
 	"weir/proxy/rtp"
 )
 
-// maxLagBytes is how far a reader may fall behind before it skips to a newer keyframe.
-const maxLagBytes = 1 << 20
+const (
+	// maxLagBytes is how far a reader may fall behind before it skips to a newer keyframe.
+	maxLagBytes = 1 << 20
+	// minSkipBytes is the shortest skip in the ring. A keyframe of over maxLagBytes puts every reader that far behind
+	// at once, and must not cost them the packets just before it.
+	minSkipBytes = maxLagBytes / 4
+)
 
 // A Reader is one viewer's position in a flow. It is not safe for concurrent use, and may be read only after Ready has
 // returned true.
@@ -76,8 +81,11 @@ func (r *Reader) CatchUp() (jumps bool) {
 		return false
 	}
 	to, waiting := ring.start()
-	if !waiting && to.offset() <= r.at.offset() {
-		return false // already in the newest GOP
+	if !waiting {
+		skipped := to.offset() - r.at.offset()
+		if skipped <= 0 || skipped < minSkipBytes && r.shared == nil {
+			return false // in the newest GOP, or almost
+		}
 	}
 	jumps = !r.jumped
 	r.at, r.waiting, r.catchUp, r.jumped = to, waiting, nil, true
