@@ -18,7 +18,7 @@ import (
 // Stats returns the feed's tracks and figures.
 func (f *Feed) Stats() stream.Stats {
 	f.mu.Lock()
-	s := stream.Stats{Origin: f.origin.Name, Viewers: len(f.viewers.members), Reconnects: max(0, f.pulls-1)}
+	s := stream.Stats{Origin: f.origin.Name, Viewers: f.viewers.countClients(), Reconnects: max(0, f.pulls-1)}
 	older := f.traffic.older
 	f.mu.Unlock()
 	if !f.IsOpen() {
@@ -35,6 +35,20 @@ func (f *Feed) Stats() stream.Stats {
 		s.BitrateIn, s.BitrateOut = f.sampleTraffic().bitratesSince(older)
 	}
 	return s
+}
+
+// A PeerViewer is a Viewer that may be another edge. Such a viewer keeps the feed alive, but is not counted in Stats.
+type PeerViewer interface {
+	IsPeer() bool
+}
+
+func (s *viewerSet) countClients() (n int) {
+	for v := range s.members {
+		if p, ok := v.(PeerViewer); !ok || !p.IsPeer() {
+			n++
+		}
+	}
+	return n
 }
 
 // A trafficSample holds the byte counters of a feed at one time.

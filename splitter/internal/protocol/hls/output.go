@@ -85,7 +85,7 @@ func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
 	if o.players.count() >= maxPlayers {
 		return nil, &proxy.Refusal{Reason: proxy.Full, RetryAfter: playerTimeout}
 	}
-	p := &player{viewer: v, meter: o.feed.Counters.NewMeter(nil)}
+	p := &player{viewer: v, isPeer: v.Peer, meter: o.feed.Counters.NewMeter(nil)}
 	if err := o.feed.Subscribe(p); err != nil {
 		return nil, err
 	}

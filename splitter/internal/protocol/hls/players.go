@@ -33,6 +33,7 @@ func idOf(v *proxy.Viewer) playerID {
 // A player is a viewer of HLS or DASH.
 type player struct {
 	meter    *live.ViewerTrafficMeter
+	isPeer   bool
 	pending  int       // requests in progress; guarded by playerSet.mu
 	lastSeen time.Time // when the last request ended; guarded by playerSet.mu
 
@@ -50,6 +51,9 @@ func (p *player) forgetRequest() {
 	agent := p.viewer.UserAgent
 	p.viewer = &proxy.Viewer{Addr: p.viewer.Addr, UserAgent: strings.Clone(agent[:min(len(agent), maxUserAgent)])}
 }
+
+// IsPeer implements live.PeerViewer.
+func (p *player) IsPeer() bool { return p.isPeer }
 
 // Status implements live.Viewer.
 func (p *player) Status() live.ViewerStatus {

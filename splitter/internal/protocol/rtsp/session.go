@@ -60,6 +60,9 @@ func newLiveSession(f *liveStream, c *connWriter, of *rtsp.Session, t proxy.Tick
 	return s
 }
 
+// IsPeer implements live.PeerViewer.
+func (s *liveSession) IsPeer() bool { return s.control.Viewer().Peer }
+
 // setUp adds a track on an interleaved channel.
 func (s *liveSession) setUp(track, channel int) {
 	s.channels[track] = channel
