@@ -48,6 +48,7 @@ type stateRecord struct {
 	origin       string      // where media last came from
 	announced    event.Type  // the last of StreamUp, StreamDown and StreamIdle
 	isSilent     bool        // changes are neither logged nor published
+	switchCause  string      // see PullReporter.Switching
 }
 
 // NewStateTracker returns a tracker in which all streams are idle. redact removes the credentials of a stream's source
@@ -233,7 +234,8 @@ func (p *PullReporter) Status() Status {
 func (p *PullReporter) Delivering(origin string) {
 	var previous, cause string
 	p.update(func(r *stateRecord) {
-		previous, r.origin, cause = r.origin, origin, r.LastError
+		previous, r.origin, cause = r.origin, origin, cmp.Or(r.switchCause, r.LastError)
+		r.switchCause = ""
 		r.isDelivering, r.isSilent, r.pullFailure, r.checkFailure = true, false, "", ""
 	})
 	if previous != "" && previous != origin {
@@ -255,6 +257,11 @@ func (p *PullReporter) Interrupted(reason FailureReason, err error) {
 		r.isDelivering, r.pullFailure = false, cmp.Or(reason, r.pullFailure)
 		r.setError(text)
 	})
+}
+
+// Switching records that the pull leaves an origin that still delivers. The cause is for the event, and is no error.
+func (p *PullReporter) Switching(cause string) {
+	p.update(func(r *stateRecord) { r.switchCause = cause })
 }
 
 // End records that the pull has stopped. Its failure, if any, lasts for failureTTL.

@@ -29,7 +29,6 @@ var (
 	errGaveUp       = errors.New("no publisher came back")
 	errDisconnected = errors.New("the publisher or fallback has disconnected")
 	errStalled      = errors.New("the publisher or fallback has stalled")
-	errDisplaced    = errors.New("a preferred publisher delivers")
 )
 
 // A selector is the live.PullFunc of a path that accepts publishers. It keeps the inputs of all the path's publishers
@@ -285,12 +284,13 @@ func (s *selector) switchTo(next *input, now time.Time) {
 		s.feed.Log.Info("switching the input", zap.String("to", next.name()))
 	}
 	if c := s.current; c != nil {
-		cause := errStalled
-		if c.isDelivering(now) {
-			cause = errDisplaced
-		}
+		isDisplaced := c.isDelivering(now)
 		s.leave()
-		s.feed.Progress.Interrupted("", cause)
+		if isDisplaced {
+			s.feed.Progress.Switching("a preferred publisher delivers")
+		} else {
+			s.feed.Progress.Interrupted("", errStalled)
+		}
 	}
 	s.current, s.awaySince = next, time.Time{}
 	s.countShown(1)
