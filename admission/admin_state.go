@@ -11,6 +11,7 @@ type AdminState struct {
 	Drains        bool
 	Blocks        []Block        // oldest first
 	AutomaticBans []AutomaticBan // oldest first
+	Tokens        map[string]TokenRecord
 }
 
 // A Block keeps a kicked viewer from one stream.
@@ -28,17 +29,18 @@ type AutomaticBan struct {
 	IsHinted bool // another edge had banned the client
 }
 
-// AdminState returns the current bans, blocks and drain state.
+// AdminState returns the current bans, blocks, token records and drain state.
 func (g *Gate) AdminState() AdminState {
-	return AdminState{g.ManualBans(), g.draining.Load(), g.Blocks(), g.bans.export()}
+	return AdminState{g.ManualBans(), g.draining.Load(), g.Blocks(), g.bans.export(), g.Tokens()}
 }
 
-// RestoreAdminState applies the bans, blocks and drain state of a previous process.
+// RestoreAdminState applies the bans, blocks, token records and drain state of a previous process.
 func (g *Gate) RestoreAdminState(o AdminState) {
 	g.manualBans.update(o.Bans, time.Now())
 	g.draining.Store(o.Drains)
 	g.AddBlocks(o.Blocks)
 	g.bans.restore(o.AutomaticBans)
+	g.MergeTokens(o.Tokens)
 }
 
 // ManualBans returns the expiry time of each manual ban.

@@ -36,7 +36,7 @@ var (
 //	PUT, DELETE /drain   starts or stops failing the readiness check
 //
 // Viewers are listed newest first, and streams by their number of viewers. ?connected=true leaves out the HTTP viewers
-// that are between two requests.
+// that are between two requests, and ?publishers=false the slots of publishers.
 func (g *Gate) routeViewers(mux *http.ServeMux) {
 	mux.HandleFunc("GET /viewers", g.listViewers)
 	mux.HandleFunc("DELETE /viewers/{id}", g.kickViewer)
@@ -51,7 +51,9 @@ func (g *Gate) routeViewers(mux *http.ServeMux) {
 func (g *Gate) listViewers(w http.ResponseWriter, r *http.Request) {
 	limit, err := parseLimit(r)
 	q := r.URL.Query()
-	want := viewerFilter{user: q.Get("user"), isConnected: q.Get("connected") == "true"}
+	want := viewerFilter{
+		user: q.Get("user"), isConnected: q.Get("connected") == "true", omitsPublishers: q.Get("publishers") == "false",
+	}
 	if a := q.Get("address"); a != "" && err == nil {
 		if want.prefix, err = parsePrefix(a); err != nil {
 			err = fmt.Errorf("%.60q is not an IP address or prefix", a)

@@ -48,6 +48,7 @@ type Gate struct {
 	changed     chan struct{}                    // signals a new policy; capacity 1
 	bans        *banTable
 	manualBans  manualBans
+	tokens      tokenTable
 	draining    atomic.Bool // set through the admin API
 	connections *connLimiter
 	shedder     *shed.Shedder
@@ -245,7 +246,11 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 		v.Publish, v.Path = true, v.Route.Stream
 	default:
 	}
-	return r.credentials.Check(ctx, v, now)
+	err := r.credentials.Check(ctx, v, now)
+	if err == nil && g.tokens.isRevoked(tokenID(v)) {
+		return errRevoked
+	}
+	return err
 }
 
 // requestPath returns the canonical path of an HTTP request including its trailing slash, which Viewer.Path lacks.
@@ -341,7 +346,7 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 		id.max = c.Max
 	}
 	if v.Publish { // it is no viewer of its stream, which may have reached -admission.per-stream
-		id.stream += "/(publisher)"
+		id.stream += publisherSuffix
 	}
 	if v.Protocol != "http" || v.Publish {
 		return id

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
@@ -48,10 +49,14 @@ type viewerFilter struct {
 	path   string // matches this path and everything below it
 	before uint64 // if not 0, the list starts below this ID; the total ignores it
 
-	isConnected bool // leaves out the HTTP viewers that are between two requests
+	isConnected     bool // leaves out the HTTP viewers that are between two requests
+	omitsPublishers bool
 }
 
 func (f *viewerFilter) matches(p *viewerSlot) bool {
+	if f.omitsPublishers && strings.HasSuffix(p.stream, publisherSuffix) {
+		return false
+	}
 	return (!f.prefix.IsValid() || f.prefix.Contains(p.addr.Unmap().WithZone(""))) &&
 		(f.user == "" || f.user == p.subject) &&
 		(f.path == "" || credentials.PathPrefixes{f.path}.Allows(p.stream))

@@ -30,6 +30,7 @@ type admittedViewer struct {
 	protocol    string
 	userAgent   string        // at most maxUserAgent bytes
 	inUsersFile bool          // from credentials.Grant.Listed
+	tokenID     string        // from credentials.Grant.TokenID
 	served      proxy.Stopper // nil for responses that complete immediately, and in an HTTP slot itself
 }
 
@@ -37,14 +38,17 @@ func newAdmittedViewer(ctx context.Context, v *proxy.Viewer) admittedViewer {
 	c, ok := v.Grant.(*credentials.Grant)
 	return admittedViewer{
 		addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx),
-		userAgent: v.UserAgent[:min(len(v.UserAgent), maxUserAgent)], protocol: v.Protocol,
+		userAgent: v.UserAgent[:min(len(v.UserAgent), maxUserAgent)], protocol: v.Protocol, tokenID: tokenID(v),
 	}
 }
 
-// isStillAllowed reports whether an admitted viewer may stay: its address is neither denied nor manually banned, and
-// its user still exists. Limits and token expiry apply only at admission.
+// isStillAllowed reports whether an admitted viewer may stay: its address is neither denied nor manually banned, its
+// user still exists, and its token is not revoked. Limits and token expiry apply only at admission.
 func (g *Gate) isStillAllowed(w *admittedViewer, subject string) bool {
 	if !g.IsAddressAllowed(w.addr) || w.altAddr != nil && !g.IsAddressAllowed(*w.altAddr) {
+		return false
+	}
+	if g.tokens.isRevoked(w.tokenID) {
 		return false
 	}
 	return !w.inUsersFile || g.policy().credentials.HasUser(subject)

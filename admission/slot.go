@@ -48,6 +48,9 @@ type viewerIdentity struct {
 	rate proxy.BitRate // declared bitrate of the stream; 0 if unknown
 }
 
+// publisherSuffix follows the path in the stream of a publisher's slot.
+const publisherSuffix = "/(publisher)"
+
 // An httpSlotKey identifies an HTTP viewer of a stream by both address and user, since many viewers may share either
 // one.
 type httpSlotKey struct {

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"errors"
+	"strings"
 	"sync"
 	"time"
 
@@ -65,6 +66,7 @@ func (g *Gate) registerMetrics(reg prometheus.Registerer) {
 // A gateStatus is the admission section of the status JSON.
 type gateStatus struct {
 	Viewers     int                        `json:"viewers"`
+	Publishers  int                        `json:"publishers,omitempty"` // part of Viewers, since they take slots
 	RTSP        int                        `json:"viewers_rtsp"`
 	HTTP        int                        `json:"viewers_http"`
 	Classes     map[string]int             `json:"viewers_by_class,omitempty"`
@@ -131,6 +133,11 @@ func (st *viewerSlotTable) status() gateStatus {
 	s := gateStatus{Viewers: len(st.slots), HTTP: len(st.http), RTSP: len(st.slots) - len(st.http),
 		Clients: len(st.clients), Streams: len(st.streams), Subjects: len(st.subjects),
 		Needed: st.reserved, Sent: st.egress, Downloads: st.downloadEgress}
+	for name, usage := range st.streams {
+		if strings.HasSuffix(name, publisherSuffix) {
+			s.Publishers += usage.viewers
+		}
+	}
 	if len(st.o.Classes) > 0 {
 		s.Classes = map[string]int{}
 		for _, p := range st.slots {

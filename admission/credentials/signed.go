@@ -65,6 +65,36 @@ func Sign(keys []byte, kid string, c Claim) (token string, err error) {
 	if !ok {
 		return "", fmt.Errorf("unknown key ID %q; the file has %s", kid, ring.ids())
 	}
+	return k.sign(c)
+}
+
+// ErrNoKeys means that an Authenticator has no keys for signed URLs.
+var ErrNoKeys = errors.New("signed links and publishing keys need a key file; set -admission.keys")
+
+// Sign is like the function [Sign], with the first of Options.Keys.
+func (c *Authenticator) Sign(claim Claim) (token string, err error) {
+	if c == nil || c.keys == nil {
+		return "", ErrNoKeys
+	}
+	return c.keys.Get()[0].sign(claim)
+}
+
+// Inspect verifies a signed-URL token, which may have expired, and returns its claim and its Grant.TokenID.
+func (c *Authenticator) Inspect(token string) (claim Claim, id string, err error) {
+	if c == nil || c.keys == nil {
+		return claim, "", ErrNoKeys
+	}
+	claim, mac, err := c.keys.Get().open(token)
+	return claim, tokenID(mac), err
+}
+
+// tokenID returns a name for a token that reveals nothing of its MAC.
+func tokenID(mac []byte) string {
+	sum := sha256.Sum256(mac)
+	return hex.EncodeToString(sum[:8])
+}
+
+func (k signingKey) sign(c Claim) (token string, err error) {
 	if err := c.check(); err != nil {
 		return "", err
 	}
@@ -125,29 +155,37 @@ func (c Claim) payload(kid string) []byte {
 // verify returns the grant of a signed-URL token. It returns Unauthorized if the token is invalid, and Forbidden if it
 // has expired.
 func (k keyring) verify(token string, now time.Time) (*Grant, error) {
+	c, mac, err := k.open(token)
+	if err != nil {
+		return nil, err
+	}
+	if !now.Before(c.Until) {
+		return nil, refuse(proxy.Forbidden, "signed token has expired")
+	}
+	return c.grant(token, mac), nil
+}
+
+// open returns the claim and the MAC of a token whose signature is valid.
+func (k keyring) open(token string) (c Claim, mac []byte, err error) {
 	text, mac := splitSigned(token)
 	if text == nil {
-		return nil, refuse(proxy.Unauthorized, "not a signed token")
+		return c, nil, refuse(proxy.Unauthorized, "not a signed token")
 	}
 	version, rest, _ := strings.Cut(string(text), "\n")
 	id, _, _ := strings.Cut(rest, "\n")
 	key, ok := k.find(id)
 	switch {
 	case version != signedVersion && version != publishVersion:
-		return nil, refuse(proxy.Unauthorized, "signed token has an unsupported version")
+		return c, nil, refuse(proxy.Unauthorized, "signed token has an unsupported version")
 	case !ok:
-		return nil, refuse(proxy.Unauthorized, "signed token has an unknown key ID")
+		return c, nil, refuse(proxy.Unauthorized, "signed token has an unknown key ID")
 	case !hmac.Equal(mac, key.mac(text)):
-		return nil, refuse(proxy.Unauthorized, "signed token has an invalid signature")
+		return c, nil, refuse(proxy.Unauthorized, "signed token has an invalid signature")
 	}
-	c, err := parseClaim(string(text))
-	if err != nil {
-		return nil, refuse(proxy.Unauthorized, "signed token has an invalid payload")
+	if c, err = parseClaim(string(text)); err != nil {
+		return c, nil, refuse(proxy.Unauthorized, "signed token has an invalid payload")
 	}
-	if !now.Before(c.Until) {
-		return nil, refuse(proxy.Forbidden, "signed token has expired")
-	}
-	return c.grant(token, mac), nil
+	return c, mac, nil
 }
 
 // splitSigned decodes a token into its payload and MAC. It returns nil if the token is malformed.
@@ -194,7 +232,7 @@ func (c Claim) grant(token string, mac []byte) *Grant {
 	g := &Grant{
 		Subject: c.Subject, class: c.Class, Max: c.Max,
 		scope: PathPrefixes{c.Path}, clientPrefix: c.Addr, Until: c.Until,
-		Token: token, Path: c.Path,
+		Token: token, TokenID: tokenID(mac), Path: c.Path,
 	}
 	if c.Publish {
 		g.scope, g.publish = PathPrefixes{}, g.scope
