@@ -65,6 +65,13 @@ func (l *Library) LoopOf(at string) string {
 // LinearChannels returns the paths of the linear channels, sorted.
 func (l *Library) LinearChannels() []string { return slices.Sorted(maps.Keys(l.channelFiles)) }
 
+// SkippedAssets returns an error for each asset that the linear channel at path left out when it last started.
+func (l *Library) SkippedAssets(path string) []error {
+	stored, _ := l.skipped.Load(l.channelFiles[path])
+	skipped, _ := stored.([]error)
+	return skipped
+}
+
 // nvodSchedule returns the schedule of one near-VOD channel of an asset.
 func (l *Library) nvodSchedule(ctx context.Context, assetPath string, number int) (*playoutSource, error) {
 	p, err := l.OpenPresentation(ctx, assetPath)
@@ -93,6 +100,7 @@ func (l *Library) linearSchedule(ctx context.Context, file string) (*playoutSour
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %w", file, err)}
 	}
 	var all []*Presentation
+	var skipped []error
 	for _, at := range paths {
 		p, err := l.OpenPresentation(ctx, at)
 		if ctx.Err() != nil {
@@ -104,10 +112,12 @@ func (l *Library) linearSchedule(ctx context.Context, file string) (*playoutSour
 		if err != nil {
 			l.log.Warn("skipping a VOD asset in a linear channel", zap.String("file", file),
 				zap.String("film", at), zap.Error(err))
+			skipped = append(skipped, fmt.Errorf("%s: %w", at, err))
 			continue
 		}
 		all = append(all, p.forChannel())
 	}
+	l.skipped.Store(file, skipped)
 	if len(all) == 0 {
 		return nil, &proxy.Refusal{
 			Reason: proxy.OriginDown, RetryAfter: 5 * time.Second,

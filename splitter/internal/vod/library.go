@@ -59,6 +59,7 @@ type Library struct {
 	playoutBudget  *playout.MemoryBudget           // bounds the packets that are being played
 	join           string                          // see Options.Join
 	channelFiles   map[string]string               // by the linear channel's path
+	skipped        sync.Map                        // []error by a value of channelFiles; see SkippedAssets
 	downOrigins    sync.Map                        // set of hosts that were logged as down
 	loggedErrors   *lru.Cache[string, string]      // the last logged error, by asset path
 	warnings       *lru.Cache[live.VODWarning, struct{}]
