@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/admission"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -196,6 +197,25 @@ func upgradeCarriesState(t *testing.T, r *stateTestbed) {
 	r.api.Do("PUT", "/sources/door", `{"url": "`+r.camera.URL()+`/missing"}`) // the old process still has the stream
 	proxytest.Dial(t, r.url("/door")).Request(404, "DESCRIBE", "")
 	r.leave(viewer)
+}
+
+// A revocation survives an upgrade, and reaches a publisher that has stayed with the old process.
+func TestRevocationsCrossUpgrades(t *testing.T) {
+	t.Parallel()
+	keys := []byte("k1 " + strings.Repeat("7b", 32))
+	r := newStateTestbed(t, harness.Binary(t), "-admission.keys", proxytest.File(t, "url.keys", keys))
+	sign := func(path string) string {
+		token, err := admission.Sign(keys, "", admission.Claim{Path: path, Until: time.Now().Add(time.Hour), Publish: true})
+		proxytest.Must(t, err)
+		return token
+	}
+	key := sign("/pushed/a")
+	encoder := edgetest.Publish(t, r.url("/pushed/a?token="+key), 'a')
+	r.api.Do("DELETE", "/tokens/"+sign("/pushed/b"), "")
+	r.upgradeWhile(func() {})
+	r.api.Do("DELETE", "/tokens/"+key, "")
+	wantEnd(t, encoder.Player)
+	r.wantSame("tokens", r.api.List("/tokens", "path", "revoked"), []string{"/pushed/a true", "/pushed/b true"})
 }
 
 // Kicks and bans reach the viewers and publishers that have stayed with a process through two upgrades.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -18,6 +19,11 @@ type Alert struct {
 	Message string    `json:"message"`
 	Error   string    `json:"error,omitempty"` // the last error of a failed stream or reload
 	Since   time.Time `json:"since,omitzero"`
+
+	// These are set if several streams have failed for one cause. Path is then the first of them.
+	Server  string   `json:"server,omitempty"`
+	Streams int      `json:"streams,omitempty"`
+	Paths   []string `json:"paths,omitempty"` // the first maxAlertPaths
 }
 
 // listAlerts lists the alerts of the edge, then those of origins, then those of streams.
@@ -25,6 +31,7 @@ func (s *Server) listAlerts(r *http.Request) (ListPage[Alert], error) {
 	all := append(s.originAlerts(), s.streamAlerts()...)
 	all = append(all, s.edgeAlerts(len(all) > 0)...)
 	all = append(all, s.pushAlerts()...)
+	all = append(all, s.channelAlerts()...)
 	for path, d := range s.cfg.Sources.DisabledSources() {
 		all = append(all, Alert{Path: path, Message: "the source is disabled", Error: d.Error, Since: d.Since})
 	}
@@ -80,11 +87,15 @@ func (s *Server) originAlerts() (all []Alert) {
 }
 
 func (s *Server) streamAlerts() (all []Alert) {
-	active := s.states.Active()
+	active, byCause := s.states.Active(), map[failureCause][]Alert{}
 	add := func(k stream.Key, status stream.Status, problem string) {
 		a := Alert{Path: k.Path, Query: k.Query, Message: problem}
 		if status.State == stream.Failed {
 			a.Message, a.Error, a.Since = cmp.Or(status.Reason.Description(), "failed"), status.LastError, status.Since
+			if cause, ok := s.causeOf(k.Path, status.Reason); ok {
+				byCause[cause] = append(byCause[cause], a)
+				return
+			}
 		}
 		if a.Message != "" {
 			all = append(all, a)
@@ -96,6 +107,19 @@ func (s *Server) streamAlerts() (all []Alert) {
 	}
 	for path, status := range active {
 		add(stream.Key{Path: path}, status, "")
+	}
+	for cause, alerts := range byCause {
+		all = append(all, mergeAlerts(cause, alerts))
+	}
+	return all
+}
+
+func (s *Server) channelAlerts() (all []Alert) {
+	for _, path := range s.cfg.Channels {
+		if skipped := s.cfg.SkippedAssets(path); len(skipped) > 0 {
+			message := fmt.Sprintf("the channel skips %d of its assets", len(skipped))
+			all = append(all, Alert{Path: path, Message: message, Error: skipped[0].Error()})
+		}
 	}
 	return all
 }

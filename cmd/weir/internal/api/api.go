@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.yaml.in/yaml/v3"
 
+	"weir/admission"
 	"weir/cmd/weir/internal/channellist"
 	"weir/passthrough"
 	"weir/proxy"
@@ -43,6 +44,7 @@ const RetryAfter = "1"
 type Config struct {
 	Admin     *admin.Admin
 	Parts     []admin.NamedPart
+	Gate      *admission.Gate
 	Balancer  *passthrough.Balancer
 	Cluster   *cluster.Cluster // nil unless the node is in a cluster that has keys
 	Bans      BanStore         // nil if Cluster is
@@ -53,7 +55,10 @@ type Config struct {
 	Settings  func() []Setting
 	Lists     func() []channellist.Status
 
-	ReloadFailure func() *Alert // returns nil unless the last configuration reload has failed; may be nil
+	SkippedAssets func(channel string) []error // the assets that a linear channel leaves out
+	ReloadFailure func() *Alert                // returns nil unless the last configuration reload has failed; may be nil
+	// RecordToken adds a record at all edges, and stores it. Errors that the client can correct are *problem.Details.
+	RecordToken func(admission.TokenRecord) error
 	// DisconnectPublisher ends a publisher in any process of this node, and reports whether there was one.
 	DisconnectPublisher func(id string) bool
 }
@@ -82,7 +87,7 @@ type Server struct {
 	tests    chan struct{}        // a semaphore for source tests
 	samples  loadSampleLog
 	natural  atomic.Pointer[naturalSortKeys] // of the last sorted list
-	editing  sync.Mutex                      // serializes changes of sources and pushes, which read before they write
+	editing  sync.Mutex                      // serializes the changes that read before they write
 }
 
 // New returns the API of a node.
@@ -134,6 +139,9 @@ func (s *Server) routes() map[string]handler {
 		"GET /bans":                 returning(s.listBans),
 		"PUT /bans/{address...}":    noContent(s.addBan),
 		"DELETE /bans/{address...}": noContent(s.liftBan),
+		"GET /tokens":               returning(s.listTokens),
+		"POST /tokens":              s.createToken,
+		"DELETE /tokens/{id}":       noContent(s.revokeToken),
 		"GET /origins":              returning(s.listOrigins),
 		"PATCH /origins/{name...}":  noContent(s.patchOrigin),
 		"GET /cache":                returning(s.cache),

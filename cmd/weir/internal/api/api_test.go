@@ -409,6 +409,10 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 	c.do(404, "disconnectPublisher", "none", "")
 	c.do(204, "disconnectPublisher", publishers[0].ID, "")
 	encoder.WantEnd()
+	c.do(200, "listTokens", "", "")
+	signer := newClient(t, "-admission.keys", signingKeys(t))
+	signer.succeeded = c.succeeded
+	signer.do(204, "revokeToken", signer.issue(`{"path":"/a","for":"1h"}`).Token, "")
 	for _, item := range c.doc.Paths.Map() {
 		for _, op := range item.Operations() {
 			if !c.succeeded[op.OperationID] {

@@ -35,8 +35,9 @@ type ClusterNode struct {
 
 // A ClusterPull is a live stream that an edge pulls.
 type ClusterPull struct {
-	Stream string `json:"stream"`         // as in stream.Key.String
-	Peer   string `json:"peer,omitempty"` // the edge that it is pulled from; empty for an origin
+	Stream string `json:"stream"`          // as in stream.Key.String
+	Peer   string `json:"peer,omitempty"`  // the edge that it is pulled from; empty for an origin
+	Input  string `json:"input,omitempty"` // of a published stream, such as "primary publisher"; it has no origin
 }
 
 // maxListedPulls limits the pulls that are listed for one edge.
@@ -53,6 +54,10 @@ func listPulls(live []stream.ActiveStream) []ClusterPull {
 		pulls[i].Stream = r.String()
 		if peer, ok := strings.CutPrefix(r.Origin, "edge "); ok {
 			pulls[i].Peer = peer
+		}
+		input, edge, _ := strings.Cut(r.Origin, " at ")
+		if input == "fallback" || strings.HasSuffix(input, " publisher") {
+			pulls[i].Input, pulls[i].Peer = input, strings.TrimPrefix(edge, "edge ")
 		}
 	}
 	slices.SortFunc(pulls, func(a, b ClusterPull) int {

@@ -10,8 +10,13 @@ import (
 )
 
 func TestListedPullsAreBounded(t *testing.T) {
-	live := []stream.ActiveStream{{Key: stream.Key{Path: "/a"}, Origin: "edge b"}}
-	if got := listPulls(live); !slices.Equal(got, []ClusterPull{{"/a", "b"}}) {
+	live := []stream.ActiveStream{
+		{Key: stream.Key{Path: "/a"}, Origin: "edge b"},
+		{Key: stream.Key{Path: "/here"}, Origin: "primary publisher"},
+		{Key: stream.Key{Path: "/there"}, Origin: "backup publisher at edge c"},
+	}
+	want := []ClusterPull{{"/here", "", "primary publisher"}, {"/a", "b", ""}, {"/there", "c", "backup publisher"}}
+	if got := listPulls(live); !slices.Equal(got, want) {
 		t.Errorf("pulls %v", got)
 	}
 	for i := range 5000 {

@@ -38,10 +38,12 @@ func (s *Server) node(r *http.Request) (NodeSummary, error) {
 // audience returns the number of viewers, and the bitrate to all of them.
 func (s *Server) audience() (viewers int, bitrate int64) {
 	load, _ := statusOf[struct { // has no value that can fail
-		Viewers   int
-		Sent      int64 `json:"sent_bits_per_second"`
-		Downloads int64 `json:"download_bits_per_second"`
+		Viewers    int
+		Publishers int
+		Sent       int64 `json:"sent_bits_per_second"`
+		Downloads  int64 `json:"download_bits_per_second"`
 	}](s.part("admission"))
+	load.Viewers -= load.Publishers
 	if load.Viewers == 0 {
 		return 0, 0 // the moving averages never quite reach 0
 	}

@@ -96,6 +96,8 @@ paths:
     get:
       operationId: getStream
       summary: One stream
+      parameters:
+        - {name: allow_missing, in: query, schema: {type: boolean}, description: Describes an unknown path as idle.}
       responses:
         "200":
           description: The stream
@@ -281,6 +283,61 @@ paths:
     delete:
       operationId: unban
       summary: Lift a ban
+      responses: *done
+  /tokens:
+    get:
+      operationId: listTokens
+      summary: The publishing keys, the signed links with a user, and the revoked tokens, until they expire
+      parameters:
+        - {name: path, in: query, schema: {type: string}, description: Only those that cover this stream.}
+        - *limit
+        - *cursor
+      responses:
+        "200":
+          description: A page of records, without the tokens themselves
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Token"}}}]
+        default: *problem
+    post:
+      operationId: createToken
+      summary: Sign a link or a publishing key
+      description: The status is 409 without `-admission.keys`, or if 5,000 tokens are listed.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [path, for]
+              properties:
+                path: {type: string, description: A stream or a folder.}
+                for: {type: string, description: "How long it is valid, such as 24h."}
+                user: {type: string, description: The name that its viewers or its publisher are listed with.}
+                publish: {type: boolean, description: It allows publishing instead of viewing.}
+      responses:
+        "201":
+          description: The token, which no other response contains
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Token"
+                  - required: [token, urls]
+                    properties:
+                      token: {type: string}
+                      urls:
+                        type: object
+                        description: As for a stream; for publishing, `rtsp`, `rtmp`, `srt`, `whip` and `browser`.
+                        additionalProperties: {type: string}
+        default: *problem
+  /tokens/{id}:
+    delete:
+      operationId: revokeToken
+      summary: Revoke a token for good at all edges, and disconnect its holders
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "A listed ID, or any signed token."}
       responses: *done
   /publishers:
     get:
@@ -690,6 +747,11 @@ components:
         user_agent: {type: string, description: The first 160 bytes.}
         since: *time
         sent_bytes: *count
+    Token:
+      type: object
+      required: [id, path, publish, until, revoked]
+      properties:
+        {id: *text, path: *text, user: *text, publish: {type: boolean}, until: *time, revoked: {type: boolean}}
     Ban:
       type: object
       required: [address, until, manual]
@@ -890,7 +952,17 @@ components:
       type: object
       description: It concerns the stream at `path`, or `origin`, or else the edge.
       required: [message]
-      properties: {path: *text, query: *text, origin: *text, push: *text, message: *text, error: *text, since: *time}
+      properties:
+        path: *text
+        query: *text
+        origin: *text
+        push: *text
+        message: *text
+        error: *text
+        since: *time
+        server: {type: string, description: Several of its streams have failed for one cause. `path` is the first.}
+        streams: {type: integer, description: How many those are.}
+        paths: {type: array, items: *text, description: The first 100 of them.}
     Cluster:
       type: object
       required: [enabled, name, nodes]
@@ -922,6 +994,7 @@ components:
                   properties:
                     stream: {type: string, description: The path and query.}
                     peer: {type: string, description: The edge that it is pulled from. Absent for an origin.}
+                    input: {type: string, description: "Of a published stream: its publisher's role, or `fallback`."}
     Event:
       type: object
       description: Also the body of a webhook request.

@@ -118,12 +118,16 @@ func (c streamCatalog) filter(r *http.Request, names []string) ([]string, error)
 	}), nil
 }
 
-// mentions reports whether the path, display name or group of a stream contains a lower-case text.
+// mentions reports whether the path, display name or group of a stream contains a lower-case text, or whether the text
+// is the server of its source.
 func (c streamCatalog) mentions(name, text string) bool {
 	if strings.Contains(strings.ToLower(name), text) {
 		return true
 	}
 	s := source.Parse(c.cfg.Balancer.SourceTarget(name))
+	if strings.Contains(text, "://") {
+		return strings.EqualFold(redact(s.Endpoint).Server, text)
+	}
 	return strings.Contains(strings.ToLower(s.Name), text) || strings.Contains(strings.ToLower(s.Group), text)
 }
 
@@ -176,7 +180,7 @@ func (s *Server) stream(r *http.Request) (Stream, error) {
 		return Stream{}, err
 	}
 	c := s.newCatalog()
-	if !c.has(k.String()) {
+	if !c.has(k.String()) && r.URL.Query().Get("allow_missing") != "true" {
 		return Stream{}, errNoStream
 	}
 	return c.describe(r, k.String()), nil

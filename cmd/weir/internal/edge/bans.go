@@ -23,7 +23,7 @@ const bansFileSuffix = ".bans"
 // A banSet holds the expiry times of manual bans. Its JSON form is stored, and shared with other releases.
 type banSet = map[netip.Prefix]time.Time
 
-// A banKeeper copies the manual bans of admission control to a file and to the older processes.
+// A banKeeper copies the manual bans and the token records of admission control to files and to the older processes.
 type banKeeper struct {
 	gate       *admission.Gate
 	sourceFile string // empty if the bans are not stored
@@ -32,20 +32,31 @@ type banKeeper struct {
 	mu sync.Mutex // serializes sync, including its I/O
 }
 
-// load applies the stored bans.
+// load applies the stored bans and token records.
 func (k *banKeeper) load() error {
-	if k.sourceFile == "" {
-		return nil
-	}
 	var bans banSet
-	text, err := textfile.ReadFile(k.sourceFile+bansFileSuffix, maxSharedFile)
-	if err == nil {
-		err = json.Unmarshal(text, &bans)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("-source-file: %s: %w", k.sourceFile+bansFileSuffix, err)
+	var tokens tokenSet
+	err := errors.Join(loadMap(k.sourceFile, bansFileSuffix, &bans), loadMap(k.sourceFile, tokensFileSuffix, &tokens))
+	if err != nil {
+		return err
 	}
 	k.gate.UpdateBans(bans)
+	k.gate.MergeTokens(tokens)
+	return nil
+}
+
+// loadMap reads what saveMap has stored, if anything.
+func loadMap[K comparable, V any](sourceFile, suffix string, m *map[K]V) error {
+	if sourceFile == "" {
+		return nil
+	}
+	text, err := textfile.ReadFile(sourceFile+suffix, maxSharedFile)
+	if err == nil {
+		err = json.Unmarshal(text, m)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("-source-file: %s: %w", sourceFile+suffix, err)
+	}
 	return nil
 }
 
@@ -57,27 +68,28 @@ func (k *banKeeper) sync() error {
 	for _, p := range k.older {
 		callOlder[struct{}](context.Background(), p, setBansRequest, bans)
 	}
-	if err := k.save(bans); err != nil {
+	if err := saveMap(k.sourceFile, bansFileSuffix, bans); err != nil {
 		return fmt.Errorf("the bans are in effect, but cannot be stored: %w", err)
 	}
 	return nil
 }
 
-func (k *banKeeper) save(bans banSet) error {
-	if k.sourceFile == "" {
+// saveMap stores m as JSON beside -source-file, if that is set. An empty map has no file.
+func saveMap[K comparable, V any](sourceFile, suffix string, m map[K]V) error {
+	if sourceFile == "" {
 		return nil
 	}
-	if len(bans) == 0 {
-		if err := os.Remove(k.sourceFile + bansFileSuffix); !errors.Is(err, fs.ErrNotExist) {
+	if len(m) == 0 {
+		if err := os.Remove(sourceFile + suffix); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
 	}
-	text, err := json.MarshalIndent(bans, "", "  ")
+	text, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return err
 	}
-	return replaceFile(k.sourceFile, bansFileSuffix, text)
+	return replaceFile(sourceFile, suffix, text)
 }
 
 // replace makes bans the only manual bans, and disconnects their viewers.

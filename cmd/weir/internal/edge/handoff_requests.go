@@ -16,12 +16,13 @@ import (
 // reply is followed by the JSON result. A release that lacks a request replies that it has no such stream. A process
 // that is stalled finds the request in its socket later, so a kick or a ban still reaches it.
 const (
-	publishersRequest = "publishers" // the process's own publishers
-	disconnectRequest = "disconnect" // ends the publisher with an ID, and reports whether there was one
-	setBansRequest    = "bans"       // replaces the manual bans
-	blocksRequest     = "blocks"     // the blocks of kicked viewers
-	admissionRequest  = "admission"  // an adminRequest, and its adminResponse
-	listsRequest      = "lists"      // the channel lists
+	publishersRequest  = "publishers" // the process's own publishers
+	disconnectRequest  = "disconnect" // ends the publisher with an ID, and reports whether there was one
+	setBansRequest     = "bans"       // replaces the manual bans
+	mergeTokensRequest = "tokens"     // adds token records
+	blocksRequest      = "blocks"     // the blocks of kicked viewers
+	admissionRequest   = "admission"  // an adminRequest, and its adminResponse
+	listsRequest       = "lists"      // the channel lists
 )
 
 // handoffResultTimeout limits the transfer of a result, which for channel lists may have hundreds of megabytes.
@@ -47,9 +48,10 @@ func withArgument[A, R any](f func(A) R) handoffHandler {
 // handoffHandlers returns what this process does for newer ones, by request.
 func (n *Node) handoffHandlers() map[string]handoffHandler {
 	handlers := map[string]handoffHandler{
-		blocksRequest:  withResult(n.admission.Blocks),
-		listsRequest:   withResult(n.lists.Export),
-		setBansRequest: withArgument(func(bans banSet) (_ struct{}) { n.bans.replace(bans); return }),
+		blocksRequest:      withResult(n.admission.Blocks),
+		listsRequest:       withResult(n.lists.Export),
+		setBansRequest:     withArgument(func(bans banSet) (_ struct{}) { n.bans.replace(bans); return }),
+		mergeTokensRequest: withArgument(func(t tokenSet) (_ struct{}) { n.admission.MergeTokens(t); return }),
 		admissionRequest: withArgument(func(r adminRequest) *adminResponse {
 			req := &http.Request{Method: r.Method, URL: &url.URL{Path: r.Path, RawQuery: r.Query}}
 			return record(n.admission.Admin(), req)

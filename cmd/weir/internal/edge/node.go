@@ -226,6 +226,7 @@ func (n *Node) addAdmin(
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, Channels: library.LinearChannels(),
 		Settings: n.reloader.settings, Lists: n.lists.Lists, ReloadFailure: n.reloader.failure.Load,
+		Gate: n.admission, RecordToken: n.recordToken, SkippedAssets: library.SkippedAssets,
 		DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
 	}
 	for _, l := range n.allListeners(c) {

@@ -91,6 +91,7 @@ func (n *Node) applyShared(changed []replicated.Entry) {
 	if len(bans) > 0 {
 		n.applySharedBans(bans)
 	}
+	n.applySharedTokens(changed)
 	n.reloader.applyShared(n.reloader.sourceKind(), changed)
 	n.reloader.applyShared(n.reloader.pushKind(), changed)
 }

@@ -121,7 +121,7 @@ func (n *Node) catchUp(ctx context.Context) {
 		old.copyBlocks(n.admission)
 	}
 	n.reloader.reloadForUpgrade()
-	if err := errors.Join(n.mergeSavedShared(), n.bans.sync()); err != nil {
+	if err := errors.Join(n.mergeSavedShared(), n.bans.sync(), n.bans.syncTokens()); err != nil {
 		n.log.Error("cannot use the files of -source-file", zap.Error(err))
 	}
 }

@@ -1,0 +1,44 @@
+package api_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"weir/cmd/weir/internal/api"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+func TestAlertsAreGroupedByCause(t *testing.T) {
+	t.Parallel()
+	nvr := edgetest.Origin(t, origintest.Options{User: "cam", Password: "right"})
+	locked, dead := strings.Replace(nvr.URL(), "//", "//cam:s3cret@", 1), "rtsp://"+proxytest.ClosedAddr(t)
+	flags := []string{"-source", "/alone=rtsp://" + proxytest.ClosedAddr(t) + "/1"}
+	for i := range 16 {
+		flags = append(flags, "-source", fmt.Sprintf("/dead/%d=%s/%[1]d", i, dead),
+			"-source", fmt.Sprintf("/locked/%d=%s/live/clock?%[1]d", i, locked))
+	}
+	c := newClient(t, flags...)
+	proxytest.WaitFor(t, "all have failed", func() bool {
+		return result[api.NodeSummary](c, "getNode", "", "").Streams["failed"] == 33
+	})
+	var got []string
+	for _, a := range result[api.ListPage[api.Alert]](c, "listAlerts", "", "").Items {
+		got = append(got, fmt.Sprint(a.Path, " ", a.Server, " ", a.Streams, " ", len(a.Paths)))
+	}
+	want := fmt.Sprintf("/alone  0 0, /dead/0 %s 16 16, /locked/0 %s 16 16", dead, nvr.URL())
+	if strings.Join(got, ", ") != want {
+		t.Errorf("alerts %q, want %s", got, want)
+	}
+	c.wantBody("listStreams", "?limit=1&q="+dead, `"total":16`)
+}
+
+func TestChannelThatSkipsAssetsHasAnAlert(t *testing.T) {
+	t.Parallel()
+	list := proxytest.File(t, "list.yaml", []byte("- /vod/a\n- /vod/b\n"))
+	c := newClient(t, "-vod", "/vod="+t.TempDir(), "-channel", "/tv="+list)
+	c.at("http://"+c.node.Front.HTTPAddr().String()).send("GET", "/tv.ts", "", "Authorization", "")
+	c.wantBody("listAlerts", "", `{"path":"/tv","message":"the channel skips 2 of its assets","error":"/vod/a: `)
+}
