@@ -1,6 +1,6 @@
 // The tiles with the edge's load, each with a chart of up to an hour.
 
-import {countStreams, get} from './api.js';
+import {get} from './api.js';
 import {el, formatBitrate, formatBytes} from './ui.js';
 import {formatCount, formatPercent, update} from './widgets.js';
 
@@ -16,8 +16,8 @@ const metrics = [
   {title: 'Viewers', field: 'viewers', now: node => node.viewers, format: formatCount, color: 'accent', top: 2},
   {title: 'Egress', field: 'out_bits_per_second', now: node => node.out_bits_per_second, format: formatBitrate,
     color: 'accent', top: 1e6},
-  {title: 'Streams up', field: 'live_streams', now: node => node.streams.live, format: formatCount, color: 'good',
-    top: 2, note: node => `of ${formatCount(countStreams(node))}`},
+  {title: 'Live streams', field: 'live_streams', now: node => node.streams.live, format: formatCount, color: 'good',
+    top: 2, note: node => `(${formatCount(node.streams.failed)} failed, ${formatCount(node.streams.idle)} idle)`},
   {title: 'Cache hit ratio', field: 'cache_hit_ratio', format: formatPercent, color: 'good', top: 1, steps: ratioSteps},
   {title: 'CPU', field: 'cpu_cores', format: formatPercent, color: 'warn', top: .02, steps: ratioSteps,
     note: () => 'of a core'},

@@ -11,14 +11,14 @@ const maxPullRows = 200;
 const load = (title, field, format) =>
   ({title, kind: 'number', cell: ({load}) => load && field in load && format(load[field])});
 
-// byStream returns a row for each stream: the edges that pull it from an origin, and those that pull it from an edge.
+// byStream returns a row for each stream: the edges at which it enters the cluster, and those that relay it.
 function byStream(nodes) {
   const rows = new Map();
   for (const node of nodes) {
-    for (const {stream, peer} of node.pulls ?? []) {
+    for (const {stream, peer, input} of node.pulls ?? []) {
       if (!rows.has(stream)) rows.set(stream, {stream, direct: [], relayed: []});
       if (peer) rows.get(stream).relayed.push(`${node.name} (from ${peer})`);
-      else rows.get(stream).direct.push(node.name);
+      else rows.get(stream).direct.push(`${node.name} (${input ?? 'from the origin'})`);
     }
   }
   return [...rows.values()].sort((a, b) => naturalOrder(a.stream, b.stream));
@@ -36,7 +36,7 @@ export function clusterView() {
       {title: 'Role', isUnlabeled: true, cell: node => node.role},
       load('Viewers', 'viewers', formatCount),
       load('Egress', 'out_bits_per_second', formatBitrate),
-      load('Streams up', 'live_streams', formatCount),
+      load('Live streams', 'live_streams', formatCount),
       load('CPU', 'cpu_cores', formatPercent),
       load('Memory', 'memory_bytes', formatBytes),
       {title: 'Uptime', kind: 'number', cell: node => node.state === 'alive' && formatAge(node.started)},
@@ -49,7 +49,7 @@ export function clusterView() {
     title: 'Pulls', key: row => row.stream, empty: 'No pulls.', controls: search,
     columns: [
       {title: 'Stream', cell: row => row.stream},
-      {title: 'Pulled from the origin by', cell: row => row.direct.join(', ')},
+      {title: 'Received by', cell: row => row.direct.join(', ')},
       {title: 'Relayed by', kind: 'wide', cell: row => row.relayed.join(', ')},
     ],
   });

@@ -32,8 +32,12 @@ function problems() {
     dispatchEvent(new Event('refresh'));
   }
 
-  const subject = alert => alert.path ? streamLink(alert)
-    : el('a', {href: link(alert.origin ? 'origins' : 'edge')}, alert.origin ? `Origin ${alert.origin}` : 'This edge');
+  function subject(alert) {
+    if (alert.server) return el('a', {href: link('', {state: 'failed', q: alert.server})}, alert.server);
+    if (alert.path) return streamLink(alert);
+    if (alert.origin) return el('a', {href: link('origins')}, `Origin ${alert.origin}`);
+    return el('a', {href: link('edge')}, 'This edge');
+  }
 
   async function refresh() {
     const {items, total} = await get('alerts', {limit});
@@ -42,7 +46,8 @@ function problems() {
     update(title, summary);
     update(more, limit === few ? 'Show more' : 'Show fewer');
     update(list, items.map(alert => el('li', subject(alert),
-      el('span.grow', alert.message, alert.error && el('span.muted.cause', ` (${alert.error})`)),
+      el('span.grow', alert.streams && `${formatCount(alert.streams)} streams: `, alert.message,
+        alert.error && el('span.muted.cause', ` (${alert.error})`)),
       alert.since && el('span.muted', formatSince(alert.since)))));
     more.hidden = total <= few;
     box.hidden = !total;
@@ -76,6 +81,12 @@ const columns = [
     cell: s => s.last_error && el(s.state === 'failed' ? 'span.bad' : 'span.muted', s.last_error)},
 ];
 
+// openPath goes to the page of a stream that need not exist yet, for its keys and its embed code.
+function openPath() {
+  const path = prompt('The path that the encoder will publish to', '/live/')?.trim();
+  if (path) location.hash = link('stream', {path: path.replace(/^\/?/, '/')});
+}
+
 // streams creates the stream table. The edge searches, sorts and pages it, and the URL keeps the choices.
 function streams(params) {
   const choices = {q: params.get('q'), state: params.get('state'), sort: params.get('sort') ?? 'state'};
@@ -89,7 +100,10 @@ function streams(params) {
   const table = listTable({
     title: 'Streams', operation: 'streams', params: choices, columns, key: streamName, rowClass: s => s.state,
     empty: 'No streams.', onSort: sort => choose({sort: sort === choices.sort ? reverse(sort) : sort}),
-    controls: [search, state, el('a.button.primary', {href: link('source')}, icon('plus'), 'Add source')],
+    controls: [
+      search, state, el('button', {type: 'button', onclick: openPath}, 'Prepare an event'),
+      el('a.button.primary', {href: link('source')}, icon('plus'), 'Add source'),
+    ],
   });
   table.showOrder(choices.sort);
 

@@ -23,7 +23,8 @@ export function sourceView(params) {
     const canSave = file || (await get('cluster')).shares_sources;
     if (content.hasChildNodes()) return;
     fill(content,
-      !canSave && el('p.notice.warn', 'Sources can be tested, but not saved: this edge has no -source-file.'),
+      !canSave && el('p.notice.warn', 'Sources can be tested, but not saved. To save them, restart this edge ',
+        'with -source-file sources.txt, or with source-file in its configuration.'),
       editor(old));
     content.querySelector('input:not([readonly])').focus();
   }
@@ -106,7 +107,8 @@ function fields(old) {
       field('Path', input('path', {required: true, readonly: !isNew, placeholder: '/cam/door'})),
       field('Display name', input('name', {placeholder: 'Front door'})),
       field('URL', input('url', {required: isNew, placeholder: isNew ? 'rtsp://10.0.0.9/stream1' : old.server + '/…'}),
-        isNew ? 'RTSP, HTTP (HLS, MPEG-TS, Icecast), UDP or RTP.' : `${keeps} A new URL needs the password again.`,
+        isNew ? 'RTSP, RTMP, SRT, HTTP (HLS, MPEG-TS, Icecast), UDP or RTP.'
+          : `${keeps} A new URL needs the password again.`,
         '.full'),
       field('User name', input('username')),
       field('Password', input('password', {

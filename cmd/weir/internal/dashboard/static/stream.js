@@ -5,37 +5,36 @@ import {eventTable} from './events.js';
 import {cannotDecode, decodeFrame, stopMedia, trackFacts} from './media.js';
 import {publisherTable} from './publishers.js';
 import {pushTable} from './pushes.js';
+import {tokenPanel, urlRows} from './share.js';
 import {removeButton} from './source.js';
 import {srtTable} from './srt.js';
-import {copyButton, el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
+import {el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
 import {viewerTable} from './viewers.js';
 import {facts, formatCount, formatSince, formatTime, link, panel, streamName, toast, update} from './widgets.js';
-
-const urlLabels = {
-  player: 'Player', rtsp: 'RTSP', hls: 'HLS', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS', flv: 'FLV', rtmp: 'RTMP',
-  srt: 'SRT', mjpeg: 'MJPEG', radio: 'Audio', whep: 'WHEP',
-};
 
 export function streamView(params) {
   const key = {path: params.get('path') ?? '', query: params.get('query')};
   const heading = el('.row', el('h1', streamName(key))), notices = el('.stack', {hidden: true});
   const details = el('dl.facts.body'), urls = el('dl.facts.urls.body'), screen = preview(key);
   const tables = [
+    tokenPanel(key.path),
     publisherTable({path: key.path}), pushTable({path: key.path}), srtTable(key.path),
     viewerTable({path: key.path}, {limit: 10}), eventTable({path: key.path}, {limit: 10}),
   ];
 
   async function refreshStream() {
-    const stream = await get(at('streams', key.path), {query: key.query});
+    const stream = await get(at('streams', key.path), {query: key.query, allow_missing: true});
+    const isMissing = stream.kind === 'dynamic' && stream.state === 'idle';
     const source = stream.kind === 'source' ? await get(at('sources', key.path)) : null;
     update(heading, el('h1', stream.name ?? streamName(key)), stateBadge(stream), el('.grow'),
       source?.editable && [el('a.button', {href: link('source', {path: key.path})}, 'Edit'), removeButton(key.path)]);
     update(notices, stream.state === 'failed' && el('p.notice.bad', stream.last_error ?? 'The source has failed.'),
+      isMissing && el('p.notice.warn', 'No stream is configured or running at this path yet.'),
       stream.warnings?.map(warning => el('p.notice.warn', warning)));
     notices.hidden = !notices.hasChildNodes();
     update(details, trackFacts(stream.tracks), facts(describe(stream, source)));
-    update(urls, Object.keys(urlLabels).map(name => stream.urls[name] && urlRow(urlLabels[name], stream.urls[name])));
-    screen.show(stream);
+    update(urls, urlRows(stream.urls));
+    screen.show(stream, isMissing);
   }
 
   return {
@@ -62,24 +61,16 @@ function describe(stream, source) {
       !source.editable && 'set in the configuration',
     ].filter(Boolean).join(', '),
     'Backups': source?.backups?.map(backup => backup.server).join(', '),
-    'Pulled from': stream.origin,
+    'Input': stream.origin,
     'State': !isLive && `${stream.state} ${formatSince(stream.since)}`,
-    'Uptime': isLive && `${formatDuration(stream.uptime_s)}, ${formatCount(stream.reconnects)} reconnects`,
+    'Uptime': isLive && formatDuration(stream.uptime_s),
+    'Reconnects': isLive && formatCount(stream.reconnects),
     'Bitrate': isLive &&
       `${formatBitrate(stream.in_bits_per_second)} in, ${formatBitrate(stream.out_bits_per_second)} out`,
     'Lost packets': isLive && formatCount(stream.lost_packets),
     'Last error': stream.state !== 'failed' && stream.last_error &&
       `${stream.last_error} (${formatTime(stream.last_error_at)})`,
   };
-}
-
-function urlRow(label, address) {
-  const code = el('code', address);
-  return [
-    el('dt', label),
-    el('dd', label === 'Player' ? el('a', {href: address, target: '_blank'}, code) : code,
-      copyButton(address, `Copy the ${label} URL`)),
-  ];
 }
 
 const placeholders = {
@@ -97,13 +88,13 @@ function preview({path, query}) {
     shown = node;
   }
 
-  async function show(stream) {
+  async function show(stream, isMissing) {
     if (video || isLoading) return;
     // The API hides parts of a query, so it cannot play such a stream. MP4 does not carry Motion JPEG.
-    playButton.hidden = Boolean(query || stream.urls.mjpeg);
+    playButton.hidden = Boolean(isMissing || query || stream.urls.mjpeg);
     const hasVideo = stream.tracks?.some(track => track.type === 'video');
     if (stream.state !== 'live' || !hasVideo) {
-      return display(el('p', placeholders[stream.state]));
+      return display(el('p', isMissing ? 'Not started' : placeholders[stream.state]));
     }
     isLoading = true;
     const response = await fetch(url(at('snapshots', path), {query})).catch(() => null);

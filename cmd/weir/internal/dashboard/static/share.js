@@ -1,0 +1,85 @@
+// The embed code of a stream, and its signed links and publishing keys.
+
+import {at, request} from './api.js';
+import {listTable} from './table.js';
+import {badge, copyButton, el, fill} from './ui.js';
+import {act, actionButton, formatTime, inlineForm, panel, textInput} from './widgets.js';
+
+const urlLabels = {
+  player: 'Player', rtsp: 'RTSP', hls: 'HLS', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS', flv: 'FLV', rtmp: 'RTMP',
+  srt: 'SRT', mjpeg: 'MJPEG', radio: 'Audio', whep: 'WHEP', whip: 'WHIP', browser: 'Browser',
+};
+
+function copyRow(label, text, what = `${label} URL`) {
+  const code = el('code', text), isPage = label === 'Player' || label === 'Browser';
+  return [
+    el('dt', label),
+    el('dd', isPage ? el('a', {href: text, target: '_blank'}, code) : code, copyButton(text, `Copy the ${what}`)),
+  ];
+}
+
+function embedCode(player) {
+  const src = (player + (player.includes('?') ? '&' : '?') + 'embed').replaceAll('&', '&amp;');
+  return `<iframe src="${src}" title="Live stream" width="640" height="360" allow="autoplay; fullscreen"></iframe>`;
+}
+
+// urlRows returns the children of a <dl class="urls">.
+export const urlRows = urls => [
+  Object.entries(urlLabels).map(([name, label]) => urls[name] && copyRow(label, urls[name])),
+  urls.player && copyRow('Embed', embedCode(urls.player), 'embed code'),
+];
+
+// obsRows splits an RTMP URL into the two fields that encoders ask for.
+function obsRows(url) {
+  const i = url.lastIndexOf('/');
+  return [copyRow('Server', url.slice(0, i)), copyRow('Stream key', url.slice(i + 1), 'stream key')];
+}
+
+const kindOf = token => token.publish ? 'publishing key' : 'signed link';
+
+const revoke = id => ({
+  question: 'Revoke it, and disconnect all that use it? This cannot be undone.', done: 'Revoked.',
+  run: () => request('DELETE', at('tokens', id)),
+});
+
+const select = (name, label, options) => el('select', {name, 'aria-label': label},
+  Object.entries(options).map(([value, text]) => el('option', {value}, text)));
+
+// tokenPanel issues, lists and revokes the tokens of a path.
+export function tokenPanel(path) {
+  const issued = el('div', {role: 'status'});
+
+  async function create({kind, user, ttl}) {
+    const token = await request('POST', 'tokens', {body: {path, user, for: ttl, publish: kind === 'key'}});
+    const {player, hls, rtsp, rtmp} = token.urls;
+    fill(issued, panel(`New ${kindOf(token)} for ${user}`, el('span.muted', 'Copy it now. It is shown only once.'),
+      el('dl.facts.urls.body',
+        token.publish ? [rtmp && obsRows(rtmp), urlRows(token.urls)] : urlRows({player, hls, rtsp}))));
+    issued.hidden = false;
+  }
+
+  const tokens = listTable({
+    title: 'Links and keys', operation: 'tokens', params: {path}, key: t => t.id, limit: 10,
+    empty: 'No signed links or publishing keys.',
+    controls: [
+      inlineForm(values => act({run: () => create(values), done: 'Created.'}),
+        select('kind', 'Kind', {link: 'Signed link', key: 'Publishing key'}),
+        textInput('user', 'For (a name)', {required: true}),
+        select('ttl', 'Expiry',
+          {'24h': '1 day', '1h': '1 hour', '168h': '1 week', '720h': '30 days', '8760h': '1 year'}),
+        el('button.primary', 'Create')),
+      inlineForm(({token}) => act(revoke(token.match(/[\w-]{20,}\.[\w-]{43}/)?.[0] ?? token.trim())),
+        textInput('token', 'Other link or key', {required: true}), el('button', 'Revoke')),
+    ],
+    columns: [
+      {title: 'For', cell: t => t.user ?? t.id},
+      {title: 'Kind', isUnlabeled: true, cell: kindOf},
+      {title: 'State', isUnlabeled: true, cell: t => t.revoked ? badge('bad', 'revoked') : badge('good', 'valid')},
+      {title: 'Path', cell: t => t.path},
+      {title: 'Expires', cell: t => formatTime(t.until)},
+      {title: 'Actions', kind: 'actions', cell: t => !t.revoked && actionButton('Revoke', revoke(t.id))},
+    ],
+  });
+  issued.hidden = true;
+  return {content: [tokens.content, issued], refresh: tokens.refresh};
+}
