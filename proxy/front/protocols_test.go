@@ -122,7 +122,9 @@ func TestDeclaredListenersAreValidated(t *testing.T) {
 	o.Declare(fs, []proxy.ListenerSpec{{Name: "toy"}, {Name: "toys", TLS: true}})
 	proxytest.Must(t, o.Validate())
 	proxytest.Must(t, fs.Parse([]string{"-toy", "1935", "-toys", ":1936"}))
-	for _, want := range []string{"-toy 1935: missing colon before the port; write :1935", "-tls.cert is empty: -toys needs it"} {
+	for _, want := range []string{
+		"-toy 1935: missing colon before the port; write :1935", "-tls.cert is empty: -toys needs it",
+	} {
 		if err := o.Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
