@@ -203,9 +203,9 @@ func TestG711AsS302M(t *testing.T) {
 // SMPTE 302M is 30 times the size of G.711. A second of it, which accumulates at low frame rates, is split into PES
 // packets that fit the length field.
 func TestS302MFitsPES(t *testing.T) {
-	m := cliptest.G711Tone(t, 0).Media[0]
+	track := media.Tracks(cliptest.G711Tone(t, 0).Media)[0]
 	for _, n := range []int{160, 320, 1000} { // samples per RTP packet
-		a := newAudioStream(new(media.TrackOf(&m, 0)))
+		a := newAudioStream(&track)
 		for at := 0; at < 8000; at += n {
 			pts, length := media.Time(int64(at), 8000), media.Time(int64(n), 8000)
 			a.add(&media.Frame{Data: make([]byte, n), PTS: pts, Duration: length})
