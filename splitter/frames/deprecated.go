@@ -27,11 +27,10 @@ func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 	if f == nil {
 		return nil
 	}
-	v.accessUnit = AccessUnit{
+	return &AccessUnit{
 		Data: f.Data, Look: f.Video, Key: f.IsKey, Away: f.IsAfterGap, IntraRefresh: f.IsIntraRefresh,
 		Shown: codec.Ticks(f.PTS, v.Rate), Decoded: codec.Ticks(f.DTS, v.Rate), Lasts: codec.Ticks(f.Duration, v.Rate),
 	}
-	return &v.accessUnit
 }
 
 // NewMPEG2Depacketizer returns a depacketizer for an MPEG-1 or MPEG-2 video track, and nil for any other.

@@ -30,7 +30,7 @@ func TestKeyframeSubstitutes(t *testing.T) {
 		frames, err := c.depacketize(t, packets)
 		got := ""
 		for _, u := range frames {
-			got += map[bool]string{true: "K", false: "."}[u.Key && !u.IntraRefresh]
+			got += map[bool]string{true: "K", false: "."}[u.IsKey && !u.IsIntraRefresh]
 		}
 		if err != nil || got != want {
 			t.Errorf("%s yields %s, want %s: %v", sends, got, want, err)

@@ -41,14 +41,13 @@ type VideoDepacketizer struct {
 	marker   markerBitTracker
 	rhythm   frameLossDetector
 
-	current    videoFrameAssembler
-	currentTS  uint32
-	isJudged   bool             // admit has seen current
-	admitted   timestampedFrame // current, if admit has accepted it
-	held       timestampedFrame // the frame before it
-	heldData   []byte
-	output     media.Frame
-	accessUnit AccessUnit // the result of Depacketize
+	current   videoFrameAssembler
+	currentTS uint32
+	isJudged  bool             // admit has seen current
+	admitted  timestampedFrame // current, if admit has accepted it
+	held      timestampedFrame // the frame before it
+	heldData  []byte
+	output    media.Frame
 
 	needsKeyframe   bool // a frame has been lost since the last one
 	hasHole         bool // a frame was dropped after the one before it had been returned

@@ -18,6 +18,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 func newPacket(seq int, ts uint32, marker bool, payload []byte) []byte {
@@ -116,10 +117,10 @@ func (c *testCodec) stream(t testing.TB, slicesPerFrame int, hasMarkers bool) []
 	return stream(func(n int) [][]byte { return c.payloads(t, c.units(n, slicesPerFrame)) }, hasMarkers)
 }
 
-func (c *testCodec) depacketize(t *testing.T, packets [][]byte) (all []AccessUnit, err error) {
+func (c *testCodec) depacketize(t *testing.T, packets [][]byte) (all []media.Frame, err error) {
 	v := NewVideoDepacketizer(parseMedia(t, "video", c.name+"/90000", "x=y"))
 	for _, pkt := range packets {
-		if u := v.Depacketize(pkt); u != nil {
+		if u := v.Push(pkt); u != nil {
 			all = append(all, *u)
 			all[len(all)-1].Data = bytes.Clone(u.Data)
 		}
@@ -128,7 +129,7 @@ func (c *testCodec) depacketize(t *testing.T, packets [][]byte) (all []AccessUni
 }
 
 // frameNumber returns the number that a test frame carries in its slices.
-func frameNumber(u AccessUnit) int {
+func frameNumber(u media.Frame) int {
 	_, rest, _ := bytes.Cut(u.Data, []byte("frame "))
 	return atoi(string(rest[:min(2, len(rest))]))
 }
@@ -156,7 +157,7 @@ func TestPacketLoss(t *testing.T) {
 	}
 }
 
-func checkRecovery(got, whole []AccessUnit, lastDamaged int) error {
+func checkRecovery(got, whole []media.Frame, lastDamaged int) error {
 	resumeAt, resumed := (lastDamaged/testGOP+1)*testGOP, 0
 	for i, u := range got {
 		n := frameNumber(u)
@@ -164,11 +165,11 @@ func checkRecovery(got, whole []AccessUnit, lastDamaged int) error {
 		_, gotSlices, _ := bytes.Cut(u.Data, []byte("frame ")) // in-band parameter sets may differ
 		_, wantSlices, _ := bytes.Cut(want.Data, []byte("frame "))
 		switch {
-		case !bytes.Equal(gotSlices, wantSlices) || u.Key != want.Key:
+		case !bytes.Equal(gotSlices, wantSlices) || u.IsKey != want.IsKey:
 			return fmt.Errorf("frame %d is damaged: %q", n, u.Data)
-		case !u.Key && (i == 0 || frameNumber(got[i-1]) != n-1):
+		case !u.IsKey && (i == 0 || frameNumber(got[i-1]) != n-1):
 			return fmt.Errorf("frame %d lacks its reference", n)
-		case i > 0 && !u.Away && u.Decoded != got[i-1].Decoded+got[i-1].Lasts:
+		case i > 0 && !u.IsAfterGap && u.DTS != got[i-1].DTS+got[i-1].Duration:
 			return fmt.Errorf("an unmarked gap precedes frame %d", n)
 		case n >= resumeAt:
 			resumed++
@@ -215,8 +216,8 @@ func TestHarmlessIrregularities(t *testing.T) {
 	})
 }
 
-func isSameFrame(a, b AccessUnit) bool {
-	return bytes.Equal(a.Data, b.Data) && a.Key == b.Key && a.Shown == b.Shown
+func isSameFrame(a, b media.Frame) bool {
+	return bytes.Equal(a.Data, b.Data) && a.IsKey == b.IsKey && a.PTS == b.PTS
 }
 
 // A source that disconnects leaves a frame unfinished, but no gap in the sequence numbers.
@@ -407,7 +408,7 @@ func TestUnendingFrameIsBounded(t *testing.T) {
 		pkt := newPacket(0, 0, false, []byte(start+strings.Repeat("x", 60000)))
 		for i := range 2 * maxFrameSize / len(pkt) {
 			binary.BigEndian.PutUint16(pkt[2:], uint16(i))
-			v.Depacketize(pkt)
+			v.Push(pkt)
 		}
 		if n := len(v.current.data); n < maxFrameSize/2 || n > maxFrameSize+len(pkt) {
 			t.Errorf("%s: the frame has %d MiB", name, n>>20)
@@ -458,7 +459,7 @@ func BenchmarkDepacketizeH264(b *testing.B) {
 		if copy(nal, testH264.delta); ts%(50*3600) == 0 {
 			copy(nal, testH264.key)
 		}
-		w.WriteNAL(rtp.H264, nal, ts, true, func(pkt []byte) { v.Depacketize(pkt) })
+		w.WriteNAL(rtp.H264, nal, ts, true, func(pkt []byte) { v.Push(pkt) })
 	}
 }
 
@@ -499,8 +500,8 @@ func TestIntraRefresh(t *testing.T) {
 		t.Fatalf("%d frames: %v", len(got), err)
 	}
 	for i, u := range got {
-		if !u.Key || u.IntraRefresh != (i == 1) {
-			t.Errorf("frame %d: Key is %v, and IntraRefresh is %v", i, u.Key, u.IntraRefresh)
+		if !u.IsKey || u.IsIntraRefresh != (i == 1) {
+			t.Errorf("frame %d: Key is %v, and IntraRefresh is %v", i, u.IsKey, u.IsIntraRefresh)
 		}
 	}
 }

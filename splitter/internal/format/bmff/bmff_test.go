@@ -17,6 +17,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 	"weir/splitter/mpegts"
 )
@@ -45,11 +46,11 @@ func sampleClip(t testing.TB) (head, segment []byte) {
 	return muxClip(t, &r.Clip)
 }
 
-func parse(t testing.TB, head, segment []byte) (*InitSegment, []Sample) {
+func parse(t testing.TB, head, segment []byte) (*InitSegment, []media.Frame) {
 	t.Helper()
 	h, err := ReadInit(head)
 	proxytest.Must(t, err)
-	samples, err := h.Samples(segment)
+	samples, err := h.Frames(segment)
 	proxytest.Must(t, err)
 	return h, samples
 }
@@ -63,22 +64,22 @@ func TestSamplesRoundTrip(t *testing.T) {
 	proxytest.Must(t, err)
 	again.Media = config.Media
 	for i, track := range h.Tracks {
-		again.First = append(again.First, track.Timestamp(samples[0].Shown))
+		again.First = append(again.First, track.Timestamp(samples[0].PTS))
 		w := track.NewPacketizer(i)
 		for _, s := range samples {
 			if s.Track == i {
-				track.Packetize(w, &s, func(pkt []byte) {
+				track.WriteFrame(w, &s, func(pkt []byte) {
 					if len(rtp.Payload(pkt)) > maxPayload {
 						t.Fatalf("a payload has %d bytes", len(rtp.Payload(pkt)))
 					}
 					again.Packets = append(again.Packets,
-						cliptest.Packet{Track: i, At: s.Decoded.Seconds(), Raw: bytes.Clone(pkt)})
+						cliptest.Packet{Track: i, At: s.DTS.Seconds(), Raw: bytes.Clone(pkt)})
 				})
 			}
 		}
 	}
 	slices.SortStableFunc(again.Packets, func(a, b cliptest.Packet) int { return cmp.Compare(a.At, b.At) })
-	of := func(all []Sample, track int) (some []Sample) {
+	of := func(all []media.Frame, track int) (some []media.Frame) {
 		for _, s := range all {
 			if s.Track == track {
 				some = append(some, s)
@@ -94,7 +95,7 @@ func TestSamplesRoundTrip(t *testing.T) {
 			t.Fatalf("track %d has %d samples, and %d after the round trip", track, len(a), len(b))
 		}
 		for i := range b {
-			if d := (b[i].Shown - b[0].Shown) - (a[i].Shown - a[0].Shown); !bytes.Equal(a[i].Data, b[i].Data) ||
+			if d := (b[i].PTS - b[0].PTS) - (a[i].PTS - a[0].PTS); !bytes.Equal(a[i].Data, b[i].Data) ||
 				d.Abs() > time.Millisecond {
 				t.Fatalf("sample %d of track %d: %d bytes became %d, with a PTS error of %v", i, track, len(a[i].Data),
 					len(b[i].Data), d)
@@ -113,7 +114,7 @@ func TestSegmentsWithoutTfdt(t *testing.T) {
 	h, _ := parse(t, file("init.mp4"), nil)
 	for _, name := range []string{"fmp4_0.m4s", "fmp4_0.m4s", "fmp4_1.m4s", "fmp4_1.m4s", "fmp4_2.m4s"} {
 		_, want := parse(t, file("init.mp4"), file(name))
-		got, err := h.Samples(bytes.ReplaceAll(file(name), []byte("tfdt"), []byte("free")))
+		got, err := h.Frames(bytes.ReplaceAll(file(name), []byte("tfdt"), []byte("free")))
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %v, and the %d samples differ from the %d with tfdt", name, err, len(got), len(want))
 		}
@@ -166,7 +167,7 @@ func TestSampleCountIsBounded(t *testing.T) {
 		segment := atom("moof", atom("mfhd", make([]byte, 8)),
 			atom("traf", atom("tfhd", track), bytes.Repeat(run, runs)))
 		segment = append(segment, atom("mdat")...)
-		if samples, err := h.Samples(segment); (err == nil) != want || len(samples) > maxSamples {
+		if samples, err := h.Frames(segment); (err == nil) != want || len(samples) > maxSamples {
 			t.Errorf("%d samples of %d bytes: %v", len(samples), len(segment), err)
 		}
 	}
@@ -218,10 +219,10 @@ func FuzzSamples(f *testing.F) {
 		if err != nil {
 			return
 		}
-		samples, _ := h.Samples(segment) //nolint:errcheck // errors are expected
+		samples, _ := h.Frames(segment) //nolint:errcheck // errors are expected
 		for _, s := range samples {
 			track := h.Tracks[s.Track]
-			track.Packetize(track.NewPacketizer(0), &s, func([]byte) {})
+			track.WriteFrame(track.NewPacketizer(0), &s, func([]byte) {})
 		}
 	})
 }
@@ -242,7 +243,7 @@ func TestGoldenOutput(t *testing.T) {
 		digest.Write(description.ForViewers())
 		for _, s := range samples {
 			track := h.Tracks[s.Track]
-			track.Packetize(track.NewPacketizer(s.Track), &s, func(pkt []byte) { digest.Write(pkt) })
+			track.WriteFrame(track.NewPacketizer(s.Track), &s, func(pkt []byte) { digest.Write(pkt) })
 		}
 		if got := fmt.Sprintf("%.8x", digest.Sum(nil)); got != want {
 			t.Errorf("%s: digest %s, want %s, with this SDP:\n%s", init, got, want, description.ForViewers())

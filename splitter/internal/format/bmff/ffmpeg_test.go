@@ -45,10 +45,10 @@ func TestFFmpegSegments(t *testing.T) {
 		var n [2]int
 		for _, s := range append(all, more...) {
 			if n[s.Track] == 0 {
-				first[s.Track] = s.Shown
+				first[s.Track] = s.PTS
 			}
 			n[s.Track]++
-			last[s.Track] = max(last[s.Track], s.Shown+s.Lasts)
+			last[s.Track] = max(last[s.Track], s.PTS+s.Duration)
 		}
 		if skew := first[1] - first[0]; n[0] != 50 || n[1] < 60 || skew.Abs() > 22*time.Millisecond ||
 			(last[0]-first[0]).Round(time.Millisecond) != 2*time.Second {
