@@ -16,7 +16,7 @@ import (
 
 // skippedCommands matches the manual's commands that other tests cover, or that build, install or change the host.
 var skippedCommands = regexp.MustCompile(
-	`^(go build|make (dist|image|test)|apt|docker|skopeo|helm|kubectl|haproxy|sysctl|vlc|xdg-open)\b`)
+	`^(go build|make (deb|dist|image|test)|apt|docker|skopeo|helm|kubectl|haproxy|sysctl|vlc|xdg-open)\b`)
 
 // TestCommandsOfManual runs every shell command in the README and the manual as written, page by page, in network
 // namespaces. The hosts 10.0.0.1 to 10.0.0.4 are origins, and the user is at 10.0.0.5. A YAML block that starts with
@@ -51,7 +51,7 @@ func TestCommandsOfManual(t *testing.T) {
 	}
 }
 
-// originFiles returns a directory with the playlists and the MP4 file that the manual's commands request.
+// originFiles returns a directory with the playlists, the MP4 file and the poster that the manual uses.
 func originFiles(t *testing.T) string {
 	t.Helper()
 	site := t.TempDir()
@@ -70,6 +70,7 @@ func originFiles(t *testing.T) string {
 	proxytest.Must(t, os.Mkdir(filepath.Join(site, "videos"), 0o755))
 	harness.RunFFmpeg(t, filepath.Join(site, "videos"), "-i", harness.ClipPath(), "-c", "copy", "-bsf:a",
 		"aac_adtstoasc", "alien.mp4")
+	harness.RunFFmpeg(t, site, "-i", harness.ClipPath(), "-frames:v", "1", "poster.jpg")
 	return site
 }
 
@@ -109,6 +110,7 @@ func newManualRunner(t *testing.T, site, page string) *manualRunner {
 	proxytest.Must(t, err)
 	proxytest.Must(t, os.Symlink(weir, filepath.Join(r.dir, "weir")))
 	proxytest.Must(t, os.Symlink(filepath.Join(site, "videos"), filepath.Join(r.dir, "videos")))
+	proxytest.Must(t, os.Symlink(filepath.Join(site, "poster.jpg"), filepath.Join(r.dir, "poster.jpg")))
 	proxytest.Must(t, os.WriteFile(filepath.Join(r.dir, "url.keys"), []byte("k1 "+strings.Repeat("ab", 32)), 0o600))
 	return r
 }
@@ -126,7 +128,7 @@ func (r *manualRunner) command(host, line string) *exec.Cmd {
 
 var (
 	serverPattern = regexp.MustCompile(`^(WEIR_\w+=\S+ )?(\./|go run \./cmd/)?weir ` +
-		`(-origin|-source|-m3u|-vod|-udpxy|-publish|-config|-mode|-cluster|demo|agent -rtsp|agent -http)`)
+		`(-origin|-source|-m3u|-vod|-udpxy|-publish|-config|-mode|-cluster|-rtsp|demo|agent -rtsp|agent -http)`)
 	configPattern    = regexp.MustCompile("(?s)```yaml\n(# weir.yaml\n.*?)```")
 	adminPattern     = regexp.MustCompile(`-admin (127\.0\.0\.1:\d+)`)
 	multicastPattern = regexp.MustCompile(`(?:=udp://@|-i udp://|localhost:\d+/udp/)(239\.[\d.]+:\d+)`)
