@@ -320,6 +320,7 @@ func TestSubstitute(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
+		synctest.Wait()  // for the first runs to end
 		go b.run(25 * 2) // a segment that only the first muxer has completed is waited for
 		var parts fmp4.Parts
 		proxytest.Must(t, parts.Unmarshal(substitute(first.filePrefix(0, "seg")+at(-2*time.Second))))

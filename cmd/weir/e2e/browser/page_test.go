@@ -63,6 +63,7 @@ func TestPagePlays(t *testing.T) {
 	plays(25)
 	t.Logf("%.2f s buffered", now.Behind)
 	page.screenshot("player")
+	failedAt := time.Now()
 	for _, o := range origins {
 		if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
 			o.Die()
@@ -73,8 +74,9 @@ func TestPagePlays(t *testing.T) {
 		return f.Pulls == 2 && f.State == "up"
 	})
 	plays(25)
-	if f := harness.OnlyFeed(n); f.Watching != 1 || f.Viewers[0].SinceS < now.Time-60 {
-		t.Errorf("%d viewers after the source was replaced, want the one", f.Watching)
+	elapsed := time.Since(failedAt).Seconds()
+	if f := harness.OnlyFeed(n); f.Watching != 1 || f.Viewers[0].SinceS < elapsed {
+		t.Errorf("viewers %.1f s after the source was replaced: %+v, want the one from before", elapsed, f.Viewers)
 	}
 	page.call("Page.enable", nil, &struct{}{})
 	page.call("Page.addScriptToEvaluateOnNewDocument",
