@@ -230,6 +230,10 @@ paths:
         - {name: path, in: query, schema: {type: string}, description: "A stream, or a folder of streams."}
         - {name: address, in: query, schema: {type: string}, description: An IP address or prefix.}
         - {name: user, in: query, schema: {type: string}}
+        - name: publishers
+          in: query
+          schema: {type: boolean, default: true}
+          description: Whether to include publishers, which can be kicked like viewers.
         - &scope
           name: scope
           in: query

@@ -55,7 +55,8 @@ func TestRevokedKeyEndsOnlyItsPublisherAtAnyEdge(t *testing.T) {
 		return result[api.ListPage[struct{}]](b, "listTokens", "?path=/live/a", "").Total == 2 &&
 			strings.Contains(string(b.do(200, "getCluster", "", "")), `{"stream":"/live/a","input":"primary publisher"}`)
 	})
-	a.wantBody("listViewers", "", `"total":0`)
+	a.wantBody("listViewers", "?publishers=false", `"total":0`)
+	a.wantBody("listViewers", "", `"total":2`) // a kick must be able to name a publisher
 	a.wantBody("getNode", "", `"viewers":0`)
 
 	viewer := proxytest.Dial(t, link.URLs["rtsp"])
@@ -66,7 +67,7 @@ func TestRevokedKeyEndsOnlyItsPublisherAtAnyEdge(t *testing.T) {
 	a.do(204, "revokeToken", link.Token, "")
 	b.wantBody("listTokens", "", `"total":3`)
 	proxytest.WaitFor(t, "the viewer is gone", func() bool {
-		return result[api.ListPage[api.Viewer]](b, "listViewers", "", "").Total == 0
+		return result[api.ListPage[api.Viewer]](b, "listViewers", "?publishers=false", "").Total == 0
 	})
 
 	b.do(204, "revokeToken", lost.ID, "")

@@ -43,7 +43,6 @@ func (s *Server) listViewers(r *http.Request) (page ListPage[Viewer], err error)
 	lists, unreachable, err := askEdges[edgeViewers](s, r, func(edge string) legacyRouteRequest {
 		query := r.URL.Query()
 		query.Set("limit", strconv.Itoa(want.limit))
-		query.Set("publishers", "false")
 		query.Set("before", last.Get(edge))
 		return legacyRouteRequest{method: http.MethodGet, path: "/admission/viewers", query: query}
 	})

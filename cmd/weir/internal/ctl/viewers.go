@@ -122,8 +122,8 @@ func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.TextTable, error)
 
 // list requests the viewers of one edge, or with -all those of the cluster.
 func (v *viewersCommand) list(ctx context.Context, query url.Values) (l viewerList, err error) {
+	query.Set("publishers", "false")
 	if !v.all {
-		query.Set("publishers", "false")
 		err = v.do(ctx, adminRequest{method: http.MethodGet, path: "admission/viewers", query: query}, &l)
 		return l, err
 	}

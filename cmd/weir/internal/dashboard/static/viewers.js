@@ -17,7 +17,8 @@ const disconnect = viewer => ({
 
 // viewerTable lists the viewers that match the API's parameters.
 export const viewerTable = (params, options) => listTable({
-  title: 'Viewers', operation: 'viewers', params, key: viewer => viewer.id, empty: 'No viewers.', ...options,
+  title: 'Viewers', operation: 'viewers', params: {...params, publishers: 'false'}, key: viewer => viewer.id,
+  empty: 'No viewers.', ...options,
   columns: [
     {title: 'Address', cell: v => v.address},
     {title: 'User', cell: v => v.user},
