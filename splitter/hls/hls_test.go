@@ -144,6 +144,22 @@ func TestFirstSegments(t *testing.T) {
 	f(60, 160, "2.4 4.2 6.0 ")
 }
 
+// When a camera falls to 1 fps and its GOP outgrows the target duration, the rest of a GOP is no segment of its own.
+func TestFallingFrameRateMakesNoShortSegments(t *testing.T) {
+	t.Parallel()
+	m := newTestMuxer(Options{SourceTime: func(f *mp4.Fragment) time.Duration { return f.Begins }})
+	camera := newFragmentSource(40*time.Millisecond, 50)
+	m.Add(camera.next(300)...)
+	camera.frameDuration, camera.gop = time.Second, 3
+	m.Add(camera.next(18)...)
+	segments := m.current.Load().segments
+	for _, g := range segments[:len(segments)-1] {
+		if g.duration < minSegmentDuration {
+			t.Errorf("the segment at %v lasts %v", g.start, g.duration)
+		}
+	}
+}
+
 // With ShortStart, one GOP of 2 s is enough for the first playlist, unless the next keyframe is near.
 func TestShortStart(t *testing.T) {
 	t.Parallel()

@@ -105,13 +105,14 @@ func (m *Muxer) cellOf(f *mp4.Fragment) (cell int64, phase time.Duration) {
 // keyframe starts a segment again.
 func (m *Muxer) shouldEndSegment(f *mp4.Fragment, startsCell bool) bool {
 	elapsed, longest := m.elapsed(), m.longestSegment()
+	isRestOfGOP := m.open().keySize == 0 // if it is short, every long GOP would end in a short segment
 	switch {
-	case elapsed+f.Lasts > longest, startsCell && elapsed >= minGridDuration:
+	case elapsed+f.Lasts > longest, startsCell && elapsed >= minGridDuration && !isRestOfGOP:
 		return true
 	case elapsed < minCutDuration:
 		return false
 	case f.Key:
-		return m.open().keySize == 0 || elapsed+f.Begins-m.lastKey > m.TargetDuration()+targetTolerance
+		return isRestOfGOP || elapsed+f.Begins-m.lastKey > m.TargetDuration()+targetTolerance
 	}
 	nextKey := m.lastKey + min(m.gops[0], m.gops[1]) - m.open().start
 	return nextKey > longest && elapsed >= nextKey/(nextKey/longest+1)
