@@ -14,7 +14,8 @@ import (
 type connection struct {
 	net.Conn
 	secure bool          // uses TLS
-	br     *bufio.Reader // reads from Conn; owned by the holder of reading
+	input  batchReader   // reads from Conn
+	br     *bufio.Reader // reads from input; owned by the holder of reading
 	msgs   *wire.Reader  // reads from br
 
 	reading chan struct{} // a semaphore, held by the goroutine that reads

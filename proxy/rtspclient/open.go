@@ -185,13 +185,13 @@ func newClient(o Options, conn net.Conn, u *url.URL, start time.Time) *Client {
 	v := &Client{
 		opts: o, start: start, ssrc: rand.Uint32(), reportInterval: reportInterval, allBye: make(chan struct{}, 1),
 		conn: connection{
-			Conn: conn, secure: u.Scheme == "rtsps",
+			Conn: conn, secure: u.Scheme == "rtsps", input: batchReader{conn: conn},
 			reading: make(chan struct{}, 1), dead: make(chan struct{}),
 		},
 		pending: pendingRequests{waiting: map[int]pendingRequest{}},
 		session: session{keepAliveMethod: "OPTIONS"},
 	}
-	v.conn.br = bufio.NewReaderSize(conn, size)
+	v.conn.br = bufio.NewReaderSize(&v.conn.input, size)
 	v.conn.msgs = wire.NewLenientReader(v.conn.br)
 	v.creds.User = u.User.Username()
 	v.creds.Password, _ = u.User.Password()

@@ -18,6 +18,10 @@ func (c *Client) readLoop() {
 	case <-c.conn.dead:
 		return
 	}
+	if c.opts.BatchReads && c.opts.Transport == "tcp" {
+		c.conn.input.start(&batches)
+		defer c.conn.input.stop()
+	}
 	for {
 		if err := c.readMessage(); err != nil {
 			c.conn.fail(err)
@@ -84,6 +88,9 @@ func (c *Client) handleFrame(channel byte, pkt []byte) {
 	}
 	t := c.tracks[(r-1)/2]
 	if r%2 == 1 {
+		if in := &c.conn.input; in.isBatching && rtp.Valid(pkt) && rtp.Marker(pkt) && t.media.Type == "video" {
+			in.pace.endFrame(time.Now())
+		}
 		c.handleRTP(t, pkt)
 		return
 	}

@@ -68,6 +68,7 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 	s.client, err = rtspclient.Describe(ctx, rtspclient.Options{
 		URL: l.URL.String(), Conn: conn, UserAgent: "Weir", Timeout: o.Timeout, Partial: true, Log: o.Log,
 		Header: s.header, OnPacket: s.onPacket, OnRTCP: s.onRTCP, Refused: s.onKeepaliveRefused, Asked: s.onRequest,
+		BatchReads: true,
 	})
 	if res, ok := errors.AsType[*rtspclient.StatusError](err); ok && res.Code == 502 && res.Phrase == loopPhrase {
 		// Another origin is worth trying, but a peer that passes this on has not failed.

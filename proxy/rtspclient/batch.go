@@ -1,0 +1,171 @@
+package rtspclient
+
+import (
+	"io"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// Most of the cost of a stream with few viewers is waking a thread for each of its packets. With many streams, it is
+// cheaper to wake once per interval and read all of them.
+const (
+	// batchInterval is the time between two polls of the sockets.
+	batchInterval = 5 * time.Millisecond
+	// maxPollDelay is the longest that a socket goes unpolled after the end of a video frame.
+	maxPollDelay = 30 * time.Millisecond
+	// minBatchClients is the number of running clients from which reads are batched.
+	minBatchClients = 16
+	// batchLowWater is the SO_RCVLOWAT, in bytes, that keeps packets from waking Go's network poller.
+	batchLowWater = 32 << 10
+)
+
+// batches serves all clients of the process that have Options.BatchReads.
+var batches readBatcher
+
+// A readBatcher polls the sockets of waiting readers once per batchInterval, and wakes those that have input. Its timer
+// runs only while a reader waits.
+type readBatcher struct {
+	readers atomic.Int32 // between start and stop
+
+	mu      sync.Mutex
+	waiting []waitingReader
+	spare   []waitingReader // the previous array of waiting
+	timer   *time.Timer     // nil while no poll is due or running
+}
+
+// A waitingReader has a copy of the reader's due time, so that skipping it costs no cache miss.
+type waitingReader struct {
+	*batchReader
+	due time.Time
+}
+
+// wait blocks until a poll finds r readable.
+func (b *readBatcher) wait(r *batchReader) {
+	b.mu.Lock()
+	b.waiting = append(b.waiting, waitingReader{r, r.pace.due})
+	if b.timer == nil {
+		b.timer = time.AfterFunc(batchInterval, b.poll)
+	}
+	b.mu.Unlock()
+	<-r.wake
+}
+
+func (b *readBatcher) poll() {
+	b.mu.Lock()
+	polled := b.waiting
+	b.waiting, b.spare = b.spare, nil
+	b.mu.Unlock()
+
+	idle, now := polled[:0], time.Now()
+	for _, r := range polled {
+		if !now.Before(r.due) && (r.isReadable() || !r.shouldBatch()) {
+			r.wake <- struct{}{}
+		} else {
+			idle = append(idle, r)
+		}
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiting, b.spare = append(b.waiting, idle...), polled[:0]
+	clear(polled) // do not keep ended readers alive
+	if len(b.waiting) == 0 {
+		b.timer = nil
+	} else {
+		b.timer.Reset(batchInterval)
+	}
+}
+
+// A batchReader reads from a connection. Between start and stop, it leaves input in the socket until the next poll of
+// its readBatcher, if that has enough readers.
+type batchReader struct {
+	conn    io.Reader
+	batcher *readBatcher    // nil outside of start and stop
+	socket  syscall.RawConn // of conn
+	wake    chan struct{}   // capacity 1
+	pace    framePacer
+
+	isBatching bool             // SO_RCVLOWAT is raised, so a read without input could block although more has arrived
+	wasFull    bool             // the last read filled its buffer
+	hasInput   bool             // the result of peek
+	err        error            // the socket's error, if peek has taken it
+	peek       func(fd uintptr) // allocated once
+}
+
+// start adds r to a batcher. It does nothing if the connection has no socket that can be polled, as under TLS. Neither
+// start nor stop may be called during a Read.
+func (r *batchReader) start(b *readBatcher) {
+	if r.socket = pollableSocket(r.conn); r.socket != nil {
+		r.batcher, r.wake = b, make(chan struct{}, 1)
+		r.peek = func(fd uintptr) { r.hasInput, r.err = peekSocket(fd) }
+		b.readers.Add(1)
+	}
+}
+
+func (r *batchReader) stop() {
+	if r.batcher != nil {
+		r.batcher.readers.Add(-1)
+		r.batcher = nil
+	}
+}
+
+func (r *batchReader) shouldBatch() bool {
+	return r.batcher != nil && r.batcher.readers.Load() >= minBatchClients
+}
+
+// Read implements io.Reader.
+func (r *batchReader) Read(b []byte) (int, error) {
+	if !r.shouldBatch() {
+		r.setBatching(false)
+	} else if !r.wasFull || !r.isReadable() {
+		r.setBatching(true)
+		r.batcher.wait(r)
+		r.setBatching(r.hasInput) // without input, the batcher has too few readers left
+	}
+	if r.err != nil {
+		return 0, r.err
+	}
+	n, err := r.conn.Read(b)
+	r.wasFull = n == len(b)
+	return n, err
+}
+
+// isReadable reports whether a read would return without blocking, as it does on a closed connection.
+func (r *batchReader) isReadable() bool {
+	if r.socket.Control(r.peek) != nil {
+		r.hasInput = true
+	}
+	return r.hasInput
+}
+
+func (r *batchReader) setBatching(on bool) {
+	if on == r.isBatching {
+		return
+	}
+	r.isBatching = on
+	bytes := 1
+	if on {
+		bytes = batchLowWater
+	}
+	r.socket.Control(func(fd uintptr) { setLowWater(fd, bytes) }) //nolint:errcheck // the next read reports it
+}
+
+// A framePacer predicts until when polling is useless: no frame can be forwarded before its last packet has arrived,
+// and audio is sent with the next frame. Audio is still read before that frame is due, because only the read
+// acknowledges it, and until then a source with Nagle's algorithm withholds the frame's last packet.
+type framePacer struct {
+	due       time.Time     // no frame is expected to end before
+	lastFrame time.Time     // when the last one ended
+	interval  time.Duration // falls at once and rises slowly, so that an irregular source is not delayed
+}
+
+// endFrame records the end of a video frame. The next poll is due more than one batchInterval early, so that a delay
+// does not last.
+func (p *framePacer) endFrame(now time.Time) {
+	if d := now.Sub(p.lastFrame); !p.lastFrame.IsZero() {
+		p.interval = min(d, p.interval+batchInterval/4)
+	}
+	p.lastFrame, p.due = now, now.Add(min(p.interval-batchInterval*3/2, maxPollDelay))
+}
