@@ -121,7 +121,7 @@ func TestSegmentsOfAnIdleCamera(t *testing.T) {
 	}
 	f(5, 2, "K2.0 K2.0 K2.0")
 	f(1, 2, "K2.0 K2.0 K2.0")
-	f(1, 3, "K2.0 1.0 K2.0")
+	f(1, 3, "K2.0 2.0 2.0 K2.0")
 	f(25, 3, "K1.5 1.5 K1.5")
 	f(25, 6, "K2.0 2.0 2.0 K2.0")
 }
