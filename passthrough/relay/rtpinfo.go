@@ -50,10 +50,7 @@ func isSameTrack(url, name string) bool {
 		name = strings.Trim(name, "/")
 		return name != "" && (strings.HasSuffix(url, "/"+name) || strings.HasSuffix(url, "?"+name))
 	}
-	_, _, requested, ok := splitURL(url)
-	if !ok {
-		requested = url
-	}
+	_, _, requested, _ := splitURL(url)
 	return strings.TrimSuffix(requested, "/") == strings.TrimSuffix(rest, "/")
 }
 

@@ -67,10 +67,7 @@ func newURLMapper(request, path string, link *url.URL) *urlMapper {
 		u.originQuery = "?" + strings.ReplaceAll(link.RawQuery, " ", "%20")
 	}
 	u.mapped = link.User != nil || link.RawQuery != "" || u.originClean != path
-	scheme, authority, rest, ok := splitURL(request)
-	if !ok {
-		rest = request
-	}
+	scheme, authority, rest, _ := splitURL(request)
 	u.scheme, u.authority = scheme, authority
 	head, _, query, ok := cutAfterPath(rest, path)
 	if !ok {
@@ -92,9 +89,6 @@ func (u *urlMapper) toOrigin(s string) (string, error) {
 		return origin, nil
 	}
 	scheme, authority, rest, ok := splitURL(s)
-	if !ok {
-		rest = s
-	}
 	path, err := proxy.CleanPath(pathOf(rest))
 	if err != nil || !ok && !strings.HasPrefix(s, "/") || !u.contains(path) {
 		return "", &proxy.Refusal{Reason: proxy.BadRequest, Err: errURL}
@@ -233,9 +227,6 @@ func (u *urlMapper) isLearned(path string) bool {
 // is a parent of the stream's path, other paths below it do not count, because some servers use their root as the base.
 func (u *urlMapper) learn(originURL string) {
 	_, _, rest, ok := splitURL(originURL)
-	if !ok {
-		rest = originURL
-	}
 	path, err := proxy.CleanPath(pathOf(rest))
 	if err != nil || !ok && !strings.HasPrefix(rest, "/") || isUnder(path, u.originClean) {
 		return
@@ -265,9 +256,6 @@ func (u *urlMapper) absoluteControl(control string) string {
 // learnControl records an absolute or relative control URL from the SDP.
 func (u *urlMapper) learnControl(control string) {
 	_, _, rest, absolute := splitURL(control)
-	if !absolute {
-		rest = control
-	}
 	path, err := proxy.CleanPath(pathOf(rest))
 	if err != nil || control == "*" {
 		return
@@ -294,14 +282,15 @@ func appendLearned(list []string, s string) []string {
 	return append(list, s)
 }
 
-// splitURL splits an absolute RTSP URL. authority excludes any credentials, and rest is the verbatim remainder.
+// splitURL splits an absolute RTSP URL. authority excludes any credentials, and rest is the verbatim remainder. For any
+// other text, ok is false and rest is all of s.
 func splitURL(s string) (scheme, authority, rest string, ok bool) {
 	scheme, after, found := strings.Cut(s, "://")
 	ok = found && slices.ContainsFunc([]string{"rtsp", "rtsps", "rtspu"}, func(k string) bool {
 		return strings.EqualFold(k, scheme)
 	})
 	if !ok {
-		return "", "", "", false
+		return "", "", s, false
 	}
 	i := strings.IndexAny(after, "/?#")
 	if i < 0 {
@@ -324,7 +313,8 @@ func cutAfterPath(rest, path string) (head, tail, query string, ok bool) {
 // are not counted.
 func headLen(escaped, path string) (n int) {
 	for want := countSegments(path); want > 0 && n < len(escaped); {
-		end := n + 1 + len(firstSegment(escaped[n+1:]))
+		segment, _, _ := strings.Cut(escaped[n+1:], "/")
+		end := n + 1 + len(segment)
 		want -= countSegments(escaped[n:end])
 		n = end
 	}
@@ -338,11 +328,6 @@ func countSegments(path string) (n int) {
 		}
 	}
 	return n
-}
-
-func firstSegment(s string) string {
-	s, _, _ = strings.Cut(s, "/")
-	return s
 }
 
 // pathOf returns rest without its query and fragment.
