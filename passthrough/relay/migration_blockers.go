@@ -66,16 +66,6 @@ func (uc *upstreamConn) sdpMigrationBlocker() string {
 	return ""
 }
 
-// sdpRange returns the SDP's range attribute, which gives the start and end of the stream.
-func (uc *upstreamConn) sdpRange() string {
-	uc.mu.Lock()
-	defer uc.mu.Unlock()
-	if uc.sdp == nil {
-		return ""
-	}
-	return uc.sdp.Range()
-}
-
 // failSessions ends the sessions after a failed migration, and disconnects the viewer so that the player notices.
 func (uc *upstreamConn) failSessions(err error) {
 	uc.mu.Lock()

@@ -190,7 +190,7 @@ func (s *session) position() playRange {
 // whether the viewer receives this response.
 func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response, forwarded bool) {
 	s.playhead.update(req, res, s.position(), forwarded && s.playing.Load())
-	s.playhead.setDefaultEnd(uc.sdpRange())
+	s.playhead.setDefaultEnd(uc.currentSDP().Range())
 	if forwarded { // a new PLAY may have removed a migration blocker
 		uc.nextStallCheck.Store(time.Time{})
 	}

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -80,17 +81,14 @@ func (uc *upstreamConn) admit(ctx context.Context, tx *originTransaction) error 
 		return err
 	}
 	tx.setup.ticket = ticket
-	return ticket.Declare(uc.bitRate())
+	return ticket.Declare(proxy.BitRate(uc.currentSDP().BitRate()))
 }
 
-// bitRate returns the bit rate declared in the SDP, or 0 if it is unknown.
-func (uc *upstreamConn) bitRate() proxy.BitRate {
+// currentSDP returns the stream's SDP, which is empty if it is unknown. The caller must not modify it.
+func (uc *upstreamConn) currentSDP() *sdp.Session {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
-	if uc.sdp == nil {
-		return 0
-	}
-	return proxy.BitRate(uc.sdp.BitRate())
+	return cmp.Or(uc.sdp, &sdp.Session{})
 }
 
 // storeSDP parses and stores the stream's SDP.
@@ -235,12 +233,7 @@ var errNotVOD = errors.New("the viewer is authorized only for VOD, and the strea
 // checkVODOnly refuses a viewer that is authorized only for VOD, unless the SDP shows that the stream has a fixed
 // duration.
 func (uc *upstreamConn) checkVODOnly() error {
-	if !uc.viewer.rc.Viewer.Recorded {
-		return nil
-	}
-	uc.mu.Lock()
-	defer uc.mu.Unlock()
-	if uc.sdp != nil && uc.sdp.IsVOD() {
+	if !uc.viewer.rc.Viewer.Recorded || uc.currentSDP().IsVOD() {
 		return nil
 	}
 	return &proxy.Refusal{Reason: proxy.Forbidden, Err: errNotVOD}

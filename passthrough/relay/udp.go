@@ -26,9 +26,7 @@ func (t *track) bindUDP(uc *upstreamConn, client [2]int) error {
 	for kind := range t.latches {
 		t.latches[kind] = newSymmetricRTPLatch(t.conn.rc.RemoteAddr(), client[kind])
 	}
-	uc.mu.Lock()
-	defer uc.mu.Unlock()
-	t.backChannel = uc.sdp != nil && uc.sdp.BackChannel()
+	t.backChannel = uc.currentSDP().BackChannel()
 	return nil
 }
 
