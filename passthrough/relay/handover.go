@@ -215,7 +215,7 @@ func (m *sessionMigration) isCurrent() bool {
 		return false
 	}
 	for _, ms := range m.sessions {
-		if !slices.Contains(all, ms.session) || len(ms.tracks) != ms.session.numTracks() {
+		if !slices.Contains(all, ms.session) || len(ms.tracks) != len(ms.session.listTracks()) {
 			return false
 		}
 	}
@@ -252,7 +252,7 @@ func (uc *upstreamConn) checkHandover(now time.Time) {
 	if now.Before(uc.nextStallCheck.Load()) || !uc.isStalled(now) && !uc.isDraining() || uc.viewer.isBackpressured() {
 		return
 	}
-	if !slices.ContainsFunc(uc.listSessions(), func(s *session) bool { return s.playing.Load() }) {
+	if !uc.isPlaying() {
 		uc.shortenResponseTimeout(now)
 		return
 	}

@@ -199,10 +199,7 @@ func (m *sessionMigration) logSuccess() {
 
 // teardownOrphan sends TEARDOWN for an upstream session that has no counterpart on the edge.
 func (uc *upstreamConn) teardownOrphan(origin string) {
-	req := &wire.Request{Method: "TEARDOWN", URL: uc.requestURL}
-	req.Header.Add("User-Agent", userAgent)
-	req.Header.Add("CSeq", "")
-	req.Header.Add("Session", "")
+	req := newInternalRequest("TEARDOWN", uc.requestURL)
 	uc.send(&originTransaction{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // best effort
 }
 

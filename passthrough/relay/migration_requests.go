@@ -33,10 +33,7 @@ var unsavedHeaders = []string{
 func saveRequest(req *wire.Request) *wire.Request {
 	k := &wire.Request{Method: req.Method, URL: strings.Clone(req.URL)}
 	size := len(req.URL) + len(req.Body)
-	for _, f := range req.Header {
-		if slices.ContainsFunc(unsavedHeaders, func(n string) bool { return strings.EqualFold(n, f.Name) }) {
-			continue
-		}
+	for _, f := range withoutHeaders(req.Header, unsavedHeaders...) {
 		size += len(f.Name) + len(f.Value)
 		k.Header.Add(strings.Clone(f.Name), strings.Clone(f.Value))
 	}

@@ -68,18 +68,11 @@ func (p *portPool) releaseAt(port int, until time.Time) {
 	p.reusableAt[port] = until
 }
 
-// freeUnused closes a pair that never carried media, and makes it available immediately.
-func (p *portPool) freeUnused(pair *udp.Pair) {
+// free closes a pair and makes it available after delay.
+func (p *portPool) free(pair *udp.Pair, delay time.Duration) {
 	port := pair.Port()
 	pair.Close()
-	p.releaseAt(port, time.Now())
-}
-
-// free closes a pair and makes it available after portReuseDelay.
-func (p *portPool) free(pair *udp.Pair) {
-	port := pair.Port()
-	pair.Close()
-	p.releaseAt(port, time.Now().Add(portReuseDelay))
+	p.releaseAt(port, time.Now().Add(delay))
 }
 
 // inUse returns the number of allocated pairs. p may be nil.

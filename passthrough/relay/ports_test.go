@@ -63,7 +63,7 @@ func TestPortsTaken(t *testing.T) {
 	if got := pair.RTP.LocalAddr().(*net.UDPAddr); !got.IP.Equal(at.IP) || got.Port != p.first {
 		t.Errorf("bound to %s", got)
 	}
-	p.free(pair)
+	p.free(pair, portReuseDelay)
 	if _, err := p.listen(at); err == nil {
 		t.Error("given out again at once")
 	}

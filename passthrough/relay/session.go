@@ -114,12 +114,6 @@ func (s *session) migrationBlocker() string {
 	return ""
 }
 
-func (s *session) numTracks() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.tracks)
-}
-
 // isUDP reports whether the session's media is delivered over UDP.
 func (s *session) isUDP() bool {
 	s.mu.Lock()

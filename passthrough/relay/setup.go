@@ -53,7 +53,7 @@ func (uc *upstreamConn) prepareSetup(ctx context.Context, tx *originTransaction)
 	if s := tx.session; s != nil && t.TCP == s.isUDP() {
 		return &proxy.Refusal{Reason: proxy.BadTransport, Err: fmt.Errorf("session %s cannot mix TCP and UDP", s.id)}
 	}
-	if s := tx.session; s != nil && s.numTracks() >= maxTracks {
+	if s := tx.session; s != nil && len(s.listTracks()) >= maxTracks {
 		return &proxy.Refusal{Reason: proxy.TooMany, Err: fmt.Errorf("session %s has %d tracks", s.id, maxTracks)}
 	}
 	tx.setup = &pendingSetup{upstream: uc, transport: t}

@@ -79,10 +79,10 @@ func (t *track) free() {
 		t.conn.releaseChannels(t.viewerChannels)
 		switch {
 		case t.pair == nil:
-		case t.session == nil:
-			t.conn.relay.ports.freeUnused(t.pair)
+		case t.session == nil: // it has never carried media
+			t.conn.relay.ports.free(t.pair, 0)
 		default:
-			t.conn.relay.ports.free(t.pair)
+			t.conn.relay.ports.free(t.pair, portReuseDelay)
 		}
 	})
 }

@@ -237,11 +237,13 @@ func (uc *upstreamConn) write(b []byte) {
 
 // sendInternal sends a request of the relay's own for session s, and ignores the response.
 func (uc *upstreamConn) sendInternal(method string, s *session) {
-	req := &wire.Request{Method: method, URL: s.url()}
-	req.Header.Add("User-Agent", "Weir")
-	req.Header.Add("CSeq", "")
-	req.Header.Add("Session", "")
-	uc.send(&originTransaction{req: req, session: s, upstream: uc}) //nolint:errcheck
+	uc.send(&originTransaction{req: newInternalRequest(method, s.url()), session: s, upstream: uc}) //nolint:errcheck
+}
+
+// newInternalRequest returns a request of the relay's own. send fills in its CSeq and Session.
+func newInternalRequest(method, url string) *wire.Request {
+	h := wire.Header{{Name: "User-Agent", Value: userAgent}, {Name: "CSeq"}, {Name: "Session"}}
+	return &wire.Request{Method: method, URL: url, Header: h}
 }
 
 // handleRequest processes a server-to-client request from the origin.
