@@ -196,9 +196,6 @@ func (to *channelRoute) rewriteRTCP(uc *upstreamConn, pkt []byte) (n int) {
 	return len(pkt)
 }
 
-// rewriteFeedback converts the viewer's RTCP to the numbering of the current origin.
-func (to *channelRoute) rewriteFeedback(pkt []byte) { to.splicer.rewriteFeedback(to.kind, pkt) }
-
 // flush sends the queued datagrams and updates the byte counters and the stall detector.
 func (uc *upstreamConn) flush(rt *interleavedChannelMap, buf []byte) {
 	var now time.Time

@@ -83,7 +83,8 @@ func (uc *upstreamConn) failSessions(err error) {
 	}
 	var s *migrationError
 	if errors.As(err, &s) && s.reason != reasonViewerGone {
-		uc.relay.metrics.moveFailed(s.reason)
+		uc.relay.metrics.stranded.Add(1)
+		uc.relay.metrics.movesFailed.WithLabelValues(s.reason).Inc()
 		uc.log.Info("sessions closed: the origin failed and failover was not possible", zap.NamedError("cause", cause),
 			zap.NamedError("why", err), zap.Int("sessions", sessions))
 	}

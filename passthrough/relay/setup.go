@@ -21,16 +21,9 @@ const maxTracks = 16
 
 // A pendingSetup holds the resources reserved for a SETUP until the origin responds.
 type pendingSetup struct {
-	upstream  *upstreamConn
 	transport transportSpec // selected from the viewer's offers
 	track     *track
 	ticket    proxy.Ticket // for a new session; nil if the session exists
-}
-
-// offer returns the Transport header for the origin. It always requests interleaved TCP, which needs no ports, crosses
-// any NAT and reveals a dead origin immediately.
-func (su *pendingSetup) offer() string {
-	return su.transport.forOrigin(su.track.source.Load().channels)
 }
 
 // release frees the resources of a failed SETUP.
@@ -46,7 +39,8 @@ func (su *pendingSetup) release() {
 // prepareSetup reserves the admission slot and the channels or ports for a SETUP before it is sent to the origin.
 func (uc *upstreamConn) prepareSetup(ctx context.Context, tx *originTransaction) error {
 	c := tx.conn
-	t, err := chooseTransport(tx.req.Header.Get("Transport"), c.viewerIP(), uc.relay.ports != nil && !c.isSecure())
+	allowsUDP := uc.relay.ports != nil && !c.rc.Viewer.Secure // the media of a TLS viewer must stay encrypted
+	t, err := chooseTransport(tx.req.Header.Get("Transport"), addrOf(c.rc.RemoteAddr()), allowsUDP)
 	if err != nil {
 		return err
 	}
@@ -56,7 +50,7 @@ func (uc *upstreamConn) prepareSetup(ctx context.Context, tx *originTransaction)
 	if s := tx.session; s != nil && len(s.listTracks()) >= maxTracks {
 		return &proxy.Refusal{Reason: proxy.TooMany, Err: fmt.Errorf("session %s has %d tracks", s.id, maxTracks)}
 	}
-	tx.setup = &pendingSetup{upstream: uc, transport: t}
+	tx.setup = &pendingSetup{transport: t}
 	if tx.session == nil {
 		err = uc.admit(ctx, tx)
 	}
@@ -67,7 +61,8 @@ func (uc *upstreamConn) prepareSetup(ctx context.Context, tx *originTransaction)
 		tx.dropSetup()
 		return err
 	}
-	tx.transport = tx.setup.offer()
+	// Interleaved TCP needs no ports, crosses any NAT and reveals a dead origin immediately.
+	tx.transport = t.forOrigin(tx.setup.track.source.Load().channels)
 	return nil
 }
 

@@ -44,12 +44,6 @@ func newRelayMetrics(reg prometheus.Registerer, r *Relay) *relayMetrics {
 	return m
 }
 
-// moveFailed counts a migration that failed for the given reason.
-func (m *relayMetrics) moveFailed(reason string) {
-	m.stranded.Add(1)
-	m.movesFailed.WithLabelValues(reason).Inc()
-}
-
 // Status is the relay's section of /status.json.
 type Status struct {
 	Viewers   int             `json:"viewers"`

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -175,11 +174,6 @@ func (c *viewerConn) abort(reason string) {
 		c.rc.Close()
 	})
 }
-
-func (c *viewerConn) viewerIP() netip.Addr { return addrOf(c.rc.RemoteAddr()) }
-
-// isSecure reports whether the viewer uses TLS, in which case media must not be sent over UDP.
-func (c *viewerConn) isSecure() bool { return c.rc.Viewer.Secure }
 
 func (c *viewerConn) readLoop(ctx context.Context) error {
 	for {
@@ -422,7 +416,7 @@ func (c *viewerConn) handleFrame(f *wire.Frame) {
 	if to := rt.up[f.Channel]; to >= 0 && rt.down[to].track.session.playing.Load() {
 		c.frameBuf = append(c.frameBuf[:0], '$', byte(to), byte(len(f.Payload)>>8), byte(len(f.Payload)))
 		c.frameBuf = append(c.frameBuf, f.Payload...)
-		rt.down[to].rewriteFeedback(c.frameBuf[4:])
+		rt.down[to].splicer.rewriteFeedback(rt.down[to].kind, c.frameBuf[4:])
 		uc.write(c.frameBuf)
 	}
 }
