@@ -195,7 +195,7 @@ func shuffled(query string, seed uint64) string {
 	byName := map[string][]string{}
 	order := make([]string, len(pairs))
 	for i, p := range pairs {
-		order[i] = normalizeParam(p).name
+		order[i] = paramName(normalizeParam(p))
 		byName[order[i]] = append(byName[order[i]], p)
 	}
 	rnd.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
