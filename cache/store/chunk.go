@@ -188,9 +188,7 @@ func (r *RAM) Alloc(n int, extra, size int64, stop <-chan struct{}) *Chunk {
 			return c
 		}
 		if timeout == nil {
-			t := time.NewTimer(r.Patience)
-			defer t.Stop()
-			timeout = t.C
+			timeout = time.After(r.Patience)
 		}
 		select {
 		case <-r.freed:

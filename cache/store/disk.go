@@ -197,7 +197,7 @@ func (d *Disk) Run(ctx context.Context, found func(MetadataRecord, int)) error {
 	d.scan(ctx)
 	<-ctx.Done()
 	d.setFlag(&d.work.closing)
-	abort := time.AfterFunc(shutdownTimeout, d.abort)
+	abort := time.AfterFunc(shutdownTimeout, func() { d.setFlag(&d.work.aborted) })
 	writers.Wait()
 	abort.Stop()
 	d.closed.Store(true)
@@ -208,8 +208,6 @@ func (d *Disk) Run(ctx context.Context, found func(MetadataRecord, int)) error {
 
 // IsClosed reports whether Run has stopped writing.
 func (d *Disk) IsClosed() bool { return d.closed.Load() }
-
-func (d *Disk) abort() { d.setFlag(&d.work.aborted) }
 
 // setFlag sets a flag that is guarded by mu, and wakes the writers.
 func (d *Disk) setFlag(flag *bool) {
@@ -232,7 +230,7 @@ func (d *Disk) enqueue(p chunkWriteRequest, done func(ok bool)) (there, queued b
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f := d.find(p.Meta.Stored().ID, p.N); f != nil {
-		return f.stored && !f.removing, false // chunks are immutable, so never write one twice
+		return f.isLive(), false // chunks are immutable, so never write one twice
 	}
 	n := int64(len(p.Body))
 	if paused || d.work.closing || len(d.work.queue) >= diskQueueLen ||
@@ -282,7 +280,7 @@ func (d *Disk) BodyBytes(id uint64) (n int64) {
 	defer d.mu.Unlock()
 	if o := d.files.objects[id]; o != nil {
 		for _, f := range o.files {
-			if f.stored && !f.removing {
+			if f.isLive() {
 				n += f.length
 			}
 		}

@@ -31,12 +31,10 @@ func (d *Disk) AwaitScan(ctx context.Context) bool {
 	default:
 		return false // the previous process still owns the directory
 	}
-	late := time.NewTimer(left)
-	defer late.Stop()
 	select {
 	case <-d.scanned:
 		return true
-	case <-late.C:
+	case <-time.After(left):
 	case <-ctx.Done():
 	}
 	return false
@@ -95,7 +93,8 @@ func (d *Disk) scanSubdir(ctx context.Context, subdir string) {
 	}
 }
 
-// walk calls f for each cache file in a subdirectory.
+// walk calls f for each cache file in a subdirectory. It deletes temporary files with another tag, whose process has
+// exited.
 func (d *Disk) walk(ctx context.Context, subdir string, f func(chunkFileID, fs.DirEntry)) {
 	dir, err := os.Open(filepath.Join(d.o.Dir, subdir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -112,21 +111,14 @@ func (d *Disk) walk(ctx context.Context, subdir string, f func(chunkFileID, fs.D
 			return
 		}
 		for _, e := range entries {
-			if c, tag, ok := parseName(e.Name()); ok && e.Type().IsRegular() {
-				d.visit(subdir, c, tag, e, f)
+			switch c, tag, ok := parseName(e.Name()); {
+			case !ok || !e.Type().IsRegular() || tag == d.tempTag:
+			case tag == "":
+				f(c, e)
+			default:
+				d.discard(filepath.Join(d.o.Dir, subdir, e.Name()))
 			}
 		}
-	}
-}
-
-// visit calls f for a regular cache file. It deletes temporary files with another tag, whose process has exited.
-func (d *Disk) visit(subdir string, c chunkFileID, tag string, e fs.DirEntry, f func(chunkFileID, fs.DirEntry)) {
-	switch tag {
-	case d.tempTag:
-	case "":
-		f(c, e)
-	default:
-		d.discard(filepath.Join(d.o.Dir, subdir, e.Name()))
 	}
 }
 

@@ -158,7 +158,8 @@ func (s *evictionShard[V]) victimList(queued int64) (l *weightedLRU[V], idle boo
 
 // evictOldest evicts the oldest item of a non-empty list.
 func (s *evictionShard[V]) evictOldest(l *weightedLRU[V]) V {
-	id, it := l.takeOldest()
+	id, it, _ := l.lru.RemoveOldest()
+	l.weight -= int64(it.weight)
 	if l == &s.frequent {
 		return it.v
 	}
@@ -222,13 +223,4 @@ func (l *weightedLRU[V]) rotateToIdle(busy func(V) bool) bool {
 		l.lru.Get(id)
 	}
 	return false
-}
-
-// takeOldest removes and returns the oldest item, or nil if the list is empty.
-func (l *weightedLRU[V]) takeOldest() (id uint64, it *evictionEntry[V]) {
-	id, it, ok := l.lru.RemoveOldest()
-	if ok {
-		l.weight -= int64(it.weight)
-	}
-	return id, it
 }

@@ -5,6 +5,7 @@ package store
 import (
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"unsafe"
 
@@ -158,10 +159,8 @@ func discard(b []byte) error { return unix.Madvise(b, unix.MADV_DONTNEED) }
 func (c *sizeClass) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, used := range c.inUse {
-		if used {
-			panic("BUG: memory closed while a block is in use")
-		}
+	if slices.Contains(c.inUse, true) {
+		panic("BUG: memory closed while a block is in use")
 	}
 	unix.Munmap(c.mapping) // cannot fail for a whole mapping
 	c.mapping, c.inUse, c.clean, c.warm, c.slots = nil, nil, nil, nil, 0

@@ -227,12 +227,7 @@ func (o *Object) hasData() bool {
 	if len(o.fills) > 0 || o.readers.count > 0 && o.meta().Sliced {
 		return true
 	}
-	for _, s := range o.slots {
-		if s.ram != nil || s.disk || s.loading {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(o.slots, func(s chunkLocation) bool { return !s.isEmpty() })
 }
 
 // Invalidate removes the object from lookups. Current readers can finish.

@@ -267,7 +267,7 @@ func (o *Object) Await(ctx context.Context, need int64) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for {
-		if o.meta().Size >= 0 || o.hasReached(need) {
+		if o.meta().Size >= 0 || slices.ContainsFunc(o.fills, func(b *Fill) bool { return b.pos >= need }) {
 			return nil
 		}
 		if len(o.fills) == 0 {
@@ -277,16 +277,6 @@ func (o *Object) Await(ctx context.Context, need int64) error {
 			return err
 		}
 	}
-}
-
-// hasReached reports whether a running fill has reached the offset need. mu must be held.
-func (o *Object) hasReached(need int64) bool {
-	for _, b := range o.fills {
-		if b.pos >= need {
-			return true
-		}
-	}
-	return false
 }
 
 // PinAll pins all chunks of the object, and appends them to held and their bytes to bufs. It pins nothing and returns
