@@ -3,9 +3,11 @@ package cache
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
-	"strings"
 	"time"
+
+	"golang.org/x/net/http/httpguts"
 
 	"weir/cache/rules"
 	"weir/proxy"
@@ -49,15 +51,8 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 // isUpgrade reports whether req is a protocol upgrade. An Upgrade header counts only if Connection lists it (RFC 9110
 // §7.8).
 func isUpgrade(req *http.Request) bool {
-	if req.Header["Upgrade"] == nil || req.Method != http.MethodGet {
-		return false
-	}
-	for option := range rules.Members(req.Header["Connection"]) {
-		if strings.EqualFold(option, "upgrade") {
-			return true
-		}
-	}
-	return false
+	return req.Header["Upgrade"] != nil && req.Method == http.MethodGet &&
+		httpguts.HeaderValuesContainsToken(req.Header["Connection"], "upgrade")
 }
 
 // serveGet serves a GET or HEAD request from the cache or through a fill.
@@ -282,9 +277,7 @@ func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 		return // RFC 9110 §15.2
 	}
 	h := v.w.Header()
-	for name, values := range hint {
-		h[name] = values
-	}
+	maps.Copy(h, hint)
 	v.extendDeadline()
 	v.w.WriteHeader(http.StatusEarlyHints)
 	v.setWriteDeadline(time.Time{}) // in HTTP/2 it would reset the stream while the fill is still running

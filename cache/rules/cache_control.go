@@ -3,6 +3,7 @@ package rules
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,9 +59,7 @@ func parseCacheControl(header string) cacheControl {
 	p.public, p.immutable = d.Public, d.Immutable
 	p.maxAge, p.sMaxAge = seconds(d.MaxAge), seconds(d.SMaxAge)
 	p.swr, p.sie = seconds(d.StaleWhileRevalidate), seconds(d.StaleIfError)
-	for _, extension := range d.Extensions {
-		p.mustUnderstand = p.mustUnderstand || extension == "must-understand"
-	}
+	p.mustUnderstand = slices.Contains(d.Extensions, "must-understand")
 	return p
 }
 
