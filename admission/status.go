@@ -2,6 +2,7 @@ package admission
 
 import (
 	"errors"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -120,10 +121,7 @@ func (g *Gate) Status() any {
 	s.Pressure = g.shedder.Status()
 	g.refusals.mu.Lock()
 	defer g.refusals.mu.Unlock()
-	s.Refused = map[proxy.Reason]uint64{}
-	for r, n := range g.refusals.byReason {
-		s.Refused[r] = n
-	}
+	s.Refused = maps.Clone(g.refusals.byReason)
 	return s
 }
 

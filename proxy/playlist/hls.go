@@ -1,6 +1,7 @@
 package playlist
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -339,9 +340,7 @@ func (p *hlsParser) key(value string) {
 		p.keys = nil
 		return
 	}
-	if k.Format == "" {
-		k.Format = "identity"
-	}
+	k.Format = cmp.Or(k.Format, "identity")
 	others := slices.DeleteFunc(slices.Clone(p.keys), func(o EncryptionKey) bool { return o.Format == k.Format })
 	if len(others) < maxKeyFormats {
 		p.keys = append(others, k)

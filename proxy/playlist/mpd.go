@@ -9,6 +9,7 @@ import (
 	"hash/fnv"
 	"io"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -116,10 +117,7 @@ func (p *mpdParser) begin(e xml.StartElement) {
 	case "Representation":
 		p.enter(inRepresentation)
 		p.id, p.bandwidth, p.hasSegmentList = attrValue(e, "id"), attrValue(e, "bandwidth"), false
-		content := contentOf(e)
-		if content == "" {
-			content = p.content
-		}
+		content := cmp.Or(contentOf(e), p.content)
 		if len(p.maxRates) < maxFolders {
 			p.maxRates[content] = max(p.maxRates[content], parseBitrate(p.bandwidth))
 		}
@@ -218,13 +216,9 @@ func (p *mpdParser) segment(ticks string) {
 }
 
 // innermost returns the segment URL template of the most deeply nested MPD element that has one.
-func innermost(templates [levels]string) (template string) {
-	for _, t := range templates {
-		if t != "" {
-			template = t
-		}
-	}
-	return template
+func innermost(templates [levels]string) string {
+	slices.Reverse(templates[:])
+	return cmp.Or(templates[:]...)
 }
 
 // addFolder adds the directory of a segment URL to DASH.Folders. If the URL, media, is empty, it uses the current
@@ -268,11 +262,8 @@ func resolveRef(base, ref string) string {
 
 // contentOf returns the content type of an element, from contentType or mimeType.
 func contentOf(e xml.StartElement) string {
-	if c := attrValue(e, "contentType"); c != "" {
-		return c
-	}
-	c, _, _ := strings.Cut(attrValue(e, "mimeType"), "/")
-	return c
+	mainType, _, _ := strings.Cut(attrValue(e, "mimeType"), "/")
+	return cmp.Or(attrValue(e, "contentType"), mainType)
 }
 
 func attrValue(e xml.StartElement, name string) string {

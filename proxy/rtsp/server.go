@@ -21,6 +21,7 @@ package rtsp
 import (
 	"context"
 	"io"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -148,14 +149,8 @@ func (s *Server) Run(ctx context.Context) {
 		readers.Go(func() { s.readUDP(s.UDP.RTP, false) })
 		readers.Go(func() { s.readUDP(s.UDP.RTCP, true) })
 	}
-	tick := time.NewTicker(sweepInterval)
-	defer tick.Stop()
-	for ctx.Err() == nil {
-		select {
-		case now := <-tick.C:
-			s.expireIdle(now)
-		case <-ctx.Done():
-		}
+	for proxy.Sleep(ctx, sweepInterval) {
+		s.expireIdle(time.Now())
 	}
 	s.close()
 	if s.UDP != nil {
@@ -168,10 +163,7 @@ func (s *Server) Run(ctx context.Context) {
 func (s *Server) close() {
 	s.mu.Lock()
 	s.closed = true
-	var left []*Conn
-	for c := range s.conns {
-		left = append(left, c)
-	}
+	left := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
 	for _, c := range left {
 		c.End("server shutting down")
