@@ -140,14 +140,8 @@ func (c *Authenticator) Run(ctx context.Context) {
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { c.keys.Watch(ctx) })
-	if c.jwt != nil {
-		wg.Go(func() { c.jwt.run(ctx) })
-	}
-	if c.users != nil {
-		wg.Go(func() { c.users.run(ctx) })
-	}
-	if c.hook != nil {
-		wg.Go(func() { c.hook.run(ctx) })
+	for _, b := range c.backends() {
+		wg.Go(func() { b.run(ctx) })
 	}
 	wg.Wait()
 }
@@ -157,17 +151,16 @@ func (c *Authenticator) Ready() error {
 	if c == nil {
 		return nil
 	}
-	errs := [4]error{c.keys.Ready()}
-	if c.jwt != nil {
-		errs[1] = c.jwt.ready()
+	errs := []error{c.keys.Ready()}
+	for _, b := range c.backends() {
+		errs = append(errs, b.ready())
 	}
-	if c.users != nil {
-		errs[2] = c.users.ready()
-	}
-	if c.hook != nil {
-		errs[3] = c.hook.ready()
-	}
-	return proxy.JoinReadiness(errs[:]...)
+	return proxy.JoinReadiness(errs...)
+}
+
+// backends returns the sources of credentials that are configured, apart from the keys.
+func (c *Authenticator) backends() []authBackend {
+	return slices.DeleteFunc([]authBackend{c.jwt, c.users, c.hook}, func(b authBackend) bool { return b == nil })
 }
 
 // HasUser reports whether a user is still in the users file. It is true if no such file is configured.

@@ -38,10 +38,7 @@ type grantCacheEntry struct {
 }
 
 func newGrantCache() *grantCache {
-	lru, err := simplelru.NewLRU[[sha256.Size]byte, grantCacheEntry](maxCachedGrants, nil)
-	if err != nil {
-		panic("BUG: " + err.Error())
-	}
+	lru, _ := simplelru.NewLRU[[sha256.Size]byte, grantCacheEntry](maxCachedGrants, nil) // fails only for size 0
 	return &grantCache{lru: lru}
 }
 

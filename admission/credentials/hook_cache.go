@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"crypto/sha256"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -39,14 +40,9 @@ type hookCache struct {
 }
 
 func newHookCache() *hookCache {
-	table := func() *simplelru.LRU[[sha256.Size]byte, *hookResult] {
-		t, err := simplelru.NewLRU[[sha256.Size]byte, *hookResult](maxHookResults, nil)
-		if err != nil {
-			panic("BUG: " + err.Error())
-		}
-		return t
-	}
-	return &hookCache{allowed: table(), denied: table()}
+	allowed, _ := simplelru.NewLRU[[sha256.Size]byte, *hookResult](maxHookResults, nil) // fails only for size 0
+	denied, _ := simplelru.NewLRU[[sha256.Size]byte, *hookResult](maxHookResults, nil)
+	return &hookCache{allowed: allowed, denied: denied}
 }
 
 // get returns the cached result, or nil if there is none or it has expired.
@@ -86,26 +82,12 @@ var trackingParams = [...]string{
 
 // withoutTracking returns query without its trackingParams. Names are matched without decoding.
 func withoutTracking(query string) string {
-	if !hasTracking(query) {
-		return query
-	}
-	kept := make([]byte, 0, len(query))
 	for pair := range strings.SplitSeq(query, "&") {
-		if !isTracking(pair) {
-			kept = append(append(kept, '&'), pair...)
+		if isTracking(pair) { // other queries need no allocation
+			return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), isTracking), "&")
 		}
 	}
-	return strings.TrimPrefix(string(kept), "&")
-}
-
-// hasTracking reports whether query contains any of the trackingParams.
-func hasTracking(query string) bool {
-	for pair := range strings.SplitSeq(query, "&") {
-		if isTracking(pair) {
-			return true
-		}
-	}
-	return false
+	return query
 }
 
 func isTracking(pair string) bool {

@@ -35,12 +35,7 @@ func (s scopeIntersection) allowsStream(stream, path string) bool {
 type scopeUnion []pathScope
 
 func (s scopeUnion) Allows(path string) bool {
-	for _, one := range s {
-		if one.Allows(path) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s, func(one pathScope) bool { return one.Allows(path) })
 }
 
 func (s scopeUnion) allowsStream(stream, path string) bool {
