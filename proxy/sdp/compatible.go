@@ -1,6 +1,7 @@
 package sdp
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -20,13 +21,8 @@ func Compatible(a, b *Session, strict bool) bool {
 
 // hasSameCodec reports whether two formats have the same encoding, clock rate and channel count.
 func (f *Format) hasSameCodec(o *Format) bool {
-	channels := func(f *Format) string {
-		if f.Channels == "" {
-			return "1"
-		}
-		return f.Channels
-	}
-	return strings.EqualFold(f.Encoding, o.Encoding) && f.ClockRate == o.ClockRate && channels(f) == channels(o)
+	return strings.EqualFold(f.Encoding, o.Encoding) && f.ClockRate == o.ClockRate &&
+		cmp.Or(f.Channels, "1") == cmp.Or(o.Channels, "1")
 }
 
 // layoutParams are the fmtp parameters that affect how payloads are depacketized.

@@ -270,27 +270,14 @@ func (s *Session) BitRate() int {
 // IsVOD reports whether the SDP describes a recording, that is, whether the session or a track has an a=range with an
 // end (RFC 2326 §C.1.5).
 func (s *Session) IsVOD() bool {
-	if hasFiniteRange(s.lines) {
-		return true
-	}
-	for _, m := range s.Media {
-		if hasFiniteRange(m.lines) {
-			return true
-		}
-	}
-	return false
+	return hasFiniteRange(s.lines) ||
+		slices.ContainsFunc(s.Media, func(m Media) bool { return hasFiniteRange(m.lines) })
 }
 
 func hasFiniteRange(lines []string) bool {
-	v, ok := attribute(lines, "range")
-	if !ok {
-		return false
-	}
+	v, _ := attribute(lines, "range")
 	v, _, _ = strings.Cut(v, ";") // drop ";time=…"
-	_, span, ok := strings.Cut(v, "=")
-	if !ok {
-		return false
-	}
+	_, span, _ := strings.Cut(v, "=")
 	i := strings.LastIndexByte(span, '-')
 	if i < 0 {
 		return false
