@@ -3,6 +3,7 @@ package keys
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"weir/proxy"
@@ -127,12 +128,7 @@ func trimHLSDirectives(id string) string {
 	if !strings.Contains(query, "_HLS_") {
 		return id
 	}
-	var rest []string
-	for p := range strings.SplitSeq(query, "&") {
-		if !strings.HasPrefix(p, "_HLS_") {
-			rest = append(rest, p)
-		}
-	}
+	rest := slices.DeleteFunc(strings.Split(query, "&"), func(p string) bool { return strings.HasPrefix(p, "_HLS_") })
 	if len(rest) == 0 {
 		return path
 	}

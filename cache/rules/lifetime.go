@@ -61,19 +61,9 @@ func CorrectedAge(h http.Header, request, responseTime time.Time) time.Duration 
 
 // parseAge returns the first value of the Age header, or 0 if that is absent or not a number (RFC 9111 §5.1).
 func parseAge(h http.Header) time.Duration {
-	lines := h["Age"]
-	if len(lines) == 0 {
-		return 0
-	}
-	first, _, _ := strings.Cut(lines[0], ",")
-	var age time.Duration
-	for _, c := range []byte(strings.Trim(first, " \t")) {
-		if c < '0' || c > '9' {
-			return 0
-		}
-		age = min(age*10+time.Duration(c-'0'), forever/time.Second)
-	}
-	return age * time.Second
+	first, _, _ := strings.Cut(h.Get("Age"), ",")
+	age, _ := parseDigits(strings.Trim(first, " \t"))
+	return min(time.Duration(age), forever/time.Second) * time.Second
 }
 
 // DateOf returns the Date header of a response, or responseTime if it is absent or invalid.

@@ -78,20 +78,10 @@ func IsSimpleRangeWithin(header string, size int64) bool {
 
 // parseDigits parses a non-empty string of decimal digits, saturating at math.MaxInt64.
 func parseDigits(s string) (n int64, ok bool) {
-	if s == "" {
+	if s == "" || strings.Trim(s, "0123456789") != "" {
 		return 0, false
 	}
-	for _, c := range []byte(s) {
-		if c < '0' || c > '9' {
-			return 0, false
-		}
-		digit := int64(c - '0')
-		if n > (math.MaxInt64-digit)/10 {
-			n = math.MaxInt64 // keep validating the remaining digits
-			continue
-		}
-		n = n*10 + digit
-	}
+	n, _ = strconv.ParseInt(s, 10, 64) // only overflow remains, where it saturates
 	return n, true
 }
 
