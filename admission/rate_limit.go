@@ -56,7 +56,7 @@ func (r *rateLimiter) take(a netip.Addr, now time.Time) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := addresses.Client(a)
-	clientBucket := r.clientBucket(c)
+	clientBucket, _ := r.clients.Get(c) // nil stands for a full bucket
 	if err := r.checkBuckets(clientBucket, now); err != nil {
 		return err
 	}
@@ -79,13 +79,8 @@ func (r *rateLimiter) check(a netip.Addr, now time.Time) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.checkBuckets(r.clientBucket(addresses.Client(a)), now)
-}
-
-// clientBucket returns the bucket of a client. Nil stands for a full bucket. r.mu must be held.
-func (r *rateLimiter) clientBucket(c netip.Addr) *rate.Limiter {
-	l, _ := r.clients.Get(c)
-	return l
+	clientBucket, _ := r.clients.Get(addresses.Client(a))
+	return r.checkBuckets(clientBucket, now)
 }
 
 func (r *rateLimiter) checkBuckets(clientBucket *rate.Limiter, now time.Time) error {

@@ -285,8 +285,7 @@ func (v *viewerRequest) handleReadError(o *object, err error) (done bool) {
 	if err == store.ErrGone || err == store.ErrChanged {
 		return false
 	}
-	var refusal *proxy.Refusal
-	if !errors.As(err, &refusal) {
+	if _, ok := errors.AsType[*proxy.Refusal](err); !ok {
 		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: err} // the origin was reachable, but its response was bad
 	}
 	v.fail(err)

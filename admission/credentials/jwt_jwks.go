@@ -107,15 +107,11 @@ func (f *jwksFetcher) run(ctx context.Context) {
 		} else {
 			retry = jwksRetryMin
 		}
-		f.sleep(ctx, pause)
-	}
-}
-
-func (f *jwksFetcher) sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-f.wake:
-	case <-time.After(d):
+		select {
+		case <-ctx.Done():
+		case <-f.wake:
+		case <-time.After(pause):
+		}
 	}
 }
 

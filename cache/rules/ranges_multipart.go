@@ -23,8 +23,12 @@ func NewMultipart(spans []ByteRange, size int64, contentType string) *MultipartB
 		Tail:        "\r\n--" + boundary + "--\r\n",
 	}
 	m.Length = int64(len(m.Tail))
+	start := "\r\n--" + boundary + "\r\n" // of each part (RFC 2046 §5.1)
+	if contentType != "" {
+		start += "Content-Type: " + contentType + "\r\n"
+	}
 	for i, s := range spans {
-		head := partHead(boundary, contentType, ContentRange(s, size))
+		head := start + "Content-Range: " + ContentRange(s, size) + "\r\n\r\n"
 		if i == 0 {
 			head = strings.TrimPrefix(head, "\r\n") // a leading CRLF would be a preamble
 		}
@@ -32,13 +36,4 @@ func NewMultipart(spans []ByteRange, size int64, contentType string) *MultipartB
 		m.Length += int64(len(head)) + s.To - s.From
 	}
 	return m
-}
-
-// partHead returns the boundary and headers that precede one part (RFC 2046 §5.1).
-func partHead(boundary, contentType, contentRange string) string {
-	head := "\r\n--" + boundary + "\r\n"
-	if contentType != "" {
-		head += "Content-Type: " + contentType + "\r\n"
-	}
-	return head + "Content-Range: " + contentRange + "\r\n\r\n"
 }

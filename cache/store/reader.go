@@ -196,10 +196,6 @@ func (r *Reader) advance(n int64) {
 	}
 }
 
-// nearDistance returns the number of bytes within which a reader waits for a running fill to reach its offset. A reader
-// that is further ahead fetches its own slice.
-func (m *BaseMetadata) nearDistance() int64 { return m.Chunk }
-
 // maxFetchTries bounds the slice fills that a reader starts for the same offset.
 const maxFetchTries = 3
 
@@ -213,7 +209,7 @@ func (r *Reader) ensureFill(n int, m *BaseMetadata) error {
 			continue
 		}
 		o.follow(r)
-		if !m.Sliced || r.off-b.pos <= m.nearDistance() {
+		if !m.Sliced || r.off-b.pos <= m.Chunk { // a reader that is further ahead fetches its own slice
 			return nil
 		}
 		later = true

@@ -15,7 +15,6 @@ package forward
 import (
 	"context"
 	"errors"
-	"log"
 	"net/http"
 	"net/http/httputil"
 	"sync"
@@ -68,13 +67,14 @@ func New(opts Options) *Handler {
 	if h.writeTimeout <= 0 {
 		h.writeTimeout = 30 * time.Second
 	}
+	debugLog, _ := zap.NewStdLogAt(opts.Log, zap.DebugLevel) // fails only for an unknown level
 	h.proxy = &httputil.ReverseProxy{
 		Rewrite:       restoreRequest,
 		Transport:     headerFilterTransport{opts.Upstream, opts.ID},
 		FlushInterval: flushInterval,
 		BufferPool:    &buffers,
 		ErrorHandler:  h.handleError,
-		ErrorLog:      debugLog(opts.Log),
+		ErrorLog:      debugLog,
 	}
 	return h
 }
@@ -203,8 +203,3 @@ func (b *bufferPool) Get() []byte {
 }
 
 func (b *bufferPool) Put(buf []byte) { b.pool.Put((*[bufferSize]byte)(buf)) }
-
-func debugLog(l *zap.Logger) *log.Logger {
-	std, _ := zap.NewStdLogAt(l, zap.DebugLevel) // fails only for an unknown level
-	return std
-}
