@@ -73,10 +73,7 @@ func (g *Gate) Configure(o Options) error {
 	if g.handler != nil {
 		g.handler.Store(newMiddleware(g.next, &o, g.streams, g.isPlaying))
 	}
-	select {
-	case g.changed <- struct{}{}:
-	default: // a signal is already pending
-	}
+	proxy.Notify(g.changed)
 	return nil
 }
 
@@ -99,10 +96,7 @@ func (g *Gate) runPolicy(ctx context.Context) {
 		r := g.policy()
 		lists.switchTo(ctx, &wg, r.acl, r.acl.run)
 		sources.switchTo(ctx, &wg, r.credentials, r.credentials.Run)
-		select {
-		case <-ctx.Done():
-		case <-g.changed:
-		}
+		proxy.Wait(ctx, g.changed)
 	}
 }
 

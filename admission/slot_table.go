@@ -247,12 +247,7 @@ func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.T
 }
 
 // notify signals the usage publisher that counts have changed. It never blocks.
-func (st *viewerSlotTable) notify() {
-	select {
-	case st.changes <- struct{}{}:
-	default:
-	}
-}
+func (st *viewerSlotTable) notify() { proxy.Notify(st.changes) }
 
 // release frees a slot. Releasing it again does nothing.
 func (st *viewerSlotTable) release(p *viewerSlot) {

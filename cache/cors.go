@@ -117,14 +117,7 @@ func (p *corsProbe) answer(now time.Time) (g *corsGrant, isFresh bool) {
 	return p.grant, now.Before(p.expires)
 }
 
-func (p *corsProbe) isRunning() bool {
-	select {
-	case <-p.done:
-		return false
-	default:
-		return true
-	}
-}
+func (p *corsProbe) isRunning() bool { return !proxy.IsClosed(p.done) }
 
 // knownGrant returns the latest answer for scope without contacting the origin.
 func (c *Cache) knownGrant(scope corsGrantScope, now time.Time) (g *corsGrant, isFresh bool) {

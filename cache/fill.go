@@ -147,10 +147,7 @@ func (f *cacheFill) run() {
 // onEarlyHints passes a 103 response on to one of the waiting viewers.
 func (f *cacheFill) onEarlyHints(code int, h textproto.MIMEHeader) error {
 	if code == http.StatusEarlyHints && f.private != nil {
-		select {
-		case f.hints <- http.Header(h):
-		default: // the buffer is full, and hints are optional
-		}
+		proxy.TrySend(f.hints, http.Header(h)) // hints are optional
 	}
 	return nil
 }
@@ -235,9 +232,7 @@ func (f *cacheFill) serveStale(gone bool) bool {
 func (f *cacheFill) abort(err error) {
 	err = &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	f.c.metrics.failures.inc()
-	select {
-	case <-f.done:
-	default:
+	if !proxy.IsClosed(f.done) {
 		f.fail(err)
 	}
 	if f.private != nil {

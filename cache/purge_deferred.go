@@ -95,12 +95,7 @@ func (r *deferredPurgeList) rebuildRules() {
 }
 
 // wake asks the background goroutine to apply the listed purges to all objects that are only on disk.
-func (r *deferredPurgeList) wake() {
-	select {
-	case r.added <- struct{}{}:
-	default:
-	}
-}
+func (r *deferredPurgeList) wake() { proxy.Notify(r.added) }
 
 // wakeLater starts the background sweep of objects on disk that was postponed after a soft purge (see softSweepDelay).
 func (r *deferredPurgeList) wakeLater() {
@@ -147,17 +142,10 @@ func (r *deferredPurgeList) matching(m *objectMetadata) (all []purgeRule) {
 // run waits for the startup disk scan to end. Then, whenever purges are added to the list, it applies them to the
 // objects that are only on disk.
 func (r *deferredPurgeList) run(ctx context.Context) {
-	select {
-	case <-r.c.store.tiers.Disk.Scanned():
-	case <-ctx.Done():
+	if !proxy.Wait(ctx, r.c.store.tiers.Disk.Scanned()) {
 		return
 	}
-	for {
-		select {
-		case <-r.added:
-		case <-ctx.Done():
-			return
-		}
+	for proxy.Wait(ctx, r.added) {
 		for !r.sweep(ctx) && ctx.Err() == nil {
 			proxy.Sleep(ctx, time.Minute) // retry after a read error
 		}

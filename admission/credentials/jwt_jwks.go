@@ -175,10 +175,7 @@ func (f *jwksFetcher) requestFetch() <-chan struct{} {
 			return nil
 		}
 		f.done = make(chan struct{})
-		select {
-		case f.wake <- struct{}{}:
-		default:
-		}
+		proxy.Notify(f.wake)
 	}
 	return f.done
 }

@@ -5,6 +5,8 @@ import (
 	"math"
 	"sync/atomic"
 	"time"
+
+	"weir/proxy"
 )
 
 // A Chunk is a reference-counted, append-only part of an object in RAM. Its memory is freed only when it is neither
@@ -277,10 +279,7 @@ func (r *RAM) release(c *Chunk) {
 		r.mem.free(c.mem)
 	}
 	r.used.Add(-c.weight)
-	select {
-	case r.freed <- struct{}{}:
-	default:
-	}
+	proxy.Notify(r.freed)
 }
 
 // pages rounds n up to a multiple of the page size.

@@ -185,10 +185,7 @@ func (d *Disk) lockDir() error {
 // After that the Disk only reads, because another process may own the directory.
 func (d *Disk) Run(ctx context.Context, found func(MetadataRecord, int)) error {
 	d.found = found
-	select {
-	case <-d.o.Estate.Released():
-	case <-ctx.Done():
-	}
+	proxy.Wait(ctx, d.o.Estate.Released())
 	d.measure(ctx)
 	var writers sync.WaitGroup
 	for range diskWriters {

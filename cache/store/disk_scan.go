@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"weir/proxy"
 )
 
 // scanBatch is the number of directory entries read per call.
@@ -26,9 +28,7 @@ func (d *Disk) AwaitScan(ctx context.Context) bool {
 	if left <= 0 || d.IsScanned() {
 		return false
 	}
-	select {
-	case <-d.o.Estate.Released():
-	default:
+	if !proxy.IsClosed(d.o.Estate.Released()) {
 		return false // the previous process still owns the directory
 	}
 	select {

@@ -28,14 +28,7 @@ func (d *Disk) HasStub(key string) bool { return d.NumStubs() > 0 && d.stubs.has
 func (d *Disk) Scanned() <-chan struct{} { return d.scanned }
 
 // IsScanned reports whether the startup scan is complete.
-func (d *Disk) IsScanned() bool {
-	select {
-	case <-d.scanned:
-		return true
-	default:
-		return false
-	}
-}
+func (d *Disk) IsScanned() bool { return proxy.IsClosed(d.scanned) }
 
 // ShouldUnload reports whether more objects are loaded than DiskOptions.Known allows.
 func (d *Disk) ShouldUnload() bool { return d.o.Known > 0 && d.NumLoaded() > d.o.Known }

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/proxy"
+
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -129,12 +131,10 @@ func (o *Object) wait(ctx context.Context) error {
 	wake := o.wake
 	o.mu.Unlock()
 	defer o.mu.Lock()
-	select {
-	case <-wake:
-		return nil
-	case <-ctx.Done():
+	if !proxy.Wait(ctx, wake) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // addComplete marks chunk n complete and adds it to the eviction index. The caller keeps its pin. mu must be held, and

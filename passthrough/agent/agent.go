@@ -142,14 +142,7 @@ func (a *Agent) setDraining(on bool) {
 		return
 	}
 	a.log.Info(map[bool]string{true: "origin taken out of rotation", false: "origin back in rotation"}[on])
-	a.notify()
-}
-
-func (a *Agent) notify() {
-	select {
-	case a.changed <- struct{}{}:
-	default: // a report is already pending
-	}
+	proxy.Notify(a.changed)
 }
 
 // Admin implements [proxy.AdminProvider]. It serves POST /drain and POST /ready.

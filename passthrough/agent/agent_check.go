@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/proxy"
 	"weir/proxy/tcp"
 )
 
@@ -29,9 +30,7 @@ const (
 func (a *Agent) serveChecks(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { a.checkListener.Close() }) //nolint:errcheck // unblocks Accept
 	defer stop()
-	select {
-	case <-a.allProbed:
-	case <-ctx.Done():
+	if !proxy.Wait(ctx, a.allProbed) {
 		return
 	}
 	var wg sync.WaitGroup

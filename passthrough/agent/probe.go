@@ -104,7 +104,7 @@ func (a *Agent) handleProbe(w *monitoredService, err error, elapsed time.Duratio
 	default:
 		a.log.Warn("service unhealthy", zap.String("proto", w.Proto), zap.String("addr", w.Addr), zap.Error(err))
 	}
-	a.notify()
+	proxy.Notify(a.changed)
 }
 
 // recordProbe updates the service's state. It reports whether the health changed or this was the first probe.

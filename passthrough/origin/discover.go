@@ -39,12 +39,7 @@ func (b *Balancer) Discover(found []report.DiscoveredOrigin) {
 }
 
 // signalChange makes Run start and stop monitors for the entries that were added or removed.
-func (b *Balancer) signalChange() {
-	select {
-	case b.changed <- struct{}{}:
-	default: // already signaled
-	}
-}
+func (b *Balancer) signalChange() { proxy.Notify(b.changed) }
 
 // apply brings the table in line with the reports of all agents.
 func (d *discovery) apply(found []report.DiscoveredOrigin, now time.Time) {

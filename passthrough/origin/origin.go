@@ -13,6 +13,7 @@ import (
 	"weir/passthrough/health"
 	"weir/passthrough/internal/catalog"
 	"weir/passthrough/internal/httpclient"
+	"weir/proxy"
 )
 
 // An origin is one server, that is, one resolved address of an Entry. Everything but its originState is
@@ -171,9 +172,4 @@ func (o *origin) isFull(now time.Time) bool {
 func (s *originState) isUsable() bool { return s.health.Usable() && !s.agent.rejectsSessions() }
 
 // requestProbe triggers an immediate health check without blocking.
-func (s *originState) requestProbe() {
-	select {
-	case s.wake <- struct{}{}:
-	default: // already requested
-	}
-}
+func (s *originState) requestProbe() { proxy.Notify(s.wake) }

@@ -11,6 +11,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/passthrough/internal/catalog"
+	"weir/proxy"
 )
 
 func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
@@ -36,10 +37,7 @@ const (
 func (t *originTable) requestLookup(s *catalog.Entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	select {
-	case t.lookups[s] <- struct{}{}:
-	default: // already requested, or not monitored
-	}
+	proxy.Notify(t.lookups[s]) // nil if s is not monitored
 }
 
 // lookupRequests returns the channel on which requestLookup signals for s, until stop is called.

@@ -261,14 +261,7 @@ func (uc *upstreamConn) checkHandover(now time.Time) {
 }
 
 // isDraining reports whether the balancer has signaled this connection to move off a draining origin.
-func (uc *upstreamConn) isDraining() bool {
-	select {
-	case <-uc.link.Leave:
-		return true
-	default:
-		return false
-	}
-}
+func (uc *upstreamConn) isDraining() bool { return proxy.IsClosed(uc.link.Leave) }
 
 // isStalled reports whether expected media is overdue. The threshold is lower if the balancer considers the origin
 // dead.

@@ -101,12 +101,10 @@ func (uc *upstreamConn) awaitActivity(ctx context.Context) error {
 	if uc.isPlaying() {
 		return nil
 	}
-	select {
-	case <-uc.wake:
-		return nil
-	case <-ctx.Done():
+	if !proxy.Wait(ctx, uc.wake) {
 		return &migrationError{reasonViewerGone, nil}
 	}
+	return nil
 }
 
 // run tries origins until the sessions are playing on one of them, or none is left.

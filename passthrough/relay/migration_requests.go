@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/proxy"
 	"weir/proxy/wire"
 )
 
@@ -69,10 +70,7 @@ func (uc *upstreamConn) park(tx *originTransaction) (next *upstreamConn, parked 
 	ends := tx.session != nil && tx.req.Method == "TEARDOWN"
 	if !ends {
 		uc.parked = append(uc.parked, tx)
-		select {
-		case uc.wake <- struct{}{}:
-		default: // already signaled
-		}
+		proxy.Notify(uc.wake)
 	}
 	uc.mu.Unlock()
 	if ends {
@@ -120,10 +118,7 @@ func (uc *upstreamConn) partitionPending(waiting []*originTransaction) (fail, se
 		case slices.Contains(idempotentMethods, method), method == "SET_PARAMETER" && len(tx.req.Body) == 0:
 			tx.authRetried = false
 			uc.parked = append(uc.parked, tx)
-			select {
-			case uc.wake <- struct{}{}:
-			default:
-			}
+			proxy.Notify(uc.wake)
 		default:
 			fail = append(fail, tx)
 		}

@@ -157,12 +157,10 @@ func (c *viewerConn) releaseAfterPanic() {
 
 // closeReason returns the reason why the connection and its sessions are ending.
 func (c *viewerConn) closeReason() string {
-	select {
-	case <-c.aborted:
+	if proxy.IsClosed(c.aborted) {
 		return c.abortReason
-	default:
-		return "the viewer disconnected"
 	}
+	return "the viewer disconnected"
 }
 
 // abort closes the connection and ends all of its sessions. Only the first reason is kept.

@@ -188,10 +188,7 @@ func (l *Log) write(e *entry) {
 	}
 	l.lines++
 	if len(l.buf) > flushThreshold && l.lastErr == nil { // after an error, retry only on the timer
-		select {
-		case l.full <- struct{}{}:
-		default: // already signaled
-		}
+		proxy.Notify(l.full)
 	}
 }
 

@@ -170,9 +170,7 @@ func (c *Cluster) RunAfter(ctx context.Context, released <-chan struct{}) error 
 	c.transport.startAccepting()
 	defer c.serveControl()()
 	if released != nil {
-		select {
-		case <-released:
-		case <-ctx.Done():
+		if !proxy.Wait(ctx, released) {
 			return c.transport.Shutdown()
 		}
 	}

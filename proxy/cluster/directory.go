@@ -334,10 +334,7 @@ func (d *directory) receive(b []byte) bool {
 	if t, ok := decodeTableUpdate(b[1:]); b[0] == msgSnapshot && ok {
 		d.applySnapshot(t)
 	} else if b[0] == msgSnapshotRequest && from.UnmarshalBinary(b[1:]) == nil && from.IsValid() {
-		select {
-		case d.requests <- from:
-		default: // the sender repeats its request
-		}
+		proxy.TrySend(d.requests, from) // the sender repeats a dropped request
 	} else {
 		d.c.reject(rejectMalformed)
 	}

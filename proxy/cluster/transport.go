@@ -117,7 +117,7 @@ func (t *transport) readPackets() {
 	buf := make([]byte, maxDatagram+1)
 	for {
 		n, from, err := t.udp.ReadFromUDPAddrPort(buf)
-		if t.isClosed() {
+		if proxy.IsClosed(t.done) {
 			return
 		}
 		if err != nil { // caused by ICMP for an earlier send; temporary
@@ -132,10 +132,7 @@ func (t *transport) readPackets() {
 			Buf: append([]byte{}, buf[:n]...), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now(),
 		}
 		if from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port()); t.isUnknown(from) {
-			select {
-			case t.unknownPackets <- nonMemberPacket{from, bytes.Clone(p.Buf)}:
-			default: // one is already queued
-			}
+			proxy.TrySend(t.unknownPackets, nonMemberPacket{from, bytes.Clone(p.Buf)}) // one in the queue is enough
 		}
 		select {
 		case t.packets <- p:
@@ -202,15 +199,6 @@ func (t *transport) dispatch(socket net.Conn, allowsGossip bool) {
 	case t.streams <- s:
 	case <-ctx.Done():
 		s.Close() //nolint:errcheck // nothing was sent
-	}
-}
-
-func (t *transport) isClosed() bool {
-	select {
-	case <-t.done:
-		return true
-	default:
-		return false
 	}
 }
 

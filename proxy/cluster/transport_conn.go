@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 
+	"weir/proxy"
 	"weir/proxy/tcp"
 )
 
@@ -34,7 +35,7 @@ func (t *transport) track(conn net.Conn, inbound bool) *gossipConn {
 	t.conns.mu.Lock()
 	defer t.conns.mu.Unlock()
 	canDial := t.conns.dialCtx.Err() == nil
-	if t.isClosed() || !inbound && !canDial {
+	if proxy.IsClosed(t.done) || !inbound && !canDial {
 		return nil
 	}
 	s := &gossipConn{Conn: conn, t: t, inbound: inbound}

@@ -28,10 +28,7 @@ type membershipCache struct {
 // invalidate discards the cached view. Cluster.mu must be held, so that a stale view cannot be stored afterward.
 func (c *membershipCache) invalidate() {
 	c.last.Store(nil)
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	proxy.Notify(c.changed)
 }
 
 // notifyWatchers calls the functions that were registered with OnChange.

@@ -203,10 +203,7 @@ func (f *Front) notReady() *proxy.Refusal {
 // SetDrainTimeout changes how long viewers may stay once Run's context is done, for example to stop quickly on Ctrl-C.
 func (f *Front) SetDrainTimeout(d time.Duration) {
 	f.drainTimeout.Store(int64(d))
-	select {
-	case f.timeoutChanged <- struct{}{}:
-	default: // already signaled
-	}
+	proxy.Notify(f.timeoutChanged)
 }
 
 // HandOver records that a new process now accepts on the same sockets. Call it before Run's context is done. Existing

@@ -129,12 +129,7 @@ func (p *vodPlayer) isSending() bool {
 	if p.cancel == nil {
 		return false
 	}
-	select {
-	case <-p.done:
-		return false
-	default:
-		return true
-	}
+	return !proxy.IsClosed(p.done)
 }
 
 // send sends the clip in real time. At the end it sends BYE and rewinds.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/wire"
 )
@@ -134,10 +135,7 @@ func (c *Client) handleRTCP(t *track, pkt []byte) {
 
 func (c *Client) checkBye() {
 	if c.allSentBye() {
-		select {
-		case c.allBye <- struct{}{}:
-		default:
-		}
+		proxy.Notify(c.allBye)
 	}
 }
 

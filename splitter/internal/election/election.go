@@ -129,9 +129,7 @@ func (e *SenderElector) Await(ctx context.Context, x *LocalCandidateState) (turn
 // waitUntil returns when this edge has become, or has ceased to be, the sender of x, or when ctx is done.
 func (e *SenderElector) waitUntil(ctx context.Context, x *LocalCandidateState, isSender bool) {
 	for sends, changed := e.State(x); sends != isSender; sends, changed = e.State(x) {
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !proxy.Wait(ctx, changed) {
 			return
 		}
 	}

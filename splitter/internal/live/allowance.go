@@ -67,7 +67,7 @@ func (a *preAdmissionQuota) acquire(ctx context.Context, addr netip.Addr, n Stre
 		ctx, cancel := context.WithTimeout(ctx, allowanceTimeout)
 		defer cancel()
 		for changed != nil {
-			woken := wait(ctx, changed)
+			woken := proxy.Wait(ctx, changed)
 			if a.dequeue(client); !woken {
 				break
 			}

@@ -124,7 +124,7 @@ func (f *Feed) pull(ctx context.Context) (err error) {
 	defer cancel()
 	idle.Go(func() {
 		defer cancel()
-		if wait(ctx, f.opened) {
+		if proxy.Wait(ctx, f.opened) {
 			f.waitIdle(ctx)
 		}
 	})
@@ -272,20 +272,13 @@ func (f *Feed) Since() time.Time {
 // WaitEnded returns when the feed has ended or ctx is done.
 func (f *Feed) WaitEnded(ctx context.Context) {
 	for {
-		if s, _, changed := f.watchState(); s == Ended || !wait(ctx, changed) {
+		if s, _, changed := f.watchState(); s == Ended || !proxy.Wait(ctx, changed) {
 			return
 		}
 	}
 }
 
-func (f *Feed) isOpening() bool {
-	select {
-	case <-f.opened:
-		return false
-	default:
-		return true
-	}
-}
+func (f *Feed) isOpening() bool { return !proxy.IsClosed(f.opened) }
 
 // IsOpen reports whether a source has played. It stays true after the feed has ended.
 func (f *Feed) IsOpen() bool { return !f.isOpening() && f.err == nil }

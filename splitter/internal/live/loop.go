@@ -61,21 +61,12 @@ func (d *loopDetector) add(ids []string, closed <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.downstream = slices.DeleteFunc(d.downstream, func(h viaHop) bool {
-		return h.isClosed() || slices.Contains(ids, h.id)
+		return proxy.IsClosed(h.closed) || slices.Contains(ids, h.id)
 	})
 	for _, id := range ids {
 		d.downstream = append(d.downstream, viaHop{strings.Clone(id), closed})
 	}
 	d.downstream = slices.Delete(d.downstream, 0, max(0, len(d.downstream)-maxHops))
-}
-
-func (h viaHop) isClosed() bool {
-	select {
-	case <-h.closed:
-		return true
-	default:
-		return false
-	}
 }
 
 // Hops returns the IDs that a pull names in its Via header. A feed does not name itself to a peer, because the edges of
@@ -85,7 +76,7 @@ func (f *Feed) Hops(toPeer bool) (hops []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, h := range d.downstream {
-		if !h.isClosed() {
+		if !proxy.IsClosed(h.closed) {
 			hops = append(hops, h.id)
 		}
 	}

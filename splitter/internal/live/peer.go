@@ -3,6 +3,8 @@ package live
 import (
 	"context"
 	"time"
+
+	"weir/proxy"
 )
 
 const (
@@ -86,7 +88,7 @@ func (f *Feed) canServePeer(ctx context.Context) bool {
 			return false
 		}
 		f.direct.Store(true)
-		if state != Away || !wait(ctx, changed) {
+		if state != Away || !proxy.Wait(ctx, changed) {
 			return state == Up && !f.isMerging.Load()
 		}
 	}

@@ -231,7 +231,7 @@ func (r *Registry) acquire(ctx context.Context, req feedOpenRequest) (f *Feed, i
 				"-cache.ignore-query",
 				zap.String("path", req.Path), zap.Int("streams", maxQueries))
 		case errors.Is(err, errQueryPending):
-			if wait(ctx, f.opened) {
+			if proxy.Wait(ctx, f.opened) {
 				continue
 			}
 			return nil, false, proxy.Refused(ctx.Err())
@@ -423,14 +423,4 @@ func (r *Registry) Metadata(path string) source.Metadata { return r.sourceConfig
 // sourceConfig returns the configuration of the source at path, credentials included. It is zero if there is none.
 func (r *Registry) sourceConfig(path string) source.Config {
 	return source.Parse(r.catalog.SourceTarget(path))
-}
-
-// wait reports whether done is closed before ctx is done.
-func wait(ctx context.Context, done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
@@ -95,10 +96,8 @@ func (f *Feed) WaitElementary(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, KeyframeTimeout)
 	defer cancel()
 	ready := f.demux.start()
-	select {
-	case <-ready:
-	default:
-		wait(ctx, ready)
+	if !proxy.IsClosed(ready) {
+		proxy.Wait(ctx, ready)
 		f.extendGrace() // the viewer is about to subscribe
 	}
 }
@@ -192,13 +191,9 @@ func (a *tsDemux) addExternalTracks() {
 
 // signalReady wakes the callers of Feed.WaitElementary once the demuxer has found the tracks of the MPEG-TS.
 func (a *tsDemux) signalReady() {
-	select {
-	case <-a.ready:
-	default:
-		if a.flow != nil {
-			a.lastUsed = time.Now() // they are about to join
-			close(a.ready)
-		}
+	if a.flow != nil && !proxy.IsClosed(a.ready) {
+		a.lastUsed = time.Now() // they are about to join
+		close(a.ready)
 	}
 }
 
@@ -300,9 +295,7 @@ func (a *tsDemux) stop() {
 	}
 	a.reader.Stop()
 	a.endFlow()
-	select {
-	case <-a.ready:
-	default:
+	if !proxy.IsClosed(a.ready) {
 		close(a.ready)
 	}
 	a.pending, a.unsupported = a.demuxer.Program()

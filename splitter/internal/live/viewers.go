@@ -29,13 +29,6 @@ func newViewerSet() viewerSet {
 	return viewerSet{members: map[Viewer]struct{}{}, changed: make(chan struct{}, 1)}
 }
 
-func (s *viewerSet) wake() {
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
-}
-
 // Subscribe adds a viewer. It returns a *proxy.Refusal if the feed has ended.
 func (f *Feed) Subscribe(v Viewer) error {
 	f.releaseAllowance()
@@ -55,7 +48,7 @@ func (f *Feed) Unsubscribe(v Viewer) {
 	if delete(f.viewers.members, v); len(f.viewers.members) == 0 {
 		f.viewers.lingerUntil = time.Now().Add(f.reg.cfg.Linger)
 	}
-	f.viewers.wake()
+	proxy.Notify(f.viewers.changed)
 }
 
 // HasViewer reports whether v is subscribed.
@@ -104,7 +97,7 @@ func (f *Feed) Hold() (release func()) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.viewers.waiting--
-		f.viewers.wake()
+		proxy.Notify(f.viewers.changed)
 	}
 }
 
@@ -117,7 +110,7 @@ func (f *Feed) endIfIdle() bool {
 		return false
 	}
 	f.viewers.lingerUntil = time.Time{}
-	f.viewers.wake()
+	proxy.Notify(f.viewers.changed)
 	return true
 }
 

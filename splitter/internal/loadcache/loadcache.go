@@ -52,9 +52,7 @@ func (c *Cache[T]) Get(
 		if revalidate {
 			c.load(ctx, name, x, fetch)
 		}
-		select {
-		case <-x.done:
-		case <-ctx.Done():
+		if !proxy.Wait(ctx, x.done) {
 			return *new(T), ctx.Err()
 		}
 		if !x.isAbandoned || ctx.Err() != nil {

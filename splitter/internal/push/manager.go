@@ -69,10 +69,7 @@ func NewManager(cfg Config) *Manager {
 func (m *Manager) Run(ctx context.Context) {
 	defer close(m.done)
 	defer context.AfterFunc(ctx, m.yield)()
-	select {
-	case <-m.cfg.Released:
-	case <-m.yielded.Done():
-	}
+	proxy.Wait(m.yielded, m.cfg.Released)
 	m.cfg.Elector.AwaitPeers(m.yielded) // all edges then pull from the path's owner, with the same sequence numbers
 	m.change(func() {
 		m.isRunning = true

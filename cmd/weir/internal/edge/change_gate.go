@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weir/cmd/weir/internal/api"
+	"weir/proxy"
 )
 
 // freezeTimeout is how long an upgrade waits for the running changes to finish.
@@ -65,12 +66,7 @@ func (g *changeGate) wrap(next http.Handler) http.Handler {
 }
 
 func (g *changeGate) enter(ctx context.Context) bool {
-	select {
-	case <-g.opened:
-		return g.running.TryAcquire(1) // it also fails while freeze waits
-	case <-ctx.Done():
-		return false
-	}
+	return proxy.Wait(ctx, g.opened) && g.running.TryAcquire(1) // the latter also fails while freeze waits
 }
 
 // statelessPaths take POST requests, but change nothing that an upgrade has to carry.

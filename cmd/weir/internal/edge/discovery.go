@@ -52,12 +52,7 @@ const discoveryInterval = time.Second
 
 func newOriginDiscovery(c *cluster.Cluster, to *passthrough.Balancer, log *zap.Logger) *originDiscovery {
 	d := &originDiscovery{cluster: c, balancer: to, log: log, changed: make(chan struct{}, 1)}
-	c.OnChange(func() {
-		select {
-		case d.changed <- struct{}{}:
-		default:
-		}
-	})
+	c.OnChange(func() { proxy.Notify(d.changed) })
 	return d
 }
 

@@ -15,6 +15,7 @@ import (
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/replicated"
 	"weir/passthrough"
+	"weir/proxy"
 	"weir/proxy/cluster"
 )
 
@@ -114,10 +115,8 @@ func (n *Node) inheritLists(ctx context.Context) error {
 // catchUp runs in the new process of an upgrade. Once the old process has closed its admin API and left the cluster, it
 // picks up what that has accepted since it copied its state.
 func (n *Node) catchUp(ctx context.Context) {
-	select {
-	case <-ctx.Done():
+	if !proxy.Wait(ctx, n.inherited.Released()) {
 		return
-	case <-n.inherited.Released():
 	}
 	if n.isOldProcessWritable() {
 		defer n.changes.open()

@@ -63,10 +63,7 @@ func (g *Group) start(ctx context.Context, name string, r runner) {
 		}
 		if err != nil {
 			err = fmt.Errorf("%s: %w", name, err)
-			select {
-			case g.failed <- err:
-			default: // another part failed first
-			}
+			proxy.TrySend(g.failed, err) // only the first failure counts
 		}
 		p.done <- err
 	}()

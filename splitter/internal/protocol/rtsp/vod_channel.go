@@ -129,9 +129,7 @@ func waitForStart(ctx context.Context, f *liveStream, long time.Duration) *flow.
 		if !lacks && (f.SDP.Media[0].Type != "video" || now.Sub(wallTime(f, o.Newest)) < maxFrameAge) {
 			return o
 		}
-		select {
-		case <-more:
-		case <-ctx.Done():
+		if !proxy.Wait(ctx, more) {
 			if o.Tracks[0].Known {
 				return o
 			}
@@ -150,9 +148,6 @@ type newPacketNotifier chan struct{}
 
 // Flush implements flow.Receiver.
 func (n newPacketNotifier) Flush(flow.DatagramBatch) (left bool) {
-	select {
-	case n <- struct{}{}:
-	default:
-	}
+	proxy.Notify(n)
 	return false
 }

@@ -106,11 +106,3 @@ func (sub *socketSubscriber) deliver(datagram []byte) {
 	defer proxy.Recover(sub.log, proxy.ScopeSource, sub.fail)
 	sub.receive(datagram)
 }
-
-// trySend sends v unless the channel is full.
-func trySend[T any](c chan<- T, v T) {
-	select {
-	case c <- v:
-	default:
-	}
-}

@@ -176,7 +176,7 @@ func (e *trackReceiver) onReport(t senderReport) {
 			(*to).Report(track, t.ntp, t.ts)
 		}
 	}
-	e.s.notify()
+	proxy.Notify(e.s.changed)
 }
 
 func (e *trackReceiver) onPacket(b []byte, now time.Time) {
@@ -191,7 +191,7 @@ func (e *trackReceiver) onPacket(b []byte, now time.Time) {
 		}
 	}
 	if before == 0 {
-		e.s.notify()
+		proxy.Notify(e.s.changed)
 	}
 	if to == nil {
 		return
@@ -201,9 +201,7 @@ func (e *trackReceiver) onPacket(b []byte, now time.Time) {
 	}
 }
 
-func (s *sdpSource) fail(err error) { trySend(s.ended, err) }
-
-func (s *sdpSource) notify() { trySend(s.changed, struct{}{}) }
+func (s *sdpSource) fail(err error) { proxy.TrySend(s.ended, err) }
 
 // Description implements live.Source.
 func (s *sdpSource) Description() *sdp.Session { return s.desc }

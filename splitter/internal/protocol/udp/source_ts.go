@@ -65,7 +65,7 @@ func listenTS(ctx context.Context, in udp.ListenConfig, log *zap.Logger) (_ live
 	return d, nil
 }
 
-func (d *tsSource) fail(err error) { trySend(d.ended, err) }
+func (d *tsSource) fail(err error) { proxy.TrySend(d.ended, err) }
 
 func (d *tsSource) onDatagram(b []byte) {
 	d.mu.Lock()
@@ -76,7 +76,7 @@ func (d *tsSource) onDatagram(b []byte) {
 		}
 	} else if d.earlySize < maxEarly {
 		d.early, d.earlySize = append(d.early, bytes.Clone(b)), d.earlySize+len(b)
-		trySend(d.arrived, struct{}{})
+		proxy.Notify(d.arrived)
 	}
 }
 

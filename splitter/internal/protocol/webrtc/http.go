@@ -171,9 +171,7 @@ func (s *Server) allowOffer(w http.ResponseWriter, r *http.Request) bool {
 func (s *Server) open(
 	w http.ResponseWriter, r *http.Request, o *offer, newEndpoint endpointFunc,
 ) (c *session, t transport, err error) {
-	select {
-	case <-s.started:
-	case <-r.Context().Done():
+	if !proxy.Wait(r.Context(), s.started) {
 		return nil, t, r.Context().Err()
 	}
 	identity, err := s.identity()

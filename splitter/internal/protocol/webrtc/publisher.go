@@ -136,10 +136,7 @@ func (p *publisher) addTrack(s *section) {
 }
 
 func (p *publisher) receive(pkt []byte) {
-	select {
-	case p.queue <- arrival{bytes.Clone(pkt), time.Now()}:
-	default:
-	}
+	proxy.TrySend(p.queue, arrival{bytes.Clone(pkt), time.Now()})
 }
 
 func (p *publisher) run(keys *dtlssrtp.Keys) error {

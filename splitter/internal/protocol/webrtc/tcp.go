@@ -72,7 +72,7 @@ func (l *tcpLink) write(pkt []byte) {
 	defer l.mu.Unlock()
 	if len(l.queue)+len(pkt) <= maxTCPQueue {
 		l.queue = append(binary.BigEndian.AppendUint16(l.queue, uint16(len(pkt))), pkt...)
-		signal(l.wake)
+		proxy.Notify(l.wake)
 	}
 }
 
@@ -94,13 +94,5 @@ func (l *tcpLink) run(ctx context.Context, c *proxy.ClientConn, ended <-chan str
 		if _, err := c.Write(out); err != nil {
 			return
 		}
-	}
-}
-
-// signal wakes the receiver of a channel with capacity 1.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

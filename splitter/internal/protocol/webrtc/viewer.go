@@ -134,7 +134,7 @@ func (v *viewer) Flush(batch flow.DatagramBatch) (more bool) {
 	switch {
 	case v.video == nil:
 	case v.video.isPaced(now):
-		signal(v.wake) // a worker's batch leaves later, so the goroutine's packets would overtake it
+		proxy.Notify(v.wake) // a worker's batch leaves later, so the goroutine's packets would overtake it
 	default:
 		more = v.sendVideo(b, now)
 	}
@@ -219,6 +219,6 @@ func (v *viewer) receive(pkt []byte) {
 		default:
 			continue
 		}
-		signal(v.wake)
+		proxy.Notify(v.wake)
 	}
 }
