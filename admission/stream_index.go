@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 
@@ -117,10 +118,7 @@ func (s *urlStreamIndex) addPlaylist(path string, text []byte) {
 	defer s.mu.Unlock()
 	own, _ := s.variants.Get(path) // path may itself be a variant playlist
 	for folder, rate := range l.folders {
-		if rate == 0 {
-			rate = own
-		}
-		s.put(folder, streamFolder{l.folder, rate, path})
+		s.put(folder, streamFolder{l.folder, cmp.Or(rate, own), path})
 	}
 	for variant, rate := range l.variants {
 		s.variants.Add(variant, rate)

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"strings"
@@ -16,10 +17,7 @@ func OriginalPath(u *url.URL) string {
 	if u.RawPath != "" {
 		return u.RawPath
 	}
-	if p := u.EscapedPath(); p != "" {
-		return p
-	}
-	return "/"
+	return cmp.Or(u.EscapedPath(), "/")
 }
 
 // RawPath returns the value of URL.RawPath for a viewer's request whose canonical path is clean. That is the path as

@@ -1,6 +1,7 @@
 package media
 
 import (
+	"maps"
 	"net/http"
 	"net/textproto"
 	"slices"
@@ -26,11 +27,7 @@ func AllowCORS(h http.Header) {
 
 // StripCORS removes the CORS headers from a response, and Origin from its Vary header.
 func StripCORS(h http.Header) {
-	for name := range h {
-		if strings.HasPrefix(name, "Access-Control-") {
-			delete(h, name)
-		}
-	}
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return strings.HasPrefix(name, "Access-Control-") })
 	names, all := rules.VaryOf(h)
 	if i := slices.Index(names, "Origin"); i >= 0 && !all {
 		names = slices.Delete(names, i, i+1)

@@ -13,12 +13,9 @@ import (
 
 // HasNoTransform reports whether Cache-Control forbids proxies to transform the content (RFC 9110 §7.7).
 func HasNoTransform(h http.Header) bool {
-	for _, line := range h["Cache-Control"] {
-		if strings.Contains(strings.ToLower(line), "no-transform") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(h["Cache-Control"], func(line string) bool {
+		return strings.Contains(strings.ToLower(line), "no-transform")
+	})
 }
 
 // CanDecode reports whether Decode supports a Content-Encoding.

@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"maps"
 	"net/http"
 	"net/textproto"
 	"slices"
@@ -32,11 +33,7 @@ func removeHopByHop(h http.Header) {
 		}
 	}
 	trailers := hasToken(h["Te"], "trailers")
-	for name := range h {
-		if slices.Contains(hopByHop, name) {
-			delete(h, name)
-		}
-	}
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return slices.Contains(hopByHop, name) })
 	if trailers {
 		h["Te"] = []string{"trailers"}
 	}

@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -30,11 +31,7 @@ func RequestHeader(req *http.Request, id string) http.Header {
 		h = http.Header{}
 	}
 	removeHopByHop(h)
-	for name := range h {
-		if isProxyHeader(name) {
-			delete(h, name)
-		}
-	}
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return isProxyHeader(name) })
 	addVia(h, req.ProtoMajor, req.ProtoMinor, id)
 	return h
 }

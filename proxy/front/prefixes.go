@@ -3,6 +3,7 @@ package front
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -39,10 +40,5 @@ func (p *Prefixes) String() string {
 }
 
 func (p Prefixes) contains(a netip.Addr) bool {
-	for _, one := range p {
-		if one.Contains(a) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p, func(one netip.Prefix) bool { return one.Contains(a) })
 }

@@ -59,12 +59,8 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 }
 
 func (o *Options) setDefaults() {
-	if o.Transport == "" {
-		o.Transport = "tcp"
-	}
-	if o.UserAgent == "" {
-		o.UserAgent = "weir-viewer"
-	}
+	o.Transport = cmp.Or(o.Transport, "tcp")
+	o.UserAgent = cmp.Or(o.UserAgent, "weir-viewer")
 	if o.Timeout <= 0 {
 		o.Timeout = 10 * time.Second
 	}

@@ -4,6 +4,7 @@ package webui
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"crypto/sha256"
 	"embed"
@@ -54,10 +55,7 @@ func FileServer(files fs.FS) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, name := path.Split(r.URL.Path)
-		if name == "" {
-			name = "index.html"
-		}
-		if get, ok := byName[name]; ok {
+		if get, ok := byName[cmp.Or(name, "index.html")]; ok {
 			get().serve(w, r)
 		} else {
 			http.NotFound(w, r)

@@ -3,6 +3,7 @@
 package fetch
 
 import (
+	"cmp"
 	"compress/gzip"
 	"context"
 	"crypto/tls"
@@ -73,10 +74,7 @@ func (hc *SourceHTTPClient) connect(ctx context.Context, network, addr string) (
 
 // isLinkAddr reports whether addr is the host and port of the source's own URL, hc.Link.URL.
 func (hc *SourceHTTPClient) isLinkAddr(addr string) bool {
-	port := map[string]string{"http": "80", "https": "443"}[hc.Link.URL.Scheme]
-	if p := hc.Link.URL.Port(); p != "" {
-		port = p
-	}
+	port := cmp.Or(hc.Link.URL.Port(), proxy.Schemes[hc.Link.URL.Scheme].Port)
 	return addr == net.JoinHostPort(hc.Link.URL.Hostname(), port)
 }
 
