@@ -177,16 +177,9 @@ func requestOptions(c net.Conn, host, protocol string) (code int) {
 // probeLoop probes the excluded peers every second until ctx is done. A restarted peer is thus used again at once, and
 // no viewer's request has to wait for a peer that still hangs.
 func (u *Upstream) probeLoop(ctx context.Context) {
-	tick := time.NewTicker(u.c.tuning.tickInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			u.probeExcluded()
-			u.prune(time.Now())
-		}
+	for proxy.Sleep(ctx, u.c.tuning.tickInterval) {
+		u.probeExcluded()
+		u.prune(time.Now())
 	}
 }
 

@@ -118,14 +118,11 @@ func (f *Feed) endIfIdle() bool {
 // done.
 func (f *Feed) waitIdle(ctx context.Context) {
 	for d := f.idleIn(); d > 0; d = f.idleIn() {
-		t := time.NewTimer(d)
 		select {
 		case <-ctx.Done():
-			t.Stop()
 			return
-		case <-t.C:
+		case <-time.After(d):
 		case <-f.viewers.changed:
-			t.Stop()
 		}
 	}
 }
