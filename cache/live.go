@@ -220,7 +220,7 @@ func (m *objectMetadata) streamName() string { return m.key().Stream() }
 
 // onAccess marks the object's stream as watched and prefetches the next segments. It is called at most once a second
 // per object.
-func (c *Cache) onAccess(o *object, m *objectMetadata, now time.Time) {
+func (c *Cache) onAccess(m *objectMetadata, now time.Time) {
 	if !c.hasMediaRules(m.Class) {
 		return
 	}

@@ -101,7 +101,7 @@ func (v *viewerRequest) selectBody(b *responseBodyPlan, o *object, m *objectMeta
 // touch records an access to o.
 func (c *Cache) touch(o *object, m *objectMetadata, now time.Time) {
 	if o.Touch(now) {
-		c.onAccess(o, m, now)
+		c.onAccess(m, now)
 	}
 }
 

@@ -127,9 +127,6 @@ func (a *Admin) serveLogLevel(w http.ResponseWriter, r *http.Request) {
 
 // stdLog returns a logger for libraries that report client errors. It logs at debug level.
 func stdLog(l *zap.Logger) *log.Logger {
-	std, err := zap.NewStdLogAt(l, zap.DebugLevel)
-	if err != nil {
-		panic("BUG: debug is not a level: " + err.Error())
-	}
+	std, _ := zap.NewStdLogAt(l, zap.DebugLevel) // fails only for an unknown level
 	return std
 }

@@ -119,18 +119,16 @@ func (hc *SourceHTTPClient) Get(ctx context.Context, u *url.URL, more http.Heade
 	hc.addCredentials(req)
 	maps.Copy(req.Header, more)
 	res, err := hc.HTTP.Do(req)
-	if bad := (*url.Error)(nil); errors.As(err, &bad) {
-		if strings.Contains(bad.Err.Error(), "Location") { // the error quotes the header, which may hold a password
+	if err != nil {
+		cause := errors.Unwrap(err)                      // Do returns a *url.Error, whose URL may hold a password
+		if strings.Contains(cause.Error(), "Location") { // the error quotes the header, which may hold one too
 			return nil, live.BadSourcef("the response redirects to an invalid URL")
 		}
-		return nil, bad.Err // without the URL, which may hold a password
+		return nil, cause
 	}
-	if err == nil && res.StatusCode != http.StatusOK && (more == nil || res.StatusCode != http.StatusPartialContent) {
+	if res.StatusCode != http.StatusOK && (more == nil || res.StatusCode != http.StatusPartialContent) {
 		res.Body.Close() //nolint:errcheck // the body is not needed
 		return nil, statusError(res.StatusCode)
-	}
-	if err != nil {
-		return nil, err
 	}
 	return decompress(res)
 }

@@ -107,7 +107,7 @@ func (t *TrackNormalizer) fits(ts uint32, now time.Time) bool {
 		return true
 	case step <= 0 && (step <= -maxStepBack || t.isReordering(now)):
 		return false
-	case step > minFrozenPause && t.omittedByPeer(now) > 0:
+	case step > minFrozenPause && t.omittedByPeer() > 0:
 		return false
 	case t.elapsed == 0:
 		usual = maxFirstStep
@@ -162,7 +162,7 @@ func (t *TrackNormalizer) expectedStep(now time.Time) time.Duration {
 	if passed > due/2 {
 		passed = due
 	}
-	switch omitted := t.omittedByPeer(now); {
+	switch omitted := t.omittedByPeer(); {
 	case omitted > 0:
 		return max(step, due-omitted)
 	case t.isReordering(now): // leave room for B-frames
@@ -177,7 +177,7 @@ func (t *TrackNormalizer) expectedStep(now time.Time) time.Duration {
 
 // omittedByPeer returns the length of a pause that the other track has left out since t's last timestamp, or 0. That
 // happens if all tracks pause, and the first to resume jumps. t must then leave the pause out too.
-func (t *TrackNormalizer) omittedByPeer(now time.Time) time.Duration {
+func (t *TrackNormalizer) omittedByPeer() time.Duration {
 	if p := t.peer(); p.isRunning() && p.jumpedAt.After(t.arrived) {
 		if d := p.delays.floor() - t.peerFloor; d > minFrozenPause {
 			return d

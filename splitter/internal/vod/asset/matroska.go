@@ -137,7 +137,7 @@ type matroskaRun struct {
 // A matroskaFrame is a frame with the time of its block.
 type matroskaFrame struct {
 	data           []byte
-	time, duration time.Duration
+	time           time.Duration
 	isKey, isLaced bool // isLaced: it is not the first of its block
 }
 
@@ -220,7 +220,7 @@ func (x *matroskaRun) add(b *matroska.Block) (count, size int) {
 	}
 	for i, data := range frames {
 		data = x.track.normalize(data, 0, isKey)
-		x.frames = append(x.frames, matroskaFrame{data, b.Time, b.Duration, isKey, i > 0})
+		x.frames = append(x.frames, matroskaFrame{data, b.Time, isKey, i > 0})
 		size += len(data)
 	}
 	return len(frames), size
