@@ -305,23 +305,27 @@ func TestHookConcurrencyIsBounded(t *testing.T) {
 	})
 }
 
-// Sequential hook requests reuse one connection.
+// Sequential hook requests reuse one connection. Package http gives up a connection if its writer is 50 ms late in
+// reporting that a request was sent, which a pause of the machine can cause.
 func TestHookOneConnection(t *testing.T) {
-	var conns sync.Map
-	s := newHookServer(t, func(w http.ResponseWriter, r *http.Request) {
-		conns.Store(r.RemoteAddr, true)
-		http.Error(w, "no", http.StatusForbidden)
+	proxytest.Retry(t, func(t testing.TB) error {
+		var conns sync.Map
+		s := newHookServer(t, func(w http.ResponseWriter, r *http.Request) {
+			conns.Store(r.RemoteAddr, true)
+			http.Error(w, "no", http.StatusForbidden)
+		})
+		h := startHook(t, s.URL, Options{}, zap.NewNop())
+		for i := range 20 {
+			_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(i), User: "x"})
+			wantReason(t, "no", err, proxy.Forbidden)
+		}
+		n := 0
+		conns.Range(func(any, any) bool { n++; return true })
+		if n != 1 {
+			return fmt.Errorf("%d connections, want 1", n)
+		}
+		return nil
 	})
-	h := startHook(t, s.URL, Options{}, zap.NewNop())
-	for i := range 20 {
-		_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(i), User: "x"})
-		wantReason(t, "no", err, proxy.Forbidden)
-	}
-	n := 0
-	conns.Range(func(any, any) bool { n++; return true })
-	if n != 1 {
-		t.Errorf("%d connections, want 1", n)
-	}
 }
 
 // An unreachable hook refuses viewers by default, and allows them with HookOpen.
