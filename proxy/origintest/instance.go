@@ -31,7 +31,8 @@ type originInstance struct {
 func newInstance(o *Origin) (*originInstance, error) {
 	names := &ssrcPatcher{}
 	l := &originInstance{
-		live: &liveSource{clip: o.clip, faults: &o.faults, ssrcs: names, packetizers: newPacketizers(o.clip)},
+		live: &liveSource{clip: o.clip, start: o.opt.Start, faults: &o.faults, ssrcs: names,
+			packetizers: newPacketizers(o.clip)},
 		handler: &rtspHandler{opt: &o.opt, clip: o.clip, seen: &o.counters, faults: &o.faults, ssrcs: names,
 			streams: map[string]*stream{}},
 		files: fileHandler(&o.opt, &o.counters),

@@ -1,6 +1,7 @@
 package origintest
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -14,6 +15,7 @@ const reportInterval = 2 * time.Second
 // A liveSource loops the clip to all live streams.
 type liveSource struct {
 	clip   *clip
+	start  time.Time // see Options.Start
 	faults *injectedFaults
 	ssrcs  *ssrcPatcher
 
@@ -36,7 +38,7 @@ func (l *liveSource) add(s *stream) {
 
 // pace sends each sample at its time, until ctx is done.
 func (l *liveSource) pace(ctx context.Context) {
-	begin := time.Now()
+	begin := cmp.Or(l.start, time.Now())
 	report := time.Duration(0)
 	for n := 0; ; n++ {
 		s, due, timestamp := l.clip.looped(n)

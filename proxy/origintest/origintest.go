@@ -17,6 +17,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 )
@@ -31,6 +32,7 @@ type Options struct {
 	UDP            bool        // also offer RTP over UDP, from a free port pair on Addr's host
 
 	Clip  []byte      // replaces clip.ts; must have the same duration, codecs and rates
+	Start time.Time   // when the live clip starts, for origins that show the same scene; the default is each start
 	Live  []string    // additional paths for /live/clock, each starting with a slash
 	Files fs.FS       // files for HTTP; nil serves clip.ts, clip.m3u8 and hello.txt
 	Log   *zap.Logger // may be nil
