@@ -34,6 +34,8 @@ type timeline struct {
 	gop       time.Duration // of the first of them
 	zero      time.Time     // the date of time 0, by the clock of the flow with the latest keyframe
 	skew      time.Duration // how far that clock is ahead of the arrival times
+	latest    time.Duration // the time of that keyframe
+	frame     time.Duration // the frame duration of its rendition
 }
 
 type keyframe struct{ at, sourceTime time.Duration }
@@ -43,6 +45,7 @@ type renditionClock struct {
 	timeline    *timeline
 	flow        *flow.Flow
 	hasOneClock bool
+	frame       time.Duration // its average frame duration
 	isAligned   bool          // it has the timeline's keyframes
 	since       time.Duration // the PTS from which the offset is known
 	offset      atomic.Int64  // a time.Duration to add to its PTS
@@ -67,7 +70,10 @@ func (c *renditionClock) move(f *media.Frame) media.Frame {
 func (t *timeline) join(p *probe, hasOneClock bool) *renditionClock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := &renditionClock{timeline: t, flow: p.flow, hasOneClock: hasOneClock, isAligned: true, since: p.keys[0]}
+	c := &renditionClock{
+		timeline: t, flow: p.flow, hasOneClock: hasOneClock, isAligned: true, since: p.keys[0],
+		frame: p.cadence().Frame,
+	}
 	offset := t.estimate(p)
 	newest := keyframe{p.keys[1] + offset, p.flow.SourceTimeOf(p.keys[1])}
 	gop := p.cadence().GOP
@@ -104,7 +110,9 @@ func (t *timeline) estimate(p *probe) time.Duration {
 	if difference := p.flow.ClockSkew(time.Now()) - t.skew; difference.Abs() > maxLatencyDifference {
 		offset -= difference // the dates are not by the same clock
 	}
-	return offset.Truncate(time.Millisecond) + margin
+	// The streams of a camera come from one sensor, so the nearest frame of the faster one is the same frame.
+	distance := (p.keys[1] + offset - t.latest).Round(min(t.frame, p.cadence().Frame))
+	return t.latest + distance - p.keys[1]
 }
 
 // sourceWrap is the period of a 90 kHz RTP timestamp.
@@ -144,7 +152,7 @@ func (c *renditionClock) synchronize(pts time.Duration) {
 	zero, skew := c.flow.DateOf(pts).Add(-k.at), c.flow.ClockSkew(time.Now())
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.zero, t.skew = zero, skew
+	t.zero, t.skew, t.latest, t.frame = zero, skew, k.at, c.frame
 	if !c.isAligned {
 		return
 	}
@@ -163,10 +171,13 @@ func (c *renditionClock) synchronize(pts time.Duration) {
 // nearer than a keyframe of its own could be.
 func (c *renditionClock) isSame(known, k keyframe) bool {
 	distance := (known.at - k.at).Abs()
-	if c.hasOneClock {
-		return sourceDistance(known.sourceTime, k.sourceTime).Abs() < time.Millisecond && distance < maxSourceDistance
+	if !c.hasOneClock {
+		return distance <= min(maxDrift, c.timeline.gop/3)
 	}
-	return distance <= min(maxDrift, c.timeline.gop/3)
+	// A flow synchronizes its further video tracks as it does audio, which can move them by a few milliseconds.
+	isSameFrame := distance < c.frame/2
+	hasSameSource := sourceDistance(known.sourceTime, k.sourceTime).Abs() < time.Millisecond
+	return isSameFrame || hasSameSource && distance < maxSourceDistance
 }
 
 // maxDrift is the largest correction at a keyframe. A larger one may be a scene cut that only one encoder has seen.
