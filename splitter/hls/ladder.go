@@ -3,6 +3,7 @@ package hls
 import (
 	"context"
 	"maps"
+	"math"
 	"net/url"
 	"slices"
 	"strings"
@@ -23,10 +24,11 @@ import (
 // Get, Index, Members and Continuity are safe for concurrent use. No other two methods of the ladder and its muxers may
 // be called concurrently, apart from those that serve requests.
 type Ladder struct {
-	opt       Options // Terms has the shared targets
-	inherited PlaylistContinuity
-	members   atomic.Pointer[[]*Muxer]
-	opened    chan struct{} // closed by Open
+	opt         Options // Terms has the shared targets
+	inherited   PlaylistContinuity
+	members     atomic.Pointer[[]*Muxer]
+	opened      chan struct{} // closed by Open
+	isUnaligned atomic.Bool   // see SetAligned
 
 	end           time.Duration // of the newest fragment
 	discontinuity int64         // the sequence number of segments from resumedAt on
@@ -62,11 +64,17 @@ func (l *Ladder) ChooseTargets(all []Cadence) {
 		return
 	}
 	for _, c := range all {
-		segment := segmentDuration(c.GOP)
-		t.Segment = max(t.Segment, targetSeconds(segment))
-		t.Part = max(t.Part, withJitter(time.Duration(partFrames(l.opt.part(), c.Frame, segment))*c.Frame))
+		// A player that switches loads a segment from its start, so no target is raised to fit two GOPs.
+		t.Segment = max(t.Segment, targetSeconds(c.GOP))
+		frames := partFrames(l.opt.part(), c.Frame, segmentDuration(c.GOP))
+		t.Part = max(t.Part, withJitter(time.Duration(frames)*c.Frame))
 	}
 }
+
+// SetAligned says whether all renditions have the same keyframes. If not, Index points to the playlists without parts.
+// hls.js switches by loading from the new rendition's last keyframe. With low latency, playback has often passed that,
+// and Chromium then freezes until the next one. A longer PART-HOLD-BACK is worse: hls.js then leaves holes.
+func (l *Ladder) SetAligned(isAligned bool) { l.isUnaligned.Store(!isAligned) }
 
 // Member returns the muxer with the given name, and adds it if necessary. The name must be unique among the keys of the
 // stream's tracks, and have their form. bitRate is the least bandwidth to declare for a new muxer.
@@ -155,6 +163,9 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if l.isUnaligned.Load() {
+		name = StandardPlaylist
+	}
 	var p manifest.MultivariantPlaylist
 	var failed []manifest.Variant
 	for _, m := range all {
@@ -178,7 +189,20 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 	if p.Variants == nil {
 		p.Variants = failed
 	}
+	equalizeFrameRates(p.Variants)
 	return &Response{Type: manifest.PlaylistType, Pieces: [][]byte{p.AppendHLS(nil)}}, nil
+}
+
+// equalizeFrameRates removes differences that come from timestamp jitter. hls.js never switches down to a higher frame
+// rate, nor up to a lower one.
+func equalizeFrameRates(all []manifest.Variant) {
+	for i, v := range all {
+		for _, earlier := range all[:i] {
+			if math.Abs(v.Video.FrameRate-earlier.Video.FrameRate) < v.Video.FrameRate/10 {
+				v.Video.FrameRate = earlier.Video.FrameRate
+			}
+		}
+	}
 }
 
 // Get is Muxer.Get.

@@ -117,6 +117,7 @@ func (p *Packager) Work(now time.Time) {
 		}
 	}
 	p.workAudio()
+	p.Ladder.SetAligned(!slices.ContainsFunc(p.renditions, (*rendition).isUnaligned))
 	if !p.Ladder.IsOpen() && p.isComplete(now) {
 		p.Ladder.Open()
 		p.reportAlignment()
@@ -252,9 +253,9 @@ func (p *Packager) isComplete(now time.Time) bool {
 func (p *Packager) reportAlignment() {
 	i := slices.IndexFunc(p.renditions, func(r *rendition) bool { return r.clock != nil && r.clock.isAligned })
 	for _, r := range p.renditions {
-		if i >= 0 && r.clock != nil && !r.clock.isAligned {
+		if i >= 0 && r.isUnaligned() {
 			first := p.renditions[i]
-			p.Feed.Log.Info("the keyframes of two renditions do not coincide, so players load more when they switch",
+			p.Feed.Log.Info("the keyframes of two renditions do not coincide, so HLS has no low latency",
 				zap.String("rendition", r.Key.Path), zap.Duration("gop", r.cadence.GOP),
 				zap.String("other", first.Key.Path), zap.Duration("other_gop", first.cadence.GOP))
 		}

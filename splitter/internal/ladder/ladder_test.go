@@ -36,10 +36,12 @@ const (
 
 // An encoder is one output for a scene whose frames are numbered. Each frame names its number.
 type encoder struct {
-	gop, phase int // in frames
-	latency    int // likewise
+	gop, phase int           // in frames
+	latency    int           // likewise
+	delay      time.Duration // of the arrival, beyond latency
 	base       uint32
 	hasAudio   bool
+	timestamp  func(frame int) int // of the video, without base; nil is 25 frames per second
 
 	feed   *live.Feed
 	isDown bool
@@ -52,12 +54,17 @@ func (e *encoder) send(tick int) {
 	if e.isDown || n < 0 {
 		return
 	}
-	to := func(track int) func([]byte) { return func(pkt []byte) { e.feed.Flow.Packet(track, pkt, time.Now()) } }
+	arrival := time.Now().Add(e.delay)
+	to := func(track int) func([]byte) { return func(pkt []byte) { e.feed.Flow.Packet(track, pkt, arrival) } }
 	header := "\x41\x9a"
 	if n%e.gop == e.phase {
 		header = "\x65\x88"
 	}
-	e.out[0].WriteNAL(rtp.H264, fmt.Appendf([]byte(header), "frame %d.", n), e.base+uint32(n*3600), true, to(0))
+	ts := n * 3600
+	if e.timestamp != nil {
+		ts = e.timestamp(n)
+	}
+	e.out[0].WriteNAL(rtp.H264, fmt.Appendf([]byte(header), "frame %d.", n), e.base+uint32(ts), true, to(0))
 	if e.hasAudio && !e.isMute {
 		e.out[1].WriteAudio(frames.Mulaw, bytes.Repeat([]byte{0x80}, 320), e.base+uint32(n*320), to(1))
 	}
@@ -168,7 +175,7 @@ func (s *studio) text(a *hls.Response, err error) string {
 
 func (s *studio) get(name string) string { return s.text(s.hls.Get(s.t.Context(), name, nil)) }
 func (s *studio) manifest() string       { return s.text(s.dash.Manifest(s.t.Context())) }
-func (s *studio) index() string          { return s.text(s.hls.Index(s.t.Context(), hls.StandardPlaylist)) }
+func (s *studio) index() string          { return s.text(s.hls.Index(s.t.Context(), hls.LowLatencyPlaylist)) }
 
 func (s *studio) playlist(member string) string { return s.get("weir_plain_" + member + ".m3u8") }
 
@@ -225,6 +232,7 @@ func TestOutputsOfOneEncoder(t *testing.T) {
 		s.requireAligned(5, "video-1", "video-2")
 		s.requireCount(s.index(), `AUDIO="flac"`, 2)
 		s.requireCount(s.get("weir_low_video-2.m3u8"), "RENDITION-REPORT", 2)
+		s.requireCount(s.index(), "weir_low_", 3)
 		s.requireCount(s.manifest(), "<Period", 1)
 		s.requireCount(s.manifest(), `segmentAlignment="true"`, 2)
 		s.requireCount(s.manifest(), "<Representation", 3)
@@ -240,22 +248,58 @@ func TestVariantsWithOneClock(t *testing.T) {
 	})
 }
 
-// A camera's streams have unrelated GOPs. They share the timeline and the longer target duration.
+// Tracks of one feed have the same timestamps even if the flow has moved one by a few milliseconds.
+func TestVariantThatIsSlightlyOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, true, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50, base: 8 * 90})
+		s.play(15 * time.Second)
+		s.requireAligned(4, "video-2", "video-1")
+	})
+}
+
+// Renditions declare the same frame rate in spite of a slightly wrong clock, or of a start with compressed timestamps.
+func TestFrameRatesAreEqual(t *testing.T) {
+	for _, timestamp := range []func(int) int{
+		func(n int) int { return n * 3590 },
+		func(n int) int { return min(n, 45)*9 + max(n-45, 0)*3600 },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newStudio(t, false, &encoder{gop: 50}, &encoder{gop: 50, timestamp: timestamp})
+			s.play(10 * time.Second)
+			s.requireCount(s.index(), "FRAME-RATE=25.000", 2)
+		})
+	}
+}
+
+// A camera's streams have unrelated GOPs. They share the timeline to the tick, and the longer target duration.
 func TestUnrelatedGOPs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 75, phase: 9, base: 777})
+		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true},
+			&encoder{gop: 75, phase: 9, base: 777, delay: 13 * time.Millisecond})
 		s.play(20 * time.Second)
 		main, sub := s.segments("video-1")[1], s.segments("video-2")[1]
-		if off := int(sub.dts-main.dts) - 3600*(sub.frame-main.frame); max(off, -off) > 180 {
+		if off := int(sub.dts-main.dts) - 3600*(sub.frame-main.frame); off != 0 {
 			t.Errorf("the sub stream is %d ticks off", off)
 		}
 		for _, member := range []string{"video-1", "video-2", hls.AudioMember} {
 			s.requireCount(s.playlist(member), "TARGETDURATION:3\n", 1)
 		}
+		s.requireCount(s.index(), "weir_plain_", 3)
 		s.requireCount(s.manifest(), `segmentAlignment="true"`, 1) // the audio
 		if status := s.packager.Status(); !status[0].IsAligned || status[1].IsAligned || status[1].GOP != 3*time.Second {
 			t.Errorf("the status is %+v", status)
 		}
+	})
+}
+
+// A GOP a little shorter than the usual segment is a segment of its own.
+func TestTargetFitsOneGOP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50}, &encoder{gop: 40})
+		s.play(20 * time.Second)
+		sub := s.playlist("video-2")
+		s.requireCount(sub, "TARGETDURATION:2\n", 1)
+		s.requireCount(sub, "#EXTINF:1.60000", strings.Count(sub, "#EXTINF"))
 	})
 }
 

@@ -124,6 +124,8 @@ func (r *rendition) leave() {
 
 func (r *rendition) isProbed() bool { return r.probe != nil && r.probe.isComplete() }
 
+func (r *rendition) isUnaligned() bool { return r.clock != nil && !r.clock.isAligned }
+
 // start replaces the probe with a packager, which starts in the feed's history.
 func (r *rendition) start(p *Packager) {
 	defer p.Feed.UseTracks(r.probe.Tracks())() // so that a source does not stop fetching it meanwhile
@@ -134,7 +136,7 @@ func (r *rendition) start(p *Packager) {
 	r.clock, r.muxer = p.timeline.join(probe, r.hasOneClock), p.Ladder.Member(r.name, r.BitRate)
 	packager, _ := mp4.NewProgramPackager([]media.Track{probe.track}) // follow has tried the track
 	r.chain = fragmentChain{packager.Newest()}
-	r.detach = r.member.Attach(&videoSink{packager, r.clock}, (*flow.Flow).NewHistoryReader)
+	r.detach = r.member.Attach(&videoSink{packager: packager, clock: r.clock}, (*flow.Flow).NewHistoryReader)
 }
 
 // failureTimeout is how long the rendition may deliver nothing while others do.
@@ -162,9 +164,14 @@ func (c *fragmentChain) take() (all []*mp4.Fragment) {
 
 // A videoSink moves video to the ladder's timeline.
 type videoSink struct {
-	packager *mp4.Packager
-	clock    *renditionClock
+	packager   *mp4.Packager
+	clock      *renditionClock
+	hasStarted bool
 }
+
+// canStart reports whether a rendition can start with f. The compressed timestamps of a flow.StartInstant are not those
+// of the other renditions, and would double the frame rate and the bandwidth that are measured.
+func canStart(f *media.Frame) bool { return f.IsKey && f.Duration >= time.Millisecond }
 
 func (s *videoSink) Tracks() []media.Track { return s.packager.Tracks() }
 
@@ -172,7 +179,8 @@ func (s *videoSink) WriteFrame(f *media.Frame) {
 	if f.IsAfterGap {
 		s.clock.interrupt(f.PTS)
 	}
-	if s.clock.isLost.Load() {
+	s.hasStarted = s.hasStarted || canStart(f)
+	if !s.hasStarted || s.clock.isLost.Load() {
 		return
 	}
 	if f.IsKey {
@@ -204,8 +212,7 @@ func (p *probe) Tracks() []media.Track { return []media.Track{p.track} }
 func (p *probe) WriteFrame(f *media.Frame) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	isFastStart := f.Duration < time.Millisecond // its timestamps are compressed; see flow.StartInstant
-	if p.frames == 0 && (!f.IsKey || isFastStart) {
+	if p.frames == 0 && !canStart(f) {
 		return
 	}
 	if p.frames == 0 || f.IsAfterGap {

@@ -51,7 +51,7 @@ class HLSPlayer {
 	streams = [];
 
 	// known returns the page.Tracks from the edge, which say more than the playlist does.
-	constructor(url, known) { Object.assign(this, { url, known }); }
+	constructor(url, known, isLive) { Object.assign(this, { url, known, isLive }); }
 
 	get bytes() { return this.streams.reduce((sum, s) => sum + s.bytes, 0); }
 	get types() { return this.streams.map(s => s.mime).join(); }
@@ -64,7 +64,9 @@ class HLSPlayer {
 	// load reads the multivariant playlist, and fills the menus. It keeps the variants that are no longer listed, since
 	// they may return. It throws if the browser can play none.
 	async load(signal, retries) {
-		const text = await (await get(this.url, signal, retries)).text();
+		let text = await (await get(this.url, signal, retries)).text();
+		// Unlike hls.js, this player switches well between unaligned variants with low latency.
+		if (this.isLive) text = text.replaceAll('weir_plain_', 'weir_low_');
 		const listed = [...text.matchAll(/^#EXT-X-STREAM-INF:(.*)\n(.+)/gm)].map(parseVariant);
 		if (!listed.length) listed.push({ uri: this.url, mime: video.dataset.type }); // it is a media playlist
 		const renditions = [...text.matchAll(/^#EXT-X-MEDIA:(.*URI=.*)/gm)].map(match => parseTrack(match, listed));

@@ -253,7 +253,7 @@ class Player {
 
 	// openHLS returns the player of a multivariant playlist, and prepares the page for it.
 	async openHLS(uri, signal) {
-		const hls = new HLSPlayer(resolve(uri), () => this.knownTracks);
+		const hls = new HLSPlayer(resolve(uri), () => this.knownTracks, !past.isActive);
 		if (!counters.connections) await this.fetchHints(signal); // for the labels of the tracks
 		await hls.load(signal, 0);
 		Object.assign(this, { hls, type: null, isMP3: false, began: true });
