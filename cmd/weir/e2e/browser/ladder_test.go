@@ -40,8 +40,14 @@ type ladderPlayer struct {
 	choose string // a script that forces the rendition with the height %d
 }
 
+// flushingPlayer is hls.js when a switch also flushes its buffer. If it returns to a rendition within its latency,
+// version 1.7 does not wait for the new playlist, and appends the last segment of the old one under the playhead. That
+// freezes the video unless the keyframes are aligned.
+const flushingPlayer = "hls.js-flush"
+
 var ladderPlayers = []ladderPlayer{
-	{"hls.js", "/test/ladder.html?src=%s/index.m3u8", "select(%d)"},
+	{"hls.js", "/test/ladder.html?src=%s/index.m3u8", `select(%d, "loadLevel")`},
+	{flushingPlayer, "/test/ladder.html?src=%s/index.m3u8", `select(%d, "nextLevel")`},
 	{"dash.js", "/test/ladder.html?src=%s/manifest.mpd", "select(%d)"},
 	{"page", "%s/", `Object.assign(quality, {value: "%dp"}).dispatchEvent(new Event("change"))`},
 }
@@ -171,14 +177,15 @@ func (r *ladderRun) startEncoder(clips string) (killBest func()) {
 	}
 }
 
-// startCamera starts one RTSP source for each rendition. They start at once, so that their sender reports agree.
+// startCamera starts one RTSP source for each rendition. They share a start, so that their sender reports agree.
 func (r *ladderRun) startCamera(clips string) (killBest func()) {
 	var origins []*origintest.Origin
 	var flags []string
+	start := time.Now()
 	for _, e := range r.renditions {
 		clip, err := os.ReadFile(filepath.Join(clips, fmt.Sprint(e.height, ".ts")))
 		proxytest.Must(r, err)
-		o, err := origintest.New(origintest.Options{Addr: "127.0.0.1:0", Clip: clip})
+		o, err := origintest.New(origintest.Options{Addr: "127.0.0.1:0", Clip: clip, Start: start})
 		proxytest.Must(r, err)
 		origins = append(origins, o)
 		flags = append(flags, "-source", fmt.Sprint(ladderPath, "_", e.height, "=", o.URL(), harness.LivePath))
@@ -254,15 +261,21 @@ func (r *ladderRun) forceSwitches() {
 		r.tab.eval(fmt.Sprintf(r.player.choose, next.height)+", true", new(bool))
 		<-time.After(interval)
 	}
-	got := r.finish("switches")
-	if got.Switches < switches-4 { // the first may change nothing, and the last ones are still in the buffer
-		r.Errorf("%d of %d switches have been shown", got.Switches, switches)
+	for end := time.Now().Add(3 * interval); r.look().Switches < switches && time.Now().Before(end); {
+		<-time.After(250 * time.Millisecond) // the last ones are still in the buffer
 	}
-	if got.Freeze > 500 { // the audio goes on, so there is no waiting event
-		r.Errorf("the video froze for %.0f ms", got.Freeze)
+	got := r.finish("switches")
+	if got.Switches < switches {
+		r.Errorf("%d of %d switches have been shown", got.Switches, switches)
 	}
 	if len(got.Stalls)+len(got.Holes)+len(got.Repeats) > 0 {
 		r.Errorf("stalls %q, holes %q and repeated frames %q, want none", got.Stalls, got.Holes, got.Repeats)
+	}
+	if got.Freeze > 500 { // the audio goes on, so there is no waiting event
+		if r.player.name == flushingPlayer && r.renditions[0].gop != r.renditions[1].gop {
+			r.Skipf("known limit: the video froze for %.0f ms", got.Freeze)
+		}
+		r.Errorf("the video froze for %.0f ms", got.Freeze)
 	}
 }
 
