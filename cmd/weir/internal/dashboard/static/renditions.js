@@ -33,5 +33,5 @@ export function alignmentNotices({renditions = []}) {
   const first = renditions.find(r => r.aligned), describe = r => `${nameOf(r)} (GOP ${r.gop_s} s)`;
   return first && renditions.filter(r => r.aligned === false).map(r => el('p.notice.warn',
     `The keyframes of ${describe(r)} do not coincide with those of ${describe(first)}, ` +
-    'so players load more when they switch.'));
+    'so HLS has no low latency.'));
 }
