@@ -108,7 +108,8 @@ test-webrtc: ## test WebRTC with firefox-esr, pion, coturn and webrtcbin (gstrea
 
 .PHONY: test-abr
 test-abr: deps ## on an idle machine: test adaptive bit rate in Chromium, with switches, a narrow line and a failure
-	$(GO) test -vet=off -count 1 -v -parallel 4 -timeout 30m -run '^TestLadder$$' ./cmd/weir/e2e/browser -args -abr 2m
+	$(GO) test -vet=off -count 1 -v -parallel 4 -timeout 30m -run '^TestLadder(OfFiles)?$$' ./cmd/weir/e2e/browser \
+		-args -abr 2m
 	$(GO) test -vet=off -count 1 -v -run '^TestLadderSurvives$$' ./cmd/weir/e2e/node -args -abr
 
 .PHONY: test-past
