@@ -174,7 +174,7 @@ func (c *renditionClock) isSame(known, k keyframe) bool {
 	if !c.hasOneClock {
 		return distance <= min(maxDrift, c.timeline.gop/3)
 	}
-	// A flow synchronizes its further video tracks as it does audio, which can move them by a few milliseconds.
+	// A flow removes a jump from each of its video tracks on its own, which can leave them a few milliseconds apart.
 	isSameFrame := distance < c.frame/2
 	hasSameSource := sourceDistance(known.sourceTime, k.sourceTime).Abs() < time.Millisecond
 	return isSameFrame || hasSameSource && distance < maxSourceDistance

@@ -212,7 +212,7 @@ func (t *TrackNormalizer) reportedLag() time.Duration {
 // differ.
 func (t *TrackNormalizer) arrivalError(ref *TrackNormalizer) time.Duration {
 	s := &t.sync
-	if !s.hasBaseline {
+	if !s.hasBaseline || t.cfg.IsOnDemand {
 		return 0
 	}
 	inSync := s.baseline - t.skewOffset(ref, t.arrived)

@@ -32,7 +32,8 @@ type StreamNormalizer struct {
 type TrackConfig struct {
 	Rate  int // RTP clock rate; must be positive
 	Video bool
-	// IsOnDemand says that the track pauses while it is not needed, and may resume with a keyframe from the past.
+	// IsOnDemand says that the track pauses while it is not needed, and may resume with a keyframe from the past. It
+	// has the reference's clock, but may be downloaded on its own, so its arrival times say nothing about its sync.
 	IsOnDemand bool
 	// Date returns the time at which packagers present a normalized timestamp, on a clock that all tracks share.
 	Date func(ts uint32) time.Time

@@ -193,3 +193,31 @@ func TestTrackOnDemandResumesInThePast(t *testing.T) {
 		}
 	}
 }
+
+// A variant whose downloads fall behind keeps its timestamps, with or without a second report for the main track.
+func TestTrackOnDemandArrivesLate(t *testing.T) {
+	at := func(ms uint32) time.Time { return time.UnixMilli(1e12 + int64(ms)) }
+	for _, secondReport := range []uint32{0, 2000} {
+		var n StreamNormalizer
+		main := n.Add(TrackConfig{Rate: 1000, Video: true, Date: at})
+		variant := n.Add(TrackConfig{Rate: 1000, Video: true, IsOnDemand: true, Date: at})
+		for _, track := range n.tracks {
+			track.Start(0, 0, at(0))
+			track.Report(at(0), 0)
+		}
+		n.Settle(true)
+		for ms, next := uint32(40), uint32(40); ms <= 20000; ms += 40 {
+			main.Normalize(ms, at(ms))
+			if ms == secondReport {
+				main.Report(at(ms), ms)
+			}
+			if ms == 5000 {
+				continue
+			}
+			if ts, _ := variant.Normalize(next, at(ms)); ts != next {
+				t.Fatalf("timestamp %d becomes %d", next, ts)
+			}
+			next += 40
+		}
+	}
+}
