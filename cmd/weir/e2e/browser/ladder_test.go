@@ -76,18 +76,22 @@ func TestLadder(t *testing.T) {
 	}
 	needBrowser(t)
 	scenarios := []struct {
-		name string
-		run  func(*ladderRun)
+		name     string
+		run      func(*ladderRun)
+		isForced bool
 	}{
-		{"switch", (*ladderRun).forceSwitches},
-		{"edges", func(r *ladderRun) { r.line.alternates.Store(true); r.forceSwitches() }},
-		{"narrow", (*ladderRun).narrowLine},
-		{"kill", (*ladderRun).killRendition},
+		{"switch", (*ladderRun).forceSwitches, true},
+		{"edges", func(r *ladderRun) { r.line.alternates.Store(true); r.forceSwitches() }, true},
+		{"narrow", (*ladderRun).narrowLine, false},
+		{"kill", (*ladderRun).killRendition, false},
 	}
 	for _, source := range ladderSources {
 		clips := source.encode(t)
 		for _, player := range ladderPlayers {
 			for _, s := range scenarios {
+				if player.name == flushingPlayer && !s.isForced {
+					continue // it would repeat the run of hls.js
+				}
 				t.Run(s.name+"/"+source.name+"/"+player.name, func(t *testing.T) {
 					t.Parallel()
 					r := &ladderRun{T: t, renditions: source.renditions, player: player}
