@@ -219,7 +219,7 @@ func (c *connWriter) countIfSlow(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.playing != nil {
-		c.playing.setReason("too slow")
+		c.playing.wasSlow.Store(true)
 	}
 }
 

@@ -153,8 +153,8 @@ func TestStalledViewerIsClosed(t *testing.T) {
 		if took := time.Since(start); !errors.Is(r.err, errSlow) || took < l.lag {
 			t.Errorf("closed after %v: %v, want %v after %v", took, r.err, errSlow, l.lag)
 		}
-		if n := metricValue(t, r.s, "slow_total"); n != 1 || r.session.closeReason() != "too slow" {
-			t.Errorf("slow_total is %v, with close reason %q", n, r.session.closeReason())
+		if n := metricValue(t, r.s, "slow_total"); n != 1 || !r.session.wasSlow.Load() {
+			t.Errorf("slow_total is %v, and wasSlow is %v", n, r.session.wasSlow.Load())
 		}
 		if _, err := r.Write([]byte("RTSP/1.0 200 OK\r\n\r\n")); !errors.Is(err, errSlow) {
 			t.Errorf("Write after the timeout = %v", err)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"weir/proxy/rtp"
 	"weir/proxy/wire"
@@ -41,21 +42,17 @@ func (s *liveSession) Heard(pkt []byte) bool {
 	return rtp.IsRTCP(pkt)
 }
 
-// Frame implements rtsp.ResponseWriter.
-func (c *connWriter) Frame(f *wire.Frame) { c.handleRTCP(f.Payload) }
-
-// handleRTCP takes an interleaved frame from the client. Anything but a receiver report is dropped.
-func (c *connWriter) handleRTCP(pkt []byte) {
-	if len(pkt) > maxRTCPBytes {
+// Frame implements rtsp.ResponseWriter. Anything but a receiver report is dropped.
+func (c *connWriter) Frame(f *wire.Frame) {
+	if len(f.Payload) > maxRTCPBytes {
 		return
 	}
 	c.mu.Lock()
 	s := c.playing
 	c.mu.Unlock()
-	if s == nil {
-		return
+	if s != nil {
+		s.handleRTCP(f.Payload)
 	}
-	s.handleRTCP(pkt)
 }
 
 func (s *liveSession) handleRTCP(pkt []byte) {
@@ -123,16 +120,13 @@ type receptionMetrics struct {
 
 func newReceptionMetrics(reg prometheus.Registerer) receptionMetrics {
 	h := func(name, help string, buckets ...float64) prometheus.Histogram {
-		h := prometheus.NewHistogram(prometheus.HistogramOpts{
+		return promauto.With(reg).NewHistogram(prometheus.HistogramOpts{
 			Name: "weir_splitter_viewer_" + name, Help: help, Buckets: buckets,
 		})
-		reg.MustRegister(h)
-		return h
 	}
-	garbled := prometheus.NewCounter(prometheus.CounterOpts{
+	garbled := promauto.With(reg).NewCounter(prometheus.CounterOpts{
 		Name: "weir_splitter_garbled_total", Help: "Malformed datagrams received from viewers.",
 	})
-	reg.MustRegister(garbled)
 	return receptionMetrics{
 		garbled: garbled,
 		loss: h("loss_ratio", "Fraction of packets lost, per RTCP receiver report and track.", 0, .004, .01, .02,

@@ -109,13 +109,13 @@ func TestRTCPAllocatesNothing(t *testing.T) {
 	playUntilSynced(r.feed, r.cam, time.Now())
 	r.play()
 	b := marshalReport(t, rtcp.ReceptionReport{SSRC: r.feed.Flow.SSRC(0), Jitter: 5})
-	r.handleRTCP(b)
-	if n := testing.AllocsPerRun(100, func() { r.handleRTCP(b) }); n > 0 {
+	r.Frame(&wire.Frame{Payload: b})
+	if n := testing.AllocsPerRun(100, func() { r.Frame(&wire.Frame{Payload: b}) }); n > 0 {
 		t.Errorf("%v allocations per report", n)
 	}
-	r.handleRTCP(make([]byte, 65535))
-	r.handleRTCP(append(make([]byte, maxRTCPBytes), b...))
-	r.handleRTCP(nil)
+	r.Frame(&wire.Frame{Payload: make([]byte, 65535)})
+	r.Frame(&wire.Frame{Payload: append(make([]byte, maxRTCPBytes), b...)})
+	r.Frame(&wire.Frame{Payload: nil})
 	if r.session.reports[0].jitter == 0 || r.session.reports[1].at != (time.Time{}) {
 		t.Errorf("stored reports: %+v", r.session.reports)
 	}

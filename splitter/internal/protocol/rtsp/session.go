@@ -1,8 +1,9 @@
 package rtsp
 
 import (
-	"cmp"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -39,9 +40,10 @@ type liveSession struct {
 	leaveFlow     func()             // removes it from the fan-out; nil while it does not play
 	nextPositions []flow.RTPPosition // set by Stop, for a near-VOD viewer that continues on another channel
 
+	wasSlow atomic.Bool // the edge has disconnected it for reading too slowly
+
 	mu        sync.Mutex
 	state     sessionState
-	reason    string           // why the edge ended it, if it did
 	playStart time.Time        // when it last started to play
 	reports   []receiverReport // by track; nil before the first report
 }
@@ -59,14 +61,10 @@ const (
 )
 
 func newLiveSession(f *liveStream, c *connWriter, of *rtsp.Session, t proxy.Ticket) *liveSession {
-	s := &liveSession{
+	return &liveSession{
 		feed: f, conn: c, control: of, ticket: t, meter: f.Counters.NewMeter(t), state: stateReady,
-		channels: make([]int, len(f.SDP.Media)),
+		channels: slices.Repeat([]int{-1}, len(f.SDP.Media)),
 	}
-	for i := range s.channels {
-		s.channels[i] = -1
-	}
-	return s
 }
 
 // IsPeer implements live.PeerViewer.
@@ -192,11 +190,14 @@ func (s *liveSession) End(reason string) {
 		s.releaseTracks()
 	}
 	s.ticket.Close()
+	if s.wasSlow.Load() {
+		reason = "too slow"
+	}
 	if e := s.conn.s.cfg.Log.Check(zap.DebugLevel, "viewer left"); e != nil {
 		e.Write(zap.Stringer("viewer", s.conn.RemoteAddr()), zap.String("path", s.feed.StreamKey.Path),
 			zap.Uint64("bytes", s.meter.Bytes()),
 			zap.Uint64("jumps", s.meter.Jumps()), zap.Duration("duration", time.Since(s.meter.Since)),
-			zap.String("reason", cmp.Or(s.closeReason(), reason)))
+			zap.String("reason", reason))
 	}
 }
 
@@ -227,18 +228,6 @@ func (s *liveSession) isPlaying() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state == statePlaying
-}
-
-func (s *liveSession) setReason(r string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.reason = r
-}
-
-func (s *liveSession) closeReason() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.reason
 }
 
 // The remaining methods require the lock that guards the session's Reader: connWriter.mu over TCP, or udpTarget.mu over

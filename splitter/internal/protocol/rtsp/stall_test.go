@@ -105,7 +105,7 @@ func TestStalledViewerOfLowBitRateStream(t *testing.T) {
 			last = time.Now()
 			r.cam.SendFrame(false, 1, r.at)
 		}
-		return r.session.closeReason() == "too slow"
+		return r.session.wasSlow.Load()
 	})
 	if took := time.Since(start); took < lag {
 		t.Errorf("closed after %v", took)
