@@ -141,56 +141,43 @@ func (c *Clip) add(t testing.TB, i int, track *fmp4.PartTrack, rate int64, pack 
 	}
 }
 
+// An encoder packetizes the NAL units of an access unit, or some audio frames.
+type encoder interface {
+	Init() error
+	Encode(units [][]byte) ([]*rtp.Packet, error)
+}
+
+// packetizeWith returns a packetizer that passes e the NAL units of each sample, or else the whole sample.
+func packetizeWith(t testing.TB, e encoder, hasNALUnits bool) func(*fmp4.Sample) []*rtp.Packet {
+	proxytest.Must(t, e.Init())
+	return func(s *fmp4.Sample) []*rtp.Packet {
+		units := h264.AVCC{s.Payload}
+		if hasNALUnits {
+			proxytest.Must(t, units.Unmarshal(s.Payload))
+		}
+		ps, err := e.Encode(units)
+		proxytest.Must(t, err)
+		return ps
+	}
+}
+
 // packetizers maps SDP encoding names to packetizer constructors.
 var packetizers = map[string]func(testing.TB) func(*fmp4.Sample) []*rtp.Packet{
 	"H264": func(t testing.TB) func(*fmp4.Sample) []*rtp.Packet {
-		e := &rtph264.Encoder{PayloadType: 96, PayloadMaxSize: 400}
-		proxytest.Must(t, e.Init())
-		return func(s *fmp4.Sample) []*rtp.Packet {
-			var nalUnits h264.AVCC
-			proxytest.Must(t, nalUnits.Unmarshal(s.Payload))
-			ps, err := e.Encode(nalUnits)
-			proxytest.Must(t, err)
-			return ps
-		}
+		return packetizeWith(t, &rtph264.Encoder{PayloadType: 96, PayloadMaxSize: 400}, true)
 	},
 	"H265": func(t testing.TB) func(*fmp4.Sample) []*rtp.Packet {
-		e := &rtph265.Encoder{PayloadType: 96, PayloadMaxSize: 400}
-		proxytest.Must(t, e.Init())
-		return func(s *fmp4.Sample) []*rtp.Packet {
-			var nalUnits h264.AVCC
-			proxytest.Must(t, nalUnits.Unmarshal(s.Payload))
-			ps, err := e.Encode(nalUnits)
-			proxytest.Must(t, err)
-			return ps
-		}
+		return packetizeWith(t, &rtph265.Encoder{PayloadType: 96, PayloadMaxSize: 400}, true)
 	},
 	"MPEG4-GENERIC": func(t testing.TB) func(*fmp4.Sample) []*rtp.Packet {
 		e := &rtpmpeg4audio.Encoder{PayloadType: 97, SizeLength: 13, IndexLength: 3, IndexDeltaLength: 3}
-		proxytest.Must(t, e.Init())
-		return func(s *fmp4.Sample) []*rtp.Packet {
-			ps, err := e.Encode([][]byte{s.Payload})
-			proxytest.Must(t, err)
-			return ps
-		}
+		return packetizeWith(t, e, false)
 	},
 	"MPA": func(t testing.TB) func(*fmp4.Sample) []*rtp.Packet {
-		e := &rtpmpeg1audio.Encoder{PayloadMaxSize: 300}
-		proxytest.Must(t, e.Init())
-		return func(s *fmp4.Sample) []*rtp.Packet {
-			ps, err := e.Encode([][]byte{s.Payload})
-			proxytest.Must(t, err)
-			return ps
-		}
+		return packetizeWith(t, &rtpmpeg1audio.Encoder{PayloadMaxSize: 300}, false)
 	},
 	"AC3": func(t testing.TB) func(*fmp4.Sample) []*rtp.Packet {
-		e := &rtpac3.Encoder{PayloadType: 97, PayloadMaxSize: 300}
-		proxytest.Must(t, e.Init())
-		return func(s *fmp4.Sample) []*rtp.Packet {
-			ps, err := e.Encode([][]byte{s.Payload})
-			proxytest.Must(t, err)
-			return ps
-		}
+		return packetizeWith(t, &rtpac3.Encoder{PayloadType: 97, PayloadMaxSize: 300}, false)
 	},
 	"opus": func(t testing.TB) func(*fmp4.Sample) []*rtp.Packet {
 		e := &rtpsimpleaudio.Encoder{PayloadType: 97}
