@@ -43,9 +43,5 @@ func DrainCommand(ctx context.Context, in cli.CommandInvocation) error {
 	if *end {
 		method, done = http.MethodDelete, "the edge is back in rotation"
 	}
-	if err := b.do(ctx, adminRequest{method: method, path: "admission/drain"}, new(any)); err != nil {
-		return err
-	}
-	fmt.Fprintln(in.Stdout, done)
-	return nil
+	return b.apply(ctx, adminRequest{method: method, path: "admission/drain"}, new(any), done)
 }

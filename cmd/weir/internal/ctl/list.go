@@ -43,6 +43,15 @@ func (b *listCommand) parse(fs *flag.FlagSet, text string) error {
 	return nil
 }
 
+// apply sends a request that changes something, and prints done if it succeeds.
+func (b *listCommand) apply(ctx context.Context, r adminRequest, result any, done string) error {
+	if err := b.do(ctx, r, result); err != nil {
+		return err
+	}
+	fmt.Fprintln(b.in.Stdout, done)
+	return nil
+}
+
 // show calls fetch and prints its table, or its raw response with -json. With -watch it repeats until it is
 // interrupted.
 func (b *listCommand) show(

@@ -31,11 +31,7 @@ func OriginsCommand(ctx context.Context, in cli.CommandInvocation) error {
 	if name == "" {
 		return b.show(ctx, b.fetchOrigins)
 	}
-	if err := b.do(ctx, adminRequest{method: method, path: "origins/drain/" + name}, new(any)); err != nil {
-		return err
-	}
-	fmt.Fprintln(in.Stdout, name, done)
-	return nil
+	return b.apply(ctx, adminRequest{method: method, path: "origins/drain/" + name}, new(any), name+" "+done)
 }
 
 func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, error) {

@@ -85,11 +85,7 @@ func (v *viewersCommand) modify(ctx context.Context, method, path, done string) 
 	if v.all {
 		prefix, result = "api/v1/", nil
 	}
-	if err := v.do(ctx, adminRequest{method: method, path: prefix + path, query: query}, result); err != nil {
-		return err
-	}
-	fmt.Fprintln(v.in.Stdout, done)
-	return nil
+	return v.apply(ctx, adminRequest{method: method, path: prefix + path, query: query}, result, done)
 }
 
 func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.TextTable, error) {

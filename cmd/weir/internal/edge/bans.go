@@ -47,12 +47,17 @@ func (k *banKeeper) load() error {
 
 // loadMap reads what saveMap has stored, if anything.
 func loadMap[K comparable, V any](sourceFile, suffix string, m *map[K]V) error {
+	return loadFile(sourceFile, suffix, func(text []byte) error { return json.Unmarshal(text, m) })
+}
+
+// loadFile passes what replaceFile has stored to decode. The file need not exist yet.
+func loadFile(sourceFile, suffix string, decode func([]byte) error) error {
 	if sourceFile == "" {
 		return nil
 	}
 	text, err := textfile.ReadFile(sourceFile+suffix, maxSharedFile)
 	if err == nil {
-		err = json.Unmarshal(text, m)
+		err = decode(text)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("-source-file: %s: %w", sourceFile+suffix, err)

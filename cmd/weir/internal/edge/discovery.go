@@ -124,11 +124,9 @@ func discoveredOrigins(
 
 // Status implements proxy.Part. It only counts the origins; the balancer's status lists them.
 func (d *originDiscovery) Status() any {
-	d.mu.Lock()
-	defer d.mu.Unlock()
 	return struct {
 		Found int `json:"found"`
-	}{len(d.origins)}
+	}{len(d.snapshot())}
 }
 
 // Ready implements proxy.Part.

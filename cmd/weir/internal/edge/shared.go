@@ -1,9 +1,6 @@
 package edge
 
 import (
-	"errors"
-	"fmt"
-	"io/fs"
 	"net/netip"
 	"strings"
 	"time"
@@ -12,7 +9,6 @@ import (
 
 	"weir/cmd/weir/internal/replicated"
 	"weir/proxy/admin"
-	"weir/proxy/textfile"
 )
 
 // banKeyPrefix and the address prefix are the key of a ban in the cluster's shared state.
@@ -66,17 +62,11 @@ func (n *Node) mergeSavedShared() error {
 
 // readShared reads the saved shared state, which need not exist yet.
 func readShared(sourceFile string) (entries []replicated.Entry, err error) {
-	if sourceFile == "" {
-		return nil, nil
-	}
-	text, err := textfile.ReadFile(sourceFile+sharedFileSuffix, maxSharedFile)
-	if err == nil {
+	err = loadFile(sourceFile, sharedFileSuffix, func(text []byte) (err error) {
 		entries, err = replicated.Decode(text)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("-source-file: %s: %w", sourceFile+sharedFileSuffix, err)
-	}
-	return entries, nil
+		return err
+	})
+	return entries, err
 }
 
 // applyShared puts changes of the shared state into effect. It ignores the keys of later releases.
