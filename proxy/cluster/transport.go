@@ -73,11 +73,9 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 func bind(inherited *inherit.State, listen, advertise netip.AddrPort) (*transport, error) {
 	t := &transport{
 		packets: make(chan *memberlist.Packet), unknownPackets: make(chan nonMemberPacket, 1),
-		streams:   make(chan net.Conn),
-		done:      make(chan struct{}),
-		conns:     connSet{streams: map[*gossipConn]struct{}{}, inbound: tcp.Limiter{Max: maxStreams}},
-		reject:    func(rejectReason) {},
-		isUnknown: func(netip.AddrPort) bool { return false },
+		streams: make(chan net.Conn),
+		done:    make(chan struct{}),
+		conns:   connSet{streams: map[*gossipConn]struct{}{}, inbound: tcp.Limiter{Max: maxStreams}},
 	}
 	var ip net.IP // nil for all addresses of all families
 	if listen.Addr() != netip.IPv6Unspecified() {

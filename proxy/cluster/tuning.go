@@ -65,9 +65,7 @@ func (c *Cluster) config() *memberlist.Config {
 	m := memberlist.DefaultLANConfig()
 	m.Name, m.Label, m.Transport = c.self.instance, c.opt.Label, c.transport
 	m.BindPort, m.AdvertisePort = int(c.transport.advertise.Port()), int(c.transport.advertise.Port())
-	if c.keyring.ring != nil {
-		m.Keyring = c.keyring.ring
-	}
+	m.Keyring = c.keyring.ring
 	m.Delegate, m.Events, m.Alive, m.Conflict = memberlistDelegate{c}, eventDelegate{c}, eventDelegate{c},
 		eventDelegate{c}
 	m.DelegateProtocolMin, m.DelegateProtocolMax, m.DelegateProtocolVersion = delegateVersion,

@@ -158,9 +158,7 @@ func (s *certStore) reloadIfChanged() {
 // updates a secret by swapping a link.
 func (s *certStore) stat() (files [3]os.FileInfo) {
 	for i, name := range []string{s.certFile, s.keyFile, s.clientCAFile} {
-		if info, err := os.Stat(name); err == nil { // loading reports the error
-			files[i] = info
-		}
+		files[i], _ = os.Stat(name) // loading reports the error
 	}
 	return files
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,10 +16,14 @@ func (f *Front) shutdown(srv *http.Server) {
 	timeout := time.Duration(f.drainTimeout.Load())
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	done := make(chan struct{})
-	go f.shutdownHTTP(ctx, srv, done)
+	var closing sync.WaitGroup
+	closing.Go(func() {
+		if err := srv.Shutdown(ctx); err != nil {
+			srv.Close() //nolint:errcheck // the drain timeout has passed
+		}
+	})
 	f.drainViewers(ctx, timeout/10)
-	<-done
+	closing.Wait()
 	f.drainViewers(ctx, timeout/10) // fast-path connections, which net/http considers idle: see fastPathConn.Close
 }
 
@@ -54,13 +59,6 @@ func (f *Front) connections() (n int64) {
 		}
 	}
 	return n
-}
-
-func (f *Front) shutdownHTTP(ctx context.Context, srv *http.Server, done chan<- struct{}) {
-	defer close(done)
-	if err := srv.Shutdown(ctx); err != nil {
-		srv.Close() //nolint:errcheck // the drain timeout has passed
-	}
 }
 
 func (f *Front) track(viewer any, cancel context.CancelFunc) {

@@ -35,10 +35,9 @@ type pendingConns struct {
 
 	refusing chan struct{} // semaphore for refusals in progress
 
-	wg     sync.WaitGroup
-	mu     sync.Mutex
-	conns  map[net.Conn]struct{}
-	closed bool
+	wg    sync.WaitGroup
+	mu    sync.Mutex
+	conns map[net.Conn]struct{}
 }
 
 func newPendingConns(l *listener) *pendingConns {
@@ -50,7 +49,7 @@ func newPendingConns(l *listener) *pendingConns {
 func (p *pendingConns) start(c net.Conn, f func(net.Conn)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed {
+	if proxy.IsClosed(p.done) {
 		c.Close()
 		return
 	}
@@ -71,15 +70,13 @@ func (p *pendingConns) remove(c net.Conn) {
 // close closes all pending connections and waits for their goroutines.
 func (p *pendingConns) close() {
 	p.mu.Lock()
-	first := !p.closed
-	p.closed = true
+	if !proxy.IsClosed(p.done) {
+		close(p.done)
+	}
 	for c := range p.conns {
 		c.Close()
 	}
 	p.mu.Unlock()
-	if first {
-		close(p.done)
-	}
 	p.wg.Wait()
 }
 

@@ -91,8 +91,8 @@ func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) 
 		if f.writeResponse(rc, refusal.Response(first)) != nil || !isRetryable(refusal.Reason) {
 			return nil
 		}
-		rc.skip(len(first.Raw))
-		deadline = time.Time{} // only the idle timeout applies from here on
+		rc.replay = rc.replay[len(first.Raw):] // the refused request is not read again
+		deadline = time.Time{}                 // only the idle timeout applies from here on
 	}
 	return nil
 }
@@ -313,9 +313,6 @@ func (c *rtspConn) isPastDeadline() bool {
 	defer c.mu.Unlock()
 	return !c.readDeadline.IsZero() && !time.Now().Before(c.readDeadline)
 }
-
-// skip drops n bytes from the replay buffer.
-func (c *rtspConn) skip(n int) { c.replay = c.replay[n:] }
 
 // SetReadDeadline implements [net.Conn]. The idle timeout still applies.
 func (c *rtspConn) SetReadDeadline(t time.Time) error {
