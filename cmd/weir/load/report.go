@@ -107,7 +107,7 @@ func (l *Load) report() *Report {
 			rep.Stalled++
 		case reason != "":
 			rep.Failed++
-			rep.Reasons.add(reason)
+			rep.Reasons = rep.Reasons.with(reason, 1)
 		default:
 			rep.Alive++
 			alive = append(alive, rate)
@@ -214,8 +214,6 @@ const (
 
 // errorCounts counts failures by message.
 type errorCounts map[string]int
-
-func (c errorCounts) add(reason string) { c.with(reason, 1) }
 
 // with adds n failures with the message reason, and returns the map. It allocates the map if c is nil.
 func (c errorCounts) with(reason string, n int) errorCounts {

@@ -48,7 +48,7 @@ func TestLoadReasons(t *testing.T) {
 	for i := range 3 * maxReasons {
 		r = r.with(fmt.Sprint(i), 2)
 	}
-	r.add("0")
+	r = r.with("0", 1)
 	if len(r) != maxReasons+1 || r["0"] != 3 || r[otherReasons] != 4*maxReasons || r.total() != 6*maxReasons+1 {
 		t.Errorf("%v", r)
 	}

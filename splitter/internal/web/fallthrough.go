@@ -57,9 +57,6 @@ func (s *Router) tryFile(
 	o = &nextHandlerWriter{ResponseWriter: w, header: w.Header().Clone(), wasPresent: s.files.present.Contains(key)}
 	o.isPost = r.Method == http.MethodPost
 	o.hasStream = func() bool { return route.Stream == "" || route.IsPage() || s.IsKnown(route.Stream) }
-	if o.header == nil {
-		o.header = http.Header{}
-	}
 	checked := make(chan struct{})
 	timer := time.AfterFunc(s.FileTimeout, func() {
 		defer close(checked)

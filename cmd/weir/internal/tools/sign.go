@@ -104,11 +104,9 @@ func (s *signOptions) validate() (err error) {
 	}
 	s.claim.Until = time.Now().Add(s.validity)
 	if s.addr != "" {
-		if s.claim.Addr, err = parseAddrOrPrefix(s.addr); err != nil {
-			return err
-		}
+		s.claim.Addr, err = parseAddrOrPrefix(s.addr)
 	}
-	return nil
+	return err
 }
 
 // pathHint suggests a value of -path for the URL.

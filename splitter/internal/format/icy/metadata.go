@@ -90,9 +90,6 @@ func decodeText(b []byte) string {
 	if high > ascii {
 		from = charmap.Windows1251
 	}
-	text, err := from.NewDecoder().Bytes(b)
-	if err != nil {
-		return strings.ToValidUTF8(string(b), "�")
-	}
+	text, _ := from.NewDecoder().Bytes(b) // a code page decodes any bytes
 	return string(text)
 }
