@@ -118,15 +118,9 @@ func newPrefixSet(flag string, words []string, log *zap.Logger) (prefixSet, erro
 
 // contains reports whether the set contains a, which must be unmapped. Its zone is ignored.
 func (s prefixSet) contains(a netip.Addr) bool {
-	if s.fixed.Contains(a) {
-		return true
-	}
-	for _, f := range s.files {
-		if f.Get().Contains(a) {
-			return true
-		}
-	}
-	return false
+	return s.fixed.Contains(a) || slices.ContainsFunc(s.files, func(f *reload.File[*bart.Lite]) bool {
+		return f.Get().Contains(a)
+	})
 }
 
 func (s prefixSet) len() int {

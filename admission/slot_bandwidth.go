@@ -44,9 +44,7 @@ func smoothEgress(average proxy.BitRate, bytes int64) proxy.BitRate {
 func (st *viewerSlotTable) setMeasured(p *viewerSlot, rate proxy.BitRate) {
 	st.reserve(p, rate)
 	s := st.streams[p.stream]
-	if s.rate == 0 {
-		s.rate = rate
-	}
+	s.rate = cmp.Or(s.rate, rate)
 	s.rate += (rate - s.rate) / 4
 }
 

@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -59,9 +60,7 @@ func (h *authHook) body(q hookRequest) ([]byte, error) {
 	if !utf8.ValidString(q.Path) {
 		q.Path = (&url.URL{Path: q.Path}).EscapedPath()
 	}
-	if q.Token == "" {
-		q.Token = q.Password
-	}
+	q.Token = cmp.Or(q.Token, q.Password)
 	return json.Marshal(q)
 }
 

@@ -36,10 +36,7 @@ func testConnEndsWithContext(t testing.TB, build buildFunc) {
 func testConnEndsWhileDialHangs(t testing.TB, build buildFunc) {
 	dialed := make(chan struct{}, 16)
 	r := startMode(t, build, &Upstream{DialFunc: func(ctx context.Context, _ proxy.DialRequest) (*proxy.Link, error) {
-		select {
-		case dialed <- struct{}{}:
-		default:
-		}
+		proxy.Notify(dialed)
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}}, nil)

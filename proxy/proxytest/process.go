@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"weir/proxy"
 )
 
 // crashPattern matches the report of a data race or a panic in a process's output.
@@ -88,12 +90,7 @@ func (p *Process) Kill() {
 
 // HasExited reports whether the process has exited.
 func (p *Process) HasExited() bool {
-	select {
-	case <-p.done:
-		return true
-	default:
-		return false
-	}
+	return proxy.IsClosed(p.done)
 }
 
 // Wait waits up to Timeout for the process to exit, and returns the result.

@@ -1,6 +1,7 @@
 package rtsp
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"mime"
@@ -167,9 +168,7 @@ func (c *Conn) setUp(ctx context.Context, req *wire.Request, s *Session) (*wire.
 	if err != nil {
 		return nil, err
 	}
-	if s == nil {
-		s = c.lastSetup
-	}
+	s = cmp.Or(s, c.lastSetup)
 	t, err := c.chooseTransport(st, number, s, req)
 	if err != nil {
 		return nil, err

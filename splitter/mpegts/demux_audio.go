@@ -2,6 +2,7 @@ package mpegts
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"weir/proxy/rtp"
@@ -54,9 +55,7 @@ func packetizeAudio(t *trackDemuxState, data []byte, at int64, hasPTS bool, emit
 // in the next PES packet. The packet's PTS belongs to the first frame that starts in it.
 func (t *trackDemuxState) parseAudio(data []byte, at int64, hasPTS bool, put func(frame []byte, ticks int)) {
 	p, old := &t.audio.audioParserState, len(t.partialFrame)
-	if p.framing == nil {
-		p.framing = t.format.framing
-	}
+	p.framing = cmp.Or(p.framing, t.format.framing)
 	b := append(t.partialFrame, data...)
 	off, isChecked := 0, false
 	skipped := 0 // LATM frames before the first with a configuration

@@ -1,6 +1,7 @@
 package mpegts
 
 import (
+	"cmp"
 	"time"
 
 	"weir/proxy/rtp"
@@ -32,9 +33,7 @@ const (
 
 func (v *passthroughChunker) write(f *media.Frame) {
 	at, _ := v.timeline.Advance(uint32(to90kHz(f.PTS)), 90000, 0)
-	if v.lastKey == 0 {
-		v.lastKey = at
-	}
+	v.lastKey = cmp.Or(v.lastKey, at)
 	p := f.Data[:len(f.Data)/packetSize*packetSize]
 	for len(p) >= packetSize && rtp.MP2T.HasPAT(p) {
 		n := 0

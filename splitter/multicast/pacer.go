@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/rtp"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
@@ -230,11 +231,9 @@ func sleepUntil(ctx context.Context, t time.Time) {
 func (p *Pacer) startDatagram() {
 	p.datagram = p.datagram[:0]
 	if p.RTP {
-		p.datagram = append(p.datagram, make([]byte, rtpHeaderLen)...)
+		p.datagram = append(p.datagram, make([]byte, rtp.HeaderLen)...)
 	}
 }
-
-const rtpHeaderLen = 12
 
 // send sets the datagram's RTP timestamp and the muxer's PCRs to stream time at, and writes it.
 func (p *Pacer) send(at time.Duration) {
@@ -245,7 +244,7 @@ func (p *Pacer) send(at time.Duration) {
 		binary.BigEndian.PutUint32(p.datagram[4:], tsrtp.Ticks(at))
 		binary.BigEndian.PutUint32(p.datagram[8:], p.ssrc)
 		p.seq++
-		packets = p.datagram[rtpHeaderLen:]
+		packets = p.datagram[rtp.HeaderLen:]
 	}
 	for ; len(packets) > 0 && !p.isPassthrough; packets = packets[packetSize:] {
 		mpegts.Restamp(packets[:packetSize], at)

@@ -71,7 +71,7 @@ func runPacer(t *testing.T, p *Pacer, seconds int) (all []sentDatagram) {
 	p.Write = func(b []byte) {
 		g := sentDatagram{at: time.Now(), b: append([]byte(nil), b...)}
 		if p.RTP {
-			b = b[rtpHeaderLen:]
+			b = b[rtp.HeaderLen:]
 		}
 		for ; len(b) > 0; b = b[packetSize:] {
 			if b[3]&0x20 != 0 && b[4] > 0 && b[5]&0x10 != 0 {
@@ -155,9 +155,9 @@ func TestPacerOverRTP(t *testing.T) {
 		short := 0
 		for i, g := range all {
 			if !rtp.Valid(g.b) || g.b[1] != 33 || i > 0 && rtp.Seq(g.b) != rtp.Seq(all[i-1].b)+1 {
-				t.Fatalf("datagram %d: % x", i, g.b[:rtpHeaderLen])
+				t.Fatalf("datagram %d: % x", i, g.b[:rtp.HeaderLen])
 			}
-			if len(g.b) < rtpHeaderLen+packetsPerDatagram*packetSize {
+			if len(g.b) < rtp.HeaderLen+packetsPerDatagram*packetSize {
 				short++
 			}
 		}
