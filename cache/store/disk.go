@@ -61,9 +61,10 @@ type Disk struct {
 // diskInventory tracks the loaded objects and the space in use. It is guarded by Disk.mu.
 type diskInventory struct {
 	objects         map[uint64]*diskObject
-	addedDuringScan map[uint64]struct{} // objects that the scan must skip; nil after the scan
-	bytes           int64               // size of all known files, including those being written
-	unscanned       int64               // size of the files that the scan has not reached
+	addedDuringScan map[uint64]struct{}  // objects that the scan must skip; nil after the scan
+	evicted         map[chunkFileID]bool // files that have left the eviction index, and are not deleted yet
+	bytes           int64                // size of all known files, including those being written
+	unscanned       int64                // size of the files that the scan has not reached
 }
 
 // writerQueues holds the job queues of the writer goroutines. It is guarded by Disk.mu.
@@ -131,7 +132,9 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 	}
 	d := &Disk{
 		o: o, opened: time.Now(), tempTag: rand.Text(), stubs: newStubTable(), scanned: make(chan struct{}),
-		files: diskInventory{objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}},
+		files: diskInventory{
+			objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}, evicted: map[chunkFileID]bool{},
+		},
 	}
 	d.index = newIndex[diskFileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
 	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: freeSpace}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -193,4 +194,47 @@ func TestDiskConcurrentUse(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A chunk can be removed, and even written again, after the index has evicted it and before its file is deleted.
+func TestDiskRemovalDuringEviction(t *testing.T) {
+	t.Parallel()
+	for _, isRewritten := range []bool{false, true} {
+		dir, body := t.TempDir(), make([]byte, 3*diskBlock)
+		var isDeleting atomic.Bool
+		deleting, proceed := make(chan struct{}), make(chan struct{})
+		r := startDisk(t, DiskOptions{Dir: dir, Limit: 1 << 20, Largest: 128 << 10}, func(d *Disk) { // one shard
+			d.fs.remove = func(name string) error {
+				if !isDeleting.Swap(true) {
+					close(deleting)
+					<-proceed
+				}
+				return os.Remove(name)
+			}
+		})
+		first, second := diskMetaOf(1), diskMetaOf(2)
+		r.mustWrite(first, 0, body)
+		r.mustWrite(second, 0, body)
+		r.eventually("both files are idle", func() bool {
+			r.Disk.mu.Lock()
+			defer r.Disk.mu.Unlock()
+			return !r.find(first.ID, 0).busy && !r.find(second.ID, 0).busy
+		})
+		var eviction sync.WaitGroup
+		eviction.Go(func() { r.shed(r.Used()) })
+		<-deleting
+		r.Remove(second.ID)
+		r.eventually("the second file is deleted", func() bool { return r.NumLoaded() == 1 })
+		files := 0
+		if isRewritten {
+			r.mustWrite(second, 0, body)
+			files = 1
+		}
+		close(proceed)
+		eviction.Wait()
+		r.stop()
+		if got, sum := len(dirFiles(t, dir)), dirSize(t, dir); got != files || sum != r.Used() {
+			t.Errorf("rewritten %v: %d files take %d, used is %d", isRewritten, got, sum, r.Used())
+		}
+	}
 }

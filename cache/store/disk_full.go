@@ -19,12 +19,22 @@ func (d *Disk) shortfall(weight int64) int64 {
 // the new file's size, because some file systems report freed space late.
 func (d *Disk) evictIfFull(weight int64) {
 	if short := d.shortfall(weight); short > 0 {
-		d.evict(d.index.shed(min(short, 2*weight)))
+		d.shed(min(short, 2*weight))
 	}
 }
 
-// evict deletes the files that the eviction index has dropped.
-func (d *Disk) evict(evicted []diskFileRef) {
+// shed evicts about n bytes, and returns the number of files.
+func (d *Disk) shed(n int64) int { return d.evict(func() []diskFileRef { return d.index.shed(n) }) }
+
+// evict deletes the files that take drops from the eviction index, and returns their number. take runs with mu held.
+func (d *Disk) evict(take func() []diskFileRef) int {
+	var evicted []diskFileRef
+	d.locked(func() {
+		evicted = take()
+		for _, s := range evicted {
+			d.files.evicted[s.name()] = true
+		}
+	})
 	for _, s := range evicted {
 		f := d.resolveEvicted(s)
 		if f == nil {
@@ -36,6 +46,7 @@ func (d *Disk) evict(evicted []diskFileRef) {
 			d.removeFile(f)
 		}
 	}
+	return len(evicted)
 }
 
 // maxFullRetries is how often a write that failed for lack of space is retried after evicting files.
@@ -50,9 +61,8 @@ func (d *Disk) createEvicting(f *chunkFile, h *fileHeader, head, body []byte) er
 			break
 		}
 		d.index.remove(f.key()) // do not evict the new file itself
-		evicted := d.index.shed(2 * h.size())
-		d.evict(evicted)
-		if d.makeRoom(f, h.size()) > 0 || len(evicted) == 0 {
+		evicted := d.shed(2 * h.size())
+		if d.makeRoom(f, h.size()) > 0 || evicted == 0 {
 			break
 		}
 		err = d.create(h, head, body)

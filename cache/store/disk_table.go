@@ -219,6 +219,7 @@ func (d *Disk) dropFile(f *chunkFile) {
 		delete(d.files.objects, f.id)
 	}
 	d.files.bytes -= f.weight
+	delete(d.files.evicted, f.name())
 	d.changed.Broadcast()
 }
 

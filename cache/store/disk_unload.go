@@ -134,6 +134,7 @@ func (d *Disk) removeStubFile(c chunkFileID, size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.files.bytes -= size
+	delete(d.files.evicted, c)
 	d.changed.Broadcast()
 }
 
@@ -141,24 +142,30 @@ func (d *Disk) removeStubFile(c chunkFileID, size int64) {
 // is unloaded and has no other file, resolveEvicted deletes the file and returns nil.
 func (d *Disk) resolveEvicted(s diskFileRef) *chunkFile {
 	c := s.name()
-	if f := d.findLocked(c); f != nil {
+	if f, isUnloaded := d.findEvicted(c); !isUnloaded {
 		return f
 	}
 	_, m, err := d.readRecord(c, make([]byte, diskBlock))
 	if err == nil && !d.stubs.drop(d.o.Hash(m.Stored().Key), c) { // the object may have other chunks
 		d.LoadStubs(m.Stored().Key)
-		if f := d.findLocked(c); f != nil {
-			return f
-		}
+	}
+	if f, isUnloaded := d.findEvicted(c); !isUnloaded {
+		return f
 	}
 	d.removeStubFile(c, int64(s.blocks)*diskBlock)
 	return nil
 }
 
-func (d *Disk) findLocked(c chunkFileID) *chunkFile {
+// findEvicted returns the file of an evicted chunk. It is nil if the object is unloaded, or if the file has been deleted
+// since the eviction. Its bytes must then not be subtracted again, and its name may already belong to a new file.
+func (d *Disk) findEvicted(c chunkFileID) (f *chunkFile, isUnloaded bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.find(c.id, c.n)
+	if !d.files.evicted[c] {
+		return nil, false
+	}
+	f = d.find(c.id, c.n)
+	return f, f == nil
 }
 
 // readRecord reads the header and the metadata of a chunk's file.

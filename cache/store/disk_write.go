@@ -151,10 +151,13 @@ func (d *Disk) isBlocked() bool { return d.work.aborted || d.backoff.isPaused() 
 // evicted entries that belong to f itself, whose file is not deleted: one if f replaced its own earlier entry, and one
 // more if f is too large for the index.
 func (d *Disk) makeRoom(f *chunkFile, weight int64) (self int) {
-	evicted := d.index.add(f.key(), weight, f.ref(weight))
-	others := slices.DeleteFunc(evicted, func(g diskFileRef) bool { return g.name() == f.name() })
-	d.evict(others)
-	return len(evicted) - len(others)
+	d.evict(func() []diskFileRef {
+		evicted := d.index.add(f.key(), weight, f.ref(weight))
+		others := slices.DeleteFunc(evicted, func(g diskFileRef) bool { return g.name() == f.name() })
+		self = len(evicted) - len(others)
+		return others
+	})
+	return self
 }
 
 // reserve charges weight bytes of disk space to f, after waiting for pending deletions to free enough. It returns false
