@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/proxy"
-
 	"github.com/cespare/xxhash/v2"
+
+	"weir/proxy"
 )
 
 // Errors that end the reading or filling of an object.
