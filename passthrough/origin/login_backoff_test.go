@@ -162,7 +162,7 @@ func TestWrongPasswordIsRejectedOnceForAllChannels(t *testing.T) {
 		if n := cam.asked.Load() / 2; n != 1 || countTroubled(b) != 16 {
 			t.Errorf("%d rejected logins and %d channels in trouble, want 1 and 16", n, countTroubled(b))
 		}
-		<-time.After(2 * time.Hour)
+		<-time.After(3 * login.MaxDelay)
 		before := cam.asked.Load()
 		<-time.After(time.Hour)
 		if n := (cam.asked.Load() - before) / 2; n > 12 {
