@@ -218,7 +218,8 @@ func startLiveStreams(t testing.TB, dir string) {
 	spawnProgram(t, live, "ffmpeg", "-nostdin", "-v", "error", "-re", "-stream_loop", "-1", "-i", "../clip.mp4",
 		"-t", length, "-c", "copy", "-f", "hls", "-hls_time", "1", "-hls_list_size", "6", "-hls_flags", "temp_file",
 		"-hls_segment_type", "fmp4", "-hls_segment_filename", "hls%d.m4s", "index.m3u8",
-		"-t", length, "-c", "copy", "-f", "dash", "-seg_duration", "1", "-window_size", "8",
+		"-t", length, "-c", "copy", "-f", "dash", "-seg_duration", "1",
+		"-window_size", "60", // on a busy machine, dash.js falls out of a short window before it has started
 		"-extra_window_size", "600",
 		"-init_seg_name", "dashinit$RepresentationID$.m4s", "-media_seg_name",
 		"dash$RepresentationID$-$Number$.m4s", "stream.mpd")
