@@ -18,7 +18,11 @@ type Counts struct {
 
 // Counts returns a snapshot of the statistics.
 func (o *Origin) Counts() Counts {
-	c := o.counters.snapshot()
+	var c Counts
+	o.counters.update(func(now *Counts) {
+		c = *now
+		c.Requests, c.PullsOf = maps.Clone(c.Requests), maps.Clone(c.PullsOf)
+	})
 	if l := o.running(); l != nil {
 		c.Open = l.rtsp.open()
 		c.Playing = int(l.handler.playing.Load())
@@ -31,42 +35,8 @@ type counters struct {
 	c  Counts
 }
 
-func (t *counters) connection() {
+func (t *counters) update(f func(*Counts)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.c.Connections++
-}
-
-func (t *counters) httpRequest() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.c.HTTPRequests++
-}
-
-func (t *counters) request(method string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.c.Requests == nil {
-		t.c.Requests = map[string]int{}
-	}
-	t.c.Requests[method]++
-}
-
-func (t *counters) pull(path string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.c.PullsOf == nil {
-		t.c.PullsOf = map[string]int{}
-	}
-	t.c.Pulls++
-	t.c.PullsOf[path]++
-}
-
-func (t *counters) snapshot() Counts {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	c := t.c
-	c.Requests = maps.Clone(c.Requests)
-	c.PullsOf = maps.Clone(c.PullsOf)
-	return c
+	f(&t.c)
 }

@@ -22,7 +22,7 @@ func fileHandler(opt *Options, seen *counters) http.Handler {
 	}
 	server := http.FileServerFS(from)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		seen.httpRequest()
+		seen.update(func(c *Counts) { c.HTTPRequests++ })
 		if opt.NoIndex && r.URL.Path == "/" {
 			http.NotFound(w, r)
 			return

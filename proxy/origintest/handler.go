@@ -52,7 +52,7 @@ var (
 
 // OnRequest counts the request.
 func (h *rtspHandler) OnRequest(_ *gortsplib.ServerConn, req *base.Request) {
-	h.seen.request(string(req.Method))
+	h.seen.update(func(c *Counts) { c.Requests[string(req.Method)]++ })
 }
 
 // OnResponse corrects the SSRC and RTP-Info that gortsplib put in a response.
@@ -118,7 +118,10 @@ func (h *rtspHandler) OnPlay(ctx *gortsplib.ServerHandlerOnPlayCtx) (*base.Respo
 	if res.StatusCode != base.StatusOK {
 		return res, nil
 	}
-	h.seen.pull(path)
+	h.seen.update(func(c *Counts) {
+		c.Pulls++
+		c.PullsOf[path]++
+	})
 	if !state.playing {
 		state.playing = true
 		h.playing.Add(1)

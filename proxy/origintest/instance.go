@@ -63,7 +63,8 @@ func (i *originInstance) bind(o *Origin) (err error) {
 	}
 	// The listener terminates TLS, because gortsplib would also enable SRTP.
 	i.rtsp.tls, i.rtsp.muted = o.opt.TLS, &o.faults.muted
-	i.rtsp.accepted, i.rtsp.patch = o.counters.connection, i.live.ssrcs.patch
+	i.rtsp.accepted = func() { o.counters.update(func(c *Counts) { c.Connections++ }) }
+	i.rtsp.patch = i.live.ssrcs.patch
 	if o.opt.HTTP != "" {
 		if i.http, err = listen(o.opt.HTTP); err != nil {
 			return fmt.Errorf("bind HTTP: %w", err)
@@ -135,7 +136,10 @@ func (i *originInstance) run(ctx context.Context) error {
 	i.log.Info("origin listening", zap.Stringer("addr", i.rtsp.Addr()))
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
-	work.Go(func() { i.closeListenersAfter(ctx) })
+	work.Go(func() {
+		<-ctx.Done()
+		i.closeListeners()
+	})
 	work.Go(func() { i.live.pace(ctx) })
 	work.Go(i.serveFiles)
 
@@ -147,11 +151,6 @@ func (i *originInstance) run(ctx context.Context) error {
 		return nil
 	}
 	return err
-}
-
-func (i *originInstance) closeListenersAfter(ctx context.Context) {
-	<-ctx.Done()
-	i.closeListeners()
 }
 
 // closeListeners closes the bound sockets, which makes the servers close their connections.

@@ -80,7 +80,7 @@ func (l *liveSource) report(begin time.Time) {
 		for i, m := range st.medias {
 			if m != nil {
 				sr := l.packetizers[i].report(st.ssrcs[i], now, now.Sub(begin))
-				st.WritePacketRTCP(m, sr) //nolint:errcheck // the stream is closed
+				st.WritePacketRTCP(m, &sr) //nolint:errcheck // the stream is closed
 			}
 		}
 	}

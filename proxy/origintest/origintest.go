@@ -67,6 +67,7 @@ func New(opt Options) (*Origin, error) {
 		return nil, fmt.Errorf("load clip: %w", err)
 	}
 	o := &Origin{opt: opt, clip: c, started: make(chan struct{}, 1)}
+	o.counters.c = Counts{Requests: map[string]int{}, PullsOf: map[string]int{}}
 	if err := o.startInstance(); err != nil {
 		return nil, err
 	}

@@ -114,18 +114,10 @@ func (p *packetizer) packetize(s *sample, timestamp uint32) []*rtp.Packet {
 
 // report returns an RTCP sender report that maps the wall-clock time now to the given position in the stream.
 // gortsplib's own reports are not used, because the fraction of their NTP timestamp is wrong.
-func (p *packetizer) report(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
+func (p *packetizer) report(ssrc uint32, now time.Time, position time.Duration) rtcp.RawPacket {
 	r := wrtp.SenderReport{SSRC: ssrc, Time: now, RTP: p.offset + ticks(position, p.clock),
 		Packets: p.packets, Octets: p.octets}
-	raw := rtcp.RawPacket(r.Append(nil, cname))
-	return &raw
-}
-
-// bye returns a sender report followed by a BYE (RFC 3550 §6.6). ffmpeg ignores a BYE alone as too short.
-func (p *packetizer) bye(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
-	raw := *p.report(ssrc, now, position).(*rtcp.RawPacket)
-	raw = wrtp.AppendBye(raw, ssrc)
-	return &raw
+	return r.Append(nil, cname)
 }
 
 // okResponse returns a 200 response with an empty header.

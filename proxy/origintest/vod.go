@@ -12,6 +12,7 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/headers"
 
 	"weir/proxy"
+	wrtp "weir/proxy/rtp"
 )
 
 // stallPollInterval is how often a stalled vodPlayer checks whether it may resume.
@@ -153,15 +154,15 @@ func (p *vodPlayer) send(ctx context.Context) {
 		}
 		p.write(s)
 		if now := time.Now(); now.After(report) {
-			p.report(now, now.Sub(begin))
+			p.report(now, now.Sub(begin), false)
 			report = now.Add(reportInterval)
 		}
 	}
-	p.bye(time.Now(), p.end)
+	p.report(time.Now(), p.end, true)
 	p.next, p.end = 0, clipLength
 }
 
-// The next three methods ignore write errors, which mean that the session is ending or that its queue is full.
+// The next two methods ignore write errors, which mean that the session is ending or that its queue is full.
 
 func (p *vodPlayer) write(s *sample) {
 	if m := p.medias[s.track]; m != nil {
@@ -171,20 +172,16 @@ func (p *vodPlayer) write(s *sample) {
 	}
 }
 
-func (p *vodPlayer) report(now time.Time, position time.Duration) {
+// report sends a sender report for each track, at the end with a BYE (RFC 3550 §6.6). ffmpeg ignores a BYE alone as
+// too short.
+func (p *vodPlayer) report(now time.Time, position time.Duration, hasEnded bool) {
 	for i, m := range p.medias {
 		if m != nil {
 			pkt := p.packetizers[i].report(p.stream.ssrcs[i], now, position)
-			p.session.WritePacketRTCP(m, pkt) //nolint:errcheck // see above
-		}
-	}
-}
-
-func (p *vodPlayer) bye(now time.Time, position time.Duration) {
-	for i, m := range p.medias {
-		if m != nil {
-			pkt := p.packetizers[i].bye(p.stream.ssrcs[i], now, position)
-			p.session.WritePacketRTCP(m, pkt) //nolint:errcheck // see above
+			if hasEnded {
+				pkt = wrtp.AppendBye(pkt, p.stream.ssrcs[i])
+			}
+			p.session.WritePacketRTCP(m, &pkt) //nolint:errcheck // see above
 		}
 	}
 }
