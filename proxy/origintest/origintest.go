@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"weir/proxy"
 )
 
 // Options configures an Origin.
@@ -93,18 +95,14 @@ func (o *Options) check() error {
 // Run serves until ctx is done, and then waits for all its goroutines. After Die it waits for Revive.
 func (o *Origin) Run(ctx context.Context) error {
 	defer o.end()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-o.started:
-		}
+	for proxy.Wait(ctx, o.started) {
 		if l := o.nextInstance(); l != nil {
 			if err := l.run(ctx); err != nil {
 				return err
 			}
 		}
 	}
+	return nil
 }
 
 // URL returns rtsp://host:port or rtsps://host:port, without credentials.
@@ -131,10 +129,7 @@ func (o *Origin) startInstance() error {
 		return err
 	}
 	o.current = l
-	select {
-	case o.started <- struct{}{}:
-	default: // a signal is already pending
-	}
+	proxy.Notify(o.started)
 	return nil
 }
 

@@ -5,10 +5,10 @@ import (
 	"context"
 	"sync"
 
-	"weir/proxy"
-
 	lru "github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
+
+	"weir/proxy"
 )
 
 // A Cache is an LRU cache bounded in bytes, in which concurrent requests for a key share one load. The newest
