@@ -11,6 +11,8 @@ package chain
 import (
 	"context"
 	"sync/atomic"
+
+	"weir/proxy"
 )
 
 // A Link points from one item to the next. Create it with New.
@@ -24,38 +26,17 @@ func New[T any]() Link[T] { return Link[T]{done: make(chan struct{})} }
 
 // Next waits for the next item. It returns nil if the list ends here or ctx is done.
 func (l *Link[T]) Next(ctx context.Context) *T {
-	select {
-	case <-l.done:
-		return l.next.Load()
-	default:
+	if l.After() == nil {
+		proxy.Wait(ctx, l.done)
 	}
-	select {
-	case <-l.done:
-		return l.next.Load()
-	case <-ctx.Done():
-		return nil
-	}
+	return l.After()
 }
 
 // After returns the next item without waiting, or nil if there is none yet.
-func (l *Link[T]) After() *T {
-	select {
-	case <-l.done:
-		return l.next.Load()
-	default:
-		return nil
-	}
-}
+func (l *Link[T]) After() *T { return l.next.Load() }
 
 // Over reports whether the list has ended at this item.
-func (l *Link[T]) Over() bool {
-	select {
-	case <-l.done:
-		return l.next.Load() == nil
-	default:
-		return false
-	}
-}
+func (l *Link[T]) Over() bool { return proxy.IsClosed(l.done) && l.After() == nil }
 
 // Add sets the next item and wakes the waiting readers. Call either Add or End, once.
 func (l *Link[T]) Add(next *T) {

@@ -75,12 +75,7 @@ func (w *fanoutWorker) run(ctx context.Context, newBatch func() DatagramBatch) {
 	b := newBatch()
 	var receivers []Receiver // reused for each shard
 	var queue []*receiverShard
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-w.wake:
-		}
+	for proxy.Wait(ctx, w.wake) {
 		queue = w.dequeue(queue)
 		for _, s := range queue {
 			s.queued.Store(false) // before flushing, so that any later publication queues it again
@@ -118,10 +113,7 @@ func (w *fanoutWorker) push(s *receiverShard) {
 	w.mu.Lock()
 	w.queue = append(w.queue, s)
 	w.mu.Unlock()
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	proxy.Notify(w.wake)
 }
 
 // flush flushes receivers and reports whether any has more to write. A receiver that panics is aborted, and the rest

@@ -144,7 +144,7 @@ func (s *memberSelector) updatePulls(ctx context.Context, now time.Time) {
 		case !isWanted:
 			m.shut()
 		case m.pull == nil:
-			m.pull, m.added = s.hub.startPull(ctx, &s.pulls, m.key, func() { signal(s.news) }), now
+			m.pull, m.added = s.hub.startPull(ctx, &s.pulls, m.key, func() { proxy.Notify(s.news) }), now
 		}
 		isAboutToOpen := !s.feed.IsOpen() && (m.isStarting(now) || m.isDelivering(now))
 		hasBetter = hasBetter || isAboutToOpen || m == s.current && m.isDelivering(now)

@@ -66,14 +66,7 @@ func newSelector(h *Hub, f *live.Feed, r Rule) *selector {
 }
 
 // wake makes the selector decide again. It does not block.
-func (s *selector) wake() { signal(s.news) }
-
-func signal(news chan<- struct{}) {
-	select {
-	case news <- struct{}{}:
-	default:
-	}
-}
+func (s *selector) wake() { proxy.Notify(s.news) }
 
 func (s *selector) run(ctx context.Context) error {
 	defer s.hub.addSelector(s)()

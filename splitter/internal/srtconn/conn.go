@@ -298,12 +298,7 @@ func (c *Conn) await(ctx context.Context, try func() bool) error {
 	}
 }
 
-func (c *Conn) notify() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
-}
+func (c *Conn) notify() { proxy.Notify(c.wake) }
 
 func (c *Conn) send(datagrams ...[]byte) {
 	if len(datagrams) > 0 {

@@ -154,14 +154,7 @@ func (pp *peerSegmentProvider) evict(now time.Time) {
 func (p *peerResponse) isExpired(now time.Time) bool { return p.isDone() && now.After(p.expires) }
 
 // isDone reports whether the fetch has finished.
-func (p *peerResponse) isDone() bool {
-	select {
-	case <-p.done:
-		return true
-	default:
-		return false
-	}
-}
+func (p *peerResponse) isDone() bool { return proxy.IsClosed(p.done) }
 
 // size returns the size of the response in bytes, or 0 if its fetch is pending or has failed.
 func (p *peerResponse) size() int {

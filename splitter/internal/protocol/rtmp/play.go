@@ -80,10 +80,7 @@ type replyQueue chan []byte
 
 // Write takes b over, or drops it if the queue is full.
 func (q replyQueue) Write(b []byte) (int, error) {
-	select {
-	case q <- b:
-	default:
-	}
+	proxy.TrySend(q, b)
 	return len(b), nil
 }
 

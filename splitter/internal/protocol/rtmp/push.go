@@ -175,10 +175,7 @@ func (c *client) readWhilePushing(reconnect chan<- string) error {
 		if r.field(1, "code") != codeReconnect {
 			return err
 		}
-		select {
-		case reconnect <- r.field(1, "tcUrl"):
-		default:
-		}
+		proxy.TrySend(reconnect, r.field(1, "tcUrl"))
 	}
 }
 
