@@ -2,6 +2,7 @@ package hlssource
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -67,6 +68,18 @@ func (l *playlistFollower) failOver(ctx context.Context) bool {
 	return l.switchVariant(ctx, len(l.variants.ranks), l.latest.Target/2)
 }
 
+// hasNextInAny is hasNext, but it first looks for a variant that has media where this one has a gap. It leaves a
+// gap at the end of the playlist for the next call, since the other variants may not list that time yet.
+func (l *playlistFollower) hasNextInAny(ctx context.Context) bool {
+	for ; l.isAtGap() && !l.failOver(ctx); l.next++ {
+		isLiveEdge := l.next+1 == l.latest.Next() && !l.latest.Ended
+		if isLiveEdge && len(l.variants.ranks) > 1 {
+			return false
+		}
+	}
+	return l.hasNext()
+}
+
 // failBack switches to a better variant if one works again.
 func (l *playlistFollower) failBack(ctx context.Context) {
 	l.switchVariant(ctx, l.variants.current, returnInterval*l.latest.Target)
@@ -100,7 +113,7 @@ func (l *playlistFollower) adopt(ctx context.Context, choose func(*playlist.HLS)
 	}
 	next := l.counterpartIn(other)
 	other.next = next
-	if next < other.latest.First() || !other.hasNext() {
+	if next < other.latest.First() || other.isAtGap() || !other.hasNext() {
 		return false
 	}
 	if _, err := other.fetchSegment(ctx); err != nil {
@@ -113,14 +126,34 @@ func (l *playlistFollower) adopt(ctx context.Context, choose func(*playlist.HLS)
 }
 
 // counterpartIn returns the media sequence number that the next segment has in another variant. The numbers need not be
-// the same (RFC 8216 §6.2.4), but usually are. They are taken to be unless the dates contradict that.
+// the same (RFC 8216 §6.2.4), but usually are. They are taken to be unless dates or the live edges contradict that.
 func (l *playlistFollower) counterpartIn(other *playlistFollower) uint64 {
-	date := l.grewAt.Add(-l.durationFrom(min(max(l.next, l.latest.First()), l.latest.Next())))
+	next, listed := l.next, min(max(l.next, l.latest.First()), l.latest.Next())
+	if ours := programDates(l.latest); ours != nil && listed == next {
+		earliest := ours[next-l.latest.First()].Add(-min(maxOverlap, l.latest.Target/2))
+		if i := slices.IndexFunc(programDates(other.latest), earliest.Before); i > 0 {
+			next = other.latest.First() + uint64(i)
+		}
+	}
+	date := l.grewAt.Add(-l.durationFrom(listed))
 	byDate := other.sequenceBefore(other.loadedAt.Sub(date) - l.latest.Target/2)
-	if max(byDate, l.next)-min(byDate, l.next) < holdBack {
-		return l.next
+	if max(byDate, next)-min(byDate, next) < holdBack {
+		return next
 	}
 	return byDate
+}
+
+// programDates returns the EXT-X-PROGRAM-DATE-TIME of each segment and of the playlist's end, or nil.
+func programDates(h *playlist.HLS) (dates []time.Time) {
+	var date time.Time
+	for _, s := range h.Segments {
+		date = cmp.Or(s.Time, date)
+		if date.IsZero() {
+			return nil
+		}
+		dates, date = append(dates, date), date.Add(s.Length)
+	}
+	return append(dates, date)
 }
 
 // A substitute is a lower variant that the main playlist follows. Its extra needs the same segments.

@@ -197,10 +197,14 @@ func (l *playlistFollower) nextListing() listing {
 
 // hasNext skips segments marked EXT-X-GAP, and reports whether another segment is listed.
 func (l *playlistFollower) hasNext() bool {
-	for l.next < l.latest.Next() && l.latest.Segments[l.next-l.latest.First()].Gap {
+	for l.isAtGap() {
 		l.next++
 	}
 	return l.next < l.latest.Next()
+}
+
+func (l *playlistFollower) isAtGap() bool {
+	return l.next < l.latest.Next() && l.latest.Segments[l.next-l.latest.First()].Gap
 }
 
 // load reloads the playlist. After a failure, loads alternate between sourceURL and the playlist's last location:

@@ -101,10 +101,10 @@ func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *dow
 
 // awaitSegment reloads the playlist whenever that is due, until it lists the next segment.
 func (l *playlistFollower) awaitSegment(ctx context.Context) error {
-	if l.hasNext() && !l.latest.Ended && !time.Now().Before(l.reloadAt) {
+	if l.hasNextInAny(ctx) && !l.latest.Ended && !time.Now().Before(l.reloadAt) {
 		l.refresh(ctx)
 	}
-	for !l.hasNext() {
+	for !l.hasNextInAny(ctx) {
 		if l.latest.Ended {
 			return errEnded
 		}

@@ -97,6 +97,10 @@ func TestBestVariantFailsAndReturns(t *testing.T) {
 	audio := stationRendition{segments: tsSegments(t, c, 1, 2*s), duration: 2 * s}
 	renumbered := video
 	renumbered.header = "#EXT-X-MEDIA-SEQUENCE:500\n"
+	dated := video
+	dated.tags = map[int]string{0: "#EXT-X-PROGRAM-DATE-TIME:2020-01-01T00:00:00Z\n"}
+	offByOne := dated
+	offByOne.header = "#EXT-X-MEDIA-SEQUENCE:1\n"
 	gone := func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }
 	for name, test := range map[string]struct {
 		low   stationRendition
@@ -106,8 +110,16 @@ func TestBestVariantFailsAndReturns(t *testing.T) {
 		"gone":          {video, 3 * s, gone},
 		"gone at first": {video, 0, gone},
 		"other numbers": {renumbered, 3 * s, gone},
+		"off by one":    {offByOne, 3 * s, gone},
 		"no segments": {video, 3 * s, func(w http.ResponseWriter, r *http.Request) bool {
 			return r.URL.Path != "/high/list" && gone(w, r)
+		}},
+		"gaps": {video, 3 * s, func(w http.ResponseWriter, r *http.Request) bool {
+			if r.URL.Path == "/high/list" {
+				fmt.Fprint(w, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:6\n#EXTINF:2,\n6\n")
+				fmt.Fprint(w, strings.Repeat("#EXT-X-GAP\n#EXTINF:2,\ngap\n", (time.Now().Second()-2)/2))
+			}
+			return r.URL.Path == "/high/list"
 		}},
 		"frozen": {video, 3 * s, func(w http.ResponseWriter, r *http.Request) bool {
 			if r.URL.Path == "/high/list" {
@@ -119,7 +131,7 @@ func TestBestVariantFailsAndReturns(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var lastHigh atomic.Int64
 			st := &station{
-				renditions: map[string]stationRendition{"high": video, "low": test.low, "audio": audio},
+				renditions: map[string]stationRendition{"high": dated, "low": test.low, "audio": audio},
 				multivariant: `#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID="a",URI="audio/list"
 #EXT-X-STREAM-INF:BANDWIDTH=2000,AUDIO="a"
 high/list
