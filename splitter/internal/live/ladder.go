@@ -39,6 +39,11 @@ func (f *Feed) SetSubstituted(is bool) {
 // IsSubstituted returns the value of SetSubstituted.
 func (f *Feed) IsSubstituted() bool { return f.substituted.Load() }
 
+// IsVariant reports whether k selects one video of a configured source by its height.
+func (r *Registry) IsVariant(k StreamKey) bool {
+	return Height(k.Query) > 0 && r.IsSource(k.Path) && !r.IsLadder(k.Path)
+}
+
 // UseVariant is UseTracks for only the nth of the feed's alternate video tracks, counted from 0.
 func (f *Feed) UseVariant(n int) (release func()) {
 	demand := &f.variants[n%len(f.variants)]

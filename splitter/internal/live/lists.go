@@ -41,6 +41,8 @@ type pullSlots struct {
 type pullSlot struct {
 	feed   *Feed
 	cancel context.CancelCauseFunc // ends the pull
+	// isFree marks a variant, which reads another feed. It does not count, but must give way before that feed can.
+	isFree bool
 }
 
 // acquire waits briefly for a slot of list. Its error is a *proxy.Refusal.
@@ -70,7 +72,8 @@ func (p *pullSlots) tryAcquire(list source.List, s pullSlot) (ok bool, timeout t
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	holders := p.holders[list.Path]
-	if list.MaxPulls == 0 || len(holders) < list.MaxPulls {
+	pulls := slices.DeleteFunc(slices.Clone(holders), func(h pullSlot) bool { return h.isFree })
+	if s.isFree || list.MaxPulls == 0 || len(pulls) < list.MaxPulls {
 		p.holders[list.Path] = append(holders, s)
 		return true, 0
 	}
@@ -123,7 +126,7 @@ func (f *Feed) pullInSlot(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if err := f.reg.slots.acquire(ctx, list, pullSlot{f, cancel}); err != nil {
+	if err := f.reg.slots.acquire(ctx, list, pullSlot{f, cancel, f.reg.IsVariant(f.StreamKey)}); err != nil {
 		return err
 	}
 	defer f.reg.slots.release(list, f)

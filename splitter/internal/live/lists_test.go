@@ -77,6 +77,38 @@ func TestListLimitsPulls(t *testing.T) {
 	})
 }
 
+// A feed with a height reads that of its channel. It needs no slot, and does not keep the channel's while it lingers.
+func TestVariantSharesSlotOfChannel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r *live.Registry
+		pull := func(ctx context.Context, f *live.Feed) error {
+			if f.Query != "" {
+				whole, err := r.Open(ctx, live.StreamKey{Path: f.Path})
+				if err != nil {
+					return err
+				}
+				defer whole.Hold()()
+			}
+			f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio))
+			f.MarkUp(live.Origin{})
+			<-ctx.Done()
+			return nil
+		}
+		r = livetest.NewRegistry(t, live.RegistryConfig{Upstream: listUpstream{}, Pull: pull, Linger: time.Hour}, nil)
+		variant, err := r.Open(t.Context(), live.StreamKey{Path: "/one", Query: "height=360"})
+		proxytest.Must(t, err)
+		viewer := &livetest.IdleViewer{}
+		proxytest.Must(t, variant.Subscribe(viewer))
+		if _, err = r.Open(t.Context(), live.StreamKey{Path: "/two"}); proxy.Refused(err).Reason != proxy.Full {
+			t.Fatalf("while a variant of another channel is watched: %v", err)
+		}
+		variant.Unsubscribe(viewer)
+		if _, err = r.Open(t.Context(), live.StreamKey{Path: "/two"}); err != nil {
+			t.Fatalf("a lingering variant does not give way: %v", err)
+		}
+	})
+}
+
 // A sourceUpstream has a configured source at every path.
 type sourceUpstream struct{ listUpstream }
 
