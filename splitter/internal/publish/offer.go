@@ -83,6 +83,9 @@ func (h *Hub) PublishedPaths() []string {
 
 // UpstreamOf implements live.Publishing.
 func (h *Hub) UpstreamOf(k live.StreamKey) proxy.Upstream {
+	if h.Feeds.IsVariant(k) {
+		return variantUpstream{h.cfg.Upstream, h.Feeds}
+	}
 	if !k.IsInput() || k == fallbackKey(k.Path) {
 		return nil
 	}

@@ -26,6 +26,9 @@ func (h *Hub) pullVariant(ctx context.Context, f *live.Feed) error {
 		return err
 	}
 	defer whole.Hold()()
+	if whole.Peer() != "" && whole.SDP.Media[0].Attribute(media.WithheldAttribute) != "" {
+		return h.pullVariantFromPeer(ctx, f, whole)
+	}
 	from, video := whole.Flow, noAlternate
 	if slices.ContainsFunc(from.Session().Media, func(m sdp.Media) bool { return media.IsAlternate(&m) }) {
 		whole.WaitElementary(ctx)
@@ -65,6 +68,44 @@ func (h *Hub) pullVariant(ctx context.Context, f *live.Feed) error {
 		}
 	}
 	return nil
+}
+
+// pullVariantFromPeer pulls f from the edge that has the alternate video, until this edge pulls the source itself.
+func (h *Hub) pullVariantFromPeer(ctx context.Context, f, whole *live.Feed) error {
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watch.Go(func() {
+		defer cancel()
+		for whole.Peer() != "" || whole.HasLostPeer() {
+			if !proxy.Sleep(ctx, checkInterval) {
+				return
+			}
+		}
+	})
+	return h.cfg.Pull(ctx, f)
+}
+
+// A variantUpstream dials the edge from which the whole stream comes, and never an origin, which would send the best
+// variant a second time.
+type variantUpstream struct {
+	proxy.Upstream
+	feeds *live.Registry
+}
+
+// Unwrap implements proxy.UpstreamWrapper.
+func (u variantUpstream) Unwrap() proxy.Upstream { return u.Upstream }
+
+// DialRTSP implements proxy.Upstream.
+func (u variantUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	if whole := u.feeds.Active(live.StreamKey{Path: w.Path}); whole != nil && w.Edge == "" {
+		w.Edge = whole.Peer()
+	}
+	if w.Edge == "" {
+		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: errVariantEnded}
+	}
+	return u.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: w.Path, Edge: w.Edge})
 }
 
 // noAlternate stands for the main video where the ID of an alternate one is expected.

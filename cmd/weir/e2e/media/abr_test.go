@@ -86,14 +86,24 @@ func TestHeightSelectsVariant(t *testing.T) {
 		"-c:v libx264 -preset ultrafast -g 5 -b:v:0 20k -b:v:1 10k -f hls -hls_time 10 -hls_flags omit_endlist "+
 		"-master_pl_name index.m3u8 -var_stream_map"), "v:0 v:1", "%v.m3u8")...)
 	origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
+	key := proxytest.File(t, "key", []byte(strings.Repeat("5a", 32)))
 	proxytest.Retry(t, func(t testing.TB) error { // a variant that is slow to deliver is passed over
-		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-source", "/tv="+origin.URL+"/index.m3u8")
-		for query, want := range map[string]string{"height=40": "64,36", "height=1080": "128,72"} {
+		flags := []string{"-http", "127.0.0.1:0", "-source", "/tv=" + origin.URL + "/index.m3u8",
+			"-cluster.key-file", key, "-cluster.listen", "127.0.0.1:0"}
+		a := harness.StartNode(t, append(flags, "-cluster.name", "a")...)
+		b := harness.StartNode(t, append(flags, "-cluster.name", "b",
+			"-cluster.join", a.Peers.Nodes()[0].Gossip.String())...)
+		proxytest.WaitFor(t, "a cluster", func() bool { return len(a.Peers.Nodes())+len(b.Peers.Nodes()) == 4 })
+		for _, test := range []struct {
+			at          *edge.Node // a pulls the source
+			query, want string
+		}{{a, "height=1080", "128,72"}, {a, "height=40", "64,36"}, {b, "height=40", "64,36"}} {
 			out, err := exec.CommandContext(t.Context(), "ffprobe", "-v", "error", "-probesize", "32", "-of", "csv=p=0",
 				"-show_entries", "stream=width,height",
-				"http://"+n.Front.HTTPAddr().String()+"/tv/live.mp4?"+query).CombinedOutput()
-			if got := strings.TrimSpace(string(out)); err != nil || got != want {
-				return fmt.Errorf("%s: got %q and the error %v, want %s", query, got, err, want)
+				"http://"+test.at.Front.HTTPAddr().String()+"/tv/live.mp4?"+test.query).CombinedOutput()
+			if got := strings.TrimSpace(string(out)); err != nil || got != test.want {
+				return fmt.Errorf("%s at %s: got %q, %v, want %s", test.query, test.at.Peers.Name(), got, err,
+					test.want)
 			}
 		}
 		return nil

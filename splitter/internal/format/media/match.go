@@ -41,6 +41,9 @@ func IsSidecar(m *sdp.Media) bool { return m.Attribute("x-sidecar") == "1" }
 // IsAlternate reports whether a media section has the role Alternate.
 func IsAlternate(m *sdp.Media) bool { return Role(m.Attribute("x-role")) == Alternate }
 
+// WithheldAttribute marks the first media section of a description for another edge, if alternate video is left out.
+const WithheldAttribute = "x-alternates-withheld"
+
 // IsHidden reports whether a media section is of no use to RTP viewers: a sparse track, a sidecar or alternate video.
 func IsHidden(m *sdp.Media) bool { return IsSparse(m) || IsSidecar(m) || IsAlternate(m) }
 

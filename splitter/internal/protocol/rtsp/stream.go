@@ -169,6 +169,7 @@ func (f *liveStream) peerSession(v *proxy.Viewer) *sdp.Session {
 	for i := range s.Media {
 		if m := &s.Media[i]; media.IsAlternate(m) && !needsAlternates {
 			m.Missing = true
+			s.Media[0].SetAttribute(media.WithheldAttribute, "1")
 		}
 	}
 	return &s
