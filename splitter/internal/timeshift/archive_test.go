@@ -352,7 +352,7 @@ func TestHangingDiskBlocksOnlyItsRecorder(t *testing.T) {
 		}
 		close(resume)
 		wg.Wait()
-		a.reportGap("/tv", time.Second)
+		a.fail("/tv", errBehind, time.Second)
 		a.wantGaps(1)
 	})
 }

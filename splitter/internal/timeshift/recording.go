@@ -62,9 +62,10 @@ type Recording struct {
 // A recordedRendition is used by one goroutine at a time.
 type recordedRendition struct {
 	appender *appender
-	last     *Segment // the newest in the window; nil if there is none
-	sequence int64    // of the last Input that was due; 0 before the first
-	isLost   bool     // the disk has refused that one
+	last     *Segment      // the newest in the window; nil if there is none
+	sequence int64         // of the last Input that was due; 0 before the first
+	isLost   bool          // the disk has refused that one
+	backlog  time.Duration // how much longer the recent writes have taken than their media lasts
 
 	// The end and the last run of all renditions, before this one began.
 	windowEnd time.Time
@@ -101,14 +102,23 @@ func (r *Recording) Write(ctx context.Context, in *Input) error {
 	}
 	s, run, offset := r.place(t, in)
 	if s == nil {
+		if in.Sequence == t.sequence+1 { // a repeat is no gap
+			t.sequence++
+		}
 		return nil
 	}
 	if t.hasMissed(in) && !t.isLost {
-		r.archive.reportGap(r.stream, s.Start.Sub(t.last.End()))
+		cause := errOverrun
+		if t.backlog > 0 {
+			cause = errBehind
+		}
+		r.archive.fail(r.stream, cause, s.Start.Sub(t.last.End()))
 	}
 	packed := in.Pack(offset)
 	s.Format, s.Spans, s.Splices = t.format(s, in.Format, run), packed.Spans, packed.Splices
+	began := time.Now()
 	t.sequence, t.isLost = in.Sequence, t.appender.append(s, packed.Content) != nil
+	t.backlog = max(t.backlog+time.Since(began)-in.Duration, 0)
 	if !t.isLost {
 		t.last = s
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -106,6 +107,28 @@ func TestRecordingTimeline(t *testing.T) {
 					t.Errorf("got %v, want %s", got, c.want)
 				}
 			})
+		})
+	}
+}
+
+func TestGapBlamesOnlyASlowDisk(t *testing.T) {
+	t.Parallel()
+	for delay, want := range map[time.Duration]error{time.Millisecond: errOverrun, 2 * time.Second: errBehind} {
+		synctest.Test(t, func(t *testing.T) {
+			a := startArchive(t, time.Hour, Config{Dir: t.TempDir()}, func(a *Archive) {
+				a.disk.write = func(f *os.File, b []byte) (int, error) {
+					proxy.Sleep(t.Context(), delay)
+					return f.Write(b)
+				}
+			})
+			cam := newCamera(t, a.Archive, 0)
+			defer cam.recording.Close()
+			cam.write(2)
+			cam.skip()
+			cam.write(1)
+			if got := a.Status().Streams[0].LastError; got != want.Error() {
+				t.Errorf("with writes of %v: %s", delay, got)
+			}
 		})
 	}
 }

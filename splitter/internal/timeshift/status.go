@@ -17,7 +17,10 @@ import (
 // recoveryDelay is how long a recording must succeed before its next failure counts as another gap.
 const recoveryDelay = 10 * time.Second
 
-var errBehind = errors.New("the disk is too slow for the stream")
+var (
+	errBehind  = errors.New("the disk is too slow for the stream")
+	errOverrun = errors.New("segments have left the live window before they were recorded, as after a burst or a pause")
+)
 
 // Status describes the files of this edge.
 type Status struct {
@@ -54,7 +57,12 @@ func (a *Archive) Status() (status Status) {
 	if a == nil {
 		return status
 	}
-	a.update(func() { status = Status{Used: a.used, Budget: a.cfg.Budget, LastError: errorText(a.problem)} })
+	a.update(func() {
+		status = Status{Used: a.used, Budget: a.cfg.Budget}
+		if time.Since(a.reportedAt) < 5*retryDelay { // one that persists is reported again by then
+			status.LastError = errorText(a.problem)
+		}
+	})
 	for _, s := range a.allStreams() {
 		t := StreamStatus{Path: s.path, Window: a.Keeps(s.path)}
 		var files []file
@@ -95,9 +103,6 @@ func (a *Archive) report(message string, err error) {
 		a.cfg.Log.Warn(message, zap.Error(err))
 	}
 }
-
-// reportGap records that a recorder has fallen behind its stream.
-func (a *Archive) reportGap(stream string, lost time.Duration) { a.fail(stream, errBehind, lost) }
 
 // fail records that a recording has lost media. Failures in a row make one gap, with one event.
 func (a *Archive) fail(path string, err error, lost time.Duration) {
