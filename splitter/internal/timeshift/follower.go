@@ -60,7 +60,7 @@ func (f *follower) input(ctx context.Context, s *hls.Segment) *Input {
 		f.measure(&tracks[i], runs[i], s.Lasts)
 	}
 	f.number, f.tracks = s.Number, tracks
-	format := Format{TargetDuration: f.muxer.TargetDuration(), Tracks: tracks}
+	format := Format{TargetDuration: f.muxer.TargetDuration(), Tracks: tracks, Muxer: f.muxer.ID()}
 	format.HasID3 = s.Program != nil && s.Program.HasID3
 	return &Input{
 		Rendition: cmp.Or(f.muxer.Name(), MainRendition), Format: format, Sequence: s.Number,

@@ -13,7 +13,7 @@ import (
 // An Input is a segment of a live stream, on the timeline of its packager.
 type Input struct {
 	Rendition string
-	Format    Format // without Run and Since
+	Format    Format // without Run, Since and Skew
 	// Sequence and Discontinuity are the packager's counters. A skipped Sequence is a gap.
 	Sequence, Discontinuity int64
 	Zero                    time.Time     // the wall-clock time of media time 0
@@ -115,7 +115,7 @@ func (r *Recording) Write(ctx context.Context, in *Input) error {
 		r.archive.fail(r.stream, cause, s.Start.Sub(t.last.End()))
 	}
 	packed := in.Pack(offset)
-	s.Format, s.Spans, s.Splices = t.format(s, in.Format, run), packed.Spans, packed.Splices
+	s.Format, s.Spans, s.Splices = t.format(s, in, run), packed.Spans, packed.Splices
 	began := time.Now()
 	t.sequence, t.isLost = in.Sequence, t.appender.append(s, packed.Content) != nil
 	t.backlog = max(t.backlog+time.Since(began)-in.Duration, 0)
@@ -221,9 +221,13 @@ func (r *Recording) followClock(in *Input) {
 func (r *Recording) start(t *recordedRendition, in *Input, at time.Time) bool {
 	overlap := t.windowEnd.Sub(at)
 	isHistory := in.Zero.Add(in.Start).Before(r.since)
+	isInherited := t.last != nil && in.Format.Muxer != "" && in.Format.Muxer == t.last.Format.Muxer
 	switch {
-	case t.last != nil && t.last.Start.Sub(at).Abs() < sameStart: // the packager has taken over that segment
+	case isInherited && in.Sequence < t.last.Number+t.last.Format.Skew:
+		return false
+	case isInherited && in.Sequence == t.last.Number+t.last.Format.Skew:
 		r.runBase = t.last.Format.Run - in.Discontinuity
+		r.shift += t.last.Start.Sub(at)
 	case isHistory && overlap > in.Duration/2 && overlap < maxRepeat:
 		return false
 	default:
@@ -234,10 +238,11 @@ func (r *Recording) start(t *recordedRendition, in *Input, at time.Time) bool {
 	return true
 }
 
-// format returns f as the format of segment s. That is the previous segment's if nothing has changed, since a new one
-// starts a file.
-func (t *recordedRendition) format(s *Segment, f Format, run int64) *Format {
-	f.Run, f.Since = run, s.Start.Truncate(time.Millisecond)
+// format returns the format of segment s. That is the previous segment's if nothing has changed, since a new one starts
+// a file.
+func (t *recordedRendition) format(s *Segment, in *Input, run int64) *Format {
+	f := in.Format
+	f.Run, f.Since, f.Skew = run, s.Start.Truncate(time.Millisecond), in.Sequence-s.Number
 	if t.last == nil || t.last.IsGap != s.IsGap || s.Start.Sub(t.last.End()) >= maxHole {
 		return &f
 	}
@@ -246,7 +251,7 @@ func (t *recordedRendition) format(s *Segment, f Format, run int64) *Format {
 		return &f
 	}
 	f.Since = old.Since
-	hasSameCounters := old.Run == f.Run && old.TargetDuration == f.TargetDuration
+	hasSameCounters := old.Run == f.Run && old.Skew == f.Skew && old.TargetDuration == f.TargetDuration
 	if hasSameCounters && old.HasID3 == f.HasID3 && slices.Equal(old.Tracks, f.Tracks) {
 		return old
 	}

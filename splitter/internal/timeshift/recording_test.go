@@ -2,6 +2,7 @@ package timeshift
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net/url"
 	"os"
@@ -28,8 +29,8 @@ func newCamera(t *testing.T, a *Archive, clockError time.Duration) *camera {
 	c := &camera{t: t, recording: a.Record("/cam"), stepped: clockError}
 	c.recording.clockStep = func(time.Time) time.Duration { return c.stepped }
 	c.in = Input{
-		Rendition: MainRendition, Format: Format{TargetDuration: 2 * time.Second}, Sequence: 1, Zero: time.Now(),
-		Duration: 2 * time.Second, IsKey: true, Pack: func(time.Duration) Packed { return Packed{} },
+		Rendition: MainRendition, Format: Format{TargetDuration: 2 * time.Second, Muxer: rand.Text()}, Sequence: 1,
+		Zero: time.Now(), Duration: 2 * time.Second, IsKey: true, Pack: func(time.Duration) Packed { return Packed{} },
 	}
 	return c
 }
@@ -69,6 +70,17 @@ func TestRecordingTimeline(t *testing.T) {
 		"missed segment": {
 			func(_ *Archive, c *camera) *camera { c.skip(); return c },
 			"1/1@0 2/1@2 3/2@6 4/2@8",
+		},
+		"handover of a recording that is ahead of its muxer": {
+			func(a *Archive, c *camera) *camera {
+				c.recording.Close()
+				next := newCamera(c.t, a, 0)
+				next.in = c.in
+				next.in.Sequence, next.in.Start, next.in.Zero = 1, 0, c.in.Zero.Add(-8*time.Millisecond)
+				next.write(2) // the inherited window
+				return next
+			},
+			"1/1@0 2/1@2 3/1@4 4/1@6",
 		},
 		"restart that repeats a segment": {
 			func(a *Archive, c *camera) *camera {

@@ -139,7 +139,7 @@ func (a *Archive) allStreams() []*stream {
 func (a *Archive) expireFiles(ctx context.Context) {
 	for last := time.Now(); ctx.Err() == nil; proxy.Sleep(ctx, tidyInterval) {
 		now := time.Now()
-		a.noteClockStep(now.Round(0).Sub(last.Round(0)) - now.Sub(last))
+		a.noteClockStep(clockStep(last))
 		last = now
 		for _, s := range a.allStreams() {
 			a.expire(s, now)

@@ -36,6 +36,9 @@ type Format struct {
 	TargetDuration time.Duration
 	Tracks         []Track // the video first, if there is any, and then the main audio
 	HasID3         bool    `json:",omitempty"`
+	// Muxer is the ID of the live muxer, which its successors inherit, and Skew how much higher its numbers are.
+	Muxer string `json:",omitempty"`
+	Skew  int64  `json:",omitempty"`
 }
 
 // A Track is a track of a rendition.
