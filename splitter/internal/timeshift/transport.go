@@ -30,7 +30,7 @@ const (
 	// maxTransportPause is the longest step of a feed's timestamps that is no gap.
 	maxTransportPause = 2 * time.Second
 	// A clock error above maxTransportDrift is reduced by transportSlew with each segment.
-	maxTransportDrift, transportSlew = 250 * time.Millisecond, time.Millisecond
+	maxTransportDrift, transportSlew = 50 * time.Millisecond, time.Millisecond
 	// maxTransportDelay is the error, and the time that it must last, from which the clock steps forward instead.
 	maxTransportDelay = time.Second
 	// transportYieldDelay is how long the old process of an upgrade goes on, until the new one has the stream too.
@@ -107,7 +107,7 @@ func (a *Archive) recordTransport(ctx context.Context, f *live.Feed) {
 				c.write(pkt)
 			}
 		}
-		c.flush(time.Now())
+		c.flush(f.Flow.Arrivals().Any)
 		if !a.hasTransport(f) || !proxy.Sleep(ctx, transportReadInterval) {
 			return
 		}
@@ -183,7 +183,7 @@ func (c *transportCutter) cut(isKey bool) {
 	c.start, c.isKey, c.hasKeys = c.at, isKey, c.hasKeys || isKey
 }
 
-// flush emits the complete segments, given that the last packet has arrived by now.
+// flush emits the complete segments, given when the last packet has arrived.
 func (c *transportCutter) flush(now time.Time) {
 	if zero := now.Add(-c.at); c.ts != nil && (c.earliest.IsZero() || zero.Before(c.earliest)) {
 		c.earliest = zero

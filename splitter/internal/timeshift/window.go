@@ -135,7 +135,11 @@ func (f windowFile) appendVisible(segments []*Segment, x *index, from, to int64)
 	for _, s := range x.segments {
 		start := s.Start.UnixNano()
 		end := start + int64(s.Duration)
-		hides := func(o file) bool { return min(end, o.until())-max(start, o.start) > maxOverlap }
+		limit := maxOverlap
+		if f.rendition == TransportRendition { // each edge dates these by its own arrival times
+			limit = int64(s.Duration / 2)
+		}
+		hides := func(o file) bool { return min(end, o.until())-max(start, o.start) > limit }
 		if start < to && end > from && !slices.ContainsFunc(f.hiddenBy, hides) {
 			segments = append(segments, s)
 		}
