@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -223,25 +224,18 @@ func (o *feedOutput) endTransfer(t transfer) {
 // awaitTransfers waits until no transfer is in progress. It reports false if ctx is done first.
 func (o *feedOutput) awaitTransfers(ctx context.Context) bool {
 	for o.isTransferring.Load() {
-		select {
-		case <-o.anyTransfer():
-		case <-ctx.Done():
-			return false
+		o.mu.Lock()
+		pending := slices.Collect(maps.Values(o.transfers))
+		o.mu.Unlock()
+		for _, done := range pending {
+			select {
+			case <-done:
+			case <-ctx.Done():
+				return false
+			}
 		}
 	}
 	return true
-}
-
-// anyTransfer returns the channel of a transfer in progress, or a closed one.
-func (o *feedOutput) anyTransfer() <-chan struct{} {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, done := range o.transfers {
-		return done
-	}
-	none := make(chan struct{})
-	close(none)
-	return none
 }
 
 // requestWindows fetches the windows of the other holders and of the previous process, once per claim. o.mu must be
