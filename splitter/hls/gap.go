@@ -70,7 +70,7 @@ func (m *Muxer) addToMember(f *mp4.Fragment) {
 	isAfterOutage := m.ladder.discontinuityAt(f.Begins) != g.discontinuities
 	isInterrupted := g.isGap || m.isResuming || isAfterOutage || hole > 0 && m.elapsed()+hole > m.longestSegment()
 	m.needsKey = hole < -maxOverlap || (m.needsKey || isInterrupted) && !f.Key
-	if isInterrupted && !isAfterOutage && !m.isResuming {
+	if isInterrupted && !isAfterOutage {
 		m.fillGap(f.Begins)
 	}
 	if m.needsKey {

@@ -18,7 +18,7 @@ import (
 
 // A stream moves to another muxer, usually in another process, in three steps: Seal, WriteTo and Read, and Resume. The
 // successor keeps listing the segments under their names, and continues their numbers after a discontinuity. Players
-// see an ordinary playlist update.
+// see an ordinary playlist update. With a Seam, there is no discontinuity, and no frame is repeated.
 
 // Seal completes the open segment and ends the muxer. Unlike Close, it keeps the media: Get still returns files and the
 // last playlists, but blocking requests fail with ErrEnded. Seal reports false if there has been no playlist.
@@ -68,9 +68,14 @@ func (m *Muxer) Resume(o Options) (next *Muxer, start time.Duration) {
 	return next, start
 }
 
-// maxClockGap is how much media may be lost in a handover before the DASH timeline gets a gap. Players stall at a gap,
-// while a timeline that lags only shortens their buffer until the clock has caught up.
-const maxClockGap = time.Second
+// maxClockGap returns how much media may be lost in a handover before the DASH timeline gets a gap. Players stall at a
+// gap, while a timeline that lags only shortens their buffer until the clock has caught up.
+func (o *Options) maxClockGap() time.Duration {
+	if o.IsRecorded {
+		return minDrift
+	}
+	return time.Second
+}
 
 // resumeAt starts the open segment of a successor with fragment f. Dates never go back, although f may repeat media.
 func (m *Muxer) resumeAt(f *mp4.Fragment) {
@@ -81,7 +86,7 @@ func (m *Muxer) resumeAt(f *mp4.Fragment) {
 		m.replaceInit(last.init, f.Head)
 	}
 	m.clock.zero = last.zero
-	if m.clock.earliest.Sub(last.zero) > maxClockGap {
+	if m.clock.earliest.Sub(last.zero) > m.opt.maxClockGap() {
 		m.clock.zero = m.clock.earliest
 	}
 	open.date = m.dateOf(f)

@@ -48,6 +48,8 @@ type Options struct {
 	// ShortStart lets the first playlist appear with one short segment. It is for flows that keep no more history, and
 	// whose first viewer would otherwise always wait for a keyframe.
 	ShortStart bool
+	// IsRecorded makes a handover exact if it can be, and otherwise keeps the time of what it loses. See Seam.
+	IsRecorded bool
 }
 
 func (o *Options) part() time.Duration { return cmp.Or(o.Part, 300*time.Millisecond) }
@@ -64,6 +66,7 @@ type Muxer struct {
 
 	startup    []*mp4.Fragment // fragments held until there are enough for a playlist
 	isResuming bool            // Resume has made the muxer, and it has had no keyframe yet
+	isSeamless bool            // see Continue
 	isSealed   bool
 
 	segments     []segment // the last one is still open
@@ -106,6 +109,9 @@ func New(o Options) *Muxer {
 // Add adds fragments that arrived together, and publishes new playlists if they complete a part. The first call may
 // pass the flow's history.
 func (m *Muxer) Add(fs ...*mp4.Fragment) {
+	if m.isSeamless && m.isResuming {
+		fs = m.crossSeam(fs)
+	}
 	if len(fs) == 0 || m.isSealed {
 		return
 	}

@@ -261,7 +261,7 @@ func (l *Ladder) observe(from *Muxer, fs []*mp4.Fragment) {
 		}
 	}
 	l.clock.note(time.Now().Add(-l.end))
-	if l.isResuming && l.clock.earliest.Sub(l.clock.zero) > maxClockGap {
+	if l.isResuming && l.clock.earliest.Sub(l.clock.zero) > l.opt.maxClockGap() {
 		l.clock.zero = l.clock.earliest
 	}
 	l.isResuming = false

@@ -21,6 +21,7 @@ type segment struct {
 	keySize         int              // bytes of its first fragment if that is a keyframe, or else 0
 	isGap           bool             // it has only fillers; see FillGap
 	isRefresh       bool             // that keyframe is only an intra refresh
+	endsAtKey       bool             // it has the rest of a GOP that another muxer has begun
 	parts           []partialSegment // append only, because states share it
 	zero            time.Time        // see Segment.Zero
 	lag             time.Duration    // see Segment.Lag
@@ -115,6 +116,8 @@ func (m *Muxer) shouldEndSegment(f *mp4.Fragment, startsCell bool) bool {
 	elapsed, longest := m.elapsed(), m.longestSegment()
 	isRestOfGOP := m.open().keySize == 0 // if it is short, every long GOP would end in a short segment
 	switch {
+	case f.Key && m.open().endsAtKey:
+		return true
 	case elapsed+f.Lasts > longest, startsCell && elapsed >= minGridDuration && !isRestOfGOP:
 		return true
 	case f.Key && !isRestOfGOP && elapsed >= minGridDuration && elapsed+m.recentGOP() > longest:

@@ -112,6 +112,9 @@ func (p *Packager) mux(f *media.Frame) {
 // be called before the first frame.
 func (p *Packager) StartAt(at time.Duration) { p.start = at }
 
+// Shift adds an offset to all times. It replaces StartAt, and must be called before the first frame.
+func (p *Packager) Shift(offset time.Duration) { p.shift = offset }
+
 // Newest returns the most recent fragment. If there is none yet, it returns an empty placeholder whose successor will
 // be the first fragment.
 func (p *Packager) Newest() *Fragment { return p.tracker.Newest() }

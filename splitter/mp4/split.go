@@ -167,6 +167,18 @@ func (r *TrackRun) Span() (at, length int64) {
 	return at, r.end - r.dts
 }
 
+// LastKey returns the data of the last keyframe, or nil, and its PTS in ticks of the track.
+func (r *TrackRun) LastKey() (data []byte, pts int64) {
+	dts := r.dts
+	for _, x := range r.samples {
+		if x.key {
+			data, pts = x.data, dts+int64(x.ptsOffset)
+		}
+		dts += int64(x.duration)
+	}
+	return data, pts
+}
+
 // Fragment returns all samples as one fragment, with decode times moved by offset ticks. The first buffer is the
 // header; the others are the sample data, which is not copied.
 func (r *TrackRun) Fragment(number, offset int64) [][]byte {

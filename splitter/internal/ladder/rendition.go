@@ -107,7 +107,7 @@ func (r *rendition) follow(p *Packager) {
 		p.Feed.Warn("the rendition " + r.Key.Path + " is left out: it has " + err.Error())
 		return
 	}
-	r.probe = &probe{track: tracks[r.track], flow: stage.Flow}
+	r.probe = &probe{track: tracks[r.track], flow: stage.Flow, seam: r.muxer.Seam(tracks[r.track])}
 	r.detach = r.member.Attach(r.probe, (*flow.Flow).NewHistoryReader)
 }
 
@@ -134,6 +134,9 @@ func (r *rendition) start(p *Packager) {
 	r.probe, r.cadence, r.height, r.lastProgress = nil, probe.cadence(), probe.height, p.progress
 	r.deliveredAt = time.Now()
 	r.clock, r.muxer = p.timeline.join(probe, r.hasOneClock), p.Ladder.Member(r.name, r.BitRate)
+	if probe.seam.IsFound && p.timeline.isSeamless {
+		r.muxer.Continue()
+	}
 	packager, _ := mp4.NewProgramPackager([]media.Track{probe.track}) // follow has tried the track
 	r.chain = fragmentChain{packager.Newest()}
 	r.detach = r.member.Attach(&videoSink{packager: packager, clock: r.clock}, (*flow.Flow).NewHistoryReader)
@@ -202,6 +205,7 @@ type probe struct {
 	first, end time.Duration    // DTS
 	frames     int
 	height     int
+	seam       hls.Seam
 }
 
 // maxProbe is how long a probe waits for a second keyframe.
@@ -212,6 +216,7 @@ func (p *probe) Tracks() []media.Track { return []media.Track{p.track} }
 func (p *probe) WriteFrame(f *media.Frame) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.seam.WriteFrame(f)
 	if p.frames == 0 && !canStart(f) {
 		return
 	}

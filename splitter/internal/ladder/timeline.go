@@ -27,7 +27,8 @@ const maxKeyframes = 64
 // jumps and reconnects in its own way, so a rendition's offset is corrected at every keyframe that another one has too.
 // Renditions without common keyframes are related by their sender reports, or else by their arrival.
 type timeline struct {
-	start time.Duration // if positive, the time for the first rendition's newest keyframe
+	start      time.Duration // if positive, the time for the first rendition's newest keyframe
+	isSeamless bool          // that rendition has found its seam, which replaces start
 
 	mu        sync.Mutex
 	keyframes []keyframe    // of the aligned renditions, oldest first
@@ -99,6 +100,10 @@ func (t *timeline) join(p *probe, hasOneClock bool) *renditionClock {
 // estimate returns the offset that the dates of a rendition's frames suggest.
 func (t *timeline) estimate(p *probe) time.Duration {
 	const margin = 500 * time.Nanosecond // keeps the errors of converted timestamps from changing a tick
+	if p.seam.IsFound && (t.zero.IsZero() || t.isSeamless) {
+		t.isSeamless = true
+		return p.seam.Offset + margin
+	}
 	if t.zero.IsZero() && t.start == 0 {
 		return margin
 	}

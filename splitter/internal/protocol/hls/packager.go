@@ -66,11 +66,13 @@ type muxerFiles struct {
 
 // muxerOptions returns the options of a feed's muxers, without the clocks and Terms.
 func (c *Config) muxerOptions(f *live.Feed) hls.Options {
-	return hls.Options{Part: c.Part, Window: c.Window, MaxBytes: int64(c.Memory), Query: f.Query}
+	return hls.Options{
+		Part: c.Part, Window: c.Window, MaxBytes: int64(c.Memory), Query: f.Query, IsRecorded: f.IsTimeshifted(),
+	}
 }
 
-// newLocalSegmentProvider returns a backend that continues previous from the feed's last keyframe. If previous is nil,
-// it starts with opt.Terms, and as far back as the feed's history goes.
+// newLocalSegmentProvider returns a backend that continues previous from the feed's last keyframe, or for a recording
+// from the next frame. If previous is nil, it starts with opt.Terms, and as far back as the feed's history goes.
 func newLocalSegmentProvider(m *remux.Member, opt hls.Options, previous *hls.Muxer) (segmentProvider, error) {
 	packager, err := mp4.NewProgramPackager(m.Stage.Tracks())
 	if err != nil {
@@ -87,8 +89,17 @@ func newLocalSegmentProvider(m *remux.Member, opt hls.Options, previous *hls.Mux
 	} else {
 		var start time.Duration
 		c.muxer, start = previous.Resume(opt)
-		packager.StartAt(start)
-		newReader = (*flow.Flow).NewReader
+		seam := c.muxer.Seam(packager.Tracks()[0])
+		if opt.IsRecorded {
+			m.Attach(&seam, newReader)() // reads the history
+		}
+		if seam.IsFound {
+			packager.Shift(seam.Offset)
+			c.muxer.Continue()
+		} else {
+			packager.StartAt(start)
+			newReader = (*flow.Flow).NewReader
+		}
 	}
 	c.dash, c.detach = dash.New(c.muxer, opt.Query), m.Attach(packager, newReader)
 	return c, nil
