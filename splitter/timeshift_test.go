@@ -2,10 +2,13 @@ package splitter_test
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -82,7 +85,7 @@ func TestTimeshiftWindowStaysWholeInCluster(t *testing.T) {
 		}
 		frames := b.frameNumbers(text)
 		for i := 1; i < len(frames); i++ {
-			if frames[i] > frames[i-1]+1 {
+			if frames[i] != frames[i-1]+1 {
 				t.Errorf("frame %d follows %d", frames[i], frames[i-1])
 			}
 		}
@@ -93,6 +96,42 @@ func TestTimeshiftWindowStaysWholeInCluster(t *testing.T) {
 			t.Errorf("the window has gaps: %s", ranges)
 		}
 	})
+}
+
+// A source that allows one session cannot be moved exactly. What is lost is a gap, after which the times are right.
+func TestTimeshiftDeclaresWhatAMoveLoses(t *testing.T) {
+	for phase := time.Duration(0); phase < time.Second; phase += 450 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			c := newTimeshiftCluster(t)
+			c.maxSessions = 1
+			a := c.add("a")
+			time.Sleep(4 * time.Second)
+			b := c.add("b")
+			time.Sleep(4*time.Second + phase)
+			c.update(func() { a.isDraining = true })
+			a.Leave(t.Context())
+			time.Sleep(8 * time.Second)
+
+			var window struct {
+				Ranges []struct{ Start, End float64 }
+			}
+			_, text := b.fetch("timeshift.json")
+			proxytest.Must(t, json.Unmarshal([]byte(text), &window))
+			var want []int
+			for _, r := range window.Ranges {
+				number := func(at float64) int { return int(math.Round(10 * (at - float64(c.began.Unix())))) }
+				for n := number(r.Start); n < number(r.End); n++ {
+					want = append(want, n)
+				}
+			}
+			if got := b.frameNumbers(b.pastPlaylist("rewind.m3u8")); !slices.Equal(got, want) {
+				t.Errorf("%s has the frames %v", text, got)
+			}
+			if r := window.Ranges; len(r) != 2 || r[1].Start-r[0].End > 2 {
+				t.Errorf("want one gap of at most 2 s: %s", text)
+			}
+		})
+	}
 }
 
 func TestTimeshiftURLs(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/proxy/sdp"
 )
 
 // primaryVideoState is the state of a flow's first video track. Readers start at its keyframes, and pending packets are
@@ -91,6 +92,15 @@ func (f *Flow) Resume() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.video.gate.open, f.video.gate.lastKey = true, time.Now()
+}
+
+// Continue is Begin for a connection that goes on exactly where the last one has stopped. It keeps the GOP cache.
+func (f *Flow) Continue(s *sdp.Session, now time.Time) {
+	defer f.setSourceSDP(s)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.flush(now)
+	f.clock.newEpoch()
 }
 
 // storeVideo stores a packet of the primary video track, inserting parameter sets before a keyframe that needs them.

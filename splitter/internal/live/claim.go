@@ -147,7 +147,7 @@ func (r *Registry) AwaitNewProcess(ctx context.Context) {
 func (r *Registry) awaitSuccessors(ctx context.Context, isPending func(*Feed) bool) {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
-	isAwaited := func(f *Feed) bool { return (f.ViewerCount() > 0 || f.IsTimeshifted()) && isPending(f) }
+	isAwaited := func(f *Feed) bool { return (f.ViewerCount() > 0 || f.IsRecorded()) && isPending(f) }
 	for slices.ContainsFunc(r.All(), isAwaited) && proxy.Sleep(ctx, successorPollInterval) {
 	}
 }

@@ -96,6 +96,14 @@ func (f *Feed) IsTimeshifted() bool {
 	return f.Query == "" && f.reg != nil && f.reg.TimeshiftWindow(f.Path) > 0
 }
 
+// IsRecorded is like IsTimeshifted, but includes the members of a time-shifted ladder.
+func (f *Feed) IsRecorded() bool { return f.Query == "" && f.reg != nil && f.reg.isRecorded(f.Path) }
+
+func (r *Registry) isRecorded(path string) bool {
+	hasWindow := func(path string) bool { return r.TimeshiftWindow(path) > 0 }
+	return r.timeshift.Load() != nil && slices.ContainsFunc(append(r.laddersWith(path), path), hasWindow)
+}
+
 func (r *Registry) isNearVOD(path string) bool {
 	if r.cfg.Channel == nil {
 		return false
@@ -140,7 +148,7 @@ func (r *Registry) Timeshifted() []string {
 			paths = append(paths, rule.Path)
 		}
 	}
-	paths = slices.DeleteFunc(paths, func(path string) bool { return r.TimeshiftWindow(path) == 0 })
+	paths = slices.DeleteFunc(paths, func(path string) bool { return !r.isRecorded(path) })
 	slices.Sort(paths)
 	return slices.Compact(paths)
 }

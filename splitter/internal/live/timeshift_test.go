@@ -75,7 +75,7 @@ func TestTimeshiftWindows(t *testing.T) {
 			t.Errorf("%s has the window %v, want %v", path, got, want)
 		}
 	}
-	want := []string{"/cam", "/origin/my cam", "/tv/a", "/tv/a_360", "/tv/door", "/tv/loop", "/tv/one"}
+	want := []string{"/cam", "/origin/my cam", "/tv/a", "/tv/a_360", "/tv/a_720", "/tv/door", "/tv/loop", "/tv/one"}
 	if got := r.Timeshifted(); !slices.Equal(got, want) {
 		t.Errorf("the streams that are always pulled are %q, want %q", got, want)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/proxy"
@@ -44,6 +45,8 @@ type upstreamSession struct {
 	hasBuffered  bool         // a live.BufferingSource has filled its buffer; used only by watch
 	hasSeenClaim bool         // the peer has claimed the stream; used only by watch
 	standby      *standbySink // set by replace
+
+	successor atomic.Pointer[standbySink] // of the connection that is about to replace this one
 
 	mu      sync.Mutex // held while media is passed to the flow
 	isMuted bool       // another connection has replaced this one
@@ -268,6 +271,9 @@ func (s *upstreamSession) mute() {
 func (s *upstreamSession) Packet(track int, pkt []byte, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if k := s.successor.Load(); k != nil && !s.isMuted {
+		s.isMuted = k.takesOverAt(track, pkt, now)
+	}
 	if s.isMuted {
 		return
 	}

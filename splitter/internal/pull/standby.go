@@ -1,12 +1,14 @@
 package pull
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"weir/proxy/moment"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/live"
@@ -17,14 +19,27 @@ const (
 	keyframeTimeout = 5 * time.Second
 	// maxOldSilence is how long the old connection may be silent before there is no point in waiting.
 	maxOldSilence = 500 * time.Millisecond
+	// maxSkew is how far apart two connections may deliver a frame, for the switch of a recorded feed to be exact.
+	maxSkew = 400 * time.Millisecond
+	// maxRecent is how many packets of audio cover that.
+	maxRecent = 64
 )
 
 // A standbySink is the live.Sink of a connection that replaces one that still plays. It discards the media up to a
 // keyframe, and then mutes the old connection and takes its place, so that the video does not freeze.
+//
+// A recorded feed must not lose or repeat a frame either. The connection that reaches the keyframe first therefore
+// waits for the other. With MPEG-TS the new one simply falls behind, and the splicer drops what it repeats. Audio is
+// joined by its content, since over UDP it has no order relative to the video.
 type standbySink struct {
 	old, next *upstreamSession
 	video     int // the track with the keyframes, or -1
 	deadline  time.Time
+
+	isExact  bool
+	joinedAt moment.Time   // of the first packet
+	meeting  chan struct{} // passes from the old connection to the new one at a keyframe
+	oldKey   uint32        // the timestamp at which the old one has last waited; guarded by its mu
 
 	decide    sync.Once // switches, or rules that out
 	isActive  atomic.Bool
@@ -32,6 +47,25 @@ type standbySink struct {
 
 	mu      sync.Mutex
 	reports map[int]senderReport // the latest one of each track before the switch
+	// The latest audio by track: what the old connection has passed on (under its mu, until it is muted), and what the
+	// new one has discarded.
+	passed, held map[int]recentPackets
+}
+
+type recentPackets [][]byte
+
+func (r recentPackets) add(pkt []byte) recentPackets {
+	return append(r[max(0, len(r)-maxRecent):], bytes.Clone(pkt))
+}
+
+// after returns the packets that follow the last one with the payload of pkt, if there is one.
+func (r recentPackets) after(pkt []byte) (rest recentPackets, isFound bool) {
+	for i, known := range slices.Backward(r) {
+		if bytes.Equal(rtp.Payload(known), rtp.Payload(pkt)) {
+			return r[i+1:], true
+		}
+	}
+	return nil, false
 }
 
 // A senderReport holds the arguments of live.Sink.Report.
@@ -40,14 +74,21 @@ type senderReport struct {
 	ts  uint32
 }
 
+func (s *upstreamSession) newStandby(old *upstreamSession) *standbySink {
+	return &standbySink{
+		old: old, next: s, deadline: time.Now().Add(keyframeTimeout), activated: make(chan struct{}),
+		reports: map[int]senderReport{}, isExact: s.sup.feed.IsRecorded(), meeting: make(chan struct{}),
+		passed: map[int]recentPackets{}, held: map[int]recentPackets{},
+		video: slices.IndexFunc(s.sdp.Media, func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }),
+	}
+}
+
 // replace plays the connection, and returns when it has replaced old as the feed's source.
 func (s *upstreamSession) replace(ctx context.Context, old *upstreamSession) error {
-	k := &standbySink{
-		old: old, next: s, deadline: time.Now().Add(keyframeTimeout), activated: make(chan struct{}),
-		reports: map[int]senderReport{},
-		video:   slices.IndexFunc(s.sdp.Media, func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }),
-	}
+	k := s.newStandby(old)
 	s.standby = k
+	old.successor.Store(k)
+	defer old.successor.Store(nil)
 	err := s.play(ctx, nil)
 	if err == nil {
 		select {
@@ -65,35 +106,122 @@ func (s *upstreamSession) replace(ctx context.Context, old *upstreamSession) err
 
 // Packet implements live.Sink.
 func (k *standbySink) Packet(track int, pkt []byte, now time.Time) {
-	if !k.isActive.Load() && k.canSwitchAt(track, pkt, now) {
-		k.decide.Do(k.activate)
+	if k.joinedAt.Load().IsZero() {
+		k.joinedAt.Store(now)
 	}
-	if k.isActive.Load() {
-		k.next.Packet(track, pkt, now)
-	} else {
+	if !k.isActive.Load() && k.canSwitchAt(track, pkt, now) {
+		k.decide.Do(func() { k.activate(k.isExact && (k.video < 0 || k.awaitOld())) })
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !k.isActive.Load() {
 		k.next.notePacket(track, now)
+		k.remember(k.held, track, pkt)
+		return
+	}
+	var isRepeat bool
+	k.passed[track], isRepeat = k.passed[track].after(pkt)
+	if !isRepeat {
+		k.next.Packet(track, pkt, now)
+	}
+}
+
+func (k *standbySink) remember(recent map[int]recentPackets, track int, pkt []byte) {
+	if k.isExact && track < len(k.next.sdp.Media) && k.next.sdp.Media[track].Type == "audio" {
+		recent[track] = recent[track].add(pkt)
 	}
 }
 
 // canSwitchAt reports whether the feed can continue with a packet. MPEG-TS can at any, because its splicer finds the
 // first packet that viewers lack.
 func (k *standbySink) canSwitchAt(track int, pkt []byte, now time.Time) bool {
-	if last, _ := k.old.lastDelivery(); k.video < 0 || now.After(k.deadline) || now.Sub(last) > maxOldSilence {
+	if last, _ := k.old.lastDelivery(); now.After(k.deadline) || now.Sub(last) > maxOldSilence {
 		return true
 	}
-	codec, payload := rtp.CodecOf(k.next.sdp.Media[k.video].Encoding), rtp.Payload(pkt)
-	return codec == rtp.Other || codec == rtp.MP2T ||
-		track == k.video && (codec.IsKey(payload) || codec.HasParameterSets(payload) || codec.IsRecoveryPoint(payload))
+	if k.video < 0 {
+		return k.hasSettled(now)
+	}
+	codec := rtp.CodecOf(k.next.sdp.Media[k.video].Encoding)
+	earliest := now.Add(-maxSkew) // the old connection may have had this keyframe then, and must have waited at it
+	return codec == rtp.Other || codec == rtp.MP2T || k.isKeyframe(&k.next.sdp.Media[track], pkt, earliest)
 }
 
-func (k *standbySink) activate() {
+// hasSettled reports whether the new connection is past the server's GOP cache, as far as that matters.
+func (k *standbySink) hasSettled(now time.Time) bool {
+	at := k.joinedAt.Load()
+	return !k.isExact || !at.IsZero() && now.Sub(at) >= maxSkew
+}
+
+// isKeyframe reports whether a packet of either connection belongs to a keyframe at which they can switch.
+func (k *standbySink) isKeyframe(m *sdp.Media, pkt []byte, now time.Time) bool {
+	if m.Type != "video" || !k.hasSettled(now) {
+		return false
+	}
+	codec, payload := rtp.CodecOf(m.Encoding), rtp.Payload(pkt)
+	return codec.IsKey(payload) || codec.HasParameterSets(payload) || codec.IsRecoveryPoint(payload)
+}
+
+// awaitOld reports whether the new connection continues the old one exactly, once it returns.
+func (k *standbySink) awaitOld() bool {
+	select {
+	case <-k.meeting:
+		return true
+	case <-time.After(maxSkew):
+		return k.old.tsTrack >= 0
+	}
+}
+
+// takesOverAt waits for the new connection if a packet of the old one starts a keyframe, and reports whether it came.
+// The old one holds its mu meanwhile, so that its other tracks wait too.
+func (k *standbySink) takesOverAt(track int, pkt []byte, now time.Time) bool {
+	k.remember(k.passed, track, pkt)
+	isCandidate := k.isExact && k.old.tsTrack < 0 && track < len(k.old.sdp.Media) && rtp.Payload(pkt) != nil
+	if !isCandidate || !k.isKeyframe(&k.old.sdp.Media[track], pkt, now) || rtp.Timestamp(pkt) == k.oldKey {
+		return false
+	}
+	k.oldKey = rtp.Timestamp(pkt)
+	select {
+	case k.meeting <- struct{}{}:
+		return true
+	case <-time.After(maxSkew):
+		return false
+	}
+}
+
+// hasTakenPort reports whether the new connection has taken a unicast UDP port over from the old process. Its MPEG-TS
+// then has neither a gap nor an overlap.
+func (k *standbySink) hasTakenPort() bool {
+	last, _ := k.old.lastDelivery()
+	isSilenced := k.old.tsTrack >= 0 && last.Sub(k.joinedAt.Load()) < maxSkew/2
+	return isSilenced && k.old.link.Own && !k.next.link.Dialed()
+}
+
+func (k *standbySink) activate(isContinuous bool) {
 	k.old.mute()
-	k.next.flow = k.next.sup.feed.Attach(k.next.sdp)
-	k.next.connectSplicer()
+	k.next.flow = k.old.flow
+	if isContinuous {
+		k.next.flow.Continue(k.next.sdp, time.Now())
+	} else {
+		k.next.sup.feed.Attach(k.next.sdp)
+	}
+	if isContinuous && k.hasTakenPort() {
+		k.next.tsTrack = k.old.tsTrack
+	} else {
+		k.next.connectSplicer()
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for track, r := range k.reports {
 		k.next.Report(track, r.ntp, r.ts)
+	}
+	for track, passed := range k.passed {
+		missed, isAhead := k.held[track].after(passed[len(passed)-1])
+		if isAhead {
+			delete(k.passed, track)
+		}
+		for _, pkt := range missed {
+			k.next.Packet(track, pkt, time.Now())
+		}
 	}
 	k.isActive.Store(true)
 	close(k.activated)

@@ -1,0 +1,72 @@
+package pull
+
+import (
+	"encoding/binary"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/moment"
+	"weir/proxy/rtp"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// A recorded feed gets each frame once, whichever connection is ahead in each track, and although the new one starts in
+// a GOP cache.
+func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
+	const frames, gop, interval = 125, 25, 40 * time.Millisecond
+	for _, lag := range []time.Duration{-300 * time.Millisecond, -time.Millisecond, 0, 300 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			f, began := newUpFeed(t, testOptions{}, newFakeOrigin().upstream()), time.Now()
+			connect := func() *upstreamSession {
+				return &upstreamSession{sup: f.sup, sdp: f.SDP, tsTrack: -1, lastPacket: make([]moment.Time, 2)}
+			}
+			send := func(to live.Sink, first int, lag time.Duration, tracks ...int) {
+				for n := first; n < frames; n++ {
+					proxy.Sleep(t.Context(), time.Until(began.Add(time.Duration(n)*interval+lag)))
+					for _, track := range tracks {
+						m := &f.SDP.Media[track]
+						pkt := livetest.RTPPacket(byte(m.PayloadType)|0x80, n, []byte{0x41, 0x88, byte(n)})
+						if n%gop == 0 {
+							pkt[rtp.HeaderLen] = 0x65
+						}
+						binary.BigEndian.PutUint32(pkt[4:], uint32((first*1000+n)*m.ClockRate/25))
+						to.Packet(track, pkt, time.Now())
+					}
+				}
+			}
+			old, reader := connect(), f.Flow.NewReader()
+			old.flow = f.Attach(f.SDP)
+			reader.Start(f.Flow.FindStart(flow.StartBurst, began))
+			var wg sync.WaitGroup
+			wg.Go(func() { send(old, 0, 0, 0, 1) })
+			proxy.Sleep(t.Context(), interval)
+			reader.Ready()
+			proxy.Sleep(t.Context(), (2*gop-4)*interval)
+			k := connect().newStandby(old)
+			k.isExact = true
+			old.successor.Store(k)
+			wg.Go(func() { send(k, gop, lag*6/5-interval, 1) })
+			send(k, gop, lag, 0)
+			wg.Wait()
+			f.Flow.End(time.Now())
+
+			var next [2]int
+			for pkt, track := reader.Packet(); pkt != nil; pkt, track = reader.Packet() {
+				if p := rtp.Payload(pkt); len(p) == 3 && p[1] == 0x88 {
+					if int(p[2]) != next[track] {
+						t.Fatalf("with a lag of %v, frame %d of track %d follows %d", lag, p[2], track, next[track]-1)
+					}
+					next[track]++
+				}
+			}
+			if next != [2]int{frames, frames} || !k.isActive.Load() {
+				t.Errorf("with a lag of %v: %d frames, switched: %v", lag, next, k.isActive.Load())
+			}
+		})
+	}
+}
