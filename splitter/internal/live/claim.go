@@ -139,9 +139,12 @@ func (r *Registry) updateClaims() {
 }
 
 // AwaitNewProcess waits until the new process of an upgrade has taken over the state of the outputs that have viewers
-// or are recorded, for successorTimeout at most.
+// or are recorded, and has its own sessions for the recorded streams. It waits for successorTimeout at most.
 func (r *Registry) AwaitNewProcess(ctx context.Context) {
-	r.awaitSuccessors(ctx, (*Feed).awaitsSuccessor)
+	isNewProcess := func(v Viewer) bool { return v.Status().Transport == "tcp" } // all other connections have ended
+	r.awaitSuccessors(ctx, func(f *Feed) bool {
+		return f.awaitsSuccessor() || f.IsRecorded() && slices.ContainsFunc(f.Viewers(), isNewProcess)
+	})
 }
 
 func (r *Registry) awaitSuccessors(ctx context.Context, isPending func(*Feed) bool) {

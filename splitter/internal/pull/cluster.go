@@ -90,7 +90,7 @@ func (p *reconnectSupervisor) successor() string {
 // checkMove returns a moveError if an attempt to replace the connection is due.
 func (s *upstreamSession) checkMove(now time.Time) error {
 	p := s.sup
-	if p.feed.Directory == nil || s.flow == nil {
+	if s.flow == nil {
 		return nil
 	}
 	edge, ok := s.betterSource()
@@ -114,6 +114,9 @@ func (s *upstreamSession) checkMove(now time.Time) error {
 // betterSource returns the edge that should replace the connection, or "" for the origin.
 func (s *upstreamSession) betterSource() (edge string, ok bool) {
 	f := s.sup.feed
+	if isExiting := s.link.Own && s.sup.exiting != ""; isExiting || f.Directory == nil {
+		return "", isExiting
+	}
 	best, hasBest := f.PreferredHolder()
 	if hasBest && live.IsLeaving(best) && f.Peer() != "" && f.Directory.OwnerOf(f.Path) == "" {
 		return "", true

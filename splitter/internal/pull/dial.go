@@ -101,6 +101,9 @@ func redirectTarget(err error) *url.URL {
 func (p *reconnectSupervisor) dialOnce(
 	ctx context.Context, w proxy.DialRequest, target *url.URL,
 ) (*upstreamSession, error) {
+	if p.exiting != "" {
+		w.Avoid = append(slices.Clip(w.Avoid), p.exiting)
+	}
 	link, err := p.feed.Upstream.DialRTSP(ctx, w)
 	if err != nil {
 		return nil, proxy.Refused(err)

@@ -104,6 +104,7 @@ type reconnectSupervisor struct {
 
 	hasPlayed    bool      // a source has played before
 	avoid        string    // an origin that stalled or failed, and is tried last
+	exiting      string    // the origin name of this node's old process, once that waits for the feed to leave it
 	mismatched   []string  // origins whose tracks differ from the feed's; they are not tried
 	mismatchedAt time.Time // when mismatched last grew
 	mismatch     error     // describes the last of them

@@ -31,7 +31,11 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			}
 			return s.err
 		case <-s.link.Leave:
-			if s.link.Leave = nil; !s.hasSeenClaim { // an edge with a claim hands the stream over itself
+			s.link.Leave = nil
+			if s.link.Own && s.sup.feed.IsRecorded() {
+				s.sup.exiting = s.link.Origin
+			}
+			if !s.link.Own && !s.hasSeenClaim { // an edge with a claim hands the stream over itself
 				return live.ErrOriginDraining
 			}
 		case now := <-tick.C:

@@ -34,6 +34,7 @@ type streamHandoffEndpoint struct{ Addr, Secret string }
 
 const (
 	segmentsPrefix   = "segments " // an older process takes it for an unknown path
+	exitRequest      = "exit"      // the old process closes the connection when its last viewer has left
 	replyAvailable   = '+'
 	replyUnavailable = '-'
 	// handoffDialTimeout is how long the new process waits for the old process to reply. It equals the timeout for
@@ -69,6 +70,7 @@ func (n *Node) newHandoffServer() (*streamHandoffServer, error) {
 		return nil, fmt.Errorf("listen for the new process: %w", err)
 	}
 	s := &streamHandoffServer{streamHandoffEndpoint{l.Addr().String(), rand.Text()}, l, nil, n.handoffHandlers(), n.log}
+	s.handlers[exitRequest] = func(io.Reader, io.Writer) error { <-n.drained; return nil }
 	if n.splitter != nil {
 		s.mode = n.splitter
 	}
@@ -163,7 +165,8 @@ func (c prefixedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
 type streamHandoffUpstream struct {
 	proxy.Upstream
 	streamHandoffEndpoint
-	isGone atomic.Bool // the old process has exited
+	isGone  atomic.Bool   // the old process has exited
+	exiting chan struct{} // closed when it is about to
 
 	// hasSameSource reports whether both processes have the same source at a path. If the source has been changed or
 	// deleted, the old process has the wrong stream.
@@ -181,9 +184,19 @@ func (n *Node) withHandoff(u proxy.Upstream) proxy.Upstream {
 	if n.handed.HasPeers && n.Peers != nil {
 		n.Peers.ExpectPeers()
 	}
-	return &streamHandoffUpstream{
-		Upstream: u, streamHandoffEndpoint: *n.handed.Streams,
+	handoff := &streamHandoffUpstream{
+		Upstream: u, streamHandoffEndpoint: *n.handed.Streams, exiting: make(chan struct{}),
 		hasSameSource: func(path string) bool { return n.reloader.hasInitialSource(path) }, // it is built later
+	}
+	go handoff.watchExit() // until either process exits
+	return handoff
+}
+
+func (u *streamHandoffUpstream) watchExit() {
+	defer close(u.exiting)
+	if c := u.dialOldProcess(context.Background(), exitRequest); c != nil {
+		defer c.Close()
+		io.Copy(io.Discard, c) //nolint:errcheck // any end counts
 	}
 }
 
@@ -238,7 +251,7 @@ func (u *streamHandoffUpstream) dialStream(ctx context.Context, path string) *pr
 	}
 	return &proxy.Link{
 		Conn: c, URL: &url.URL{Scheme: "rtsp", Host: u.Addr, Path: path}, Origin: oldProcessOrigin,
-		Mark: "borrowed", Own: true, Fail: func(error) {},
+		Mark: "borrowed", Own: true, Leave: u.exiting, Fail: func(error) {},
 	}
 }
 

@@ -35,6 +35,7 @@ type binaryUpgrader struct {
 	handed     upgradeHandoffState     // by the old process; zero if there is none
 	older      olderProcesses
 	changes    *changeGate
+	drained    chan struct{} // closed when the last viewer has left after an upgrade
 }
 
 var (
@@ -46,6 +47,7 @@ var (
 
 func newBinaryUpgrader(inherited *inherit.State) (*binaryUpgrader, error) {
 	s := &binaryUpgrader{inherited: inherited, successors: make(chan *inherit.Successor, 1), changes: newChangeGate()}
+	s.drained = make(chan struct{})
 	if err := inherited.DecodeNote(&s.handed); err != nil {
 		return nil, fmt.Errorf("read the state of the old process: %w", err)
 	}
@@ -144,6 +146,7 @@ func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, sign
 	down := make(chan error, 1)
 	go func() {
 		parts.StopPart("front")
+		close(n.drained)
 		if n.splitter != nil {
 			n.splitter.AwaitNewProcess(context.Background())
 		}
