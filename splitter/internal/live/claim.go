@@ -26,6 +26,9 @@ type claim struct {
 // IsLeaving reports whether a holder is shutting down, and wants another edge to take the stream over.
 func IsLeaving(h proxy.Holder) bool { return h.Rank&leavingRank != 0 }
 
+// IsLeaving reports whether this process is shutting down, or has been upgraded.
+func (f *Feed) IsLeaving() bool { return f.reg.isLeaving.Load() || f.reg.isUpgrading.Load() }
+
 // updateClaim makes the feed's claim match its state. f.mu must be held.
 func (f *Feed) updateClaim() {
 	old, rank := f.claim, f.claim.rank

@@ -107,7 +107,7 @@ func (o *feedOutput) followPackager(m segmentProvider, now time.Time) {
 	switch {
 	case o.feed.HasLostPeer():
 	case edge != m.edge() && o.canAskEdges(), isLocal && local.isSealed():
-		o.replaceBackend()
+		o.giveWay()
 		o.startBackend(now) //nolint:errcheck // the next request gets the error
 	case isLocal:
 		o.requestWindows()
@@ -125,6 +125,16 @@ func (o *feedOutput) replaceBackend() {
 	o.replacements.Add(1)
 	o.sealBackend()
 	o.closeBackend()
+}
+
+// giveWay is replaceBackend in favor of another edge. That is not offered the window of a duplicate that has only been
+// recorded, since it would have to start its own playlist over. o.mu must be held.
+func (o *feedOutput) giveWay() {
+	isUnwatchedDuplicate := o.recorder != nil && o.players.count() == 0 && !o.feed.IsLeaving()
+	o.replaceBackend()
+	if isUnwatchedDuplicate {
+		o.takeRetired("", false)
+	}
 }
 
 // sealBackend retires the muxer of a local backend. o.mu must be held.
@@ -405,7 +415,7 @@ func (o *feedOutput) yieldTo(successor string, isRetry bool) []*hls.Muxer {
 	if successor == "" {
 		o.sealBackend()
 	} else if m := o.current.Load(); m != nil && (*m).edge() != successor {
-		o.replaceBackend()
+		o.giveWay()
 	}
 	return o.takeRetired(successor, isRetry)
 }
