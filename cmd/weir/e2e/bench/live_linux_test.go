@@ -128,12 +128,13 @@ type liveTarget struct {
 
 // liveWeir returns a function that starts a build with its defaults, except that it does not refuse viewers while the
 // clients keep the machine busy.
-func liveWeir(binary string) liveStarter {
+func liveWeir(binary string, flags ...string) liveStarter {
 	return func(b *testing.B, _ liveRow) *liveTarget {
 		web, rtmp, rtsp := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
 		srt, admin := harness.FreeUDPAddr(b), proxytest.ClosedAddr(b)
 		cmd := exec.Command(binary, "-publish", "/live/", "-http", web, "-rtmp", rtmp, "-rtsp", rtsp, "-srt", srt,
 			"-admin", admin, "-splitter.udp", "", "-admission.shed-cpu", "0", "-log.level", "error")
+		cmd.Args = append(cmd.Args, flags...)
 		stream := "http://" + web + "/live/s%d"
 		return &liveTarget{measuredProcess: startMeasured(b, "weir", rtmp, cmd), admin: admin, urls: map[string]string{
 			"flv": stream + ".flv", "ts": stream + ".ts", "hls": stream + "/plain.m3u8",
