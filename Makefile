@@ -113,8 +113,8 @@ test-abr: deps ## on an idle machine: test adaptive bit rate in Chromium, with s
 	$(GO) test -vet=off -count 1 -v -run '^TestLadderSurvives$$' ./cmd/weir/e2e/node -args -abr
 
 .PHONY: test-past
-test-past: deps ## on an idle machine: play the past with the player page, hls.js, ffmpeg and VLC
-	$(GO) test -vet=off -count 1 -v -run 'ThePast$$' ./cmd/weir/e2e/browser -args -past
+test-past: deps ## on an idle machine: play the past with real players, and record it through moves and crashes
+	$(GO) test -vet=off -count 1 -p 1 -v -run 'ThePast$$' $(addprefix ./cmd/weir/e2e/,browser cluster) -args -past
 
 .PHONY: test-releases
 test-releases: deps ## test stored files, mixed clusters and upgrades with every release, not only with the last
