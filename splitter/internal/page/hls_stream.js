@@ -1,6 +1,7 @@
 // Loads the chunks of HLS playlists into a SourceBuffer, and switches between playlists.
 
 const switchMargin = 0.7; // seconds before the playback position in which media is not replaced: it is being decoded
+const maxStep = 0.02; // seconds after the end of the buffer at which a switch leaves no hole: less than a frame
 
 // findBox returns the content of the first MP4 box at a path of types, or undefined.
 function findBox(view, type, ...rest) {
@@ -104,13 +105,11 @@ class HLSStream {
 		const next = await playlist.after(this.playlist ? this.end - switchMargin : this.end, signal);
 		const listed = playlist.chunks.filter(c => c.start < this.end + 0.1);
 		const keys = listed.slice(listed.findLastIndex(c => c.isGap) + 1).filter(c => c.isKey);
-		const timely = keys.filter(c => c.start > video.currentTime + switchMargin);
+		const timely = keys.filter(c => c.start > video.currentTime + switchMargin && c.start < this.end + maxStep);
 		if (this.playlist) {
 			if (listed.at(-1)?.isGap) playlist.failed = Date.now();
 			const savesBandwidth = !quality.chosen && playlist.peak < this.playlist.peak;
-			// The first append removes the rest of the old GOP, so playback must not catch up with the next downloads.
-			const margin = Math.min(2, (this.end - video.currentTime) / 2);
-			return savesBandwidth ? timely.at(-1) : timely.find(c => c.start > video.currentTime + margin);
+			return savesBandwidth ? timely.at(-1) : timely[0];
 		}
 		if (!next || next.isKey || next.isGap) return next;
 		return keys.at(-1) ?? { ...next, isGap: true }; // it cannot be decoded
