@@ -38,18 +38,20 @@ type ladderPlayer struct {
 	name   string
 	page   string // its URL; %s is the path of the ladder
 	choose string // a script that forces the rendition with the height %d
+
+	// replaces says that a forced switch replaces buffered media. hls.js 1.7 and dash.js 5 may then append under the
+	// playhead, which freezes the video unless the keyframes are aligned. They do so with ffmpeg's files too.
+	replaces bool
 }
 
-// flushingPlayer is hls.js when a switch also flushes its buffer. If it returns to a rendition within its latency,
-// version 1.7 does not wait for the new playlist, and appends the last segment of the old one under the playhead. That
-// freezes the video unless the keyframes are aligned.
-const flushingPlayer = "hls.js-flush"
+const hlsPage, dashPage = "/test/ladder.html?src=%s/index.m3u8", "/test/ladder.html?src=%s/manifest.mpd"
 
 var ladderPlayers = []ladderPlayer{
-	{"hls.js", "/test/ladder.html?src=%s/index.m3u8", `select(%d, "loadLevel")`},
-	{flushingPlayer, "/test/ladder.html?src=%s/index.m3u8", `select(%d, "nextLevel")`},
-	{"dash.js", "/test/ladder.html?src=%s/manifest.mpd", "select(%d)"},
-	{"page", "%s/", `Object.assign(quality, {value: "%dp"}).dispatchEvent(new Event("change"))`},
+	{name: "hls.js", page: hlsPage, choose: "select(%d, false)"},
+	{name: "hls.js-replace", page: hlsPage, choose: "select(%d, true)", replaces: true},
+	{name: "dash.js", page: dashPage, choose: "select(%d, false)"},
+	{name: "dash.js-replace", page: dashPage, choose: "select(%d, true)", replaces: true},
+	{name: "page", page: "%s/", choose: `Object.assign(quality, {value: "%dp"}).dispatchEvent(new Event("change"))`},
 }
 
 // A ladderSource delivers the renditions of a ladder.
@@ -89,8 +91,8 @@ func TestLadder(t *testing.T) {
 		clips := source.encode(t)
 		for _, player := range ladderPlayers {
 			for _, s := range scenarios {
-				if player.name == flushingPlayer && !s.isForced {
-					continue // it would repeat the run of hls.js
+				if player.replaces && !s.isForced {
+					continue // it would repeat another run
 				}
 				t.Run(s.name+"/"+source.name+"/"+player.name, func(t *testing.T) {
 					t.Parallel()
@@ -133,6 +135,8 @@ type ladderRun struct {
 
 func (r *ladderRun) best() int  { return r.renditions[0].height }
 func (r *ladderRun) worst() int { return r.renditions[len(r.renditions)-1].height }
+
+func (r *ladderRun) isAligned() bool { return r.renditions[0].gop == r.renditions[1].gop }
 
 // startEdges starts a cluster of two edges, whose ladder has the members ladderPath_HEIGHT.
 func (r *ladderRun) startEdges(flags ...string) {
@@ -244,12 +248,17 @@ func (r *ladderRun) finish(phase string) ladderReport {
 // awaitSteady waits until the rendition with the given height has played for 5 s without a stall.
 func (r *ladderRun) awaitSteady(phase string, height int) ladderReport {
 	r.Helper()
+	return r.awaitSteadyFor(time.Minute, phase, height)
+}
+
+func (r *ladderRun) awaitSteadyFor(timeout time.Duration, phase string, height int) ladderReport {
+	r.Helper()
 	began, since := time.Now(), r.look()
 	for now := since; now.Frames < since.Frames+5*25; now = r.look() {
 		if now.Height != height || len(now.Stalls) > len(since.Stalls) {
 			since = now
 		}
-		if deadline, ok := r.Deadline(); time.Since(began) > time.Minute || ok && time.Until(deadline) < 3*time.Second {
+		if deadline, ok := r.Deadline(); time.Since(began) > timeout || ok && time.Until(deadline) < 3*time.Second {
 			r.Fatalf("%s: the height %d does not play steadily: %+v", phase, height, now)
 		}
 		<-time.After(250 * time.Millisecond)
@@ -265,6 +274,9 @@ func (r *ladderRun) forceSwitches() {
 		r.tab.eval(fmt.Sprintf(r.player.choose, next.height)+", true", new(bool))
 		<-time.After(interval)
 	}
+	if r.player.replaces && r.player.page == dashPage {
+		switches -= 4 // a step up can replace the previous step down before that is shown
+	}
 	for end := time.Now().Add(3 * interval); r.look().Switches < switches && time.Now().Before(end); {
 		<-time.After(250 * time.Millisecond) // the last ones are still in the buffer
 	}
@@ -276,18 +288,34 @@ func (r *ladderRun) forceSwitches() {
 		r.Errorf("stalls %q, holes %q and repeated frames %q, want none", got.Stalls, got.Holes, got.Repeats)
 	}
 	if got.Freeze > 500 { // the audio goes on, so there is no waiting event
-		if r.player.name == flushingPlayer && r.renditions[0].gop != r.renditions[1].gop {
-			r.Skipf("known limit: the video froze for %.0f ms", got.Freeze)
-		}
-		r.Errorf("the video froze for %.0f ms", got.Freeze)
+		r.reportFreeze(got, r.player.replaces && !r.isAligned())
 	}
 }
 
 func (r *ladderRun) narrowLine() {
 	r.line.bitRate.Store(1e6)
-	r.awaitSteady("1 Mbit/s", r.worst())
+	narrow := r.awaitSteady("1 Mbit/s", r.worst())
+	timeout := time.Minute
+	if r.player.page == hlsPage {
+		// The estimate of hls.js has a half-life of 9 s of download time. The smallest rendition takes 5% of the line,
+		// so that is 3 minutes.
+		timeout = 4 * time.Minute
+	}
 	r.line.bitRate.Store(8e6)
-	r.awaitSteady("8 Mbit/s", r.best())
+	r.awaitSteadyFor(timeout, "8 Mbit/s", r.best())
+	if narrow.Freeze > 3000 {
+		// Once it is behind, hls.js loads all remaining parts of a segment before it steps down.
+		r.reportFreeze(narrow, r.player.page == hlsPage && r.isAligned())
+	}
+}
+
+// reportFreeze fails the test, or skips it if the freeze is a limit of the player that docs/reference/abr.md lists.
+func (r *ladderRun) reportFreeze(got ladderReport, isKnown bool) {
+	r.Helper()
+	if isKnown {
+		r.Skipf("known limit: the video froze for %.0f ms", got.Freeze)
+	}
+	r.Errorf("the video froze for %.0f ms", got.Freeze)
 }
 
 func (r *ladderRun) killRendition() {
