@@ -138,6 +138,7 @@ func (r *rendition) start(p *Packager) {
 		r.muxer.Continue()
 	}
 	packager, _ := mp4.NewProgramPackager([]media.Track{probe.track}) // follow has tried the track
+	packager.ReuseFragments()
 	r.chain = fragmentChain{packager.Newest()}
 	r.detach = r.member.Attach(&videoSink{packager: packager, clock: r.clock}, (*flow.Flow).NewHistoryReader)
 }
