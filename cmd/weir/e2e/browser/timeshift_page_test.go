@@ -30,11 +30,11 @@ func needPast(t *testing.T) {
 const clockGOP = 1.0 // seconds
 
 // publishClock publishes video whose 16 columns show in binary when it was encoded, in tenths of a Unix second.
-func publishClock(t *testing.T, url string, height int) *proxytest.Process {
+func publishClock(t *testing.T, url string, height int, gop float64) *proxytest.Process {
 	return proxytest.Start(t, exec.Command("ffmpeg", strings.Fields(fmt.Sprintf("-nostdin -v warning -f lavfi -i "+
 		`color=s=16x2:r=10,format=gray,realtime,setpts=RTCTIME/1e6/TB,geq=255*mod(floor(T*10/2^X)\,2),`+
 		"setpts=N,setsar=0 -f lavfi -i sine -s %dx%d -sws_flags neighbor -c:v libx264 -preset ultrafast "+
-		"-tune zerolatency -pix_fmt yuv420p -g 10 -c:a aac -f flv %s", height*16/9, height, url))...))
+		"-tune zerolatency -pix_fmt yuv420p -g %g -c:a aac -f flv %s", height*16/9, height, 10*gop, url))...))
 }
 
 // clockScript keeps the Unix times that the frames of publishClock show, in window.shown.
@@ -108,7 +108,7 @@ func startRecordingEdge(t *testing.T, flags ...string) (httpURL, rtmpURL string)
 func TestPagePlaysThePast(t *testing.T) {
 	needPast(t)
 	url, rtmp := startRecordingEdge(t, "-publish", "/tv/")
-	encoder := publishClock(t, rtmp, 72)
+	encoder := publishClock(t, rtmp, 72, clockGOP)
 	page := clockPage{openTab(t, "about:blank")}
 	page.call("Page.enable", nil, new(any))
 	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": clockScript}, new(any))
@@ -116,7 +116,7 @@ func TestPagePlaysThePast(t *testing.T) {
 	awaitRecording(t, url, 1, 9)
 	encoder.Kill()
 	page.awaitState("waiting")
-	encoder = publishClock(t, rtmp, 144)
+	encoder = publishClock(t, rtmp, 144, clockGOP)
 	ranges := awaitRecording(t, url, 2, 3)
 
 	at := ranges[0].End - 3.5

@@ -22,13 +22,14 @@ func TestPlayersPlayThePast(t *testing.T) {
 	needPast(t)
 	proxytest.Need(t, "cvlc", "vlc-bin vlc-plugin-base")
 	url, rtmp := startRecordingEdge(t, "-publish", "/tv/")
-	encoder := publishClock(t, rtmp, 72)
+	const gop = 2.0 // as long as a segment, since ffmpeg and VLC ignore EXT-X-START
+	encoder := publishClock(t, rtmp, 72, gop)
 	awaitRecording(t, url, 1, 6)
 	encoder.Kill()
 	harness.SleepUntil(t.Context(), time.Now().Add(2*time.Second)) // the gap
-	publishClock(t, rtmp, 144)
+	publishClock(t, rtmp, 144, gop)
 	ranges := awaitRecording(t, url, 2, 5)
-	at, until := ranges[0].Start+3.5*clockGOP, ranges[1].Start+1
+	at, until := ranges[0].Start+3.5, ranges[1].Start+1
 
 	for name, play := range map[string]func(t *testing.T, url string, until float64) []float64{
 		"hls.js": playWithHLSJS, "ffmpeg": playWithFFmpeg, "VLC": playWithVLC,
@@ -42,7 +43,7 @@ func TestPlayersPlayThePast(t *testing.T) {
 					t.Fatalf("it ends before %.1f, after the frames of %.1f", until, shown)
 				}
 				t.Logf("the first frame is off by %+.1f s", shown[0]-at)
-				if math.Abs(shown[0]-at) > clockGOP {
+				if math.Abs(shown[0]-at) > gop {
 					t.Error("want at most one GOP")
 				}
 			})
