@@ -17,8 +17,8 @@ import (
 const (
 	// maxHole is the longest pause between segments that is not a gap.
 	maxHole = 500 * time.Millisecond
-	// maxOverlap is how far the segments of two recordings may overlap, because their clocks differ a little.
-	maxOverlap = int64(sameStart)
+	// maxOverlap is how far the segments of two recordings may overlap, as by a fragment of audio at a move.
+	maxOverlap = int64(maxHole / 2)
 	// segmentOverhead is the memory of a parsed index entry, in bytes.
 	segmentOverhead = 200
 )
