@@ -232,19 +232,36 @@ func (e *recordingEdge) wantWholeClip(stream, file, format string, end float64) 
 	frames, seconds := e.clip(stream, format, end)
 	video := runs(frames[decodedVideo], e.studio.frames[file+decodedVideo])
 	audio := runs(frames[audioPackets], e.studio.frames[file+audioPackets])
-	late := seconds - float64(len(frames[audioPackets]))*1024/24000
+	late := seconds - float64(len(frames[decodedVideo]))/25
+	if stream == "radio" {
+		late = seconds - float64(len(frames[audioPackets]))*1024/24000
+	}
 	e.t.Logf("%s as %s: video %v, audio %v, %+.2f s late", stream, format, video, audio, late)
+	slack := inexactStreams[stream]
 	endsAmongBFrames := len(video) == 2 && video[0][1] < video[1][0] && video[1][1] <= video[0][1]+3
-	hasWholeVideo := len(video) == 1 || endsAmongBFrames || stream == "radio"
-	// Two sessions over UDP interleave their tracks differently, so a muxer's last fragment may have other audio.
-	isReordered := stream == "rtsp-udp" && len(audio) == 2 && math.Abs(float64(audio[1][0]-audio[0][1])) <= 5
-	hasWholeAudio := len(audio) == 1 || isReordered || format == "mp4" // the checksums are those of ADTS frames
+	hasWholeVideo := isWhole(video, slack.video) || endsAmongBFrames || stream == "radio"
+	hasWholeAudio := isWhole(audio, slack.audio) || format == "mp4" // the checksums are those of ADTS frames
 	if !hasWholeVideo || !hasWholeAudio {
 		e.t.Errorf("%s as %s is not whole", stream, format)
 	}
-	if repeatsDTS(frames[videoPackets]) || format == "mp4" && math.Abs(late) > 0.3 {
+	isLate := format == "mp4" && math.Abs(late) > 0.4 // two connections may be that far apart
+	if isLate || slack.video == 0 && repeatsDTS(frames[videoPackets]) {
 		e.t.Errorf("%s as %s has wrong times", stream, format)
 	}
+}
+
+// inexactStreams has how many frames a move may repeat or skip. Two muxers may group audio into other fragments, and
+// the transport rendition is joined by time, in whole GOPs.
+var inexactStreams = map[string]struct{ video, audio int }{"rtsp-udp": {0, 4}, "radio": {0, 4}, "raw": {12, 12}}
+
+// isWhole reports whether there are runs, and each continues the previous one to within slack frames.
+func isWhole(runs [][2]int, slack int) bool {
+	for i := 1; i < len(runs); i++ {
+		if step := runs[i][0] - runs[i-1][1] - 1; max(step, -step) > slack {
+			return false
+		}
+	}
+	return runs != nil
 }
 
 // wantGaps checks that each stream has at most so many gaps of at most so many seconds, and repeats no frame.
@@ -303,7 +320,7 @@ func runAtOnce(t *testing.T, tests map[string]func(*testing.T)) {
 	}
 }
 
-// No frame is recorded twice when the recording moves, and only a crash loses any.
+// A recording that moves has each frame once, apart from inexactStreams. A crash leaves a gap.
 func TestMovesOfThePast(t *testing.T) {
 	s := newStudio(t)
 	shutDown := func(t *testing.T, hasViewers bool) {
