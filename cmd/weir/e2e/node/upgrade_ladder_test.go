@@ -6,6 +6,8 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -20,27 +22,19 @@ import (
 
 var testsLadder = flag.Bool("abr", false, "run TestLadderSurvives, which needs an idle machine")
 
-// A ladder of the admin API plays through an upgrade, a new edge, the loss of one rendition's encoder, and the end of
-// the edge that packages it and has the other encoder.
 func TestLadderSurvives(t *testing.T) {
 	if !*testsLadder {
 		t.Skip("needs -abr and an idle machine")
 	}
-	a, b := &upgradeTestbed{t: t, host: proxytest.Host()}, proxytest.Host()
-	key := proxytest.File(t, "key", []byte(strings.Repeat("5a", 32)))
-	startEdge := func(host, other string) harness.AdminClient {
-		cmd := exec.Command("sh", "-c", `exec "$0" "$@" >log 2>&1`, harness.Binary(t), "-publish", "/live/",
-			"-http", host+harness.HTTPPort, "-rtsp", host+harness.RTSPPort, "-rtmp", host+harness.RTMPPort,
-			"-admin", host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "", "-cluster.name", host,
-			"-cluster.listen", host+harness.GossipPort, "-cluster.join", other+harness.GossipPort,
-			"-cluster.key-file", key, "-drain.delay", "0s", "-drain.timeout", "3s")
-		cmd.Dir = t.TempDir()
-		proxytest.Start(t, cmd)
-		t.Cleanup((&upgradeTestbed{t: t, log: cmd.Dir + "/log"}).checkLog)
-		admin := harness.AdminClient{T: t, Host: host}
-		proxytest.WaitFor(t, "the admin API", func() bool { _, _, err := admin.Try("GET", "/node", ""); return err == nil })
-		return admin
-	}
+	t.Run("cluster", testLadderInCluster)
+	t.Run("variants", testVariantsInUpgrade)
+}
+
+// A ladder of the admin API plays through a new edge, an upgrade of the edge that packages it, the loss of one
+// rendition's encoder, and the end of the edge that packages it then.
+func testLadderInCluster(t *testing.T) {
+	t.Parallel()
+	a, b := proxytest.Host(), proxytest.Host()
 	publish := func(admin harness.AdminClient, query string) {
 		url := "[f=flv:onfail=ignore]rtmp://" + admin.Host + harness.RTMPPort + "/live/a_"
 		proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "error", "-re", "-stream_loop", "-1",
@@ -49,32 +43,73 @@ func TestLadderSurvives(t *testing.T) {
 		proxytest.WaitFor(t, "two publishers", func() bool { return len(admin.List("/publishers?scope=node")) == 2 })
 	}
 
-	adminA := startEdge(a.host, b)
+	adminA, _ := startLadderEdge(t, a, b, "-publish", "/live/")
 	adminA.Do("PUT", "/ladders/live/a", `{"members": ["/live/a_1", "/live/a_2"]}`)
-	publish(adminA, "")
+	publish(adminA, "?backup=1")
 	p := &ladderPlayer{t: t, next: map[string]uint64{}}
-	p.play("the start", a.host)
+	p.play("the start", a)
 
-	out, err := a.upgrade()
+	adminB, processB := startLadderEdge(t, b, a, "-publish", "/live/")
+	proxytest.WaitFor(t, "the ladder at the new edge", func() bool { return len(adminB.List("/ladders")) == 1 })
+	publish(adminB, "")
+	p.play("a new edge", a, b)
+
+	upgradeLadderEdge(t, a)
+	p.play("the upgrade", a, b)
+
+	primary := strings.Fields(adminB.List("/publishers?scope=node", "path", "id")[0])
+	adminB.Do("DELETE", "/publishers/"+primary[1], "")
+	p.play("the backup of "+primary[0], a, b)
+
+	proxytest.Must(t, processB.Signal(syscall.SIGTERM))
+	p.play("the drain", a)
+	p.play("the end of an edge", a)
+}
+
+// The new process of an upgrade gets all variants of an HLS source from the old one.
+func testVariantsInUpgrade(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	proxytest.Must(t, os.WriteFile(dir+"/index.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=200000\n0.m3u8\n"+
+		"#EXT-X-STREAM-INF:BANDWIDTH=100000\n0.m3u8?low\n"), 0o600))
+	proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "error", "-re", "-stream_loop", "-1",
+		"-i", harness.ClipPath(), "-c", "copy", "-hls_time", "1", "-hls_flags", "temp_file", dir+"/0.m3u8"))
+	proxytest.WaitFor(t, "four segments", func() bool { _, err := os.Stat(dir + "/03.ts"); return err == nil })
+	origin := httptest.NewServer(http.FileServer(http.Dir(dir)))
+	t.Cleanup(origin.Close)
+
+	host := proxytest.Host()
+	startLadderEdge(t, host, host, "-source", "/live/a="+origin.URL+"/index.m3u8")
+	p := &ladderPlayer{t: t, next: map[string]uint64{}}
+	p.play("the start", host)
+	upgradeLadderEdge(t, host)
+	p.play("the upgrade", host)
+	p.play("the end of the old process", host)
+}
+
+func startLadderEdge(t *testing.T, host, other string, flags ...string) (harness.AdminClient, *os.Process) {
+	key := proxytest.File(t, "key", []byte(strings.Repeat("5a", 32)))
+	cmd := exec.Command("sh", append([]string{"-c", `exec "$0" "$@" >log 2>&1`, harness.Binary(t),
+		"-http", host + harness.HTTPPort, "-rtsp", host + harness.RTSPPort, "-rtmp", host + harness.RTMPPort,
+		"-admin", host + harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "", "-cluster.name", host,
+		"-cluster.listen", host + harness.GossipPort, "-cluster.join", other + harness.GossipPort,
+		"-cluster.key-file", key, "-drain.delay", "0s", "-drain.timeout", "3s"}, flags...)...)
+	cmd.Dir = t.TempDir()
+	proxytest.Start(t, cmd)
+	t.Cleanup((&upgradeTestbed{t: t, log: cmd.Dir + "/log"}).checkLog)
+	admin := harness.AdminClient{T: t, Host: host}
+	proxytest.WaitFor(t, "the admin API", func() bool { _, _, err := admin.Try("GET", "/node", ""); return err == nil })
+	return admin, cmd.Process
+}
+
+func upgradeLadderEdge(t *testing.T, host string) {
+	edge := &upgradeTestbed{t: t, host: host}
+	out, err := edge.upgrade()
 	var pid int
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
 		t.Fatalf("weir upgrade: %v\n%s", err, out)
 	}
-	a.stopAtCleanup(pid)
-	p.play("the upgrade", a.host)
-
-	adminB := startEdge(b, a.host)
-	proxytest.WaitFor(t, "the ladder at the new edge", func() bool { return len(adminB.List("/ladders")) == 1 })
-	publish(adminB, "?backup=1")
-	p.play("a new edge", a.host, b)
-
-	primary := strings.Fields(adminA.List("/publishers?scope=node", "path", "id")[0])
-	adminA.Do("DELETE", "/publishers/"+primary[1], "")
-	p.play("the backup of "+primary[0], a.host, b)
-
-	proxytest.Must(t, syscall.Kill(pid, syscall.SIGTERM))
-	p.play("the drain", b)
-	p.play("the end of an edge", b)
+	edge.stopAtCleanup(pid)
 }
 
 // A ladderPlayer loads every segment of a ladder with two renditions.

@@ -141,6 +141,9 @@ func (n *Node) serveUpgrade(w http.ResponseWriter, _ *http.Request) {
 // viewers; handOver returns when the last has left. A signal starts the usual drain timeout.
 func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, signals <-chan os.Signal) error {
 	n.announce(successor)
+	if n.splitter != nil {
+		n.splitter.LeaveShared(context.Background()) // while other edges still reach this process
+	}
 	n.Front.HandOver()
 	parts.Drain()
 	down := make(chan error, 1)
