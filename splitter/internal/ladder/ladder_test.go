@@ -373,6 +373,46 @@ func TestOutageOfAllRenditions(t *testing.T) {
 	})
 }
 
+// A multitrack encoder that restarts soon repeats timestamps that the ladder has had.
+func TestOneClockRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, true, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50})
+		s.play(13 * time.Second)
+		for _, e := range s.encoders {
+			e.isDown = true
+		}
+		s.play(2 * time.Second)
+		restart := s.tick
+		for _, e := range s.encoders {
+			e.reconnect()
+			e.base = -uint32(restart * 3600)
+		}
+		s.play(12 * time.Second)
+		s.requireAligned(3, "video-1", "video-2")
+		if all := s.segments("video-1"); all[len(all)-1].frame < restart+200 {
+			t.Errorf("the encoder restarted at frame %d, and the segments are %v", restart, all)
+		}
+	})
+}
+
+// A backup encoder has other timestamps and another latency. Its rendition gets back in step, without a gap.
+func TestBackupWithAnotherLatency(t *testing.T) {
+	for _, latency := range []int{2, 8} {
+		synctest.Test(t, func(t *testing.T) {
+			first := &encoder{gop: 50, latency: 5, hasAudio: true}
+			s := newStudio(t, false, first, &encoder{gop: 50, latency: 5, base: 999})
+			s.play(9 * time.Second)
+			first.latency = latency
+			first.reconnect()
+			for range 4 {
+				s.play(8 * time.Second)
+				s.requireCount(s.playlist("video-1")+s.playlist("video-2"), "GAP", 0)
+			}
+			s.requireAligned(3, "video-1", "video-2")
+		})
+	}
+}
+
 // If the first rendition loses only its audio, another one supplies it.
 func TestFirstRenditionFallsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -51,6 +51,11 @@ type renditionClock struct {
 	since       time.Duration // the PTS from which the offset is known
 	offset      atomic.Int64  // a time.Duration to add to its PTS
 	isLost      atomic.Bool   // the offset has to be found again
+
+	// These are guarded by timeline.mu.
+	last   time.Duration // the time of its latest keyframe; 0 before the first
+	shift  time.Duration // of that keyframe: PTS minus source timestamp
+	doubts int           // see realign
 }
 
 // interrupt takes note of a gap before a frame. The source may have reconnected with other timestamps.
@@ -161,6 +166,10 @@ func (c *renditionClock) synchronize(pts time.Duration) {
 	if !c.isAligned {
 		return
 	}
+	defer func() { c.last = pts + time.Duration(c.offset.Load()) }()
+	if c.realign(k, pts) {
+		return
+	}
 	for _, known := range slices.Backward(t.keyframes) {
 		if c.isSame(known, k) {
 			c.offset.Store(int64(known.at - pts))
@@ -172,8 +181,30 @@ func (c *renditionClock) synchronize(pts time.Duration) {
 	t.keyframes = t.keyframes[max(0, len(t.keyframes)-maxKeyframes):]
 }
 
+// realign reports whether k is out of step since the feed has switched to another source without a gap, as to a backup
+// encoder with another latency. It then corrects the offset by as much as players do not notice.
+func (c *renditionClock) realign(k keyframe, pts time.Duration) bool {
+	hasJumped := c.last != 0 && sourceDistance(c.shift, pts-k.sourceTime).Abs() > maxDrift
+	c.shift = pts - k.sourceTime
+	if hasJumped && !c.hasOneClock {
+		c.doubts = 2 // the first keyframe may have a compressed timestamp; see flow.StartInstant
+	}
+	if c.doubts == 0 || len(c.timeline.keyframes) == 0 {
+		return false
+	}
+	switch step := c.timeline.stepToKeyframe(k.at); {
+	case step.Abs() > maxLatencyDifference:
+		c.doubts--
+	case step.Abs() > maxDrift:
+		c.offset.Add(int64(min(max(step, -maxDrift), maxDrift)))
+	case !hasJumped:
+		c.doubts = 0
+	}
+	return c.doubts > 0
+}
+
 // isSame reports whether k is the known keyframe. A source timestamp proves that. Otherwise k must be near it in time,
-// nearer than a keyframe of its own could be.
+// nearer than a keyframe of its own could be. An encoder that restarts repeats the timestamps of passed keyframes.
 func (c *renditionClock) isSame(known, k keyframe) bool {
 	distance := (known.at - k.at).Abs()
 	if !c.hasOneClock {
@@ -182,7 +213,8 @@ func (c *renditionClock) isSame(known, k keyframe) bool {
 	// A flow removes a jump from each of its video tracks on its own, which can leave them a few milliseconds apart.
 	isSameFrame := distance < c.frame/2
 	hasSameSource := sourceDistance(known.sourceTime, k.sourceTime).Abs() < time.Millisecond
-	return isSameFrame || hasSameSource && distance < maxSourceDistance
+	isAhead := known.at > c.last && distance < maxSourceDistance
+	return isSameFrame || hasSameSource && isAhead
 }
 
 // maxDrift is the largest correction at a keyframe. A larger one may be a scene cut that only one encoder has seen.
