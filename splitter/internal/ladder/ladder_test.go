@@ -32,6 +32,7 @@ const (
 	videoSDP      = "m=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n" +
 		"a=fmtp:96 sprop-parameter-sets=Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA=\n"
 	audioSDP = "m=audio 0 RTP/AVP 0\n"
+	textSDP  = "m=text 0 RTP/AVP 97\na=rtpmap:97 X-WEBVTT/90000\na=lang:de\n"
 )
 
 // An encoder is one output for a scene whose frames are numbered. Each frame names its number.
@@ -41,12 +42,13 @@ type encoder struct {
 	delay      time.Duration // of the arrival, beyond latency
 	base       uint32
 	hasAudio   bool
+	hasCues    bool                // one with each keyframe; it needs hasAudio
 	timestamp  func(frame int) int // of the video, without base; nil is 25 frames per second
 
 	feed   *live.Feed
 	isDown bool
 	isMute bool
-	out    [2]frames.Packetizer
+	out    [3]frames.Packetizer
 }
 
 func (e *encoder) send(tick int) {
@@ -67,6 +69,9 @@ func (e *encoder) send(tick int) {
 	e.out[0].WriteNAL(rtp.H264, fmt.Appendf([]byte(header), "frame %d.", n), e.base+uint32(ts), true, to(0))
 	if e.hasAudio && !e.isMute {
 		e.out[1].WriteAudio(frames.Mulaw, bytes.Repeat([]byte{0x80}, 320), e.base+uint32(n*320), to(1))
+	}
+	if e.hasCues && n%e.gop == e.phase {
+		e.out[2].WriteSparse(fmt.Appendf(nil, "\ncue %d.", n), time.Second, e.base+uint32(ts), to(2))
 	}
 }
 
@@ -96,6 +101,9 @@ func newStudio(t *testing.T, hasOneClock bool, encoders ...*encoder) *studio {
 		if encoders[f.Path[1]-'0'].hasAudio {
 			text += audioSDP
 		}
+		if encoders[f.Path[1]-'0'].hasCues {
+			text += textSDP
+		}
 		f.Attach(proxytest.ParseSDP(t, text))
 		f.MarkUp(live.Origin{Name: "encoder"})
 		<-ctx.Done()
@@ -106,7 +114,7 @@ func newStudio(t *testing.T, hasOneClock bool, encoders ...*encoder) *studio {
 		f, err := feeds.Open(t.Context(), key)
 		proxytest.Must(t, err)
 		t.Cleanup(f.Hold())
-		e.feed, e.out = f, [2]frames.Packetizer{{Type: 96, Most: 99}, {Most: 999}}
+		e.feed, e.out = f, [3]frames.Packetizer{{Type: 96, Most: 99}, {Most: 999}, {Type: 97}}
 		l.Renditions = append(l.Renditions, live.Rendition{Key: key})
 	}
 	encoders[0].feed.SetLadder(l)
@@ -236,6 +244,33 @@ func TestOutputsOfOneEncoder(t *testing.T) {
 		s.requireCount(s.manifest(), "<Period", 1)
 		s.requireCount(s.manifest(), `segmentAlignment="true"`, 2)
 		s.requireCount(s.manifest(), "<Representation", 3)
+	})
+}
+
+// The subtitles of one rendition serve all, and are in step with them.
+func TestSharedSubtitles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50, base: 999, hasAudio: true, hasCues: true},
+			&encoder{gop: 50, latency: 7, base: 1 << 31})
+		s.play(15 * time.Second)
+		s.requireCount(s.index(), "TYPE=SUBTITLES", 1)
+		s.requireCount(s.index(), `SUBTITLES="`, 2)
+		s.requireCount(s.manifest(), `codecs="wvtt"`, 1)
+
+		name := regexp.MustCompile(`TYPE=SUBTITLES.*URI="weir_low_(.*)\.m3u8"`).FindStringSubmatch(s.index())[1]
+		var cues string
+		entries := segmentEntry.FindAllStringSubmatch(s.playlist(name), -1)
+		for _, entry := range entries[:len(entries)-1] { // the last one may wait for late cues
+			cues += s.get(entry[3])
+		}
+		video := s.segments("video-2")
+		g := video[len(video)-3]
+		start := time.Time{}.Add(rtp.Duration(int64(g.dts), 90000))
+		const layout = "15:04:05.000"
+		want := fmt.Sprintf("%s --> %s\ncue %d.", start.Format(layout), start.Add(time.Second).Format(layout), g.frame)
+		if !strings.Contains(cues, want) {
+			t.Errorf("no %q in\n%s", want, cues)
+		}
 	})
 }
 

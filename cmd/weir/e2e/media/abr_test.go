@@ -32,9 +32,10 @@ func TestLadderOfOneEncoder(t *testing.T) {
 	}
 	proxytest.Must(t, publishUntilLive(t, n, "/live/a_108", exec.Command("ffmpeg", args...)))
 
-	ladder := "http://" + n.Front.HTTPAddr().String() + "/live/a"
-	get := func(name string) *http.Response {
-		res, err := http.Get(ladder + name)
+	site := "http://" + n.Front.HTTPAddr().String()
+	ladder := site + "/live/a"
+	get := func(url string) *http.Response {
+		res, err := http.Get(url)
 		proxytest.Must(t, err)
 		t.Cleanup(func() { res.Body.Close() })
 		return res
@@ -60,18 +61,25 @@ func TestLadderOfOneEncoder(t *testing.T) {
 	}
 	player := proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "warning",
 		"-i", ladder+".ts", "-f", "null", "-"))
-	if index := proxytest.ReadAll(t, get("/index.m3u8").Body); !strings.Contains(index, "RESOLUTION=192x108") {
+	if index := proxytest.ReadAll(t, get(ladder+"/index.m3u8").Body); !strings.Contains(index, "RESOLUTION=192x108") {
 		t.Fatalf("the multivariant playlist lacks the first member:\n%s", index)
 	}
 	want("", "/live/a_108 108 72 36")
-	get(".ts?height=40")
+	get(ladder + ".ts?height=40")
 	want("height=40", "/live/a_36")
+	proxytest.WaitFor(t, "a thumbnail of the smallest rendition", func() bool {
+		return probeSize(t, ladder+"/last-snapshot.mp4") == "64,36"
+	})
+	wall := proxytest.ReadAll(t, get(site+"/?wall=/live/a").Body)
+	if !strings.Contains(wall, `height=1"`) {
+		t.Errorf("the wall does not ask for the smallest rendition:\n%s", wall)
+	}
 
 	proxytest.WaitFor(t, "the second member takes over", func() bool {
 		disconnectPublisher(t, n, "/live/a_108") // repeatedly, since ffmpeg's first retry is immediate
 		return state("") == "/live/a_72 72 36"
 	})
-	get("/index.m3u8") // keeps the packager running
+	get(ladder + "/index.m3u8") // keeps the packager running
 	want("", "/live/a_108 108 72 36")
 	if player.HasExited() {
 		t.Errorf("the viewer of MPEG-TS was disconnected:\n%s", player.Output())
@@ -98,16 +106,20 @@ func TestHeightSelectsVariant(t *testing.T) {
 			at          *edge.Node // a pulls the source
 			query, want string
 		}{{a, "height=1080", "128,72"}, {a, "height=40", "64,36"}, {b, "height=40", "64,36"}} {
-			out, err := exec.CommandContext(t.Context(), "ffprobe", "-v", "error", "-probesize", "32", "-of", "csv=p=0",
-				"-show_entries", "stream=width,height",
-				"http://"+test.at.Front.HTTPAddr().String()+"/tv/live.mp4?"+test.query).CombinedOutput()
-			if got := strings.TrimSpace(string(out)); err != nil || got != test.want {
-				return fmt.Errorf("%s at %s: got %q, %v, want %s", test.query, test.at.Peers.Name(), got, err,
-					test.want)
+			got := probeSize(t, "http://"+test.at.Front.HTTPAddr().String()+"/tv/live.mp4?"+test.query)
+			if got != test.want {
+				return fmt.Errorf("%s at %s: got %q, want %s", test.query, test.at.Peers.Name(), got, test.want)
 			}
 		}
 		return nil
 	})
+}
+
+// probeSize returns the width and height of the video at url, or else ffprobe's error message.
+func probeSize(t testing.TB, url string) string {
+	out, _ := exec.CommandContext(t.Context(), "ffprobe", "-v", "error", "-probesize", "32", "-of", "csv=p=0",
+		"-show_entries", "stream=width,height", url).CombinedOutput()
+	return strings.TrimSpace(string(out))
 }
 
 func disconnectPublisher(t *testing.T, n *edge.Node, path string) {
