@@ -74,6 +74,8 @@ TESTS := CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -race -p 3
 WHOLE := $(addprefix ./cmd/weir/e2e/,media browser multicast cluster failover cache node) ./cmd/weir ./deploy/... \
          ./cmd/weir/e2e/bench ./cmd/weir/internal/...
 E2E_LIMIT := -p 3 -parallel 3
+# These start no goroutines, so the race detector would only make their loops over bytes several times slower.
+WHOLE += ./splitter/internal/format/... ./splitter/frames ./splitter/internal/vod/asset
 # The slowest of the other packages start first, so that none runs alone at the end.
 LONG  := ./splitter ./cache
 OTHERS = $$($(GO) list $(LONG) ./... | grep -vxF "$$($(GO) list $(WHOLE))")
