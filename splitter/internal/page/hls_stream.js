@@ -109,7 +109,9 @@ class HLSStream {
 		if (this.playlist) {
 			if (listed.at(-1)?.isGap) playlist.failed = Date.now();
 			const savesBandwidth = !quality.chosen && playlist.peak < this.playlist.peak;
-			return savesBandwidth ? timely.at(-1) : timely[0];
+			// Playback must not reach the keyframe before its download has ended.
+			const margin = Math.min(2, (this.end - video.currentTime) / 2);
+			return savesBandwidth ? timely.at(-1) : timely.find(c => c.start > video.currentTime + margin);
 		}
 		if (!next || next.isKey || next.isGap) return next;
 		return keys.at(-1) ?? { ...next, isGap: true }; // it cannot be decoded
