@@ -179,6 +179,19 @@ func (r *TrackRun) LastKey() (data []byte, pts int64) {
 	return data, pts
 }
 
+// Skip drops the samples before the last keyframe that is at most ticks from the start, and returns their duration.
+func (r *TrackRun) Skip(ticks int64) (skipped int64) {
+	first, at := 0, int64(0)
+	for i := 0; i < len(r.samples) && at <= ticks; i++ {
+		if r.samples[i].key {
+			first, skipped = i, at
+		}
+		at += int64(r.samples[i].duration)
+	}
+	r.samples, r.dts = r.samples[first:], r.dts+skipped
+	return skipped
+}
+
 // Fragment returns all samples as one fragment, with decode times moved by offset ticks. The first buffer is the
 // header; the others are the sample data, which is not copied.
 func (r *TrackRun) Fragment(number, offset int64) [][]byte {

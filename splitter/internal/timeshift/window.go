@@ -175,6 +175,11 @@ func (a *Archive) Read(ctx context.Context, s *Segment) (Content, error) {
 	return parseContent(b)
 }
 
+// Read is Archive.Read for the window's archive.
+func (w *Window) Read(ctx context.Context, s *Segment) (Content, error) {
+	return w.archive.Read(ctx, s)
+}
+
 // ReadOnce is like Read, but bypasses the cache, so that a download does not displace the segments of viewers.
 func (a *Archive) ReadOnce(ctx context.Context, s *Segment) (Content, error) {
 	b, err := a.read(ctx, s.file, s.extent, false)

@@ -22,7 +22,7 @@ func TestPlayersPlayThePast(t *testing.T) {
 	needPast(t)
 	proxytest.Need(t, "cvlc", "vlc-bin vlc-plugin-base")
 	url, rtmp := startRecordingEdge(t, "-publish", "/tv/")
-	const gop = 2.0 // as long as a segment, since ffmpeg and VLC ignore EXT-X-START
+	const gop = 1.0 // half a segment
 	encoder := publishClock(t, rtmp, 72, gop)
 	awaitRecording(t, url, 1, 6)
 	encoder.Kill()

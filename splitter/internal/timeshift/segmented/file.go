@@ -27,9 +27,10 @@ type File struct {
 	kind      string // the letters before the numbers
 	extension string
 
-	view  View      // of a playlist
-	start time.Time // of a segment
-	ticks int64     // of a segment for DASH
+	view  View          // of a playlist
+	start time.Time     // of a segment
+	skip  time.Duration // of a segment for HLS: how much of its start is left out
+	ticks int64         // of a segment for DASH
 }
 
 // Values of File.kind.
@@ -56,6 +57,8 @@ func ParseFile(name string) (*File, error) {
 		return nil, errNoFile
 	case f.kind == dashSegment && n[0] > 0:
 		f.start, f.ticks = time.Unix(0, int64(rtp.Duration(n[1], int(n[0])))), n[1]
+	case f.kind == hlsSegment:
+		f.skip = time.Duration(min(n[1], maxKeyframeDistance.Milliseconds())) * time.Millisecond
 	case f.kind == rangePlaylist:
 		f.view.Start, f.view.Began = f.start, time.UnixMilli(n[2])
 		if n[1] > 0 {
@@ -154,14 +157,30 @@ func (f *File) encode(s *timeshift.Segment, content timeshift.Content) (*hls.Res
 		res.Type, res.Pieces = "audio/mpeg", [][]byte{t.Init.SplitTracks(content[some[0]])[0].Append(tag)}
 		return res, nil
 	case len(some) > 1:
-		res.Pieces = mp4.JoinFragments(s.Number, content[some[0]], content[some[1]])
+		res.Pieces = mp4.JoinFragments(s.Number, f.fragment(s, content, some[0]), f.fragment(s, content, some[1]))
 	default:
-		res.Pieces = [][]byte{content[some[0]]}
+		res.Pieces = [][]byte{f.fragment(s, content, some[0])}
 	}
 	if hasTags(s.Format, t.Key) {
 		res.Pieces = slices.Insert(res.Pieces, 0, content[len(s.Format.Tracks)])
 	}
 	return res, nil
+}
+
+// fragment returns the fragment of a track, without what the name skips.
+func (f *File) fragment(s *timeshift.Segment, content timeshift.Content, track int) []byte {
+	if f.skip == 0 || s.Spans[track].Duration == 0 {
+		return content[track]
+	}
+	run, _ := skipToKeyframe(&s.Format.Tracks[track], content[track], f.skip)
+	return slices.Concat(run.Fragment(s.Number, 0)...)
+}
+
+// skipToKeyframe returns the samples of a fragment from its last keyframe within d, and how much precedes that.
+func skipToKeyframe(t *timeshift.Track, fragment []byte, d time.Duration) (rest mp4.TrackRun, skipped time.Duration) {
+	rest = t.Init.SplitTracks(fragment)[0]
+	ticks := rest.Skip(codec.Ticks(d, timescale(t)))
+	return rest, media.Time(ticks, timescale(t))
 }
 
 // hasTags reports whether the segments of a track carry the ID3 tags.

@@ -147,7 +147,7 @@ func (e *edge) shown(name string) float64 {
 	return made.Sub(e.began).Seconds()
 }
 
-// A source sends 25 fps with a keyframe every 2 s to a muxer that is recorded. Each frame holds its time.
+// A source sends 25 fps with a keyframe every 2 s, or every gop, to a muxer that is recorded. Each frame holds its time.
 type source struct {
 	*edge
 	tracks   []media.Track
@@ -155,6 +155,7 @@ type source struct {
 	muxer    *hls.Muxer
 	packager *mp4.Packager
 	last     *mp4.Fragment
+	gop      time.Duration
 	now      time.Duration // media time
 	audioEnd time.Duration
 	recorded chan struct{}
@@ -168,7 +169,7 @@ func aac(language string) media.Track {
 
 // connect starts a source with video and the given further tracks.
 func (e *edge) connect(sps string, tracks ...media.Track) *source {
-	s := &source{edge: e, now: mediaStart, audioEnd: mediaStart}
+	s := &source{edge: e, gop: 2 * time.Second, now: mediaStart, audioEnd: mediaStart}
 	for i, t := range append([]media.Track{media.VideoTrack(media.H264)}, tracks...) {
 		t.ID = i
 		s.tracks = append(s.tracks, t)
@@ -208,7 +209,7 @@ func (s *source) play(until float64) {
 		time.Sleep(frameInterval)
 		s.packager.WriteFrame(&media.Frame{
 			Data: data, PTS: s.now, DTS: s.now, Duration: frameInterval, Video: s.params,
-			IsKey: s.now%(2*time.Second) == 0,
+			IsKey: s.now%s.gop == 0,
 		})
 		for f := s.last.After(); f != nil; f = f.After() {
 			s.muxer.Add(f)

@@ -105,7 +105,31 @@ func (f *File) Playlist(ctx context.Context, w *timeshift.Window, now time.Time,
 		p.Skipped = skippable(listed, p.SkipUntil)
 	}
 	f.list(&p, listed)
+	if skipped := f.leadIn(ctx, w, first); skipped > 0 {
+		p.Start = max(p.Start-skipped, time.Millisecond)
+		if p.Skipped == 0 {
+			entry, millis := &p.Segments[0], (skipped + time.Millisecond - 1).Milliseconds()
+			entry.URI = f.fileName(fmt.Sprintf("s%d-%d.m4s", first.Start.UnixMilli(), millis))
+			entry.Date, entry.Duration = entry.Date.Add(skipped), entry.Duration-skipped
+		}
+	}
 	return &hls.Response{Type: manifest.PlaylistType, Pieces: [][]byte{p.AppendHLS(nil)}}, nil
+}
+
+// leadIn returns how much of a segment's video precedes the last keyframe at or before the view's start. ffmpeg and VLC
+// ignore EXT-X-START, and would begin several short GOPs early.
+func (f *File) leadIn(ctx context.Context, w *timeshift.Window, s *timeshift.Segment) time.Duration {
+	some, early := f.tracks(s.Format), f.view.Start.Sub(s.Start)
+	hasVideo := some != nil && s.Format.Tracks[some[0]].Kind == media.Video && s.Spans[some[0]].Duration > 0
+	if early <= 0 || !hasVideo || s.IsGap {
+		return 0
+	}
+	content, err := w.Read(ctx, s)
+	if err != nil {
+		return 0 // the request for the segment reports it
+	}
+	_, skipped := skipToKeyframe(&s.Format.Tracks[some[0]], content[some[0]], early)
+	return skipped
 }
 
 // PlaylistID identifies the text of Playlist in a window. Viewers have names of their own, but share most texts.

@@ -41,6 +41,31 @@ func TestRangesShareSegments(t *testing.T) {
 	})
 }
 
+// With several GOPs in a segment, a playlist starts with the one that has its time. Its other segments are shared.
+func TestPlaylistStartsAtItsGOP(t *testing.T) {
+	simulate(t, time.Hour, func(t *testing.T, e *edge) {
+		s := e.connect(fullHD, aac(""))
+		defer s.disconnect()
+		s.gop = 400 * time.Millisecond
+		s.play(31)
+		whole := files(e.get(e.variant(e.between(10.1, 20))))
+		for _, v := range []View{e.between(11.3, 20), e.between(11.3, 600), e.from(11.3)} {
+			text := e.get(e.variant(v))
+			all := files(text)
+			if got := e.shown(all[0]); got != 11.2 || all[1] != whole[1] {
+				t.Errorf("the first frame is that of %v s, want 11.2, in\n%s", got, text)
+			}
+			find(t, text, `(?s)TIME-OFFSET=0\.[01]\d\d.*:11\.2\d\dZ\n#EXTINF:0\.800`)
+			if n := strings.Count(e.get(all[0]), "speech:"); n < 36 || n > 39 {
+				t.Errorf("%d audio frames in 0.8 s", n)
+			}
+		}
+		if got := e.shown(whole[0]); got != 10 {
+			t.Errorf("a range in the first GOP starts with the frame of %v s, want 10", got)
+		}
+	})
+}
+
 func TestRangeIsEventUntilOver(t *testing.T) {
 	simulate(t, time.Hour, func(t *testing.T, e *edge) {
 		s := e.connect(fullHD)

@@ -5,6 +5,7 @@
 //	weir_past_RENDITION_TRACK_pSTART-END-BEGAN.m3u8   that of a View, in Unix milliseconds or 0
 //	weir_past_RENDITION_TRACK_iHASH.mp4      an init segment
 //	weir_past_RENDITION_TRACK_sMILLIS.m4s    the segment that starts at that Unix time, for HLS
+//	weir_past_RENDITION_TRACK_sMILLIS-SKIP.m4s   its rest from the keyframe that many milliseconds later
 //	weir_past_RENDITION_TRACK_tRATE-TICKS.m4s   the same for DASH, by the time of its first sample
 package segmented
 
