@@ -90,6 +90,13 @@ func (c *Cache) sweepAll(now time.Time) {
 	}
 }
 
+// Used returns the memory that the cached segments use, in bytes.
+func (c *Cache) Used() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.used
+}
+
 // put stores segment n, and evicts others if the cache is full. Cache.mu must be held, as for all functions below.
 func (r *Recording) put(n int, e *cacheEntry) {
 	r.drop(n)

@@ -144,7 +144,7 @@ func TestCacheSizeIsBounded(t *testing.T) {
 			})
 			for range 18 {
 				time.Sleep(time.Second)
-				if n := c.usedBytes(); n > size {
+				if n := c.Used(); n > size {
 					t.Errorf("%d bytes are in memory", n)
 				}
 			}
@@ -178,7 +178,7 @@ func TestFullCacheRefusesNewPositions(t *testing.T) {
 				}
 			})
 			time.Sleep(time.Second)
-			if n := c.usedBytes(); n > size*5/4 {
+			if n := c.Used(); n > size*5/4 {
 				t.Errorf("%d bytes are in memory", n)
 			}
 		}
@@ -187,7 +187,7 @@ func TestFullCacheRefusesNewPositions(t *testing.T) {
 			t.Errorf("%d of 40 viewers were refused", n)
 		}
 		time.Sleep(time.Minute)
-		if n := c.usedBytes() - table; n > (size-table)/2 {
+		if n := c.Used() - table; n > (size-table)/2 {
 			t.Errorf("%d bytes cached without a reader", n)
 		}
 	})
@@ -342,11 +342,4 @@ func TestOriginFaults(t *testing.T) {
 			t.Errorf("%d frames, stalled for %v", p.frames, p.stalled)
 		}
 	})
-}
-
-// usedBytes returns the memory that the cached segments use.
-func (c *Cache) usedBytes() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.used
 }
