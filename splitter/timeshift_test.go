@@ -89,8 +89,9 @@ func TestTimeshiftWindowStaysWholeInCluster(t *testing.T) {
 				t.Errorf("frame %d follows %d", frames[i], frames[i-1])
 			}
 		}
-		if len(frames) < 440 || len(frames) > 500 {
-			t.Errorf("%d frames in 50 s, want one for each 100 ms:\n%s", len(frames), text)
+		elapsed := time.Since(c.began) // with the move, whose length varies
+		if missing := int(elapsed/(100*time.Millisecond)) - len(frames); missing < 0 || missing > 60 {
+			t.Errorf("%d frames in %v, want one for each 100 ms:\n%s", len(frames), elapsed, text)
 		}
 		if _, ranges := b.fetch("timeshift.json"); !strings.Contains(ranges, `"gaps":[]`) {
 			t.Errorf("the window has gaps: %s", ranges)
