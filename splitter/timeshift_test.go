@@ -8,7 +8,6 @@ import (
 	"math"
 	"net/http"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -99,8 +98,10 @@ func TestTimeshiftWindowStaysWholeInCluster(t *testing.T) {
 	})
 }
 
-// A source that allows one session cannot be moved exactly. What is lost is a gap, after which the times are right.
-func TestTimeshiftDeclaresWhatAMoveLoses(t *testing.T) {
+// A source that allows one session cannot be moved exactly. What is lost keeps its time, so later frames are dated
+// right to within two. It is a gap, unless the old edge is back before the handover, and holds a frame as in any short
+// outage.
+func TestTimeshiftKeepsTheTimeThatAMoveLoses(t *testing.T) {
 	for phase := time.Duration(0); phase < time.Second; phase += 450 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTimeshiftCluster(t)
@@ -118,18 +119,20 @@ func TestTimeshiftDeclaresWhatAMoveLoses(t *testing.T) {
 			}
 			_, text := b.fetch("timeshift.json")
 			proxytest.Must(t, json.Unmarshal([]byte(text), &window))
-			var want []int
-			for _, r := range window.Ranges {
-				number := func(at float64) int { return int(math.Round(10 * (at - float64(c.began.Unix())))) }
-				for n := number(r.Start); n < number(r.End); n++ {
-					want = append(want, n)
+			frames := b.frameNumbers(b.pastPlaylist("rewind.m3u8"))
+			var steps []int // other than to the next frame
+			for i := 1; i < len(frames); i++ {
+				if step := frames[i] - frames[i-1]; step != 1 {
+					steps = append(steps, step)
 				}
 			}
-			if got := b.frameNumbers(b.pastPlaylist("rewind.m3u8")); !slices.Equal(got, want) {
-				t.Errorf("%s has the frames %v", text, got)
+			isOneLoss := len(steps) == 1 || len(steps) == 2 && steps[1] == 0 // both edges may record the next keyframe
+			if !isOneLoss || steps[0] < 2 || steps[0] > 21 {
+				t.Errorf("want one loss of at most 2 s in %v", frames)
 			}
-			if r := window.Ranges; len(r) != 2 || r[1].Start-r[0].End > 2 {
-				t.Errorf("want one gap of at most 2 s: %s", text)
+			end := window.Ranges[len(window.Ranges)-1].End - float64(c.began.Unix())
+			if last := frames[len(frames)-1]; math.Abs(10*end-float64(last+1)) > 2.1 {
+				t.Errorf("%s ends with frame %d", text, last)
 			}
 		})
 	}
