@@ -29,6 +29,7 @@ type Ladder struct {
 	members     atomic.Pointer[[]*Muxer]
 	opened      chan struct{} // closed by Open
 	isUnaligned atomic.Bool   // see SetAligned
+	index       atomic.Pointer[renderedIndex]
 
 	end           time.Duration // of the newest fragment
 	discontinuity int64         // the sequence number of segments from resumedAt on
@@ -157,6 +158,13 @@ func (l *Ladder) Continuity() PlaylistContinuity {
 	return c
 }
 
+// A renderedIndex is a multivariant playlist. It is valid until one of the muxers starts a segment.
+type renderedIndex struct {
+	name   string
+	plains []*playlistCache // playlistSnapshot.plain of each muxer
+	text   []byte
+}
+
 // Index is Muxer.Index. It leaves out the renditions that have failed, unless all have.
 func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 	all, err := l.Wait(ctx)
@@ -166,6 +174,20 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 	if l.isUnaligned.Load() {
 		name = StandardPlaylist
 	}
+	index := &renderedIndex{name: name}
+	for _, m := range all {
+		index.plains = append(index.plains, m.current.Load().plain)
+	}
+	if last := l.index.Load(); last != nil && last.name == name && slices.Equal(last.plains, index.plains) {
+		index = last
+	} else if index.text, err = renderIndex(all, name); err != nil {
+		return nil, err
+	}
+	l.index.Store(index)
+	return &Response{Type: manifest.PlaylistType, Pieces: [][]byte{index.text}}, nil
+}
+
+func renderIndex(all []*Muxer, name string) ([]byte, error) {
 	var p manifest.MultivariantPlaylist
 	var failed []manifest.Variant
 	for _, m := range all {
@@ -190,7 +212,7 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 		p.Variants = failed
 	}
 	equalizeFrameRates(p.Variants)
-	return &Response{Type: manifest.PlaylistType, Pieces: [][]byte{p.AppendHLS(nil)}}, nil
+	return p.AppendHLS(nil), nil
 }
 
 // equalizeFrameRates removes differences that come from timestamp jitter. hls.js never switches down to a higher frame
