@@ -111,6 +111,7 @@ func newAudioPackager(r *rendition, l *hls.Ladder) *audioPackager {
 	if err != nil {
 		return nil
 	}
+	packager.ReuseFragments()
 	return &audioPackager{
 		muxer: l.Member(hls.AudioMember, 0), chain: fragmentChain{packager.Newest()}, packager: packager,
 		sections: sections,

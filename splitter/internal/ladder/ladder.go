@@ -243,7 +243,7 @@ func (p *Packager) isComplete(now time.Time) bool {
 	}
 	isAwaited := func(r *rendition) bool {
 		isSilentTrack := r.track > 0 && r.probe != nil && r.probe.isEmpty() // startProbed has waited for it
-		return r.feed.Load() != nil && !hasPlaylist(r) && !isSilentTrack && !p.isRedundant(r)
+		return r.stage.Load() != nil && !hasPlaylist(r) && !isSilentTrack && !p.isRedundant(r)
 	}
 	awaitsAudio := p.audio != nil && !p.audio.muxer.HasPlaylist()
 	return !awaitsAudio && !slices.ContainsFunc(p.renditions, isAwaited) || now.Sub(p.firstPlaylist) > openTimeout

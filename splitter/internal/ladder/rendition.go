@@ -28,9 +28,9 @@ func (s source) is(o source) bool { return s.Key == o.Key && s.track == o.track 
 // and when its clock is lost.
 type rendition struct {
 	source
-	name string
-	feed atomic.Pointer[live.Feed] // nil while it cannot be opened
-	stop context.CancelFunc        // ends the pull; nil while there is none
+	name  string
+	stage atomic.Pointer[remux.Stage] // of its feed; nil while that cannot be opened
+	stop  context.CancelFunc          // ends the pull; nil while there is none
 
 	member *remux.Member // nil while it has no stage
 	detach func()        // the probe or the packager; may be nil
@@ -46,7 +46,8 @@ type rendition struct {
 	deliveredAt  time.Time     // of that fragment, or of its start
 }
 
-// pullInterval is how often a rendition's feed is opened again, which keeps it alive or restarts it.
+// pullInterval is how soon a rendition's feed is opened again after a failure. That of an MPEG-TS is opened this often
+// anyway, which restarts its demuxer if the tracks have changed.
 const pullInterval = live.DefaultJoinGrace / 4
 
 func (r *rendition) startPull(p *Packager) {
@@ -56,22 +57,30 @@ func (r *rendition) startPull(p *Packager) {
 	ctx, stop := context.WithCancel(p.ctx)
 	r.stop = stop
 	if r.Key == p.Feed.StreamKey {
-		r.feed.Store(p.Feed)
+		r.stage.Store(remux.ElementaryStage(p.Feed))
 	}
 	p.Go(func() {
 		defer proxy.Recover(p.Feed.Log, proxy.ScopePackager, nil)
 		for ; ctx.Err() == nil; proxy.Sleep(ctx, pullInterval) {
-			f, err := p.Feed.OpenRendition(ctx, r.Rendition)
-			if err == nil {
-				f.WaitElementary(ctx)
-			} else {
-				f = nil // the registry logs why
-			}
-			if r.feed.Swap(f) != f && ctx.Err() == nil {
-				p.Output.Flush(nil)
-			}
+			r.pull(ctx, p)
 		}
 	})
+}
+
+// pull opens the rendition's feed, and keeps it alive for as long as its stage cannot change.
+func (r *rendition) pull(ctx context.Context, p *Packager) {
+	var stage *remux.Stage
+	f, err := p.Feed.OpenRendition(ctx, r.Rendition) // the registry logs a failure
+	if err == nil {
+		f.WaitElementary(ctx)
+		stage = remux.ElementaryStage(f)
+	}
+	if r.stage.Swap(stage) != stage && ctx.Err() == nil {
+		p.Output.Flush(nil)
+	}
+	if err == nil && f != p.Feed && !f.IsTS() {
+		f.HoldRendition(ctx)
+	}
 }
 
 func (r *rendition) stopPull() {
@@ -84,8 +93,8 @@ func (r *rendition) stopPull() {
 // follow joins the current stage of the rendition's feed, and starts to probe it.
 func (r *rendition) follow(p *Packager) {
 	var stage *remux.Stage
-	if f := r.feed.Load(); f != nil && r.stop != nil {
-		stage = remux.ElementaryStage(f)
+	if r.stop != nil {
+		stage = r.stage.Load()
 	}
 	isLost := r.clock != nil && r.clock.isLost.Load()
 	if r.member != nil && r.member.Stage == stage && !isLost {

@@ -64,6 +64,14 @@ func (f *Feed) OpenRendition(ctx context.Context, r Rendition) (*Feed, error) {
 	return f.reg.Open(ctx, r.Key)
 }
 
+// HoldRendition holds the feed until it has ended or ctx is done. It then stays for DefaultJoinGrace, in which another
+// packager may open it.
+func (f *Feed) HoldRendition(ctx context.Context) {
+	defer f.Hold()()
+	f.WaitEnded(ctx)
+	f.extendGrace()
+}
+
 // A RenditionStatus describes a rendition while it is packaged.
 type RenditionStatus struct {
 	Path, Name   string // Name is the one in file names

@@ -184,9 +184,10 @@ func (s *memberSelector) choose(now time.Time) *member {
 		switch {
 		case m.isStarting(now) && s.feed.IsOpen(): // members that are opened together should not race
 			return nil
-		case !m.isDelivering(now), s.hub.checkTracks(s.feed, m.feed) != nil:
+		case !m.isDelivering(now):
 		case m == s.current:
 			return nil
+		case s.hub.checkTracks(s.feed, m.feed) != nil:
 		case m.hasNewGOP() || !s.isShowing(now):
 			return m
 		}

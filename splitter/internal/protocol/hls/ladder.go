@@ -10,6 +10,7 @@ import (
 	"weir/splitter/hls"
 	"weir/splitter/internal/ladder"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/remux"
 )
 
 // A ladderProvider packages the renditions of a feed as HLS and DASH on this edge.
@@ -17,15 +18,18 @@ type ladderProvider struct {
 	ladderFiles
 	packager *ladder.Packager
 	sealed   bool
+	output   *feedOutput
 }
 
 // newLadderProvider returns a backend that continues previous, if that is a ladder, or else starts with opt.Terms.
+// Until it is closed, the stages of the renditions flush the output, and the feed's own need not wake a worker for it.
 func (o *feedOutput) newLadderProvider(opt hls.Options, previous *hls.Muxer) segmentProvider {
 	c := ladder.Config{Feed: o.feed, Ladder: hls.NewLadder(opt), Output: o, Go: o.requests.Go}
 	if previous != nil {
 		c.Ladder, c.Start = previous.Ladder().Resume(opt)
 	}
-	return &ladderProvider{ladderFiles: newLadderFiles(c.Ladder, opt.Query), packager: ladder.New(c)}
+	o.member.Leave()
+	return &ladderProvider{ladderFiles: newLadderFiles(c.Ladder, opt.Query), packager: ladder.New(c), output: o}
 }
 
 func (p *ladderProvider) edge() string                       { return "" }
@@ -64,6 +68,7 @@ func (p *ladderProvider) close() {
 		p.hls.Close()
 	}
 	p.packager.Close()
+	p.output.member = remux.ElementaryStage(p.output.feed).Join(p.output)
 }
 
 // ladderFiles are the windowFiles of a ladder.
