@@ -149,11 +149,12 @@ func (d *Demuxer) checkAudioFormat(t *trackDemuxState) error {
 	return nil
 }
 
-func (s *ElementaryStream) addAudio(t *trackDemuxState, data []byte, at int64, hasPTS bool) {
+func (s *Stream) addAudio(t *trackDemuxState, data []byte, at int64, hasPTS bool) {
 	t.parseAudio(data, at, hasPTS, func(frame []byte, ticks int) {
-		s.Frames = append(s.Frames, Frame{
-			Data: bytes.Clone(frame), Decoded: t.pts, Shown: t.pts, Ticks: ticks, Key: true,
-		})
+		s.setClockRate(int(t.rate))
+		pts, length := s.Time(t.pts), s.Time(int64(ticks))
+		f := media.Frame{Data: bytes.Clone(frame), PTS: pts, DTS: pts, Duration: length, IsKey: true}
+		s.Frames = append(s.Frames, f)
 	})
 }
 

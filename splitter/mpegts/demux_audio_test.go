@@ -41,14 +41,14 @@ func encodeNoise(t *testing.T, args string) []byte {
 
 func audioFrames(t *testing.T, ts []byte) (c frames.AudioCodec, all [][]byte) {
 	t.Helper()
-	streams, err := Read(0, ts)
+	streams, err := ReadMain(0, ts)
 	if err != nil {
 		return "", nil
 	}
 	for _, f := range streams[0].Frames {
 		all = append(all, f.Data)
 	}
-	return streams[0].Sound.Voice, all
+	return streams[0].Audio.Codec, all
 }
 
 // The content decides the codec, whatever the PMT says and wherever PES packets end.
@@ -93,13 +93,13 @@ func TestAudioSurvivesRTP(t *testing.T) {
 		"-c:a eac3 -b:a 640k", "-ac 6 -c:a libopus", "-c:a aac -af aformat=channel_layouts=5.1(side)",
 	} {
 		ts := encodeNoise(t, args+" -f mpegts")
-		want, _ := Read(0, ts)
-		got, err := Read(0, remux(t, ts))
+		want, _ := ReadMain(0, ts)
+		got, err := ReadMain(0, remux(t, ts))
 		proxytest.Must(t, err)
 		a, b := want[0], got[0]
-		if a.Sound.Voice != b.Sound.Voice || !bytes.Equal(a.Sound.Config, b.Sound.Config) ||
+		if a.Audio.Codec != b.Audio.Codec || !bytes.Equal(a.Audio.Config, b.Audio.Config) ||
 			len(b.Frames) < len(a.Frames)*8/10 || !bytes.HasSuffix(b.Frames[9].Data, a.Frames[9].Data) {
-			t.Errorf("%s: %d of %d frames, configuration %x", args, len(b.Frames), len(a.Frames), b.Sound.Config)
+			t.Errorf("%s: %d of %d frames, configuration %x", args, len(b.Frames), len(a.Frames), b.Audio.Config)
 		}
 	}
 }
@@ -149,6 +149,6 @@ func FuzzAudioFramings(f *testing.F) {
 		f.Add(bytes.Repeat(append([]byte(header), make([]byte, 12-len(header))...), 4))
 	}
 	f.Fuzz(func(_ *testing.T, es []byte) {
-		Read(0, radioTS(es, 40, streamType{0x06, nil})) //nolint:errcheck // only panics matter
+		ReadMain(0, radioTS(es, 40, streamType{0x06, nil})) //nolint:errcheck // only panics matter
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"weir/proxy/proxytest/cliptest"
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // A testFrame is a frame as it appears in an elementary stream.
@@ -157,15 +158,15 @@ func mux(video, audio []testFrame, size func(int) int, write func(w *pidWriter, 
 	return ts
 }
 
-// demuxed is what Read and a Demuxer make of a stream.
+// demuxed is what ReadMain and a Demuxer make of a stream.
 type demuxed struct {
-	stored [2][]Frame
+	stored [2][]media.Frame
 	live   [2][]string // RTP packets
 }
 
 func demuxBoth(t *testing.T, ts []byte) (got demuxed) {
 	t.Helper()
-	all, err := Read(0, ts)
+	all, err := ReadMain(0, ts)
 	proxytest.Must(t, err)
 	for i, s := range all {
 		got.stored[i] = s.Frames
@@ -187,7 +188,7 @@ func checkSame(t *testing.T, name string, got, want demuxed) {
 			if n < len(want.stored[i]) && !reflect.DeepEqual(f, want.stored[i][n]) {
 				w := want.stored[i][n]
 				t.Fatalf("%s: frame %d of track %d has %d bytes, DTS %d and PTS %d, want %d, %d and %d", name, n, i,
-					len(f.Data), f.Decoded, f.Shown, len(w.Data), w.Decoded, w.Shown)
+					len(f.Data), f.DTS, f.PTS, len(w.Data), w.DTS, w.PTS)
 			}
 		}
 		if len(got.stored[i]) != len(want.stored[i]) || !slices.Equal(got.live[i], want.live[i]) {
@@ -203,7 +204,7 @@ func TestRepacketizedStreams(t *testing.T) {
 	for _, v := range []testVideo{{}, {lacksAUD: true}, {isOpen: true}, {isPAFF: true}} {
 		video, audio := v.frames(), testAudio()
 		want := demuxBoth(t, tidyStream(video, audio))
-		if len(want.stored[0]) != len(video) || len(want.stored[1]) != len(audio) || !want.stored[0][testGOP].Key {
+		if len(want.stored[0]) != len(video) || len(want.stored[1]) != len(audio) || !want.stored[0][testGOP].IsKey {
 			t.Fatalf("%+v: %d video and %d audio frames", v, len(want.stored[0]), len(want.stored[1]))
 		}
 		for seed := range uint64(25) {
@@ -277,8 +278,8 @@ func TestSloppyMuxers(t *testing.T) {
 			frames[i].data = append(frames[i].data, annexB(testSEI)...)
 		}
 		for i, x := range demuxBoth(t, tidyStream(frames, nil)).stored[0] {
-			if x.Shown != frames[i].pts || !bytes.HasSuffix(x.Data, testSEI) {
-				t.Fatalf("SEI after the slices, %+v: frame %d has PTS %d", v, i, x.Shown)
+			if x.PTS != media.Time(frames[i].pts, 90000) || !bytes.HasSuffix(x.Data, testSEI) {
+				t.Fatalf("SEI after the slices, %+v: frame %d has PTS %d", v, i, x.PTS)
 			}
 		}
 	}
@@ -301,7 +302,8 @@ func TestSloppyMuxers(t *testing.T) {
 			fullPackets, pmtSection(1, firstPID-1, 0x0f, 0x1b, 0x0f)), media),
 		"no PSI": media, "PSI at the end": slices.Concat(media, tidy[packetSize:2*packetSize], tidy[:packetSize]),
 	} {
-		if got, err := Read(0, ts); err != nil || len(got) != 2 || !reflect.DeepEqual(got[0].Frames, want.stored[0]) {
+		got, err := ReadMain(0, ts)
+		if err != nil || len(got) != 2 || !reflect.DeepEqual(got[0].Frames, want.stored[0]) {
 			t.Errorf("%s: %d tracks, %v", name, len(got), err)
 		}
 	}
@@ -321,14 +323,14 @@ func TestLostPackets(t *testing.T) {
 			name := fmt.Sprintf("%+v, %d packets lost at %d", v, lost, at/packetSize)
 			got := demuxBoth(t, slices.Concat(ts[:at], ts[at+lost*packetSize:]))
 			for i, all := range got.stored {
-				last, resumed := -1, int64(0)
+				last, resumed := -1, time.Duration(0)
 				for _, x := range all {
-					n := slices.IndexFunc(want.stored[i], func(w Frame) bool { return reflect.DeepEqual(w, x) })
-					if n != last+1 && x.Key {
-						resumed = x.Shown
+					n := slices.IndexFunc(want.stored[i], func(w media.Frame) bool { return reflect.DeepEqual(w, x) })
+					if n != last+1 && x.IsKey {
+						resumed = x.PTS
 					}
 					skipsLeading := v.isOpen && last%testGOP == 0 && n == last+3
-					if n < 0 || x.Shown < resumed || n != last+1 && !x.Key && !skipsLeading {
+					if n < 0 || x.PTS < resumed || n != last+1 && !x.IsKey && !skipsLeading {
 						t.Fatalf("%s: track %d has frame %d after %d", name, i, n, last)
 					}
 					last = n
@@ -377,7 +379,7 @@ func TestEmptyTrack(t *testing.T) {
 }
 
 func TestUnsupportedCodecsAreNamed(t *testing.T) {
-	_, err := Read(0, tables(0x10, 0x02, 0x02))
+	_, err := ReadMain(0, tables(0x10, 0x02, 0x02))
 	if !errors.Is(err, ErrNoSupportedTracks) ||
 		err.Error() != "no track has a supported codec; found MPEG-4 video and MPEG-2 video" {
 		t.Error(err)

@@ -259,7 +259,7 @@ func (d *Demuxer) deliverSparse(t *trackDemuxState, pkt []byte) {
 		t.lastPTS = pts
 	}
 	binary.BigEndian.PutUint32(pkt[4:], uint32(codec.Rescale(pts, 90000, t.track.ClockRate)))
-	d.deliver(t, pkt, FrameTime{duration(pts), duration(pts)})
+	d.deliver(t, pkt, duration(pts), duration(pts))
 }
 
 // AddExternalTrack adds a track that arrives beside the transport stream, and returns the function that consumes its

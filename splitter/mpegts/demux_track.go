@@ -60,12 +60,6 @@ type streamFormat struct {
 	framing     *audioFraming // for audio, until the content shows another
 }
 
-// frameTime returns the DTS and PTS of the frame being emitted.
-func (t *trackDemuxState) frameTime() FrameTime {
-	pts := rtp.Duration(t.pts, t.rate)
-	return FrameTime{pts - duration(t.dtsOffset), pts}
-}
-
 // hasSameCodec reports whether tracks t and o have the same codec and framing.
 func (t *trackDemuxState) hasSameCodec(o *trackDemuxState) bool { return t.format == o.format }
 

@@ -207,7 +207,7 @@ func TestAllTracksAreKept(t *testing.T) {
 
 	plain := &cliptest.DemuxSink{}
 	proxytest.Must(t, NewDemuxer(plain).Demux(b.ts))
-	if some, _ := Read(0, b.ts); keysOf(plain.Media) != "video audio-en audio-de" || len(some) != 2 {
+	if some, _ := ReadMain(0, b.ts); keysOf(plain.Media) != "video audio-en audio-de" || len(some) != 2 {
 		t.Errorf("a plain sink gets %q, and Read returns %d tracks", keysOf(plain.Media), len(some))
 	}
 }

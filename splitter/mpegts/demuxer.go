@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
@@ -29,10 +30,6 @@ type TrackSink interface {
 	// for an instant that is elapsed later than that of the last Begin.
 	SetTracks(s *sdp.Session, at []uint32, elapsed time.Duration)
 }
-
-// A FrameTime holds a frame's DTS (Decoded) and PTS (Shown) as times since zero on the stream's clock. They continue
-// past the 33-bit wraparound.
-type FrameTime struct{ Decoded, Shown time.Duration }
 
 // Errors returned by a Demuxer.
 var (
@@ -71,8 +68,8 @@ type Demuxer struct {
 	Declared media.Track
 
 	sink     Sink
-	keepsAll bool // the tracks include supplementary audio and sparse ones
-	now      FrameTime
+	keepsAll bool          // the tracks include supplementary audio and sparse ones
+	pts, dts time.Duration // see Times
 	psi      psiParser
 	tracks   []*trackDemuxState
 	byPID    map[uint16]*trackDemuxState // the video and audio of the current PMT
@@ -85,7 +82,7 @@ type Demuxer struct {
 	hasLateTrack bool
 	sparseRate   int64 // the clock rate of sparse tracks, once probing has ended
 
-	// collector, if set, receives the frames instead of the sink. Read uses it.
+	// collector, if set, receives the frames instead of the sink. readStreams uses it.
 	collector *frameCollector
 	// near, if positive, is a time in 90 kHz ticks. The first 33-bit PTS is unwrapped to the value closest to it.
 	near int64
@@ -98,9 +95,9 @@ type Demuxer struct {
 }
 
 type bufferedPacket struct {
-	track *trackDemuxState
-	data  []byte
-	at    FrameTime
+	track    *trackDemuxState
+	data     []byte
+	pts, dts time.Duration
 }
 
 // NewDemuxer returns a demuxer that delivers to a sink.
@@ -109,8 +106,9 @@ func NewDemuxer(to Sink) *Demuxer {
 	return &Demuxer{sink: to, keepsAll: keepsAll}
 }
 
-// Now returns the times of the frame whose packet is being delivered. Call it only from Sink.Packet.
-func (d *Demuxer) Now() FrameTime { return d.now }
+// Times returns the times of the frame whose packet is being delivered, since zero on the stream's clock. They continue
+// past the 33-bit wraparound. Call it only from Sink.Packet.
+func (d *Demuxer) Times() (pts, dts time.Duration) { return d.pts, d.dts }
 
 // HasLateTrack reports whether the main audio or video track has appeared after the demuxer began without it.
 func (d *Demuxer) HasLateTrack() bool { return d.hasLateTrack }
@@ -259,15 +257,17 @@ func (d *Demuxer) unwrapPTS(t *trackDemuxState, at int64) (when int64, ok bool) 
 // emit passes an RTP packet to the sink. While the demuxer still waits for the first frame of each track, it queues the
 // packet instead.
 func (d *Demuxer) emit(t *trackDemuxState, pkt []byte) {
+	pts := rtp.Duration(t.pts, t.rate)
+	dts := pts - duration(t.dtsOffset)
 	if !t.hasFrames || t.firstDTS == 0 {
-		t.hasFrames, t.firstDTS = true, t.frameTime().Decoded
+		t.hasFrames, t.firstDTS = true, dts
 	}
 	if d.session != nil {
-		d.deliver(t, pkt, t.frameTime())
+		d.deliver(t, pkt, pts, dts)
 		return
 	}
-	d.held = append(d.held, bufferedPacket{t, bytes.Clone(pkt), t.frameTime()})
-	if !d.awaitsTracks(t.frameTime().Decoded - t.firstDTS) {
+	d.held = append(d.held, bufferedPacket{t, bytes.Clone(pkt), pts, dts})
+	if !d.awaitsTracks(dts - t.firstDTS) {
 		d.finishProbing() //nolint:errcheck // cannot fail, since t has frames
 	}
 }
@@ -293,12 +293,12 @@ func (d *Demuxer) awaitsTracks(elapsed time.Duration) bool {
 }
 
 // deliver passes an RTP packet to the sink, unless its track cannot be in the SDP.
-func (d *Demuxer) deliver(t *trackDemuxState, pkt []byte, at FrameTime) {
+func (d *Demuxer) deliver(t *trackDemuxState, pkt []byte, pts, dts time.Duration) {
 	isDescribed := t.index != notDescribed && d.session.Media[t.index].IsPlayable()
 	if !isDescribed && !d.admitLateTrack(t) {
 		return
 	}
-	d.now = at
+	d.pts, d.dts = pts, dts
 	d.sink.Packet(t.index, pkt)
 }
 
@@ -363,7 +363,7 @@ func (d *Demuxer) finishProbing() error {
 		if h.track.isSparse() || slices.Contains(d.external, h.track) {
 			d.deliverSparse(h.track, h.data)
 		} else {
-			d.deliver(h.track, h.data, h.at)
+			d.deliver(h.track, h.data, h.pts, h.dts)
 		}
 	}
 	d.held = nil

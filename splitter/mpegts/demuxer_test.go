@@ -194,12 +194,12 @@ func TestPATListsMissingPrograms(t *testing.T) {
 		appendPMTEntry([]byte{0xe3, 0, 0xf0, 0}, 0x300, streamType{0x24, nil}))); err != nil {
 		t.Errorf("after a late PMT of another program: %v", err)
 	}
-	want, err := Read(0, clip)
+	want, err := ReadMain(0, clip)
 	proxytest.Must(t, err)
 	for name, pieces := range map[string][][]byte{
 		"whole": {stream}, "after its PSI": {PSIPackets(stream), stream},
 	} {
-		got, err := Read(0, pieces...)
+		got, err := ReadMain(0, pieces...)
 		if err != nil || len(got) != 2 || len(got[0].Frames) != len(want[0].Frames) ||
 			len(got[1].Frames) != len(want[1].Frames) {
 			t.Errorf("%s: %d tracks, %v, want all that there is", name, len(got), err)
@@ -300,14 +300,14 @@ func FuzzDemuxer(f *testing.F) {
 // FuzzRead checks that damaged input never yields a NAL unit without a payload.
 func FuzzRead(f *testing.F) {
 	fuzzDamagedClip(f, func(t *testing.T, stream []byte) {
-		all, _ := Read(0, PSIPackets(stream), stream)
-		audio, _ := ReadPackedAudio(0, stream)
+		all, _ := ReadMain(0, PSIPackets(stream), stream)
+		audio, _ := ReadPacked(0, stream)
 		for _, s := range append(all, audio...) {
 			for _, x := range s.Frames {
-				if s.Sound != nil {
+				if s.Audio != nil {
 					continue
 				}
-				for unit := range x.NALUnits() {
+				for unit := range codec.NALUnits(x.Data) {
 					if len(unit) < 2 {
 						t.Errorf("a NAL unit has %d bytes", len(unit))
 					}

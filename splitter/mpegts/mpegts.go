@@ -18,7 +18,7 @@
 // AAC, MPEG audio, AC-3, E-AC-3 or Opus; G.711 is converted to SMPTE 302M PCM, which TS players support. A flow that is
 // already MPEG-TS passes unchanged.
 //
-// A Demuxer converts a live transport stream to RTP tracks, and Read converts part of a stored one to frames. A
+// A Demuxer converts a live transport stream to RTP tracks, and ReadAll converts part of a stored one to frames. A
 // TrackSink and ReadAll also get audio descriptions, subtitles and markers. Section numbers in this package refer to
 // ISO/IEC 13818-1. The package starts no goroutines and opens no sockets.
 package mpegts

@@ -1,53 +1,41 @@
 package mpegts
 
 import (
-	"iter"
 	"slices"
 	"strings"
 
-	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 )
 
-// An ElementaryStream holds the frames of one track in part of a stored transport stream.
-type ElementaryStream struct {
-	Codec  rtp.Codec                 // for video
-	Sound  *frames.AudioDepacketizer // audio configuration; nil for video
-	Rate   int                       // clock rate of the frames' times
-	Frames []Frame                   // in decode order
+// A Stream holds the frames of one track in part of a stored transport stream.
+type Stream struct {
+	media.Track
+	Audio *media.AudioParams // nil for other kinds
 
-	// Track has the kind, the codec and the labels. Its ID derives from the PID and the teletext page, and so is the
-	// same in every part of the stream. Only ReadAll sets it.
-	Track media.Track
+	// Frames are in decode order. They have only Data, IsKey, their unwrapped times and, for audio, a Duration.
+	Frames    []media.Frame
+	Positions []int // for each frame of a sparse track: how many frames of the first track precede it
 }
 
-// A Frame is a video or audio frame. Decoded and Shown are its DTS and PTS, unwrapped.
-type Frame struct {
-	Data           []byte // for video, NAL units, each after its four-byte length; see Read for AAC
-	Decoded, Shown int64
-	Ticks          int  // audio duration; 0 for video, which lasts until the next frame
-	Key            bool // a player can start here
-	Position       int  // in a sparse track: how many frames of the first track precede it
-}
-
-// Read demultiplexes consecutive pieces of a stored transport stream. It returns the first track of each codec in the
-// first program with video, video tracks first, and skips damaged frames and those that refer to them. If near is
+// ReadMain demultiplexes consecutive pieces of a stored transport stream. It returns the first track of each codec in
+// the first program with video, video tracks first, and skips damaged frames and those that refer to them. If near is
 // positive, timestamps are unwrapped to be closest to it, in 90 kHz ticks. From a change of the AAC configuration on,
 // frames keep their ADTS header.
-func Read(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
+func ReadMain(near int64, pieces ...[]byte) ([]Stream, error) {
 	return readStreams(Demuxer{near: near}, pieces)
 }
 
-// ReadAll is like Read, but returns every track: video, then audio with the main track first, then the sparse tracks.
-// Those are returned even without frames, and their frames are as media.Codec describes them, without durations.
-func ReadAll(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
+// ReadAll is like ReadMain, but returns every track: video, then audio with the main track first, then the sparse
+// tracks, even without frames. It also sets their IDs. Those derive from the PID and the teletext page, and so are the
+// same in every part of the stream.
+func ReadAll(near int64, pieces ...[]byte) ([]Stream, error) {
 	return readStreams(Demuxer{near: near, keepsAll: true}, pieces)
 }
 
-func readStreams(d Demuxer, pieces [][]byte) ([]ElementaryStream, error) {
+func readStreams(d Demuxer, pieces [][]byte) ([]Stream, error) {
 	r := frameCollector{Demuxer: d, streams: map[streamKey]*collectedStream{}}
 	r.collector = &r
 	if r.psi.find(pieces...) == nil { // in advance, because frames may precede the PMT
@@ -60,7 +48,7 @@ func readStreams(d Demuxer, pieces [][]byte) ([]ElementaryStream, error) {
 		}
 	}
 	r.flushAll()
-	var all []ElementaryStream
+	var all []Stream
 	for _, kind := range []media.Kind{media.Video, media.Audio} {
 		for _, t := range r.tracks {
 			s := r.streams[r.keyOf(t)]
@@ -74,28 +62,27 @@ func readStreams(d Demuxer, pieces [][]byte) ([]ElementaryStream, error) {
 		return nil, r.explainNoTracks()
 	}
 	for _, t := range r.sparse {
-		if s := r.stream(t); s != nil {
-			s.Rate = 90000
+		if s := r.stream(t); s != nil && s.describe(t) {
 			all = append(all, r.take(t))
 		}
 	}
 	return all, nil
 }
 
-// PSIPackets returns the PAT and PMT packets of ts that Read needs to select a program, or nil if ts does not have
-// enough.
+// PSIPackets returns the PAT and PMT packets of ts that ReadMain needs to select a program, or nil if ts does not
+// have enough.
 func PSIPackets(ts []byte) (packets []byte) {
 	var t psiParser
 	return t.find(ts)
 }
 
-// A frameCollector collects the frames that a Demuxer finds, for Read.
+// A frameCollector collects the frames that a Demuxer finds, for readStreams.
 type frameCollector struct {
 	Demuxer
 	streams map[streamKey]*collectedStream
 }
 
-// A streamKey identifies a collectedStream. For Read, all tracks of a codec share one.
+// A streamKey identifies a collectedStream. For ReadMain, all tracks of a codec share one.
 type streamKey struct {
 	format *streamFormat
 	id     int
@@ -109,48 +96,55 @@ func (r *frameCollector) keyOf(t *trackDemuxState) streamKey {
 }
 
 // take removes and returns the stream of a track.
-func (r *frameCollector) take(t *trackDemuxState) ElementaryStream {
+func (r *frameCollector) take(t *trackDemuxState) Stream {
 	key := r.keyOf(t)
-	s := r.streams[key].ElementaryStream
+	s := r.streams[key].Stream
 	delete(r.streams, key)
-	if r.keepsAll {
-		s.Track = t.labeled()
-		s.Track.ID, s.Track.Language = key.id, media.LanguageTag(s.Track.Language)
-	}
+	s.ID = key.id
 	return s
 }
 
 // A collectedStream holds the frames of one streamKey, and the track that they come from.
 type collectedStream struct {
-	ElementaryStream
+	Stream
 	track *trackDemuxState
 }
 
-// describe sets the stream's rate and audio configuration from its track, and reports whether the stream is usable.
-func (s *ElementaryStream) describe(t *trackDemuxState) bool {
-	s.Rate = int(t.rate)
-	if t.format.Kind == media.Video {
-		return true
+// setClockRate sets the rate of the stream's track. If a new PMT has moved the audio to one with another sample rate,
+// earlier frames keep their ticks rather than their times, because VOD segments must be the same in every release.
+func (s *Stream) setClockRate(rate int) {
+	for i := 0; i < len(s.Frames) && rate != s.ClockRate; i++ {
+		f := &s.Frames[i]
+		f.DTS, f.Duration = media.Time(s.Ticks(f.DTS), rate), media.Time(s.Ticks(f.Duration), rate)
+		f.PTS = f.DTS
 	}
-	t.hasFrames = true
-	s.Sound = frames.NewAudioDepacketizer(new(mediaSection(t.labeled())))
-	return s.Sound != nil
+	s.ClockRate = rate
+}
+
+// describe sets the stream's track and audio configuration, and reports whether the stream is usable.
+func (s *Stream) describe(t *trackDemuxState) bool {
+	s.setClockRate(int(t.rate))
+	s.Track = t.labeled()
+	s.ClockRate, s.Language = int(t.rate), media.LanguageTag(s.Language)
+	s.Audio = frames.AudioParamsOf(&s.Track)
+	return s.Audio != nil || !t.isAudio()
 }
 
 // stream returns the stream that collects a track's frames. It returns nil if an earlier track with the same key has
 // frames, such as another language.
-func (r *frameCollector) stream(t *trackDemuxState) *ElementaryStream {
+func (r *frameCollector) stream(t *trackDemuxState) *Stream {
 	s := r.streams[r.keyOf(t)]
 	switch {
 	case s != nil && (s.track == t || !slices.Contains(r.tracks, s.track)): // a new PMT may move it
 		s.track = t
 	case s == nil || t.index < s.track.index:
-		s = &collectedStream{ElementaryStream{Codec: t.format.codec}, t}
+		s = &collectedStream{track: t}
+		s.ClockRate = int(t.rate)
 		r.streams[r.keyOf(t)] = s
 	default:
 		return nil
 	}
-	return &s.ElementaryStream
+	return &s.Stream
 }
 
 func (r *frameCollector) addAudio(t *trackDemuxState, data []byte, h pesHeader) {
@@ -160,14 +154,16 @@ func (r *frameCollector) addAudio(t *trackDemuxState, data []byte, h pesHeader) 
 }
 
 func (r *frameCollector) addSparse(t *trackDemuxState, data []byte, pts int64) {
-	f := Frame{Data: slices.Clone(data), Decoded: pts, Shown: pts, Key: true}
+	s, position := r.stream(t), 0
+	if s == nil {
+		return
+	}
 	video := slices.IndexFunc(r.tracks, func(t *trackDemuxState) bool { return t.video != nil })
 	if first := r.streams[r.keyOf(r.tracks[max(video, 0)])]; first != nil {
-		f.Position = len(first.Frames)
+		position = len(first.Frames)
 	}
-	if s := r.stream(t); s != nil {
-		s.Frames = append(s.Frames, f)
-	}
+	s.Frames = append(s.Frames, media.Frame{Data: slices.Clone(data), PTS: s.Time(pts), DTS: s.Time(pts), IsKey: true})
+	s.Positions = append(s.Positions, position)
 }
 
 // addVideo adds a video frame, without its delimiters and filler data.
@@ -181,11 +177,12 @@ func (r *frameCollector) addVideo(t *trackDemuxState, f *videoFrame) {
 	}
 	data := make([]byte, 0, size)
 	for _, unit := range f.units {
-		if !codec.IsDelimiter(s.Codec, unit) && !codec.IsFiller(s.Codec, unit) {
+		if !codec.IsDelimiter(t.format.codec, unit) && !codec.IsFiller(t.format.codec, unit) {
 			data = codec.AppendNAL(data, unit)
 		}
 	}
-	s.Frames = append(s.Frames, Frame{Data: data, Decoded: t.pts - t.dtsOffset, Shown: t.pts, Key: f.isKey})
+	pts, dts := s.Time(t.pts), s.Time(t.pts-t.dtsOffset)
+	s.Frames = append(s.Frames, media.Frame{Data: data, PTS: pts, DTS: dts, IsKey: f.isKey})
 }
 
 // An unsupportedCodecsError is an ErrNoSupportedTracks that names the tracks, such as "MPEG-2 video".
@@ -214,20 +211,17 @@ func (r *frameCollector) explainNoTracks() error {
 	return names
 }
 
-// ReadPackedAudio is like Read for HLS packed audio: AAC, AC-3 or MPEG audio after an ID3 timestamp.
-func ReadPackedAudio(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
+// ReadPacked is like ReadMain for HLS packed audio: AAC, AC-3 or MPEG audio after an ID3 timestamp.
+func ReadPacked(near int64, pieces ...[]byte) ([]Stream, error) {
 	b, at := codec.CutTimestampTags(slices.Concat(pieces...), 0)
 	if near > 0 {
 		at = codec.UnwrapPTS(at, near)
 	}
 	t := &trackDemuxState{rate: 90000, format: unlabeledFormat}
-	s := &ElementaryStream{}
+	s := &Stream{}
 	s.addAudio(t, b, at, true)
 	if len(s.Frames) == 0 || !s.describe(t) {
 		return nil, ErrNoSupportedTracks
 	}
-	return []ElementaryStream{*s}, nil
+	return []Stream{*s}, nil
 }
-
-// NALUnits iterates over the NAL units of a video frame.
-func (f *Frame) NALUnits() iter.Seq[[]byte] { return codec.NALUnits(f.Data) }

@@ -62,7 +62,8 @@ func TestSelect(t *testing.T) {
 func TestTimeLosesNoTick(t *testing.T) {
 	r, rates := rand.New(rand.NewPCG(1, 1)), []int{1000, 8000, 11025, 44100, 48000, 90000}
 	for range 10_000 {
-		ticks, from, to := r.Int64N(1<<40), rates[r.IntN(len(rates))], Track{ClockRate: rates[r.IntN(len(rates))]}
+		ticks, from := r.Int64N(1<<41)-1<<40, rates[r.IntN(len(rates))]
+		to := Track{ClockRate: rates[r.IntN(len(rates))]}
 		if got, want := to.Ticks(Time(ticks, from)), codec.Rescale(ticks, from, to.ClockRate); got != want {
 			t.Fatalf("%d ticks of %d Hz are %d of %d Hz, want %d", ticks, from, got, to.ClockRate, want)
 		}

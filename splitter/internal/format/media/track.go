@@ -4,6 +4,7 @@
 package media
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -97,10 +98,15 @@ type Track struct {
 // Ticks converts a frame's time to the track's clock rate.
 func (t *Track) Ticks(d time.Duration) int64 { return codec.Ticks(d, t.ClockRate) }
 
-// Time converts ticks of a clock rate to a frame's time. It rounds up, so that Track.Ticks restores them exactly.
+// Time converts ticks of the track's clock rate to a frame's time.
+func (t *Track) Time(ticks int64) time.Duration { return Time(ticks, t.ClockRate) }
+
+// Time converts ticks of a clock rate to a frame's time. It rounds away from zero, so that Track.Ticks restores them
+// exactly.
 func Time(ticks int64, rate int) time.Duration {
 	r := int64(rate)
-	return time.Duration(ticks/r)*time.Second + time.Duration((ticks%r*int64(time.Second)+r-1)/r)
+	rounding := int64(cmp.Compare(ticks, 0)) * (r - 1)
+	return time.Duration(ticks/r)*time.Second + time.Duration((ticks%r*int64(time.Second)+rounding)/r)
 }
 
 // Select returns the track of a kind for an output that carries only one: the first that the output supports,

@@ -133,11 +133,11 @@ func (d *tsReader) Packet(track int, pkt []byte) {
 	if d.err != nil || track != d.number && !isFurther {
 		return
 	}
-	at := d.demuxer.Now()
+	pts, dts := d.demuxer.Times()
 	if d.isFirst && d.last != 0 {
-		d.wrapOffset = time.Duration(math.Round(float64(d.last-at.Decoded)/float64(ptsWrap))) * ptsWrap
+		d.wrapOffset = time.Duration(math.Round(float64(d.last-dts)/float64(ptsWrap))) * ptsWrap
 	}
-	x := media.Frame{DTS: at.Decoded + d.wrapOffset, PTS: at.Shown + d.wrapOffset, Data: pkt}
+	x := media.Frame{DTS: dts + d.wrapOffset, PTS: pts + d.wrapOffset, Data: pkt}
 	if isFurther {
 		x.Track = 1 + other
 		d.err = d.emit(&x)

@@ -9,9 +9,10 @@ import (
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
-	"weir/splitter/frames"
+	"weir/proxy/rtp"
 	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
@@ -30,38 +31,32 @@ func (t *track) moveLayoutInBand(x *box.AudioSampleEntryBox) *box.AudioSampleEnt
 
 // conformAudio rewrites the frames of x for the audio track t, whose sample entry was built from the stream first.
 // Broadcasts change the layout and the sample rate at any frame, but a file without an index has one init segment.
-func (t *track) conformAudio(x, first *mpegts.ElementaryStream) {
-	for i := 0; i < len(x.Frames) && x.Rate != first.Rate; i++ {
-		f := &x.Frames[i]
-		f.Decoded = codec.Rescale(f.Decoded, x.Rate, first.Rate)
-		f.Shown, f.Ticks = f.Decoded, (f.Ticks*first.Rate+x.Rate/2)/x.Rate
-	}
-	if x.Rate = first.Rate; x.Sound.Voice == frames.AAC {
-		t.conformAAC(x, first)
+func (t *track) conformAudio(x, first *mpegts.Stream) {
+	x.ClockRate = first.ClockRate
+	if x.Codec == media.AAC && first.Audio.FitsADTS {
+		t.conformAAC(x, first.Audio.ADTS)
 	}
 }
 
 // conformAAC gives frames with another layout a program_config_element, and also the first frame after them. Frames
 // cannot name another sample rate, so those become silence.
-func (t *track) conformAAC(x, first *mpegts.ElementaryStream) {
-	declared, ok := first.Sound.ADTS()
-	config, _ := x.Sound.ADTS()
-	if !ok {
-		return
-	}
-	all, differed, end := make([]mpegts.Frame, 0, len(x.Frames)), false, int64(0)
+func (t *track) conformAAC(x *mpegts.Stream, declared codec.ADTSConfig) {
+	config := x.Audio.ADTS
+	all, differed, end := make([]media.Frame, 0, len(x.Frames)), false, int64(0)
 	silence := declared.WithPCE(declared.Silence())
 	for _, f := range x.Frames {
+		dts, ticks := x.Ticks(f.DTS), rtp.Ticks(f.Duration, x.ClockRate)
 		if _, _, size := codec.ParseADTS(f.Data); size == len(f.Data) {
 			f.Data = config.Split(nil, f.Data)[0]
 		}
 		if config.SampleRate() != declared.SampleRate() {
 			t.warnings.add(sampleRateWarning)
-			if max(end-f.Decoded, f.Decoded-end) > int64(x.Rate) {
-				end = f.Decoded
+			if max(end-dts, dts-end) > int64(x.ClockRate) {
+				end = dts
 			}
-			for ; end+512 < f.Decoded+int64(f.Ticks) && len(all) < maxSegmentSamples; end += 1024 {
-				all = append(all, mpegts.Frame{Data: silence, Decoded: end, Shown: end, Ticks: 1024, Key: true})
+			for ; end+512 < dts+ticks && len(all) < maxSegmentSamples; end += 1024 {
+				at := x.Time(end)
+				all = append(all, media.Frame{Data: silence, PTS: at, DTS: at, Duration: x.Time(1024), IsKey: true})
 			}
 			continue
 		}
@@ -72,18 +67,12 @@ func (t *track) conformAAC(x, first *mpegts.ElementaryStream) {
 		if differs || differed {
 			f.Data = config.WithPCE(f.Data)
 		}
-		all, differed, end = append(all, f), differs, f.Decoded+int64(f.Ticks)
+		all, differed, end = append(all, f), differs, dts+ticks
 	}
 	x.Frames = all
 }
 
 const sampleRateWarning = "the AAC audio is silent where its sample rate changes; re-encode the file"
-
-// hasAAC reports whether the audio track is AAC.
-func (d *tsDemuxer) hasAAC() bool {
-	audio := d.streams[len(d.streams)-1].Sound
-	return audio != nil && audio.Voice == frames.AAC
-}
 
 // adoptAudio sets up the audio track from some later parts of the asset. A missing track is added, because audio may
 // start late. AAC gets the sample rate that most parts have: only one rate can be heard, and a recording may start with
@@ -94,17 +83,18 @@ func (d *tsDemuxer) adoptAudio(parts ...[]byte) {
 	for _, part := range parts {
 		found, _ := d.read(0, part) // a damaged part has no vote
 		slices.SortStableFunc(found, compareBroadcastAudio)
-		k := slices.IndexFunc(found, func(x mpegts.ElementaryStream) bool {
-			return x.Sound != nil && (best.Sound == nil || isSameCodec(&x, &best))
+		k := slices.IndexFunc(found, func(x mpegts.Stream) bool {
+			return x.Kind == media.Audio && (best.Kind != media.Audio || isSameCodec(&x, &best))
 		})
 		if k < 0 {
 			continue
 		}
-		if votes[found[k].Rate]++; best.Sound == nil || votes[found[k].Rate] > votes[best.Rate] {
+		votes[found[k].ClockRate]++
+		if best.Kind != media.Audio || votes[found[k].ClockRate] > votes[best.ClockRate] {
 			best = found[k]
 		}
 	}
-	if best.Frames == nil || !d.lacksAudio && best.Rate == d.streams[i].Rate {
+	if best.Frames == nil || !d.lacksAudio && best.ClockRate == d.streams[i].ClockRate {
 		return
 	}
 	t, err := tsTrack(&best)
@@ -152,7 +142,7 @@ func (m *mediaPlaylist) surveyAudio(ctx context.Context, root File) error {
 			from, to, longest = m.epochs[i], end, duration
 		}
 	}
-	if !d.lacksAudio && (from == 0 || !d.hasAAC()) {
+	if !d.lacksAudio && (from == 0 || d.streams[len(d.streams)-1].Codec != media.AAC) {
 		return nil
 	}
 	p, err := m.fetch(ctx, root, m.segments[(from+to)/2].Range)
@@ -176,11 +166,8 @@ func (m *mediaPlaylist) readForPlayback(
 		return runs, err
 	}
 	i := len(runs) - 1
-	if d.streams[i].Sound == nil || len(runs[i].samples) == 0 {
-		return runs, nil
-	}
-	declared, isAAC := d.streams[i].Sound.ADTS()
-	if !isAAC {
+	audio := d.streams[i].Audio
+	if audio == nil || !audio.FitsADTS || len(runs[i].samples) == 0 {
 		return runs, nil
 	}
 	before, err := m.read(ctx, root, n-1, 0)
@@ -190,7 +177,7 @@ func (m *mediaPlaylist) readForPlayback(
 		return nil, err
 	}
 	if s := before[i].samples; len(s) > 0 && codec.StartsWithPCE(s[len(s)-1].data) {
-		runs[i].samples[0].data = declared.WithPCE(runs[i].samples[0].data)
+		runs[i].samples[0].data = audio.ADTS.WithPCE(runs[i].samples[0].data)
 	}
 	return runs, nil
 }

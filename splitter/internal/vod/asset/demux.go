@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
-	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mpegts"
@@ -15,17 +14,17 @@ import (
 
 // tsDemuxer is the demuxer of MPEG-TS and of packed audio.
 type tsDemuxer struct {
-	read            func(near int64, pieces ...[]byte) ([]mpegts.ElementaryStream, error)
+	read            func(near int64, pieces ...[]byte) ([]mpegts.Stream, error)
 	initPSI         [][]byte // the PAT and the PMT of an HLS init segment, if there is one
 	tracks          []track
-	streams         []mpegts.ElementaryStream // the codec of each track, without frames
+	streams         []mpegts.Stream // the codec of each track, without frames
 	hasUnusedTracks bool
 	lacksAudio      bool // the PMT lists supported audio, but no frames of it have been found
 }
 
 // newTSDemuxer selects the first supported video and audio streams, preferring AAC and Opus.
 func newTSDemuxer(
-	read func(int64, ...[]byte) ([]mpegts.ElementaryStream, error), chunks ...[]byte,
+	read func(int64, ...[]byte) ([]mpegts.Stream, error), chunks ...[]byte,
 ) (*tsDemuxer, error) {
 	d := &tsDemuxer{read: read}
 	all, err := read(0, chunks...)
@@ -34,7 +33,7 @@ func newTSDemuxer(
 	}
 	slices.SortStableFunc(all, compareBroadcastAudio)
 	for _, x := range all {
-		if n := len(d.tracks); n > 0 && (x.Sound == nil || d.tracks[n-1].isAudio()) {
+		if n := len(d.tracks); n > 0 && (x.Kind == media.Video || d.tracks[n-1].isAudio()) {
 			d.hasUnusedTracks = true
 			continue
 		}
@@ -62,13 +61,13 @@ func (d *tsDemuxer) noteOmissions(ts []byte) {
 
 const noEarlyFrames = "has no usable frames at the start of the file"
 
-func compareBroadcastAudio(a, b mpegts.ElementaryStream) int {
+func compareBroadcastAudio(a, b mpegts.Stream) int {
 	return broadcastAudioRank(&a) - broadcastAudioRank(&b)
 }
 
 // broadcastAudioRank returns 1 for the audio codecs that many players lack, and 0 otherwise.
-func broadcastAudioRank(x *mpegts.ElementaryStream) int {
-	if x.Sound == nil || x.Sound.Voice == frames.AAC || x.Sound.Voice == frames.Opus {
+func broadcastAudioRank(x *mpegts.Stream) int {
+	if x.Audio == nil || x.Audio.Codec == media.AAC || x.Audio.Codec == media.Opus {
 		return 0
 	}
 	return 1
@@ -92,33 +91,30 @@ func (d *tsDemuxer) demux(p *fileRange, near time.Duration) ([]sampleRun, error)
 }
 
 // frames returns the frames of each selected track. There may be none.
-func (d *tsDemuxer) frames(near time.Duration, pieces ...[]byte) ([]mpegts.ElementaryStream, error) {
+func (d *tsDemuxer) frames(near time.Duration, pieces ...[]byte) ([]mpegts.Stream, error) {
 	found, err := d.read(rtp.Ticks(near, 90000), pieces...)
 	if err != nil && !errors.Is(err, mpegts.ErrNoSupportedTracks) {
 		return nil, malformed("%v", err)
 	}
-	all := make([]mpegts.ElementaryStream, len(d.streams))
+	all := make([]mpegts.Stream, len(d.streams))
 	for i, typ := range d.streams {
-		isSameMedia := func(x mpegts.ElementaryStream) bool { return (x.Sound == nil) == (typ.Sound == nil) }
-		isSame := func(x mpegts.ElementaryStream) bool {
-			return isSameCodec(&x, &typ) && (typ.Track.ID == 0 || x.Track.ID == typ.Track.ID) // an alternate has an ID
+		isSameKind := func(x mpegts.Stream) bool { return x.Kind == typ.Kind }
+		isSame := func(x mpegts.Stream) bool {
+			return isSameCodec(&x, &typ) && (typ.ID == 0 || x.ID == typ.ID) // an alternate has an ID
 		}
 		if k := slices.IndexFunc(found, isSame); k >= 0 {
-			if all[i] = found[k]; typ.Sound != nil {
+			if all[i] = found[k]; typ.Audio != nil {
 				d.tracks[i].conformAudio(&all[i], &typ)
 			}
-		} else if k = slices.IndexFunc(found, isSameMedia); k >= 0 && typ.Sound != nil && !d.hasUnusedTracks {
+		} else if k = slices.IndexFunc(found, isSameKind); k >= 0 && typ.Audio != nil && !d.hasUnusedTracks {
 			d.tracks[i].warnings.add(fmt.Sprintf("the %s audio is silent where it changes to %s; re-encode the file",
-				codec.Name(string(typ.Sound.Voice)), codec.Name(string(found[k].Sound.Voice))))
+				codec.Name(string(typ.Codec)), codec.Name(string(found[k].Codec))))
 		}
 	}
 	return all, nil
 }
 
 // isSameCodec reports whether one decoder can continue from stream a to stream b.
-func isSameCodec(a, b *mpegts.ElementaryStream) bool {
-	if a.Sound == nil || b.Sound == nil {
-		return a.Sound == b.Sound && a.Codec == b.Codec
-	}
-	return a.Sound.Voice == b.Sound.Voice
+func isSameCodec(a, b *mpegts.Stream) bool {
+	return a.Codec == b.Codec || a.Audio != nil && b.Audio != nil && a.Audio.Codec == b.Audio.Codec
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"weir/proxy/playlist"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
@@ -129,18 +128,17 @@ func (a *Asset) EventBoxes(ctx context.Context, f File, n int, shift time.Durati
 // setTSEvents makes read the source of the events, if d has streams of markers after its first.
 func (a *Asset) setTSEvents(d *tsDemuxer, read eventReader) {
 	for _, x := range d.streams[1:] {
-		a.eventCodecs, a.events = append(a.eventCodecs, x.Track.Codec), read
+		a.eventCodecs, a.events = append(a.eventCodecs, x.Codec), read
 	}
 }
 
 // eventsOf returns the frames of the streams that isWanted accepts by their DTS, with shift added to their times.
-func eventsOf(all []mpegts.ElementaryStream, shift time.Duration, isWanted func(time.Duration) bool) []mp4.Event {
+func eventsOf(all []mpegts.Stream, shift time.Duration, isWanted func(time.Duration) bool) []mp4.Event {
 	var events []mp4.Event
 	for _, s := range all {
 		for _, x := range s.Frames {
-			if isWanted(rtp.Duration(x.Decoded, s.Rate)) {
-				pts := rtp.Duration(x.Shown, s.Rate) + shift
-				events = append(events, mp4.Event{Codec: s.Track.Codec, PTS: pts, Data: x.Data})
+			if isWanted(x.DTS) {
+				events = append(events, mp4.Event{Codec: s.Codec, PTS: roundDown(&s, x.PTS) + shift, Data: x.Data})
 			}
 		}
 	}

@@ -140,7 +140,7 @@ func (m *mediaPlaylist) newDemuxer(uri string, init, segment *fileRange) (d demu
 	case init != nil || bmff.Find(head.data, "moov") != nil || bmff.Find(head.data, "moof") != nil:
 		tracks, d, err = parseInitSegment(head)
 	default:
-		tracks, d, err = parseTSSegment(mpegts.ReadPackedAudio, nil, segment)
+		tracks, d, err = parseTSSegment(mpegts.ReadPacked, nil, segment)
 	}
 	switch {
 	case err != nil:
@@ -157,9 +157,9 @@ func (m *mediaPlaylist) newDemuxer(uri string, init, segment *fileRange) (d demu
 	return d, nil
 }
 
-// readTSSegment is like mpegts.Read, but the last piece may have other packet sizes, or a prefix such as an ID3 tag.
-func readTSSegment(near int64, pieces ...[]byte) ([]mpegts.ElementaryStream, error) {
-	return mpegts.Read(near, alignLast(pieces)...)
+// readTSSegment is like mpegts.ReadMain, but the last piece may have other packet sizes, or a prefix such as ID3.
+func readTSSegment(near int64, pieces ...[]byte) ([]mpegts.Stream, error) {
+	return mpegts.ReadMain(near, alignLast(pieces)...)
 }
 
 func alignLast(pieces [][]byte) [][]byte {
@@ -172,13 +172,13 @@ func alignLast(pieces [][]byte) [][]byte {
 // parseTSSegment returns the tracks in a segment of MPEG-TS or packed audio, and a demuxer for it and the following
 // ones. init holds their PAT and PMT, or is nil if they have their own.
 func parseTSSegment(
-	read func(int64, ...[]byte) ([]mpegts.ElementaryStream, error), init, segment *fileRange,
+	read func(int64, ...[]byte) ([]mpegts.Stream, error), init, segment *fileRange,
 ) ([]track, demuxer, error) {
 	var psi [][]byte
 	if init != nil {
 		psi = [][]byte{slices.Clone(mpegts.PSIPackets(init.data))}
 	}
-	d, err := newTSDemuxer(func(near int64, pieces ...[]byte) ([]mpegts.ElementaryStream, error) {
+	d, err := newTSDemuxer(func(near int64, pieces ...[]byte) ([]mpegts.Stream, error) {
 		return read(near, slices.Concat(psi, pieces)...)
 	}, segment.data)
 	if err != nil {

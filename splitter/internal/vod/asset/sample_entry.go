@@ -5,50 +5,46 @@ import (
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/mpegts"
 )
 
 // tsTrack describes an elementary stream as an MP4 track. It fails if the frames do not suffice to start a decoder.
-func tsTrack(s *mpegts.ElementaryStream) (t track, err error) {
+func tsTrack(s *mpegts.Stream) (t track, err error) {
 	entry, err := tsSampleEntry(s)
 	if err != nil {
 		return t, err
 	}
-	described := newTrack(entry, s.Rate)
+	described := newTrack(entry, s.ClockRate)
 	if described == nil {
 		return t, malformed("no track has a supported codec; found %q", entry.Type())
 	}
 	if described.isAudio() {
 		run := newSampleRun(s, maxGapSeconds*time.Second)
-		described.bitrate = run.bitrate(s.Rate)
-		a, _ := s.Sound.ADTS()
+		described.bitrate = run.bitrate(s.ClockRate)
+		a := s.Audio.ADTS
 		if a.HasPCE() {
 			described.silence.frame = a.WithPCE(a.Silence())
 		}
-		described.isRevised = a.HasPCE() || s.Sound.Voice == frames.EAC3 ||
-			s.Sound.Voice == frames.Opus && s.Sound.Config != nil
+		described.isRevised = a.HasPCE() || s.Codec == media.EAC3 || s.Codec == media.MultiOpus
 	}
 	return *described, nil
 }
 
-func tsSampleEntry(s *mpegts.ElementaryStream) (box.Box, error) {
-	if s.Sound == nil {
+func tsSampleEntry(s *mpegts.Stream) (box.Box, error) {
+	if s.Kind == media.Video {
 		return videoEntry(s)
 	}
-	if len(s.Frames) == 0 || s.Rate <= 0 {
-		return nil, malformed("the audio track has no frames")
-	}
-	switch first := s.Frames[0].Data; s.Sound.Voice {
-	case frames.AAC:
-		return audioentry.AAC(s.Sound.Config, s.Rate).AudioSampleEntryBox, nil
-	case frames.Opus:
-		return audioentry.Opus(s.Sound.Config).AudioSampleEntryBox, nil
-	case frames.MPEG:
+	switch first := s.Frames[0].Data; s.Audio.Codec {
+	case media.AAC:
+		return audioentry.AAC(s.Audio.Config, s.ClockRate).AudioSampleEntryBox, nil
+	case media.Opus:
+		return audioentry.Opus(s.Audio.Config).AudioSampleEntryBox, nil
+	case media.MPEGAudio:
 		h, _ := frames.MPEGHeader(first)
 		return audioentry.MPEG(&h).AudioSampleEntryBox, nil
 	default:
@@ -60,17 +56,17 @@ var errBadParameterSets = malformed("the video has no valid parameter sets (SPS 
 
 // videoEntry builds a sample entry from the parameter sets of the first keyframe. It has a pasp box if the pixels are
 // not square.
-func videoEntry(s *mpegts.ElementaryStream) (box.Box, error) {
+func videoEntry(s *mpegts.Stream) (box.Box, error) {
 	params, err := videoParams(s)
 	if err != nil {
 		return nil, err
 	}
-	config, err := bmff.NewConfigBox(s.Codec, params.Sets)
+	config, err := bmff.NewConfigBox(params.Codec, params.Sets)
 	if err != nil {
 		return nil, errBadParameterSets
 	}
 	entry := box.CreateVisualSampleEntryBox("avc1", uint16(params.Width), uint16(params.Height), config)
-	if s.Codec == rtp.H265 {
+	if s.Codec == media.H265 {
 		entry.SetType("hvc1")
 	}
 	if h, v, ok := codec.PixelAspect(params.H264, params.H265); ok {
@@ -79,16 +75,16 @@ func videoEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	return entry, nil
 }
 
-func videoParams(s *mpegts.ElementaryStream) (*frames.VideoParams, error) {
+func videoParams(s *mpegts.Stream) (*frames.VideoParams, error) {
 	var sets [][]byte
 	for _, f := range s.Frames {
-		for unit := range f.NALUnits() {
-			sets = s.Codec.UpdateParameterSets(sets, unit)
+		for unit := range codec.NALUnits(f.Data) {
+			sets = s.Codec.RTP().UpdateParameterSets(sets, unit)
 		}
-		if !f.Key {
+		if !f.IsKey {
 			continue
 		}
-		params, err := frames.ParseVideoParams(s.Codec, sets)
+		params, err := frames.ParseVideoParams(s.Codec.RTP(), sets)
 		if err != nil {
 			return nil, errBadParameterSets
 		}

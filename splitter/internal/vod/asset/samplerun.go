@@ -1,10 +1,12 @@
 package asset
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/mpegts"
 )
 
@@ -101,33 +103,39 @@ func (s *sampleRun) clip(from, to int64) {
 
 // newSampleRun converts the frames of an elementary stream to samples with durations. It ignores small deviations in
 // audio timestamps, which are rounding, and treats a step of maxGap or more as a discontinuity.
-func newSampleRun(x *mpegts.ElementaryStream, maxGap time.Duration) (s sampleRun) {
-	typical, small := x.Rate/25, int64(0)
-	if x.Sound != nil {
-		small = int64(x.Rate / 100)
-	}
-	at := int64(0)
+func newSampleRun(x *mpegts.Stream, maxGap time.Duration) (s sampleRun) {
+	isAudio, gap := x.Kind == media.Audio, rtp.Ticks(maxGap, x.ClockRate)
+	typical, small, at := int64(x.ClockRate/25), int64(x.ClockRate/100), int64(0)
 	for i, f := range x.Frames {
 		if i == 0 {
-			s.dts, at = f.Decoded, f.Decoded
+			s.dts = x.Ticks(f.DTS)
+			at = s.dts
 		}
-		if f.Ticks > 0 {
-			typical = f.Ticks
-		}
+		typical = cmp.Or(rtp.Ticks(f.Duration, x.ClockRate), typical)
 		ticks := typical
 		if i+1 < len(x.Frames) {
-			step := x.Frames[i+1].Decoded - at
-			if off := step - int64(typical); step > 0 && step < rtp.Ticks(maxGap, x.Rate) &&
-				(off > small || x.Sound == nil) {
-				ticks = int(step)
+			step := x.Ticks(x.Frames[i+1].DTS) - at
+			isRounding := isAudio && step-ticks <= small
+			if step > 0 && step < gap && !isRounding {
+				ticks = step
 			}
 		}
-		if at += int64(ticks); x.Sound == nil {
+		at += ticks
+		if !isAudio {
 			typical = ticks
 		}
-		s.samples = append(s.samples, sample{f.Data, ticks, int(f.Shown - f.Decoded), f.Key})
+		s.samples = append(s.samples, sample{f.Data, int(ticks), int(ptsOffset(x, &f)), f.IsKey})
 	}
 	return s
+}
+
+// ptsOffset returns the PTS minus the DTS of a frame of s, in ticks.
+func ptsOffset(s *mpegts.Stream, f *media.Frame) int64 { return s.Ticks(f.PTS) - s.Ticks(f.DTS) }
+
+// roundDown returns the time of a frame of s as rtp.Duration has it, which may be a nanosecond less. Segment boundaries
+// and emsg boxes are rounded from that, and must be the same in every release.
+func roundDown(s *mpegts.Stream, at time.Duration) time.Duration {
+	return rtp.Duration(s.Ticks(at), s.ClockRate)
 }
 
 // maxGapSeconds is the longest gap in an elementary stream that is not a timestamp discontinuity.
@@ -135,7 +143,7 @@ const maxGapSeconds = 10
 
 // clipFrames converts the frames with a DTS in [from, to) to a sampleRun. The duration of the last one is taken from
 // the DTS of the frame that follows it.
-func clipFrames(x *mpegts.ElementaryStream, from, to int64, maxGap time.Duration) sampleRun {
+func clipFrames(x *mpegts.Stream, from, to int64, maxGap time.Duration) sampleRun {
 	some := *x
 	some.Frames = x.Frames[framesBefore(x, from):]
 	n := framesBefore(&some, to)
@@ -146,8 +154,8 @@ func clipFrames(x *mpegts.ElementaryStream, from, to int64, maxGap time.Duration
 }
 
 // framesBefore returns the number of frames with a DTS before at.
-func framesBefore(x *mpegts.ElementaryStream, at int64) int {
-	if i := slices.IndexFunc(x.Frames, func(f mpegts.Frame) bool { return f.Decoded >= at }); i >= 0 {
+func framesBefore(x *mpegts.Stream, at int64) int {
+	if i := slices.IndexFunc(x.Frames, func(f media.Frame) bool { return x.Ticks(f.DTS) >= at }); i >= 0 {
 		return i
 	}
 	return len(x.Frames)

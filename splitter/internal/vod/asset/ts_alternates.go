@@ -5,14 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mpegts"
 )
 
 // readAll is like read, but returns every track.
-func (d *tsDemuxer) readAll(near int64, pieces ...[]byte) ([]mpegts.ElementaryStream, error) {
+func (d *tsDemuxer) readAll(near int64, pieces ...[]byte) ([]mpegts.Stream, error) {
 	return mpegts.ReadAll(near, slices.Concat(d.initPSI, alignLast(pieces))...)
 }
 
@@ -30,16 +29,16 @@ func (a *Asset) addOtherStreams(d *tsDemuxer, add func(*tsDemuxer), head, tail [
 		}
 		found, _ := d.readAll(0, ts) // packed audio has no others
 		for _, x := range found {
-			if slices.Contains(seen, x.Track.ID) {
+			if slices.Contains(seen, x.ID) {
 				continue
 			}
-			seen = append(seen, x.Track.ID)
-			if x.Track.Kind == media.Data {
+			seen = append(seen, x.ID)
+			if x.Kind == media.Data {
 				x.Frames = nil
 				markers.streams = append(markers.streams, x)
 				continue
 			}
-			isListed := func(t media.Track) bool { return t.Kind == x.Track.Kind && t.Language == x.Track.Language }
+			isListed := func(t media.Track) bool { return t.Kind == x.Kind && t.Language == x.Language }
 			if i := slices.IndexFunc(missing, isListed); i >= 0 {
 				missing = slices.Delete(missing, i, i+1)
 			}
@@ -68,10 +67,10 @@ func (a *Asset) addOtherStreams(d *tsDemuxer, add func(*tsDemuxer), head, tail [
 }
 
 // addStream passes a demuxer for the stream x to add, or leaves it out.
-func (a *Asset) addStream(d *tsDemuxer, x mpegts.ElementaryStream, startsLate bool, add func(*tsDemuxer)) {
+func (a *Asset) addStream(d *tsDemuxer, x mpegts.Stream, startsLate bool, add func(*tsDemuxer)) {
 	var t track
 	var err error
-	switch x.Track.Kind {
+	switch x.Kind {
 	case media.Video:
 		a.omitStream(x.Track, secondVideo)
 		return
@@ -84,7 +83,7 @@ func (a *Asset) addStream(d *tsDemuxer, x mpegts.ElementaryStream, startsLate bo
 	}
 	t.label, t.startsLate, x.Frames = labelsOf(x.Track), startsLate, nil
 	add(&tsDemuxer{
-		read: d.readAll, tracks: []track{d.tracks[0], t}, streams: []mpegts.ElementaryStream{d.streams[0], x},
+		read: d.readAll, tracks: []track{d.tracks[0], t}, streams: []mpegts.Stream{d.streams[0], x},
 		hasUnusedTracks: true,
 	})
 }
@@ -145,8 +144,8 @@ func (r *tsSegmentReader) readCues(ctx context.Context, f File, s Segment) (cues
 		return nil, err
 	}
 	for _, x := range all[1].Frames {
-		if at := rtp.Duration(x.Shown, all[1].Rate); at >= from { // edges may differ in the earlier ones
-			cues = append(cues, media.CueOf(&media.Frame{Data: x.Data, PTS: at}))
+		if x.PTS >= from { // edges may differ in the earlier ones
+			cues = append(cues, media.CueOf(&x))
 		}
 	}
 	return untilNext(cues, s), nil

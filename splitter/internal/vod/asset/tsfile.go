@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
@@ -80,25 +81,25 @@ func (r *tsSegmentReader) readSegment(ctx context.Context, f File, n int, tracks
 
 // dropLeadIn removes the frames at the start of a file that cannot be decoded: those before the first keyframe, and the
 // leading frames of an open GOP.
-func dropLeadIn(s *mpegts.ElementaryStream) {
-	key := slices.IndexFunc(s.Frames, func(x mpegts.Frame) bool { return x.Key && x.Decoded >= 0 })
-	if key < 0 || s.Sound != nil {
+func dropLeadIn(s *mpegts.Stream) {
+	key := slices.IndexFunc(s.Frames, func(x media.Frame) bool { return x.IsKey && x.DTS >= 0 })
+	if key < 0 || s.Kind == media.Audio {
 		return
 	}
 	s.Frames = s.Frames[key:]
-	for len(s.Frames) > 1 && s.Frames[1].Shown < s.Frames[0].Shown && refersBack(s.Codec, &s.Frames[0], &s.Frames[1]) {
+	for len(s.Frames) > 1 && s.Frames[1].PTS < s.Frames[0].PTS && refersBack(s.Codec, &s.Frames[0], &s.Frames[1]) {
 		s.Frames = slices.Delete(s.Frames, 1, 2)
 	}
 }
 
 // refersBack reports whether a leading frame may refer to frames before its keyframe: it is an H.265 RASL picture, or
 // follows an H.264 keyframe that is no IDR picture.
-func refersBack(c rtp.Codec, key, leading *mpegts.Frame) bool {
-	if c == rtp.H264 {
-		return !slices.ContainsFunc(slices.Collect(key.NALUnits()), c.IsKey)
+func refersBack(c media.Codec, key, leading *media.Frame) bool {
+	if c == media.H264 {
+		return !slices.ContainsFunc(slices.Collect(codec.NALUnits(key.Data)), rtp.H264.IsKey)
 	}
-	return slices.ContainsFunc(slices.Collect(leading.NALUnits()), func(nal []byte) bool {
-		return codec.NALType(c, nal[0])&^1 == 8
+	return slices.ContainsFunc(slices.Collect(codec.NALUnits(leading.Data)), func(nal []byte) bool {
+		return codec.NALType(rtp.H265, nal[0])&^1 == 8
 	})
 }
 
@@ -114,8 +115,8 @@ func (r *tsSegmentReader) freezeFrame(ctx context.Context, f File, at time.Durat
 		if err != nil {
 			return s, err
 		}
-		if x := lastKeyframe(&all[0], rtp.Ticks(at, rate)); x != nil {
-			frozen := sample{x.Data, int(rtp.Ticks(r.segmentDuration, rate)), int(x.Shown - x.Decoded), true}
+		if x := lastKeyframe(&all[0], at); x != nil {
+			frozen := sample{x.Data, int(rtp.Ticks(r.segmentDuration, rate)), int(ptsOffset(&all[0], x)), true}
 			return sampleRun{rtp.Ticks(at, rate), []sample{frozen}}, nil
 		}
 		to = from
@@ -129,9 +130,9 @@ const (
 )
 
 // lastKeyframe returns the last keyframe with a DTS at or before at, or nil.
-func lastKeyframe(s *mpegts.ElementaryStream, at int64) (last *mpegts.Frame) {
+func lastKeyframe(s *mpegts.Stream, at time.Duration) (last *media.Frame) {
 	for i, x := range s.Frames {
-		if x.Key && x.Decoded <= at {
+		if x.IsKey && s.Ticks(x.DTS) <= rtp.Ticks(at, s.ClockRate) {
 			last = &s.Frames[i]
 		}
 	}
@@ -140,21 +141,19 @@ func lastKeyframe(s *mpegts.ElementaryStream, at int64) (last *mpegts.Frame) {
 
 // boundary returns the DTS of the last keyframe before a nominal segment start. If there is none within
 // maxKeyframeWait, it returns the nominal time and false.
-func (r *tsSegmentReader) boundary(s *mpegts.ElementaryStream, at time.Duration) (start time.Duration, ok bool) {
+func (r *tsSegmentReader) boundary(s *mpegts.Stream, at time.Duration) (start time.Duration, ok bool) {
 	if at <= 0 || at >= r.duration() {
 		return at, true
 	}
-	if x := lastKeyframe(s, rtp.Ticks(at, s.Rate)); x != nil && x.Decoded > rtp.Ticks(at-maxKeyframeWait, s.Rate) {
-		return rtp.Duration(x.Decoded, s.Rate), true
+	if x := lastKeyframe(s, at); x != nil && s.Ticks(x.DTS) > rtp.Ticks(at-maxKeyframeWait, s.ClockRate) {
+		return roundDown(s, x.DTS), true
 	}
 	return at, false
 }
 
 // readAround reads a segment's frames, from the keyframe before it to the audio that belongs to its last frame. It
 // widens the range until both are covered.
-func (r *tsSegmentReader) readAround(
-	ctx context.Context, f File, from, to time.Duration,
-) ([]mpegts.ElementaryStream, error) {
+func (r *tsSegmentReader) readAround(ctx context.Context, f File, from, to time.Duration) ([]mpegts.Stream, error) {
 	early, late := keyframeLookback, maxAudioLag
 	for {
 		first, err := r.seek(ctx, f, from-early)
@@ -168,7 +167,7 @@ func (r *tsSegmentReader) readAround(
 		}
 		start, isKeyed := r.boundary(&all[0], from)
 		_, end := r.boundary(&all[0], to)
-		whole := len(all[0].Frames) > 0 && start-rtp.Duration(all[0].Frames[0].Decoded, all[0].Rate) >= maxAudioLead
+		whole := len(all[0].Frames) > 0 && start-roundDown(&all[0], all[0].Frames[0].DTS) >= maxAudioLead
 		switch {
 		case first > 0 && early < maxKeyframeWait && !(isKeyed && end && whole):
 			early = min(2*early, maxKeyframeWait)
@@ -181,12 +180,12 @@ func (r *tsSegmentReader) readAround(
 }
 
 // covers reports whether every video and audio stream has frames up to the given time.
-func covers(all []mpegts.ElementaryStream, at time.Duration) bool {
+func covers(all []mpegts.Stream, at time.Duration) bool {
 	for _, s := range all {
-		if s.Track.Codec.IsSparse() {
+		if s.Codec.IsSparse() {
 			continue
 		}
-		if n := len(s.Frames); n == 0 || s.Frames[n-1].Decoded < rtp.Ticks(at, s.Rate) {
+		if n := len(s.Frames); n == 0 || s.Ticks(s.Frames[n-1].DTS) < rtp.Ticks(at, s.ClockRate) {
 			return false
 		}
 	}
@@ -249,15 +248,15 @@ func (r *tsSegmentReader) dtsAt(ctx context.Context, f File, at int64) (dtsAtOff
 }
 
 // read returns the frames between two file offsets, on the asset's timeline.
-func (r *tsSegmentReader) read(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
+func (r *tsSegmentReader) read(ctx context.Context, f File, from, to int64) ([]mpegts.Stream, error) {
 	all, err := r.readRaw(ctx, f, from, to)
 	if err != nil {
 		return nil, err
 	}
 	r.retime(all, from)
 	if s := &all[0]; len(s.Frames) > 0 {
-		r.index.add(from, rtp.Duration(s.Frames[0].Decoded, s.Rate))
-		r.index.add(to, rtp.Duration(s.Frames[len(s.Frames)-1].Decoded, s.Rate))
+		r.index.add(from, roundDown(s, s.Frames[0].DTS))
+		r.index.add(to, roundDown(s, s.Frames[len(s.Frames)-1].DTS))
 	}
 	return all, nil
 }
@@ -266,12 +265,12 @@ func (r *tsSegmentReader) read(ctx context.Context, f File, from, to int64) ([]m
 func (r *tsSegmentReader) duration() time.Duration { return r.index.end().time }
 
 // firstDTS90k returns the DTS of a stream's first frame, at 90 kHz.
-func firstDTS90k(s *mpegts.ElementaryStream) int64 {
-	return s.Frames[0].Decoded * 90000 / int64(s.Rate)
+func firstDTS90k(s *mpegts.Stream) int64 {
+	return codec.Rescale(s.Ticks(s.Frames[0].DTS), s.ClockRate, 90000)
 }
 
 // readRaw returns the frames between two file offsets, with their source timestamps. There may be none.
-func (r *tsSegmentReader) readRaw(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
+func (r *tsSegmentReader) readRaw(ctx context.Context, f File, from, to int64) ([]mpegts.Stream, error) {
 	b, err := r.readBytes(ctx, f, from, to)
 	if err != nil {
 		return nil, err
@@ -288,6 +287,6 @@ func (r *tsSegmentReader) readBytes(ctx context.Context, f File, from, to int64)
 	return p.data, err
 }
 
-func (r *tsSegmentReader) parse(b []byte) ([]mpegts.ElementaryStream, error) {
+func (r *tsSegmentReader) parse(b []byte) ([]mpegts.Stream, error) {
 	return r.tsDemuxer.frames(0, r.psi, tsrtp.Packets(b))
 }

@@ -121,9 +121,9 @@ func (r *tsSegmentReader) scan(ctx context.Context, f File, from, to int64, clos
 	if err != nil {
 		return false, err
 	}
-	frames, rate := all[0].Frames, int64(all[0].Rate)
+	s, frames, rate := &all[0], all[0].Frames, int64(all[0].ClockRate)
 	for i, typical := 1, rate/25; i < len(frames); i++ {
-		step := frames[i].Decoded - frames[i-1].Decoded
+		step := s.Ticks(frames[i].DTS) - s.Ticks(frames[i-1].DTS)
 		if !isJump(step, rate) || step > 0 && !closesGaps {
 			typical = min(max(step, 1), rate)
 			continue
@@ -132,7 +132,7 @@ func (r *tsSegmentReader) scan(ctx context.Context, f File, from, to int64, clos
 			return false, malformed("the timestamps jump more than %d times", maxDiscontinuities)
 		}
 		r.discontinuities = append(r.discontinuities, discontinuity{
-			dtsAtOffset{from + r.offsetOfFrame(b, i), frames[i].Decoded * 90000 / rate},
+			dtsAtOffset{from + r.offsetOfFrame(b, i), s.Ticks(frames[i].DTS) * 90000 / rate},
 			r.lastDiscontinuity().correction + (typical-step)*90000/rate,
 		})
 		return true, nil
@@ -153,7 +153,7 @@ func (r *tsSegmentReader) offsetOfFrame(b []byte, n int) int64 {
 func isJump(step, rate int64) bool { return step < -rate || step > maxGapSeconds*rate }
 
 // retime converts frames that were read from a file offset to the asset's timeline.
-func (r *tsSegmentReader) retime(all []mpegts.ElementaryStream, from int64) {
+func (r *tsSegmentReader) retime(all []mpegts.Stream, from int64) {
 	if len(all[0].Frames) == 0 {
 		return
 	}
@@ -164,24 +164,25 @@ func (r *tsSegmentReader) retime(all []mpegts.ElementaryStream, from int64) {
 		if len(s.Frames) == 0 {
 			continue
 		}
-		if s.Track.Kind == media.Data {
+		if s.Kind == media.Data {
 			retimeMarkers(s, &all[0], shifts)
 			continue
 		}
 		// Audio may be muxed across a discontinuity.
 		i, at := r.nearestEpoch(firstDTS90k(s), start, epoch-min(k, 1), epoch+min(k, 1))
-		rate := int64(s.Rate)
-		shift, before := (at-firstDTS90k(s))*rate/90000, s.Frames[0].Decoded
+		rate := int64(s.ClockRate)
+		shift, before := (at-firstDTS90k(s))*rate/90000, s.Ticks(s.Frames[0].DTS)
 		for n := range s.Frames {
 			f := &s.Frames[n]
-			if step := f.Decoded - before; isJump(step, rate) && i+1 < len(r.discontinuities) {
+			dts := s.Ticks(f.DTS)
+			if step := dts - before; isJump(step, rate) && i+1 < len(r.discontinuities) {
 				change := (r.discontinuities[i+1].correction - r.discontinuities[i].correction) * rate / 90000
 				if max(step+change, -step-change) < max(step, -step)/2 {
 					shift, i = shift+change, i+1
 				}
 			}
-			before = f.Decoded
-			f.Decoded, f.Shown = f.Decoded+shift, f.Shown+shift
+			before = dts
+			f.DTS, f.PTS = s.Time(dts+shift), s.Time(s.Ticks(f.PTS)+shift)
 			if k == 0 {
 				shifts = append(shifts, shift)
 			}
@@ -190,12 +191,12 @@ func (r *tsSegmentReader) retime(all []mpegts.ElementaryStream, from int64) {
 }
 
 // retimeMarkers shifts each marker like the frame of the first track that it is sent with, and gives it that DTS.
-func retimeMarkers(markers, first *mpegts.ElementaryStream, shifts []int64) {
+func retimeMarkers(markers, first *mpegts.Stream, shifts []int64) {
 	for i := range markers.Frames {
 		f := &markers.Frames[i]
-		n := min(f.Position, len(shifts)-1)
-		f.Decoded = codec.Rescale(first.Frames[n].Decoded, first.Rate, markers.Rate)
-		f.Shown += codec.Rescale(shifts[n], first.Rate, markers.Rate)
+		n := min(markers.Positions[i], len(shifts)-1)
+		f.DTS = markers.Time(markers.Ticks(first.Frames[n].DTS))
+		f.PTS = markers.Time(markers.Ticks(f.PTS) + codec.Rescale(shifts[n], first.ClockRate, markers.ClockRate))
 	}
 }
 

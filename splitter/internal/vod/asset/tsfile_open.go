@@ -80,15 +80,15 @@ func (r *tsSegmentReader) readHead(s *boxScanner) (*sampleRun, error) {
 	for {
 		ts, have := tsrtp.Packets(head), int64(len(head))
 		r.psi = slices.Clone(mpegts.PSIPackets(ts))
-		r.tsDemuxer, err = newTSDemuxer(mpegts.Read, ts)
+		r.tsDemuxer, err = newTSDemuxer(mpegts.ReadMain, ts)
 		isAtLimit := have >= r.size || have >= maxLeadInSize
-		var all []mpegts.ElementaryStream
+		var all []mpegts.Stream
 		if err == nil {
 			all, err = r.parse(head)
 		}
 		if err == nil &&
 			(isAtLimit || have > peekSize || slices.ContainsFunc(r.tracks, track.isAudio) || !mpegts.HasAudio(ts)) {
-			if key := slices.IndexFunc(all[0].Frames, func(x mpegts.Frame) bool { return x.Key }); key >= 0 {
+			if key := slices.IndexFunc(all[0].Frames, func(x media.Frame) bool { return x.IsKey }); key >= 0 {
 				return r.startAt(head, &all[0], key), nil
 			}
 			err = malformed("the video has no keyframe")
@@ -103,9 +103,9 @@ func (r *tsSegmentReader) readHead(s *boxScanner) (*sampleRun, error) {
 }
 
 // startAt makes a keyframe in the head of the file the start of the asset, and returns the samples from there.
-func (r *tsSegmentReader) startAt(head []byte, s *mpegts.ElementaryStream, key int) *sampleRun {
+func (r *tsSegmentReader) startAt(head []byte, s *mpegts.Stream, key int) *sampleRun {
 	s.Frames = s.Frames[key:]
-	r.startDTS, r.ptsDelay = firstDTS90k(s), rtp.Duration(s.Frames[0].Shown-s.Frames[0].Decoded, s.Rate)
+	r.startDTS, r.ptsDelay = firstDTS90k(s), rtp.Duration(ptsOffset(s, &s.Frames[0]), s.ClockRate)
 	r.discontinuities = []discontinuity{{dtsAtOffset{0, r.startDTS}, 0}}
 	if key > 0 {
 		r.discontinuities[0].offset = r.offsetOfFrame(head, key)
@@ -148,7 +148,7 @@ const maxEmptyTailSize = 64 << 20
 
 // endDTS90k returns the source DTS at which the last frame of any track ends. It ignores a track that ends far from the
 // first, as before a discontinuity.
-func endDTS90k(all []mpegts.ElementaryStream) (end int64) {
+func endDTS90k(all []mpegts.Stream) (end int64) {
 	for i, s := range all {
 		if len(s.Frames) == 0 {
 			continue
@@ -156,7 +156,7 @@ func endDTS90k(all []mpegts.ElementaryStream) (end int64) {
 		s.Frames = s.Frames[max(0, len(s.Frames)-2):]
 		run := newSampleRun(&s, maxGapSeconds*time.Second)
 		n := len(s.Frames) - 1
-		at := (s.Frames[n].Decoded + int64(run.samples[n].duration)) * 90000 / int64(s.Rate)
+		at := (s.Ticks(s.Frames[n].DTS) + int64(run.samples[n].duration)) * 90000 / int64(s.ClockRate)
 		if i == 0 || at > end && at-end < maxScanTicks {
 			end = at
 		}
