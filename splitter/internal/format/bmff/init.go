@@ -40,21 +40,16 @@ func ReadInit(b []byte) (*InitSegment, error) {
 		return nil, err
 	}
 	h, ids := &InitSegment{}, []uint32(nil)
-	main := slices.DeleteFunc(slices.Clone(m.Traks), (*Trak).IsAudioDescription)
-	for _, isVideo := range []bool{true, false} {
-		for _, t := range slices.Concat(main, m.Traks) {
-			if t.IsVideo != isVideo {
-				continue
-			}
-			track, err := newTrack(t)
-			if err != nil {
-				return nil, err
-			}
-			if track != nil {
-				h.Tracks, ids = append(h.Tracks, track), append(ids, t.ID)
-				break
-			}
+	supported := slices.DeleteFunc(slices.Clone(m.Traks), func(t *Trak) bool {
+		track, err := newTrack(t)
+		return track == nil && err == nil
+	})
+	for _, t := range media.SelectMain(supported, func(t *Trak) media.Kind { return t.Labels().Kind }, (*Trak).Rank) {
+		track, err := newTrack(t)
+		if err != nil {
+			return nil, err
 		}
+		h.Tracks, ids = append(h.Tracks, track), append(ids, t.ID)
 	}
 	if ids == nil {
 		return nil, m.NoTrackError()

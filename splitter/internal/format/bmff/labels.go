@@ -87,8 +87,13 @@ func (t *Trak) role() media.Role {
 	return media.Main
 }
 
-// IsAudioDescription reports whether a track is marked as a description for the visually impaired.
-func (t *Trak) IsAudioDescription() bool { return t.role() == media.Description }
+// Rank is the rank for media.SelectMain: 1 for a description for the visually impaired, and otherwise 0.
+func (t *Trak) Rank() int {
+	if t.role() == media.Description {
+		return 1
+	}
+	return 0
+}
 
 // A TextFormat is the sample entry type of a subtitle track.
 type TextFormat string

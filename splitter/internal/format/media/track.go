@@ -111,27 +111,39 @@ func Time(ticks int64, rate int) time.Duration {
 
 // Select returns the track of a kind for an output that carries only one: the first that the output supports,
 // preferring the default track and then main tracks. It returns nil if there is none.
-func Select(tracks []Track, kind Kind, supports func(*Track) bool) (best *Track) {
-	for i := range tracks {
-		t := &tracks[i]
-		if t.Kind != kind || !supports(t) {
-			continue
-		}
-		if best == nil || t.rank() > best.rank() {
-			best = t
+func Select(tracks []Track, kind Kind, supports func(*Track) bool) *Track {
+	return best(tracks, func(t *Track) bool { return t.Kind == kind && supports(t) }, (*Track).rank)
+}
+
+// SelectMain is Select for the video and then the audio of a file, whose container ranks them. Either may be missing.
+func SelectMain[T any](tracks []T, kindOf func(T) Kind, rank func(T) int) (main []T) {
+	for _, kind := range []Kind{Video, Audio} {
+		hasKind := func(t *T) bool { return kindOf(*t) == kind }
+		if t := best(tracks, hasKind, func(t *T) int { return rank(*t) }); t != nil {
+			main = append(main, *t)
 		}
 	}
-	return best
+	return main
+}
+
+// best returns the first of the accepted tracks that has the lowest rank, or nil.
+func best[T any](tracks []T, accepts func(*T) bool, rank func(*T) int) (found *T) {
+	for i := range tracks {
+		if t := &tracks[i]; accepts(t) && (found == nil || rank(t) < rank(found)) {
+			found = t
+		}
+	}
+	return found
 }
 
 func (t *Track) rank() int {
 	switch {
 	case t.IsDefault:
-		return 2
+		return 0
 	case t.Role == Main:
 		return 1
 	}
-	return 0
+	return 2
 }
 
 // Is returns a predicate for Select that accepts the given codecs.

@@ -82,16 +82,12 @@ func (d *tsDemuxer) adoptAudio(parts ...[]byte) {
 	best := d.streams[i]
 	for _, part := range parts {
 		found, _ := d.read(0, part) // a damaged part has no vote
-		slices.SortStableFunc(found, compareBroadcastAudio)
-		k := slices.IndexFunc(found, func(x mpegts.Stream) bool {
-			return x.Kind == media.Audio && (best.Kind != media.Audio || isSameCodec(&x, &best))
-		})
-		if k < 0 {
-			continue
-		}
-		votes[found[k].ClockRate]++
-		if best.Kind != media.Audio || votes[found[k].ClockRate] > votes[best.ClockRate] {
-			best = found[k]
+		isOther := func(x mpegts.Stream) bool { return x.Audio == nil || best.Audio != nil && !isSameCodec(&x, &best) }
+		for _, x := range mainStreams(slices.DeleteFunc(found, isOther)) {
+			votes[x.ClockRate]++
+			if best.Audio == nil || votes[x.ClockRate] > votes[best.ClockRate] {
+				best = x
+			}
 		}
 	}
 	if best.Frames == nil || !d.lacksAudio && best.ClockRate == d.streams[i].ClockRate {

@@ -22,7 +22,7 @@ type tsDemuxer struct {
 	lacksAudio      bool // the PMT lists supported audio, but no frames of it have been found
 }
 
-// newTSDemuxer selects the first supported video and audio streams, preferring AAC and Opus.
+// newTSDemuxer returns a demuxer for the mainStreams of some chunks.
 func newTSDemuxer(
 	read func(int64, ...[]byte) ([]mpegts.Stream, error), chunks ...[]byte,
 ) (*tsDemuxer, error) {
@@ -31,12 +31,7 @@ func newTSDemuxer(
 	if err != nil {
 		return nil, malformed("%v", err)
 	}
-	slices.SortStableFunc(all, compareBroadcastAudio)
-	for _, x := range all {
-		if n := len(d.tracks); n > 0 && (x.Kind == media.Video || d.tracks[n-1].isAudio()) {
-			d.hasUnusedTracks = true
-			continue
-		}
+	for _, x := range mainStreams(all) {
 		t, err := tsTrack(&x)
 		if err != nil {
 			return nil, err
@@ -44,6 +39,7 @@ func newTSDemuxer(
 		x.Frames = nil
 		d.tracks, d.streams = append(d.tracks, t), append(d.streams, x)
 	}
+	d.hasUnusedTracks = len(all) > len(d.tracks)
 	d.noteOmissions(chunks[0])
 	return d, nil
 }
@@ -61,16 +57,12 @@ func (d *tsDemuxer) noteOmissions(ts []byte) {
 
 const noEarlyFrames = "has no usable frames at the start of the file"
 
-func compareBroadcastAudio(a, b mpegts.Stream) int {
-	return broadcastAudioRank(&a) - broadcastAudioRank(&b)
-}
-
-// broadcastAudioRank returns 1 for the audio codecs that many players lack, and 0 otherwise.
-func broadcastAudioRank(x *mpegts.Stream) int {
-	if x.Audio == nil || x.Audio.Codec == media.AAC || x.Audio.Codec == media.Opus {
-		return 0
-	}
-	return 1
+// mainStreams selects a video and an audio stream. Audio codecs that many players lack are the last choice.
+func mainStreams(all []mpegts.Stream) []mpegts.Stream {
+	return media.SelectMain(all, func(x mpegts.Stream) media.Kind { return x.Kind }, func(x mpegts.Stream) int {
+		isCommon := x.Audio == nil || x.Audio.Codec == media.AAC || x.Audio.Codec == media.Opus
+		return int(bit(!isCommon))
+	})
 }
 
 // demux implements demuxer.

@@ -35,30 +35,20 @@ func (a *Asset) selectTracks(m *bmff.Movie) (selected []selectedTrak, err error)
 			return t.SampleCount() == 0 && len(t.Table("stts", 2)) == 0 // an empty track
 		})
 	}
-	ranks := map[*bmff.Trak]int{}
-	for _, t := range traks {
-		ranks[t] = trakRank(t)
-	}
-	slices.SortStableFunc(traks, func(x, y *bmff.Trak) int { return ranks[x] - ranks[y] })
-	for _, isVideo := range []bool{true, false} {
-		for _, t := range traks {
-			if t.IsVideo != isVideo {
-				continue
-			}
-			one, err := trakTrack(t)
-			if err != nil {
-				return nil, malformed("%v", err)
-			}
-			if one == nil {
-				continue
-			}
-			edits, err := t.Edits()
-			if err != nil {
-				return nil, malformed("%v", err)
-			}
-			a.tracks, selected = append(a.tracks, *one), append(selected, selectedTrak{t, edits[0], edits})
-			break
+	traks = slices.DeleteFunc(traks, func(t *bmff.Trak) bool {
+		one, err := trakTrack(t)
+		return one == nil && err == nil // an unsupported codec
+	})
+	for _, t := range media.SelectMain(traks, func(t *bmff.Trak) media.Kind { return t.Labels().Kind }, trakRank) {
+		one, err := trakTrack(t)
+		if err != nil {
+			return nil, malformed("%v", err)
 		}
+		edits, err := t.Edits()
+		if err != nil {
+			return nil, malformed("%v", err)
+		}
+		a.tracks, selected = append(a.tracks, *one), append(selected, selectedTrak{t, edits[0], edits})
 	}
 	if selected == nil {
 		return nil, malformed("%v", m.NoTrackError())
@@ -79,7 +69,7 @@ func (a *Asset) setInitSegment() {
 // trakRank is lower for a track that is preferred: for the main audio, then for common audio codecs, and then for
 // enabled tracks.
 func trakRank(t *bmff.Trak) int {
-	return 8*int(bit(t.IsAudioDescription())) + 2*rareAudioRank(t) + int(bit(!t.IsEnabled))
+	return 8*t.Rank() + 2*rareAudioRank(t) + int(bit(!t.IsEnabled))
 }
 
 // trakTrack describes a trak box. It returns nil for an unsupported codec.
