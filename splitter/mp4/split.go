@@ -18,16 +18,13 @@ type Track struct {
 	Kind          media.Kind
 }
 
-// handlerKinds maps the handler type of a track (ISO/IEC 14496-12 §8.4.3) to its kind.
-var handlerKinds = map[string]media.Kind{"vide": media.Video, "soun": media.Audio}
-
 // Tracks describes the tracks, in the order in which SplitTracks returns them.
 func (s *InitSegment) Tracks() []Track {
 	s.once.Do(func() {
 		for _, f := range s.configs {
 			s.tracks = append(s.tracks, Track{
 				f.Codec, f.Timescale, f.SampleRate, f.Width, f.Height, f.Channels,
-				newInitSegment([]*trackConfig{f}).Bytes, handlerKinds[f.Handler],
+				newInitSegment([]*trackConfig{f}).Bytes, media.HandlerKinds[f.Handler],
 			})
 		}
 	})

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"slices"
 
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
@@ -13,8 +12,8 @@ import (
 
 // The formats that the demuxer supports.
 var (
-	h264Format      = &streamFormat{Track: media.VideoTrack(media.H264), codec: rtp.H264}
-	h265Format      = &streamFormat{Track: media.VideoTrack(media.H265), codec: rtp.H265}
+	h264Format      = &streamFormat{Track: media.VideoTrack(media.H264)}
+	h265Format      = &streamFormat{Track: media.VideoTrack(media.H265)}
 	adtsFormat      = newAudioFormat(frames.AAC, adtsFraming)
 	latmFormat      = newAudioFormat(frames.AAC, latmFraming)
 	mpegAudioFormat = newAudioFormat(frames.MPEG, mpegFraming)

@@ -55,7 +55,7 @@ func (d *Demuxer) listTracks(streams []pmtEntry) (tracks []*trackDemuxState) {
 func markFurtherAudio(tracks []*trackDemuxState) {
 	first := slices.IndexFunc(tracks, (*trackDemuxState).isAudio)
 	common := slices.IndexFunc(tracks, func(t *trackDemuxState) bool {
-		return t.isAudio() && !t.format.isOptional() && t.labels.role == media.Main
+		return t.isAudio() && !t.format.isOptional() && t.labels.Role == media.Main
 	})
 	for i, t := range tracks {
 		t.isFurther = t.isAudio() && i != first && i != common
@@ -142,7 +142,7 @@ func (d *Demuxer) continueTracks(now []*trackDemuxState) (absent []*trackDemuxSt
 
 func (t *trackDemuxState) hasSameLabels(o *trackDemuxState) bool {
 	a, b := t.labels, o.labels
-	return a.role == b.role && media.LanguageTag(a.language) == media.LanguageTag(b.language)
+	return a.Role == b.Role && media.LanguageTag(a.Language) == media.LanguageTag(b.Language)
 }
 
 // addTrack adds a track of a later PMT. A sparse one joins the SDP at once, and audio with its first frame. If tracks

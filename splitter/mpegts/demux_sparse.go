@@ -78,7 +78,7 @@ func (d *Demuxer) newSparseTracks(e *pmtEntry) (tracks []*trackDemuxState) {
 	for _, p := range e.subtitlePages() {
 		t := add(teletextFormat)
 		emit := func(pts int64, cue media.Cue) { d.emitSparse(t, cue.Data(), pts) }
-		t.labels, t.sparse.page = trackLabels{p.language, p.role}, p.number
+		t.labels, t.sparse.page = media.Track{Language: p.language, Role: p.role}, p.number
 		t.sparse.teletext = teletext.NewDecoder(p.number, media.LanguageTag(p.language), emit)
 	}
 	return tracks
@@ -268,7 +268,7 @@ func (d *Demuxer) AddExternalTrack(m *sdp.Media) (write func(pkt []byte)) {
 	track := media.TrackOf(m, 0)
 	track.IsSidecar = false
 	t := d.newCodecTrack(&streamFormat{Track: track})
-	t.labels, d.external = trackLabels{track.Language, track.Role}, append(d.external, t)
+	t.labels, d.external = track, append(d.external, t)
 	if d.session != nil {
 		d.extendSDP(t)
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
@@ -19,10 +18,10 @@ type trackDemuxState struct {
 	index       int // in the SDP; notDescribed for a track of a later PMT that has yet to be added
 	format      *streamFormat
 	track       media.Track // that of format, until audio has been announced
-	labels      trackLabels
-	isFurther   bool  // audio that viewers can do without; set only for a TrackSink
-	isAnnounced bool  // the first audio frame has set track
-	rate        int64 // RTP clock rate
+	labels      media.Track // the Language, as an ISO 639 code, and the Role that the PMT declares
+	isFurther   bool        // audio that viewers can do without; set only for a TrackSink
+	isAnnounced bool        // the first audio frame has set track
+	rate        int64       // RTP clock rate
 
 	pes          pesReader
 	video        *frameSplitter // nil for audio
@@ -45,18 +44,11 @@ type trackDemuxState struct {
 	packetizer frames.Packetizer
 }
 
-// trackLabels distinguish the tracks of one codec.
-type trackLabels struct {
-	language string // an ISO 639 code
-	role     media.Role
-}
-
 const notDescribed = math.MaxInt
 
 // A streamFormat describes how one type of elementary stream is converted to RTP.
 type streamFormat struct {
 	media.Track               // for audio, only Kind and Codec are final
-	codec       rtp.Codec     // for video
 	framing     *audioFraming // for audio, until the content shows another
 }
 
@@ -81,13 +73,13 @@ func (d *Demuxer) newTracks(e *pmtEntry) []*trackDemuxState {
 		return d.newSparseTracks(e)
 	}
 	t := d.newCodecTrack(v)
-	t.pid, t.labels.language = e.pid, e.language()
+	t.pid, t.labels.Language = e.pid, e.language()
 	if v.Kind == media.Video {
 		t.track.Captions = e.captions()
-		t.video = &frameSplitter{codec: v.codec, maxSize: maxOtherFrame}
+		t.video = &frameSplitter{codec: v.Codec.RTP(), maxSize: maxOtherFrame}
 		t.video.emit = func(f *videoFrame) { d.emitVideo(t, f) }
 	} else {
-		t.labels.role, t.audio.opus = e.audioRole(), e.opusMapping()
+		t.labels.Role, t.audio.opus = e.audioRole(), e.opusMapping()
 	}
 	return []*trackDemuxState{t}
 }
@@ -107,8 +99,8 @@ const payloadType = 96
 // labeled returns the track with its language and role.
 func (t *trackDemuxState) labeled() media.Track {
 	track := t.track
-	track.Codec, track.Role = cmp.Or(track.Codec, "unknown"), t.labels.role
-	track.Language = cmp.Or(track.Language, t.labels.language)
+	track.Codec, track.Role = cmp.Or(track.Codec, "unknown"), t.labels.Role
+	track.Language = cmp.Or(track.Language, t.labels.Language)
 	return track
 }
 
@@ -174,6 +166,6 @@ func (d *Demuxer) emitVideo(t *trackDemuxState, f *videoFrame) {
 	}
 	emit := func(pkt []byte) { d.emit(t, pkt) }
 	for i, unit := range f.units {
-		t.packetizer.WriteNAL(t.format.codec, unit, uint32(at), i == len(f.units)-1, emit)
+		t.packetizer.WriteNAL(t.video.codec, unit, uint32(at), i == len(f.units)-1, emit)
 	}
 }

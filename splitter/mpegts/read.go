@@ -177,7 +177,7 @@ func (r *frameCollector) addVideo(t *trackDemuxState, f *videoFrame) {
 	}
 	data := make([]byte, 0, size)
 	for _, unit := range f.units {
-		if !codec.IsDelimiter(t.format.codec, unit) && !codec.IsFiller(t.format.codec, unit) {
+		if !codec.IsDelimiter(t.video.codec, unit) && !codec.IsFiller(t.video.codec, unit) {
 			data = codec.AppendNAL(data, unit)
 		}
 	}

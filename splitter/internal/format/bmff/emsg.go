@@ -6,14 +6,8 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/mp4"
 )
-
-// An Event is the message of an emsg box (ISO/IEC 23009-1 §5.10.3.3).
-type Event struct {
-	Codec media.Codec
-	PTS   time.Duration
-	Data  []byte // a slice of the segment
-}
 
 var eventSchemes = map[string]media.Codec{
 	"https://aomedia.org/emsg/ID3":                   media.ID3,
@@ -24,8 +18,9 @@ var eventSchemes = map[string]media.Codec{
 // maxEvents bounds the events that are read from a segment.
 const maxEvents = 1024
 
-// Events returns the ID3 tags and SCTE-35 sections of a media segment, whose earliest PTS is start.
-func Events(segment []byte, start time.Duration) (all []Event) {
+// Events returns the ID3 tags and SCTE-35 sections in the emsg boxes (ISO/IEC 23009-1 §5.10.3.3) of a media segment,
+// whose earliest PTS is start. Their data are slices of the segment.
+func Events(segment []byte, start time.Duration) (all []mp4.Event) {
 	for x := range boxes(segment) {
 		if x.Type != "emsg" || len(all) == maxEvents {
 			continue
@@ -38,7 +33,7 @@ func Events(segment []byte, start time.Duration) (all []Event) {
 }
 
 // readEvent returns an event without a codec if the box is damaged, or has another scheme.
-func readEvent(payload []byte, start time.Duration) (e Event) {
+func readEvent(payload []byte, start time.Duration) (e mp4.Event) {
 	r := readFullBox(payload)
 	readScheme := func() {
 		scheme, rest, _ := bytes.Cut(r.data, []byte{0})
@@ -55,7 +50,7 @@ func readEvent(payload []byte, start time.Duration) (e Event) {
 		readScheme()
 	}
 	if timescale == 0 {
-		return Event{}
+		return mp4.Event{}
 	}
 	e.PTS, e.Data = e.PTS+rtp.Duration(at, int64(timescale)), r.data
 	return e

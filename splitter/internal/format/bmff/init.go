@@ -44,7 +44,7 @@ func ReadInit(b []byte) (*InitSegment, error) {
 		track, err := newTrack(t)
 		return track == nil && err == nil
 	})
-	for _, t := range media.SelectMain(supported, func(t *Trak) media.Kind { return t.Labels().Kind }, (*Trak).Rank) {
+	for _, t := range media.SelectMain(supported, func(t *Trak) media.Kind { return t.Kind }, (*Trak).Rank) {
 		track, err := newTrack(t)
 		if err != nil {
 			return nil, err

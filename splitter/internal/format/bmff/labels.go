@@ -11,9 +11,6 @@ import (
 	"weir/splitter/internal/format/subtitle"
 )
 
-// textHandlers are the handler types of subtitles and closed captions.
-var textHandlers = []string{"text", "sbtl", "subt", "subp", "clcp"}
-
 // dropChapters removes the tracks that hold the titles of chapters.
 func (m *Movie) dropChapters() {
 	isChapters := map[uint32]bool{}
@@ -27,13 +24,8 @@ func (m *Movie) dropChapters() {
 
 // Labels returns a track that has only Kind, Language, Role and Label.
 func (t *Trak) Labels() media.Track {
-	x := media.Track{Kind: media.Audio, Language: media.LanguageTag(t.language()), Role: t.role()}
+	x := media.Track{Kind: t.Kind, Language: media.LanguageTag(t.language()), Role: t.role()}
 	x.Label = strings.Trim(strings.ToValidUTF8(string(Find(t.Data, "udta", "name")), ""), "\x00")
-	if t.IsVideo {
-		x.Kind = media.Video
-	} else if t.isText {
-		x.Kind = media.Text
-	}
 	return x
 }
 
@@ -57,13 +49,13 @@ func (t *Trak) language() string {
 
 // roleMarks are parts of DASH roles (ISO/IEC 23009-1 §5.8.5.5) and of Apple's media characteristics.
 var roleMarks = []struct {
-	text   string
-	role   media.Role
-	isText bool
+	text string
+	role media.Role
+	kind media.Kind
 }{
-	{"descri", media.Description, false}, {"commentary", media.Supplementary, false},
-	{"forced", media.Forced, true}, {"caption", media.HardOfHearing, true},
-	{"describes-music", media.HardOfHearing, true},
+	{"descri", media.Description, media.Audio}, {"commentary", media.Supplementary, media.Audio},
+	{"forced", media.Forced, media.Text}, {"caption", media.HardOfHearing, media.Text},
+	{"describes-music", media.HardOfHearing, media.Text},
 }
 
 func (t *Trak) role() media.Role {
@@ -75,11 +67,11 @@ func (t *Trak) role() media.Role {
 		return media.Forced
 	}
 	for x := range boxes(Find(t.Data, "udta")) {
-		if t.IsVideo || x.Type != "kind" && x.Type != "tagc" {
+		if x.Type != "kind" && x.Type != "tagc" {
 			continue
 		}
 		for _, m := range roleMarks {
-			if m.isText == t.isText && bytes.Contains(x.Payload, []byte(m.text)) {
+			if m.kind == t.Kind && bytes.Contains(x.Payload, []byte(m.text)) {
 				return m.role
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // A Movie is a parsed moov box. It refers to the box's bytes.
@@ -25,14 +26,13 @@ type Movie struct {
 // A Trak is a parsed trak box with video, audio or subtitles.
 type Trak struct {
 	ID        uint32
-	IsVideo   bool
+	Kind      media.Kind
 	IsEnabled bool
 	Timescale int           // ticks per second; positive
 	Matrix    []byte        // the display matrix; nil if it neither rotates nor scales
 	Entries   []SampleEntry // at least one
 	Data      []byte        // the payload of the box
 
-	isText         bool
 	movieTimescale uint32
 	stbl           []byte
 }
@@ -72,7 +72,7 @@ func ReadMovie(b []byte) (*Movie, error) {
 		if x.Type != "trak" || len(m.Traks)+len(m.Texts) == maxTraks {
 			continue
 		}
-		if t := readTrak(x.Payload, timescale); t != nil && t.isText {
+		if t := readTrak(x.Payload, timescale); t != nil && t.Kind == media.Text {
 			m.Texts = append(m.Texts, t)
 		} else if t != nil {
 			m.Traks = append(m.Traks, t)
@@ -95,20 +95,18 @@ func fieldAfterTimes(payload []byte) uint32 {
 func readTrak(trak []byte, movieTimescale uint32) *Trak {
 	tkhd, hdlr := Find(trak, "tkhd"), readFullBox(Find(trak, "mdia", "hdlr"))
 	hdlr.uint32()
-	handler := string(hdlr.bytes(4))
+	kind := media.HandlerKinds[string(hdlr.bytes(4))]
 	t := &Trak{
-		ID: fieldAfterTimes(tkhd), IsVideo: handler == "vide", IsEnabled: readFullBox(tkhd).flags&1 != 0,
+		ID: fieldAfterTimes(tkhd), Kind: kind, IsEnabled: readFullBox(tkhd).flags&1 != 0,
 		Timescale: int(min(cmp.Or(fieldAfterTimes(Find(trak, "mdia", "mdhd")), movieTimescale), math.MaxInt32)),
 		Matrix:    displayMatrix(tkhd), Data: trak,
 
-		isText: slices.Contains(textHandlers, handler), movieTimescale: movieTimescale,
-		stbl: Find(trak, "mdia", "minf", "stbl"),
+		movieTimescale: movieTimescale, stbl: Find(trak, "mdia", "minf", "stbl"),
 	}
-	isKnown := t.IsVideo || t.isText || handler == "soun"
-	if t.Timescale == 0 || !isKnown {
+	if t.Timescale == 0 || kind == "" {
 		return nil
 	}
-	if t.Entries = readSampleEntries(Find(t.stbl, "stsd"), t.IsVideo); t.Entries == nil {
+	if t.Entries = readSampleEntries(Find(t.stbl, "stsd"), kind == media.Video); t.Entries == nil {
 		return nil
 	}
 	return t

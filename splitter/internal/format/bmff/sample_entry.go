@@ -17,6 +17,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // A SampleEntry is an undecoded entry of a stsd box.
@@ -339,12 +340,7 @@ func EntryName(typ string) string { return cmp.Or(codecNames[typ], typ) }
 
 // CodecName names the track's codec for messages, as in "ALAC audio (alac)".
 func (t *Trak) CodecName() string {
-	typ, kind := t.Entries[0].raw.Type, "audio"
-	if t.IsVideo {
-		kind = "video"
-	} else if t.isText {
-		kind = "subtitle track"
-	}
+	typ, kind := t.Entries[0].raw.Type, media.KindNames[t.Kind]
 	return fmt.Sprintf("%s %s (%s)", cmp.Or(codecNames[typ], "unknown"), kind, printable(typ))
 }
 

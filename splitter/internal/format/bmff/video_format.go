@@ -9,6 +9,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // A VideoFormat holds what manifests need to know about the coding of a video track.
@@ -30,7 +31,7 @@ const (
 // VideoFormatOf returns the format of the first track of an init segment, or the zero value if that is not video.
 func VideoFormatOf(init []byte) (f VideoFormat) {
 	m, err := ReadMovie(init)
-	if err != nil || len(m.Traks) == 0 || !m.Traks[0].IsVideo {
+	if err != nil || len(m.Traks) == 0 || m.Traks[0].Kind != media.Video {
 		return f
 	}
 	x, _ := decodeVisualEntry(m.Traks[0].Entries[0].raw)

@@ -54,10 +54,7 @@ var codecNames = map[string]string{
 func (t *Track) Format() string {
 	_, name, _ := strings.Cut(t.CodecID, "_")
 	name = cmp.Or(codecNames[t.CodecID], name, "unknown")
-	if t.Kind == media.Text {
-		return name + " subtitle track"
-	}
-	return name + " " + strings.Replace(string(t.Kind), string(media.Data), "data", 1)
+	return name + " " + media.KindNames[t.Kind]
 }
 
 // HasImageSubtitles reports whether the track has subtitles that are bitmaps.

@@ -24,6 +24,14 @@ const (
 	Data  Kind = "application" // markers and metadata
 )
 
+// KindNames names the kinds in messages.
+var KindNames = map[Kind]string{Video: "video", Audio: "audio", Text: "subtitle track", Data: "data"}
+
+// HandlerKinds maps the handler type of an MP4 track (ISO/IEC 14496-12 §8.4.3) to its kind.
+var HandlerKinds = map[string]Kind{
+	"vide": Video, "soun": Audio, "text": Text, "sbtl": Text, "subt": Text, "subp": Text, "clcp": Text,
+}
+
 // A Codec is an encoding name from SDP, in upper case.
 type Codec string
 

@@ -29,17 +29,10 @@ func (t *track) moveLayoutInBand(x *box.AudioSampleEntryBox) *box.AudioSampleEnt
 	return audioentry.AAC(t.config.Config, a.SampleRate()).AudioSampleEntryBox
 }
 
-// conformAudio rewrites the frames of x for the audio track t, whose sample entry was built from the stream first.
+// conformAAC rewrites the frames of x for the audio track t, whose sample entry has the declared configuration.
 // Broadcasts change the layout and the sample rate at any frame, but a file without an index has one init segment.
-func (t *track) conformAudio(x, first *mpegts.Stream) {
-	x.ClockRate = first.ClockRate
-	if x.Codec == media.AAC && first.Audio.FitsADTS {
-		t.conformAAC(x, first.Audio.ADTS)
-	}
-}
-
-// conformAAC gives frames with another layout a program_config_element, and also the first frame after them. Frames
-// cannot name another sample rate, so those become silence.
+// Frames with another layout get a program_config_element, and so does the first frame after them. Frames cannot name
+// another sample rate, so those become silence.
 func (t *track) conformAAC(x *mpegts.Stream, declared codec.ADTSConfig) {
 	config := x.Audio.ADTS
 	all, differed, end := make([]media.Frame, 0, len(x.Frames)), false, int64(0)

@@ -22,12 +22,10 @@ type tsDemuxer struct {
 	lacksAudio      bool // the PMT lists supported audio, but no frames of it have been found
 }
 
-// newTSDemuxer returns a demuxer for the mainStreams of some chunks.
-func newTSDemuxer(
-	read func(int64, ...[]byte) ([]mpegts.Stream, error), chunks ...[]byte,
-) (*tsDemuxer, error) {
+// newTSDemuxer returns a demuxer for the mainStreams of ts.
+func newTSDemuxer(read func(int64, ...[]byte) ([]mpegts.Stream, error), ts []byte) (*tsDemuxer, error) {
 	d := &tsDemuxer{read: read}
-	all, err := read(0, chunks...)
+	all, err := read(0, ts)
 	if err != nil {
 		return nil, malformed("%v", err)
 	}
@@ -40,7 +38,7 @@ func newTSDemuxer(
 		d.tracks, d.streams = append(d.tracks, t), append(d.streams, x)
 	}
 	d.hasUnusedTracks = len(all) > len(d.tracks)
-	d.noteOmissions(chunks[0])
+	d.noteOmissions(ts)
 	return d, nil
 }
 
@@ -95,8 +93,10 @@ func (d *tsDemuxer) frames(near time.Duration, pieces ...[]byte) ([]mpegts.Strea
 			return isSameCodec(&x, &typ) && (typ.ID == 0 || x.ID == typ.ID) // an alternate has an ID
 		}
 		if k := slices.IndexFunc(found, isSame); k >= 0 {
-			if all[i] = found[k]; typ.Audio != nil {
-				d.tracks[i].conformAudio(&all[i], &typ)
+			all[i] = found[k]
+			all[i].ClockRate = typ.ClockRate // the sample rate may have changed
+			if typ.Audio != nil && typ.Audio.FitsADTS {
+				d.tracks[i].conformAAC(&all[i], typ.Audio.ADTS)
 			}
 		} else if k = slices.IndexFunc(found, isSameKind); k >= 0 && typ.Audio != nil && !d.hasUnusedTracks {
 			d.tracks[i].warnings.add(fmt.Sprintf("the %s audio is silent where it changes to %s; re-encode the file",

@@ -29,8 +29,9 @@ const (
 // them. isChanged reports whether the start of the track differs from that in the file.
 func (t *sampleTable) applyEdits(trak *selectedTrak) (edited *sampleTable, isChanged bool, err error) {
 	e := trak.EditListEntry
-	from, to := t.editRange(e, trak.IsVideo)
-	hasLeadIn := trak.IsVideo && from < to && rtp.Duration(e.MediaTime-t.pts(from), trak.Timescale) >= minLeadIn
+	isVideo := trak.Kind == media.Video
+	from, to := t.editRange(e, isVideo)
+	hasLeadIn := isVideo && from < to && rtp.Duration(e.MediaTime-t.pts(from), trak.Timescale) >= minLeadIn
 	if len(trak.edits) > 1 || hasLeadIn && to-from <= maxEditedSamples {
 		samples, err := t.editedSamples(trak)
 		if err != nil {
@@ -42,7 +43,7 @@ func (t *sampleTable) applyEdits(trak *selectedTrak) (edited *sampleTable, isCha
 	if t.from, t.to = from, to; from == to {
 		return nil, false, errEmptyEdit
 	}
-	return t, e.Delay > 0 || trak.IsVideo && (from > 0 || t.pts(from) != e.MediaTime), nil
+	return t, e.Delay > 0 || isVideo && (from > 0 || t.pts(from) != e.MediaTime), nil
 }
 
 var errEmptyEdit = malformed("the edit list selects no samples")
@@ -80,7 +81,7 @@ func (t *sampleTable) editedSamples(trak *selectedTrak) (all []editedSample, err
 	start, budget := -trak.Delay, min(maxEditedSamples, 4*t.to+1<<16) // edits may repeat samples
 	for i, e := range trak.edits {
 		start += e.Delay
-		from, to := t.editRange(e, trak.IsVideo)
+		from, to := t.editRange(e, trak.Kind == media.Video)
 		if budget -= to - from + media.MaxReorderDepth; budget < 0 && len(trak.edits) > 1 {
 			return nil, malformed("the edit list selects too many samples; remux the file")
 		}
@@ -92,11 +93,11 @@ func (t *sampleTable) editedSamples(trak *selectedTrak) (all []editedSample, err
 			at := t.pts(n) - e.MediaTime
 			n++
 			middle := at + int64(timing.duration/2) // audio is cut at the nearest frame boundary
-			if !trak.IsVideo && (middle < 0 && !isFirst || middle >= duration) {
+			if trak.Kind != media.Video && (middle < 0 && !isFirst || middle >= duration) {
 				return
 			}
 			order := int64(i)<<40 + at
-			if trak.IsVideo && !isFirst {
+			if trak.Kind == media.Video && !isFirst {
 				at = max(at, 0)
 			}
 			all = append(all, editedSample{timing, offset, size, start + min(at, duration), order})
@@ -118,7 +119,7 @@ func spreadHidden(all []editedSample, trak *selectedTrak) {
 	byPTS := make([]*editedSample, len(all))
 	leadIn, step := 0, max(1, rtp.Ticks(hiddenFrameDuration, trak.Timescale))
 	for i := range all {
-		if byPTS[i] = &all[i]; all[i].pts < 0 && trak.IsVideo {
+		if byPTS[i] = &all[i]; all[i].pts < 0 && trak.Kind == media.Video {
 			leadIn++
 		}
 	}

@@ -72,7 +72,7 @@ func (o *hlsOpener) addRenditions(h *playlist.HLS, v *playlist.Variant) error {
 	a := o.asset
 	for _, m := range o.otherRenditions(h, v) {
 		label := manifest.LabelsOf(&m)
-		format := "HLS " + kindNames[label.Kind]
+		format := "HLS " + media.KindNames[label.Kind]
 		if !a.hasRoomFor(label, format) {
 			continue
 		}

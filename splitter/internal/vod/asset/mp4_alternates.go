@@ -46,7 +46,7 @@ func (a *Asset) newOtherTrak(t *bmff.Trak) (x *otherTrak, reason string) {
 	format := bmff.TextFormat(t.Entries[0].Type())
 	switch {
 	case err != nil:
-	case t.Labels().Kind != media.Text:
+	case t.Kind != media.Text:
 		x.track, err = trakTrack(t)
 	case format == "mp4s":
 		return nil, imageSubtitles
@@ -59,9 +59,9 @@ func (a *Asset) newOtherTrak(t *bmff.Trak) (x *otherTrak, reason string) {
 		return nil, damageOf(FormatError(err.Error()))
 	case x.track == nil:
 		return nil, unsupported
-	case t.IsVideo && a.Head.HasVideo():
+	case t.Kind == media.Video && a.Head.HasVideo():
 		return nil, secondVideo
-	case t.IsVideo:
+	case t.Kind == media.Video:
 		return nil, noFrames
 	}
 	x.EditListEntry = edits[0]

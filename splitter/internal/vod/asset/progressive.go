@@ -72,7 +72,7 @@ func (a *Asset) readTrack(s *boxScanner, trak *selectedTrak, of *track) (*sample
 		return nil, err
 	}
 	t.silence = of.silence
-	if trak.IsVideo && t.to > 1 {
+	if trak.Kind == media.Video && t.to > 1 {
 		last, _ := t.dts(t.to - 1)
 		a.Rate = roundFrameRate(float64(t.to-1) / rtp.Duration(max(last, 1), of.Rate).Seconds())
 		if a.Dependent, err = t.hasFalseKeyframes(s, of); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/media"
 )
 
 // A sampleTable holds the stbl box of a track in a form that finds any sample by binary search. Samples are numbered
@@ -107,7 +108,7 @@ func (t *sampleTable) readKeyframes(trak *bmff.Trak) {
 			t.keyframes = append(t.keyframes, number-1)
 		}
 	}
-	if slices.Sort(t.keyframes); stss != nil && t.keyframes == nil && trak.IsVideo {
+	if slices.Sort(t.keyframes); stss != nil && t.keyframes == nil && trak.Kind == media.Video {
 		t.keyframes = []uint32{0}
 	}
 }

@@ -92,16 +92,12 @@ func labelsOf(t media.Track) media.Track {
 	return media.Track{Kind: t.Kind, Language: t.Language, Role: t.Role}
 }
 
-var kindNames = map[media.Kind]string{
-	media.Video: "video", media.Audio: "audio", media.Text: "subtitle track", media.Data: "data",
-}
-
 func streamFormat(t media.Track) string {
 	name := strings.TrimPrefix(codec.Name(string(t.Codec)), "X-")
 	if t.Codec == media.WebVTT {
 		name = "teletext"
 	}
-	return name + " " + kindNames[t.Kind]
+	return name + " " + media.KindNames[t.Kind]
 }
 
 func (a *Asset) omitStream(t media.Track, reason string) {
