@@ -158,10 +158,11 @@ func (p *heightProbe) isComplete() bool {
 func (p *heightProbe) nearest(ctx context.Context, m *remux.Member, height int) (nearest media.Track) {
 	p.tracks = slices.DeleteFunc(m.Stage.Tracks(), func(t media.Track) bool { return t.Kind != media.Video })
 	p.heights = map[int]int{}
-	ctx, cancel := context.WithTimeout(ctx, firstMemberTimeout)
-	defer cancel()
 	detach := m.Attach(p, (*flow.Flow).NewHistoryReader)
-	for !p.isComplete() && proxy.Sleep(ctx, pollInterval) {
+	for range firstMemberTimeout / pollInterval { // unlike a deadline, this survives a pause of the process
+		if p.isComplete() || !proxy.Sleep(ctx, pollInterval) {
+			break
+		}
 	}
 	detach()
 	least := unmeasured

@@ -95,24 +95,21 @@ func TestHeightSelectsVariant(t *testing.T) {
 		"-master_pl_name index.m3u8 -var_stream_map"), "v:0 v:1", "%v.m3u8")...)
 	origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
 	key := proxytest.File(t, "key", []byte(strings.Repeat("5a", 32)))
-	proxytest.Retry(t, func(t testing.TB) error { // a variant that is slow to deliver is passed over
-		flags := []string{"-http", "127.0.0.1:0", "-source", "/tv=" + origin.URL + "/index.m3u8",
-			"-cluster.key-file", key, "-cluster.listen", "127.0.0.1:0"}
-		a := harness.StartNode(t, append(flags, "-cluster.name", "a")...)
-		b := harness.StartNode(t, append(flags, "-cluster.name", "b",
-			"-cluster.join", a.Peers.Nodes()[0].Gossip.String())...)
-		proxytest.WaitFor(t, "a cluster", func() bool { return len(a.Peers.Nodes())+len(b.Peers.Nodes()) == 4 })
-		for _, test := range []struct {
-			at          *edge.Node // a pulls the source
-			query, want string
-		}{{a, "height=1080", "128,72"}, {a, "height=40", "64,36"}, {b, "height=40", "64,36"}} {
-			got := probeSize(t, "http://"+test.at.Front.HTTPAddr().String()+"/tv/live.mp4?"+test.query)
-			if got != test.want {
-				return fmt.Errorf("%s at %s: got %q, want %s", test.query, test.at.Peers.Name(), got, test.want)
-			}
+	flags := []string{"-http", "127.0.0.1:0", "-source", "/tv=" + origin.URL + "/index.m3u8",
+		"-cluster.key-file", key, "-cluster.listen", "127.0.0.1:0"}
+	a := harness.StartNode(t, append(flags, "-cluster.name", "a")...)
+	b := harness.StartNode(t, append(flags, "-cluster.name", "b",
+		"-cluster.join", a.Peers.Nodes()[0].Gossip.String())...)
+	proxytest.WaitFor(t, "a cluster", func() bool { return len(a.Peers.Nodes())+len(b.Peers.Nodes()) == 4 })
+	for _, test := range []struct {
+		at          *edge.Node // a pulls the source
+		query, want string
+	}{{a, "height=1080", "128,72"}, {a, "height=40", "64,36"}, {b, "height=40", "64,36"}} {
+		got := probeSize(t, "http://"+test.at.Front.HTTPAddr().String()+"/tv/live.mp4?"+test.query)
+		if got != test.want {
+			t.Errorf("%s at %s: got %q, want %s", test.query, test.at.Peers.Name(), got, test.want)
 		}
-		return nil
-	})
+	}
 }
 
 // probeSize returns the width and height of the video at url, or else ffprobe's error message.
