@@ -14,6 +14,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/manifest"
 )
 
 // A testCluster connects archives without a network.
@@ -125,6 +126,25 @@ func TestEveryEdgePlaysTheWholeWindow(t *testing.T) {
 		}
 		if holders := c.Holders(announcementPrefix + "/tv"); len(holders) > 0 {
 			t.Errorf("%v announce an expired stream", holders)
+		}
+	})
+}
+
+// A move cuts the last segment short, and both edges may record it.
+func TestShortSegmentOfTwoEdgesIsListedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &testCluster{t: t}
+		a, b, start := cluster.add("a", t.TempDir()), cluster.add("b", t.TempDir()), time.Now()
+		for _, e := range []*testEdge{a, b} {
+			time.Sleep(time.Second)
+			w := e.writer("/tv")
+			s := &Segment{Format: w.format, Start: start, Duration: 128 * time.Millisecond, Spans: make([]manifest.Span, 2)}
+			proxytest.Must(t, w.append(s, [][][]byte{{{1}}, nil}))
+			w.close()
+		}
+		time.Sleep(5 * time.Second)
+		if n := len(b.list("/tv")); n != 1 {
+			t.Errorf("%d segments, want 1", n)
 		}
 	})
 }

@@ -135,9 +135,9 @@ func (f windowFile) appendVisible(segments []*Segment, x *index, from, to int64)
 	for _, s := range x.segments {
 		start := s.Start.UnixNano()
 		end := start + int64(s.Duration)
-		limit := maxOverlap
-		if f.rendition == TransportRendition { // each edge dates these by its own arrival times
-			limit = int64(s.Duration / 2)
+		limit := int64(s.Duration / 2)         // a move may end in a segment that is shorter than maxOverlap
+		if f.rendition != TransportRendition { // each edge dates those by its own arrival times
+			limit = min(limit, maxOverlap)
 		}
 		hides := func(o file) bool { return min(end, o.until())-max(start, o.start) > limit }
 		if start < to && end > from && !slices.ContainsFunc(f.hiddenBy, hides) {
