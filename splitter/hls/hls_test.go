@@ -324,6 +324,14 @@ func TestNoKeyframes(t *testing.T) {
 	}
 }
 
+func TestPartsOfLadderAreEven(t *testing.T) {
+	for rate, want := range map[time.Duration]int{24: 8, 25: 10, 29: 9, 30: 10, 50: 20, 60: 20} {
+		if got := evenPartFrames(300*time.Millisecond, time.Second/rate, 2*time.Second); got != want {
+			t.Errorf("%d frames per part at %d per second, want %d", got, int(rate), want)
+		}
+	}
+}
+
 // Parts are close to the desired duration, and avoid a short leftover part.
 func TestPartFrames(t *testing.T) {
 	f := func(part, frame, segment time.Duration, want int) {

@@ -67,9 +67,22 @@ func (l *Ladder) ChooseTargets(all []Cadence) {
 	for _, c := range all {
 		// A player that switches loads a segment from its start, so no target is raised to fit two GOPs.
 		t.Segment = max(t.Segment, targetSeconds(c.GOP))
-		frames := partFrames(l.opt.part(), c.Frame, segmentDuration(c.GOP))
+		frames := evenPartFrames(l.opt.part(), c.Frame, segmentDuration(c.GOP))
 		t.Part = max(t.Part, withJitter(time.Duration(frames)*c.Frame))
 	}
+}
+
+// evenPartFrames is partFrames, but makes parts up to a third longer if none is then short. hls.js abandons a rendition
+// only during the first of the parts that it loads in a row, so a short one hides a narrowed line for a whole segment.
+// At 25 frames per second, the longest freeze after a drop from 8 to 1 Mbit/s goes from 1.5 s to 0.9 s on average.
+func evenPartFrames(part, frame, segment time.Duration) int {
+	least, of := partFrames(part, frame, segment), int((segment+frame/2)/frame)
+	for n := least; time.Duration(n)*frame <= part*4/3+frame/10; n++ {
+		if of%n == 0 {
+			return n
+		}
+	}
+	return least
 }
 
 // SetAligned says whether all renditions have the same keyframes. If not, Index points to the playlists without parts.

@@ -39,8 +39,8 @@ type ladderPlayer struct {
 	page   string // its URL; %s is the path of the ladder
 	choose string // a script that forces the rendition with the height %d
 
-	// replaces says that a forced switch replaces buffered media. hls.js 1.7 and dash.js 5 may then append under the
-	// playhead, which freezes the video unless the keyframes are aligned. They do so with ffmpeg's files too.
+	// replaces says that a forced switch replaces buffered media. dash.js 5 may then append under the playhead, which
+	// freezes the video unless the keyframes are aligned. It does so with ffmpeg's files too.
 	replaces bool
 }
 
@@ -268,13 +268,14 @@ func (r *ladderRun) awaitSteadyFor(timeout time.Duration, phase string, height i
 
 func (r *ladderRun) forceSwitches() {
 	const interval = 5 * time.Second
-	switches := int(*switchDuration / interval)
+	switches, isFastSwitch := int(*switchDuration/interval), r.player.replaces && r.player.page == dashPage
+	r.tab.eval(fmt.Sprint("window.dropsOldPlaylist = ", r.player.replaces && !r.isAligned()), new(bool))
 	for i := range switches {
 		next := r.renditions[(i+1)%len(r.renditions)]
 		r.tab.eval(fmt.Sprintf(r.player.choose, next.height)+", true", new(bool))
 		<-time.After(interval)
 	}
-	if r.player.replaces && r.player.page == dashPage {
+	if isFastSwitch {
 		switches -= 4 // a step up can replace the previous step down before that is shown
 	}
 	for end := time.Now().Add(3 * interval); r.look().Switches < switches && time.Now().Before(end); {
@@ -287,8 +288,12 @@ func (r *ladderRun) forceSwitches() {
 	if len(got.Stalls)+len(got.Holes)+len(got.Repeats) > 0 {
 		r.Errorf("stalls %q, holes %q and repeated frames %q, want none", got.Stalls, got.Holes, got.Repeats)
 	}
-	if got.Freeze > 500 { // the audio goes on, so there is no waiting event
-		r.reportFreeze(got, r.player.replaces && !r.isAligned())
+	switch {
+	case got.Freeze <= 500: // the audio goes on during a freeze, so there is no waiting event
+	case isFastSwitch && !r.isAligned():
+		r.Skipf("known limit of dash.js: the video froze for %.0f ms", got.Freeze)
+	default:
+		r.Errorf("the video froze for %.0f ms", got.Freeze)
 	}
 }
 
@@ -304,18 +309,8 @@ func (r *ladderRun) narrowLine() {
 	r.line.bitRate.Store(8e6)
 	r.awaitSteadyFor(timeout, "8 Mbit/s", r.best())
 	if narrow.Freeze > 3000 {
-		// Once it is behind, hls.js loads all remaining parts of a segment before it steps down.
-		r.reportFreeze(narrow, r.player.page == hlsPage && r.isAligned())
+		r.Errorf("the video froze for %.0f ms, want at most 3 s", narrow.Freeze)
 	}
-}
-
-// reportFreeze fails the test, or skips it if the freeze is a limit of the player that docs/reference/abr.md lists.
-func (r *ladderRun) reportFreeze(got ladderReport, isKnown bool) {
-	r.Helper()
-	if isKnown {
-		r.Skipf("known limit: the video froze for %.0f ms", got.Freeze)
-	}
-	r.Errorf("the video froze for %.0f ms", got.Freeze)
 }
 
 func (r *ladderRun) killRendition() {
