@@ -19,7 +19,8 @@ const (
 // returned true.
 //
 // The bytes that it returns belong to the ring and must not be modified. They stay valid indefinitely, except after
-// ShareFastStart: then they are valid only until the next Start, Stop, Ready or CatchUp. Packet has its own rule.
+// ShareFastStart: then they are valid only until the next Start, Stop, Ready or CatchUp. Packet and Borrow have their
+// own rules.
 type Reader struct {
 	flow    *Flow
 	lease   *lease
@@ -34,7 +35,8 @@ type Reader struct {
 	channel uint8       // of the last packet
 	jumped  bool        // nothing has been read since the last skip
 
-	isBorrowing bool // see Borrow
+	isBorrowing bool  // see Borrow
+	leased      int64 // the start of lease meanwhile
 }
 
 // NewReader returns a reader that starts at the last keyframe, or at the next one if the GOP cache is empty.
@@ -65,14 +67,16 @@ func (f *Flow) NewHistoryReader() Reader {
 func (r *Reader) Start(o *StartPoint) {
 	r.releaseShared()
 	r.shown = o.shown
-	r.lease, r.isBorrowing = o.lease, false
+	r.endLease()
+	r.lease = o.lease
 	r.flow, r.at, r.waiting, r.after, r.catchUp, r.splice = o.flow, o.at, o.waiting, o.after, o.catchUp, o.splice
 }
 
 // Stop releases the reader's position. Stop an idle reader, because a position keeps up to 20 MiB of later packets in
 // memory.
 func (r *Reader) Stop() {
-	r.at, r.waiting, r.lease, r.isBorrowing = ringCursor{}, false, nil, false
+	r.at, r.waiting = ringCursor{}, false
+	r.endLease()
 	r.releaseShared()
 }
 
@@ -121,6 +125,8 @@ func (r *Reader) More() bool {
 // §10.12). It does not copy or consume them; Advance consumes them.
 func (r *Reader) Peek(limit int) []byte {
 	r.at, _ = r.at.normalize() // the ring may be trimmed before Advance
+	r.renewLease()
+	r.flow.ring.notePeek(r.at.s)
 	b, _ := r.at.contiguous(limit)
 	if r.isFiltering() { // since NeedsRewrite; the next burst is read with Next
 		return nil
@@ -149,6 +155,7 @@ func (r *Reader) Advance(n int) (rest []byte) {
 // Next returns the next packet, or nil if there is none, and its channel: 2×track for RTP, plus 1 for RTCP. If rewrite
 // is true, the caller must copy the packet and pass the copy to Restamp.
 func (r *Reader) Next() (pkt []byte, channel uint8, rewrite bool) {
+	r.renewLease()
 	for {
 		pkt, ch, after := r.at.packet()
 		if pkt == nil {
@@ -194,7 +201,6 @@ func (r *Reader) Restamp(pkt []byte) {
 // timestamp is normalized: the source's jumps, outliers and drift are removed. The packet is valid until the next call.
 func (r *Reader) Packet() (pkt []byte, track int) {
 	for r.Ready() {
-		r.leaseFrom(r.at.s.base)
 		pkt, ch, _ := r.Next()
 		if pkt == nil {
 			break

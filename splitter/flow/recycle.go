@@ -20,6 +20,16 @@ type lease struct {
 	_    int64        // the runtime puts smaller objects together, and frees them together
 }
 
+// leaseEnded is the start of a lease that covers nothing.
+const leaseEnded int64 = math.MaxInt64
+
+func startOf(p weak.Pointer[lease]) int64 {
+	if l := p.Value(); l != nil {
+		return l.from.Load()
+	}
+	return leaseEnded
+}
+
 // A slabRecycler decides which of a ring's slabs are reused. Flow.mu guards it.
 type slabRecycler struct {
 	oldest    *packetSlab           // the first slab that has not left the cache; nil if none is reused
@@ -48,19 +58,20 @@ func (c *slabRecycler) isActive() bool { return c.oldest != nil && !c.isLent() }
 
 // hasReaders reports whether the ring may have any reader.
 func (c *slabRecycler) hasReaders() bool {
-	return c.isLent() && c.shared.Value() != nil || c.firstBorrowed() < math.MaxInt64
+	return c.isLent() && c.shared.Value() != nil || c.firstBorrowed() != leaseEnded
 }
 
-// firstBorrowed returns the ring offset of the first slab that a borrowing reader needs.
+// forgetBorrowers removes the leases that have ended, or whose readers are gone.
+func (c *slabRecycler) forgetBorrowers() {
+	c.borrowers = slices.DeleteFunc(c.borrowers, func(p weak.Pointer[lease]) bool { return startOf(p) == leaseEnded })
+}
+
+// firstBorrowed returns the ring offset of the first slab that a borrowing reader needs, or leaseEnded.
 func (c *slabRecycler) firstBorrowed() int64 {
-	first := int64(math.MaxInt64)
-	c.borrowers = slices.DeleteFunc(c.borrowers, func(p weak.Pointer[lease]) (isGone bool) {
-		l := p.Value()
-		if l != nil {
-			first = min(first, l.from.Load())
-		}
-		return l == nil
-	})
+	first := leaseEnded
+	for _, p := range c.borrowers {
+		first = min(first, startOf(p))
+	}
 	return first
 }
 
@@ -75,25 +86,32 @@ func (c *slabRecycler) recycle(keep, tail *packetSlab) {
 	for borrowed := c.firstBorrowed(); c.oldest.base < keep.base; c.oldest = c.oldest.pendingNext {
 		s := c.oldest
 		isLeased := c.isLent() || s.base < c.lentUntil || s.base >= borrowed
-		if !isLeased && len(s.buf) == pooledSlab {
-			freeSlabs.Put(new(s.slabMemory))
+		if pool := slabPool(len(s.buf)); !isLeased && pool != nil {
+			pool.Put(new(s.slabMemory))
 			s.slabMemory = slabMemory{} // a stray cursor panics instead of reading another stream
 		}
 	}
 }
 
-// pooledSlab is the size of the slabs that are reused, in bytes. It can be small, because only readers that do not
-// borrow gain from contiguous bursts.
+// pooledSlab is the size of the smallest slabs that are reused, in bytes. The others have multiples of it.
 const pooledSlab = 32 << 10
 
-// freeSlabs holds the slabMemory that waits for reuse.
-var freeSlabs sync.Pool
+// freeSlabs holds the slabMemory that waits for reuse, by size.
+var freeSlabs [maxSlab / pooledSlab]sync.Pool
 
-// reuseSlab returns a slab of pooledSlab bytes, for about n packets.
-func reuseSlab(n int) *packetSlab {
-	m, _ := freeSlabs.Get().(*slabMemory)
+// slabPool returns the pool for slabs of size bytes, or nil if they are not reused.
+func slabPool(size int) *sync.Pool {
+	if size == 0 || size%pooledSlab != 0 {
+		return nil
+	}
+	return &freeSlabs[size/pooledSlab-1]
+}
+
+// reuseSlab returns a slab of size bytes, which must have a pool, for about n packets.
+func reuseSlab(size, n int) *packetSlab {
+	m, _ := slabPool(size).Get().(*slabMemory)
 	if m == nil {
-		return newSlab(pooledSlab, n)
+		return newSlab(size, n)
 	}
 	if len(m.ends) < n*3/4 {
 		m.makeIndex(n)
@@ -116,20 +134,40 @@ func (f *Flow) recycle() {
 	r.recycler.recycle(keep, r.tail)
 }
 
-// Borrow promises that a new reader is not copied, and is read only with Packet. The flow then reuses the memory of the
-// packets that it has passed.
+// maxBorrowers bounds the leases that a flow examines. With more viewers, allocation is a small part of its cost.
+const maxBorrowers = 16
+
+// Borrow promises that a reader, which has just been created or started, is not copied, and that the bytes which it
+// returns are used only until it is read again. The flow then reuses the memory of the packets that it has passed.
 func (r *Reader) Borrow() {
 	f := r.flow
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	r.lease, r.isBorrowing = new(lease), true
 	c := &f.ring.recycler
-	c.holders, c.borrowers = c.holders-1, append(c.borrowers, weak.Make(r.lease))
+	c.forgetBorrowers()
+	if len(c.borrowers) < maxBorrowers {
+		r.lease, r.isBorrowing = new(lease), true
+		c.holders, c.borrowers = c.holders-1, append(c.borrowers, weak.Make(r.lease))
+	}
 }
 
 // leaseFrom limits the lease of a borrowing reader to the slabs from a ring offset on.
 func (r *Reader) leaseFrom(offset int64) {
-	if r.isBorrowing && r.lease.from.Load() != offset {
+	if r.isBorrowing && r.leased != offset {
+		r.leased = offset
 		r.lease.from.Store(offset)
 	}
+}
+
+// renewLease limits the lease of a borrowing reader to the slabs from its position on.
+func (r *Reader) renewLease() {
+	if r.shared == nil { // or the position is not in the ring
+		r.leaseFrom(r.at.s.base)
+	}
+}
+
+// endLease gives up the reader's lease.
+func (r *Reader) endLease() {
+	r.leaseFrom(leaseEnded)
+	r.lease, r.leased, r.isBorrowing = nil, 0, false
 }

@@ -115,6 +115,35 @@ func TestSlabsAreReusedBehindABorrowingReader(t *testing.T) {
 	assertConsecutive(t, got, 520*5)
 }
 
+// A viewer that sends from the ring gets whole bursts from reused slabs, and holds none once it has stopped.
+func TestSlabsAreReusedBehindAViewer(t *testing.T) {
+	c := newPooledCamera(t)
+	c.send(1)
+	var r Reader
+	r.Start(c.FindStart(StartEdge, c.now))
+	r.Borrow()
+	writes := 0
+	send := func() {
+		for r.Ready() && r.More() {
+			r.Advance(len(r.Peek(maxSlab)))
+			writes++
+		}
+	}
+	if !c.reusesSlabs(send) || writes > 260 {
+		t.Errorf("260 frames took %d writes, or slabs behind the viewer are not reused", writes)
+	}
+	c.send(1)
+	unsent := r.Peek(maxSlab)
+	want := bytes.Clone(unsent)
+	if c.reusesSlabs(func() {}) || !bytes.Equal(unsent, want) {
+		t.Error("a slab ahead of the viewer is reused")
+	}
+	r.Stop()
+	if !c.reusesSlabs(func() {}) {
+		t.Error("slabs are not reused after the viewer has stopped")
+	}
+}
+
 // A flow that forwards stores nothing, and still has its GOP for a reader and after Stop, whatever the other flow has
 // made of its numbering.
 func TestSharedGOP(t *testing.T) {

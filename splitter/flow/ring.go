@@ -34,6 +34,7 @@ type packetRing struct {
 	head         atomic.Pointer[ringCursor] // end of the published packets
 	key          atomic.Pointer[ringCursor] // where a new viewer starts; nil if no GOP is cached
 	historyStart atomic.Pointer[ringCursor] // where a history reader starts; nil if there is none
+	peekedUntil  atomic.Int64               // see keepsBurstsWhole
 
 	hasKeyframes   atomic.Bool // keyframes can be detected, and do arrive
 	isHistoryShort atomic.Bool // the history was last trimmed to shortVideoHistory
@@ -80,13 +81,28 @@ func (r *packetRing) addSlab(need int) {
 	const page = 8 << 10 // Go allocates large objects in such units
 	last := r.tail
 	packetSize := max(last.used/max(last.n, 1)/2, 16)
-	if r.recycler.isActive() && need <= pooledSlab {
-		r.link(reuseSlab(pooledSlab/packetSize + 32))
-		return
-	}
 	size := min(max(slabBursts*r.meanBurst, 2*r.burst, need, minSlab), maxSlab)
-	size = (size + page - 1) / page * page
-	r.link(newSlab(size, min(size/packetSize+32, slabPkts)))
+	unit, makeSlab := page, newSlab
+	if r.recycler.isActive() {
+		unit, makeSlab = pooledSlab, reuseSlab
+	}
+	if !r.keepsBurstsWhole() {
+		size = need
+	}
+	size = (size + unit - 1) / unit * unit
+	r.link(makeSlab(size, min(size/packetSize+32, slabPkts)))
+}
+
+// notePeek records that a reader sends the bytes of a slab as they are.
+func (r *packetRing) notePeek(s *packetSlab) {
+	if until := s.base + maxLagBytes; until > r.peekedUntil.Load() {
+		r.peekedUntil.Store(until)
+	}
+}
+
+// keepsBurstsWhole reports whether a reader may gain from contiguous bursts. Small and full slabs save memory.
+func (r *packetRing) keepsBurstsWhole() bool {
+	return !r.recycler.isActive() || r.tail.base < r.peekedUntil.Load()
 }
 
 // link makes s the slab being written.
@@ -168,7 +184,7 @@ func (r *packetRing) endBurst() {
 		r.peakBurst = max(r.peakBurst, r.burst)
 	}
 	r.burst = 0
-	if room := len(r.tail.buf) - r.tail.used; r.tail.n > 0 && room < r.peakBurst && !r.recycler.isActive() {
+	if room := len(r.tail.buf) - r.tail.used; r.tail.n > 0 && room < r.peakBurst && r.keepsBurstsWhole() {
 		r.addSlab(0)
 	}
 }

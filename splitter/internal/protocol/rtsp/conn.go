@@ -106,6 +106,7 @@ func (c *connWriter) enqueue(b []byte, s *liveSession, o *flow.StartPoint) error
 		c.out = s.appendReports(c.out, o.Reports())
 		c.playing = s
 		s.Start(o)
+		s.Borrow()
 		if s.isVerbatim { // the shared fast-start copies use the ring's channel numbers
 			s.ShareFastStart()
 		}
