@@ -42,8 +42,9 @@ type ClientConn struct {
 	net.Conn
 	Client Viewer // has no request yet; see Viewer.ForTarget
 
-	Socket *net.TCPConn // for raw writes; nil under TLS
-	OnSent func(n int)  // counts the bytes of raw writes
+	Socket     *net.TCPConn // for raw reads and writes; nil under TLS
+	OnSent     func(n int)  // counts the bytes of raw writes
+	OnReceived func(n int)  // counts the bytes of raw reads; may be nil
 }
 
 // TCP returns c.Socket.
@@ -51,6 +52,13 @@ func (c *ClientConn) TCP() *net.TCPConn { return c.Socket }
 
 // Sent calls c.OnSent.
 func (c *ClientConn) Sent(n int) { c.OnSent(n) }
+
+// Received calls c.OnReceived.
+func (c *ClientConn) Received(n int) {
+	if c.OnReceived != nil {
+		c.OnReceived(n)
+	}
+}
 
 // A PacketListener is the UDP socket of a ListenerSpec. Its functions are safe for concurrent use, and do not block.
 type PacketListener struct {

@@ -191,6 +191,9 @@ type originConn struct {
 // Read implements [net.Conn].
 func (c *originConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
+// TCP returns the socket, for a tcp.BatchReader.
+func (c *originConn) TCP() *net.TCPConn { return c.TCPConn }
+
 // Close implements [net.Conn].
 func (c *originConn) Close() error {
 	c.release()

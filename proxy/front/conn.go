@@ -47,9 +47,13 @@ func (c *conn) Read(b []byte) (int, error) {
 		return n, nil
 	}
 	n, err := c.Conn.Read(b)
+	c.countReceived(n)
+	return n, err
+}
+
+func (c *conn) countReceived(n int) {
 	c.l.in.Add(uint64(n))
 	c.transferred.Add(uint64(n))
-	return n, err
 }
 
 func (c *conn) Write(b []byte) (int, error) {

@@ -156,7 +156,7 @@ func (f *Front) serveConn(ctx context.Context, p protocolPort, c *conn) {
 		return
 	}
 	p.server.ServeConn(ctx, &proxy.ClientConn{
-		Conn: stream, Socket: c.TCP(), OnSent: c.Sent,
+		Conn: stream, Socket: c.TCP(), OnSent: c.Sent, OnReceived: c.countReceived,
 		Client: proxy.Viewer{
 			Addr: addrPort(c.RemoteAddr()), Protocol: p.spec.Protocol, Secure: p.spec.TLS, Certificate: c.certName,
 		},

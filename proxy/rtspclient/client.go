@@ -45,15 +45,15 @@ type Options struct {
 	// Partial makes SetUp skip the tracks that the server refuses, unless it refuses all.
 	Partial bool
 	// BatchReads saves CPU time while the process runs 16 or more such clients over TCP. The end of a video frame then
-	// waits in the socket for up to 5 ms, and earlier packets for up to 35 ms. It has an effect only on Linux,
-	// without TLS, and if the server is not Weir.
+	// waits in the socket for about 5 ms, and earlier packets for up to 75 ms. It has an effect only on Linux, on a
+	// plain TCP connection, and if the server is not Weir.
 	BatchReads bool
 	// Refused is called when a keepalive gets an error response. If it returns an error, Run ends. If Refused is nil,
 	// only status 454 (Session Not Found) ends Run.
 	Refused func(*StatusError) error
 	// Asked is called with the method of each request from the server, before the client responds. It may be nil.
 	Asked func(method string)
-	// OnPacket is called for each RTP packet on the track's reader goroutine, so over UDP calls for different tracks
+	// OnPacket is called for each RTP packet, one call at a time, except that over UDP calls for different tracks
 	// are concurrent. track is an index into Tracks, and pkt is valid only during the call. OnPacket may call Close and
 	// Stats, but must not wait for a response. It may be nil.
 	OnPacket func(track int, pkt []byte)

@@ -20,28 +20,32 @@ func (c *Client) readLoop() {
 		return
 	}
 	isEdge := c.Header().Get("Server") == "Weir" // it sends each frame in one write; polling would cost a tenth more
+	var err error
 	if c.opts.BatchReads && c.opts.Transport == "tcp" && !isEdge {
-		c.conn.input.Start()
-		defer c.conn.input.Stop()
+		err = c.conn.input.Serve(c.conn.br, messageHandler{c})
 	}
-	for {
-		if err := c.readMessage(); err != nil {
-			c.conn.fail(err)
-			return
-		}
+	for err == nil {
+		err = c.readMessage()
 	}
+	c.conn.fail(fmt.Errorf("connection ended: %w", err))
 }
+
+// A messageHandler is the tcp.MessageHandler of a client.
+type messageHandler struct{ *Client }
+
+func (h messageHandler) HandleMessage() error { return h.readMessage() }
+func (messageHandler) EndBatch()              {}
 
 // readMessage reads and handles one interleaved frame, response or request.
 func (c *Client) readMessage() error {
 	b, err := c.conn.br.Peek(1)
 	if err != nil {
-		return fmt.Errorf("connection ended: %w", err)
+		return err
 	}
 	if b[0] == '$' {
 		done, err := c.readFrame()
 		if err != nil {
-			return fmt.Errorf("connection ended in a frame: %w", noEOF(err))
+			return fmt.Errorf("in a frame: %w", noEOF(err))
 		}
 		if done {
 			return nil
@@ -49,7 +53,7 @@ func (c *Client) readMessage() error {
 	}
 	msg, err := c.conn.msgs.Next()
 	if err != nil {
-		return fmt.Errorf("connection ended: %w", err)
+		return err
 	}
 	switch m := msg.(type) {
 	case *wire.Frame:

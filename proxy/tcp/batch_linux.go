@@ -3,37 +3,29 @@ package tcp
 import (
 	"io"
 	"net"
-	"os"
 	"syscall"
-	"unsafe"
-
-	"golang.org/x/sys/unix"
 )
 
 // pollableSocket returns the socket of a connection, or nil if it exposes none or is closed.
 func pollableSocket(conn io.Reader) (socket syscall.RawConn) {
-	if c, ok := conn.(interface{ TCP() *net.TCPConn }); ok && c.TCP() != nil {
+	if c, ok := conn.(interface{ TCP() *net.TCPConn }); ok {
 		conn = c.TCP()
 	}
-	if c, ok := conn.(syscall.Conn); ok {
+	if c, _ := conn.(*net.TCPConn); c != nil {
 		socket, _ = c.SyscallConn()
 	}
 	return socket
 }
 
-// peekSocket reports whether a read would return without blocking. It returns the socket's error, which the kernel
-// reports only once.
-func peekSocket(fd uintptr) (isReadable bool, err error) {
-	var b byte
-	_, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&b)), 1,
-		unix.MSG_PEEK|unix.MSG_DONTWAIT, 0, 0)
-	if errno == 0 || errno == unix.EAGAIN || errno == unix.EINTR {
-		return errno == 0, nil
-	}
-	return true, os.NewSyscallError("read", errno)
+func (r *BatchReader) readSocket(fd uintptr) (done bool) {
+	r.n, r.err = read(fd, r.buf)
+	r.n = max(r.n, 0)
+	return true
 }
 
-// setLowWater sets SO_RCVLOWAT.
-func setLowWater(fd uintptr, bytes int) {
-	unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, bytes) //nolint:errcheck // fails only if closed
+// setLowWater sets SO_RCVLOWAT. It fails only on a closed connection, which the next read reports.
+func (r *BatchReader) setLowWater(bytes int) {
+	_ = r.socket.Control(func(fd uintptr) {
+		_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, bytes)
+	})
 }

@@ -1,13 +1,16 @@
 package tcp
 
 import (
-	"bytes"
+	"bufio"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
 	"os"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -15,58 +18,74 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// startBatchReaders returns enough readers for b to batch them, and the other ends of their connections.
-func startBatchReaders(t *testing.T, b *readBatcher) (readers []*BatchReader, servers []net.Conn) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+// A lineStream is a connection that a BatchReader serves. Its messages are lines.
+type lineStream struct {
+	reader         BatchReader
+	client, server *net.TCPConn
+	input          *bufio.Reader
+	lines          chan string
+	ended          chan error
+	received       atomic.Int64 // by batched reads
+}
+
+func (s *lineStream) Read(b []byte) (int, error) { return s.client.Read(b) }
+func (s *lineStream) TCP() *net.TCPConn          { return s.client }
+func (s *lineStream) Received(n int)             { s.received.Add(int64(n)) }
+func (s *lineStream) EndBatch()                  {}
+
+func (s *lineStream) HandleMessage() error {
+	line, err := s.input.ReadString('\n')
+	if line == "panic\n" {
+		panic("in the handler")
+	}
+	if err == nil {
+		s.lines <- line
+	}
+	return err
+}
+
+func (s *lineStream) send(text string) { _, _ = io.WriteString(s.server, text) }
+
+// startStreams returns n streams, once a line of each has arrived in a batched read.
+func startStreams(t *testing.T, b *readBatcher, n int) (streams []*lineStream) {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	proxytest.Must(t, err)
 	defer l.Close()
-	for range minBatchClients {
-		client, err := net.Dial("tcp", l.Addr().String())
+	for range n {
+		s := &lineStream{lines: make(chan string), ended: make(chan error, 2)}
+		s.client, err = net.DialTCP("tcp", nil, l.Addr().(*net.TCPAddr))
 		proxytest.Must(t, err)
-		server, err := l.Accept()
+		s.server, err = l.AcceptTCP()
 		proxytest.Must(t, err)
-		t.Cleanup(func() { client.Close(); server.Close() })
-		r := &BatchReader{Conn: client}
-		r.start(b)
-		readers, servers = append(readers, r), append(servers, server)
+		t.Cleanup(func() { s.client.Close(); s.server.Close() })
+		s.reader.Conn, s.input = s, bufio.NewReader(&s.reader)
+		go func() {
+			defer func() { s.ended <- fmt.Errorf("%v", recover()) }()
+			s.ended <- s.reader.serve(b, s.input, s)
+		}()
+		streams = append(streams, s)
 	}
-	return readers, servers
+	proxytest.WaitFor(t, "all are served", func() bool { return int(b.readers.Load()) == n })
+	for _, s := range streams {
+		for s.received.Load() == 0 {
+			s.send("\n")
+			<-s.lines
+		}
+	}
+	return streams
 }
 
-// readOnceWaiting starts a read of one byte, and returns when it waits for the batcher.
-func readOnceWaiting(t *testing.T, r *BatchReader) <-chan error {
-	b, done := r.batcher, make(chan error, 1)
-	go func() {
-		_, err := r.Read(make([]byte, 1))
-		done <- err
-	}()
-	proxytest.WaitFor(t, "the reader waits", func() bool {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		return len(b.waiting) == 1
-	})
-	return done
-}
-
-// Every byte arrives, whether a write is far below SO_RCVLOWAT, fills the read buffer exactly or exceeds both.
+// Every byte arrives, whether a message is far below SO_RCVLOWAT, fills the buffer exactly or exceeds both.
 func TestBatchedReadsDeliverEverything(t *testing.T) {
-	readers, servers := startBatchReaders(t, new(readBatcher))
 	var wg sync.WaitGroup
-	for i, r := range readers {
+	for i, s := range startStreams(t, new(readBatcher), minBatchClients) {
 		wg.Go(func() {
-			for _, size := range []int{1, 4096, 1, 3 * batchLowWater, 100} {
-				want := bytes.Repeat([]byte{byte(i + size)}, size)
-				wg.Go(func() { _, _ = servers[i].Write(want) })
-				var got []byte
-				for buf := make([]byte, 4096); len(got) < size; {
-					n, err := r.Read(buf)
-					if got = append(got, buf[:n]...); err != nil {
-						t.Error(err)
-						return
-					}
-				}
-				if !bytes.Equal(got, want) || !r.isBatching {
-					t.Errorf("reader %d got %d bytes, batching %t; want its %d, batched", i, len(got), r.isBatching, size)
+			for _, size := range []int{2, batchBuffer, 2, 3 * batchLowWater, 100} {
+				want, before := strings.Repeat(string(rune('a'+i)), size-1)+"\n", s.received.Load()
+				wg.Go(func() { s.send(want) })
+				got := <-s.lines
+				if counted := s.received.Load() - before; got != want || counted != int64(size) {
+					t.Errorf("stream %d got %d bytes and counted %d; want its own %d", i, len(got), counted, size)
 				}
 			}
 		})
@@ -74,48 +93,66 @@ func TestBatchedReadsDeliverEverything(t *testing.T) {
 	wg.Wait()
 }
 
+// A stream that stops within a message, and one whose handler blocks, do not hold up the others.
+func TestBatchedStreamsAreIndependent(t *testing.T) {
+	streams := startStreams(t, new(readBatcher), minBatchClients)
+	streams[0].send("first ")
+	streams[1].send("blocks\n")
+	for range 2 {
+		for _, s := range streams[2:] {
+			s.send("other\n")
+			<-s.lines
+		}
+	}
+	streams[0].send("second\n")
+	if got := <-streams[0].lines + <-streams[1].lines; got != "first second\nblocks\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestBatchedReadEndsWithItsConnection(t *testing.T) {
-	b := new(readBatcher)
-	readers, servers := startBatchReaders(t, b)
-	done := readOnceWaiting(t, readers[0])
-	servers[0].Close()
-	if err := <-done; !errors.Is(err, io.EOF) {
-		t.Errorf("after the server closed: %v, want EOF", err)
+	for _, before := range []string{"", "part of a message"} {
+		ends := map[error]func(*lineStream){
+			io.EOF:                 func(s *lineStream) { s.server.Close() },
+			net.ErrClosed:          func(s *lineStream) { s.client.Close() },
+			syscall.ECONNRESET:     func(s *lineStream) { _ = s.server.SetLinger(0); s.server.Close() },
+			os.ErrDeadlineExceeded: func(s *lineStream) { _ = s.client.SetDeadline(time.Unix(1, 0)) },
+		}
+		streams := startStreams(t, new(readBatcher), minBatchClients+len(ends))
+		for want, end := range ends {
+			s, total := streams[0], streams[0].received.Load()+int64(len(before))
+			s.send(before)
+			proxytest.WaitFor(t, "the bytes are read", func() bool { return s.received.Load() == total })
+			end(s)
+			if err := <-s.ended; !errors.Is(err, want) {
+				t.Errorf("after %q: %v, want %v", before, err, want)
+			}
+			streams = streams[1:]
+		}
 	}
-	done = readOnceWaiting(t, readers[1])
-	readers[1].Conn.(net.Conn).Close()
-	if err := <-done; !errors.Is(err, net.ErrClosed) {
-		t.Errorf("after Close: %v, want net.ErrClosed", err)
-	}
-	done = readOnceWaiting(t, readers[2])
-	proxytest.Must(t, servers[2].(*net.TCPConn).SetLinger(0))
-	servers[2].Close()
-	if err := <-done; !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("after a reset: %v, want ECONNRESET", err)
-	}
-	done = readOnceWaiting(t, readers[3])
-	proxytest.Must(t, readers[3].Conn.(net.Conn).SetDeadline(time.Unix(1, 0)))
-	if err := <-done; !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("after the deadline: %v, want os.ErrDeadlineExceeded", err)
+}
+
+func TestPanicOfHandlerReachesTheCallerOfServe(t *testing.T) {
+	s := startStreams(t, new(readBatcher), minBatchClients)[0]
+	s.send("panic\n")
+	got := (<-s.ended).Error()
+	if !strings.HasPrefix(got, "in the handler") || !strings.Contains(got, "HandleMessage") {
+		t.Errorf("recovered %q, want the value and the stack", got)
 	}
 }
 
 // With too few readers left, polling stops, and a single byte must wake a reader again.
 func TestBatchingEndsWithFewReaders(t *testing.T) {
 	b := new(readBatcher)
-	readers, servers := startBatchReaders(t, b)
-	done := readOnceWaiting(t, readers[0])
-	readers[1].Stop()
+	streams := startStreams(t, b, minBatchClients)
+	streams[1].server.Close()
 	proxytest.WaitFor(t, "polling stops", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		return b.timer == nil
+		return b.timer == nil && !b.isCrowded()
 	})
-	_, err := servers[0].Write([]byte{1})
-	proxytest.Must(t, err)
-	if err := <-done; err != nil || readers[0].isBatching {
-		t.Errorf("read: %v, batching %t; want an unbatched read", err, readers[0].isBatching)
-	}
+	streams[0].send("\n")
+	<-streams[0].lines
 }
 
 // A pacedSource is a stream on simulated time.

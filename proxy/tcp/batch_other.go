@@ -10,6 +10,6 @@ import (
 // pollableSocket returns nil, because reads are batched only on Linux.
 func pollableSocket(io.Reader) syscall.RawConn { return nil }
 
-func peekSocket(uintptr) (isReadable bool, err error) { return true, nil }
+func (*BatchReader) readSocket(uintptr) (done bool) { return true }
 
-func setLowWater(uintptr, int) {}
+func (*BatchReader) setLowWater(int) {}

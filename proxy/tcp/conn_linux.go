@@ -36,6 +36,9 @@ func Of(c net.Conn) net.Conn {
 	return &conn{tcpConn, raw}
 }
 
+// TCP returns the socket, for a BatchReader.
+func (c *conn) TCP() *net.TCPConn { return c.TCPConn }
+
 // A syscallArgs holds the arguments and results of a read or write system call.
 type syscallArgs struct {
 	trap     uintptr // system call number

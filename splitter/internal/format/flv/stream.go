@@ -26,6 +26,8 @@ type Stream struct {
 	Demuxer Demuxer
 	// Arrival, if set, returns when the tag that has just been read has reached the socket.
 	Arrival func(Tag) time.Time
+	// Serve, if set, replaces the loop of Run. It calls step, which reads and passes on one tag, until an error.
+	Serve func(step func() error) error
 
 	sdp     *sdp.Session
 	arrived time.Time // the last tag
@@ -83,15 +85,29 @@ func (s *Stream) Missing() string { return s.Demuxer.Missing() }
 // Run passes the stream on, from its first frame, until reading fails. After ErrTracksChanged, the stream can be
 // described and run again.
 func (s *Stream) Run(to Sink) error {
-	for s.arrived = time.Now(); ; {
-		if err := s.Demuxer.Flush(to, s.arrived); err != nil {
-			if changed, _ := s.Demuxer.Describe(time.Now()); changed != nil { // or else the next Describe says why
-				s.sdp = changed
-			}
-			return err
-		}
+	s.arrived = time.Now()
+	step := func() error {
 		if err := s.read(); err != nil {
 			return err
 		}
+		return s.flush(to)
 	}
+	err := s.flush(to)
+	if err == nil && s.Serve != nil {
+		return s.Serve(step)
+	}
+	for err == nil {
+		err = step()
+	}
+	return err
+}
+
+func (s *Stream) flush(to Sink) error {
+	err := s.Demuxer.Flush(to, s.arrived)
+	if err != nil {
+		if changed, _ := s.Demuxer.Describe(time.Now()); changed != nil { // or else the next Describe says why
+			s.sdp = changed
+		}
+	}
+	return err
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"syscall"
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 	"github.com/bluenviron/gortmplib/pkg/handshake"
@@ -36,12 +35,12 @@ type client struct {
 // A borrowedConn is the connection of a proxy.Link, which only the link's owner may close.
 type borrowedConn struct{ net.Conn }
 
-// SyscallConn implements syscall.Conn, for batched reads.
-func (c borrowedConn) SyscallConn() (syscall.RawConn, error) {
-	if socket, ok := c.Conn.(syscall.Conn); ok {
-		return socket.SyscallConn()
+// TCP returns the socket for batched reads, or nil.
+func (c borrowedConn) TCP() *net.TCPConn {
+	if socket, ok := c.Conn.(interface{ TCP() *net.TCPConn }); ok {
+		return socket.TCP()
 	}
-	return nil, errors.ErrUnsupported
+	return nil
 }
 
 // Close only tells the server that nothing more will come.

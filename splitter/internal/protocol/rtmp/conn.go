@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
@@ -50,13 +49,12 @@ const (
 type conn struct {
 	net.Conn
 	socket    tcp.BatchReader // reads from Conn
-	commands  *bufio.Reader   // reads from socket; in reads from it, for media through a larger buffer
-	in        chunkReader
-	out       io.Writer // for send
-	chunkSize int       // of what is sent; the first message must announce it
+	in        chunkReader     // reads from socket
+	out       io.Writer       // for send
+	chunkSize int             // of what is sent; the first message must announce it
 
-	buffers    *mediaBuffers // nil until media is expected
-	onlyStream uint32        // if it is not 0, read skips the media of all other message streams
+	hasMedia   bool   // see expectMedia
+	onlyStream uint32 // if it is not 0, read skips the media of all other message streams
 
 	window          uint32
 	received, acked uint32 // bytes; they wrap
@@ -64,22 +62,15 @@ type conn struct {
 
 func newConn(nc net.Conn, chunkSize int) *conn {
 	c := &conn{Conn: nc, out: nc, chunkSize: chunkSize, window: ackWindow}
-	c.socket.Conn, c.commands = nc, bufio.NewReaderSize(c, commandBuffer)
-	c.in = newChunkReader(c.commands)
+	c.socket.Conn, c.socket.OnRead = nc, c.acknowledge
+	c.in = newChunkReader(bufio.NewReaderSize(&c.socket, commandBuffer))
 	return c
 }
 
-// Read implements io.Reader.
-func (c *conn) Read(b []byte) (int, error) {
-	c.acknowledge()
-	n, err := c.socket.Read(b)
+// acknowledge counts the bytes of a read (§5.4.3). It sends an acknowledgment at half the window, since a sender may
+// stop at any byte when the window is full (§5.4.5).
+func (c *conn) acknowledge(n int) {
 	c.received += uint32(n)
-	return n, err
-}
-
-// acknowledge must precede each wait for input (§5.4.3). It sends an acknowledgment at half the window, since a sender
-// may stop at any byte when the window is full (§5.4.5).
-func (c *conn) acknowledge() {
 	if c.received-c.acked >= c.window/2 {
 		c.acked = c.received
 		c.send(0, control(typeAck, c.acked)) //nolint:errcheck // what the peer has sent can still be read
@@ -96,44 +87,14 @@ func (c *conn) interrupt(ctx context.Context) (stop func() bool) {
 
 // expectMedia raises the limits for a peer that sends a stream.
 func (c *conn) expectMedia() {
-	if c.buffers == nil {
-		c.in.budget += mediaBudget - commandBudget
-		c.takeBuffers()
+	if c.hasMedia {
+		return
 	}
-}
-
-// mediaBuffers are what a connection needs to read media.
-type mediaBuffers struct {
-	r    *bufio.Reader
-	body []byte
-}
-
-// maxPooledBody is the capacity of the largest message buffer that another connection may get, in bytes.
-const maxPooledBody = 1 << 20
-
-// bufferPool lets connections with batched reads share a few buffers, which stay in the CPU's cache.
-var bufferPool = sync.Pool{New: func() any { return &mediaBuffers{r: bufio.NewReaderSize(nil, mediaBuffer)} }}
-
-func (c *conn) takeBuffers() {
-	c.buffers = bufferPool.Get().(*mediaBuffers)
-	c.buffers.r.Reset(c.commands)
-	c.in.r, c.in.spare, c.buffers.body = c.buffers.r, c.buffers.body, nil
-}
-
-// isDrained reports whether all input that has been read is consumed.
-func (c *conn) isDrained() bool { return c.in.r.Buffered()+c.commands.Buffered() == 0 }
-
-// awaitMedia waits for the next poll without buffers. The connection must be drained.
-func (c *conn) awaitMedia() {
-	if cap(c.in.spare) <= maxPooledBody {
-		c.buffers.body = c.in.spare
-	}
-	c.buffers.r.Reset(nil)
-	bufferPool.Put(c.buffers)
-	c.buffers, c.in.r, c.in.spare = nil, nil, nil
-	c.acknowledge()
-	c.socket.Wait()
-	c.takeBuffers()
+	c.hasMedia = true
+	c.in.budget += mediaBudget - commandBudget
+	commands := c.in.r
+	c.in.r = bufio.NewReaderSize(commands, mediaBuffer)
+	c.in.r.Peek(commands.Buffered()) //nolint:errcheck // it only moves these bytes
 }
 
 // read returns the next message, whose body is valid until the next call. It has then handled a control message, and

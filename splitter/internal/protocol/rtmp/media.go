@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"sync"
 	"time"
 
 	"weir/proxy/tcp"
@@ -18,6 +19,9 @@ type mediaReader struct {
 	onCommand func(command) error
 
 	pending []message // the rest of an aggregate message
+
+	step func() error // reads one tag, and passes it on
+	body *[]byte      // from bodyPool, during a batch
 
 	sink         idleSink  // may be nil
 	isLate       bool      // the tags have waited in the socket, because the sink was idle
@@ -50,20 +54,10 @@ func (r *mediaReader) ReadTag() (m message, err error) {
 func (r *mediaReader) next() (m message, err error) {
 	if len(r.pending) == 0 {
 		r.pending = nil // its array refers to a buffer
-		if r.conn.socket.IsBatching() && r.conn.isDrained() {
-			r.wait()
-		}
 		return r.conn.read()
 	}
 	m, r.pending = r.pending[0], r.pending[1:]
 	return m, nil
-}
-
-// wait waits for the next poll, or for longer if the stream has no viewers.
-func (r *mediaReader) wait() {
-	canIdle := r.sink != nil && !r.videoArrived.IsZero() && r.sink.IsIdle()
-	r.isLate = canIdle && r.conn.socket.Idle(time.Now())
-	r.conn.awaitMedia()
 }
 
 // arrival implements batchingReader. It estimates the time of a tag that has waited from its DTS, since clocks and the
@@ -81,11 +75,53 @@ func (r *mediaReader) arrival(m message) time.Time {
 	return at
 }
 
-// batchReads implements batchingReader.
-func (r *mediaReader) batchReads(to live.Sink) (stop func()) {
+// serve implements batchingReader.
+func (r *mediaReader) serve(to live.Sink, step func() error) error {
 	r.sink, _ = to.(idleSink)
-	r.conn.socket.Start()
-	return r.conn.socket.Stop
+	r.step = step
+	if err := r.passPending(); err != nil {
+		return err
+	}
+	return r.conn.socket.Serve(r.conn.in.r, r)
+}
+
+// maxPooledBody is the capacity of the largest message buffer that another connection may get, in bytes.
+const maxPooledBody = 1 << 20
+
+// bodyPool lets connections with batched reads share a few message buffers, which stay in the CPU's cache.
+var bodyPool = sync.Pool{New: func() any { return new([]byte) }}
+
+// HandleMessage implements tcp.MessageHandler.
+func (r *mediaReader) HandleMessage() error {
+	if r.body == nil {
+		r.body = bodyPool.Get().(*[]byte)
+		r.conn.in.spare, *r.body = *r.body, nil
+	}
+	if err := r.step(); err != nil {
+		return err
+	}
+	return r.passPending()
+}
+
+func (r *mediaReader) passPending() (err error) {
+	for err == nil && len(r.pending) > 0 {
+		err = r.step()
+	}
+	return err
+}
+
+// EndBatch implements tcp.MessageHandler. A stream without viewers waits longer for the next one.
+func (r *mediaReader) EndBatch() {
+	canIdle := r.sink != nil && !r.videoArrived.IsZero() && r.sink.IsIdle()
+	r.isLate = canIdle && r.conn.socket.Idle(time.Now())
+	if r.body == nil { // there was no input
+		return
+	}
+	if in := &r.conn.in; cap(in.spare) <= maxPooledBody {
+		*r.body = in.spare
+	}
+	bodyPool.Put(r.body)
+	r.body, r.conn.in.spare, r.pending = nil, nil, nil
 }
 
 // AwaitTag implements flv.TagWaiter. It may undo the interrupt for ctx, and therefore reports false if that is done.

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/tcp"
 	"weir/splitter/internal/format/flv"
@@ -28,38 +30,50 @@ func TestBatchedStreams(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
 	defer l.Close()
-	readers, senders := make([]*mediaReader, 16), make([]net.Conn, 16)
-	for i := range readers {
-		senders[i], err = net.Dial("tcp", l.Addr().String())
+	type tag struct {
+		body   []byte
+		isLate bool
+	}
+	var readers, senders sync.WaitGroup
+	defer readers.Wait()
+	for i := range 16 {
+		sender, err := net.Dial("tcp", l.Addr().String())
 		proxytest.Must(t, err)
-		defer senders[i].Close()
+		defer sender.Close()
 		c, err := l.Accept()
 		proxytest.Must(t, err)
 		defer c.Close()
-		readers[i] = &mediaReader{conn: newConn(c, serverChunkSize)}
-		readers[i].conn.expectMedia()
-		defer readers[i].batchReads(fixedSink{isIdle: i%2 == 0})()
-	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	for i, r := range readers {
-		wg.Go(func() {
-			for n, size := range []int{100, 5000, 3 * mediaBuffer, 10} {
-				want := bytes.Repeat([]byte{byte(4*i + n)}, size)
-				chunks := encode(streamID, initialChunkSize, []message{{Type: flv.Video, Body: want}})
-				wg.Go(func() { _, _ = senders[i].Write(chunks) })
+		var batched atomic.Int64
+		r := &mediaReader{conn: newConn(&proxy.ClientConn{
+			Conn: c, Socket: c.(*net.TCPConn), OnReceived: func(n int) { batched.Add(int64(n)) },
+		}, serverChunkSize)}
+		r.conn.expectMedia()
+		tags, isIdle := make(chan tag, 1), i%2 == 0
+		readers.Go(func() {
+			_ = r.serve(fixedSink{isIdle: isIdle}, func() error {
 				m, err := r.ReadTag()
-				if err != nil || !bytes.Equal(m.Body, want) {
-					t.Errorf("stream %d: tag %d has %d bytes, %v", i, n, len(m.Body), err)
-					return
-				}
 				r.arrival(m)
-				if n == 1 && r.isLate != (i%2 == 0) {
-					t.Errorf("stream %d has waited as an idle one: %t", i, r.isLate)
+				tags <- tag{bytes.Clone(m.Body), r.isLate}
+				return err
+			})
+		})
+		pass := func(body []byte) tag {
+			_, _ = sender.Write(encode(streamID, initialChunkSize, []message{{Type: flv.Video, Body: body}}))
+			return <-tags
+		}
+		senders.Go(func() {
+			for isSettled := false; !isSettled; {
+				isSettled = pass([]byte{1}).isLate == isIdle && batched.Load() > 0
+			}
+			for n, size := range []int{5000, 3 * mediaBuffer, 10} {
+				want := bytes.Repeat([]byte{byte(4*i + n)}, size)
+				if got := pass(want); !bytes.Equal(got.body, want) || got.isLate && !isIdle {
+					t.Errorf("stream %d: tag %d has %d bytes, and has waited: %t", i, n, len(got.body), got.isLate)
 				}
 			}
 		})
 	}
+	senders.Wait()
 }
 
 // Tags that have waited are dated by their DTS, within the time of the wait.

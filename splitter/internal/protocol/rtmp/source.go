@@ -103,14 +103,14 @@ func (s *source) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, s.abort)()
 	if r, ok := s.stream.Tags.(batchingReader); ok {
 		s.stream.Arrival = r.arrival
-		defer r.batchReads(to)()
+		s.stream.Serve = func(step func() error) error { return r.serve(to, step) }
 	}
 	return cause(ctx, s.stream.Run(to))
 }
 
 // A batchingReader is a flv.TagReader with a tcp.BatchReader.
 type batchingReader interface {
-	batchReads(live.Sink) (stop func())
+	serve(to live.Sink, step func() error) error
 	arrival(message) time.Time
 }
 

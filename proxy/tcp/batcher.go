@@ -1,0 +1,95 @@
+package tcp
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Most of the cost of a stream with few viewers is waking a thread and a goroutine for each of its packets. With many
+// streams, it is cheaper to wake once per interval, and to handle them all on one stack that stays in the CPU's cache.
+const (
+	// batchInterval is the time between two rounds of polls.
+	batchInterval = 5 * time.Millisecond
+	// minBatchClients is the number of served readers from which reads are batched.
+	minBatchClients = 16
+	// pollsPerGoroutine is how many readers of a round share a goroutine. They take about half the interval.
+	pollsPerGoroutine = 64
+)
+
+// batches serves all BatchReaders of the process.
+var batches readBatcher
+
+// A readBatcher polls the readers that are due once per batchInterval. If a poll blocks, the next round takes over the
+// remaining ones. Its timer runs only while it has readers.
+type readBatcher struct {
+	readers atomic.Int32 // in Serve
+
+	mu      sync.Mutex
+	waiting []waitingReader
+	due     []*BatchReader
+	timer   *time.Timer // nil while no round is scheduled
+}
+
+// A waitingReader has a copy of the reader's due time, so that skipping it costs no cache miss.
+type waitingReader struct {
+	*BatchReader
+	due time.Time
+}
+
+func (b *readBatcher) isCrowded() bool { return b.readers.Load() >= minBatchClients }
+
+// add schedules one poll of r.
+func (b *readBatcher) add(r *BatchReader) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiting = append(b.waiting, waitingReader{r, r.pace.due})
+	if b.timer == nil {
+		b.timer = time.AfterFunc(batchInterval, b.runRound)
+	}
+}
+
+func (b *readBatcher) runRound() {
+	for range b.collect(time.Now()) / pollsPerGoroutine {
+		go b.poll()
+	}
+	b.poll()
+}
+
+// collect queues the readers that are due, and returns the length of the queue. It schedules the next round.
+func (b *readBatcher) collect(now time.Time) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiting = slices.DeleteFunc(b.waiting, func(r waitingReader) bool {
+		isDue := !now.Before(r.due)
+		if isDue {
+			b.due = append(b.due, r.BatchReader)
+		}
+		return isDue
+	})
+	if len(b.waiting)+len(b.due) == 0 {
+		b.timer = nil
+	} else {
+		b.timer.Reset(batchInterval)
+	}
+	return len(b.due)
+}
+
+// poll polls readers until the queue is empty.
+func (b *readBatcher) poll() {
+	for r := b.next(); r != nil; r = b.next() {
+		r.poll()
+	}
+}
+
+func (b *readBatcher) next() *BatchReader {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.due) == 0 {
+		return nil
+	}
+	r := b.due[0]
+	b.due[0], b.due = nil, b.due[1:]
+	return r
+}
