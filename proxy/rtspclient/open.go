@@ -249,7 +249,7 @@ func (c *Client) describe(ctx context.Context) error {
 		}
 		t := &track{
 			url: resolveControl(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(c.tracks),
-			rootedURL: rootedControl(base, m.Control),
+			rootedURL: rootedControl(base, m.Control), isVideo: m.Type == "video",
 		}
 		if !isSendable(t.url) {
 			return fmt.Errorf("DESCRIBE: %w: invalid control URL", ErrBadResponse)

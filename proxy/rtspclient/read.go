@@ -94,7 +94,7 @@ func (c *Client) handleFrame(channel byte, pkt []byte) {
 	}
 	t := c.tracks[(r-1)/2]
 	if r%2 == 1 {
-		if rtp.Valid(pkt) && rtp.Marker(pkt) && t.media.Type == "video" {
+		if rtp.Valid(pkt) && rtp.Marker(pkt) && t.isVideo {
 			c.conn.input.EndFrame(rtp.Duration(int64(rtp.Timestamp(pkt)), 90000))
 		}
 		c.handleRTP(t, pkt)

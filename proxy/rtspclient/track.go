@@ -14,6 +14,7 @@ type track struct {
 	rootedURL     string // tried if SETUP is refused for url; see rootedControl
 	media         sdp.Media
 	codec         rtp.Codec
+	isVideo       bool
 	announcedSSRC *uint32
 	refused       bool        // the server refused its SETUP
 	cipher        *srtpCipher // nil without SRTP

@@ -126,7 +126,7 @@ func TestSlabsFitTheStream(t *testing.T) {
 		}
 		memory, slabs := 0, 0
 		for s := first; s != r.tail; s = s.pendingNext {
-			memory, slabs = memory+len(s.buf)+9*len(s.ends), slabs+1
+			memory, slabs = memory+len(s.buf)+8*len(s.index), slabs+1
 		}
 		if media := int(r.tail.base); memory > media*112/100 || slabs < frames/16 || splits > frames/30 {
 			t.Errorf("frames of %d bytes: %d slabs take %d bytes for %d, and split %d bursts", frameSize, slabs, memory,

@@ -30,20 +30,19 @@ type packetSlab struct {
 
 // A slabMemory holds the packets of a slab, and their index.
 type slabMemory struct {
-	buf    []byte   // never resized, because readers use it while the writer appends
-	ends   []uint32 // end offset of packet i in buf
-	chans  []uint8  // channel of packet i: 2×track for RTP, plus 1 for RTCP
-	shifts []uint32 // normalized minus stored timestamp of packet i
+	buf   []byte // never resized, because readers use it while the writer appends
+	index []packetEntry
 }
 
-// makeIndex allocates an index for n packets.
-func (m *slabMemory) makeIndex(n int) {
-	m.ends, m.chans, m.shifts = make([]uint32, n), make([]uint8, n), make([]uint32, n)
+// A packetEntry describes a packet of a slab.
+type packetEntry struct {
+	end   uint32 // offset in buf
+	shift uint32 // normalized minus stored timestamp
 }
 
 // fits reports whether the slab has room for a packet of size bytes.
 func (s *packetSlab) fits(size int) bool {
-	return s.n < len(s.ends) && len(s.buf)-s.used >= headerLen+size
+	return s.n < len(s.index) && len(s.buf)-s.used >= headerLen+size
 }
 
 // append reserves space for a packet that fits, writes its interleaved header, and returns the space.
@@ -51,8 +50,7 @@ func (s *packetSlab) append(channel uint8, size int) []byte {
 	p := s.buf[s.used : s.used+headerLen+size]
 	s.used += len(p)
 	p[0], p[1], p[2], p[3] = '$', channel, byte(size>>8), byte(size)
-	s.chans[s.n] = channel
-	s.ends[s.n] = uint32(s.used)
+	s.index[s.n].end = uint32(s.used)
 	s.n++
 	return p[headerLen:]
 }
@@ -62,7 +60,13 @@ func (s *packetSlab) start(i int) int {
 	if i == 0 {
 		return 0
 	}
-	return int(s.ends[i-1])
+	return int(s.index[i-1].end)
+}
+
+// packet returns packet i without its interleaved header, and its channel: 2×track for RTP, plus 1 for RTCP.
+func (s *packetSlab) packet(i int) (pkt []byte, channel uint8) {
+	b := s.buf[s.start(i):s.index[i].end]
+	return b[headerLen:], b[1]
 }
 
 // A ringCursor is a position between two packets of a ring. The zero cursor means no position.
@@ -104,10 +108,10 @@ func (c ringCursor) contiguous(limit int) ([]byte, ringCursor) {
 		return nil, c
 	}
 	from, j := c.s.start(c.i), n
-	if int(c.s.ends[n-1])-from > limit {
+	if c.s.start(n)-from > limit {
 		j = max(c.i+1, c.s.find(from+limit))
 	}
-	return c.s.buf[from:c.s.ends[j-1]], ringCursor{c.s, j}
+	return c.s.buf[from:c.s.start(j)], ringCursor{c.s, j}
 }
 
 // find returns the index of the packet that contains offset off of buf, which is the number of packets that end at or
@@ -115,7 +119,7 @@ func (c ringCursor) contiguous(limit int) ([]byte, ringCursor) {
 func (s *packetSlab) find(off int) int {
 	lo, hi := 0, int(s.ready.Load())
 	for lo < hi {
-		if m := int(uint(lo+hi) >> 1); int(s.ends[m]) <= off {
+		if m := int(uint(lo+hi) >> 1); int(s.index[m].end) <= off {
 			lo = m + 1
 		} else {
 			hi = m
@@ -131,12 +135,11 @@ func (c ringCursor) packet() (pkt []byte, channel uint8, after ringCursor) {
 	if c.i >= n {
 		return nil, 0, c
 	}
-	return c.s.buf[c.s.start(c.i)+headerLen : c.s.ends[c.i]], c.s.chans[c.i], ringCursor{c.s, c.i + 1}
+	pkt, channel = c.s.packet(c.i)
+	return pkt, channel, ringCursor{c.s, c.i + 1}
 }
 
 // newSlab returns a slab for size bytes in at most n packets.
 func newSlab(size, n int) *packetSlab {
-	s := &packetSlab{slabMemory: slabMemory{buf: make([]byte, size)}}
-	s.makeIndex(n)
-	return s
+	return &packetSlab{slabMemory: slabMemory{make([]byte, size), make([]packetEntry, n)}}
 }

@@ -71,7 +71,7 @@ func (r *packetRing) updateHistory(head ringCursor, now time.Time) int64 {
 }
 
 func (r *packetRing) dropHistory() {
-	r.history = nil
+	r.history, r.hasMoved = nil, true
 	r.historyStart.Store(nil)
 }
 

@@ -17,12 +17,9 @@ func (f *Flow) Packet(track int, pkt []byte, now time.Time) {
 		f.dropped++
 		return
 	}
-	if !f.media[i].IsPlayable() {
-		return // the track is not in the viewers' SDP
-	}
 	t := f.tracks[i]
-	if t.accepted != nil && !t.accepted[pkt[1]&0x7f] {
-		return // the payload type is not in the viewers' SDP
+	if t.omitted.has(pkt[1] & 0x7f) {
+		return
 	}
 	if t.isSparse {
 		f.ingestSparse(i, pkt, now)

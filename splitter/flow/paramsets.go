@@ -2,6 +2,7 @@ package flow
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 	"time"
 
@@ -30,16 +31,25 @@ func (f *Flow) setSourceSDP(s *sdp.Session) {
 	}
 }
 
-// acceptedTypes returns the source's payload types that have a counterpart in the viewers' SDP.
-func acceptedTypes(m *sdp.Media, types *sdp.PayloadTypeMap) *[128]bool {
-	var all [128]bool
-	for n := range all {
-		all[n] = m.CarriesMedia(uint8(n))
-		if types != nil && all[n] {
-			_, all[n] = types.Lookup(uint8(n))
+// A payloadTypeSet has a bit for each RTP payload type.
+type payloadTypeSet [2]uint64
+
+var allPayloadTypes = payloadTypeSet{math.MaxUint64, math.MaxUint64}
+
+func (s *payloadTypeSet) has(n uint8) bool { return s[n/64]>>(n%64)&1 != 0 }
+
+// omittedTypes returns the source's payload types that have no counterpart in the viewers' SDP.
+func omittedTypes(m *sdp.Media, types *sdp.PayloadTypeMap) (omitted payloadTypeSet) {
+	for n := range uint8(128) {
+		isKept := m.CarriesMedia(n)
+		if types != nil && isKept {
+			_, isKept = types.Lookup(n)
+		}
+		if !isKept {
+			omitted[n/64] |= 1 << (n % 64)
 		}
 	}
-	return &all
+	return omitted
 }
 
 // learn picks up in-band parameter sets. Some sources leave them out of the SDP, and some send them only once.

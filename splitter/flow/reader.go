@@ -145,7 +145,7 @@ func (r *Reader) Advance(n int) (rest []byte) {
 	off := c.s.start(c.i) + n
 	i := c.s.find(off) // packets that end at or before off
 	if start := c.s.start(i); start < off {
-		rest = c.s.buf[off:c.s.ends[i]]
+		rest = c.s.buf[off:c.s.start(i+1)]
 		i++
 	}
 	r.at = ringCursor{c.s, i}
@@ -206,7 +206,7 @@ func (r *Reader) Packet() (pkt []byte, track int) {
 			break
 		}
 		if ch%2 == 0 {
-			return r.shifted(pkt, r.at.s.shifts[r.at.i-1]), int(ch / 2)
+			return r.shifted(pkt, r.at.s.index[r.at.i-1].shift), int(ch / 2)
 		}
 	}
 	return nil, 0

@@ -113,8 +113,8 @@ func reuseSlab(size, n int) *packetSlab {
 	if m == nil {
 		return newSlab(size, n)
 	}
-	if len(m.ends) < n*3/4 {
-		m.makeIndex(n)
+	if len(m.index) < n*3/4 {
+		m.index = make([]packetEntry, n)
 	}
 	return &packetSlab{slabMemory: *m}
 }
@@ -122,6 +122,10 @@ func reuseSlab(size, n int) *packetSlab {
 // recycle reuses the slabs before the cache and the frame that is being received. It must follow a publication.
 func (f *Flow) recycle() {
 	r := f.ring
+	if !r.hasMoved {
+		return
+	}
+	r.hasMoved = false
 	keep, oldestKey := r.published, r.gop
 	if len(r.history) > 0 {
 		oldestKey = r.history[0].ringCursor

@@ -29,7 +29,11 @@ type packetRing struct {
 
 	gop     ringCursor // start of the last keyframe's access unit; writer only
 	gopTime time.Time
-	history []keyframePosition // earlier keyframes that are kept; writer only
+	// A publication uses these copies, since the slabs of gop and history have long left the CPU's cache.
+	gopOffset, gopCount int64
+	historySize         int64              // bytes before gop
+	hasMoved            bool               // the cache may start or end in another slab than at the last recycling
+	history             []keyframePosition // earlier keyframes that are kept; writer only
 
 	head         atomic.Pointer[ringCursor] // end of the published packets
 	key          atomic.Pointer[ringCursor] // where a new viewer starts; nil if no GOP is cached
@@ -69,7 +73,7 @@ func (r *packetRing) append(channel uint8, size int) []byte {
 
 // setShift stores, for the last appended packet, the value that packagers add to its RTP timestamp to remove the
 // source's jumps and drift.
-func (r *packetRing) setShift(shift uint32) { r.tail.shifts[r.tail.n-1] = shift }
+func (r *packetRing) setShift(shift uint32) { r.tail.index[r.tail.n-1].shift = shift }
 
 // slabBursts is about how many bursts a slab holds. Larger slabs waste memory at both ends of the ring, and smaller ones
 // between them.
@@ -109,7 +113,7 @@ func (r *packetRing) keepsBurstsWhole() bool {
 func (r *packetRing) link(s *packetSlab) {
 	last := r.tail
 	s.base, s.first = last.base+int64(last.used), last.first+int64(last.n)
-	last.pendingNext, r.tail = s, s
+	last.pendingNext, r.tail, r.hasMoved = s, s, true
 }
 
 // clear drops the cache and the last slab of a ring that has no readers and no unpublished packets.
@@ -133,7 +137,7 @@ func (r *packetRing) markStart(c ringCursor, now time.Time) {
 	} else {
 		r.archiveGOP(now)
 	}
-	r.gop, r.gopTime = c, now
+	r.gop, r.gopTime, r.gopOffset, r.gopCount, r.hasMoved = c, now, c.offset(), c.count(), true
 }
 
 // OmitHistory sets whether a flow with video keeps only its current GOP, from its next keyframe on.
@@ -193,16 +197,17 @@ func (r *packetRing) updateGOPCache(head ringCursor, now time.Time) {
 	if r.gop.s == nil {
 		return
 	}
-	size := head.offset() - r.gop.offset()
-	more := r.updateHistory(head, now)
-	if size > maxGOPBytes || head.count()-r.gop.count() > maxGOPPackets || now.Sub(r.gopTime) > maxGOPAge ||
-		!r.budget.reserve(r, size+more) {
+	if r.hasMoved {
+		r.historySize = r.updateHistory(head, now)
+	}
+	size := head.offset() - r.gopOffset
+	isTooLong := size > maxGOPBytes || head.count()-r.gopCount > maxGOPPackets || now.Sub(r.gopTime) > maxGOPAge
+	if isTooLong || !r.budget.reserve(r, size+r.historySize) {
 		r.dropCache()
 		return
 	}
-	if old := r.key.Load(); old == nil || *old != r.gop {
-		g := r.gop
-		r.key.Store(&g)
+	if r.hasMoved {
+		r.key.Store(new(r.gop))
 	}
 }
 
@@ -210,7 +215,7 @@ func (r *packetRing) updateGOPCache(head ringCursor, now time.Time) {
 func (r *packetRing) walk(c ringCursor, visit func(channel uint8, pkt []byte) (more bool)) {
 	for s, i := c.s, c.i; s != nil; s, i = s.pendingNext, 0 {
 		for ; i < s.n; i++ {
-			if !visit(s.chans[i], s.buf[s.start(i)+headerLen:s.ends[i]]) {
+			if pkt, channel := s.packet(i); !visit(channel, pkt) {
 				return
 			}
 		}

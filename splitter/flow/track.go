@@ -22,7 +22,7 @@ type rtpTrackState struct {
 	codec            rtp.Codec           // set only for video tracks other than the primary
 	open             bool                // such a track has had a keyframe in this epoch
 	types            *sdp.PayloadTypeMap // maps the source's payload types to the viewers'; nil if equal
-	accepted         *[128]bool          // payload types that are forwarded; nil for all
+	omitted          payloadTypeSet      // those that are not in the viewers' SDP; all if the track is not
 
 	started         bool // a packet has been stored in this epoch
 	lastInput       sourceRTPHeader

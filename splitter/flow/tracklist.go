@@ -41,7 +41,11 @@ func (f *Flow) addTrack(m *sdp.Media) {
 	t, codec := newRTPTrackState(m.ClockRate), rtp.CodecOf(m.Encoding)
 	t.data, t.isSparse = m.Type != "video" && m.Type != "audio", media.IsSparse(m) || media.IsSidecar(m)
 	f.media, f.tracks, f.sourceTracks = append(f.media, *m), append(f.tracks, t), append(f.sourceTracks, len(f.tracks))
-	if !m.IsPlayable() || t.isSparse {
+	if !m.IsPlayable() {
+		t.omitted = allPayloadTypes
+		return
+	}
+	if t.isSparse {
 		return
 	}
 	switch {
@@ -91,7 +95,9 @@ func (f *Flow) setTracks(s *sdp.Session) {
 		if i := index[j]; i >= 0 {
 			t := f.tracks[i]
 			t.types = sdp.MapPayloadTypes(&f.media[i], m)
-			t.accepted = acceptedTypes(m, t.types)
+			if f.media[i].IsPlayable() {
+				t.omitted = omittedTypes(m, t.types)
+			}
 		}
 	}
 	f.sourceTracks = index

@@ -18,7 +18,10 @@ const (
 // one is still alive when it is far behind, its link is pointed at the live edge, which frees the items in between.
 //
 // The zero value is ready to use. Only the writer of the list may use it.
-type Trimmer[T any] struct{ marks []mark[T] }
+type Trimmer[T any] struct {
+	marks []mark[T]
+	next  int64 // the offset of the next mark
+}
 
 type mark[T any] struct {
 	item   weak.Pointer[T]
@@ -28,9 +31,10 @@ type mark[T any] struct {
 // Add records the newest item, which follows offset bytes of the list. It calls relink for each old item that must
 // point at the live edge.
 func (t *Trimmer[T]) Add(item *T, offset int64, relink func(old *T)) {
-	if n := len(t.marks); n > 0 && offset-t.marks[n-1].offset < markInterval {
+	if offset < t.next {
 		return
 	}
+	t.next = offset + markInterval
 	t.marks = slices.DeleteFunc(t.marks, func(m mark[T]) (isFreed bool) {
 		if offset-m.offset <= MaxRetained {
 			return false
