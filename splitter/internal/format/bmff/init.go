@@ -44,7 +44,8 @@ func ReadInit(b []byte) (*InitSegment, error) {
 		track, err := newTrack(t)
 		return track == nil && err == nil
 	})
-	for _, t := range media.SelectMain(supported, func(t *Trak) media.Kind { return t.Kind }, (*Trak).Rank) {
+	main, _ := media.SelectMain(supported, func(t *Trak) media.Kind { return t.Kind }, (*Trak).Rank)
+	for _, t := range main {
 		track, err := newTrack(t)
 		if err != nil {
 			return nil, err

@@ -119,29 +119,28 @@ func Time(ticks int64, rate int) time.Duration {
 
 // Select returns the track of a kind for an output that carries only one: the first that the output supports,
 // preferring the default track and then main tracks. It returns nil if there is none.
-func Select(tracks []Track, kind Kind, supports func(*Track) bool) *Track {
-	return best(tracks, func(t *Track) bool { return t.Kind == kind && supports(t) }, (*Track).rank)
+func Select(tracks []Track, kind Kind, supports func(*Track) bool) (best *Track) {
+	for i := range tracks {
+		t := &tracks[i]
+		isCandidate := t.Kind == kind && supports(t)
+		if isCandidate && (best == nil || t.rank() < best.rank()) {
+			best = t
+		}
+	}
+	return best
 }
 
 // SelectMain is Select for the video and then the audio of a file, whose container ranks them. Either may be missing.
-func SelectMain[T any](tracks []T, kindOf func(T) Kind, rank func(T) int) (main []T) {
+// others has the remaining video and then the remaining audio, each with the lowest rank first.
+func SelectMain[T any](tracks []T, kindOf func(T) Kind, rank func(T) int) (main, others []T) {
 	for _, kind := range []Kind{Video, Audio} {
-		hasKind := func(t *T) bool { return kindOf(*t) == kind }
-		if t := best(tracks, hasKind, func(t *T) int { return rank(*t) }); t != nil {
-			main = append(main, *t)
+		ranked := slices.DeleteFunc(slices.Clone(tracks), func(t T) bool { return kindOf(t) != kind })
+		slices.SortStableFunc(ranked, func(a, b T) int { return cmp.Compare(rank(a), rank(b)) })
+		if len(ranked) > 0 {
+			main, others = append(main, ranked[0]), append(others, ranked[1:]...)
 		}
 	}
-	return main
-}
-
-// best returns the first of the accepted tracks that has the lowest rank, or nil.
-func best[T any](tracks []T, accepts func(*T) bool, rank func(*T) int) (found *T) {
-	for i := range tracks {
-		if t := &tracks[i]; accepts(t) && (found == nil || rank(t) < rank(found)) {
-			found = t
-		}
-	}
-	return found
+	return main, others
 }
 
 func (t *Track) rank() int {

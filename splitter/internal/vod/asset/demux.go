@@ -57,10 +57,11 @@ const noEarlyFrames = "has no usable frames at the start of the file"
 
 // mainStreams selects a video and an audio stream. Audio codecs that many players lack are the last choice.
 func mainStreams(all []mpegts.Stream) []mpegts.Stream {
-	return media.SelectMain(all, func(x mpegts.Stream) media.Kind { return x.Kind }, func(x mpegts.Stream) int {
+	main, _ := media.SelectMain(all, func(x mpegts.Stream) media.Kind { return x.Kind }, func(x mpegts.Stream) int {
 		isCommon := x.Audio == nil || x.Audio.Codec == media.AAC || x.Audio.Codec == media.Opus
 		return int(bit(!isCommon))
 	})
+	return main
 }
 
 // demux implements demuxer.

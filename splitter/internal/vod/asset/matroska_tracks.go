@@ -47,11 +47,11 @@ func (r *matroskaReader) selectTracks(head matroskaHead) (omitted []TrackInfo) {
 			omit(x, reason)
 		}
 	}
-	slices.SortStableFunc(r.tracks, func(a, b matroskaTrack) int { return a.rank() - b.rank() })
-	for len(r.tracks) > 1 && !r.tracks[1].isAudio() {
-		omit(r.tracks[1].source, secondVideo)
-		r.tracks = slices.Delete(r.tracks, 1, 2)
+	main, others := media.SelectMain(r.tracks, func(t matroskaTrack) media.Kind { return t.Kind }, matroskaTrack.rank)
+	for ; len(others) > 0 && !others[0].isAudio(); others = others[1:] {
+		omit(others[0].source, secondVideo)
 	}
+	r.tracks = append(main, others...)
 	for len(r.tracks) > 0 && head[r.tracks[0].source] == nil {
 		omit(r.tracks[0].source, noEarlyFrames)
 		r.tracks = r.tracks[1:]
@@ -59,10 +59,10 @@ func (r *matroskaReader) selectTracks(head matroskaHead) (omitted []TrackInfo) {
 	return omitted
 }
 
-// rank is lower for video, and then for what trakRank prefers, and for a default track.
-func (t *matroskaTrack) rank() (rank int) {
+// rank is lower for what trakRank prefers, and then for a default track.
+func (t matroskaTrack) rank() (rank int) {
 	x, isRare := t.source, slices.Contains([]string{"ac-3", "ec-3", "fLaC"}, t.Codec)
-	for _, isWorse := range []bool{t.isAudio(), x.Role != media.Main, isRare, !x.IsEnabled, !x.IsDefault} {
+	for _, isWorse := range []bool{x.Role != media.Main, isRare, !x.IsEnabled, !x.IsDefault} {
 		rank = 2*rank + int(bit(isWorse))
 	}
 	return rank

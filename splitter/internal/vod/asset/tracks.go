@@ -39,7 +39,8 @@ func (a *Asset) selectTracks(m *bmff.Movie) (selected []selectedTrak, err error)
 		one, err := trakTrack(t)
 		return one == nil && err == nil // an unsupported codec
 	})
-	for _, t := range media.SelectMain(traks, func(t *bmff.Trak) media.Kind { return t.Kind }, trakRank) {
+	main, _ := media.SelectMain(traks, func(t *bmff.Trak) media.Kind { return t.Kind }, trakRank)
+	for _, t := range main {
 		one, err := trakTrack(t)
 		if err != nil {
 			return nil, malformed("%v", err)
