@@ -196,7 +196,7 @@ func presentationStart(s *hls.Segment) time.Duration {
 		return startOf(s)
 	}
 	if at, duration := spanOf(s, muxedTracks[0]); duration > 0 {
-		return rtp.Duration(at, s.Head.Tracks()[0].Rate)
+		return rtp.Duration(at, s.Head.Configs()[0].ClockRate)
 	}
 	return startOf(s)
 }

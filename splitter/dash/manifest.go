@@ -127,7 +127,7 @@ const subtitleBandwidth = 2000
 func describeTrack(all []hls.Segment, name trackName) manifest.Rendition {
 	t, _ := trackOf(&all[0], name)
 	if t.Kind == media.Text {
-		return manifest.Rendition{Codecs: t.Codec, Bandwidth: subtitleBandwidth}
+		return manifest.Rendition{Codecs: t.CodecString, Bandwidth: subtitleBandwidth}
 	}
 	var peak float64 // bits per second
 	var samples int
@@ -136,16 +136,17 @@ func describeTrack(all []hls.Segment, name trackName) manifest.Rendition {
 		of, _ := trackOf(&all[i], name)
 		if _, duration := of.span(); duration > 0 {
 			n, size := of.samples().Size()
-			seconds := float64(duration) / float64(t.Rate)
+			seconds := float64(duration) / float64(t.ClockRate)
 			peak = max(peak, float64(8*size)/seconds)
 			samples, length = samples+n, length+seconds
 		}
 	}
 	bandwidth := max(1, int64(peak*5/4))
-	r := manifest.Rendition{Codecs: t.Codec, Bandwidth: bandwidth, SampleRate: t.Hertz, Channels: t.Channels}
+	r := manifest.Rendition{Codecs: t.CodecString, Bandwidth: bandwidth, SampleRate: t.SampleRate, Channels: t.Channels}
 	if t.Kind == media.Video {
-		rate := bmff.VideoFormatOf(t.Head).FrameRate(float64(samples) / length)
-		r.Video = manifest.NewVideo(t.Width, t.Height, t.Head, rate)
+		head := t.init()
+		rate := bmff.VideoFormatOf(head).FrameRate(float64(samples) / length)
+		r.Video = manifest.NewVideo(t.Width, t.Height, head, rate)
 	}
 	return r
 }
@@ -204,7 +205,7 @@ func (mux *Muxer) template(p *period, all []hls.Segment, name trackName) *manife
 		query = "?" + strings.ReplaceAll(mux.query, "$", "$$")
 	}
 	t := &manifest.SegmentTemplate{
-		Timescale: first.Rate, TimeOffset: codec.Ticks(p.start, first.Rate),
+		Timescale: first.ClockRate, TimeOffset: codec.Ticks(p.start, first.ClockRate),
 		Init:  fmt.Sprintf("%s%d.mp4%s", mux.filePrefix(name, "init"), p.initNumber, query),
 		Media: mux.filePrefix(name, "seg") + "$Time$.m4s" + query,
 	}

@@ -55,8 +55,8 @@ func (mux *Muxer) Substitute(ctx context.Context, name string) (*hls.Response, e
 // isPending reports whether the segment that starts at a manifest time has begun, but comes after that of t.
 func (t *track) isPending(start int64) bool {
 	at, duration := t.span()
-	isAfter := start >= at+duration-codec.Ticks(startTolerance, t.Rate)
-	return duration > 0 && isAfter && start < ticksAt(time.Now(), t.Rate)
+	isAfter := start >= at+duration-codec.Ticks(startTolerance, t.ClockRate)
+	return duration > 0 && isAfter && start < ticksAt(time.Now(), t.ClockRate)
 }
 
 // mediaAt returns the segments of a track that overlap the target duration from a manifest time on, since the other
@@ -64,7 +64,7 @@ func (t *track) isPending(start int64) bool {
 // the gap. Otherwise it returns nil.
 func (mux *Muxer) mediaAt(ctx context.Context, all []hls.Segment, name trackName, start int64) (pieces [][]byte) {
 	last, _ := trackOf(&all[len(all)-1], name)
-	rate, now := last.Rate, time.Now()
+	rate, now := last.ClockRate, time.Now()
 	if start > ticksAt(now, rate) {
 		return nil
 	}

@@ -17,32 +17,34 @@ type trackName string
 
 var muxedTracks = []trackName{"0", "1"}
 
+var wvtt = &mp4.TrackConfig{Track: media.SparseTrack(media.WebVTT, subtitle.Timescale), CodecString: "wvtt"}
+
 // A track is one track of a segment.
 type track struct {
-	mp4.Track // without Head for subtitles
-	segment   *hls.Segment
-	index     int               // in the init segment, or in the program
-	further   *mp4.ProgramTrack // nil for a track of the init segment
+	*mp4.TrackConfig
+	segment *hls.Segment
+	index   int               // in the init segment, or in the program
+	further *mp4.ProgramTrack // nil for a track of the init segment
 }
 
 func trackOf(s *hls.Segment, name trackName) (t track, ok bool) {
-	if i := slices.Index(muxedTracks, name); i >= 0 && i < len(s.Head.Tracks()) {
-		return track{s.Head.Tracks()[i], s, i, nil}, true
+	if i := slices.Index(muxedTracks, name); i >= 0 && i < len(s.Head.Configs()) {
+		return track{s.Head.Configs()[i], s, i, nil}, true
 	}
 	i := s.Program.Track(string(name))
 	if i < 0 {
 		return t, false
 	}
-	t = track{mp4.Track{Kind: media.Text, Codec: "wvtt", Rate: subtitle.Timescale}, s, i, &s.Program.Tracks[i]}
+	t = track{wvtt, s, i, &s.Program.Tracks[i]}
 	if t.further.Init != nil {
-		t.Track = t.further.Init.Tracks()[0]
+		t.TrackConfig = t.further.Init.Configs()[0]
 	}
 	return t, true
 }
 
 // offeredTracks returns the tracks of a segment that the MPD lists.
 func offeredTracks(s *hls.Segment) []trackName {
-	all := slices.Clip(muxedTracks[:len(s.Head.Tracks())])
+	all := slices.Clip(muxedTracks[:len(s.Head.Configs())])
 	for _, t := range slices.Concat(s.Offered()) {
 		if !t.IsMuxed {
 			all = append(all, trackName(t.Key))
@@ -55,7 +57,7 @@ func (t *track) init() []byte {
 	if t.Kind == media.Text {
 		return subtitle.WVTTInit(t.further.Language)
 	}
-	return t.Head
+	return mp4.InitSegmentOf(t.TrackConfig).Bytes
 }
 
 // samples returns the video or the audio.
@@ -77,7 +79,7 @@ func (t *track) span() (at, duration int64) {
 		return start.Milliseconds(), (start + t.segment.Lasts).Milliseconds() - start.Milliseconds()
 	}
 	at, duration = t.samples().Span()
-	return at + codec.Ticks(t.offset(), t.Rate), duration
+	return at + codec.Ticks(t.offset(), t.ClockRate), duration
 }
 
 // spanOf is track.span for a track that the segment may lack.
@@ -98,7 +100,7 @@ func (mux *Muxer) content(ctx context.Context, t track) [][]byte {
 		}
 		return [][]byte{subtitle.WVTTSegment(s.Number, cues, s.Start+offset, s.Start+s.Lasts+offset)}
 	}
-	pieces := t.samples().Fragment(s.Number, codec.Ticks(offset, t.Rate))
+	pieces := t.samples().Fragment(s.Number, codec.Ticks(offset, t.ClockRate))
 	if t.isFirst() && s.Program != nil && s.Program.HasID3 {
 		return append(s.ID3Boxes(offset), pieces...)
 	}

@@ -63,7 +63,7 @@ func (m *Muxer) Resume(o Options) (next *Muxer, start time.Duration) {
 	start = last.start + last.duration
 	for i, t := range last.tracks() { // audio may end later than video
 		at, length := t.Span()
-		start = max(start, rtp.Duration(at+length, last.init.Tracks()[i].Rate))
+		start = max(start, rtp.Duration(at+length, last.init.Configs()[i].ClockRate))
 	}
 	return next, start
 }

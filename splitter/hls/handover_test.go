@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 )
 
@@ -16,8 +17,8 @@ import (
 func newRealFragments(entry string, start time.Duration) func(n int) []*mp4.Fragment {
 	camera := newFragmentSource(40*time.Millisecond, 50)
 	camera.at = start
-	camera.init = mp4.NewInitSegment([]mp4.StoredTrack{
-		{Codec: "avc1.64001F", Rate: 90000, Width: 1280, Height: 720, Entry: []byte(entry)},
+	camera.init = mp4.InitSegmentOf(&mp4.TrackConfig{
+		Track: media.VideoTrack(media.H264), CodecString: "avc1.64001F", Width: 1280, Height: 720, Entry: []byte(entry),
 	})
 	return func(n int) []*mp4.Fragment {
 		all := camera.next(n)

@@ -210,7 +210,7 @@ func renderIndex(all []*Muxer, name string) ([]byte, error) {
 		}
 		switch own := m.describe(s, name); {
 		case m.name == AudioMember && own.Audio == nil:
-			own.Variants[0].Channels = s.open().init.Tracks()[0].Channels
+			own.Variants[0].Channels = s.open().init.Configs()[0].Channels
 			p.Audio = []manifest.Alternate{{Variant: own.Variants[0], Track: media.Track{Kind: media.Audio}}}
 			p.Subtitles = own.Subtitles
 		case m.name == AudioMember:

@@ -130,8 +130,8 @@ func (p *partialSegment) addExtras(fragments []*mp4.Fragment) (size int64) {
 // emptyFragment returns a fragment without samples at the given decode time. It has a traf box for the first track,
 // because Media Source Extensions require one.
 func emptyFragment(h *mp4.InitSegment, at time.Duration) []byte {
-	if len(h.Tracks()) == 0 {
+	if len(h.Configs()) == 0 {
 		return nil
 	}
-	return h.SplitTracks()[0].Fragment(0, codec.Ticks(at, h.Tracks()[0].Rate))[0]
+	return h.SplitTracks()[0].Fragment(0, codec.Ticks(at, h.Configs()[0].ClockRate))[0]
 }

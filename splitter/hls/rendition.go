@@ -69,7 +69,7 @@ func (g *segment) startOf(r rendition) (start time.Duration, ok bool) {
 	for i := range g.parts {
 		run := g.audioOf(&g.parts[i], track)
 		if at, length := run.Span(); length > 0 {
-			return media.Time(at, t.Init.Tracks()[0].Rate), true
+			return media.Time(at, t.Init.Configs()[0].ClockRate), true
 		}
 	}
 	return g.start, false
@@ -142,7 +142,7 @@ func (g *segment) offered() (audio, subtitles []mp4.ProgramTrack) {
 
 // variant returns the rendition that new players get as the variant, given the audio that is offered to them.
 func (g *segment) variant(audio []mp4.ProgramTrack) rendition {
-	if audio != nil && g.init.HasVideo() && len(g.init.Tracks()) > 1 {
+	if audio != nil && g.init.HasVideo() && len(g.init.Configs()) > 1 {
 		return videoOnly
 	}
 	return muxed
@@ -175,7 +175,7 @@ func (m *Muxer) describe(s *playlistSnapshot, name string) *manifest.Multivarian
 		v.Video = manifest.NewVideo(head.Width, head.Height, head.Bytes, format.FrameRate(s.rates.frameRate))
 		v.Video.Range, v.Video.Captions = format.Range(), s.captions()
 		if audio != nil {
-			v.Codecs = head.Tracks()[0].Codec
+			v.Codecs = head.Configs()[0].CodecString
 		}
 	}
 	p := &manifest.MultivariantPlaylist{Variants: []manifest.Variant{v}, IsIndependent: v.Video == nil}
@@ -200,7 +200,7 @@ func (s *playlistSnapshot) captions() []media.Caption {
 
 // describeAudio measures an audio track over the complete segments.
 func (s *playlistSnapshot) describeAudio(t *mp4.ProgramTrack) (v manifest.Variant) {
-	v.Codecs, v.Channels, v.AverageBandwidth = codecString(t.Init), t.Init.Tracks()[0].Channels, int64(t.BitRate)
+	v.Codecs, v.Channels, v.AverageBandwidth = codecString(t.Init), t.Init.Configs()[0].Channels, int64(t.BitRate)
 	for i := range s.segments[:len(s.segments)-1] {
 		g := &s.segments[i]
 		if _, track := g.track(rendition(t.Key)); track >= 0 && g.duration >= time.Second {

@@ -167,7 +167,7 @@ func (g *segment) initFile(r rendition) *Response {
 	case init == nil:
 		return nil
 	case r == videoOnly:
-		return &Response{Type: mp4Type, Pieces: [][]byte{init.Tracks()[0].Head}}
+		return &Response{Type: mp4Type, Pieces: [][]byte{init.Track(0).Bytes}}
 	default:
 		return &Response{Type: mp4Type, Pieces: [][]byte{init.Bytes}}
 	}

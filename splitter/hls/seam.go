@@ -32,7 +32,7 @@ func (m *Muxer) Seam(t media.Track) Seam {
 	}
 	for _, g := range slices.Backward(m.segments[:len(m.segments)-1]) {
 		if key, pts := g.tracks()[0].LastKey(); key != nil {
-			s.key, s.pts, s.end = key[len(key)/2:], media.Time(pts, g.init.Tracks()[0].Rate), m.End()
+			s.key, s.pts, s.end = key[len(key)/2:], media.Time(pts, g.init.Configs()[0].ClockRate), m.End()
 			break
 		}
 	}

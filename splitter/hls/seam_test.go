@@ -23,7 +23,7 @@ func numberedFrames(from, to, period int, zero time.Duration) (all []*media.Fram
 }
 
 func addFrames(m *Muxer, frames []*media.Frame, offset time.Duration) {
-	init := mp4.NewInitSegment([]mp4.StoredTrack{{Codec: "avc1.64001F", Rate: 90000, Width: 16, Height: 16}})
+	init := mp4.InitSegmentOf(&mp4.TrackConfig{Track: media.VideoTrack(media.H264), CodecString: "avc1.64001F"})
 	for _, f := range frames {
 		var b mp4.FragmentBuilder
 		b.StartTrack(1, int64((f.PTS+offset)*9/100_000))

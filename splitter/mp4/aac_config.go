@@ -69,7 +69,7 @@ func (p *Packager) followAACConfig() (fits bool) {
 	case !a.isOutdated():
 	case p.video == nil:
 		p.publishAudio()
-		p.init = newInitSegment([]*trackConfig{new(a.aac().trackConfig)})
+		p.init = InitSegmentOf(new(a.aac().TrackConfig))
 	case p.init == nil:
 		a.aac()
 	}

@@ -38,19 +38,19 @@ func newAlternateFormat(t *media.Track) *audioFormat {
 func newAlternateAudio(t ProgramTrack, hasVideo bool) *alternateAudio {
 	a := &alternateAudio{entry: t, index: -1, isPacked: !hasVideo}
 	a.audioFormat = newAlternateFormat(&t.Track)
-	if a.Codec != "" && !a.params.IsPlaceholder {
-		a.describe(a.trackConfig)
+	if a.CodecString != "" && !a.params.IsPlaceholder {
+		a.describe(a.TrackConfig)
 	}
 	return a
 }
 
-func (a *alternateAudio) describe(c trackConfig) { a.entry.Init = newInitSegment([]*trackConfig{&c}) }
+func (a *alternateAudio) describe(c TrackConfig) { a.entry.Init = InitSegmentOf(&c) }
 
 // describeFrame derives the init segment from the first frame.
 func (a *alternateAudio) describeFrame(frame []byte) {
 	switch a.params.Codec {
 	case media.AAC:
-		a.describe(a.aac().trackConfig)
+		a.describe(a.aac().TrackConfig)
 	case media.MPEGAudio:
 		if h, ok := frames.MPEGHeader(frame); ok {
 			a.describe(*mpegAudioConfig(&h, a.track.ClockRate))
@@ -61,7 +61,7 @@ func (a *alternateAudio) describeFrame(frame []byte) {
 	default:
 		if h, ok := codec.ParseAC3(frame); ok {
 			entry := audioentry.AC3(frame)
-			a.describe(a.setConfig(entry.Type(), h.Channels(), entry).trackConfig)
+			a.describe(a.setConfig(entry.Type(), h.Channels(), entry).TrackConfig)
 		}
 	}
 }

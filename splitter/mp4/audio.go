@@ -218,15 +218,14 @@ func (p *Packager) updateMPEGInit(frame []byte) {
 		return
 	}
 	p.publishAudio()
-	p.init = newInitSegment([]*trackConfig{mpegAudioConfig(&h, p.audio.track.ClockRate)})
+	p.init = InitSegmentOf(mpegAudioConfig(&h, p.audio.track.ClockRate))
 	p.init.Layer = h.Layer
 }
 
 // mpegAudioConfig returns the track configuration for MPEG audio.
-func mpegAudioConfig(h *frames.AudioHeader, rate int) *trackConfig {
+func mpegAudioConfig(h *frames.AudioHeader, rate int) *TrackConfig {
 	e := audioentry.MPEG(h)
-	return &trackConfig{
-		Codec: fmt.Sprintf("mp4a.%X", e.Esds.DecConfigDescriptor.ObjectType), Handler: "soun", Timescale: rate,
-		SampleRate: h.Rate, Channels: h.Channels, Entry: e.Bytes(),
-	}
+	c := newConfig(media.Audio, fmt.Sprintf("mp4a.%X", e.Esds.DecConfigDescriptor.ObjectType), rate, h.Channels)
+	c.SampleRate, c.Entry = h.Rate, e.Bytes()
+	return c
 }

@@ -23,14 +23,14 @@ var (
 
 // An audioFormat describes how one audio codec is stored in MP4.
 type audioFormat struct {
-	trackConfig
+	TrackConfig
 	track   media.Track
 	params  *media.AudioParams               // those of the last frame
 	pack    func(frame []byte) []byte        // converts a frame to a newly allocated sample
 	silence func() (frame []byte, ticks int) // nil if gaps cannot be filled
 	spare   []byte                           // empty; clone uses its capacity
 
-	aacConfig            []byte           // the AudioSpecificConfig from which trackConfig was built
+	aacConfig            []byte           // the AudioSpecificConfig from which TrackConfig was built
 	entryADTS, frameADTS codec.ADTSConfig // the same, and that of the last frame
 	isLayoutNew          bool             // decoders may not know the layout of the next frame
 }
@@ -76,10 +76,8 @@ func newAudioFormat(t *media.Track) *audioFormat {
 
 // setConfig sets the audio track's codec string and sample entry.
 func (v *audioFormat) setConfig(codec string, channels int, entry audioentry.Entry) *audioFormat {
-	rate := v.track.ClockRate
-	v.trackConfig = trackConfig{
-		Codec: codec, Handler: "soun", Timescale: rate, SampleRate: rate, Channels: channels, Entry: entry.Bytes(),
-	}
+	v.TrackConfig = *newConfig(media.Audio, codec, v.track.ClockRate, channels)
+	v.SampleRate, v.Entry = v.ClockRate, entry.Bytes()
 	return v
 }
 

@@ -1,38 +1,6 @@
 package mp4
 
-import (
-	"slices"
-
-	"weir/splitter/internal/format/media"
-)
-
-// A StoredTrack describes a track of a stored file.
-type StoredTrack struct {
-	Codec         string // RFC 6381 codec string
-	Rate          int    // ticks per second
-	Width, Height int    // in pixels; 0 for audio
-	Channels      int    // 0 for video
-	Entry         []byte // the sample entry box
-	Matrix        []byte // display matrix as in tkhd; nil for the identity
-
-	Kind media.Kind // if empty, video is what has a width
-}
-
-// NewInitSegment returns an init segment for the tracks of a stored file, numbered from 1.
-func NewInitSegment(tracks []StoredTrack) *InitSegment {
-	var configs []*trackConfig
-	for _, t := range tracks {
-		f := &trackConfig{
-			Codec: t.Codec, Handler: "soun", Timescale: t.Rate, SampleRate: t.Rate, Channels: t.Channels,
-			Width: t.Width, Height: t.Height, Entry: t.Entry, Matrix: t.Matrix,
-		}
-		if t.Kind == media.Video || t.Kind == "" && t.Width > 0 {
-			f.Handler = "vide"
-		}
-		configs = append(configs, f)
-	}
-	return newInitSegment(configs)
-}
+import "slices"
 
 // A FragmentBuilder builds a fragment from stored samples. It copies their data only in Fragment. The zero value is
 // ready to use.

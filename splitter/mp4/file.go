@@ -14,7 +14,7 @@ import (
 // Frames returns the samples of a fragment for s, which has one track. Their data is not copied. That of G.711 is FLAC:
 // see FLACSamples.
 func (s *InitSegment) Frames(fragment []byte) (all []media.Frame) {
-	run, rate := s.SplitTracks(fragment)[0], s.configs[0].Timescale
+	run, rate := s.SplitTracks(fragment)[0], s.configs[0].ClockRate
 	for _, x := range run.samples {
 		all = append(all, media.Frame{
 			Data: x.data, DTS: media.Time(run.dts, rate), PTS: media.Time(run.dts+int64(x.ptsOffset), rate),
@@ -54,7 +54,7 @@ type FileIndex struct {
 
 // A fileTrack holds the sample tables of a track (ISO/IEC 14496-12 §8.6, §8.7).
 type fileTrack struct {
-	*trackConfig
+	*TrackConfig
 	key, language string
 	entries       [][]byte
 
@@ -86,12 +86,12 @@ func (x *FileIndex) Add(key, language string, init *InitSegment, frames []media.
 	c := init.configs[0]
 	i := slices.IndexFunc(x.tracks, func(t *fileTrack) bool { return t.key == key })
 	if i < 0 {
-		t := &fileTrack{trackConfig: c, key: key, language: language, firstDTS: frames[0].DTS, firstPTS: frames[0].PTS}
+		t := &fileTrack{TrackConfig: c, key: key, language: language, firstDTS: frames[0].DTS, firstPTS: frames[0].PTS}
 		i, x.tracks = len(x.tracks), append(x.tracks, t)
 	}
 	t := x.tracks[i]
 	if t.family() != c.family() {
-		return fmt.Errorf("the codec changes from %s to %s", t.Codec, c.Codec)
+		return fmt.Errorf("the codec changes from %s to %s", t.CodecString, c.CodecString)
 	}
 	entry := slices.IndexFunc(t.entries, func(e []byte) bool { return bytes.Equal(e, c.Entry) })
 	if entry < 0 {
@@ -107,11 +107,11 @@ func (x *FileIndex) Add(key, language string, init *InitSegment, frames []media.
 }
 
 // family returns the codec string without profile and level.
-func (c *trackConfig) family() string {
-	if c.Codec[:4] == "mp4a" {
-		return c.Codec[:len("mp4a.40")]
+func (c *TrackConfig) family() string {
+	if c.CodecString[:4] == "mp4a" {
+		return c.CodecString[:len("mp4a.40")]
 	}
-	return c.Codec[:4]
+	return c.CodecString[:4]
 }
 
 // add appends a sample. A gap or an overlap is absorbed into the duration of the one before it.
@@ -125,12 +125,12 @@ func (t *fileTrack) add(f *media.Frame) {
 	t.lastDuration, t.endPTS = t.ticks(f.Duration), max(t.endPTS, f.PTS+f.Duration)
 	t.ctts.add(t.ticks(f.PTS) - t.ticks(f.DTS))
 	t.stsz = be32(t.stsz, len(f.Data))
-	if f.IsKey && t.Handler == "vide" {
+	if f.IsKey && t.Kind == media.Video {
 		t.stss = be32(t.stss, t.samples)
 	}
 }
 
-func (t *fileTrack) ticks(d time.Duration) int64 { return codec.Ticks(d, t.Timescale) }
+func (t *fileTrack) ticks(d time.Duration) int64 { return codec.Ticks(d, t.ClockRate) }
 
 // Size returns about as many bytes as the header has so far.
 func (x *FileIndex) Size() (n int) {
@@ -153,7 +153,7 @@ func (x *FileIndex) Header(start, end time.Duration) []byte {
 			f := trakFields{id: i + 1, tables: t.tables(dataAt), moreEntries: t.entries[1:], language: t.language}
 			f.edits, f.length = t.edits(start, end)
 			f.ticks = int(t.lastDTS + t.lastDuration)
-			if t.Handler == "soun" {
+			if t.Kind == media.Audio {
 				f.group, f.isDisabled, hasAudio = 1, hasAudio, true
 			}
 			boxes = append(boxes, t.trak(f))
@@ -184,7 +184,7 @@ func (t *fileTrack) tables(dataAt int64) []byte {
 		co64 = binary.BigEndian.AppendUint64(co64, uint64(dataAt+offset))
 	}
 	b := tableBox("stts", 8, stts)
-	if t.Handler == "vide" {
+	if t.Kind == media.Video {
 		b = slices.Concat(b, tableBox("ctts", 8, t.ctts), tableBox("stss", 4, t.stss))
 	}
 	stsz := fullBox("stsz", 0, 0, uint32s(0, t.samples), t.stsz)
@@ -203,7 +203,7 @@ func (f *Fragment) Snapshot() []byte {
 	}
 	form, frame := f.Head.configs[0], f.Head.SplitTracks(f.Bytes)[0].samples[0]
 	const length = 1000 // ms; some players do not show a very short frame
-	ticks := length * form.Timescale / 1000
+	ticks := length * form.ClockRate / 1000
 	head := func(at int) []byte {
 		tables := slices.Concat(fullBox("stts", 0, 0, uint32s(1, 1, ticks)), fullBox("stsc", 0, 0, uint32s(1, 1, 1, 1)),
 			fullBox("stsz", 0, 0, uint32s(0, 1, len(frame.data))), fullBox("stco", 0, 0, uint32s(1, at)))

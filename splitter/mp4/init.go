@@ -3,24 +3,30 @@ package mp4
 import (
 	"slices"
 	"strings"
-	"sync"
 
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 )
 
-// A trackConfig is what an init segment declares about one track. It is part of jsonInit.
-type trackConfig struct {
-	Codec      string // RFC 6381 codec string
-	Handler    string // "vide" or "soun"
-	Timescale  int    // ticks per second
-	SampleRate int    // in Hz; 0 for video
-	Channels   int    // 0 for video
-	Width      int    // in pixels; 0 for audio
-	Height     int
-	Entry      []byte // the sample entry box
-	Matrix     []byte // display matrix; nil for the identity
+// A TrackConfig is a track with its MP4 sample entry.
+type TrackConfig struct {
+	media.Track // its ClockRate is the timescale
+
+	CodecString   string // as in RFC 6381
+	SampleRate    int    // of audio, in Hz
+	Width, Height int    // of video, in pixels
+	Entry         []byte // the sample entry box
+	Matrix        []byte // display matrix as in tkhd; nil for the identity
 }
+
+// newConfig returns a track without a sample entry.
+func newConfig(kind media.Kind, codecString string, timescale, channels int) *TrackConfig {
+	t := media.Track{Kind: kind, Codec: media.CodecOf(codecString), ClockRate: timescale, Channels: channels}
+	return &TrackConfig{Track: t, CodecString: codecString}
+}
+
+// handlers has the type in the hdlr box.
+var handlers = map[media.Kind]string{media.Video: "vide", media.Audio: "soun"}
 
 // An InitSegment holds the ftyp and moov boxes that a player needs before the first fragment. It is immutable.
 type InitSegment struct {
@@ -31,13 +37,11 @@ type InitSegment struct {
 	Width, Height int // in pixels; 0 without video
 	Layer         int // MPEG audio layer if that is the only track, or else 0
 
-	configs []*trackConfig
-	once    sync.Once
-	tracks  []Track
+	configs []*TrackConfig
 }
 
-// newInitSegment returns an init segment whose tracks are numbered from 1.
-func newInitSegment(configs []*trackConfig) *InitSegment {
+// InitSegmentOf returns an init segment whose tracks are numbered from 1. They must not change afterward.
+func InitSegmentOf(configs ...*TrackConfig) *InitSegment {
 	var tracks, trex []byte
 	var codecs []string
 	h := &InitSegment{configs: configs}
@@ -45,8 +49,8 @@ func newInitSegment(configs []*trackConfig) *InitSegment {
 	for i, f := range configs {
 		tracks = append(tracks, f.trak(trakFields{id: i + 1, tables: emptyTables})...)
 		trex = append(trex, fullBox("trex", 0, 0, uint32s(i+1, 1, 0, 0, 0))...)
-		codecs = append(codecs, f.Codec)
-		if f.Handler == "vide" {
+		codecs = append(codecs, f.CodecString)
+		if f.Kind == media.Video {
 			mimeType, h.Width, h.Height = "video/mp4", f.Width, f.Height
 		}
 	}
@@ -57,8 +61,16 @@ func newInitSegment(configs []*trackConfig) *InitSegment {
 	return h
 }
 
+// Configs returns the tracks, in the order of SplitTracks. The caller must not change them.
+func (s *InitSegment) Configs() []*TrackConfig { return s.configs }
+
 // HasVideo reports whether one of the tracks is video.
-func (s *InitSegment) HasVideo() bool { return s.Width > 0 }
+func (s *InitSegment) HasVideo() bool {
+	if s.configs == nil { // another package has filled in the exported fields
+		return s.Width > 0
+	}
+	return slices.ContainsFunc(s.configs, func(c *TrackConfig) bool { return c.Kind == media.Video })
+}
 
 // identityMatrix is the display matrix of untransformed video.
 var identityMatrix = uint32s(1<<16, 0, 0, 0, 1<<16, 0, 0, 0, 1<<30)
@@ -86,7 +98,7 @@ type trakFields struct {
 }
 
 // trak returns a trak box.
-func (c *trackConfig) trak(t trakFields) []byte {
+func (c *TrackConfig) trak(t trakFields) []byte {
 	flags, language := 3, 0 // track_enabled, track_in_movie
 	if t.isDisabled {
 		flags = 2
@@ -95,7 +107,7 @@ func (c *trackConfig) trak(t trakFields) []byte {
 		language = language<<5 | int(letter&31)
 	}
 	width, volume, header := 0, 1<<8, fullBox("smhd", 0, 0, uint32s(0))
-	if c.Handler == "vide" {
+	if c.Kind == media.Video {
 		volume, header = 0, fullBox("vmhd", 0, 1, uint32s(0, 0))
 		width = int(min(codec.DisplayOf(c.Width, c.Height, c.Entry).Width(), 0xffff))
 	}
@@ -110,7 +122,7 @@ func (c *trackConfig) trak(t trakFields) []byte {
 			uint32s(width<<16, c.Height<<16)),
 		t.edits,
 		box("mdia",
-			fullBox("mdhd", 0, 0, uint32s(0, 0, c.Timescale, t.ticks), uint16s(language, 0)),
-			fullBox("hdlr", 0, 0, uint32s(0), []byte(c.Handler), uint32s(0, 0, 0), []byte("\x00")),
+			fullBox("mdhd", 0, 0, uint32s(0, 0, c.ClockRate, t.ticks), uint16s(language, 0)),
+			fullBox("hdlr", 0, 0, uint32s(0), []byte(handlers[c.Kind]), uint32s(0, 0, 0), []byte("\x00")),
 			box("minf", header, box("dinf", fullBox("dref", 0, 0, uint32s(1), fullBox("url ", 0, 1))), table)))
 }

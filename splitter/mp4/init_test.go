@@ -1,10 +1,12 @@
 package mp4
 
 import (
+	"encoding/json"
 	"testing"
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/media"
 )
 
 // FuzzVideoParams checks that any parameter sets that parse also yield a track configuration.
@@ -20,4 +22,24 @@ func FuzzVideoParams(f *testing.F) {
 			}
 		}
 	})
+}
+
+// Other versions read and write this JSON.
+func TestInitSegmentKeepsItsJSON(t *testing.T) {
+	const text = `{"Type":"","Codecs":"","Bytes":null,"Width":0,"Height":0,"Layer":0,"Tracks":[` +
+		`{"Codec":"hvc1.1","Handler":"vide","Timescale":90000,"SampleRate":0,"Channels":0,"Width":4,"Height":3,` +
+		`"Entry":"AQ==","Matrix":"Ag=="},` +
+		`{"Codec":"mp4a.6B","Handler":"soun","Timescale":90000,"SampleRate":44100,"Channels":2,"Width":0,"Height":0,` +
+		`"Entry":"Aw==","Matrix":null}]}`
+	var s InitSegment
+	if err := json.Unmarshal([]byte(text), &s); err != nil {
+		t.Fatal(err)
+	}
+	audio := media.Track{Kind: media.Audio, Codec: media.MPEGAudio, ClockRate: 90000, Channels: 2}
+	if c := s.Configs(); c[0].Track != media.VideoTrack(media.H265) || c[1].Track != audio || !s.HasVideo() {
+		t.Errorf("the tracks are %+v and %+v", c[0], c[1])
+	}
+	if got, err := json.Marshal(&s); string(got) != text {
+		t.Errorf("got %s, %v", got, err)
+	}
 }

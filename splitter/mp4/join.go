@@ -7,16 +7,16 @@ func (s *InitSegment) Track(i int) *InitSegment {
 	if len(s.configs) == 1 {
 		return s
 	}
-	return newInitSegment(s.configs[i : i+1])
+	return InitSegmentOf(s.configs[i])
 }
 
 // JoinInits returns an init segment with the tracks of all, in their order.
 func JoinInits(all ...*InitSegment) *InitSegment {
-	var configs []*trackConfig
+	var configs []*TrackConfig
 	for _, s := range all {
 		configs = append(configs, s.configs...)
 	}
-	return newInitSegment(configs)
+	return InitSegmentOf(configs...)
 }
 
 // JoinFragments returns one fragment for JoinInits, given one of TrackRun.Fragment for each track. The first buffer is

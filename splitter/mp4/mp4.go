@@ -65,7 +65,7 @@ func NewPackager(tracks []media.Track) (*Packager, error) {
 		p.omitted = media.Select(tracks, media.Video, media.Any)
 		p.audio.start(0)
 		if p.audio.params.Codec != media.MPEGAudio {
-			p.init = newInitSegment([]*trackConfig{new(p.audio.trackConfig)})
+			p.init = InitSegmentOf(new(p.audio.TrackConfig))
 		}
 	case p.audio == nil:
 		p.omitted = media.Select(tracks, media.Audio, media.Any)
@@ -153,12 +153,12 @@ func (p *Packager) publish(runs []sampleRun, f *Fragment) {
 	}
 	f.PTS = p.duration(runs[0].dts + int64(runs[0].samples[0].ptsOffset))
 	for i := range runs {
-		runs[i].dts += codec.Ticks(p.shift, p.init.configs[runs[i].track-1].Timescale)
+		runs[i].dts += codec.Ticks(p.shift, p.init.configs[runs[i].track-1].ClockRate)
 	}
 	f.Begins, f.Lasts = p.duration(runs[0].dts), p.duration(runs[0].duration())
 	f.shift = p.shift
 	if p.program != nil && p.program.complete(f) { // a new init segment makes a discontinuity in all playlists
-		p.init = newInitSegment(f.Head.configs)
+		p.init = InitSegmentOf(f.Head.configs...)
 		p.init.Layer, f.Head = f.Head.Layer, p.init
 	}
 	if p.reusesFragments {

@@ -181,7 +181,7 @@ func (w *programWriter) addEvent(e Event) {
 func (w *programWriter) describeMuxedAudio(head *InitSegment) {
 	config := head.configs[len(head.configs)-1:]
 	if init := w.program.Tracks[w.muxed].Init; init == nil || init.configs[0] != config[0] {
-		init = newInitSegment(config)
+		init = InitSegmentOf(config...)
 		init.Layer = head.Layer
 		w.edit().Tracks[w.muxed].Init = init
 	}

@@ -4,32 +4,7 @@ import (
 	"encoding/binary"
 
 	"weir/splitter/frames"
-	"weir/splitter/internal/format/media"
 )
-
-// A Track describes one track of an init segment.
-type Track struct {
-	Codec         string // RFC 6381 codec string
-	Rate          int    // ticks per second
-	Hertz         int    // audio sample rate; 0 for video
-	Width, Height int    // in pixels; 0 for audio
-	Channels      int    // 0 for video
-	Head          []byte // an init segment for this track alone
-	Kind          media.Kind
-}
-
-// Tracks describes the tracks, in the order in which SplitTracks returns them.
-func (s *InitSegment) Tracks() []Track {
-	s.once.Do(func() {
-		for _, f := range s.configs {
-			s.tracks = append(s.tracks, Track{
-				f.Codec, f.Timescale, f.SampleRate, f.Width, f.Height, f.Channels,
-				newInitSegment([]*trackConfig{f}).Bytes, media.HandlerKinds[f.Handler],
-			})
-		}
-	})
-	return s.tracks
-}
 
 // A TrackRun holds the samples of one track from consecutive fragments.
 type TrackRun struct {

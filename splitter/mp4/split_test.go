@@ -45,7 +45,7 @@ func TestSplitTracks(t *testing.T) {
 		if at, length := s.Span(); at != pts[0] || length < dts[len(dts)-1]-dts[0] {
 			t.Errorf("track %d starts at %d and lasts %d, want a start at %d", i, at, length, pts[0])
 		}
-		decode(t, append(head.Tracks()[i].Head, alone...), "-f", "null", "-")
+		decode(t, append(head.Track(i).Bytes, alone...), "-f", "null", "-")
 	}
 }
 

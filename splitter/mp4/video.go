@@ -18,14 +18,14 @@ type videoTrack struct {
 // updateInit builds a new init segment from changed parameter sets.
 func (p *Packager) updateInit(params *media.VideoParams) {
 	p.video.params = params
-	configs := []*trackConfig{videoConfig(params, p.video.ClockRate)}
+	configs := []*TrackConfig{videoConfig(params, p.video.ClockRate)}
 	if p.audio != nil {
 		if p.audio.isOutdated() {
 			p.audio.aac()
 		}
-		configs = append(configs, new(p.audio.trackConfig))
+		configs = append(configs, new(p.audio.TrackConfig))
 	}
-	p.init = newInitSegment(configs)
+	p.init = InitSegmentOf(configs...)
 	if p.omitted != nil { // the player page explains with it why there is no audio
 		p.init.Type += fmt.Sprintf("; unheard=%q", audioName(p.omitted.Codec))
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 // videoConfig returns the track configuration for the given parameter sets.
-func videoConfig(l *media.VideoParams, rate int) *trackConfig {
-	f := &trackConfig{Handler: "vide", Timescale: rate, Width: l.Width, Height: l.Height}
+func videoConfig(l *media.VideoParams, rate int) *TrackConfig {
+	f := &TrackConfig{Width: l.Width, Height: l.Height}
 	switch l.Codec {
 	case rtp.H265:
 		f.setH265(l)
@@ -26,6 +26,7 @@ func videoConfig(l *media.VideoParams, rate int) *trackConfig {
 	default:
 		f.setH264(l)
 	}
+	f.Track = media.Track{Kind: media.Video, Codec: media.CodecOf(f.CodecString), ClockRate: rate}
 	return f
 }
 
@@ -38,15 +39,15 @@ func VideoRecord(l *media.VideoParams) []byte {
 }
 
 // setAV1 sets the codec string and a sample entry with an av1C box ("AV1 Codec ISO Media File Format Binding" §2.3).
-func (c *trackConfig) setAV1(l *media.VideoParams) {
+func (c *TrackConfig) setAV1(l *media.VideoParams) {
 	av1, _ := codec.ParseAV1(l.Sets[0])
-	c.Codec, c.Entry = av1.Codec, c.visualSampleEntry("av01", box("av1C", av1.Record[:], l.Sets[0]))
+	c.CodecString, c.Entry = av1.Codec, c.visualSampleEntry("av01", box("av1C", av1.Record[:], l.Sets[0]))
 }
 
 // setVP9 sets the codec string and a sample entry with a vpcC box ("VP Codec ISO Media File Format Binding" §2.2).
-func (c *trackConfig) setVP9(l *media.VideoParams) {
+func (c *TrackConfig) setVP9(l *media.VideoParams) {
 	record := l.Sets[0][:codec.VP9RecordLen]
-	c.Codec = fmt.Sprintf("vp09.%02d.%02d.%02d", record[0], record[1], record[2]>>4)
+	c.CodecString = fmt.Sprintf("vp09.%02d.%02d.%02d", record[0], record[1], record[2]>>4)
 	c.Entry = c.visualSampleEntry("vp09", fullBox("vpcC", 1, 0, record))
 }
 
@@ -60,10 +61,10 @@ func pasp(l *media.VideoParams) []byte {
 }
 
 // setH264 sets the codec string and a sample entry with an avcC box (ISO/IEC 14496-15 §5.3.3).
-func (c *trackConfig) setH264(l *media.VideoParams) {
+func (c *TrackConfig) setH264(l *media.VideoParams) {
 	s, p := l.SetsOfType(7), l.SetsOfType(8)
 	info := s[0][1:4] // profile, constraint flags, level
-	c.Codec = fmt.Sprintf("avc1.%X", info)
+	c.CodecString = fmt.Sprintf("avc1.%X", info)
 	config := append([]byte{1, info[0], info[1], info[2], 0xff, 0xe0 | byte(len(s))}, lengthPrefixed(s)...)
 	config = append(append(config, byte(len(p))), lengthPrefixed(p)...)
 	if info[0] != 66 && info[0] != 77 && info[0] != 88 {
@@ -75,10 +76,10 @@ func (c *trackConfig) setH264(l *media.VideoParams) {
 }
 
 // setH265 sets the codec string and a sample entry with an hvcC box (ISO/IEC 14496-15 §8.3.3).
-func (c *trackConfig) setH265(l *media.VideoParams) {
+func (c *TrackConfig) setH265(l *media.VideoParams) {
 	sps, plain := l.H265, h264.EmulationPreventionRemove(l.SetsOfType(33)[0])
 	info := plain[3:15] // profile, compatibility flags, constraint flags, level
-	c.Codec = h265Codec(info)
+	c.CodecString = h265Codec(info)
 	config := append([]byte{1}, info...)
 	config = append(config, 0xf0, 0, 0xfc, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8),
 		0xf8|byte(sps.BitDepthChromaMinus8),
@@ -106,7 +107,7 @@ func h265Codec(info []byte) string {
 }
 
 // visualSampleEntry returns a video sample entry (ISO/IEC 14496-12 §12.1.3) that ends with the boxes in config.
-func (c *trackConfig) visualSampleEntry(kind string, config []byte) []byte {
+func (c *TrackConfig) visualSampleEntry(kind string, config []byte) []byte {
 	return box(kind, uint16s(0, 0, 0, 1), make([]byte, 16), uint16s(c.Width, c.Height),
 		uint32s(72<<16, 72<<16, 0), uint16s(1),
 		make([]byte, 32), uint16s(24, 0xffff), config)

@@ -74,7 +74,7 @@ func (f *follower) input(ctx context.Context, s *hls.Segment) *Input {
 func (f *follower) split(s *hls.Segment) (tracks []Track, runs []*mp4.TrackRun) {
 	if f.head != s.Head {
 		f.head, f.inits = s.Head, nil
-		for i := range s.Head.Tracks() {
+		for i := range s.Head.Configs() {
 			f.inits = append(f.inits, s.Head.Track(i))
 		}
 	}
@@ -128,7 +128,7 @@ func (f *follower) pack(ctx context.Context, s *hls.Segment, runs []*mp4.TrackRu
 			start, end := (offset + s.Start).Milliseconds(), (offset + s.Start + s.Lasts).Milliseconds()
 			span, pieces = manifest.Span{Start: start, Duration: end - start}, f.cues(ctx, s, t.Key, offset)
 		} else if at, length := run.Span(); length > 0 {
-			ticks := codec.Ticks(offset, t.Init.Tracks()[0].Rate)
+			ticks := codec.Ticks(offset, t.Init.Configs()[0].ClockRate)
 			span, pieces = manifest.Span{Start: at + ticks, Duration: length}, run.Fragment(s.Number, ticks)
 		}
 		p.Spans, p.Content = append(p.Spans, span), append(p.Content, pieces)

@@ -59,7 +59,7 @@ func describeMPD(p program) *manifest.MPD {
 			name := segmentName{variant: v.number, version: v.Version, number: -1, hasEvents: v.HasEvents()}
 			r := v.representation(name)
 			v.declareEvents(&video)
-			r.Codecs, r.Bandwidth, r.Video = v.Head.Tracks()[0].Codec, v.TrackBitrate(0), v.describeVideo()
+			r.Codecs, r.Bandwidth, r.Video = v.Head.Configs()[0].CodecString, v.TrackBitrate(0), v.describeVideo()
 			video.Representations = append(video.Representations, r)
 		}
 	}
@@ -103,13 +103,4 @@ func (v variant) representation(name segmentName) manifest.Representation {
 	}
 	id := fmt.Sprint(v.number, "-", cmp.Or(name.key, strconv.Itoa(name.track)))
 	return manifest.Representation{ID: id, Template: template}
-}
-
-// sampleRate returns the sample rate of an audio track. That is its timescale, unless the sample entry contradicts it.
-// For HE-AAC, the entry may have half of the rate.
-func sampleRate(t asset.Track) int {
-	if t.Hertz == 0 || t.Rate == 2*t.Hertz {
-		return t.Rate
-	}
-	return t.Hertz
 }

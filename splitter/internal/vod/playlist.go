@@ -163,7 +163,7 @@ func multivariantPlaylist(of program, name func(variant int) string) *generatedH
 
 // withoutAudio returns the variant's entry with the codec and the URI of its video alone.
 func (v variant) withoutAudio(entry manifest.Variant) manifest.Variant {
-	entry.Codecs, entry.URI = v.Head.Tracks()[0].Codec, strings.TrimSuffix(entry.URI, ".m3u8")+videoOnlySuffix
+	entry.Codecs, entry.URI = v.Head.Configs()[0].CodecString, strings.TrimSuffix(entry.URI, ".m3u8")+videoOnlySuffix
 	return entry
 }
 
@@ -296,8 +296,8 @@ func muxSegment(ctx context.Context, o *parsedAsset, from *cachedFile, n segment
 	if n.track == asset.AllTracks {
 		return &segmentBody{parts: [][]byte{o.asset.Head.Bytes}}, nil
 	}
-	if tracks := o.asset.Head.Tracks(); n.track >= 0 && n.track < len(tracks) {
-		return &segmentBody{parts: [][]byte{tracks[n.track].Head}}, nil
+	if n.track >= 0 && n.track < len(o.asset.Head.Configs()) {
+		return &segmentBody{parts: [][]byte{o.asset.Head.Track(n.track).Bytes}}, nil
 	}
 	return nil, asset.ErrNotFound
 }

@@ -109,8 +109,7 @@ func (r rendition) describe() manifest.Rendition {
 	if r.Kind == media.Text {
 		return manifest.Rendition{Codecs: "wvtt", Bandwidth: subtitleBitrate}
 	}
-	t, bitrate := r.Audio()
-	return manifest.Rendition{Codecs: t.Codec, Bandwidth: bitrate, SampleRate: sampleRate(t), Channels: r.Channels}
+	return r.Rendition()
 }
 
 // hlsAlternates describes renditions for a multivariant playlist.

@@ -22,9 +22,9 @@ func (m *Movie) dropChapters() {
 	m.Texts = slices.DeleteFunc(m.Texts, func(t *Trak) bool { return isChapters[t.ID] })
 }
 
-// Labels returns a track that has only Kind, Language, Role and Label.
+// Labels returns a track that has only Kind, ClockRate, Language, Role and Label.
 func (t *Trak) Labels() media.Track {
-	x := media.Track{Kind: t.Kind, Language: media.LanguageTag(t.language()), Role: t.role()}
+	x := media.Track{Kind: t.Kind, Language: media.LanguageTag(t.language()), Role: t.role(), ClockRate: t.Timescale}
 	x.Label = strings.Trim(strings.ToValidUTF8(string(Find(t.Data, "udta", "name")), ""), "\x00")
 	return x
 }

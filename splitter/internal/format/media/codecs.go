@@ -1,9 +1,26 @@
 package media
 
 import (
+	"cmp"
+	"strings"
+
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
 )
+
+// CodecOf returns the codec of an RFC 6381 codec string, or "" if it is unknown.
+func CodecOf(codecString string) Codec {
+	entry, rest, _ := strings.Cut(codecString, ".")
+	objectType, _, _ := strings.Cut(rest, ".")
+	return cmp.Or(entryCodecs[entry], entryCodecs[entry+"."+objectType])
+}
+
+// entryCodecs has the codecs by the type of their MP4 sample entry, and for mp4a by object type.
+var entryCodecs = map[string]Codec{
+	"avc1": H264, "avc3": H264, "hvc1": H265, "hev1": H265, "av01": AV1, "vp09": VP9,
+	"Opus": Opus, "ac-3": AC3, "ec-3": EAC3, "fLaC": FLAC,
+	"mp4a.40": AAC, "mp4a.66": AAC, "mp4a.67": AAC, "mp4a.68": AAC, "mp4a.69": MPEGAudio, "mp4a.6B": MPEGAudio,
+}
 
 // VideoTrack returns a video track whose configuration is in band.
 func VideoTrack(c Codec) Track {

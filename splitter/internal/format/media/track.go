@@ -54,6 +54,7 @@ const (
 	MultiOpus Codec = "MULTIOPUS"     // libwebrtc's format for more than two channels
 	Mulaw     Codec = "PCMU"          // G.711; each packet counts as one frame
 	Alaw      Codec = "PCMA"
+	FLAC      Codec = "FLAC" // only in MP4
 
 	WebVTT Codec = "X-WEBVTT" // a frame is a Cue
 	SCTE35 Codec = "X-SCTE35" // a frame is a splice_info_section, and its PTS is the splice time
@@ -87,7 +88,7 @@ type Track struct {
 	Kind      Kind
 	Codec     Codec
 	Config    string // format parameters, as in a=fmtp
-	ClockRate int    // of RTP timestamps, in Hz
+	ClockRate int    // of RTP timestamps, or the timescale in a file, in Hz
 	Channels  int    // 0 for video, and if unknown
 
 	Language  string // see LanguageTag; "" if unknown

@@ -55,8 +55,8 @@ func TestFMP4Playlists(t *testing.T) {
 			files[fmt.Sprint("track", k, "-", i)] = bytes.Join(track.Fragment(int64(i)+1, 0), nil)
 		}
 	}
-	for k, track := range s.init.Tracks() {
-		files[fmt.Sprint("track", k)] = track.Head
+	for k := range s.init.Configs() {
+		files[fmt.Sprint("track", k)] = s.init.Track(k).Bytes
 	}
 	list := func(before, name string) []byte {
 		text := "#EXTM3U\n#EXT-X-TARGETDURATION:2\n" + before

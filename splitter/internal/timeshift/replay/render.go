@@ -164,11 +164,11 @@ func (r *renderer) mux(ctx context.Context, p *part, j *mpegts.Joiner) ([]byte, 
 // toElementary gives the frames the form and the parameters that a packager expects, and returns their track. That has
 // no codec if MPEG-TS cannot carry it.
 func (c *chunk) toElementary() media.Track {
-	t, stored := media.Track{Kind: c.Kind}, c.Init.Tracks()[0]
+	t, stored := media.Track{Kind: c.Kind}, c.Init.Configs()[0]
 	if init, err := bmff.ReadInit(c.Init.Bytes); err == nil {
 		t = init.Tracks[0].Track
-	} else if stored.Codec == "fLaC" { // it was G.711, and A-law loses little as µ-law
-		t = media.AudioTrack(media.Mulaw, stored.Rate, stored.Channels)
+	} else if stored.Codec == media.FLAC { // it was G.711, and A-law loses little as µ-law
+		t = media.AudioTrack(media.Mulaw, stored.ClockRate, stored.Channels)
 	}
 	t.Language, t.Role = c.Language, c.Role
 	video, audio := (*media.VideoParams)(nil), frames.AudioParamsOf(&t)

@@ -99,14 +99,14 @@ func (f *fixture) record(rendition string, at float64, from source, frames int, 
 		for _, key := range keys {
 			i, t := 0, media.Track{Kind: media.Video}
 			if key != "v" {
-				i, t = len(head.Tracks())-1, media.Track{Kind: media.Audio, Language: key}
+				i, t = len(head.Configs())-1, media.Track{Kind: media.Audio, Language: key}
 			}
 			in.Format.Tracks = append(in.Format.Tracks, timeshift.Track{Track: t, Key: key, Init: head.Track(i)})
 			runs = append(runs, head.SplitTracks(data...)[i])
 		}
 		in.Pack = func(offset time.Duration) (p timeshift.Packed) {
 			for i, t := range in.Format.Tracks {
-				ticks := codec.Ticks(offset+seconds(at)-from[0].Begins, t.Init.Tracks()[0].Rate)
+				ticks := codec.Ticks(offset+seconds(at)-from[0].Begins, t.Init.Configs()[0].ClockRate)
 				p.Spans, p.Content = append(p.Spans, manifest.Span{}), append(p.Content, runs[i].Fragment(1, ticks))
 			}
 			return p

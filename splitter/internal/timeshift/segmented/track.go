@@ -66,7 +66,7 @@ func timescale(t *timeshift.Track) int {
 	if t.Init == nil {
 		return subtitle.Timescale
 	}
-	return t.Init.Tracks()[0].Rate
+	return t.Init.Configs()[0].ClockRate
 }
 
 // isPacked reports whether HLS has a track as packed audio, as for a live stream.
@@ -79,8 +79,9 @@ func describe(t *timeshift.Track) manifest.Rendition {
 	if t.Init == nil {
 		return manifest.Rendition{Codecs: "wvtt", Bandwidth: subtitleBandwidth}
 	}
-	c := t.Init.Tracks()[0]
-	r := manifest.Rendition{Codecs: c.Codec, Bandwidth: max(t.Bandwidth, 1), SampleRate: c.Hertz, Channels: c.Channels}
+	c := t.Init.Configs()[0]
+	r := manifest.Rendition{Codecs: c.CodecString, SampleRate: c.SampleRate, Channels: c.Channels}
+	r.Bandwidth = max(t.Bandwidth, 1)
 	if t.Kind == media.Video {
 		r.Video = manifest.NewVideo(c.Width, c.Height, t.Init.Bytes, t.FrameRate)
 		r.Video.Range, r.Video.Captions = bmff.VideoFormatOf(t.Init.Bytes).Range(), media.ParseCaptions(t.Captions)

@@ -1,6 +1,7 @@
 package asset
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
 	"weir/splitter/mp4"
@@ -16,7 +18,7 @@ import (
 
 // A TrackInfo describes a track of the file, whether or not viewers get it.
 type TrackInfo struct {
-	media.Track        // has only Kind, Language, Role, Label, IsDefault and Channels
+	media.Track        // may have only its kind and labels
 	Format      string // such as "DTS audio"
 	Omission    string // why the track is left out, as a sentence; empty if it is not
 }
@@ -105,13 +107,11 @@ func (t *track) omit(label media.Track, format, reason string) {
 }
 
 func (t *track) info() TrackInfo {
-	label := t.label
-	label.Kind, label.Channels = t.Kind, t.Channels
-	name, _, _ := strings.Cut(t.Codec, ".")
-	if strings.HasPrefix(t.Codec, "mp4a.40.") {
+	name, _, _ := strings.Cut(t.CodecString, ".")
+	if strings.HasPrefix(t.CodecString, "mp4a.40.") {
 		name = "AAC"
 	}
-	return TrackInfo{Track: label, Format: bmff.EntryName(name) + " " + string(t.Kind)}
+	return TrackInfo{Track: t.Track, Format: bmff.EntryName(name) + " " + string(t.Kind)}
 }
 
 // MainAudio returns the audio track of AllTracks as an alternate, and its index. That is -1 if there is none.
@@ -135,7 +135,7 @@ func (a *Asset) TrackInfos() (all []TrackInfo) {
 	}
 	for _, c := range a.eventCodecs {
 		t := media.Track{Kind: media.Data, Codec: c}
-		all = append(all, TrackInfo{Track: labelsOf(t), Format: streamFormat(t)})
+		all = append(all, TrackInfo{Track: t, Format: streamFormat(t)})
 	}
 	return append(all, a.tracks[0].omitted...)
 }
@@ -146,12 +146,16 @@ func (a *Asset) IsSame(o *Asset) bool {
 	return a.Version == o.Version && slices.EqualFunc(a.Alternates, o.Alternates, isSame)
 }
 
-// Audio describes the audio of an alternate, and returns its peak bitrate.
-func (x *Alternate) Audio() (t Track, bitrate int64) {
-	if bitrate = x.audio.bitrate; bitrate <= 0 {
-		bitrate = typicalAudioBitrate
+// Rendition describes the audio of an alternate. Its sample rate is the timescale, unless the sample entry contradicts
+// that. For HE-AAC, the entry may have half of the rate.
+func (x *Alternate) Rendition() manifest.Rendition {
+	t := &x.audio
+	r := manifest.Rendition{Codecs: t.CodecString, SampleRate: t.config.Hertz, Channels: t.Channels}
+	r.Bandwidth = cmp.Or(max(t.bitrate, 0), typicalAudioBitrate)
+	if r.SampleRate == 0 || t.ClockRate == 2*r.SampleRate {
+		r.SampleRate = t.ClockRate
 	}
-	return Track{x.audio.config, x.audio.Codec, x.audio.Rate}, bitrate
+	return r
 }
 
 // InitSegment returns the init segment of the audio, or of the subtitles as wvtt.
@@ -159,7 +163,7 @@ func (x *Alternate) InitSegment() []byte {
 	if x.Kind == media.Text {
 		return subtitle.WVTTInit(x.Language)
 	}
-	return mp4.NewInitSegment([]mp4.StoredTrack{x.audio.StoredTrack}).Bytes
+	return mp4.InitSegmentOf(&x.audio.TrackConfig).Bytes
 }
 
 // MuxAudio is MuxSegmentParts for one of the Alternates.

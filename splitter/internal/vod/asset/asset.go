@@ -106,7 +106,7 @@ func (s Segment) End() time.Duration { return s.Begins + s.Lasts }
 
 // A track is a track that was selected for playback.
 type track struct {
-	mp4.StoredTrack
+	mp4.TrackConfig
 	config    DecoderConfig
 	id        uint32         // in the source file
 	dtsOffset int64          // added to the file's timestamps, in ticks
@@ -115,7 +115,6 @@ type track struct {
 	isRevised bool           // earlier releases lacked the track or described it otherwise; see reviseVersion
 	bitrate   int64          // peak bits per second; 0 if unknown
 
-	label   media.Track // its Language, Role and Label
 	omitted []TrackInfo // of an asset's first track: the tracks that are left out
 
 	startsLate bool // the first part of an HLS or TS source lacks this audio track
@@ -169,7 +168,7 @@ func (a *Asset) MuxSegmentParts(
 		return nil, err
 	}
 	for k, i := range tracks {
-		sink.Shift(k+1, rtp.Ticks(shift, a.tracks[i].Rate))
+		sink.Shift(k+1, rtp.Ticks(shift, a.tracks[i].ClockRate))
 	}
 	return sink.FragmentParts(int64(n) + 1), nil
 }

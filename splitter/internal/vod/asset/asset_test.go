@@ -244,11 +244,11 @@ func TestLoopKeepsDTSIncreasing(t *testing.T) {
 		proxytest.Must(t, err)
 		next, err := f.MuxSegment(t.Context(), d, 0, AllTracks, 8*f.Loop)
 		proxytest.Must(t, err)
-		for i, track := range f.Head.Tracks() {
+		for i, track := range f.Head.Configs() {
 			at, duration := f.Head.SplitTracks(last)[i].Span()
 			again, _ := f.Head.SplitTracks(next)[i].Span()
-			if gap := float64(again-at-duration) / float64(track.Rate); gap < 0 || gap > 0.1 {
-				t.Errorf("%s: %s has a gap of %.4f s at the loop point", filepath.Base(path), track.Codec, gap)
+			if gap := float64(again-at-duration) / float64(track.ClockRate); gap < 0 || gap > 0.1 {
+				t.Errorf("%s: %s has a gap of %.4f s at the loop point", filepath.Base(path), track.CodecString, gap)
 			}
 		}
 	}
@@ -266,7 +266,7 @@ func TestRotationMatrixIsKept(t *testing.T) {
 	copy(b[bytes.Index(b, []byte("tkhd"))+44:], rotated)
 	asset, err := Open(t.Context(), memoryFile(b))
 	proxytest.Must(t, err)
-	if !bytes.Contains(asset.Head.Bytes, rotated) || !bytes.Contains(asset.Head.Tracks()[0].Head, rotated) {
+	if !bytes.Contains(asset.Head.Bytes, rotated) || !bytes.Contains(asset.Head.Track(0).Bytes, rotated) {
 		t.Error("an init segment lacks the rotation matrix")
 	}
 }

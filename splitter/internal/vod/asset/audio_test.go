@@ -176,7 +176,7 @@ func TestAudioDescriptionInMP4IsNotChosen(t *testing.T) {
 	a, err := Open(t.Context(), memoryFile(pipe(t, nil, "-f lavfi -i sine=d=0.3 -map 0 -map 0 -ac:1 2 "+
 		"-disposition:0 visual_impaired+descriptions -movflags empty_moov -f mp4")))
 	proxytest.Must(t, err)
-	if got := a.Tracks()[0].Channels; got != 2 || a.tracks[0].id != 2 {
+	if got := a.DecoderConfig(0).Channels; got != 2 || a.tracks[0].id != 2 {
 		t.Errorf("track %d with %d channels was chosen", a.tracks[0].id, got)
 	}
 }

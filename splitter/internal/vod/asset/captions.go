@@ -21,7 +21,7 @@ func (a *Asset) findCaptions(ctx context.Context, f File) error {
 		return nil
 	}
 	var scanner codec.CaptionScanner
-	scan := sampleFunc(func(data []byte, _ bool) { scanner.Scan(a.tracks[0].nalCodec(), data) })
+	scan := sampleFunc(func(data []byte, _ bool) { scanner.Scan(a.tracks[0].Codec.RTP(), data) })
 	for _, n := range slices.Compact([]int{0, len(a.Segments) / 3, 2 * len(a.Segments) / 3}) {
 		if err := a.readLimited(ctx, f, n, []int{0}, scan); err != nil && damageOf(err) == "" {
 			return err

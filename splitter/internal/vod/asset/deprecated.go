@@ -3,6 +3,8 @@ package asset
 import (
 	"context"
 	"time"
+
+	"weir/proxy/rtp"
 )
 
 // Cut is the former name of MuxSegment.
@@ -26,3 +28,26 @@ func (a *Asset) Longest() time.Duration { return a.MaxSegmentDuration() }
 //
 // Deprecated: Use [Asset.Bitrates].
 func (a *Asset) Bits() (peak, average int64) { return a.Bitrates() }
+
+// Needs is the field name under which a Track embeds its DecoderConfig.
+type Needs = DecoderConfig
+
+// A Track describes a track that was selected for playback. Package film exports it.
+type Track struct {
+	Needs
+	Codec string // RFC 6381 codec string
+	Rate  int    // timescale, in ticks per second
+}
+
+// Time converts ticks of the track to a duration.
+func (t *Track) Time(ticks int64) time.Duration { return rtp.Duration(ticks, t.Rate) }
+
+// Tracks returns the tracks that Samples delivers, video first.
+//
+// Deprecated: Use the Configs of Head, and [Asset.DecoderConfig].
+func (a *Asset) Tracks() (all []Track) {
+	for _, t := range a.tracks {
+		all = append(all, Track{t.config, t.CodecString, t.ClockRate})
+	}
+	return all
+}

@@ -175,7 +175,7 @@ func (a *Asset) setStart(selected []selectedTrak, first []int64) {
 	start, s := time.Duration(math.MaxInt64), &a.Segments[0]
 	for i, at := range first {
 		if t := &a.tracks[i]; at != noSamples {
-			start = min(start, rtp.Duration(max(at, selected[i].MediaTime)+t.dtsOffset, t.Rate))
+			start = min(start, rtp.Duration(max(at, selected[i].MediaTime)+t.dtsOffset, t.ClockRate))
 		}
 	}
 	switch lead := s.Begins - start; {

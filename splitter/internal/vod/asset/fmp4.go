@@ -67,7 +67,7 @@ func (a *Asset) openFragmented(s *boxScanner, moovEnd int64, m *bmff.Movie, sele
 		return err
 	}
 	r.groupFragments(points)
-	shift := rtp.Duration(a.tracks[0].dtsOffset, a.tracks[0].Rate)
+	shift := rtp.Duration(a.tracks[0].dtsOffset, a.tracks[0].ClockRate)
 	for i, p := range r.points[1:] {
 		from := r.points[i]
 		a.Segments = append(a.Segments, Segment{from.pts + shift, p.pts - from.pts, p.offset - from.offset})
@@ -78,7 +78,7 @@ func (a *Asset) openFragmented(s *boxScanner, moovEnd int64, m *bmff.Movie, sele
 	}
 	a.setStart(selected, head.firstPTS)
 	if lead := &head.tracks[0]; !a.tracks[0].isAudio() && lead.ticks > 0 {
-		a.Rate = roundFrameRate(float64(lead.samples) / rtp.Duration(lead.ticks, a.tracks[0].Rate).Seconds())
+		a.Rate = roundFrameRate(float64(lead.samples) / rtp.Duration(lead.ticks, a.tracks[0].ClockRate).Seconds())
 	}
 	a.reader, a.Weight = r, int64(64*len(r.points))
 	for _, t := range r.moovTables {
@@ -96,7 +96,7 @@ func (a *Asset) openFragmented(s *boxScanner, moovEnd int64, m *bmff.Movie, sele
 // groupFragments chooses the points at which segments start.
 func (r *fragmentReader) groupFragments(points []fragmentPosition) {
 	if t := r.moovTables; t != nil && t[0].to > 0 {
-		r.points = []fragmentPosition{{pts: rtp.Duration(t[0].pts(0), r.tracks[0].Rate), isKey: true}}
+		r.points = []fragmentPosition{{pts: rtp.Duration(t[0].pts(0), r.tracks[0].ClockRate), isKey: true}}
 	} else {
 		r.points, points = []fragmentPosition{points[0]}, points[1:]
 		if t != nil {
@@ -182,11 +182,11 @@ func (r *fragmentReader) readHead(s *boxScanner, first fragmentPosition) (*leadi
 		for i, t := range f.tracks {
 			if len(t.Samples) > 0 && h.tracks[i].samples == 0 {
 				h.firstPTS[i], h.lacksTfdt = t.DTS+int64(t.Samples[0].PTSOffset), h.lacksTfdt || !t.HasDTS
-				h.firstDTS = min(h.firstDTS, rtp.Duration(t.DTS, r.tracks[i].Rate))
+				h.firstDTS = min(h.firstDTS, rtp.Duration(t.DTS, r.tracks[i].ClockRate))
 			}
 		}
 		h.add(f)
-		hasAll := h.tracks[0].ticks >= int64(r.tracks[0].Rate) && h.tracks[len(r.tracks)-1].samples > 0
+		hasAll := h.tracks[0].ticks >= int64(r.tracks[0].ClockRate) && h.tracks[len(r.tracks)-1].samples > 0
 		h.isWholeFile = !hasAll && s.reads < lastRead
 		return h.isWholeFile
 	})
@@ -204,7 +204,7 @@ func (r *fragmentReader) readTail(s *boxScanner, a *Asset, head *leadingFragment
 	last, stats := len(r.points)-1, head.fragmentStats
 	err := r.walk(s, r.points[last-1], r.points[last].offset, maxSegmentSamples, func(f *fragment) bool {
 		for i, t := range f.tracks {
-			end := rtp.Duration(t.EndDTS(), r.tracks[i].Rate)
+			end := rtp.Duration(t.EndDTS(), r.tracks[i].ClockRate)
 			a.Loop = max(a.Loop, end-head.firstDTS+time.Millisecond) // covers rounding
 		}
 		stats.add(f)
@@ -213,7 +213,7 @@ func (r *fragmentReader) readTail(s *boxScanner, a *Asset, head *leadingFragment
 	a.Dependent = a.Dependent || stats.isDependent
 	a.Keyed = !a.Dependent
 	if audio := stats.tracks[1]; audio.ticks > 0 {
-		a.tracks[1].bitrate = muxedBitrate(audio.bytes, audio.samples, rtp.Duration(audio.ticks, a.tracks[1].Rate))
+		a.tracks[1].bitrate = muxedBitrate(audio.bytes, audio.samples, rtp.Duration(audio.ticks, a.tracks[1].ClockRate))
 	}
 	return err
 }
@@ -249,7 +249,7 @@ func (r *fragmentReader) walk(
 			at.dts[i], budget = t.EndDTS(), budget-len(t.Samples)
 		}
 		if lead := &f.tracks[0]; len(lead.Samples) > 0 {
-			f.start.pts = rtp.Duration(lead.DTS+int64(lead.Samples[0].PTSOffset), r.tracks[0].Rate)
+			f.start.pts = rtp.Duration(lead.DTS+int64(lead.Samples[0].PTSOffset), r.tracks[0].ClockRate)
 			f.start.isKey = r.tracks[0].isKeyframe(&lead.Samples[0])
 		}
 		if hasFragment = true; !visit(&f) {
@@ -262,7 +262,7 @@ func (r *fragmentReader) walk(
 // isKeyframe reports whether decoding can start at a sample. Muxers often flag audio wrongly, and only xHE-AAC has
 // frames that depend on others.
 func (t *track) isKeyframe(s *bmff.FragmentSample) bool {
-	return s.IsSync || t.isAudio() && t.Codec != "mp4a.40.42"
+	return s.IsSync || t.isAudio() && t.CodecString != "mp4a.40.42"
 }
 
 // readSegment implements segmentReader.
@@ -307,7 +307,7 @@ func (r *fragmentReader) readRuns(p *fileRange, start fragmentPosition) (all []s
 	walkErr := r.walk(s, start, p.to, maxSegmentSamples, func(f *fragment) bool {
 		for i := 0; i < len(all) && err == nil; i++ {
 			if x := &f.tracks[i]; len(x.Samples) > 0 {
-				all[i].continueAt(x.DTS, x.DTS-ends[i], r.tracks[i].Rate)
+				all[i].continueAt(x.DTS, x.DTS-ends[i], r.tracks[i].ClockRate)
 				ends[i], err = x.EndDTS(), r.tracks[i].appendSamples(&all[i], p, x.Samples, &room)
 			}
 		}

@@ -134,7 +134,7 @@ func (f *fragment) dataEnd() (end int64) {
 // endPTS returns the time at which the first track ends in a fragment.
 func (r *fragmentReader) endPTS(f *fragment) time.Duration {
 	t := &f.tracks[0]
-	return rtp.Duration(t.EndDTS()+int64(t.Samples[0].PTSOffset), r.tracks[0].Rate)
+	return rtp.Duration(t.EndDTS()+int64(t.Samples[0].PTSOffset), r.tracks[0].ClockRate)
 }
 
 // readSidx returns the fragments that a sidx box between an offset and the first fragment lists. It returns nil if no
@@ -187,7 +187,7 @@ func (r *fragmentReader) indexPoints(
 	for _, e := range entries {
 		p := fragmentPosition{offset: e.Offset, pts: rtp.Duration(e.Time, timescale), isKey: e.IsSync || !hasFlags}
 		for i, t := range r.tracks {
-			p.dts[i] = rtp.Ticks(rtp.Duration(e.Time-entries[0].Time, timescale), t.Rate)
+			p.dts[i] = rtp.Ticks(rtp.Duration(e.Time-entries[0].Time, timescale), t.ClockRate)
 		}
 		points = append(points, p)
 	}
@@ -195,7 +195,7 @@ func (r *fragmentReader) indexPoints(
 		return points
 	}
 	// Some muxers apply the edit list to the times in the index.
-	if off := rtp.Duration(head.firstPTS[0], r.tracks[0].Rate) - points[0].pts; off.Abs() > maxStartGap {
+	if off := rtp.Duration(head.firstPTS[0], r.tracks[0].ClockRate) - points[0].pts; off.Abs() > maxStartGap {
 		for i := range points {
 			points[i].pts += off
 		}
@@ -225,7 +225,7 @@ func (r *fragmentReader) readMfra(s *boxScanner, head *leadingFragmentsSummary) 
 	if entries == nil || entries[0].Offset < head.first.offset || entries[len(entries)-1].Offset >= list.offset {
 		return nil, nil
 	}
-	points := r.indexPoints(entries, r.tracks[0].Rate, head)
+	points := r.indexPoints(entries, r.tracks[0].ClockRate, head)
 	if audio := bmff.ReadMfra(b, r.tracks[len(r.tracks)-1].id); len(r.tracks) > 1 {
 		for i, p := range points {
 			if k := sort.Search(len(audio), func(k int) bool { return audio[k].Offset >= p.offset }); k < len(audio) {

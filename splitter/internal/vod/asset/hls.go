@@ -42,7 +42,7 @@ func (r *hlsSegmentReader) readSegment(ctx context.Context, f File, n int, track
 			}
 		}
 		t, s := &r.video.tracks[i], runs[i]
-		s.dts -= rtp.Ticks(base, t.Rate)
+		s.dts -= rtp.Ticks(base, t.ClockRate)
 		if s.dts < 0 && i > 0 { // an alternate may start before the asset
 			s.clip(0, math.MaxInt64)
 		}
@@ -102,10 +102,10 @@ func (r *hlsSegmentReader) readAudio(
 			return malformed("the audio playlist is far longer than the video playlist")
 		}
 		s := runs[r.audioIndex]
-		s.dts -= rtp.Ticks(base, t.Rate)
+		s.dts -= rtp.Ticks(base, t.ClockRate)
 		all.extend(s)
 	}
-	all.clip(rtp.Ticks(from, t.Rate), rtp.Ticks(to, t.Rate))
+	all.clip(rtp.Ticks(from, t.ClockRate), rtp.Ticks(to, t.ClockRate))
 	t.padWithSilence(&all, r.video.segments[n].start, r.video.segmentEnd(n), audioTolerance)
 	all.writeTo(sink, number)
 	return nil
@@ -123,16 +123,16 @@ func (r *hlsSegmentReader) mayHaveAudio(i, segment int, from, to time.Duration) 
 // out. It adds none if the missing time is at most the argument more, since that audio may be in the next segment.
 func (t *track) padWithSilence(s *sampleRun, from, to, more time.Duration) {
 	if t.startsLate {
-		t.silence.padStart(s, rtp.Ticks(from, t.Rate), rtp.Ticks(more, t.Rate))
+		t.silence.padStart(s, rtp.Ticks(from, t.ClockRate), rtp.Ticks(more, t.ClockRate))
 	}
-	t.silence.pad(s, rtp.Ticks(from, t.Rate), rtp.Ticks(to, t.Rate), rtp.Ticks(more, t.Rate))
+	t.silence.pad(s, rtp.Ticks(from, t.ClockRate), rtp.Ticks(to, t.ClockRate), rtp.Ticks(more, t.ClockRate))
 }
 
 // firstPTS returns the source PTS of the first sample of the first track that has any.
 func firstPTS(tracks []track, runs []sampleRun) time.Duration {
 	for i, x := range runs {
 		if len(x.samples) > 0 {
-			return rtp.Duration(x.dts+int64(x.samples[0].ptsOffset), tracks[i].Rate)
+			return rtp.Duration(x.dts+int64(x.samples[0].ptsOffset), tracks[i].ClockRate)
 		}
 	}
 	return 0
@@ -142,7 +142,7 @@ func firstPTS(tracks []track, runs []sampleRun) time.Duration {
 func presentAt(tracks []track, runs []sampleRun, at time.Duration) {
 	shift := at - firstPTS(tracks, runs)
 	for i := range runs {
-		runs[i].dts += rtp.Ticks(shift, tracks[i].Rate)
+		runs[i].dts += rtp.Ticks(shift, tracks[i].ClockRate)
 	}
 }
 
@@ -151,7 +151,7 @@ func (m *mediaPlaylist) firstDTS(runs []sampleRun) time.Duration {
 	at := time.Duration(math.MaxInt64)
 	for i, x := range runs {
 		if len(x.samples) > 0 {
-			at = min(at, rtp.Duration(x.dts, m.tracks[i].Rate))
+			at = min(at, rtp.Duration(x.dts, m.tracks[i].ClockRate))
 		}
 	}
 	return at

@@ -30,13 +30,13 @@ func (o *hlsOpener) addMuxedAlternates() {
 		}
 		switch {
 		case len(m.demuxers) > 1:
-			a.tracks[0].omit(t.label, format, "is left out, because the playlist has several init segments")
+			a.tracks[0].omit(t.Track, format, "is left out, because the playlist has several init segments")
 		case t.isAudio():
 			a.addAudio(t, &r, 1)
 		case text != "":
-			a.addText(t.label, format, a.sampleCues(&r, 1, t.Rate, text))
+			a.addText(t.Track, format, a.sampleCues(&r, 1, t.ClockRate, text))
 		default:
-			a.tracks[0].omit(t.label, format, "is not supported in HLS segments")
+			a.tracks[0].omit(t.Track, format, "is not supported in HLS segments")
 		}
 	}
 	if d, isTS := m.demuxers[0].(*tsDemuxer); isTS {
@@ -115,7 +115,8 @@ func (o *hlsOpener) otherRenditions(h *playlist.HLS, v *playlist.Variant) (all [
 		switch uri := cmp.Or(m.URI, v.URI); {
 		case !isAudio && !isText, isKnown:
 		case isAudio && uri == mainURI && !isLabeled:
-			o.asset.tracks[len(o.asset.tracks)-1].label, isLabeled = manifest.LabelsOf(&m), true
+			o.asset.tracks[len(o.asset.tracks)-1].setLabels(manifest.LabelsOf(&m))
+			isLabeled = true
 		case uri != mainURI && uri != v.URI:
 			all = append(all, m)
 		}
@@ -134,7 +135,8 @@ func (o *hlsOpener) addAudioRendition(to *Asset, uri string, label media.Track) 
 		return err
 	}
 	t := r.audio.tracks[r.audioIndex]
-	t.label, t.bitrate = label, first[r.audioIndex].bitrate(t.Rate)
+	t.setLabels(label)
+	t.bitrate = first[r.audioIndex].bitrate(t.ClockRate)
 	to.addAudio(t, &r, r.audioTrack)
 	return nil
 }

@@ -219,8 +219,9 @@ func (t track) isAudio() bool { return t.Kind == media.Audio }
 // segment. Over RTSP, that audio would be sent too late.
 func (o *hlsOpener) isAudioLagging(first []sampleRun, audio int) bool {
 	tracks := o.reader.video.tracks
-	end := rtp.Duration(first[audio].endDTS(), tracks[audio].Rate)
-	return len(o.reader.video.segments) > 1 && rtp.Duration(first[0].endDTS(), tracks[0].Rate)-end > audioTolerance/2
+	end := rtp.Duration(first[audio].endDTS(), tracks[audio].ClockRate)
+	excess := rtp.Duration(first[0].endDTS(), tracks[0].ClockRate) - end
+	return len(o.reader.video.segments) > 1 && excess > audioTolerance/2
 }
 
 // openAudio opens an audio rendition, and returns the samples of its first segment.
@@ -276,7 +277,7 @@ func (o *hlsOpener) alignEnd(m *mediaPlaylist, first []sampleRun) error {
 		m.stretch(off)
 	}
 	for i, x := range last {
-		if rate := m.tracks[i].Rate; len(x.samples) > 0 {
+		if rate := m.tracks[i].ClockRate; len(x.samples) > 0 {
 			o.endDTS = max(o.endDTS, rtp.Duration(x.endDTS(), rate)-base)
 			o.endPTS = max(o.endPTS, rtp.Duration(x.endPTS(), rate)-base)
 		}
@@ -308,9 +309,9 @@ func (o *hlsOpener) finish(h *playlist.HLS, first, audio []sampleRun) {
 	o.reader.video.end = max(o.endPTS, refs[len(refs)-1].start) // EXTINF durations may be rounded up
 	f.setInitSegment()
 	if audio != nil {
-		f.tracks[len(f.tracks)-1].bitrate = audio[o.reader.audioIndex].bitrate(f.tracks[len(f.tracks)-1].Rate)
+		f.tracks[len(f.tracks)-1].bitrate = audio[o.reader.audioIndex].bitrate(f.tracks[len(f.tracks)-1].ClockRate)
 	} else if len(first) > 1 {
-		f.tracks[1].bitrate = first[1].bitrate(f.tracks[1].Rate)
+		f.tracks[1].bitrate = first[1].bitrate(f.tracks[1].ClockRate)
 	}
 	for i, x := range refs {
 		f.Segments = append(f.Segments, Segment{Begins: x.start, Lasts: o.reader.video.segmentEnd(i) - x.start})
@@ -323,7 +324,7 @@ func (o *hlsOpener) finish(h *playlist.HLS, first, audio []sampleRun) {
 	}
 	f.Loop = max(f.Duration(), o.endDTS+time.Millisecond) // covers rounding
 	if video := &first[0]; f.tracks[0].Kind == media.Video {
-		f.Rate = video.frameRate(f.tracks[0].Rate)
+		f.Rate = video.frameRate(f.tracks[0].ClockRate)
 	}
 	f.Version, f.Keyed = versionHash(dataSize(first), o.texts), h.Independent
 	if o.reader.video.isUntimed || o.reader.audio != nil && o.reader.audio.isUntimed {

@@ -246,12 +246,12 @@ func (r *matroskaReader) videoSamples(x *matroskaRun) (s sampleRun) {
 	if n == 0 {
 		return s
 	}
-	ticks := func(at time.Duration) int64 { return rtp.Ticks(at+r.shift, x.track.Rate) }
-	delay, pts := rtp.Ticks(r.ptsDelay, x.track.Rate), make([]int64, n)
+	ticks := func(at time.Duration) int64 { return rtp.Ticks(at+r.shift, x.track.ClockRate) }
+	delay, pts := rtp.Ticks(r.ptsDelay, x.track.ClockRate), make([]int64, n)
 	for i, f := range x.frames {
 		pts[i] = ticks(f.time)
 		if f.isLaced {
-			pts[i] = pts[i-1] + rtp.Ticks(x.track.source.FrameDuration, x.track.Rate)
+			pts[i] = pts[i-1] + rtp.Ticks(x.track.source.FrameDuration, x.track.ClockRate)
 		}
 	}
 	dts := append(slices.Sorted(slices.Values(pts)), ticks(x.next))
@@ -284,7 +284,7 @@ func (r *matroskaReader) audioSamples(x *matroskaRun, from time.Duration, isFirs
 	at := s.dts
 	for _, f := range x.frames {
 		want := t.snap(f.time + r.shift)
-		if !f.isLaced && rtp.Duration(want-at, t.Rate).Abs() > maxAudioDrift {
+		if !f.isLaced && rtp.Duration(want-at, t.ClockRate).Abs() > maxAudioDrift {
 			at += t.silence.fill(&s, want-at)
 		}
 		duration := t.frameTicks(f.data)

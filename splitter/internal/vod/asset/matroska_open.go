@@ -95,7 +95,7 @@ func (r *matroskaReader) align(head matroskaHead) (start time.Duration) {
 	r.shift = max(r.shift, -start)
 	for i := range r.tracks {
 		if t := &r.tracks[i]; t.isAudio() && head[t.source] != nil {
-			t.origin = rtp.Ticks(head[t.source][0].Time+r.shift, t.Rate)
+			t.origin = rtp.Ticks(head[t.source][0].Time+r.shift, t.ClockRate)
 			t.bitrate = t.estimateBitrate(head[t.source])
 		}
 	}
@@ -106,7 +106,7 @@ func (r *matroskaReader) align(head matroskaHead) (start time.Duration) {
 // first frames show it.
 func reorderDelay(t *matroskaTrack, blocks []matroska.Block) time.Duration {
 	depth := 0
-	if params, err := frames.ParseVideoParams(t.nalCodec(), t.config.Sets); err == nil {
+	if params, err := frames.ParseVideoParams(t.Codec.RTP(), t.config.Sets); err == nil {
 		depth = params.ReorderDepth
 	}
 	for i, b := range blocks {
@@ -141,7 +141,7 @@ func (t *matroskaTrack) estimateBitrate(blocks []matroska.Block) int64 {
 			run.samples = append(run.samples, sample{data: data, duration: t.frameTicks(data)})
 		}
 	}
-	return run.bitrate(t.Rate)
+	return run.bitrate(t.ClockRate)
 }
 
 // planCuts chooses the cuts, given the time of the first keyframe. Where a large file has no Cues, they are nominal.

@@ -262,7 +262,7 @@ func TestMatroskaAlternates(t *testing.T) {
 		if x.Kind == media.Text && strings.Join(texts, "") != "1s first;"+strings.Repeat("3s long;", 5) {
 			t.Errorf("%s: %q", x.Format, texts)
 		}
-		if x.Kind == media.Audio && c.ends[0]/int64(x.audio.Rate) != 20 {
+		if x.Kind == media.Audio && c.ends[0]/int64(x.audio.ClockRate) != 20 {
 			t.Errorf("%s ends at %d", x.Format, c.ends[0])
 		}
 	}

@@ -61,7 +61,7 @@ func (r *matroskaReader) selectTracks(head matroskaHead) (omitted []TrackInfo) {
 
 // rank is lower for what trakRank prefers, and then for a default track.
 func (t matroskaTrack) rank() (rank int) {
-	x, isRare := t.source, slices.Contains([]string{"ac-3", "ec-3", "fLaC"}, t.Codec)
+	x, isRare := t.source, slices.Contains([]media.Codec{media.AC3, media.EAC3, media.FLAC}, t.Codec)
 	for _, isWorse := range []bool{x.Role != media.Main, isRare, !x.IsEnabled, !x.IsDefault} {
 		rank = 2*rank + int(bit(isWorse))
 	}
@@ -91,7 +91,7 @@ func newMatroskaTrack(x *matroska.Track, blocks []matroska.Block) (t *matroskaTr
 	case t == nil:
 		return nil, "has an invalid or unsupported configuration"
 	}
-	t.label = x.Track
+	t.setLabels(x.Track)
 	return t, ""
 }
 
@@ -261,7 +261,7 @@ func matroskaMPEG(x *matroska.Track, frame []byte) *matroskaTrack {
 
 // frameTicks returns the duration of an audio frame.
 func (t *matroskaTrack) frameTicks(frame []byte) int {
-	if t.Codec == "Opus" {
+	if t.Codec == media.Opus {
 		return cmp.Or(frames.OpusTicks(frame), int(t.samplesPerFrame))
 	}
 	return int(t.samplesPerFrame)
@@ -276,7 +276,7 @@ func (t *matroskaTrack) blockDuration(b *matroska.Block) time.Duration {
 	for _, frame := range b.Frames() {
 		ticks += t.frameTicks(frame)
 	}
-	return rtp.Duration(int64(ticks), t.Rate)
+	return rtp.Duration(int64(ticks), t.ClockRate)
 }
 
 // isKeyBlock reports whether decoding can start at a block. Muxers often flag audio wrongly.
@@ -284,9 +284,9 @@ func (t *matroskaTrack) isKeyBlock(b *matroska.Block) bool { return b.IsKey || t
 
 // snap converts the time of an audio frame to ticks, and undoes its rounding.
 func (t *matroskaTrack) snap(at time.Duration) int64 {
-	ticks := rtp.Ticks(at, t.Rate)
+	ticks := rtp.Ticks(at, t.ClockRate)
 	exact := t.origin + (ticks-t.origin+t.samplesPerFrame/2)/t.samplesPerFrame*t.samplesPerFrame
-	if rtp.Duration(exact-ticks, t.Rate).Abs() <= blockRounding {
+	if rtp.Duration(exact-ticks, t.ClockRate).Abs() <= blockRounding {
 		ticks = exact
 	}
 	return max(ticks, 0)

@@ -190,7 +190,7 @@ func parseTSSegment(
 
 // isCompatible reports whether a decoder that was set up for t can also decode o.
 func (t track) isCompatible(o track) bool {
-	return t.Codec == o.Codec && t.Rate == o.Rate && t.Width == o.Width && t.Height == o.Height &&
+	return t.CodecString == o.CodecString && t.ClockRate == o.ClockRate && t.Width == o.Width && t.Height == o.Height &&
 		t.framing == o.framing && reflect.DeepEqual(t.config, o.config)
 }
 

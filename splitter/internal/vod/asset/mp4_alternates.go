@@ -51,8 +51,8 @@ func (a *Asset) newOtherTrak(t *bmff.Trak) (x *otherTrak, reason string) {
 	case format == "mp4s":
 		return nil, imageSubtitles
 	case format.NewDecoder() != nil:
-		x.track = &track{id: t.ID, label: t.Labels(), warnings: a.tracks[0].warnings}
-		x.track.Rate, x.format = t.Timescale, format
+		x.track = &track{id: t.ID, warnings: a.tracks[0].warnings}
+		x.track.Track, x.format = t.Labels(), format
 	}
 	switch {
 	case err != nil:
@@ -70,8 +70,8 @@ func (a *Asset) newOtherTrak(t *bmff.Trak) (x *otherTrak, reason string) {
 
 // alignWith gives the track the delay that Asset.align has given the first track, whose trak box is lead.
 func (x *otherTrak) alignWith(first *track, lead selectedTrak) {
-	delay := rtp.Duration(first.dtsOffset+lead.MediaTime-lead.Delay, first.Rate)
-	x.track.dtsOffset = rtp.Ticks(delay, x.track.Rate) - x.MediaTime + x.Delay
+	delay := rtp.Duration(first.dtsOffset+lead.MediaTime-lead.Delay, first.ClockRate)
+	x.track.dtsOffset = rtp.Ticks(delay, x.track.ClockRate) - x.MediaTime + x.Delay
 }
 
 // addProgressive adds an alternate of a progressive MP4 of the given size.
@@ -90,7 +90,7 @@ func (a *Asset) addProgressive(x *otherTrak, lead selectedTrak, plan *segmentPla
 	}
 	x.alignWith(&a.tracks[0], lead)
 	if x.format != "" {
-		a.addText(of.label, x.CodecName(), a.tableCues(t, of, x.format))
+		a.addText(of.Track, x.CodecName(), a.tableCues(t, of, x.format))
 		a.Weight += t.memorySize()
 		return nil
 	}
@@ -98,7 +98,7 @@ func (a *Asset) addProgressive(x *otherTrak, lead selectedTrak, plan *segmentPla
 		t.from = t.sampleAt(-of.dtsOffset-1) + 1
 	}
 	end := a.Segments[len(a.Segments)-1].End()
-	t.to = min(t.to, t.sampleAt(rtp.Ticks(end, of.Rate)-of.dtsOffset)+1)
+	t.to = min(t.to, t.sampleAt(rtp.Ticks(end, of.ClockRate)-of.dtsOffset)+1)
 	if t.from >= t.to {
 		return errNoFrames
 	}
@@ -115,7 +115,7 @@ const maxTextSamples = 2048
 
 // tableCues returns the cueReader for the sample table of a subtitle track.
 func (a *Asset) tableCues(t *sampleTable, of *track, format bmff.TextFormat) cueReader {
-	sampleAt := func(at time.Duration) int { return t.sampleAt(rtp.Ticks(at, of.Rate) - of.dtsOffset) }
+	sampleAt := func(at time.Duration) int { return t.sampleAt(rtp.Ticks(at, of.ClockRate) - of.dtsOffset) }
 	return func(ctx context.Context, f File, n int) (_ []media.Cue, err error) {
 		from, to := sampleAt(a.Segments[n].Begins), sampleAt(a.Segments[n].End())+1
 		if format == bmff.CEA608 {
@@ -124,7 +124,7 @@ func (a *Asset) tableCues(t *sampleTable, of *track, format bmff.TextFormat) cue
 		if to-from > maxTextSamples {
 			return nil, malformed("a segment has %d samples", to-from)
 		}
-		sink := newCueSink(format, of.Rate)
+		sink := newCueSink(format, of.ClockRate)
 		dts, _ := t.dts(min(from, t.to-1))
 		sink.Track(1, dts+of.dtsOffset)
 		t.each(from, to, func(offset, size int64, timing sampleTiming) {
@@ -193,11 +193,11 @@ func (a *Asset) addFragmented(x *otherTrak, main *fragmentReader, m *bmff.Movie,
 		r.points[0].offset = 0
 	}
 	for i, p := range r.points { // an estimate, for fragments without a tfdt box
-		r.points[i].dts[0] = rtp.Ticks(rtp.Duration(p.dts[last], a.tracks[last].Rate), x.track.Rate)
+		r.points[i].dts[0] = rtp.Ticks(rtp.Duration(p.dts[last], a.tracks[last].ClockRate), x.track.ClockRate)
 	}
 	a.Weight += int64(64 * len(r.points))
 	if x.format != "" {
-		a.addText(x.track.label, x.CodecName(), a.sampleCues(r, 0, x.track.Rate, x.format))
+		a.addText(x.track.Track, x.CodecName(), a.sampleCues(r, 0, x.track.ClockRate, x.format))
 		return nil
 	}
 	head, err := r.readHead(s, first)
@@ -208,7 +208,7 @@ func (a *Asset) addFragmented(x *otherTrak, main *fragmentReader, m *bmff.Movie,
 		return errNoFrames
 	}
 	sum := head.tracks[0]
-	x.track.bitrate = muxedBitrate(sum.bytes, sum.samples, rtp.Duration(sum.ticks, x.track.Rate))
+	x.track.bitrate = muxedBitrate(sum.bytes, sum.samples, rtp.Duration(sum.ticks, x.track.ClockRate))
 	a.addAudio(*x.track, r, 0)
 	return nil
 }

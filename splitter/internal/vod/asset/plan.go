@@ -97,7 +97,7 @@ func (a *Asset) applyPlan(p *segmentPlanner) {
 	if a.plan != nil {
 		delay := max(0, a.plan.starts[0]-p.timeOf(0, lead.from))
 		for i := range a.tracks {
-			a.tracks[i].dtsOffset += rtp.Ticks(delay, a.tracks[i].Rate)
+			a.tracks[i].dtsOffset += rtp.Ticks(delay, a.tracks[i].ClockRate)
 		}
 		p.isStart = func(n int) bool { return hasNear(a.plan.starts, p.timeOf(0, n)) }
 	} else if !a.tracks[0].isAudio() && lead.keyframes != nil && len(lead.keyframes) <= maxPlanKeyframes {

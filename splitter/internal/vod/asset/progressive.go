@@ -24,7 +24,7 @@ type segmentPlanner struct {
 
 // timeOf returns the PTS of sample n of track i on the asset's timeline; see ptsOrEnd.
 func (p *segmentPlanner) timeOf(i, n int) time.Duration {
-	return rtp.Duration(p.tables[i].ptsOrEnd(n)+p.tracks[i].dtsOffset, p.tracks[i].Rate)
+	return rtp.Duration(p.tables[i].ptsOrEnd(n)+p.tracks[i].dtsOffset, p.tracks[i].ClockRate)
 }
 
 // openProgressive indexes an MP4 whose moov box describes all samples. It chooses the segment boundaries, and converts
@@ -52,7 +52,7 @@ func (a *Asset) openProgressive(s *boxScanner, m *bmff.Movie, selected []selecte
 		start, _ := t.dts(t.from - t.silence.leading)
 		at, ticks := t.dts(t.to + t.silence.frames - 1)
 		// The extra millisecond covers rounding errors.
-		a.Loop = max(a.Loop, rtp.Duration(at+int64(ticks)-start, a.tracks[i].Rate)+time.Millisecond)
+		a.Loop = max(a.Loop, rtp.Duration(at+int64(ticks)-start, a.tracks[i].ClockRate)+time.Millisecond)
 		a.tracks[i].bitrate = plan.peakBitrate(i, a.Segments)
 		index[i] = t.pack(&a.tracks[i], plan.starts[i])
 		a.Weight += index[i].memorySize()
@@ -74,7 +74,7 @@ func (a *Asset) readTrack(s *boxScanner, trak *selectedTrak, of *track) (*sample
 	t.silence = of.silence
 	if trak.Kind == media.Video && t.to > 1 {
 		last, _ := t.dts(t.to - 1)
-		a.Rate = roundFrameRate(float64(t.to-1) / rtp.Duration(max(last, 1), of.Rate).Seconds())
+		a.Rate = roundFrameRate(float64(t.to-1) / rtp.Duration(max(last, 1), of.ClockRate).Seconds())
 		if a.Dependent, err = t.hasFalseKeyframes(s, of); err != nil {
 			return nil, err
 		}
@@ -95,7 +95,7 @@ func (t *sampleTable) hasFalseKeyframes(s *boxScanner, of *track) (isFalse bool,
 	var data []byte
 	t.each(1, 2, func(offset, size int64, _ sampleTiming) { data, err = s.peek(offset, min(size, peekSize)) })
 	for nal := range codec.NALUnits(of.framing.Normalize(data)) {
-		if of.nalCodec().IsRandomAccess(nal) {
+		if of.Codec.RTP().IsRandomAccess(nal) {
 			return false, nil
 		}
 	}
@@ -122,7 +122,7 @@ func (p *segmentPlanner) size(i, n int) int64 {
 // It reports whether every segment can be decoded without the previous one.
 func (p *segmentPlanner) planBoundaries() (isKeyed bool) {
 	p.starts = make([][]int, len(p.tracks))
-	p.starts[0], isKeyed = p.tables[0].segmentStarts(p.tracks[0].Rate, p.tracks[0].Kind == media.Video, p.isStart)
+	p.starts[0], isKeyed = p.tables[0].segmentStarts(p.tracks[0].ClockRate, p.tracks[0].Kind == media.Video, p.isStart)
 	for i := 1; i < len(p.tracks); i++ {
 		p.starts[i] = p.follow(p.tables[i], &p.tracks[i])
 	}
@@ -133,10 +133,10 @@ func (p *segmentPlanner) planBoundaries() (isKeyed bool) {
 func (p *segmentPlanner) follow(t *sampleTable, of *track) (starts []int) {
 	lead := p.tables[0]
 	when := func(n int) int64 { // the PTS of video sample n, in this track's ticks
-		return rtp.Ticks(p.timeOf(0, n), of.Rate) - of.dtsOffset
+		return rtp.Ticks(p.timeOf(0, n), of.ClockRate) - of.dtsOffset
 	}
 	t.extendWithSilence(when(lead.to))
-	t.prependSilence(when(lead.from), rtp.Ticks(maxStartGap, of.Rate))
+	t.prependSilence(when(lead.from), rtp.Ticks(maxStartGap, of.ClockRate))
 	last := t.from - t.silence.leading
 	for _, n := range p.starts[0] {
 		last = max(last, t.sampleAt(when(n)))
@@ -170,16 +170,16 @@ func (p *segmentPlanner) segments() (all []Segment) {
 func (a *Asset) align(selected []selectedTrak, first []int64) {
 	var early time.Duration
 	for i, e := range selected {
-		early = max(early, rtp.Duration(e.MediaTime-e.Delay-first[i], a.tracks[i].Rate))
+		early = max(early, rtp.Duration(e.MediaTime-e.Delay-first[i], a.tracks[i].ClockRate))
 	}
-	rate := int64(a.tracks[0].Rate)
+	rate := int64(a.tracks[0].ClockRate)
 	whole := rtp.Ticks(early, int(rate)) // whole video ticks, since audio ticks are finer
 	if rtp.Duration(whole, int(rate)) < early {
 		whole++
 	}
 	early = rtp.Duration(whole, int(rate))
 	for i, e := range selected {
-		a.tracks[i].dtsOffset = rtp.Ticks(early, a.tracks[i].Rate) - e.MediaTime + e.Delay
+		a.tracks[i].dtsOffset = rtp.Ticks(early, a.tracks[i].ClockRate) - e.MediaTime + e.Delay
 	}
 }
 

@@ -3,11 +3,9 @@ package asset
 import (
 	"bytes"
 	"context"
-	"time"
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/bmff"
 )
@@ -73,26 +71,8 @@ type DecoderConfig struct {
 	Channels int
 }
 
-// Needs is the field name under which a Track embeds its DecoderConfig. It is part of the released API.
-type Needs = DecoderConfig
-
-// A Track describes a track that was selected for playback.
-type Track struct {
-	Needs
-	Codec string // RFC 6381 codec string
-	Rate  int    // timescale, in ticks per second
-}
-
-// Time converts ticks of the track to a duration.
-func (t *Track) Time(ticks int64) time.Duration { return rtp.Duration(ticks, t.Rate) }
-
-// Tracks returns the tracks that Samples delivers, video first.
-func (a *Asset) Tracks() (all []Track) {
-	for _, t := range a.tracks {
-		all = append(all, Track{t.config, t.Codec, t.Rate})
-	}
-	return all
-}
+// DecoderConfig returns the configuration of the track with index i in Head.
+func (a *Asset) DecoderConfig(i int) DecoderConfig { return a.tracks[i].config }
 
 // decoderConfig returns the configuration in a sample entry. It copies the bytes, which would otherwise keep
 // the whole moov box in memory.

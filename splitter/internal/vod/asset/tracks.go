@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/Eyevinn/mp4ff/hevc"
 	box "github.com/Eyevinn/mp4ff/mp4"
@@ -60,11 +59,11 @@ func (a *Asset) selectTracks(m *bmff.Movie) (selected []selectedTrak, err error)
 
 // setInitSegment sets Head from the tracks.
 func (a *Asset) setInitSegment() {
-	var all []mp4.StoredTrack
+	var all []*mp4.TrackConfig
 	for _, t := range a.tracks {
-		all = append(all, t.StoredTrack)
+		all = append(all, new(t.TrackConfig))
 	}
-	a.Head = mp4.NewInitSegment(all)
+	a.Head = mp4.InitSegmentOf(all...)
 }
 
 // trakRank is lower for a track that is preferred: for the main audio, then for common audio codecs, and then for
@@ -89,13 +88,14 @@ func trakTrack(trak *bmff.Trak) (first *track, err error) {
 		if t == nil && first == nil {
 			return nil, nil
 		} else if t != nil {
-			t.id, t.Matrix, t.framing, t.label = trak.ID, trak.Matrix, framing, trak.Labels()
+			t.id, t.Matrix, t.framing = trak.ID, trak.Matrix, framing
+			t.setLabels(trak.Labels())
 		}
 		switch {
 		case first == nil:
 			first, firstEntry = t, entry
 		case t != nil && first.isCompatible(*t):
-		case t != nil && framing != 0 && framing == first.framing && t.nalCodec() == first.nalCodec():
+		case t != nil && framing != 0 && framing == first.framing && t.Codec.RTP() == first.Codec.RTP():
 			isUniform = false
 		case trak.SampleCount() > 0:
 			return nil, errors.New("the sample entries differ in codec or resolution; re-encode the file")
@@ -134,12 +134,10 @@ func usedEntries(t *bmff.Trak) (used []int) {
 	return used
 }
 
-// nalCodec returns the codec of a track that has NAL units.
-func (t *track) nalCodec() rtp.Codec {
-	if strings.HasPrefix(t.Codec, "avc") {
-		return rtp.H264
-	}
-	return rtp.H265
+// setLabels takes what a player's menu shows from another description of the track.
+func (t *track) setLabels(l media.Track) {
+	t.Kind = cmp.Or(t.Kind, l.Kind)
+	t.Language, t.Role, t.Label, t.IsDefault = l.Language, l.Role, l.Label, l.IsDefault
 }
 
 // normalize returns a sample in the form that the init segment declares. entry is the index of its sample entry.
@@ -148,12 +146,12 @@ func (t *track) normalize(data []byte, entry uint8, isKey bool) []byte {
 		return t.layout.WithPCE(data)
 	}
 	data = t.framing.Normalize(data)
-	if !isKey || int(entry) >= len(t.inBandSets) || codec.HasSPS(t.nalCodec(), data) {
+	if !isKey || int(entry) >= len(t.inBandSets) || codec.HasSPS(t.Codec.RTP(), data) {
 		return data
 	}
 	at := 0
 	for nal := range codec.NALUnits(data) {
-		if codec.IsDelimiter(t.nalCodec(), nal) {
+		if codec.IsDelimiter(t.Codec.RTP(), nal) {
 			at = 4 + len(nal) // the access unit delimiter must stay first
 		}
 		break
@@ -171,14 +169,14 @@ func (a *Asset) completeEntry(ctx context.Context, f File) error {
 			return
 		}
 		for nal := range codec.NALUnits(data) {
-			sets = t.nalCodec().UpdateParameterSets(sets, nal)
+			sets = t.Codec.RTP().UpdateParameterSets(sets, nal)
 		}
 		isDone = isKey && len(sets) >= 2
 	})
 	if err := a.readLimited(ctx, f, 0, []int{0}, collect); err != nil {
 		return err
 	}
-	config, err := bmff.NewConfigBox(t.nalCodec(), sets)
+	config, err := bmff.NewConfigBox(t.Codec.RTP(), sets)
 	if err != nil {
 		return errBadParameterSets
 	}
@@ -205,9 +203,8 @@ func rareAudioRank(t *bmff.Trak) int {
 
 // newTrack returns the track for a sample entry and a timescale, or nil for an unsupported codec.
 func newTrack(entry box.Box, rate int) *track {
-	t := &track{
-		StoredTrack: mp4.StoredTrack{Rate: rate}, silence: silenceFor(entry, int64(rate)), warnings: &warningSet{},
-	}
+	t := &track{silence: silenceFor(entry, int64(rate)), warnings: &warningSet{}}
+	t.ClockRate, t.SampleRate = rate, rate
 	if !t.describe(entry) {
 		return nil
 	}
@@ -219,7 +216,7 @@ func (t *track) describe(entry box.Box) bool {
 	t.config, t.bareEntry = decoderConfig(entry), nil
 	switch x := entry.(type) {
 	case *box.VisualSampleEntryBox:
-		t.Kind, t.Codec = media.Video, videoCodec(x)
+		t.Kind, t.CodecString = media.Video, videoCodec(x)
 		if c := bmff.NALCodec(x); c != rtp.Other {
 			params, err := frames.ParseVideoParams(c, t.config.Sets)
 			if errors.Is(err, codec.ErrNoParameterSets) {
@@ -234,13 +231,13 @@ func (t *track) describe(entry box.Box) bool {
 	case *box.AudioSampleEntryBox:
 		t.Channels = channelCount(x, t.config.Config)
 		x = t.moveLayoutInBand(x)
-		entry, t.Kind, t.Codec = x, media.Audio, audioCodec(x)
+		entry, t.Kind, t.CodecString = x, media.Audio, audioCodec(x)
 	}
 	var b bytes.Buffer
-	if t.Codec == "" || entry.Encode(&b) != nil {
+	if t.CodecString == "" || entry.Encode(&b) != nil {
 		return false
 	}
-	t.Entry = b.Bytes()
+	t.Codec, t.Entry = media.CodecOf(t.CodecString), b.Bytes()
 	return true
 }
 

@@ -47,7 +47,7 @@ func (a *Asset) addOtherStreams(d *tsDemuxer, add func(*tsDemuxer), head, tail [
 				a.addStream(d, x, part > 0, add)
 				continue
 			}
-			a.tracks[unmatched[i]].label = labelsOf(x.Track)
+			a.tracks[unmatched[i]].setLabels(x.Track)
 			unmatched = slices.Delete(unmatched, i, i+1)
 		}
 	}
@@ -81,15 +81,12 @@ func (a *Asset) addStream(d *tsDemuxer, x mpegts.Stream, startsLate bool, add fu
 		a.omitStream(x.Track, damageOf(err))
 		return
 	}
-	t.label, t.startsLate, x.Frames = labelsOf(x.Track), startsLate, nil
+	t.setLabels(x.Track)
+	t.startsLate, x.Frames = startsLate, nil
 	add(&tsDemuxer{
 		read: d.readAll, tracks: []track{d.tracks[0], t}, streams: []mpegts.Stream{d.streams[0], x},
 		hasUnusedTracks: true,
 	})
-}
-
-func labelsOf(t media.Track) media.Track {
-	return media.Track{Kind: t.Kind, Language: t.Language, Role: t.Role}
 }
 
 func streamFormat(t media.Track) string {
@@ -101,7 +98,7 @@ func streamFormat(t media.Track) string {
 }
 
 func (a *Asset) omitStream(t media.Track, reason string) {
-	a.tracks[0].omit(labelsOf(t), streamFormat(t), reason)
+	a.tracks[0].omit(t, streamFormat(t), reason)
 }
 
 // programOf returns the tracks that the PMT in ts lists.
@@ -129,7 +126,7 @@ func (r *tsSegmentReader) addAlternate(a *Asset, d *tsDemuxer) {
 	read := func(ctx context.Context, f File, n int) ([]media.Cue, error) {
 		return other.readCues(ctx, f, a.Segments[n])
 	}
-	a.addText(d.tracks[1].label, streamFormat(d.streams[1].Track), read)
+	a.addText(d.tracks[1].Track, streamFormat(d.streams[1].Track), read)
 }
 
 // readCues returns the teletext pages that are shown during a segment.

@@ -57,7 +57,7 @@ func (r *tsSegmentReader) readSegment(ctx context.Context, f File, n int, tracks
 	start, _ := r.boundary(&all[0], from)
 	end, _ := r.boundary(&all[0], to)
 	for k, i := range tracks {
-		rate, first, last := r.tracks[i].Rate, start, end
+		rate, first, last := r.tracks[i].ClockRate, start, end
 		if i > 0 { // audio boundaries follow the video PTS
 			first, last = first+r.ptsDelay-audioRounding, last+r.ptsDelay-audioRounding
 		}
@@ -106,7 +106,7 @@ func refersBack(c media.Codec, key, leading *media.Frame) bool {
 // freezeFrame returns the last keyframe before a time, lasting one segment, to fill a gap in the video. It searches
 // backward in steps, because the gap may hold hours of audio or null packets.
 func (r *tsSegmentReader) freezeFrame(ctx context.Context, f File, at time.Duration) (s sampleRun, err error) {
-	rate := r.tracks[0].Rate
+	rate := r.tracks[0].ClockRate
 	to := min(r.index.offsetAt(at)+scanSize, r.size)
 	for step := 0; step < maxFreezeSteps && to > 0; step++ {
 		from := max(0, to-freezeStepSize)

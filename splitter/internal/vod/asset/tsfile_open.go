@@ -57,7 +57,7 @@ func (a *Asset) openTS(s *boxScanner) error {
 	}
 	a.Loop = last + time.Millisecond // covers rounding
 	if a.tracks[0].Kind == media.Video {
-		a.Rate = first.frameRate(a.tracks[0].Rate)
+		a.Rate = first.frameRate(a.tracks[0].ClockRate)
 	}
 	var audio string
 	if r.hasUnusedTracks {

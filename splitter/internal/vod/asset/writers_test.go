@@ -76,7 +76,7 @@ type sampleList struct {
 func (l *sampleList) Track(number int, at int64) { l.track, l.dts = number-1, at }
 
 func (l *sampleList) Add(data []byte, ticks, shift int, isKey bool) {
-	rate := float64(l.asset.tracks[l.track].Rate)
+	rate := float64(l.asset.tracks[l.track].ClockRate)
 	l.tracks[l.track] = append(l.tracks[l.track],
 		timedSample{string(data), float64(l.dts) / rate, float64(l.dts+int64(shift)) / rate, isKey})
 	l.dts += int64(ticks)
@@ -100,8 +100,8 @@ func readSamples(t *testing.T, name string, file []byte) *sampleList {
 func expectSame(t *testing.T, name string, file []byte, want *sampleList) {
 	t.Helper()
 	got := readSamples(t, name, file)
-	if !reflect.DeepEqual(got.asset.Tracks(), want.asset.Tracks()) {
-		t.Errorf("%s: the tracks are %v, want %v", name, got.asset.Tracks(), want.asset.Tracks())
+	if got, want := trackFormats(got.asset), trackFormats(want.asset); !slices.Equal(got, want) {
+		t.Errorf("%s: the tracks are %v, want %v", name, got, want)
 	}
 	for i := range got.tracks {
 		if !slices.Equal(got.tracks[i], want.tracks[i]) {
@@ -174,7 +174,7 @@ func TestNALFraming(t *testing.T) {
 	t.Parallel()
 	tidy := vodtest.FragmentedMP4(1)
 	original := readSamples(t, "tidy", tidy).asset
-	sets := original.Tracks()[0].Sets
+	sets := original.DecoderConfig(0).Sets
 	sps := []byte("\x67\x42\xc0\x0a\xda\x18\x9b\x01\x10\x00\x00\x03\x00\x10\x00\x00\x03\x03\x20\xf1\x22\x6a")
 	frames := [][][]byte{{{9, 0x10}, sps, sets[1], {0x65, 1, 2}}, {{0x41, 3}, bytes.Repeat([]byte{0x41}, 255)}}
 	f := func(name string, avcC func(record []byte) []byte, prefix func(size int) []byte) {
@@ -188,14 +188,14 @@ func TestNALFraming(t *testing.T) {
 			}
 			b.Add(sample, 512, 0, i == 0)
 		}
-		got := readSamples(t, name, append(editBoxes(original.Head.Tracks()[0].Head, "avcC", avcC), b.Fragment(1)...))
+		got := readSamples(t, name, append(editBoxes(original.Head.Track(0).Bytes, "avcC", avcC), b.Fragment(1)...))
 		for i, units := range frames {
 			if have := slices.Collect(codec.NALUnits([]byte(got.tracks[0][i].data))); !reflect.DeepEqual(have, units) {
 				t.Errorf("%s: frame %d has the NAL units %x, want %x", name, i, have, units)
 			}
 		}
 		_, record, _ := bytes.Cut(got.asset.Head.Bytes, []byte("avcC"))
-		if record[4]&3 != 3 || len(got.asset.Tracks()[0].Sets) != 2 ||
+		if record[4]&3 != 3 || len(got.asset.DecoderConfig(0).Sets) != 2 ||
 			!strings.HasPrefix(got.asset.Head.Codecs, "avc1.42") {
 			t.Errorf("%s: %s with the avcC box %x", name, got.asset.Head.Codecs, record)
 		}
@@ -238,8 +238,9 @@ func TestQuickTimeSoundDescriptions(t *testing.T) {
 		t.Helper()
 		file := readFile(t, ffmpeg(t, dir, "-t", "0.3", "-i", "clip.mp4", "-vn", "-c:a", encoder, "-ar", rate, "a.mov"))
 		got := readSamples(t, encoder, file).asset
-		if got.Head.Codecs != want || got.Tracks()[0].Channels != 1 || bytes.Contains(got.Head.Bytes, []byte("wave")) {
-			t.Errorf("%s at %s Hz: %+v, want %s with one channel", encoder, rate, got.Tracks(), want)
+		channels := got.DecoderConfig(0).Channels
+		if got.Head.Codecs != want || channels != 1 || bytes.Contains(got.Head.Bytes, []byte("wave")) {
+			t.Errorf("%s at %s Hz: %+v, want %s with one channel", encoder, rate, trackFormats(got), want)
 		}
 	}
 	f("aac", "96000", "mp4a.40.2") // version 2
@@ -428,4 +429,12 @@ func TestOpenGOPIsDependent(t *testing.T) {
 			t.Errorf("%s is called independent", name)
 		}
 	}
+}
+
+// trackFormats returns what a decoder needs to know about each track.
+func trackFormats(a *Asset) (all []string) {
+	for i, t := range a.Head.Configs() {
+		all = append(all, fmt.Sprint(t.CodecString, " ", t.ClockRate, a.DecoderConfig(i)))
+	}
+	return all
 }

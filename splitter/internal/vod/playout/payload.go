@@ -3,9 +3,7 @@ package playout
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
@@ -31,37 +29,31 @@ const maxPayload = 1400
 const lowerCaseAC3 media.Codec = "ac3"
 
 // formatOf returns the payload format of a track, or nil if its codec is not supported over RTP.
-func formatOf(t *asset.Track) *payloadFormat {
-	name, _, _ := strings.Cut(t.Codec, ".")
-	switch name {
-	case "avc1", "avc3":
+func formatOf(c media.Codec, t asset.DecoderConfig) *payloadFormat {
+	switch c {
+	case media.H264, media.H265:
 		var profileLevel []byte
 		if len(t.Sets) > 0 && len(t.Sets[0]) > 3 {
 			profileLevel = t.Sets[0][1:4]
 		}
-		return &payloadFormat{media.NALTrack(rtp.H264, profileLevel, t.Sets), 96, true}
-	case "hvc1", "hev1":
-		return &payloadFormat{media.NALTrack(rtp.H265, nil, t.Sets), 96, true}
-	case "av01":
-		return &payloadFormat{media.VideoTrack(media.AV1), 96, true}
-	case "vp09":
-		return &payloadFormat{media.VideoTrack(media.VP9), 96, true}
-	case "Opus":
+		return &payloadFormat{media.NALTrack(c.RTP(), profileLevel, t.Sets), 96, true}
+	case media.AV1, media.VP9:
+		return &payloadFormat{media.VideoTrack(c), 96, true}
+	case media.Opus:
 		opus := media.OpusTrack(t.Config)
 		opus.Config = cmp.Or(opus.Config, fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1))
 		return &payloadFormat{opus, 97, false}
-	case "ac-3":
+	case media.AC3:
 		if t.Hertz > 0 {
 			return &payloadFormat{media.AudioTrack(lowerCaseAC3, t.Hertz, t.Channels), 97, true}
 		}
-	case "ec-3":
+	case media.EAC3:
 		if t.Hertz > 0 {
 			return &payloadFormat{media.AudioTrack(media.EAC3, t.Hertz, 0), 97, true}
 		}
-	case "mp4a":
-		if t.Codec == "mp4a.69" || t.Codec == "mp4a.6B" {
-			return &payloadFormat{media.AudioTrack(media.MPEGAudio, 0, 0), 14, false}
-		}
+	case media.MPEGAudio:
+		return &payloadFormat{media.AudioTrack(c, 0, 0), 14, false}
+	case media.AAC, "": // also an unknown object type with a valid AAC configuration
 		if aac, ok := media.AACTrack(t.Config); ok {
 			return &payloadFormat{aac, 97, true}
 		}
@@ -102,7 +94,7 @@ func (t *track) packetize(p *frames.Packetizer, frame []byte, isKey bool, emit f
 func (t *track) packetizeNALs(p *frames.Packetizer, frame []byte, isKey bool, emit func([]byte)) {
 	c := t.rtp.Codec.RTP()
 	if isKey && !codec.HasSPS(c, frame) {
-		for _, nal := range t.Sets {
+		for _, nal := range t.sets {
 			p.WriteNAL(c, nal, 0, false, emit)
 		}
 	}

@@ -37,9 +37,7 @@ func lengthPrefixed(units ...[]byte) (frame []byte) {
 }
 
 func trackOf(c media.Codec, sets ...[]byte) *track {
-	t := &track{payloadFormat: &payloadFormat{rtp: media.Track{Codec: c}}}
-	t.Sets = sets
-	return t
+	return &track{payloadFormat: &payloadFormat{rtp: media.Track{Codec: c}}, sets: sets}
 }
 
 // An oversized Opus frame is dropped, because it would corrupt the framing of interleaved RTP.

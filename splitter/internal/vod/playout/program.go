@@ -22,11 +22,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/splitter/internal/format/codec"
-
 	"go.uber.org/zap"
 
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -75,9 +75,10 @@ func (p *RTPAsset) loadSegment(ctx context.Context, segment int) (*Segment, erro
 
 // A track is an asset's track that is sent over RTP.
 type track struct {
-	asset.Track
 	*payloadFormat
-	number int // index in the SDP
+	timescale int
+	sets      [][]byte // H.264 or H.265 parameter sets
+	number    int      // index in the SDP
 }
 
 // ErrNoTracks is returned for an asset with no track that can be sent over RTP.
@@ -90,13 +91,14 @@ func New(a *asset.Asset, name string, loader SegmentLoader) (*RTPAsset, error) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "v=0\r\ns=%s\r\nb=AS:%d\r\n", strings.Map(printable, name), peak/1000+1)
 	number := 0
-	for _, t := range a.Tracks() {
-		format := formatOf(&t)
-		if format == nil || t.Codec == "ec-3" && number > 0 {
+	for i, t := range a.Head.Configs() {
+		config := a.DecoderConfig(i)
+		format := formatOf(t.Codec, config)
+		if format == nil || t.Codec == media.EAC3 && number > 0 {
 			p.tracks = append(p.tracks, nil)
 			continue
 		}
-		p.tracks = append(p.tracks, &track{t, format, number})
+		p.tracks = append(p.tracks, &track{format, t.ClockRate, config.Sets, number})
 		b.WriteString(format.rtp.Section(format.payloadType))
 		number++
 	}
@@ -112,7 +114,7 @@ func New(a *asset.Asset, name string, loader SegmentLoader) (*RTPAsset, error) {
 func (p *RTPAsset) Warnings() (all []string) {
 	for i, t := range p.tracks {
 		if t == nil {
-			all = append(all, "the "+codec.Name(p.asset.Tracks()[i].Codec)+" audio is not supported in RTSP")
+			all = append(all, "the "+codec.Name(p.asset.Head.Configs()[i].CodecString)+" audio is not supported in RTSP")
 		}
 	}
 	return all

@@ -130,7 +130,7 @@ func (c *frameCollector) Track(number int, at int64) {
 // Add implements asset.SampleSink.
 func (c *frameCollector) Add(data []byte, ticks, shift int, isKey bool) {
 	if c.current != nil && len(data) > 0 {
-		pts := c.current.Time(c.dts + int64(shift))
+		pts := rtp.Duration(c.dts+int64(shift), c.current.timescale)
 		c.maxPTS = max(c.maxPTS, pts)
 		c.frames = append(c.frames, pendingFrame{c.current, c.maxPTS, pts, data, isKey})
 		c.size += len(data)

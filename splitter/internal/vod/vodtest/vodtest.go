@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 
+	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 )
 
@@ -24,11 +25,11 @@ const (
 
 // FragmentedMP4 returns a fragmented MP4 with H.264 and Opus, and one fragment per second.
 func FragmentedMP4(seconds int) []byte {
-	tracks := []mp4.StoredTrack{
-		{Codec: "avc1.42C01E", Rate: videoTimescale, Width: 96, Height: 64, Entry: videoEntry()},
-		{Codec: "Opus", Rate: audioTimescale, Channels: 2, Entry: audioEntry()},
-	}
-	b := bytes.Clone(mp4.NewInitSegment(tracks).Bytes)
+	video := mp4.TrackConfig{CodecString: "avc1.42C01E", Width: 96, Height: 64, Entry: videoEntry()}
+	video.Track = media.Track{Kind: media.Video, Codec: media.H264, ClockRate: videoTimescale}
+	opus := media.AudioTrack(media.Opus, audioTimescale, 2)
+	audio := mp4.TrackConfig{Track: opus, CodecString: "Opus", Entry: audioEntry()}
+	b := bytes.Clone(mp4.InitSegmentOf(&video, &audio).Bytes)
 	for s := range seconds {
 		var c mp4.FragmentBuilder
 		c.StartTrack(1, int64(s*videoTimescale))
