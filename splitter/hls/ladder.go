@@ -193,7 +193,10 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 	}
 	if last := l.index.Load(); last != nil && last.name == name && slices.Equal(last.plains, index.plains) {
 		index = last
-	} else if index.text, err = renderIndex(all, name); err != nil {
+	} else {
+		index.text, err = renderIndex(all, name)
+	}
+	if err != nil {
 		return nil, err
 	}
 	l.index.Store(index)

@@ -138,7 +138,8 @@ func TestShortSegmentOfTwoEdgesIsListedOnce(t *testing.T) {
 		for _, e := range []*testEdge{a, b} {
 			time.Sleep(time.Second)
 			w := e.writer("/tv")
-			s := &Segment{Format: w.format, Start: start, Duration: 128 * time.Millisecond, Spans: make([]manifest.Span, 2)}
+			s := &Segment{Format: w.format, Start: start, Duration: 128 * time.Millisecond}
+			s.Spans = make([]manifest.Span, 2)
 			proxytest.Must(t, w.append(s, [][][]byte{{{1}}, nil}))
 			w.close()
 		}

@@ -106,7 +106,8 @@ func readTrak(trak []byte, movieTimescale uint32) *Trak {
 	if t.Timescale == 0 || kind == "" {
 		return nil
 	}
-	if t.Entries = readSampleEntries(Find(t.stbl, "stsd"), kind == media.Video); t.Entries == nil {
+	t.Entries = readSampleEntries(Find(t.stbl, "stsd"), kind == media.Video)
+	if t.Entries == nil {
 		return nil
 	}
 	return t
