@@ -111,7 +111,35 @@ func (l *Ladder) render(windows []window, horizon time.Duration) []byte {
 		mpd.Periods, horizon = slices.Insert(mpd.Periods, 0, described), p.start
 	}
 	addSplices(mpd.Periods, windows[0].source.Splices())
+	if !l.source.IsAligned() {
+		disableFastSwitch(mpd)
+	}
 	return mpd.AppendMPD(nil)
+}
+
+// disableFastSwitch keeps dash.js 5 from replacing the segment under the playhead when it steps up. With unaligned
+// keyframes, Chromium then freezes until the next one. dash.js does that by default, unless the new Representation
+// signals low latency. The smallest one does not: dash.js would underestimate the throughput from its small fragments.
+//
+// With low latency, dash.js also changes its speed, which a fixed rate prevents. And it finishes a slow download before
+// it steps down, for which it needs one more segment in its buffer.
+func disableFastSwitch(mpd *manifest.MPD) {
+	byBandwidth := func(a, b manifest.Representation) int { return cmp.Compare(a.Bandwidth, b.Bandwidth) }
+	canStepUp := false
+	for _, p := range mpd.Periods {
+		for _, set := range p.Sets {
+			smallest := slices.MinFunc(set.Representations, byBandwidth)
+			for _, r := range set.Representations {
+				if r.Bandwidth > smallest.Bandwidth {
+					r.Template.IsLowLatency, canStepUp = true, true
+				}
+			}
+		}
+	}
+	if canStepUp {
+		mpd.Live.HasFixedRate = true
+		mpd.Live.PresentationDelay += mpd.MinBufferTime
+	}
 }
 
 // minPeriod is how close two changes must be to start only one Period.

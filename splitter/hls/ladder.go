@@ -90,6 +90,9 @@ func evenPartFrames(part, frame, segment time.Duration) int {
 // and Chromium then freezes until the next one. A longer PART-HOLD-BACK is worse: hls.js then leaves holes.
 func (l *Ladder) SetAligned(isAligned bool) { l.isUnaligned.Store(!isAligned) }
 
+// IsAligned returns the value of SetAligned, which is true at first. It is safe for concurrent use.
+func (l *Ladder) IsAligned() bool { return !l.isUnaligned.Load() }
+
 // Member returns the muxer with the given name, and adds it if necessary. The name must be unique among the keys of the
 // stream's tracks, and have their form. bitRate is the least bandwidth to declare for a new muxer.
 func (l *Ladder) Member(name string, bitRate int) *Muxer {
@@ -184,7 +187,7 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.isUnaligned.Load() {
+	if !l.IsAligned() {
 		name = StandardPlaylist
 	}
 	index := &renderedIndex{name: name}

@@ -40,6 +40,7 @@ type encoder struct {
 	gop, phase int           // in frames
 	latency    int           // likewise
 	delay      time.Duration // of the arrival, beyond latency
+	padding    int           // bytes in each frame
 	base       uint32
 	hasAudio   bool
 	hasCues    bool                // one with each keyframe; it needs hasAudio
@@ -66,7 +67,8 @@ func (e *encoder) send(tick int) {
 	if e.timestamp != nil {
 		ts = e.timestamp(n)
 	}
-	e.out[0].WriteNAL(rtp.H264, fmt.Appendf([]byte(header), "frame %d.", n), e.base+uint32(ts), true, to(0))
+	nal := fmt.Appendf([]byte(header), "frame %d.%*s", n, e.padding, "")
+	e.out[0].WriteNAL(rtp.H264, nal, e.base+uint32(ts), true, to(0))
 	if e.hasAudio && !e.isMute {
 		e.out[1].WriteAudio(frames.Mulaw, bytes.Repeat([]byte{0x80}, 320), e.base+uint32(n*320), to(1))
 	}
@@ -244,6 +246,9 @@ func TestOutputsOfOneEncoder(t *testing.T) {
 		s.requireCount(s.manifest(), "<Period", 1)
 		s.requireCount(s.manifest(), `segmentAlignment="true"`, 2)
 		s.requireCount(s.manifest(), "<Representation", 3)
+		s.requireCount(s.manifest(), `suggestedPresentationDelay="PT7S"`, 1)
+		s.requireCount(s.manifest(), "availabilityTimeComplete", 0)
+		s.requireCount(s.manifest(), "<ServiceDescription", 0)
 	})
 }
 
@@ -324,6 +329,21 @@ func TestUnrelatedGOPs(t *testing.T) {
 		if status := s.packager.Status(); !status[0].IsAligned || status[1].IsAligned || status[1].GOP != 3*time.Second {
 			t.Errorf("the status is %+v", status)
 		}
+	})
+}
+
+// Each rendition to which dash.js can step up signals low latency, which turns its fast switch off.
+func TestUnrelatedGOPsDisableFastSwitch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 40, padding: 100})
+		s.play(20 * time.Second)
+		mpd := s.manifest()
+		s.requireCount(mpd, `suggestedPresentationDelay="PT9S"`, 1)
+		s.requireCount(mpd, `<PlaybackRate min="1" max="1"/></ServiceDescription>`+"\n<Period", 1)
+		s.requireCount(mpd, `availabilityTimeComplete="false"`, 1)
+		s.requireCount(mpd, "availabilityTimeOffset", 0)
+		_, larger, _ := strings.Cut(mpd, `id="video-2"`)
+		s.requireCount(larger, `availabilityTimeComplete="false"`, 1)
 	})
 }
 

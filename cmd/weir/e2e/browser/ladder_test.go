@@ -35,13 +35,10 @@ var ladderScript string
 
 // A ladderPlayer is a page with one video element.
 type ladderPlayer struct {
-	name   string
-	page   string // its URL; %s is the path of the ladder
-	choose string // a script that forces the rendition with the height %d
-
-	// replaces says that a forced switch replaces buffered media. dash.js 5 may then append under the playhead, which
-	// freezes the video unless the keyframes are aligned. It does so with ffmpeg's files too.
-	replaces bool
+	name     string
+	page     string // its URL; %s is the path of the ladder
+	choose   string // a script that forces the rendition with the height %d
+	replaces bool   // a forced switch may replace buffered media
 }
 
 const hlsPage, dashPage = "/test/ladder.html?src=%s/index.m3u8", "/test/ladder.html?src=%s/manifest.mpd"
@@ -268,14 +265,14 @@ func (r *ladderRun) awaitSteadyFor(timeout time.Duration, phase string, height i
 
 func (r *ladderRun) forceSwitches() {
 	const interval = 5 * time.Second
-	switches, isFastSwitch := int(*switchDuration/interval), r.player.replaces && r.player.page == dashPage
+	switches := int(*switchDuration / interval)
 	r.tab.eval(fmt.Sprint("window.dropsOldPlaylist = ", r.player.replaces && !r.isAligned()), new(bool))
 	for i := range switches {
 		next := r.renditions[(i+1)%len(r.renditions)]
 		r.tab.eval(fmt.Sprintf(r.player.choose, next.height)+", true", new(bool))
 		<-time.After(interval)
 	}
-	if isFastSwitch {
+	if r.player.replaces && r.player.page == dashPage && r.isAligned() {
 		switches -= 4 // a step up can replace the previous step down before that is shown
 	}
 	for end := time.Now().Add(3 * interval); r.look().Switches < switches && time.Now().Before(end); {
@@ -288,37 +285,33 @@ func (r *ladderRun) forceSwitches() {
 	if len(got.Stalls)+len(got.Holes)+len(got.Repeats) > 0 {
 		r.Errorf("stalls %q, holes %q and repeated frames %q, want none", got.Stalls, got.Holes, got.Repeats)
 	}
-	switch {
-	case got.Freeze <= 500: // the audio goes on during a freeze, so there is no waiting event
-	case isFastSwitch && !r.isAligned():
-		r.Skipf("known limit of dash.js: the video froze for %.0f ms", got.Freeze)
-	default:
-		r.Errorf("the video froze for %.0f ms", got.Freeze)
+	r.checkFreeze(got, maxSwitchFreeze)
+}
+
+// The longest freezes at a switch, and at a narrowed line or a failure.
+const maxSwitchFreeze, maxFailureFreeze = 500 * time.Millisecond, 3 * time.Second
+
+// checkFreeze finds what the stalls do not show: while the audio goes on, there is no waiting event.
+func (r *ladderRun) checkFreeze(got ladderReport, limit time.Duration) {
+	r.Helper()
+	if got.Freeze > float64(limit.Milliseconds()) {
+		r.Errorf("the video froze for %.0f ms, want at most %v", got.Freeze, limit)
 	}
 }
 
 func (r *ladderRun) narrowLine() {
 	r.line.bitRate.Store(1e6)
-	narrow := r.awaitSteady("1 Mbit/s", r.worst())
-	timeout := time.Minute
-	if r.player.page == hlsPage {
-		// The estimate of hls.js has a half-life of 9 s of download time. The smallest rendition takes 5% of the line,
-		// so that is 3 minutes.
-		timeout = 4 * time.Minute
-	}
+	r.checkFreeze(r.awaitSteady("1 Mbit/s", r.worst()), maxFailureFreeze)
 	r.line.bitRate.Store(8e6)
-	r.awaitSteadyFor(timeout, "8 Mbit/s", r.best())
-	if narrow.Freeze > 3000 {
-		r.Errorf("the video froze for %.0f ms, want at most 3 s", narrow.Freeze)
-	}
+	// The estimates of hls.js and dash.js have a half-life of 8 or 9 s of download time. The smallest rendition takes 5%
+	// of the line, so that is 3 minutes.
+	r.checkFreeze(r.awaitSteadyFor(4*time.Minute, "8 Mbit/s", r.best()), maxSwitchFreeze)
 }
 
 func (r *ladderRun) killRendition() {
 	r.killBest()
 	<-time.After(8 * time.Second) // a DASH player gets there only then
-	if got := r.awaitSteady("the kill", r.renditions[1].height); got.Freeze > 3000 {
-		r.Errorf("the video froze for %.0f ms, want at most 3 s", got.Freeze)
-	}
+	r.checkFreeze(r.awaitSteady("the kill", r.renditions[1].height), maxFailureFreeze)
 }
 
 // A line is the way from one player to the edges. It also serves the test's pages, below /test/.

@@ -26,6 +26,7 @@ type Live struct {
 	UpdateInterval    time.Duration
 	TimeShiftDepth    time.Duration
 	PresentationDelay time.Duration
+	HasFixedRate      bool // players must not change their speed to keep that delay
 }
 
 // A Period is a stretch of time in which the renditions do not change. Without an ID, it must be the only one.
@@ -69,6 +70,9 @@ type SegmentTemplate struct {
 	TimeOffset  int64  // the time at which the period starts
 	Init, Media string // URI templates. $Number$ counts from 0, and is only for a static MPD.
 	Timeline    []Span
+	// IsLowLatency writes availabilityTimeComplete="false", by which dash.js recognizes low latency. Without an
+	// availabilityTimeOffset, it changes no segment's availability (ISO/IEC 23009-1 §5.3.9.2.2).
+	IsLowLatency bool
 }
 
 // A Span is the start and the duration of a segment.
@@ -88,6 +92,9 @@ func (m *MPD) AppendMPD(b []byte) []byte {
 			m.Duration.Seconds(), m.MinBufferTime.Seconds())
 	}
 	b = fmt.Appendf(b, ` maxSegmentDuration="PT%.3fS">`+"\n", m.MaxSegmentDuration.Seconds())
+	if m.Live != nil && m.Live.HasFixedRate {
+		b = append(b, `<ServiceDescription id="0"><PlaybackRate min="1" max="1"/></ServiceDescription>`+"\n"...)
+	}
 	for _, p := range m.Periods {
 		b = m.appendPeriod(b, p)
 	}
@@ -264,6 +271,9 @@ func (m *MPD) appendTemplate(b []byte, t *SegmentTemplate) []byte {
 	b = fmt.Appendf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d"`, t.Timescale, t.TimeOffset)
 	if m.Live == nil {
 		b = append(b, ` startNumber="0"`...)
+	}
+	if t.IsLowLatency {
+		b = append(b, ` availabilityTimeComplete="false"`...)
 	}
 	b = fmt.Appendf(b, ` initialization="%s" media="%s"><SegmentTimeline>`+"\n", escape(t.Init), escape(t.Media))
 	for _, s := range t.Timeline {
