@@ -19,8 +19,8 @@ type videoFrameAssembler struct {
 	av1     rtpav1.Decoder
 	vp9     rtpvp9.Decoder
 
-	cleanNALs     int  // NAL units searched for start codes in vain, up to trustedAfter
-	hasStartCodes bool // a search has found one
+	nalCount      uint
+	hasStartCodes bool // one of those NAL units had an Annex B start code
 }
 
 // A partialFrame is the state of the video frame that is being assembled. Its fields use "slice" for every codec: an

@@ -66,19 +66,24 @@ func (a *videoFrameAssembler) endNAL() {
 	}
 }
 
-// trustedAfter is how many NAL units must arrive without an Annex B start code before most later ones are no longer
-// searched for one.
-const trustedAfter = 500
+// The search for an Annex B start code reads every byte. A source that joins slices does so in most frames. Once it has
+// sent trustedAfter NAL units without a start code, only every spotCheckInterval-th slice or filler is searched, apart
+// from keyframes.
+const (
+	trustedAfter      = 25
+	spotCheckInterval = 31
+)
 
-// containsStartCode reports whether a NAL unit contains an Annex B start code. The search reads every byte. Once a
-// source has sent trustedAfter units and no start code, filler data and non-keyframe slices are therefore not searched.
+// containsStartCode reports whether a NAL unit is found to contain an Annex B start code.
 func (a *videoFrameAssembler) containsStartCode(nal []byte) bool {
-	if a.cleanNALs == trustedAfter && !a.hasStartCodes && nal[0] != 0 &&
-		(a.isSlice(nal) && !a.isKey(nal) || codec.IsFiller(a.codec, nal)) {
+	a.nalCount++
+	isTrusted := !a.hasStartCodes && a.nalCount > trustedAfter && a.nalCount%spotCheckInterval != 0
+	isBulk := a.isSlice(nal) && !a.isKey(nal) || codec.IsFiller(a.codec, nal)
+	if isTrusted && isBulk && nal[0] != 0 {
 		return false
 	}
 	found := bytes.Contains(nal, startCode)
-	a.cleanNALs, a.hasStartCodes = min(a.cleanNALs+1, trustedAfter), a.hasStartCodes || found
+	a.hasStartCodes = a.hasStartCodes || found
 	return found
 }
 

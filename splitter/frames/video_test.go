@@ -359,6 +359,21 @@ func TestLateStartCodes(t *testing.T) {
 	}
 }
 
+// A source that begins to join slices only between keyframes is noticed too.
+func TestLateStartCodesInDeltaFrames(t *testing.T) {
+	u, c := videoFrameAssembler{codec: rtp.H264}, testH264
+	for range 1000 {
+		u.addNALs([]byte(c.delta))
+	}
+	for n := range 2 * spotCheckInterval {
+		u.reset()
+		u.addNALs([]byte(c.delta + "\x00\x00\x01" + c.moreDelta))
+		if n >= spotCheckInterval && u.slices != 2 {
+			t.Fatalf("frame %d has %d slices", n, u.slices)
+		}
+	}
+}
+
 func TestLenientSPS(t *testing.T) {
 	f := func(name string, c testCodec, sps []byte, width int) {
 		t.Helper()
