@@ -17,17 +17,23 @@ import (
 
 // A Link points from one item to the next. Create it with New.
 type Link[T any] struct {
-	done chan struct{} // closed when next is set or the list ends
 	next atomic.Pointer[T]
+	done atomic.Pointer[chan struct{}] // made by the first reader that waits; ended once next is set or the list ends
 }
 
+// ended stands for a channel that has been closed.
+var ended = new(chan struct{})
+
 // New returns a link that has no next item yet.
-func New[T any]() Link[T] { return Link[T]{done: make(chan struct{})} }
+func New[T any]() Link[T] { return Link[T]{} }
 
 // Next waits for the next item. It returns nil if the list ends here or ctx is done.
 func (l *Link[T]) Next(ctx context.Context) *T {
-	if l.After() == nil {
-		proxy.Wait(ctx, l.done)
+	if l.done.Load() == nil {
+		l.done.CompareAndSwap(nil, new(make(chan struct{})))
+	}
+	if done := l.done.Load(); done != ended {
+		proxy.Wait(ctx, *done)
 	}
 	return l.After()
 }
@@ -36,7 +42,7 @@ func (l *Link[T]) Next(ctx context.Context) *T {
 func (l *Link[T]) After() *T { return l.next.Load() }
 
 // Over reports whether the list has ended at this item.
-func (l *Link[T]) Over() bool { return proxy.IsClosed(l.done) && l.After() == nil }
+func (l *Link[T]) Over() bool { return l.done.Load() == ended && l.After() == nil }
 
 // Add sets the next item and wakes the waiting readers. Call either Add or End, once.
 func (l *Link[T]) Add(next *T) {
@@ -48,4 +54,8 @@ func (l *Link[T]) Add(next *T) {
 func (l *Link[T]) Relink(next *T) { l.next.Store(next) }
 
 // End ends the list at this item and wakes the waiting readers.
-func (l *Link[T]) End() { close(l.done) }
+func (l *Link[T]) End() {
+	if done := l.done.Swap(ended); done != nil {
+		close(*done)
+	}
+}

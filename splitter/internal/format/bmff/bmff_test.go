@@ -130,7 +130,7 @@ func TestKeyframeGetsParameterSets(t *testing.T) {
 		for u := range strings.SplitSeq(frame, " ") {
 			data = append(append(data, 0, 0, 0, byte(len(u))), u...)
 		}
-		if got := string(bytes.Join(track.nalUnits(data), []byte(" "))); got != want {
+		if got := string(bytes.Join(track.appendNALUnits(nil, data), []byte(" "))); got != want {
 			t.Errorf("%q becomes %q, want %q", frame, got, want)
 		}
 	}

@@ -129,14 +129,14 @@ func (t *Track) WriteFrame(w *frames.Packetizer, f *media.Frame, emit func(pkt [
 		w.WriteAudio(t.Codec, f.Data, ts, emit)
 		return
 	}
-	units := t.nalUnits(f.Data)
+	units := t.appendNALUnits(make([][]byte, 0, 8), f.Data)
 	for i, u := range units {
 		w.WriteNAL(t.codec, u, ts, i == len(units)-1, emit)
 	}
 }
 
-// nalUnits splits a video sample into NAL units. It inserts the parameter sets before a keyframe that lacks them.
-func (t *Track) nalUnits(data []byte) (all [][]byte) {
+// appendNALUnits splits a video sample into NAL units. It inserts the parameter sets before a keyframe that lacks them.
+func (t *Track) appendNALUnits(all [][]byte, data []byte) [][]byte {
 	key, sets := false, false
 	for u := range codec.NALUnits(t.framing.Normalize(data)) {
 		key, sets = key || t.codec.IsRandomAccess(u), sets || t.codec.HasParameterSets(u)

@@ -31,6 +31,8 @@ const (
 	audioWaitTimeout = 500 * time.Millisecond
 	// maxBurst is the size at which a burst is published whatever its duration, in bytes.
 	maxBurst = 1 << 20
+	// maxVideoHeader is the size of the longest header in the body of a video tag.
+	maxVideoHeader = 8
 )
 
 // A Burst is a run of tags. All viewers share it, so it must not be modified.
@@ -121,6 +123,7 @@ type Packager struct {
 type videoOutput struct {
 	media.Track
 	codec     fourCC
+	head      [maxVideoHeader]byte
 	params    *media.VideoParams // those in Packager.config
 	last      time.Duration      // the DTS of the last frame
 	published time.Duration      // the DTS of the frame that last ended a burst
@@ -238,8 +241,7 @@ func (p *Packager) rebase(first time.Duration) { p.base = (first - time.Minute).
 
 // writeVideo adds a frame. A keyframe starts a burst and ends it too, so that a new viewer never waits for the rest.
 func (p *Packager) writeVideo(f *media.Frame) {
-	const maxHeader = 8
-	if len(f.Data) > MaxBody-maxHeader {
+	if len(f.Data) > MaxBody-maxVideoHeader {
 		return
 	}
 	v, frameType := p.video, interFrame
@@ -261,14 +263,15 @@ func (p *Packager) writeVideo(f *media.Frame) {
 		return
 	}
 	v.published = dts
-	b := p.newBurst(tagHeaderLen + maxHeader + len(f.Data) + tagTrailerLen) // p.buf stays small for a keyframe
+	b := p.newBurst(tagHeaderLen + maxVideoHeader + len(f.Data) + tagTrailerLen) // p.buf stays small for a keyframe
 	b.Bytes = p.appendTag(b.Bytes, Video, dts, v.header(frameType, packetFrame, offset), f.Data)
 	p.link(b)
 }
 
-// header returns the start of a video tag's body. H.264 has the original form, which every player knows.
+// header returns the start of a video tag's body. H.264 has the original form, which every player knows. The
+// result is valid until the next call.
 func (v *videoOutput) header(frameType, kind int, offset int64) []byte {
-	b := []byte{byte(frameType<<4 | 7), byte(kind)}
+	b := append(v.head[:0], byte(frameType<<4|7), byte(kind))
 	if v.codec != h264 {
 		if b = append(b[:0], byte(enhancedVideo|frameType<<4|kind)); kind == packetConfig || v.codec == av1 {
 			return append(b, v.codec...)
@@ -307,7 +310,7 @@ func (p *Packager) writeAudio(f *media.Frame) {
 func (p *Packager) configure() {
 	c, metadata := &Config{}, amf0.ECMAArray{}
 	if v := p.video; v != nil && v.params != nil {
-		c.video = append(v.header(keyFrame, packetConfig, 0), mp4.VideoRecord(v.params)...)
+		c.video = slices.Concat(v.header(keyFrame, packetConfig, 0), mp4.VideoRecord(v.params))
 		metadata = append(metadata, v.metadata()...)
 	}
 	if a := p.audio; a != nil {
