@@ -50,7 +50,7 @@ type chunkReader struct {
 	chunkSize int
 	budget    int // what is left for further unfinished messages
 	open      int // the number of unfinished messages
-	streams   map[int]*chunkStream
+	streams   []chunkStream
 	spare     []byte // the body of the last message, for reuse
 	streamID  uint32 // the message stream of the last message
 }
@@ -58,6 +58,7 @@ type chunkReader struct {
 // A chunkStream holds the header fields that later chunks may omit, and the unfinished message.
 type chunkStream struct {
 	message
+	id         int
 	streamID   uint32
 	size       int
 	delta      uint32 // the timestamp field of the last header
@@ -66,7 +67,7 @@ type chunkStream struct {
 }
 
 func newChunkReader(r *bufio.Reader) chunkReader {
-	return chunkReader{r: r, chunkSize: initialChunkSize, budget: commandBudget, streams: map[int]*chunkStream{}}
+	return chunkReader{r: r, chunkSize: initialChunkSize, budget: commandBudget}
 }
 
 // read returns the next complete message, whose body is valid until the next call.
@@ -119,14 +120,24 @@ func (c *chunkReader) readBasicHeader() (format int, s *chunkStream, err error) 
 		}
 		id = 64 + int(b[0]) + id*int(b[len(b)-1])<<8
 	}
-	if s = c.streams[id]; s == nil {
-		if len(c.streams) == maxChunkStreams {
-			return 0, nil, fmt.Errorf("%w: over %d chunk streams", errProtocol, maxChunkStreams)
-		}
-		s = &chunkStream{}
-		c.streams[id] = s
+	if s = c.find(id); s != nil {
+		return format, s, nil
 	}
-	return format, s, nil
+	if len(c.streams) == maxChunkStreams {
+		return 0, nil, fmt.Errorf("%w: over %d chunk streams", errProtocol, maxChunkStreams)
+	}
+	c.streams = append(c.streams, chunkStream{id: id})
+	return format, c.find(id), nil
+}
+
+// find returns a chunk stream, which is valid until the next read, or nil.
+func (c *chunkReader) find(id int) *chunkStream {
+	for i := range c.streams {
+		if c.streams[i].id == id {
+			return &c.streams[i]
+		}
+	}
+	return nil
 }
 
 // readHeader reads the headers of a chunk, and returns its stream, which then has an unfinished message.

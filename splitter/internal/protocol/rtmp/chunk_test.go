@@ -98,8 +98,8 @@ func TestChunkQuirks(t *testing.T) {
 func TestMemoryFollowsTheBytesThatArrive(t *testing.T) {
 	c := newConn(script("\x06"+full(0, flv.MaxBody, 9)+strings.Repeat("x", 128)), initialChunkSize)
 	c.expectMedia()
-	if got := readAll(c); got != "" || cap(c.in.streams[6].Body) > 256 {
-		t.Errorf("read %q into a buffer of %d bytes", got, cap(c.in.streams[6].Body))
+	if got := readAll(c); got != "" || cap(c.in.find(6).Body) > 256 {
+		t.Errorf("read %q into a buffer of %d bytes", got, cap(c.in.find(6).Body))
 	}
 }
 

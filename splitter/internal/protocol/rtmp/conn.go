@@ -133,7 +133,7 @@ func (c *conn) handleControl(m message) error {
 	case m.Type == typeSetChunkSize:
 		c.in.chunkSize = int(n)
 	case m.Type == typeAbort:
-		c.in.drop(c.in.streams[int(n)])
+		c.in.drop(c.in.find(int(n)))
 	case m.Type == typeWindowAckSize:
 		c.window = min(max(n, minAckWindow), ackWindow)
 	case m.Type == typeUserControl && n>>16 == eventPing && len(m.Body) >= 6:
