@@ -78,6 +78,17 @@ func continuesNAL(codec rtp.Codec, p []byte) bool {
 		codec == rtp.H265 && p[0]>>1&63 == 49 && p[2]&0x80 == 0
 }
 
+// continuesSlice is continuesNAL for slices alone.
+func continuesSlice(codec rtp.Codec, p []byte) bool {
+	if !continuesNAL(codec, p) {
+		return false
+	}
+	if codec == rtp.H265 {
+		return p[2]&63 < 32
+	}
+	return p[1]&31 >= 1 && p[1]&31 <= 5
+}
+
 // declareReordering records in the timestamp normalizer whether the primary video may have B-frames. Call it after the
 // parameter sets have changed.
 func (f *Flow) declareReordering() {
