@@ -13,6 +13,8 @@ const (
 	minStall = time.Second
 	// checkInterval is how often a stream is examined if nothing happens: for its timeouts, bit rates and title.
 	checkInterval = time.Second
+	// checkGrid lets the checks of many streams share a wakeup.
+	checkGrid = 100 * time.Millisecond
 	// keyframeSpread is how long the slices of one keyframe may take to arrive.
 	keyframeSpread = 100 * time.Millisecond
 	// keyframeTimeout is how long a keyframe is waited for. A flow drops its GOP cache then.
@@ -39,11 +41,16 @@ func (d delivery) hasNewGOP() bool {
 }
 
 // untilCheck returns how long the state of the source stays the same at least, up to checkInterval, unless it resumes.
+// It ends on the grid if it can, since waking a thread costs more than a check.
 func (d delivery) untilCheck(now time.Time) time.Duration {
+	wait := checkInterval
 	if d.isDelivering(now) {
-		return min(d.stallsAt.Sub(now), checkInterval)
+		wait = min(d.stallsAt.Sub(now), wait)
 	}
-	return checkInterval
+	if wait > checkGrid {
+		wait -= time.Duration(now.Add(wait).UnixNano()) % checkGrid
+	}
+	return wait
 }
 
 // An activity follows the arrival times of a flow. The zero value is ready to use.
