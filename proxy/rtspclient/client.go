@@ -45,7 +45,7 @@ type Options struct {
 	// Partial makes SetUp skip the tracks that the server refuses, unless it refuses all.
 	Partial bool
 	// BatchReads saves CPU time while the process runs 16 or more such clients over TCP. The end of a video frame then
-	// waits in the socket for about 5 ms, and earlier packets for up to 75 ms. It has an effect only on Linux, on a
+	// waits in the socket for about 8 ms, and earlier packets for up to 80 ms. It has an effect only on Linux, on a
 	// plain TCP connection, and if the server is not Weir.
 	BatchReads bool
 	// Refused is called when a keepalive gets an error response. If it returns an error, Run ends. If Refused is nil,

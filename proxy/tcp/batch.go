@@ -29,8 +29,8 @@ var batchBuffers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, b
 var errNoInput = errors.New("no input")
 
 // A BatchReader reads a live stream from a connection. While the process serves 16 or more of them, they leave input in
-// their sockets until a timer polls them all. The end of a video frame then waits for about 5 ms, and earlier bytes
-// wait for it, for up to 75 ms. It is not safe for concurrent use.
+// their sockets until a timer polls them all. The end of a video frame then waits for about 8 ms, and earlier bytes
+// wait for it, for up to 80 ms. It is not safe for concurrent use.
 //
 // Reads are batched only on Linux, and only from a *net.TCPConn, or a connection that returns one from a method TCP.
 // They bypass that connection, and are reported to its method Received(n int) if it has one.

@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,10 +12,10 @@ import (
 // streams, it is cheaper to wake once per interval, and to handle them all on one stack that stays in the CPU's cache.
 const (
 	// batchInterval is the time between two rounds of polls.
-	batchInterval = 5 * time.Millisecond
+	batchInterval = 8 * time.Millisecond
 	// minBatchClients is the number of served readers from which reads are batched.
 	minBatchClients = 16
-	// pollsPerGoroutine is how many readers of a round share a goroutine. They take about half the interval.
+	// pollsPerGoroutine is how many readers of a round share a goroutine. They take most of the interval.
 	pollsPerGoroutine = 64
 )
 
@@ -78,6 +79,7 @@ func (b *readBatcher) collect(now time.Time) int {
 
 // poll polls readers until the queue is empty.
 func (b *readBatcher) poll() {
+	growStack()
 	for r := b.next(); r != nil; r = b.next() {
 		r.poll()
 	}
@@ -92,4 +94,12 @@ func (b *readBatcher) next() *BatchReader {
 	r := b.due[0]
 	b.due[0], b.due = nil, b.due[1:]
 	return r
+}
+
+// growStack gives a new goroutine the stack that a handler needs. Growing it later, in steps, takes 2% of the CPU.
+//
+//go:noinline
+func growStack() {
+	var frame [10 << 10]byte
+	runtime.KeepAlive(&frame)
 }
