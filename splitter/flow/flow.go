@@ -16,7 +16,7 @@
 // than 1 MiB behind skips to the newest keyframe.
 //
 // Lock order: Flow.mu comes before that of a flow to which it forwards, and before receiverShard.mu, fanoutWorker.mu
-// and catchUpPacketCache.mu. Callers may hold their own locks.
+// and catchUpPacketCache.mu. Callers may hold their own locks, except those of Deliver.
 package flow
 
 import (
@@ -107,7 +107,7 @@ func (f *Flow) HasReceivers() bool { return f.fanout.hasReceivers() }
 // IsIdle reports whether neither the flow nor one to which it forwards has a receiver that needs packets at once.
 // The source may then deliver them in batches.
 func (f *Flow) IsIdle() bool {
-	if slices.ContainsFunc(f.fanout.shards, (*receiverShard).needsPackets) {
+	if f.HasReceivers() && slices.ContainsFunc(f.fanout.shards, (*receiverShard).needsPackets) {
 		return false
 	}
 	f.mu.Lock()

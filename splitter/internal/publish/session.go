@@ -70,7 +70,7 @@ func (s *session) pull(ctx context.Context, f *live.Feed) error {
 	s.sourceRun.Do(func() {
 		defer s.end(context.Canceled) // after a panic
 		defer context.AfterFunc(ctx, func() { s.stop(ctx.Err()) })()
-		to := inputSink{f.Attach(s.source.Description()), f, s}
+		to := &inputSink{Flow: f.Attach(s.source.Description()), feed: f, session: s}
 		f.MarkUp(live.Origin{Name: originName(s.role)})
 		s.end(s.source.Run(s.running, to))
 		err = nil
@@ -84,21 +84,29 @@ func originName(role stream.Role) string { return string(role) + " publisher" }
 // An inputSink is the live.Sink of a publisher.
 type inputSink struct {
 	*flow.Flow
-	feed    *live.Feed
-	session *session
+	feed     *live.Feed
+	session  *session
+	isDirect bool
 }
 
+// EnableDirect implements live.DirectSink.
+func (s *inputSink) EnableDirect() { s.isDirect = true }
+
 // Packet implements live.Sink.
-func (s inputSink) Packet(track int, pkt []byte, now time.Time) {
-	s.Flow.Packet(track, pkt, now)
+func (s *inputSink) Packet(track int, pkt []byte, now time.Time) {
+	if s.isDirect {
+		s.Deliver(track, pkt, now)
+	} else {
+		s.Flow.Packet(track, pkt, now)
+	}
 	if s.session.activity.observe(s.Arrivals()) {
 		s.session.hub.wakeSelector(s.session.path)
 	}
 }
 
-func (s inputSink) Report(track int, ntp uint64, ts uint32) { s.SenderReport(track, ntp, ts) }
-func (s inputSink) Lost(n int)                              { s.feed.CountLost(n) }
-func (s inputSink) Title(title string)                      { s.SetTitle(title) }
+func (s *inputSink) Report(track int, ntp uint64, ts uint32) { s.SenderReport(track, ntp, ts) }
+func (s *inputSink) Lost(n int)                              { s.feed.CountLost(n) }
+func (s *inputSink) Title(title string)                      { s.SetTitle(title) }
 
 // warnOfMismatch logs if the viewers of the path could not continue with the input f, so that the operator learns of it
 // before a failover.
