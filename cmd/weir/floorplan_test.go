@@ -10,7 +10,8 @@ import (
 // Groups of packages for floorPlan. Each is a list of patterns, relative to the module and separated by spaces.
 // "a/..." matches a and every package below it, "a/*" only those below it.
 const (
-	system    = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile proxy/filelock "
+	system = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile proxy/filelock " +
+		"proxy/prefetch "
 	formats   = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/login proxy/dtlssrtp proxy/internal/* "
 	state     = " proxy/source proxy/m3u proxy/stream proxy/event proxy/problem proxy/webui "
 	contract  = " proxy " + state

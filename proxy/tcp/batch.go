@@ -11,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"weir/proxy/prefetch"
 )
 
 const (
@@ -49,10 +51,12 @@ type BatchReader struct {
 	wake     chan struct{} // resumes a handler that waits in a message
 	done     chan error    // ends batching
 
-	pace  framePacer
-	state batchState
+	pace   framePacer
+	state  batchState
+	cached prefetch.List // of a handler that is a prefetch.Lister; empty unless each frame is polled for
 
 	isEmpty bool // the last read has emptied the socket
+	isIdle  bool // Idle has postponed the next poll
 	isBusy  bool // a read of this poll has filled its buffer
 
 	buf []byte // the argument of readSocket; n and err are its results
@@ -69,9 +73,10 @@ const (
 	inMessage                         // it waits for the next poll
 )
 
-// A MessageHandler consumes the input of a BatchReader. Its calls come from changing goroutines, one at a time.
+// A MessageHandler consumes the input of a BatchReader. Its calls come from changing goroutines, one at a time. If it is
+// a prefetch.Lister, its state is loaded before each batch.
 type MessageHandler interface {
-	// HandleMessage reads and handles one message. While it blocks, other streams may wait for up to 5 ms.
+	// HandleMessage reads and handles one message. While it blocks, other streams may wait for up to 8 ms.
 	HandleMessage() error
 	// EndBatch ends each poll, also one without input. The buffered reader must not be used until the next message.
 	EndBatch()
@@ -115,7 +120,7 @@ func (r *BatchReader) serveBatched() error {
 	*r.in, r.state = bufio.Reader{}, betweenMessages
 	r.batcher.add(r)
 	err := <-r.done
-	r.state = unbatched
+	r.state, r.cached = unbatched, prefetch.List{}
 	if p, ok := errors.AsType[handlerPanic](err); ok {
 		panic(p)
 	}
@@ -155,15 +160,28 @@ func (r *BatchReader) handleInput() (err error) {
 		}
 	}()
 	defer r.handler.EndBatch()
+	err = r.beginMessage()
+	if lister, ok := r.handler.(prefetch.Lister); ok && err == nil && !r.isIdle {
+		r.cached.Load(lister)
+	}
+	r.isIdle = false
 	for err == nil {
-		r.state = betweenMessages
-		if _, err = r.in.Peek(1); err == nil {
-			r.state = inMessage
-			err = r.handler.HandleMessage()
+		if err = r.handler.HandleMessage(); err == nil {
+			err = r.beginMessage()
 		}
 	}
 	if errors.Is(err, errNoInput) {
 		return nil
+	}
+	return err
+}
+
+// beginMessage returns errNoInput if no byte of another message has arrived.
+func (r *BatchReader) beginMessage() error {
+	r.state = betweenMessages
+	_, err := r.in.Peek(1)
+	if err == nil {
+		r.state = inMessage
 	}
 	return err
 }
@@ -230,9 +248,9 @@ func (r *BatchReader) EndFrame(timestamp time.Duration) {
 // Idle postpones the next poll for IdleInterval, and reports whether it does. It spares a stream whose rate would fill
 // the buffers meanwhile. It may be called only from EndBatch.
 func (r *BatchReader) Idle(now time.Time) bool {
-	isIdle := !r.isBusy && r.batcher.isCrowded()
-	if isIdle {
-		r.pace.due = now.Add(IdleInterval)
+	r.isIdle = !r.isBusy && r.batcher.isCrowded()
+	if r.isIdle {
+		r.pace.due, r.cached = now.Add(IdleInterval), prefetch.List{}
 	}
-	return isIdle
+	return r.isIdle
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"weir/proxy/prefetch"
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
 )
@@ -156,3 +157,6 @@ func appendAudioHeader(b []byte, audioCodec AudioCodec, size, at, fragmentSize i
 	}
 	return b
 }
+
+// ListState implements prefetch.Lister.
+func (p *Packetizer) ListState(l *prefetch.List) { l.Add(p.pkt) }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy/prefetch"
 	"weir/splitter/flow"
 )
 
@@ -19,11 +20,11 @@ type ChainItem[P any] interface {
 
 // A ChainViewer is a viewer of a packager's output.
 type ChainViewer[P ChainItem[P]] struct {
-	Group  *flow.ReceiverGroup // is flushed whenever the packager has added items
-	Conn   *StreamConn         // the connection to which Write writes; nil if it writes elsewhere
-	Write  func(P) error
-	Skip   func(P) P // returns the item at which a slow viewer continues, or its argument
-	Jumped func()    // counts a skip
+	Group *flow.ReceiverGroup // is flushed whenever the packager has added items
+	Conn  *StreamConn         // the connection to which Write writes; nil if it writes elsewhere
+	Write func(P) error
+	Skip  func(P) P             // returns the item at which a slow viewer continues, or its argument
+	Meter interface{ Jumped() } // counts skips
 }
 
 // Stream writes item after item, from p on, until the list ends, ctx is done or a write fails. A viewer at the live
@@ -32,7 +33,7 @@ func (v *ChainViewer[P]) Stream(ctx context.Context, p P) error {
 	for none := *new(P); p != none; p = p.Next(ctx) {
 		if to := v.Skip(p); to != p {
 			p = to
-			v.Jumped()
+			v.Meter.Jumped()
 		}
 		err := v.Write(p)
 		if err == nil && v.Conn != nil && v.Conn.nonblocking != nil && p.After() == none {
@@ -151,4 +152,9 @@ func (c *StreamConn) leaveNonblocking() error {
 		return c.Send(rest)
 	}
 	return nil
+}
+
+// ListState implements prefetch.Lister.
+func (r *fanoutWriter[P]) ListState(l *prefetch.List) {
+	l.Add(r.ChainViewer, r.Meter, r.Conn, r.Conn.nonblocking, r.Conn.conn, r.Conn.nonblocking.raw)
 }

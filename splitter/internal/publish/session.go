@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy/event"
+	"weir/proxy/prefetch"
 	"weir/proxy/stream"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
@@ -91,6 +92,9 @@ type inputSink struct {
 
 // EnableDirect implements live.DirectSink.
 func (s *inputSink) EnableDirect() { s.isDirect = true }
+
+// ListState implements prefetch.Lister.
+func (s *inputSink) ListState(l *prefetch.List) { l.Add(s.Flow, &s.session.activity) }
 
 // Packet implements live.Sink.
 func (s *inputSink) Packet(track int, pkt []byte, now time.Time) {

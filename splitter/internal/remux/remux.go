@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy/prefetch"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/frames"
@@ -338,3 +339,6 @@ func (o *PackagerOutput[P]) Reset() {
 		o.end()
 	}
 }
+
+// ListState implements prefetch.Lister.
+func (o *PackagerOutput[P]) ListState(l *prefetch.List) { l.Add(o.Viewers) }

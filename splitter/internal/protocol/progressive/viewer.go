@@ -96,7 +96,7 @@ type skipAheadPackager[P any] interface{ Skip(P) P }
 func streamChunks[P netio.ChainItem[P]](
 	ctx context.Context, x *httpViewer, packager skipAheadPackager[P], first P, write func(P) error,
 ) error {
-	v := netio.ChainViewer[P]{Group: x.group, Write: write, Skip: packager.Skip, Jumped: x.meter.Jumped}
+	v := netio.ChainViewer[P]{Group: x.group, Write: write, Skip: packager.Skip, Meter: x.meter}
 	if out, ok := x.out.(*httpWriter); ok {
 		v.Conn = &out.stream
 	}

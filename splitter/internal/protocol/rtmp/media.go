@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy/prefetch"
 	"weir/proxy/tcp"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
@@ -20,8 +21,9 @@ type mediaReader struct {
 
 	pending []message // the rest of an aggregate message
 
-	step func() error // reads one tag, and passes it on
-	body *[]byte      // from bodyPool, during a batch
+	stream *flv.Stream
+	step   func() error // reads one tag, and passes it on
+	body   *[]byte      // from bodyPool, during a batch
 
 	sink         idleSink  // may be nil
 	isLate       bool      // the tags have waited in the socket, because the sink was idle
@@ -76,13 +78,18 @@ func (r *mediaReader) arrival(m message) time.Time {
 }
 
 // serve implements batchingReader.
-func (r *mediaReader) serve(to live.Sink, step func() error) error {
+func (r *mediaReader) serve(s *flv.Stream, to live.Sink, step func() error) error {
 	r.sink, _ = to.(idleSink)
-	r.step = step
+	r.stream, r.step = s, step
 	if err := r.passPending(); err != nil {
 		return err
 	}
 	return r.conn.socket.Serve(r.conn.in.r, r)
+}
+
+// ListState implements prefetch.Lister.
+func (r *mediaReader) ListState(l *prefetch.List) {
+	l.Add(r.conn, r.conn.Conn, r.conn.in.streams, r.stream, r.sink)
 }
 
 // maxPooledBody is the capacity of the largest message buffer that another connection may get, in bytes.

@@ -50,7 +50,7 @@ func TestBatchedStreams(t *testing.T) {
 		r.conn.expectMedia()
 		tags, isIdle := make(chan tag, 1), i%2 == 0
 		readers.Go(func() {
-			_ = r.serve(fixedSink{isIdle: isIdle}, func() error {
+			_ = r.serve(nil, fixedSink{isIdle: isIdle}, func() error {
 				m, err := r.ReadTag()
 				r.arrival(m)
 				tags <- tag{bytes.Clone(m.Body), r.isLate}

@@ -97,7 +97,7 @@ func (p *player) stream(ctx context.Context, out output, first *flv.Burst, m *li
 	if err := p.announce(eventStreamBegin, "NetStream.Play.Start", "Playing"); err != nil {
 		return err
 	}
-	v := netio.ChainViewer[*flv.Burst]{Group: out.Viewers, Conn: &p.to, Skip: out.Packager.Skip, Jumped: m.Jumped}
+	v := netio.ChainViewer[*flv.Burst]{Group: out.Viewers, Conn: &p.to, Skip: out.Packager.Skip, Meter: m}
 	v.Write = func(b *flv.Burst) error {
 		defer b.Release()
 		if err := p.sendPreamble(b); err != nil {
