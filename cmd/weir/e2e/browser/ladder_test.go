@@ -303,9 +303,13 @@ func (r *ladderRun) narrowLine() {
 	r.line.bitRate.Store(1e6)
 	r.checkFreeze(r.awaitSteady("1 Mbit/s", r.worst()), maxFailureFreeze)
 	r.line.bitRate.Store(8e6)
-	// The estimates of hls.js and dash.js have a half-life of 8 or 9 s of download time. The smallest rendition takes 5%
-	// of the line, so that is 3 minutes.
-	r.checkFreeze(r.awaitSteadyFor(4*time.Minute, "8 Mbit/s", r.best()), maxSwitchFreeze)
+	timeout := time.Minute
+	if r.player.page == hlsPage || r.player.page == dashPage {
+		// Their estimates have a half-life of 8 or 9 s of download time. The smallest rendition takes 5% of the line, so
+		// that is 3 minutes.
+		timeout = 4 * time.Minute
+	}
+	r.checkFreeze(r.awaitSteadyFor(timeout, "8 Mbit/s", r.best()), maxSwitchFreeze)
 }
 
 func (r *ladderRun) killRendition() {
