@@ -23,6 +23,8 @@ const (
 	maxLines = 1024
 	// listTTL is after how many loads a list is collected again, which costs about as much as ten of them.
 	listTTL = 128
+	// firstCollection is how many loads do nothing. Shorter use does not repay the list.
+	firstCollection = 8
 )
 
 // A Lister is an object that uses further objects for each frame.
@@ -40,7 +42,7 @@ type List struct {
 
 // Load loads root, and the objects that it has recently listed.
 func (l *List) Load(root Lister) {
-	if l.loads%listTTL == 0 {
+	if l.loads%listTTL == firstCollection {
 		clear(l.lines)
 		l.lines = l.lines[:0]
 		l.Add(root)

@@ -29,7 +29,7 @@ func TestListFollowsPointersAndSlices(t *testing.T) {
 		direct, []*node{element, nil}, []Lister{dynamic, nil}, buffer, nil, (*node)(nil), []byte(nil), "text", 7,
 	}}
 	var l List
-	l.Load(root)
+	l.Add(root)
 	for i, n := range []*node{root, direct, element, dynamic} {
 		if n.lists != 1 || !l.covers(&n.state[0]) || !l.covers(&n.state[len(n.state)-1]) {
 			t.Errorf("node %d was listed %d times, or is not covered", i, n.lists)
@@ -44,7 +44,12 @@ func TestListExpires(t *testing.T) {
 	old := new(node)
 	root := &node{further: []any{old}}
 	var l List
-	l.Load(root)
+	for range firstCollection + 1 {
+		l.Load(root)
+	}
+	if !l.covers(&old.state[0]) {
+		t.Fatal("the list has not been collected")
+	}
 	root.further = nil
 	for range listTTL {
 		l.Load(root)

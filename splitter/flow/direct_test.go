@@ -157,7 +157,7 @@ func TestReceiversAreListedWithoutLocks(t *testing.T) {
 	p := newPublishedFlow(t, NewFanoutPool(1, 0))
 	r := &lockingLister{flows: []*Flow{p.input, p.path}}
 	p.path.Join(r)
-	if new(prefetch.List).Load(p.input); r.lists != 1 {
+	if new(prefetch.List).Add(p.input); r.lists != 1 {
 		t.Errorf("the receiver was listed %d times", r.lists)
 	}
 }
