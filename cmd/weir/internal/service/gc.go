@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -54,6 +55,7 @@ func PaceGC(ctx context.Context) {
 			current = percent
 		}
 		if canRelease {
+			runtime.GC() // a sync.Pool keeps its surplus for one collection
 			debug.FreeOSMemory()
 		}
 		pages.collapse(heap.live)
@@ -65,24 +67,19 @@ type heapSizes struct {
 	live      uint64
 	scanned   uint64 // by a collection: heap, stacks and globals
 	allocated uint64 // since the start
-	resident  uint64 // objects, dead or alive, and free pages
 }
 
 func readHeap() heapSizes {
 	s := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/heap/allocs:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
 	}
 	metrics.Read(s)
-	return heapSizes{
-		live: s[0].Value.Uint64(), scanned: s[1].Value.Uint64(), allocated: s[2].Value.Uint64(),
-		resident: s[3].Value.Uint64() + s[4].Value.Uint64(),
-	}
+	return heapSizes{live: s[0].Value.Uint64(), scanned: s[1].Value.Uint64(), allocated: s[2].Value.Uint64()}
 }
 
 // A gcPacer follows the rate of allocation.
 type gcPacer struct {
-	allocated            uint64
+	allocated, released  uint64 // heapSizes.allocated at the last call, and at the last release
 	lastBusy, lastActive time.Time
 	isQuiet              bool
 }
@@ -99,7 +96,11 @@ func (p *gcPacer) next(heap heapSizes, now time.Time) (percent int, canRelease b
 	p.allocated, p.isQuiet = heap.allocated, now.Sub(p.lastActive) > quietDelay
 	if p.isQuiet {
 		headroom := max(quietGCHeadroom, heap.scanned/4)
-		return min(max(heap.percentOf(headroom), 1), 100), !wasQuiet && heap.resident > heap.live+headroom/2
+		canRelease = !wasQuiet && heap.allocated-p.released > 2*headroom
+		if canRelease {
+			p.released = heap.allocated
+		}
+		return min(max(heap.percentOf(headroom), 1), 100), canRelease
 	}
 	percent = min(max(heap.percentOf(max(minGCHeadroom, scannedHeadroom*heap.scanned)), minGCPercent), 100)
 	if now.Sub(p.lastBusy) < busyTTL {

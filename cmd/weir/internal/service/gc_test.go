@@ -35,17 +35,17 @@ func TestGCPercent(t *testing.T) {
 	}
 }
 
-// Garbage is released once after each burst, and only if there is some.
+// Garbage is released once after each burst, unless that was small.
 func TestReleaseAfterBurst(t *testing.T) {
 	var p gcPacer
 	heap, now := heapSizes{live: 100 * mib}, time.Now()
-	for _, garbage := range []uint64{30 * mib, mib, 30 * mib} {
-		heap.allocated, heap.resident = heap.allocated+30*mib, heap.live+garbage
+	for _, burst := range []uint64{30 * mib, 5 * mib, 30 * mib} {
+		heap.allocated += burst
 		for second := range 10 {
 			now = now.Add(gcPaceInterval)
 			_, got := p.next(heap, now)
-			if want := second == 3 && garbage > mib; got != want {
-				t.Errorf("%d s after a burst that left %d bytes: release is %t", second, garbage, got)
+			if want := second == 3 && burst > 5*mib; got != want {
+				t.Errorf("%d s after a burst of %d bytes: release is %t", second, burst, got)
 			}
 		}
 	}
