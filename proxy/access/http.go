@@ -157,7 +157,7 @@ func (h *fastPathLogHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 		x.Done = x.done
 	}
 	x.inner, x.entry, x.Header, x.Body = inner, newEntry(p.Viewer, "HTTP/1.1"), inner.Header, inner.Body
-	x.ZeroCopy, x.IsShared = inner.ZeroCopy, inner.IsShared
+	x.ZeroCopy, x.IsShared, x.IsPopular = inner.ZeroCopy, inner.IsShared, inner.IsPopular
 	if x.Wait = nil; inner.Wait != nil {
 		x.Wait = x.wait
 	}

@@ -58,14 +58,15 @@ var bodies = struct {
 }{recent: map[bodyKey]*bodyFile{}}
 
 // SharedWriter returns a function like WriteBuffers, for a header followed by body, whose bytes must never change. If
-// the same body has been sent often in the last seconds, the function sends it by sendfile(2), without a copy.
-func SharedWriter(body net.Buffers) func(net.Conn, *net.Buffers) (int64, error) {
+// the same body has been sent often in the last seconds, or is expected to be, the function sends it by sendfile(2),
+// without a copy.
+func SharedWriter(body net.Buffers, isPopular bool) func(net.Conn, *net.Buffers) (int64, error) {
 	size := sizeOf(body)
 	if size < minFileSize || size > maxFileSize {
 		return WriteBuffers
 	}
-	b, isPopular := countHit(bodyKey{unsafe.SliceData(body[0]), unsafe.SliceData(body[len(body)-1]), size})
-	if isPopular {
+	b, mustFill := countHit(bodyKey{unsafe.SliceData(body[0]), unsafe.SliceData(body[len(body)-1]), size}, isPopular)
+	if mustFill {
 		b.fill(body)
 	}
 	if b == nil || b.file.Load() == nil {
@@ -81,8 +82,8 @@ func sizeOf(v net.Buffers) (size int64) {
 	return size
 }
 
-// countHit returns the state of a body, or nil if there are too many. isPopular means that the caller must fill it.
-func countHit(key bodyKey) (b *bodyFile, isPopular bool) {
+// countHit returns the state of a body, or nil if there are too many.
+func countHit(key bodyKey, isPopular bool) (b *bodyFile, mustFill bool) {
 	bodies.mu.Lock()
 	defer bodies.mu.Unlock()
 	if b = bodies.recent[key]; b == nil {
@@ -94,6 +95,9 @@ func countHit(key bodyKey) (b *bodyFile, isPopular bool) {
 		b, bodies.recent[key] = added, added
 	}
 	b.hits++
+	if isPopular {
+		b.hits = max(b.hits, minFileHits)
+	}
 	if b.hits != minFileHits {
 		return b, false
 	}

@@ -30,4 +30,4 @@ func (*Pipe) Send(*net.TCPConn) (int, error) { return 0, errors.ErrUnsupported }
 func WritePages(c net.Conn, v *net.Buffers) (int64, error) { return WriteBuffers(c, v) }
 
 // SharedWriter returns WriteBuffers.
-func SharedWriter(net.Buffers) func(net.Conn, *net.Buffers) (int64, error) { return WriteBuffers }
+func SharedWriter(net.Buffers, bool) func(net.Conn, *net.Buffers) (int64, error) { return WriteBuffers }

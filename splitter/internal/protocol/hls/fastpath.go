@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/proxy"
@@ -46,9 +47,13 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) *proxy.FastR
 		r = &fastResponse{FastResponse: proxy.FastResponse{IsShared: true}}
 		r.Wait, r.Done = r.wait, r.done
 	}
+	r.IsPopular = out.players.count() >= manyPlayers
 	r.fastRequest = fastRequest{s, out, x, ticket, route.Suffix, p.Query, p.AcceptEncoding, p.Head}
 	return &r.FastResponse
 }
+
+// manyPlayers is from how many players on each segment is expected to be sent often.
+const manyPlayers = 32
 
 // A fastResponse is the response to a fastRequest. It is pooled with its header, since new memory is not in the CPU's
 // caches.
@@ -106,7 +111,7 @@ func directives(query string) url.Values {
 
 // appendHeader appends the HTTP/1.1 header that writeResponse would send.
 func appendHeader(b []byte, a *encodedResponse) []byte {
-	b = time.Now().UTC().AppendFormat(append(b, "HTTP/1.1 200 OK\r\nDate: "...), http.TimeFormat)
+	b = append(append(b, "HTTP/1.1 200 OK\r\nDate: "...), httpDate(time.Now())...)
 	b = append(b, "\r\nContent-Type: "...)
 	b = strconv.AppendInt(append(append(b, a.Type...), "\r\nContent-Length: "...), int64(a.Size()), 10)
 	if a.varies {
@@ -119,12 +124,30 @@ func appendHeader(b []byte, a *encodedResponse) []byte {
 	return append(append(b, web.CacheControl(a.Keeps)...), "\r\n\r\n"...)
 }
 
+// A formattedDate is a second as the value of a Date header.
+type formattedDate struct {
+	unix int64
+	text string
+}
+
+var lastDate atomic.Pointer[formattedDate]
+
+// httpDate formats a time, once per second.
+func httpDate(now time.Time) string {
+	d := lastDate.Load()
+	if d == nil || d.unix != now.Unix() {
+		d = &formattedDate{now.Unix(), now.UTC().Format(http.TimeFormat)}
+		lastDate.Store(d)
+	}
+	return d.text
+}
+
 // encodeRefusal returns the HTTP/1.1 response that refuse writes.
 func encodeRefusal(refuse func(http.ResponseWriter)) (head []byte, body net.Buffers) {
 	rec := &responseRecorder{header: http.Header{}}
 	refuse(rec)
 	rec.header.Set("Content-Length", strconv.Itoa(rec.body.Len()))
-	rec.header.Set("Date", time.Now().UTC().Format(http.TimeFormat))
+	rec.header.Set("Date", httpDate(time.Now()))
 	var b bytes.Buffer
 	b.WriteString("HTTP/1.1 " + strconv.Itoa(rec.code) + " " + http.StatusText(rec.code) + "\r\n")
 	rec.header.Write(&b) //nolint:errcheck // a bytes.Buffer never fails
