@@ -33,7 +33,8 @@ const (
 const (
 	quietAllocation = 1 << 20 // bytes, or a hundredth of the live heap
 	quietDelay      = 2500 * time.Millisecond
-	quietGCHeadroom = 6 << 20 // bytes, or a quarter of those that a collection scans
+	quietGCHeadroom = 6 << 20  // bytes, or a quarter of those that a collection scans
+	minPooledHeap   = 64 << 20 // live bytes from which the surplus of pools is worth a second collection
 )
 
 // gcPaceInterval is how often PaceGC looks at the heap.
@@ -54,11 +55,14 @@ func PaceGC(ctx context.Context) {
 			debug.SetGCPercent(percent) // stops the world
 			current = percent
 		}
-		if canRelease {
+		if canRelease && heap.live > minPooledHeap {
 			runtime.GC() // a sync.Pool keeps its surplus for one collection
+		}
+		if canRelease {
 			debug.FreeOSMemory()
 		}
 		pages.collapse(heap.live)
+		pages.collapseCode(heap.allocated)
 	}
 }
 

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"reflect"
+	"strings"
 	"testing"
 	"unsafe"
 
@@ -26,5 +28,13 @@ func TestHugePagesLeaveHoles(t *testing.T) {
 	(&hugePages{first: at, next: at}).collapse(minHugeHeap)
 	if absent, isMapped := absentPages(at); absent != holes || !isMapped {
 		t.Errorf("%d pages are absent, mapped %t; want %d", absent, isMapped, holes)
+	}
+}
+
+func TestCodeMapping(t *testing.T) {
+	start, end := codeMapping()
+	code, data := reflect.ValueOf(strings.Cut).Pointer(), uintptr(unsafe.Pointer(t))
+	if code < start || code >= end || start <= data && data < end {
+		t.Errorf("%#x-%#x, want it to hold the code at %#x, but not the data at %#x", start, end, code, data)
 	}
 }

@@ -8,3 +8,5 @@ type hugePages struct{}
 func newHugePages() *hugePages { return nil }
 
 func (*hugePages) collapse(uint64) {}
+
+func (*hugePages) collapseCode(uint64) {}
