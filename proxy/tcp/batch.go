@@ -118,7 +118,7 @@ func (r *BatchReader) serveBatched() error {
 		}
 	}
 	*r.in, r.state = bufio.Reader{}, betweenMessages
-	r.batcher.add(r)
+	r.batcher.add(r, r.pace.due)
 	err := <-r.done
 	r.state, r.cached = unbatched, prefetch.List{}
 	if p, ok := errors.AsType[handlerPanic](err); ok {
@@ -134,12 +134,12 @@ func (p handlerPanic) Error() string { return string(p) }
 
 // poll handles the input that has arrived, or wakes a handler that waits for it.
 func (r *BatchReader) poll() {
-	r.pace.polls++
 	r.isEmpty = false
 	if r.state == inMessage {
 		r.wake <- struct{}{}
 		return
 	}
+	r.pace.polls++ // a poll that has found the start of a message was not too early, however many more its end takes
 	pooled := batchBuffers.Get().(*bufio.Reader)
 	*r.in, r.isBusy = *pooled, false
 	r.in.Reset(r)
@@ -149,7 +149,7 @@ func (r *BatchReader) poll() {
 	}
 	*r.in = bufio.Reader{}
 	batchBuffers.Put(pooled)
-	r.batcher.add(r)
+	r.batcher.add(r, r.pace.due)
 }
 
 // handleInput handles messages until the socket is empty after one.
@@ -199,8 +199,10 @@ func (r *BatchReader) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
+// readBatched waits for the rest of a message in the next round, whenever the next frame is due: under Nagle's
+// algorithm, the sender has withheld it until this read. If the sender has stalled, the polls become rarer.
 func (r *BatchReader) readBatched(b []byte) (int, error) {
-	for {
+	for wait := time.Duration(0); ; wait = min(wait*9/8+time.Millisecond/4, IdleInterval) {
 		if n, err := r.tryRead(b); n > 0 || err != nil {
 			return n, err
 		}
@@ -208,7 +210,7 @@ func (r *BatchReader) readBatched(b []byte) (int, error) {
 			return 0, errNoInput
 		}
 		go r.batcher.poll() // takes over the round
-		r.batcher.add(r)
+		r.batcher.add(r, time.Now().Add(wait))
 		<-r.wake
 	}
 }

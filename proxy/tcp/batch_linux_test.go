@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -37,6 +38,9 @@ func (s *lineStream) HandleMessage() error {
 	line, err := s.input.ReadString('\n')
 	if line == "panic\n" {
 		panic("in the handler")
+	}
+	if line == "next frame in an hour\n" {
+		s.reader.pace.due = time.Now().Add(time.Hour)
 	}
 	if err == nil {
 		s.lines <- line
@@ -106,6 +110,26 @@ func TestBatchedStreamsAreIndependent(t *testing.T) {
 	}
 	streams[0].send("second\n")
 	if got := <-streams[0].lines + <-streams[1].lines; got != "first second\nblocks\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+// The rest of a message does not wait until the next frame is due, but its polls become rarer.
+func TestRestOfMessage(t *testing.T) {
+	b := new(readBatcher)
+	s := startStreams(t, b, minBatchClients)[0]
+	s.send("next frame in an hour\nfirst ")
+	<-s.lines
+	proxytest.WaitFor(t, "a poll that skips a round", func() bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return slices.ContainsFunc(b.waiting, func(r waitingReader) bool {
+			wait := time.Until(r.due)
+			return wait > batchInterval && wait <= IdleInterval
+		})
+	})
+	s.send("second\n")
+	if got := <-s.lines; got != "first second\n" {
 		t.Errorf("got %q", got)
 	}
 }

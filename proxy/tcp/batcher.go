@@ -33,7 +33,7 @@ type readBatcher struct {
 	timer   *time.Timer // nil while no round is scheduled
 }
 
-// A waitingReader has a copy of the reader's due time, so that skipping it costs no cache miss.
+// A waitingReader holds the due time itself, so that skipping it costs no cache miss.
 type waitingReader struct {
 	*BatchReader
 	due time.Time
@@ -41,11 +41,11 @@ type waitingReader struct {
 
 func (b *readBatcher) isCrowded() bool { return b.readers.Load() >= minBatchClients }
 
-// add schedules one poll of r.
-func (b *readBatcher) add(r *BatchReader) {
+// add schedules one poll of r, in the first round from a time on.
+func (b *readBatcher) add(r *BatchReader, due time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.waiting = append(b.waiting, waitingReader{r, r.pace.due})
+	b.waiting = append(b.waiting, waitingReader{r, due})
 	if b.timer == nil {
 		b.timer = time.AfterFunc(batchInterval, b.runRound)
 	}
