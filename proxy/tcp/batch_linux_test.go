@@ -39,6 +39,7 @@ func (s *lineStream) HandleMessage() error {
 	if line == "panic\n" {
 		panic("in the handler")
 	}
+	s.reader.pace.due = time.Time{}
 	if line == "next frame in an hour\n" {
 		s.reader.pace.due = time.Now().Add(time.Hour)
 	}
