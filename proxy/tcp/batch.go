@@ -200,9 +200,10 @@ func (r *BatchReader) Read(b []byte) (n int, err error) {
 }
 
 // readBatched waits for the rest of a message in the next round, whenever the next frame is due: under Nagle's
-// algorithm, the sender has withheld it until this read. If the sender has stalled, the polls become rarer.
+// algorithm, the sender has withheld it until this read. If the sender has stalled, the wait is a 32nd of
+// the stall so far.
 func (r *BatchReader) readBatched(b []byte) (int, error) {
-	for wait := time.Duration(0); ; wait = min(wait*9/8+time.Millisecond/4, IdleInterval) {
+	for wait := time.Duration(0); ; wait = min(wait+max(wait, batchInterval)/32, IdleInterval) {
 		if n, err := r.tryRead(b); n > 0 || err != nil {
 			return n, err
 		}
