@@ -333,9 +333,13 @@ func Record(h http.Handler, r *http.Request) *Response {
 	return res
 }
 
-func (r *Response) Header() http.Header  { return r.Headers }
+// Header implements http.ResponseWriter.
+func (r *Response) Header() http.Header { return r.Headers }
+
+// WriteHeader implements http.ResponseWriter.
 func (r *Response) WriteHeader(code int) { r.Code = code }
 
+// Write implements http.ResponseWriter.
 func (r *Response) Write(b []byte) (int, error) {
 	r.Body = append(r.Body, b...)
 	return len(b), nil
