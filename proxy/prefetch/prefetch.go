@@ -1,6 +1,6 @@
 // Package prefetch loads the state of a stream into the CPU's cache before a frame passes through it.
 //
-// With hundreds of streams, the state of each has left the cache by its next frame. That frame visits about 70 small
+// With hundreds of streams, the state of each has left the cache by its next frame. That frame visits dozens of small
 // objects, and waits for each before it learns the address of the next. Loading them from a list lets the misses
 // overlap: in a virtual machine, one took 295 ns in a chain of pointers, and 51 ns from a list.
 //

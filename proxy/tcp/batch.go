@@ -199,9 +199,8 @@ func (r *BatchReader) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// readBatched waits for the rest of a message in the next round, whenever the next frame is due: under Nagle's
-// algorithm, the sender has withheld it until this read. If the sender has stalled, the wait is a 32nd of
-// the stall so far.
+// readBatched polls for the rest of a message in the next round, and not when the next frame is due: under Nagle's
+// algorithm, the sender has withheld it until this read. If the sender has stalled, each wait is a 32nd of the stall.
 func (r *BatchReader) readBatched(b []byte) (int, error) {
 	for wait := time.Duration(0); ; wait = min(wait+max(wait, batchInterval)/32, IdleInterval) {
 		if n, err := r.tryRead(b); n > 0 || err != nil {
