@@ -29,12 +29,12 @@ const (
 )
 
 // Streams whose slabs are reused allocate almost nothing. A process that has stayed below quietAllocation per
-// gcPaceInterval for quietDelay needs little headroom, and returns the garbage of a large burst to the system.
+// gcPaceInterval for quietDelay needs little headroom, and returns the garbage of its last burst to the system.
 const (
 	quietAllocation = 1 << 20 // bytes, or a hundredth of the live heap
 	quietDelay      = 2500 * time.Millisecond
 	quietGCHeadroom = 6 << 20  // bytes, or a quarter of those that a collection scans
-	minReleasedHeap = 48 << 20 // live bytes; a smaller heap has too little garbage to repay a collection
+	minPooledHeap   = 64 << 20 // live bytes from which the surplus of pools is worth a second collection
 )
 
 // gcPaceInterval is how often PaceGC looks at the heap.
@@ -55,8 +55,10 @@ func PaceGC(ctx context.Context) {
 			debug.SetGCPercent(percent) // stops the world
 			current = percent
 		}
-		if canRelease {
+		if canRelease && heap.live > minPooledHeap {
 			runtime.GC() // a sync.Pool keeps its surplus for one collection
+		}
+		if canRelease {
 			debug.FreeOSMemory()
 		}
 		pages.collapse(heap.live)
@@ -98,7 +100,7 @@ func (p *gcPacer) next(heap heapSizes, now time.Time) (percent int, canRelease b
 	p.allocated, p.isQuiet = heap.allocated, now.Sub(p.lastActive) > quietDelay
 	if p.isQuiet {
 		headroom := max(quietGCHeadroom, heap.scanned/4)
-		canRelease = !wasQuiet && heap.live >= minReleasedHeap && heap.allocated-p.released > 2*headroom
+		canRelease = !wasQuiet && heap.allocated-p.released > 2*headroom
 		if canRelease {
 			p.released = heap.allocated
 		}

@@ -50,13 +50,3 @@ func TestReleaseAfterBurst(t *testing.T) {
 		}
 	}
 }
-
-func TestSmallHeapIsNotReleased(t *testing.T) {
-	var p gcPacer
-	for second, start := 0, time.Now(); second < 10; second++ {
-		heap := heapSizes{live: 15 * mib, allocated: 50 * mib}
-		if _, canRelease := p.next(heap, start.Add(time.Duration(second)*gcPaceInterval)); canRelease {
-			t.Errorf("released %d s after the burst", second)
-		}
-	}
-}
