@@ -58,20 +58,18 @@ func (c *slabRecycler) isActive() bool { return c.oldest != nil && !c.isLent() }
 
 // hasReaders reports whether the ring may have any reader.
 func (c *slabRecycler) hasReaders() bool {
-	return c.isLent() && c.shared.Value() != nil || c.firstBorrowed() != leaseEnded
+	return c.isLent() && c.shared.Value() != nil || c.sweepBorrowers() != leaseEnded
 }
 
-// forgetBorrowers removes the leases that have ended, or whose readers are gone.
-func (c *slabRecycler) forgetBorrowers() {
-	c.borrowers = slices.DeleteFunc(c.borrowers, func(p weak.Pointer[lease]) bool { return startOf(p) == leaseEnded })
-}
-
-// firstBorrowed returns the ring offset of the first slab that a borrowing reader needs, or leaseEnded.
-func (c *slabRecycler) firstBorrowed() int64 {
-	first := leaseEnded
-	for _, p := range c.borrowers {
-		first = min(first, startOf(p))
-	}
+// sweepBorrowers removes the leases that have ended, or whose readers are gone. It returns the ring offset of the first
+// slab that the others cover, or leaseEnded.
+func (c *slabRecycler) sweepBorrowers() (first int64) {
+	first = leaseEnded
+	c.borrowers = slices.DeleteFunc(c.borrowers, func(p weak.Pointer[lease]) bool {
+		start := startOf(p)
+		first = min(first, start)
+		return start == leaseEnded
+	})
 	return first
 }
 
@@ -83,11 +81,11 @@ func (c *slabRecycler) recycle(keep, tail *packetSlab) {
 	if c.isLent() && c.shared.Value() == nil {
 		c.holders, c.lentUntil = 0, tail.base+1
 	}
-	for borrowed := c.firstBorrowed(); c.oldest.base < keep.base; c.oldest = c.oldest.pendingNext {
+	for borrowed := c.sweepBorrowers(); c.oldest.base < keep.base; c.oldest = c.oldest.pendingNext {
 		s := c.oldest
 		isLeased := c.isLent() || s.base < c.lentUntil || s.base >= borrowed
 		if pool := slabPool(len(s.buf)); !isLeased && pool != nil {
-			pool.Put(new(s.slabMemory))
+			pool.Put(&packetSlab{slabMemory: s.slabMemory})
 			s.slabMemory = slabMemory{} // a stray cursor panics instead of reading another stream
 		}
 	}
@@ -96,7 +94,7 @@ func (c *slabRecycler) recycle(keep, tail *packetSlab) {
 // pooledSlab is the size of the smallest slabs that are reused, in bytes. The others have multiples of it.
 const pooledSlab = 32 << 10
 
-// freeSlabs holds the slabMemory that waits for reuse, by size.
+// freeSlabs holds the empty slabs that wait for reuse, by size.
 var freeSlabs [maxSlab / pooledSlab]sync.Pool
 
 // slabPool returns the pool for slabs of size bytes, or nil if they are not reused.
@@ -109,14 +107,14 @@ func slabPool(size int) *sync.Pool {
 
 // reuseSlab returns a slab of size bytes, which must have a pool, for about n packets.
 func reuseSlab(size, n int) *packetSlab {
-	m, _ := slabPool(size).Get().(*slabMemory)
-	if m == nil {
+	s, _ := slabPool(size).Get().(*packetSlab)
+	if s == nil {
 		return newSlab(size, n)
 	}
-	if len(m.index) < n*3/4 {
-		m.index = make([]packetEntry, n)
+	if len(s.index) < n*3/4 {
+		s.index = make([]packetEntry, n)
 	}
-	return &packetSlab{slabMemory: *m}
+	return s
 }
 
 // recycle reuses the slabs before the cache and the frame that is being received. It must follow a publication.
@@ -138,9 +136,6 @@ func (f *Flow) recycle() {
 	r.recycler.recycle(keep, r.tail)
 }
 
-// maxBorrowers bounds the leases that a flow examines. With more viewers, allocation is a small part of its cost.
-const maxBorrowers = 16
-
 // Borrow promises that a reader, which has just been created or started, is not copied, and that the bytes which it
 // returns are used only until it is read again. The flow then reuses the memory of the packets that it has passed.
 func (r *Reader) Borrow() {
@@ -148,11 +143,12 @@ func (r *Reader) Borrow() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := &f.ring.recycler
-	c.forgetBorrowers()
-	if len(c.borrowers) < maxBorrowers {
-		r.lease, r.isBorrowing = new(lease), true
-		c.holders, c.borrowers = c.holders-1, append(c.borrowers, weak.Make(r.lease))
+	if len(c.borrowers) == cap(c.borrowers) { // a flow without packets does not recycle
+		c.sweepBorrowers()
+		c.borrowers = slices.Grow(c.borrowers, len(c.borrowers))
 	}
+	r.lease, r.isBorrowing = new(lease), true
+	c.holders, c.borrowers = c.holders-1, append(c.borrowers, weak.Make(r.lease))
 }
 
 // leaseFrom limits the lease of a borrowing reader to the slabs from a ring offset on.

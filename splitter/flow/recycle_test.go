@@ -144,6 +144,37 @@ func TestSlabsAreReusedBehindAViewer(t *testing.T) {
 	}
 }
 
+// One stalled viewer among many keeps its packets, and viewers that have left are forgotten.
+func TestSlabsAreReusedBehindManyViewers(t *testing.T) {
+	c := newPooledCamera(t)
+	c.send(1)
+	viewers := make([]Reader, 100)
+	for i := range 20 * len(viewers) {
+		r := &viewers[i%len(viewers)]
+		r.Start(c.FindStart(StartEdge, c.now))
+		r.Borrow()
+	}
+	if n := len(c.ring.recycler.borrowers); n > 3*len(viewers) {
+		t.Errorf("%d leases for %d viewers", n, len(viewers))
+	}
+	reading := viewers
+	read := func() {
+		for i := range reading {
+			for r := &reading[i]; r.Ready() && r.More(); {
+				r.Advance(len(r.Peek(maxSlab)))
+			}
+		}
+	}
+	if !c.reusesSlabs(read) {
+		t.Error("slabs behind the viewers are not reused")
+	}
+	reading = viewers[:len(viewers)-1]
+	if c.reusesSlabs(read) {
+		t.Error("a slab ahead of one viewer is reused")
+	}
+	assertConsecutive(t, videoPackets(&viewers[len(reading)]), 260*5)
+}
+
 // A flow that forwards stores nothing, and still has its GOP for a reader and after Stop, whatever the other flow has
 // made of its numbering.
 func TestSharedGOP(t *testing.T) {
