@@ -29,12 +29,14 @@ const (
 )
 
 // Streams whose slabs are reused allocate almost nothing. A process that has stayed below quietAllocation per
-// gcPaceInterval for quietDelay needs little headroom, and returns the garbage of its last burst to the system.
+// gcPaceInterval for quietDelay gets only the headroom that it fills in quietGCPeriod. It returns the garbage of its
+// last burst to the system, unless it would soon need that memory again.
 const (
 	quietAllocation = 1 << 20 // bytes, or a hundredth of the live heap
 	quietDelay      = 2500 * time.Millisecond
-	quietGCHeadroom = 6 << 20  // bytes, or a quarter of those that a collection scans
-	minPooledHeap   = 64 << 20 // live bytes from which the surplus of pools is worth a second collection
+	quietGCPeriod   = 20 * time.Second
+	quietGCHeadroom = 3 << 20          // the least, in bytes, or a quarter of those that a collection scans
+	minReleaseTTL   = 90 * time.Second // the least time in which the process allocates as much again
 )
 
 // gcPaceInterval is how often PaceGC looks at the heap.
@@ -48,17 +50,15 @@ func PaceGC(ctx context.Context) {
 	}
 	var pacer gcPacer
 	pages := newHugePages()
-	for current := 100; proxy.Sleep(ctx, gcPaceInterval); {
+	for current := 100; pacer.sleep(ctx, gcPaceInterval); {
 		heap := readHeap()
 		percent, canRelease := pacer.next(heap, time.Now())
 		if percent != current {
 			debug.SetGCPercent(percent) // stops the world
 			current = percent
 		}
-		if canRelease && heap.live > minPooledHeap {
-			runtime.GC() // a sync.Pool keeps its surplus for one collection
-		}
 		if canRelease {
+			runtime.GC() // a sync.Pool keeps its surplus for one collection
 			debug.FreeOSMemory()
 		}
 		pages.collapse(heap.live)
@@ -83,30 +83,43 @@ func readHeap() heapSizes {
 
 // A gcPacer follows the rate of allocation.
 type gcPacer struct {
-	allocated, released  uint64 // heapSizes.allocated at the last call, and at the last release
+	allocated            uint64 // heapSizes.allocated at the last call
+	burst                uint64 // bytes allocated since the process was last quiet
 	lastBusy, lastActive time.Time
 	isQuiet              bool
 }
 
+// sleep waits for d, and reports false if ctx is done. In a quiet process, a collection ends the wait: it may be the
+// start of a burst, which would fill the small headroom dozens of times.
+func (p *gcPacer) sleep(ctx context.Context, d time.Duration) bool {
+	wait, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if p.isQuiet {
+		defer runtime.AddCleanup(new(*byte), func(cancel context.CancelFunc) { cancel() }, cancel).Stop()
+	}
+	proxy.Sleep(wait, d)
+	return ctx.Err() == nil
+}
+
 // next returns the GOGC value for the next gcPaceInterval, and whether there is garbage to release.
 func (p *gcPacer) next(heap heapSizes, now time.Time) (percent int, canRelease bool) {
-	recent, wasQuiet := heap.allocated-p.allocated, p.isQuiet
+	recent := heap.allocated - p.allocated
 	if recent >= minGCHeadroom {
 		p.lastBusy = now
 	}
 	if recent >= max(quietAllocation, heap.live/100) {
-		p.lastActive = now
+		p.lastActive, p.burst = now, p.burst+recent
 	}
 	p.allocated, p.isQuiet = heap.allocated, now.Sub(p.lastActive) > quietDelay
-	if p.isQuiet {
-		headroom := max(quietGCHeadroom, heap.scanned/4)
-		canRelease = !wasQuiet && heap.allocated-p.released > 2*headroom
-		if canRelease {
-			p.released = heap.allocated
-		}
-		return min(max(heap.percentOf(headroom), 1), 100), canRelease
-	}
 	percent = min(max(heap.percentOf(max(minGCHeadroom, scannedHeadroom*heap.scanned)), minGCPercent), 100)
+	if p.isQuiet {
+		steps := max(recent*uint64(quietGCPeriod/gcPaceInterval)/quietGCHeadroom, 1) // so that GOGC rarely changes
+		headroom := max(steps*quietGCHeadroom, heap.scanned/4)
+		isLarge := p.burst > max(quietGCHeadroom, heap.live/10)
+		staysFree := steps == 1 || p.burst > recent*uint64(minReleaseTTL/gcPaceInterval)
+		p.burst = 0
+		return min(max(heap.percentOf(headroom), 1), percent), isLarge && staysFree
+	}
 	if now.Sub(p.lastBusy) < busyTTL {
 		percent = max(percent, min(heap.percentOf(minGCHeadroom), maxGCPercent))
 	}

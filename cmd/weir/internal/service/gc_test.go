@@ -1,14 +1,17 @@
 package service
 
 import (
+	"runtime"
 	"testing"
 	"time"
+
+	"weir/proxy/proxytest"
 )
 
 const mib = 1 << 20
 
 func TestGCPercent(t *testing.T) {
-	const quiet, active, busy = mib / 2, 15 * mib, 50 * mib
+	const idle, quiet, active, busy = mib / 20, mib / 3, 15 * mib, 50 * mib
 	for _, c := range []struct {
 		heap                string
 		live, scanned, rate uint64
@@ -24,6 +27,9 @@ func TestGCPercent(t *testing.T) {
 		{"small and busy", 10 * mib, mib, busy, 200},
 		{"some media, and busy", 80 * mib, 4 * mib, busy, 25},
 		{"tiny and quiet", 3 * mib, mib, quiet, 100},
+		{"small and idle", 10 * mib, mib, idle, 30},
+		{"small and quiet", 10 * mib, mib, quiet, 60},
+		{"much media, and nearly active", 1000 * mib, 20 * mib, 9 * mib, 10},
 		{"reused media", 150 * mib, 20 * mib, quiet, 4},
 		{"much reused media", 4000 * mib, 20 * mib, quiet, 1},
 		{"mostly pointers, and quiet", 900 * mib, 600 * mib, quiet, 16},
@@ -48,5 +54,43 @@ func TestReleaseAfterBurst(t *testing.T) {
 				t.Errorf("%d s after a burst of %d bytes: release is %t", second, burst, got)
 			}
 		}
+	}
+}
+
+// Memory that would soon be needed again is not released, and steady allocation does not add up to a burst.
+func TestReleaseMustLast(t *testing.T) {
+	for _, c := range []struct {
+		load              string
+		live, burst, rate uint64 // the burst comes every 30 s
+		want              int
+	}{
+		{"RTSP viewers arrive", 5 * mib, 6 * mib, mib / 10, 4},
+		{"HLS viewers arrive", 11 * mib, 18 * mib, mib / 2, 0},
+		{"publishers arrive", 160 * mib, 200 * mib, mib / 2, 4},
+		{"their GOPs vary in size", 160 * mib, 4 * mib, mib, 0},
+	} {
+		var p gcPacer
+		heap, now, got := heapSizes{live: c.live}, time.Now(), 0
+		for second := range 120 {
+			heap.allocated += c.rate
+			if second%30 == 0 {
+				heap.allocated += c.burst
+			}
+			if _, canRelease := p.next(heap, now.Add(time.Duration(second)*gcPaceInterval)); canRelease {
+				got++
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: %d releases, want %d", c.load, got, c.want)
+		}
+	}
+}
+
+func TestCollectionWakesQuietPacer(t *testing.T) {
+	p, woken := gcPacer{isQuiet: true}, make(chan bool, 1)
+	go func() { woken <- p.sleep(t.Context(), time.Hour) }()
+	proxytest.WaitFor(t, "the pacer wakes", func() bool { runtime.GC(); return len(woken) > 0 })
+	if !<-woken {
+		t.Error("the pacer stops")
 	}
 }
