@@ -22,6 +22,8 @@ const (
 	splitArrivals = 300 // viewers that arrive 5 ms apart
 	splitRounds   = 3
 	splitDuration = 6 * time.Second // measured part of a round
+	// splitSettling lets the heap grow back after the collection that follows a burst of arrivals.
+	splitSettling = 40 * time.Second
 )
 
 // BenchmarkSplit measures the edge's CPU time per packet delivered to 150 viewers of a 4 Mbit/s stream (see
@@ -47,10 +49,9 @@ func splitBy(b *testing.B, binary, source, transport string) {
 	sinks := startHelper(b, "sinks")
 	to := map[string]string{"tcp": sinks.line(b), "udp": sinks.line(b)}[transport]
 	// warm-up: the first viewer allocates shared state, and a new stream buffers more at first
-	e.load(b, 5, 12*time.Second, func() {})
-	before := e.process.memoryKB(b, "VmRSS")
-	var after int
-	arrived := e.load(b, splitArrivals, 8*time.Second, func() { after = e.process.memoryKB(b, "VmRSS") })
+	var before, after int
+	e.load(b, 5, splitSettling, func() { before = e.process.memoryKB(b, "VmRSS") })
+	arrived := e.load(b, splitArrivals, splitSettling, func() { after = e.process.memoryKB(b, "VmRSS") })
 	var baseline []float64
 	for b.Loop() {
 		for range splitRounds {
