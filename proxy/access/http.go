@@ -167,7 +167,7 @@ func (h *fastPathLogHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 // wait implements FastResponse.Wait.
 func (r *loggingFastResponse) wait(ctx context.Context) {
 	r.inner.Wait(ctx)
-	r.Header, r.Body = r.inner.Header, r.inner.Body
+	r.Header, r.Body, r.IsPopular = r.inner.Header, r.inner.Body, r.inner.IsPopular
 }
 
 var cacheStatus = []byte("\r\nCache-Status: ")

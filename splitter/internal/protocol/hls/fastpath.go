@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/splitter/hls"
 	"weir/splitter/internal/web"
 )
 
@@ -47,13 +48,9 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) *proxy.FastR
 		r = &fastResponse{FastResponse: proxy.FastResponse{IsShared: true}}
 		r.Wait, r.Done = r.wait, r.done
 	}
-	r.IsPopular = out.players.count() >= manyPlayers
 	r.fastRequest = fastRequest{s, out, x, ticket, route.Suffix, p.Query, p.AcceptEncoding, p.Head}
 	return &r.FastResponse
 }
-
-// manyPlayers is from how many players on each segment is expected to be sent often.
-const manyPlayers = 32
 
 // A fastResponse is the response to a fastRequest. It is pooled with its header, since new memory is not in the CPU's
 // caches.
@@ -77,7 +74,7 @@ var fastResponses sync.Pool // of *fastResponse
 
 // wait implements FastResponse.Wait.
 func (r *fastResponse) wait(ctx context.Context) {
-	a, err := r.out.respond(ctx, r.name, directives(r.query))
+	a, err := r.find(ctx)
 	if err != nil {
 		r.ticket.Failed()
 		r.Header, r.Body = encodeRefusal(func(w http.ResponseWriter) { r.server.refuse(w, r.out.feed, err) })
@@ -88,6 +85,18 @@ func (r *fastResponse) wait(ctx context.Context) {
 	if r.isHead {
 		r.Body = nil
 	}
+}
+
+// find returns the requested file, and sets IsPopular.
+func (r *fastResponse) find(ctx context.Context) (a *hls.Response, err error) {
+	a, r.IsPopular = r.out.recent.get(r.name)
+	if a != nil {
+		return a, nil
+	}
+	if a, err = r.out.respond(ctx, r.name, directives(r.query)); err == nil {
+		a, r.IsPopular = r.out.recent.share(r.name, a)
+	}
+	return a, err
 }
 
 // done implements FastResponse.Done.

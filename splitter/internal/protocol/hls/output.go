@@ -47,6 +47,7 @@ type feedOutput struct {
 
 	players playerSet
 	gzip    gzipCache
+	recent  recentFiles
 }
 
 func newFeedOutput(f *live.Feed, cfg *Config, kept *lru.Cache[live.StreamKey, hls.PlaylistContinuity]) *feedOutput {
@@ -248,6 +249,7 @@ func (o *feedOutput) IsIdle() bool {
 // be held.
 func (o *feedOutput) sweep(now time.Time) {
 	o.expireRetired(now)
+	o.recent.sweep(now)
 	target := time.Duration(o.continuity().Segment) * time.Second
 	gone, left := o.players.sweep(now.Add(-playerTimeout - 2*target))
 	for _, p := range gone {
@@ -319,6 +321,7 @@ func (o *feedOutput) adoptContinuity(state hls.PlaylistContinuity) {
 // stop closes the output's backend, and unregisters from the fan-out workers. o.mu must be held.
 func (o *feedOutput) stop() {
 	o.closeBackend()
+	o.recent.sweep(time.Now().Add(recentFileTTL))
 	o.retired = nil
 	o.hasRetired.Store(false)
 	if o.member != nil {
