@@ -53,7 +53,7 @@ type Router struct {
 	Thumbnails *Thumbnails
 
 	cfg     Config
-	routes  []Route
+	routes  routeTable
 	files   fileExistenceCache
 	sources catalogCache
 	exports listExports
