@@ -212,6 +212,7 @@ func TestShortHistoryEndsBeforeTheNextKeyframe(t *testing.T) {
 			cacheGOP(r, 10, now)
 		}
 		hasHistory := func(age time.Duration) bool {
+			r.hasMoved = false // as after a recycling
 			r.append(0, 100)
 			r.publish(now.Add(age))
 			return r.historyStart.Load() != nil

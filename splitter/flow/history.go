@@ -54,12 +54,16 @@ func (f *Flow) HasShortHistory() bool { return f.ring.isHistoryShort.Load() }
 // returns its size in bytes. If the history is too large or memory is low, it is dropped, so that flows can keep their
 // current GOP.
 func (r *packetRing) updateHistory(head ringCursor, now time.Time) int64 {
+	r.historyTTL = maxGOPAge
 	if len(r.history) == 0 {
 		return 0
 	}
 	first, length := r.history[0].ringCursor, r.gopTime.Sub(r.history[0].at)
 	isSegment := r.isHistoryShort.Load() && length >= shortVideoHistory && length < videoHistory
-	isSpent := isSegment && now.Sub(r.gopTime) > length-shortHistoryMargin
+	if isSegment {
+		r.historyTTL = length - shortHistoryMargin
+	}
+	isSpent := now.Sub(r.gopTime) > r.historyTTL
 	if size := head.offset() - first.offset(); isSpent || size > 2*maxGOPBytes || !r.budget.canAfford(r, size) {
 		r.dropHistory()
 		return 0

@@ -32,6 +32,7 @@ type packetRing struct {
 	// A publication uses these copies, since the slabs of gop and history have long left the CPU's cache.
 	gopOffset, gopCount int64
 	historySize         int64              // bytes before gop
+	historyTTL          time.Duration      // from gopTime
 	hasMoved            bool               // the cache may start or end in another slab than at the last recycling
 	history             []keyframePosition // earlier keyframes that are kept; writer only
 
@@ -197,11 +198,12 @@ func (r *packetRing) updateGOPCache(head ringCursor, now time.Time) {
 	if r.gop.s == nil {
 		return
 	}
-	if r.hasMoved {
+	age := now.Sub(r.gopTime)
+	if r.hasMoved || age > r.historyTTL {
 		r.historySize = r.updateHistory(head, now)
 	}
 	size := head.offset() - r.gopOffset
-	isTooLong := size > maxGOPBytes || head.count()-r.gopCount > maxGOPPackets || now.Sub(r.gopTime) > maxGOPAge
+	isTooLong := size > maxGOPBytes || head.count()-r.gopCount > maxGOPPackets || age > maxGOPAge
 	if isTooLong || !r.budget.reserve(r, size+r.historySize) {
 		r.dropCache()
 		return
