@@ -21,6 +21,13 @@ type publishDelayTimer struct {
 	interval  time.Duration // smoothed frame interval
 	timer     *time.Timer   // publishes the burst if no frame ends in time; nil until first used
 	armed     bool
+	isIdle    bool // no receiver needed the last frame at once
+}
+
+// needsTimer reports whether a packet that waits for the end of a frame must arm the timer, which wakes two threads and
+// is a sixth of the cost of a lone idle stream. If such a stream stops, its last packets leave with the sender reports.
+func (r *publishDelayTimer) needsTimer(now time.Time) bool {
+	return !r.armed && (!r.isIdle || now.Sub(r.lastFrame) > maxHoldDelay)
 }
 
 // noteFrame records the end of a video frame.
@@ -54,6 +61,7 @@ func (f *Flow) maybeFlush(i int, marker bool, now time.Time) {
 	}
 	if i == f.video.track && marker {
 		b.noteFrame(now)
+		b.isIdle = f.fanout != nil && f.fanout.isIdle()
 		f.flush(now)
 		return
 	}
@@ -61,7 +69,7 @@ func (f *Flow) maybeFlush(i int, marker bool, now time.Time) {
 		f.flush(now)
 		return
 	}
-	if b.armed {
+	if !b.needsTimer(now) {
 		return
 	}
 	b.armed = true

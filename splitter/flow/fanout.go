@@ -230,6 +230,11 @@ func (set *receiverShardSet) publish() {
 
 func (set *receiverShardSet) hasReceivers() bool { return set.count.Load() > 0 }
 
+// isIdle reports whether no receiver needs packets at once.
+func (set *receiverShardSet) isIdle() bool {
+	return !set.hasReceivers() || !slices.ContainsFunc(set.shards, (*receiverShard).needsPackets)
+}
+
 // add assigns a receiver to the next worker, round robin, and returns a function that removes it.
 func (set *receiverShardSet) add(r Receiver) (remove func()) {
 	s := set.shards[set.next.Add(1)%uint32(len(set.shards))]

@@ -107,7 +107,7 @@ func (f *Flow) HasReceivers() bool { return f.fanout.hasReceivers() }
 // IsIdle reports whether neither the flow nor one to which it forwards has a receiver that needs packets at once.
 // The source may then deliver them in batches.
 func (f *Flow) IsIdle() bool {
-	if f.HasReceivers() && slices.ContainsFunc(f.fanout.shards, (*receiverShard).needsPackets) {
+	if !f.fanout.isIdle() {
 		return false
 	}
 	f.mu.Lock()

@@ -594,3 +594,31 @@ func TestStartAtUnpublishedEdge(t *testing.T) {
 		}
 	})
 }
+
+// A flow without viewers arms no timer between regular frames, but still publishes audio whose video has stopped.
+func TestIdleFlowArmsNoTimer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newPooledCamera(t)
+		armsTimer := func(afterFrame time.Duration) bool {
+			c.SendFrame(true, 3, time.Now())
+			<-time.After(afterFrame)
+			c.SendAudio(time.Now())
+			return c.bursts.armed
+		}
+		if armsTimer(20 * time.Millisecond) {
+			t.Error("the timer runs without a viewer")
+		}
+		<-time.After(maxReportInterval)
+		synctest.Wait()
+		if c.ring.burst > 0 {
+			t.Error("the last packet of a stream that has stopped is not published")
+		}
+		if !armsTimer(maxHoldDelay + time.Millisecond) {
+			t.Error("audio waits for video that has stopped")
+		}
+		defer c.Join(&fakeReceiver{})()
+		if !armsTimer(20 * time.Millisecond) {
+			t.Error("the timer does not run for a viewer")
+		}
+	})
+}
