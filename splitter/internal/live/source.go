@@ -59,7 +59,8 @@ type TrackAddingSink interface {
 
 // A DirectSink is a Sink that can serve a few viewers on the source's goroutine; see flow.Flow.Deliver.
 type DirectSink interface {
-	// EnableDirect promises, before the first packet, that the source holds no lock while it calls Packet.
+	// EnableDirect promises, before the first packet, that the source calls Packet with valid RTP, one frame at a time,
+	// and without holding a lock.
 	EnableDirect()
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"weir/proxy/event"
 	"weir/proxy/prefetch"
+	"weir/proxy/rtp"
 	"weir/proxy/stream"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
@@ -88,6 +89,7 @@ type inputSink struct {
 	feed     *live.Feed
 	session  *session
 	isDirect bool
+	observed time.Time // the arrival of a direct source's last frame
 }
 
 // EnableDirect implements live.DirectSink.
@@ -100,6 +102,10 @@ func (s *inputSink) ListState(l *prefetch.List) { l.Add(s.Flow, &s.session.activ
 func (s *inputSink) Packet(track int, pkt []byte, now time.Time) {
 	if s.isDirect {
 		s.Deliver(track, pkt, now)
+		if now.Equal(s.observed) && !rtp.Marker(pkt) { // the frame's last packet follows at once
+			return
+		}
+		s.observed = now
 	} else {
 		s.Flow.Packet(track, pkt, now)
 	}
