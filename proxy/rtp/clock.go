@@ -17,9 +17,7 @@ type ClockMapping struct {
 }
 
 // Duration converts a signed 32-bit difference of timestamps to a duration.
-func (m *ClockMapping) Duration(n uint32) time.Duration {
-	return time.Duration(int64(int32(n)) * int64(time.Second) / int64(m.Rate))
-}
+func (m *ClockMapping) Duration(n uint32) time.Duration { return Duration(int64(int32(n)), m.Rate) }
 
 // Time returns the time of a timestamp that is within 2^31 ticks of TS.
 func (m *ClockMapping) Time(ts uint32) time.Time { return m.At.Add(m.Duration(ts - m.TS)) }
@@ -48,7 +46,18 @@ func (r *Rewriter) Splice(
 
 // Duration converts ticks of a clock with the given rate in Hz to a duration. It does not overflow for long times.
 func Duration[R int | int64](ticks int64, rate R) time.Duration {
-	r := int64(rate)
+	switch rate { // a frame takes dozens of calls, and the compiler turns a division by a constant into a multiplication
+	case 90000:
+		return durationOf(ticks, 90000)
+	case 48000:
+		return durationOf(ticks, 48000)
+	case 44100:
+		return durationOf(ticks, 44100)
+	}
+	return durationOf(ticks, int64(rate))
+}
+
+func durationOf(ticks, r int64) time.Duration {
 	return time.Duration(ticks/r)*time.Second + time.Duration(ticks%r)*time.Second/time.Duration(r)
 }
 

@@ -53,3 +53,14 @@ func TestTicks(t *testing.T) {
 		}
 	}
 }
+
+// The rates with a shortcut give the same results as the others.
+func TestDurationOfEachRate(t *testing.T) {
+	for _, rate := range []int64{8000, 44100, 48000, 90000} {
+		for _, ticks := range []int64{0, 1, -1, 100_001, -100_001, 1<<31 - 1, -1 << 31} {
+			if got, want := Duration(ticks, rate), time.Duration(ticks*int64(time.Second)/rate); got != want {
+				t.Errorf("%d ticks at %d Hz last %v, want %v", ticks, rate, got, want)
+			}
+		}
+	}
+}

@@ -155,7 +155,7 @@ func (t *TrackNormalizer) interval() time.Duration { return t.duration(t.pace.St
 
 // duration converts the difference of two RTP timestamps, which may be negative, to a time.Duration.
 func (t *TrackNormalizer) duration(ticks uint32) time.Duration {
-	return time.Duration(int32(ticks)) * time.Second / time.Duration(t.cfg.Rate)
+	return rtp.Duration(int64(int32(ticks)), t.cfg.Rate)
 }
 
 func (t *TrackNormalizer) ticks(d time.Duration) uint32 { return uint32(rtp.Ticks(d, t.cfg.Rate)) }
