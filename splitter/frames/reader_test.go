@@ -69,3 +69,15 @@ func TestMergeIntoEagerReader(t *testing.T) {
 		}
 	}
 }
+
+func TestSharedFrameBuffersAreBounded(t *testing.T) {
+	var a videoFrameAssembler
+	a.data = make([]byte, maxPooledFrame+1)
+	a.release()
+	for size := 1; size > 0; { // until the pool is empty
+		size = cap(*frameBuffers.Get().(*[]byte))
+		if size > maxPooledFrame {
+			t.Errorf("another stream gets a buffer of %d bytes", size)
+		}
+	}
+}
