@@ -48,18 +48,7 @@ func (l *List) Load(root Lister) {
 		l.Add(root)
 	}
 	l.loads++
-	l.sum = sum(l.lines)
-}
-
-// sum reads the bytes, since Go has no prefetch instruction. Other goroutines may be writing to them, which is harmless
-// because the result is not used.
-//
-//go:norace
-func sum(bytes []*byte) (n byte) {
-	for _, p := range bytes {
-		n += *p
-	}
-	return n
+	l.sum = load(l.lines)
 }
 
 // Add adds the targets of pointers and the arrays of slices, and calls those that are Listers. It also adds the

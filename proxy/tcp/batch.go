@@ -160,9 +160,12 @@ func (r *BatchReader) handleInput() (err error) {
 		}
 	}()
 	defer r.handler.EndBatch()
+	if r.pace.polls == 1 { // a frame is expected, and the loads overlap with its read
+		r.loadState()
+	}
 	err = r.beginMessage()
-	if lister, ok := r.handler.(prefetch.Lister); ok && err == nil && !r.isIdle {
-		r.cached.Load(lister)
+	if err == nil && r.pace.polls > 2 { // the state has left the cache again
+		r.loadState()
 	}
 	r.isIdle = false
 	for err == nil {
@@ -174,6 +177,12 @@ func (r *BatchReader) handleInput() (err error) {
 		return nil
 	}
 	return err
+}
+
+func (r *BatchReader) loadState() {
+	if lister, ok := r.handler.(prefetch.Lister); ok && !r.isIdle {
+		r.cached.Load(lister)
+	}
 }
 
 // beginMessage returns errNoInput if no byte of another message has arrived.
