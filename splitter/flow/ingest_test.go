@@ -603,6 +603,8 @@ func TestIdleFlowArmsNoTimer(t *testing.T) {
 			c.SendFrame(true, 3, time.Now())
 			<-time.After(afterFrame)
 			c.SendAudio(time.Now())
+			c.mu.Lock()
+			defer c.mu.Unlock()
 			return c.bursts.armed
 		}
 		if armsTimer(20 * time.Millisecond) {
