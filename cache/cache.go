@@ -254,6 +254,7 @@ func (c *Cache) restore(m *objectMetadata) *object {
 	c.detectLegacy(m)
 	o := newObject(c.store, m)
 	o.DelayUnload(time.Now())
+	o.mayBeLoading.Store(true)
 	for _, old := range c.store.table.insert(o, nil) {
 		old.Invalidate()
 	}

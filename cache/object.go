@@ -15,6 +15,8 @@ type object struct {
 	store  *storage
 	meta   atomic.Pointer[objectMetadata]
 	header atomic.Pointer[serializedHeader]
+	// mayBeLoading is set for an object from disk, which is in the table before its chunks and its deferred purges are.
+	mayBeLoading atomic.Bool
 }
 
 func newObject(s *storage, m *objectMetadata) *object {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -180,4 +181,26 @@ func TestBansSurviveRestart(t *testing.T) {
 	r.expect(r.get(pathOfStored(0)), 200, "new!", "fwd=uri-miss")
 	r.expect(r.get(pathOfStored(1)), 200, "new!", "fwd=uri-miss")
 	r.expect(r.get(pathOfStored(2)), 200, "body", "; hit")
+}
+
+// A request that arrives while another one loads the stub must not take the object for one without a body.
+func TestRequestsDuringStubLoadHit(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	populateDisk(t, dir, 1)
+	r, path := startCacheWithStubs(t, dir, http.NotFound), pathOfStored(0)
+	for range 200 {
+		r.unloadAll()
+		var loader sync.WaitGroup
+		loader.Go(func() { r.store.loadStubs(path) })
+		for len(r.store.table.variants(path)) == 0 {
+			runtime.Gosched()
+		}
+		o, _ := r.store.findOrLoad(path, nil)
+		stored := o.Usage().Disk
+		loader.Wait()
+		if stored == 0 {
+			t.Fatal("the object is found before its chunks")
+		}
+	}
 }

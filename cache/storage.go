@@ -96,11 +96,16 @@ func (s *storage) close() {
 	s.tiers.RAM.Close()
 }
 
-// findOrLoad looks up an object in the table, and loads its stub from disk if necessary.
+// findOrLoad looks up an object in the table. If necessary, it loads its stub from disk, or waits for the goroutine
+// that does so.
 func (s *storage) findOrLoad(id string, req http.Header) (o *object, uncacheableUntil time.Time) {
 	o, uncacheableUntil = s.table.find(id, req)
-	for tries, retry := maxLookups, s.tiers.Disk != nil; o == nil && retry && tries > 0; tries-- {
-		retry = s.loadStubs(id)                     // it may be unloaded again before the lookup
+	needsLoad := func() bool { return o == nil || o.mayBeLoading.Load() }
+	for tries, retry := maxLookups, s.tiers.Disk != nil; needsLoad() && retry && tries > 0; tries-- {
+		retry = s.loadStubs(id) // it may be unloaded again before the lookup
+		if o != nil {
+			o.mayBeLoading.Store(false)
+		}
 		o, uncacheableUntil = s.table.find(id, req) // another goroutine may have just loaded it
 	}
 	return o, uncacheableUntil
