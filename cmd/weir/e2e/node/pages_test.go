@@ -95,6 +95,16 @@ func TestIdleCamerasHaveSnapshots(t *testing.T) {
 		_, html := get("/?q=/b")
 		return strings.Contains(html, "<time")
 	})
+	viewer = edgetest.Watch(t, rtsp+"/b", "tcp")
+	proxytest.WaitFor(t, "video", func() bool { return len(viewer.Received(0)) > 0 })
+	origin.Die()
+	proxytest.WaitFor(t, "the edge notices the outage", func() bool {
+		_, hints := get("/b/player.json")
+		return strings.Contains(hints, `"problem"`)
+	})
+	if res, _ := get("/b/last-snapshot.mp4"); res.Header.Get("Last-Modified") == "" {
+		t.Errorf("a camera that is reconnecting has no thumbnail: %s", res.Status)
+	}
 }
 
 func TestListsWithoutCredentials(t *testing.T) {

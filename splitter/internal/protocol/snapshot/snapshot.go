@@ -65,6 +65,9 @@ func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	v := proxy.ViewerFrom(r.Context())
 	path, suffix := v.Route.Stream, v.Route.Suffix
 	f := s.Feeds.Active(web.KeyOf(v))
+	if f != nil && f.State() == live.Ended { // it stays registered during its teardown
+		f = nil
+	}
 	isWaiting := suffix == hintsName && s.lacksEncoder(path, f)
 	isSnapshot, isSource := suffix == jpegName || suffix == mp4Name, s.Feeds.IsSource(path)
 	isAsset := isSnapshot && f == nil && s.mayBeAsset(path)
@@ -83,7 +86,7 @@ func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	case isSnapshot && isSource:
 		ticket.Sent(s.serveSource(w, r, v, f))
 	case f != nil && lastSnapshots[suffix] != "":
-		ticket.Sent(s.servePreview(w, r, f.Smallest(), lastSnapshots[suffix]))
+		ticket.Sent(s.serveLast(w, r, f, lastSnapshots[suffix]))
 	case f != nil && !isWaiting:
 		ticket.Sent(s.servePreview(w, r, f, suffix))
 	case isAsset:

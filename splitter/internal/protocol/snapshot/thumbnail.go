@@ -52,6 +52,15 @@ func (s server) keepThumbnail(ctx context.Context, f *live.Feed) {
 	}
 }
 
+// serveLast serves the snapshot of f that is called name, or its thumbnail while its source is disconnected.
+func (s server) serveLast(w http.ResponseWriter, r *http.Request, f *live.Feed, name string) (sent int) {
+	defer f.Hold()() // so that it does not end after the check
+	if _, ok := s.Router.Thumbnails.Get(f.Path); ok && f.State() != live.Up {
+		return s.serveThumbnail(w, r, f.Path, name)
+	}
+	return s.servePreview(w, r, f.Smallest(), name)
+}
+
 // serveThumbnail serves the thumbnail of an idle source as the snapshot called name, and returns the bytes sent.
 func (s server) serveThumbnail(w http.ResponseWriter, r *http.Request, path, name string) (sent int) {
 	t, ok := s.Router.Thumbnails.Get(path)
