@@ -130,6 +130,7 @@ func (f *Flow) newEpoch(now time.Time) {
 func (f *Flow) SourceLost() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.flush(time.Now()) // an idle flow has no timer for its last packets
 	f.sharing = nil
 	f.ring.dropCache()
 	f.resetCatchUp()

@@ -615,6 +615,11 @@ func TestIdleFlowArmsNoTimer(t *testing.T) {
 		if c.ring.burst > 0 {
 			t.Error("the last packet of a stream that has stopped is not published")
 		}
+		armsTimer(20 * time.Millisecond)
+		c.SourceLost()
+		if c.ring.burst > 0 {
+			t.Error("the last packet of a source that has disconnected is not published")
+		}
 		if !armsTimer(maxHoldDelay + time.Millisecond) {
 			t.Error("audio waits for video that has stopped")
 		}

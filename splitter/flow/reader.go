@@ -102,6 +102,7 @@ func (r *Reader) CatchUp() (jumps bool) {
 		return false
 	}
 	r.leaseFrom(0) // a frame that is still arriving may begin before the reader's slab
+	defer r.renewLease()
 	to, waiting := ring.start()
 	if !waiting {
 		skipped := to.offset() - r.at.offset()

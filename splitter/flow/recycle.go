@@ -161,7 +161,7 @@ func (r *Reader) leaseFrom(offset int64) {
 
 // renewLease limits the lease of a borrowing reader to the slabs from its position on.
 func (r *Reader) renewLease() {
-	if r.shared == nil { // or the position is not in the ring
+	if r.shared == nil && !r.waiting { // or the position is not in the ring
 		r.leaseFrom(r.at.s.base)
 	}
 }

@@ -144,6 +144,21 @@ func TestSlabsAreReusedBehindAViewer(t *testing.T) {
 	}
 }
 
+// A viewer whose socket is full skips ahead without reading, and then holds only the slabs from its new position on.
+func TestSkipRenewsLease(t *testing.T) {
+	c := newPooledCamera(t)
+	c.send(1)
+	r := c.NewReader()
+	r.Borrow()
+	for r.Ready() && !r.CatchUp() {
+		c.send(1)
+	}
+	if held := c.ring.recycler.sweepBorrowers(); held != r.at.s.base {
+		t.Errorf("the lease starts at offset %d, want %d", held, r.at.s.base)
+	}
+	r.Stop()
+}
+
 // One stalled viewer among many keeps its packets, and viewers that have left are forgotten.
 func TestSlabsAreReusedBehindManyViewers(t *testing.T) {
 	c := newPooledCamera(t)
