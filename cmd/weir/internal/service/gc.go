@@ -37,6 +37,7 @@ const (
 	quietGCPeriod   = 20 * time.Second
 	quietGCHeadroom = 3 << 20          // the least, in bytes, or a quarter of those that a collection scans
 	minReleaseTTL   = 90 * time.Second // the least time in which the process allocates as much again
+	releaseInterval = 30 * time.Second // the least, on average, since a release takes two collections
 )
 
 // gcPaceInterval is how often PaceGC looks at the heap.
@@ -83,9 +84,12 @@ func readHeap() heapSizes {
 
 // A gcPacer follows the rate of allocation.
 type gcPacer struct {
-	allocated            uint64 // heapSizes.allocated at the last call
+	allocated            uint64 // heapSizes.allocated at lastCall
 	burst                uint64 // bytes allocated since the process was last quiet
+	steps                uint64 // the headroom of a quiet process, in units of quietGCHeadroom, so that GOGC rarely changes
+	lastCall             time.Time
 	lastBusy, lastActive time.Time
+	releases             [2]time.Time // the newest first; the start of a process and the arrival of its clients need one each
 	isQuiet              bool
 }
 
@@ -110,20 +114,34 @@ func (p *gcPacer) next(heap heapSizes, now time.Time) (percent int, canRelease b
 	if recent >= max(quietAllocation, heap.live/100) {
 		p.lastActive, p.burst = now, p.burst+recent
 	}
-	p.allocated, p.isQuiet = heap.allocated, now.Sub(p.lastActive) > quietDelay
+	if now.Sub(p.lastCall) >= gcPaceInterval { // a shorter wait does not show the rate
+		p.steps = max(recent*uint64(quietGCPeriod/gcPaceInterval)/quietGCHeadroom, 1)
+	}
+	p.allocated, p.lastCall, p.isQuiet = heap.allocated, now, now.Sub(p.lastActive) > quietDelay
 	percent = min(max(heap.percentOf(max(minGCHeadroom, scannedHeadroom*heap.scanned)), minGCPercent), 100)
 	if p.isQuiet {
-		steps := max(recent*uint64(quietGCPeriod/gcPaceInterval)/quietGCHeadroom, 1) // so that GOGC rarely changes
-		headroom := max(steps*quietGCHeadroom, heap.scanned/4)
-		isLarge := p.burst > max(quietGCHeadroom, heap.live/10)
-		staysFree := steps == 1 || p.burst > recent*uint64(minReleaseTTL/gcPaceInterval)
-		p.burst = 0
-		return min(max(heap.percentOf(headroom), 1), percent), isLarge && staysFree
+		headroom := max(p.steps*quietGCHeadroom, heap.scanned/4)
+		return min(max(heap.percentOf(headroom), 1), percent), p.endBurst(heap.live, recent, now)
 	}
 	if now.Sub(p.lastBusy) < busyTTL {
 		percent = max(percent, min(heap.percentOf(minGCHeadroom), maxGCPercent))
 	}
 	return percent, false
+}
+
+// endBurst reports whether a quiet process, which has just allocated recent bytes, should release its last burst.
+func (p *gcPacer) endBurst(live, recent uint64, now time.Time) bool {
+	if now.Sub(p.releases[1]) < 2*releaseInterval {
+		return false
+	}
+	isLarge := p.burst > max(quietGCHeadroom, live/10)
+	staysFree := p.steps == 1 || p.burst > recent*uint64(minReleaseTTL/gcPaceInterval)
+	p.burst = 0
+	if !isLarge || !staysFree {
+		return false
+	}
+	p.releases = [2]time.Time{now, p.releases[0]}
+	return true
 }
 
 // percentOf returns the GOGC value that leaves the given headroom.

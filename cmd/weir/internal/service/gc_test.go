@@ -61,19 +61,20 @@ func TestReleaseAfterBurst(t *testing.T) {
 func TestReleaseMustLast(t *testing.T) {
 	for _, c := range []struct {
 		load              string
-		live, burst, rate uint64 // the burst comes every 30 s
-		want              int
+		live, burst, rate uint64
+		period, want      int // seconds between bursts, and releases in two minutes
 	}{
-		{"RTSP viewers arrive", 5 * mib, 6 * mib, mib / 10, 4},
-		{"HLS viewers arrive", 11 * mib, 18 * mib, mib / 2, 0},
-		{"publishers arrive", 160 * mib, 200 * mib, mib / 2, 4},
-		{"their GOPs vary in size", 160 * mib, 4 * mib, mib, 0},
+		{"RTSP viewers arrive", 5 * mib, 6 * mib, mib / 10, 30, 4},
+		{"a monitor polls", 5 * mib, 4 * mib, 0, 5, 4},
+		{"HLS viewers arrive", 11 * mib, 18 * mib, mib / 2, 30, 0},
+		{"publishers arrive", 160 * mib, 200 * mib, mib / 2, 30, 4},
+		{"their GOPs vary in size", 160 * mib, 4 * mib, mib, 30, 0},
 	} {
 		var p gcPacer
 		heap, now, got := heapSizes{live: c.live}, time.Now(), 0
 		for second := range 120 {
 			heap.allocated += c.rate
-			if second%30 == 0 {
+			if second%c.period == 0 {
 				heap.allocated += c.burst
 			}
 			if _, canRelease := p.next(heap, now.Add(time.Duration(second)*gcPaceInterval)); canRelease {
@@ -83,6 +84,16 @@ func TestReleaseMustLast(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: %d releases, want %d", c.load, got, c.want)
 		}
+	}
+}
+
+func TestEarlyWakeKeepsHeadroom(t *testing.T) {
+	var p gcPacer
+	heap, now := heapSizes{live: 100 * mib, allocated: mib / 2}, time.Now()
+	want, _ := p.next(heap, now)
+	heap.allocated += mib / 20
+	if got, _ := p.next(heap, now.Add(gcPaceInterval/10)); got != want {
+		t.Errorf("GOGC goes from %d to %d at the same rate of allocation", want, got)
 	}
 }
 
