@@ -29,11 +29,15 @@ func (f *Flow) ingest(track int, pkt []byte, now time.Time) {
 		f.ingestSparse(i, pkt, now)
 		return
 	}
-	if t.detectNewEncoder(pkt) {
-		f.restartTrack(i, now)
-	}
 	if len(pkt) > udp.MaxPayload {
 		f.largePackets.Store(true)
+	}
+	if i == f.video.track && t.continuesFrame(pkt, now) && continuesSlice(f.video.codec, rtp.Payload(pkt)) {
+		f.storeFragment(i, pkt, now)
+		return
+	}
+	if t.detectNewEncoder(pkt) {
+		f.restartTrack(i, now)
 	}
 	if !f.video.gate.open && (f.video.codec == rtp.Other || f.video.gate.hasTimedOut(now)) {
 		f.openGate(false, now)
@@ -60,17 +64,13 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 	at := f.ring.writePosition()
 	b := f.append(uint8(2*i), pkt)
 	t := f.tracks[i]
-	if t.types != nil {
-		kind, _ := t.types.Lookup(b[1] & 0x7f)
-		b[1] = b[1]&0x80 | kind
-	}
 	switch since := now.Sub(t.arrived); {
 	case !t.started || since > longSilence:
 		f.startTrack(t, pkt, now)
 	case t.isClockJump(rtp.Timestamp(b), since):
 		t.bridgeJump(b, since)
 	}
-	t.num.Apply(b)
+	f.accept(t, b, now)
 	t.pace.Observe(rtp.Timestamp(b))
 	codec := t.codec
 	if i == f.video.track {
@@ -79,12 +79,35 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 	shift := t.normalize(pkt, rtp.Timestamp(b), codec, now)
 	f.setShift(shift)
 	f.clock.timeline.advance(t, rtp.Timestamp(b)+shift)
+	startsGOP := i == f.video.track && f.trackFrame(b, at, key, now)
+	f.forward(i, b, startsGOP, now)
+}
+
+// storeFragment stores the next fragment of a slice, which most packets are. The first one has settled the frame's
+// timing, and whether it is a keyframe.
+func (f *Flow) storeFragment(i int, pkt []byte, now time.Time) {
+	t, b := f.tracks[i], f.append(uint8(2*i), pkt)
+	t.lastInput.seq++
+	t.seq++
+	f.accept(t, b, now)
+	f.setShift(t.out - rtp.Timestamp(b))
+	for _, w := range f.forwarders {
+		w.pass(uint8(2*i), b, now)
+	}
+	f.maybeFlush(i, rtp.Marker(pkt), now)
+}
+
+// accept rewrites the header of the flow's copy of a packet, and counts it.
+func (f *Flow) accept(t *rtpTrackState, b []byte, now time.Time) {
+	if t.types != nil {
+		kind, _ := t.types.Lookup(b[1] & 0x7f)
+		b[1] = b[1]&0x80 | kind
+	}
+	t.num.Apply(b)
 	t.arrived = now
 	t.packets++
 	t.octets += uint32(len(rtp.Payload(b)))
 	f.bytes += uint64(len(b))
-	startsGOP := i == f.video.track && f.trackFrame(b, at, key, now)
-	f.forward(i, b, startsGOP, now)
 }
 
 // append returns a copy of a packet, which is in the ring unless the flow shares its GOP.

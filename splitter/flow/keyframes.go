@@ -65,10 +65,6 @@ func (g *keyframeGate) hasTimedOut(now time.Time) bool { return now.Sub(g.closed
 // have no video.
 func (f *Flow) ingestVideo(pkt []byte, now time.Time) {
 	l, payload := &f.video, rtp.Payload(pkt)
-	if l.gate.open && rtp.Timestamp(pkt) == f.tracks[l.track].in && continuesSlice(l.codec, payload) {
-		f.store(l.track, pkt, false, now) // most packets, and nothing below applies to them
-		return
-	}
 	l.sets.learn(l.codec, payload) // also from dropped packets: some sources send them only once
 	key := l.gate.isKey(l.codec, payload, now)
 	if !l.gate.open {

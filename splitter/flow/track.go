@@ -87,6 +87,13 @@ func (t *rtpTrackState) detectNewEncoder(pkt []byte) bool {
 	return another
 }
 
+// continuesFrame reports whether a packet directly follows the last one, and shares its normalized timestamp.
+func (t *rtpTrackState) continuesFrame(pkt []byte, now time.Time) bool {
+	before := sourceRTPHeader{true, rtp.SSRC(pkt), rtp.Seq(pkt) - 1, rtp.Timestamp(pkt)}
+	wasNormalized := t.started && t.seq == before.seq && t.in == before.ts
+	return wasNormalized && t.lastInput == before && now.Sub(t.arrived) < longSilence
+}
+
 // clockJumpThreshold is the smallest timestamp step that counts as the source setting its clock. Smaller steps reach
 // RTSP viewers unchanged.
 const clockJumpThreshold = time.Minute
