@@ -235,3 +235,19 @@ func TestHistoryIsKeptOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestStandbyIsReadWithoutDelay(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		primary, backup := n.publish("/live/a", 'p'), n.publish("/live/a?backup=1", 'b')
+		isIdle := func(e *encoder) bool { return e.sink.(flow.IdleReceiver).IsIdle() }
+		wait(3 * time.Second)
+		if !isIdle(primary) || isIdle(backup) {
+			t.Errorf("the unwatched primary is idle: %t, and its standby: %t", isIdle(primary), isIdle(backup))
+		}
+		primary.kill()
+		wait(time.Second)
+		if !isIdle(backup) {
+			t.Error("the unwatched backup is not idle after it has taken over")
+		}
+	})
+}

@@ -95,6 +95,9 @@ type inputSink struct {
 // EnableDirect implements live.DirectSink.
 func (s *inputSink) EnableDirect() { s.isDirect = true }
 
+// IsIdle is false for a standby, since a failover would add whatever waits in its socket to the viewers' latency.
+func (s *inputSink) IsIdle() bool { return s.session.shownBy.Load() > 0 && s.Flow.IsIdle() }
+
 // ListState implements prefetch.Lister.
 func (s *inputSink) ListState(l *prefetch.List) { l.Add(s.Flow, &s.session.activity) }
 
