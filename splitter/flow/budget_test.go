@@ -200,6 +200,37 @@ func TestHistoryIsShortWhenCrowded(t *testing.T) {
 	}
 }
 
+// When memory is free again, a new HLS viewer must not wait for the history that has been dropped.
+func TestHistoryIsShortUntilItHasGrown(t *testing.T) {
+	r, now := newRing(), time.Now()
+	r.budget = &gopCacheBudget{max: 1 << 20}
+	keyframe := func() (isShort bool) {
+		cacheGOP(r, 10, now)
+		r.append(0, 10)
+		r.publish(now.Add(1900 * time.Millisecond))
+		now = now.Add(2 * time.Second)
+		return r.isHistoryShort.Load()
+	}
+	r.budget.used.Add(r.budget.max / 8)
+	keyframe()
+	keyframe()
+	r.budget.used.Add(-r.budget.max / 8)
+	if one, two := keyframe(), keyframe(); !one || two {
+		t.Errorf("the history is short with one GOP: %t, and with two: %t", one, two)
+	}
+}
+
+// At 40 Mbit/s, the history keeps the GOPs that fit.
+func TestLargeHistoryIsTrimmed(t *testing.T) {
+	r, now := newRing(), time.Now()
+	for i := range 6 {
+		cacheGOP(r, 5000, now.Add(time.Duration(i)*time.Second))
+		if len(r.history) != min(i, 2) || r.isHistoryShort.Load() != (i > 2) {
+			t.Errorf("%d of %d earlier GOPs are kept, short %t", len(r.history), i, r.isHistoryShort.Load())
+		}
+	}
+}
+
 // A short history goes once a new HLS viewer would wait for the open segment anyway, unless it is long enough alone.
 func TestShortHistoryEndsBeforeTheNextKeyframe(t *testing.T) {
 	lasts := map[time.Duration]bool{time.Second: true, 2 * time.Second: false, 4 * time.Second: true}

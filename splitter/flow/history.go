@@ -21,6 +21,9 @@ const shortVideoHistory = 1950 * time.Millisecond
 // playlist then waits for the open segment anyway (hls.Options.ShortStart). Dropping it saves a fifth of the cache.
 const shortHistoryMargin = 600 * time.Millisecond
 
+// maxHistoryBytes bounds the history together with the current GOP.
+const maxHistoryBytes = 2 * maxGOPBytes
+
 // audioHistory is how much of an audio-only stream is kept, for the initial burst of radio listeners.
 const audioHistory = 8 * time.Second
 
@@ -38,33 +41,39 @@ func (r *packetRing) archiveGOP(now time.Time) {
 	}
 	r.history = append(r.history, keyframePosition{r.gop, r.gopTime})
 	keep := max(videoHistory, segmentHistory-now.Sub(r.gopTime))
-	if r.budget.isCrowded() {
+	r.isCrowded = r.budget.isCrowded()
+	if r.isCrowded {
 		keep = shortVideoHistory
 	}
 	for len(r.history) > 1 && now.Sub(r.history[1].at) >= keep {
 		r.history = slices.Delete(r.history, 0, 1)
 	}
-	r.isHistoryShort.Store(keep == shortVideoHistory)
+	isRegrowing := r.isHistoryShort.Load() && now.Sub(r.history[0].at) < keep
+	r.isHistoryShort.Store(r.isCrowded || isRegrowing)
 }
 
-// HasShortHistory reports whether the flow keeps only about 2 s before its newest keyframe, to save memory.
+// HasShortHistory reports whether the flow keeps less than usual before its newest keyframe, to save memory.
 func (f *Flow) HasShortHistory() bool { return f.ring.isHistoryShort.Load() }
 
 // updateHistory updates the position at which readers find the history, the GOPs kept before the current one, and
-// returns its size in bytes. If the history is too large or memory is low, it is dropped, so that flows can keep their
-// current GOP.
+// returns its size in bytes. A history that is too large loses its oldest GOPs. If memory is low, it is dropped, so
+// that flows can keep their current GOP.
 func (r *packetRing) updateHistory(head ringCursor, now time.Time) int64 {
 	r.historyTTL = maxGOPAge
 	if len(r.history) == 0 {
 		return 0
 	}
+	for len(r.history) > 1 && head.offset()-r.history[0].offset() > maxHistoryBytes {
+		r.history, r.hasMoved = slices.Delete(r.history, 0, 1), true
+		r.isHistoryShort.Store(true)
+	}
 	first, length := r.history[0].ringCursor, r.gopTime.Sub(r.history[0].at)
-	isSegment := r.isHistoryShort.Load() && length >= shortVideoHistory && length < videoHistory
+	isSegment := r.isCrowded && length >= shortVideoHistory && length < videoHistory
 	if isSegment {
 		r.historyTTL = length - shortHistoryMargin
 	}
 	isSpent := now.Sub(r.gopTime) > r.historyTTL
-	if size := head.offset() - first.offset(); isSpent || size > 2*maxGOPBytes || !r.budget.canAfford(r, size) {
+	if size := head.offset() - first.offset(); isSpent || size > maxHistoryBytes || !r.budget.canAfford(r, size) {
 		r.dropHistory()
 		return 0
 	}

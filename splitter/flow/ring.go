@@ -33,6 +33,7 @@ type packetRing struct {
 	gopOffset, gopCount int64
 	historySize         int64              // bytes before gop
 	historyTTL          time.Duration      // from gopTime
+	isCrowded           bool               // the budget was at the last keyframe
 	hasMoved            bool               // the cache may start or end in another slab than at the last recycling
 	history             []keyframePosition // earlier keyframes that are kept; writer only
 
@@ -42,7 +43,7 @@ type packetRing struct {
 	peekedUntil  atomic.Int64               // see keepsBurstsWhole
 
 	hasKeyframes   atomic.Bool // keyframes can be detected, and do arrive
-	isHistoryShort atomic.Bool // the history was last trimmed to shortVideoHistory
+	isHistoryShort atomic.Bool // the history has been cut to save memory, and has not grown back
 	omitsHistory   atomic.Bool // see Flow.OmitHistory
 	audioOnly      bool
 
