@@ -115,6 +115,16 @@ func (f *Flow) IsIdle() bool {
 	return !slices.ContainsFunc(f.forwarders, func(w *Forwarder) bool { return !w.to.IsIdle() })
 }
 
+// NoteEstimatedArrivals says that the source, which reads an idle flow's packets late, only estimates their times.
+func (f *Flow) NoteEstimatedArrivals() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.clock.normalizer.NoteEstimatedArrivals()
+	for _, w := range f.forwarders {
+		w.to.NoteEstimatedArrivals()
+	}
+}
+
 // newEpoch prepares for packets from a new source connection. It drops the GOP cache, so viewers wait for the new
 // source's first keyframe.
 func (f *Flow) newEpoch(now time.Time) {

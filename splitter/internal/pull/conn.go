@@ -332,6 +332,9 @@ func (s *upstreamSession) Resume() bool {
 // IsIdle reports whether the feed has no receivers, so that the source may read less often.
 func (s *upstreamSession) IsIdle() bool { return s.flow.IsIdle() }
 
+// NoteEstimatedArrivals is called by a source that does so.
+func (s *upstreamSession) NoteEstimatedArrivals() { s.flow.NoteEstimatedArrivals() }
+
 // Lost implements live.Sink.
 func (s *upstreamSession) Lost(n int) { s.sup.feed.CountLost(n) }
 

@@ -32,6 +32,7 @@ type arrivalDelayWindow struct {
 	current, previous arrivalDelayRange // previous is the last period that had packets
 	isRecent          bool              // previous is the period before current
 	wasSteady         bool              // previous had packets throughout, and little jitter
+	isEstimated       bool              // see StreamNormalizer.NoteEstimatedArrivals
 	covered           time.Duration     // media time in the current period
 	pastJitter        time.Duration     // decays with each period
 
@@ -87,6 +88,9 @@ func (w *arrivalDelayWindow) jitter() time.Duration {
 	r := w.current.union(w.previous)
 	return max(r.most-r.least, w.pastJitter)
 }
+
+// showsDrift reports whether the arrival times are precise enough to measure a drift within seconds.
+func (w *arrivalDelayWindow) showsDrift() bool { return !w.isEstimated && w.jitter() < steadyJitter }
 
 // endPeriod ends the current period of arrival delay measurements and starts a new one, if a full period has passed.
 func (n *StreamNormalizer) endPeriod(now time.Time) {

@@ -184,7 +184,7 @@ func (t *TrackNormalizer) syncError(ref *TrackNormalizer) (off, noise time.Durat
 	}
 	// Until the second reports, only arrival times show a drift.
 	if !t.clock.hasDrift && t.arrived.Sub(t.began) < 2*reportInterval && s.hasBaseline && ref.runSpread() == 0 &&
-		max(t.delays.jitter(), ref.delays.jitter()) < steadyJitter {
+		t.delays.showsDrift() && ref.delays.showsDrift() {
 		return min(max(reported, arrived-reportNoise), arrived+reportNoise), 0
 	}
 	return reported, reportNoise

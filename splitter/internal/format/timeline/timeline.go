@@ -50,6 +50,13 @@ func (n *StreamNormalizer) Add(c TrackConfig) *TrackNormalizer {
 // false, the tracks are assumed to be in sync now, and RTCP sender reports are used only to detect drift.
 func (n *StreamNormalizer) Settle(trustReports bool) { n.settled, n.trusts = true, trustReports }
 
+// NoteEstimatedArrivals says that the arrival times of the current source are too rough to overrule its sender reports.
+func (n *StreamNormalizer) NoteEstimatedArrivals() {
+	for _, t := range n.tracks {
+		t.delays.isEstimated = true
+	}
+}
+
 // A TrackNormalizer normalizes the timestamps of one track.
 type TrackNormalizer struct {
 	// Reorders declares that the track may have B-frames. If it is false, they are learned from the timestamps.

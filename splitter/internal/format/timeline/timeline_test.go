@@ -113,6 +113,31 @@ func TestAdaptiveBFramesAreNoJumps(t *testing.T) {
 	}
 }
 
+// Before the second sender reports, audio that arrives later and later is drifting, unless the times are estimates.
+func TestEstimatedArrivalsShowNoDrift(t *testing.T) {
+	at := func(ms uint32) time.Time { return time.UnixMilli(1e12 + int64(ms)) }
+	for _, isEstimated := range []bool{false, true} {
+		var n StreamNormalizer
+		for _, isVideo := range []bool{true, false} {
+			track := n.Add(TrackConfig{Rate: 1000, Video: isVideo, Date: at})
+			track.Start(0, 0, at(0))
+			track.Report(at(0), 0)
+		}
+		n.Settle(true)
+		if isEstimated {
+			n.NoteEstimatedArrivals()
+		}
+		const end = 8000
+		for ms := uint32(40); ms <= end; ms += 40 {
+			n.tracks[0].Normalize(ms, at(ms))
+			n.tracks[1].Normalize(ms, at(ms+ms/200))
+		}
+		if got := n.tracks[1].Newest(); (got == end) != isEstimated {
+			t.Errorf("estimated %t: audio timestamp %d becomes %d", isEstimated, end, got)
+		}
+	}
+}
+
 // However a clock drifts, frames stay end to end or leave a gap, and within 30 ms of their PTS.
 func TestAudioPlacerFollowsDrift(t *testing.T) {
 	for _, drift := range []float64{0.98, 0.999, 1, 1.001, 1.02} {

@@ -33,7 +33,10 @@ type mediaReader struct {
 }
 
 // An idleSink is a live.Sink that knows when nothing waits for its packets.
-type idleSink interface{ IsIdle() bool }
+type idleSink interface {
+	IsIdle() bool
+	NoteEstimatedArrivals()
+}
 
 var _ flv.TagWaiter = (*mediaReader)(nil)
 
@@ -121,6 +124,9 @@ func (r *mediaReader) passPending() (err error) {
 func (r *mediaReader) EndBatch() {
 	canIdle := r.sink != nil && !r.videoArrived.IsZero() && r.sink.IsIdle()
 	r.isLate = canIdle && r.conn.socket.Idle(time.Now())
+	if r.isLate {
+		r.sink.NoteEstimatedArrivals()
+	}
 	if r.body == nil { // there was no input
 		return
 	}

@@ -22,7 +22,8 @@ type fixedSink struct {
 	isIdle bool
 }
 
-func (s fixedSink) IsIdle() bool { return s.isIdle }
+func (s fixedSink) IsIdle() bool         { return s.isIdle }
+func (fixedSink) NoteEstimatedArrivals() {}
 
 // Connections that share their buffers get their own tags, whole, with and without viewers.
 func TestBatchedStreams(t *testing.T) {
