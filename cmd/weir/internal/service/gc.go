@@ -86,10 +86,10 @@ func readHeap() heapSizes {
 type gcPacer struct {
 	allocated            uint64 // heapSizes.allocated at lastCall
 	burst                uint64 // bytes allocated since the process was last quiet
-	steps                uint64 // the headroom of a quiet process, in units of quietGCHeadroom, so that GOGC rarely changes
+	steps                uint64 // the quiet headroom, in units of quietGCHeadroom, so that GOGC rarely changes
 	lastCall             time.Time
 	lastBusy, lastActive time.Time
-	releases             [2]time.Time // the newest first; the start of a process and the arrival of its clients need one each
+	releases             [2]time.Time // the newest first; a start and the first clients need one each
 	isQuiet              bool
 }
 
