@@ -34,8 +34,8 @@ func (b *Fill) pace(ctx context.Context) (done bool, err error) {
 	if len(o.readers.followers) == 0 {
 		b.waitForFollower(ctx)
 	}
-	o.readers.paced = true
-	defer func() { o.readers.paced = false }()
+	o.readers.paced++
+	defer func() { o.readers.paced-- }()
 	return b.waitForReaders(ctx, m, oversized)
 }
 

@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -15,6 +16,7 @@ type fakeInfo struct {
 
 func (d *fakeInfo) Record() MetadataRecord { return &d.meta }
 func (d *fakeInfo) Lasting() bool          { return d.lasting }
+func (d *fakeInfo) Endless() bool          { return false }
 
 // A fill without readers ends after a timeout that depends on whether its object is reusable.
 func TestOrphanedFillEnds(t *testing.T) {
@@ -98,4 +100,47 @@ func TestEmptySlotsAreReused(t *testing.T) {
 	if cap(o.slots) > 16 || !o.peek(9996).disk || o.peek(9995).disk {
 		t.Errorf("%d slots for 4 chunks: %+v", cap(o.slots), o.slots)
 	}
+}
+
+// A fill that waits for its readers resumes when one has caught up, or both would wait forever.
+func TestPacedFillResumes(t *testing.T) {
+	const lead = 1 << 20
+	f := func(after string, catchUp func(*testing.T, *Object, *Reader)) {
+		synctest.Test(t, func(t *testing.T) {
+			ram, err := NewRAM(4<<20, 64<<10, "lru")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer ram.Close()
+			o, fill, resumed := &Object{}, &Fill{From: lead, To: -1}, make(chan struct{}, 1)
+			o.Init(&Tiers{RAM: ram}, &fakeInfo{meta: BaseMetadata{Size: 8 << 20, Chunk: 64 << 10, Sliced: true}}, "a")
+			fill.Begin(o)
+			o.NewReader(0, -1) // stalls
+			r := o.NewReader(0, -1)
+			go func() {
+				fill.pace(t.Context())
+				resumed <- struct{}{}
+			}()
+			synctest.Wait()
+			catchUp(t, o, r)
+			synctest.Wait()
+			if len(resumed) == 0 {
+				t.Errorf("the fill still waits after %s", after)
+			}
+		})
+	}
+	f("another fill was paced", func(t *testing.T, o *Object, r *Reader) {
+		other := &Fill{To: -1}
+		other.Begin(o)
+		other.pace(t.Context())
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		r.advance(lead)
+	})
+	f("the reader has bypassed the cache", func(t *testing.T, _ *Object, r *Reader) {
+		r.Detach()
+		synctest.Wait()
+		r.Skip(lead)
+		go r.Next(t.Context())
+	})
 }

@@ -47,7 +47,7 @@ type Object struct {
 type readerSet struct {
 	count     int                  // open readers
 	followers map[*Reader]struct{} // the readers of a running fill, which can pace it
-	paced     bool                 // a fill is waiting for the followers
+	paced     int                  // fills that are waiting for the followers
 	idleSince time.Time            // when the last reader closed, or the object was created
 }
 

@@ -73,8 +73,8 @@ func (b *Fill) reclaimChunk(ctx context.Context, extra int64) (*Chunk, error) {
 	if len(o.readers.followers) == 0 {
 		b.waitForFollower(ctx)
 	}
-	o.readers.paced = true
-	defer func() { o.readers.paced = false }()
+	o.readers.paced++
+	defer func() { o.readers.paced-- }()
 	for len(o.readers.followers) > 0 {
 		b.dropSlowFollowers(o.meta())
 		first, _ := b.followerOffsets()

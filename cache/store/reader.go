@@ -56,7 +56,6 @@ func (o *Object) NewReader(off, want int64) *Reader {
 	if len(o.fills) > 0 {
 		r.Follows = true
 		o.follow(r)
-		o.notify() // a fill may be waiting for its first follower
 	}
 	return r
 }
@@ -98,7 +97,10 @@ func (o *Object) follow(r *Reader) {
 	if o.readers.followers == nil {
 		o.readers.followers = map[*Reader]struct{}{}
 	}
-	o.readers.followers[r] = struct{}{}
+	if _, follows := o.readers.followers[r]; !follows {
+		o.readers.followers[r] = struct{}{}
+		o.notify() // a fill may be waiting for its first follower, or for one that has caught up
+	}
 }
 
 func (o *Object) unfollow(r *Reader) {
@@ -191,7 +193,7 @@ func (r *Reader) nextInRAM(c *Chunk, n int, m *BaseMetadata) (ReadResult, bool) 
 // must be held.
 func (r *Reader) advance(n int64) {
 	r.off += n
-	if r.o.readers.paced {
+	if r.o.readers.paced > 0 {
 		r.o.notify()
 	}
 }
