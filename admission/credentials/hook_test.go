@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -305,26 +306,28 @@ func TestHookConcurrencyIsBounded(t *testing.T) {
 	})
 }
 
-// Sequential hook requests reuse one connection. Package http gives up a connection if its writer is 50 ms late in
-// reporting that a request was sent, which a pause of the machine can cause.
+// Sequential hook requests reuse one connection.
 func TestHookOneConnection(t *testing.T) {
-	proxytest.Retry(t, func(t testing.TB) error {
-		var conns sync.Map
-		s := newHookServer(t, func(w http.ResponseWriter, r *http.Request) {
-			conns.Store(r.RemoteAddr, true)
+	synctest.Test(t, func(t *testing.T) {
+		l := proxytest.NewPipeListener()
+		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "no", http.StatusForbidden)
-		})
-		h := startHook(t, s.URL, Options{}, zap.NewNop())
+		})}
+		go server.Serve(l) //nolint:errcheck // it returns after Close
+		defer server.Close()
+		var conns atomic.Int64
+		h := startHook(t, "http://id.example/auth", Options{}, zap.NewNop())
+		h.client.Transport.(*http.Transport).DialContext = func(context.Context, string, string) (net.Conn, error) {
+			conns.Add(1)
+			return l.Dial()
+		}
 		for i := range 20 {
 			_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(i), User: "x"})
 			wantReason(t, "no", err, proxy.Forbidden)
 		}
-		n := 0
-		conns.Range(func(any, any) bool { n++; return true })
-		if n != 1 {
-			return fmt.Errorf("%d connections, want 1", n)
+		if n := conns.Load(); n != 1 {
+			t.Errorf("%d connections, want 1", n)
 		}
-		return nil
 	})
 }
 

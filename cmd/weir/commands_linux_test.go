@@ -271,32 +271,26 @@ func (r *manualRunner) status(host, url string) int {
 // play runs a player until it has found the stream's tracks.
 func (r *manualRunner) play(host, line string) {
 	r.waitForEdges(host)
-	proxytest.Retry(r.t, func(t testing.TB) error {
-		player := proxytest.Start(t, r.command(host, "exec "+line))
-		defer player.Kill()
-		hasTracks := func() bool { return strings.Contains(player.Output(), "Stream #0:0") }
-		proxytest.WaitFor(t, line+" plays", func() bool { return hasTracks() || player.HasExited() })
-		if !hasTracks() {
-			return fmt.Errorf("%s\n%s", line, player.Output())
-		}
-		return nil
-	})
+	player := proxytest.Start(r.t, r.command(host, "exec "+line))
+	defer player.Kill()
+	hasTracks := func() bool { return strings.Contains(player.Output(), "Stream #0:0") }
+	proxytest.WaitFor(r.t, line+" plays", func() bool { return hasTracks() || player.HasExited() })
+	if !hasTracks() {
+		r.t.Fatalf("%s\n%s", line, player.Output())
+	}
 }
 
 // startEncoder runs an encoder until the end of the page, and waits for it to send.
 func (r *manualRunner) startEncoder(host, line string) {
 	r.waitForEdges(host)
-	proxytest.Retry(r.t, func(testing.TB) error {
-		encoder := proxytest.Start(r.t, r.command(host, "exec "+strings.TrimSuffix(line, "&")))
-		r.t.Cleanup(encoder.Kill)
-		proxytest.WaitFor(r.t, line+" sends", func() bool {
-			return strings.Contains(encoder.Output(), "frame=") || encoder.HasExited()
-		})
-		if encoder.HasExited() {
-			return fmt.Errorf("%s\n%s", line, encoder.Output())
-		}
-		return nil
+	encoder := proxytest.Start(r.t, r.command(host, "exec "+strings.TrimSuffix(line, "&")))
+	r.t.Cleanup(encoder.Kill)
+	proxytest.WaitFor(r.t, line+" sends", func() bool {
+		return strings.Contains(encoder.Output(), "frame=") || encoder.HasExited()
 	})
+	if encoder.HasExited() {
+		r.t.Fatalf("%s\n%s", line, encoder.Output())
+	}
 }
 
 // runToEnd runs a command that must succeed.

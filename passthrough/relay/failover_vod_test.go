@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -160,35 +159,28 @@ func timestamp(pkt []byte) int64 {
 func TestFailoverVODClip(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
-	proxytest.Retry(t, func(t testing.TB) error {
-		one, two := twoOrigins(t)
-		e := newEdge(t, testOptions, one.URL(), two.URL())
-		p := e.dial("/vod/clip")
-		p.Request(200, "DESCRIBE", "")
-		p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=0-1"))
-		p.Request(200, "SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
-		start := time.Now()
-		p.Request(200, "PLAY", "", "Range", "npt=4-")
-		fs := newCheckers(t)
-		receiveUntil(p, fs, func() bool { return fs[0].packets > 20 })
-		at, other := findPlaying(t, one, two)
-		at.Die()
-		if time.Since(start) > 2*time.Second {
-			return errors.New("the origin played too close to the end of the clip before it was killed")
+	one, two := twoOrigins(t)
+	e := newEdge(t, testOptions, one.URL(), two.URL())
+	p := e.dial("/vod/clip")
+	p.Request(200, "DESCRIBE", "")
+	p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=0-1"))
+	p.Request(200, "SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
+	p.Request(200, "PLAY", "", "Range", "npt=1-")
+	fs := newCheckers(t)
+	receiveUntil(p, fs, func() bool { return fs[0].packets > 20 })
+	at, other := findPlaying(t, one, two)
+	at.Die()
+	n := fs[0].packets
+	receiveUntil(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+20 })
+	t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
+	for range 4000 { // the final BYE must reach the viewer
+		m, err := p.In.Next()
+		if err != nil {
+			t.Fatal(err)
 		}
-		n := fs[0].packets
-		receiveUntil(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+20 })
-		t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
-		for range 4000 { // the final BYE must reach the viewer
-			m, err := p.In.Next()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if isBye(m) {
-				return nil
-			}
+		if isBye(m) {
+			return
 		}
-		t.Error("no RTCP BYE at the end of the clip")
-		return nil
-	})
+	}
+	t.Error("no RTCP BYE at the end of the clip")
 }

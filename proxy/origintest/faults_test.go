@@ -51,23 +51,21 @@ func TestStall(t *testing.T) {
 func TestMute(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t, Options{HTTP: proxytest.Host() + ":0"})
-	proxytest.RetryWithLongerLimit(t, 200*time.Millisecond, func(pause time.Duration) error {
-		v := dial(t, o, "/live/clock")
-		v.ok("OPTIONS", v.URL)
-		o.Mute(true)
-		v.Send("OPTIONS", v.URL)
-		client := &http.Client{Timeout: pause, Transport: &http.Transport{DisableKeepAlives: true}}
-		if res, err := client.Get(o.HTTPURL() + "/hello.txt"); err == nil {
-			res.Body.Close()
-			t.Errorf("HTTP responds with %s", res.Status)
-		}
-		expectSilence(t, v, pause)
-		o.Mute(false)
-		if res := v.ok("OPTIONS", v.URL); res.Header.Get("CSeq") != "3" { // the origin may have read request 2 late
-			return fmt.Errorf("response to CSeq %s, want only that to CSeq 3", res.Header.Get("CSeq"))
-		}
-		return nil
-	})
+	v, ignored := dial(t, o, "/live/clock"), dial(t, o, "/live/clock")
+	v.ok("OPTIONS", v.URL)
+	o.Mute(true)
+	ignored.Send("OPTIONS", ignored.URL)
+	proxytest.Must(t, ignored.Conn.(*net.TCPConn).CloseWrite()) // the origin closes once it has read the request
+	if m, err := ignored.In.Next(); !errors.Is(err, io.EOF) {
+		t.Errorf("RTSP responds with %v, %v", m, err)
+	}
+	client := &http.Client{Timeout: 200 * time.Millisecond, Transport: &http.Transport{DisableKeepAlives: true}}
+	if res, err := client.Get(o.HTTPURL() + "/hello.txt"); err == nil {
+		res.Body.Close()
+		t.Errorf("HTTP responds with %s", res.Status)
+	}
+	o.Mute(false)
+	v.ok("OPTIONS", v.URL)
 }
 
 func TestDieAndRevive(t *testing.T) {

@@ -6,62 +6,59 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/proxy/proxytest"
 	"weir/proxy/wire"
 )
 
+// startSilentServer starts an in-memory server that ignores the given methods, and returns the options to reach it.
+func startSilentServer(t *testing.T, methods ...string) (*scriptedServer, Options) {
+	l := proxytest.NewPipeListener()
+	s := serveScripted(t, l, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
+		if slices.Contains(methods, req.Method) {
+			return nil
+		}
+		return res
+	})
+	return s, Options{URL: "rtsp://" + s.addr + "/cam", Dial: l.DialContext}
+}
+
 // Open fails with a timeout if the server does not respond to one of its requests.
 func TestSilentServer(t *testing.T) {
-	t.Parallel()
-	f := func(method string) {
-		t.Helper()
-		s := newScriptedServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
-			if req.Method == method {
-				return nil
-			}
-			return res
-		})
-		proxytest.RetryWithLongerLimit(t, 50*time.Millisecond, func(limit time.Duration) error {
-			_, err := Open(t.Context(), Options{URL: "rtsp://" + s.addr + "/cam", Timeout: limit})
-			if !proxytest.TimedOut(err) || !contains(err, method) {
-				return fmt.Errorf("Open at a server silent on %s = %v", method, err)
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), limit)
+	for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
+		synctest.Test(t, func(t *testing.T) {
+			_, o := startSilentServer(t, method)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			if _, err := Open(ctx, Options{URL: "rtsp://" + s.addr + "/cam"}); !proxytest.TimedOut(err) {
-				return fmt.Errorf("Open with a context, at a server silent on %s = %v", method, err)
+			if _, err := Open(ctx, o); !proxytest.TimedOut(err) {
+				t.Errorf("Open with a context, at a server silent on %s = %v", method, err)
 			}
-			return nil
+			o.Timeout = time.Second
+			if _, err := Open(t.Context(), o); !proxytest.TimedOut(err) || !contains(err, method) {
+				t.Errorf("Open at a server silent on %s = %v", method, err)
+			}
 		})
 	}
-	f("DESCRIBE")
-	f("SETUP")
-	f("PLAY")
 }
 
 // During Run, a request without a response does not end the session, and an ignored TEARDOWN does not block Run.
 func TestUnansweredRequestKeepsSession(t *testing.T) {
-	t.Parallel()
-	proxytest.RetryWithLongerLimit(t, 50*time.Millisecond, func(limit time.Duration) error {
-		s := newScriptedServer(t, func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
-			if req.Method == "PAUSE" || req.Method == "TEARDOWN" {
-				return nil
-			}
-			return res
-		})
-		v := mustOpen(t, Options{URL: "rtsp://" + s.addr + "/cam"})
+	synctest.Test(t, func(t *testing.T) {
+		s, o := startSilentServer(t, "PAUSE", "TEARDOWN")
+		v := mustOpen(t, o)
 		stop := startRun(t, v)
 		proxytest.WaitFor(t, "Run reading", func() bool { return len(v.conn.reading) == 1 })
-		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := v.Pause(ctx); !proxytest.TimedOut(err) {
-			return fmt.Errorf("Pause = %v, want that time ran out", err)
+			t.Fatalf("Pause = %v, want that time ran out", err)
 		}
 		if _, err := v.Request(t.Context(), "GET_PARAMETER", "", nil, []byte("position")); err != nil {
-			return fmt.Errorf("GET_PARAMETER after that = %v", err)
+			t.Fatalf("GET_PARAMETER after that = %v", err)
 		}
 		if err := stop(); err != nil {
 			t.Errorf("Run = %v, want nil", err)
@@ -69,7 +66,6 @@ func TestUnansweredRequestKeepsSession(t *testing.T) {
 		if r := s.requests("GET_PARAMETER")[0]; string(r.Body) != "position" || r.Header.Get("Session") != "abc" {
 			t.Errorf("sent %q", r.Raw)
 		}
-		return nil
 	})
 }
 

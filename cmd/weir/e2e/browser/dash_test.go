@@ -24,74 +24,67 @@ import (
 func TestLiveDASHPlays(t *testing.T) {
 	needBrowser(t, "shaka-player.compiled.js")
 	t.Parallel()
-	proxytest.Retry(t, func(t testing.TB) error {
-		const keys = "k1 0123456789abcdef0123456789abcdef"
-		file := filepath.Join(t.TempDir(), "keys")
-		proxytest.Must(t, os.WriteFile(file, []byte(keys), 0o600))
-		token, err := admission.Sign([]byte(keys), "", admission.Claim{Path: "/live", Until: time.Now().Add(time.Hour)})
-		proxytest.Must(t, err)
-		origins := []*origintest.Origin{
-			edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{}),
+	const keys = "k1 0123456789abcdef0123456789abcdef"
+	file := filepath.Join(t.TempDir(), "keys")
+	proxytest.Must(t, os.WriteFile(file, []byte(keys), 0o600))
+	token, err := admission.Sign([]byte(keys), "", admission.Claim{Path: "/live", Until: time.Now().Add(time.Hour)})
+	proxytest.Must(t, err)
+	origins := []*origintest.Origin{
+		edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{}),
+	}
+	startEdge := func() *edge.Node {
+		return harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(),
+			"-origin", origins[1].URL(),
+			"-admission.keys", file, "-admission.carry", "query")
+	}
+	n := startEdge()
+	var active, next atomic.Pointer[edge.Node]
+	active.Store(n)
+	balancer := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		// The switch comes at the worst time: between a manifest and a segment that it lists.
+		if to := next.Load(); to != nil && strings.HasSuffix(r.In.URL.Path, ".m4s") {
+			active.Store(to)
 		}
-		startEdge := func() *edge.Node {
-			return harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(),
-				"-origin", origins[1].URL(),
-				"-admission.keys", file, "-admission.carry", "query")
-		}
-		n := startEdge()
-		var active, next atomic.Pointer[edge.Node]
-		active.Store(n)
-		balancer := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-			// The switch comes at the worst time: between a manifest and a segment that it lists.
-			if to := next.Load(); to != nil && strings.HasSuffix(r.In.URL.Path, ".m4s") {
-				active.Store(to)
-			}
-			r.SetURL(&url.URL{Scheme: "http", Host: active.Load().Front.HTTPAddr().String()})
-		}})
-		t.Cleanup(balancer.Close)
-		manifest := balancer.URL + harness.LivePath + "/manifest.mpd?token=" + token
-		page := openLivePlayers(t, "dash "+manifest, "shaka "+manifest)
-		var now []liveReport
-		// DASH media times are wall-clock times, so this waits for video captured after the given time.
-		shows := func(what string, after time.Time) error {
-			t.Helper()
-			err := page.awaitPlayers(what, &now, func() bool {
-				for _, r := range now {
-					if r.First == 0 || r.Time < float64(after.UnixMilli())/1000 {
-						return false
-					}
-				}
-				return len(now) == 2
-			})
+		r.SetURL(&url.URL{Scheme: "http", Host: active.Load().Front.HTTPAddr().String()})
+	}})
+	t.Cleanup(balancer.Close)
+	manifest := balancer.URL + harness.LivePath + "/manifest.mpd?token=" + token
+	page := openLivePlayers(t, "dash "+manifest, "shaka "+manifest)
+	var now []liveReport
+	// DASH media times are wall-clock times, so this waits for video captured after the given time.
+	shows := func(what string, after time.Time) error {
+		t.Helper()
+		err := page.awaitPlayers(what, &now, func() bool {
 			for _, r := range now {
-				if err == nil && r.Width != 640 {
-					t.Errorf("%s: width %d, want 640", what, r.Width)
+				if r.First == 0 || r.Time < float64(after.UnixMilli())/1000 {
+					return false
 				}
 			}
-			return err
-		}
-		if err := shows("both play", time.Now()); err != nil {
-			return err
-		}
-		page.screenshot("dash")
-		if f := harness.OnlyFeed(n); f.Watching != 1 {
-			t.Errorf("%d viewers, want the browser", f.Watching)
-		}
-		for _, o := range origins {
-			if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
-				o.Die()
+			return len(now) == 2
+		})
+		for _, r := range now {
+			if err == nil && r.Width != 640 {
+				t.Errorf("%s: width %d, want 640", what, r.Width)
 			}
 		}
-		proxytest.WaitFor(t, "another pull", func() bool {
-			f := harness.OnlyFeed(n)
-			return f.Pulls == 2 && f.State == "up"
-		})
-		if err := shows("another source", time.Now().Add(time.Second)); err != nil {
-			return err
+		return err
+	}
+	proxytest.Must(t, shows("both play", time.Now()))
+	page.screenshot("dash")
+	if f := harness.OnlyFeed(n); f.Watching != 1 {
+		t.Errorf("%d viewers, want the browser", f.Watching)
+	}
+	for _, o := range origins {
+		if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
+			o.Die()
 		}
-		next.Store(startEdge())
-		proxytest.WaitFor(t, "the switch", func() bool { return active.Load() != n })
-		proxytest.Must(t, shows("another edge", time.Now().Add(6*time.Second)))
-		return nil
+	}
+	proxytest.WaitFor(t, "another pull", func() bool {
+		f := harness.OnlyFeed(n)
+		return f.Pulls == 2 && f.State == "up"
 	})
+	proxytest.Must(t, shows("another source", time.Now().Add(time.Second)))
+	next.Store(startEdge())
+	proxytest.WaitFor(t, "the switch", func() bool { return active.Load() != n })
+	proxytest.Must(t, shows("another edge", time.Now().Add(6*time.Second)))
 }

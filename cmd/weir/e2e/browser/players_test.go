@@ -30,34 +30,29 @@ func TestBrowsers(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
-	proxytest.Retry(t, func(t testing.TB) error {
-		dir := t.TempDir()
-		makeVODStreams(t, dir)
-		startLiveStreams(t, dir)
-		origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
-		low := harness.StartCountingOrigin(t, harness.LowLatencyOrigin(t))
-		edge := harness.StartCacheEdge(t, origin.URL)
-		wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
-		f := func(name, kind, url string, seek float64) { wall.add(name, kind, url+"?token=page", seek) }
-		f("hls.js stored", "hls", edge+"/stored/index.m3u8", 0.7)
-		f("hls.js ranges", "hls", edge+"/ranges/index.m3u8", 0.7)
-		f("hls.js live", "hls", edge+"/live/index.m3u8", 0)
-		f("hls.js low latency", "hls", harness.StartCacheEdge(t, low.URL)+"/cam/index.m3u8", 0)
-		f("dash.js stored", "dash", edge+"/stored/stream.mpd", 0.7)
-		f("dash.js ranges", "dash", edge+"/ranges/stream.mpd", 0.7)
-		f("dash.js live", "dash", edge+"/live/stream.mpd", 0)
-		startChromium(t, wall.serve(t))
-		if err := wall.await(t); err != nil {
-			return err
-		}
-		for _, o := range []*harness.CountingOrigin{origin, low} {
-			o.WantNoViewerData(t)
-			o.WantEachOnce(t, "segment or range", func(request string) bool {
-				return strings.Contains(request, ".m4s") || strings.Contains(request, ".mp4")
-			})
-		}
-		return nil
-	})
+	dir := t.TempDir()
+	makeVODStreams(t, dir)
+	startLiveStreams(t, dir)
+	origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
+	low := harness.StartCountingOrigin(t, harness.LowLatencyOrigin(t))
+	edge := harness.StartCacheEdge(t, origin.URL)
+	wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
+	f := func(name, kind, url string, seek float64) { wall.add(name, kind, url+"?token=page", seek) }
+	f("hls.js stored", "hls", edge+"/stored/index.m3u8", 0.7)
+	f("hls.js ranges", "hls", edge+"/ranges/index.m3u8", 0.7)
+	f("hls.js live", "hls", edge+"/live/index.m3u8", 0)
+	f("hls.js low latency", "hls", harness.StartCacheEdge(t, low.URL)+"/cam/index.m3u8", 0)
+	f("dash.js stored", "dash", edge+"/stored/stream.mpd", 0.7)
+	f("dash.js ranges", "dash", edge+"/ranges/stream.mpd", 0.7)
+	f("dash.js live", "dash", edge+"/live/stream.mpd", 0)
+	startChromium(t, wall.serve(t))
+	proxytest.Must(t, wall.await(t))
+	for _, o := range []*harness.CountingOrigin{origin, low} {
+		o.WantNoViewerData(t)
+		o.WantEachOnce(t, "segment or range", func(request string) bool {
+			return strings.Contains(request, ".m4s") || strings.Contains(request, ".mp4")
+		})
+	}
 }
 
 // A playerReport is what testdata/player.js posts.

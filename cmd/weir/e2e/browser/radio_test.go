@@ -1,7 +1,6 @@
 package browser
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,33 +14,30 @@ import (
 func TestRadioPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
-	proxytest.Retry(t, func(t testing.TB) error {
-		station := httptest.NewServer(http.HandlerFunc(harness.ServeSilentRadio))
-		t.Cleanup(station.Close)
-		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source",
-			"/radio/one="+station.URL+"/stream.mp3")
-		url := "http://" + n.Front.HTTPAddr().String() + "/radio/one"
-		page := openLivePlayers(t, "hls "+url+"/index.m3u8")
-		page.waitForAudio(t, "hls.js", 4)
-		var now []liveReport
-		if page.eval("look()", &now); strings.Contains(strings.Join(now[0].Errors, " "), "fatal") {
-			return fmt.Errorf("hls.js: %v", now[0].Errors)
+	station := httptest.NewServer(http.HandlerFunc(harness.ServeSilentRadio))
+	t.Cleanup(station.Close)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source",
+		"/radio/one="+station.URL+"/stream.mp3")
+	url := "http://" + n.Front.HTTPAddr().String() + "/radio/one"
+	page := openLivePlayers(t, "hls "+url+"/index.m3u8")
+	page.waitForAudio(t, "hls.js", 4)
+	var now []liveReport
+	if page.eval("look()", &now); strings.Contains(strings.Join(now[0].Errors, " "), "fatal") {
+		t.Fatalf("hls.js: %v", now[0].Errors)
+	}
+	page.call("Page.navigate", map[string]any{"url": url + "/"}, &struct{}{})
+	page.waitForAudio(t, "the page", 1)
+	assets := map[string]bool{}
+	proxytest.WaitFor(t, "two titles on the page, and no error", func() bool {
+		var title, message string
+		page.eval("document.getElementById('title').textContent", &title)
+		page.eval("document.getElementById('message').textContent", &message)
+		if strings.HasPrefix(title, "Silence <b>") { // markup stays text
+			assets[title] = true
 		}
-		page.call("Page.navigate", map[string]any{"url": url + "/"}, &struct{}{})
-		page.waitForAudio(t, "the page", 1)
-		assets := map[string]bool{}
-		proxytest.WaitFor(t, "two titles on the page, and no error", func() bool {
-			var title, message string
-			page.eval("document.getElementById('title').textContent", &title)
-			page.eval("document.getElementById('message').textContent", &message)
-			if strings.HasPrefix(title, "Silence <b>") { // markup stays text
-				assets[title] = true
-			}
-			return len(assets) > 1 && message == ""
-		})
-		page.screenshot("station")
-		return nil
+		return len(assets) > 1 && message == ""
 	})
+	page.screenshot("station")
 }
 
 // waitForAudio waits until the page's first player has played for the given time. With -strict, a stall fails the test.

@@ -109,10 +109,8 @@ func TestPlayersSwitchLanguage(t *testing.T) {
 	}
 	for i, plays := range groups {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			proxytest.Retry(t, func(t testing.TB) error {
-				source := serveAsLive(t, start(t, "-vod", "/vod="+dir)+movie)
-				return switchLanguages(t, start(t, "-vod", "/vod="+dir, "-source", "/tv="+source), plays)
-			})
+			source := serveAsLive(t, start(t, "-vod", "/vod="+dir)+movie)
+			proxytest.Must(t, switchLanguages(t, start(t, "-vod", "/vod="+dir, "-source", "/tv="+source), plays))
 		})
 	}
 }

@@ -51,19 +51,14 @@ func TestVODPlaysAsHLSAndDASH(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
-	proxytest.Retry(t, func(t testing.TB) error {
-		origin, edge := startVODEdge(t)
-		wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
-		wall.add("hls.js", "hls", edge+"index.m3u8?token=page", 0.7)
-		wall.add("dash.js", "dash", edge+"manifest.mpd?token=page", 0.7)
-		startChromium(t, wall.serve(t))
-		if err := wall.await(t); err != nil {
-			return err
-		}
-		origin.WantNoViewerData(t)
-		origin.WantEachOnce(t, "slice", func(string) bool { return true })
-		return nil
-	})
+	origin, edge := startVODEdge(t)
+	wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
+	wall.add("hls.js", "hls", edge+"index.m3u8?token=page", 0.7)
+	wall.add("dash.js", "dash", edge+"manifest.mpd?token=page", 0.7)
+	startChromium(t, wall.serve(t))
+	proxytest.Must(t, wall.await(t))
+	origin.WantNoViewerData(t)
+	origin.WantEachOnce(t, "slice", func(string) bool { return true })
 }
 
 func TestVODPagePlaysAndSeeks(t *testing.T) {
@@ -98,41 +93,36 @@ func TestVODFromHLSAndTS(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
-	proxytest.Retry(t, func(t testing.TB) error {
-		origin, assets := harness.PackagedVODOrigin(t)
-		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", assets)
-		edge := "http://" + n.Front.HTTPAddr().String()
-		wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
-		wall.add("/recorded/ hls.js", "hls", edge+"/recorded/index.m3u8?token=page", 0.7)
-		wall.add("/packaged/ dash.js", "dash", edge+"/packaged/manifest.mpd?token=page", 0.7)
-		startChromium(t, wall.serve(t))
-		if err := wall.await(t); err != nil {
-			return err
-		}
-		for _, asset := range []string{"/packaged/", "/recorded/"} {
-			page := openTab(t, edge+asset)
-			for _, position := range []float64{0, 40} {
-				var ok bool
-				if position > 0 { // simulates a full SourceBuffer and a brief outage of the edge
-					page.eval("(add => { SourceBuffer.prototype.appendBuffer = function (data) { const b = "+
-						"this.buffered; if (b.length && b.end(b.length - 1) - b.start(0) > 12) throw new "+
-						"DOMException('full', 'QuotaExceededError'); return add.call(this, data) }; return true "+
-						"})(SourceBuffer.prototype.appendBuffer)", &ok)
-					page.eval("(get => { const until = Date.now() + 500; window.fetch = name => Date.now() < until "+
-						"? Promise.reject() : get(name); return true })(window.fetch)", &ok)
-				}
-				proxytest.WaitFor(t, fmt.Sprintf("%s plays from %v s", asset, position), func() bool {
-					page.eval(fmt.Sprintf("(v => { if (!v || v.duration < 59) return false; if (v.currentTime < "+
-						"%v) v.currentTime = %v; v.muted = true; v.play(); return v.currentTime > %v + 1 && "+
-						"v.videoWidth == 640 })(document.querySelector('video'))", position, position, position), &ok)
-					return ok
-				})
+	origin, assets := harness.PackagedVODOrigin(t)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", assets)
+	edge := "http://" + n.Front.HTTPAddr().String()
+	wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
+	wall.add("/recorded/ hls.js", "hls", edge+"/recorded/index.m3u8?token=page", 0.7)
+	wall.add("/packaged/ dash.js", "dash", edge+"/packaged/manifest.mpd?token=page", 0.7)
+	startChromium(t, wall.serve(t))
+	proxytest.Must(t, wall.await(t))
+	for _, asset := range []string{"/packaged/", "/recorded/"} {
+		page := openTab(t, edge+asset)
+		for _, position := range []float64{0, 40} {
+			var ok bool
+			if position > 0 { // simulates a full SourceBuffer and a brief outage of the edge
+				page.eval("(add => { SourceBuffer.prototype.appendBuffer = function (data) { const b = "+
+					"this.buffered; if (b.length && b.end(b.length - 1) - b.start(0) > 12) throw new "+
+					"DOMException('full', 'QuotaExceededError'); return add.call(this, data) }; return true "+
+					"})(SourceBuffer.prototype.appendBuffer)", &ok)
+				page.eval("(get => { const until = Date.now() + 500; window.fetch = name => Date.now() < until "+
+					"? Promise.reject() : get(name); return true })(window.fetch)", &ok)
 			}
+			proxytest.WaitFor(t, fmt.Sprintf("%s plays from %v s", asset, position), func() bool {
+				page.eval(fmt.Sprintf("(v => { if (!v || v.duration < 59) return false; if (v.currentTime < "+
+					"%v) v.currentTime = %v; v.muted = true; v.play(); return v.currentTime > %v + 1 && "+
+					"v.videoWidth == 640 })(document.querySelector('video'))", position, position, position), &ok)
+				return ok
+			})
 		}
-		origin.WantNoViewerData(t)
-		origin.WantEachOnce(t, "file or slice", func(string) bool { return true })
-		return nil
-	})
+	}
+	origin.WantNoViewerData(t)
+	origin.WantEachOnce(t, "file or slice", func(string) bool { return true })
 }
 
 // hls.js keeps playing an NVOD channel when the asset loops.
@@ -140,29 +130,24 @@ func TestNVODLoops(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
-	proxytest.Retry(t, func(t testing.TB) error {
-		dir := t.TempDir() // the asset's audio ends at 8 s, before its video
-		harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "10", "-c", "copy", "-bsf:a",
-			"aac_adtstoasc", "movie.mp4")
-		origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
-		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
-			"/movie="+origin.URL+"/movie.mp4")
-		page := openLivePlayers(t, "hls http://"+n.Front.HTTPAddr().String()+"/movie/near.m3u8?t=5")
-		var now []liveReport
-		var from float64
-		err := page.awaitPlayers("the movie is shown twice", &now, func() bool {
-			if from == 0 && len(now) == 1 && now[0].First > 0 {
-				from = now[0].Time
-			}
-			return from > 0 && now[0].Time > from+20
-		})
-		if err != nil {
-			return err
+	dir := t.TempDir() // the asset's audio ends at 8 s, before its video
+	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "10", "-c", "copy", "-bsf:a",
+		"aac_adtstoasc", "movie.mp4")
+	origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
+		"/movie="+origin.URL+"/movie.mp4")
+	page := openLivePlayers(t, "hls http://"+n.Front.HTTPAddr().String()+"/movie/near.m3u8?t=5")
+	var now []liveReport
+	var from float64
+	err := page.awaitPlayers("the movie is shown twice", &now, func() bool {
+		if from == 0 && len(now) == 1 && now[0].First > 0 {
+			from = now[0].Time
 		}
-		if r := now[0]; r.Width != 640 || *harness.Strict && (r.Stalls > 0 || r.Gap > 200) {
-			t.Errorf("width %d, %d stalls, longest gap %.0f ms, errors: %v", r.Width, r.Stalls, r.Gap, r.Errors)
-		}
-		origin.WantEachOnce(t, "slice", func(string) bool { return true })
-		return nil
+		return from > 0 && now[0].Time > from+20
 	})
+	proxytest.Must(t, err)
+	if r := now[0]; r.Width != 640 || *harness.Strict && (r.Stalls > 0 || r.Gap > 200) {
+		t.Errorf("width %d, %d stalls, longest gap %.0f ms, errors: %v", r.Width, r.Stalls, r.Gap, r.Errors)
+	}
+	origin.WantEachOnce(t, "slice", func(string) bool { return true })
 }

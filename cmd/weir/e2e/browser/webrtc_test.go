@@ -126,20 +126,17 @@ func TestWebRTC(t *testing.T) {
 		navigator.mediaDevices.getUserMedia = c => open({...c, video: {height: 180, frameRate: 10}}); true`, new(bool))
 	b.publish("camera")
 	b.eval(whepScript, new(bool))
-	proxytest.Retry(t, func(testing.TB) error {
-		b.watchWHEP("whep")
-		var r whepReport
-		var isLost bool
-		proxytest.WaitFor(t, "video and audio over WHEP", func() bool {
-			b.eval("new Promise(done => setTimeout(done, 100)).then(look)", &r)
-			b.eval("peer.getReceivers()[0].transport.state === 'closed' || peer.connectionState === 'failed'", &isLost)
-			return isLost || r.Video.FramesDecoded >= 5 && r.Audio.PacketsReceived >= 10
-		})
-		if isLost {
-			return fmt.Errorf("Chromium has lost the connection: %+v", r.Video)
-		}
-		return nil
+	b.watchWHEP("whep")
+	var r whepReport
+	var isLost bool
+	proxytest.WaitFor(t, "video and audio over WHEP", func() bool {
+		b.eval("new Promise(done => setTimeout(done, 100)).then(look)", &r)
+		b.eval("peer.getReceivers()[0].transport.state === 'closed' || peer.connectionState === 'failed'", &isLost)
+		return isLost || r.Video.FramesDecoded >= 5 && r.Audio.PacketsReceived >= 10
 	})
+	if isLost {
+		t.Fatalf("Chromium has lost the connection: %+v", r.Video)
+	}
 	b.navigate(base + harness.LivePath + "/")
 	b.waitUntil(isLive + " && !document.querySelector('video').srcObject")
 }

@@ -2,7 +2,6 @@ package media
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"regexp"
@@ -19,32 +18,28 @@ import (
 func TestFastStartReachesLiveEdge(t *testing.T) {
 	harness.NeedPlayer(t, "gst-launch-1.0")
 	t.Parallel()
-	proxytest.Retry(t, func(t testing.TB) error {
-		n, _ := harness.StartEdge(t)
-		url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
-		for i := range 10 { // retry if it joined right at a keyframe; 7 more frames shift the next join within the GOP
-			frames := 40 + 7*i
-			times, err := presentationTimes(url, frames)
-			if err != nil {
-				return err
-			}
-			burst := 0
-			for burst < len(times) && times[burst] < 30*time.Millisecond {
-				burst++
-			}
-			if burst < 5 || len(times) < frames {
-				continue
-			}
-			last := len(times) - 1
-			late := times[last] - time.Duration(last-burst+1)*40*time.Millisecond
-			t.Logf("%d frames at once, then %v behind", burst, late)
-			if late > 100*time.Millisecond {
-				t.Errorf("%v behind the live edge after a burst of %d frames", late, burst)
-			}
-			return nil
+	n, _ := harness.StartEdge(t)
+	url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
+	for i := range 10 { // retry if it joined right at a keyframe; 7 more frames shift the next join within the GOP
+		frames := 40 + 7*i
+		times, err := presentationTimes(url, frames)
+		proxytest.Must(t, err)
+		burst := 0
+		for burst < len(times) && times[burst] < 30*time.Millisecond {
+			burst++
 		}
-		return errors.New("the player never joined in the middle of a GOP")
-	})
+		if burst < 5 || len(times) < frames {
+			continue
+		}
+		last := len(times) - 1
+		late := times[last] - time.Duration(last-burst+1)*40*time.Millisecond
+		t.Logf("%d frames at once, then %v behind", burst, late)
+		if late > 100*time.Millisecond {
+			t.Errorf("%v behind the live edge after a burst of %d frames", late, burst)
+		}
+		return
+	}
+	t.Fatal("the player never joined in the middle of a GOP")
 }
 
 // presentationTimes plays some frames with GStreamer, and returns their PTS relative to the first. It uses only the

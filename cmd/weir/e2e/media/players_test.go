@@ -19,13 +19,11 @@ func TestPlayers(t *testing.T) {
 	for _, transport := range []string{"tcp", "udp", "http"} {
 		t.Run("ffmpeg/"+transport, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return harness.PlayFFmpeg(t, url, transport) })
+			proxytest.Must(t, harness.PlayFFmpeg(t, url, transport))
 		})
 		t.Run("gstreamer/"+transport, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error {
-				return harness.PlayGStreamer(t, url, transport, 75, 140, nil)
-			})
+			proxytest.Must(t, harness.PlayGStreamer(t, url, transport, 75, 140, nil))
 		})
 	}
 }
@@ -33,15 +31,13 @@ func TestPlayers(t *testing.T) {
 // GStreamer over UDP plays through a 1.5 s outage of the origin.
 func TestPlayerSurvivesOutage(t *testing.T) {
 	t.Parallel()
-	proxytest.Retry(t, func(t testing.TB) error {
-		n, origin := harness.StartEdge(t)
-		url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
-		// GStreamer buffers 2 s, so 50 of the frames predate the outage.
-		return harness.PlayGStreamer(t, url, "udp", 125, 230, func(rendered func() int) {
-			proxytest.WaitFor(t, "one second of video", func() bool { return rendered() >= 25 })
-			interruptOrigin(t, n, origin, 1500*time.Millisecond)
-		})
-	})
+	n, origin := harness.StartEdge(t)
+	url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
+	// GStreamer buffers 2 s, so 50 of the frames predate the outage.
+	proxytest.Must(t, harness.PlayGStreamer(t, url, "udp", 125, 230, func(rendered func() int) {
+		proxytest.WaitFor(t, "one second of video", func() bool { return rendered() >= 25 })
+		interruptOrigin(t, n, origin, 1500*time.Millisecond)
+	}))
 }
 
 // interruptOrigin stops the origin for length, and waits until the edge has reconnected.

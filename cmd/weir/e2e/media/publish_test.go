@@ -108,25 +108,20 @@ func TestEncodersPublishOverRTSP(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			defer harness.AcquirePlayerSlot()()
-			attempt := 0
-			proxytest.Retry(t, func(t testing.TB) error {
-				attempt++
-				path := fmt.Sprintf("/live/%s-%d", name, attempt)
-				args := strings.Fields(fmt.Sprintf(c.command, c.transport, c.server+path+e.token))
-				cmd := exec.Command(args[0], args[1:]...)
-				cmd.Dir = dir
-				encoder := proxytest.Start(t, cmd)
-				proxytest.WaitFor(t, "the publisher is active", func() bool {
-					ok, _ := harness.ResponseContains(e.admin+"/api/v1/publishers?path="+path, "200", `"active"`)
-					return ok || encoder.HasExited()
-				})
-				out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-analyzeduration", "500000", "-i",
-					e.http+path+"/live.mp4", "-t", "1", "-f", "framecrc", "-").CombinedOutput()
-				if frames := harness.CountFrames(out); err != nil || frames["0"] < 10 || frames["1"] < 10 {
-					return fmt.Errorf("decoded %v frames: %v\n%.500s\nencoder: %s", frames, err, out, encoder.Output())
-				}
-				return nil
+			path := "/live/" + name
+			args := strings.Fields(fmt.Sprintf(c.command, c.transport, c.server+path+e.token))
+			cmd := exec.Command(args[0], args[1:]...)
+			cmd.Dir = dir
+			encoder := proxytest.Start(t, cmd)
+			proxytest.WaitFor(t, "the publisher is active", func() bool {
+				ok, _ := harness.ResponseContains(e.admin+"/api/v1/publishers?path="+path, "200", `"active"`)
+				return ok || encoder.HasExited()
 			})
+			out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-analyzeduration", "500000", "-i",
+				e.http+path+"/live.mp4", "-t", "1", "-f", "framecrc", "-").CombinedOutput()
+			if frames := harness.CountFrames(out); err != nil || frames["0"] < 10 || frames["1"] < 10 {
+				t.Fatalf("decoded %v frames: %v\n%.500s\nencoder: %s", frames, err, out, encoder.Output())
+			}
 		})
 	}
 }

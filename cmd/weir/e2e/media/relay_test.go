@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"math"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -58,8 +58,7 @@ func playAll(t *testing.T, o *testOrigin, url string) {
 	f("gstreamer/live", func(t *testing.T, transport string) { gstLive(t, url+o.live, transport) })
 	f("gstreamer/seek", func(t *testing.T, transport string) { gstSeeks(t, url+o.vod, transport, o.seek) })
 	f("viewer/seek", func(t *testing.T, transport string) {
-		// On a busy machine, the origins discard a packet that is still queued when a PAUSE arrives.
-		proxytest.Retry(t, func(t testing.TB) error { return viewerSeeks(t, url+o.vod, transport, o.seek) })
+		proxytest.Must(t, viewerSeeks(t, url+o.vod, transport, o.seek))
 	})
 }
 
@@ -83,31 +82,20 @@ func wantNoSessions(t testing.TB, o *testOrigin) {
 
 // ffmpegLive decodes 3 s of a live stream, starting at a keyframe.
 func ffmpegLive(t testing.TB, url, transport string) {
-	proxytest.Retry(t, func(t testing.TB) error { return tryFFmpegLive(t, url, transport) })
-}
-
-func tryFFmpegLive(t testing.TB, url, transport string) error {
 	t.Helper()
 	f := framecrc(t, "-rtsp_transport", transport, "-i", url, "-t", "3")
 	if f.warnings != "" {
-		return fmt.Errorf("ffmpeg: %s", f.warnings)
+		t.Fatalf("ffmpeg: %s", f.warnings)
 	}
 	if v, a := len(f.pts[0]), len(f.pts[1]); v < 75-25*gopSeconds-4 || a < 133 {
-		return fmt.Errorf("ffmpeg decoded %d video and %d audio frames in 3 s, want 75 minus at most a GOP, and 140",
+		t.Fatalf("ffmpeg decoded %d video and %d audio frames in 3 s, want 75 minus at most a GOP, and 140",
 			v, a)
 	}
-	return nil
 }
 
 // ffmpegSeeks decodes 1.5 s from the position to. ffmpeg first plays from the start to probe the stream, and then seeks
 // with PAUSE and PLAY.
 func ffmpegSeeks(t testing.TB, url, transport string, to int) {
-	// Over UDP, ffmpeg mistakes packets from before the seek for the target, and on a busy machine it may see no
-	// others. Over TCP it can miss frames after the machine pauses.
-	proxytest.Retry(t, func(t testing.TB) error { return tryFFmpegSeek(t, url, transport, to) })
-}
-
-func tryFFmpegSeek(t testing.TB, url, transport string, to int) error {
 	t.Helper()
 	from, end := float64(to), float64(to)+1.5
 	// Without -noaccurate_seek, ffmpeg would discard early frames and hide a server that does not seek.
@@ -116,16 +104,15 @@ func tryFFmpegSeek(t testing.TB, url, transport string, to int) error {
 	// Over UDP, ffmpeg reorders packets from before and after the seek in one queue, and warns of gaps even without an
 	// edge.
 	if f.warnings != "" && transport == "tcp" {
-		return fmt.Errorf("ffmpeg: %s", f.warnings)
+		t.Fatalf("ffmpeg: %s", f.warnings)
 	}
 	inside := slices.DeleteFunc(slices.Clone(f.pts[0]), func(at float64) bool { return at < from-0.001 || at > end })
 	// The first frame after the seek has no PTS of its own.
 	if len(inside) < 33 || len(f.pts[0])-len(inside) > 2 || len(f.pts[1]) < 63 {
-		return fmt.Errorf("ffmpeg decoded %d video frames from %v s to %v s, %d others, and %d audio frames; want "+
+		t.Fatalf("ffmpeg decoded %d video frames from %v s to %v s, %d others, and %d audio frames; want "+
 			"37, at most 2, and 70",
 			len(inside), from, end, len(f.pts[0])-len(inside), len(f.pts[1]))
 	}
-	return nil
 }
 
 // decodedFrames is the result of an ffmpeg run.
@@ -172,7 +159,7 @@ type gstPlay struct {
 }
 
 // gstSteps runs gstplayer.py with steps such as "play=2" and "seek=40".
-func gstSteps(t testing.TB, url, transport string, steps ...string) ([]gstPlay, error) {
+func gstSteps(t testing.TB, url, transport string, steps ...string) []gstPlay {
 	t.Helper()
 	harness.NeedGStreamer(t)
 	defer harness.AcquirePlayerSlot()()
@@ -184,46 +171,35 @@ func gstSteps(t testing.TB, url, transport string, steps ...string) ([]gstPlay, 
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("gstplayer.py: %w\n%s%s", err, out, harness.Tail(stderr.String()))
+		t.Fatalf("gstplayer.py: %v\n%s%s", err, out, harness.Tail(stderr.String()))
 	}
 	var plays []gstPlay
 	if err := json.Unmarshal(out, &plays); err != nil {
-		return nil, fmt.Errorf("gstplayer.py: %w in %s", err, out)
+		t.Fatalf("gstplayer.py: %v in %s", err, out)
 	}
-	return plays, nil
+	return plays
 }
 
 // gstLive plays a live stream with GStreamer, pauses and resumes.
 func gstLive(t testing.TB, url, transport string) {
-	proxytest.Retry(t, func(t testing.TB) error {
-		p, err := gstSteps(t, url, transport, "play=2", "pause=1", "play=1")
-		if err == nil && (p[0].Lost > 0 || p[0].Gap > 0.2) {
-			err = fmt.Errorf("2 s: %+v, want no gap", p[0])
-		}
-		return err
-	})
+	p := gstSteps(t, url, transport, "play=2", "pause=1", "play=1")
+	if p[0].Lost > 0 || p[0].Gap > 0.2 {
+		t.Errorf("2 s: %+v, want no gap", p[0])
+	}
 }
 
 // gstSeeks plays a VOD asset with GStreamer, pauses, resumes, and seeks while playing. Over UDP, the jitter buffer of
-// GStreamer 1.22 counts the sequence numbers that a seek skips as lost, even without an edge. It also derives positions
-// from arrival times, and fails to pause with an empty buffer; a busy machine triggers both.
+// GStreamer 1.22 counts the sequence numbers that a seek skips as lost, even without an edge.
 func gstSeeks(t testing.TB, url, transport string, to int) {
-	proxytest.Retry(t, func(t testing.TB) error { return tryGstSeek(t, url, transport, to) })
-}
-
-func tryGstSeek(t testing.TB, url, transport string, to int) error {
-	p, err := gstSteps(t, url, transport, "play=0.5", "pause=1", "play=0.5", "seek="+strconv.Itoa(to), "play=0.5")
-	if err != nil {
-		return err
-	}
-	f := func(what string, p gstPlay, from, within float64) error {
-		if d := p.First - from; d < -within || d > within || p.Gap > 0.1 ||
-			p.Lost > 0 && (transport == "tcp" || what != "after a seek") {
-			return fmt.Errorf("half a second %s: %+v, want that it begins within %v s of %.3f s, and no gap", what,
+	p := gstSteps(t, url, transport, "play=0.5", "pause=1", "play=0.5", "seek="+strconv.Itoa(to), "play=0.5")
+	f := func(what string, p gstPlay, from, within float64) {
+		hasLoss := p.Lost > 0 && (transport == "tcp" || what != "after a seek")
+		if math.Abs(p.First-from) > within || p.Gap > 0.1 || hasLoss {
+			t.Errorf("half a second %s: %+v, want that it begins within %v s of %.3f s, and no gap", what,
 				p, within, from)
 		}
-		return nil
 	}
-	return errors.Join(f("from the begin", p[0], 0, 0.1), f("after a pause", p[1], p[0].Last, 0.1),
-		f("after a seek", p[2], float64(to), gopSeconds))
+	f("from the begin", p[0], 0, 0.1)
+	f("after a pause", p[1], p[0].Last, 0.1)
+	f("after a seek", p[2], float64(to), gopSeconds)
 }

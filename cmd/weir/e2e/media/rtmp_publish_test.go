@@ -46,26 +46,18 @@ func TestRTMPPublishers(t *testing.T) {
 		t.Parallel()
 		first := harness.StartNode(t, append(flags, "-publish", "/in/",
 			"-push", "/in/cam="+rtmpURL(n, "rtmps", "/live/pushed#ca="+ca))...)
-		proxytest.Retry(t, func(t testing.TB) error {
-			cmd := loopWithFFmpeg("ffmpeg", clip, rtmpURL(first, "rtmps", "/in/cam"), "-output_ts_offset", "16776")
-			if err := publishUntilLive(t, n, "/live/pushed", cmd); err != nil {
-				return err
-			}
-			return harness.PlayFFmpeg(t, rtmpURL(n, "rtmp", "/live/pushed"), "")
-		})
+		cmd := loopWithFFmpeg("ffmpeg", clip, rtmpURL(first, "rtmps", "/in/cam"), "-output_ts_offset", "16776")
+		proxytest.Must(t, publishUntilLive(t, n, "/live/pushed", cmd))
+		proxytest.Must(t, harness.PlayFFmpeg(t, rtmpURL(n, "rtmp", "/live/pushed"), ""))
 	})
 	t.Run("GStreamer", func(t *testing.T) {
 		t.Parallel()
 		harness.NeedPlayer(t, "gst-launch-1.0")
-		proxytest.Retry(t, func(t testing.TB) error {
-			cmd := exec.Command("gst-launch-1.0", strings.Fields("filesrc location="+clip+" ! flvdemux name=d "+
-				"flvmux name=m streamable=true ! rtmp2sink location="+rtmpURL(n, "rtmp", "/live/gst")+
-				" d.video ! queue ! h264parse ! m. d.audio ! queue ! aacparse ! m.")...)
-			if err := publishUntilLive(t, n, "/live/gst", cmd); err != nil {
-				return err
-			}
-			return harness.PlayFFmpeg(t, rtsp+"/live/gst", "tcp")
-		})
+		cmd := exec.Command("gst-launch-1.0", strings.Fields("filesrc location="+clip+" ! flvdemux name=d "+
+			"flvmux name=m streamable=true ! rtmp2sink location="+rtmpURL(n, "rtmp", "/live/gst")+
+			" d.video ! queue ! h264parse ! m. d.audio ! queue ! aacparse ! m.")...)
+		proxytest.Must(t, publishUntilLive(t, n, "/live/gst", cmd))
+		proxytest.Must(t, harness.PlayFFmpeg(t, rtsp+"/live/gst", "tcp"))
 	})
 	t.Run("refused", func(t *testing.T) {
 		t.Parallel()

@@ -39,7 +39,7 @@ func rtmpURL(n *edge.Node, scheme, path string) string {
 
 func wantFFmpegPlays(t *testing.T, url, transport string) {
 	t.Helper()
-	proxytest.Retry(t, func(t testing.TB) error { return harness.PlayFFmpeg(t, url, transport) })
+	proxytest.Must(t, harness.PlayFFmpeg(t, url, transport))
 }
 
 // adminText returns the responses of the admin API to some paths.
@@ -78,9 +78,7 @@ func TestRTMPViewers(t *testing.T) {
 		}
 		t.Run("GStreamer", func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error {
-				return harness.PlayGStreamer(t, rtmpURL(n, "rtmp", harness.LivePath+login), "tcp", 25, 45, nil)
-			})
+			proxytest.Must(t, harness.PlayGStreamer(t, rtmpURL(n, "rtmp", harness.LivePath+login), "tcp", 25, 45, nil))
 		})
 	})
 	t.Run("an edge pulls over RTMPS", func(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -113,32 +112,25 @@ func awaitBytes(t testing.TB, c *harness.TSChecker, n int64) error {
 func TestSRTOverLossyLinks(t *testing.T) {
 	t.Parallel()
 	ts := harness.NewNumberedTS(t, 1e6, 0)
-	proxytest.Retry(t, func(t testing.TB) error {
-		e := startSRTEdge(t, "-srt.latency", "2s")
-		url := func(id string) string {
-			return "srt://" + (&harness.BadLink{Loss: 0.05, RTT: 40 * time.Millisecond}).Relay(t, e.addr) +
-				"?conntimeo=30000&pbkeylen=32&passphrase=" + srtPassphrase + "&streamid=" + id
+	e := startSRTEdge(t, "-srt.latency", "2s")
+	url := func(id string) string {
+		return "srt://" + (&harness.BadLink{Loss: 0.05, RTT: 40 * time.Millisecond}).Relay(t, e.addr) +
+			"?conntimeo=30000&pbkeylen=32&passphrase=" + srtPassphrase + "&streamid=" + id
+	}
+	encoder, _ := ts.Publish(t, url("publish:aes/tv&kmrefreshrate=150&kmpreannounce=70"), 1)
+	proxytest.Must(t, e.awaitLive(t, "/aes/tv", encoder))
+	proxytest.Must(t, awaitBytes(t, ts.Play(t, url("read:aes/tv")), 500_000))
+	for _, role := range []stream.SRTRole{stream.SRTPublisher, stream.SRTViewer} {
+		c := e.connection(t, "/aes/tv", role)
+		if c.Lost == 0 || c.Retransmitted == 0 || c.RTT < 0.04 || c.Latency != 2 || c.KeyBits != 256 {
+			t.Fatalf("the %s has %+v", role, c)
 		}
-		encoder, _ := ts.Publish(t, url("publish:aes/tv&kmrefreshrate=150&kmpreannounce=70"), 1)
-		if err := e.awaitLive(t, "/aes/tv", encoder); err != nil {
-			return err
+		name := fmt.Sprintf(`weir_srt_lost_packets_total{role="%s",stream="/aes/tv"}`, role)
+		if lost, err := harness.Metric(e.Admin.Addr().String(), name); err != nil || lost < float64(c.Lost) {
+			t.Errorf("%s is %v: %v", name, lost, err)
 		}
-		if err := awaitBytes(t, ts.Play(t, url("read:aes/tv")), 500_000); err != nil {
-			return err
-		}
-		for _, role := range []stream.SRTRole{stream.SRTPublisher, stream.SRTViewer} {
-			c := e.connection(t, "/aes/tv", role)
-			if c.Lost == 0 || c.Retransmitted == 0 || c.RTT < 0.04 || c.Latency != 2 || c.KeyBits != 256 {
-				return fmt.Errorf("the %s has %+v", role, c)
-			}
-			name := fmt.Sprintf(`weir_srt_lost_packets_total{role="%s",stream="/aes/tv"}`, role)
-			if lost, err := harness.Metric(e.Admin.Addr().String(), name); err != nil || lost < float64(c.Lost) {
-				t.Errorf("%s is %v: %v", name, lost, err)
-			}
-		}
-		e.wantNoSecret(t)
-		return nil
-	})
+	}
+	e.wantNoSecret(t)
 }
 
 // libsrt publishes at one edge and plays at another, where GStreamer is the backup. The primary outlasts the start of
@@ -152,77 +144,66 @@ func TestSRTBackupAtAnotherEdge(t *testing.T) {
 	ts := harness.NewNumberedTS(t, 1e6, 0)
 	half := len(ts.Bytes) / 2 / 188 * 188 // where the backup starts, so that its bytes can be told apart
 	key := proxytest.File(t, "key", []byte(strings.Repeat("ab", 32)))
-	proxytest.Retry(t, func(t testing.TB) error {
-		seed := proxytest.Host() + harness.GossipPort
-		start := func(name, listen string) srtEdge {
-			return startSRTEdge(t, "-cluster.listen", listen, "-cluster.join", seed, "-cluster.name", name,
-				"-cluster.key-file", key, "-drain.delay", "0s", "-splitter.wait", "10m", "-srt.latency", "500ms")
-		}
-		a, b := start("a", seed), start("b", "127.0.0.1:0")
-		const query = "?conntimeo=60000&peeridletimeo=60000&passphrase=" + srtPassphrase + "&streamid="
-		primary, _ := ts.Publish(t, "srt://"+a.addr+query+"publish:aes/tv", 1)
-		needed := []*proxytest.Process{primary} // libsrt times out if it is paused
-		var viewer *harness.TSChecker
-		await := func(what string, cond func() bool) (err error) {
-			proxytest.WaitFor(t, what, func() bool {
-				if slices.ContainsFunc(needed, (*proxytest.Process).HasExited) || viewer != nil && viewer.Ended.Load() {
-					err = fmt.Errorf("a client has ended before %s", what)
-				}
-				return err != nil || cond()
-			})
-			return err
-		}
-		// isIntact is true after 2 s of the stream without a changed or missing byte.
-		isIntact := func() func() bool {
-			var from, breaks int64 = 0, -1
-			return func() bool {
-				matched := viewer.Matched.Load()
-				if n := viewer.Breaks.Load(); n != breaks {
-					from, breaks = viewer.Matched.Load(), n
-				}
-				return matched-from > 250_000
+	seed := proxytest.Host() + harness.GossipPort
+	start := func(name, listen string) srtEdge {
+		return startSRTEdge(t, "-cluster.listen", listen, "-cluster.join", seed, "-cluster.name", name,
+			"-cluster.key-file", key, "-drain.delay", "0s", "-splitter.wait", "10m", "-srt.latency", "500ms")
+	}
+	a, b := start("a", seed), start("b", "127.0.0.1:0")
+	const query = "?conntimeo=60000&peeridletimeo=60000&passphrase=" + srtPassphrase + "&streamid="
+	primary, _ := ts.Publish(t, "srt://"+a.addr+query+"publish:aes/tv", 1)
+	needed := []*proxytest.Process{primary}
+	var viewer *harness.TSChecker
+	await := func(what string, cond func() bool) {
+		proxytest.WaitFor(t, what, func() bool {
+			if slices.ContainsFunc(needed, (*proxytest.Process).HasExited) || viewer != nil && viewer.Ended.Load() {
+				t.Fatalf("a client has ended before %s", what)
 			}
+			return cond()
+		})
+	}
+	// isIntact is true after 2 s of the stream without a changed or missing byte.
+	isIntact := func() func() bool {
+		var from, breaks int64 = 0, -1
+		return func() bool {
+			matched := viewer.Matched.Load()
+			if n := viewer.Breaks.Load(); n != breaks {
+				from, breaks = viewer.Matched.Load(), n
+			}
+			return matched-from > 250_000
 		}
-		if err := await("the other edge has the stream", func() bool {
-			res, err := http.Get("http://" + b.Front.HTTPAddr().String() + "/aes/tv.ts")
-			return err == nil && res.Body.Close() == nil && res.StatusCode == http.StatusOK
-		}); err != nil {
-			return err
-		}
-		viewer = ts.Play(t, "srt://"+b.addr+query+"read:aes/tv")
-		if err := await("the primary arrives intact", isIntact()); err != nil {
-			return err
-		}
-
-		backup, _ := (&harness.NumberedTS{Bytes: ts.Bytes[half:], Due: ts.Due}).Pipe(t, exec.Command("gst-launch-1.0",
-			"-q", "fdsrc", "blocksize=1316", "!", "srtsink", "sync=false", "uri=srt://"+b.addr,
-			"passphrase="+srtPassphrase, "streamid=publish:aes/tv:backup=1"), 1)
-		needed = append(needed, backup)
-		a.signals <- syscall.SIGTERM
-		if err := await("the draining edge refuses a viewer", func() bool {
-			harness.SRTLiveTransmit(t, "srt://"+a.addr+"?streamid=read:aes/tv", "udp://"+harness.FreeUDPAddr(t)).
-				Run() //nolint:errcheck // it is refused, before the drain for its lack of a passphrase
-			return slices.ContainsFunc(a.logs.FilterMessage("SRT caller refused").All(),
-				func(e observer.LoggedEntry) bool { return e.ContextMap()["code"] == int64(1503) })
-		}); err != nil {
-			return err
-		}
-		received := func() float64 { // 0 if the edge has exited, because its publisher has timed out
-			n, _ := harness.Metric(a.Admin.Addr().String(), `weir_srt_packets_total{role="publisher",stream="/aes/tv"}`)
-			return n
-		}
-		before := received()
-		if err := await("the primary goes on in the drain", func() bool {
-			return received() > before+50
-		}); err != nil {
-			return err
-		}
-
-		needed = needed[1:]
-		primary.Kill()
-		return errors.Join(await("the backup takes over", func() bool { return viewer.Offset.Load() > int64(half) }),
-			await("the backup arrives intact", isIntact()))
+	}
+	await("the other edge has the stream", func() bool {
+		res, err := http.Get("http://" + b.Front.HTTPAddr().String() + "/aes/tv.ts")
+		return err == nil && res.Body.Close() == nil && res.StatusCode == http.StatusOK
 	})
+	viewer = ts.Play(t, "srt://"+b.addr+query+"read:aes/tv")
+	await("the primary arrives intact", isIntact())
+
+	backup, _ := (&harness.NumberedTS{Bytes: ts.Bytes[half:], Due: ts.Due}).Pipe(t, exec.Command("gst-launch-1.0",
+		"-q", "fdsrc", "blocksize=1316", "!", "srtsink", "sync=false", "uri=srt://"+b.addr,
+		"passphrase="+srtPassphrase, "streamid=publish:aes/tv:backup=1"), 1)
+	needed = append(needed, backup)
+	a.signals <- syscall.SIGTERM
+	await("the draining edge refuses a viewer", func() bool {
+		harness.SRTLiveTransmit(t, "srt://"+a.addr+"?streamid=read:aes/tv", "udp://"+harness.FreeUDPAddr(t)).
+			Run() //nolint:errcheck // it is refused, before the drain for its lack of a passphrase
+		return slices.ContainsFunc(a.logs.FilterMessage("SRT caller refused").All(),
+			func(e observer.LoggedEntry) bool { return e.ContextMap()["code"] == int64(1503) })
+	})
+	received := func() float64 { // 0 if the edge has exited, because its publisher has timed out
+		n, _ := harness.Metric(a.Admin.Addr().String(), `weir_srt_packets_total{role="publisher",stream="/aes/tv"}`)
+		return n
+	}
+	before := received()
+	await("the primary goes on in the drain", func() bool {
+		return received() > before+50
+	})
+
+	needed = needed[1:]
+	primary.Kill()
+	await("the backup takes over", func() bool { return viewer.Offset.Load() > int64(half) })
+	await("the backup arrives intact", isIntact())
 }
 
 // ffmpeg publishes with a password, a backup takes over for it, and refusals have their reason in the log.
@@ -232,53 +213,48 @@ func TestSRTWithFFmpeg(t *testing.T) {
 	hash := func(user string) [16]byte { return md5.Sum([]byte(user + ":Weir:s3cret")) }
 	users := proxytest.File(t, "users", fmt.Appendf(nil, "anna:Weir:%x publish=/live/\nbob:Weir:%x\n",
 		hash("anna"), hash("bob")))
-	proxytest.Retry(t, func(t testing.TB) error {
-		accessLog := filepath.Join(t.TempDir(), "access.log")
-		e := startSRTEdge(t, "-admission.users", users, "-log.access", accessLog)
-		url := "srt://" + e.addr + "?streamid="
-		publish := func(id string) *exec.Cmd {
-			return exec.Command("ffmpeg", "-nostdin", "-v", "warning", "-re", "-stream_loop", "-1", "-i",
-				harness.ClipPath(),
-				"-c", "copy", "-f", "mpegts", url+id)
-		}
-		primary := proxytest.Start(t, publish("#!::r=live/cam,m=publish,u=anna,s=s3cret"))
-		backup := proxytest.Start(t, publish("publish:live/cam:anna:s3cret:backup=1"))
-		for _, p := range []*proxytest.Process{primary, backup} {
-			defer p.Kill()
-		}
-		proxytest.WaitFor(t, "both publish", func() bool {
-			return strings.Contains(adminText(t, e.Node, "/api/v1/publishers"), `"standby"`) || primary.HasExited() ||
-				backup.HasExited()
-		})
-		for id, want := range map[string]string{
-			"publish:live/cam:bob:s3cret": "forbidden", "read:live/cam": "unauthorized",
-			"s3cret":                             "the stream ID must be",
-			"read:aes/a&passphrase=wrong-s3cret": "wrong passphrase", "read:aes/a": "only one side has a passphrase",
-		} {
-			if publish(id).Run() == nil || !strings.Contains(e.log(), want) {
-				return fmt.Errorf("%s: the log lacks %q", id, want)
-			}
-		}
-		primary.Kill()
-		proxytest.WaitFor(t, "the backup takes over", func() bool {
-			return strings.Contains(adminText(t, e.Node, "/api/v1/publishers"), `"backup","state":"active"`) ||
-				backup.HasExited()
-		})
-		if err := harness.PlayFFmpeg(t, url+"read:live/cam:bob:s3cret&latency=2000000", ""); err != nil {
-			return err
-		}
-		proxytest.WaitFor(t, "the access log has the viewer", func() bool {
-			text, _ := os.ReadFile(accessLog)
-			return strings.Contains(string(text),
-				`"user":"bob","protocol":"SRT","method":"PLAY","path":"/live/cam","status":200`)
-		})
-		if want := `"srt":"` + url + `read:live/cam"`; !strings.Contains(adminText(t, e.Node,
-			"/api/v1/streams"), want) {
-			t.Errorf("the API lacks %s", want)
-		}
-		e.wantNoSecret(t)
-		return nil
+	accessLog := filepath.Join(t.TempDir(), "access.log")
+	e := startSRTEdge(t, "-admission.users", users, "-log.access", accessLog)
+	url := "srt://" + e.addr + "?streamid="
+	publish := func(id string) *exec.Cmd {
+		return exec.Command("ffmpeg", "-nostdin", "-v", "warning", "-re", "-stream_loop", "-1", "-i",
+			harness.ClipPath(),
+			"-c", "copy", "-f", "mpegts", url+id)
+	}
+	primary := proxytest.Start(t, publish("#!::r=live/cam,m=publish,u=anna,s=s3cret"))
+	backup := proxytest.Start(t, publish("publish:live/cam:anna:s3cret:backup=1"))
+	for _, p := range []*proxytest.Process{primary, backup} {
+		defer p.Kill()
+	}
+	proxytest.WaitFor(t, "both publish", func() bool {
+		return strings.Contains(adminText(t, e.Node, "/api/v1/publishers"), `"standby"`) || primary.HasExited() ||
+			backup.HasExited()
 	})
+	for id, want := range map[string]string{
+		"publish:live/cam:bob:s3cret": "forbidden", "read:live/cam": "unauthorized",
+		"s3cret":                             "the stream ID must be",
+		"read:aes/a&passphrase=wrong-s3cret": "wrong passphrase", "read:aes/a": "only one side has a passphrase",
+	} {
+		if publish(id).Run() == nil || !strings.Contains(e.log(), want) {
+			t.Fatalf("%s: the log lacks %q", id, want)
+		}
+	}
+	primary.Kill()
+	proxytest.WaitFor(t, "the backup takes over", func() bool {
+		return strings.Contains(adminText(t, e.Node, "/api/v1/publishers"), `"backup","state":"active"`) ||
+			backup.HasExited()
+	})
+	proxytest.Must(t, harness.PlayFFmpeg(t, url+"read:live/cam:bob:s3cret&latency=2000000", ""))
+	proxytest.WaitFor(t, "the access log has the viewer", func() bool {
+		text, _ := os.ReadFile(accessLog)
+		return strings.Contains(string(text),
+			`"user":"bob","protocol":"SRT","method":"PLAY","path":"/live/cam","status":200`)
+	})
+	if want := `"srt":"` + url + `read:live/cam"`; !strings.Contains(adminText(t, e.Node,
+		"/api/v1/streams"), want) {
+		t.Errorf("the API lacks %s", want)
+	}
+	e.wantNoSecret(t)
 }
 
 // A stream from RTSP is pushed to libsrt, which calls a source that listens, from which a third edge pulls. Viewers

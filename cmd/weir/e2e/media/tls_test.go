@@ -20,9 +20,7 @@ func TestRTSPS(t *testing.T) {
 	addr := n.Front.RTSPSAddr().String()
 	t.Run("ffmpeg", func(t *testing.T) {
 		t.Parallel()
-		proxytest.Retry(t, func(t testing.TB) error {
-			return harness.PlayFFmpeg(t, "rtsps://"+addr+harness.LivePath, "tcp")
-		})
+		proxytest.Must(t, harness.PlayFFmpeg(t, "rtsps://"+addr+harness.LivePath, "tcp"))
 	})
 	t.Run("signalling", func(t *testing.T) {
 		t.Parallel()

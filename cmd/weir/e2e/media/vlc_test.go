@@ -24,9 +24,7 @@ func TestVLC(t *testing.T) {
 	for _, below := range []string{"/index.m3u8", "/plain.m3u8", "/manifest.mpd", ".ts"} {
 		t.Run(below[1:], func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error {
-				return playVLC(t, "http://"+n.Front.HTTPAddr().String()+harness.LivePath+below)
-			})
+			proxytest.Must(t, playVLC(t, "http://"+n.Front.HTTPAddr().String()+harness.LivePath+below))
 		})
 	}
 }
@@ -41,9 +39,7 @@ func TestVLCPlaysChannelList(t *testing.T) {
 	list := "#EXTINF:-1,Clock\n" + edgetest.Origin(t, origintest.Options{}).URL() + harness.LivePath
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-m3u", "/tv="+proxytest.File(t, "tv.m3u", []byte(list)),
 		"-admission.users", proxytest.File(t, "users", append([]byte("anna:"), hash...)))
-	proxytest.Retry(t, func(t testing.TB) error {
-		return playVLC(t, "http://anna:secret@"+n.Front.HTTPAddr().String()+"/playlist.m3u")
-	})
+	proxytest.Must(t, playVLC(t, "http://anna:secret@"+n.Front.HTTPAddr().String()+"/playlist.m3u"))
 }
 
 // playVLC remuxes url with VLC and decodes 2 s of the result with ffmpeg. It returns the players' failure.

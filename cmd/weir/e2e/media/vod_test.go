@@ -50,29 +50,27 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 		for _, transport := range []string{"tcp", "udp"} {
 			t.Run("ffmpeg"+path+"/"+transport, func(t *testing.T) {
 				t.Parallel()
-				proxytest.Retry(t, func(t testing.TB) error { return checkSeekFFmpeg(t, url+path, transport, within) })
+				checkSeekFFmpeg(t, url+path, transport, within)
 			})
 			t.Run("gstreamer"+path+"/"+transport, func(t *testing.T) {
 				t.Parallel()
-				proxytest.Retry(t, func(t testing.TB) error {
-					return checkSeekGStreamer(t, url+path, transport, within)
-				})
+				checkSeekGStreamer(t, url+path, transport, within)
 			})
 		}
 		t.Run("ffmpeg/recording"+path, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return checkSeekFFmpeg(t, again+path, "tcp", within) })
+			checkSeekFFmpeg(t, again+path, "tcp", within)
 		})
 		t.Run("gstreamer/recording"+path, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return checkSeekGStreamer(t, again+path, "udp", within) })
+			checkSeekGStreamer(t, again+path, "udp", within)
 		})
 
 	}
 	for _, path := range []string{"/packaged", "/recorded"} {
 		t.Run("ffmpeg"+path, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return checkSeekFFmpeg(t, url+path, "tcp", 1.1) })
+			checkSeekFFmpeg(t, url+path, "tcp", 1.1)
 		})
 	}
 	t.Run("browsers", func(t *testing.T) { // an NVOD channel has all outputs of a live stream
@@ -96,7 +94,7 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 var lumaPattern = regexp.MustCompile(`pts_time:([0-9.]+)\s+lavfi.signalstats.YAVG=([0-9.]+)`)
 
 // checkSeekFFmpeg seeks to 40 s, and compares each frame's PTS with the position encoded in its luma.
-func checkSeekFFmpeg(t testing.TB, url, transport string, within float64) error {
+func checkSeekFFmpeg(t testing.TB, url, transport string, within float64) {
 	t.Helper()
 	defer harness.AcquirePlayerSlot()()
 	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
@@ -106,7 +104,7 @@ func checkSeekFFmpeg(t testing.TB, url, transport string, within float64) error 
 		"-copyts", "-an", "-frames:v", "100", "-vf", "signalstats,metadata=print:key=lavfi.signalstats.YAVG:file=-",
 		"-f", "null", "-").Output()
 	if err != nil {
-		return fmt.Errorf("ffmpeg: %w", err)
+		t.Fatalf("ffmpeg: %v", err)
 	}
 	right, wrong := 0, ""
 	for _, m := range lumaPattern.FindAllSubmatch(out, -1) {
@@ -119,29 +117,24 @@ func checkSeekFFmpeg(t testing.TB, url, transport string, within float64) error 
 		}
 	}
 	if right < 70 { // up to 25 frames precede the live point in a channel's GOP, and over UDP some may predate the seek
-		return fmt.Errorf("%d of 100 frames are correct; the wrong ones:%s", right, wrong)
+		t.Fatalf("%d of 100 frames are correct; the wrong ones:%s", right, wrong)
 	}
-	return nil
 }
 
 // checkSeekGStreamer plays, seeks, pauses and resumes, and compares positions with luma. GStreamer buffers 2 s, so the
 // first frames after the pause arrived before it.
-func checkSeekGStreamer(t testing.TB, url, transport string, within float64) error {
-	plays, err := gstSteps(t, url, transport, "play=0.3", "seek=40", "play=0.3", "pause=0.5", "play=2.5")
-	if err != nil {
-		return err
-	}
+func checkSeekGStreamer(t testing.TB, url, transport string, within float64) {
+	plays := gstSteps(t, url, transport, "play=0.3", "seek=40", "play=0.3", "pause=0.5", "play=2.5")
 	off := frameDuration
 	if !*harness.Strict {
 		off = 0.3 // GStreamer's clock follows packet arrival, which a busy machine delays
 	}
 	for i, p := range plays {
 		if math.Abs(p.Last-p.Luma/4) > off {
-			return fmt.Errorf("play step %d: the frame of %.3f s was rendered at %.3f s", i+1, p.Luma/4, p.Last)
+			t.Fatalf("play step %d: the frame of %.3f s was rendered at %.3f s", i+1, p.Luma/4, p.Last)
 		}
 	}
 	if sought := plays[1]; math.Abs(sought.First-40) > within {
-		return fmt.Errorf("after a seek to 40 s it plays from %.3f s", sought.First)
+		t.Fatalf("after a seek to 40 s it plays from %.3f s", sought.First)
 	}
-	return nil
 }

@@ -13,10 +13,6 @@ import (
 func TestOneSenderPerGroup(t *testing.T) {
 	t.Parallel() // mostly idle
 	harness.NeedPlayer(t, "ffmpeg")
-	proxytest.Retry(t, runOneSender)
-}
-
-func runOneSender(t testing.TB) (ffmpegErr error) {
 	l := harness.NewLAN(t, "origin", "edge1", "edge2", "first", "second", "tv")
 	l.EnableMulticast()
 	l.Hosts["origin"].StartOrigin()
@@ -42,7 +38,7 @@ func runOneSender(t testing.TB) (ffmpegErr error) {
 	tv := make(chan struct{}, 1)
 	done := make(chan error, 1)
 	go func() { done <- decodeWithFFmpeg(l.Hosts["tv"], "udp://239.30.1.1:5004", tv) }()
-	defer func() { ffmpegErr = <-done }()
+	defer func() { proxytest.Must(t, <-done) }()
 	<-tv
 	sender, left := edges[0], b
 	if b.from == edges[1].Addr {
@@ -64,7 +60,6 @@ func runOneSender(t testing.TB) (ffmpegErr error) {
 	if left.ssrc != last.ssrc || lost <= 0 || lost > 2000 || gap <= 0 || gap > proxytest.Timeout {
 		t.Errorf("discontinuity at the takeover: SSRC %08x, then %08x", last.ssrc, left.ssrc)
 	}
-	return nil
 }
 
 // countSenders returns the number of source addresses that send to the group within 1.5 s.

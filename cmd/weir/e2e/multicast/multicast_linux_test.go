@@ -1,7 +1,6 @@
 package multicast
 
 import (
-	"fmt"
 	"net"
 	"regexp"
 	"strconv"
@@ -87,10 +86,6 @@ func (v *multicastViewer) receive() bool {
 // while there is a viewer. ffmpeg and GStreamer play it.
 func TestMulticast(t *testing.T) {
 	t.Parallel() // mostly idle
-	proxytest.Retry(t, runMulticast)
-}
-
-func runMulticast(t testing.TB) error {
 	l := harness.NewLAN(t, "origin", "edge", "first", "second", "other")
 	l.EnableMulticast()
 	edge, first, second := l.Hosts["edge"], l.Hosts["first"], l.Hosts["second"]
@@ -150,12 +145,11 @@ func runMulticast(t testing.TB) error {
 		<-time.After(time.Second)
 		return edge.SentBytes()-before < 10_000 // a sixth of the stream's rate
 	})
-	return playMulticast(t, l.Hosts["origin"], first, second, origin, "rtsp://"+edge.Addr+":8554/live/clock")
+	playMulticast(t, l.Hosts["origin"], first, second, origin, "rtsp://"+edge.Addr+":8554/live/clock")
 }
 
-// playMulticast plays url with ffmpeg and GStreamer on two hosts, through a 3 s outage of the origin. It returns the
-// players' failure.
-func playMulticast(t testing.TB, origin, first, second *harness.Host, source *origintest.Origin, url string) error {
+// playMulticast plays url with ffmpeg and GStreamer on two hosts, through a 3 s outage of the origin.
+func playMulticast(t testing.TB, origin, first, second *harness.Host, source *origintest.Origin, url string) {
 	t.Helper()
 	harness.NeedPlayer(t, "ffmpeg")
 	harness.NeedGStreamer(t)
@@ -167,11 +161,8 @@ func playMulticast(t testing.TB, origin, first, second *harness.Host, source *or
 	source.Die()
 	<-time.After(3 * time.Second)
 	origin.Run(func() { proxytest.Must(t, source.Revive()) })
-	if err := <-done; err != nil {
-		return err
-	}
+	proxytest.Must(t, <-done)
 	if err := gst.Wait(); err != nil || *harness.Strict && !strings.Contains(gst.Output(), `"lost": 0`) {
-		return fmt.Errorf("GStreamer: %v, %s", err, gst.Output())
+		t.Fatalf("GStreamer: %v, %s", err, gst.Output())
 	}
-	return nil
 }

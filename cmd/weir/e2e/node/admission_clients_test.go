@@ -44,13 +44,11 @@ func TestPlayersAuthenticate(t *testing.T) {
 	f := func(how, url, ffmpegBy, gstreamerBy string) {
 		t.Run("ffmpeg/"+how+"/"+ffmpegBy, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return harness.PlayFFmpeg(t, url, ffmpegBy) })
+			proxytest.Must(t, harness.PlayFFmpeg(t, url, ffmpegBy))
 		})
 		t.Run("gstreamer/"+how+"/"+gstreamerBy, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error {
-				return harness.PlayGStreamer(t, url, gstreamerBy, 50, 90, nil)
-			})
+			proxytest.Must(t, harness.PlayGStreamer(t, url, gstreamerBy, 50, 90, nil))
 		})
 	}
 	f("digest", "rtsp://ann:annssecret@"+g.rtsp+harness.LivePath, "tcp", "udp")

@@ -14,24 +14,19 @@ import (
 func TestUpgradeKeepsSRTConnections(t *testing.T) {
 	t.Parallel()
 	ts := harness.NewNumberedTS(t, 1e6, 0)
-	proxytest.Retry(t, func(testing.TB) error { return upgradeWithSRT(t, ts) }) // libsrt times out if it is paused
-}
-
-func upgradeWithSRT(t *testing.T, ts *harness.NumberedTS) error {
 	addr := harness.FreeUDPAddr(t)
 	r := newUpgradeTestbed(t, "-srt", addr, "-srt.latency", "1s")
 	url := "srt://" + addr + "?conntimeo=60000&peeridletimeo=60000&streamid="
 	encoder, _ := ts.Publish(t, url+"publish:pushed/a", 1)
-	awaitMedia := func(viewers ...*harness.TSChecker) error {
+	awaitMedia := func(viewers ...*harness.TSChecker) {
 		for i, v := range viewers {
 			want := v.Matched.Load() + 100_000
 			hasEnded := func() bool { return v.Ended.Load() || encoder.HasExited() }
 			proxytest.WaitFor(t, "media", func() bool { return v.Matched.Load() > want || hasEnded() })
 			if hasEnded() {
-				return fmt.Errorf("viewer %d or the encoder was disconnected", i+1)
+				t.Fatalf("viewer %d or the encoder was disconnected", i+1)
 			}
 		}
-		return nil
 	}
 	proxytest.WaitFor(t, "the stream is live", func() bool {
 		is, _ := harness.ResponseContains("http://"+r.host+harness.AdminPort+"/api/v1/streams/pushed/a", "200",
@@ -39,9 +34,7 @@ func upgradeWithSRT(t *testing.T, ts *harness.NumberedTS) error {
 		return is || encoder.HasExited()
 	})
 	first, pid := ts.Play(t, url+"read:pushed/a"), 0
-	if err := awaitMedia(first); err != nil {
-		return err
-	}
+	awaitMedia(first)
 	out, err := r.upgrade()
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
 		t.Fatalf("upgrade: %v, %s", err, out)
@@ -51,12 +44,9 @@ func upgradeWithSRT(t *testing.T, ts *harness.NumberedTS) error {
 		log, _ := os.ReadFile(r.log)
 		return bytes.Count(log, []byte("configuration reloaded")) >= 2 // before and after
 	})
-	if err := awaitMedia(first, ts.Play(t, url+"read:pushed/a"), first); err != nil {
-		return err
-	}
+	awaitMedia(first, ts.Play(t, url+"read:pushed/a"), first)
 	if n, err := harness.Metric(r.host+harness.AdminPort,
 		`weir_srt_connections{role="viewer",stream="/pushed/a"}`); n != 1 {
-		return fmt.Errorf("the new process has %v viewers: %v", n, err)
+		t.Fatalf("the new process has %v viewers: %v", n, err)
 	}
-	return nil
 }
