@@ -16,6 +16,9 @@ import (
 func TestCloneInstalls(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "git", "git")
+	if _, err := os.Stat("../.git"); err != nil {
+		proxytest.Missing(t, "a Git checkout", "")
+	}
 	proxytest.Must(t, build())
 	dir := t.TempDir()
 	run := func(name string, args ...string) string {

@@ -1,7 +1,6 @@
 package deploy
 
 import (
-	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -26,18 +25,11 @@ mount --bind /proc "$1/root/proc"
 echo made
 exec sleep infinity`
 
-// newDebianOverlay creates the overlay. It skips the test without dpkg or the right to mount.
+// newDebianOverlay creates the overlay. It needs dpkg and the right to mount.
 func newDebianOverlay(t *testing.T) *debianOverlay {
 	t.Helper()
-	proxytest.Slow(t)
-	for _, program := range []string{"dpkg", "unshare", "nsenter"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip("this is no Debian:", err)
-		}
-	}
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a system for the test")
-	}
+	proxytest.Need(t, "dpkg", "dpkg")
+	proxytest.Need(t, "unshare", "util-linux")
 	d := &debianOverlay{root: t.TempDir()}
 	d.holder = proxytest.Start(t, exec.Command("unshare", "--mount", "sh", "-euc", overlayScript, "sh", d.root))
 	t.Cleanup(d.holder.Kill)
@@ -46,7 +38,7 @@ func newDebianOverlay(t *testing.T) *debianOverlay {
 		return d.holder.HasExited() || strings.Contains(d.holder.Output(), "made")
 	})
 	if d.holder.HasExited() {
-		t.Skip("no layers of file systems here:", d.holder.Output())
+		proxytest.Missing(t, "root, to mount an overlay: "+d.holder.Output(), "")
 	}
 	return d
 }

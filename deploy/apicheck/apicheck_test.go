@@ -23,7 +23,7 @@ import (
 const moduleRoot = "../.."
 
 // releases are the commits whose exported API is a promise.
-var releases = []string{"255d6a9", "041f2c9", "01fd1061"}
+var releases = []string{"255d6a9", "041f2c9", "01fd1061", "5509a5fe"}
 
 func TestReleasedAPIStillCompiles(t *testing.T) {
 	proxytest.Slow(t)
@@ -70,7 +70,7 @@ func TestCheckFindsBreakingChanges(t *testing.T) {
 // archive returns the files of a commit.
 func archive(t *testing.T, commit string) fs.FS {
 	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
-		t.Skipf("commit %s is not in this clone; run git fetch --unshallow", commit)
+		proxytest.Missing(t, "commit "+commit+"; run git fetch --unshallow", "")
 	}
 	b := run(t, "git", "archive", "--format=zip", "-0", commit)
 	files, err := zip.NewReader(bytes.NewReader(b), int64(len(b)))

@@ -66,13 +66,17 @@ func Need(t testing.TB, program, packages string) {
 	}
 }
 
-// Missing skips the test because a dependency is not installed, or fails it in CI.
+// Missing skips the test because it lacks a prerequisite, or fails it in CI. packages names the Debian packages that
+// provide it, if there are any.
 func Missing(t testing.TB, what, packages string) {
 	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatalf("%s is not installed (%s)", what, packages)
+	if packages != "" {
+		what += " (Debian: apt-get install " + packages + ")"
 	}
-	t.Skipf("%s is not installed (Debian: apt-get install %s)", what, packages)
+	if os.Getenv("CI") != "" {
+		t.Fatal("the test needs", what)
+	}
+	t.Skip("the test needs", what)
 }
 
 // Slow skips the test with -short. It marks tests that use real players, browsers or network namespaces, or that run

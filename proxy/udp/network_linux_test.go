@@ -2,6 +2,7 @@ package udp
 
 import (
 	"encoding/binary"
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -24,12 +25,12 @@ func enterNamespace(t *testing.T, commands ...string) {
 	t.Helper()
 	runtime.LockOSThread() // never unlocked, so the thread ends with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		t.Skipf("cannot create a network namespace: %v", err)
+		proxytest.Missing(t, "root, to create a network namespace: "+err.Error(), "")
 	}
 	for _, c := range append([]string{"ip link set lo up"}, commands...) {
 		args := strings.Fields(c)
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Skipf("%s: %v: %s", c, err, out)
+			proxytest.Missing(t, fmt.Sprintf("%s: %v: %s", c, err, out), "iproute2")
 		}
 	}
 }

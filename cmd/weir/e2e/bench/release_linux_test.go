@@ -24,7 +24,7 @@ import (
 
 // The benchmarks in this file compare two builds of Weir. With the same binary for both, they measure their own noise.
 var (
-	oldBuild    = flag.String("old", "01fd1061", "the commit, or the absolute path of the binary, to compare with")
+	oldBuild    = flag.String("old", "5509a5fe", "the commit, or the absolute path of the binary, to compare with")
 	newBuild    = flag.String("new", "", "the absolute path of the binary to measure, instead of the working tree")
 	buildRounds = flag.Int("rounds", 3, "how often each build is measured")
 )

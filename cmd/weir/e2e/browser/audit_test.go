@@ -39,14 +39,12 @@ func (b *tab) pressKey(key string, code int) {
 	b.call("Input.dispatchKeyEvent", event, new(any))
 }
 
-// audit fails the test for each finding of axe-core in the page. It does nothing unless make deps has fetched axe-core.
+// audit fails the test for each finding of axe-core in the page.
 func (b *tab) audit(page string) {
 	b.t.Helper()
+	needBrowser(b.t, "axe.min.js")
 	axe, err := os.ReadFile(filepath.Join(playerDir, "axe.min.js"))
-	if err != nil {
-		b.t.Log("no accessibility check:", err)
-		return
-	}
+	proxytest.Must(b.t, err)
 	var isLoaded bool
 	if b.eval(`'axe' in window`, &isLoaded); !isLoaded {
 		b.eval(string(axe)+"; true", &isLoaded)

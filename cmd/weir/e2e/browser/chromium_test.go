@@ -17,14 +17,13 @@ import (
 // chromium is the headless build, which starts with a quarter of the CPU time.
 const chromium = "chromium-headless-shell"
 
-// needBrowser skips the test if Chromium, hls.js, dash.js or one of the files in more is missing. In CI a missing
-// Chromium fails the test, but the players are optional, because they need npm.
+// needBrowser is like proxytest.Need, for Chromium, hls.js, dash.js and the files in more.
 func needBrowser(t testing.TB, more ...string) {
 	t.Helper()
 	proxytest.Need(t, chromium, chromium)
 	for _, name := range append(more, "hls.min.js", "dash.all.min.js") {
 		if _, err := os.Stat(filepath.Join(playerDir, name)); err != nil {
-			t.Skip(name + " is not in build/players (make deps fetches it with npm)")
+			proxytest.Missing(t, "build/players/"+name+", which make deps fetches", "")
 		}
 	}
 }

@@ -45,20 +45,13 @@ type Host struct {
 
 var lanCount atomic.Int64
 
-// NewLAN creates the named hosts. Host n has the addresses 10.77.0.n and 10.78.0.n. It skips the test if namespaces are
-// unavailable.
+// NewLAN creates the named hosts. Host n has the addresses 10.77.0.n and 10.78.0.n. It needs root.
 func NewLAN(t testing.TB, names ...string) *LAN {
 	t.Helper()
-	proxytest.Slow(t)
-	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root")
-	}
-	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skip("no ip(8) here:", err)
-	}
+	proxytest.Need(t, "ip", "iproute2")
 	l := &LAN{T: t, hub: fmt.Sprintf("weir%d-%d", os.Getpid(), lanCount.Add(1)), Hosts: map[string]*Host{}}
 	if out, err := exec.Command("ip", "netns", "add", l.hub).CombinedOutput(); err != nil {
-		t.Skipf("cannot create a network namespace: %s", out)
+		proxytest.Missing(t, "root, to create a network namespace: "+string(out), "")
 	}
 	t.Cleanup(func() { l.IP("netns", "del", l.hub) })
 	var script strings.Builder

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/proxy/proxytest"
 )
 
 // OtherCache returns the command that runs nginx or Varnish in front of the origin URL. It skips the test if that
@@ -92,7 +94,7 @@ func VarnishCache(t testing.TB, addr, origin string) *exec.Cmd {
 		"-s", "malloc,512m", "-T", "none")
 }
 
-// FindProgram returns the path of a program, or skips the test and names the Debian package.
+// FindProgram returns the path of a program, which the named Debian package provides.
 func FindProgram(t testing.TB, name, debian string) string {
 	t.Helper()
 	for _, path := range []string{name, "/usr/sbin/" + name} {
@@ -100,7 +102,7 @@ func FindProgram(t testing.TB, name, debian string) string {
 			return found
 		}
 	}
-	t.Skipf("%s is not installed (Debian: apt-get install %s)", name, debian)
+	proxytest.Missing(t, name, debian)
 	return ""
 }
 

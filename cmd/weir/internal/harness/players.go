@@ -186,7 +186,7 @@ func NeedGStreamer(t testing.TB) {
 	proxytest.Slow(t)
 	if out, err := gstForPython(); err != nil {
 		t.Logf("%v\n%s", err, out)
-		proxytest.Missing(t, "GStreamer for Python, with all that is used,",
+		proxytest.Missing(t, "GStreamer for Python",
 			playerPackages+" python3-gi gir1.2-gst-rtsp-server-1.0")
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // Releases are the commits that users run, oldest first. Their stored files and cluster protocol must keep working.
-var Releases = []string{"255d6a9", "041f2c9", "01fd1061"}
+var Releases = []string{"255d6a9", "041f2c9", "01fd1061", "5509a5fe"}
 
 // allReleases is set by make test-releases. Building the earlier releases takes as long as building the last.
 var allReleases = flag.Bool("releases", false, "test with every release, not only with the last")
@@ -79,7 +79,7 @@ func buildCommit(t testing.TB, commit, name, gcflags string) string {
 		return err
 	}
 	if run(root, "git", "cat-file", "-e", commit+"^{commit}") != nil {
-		t.Skipf("commit %s is not in the history that is here: git fetch --unshallow brings it", commit)
+		proxytest.Missing(t, "commit "+commit+"; run git fetch --unshallow", "")
 	}
 	dir := t.TempDir()
 	file, source, made := filepath.Join(dir, "source.zip"), filepath.Join(dir, "source"), filepath.Join(dir, "weir")
@@ -100,11 +100,7 @@ func buildCommit(t testing.TB, commit, name, gcflags string) string {
 	proxytest.Must(t, run(root, "sh", "-c", `cat go.sum deploy/lint/go.sum >>"$0"`, filepath.Join(source, "go.sum")))
 	flags := "-gcflags=weir/...=" + gcflags
 	if run(source, "go", "build", flags, "-trimpath", "-buildvcs=false", "-mod=mod", "-o", made, "./cmd/weir") != nil {
-		skip := t.Skipf
-		if os.Getenv("CI") != "" {
-			skip = t.Fatalf
-		}
-		skip("commit %s cannot be built here: are the modules there that it needs?", commit)
+		proxytest.Missing(t, "the modules to build commit "+commit, "")
 	}
 	proxytest.Must(t, os.MkdirAll(filepath.Dir(program), 0o755))
 	proxytest.Must(t, install(made, program))
