@@ -190,23 +190,6 @@ func TestPeersAreNotCounted(t *testing.T) {
 	}
 }
 
-// One-time visitors cannot grow the slot table beyond maxHTTPSlots.
-func TestHTTPSlotsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the clock stands still, so no slot expires
-		g := newTestGate(t)
-		for n := range maxHTTPSlots + 1000 {
-			ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", "/x/index.m3u8", n))
-			if err != nil {
-				t.Fatal(n, err)
-			}
-			ticket.Close()
-		}
-		if s := g.slots.status(); s.Viewers != maxHTTPSlots || s.Clients != maxHTTPSlots {
-			t.Errorf("%d viewers, %d clients, want %d", s.Viewers, s.Clients, maxHTTPSlots)
-		}
-	})
-}
-
 func TestRefusalsAreCounted(t *testing.T) {
 	g := newTestGate(t, "-admission.viewers=1")
 	for n := range 3 {

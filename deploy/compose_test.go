@@ -1,3 +1,5 @@
+//go:build e2e
+
 package deploy
 
 import (
@@ -29,7 +31,6 @@ func services(t *testing.T) (names []string, all map[string][]string) {
 // weir accepts every command line in compose.yaml, with that service's environment.
 func TestComposeCommandsParse(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t) // links the binary
 	proxytest.Must(t, build())
 	names, all := services(t)
 	taken := 0

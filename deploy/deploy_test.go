@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package deploy has only tests, which run the deployment files in this directory.
 package deploy
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package deploy
 
 import (
@@ -14,7 +16,6 @@ import (
 
 // Every flag and WEIR_ variable in the deployment files exists in the edge or the agent.
 func TestFlagsExist(t *testing.T) {
-	proxytest.Slow(t) // links the binary
 	proxytest.Must(t, build())
 	help, _ := exec.Command(binary, "-h", "all").CombinedOutput()
 	agent, _ := exec.Command(binary, "agent", "-h").CombinedOutput()

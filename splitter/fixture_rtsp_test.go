@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -56,14 +55,6 @@ func countFrames(wr *wire.Reader, n int) (frames map[byte]int, others []byte) {
 		}
 	}
 	return frames, others
-}
-
-// smallBuffers is a Dialer.Control that shrinks the receive buffer and the MSS, which are very large on loopback.
-func smallBuffers(_, _ string, c syscall.RawConn) error {
-	return c.Control(func(fd uintptr) {
-		syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 4096)   //nolint:errcheck
-		syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1448) //nolint:errcheck
-	})
 }
 
 // A rawClient sends RTSP requests with arbitrary header lines over one connection.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"sync"
@@ -34,7 +35,11 @@ func startPipeEdge(t *testing.T, o splitter.Options, up proxy.Upstream) pipeEdge
 	o.UDP = ""
 	e := newUnstartedEdge(t, o, proxy.Env{Next: &fileMode{}, Upstream: up, Gate: proxy.Open, Peers: proxy.Alone})
 	proxytest.Background(t, e.Run)
-	transport := &http.Transport{DialContext: servePipes(t, e).DialContext, DisableKeepAlives: true}
+	l := servePipes(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		v := &proxy.Viewer{Addr: netip.MustParseAddrPort(r.RemoteAddr), UserAgent: r.UserAgent()}
+		e.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
+	}))
+	transport := &http.Transport{DialContext: l.DialContext, DisableKeepAlives: true}
 	return pipeEdge{e, &http.Client{Transport: transport}}
 }
 

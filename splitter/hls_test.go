@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"net/http"
 	"net/netip"
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/proxy"
@@ -99,58 +99,45 @@ func TestHLSAndDASHResponses(t *testing.T) {
 
 // Playlists are compressed for players that accept gzip, on the fast path as on the regular one. Media never is.
 func TestPlaylistsAreGzipped(t *testing.T) {
-	t.Parallel()
-	o := edgeOptions()
-	o.Window = time.Hour // no segment expires during the test
-	e, url, _ := startHTTPEdge(t, o, &fileMode{}, proxy.Open)
-	segment := playlistURIs(readBody(t, get(t, url+clockPath+"/weir_plain.m3u8")))[0]
-	for _, name := range []string{"index.m3u8", "plain.m3u8", "weir_low.m3u8", "weir_plain.m3u8", segment} {
-		path, isPlaylist := clockPath+"/"+name, name != segment
-		res := get(t, url+path) // net/http asks for gzip, and decompresses
-		if res.Uncompressed != isPlaylist || (res.Header.Get("Vary") == "Accept-Encoding") != isPlaylist ||
-			strings.HasPrefix(readBody(t, res), "#EXTM3U") != isPlaylist {
-			t.Errorf("%s: compressed %v, %v", name, res.Uncompressed, res.Header)
-		}
-		if !strings.HasPrefix(name, "weir_") {
-			continue // entry points do not take the fast path
-		}
-		for _, accept := range []string{"", "gzip"} {
-			hit := e.Hit(&proxy.FastRequest{Path: path, AcceptEncoding: accept, Viewer: &proxy.Viewer{
-				Path: path, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1",
-			}})
-			if hit == nil {
-				t.Fatalf("%s missed the fast path", name)
+	synctest.Test(t, func(t *testing.T) {
+		o := edgeOptions()
+		o.Window = time.Hour // no segment expires during the test
+		e := startPipeEdge(t, o, newPipeCamera(t))
+		segment := playlistURIs(readBody(t, e.get(t, clockPath+"/weir_plain.m3u8")))[0]
+		for _, name := range []string{"index.m3u8", "plain.m3u8", "weir_low.m3u8", "weir_plain.m3u8", segment} {
+			path, isPlaylist := clockPath+"/"+name, name != segment
+			res := e.get(t, path) // net/http asks for gzip, and decompresses
+			if res.Uncompressed != isPlaylist || (res.Header.Get("Vary") == "Accept-Encoding") != isPlaylist ||
+				strings.HasPrefix(readBody(t, res), "#EXTM3U") != isPlaylist {
+				t.Errorf("%s: compressed %v, %v", name, res.Uncompressed, res.Header)
 			}
-			hit.Wait(t.Context())
-			header, body, gzipped := string(hit.Header), bytes.Join(hit.Body, nil), isPlaylist && accept != ""
-			if strings.Contains(header, "\r\nVary: Accept-Encoding\r\n") != isPlaylist ||
-				strings.Contains(header, "\r\nContent-Encoding: gzip\r\n") != gzipped ||
-				between(header, "Content-Length: ", "\r") != strconv.Itoa(len(body)) || (body[0] == 0x1f) != gzipped {
-				t.Errorf("%s, accepting %q:\n%s%.10q", name, accept, header, body)
+			if !strings.HasPrefix(name, "weir_") {
+				continue // entry points do not take the fast path
 			}
-			hit.Done(0)
+			for _, accept := range []string{"", "gzip"} {
+				hit := e.Hit(&proxy.FastRequest{Path: path, AcceptEncoding: accept, Viewer: &proxy.Viewer{
+					Path: path, Addr: netip.MustParseAddrPort("192.0.2.7:9"), UserAgent: "Go-http-client/1.1",
+				}})
+				if hit == nil {
+					t.Fatalf("%s missed the fast path", name)
+				}
+				hit.Wait(t.Context())
+				header, body, gzipped := string(hit.Header), bytes.Join(hit.Body, nil), isPlaylist && accept != ""
+				if strings.Contains(header, "\r\nVary: Accept-Encoding\r\n") != isPlaylist ||
+					strings.Contains(header, "\r\nContent-Encoding: gzip\r\n") != gzipped ||
+					between(header, "Content-Length: ", "\r") != strconv.Itoa(len(body)) || (body[0] == 0x1f) != gzipped {
+					t.Errorf("%s, accepting %q:\n%s%.10q", name, accept, header, body)
+				}
+				hit.Done(0)
+			}
 		}
-	}
+	})
 }
 
 func between(s, from, to string) string {
 	_, s, _ = strings.Cut(s, from)
 	s, _, _ = strings.Cut(s, to)
 	return s
-}
-
-// ffmpeg plays both playlists and the DASH manifest without errors.
-func TestFFmpegPlaysHLSAndDASH(t *testing.T) {
-	t.Parallel()
-	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)
-	for _, name := range []string{"index.m3u8", "plain.m3u8", "manifest.mpd"} {
-		out, err := exec.CommandContext(t.Context(), "ffmpeg", "-v", "error", "-i", url+clockPath+"/"+name, "-t", "5",
-			"-f", "null", "-").CombinedOutput()
-		if err != nil || len(out) > 0 {
-			t.Errorf("%s: %v\n%s", name, err, out)
-		}
-	}
 }
 
 // An HTTP origin's playlist or manifest takes precedence over the generated one. Once it has been served, it also does
@@ -177,21 +164,23 @@ func TestOriginPlaylistTakesPrecedence(t *testing.T) {
 }
 
 func TestHLSHitAllocations(t *testing.T) {
-	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)
-	segment := clockPath + "/" + playlistURIs(readBody(t, get(t, url+clockPath+"/weir_plain.m3u8")))[0]
-	origin.Stall(true) // the segment stays listed, and the pull allocates nothing
-	req := &proxy.FastRequest{Path: segment, Viewer: &proxy.Viewer{
-		Path: segment, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1",
-	}}
-	n := testing.AllocsPerRun(1000, func() {
-		h := e.Hit(req)
-		if h == nil {
-			t.Fatal("the request missed the fast path")
+	synctest.Test(t, func(t *testing.T) {
+		e := startPipeEdge(t, edgeOptions(), newPipeCamera(t))
+		segment := clockPath + "/" + playlistURIs(readBody(t, e.get(t, clockPath+"/weir_plain.m3u8")))[0]
+		synctest.Wait() // the clock stands still, so the pull allocates nothing
+		req := &proxy.FastRequest{Path: segment, Viewer: &proxy.Viewer{
+			Path: segment, Addr: netip.MustParseAddrPort("192.0.2.7:9"), UserAgent: "Go-http-client/1.1",
+		}}
+		n := testing.AllocsPerRun(1000, func() {
+			h := e.Hit(req)
+			if h == nil {
+				t.Fatal("the request missed the fast path")
+			}
+			h.Wait(t.Context())
+			h.Done(0)
+		})
+		if n > 10 { // 9 without the race detector
+			t.Errorf("%v allocations per segment, want at most 10", n)
 		}
-		h.Wait(t.Context())
-		h.Done(0)
 	})
-	if n > 10 { // 9 without the race detector
-		t.Errorf("%v allocations per segment, want at most 10", n)
-	}
 }

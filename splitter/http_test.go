@@ -126,43 +126,6 @@ func TestStalledHTTPViewerIsClosed(t *testing.T) {
 	}
 }
 
-// A live stream's path with a trailing slash serves the player page, unless an HTTP origin has a page there.
-func TestPlayerPage(t *testing.T) {
-	t.Parallel()
-	next := &fileMode{content: map[string]string{
-		"/live/video/": "the origin's page", "/live/radio/live.mp4": "the origin's MP4",
-	}}
-	_, url, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
-	f := func(path, want string, status int) {
-		t.Helper()
-		res := get(t, url+path)
-		if got := readBody(t, res); res.StatusCode != status || !strings.Contains(got, want) {
-			t.Errorf("GET %s: %d, %.300s\nwant %d with %q", path, res.StatusCode, got, status, want)
-		}
-	}
-	get(t, url+clockPath+"/live.mp4") // keeps the feed alive
-	f(clockPath+"/", "<video", 200)
-	f(clockPath+"/?embed", "<video", 200)
-	f("/live/video/", "the origin's page", 200) // the HTTP origin takes precedence
-	f("/live/radio/live.mp4", "the origin's MP4", 200)
-	f("/none/", "the origin has no such file", 404)
-	f("/none/live.mp4", "the origin has no such file", 404)
-	f(clockPath, "<video", 200) // redirected to add the slash
-	f("/", `<a href="./live/clock/">/live/clock</a>`, 200)
-	for range 3 {
-		f(clockPath+"/", "<video", 200)
-	}
-	res, err := http.Get(url + clockPath + "/") // without an Accept header
-	proxytest.Must(t, err)
-	defer res.Body.Close()
-	if res.StatusCode != 200 {
-		t.Errorf("GET %s/ without an Accept header: %s, want the page", clockPath, res.Status)
-	}
-	if n := next.count(clockPath + "/"); n != 1 {
-		t.Errorf("%d requests to the HTTP origin for a missing page, want 1", n)
-	}
-}
-
 func TestPlayerPageWithUnresponsiveHTTPOrigin(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{hangs: true}, proxy.Open)

@@ -101,68 +101,9 @@ func TestOriginRestart(t *testing.T) {
 	}
 }
 
-// A new viewer starts at the last keyframe without waiting for the next, and RTP-Info matches its first packets.
-func TestStartsAtKeyframe(t *testing.T) {
-	t.Parallel()
-	origin := edgetest.Origin(t, origintest.Options{})
-	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
-	before := edgetest.Watch(t, e.url+clockPath, "tcp")
-	for range 3 {
-		waitNextKeyframe(t, before)
-		origin.Stall(true) // the keyframe must come from the GOP cache
-		viewers := map[string]*edgetest.Watcher{
-			"tcp": edgetest.Watch(t, e.url+clockPath, "tcp"), "udp": edgetest.Watch(t, e.url+clockPath, "udp"),
-		}
-		for transport, w := range viewers {
-			proxytest.WaitFor(t, transport+": a keyframe", func() bool { return w.Stats().FirstKeyAfter > 0 })
-		}
-		origin.Stall(false)
-		for transport, w := range viewers {
-			waitPackets(t, 1, 5, w)
-			checkStart(t, w, transport)
-			w.Leave()
-		}
-	}
-}
-
-// waitNextKeyframe waits until w has received another keyframe.
-func waitNextKeyframe(t testing.TB, w *edgetest.Watcher) {
-	t.Helper()
-	known := len(w.Received(0))
-	proxytest.WaitFor(t, "the next keyframe", func() bool {
-		return slices.ContainsFunc(w.Received(0)[known:], func(p edgetest.Packet) bool {
-			return rtp.H264.IsKey(p.Head)
-		})
-	})
-}
-
 // startsKeyframe reports whether an H.264 payload is a keyframe, or a NAL unit that precedes a frame.
 func startsKeyframe(payload []byte) bool {
 	return rtp.H264.IsKey(payload) || rtp.H264.IsFramePrefix(payload)
-}
-
-// checkStart checks a viewer's first packets against its Transport, RTP-Info and Range headers.
-func checkStart(t testing.TB, w *edgetest.Watcher, transport string) {
-	t.Helper()
-	first := w.Received(0)[0]
-	if !startsKeyframe(first.Head) {
-		t.Errorf("%s: the first packet has NAL unit type %d, want the start of a keyframe", transport, first.Head[0]&31)
-	}
-	for track, tr := range w.Tracks() {
-		p := w.Received(track)[0]
-		if tr.SSRC == nil || *tr.SSRC != p.SSRC {
-			t.Errorf("%s track %d: SSRC %08x, but Transport has %v", transport, track, p.SSRC, tr.SSRC)
-		}
-		if tr.Seq == nil || *tr.Seq != p.Seq {
-			t.Errorf("%s track %d: first sequence number %d, but RTP-Info has %v", transport, track, p.Seq, tr.Seq)
-		}
-	}
-	if r := w.PlayResponse().Header.Get("Range"); r != "npt=now-" {
-		t.Errorf("%s: the PLAY response has Range %q, want npt=now-", transport, r)
-	}
-	if tr := w.Tracks()[0]; tr.RTPTime == nil || *tr.RTPTime != first.Stamp {
-		t.Errorf("%s: first timestamp %d, but RTP-Info has %v", transport, first.Stamp, tr.RTPTime)
-	}
 }
 
 // A pull starts with the first viewer, and ends the linger time after the last.
@@ -450,25 +391,6 @@ func TestPullWithTLSAndDigest(t *testing.T) {
 	waitPackets(t, 0, 10, edgetest.Watch(t, e.url+"/cam/door", "tcp"))
 }
 
-// The transports udp and auto pull over UDP. auto falls back to TCP if the origin refuses UDP.
-func TestPullOverUDP(t *testing.T) {
-	t.Parallel()
-	f := func(transport string, offered bool) {
-		t.Helper()
-		origin := edgetest.Origin(t, origintest.Options{UDP: offered})
-		o := edgeOptions()
-		o.Transport = transport
-		e := startEdge(t, o, newBalancer(t, origin.URL()))
-		w := edgetest.Watch(t, e.url+clockPath, "tcp")
-		waitPackets(t, 0, 40, w)
-		waitPackets(t, 1, 20, w)
-		checkContinuity(t, w.Received(0), 90000, !offered)
-	}
-	f("udp", true)
-	f("auto", true)
-	f("auto", false)
-}
-
 // A session that was not torn down does not block its client ports for the next one.
 func TestClientPortCanBeReused(t *testing.T) {
 	t.Parallel()
@@ -481,40 +403,6 @@ func TestClientPortCanBeReused(t *testing.T) {
 			t.Fatalf("SETUP with a reused client port: %q", got)
 		}
 	}
-}
-
-// A viewer that stops reading is closed after -splitter.lag, and the other viewers lose nothing.
-func TestStalledViewerAffectsNoOthers(t *testing.T) {
-	t.Parallel()
-	origin := edgetest.Origin(t, origintest.Options{})
-	o := edgeOptions()
-	o.Lag = 2 * time.Second // the other viewers' socket buffers add several seconds
-	e := startEdge(t, o, newBalancer(t, origin.URL()))
-	others := openViewers(t, 4, e.url+clockPath, "tcp")
-	slow := dialStalledViewer(t, e)
-	proxytest.WaitFor(t, "the stalled viewer is closed", func() bool {
-		return len(e.feedStatus(clockPath).Viewers) == 4
-	})
-	slow.Close()
-	edgetest.WaitForPackets(t, others, 0, 10)
-	checkNoLoss(t, e, others...)
-}
-
-// dialStalledViewer returns a connection with minimal buffers that has sent PLAY and reads nothing more.
-func dialStalledViewer(t testing.TB, e *edge) net.Conn {
-	t.Helper()
-	d := net.Dialer{Control: smallBuffers}
-	c, err := d.Dial("tcp", strings.TrimPrefix(e.url, "rtsp://"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Write([]byte(formatRequest("SETUP", e.url+clockPath+"/trackID=0", "CSeq: 1",
-		"Transport: RTP/AVP/TCP;unicast;interleaved=0-1"))) //nolint:errcheck
-	a := readResponses(c, 1)[0]
-	_, rest, _ := strings.Cut(a, "Session: ")
-	id, _, _ := strings.Cut(rest, ";")
-	c.Write([]byte(formatRequest("PLAY", e.url+clockPath, "CSeq: 2", "Session: "+id))) //nolint:errcheck
-	return c
 }
 
 func TestStatusListsViewers(t *testing.T) {

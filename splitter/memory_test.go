@@ -1,3 +1,5 @@
+//go:build e2e
+
 package splitter_test
 
 import (
@@ -78,7 +80,6 @@ func (e pipeEdge) stallAll(t *testing.T, path string) {
 
 // The heap stays flat over hours of a stream, whatever stops: a track, the keyframes, or a viewer of any output.
 func TestHeapIsFlat(t *testing.T) {
-	proxytest.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		var encoder faultyEncoder
 		o := edgeOptions()

@@ -14,25 +14,6 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// When a peer's source dies, the peer itself is not marked as failed, so it keeps serving other streams.
-func TestDeadSourceIsNotBlamedOnPeer(t *testing.T) {
-	t.Parallel()
-	origin := edgetest.Origin(t, origintest.Options{})
-	o := edgeOptions()
-	o.Wait = 500 * time.Millisecond
-	a := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
-	waitPackets(t, 0, 1, edgetest.Watch(t, a.url+clockPath, "tcp")) // with the feed running, a responds at once
-	v := &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: a.rtspAddr()}
-	b := startPeer(t, o, v, remoteOwner{proxy.Alone})
-	w := edgetest.Watch(t, b.url+clockPath, "tcp")
-	waitPackets(t, 0, 20, w)
-	origin.Die()
-	proxytest.WaitFor(t, "the viewer's end", func() bool { return w.Err() != nil })
-	if n := v.failures.Load(); n != 0 {
-		t.Errorf("the peer was blamed %d times, want 0", n)
-	}
-}
-
 // An edge that has failed over from a dead peer to the origin serves other edges from that pull.
 // live.TestPeerRequestWaitsForFailover covers a request that arrives during the failover.
 func TestEdgeServesPeersAfterFailover(t *testing.T) {

@@ -2,13 +2,11 @@ package splitter_test
 
 import (
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/front"
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
@@ -99,66 +97,6 @@ func TestSingleTrackNeedsNoControlURL(t *testing.T) {
 		}
 		if frames, _ := countFrames(c.In, 10); frames[0] < 7 || frames[0]+frames[1] != 10 {
 			t.Errorf("%q: frames by channel %v, want RTP on 0 and RTCP on 1", end, frames)
-		}
-	}
-}
-
-// The SETUP response states the session timeout. The front's idle timeout closes a paused viewer that is silent, but
-// neither one that sends keepalives nor one that only receives media over TCP.
-func TestIdleTimeout(t *testing.T) {
-	t.Parallel()
-	proxytest.Slow(t)
-	const idle = 8 * time.Second
-	origin := edgetest.Origin(t, origintest.Options{})
-	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
-	others := edgetest.Watch(t, e.url+clockPath, "tcp")
-	waitPackets(t, 0, 30, others) // fills the GOP cache
-	shortIdle, _ := edgetest.Front(t, front.Options{Idle: idle}, e.Splitter, proxy.Open)
-	short := *e
-	short.url = "rtsp://" + shortIdle.RTSPAddr().String()
-	play := func() (rawClient, string) {
-		t.Helper()
-		c := dialRaw(t, &short)
-		res := c.roundTrip("SETUP", short.url+clockPath+"/trackID=0", overTCP)
-		if s := res.Header.Get("Session"); !strings.HasSuffix(s, ";timeout=60") {
-			t.Errorf("Session is %q, want timeout=60", s)
-		}
-		if res := c.roundTrip("PLAY", short.url+clockPath, sessionHeader(res)); res.Code != 200 {
-			t.Fatalf("PLAY: status %d, want 200", res.Code)
-		}
-		return c, sessionHeader(res)
-	}
-	reads, _ := play()
-	silent, id := play()
-	paused := time.Now()
-	silent.roundTrip("PAUSE", short.url+clockPath, id)
-	gone := make(chan struct{})
-	go func() {
-		defer close(gone)
-		io.Copy(io.Discard, silent.Conn) //nolint:errcheck // returns when the edge closes the connection
-		if d := time.Since(paused); d < idle/2 {
-			t.Errorf("closed %v after its last request", d)
-		}
-	}()
-	keeper, id := play()
-	keeper.roundTrip("PAUSE", short.url+clockPath, id)
-	tick := time.NewTicker(idle / 20)
-	defer tick.Stop()
-	for open, start := true, time.Now(); open || time.Since(start) < 3*idle/2; <-tick.C {
-		select {
-		case <-gone:
-			open = false
-		default:
-		}
-		if res := keeper.roundTrip("GET_PARAMETER", short.url+clockPath, id); res.Code != 200 {
-			t.Fatalf("keepalive of a paused viewer: status %d", res.Code)
-		}
-	}
-	proxytest.WaitFor(t, "the silent session ends", func() bool { return len(e.feedStatus(clockPath).Viewers) == 3 })
-	newest := others.Received(0)
-	for last := newest[len(newest)-1].Seq; ; {
-		if ch, pkt := reads.Frame(); ch == 0 && int16(rtp.Seq(pkt)-last) >= 0 {
-			break // it still received media after the silent viewer was closed
 		}
 	}
 }

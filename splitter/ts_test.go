@@ -1,10 +1,8 @@
 package splitter_test
 
 import (
-	"bytes"
 	"encoding/binary"
 	"io"
-	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,54 +11,6 @@ import (
 	"weir/proxy/sdp"
 	"weir/splitter/mpegts"
 )
-
-// All MPEG-TS viewers of a camera get the same bytes from one pull, each starting with a PAT, a PMT and a keyframe. An
-// HTTP origin's file of the same name takes precedence.
-func TestTSOverHTTP(t *testing.T) {
-	t.Parallel()
-	gate := &proxytest.FakeAdmitter{}
-	e, url, origin := startHTTPEdge(t, edgeOptions(),
-		&fileMode{content: map[string]string{"/vod/segment1.ts": "a segment"}}, gate)
-	first, all := readStream(t, url+clockPath+".ts", 200*188)
-	for range 10 {
-		res, b := readStream(t, url+clockPath+".ts", 20*188)
-		if got := res.Header.Get("Content-Type"); got != "video/mp2t" || len(res.TransferEncoding) > 0 ||
-			res.ContentLength >= 0 {
-			t.Fatalf("%s, %v, %d bytes", got, res.TransferEncoding, res.ContentLength)
-		}
-		if !bytes.HasPrefix(b, []byte{0x47, 0x40, 0}) || b[188] != 0x47 || b[2*188+5]&0x40 == 0 {
-			t.Fatalf("the stream starts with % x, want a PAT, a PMT and a keyframe", b[:8])
-		}
-		for !bytes.Contains(all, b) {
-			more := make([]byte, 200*188)
-			_, err := io.ReadFull(first.Body, more)
-			proxytest.Must(t, err)
-			if all = append(all, more...); len(all) > 100_000*188 {
-				t.Fatal("a viewer's bytes differ from the first viewer's")
-			}
-		}
-	}
-	if n := origin.Counts().Pulls; n != 1 {
-		t.Errorf("%d pulls, want 1", n)
-	}
-	// bytes are counted after they are written
-	proxytest.WaitFor(t, "the status has 11 viewers and their bytes", func() bool {
-		st := e.feedStatus(clockPath)
-		return st.Watching == 11 && st.Viewers[0].SentBytes >= 20*188
-	})
-	head, err := http.Head(url + clockPath + ".ts")
-	proxytest.Must(t, err)
-	defer head.Body.Close()
-	if got := head.Header.Get("Content-Type"); head.StatusCode != http.StatusOK || got != "video/mp2t" {
-		t.Errorf("HEAD: %s, %s", head.Status, got)
-	}
-	if res, b := readStream(t, url+"/vod/segment1.ts", 9); string(b) != "a segment" {
-		t.Errorf("the origin's file: %s, %q", res.Status, b)
-	}
-	if res, _ := readStream(t, url+"/vod/none.ts", 0); res.StatusCode != http.StatusNotFound {
-		t.Errorf("unknown path: %s, want 404", res.Status)
-	}
-}
 
 // A timeline is an mpegts.Sink that tracks the newest timestamp of two tracks, and counts discontinuities.
 type timeline struct {

@@ -23,6 +23,7 @@ import (
 // "crowd", which runs many viewers.
 func TestMain(m *testing.M) {
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")) //nolint:errcheck // or each exit takes a second
+	flag.Set("test.parallel", "8")                                //nolint:errcheck // most tests wait; the command line overrides this
 	testscript.Main(m, map[string]func(){
 		"weir":   main,
 		"origin": harness.OriginMain,
@@ -31,10 +32,12 @@ func TestMain(m *testing.M) {
 }
 
 // TestScripts runs testdata/*.txtar. Each file covers one feature of the program.
-func TestScripts(t *testing.T) {
+func TestScripts(t *testing.T) { runScripts(t, "testdata") }
+
+func runScripts(t *testing.T, dir string) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
-		Dir:   "testdata",
+		Dir:   dir,
 		Setup: setUpScript,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"await": await, "signal": sendSignal, "rtsp": rtsp, "get": get, "jsonnum": jsonnum, "lines": countLines,

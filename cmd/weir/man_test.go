@@ -3,7 +3,6 @@ package main
 import (
 	"flag"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -33,23 +32,6 @@ func TestManPageListsAllFlagsAndCommands(t *testing.T) {
 		if !strings.Contains(page, "\n.SS weir "+name) {
 			t.Errorf("the man page lacks weir %s", name)
 		}
-	}
-}
-
-func TestManPageRendersWithoutWarnings(t *testing.T) {
-	t.Parallel()
-	proxytest.Need(t, "man", "man-db")
-	file := filepath.Join(t.TempDir(), "weir.1")
-	proxytest.Must(t, os.WriteFile(file, []byte(manPage(allHelp())), 0o600))
-	cmd := exec.Command("man", "--warnings", "--local-file", file)
-	var warnings strings.Builder
-	cmd.Stderr = &warnings
-	text, err := cmd.Output()
-	if err != nil || warnings.Len() > 0 {
-		t.Fatalf("man: %v\n%s", err, &warnings)
-	}
-	if !strings.Contains(string(text), "-splitter.linger") {
-		t.Errorf("man shows\n%.2000s", text)
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package apicheck tests that programs written against released commits still compile.
 //
 // It reads a release from the Git history, generates a program that uses every exported name, field and method of it,
@@ -26,7 +28,6 @@ const moduleRoot = "../.."
 var releases = []string{"255d6a9", "041f2c9", "01fd1061", "5509a5fe"}
 
 func TestReleasedAPIStillCompiles(t *testing.T) {
-	proxytest.Slow(t)
 	libraries := libraryImporter(t)
 	current := newModule(os.DirFS(moduleRoot), libraries)
 	for _, commit := range releases {

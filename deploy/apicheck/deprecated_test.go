@@ -1,3 +1,5 @@
+//go:build e2e
+
 package apicheck
 
 import (
@@ -17,7 +19,6 @@ import (
 // staticcheck (SA1019, in make lint) finds the uses of deprecated names from other packages. This test finds those
 // within the declaring package, which staticcheck allows.
 func TestDeprecatedNamesAreUnused(t *testing.T) {
-	proxytest.Slow(t)
 	for _, use := range deprecatedUses(t, newModule(os.DirFS(moduleRoot), libraryImporter(t))) {
 		t.Errorf("%s is deprecated", use)
 	}

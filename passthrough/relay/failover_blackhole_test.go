@@ -1,9 +1,7 @@
 package relay
 
 import (
-	"context"
 	"crypto/tls"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,28 +42,4 @@ func TestFailoverBlackhole(t *testing.T) {
 			st.origins[1].setState(blackholed)
 			st.origins[0].setState(dead)
 		})
-}
-
-// Failover skips a blackholed origin when the real balancer dials.
-func TestFailoverBlackholeWithBalancer(t *testing.T) {
-	one, two, three := newScriptedOrigin(t), newScriptedOrigin(t), newScriptedOrigin(t)
-	b := balancer(t, roundRobin, "-origin.timeout", "1s", "-origin", one.url(), "-origin", two.url(),
-		"-origin", three.url())
-	dial := b.Dial
-	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if addr == two.addr {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		}
-		return dial(context.WithoutCancel(ctx), network, addr) // only the blackholed dial may time out
-	}
-	e := edgeWithUpstream(t, testOptions, "", b)
-	p, l := playCamera(e, one, overTCP)
-	l.write(interleavedFrame(0, rtpPacket(1, 2, 3, nalIDR)))
-	p.WantPacket(1, 2)
-	l.reset()
-	l3, _ := three.acceptFailover(true)
-	l3.write(interleavedFrame(0, rtpPacket(7, 8, 9, nalIDR)))
-	p.WantPacket(1, 3)
-	two.wantNoDial()
 }

@@ -73,11 +73,6 @@ func receiveUntil(p *player, fs map[byte]*continuityChecker, done func() bool) {
 	}
 }
 
-// twoOrigins starts two origins that serve the same clip.
-func twoOrigins(t testing.TB) (one, two *origintest.Origin) {
-	return testOrigin(t, "", ""), testOrigin(t, "", "")
-}
-
 // findPlaying waits until exactly one of the two origins has a playing session, and returns that one first.
 func findPlaying(t testing.TB, one, two *origintest.Origin) (at, other *origintest.Origin) {
 	t.Helper()
@@ -89,41 +84,6 @@ func findPlaying(t testing.TB, one, two *origintest.Origin) (at, other *originte
 		return a+b == 1
 	})
 	return at, other
-}
-
-// A live viewer survives the repeated death of its origin without losing sequence numbers.
-func TestFailoverLive(t *testing.T) {
-	proxytest.Slow(t)
-	t.Parallel()
-	one, two := twoOrigins(t)
-	e := newEdge(t, testOptions, one.URL(), two.URL())
-	p := e.dial("/live/clock").WatchBoth()
-	fs := newCheckers(t)
-	for kill := range 3 {
-		n := fs[0].packets
-		receiveUntil(p, fs, func() bool { return fs[0].packets > n+30 && fs[2].packets > 20 })
-		at, other := findPlaying(t, one, two)
-		fs[0].gap, fs[2].gap = 0, 0
-		at.Die()
-		n, m := fs[0].packets, fs[2].packets
-		receiveUntil(p, fs, func() bool {
-			return fs[0].packets > n+20 && fs[2].packets > m+20 && other.Counts().Playing == 1
-		})
-		t.Logf("kill %d: video after %v, audio after %v, steps %d and %d", kill, fs[0].gap, fs[2].gap,
-			fs[0].jump, fs[2].jump)
-		if err := at.Revive(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if fs[0].lost+fs[2].lost > 0 {
-		t.Errorf("%d and %d packets are missing", fs[0].lost, fs[2].lost)
-	}
-	if n := e.slotsInUse(); n != 1 {
-		t.Errorf("%d slots, want 1", n)
-	}
-	p.Request(200, "GET_PARAMETER", "")
-	p.Request(200, "TEARDOWN", "")
-	proxytest.WaitFor(t, "the slot is free", func() bool { return e.slotsInUse() == 0 })
 }
 
 // A session fails over between two RTSPS origins.
@@ -176,57 +136,6 @@ func TestFailoverBeforeFirstPacket(t *testing.T) {
 	}
 }
 
-// A session moves to another origin when its origin stalls.
-func TestFailoverOnStall(t *testing.T) {
-	proxytest.Slow(t)
-	t.Parallel()
-	one, two := twoOrigins(t)
-	e := newEdge(t, testOptions, one.URL(), two.URL())
-	p := e.dial("/live/clock").WatchBoth()
-	fs := newCheckers(t)
-	receiveUntil(p, fs, func() bool { return fs[0].packets > 30 })
-	at, other := findPlaying(t, one, two)
-	at.Stall(true)
-	stalled := e.upstream()
-	proxytest.WaitFor(t, "the session has moved", func() bool {
-		stalled.checkHandover(time.Now())
-		return e.upstream() != stalled
-	})
-	n, m := fs[0].packets, fs[2].packets
-	receiveUntil(p, fs, func() bool {
-		return other.Counts().Playing == 1 && fs[0].packets > n+30 && fs[2].packets > m+20
-	})
-	t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
-	proxytest.WaitFor(t, "the stalled origin has no session", func() bool { return at.Counts().Playing == 0 })
-	if n := fs[0].lost + fs[2].lost; n > 0 {
-		t.Errorf("%d packets are missing", n)
-	}
-}
-
-// A viewer stays connected through a stall of the only origin.
-func TestStallWithoutOtherOrigin(t *testing.T) {
-	proxytest.Slow(t)
-	t.Parallel()
-	only := testOrigin(t, "", "")
-	e := newEdge(t, testOptions, only.URL())
-	p := e.dial("/live/clock").WatchBoth()
-	fs := newCheckers(t)
-	receiveUntil(p, fs, func() bool { return fs[0].packets > 30 })
-	only.Stall(true)
-	l := e.upstream()
-	proxytest.WaitFor(t, "another origin is looked for", func() bool {
-		e.relay.checkHandovers(time.Now())
-		return l.nextStallCheck.Load().After(time.Now().Add(minSearchDelay / 2))
-	})
-	only.Stall(false)
-	n := fs[0].packets
-	receiveUntil(p, fs, func() bool { return fs[0].packets > n+50 })
-	p.Request(200, "GET_PARAMETER", "")
-	if n := only.Counts().Connections; n != 1 {
-		t.Errorf("%d connections, want 1", n)
-	}
-}
-
 // upstream returns the upstream connection of the edge's only viewer.
 func (e *edge) upstream() *upstreamConn {
 	e.t.Helper()
@@ -242,52 +151,6 @@ func onlyUpstream(t testing.TB, r *Relay) *upstreamConn {
 	}
 	t.Fatal("there is no connection")
 	return nil
-}
-
-// UDP sessions fail over, both with and without an open control connection.
-func TestFailoverUDP(t *testing.T) {
-	proxytest.Slow(t)
-	t.Parallel()
-	for _, gone := range []bool{false, true} {
-		one, two := twoOrigins(t)
-		e := newEdge(t, testOptions, one.URL(), two.URL())
-		p := e.dial("/live/clock")
-		pair, offer := udpPair(t, "127.0.0.1")
-		p.Request(200, "DESCRIBE", "")
-		p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", offer))
-		p.Request(200, "PLAY", "")
-		f := &continuityChecker{t: t, what: "video"}
-		take := func(more int, done func() bool) {
-			for n := f.packets; f.packets < n+more || !done(); {
-				b := make([]byte, 2048)
-				n, err := pair.RTP.Read(b)
-				if err != nil {
-					t.Fatal(err)
-				}
-				f.packet(b[:n])
-			}
-		}
-		take(30, func() bool { return true })
-		at, other := findPlaying(t, one, two)
-		if gone {
-			p.Conn.Close()
-		}
-		f.gap = 0
-		at.Die()
-		take(30, func() bool { return other.Counts().Playing == 1 })
-		t.Logf("gone %v: video after %v", gone, f.gap)
-		if f.lost > 0 {
-			t.Errorf("%d packets are missing", f.lost)
-		}
-		if gone {
-			q := e.dial("/live/clock")
-			q.Session = p.Session
-			q.Request(200, "TEARDOWN", "")
-		} else {
-			p.Request(200, "TEARDOWN", "")
-		}
-		proxytest.WaitFor(t, "the slot is free", func() bool { return e.slotsInUse() == 0 })
-	}
 }
 
 // Failover skips an origin that never responds, and reports it to the balancer.

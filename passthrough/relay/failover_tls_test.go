@@ -1,68 +1,11 @@
 package relay
 
 import (
-	"crypto/tls"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
-	"weir/proxy/proxytest/edgetest"
 )
-
-// tlsOrigin starts an RTSPS origin and returns its URL with a ca= option that trusts it.
-func tlsOrigin(t testing.TB) (o *origintest.Origin, origin string) {
-	t.Helper()
-	host := proxytest.Host()
-	cert := proxytest.Certificate(t, host)
-	o = edgetest.Origin(t, origintest.Options{
-		Addr: host + ":0", TLS: &tls.Config{Certificates: []tls.Certificate{cert}},
-	})
-	ca := filepath.Join(t.TempDir(), "ca.pem")
-	proxytest.WriteCertificate(t, ca, cert)
-	return o, o.URL() + "#ca=" + ca
-}
-
-// Each failover between RTSPS origins verifies the certificate again, and skips an untrusted origin.
-func TestFailoverTLSTrust(t *testing.T) {
-	proxytest.Slow(t)
-	t.Parallel()
-	one, first := tlsOrigin(t)
-	two, second := tlsOrigin(t)
-	stranger, _ := tlsOrigin(t)
-	if !strings.HasPrefix(first, "rtsps://") {
-		t.Fatalf("the origin is %s", first)
-	}
-	_, ca, _ := strings.Cut(first, "#")
-	e := newEdge(t, testOptions, first, stranger.URL()+"#"+ca, second)
-	p := e.dial("/live/clock").WatchBoth()
-	fs := newCheckers(t)
-	for kill := range 2 {
-		n, m := fs[0].packets, fs[2].packets
-		receiveUntil(p, fs, func() bool { return fs[0].packets > n+20 && fs[2].packets > m+10 })
-		at, other := findPlaying(t, one, two)
-		fs[0].gap = 0
-		at.Die()
-		n, m = fs[0].packets, fs[2].packets
-		receiveUntil(p, fs, func() bool {
-			return fs[0].packets > n+20 && fs[2].packets > m+10 && other.Counts().Playing == 1
-		})
-		t.Logf("kill %d: video after %v", kill, fs[0].gap)
-		if err := at.Revive(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if n := fs[0].lost + fs[2].lost; n > 0 {
-		t.Errorf("%d packets are missing", n)
-	}
-	if n := stranger.Counts().Playing; n > 0 {
-		t.Errorf("an untrusted origin has %d sessions", n)
-	}
-	if n := e.slotsInUse(); n != 1 {
-		t.Errorf("%d slots, want 1", n)
-	}
-}
 
 // playTwoSessions starts two sessions on one connection, with one track each on channels 0 and 2.
 func playTwoSessions(e *edge, f *scriptedOrigin) (p *player, sessions [2]string, l *scriptedConn) {
@@ -140,39 +83,4 @@ func TestFailoverTwoSessions(t *testing.T) {
 		p.WantStatus(200)
 	}
 	proxytest.WaitFor(t, "the slots are free", func() bool { return e.slotsInUse() == 0 })
-}
-
-// If one of two sessions cannot fail over, neither does, and the partial setup is torn down.
-func TestFailoverTwoSessionsIsAtomic(t *testing.T) {
-	f := func(what string, next func(*scriptedConn)) {
-		t.Helper()
-		one, two := newScriptedOrigin(t), newScriptedOrigin(t)
-		e := newEdge(t, testOptions, one.url(), two.url())
-		p, _, l := playTwoSessions(e, one)
-		l.reset()
-		l2 := two.accept()
-		l2.describe(2)
-		next(l2)
-		l2.wantEnd()
-		p.WantEnd()
-		proxytest.WaitFor(t, what+": the slots are free", func() bool { return e.slotsInUse() == 0 })
-	}
-	f("the second is refused", func(l *scriptedConn) {
-		l.setup("80")
-		l.reply(l.request("SETUP"), 453, "")
-		if got := l.request("TEARDOWN").Header.Get("Session"); got != "80" {
-			t.Errorf("session %s is ended", got)
-		}
-	})
-	f("both have one name", func(l *scriptedConn) {
-		l.setup("80")
-		l.setup("80")
-		l.request("TEARDOWN")
-	})
-	f("the second does not play", func(l *scriptedConn) {
-		l.setup("80")
-		l.setup("81")
-		l.play()
-		l.reply(l.request("PLAY"), 453, "")
-	})
 }

@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"weir/proxy/proxytest"
 )
 
 // A VOD session resumes at its current position, although the new origin may start slightly earlier.
@@ -153,34 +151,4 @@ func TestFailoverAfterSeek(t *testing.T) {
 
 func timestamp(pkt []byte) int64 {
 	return int64(pkt[4])<<24 | int64(pkt[5])<<16 | int64(pkt[6])<<8 | int64(pkt[7])
-}
-
-// A VOD session fails over between real origins and plays to the end.
-func TestFailoverVODClip(t *testing.T) {
-	proxytest.Slow(t)
-	t.Parallel()
-	one, two := twoOrigins(t)
-	e := newEdge(t, testOptions, one.URL(), two.URL())
-	p := e.dial("/vod/clip")
-	p.Request(200, "DESCRIBE", "")
-	p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=0-1"))
-	p.Request(200, "SETUP", "/trackID=1", "Transport", "RTP/AVP/TCP;unicast;interleaved=2-3")
-	p.Request(200, "PLAY", "", "Range", "npt=1-")
-	fs := newCheckers(t)
-	receiveUntil(p, fs, func() bool { return fs[0].packets > 20 })
-	at, other := findPlaying(t, one, two)
-	at.Die()
-	n := fs[0].packets
-	receiveUntil(p, fs, func() bool { return other.Counts().Playing == 1 && fs[0].packets > n+20 })
-	t.Logf("video after %v, audio after %v", fs[0].gap, fs[2].gap)
-	for range 4000 { // the final BYE must reach the viewer
-		m, err := p.In.Next()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if isBye(m) {
-			return
-		}
-	}
-	t.Error("no RTCP BYE at the end of the clip")
 }

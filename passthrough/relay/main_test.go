@@ -3,7 +3,7 @@ package relay
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"weir/proxy/proxytest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { proxytest.Main(m) }

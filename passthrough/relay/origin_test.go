@@ -12,9 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
-	"weir/proxy/proxytest/edgetest"
 )
 
 // reset closes the connection with a TCP reset, as a crashed process does.
@@ -93,32 +91,6 @@ func TestRelayIdleOriginKeepsNames(t *testing.T) {
 	p.Conn.Close()
 	if got := l.request("TEARDOWN").URL; got != p.URL {
 		t.Errorf("the origin got TEARDOWN for %s, want %s", got, p.URL)
-	}
-}
-
-// Media is relayed from an RTSPS origin, whose socket cannot be polled for batching.
-func TestRelayTLS(t *testing.T) {
-	cert := proxytest.Certificate(t)
-	o := edgetest.Origin(t, origintest.Options{TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
-	addr := strings.TrimPrefix(o.URL(), "rtsps://")
-	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-		if err != nil {
-			return nil, err
-		}
-		return &proxy.Link{
-			Conn: c, URL: &url.URL{Scheme: "rtsps", Host: addr, Path: w.Path},
-			TLS: &tls.Config{InsecureSkipVerify: true}, Origin: addr, Fail: func(error) {},
-		}, nil
-	}}
-	e := edgeWithUpstream(t, testOptions, "", up)
-	p := e.dial("/live/clock").Watch()
-	for range 50 {
-		p.Frame()
-	}
-	p.Request(200, "TEARDOWN", "")
-	if strings.Contains(p.Texts.String(), "rtsps") {
-		t.Errorf("the viewer received\n%s", p.Texts.String())
 	}
 }
 

@@ -117,29 +117,6 @@ func TestPanicEndsOneSession(t *testing.T) {
 	}
 }
 
-// The UDP reader and the keep-alive check have goroutines of their own. The edge's cleanup verifies that ports and
-// slots are released.
-func TestPanicEndsUDPSession(t *testing.T) {
-	for _, name := range []string{"RTCP reader", "keep-alive"} {
-		t.Run(name, func(t *testing.T) {
-			f, panics, up := newScriptedOrigin(t), proxytest.WatchPanics(t, proxy.ScopeRelay), &panicUpstream{}
-			e := edgeWithUpstream(t, testOptions, "", up.wrap(balancer(t, "-origin", f.url())))
-			e.relay.log = panics.Log
-			pair, offer := udpPair(t, "127.0.0.1")
-			p, _ := playOneTrack(e, f, "/cam", offer)
-			s := e.onlySession()
-			up.armed.Store("write")
-			if name == "keep-alive" {
-				s.keepalive.lastRequest.Store(time.Now().Add(-time.Hour))
-			} else {
-				send(t, pair.RTCP, receiverReport(9), e.host(), s.tracks[0].pair.Port()+1)
-			}
-			p.WantEnd()
-			panics.Expect("panicConn.Write")
-		})
-	}
-}
-
 func TestPingWaitsForSessionTable(t *testing.T) {
 	r := &Relay{}
 	r.mu.Lock()

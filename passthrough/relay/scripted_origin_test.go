@@ -274,9 +274,3 @@ func (e *edge) wantAt(f *scriptedOrigin) {
 		return l.link.Origin == f.addr && l.hasSessions()
 	})
 }
-
-// isBye reports whether m is an interleaved RTCP packet that contains a BYE.
-func isBye(m any) bool {
-	f, ok := m.(*wire.Frame)
-	return ok && f.Channel%2 == 1 && rtp.HasBye(f.Payload)
-}

@@ -10,21 +10,6 @@ import (
 	"weir/proxy/proxytest"
 )
 
-func TestKilledNodeIsDetected(t *testing.T) {
-	t.Parallel()
-	proxytest.Slow(t)
-	all := startNodesWith(t, 3, probingTuning())
-	all[1].kill()
-	for _, p := range []*testNode{all[0], all[2]} {
-		proxytest.WaitFor(t, "found dead", func() bool { return slices.Equal(p.namesInState(Left), []string{"edge2"}) })
-	}
-	// A failed node is a target for rejoin attempts.
-	proxytest.WaitFor(t, "listed for rejoin", func() bool {
-		got := all[0].missingAddrs(nil)
-		return len(got) == 1 && got[0] == all[1].transport.advertise
-	})
-}
-
 // A killed node restarts at another address before it is declared dead. The others see only the new instance, whose
 // messages replace the old ones.
 func TestRestartUnderTheSameName(t *testing.T) {
@@ -66,42 +51,6 @@ func TestClockSetBack(t *testing.T) {
 	again.Tell("gauge", []byte("new"), time.Minute)
 	for _, p := range all {
 		waitForMessages(t, p, "gauge", "box=new")
-	}
-}
-
-// A partition heals even after both sides have declared each other dead, which memberlist alone would not do.
-func TestPartitionHeals(t *testing.T) {
-	t.Parallel()
-	proxytest.Slow(t)
-	var partitioned atomic.Bool
-	half := map[string]bool{} // the addresses of the second side; filled before use
-	fast := func(second bool) gossipTimings {
-		f := probingTuning()
-		f.isBlocked = func(to string) bool { return partitioned.Load() && half[to] != second }
-		return f
-	}
-	var all []*testNode
-	for i, name := range []string{"a", "b", "c", "d"} {
-		p := nodeConfig{name: name, join: all[:min(i, 1)], tuning: fast(i > 1)}.build(t)
-		half[p.transport.advertise.String()] = i > 1
-		all = append(all, p)
-	}
-	for _, p := range all {
-		p.run()
-	}
-	waitForMembership(t, all...)
-	partitioned.Store(true)
-	waitForMembership(t, all[:2]...)
-	waitForMembership(t, all[2:]...)
-	all[0].Tell("purge", []byte("/x"), time.Minute) // no earlier exchange is still in flight
-	waitForMessages(t, all[1], "purge", "a=/x")
-	if got := all[3].messages("purge"); got != "" {
-		t.Errorf("received %q across the partition", got)
-	}
-	partitioned.Store(false)
-	waitForMembership(t, all...)
-	for _, p := range all[1:] { // messages published during the partition arrive
-		waitForMessages(t, p, "purge", "a=/x")
 	}
 }
 

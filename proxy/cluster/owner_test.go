@@ -5,8 +5,6 @@ import (
 	"math"
 	"testing"
 	"time"
-
-	"weir/proxy/proxytest"
 )
 
 func edges(n int, modes ...string) (all []Node) {
@@ -75,68 +73,6 @@ func TestOwnerHasTheMode(t *testing.T) {
 		f("cache", fmt.Sprintf("cache:/%d", i), "edge0")
 		f("splitter", fmt.Sprintf("splitter:/%d", i), "edge2")
 		f("other", fmt.Sprintf("other:/%d", i), "none")
-	}
-}
-
-// All nodes agree on the owners. Agents, draining edges and dead edges own nothing.
-func TestOwnerAcrossNodes(t *testing.T) {
-	t.Parallel()
-	proxytest.Slow(t)
-	all := startNodesWith(t, 3, probingTuning())
-	agent := nodeConfig{name: "agent", join: all[:1], identity: Identity{Role: Origin, Modes: []string{"cache"}}}.build(
-		t).run()
-	splitter := nodeConfig{name: "only-splitter", join: all[:1],
-		identity: Identity{Role: Edge, Modes: []string{"splitter"}}}.build(t).run()
-	all = append(all, agent, splitter)
-	waitForMembership(t, all...)
-	// agreed waits until all nodes agree, and returns the set of owners.
-	agreed := func() (owners map[string]bool) {
-		proxytest.WaitFor(t, "all agree", func() bool {
-			owners = map[string]bool{}
-			for i := range 100 {
-				key := fmt.Sprintf("cache:/%d", i)
-				first, _ := all[0].Owner(key)
-				owners[first] = true
-				for _, p := range all {
-					if name, self := p.Owner(key); name != first || self != (name == p.self.Name) {
-						return false
-					}
-				}
-			}
-			return true
-		})
-		return owners
-	}
-	f := func(want ...string) {
-		t.Helper()
-		proxytest.WaitFor(t, fmt.Sprintf("owners are %v", want), func() bool {
-			got := agreed()
-			ok := len(got) == len(want)
-			for _, w := range want {
-				ok = ok && got[w]
-			}
-			return ok
-		})
-	}
-	f("edge1", "edge2", "edge3")
-	all[1].Drain()
-	for _, p := range all {
-		proxytest.WaitFor(t, "draining seen", func() bool { return p.node("edge2").State == Draining })
-	}
-	f("edge1", "edge3")
-	all[2].kill()
-	all = append(all[:2:2], all[3:]...)
-	for _, p := range all {
-		proxytest.WaitFor(t, "death seen", func() bool { return p.node("edge3").State == Left })
-	}
-	f("edge1")
-	all[0].Drain()
-	proxytest.WaitFor(t, "no edge left", func() bool {
-		name, self := agent.Owner("cache:/x")
-		return self && name == "agent"
-	})
-	if name, self := splitter.Owner("splitter:/x"); name != "only-splitter" || !self {
-		t.Errorf("the splitter's owner is %q, %v", name, self)
 	}
 }
 

@@ -166,27 +166,6 @@ func TestNameConflictWithEqualEpochs(t *testing.T) {
 	}
 }
 
-// A node that restarts at another address does not mistake its killed instance for a conflict.
-func TestRestartIsNoNameConflict(t *testing.T) {
-	a := startNode(t, "a")
-	old := nodeConfig{name: "b", join: []*testNode{a}}.build(t).run()
-	waitForMembership(t, a, old)
-	old.kill()
-	b := startNode(t, "b", a)
-	proxytest.WaitFor(t, "b sees its previous instance", func() bool {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		return len(b.sameNameMembers()) > 0
-	})
-	for range 2 * conflictPings {
-		b.pingSameName(b.list.Load())
-	}
-	b.maintain(time.Now())
-	if err := b.Ready(); err != nil {
-		t.Error(err)
-	}
-}
-
 func TestDrainingInstanceIsNoNameConflict(t *testing.T) {
 	p := idleNode(t)
 	p.injectJoin(t, "me", 7)

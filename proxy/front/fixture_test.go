@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -223,27 +222,3 @@ func message(l ...string) string { return strings.Join(l, "\r\n") + "\r\n\r\n" }
 func advanceClock(d time.Duration) { <-time.After(d) }
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
-
-// A pacer paces a slow reader on a real socket, and measures how far the machine has made it fall behind.
-type pacer struct {
-	interval time.Duration
-	due      time.Time
-}
-
-func newPacer(interval time.Duration) *pacer { return &pacer{interval, time.Now()} }
-
-func (p *pacer) sleep() {
-	time.Sleep(p.interval)
-	p.due = p.due.Add(p.interval)
-}
-
-// disconnected fails the test if the reader has kept its pace. Otherwise the server was right to disconnect it, and
-// the result asks for another attempt.
-func (p *pacer) disconnected(t *testing.T, timeout time.Duration, cause error) error {
-	t.Helper()
-	behind := time.Since(p.due)
-	if behind < timeout/5 {
-		t.Fatalf("a client that read steadily was disconnected: %v", cause)
-	}
-	return fmt.Errorf("the client fell %v behind: %w", behind, cause)
-}

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package front
 
 import (
@@ -18,7 +20,6 @@ import (
 // deadline.
 func TestSlowReaderIsNotDisconnected(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t)
 	name := filepath.Join(t.TempDir(), "movie")
 	if err := os.WriteFile(name, nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -56,11 +56,9 @@ func ReadAll(t testing.TB, r io.Reader) string {
 	return string(b)
 }
 
-// Need skips the test with -short, or if program is not installed. packages names the Debian packages that provide it.
-// In CI, a missing program fails the test.
+// Need calls [Missing] unless program is installed. A test that uses it has the build tag e2e.
 func Need(t testing.TB, program, packages string) {
 	t.Helper()
-	Slow(t)
 	if _, err := exec.LookPath(program); err != nil {
 		Missing(t, program, packages)
 	}
@@ -77,13 +75,4 @@ func Missing(t testing.TB, what, packages string) {
 		t.Fatal("the test needs", what)
 	}
 	t.Skip("the test needs", what)
-}
-
-// Slow skips the test with -short. It marks tests that use real players, browsers or network namespaces, or that run
-// for seconds.
-func Slow(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("not with -short")
-	}
 }

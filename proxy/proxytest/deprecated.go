@@ -259,3 +259,13 @@ type Gate = FakeAdmitter
 //
 // Deprecated: Use [AdmitterCalls].
 type GateCount = AdmitterCalls
+
+// Slow skips the test with -short.
+//
+// Deprecated: Use the build tag e2e.
+func Slow(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("not with -short")
+	}
+}

@@ -7,9 +7,12 @@ package proxytest
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -23,8 +26,12 @@ import (
 // test waits that long.
 const Timeout = time.Minute
 
-// Main runs a package's tests, calls the cleanup functions in last, and fails if goroutines have leaked.
+// Main runs a package's tests, calls the cleanup functions in last, and fails if goroutines have leaked. Parallel
+// tests mostly wait, so by default it runs more of them at once than there are cores.
 func Main(m *testing.M, last ...func()) {
+	if !slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, "-test.fuzz") }) {
+		flag.Set("test.parallel", "24") //nolint:errcheck // package testing declares it
+	}
 	code := m.Run()
 	for _, f := range last {
 		f()

@@ -309,47 +309,6 @@ func TestSloppyMuxers(t *testing.T) {
 	}
 }
 
-// After a loss anywhere, every frame is intact, no video frame lacks one that it refers to, and video resumes at the
-// next keyframe.
-func TestLostPackets(t *testing.T) {
-	t.Parallel()
-	f := func(v testVideo, size func(int) int) {
-		ts := mux(v.frames(), testAudio(), size, func(w *pidWriter, ts, pes []byte) []byte {
-			return w.appendPES(ts, nil, pes, adaptationFlags{})
-		})
-		want := demuxBoth(t, ts)
-		for at := 12 * packetSize; at < len(ts)/2; at += packetSize {
-			lost := 1 + at/packetSize%3*3
-			name := fmt.Sprintf("%+v, %d packets lost at %d", v, lost, at/packetSize)
-			got := demuxBoth(t, slices.Concat(ts[:at], ts[at+lost*packetSize:]))
-			for i, all := range got.stored {
-				last, resumed := -1, time.Duration(0)
-				for _, x := range all {
-					n := slices.IndexFunc(want.stored[i], func(w media.Frame) bool { return reflect.DeepEqual(w, x) })
-					if n != last+1 && x.IsKey {
-						resumed = x.PTS
-					}
-					skipsLeading := v.isOpen && last%testGOP == 0 && n == last+3
-					if n < 0 || x.PTS < resumed || n != last+1 && !x.IsKey && !skipsLeading {
-						t.Fatalf("%s: track %d has frame %d after %d", name, i, n, last)
-					}
-					last = n
-				}
-				if len(all) < len(want.stored[i])-2*testGOP-2 {
-					t.Fatalf("%s: track %d has only %d frames", name, i, len(all))
-				}
-			}
-			markers := slices.DeleteFunc(got.live[0], func(p string) bool { return !rtp.Marker([]byte(p)) })
-			if len(markers) != len(got.stored[0]) {
-				t.Fatalf("%s: %d live frames, want %d", name, len(markers), len(got.stored[0]))
-			}
-		}
-	}
-	f(testVideo{}, wholeFrames)
-	f(testVideo{isOpen: true}, wholeFrames)
-	f(testVideo{}, func(toNext int) int { return toNext + 5 + toNext%7 })
-}
-
 // The keyframe at a timestamp jump is kept, and so is a frame with a damaged PTS.
 func TestJumpCostsNoFrame(t *testing.T) {
 	for _, frames := range []int{1, testFrames} {

@@ -5,8 +5,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -16,52 +14,6 @@ import (
 	"weir/proxy/proxytest/cliptest"
 	"weir/splitter/internal/format/codec"
 )
-
-// demuxFile returns the RTP packets of a transport stream file.
-func demuxFile(t testing.TB, name string) *cliptest.Clip {
-	t.Helper()
-	file, err := os.ReadFile(name)
-	proxytest.Must(t, err)
-	r := &cliptest.DemuxSink{}
-	d := NewDemuxer(r)
-	for b := range slices.Chunk(file, 7*packetSize) {
-		proxytest.Must(t, d.Demux(b))
-	}
-	if r.Lives != 1 {
-		t.Fatalf("a stream has %d epochs, want 1", r.Lives)
-	}
-	return &r.Clip
-}
-
-// The demuxer reads ffmpeg's streams with the audio codecs that broadcasters use.
-func TestDemuxFFmpegStreams(t *testing.T) {
-	t.Parallel()
-	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	f := func(encoding string, args ...string) {
-		t.Helper()
-		name := filepath.Join(t.TempDir(), "film.ts")
-		args = slices.Concat([]string{"-v", "error", "-f", "lavfi", "-i", "testsrc=size=160x120:rate=25:duration=2",
-			"-f", "lavfi", "-i", "sine=frequency=440:duration=2",
-			"-c:v", "libx264", "-g", "25"}, args, []string{name})
-		if out, err := exec.Command("ffmpeg", args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		c := demuxFile(t, name)
-		if len(c.Media) != 2 || c.Media[1].Encoding != encoding {
-			t.Fatalf("%s: %+v", encoding, c.Media)
-		}
-		file := writeFile(t, packageAll(t, c))
-		videoFrames, _ := probeTimes(t, file, "v")
-		audioFrames, _ := probeTimes(t, file, "a")
-		if len(videoFrames) < 48 || len(audioFrames) < 35 {
-			t.Errorf("%s: %d video and %d audio frames in 2 s", encoding, len(videoFrames), len(audioFrames))
-		}
-		run(t, "ffmpeg", "-v", "warning", "-i", file, "-f", "null", "-")
-	}
-	f("MPEG4-GENERIC", "-c:a", "aac", "-mpegts_flags", "latm")
-	f("MPA", "-c:a", "mp2")
-	f("AC3", "-c:a", "ac3", "-mpegts_flags", "system_b")
-}
 
 // A stream that restarts begins a new epoch, and a 33-bit wraparound does not. A damaged PTS costs only its frame.
 func TestClockJumps(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"net"
 	"net/url"
 	"slices"
@@ -226,13 +225,6 @@ func (o *fakeOrigin) sendOtherSSRC(n uint32) {
 			return
 		}
 	}
-}
-
-// lastConn returns the origin's end of the newest connection.
-func (o *fakeOrigin) lastConn() io.Writer {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.conns[len(o.conns)-1]
 }
 
 func (o *fakeOrigin) isDown() bool {

@@ -5,17 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/stream"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/protocol"
-	"weir/splitter/internal/protocol/rtsp"
 )
 
 // Parts of the SDP that fake origins serve.
@@ -92,14 +89,4 @@ func newTestSupervisor(up proxy.Upstream) *reconnectSupervisor {
 		StreamKey: live.StreamKey{Path: "/cam"}, Upstream: up, Log: zap.NewNop(),
 		Progress: stream.NewStateTracker(zap.NewNop(), nil).Begin(stream.Key{}, false),
 	})
-}
-
-// newRTSPServer serves the feeds of n until the test ends.
-func (n node) newRTSPServer(t *testing.T) *rtsp.Server {
-	s := rtsp.NewServer(rtsp.Config{
-		Feeds: n.Registry, Gate: proxy.Open, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry(),
-		Start: flow.StartBurst, WriteTimeout: proxytest.Timeout,
-	})
-	proxytest.Go(t, s.Run)
-	return s
 }

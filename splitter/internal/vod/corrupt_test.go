@@ -3,12 +3,11 @@ package vod
 import (
 	"bytes"
 	"encoding/binary"
+	"flag"
 	"fmt"
 	"maps"
 	"net/http"
-	"runtime/debug"
 	"runtime/metrics"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,61 +56,7 @@ func exercise(t testing.TB, origin memoryOrigin, name string) error {
 	return nil
 }
 
-// indexOffsets returns the offsets of the bytes in the boxes of the given types.
-func indexOffsets(file []byte, types string) (offsets []int) {
-	for at := 0; at+8 <= len(file); at++ {
-		if strings.Contains(types+" ", string(file[at+4:at+8])+" ") {
-			for i := range int(binary.BigEndian.Uint32(file[at:])) {
-				offsets = append(offsets, at+i)
-			}
-		}
-	}
-	return offsets
-}
-
-// isQuickRun reports whether tests should only sample large inputs: with -short, and with the race detector, which
-// makes parsing ten times slower.
-func isQuickRun() bool {
-	info, _ := debug.ReadBuildInfo()
-	return testing.Short() || slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-}
-
-// No flipped bit in an index causes a panic, a long loop or a large allocation.
-func TestEveryBitFlipInAnIndex(t *testing.T) {
-	origin := testMedia(t)
-	for _, c := range []struct{ asset, file, boxes string }{
-		{"progressive.mp4", "progressive.mp4", "mvhd tkhd elst mdhd stsd stts ctts stss stsc stsz stco"},
-		{"mfra.mp4", "mfra.mp4", "mfra"},
-		{"sidx.mp4", "sidx.mp4", "sidx"},
-		{"noindex.mp4", "noindex.mp4", "moof stco stsc"},
-		{"fmp4.m3u8", "init.mp4", "elst mdhd trex"},
-		{"fmp4.m3u8", "fmp4_2.m4s", "moof"},
-		{"ts.m3u8", "ts.m3u8", ""},
-	} {
-		file := origin[c.file]
-		offsets := indexOffsets(file, c.boxes)
-		if c.boxes == "" {
-			for i := range file {
-				offsets = append(offsets, i)
-			}
-		}
-		if len(offsets) == 0 {
-			t.Fatalf("%s has no %s", c.file, c.boxes)
-		}
-		step := 1
-		if isFragmentIndex := c.file == "mfra.mp4" || c.file == "sidx.mp4"; isQuickRun() && !isFragmentIndex {
-			step = 29
-		}
-		for bit := 0; bit < 8*len(offsets); bit += step {
-			at, mask := offsets[bit/8], byte(1<<(bit%8))
-			file[at] ^= mask
-			if err := exercise(t, origin, c.asset); err != nil {
-				t.Fatalf("%s with byte %d XOR %#x: %v", c.file, at, mask, err)
-			}
-			file[at] ^= mask
-		}
-	}
-}
+var exhaustive = flag.Bool("exhaustive", false, "test large inputs in full, as make release-check does")
 
 // fuzzAssets corrupts the files of some assets. Each case is an asset's name and the name of one of its files. The
 // fuzzer's input is a list of patches, each a 16-bit offset and a byte to XOR there. That keeps inputs short, and
@@ -176,24 +121,5 @@ func TestChannelPlaylistIsBounded(t *testing.T) {
 		playlist(0, 0, asset.AllTracks, time.Unix(1800000000, 0)))
 	if n := strings.Count(playlist, "#EXTINF"); n != maxChannelSegments {
 		t.Errorf("the playlist has %d segments, want %d", n, maxChannelSegments)
-	}
-}
-
-func TestManifestIsBounded(t *testing.T) {
-	if isQuickRun() {
-		t.Skip("parses half a million playlist entries")
-	}
-	origin := testMedia(t)
-	origin["long.m3u8"] = []byte(
-		"#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat("#EXTINF:4,\nts0.ts\n", 1<<17-1) +
-			"#EXT-X-DISCONTINUITY\n#EXTINF:4,\nts0.ts\n#EXT-X-ENDLIST\n")
-	variants := bytes.NewBufferString("#EXTM3U\n")
-	for i := range 4 {
-		fmt.Fprintf(variants, "#EXT-X-STREAM-INF:BANDWIDTH=1000\n%d/long.m3u8\n", i)
-	}
-	origin["all.m3u8"] = variants.Bytes()
-	status, body := httpGet(t.Context(), libraryOver(t, origin, zap.NewNop()), "/vod/all.m3u8/manifest.mpd")
-	if status != http.StatusBadGateway || !strings.Contains(body, "16 MiB") {
-		t.Errorf("got %d and %d bytes, want 502", status, len(body))
 	}
 }

@@ -103,7 +103,7 @@ func TestIndexCacheScalesWithBudget(t *testing.T) {
 		t.Fatalf("the cache holds %d indexes of %d bytes, want 50 or more", n, first.asset.Weight)
 	}
 	count := 50
-	if isQuickRun() {
+	if !*exhaustive {
 		count = 2
 	}
 	for i := range count {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package bench measures the weir binary next to other servers and minimal baselines.
 package bench
 

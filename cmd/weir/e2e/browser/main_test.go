@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package browser plays streams in Chromium, with the edge's own pages and with hls.js, dash.js and Shaka.
 package browser
 

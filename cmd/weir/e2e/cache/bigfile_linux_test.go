@@ -1,3 +1,5 @@
+//go:build e2e
+
 package cache
 
 import (
@@ -29,7 +31,6 @@ const baseMemory = 48 << 20
 // A file much larger than the cache reaches a fast and a slow client intact, and memory stays bounded. The test uses
 // the release binary, because the race detector inflates RSS.
 func TestLargeFileStaysWithinMemory(t *testing.T) {
-	proxytest.Slow(t)
 	t.Parallel()
 	var file, memory proxy.Bytes
 	proxytest.Must(t, file.Set(*bigFile))

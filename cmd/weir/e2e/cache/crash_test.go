@@ -1,3 +1,5 @@
+//go:build e2e
+
 package cache
 
 import (
@@ -27,7 +29,6 @@ func isFullRun() bool { return *kills >= 20 }
 // ETag's version, and be fresh, and objects completed before a kill must still be hits. Every fourth kill comes right
 // after the start.
 func TestDiskCacheSurvivesCrashes(t *testing.T) {
-	proxytest.Slow(t)
 	t.Parallel()
 	origin := newChangingOrigin(t)
 	dir := t.TempDir()

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package cache tests the HTTP cache through its sockets: fills, ranges, malformed origins, crashes and HLS.
 package cache
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package cluster tests edges and agents that gossip, most of them in network namespaces.
 package cluster
 

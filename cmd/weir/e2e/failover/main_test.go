@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package failover kills, freezes and disconnects origins while viewers of every kind play.
 package failover
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package kube tests the Helm chart and the image in a real Kubernetes. Only make test-kube runs these tests, inside
 // deploy/kube/cluster.sh. They enforce wall-clock limits, and so need an otherwise idle machine.
 package kube

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package media plays streams with ffmpeg, GStreamer and VLC.
 package media
 

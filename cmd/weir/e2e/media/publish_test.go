@@ -1,3 +1,5 @@
+//go:build e2e
+
 package media
 
 import (
@@ -244,7 +246,6 @@ func TestPublisherWinsOverOrigins(t *testing.T) {
 // The primary and the backup publish at two edges, and viewers at those and a third stay through every switch.
 func TestBackupAtAnotherEdge(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t)
 	key, seed := proxytest.File(t, "key", []byte(strings.Repeat("ab", 32))), proxytest.Host()+harness.GossipPort
 	var edges []publishEdge
 	for i, listen := range []string{seed, "127.0.0.1:0", "127.0.0.1:0"} {

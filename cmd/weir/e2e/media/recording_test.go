@@ -1,3 +1,5 @@
+//go:build e2e
+
 package media
 
 import (
@@ -10,7 +12,6 @@ import (
 // Viewers share a VOD asset that gst-rtsp-server plays. The second viewer gets the beginning from memory, and sees no
 // gap where a new origin session continues.
 func TestRTSPVODIsSharedWithoutGaps(t *testing.T) {
-	proxytest.Slow(t)
 	t.Parallel()
 	origin := startGstOrigin(t)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.lag", "1m", "-splitter.title",

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package media
 
 import (
@@ -23,7 +25,6 @@ const gopSeconds = 1.0 // in seconds
 // Real players play live and VOD streams, with pauses and seeks, through a passthrough edge, from origintest and from
 // gst-rtsp-server. No session may remain at the origin afterwards.
 func TestRelayPlayers(t *testing.T) {
-	proxytest.Slow(t)
 	t.Parallel()
 	f := func(name string, make func(*testing.T) *testOrigin) {
 		t.Run(name, func(t *testing.T) {

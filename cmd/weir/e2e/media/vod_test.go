@@ -1,3 +1,5 @@
+//go:build e2e
+
 package media
 
 import (
@@ -34,7 +36,6 @@ func lumaClockOrigin(t testing.TB) (url string) {
 // ffmpeg and GStreamer seek in a VOD asset and present every frame at the right time: at the target for on-demand
 // playback, and on the closest channel for NVOD.
 func TestVODSeeksOverRTSP(t *testing.T) {
-	proxytest.Slow(t)
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
 	origin := lumaClockOrigin(t)

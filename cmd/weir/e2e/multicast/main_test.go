@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package multicast tests multicast and UDP inputs and outputs in network namespaces.
 package multicast
 

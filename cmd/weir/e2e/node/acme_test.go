@@ -1,3 +1,5 @@
+//go:build e2e
+
 package node
 
 import (
@@ -20,8 +22,6 @@ import (
 // An edge obtains a certificate, serves it, and renews it before it expires. The CA is Pebble, with a validity of 15 s.
 func TestACME(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t)
-	proxytest.Need(t, "go", "golang")
 	host, dir := proxytest.Host(), t.TempDir()
 	startPebble(t, host, dir, 15*time.Second)
 	startACMEEdge(t, harness.Binary(t), host, dir, host+":14000")
@@ -51,12 +51,8 @@ func TestACME(t *testing.T) {
 // startPebble runs the ACME test CA, and a DNS server that resolves every name to host.
 func startPebble(t *testing.T, host, dir string, validity time.Duration) {
 	t.Helper()
-	build := exec.Command("go", "build", "-modfile=deploy/pebble.mod", "-o", dir+"/",
-		"github.com/letsencrypt/pebble/v2/cmd/pebble", "github.com/letsencrypt/pebble/v2/cmd/pebble-challtestsrv")
-	build.Dir = harness.RepoPath(".")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the authority: %v\n%s", err, out)
-	}
+	programs, err := buildPebble()
+	proxytest.Must(t, err)
 	own := proxytest.Certificate(t, host)
 	proxytest.WriteCertificate(t, filepath.Join(dir, "cert.pem"), own)
 	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
@@ -72,10 +68,10 @@ func startPebble(t *testing.T, host, dir string, validity time.Duration) {
 	}})
 	proxytest.Must(t, err)
 	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "pebble.json"), config, 0o600))
-	proxytest.Start(t, exec.Command(filepath.Join(dir, "pebble-challtestsrv"), "-defaultIPv4", host, "-defaultIPv6",
+	proxytest.Start(t, exec.Command(filepath.Join(programs, "pebble-challtestsrv"), "-defaultIPv4", host, "-defaultIPv6",
 		"", "-dnsserver", host+":8053",
 		"-management", host+":8055", "-http01", "", "-https01", "", "-tlsalpn01", "", "-doh", ""))
-	pebble := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "pebble.json"),
+	pebble := exec.Command(filepath.Join(programs, "pebble"), "-config", filepath.Join(dir, "pebble.json"),
 		"-dnsserver", host+":8053")
 	pebble.Env = append(os.Environ(), "PEBBLE_VA_NOSLEEP=1")
 	proxytest.Start(t, pebble)

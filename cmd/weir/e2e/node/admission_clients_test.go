@@ -1,3 +1,5 @@
+//go:build e2e
+
 package node
 
 import (
@@ -35,7 +37,6 @@ func basicUser(t testing.TB) string {
 // ffmpeg and GStreamer play with Basic, Digest and token authentication, over TCP and UDP, and are rejected without
 // credentials.
 func TestPlayersAuthenticate(t *testing.T) {
-	proxytest.Slow(t)
 	t.Parallel()
 	g := startSecuredEdge(t, digestUser(), "-admission.users", "DIR/users", "-admission.keys", "DIR/keys")
 	basic := startSecuredEdge(t, basicUser(t)+digestUser(), "-admission.users", "DIR/users")

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build e2e && unix
 
 package node
 
@@ -18,7 +18,6 @@ import (
 // Viewers that stay until the drain timeout are disconnected one by one, so that they do not all reconnect at once.
 func TestDrainStaggersDisconnects(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t)
 	addr := proxytest.ClosedAddr(t)
 	edge := proxytest.Start(t,
 		exec.Command(harness.Binary(t), "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,

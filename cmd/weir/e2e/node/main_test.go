@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package node tests a single edge: admission, ACME, metrics, drain and upgrade.
 package node
 

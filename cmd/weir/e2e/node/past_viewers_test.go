@@ -1,3 +1,5 @@
+//go:build e2e
+
 package node
 
 import (
@@ -19,7 +21,6 @@ import (
 // Viewers of the past are listed, count toward their stream and its limit, and can be disconnected.
 func TestViewersOfThePast(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t)
 	host := proxytest.Host()
 	web, admin := "http://"+host+harness.HTTPPort+"/tv", harness.AdminClient{T: t, Host: host}
 	urls := []string{

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package node
 
 import (
@@ -24,7 +26,6 @@ var scrapes = flag.Int("scrapes", 10, "TestSurvivesScrapes: `number` of scrapes 
 // TestSurvivesScrapes scrapes an edge with 5,000 configured sources while viewers come and go. Afterwards the edge
 // must be live and start a stream that has not run before.
 func TestSurvivesScrapes(t *testing.T) {
-	proxytest.Slow(t)
 	t.Parallel()
 	const sources, scrapers, viewers = 5000, 2, 4
 	camera, host := edgetest.Origin(t, origintest.Options{}), proxytest.Host()

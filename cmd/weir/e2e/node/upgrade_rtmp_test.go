@@ -1,4 +1,4 @@
-//go:build unix
+//go:build e2e && unix
 
 package node
 
@@ -18,7 +18,6 @@ import (
 // In an upgrade, an RTMP viewer stays with the old process, while the listener and a push move to the new one.
 func TestUpgradeWithRTMP(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t)
 	server := harness.StartNode(t, "-rtmp", "127.0.0.1:0", "-publish", "/in/")
 	publisher := func() string { // its address, or ""
 		var page struct{ Items []struct{ Address string } }

@@ -63,7 +63,7 @@ func Binary(t testing.TB) string {
 	return path
 }
 
-// ReleaseBinary returns the path of the weir binary as it is shipped, without cgo and the race detector.
+// ReleaseBinary returns the path of the weir binary without the race detector.
 func ReleaseBinary(t testing.TB) string {
 	t.Helper()
 	path, err := plainBinary()
@@ -72,20 +72,19 @@ func ReleaseBinary(t testing.TB) string {
 }
 
 // buildBinary builds the weir binary in build/test. All test packages share that binary, so only the first has to link
-// it; for the others, go build finds it up to date.
+// it; for the others, go build finds it up to date. It inherits GOFLAGS, and thus reuses the packages of the test.
 func buildBinary(race bool) (string, error) {
-	path, cgo := filepath.Join(moduleRoot(), "build", "test", "weir"), "CGO_ENABLED=0"
+	path := filepath.Join(moduleRoot(), "build", "test", "weir")
 	if race {
-		path, cgo = filepath.Join(moduleRoot(), "build", "test", "race", "weir"), "CGO_ENABLED=1"
+		path = filepath.Join(moduleRoot(), "build", "test", "race", "weir")
 	}
 	unlock, err := lockBuild(path)
 	if err != nil {
 		return "", err
 	}
 	defer unlock()
-	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-w", fmt.Sprint("-race=", race),
-		"-o", path, "./cmd/weir")
-	cmd.Dir, cmd.Env = moduleRoot(), append(os.Environ(), cgo)
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-w", fmt.Sprint("-race=", race), "-o", path, "./cmd/weir")
+	cmd.Dir = moduleRoot()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build weir: %w\n%s", err, out)
 	}

@@ -183,7 +183,6 @@ assert all(map(Gst.ElementFactory.find, elements.split()))
 // NeedGStreamer skips the test, or fails it in CI, if the Python scripts cannot run.
 func NeedGStreamer(t testing.TB) {
 	t.Helper()
-	proxytest.Slow(t)
 	if out, err := gstForPython(); err != nil {
 		t.Logf("%v\n%s", err, out)
 		proxytest.Missing(t, "GStreamer for Python",

@@ -60,7 +60,6 @@ func OptimizedOlderBinary(t testing.TB, commit string) string {
 // buildCommit builds a commit with the given compiler flags as build/name, unless that exists, and returns its path.
 func buildCommit(t testing.TB, commit, name, gcflags string) string {
 	t.Helper()
-	proxytest.Slow(t)
 	root := moduleRoot()
 	program := filepath.Join(root, "build", name)
 	unlock, err := lockBuild(program)

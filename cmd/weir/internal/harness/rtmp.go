@@ -23,7 +23,6 @@ import (
 func NginxRTMP(t testing.TB, addr string, chunkSize int) *exec.Cmd {
 	t.Helper()
 	const module = "/usr/lib/nginx/modules/ngx_rtmp_module.so"
-	proxytest.Slow(t)
 	if _, err := os.Stat(module); err != nil {
 		proxytest.Missing(t, "nginx-rtmp", "nginx libnginx-mod-rtmp")
 	}

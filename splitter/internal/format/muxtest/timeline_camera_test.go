@@ -66,16 +66,6 @@ func newUnsteadyCamera(seed uint64, length float64) *unsteadyCamera {
 	return c
 }
 
-func (c *unsteadyCamera) add(to *[]disturbance, what string, at, size float64) {
-	*to = append(*to, disturbance{at, size})
-	c.log = append(c.log, fmt.Sprintf("%.2f s: %s %.3f", at, what, size))
-}
-
-// anySize returns a step in either direction, between 10 ms and 6 hours.
-func (c *unsteadyCamera) anySize() float64 {
-	return pick(c.Rand, -0.01, 0.01) * math.Pow(2e6, c.Float64())
-}
-
 func sumUntil(all []disturbance, at float64) (sum float64) {
 	for _, d := range all {
 		if d.at <= at {

@@ -111,28 +111,6 @@ func TestSlowViewerGetsEverything(t *testing.T) {
 	})
 }
 
-// A viewer that has caught up is served by the workers again, even after its old write deadline has passed.
-func TestCaughtUpViewerReturnsToWorkers(t *testing.T) {
-	t.Parallel()
-	proxytest.Slow(t)
-	r := newTCPFixture(t, connOptions{lag: 5 * time.Second})
-	r.cam.SendFrame(true, 8, r.at)
-	r.play()
-	r.readFrames(8)
-	for range 2 {
-		r.fillSocket()
-		r.readFrames(40 * 8)
-		r.waitIdle()
-		<-time.After(r.lag + 50*time.Millisecond)
-		before := r.waits.Load()
-		r.cam.SendFrame(false, 2, r.at)
-		r.readFrames(2)
-		if r.waits.Load() != before {
-			t.Error("a viewer that has caught up is still on the slow path")
-		}
-	}
-}
-
 // A viewer that accepts no data for Config.Lag is closed, and counted as slow.
 func TestStalledViewerIsClosed(t *testing.T) {
 	t.Parallel()
@@ -165,27 +143,6 @@ func TestStalledViewerIsClosed(t *testing.T) {
 	}
 	f(connOptions{})
 	f(connOptions{blocking: true})
-}
-
-// A viewer that accepts a little data now and then is not closed.
-func TestTricklingViewerStays(t *testing.T) {
-	t.Parallel()
-	proxytest.Slow(t)
-	const lag = 8 * time.Second
-	r := newTCPFixture(t, connOptions{lag: lag})
-	r.cam.SendFrame(true, 8, r.at)
-	r.play()
-	r.fillSocket()
-	tick := time.NewTicker(lag / 12)
-	defer tick.Stop()
-	for start := time.Now(); time.Since(start) < 3*lag/2; <-tick.C {
-		r.readFrames(12)
-	}
-	r.connWriter.mu.Lock()
-	defer r.connWriter.mu.Unlock()
-	if r.err != nil {
-		t.Errorf("closed: %v", r.err)
-	}
 }
 
 // A viewer that is far behind skips to the newest keyframe at a packet boundary, and the jump is counted.

@@ -84,30 +84,3 @@ func (all workerProbes) wait(t *testing.T) {
 		proxytest.WaitFor(t, "every worker has flushed", func() bool { return n.Swap(0) > 0 })
 	}
 }
-
-// A viewer that stops reading a low bit rate stream is closed after Config.Lag, although its socket buffer would last a
-// minute.
-func TestStalledViewerOfLowBitRateStream(t *testing.T) {
-	t.Parallel()
-	if runtime.GOOS != "linux" {
-		t.Skip("needs TCP_INFO")
-	}
-	const lag = time.Second
-	r := newTCPFixture(t, connOptions{lag: lag})
-	if err := r.connWriter.TCP().SetWriteBuffer(1 << 20); err != nil {
-		t.Fatal(err)
-	}
-	r.cam.SendFrame(true, 8, r.at)
-	r.play()
-	start, last := time.Now(), time.Time{}
-	proxytest.WaitFor(t, "the viewer is closed", func() bool {
-		if time.Since(last) > 200*time.Millisecond { // too little to fill the socket buffer
-			last = time.Now()
-			r.cam.SendFrame(false, 1, r.at)
-		}
-		return r.session.wasSlow.Load()
-	})
-	if took := time.Since(start); took < lag {
-		t.Errorf("closed after %v", took)
-	}
-}

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package asset
 
 import (
@@ -87,7 +89,6 @@ func liveMP4(t *testing.T, c *cliptest.Clip) (file []byte) {
 
 // The audio of a broadcast is complete as VOD, and in live MP4 if browsers support its codec.
 func TestBroadcastAudio(t *testing.T) {
-	proxytest.Slow(t)
 	const stereo, surround, side = "-ac 2 -f adts", "-ac 6 -f adts", "-af aformat=channel_layouts=5.1(side) -f adts"
 	f := func(name, codec, muxOptions string, parts ...string) {
 		t.Run(name, func(t *testing.T) {
@@ -218,7 +219,6 @@ func TestAACIsPreferredToDTS(t *testing.T) {
 
 // Audio that the first segment or the first megabytes lack is found, and silence precedes it.
 func TestAudioStartsLateInTS(t *testing.T) {
-	proxytest.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	const codecs = " -c:v libx264 -preset ultrafast -g 15 -c:a aac "

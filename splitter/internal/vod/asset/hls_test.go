@@ -1,3 +1,5 @@
+//go:build e2e
+
 package asset
 
 import (
@@ -195,7 +197,6 @@ func TestHLSDiscontinuity(t *testing.T) {
 
 // Codecs in MPEG-TS get the same codec strings as in MP4, and the segments decode.
 func TestTSCodecStrings(t *testing.T) {
-	proxytest.Slow(t)
 	t.Parallel()
 	dir := clipDir(t)
 	f := func(name, codecs string, args ...string) {

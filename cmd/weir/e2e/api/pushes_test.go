@@ -1,4 +1,6 @@
-package api_test
+//go:build e2e
+
+package api
 
 import (
 	"fmt"
@@ -113,7 +115,6 @@ func TestInvalidPushesAreRejected(t *testing.T) {
 // A second push of the node stands in for the encoder.
 func TestPushesFollowTheEncoderAndNotTheFallback(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t)
 	platform, url := newPlatform(t)
 	c := newClient(t, "-rtmp", "127.0.0.1:0", "-publish", "/live/#fallback=/slate",
 		"-source", "/slate="+edgetest.Origin(t, origintest.Options{}).URL()+"/live/clock",
@@ -131,7 +132,6 @@ func TestPushesFollowTheEncoderAndNotTheFallback(t *testing.T) {
 
 func TestOneEdgeSendsASharedPush(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t)
 	platform, url := newPlatform(t)
 	keys := filepath.Join(t.TempDir(), "keys")
 	proxytest.Must(t, os.WriteFile(keys, []byte(strings.Repeat("5a", 32)), 0o600))

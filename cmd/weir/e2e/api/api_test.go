@@ -1,4 +1,7 @@
-package api_test
+//go:build e2e
+
+// Package api tests the admin API of a running edge against its OpenAPI document.
+package api
 
 import (
 	"bufio"
@@ -440,9 +443,6 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 
 func TestClusterShowsLoadAndPullsOfOtherEdges(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits for the second sample")
-	}
 	camera := edgetest.Origin(t, origintest.Options{})
 	keys := filepath.Join(t.TempDir(), "keys")
 	proxytest.Must(t, os.WriteFile(keys, []byte(strings.Repeat("5a", 32)), 0o600))

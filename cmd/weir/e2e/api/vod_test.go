@@ -1,4 +1,6 @@
-package api_test
+//go:build e2e
+
+package api
 
 import (
 	"net/http"
