@@ -24,18 +24,24 @@ type seekingViewer struct {
 	packets []videoPacket
 }
 
-// A videoPacket is the sequence number and timestamp of an RTP video packet.
+// A videoPacket is the summary of an RTP video packet.
 type videoPacket struct {
 	seq       uint16
 	timestamp uint32
+	frameEnd  string // the last bytes of a frame, in its last packet
 }
 
 func (s *seekingViewer) onPacket(track int, pkt []byte) {
-	if track == 0 {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.packets = append(s.packets, videoPacket{rtp.Seq(pkt), rtp.Timestamp(pkt)})
+	if track != 0 {
+		return
 	}
+	p := videoPacket{seq: rtp.Seq(pkt), timestamp: rtp.Timestamp(pkt)}
+	if rtp.Marker(pkt) {
+		p.frameEnd = string(rtp.Payload(pkt)[2:]) // without the header of a fragment
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.packets = append(s.packets, p)
 }
 
 // sinceLastPlay returns the packets that belong to the latest PLAY according to RTP-Info. Over UDP, older packets may
