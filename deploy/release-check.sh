@@ -1,0 +1,104 @@
+#!/bin/bash
+# Runs the parts of make release-check that are named, or all, and prints one line for each. It needs root and an idle
+# machine. The logs go to build/release-check.
+#
+# A package's part runs all of its tests with -strict and at full size, except those that have a part of their own. A
+# skipped test fails its part. Thus no test is left out.
+set -u
+cd "$(dirname "$0")/.."
+export CI=true GORACE=atexit_sleep_ms=0
+e2e=./cmd/weir/e2e logs=build/release-check
+
+# These tests have parts of their own.
+abr='^TestLadder(OfFiles|Survives)?$|^TestPageQualityMenu$'
+encoders='^Test(EnhancedRTMP|OBS|FFmpegWHIP)'
+past='ThePast$'
+releases='MixedCluster|ReadsOlder|FromRelease|ProgramsBuild'
+soak='^TestSoak$'
+webrtc='^TestClients'
+
+run() { go test -tags e2e -vet=off -count 1 -v -p 1 -timeout 2h "$@"; }
+
+# strict PACKAGE FLAG... runs one test at a time, as wall-clock limits require.
+strict() {
+	run -parallel 1 -skip "$abr|$encoders|$past|$releases|$soak|$webrtc|^Test(Helper|BaselineServer)Process$" \
+		"$e2e/$1" -args -strict "${@:2}"
+}
+
+part_bench() { strict bench -arrivals 10m -seeks 1m; }
+part_browser() { strict browser -allplayers -webrtc -play 1m; }
+part_cache() { strict cache -kills 20; }
+part_cluster() { strict cluster -partition 12s; }
+part_failover() { strict failover -originkills 20; }
+part_media() { strict media; }
+part_multicast() { strict multicast; }
+part_node() { strict node -scrapes 1000; }
+
+part_abr() {
+	run -parallel 4 -run "$abr" $e2e/browser -args -abr 2m
+	run -run "$abr" $e2e/node -args -abr
+}
+
+# Needs obs-studio, xvfb, and an ffmpeg with Enhanced RTMP and WHIP: micromamba create -p DIR -c conda-forge ffmpeg=9
+part_encoders() { run -parallel 3 -run "$encoders" $e2e/media -args -encoders "${NEW_FFMPEG:-ffmpeg}"; }
+
+part_fuzz() {
+	grep -rEo --include='*_test.go' '^func Fuzz\w+' -- */ | while IFS=': ' read -r file _ name; do
+		run -run '^$' -fuzz "^$name\$" -fuzztime 10s "./${file%/*}"
+	done
+}
+
+# Needs micromamba. RUN=Fleet/roll selects tests.
+part_kube() {
+	make kube-deps
+	go test -C deploy/image -v -run "${RUN:-}" .
+	run -parallel 5 -exec "$PWD/deploy/kube/cluster.sh" -run "${RUN:-}" $e2e/kube -args -kube
+}
+
+part_large() {
+	run -run FailoverMany ./passthrough/relay -args -sessions 1000
+	run ./splitter/internal/vod -args -exhaustive
+}
+
+part_manual() { run -parallel 4 -run '^TestCommandsOfManual$' ./cmd/weir -args -reference; }
+
+part_past() { run -run "$past" $e2e/{browser,cluster} -args -past; }
+
+# This repeats tier 2, so it is not verbose: the tests of other parts are skipped.
+part_race() {
+	export CGO_ENABLED=1
+	go list -race -tags e2e -export -test -deps ./... >/dev/null
+	run -v=false -race -run ProgramsBuild $e2e/node
+	run -v=false -race -p 2 -parallel 3 ./...
+}
+
+part_releases() {
+	run -run ProgramsBuild $e2e/node -args -releases
+	run -parallel 3 -run "$releases" $e2e/{cluster,cache,node} -args -releases
+}
+
+part_soak() { run -timeout 0 -run "$soak" $e2e/failover -args -soak "${SOAK:-10m}"; }
+
+# Needs firefox-esr, coturn, gstreamer1.0-nice and gir1.2-gst-plugins-bad-1.0.
+part_webrtc() {
+	go mod download -C $e2e/bench/testdata/wheppeer # the tests have no network
+	run -exec "$PWD/$e2e/browser/testdata/isolated.sh" -run "$webrtc" $e2e/browser -args -clients
+}
+
+parts=$(compgen -A function part_ | sed 's/^part_//')
+for part; do
+	grep -qxF -- "$part" <<<"$parts" || { echo "unknown part \"$part\"; the parts are:" $parts >&2; exit 2; }
+done
+mkdir -p $logs
+status=0
+for part in ${@:-$parts}; do
+	log=$logs/$part.log SECONDS=0
+	(set -e; "part_$part") >"$log" 2>&1 </dev/null
+	if [ $? = 0 ] && ! grep -q -- '--- SKIP' "$log"; then
+		printf 'ok    %-10s %5d s\n' "$part" $SECONDS
+	else
+		printf 'FAIL  %-10s %5d s  %s %s\n' "$part" $SECONDS "$log" "$(grep -m 1 -Eo -- '(FAIL|SKIP): \S+' "$log")"
+		status=1
+	fi
+done
+exit $status
