@@ -23,6 +23,7 @@ import (
 // Seal completes the open segment and ends the muxer. Unlike Close, it keeps the media: Get still returns files and the
 // last playlists, but blocking requests fail with ErrEnded. Seal reports false if there has been no playlist.
 func (m *Muxer) Seal() bool {
+	m.isSealed = true
 	if s := m.current.Load(); len(s.segments) < 2 {
 		m.Close()
 		return false
@@ -43,7 +44,6 @@ func (m *Muxer) Seal() bool {
 		m.startSegment(&mp4.Fragment{Head: m.open().init, Begins: m.open().start + m.open().duration}, false, false)
 		m.rates.frameRate = rate // the segment has fewer frames than frameCount says
 	}
-	m.isSealed = true
 	m.publish()
 	return true
 }

@@ -125,3 +125,14 @@ func FuzzRead(f *testing.F) {
 		get(t, next, LowLatencyPlaylist)
 	})
 }
+
+// In an upgrade, the old process goes on adding fragments to a sealed muxer, even one that has had no playlist.
+func TestMuxerSealedDuringStartupIgnoresFragments(t *testing.T) {
+	t.Parallel()
+	m := newTestMuxer(Options{})
+	m.Seal()
+	addFrames(m, numberedFrames(0, 300, 1000, 0), 0)
+	if m.HasPlaylist() {
+		t.Error("the sealed muxer has started a playlist")
+	}
+}
