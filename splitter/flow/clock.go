@@ -58,6 +58,10 @@ func (c *mediaClock) startTrack(t *rtpTrackState, pkt []byte, now time.Time) {
 	if age := now.Sub(c.arrival); c.hasReferenceStarted() && age > lateStart || t == c.reference() && age > driftAge {
 		at = c.now(now)
 	}
+	if now.Before(t.gaplessUntil) {
+		_, last := t.num.Last()
+		at = t.Time(last + t.pace.Step())
+	}
 	if reported, ok := c.reportedTime(t, rtp.Timestamp(pkt)); ok && reported.Sub(at).Abs() < rtp.MaxTrackSkew {
 		at = reported
 	}

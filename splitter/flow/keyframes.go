@@ -94,12 +94,19 @@ func (f *Flow) Resume() {
 	f.video.gate.open, f.video.gate.lastKey = true, time.Now()
 }
 
-// Continue is Begin for a connection that goes on exactly where the last one has stopped. It keeps the GOP cache.
+// Continue is Begin for a connection that goes on exactly where the last one has stopped. It keeps the GOP cache, and
+// the timestamps of audio and video get no gap, although the new connection may have more latency.
 func (f *Flow) Continue(s *sdp.Session, now time.Time) {
 	defer f.setSourceSDP(s)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.flush(now)
+	for _, t := range f.tracks {
+		if t.started && t.line != nil {
+			t.num.SetLastTimestamp(t.line.Newest() - t.shift) // without an AUD or SEI of the next frame
+			t.gaplessUntil = t.arrived.Add(time.Second)
+		}
+	}
 	f.clock.newEpoch()
 }
 

@@ -27,6 +27,7 @@ type rtpTrackState struct {
 	started         bool // a packet has been stored in this epoch
 	lastInput       sourceRTPHeader
 	arrived         time.Time // arrival time of the last stored packet
+	gaplessUntil    time.Time // a new epoch has the next frame, unless the track pauses until then; see Flow.Continue
 	packets, octets uint32    // totals for sender reports
 	origin          originSenderReport
 	delay           arrivalDelayTracker

@@ -16,7 +16,7 @@ import (
 )
 
 // A recorded feed gets each frame once, whichever connection is ahead in each track, and although the new one starts in
-// a GOP cache.
+// a GOP cache. The timestamps stay evenly spaced, or else packagers would drop audio or insert silence.
 func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 	const frames, gop, interval = 125, 25, 40 * time.Millisecond
 	for _, lag := range []time.Duration{-300 * time.Millisecond, -time.Millisecond, 0, 300 * time.Millisecond} {
@@ -30,12 +30,20 @@ func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 					proxy.Sleep(t.Context(), time.Until(began.Add(time.Duration(n)*interval+lag)))
 					for _, track := range tracks {
 						m := &f.SDP.Media[track]
-						pkt := livetest.RTPPacket(byte(m.PayloadType)|0x80, n, []byte{0x41, 0x88, byte(n)})
-						if n%gop == 0 {
-							pkt[rtp.HeaderLen] = 0x65
+						write := func(marker byte, seq int, payload ...byte) {
+							pkt := livetest.RTPPacket(byte(m.PayloadType)|marker, seq, payload)
+							binary.BigEndian.PutUint32(pkt[4:], uint32((first*1000+n)*m.ClockRate/25))
+							to.Packet(track, pkt, time.Now())
 						}
-						binary.BigEndian.PutUint32(pkt[4:], uint32((first*1000+n)*m.ClockRate/25))
-						to.Packet(track, pkt, time.Now())
+						seq, header := n, byte(0x41)
+						if n%gop == 0 {
+							header = 0x65
+						}
+						if m.Type == "video" {
+							write(0, 2*n, 0x09, 0xf0) // an access unit delimiter
+							seq = 2*n + 1
+						}
+						write(0x80, seq, header, 0x88, byte(n))
 					}
 				}
 			}
@@ -56,11 +64,17 @@ func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 			f.Flow.End(time.Now())
 
 			var next [2]int
+			var last [2]uint32
 			for pkt, track := reader.Packet(); pkt != nil; pkt, track = reader.Packet() {
 				if p := rtp.Payload(pkt); len(p) == 3 && p[1] == 0x88 {
 					if int(p[2]) != next[track] {
 						t.Fatalf("with a lag of %v, frame %d of track %d follows %d", lag, p[2], track, next[track]-1)
 					}
+					step := rtp.Duration(int64(int32(rtp.Timestamp(pkt)-last[track])), f.SDP.Media[track].ClockRate)
+					if next[track] > 0 && step != interval {
+						t.Errorf("with a lag of %v, frame %d of track %d comes after %v", lag, p[2], track, step)
+					}
+					last[track] = rtp.Timestamp(pkt)
 					next[track]++
 				}
 			}
