@@ -22,6 +22,10 @@ import (
 // recordInterval is how often the feeds are matched with the time-shift rules. The muxers' windows cover the delay.
 const recordInterval = 500 * time.Millisecond
 
+// recordDelay is how long a feed is up before it is packaged for recording. A sealed muxer ends with its last complete
+// part, and the feed's history must reach back to that. Without video, there is no GOP cache to provide it.
+const recordDelay = 750 * time.Millisecond
+
 // A recorder records the muxers of one local backend.
 type recorder struct {
 	*timeshift.Recording
@@ -87,7 +91,7 @@ func (o *feedOutput) startForRecording() {
 // keepRecording starts the backend if this edge packages the feed, and gives each of its muxers a follower.
 func (o *feedOutput) keepRecording(recorders *sync.WaitGroup) {
 	defer proxy.Recover(o.feed.Log, proxy.ScopePackager, nil)
-	if o.feed.State() == live.Up && o.needsBackend() {
+	if o.feed.State() == live.Up && time.Since(o.feed.Since()) >= recordDelay && o.needsBackend() {
 		o.startForRecording()
 	}
 	o.mu.Lock()
