@@ -12,16 +12,16 @@ import (
 // maxSeamLag is how far a successor's flow may be behind the last frame of the sealed muxer.
 const maxSeamLag = 500 * time.Millisecond
 
-// A Seam looks for the last keyframe of a sealed muxer in the flow of its successor. It compares bytes, since the two
+// A Seam looks for the last keyframes of a sealed muxer in the flow of its successor. It compares bytes, since the two
 // may have sessions with unrelated timestamps. It is a frames.Sink.
 type Seam struct {
 	IsFound bool
 	Offset  time.Duration // moves the flow's times to the muxer's timeline
 
 	track     media.Track
-	key       []byte        // the second half of the keyframe: a flow may put parameter sets in front
-	pts, end  time.Duration // of that keyframe, and of the muxer
-	candidate time.Duration // its latest PTS in the flow
+	keys      []media.Frame  // the last of each part, newest first, back to one that the flow must have had
+	end       time.Duration  // of the muxer
+	candidate *time.Duration // the offset by the latest match
 }
 
 // Seam returns a Seam for the muxer's first track. It finds nothing unless m has been resumed, and is recorded.
@@ -30,10 +30,18 @@ func (m *Muxer) Seam(t media.Track) Seam {
 	if m == nil || !m.isResuming || !m.opt.IsRecorded {
 		return s
 	}
-	for _, g := range slices.Backward(m.segments[:len(m.segments)-1]) {
-		if key, pts := g.tracks()[0].LastKey(); key != nil {
-			s.key, s.pts, s.end = key[len(key)/2:], media.Time(pts, g.init.Configs()[0].ClockRate), m.End()
-			break
+	s.end = m.End()
+	for _, g := range slices.Backward(m.segments) {
+		for _, p := range slices.Backward(g.parts) {
+			key, pts := g.init.SplitTracks(p.bytes)[0].LastKey()
+			if len(key) == 0 {
+				continue
+			}
+			at := g.init.Configs()[0].Time(pts)
+			s.keys = append(s.keys, media.Frame{Data: key[len(key)/2:], PTS: at}) // a flow may prepend parameter sets
+			if at < s.end-maxSeamLag {
+				return s
+			}
 		}
 	}
 	return s
@@ -45,11 +53,12 @@ func (s *Seam) Tracks() []media.Track { return []media.Track{s.track} }
 // WriteFrame implements frames.Sink. A keyframe counts once the rest of the muxer's media has followed it, because a
 // still picture repeats its keyframes.
 func (s *Seam) WriteFrame(f *media.Frame) {
-	if f.IsKey && len(s.key) > 0 && bytes.HasSuffix(f.Data, s.key) {
-		s.candidate = f.PTS
+	i := slices.IndexFunc(s.keys, func(key media.Frame) bool { return f.IsKey && bytes.HasSuffix(f.Data, key.Data) })
+	if i >= 0 {
+		s.candidate = new(s.keys[i].PTS - f.PTS)
 	}
-	if s.candidate > 0 && f.PTS-s.candidate >= s.end-s.pts-maxSeamLag {
-		s.IsFound, s.Offset = true, s.pts-s.candidate
+	if s.candidate != nil && f.PTS+*s.candidate >= s.end-maxSeamLag {
+		s.IsFound, s.Offset = true, *s.candidate
 	}
 }
 

@@ -37,7 +37,7 @@ func addFrames(m *Muxer, frames []*media.Frame, offset time.Duration) {
 func TestSeamKeepsEveryFrame(t *testing.T) {
 	t.Parallel()
 	for sealedAt := 200; sealedAt < 250; sealedAt += 3 {
-		for _, c := range []struct{ lead, period int }{{-2, 1000}, {0, 1000}, {55, 1000}, {0, seamGOP}} {
+		for _, c := range []struct{ lead, period int }{{-10, 1000}, {-2, 1000}, {0, 1000}, {55, 1000}, {0, seamGOP}} {
 			old := newTestMuxer(Options{Window: time.Minute, IsRecorded: true})
 			addFrames(old, numberedFrames(0, sealedAt, c.period, time.Minute), 0)
 			sealed, err := Read(bytes.NewReader(encodeSealed(t, old)), Options{})
