@@ -67,6 +67,7 @@ type Muxer struct {
 	startup    []*mp4.Fragment // fragments held until there are enough for a playlist
 	isResuming bool            // Resume has made the muxer, and it has had no keyframe yet
 	isSeamless bool            // see Continue
+	audioSeam  *audioSeam      // from Continue until there is new audio
 	isSealed   bool
 
 	segments     []segment // the last one is still open
@@ -107,8 +108,9 @@ func New(o Options) *Muxer {
 }
 
 // Add adds fragments that arrived together, and publishes new playlists if they complete a part. The first call may
-// pass the flow's history.
+// pass the flow's history. After Continue, Add modifies the fragments at the seam.
 func (m *Muxer) Add(fs ...*mp4.Fragment) {
+	m.joinAudio(fs)
 	if m.isSeamless && m.isResuming {
 		fs = m.crossSeam(fs)
 	}

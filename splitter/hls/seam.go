@@ -65,11 +65,13 @@ func (s *Seam) WriteFrame(f *media.Frame) {
 // Continue declares that the fragments will be moved by the offset of the muxer's Seam. The muxer then goes on with the
 // first frame that it lacks, and without a discontinuity. So does the audio of its ladder.
 func (m *Muxer) Continue() {
-	m.isSeamless, m.clock.zero = true, m.open().zero
+	m.isSeamless, m.audioSeam, m.clock.zero = true, newAudioSeam(m.segments), m.open().zero
 	if l := m.ladder; l != nil && l.isResuming {
 		l.isResuming, l.discontinuity, l.resumedAt = false, l.discontinuity-1, 0
 		for _, o := range l.Members() {
-			o.isSeamless = o.isSeamless || o.name == AudioMember
+			if o.name == AudioMember {
+				o.Continue()
+			}
 		}
 	}
 }
@@ -79,9 +81,9 @@ func (m *Muxer) Continue() {
 func (m *Muxer) crossSeam(fs []*mp4.Fragment) []*mp4.Fragment {
 	for i, f := range fs {
 		hole, init := f.Begins-m.End(), m.open().init
-		if hole >= -f.Lasts/2 {
+		if !m.isRepeat(f) {
 			m.isSeamless = false
-			if hole < f.Lasts && bytes.Equal(f.Head.Bytes, init.Bytes) {
+			if hole < max(f.Lasts, maxOverlap) && bytes.Equal(f.Head.Bytes, init.Bytes) {
 				m.replaceInit(init, f.Head)
 				m.startMemberSegment(f)
 				m.open().endsAtKey = !f.Key
@@ -94,4 +96,87 @@ func (m *Muxer) crossSeam(fs []*mp4.Fragment) []*mp4.Fragment {
 		}
 	}
 	return nil
+}
+
+// isRepeat reports whether the sealed muxer has had f. Without video, joinAudio has left nothing of such a fragment.
+func (m *Muxer) isRepeat(f *mp4.Fragment) bool {
+	return f.Lasts == 0 || f.Head.HasVideo() && f.Begins-m.End() < -f.Lasts/2
+}
+
+// joinAudio rewrites the new fragments, up to the first that has new audio.
+func (m *Muxer) joinAudio(fs []*mp4.Fragment) {
+	for i := 0; i < len(fs) && m.audioSeam != nil; i++ {
+		m.audioSeam.collect(fs[i])
+		if m.isRepeat(fs[i]) {
+			continue
+		}
+		m.audioSeam.rewrite(fs[i])
+		if m.audioSeam.pending != nil {
+			m.audioSeam = nil
+		}
+	}
+}
+
+// An audioSeam makes a successor's audio start with the frame after the sealed muxer's last. Whole fragments cannot do
+// that: two packagers group audio differently if their sessions differ in timestamps, or in how they interleave tracks.
+type audioSeam struct {
+	last     media.Frame
+	distance time.Duration // in time, to the nearest frame with the same data; silence has many
+	pending  []media.Frame // after that one
+}
+
+// newAudioSeam returns the audioSeam that follows the given segments, or nil if they have no audio.
+func newAudioSeam(sealed []segment) *audioSeam {
+	for _, g := range slices.Backward(sealed) {
+		if audio := framesOf(g.init, media.Audio, g.media()...); audio != nil {
+			return &audioSeam{last: audio[len(audio)-1], distance: maxSeamLag}
+		}
+	}
+	return nil
+}
+
+// collect takes the new audio of f. Times decide only until the data has matched, since each packager may have moved
+// the audio by over half a frame.
+func (s *audioSeam) collect(f *mp4.Fragment) {
+	// The header and the CRC of a FLAC frame depend on its number.
+	body := func(b []byte) []byte { return b[max(0, len(b)-128):max(0, len(b)-2)] }
+	for _, x := range framesOf(f.Head, media.Audio, f.Bytes) {
+		switch step := x.PTS - s.last.PTS; {
+		case step.Abs() < s.distance && bytes.Equal(body(x.Data), body(s.last.Data)):
+			s.distance, s.pending = step.Abs(), nil
+		case s.distance < maxSeamLag || step > x.Duration/2:
+			s.pending = append(s.pending, x)
+		}
+	}
+}
+
+// rewrite replaces the audio of f with the pending frames.
+func (s *audioSeam) rewrite(f *mp4.Fragment) {
+	var b mp4.FragmentBuilder
+	tracks := map[media.Kind][]media.Frame{media.Video: framesOf(f.Head, media.Video, f.Bytes), media.Audio: s.pending}
+	for i, c := range f.Head.Configs() {
+		for j, x := range tracks[c.Kind] {
+			if j == 0 {
+				b.StartTrack(i+1, c.Ticks(x.DTS))
+			}
+			b.Add(x.Data, int(c.Ticks(x.Duration)), int(c.Ticks(x.PTS)-c.Ticks(x.DTS)), x.IsKey)
+		}
+	}
+	f.Bytes = b.Fragment(0)
+	if !f.Head.HasVideo() {
+		skipped := f.Lasts
+		if s.pending != nil {
+			skipped = s.pending[0].DTS - f.Begins
+		}
+		f.Begins, f.PTS, f.Lasts = f.Begins+skipped, f.PTS+skipped, f.Lasts-skipped
+	}
+}
+
+// framesOf returns a copy of the video or audio frames in fragments.
+func framesOf(init *mp4.InitSegment, kind media.Kind, fragments ...[]byte) []media.Frame {
+	i := slices.IndexFunc(init.Configs(), func(c *mp4.TrackConfig) bool { return c.Kind == kind })
+	if i < 0 {
+		return nil
+	}
+	return init.Track(i).Frames(bytes.Join(init.SplitTracks(fragments...)[i].Fragment(0, 0), nil))
 }

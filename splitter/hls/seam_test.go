@@ -3,10 +3,12 @@ package hls
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/frames"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 )
@@ -22,9 +24,9 @@ func numberedFrames(from, to, period int, zero time.Duration) (all []*media.Fram
 	return all
 }
 
-func addFrames(m *Muxer, frames []*media.Frame, offset time.Duration) {
+func addFrames(m *Muxer, all []*media.Frame, offset time.Duration) {
 	init := mp4.InitSegmentOf(&mp4.TrackConfig{Track: media.VideoTrack(media.H264), CodecString: "avc1.64001F"})
-	for _, f := range frames {
+	for _, f := range all {
 		var b mp4.FragmentBuilder
 		b.StartTrack(1, int64((f.PTS+offset)*9/100_000))
 		b.Add(f.Data, 3600, 0, f.IsKey)
@@ -83,5 +85,129 @@ func TestSeamIsNotFoundInOtherMedia(t *testing.T) {
 	}
 	if seam.IsFound {
 		t.Errorf("found at %v", seam.Offset)
+	}
+}
+
+// A seamSession is how one connection delivers a stream.
+type seamSession struct {
+	zero      time.Duration // the PTS of the stream's start
+	audioLag  time.Duration // of its arrival, behind the video
+	audioSkew time.Duration // of its PTS
+}
+
+// A seamStream has audio frames of 1024 samples that repeat after period frames, and may have video.
+type seamStream struct {
+	audio  media.Track
+	period int
+	video  *media.VideoParams
+}
+
+// deliver writes the frames that arrive between two video frames.
+func (s seamStream) deliver(to frames.Sink, session seamSession, from, until int) {
+	params, length := frames.AudioParamsOf(&s.audio), s.audio.Time(1024)
+	next := max(0, int((time.Duration(from)*seamFrame-session.audioLag)/length))
+	for _, f := range numberedFrames(from, until, 1000, session.zero) {
+		for ; time.Duration(next)*length+session.audioLag < f.PTS-session.zero; next++ {
+			at := session.zero + session.audioSkew + s.audio.Time(int64(next)*1024)
+			data := bytes.Repeat(fmt.Appendf(nil, "%04d", next%s.period), 256)
+			if slices.Contains(to.Tracks(), s.audio) {
+				to.WriteFrame(&media.Frame{Track: 1, Data: data, PTS: at, Duration: length, IsKey: true, Audio: params})
+			}
+		}
+		if s.video != nil {
+			f.DTS, f.Duration, f.Video = f.PTS, seamFrame, s.video
+			to.WriteFrame(f)
+		}
+	}
+}
+
+func (s seamStream) tracks() []media.Track {
+	if s.video == nil {
+		return []media.Track{s.audio}
+	}
+	return []media.Track{media.VideoTrack(media.H264), s.audio}
+}
+
+// mux passes frames to m through a new packager.
+func (s seamStream) mux(t *testing.T, m *Muxer, shift time.Duration, deliver func(frames.Sink)) {
+	p, err := mp4.NewProgramPackager(s.tracks())
+	proxytest.Must(t, err)
+	p.ReuseFragments()
+	p.Shift(shift)
+	first := p.Newest()
+	deliver(p)
+	for f := first.After(); f != nil; f = f.After() {
+		m.Add(f)
+	}
+}
+
+// samplesOf returns the data of a track in the complete segments, and the largest gap or overlap between them.
+func samplesOf(m *Muxer, track int) (data []byte, step time.Duration) {
+	var end time.Duration
+	for _, g := range m.segments[:len(m.segments)-1] {
+		for _, f := range g.init.Track(track).Frames(bytes.Join(g.tracks()[track].Fragment(0, 0), nil)) {
+			if g.init.Configs()[track].Codec == media.FLAC {
+				f.Data = mp4.FLACSamples(f.Data)
+			}
+			if end > 0 {
+				step = max(step, (f.DTS - end).Abs())
+			}
+			data, end = append(data, f.Data...), f.DTS+f.Duration
+		}
+	}
+	return data, step
+}
+
+// A successor has the same audio as a muxer that never moved, although its packager makes other fragments.
+func TestSeamKeepsEveryAudioFrame(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	aac, g711, video := aacTrack(""), media.AudioTrack(media.Mulaw, 48000, 1), newBroadcast(t).params
+	aac.ID, g711.ID = 1, 1
+	first := seamSession{zero: time.Minute}
+	for name, c := range map[string]struct {
+		seamStream
+		second seamSession
+		lead   int // of the successor's flow, in video frames
+	}{
+		"same interleaving": {seamStream{aac, 1000, video}, seamSession{time.Hour, 0, 0}, 0},
+		"later audio":       {seamStream{aac, 1000, video}, seamSession{time.Hour, 130 * ms, 0}, 0},
+		"earlier audio":     {seamStream{aac, 1000, video}, seamSession{time.Hour, -130 * ms, 0}, 0},
+		"later PTS":         {seamStream{aac, 1000, video}, seamSession{time.Hour, 130 * ms, 20 * ms}, 0},
+		"earlier PTS":       {seamStream{aac, 1000, video}, seamSession{time.Hour, 130 * ms, -20 * ms}, 0},
+		"G.711":             {seamStream{g711, 1000, video}, seamSession{time.Hour, 130 * ms, 20 * ms}, 0},
+		"silence":           {seamStream{aac, 1, video}, seamSession{time.Hour, 130 * ms, 0}, 0},
+		"radio":             {seamStream{aac, 1000, nil}, seamSession{time.Hour + 10*ms, 0, 0}, 0},
+		"radio that lags":   {seamStream{aac, 1000, nil}, first, -8},
+	} {
+		t.Run(name, func(t *testing.T) {
+			opt := Options{Window: time.Minute, IsRecorded: true}
+			whole := newTestMuxer(opt)
+			c.mux(t, whole, 0, func(to frames.Sink) { c.deliver(to, first, 0, 400) })
+			for sealedAt := 195; sealedAt < 215; sealedAt += 4 {
+				old := newTestMuxer(opt)
+				c.mux(t, old, 0, func(to frames.Sink) { c.deliver(to, first, 0, sealedAt) })
+				sealed, err := Read(bytes.NewReader(encodeSealed(t, old)), Options{})
+				proxytest.Must(t, err)
+				next, _ := sealed.Resume(old.opt)
+				seam := next.Seam(c.tracks()[0])
+				c.deliver(&seam, c.second, 100, sealedAt+c.lead)
+				if !seam.IsFound {
+					t.Fatalf("sealed at %d: no seam", sealedAt)
+				}
+				next.Continue()
+				c.mux(t, next, seam.Offset, func(to frames.Sink) { c.deliver(to, c.second, 100, 320) })
+				for track := range c.tracks() {
+					want, _ := samplesOf(whole, track)
+					got, step := samplesOf(next, track)
+					if !bytes.HasPrefix(want, got) || len(got) < len(want)*2/3 {
+						t.Fatalf("sealed at %d: track %d skips or repeats frames", sealedAt, track)
+					}
+					if step > c.second.audioSkew.Abs()+10*ms || next.open().discontinuities > 0 {
+						t.Fatalf("sealed at %d: track %d is interrupted for %v", sealedAt, track, step)
+					}
+				}
+			}
+		})
 	}
 }
