@@ -241,20 +241,20 @@ func (e *recordingEdge) wantWholeClip(stream, file, format string, end float64) 
 	e.t.Logf("%s as %s: video %v, audio %v, %+.2f s late", stream, format, video, audio, late)
 	slack := inexactStreams[stream]
 	endsAmongBFrames := len(video) == 2 && video[0][1] < video[1][0] && video[1][1] <= video[0][1]+3
-	hasWholeVideo := isWhole(video, slack.video) || endsAmongBFrames || stream == "radio"
-	hasWholeAudio := isWhole(audio, slack.audio) || format == "mp4" // the checksums are those of ADTS frames
+	hasWholeVideo := isWhole(video, slack) || endsAmongBFrames || stream == "radio"
+	hasWholeAudio := isWhole(audio, slack) || format == "mp4" // the checksums are those of ADTS frames
 	if !hasWholeVideo || !hasWholeAudio {
 		e.t.Errorf("%s as %s is not whole", stream, format)
 	}
 	isLate := format == "mp4" && math.Abs(late) > 0.4 // two connections may be that far apart
-	if isLate || slack.video == 0 && repeatsDTS(frames[videoPackets]) {
+	if isLate || slack == 0 && repeatsDTS(frames[videoPackets]) {
 		e.t.Errorf("%s as %s has wrong times", stream, format)
 	}
 }
 
-// inexactStreams has how many frames a move may repeat or skip. Two muxers may group audio into other fragments, and
-// the transport rendition is joined by time, in whole GOPs.
-var inexactStreams = map[string]struct{ video, audio int }{"rtsp-udp": {0, 4}, "radio": {0, 4}, "raw": {12, 12}}
+// inexactStreams has how many frames a move may repeat or skip. The transport rendition is joined by time, in whole
+// GOPs.
+var inexactStreams = map[string]int{"raw": 12}
 
 // isWhole reports whether there are runs, and each continues the previous one to within slack frames.
 func isWhole(runs [][2]int, slack int) bool {
