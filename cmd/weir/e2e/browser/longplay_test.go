@@ -20,7 +20,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// playDuration is one minute in make soak.
+// playDuration is one minute in tier 3.
 var playDuration = flag.Duration("play", 0, "TestLongPlayback: `duration` per player; 0 skips the test")
 
 // playbackStatsScript adds the statistics of live.html to the edge's own player page.

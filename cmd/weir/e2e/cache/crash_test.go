@@ -18,7 +18,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// kills is 20 in make soak.
+// kills is 20 in tier 3.
 var kills = flag.Int("kills", 2, "TestDiskCacheSurvivesCrashes: `number` of kills")
 
 // isFullRun reports whether the test requires every object completed one second before a kill to survive it. Shorter

@@ -71,5 +71,5 @@ func (r *testbed) applyLimits(f fault, n *viewerImpact) {
 	}
 }
 
-// originKills is 20 in make soak, which also selects the documented number of viewers.
+// originKills is 20 in tier 3, which also selects the documented number of viewers.
 var originKills = flag.Int("originkills", 2, "TestViewersSurviveOriginFailures: `number` of kills")

@@ -18,7 +18,7 @@ import (
 )
 
 // Through origin failures, ffmpeg's recordings stay playable with monotonic timestamps, and GStreamer over UDP
-// continues. Only make soak runs this, because it is long and real players fail on a busy machine.
+// continues. Only tier 3 runs this, because it is long and real players fail on a busy machine.
 func TestPlayersSurviveKilledOrigins(t *testing.T) {
 	if !*harness.Strict {
 		t.Skip("only with -strict")

@@ -21,7 +21,7 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-var scrapes = flag.Int("scrapes", 10, "TestSurvivesScrapes: `number` of scrapes of /metrics; make soak does 1000")
+var scrapes = flag.Int("scrapes", 10, "TestSurvivesScrapes: `number` of scrapes of /metrics; tier 3 does 1000")
 
 // TestSurvivesScrapes scrapes an edge with 5,000 configured sources while viewers come and go. Afterwards the edge
 // must be live and start a stream that has not run before.

@@ -244,13 +244,16 @@ func TestKicksAndBansReachOlderProcesses(t *testing.T) {
 	proxytest.Must(t, r.edge.Wait())
 }
 
-// A release accepts changes until the new process serves, passes no channels, and cannot disconnect its publishers.
 func TestUpgradeFromRelease(t *testing.T) {
-	harness.ForEachReleaseSince(t, "01fd1061", upgradeFromRelease)
+	harness.ForEachReleaseSince(t, "5509a5fe", func(t *testing.T, older string) {
+		upgradeCarriesState(t, newStateTestbed(t, older))
+	})
 }
 
-func upgradeFromRelease(t *testing.T, older string) {
-	r := newStateTestbed(t, older)
+// This release accepts changes until the new process serves, passes no channels, and cannot disconnect its publishers.
+func TestUpgradeFromReleaseWithoutFreeze(t *testing.T) {
+	t.Parallel()
+	r := newStateTestbed(t, harness.NeedRelease(t, "01fd1061"))
 	edgetest.Publish(t, r.url("/pushed/a"), 'a')
 	encoder := edgetest.Publish(t, r.url("/pushed/b"), 'b')
 	viewer := r.watch("tcp")
@@ -297,7 +300,7 @@ func publishSlowly(t *testing.T, url string) {
 // An upgrade with 1,000 publishers takes seconds.
 func TestUpgradeWithManyPublishers(t *testing.T) {
 	if !*harness.Strict {
-		t.Skip("make soak runs this")
+		t.Skip("needs -strict")
 	}
 	const publishers, limit = 1000, 10 * time.Second
 	r := newUpgradeTestbed(t, "-admission.shed-cpu", "0", "-log.level", "warn")
