@@ -255,6 +255,7 @@ func (c *Cache) restore(m *objectMetadata) *object {
 	o := newObject(c.store, m)
 	o.DelayUnload(time.Now())
 	o.mayBeLoading.Store(true)
+	o.mayBeUnparsed.Store(c.mayBeManifest(m, m.Size))
 	for _, old := range c.store.table.insert(o, nil) {
 		old.Invalidate()
 	}

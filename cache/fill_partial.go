@@ -27,6 +27,9 @@ func (t *fillResponse) handleSlice() {
 		return
 	}
 	m := t.newMeta()
+	if t.handleManifestSlice(m, s, size) {
+		return
+	}
 	t.setVerdict(m, http.StatusOK, t.res.Header) // it applies to the whole object
 	t.checkStorable(m)
 	m.Status, m.Size = http.StatusOK, size
@@ -69,10 +72,15 @@ func (t *fillResponse) discardSlice(m *objectMetadata, size int64) {
 	case size < 0:
 		t.finish(outcomeBypass, nil)
 	case m.Verdict.Store && !t.c.store.tiers.IsOversized(size):
-		t.finish(outcomeRetry, func(e *tableEntry) { e.noSliceUntil = t.responseTime.Add(uncacheableTTL) })
+		t.finish(outcomeRetry, t.markUnsliceable)
 	default:
 		t.finish(outcomeBypass, t.markUncacheable)
 	}
+}
+
+// markUnsliceable makes later fills for the key fetch the whole object.
+func (t *fillResponse) markUnsliceable(e *tableEntry) {
+	e.noSliceUntil = t.responseTime.Add(uncacheableTTL)
 }
 
 // refetchRequest returns an unconditional request for the same object.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy/playlist"
@@ -26,18 +27,45 @@ func (t *fillResponse) isUndecodablePlaylist() bool {
 		rules.CanDecode(h.Get("Content-Encoding")) {
 		return false
 	}
-	cl := media.Classify(t.request.path, h)
-	return cl.IsManifest() && t.c.hasMediaRules(cl)
+	return t.c.isManifest(media.Classify(t.request.path, h))
+}
+
+// mayBeManifest reports whether a file of this size is a playlist or MPD to parse, or its first bytes have to decide.
+func (c *Cache) mayBeManifest(m *objectMetadata, size int64) bool {
+	if c.options().Media != mediaAware || size > playlist.MaxSize {
+		return false
+	}
+	return m.Class.IsManifest() || m.Class == media.Other && shouldSniff(keys.PathOf(m.Path), m.Header)
+}
+
+// handleManifestSlice handles a 206 response with the range s if it may be of a playlist or MPD, which is never stored
+// in slices. It reports whether it did.
+func (t *fillResponse) handleManifestSlice(m *objectMetadata, s rules.ByteRange, size int64) bool {
+	if !t.c.mayBeManifest(m, size) || m.Class == media.Other && size < 0 {
+		return false
+	}
+	if m.Class == media.Other && s.From == 0 && !t.sniff().IsManifest() {
+		t.res.Body = readCloser{t.body, t.res.Body} // with the bytes that sniff has read
+		return false
+	}
+	if s.To-s.From != size {
+		t.finish(outcomeRetry, t.markUnsliceable)
+		return true
+	}
+	t.slice = nil
+	convertTo200(t.res, size, t.res.Body)
+	t.handleComplete()
+	return true
 }
 
 // readPlaylist buffers and parses the body if the URL, the Content-Type or the first bytes identify it as a playlist or
 // MPD.
 func (t *fillResponse) readPlaylist(m *objectMetadata) error {
-	if m.Status != http.StatusOK || t.c.options().Media != mediaAware || t.res.ContentLength > playlist.MaxSize {
+	if m.Status != http.StatusOK || !t.c.mayBeManifest(m, t.res.ContentLength) {
 		return nil
 	}
 	cl := m.Class
-	if cl == media.Other && shouldSniff(t.request.path, m.Header) {
+	if cl == media.Other {
 		cl = t.sniff()
 	}
 	if !cl.IsManifest() {
@@ -115,9 +143,12 @@ func shouldSniff(name string, h http.Header) bool {
 		(full == "" || text || strings.HasSuffix(full, "/octet-stream") || strings.HasSuffix(full, "xml"))
 }
 
+// sniffSize is the number of bytes that identify a playlist or MPD.
+const sniffSize = 1024
+
 // sniff classifies the body by its first bytes without consuming them. A read error is deferred to the next reader.
 func (t *fillResponse) sniff() media.FileClass {
-	head := make([]byte, 1024)
+	head := make([]byte, sniffSize)
 	n, kind := 0, playlist.Unknown
 	for sure := false; !sure && n < len(head); {
 		k, err := t.body.Read(head[n:])
@@ -142,7 +173,7 @@ func decodedPrefix(head []byte) []byte {
 	if err != nil {
 		return head
 	}
-	text := make([]byte, 1024)
+	text := make([]byte, sniffSize)
 	n, _ := io.ReadFull(z, text) // the input is truncated, so an error is expected
 	return text[:n]
 }

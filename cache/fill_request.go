@@ -67,6 +67,9 @@ func (c *Cache) hasMediaRules(cl media.FileClass) bool {
 	return cl != media.Other && cl != media.EncryptionKey && c.options().Media == mediaAware
 }
 
+// isManifest reports whether files of a class are fetched whole and parsed, however a viewer requests them.
+func (c *Cache) isManifest(cl media.FileClass) bool { return cl.IsManifest() && c.hasMediaRules(cl) }
+
 // forwardsHeader reports whether fills of a class forward a viewer's header by default. A header that is not forwarded
 // creates no variants.
 func (c *Cache) forwardsHeader(name string, cl media.FileClass) bool {

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"weir/cache/keys"
+	"weir/cache/media"
+	"weir/proxy/playlist"
 )
 
 // Earlier releases used the decoded path and the sorted query as the key. Their files on disk are found by that legacy
@@ -50,6 +52,21 @@ func (c *Cache) detectLegacy(m *objectMetadata) {
 	if !m.Written {
 		c.store.hasLegacy.Store(true)
 	}
+}
+
+// isUnparsedManifest reports whether o is a playlist or MPD that an earlier release fetched as a slice, and so stored
+// with the lifetime of an ordinary file. It may read from the disk.
+func (c *Cache) isUnparsedManifest(o *object) bool {
+	m := o.meta.Load()
+	isUnparsed := m.Class.IsLive() // the class that a name or type gives; a parsed live manifest is never on disk
+	if m.Class == media.Other && m.Size > 0 {
+		b := make([]byte, m.ChunkLen(0))
+		n, _ := c.store.tiers.Disk.Read(m.ID, 0, b) // an unreadable chunk is not served either
+		kind, _ := playlist.Sniff(decodedPrefix(b[:min(n, sniffSize)]))
+		isUnparsed = kind.IsManifest()
+	}
+	o.mayBeUnparsed.Store(isUnparsed)
+	return isUnparsed
 }
 
 // take removes and returns the newest variant of a key that satisfies wanted, or nil.

@@ -57,6 +57,10 @@ func (c *Cache) find(
 	if o == nil && c.store.hasLegacy.Load() {
 		o = c.adoptLegacy(k, req)
 	}
+	if o != nil && o.mayBeUnparsed.Load() && c.isUnparsedManifest(o) {
+		o.purge(false)
+		o = nil
+	}
 	if o == nil {
 		return nil, nil, uncacheableUntil
 	}

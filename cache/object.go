@@ -17,6 +17,8 @@ type object struct {
 	header atomic.Pointer[serializedHeader]
 	// mayBeLoading is set for an object from disk, which is in the table before its chunks and its deferred purges are.
 	mayBeLoading atomic.Bool
+	// mayBeUnparsed is set for an object from disk until isUnparsedManifest has found it to be none.
+	mayBeUnparsed atomic.Bool
 }
 
 func newObject(s *storage, m *objectMetadata) *object {

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
 )
@@ -126,7 +127,7 @@ func (v *viewerRequest) bypassReason(o *object, d rules.RequestDirectives, uncac
 		return "request"
 	case uncacheableUntil:
 		return "bypass"
-	case v.req.Method == http.MethodHead && (o == nil || !o.meta.Load().Sliced):
+	case v.req.Method == http.MethodHead && !v.canFillForHead(o):
 		return why // do not fetch a whole body for a HEAD request
 	case v.req.ContentLength != 0: // the origin may interpret the request body
 		return "request"
@@ -134,6 +135,15 @@ func (v *viewerRequest) bypassReason(o *object, d rules.RequestDirectives, uncac
 		return "request"
 	}
 	return ""
+}
+
+// canFillForHead reports whether a HEAD request may start a fill. o is the cached object, or nil.
+func (v *viewerRequest) canFillForHead(o *object) bool {
+	if o == nil {
+		return v.c.isManifest(media.ClassOfPath(v.req.URL.Path))
+	}
+	m := o.meta.Load()
+	return m.Sliced || v.c.isManifest(m.Class)
 }
 
 // livePlaylistWait is how long a request waits for a fresh live playlist before it gets the stale one.

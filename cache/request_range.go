@@ -13,6 +13,9 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 	if o != nil && !o.meta.Load().Sliced || !a.isAnonymous() || req.Method != http.MethodGet {
 		return nil
 	}
+	if c.isManifest(a.class) && o == nil { // a cached one is sliced only if it is too large to parse
+		return nil
+	}
 	headers := req.Header["Range"]
 	if len(headers) != 1 {
 		return nil
