@@ -10,6 +10,7 @@ import (
 
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/forward"
 	"weir/proxy/playlist"
 )
 
@@ -39,8 +40,17 @@ func canCompare(res *http.Response) bool {
 	h := res.Header
 	isPlain := slices.Contains([]string{"", "identity"}, strings.ToLower(h.Get("Content-Encoding")))
 	isPrivate := h.Get("Set-Cookie") != "" || strings.Contains(strings.ToLower(h.Get("Cache-Control")), "private")
-	isSmallFile := res.StatusCode == http.StatusOK && res.ContentLength <= maxScannedBytes
+	isSmallFile := isWhole(res) && res.ContentLength <= maxScannedBytes
 	return isSmallFile && isPlain && !isPrivate
+}
+
+// isWhole reports whether res has a whole file. ffmpeg and VLC request playlists with "Range: bytes=0-".
+func isWhole(res *http.Response) bool {
+	if res.StatusCode != http.StatusPartialContent {
+		return res.StatusCode == http.StatusOK
+	}
+	r, ok := forward.BodyRange(res)
+	return ok && r.First == 0 && r.Last+1 == r.Size
 }
 
 // maxTargetDuration caps a playlist's target duration, so that a bogus value cannot keep a stale playlist in use for

@@ -61,7 +61,8 @@ func (t *Tracker) NewRequest(req *http.Request, pool, key string) *Request {
 	r.cacheID = t.id(name)
 	r.progress = t.progressOf(r.playlistID)
 	r.hasDirectives, r.blocking = strings.Contains(query, blockingPrefix), IsBlockingReload(req.URL)
-	r.compare = req.Method == http.MethodGet && req.Header.Get("Range") == ""
+	byteRange := req.Header.Get("Range")
+	r.compare = req.Method == http.MethodGet && (byteRange == "" || strings.HasPrefix(byteRange, "bytes=0-"))
 	return r
 }
 
