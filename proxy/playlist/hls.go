@@ -39,6 +39,9 @@ type HLS struct {
 	Inits    []Range          // init segments (EXT-X-MAP), in playlist order
 	Markers  []Marker         // the last ad markers, in playlist order
 
+	// Ranges has the byte ranges of init segments, parts and segments, in playlist order.
+	Ranges []Range
+
 	exports []string // a multivariant playlist's hlsParser.variables
 }
 
@@ -94,6 +97,9 @@ type Range struct {
 	Offset int64 // bytes
 	Size   int64 // bytes; 0 for the whole file
 }
+
+// isPartial reports whether r is a byte range whose end does not overflow.
+func (r Range) isPartial() bool { return r.Offset >= 0 && r.Offset+r.Size > r.Offset }
 
 // A MediaSegment is one segment of an HLS media playlist.
 type MediaSegment struct {
@@ -192,6 +198,7 @@ type hlsParser struct {
 
 	variant       Variant         // attributes for the next URI line
 	segment       MediaSegment    // attributes for the next URI line
+	partEnd       int64           // where the byte range of the latest part ends
 	init          int             // index of the latest EXT-X-MAP
 	keys          []EncryptionKey // current keys, one per format; copy-on-write
 	initKeys      []EncryptionKey // keys of the latest EXT-X-MAP
@@ -270,12 +277,14 @@ func (p *hlsParser) segmentTag(tag, value string) {
 		m.Size, m.Offset, _ = parseByteRange(p.attribute(value, "BYTERANGE"))
 		p.segment.Break = p.segment.Break || p.init >= 0 && h.Inits[p.init] == m
 		h.Inits = append(h.Inits, m)
+		p.addRange(m)
 		p.init, p.initKeys = len(h.Inits)-1, p.keys
 	case "#EXT-X-PART":
 		h.Parts = append(h.Parts, PartialSegment{
 			p.attribute(value, "URI"), p.attribute(value, "GAP") == "YES", parseSeconds(p.attribute(value, "DURATION")),
 		})
 		h.Open++
+		p.partRange(h.Parts[len(h.Parts)-1].URI, p.attribute(value, "BYTERANGE"))
 	case "#EXT-X-PRELOAD-HINT":
 		uri := p.attribute(value, "URI")
 		if p.attribute(value, "TYPE") == "PART" {
@@ -284,6 +293,22 @@ func (p *hlsParser) segmentTag(tag, value string) {
 		h.Hints = append(h.Hints, uri)
 	default:
 		p.markerTag(tag, value)
+	}
+}
+
+// partRange parses the BYTERANGE of a part. Without an offset, it follows the previous part of the same file.
+func (p *hlsParser) partRange(uri, byteRange string) {
+	size, offset, isRelative := parseByteRange(byteRange)
+	if n := len(p.hls.Parts); isRelative && n > 1 && p.hls.Parts[n-2].URI == uri {
+		offset = p.partEnd
+	}
+	p.partEnd = offset + size
+	p.addRange(Range{uri, offset, size})
+}
+
+func (p *hlsParser) addRange(r Range) {
+	if r.isPartial() {
+		p.hls.Ranges = append(p.hls.Ranges, r)
 	}
 }
 
@@ -324,6 +349,7 @@ func (p *hlsParser) uri(uri string) {
 		s.Offset = h.Segments[n-1].Offset + h.Segments[n-1].Size
 	}
 	h.Segments = append(h.Segments, s)
+	p.addRange(s.Range)
 	p.segment, p.relativeRange, p.expectURI, h.Open = MediaSegment{}, false, false, 0
 }
 

@@ -76,6 +76,7 @@ func TestReadMediaPlaylist(t *testing.T) {
 	f(mediaPlaylist("#EXT-X-MAP:URI=\"f\",BYTERANGE=\"10@0\"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXTINF:4,|"+
 		"#EXT-X-BYTERANGE:30|f|#EXT-X-GAP|#EXTINF:4,|g"), HLS{
 		Target: 4 * time.Second, Inits: []Range{{"f", 0, 10}},
+		Ranges: []Range{{"f", 0, 10}, {"f", 10, 20}, {"f", 30, 30}},
 		Segments: []MediaSegment{
 			{Range: Range{"f", 10, 20}, Length: 4 * time.Second}, {Range: Range{"f", 30, 30}, Length: 4 * time.Second},
 			{Range: Range{"g", 0, 0}, Length: 4 * time.Second, Gap: true},

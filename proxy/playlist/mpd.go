@@ -26,6 +26,7 @@ type DASH struct {
 	Bandwidth int64         // peak bits per second: the sum of the best Representation per content type, in any Period
 	Folders   []string      // distinct segment directories, as URIs that end in a slash; at most 1000
 	Beside    bool          // some segments are in the MPD's own directory, which Folders omits
+	Ranges    []Range       // byte ranges of init segments, indexes and segments, in document order
 }
 
 const (
@@ -97,6 +98,7 @@ type mpdParser struct {
 	bandwidth      string // of the Representation
 	hasSegmentList bool   // the Representation has SegmentURLs, which override the template
 	hasMaxDuration bool   // the MPD has maxSegmentDuration
+	rangeURIs      int    // total bytes of the URIs in DASH.Ranges
 
 	hash     hash.Hash64      // becomes DASH.Sum
 	maxRates map[string]int64 // highest bandwidth per content type in this Period
@@ -130,6 +132,10 @@ func (p *mpdParser) begin(e xml.StartElement) {
 	case "SegmentURL":
 		p.hasSegmentList = true
 		p.addFolder(attrValue(e, "media"))
+		p.addRange(cmp.Or(attrValue(e, "index"), attrValue(e, "media")), attrValue(e, "indexRange"))
+		p.addRange(attrValue(e, "media"), attrValue(e, "mediaRange"))
+	case "Initialization":
+		p.addRange(attrValue(e, "sourceURL"), attrValue(e, "range"))
 	}
 	p.hashElement(e)
 }
@@ -221,14 +227,32 @@ func innermost(templates [levels]string) string {
 	return cmp.Or(templates[:]...)
 }
 
-// addFolder adds the directory of a segment URL to DASH.Folders. If the URL, media, is empty, it uses the current
-// Representation's BaseURL. It skips directories whose names vary per segment.
-func (p *mpdParser) addFolder(media string) {
-	uri := ""
+// resolve resolves ref against the current BaseURLs.
+func (p *mpdParser) resolve(ref string) (uri string) {
 	for _, b := range p.base {
 		uri = resolveRef(uri, b)
 	}
-	uri = resolveRef(uri, strings.NewReplacer("$RepresentationID$", p.id, "$Bandwidth$", p.bandwidth).Replace(media))
+	return resolveRef(uri, ref)
+}
+
+// addRange adds the bytes "first-last" of a URL to DASH.Ranges, until their URIs total 16 MiB.
+func (p *mpdParser) addRange(ref, byteRange string) {
+	from, to, _ := strings.Cut(byteRange, "-")
+	first, err1 := strconv.ParseInt(from, 10, 64)
+	last, err2 := strconv.ParseInt(to, 10, 64)
+	if cmp.Or(err1, err2) != nil || p.rangeURIs > 4*MaxSize {
+		return
+	}
+	if r := (Range{p.resolve(ref), first, last - first + 1}); r.isPartial() {
+		p.mpd.Ranges = append(p.mpd.Ranges, r)
+		p.rangeURIs += len(r.URI)
+	}
+}
+
+// addFolder adds the directory of a segment URL to DASH.Folders. If the URL, media, is empty, it uses the current
+// Representation's BaseURL. It skips directories whose names vary per segment.
+func (p *mpdParser) addFolder(media string) {
+	uri := p.resolve(strings.NewReplacer("$RepresentationID$", p.id, "$Bandwidth$", p.bandwidth).Replace(media))
 	p.mpd.Beside = p.mpd.Beside || uri != "" && !strings.Contains(uri, "/")
 	uri = uri[:strings.LastIndexByte(uri, '/')+1]
 	if uri != "" && len(uri) <= maxURI && !strings.Contains(uri, "$") && len(p.mpd.Folders) < maxFolders &&

@@ -112,3 +112,14 @@ func TestHostileMPD(t *testing.T) {
 		}
 	}
 }
+
+func TestRangesOfMPD(t *testing.T) {
+	d, err := ReadMPD([]byte(`<MPD><BaseURL>v/</BaseURL><Representation><BaseURL>a.mp4</BaseURL><SegmentList>` +
+		`<Initialization range="0-9"/><SegmentURL mediaRange="10-29" indexRange="10-13"/>` +
+		`<SegmentURL media="b.mp4" mediaRange="0-0"/><SegmentURL media="c.mp4"/><SegmentURL mediaRange="9-3"/>` +
+		`<SegmentURL mediaRange="5-"/><SegmentURL mediaRange="1-9223372036854775807"/>`))
+	want := []Range{{"v/a.mp4", 0, 10}, {"v/a.mp4", 10, 4}, {"v/a.mp4", 10, 20}, {"v/b.mp4", 0, 1}}
+	if err != nil || !reflect.DeepEqual(d.Ranges, want) {
+		t.Errorf("got %+v, %v; want %v", d, err, want)
+	}
+}
