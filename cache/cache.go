@@ -23,7 +23,7 @@
 //     packages, and fill_slice.go fetches missing ranges.
 //   - Idle objects on disk are reduced to stubs (object_unload.go). purge_deferred.go applies purges to those.
 //   - live.go uses each fetched playlist to prefetch segments and to detect encoder restarts. object_gzip.go compresses
-//     long playlists.
+//     long playlists. listed_range.go caches the byte ranges that live manifests list.
 //   - Package purge provides the admin API and sends purges to other edges. purge.go applies them.
 //
 // The cache accepts every HTTP request except upgrades. It proxies uncacheable requests itself, because responses to
@@ -215,6 +215,8 @@ func (c *Cache) Ping() {
 	}
 	c.live.streams.Lookup("") // these lookups take the lock of their table
 	c.live.latest.Len()
+	c.live.files.Len()
+	c.live.ranges.Len()
 	c.hints.required.Len()
 	c.hints.decodableUntil.Len()
 	c.hints.changed.Len()

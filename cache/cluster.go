@@ -3,8 +3,10 @@ package cache
 import (
 	"context"
 	"path"
+	"strings"
 	"time"
 
+	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/proxy"
 	"weir/proxy/playlist"
@@ -32,6 +34,15 @@ func ownerKey(name string) string {
 	return "cache:" + name
 }
 
+// ownerKeyOf is like ownerKey, but gives a growing file to the owner of its manifest, which knows the listed ranges.
+func (c *Cache) ownerKeyOf(k keys.Key, name string) string {
+	id, _, _ := strings.Cut(k.ID, rangeSeparator)
+	if file, ok := c.live.files.Get(id); ok {
+		return file.ownerKey
+	}
+	return ownerKey(name)
+}
+
 // withOwner returns a context that routes the fill through the owning edge, if the response can be shared between
 // edges.
 func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
@@ -39,7 +50,7 @@ func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
 		a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
 		return ctx
 	}
-	return proxy.WithSharedKey(ctx, ownerKey(a.path))
+	return proxy.WithSharedKey(ctx, c.ownerKeyOf(a.key, a.path))
 }
 
 // rejectIfNotOwner rejects a peer's request for an object that this edge does not own, and reports whether it did.
@@ -47,7 +58,7 @@ func (v *viewerRequest) rejectIfNotOwner() bool {
 	if !v.isFromPeer() {
 		return false
 	}
-	if _, self := v.c.env.Peers.Owner(ownerKey(v.req.URL.Path)); self {
+	if _, self := v.c.env.Peers.Owner(v.c.ownerKeyOf(v.c.keys.Of(v.req), v.req.URL.Path)); self {
 		return false
 	}
 	v.fail(&proxy.Refusal{Reason: proxy.PeerChain})

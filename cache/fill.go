@@ -176,10 +176,13 @@ func (f *cacheFill) originRequest(ctx context.Context) *http.Request {
 	return req
 }
 
-// rangeHeader formats a Range header for one range. A From of -1 selects the last To bytes.
+// rangeHeader formats a Range header for one range. A From of -1 selects the last To bytes, and a To of -1 the rest.
 func rangeHeader(s rules.ByteRange) string {
 	if s.From < 0 {
 		return fmt.Sprintf("bytes=-%d", s.To)
+	}
+	if s.To < 0 {
+		return fmt.Sprintf("bytes=%d-", s.From)
 	}
 	return fmt.Sprintf("bytes=%d-%d", s.From, s.To-1)
 }

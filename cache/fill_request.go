@@ -29,6 +29,7 @@ type fillRequest struct {
 	queryStripped bool // ignored query parameters were removed
 	fromPeer      bool // the client is another edge
 	viewer        forwardedHeaders
+	byteRange     rangeRequest
 }
 
 // forwardedHeaders records which of a viewer's headers a fill sends to the origin, and which it withholds.
@@ -129,6 +130,9 @@ func (a *fillRequest) httpRequest(ctx context.Context) *http.Request {
 	u := keys.URLOf(a.name)
 	u.RawQuery, u.ForceQuery = a.key.Query, strings.HasSuffix(a.key.ID, "?")
 	h := maps.Clone(a.header)
+	if a.byteRange.header != "" {
+		h["Range"] = []string{a.byteRange.header}
+	}
 	if h["User-Agent"] == nil {
 		h["User-Agent"] = []string{a.userAgent} // an empty value suppresses the default of http.Transport
 	}

@@ -45,6 +45,9 @@ func (t *fillResponse) handle() {
 		t.failOrServeStale(&proxy.Refusal{
 			Reason: proxy.OriginBad, Err: fmt.Errorf("unexpected status %s", t.res.Status),
 		})
+	case t.request.byteRange.file != nil && t.handleRange():
+	case code == http.StatusPartialContent && t.request.byteRange.header != "":
+		t.handleComplete()
 	case (code == http.StatusOK || code == http.StatusPartialContent) && t.isUnchanged():
 		t.handleNotModified()
 	case code == http.StatusPartialContent && t.slice == nil:
@@ -109,7 +112,7 @@ func (t *fillResponse) handleNotModified() {
 	}
 }
 
-// handleComplete handles a response that carries the whole representation, including error responses.
+// handleComplete handles a response that carries the whole representation or a listed range, including error responses.
 func (t *fillResponse) handleComplete() {
 	if t.isUndecodablePlaylist() {
 		t.c.hints.decodableUntil.Add(t.request.key.ID, t.responseTime.Add(decodableOnlyTTL))
@@ -140,7 +143,7 @@ func (t *fillResponse) handleComplete() {
 // and the body can still be read from its start.
 func (t *fillResponse) store(m *objectMetadata) bool {
 	m.Size = t.res.ContentLength
-	sliceable := rules.StrongValidator(m.Header) != "" && acceptsRanges(m.Header)
+	sliceable := rules.StrongValidator(m.Header) != "" && acceptsRanges(m.Header) && !t.isListedRange(m.Status)
 	if t.data != nil {
 		m.Size, sliceable = int64(len(t.data)), false
 	}
@@ -227,6 +230,10 @@ func (t *fillResponse) setVariant(m *objectMetadata) {
 // setVerdict sets the cacheability and the initial age of m; h is the origin's original header. If the edge chose the
 // lifetime, the age ignores the Date header, so that a wrong origin clock cannot shorten it.
 func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) {
+	if t.isListedRange(status) {
+		t.setRangeVerdict(m)
+		return
+	}
 	byOrigin := rules.Evaluate(&http.Request{Header: t.request.header}, status, m.Header, t.responseTime)
 	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, m, byOrigin, t.request)
 	if byOrigin.Explicit && m.Verdict.Fresh == byOrigin.Fresh {

@@ -121,8 +121,8 @@ func (c *Cache) invalidateKey(id string) {
 	ids := []string{id}
 	c.store.loadStubs(id)
 	for _, o := range c.store.table.findByPath(id) {
-		if other := o.meta.Load().Key; keys.Equivalent(other, id) {
-			ids = append(ids, other)
+		if m := o.meta.Load(); keys.Equivalent(m.fileID(), id) {
+			ids = append(ids, m.Key)
 		}
 	}
 	for _, id := range ids {

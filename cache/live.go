@@ -19,6 +19,8 @@ import (
 type livePlaylistTracker struct {
 	streams *media.StreamTracker
 	latest  *hashedKeyLRU[string, latestPlaylist] // by key without _HLS_* parameters
+	files   *hashedKeyLRU[string, *rangedFile]    // by key ID
+	ranges  *hashedKeyLRU[fileRange, struct{}]    // the listed ranges of files
 }
 
 // maxStreams is the most playlists that are tracked at once.
@@ -28,6 +30,8 @@ func newLiveStreams(o *Options) livePlaylistTracker {
 	return livePlaylistTracker{
 		media.NewStreamTracker(maxStreams, max(int64(o.Memory)/16, 4<<20)),
 		newHashedLRU[string, latestPlaylist](maxStreams),
+		newHashedLRU[string, *rangedFile](maxStreams),
+		newHashedLRU[fileRange, struct{}](maxListedRanges),
 	}
 }
 
@@ -98,6 +102,9 @@ func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) 
 		c.log.Info("stream restarted; its cached segments will be revalidated", zap.String("path", m.Path))
 	}
 	c.markStale(ch.Stale, host, now)
+	for file, list := range ch.Ranges {
+		c.onListedRanges(m, c.idOf(file, host), list)
+	}
 	c.prefetch(ch.Next[max(0, len(ch.Next)-c.options().Prefetch):], host)
 	if _, _, skip, _ := media.ParseBlockingReload(m.Query); skip == "" && info.Class == media.LivePlaylist {
 		c.live.setLatest(name, o, info) // other reloads are served from it from now on
@@ -142,15 +149,19 @@ func (c *Cache) idOf(t keys.RequestTarget, host string) string {
 // time until. A URI that ends in a slash stands for all segments in that directory.
 func (c *Cache) markStale(targets []keys.RequestTarget, host string, until time.Time) {
 	dirs := map[string]bool{}
-	for _, t := range targets {
+	for i, t := range targets {
+		if i > 0 && t == targets[i-1] { // byte ranges of one file
+			continue
+		}
 		if strings.HasSuffix(t.Path, "/") {
 			dirs[keys.PathOf(t.Path)] = true
 			continue
 		}
-		c.store.loadStubs(c.idOf(t, host))
-		for _, o := range c.store.table.variants(c.idOf(t, host)) {
-			if !o.meta.Load().Answered.After(until) {
-				o.purge(true)
+		id := c.idOf(t, host)
+		c.store.loadStubs(id)
+		for _, o := range c.store.table.findByPath(id) {
+			if m := o.meta.Load(); m.fileID() == id && !m.Answered.After(until) {
+				o.purge(m.Key == id) // a listed range must not be served stale among those of the next broadcast
 			}
 		}
 	}
@@ -179,6 +190,9 @@ func (c *Cache) prefetch(targets []keys.RequestTarget, host string) {
 	}
 	for _, t := range targets {
 		a := c.newInternalRequest(t, host)
+		if _, isRanged := c.live.files.Get(a.key.ID); isRanged { // players request only parts of it
+			continue
+		}
 		// Skip the prefetch if the origin requires headers that only a viewer can supply.
 		if o, uncacheableUntil := c.store.table.find(a.key.ID, a.header); o == nil && uncacheableUntil.IsZero() &&
 			len(a.viewer.extra) == 0 && !c.store.hasStub(a.key.ID) {

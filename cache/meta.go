@@ -30,8 +30,9 @@ type objectMetadata struct {
 	Tags               []string
 	Written            bool // Key, Path and Query have the client's spelling; false in old files (see legacy.go)
 
-	Epoch      string `json:",omitempty"` // of a playlist or MPD; see media.PlaylistSummary.Life
-	CORSBySite bool   `json:",omitempty"` // the origin may allow some sites to send credentials; see cors.go
+	Epoch        string `json:",omitempty"` // of a playlist or MPD; see media.PlaylistSummary.Life
+	CORSBySite   bool   `json:",omitempty"` // the origin may allow some sites to send credentials; see cors.go
+	ContentRange string `json:",omitempty"` // of a listed range; see listed_range.go
 }
 
 // age returns the current_age of the response (RFC 9111 §4.2.3).

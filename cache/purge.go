@@ -56,7 +56,7 @@ func (c *Cache) purgeMatcher(p purge.Order) func(m *objectMetadata) bool {
 	}
 	t := keys.ParseTarget(p.URL)
 	id := keys.TrimHost(c.keys.From("", t.Path, t.Query).ID)
-	return func(m *objectMetadata) bool { return keys.Equivalent(keys.TrimHost(m.Key), id) }
+	return func(m *objectMetadata) bool { return keys.Equivalent(keys.TrimHost(m.fileID()), id) }
 }
 
 const (
@@ -194,7 +194,8 @@ func (c *Cache) objectFromStub(m *objectMetadata, chunks []int) *object {
 // status describes the object for the admin API.
 func (o *object) status(m *objectMetadata, now time.Time) purge.CachedObjectStatus {
 	age := m.age(now)
-	s := purge.CachedObjectStatus{Key: keys.Display(m.Key), Variant: m.redactedVariant(), Status: m.Status,
+	key := keys.Display(strings.Replace(m.Key, rangeSeparator, " ", 1))
+	s := purge.CachedObjectStatus{Key: key, Variant: m.redactedVariant(), Status: m.Status,
 		Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
 		Size: m.Size, Age: age.Seconds(), Fresh: (m.Verdict.Fresh - age).Seconds()}
 	u := o.Usage()

@@ -22,6 +22,8 @@ type viewerRequest struct {
 	ticket proxy.Ticket
 	status cacheStatus
 	grant  *corsGrant // for the response from an object; may be nil
+
+	byteRange rangeRequest
 }
 
 // maxLookups bounds how often a request repeats its lookup because the cache changed under it. After that, it is
@@ -80,6 +82,10 @@ func (v *viewerRequest) serveGet() {
 func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	c, now := v.c, time.Now()
 	f := c.lookup(q, now)
+	v.byteRange = c.rangeRequestOf(q.key.ID, v.req)
+	if v.byteRange.file != nil {
+		f = v.lookupRange(*q, f, now)
+	}
 	o, m, d := f.object, f.meta, q.directives
 	if o == nil && c.store.tiers.Disk != nil && c.store.tiers.Disk.AwaitScan(v.req.Context()) {
 		return false
@@ -96,6 +102,8 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	case d.OnlyIfCached:
 		v.respondError(http.StatusGatewayTimeout, "Not Cached")
 		return true
+	case v.rejectPastEnd(now):
+		return true
 	}
 	why := forwardReason(o, m, c.store.table.variants(q.key.ID))
 	if reason := v.bypassReason(o, d, f.uncacheableUntil.After(now), why); reason != "" {
@@ -109,7 +117,7 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 // is gone.
 func (v *viewerRequest) serveHit(o *object, m *objectMetadata, use rules.ReusePolicy, now time.Time) (served bool) {
 	if use == rules.StaleWhileRevalidate {
-		v.c.revalidateAsync(v.req, o, m)
+		v.c.joinFill(v.fillRequest(), v.req.Header, o, m, nil, false)
 	}
 	v.status = cacheStatus{hit: true, stale: use == rules.StaleWhileRevalidate}
 	if v.respond(o, m, now) {
@@ -153,7 +161,7 @@ const livePlaylistWait = time.Second
 // and fires first, the stale object o is served. It returns false if the lookup must be repeated.
 func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, timeout <-chan time.Time) (served bool) {
 	c := v.c
-	a := c.newFillRequest(v.req)
+	a := v.fillRequest()
 	f, first := c.joinFill(a, v.req.Header, o, m, c.firstSlice(v.req, o, a), true)
 	if f == nil {
 		return false
@@ -204,6 +212,9 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 			}
 			v.forward(v.status.fwd, nil)
 			return true
+		}
+		if v.byteRange.isOutdated(f.result.object.meta.Load()) {
+			return false
 		}
 		v.status.fwdStatus, v.status.stored, v.status.stale = f.result.status, f.result.outcome == outcomeStored &&
 			!f.result.object.meta.Load().Verdict.Brief, f.result.outcome == outcomeStale
@@ -296,9 +307,14 @@ func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 	}
 }
 
-// revalidateAsync revalidates o in the background.
-func (c *Cache) revalidateAsync(req *http.Request, o *object, m *objectMetadata) {
-	c.joinFill(c.newFillRequest(req), req.Header, o, m, nil, false)
+// fillRequest returns the request for the object that the latest lookup was for.
+func (v *viewerRequest) fillRequest() *fillRequest {
+	a := v.c.newFillRequest(v.req)
+	a.byteRange = v.byteRange
+	if header := v.byteRange.header; header != "" {
+		a.key.ID += rangeSeparator + header
+	}
+	return a
 }
 
 // fail sends the error response for err.

@@ -17,7 +17,7 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 		return nil
 	}
 	headers := req.Header["Range"]
-	if len(headers) != 1 {
+	if len(headers) != 1 || a.byteRange.header != "" {
 		return nil
 	}
 	specs, ok := rules.ParseRange(headers[0])

@@ -44,14 +44,15 @@ func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (do
 		return true
 	}
 	b := responseBodyPlan{o: o, code: m.Status, length: m.Size, ranges: []rules.ByteRange{{To: m.Size}}}
-	if m.Status == http.StatusOK {
+	isSuccess := m.Status == http.StatusOK || m.Status == http.StatusPartialContent // the latter is a listed range
+	if isSuccess {
 		if !v.selectBody(&b, o, m) {
 			return true
 		}
 		m = o.meta.Load()
 	}
-	if b.code == http.StatusOK || m.Status != http.StatusOK {
-		b.length = m.Size
+	if b.code == m.Status {
+		b.length, b.contentRange = m.Size, m.ContentRange
 		b.ranges = []rules.ByteRange{{To: m.Size}}
 		if v.selectGzip(&b, m) {
 			defer b.gzipped.Unpin()
@@ -93,7 +94,7 @@ func (v *viewerRequest) selectBody(b *responseBodyPlan, o *object, m *objectMeta
 		}
 		*b = responseBodyPlan{code: http.StatusPreconditionFailed}
 	default:
-		return v.selectRanges(b, o, m)
+		return m.Status == http.StatusPartialContent || v.selectRanges(b, o, m)
 	}
 	return true
 }
@@ -208,6 +209,10 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 		values[1] = strconv.FormatInt(b.length, 10)
 		h["Content-Length"] = values[1:2:2]
 	}
+	if m.ContentRange != "" && !v.isFromPeer() {
+		// Chromium would request the next range with If-Range, and get the whole file because it has grown.
+		rules.WeakenETag(h)
+	}
 	if b.contentRange != "" {
 		values[2] = b.contentRange
 		h["Content-Range"] = values[2:3:3]
@@ -218,6 +223,7 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 		rules.WeakenETag(h)
 	case b.multipart != nil:
 		h["Content-Type"] = []string{b.multipart.ContentType}
+	case b.code == m.Status: // as the origin sent it
 	case b.code == http.StatusRequestedRangeNotSatisfiable || b.code == http.StatusPreconditionFailed:
 		delete(h, "Content-Type")
 		h["Content-Length"] = []string{"0"}

@@ -28,6 +28,7 @@ type PlaylistSummary struct {
 	Inits       []keys.RequestTarget // init segments (EXT-X-MAP), newest last
 
 	encryptionKeys []keys.RequestTarget // EXT-X-KEY
+	ranges         rangesByFile
 
 	// These fields reveal that segment names are being reused; see streams_epoch.go.
 	Moments []segmentTiming // timing of each of Segments
@@ -61,6 +62,7 @@ func fromMPD(path string, d *playlist.DASH) *PlaylistSummary {
 		}
 	}
 	r := &uriResolver{base: keys.BaseOf(path)}
+	m.ranges = groupRanges(d.Ranges, func(uri string) keys.RequestTarget { return r.resolve(stripHost(uri)) })
 	if d.Beside {
 		m.Pieces = r.appendURI(m.Pieces, "./")
 	}
@@ -116,6 +118,7 @@ func fromHLS(path string, h *playlist.HLS) *PlaylistSummary {
 	for _, uri := range h.Hints {
 		m.Pieces = r.appendURI(m.Pieces, uri)
 	}
+	m.ranges = groupRanges(h.Ranges, r.resolve)
 	var known []playlist.EncryptionKey
 	for _, s := range h.Segments {
 		if slices.Equal(s.Locks, known) {

@@ -2,6 +2,7 @@ package media
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -39,6 +40,7 @@ type playlistChange struct {
 	Next      []keys.RequestTarget // URIs to prefetch, newest last; empty if the stream has no recent viewers
 	Restarted bool                 // the stream has restarted
 	Stale     []keys.RequestTarget // URIs or directories whose content a restart or name reuse may have changed
+	Ranges    rangesByFile         // newly listed byte ranges
 }
 
 // NewStreamTracker returns a tracker for at most max playlists and about limit bytes.
@@ -81,6 +83,11 @@ func (s *StreamTracker) Update(name string, m *PlaylistSummary, now time.Time) p
 	if t.isAdvancedBy(m) {
 		t.advanced = now
 	}
+	added, rewritten := m.ranges.since(t.newest.ranges)
+	if m.Class != t.newest.Class { // the files have stopped growing, or grow again
+		added = m.ranges
+	}
+	c.Ranges, c.Stale = added, append(c.Stale, rewritten...)
 	var names []keys.RequestTarget
 	c.Listed, names = s.setNewest(t, m, now)
 	if m.First <= t.lastBeforeRestart {
@@ -96,6 +103,7 @@ func (s *StreamTracker) track(name string, m *PlaylistSummary, wasLive bool, now
 	t.wasLive = wasLive || m.Live()
 	s.streams.Add(name, t)
 	c.Listed, _ = s.setNewest(t, m, now)
+	c.Ranges = m.ranges
 	if m.Turn != "" { // after a discontinuity, a cached init segment may be outdated
 		c.Stale = m.Inits
 	}
@@ -113,7 +121,7 @@ func (s *StreamTracker) evict() {
 // as stale, because the old stream may have used the new names before tracking began. Later segments are stale too,
 // until their sequence numbers exceed those of the old stream.
 func (s *StreamTracker) restart(t *trackedStream, m *PlaylistSummary, now time.Time) playlistChange {
-	c := playlistChange{Restarted: true, Stale: t.uris()}
+	c := playlistChange{Restarted: true, Stale: slices.AppendSeq(t.uris(), maps.Keys(m.ranges)), Ranges: m.ranges}
 	s.unindexAll(t)
 	fresh := newStream(t.name, now)
 	fresh.weight = t.weight

@@ -20,11 +20,12 @@ import (
 // Segment names get reused when an encoder restarts, a VOD asset is re-encoded or an init segment is rewritten. Only
 // the playlist reveals this. An epoch is one run of a stream, within which a name keeps its content.
 
-// A segmentTiming is the program date-time and duration of a segment. A different timing under the same name indicates
+// A segmentTiming is the program date-time, duration and size of a segment. A difference under the same name indicates
 // different content.
 type segmentTiming struct {
 	programTime int64 // Unix milliseconds; 0 if absent
 	duration    time.Duration
+	size        int64 // of its byte range; 0 for a whole file
 }
 
 // maxEpochs is how many runs of a stream (epochs, separated by encoder restarts) are remembered. One is not enough,
@@ -44,7 +45,7 @@ func (m *PlaylistSummary) setEpochSigns(h *playlist.HLS) {
 		if s.Break || !s.Time.IsZero() {
 			next = s.Time
 		}
-		at := segmentTiming{duration: s.Length}
+		at := segmentTiming{duration: s.Length, size: s.Size}
 		if !next.IsZero() {
 			at.programTime, next = next.UnixMilli(), next.Add(s.Length)
 		}
@@ -159,7 +160,7 @@ func (t *trackedStream) recordEpoch(m *PlaylistSummary) {
 	t.discontinuity = cmp.Or(m.Turn, t.discontinuity)
 }
 
-// contradicts reports whether two versions of a playlist disagree on the duration or program date-time of a segment.
+// contradicts reports whether two versions of a playlist disagree on a segment's size, duration or date-time.
 func (m *PlaylistSummary) contradicts(other *PlaylistSummary) bool {
 	slack := 50 * time.Millisecond
 	if m.Live() {
@@ -167,6 +168,9 @@ func (m *PlaylistSummary) contradicts(other *PlaylistSummary) bool {
 	}
 	for n := max(m.First, other.First); n <= min(m.Last, other.Last); n++ {
 		a, b := m.Moments[n-m.First], other.Moments[n-other.First]
+		if a.size != b.size {
+			return true
+		}
 		if a.duration > 0 && b.duration > 0 && (a.duration-b.duration).Abs() > slack {
 			return true
 		}

@@ -35,13 +35,17 @@ func (s *StreamTracker) find(name string) (*trackedStream, int64) {
 }
 
 // setNewest makes m the newest version of the playlist t. uris are the URIs that m newly lists. names is the same list
-// without the URIs in which only the query has changed.
+// without the URIs in which only the query has changed, and without further byte ranges of a file.
 func (s *StreamTracker) setNewest(t *trackedStream, m *PlaylistSummary, now time.Time) (uris, names []keys.RequestTarget) {
+	var ranged rangesByFile
+	if t.newest != nil {
+		ranged = t.newest.ranges
+	}
 	note := func(old, listed keys.RequestTarget) {
 		if old != listed {
 			uris = append(uris, listed)
 		}
-		if old.Path != listed.Path {
+		if old.Path != listed.Path && ranged[listed] == nil {
 			names = append(names, listed)
 		}
 	}
@@ -89,6 +93,9 @@ func (s *StreamTracker) updateWeight(t *trackedStream) {
 	}
 	for _, p := range t.unnumbered {
 		weight += each + int64(len(t.host)+2*len(p.Path)+len(p.Query))
+	}
+	for file, list := range m.ranges {
+		weight += each + int64(len(file.Path)+len(file.Query)+16*cap(list))
 	}
 	s.weight += weight - t.weight
 	t.weight = weight
