@@ -173,9 +173,7 @@ func minAllocs(f func()) float64 {
 
 // Only large objects that several viewers have requested without TLS are sent by reference.
 func TestPopularHitsAreZeroCopy(t *testing.T) {
-	if runtime.GOOS != "linux" || strconv.IntSize < 64 {
-		t.Skip("chunks are on the Go heap")
-	}
+	isMapped := runtime.GOOS == "linux" && strconv.IntSize == 64 // elsewhere, chunks are on the Go heap
 	f := func(size int, secure, want bool) {
 		inBubble(t, func(t bubble) {
 			r := startCache(t, serveText(randomBytes(size), "Cache-Control", "max-age=600"))
@@ -190,7 +188,7 @@ func TestPopularHitsAreZeroCopy(t *testing.T) {
 			}
 		})
 	}
-	f(600_000, false, true)
+	f(600_000, false, isMapped)
 	f(600_000, true, false)
 	f(2000, false, false)
 }

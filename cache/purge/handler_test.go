@@ -36,13 +36,13 @@ func request(t *testing.T, method, target, body string) (res *http.Response, res
 	s := &fakeStore{}
 	var broadcast []Order
 	h := NewHandler(s, func(p Order) { broadcast = append(broadcast, p) })
-	w := httptest.NewRecorder()
+	w, start := httptest.NewRecorder(), time.Now()
 	h.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))
 	if !reflect.DeepEqual(broadcast, s.purges) {
 		t.Errorf("%s %s %s: broadcast %v, purged %v", method, target, body, broadcast, s.purges)
 	}
 	for _, p := range s.purges {
-		if time.Since(p.At) > time.Minute {
+		if p.At.Before(start) {
 			t.Errorf("%s %s: purged what is older than %v", method, target, p.At)
 		}
 		p.At = time.Time{}

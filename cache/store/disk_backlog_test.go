@@ -4,6 +4,7 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -72,18 +73,20 @@ func TestBusyDiskCatchesUp(t *testing.T) {
 // A postponed chunk that leaves RAM before it is written counts as a disk failure.
 func TestChunkEvictedBeforeWriteCountsAsFailure(t *testing.T) {
 	t.Parallel()
-	r := startDisk(t, DiskOptions{Dir: t.TempDir()})
-	r.backoff.pause(os.ErrDeadlineExceeded)
-	before := r.Failures()
-	p := r.writeObjects(1)[0]
-	if n := r.Postponed(); n != 1 {
-		t.Errorf("%d chunks are to be written later, want 1", n)
-	}
-	p.c.Store(nil)
-	r.eventually("a failure is counted", func() bool {
-		time.Sleep(time.Millisecond)
-		r.FlushBacklog()
-		return r.Failures() > before
+	synctest.Test(t, func(t *testing.T) {
+		r := startDisk(t, DiskOptions{Dir: t.TempDir()})
+		r.backoff.pause(os.ErrDeadlineExceeded)
+		before := r.Failures()
+		p := r.writeObjects(1)[0]
+		if n := r.Postponed(); n != 1 {
+			t.Errorf("%d chunks are to be written later, want 1", n)
+		}
+		p.c.Store(nil)
+		r.eventually("a failure is counted", func() bool {
+			time.Sleep(time.Millisecond)
+			r.FlushBacklog()
+			return r.Failures() > before
+		})
 	})
 }
 

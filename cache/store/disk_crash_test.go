@@ -1,3 +1,5 @@
+//go:build e2e
+
 package store
 
 import (
@@ -21,13 +23,8 @@ import (
 // crashDir is the environment variable that passes the cache directory to the child process.
 const crashDir = "WEIR_TEST_DISK_CRASH"
 
-// TestDiskCrashChild is the child process of TestDiskCrash. It writes chunks until it is killed, and prints each
-// acknowledged one.
-func TestDiskCrashChild(t *testing.T) {
-	dir := os.Getenv(crashDir)
-	if dir == "" {
-		t.Skip("is run by TestDiskCrash")
-	}
+// writeUntilKilled is the child process of TestDiskCrash. It writes chunks, and prints each acknowledged one.
+func writeUntilKilled(t *testing.T, dir string) {
 	d, err := OpenDisk(DiskOptions{
 		Dir: dir, Limit: 4 << 30, Policy: "2q", Log: zap.NewNop(), New: newTestRecord, Hash: xxhash.Sum64String,
 		Gone: func(MetadataRecord, int) {},
@@ -65,6 +62,9 @@ func crashPut(d *Disk, acks chan<- string) {
 
 // A process that is killed at any moment leaves no torn file, and loses no acknowledged chunk.
 func TestDiskCrash(t *testing.T) {
+	if dir := os.Getenv(crashDir); dir != "" {
+		writeUntilKilled(t, dir)
+	}
 	t.Parallel()
 	dir := t.TempDir()
 	acknowledged := map[chunkFileID]bool{}
@@ -105,7 +105,7 @@ func TestDiskCrash(t *testing.T) {
 // the child acknowledged to the map.
 func crash(t *testing.T, dir string, after int, acknowledged map[chunkFileID]bool) {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestDiskCrashChild$", "-test.timeout=5m")
+	cmd := exec.Command(os.Args[0], "-test.run=^TestDiskCrash$", "-test.timeout=5m")
 	cmd.Env = append(os.Environ(), crashDir+"="+dir)
 	out, err := cmd.StdoutPipe()
 	if err != nil {

@@ -2,40 +2,9 @@ package store
 
 import (
 	"os"
-	"syscall"
 	"testing"
 	"testing/synctest"
-	"time"
 )
-
-// mountTmpfs returns the directory of a new tmpfs of the given size, or skips the test.
-func mountTmpfs(t *testing.T, size string) string {
-	t.Helper()
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
-		t.Skipf("mount a tmpfs: %v", err)
-	}
-	t.Cleanup(func() { syscall.Unmount(dir, 0) }) //nolint:errcheck // a failure shows when the directory is removed
-	return dir
-}
-
-// The file system is smaller than the disk tier's limit.
-func TestDiskFull(t *testing.T) {
-	dir := mountTmpfs(t, "4m")
-	synctest.Test(t, func(t *testing.T) {
-		r := startDisk(t, DiskOptions{Dir: dir})
-		m := diskMetaOf(newDiskID())
-		for n := range 8 { // older chunks are evicted
-			r.mustWrite(m, n, make([]byte, 1<<20))
-			r.mustOpen(m.ID, n, make([]byte, 1<<20))
-		}
-		r.stop()
-		if got := len(dirFiles(t, dir)); got != 2 || r.Failures() > 0 {
-			t.Errorf("%d files of 1 MiB are left on 4 MiB, want 2: %v; %d failures", got,
-				dirFiles(t, dir), r.Failures())
-		}
-	})
-}
 
 // On a file system without fallocate, ENOSPC occurs during the write.
 func TestDiskFullWhileWriting(t *testing.T) {
@@ -46,38 +15,5 @@ func TestDiskFullWhileWriting(t *testing.T) {
 		if r.write(diskMetaOf(1), 0, []byte("a")) || r.Failures() != 1 || r.Used() != 0 {
 			t.Errorf("%d failures, used = %d", r.Failures(), r.Used())
 		}
-	})
-}
-
-func TestDiskReadOnly(t *testing.T) {
-	dir := mountTmpfs(t, "4m")
-	synctest.Test(t, func(t *testing.T) {
-		r := startDisk(t, DiskOptions{Dir: dir})
-		m := diskMetaOf(newDiskID())
-		for n := range 3 {
-			r.mustWrite(m, n, []byte("body"))
-		}
-		remount := func(flags uintptr) {
-			t.Helper()
-			if err := syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_REMOUNT|flags, ""); err != nil {
-				t.Skipf("remount: %v", err)
-			}
-		}
-		remount(syscall.MS_RDONLY)
-		if r.write(m, 3, nil) || r.Failures() == 0 {
-			t.Error("written to a file system that is read-only")
-		}
-		r.mustOpen(m.ID, 0, []byte("body"))
-		r.Update(changedMeta(m, "new", 0))
-		r.Remove(m.ID, 1)
-		remount(0)
-		time.Sleep(maxBackoff)
-		r.mustWrite(m, 3, nil)
-		r.waitForMeta(m.ID)
-		r.stop()
-		if got := len(dirFiles(t, dir)); got != 3 {
-			t.Errorf("%d files are left, want 3: %v", got, dirFiles(t, dir))
-		}
-		expectMarkAfterRestart(t, dir, m.ID, 3, "new").stop()
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -160,16 +161,18 @@ func TestDiskQueueFull(t *testing.T) {
 
 func TestDiskDirectoryInUse(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	r := startDisk(t, DiskOptions{Dir: dir})
-	o := DiskOptions{Dir: dir, Limit: 1 << 20, Policy: "lru"}
-	_, err := OpenDisk(o)
-	if err == nil || !strings.Contains(err.Error(), dir) || !errors.Is(err, errDirInUse) {
-		t.Errorf("open a directory in use: %v", err)
-	}
-	r.stop()
-	r = startDisk(t, o)
-	r.mustWrite(diskMetaOf(1), 0, nil)
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		r := startDisk(t, DiskOptions{Dir: dir})
+		o := DiskOptions{Dir: dir, Limit: 1 << 20, Policy: "lru"}
+		_, err := OpenDisk(o)
+		if err == nil || !strings.Contains(err.Error(), dir) || !errors.Is(err, errDirInUse) {
+			t.Errorf("open a directory in use: %v", err)
+		}
+		r.stop()
+		r = startDisk(t, o)
+		r.mustWrite(diskMetaOf(1), 0, nil)
+	})
 }
 
 func TestDiskDirectoryIsAFile(t *testing.T) {
