@@ -23,7 +23,7 @@ func TestPlaylistIsDetectedByTypeOrContent(t *testing.T) {
 	const mpd = `<?xml version="1.0"?><MPD type="dynamic" minimumUpdatePeriod="PT4S"><Period/></MPD>`
 	f := func(path, text string, headers ...string) {
 		t.Helper()
-		inBubble(t, func(t bubble) {
+		forEachPlayer(t, func(t bubble) {
 			r := startCache(t, serveText(text, append(headers, "Cache-Control", "no-cache")...))
 			for range 5 {
 				r.expect(r.get(path, "Accept-Encoding", "gzip"), 200, "*", "")
@@ -46,7 +46,7 @@ func TestPlaylistIsDetectedByTypeOrContent(t *testing.T) {
 // A playlist in a content encoding that the edge cannot decode is requested again without that encoding.
 func TestUndecodablePlaylistIsRefetched(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			coding, _, _ := strings.Cut(req.Header.Get("Accept-Encoding"), ",") // the first accepted encoding
 			text := "#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\n1.ts\n"
@@ -69,7 +69,7 @@ func TestUndecodablePlaylistIsRefetched(t *testing.T) {
 // Sniffing for playlists does not alter other responses.
 func TestOtherTextPassesUnchanged(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		f := func(body string, headers ...string) {
 			t.Helper()
 			r := startCache(t, serveText(body, append(headers, "Cache-Control", "max-age=60")...))
@@ -91,7 +91,7 @@ func TestOtherTextPassesUnchanged(t *testing.T) {
 
 // Absolute URIs on the viewer's own host belong to the stream and are prefetched; those on other hosts are not.
 func TestAbsoluteURIsOfOwnHostArePrefetched(t *testing.T) {
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			serveText("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\nhttps://tv.example/live/1.ts\n#EXTINF:6,\n"+
 				"https://tv.example/live/2.ts\n#EXTINF:6,\nhttps://cdn.example/live/3.ts\n")(w, req)
@@ -111,7 +111,7 @@ func TestAbsoluteURIsOfOwnHostArePrefetched(t *testing.T) {
 
 // Blocking reloads work for playlists without an .m3u8 extension.
 func TestBlockingReloadOfAnyName(t *testing.T) {
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		var parts atomic.Int64
 		parts.Store(5)
 		wake := sync.NewCond(&sync.Mutex{})
@@ -136,7 +136,7 @@ func TestBlockingReloadOfAnyName(t *testing.T) {
 // A slow origin clock shortens only the lifetimes that the origin sets (RFC 9111 §4.2.3), not those that the edge
 // chooses.
 func TestOriginClockSkew(t *testing.T) {
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Date", time.Now().Add(-5*time.Minute).UTC().Format(http.TimeFormat))
 			switch req.URL.Path {
@@ -163,13 +163,17 @@ func TestOriginClockSkew(t *testing.T) {
 		f("/live/i.mpd", 1)
 		f("/live/1.ts", 1)
 		f("/live/none.ts", 1)
-		f("/live/60.ts", 5)
+		gets := 5
+		if t.player.startsWith("GET") {
+			gets *= 2
+		}
+		f("/live/60.ts", gets)
 	})
 }
 
 // A single viewer waits for a fresh live playlist instead of getting the stale one, unless the origin is slow.
 func TestSingleViewerGetsNewestPlaylist(t *testing.T) {
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		l := newLiveOrigin(10)
 		var slow atomic.Bool
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
@@ -185,6 +189,9 @@ func TestSingleViewerGetsNewestPlaylist(t *testing.T) {
 			if got := r.get("/live/index.m3u8"); !strings.Contains(got.body, fmt.Sprintf("seg%d.ts", n+2)) {
 				t.Errorf("segment %d is there, and not in\n%s", n+2, got.body)
 			}
+		}
+		if t.player.revalidates() || t.player.startsWith("GET") || t.player.startsWith("HEAD") {
+			return // it accepts no stale playlist, or would wait twice
 		}
 		slow.Store(true)
 		time.Sleep(time.Second)
@@ -256,7 +263,7 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 // accepts.
 func TestUnacceptedEncodingIsNotServed(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			coding, _, _ := strings.Cut(req.Header.Get("Accept-Encoding"), ",")
 			text := "no playlist"

@@ -28,11 +28,14 @@ type testCache struct {
 }
 
 // A bubble is a test that runs in a synctest bubble, with a fake clock.
-type bubble struct{ *testing.T }
+type bubble struct {
+	*testing.T
+	player *player // shapes the requests of testCache.get; may be nil
+}
 
 func inBubble(t *testing.T, f func(t bubble)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { f(bubble{t}) })
+	synctest.Test(t, func(t *testing.T) { f(bubble{T: t}) })
 }
 
 // startServer starts an HTTP server, and returns it with a transport that connects to it.
@@ -79,10 +82,15 @@ func startCacheWith(
 	t testing.TB, wrap func(proxy.Upstream) proxy.Upstream, serve http.HandlerFunc, change ...func(*Options),
 ) *testCache {
 	t.Helper()
-	o := &testOrigin{}
+	o, p := &testOrigin{}, playerOf(t)
+	if p != nil {
+		serve = withRanges(serve)
+	}
 	o.Server, o.transport = startServer(t, func(w http.ResponseWriter, r *http.Request) {
 		o.mu.Lock()
-		o.seen = append(o.seen, r.Clone(context.Background()))
+		if !p.isProbe(r) {
+			o.seen = append(o.seen, r.Clone(context.Background()))
+		}
 		o.mu.Unlock()
 		serve(w, r)
 	})
@@ -193,12 +201,18 @@ func (r *testCache) try(method, target string, headers ...string) testResponse {
 
 func (r *testCache) get(target string, headers ...string) testResponse {
 	r.t.Helper()
+	if p := playerOf(r.t); p != nil {
+		return p.get(r, target, headers)
+	}
 	return r.do("GET", target, headers...)
 }
 
 // expect checks a response's status code, its body ("*" matches any) and a substring of its Cache-Status.
 func (r *testCache) expect(got testResponse, code int, body, status string) {
 	r.t.Helper()
+	if playerOf(r.t).revalidates() {
+		status = ""
+	}
 	cs := strings.Join(got.Header["Cache-Status"], " | ")
 	if got.StatusCode != code || body != "*" && got.body != body || !strings.Contains(cs, status) || got.err != nil {
 		r.t.Errorf("got %d %.60q (%d bytes, %v), Cache-Status %q; want %d %.60q, %q", got.StatusCode, got.body,
@@ -209,7 +223,8 @@ func (r *testCache) expect(got testResponse, code int, body, status string) {
 // expectOriginRequests checks the number of origin requests for path, or for all paths if it is "".
 func (r *testCache) expectOriginRequests(path string, want int) {
 	r.t.Helper()
-	if got := len(r.origin.requests(path)); got != want {
+	got := len(r.origin.requests(path))
+	if got < want || got > want && !playerOf(r.t).revalidates() {
 		r.t.Errorf("%d origin requests for %q, want %d", got, path, want)
 	}
 }

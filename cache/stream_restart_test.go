@@ -33,20 +33,25 @@ func (o *restartingOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 // fetched.
 func (o *restartingOrigin) expectRevalidated(t *testing.T, what, playlist string, names ...string) {
 	t.Helper()
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		o.version.Store(0)
-		r := startCache(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			if req.URL.Path == playlist {
+				w.Header().Set("Cache-Control", "max-age=10")
+			}
+			o.ServeHTTP(w, req)
+		}, func(o *Options) { o.Prefetch = 0 })
 		r.get(playlist)
 		for _, name := range names {
 			r.expect(r.get(name), 200, name+" of version 0", "stored")
 		}
-		time.Sleep(2 * time.Hour) // the playlist expires
+		time.Sleep(30 * time.Second) // the playlist expires
 		r.get(playlist)
 		for _, name := range names {
 			r.expect(r.get(name), 200, name+" of version 0", "; hit")
 		}
 		o.version.Store(1)
-		time.Sleep(2 * time.Hour)
+		time.Sleep(30 * time.Second)
 		r.get(playlist)
 		for range 2 {
 			for _, name := range names {
@@ -122,22 +127,22 @@ func TestDASHRestartRevalidatesSegments(t *testing.T) {
 func TestSegmentOlderThanStreamIsRevalidated(t *testing.T) {
 	f := func(what, playlist, media, text string, headers ...string) {
 		t.Helper()
-		inBubble(t, func(t bubble) {
+		forEachPlayer(t, func(t bubble) {
 			o := &restartingOrigin{playlists: [2]string{1: text}, headers: [2][]string{1: headers}}
 			r := startCache(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 			r.get(media)
-			time.Sleep(time.Hour)
+			time.Sleep(time.Minute)
 			o.version.Store(1)
 			r.get(playlist)
 			r.expect(r.get(media), 200, media+" of version 1", "fwd=stale")
 			r.expect(r.get(media), 200, media+" of version 1", "; hit")
 		})
 	}
-	const halfPast = "Sat, 01 Jan 2000 00:30:00 GMT" // the synctest clock starts at midnight
+	const halfPast = "Sat, 01 Jan 2000 00:00:30 GMT" // the synctest clock starts at midnight
 	f("live in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", ""))
 	f("VOD in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", endList),
 		"Last-Modified", halfPast)
-	f("live in DASH", "/dash/i.mpd", "/dash/v/1.m4s", fmt.Sprintf(liveMPDText, "2000-01-01T00:30:00Z", "0"))
+	f("live in DASH", "/dash/i.mpd", "/dash/v/1.m4s", fmt.Sprintf(liveMPDText, "2000-01-01T00:00:30Z", "0"))
 }
 
 // Changing tokens, the end of a stream and two alternating origins do not cause repeated revalidation.
@@ -184,7 +189,7 @@ func TestFrequentRestartSignsAreIgnored(t *testing.T) {
 
 // A playlist whose Last-Modified is always the current time does not cause its segments to be revalidated.
 func TestCurrentLastModifiedIsIgnored(t *testing.T) {
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			if req.URL.Path != "/v/i.m3u8" {
 				serveText("x", "Cache-Control", "max-age=86400")(w, req)
@@ -234,7 +239,7 @@ func TestSegmentsAfterPlaylistChange(t *testing.T) {
 	t.Parallel()
 	f := func(what string, isNew, isForgotten bool, playlists ...string) {
 		t.Helper()
-		inBubble(t, func(t bubble) {
+		forEachPlayer(t, func(t bubble) {
 			o := &restartingOrigin{playlists: [2]string(playlists), headers: [2][]string{
 				{"Etag", `"a"`, "Cache-Control", "max-age=1, stale-while-revalidate=0"}, {"Etag", `"b"`},
 			}}
@@ -246,7 +251,8 @@ func TestSegmentsAfterPlaylistChange(t *testing.T) {
 				r.live.streams = media.NewStreamTracker(maxStreams, 1<<20)
 			}
 			r.expect(r.get("/v/i.m3u8"), 200, playlists[1], "")
-			if got := r.get("/v/30.ts").body; strings.HasSuffix(got, "version 1") != isNew {
+			want := isNew || t.player.sends("no-cache")
+			if got := r.get("/v/30.ts").body; strings.HasSuffix(got, "version 1") != want {
 				t.Errorf("%s: viewers get %q", what, got)
 			}
 		})
@@ -275,7 +281,7 @@ func numberedPlaylist(first int, tags string) string {
 // An older version of a live playlist is withheld, at no extra origin requests. A restart is not.
 func TestLivePlaylistDoesNotGoBack(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t bubble) {
+	forEachPlayer(t, func(t bubble) {
 		var first atomic.Int32
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			serveText(numberedPlaylist(int(first.Load()), ""))(w, req)
