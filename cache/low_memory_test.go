@@ -1,3 +1,5 @@
+//go:build e2e
+
 package cache
 
 import (
@@ -7,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -82,23 +83,6 @@ func videoPaths(n, of int) (paths []string) {
 		paths = append(paths, fmt.Sprintf("/film%d.mp4", i%of))
 	}
 	return paths
-}
-
-// serveWithoutRanges serves body without range support and, if the flag is set, without Content-Length.
-func serveWithoutRanges(body string, sliceable bool) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Cache-Control", "max-age=600")
-		if !sliceable {
-			w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-		}
-		for left := body; left != ""; {
-			n, _ := io.WriteString(w, left[:min(len(left), 100_000)])
-			left = left[n:]
-			if n == 0 || http.NewResponseController(w).Flush() != nil {
-				return
-			}
-		}
-	}
 }
 
 // A response that has begun completes, even if the RAM tier is far too small for all viewers.

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -149,4 +150,21 @@ func TestPanicInResponseReleasesObject(t *testing.T) {
 		}()
 		r.emptyRAM()
 	})
+}
+
+// serveWithoutRanges serves body without range support and, if the flag is set, without Content-Length.
+func serveWithoutRanges(body string, sliceable bool) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600")
+		if !sliceable {
+			w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+		}
+		for left := body; left != ""; {
+			n, _ := io.WriteString(w, left[:min(len(left), 100_000)])
+			left = left[n:]
+			if n == 0 || http.NewResponseController(w).Flush() != nil {
+				return
+			}
+		}
+	}
 }

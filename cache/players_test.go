@@ -22,33 +22,10 @@ type player struct {
 	first   []string // the method and further headers of a request that precedes each GET
 }
 
-// players has the headers that ffmpeg 5.1, VLC 3.0, GStreamer 1.22 and hls.js in Chromium 156 send for live HLS. VLC
-// and GStreamer change them after the first playlist.
+// players starts with the headers that ffmpeg 5.1 sends for live HLS. The e2e tag adds further players.
 var players = []player{
 	{name: "ffmpeg", headers: []string{
 		"User-Agent", "Lavf/59.27.100", "Accept", "*/*", "Range", "bytes=0-", "Icy-MetaData", "1",
-	}},
-	{name: "VLC", headers: []string{
-		"User-Agent", "VLC/3.0.24 LibVLC/3.0.24", "Accept", "*/*", "Accept-Language", "en_US", "Range", "bytes=0-",
-	}},
-	{name: "VLC later", headers: []string{
-		"User-Agent", "VLC/3.0.24 LibVLC/3.0.24", "Accept", "*/*", "Accept-Language", "en_US",
-		"Accept-Encoding", "deflate, gzip", "Cache-Control", "no-cache",
-	}},
-	{name: "GStreamer", headers: []string{
-		"User-Agent", "GStreamer souphttpsrc 1.22.0 libsoup/3.2.3", "Accept-Encoding", "identity", "icy-metadata", "1",
-	}},
-	{name: "GStreamer later", headers: []string{
-		"User-Agent", "GStreamer souphttpsrc 1.22.0 libsoup/3.2.3", "Accept-Encoding", "gzip, deflate",
-		"Referer", "http://tv.example/a.m3u8", "Cache-Control", "max-age=0",
-	}},
-	{name: "hls.js", headers: []string{
-		"User-Agent", "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) " +
-			"HeadlessChrome/156.0.8078.159 Safari/537.36",
-		"sec-ch-ua", `"Not:A-Brand";v="8", "Chromium";v="156", "HeadlessChrome";v="156"`, "sec-ch-ua-mobile", "?0",
-		"sec-ch-ua-platform", `"Linux"`, "Accept", "*/*", "Accept-Encoding", "gzip, deflate, br, zstd",
-		"Origin", "http://site.example", "Referer", "http://site.example/",
-		"Sec-Fetch-Site", "cross-site", "Sec-Fetch-Mode", "cors", "Sec-Fetch-Dest", "empty",
 	}},
 	{name: "HEAD first", first: []string{"HEAD"}},
 	{name: "conditional first", first: []string{"GET", "If-None-Match", "*", "Range", "bytes=0-"}},
