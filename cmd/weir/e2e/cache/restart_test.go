@@ -29,8 +29,8 @@ func TestFFmpegAcrossPackagerRestart(t *testing.T) {
 			e := startCache(t, origin.URL)
 			for _, color := range []string{"black", "white"} {
 				packager := proxytest.Start(t, ffmpegIn(dir, "-re -f lavfi -i color="+color+":32x32:5 "+
-					"-c:v libx264 -g 5 -preset ultrafast -tune zerolatency -f hls -hls_time 1 -hls_playlist_type event "+
-					"-hls_flags program_date_time+"+flags+" i.m3u8"))
+					"-c:v libx264 -g 5 -preset ultrafast -tune zerolatency -f hls -hls_time 1 "+
+					"-hls_playlist_type event -hls_flags program_date_time+"+flags+" i.m3u8"))
 				proxytest.WaitFor(t, "the edge has the playlist of this broadcast", func() bool {
 					text, _ := os.ReadFile(filepath.Join(dir, "i.m3u8"))
 					return len(text) > 0 &&
