@@ -28,6 +28,7 @@ func TestStartsAtKeyframe(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	before := edgetest.Watch(t, e.url+clockPath, "tcp")
+	waitPackets(t, 1, 1, before) // RTP-Info has no sequence number for a track that has not started
 	for range 3 {
 		waitNextKeyframe(t, before)
 		origin.Stall(true) // the keyframe must come from the GOP cache
