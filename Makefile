@@ -72,22 +72,23 @@ test: ## tier 1: go test ./..., which needs only Go
 .PHONY: check
 check: lint test ## run lint and tier 1
 
-# The steps run one after the other, also with -j. Lint includes vet.
+# The steps run one after the other, also with -j. Lint includes vet. The packages of cmd have no hot path, and each
+# instantiates the generic types of all modes again, so they are not optimized.
 .PHONY: ci
+ci: export GOFLAGS += -vet=off '-gcflags=weir/cmd/...=-N -l -dwarf=false'
 ci: ## tier 2: install the prerequisites, and run lint, tier 1, e2e and race-core
 	@for step in deps lint compile test e2e race-core; do \
-		began=$$(date +%s); GOFLAGS="$$GOFLAGS -vet=off" $(MAKE) --no-print-directory $$step || exit 1; \
+		began=$$(date +%s); $(MAKE) --no-print-directory $$step || exit 1; \
 		echo "make $$step took $$(($$(date +%s) - began)) s"; done
 
 # COMPILE fills the build cache for the tests of the given packages. The tests themselves must not inherit GOGC.
 COMPILE = GOGC=400 $(GO) list -export -test -deps >/dev/null
 # PLAYING are the packages with real-time players, the longest first. TAGGED are all that have a test with the tag.
-PLAYING = $(addprefix ./cmd/weir/e2e/,browser media node cluster) ./cmd/weir ./splitter ./cmd/weir/e2e/...
+PLAYING = $(addprefix ./cmd/weir/e2e/,media browser node) ./cmd/weir ./cmd/weir/e2e/...
 TAGGED  = $(patsubst %/,./%,$(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build e2e' */))))
 # CORE are the packages whose goroutines share the most state.
-CORE := ./cache ./cache/store ./admission ./passthrough/relay ./passthrough/origin \
-        $(addprefix ./proxy/,front cluster tcp) ./splitter/flow \
-        $(addprefix ./splitter/internal/,live netio publish pull protocol/rtsp)
+CORE := ./cache ./cache/store ./admission ./passthrough/relay $(addprefix ./proxy/,front cluster tcp) \
+        ./splitter/flow $(addprefix ./splitter/internal/,live netio publish)
 
 .PHONY: compile
 compile:
@@ -98,15 +99,17 @@ compile:
 e2e: ## run the tests with real players, proxies and the last release
 	@$(COMPILE) -tags e2e ./...
 	GOGC=400 $(GO) test -tags e2e -count 1 -run ProgramsBuild ./cmd/weir/e2e/node
-	$(GO) test -tags e2e -p 3 $(filter-out $(CORE) $(PLAYING) ./cmd/weir/e2e/%,$(TAGGED))
+	$(GO) test -tags e2e -p 3 $(filter-out $(PLAYING) ./cmd/weir/e2e/%,$(TAGGED))
 	$(GO) test -tags e2e -p 3 -parallel 4 -timeout 20m $(PLAYING)
 
-# No goroutine outlives its test, so the race detector need not wait a second at the end of each package.
+# No goroutine outlives its test, so the race detector need not wait a second at the end of each package. The
+# tests with the most data are left to make race.
 .PHONY: race-core
 race-core: export CGO_ENABLED := 1
-race-core: ## run all tests of the concurrent core with the race detector
+race-core: ## run the tests of the concurrent core with the race detector
 	@$(COMPILE) -race -tags e2e $(CORE)
-	GORACE=atexit_sleep_ms=0 $(GO) test -race -tags e2e -p 3 -parallel 8 $(CORE)
+	GORACE=atexit_sleep_ms=0 $(GO) test -race -tags e2e -p 3 -parallel 8 \
+		-skip 'Bounded|Memory|SlowViewers|Revalidates' $(CORE)
 
 .PHONY: release-check
 release-check: deps ## tier 3, on an idle machine: all other tests, or those of PARTS='media soak'

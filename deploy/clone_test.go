@@ -16,6 +16,7 @@ import (
 
 // go install works in a fresh clone, and the binary reports its commit.
 func TestCloneInstalls(t *testing.T) {
+	needInstallFlag(t)
 	t.Parallel()
 	proxytest.Need(t, "git", "git")
 	if _, err := os.Stat("../.git"); err != nil {

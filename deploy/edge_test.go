@@ -5,6 +5,7 @@ package deploy
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io/fs"
 	"net"
@@ -28,6 +29,15 @@ func TestMain(m *testing.M) {
 			os.RemoveAll(filepath.Dir(binary)) //nolint:errcheck // it is only a temporary directory
 		}
 	})
+}
+
+var testsInstall = flag.Bool("install", false, "also install Weir from a clone and from a package")
+
+func needInstallFlag(t *testing.T) {
+	t.Helper()
+	if !*testsInstall {
+		t.Skip("needs -install")
+	}
 }
 
 // binary is the path of the weir binary, set by build.

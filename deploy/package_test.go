@@ -25,6 +25,7 @@ const shippedConfig = "/etc/weir/weir.yaml"
 // After installation, one edited line makes the edge play. The edited file survives an upgrade and a removal, and a
 // purge deletes everything.
 func TestPackageOnDebian(t *testing.T) {
+	needInstallFlag(t)
 	t.Parallel()
 	d := newDebianOverlay(t)
 	origin := edgetest.Origin(t, origintest.Options{}).URL()

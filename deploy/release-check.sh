@@ -48,6 +48,8 @@ part_fuzz() {
 	done
 }
 
+part_install() { run ./deploy -args -install; }
+
 # Needs micromamba. RUN=Fleet/roll selects tests.
 part_kube() {
 	make kube-deps

@@ -24,7 +24,7 @@ var withReference = flag.Bool("reference", false, "TestCommandsOfManual: run the
 
 // skippedCommands matches the manual's commands that other tests cover, or that build, install or change the host.
 var skippedCommands = regexp.MustCompile(
-	`^(go build|make|sudo|apt|docker|skopeo|helm|kubectl|haproxy|sysctl|vlc|xdg-open)\b`)
+	`^(go build|go test|make|sudo|apt|docker|skopeo|helm|kubectl|haproxy|sysctl|vlc|xdg-open)\b`)
 
 // TestCommandsOfManual follows the README and the guides as a reader would, each page in its own directory and network.
 // In the order of the page, it saves the YAML blocks that start with "# weir.yaml" or "# add to weir.yaml", runs the

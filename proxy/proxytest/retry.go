@@ -11,7 +11,7 @@ import (
 
 const (
 	maxAttempts = 3
-	// retryLogEnv names a file that gets one line per retry. make test prints it at the end.
+	// retryLogEnv names a file that gets one line per retry.
 	retryLogEnv = "TEST_RETRY_LOG"
 )
 

@@ -63,6 +63,9 @@ func TestEveryBitFlipInAnIndex(t *testing.T) {
 }
 
 func TestManifestIsBounded(t *testing.T) {
+	if !*exhaustive {
+		t.Skip("needs -exhaustive: it parses half a million playlist entries")
+	}
 	origin := testMedia(t)
 	origin["long.m3u8"] = []byte(
 		"#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat("#EXTINF:4,\nts0.ts\n", 1<<17-1) +

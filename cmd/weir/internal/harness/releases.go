@@ -48,7 +48,7 @@ func NeedRelease(t testing.TB, commit string) string {
 // OlderBinary returns the path of the weir binary of a released commit. It is built once and kept in build/.
 func OlderBinary(t testing.TB, commit string) string {
 	t.Helper()
-	return buildCommit(t, commit, "weir-"+commit, "-l -dwarf=false") // compiles faster, runs slower
+	return buildCommit(t, commit, "weir-"+commit, "-N -l -dwarf=false") // compiles faster, runs slower
 }
 
 // OptimizedOlderBinary is like OlderBinary, but compiles with the optimizations of a release, as a benchmark needs.
