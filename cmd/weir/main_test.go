@@ -23,7 +23,8 @@ import (
 // "crowd", which runs many viewers.
 func TestMain(m *testing.M) {
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")) //nolint:errcheck // or each exit takes a second
-	flag.Set("test.parallel", "8")                                //nolint:errcheck // most tests wait; the command line overrides this
+	// Most tests wait. The command line overrides this.
+	flag.Set("test.parallel", "8") //nolint:errcheck // package testing declares it
 	testscript.Main(m, map[string]func(){
 		"weir":   main,
 		"origin": harness.OriginMain,

@@ -41,6 +41,17 @@ func startProgram(t *testing.T, flags string, args ...any) program {
 	return program{p, "rtsp://" + rtsp, "http://" + web, "http://" + admin}
 }
 
+// startCluster starts two edges, and waits until each knows the other.
+func startCluster(t *testing.T, flags string) (a, b program) {
+	flags += " -cluster.key-file " + proxytest.File(t, "key", bytes.Repeat([]byte("5a"), 32))
+	seed := proxytest.Host() + harness.GossipPort
+	a = startProgram(t, "%s -cluster.name a -cluster.listen %s", flags, seed)
+	b = startProgram(t, "%s -cluster.name b -cluster.listen 127.0.0.1:0 -cluster.join %s", flags, seed)
+	awaitBody(t, a.admin+"/status.json", `"name": "b"`)
+	awaitBody(t, b.admin+"/status.json", `"name": "a"`)
+	return a, b
+}
+
 // awaitBody waits for a 200 response that contains text.
 func awaitBody(t *testing.T, url, text string) {
 	t.Helper()
@@ -144,14 +155,46 @@ func TestProgramCaches(t *testing.T) {
 	}
 }
 
+// A live playlist advances despite its max-age, at its owner and at a peer, whether a player with a Range header or
+// weir warm has requested it first.
+func TestProgramsParseARangedPlaylist(t *testing.T) {
+	t.Parallel()
+	var sequence atomic.Int64
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n := sequence.Load()
+		w.Header().Set("Cache-Control", "max-age=600")
+		w.Header().Set("Etag", fmt.Sprintf(`"%d"`, n))
+		const format = "#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:1,\n%[1]d.ts\n"
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(fmt.Sprintf(format, n)))
+	}))
+	defer origin.Close()
+	a, b := startCluster(t, "-mode cache -origin "+origin.URL)
+	proxytest.Must(t, exec.Command("weir", "warm", "-edge", a.http, "/warm/i.m3u8").Run())
+	awaitSegment := func(url string, n int64) {
+		req, err := http.NewRequest(http.MethodGet, url, nil)
+		proxytest.Must(t, err)
+		req.Header.Set("Range", "bytes=0-")
+		proxytest.WaitFor(t, fmt.Sprintf("segment %d in %s", n, url), func() bool {
+			res, err := http.DefaultClient.Do(req)
+			proxytest.Must(t, err)
+			defer res.Body.Close()
+			return strings.Contains(proxytest.ReadAll(t, res.Body), fmt.Sprint(n, ".ts"))
+		})
+	}
+	for n := range int64(2) {
+		sequence.Store(n)
+		for _, path := range []string{"/warm/i.m3u8", "/named/i.m3u8", "/unnamed"} {
+			awaitSegment(a.http+path, n)
+			awaitSegment(b.http+path, n)
+		}
+	}
+}
+
 // A stream that is published at one edge plays at another. Its viewer stays when the first edge is killed, and gets the
 // backup encoder.
 func TestProgramsFormACluster(t *testing.T) {
 	t.Parallel()
-	const flags = "-publish /in/ -cluster.key-file %s -cluster.name %s -cluster.listen %s"
-	key, seed := proxytest.File(t, "key", bytes.Repeat([]byte("5a"), 32)), proxytest.Host()+harness.GossipPort
-	a := startProgram(t, flags, key, "a", seed)
-	b := startProgram(t, flags+" -cluster.join %s", key, "b", "127.0.0.1:0", seed)
+	a, b := startCluster(t, "-publish /in/")
 	edgetest.Publish(t, a.rtsp+"/in/cam", 'p')
 	awaitBody(t, b.http+"/playlist.m3u", "/in/cam")
 	viewer := edgetest.Watch(t, b.rtsp+"/in/cam", "tcp")
