@@ -178,7 +178,7 @@ func (v *peerUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*prox
 
 // fail counts the peer's failures. Timeouts and cancellations are left out, because a busy machine causes them.
 func (v *peerUpstream) fail(err error) {
-	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
+	if !proxytest.TimedOut(err) && !errors.Is(err, context.Canceled) {
 		v.failures.Add(1)
 	}
 }
