@@ -26,11 +26,16 @@ func TestViewersOfThePast(t *testing.T) {
 	urls := []string{
 		web + "/index.m3u8?utc=0", web + "/manifest.mpd?utc=0", web + ".ts?utc=0",
 		"rtsp://" + host + harness.RTSPPort + "/tv?utc=0",
-		fmt.Sprintf("%s/clip.mp4?utc=%d&duration=600", web, time.Now().Unix()-598),
 	}
 	harness.StartNode(t, "-http", host+harness.HTTPPort, "-rtsp", host+harness.RTSPPort, "-admin", host+harness.AdminPort,
 		"-source", "/tv="+edgetest.Origin(t, origintest.Options{}).URL()+harness.LivePath, "-timeshift", "/tv=1h",
-		"-timeshift.dir", t.TempDir(), "-admission.per-stream", fmt.Sprint(len(urls)), "-admission.session-timeout", "10m")
+		"-timeshift.dir", t.TempDir(), "-admission.per-stream", fmt.Sprint(len(urls)+1),
+		"-admission.session-timeout", "10m")
+	proxytest.WaitFor(t, "the recording", func() bool {
+		ok, _ := harness.ResponseContains(web+"/timeshift.json", "200", `"ranges":[{`)
+		return ok
+	})
+	urls = append(urls, fmt.Sprintf("%s/clip.mp4?utc=%d&duration=600", web, time.Now().Unix()-598))
 	var clients []string
 	for _, url := range urls {
 		client := proxytest.Host()
