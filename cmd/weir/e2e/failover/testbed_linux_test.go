@@ -183,8 +183,8 @@ func (r *testbed) injectFault(f fault, i int) map[string]*viewerImpact {
 		<-time.After(time.Second) // lets the effects show
 	}
 	r.waitForProgress("during " + f.name) // from the other origin
+	passing.Wait()                        // or a viewer whose PAUSE is pending would get the backlog of the same origin
 	f.end(r, i)
-	passing.Wait()
 	r.waitForRecovery()
 	impacts := r.liveImpacts()
 	r.addTransientImpacts(impacts, vod, downloads)
