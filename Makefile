@@ -85,7 +85,9 @@ ci: ## tier 2: install the prerequisites, and run lint, tier 1, e2e and race-cor
 COMPILE = GOGC=400 $(GO) list -export -test -deps >/dev/null
 # PLAYING are the packages with real-time players, the longest first. TAGGED are all that have a test with the tag.
 PLAYING = $(addprefix ./cmd/weir/e2e/,media browser node) ./cmd/weir ./cmd/weir/e2e/...
-TAGGED  = $(patsubst %/,./%,$(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build e2e' */))))
+TAGGED  = $(patsubst %/,./%,$(sort $(dir $(TAGGED_FILES))))
+TAGGED_FILES = $(shell grep -rl --include='*_test.go' '^//go:build e2e' */)
+TAGGED_TESTS = $(shell grep -hoE '^func (Test|Fuzz)\w+' $(TAGGED_FILES) | cut -c6- | paste -sd '|' -)
 # CORE are the packages whose goroutines share the most state.
 CORE := ./cache ./cache/store ./admission ./passthrough/relay $(addprefix ./proxy/,front cluster tcp) \
         ./splitter/flow $(addprefix ./splitter/internal/,live netio publish)
@@ -99,7 +101,8 @@ compile:
 e2e: ## run the tests with real players, proxies and the last release
 	@$(COMPILE) -tags e2e ./...
 	GOGC=400 $(GO) test -tags e2e -count 1 -run ProgramsBuild ./cmd/weir/e2e/node
-	$(GO) test -tags e2e -p 3 $(filter-out $(PLAYING) ./cmd/weir/e2e/%,$(TAGGED))
+	$(GO) test -tags e2e ./cache # the tag adds players to its other tests
+	@$(GO) test -tags e2e -p 3 -run '^($(TAGGED_TESTS))$$' $(filter-out ./cache $(PLAYING) ./cmd/weir/e2e/%,$(TAGGED))
 	$(GO) test -tags e2e -p 3 -parallel 4 -timeout 20m $(PLAYING)
 
 # No goroutine outlives its test, so the race detector need not wait a second at the end of each package. The
