@@ -20,6 +20,11 @@ func testOrigin(t testing.TB, user, password string) *origintest.Origin {
 func TestRelayLive(t *testing.T) {
 	t.Parallel()
 	o := testOrigin(t, "", "")
+	direct := edgetest.Watch(t, o.URL()+"/live/clock", "tcp")
+	edgetest.WaitForPackets(t, []*edgetest.Watcher{direct}, 0, 1) // the origin has no RTP-Info before its first packet
+	direct.Leave()
+	proxytest.WaitFor(t, "the direct session is over", func() bool { return o.Counts().Playing == 0 })
+	before := o.Counts().Requests["TEARDOWN"]
 	e := edgeAwaitingTeardown(t, o)
 	for _, transport := range []string{"tcp", "udp"} {
 		v := edgetest.Watch(t, "rtsp://"+e.addr+"/live/clock", transport)
@@ -45,8 +50,8 @@ func TestRelayLive(t *testing.T) {
 			return o.Counts().Playing == 0 && len(e.relay.listSessions()) == 0
 		})
 	}
-	if c := o.Counts(); c.Requests["TEARDOWN"] < 2 || c.Connections != 2 {
-		t.Errorf("the origin has seen %+v, want 2 connections with a TEARDOWN each", c)
+	if c := o.Counts(); c.Requests["TEARDOWN"] < before+2 || c.Connections != 1+2 {
+		t.Errorf("the origin has seen %+v, want 2 relayed connections with a TEARDOWN each", c)
 	}
 	for _, ticket := range e.gate.Tickets() {
 		if ticket.Bytes() == 0 || ticket.Closes() != 1 {
