@@ -10,7 +10,7 @@ export CI=true GORACE=atexit_sleep_ms=0
 e2e=./cmd/weir/e2e logs=build/release-check
 
 # These tests have parts of their own.
-abr='^TestLadder(OfFiles|Survives)?$|^TestPageQualityMenu$'
+abr='^TestLadder(OfFiles|Survives)?$'
 encoders='^Test(EnhancedRTMP|OBS|FFmpegWHIP)'
 past='ThePast$'
 releases='MixedCluster|ReadsOlder|FromRelease|ProgramsBuild'
