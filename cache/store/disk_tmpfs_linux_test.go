@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/proxy/proxytest"
 )
 
 // mountTmpfs returns the directory of a new tmpfs of the given size, or skips the test.
@@ -14,7 +16,7 @@ func mountTmpfs(t *testing.T, size string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
-		t.Skipf("mount a tmpfs: %v", err)
+		proxytest.Missing(t, "root, to mount a tmpfs: "+err.Error(), "")
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, 0) }) //nolint:errcheck // a failure shows when the directory is removed
 	return dir
@@ -49,7 +51,7 @@ func TestDiskReadOnly(t *testing.T) {
 		remount := func(flags uintptr) {
 			t.Helper()
 			if err := syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_REMOUNT|flags, ""); err != nil {
-				t.Skipf("remount: %v", err)
+				t.Fatalf("remount: %v", err)
 			}
 		}
 		remount(syscall.MS_RDONLY)
