@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/backlog"
 )
 
 // startCursor returns the ring's start point, or the live edge if a viewer would have to wait.
@@ -232,7 +233,8 @@ func readAndCompare(t *testing.T, c ringCursor, want []byte, byRun bool) {
 // A reader at the end of a slab misses no packet of a burst that continues into the next slab.
 func TestReadersAtSlabBoundaries(t *testing.T) {
 	t.Parallel()
-	const bursts, perBurst = 100, 6
+	const size, perBurst = 50000, 6
+	const bursts = backlog.MaxRetained / (perBurst * (headerLen + size)) // or the ring may drop a late reader's packets
 	r := newRing()
 	start := *r.head.Load()
 	var wg sync.WaitGroup
@@ -254,7 +256,7 @@ func TestReadersAtSlabBoundaries(t *testing.T) {
 		})
 	}
 	for n := range bursts * perBurst {
-		r.append(0, 50000)[0] = byte(n % 251)
+		r.append(0, size)[0] = byte(n % 251)
 		if n%perBurst == perBurst-1 {
 			r.publish(time.Time{})
 		}
