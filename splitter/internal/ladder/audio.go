@@ -9,6 +9,7 @@ import (
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/remux"
 	"weir/splitter/mp4"
 )
 
@@ -87,6 +88,7 @@ func (p *Packager) findSupplier() {
 		}
 		a.detachSupplier()
 		sink := &audioSink{audioPackager: a, clock: r.clock, flow: r.member.Stage.Flow}
+		sink.cutoff = remux.Cutoff{Flow: sink.flow, Time: p.Cutoff}
 		sink.AddTracks(r.member.Stage.Tracks())
 		a.supplier, a.attachedAt, a.lastProgress = r, p.progress, p.progress
 		a.detach = r.member.Attach(sink, (*flow.Flow).NewHistoryReader) // what is not new is dropped
@@ -139,6 +141,7 @@ type audioSink struct {
 	*audioPackager
 	clock  *renditionClock
 	flow   *flow.Flow
+	cutoff remux.Cutoff
 	tracks []media.Track // of the supplier
 	ids    map[int]int   // of the packager's tracks, by those of the supplier's
 }
@@ -175,7 +178,7 @@ func (s *audioSink) AddTracks(all []media.Track) (added []media.Track) {
 }
 
 func (s *audioSink) WriteFrame(f *media.Frame) {
-	if s.clock.isLost.Load() {
+	if s.clock.isLost.Load() || s.cutoff.Drops(f.PTS, f.Duration) {
 		return
 	}
 	moved := s.clock.move(f)

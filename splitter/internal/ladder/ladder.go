@@ -39,6 +39,7 @@ type Config struct {
 	Feed   *live.Feed
 	Ladder *hls.Ladder
 	Start  time.Duration // of a ladder that continues another: where its timeline goes on
+	Cutoff time.Time     // frames that have arrived earlier are left out
 	Output remux.Output  // is flushed when a rendition has new frames, and must then call Work
 	Go     func(func())  // starts a goroutine, which ends soon after Close
 }

@@ -88,6 +88,7 @@ type studio struct {
 	t        *testing.T
 	encoders []*encoder
 	tick     int
+	cutoff   time.Time
 	hls      *hls.Ladder
 	dash     *dash.Ladder
 	pulls    sync.WaitGroup
@@ -130,7 +131,9 @@ func (s *studio) start(l *hls.Ladder, at time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hls, s.dash = l, dash.NewLadder(l, "")
-	s.packager = ladder.New(ladder.Config{Feed: s.encoders[0].feed, Ladder: l, Start: at, Output: s, Go: s.pulls.Go})
+	s.packager = ladder.New(ladder.Config{
+		Feed: s.encoders[0].feed, Ladder: l, Start: at, Cutoff: s.cutoff, Output: s, Go: s.pulls.Go,
+	})
 	s.packager.Work(time.Now())
 }
 
@@ -526,6 +529,27 @@ func TestHandover(t *testing.T) {
 		for _, member := range []string{"video-1", "video-2", hls.AudioMember} {
 			s.requireCount(s.playlist(member), "#EXT-X-DISCONTINUITY\n", 1)
 			s.requireCount(s.playlist(member), "GAP", 0)
+		}
+	})
+}
+
+func TestReplacementRepeatsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 25, hasAudio: true}, &encoder{gop: 25})
+		s.stop()
+		s.cutoff = time.Now()
+		published := s.tick
+		s.start(hls.NewLadder(hls.Options{}), 0)
+		s.play(8 * time.Second)
+		for _, member := range []string{"video-1", "video-2"} {
+			if first := s.segments(member)[0].frame; first < published {
+				t.Errorf("%s starts at frame %d, want %d or later", member, first, published)
+			}
+		}
+		date, err := time.Parse(time.RFC3339, segmentEntry.FindStringSubmatch(s.playlist(hls.AudioMember))[1])
+		proxytest.Must(t, err)
+		if early := s.cutoff.Sub(date); early > frameInterval {
+			t.Errorf("the audio repeats %v", early)
 		}
 	})
 }

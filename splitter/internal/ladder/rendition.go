@@ -149,7 +149,8 @@ func (r *rendition) start(p *Packager) {
 	packager, _ := mp4.NewProgramPackager([]media.Track{probe.track}) // follow has tried the track
 	packager.ReuseFragments()
 	r.chain = fragmentChain{packager.Newest()}
-	r.detach = r.member.Attach(&videoSink{packager: packager, clock: r.clock}, (*flow.Flow).NewHistoryReader)
+	sink := &videoSink{packager: packager, clock: r.clock, cutoff: remux.Cutoff{Flow: probe.flow, Time: p.Cutoff}}
+	r.detach = r.member.Attach(sink, (*flow.Flow).NewHistoryReader)
 }
 
 // failureTimeout is how long the rendition may deliver nothing while others do.
@@ -179,6 +180,7 @@ func (c *fragmentChain) take() (all []*mp4.Fragment) {
 type videoSink struct {
 	packager   *mp4.Packager
 	clock      *renditionClock
+	cutoff     remux.Cutoff
 	hasStarted bool
 }
 
@@ -191,6 +193,9 @@ func (s *videoSink) Tracks() []media.Track { return s.packager.Tracks() }
 func (s *videoSink) WriteFrame(f *media.Frame) {
 	if f.IsAfterGap {
 		s.clock.interrupt(f.PTS)
+	}
+	if s.cutoff.Drops(f.PTS, f.Duration) {
+		return
 	}
 	s.hasStarted = s.hasStarted || canStart(f)
 	if !s.hasStarted || s.clock.isLost.Load() {

@@ -64,6 +64,23 @@ type handoverState struct {
 	asked          map[string]uint64          // by edge: the rank of the last claim whose window was requested
 	transfers      map[transfer]chan struct{} // closed when the transfer ends
 	sending        int                        // windows that are being written
+
+	// cutoff is the arrival time of the last frame that an earlier packager may have published. A packager that cannot
+	// continue its window starts after that, and not with the feed's history.
+	cutoff time.Time
+}
+
+func (s *handoverState) advanceCutoff(to time.Time) {
+	if to.After(s.cutoff) {
+		s.cutoff = to
+	}
+}
+
+// cutOffBackend keeps the successors of the backend from repeating its media. o.mu must be held.
+func (o *feedOutput) cutOffBackend() {
+	if m := o.current.Load(); m != nil && (*m).continuity().Part > 0 {
+		o.advanceCutoff(o.lastFlush)
+	}
 }
 
 // A transfer identifies a request for the window of an edge, or an offer to it.
@@ -123,6 +140,7 @@ func (o *feedOutput) canAskEdges() bool {
 // held.
 func (o *feedOutput) replaceBackend() {
 	o.replacements.Add(1)
+	o.cutOffBackend()
 	o.sealBackend()
 	o.closeBackend()
 }
@@ -141,6 +159,7 @@ func (o *feedOutput) giveWay() {
 func (o *feedOutput) sealBackend() {
 	if m := o.current.Load(); m != nil {
 		if local, ok := (*m).(localProvider); ok {
+			o.hasRetired.Store(true) // before seal wakes the blocked requests
 			if window := local.seal(); window != nil {
 				o.retire(window)
 			}
@@ -412,10 +431,20 @@ func (o *feedOutput) yieldTo(successor string, isRetry bool) []*hls.Muxer {
 	defer o.mu.Unlock()
 	o.sending++
 	o.successor, o.successorUntil = successor, time.Now().Add(successorTTL)
-	if successor == "" {
+	switch m := o.current.Load(); {
+	case m == nil:
+	case successor == "" && isStarting(*m): // sealing would leave nothing for the waiting requests
+		o.replaceBackend()
+	case successor == "":
 		o.sealBackend()
-	} else if m := o.current.Load(); m != nil && (*m).edge() != successor {
+	case (*m).edge() != successor:
 		o.giveWay()
 	}
 	return o.takeRetired(successor, isRetry)
+}
+
+// isStarting reports whether a backend packages on this edge, and has no playlist yet.
+func isStarting(m segmentProvider) bool {
+	local, ok := m.(localProvider)
+	return ok && !slices.ContainsFunc(local.muxers(), (*hls.Muxer).HasPlaylist)
 }

@@ -27,6 +27,8 @@ func (o *feedOutput) newLadderProvider(opt hls.Options, previous *hls.Muxer) seg
 	c := ladder.Config{Feed: o.feed, Ladder: hls.NewLadder(opt), Output: o, Go: o.requests.Go}
 	if previous != nil {
 		c.Ladder, c.Start = previous.Ladder().Resume(opt)
+	} else {
+		c.Cutoff = o.cutoff
 	}
 	o.member.Leave()
 	return &ladderProvider{ladderFiles: newLadderFiles(c.Ladder, opt.Query), packager: ladder.New(c), output: o}

@@ -3,6 +3,7 @@ package hls
 import (
 	"context"
 	"errors"
+	"net/http"
 	"net/url"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,7 @@ type feedOutput struct {
 	mu           sync.Mutex
 	current      atomic.Pointer[segmentProvider] // nil while stopped; written with mu held
 	member       *remux.Member                   // nil while the output is not flushed
+	lastFlush    time.Time                       // about when the newest frame arrived
 	lastSweep    time.Time                       // when idle players were last removed
 	lastUsed     time.Time                       // when there last was a player
 	badPeer      string                          // a peer that supplies the feed but cannot package it
@@ -195,7 +197,7 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 		if isLadder {
 			return o.newLadderProvider(opt, previous), nil
 		}
-		return newLocalSegmentProvider(o.member, opt, previous)
+		return o.newLocalSegmentProvider(opt, previous)
 	}
 	if len(previous) == 1 && isLadder == (previous[0].Ladder() != nil) {
 		return start(previous[0])
@@ -203,6 +205,7 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 	for _, m := range previous {
 		c := m.Continuity()
 		state.Number, state.Breaks = max(state.Number, c.Number), max(state.Breaks, c.Breaks)
+		o.advanceCutoff(now)
 	}
 	// Starting at the Unix time keeps the media sequence from going back for players that come from another edge,
 	// because segments last longer than a second.
@@ -228,6 +231,7 @@ func (o *feedOutput) Flush(flow.DatagramBatch) (more bool) {
 		(*m).work()
 		o.followPackager(*m, now)
 	}
+	o.lastFlush = now
 	if o.member != nil && now.Sub(o.lastSweep) > time.Second {
 		o.lastSweep = now
 		o.sweep(now)
@@ -283,6 +287,7 @@ func (o *feedOutput) dropBackend(m *segmentProvider, never bool) {
 			o.badPeer = e.peer
 		}
 	}
+	o.cutOffBackend()
 	o.closeBackend()
 }
 
@@ -309,10 +314,16 @@ func (o *feedOutput) continuity() hls.PlaylistContinuity {
 	return state
 }
 
-// adoptContinuity saves the target durations and sequence numbers that a peer sent with its request. This edge's next
-// muxer starts from them, so that the peer's players can continue. It ignores a state that has no targets yet, or whose
+// adoptContinuity saves the target durations, sequence numbers and cutoff of a peer's request. This edge's next muxer
+// starts from them, so that the peer's players can continue. It ignores a state that has no targets yet, or whose
 // media sequence number is not above the saved one.
-func (o *feedOutput) adoptContinuity(state hls.PlaylistContinuity) {
+func (o *feedOutput) adoptContinuity(h http.Header) {
+	if age, err := time.ParseDuration(h.Get(cutoffHeader)); err == nil {
+		o.mu.Lock()
+		o.advanceCutoff(time.Now().Add(-max(age, 0)))
+		o.mu.Unlock()
+	}
+	state, _ := hls.ParseContinuity(h.Get(continuityHeader)) // an invalid one has no targets
 	if known, _ := o.continuities.Get(o.feed.StreamKey); state.Part > 0 && state.Number > known.Number {
 		o.continuities.Add(o.feed.StreamKey, state)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/proxy/moment"
@@ -20,6 +21,7 @@ import (
 type localSegmentProvider struct {
 	muxerFiles
 	last   *mp4.Fragment // the last fragment given to muxer
+	cutoff remux.Cutoff
 	sealed bool
 	detach func() // the MP4 packager from the stage
 
@@ -72,8 +74,9 @@ func (c *Config) muxerOptions(f *live.Feed) hls.Options {
 }
 
 // newLocalSegmentProvider returns a backend that continues previous from the feed's last keyframe, or for a recording
-// from the next frame. If previous is nil, it starts with opt.Terms, and as far back as the feed's history goes.
-func newLocalSegmentProvider(m *remux.Member, opt hls.Options, previous *hls.Muxer) (segmentProvider, error) {
+// from the next frame. If previous is nil, it starts with opt.Terms, and with the history since o.cutoff.
+func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxer) (segmentProvider, error) {
+	m := o.member
 	packager, err := mp4.NewProgramPackager(m.Stage.Tracks())
 	if err != nil {
 		return nil, err
@@ -85,7 +88,7 @@ func newLocalSegmentProvider(m *remux.Member, opt hls.Options, previous *hls.Mux
 	c := &localSegmentProvider{last: packager.Newest()}
 	if previous == nil {
 		opt.ShortStart = src.HasShortHistory()
-		c.muxer = hls.New(opt)
+		c.muxer, c.cutoff = hls.New(opt), remux.Cutoff{Flow: src, Time: o.cutoff}
 	} else {
 		var start time.Duration
 		c.muxer, start = previous.Resume(opt)
@@ -101,7 +104,7 @@ func newLocalSegmentProvider(m *remux.Member, opt hls.Options, previous *hls.Mux
 			newReader = (*flow.Flow).NewReader
 		}
 	}
-	c.dash, c.detach = dash.New(c.muxer, opt.Query), m.Attach(packager, newReader)
+	c.dash, c.detach = dash.New(c.muxer, opt.Query), sync.OnceFunc(m.Attach(packager, newReader))
 	return c, nil
 }
 
@@ -110,7 +113,10 @@ func (p *localSegmentProvider) edge() string { return "" }
 func (p *localSegmentProvider) work() {
 	var fs []*mp4.Fragment
 	for f := p.last.After(); f != nil; f = f.After() {
-		fs, p.last = append(fs, f), f
+		p.last = f
+		if !p.cutoff.Drops(f.PTS, f.Lasts) {
+			fs = append(fs, f)
+		}
 	}
 	p.muxer.Add(fs...)
 }
@@ -144,6 +150,7 @@ func (f muxerFiles) get(ctx context.Context, name string, query url.Values) (*hl
 func (p *localSegmentProvider) seal() *hls.Muxer {
 	wasSealed := p.sealed
 	p.sealed = true
+	p.detach()
 	if wasSealed || !p.muxer.Seal() {
 		return nil
 	}

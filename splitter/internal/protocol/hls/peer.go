@@ -32,6 +32,7 @@ type peerSegmentProvider struct {
 	ctx      context.Context // for requests to the peer, which outlive the player that caused them
 	stop     context.CancelFunc
 	requests *sync.WaitGroup // owned by the output
+	cutoff   time.Time       // see handoverState
 
 	reading atomic.Int64 // bytes reserved for the responses that are being read
 
@@ -52,6 +53,9 @@ type peerResponse struct {
 // origin's file. Its value is the sender's hls.Continuity, in both request and response. Edges without HLS output omit
 // it.
 const continuityHeader = "Weir-Live"
+
+// cutoffHeader has the age of the sender's handoverState.cutoff, as a Go duration. Older edges ignore it.
+const cutoffHeader = "Weir-Cutoff"
 
 var (
 	errPeerUnavailable = errors.New("the peer edge is not packaging the stream")
@@ -80,7 +84,7 @@ func (o *feedOutput) newPeerBackend(edge string, state hls.PlaylistContinuity) s
 	ctx, stop := context.WithCancel(context.Background()) // canceled by close
 	return &peerSegmentProvider{
 		peer: edge, client: edges, feed: o.feed.StreamKey, log: o.feed.Log, ctx: ctx, stop: stop, requests: &o.requests,
-		state: state, responses: map[string]*peerResponse{},
+		state: state, cutoff: o.cutoff, responses: map[string]*peerResponse{},
 	}
 }
 
@@ -178,6 +182,9 @@ func (pp *peerSegmentProvider) fetch(p *peerResponse, name, query string) {
 func (pp *peerSegmentProvider) get(name, query string) (*hls.Response, error) {
 	query = strings.Trim(pp.feed.Query+"&"+query, "&")
 	req := newPeerRequest(pp.ctx, &url.URL{Path: pp.feed.Path + name, RawQuery: query}, pp.continuity())
+	if !pp.cutoff.IsZero() {
+		req.Header.Set(cutoffHeader, time.Since(pp.cutoff).Truncate(time.Millisecond).String())
+	}
 	res, err := pp.client.AskEdge(pp.peer, req)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errPeerUnavailable, err)

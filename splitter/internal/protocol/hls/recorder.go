@@ -72,6 +72,9 @@ func (o *feedOutput) needsBackend() bool {
 	defer o.mu.Unlock()
 	now := time.Now()
 	edge, _ := o.packagerEdge(now)
+	if edge != "" {
+		o.advanceCutoff(now.Add(recordInterval)) // that edge may record until the next call
+	}
 	return edge == "" && o.current.Load() == nil && now.After(o.successorUntil)
 }
 

@@ -57,6 +57,18 @@ func newRecordedRadio(t *testing.T, up proxy.Upstream) *feedOutput {
 	return out
 }
 
+// sendRadioFrame sends a frame of 20 ms, and returns it. Its number follows its first byte.
+func sendRadioFrame(n int, outputs ...*feedOutput) []byte {
+	data := append([]byte{0xfc}, bytes.Repeat([]byte{byte(n >> 8), byte(n)}, 4)...)
+	pkt := livetest.RTPPacket(97, n, data)
+	binary.BigEndian.PutUint32(pkt[4:], uint32(n*960))
+	for _, o := range outputs {
+		o.feed.Flow.Packet(0, pkt, time.Now())
+		remux.ElementaryStage(o.feed).Flush(nil)
+	}
+	return data
+}
+
 // A new process gets no past of a stream without video, and must not take the muxer over before it has its last part.
 func TestUpgradeKeepsEveryFrameOfRadio(t *testing.T) {
 	const frame, frames = 20 * time.Millisecond, 550
@@ -71,14 +83,7 @@ func TestUpgradeKeepsEveryFrameOfRadio(t *testing.T) {
 					up := upgradeUpstream{proxytest.Env(t).Upstream, outputs[0]}
 					outputs = append(outputs, newRecordedRadio(t, up))
 				}
-				data := append([]byte{0xfc}, bytes.Repeat([]byte{byte(n >> 8), byte(n)}, 4)...)
-				pkt := livetest.RTPPacket(97, n, data)
-				binary.BigEndian.PutUint32(pkt[4:], uint32(n*960))
-				sent = append(sent, data...)
-				for _, o := range outputs {
-					o.feed.Flow.Packet(0, pkt, time.Now())
-					remux.ElementaryStage(o.feed).Flush(nil)
-				}
+				sent = append(sent, sendRadioFrame(n, outputs...)...)
 				if n%int(recordInterval/frame) == 0 {
 					outputs[len(outputs)-1].keepRecording(&recorders)
 				}

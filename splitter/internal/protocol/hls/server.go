@@ -147,8 +147,8 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	}
 	defer ticket.Close()
 	out := s.outputs.Of(f)
-	if state, err := hls.ParseContinuity(r.Header.Get(continuityHeader)); v.Peer && err == nil {
-		out.adoptContinuity(state)
+	if v.Peer {
+		out.adoptContinuity(r.Header)
 	}
 	if v.Peer && !out.canServePeer() {
 		ticket.Failed()

@@ -1,0 +1,64 @@
+package hls
+
+import (
+	"encoding/binary"
+	"io"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/hls"
+)
+
+func playRadio(o *feedOutput, from, to int) {
+	for n := from; n < to; n++ {
+		sendRadioFrame(n, o)
+		<-time.After(20 * time.Millisecond)
+		synctest.Wait()
+	}
+}
+
+func TestReplacementRepeatsNothing(t *testing.T) {
+	const published = 300
+	f := func(name string, wantsHistory bool, before func(*feedOutput)) {
+		synctest.Test(t, func(t *testing.T) {
+			o := newRecordedRadio(t, nil)
+			playRadio(o, 0, published)
+			before(o)
+			m, err := o.ensureBackend()
+			proxytest.Must(t, err)
+			playRadio(o, published, 2*published)
+			all, _, err := (*m).(localProvider).muxers()[0].Segments(t.Context())
+			proxytest.Must(t, err)
+			first := binary.BigEndian.Uint16(all[0].Tracks()[0].Append(nil)[1:])
+			if hasHistory := first < published; hasHistory != wantsHistory {
+				t.Errorf("%s: the playlist starts at frame %d", name, first)
+			}
+		})
+	}
+	f("the packager has failed", false, func(o *feedOutput) {
+		o.Flush(nil)
+		state := hls.PlaylistContinuity{Part: time.Second, Segment: 2}
+		m := segmentProvider(&peerSegmentProvider{state: state, stop: func() {}})
+		o.current.Store(&m)
+		o.dropBackend(&m, false)
+	})
+	f("a peer has lost it", false, func(o *feedOutput) { o.adoptContinuity(http.Header{cutoffHeader: {"0s"}}) })
+	f("that was long ago", true, func(o *feedOutput) { o.adoptContinuity(http.Header{cutoffHeader: {"1m"}}) })
+}
+
+func TestFirstPlayerSurvivesUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, done := newRecordedRadio(t, nil), make(chan error, 1)
+		go func() {
+			_, err := o.respond(t.Context(), indexName, nil)
+			done <- err
+		}()
+		playRadio(o, 0, 50)
+		proxytest.Must(t, o.Transfer(io.Discard))
+		playRadio(o, 50, 300)
+		proxytest.Must(t, <-done)
+	})
+}
