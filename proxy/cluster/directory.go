@@ -90,12 +90,21 @@ func (u *Upstream) Announce(key string, rank uint64) (withdraw func()) {
 }
 
 // Holders implements [proxy.Directory].
-func (u *Upstream) Holders(key string) (all []proxy.Holder) {
-	hash, d := xxhash.Sum64String(key), u.directory
+func (u *Upstream) Holders(key string) []proxy.Holder {
+	return u.directory.lookup(key, func(id ID) bool { return !u.isExcluded(id, time.Now()) })
+}
+
+// AllHolders is like Holders, but includes the edges that are excluded and have not left the cluster.
+func (u *Upstream) AllHolders(key string) []proxy.Holder {
+	return u.directory.lookup(key, func(ID) bool { return true })
+}
+
+func (d *directory) lookup(key string, isWanted func(ID) bool) (all []proxy.Holder) {
+	hash := xxhash.Sum64String(key)
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	for _, r := range d.holders[hash] {
-		if !u.isExcluded(r.id, time.Now()) {
+		if isWanted(r.id) {
 			h := proxy.Holder{Edge: r.edge, Epoch: r.epoch, Rank: r.ranks[hash]}
 			i := slices.IndexFunc(append(all, h), func(o proxy.Holder) bool { return !o.Precedes(h) })
 			all = slices.Insert(all, i, h)

@@ -3,7 +3,6 @@ package timeshift
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -27,9 +26,22 @@ const (
 	// peerTimeout is how long an edge may take to begin a response, and peerBodyTimeout how long to complete it.
 	peerTimeout     = 2 * time.Second
 	peerBodyTimeout = 10 * time.Second
+	// peerRetryInterval is how often a request that fails is repeated within peerTimeout.
+	peerRetryInterval = 200 * time.Millisecond
 )
 
-var errEdgeLost = errors.New("the edge that has the recording does not respond")
+// Peers gives an Archive access to the recordings of other edges.
+type Peers interface {
+	proxy.PeerRequester
+	// AllHolders is like proxy.Directory.Holders, but includes the edges that do not respond at present.
+	AllHolders(key string) []proxy.Holder
+}
+
+// ErrEdgeSilent is wrapped by the error for a recording at an edge that does not respond. It is temporary: either the
+// edge recovers, or its files leave the window.
+var ErrEdgeSilent error = &proxy.Refusal{
+	Reason: proxy.OriginDown, RetryAfter: time.Second, Detail: "the edge that has the recording does not respond",
+}
 
 // A peerListing lists the files of a stream at an edge. It has none if the version is the known one.
 type peerListing struct {
@@ -137,15 +149,7 @@ func (a *Archive) fetchFiles(at *fileRef, known int64) (files []file, version in
 }
 
 func (a *Archive) fetchIndex(ctx context.Context, f *fileRef) (*index, error) {
-	var isLost bool
-	a.withListing(f, func(_ *view, l *listing) { isLost = l.hasFailed })
-	if isLost { // or each of its files would wait for a timeout
-		return nil, errEdgeLost
-	}
 	body, err := a.ask(ctx, f, url.Values{"file": {f.String()}})
-	if errors.Is(err, errEdgeLost) && ctx.Err() == nil {
-		a.withListing(f, func(v *view, l *listing) { v.set(l, nil, 0, err) })
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -167,8 +171,7 @@ func (a *Archive) fetchContent(ctx context.Context, f *fileRef, e extent, isShar
 	return body, nil
 }
 
-// ask returns the response of the edge of a file. Its timeouts cancel the request, because the cluster would take an
-// exceeded deadline for the failure of the whole edge, where only a disk may be slow.
+// ask returns the response of the edge of a file.
 func (a *Archive) ask(ctx context.Context, f *fileRef, query url.Values) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -177,21 +180,26 @@ func (a *Archive) ask(ctx context.Context, f *fileRef, query url.Values) ([]byte
 	u := &url.URL{Path: f.stream + PeerSuffix, RawQuery: query.Encode()}
 	req := &http.Request{Method: http.MethodGet, URL: u, Header: http.Header{"User-Agent": {"Weir"}}}
 	res, err := a.cfg.Peers.AskEdge(f.edge, req.WithContext(ctx))
+	for err != nil && proxy.Sleep(ctx, peerRetryInterval) {
+		res, err = a.cfg.Peers.AskEdge(f.edge, req.WithContext(ctx))
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errEdgeLost, err)
+		return nil, fmt.Errorf("%w: %w", ErrEdgeSilent, err)
 	}
 	defer res.Body.Close()
 	isOurs := res.Header.Get(peerHeader) != "" && uint64(res.ContentLength) <= maxSegmentSize
 	switch {
 	case isOurs && res.StatusCode == http.StatusNotFound:
 		return nil, errGone
-	case !isOurs || res.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("%w: status %d", errEdgeLost, res.StatusCode)
+	case !isOurs:
+		return nil, fmt.Errorf("%w: status %d", ErrEdgeSilent, res.StatusCode)
+	case res.StatusCode != http.StatusOK:
+		return nil, fmt.Errorf("%s cannot read the recording: status %d", f.edge, res.StatusCode)
 	}
 	timeout.Reset(peerBodyTimeout)
 	body := make([]byte, res.ContentLength)
 	if _, err := io.ReadFull(res.Body, body); err != nil {
-		return nil, fmt.Errorf("%w: %w", errEdgeLost, err)
+		return nil, fmt.Errorf("%w: %w", ErrEdgeSilent, err)
 	}
 	return body, nil
 }

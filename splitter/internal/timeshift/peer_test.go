@@ -2,6 +2,7 @@ package timeshift
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -60,7 +61,7 @@ func (e *testEdge) Announce(key string, rank uint64) func() {
 
 func (e *testEdge) AwaitAnnouncements(context.Context) {}
 
-func (e *testEdge) Holders(key string) (holders []proxy.Holder) {
+func (e *testEdge) AllHolders(key string) (holders []proxy.Holder) {
 	e.cluster.mu.Lock()
 	defer e.cluster.mu.Unlock()
 	for _, o := range e.cluster.edges {
@@ -124,7 +125,7 @@ func TestEveryEdgePlaysTheWholeWindow(t *testing.T) {
 		if n := a.requests.Load() - before; n != 0 {
 			t.Errorf("%d requests for cached segments, or without a viewer", n)
 		}
-		if holders := c.Holders(announcementPrefix + "/tv"); len(holders) > 0 {
+		if holders := c.AllHolders(announcementPrefix + "/tv"); len(holders) > 0 {
 			t.Errorf("%v announce an expired stream", holders)
 		}
 	})
@@ -172,31 +173,53 @@ func TestNewSegmentsReachOtherEdgesWithinASecond(t *testing.T) {
 	})
 }
 
-func TestHangingEdgeIsAGap(t *testing.T) {
+// leave withdraws the edge's announcements.
+func (e *testEdge) leave() {
+	e.cluster.mu.Lock()
+	defer e.cluster.mu.Unlock()
+	clear(e.announced)
+}
+
+func TestHangingEdgeIsAGapOnceItHasLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		a, _, c, _ := startHandover(t)
-		c.mustWindow("/tv")
+		first := c.list("/tv")[0]
 		a.hangs.Store(true)
 		var waited time.Duration
-		for range 100 {
+		for range 60 {
 			asked := time.Now()
 			c.list("/tv")
 			waited += time.Since(asked)
 			time.Sleep(100 * time.Millisecond)
 		}
-		if waited > peerTimeout {
+		if waited > listingDelay {
 			t.Errorf("requests have waited for %v in all", waited)
 		}
+		c.wantRanges("/tv", began, 0, 40)
+		if _, err := c.Read(t.Context(), first); !errors.Is(err, ErrEdgeSilent) {
+			t.Errorf("reading its segment: %v", err)
+		}
+
+		a.leave()
 		c.wantRanges("/tv", began, 20, 40)
 		c.wantPlay("/tv", 20*time.Second)
 
 		a.hangs.Store(false)
-		for range 2 {
-			time.Sleep(lostEdgeDelay + peerTimeout)
-			c.mustWindow("/tv")
-		}
+		a.Announce(announcementPrefix+"/tv", 0)
 		c.wantPlay("/tv", 40*time.Second)
+	})
+}
+
+func TestFirstRequestDuringAStallIsToBeRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, c, _ := startHandover(t)
+		a.hangs.Store(true)
+		if _, err := c.Window(t.Context(), "/tv"); !errors.Is(err, ErrEdgeSilent) {
+			t.Errorf("got %v", err)
+		}
+		time.Sleep(minSilence)
+		c.wantPlay("/tv", 20*time.Second)
 	})
 }
 
@@ -204,9 +227,7 @@ func TestWindowOutlastsALapsedAnnouncement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, c, _ := startHandover(t)
 		c.mustWindow("/tv")
-		a.cluster.mu.Lock()
-		clear(a.announced)
-		a.cluster.mu.Unlock()
+		a.leave()
 		time.Sleep(time.Second)
 		c.wantPlay("/tv", 40*time.Second)
 	})

@@ -70,6 +70,9 @@ type recordedRendition struct {
 	// The end and the last run of all renditions, before this one began.
 	windowEnd time.Time
 	windowRun int64
+
+	// isEndUnsure means that an edge that does not respond may have segments after last. Their numbers must not recur.
+	isEndUnsure bool
 }
 
 // Record returns a recording of a stream. It must be closed after its last Write.
@@ -138,8 +141,9 @@ func (r *Recording) rendition(ctx context.Context, name string) (*recordedRendit
 		return nil, err
 	}
 	t = &recordedRendition{appender: p}
-	if w, err := r.archive.Window(ctx, r.stream); err == nil { // otherwise the numbers start over
+	if w, err := r.archive.knownWindow(ctx, r.stream); err == nil { // otherwise the numbers start over
 		t.findEnd(ctx, w, name)
+		t.isEndUnsure = r.archive.hasListing(r.stream, (*listing).isLate)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -191,6 +195,9 @@ func (r *Recording) place(t *recordedRendition, in *Input) (s *Segment, run int6
 			return nil, 0, 0
 		}
 		s.Number = t.last.Number + 1
+		if t.isEndUnsure && t.sequence == 0 && s.Start.Sub(t.last.End()) > maxHole {
+			s.Number = max(s.Number, in.Sequence)
+		}
 	}
 	if t.hasMissed(in) && t.last.Format.Run == r.runBase+in.Discontinuity {
 		r.runBase++

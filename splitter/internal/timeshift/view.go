@@ -1,7 +1,9 @@
 package timeshift
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -16,8 +18,10 @@ const (
 	refreshInterval = 400 * time.Millisecond
 	maxListingAge   = 800 * time.Millisecond
 	listingDelay    = time.Second
-	// lostEdgeDelay is how long an edge is not asked about a stream after it has failed.
-	lostEdgeDelay = 2 * time.Second
+	// The files of an edge that does not respond stay in the window until it has left the cluster. They stay for
+	// minSilence, because it also leaves briefly in an upgrade, and no longer than maxSilence.
+	minSilence = 5 * time.Second
+	maxSilence = time.Minute
 	// viewTTL is how long a view is kept without a request.
 	viewTTL = time.Minute
 )
@@ -41,14 +45,38 @@ type listing struct {
 	files     []file
 	version   int64
 	askedAt   time.Time
-	validAt   time.Time     // when the last fetch ended
+	validAt   time.Time     // when a fetch last succeeded
 	fetched   chan struct{} // closed at the end of the fetch in progress; nil without one
-	hasFailed bool
+	waitingAt time.Time     // when the first fetch since then began; zero without one
+}
+
+// silence returns how long the process has owed a response.
+func (l *listing) silence() time.Duration {
+	if l.waitingAt.IsZero() {
+		return 0
+	}
+	return time.Since(l.waitingAt)
 }
 
 // Window returns what the cluster has of a stream. It returns the same pointer until that changes. The error is a
-// NotFound refusal if there is nothing.
+// NotFound refusal if there is nothing, or ErrEdgeSilent if that is unknown.
 func (a *Archive) Window(ctx context.Context, path string) (*Window, error) {
+	if a == nil {
+		return nil, errNothingRecorded
+	}
+	w, err := a.knownWindow(ctx, path)
+	timeout := minSilence // the rest of the window is better than nothing
+	if err != nil {
+		timeout = maxSilence
+	}
+	if a.hasListing(path, func(l *listing) bool { return l.validAt.IsZero() && l.isLate() && l.silence() < timeout }) {
+		return nil, ErrEdgeSilent
+	}
+	return w, err
+}
+
+// knownWindow is Window without regard to edges that have never responded.
+func (a *Archive) knownWindow(ctx context.Context, path string) (*Window, error) {
 	length := a.Keeps(path)
 	if length == 0 {
 		return nil, errNothingRecorded
@@ -57,7 +85,7 @@ func (a *Archive) Window(ctx context.Context, path string) (*Window, error) {
 	for _, l := range pending {
 		select {
 		case <-l.fetched:
-		case <-time.After(listingDelay - time.Since(l.askedAt)):
+		case <-time.After(listingDelay - l.silence()):
 		case <-ctx.Done():
 			return nil, proxy.Refused(ctx.Err())
 		}
@@ -79,7 +107,7 @@ func (a *Archive) holdersOf(ctx context.Context, path string) (edges []string) {
 		defer cancel()
 		a.cfg.Directory.AwaitAnnouncements(ctx)
 	}
-	for _, h := range a.cfg.Directory.Holders(announcementPrefix + path) {
+	for _, h := range a.cfg.Peers.AllHolders(announcementPrefix + path) {
 		edges = append(edges, h.Edge)
 	}
 	return edges
@@ -101,10 +129,11 @@ func (a *Archive) refresh(path string, edges []string) (v *view, pending []listi
 	for edge, l := range v.listings {
 		if l.isDue() && !a.isStopped {
 			l.askedAt, l.fetched = time.Now(), make(chan struct{})
+			l.waitingAt = cmp.Or(l.waitingAt, l.askedAt)
 			version := l.version
 			a.fetches.Go(func() { a.fetchListing(v, l, &fileRef{edge: edge, stream: path}, version) })
 		}
-		isStale := !l.hasFailed && time.Since(l.validAt) > maxListingAge
+		isStale := !l.isLate() && time.Since(l.validAt) > maxListingAge
 		if isStale && l.fetched != nil {
 			pending = append(pending, *l)
 		}
@@ -112,11 +141,11 @@ func (a *Archive) refresh(path string, edges []string) (v *view, pending []listi
 	return v, pending
 }
 
-// follow gives the view a listing for each of edges. It keeps that of another edge while it has files, because an
-// announcement lapses briefly in an upgrade.
+// follow gives the view a listing for each of edges. It keeps that of another edge while it has files and responds,
+// because an announcement lapses briefly in an upgrade.
 func (v *view) follow(edges []string) {
 	for edge, l := range v.listings {
-		isUseful := edge != "" && len(l.files) > 0
+		isUseful := edge != "" && len(l.files) > 0 && l.silence() < minSilence
 		if !isUseful && !slices.Contains(edges, edge) {
 			delete(v.listings, edge)
 			v.window = nil
@@ -130,11 +159,10 @@ func (v *view) follow(edges []string) {
 }
 
 func (l *listing) isDue() bool {
-	if l.hasFailed {
-		return l.fetched == nil && time.Since(l.validAt) >= lostEdgeDelay
-	}
 	return l.fetched == nil && time.Since(l.askedAt) >= refreshInterval
 }
+
+func (l *listing) isLate() bool { return l.silence() >= listingDelay }
 
 // fetchListing updates the listing of the edge and the stream in at, if that no longer has the given version.
 func (a *Archive) fetchListing(v *view, l *listing, at *fileRef, version int64) {
@@ -143,14 +171,13 @@ func (a *Archive) fetchListing(v *view, l *listing, at *fileRef, version int64) 
 	defer a.mu.Unlock()
 	close(l.fetched)
 	l.fetched = nil
-	v.set(l, files, latest, err)
-}
-
-// set stores the result of a request to an edge. Its files leave the window if err is not nil.
-func (v *view) set(l *listing, files []file, version int64, err error) {
-	l.validAt, l.hasFailed = time.Now(), err != nil
-	if version != l.version {
-		l.files, l.version, v.window = files, version, nil
+	if !errors.Is(err, ErrEdgeSilent) {
+		l.validAt, l.waitingAt = time.Now(), time.Time{}
+	} else if l.silence() < maxSilence {
+		return
+	}
+	if latest != l.version {
+		l.files, l.version, v.window = files, latest, nil
 	}
 }
 
@@ -195,13 +222,18 @@ func (a *Archive) merge(v *view, path string, length time.Duration) *Window {
 	return v.window
 }
 
-// withListing calls use with the listing that has a file of another edge, if there still is one. It holds a.mu.
-func (a *Archive) withListing(f *fileRef, use func(*view, *listing)) {
+// hasListing reports whether a listing of a stream matches.
+func (a *Archive) hasListing(path string, matches func(*listing) bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if v := a.views[f.stream]; v != nil && v.listings[f.edge] != nil {
-		use(v, v.listings[f.edge])
+	if v := a.views[path]; v != nil {
+		for _, l := range v.listings {
+			if matches(l) {
+				return true
+			}
+		}
 	}
+	return false
 }
 
 func (a *Archive) forgetViews() {

@@ -102,8 +102,8 @@ func (w *Window) Ranges() []Range {
 func (w *Window) end() time.Time { return w.ranges[len(w.ranges)-1].End }
 
 // Segments returns the segments of a rendition that overlap r, oldest first, including those that have recently left
-// the window. Files that are damaged, deleted or at a lost edge leave a gap. Segments of different files have different
-// Format pointers, even if the formats are equal.
+// the window. Files that are damaged or deleted leave a gap. Segments of different files have different Format
+// pointers, even if the formats are equal.
 func (w *Window) Segments(ctx context.Context, rendition string, r Range) (segments []*Segment, err error) {
 	from, to := unixNano(r.Start), int64(math.MaxInt64)
 	if !r.IsOpen() {
@@ -117,7 +117,8 @@ func (w *Window) Segments(ctx context.Context, rendition string, r Range) (segme
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		if err != nil && f.edge == "" && proxy.Refused(err).Reason != proxy.NotFound {
+		isDiskError := err != nil && f.edge == "" && proxy.Refused(err).Reason != proxy.NotFound
+		if isDiskError || errors.Is(err, ErrEdgeSilent) {
 			return nil, err
 		}
 		if err == nil {

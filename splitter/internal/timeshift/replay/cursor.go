@@ -12,6 +12,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"math"
 	"slices"
@@ -90,8 +91,21 @@ type cursor struct {
 	lostTo  time.Time // the end of the last segment that could not be read
 }
 
-// visitNext passes the next part to read. A part that has been deleted or damaged becomes a gap.
+// visitNext passes the next part to read. A part that has been deleted or damaged becomes a gap. Once playback has
+// begun, it waits for an edge that does not respond.
 func (c *cursor) visitNext(ctx context.Context, read func(*part) error) error {
+	for {
+		err := c.tryNext(ctx, read)
+		if c.last == nil || !errors.Is(err, timeshift.ErrEdgeSilent) {
+			return err
+		}
+		if !proxy.Sleep(ctx, pollInterval) {
+			return ctx.Err()
+		}
+	}
+}
+
+func (c *cursor) tryNext(ctx context.Context, read func(*part) error) error {
 	for {
 		p, err := c.next(ctx)
 		if err != nil {
