@@ -53,9 +53,13 @@ func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
 	return proxy.WithSharedKey(ctx, c.ownerKeyOf(a.key, a.path))
 }
 
-// rejectIfNotOwner rejects a peer's request for an object that this edge does not own, and reports whether it did.
+// rejectIfNotOwner rejects a peer's request for an object that this edge does not own, and reports whether it did. An
+// edge that is in line to own the object accepts it, because the peer may have noticed the owner's failure first.
 func (v *viewerRequest) rejectIfNotOwner() bool {
 	if !v.isFromPeer() {
+		return false
+	}
+	if u, ok := proxy.As[interface{ CanOwn() bool }](v.c.env.Upstream); ok && u.CanOwn() {
 		return false
 	}
 	if _, self := v.c.env.Peers.Owner(v.c.ownerKeyOf(v.c.keys.Of(v.req), v.req.URL.Path)); self {

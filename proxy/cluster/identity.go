@@ -91,6 +91,8 @@ type Node struct {
 	Self   bool
 
 	allUseTLS bool // all edges reach it over TLS, so it needs no unencrypted listener
+
+	contact *contact // nil for this node
 }
 
 // HasMode reports whether the node runs the given mode. Every node matches "".

@@ -51,11 +51,16 @@ func (c *Cluster) listenOnMediaNetwork() {
 // dialNode opens the TCP connection for a service of a node.
 func dialNode(ctx context.Context, n *Node, protocol string) (net.Conn, error) {
 	if n.has(featureMediaAddr) && protocol != alpnControl {
-		ctx, cancel := context.WithTimeout(ctx, mediaDialTimeout)
+		ctx, cancel := context.WithTimeout(ctx, mediaDialTimeout+n.contact.roundTrip())
 		defer cancel()
 		if conn, err := dialPeer(ctx, "tcp", n.mediaAddr(n.Gossip.Port()).String()); err == nil {
 			return conn, nil
 		}
 	}
-	return dialPeer(ctx, "tcp", n.Gossip.String())
+	began := time.Now()
+	conn, err := dialPeer(ctx, "tcp", n.Gossip.String())
+	if err == nil && n.contact.roundTrip() == 0 { // the first probe needs an estimate before its handshake has ended
+		n.contact.observeRoundTrip(began)
+	}
+	return conn, err
 }

@@ -37,6 +37,7 @@ type member struct {
 	pingsAnswered  int                // consecutive
 	state          nodeLifecycleState // its announced state
 	conflictLogged bool
+	contact        contact
 }
 
 // A memberTable holds one member for each known process of the other cluster nodes. Cluster.mu guards all fields except

@@ -92,7 +92,12 @@ func (c *Cluster) dialTLS(ctx context.Context, n *Node, protocol string) (net.Co
 	}
 	config := c.keyring.credentials.Load().tlsConfig(protocol)
 	config.ServerName = n.ID.String()
-	return handshake(ctx, tls.Client(raw, config))
+	began := time.Now()
+	conn, err := handshake(ctx, tls.Client(raw, config))
+	if err == nil {
+		n.contact.observeRoundTrip(began)
+	}
+	return conn, err
 }
 
 // acceptTLS performs the handshake on an inbound connection, and passes it to the listener of its service.

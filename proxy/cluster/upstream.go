@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -28,11 +27,11 @@ const (
 )
 
 // An Upstream is a [proxy.Upstream] that fetches through the edge that owns a stream or object. It goes to the origin
-// if this edge is the owner or the owner fails. Requests from peers always go to the origin, so there is at most one
-// hop between edges.
+// if this edge is the owner, or if the owner is alive and cannot serve the request.
 //
-// A peer that fails or hangs is excluded until it responds to the probe that it gets every second. Its streams move to
-// the next edge in rendezvous order, so edges that lose the same owner agree on the new one.
+// A request that fails or hangs starts a probe. A peer that fails the probe is excluded until it responds to the one
+// that it gets every second. Its keys move to the next edge in rendezvous order, so edges that lose the same owner
+// agree on the new one.
 type Upstream struct {
 	c          *Cluster
 	next       proxy.Upstream
@@ -41,10 +40,12 @@ type Upstream struct {
 	pulls      atomic.Uint64 // RTSP links opened to peers
 	fills      atomic.Uint64 // HTTP requests served by peers
 	inherited  atomic.Uint64 // fills served by an object's previous owner
-	fallbacks  atomic.Uint64 // requests sent to an origin because a peer failed
+	fallbacks  atomic.Uint64 // requests sent elsewhere because a peer failed
 	exclusions atomic.Uint64 // times that a peer was newly excluded
 
-	headerTimeout, probeTimeout, previousTimeout time.Duration // changed only by tests
+	// Only tests change these.
+	headerTimeout, probeTimeout, previousTimeout time.Duration
+	after                                        func(time.Duration) <-chan time.Time
 
 	probes     singleflight.Group // by node ID
 	lastProbes sync.Map           // ID to probeResult
@@ -70,8 +71,8 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 	}
 	u := &Upstream{
 		c: c, next: next, headerTimeout: peerHeaderTimeout, probeTimeout: peerProbeTimeout,
-		previousTimeout: previousOwnerTimeout,
-		excluded:        map[ID]time.Time{}, links: map[*peerRTSPConn]bool{},
+		previousTimeout: previousOwnerTimeout, after: time.After,
+		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{},
 	}
 	u.http = c.newTransport(alpnHTTP)
 	u.directory = newDirectory(c)
@@ -102,8 +103,10 @@ func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if ctx.Err() != nil {
 		return nil, proxy.Refused(ctx.Err())
 	}
-	u.exclude(n, err)
 	u.fallbacks.Add(1)
+	if u.confirmFailure(n, err) {
+		return u.DialRTSP(ctx, w)
+	}
 	return u.next.DialRTSP(ctx, w)
 }
 
@@ -116,7 +119,7 @@ func (u *Upstream) dialEdge(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	link, err := u.dialLink(ctx, n, w.Path)
 	if err != nil {
 		if ctx.Err() == nil {
-			u.exclude(n, err)
+			u.confirmFailure(n, err)
 		}
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: &peerError{n.Name, err}}
 	}
@@ -134,7 +137,7 @@ func (u *Upstream) dialLink(ctx context.Context, n *Node, path string) (*proxy.L
 	l := u.trackLink(n, conn)
 	return &proxy.Link{
 		Conn: l, URL: &url.URL{Scheme: "rtsp", Host: addr, Path: path}, Origin: edgeName(n), Epoch: n.Epoch,
-		Mark: u.c.tokenFor(n, path), Leave: l.leave, Fail: func(err error) { u.exclude(n, err) },
+		Mark: u.c.tokenFor(n, path), Leave: l.leave, Fail: func(err error) { u.confirmFailure(n, err) },
 	}, nil
 }
 
@@ -164,6 +167,12 @@ func (u *Upstream) owner(mode, key string, avoid []string) *Node {
 	return n
 }
 
+// CanOwn reports whether this edge is among those that own keys. It then sends fills only to edges that precede it in
+// rendezvous order, so it can pass on those of other edges without a loop.
+func (u *Upstream) CanOwn() bool {
+	return slices.ContainsFunc(u.c.currentView().edges, func(n Node) bool { return n.Self })
+}
+
 func (u *Upstream) isExcluded(id ID, now time.Time) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -175,11 +184,8 @@ func (u *Upstream) isExcluded(id ID, now time.Time) bool {
 	return ok
 }
 
-// exclude stops requests to a peer for exclusionTTL, unless err is not the peer's fault.
+// exclude stops requests to a peer for exclusionTTL, after it has failed a probe.
 func (u *Upstream) exclude(n *Node, err error) {
-	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, errNoListener) {
-		return
-	}
 	now := time.Now()
 	fresh := !u.isExcluded(n.ID, now)
 	u.mu.Lock()

@@ -23,8 +23,8 @@ const (
 )
 
 // RoundTrip implements [http.RoundTripper]. It sends a GET that has a sharing key ([proxy.WithSharedKey]) to the peer
-// that owns the key. It falls back to the origin if that peer fails, or responds with an error that may not have come
-// from the origin. If the peer's response body is cut off, the rest is requested from the origin.
+// that owns the key, or to the next one if that is excluded. It falls back to the origin if the peer is alive, but
+// fails the request or responds with an error that may not have come from the origin.
 func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	key := proxy.SharedKey(req.Context())
 	if key == "" || req.Method != http.MethodGet || req.Body != nil && req.Body != http.NoBody {
@@ -34,12 +34,9 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 		return u.next.RoundTrip(req)
 	}
 	mode, _, _ := strings.Cut(key, ":")
-	n := selectOwner(u.c.currentView().edges, mode, key, skipNone)
-	if n == nil || n.Self {
+	n := u.owner(mode, key, nil)
+	if n == nil {
 		return u.fillAsOwner(req, mode, key)
-	}
-	if u.isExcluded(n.ID, time.Now()) { // the next edge does not consider itself the owner yet
-		return u.next.RoundTrip(req)
 	}
 	timeout := u.headerTimeout
 	if strings.Contains(req.URL.RawQuery, "_HLS_") {
@@ -49,17 +46,23 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	switch {
 	case req.Context().Err() != nil && err != nil:
 		return nil, proxy.Refused(req.Context().Err())
-	case errors.Is(err, errPeerTimeout): // the peer is alive, but its origin is slow
 	case err != nil:
-		u.exclude(n, err)
 	case !isOriginStatus(res.StatusCode) || !usedRawPath(req, res):
 		res.Body.Close() //nolint:errcheck // the response is discarded
 	default:
 		u.fills.Add(1)
 		return res, nil
 	}
+	return u.fallbackFrom(n).RoundTrip(req)
+}
+
+// fallbackFrom counts a request that a peer has failed, and returns where to repeat it.
+func (u *Upstream) fallbackFrom(n *Node) http.RoundTripper {
 	u.fallbacks.Add(1)
-	return u.next.RoundTrip(req)
+	if u.isExcluded(n.ID, time.Now()) {
+		return u
+	}
+	return u.next
 }
 
 // A localFileUpstream is an upstream that serves some paths from this edge's own disk, which other edges may not share.
@@ -71,11 +74,7 @@ func (u *Upstream) AskEdge(edge string, req *http.Request) (*http.Response, erro
 	if n == nil {
 		return nil, errNoEdge
 	}
-	res, err := u.roundTripPeer(n, req, liveStartTimeout)
-	if err != nil && !errors.Is(err, errPeerTimeout) {
-		u.exclude(n, err)
-	}
-	return res, err
+	return u.roundTripPeer(n, req, liveStartTimeout)
 }
 
 var errNoEdge = errors.New("the edge has left the cluster")
@@ -132,6 +131,8 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
+		} else {
+			u.confirmFailure(n, err)
 		}
 		cancel(nil)
 		return nil, &peerError{n.Name, err}
@@ -149,7 +150,7 @@ var (
 )
 
 // A peerResponseBody is the body of a response from another edge. If that edge fails, the rest of the body is fetched
-// from the origin.
+// from the next edge or the origin.
 type peerResponseBody struct {
 	io.ReadCloser
 	u        *Upstream
@@ -170,9 +171,8 @@ func (b *peerResponseBody) Read(p []byte) (int, error) {
 	if err == nil || err == io.EOF || b.resumed || b.req.Context().Err() != nil {
 		return n, err
 	}
-	b.u.exclude(b.n, err)
-	b.u.fallbacks.Add(1)
-	if b.resume() {
+	b.u.confirmFailure(b.n, err)
+	if b.resume(b.u.fallbackFrom(b.n)) {
 		return n, nil
 	}
 	return n, err
@@ -192,16 +192,15 @@ func (b *peerResponseBody) readWatched(p []byte) (int, error) {
 	return n, err
 }
 
-// resume requests the rest of the body from the origin, if a strong ETag can prove that it is the same file (RFC 9110
-// §13.1.5, §14.4).
-func (b *peerResponseBody) resume() bool {
+// resume requests the rest of the body, if a strong ETag can prove that it is the same file (RFC 9110 §13.1.5, §14.4).
+func (b *peerResponseBody) resume(from http.RoundTripper) bool {
 	span, ok := forward.BodyRange(b.res)
 	etag := b.res.Header.Get("Etag")
 	if !ok || etag == "" || strings.HasPrefix(etag, "W/") || b.res.Uncompressed {
 		return false
 	}
 	next := span.First + b.offset
-	res, err := b.u.next.RoundTrip(forward.ResumeRequest(b.req, next, span.Last, etag))
+	res, err := from.RoundTrip(forward.ResumeRequest(b.req, next, span.Last, etag))
 	if err != nil {
 		return false
 	}

@@ -44,8 +44,9 @@ func (c *peerRTSPConn) Read(b []byte) (int, error) {
 	c.detector.begin()
 	defer c.detector.end()
 	n, err := c.Conn.Read(b)
-	if err != nil && c.hung.Load() {
-		c.u.exclude(c.detector.n, errHung)
+	if err == nil {
+		c.detector.n.contact.observeMedia()
+	} else if c.hung.Load() {
 		err = errHung
 	}
 	return n, err

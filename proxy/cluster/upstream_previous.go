@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -76,9 +75,6 @@ func (u *Upstream) fetchCached(n *Node, req *http.Request, timeout time.Duration
 	cached.Header.Set("Cache-Control", "only-if-cached, min-fresh=1")
 	res, err := u.roundTripPeer(n, cached, timeout)
 	if err != nil {
-		if req.Context().Err() == nil && !errors.Is(err, errPeerTimeout) {
-			u.exclude(n, err)
-		}
 		return nil
 	}
 	isOtherVersion := res.StatusCode == http.StatusOK && req.Header["If-Range"] != nil

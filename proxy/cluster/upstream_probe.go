@@ -10,10 +10,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"os"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
+	"syscall"
 	"time"
 
 	"weir/proxy"
@@ -23,9 +24,11 @@ const (
 	// A peer that sends nothing for probeDelay during a read is probed, and must respond within peerProbeTimeout. Their
 	// sum is the time to detect a hung peer. Shorter times would exclude peers that are only busy.
 	probeDelay       = 400 * time.Millisecond
-	peerProbeTimeout = 500 * time.Millisecond
-	// probeSteps is the number of sleeps that make up peerProbeTimeout; see newProbeContext.
-	probeSteps = 5
+	peerProbeTimeout = 600 * time.Millisecond
+	// probeRoundTrips is the timeout for a distant peer. A probe takes three round trips on a new connection.
+	probeRoundTrips = 4
+	// probeStep is the length of the sleeps that make up the timeout; see awaitProbe.
+	probeStep = 50 * time.Millisecond
 	// probeResultTTL is how long a probe's result is reused, because many requests may wait for the same peer.
 	probeResultTTL = 100 * time.Millisecond
 )
@@ -73,7 +76,7 @@ func (p *peerHangDetector) onSilence() {
 	if !waits {
 		return
 	}
-	alive := p.u.probe(p.n) != 0
+	alive := p.u.probe(p.n) != probeFailed
 	p.mu.Lock()
 	if !p.waiting || p.generation != wait { // data has arrived meanwhile
 		p.mu.Unlock()
@@ -84,9 +87,34 @@ func (p *peerHangDetector) onSilence() {
 	}
 	p.mu.Unlock()
 	if !alive {
+		p.u.exclude(p.n, errHung)
 		p.onHang()
 	}
 }
+
+// confirmFailure probes a peer after a request has failed with err, and reports whether the peer is excluded.
+func (u *Upstream) confirmFailure(n *Node, err error) bool {
+	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, errNoListener) {
+		return false
+	}
+	if u.isExcluded(n.ID, time.Now()) {
+		return true
+	}
+	if last, ok := u.lastProbes.Load(n.ID); ok { // it predates the failure
+		time.Sleep(probeResultTTL - time.Since(last.(probeResult).at))
+	}
+	if u.probe(n) != probeFailed {
+		return false
+	}
+	u.exclude(n, err)
+	return true
+}
+
+// These results of a probe take the place of a status code.
+const (
+	probeFailed       = 0
+	probeInconclusive = -1 // this process is short of CPU or file descriptors
+)
 
 // A probeResult is the status code of a peer's last successful probe, and its time.
 type probeResult struct {
@@ -94,14 +122,14 @@ type probeResult struct {
 	at   time.Time
 }
 
-// probe returns the status of a peer's response to OPTIONS, or 0 on timeout. Concurrent callers share one request.
+// probe returns the status of a peer's response to OPTIONS. Concurrent callers share one request.
 func (u *Upstream) probe(n *Node) (code int) {
 	v, _, _ := u.probes.Do(n.ID.String(), func() (any, error) {
 		if last, ok := u.lastProbes.Load(n.ID); ok && time.Since(last.(probeResult).at) < probeResultTTL {
 			return last.(probeResult).code, nil
 		}
-		code := u.sendProbe(n)
-		if code != 0 {
+		code := u.awaitProbe(n)
+		if code != probeFailed {
 			u.lastProbes.Store(n.ID, probeResult{code, time.Now()})
 		}
 		return code, nil
@@ -109,27 +137,45 @@ func (u *Upstream) probe(n *Node) (code int) {
 	return v.(int)
 }
 
-// newProbeContext returns a context that ends after the probe timeout, which restart begins again. The timeout is a
-// series of sleeps, so that a stall of this process uses up only one. A single timer would fire as soon as the process
-// resumes, before the response of a healthy peer has been read.
-func (u *Upstream) newProbeContext() (ctx context.Context, restart, cancel func()) {
-	ctx, cancel = context.WithCancel(context.Background())
-	var steps atomic.Int32
+// awaitProbe sends a probe, and waits for the result. The timeout is a series of sleeps, which show whether this
+// process runs on time. If it does not, the response of a healthy peer may be lying unread.
+func (u *Upstream) awaitProbe(n *Node) (code int) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	result, connected := make(chan int, 1), make(chan struct{}, 1)
 	go func() {
-		defer cancel()
-		for proxy.Sleep(ctx, u.probeTimeout/probeSteps) && steps.Add(1) < probeSteps {
+		code, err := u.sendProbe(ctx, n, connected)
+		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
+			code = probeInconclusive
+		}
+		if !os.IsTimeout(err) { // the dialer's timer also fires after a stall of this process
+			result <- code
 		}
 	}()
-	return ctx, func() { steps.Store(0) }, cancel
+	// A request may have been waiting for a good reason, so the peer's silence counts from its last media.
+	timeout := u.probeTimeout + probeDelay - n.contact.silence()
+	began, slept := time.Now(), time.Duration(0)
+	for slept < max(timeout, probeRoundTrips*n.contact.roundTrip()) {
+		select {
+		case code := <-result:
+			return code
+		case <-connected: // a completed handshake is a sign of life
+			began, slept = time.Now(), 0
+		case <-u.after(probeStep):
+			slept += probeStep
+		}
+	}
+	if time.Since(began) > slept*3/2 {
+		return probeInconclusive
+	}
+	return probeFailed
 }
 
-// sendProbe sends OPTIONS to a peer.
-func (u *Upstream) sendProbe(n *Node) (code int) {
+// sendProbe sends OPTIONS to a peer. It signals connected once it has a TLS connection.
+func (u *Upstream) sendProbe(ctx context.Context, n *Node, connected chan struct{}) (code int, err error) {
 	if u.c.usesTLS(n) {
-		return u.sendTLSProbe(n)
+		return u.sendTLSProbe(ctx, n, connected)
 	}
-	ctx, _, cancel := u.newProbeContext()
-	defer cancel()
 	protocol := "HTTP/1.1"
 	addr, ok := n.Addr("http")
 	if !ok {
@@ -138,28 +184,30 @@ func (u *Upstream) sendProbe(n *Node) (code int) {
 	}
 	c, err := u.http.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return 0
+		return probeFailed, err
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	return requestOptions(c, addr, protocol)
+	return requestOptions(c, addr, protocol), nil
 }
 
-// sendTLSProbe reuses connections, because a peer is probed during every blocking playlist reload. A completed
-// handshake is a sign of life, and restarts the timeout.
-func (u *Upstream) sendTLSProbe(n *Node) (code int) {
-	ctx, restart, cancel := u.newProbeContext()
-	defer cancel()
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { restart() }})
+// sendTLSProbe reuses connections, because a peer is probed during every blocking playlist reload.
+func (u *Upstream) sendTLSProbe(ctx context.Context, n *Node, connected chan struct{}) (code int, err error) {
+	var sent time.Time
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
+		sent = time.Now()
+		proxy.Notify(connected)
+	}})
 	ctx, target, _ := u.c.httpTarget(ctx, n) // fails only without TLS
 	target.Opaque = "*"
 	req := &http.Request{Method: http.MethodOptions, URL: target, Header: http.Header{}}
 	res, err := u.http.RoundTrip(req.WithContext(ctx))
 	if err != nil {
-		return 0
+		return probeFailed, err
 	}
+	n.contact.observeRoundTrip(sent)
 	res.Body.Close() //nolint:errcheck // only the status matters
-	return res.StatusCode
+	return res.StatusCode, nil
 }
 
 // requestOptions sends OPTIONS on c and returns the status code, or 0.

@@ -2,12 +2,14 @@ package cluster
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -36,7 +38,7 @@ func (r *peerFixture) timedGet(path string) (body string, after time.Duration) {
 	return body, time.Since(began)
 }
 
-// A hung peer delays one request by less than a second. It gets requests again as soon as it recovers.
+// A hung peer delays one request by a second. It gets requests again as soon as it recovers.
 func TestHungPeerIsExcluded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("far")) }) //nolint:errcheck
@@ -157,4 +159,68 @@ func TestProbeOverRTSP(t *testing.T) {
 	if line := <-requested; line != "OPTIONS * RTSP/1.0\r\n" {
 		t.Errorf("probe sent %q", line)
 	}
+}
+
+func TestOnlyAFailedProbeExcludes(t *testing.T) {
+	f := func(name string, want bool, prepare func(r *peerFixture, far *contact)) {
+		synctest.Test(t, func(t *testing.T) {
+			r := pipeRig(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+			r.delay.Store(int64(800 * time.Millisecond))
+			prepare(r, r.c.currentView().edges[1].contact)
+			r.timedGet("/a")
+			if got := r.status().Exclusions > 0; got != want {
+				t.Errorf("%s: excluded is %v", name, got)
+			}
+		})
+	}
+	f("late probe", true, func(*peerFixture, *contact) {})
+	f("failed request", false, func(r *peerFixture, _ *contact) { r.delay.Store(0) })
+	f("recent media", false, func(_ *peerFixture, far *contact) { far.observeMedia() })
+	f("distant peer", false, func(_ *peerFixture, far *contact) {
+		far.observeRoundTrip(time.Now().Add(-300 * time.Millisecond))
+	})
+	f("starved of CPU", false, func(r *peerFixture, _ *contact) {
+		r.delay.Store(int64(time.Minute))
+		r.after = func(d time.Duration) <-chan time.Time { return time.After(2 * d) }
+	})
+	f("out of descriptors", false, func(r *peerFixture, _ *contact) {
+		r.http.DialContext = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EMFILE }
+	})
+}
+
+func TestViewerDeadlineDoesNotExclude(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := pipeRig(t, nil)
+		r.isHung.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, "/a", nil)
+		if _, err := r.AskEdge("edge far", req); err == nil || r.status().Exclusions > 0 {
+			t.Errorf("%v, %+v", err, r.status())
+		}
+	})
+}
+
+func TestFillOfDeadOwnerGoesToNextEdge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("far")) }) //nolint:errcheck
+		v, dial := r.c.currentView(), r.http.DialContext
+		dead := Identity{Name: "dead", ID: newID("dead"), Role: Edge, Modes: []string{"cache"}}
+		dead.Services = []Service{{"http", "127.0.0.2", 1}}
+		v.edges = append(v.edges, Node{Identity: dead, State: Alive})
+		r.http.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr == "127.0.0.2:1" {
+				return nil, syscall.ECONNREFUSED
+			}
+			return dial(ctx, network, addr)
+		}
+		for _, name := range "abcdefgh" {
+			if got, _ := r.timedGet("/" + string(name)); got != "far" {
+				t.Errorf("/%c came from %q", name, got)
+			}
+		}
+		if n := r.status().Exclusions; n != 1 {
+			t.Errorf("%d exclusions", n)
+		}
+	})
 }

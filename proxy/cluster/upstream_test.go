@@ -32,6 +32,8 @@ type peerFixture struct {
 	server *httptest.Server
 	conns  atomic.Int64 // connections that the peer has accepted
 	isHung atomic.Bool  // the peer accepts requests, but never responds
+	isDead atomic.Bool  // the peer closes the connection of each request
+	delay  atomic.Int64 // of its responses to probes
 	origin proxytest.Upstream
 }
 
@@ -82,7 +84,7 @@ func newPeerFixtureOn(t *testing.T, l net.Listener, serve http.HandlerFunc) *pee
 	node := func(name string, modes ...string) Node {
 		return Node{Identity: Identity{Name: name, ID: newID(name), Role: Edge, Modes: modes,
 			Services: []Service{{"http", "127.0.0.1", uint16(port)}, {"rtsp", "127.0.0.1", uint16(port)}}},
-			State: Alive, Self: name == "self"}
+			State: Alive, Self: name == "self", contact: &contact{}}
 	}
 	v := &membershipView{edges: []Node{node("self"), node("far", "cache", "splitter")}}
 	v.nodes = v.edges
@@ -103,8 +105,12 @@ func (r *peerFixture) hangable(serve http.HandlerFunc) http.HandlerFunc {
 		switch {
 		case r.isHung.Load():
 			<-req.Context().Done()
+		case r.isDead.Load():
+			panic(http.ErrAbortHandler)
 		case req.Method != http.MethodOptions:
 			serve(w, req)
+		default:
+			proxy.Sleep(req.Context(), time.Duration(r.delay.Load()))
 		}
 	}
 }
@@ -216,7 +222,8 @@ func TestPeerRefusalFallsBackToOrigin(t *testing.T) {
 
 func TestDeadPeerIsExcluded(t *testing.T) {
 	t.Parallel()
-	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	r := newPeerFixture(t, nil)
+	r.isDead.Store(true)
 	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 	for range 3 {
 		if got, err := r.get("/a", "cache:/a"); got != "origin" || err != nil {
@@ -228,7 +235,7 @@ func TestDeadPeerIsExcluded(t *testing.T) {
 		}
 		r.mu.Unlock()
 	}
-	if n := r.conns.Load(); n > 2 { // net/http retries once on a reused connection
+	if n := r.conns.Load(); n > 2 { // the request and the probe
 		t.Errorf("an excluded peer got requests, %d connections", n)
 	}
 	if s := r.status(); len(s.Excluded) != 1 || s.Excluded[0] != "far" || s.Fallbacks != 1 {
@@ -410,6 +417,7 @@ func TestPullGoesToOwner(t *testing.T) {
 	}
 	direct(proxy.DialRequest{Path: "/cam", Direct: true})
 	direct(proxy.DialRequest{Path: "/cam", Origin: "10.0.0.1:554"})
+	r.isDead.Store(true)
 	link.Fail(errors.New("went silent"))
 	direct(proxy.DialRequest{Path: "/cam"})
 	r.excluded = map[ID]time.Time{}

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/rtspclient"
 	"weir/splitter/internal/live"
 )
 
@@ -28,6 +30,8 @@ const (
 	releaseDelay = 4 * time.Second
 	// releaseTimeout is how long it then leaves the origin to the new owner.
 	releaseTimeout = 4 * time.Second
+	// takeoverTimeout is how long after the loss of its source a feed leaves the origin to the owner of its path.
+	takeoverTimeout = 5 * time.Second
 )
 
 // A moveState tracks the attempts to move a running feed to another source.
@@ -77,6 +81,17 @@ func (p *reconnectSupervisor) adopt(ctx context.Context) (conn *upstreamSession,
 func (p *reconnectSupervisor) dialEdge(ctx context.Context, edge string) (*upstreamSession, error) {
 	defer func(avoid string) { p.avoid = avoid }(p.avoid)
 	return p.dialOnce(ctx, proxy.DialRequest{Path: p.feed.Path, Edge: edge}, nil)
+}
+
+// shouldAwaitOwner reports whether an owner that has refused the stream with err may still be taking it over from an
+// edge that has failed. All other edges would otherwise dial the origin at once.
+func (p *reconnectSupervisor) shouldAwaitOwner(conn *upstreamSession, err error) bool {
+	response, ok := errors.AsType[*rtspclient.StatusError](err)
+	if !ok || response.Code != http.StatusServiceUnavailable {
+		return false
+	}
+	isOwner := conn.isPeer() && !conn.link.Own
+	return isOwner && !p.feed.IsDirect() && time.Since(p.outage.since) < takeoverTimeout
 }
 
 // successor returns the edge for which the feed has just released its session, or "".

@@ -71,6 +71,9 @@ func (p *reconnectSupervisor) dialRequest(ctx context.Context, w proxy.DialReque
 	var from *upstreamSession // the connection that was redirected
 	for redirects := 0; ; redirects++ {
 		conn, err := p.dialOnce(ctx, w, target)
+		for p.shouldAwaitOwner(conn, err) && proxy.Sleep(ctx, redialInterval) {
+			conn, err = p.dialOnce(ctx, w, target)
+		}
 		if conn == nil && target != nil {
 			p.avoid = from.link.Origin
 			return from, &proxy.Refusal{
