@@ -36,7 +36,7 @@ type Packager struct {
 
 	program *programWriter // nil unless NewProgramPackager has made the packager
 	startup *startupBuffer // nil once the output has started
-	omitted *media.Track   // a track of the kind that the output lacks, or nil
+	omitted *media.Track   // the main video or audio if the output lacks its content, or nil
 
 	start time.Duration // see StartAt
 	shift time.Duration // added to all decode times
@@ -71,6 +71,10 @@ func NewPackager(tracks []media.Track) (*Packager, error) {
 		p.omitted = media.Select(tracks, media.Audio, media.Any)
 	default:
 		p.startup = &startupBuffer{}
+		best := media.Select(tracks, media.Audio, media.Any)
+		if best.Language != p.audio.track.Language || best.Role != p.audio.track.Role {
+			p.omitted = best
+		}
 	}
 	return p, nil
 }

@@ -42,11 +42,14 @@ function toggleSound() {
 	if (!video.muted && !video.volume) video.volume = 1;
 }
 
-// showMissingAudio disables the audio controls, and names the codec that was left out.
-function showMissingAudio(codec) {
+// showMissingAudio names the codec of the preferred audio, if that does not play. Unless other audio does, the notice
+// replaces the audio controls.
+function showMissingAudio(codec, hasOther) {
+	$('substitute').textContent = codec && hasOther ? `Other audio: cannot play ${codec}` : '';
+	if (!codec || hasOther) return;
 	const button = fill($('sound'), icon('muted'), 'No audio: ' + codec);
 	button.removeAttribute('aria-label');
-	button.title = 'Browsers cannot play this audio codec together with video. A player such as VLC can.';
+	button.title = 'This audio codec does not play here. A player such as VLC may play it.';
 	button.disabled = $('volume').hidden = true;
 }
 
@@ -147,7 +150,10 @@ function addVODControls() {
 		seek.setAttribute('aria-valuetext', $('time').textContent);
 	};
 	for (const event of ['timeupdate', 'durationchange', 'seeking']) video.addEventListener(event, update);
-	video.addEventListener('loadedmetadata', () => showRadio(!video.videoWidth));
+	video.onloadedmetadata = video.onresize = () => {
+		showRadio(!video.videoWidth);
+		if (isRadio() && video.dataset.video) $('title').textContent = `Audio only: cannot play ${video.dataset.video}.`;
+	};
 	seek.oninput = () => { video.currentTime = seek.value; };
 	$('speed').onchange = () => { video.playbackRate = $('speed').value; };
 	onArrowKeys(direction => { video.currentTime += 5 * direction; });

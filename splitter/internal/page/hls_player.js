@@ -1,14 +1,33 @@
 // Plays a multivariant playlist through Media Source Extensions, since not all browsers support HLS.
 
 const MediaSourceClass = window.ManagedMediaSource || window.MediaSource;
-const audioNames = { 'mp4a.69': 'MPEG audio', 'mp4a.6B': 'MPEG audio', 'ac-3': 'AC-3', 'ec-3': 'E-AC-3' };
+const playlistType = 'application/vnd.apple.mpegurl';
 
 const isPackedMP3 = codec => /^mp4a\.40\.3[234]$/.test(codec);
 const mimeOf = (kind, ...codecs) => isPackedMP3(codecs[0]) ? 'audio/mpeg' : `${kind}/mp4; codecs="${codecs.join()}"`;
-const canPlay = mime => !!MediaSourceClass?.isTypeSupported(mime);
+const canPlay = mime => MediaSourceClass ? MediaSourceClass.isTypeSupported(mime) : !!video.canPlayType(mime);
 
 // A FatalError is an error that retrying cannot fix.
 class FatalError extends Error {}
+
+const noMediaSource = new FatalError('This browser cannot play streams. Another may, or a player such as VLC.');
+
+// setSources replaces what the video element plays with the first of some sources that it supports.
+function setSources(...sources) {
+	video.removeAttribute('src');
+	fill(video, sources.map(attributes => el('source', attributes))).load();
+}
+
+// openMediaSource gives the video element a new MediaSource. AirPlay cannot send that, and takes the playlist instead.
+// Without such an alternative, iOS would not open a ManagedMediaSource.
+async function openMediaSource(playlist) {
+	if (!MediaSourceClass) throw noMediaSource;
+	const source = new MediaSourceClass(), src = URL.createObjectURL(source);
+	setSources({ src, type: 'video/mp4' }, { src: playlist, type: playlistType });
+	await once(source, 'sourceopen');
+	URL.revokeObjectURL(src);
+	return source;
+}
 
 // unsupported explains why the browser cannot play a MIME type, and what to do instead.
 function unsupported(type) {
@@ -43,7 +62,7 @@ function parseTrack([, line], variants) {
 	const role = Object.keys(roleNames).find(name => key.includes(name));
 	const codec = type === 'audio' && variants.find(v => v.group === a['GROUP-ID']).audio;
 	const label = a.LANGUAGE ? undefined : a.NAME, mime = codec && mimeOf(type, codec);
-	return { type, key, role, label, mime, language: a.LANGUAGE, default: !!a.DEFAULT, file: a.URI };
+	return { type, key, role, label, codec, mime, language: a.LANGUAGE, default: !!a.DEFAULT, file: a.URI };
 }
 
 class HLSPlayer {
@@ -55,6 +74,9 @@ class HLSPlayer {
 
 	get bytes() { return this.streams.reduce((sum, s) => sum + s.bytes, 0); }
 	get types() { return this.streams.map(s => s.mime).join(); }
+	get origin() { return 0; } // the position at the video element's time 0
+	get position() { return this.origin + video.currentTime; }
+	set position(at) { video.currentTime = at - this.origin; }
 
 	playlistOf(uri, fields) {
 		if (!this.playlists.has(uri)) this.playlists.set(uri, new Playlist(resolve(uri, this.url)));
@@ -79,7 +101,9 @@ class HLSPlayer {
 		this.variants = [...new Set([...this.variants ?? [], ...playable.map(v => this.playlistOf(v.uri, v))])];
 		this.hasVideo = /^video/.test(playable[0].mime);
 		this.hasAudio = !this.hasVideo || playable[0].isMuxed || !!tracks.audio?.file;
-		this.missingAudio = !this.hasAudio && (audioNames[listed[0].audio] ?? listed[0].audio);
+		this.missingAudio = this.hasAudio ?
+			missingAudioOf(renditions.filter(t => t.codec), codec => canPlay(mimeOf('audio', codec))) :
+			audioNames[listed[0].audio] ?? listed[0].audio;
 		quality.offer(this.hasVideo || !tracks.audio?.file ? this.variants : []);
 	}
 
@@ -121,15 +145,12 @@ class HLSPlayer {
 	}
 
 	// attach gives the video element a new source.
-	async attach(at) {
-		const source = new MediaSourceClass(), isPlaying = !video.paused; // the viewer may have been quick
-		video.disableRemotePlayback = true; // required by ManagedMediaSource on iOS
-		video.src = URL.createObjectURL(source);
+	attach(at) {
+		const isPlaying = !video.paused; // the viewer may have been quick
+		const opening = openMediaSource(this.url);
 		video.currentTime = at;
 		if (isPlaying) video.play().catch(() => {});
-		await once(source, 'sourceopen');
-		URL.revokeObjectURL(video.src);
-		return source;
+		return opening;
 	}
 
 	maintain(source, latency) {

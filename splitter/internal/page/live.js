@@ -1,6 +1,6 @@
 // This script plays a stream over WebRTC if that carries all of it. Otherwise it plays live.mp4 through Media Source
 // Extensions, or else an MP3 or Motion JPEG stream. The past plays as HLS, and so does a ladder unless the URL
-// selects one rendition.
+// selects one rendition. Without Media Source Extensions, HLS replaces live.mp4.
 
 const minLatency = 0.2; // target distance from the live edge, in seconds
 const cueLatency = 1.2; // the same with subtitles, since teletext arrives up to a second after its video
@@ -16,7 +16,7 @@ const connectTimeout = 6; // seconds from the WebRTC answer to the connection
 const decodeTimeout = 8;  // seconds for which WebRTC may deliver video that is not decoded
 
 // isInBackground reports whether the video cannot be seen.
-const isInBackground = () => document.hidden && !document.pictureInPictureElement;
+const isInBackground = () => document.hidden && !document.pictureInPictureElement && !isOnAirPlay();
 
 // A pause closes the connection, so that it takes no bandwidth and no viewer slot. Playback resumes at the live edge,
 // or with time-shift where it stopped. In the past, a pause only stops the video element and turns its autoplay off.
@@ -88,7 +88,7 @@ class Player {
 		}
 	}
 
-	get usesHLS() { return this.isLadder && !isWallTile || past.isActive; }
+	get usesHLS() { return this.isLadder && !isWallTile || past.isActive || this.lacksMP4 || isOnAirPlay(); }
 
 	// restart ends the connection, and opens another at once.
 	restart() {
@@ -100,7 +100,7 @@ class Player {
 	// followSeek goes to the position of the past, or to the live edge.
 	followSeek() {
 		if (past.at >= this.range?.start && past.at < this.range.end) {
-			this.video.currentTime = past.at;
+			this.hls.position = past.at;
 			return;
 		}
 		this.video.autoplay = !past.isActive || !isStopped();
@@ -204,6 +204,8 @@ class Player {
 			.then(([probe]) => this.openWebRTC(probe, abort.signal, closeMP4));
 		try {
 			const session = await Promise.race([opening, mp4.then(() => !this.hasMP4 && opening)]);
+			this.lacksMP4 = !session && hasOnlyNativeHLS && await mp4 === noMediaSource;
+			if (this.lacksMP4) return; // playChoices goes on with HLS
 			if (!session) throw await mp4;
 			await closeMP4();
 			counters.connections = connections;
@@ -213,11 +215,11 @@ class Player {
 		}
 	}
 
-	// playHLS is like play, for the past or a ladder.
+	// playHLS is like play, for the past, a ladder or native HLS.
 	async playHLS() {
 		const abort = this.abort = new AbortController();
 		try {
-			await (past.isActive ? this.playPast(abort.signal) : this.playLadder(abort.signal));
+			await (past.isActive ? this.playPast(abort.signal) : this.playLiveHLS(abort.signal));
 			abort.signal.throwIfAborted();
 		} catch (err) {
 			if (err.status) throw statusError(err.status, err.body);
@@ -229,10 +231,11 @@ class Player {
 		}
 	}
 
-	async playLadder(signal) {
+	async playLiveHLS(signal) {
 		const hls = await this.openHLS('index.m3u8', signal);
 		const timer = setInterval(() => hls.load(signal, 0).catch(() => {}), tracksInterval * 1000);
-		await hls.play(signal, { latency: hlsLatency }).finally(() => clearInterval(timer));
+		const ended = once(this.video, 'ended', signal).then(() => { throw new Error('The stream has ended.'); });
+		await Promise.race([hls.play(signal, { latency: hlsLatency }), ended]).finally(() => clearInterval(timer));
 	}
 
 	// playPast plays one range, and seeks to the next at its end.
@@ -242,18 +245,18 @@ class Player {
 		const hls = await this.openHLS(rangeURL('index.m3u8', range), signal);
 		once(v, 'loadedmetadata', signal).then(() => {
 			this.range = range;
-			v.addEventListener('timeupdate', () => { past.at = v.currentTime; }, { signal });
+			v.addEventListener('timeupdate', () => { past.at = hls.position; }, { signal });
 		});
 		once(v, 'ended', signal).then(() => {
 			this.range = undefined;
-			past.seek(Math.max(v.currentTime, range.start + 1));
+			past.seek(Math.max(hls.position, range.start + 1));
 		});
 		await hls.play(signal, { at: range.start });
 	}
 
 	// openHLS returns the player of a multivariant playlist, and prepares the page for it.
 	async openHLS(uri, signal) {
-		const hls = new HLSPlayer(resolve(uri), () => this.knownTracks, !past.isActive);
+		const hls = newHLSPlayer(resolve(uri), () => this.knownTracks, !past.isActive);
 		if (!counters.connections) await this.fetchHints(signal); // for the labels of the tracks
 		await hls.load(signal, 0);
 		Object.assign(this, { hls, type: null, isMP3: false, began: true });
@@ -338,7 +341,7 @@ class Player {
 		updateAudioButton(/audio/.test(this.announced));
 		if (/video/.test(this.announced)) showRadio(false);
 		else this.describeAudio(signal);
-		this.video.removeAttribute('src');
+		setSources();
 		this.video.srcObject = new MediaStream(session.receivers().map(r => r.track));
 		this.start();
 		try {
@@ -393,7 +396,8 @@ class Player {
 		const v = this.video;
 		if (this.isMJPEG) return counters.jpegs;
 		if (v.srcObject) return this.webRTCFrames;
-		return v.videoWidth ? v.getVideoPlaybackQuality().totalVideoFrames : v.currentTime;
+		const countsFrames = v.videoWidth && !(this.hls instanceof NativePlayer);
+		return countsFrames ? v.getVideoPlaybackQuality().totalVideoFrames : v.currentTime;
 	}
 
 	// checkProgress takes the label "live" from a stream that stands still, and gives it back.
@@ -428,8 +432,7 @@ class Player {
 		v.src = withChoice(location.pathname.replace(/\/$/, '.mp3'));
 		this.start();
 		await Promise.race(over);
-		v.removeAttribute('src');
-		v.load();
+		setSources();
 		throw new Error('The station has ended. Trying again …');
 	}
 
@@ -438,7 +441,6 @@ class Player {
 	async open(type) {
 		this.began = this.isMP3 = false;
 		this.opened = Date.now();
-		if (!MediaSourceClass) throw new FatalError('This browser cannot play live streams. An iPhone needs iOS 17.1.');
 		// Safari knows only "Opus" and "fLaC", and older versions of Chrome and Firefox only the lower case.
 		if (!canPlay(type)) type = type.replace(/Opus|fLaC/, name => name.toLowerCase());
 		if (this.type === type && this.source.readyState === 'open' && !this.video.error) {
@@ -446,12 +448,8 @@ class Player {
 			await changeBuffer(this.buffer, () => this.buffer.remove(0, Infinity));
 			return this.buffer;
 		}
-		if (!canPlay(type)) throw new FatalError(unsupported(type));
-		this.source = new MediaSourceClass();
-		this.video.disableRemotePlayback = true; // required by ManagedMediaSource on iOS
-		this.video.src = URL.createObjectURL(this.source);
-		await once(this.source, 'sourceopen');
-		URL.revokeObjectURL(this.video.src);
+		if (MediaSourceClass && !canPlay(type)) throw new FatalError(unsupported(type));
+		this.source = await openMediaSource(withQuery('index.m3u8'));
 		this.type = type;
 		return this.buffer = this.source.addSourceBuffer(type);
 	}
@@ -668,11 +666,11 @@ function statusError(status, body) {
 	return Object.assign(new Error(cause + ' Trying again …'), { isBusy });
 }
 
-// updateAudioButton shows the audio controls if the stream has audio, or names its codec if the audio was left out.
+// updateAudioButton shows the audio controls if the stream has audio, and names the codec that was left out.
 function updateAudioButton(hasAudio, unheard) {
 	$('volume').hidden = $('sound').hidden = !unheard && !hasAudio;
 	$('sound').disabled = false;
-	if (unheard) showMissingAudio(unheard.replace(/"/g, ''));
+	showMissingAudio(unheard?.replace(/"/g, ''), hasAudio);
 	updateControls();
 }
 
@@ -709,7 +707,7 @@ playback.pause = () => {
 	else {
 		const isHeld = past.isRecording && $('state').textContent === 'live';
 		const at = video.currentTime, latency = bufferedEnd(at) - at;
-		if (isHeld) past.at = player.hls ? at : past.now - latency;
+		if (isHeld) past.at = player.hls?.position > past.start ? player.hls.position : past.now - latency;
 		isPaused = true;
 		player.abort?.abort();
 	}
@@ -752,6 +750,7 @@ video.addEventListener('click', () => {
 	if (past.isActive) togglePlayback();
 	else if (!isPaused) playback.play(); // jumps to the live edge
 });
+video.addEventListener(airPlayEvent, () => isPaused || player.restart());
 // Disconnect while the page is hidden and muted.
 for (const event of ['visibilitychange', 'leavepictureinpicture']) {
 	document.addEventListener(event, async () => {

@@ -31,7 +31,7 @@ func newPlayerPage(scripts ...string) *webui.Page[Player] {
 		read("common.js", "controls.js", "menu.js", "tracks.js", "playlist.js")+read(scripts...))
 }
 
-var hlsScripts = []string{"quality.js", "hls_stream.js", "hls_player.js"}
+var hlsScripts = []string{"quality.js", "hls_stream.js", "hls_player.js", "native_player.js"}
 
 var (
 	livePage        = newPlayerPage(append(hlsScripts, "webrtc.js", "live_cues.js", "timeshift.js", "live.js")...)
@@ -58,7 +58,9 @@ type Player struct {
 	WebRTC  bool   // the edge has WHEP
 	RTSP    string // what follows the host name in the stream's RTSP URL, or ""
 
-	Tracks []Track       // of VOD
+	Tracks Tracks        // of VOD, for the menus
+	Audio  Tracks        // all that the VOD file has, even if they are left out
+	Video  string        // the format of its video, such as "VP8 video", or ""
 	Offset time.Duration // the time in the subtitle segments at which File starts
 
 	IsLadder          bool     // the live stream has several renditions
@@ -76,7 +78,9 @@ type Track struct {
 	Role      media.Role `json:"role,omitempty"`
 	Label     string     `json:"label,omitempty"`
 	IsDefault bool       `json:"default,omitempty"`
-	File      string     `json:"file,omitempty"` // of VOD subtitles: the relative URL of their HLS playlist
+	File      string     `json:"file,omitempty"`   // of VOD subtitles: the relative URL of their HLS playlist
+	Format    string     `json:"format,omitempty"` // in Player.Audio: the codec's common name
+	Codec     string     `json:"codec,omitempty"`  // in Player.Audio: as in RFC 6381; empty if the track is left out
 }
 
 // NewTrack describes a track that has the given key.
@@ -84,9 +88,12 @@ func NewTrack(t *media.Track, key string) Track {
 	return Track{Kind: t.Kind, Key: key, Language: t.Language, Role: t.Role, Label: t.Label, IsDefault: t.IsDefault}
 }
 
-// TracksJSON returns the tracks for the page's script.
-func (p Player) TracksJSON() string {
-	text, _ := json.Marshal(p.Tracks) // cannot fail
+// Tracks is a list of tracks.
+type Tracks []Track
+
+// JSON returns the tracks for the page's script.
+func (t Tracks) JSON() string {
+	text, _ := json.Marshal(t) // cannot fail
 	return string(text)
 }
 

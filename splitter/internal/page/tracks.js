@@ -67,8 +67,8 @@ const tracks = {
 		this.update();
 	},
 
-	chooseAudio() {
-		const all = this.ofType('audio'), main = all.filter(t => !t.role), usual = all.find(t => t.default) || all[0];
+	chooseAudio(all = this.ofType('audio')) {
+		const main = all.filter(t => !t.role), usual = all.find(t => t.default) || all[0];
 		if (this.hasLanguageInURL) return usual;
 		const candidates = [...main.filter(t => t === usual), ...main];
 		return all.find(t => isPreferred(t, preferences.audio)) ||
@@ -101,6 +101,21 @@ const tracks = {
 		this.onChange();
 	},
 };
+
+const audioNames = {
+	'mp4a.69': 'MPEG audio', 'mp4a.6B': 'MPEG audio', 'mp4a.A9': 'DTS', 'mp4a.DD': 'Vorbis', 'ac-3': 'AC-3',
+	'ec-3': 'E-AC-3',
+};
+
+// missingAudioOf names the codec of the track that the viewer would get, unless that or an equivalent one plays.
+function missingAudioOf(all, canDecode) {
+	const wanted = tracks.chooseAudio(all);
+	const isEquivalent = t => t.language === wanted.language && t.role === wanted.role;
+	if (!wanted || all.filter(isEquivalent).some(t => t.codec && canDecode(t.codec))) return undefined;
+	return audioNames[wanted.codec] ?? wanted.format ?? wanted.codec;
+}
+
+const audioOfFile = JSON.parse(video.dataset.audio ?? '[]');
 
 const audioMenu = new Menu('audio', 'Audio', 'language', key => {
 	tracks.hasLanguageInURL = false;

@@ -22,6 +22,12 @@ playback.play = () => {
 	}
 	video.play().catch(() => {}); // onerror gives the cause
 };
+
+// canDecode also tries the spellings that only some browsers know.
+const canDecode = codec => /^mp4a\.6/.test(codec) ||
+	[codec, codec.toLowerCase()].some(name => video.canPlayType(`audio/mp4; codecs="${name}"`));
+
+showMissingAudio(missingAudioOf(audioOfFile, canDecode), audioOfFile.some(t => t.codec && canDecode(t.codec)));
 video.src = file;
 tracks.offer(JSON.parse(video.dataset.tracks ?? '[]'));
 if (tracks.ofType('text').length) loadSubtitles();

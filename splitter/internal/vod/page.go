@@ -9,6 +9,7 @@ import (
 
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/page"
+	"weir/splitter/internal/vod/asset"
 )
 
 // Assets returns the paths of the assets that have a player page, and a mount of their own.
@@ -54,7 +55,7 @@ func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHT
 	}
 	p := page.Player{Name: path.Base(e.path), File: fileName(v.number), EmbedSites: l.EmbedSites}
 	renditions, _, _ := l.renditionsOf(ctx, e, v, true) // the video plays without them
-	p.Tracks = v.pageTracks(renditions)
+	p.Tracks, p.Audio, p.Video = v.pageTracks(renditions), v.pageAudio(renditions), v.videoFormat()
 	isOtherAudio := func(t page.Track) bool { return t.Kind == media.Audio && !t.IsDefault }
 	hasChoice := len(e.urls) > 1 || slices.ContainsFunc(p.Tracks, isOtherAudio)
 	if v.Plays && !hasChoice {
@@ -84,4 +85,41 @@ func (v variant) pageTracks(renditions []rendition) (all []page.Track) {
 		all = append(all, t)
 	}
 	return all
+}
+
+// pageAudio returns all audio tracks of the file. The default is the best, even if it is left out.
+func (v variant) pageAudio(renditions []rendition) (all []page.Track) {
+	var tracks []media.Track
+	add := func(x asset.TrackInfo, key, codec string) {
+		x.ID = len(all)
+		format, _, _ := strings.Cut(x.Format, " audio")
+		tracks = append(tracks, x.Track)
+		all = append(all, page.Track{
+			Kind: x.Kind, Key: key, Language: x.Language, Role: x.Role, Format: format, Codec: codec,
+		})
+	}
+	for _, x := range v.TrackInfos() { // these come first, because the track that replaces one is marked as default too
+		if x.Kind == media.Audio && x.Omission != "" {
+			add(x, "", "")
+		}
+	}
+	for _, r := range renditions {
+		if r.Kind == media.Audio {
+			add(r.TrackInfo, r.key, r.Rendition().Codecs)
+		}
+	}
+	if best := media.Select(tracks, media.Audio, media.Any); best != nil {
+		all[best.ID].IsDefault = true
+	}
+	return all
+}
+
+// videoFormat names the video of the file, even if it is left out. It returns "" if there is none.
+func (v variant) videoFormat() string {
+	for _, x := range v.TrackInfos() {
+		if x.Kind == media.Video {
+			return x.Format
+		}
+	}
+	return ""
 }
