@@ -72,6 +72,9 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 			m.startSegment(f, false, false)
 		}
 	}
+	if m.frameCount == 0 {
+		f.Bytes = f.StartBytes()
+	}
 	m.open().program = f.Program
 	m.splices.apply(f, m.open())
 	if f.Key {

@@ -173,6 +173,17 @@ func (a *audioTrack) fillIfSilent(until, maxSilence int64) {
 	}
 }
 
+// next returns when the audio that is in no fragment yet starts. After an outage it assumes now, the video's time.
+func (a *audioTrack) next(now, maxSilence int64) int64 {
+	switch {
+	case len(a.starts) > 0:
+		return a.starts[0]
+	case now-a.placer.End > maxSilence:
+		return now
+	}
+	return a.placer.End
+}
+
 // drain moves the pending samples into a new run with the given track ID, and appends that to runs.
 func (a *audioTrack) drain(runs []sampleRun, track int) []sampleRun {
 	return a.take(runs, track, len(a.samples))

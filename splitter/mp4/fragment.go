@@ -6,6 +6,7 @@ import (
 
 	"weir/splitter/chain"
 	"weir/splitter/internal/format/backlog"
+	"weir/splitter/internal/format/codec"
 )
 
 // A Fragment is one moof and mdat pair of a live MP4 stream. All viewers share it, so it must not be modified.
@@ -28,6 +29,7 @@ type Fragment struct {
 
 	alternates  []sampleRun   // further audio; track is the index in Program
 	shift       time.Duration // see Packager.StartAt
+	nextAudio   int64         // decode time of the audio that follows it, in ticks and without shift
 	number      int64
 	offset, end int64           // bytes of the stream before it, and including it
 	pooled      *backlog.Buffer // the memory of Bytes; see Packager.ReuseFragments
@@ -39,6 +41,20 @@ func (f *Fragment) Release() {
 		f.pooled.Release()
 		f.Bytes, f.pooled = nil, nil
 	}
+}
+
+// StartBytes returns Bytes for the start of a segment or a response, with a traf box even for audio that has no samples
+// yet. VLC 3 takes the time of each track from the first moof box that it loads, and would drop all audio as late.
+func (f *Fragment) StartBytes() []byte {
+	if len(f.Head.configs) < 2 || !f.Head.CanSplit(f.Bytes) {
+		return f.Bytes
+	}
+	tracks := f.Head.SplitTracks(f.Bytes)
+	if len(tracks[1].samples) > 0 {
+		return f.Bytes
+	}
+	audio := sampleRun{track: 2, dts: f.nextAudio + codec.Ticks(f.shift, f.Head.configs[1].ClockRate)}
+	return marshalFragment(f.number, []sampleRun{tracks[0].sampleRun, audio})
 }
 
 // PresentationTime returns the PTS on the timeline of Begins.

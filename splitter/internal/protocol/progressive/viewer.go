@@ -110,7 +110,7 @@ func (w *httpViewer) writeFragment(ctx context.Context, f *mp4.Fragment, declare
 		if err := w.out.setInit(ctx, f.Head); err != nil {
 			return err
 		}
-		pieces = [][]byte{f.Head.Bytes, f.Bytes}
+		pieces = [][]byte{f.Head.Bytes, f.StartBytes()}
 	}
 	if w.cues != nil {
 		var boxes []byte
