@@ -7,6 +7,7 @@ import (
 	"context"
 
 	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // Aliases of the types that moved.
@@ -18,7 +19,7 @@ type (
 	Segment = asset.Segment
 	Taker   = asset.SampleSink
 	Needs   = asset.DecoderConfig
-	Track   = asset.Track
+	Track   = index.ReleasedTrack
 )
 
 // Constants that moved.

@@ -153,7 +153,7 @@ func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*parsedAsset, i
 		defer cancel()
 		file = &cachedFile{library: l, path: v.path, url: v.url, versions: fileVersions{}, memory: memory}
 		if v.plan != nil {
-			a, err = v.plan.Open(ctx, file)
+			a, err = asset.OpenWithPlan(ctx, file, v.plan)
 		} else {
 			a, err = asset.OpenVariant(ctx, file, v.variant)
 		}

@@ -273,6 +273,13 @@ func startsWithBox(b []byte) bool {
 	return size >= 8 && size <= int64(len(b)) && IsBoxType(typ)
 }
 
+// IsFirstBoxType reports whether MP4 files commonly start with a box of this type.
+func IsFirstBoxType(typ string) bool {
+	return slices.Contains([]string{
+		"ftyp", "moov", "mdat", "free", "skip", "wide", "styp", "pnot", "uuid", "sidx", "emsg", "prft", "moof",
+	}, typ)
+}
+
 // IsBoxType reports whether typ consists of printable characters.
 func IsBoxType(typ string) bool { return printable(typ) == typ }
 

@@ -1,240 +1,91 @@
-// Package asset indexes a stored media file and muxes fragmented MP4 segments from it (ISO/IEC 14496-12). It reads the
-// file by byte ranges:
+// Package asset indexes a stored media file and muxes fragmented MP4 segments from it (ISO/IEC 14496-12). It detects
+// the container, whose package reads the file by byte ranges and fills in the index:
 //
-//	MP4 ───────────► compactSampleIndex, fragmentReader ─┐
-//	HLS playlist ──► hlsSegmentReader ──────────────────────────┼──► Asset ──► MuxSegment, Samples
-//	Matroska ──────► matroskaReader ────────────────────────────┤
-//	MPEG-TS ───────► tsSegmentReader ───────────────────────────┘
+//	mp4file, mkvfile, tsfile, hlsfile ──► index.Builder ──► Asset ──► MuxSegment, Samples
 //
-// An MP4 may have its moov box first or last, 64-bit offsets, edit lists, B-frames and a variable frame rate. It may be
-// fragmented if it has an index of its fragments, or is small. An HLS playlist must have EXT-X-ENDLIST, and its
-// segments may be fragmented MP4 or MPEG-TS. An MPEG-TS file has no index, and is searched by timestamp. One video and
-// one audio track are used, preferring widely supported codecs. Nothing is decoded.
-//
-// The package does no HTTP, keeps no media and starts no goroutine. An Asset is safe for concurrent use. The same file
-// yields the same segments on every edge. Everything that a file declares is validated; see limits.go.
+// These packages decode nothing, do no HTTP, keep no media and start no goroutine. An Asset is safe for concurrent use.
+// The same file yields the same segments on every edge.
 package asset
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
-	"time"
 
-	box "github.com/Eyevinn/mp4ff/mp4"
-
-	"weir/proxy/rtp"
-	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/proxy/playlist"
+	"weir/splitter/internal/format/matroska"
+	"weir/splitter/internal/vod/asset/hlsfile"
+	"weir/splitter/internal/vod/asset/index"
+	"weir/splitter/internal/vod/asset/mkvfile"
+	"weir/splitter/internal/vod/asset/mp4file"
+	"weir/splitter/internal/vod/asset/tsfile"
 )
 
-// A File gives random access to one version of a stored file.
-type File interface {
-	// Range returns the bytes in [from, to), or fewer at the end of the file.
-	Range(ctx context.Context, from, to int64) ([]byte, error)
-	// Size returns the file's size in bytes. It is called only after the first Range.
-	Size() int64
+// Types of the index.
+type (
+	Alternate     = index.Alternate
+	Asset         = index.Asset
+	DecoderConfig = index.DecoderConfig
+	File          = index.File
+	FormatError   = index.FormatError
+	MuxedFile     = index.MuxedFile
+	Plan          = index.Plan
+	PlaylistFile  = index.PlaylistFile
+	SampleSink    = index.SampleSink
+	Segment       = index.Segment
+	TrackInfo     = index.TrackInfo
+)
+
+// Constants of the index.
+const (
+	AllTracks = index.AllTracks
+	WholeFile = index.WholeFile
+)
+
+// Variables and functions of the index and of playlists.
+var (
+	ErrNotFound    = index.ErrNotFound
+	StartDate      = index.StartDate
+	AreAligned     = index.AreAligned
+	CommonPlan     = index.CommonPlan
+	DisplayName    = hlsfile.DisplayName
+	ReferencedURIs = hlsfile.ReferencedURIs
+)
+
+// Open indexes a file. An MP4 usually takes two reads: the start of the file, and the moov box or its remainder. For a
+// multivariant playlist, Open returns the first variant.
+func Open(ctx context.Context, f File) (*Asset, error) { return OpenVariant(ctx, f, 0) }
+
+// OpenVariant is like Open, but opens variant n of a multivariant playlist. n must be less than Asset.Variants.
+func OpenVariant(ctx context.Context, f File, n int) (*Asset, error) {
+	return open(ctx, f, n, nil)
 }
 
-// A PlaylistFile is a File that can open the files that it references.
-type PlaylistFile interface {
-	File
-	// Beside returns the file at a URI relative to this one.
-	Beside(uri string) (File, error)
+// OpenWithPlan is like Open, but follows a plan. The asset gets a version of its own.
+func OpenWithPlan(ctx context.Context, f File, p *Plan) (*Asset, error) {
+	return open(ctx, f, 0, p)
 }
 
-// WholeFile is the maximum size in bytes of a file that a playlist references. Range(0, WholeFile) requests all of such
-// a file.
-const WholeFile = 64 << 20
-
-// A FormatError describes why a file is malformed or unsupported. All other errors come from reading the file.
-type FormatError string
-
-// Error implements error.
-func (b FormatError) Error() string { return string(b) }
-
-func malformed(format string, args ...any) error { return FormatError(fmt.Sprintf(format, args...)) }
-
-// An Asset is the index of a stored file: its tracks, its segments, and where their samples are.
-type Asset struct {
-	Head     *mp4.InitSegment
-	Segments []Segment
-	Version  string  // a content hash, the same on every edge
-	Rate     float64 // average frames per second; 0 without video
-	Keyed    bool    // every segment is known to be decodable without the previous one
-	Variants int     // number of variants in the file; see OpenVariant
-	Plays    bool    // browsers can play the source file directly
-
-	Dependent bool             // some segment is known to need the previous one
-	LeadIn    time.Duration    // the time at the start of the first segment that the file's edit list hides
-	Video     bmff.VideoFormat // the zero value without video
-
-	// Loop is the time from one start of the asset to the next when it plays in a loop. It is slightly longer than the
-	// asset, so that no track's DTS goes backward. Otherwise browsers drop video until the next keyframe.
-	Loop time.Duration
-
-	Alternates []Alternate
-	Splices    []manifest.Splice // the ad markers of an HLS playlist; see StartDate
-	Captions   string            // the closed captions in the video, as in media.Track
-	// IsIncomplete means that an alternate could not be read from another file, so a later Open may find more.
-	IsIncomplete bool
-
-	Weight int64 // memory used by the index, in bytes
-
-	tracks []track
-	reader segmentReader
-
-	eventCodecs []media.Codec // of the markers that the media may have
-	events      eventReader   // nil if there are none
-
-	plan      *Plan           // that the segments follow, or nil
-	keyframes []time.Duration // the PTS of the first frame and the later keyframes, if it could follow a plan
-}
-
-// A Segment describes one media segment by its start time, duration and size.
-type Segment struct {
-	Begins, Lasts time.Duration
-	Size          int64 // estimated, in bytes
-}
-
-// End returns the time at which the segment ends.
-func (s Segment) End() time.Duration { return s.Begins + s.Lasts }
-
-// A track is a track that was selected for playback.
-type track struct {
-	mp4.TrackConfig
-	config    DecoderConfig
-	id        uint32         // in the source file
-	dtsOffset int64          // added to the file's timestamps, in ticks
-	silence   silencePadding // used for HLS and TS sources; a sampleTable has its own
-	warnings  *warningSet    // may be nil
-	isRevised bool           // earlier releases lacked the track or described it otherwise; see reviseVersion
-	bitrate   int64          // peak bits per second; 0 if unknown
-
-	omitted []TrackInfo // of an asset's first track: the tracks that are left out
-
-	startsLate bool // the first part of an HLS or TS source lacks this audio track
-
-	layout  codec.ADTSConfig // the AAC configuration, if each sample needs its program_config_element
-	framing bmff.NALFraming
-	// inBandSets holds the parameter sets of each sample entry, in the form of a sample. It is nil unless they differ.
-	inBandSets [][]byte
-	// bareEntry is the sample entry if it lacks the parameter sets, until they have been read from a keyframe.
-	bareEntry *box.VisualSampleEntryBox
-}
-
-// A segmentReader reads the samples of segments from one kind of container.
-type segmentReader interface {
-	// readSegment passes the samples of segment n to sink. tracks holds indexes into Asset.tracks.
-	readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error
-}
-
-// ErrNotFound is returned for a segment, track or variant that the asset does not have.
-var ErrNotFound = errors.New("no such segment, track or variant")
-
-// AllTracks selects all tracks in MuxSegment.
-const AllTracks = -1
-
-// MuxSegment returns segment n as fragmented MP4, with shift added to its timestamps. It contains one track or
-// AllTracks. A single track gets track ID 1, as in its own init segment.
-func (a *Asset) MuxSegment(
-	ctx context.Context, from File, n, trackIndex int, shift time.Duration,
-) (segment []byte, err error) {
-	parts, err := a.MuxSegmentParts(ctx, from, n, trackIndex, shift)
+func open(ctx context.Context, f File, n int, p *Plan) (*Asset, error) {
+	s := index.Source{Ctx: ctx, File: f}
+	head, err := s.Peek(0, 2<<10)
 	if err != nil {
 		return nil, err
 	}
-	return bytes.Join(parts, nil), nil
-}
-
-// MuxSegmentParts is like MuxSegment, but does not copy the samples. The parts refer to what File.Range has returned,
-// and the Asset keeps no reference to that.
-func (a *Asset) MuxSegmentParts(
-	ctx context.Context, from File, n, trackIndex int, shift time.Duration,
-) (parts [][]byte, err error) {
-	if trackIndex < AllTracks || trackIndex >= len(a.tracks) {
-		return nil, ErrNotFound
+	a := index.NewBuilder()
+	a.Plan = p
+	switch {
+	case playlist.IsHLS(head):
+		err = hlsfile.Open(a, &s, n)
+	case n > 0:
+		err = ErrNotFound
+	case matroska.HasSignature(head):
+		err = mkvfile.Open(a, &s)
+	case tsfile.HasSignature(s.Data):
+		err = tsfile.Open(a, &s)
+	default:
+		err = mp4file.Open(a, &s)
 	}
-	tracks := []int{trackIndex}
-	if trackIndex == AllTracks {
-		tracks = a.allTracks()
-	}
-	var sink mp4.FragmentBuilder
-	if err := a.readLimited(ctx, from, n, tracks, &sink); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	for k, i := range tracks {
-		sink.Shift(k+1, rtp.Ticks(shift, a.tracks[i].ClockRate))
-	}
-	return sink.FragmentParts(int64(n) + 1), nil
+	return a.Finish(&s)
 }
-
-// Duration returns the length of the asset.
-func (a *Asset) Duration() time.Duration {
-	return a.Segments[len(a.Segments)-1].End() - a.Segments[0].Begins
-}
-
-// MaxSegmentDuration returns the duration of the longest segment.
-func (a *Asset) MaxSegmentDuration() (d time.Duration) {
-	for _, s := range a.Segments {
-		d = max(d, s.Lasts)
-	}
-	return d
-}
-
-// Bitrates returns the peak and the average bitrate in bits per second. The peak ignores segments shorter than half of
-// the longest, whose keyframe would inflate it.
-func (a *Asset) Bitrates() (peak, average int64) {
-	var size int64
-	var duration time.Duration
-	longest := a.MaxSegmentDuration()
-	for _, s := range a.Segments {
-		size, duration = size+s.Size, duration+s.Lasts
-		if s.Lasts >= longest/2 {
-			peak = max(peak, bitrate(s.Size, s.Lasts))
-		}
-	}
-	average = bitrate(size, duration)
-	return max(peak, average), average
-}
-
-// TrackBitrate returns the peak bitrate of track i alone, in bits per second. Except for a progressive MP4, the audio's
-// bitrate is an estimate from the segments that were read, and the video has the rest.
-func (a *Asset) TrackBitrate(i int) int64 {
-	peak, _ := a.Bitrates()
-	switch {
-	case len(a.tracks) == 1:
-		return peak
-	case a.tracks[i].bitrate > 0:
-		return a.tracks[i].bitrate
-	case i == 0:
-		return max(peak-a.tracks[1].bitrate, peak/10)
-	}
-	return min(peak, typicalAudioBitrate)
-}
-
-// typicalAudioBitrate stands in for the bitrate of audio that starts late.
-const typicalAudioBitrate = 128_000
-
-// trunEntrySize is the number of bytes that each sample adds to a moof box.
-const trunEntrySize = 16
-
-// muxedBitrate returns the bitrate of samples with the given total size, once they are in a segment.
-func muxedBitrate(size, samples int64, in time.Duration) int64 {
-	return bitrate(size+trunEntrySize*samples, in)
-}
-
-func bitrate(size int64, in time.Duration) int64 {
-	return int64(float64(8*size) / max(in, time.Millisecond).Seconds())
-}
-
-// A segment ends at the first keyframe after minSegmentDuration. If there is none within maxKeyframeWait, it ends
-// anyway, and a player that starts at the next segment shows nothing until a keyframe.
-const (
-	minSegmentDuration = 4 * time.Second
-	maxKeyframeWait    = 20 * time.Second
-)

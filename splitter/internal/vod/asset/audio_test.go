@@ -17,6 +17,8 @@ import (
 	"weir/proxy/proxytest/cliptest"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/mp4"
 	"weir/splitter/mpegts"
 )
@@ -177,8 +179,8 @@ func TestAudioDescriptionInMP4IsNotChosen(t *testing.T) {
 	a, err := Open(t.Context(), memoryFile(pipe(t, nil, "-f lavfi -i sine=d=0.3 -map 0 -map 0 -ac:1 2 "+
 		"-disposition:0 visual_impaired+descriptions -movflags empty_moov -f mp4")))
 	proxytest.Must(t, err)
-	if got := a.DecoderConfig(0).Channels; got != 2 || a.tracks[0].id != 2 {
-		t.Errorf("track %d with %d channels was chosen", a.tracks[0].id, got)
+	if got := a.DecoderConfig(0).Channels; got != 2 || a.TrackInfos()[0].Role != media.Main {
+		t.Errorf("the track with %d channels was chosen", got)
 	}
 }
 
@@ -194,7 +196,7 @@ func TestPCEInMP4(t *testing.T) {
 		m, err := bmff.ReadMovie(l.asset.Head.Bytes)
 		proxytest.Must(t, err)
 		entry, _, _ := m.Traks[0].Entries[0].Decode()
-		if a, ok := codec.ADTSOf(decoderConfig(entry).Config); !ok || a.HasPCE() || a.Channels() != 4 {
+		if a, ok := codec.ADTSOf(index.NewTrack(entry, 48000).Decoder.Config); !ok || a.HasPCE() || a.Channels() != 4 {
 			t.Errorf("%s: the init segment declares %+v", flags, a)
 		}
 		if slices.ContainsFunc(l.tracks[0], func(s timedSample) bool { return !codec.StartsWithPCE([]byte(s.data)) }) {

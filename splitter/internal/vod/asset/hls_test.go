@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // dirFile is a PlaylistFile in a directory. It counts the reads of all files opened through it.
@@ -34,7 +35,7 @@ func (s *dirFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 	*s.reads++
 	b, err := os.ReadFile(s.path)
 	if err != nil {
-		return nil, malformed("%s was not found at the origin", filepath.Base(s.path))
+		return nil, index.Malformed("%s was not found at the origin", filepath.Base(s.path))
 	}
 	s.size = int64(len(b))
 	return b[min(from, s.size):min(to, s.size)], nil
@@ -319,8 +320,8 @@ func TestHLSWithoutContinuousTimestamps(t *testing.T) {
 		for n := range a.Segments {
 			proxytest.Must(t, a.Samples(t.Context(), from, n, got))
 		}
-		for i := range a.tracks {
-			x, y := got.tracks[i], want.tracks[2-len(a.tracks)+i]
+		for i := range a.Head.Configs() {
+			x, y := got.tracks[i], want.tracks[2-len(a.Head.Configs())+i]
 			if len(x) != len(y) {
 				t.Fatalf("%s: track %d has %d samples, want %d", name, i, len(x), len(y))
 			}

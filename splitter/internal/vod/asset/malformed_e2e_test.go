@@ -14,6 +14,7 @@ import (
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // A malformed MP4 yields a FormatError that names the defect.
@@ -97,14 +98,25 @@ func TestUsedSampleEntryIsSelected(t *testing.T) {
 	}
 }
 
-// A file with a single keyframe is divided into segments of maxKeyframeWait.
+// A file with a single keyframe is divided into segments of index.MaxKeyframeWait.
 func TestSingleKeyframe(t *testing.T) {
 	t.Parallel()
 	asset, _ := muxFile(t, ffmpeg(t, clipDir(t), "-f", "lavfi", "-i", "testsrc2=s=96x64:r=10:d=50", "-c:v", "libx264",
 		"-preset", "ultrafast", "-g", "9999", "-sc_threshold", "0", "one.mp4"))
-	if len(asset.Segments) != 3 || asset.Keyed || asset.MaxSegmentDuration() != maxKeyframeWait {
+	if len(asset.Segments) != 3 || asset.Keyed || asset.MaxSegmentDuration() != index.MaxKeyframeWait {
 		t.Errorf("%d segments of up to %v, keyed: %v, want 3 of up to 20s, false", len(asset.Segments),
 			asset.MaxSegmentDuration(), asset.Keyed)
+	}
+}
+
+// silenceCounter is a SampleSink that counts inserted frames of mono AAC.
+type silenceCounter int
+
+func (*silenceCounter) Track(int, int64) {}
+
+func (c *silenceCounter) Add(data []byte, _, _ int, _ bool) {
+	if len(data) < 5 {
+		*c++
 	}
 }
 
@@ -119,11 +131,14 @@ func TestSilenceIsBounded(t *testing.T) {
 	binary.BigEndian.PutUint32(b[at+4:], 1<<31/500)
 	asset, err := Open(t.Context(), memoryFile(b))
 	proxytest.Must(t, err)
-	var total, largest uint32
-	for _, run := range asset.reader.(compactSampleIndex)[1].runs {
-		total, largest = total+uint32(run.silence), max(largest, uint32(run.silence))
+	const maxSilentFrames = 1_000_000
+	total, largest := 0, 0
+	for n := range asset.Segments {
+		var silent silenceCounter
+		proxytest.Must(t, asset.Samples(t.Context(), memoryFile(b), n, &silent))
+		total, largest = total+int(silent), max(largest, int(silent))
 	}
-	if total == 0 || total > maxSilentFrames || largest > maxSegmentSilence {
+	if total == 0 || total > maxSilentFrames || largest > index.MaxSegmentSilence {
 		t.Errorf("%d silent frames, and %d in one segment", total, largest)
 	}
 }

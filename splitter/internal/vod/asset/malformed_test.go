@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/internal/vod/vodtest"
 )
 
@@ -83,24 +84,10 @@ func TestSegmentSampleLimit(t *testing.T) {
 	proxytest.Must(t, err)
 	trun := []byte("\x00\x00\x00\x10trun\x00\x00\x00\x00\x00\x00\x04\x00") // 1024 samples with default values
 	moof := makeBox("moof", makeBox("traf", append(makeBox("tfhd", []byte{0, 0, 0, 0, 0, 0, 0, 1}),
-		bytes.Repeat(trun, maxSegmentSamples/1024+1)...)))
+		bytes.Repeat(trun, index.MaxSegmentSamples/1024+1)...)))
 	copy(file[bytes.Index(file, []byte("moof"))-4:], moof)
 	_, err = a.MuxSegment(t.Context(), memoryFile(file), 0, AllTracks, 0)
 	if !strings.Contains(fmt.Sprint(err), "too many samples") {
 		t.Errorf("got %v", err)
-	}
-}
-
-func TestLimitedSinkStopsAtItsLimits(t *testing.T) {
-	for size, fit := range map[int]int{0: maxSegmentSamples, 1 << 20: maxSegmentSize >> 20} {
-		sink, data := sizeLimitedSink{SampleSink: &frameNumbers{}}, make([]byte, size)
-		sink.samples, sink.bytes = fit-1, int64((fit-1)*size)
-		if sink.Add(nil, 1, 0, true); sink.isExceeded() {
-			t.Errorf("%d samples of %d bytes are refused", fit, size)
-		}
-		sink.bytes += int64(size)
-		if sink.Add(data, 1, 0, true); !sink.isExceeded() {
-			t.Errorf("%d samples of %d bytes are accepted", fit+1, size)
-		}
 	}
 }

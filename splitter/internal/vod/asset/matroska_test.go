@@ -19,6 +19,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // makeMatroska runs ffmpeg in dir, and returns the file that it writes.
@@ -205,9 +206,9 @@ func TestLargeMatroska(t *testing.T) {
 			t.Errorf("%s: the second segment has the subtitles %q", name, got)
 		}
 	}
-	f("indexed", indexed, peekSize+100<<10, 2<<20)
-	f("piped", makeMatroska(t, dir, args+" -live 1"), 2*peekSize, 20<<20)
-	f("killed", indexed[:bytes.LastIndex(indexed, []byte("\x1c\x53\xbb\x6b"))-100], 2*peekSize, 20<<20)
+	f("indexed", indexed, index.PeekSize+100<<10, 2<<20)
+	f("piped", makeMatroska(t, dir, args+" -live 1"), 2*index.PeekSize, 20<<20)
+	f("killed", indexed[:bytes.LastIndex(indexed, []byte("\x1c\x53\xbb\x6b"))-100], 2*index.PeekSize, 20<<20)
 }
 
 // Segments end between keyframes that are far apart, whether the file is scanned or searched.
@@ -229,6 +230,14 @@ func TestMatroskaWithLongGOP(t *testing.T) {
 	}
 }
 
+// muxedFile is a MuxedFile that has one segment.
+type muxedFile struct {
+	File
+	segment []byte
+}
+
+func (f muxedFile) MuxedSegment(context.Context, int) []byte { return f.segment }
+
 func TestMatroskaAlternates(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -246,7 +255,7 @@ func TestMatroskaAlternates(t *testing.T) {
 	}
 	want := []string{
 		"video", "audio en", "audio fr Doublage", "audio de", "text", "text forced-subtitle", "text",
-		"audio the DTS audio " + unsupported, "video the H.264 video " + secondVideo,
+		"audio the DTS audio " + index.Unsupported, "video the H.264 video " + index.SecondVideo,
 	}
 	if !slices.Equal(got, want) {
 		t.Fatalf("got %q, want %q", got, want)
@@ -258,13 +267,15 @@ func TestMatroskaAlternates(t *testing.T) {
 			if x.Kind == media.Text {
 				texts = append(texts, strings.NewReplacer("<i>", "", "</i>", "").Replace(cueTexts(t, a, file, x, n)))
 			} else {
-				proxytest.Must(t, x.reader.readSegment(t.Context(), file, n, []int{x.index}, &c))
+				parts, err := a.MuxAudio(t.Context(), file, n, x)
+				proxytest.Must(t, err)
+				proxytest.Must(t, a.Samples(t.Context(), muxedFile{file, bytes.Join(parts, nil)}, n, &c))
 			}
 		}
 		if x.Kind == media.Text && strings.Join(texts, "") != "1s first;"+strings.Repeat("3s long;", 5) {
 			t.Errorf("%s: %q", x.Format, texts)
 		}
-		if x.Kind == media.Audio && c.ends[0]/int64(x.audio.ClockRate) != 20 {
+		if x.Kind == media.Audio && c.ends[0]/int64(x.ClockRate) != 20 {
 			t.Errorf("%s ends at %d", x.Format, c.ends[0])
 		}
 	}
@@ -296,10 +307,11 @@ func TestDamagedMatroska(t *testing.T) {
 		}
 	}
 	half := len(file) / 2
-	f("truncated", file[:half], 230, truncationWarning)
-	f("hole", slices.Concat(file[:half], make([]byte, 5000), file[half+5000:]), 400, damageWarning)
+	f("truncated", file[:half], 230, index.TruncationWarning)
+	f("hole", slices.Concat(file[:half], make([]byte, 5000), file[half+5000:]), 400,
+		"the file is damaged; some frames are left out")
 	_, err := Open(t.Context(), memoryFile(file[:bytes.Index(file, []byte("\x1f\x43\xb6\x75"))]))
-	if err == nil || !strings.Contains(err.Error(), noEarlyFrames) {
+	if err == nil || !strings.Contains(err.Error(), index.NoEarlyFrames) {
 		t.Errorf("only a header: %v", err)
 	}
 

@@ -17,6 +17,7 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/mp4"
 )
 
@@ -268,7 +269,7 @@ func TestIrregularFragments(t *testing.T) {
 	video.StartTrack(1, 0)
 	video.Add([]byte(want.tracks[0][0].data), 512, 0, true)
 	got = readSamples(t, "no audio", append(bytes.Clone(want.asset.Head.Bytes), video.Fragment(1)...))
-	if len(got.asset.tracks) != 1 {
+	if len(got.asset.Head.Configs()) != 1 {
 		t.Errorf("a file without audio samples has the codecs %s", got.asset.Head.Codecs)
 	}
 	for name, file := range map[string][]byte{
@@ -297,7 +298,7 @@ func TestTruncatedFilePlaysInPart(t *testing.T) {
 		file := readFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", flags, "whole.mp4"))
 		want, got := readSamples(t, flags, file).tracks[0], readSamples(t, flags, file[:len(file)/2])
 		if n := len(got.tracks[0]); n < 200 || !slices.Equal(got.tracks[0], want[:n]) ||
-			!slices.Contains(got.asset.Warnings(), truncationWarning) {
+			!slices.Contains(got.asset.Warnings(), index.TruncationWarning) {
 			t.Errorf("%s: %d frames and the warnings %q", flags, n, got.asset.Warnings())
 		}
 	}

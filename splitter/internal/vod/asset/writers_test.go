@@ -64,7 +64,7 @@ type sampleList struct {
 func (l *sampleList) Track(number int, at int64) { l.track, l.dts = number-1, at }
 
 func (l *sampleList) Add(data []byte, ticks, shift int, isKey bool) {
-	rate := float64(l.asset.tracks[l.track].ClockRate)
+	rate := float64(l.asset.Head.Configs()[l.track].ClockRate)
 	l.tracks[l.track] = append(l.tracks[l.track],
 		timedSample{string(data), float64(l.dts) / rate, float64(l.dts+int64(shift)) / rate, isKey})
 	l.dts += int64(ticks)
