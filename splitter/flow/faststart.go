@@ -3,6 +3,7 @@ package flow
 import (
 	"encoding/binary"
 	"sync/atomic"
+	"time"
 
 	"weir/proxy/rtp"
 )
@@ -11,12 +12,13 @@ import (
 // with timestamps compressed into a few milliseconds before the live edge, and all other tracks start at the live edge
 // to stay in sync. With true timestamps, a player whose first frame is a second old would stay a second behind.
 //
-// The mapping is affine, so B-frames keep their presentation order. All viewers that start between the same two
+// The mapping is monotonic, so B-frames keep their presentation order. All viewers that start between the same two
 // publications share one gopCatchUp.
 type gopCatchUp struct {
 	end     int64  // ring offset of the live edge
 	track   int    // index of the video track
 	lastPTS uint32 // highest video timestamp before the live edge
+	dense   denseRun
 
 	others []TrackStart // next sequence number of each non-video track, by track index
 
@@ -34,7 +36,26 @@ const maxReorder = 10 * 90000
 
 // compress returns the compressed timestamp of a video frame.
 func (c *gopCatchUp) compress(ts uint32) uint32 {
-	return c.lastPTS - uint32(int32(c.lastPTS-ts)/catchUpFactor)
+	return c.lastPTS - uint32(int32(c.lastPTS-ts)/catchUpFactor) - c.dense.after(ts)
+}
+
+// A denseRun is the start of a GOP that has arrived with compressed timestamps, after a failover or from another edge.
+// Its frames keep their distances, because a second compression would give several of them one timestamp.
+type denseRun struct{ start, length uint32 }
+
+// maxDenseRun is the length of the longest cached GOP after compression, in 90 kHz ticks.
+const maxDenseRun = uint32(maxGOPAge/time.Second) * 90000 / catchUpFactor
+
+// extend is called for a timestamp that exceeds all earlier ones by step.
+func (r *denseRun) extend(ts uint32, step int32) {
+	if step < catchUpFactor && ts-r.start <= maxDenseRun {
+		r.length = ts - r.start
+	}
+}
+
+// after returns how much of the run follows a timestamp.
+func (r *denseRun) after(ts uint32) uint32 {
+	return r.length - min(uint32(max(int32(ts-r.start), 0)), r.length)
 }
 
 // isVideo reports whether an RTSP interleaved channel carries the RTP packets of the video track.
@@ -77,7 +98,10 @@ func (f *Flow) currentCatchUp() *gopCatchUp {
 		f.catchUp.isShared.Store(true)
 		return f.catchUp
 	}
-	f.catchUp = &gopCatchUp{end: f.ring.writePosition().offset(), track: f.video.track, lastPTS: f.video.frame.maxPTS}
+	f.catchUp = &gopCatchUp{
+		end: f.ring.writePosition().offset(), track: f.video.track,
+		lastPTS: f.video.frame.maxPTS, dense: f.video.frame.dense,
+	}
 	for i, t := range f.tracks {
 		seq, _ := t.num.Last()
 		f.catchUp.others = append(f.catchUp.others,

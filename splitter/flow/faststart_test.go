@@ -131,3 +131,22 @@ func TestNoFastStartWithTwoVideoTracks(t *testing.T) {
 		t.Errorf("%d packets came, want 60 of each", n)
 	}
 }
+
+func TestGOPThatIsCompressedTwiceKeepsItsFramesApart(t *testing.T) {
+	c, now := newCamera(t, avSDP), time.Now()
+	c.newEpoch(now)
+	c.Send(0, now, true, 0x65, 1)
+	sent := []uint32{c.TS[0]}
+	for _, step := range []uint32{14, 14, 14, 3600, 3600} {
+		c.TS[0] += step
+		c.Send(0, now, true, 0x41, 1)
+		sent = append(sent, c.TS[0])
+	}
+	c.flushNow(now)
+	catchUp := c.FindStart(StartInstant, now).catchUp
+	for i, ts := range sent[1:] {
+		if step := catchUp.compress(ts) - catchUp.compress(sent[i]); step != 14 {
+			t.Errorf("frame %d lasts %d ticks, want 14", i, step)
+		}
+	}
+}

@@ -36,6 +36,7 @@ type currentFrame struct {
 	at     ringCursor // its ring position; zero before the epoch's first frame
 	isKey  bool       // it has been marked as a keyframe
 	maxPTS uint32     // highest timestamp so far, allowing for wraparound
+	dense  denseRun   // of its GOP
 }
 
 // intraTimeout is how long after a keyframe an I-frame is taken for a scene change, and not for a start point. It is
@@ -134,13 +135,14 @@ func (f *Flow) trackFrame(pkt []byte, at ringCursor, key bool, now time.Time) (s
 	}
 	if d := int32(ts - p.maxPTS); p.at.s == nil || d > 0 || d < -maxReorder {
 		p.maxPTS = ts
+		p.dense.extend(ts, d)
 	}
 	if begins || p.at.s == nil {
 		p.at, p.isKey = at, false
 	}
 	startsGOP = key && !p.isKey
 	if startsGOP {
-		p.isKey = true
+		p.isKey, p.dense = true, denseRun{start: ts}
 		f.ring.markKeyframe(p.at, now)
 	} else if tables && !f.ring.hasKeyframes.Load() {
 		f.ring.markStart(at, now)
