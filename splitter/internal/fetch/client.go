@@ -30,14 +30,16 @@ import (
 // playlist points to. It starts with the connection in Link, which leads to the origin that the load balancer has
 // chosen.
 type SourceHTTPClient struct {
-	Link        *proxy.Link
-	Log         *zap.Logger
-	Expected    live.ExpectedTracks // as in live.OpenSourceOptions
-	Feed        *live.Feed          // likewise
-	HTTP        http.Client
-	entry       listEntry   // the last one with headers that Open has followed
-	linkUsed    atomic.Bool // the link's connection has been used
-	inHandshake atomic.Bool // a TLS handshake has started and not completed
+	Link          *proxy.Link
+	Log           *zap.Logger
+	Expected      live.ExpectedTracks  // as in live.OpenSourceOptions
+	Feed          *live.Feed           // likewise
+	FailbackDelay time.Duration        // likewise
+	History       *live.SegmentHistory // likewise, but never nil
+	HTTP          http.Client
+	entry         listEntry   // the last one with headers that Open has followed
+	linkUsed      atomic.Bool // the link's connection has been used
+	inHandshake   atomic.Bool // a TLS handshake has started and not completed
 }
 
 // dialTimeout limits the connections that a SourceHTTPClient dials itself, as opposed to the one in its Link.
@@ -45,7 +47,7 @@ const dialTimeout = 5 * time.Second
 
 // NewSourceHTTPClient returns a client for the source at l. log may be nil.
 func NewSourceHTTPClient(l *proxy.Link, log *zap.Logger) *SourceHTTPClient {
-	w := &SourceHTTPClient{Link: l, Log: log}
+	w := &SourceHTTPClient{Link: l, Log: log, History: new(live.SegmentHistory)}
 	http1 := new(http.Protocols)
 	http1.SetHTTP1(true)
 	w.HTTP.Transport = &http.Transport{

@@ -144,4 +144,8 @@ type OpenSourceOptions struct {
 	Expected ExpectedTracks
 	// Hops lets edges of other tiers detect a loop; see Feed.Hops.
 	Hops []string
+	// FailbackDelay is for a source that has alternatives of its own; see IsStable.
+	FailbackDelay time.Duration
+	// History is that of the link's URL. It may be nil.
+	History *SegmentHistory
 }

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -57,6 +58,7 @@ func open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 	if l.URL.Scheme == "http" || l.URL.Scheme == "https" {
 		client := fetch.NewSourceHTTPClient(l, o.Log)
 		client.Expected, client.Feed = o.Expected, o.Feed
+		client.FailbackDelay, client.History = o.FailbackDelay, cmp.Or(o.History, client.History)
 		return fetch.Open(ctx, client, formats)
 	}
 	return nil, fmt.Errorf("unsupported URL scheme %s://", l.URL.Scheme)

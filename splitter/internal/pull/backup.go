@@ -25,6 +25,8 @@ const (
 	failureTTL = time.Minute
 	// maxFailures limits the failures that are remembered.
 	maxFailures = 1 << 14
+	// maxHistories limits the URLs whose last segments are remembered.
+	maxHistories = 1 << 12
 	// maxTrialDelay limits the delay between trial pulls that fail, which doubles from one second.
 	maxTrialDelay = 10 * time.Second
 	// exclusiveTTL is how long a server gets no trial pull after one seems to have displaced the feed's connection. It
@@ -41,6 +43,17 @@ func (p *reconnectSupervisor) sourceOrigins() []source.FailoverOrigin {
 }
 
 func (p *reconnectSupervisor) hasBackups() bool { return p.sourceOrigins() != nil }
+
+// historyOf returns what an origin has delivered of the stream, to any feed or trial pull.
+func (p *reconnectSupervisor) historyOf(origin string) *live.SegmentHistory {
+	key := sourceOriginKey{p.feed.ID(), origin}
+	h, ok := p.histories.Get(key)
+	if !ok {
+		h = new(live.SegmentHistory)
+		p.histories.Add(key, h)
+	}
+	return h
+}
 
 // markFailed makes the next attempts try an origin last.
 func (p *reconnectSupervisor) markFailed(origin string) {
@@ -218,6 +231,7 @@ func (p *reconnectSupervisor) pullTrial(ctx context.Context, origin string) (*up
 		return nil, err
 	}
 	defer conn.close()
+	p.previous = nil // the last trial may have been of another URL
 	if err = conn.setUp(opening); err == nil {
 		err = conn.play(opening, nil)
 	}
@@ -225,10 +239,7 @@ func (p *reconnectSupervisor) pullTrial(ctx context.Context, origin string) (*up
 	if err != nil {
 		return nil, err
 	}
-	began := time.Now()
-	playing, cancel := context.WithTimeout(ctx, p.cfg.FailbackDelay)
-	defer cancel()
-	if err = conn.watch(playing); playing.Err() == nil || ctx.Err() != nil || !conn.hasDelivered(began, 0) {
+	if err := conn.watch(ctx); !errors.Is(err, errFailback) {
 		return nil, err
 	}
 	return conn, nil

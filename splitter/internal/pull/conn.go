@@ -66,7 +66,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
 		Feed: p.feed, Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
 		HasAlternative: s.hasAlternative, Hops: p.feed.Hops(s.isPeer()), RefuseRelay: claims,
-		Expected: p.expectedTracks(),
+		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

@@ -27,7 +27,7 @@ type Config struct {
 	Transport        live.Transport
 	Timeout          time.Duration // for each response, and for a source that sends nothing
 	ReconnectTimeout time.Duration // how long viewers wait for a lost source
-	FailbackDelay    time.Duration // how long a preferred URL must deliver to replace a backup; 0 means never
+	FailbackDelay    time.Duration // see live.IsStable
 	Strict           bool          // a replacement source must have the same parameter sets, too
 }
 
@@ -44,6 +44,7 @@ type Puller struct {
 	failures *lru.Cache[sourceOriginKey, time.Time] // of the origins of sources with backups
 
 	changedTracks *lru.Cache[live.StreamKey, *sdp.Session] // see noteChangedTracks
+	histories     *lru.Cache[sourceOriginKey, *live.SegmentHistory]
 }
 
 // New returns a Puller.
@@ -51,6 +52,7 @@ func New(cfg Config) *Puller {
 	u := &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: login.NewBackoff()}
 	u.failures, _ = lru.New[sourceOriginKey, time.Time](maxFailures) // fails only for a size below 1
 	u.changedTracks, _ = lru.New[live.StreamKey, *sdp.Session](maxChangedStreams)
+	u.histories, _ = lru.New[sourceOriginKey, *live.SegmentHistory](maxHistories)
 	return u
 }
 
@@ -235,6 +237,9 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 		p.feed.MarkAway()
 		return nil, err
 	case errors.Is(err, context.Canceled):
+		if conn.hasDelivered(began, 0) { // the URL works, so the next feed may start with a full buffer
+			p.histories.Remove(sourceOriginKey{p.feed.ID(), conn.link.Origin})
+		}
 		return nil, nil
 	}
 	if of := (singleStreamError{}); !errors.Is(err, live.ErrOriginDraining) && !(conn.isPeer() && errors.As(err, &of)) {

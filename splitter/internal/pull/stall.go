@@ -12,7 +12,7 @@ import (
 )
 
 // watch blocks until the source ends, stalls or times out, and returns the cause. If ctx is done first, it returns the
-// error of ctx.
+// error of ctx. A trial pull ends with errFailback once it is stable.
 func (s *upstreamSession) watch(ctx context.Context) error {
 	interval := min(stallCheckInterval, s.sup.cfg.Timeout/4)
 	tick := time.NewTimer(untilTick(interval))
@@ -43,12 +43,20 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			if err := s.checkSilence(now); err != nil {
 				return singleStreamError{err}
 			}
+			if s.hasPassedTrial() {
+				return errFailback
+			}
 			if err := s.checkMove(now); err != nil {
 				return err
 			}
 			tick.Reset(untilTick(interval))
 		}
 	}
+}
+
+func (s *upstreamSession) hasPassedTrial() bool {
+	last, _ := s.lastDelivery()
+	return s.flow == nil && live.IsStable(s.watchedSince, last, s.sup.cfg.FailbackDelay)
 }
 
 // untilTick returns the time until the next multiple of interval. All pulls are thus checked in one wake-up of the

@@ -57,9 +57,11 @@ func (s *packedAudioSource) Description() *sdp.Session { return s.desc }
 
 // Follow implements live.ResumableSource.
 func (s *packedAudioSource) Follow(before live.ResumableSource) {
-	if b, ok := before.(*packedAudioSource); ok && s.resume(b.playlistFollower) {
-		s.first.data, s.first.next = nil, s.next
+	var previous *playlistFollower
+	if b, ok := before.(*packedAudioSource); ok {
+		previous = b.playlistFollower
 	}
+	s.resume(s.first, previous)
 }
 
 // Run implements live.Source. The next segment is downloaded while one plays.

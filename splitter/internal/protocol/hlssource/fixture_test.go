@@ -2,6 +2,7 @@ package hlssource
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
@@ -66,6 +67,8 @@ func (*tsSink) Lost(int) {}
 type playlistServer struct {
 	start    time.Time
 	hasLimit bool // see proxy.Link.HasLimit
+	failback time.Duration
+	history  live.SegmentHistory
 	http.ServeMux
 }
 
@@ -93,6 +96,7 @@ func (s *playlistServer) open(t *testing.T, ctx context.Context, end context.Can
 	t.Helper()
 	w := fetch.NewSourceHTTPClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}}, nil)
 	w.HTTP.Transport, w.Link.HasLimit = handlerTransport{s}, s.hasLimit
+	w.History, w.FailbackDelay = &s.history, cmp.Or(s.failback, time.Second)
 	res, err := w.Get(ctx, w.Link.URL, nil)
 	proxytest.Must(t, err)
 	source, err := openPlaylist(ctx, newPlaylistFollower(w), end, res, res.Body)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net/http"
 	"net/url"
@@ -55,6 +56,8 @@ type playlistFollower struct {
 	isExtra    bool      // it belongs to an extra
 	markers    markerReader
 
+	renewalAge time.Duration // see requestRenewal
+
 	variants    variantChoice // of the main playlist
 	hasSwitched bool          // the next segment is the first of another variant
 
@@ -74,7 +77,13 @@ type playlistFollower struct {
 // A multivariant is a multivariant playlist, and where it was found.
 type multivariant struct {
 	*playlist.HLS
-	base *url.URL
+	base      *url.URL
+	loadedAt  time.Time
+	isExpired atomic.Bool // one of its URLs was refused, so the main playlist should load it again
+}
+
+func newMultivariant(h *playlist.HLS, base *url.URL) *multivariant {
+	return &multivariant{HLS: h, base: base, loadedAt: time.Now()}
 }
 
 func newPlaylistFollower(w *fetch.SourceHTTPClient) *playlistFollower {
@@ -92,7 +101,9 @@ func (l *playlistFollower) limitMemory(segmentBytes int64) {
 // A downloadedSegment is a downloaded and decrypted media segment.
 type downloadedSegment struct {
 	listing
-	init          []byte // the EXT-X-MAP section, or nil
+	id            live.SegmentID // zero if it is not to be remembered
+	variant       int            // see variantChoice.current
+	init          []byte         // the EXT-X-MAP section, or nil
 	data          []byte
 	markers       []marker
 	next          uint64 // the media sequence number after this segment
@@ -215,13 +226,16 @@ func (l *playlistFollower) load(ctx context.Context) error {
 		return l.loadExtra(ctx)
 	}
 	began, u, parent := time.Now(), l.currentURL, l.parent
+	if parent != nil && !l.isOptional && l.newest.Load().isExpired.Swap(false) {
+		l.isExpired = true
+	}
 	if l.isExpired {
 		u, parent = l.sourceURL, nil
 	}
 	h, u, err := l.getPlaylist(ctx, u, parent)
 	if err == nil && h.Multivariant && parent == nil && l.choose != nil {
 		parent = h
-		l.newest.Store(&multivariant{parent, u})
+		l.newest.Store(newMultivariant(parent, u))
 		if u, err = resolve(u, l.choose(parent)); err == nil {
 			h, u, err = l.getPlaylist(ctx, u, parent)
 		}
@@ -251,11 +265,33 @@ func (l *playlistFollower) loadExtra(ctx context.Context) (err error) {
 	h, u, err := l.getPlaylist(ctx, u, parent.HLS)
 	if err != nil || len(h.Segments) == 0 {
 		l.parent = nil // a redirect may have expired
+		if err != nil && mayHaveExpired(err) {
+			l.requestRenewal(parent)
+		}
 		return cmp.Or(err, errNoSegments)
 	}
-	l.parent = parent.HLS
+	l.parent, l.renewalAge = parent.HLS, 0
 	l.setPlaylist(h, u, began)
 	return nil
+}
+
+const (
+	// minTokenTTL is the age below which a refused URL is taken to be broken, and not expired.
+	minTokenTTL = 2 * time.Second
+	// minRenewalInterval is the time between the first two renewals for a playlist that stays refused. It then doubles.
+	minRenewalInterval = 30 * time.Second
+)
+
+// requestRenewal makes the main playlist get new URLs. Its own may stay valid through use, while the others expire.
+func (l *playlistFollower) requestRenewal(parent *multivariant) {
+	age := time.Since(parent.loadedAt)
+	if age < l.renewalAge {
+		return
+	}
+	l.renewalAge = max(2*l.renewalAge, minRenewalInterval)
+	if age > minTokenTTL {
+		parent.isExpired.Store(true)
+	}
 }
 
 // mayHaveExpired reports whether err is a response that servers give to an expired token: 401, 403, 404 or 410.
@@ -348,6 +384,10 @@ func (l *playlistFollower) fetchSegment(ctx context.Context) (*downloadedSegment
 	if err != nil {
 		return nil, err
 	}
+	var id live.SegmentID
+	if !l.isExtra {
+		id = live.SegmentID{Sequence: l.next, Checksum: crc32.ChecksumIEEE(data)}
+	}
 	if len(head) > 0 && head[0] == tsrtp.SyncByte {
 		if int64(len(head)+len(data)) > l.maxBytes {
 			return nil, errTooLarge
@@ -360,10 +400,12 @@ func (l *playlistFollower) fetchSegment(ctx context.Context) (*downloadedSegment
 	}
 	at, isBreak := l.nextListing(), s.Break || l.hasSwitched
 	l.next, l.hasSwitched = l.next+1, false
-	return &downloadedSegment{
+	segment := &downloadedSegment{
 		listing: at, init: head, data: data, markers: markers, next: l.next, discontinuity: isBreak,
-		isSubstitute: l.variants.isSubstitute(), feed: l.client.Feed,
-	}, nil
+		id: id, variant: l.variants.current, isSubstitute: l.variants.isSubstitute(), feed: l.client.Feed,
+	}
+	l.variants.advance(segment)
+	return segment, nil
 }
 
 // prependPSI puts the PAT and PMT of an EXT-X-MAP section before an MPEG-TS segment that does not start with its own

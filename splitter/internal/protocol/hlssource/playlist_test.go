@@ -181,6 +181,8 @@ func TestReconnectRepeatsNoSegment(t *testing.T) {
 		}
 		f(1, 2, 3)
 		f()
+		before = nil // as for a new feed, or after a backup
+		f()
 		newest = 5
 		f(4, 5)
 		newest = 1000

@@ -74,7 +74,7 @@ func (p *program) addVariants(v *loadedVariant, audio *bmff.Track) (bitRate int)
 		t := videoOf(&lower)
 		t.Captions = v.groups.captions()
 		name := fmt.Sprintf("with BANDWIDTH=%d", lower.Bandwidth)
-		p.addExtra(v.main.forExtra(variantURI(lower), maxVariantBytes), t, name)
+		p.addExtra(v.main.forExtra(variantURI(v.groups.of, lower), maxVariantBytes), t, name)
 		p.extras[len(p.extras)-1].variant = i
 	}
 	return v.bitRate

@@ -8,17 +8,21 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/splitter/internal/live"
 )
 
-// resume skips the segments that the previous connection has delivered, and reports whether the segment downloaded at
-// open is among them. A dead encoder leaves its last playlist behind, which would otherwise be replayed at each
-// reconnect.
-func (l *playlistFollower) resume(before *playlistFollower) bool {
-	if before.delivered < l.next || l.isRenumbered(before.delivered) {
-		return false
+// resume skips the segments that have been delivered, and empties first, which was downloaded at open, if it is among
+// them. A dead encoder leaves its last playlist behind, which would otherwise be replayed at each reconnect. before is
+// the playlist of the previous connection, or nil.
+func (l *playlistFollower) resume(first *downloadedSegment, before *playlistFollower) {
+	next, markers := l.client.History.Next(first.id), markerReader{}
+	if before != nil && !l.isRenumbered(before.delivered) {
+		next, markers.breakID = max(next, before.delivered), before.markers.breakID
 	}
-	l.next, l.markers = before.delivered, markerReader{breakID: before.markers.breakID}
-	return true
+	if next >= l.next && !l.isRenumbered(next) {
+		l.next, l.delivered, l.markers = next, next, markers
+		first.data, first.next, first.id = nil, next, live.SegmentID{}
+	}
 }
 
 // isRenumbered reports whether a media sequence number is so far beyond the playlist that its numbering must have been
@@ -52,12 +56,23 @@ func (l *playlistFollower) forEachSegment(
 // release marks a segment as delivered, and returns its memory to the budget. Its data must no longer be used.
 func (l *playlistFollower) release(s *downloadedSegment) {
 	l.delivered = s.next
+	if s.id != (live.SegmentID{}) {
+		l.client.History.Add(l.historyKey(s), s.id)
+	}
 	select {
 	case l.recycled <- s.data:
 	default:
 	}
 	l.budget.Release(s.size)
-	s.data, s.size = nil, 0 // so that a second release does nothing
+	s.data, s.size, s.id = nil, 0, live.SegmentID{} // so that a second release does nothing
+}
+
+// historyKey returns the number of a segment's playlist in the live.SegmentHistory.
+func (l *playlistFollower) historyKey(s *downloadedSegment) int {
+	if l.isOptional { // the audio rendition
+		return -1
+	}
+	return s.variant
 }
 
 // prefetch runs prefetchAll, sends its error to ended, and closes segments.

@@ -64,15 +64,8 @@ func openRenditionSource(
 	if err != nil {
 		return nil, err
 	}
-	err = main.reader.read(first, func(x *media.Frame) error {
-		if x.Track > 0 {
-			return nil
-		}
-		r.startPTS = x.PTS
-		return errStopReading
-	})
-	if !errors.Is(err, errStopReading) {
-		return nil, live.BadSourcef("the first segment cannot be read: %w", cmp.Or(err, errEmpty))
+	if r.startPTS, err = readStartPTS(main.reader, first); err != nil {
+		return nil, live.BadSourcef("the first segment cannot be read: %w", err)
 	}
 	if b, ok := main.reader.(*fmp4Reader); ok && b.movie.HasOthers {
 		r.leftOut = append(r.leftOut, "of the tracks in the MP4 segments, only one video and one audio track are used")
@@ -97,6 +90,21 @@ func openRenditionSource(
 	audio := manifest.LabelsOf(&mainAudio)
 	r.declare(&video, &audio)
 	return r, r.describe()
+}
+
+// readStartPTS returns the first PTS of the reader's first track in a segment.
+func readStartPTS(reader segmentDemuxer, s *downloadedSegment) (pts time.Duration, err error) {
+	err = reader.read(s, func(x *media.Frame) error {
+		if x.Track > 0 {
+			return nil
+		}
+		pts = x.PTS
+		return errStopReading
+	})
+	if errors.Is(err, errStopReading) {
+		return pts, nil
+	}
+	return 0, cmp.Or(err, errEmpty)
 }
 
 // declare adds the tracks of the main playlists to the program.
@@ -192,13 +200,12 @@ func (ds *demuxingSource) Missing() string { return ds.missing }
 // Follow implements live.ResumableSource.
 func (ds *demuxingSource) Follow(before live.ResumableSource) {
 	b, ok := before.(*demuxingSource)
-	if !ok || len(b.all) != len(ds.all) {
-		return
-	}
 	for i, s := range ds.all {
-		if s.resume(b.all[i].playlistFollower) {
-			s.first.data, s.first.next = nil, s.next
+		var previous *playlistFollower
+		if ok && i < len(b.all) {
+			previous = b.all[i].playlistFollower
 		}
+		s.resume(s.first, previous)
 	}
 }
 

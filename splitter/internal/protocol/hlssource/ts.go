@@ -71,13 +71,13 @@ func openPlaylist(
 		l.setPlaylist(h, res.Request.URL, time.Now())
 		return openMedia(ctx, &loadedVariant{main: l}, end)
 	}
-	variants := rankVariants(h)
+	parent, variants := newMultivariant(h, res.Request.URL), rankVariants(h)
 	var isUnplayable []bool // by rank
 	for rank, v := range variants[:min(len(variants), maxVariantTries)] {
 		if codecScore(v.Codecs) < min(codecScore(variants[0].Codecs), scoreVideoOnly) {
 			break // a fault of the video must not turn the channel into radio
 		}
-		s, why := l.openVariant(ctx, &multivariant{h, res.Request.URL}, newVariantChoice(h, rank, isUnplayable), end)
+		s, why := l.openVariant(ctx, parent, newVariantChoice(h, rank, isUnplayable), end)
 		if why == nil || ctx.Err() != nil {
 			return s, why
 		}
@@ -193,9 +193,11 @@ func (r *tsSource) Missing() string { return r.missing }
 
 // Follow implements live.ResumableSource.
 func (r *tsSource) Follow(before live.ResumableSource) {
-	if b, ok := before.(*tsSource); ok && r.resume(b.playlistFollower) {
-		r.first.data, r.first.next = nil, r.next
+	var previous *playlistFollower
+	if b, ok := before.(*tsSource); ok {
+		previous = b.playlistFollower
 	}
+	r.resume(r.first, previous)
 }
 
 // chunkSize is how many bytes of a segment are split into TS packets at once. It is limited because that step may copy

@@ -83,7 +83,7 @@ func (l *playlistFollower) forChild(
 ) (child *playlistFollower, err error) {
 	child = newPlaylistFollower(l.client)
 	child.gate, child.newest, child.substitute = l.gate, l.newest, l.substitute
-	l.newest.Store(&multivariant{parent, base})
+	l.newest.Store(newMultivariant(parent, base))
 	child.sourceURL, child.parent, child.choose = l.sourceURL, parent, choose
 	child.currentURL, err = resolve(base, choose(parent))
 	return child, err
@@ -114,10 +114,17 @@ func renditionURI(m playlist.Media) func(*playlist.HLS) string {
 	}
 }
 
-// variantURI returns a playlistFollower.choose for a variant, whose URI may get a new token.
-func variantURI(v playlist.Variant) func(*playlist.HLS) string {
+// variantURI returns a playlistFollower.choose for a variant of parent. Its URI may get a new token, and some servers
+// measure its BANDWIDTH anew, so it is found by its rank, unless variants have come or gone.
+func variantURI(parent *playlist.HLS, v playlist.Variant) func(*playlist.HLS) string {
+	before := rankVariants(parent)
+	rank := slices.IndexFunc(before, func(o playlist.Variant) bool { return o.URI == v.URI })
 	return func(h *playlist.HLS) string {
-		for _, o := range rankVariants(h) {
+		all := rankVariants(h)
+		if len(all) == len(before) {
+			return all[rank].URI
+		}
+		for _, o := range all {
 			if o.Bandwidth == v.Bandwidth && o.Codecs == v.Codecs {
 				return o.URI
 			}

@@ -158,7 +158,7 @@ low/list
 					t.Fatalf("at %v, the video is off by %v", p.at, drift)
 				}
 			}
-			if n := st.requests["low"]; n == 0 || n > 9 || time.Duration(lastHigh.Load()) < 21*s {
+			if n := st.requests["low"]; n == 0 || n > 10 || time.Duration(lastHigh.Load()) < 21*s {
 				t.Errorf("%d segments of the second variant; the best was last requested at %v",
 					n, time.Duration(lastHigh.Load()))
 			}
@@ -195,5 +195,74 @@ func TestVariantsAreDownloadedOnce(t *testing.T) {
 				t.Errorf("track %d ends early, after %d packets", i, len(got))
 			}
 		}
+	}
+}
+
+const twoVariants = "#EXT-X-STREAM-INF:BANDWIDTH=2000\nhigh/list\n#EXT-X-STREAM-INF:BANDWIDTH=1000\nlow/list\n"
+
+// When all variants stop growing, none of them is a way out, however they number their segments.
+func TestDeadVariantsRepeatNothing(t *testing.T) {
+	const s = time.Second
+	high := stationRendition{segments: tsSegments(t, demuxClip(t), 0, 2*s)[:7], duration: 2 * s}
+	for _, first := range []int{0, 1, 500} {
+		low := high
+		low.header = fmt.Sprintf("#EXT-X-MEDIA-SEQUENCE:%d\n", first)
+		st := &station{
+			renditions:   map[string]stationRendition{"high": high, "low": low},
+			multivariant: twoVariants, variants: []int{},
+		}
+		r := st.record(t, 30*s)
+		got := r.packets[media.Keys(r.tracks)[0]]
+		if end := got[len(got)-1].at; end > 9*s {
+			t.Errorf("numbered from %d: 8 s of media play for %v", first, end)
+		}
+	}
+}
+
+func TestFlappingVariantDoesNotReturn(t *testing.T) {
+	const s = time.Second
+	video := stationRendition{segments: tsSegments(t, demuxClip(t), 0, 2*s), duration: 2 * s}
+	st := &station{
+		playlistServer: playlistServer{failback: 10 * s},
+		renditions:     map[string]stationRendition{"high": video, "low": video},
+		multivariant:   twoVariants, variants: []int{},
+		fault: func(w http.ResponseWriter, r *http.Request, at time.Duration) bool {
+			isGone := at%(12*s) < 3*s && strings.HasPrefix(r.URL.Path, "/high/")
+			if isGone {
+				http.NotFound(w, r)
+			}
+			return isGone
+		},
+	}
+	st.record(t, 21*s)
+	if st.requests["low"] != 13 || st.requests["high"] == 0 {
+		t.Errorf("downloaded %v, want all 13 segments of the lower variant, and tests of the best", st.requests)
+	}
+}
+
+// The token of a variant expires while it is unused, and the new one comes with another BANDWIDTH.
+func TestUnusedVariantGetsANewToken(t *testing.T) {
+	const s = time.Second
+	video := stationRendition{segments: tsSegments(t, demuxClip(t), 0, 2*s), duration: 2 * s}
+	var sessions atomic.Int32
+	st := &station{
+		renditions: map[string]stationRendition{"high": video, "low2": video},
+		isWanted:   func(at time.Duration) bool { return at > 5*s },
+		fault: func(w http.ResponseWriter, r *http.Request, _ time.Duration) bool {
+			switch r.URL.Path {
+			case "/list":
+				n := sessions.Add(1)
+				fmt.Fprint(w, "#EXTM3U\n", strings.Replace(twoVariants, "0\nlow", fmt.Sprint(n, "\nlow", n), 1))
+			case "/low1/list":
+				w.WriteHeader(http.StatusForbidden)
+			default:
+				return false
+			}
+			return true
+		},
+	}
+	r := st.record(t, 12*s)
+	if got := r.packets[media.Keys(r.tracks)[len(r.tracks)-1]]; len(got) == 0 || sessions.Load() != 2 {
+		t.Errorf("%d packets of the lower variant, in %d sessions", len(got), sessions.Load())
 	}
 }

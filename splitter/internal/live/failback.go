@@ -1,0 +1,53 @@
+package live
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// IsStable is the failback rule of publishers, members of a ladder, backup URLs and HLS variants. A stream that plays
+// returns to a preferred input once that has delivered new media, without a stall, for the delay of -splitter.failback.
+// With a delay of 0 it never does.
+func IsStable(since, until time.Time, delay time.Duration) bool {
+	return delay > 0 && until.Sub(since) >= delay
+}
+
+// A SegmentHistory remembers the last segments that one URL has delivered, beyond the connection and the feed. A dead
+// encoder leaves them on its server, where they would pass for new media. The zero value is empty.
+type SegmentHistory struct {
+	mu         sync.Mutex
+	byPlaylist map[int][]SegmentID
+}
+
+// A SegmentID identifies a segment. Its number alone would not, since some servers count from 0 in each session.
+type SegmentID struct {
+	Sequence uint64
+	Checksum uint32
+}
+
+// maxHistory is how many segments of a playlist are remembered.
+const maxHistory = 16
+
+// Add records that a segment has been delivered. The caller numbers the URL's playlists.
+func (h *SegmentHistory) Add(playlist int, id SegmentID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.byPlaylist == nil {
+		h.byPlaylist = map[int][]SegmentID{}
+	}
+	ids := h.byPlaylist[playlist]
+	h.byPlaylist[playlist] = append(ids[max(0, len(ids)+1-maxHistory):], id)
+}
+
+// Next returns the sequence number at which the playlist of a delivered segment continues, or 0 for a new segment.
+func (h *SegmentHistory) Next(id SegmentID) uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, ids := range h.byPlaylist {
+		if slices.Contains(ids, id) {
+			return ids[len(ids)-1].Sequence + 1
+		}
+	}
+	return 0
+}
