@@ -144,7 +144,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second,
 		"how long viewers stay connected while their source is down")
 	fs.DurationVar(&o.Failback, "splitter.failback", 30*time.Second,
-		"how long a source's preferred URL, or a primary publisher, must deliver media before the stream returns to "+
+		"how long a preferred URL, publisher or rendition must deliver media before the stream returns to "+
 			"it from a backup. 0 stays with the backup while it works")
 	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second,
 		"how long a viewer may accept no data before it is disconnected")

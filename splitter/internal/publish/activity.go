@@ -35,11 +35,6 @@ type delivery struct {
 
 func (d delivery) isDelivering(now time.Time) bool { return now.Before(d.stallsAt) }
 
-// hasNewGOP reports whether the source has sent a keyframe since its last stall, or cannot be expected to.
-func (d delivery) hasNewGOP() bool {
-	return d.Keyframe.IsZero() || d.Keyframe.After(d.pausedAt) || d.last.Sub(d.since) > keyframeTimeout
-}
-
 // untilCheck returns how long the state of the source stays the same at least, up to checkInterval, unless it resumes.
 // It ends on the grid if it can, since waking a thread costs more than a check.
 func (d delivery) untilCheck(now time.Time) time.Duration {
@@ -59,6 +54,7 @@ type activity struct {
 	state    delivery
 	gaps     rtp.StallDetector
 	gopBegan time.Time
+	awaited  time.Time // see awaitKeyframe; zero if none is
 }
 
 func (a *activity) load() delivery {
@@ -78,19 +74,37 @@ func (a *activity) postponeStall(until time.Time) delivery {
 	return a.state
 }
 
-// observe must be called whenever media has arrived. It reports whether that may change a selector's choice.
-func (a *activity) observe(at flow.Arrivals) (isNews bool) {
+// awaitKeyframe makes observe report the first keyframe after a time.
+func (a *activity) awaitKeyframe(after time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.awaited = after
+}
+
+// A change is what the arrival of media means to a selector.
+type change int
+
+const (
+	unchanged change = iota
+	resumed
+	reachedKeyframe
+)
+
+// observe must be called whenever media has arrived.
+func (a *activity) observe(at flow.Arrivals) (c change) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	d, latest := &a.state, at.Video
 	if latest.IsZero() {
 		latest = at.Any
 	}
-	hadNewGOP := d.hasNewGOP()
+	if !a.awaited.IsZero() && at.Keyframe.After(a.awaited) {
+		c, a.awaited = reachedKeyframe, time.Time{}
+	}
 	d.Arrivals = at
 	if latest.After(d.last) {
-		isNews = !d.isDelivering(latest)
-		if isNews {
+		if !d.isDelivering(latest) {
+			c = resumed
 			a.resume(latest)
 		}
 		a.gaps.Observe(latest)
@@ -98,7 +112,7 @@ func (a *activity) observe(at flow.Arrivals) (isNews bool) {
 		d.last, d.stallsAt = latest, latest.Add(max(limit, minStall))
 	}
 	a.measureGOP()
-	return isNews || !hadNewGOP && d.hasNewGOP()
+	return c
 }
 
 // resume records that media has arrived for the first time, or after a stall.

@@ -23,59 +23,59 @@ type fallbackLimiter struct {
 	warning rate.Sometimes
 
 	mu      sync.Mutex
-	unknown map[*selector]struct{} // those that show the fallback
+	unknown map[*publisherRanking]struct{} // those that show the fallback
 }
 
 func newFallbackLimiter() *fallbackLimiter {
 	known, _ := lru.New[string, struct{}](maxKnownPaths) // fails only for a size below 1
 	return &fallbackLimiter{
-		known: known, warning: rate.Sometimes{Interval: time.Minute}, unknown: map[*selector]struct{}{},
+		known: known, warning: rate.Sometimes{Interval: time.Minute}, unknown: map[*publisherRanking]struct{}{},
 	}
 }
 
-// isKnown reports whether the selector's path has had a publisher, or is itself listed in -publish.
-func (l *fallbackLimiter) isKnown(s *selector) bool {
-	return s.feed.Path == s.rule.Prefix || l.known.Contains(s.feed.Path)
+// isKnown reports whether the ranking's path has had a publisher, or is itself listed in -publish.
+func (l *fallbackLimiter) isKnown(r *publisherRanking) bool {
+	return r.feed.Path == r.rule.Prefix || l.known.Contains(r.feed.Path)
 }
 
-// markKnown records that the selector's path has a publisher.
-func (l *fallbackLimiter) markKnown(s *selector) {
-	l.known.Add(s.feed.Path, struct{}{})
-	l.release(s)
+// markKnown records that the ranking's path has a publisher.
+func (l *fallbackLimiter) markKnown(r *publisherRanking) {
+	l.known.Add(r.feed.Path, struct{}{})
+	l.release(r)
 }
 
-// acquire reports whether a selector may show the fallback of its rule. It may be called repeatedly.
-func (l *fallbackLimiter) acquire(s *selector) bool {
-	if l.isKnown(s) || l.tryAdd(s) {
+// acquire reports whether a path may show the fallback of its rule. It may be called repeatedly.
+func (l *fallbackLimiter) acquire(r *publisherRanking) bool {
+	if l.isKnown(r) || l.tryAdd(r) {
 		return true
 	}
 	l.warning.Do(func() {
-		s.hub.cfg.Log.Warn("too many paths that never had a publisher show the fallback, so further ones are not "+
+		r.hub.cfg.Log.Warn("too many paths that never had a publisher show the fallback, so further ones are not "+
 			"found; give each real one a -publish of its own",
-			zap.String("prefix", s.rule.Prefix), zap.Int("limit", maxUnknownPaths))
+			zap.String("prefix", r.rule.Prefix), zap.Int("limit", maxUnknownPaths))
 	})
 	return false
 }
 
-func (l *fallbackLimiter) tryAdd(s *selector) bool {
+func (l *fallbackLimiter) tryAdd(r *publisherRanking) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	others := 0
 	for o := range l.unknown {
-		if o != s && o.rule == s.rule {
+		if o != r && o.rule == r.rule {
 			others++
 		}
 	}
 	if others < maxUnknownPaths {
-		l.unknown[s] = struct{}{}
+		l.unknown[r] = struct{}{}
 	}
 	return others < maxUnknownPaths
 }
 
-func (l *fallbackLimiter) release(s *selector) {
+func (l *fallbackLimiter) release(r *publisherRanking) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.unknown, s)
+	delete(l.unknown, r)
 }
 
 // IsFallbackOnly implements live.Publishing.

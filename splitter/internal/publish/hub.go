@@ -9,7 +9,7 @@
 // a GOP cache to take over from, and other edges can pull one particular publisher. The feed of the path gets the
 // packets of the best input that delivers, which then stores none itself.
 //
-// The feed of a ladder of -abr chooses among its members in much the same way; see memberSelector.
+// The same selector chooses among the members of a ladder of -abr; see ranking.
 //
 // A protocol calls Hub.Accept or Hub.Admit, and then Publisher.Run with the connection as a live.Source.
 //
@@ -50,7 +50,7 @@ type Config struct {
 
 	Timeout          time.Duration // how long a path counts as live without media
 	ReconnectTimeout time.Duration // how long viewers wait for a publisher, and how long a silent one stays connected
-	FailbackDelay    time.Duration // how long a primary must deliver to replace a backup; 0 means never
+	FailbackDelay    time.Duration // see live.IsStable
 	Strict           bool          // inputs of one path must have the same parameter sets, too
 }
 
@@ -301,7 +301,7 @@ func (h *Hub) Pull(ctx context.Context, f *live.Feed) error {
 	}
 	if f.Query == "" {
 		if r, ok := h.ruleOf(f.Path); ok {
-			return newSelector(h, f, r).run(ctx)
+			return h.pullPublished(ctx, f, r)
 		}
 	}
 	for _, s := range h.sessionsAt(f.Path) {

@@ -13,13 +13,17 @@ import (
 
 // An input is one of the feeds that a selector chooses from. It belongs to the selector's goroutine.
 type input struct {
-	key   live.StreamKey
-	offer offer // zero for the fallback
-	added time.Time
-	pull  *inputPull // nil for a publisher at this edge, whose session holds the feed
+	key        live.StreamKey
+	offer      offer // zero unless it is a publisher
+	isFallback bool
+	added      time.Time
+	pull       *inputPull // nil for a publisher at this edge, whose session holds the feed
 
 	feed *live.Feed // nil unless it is up
 	delivery
+	chosenAt time.Time // a keyframe after this time lets it take over
+	leftAt   time.Time // when viewers last saw it
+	failedAt time.Time // when a member of a ladder was last found not to deliver
 }
 
 // refresh updates feed and delivery.
@@ -46,7 +50,30 @@ func (in *input) err() error {
 	return *in.pull.err.Load()
 }
 
-func (in *input) isFallback() bool { return in.offer.role == "" }
+func (in *input) isMember() bool { return in.offer.role == "" && !in.isFallback }
+
+// awaitKeyframe is called when the input is chosen. A keyframe that is just arriving counts, unless it may come from
+// the GOP cache of another edge.
+func (in *input) awaitKeyframe(now time.Time) {
+	switch isNew := now.Sub(in.added) < minStall; {
+	case in.pull == nil && in.added.Equal(now): // nothing of an encoder's start is skipped
+		in.chosenAt = now.Add(-minStall)
+	case in.pull != nil && isNew && !in.isFallback:
+		in.chosenAt = now
+	default:
+		in.chosenAt = now.Add(-keyframeSpread)
+	}
+	if in.pull != nil {
+		in.pull.activity.awaitKeyframe(in.Keyframe)
+	} else {
+		in.offer.local.activity.awaitKeyframe(in.Keyframe)
+	}
+}
+
+// hasReachedKeyframe reports whether the keyframe of awaitKeyframe has arrived, or none can be expected.
+func (in *input) hasReachedKeyframe() bool {
+	return in.Keyframe.After(in.chosenAt) || in.last.Sub(in.Keyframe) > keyframeTimeout
+}
 
 func (in *input) isDelivering(now time.Time) bool {
 	return in.feed != nil && in.delivery.isDelivering(now)
@@ -60,7 +87,9 @@ func (in *input) isStarting(now time.Time) bool {
 // name returns the input's name in the status and the events of the stream.
 func (in *input) name() string {
 	switch {
-	case in.isFallback():
+	case in.isMember():
+		return in.key.Path
+	case in.isFallback:
 		return "fallback"
 	case in.offer.edge != "":
 		return originName(in.offer.role) + " at " + in.offer.edge
@@ -68,7 +97,7 @@ func (in *input) name() string {
 	return originName(in.offer.role)
 }
 
-// An inputPull keeps the feed of an input open that is pulled: a fallback, or a publisher at another edge.
+// An inputPull keeps the feed of an input open that is pulled: a fallback, a member, or a publisher at another edge.
 type inputPull struct {
 	wake   func() // the selector
 	cancel context.CancelFunc
@@ -124,8 +153,15 @@ const burstDelay = 50 * time.Millisecond
 
 // Flush implements flow.Receiver.
 func (p *inputPull) Flush(flow.DatagramBatch) (more bool) {
-	if f := p.feed.Load(); f != nil && p.activity.observe(f.Flow.Arrivals()) {
+	f := p.feed.Load()
+	if f == nil {
+		return false
+	}
+	switch p.activity.observe(f.Flow.Arrivals()) {
+	case resumed:
 		time.AfterFunc(burstDelay, p.wake)
+	case reachedKeyframe:
+		p.wake()
 	}
 	return false
 }

@@ -82,12 +82,12 @@ func (m *monitor) check() {
 
 // checkStability makes the publisher stable once it has delivered for Config.FailbackDelay, and unstable at a stall.
 func (m *monitor) checkStability(d delivery, now time.Time) {
-	isStable, delay := m.isStable.Load(), m.hub.cfg.FailbackDelay
+	isStable := m.isStable.Load()
 	switch {
 	case d.last.IsZero():
 	case !d.isDelivering(now):
 		isStable = false
-	case delay > 0 && now.Sub(d.since) >= delay:
+	case live.IsStable(d.since, now, m.hub.cfg.FailbackDelay):
 		isStable = true
 	}
 	if m.isStable.Swap(isStable) != isStable {

@@ -3,6 +3,7 @@ package publish
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -116,4 +117,6 @@ func (inputUpstream) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
 }
 
-func notPublished() error { return refusal(proxy.NotFound, "no encoder is publishing this stream") }
+var errNoPublisher = errors.New("no encoder is publishing this stream")
+
+func notPublished() error { return refusal(proxy.NotFound, errNoPublisher.Error()) }

@@ -32,6 +32,7 @@ func TestMain(m *testing.M) { proxytest.Main(m) }
 
 const (
 	failback  = 10 * time.Second
+	gop       = 2 * time.Second // of edgetest.SendMarked
 	reconnect = 30 * time.Second
 	otherSDP  = proxytest.SDPHead + proxytest.SDPH264 + "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 PCMA/8000\r\n"
 )
@@ -235,7 +236,7 @@ func TestBackupTakesOverAndPrimaryReturns(t *testing.T) {
 			primary.kill()
 		}
 		primary = n.publish("/live/a", 'p')
-		wait(failback + time.Second)
+		wait(failback + gop + afterKill)
 		v.want('p', afterKill)
 
 		primary.freeze()

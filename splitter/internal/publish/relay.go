@@ -7,6 +7,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )
@@ -32,9 +33,23 @@ func (r *relay) start(from, to *live.Feed, mode string) {
 	}
 }
 
+func isTS(m sdp.Media) bool { return rtp.CodecOf(m.Encoding) == rtp.MP2T }
+
+// canCompressGOP reports whether flow.StartInstant works for an input. MPEG-TS has its timestamps in the payload, and
+// further video tracks would start in mid-GOP.
+func canCompressGOP(input *sdp.Session) bool {
+	videos := 0
+	for _, m := range input.Media {
+		if m.Type == "video" && m.IsPlayable() && !media.IsHidden(&m) {
+			videos++
+		}
+	}
+	return videos < 2 && !slices.ContainsFunc(input.Media, isTS)
+}
+
 // writerTo returns the function that writes the packets of a new input to a flow.
 func (r *relay) writerTo(out *flow.Flow, input *sdp.Session) func(track int, pkt []byte, now time.Time) {
-	tsTrack := slices.IndexFunc(input.Media, func(m sdp.Media) bool { return rtp.CodecOf(m.Encoding) == rtp.MP2T })
+	tsTrack := slices.IndexFunc(input.Media, isTS)
 	switch {
 	case tsTrack < 0:
 		return out.Packet

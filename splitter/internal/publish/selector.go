@@ -27,60 +27,63 @@ const (
 )
 
 var (
-	errGaveUp       = errors.New("no publisher came back")
-	errDisconnected = errors.New("the publisher or fallback has disconnected")
-	errStalled      = errors.New("the publisher or fallback has stalled")
+	errGaveUp       = errors.New("no input came back")
+	errDisconnected = errors.New("the input has disconnected")
+	errStalled      = errors.New("the input has stalled")
 )
 
-// A selector is the live.PullFunc of a path that accepts publishers. It keeps the inputs of all the path's publishers
-// open, also those at other edges, so that a failover waits neither for gossip nor for a connection. The fallback is
-// open only while it is needed.
+// A ranking provides the inputs of a selector: the publishers and the fallback of a path, or the members of a ladder.
+type ranking interface {
+	// rank returns the inputs that should be open, the best first. It gets them from selector.open.
+	rank(ctx context.Context, now time.Time) ([]*input, error)
+	// isPending reports whether the choice must wait, rather than fall on in or a worse input.
+	isPending(in *input, now time.Time) bool
+	// isPreferred reports whether in should replace the current input, although that delivers.
+	isPreferred(in *input) bool
+	// canRestart reports whether the feed may end, so that its viewers reconnect to an input with other tracks.
+	canRestart(now time.Time) bool
+}
+
+// A selector forwards the best input that delivers to a feed.
 //
 // An input is left only for another one that delivers, or when it has disconnected. Until then the relay forwards
 // whatever it sends, so that a pause loses nothing and repeats nothing.
 type selector struct {
-	hub      *Hub
-	feed     *live.Feed
-	rule     Rule
-	fallback live.StreamKey // zero if there is none
-	news     chan struct{}  // capacity 1; see wake
+	hub     *Hub
+	feed    *live.Feed
+	ranking ranking
+	absent  error         // says that no input delivers
+	grace   time.Duration // how long the feed counts as up after the loss of an input
+	news    chan struct{} // capacity 1; see wake
 
-	inputs       []*input // the best first
-	pulls        sync.WaitGroup
-	hadPublisher bool
+	inputs []*input // the best first
+	pulls  sync.WaitGroup
 
 	relay     relay
 	current   *input    // what viewers see, or nil
+	next      *input    // replaces current at its next keyframe; may be nil
 	awaySince time.Time // when the feed was left without media; zero while it has some
 }
 
-func newSelector(h *Hub, f *live.Feed, r Rule) *selector {
-	s := &selector{hub: h, feed: f, rule: r, news: make(chan struct{}, 1), awaySince: time.Now()}
-	switch _, isPublished := h.ruleOf(r.Fallback); {
-	case h.Feeds.IsSource(f.Path), r.Fallback == "" && h.Feeds.HasOrigins():
-		s.fallback = fallbackKey(f.Path)
-	case r.Fallback != "" && !isPublished: // or two paths could be each other's fallback
-		s.fallback = live.StreamKey{Path: r.Fallback}
-	}
-	return s
+func newSelector(h *Hub, f *live.Feed, r ranking, absent error) *selector {
+	return &selector{hub: h, feed: f, ranking: r, absent: absent, news: make(chan struct{}, 1), awaySince: time.Now()}
 }
 
 // wake makes the selector decide again. It does not block.
 func (s *selector) wake() { proxy.Notify(s.news) }
 
 func (s *selector) run(ctx context.Context) error {
-	defer s.hub.addSelector(s)()
-	defer s.hub.fallbacks.release(s)
 	defer s.pulls.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.leave()
-	s.awaitPublishers(ctx)
 	timer := time.NewTimer(checkInterval)
 	defer timer.Stop()
 	for {
 		now := time.Now()
-		s.updateInputs(ctx, now)
+		if err := s.updateInputs(ctx, now); err != nil {
+			return err
+		}
 		if err := s.step(now); err != nil {
 			return err
 		}
@@ -100,152 +103,121 @@ func (s *selector) run(ctx context.Context) error {
 // untilCheck returns how long the selector may sleep. Inputs wake it when they come, go or resume, but a stall is a
 // deadline, and announcements of other edges must be polled.
 func (s *selector) untilCheck(now time.Time) time.Duration {
-	c := s.current
-	switch hasPublisher := c != nil && !c.isFallback() && c.isDelivering(now); {
-	case hasPublisher:
-		return c.untilCheck(now)
-	case s.hub.directory != nil, !s.feed.IsOpen():
+	switch {
+	case !s.isShowing(now):
+		return pollInterval
+	case s.current.isFallback && s.hub.directory != nil:
 		return pollInterval
 	}
-	return checkInterval
+	return s.current.untilCheck(now)
 }
 
-// awaitPublishers waits for publishers that are about to be known, so that the feed does not begin with its fallback.
-func (s *selector) awaitPublishers(ctx context.Context) {
-	h, path := s.hub, s.feed.Path
-	h.awaitAnnouncements(ctx)
-	for h.isConnecting(path) && len(h.offers(path)) == 0 && proxy.Sleep(ctx, pollInterval/5) {
-	}
+func (s *selector) isShowing(now time.Time) bool {
+	return s.current != nil && s.current.isDelivering(now)
 }
 
-// updateInputs opens and closes inputs as publishers come and go, and refreshes them.
-func (s *selector) updateInputs(ctx context.Context, now time.Time) {
-	var inputs []*input
-	for _, o := range s.hub.offers(s.feed.Path) {
-		inputs = append(inputs, s.inputOf(ctx, o.id.key(s.feed.Path), o, now))
+// updateInputs ranks the inputs again, and closes those that are no longer needed.
+func (s *selector) updateInputs(ctx context.Context, now time.Time) error {
+	for _, in := range s.inputs {
+		in.refresh(now)
 	}
-	if len(inputs) > 0 && !s.hadPublisher {
-		s.hadPublisher = true
-		s.hub.fallbacks.markKnown(s)
-	}
-	if c := s.current; c != nil && c.offer.edge != "" && !slices.Contains(inputs, c) {
-		c.refresh(now)
-		if c.isDelivering(now) { // gossip may lose an edge whose media still arrives
-			inputs = append(inputs, c)
-		}
-	}
-	if s.wantsFallback(inputs, now) {
-		in := s.inputOf(ctx, s.fallback, offer{}, now)
-		inputs = append(inputs, in)
-		s.warnOfFallback(in)
-	}
+	inputs, err := s.ranking.rank(ctx, now)
 	for _, in := range s.inputs {
 		if !slices.Contains(inputs, in) {
 			in.close()
 		}
 	}
 	s.inputs = inputs
+	return err
 }
 
-// wantsFallback reports whether the fallback should be open beside the given publishers.
-func (s *selector) wantsFallback(publishers []*input, now time.Time) bool {
-	isUsable := func(in *input) bool { return in.isDelivering(now) || in.isStarting(now) }
-	switch {
-	case s.fallback.Path == "":
-		return false
-	case s.current != nil && s.current.isFallback():
-		return true
-	case slices.ContainsFunc(publishers, isUsable):
-		return false
+// open returns the input with the key k, which it starts if it is new. o is zero unless that is a publisher.
+func (s *selector) open(ctx context.Context, k live.StreamKey, o offer, now time.Time) *input {
+	for _, in := range s.inputs {
+		if in.key == k && in.offer.local == o.local {
+			in.offer = o
+			return in
+		}
 	}
-	return s.fallback.IsInput() || s.hadPublisher || s.hub.fallbacks.acquire(s)
-}
-
-// warnOfFallback logs if the stream that Rule.Fallback names cannot be opened. Nothing else would show a typo there.
-func (s *selector) warnOfFallback(in *input) {
-	if err := in.err(); err != nil && !in.key.IsInput() {
-		s.hub.fallbackWarning.Do(func() {
-			s.feed.Log.Warn("cannot open the fallback of -publish", zap.String("fallback", in.key.Path), zap.Error(err))
-		})
+	in := &input{key: k, offer: o, added: now}
+	if o.local == nil {
+		in.pull = s.hub.startPull(ctx, &s.pulls, k, s.wake)
 	}
-}
-
-// inputOf returns the refreshed input of an offer, whose key is k. It starts the input if it is new.
-func (s *selector) inputOf(ctx context.Context, k live.StreamKey, o offer, now time.Time) *input {
-	var in *input
-	isSame := func(in *input) bool { return in.key == k && in.offer.local == o.local }
-	if i := slices.IndexFunc(s.inputs, isSame); i >= 0 {
-		in = s.inputs[i]
-	} else {
-		in = s.newInput(ctx, k, o.local == nil, now)
-	}
-	in.offer = o
 	in.refresh(now)
 	return in
-}
-
-func (s *selector) newInput(ctx context.Context, k live.StreamKey, isPulled bool, now time.Time) *input {
-	if !isPulled {
-		return &input{key: k, added: now}
-	}
-	return &input{key: k, added: now, pull: s.hub.startPull(ctx, &s.pulls, k, s.wake)}
 }
 
 // step switches to another input if necessary. Its error ends the feed.
 func (s *selector) step(now time.Time) error {
 	if c := s.current; c != nil && c.feed != s.relay.from {
-		s.lose(now)
+		s.lose()
 	}
 	next, mismatch := s.choose(now)
+	if next != nil && next != s.next {
+		next.awaitKeyframe(now)
+	}
+	s.next = next
 	switch {
 	case mismatch != nil:
-		s.feed.Log.Warn("viewers must reconnect", zap.String("to", next.name()), zap.Error(mismatch))
-		return mismatch
-	case next != nil:
+		return s.checkMismatch(mismatch, now)
+	case next != nil && s.canSwitchTo(next, now):
 		s.switchTo(next, now)
+	case next != nil && !s.isShowing(now):
+		return nil // the wait for its keyframe is no outage
 	case !s.feed.IsOpen():
 		return s.checkOpening(now.Sub(s.awaySince))
 	case s.current == nil:
 		return s.checkAway(now)
 	}
-	s.reportMedia(now)
+	s.reportMedia(s.current, now)
 	return nil
 }
 
-// choose returns the input to switch to, or nil to stay. mismatch is set if viewers cannot continue with that input.
-func (s *selector) choose(now time.Time) (next *input, mismatch error) {
-	c := s.current
-	isDelivering := c != nil && c.isDelivering(now)
-	mayResume := c != nil && !isDelivering && now.Sub(c.last) <= s.hub.cfg.Timeout
+// choose returns the input to switch to, or nil to stay. If only inputs with other tracks qualify, it returns the best
+// of them as mismatch.
+func (s *selector) choose(now time.Time) (next, mismatch *input) {
+	isShowing := s.isShowing(now)
+	mayResume := s.current != nil && !isShowing && now.Sub(s.current.last) <= s.hub.cfg.Timeout
 	for _, in := range s.inputs {
-		if !s.feed.IsOpen() && in.isStarting(now) {
-			return nil, nil // all edges should begin with the same input
-		}
-		// Viewers may have seen a part of the GOP in which an input has stalled, or it may be gone from the cache.
-		canTakeOver := !isDelivering || isPreferred(in, c) && in.hasNewGOP()
-		if !in.isDelivering(now) || !canTakeOver {
-			continue
-		}
-		err := s.hub.checkTracks(s.feed, in.feed)
-		if err == nil {
+		switch {
+		case s.ranking.isPending(in, now):
+			return nil, nil
+		case !in.isDelivering(now), isShowing && !s.ranking.isPreferred(in):
+		case s.hub.checkTracks(s.feed, in.feed) == nil:
 			return in, nil
-		}
-		if next == nil && !mayResume {
-			next, mismatch = in, err
+		case !mayResume:
+			mismatch = cmp.Or(mismatch, in)
 		}
 	}
-	return next, mismatch
+	return nil, mismatch
 }
 
-// isPreferred reports whether in should replace a current input that delivers.
-func isPreferred(in, current *input) bool {
-	switch {
-	case in.isFallback() || current.isFallback():
-		return !in.isFallback()
-	case in.offer.role == current.offer.role:
-		return in.offer.isStable && in.offer.id < current.offer.id
+// canSwitchTo reports whether in can take over now. In mid-GOP, it can only if viewers have nothing else, and if its
+// cached GOP neither repeats what they have seen nor adds to their delay.
+func (s *selector) canSwitchTo(in *input, now time.Time) bool {
+	if !s.feed.IsOpen() || in.hasReachedKeyframe() {
+		return true
 	}
-	return in.offer.isStable && in.offer.role == stream.Primary
+	return !s.isShowing(now) && in.Keyframe.After(in.leftAt) && canCompressGOP(in.feed.Flow.Session())
+}
+
+// checkMismatch is called if the input of choice has other tracks than the feed. Its error ends the feed.
+func (s *selector) checkMismatch(in *input, now time.Time) error {
+	switch {
+	case s.ranking.canRestart(now):
+		err := s.hub.checkTracks(s.feed, in.feed)
+		s.feed.Log.Warn("viewers must reconnect", zap.String("to", in.name()), zap.Error(err))
+		return err
+	case s.isShowing(now):
+		s.reportMedia(s.current, now)
+	default:
+		s.feed.Warn("only members with other codecs deliver, so only HLS and DASH play")
+		if s.feed.State() == live.Away {
+			s.markUp(in)
+		}
+		s.reportMedia(in, now)
+	}
+	return nil
 }
 
 // checkTracks returns an error unless the viewers of shown can continue with the tracks of next.
@@ -267,34 +239,38 @@ func describeTracks(s *sdp.Session) (all []string) {
 	return all
 }
 
-// switchTo makes viewers see next. The feed never counts as coming from another edge, even if its input does. It so
-// claims the stream, and HLS stays with the oldest claim whichever publisher is active.
+// switchTo makes viewers see next.
 func (s *selector) switchTo(next *input, now time.Time) {
 	if s.feed.IsOpen() {
-		s.hub.metrics.switches.Inc()
 		s.feed.Log.Info("switching the input", zap.String("to", next.name()))
-	}
-	if c := s.current; c != nil {
-		isDisplaced := c.isDelivering(now)
-		s.leave()
-		if isDisplaced {
-			s.feed.Progress.Switching("a preferred publisher delivers")
-		} else {
-			s.feed.Progress.Interrupted("", errStalled)
+		if !next.isMember() {
+			s.hub.metrics.switches.Inc()
 		}
 	}
-	s.current, s.awaySince = next, time.Time{}
+	if s.isShowing(now) {
+		s.feed.Progress.Switching("a preferred input delivers")
+	} else if s.current != nil {
+		s.reportLoss(errStalled)
+	}
+	s.leave()
+	s.current, s.next, s.awaySince = next, nil, time.Time{}
 	s.countShown(1)
 	s.relay.start(next.feed, s.feed, s.startMode(next, now))
-	s.feed.MarkUp(live.Origin{Name: next.name(), IsInput: true})
-	s.feed.Progress.Delivering(next.name())
+	s.markUp(next)
+}
+
+// markUp never lets the feed count as coming from another edge, even if its input does. It so claims the stream, and
+// HLS stays with the oldest claim whichever input is active.
+func (s *selector) markUp(from *input) {
+	s.feed.MarkUp(live.Origin{Name: from.name(), IsInput: true})
+	s.feed.Progress.Delivering(from.name())
 }
 
 // startMode returns how the feed begins with the cached GOP of an input. If it already has viewers, the GOP's
 // timestamps are compressed and its audio is left out, so that their video resumes at once and their latency does not
 // grow. An encoder that has only just begun has nothing to skip.
 func (s *selector) startMode(in *input, now time.Time) string {
-	hasJustBegun := in.pull == nil && in.hasNewGOP() && now.Sub(in.since) < pollInterval
+	hasJustBegun := in.pull == nil && in.hasReachedKeyframe() && now.Sub(in.since) < pollInterval
 	if !s.feed.IsOpen() || hasJustBegun {
 		return flow.StartBurst
 	}
@@ -308,14 +284,13 @@ func (s *selector) countShown(delta int32) {
 	}
 }
 
-// reportMedia passes the arrival times and the title of the current input on to the feed, and reports a long silence.
-func (s *selector) reportMedia(now time.Time) {
-	c := s.current
-	s.feed.ObserveMedia(c.Any, c.Video)
-	if title := c.feed.Flow.Title(); title != s.feed.Flow.Title() {
+// reportMedia passes the arrival times and the title of an input on to the feed, and reports a long silence.
+func (s *selector) reportMedia(in *input, now time.Time) {
+	s.feed.ObserveMedia(in.Any, in.Video)
+	if title := in.feed.Flow.Title(); title != s.feed.Flow.Title() {
 		s.feed.Flow.SetTitle(title)
 	}
-	isSilent := !c.isDelivering(now) && now.Sub(c.Any) > s.hub.cfg.Timeout
+	isSilent := !in.isDelivering(now) && now.Sub(in.Any) > s.hub.cfg.Timeout
 	switch wasSilent := !s.awaySince.IsZero(); {
 	case isSilent && wasSilent:
 		s.reportFailure(now)
@@ -324,7 +299,7 @@ func (s *selector) reportMedia(now time.Time) {
 		s.feed.Progress.Interrupted("", errStalled)
 	case wasSilent:
 		s.awaySince = time.Time{}
-		s.feed.Progress.Delivering(c.name())
+		s.feed.Progress.Delivering(in.name())
 	}
 }
 
@@ -332,20 +307,33 @@ func (s *selector) leave() {
 	if s.current != nil {
 		s.relay.stop()
 		s.countShown(-1)
+		s.current.leftAt = time.Now()
 		s.current = nil
 	}
 }
 
 // lose leaves the current input, which has disconnected. Viewers stay connected.
-func (s *selector) lose(now time.Time) {
+func (s *selector) lose() {
 	s.leave()
-	s.awaySince = cmp.Or(s.awaySince, now)
-	s.feed.Progress.Interrupted("", errDisconnected)
-	s.feed.MarkAway()
+	s.feed.Flow.SourceLost()
+	s.reportLoss(errDisconnected)
+}
+
+// reportLoss records why the current input is left.
+func (s *selector) reportLoss(cause error) {
+	if s.grace > 0 {
+		s.feed.Progress.Switching(cause.Error())
+	} else {
+		s.feed.Progress.Interrupted("", cause)
+	}
 }
 
 // checkAway is called while an open feed has no input. It returns an error once viewers have waited long enough.
 func (s *selector) checkAway(now time.Time) error {
+	s.awaySince = cmp.Or(s.awaySince, now)
+	if s.feed.State() == live.Up && now.Sub(s.awaySince) >= s.grace {
+		s.feed.MarkAway()
+	}
 	mayDeliver := func(in *input) bool { return in.err() == nil }
 	isHopeless := s.hub.hasYielded.Load() && !slices.ContainsFunc(s.inputs, mayDeliver)
 	if isHopeless || now.Sub(s.awaySince) >= s.hub.cfg.ReconnectTimeout {
@@ -358,27 +346,28 @@ func (s *selector) checkAway(now time.Time) error {
 // reportFailure makes the stream count as failed, once the feed has been away for Config.Timeout.
 func (s *selector) reportFailure(now time.Time) {
 	if now.Sub(s.awaySince) >= s.hub.cfg.Timeout && s.feed.Progress.Status().State != stream.Failed {
-		s.feed.Progress.Interrupted(stream.NoMedia, errors.New("no publisher or fallback delivers"))
+		s.feed.Progress.Interrupted(stream.NoMedia, s.absent)
 	}
 }
 
 // checkOpening is called while a feed waits for its first input. It returns the refusal for the viewers once all inputs
-// have failed: that of the last one, which is the fallback if there is one.
+// have failed.
 func (s *selector) checkOpening(waited time.Duration) error {
 	if waited > live.KeyframeTimeout {
-		return refusal(proxy.OriginSlow, "the publisher or the fallback is connected, but sends no media")
+		return refusal(proxy.OriginSlow, "the publisher or source is connected, but sends no media")
 	}
-	err := notPublished()
+	var fault error
 	for _, in := range s.inputs {
-		if err = in.err(); err == nil {
+		err := in.err()
+		if err == nil {
 			return nil
 		}
+		if reason := proxy.Refused(err).Reason; reason != proxy.NotFound && reason != proxy.NoOrigin {
+			fault = cmp.Or(fault, err)
+		}
 	}
-	switch reason := proxy.Refused(err).Reason; {
-	case reason != proxy.NotFound && reason != proxy.NoOrigin:
-		return err
-	case s.hub.directory != nil && waited < gossipDelay:
-		return nil
+	if fault != nil || s.hub.directory != nil && waited < gossipDelay {
+		return fault
 	}
-	return notPublished()
+	return refusal(proxy.NotFound, s.absent.Error())
 }

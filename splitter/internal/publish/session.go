@@ -112,7 +112,7 @@ func (s *inputSink) Packet(track int, pkt []byte, now time.Time) {
 	} else {
 		s.Flow.Packet(track, pkt, now)
 	}
-	if s.session.activity.observe(s.Arrivals()) {
+	if s.session.activity.observe(s.Arrivals()) != unchanged {
 		s.session.hub.wakeSelector(s.session.path)
 	}
 }

@@ -25,7 +25,8 @@ func TestLadderOfOneEncoder(t *testing.T) {
 		"-map 0 -map 0 -map 0 -map 1 -s:v:1 128x72 -s:v:2 64x36 -c:v libx264 -preset ultrafast -pix_fmt yuv420p "+
 		"-g 25 -c:a aac clip.mp4")...)
 	flags, _ := rtmpFlags(t)
-	n := harness.StartNode(t, append(flags, "-publish", "/live/", "-abr", "/live/*=/live/*_{108,72,36}")...)
+	n := harness.StartNode(t, append(flags, "-publish", "/live/", "-abr", "/live/*=/live/*_{108,72,36}",
+		"-splitter.failback", "1s")...)
 	args := []string{"-nostdin", "-v", "warning", "-re", "-stream_loop", "-1", "-i", filepath.Join(dir, "clip.mp4")}
 	for i, height := range []string{"108", "72", "36"} {
 		args = append(args, strings.Fields(fmt.Sprintf("-map v:%d -map a -c copy -tag:v 7 -tag:a 10 -f fifo "+
