@@ -14,7 +14,7 @@ PACKAGES := curl ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-base gstreamer1.
             haproxy nginx libnginx-mod-stream libnginx-mod-rtmp icecast2 vlc-bin vlc-plugin-base chromium-headless-shell gcc libc6-dev man-db zsh fish systemd prometheus \
             git iproute2 $(if $(shell command -v npm),,npm)
 PLAYERS  := build/players/hls.min.js build/players/dash.all.min.js build/players/shaka-player.compiled.js \
-            build/players/axe.min.js
+            build/players/video.min.js build/players/axe.min.js
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
 # Use the toolchain that GO names, and only the dependencies in go.mod.
@@ -179,6 +179,8 @@ build/players/dash.all.min.js:
 	$(call player,dashjs@5.2.1,dist/modern/umd/dash.all.min.js,3a22b1f4576ab294f41e56f156cec7972a5f83edda379416778293ff22d2eb49)
 build/players/shaka-player.compiled.js:
 	$(call player,shaka-player@5.2.12,dist/shaka-player.compiled.js,b22dfdba631104c48a654cb623b08b0f79e2d52c83c0e9b4b7cff54730b55894)
+build/players/video.min.js:
+	$(call player,video.js@8.24.1,dist/video.min.js,22394426b1c285f77afd575cd9cd63ae84f033ef08d39b315c2a5c6726d3f8b7)
 build/players/axe.min.js:
 	$(call player,axe-core@4.10.3,axe.min.js,880970c081707360e64f34cea25ff91892f5bc95675b0776925b9709dd8a68bb)
 

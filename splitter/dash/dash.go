@@ -13,11 +13,8 @@ import (
 	"errors"
 	"strconv"
 	"strings"
-	"sync"
-	"time"
 
 	"weir/splitter/hls"
-	"weir/splitter/internal/format/manifest"
 )
 
 // Prefix starts the name of every file in a manifest.
@@ -28,11 +25,7 @@ type Muxer struct {
 	source *hls.Muxer
 	query  string
 	id     string // see hls.Muxer.ID
-
-	mu      sync.Mutex
-	newest  int64  // number of the last segment in text
-	text    []byte // the cached manifest without its footer
-	periods []*period
+	mpd    presentation
 }
 
 // New returns a muxer for the segments of from. query, without a question mark, is appended to every URL in the
@@ -43,17 +36,7 @@ func New(from *hls.Muxer, query string) *Muxer {
 
 // Manifest returns the current MPD. It waits until there is a complete segment.
 func (mux *Muxer) Manifest(ctx context.Context) (*hls.Response, error) {
-	all, listed, err := mux.source.Segments(ctx)
-	if err != nil {
-		return nil, err
-	}
-	mux.mu.Lock()
-	defer mux.mu.Unlock()
-	if n := all[len(all)-1].Number; n > mux.newest {
-		mux.newest, mux.text = n, mux.render(all[len(all)-listed:])
-	}
-	end := manifest.AppendLiveEnd(nil, time.Now())
-	return &hls.Response{Type: manifest.MPDType, Pieces: [][]byte{mux.text, end}}, nil
+	return mux.mpd.manifest(ctx, []*hls.Muxer{mux.source}, mux.query)
 }
 
 // ErrRetry is returned by Get for a segment that was completed during the request. The next manifest lists it.

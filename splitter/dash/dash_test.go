@@ -35,7 +35,12 @@ type mpd struct {
 }
 
 type adaptationSet struct {
-	Type     string `xml:"contentType,attr"`
+	Type  string         `xml:"contentType,attr"`
+	Track representation `xml:"Representation"`
+}
+
+type representation struct {
+	Needs    []xml.Attr `xml:",any,attr"`
 	Template struct {
 		Rate   int64  `xml:"timescale,attr"`
 		Offset int64  `xml:"presentationTimeOffset,attr"`
@@ -46,9 +51,6 @@ type adaptationSet struct {
 			D int64 `xml:"d,attr"`
 		} `xml:"SegmentTimeline>S"`
 	} `xml:"SegmentTemplate"`
-	Needs struct {
-		Attrs []xml.Attr `xml:",any,attr"`
-	} `xml:"Representation"`
 }
 
 // seconds parses an ISO 8601 duration in seconds.
@@ -85,16 +87,16 @@ func (p *player) reload() (m mpd) {
 	for _, period := range m.Period {
 		for _, s := range period.Sets {
 			key := period.ID + s.Type
-			if attrs := fmt.Sprint(s.Needs, period.Start, s.Template.Init); p.attrs[key] == "" {
+			if attrs := fmt.Sprint(s.Track.Needs, period.Start, s.Track.Template.Init); p.attrs[key] == "" {
 				p.attrs[key] = attrs
 			} else if p.attrs[key] != attrs {
 				t.Errorf("%s was %s, and is %s now", key, p.attrs[key], attrs)
 			}
 			if off := seconds(t, period.Start) - time.Duration(
-				float64(s.Template.Offset)/float64(s.Template.Rate)*1e9); off.Abs() > time.Millisecond {
+				float64(s.Track.Template.Offset)/float64(s.Track.Template.Rate)*1e9); off.Abs() > time.Millisecond {
 				t.Errorf("the clock of %s is off by %v", key, off)
 			}
-			p.fetch(s.Template.Init)
+			p.fetch(s.Track.Template.Init)
 			p.segments(&s)
 		}
 	}
@@ -104,8 +106,8 @@ func (p *player) reload() (m mpd) {
 // segments checks that each new segment has the start time and duration that the manifest gives.
 func (p *player) segments(s *adaptationSet) {
 	p.t.Helper()
-	for _, at := range s.Template.S {
-		file := p.fetch(strings.Replace(s.Template.Media, "$Time$", fmt.Sprint(at.T), 1))
+	for _, at := range s.Track.Template.S {
+		file := p.fetch(strings.Replace(s.Track.Template.Media, "$Time$", fmt.Sprint(at.T), 1))
 		if file == "" {
 			continue
 		}
@@ -120,7 +122,7 @@ func (p *player) segments(s *adaptationSet) {
 			p.t.Errorf("%s at %d for %d has %d tracks, at %d for %d", s.Type, at.T, at.D, len(parts[0].Tracks),
 				track.BaseTime, duration)
 		}
-		end := time.Unix((at.T+at.D)/s.Template.Rate, (at.T+at.D)%s.Template.Rate*1e9/s.Template.Rate)
+		end := time.Unix((at.T+at.D)/s.Track.Template.Rate, (at.T+at.D)%s.Track.Template.Rate*1e9/s.Track.Template.Rate)
 		p.latency = time.Since(end)
 	}
 }
@@ -152,13 +154,13 @@ func TestManifest(t *testing.T) {
 		p := newPlayer(t, New(f.muxer, ""))
 		f.run(25*4 + 3)
 		m := p.reload()
-		video := fmt.Sprint(m.Period[0].Sets[0].Needs)
+		video := fmt.Sprint(m.Period[0].Sets[0].Track.Needs)
 		for _, want := range []string{"avc1.42C028", "1920", "1080", " 25}"} {
 			if !strings.Contains(video, want) {
 				t.Errorf("video: %s, want %s", video, want)
 			}
 		}
-		if audio := fmt.Sprint(m.Period[0].Sets[1].Needs); !strings.Contains(audio, "mp4a.40.2") ||
+		if audio := fmt.Sprint(m.Period[0].Sets[1].Track.Needs); !strings.Contains(audio, "mp4a.40.2") ||
 			!strings.Contains(audio, "48000") {
 			t.Errorf("audio: %s", audio)
 		}
@@ -172,11 +174,11 @@ func TestManifest(t *testing.T) {
 				t.Errorf("the last segment ended %v ago", p.latency)
 			}
 		}
-		if n := len(m.Period[0].Sets[1].Template.S); n != 7 || len(m.Period) != 1 {
+		if n := len(m.Period[0].Sets[1].Track.Template.S); n != 7 || len(m.Period) != 1 {
 			t.Errorf("%d audio segments in %d periods", n, len(m.Period))
 		}
 
-		last := m.Period[0].Sets[0].Template
+		last := m.Period[0].Sets[0].Track.Template
 		next := strings.Replace(last.Media, "$Time$", fmt.Sprint(last.S[len(last.S)-1].T+last.S[len(last.S)-1].D), 1)
 		came := make(chan error, 1)
 		go func() {
@@ -199,8 +201,8 @@ func TestManifest(t *testing.T) {
 			t.Errorf("%d periods after a gap, want the one", len(m.Period))
 		}
 		gaps := 0
-		for i, s := range m.Period[0].Sets[0].Template.S[1:] {
-			if before := m.Period[0].Sets[0].Template.S[i]; s.T > before.T+before.D+90000 {
+		for i, s := range m.Period[0].Sets[0].Track.Template.S[1:] {
+			if before := m.Period[0].Sets[0].Track.Template.S[i]; s.T > before.T+before.D+90000 {
 				gaps++
 			}
 		}
@@ -214,10 +216,10 @@ func TestManifest(t *testing.T) {
 			f.sets = append(f.sets, set)
 		}
 		f.run(25*4 + 3)
-		if m = p.reload(); len(m.Period) != 2 || !strings.Contains(fmt.Sprint(m.Period[1].Sets[0].Needs), "352") {
+		if m = p.reload(); len(m.Period) != 2 || !strings.Contains(fmt.Sprint(m.Period[1].Sets[0].Track.Needs), "352") {
 			t.Fatalf("new parameter sets did not start a new period: %+v", m.Period)
 		}
-		if s := m.Period[1].Sets[0].Template; s.S[0].T-s.Offset > 90 || s.S[0].T < s.Offset {
+		if s := m.Period[1].Sets[0].Track.Template; s.S[0].T-s.Offset > 90 || s.S[0].T < s.Offset {
 			t.Errorf("the period starts %d ticks before its video", s.S[0].T-s.Offset)
 		}
 		f.run(25 * 20)
@@ -285,16 +287,16 @@ func TestSubstitute(t *testing.T) {
 		}
 		p := newPlayer(t, first)
 		for _, set := range p.reload().Period[0].Sets {
-			if string(substitute(set.Template.Init)) != p.seen[set.Template.Init] {
+			if string(substitute(set.Track.Template.Init)) != p.seen[set.Track.Template.Init] {
 				t.Errorf("the %s init segment differs", set.Type)
 			}
 			elapsed := func(ticks int64) int64 { // in seconds
-				return (ticks - set.Template.S[0].T + set.Template.Rate/2) / set.Template.Rate
+				return (ticks - set.Track.Template.S[0].T + set.Track.Template.Rate/2) / set.Track.Template.Rate
 			}
 			got := "" // the start of each listed segment, and those of the fragments that replace it
-			for _, s := range set.Template.S {
+			for _, s := range set.Track.Template.S {
 				var parts fmp4.Parts
-				name := strings.Replace(set.Template.Media, "$Time$", fmt.Sprint(s.T), 1)
+				name := strings.Replace(set.Track.Template.Media, "$Time$", fmt.Sprint(s.T), 1)
 				proxytest.Must(t, parts.Unmarshal(substitute(name)))
 				starts := []int64{}
 				for _, part := range parts {

@@ -1,213 +1,190 @@
 package dash
 
 import (
+	"context"
 	"fmt"
-	"hash/crc32"
 	"slices"
+	"sort"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/splitter/hls"
-	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
 )
 
-// A period is a DASH Period: consecutive segments with the same init segment and tracks. Its attributes never change,
-// except for sapType. That field is the stream access point type, and is updated to cover each new video segment.
-type period struct {
-	initNumber int
-	last       int64 // the number of its newest segment
-	tracks     []trackName
-	id         string
-	start      time.Duration        // since the Unix epoch
-	renditions []manifest.Rendition // by track
-	sapType    int                  // the highest among its video segments so far; 0 if one had no keyframe first
+// A presentation is the MPD of a ladder's muxers, or of a single one. It remembers what must not change while the
+// window slides.
+type presentation struct {
+	mu        sync.Mutex
+	horizon   time.Duration       // of text: the time that all renditions have reached
+	text      []byte              // without its footer
+	histories map[string]*history // by the ID of the muxer
+	newest    change              // that has started a Period
+	pairings  map[pairing]bool    // whether the tracks are aligned
 }
 
-// newMPD returns a manifest without periods for a window of segments.
-func newMPD(target time.Duration, all []hls.Segment) *manifest.MPD {
-	var window, longest time.Duration
-	for i := range all {
-		window += all[i].Lasts
-		longest = max(longest, all[i].Lasts)
-	}
-	// Listed segments are complete, and players poll every half target duration, so a delay of two target durations is
-	// enough.
-	return &manifest.MPD{MinBufferTime: target, MaxSegmentDuration: longest, Live: &manifest.Live{
-		PublishTime: time.Now(), UpdateInterval: target / 2, TimeShiftDepth: max(window, 7*target),
-		PresentationDelay: 2*target + time.Second,
-	}}
-}
+// A pairing is two video tracks in a Period.
+type pairing struct{ period, a, b string }
 
-// render returns the manifest for the given segments, without its footer.
-func (mux *Muxer) render(all []hls.Segment) []byte {
-	mpd := newMPD(mux.source.TargetDuration(), all)
-	var periods []*period
-	for from := 0; from < len(all); {
-		to := from + 1
-		for to < len(all) && isSamePeriod(&all[from], &all[to]) {
-			to++
+// manifest returns the current MPD. It waits until each muxer has a complete segment.
+func (p *presentation) manifest(ctx context.Context, all []*hls.Muxer, query string) (*hls.Response, error) {
+	var windows []window
+	horizon := manifest.Forever
+	for _, m := range all {
+		segments, listed, err := m.Segments(ctx)
+		if err != nil {
+			return nil, err
 		}
-		p := mux.period(all[from:to], from == 0)
-		p.updateSAPType(all[from:to])
-		periods = append(periods, p)
-		mpd.Periods = append(mpd.Periods, mux.describePeriod(p, all[from:to], &all[len(all)-1]))
-		from = to
+		segments = segments[len(segments)-listed:]
+		if gap, ok := m.OpenGap(); ok && gap.Number == segments[listed-1].Number+1 { // a failure must be known at once
+			segments = append(segments, gap)
+		}
+		windows = append(windows, window{Muxer: New(m, query), segments: segments})
+		horizon = min(horizon, endOf(&segments[len(segments)-1]))
 	}
-	mux.periods = periods
-	addSplices(mpd.Periods, mux.source.Splices())
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if horizon > p.horizon {
+		p.text, p.horizon = p.render(windows, horizon), horizon
+	}
+	end := manifest.AppendLiveEnd(nil, time.Now())
+	return &hls.Response{Type: manifest.MPDType, Pieces: [][]byte{p.text, end}}, nil
+}
+
+// render returns the manifest without its footer.
+func (p *presentation) render(windows []window, horizon time.Duration) []byte {
+	end := p.follow(windows, horizon)
+	var renditions [][]manifest.Run
+	var expired time.Duration // some rendition has lost its segments before this time
+	for _, w := range windows {
+		renditions = append(renditions, w.describeRuns())
+		if first := &w.segments[0]; first.Number > w.origin {
+			expired = max(expired, presentationStart(first))
+		}
+	}
+	last := &windows[len(windows)-1]
+	mpd := last.newMPD()
+	mpd.Periods = manifest.Periods(renditions, windows[0].source.Splices(), end)
+	for len(mpd.Periods) > 1 && mpd.Periods[1].Start <= expired+manifest.Tolerance {
+		mpd.Periods = mpd.Periods[1:]
+	}
+	known := p.pairings
+	p.pairings = map[pairing]bool{}
+	for i := range mpd.Periods {
+		period := &mpd.Periods[i]
+		period.ID = last.periodID(period)
+		period.AreAligned = p.keepAlignment(*period, known, last.source.Ladder())
+	}
 	return mpd.AppendMPD(nil)
 }
 
-func isSamePeriod(a, b *hls.Segment) bool {
-	hasSameTracks := a.Program == b.Program || slices.Equal(offeredTracks(a), offeredTracks(b))
-	return a.Inits == b.Inits && a.IsGap == b.IsGap && hasSameTracks
-}
-
-// fits reports whether a segment has the period's init segment and tracks.
-func (p *period) fits(s *hls.Segment) bool {
-	return !s.IsGap && p.initNumber == s.Inits && slices.Equal(p.tracks, offeredTracks(s))
-}
-
-// addSplices adds each splice to the period in which it lies.
-func addSplices(periods []manifest.Period, splices []manifest.Splice) {
-	for _, s := range splices {
-		for i := range slices.Backward(periods) {
-			if p := &periods[i]; p.Start <= time.Duration(s.Time.UnixNano())+startTolerance {
-				p.Splices = append(p.Splices, s)
-				break
-			}
+// keepAlignment returns a Period.AreAligned that keeps its first answer, since the AdaptationSets of a Period must not
+// change. The single segments of a new Period may end together by chance, so the ladder's keyframes count too.
+func (p *presentation) keepAlignment(
+	period manifest.Period, known map[pairing]bool, l *hls.Ladder,
+) func(a, b *manifest.Representation) bool {
+	return func(a, b *manifest.Representation) bool {
+		key := pairing{period.ID, a.Key, b.Key}
+		isAligned, ok := known[key]
+		if !ok {
+			startTogether := a.Template.Timeline[0].Start == b.Template.Timeline[0].Start
+			isAligned = period.AreAligned(a, b) && (startTogether || l.IsAligned())
 		}
+		p.pairings[key] = isAligned
+		return isAligned
 	}
 }
 
-// period returns the period of the given segments, creating it if it is new. A muxer's first period starts at the Unix
-// epoch, so that another muxer of the same stream describes it identically.
-func (mux *Muxer) period(all []hls.Segment, isFirstListed bool) *period {
-	first, last := &all[0], all[len(all)-1].Number
-	for i, p := range mux.periods {
-		hasNoEnd := isFirstListed && i == len(mux.periods)-1 // and the MPD has not been requested for a whole window
-		if p.fits(first) && (p.last >= first.Number || hasNoEnd) {
-			p.last = last
-			return p
-		}
-	}
-	p := newPeriod(all, 0)
-	p.last, p.id = last, fmt.Sprintf("%08x", crc32.ChecksumIEEE(first.Head.Bytes))
-	if len(mux.periods) > 0 || !isFirstListed {
-		p.start = presentationStart(first).Truncate(time.Millisecond)
-		p.id += fmt.Sprintf("-%d", p.start/time.Millisecond)
-	}
-	return p
+// A window holds the listed segments of one muxer.
+type window struct {
+	*Muxer
+	*history
+	segments []hls.Segment
 }
 
-func newPeriod(all []hls.Segment, start time.Duration) *period {
-	p := &period{initNumber: all[0].Inits, tracks: offeredTracks(&all[0]), start: start, sapType: 1}
-	for _, name := range p.tracks {
-		p.renditions = append(p.renditions, describeTrack(all, name))
+// newMPD returns a manifest without Periods.
+func (w *window) newMPD() *manifest.MPD {
+	target := w.source.TargetDuration()
+	var length, longest time.Duration
+	for _, s := range w.segments {
+		length, longest = length+s.Lasts, max(longest, s.Lasts)
 	}
-	return p
+	// Listed segments are complete, and players poll every half target duration, so a delay of two target durations is
+	// enough. A ladder waits for its slowest rendition, and its players need a buffer in which to step down.
+	delay := 2*target + time.Second
+	if w.source.Ladder() != nil {
+		delay, longest = delay+target, max(longest, target+time.Second/2)
+	}
+	return &manifest.MPD{MinBufferTime: target, MaxSegmentDuration: longest, Live: &manifest.Live{
+		PublishTime: time.Now(), UpdateInterval: target / 2, TimeShiftDepth: max(length, 7*target),
+		PresentationDelay: delay,
+	}}
 }
 
-func (p *period) updateSAPType(all []hls.Segment) {
-	for i := 0; i < len(all) && p.sapType > 0; i++ {
-		if t := all[i].SAPType(); t == 0 || t > p.sapType {
-			p.sapType = t
-		}
+// periodID returns an ID that another muxer of the same stream chooses too.
+func (w *window) periodID(p *manifest.Period) string {
+	if w.source.Ladder() != nil {
+		return "ladder-" + p.ID
 	}
+	n := sort.Search(len(w.runs), func(i int) bool { return w.runs[i].start > p.Start })
+	return strings.TrimSuffix(fmt.Sprintf("%08x-%s", w.runs[n-1].checksum, p.ID), "-0")
 }
 
-// subtitleBandwidth is what a subtitle track declares, in bits per second.
-const subtitleBandwidth = 2000
-
-// describeTrack returns the rendition of a track. The bandwidth is 25% above the peak of the given segments.
-func describeTrack(all []hls.Segment, name trackName) manifest.Rendition {
-	t, _ := trackOf(&all[0], name)
-	if t.Kind == media.Text {
-		return manifest.Rendition{Codecs: t.CodecString, Bandwidth: subtitleBandwidth}
-	}
-	var peak float64 // bits per second
-	var samples int
-	var length float64
-	for i := range all {
-		of, _ := trackOf(&all[i], name)
-		if _, duration := of.span(); duration > 0 {
-			n, size := of.samples().Size()
-			seconds := float64(duration) / float64(t.ClockRate)
-			peak = max(peak, float64(8*size)/seconds)
-			samples, length = samples+n, length+seconds
+// describeRuns returns the runs that have started a Period.
+func (w *window) describeRuns() (all []manifest.Run) {
+	for _, segments := range split(w.segments) {
+		if r := w.runOf(&segments[0]); r != nil {
+			all = append(all, manifest.Run{Start: r.start, Representations: w.describe(r, segments)})
 		}
 	}
-	bandwidth := max(1, int64(peak*5/4))
-	r := manifest.Rendition{Codecs: t.CodecString, Bandwidth: bandwidth, SampleRate: t.SampleRate, Channels: t.Channels}
-	if t.Kind == media.Video {
-		head := t.init()
-		rate := bmff.VideoFormatOf(head).FrameRate(float64(samples) / length)
-		r.Video = manifest.NewVideo(t.Width, t.Height, head, rate)
-	}
-	return r
+	return all
 }
 
-// describePeriod returns a Period with one AdaptationSet per track. The main audio is labeled as in the newest segment
-// of the manifest, since players match the tracks of successive periods by their language.
-func (mux *Muxer) describePeriod(p *period, all []hls.Segment, newest *hls.Segment) manifest.Period {
-	described := manifest.Period{ID: p.id, Start: p.start}
-	for i, name := range p.tracks {
-		t, _ := trackOf(&all[len(all)-1], name)
-		set := manifest.AdaptationSet{ID: t.index, SAPType: 1, Template: mux.template(p, all, name), Track: t.labels()}
-		if now, ok := trackOf(newest, name); ok && set.Track.Kind == "" {
-			set.Track = now.labels()
-		}
-		r := manifest.Representation{ID: string(t.Kind), Rendition: p.renditions[i]}
-		if t.further != nil {
-			set.ID, r.ID = len(muxedTracks)+t.index, string(name)
-		}
-		if program := t.segment.Program; program != nil && t.isFirst() {
-			set.HasID3 = program.HasID3
-			if r.Video != nil {
-				r.Video.Captions = media.ParseCaptions(program.Captions)
-			}
-		}
-		if r.Video != nil {
-			set.SAPType = p.sapType
-		}
-		set.Representations = []manifest.Representation{r}
-		if t.further == nil || len(set.Template.Timeline) > 0 {
-			described.Sets = append(described.Sets, set)
-		}
+// videoCodecs has the codecs of a ladder by the ID of their first AdaptationSet.
+var videoCodecs = []media.Codec{media.H264, media.H265, media.AV1, media.VP9}
+
+// describe returns the tracks of a run's segments.
+func (w *window) describe(of *run, segments []hls.Segment) (all []manifest.Representation) {
+	last := &segments[len(segments)-1]
+	if last.IsGap {
+		return nil
 	}
-	return described
+	for i := range segments {
+		of.sapType = manifest.CommonSAPType(of.sapType, segments[i].SAPType())
+	}
+	for _, described := range last.Describe() {
+		name := trackName(described.Key)
+		t, _ := trackOf(last, name)
+		r := manifest.Representation{
+			Track: described, Template: w.template(segments, name), SetID: len(muxedTracks) + t.index,
+			SAPType: of.sapType, HasID3: t.hasID3(),
+		}
+		if t.further == nil {
+			r.Key, r.SetID = string(t.Kind), t.index
+		}
+		if name := w.source.Name(); name == hls.AudioMember {
+			r.SetID += len(videoCodecs)
+		} else if name != "" {
+			r.Key, r.SetID = name, max(0, slices.Index(videoCodecs, t.Codec))
+		}
+		all = append(all, r)
+	}
+	return all
 }
 
-// labels returns the language and the role of a track among which players choose, or the zero Track.
-func (t *track) labels() (labels media.Track) {
-	audio, _ := t.segment.Offered()
-	muxed := slices.IndexFunc(audio, func(a mp4.ProgramTrack) bool { return a.IsMuxed })
-	switch {
-	case t.further != nil:
-		labels = t.further.Track
-		labels.IsDefault = t.Kind == media.Audio && muxed < 0 && audio[0].Key == t.further.Key
-	case t.Kind == media.Audio && muxed >= 0:
-		labels = audio[muxed].Track
-		labels.IsDefault = true
-	}
-	return labels
-}
-
-// template lists the segments of one track of a period.
-func (mux *Muxer) template(p *period, all []hls.Segment, name trackName) *manifest.SegmentTemplate {
+// template lists one track of a run's segments.
+func (mux *Muxer) template(all []hls.Segment, name trackName) manifest.SegmentTemplate {
 	first, _ := trackOf(&all[0], name)
 	query := ""
 	if mux.query != "" {
 		query = "?" + strings.ReplaceAll(mux.query, "$", "$$")
 	}
-	t := &manifest.SegmentTemplate{
-		Timescale: first.ClockRate, TimeOffset: codec.Ticks(p.start, first.ClockRate),
-		Init:  fmt.Sprintf("%s%d.mp4%s", mux.filePrefix(name, "init"), p.initNumber, query),
-		Media: mux.filePrefix(name, "seg") + "$Time$.m4s" + query,
+	t := manifest.SegmentTemplate{
+		Timescale: first.ClockRate,
+		Init:      fmt.Sprintf("%s%d.mp4%s", mux.filePrefix(name, "init"), all[0].Inits, query),
+		Media:     mux.filePrefix(name, "seg") + "$Time$.m4s" + query,
 	}
 	for i := range all {
 		if at, duration := spanOf(&all[i], name); duration > 0 {

@@ -101,13 +101,16 @@ func (mux *Muxer) content(ctx context.Context, t track) [][]byte {
 		return [][]byte{subtitle.WVTTSegment(s.Number, cues, s.Start+offset, s.Start+s.Lasts+offset)}
 	}
 	pieces := t.samples().Fragment(s.Number, codec.Ticks(offset, t.ClockRate))
-	if t.isFirst() && s.Program != nil && s.Program.HasID3 {
+	if t.hasID3() {
 		return append(s.ID3Boxes(offset), pieces...)
 	}
 	return pieces
 }
 
-func (t *track) isFirst() bool { return t.further == nil && t.index == 0 }
+func (t *track) hasID3() bool {
+	isFirst := t.further == nil && t.index == 0
+	return isFirst && t.segment.Program != nil && t.segment.Program.HasID3
+}
 
 // ticksAt returns the manifest time of t.
 func ticksAt(t time.Time, rate int) int64 { return codec.Ticks(time.Duration(t.UnixNano()), rate) }

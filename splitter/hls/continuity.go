@@ -2,7 +2,6 @@ package hls
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -159,18 +158,15 @@ func totalDuration(fragments []*mp4.Fragment) (d time.Duration) {
 	return d
 }
 
-// chooseTargets derives the bandwidth, the frame rate and, unless they are inherited, the target durations from the
-// first fragments.
+// chooseTargets derives the frame rate and, unless they are inherited, the target durations from the first fragments.
 func (m *Muxer) chooseTargets(fragments []*mp4.Fragment) {
 	t := &m.continuity
 	var gop, sinceKey time.Duration // gop is the longest
-	var size int64
 	for _, f := range fragments {
 		if f.Key {
 			sinceKey = 0
 		}
 		sinceKey += f.Lasts
-		size += int64(len(f.Bytes))
 		gop = min(max(gop, sinceKey), maxGOP)
 	}
 	length := max(totalDuration(fragments), time.Millisecond)
@@ -178,9 +174,6 @@ func (m *Muxer) chooseTargets(fragments []*mp4.Fragment) {
 	if fragments[0].Head.HasVideo() {
 		m.rates.frameRate = frameRate(average)
 	}
-	m.rates.averageBandwidth = bitRate(size, length)
-	measured := max(m.rates.averageBandwidth, peakBitRate(fragments)) * 5 / 4
-	m.rates.peakBandwidth = max(m.rates.peakBandwidth, measured) // a ladder may have declared more
 	gop = segmentDuration(gop)
 	if t.Part == 0 { // no inherited targets
 		t.Segment = targetSeconds(gop)
@@ -229,47 +222,3 @@ func partFrames(part, frame, segment time.Duration) int {
 	}
 	return n
 }
-
-// variantBitrates holds the bit rates and the frame rate that the multivariant playlist declares.
-type variantBitrates struct {
-	peakBandwidth, averageBandwidth int64   // bits per second
-	frameRate                       float64 // the highest; 0 without video
-}
-
-// observe raises the peak bandwidth and the frame rate to those of a complete segment. It ignores a segment shorter
-// than a second, whose size is mostly its keyframe. It also ignores an excess of one frame over the known frame rate,
-// which is timestamp jitter.
-func (b *variantBitrates) observe(g *segment, frames int) {
-	if g.duration < time.Second {
-		return
-	}
-	b.peakBandwidth = max(b.peakBandwidth, bitRate(g.size, g.duration))
-	if g.init.HasVideo() && float64(frames-1) > b.frameRate*g.duration.Seconds() {
-		b.frameRate = frameRate(g.duration / time.Duration(frames))
-	}
-}
-
-// frameRate returns the frames per second for an average frame duration.
-func frameRate(average time.Duration) float64 {
-	rate := 1 / average.Seconds()
-	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 { // keep 29.97 distinct from 30
-		return whole
-	}
-	return rate
-}
-
-// peakBitRate returns the highest bit rate among the segments that the fragments would form.
-func peakBitRate(fragments []*mp4.Fragment) (limit int64) {
-	from, size := fragments[0].Begins, int64(0)
-	for _, f := range fragments {
-		if f.Key && f.Begins-from >= minSegmentDuration {
-			limit = max(limit, bitRate(size, f.Begins-from))
-			from, size = f.Begins, 0
-		}
-		size += int64(len(f.Bytes))
-	}
-	return limit
-}
-
-// bitRate returns the bits per second of size bytes over a duration.
-func bitRate(size int64, in time.Duration) int64 { return int64(float64(size*8) / in.Seconds()) }

@@ -39,10 +39,8 @@ func (m *Muxer) Seal() bool {
 	}
 	m.pending, m.partDuration = nil, 0
 	if len(m.open().parts) > 0 {
-		rate := m.rates.frameRate
 		m.frameCount = m.expectedFrames
 		m.startSegment(&mp4.Fragment{Head: m.open().init, Begins: m.open().start + m.open().duration}, false, false)
-		m.rates.frameRate = rate // the segment has fewer frames than frameCount says
 	}
 	m.publish()
 	return true
@@ -117,7 +115,7 @@ type (
 		Listed, Parts                 int
 		FramesPerPart, ExpectedFrames int
 		GOPs                          [2]time.Duration
-		Peak, Average                 int64
+		Peak, Average                 int64 // only older versions read Average
 		FrameRate                     float64
 		Inits                         map[int]*mp4.InitSegment
 		Segments                      []wireSegment // the last one is open, and has no parts
@@ -167,7 +165,7 @@ func (m *Muxer) write(w io.Writer, followers int) (int64, error) {
 	head := wireMuxer{
 		ID: m.id, Continuity: m.continuity.String(), Listed: m.listed, Parts: m.partCount, GOPs: m.gops,
 		FramesPerPart: m.framesPerPart, ExpectedFrames: m.expectedFrames, Inits: map[int]*mp4.InitSegment{},
-		Peak: m.rates.peakBandwidth, Average: m.rates.averageBandwidth, FrameRate: m.rates.frameRate,
+		Peak: m.rates.total(), Average: m.rates.total() * 4 / 5, FrameRate: m.rates.frameRate,
 		Cues: m.cues.cues, Splices: m.splices, Name: m.name, Followers: followers,
 	}
 	var media, audio net.Buffers
@@ -263,11 +261,13 @@ func (m *Muxer) restore(head *wireMuxer, r io.Reader) (err error) {
 	}
 	m.id, m.listed, m.partCount, m.gops = head.ID, head.Listed, head.Parts, head.GOPs
 	m.framesPerPart, m.expectedFrames = head.FramesPerPart, head.ExpectedFrames
-	m.rates = variantBitrates{head.Peak, head.Average, head.FrameRate}
 	for _, s := range head.Segments {
 		g, err := s.read(r, head.Inits[s.Init])
 		if err != nil {
 			return err
+		}
+		if len(g.init.Configs()) > len(m.rates.muxed) {
+			return errBadWindow
 		}
 		if s.Program > 0 {
 			g.program = head.Programs[s.Program-1]
@@ -278,7 +278,11 @@ func (m *Muxer) restore(head *wireMuxer, r io.Reader) (err error) {
 		m.cues.add(e)
 	}
 	m.splices = head.Splices
-	return m.readAudio(r, head.Segments)
+	if err := m.readAudio(r, head.Segments); err != nil {
+		return err
+	}
+	m.restoreRates(head.Peak, head.FrameRate)
+	return nil
 }
 
 // readAudio reads the further audio of all parts.

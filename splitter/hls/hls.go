@@ -91,7 +91,7 @@ type muxerState struct {
 	gops           [2]time.Duration // durations of the last two GOPs
 	framesPerPart  int              // how many frames fit in a part
 	expectedFrames int              // in the open segment; see predictFrames
-	rates          variantBitrates
+	rates          rates
 	cues           cueList
 	splices        spliceState
 }
@@ -146,7 +146,7 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 			}
 		}
 	}
-	if int64(m.partCount) > m.current.Load().partCount() && !m.awaitsNextFrame(last) {
+	if int64(m.partCount) > m.current.Load().partCount() {
 		m.publish()
 	}
 }

@@ -63,8 +63,8 @@ func TestMultivariantPlaylist(t *testing.T) {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
 	}
-	if n := number(t, attribute(text, "AVERAGE-BANDWIDTH")); n < 3.9e6 || n > 4.1e6 {
-		t.Errorf("%v bits per second on average, want 4 million", n)
+	if strings.Contains(text, "AVERAGE-BANDWIDTH") {
+		t.Errorf("a live stream declares an average:\n%s", text)
 	}
 	if n := number(t, attribute(text, "BANDWIDTH")); n < 4e6 || n > 5.5e6 {
 		t.Errorf("%v bits per second at most, want 4 to 5.5 million", n)
@@ -90,8 +90,8 @@ func TestMultivariantPlaylistFollowsPeaks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text := string(a.Pieces[0]); attribute(text, "FRAME-RATE") != "50.000" ||
-		int(number(t, attribute(text, "BANDWIDTH"))/1000+0.5) != 400 {
-		t.Errorf("want 50 fps and 400 kbit/s:\n%s", text)
+		int(number(t, attribute(text, "BANDWIDTH"))/1000+0.5) != 440 {
+		t.Errorf("want 50 fps and 400 kbit/s with 10%% of headroom:\n%s", text)
 	}
 }
 

@@ -3,7 +3,6 @@ package hls
 import (
 	"context"
 	"maps"
-	"math"
 	"net/url"
 	"slices"
 	"strings"
@@ -101,7 +100,7 @@ func (l *Ladder) Member(name string, bitRate int) *Muxer {
 		return all[i]
 	}
 	m := New(l.opt)
-	m.name, m.rates.peakBandwidth = name, int64(bitRate)
+	m.name, m.rates.muxed[0] = name, int64(bitRate)
 	l.add(m)
 	return m
 }
@@ -197,53 +196,13 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 	if last := l.index.Load(); last != nil && last.name == name && slices.Equal(last.plains, index.plains) {
 		index = last
 	} else {
-		index.text, err = renderIndex(all, name)
+		index.text, err = multivariant(all, name)
 	}
 	if err != nil {
 		return nil, err
 	}
 	l.index.Store(index)
 	return &Response{Type: manifest.PlaylistType, Pieces: [][]byte{index.text}}, nil
-}
-
-func renderIndex(all []*Muxer, name string) ([]byte, error) {
-	var p manifest.MultivariantPlaylist
-	var failed []manifest.Variant
-	for _, m := range all {
-		s := m.current.Load()
-		if s.segments == nil {
-			return nil, ErrEnded
-		}
-		switch own := m.describe(s, name); {
-		case m.name == AudioMember && own.Audio == nil:
-			own.Variants[0].Channels = s.open().init.Configs()[0].Channels
-			p.Audio = []manifest.Alternate{{Variant: own.Variants[0], Track: media.Track{Kind: media.Audio}}}
-			p.Subtitles = own.Subtitles
-		case m.name == AudioMember:
-			p.Audio, p.Subtitles = own.Audio, own.Subtitles
-		case s.open().isGap || s.lastComplete().isGap:
-			failed = append(failed, own.Variants...)
-		default:
-			p.Variants = append(p.Variants, own.Variants...)
-		}
-	}
-	if p.Variants == nil {
-		p.Variants = failed
-	}
-	equalizeFrameRates(p.Variants)
-	return p.AppendHLS(nil), nil
-}
-
-// equalizeFrameRates removes differences that come from timestamp jitter. hls.js never switches down to a higher frame
-// rate, nor up to a lower one.
-func equalizeFrameRates(all []manifest.Variant) {
-	for i, v := range all {
-		for _, earlier := range all[:i] {
-			if math.Abs(v.Video.FrameRate-earlier.Video.FrameRate) < v.Video.FrameRate/10 {
-				v.Video.FrameRate = earlier.Video.FrameRate
-			}
-		}
-	}
 }
 
 // Get is Muxer.Get.

@@ -7,16 +7,14 @@ import (
 	"weir/splitter/mp4"
 )
 
-// Shaka 5 misreads a low-latency video playlist in three ways, which this file avoids:
+// Shaka 5 misreads a low-latency video playlist in two ways, which this file avoids:
 //
 //   - At the first load, it searches three segments for closed captions. If fewer are complete, it takes the open one,
 //     and fails because that has no URI.
-//   - It dates the part in the preload hint as the playlist then suggests. If that part starts a segment whose date has
-//     moved by a millisecond, Shaka resets its parser after the keyframe, and loses the rest of the GOP.
-//   - It does the same if a part's declared start, measured against its timestamps, is earlier than that of the first
-//     part by as little as a rounding error.
+//   - If a part's declared start, measured against its timestamps, is earlier than that of the first part by as little
+//     as a rounding error, it resets its parser and loses the rest of the GOP.
 //
-// The remedies cost some latency, so a stream with a single playlist does without them.
+// The playlists stay valid. The remedies cost some latency, so a stream with a single playlist does without them.
 
 // probedSegments is how many segments Shaka searches for closed captions.
 const probedSegments = 3
@@ -24,8 +22,11 @@ const probedSegments = 3
 // guardsLiveEdge reports whether the remedies apply to a rendition of g.
 func (m *Muxer) guardsLiveEdge(g *segment, r rendition) bool {
 	isVideo := g.init.HasVideo() && (r == muxed || r == videoOnly)
-	hasRenditions := m.ladder != nil || g.program != nil && len(g.program.Tracks) > 0
-	return isVideo && hasRenditions
+	return isVideo && m.hasRenditions(g)
+}
+
+func (m *Muxer) hasRenditions(g *segment) bool {
+	return m.ladder != nil || g.program != nil && len(g.program.Tracks) > 0
 }
 
 // forFirstLoad returns the snapshot for a request without delivery directives. While there are few segments, its
@@ -39,12 +40,6 @@ func (m *Muxer) forFirstLoad(s *playlistSnapshot, r rendition) *playlistSnapshot
 	return &trimmed
 }
 
-// listsOpen reports whether a low-latency playlist has the tags of the open segment. They may precede its first part.
-func (m *Muxer) listsOpen(s *playlistSnapshot, r rendition) bool {
-	isAnnounced := s.hasOpenFrame && m.guardsLiveEdge(s.open(), r)
-	return !s.hidesOpen && (len(s.open().parts) > 0 || isAnnounced)
-}
-
 // partMargin returns by how much one part of each segment is declared longer than it is. init is nil for subtitles.
 //
 // In video it is the first part, so that all others seem late to Shaka. In subtitles it is the last. hls.js 1.7 stops
@@ -53,20 +48,22 @@ func (m *Muxer) listsOpen(s *playlistSnapshot, r rendition) bool {
 func (m *Muxer) partMargin(g *segment, r rendition, init *mp4.InitSegment) time.Duration {
 	switch {
 	case init == nil:
-		return min(m.TargetDuration()/100, m.continuity.Part/2)
+		return m.subtitleMargin()
 	case m.guardsLiveEdge(g, r):
 		return manifest.DurationUnit
 	}
 	return 0
 }
 
-// awaitsNextFrame reports whether the part that ends with f stays unpublished for one frame. That frame may start a
-// segment, and the next hint must then follow its date.
-func (m *Muxer) awaitsNextFrame(f *mp4.Fragment) bool {
-	endsPart := len(m.pending) == 0 && 2*f.Lasts <= m.continuity.Part
-	if !endsPart || m.current.Load().segments == nil || !m.guardsLiveEdge(m.open(), muxed) {
-		return false
+func (m *Muxer) subtitleMargin() time.Duration {
+	return min(m.TargetDuration()/100, m.continuity.Part/2).Round(time.Millisecond)
+}
+
+// partHoldBack returns three times the longest part target of any playlist (Apple's HLS authoring specification 14.3).
+// All playlists of a stream must have the same (rfc8216bis §6.2.4).
+func (m *Muxer) partHoldBack(g *segment) time.Duration {
+	if m.hasRenditions(g) {
+		return 3 * (m.continuity.Part + m.subtitleMargin())
 	}
-	cell, phase := m.cellOf(f)
-	return cell != m.lastCell || phase+f.Lasts >= cellDuration
+	return 3 * m.continuity.Part
 }

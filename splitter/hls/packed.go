@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/manifest"
 	"weir/splitter/mp4"
 )
 
@@ -13,14 +12,6 @@ import (
 // have no parts, since radio needs no low latency.
 
 func isPacked(h *mp4.InitSegment) bool { return h != nil && h.Layer > 0 }
-
-// codecString returns the CODECS attribute for an init segment.
-func codecString(h *mp4.InitSegment) string {
-	if isPacked(h) {
-		return manifest.PackedCodec(h.Layer)
-	}
-	return h.Codecs
-}
 
 // pack returns a rendition of the segment as packed audio: an ID3 timestamp tag and the raw frames.
 func (g *segment) pack(r rendition) []byte {

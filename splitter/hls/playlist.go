@@ -27,14 +27,11 @@ type playlistSnapshot struct {
 	segments   []segment // the last one is still open
 	listed     int       // number of complete segments in the playlists
 	low, plain *playlistCache
-	rates      variantBitrates
 	cues       cueList
 	splices    []splice
 	ended      bool          // the muxer is closed or sealed
 	next       chan struct{} // closed when a newer state is published
-
-	hasOpenFrame bool // the open segment has a frame, and so its date is final
-	hidesOpen    bool // see forFirstLoad
+	hidesOpen  bool          // see forFirstLoad
 }
 
 func (s *playlistSnapshot) open() *segment         { return &s.segments[len(s.segments)-1] }
@@ -60,9 +57,8 @@ func (s *playlistSnapshot) newest() (number int64, partIndex int) {
 func (m *Muxer) publish() {
 	old := m.current.Load()
 	s := &playlistSnapshot{
-		segments: slices.Clone(m.segments), listed: m.listed, low: &playlistCache{}, plain: old.plain, rates: m.rates,
+		segments: slices.Clone(m.segments), listed: m.listed, low: &playlistCache{}, plain: old.plain,
 		cues: m.cues, splices: m.splices.Listed, ended: m.isSealed, next: make(chan struct{}),
-		hasOpenFrame: m.frameCount > 0,
 	}
 	if old.segments == nil || old.open().number != s.open().number {
 		s.plain = &playlistCache{}
@@ -117,13 +113,14 @@ func (m *Muxer) renderPlaylist(s *playlistSnapshot, listed []segment, r renditio
 	for _, splice := range m.listedSplices(s) {
 		p.Splices = append(p.Splices, splice.Splice)
 	}
+	margin := m.partMargin(open, r, init)
 	if low {
-		p.PartTarget, p.PartMargin, p.Reports = m.continuity.Part, m.partMargin(open, r, init), m.reports(s, r)
+		p.PartTarget, p.PartHoldBack, p.Reports = m.continuity.Part+margin, m.partHoldBack(open), m.reports(s, r)
 	}
 	if low && !s.hidesOpen {
 		p.PreloadHint = m.fileName(r, "part", s.partCount(), extension(init))
 	}
-	if !low || !m.listsOpen(s, r) {
+	if !low || s.hidesOpen || len(open.parts) == 0 {
 		listed = listed[:len(listed)-1]
 	}
 	var remaining time.Duration // from the end of a segment to the live edge
@@ -142,9 +139,9 @@ func (m *Muxer) renderPlaylist(s *playlistSnapshot, listed []segment, r renditio
 			entry.Parts = m.describeParts(g, r, init)
 		}
 		if n := len(entry.Parts); n > 0 && init != nil {
-			entry.Parts[0].Duration += p.PartMargin
+			entry.Parts[0].Duration += margin
 		} else if n > 0 && g != open {
-			entry.Parts[n-1].Duration += p.PartMargin
+			entry.Parts[n-1].Duration += margin
 		}
 		p.Segments, size = append(p.Segments, entry), size+(110+len(m.opt.Query))*(1+len(entry.Parts))
 	}

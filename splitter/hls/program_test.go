@@ -163,8 +163,8 @@ func TestAudioRenditions(t *testing.T) {
 	requireAll(t, b.index(),
 		`"aac",NAME="English \(audio description\)",LANGUAGE="en",AUTOSELECT=YES,CHARACTERISTICS="[^"]*describes-video"`,
 		`"aac",NAME="Français",LANGUAGE="fr",DEFAULT=YES,AUTOSELECT=YES,CHANNELS="2",URI="weir_low_audio-fr.m3u8"`,
-		`"ac-3",NAME="English",LANGUAGE="en",DEFAULT=YES`,
-		`CODECS="avc1\.\w+,mp4a.40.2".*AUDIO="aac"\nweir_low_video.m3u8\n.*CODECS="avc1\.\w+,ac-3".*AUDIO="ac-3"\n`)
+		`"ac-3",NAME="English",LANGUAGE="en",AUTOSELECT=YES`, `"ac-3",NAME="Français",LANGUAGE="fr",DEFAULT=YES`,
+		`CODECS="avc1\.\w+,mp4a.40.2".*AUDIO="aac"\nweir_low_video.m3u8\n.*,ac-3,mp4a.40.2".*AUDIO="ac-3"\n`)
 	requireAll(t, get(t, b.m, "weir_low_video.m3u8"), `RENDITION-REPORT:URI="weir_low_audio-de.m3u8",LAST-MSN=4,`)
 	for playlist, want := range map[string]string{"audio-de": "de", "audio-fr": "fr", "video": ""} {
 		segment := b.lastSegment("weir_plain_" + playlist + ".m3u8")
@@ -190,25 +190,25 @@ func TestYoungPlaylistStartsWithCompleteSegments(t *testing.T) {
 	requireAll(t, get(t, b.m, playlist), openSegment)
 }
 
-// The hint for the first part of a segment follows the date of that segment, and never the parts of the previous one.
-func TestHintIsInItsSegment(t *testing.T) {
+// video.js repeats a blocking reload whose playlist has no open part. That must be rare, and not cached.
+func TestReloadEndsWithOpenPart(t *testing.T) {
 	t.Parallel()
 	b := newBroadcast(t, aacTrack("en"), aacTrack("de"))
-	b.play(7 * time.Second)
-	hint := regexp.MustCompile(`(?:PROGRAM-DATE-TIME:(.*)|INDEPENDENT=YES|m4s")\n#EXT-X-PRELOAD-HINT:TYPE=PART,URI=(.*)`)
-	dates := map[string]string{} // by the URI of a hint
-	for b.now < 13*time.Second {
-		b.play(b.now + frameInterval)
-		found := hint.FindStringSubmatch(get(t, b.m, "weir_low_video.m3u8"))
-		dates[found[2]] = found[1]
-	}
-	first := regexp.MustCompile(`PROGRAM-DATE-TIME:(.*)\n#EXT-X-PART:.*URI=(".*")`)
-	starts := first.FindAllStringSubmatch(get(t, b.m, "weir_low_video.m3u8"), -1)
-	for _, start := range starts[len(starts)-3:] {
-		if dates[start[2]] != start[1] {
-			t.Errorf("%s was hinted with the date %q, want %s", start[2], dates[start[2]], start[1])
+	check := func(want bool) {
+		t.Helper()
+		a, err := b.m.Get(t.Context(), "weir_low_video.m3u8", url.Values{"_HLS_msn": {"0"}})
+		proxytest.Must(t, err)
+		text := string(a.Pieces[0])
+		hasOpenPart := strings.LastIndex(text, "#EXT-X-PART:") > strings.LastIndex(text, "#EXTINF")
+		if hasOpenPart != want || (a.Keeps > 0) != want {
+			t.Fatalf("caches may keep this for %v:\n%s", a.Keeps, text)
 		}
 	}
+	for b.play(7 * time.Second); b.now < 11*time.Second; b.play(b.now + frameInterval) {
+		check(true)
+	}
+	b.m.Seal()
+	check(false)
 }
 
 // Video with only AC-3 has a variant without audio, under the name that it has always had.

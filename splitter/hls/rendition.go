@@ -4,8 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 )
@@ -159,58 +157,4 @@ func (s *playlistSnapshot) renditions() (all []rendition) {
 		all = append(all, rendition(t.Key))
 	}
 	return all
-}
-
-// describe returns the multivariant playlist, whose media playlists have names that start as name does.
-//
-// EXT-X-INDEPENDENT-SEGMENTS would cover all future segments. Only audio can promise that, since the next GOP of any
-// video may outgrow the target duration.
-func (m *Muxer) describe(s *playlistSnapshot, name string) *manifest.MultivariantPlaylist {
-	head, g := s.open().init, s.lastComplete()
-	audio, subtitles := g.offered()
-	v := manifest.Variant{AverageBandwidth: s.rates.averageBandwidth, URI: m.playlistURI(name, g.variant(audio))}
-	v.Codecs, v.Bandwidth = codecString(head), s.rates.peakBandwidth
-	if head.HasVideo() {
-		format := bmff.VideoFormatOf(head.Bytes)
-		v.Video = manifest.NewVideo(head.Width, head.Height, head.Bytes, format.FrameRate(s.rates.frameRate))
-		v.Video.Range, v.Video.Captions = format.Range(), s.captions()
-		if audio != nil {
-			v.Codecs = head.Configs()[0].CodecString
-		}
-	}
-	p := &manifest.MultivariantPlaylist{Variants: []manifest.Variant{v}, IsIndependent: v.Video == nil}
-	for _, t := range audio {
-		a := s.describeAudio(&t)
-		a.URI = m.playlistURI(name, rendition(t.Key))
-		p.Audio = append(p.Audio, manifest.Alternate{Variant: a, Track: t.Track})
-	}
-	for _, t := range subtitles {
-		uri := m.playlistURI(name, rendition(t.Key))
-		p.Subtitles = append(p.Subtitles, manifest.Alternate{Variant: manifest.Variant{URI: uri}, Track: t.Track})
-	}
-	return p
-}
-
-func (s *playlistSnapshot) captions() []media.Caption {
-	if p := s.program(); p != nil {
-		return media.ParseCaptions(p.Captions)
-	}
-	return nil
-}
-
-// describeAudio measures an audio track over the complete segments.
-func (s *playlistSnapshot) describeAudio(t *mp4.ProgramTrack) (v manifest.Variant) {
-	v.Codecs, v.Channels, v.AverageBandwidth = codecString(t.Init), t.Init.Configs()[0].Channels, int64(t.BitRate)
-	for i := range s.segments[:len(s.segments)-1] {
-		g := &s.segments[i]
-		if _, track := g.track(rendition(t.Key)); track >= 0 && g.duration >= time.Second {
-			size := 0
-			for _, b := range g.programRuns()[track].Fragment(0, 0) {
-				size += len(b)
-			}
-			v.AverageBandwidth = max(v.AverageBandwidth, bitRate(int64(size), g.duration))
-		}
-	}
-	v.Bandwidth = v.AverageBandwidth * 11 / 10
-	return v
 }

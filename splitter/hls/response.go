@@ -37,11 +37,14 @@ var (
 // Index returns the multivariant playlist, which points to the media playlist called name. It waits until the muxer has
 // a first segment.
 func (m *Muxer) Index(ctx context.Context, name string) (*Response, error) {
-	s, err := m.waitReady(ctx)
+	if _, err := m.waitReady(ctx); err != nil {
+		return nil, err
+	}
+	text, err := multivariant([]*Muxer{m}, name)
 	if err != nil {
 		return nil, err
 	}
-	return &Response{Type: manifest.PlaylistType, Pieces: [][]byte{m.describe(s, name).AppendHLS(nil)}}, nil
+	return &Response{Type: manifest.PlaylistType, Pieces: [][]byte{text}}, nil
 }
 
 // Get returns a media playlist, or a file that one lists. It blocks for a playlist with delivery directives in query,
@@ -95,7 +98,9 @@ func (m *Muxer) getPlaylist(
 		if s, err = m.blockingReload(ctx, s, segment, partIndex); err != nil {
 			return nil, err
 		}
-		a.Keeps = 2 * m.blockTimeout()
+		if len(s.open().parts) > 0 { // or else video.js repeats the URL, and must not get the same playlist
+			a.Keeps = 2 * m.blockTimeout()
+		}
 	} else if low {
 		s = m.forFirstLoad(s, r)
 	}

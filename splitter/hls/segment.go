@@ -26,6 +26,7 @@ type segment struct {
 	zero            time.Time        // see Segment.Zero
 	lag             time.Duration    // see Segment.Lag
 	date            time.Time        // capture time of media time 0
+	rates           rates            // of the stream when the segment was complete
 	derived         *segmentFormatCache
 }
 
@@ -148,7 +149,11 @@ func (m *Muxer) recentGOP() (longer time.Duration) {
 func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.closePart()
 	last := m.open()
-	m.rates.observe(last, m.frameCount)
+	m.rates.measure(last)
+	if !m.isSealed { // or else the segment has fewer frames than frameCount says
+		m.rates.countFrames(last, m.frameCount)
+	}
+	last.rates = m.rates
 	if !discontinuity {
 		m.expectedFrames = m.predictFrames(last, f)
 	}

@@ -77,7 +77,7 @@ func newAudioFormat(t *media.Track) *audioFormat {
 // setConfig sets the audio track's codec string and sample entry.
 func (v *audioFormat) setConfig(codec string, channels int, entry audioentry.Entry) *audioFormat {
 	v.TrackConfig = *newConfig(media.Audio, codec, v.track.ClockRate, channels)
-	v.SampleRate, v.Entry = v.ClockRate, entry.Bytes()
+	v.SampleRate, v.BitRate, v.Entry = v.ClockRate, v.track.BitRate, entry.Bytes()
 	return v
 }
 

@@ -9,7 +9,6 @@ import (
 	iso "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 )
 
@@ -227,9 +226,9 @@ func (w *programWriter) complete(f *Fragment) (hasNewInit bool) {
 // Box returns the emsg box for an ID3 tag or an SCTE-35 section, whose time it moves by offset.
 func (e *Event) Box(offset time.Duration) []byte {
 	const timescale, unknownDuration = 90000, 0xffffffff
-	scheme := manifest.ID3Scheme
+	scheme := media.ID3Scheme
 	if e.Codec == media.SCTE35 {
-		scheme = manifest.SCTE35Scheme
+		scheme = media.SCTE35Scheme
 	}
 	var b bytes.Buffer
 	(&iso.EmsgBox{ //nolint:errcheck // a bytes.Buffer never fails

@@ -19,6 +19,7 @@ type videoTrack struct {
 func (p *Packager) updateInit(params *media.VideoParams) {
 	p.video.params = params
 	configs := []*TrackConfig{videoConfig(params, p.video.ClockRate)}
+	configs[0].BitRate = p.video.BitRate
 	if p.audio != nil {
 		if p.audio.isOutdated() {
 			p.audio.aac()

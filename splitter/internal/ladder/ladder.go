@@ -134,8 +134,8 @@ func (p *Packager) updateList() {
 	p.listed, p.tracks = l, tracks
 	var wanted []source
 	if l == nil {
-		for i, t := range videoTracks(remux.ElementaryStage(p.Feed)) {
-			wanted = append(wanted, source{live.Rendition{Key: p.Feed.StreamKey, BitRate: t.BitRate}, i, true})
+		for i := range videoTracks(remux.ElementaryStage(p.Feed)) {
+			wanted = append(wanted, source{live.Rendition{Key: p.Feed.StreamKey}, i, true})
 		}
 	} else {
 		for _, r := range l.Renditions {
@@ -173,7 +173,7 @@ func (p *Packager) want(s source) {
 		r := &rendition{source: s, name: fmt.Sprint("video-", i+1), lastProgress: p.progress}
 		p.renditions = append(p.renditions, r)
 		if p.Start > 0 {
-			r.muxer = p.Ladder.Member(r.name, s.BitRate)
+			r.muxer = p.Ladder.Member(r.name, 0)
 		}
 	}
 	p.renditions[i].startPull(p)

@@ -41,6 +41,7 @@ type encoder struct {
 	latency    int           // likewise
 	delay      time.Duration // of the arrival, beyond latency
 	padding    int           // bytes in each frame
+	kbps       int           // as declared
 	base       uint32
 	hasAudio   bool
 	hasCues    bool                // one with each keyframe; it needs hasAudio
@@ -100,7 +101,7 @@ type studio struct {
 func newStudio(t *testing.T, hasOneClock bool, encoders ...*encoder) *studio {
 	s, l := &studio{t: t, encoders: encoders}, &live.Ladder{HasOneClock: hasOneClock}
 	feeds := livetest.NewRegistry(t, live.RegistryConfig{Pull: func(ctx context.Context, f *live.Feed) error {
-		text := proxytest.SDPHead + videoSDP
+		text := proxytest.SDPHead + videoSDP + fmt.Sprintf("b=AS:%d\n", encoders[f.Path[1]-'0'].kbps)
 		if encoders[f.Path[1]-'0'].hasAudio {
 			text += audioSDP
 		}
@@ -250,8 +251,7 @@ func TestOutputsOfOneEncoder(t *testing.T) {
 		s.requireCount(s.manifest(), `segmentAlignment="true"`, 2)
 		s.requireCount(s.manifest(), "<Representation", 3)
 		s.requireCount(s.manifest(), `suggestedPresentationDelay="PT7S"`, 1)
-		s.requireCount(s.manifest(), "availabilityTimeComplete", 0)
-		s.requireCount(s.manifest(), "<ServiceDescription", 0)
+		s.requireCount(s.manifest(), "adaptation-set-switching", 0)
 	})
 }
 
@@ -279,6 +279,30 @@ func TestSharedSubtitles(t *testing.T) {
 		if !strings.Contains(cues, want) {
 			t.Errorf("no %q in\n%s", want, cues)
 		}
+	})
+}
+
+// All playlists hold back three of the longest parts, which are those of the subtitles.
+func TestPartHoldBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true, hasCues: true}, &encoder{gop: 50})
+		s.play(8 * time.Second)
+		var all string
+		for _, name := range regexp.MustCompile(`weir_low.*m3u8`).FindAllString(s.index(), -1) {
+			all += s.get(name)
+		}
+		s.requireCount(all, "PART-TARGET=0.429\n", 1)
+		s.requireCount(all, "PART-HOLD-BACK=1.287\n", 4)
+	})
+}
+
+// A rendition has the bit rate that its source declares, unless another declares the same.
+func TestDeclaredBitRates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50, kbps: 900}, &encoder{gop: 50, kbps: 500}, &encoder{gop: 50, kbps: 500})
+		s.play(5 * time.Second)
+		s.requireCount(s.index(), "BANDWIDTH=900000,", 1)
+		s.requireCount(s.index(), "BANDWIDTH=500000,", 0)
 	})
 }
 
@@ -328,25 +352,24 @@ func TestUnrelatedGOPs(t *testing.T) {
 			s.requireCount(s.playlist(member), "TARGETDURATION:3\n", 1)
 		}
 		s.requireCount(s.index(), "weir_plain_", 3)
-		s.requireCount(s.manifest(), `segmentAlignment="true"`, 1) // the audio
+		s.requireCount(s.manifest(), "<AdaptationSet", 3)
 		if status := s.packager.Status(); !status[0].IsAligned || status[1].IsAligned || status[1].GOP != 3*time.Second {
 			t.Errorf("the status is %+v", status)
 		}
 	})
 }
 
-// Each rendition to which dash.js can step up signals low latency, which turns its fast switch off.
-func TestUnrelatedGOPsDisableFastSwitch(t *testing.T) {
+// Only aligned renditions share an AdaptationSet, in every version of the MPD.
+func TestAdaptationSetsFollowAlignment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 40, padding: 100})
-		s.play(20 * time.Second)
-		mpd := s.manifest()
-		s.requireCount(mpd, `suggestedPresentationDelay="PT9S"`, 1)
-		s.requireCount(mpd, `<PlaybackRate min="1" max="1"/></ServiceDescription>`+"\n<Period", 1)
-		s.requireCount(mpd, `availabilityTimeComplete="false"`, 1)
-		s.requireCount(mpd, "availabilityTimeOffset", 0)
-		_, larger, _ := strings.Cut(mpd, `id="video-2"`)
-		s.requireCount(larger, `availabilityTimeComplete="false"`, 1)
+		s := newStudio(t, false, &encoder{gop: 50}, &encoder{gop: 75, padding: 100}, &encoder{gop: 50, latency: 3})
+		s.play(10 * time.Second)
+		for range 15 {
+			s.play(time.Second)
+			mpd := s.manifest()
+			s.requireCount(mpd, "<AdaptationSet", 2)
+			s.requireCount(mpd, "adaptation-set-switching", 2)
+		}
 	})
 }
 

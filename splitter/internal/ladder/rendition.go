@@ -2,6 +2,7 @@ package ladder
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,6 +42,7 @@ type rendition struct {
 
 	cadence      hls.Cadence
 	height       int
+	bitRate      int           // as its source declares it
 	lacksAudio   bool          // that could be the ladder's
 	lastProgress time.Duration // Packager.progress at its last fragment
 	deliveredAt  time.Time     // of that fragment, or of its start
@@ -116,6 +118,7 @@ func (r *rendition) follow(p *Packager) {
 		p.Feed.Warn("the rendition " + r.Key.Path + " is left out: it has " + err.Error())
 		return
 	}
+	r.bitRate = tracks[r.track].BitRate
 	r.probe = &probe{track: tracks[r.track], flow: stage.Flow, seam: r.muxer.Seam(tracks[r.track])}
 	r.detach = r.member.Attach(r.probe, (*flow.Flow).NewHistoryReader)
 }
@@ -142,9 +145,12 @@ func (r *rendition) start(p *Packager) {
 	probe := r.probe
 	r.probe, r.cadence, r.height, r.lastProgress = nil, probe.cadence(), probe.height, p.progress
 	r.deliveredAt = time.Now()
-	r.clock, r.muxer = p.timeline.join(probe, r.hasOneClock), p.Ladder.Member(r.name, r.BitRate)
+	r.clock, r.muxer = p.timeline.join(probe, r.hasOneClock), p.Ladder.Member(r.name, 0)
 	if probe.seam.IsFound && p.timeline.isSeamless {
 		r.muxer.Continue()
+	}
+	if slices.ContainsFunc(p.renditions, func(o *rendition) bool { return o != r && o.bitRate == r.bitRate }) {
+		probe.track.BitRate = 0 // a placeholder, by which players could not choose
 	}
 	packager, _ := mp4.NewProgramPackager([]media.Track{probe.track}) // follow has tried the track
 	packager.ReuseFragments()

@@ -17,8 +17,7 @@ type Ladder struct {
 
 // A Rendition is the feed of one encoding. It may be the feed that has the ladder.
 type Rendition struct {
-	Key     StreamKey
-	BitRate int // as the source declares it, in bits per second; 0 if it does not
+	Key StreamKey
 }
 
 // SetLadder gives the feed a ladder, or with nil removes it. The feed's source calls it, before it first plays and

@@ -46,7 +46,8 @@ async function changeBuffer(buffer, what) {
 // parseVariant describes a variant as this browser can play it: without its muxed audio, if it lacks that codec.
 function parseVariant([, line, uri]) {
 	const a = attributesOf(line), codecs = a.CODECS.split(','), height = Number(a.RESOLUTION?.split('x')[1] ?? 0);
-	const variant = { uri, height, peak: Number(a.BANDWIDTH), average: Number(a['AVERAGE-BANDWIDTH']), group: a.AUDIO };
+	const peak = Number(a.BANDWIDTH), average = Number(a['AVERAGE-BANDWIDTH'] ?? peak);
+	const variant = { uri, height, peak, average, group: a.AUDIO };
 	if (!height) return { ...variant, mime: mimeOf('audio', codecs[0]), audio: codecs[0] };
 	const muxed = mimeOf('video', ...codecs);
 	const alone = { ...variant, mime: mimeOf('video', codecs[0]), audio: codecs[1] };
@@ -92,7 +93,8 @@ class HLSPlayer {
 		const listed = [...text.matchAll(/^#EXT-X-STREAM-INF:(.*)\n(.+)/gm)].map(parseVariant);
 		if (!listed.length) listed.push({ uri: this.url, mime: video.dataset.type }); // it is a media playlist
 		const renditions = [...text.matchAll(/^#EXT-X-MEDIA:(.*URI=.*)/gm)].map(match => parseTrack(match, listed));
-		this.offerTracks(renditions.filter(t => !t.mime || canPlay(t.mime)));
+		const isFirst = t => t === renditions.find(o => o.file === t.file); // groups of other codecs repeat a track
+		this.offerTracks(renditions.filter(t => isFirst(t) && (!t.mime || canPlay(t.mime))));
 		let playable = listed.filter(v => canPlay(v.mime));
 		for (const isNeeded of [v => v.height, v => v.isMuxed]) { // a SourceBuffer cannot gain or lose a track
 			if (playable.some(isNeeded)) playable = playable.filter(isNeeded);

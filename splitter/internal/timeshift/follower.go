@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"weir/splitter/hls"
-	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
@@ -46,19 +45,13 @@ func (r *Recording) Follow(ctx context.Context, m *hls.Muxer) error {
 // A follower converts the segments of one muxer.
 type follower struct {
 	muxer  *hls.Muxer
-	number int64 // of the last segment
-
-	head   *mp4.InitSegment   // of the last segment
-	inits  []*mp4.InitSegment // its tracks
-	tracks []Track            // of the last segment
+	number int64   // of the last segment
+	tracks []Track // of the last segment
 }
 
 // input describes a segment. Its Pack must be called before the next input.
 func (f *follower) input(ctx context.Context, s *hls.Segment) *Input {
 	tracks, runs := f.split(s)
-	for i := range tracks {
-		f.measure(&tracks[i], runs[i], s.Lasts)
-	}
 	f.number, f.tracks = s.Number, tracks
 	format := Format{TargetDuration: f.muxer.TargetDuration(), Tracks: tracks, Muxer: f.muxer.ID()}
 	format.HasID3 = s.Program != nil && s.Program.HasID3
@@ -72,52 +65,23 @@ func (f *follower) input(ctx context.Context, s *hls.Segment) *Input {
 
 // split returns the tracks of a segment, and the samples of each. Those of subtitles are nil.
 func (f *follower) split(s *hls.Segment) (tracks []Track, runs []*mp4.TrackRun) {
-	if f.head != s.Head {
-		f.head, f.inits = s.Head, nil
-		for i := range s.Head.Configs() {
-			f.inits = append(f.inits, s.Head.Track(i))
-		}
-	}
-	for i, init := range f.inits {
-		t := Track{Track: media.Track{Kind: media.Audio}, Key: AudioKey, Init: init}
-		if init.HasVideo() {
-			t.Kind, t.Key = media.Video, VideoKey
-		}
-		if init.HasVideo() && s.Program != nil {
-			t.Captions = s.Program.Captions
-		}
-		tracks, runs = append(tracks, t), append(runs, &s.Tracks()[i])
-	}
-	for _, t := range slices.Concat(s.Offered()) {
+	for i, d := range s.Describe() {
+		t := Track{Track: d.Track, Key: d.Key, Init: d.Init, Bandwidth: d.Bandwidth}
+		var run *mp4.TrackRun
 		switch {
-		case t.IsMuxed:
-			tracks[len(f.inits)-1].Track = t.Track
-		case t.Init == nil:
-			tracks, runs = append(tracks, Track{Track: t.Track, Key: t.Key}), append(runs, nil)
-		default:
-			run := &s.ProgramTracks()[s.Program.Track(t.Key)]
-			tracks, runs = append(tracks, Track{Track: t.Track, Key: t.Key, Init: t.Init}), append(runs, run)
+		case t.Kind == media.Video:
+			t.Key, run = VideoKey, &s.Tracks()[i]
+		case i < len(s.Head.Configs()):
+			t.Key, run = AudioKey, &s.Tracks()[i]
+		case t.Kind == media.Audio:
+			run = &s.ProgramTracks()[s.Program.Track(t.Key)]
 		}
+		if i < len(f.tracks) && hasSameInit(f.tracks[i], t) {
+			t.Init = f.tracks[i].Init // so that an unchanged track compares as equal
+		}
+		tracks, runs = append(tracks, t), append(runs, run)
 	}
 	return tracks, runs
-}
-
-// measure sets the bandwidth and the frame rate of a track. They rise in large steps, since each change starts a file.
-func (f *follower) measure(t *Track, run *mp4.TrackRun, d time.Duration) {
-	if run == nil {
-		return
-	}
-	if i := slices.IndexFunc(f.tracks, func(old Track) bool { return old.Init == t.Init }); i >= 0 {
-		t.Bandwidth, t.FrameRate = f.tracks[i].Bandwidth, f.tracks[i].FrameRate
-	}
-	samples, size := run.Size()
-	seconds := max(d, time.Second).Seconds() // a short segment is mostly its keyframe
-	if rate := int64(float64(8*size) / seconds); rate > t.Bandwidth {
-		t.Bandwidth = rate * 5 / 4
-	}
-	if rate := float64(samples) / seconds; t.Kind == media.Video && rate > t.FrameRate*1.1 {
-		t.FrameRate = bmff.VideoFormatOf(t.Init.Bytes).FrameRate(rate)
-	}
 }
 
 func (f *follower) pack(ctx context.Context, s *hls.Segment, runs []*mp4.TrackRun, offset time.Duration) (p Packed) {

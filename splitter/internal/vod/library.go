@@ -253,7 +253,7 @@ func (l *Library) respond(req *http.Request, e *catalogEntry, name string) (*gen
 	case indexName:
 		return l.indexPlaylist(ctx, e)
 	case manifestName:
-		return l.manifest(ctx, e)
+		return l.manifest(ctx, e, req.URL.Query())
 	case nvodName:
 		return l.nvodPlaylist(ctx, e, req.URL.RawQuery)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"time"
@@ -19,7 +20,7 @@ const maxManifestSize = 16 << 20
 var errManifestSize = &unplayableError{"the DASH manifest would exceed 16 MiB; use HLS, or fewer variants"}
 
 // manifest returns the DASH MPD (ISO/IEC 23009-1). It lists the same segments as HLS, one track at a time.
-func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*generatedHTTPResponse, error) {
+func (l *Library) manifest(ctx context.Context, e *catalogEntry, query url.Values) (*generatedHTTPResponse, error) {
 	p, err := l.openProgram(ctx, e)
 	if err != nil {
 		return nil, err
@@ -40,60 +41,42 @@ func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*generatedHTTP
 	if len(text) > maxManifestSize {
 		return nil, errManifestSize
 	}
-	res := playlistResponse(manifest.MPDType, text)
+	res := playlistResponse(manifest.MPDType, manifest.ForQuery(text, query))
 	res.maxAge = p.maxAge
 	return res, nil
 }
 
 func describeMPD(p program) *manifest.MPD {
 	var mpd manifest.MPD
-	videos := videoAssets(p.variants)
-	video := manifest.AdaptationSet{SAPType: 1, IsAligned: len(videos) > 1 && asset.AreAligned(videos)}
+	period := manifest.Period{Start: time.Duration(asset.StartDate.UnixNano()), Splices: p.variants[0].Splices}
+	videos := map[string]*asset.Asset{}
+	period.AreAligned = func(a, b *manifest.Representation) bool {
+		return asset.AreAligned([]*asset.Asset{videos[a.Key], videos[b.Key]})
+	}
 	for _, v := range p.variants {
 		mpd.Duration = max(mpd.Duration, v.Duration()-v.LeadIn)
 		mpd.MaxSegmentDuration = max(mpd.MaxSegmentDuration, v.MaxSegmentDuration())
-		if v.Dependent {
-			video.SAPType = 0
-		}
 		if v.Head.HasVideo() {
 			name := segmentName{variant: v.number, version: v.Version, number: -1, hasEvents: v.HasEvents()}
-			r := v.representation(name)
-			v.declareEvents(&video)
-			r.Codecs, r.Bandwidth, r.Video = v.Head.Configs()[0].CodecString, v.TrackBitrate(0), v.describeVideo()
-			video.Representations = append(video.Representations, r)
+			r := v.representation(v.describeVideo(), name)
+			period.Representations, videos[r.Key] = append(period.Representations, r), v.Asset
 		}
-	}
-	period := manifest.Period{Start: time.Duration(asset.StartDate.UnixNano()), Splices: p.variants[0].Splices}
-	if video.Representations != nil {
-		period.Sets = append(period.Sets, video)
 	}
 	for _, x := range slices.Concat(p.audio, p.subtitles) {
-		set := manifest.AdaptationSet{SAPType: 1, Track: x.Track}
-		if x.name.hasEvents {
-			x.of.declareEvents(&set)
-		}
-		r := x.of.representation(x.name)
-		r.Rendition = x.describe()
+		t := x.Describe()
 		if x.Kind == media.Audio && !p.hasAudioRenditions() {
-			set.Track, r.Channels = media.Track{}, 0
+			t.Language = ""
 		}
-		set.Representations = []manifest.Representation{r}
-		period.Sets = append(period.Sets, set)
+		period.Representations = append(period.Representations, x.of.representation(t, x.name))
 	}
 	mpd.MinBufferTime, mpd.Periods = mpd.MaxSegmentDuration, []manifest.Period{period}
 	return &mpd
 }
 
-// declareEvents declares the variant's emsg boxes in the set of its first track.
-func (v variant) declareEvents(set *manifest.AdaptationSet) {
-	set.HasID3 = set.HasID3 || v.HasEventsOf(media.ID3)
-	set.HasSCTE35 = set.HasSCTE35 || v.HasEventsOf(media.SCTE35)
-}
-
 // representation lists the segments of the track whose init segment is called name. All tracks share the video's
 // timeline, in milliseconds.
-func (v variant) representation(name segmentName) manifest.Representation {
-	template := &manifest.SegmentTemplate{
+func (v variant) representation(t manifest.Track, name segmentName) manifest.Representation {
+	template := manifest.SegmentTemplate{
 		Timescale: 1000, TimeOffset: milliseconds(v.Segments[0].Begins + v.LeadIn),
 		Init: name.String(), Media: name.prefix() + "$Number$.m4s", Timeline: make([]manifest.Span, len(v.Segments)),
 	}
@@ -101,6 +84,13 @@ func (v variant) representation(name segmentName) manifest.Representation {
 		at := milliseconds(s.Begins)
 		template.Timeline[n] = manifest.Span{Start: at, Duration: milliseconds(s.End()) - at}
 	}
-	id := fmt.Sprint(v.number, "-", cmp.Or(name.key, strconv.Itoa(name.track)))
-	return manifest.Representation{ID: id, Template: template}
+	t.Key = fmt.Sprint(v.number, "-", cmp.Or(name.key, strconv.Itoa(name.track)))
+	r := manifest.Representation{Track: t, Template: template}
+	if name.hasEvents {
+		r.HasID3, r.HasSCTE35 = v.HasEventsOf(media.ID3), v.HasEventsOf(media.SCTE35)
+	}
+	if !v.Dependent {
+		r.SAPType = 1
+	}
+	return r
 }

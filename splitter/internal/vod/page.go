@@ -105,7 +105,7 @@ func (v variant) pageAudio(renditions []rendition) (all []page.Track) {
 	}
 	for _, r := range renditions {
 		if r.Kind == media.Audio {
-			add(r.TrackInfo, r.key, r.Rendition().Codecs)
+			add(r.TrackInfo, r.key, r.Describe().Init.Codecs)
 		}
 	}
 	if best := media.Select(tracks, media.Audio, media.Any); best != nil {

@@ -129,65 +129,42 @@ func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*generate
 
 // multivariantPlaylist returns an HLS multivariant playlist. name gives the URI of each media playlist.
 func multivariantPlaylist(of program, name func(variant int) string) *generatedHTTPResponse {
-	p := manifest.MultivariantPlaylist{IsIndependent: true, Subtitles: hlsAlternates(of.subtitles)}
-	if of.hasAudioRenditions() {
-		p.Audio = hlsAlternates(of.audio)
-	}
-	var videoOnly []manifest.Variant
-	hasPortableVideo := false
+	p := manifest.Multivariant{IsIndependent: true}
 	for _, v := range of.variants {
-		entry := v.describe(name(v.number))
-		if p.Audio != nil && entry.Video != nil {
-			entry = v.withoutAudio(entry)
-			entry.AverageBandwidth = max(1, entry.AverageBandwidth*v.TrackBitrate(0)/max(1, entry.Bandwidth))
-			entry.Bandwidth = v.TrackBitrate(0)
-		}
-		p.Variants = append(p.Variants, entry)
+		p.Variants = append(p.Variants, v.describe(name(v.number)))
 		p.IsIndependent = p.IsIndependent && v.Keyed
-		switch {
-		case p.Audio == nil && v.hasBroadcastAudio():
-			entry.Bandwidth, entry.AverageBandwidth = max(1, entry.Bandwidth-1), max(1, entry.AverageBandwidth-1)
-			videoOnly = append(videoOnly, v.withoutAudio(entry))
-		case entry.Video != nil:
-			hasPortableVideo = true
-		}
 	}
-	// Browsers refuse the video too if they lack its audio codec. Other players keep to the higher bandwidth.
-	if !hasPortableVideo {
-		p.Variants = append(p.Variants, videoOnly...)
+	for _, r := range slices.Concat(of.audio, of.subtitles) {
+		if r.Kind == media.Text || of.hasAudioRenditions() {
+			t := r.Describe()
+			t.URI = renditionPlaylistName(r.of.number, r.key)
+			p.Renditions = append(p.Renditions, t)
+		}
 	}
 	res := playlistResponse(manifest.PlaylistType, p.AppendHLS(nil))
 	res.maxAge = of.maxAge
 	return res
 }
 
-// withoutAudio returns the variant's entry with the codec and the URI of its video alone.
-func (v variant) withoutAudio(entry manifest.Variant) manifest.Variant {
-	entry.Codecs, entry.URI = v.Head.Configs()[0].CodecString, strings.TrimSuffix(entry.URI, ".m3u8")+videoOnlySuffix
-	return entry
-}
-
-// hasBroadcastAudio reports whether the variant has video with MPEG audio, AC-3, E-AC-3, DTS or Vorbis.
-func (v variant) hasBroadcastAudio() bool {
-	_, audio, _ := strings.Cut(v.Head.Codecs, ",")
-	return manifest.IsBroadcastAudio(audio)
-}
-
 // describe returns the variant's entry in a multivariant playlist.
-func (v variant) describe(uri string) manifest.Variant {
-	entry := manifest.Variant{Rendition: manifest.Rendition{Codecs: v.Head.Codecs}, URI: uri}
-	entry.Bandwidth, entry.AverageBandwidth = v.Bitrates()
+func (v variant) describe(uri string) (entry manifest.Variant) {
+	entry.Kind = media.Audio
 	if v.Head.HasVideo() {
-		entry.Video = v.describeVideo()
+		video := v.describeVideo()
+		video.URI = strings.TrimSuffix(uri, ".m3u8") + videoOnlySuffix
+		entry = manifest.Variant{Track: video, Video: &video}
 	}
+	entry.Init, entry.URI = v.Head, uri
+	entry.Bandwidth, entry.AverageBandwidth = v.Bitrates()
 	return entry
 }
 
-func (v variant) describeVideo() *manifest.Video {
-	video := manifest.NewVideo(v.Head.Width, v.Head.Height, v.Head.Bytes, v.Rate)
-	video.Range, video.Transfer = v.Video.Range(), int(v.Video.Transfer)
-	video.Captions = media.ParseCaptions(v.Captions)
-	return video
+func (v variant) describeVideo() manifest.Track {
+	peak, average := v.Bitrates()
+	return manifest.Track{
+		Track: media.Track{Kind: media.Video, FrameRate: v.Rate, Captions: v.Captions}, Init: v.Head.Track(0),
+		Bandwidth: v.TrackBitrate(0), AverageBandwidth: max(1, average*v.TrackBitrate(0)/max(1, peak)),
+	}
 }
 
 // playlistResponse returns the response for a playlist or manifest. Unlike a segment, it changes when the asset is

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
 	"weir/splitter/internal/vod/asset"
@@ -48,6 +47,7 @@ func (l *Library) renditionsOf(
 	}
 	for i, key := range media.Keys(tracks) {
 		x := &alternates[i]
+		x.ID = i
 		name := segmentName{variant: v.number, version: v.Version, key: key, revision: x.Revision, number: -1}
 		if x.IsDefault {
 			name.track, name.key, name.hasEvents = mainIndex, "", mainIndex == 0 && v.HasEvents()
@@ -100,26 +100,6 @@ func (p *program) hasAudioRenditions() bool {
 	isLeftOut := func(t asset.TrackInfo) bool { return t.Kind == media.Audio && t.Omission != "" }
 	r := p.audio[0]
 	return !r.IsDefault || r.Language != "" && slices.ContainsFunc(r.of.TrackInfos(), isLeftOut)
-}
-
-// subtitleBitrate is the bandwidth that an MPD declares for subtitles, in bits per second.
-const subtitleBitrate = 1000
-
-func (r rendition) describe() manifest.Rendition {
-	if r.Kind == media.Text {
-		return manifest.Rendition{Codecs: "wvtt", Bandwidth: subtitleBitrate}
-	}
-	return r.Rendition()
-}
-
-// hlsAlternates describes renditions for a multivariant playlist.
-func hlsAlternates(renditions []rendition) (all []manifest.Alternate) {
-	for _, r := range renditions {
-		v := manifest.Variant{Rendition: r.describe(), URI: renditionPlaylistName(r.of.number, r.key)}
-		v.AverageBandwidth = v.Bandwidth
-		all = append(all, manifest.Alternate{Variant: v, Track: r.Track})
-	}
-	return all
 }
 
 // findRendition returns the rendition of a variant with the given key.

@@ -7,6 +7,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/playlist"
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/page"
 )
@@ -232,7 +233,7 @@ func (s *Router) reserved(suffix string) *Route {
 }
 
 // playerParameters are the query parameters that are meant for the player, and not for the origin.
-var playerParameters = append(proxy.QueryFilter{"_hls_*"}, page.PlayerParams...)
+var playerParameters = append(proxy.QueryFilter{"_hls_*", manifest.SwitchingParameter}, page.PlayerParams...)
 
 // FeedKey returns the key of the feed that a viewer reads by route.
 func (s *Router) FeedKey(v *proxy.Viewer, route proxy.Route) live.StreamKey {

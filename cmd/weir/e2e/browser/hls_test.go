@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -63,6 +64,33 @@ func TestLiveHLSPlays(t *testing.T) {
 	proxytest.Must(t, plays(10))
 	if f := harness.OnlyFeed(n); f.Watching != 1 {
 		t.Errorf("%d viewers, want the browser", f.Watching)
+	}
+}
+
+// video.js decodes the video and the audio of a stream and of a ladder, over several segments.
+func TestVideoJSPlays(t *testing.T) {
+	needBrowser(t, "video.min.js")
+	t.Parallel()
+	source := edgetest.Origin(t, origintest.Options{}).URL() + harness.LivePath
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-source", "/a="+source,
+		"-source", "/b="+source, "-abr", "/ladder=/a,/b")
+	base := "videojs http://" + n.Front.HTTPAddr().String()
+	page := openLivePlayers(t, base+"/a/index.m3u8", base+"/ladder/index.m3u8")
+	var now []liveReport
+	before := make([]liveReport, 2)
+	hasAdvanced := func(now, before liveReport) bool {
+		return now.Frames > before.Frames+125 && now.AudioBytes > before.AudioBytes
+	}
+	for range 2 {
+		proxytest.Must(t, page.awaitPlayers("5 s of video and audio", &now, func() bool {
+			return slices.EqualFunc(now, before, hasAdvanced)
+		}))
+		copy(before, now)
+	}
+	for _, r := range now {
+		if *harness.Strict && r.Gap > 1000 {
+			t.Errorf("the video froze for %.0f ms", r.Gap)
+		}
 	}
 }
 

@@ -222,7 +222,11 @@ func (r *ladderRun) play() {
 		defer res.Body.Close()
 		return strings.Count(proxytest.ReadAll(r, res.Body), "#EXTINF") >= 5
 	})
-	r.tab = openTab(r, base+fmt.Sprintf(r.player.page, ladderPath))
+	page := base + fmt.Sprintf(r.player.page, ladderPath)
+	if r.player.page == dashPage && !r.isAligned() {
+		page += "&unaligned"
+	}
+	r.tab = openTab(r, page)
 	proxytest.WaitFor(r, "video", func() (isPlaying bool) {
 		r.tab.eval(ladderScript, &isPlaying)
 		return isPlaying

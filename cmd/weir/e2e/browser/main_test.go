@@ -1,6 +1,6 @@
 //go:build e2e
 
-// Package browser plays streams in Chromium, with the edge's own pages and with hls.js, dash.js and Shaka.
+// Package browser plays streams in Chromium, with the edge's own pages and hls.js, dash.js, Shaka and video.js.
 package browser
 
 import (

@@ -21,7 +21,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// playerDir is where make deps puts hls.js, dash.js and Shaka.
+// playerDir is where make deps puts hls.js, dash.js, Shaka and video.js.
 var playerDir = harness.RepoPath("build/players")
 
 // browserTimeout is how long a browser may take to start and play.

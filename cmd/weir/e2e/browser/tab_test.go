@@ -131,6 +131,7 @@ type liveReport struct {
 	First, Behind, Time   float64 // time to first frame in ms; latency and position in s
 	Gap                   float64 // longest time between two frames in ms, after the first 5 s
 	Stalls, Frames, Width int
+	AudioBytes            int // decoded
 	Errors                []string
 }
 
@@ -145,7 +146,7 @@ func openLivePlayers(t testing.TB, plays ...string) *tab {
 func playerFiles() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServer(http.Dir("testdata")))
-	for _, name := range []string{"hls.min.js", "dash.all.min.js", "shaka-player.compiled.js"} {
+	for _, name := range []string{"hls.min.js", "dash.all.min.js", "shaka-player.compiled.js", "video.min.js"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
 			http.ServeFile(w, r, filepath.Join(playerDir, name))
 		})

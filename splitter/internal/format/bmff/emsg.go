@@ -10,9 +10,9 @@ import (
 )
 
 var eventSchemes = map[string]media.Codec{
-	"https://aomedia.org/emsg/ID3":                   media.ID3,
+	media.ID3Scheme: media.ID3,
 	"https://developer.apple.com/streaming/emsg-id3": media.ID3,
-	"urn:scte:scte35:2013:bin":                       media.SCTE35,
+	media.SCTE35Scheme: media.SCTE35,
 }
 
 // maxEvents bounds the events that are read from a segment.

@@ -17,7 +17,7 @@ const (
 type MediaPlaylist struct {
 	TargetDuration time.Duration // whole seconds
 	PartTarget     time.Duration // 0 for a playlist without low latency
-	PartMargin     time.Duration // how much longer a part may be; raises PART-TARGET, but not PART-HOLD-BACK
+	PartHoldBack   time.Duration
 	MediaSequence  int64
 	// DiscontinuitySequence is nil for a playlist that never has a discontinuity.
 	DiscontinuitySequence *int64
@@ -72,9 +72,9 @@ func (p *MediaPlaylist) AppendHLS(b []byte) []byte {
 		b = fmt.Appendf(b, "#EXT-X-SERVER-CONTROL:CAN-SKIP-UNTIL=%.3f\n", p.SkipUntil.Seconds())
 	}
 	if part := p.PartTarget.Seconds(); part > 0 {
-		b = fmt.Appendf(b, "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=%.3f\n", 3*part)
-		if p.PartMargin > 0 {
-			b = append(appendDuration(b, "#EXT-X-PART-INF:PART-TARGET=", p.PartTarget+p.PartMargin), '\n')
+		b = fmt.Appendf(b, "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=%.3f\n", p.PartHoldBack.Seconds())
+		if p.PartTarget%time.Millisecond > 0 {
+			b = append(appendDuration(b, "#EXT-X-PART-INF:PART-TARGET=", p.PartTarget), '\n')
 		} else {
 			b = fmt.Appendf(b, "#EXT-X-PART-INF:PART-TARGET=%.3f\n", part)
 		}

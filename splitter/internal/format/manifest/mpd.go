@@ -5,9 +5,13 @@ import (
 	"encoding/xml"
 	"fmt"
 	"math"
+	"net/url"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
+	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/media"
 )
 
@@ -26,57 +30,7 @@ type Live struct {
 	UpdateInterval    time.Duration
 	TimeShiftDepth    time.Duration
 	PresentationDelay time.Duration
-	HasFixedRate      bool // players must not change their speed to keep that delay
 }
-
-// A Period is a stretch of time in which the renditions do not change. Without an ID, it must be the only one.
-type Period struct {
-	ID      string
-	Start   time.Duration
-	Sets    []AdaptationSet
-	Splices []Splice
-}
-
-// An AdaptationSet has the renditions of one track, between which a player may switch. It has at least one.
-type AdaptationSet struct {
-	ID      int // in a dynamic MPD
-	SAPType int // the highest type of stream access point that starts a segment; 0 if some start without one
-	// Template is set if all representations have the same segment boundaries and URIs. Otherwise each has its own.
-	Template        *SegmentTemplate
-	Representations []Representation
-	// Track labels subtitles, and audio if there are several tracks. IsDefault must be set for the main audio.
-	Track     media.Track
-	IsAligned bool // the representations' own templates have the same segment boundaries
-	HasID3    bool // segments may have emsg boxes with ID3 tags
-	HasSCTE35 bool // or with SCTE-35 sections
-}
-
-// Schemes of emsg boxes.
-const (
-	ID3Scheme    = "https://aomedia.org/emsg/ID3"
-	SCTE35Scheme = "urn:scte:scte35:2013:bin" // SCTE 214-3
-)
-
-// A Representation is a rendition of one track.
-type Representation struct {
-	Rendition
-	ID       string
-	Template *SegmentTemplate
-}
-
-// A SegmentTemplate lists the segments of a representation. Its times are in ticks of Timescale.
-type SegmentTemplate struct {
-	Timescale   int
-	TimeOffset  int64  // the time at which the period starts
-	Init, Media string // URI templates. $Number$ counts from 0, and is only for a static MPD.
-	Timeline    []Span
-	// IsLowLatency writes availabilityTimeComplete="false", by which dash.js recognizes low latency. Without an
-	// availabilityTimeOffset, it changes no segment's availability (ISO/IEC 23009-1 §5.3.9.2.2).
-	IsLowLatency bool
-}
-
-// A Span is the start and the duration of a segment.
-type Span struct{ Start, Duration int64 }
 
 // AppendMPD appends the MPD to b. A dynamic MPD lacks its end, which AppendLiveEnd adds for each response.
 func (m *MPD) AppendMPD(b []byte) []byte {
@@ -92,9 +46,6 @@ func (m *MPD) AppendMPD(b []byte) []byte {
 			m.Duration.Seconds(), m.MinBufferTime.Seconds())
 	}
 	b = fmt.Appendf(b, ` maxSegmentDuration="PT%.3fS">`+"\n", m.MaxSegmentDuration.Seconds())
-	if m.Live != nil && m.Live.HasFixedRate {
-		b = append(b, `<ServiceDescription id="0"><PlaybackRate min="1" max="1"/></ServiceDescription>`+"\n"...)
-	}
 	for _, p := range m.Periods {
 		b = m.appendPeriod(b, p)
 	}
@@ -116,8 +67,8 @@ func (m *MPD) appendPeriod(b []byte, p Period) []byte {
 		b = fmt.Appendf(b, ` id="%s" start="PT%.3fS"`, p.ID, p.Start.Seconds())
 	}
 	b = p.appendEvents(append(b, ">\n"...))
-	for id, set := range p.Sets {
-		b = m.appendAdaptationSet(b, id, set)
+	for _, set := range p.adaptationSets() {
+		b = m.appendAdaptationSet(b, set)
 	}
 	return append(b, "</Period>\n"...)
 }
@@ -139,55 +90,75 @@ func (p *Period) appendEvents(b []byte) []byte {
 	return append(b, "</EventStream>\n"...)
 }
 
-func (m *MPD) appendAdaptationSet(b []byte, id int, set AdaptationSet) []byte {
-	kind, mimeType, video := "audio", "audio/mp4", set.Representations[0].Video
-	if video != nil {
-		kind, mimeType = "video", "video/mp4"
-	} else if set.Track.Kind == media.Text {
-		kind, mimeType = "text", "application/mp4"
-	}
+var mimeTypes = map[media.Kind]string{media.Video: "video/mp4", media.Audio: "audio/mp4", media.Text: "application/mp4"}
+
+func (m *MPD) appendAdaptationSet(b []byte, s *adaptationSet) []byte {
+	first := s.members[0]
 	b = append(b, "<AdaptationSet"...)
-	if m.Live != nil { // players match the sets of successive MPDs by ID
-		b = fmt.Appendf(b, ` id="%d"`, set.ID)
+	if m.Live != nil || s.switchable != nil { // players match the sets of successive MPDs by ID
+		b = fmt.Appendf(b, ` id="%d"`, s.id)
 	}
-	b = fmt.Appendf(b, ` contentType="%s" mimeType="%s"`, kind, mimeType)
-	if set.Track.Language != "" {
-		b = fmt.Appendf(b, ` lang="%s"`, set.Track.Language)
+	b = fmt.Appendf(b, ` contentType="%s" mimeType="%s"`, first.Kind, mimeTypes[first.Kind])
+	if first.Language != "" {
+		b = fmt.Appendf(b, ` lang="%s"`, first.Language)
 	}
-	if set.Template != nil || set.IsAligned {
+	if m.Live != nil || len(s.members) > 1 {
 		b = append(b, ` segmentAlignment="true"`...)
 	}
-	if set.SAPType > 0 {
-		b = fmt.Appendf(b, ` startWithSAP="%d"`, set.SAPType)
+	sapType := 1
+	for _, r := range s.members {
+		if r.Kind == media.Video {
+			sapType = CommonSAPType(sapType, r.SAPType)
+		}
 	}
-	hasOnePicture := set.Template != nil && video != nil // several files may differ in their aspect ratio
-	if hasOnePicture && video.Display.IsAnamorphic() {
-		b = fmt.Appendf(b, ` par="%s"`, video.Display.PAR())
+	if sapType > 0 {
+		b = fmt.Appendf(b, ` startWithSAP="%d"`, sapType)
 	}
-	b = m.appendTemplate(set.appendDescriptors(append(b, ">\n"...), id), set.Template)
-	for _, r := range set.Representations {
+	hasOnePicture := len(s.members) == 1 && first.Kind == media.Video // several may differ in their aspect ratio
+	if hasOnePicture && first.display().IsAnamorphic() {
+		b = fmt.Appendf(b, ` par="%s"`, first.display().PAR())
+	}
+	b = s.appendDescriptors(append(b, ">\n"...))
+	for _, r := range s.members {
 		b = m.appendRepresentation(b, r)
 	}
 	return append(b, "</AdaptationSet>\n"...)
 }
 
+// switchingScheme lets players adapt between AdaptationSets (ISO/IEC 23009-1 §5.3.3.5).
+const switchingScheme = "urn:mpeg:dash:adaptation-set-switching:2016"
+
+// SwitchingParameter is the query parameter of ForQuery.
+const SwitchingParameter = "switching"
+
+var switchingProperty = regexp.MustCompile(`<SupplementalProperty schemeIdUri="` + switchingScheme + `".*\n`)
+
+// ForQuery returns an MPD as a request asks for it. With switching=0, players do not adapt between unaligned renditions.
+// That is for ExoPlayer, which merges switchable sets and then takes their segments for aligned.
+func ForQuery(mpd []byte, query url.Values) []byte {
+	if query.Get(SwitchingParameter) != "0" {
+		return mpd
+	}
+	return switchingProperty.ReplaceAll(mpd, nil)
+}
+
 // appendDescriptors appends what describes the content of a set, in the order of the schema.
-func (set *AdaptationSet) appendDescriptors(b []byte, id int) []byte {
-	if set.HasID3 {
-		b = appendDescriptor(b, "InbandEventStream", ID3Scheme, "")
+func (s *adaptationSet) appendDescriptors(b []byte) []byte {
+	if s.switchable != nil {
+		b = appendDescriptor(b, "SupplementalProperty", switchingScheme, strings.Join(s.switchable, ","))
 	}
-	if set.HasSCTE35 {
-		b = appendDescriptor(b, "InbandEventStream", SCTE35Scheme, "")
+	if slices.ContainsFunc(s.members, func(r *Representation) bool { return r.HasID3 }) {
+		b = appendDescriptor(b, "InbandEventStream", media.ID3Scheme, "")
 	}
-	if video := set.Representations[0].Video; video != nil {
-		return appendCaptionDescriptors(b, video.Captions)
+	if slices.ContainsFunc(s.members, func(r *Representation) bool { return r.HasSCTE35 }) {
+		b = appendDescriptor(b, "InbandEventStream", media.SCTE35Scheme, "")
 	}
-	t := &set.Track
-	if t.Kind == "" {
-		return b
+	t := s.members[0]
+	if s.label == "" {
+		return appendCaptionDescriptors(b, media.ParseCaptions(t.Captions))
 	}
 	const roles = "urn:mpeg:dash:role:2011"
-	b = appendStrings(b, "<Label>", escape(Name(t, id)), "</Label>\n")
+	b = appendStrings(b, "<Label>", escape(s.label), "</Label>\n")
 	role := string(t.Role)
 	switch {
 	case t.Role == media.Description, t.Role == media.HardOfHearing:
@@ -195,7 +166,7 @@ func (set *AdaptationSet) appendDescriptors(b []byte, id int) []byte {
 	case t.Role != media.Main:
 	case t.Kind == media.Text:
 		role = "subtitle"
-	case t.IsDefault:
+	case s.isMain:
 		role = "main"
 	default:
 		role = "alternate"
@@ -227,30 +198,38 @@ func appendDescriptor(b []byte, element, scheme, value string) []byte {
 	return appendStrings(b, "<", element, ` schemeIdUri="`, scheme, `" value="`, value, "\"/>\n")
 }
 
-func (m *MPD) appendRepresentation(b []byte, r Representation) []byte {
-	b = fmt.Appendf(b, `<Representation id="%s" bandwidth="%d" codecs="%s"`, r.ID, r.Bandwidth, r.Codecs)
-	v := r.Video
-	if v != nil {
-		b = fmt.Appendf(b, ` width="%d" height="%d" frameRate="%s"`, v.Width, v.Height, m.frameRate(v.FrameRate))
-	} else if r.SampleRate > 0 {
-		b = fmt.Appendf(b, ` audioSamplingRate="%d"`, r.SampleRate)
+func (m *MPD) appendRepresentation(b []byte, r *Representation) []byte {
+	b = fmt.Appendf(b, `<Representation id="%s"`, r.Key)
+	if r.Kind != media.Text {
+		b = fmt.Appendf(b, ` bandwidth="%d" codecs="%s"`, max(r.Bandwidth, 1), r.Init.Codecs)
 	}
-	if v != nil && v.Display.IsAnamorphic() {
-		b = fmt.Appendf(b, ` sar="%s"`, v.Display.SAR())
+	switch r.Kind {
+	case media.Video:
+		b = m.appendVideo(b, &r.Track)
+	case media.Audio:
+		b = fmt.Appendf(b, ` audioSamplingRate="%d">`+"\n", r.config().SampleRate)
+		if n := r.config().Channels; n > 0 {
+			const scheme = "urn:mpeg:dash:23003:3:audio_channel_configuration:2011"
+			b = appendDescriptor(b, "AudioChannelConfiguration", scheme, fmt.Sprint(n))
+		}
+	default:
+		b = append(b, ` bandwidth="2000" codecs="wvtt">`+"\n"...)
 	}
-	b = append(b, '>')
-	if r.Template != nil { // otherwise the element takes one line
-		b = append(b, '\n')
+	return append(m.appendTemplate(b, &r.Template), "</Representation>\n"...)
+}
+
+// appendVideo completes the start tag of a Representation, and declares HDR (ISO/IEC 23091-2).
+func (m *MPD) appendVideo(b []byte, t *Track) []byte {
+	b = fmt.Appendf(b, ` width="%d" height="%d" frameRate="%s"`, t.Init.Width, t.Init.Height, m.frameRate(t.FrameRate))
+	if d := t.display(); d.IsAnamorphic() {
+		b = fmt.Appendf(b, ` sar="%s"`, d.SAR())
 	}
-	if v != nil && v.Range != "" {
-		b = fmt.Appendf(b, `<SupplementalProperty schemeIdUri="urn:mpeg:mpegB:cicp:TransferCharacteristics"`+
-			` value="%d"/>`+"\n", v.Transfer)
+	b = append(b, ">\n"...)
+	if f := bmff.VideoFormatOf(t.Init.Bytes); f.Range() != "" {
+		const scheme = "urn:mpeg:mpegB:cicp:TransferCharacteristics"
+		b = appendDescriptor(b, "SupplementalProperty", scheme, fmt.Sprint(f.Transfer))
 	}
-	if r.Channels > 0 {
-		b = fmt.Appendf(b, `<AudioChannelConfiguration`+
-			` schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`, r.Channels)
-	}
-	return append(m.appendTemplate(b, r.Template), "</Representation>\n"...)
+	return b
 }
 
 // frameRate formats a frame rate as a fraction. A live rate is a measurement, and is rounded if it is nearly whole.
@@ -263,17 +242,10 @@ func (m *MPD) frameRate(rate float64) string {
 	return fmt.Sprintf("%d/1000", max(1, int(rate*1000+0.5)))
 }
 
-// appendTemplate appends t, unless it is nil.
 func (m *MPD) appendTemplate(b []byte, t *SegmentTemplate) []byte {
-	if t == nil {
-		return b
-	}
 	b = fmt.Appendf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d"`, t.Timescale, t.TimeOffset)
 	if m.Live == nil {
 		b = append(b, ` startNumber="0"`...)
-	}
-	if t.IsLowLatency {
-		b = append(b, ` availabilityTimeComplete="false"`...)
 	}
 	b = fmt.Appendf(b, ` initialization="%s" media="%s"><SegmentTimeline>`+"\n", escape(t.Init), escape(t.Media))
 	for _, s := range t.Timeline {

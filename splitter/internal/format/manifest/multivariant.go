@@ -5,102 +5,125 @@ import (
 	"slices"
 	"strings"
 
+	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/media"
 )
 
-// A MultivariantPlaylist lists the variants of a stream, and the tracks that go with any of them.
-type MultivariantPlaylist struct {
-	Variants      []Variant // if there is Audio, those with video have no audio of their own
-	Audio         []Alternate
-	Subtitles     []Alternate
-	IsIndependent bool // every segment, also a future one, starts with a keyframe
+// A Multivariant is an HLS multivariant playlist.
+type Multivariant struct {
+	Variants []Variant
+	// Renditions are the audio and the subtitles with playlists of their own. Such audio replaces that in the variants.
+	Renditions    []Track
+	IsIndependent bool // every video segment, also a future one, starts with a keyframe
 }
 
-// A Variant is a rendition with its media playlist.
+// A Variant is one quality of a stream.
 type Variant struct {
-	Rendition
-	AverageBandwidth int64
-	URI              string
+	Track        // the Init and the bandwidth of video include any audio in its segments
+	Video *Track // the video without that audio; may be nil
 }
 
-// An Alternate is an audio or subtitle track with a media playlist of its own.
-type Alternate struct {
-	Variant
-	Track media.Track // needs only Kind, Language, Role, Label and IsDefault
-}
+// AppendHLS appends the playlist to b. Each variant is listed once per audio group, so that players can choose what
+// they decode.
+func (p *Multivariant) AppendHLS(b []byte) []byte {
+	var renditions []*Track
+	for i := range p.Renditions {
+		renditions = append(renditions, &p.Renditions[i])
+	}
+	groups, subtitles := audioGroups(menuOf(renditions, media.Audio)), menuOf(renditions, media.Text)
+	variants := p.variants(groups != nil)
+	videos := menuOf(variants, media.Video)
+	videos.equalizeFrameRates()
 
-// IsBroadcastAudio reports whether a codec string is that of MPEG audio, AC-3, E-AC-3, DTS or Vorbis. Browsers that
-// lack a variant's audio codec refuse its video too.
-func IsBroadcastAudio(codec string) bool {
-	return slices.Contains([]string{"mp4a.69", "mp4a.6B", "mp4a.A9", "mp4a.DD", "ac-3", "ec-3"}, codec)
-}
-
-// PackedCodec returns the codec string of packed MPEG audio of the given layer (ISO/IEC 14496-3 §1.5.1).
-func PackedCodec(layer int) string { return fmt.Sprintf("mp4a.40.%d", 31+layer) }
-
-// AppendHLS appends the playlist to b. Each audio codec gets a group, and each variant is listed once per group, so
-// that players can choose what they decode.
-func (p *MultivariantPlaylist) AppendHLS(b []byte) []byte {
 	b = append(b, playlistHeader...)
-	if p.IsIndependent {
+	if p.IsIndependent || len(videos) == 0 {
 		b = append(b, "#EXT-X-INDEPENDENT-SEGMENTS\n"...)
 	}
-	groups := p.audioGroups()
-	for _, g := range groups {
-		b = g.appendHLS(b, "AUDIO")
+	for _, g := range groups { // first, because the player page learns a track's codec from its first group
+		b = g.appendMembers(b, "AUDIO", g.own)
 	}
-	b = (&group{"subtitles", p.Subtitles}).appendHLS(b, "SUBTITLES")
-	b = p.appendCaptions(b)
+	for _, g := range groups {
+		b = g.appendMembers(b, "AUDIO", g.members.where(g.isBorrowed))
+	}
+	var shared string // attributes of all variants
+	if len(subtitles) > 0 {
+		b = group{id: "subtitles", members: subtitles}.appendMembers(b, "SUBTITLES", subtitles)
+		shared += `,SUBTITLES="subtitles"`
+	}
+	if captions := captionsOf(videos); len(captions) > 0 {
+		b = appendCaptions(b, captions)
+		shared += `,CLOSED-CAPTIONS="captions"`
+	}
+	for _, g := range groups {
+		for _, v := range videos {
+			b = g.appendVariant(b, v, shared)
+		}
+		if len(videos) == 0 || len(videos) < len(variants) {
+			b = g.appendVariant(b, g.own.best(), shared)
+		}
+	}
+	if groups != nil {
+		variants = videos
+	}
 	if !slices.ContainsFunc(groups, group.isPortable) {
-		groups = append(groups, group{})
-	}
-	for _, g := range groups {
-		for _, v := range p.Variants {
-			b = p.appendVariant(b, v, g)
+		for _, v := range variants {
+			b = group{}.appendVariant(b, v, shared)
 		}
 	}
 	return b
 }
 
-// A group is a rendition group (RFC 8216 §4.3.4.1.1).
+// variants returns copies of the tracks to list as variants. If browsers can play none of the video because of its
+// audio, it is also listed alone. Other players keep to the higher bandwidth.
+func (p *Multivariant) variants(hasAudioGroups bool) (all []*Track) {
+	var silent []*Track
+	for _, v := range p.Variants {
+		if v.Video != nil && hasAudioGroups {
+			v.Track = *v.Video
+		} else if v.Video != nil {
+			t := *v.Video
+			t.Bandwidth, t.AverageBandwidth = max(v.Bandwidth-1, 1), max(v.AverageBandwidth-1, 0)
+			silent = append(silent, &t)
+		}
+		all = append(all, &v.Track)
+	}
+	if slices.ContainsFunc(menuOf(all, media.Video), (*Track).isPortable) {
+		return all
+	}
+	return append(all, silent...)
+}
+
+// A group is a rendition group. Players offer only the audio of the current variant's group, so all groups should have
+// the same members (RFC 8216 §4.3.4.1.1).
 type group struct {
 	id      string
-	members []Alternate
+	own     menu // the members with the group's codec
+	members menu // also the languages and roles that own lacks, as far as they exist in a portable codec
 }
 
-func (g group) isPortable() bool { return !IsBroadcastAudio(g.members[0].Codecs) }
+func (g group) isBorrowed(t *Track) bool { return groupID(t) != g.id }
+func (g group) isPortable() bool         { return g.own[0].isPortable() }
 
-// audioGroups returns the groups of the audio tracks, with that of the default track first.
-func (p *MultivariantPlaylist) audioGroups() (all []group) {
-	for _, a := range p.Audio {
-		id := strings.ToLower(a.Codecs)
-		if strings.HasPrefix(id, "mp4a.40.") {
-			id = "aac"
-		}
-		i := slices.IndexFunc(all, func(g group) bool { return g.id == id })
-		if i < 0 {
-			i, all = len(all), append(all, group{id: id})
-		}
-		all[i].members = append(all[i].members, a)
+func groupID(t *Track) string {
+	id := strings.ToLower(t.hlsCodecs()[0])
+	if strings.HasPrefix(id, "mp4a.40.") {
+		return "aac"
 	}
-	if main := defaultAudio(p.Audio); main != nil {
-		i := slices.IndexFunc(all, func(g group) bool { return slices.Contains(g.members, *main) })
-		all[0], all[i] = all[i], all[0]
+	return id
+}
+
+// audioGroups returns a group for each codec, with that of the default track first.
+func audioGroups(audio menu) (all []group) {
+	for rest := audio; len(rest) > 0; {
+		g := group{id: groupID(rest.best())}
+		g.own, rest = slices.DeleteFunc(slices.Clone(rest), g.isBorrowed), rest.where(g.isBorrowed)
+		g.members = audio.where(func(t *Track) bool {
+			isLacking := !slices.ContainsFunc(g.own, t.isAlike)
+			return !g.isBorrowed(t) || isLacking && t.isPortable()
+		})
+		all = append(all, g)
 	}
 	return all
-}
-
-// defaultAudio returns the audio track that players should start with, or nil.
-func defaultAudio(all []Alternate) *Alternate {
-	tracks := make([]media.Track, len(all))
-	for i := range all {
-		tracks[i] = all[i].Track
-		tracks[i].ID = i
-	}
-	if t := media.Select(tracks, media.Audio, media.Any); t != nil {
-		return &all[t.ID]
-	}
-	return nil
 }
 
 // characteristics are the HLS equivalents of roles (Apple's HLS authoring specification 2.12 and 4.5).
@@ -109,22 +132,15 @@ var characteristics = map[media.Role]string{
 	media.HardOfHearing: "public.accessibility.transcribes-spoken-dialog,public.accessibility.describes-music-and-sound",
 }
 
-func (g *group) appendHLS(b []byte, kind string) []byte {
-	var names []string
-	main := defaultAudio(g.members)
-	for i := range g.members {
-		a := &g.members[i]
-		t, name := &a.Track, Name(&a.Track, i+1)
-		for n := 2; slices.Contains(names, name); n++ {
-			name = fmt.Sprint(Name(t, i+1), " ", n)
-		}
-		names = append(names, name)
-		b = appendMedia(b, kind, g.id, name, t.Language)
-		isDefault := a == main && t.Role != media.Description
-		if isDefault {
-			b = append(b, ",DEFAULT=YES"...)
-		}
-		if isDefault || g.isDistinct(i) {
+// appendMembers declares some of the members. Players may choose the best of each language and role by their user's
+// preferences, unless it is a commentary.
+func (g group) appendMembers(b []byte, kind string, some menu) []byte {
+	names, best := g.members.names(), g.members.best()
+	for _, t := range some {
+		b = appendMedia(b, kind, g.id, names[slices.Index(g.members, t)], t.Language)
+		if t == best && t.Kind == media.Audio && t.Role != media.Description {
+			b = append(b, ",DEFAULT=YES,AUTOSELECT=YES"...)
+		} else if t == g.members.where(t.isAlike).best() && t.Role != media.Supplementary {
 			b = append(b, ",AUTOSELECT=YES"...)
 		}
 		if t.Role == media.Forced {
@@ -133,20 +149,12 @@ func (g *group) appendHLS(b []byte, kind string) []byte {
 		if c := characteristics[t.Role]; c != "" {
 			b = fmt.Appendf(b, ",CHARACTERISTICS=%q", c)
 		}
-		if a.Channels > 0 {
-			b = fmt.Appendf(b, `,CHANNELS="%d"`, a.Channels)
+		if t.Kind == media.Audio && t.config().Channels > 0 {
+			b = fmt.Appendf(b, `,CHANNELS="%d"`, t.config().Channels)
 		}
-		b = appendStrings(b, `,URI="`, a.URI, "\"\n")
+		b = appendStrings(b, `,URI="`, t.URI, "\"\n")
 	}
 	return b
-}
-
-// isDistinct reports whether players can choose a member by their user's preferences. That is the first of each
-// language and role (RFC 8216 §4.3.4.1.1), unless it is a commentary.
-func (g *group) isDistinct(i int) bool {
-	t := &g.members[i].Track
-	isAlike := func(a Alternate) bool { return a.Track.Language == t.Language && a.Track.Role == t.Role }
-	return t.Role != media.Supplementary && !slices.ContainsFunc(g.members[:i], isAlike)
 }
 
 func appendMedia(b []byte, kind, group, name, language string) []byte {
@@ -157,20 +165,20 @@ func appendMedia(b []byte, kind, group, name, language string) []byte {
 	return b
 }
 
-// captions returns the closed captions of the first variant that has any. All variants must name the same group.
-func (p *MultivariantPlaylist) captions() []media.Caption {
-	for _, v := range p.Variants {
-		if v.Video != nil && len(v.Video.Captions) > 0 {
-			return v.Video.Captions
+// captionsOf returns the closed captions of the first video that has any. All variants must name the same group.
+func captionsOf(videos menu) []media.Caption {
+	for _, t := range videos {
+		if all := media.ParseCaptions(t.Captions); len(all) > 0 {
+			return all
 		}
 	}
 	return nil
 }
 
-// appendCaptions declares the closed captions. Their absence is never declared, because hls.js would then ignore
-// captions that start later.
-func (p *MultivariantPlaylist) appendCaptions(b []byte) []byte {
-	for _, c := range p.captions() {
+// appendCaptions declares closed captions. Their absence is never declared, because hls.js would then ignore captions
+// that start later.
+func appendCaptions(b []byte, all []media.Caption) []byte {
+	for _, c := range all {
 		name := strings.TrimSpace(languageName(c.Language) + " " + c.ID)
 		b = appendMedia(b, "CLOSED-CAPTIONS", "captions", name, c.Language)
 		b = appendStrings(b, `,INSTREAM-ID="`, c.ID, "\"\n")
@@ -178,47 +186,40 @@ func (p *MultivariantPlaylist) appendCaptions(b []byte) []byte {
 	return b
 }
 
-// appendVariant appends a variant with an audio group, which may be empty. A variant without video that has an audio
-// group is one of its members.
-func (p *MultivariantPlaylist) appendVariant(b []byte, v Variant, audio group) []byte {
-	if v.Video == nil && len(p.Audio) > 0 {
-		if audio.id == "" {
-			return b
-		}
-		v = Variant{URI: defaultAudio(audio.members).URI}
-	}
-	codecs := strings.FieldsFunc(v.Codecs, func(r rune) bool { return r == ',' })
+// appendVariant appends a variant with the audio group, which may be empty. The variant may be one of its members.
+func (g group) appendVariant(b []byte, v *Track, attributes string) []byte {
+	codecs := v.hlsCodecs()
 	var peak, average int64
-	for _, a := range audio.members {
-		peak, average = max(peak, a.Bandwidth), max(average, a.AverageBandwidth)
-		if !slices.Contains(codecs, a.Codecs) {
-			codecs = append(codecs, a.Codecs)
+	for _, t := range slices.Concat(g.own, g.members) {
+		peak, average = max(peak, t.Bandwidth), max(average, t.AverageBandwidth)
+		if c := t.hlsCodecs()[0]; !slices.Contains(codecs, c) {
+			codecs = append(codecs, c)
 		}
 	}
-	b = fmt.Appendf(b, "#EXT-X-STREAM-INF:BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=%q",
-		v.Bandwidth+peak, v.AverageBandwidth+average, strings.Join(codecs, ","))
-	if v.Video != nil {
-		b = v.Video.appendHLS(b)
+	if !slices.Contains(g.own, v) {
+		peak, average = peak+v.Bandwidth, average+v.AverageBandwidth
 	}
-	if audio.id != "" {
-		b = fmt.Appendf(b, ",AUDIO=%q", audio.id)
+	b = fmt.Appendf(b, "#EXT-X-STREAM-INF:BANDWIDTH=%d", max(peak, 1))
+	if average > 0 {
+		b = fmt.Appendf(b, ",AVERAGE-BANDWIDTH=%d", average)
 	}
-	if len(p.Subtitles) > 0 {
-		b = append(b, `,SUBTITLES="subtitles"`...)
+	b = fmt.Appendf(b, ",CODECS=%q", strings.Join(codecs, ","))
+	if v.Kind == media.Video {
+		b = appendVideoAttributes(b, v)
 	}
-	if len(p.captions()) > 0 {
-		b = append(b, `,CLOSED-CAPTIONS="captions"`...)
+	if g.id != "" {
+		b = fmt.Appendf(b, ",AUDIO=%q", g.id)
 	}
-	return fmt.Appendf(b, "\n%s\n", v.URI)
+	return appendStrings(b, attributes, "\n", v.URI, "\n")
 }
 
-func (v *Video) appendHLS(b []byte) []byte {
-	b = fmt.Appendf(b, ",RESOLUTION=%s", v.Display.Resolution())
-	if v.FrameRate >= 0.001 { // otherwise it is a still image
-		b = fmt.Appendf(b, ",FRAME-RATE=%.3f", v.FrameRate)
+func appendVideoAttributes(b []byte, t *Track) []byte {
+	b = fmt.Appendf(b, ",RESOLUTION=%s", t.display().Resolution())
+	if t.FrameRate >= 0.001 { // otherwise it is a still image
+		b = fmt.Appendf(b, ",FRAME-RATE=%.3f", t.FrameRate)
 	}
-	if v.Range != "" {
-		b = fmt.Appendf(b, ",VIDEO-RANGE=%s", v.Range)
+	if r := bmff.VideoFormatOf(t.Init.Bytes).Range(); r != "" {
+		b = fmt.Appendf(b, ",VIDEO-RANGE=%s", r)
 	}
 	return b
 }

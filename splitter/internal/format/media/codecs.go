@@ -15,6 +15,12 @@ func CodecOf(codecString string) Codec {
 	return cmp.Or(entryCodecs[entry], entryCodecs[entry+"."+objectType])
 }
 
+// Schemes of emsg boxes.
+const (
+	ID3Scheme    = "https://aomedia.org/emsg/ID3"
+	SCTE35Scheme = "urn:scte:scte35:2013:bin" // SCTE 214-3
+)
+
 // entryCodecs has the codecs by the type of their MP4 sample entry, and for mp4a by object type.
 var entryCodecs = map[string]Codec{
 	"avc1": H264, "avc3": H264, "hvc1": H265, "hev1": H265, "av01": AV1, "vp09": VP9,

@@ -112,7 +112,7 @@ func fetchDASH(t testing.TB, m *dash.Muxer, visit func(name string, file []byte)
 			S     []struct {
 				T string `xml:"t,attr"`
 			} `xml:"SegmentTimeline>S"`
-		} `xml:"Period>AdaptationSet>SegmentTemplate"`
+		} `xml:"Period>AdaptationSet>Representation>SegmentTemplate"`
 	}
 	proxytest.Must(t, xml.Unmarshal(manifest, &mpd))
 	for _, x := range mpd.Templates {

@@ -165,8 +165,9 @@ func (s *pastServer) respond(
 		return a, err
 	}
 	text := t.Response
-	if len(text.Pieces) > 1 { // a dynamic MPD ends with the time of the request
-		text.Pieces = [][]byte{text.Pieces[0], manifest.AppendLiveEnd(nil, now)}
+	text.Pieces = [][]byte{manifest.ForQuery(t.Pieces[0], query)}
+	if len(t.Pieces) > 1 { // a dynamic MPD ends with the time of the request
+		text.Pieces = append(text.Pieces, manifest.AppendLiveEnd(nil, now))
 	}
 	return t.gzip.encode(&text, acceptEncoding), nil
 }

@@ -19,6 +19,7 @@ import (
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/diagnose"
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
 	"weir/splitter/internal/remux"
@@ -201,6 +202,10 @@ func respond(w http.ResponseWriter, r *http.Request, out *feedOutput, name strin
 		a, err = out.respond(ctx, name, r.URL.Query())
 		return !errors.Is(err, hls.ErrTimeout)
 	})
+	if name == manifestName && a != nil {
+		text := manifest.ForQuery(a.Pieces[0], r.URL.Query())
+		a = &hls.Response{Type: a.Type, Pieces: append([][]byte{text}, a.Pieces[1:]...)}
+	}
 	return a, cmp.Or(refused, err)
 }
 

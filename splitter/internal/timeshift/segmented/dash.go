@@ -3,13 +3,11 @@ package segmented
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/timeshift"
 )
 
@@ -45,95 +43,44 @@ func MPD(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, error
 	return &hls.Response{Type: manifest.MPDType, Pieces: pieces}, nil
 }
 
-// minPeriod is how close the changes of several renditions must be to start only one Period.
-const minPeriod = 500 * time.Millisecond
-
-// periods returns a Period for each stretch in which no rendition changes its tracks or has a gap, at which dash.js
-// would end. A Period's start is stored with its segments, so it stays the same while the window slides.
-func periods(all []rendition) (some []manifest.Period) {
-	var starts []time.Time
+// periods returns the Periods of some renditions.
+func periods(all []rendition) []manifest.Period {
+	var runs [][]manifest.Run
+	var splices []manifest.Splice
 	for _, r := range all {
-		for i, s := range r.segments {
-			if i == 0 || s.Format != r.segments[i-1].Format {
-				starts = append(starts, s.Format.Since)
-			}
+		runs = append(runs, r.runs())
+		for _, s := range r.segments {
+			splices = append(splices, s.Splices...)
 		}
 	}
-	slices.SortFunc(starts, time.Time.Compare)
-	starts = append(starts, time.Unix(1<<33, 0))
-	for i, start := range starts[:len(starts)-1] {
-		if starts[i+1].Sub(start) < minPeriod {
-			continue
-		}
-		p := manifest.Period{ID: fmt.Sprint(start.UnixMilli()), Start: time.Duration(start.UnixNano())}
-		for _, r := range all {
-			addRendition(&p, r.name, r.between(start.Add(minPeriod/2), starts[i+1].Add(-minPeriod/2)))
-		}
-		if p.Sets != nil {
-			some = append(some, p)
-		}
-	}
-	return some
+	return manifest.Periods(runs, splices, manifest.Forever)
 }
 
-// between returns the segments that overlap a range, unless the rendition starts only later, or has a gap there.
-func (r rendition) between(start, end time.Time) []*timeshift.Segment {
-	some := r.segments[indexAt(r.segments, start):]
-	n := slices.IndexFunc(some, func(s *timeshift.Segment) bool {
-		return s.IsGap || !s.Start.Before(end) || s.Format.Since.After(start)
-	})
-	if n < 0 {
-		return some
+// runs divides a rendition where it changes its tracks or has a gap, at which dash.js would end.
+func (r rendition) runs() (all []manifest.Run) {
+	for rest := r.segments; len(rest) > 0; {
+		n, format := 1, rest[0].Format
+		for n < len(rest) && rest[n].Format.Since.Equal(format.Since) {
+			n++
+		}
+		run := manifest.Run{Start: time.Duration(format.Since.UnixNano())}
+		for _, t := range tracksOf(rest[:n]) {
+			x := manifest.Representation{Track: t, Template: selector{r.name, t.Key}.template(rest[:n])}
+			x.Key, x.HasID3 = r.name+"-"+t.Key, hasTags(format, t.Key)
+			run.Representations = append(run.Representations, x)
+		}
+		all, rest = append(all, run), rest[n:]
 	}
-	return some[:n]
+	return all
 }
 
-// addRendition adds the tracks of some segments, which all have the same ones, to a Period.
-func addRendition(p *manifest.Period, name string, segments []*timeshift.Segment) {
-	for _, t := range tracksOf(segments) {
-		of := selector{name, t.Key}
-		r := manifest.Representation{Rendition: describe(&t), ID: name + "-" + t.Key}
-		r.Template = of.template(segments, p.Start)
-		if len(r.Template.Timeline) == 0 {
-			continue
-		}
-		set := setFor(p, &t)
-		set.Representations = append(set.Representations, r)
-		set.HasID3 = set.HasID3 || hasTags(segments[0].Format, t.Key)
-	}
-	for _, s := range segments {
-		for _, c := range s.Splices {
-			if !slices.ContainsFunc(p.Splices, func(known manifest.Splice) bool { return known.ID == c.ID }) {
-				p.Splices = append(p.Splices, c)
-			}
-		}
-	}
-}
-
-// setFor returns the AdaptationSet for a track. Video of one codec shares one.
-func setFor(p *manifest.Period, t *timeshift.Track) *manifest.AdaptationSet {
-	set := manifest.AdaptationSet{ID: len(p.Sets)}
-	if t.Kind != media.Video {
-		set.Track, set.SAPType = t.Track, 1
-		set.Track.IsDefault = t.Key == timeshift.AudioKey
-	}
-	for i := range p.Sets {
-		if r := &p.Sets[i].Representations[0]; t.Kind == media.Video && r.Codecs[:4] == t.Init.Codecs[:4] {
-			return &p.Sets[i]
-		}
-	}
-	p.Sets = append(p.Sets, set)
-	return &p.Sets[len(p.Sets)-1]
-}
-
-// template lists one track of segments that all have it, for a Period with the given start.
-func (s selector) template(segments []*timeshift.Segment, start time.Duration) *manifest.SegmentTemplate {
+// template lists one track of segments that all have it.
+func (s selector) template(segments []*timeshift.Segment) manifest.SegmentTemplate {
 	format := segments[0].Format
 	track := s.tracks(format)[0]
 	rate := timescale(&format.Tracks[track])
-	t := &manifest.SegmentTemplate{
-		Timescale: rate, TimeOffset: codec.Ticks(start, rate), Init: s.initName(format),
-		Media: s.fileName(fmt.Sprintf("t%d-$Time$.m4s", rate)),
+	t := manifest.SegmentTemplate{
+		Timescale: rate, Init: s.initName(format), Media: s.fileName(fmt.Sprintf("t%d-$Time$.m4s", rate)),
 	}
 	for _, g := range segments {
 		if track < len(g.Spans) && g.Spans[track].Duration > 0 {
@@ -157,10 +104,9 @@ func makeStatic(mpd *manifest.MPD, r timeshift.Range, recorded timeline) {
 	mpd.Duration = recorded.offsetOf(r.End) - recorded.offsetOf(r.Start)
 	for i := range mpd.Periods {
 		p := &mpd.Periods[i]
-		for _, set := range p.Sets {
-			for _, r := range set.Representations {
-				r.Template.TimeOffset = codec.Ticks(p.Start, r.Template.Timescale)
-			}
+		for j := range p.Representations {
+			t := &p.Representations[j].Template
+			t.TimeOffset = codec.Ticks(p.Start, t.Timescale)
 		}
 		moved := recorded.offsetOf(time.Unix(0, int64(p.Start))) - recorded.offsetOf(r.Start)
 		for j := range p.Splices {

@@ -59,6 +59,8 @@ func ParseFile(name string) (*File, error) {
 		f.start, f.ticks = time.Unix(0, int64(rtp.Duration(n[1], int(n[0])))), n[1]
 	case f.kind == hlsSegment:
 		f.skip = time.Duration(min(n[1], maxKeyframeDistance.Milliseconds())) * time.Millisecond
+	case f.kind == "all" && n[0] > 0:
+		f.view.since = f.start
 	case f.kind == rangePlaylist:
 		f.view.Start, f.view.Began = f.start, time.UnixMilli(n[2])
 		if n[1] > 0 {

@@ -159,6 +159,8 @@ type source struct {
 	now      time.Duration // media time
 	audioEnd time.Duration
 	recorded chan struct{}
+	padding  int // bytes in each video frame
+	copies   []func(*media.Frame)
 }
 
 func aac(language string) media.Track {
@@ -206,8 +208,10 @@ func (s *source) play(until float64) {
 	for ; time.Now().Before(s.at(until)); s.now += frameInterval {
 		s.sendAudio()
 		data := binary.BigEndian.AppendUint64([]byte{0, 0, 0, 9, 0x41}, uint64(time.Now().UnixNano()))
+		data = append(data, make([]byte, s.padding)...)
+		binary.BigEndian.PutUint32(data, uint32(len(data)-4))
 		time.Sleep(frameInterval)
-		s.packager.WriteFrame(&media.Frame{
+		s.write(&media.Frame{
 			Data: data, PTS: s.now, DTS: s.now, Duration: frameInterval, Video: s.params,
 			IsKey: s.now%s.gop == 0,
 		})
@@ -218,13 +222,20 @@ func (s *source) play(until float64) {
 	}
 }
 
+func (s *source) write(f *media.Frame) {
+	s.packager.WriteFrame(f)
+	for _, write := range s.copies {
+		write(f)
+	}
+}
+
 func (s *source) sendAudio() {
 	d := media.Time(1024, 48000)
 	for ; s.audioEnd < s.now+frameInterval; s.audioEnd += d {
 		for _, t := range s.tracks {
 			if t.Kind == media.Audio {
 				data := []byte("speech:" + t.Language)
-				s.packager.WriteFrame(&media.Frame{
+				s.write(&media.Frame{
 					Track: t.ID, Data: data, PTS: s.audioEnd, Duration: d, Audio: frames.AudioParamsOf(&t),
 				})
 			}
@@ -234,7 +245,7 @@ func (s *source) sendAudio() {
 
 // send sends a frame of a sparse track, for that long from now.
 func (s *source) send(track int, in, duration time.Duration, data []byte) {
-	s.packager.WriteFrame(&media.Frame{Track: track, PTS: s.now + in, Duration: duration, Data: data})
+	s.write(&media.Frame{Track: track, PTS: s.now + in, Duration: duration, Data: data})
 }
 
 func (s *source) disconnect() {

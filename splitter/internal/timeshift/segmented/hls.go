@@ -10,6 +10,7 @@ import (
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/timeshift"
+	"weir/splitter/mp4"
 )
 
 // Index returns the multivariant playlist of a view.
@@ -29,56 +30,46 @@ func Index(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, err
 	if v.isOver(all[0].segments, time.Now()) {
 		v.Began = time.Time{} // all players get the same names
 	}
-	var p manifest.MultivariantPlaylist
+	if at := lastCodecChange(all); v.isWhole() && !at.IsZero() { // players start at the end, and cannot change codecs
+		v.since = at.Add(manifest.Tolerance)
+	}
+	var p manifest.Multivariant
 	for _, r := range all {
-		for _, t := range tracksOf(r.segments) {
-			addTrack(&p, &t, selector{r.name, t.Key}.fileName(v.String()+".m3u8"))
+		for _, t := range tracksOf(r.segments[indexAt(r.segments, v.since):]) {
+			t.URI = selector{r.name, t.Key}.fileName(v.String() + ".m3u8")
+			if t.Kind == media.Video {
+				p.Variants = append(p.Variants, manifest.Variant{Track: t})
+			} else {
+				p.Renditions = append(p.Renditions, t)
+			}
 		}
 	}
-	if len(p.Variants)+len(p.Audio) == 0 {
+	if p.Variants == nil && !slices.ContainsFunc(p.Renditions, isAudio) {
 		return nil, errNotRecorded
 	}
 	if all[0].name == timeshift.MainRendition {
 		muxMainAudio(&p, v)
 	}
-	if p.Variants == nil {
-		p.Variants, p.IsIndependent = []manifest.Variant{{}}, true // stands for the audio
-	}
 	return &hls.Response{Type: manifest.PlaylistType, Pieces: [][]byte{p.AppendHLS(nil)}}, nil
 }
 
-func addTrack(p *manifest.MultivariantPlaylist, t *timeshift.Track, uri string) {
-	v := manifest.Variant{Rendition: describe(t), URI: uri}
-	v.AverageBandwidth = v.Bandwidth * 4 / 5
-	if isPacked(t) {
-		v.Codecs = manifest.PackedCodec(t.Init.Layer)
-	}
-	switch t.Kind {
-	case media.Video:
-		p.Variants = append(p.Variants, v)
-	case media.Audio:
-		p.Audio = append(p.Audio, manifest.Alternate{Variant: v, Track: t.Track})
-	default:
-		p.Subtitles = append(p.Subtitles, manifest.Alternate{Variant: v, Track: t.Track})
-	}
-}
+func isAudio(t manifest.Track) bool { return t.Kind == media.Audio }
 
 // muxMainAudio moves the audio into the variant if there is no other, as in a live playlist.
-func muxMainAudio(p *manifest.MultivariantPlaylist, v View) {
-	name := func(key string) string { return selector{timeshift.MainRendition, key}.fileName(v.String() + ".m3u8") }
-	if len(p.Audio) != 1 || p.Audio[0].URI != name(timeshift.AudioKey) {
+func muxMainAudio(p *manifest.Multivariant, v View) {
+	i := slices.IndexFunc(p.Renditions, isAudio)
+	if i < 0 || p.Renditions[i].Key != timeshift.AudioKey || slices.ContainsFunc(p.Renditions[i+1:], isAudio) {
 		return
 	}
-	audio := p.Audio[0].Variant
-	p.Audio = nil
+	audio := p.Renditions[i]
+	p.Renditions = slices.Delete(p.Renditions, i, i+1)
 	if p.Variants == nil {
-		p.Variants = []manifest.Variant{audio}
+		p.Variants = []manifest.Variant{{Track: audio}}
 		return
 	}
 	muxed := &p.Variants[0]
-	muxed.URI, muxed.Codecs = name(muxedKey), muxed.Codecs+","+audio.Codecs
-	muxed.Bandwidth += audio.Bandwidth
-	muxed.AverageBandwidth += audio.AverageBandwidth
+	muxed.URI = selector{timeshift.MainRendition, muxedKey}.fileName(v.String() + ".m3u8")
+	muxed.Init, muxed.Bandwidth = mp4.JoinInits(muxed.Init, audio.Init), muxed.Bandwidth+audio.Bandwidth
 }
 
 // Playlist returns the file, which must be a media playlist. If canSkip is set, the client takes a delta update.
@@ -136,7 +127,7 @@ func (f *File) leadIn(ctx context.Context, w *timeshift.Window, s *timeshift.Seg
 func (f *File) PlaylistID(ctx context.Context, w *timeshift.Window, now time.Time) string {
 	v := f.view
 	if !v.isDelayed() && !v.isStarting(now) {
-		return f.fileName(View{Range: v.Range}.String())
+		return f.fileName(View{Range: v.Range, since: v.since}.String())
 	}
 	listed, _ := v.listed(ctx, w, f.rendition, now) // Playlist gets the error
 	if len(listed) == 0 {

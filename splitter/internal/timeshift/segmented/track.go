@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"time"
 
-	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
@@ -72,25 +72,8 @@ func timescale(t *timeshift.Track) int {
 // isPacked reports whether HLS has a track as packed audio, as for a live stream.
 func isPacked(t *timeshift.Track) bool { return t.Init != nil && t.Init.Layer > 0 }
 
-// subtitleBandwidth is what a subtitle track declares, in bits per second.
-const subtitleBandwidth = 2000
-
-func describe(t *timeshift.Track) manifest.Rendition {
-	if t.Init == nil {
-		return manifest.Rendition{Codecs: "wvtt", Bandwidth: subtitleBandwidth}
-	}
-	c := t.Init.Configs()[0]
-	r := manifest.Rendition{Codecs: c.CodecString, SampleRate: c.SampleRate, Channels: c.Channels}
-	r.Bandwidth = max(t.Bandwidth, 1)
-	if t.Kind == media.Video {
-		r.Video = manifest.NewVideo(c.Width, c.Height, t.Init.Bytes, t.FrameRate)
-		r.Video.Range, r.Video.Captions = bmff.VideoFormatOf(t.Init.Bytes).Range(), media.ParseCaptions(t.Captions)
-	}
-	return r
-}
-
 // tracksOf returns each track that any of the segments has, as it first appears, but with its peak bandwidth.
-func tracksOf(segments []*timeshift.Segment) (all []timeshift.Track) {
+func tracksOf(segments []*timeshift.Segment) (all []manifest.Track) {
 	var last *timeshift.Format
 	for _, s := range segments {
 		if s.Format == last || s.IsGap {
@@ -98,13 +81,33 @@ func tracksOf(segments []*timeshift.Segment) (all []timeshift.Track) {
 		}
 		last = s.Format
 		for _, t := range last.Tracks {
-			i := slices.IndexFunc(all, func(known timeshift.Track) bool { return known.Key == t.Key })
+			i := slices.IndexFunc(all, func(known manifest.Track) bool { return known.Key == t.Key })
 			if i < 0 {
-				all = append(all, t)
+				all = append(all, manifest.Track{Track: t.Track, Key: t.Key, Init: t.Init, Bandwidth: t.Bandwidth})
 			} else {
 				all[i].Bandwidth = max(all[i].Bandwidth, t.Bandwidth)
 			}
 		}
+	}
+	return all
+}
+
+// lastCodecChange returns when the video or the main audio of a rendition last got another codec, or the zero time.
+func lastCodecChange(all []rendition) (at time.Time) {
+	for _, r := range all {
+		for i, s := range r.segments[1:] {
+			previous := r.segments[i].Format
+			if s.Format != previous && s.Start.After(at) && !slices.Equal(mainCodecs(previous), mainCodecs(s.Format)) {
+				at = s.Start
+			}
+		}
+	}
+	return at
+}
+
+func mainCodecs(f *timeshift.Format) (all []media.Codec) {
+	for _, i := range (selector{key: muxedKey}).tracks(f) {
+		all = append(all, media.CodecOf(f.Tracks[i].Init.Codecs))
 	}
 	return all
 }

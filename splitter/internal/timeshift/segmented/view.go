@@ -2,6 +2,7 @@
 // what it lists, since ffmpeg, VLC and GStreamer do not pass a query on. It knows nothing of HTTP.
 //
 //	weir_past_RENDITION_TRACK_all.m3u8       the media playlist of the whole window
+//	weir_past_RENDITION_TRACK_allMILLIS.m3u8   the same since a change of codecs
 //	weir_past_RENDITION_TRACK_pSTART-END-BEGAN.m3u8   that of a View, in Unix milliseconds or 0
 //	weir_past_RENDITION_TRACK_iHASH.mp4      an init segment
 //	weir_past_RENDITION_TRACK_sMILLIS.m4s    the segment that starts at that Unix time, for HLS
@@ -31,6 +32,8 @@ type View struct {
 	// complete, so it reaches only a little beyond Start at first, and advances in real time. That of an open Range
 	// stays so, and slides. That of a closed one gets the rest after startDelay, so that players can seek.
 	Began time.Time
+
+	since time.Time // without a Range: what ends before this time is left out
 }
 
 func (v View) isWhole() bool   { return v.Start.IsZero() }
@@ -40,6 +43,9 @@ func (v View) isStarting(now time.Time) bool { return !v.IsOpen() && now.Sub(v.B
 
 // String returns the view's part of a file name.
 func (v View) String() string {
+	if !v.since.IsZero() {
+		return fmt.Sprint("all", v.since.UnixMilli())
+	}
 	if v.isWhole() {
 		return "all"
 	}
@@ -90,7 +96,8 @@ func (v View) clamp(w *timeshift.Window) (View, error) {
 // all returns the segments of a rendition from the view's start to its end, or to the newest.
 func (v View) all(ctx context.Context, w *timeshift.Window, rendition string) ([]*timeshift.Segment, error) {
 	if v.isWhole() {
-		return w.Segments(ctx, rendition, timeshift.Range{Start: w.Ranges()[0].Start})
+		all, err := w.Segments(ctx, rendition, timeshift.Range{Start: w.Ranges()[0].Start})
+		return all[indexAt(all, v.since):], err
 	}
 	all, err := w.Segments(ctx, rendition, timeshift.Range{Start: v.Start.Add(-maxKeyframeDistance), End: v.End})
 	return all[startIndex(all, v.Start):], err

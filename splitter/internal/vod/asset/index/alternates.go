@@ -149,16 +149,18 @@ func (a *Asset) IsSame(o *Asset) bool {
 	return a.Version == o.Version && slices.EqualFunc(a.Alternates, o.Alternates, isSame)
 }
 
-// Rendition describes the audio of an alternate. Its sample rate is the timescale, unless the sample entry contradicts
-// that. For HE-AAC, the entry may have half of the rate.
-func (x *Alternate) Rendition() manifest.Rendition {
-	t := &x.audio
-	r := manifest.Rendition{Codecs: t.CodecString, SampleRate: t.Decoder.Hertz, Channels: t.Channels}
-	r.Bandwidth = cmp.Or(max(t.Bitrate, 0), typicalAudioBitrate)
-	if r.SampleRate == 0 || t.ClockRate == 2*r.SampleRate {
-		r.SampleRate = t.ClockRate
+// Describe returns the alternate for a manifest. The sample rate of audio is its timescale, unless the sample entry
+// contradicts that. For HE-AAC, the entry may have half of the rate.
+func (x *Alternate) Describe() manifest.Track {
+	if x.Kind == media.Text {
+		return manifest.Track{Track: x.Track}
 	}
-	return r
+	c, rate := x.audio.TrackConfig, cmp.Or(max(x.audio.Bitrate, 0), typicalAudioBitrate)
+	c.SampleRate = x.audio.Decoder.Hertz
+	if c.SampleRate == 0 || c.ClockRate == 2*c.SampleRate {
+		c.SampleRate = c.ClockRate
+	}
+	return manifest.Track{Track: x.Track, Init: mp4.InitSegmentOf(&c), Bandwidth: rate, AverageBandwidth: rate}
 }
 
 // InitSegment returns the init segment of the audio, or of the subtitles as wvtt.
