@@ -64,7 +64,7 @@ type Balancer struct {
 	monitor  *monitor
 	router   *httpRouter
 
-	configMu  sync.Mutex // serializes Discover and Configure
+	configMu  sync.Mutex // serializes Discover, Configure and SetSource
 	discovery *discovery
 }
 
@@ -90,13 +90,13 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 		changed: make(chan struct{}, 1), catalog: catalog.New(groups),
 	}
 	b.table = &originTable{
-		opts: b.opts, catalog: b.catalog,
+		opts: b.opts, catalog: b.catalog, changes: map[*catalog.Entry]bool{},
 		origins: map[*catalog.Entry][]*origin{}, lookups: map[*catalog.Entry]chan struct{}{},
 	}
 	b.states = stream.NewStateTracker(log.Named("source"), b.table.redactSourceError)
 	reg.MustRegister(b.states)
 	b.wire(reg)
-	configs, successors, _ := b.diffConfig(slices.Concat(origins, sources))
+	configs, successors, _ := b.diffConfig(nil, slices.Concat(origins, sources))
 	b.table.applyConfig(configs, successors)
 	return b
 }
@@ -158,12 +158,12 @@ func (b *Balancer) Run(ctx context.Context) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	watched := goroutineSet[*catalog.Entry]{}
-	watched.update(ctx, b.table.monitored(), b.monitor.watch)
+	watched.apply(ctx, b.table.takeChanges(), b.monitor.watch)
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
 		case <-b.changed:
-			watched.update(ctx, b.table.monitored(), b.monitor.watch)
+			watched.apply(ctx, b.table.takeChanges(), b.monitor.watch)
 		case now := <-tick.C:
 			b.table.handOver(now) // without a cluster, Discover is never called to do this
 			b.table.mu.Lock()

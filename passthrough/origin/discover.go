@@ -151,6 +151,7 @@ func (d *discovery) upsertDiscovered(f report.DiscoveredOrigin) *catalog.Entry {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock() // add the entry and its origin atomically: monitor reads the origins only once
 	d.table.configs = append(d.table.configs, s)
+	d.table.changes[s] = true
 	d.table.origins[s] = nil
 	d.table.add(s)
 	d.table.replace(s, []*origin{o})

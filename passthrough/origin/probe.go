@@ -25,18 +25,14 @@ func (m *monitor) probed(s *catalog.Entry) []*origin {
 
 // probeLoop probes an origin until ctx is done.
 func (m *monitor) probeLoop(ctx context.Context, o *origin) {
+	shared := &sharedCheck{monitor: m, origin: o}
+	defer shared.resign()
 	for {
 		began := time.Now()
-		sharing := m.table.atSameServer(o)
-		awaitHandshakes(ctx, sharing)
-		switch {
-		case o.isDelivering():
-			m.recorder.recordReachable(o)
-			m.recorder.recordLoginCheck(o, http.StatusOK)
-		case slices.ContainsFunc(sharing, (*origin).isDelivering):
-			m.recorder.recordReachable(o)
-		default:
-			m.probe(ctx, o)
+		if !shared.follow(ctx) {
+			shared.announce() // a check may outlast announcementDelay
+			m.check(ctx, o)
+			shared.announce()
 		}
 		select {
 		case <-ctx.Done():
@@ -46,6 +42,21 @@ func (m *monitor) probeLoop(ctx context.Context, o *origin) {
 		if !health.SleepUntil(ctx, began.Add(min(health.MinProbeInterval, m.opts.Check))) {
 			return
 		}
+	}
+}
+
+// check probes an origin, unless its media makes that unnecessary.
+func (m *monitor) check(ctx context.Context, o *origin) {
+	sharing := m.table.atSameServer(o)
+	awaitHandshakes(ctx, sharing)
+	switch {
+	case o.isDelivering():
+		m.recorder.recordReachable(o)
+		m.recorder.recordLoginCheck(o, http.StatusOK)
+	case slices.ContainsFunc(sharing, (*origin).isDelivering):
+		m.recorder.recordReachable(o)
+	default:
+		m.probe(ctx, o)
 	}
 }
 

@@ -2,16 +2,17 @@ package origin
 
 import (
 	"errors"
-	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
 	"slices"
+	"sort"
 	"time"
 
 	"go.uber.org/zap"
 
 	"weir/passthrough/internal/catalog"
+	"weir/proxy/source"
 )
 
 // Configure replaces the origins and sources with those of o, without interrupting viewers. It ignores the other fields
@@ -26,18 +27,45 @@ func (b *Balancer) Configure(o Options) error {
 	}
 	b.configMu.Lock()
 	defer b.configMu.Unlock()
-	configs, successors, added := b.diffConfig(slices.Concat(origins, sources))
+	b.table.mu.Lock()
+	current := slices.Clone(b.table.configs)
+	b.table.mu.Unlock()
+	configs, successors, added := b.diffConfig(current, slices.Concat(origins, sources))
 	left, removed := b.table.applyConfig(configs, successors)
-	for _, o := range left {
-		o.closeIdle()
-	}
-	b.resetStreams(left)
+	b.finishChange(left)
 	if added+removed > 0 {
 		b.log.Info("origins changed", zap.Int("added", added), zap.Int("removed", removed),
 			zap.Int("sites", len(configs)))
 	}
-	b.signalChange()
 	return nil
+}
+
+// SetSource is like Configure for the source at one canonical path, and does not touch the others. An empty target
+// removes it. A new source is placed before those for whose path isLater is true, which must be the last ones.
+func (b *Balancer) SetSource(path, target string, isLater func(path string) bool) (err error) {
+	var given []*catalog.Entry
+	if target != "" {
+		if given, err = catalog.ParseSources([]string{source.Entry(path, target)}); err != nil {
+			return err
+		}
+	}
+	b.configMu.Lock()
+	defer b.configMu.Unlock()
+	b.table.mu.Lock()
+	current := b.table.entriesOf(path)
+	b.table.mu.Unlock()
+	configs, successors, _ := b.diffConfig(current, given)
+	b.finishChange(b.table.applySource(path, configs, successors, isLater))
+	return nil
+}
+
+// finishChange releases the origins that have been replaced or removed, and updates the monitors.
+func (b *Balancer) finishChange(left []*origin) {
+	for _, o := range left {
+		o.closeIdle()
+	}
+	b.resetStreams(left)
+	b.signalChange()
 }
 
 // parseOrigins returns the current -origin entries if raws has not changed. Parsing reads the files that they name, and
@@ -56,16 +84,14 @@ func (t *originTable) parseOrigins(raws []string) ([]*catalog.Entry, error) {
 // diffConfig compares given with the current configuration. Unchanged entries are reused. For new and changed entries
 // it creates the origins, which keep their state if only options have changed. added counts the new entries.
 func (b *Balancer) diffConfig(
-	given []*catalog.Entry,
+	current, given []*catalog.Entry,
 ) (configs []*catalog.Entry, successors map[*catalog.Entry][]*origin, added int) {
 	before := map[catalog.Key]*catalog.Entry{}
-	b.table.mu.Lock()
-	for _, s := range b.table.configs {
+	for _, s := range current {
 		if !s.Discovered && !s.IsListed() {
 			before[s.Key()] = s
 		}
 	}
-	b.table.mu.Unlock()
 	successors = map[*catalog.Entry][]*origin{}
 	for _, s := range given {
 		old := before[s.Key()]
@@ -103,39 +129,87 @@ func (d *dialer) inherit(s *catalog.Entry, from []*origin) (all []*origin) {
 func (t *originTable) applyConfig(
 	configs []*catalog.Entry, successors map[*catalog.Entry][]*origin,
 ) (left []*origin, removed int) {
-	kept, known, inherited := map[*catalog.Entry]bool{}, map[catalog.Key]bool{}, map[*originState]bool{}
-	paths := map[string]bool{}
+	kept, known, paths := map[*catalog.Entry]bool{}, map[catalog.Key]bool{}, map[string]bool{}
 	for _, s := range configs {
 		kept[s], known[s.Key()], paths[s.Source] = true, true, true
-		for _, o := range successors[s] {
-			inherited[o.originState] = true
-		}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := slices.Clone(configs)
+	var gone []*catalog.Entry
 	for _, s := range t.configs {
 		switch {
 		case s.Discovered, s.IsListed() && !paths[s.Source]:
 			now = append(now, s)
 		case !kept[s]:
-			left = append(left, t.origins[s]...)
-			delete(t.origins, s)
+			gone = append(gone, s)
 			if !known[s.Key()] {
 				removed++
 			}
 		}
+	}
+	left = t.exchange(gone, successors)
+	t.catalog.SetConfigured(configs)
+	t.configs = now
+	t.regroup(successors)
+	return left, removed
+}
+
+// applySource is applyConfig for the entries of the source at path.
+func (t *originTable) applySource(
+	path string, configs []*catalog.Entry, successors map[*catalog.Entry][]*origin, isLater func(string) bool,
+) (left []*origin) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	at := sort.Search(len(t.configs), func(i int) bool {
+		s := t.configs[i]
+		return s.Discovered || s.IsListed() || s.Source != "" && isLater(s.Source)
+	})
+	old := t.entriesOf(path)
+	if len(old) > 0 {
+		i := slices.Index(t.configs, old[0])
+		t.configs, at = slices.Delete(t.configs, i, i+len(old)), min(at, i)
+	}
+	t.configs = slices.Insert(t.configs, at, configs...)
+	isKept := func(s *catalog.Entry) bool { return slices.Contains(configs, s) }
+	left = t.exchange(slices.DeleteFunc(old, isKept), successors)
+	t.catalog.SetSource(path, configs)
+	delete(t.sources, path)
+	for _, s := range configs {
+		t.addSource(s)
+	}
+	return left
+}
+
+// entriesOf returns a copy of the entries of the source at path. t.mu must be held.
+func (t *originTable) entriesOf(path string) []*catalog.Entry {
+	if p := t.sources[path]; p != nil {
+		return slices.Clone(p.configs)
+	}
+	return nil
+}
+
+// exchange adds the origins of successors, and removes and returns those of gone. t.mu must be held.
+func (t *originTable) exchange(gone []*catalog.Entry, successors map[*catalog.Entry][]*origin) (left []*origin) {
+	inherited := map[*originState]bool{}
+	for s, origins := range successors {
+		t.origins[s], t.changes[s] = origins, true
+		for _, o := range origins {
+			inherited[o.originState] = true
+		}
+	}
+	for _, s := range gone {
+		left = append(left, t.origins[s]...)
+		delete(t.origins, s)
+		t.changes[s] = false
 	}
 	for _, o := range left {
 		if !inherited[o.originState] {
 			t.retired = append(t.retired, o)
 		}
 	}
-	t.catalog.SetConfigured(configs)
-	t.configs = now
-	maps.Copy(t.origins, successors)
-	t.regroup(successors)
-	return left, removed
+	t.byName = nil
+	return left
 }
 
 // handOverRetired is like handOver, but for origins that have left the configuration or DNS. Sessions of a source move

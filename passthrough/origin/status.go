@@ -73,6 +73,19 @@ func (b *Balancer) Servers() (all []OriginStatus) {
 	return all
 }
 
+// SourceStatus returns the status of the origins of the source at path.
+func (b *Balancer) SourceStatus(path string) (all []OriginStatus) {
+	b.table.mu.Lock()
+	entries := b.table.entriesOf(path)
+	b.table.mu.Unlock()
+	for _, s := range entries {
+		for _, o := range b.table.originsOf(s) {
+			all = append(all, b.status(o))
+		}
+	}
+	return all
+}
+
 func (b *Balancer) status(o *origin) OriginStatus {
 	probe := o.Entry.Probe.Kind
 	if b.opts.Check == 0 {

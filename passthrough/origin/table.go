@@ -21,6 +21,7 @@ type originTable struct {
 	origins map[*catalog.Entry][]*origin     // has an entry for every element of configs
 	lookups map[*catalog.Entry]chan struct{} // of the entries whose hostname is monitored; see requestLookup
 	byName  map[string]*origin               // built on demand by named; nil after any change
+	changes map[*catalog.Entry]bool          // entries whose monitor has yet to start (true) or stop (false)
 
 	retired           []*origin       // removed from the configuration or from DNS, but still serving sessions
 	discoveryDeadline time.Time       // end of the startup grace period; see ExpectDiscovery
@@ -110,6 +111,7 @@ func (t *originTable) remove(s *catalog.Entry) {
 	gone := t.origins[s]
 	t.configs = slices.DeleteFunc(t.configs, func(x *catalog.Entry) bool { return x == s })
 	delete(t.origins, s)
+	t.changes[s] = false
 	t.byName = nil
 	t.prune()
 	t.mu.Unlock()
@@ -129,7 +131,7 @@ func (t *originTable) prune() {
 
 // regroup updates the pools after a reload: it adds new entries and drops removed ones.
 func (t *originTable) regroup(successors map[*catalog.Entry][]*origin) {
-	t.sources, t.byName = map[string]*pool{}, nil
+	t.sources = map[string]*pool{}
 	for _, s := range t.configs {
 		switch {
 		case s.Source != "":

@@ -192,7 +192,7 @@ func (b *peerResponseBody) readWatched(p []byte) (int, error) {
 	return n, err
 }
 
-// resume requests the rest of the body, if a strong ETag can prove that it is the same file (RFC 9110 §13.1.5, §14.4).
+// resume requests the rest of the body, if a strong ETag proves that it is the same file (RFC 9110 §13.1.5, §14.4).
 func (b *peerResponseBody) resume(from http.RoundTripper) bool {
 	span, ok := forward.BodyRange(b.res)
 	etag := b.res.Header.Get("Etag")

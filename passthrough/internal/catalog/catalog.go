@@ -30,7 +30,7 @@ type Catalog struct {
 }
 
 // New returns a catalog that has no sources but the given groups.
-func New(groups Groups) *Catalog { return &Catalog{groups: groups} }
+func New(groups Groups) *Catalog { return &Catalog{groups: groups, configured: map[string]*Entry{}} }
 
 // SetConfigured replaces the configured sources with those among entries.
 func (c *Catalog) SetConfigured(entries []*Entry) {
@@ -43,6 +43,17 @@ func (c *Catalog) SetConfigured(entries []*Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.configured, c.sorted = configured, nil
+}
+
+// SetSource replaces the entries of the configured source at path. Without any, it removes the source.
+func (c *Catalog) SetSource(path string, entries []*Entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.configured, path)
+	if len(entries) > 0 {
+		c.configured[path] = entries[0]
+	}
+	c.sorted = nil
 }
 
 // SetListed replaces the listed sources, and returns the targets that it had before. targets maps canonical paths to

@@ -1,11 +1,15 @@
 package edge
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
+	"sync"
 	"sync/atomic"
+	"time"
 
+	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
@@ -27,6 +31,34 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "cluster", Part: n.Peers})
 	return nil
 }
+
+// The first health checks of sources wait for other edges for up to joinDelay, since those may be pulling them.
+const (
+	joinDelay        = 2500 * time.Millisecond
+	joinPollInterval = 100 * time.Millisecond
+)
+
+// shareChecks keeps the balancer from checking the sources that another edge or process checks or pulls.
+func (n *Node) shareChecks(balancer *passthrough.Balancer) {
+	directory, isShared := proxy.As[proxy.Directory](n.peerUpstream)
+	var joined sync.Once
+	balancer.ShareChecks(directory, func(ctx context.Context, path string) bool {
+		if !isShared {
+			return false
+		}
+		joined.Do(func() {
+			joining, cancel := context.WithTimeout(ctx, joinDelay)
+			defer cancel()
+			for proxy.Sleep(joining, joinPollInterval) && len(n.Peers.OtherEdges()) == 0 {
+			}
+			directory.AwaitAnnouncements(ctx)
+		})
+		return len(directory.Holders(sourceStreamID(path))) > 0
+	})
+}
+
+// sourceStreamID returns the key under which the splitter claims the stream of a source, which has no query.
+func sourceStreamID(path string) string { return path + "?" }
 
 // peerAddrMatcher returns a function that reports whether an address is another edge's, or nil without a cluster.
 func (n *Node) peerAddrMatcher() func(netip.Addr) bool {

@@ -155,11 +155,14 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 	if err != nil {
 		return nil, nil, err
 	}
+	if n.Peers != nil {
+		n.peerUpstream = n.Peers.Upstream(library)
+	}
+	n.shareChecks(balancer)
 	if n.Peers == nil {
 		return balancer, library, nil
 	}
 	balancer.ExpectDiscovery()
-	n.peerUpstream = n.Peers.Upstream(library)
 	n.discovery = newOriginDiscovery(n.Peers, balancer, n.log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.discovery})
 	n.discovery.inherit(n.handed.Found)

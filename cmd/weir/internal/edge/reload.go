@@ -53,15 +53,17 @@ type configReloader struct {
 	shared     *replicated.Map    // nil without cluster keys; it calls the reloader, so never change it with mu held
 	isWatching bool               // -config.watch
 
-	failure atomic.Pointer[api.Alert] // of the last reload; nil if it succeeded
-	applied atomic.Pointer[appliedSources]
-	initial *appliedSources // at startup
+	failure  atomic.Pointer[api.Alert]                     // of the last reload; nil if it succeeded
+	disabled atomic.Pointer[map[string]api.DisabledSource] // by path; replaced, never modified
+	initial  map[string]string                             // the targets of all sources at startup, by path
 
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
 	inputs        cli.InputFiles // as last read, even if they were invalid
 	effective     map[string]effectiveFlag
 	configured    passthrough.OriginOptions
+	fixedSources  map[string]string // the targets in configured, by path
+	unstable      map[string]bool   // the paths of the sources that are disabled or SDP files
 	storedSources entryStore
 	storedPushes  entryStore
 	storedLadders entryStore
@@ -232,7 +234,7 @@ func (n *Node) addReloader(c *Config, origins *passthrough.Balancer, level zap.A
 	}
 	r.recordEffective(c, reloadResult{})
 	n.reloader = r
-	r.applied.Store(&appliedSources{})
+	r.disabled.Store(&map[string]api.DisabledSource{})
 	return errors.Join(r.applySources(*c.Origins, c.storedSources), r.applyPushes(c.storedPushes),
 		r.applyLadders(c.storedLadders))
 }

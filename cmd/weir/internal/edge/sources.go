@@ -42,7 +42,9 @@ var errSourceFileFull = errors.New("-source-file would exceed its limit of 4 MiB
 
 // readEntries reads the file of a store, which need not exist yet. It does not validate the values.
 func readEntries(file string) (entryStore, error) {
-	k := entryStore{file: file, byPath: map[string]string{}}
+	k := entryStore{
+		file: file, byPath: map[string]string{}, shared: map[string]string{}, sharedWindows: map[string]string{},
+	}
 	if file == "" {
 		return k, nil
 	}
@@ -86,8 +88,20 @@ func (s entryStore) encode() []byte {
 	return []byte(b.String())
 }
 
+// maxEncodedSize is an upper bound for the length of encode, and far cheaper.
+func (s entryStore) maxEncodedSize() int {
+	size := len(sourceFileHeader)
+	for path, value := range s.byPath {
+		size += len("%XX")*len(path) + len(value) + len("=\n")
+	}
+	return size
+}
+
 // write replaces the store's file atomically. Without a file, it only checks the size.
 func (s entryStore) write() error {
+	if s.file == "" && s.maxEncodedSize() <= textfile.SmallLimit {
+		return nil
+	}
 	text := s.encode()
 	switch {
 	case len(text) > textfile.SmallLimit:
@@ -112,14 +126,13 @@ func replaceFile(sourceFile, suffix string, content []byte) error {
 	return os.Rename(f.Name(), sourceFile+suffix)
 }
 
-// with returns a copy of the store in which the stream at path has the source URL target. An empty target removes the
-// path.
-func (s entryStore) with(path, target string) entryStore {
-	s.byPath = maps.Clone(s.byPath)
-	if s.byPath[path] = target; target == "" {
-		delete(s.byPath, path)
+// setOrDelete sets a key of m, or deletes it if value is zero.
+func setOrDelete[V comparable](m map[string]V, key string, value V) {
+	if value == *new(V) {
+		delete(m, key)
+	} else {
+		m[key] = value
 	}
-	return s
 }
 
 // mergeInto returns o with the stored sources added. A source in the configuration wins over a stored one with the same
@@ -170,52 +183,78 @@ func sourceTargets(o passthrough.OriginOptions) map[string]string {
 	return targets
 }
 
-// appliedSources is the immutable result of applySources. Its keys are canonical paths.
-type appliedSources struct {
-	targets  map[string]string // including those of disabled sources
-	disabled map[string]api.DisabledSource
-}
-
 // applySources puts the configured and the stored sources into effect. A source that is invalid now disables only
 // itself: a file that it names may be gone, or it may need a later release. r.mu must be held.
 func (r *configReloader) applySources(configured passthrough.OriginOptions, stored entryStore) error {
 	o := stored.mergeInto(configured)
-	next := appliedSources{targets: sourceTargets(o)}
+	targets, disabled := sourceTargets(o), map[string]api.DisabledSource{}
 	if r.origins.Configure(o) != nil {
-		o.Sources, next.disabled = r.separateInvalid(o.Sources)
+		o.Sources = slices.DeleteFunc(o.Sources, func(entry string) bool {
+			path, target, _ := strings.Cut(entry, "=")
+			path, _ = proxy.CleanPath(path) // it has been validated
+			err := passthrough.ValidateSource(entry)
+			if err != nil {
+				disabled[path] = r.describeDisabled(path, target, err)
+			}
+			return err != nil
+		})
 		if err := r.origins.Configure(o); err != nil {
 			return err
 		}
 	}
-	r.configured, r.storedSources = configured, stored
-	r.applied.Store(&next)
+	r.configured, r.fixedSources, r.storedSources = configured, sourceTargets(configured), stored
+	r.disabled.Store(&disabled)
+	r.unstable = map[string]bool{}
+	for path, target := range targets {
+		setOrDelete(r.unstable, path, disabled[path].Target != "" || isFileTarget(target))
+	}
 	return nil
+}
+
+// applySource is applySources after a change of the stored source at one path. Of the others, it looks only at those
+// that come and go with a file. r.mu must be held.
+func (r *configReloader) applySource(changed string) {
+	disabled := map[string]api.DisabledSource{}
+	r.unstable[changed] = true
+	for path := range r.unstable {
+		target := cmp.Or(r.fixedSources[path], r.storedSources.target(path))
+		isLater := func(other string) bool { // in the order of mergeInto
+			return r.fixedSources[other] == "" && (other > path || r.fixedSources[path] != "")
+		}
+		err := r.origins.SetSource(path, target, isLater)
+		if err != nil {
+			disabled[path] = r.describeDisabled(path, target, err)
+			r.origins.SetSource(path, "", isLater) //nolint:errcheck // a removal cannot fail
+		}
+		setOrDelete(r.unstable, path, err != nil || isFileTarget(target))
+	}
+	r.disabled.Store(&disabled)
+}
+
+func isFileTarget(target string) bool {
+	return filepath.IsAbs(target) || strings.HasPrefix(target, "file:")
+}
+
+// describeDisabled returns the state of a source that is invalid. It logs a new error.
+func (r *configReloader) describeDisabled(path, target string, err error) api.DisabledSource {
+	if s := r.DisabledSources()[path]; s.Target == target && s.Error == err.Error() {
+		return s
+	}
+	r.log.Warn("source disabled", zap.String("path", path), zap.Error(err))
+	return api.DisabledSource{Target: target, Error: err.Error(), Since: time.Now()}
+}
+
+// currentTarget returns the target of the configured or stored source at path, even if it is disabled, or "".
+func (r *configReloader) currentTarget(path string) string {
+	if s, ok := r.DisabledSources()[path]; ok || r.origins.IsListed(path) {
+		return s.Target
+	}
+	return r.origins.SourceTarget(path)
 }
 
 // hasInitialSource reports whether path has the source that it had at startup, or still has none.
 func (r *configReloader) hasInitialSource(path string) bool {
-	return r.applied.Load().targets[path] == r.initial.targets[path]
-}
-
-// separateInvalid returns the valid ones of the entries PATH=URL, and the others by path. It logs new errors.
-func (r *configReloader) separateInvalid(entries []string) (valid []string, disabled map[string]api.DisabledSource) {
-	disabled = map[string]api.DisabledSource{}
-	for _, entry := range entries {
-		err := passthrough.ValidateSource(entry)
-		if err == nil {
-			valid = append(valid, entry)
-			continue
-		}
-		path, target, _ := strings.Cut(entry, "=")
-		path, _ = proxy.CleanPath(path) // it has been validated
-		s := r.DisabledSources()[path]
-		if s.Target != target || s.Error != err.Error() {
-			s = api.DisabledSource{Target: target, Error: err.Error(), Since: time.Now()}
-			r.log.Warn("source disabled", zap.String("path", path), zap.Error(err))
-		}
-		disabled[path] = s
-	}
-	return valid, disabled
+	return r.currentTarget(path) == r.initial[path]
 }
 
 // removeTempFiles deletes the copies of the source file, passwords included, that a crash during a write left behind.

@@ -40,11 +40,15 @@ func (r *configReloader) listSources(w http.ResponseWriter, _ *http.Request) {
 // sources returns the source of path, or all sources if path is empty.
 func (r *configReloader) sources(path string) []sourceStatus {
 	r.mu.Lock()
-	configured := sourceTargets(r.configured)
+	configured := r.fixedSources
 	r.mu.Unlock()
 	all := []sourceStatus{}
-	for _, o := range r.origins.Status().(passthrough.Status).Origins {
-		if o.Path != "" && (path == "" || path == o.Path) {
+	origins := r.origins.SourceStatus(path)
+	if path == "" {
+		origins = r.origins.Status().(passthrough.Status).Origins
+	}
+	for _, o := range origins {
+		if o.Path != "" {
 			all = append(all, sourceStatus{configured[o.Path] == "", o})
 		}
 	}
@@ -156,12 +160,12 @@ func (r *configReloader) IsEditable(path string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	stored := r.storedSources.target(path)
-	return stored != "" && stored == r.applied.Load().targets[path] // otherwise the configuration overrides it
+	return stored != "" && stored == r.currentTarget(path) // otherwise the configuration overrides it
 }
 
 // DisabledSources implements api.SourceStore.
 func (r *configReloader) DisabledSources() map[string]api.DisabledSource {
-	return r.applied.Load().disabled
+	return *r.disabled.Load()
 }
 
 // TrialUpstream implements api.SourceStore. The balancer is never run, so it makes no health checks.
@@ -180,7 +184,7 @@ func (r *configReloader) TrialUpstream(path, target string) (proxy.Upstream, err
 // See store for toCluster.
 func (r *configReloader) changeSource(path, target string, toCluster bool) error {
 	r.mu.Lock()
-	isConfigured := sourceTargets(r.configured)[path] != ""
+	isConfigured := r.fixedSources[path] != ""
 	r.mu.Unlock()
 	if isConfigured {
 		return errSourceInConfig

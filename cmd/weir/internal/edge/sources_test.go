@@ -101,3 +101,25 @@ func TestBrokenSourceDisablesOnlyItself(t *testing.T) {
 		wantResponse(t, callAdmin(restarted, "GET", "/api/v1/sources/tv", ""), 200, `"state":"idle"`)
 	}
 }
+
+func TestWriteDoesNotReprocessOtherSources(t *testing.T) {
+	allocations := func(sources int) float64 {
+		config := "source:"
+		for i := range sources {
+			config += fmt.Sprintf("\n  /z%d: rtsp://127.0.0.1:1/", i)
+		}
+		r, _ := newTestReloader(t, config)
+		n := testing.AllocsPerRun(3, func() {
+			proxytest.Must(t, r.changeSource("/b", "rtsp://127.0.0.1:1/", false))
+			proxytest.Must(t, r.changeSource("/a", "", false))
+			proxytest.Must(t, r.changeSource("/a", "rtsp://127.0.0.1:1/", false))
+		})
+		if added := r.sources("")[sources:]; len(added) != 2 || added[0].Path != "/a" || added[1].Path != "/b" {
+			t.Errorf("the last sources are %+v", added)
+		}
+		return n
+	}
+	if few, many := allocations(1), allocations(200); many > 2*few {
+		t.Errorf("%.0f allocations beside 200 sources, and %.0f beside one", many, few)
+	}
+}

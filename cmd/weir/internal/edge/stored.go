@@ -90,14 +90,30 @@ func (r *configReloader) store(k storedKind, path, value string, toCluster bool)
 func (r *configReloader) storeLocally(k storedKind, path, value string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := k.current.with(path, value)
-	if err := next.write(); err != nil {
+	old := k.current.byPath[path]
+	setOrDelete(k.current.byPath, path, value)
+	if err := k.current.write(); err != nil {
+		setOrDelete(k.current.byPath, path, old)
 		return fmt.Errorf("store the %s: %w", k.name, err)
 	}
-	if err := k.apply(next); err != nil {
+	if err := r.applyChanges(k, path); err != nil {
 		return err
 	}
 	r.log.Info(k.name+" changed through the admin API", zap.String("path", path), zap.Bool("removed", value == ""))
+	return nil
+}
+
+// maxSingleChanges is how many sources are applied one by one rather than together with all others.
+const maxSingleChanges = 16
+
+// applyChanges puts the store of a kind into effect, after its entries at paths have changed. r.mu must be held.
+func (r *configReloader) applyChanges(k storedKind, paths ...string) error {
+	if k.current != &r.storedSources || len(paths) > maxSingleChanges {
+		return k.apply(*k.current)
+	}
+	for _, path := range paths {
+		r.applySource(path)
+	}
 	return nil
 }
 
@@ -167,15 +183,6 @@ func valuesOf(kind string, entries []replicated.Entry) map[string]string {
 	return values
 }
 
-// withChanges returns a copy of old with the changed values. An empty one removes its key.
-func withChanges(old, changed map[string]string) map[string]string {
-	next := map[string]string{}
-	maps.Copy(next, old)
-	maps.Copy(next, changed)
-	maps.DeleteFunc(next, func(_, value string) bool { return value == "" })
-	return next
-}
-
 // applyShared puts into effect those changes of the cluster's shared state that are of one kind.
 func (r *configReloader) applyShared(k storedKind, changed []replicated.Entry) {
 	values, windows := valuesOf(k.name, changed), valuesOf(k.name+windowSuffix, changed)
@@ -184,12 +191,19 @@ func (r *configReloader) applyShared(k storedKind, changed []replicated.Entry) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := *k.current
-	next.shared, next.sharedWindows = withChanges(next.shared, values), withChanges(next.sharedWindows, windows)
-	if err := k.apply(next); err != nil {
+	var paths []string
+	for path, value := range values {
+		setOrDelete(k.current.shared, path, value)
+		paths = append(paths, path)
+	}
+	for path, window := range windows {
+		setOrDelete(k.current.sharedWindows, path, window)
+		paths = append(paths, path)
+	}
+	if err := r.applyChanges(k, paths...); err != nil {
 		r.log.Error("cannot apply a change of the cluster", zap.String("kind", k.name), zap.Error(err))
 		return
 	}
 	r.log.Info("shared state of the cluster changed", zap.String("kind", k.name), zap.Int("changed", len(values)),
-		zap.Int("entries", len(next.shared)))
+		zap.Int("entries", len(k.current.shared)))
 }

@@ -68,7 +68,7 @@ func (n *Node) restoreState() error {
 			return err
 		}
 	}
-	n.reloader.initial = n.reloader.applied.Load()
+	n.reloader.initial = sourceTargets(n.reloader.storedSources.mergeInto(n.reloader.configured))
 	if !n.inherited.IsSuccessor() {
 		return n.bans.load()
 	}

@@ -94,10 +94,8 @@ func New(cfg Config) *Map {
 // Entries returns all entries, including the deleted ones, in the order of their writes.
 func (m *Map) Entries() []Entry { return m.table.Load().sorted() }
 
-func (t *table) sorted() []Entry { return slices.SortedFunc(maps.Values(t.entries), compareEntries) }
-
 // Has reports whether key has a value.
-func (m *Map) Has(key string) bool { return m.table.Load().entries[key].IsLive(time.Now()) }
+func (m *Map) Has(key string) bool { return m.table.Load().get(key).IsLive(time.Now()) }
 
 // Set writes a key on this edge and on all others that can be reached. An empty value deletes it. A zero expires means
 // never.
@@ -129,7 +127,7 @@ func (m *Map) write(e *Entry) error {
 		return ErrStopped
 	}
 	now, old := time.Now(), m.table.Load()
-	e.Version = max(now.UnixMicro(), old.entries[e.Key].Version+1)
+	e.Version = max(now.UnixMicro(), old.get(e.Key).Version+1)
 	next, changed := old.merge([]Entry{*e}, now)
 	if next.liveBytes > max(maxLiveBytes, old.liveBytes) {
 		return ErrFull
@@ -156,7 +154,7 @@ func (m *Map) Merge(entries []Entry) error {
 	old := m.table.Load()
 	next, changed := old.merge(entries, time.Now())
 	switch {
-	case next.digest == old.digest:
+	case next.digest() == old.digest():
 		return nil
 	case next.liveBytes > max(maxMergedBytes, old.liveBytes):
 		return ErrFull
@@ -184,13 +182,13 @@ func (m *Map) install(t *table, changed []Entry) {
 		m.cfg.Apply(changed)
 	}
 	m.table.Store(t)
-	m.cfg.Cluster.Retain(digestTopic, []byte(t.digest))
+	m.cfg.Cluster.Retain(digestTopic, []byte(t.digest()))
 }
 
 // serveCopy responds with all entries, or with none if the requester's digest shows that it has them.
 func (m *Map) serveCopy(w http.ResponseWriter, r *http.Request) {
 	var entries []Entry
-	if t := m.table.Load(); r.URL.Query().Get("digest") != t.digest {
+	if t := m.table.Load(); r.URL.Query().Get("digest") != t.digest() {
 		entries = t.sorted()
 	}
 	w.Write(Encode(entries)) //nolint:errcheck // the other edge tries again
@@ -247,7 +245,7 @@ func (m *Map) fetchFirstCopy(ctx context.Context) {
 			}
 		}
 		err := errors.Join(errs...)
-		if err == nil || len(m.table.Load().entries) > 0 {
+		if err == nil || m.table.Load().count > 0 {
 			break
 		}
 		if time.Now().After(deadline) {
@@ -263,7 +261,7 @@ func (m *Map) fetchFirstCopy(ctx context.Context) {
 
 // isEqualAt reports whether an edge has announced the same digest as this one.
 func (m *Map) isEqualAt(edge string) bool {
-	return string(maps.Collect(m.cfg.Cluster.Retained(digestTopic))[edge]) == m.table.Load().digest
+	return string(maps.Collect(m.cfg.Cluster.Retained(digestTopic))[edge]) == m.table.Load().digest()
 }
 
 // hasJoined reports whether the node has found the cluster, or has given up waiting for it.
@@ -278,7 +276,7 @@ func (m *Map) hasJoined(began time.Time) bool {
 
 // differingEdges returns the digests of the edges that may have entries that this one lacks.
 func (m *Map) differingEdges() map[string]string {
-	own, differing, merged := m.table.Load().digest, map[string]string{}, map[string]string{}
+	own, differing, merged := m.table.Load().digest(), map[string]string{}, map[string]string{}
 	for edge, b := range m.cfg.Cluster.Retained(digestTopic) {
 		if digest := string(b); digest == own || digest == m.merged[edge] {
 			merged[edge] = digest
@@ -293,7 +291,7 @@ func (m *Map) differingEdges() map[string]string {
 // fetch merges the copy of an edge, which has announced the given digest. Edges of older releases have none.
 func (m *Map) fetch(ctx context.Context, edge, digest string) (err error) {
 	defer proxy.Recover(m.cfg.Log, proxy.ScopeCluster, func(cause error) { err = cause })
-	req := cluster.ControlRequest{Method: http.MethodGet, Target: controlPath + "?digest=" + m.table.Load().digest}
+	req := cluster.ControlRequest{Method: http.MethodGet, Target: controlPath + "?digest=" + m.table.Load().digest()}
 	for _, res := range m.cfg.Cluster.Control(ctx, map[string]cluster.ControlRequest{edge: req}) {
 		if err = res.Err; err == nil {
 			err = m.mergeEncoded(res.Body)
@@ -321,5 +319,5 @@ func (m *Map) Status() any {
 		Entries int         `json:"entries"` // including deleted ones
 		Bytes   proxy.Bytes `json:"live_bytes"`
 		Digest  string      `json:"digest"`
-	}{len(t.entries), proxy.Bytes(t.liveBytes), t.digest}
+	}{t.count, proxy.Bytes(t.liveBytes), t.digest()}
 }

@@ -181,10 +181,22 @@ func TestMapIsBounded(t *testing.T) {
 		if n := len(a.Entries()); n != 2 {
 			t.Errorf("%d entries, want the large expired one to be dropped", n)
 		}
-		if later, _ := a.table.Load().merge(nil, time.Now().Add(2*tombstoneTTL)); len(later.entries) != 1 {
+		if later, _ := a.table.Load().merge(nil, time.Now().Add(2*tombstoneTTL)); later.count != 1 {
 			t.Error("an old tombstone is kept")
 		}
 	})
+}
+
+func TestTotalsFollowSingleWrites(t *testing.T) {
+	now, got := time.Now(), new(table)
+	for i := range 100 {
+		e := Entry{Key: strings.Repeat("k", 1+i%7), Value: strings.Repeat("v", i%3), Version: now.UnixMicro() + int64(i)}
+		got, _ = got.merge([]Entry{e}, now)
+	}
+	want := got.sweep(now)
+	if got.sum != want.sum || got.count != 7 || got.liveBytes != want.liveBytes || got.deadBytes != want.deadBytes {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }
 
 func FuzzDecode(f *testing.F) {

@@ -48,54 +48,100 @@ func compareEntries(a, b Entry) int {
 		cmp.Compare(a.Expires, b.Expires))
 }
 
-// A table is an immutable set of entries.
+func (e Entry) hash() uint64 {
+	return xxhash.Sum64(fmt.Appendf(nil, "%s\x00%d\x00%d\x00%s", e.Key, e.Version, e.Expires, e.Value))
+}
+
+// A table is an immutable set of entries. Its successor shares the shards that have not changed.
 type table struct {
-	entries   map[string]Entry
-	digest    string // equal for equal entries
-	liveBytes int
+	shards               [256]map[string]Entry
+	count                int
+	sum                  uint64 // of the entries' hashes
+	liveBytes, deadBytes int
+	sweepAt              time.Time // before then, no entry expires and no tombstone gets too old
+}
+
+func shardOf(key string) uint8 { return uint8(xxhash.Sum64String(key)) }
+
+// get returns the entry of a key, or the zero Entry.
+func (t *table) get(key string) Entry { return t.shards[shardOf(key)][key] }
+
+// digest is equal for equal entries.
+func (t *table) digest() string { return strconv.FormatUint(t.sum, 16) }
+
+func (t *table) sorted() (all []Entry) {
+	for _, shard := range t.shards {
+		all = slices.AppendSeq(all, maps.Values(shard))
+	}
+	slices.SortFunc(all, compareEntries)
+	return all
 }
 
 // merge returns a table with the later entry of each key, and the given entries that were later.
 func (t *table) merge(entries []Entry, now time.Time) (next *table, changed []Entry) {
-	next = &table{entries: make(map[string]Entry, len(t.entries))}
-	maps.Copy(next.entries, t.entries)
+	next = new(*t)
+	var isCopied [len(t.shards)]bool
 	for _, e := range entries {
-		if old, ok := next.entries[e.Key]; !ok || compareEntries(e, old) > 0 {
-			next.entries[e.Key] = e
-			changed = append(changed, e)
+		if compareEntries(e, next.get(e.Key)) <= 0 {
+			continue
 		}
-	}
-	next.dropTombstones(now)
-	var sum uint64
-	var b []byte
-	for _, e := range next.entries {
-		b = strconv.AppendInt(append(append(b[:0], e.Key...), 0), e.Version, 10)
-		b = strconv.AppendInt(append(b, 0), e.Expires, 10)
-		b = append(append(b, 0), e.Value...)
-		sum += xxhash.Sum64(b)
-		if e.IsLive(now) {
-			next.liveBytes += e.size()
+		if i := shardOf(e.Key); !isCopied[i] {
+			next.shards[i], isCopied[i] = maps.Clone(t.shards[i]), true
 		}
+		next.put(e, now)
+		changed = append(changed, e)
 	}
-	next.digest = strconv.FormatUint(sum, 16)
+	if next.deadBytes > maxTombstoneBytes || !now.Before(next.sweepAt) {
+		next = next.sweep(now)
+	}
 	return next, changed
 }
 
-// dropTombstones removes the deleted and expired entries that are too old or too many.
-func (t *table) dropTombstones(now time.Time) {
-	var dead []Entry
-	for _, e := range t.entries {
+// put stores an entry in a table that is being built.
+func (t *table) put(e Entry, now time.Time) {
+	i := shardOf(e.Key)
+	if old, ok := t.shards[i][e.Key]; ok {
+		t.account(old, -1, now)
+	} else if t.shards[i] == nil {
+		t.shards[i] = map[string]Entry{}
+	}
+	t.shards[i][e.Key] = e
+	t.account(e, 1, now)
+	due := t.sweepAt
+	if !e.IsLive(now) {
+		due = time.UnixMicro(e.Version).Add(tombstoneTTL)
+	} else if e.Expires != 0 {
+		due = time.UnixMilli(e.Expires)
+	}
+	if due.Before(t.sweepAt) {
+		t.sweepAt = due
+	}
+}
+
+// account adds an entry to the totals, or with a sign of -1 subtracts it.
+func (t *table) account(e Entry, sign int, now time.Time) {
+	t.count += sign
+	t.sum += uint64(sign) * e.hash()
+	if e.IsLive(now) {
+		t.liveBytes += sign * e.size()
+	} else {
+		t.deadBytes += sign * e.size()
+	}
+}
+
+// sweep returns a table without the deleted and expired entries that are too old or too many.
+func (t *table) sweep(now time.Time) *table {
+	next, deadBytes := &table{sweepAt: now.Add(tombstoneTTL)}, 0
+	for _, e := range slices.Backward(t.sorted()) {
 		if !e.IsLive(now) {
-			dead = append(dead, e)
+			deadBytes += e.size()
+			if deadBytes > maxTombstoneBytes || now.Sub(time.UnixMicro(e.Version)) > tombstoneTTL {
+				continue
+			}
 		}
+		next.put(e, now)
 	}
-	slices.SortFunc(dead, compareEntries)
-	size := 0
-	for _, e := range slices.Backward(dead) {
-		if size += e.size(); size > maxTombstoneBytes || now.Sub(time.UnixMicro(e.Version)) > tombstoneTTL {
-			delete(t.entries, e.Key)
-		}
-	}
+	return next
 }
 
 // Encode returns entries as JSON, which is the format both between edges and on disk.
