@@ -72,7 +72,7 @@ func (s *Splitter) openArchive() (err error) {
 		IsSuccessor: env.Estate.IsSuccessor(), Log: env.Log, Events: env.Feeds.States.Events,
 	}
 	cfg.Directory, _ = proxy.As[proxy.Directory](env.Upstream)
-	cfg.Peers, _ = proxy.As[timeshift.Peers](env.Upstream)
+	cfg.Peers, _ = proxy.As[proxy.PeerRequester](env.Upstream)
 	if o.TimeshiftDir != "" {
 		rules, _ := live.ParseTimeshiftRules(o.Timeshift) // validated before
 		env.Feeds.SetTimeshiftRules(rules)

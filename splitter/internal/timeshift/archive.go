@@ -47,7 +47,7 @@ type Config struct {
 	Metrics   prometheus.Registerer
 	Events    *event.Log
 	Directory proxy.Directory
-	Peers     Peers // required with Directory
+	Peers     proxy.PeerRequester // required with Directory
 }
 
 // An Archive has the recorded segments of this edge, and finds those of the others. A nil Archive time-shifts no
@@ -273,7 +273,7 @@ func (a *Archive) Keeps(stream string) (window time.Duration) {
 	case a.cfg.Dir != "":
 		return a.cfg.Window(stream)
 	case a.cfg.Directory != nil:
-		for _, h := range a.cfg.Peers.AllHolders(announcementPrefix + stream) {
+		for _, h := range a.announcements(stream) {
 			window = max(window, time.Duration(h.Rank))
 		}
 	}

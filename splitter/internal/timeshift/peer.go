@@ -30,11 +30,17 @@ const (
 	peerRetryInterval = 200 * time.Millisecond
 )
 
-// Peers gives an Archive access to the recordings of other edges.
-type Peers interface {
-	proxy.PeerRequester
-	// AllHolders is like proxy.Directory.Holders, but includes the edges that do not respond at present.
+// A fullDirectory is a Config.Peers that also knows the announcements of edges that do not respond at present.
+type fullDirectory interface {
 	AllHolders(key string) []proxy.Holder
+}
+
+// announcements returns those of the other edges that have files of a stream.
+func (a *Archive) announcements(stream string) []proxy.Holder {
+	if d, ok := a.cfg.Peers.(fullDirectory); ok {
+		return d.AllHolders(announcementPrefix + stream)
+	}
+	return a.cfg.Directory.Holders(announcementPrefix + stream)
 }
 
 // ErrEdgeSilent is wrapped by the error for a recording at an edge that does not respond. It is temporary: either the

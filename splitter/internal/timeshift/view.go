@@ -107,7 +107,7 @@ func (a *Archive) holdersOf(ctx context.Context, path string) (edges []string) {
 		defer cancel()
 		a.cfg.Directory.AwaitAnnouncements(ctx)
 	}
-	for _, h := range a.cfg.Peers.AllHolders(announcementPrefix + path) {
+	for _, h := range a.announcements(path) {
 		edges = append(edges, h.Edge)
 	}
 	return edges
