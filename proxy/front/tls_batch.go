@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weir/proxy/poison"
 )
 
 const (
@@ -105,6 +107,7 @@ func (b *recordBatcher) flush() error {
 	}
 	b.timer.Stop()
 	_, b.err = b.conn.Write(b.batch)
+	poison.Fill(b.batch)
 	batchPool.Put((*[batchSize + maxRecordSize]byte)(b.batch[:batchSize+maxRecordSize]))
 	b.batch = nil
 	return b.err

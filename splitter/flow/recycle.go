@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"weak"
+
+	"weir/proxy/poison"
 )
 
 // A slab that has left the cache is reused if no reader can still see it. With many streams, allocating and collecting
@@ -85,6 +87,7 @@ func (c *slabRecycler) recycle(keep, tail *packetSlab) {
 		s := c.oldest
 		isLeased := c.isLent() || s.base < c.lentUntil || s.base >= borrowed
 		if pool := slabPool(len(s.buf)); !isLeased && pool != nil {
+			poison.Fill(s.buf)
 			pool.Put(&packetSlab{slabMemory: s.slabMemory})
 			s.slabMemory = slabMemory{} // a stray cursor panics instead of reading another stream
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpav1"
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpvp9"
 
+	"weir/proxy/poison"
 	"weir/proxy/rtp"
 )
 
@@ -61,6 +62,7 @@ const maxPooledFrame = 1 << 20
 // release discards the data of a frame that has been used, and takes later buffers from the pool.
 func (a *videoFrameAssembler) release() {
 	if cap(a.data) <= maxPooledFrame {
+		poison.Fill(a.data)
 		frameBuffers.Put(new(a.data[:0]))
 	}
 	a.data, a.isPooled = nil, true

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/datarhei/gosrt/packet"
+
+	"weir/proxy/poison"
 )
 
 const (
@@ -176,6 +178,7 @@ func (s *sender) expire(now time.Time) {
 // forget removes the oldest n sent packets.
 func (s *sender) forget(n int) {
 	for _, p := range s.sent[:n] {
+		poison.Fill(p.datagram)
 		datagramPool.Put((*datagramBuffer)(p.datagram[:cap(p.datagram)]))
 	}
 	clear(s.sent[:n])

@@ -3,6 +3,8 @@ package backlog
 import (
 	"math/bits"
 	"sync"
+
+	"weir/proxy/poison"
 )
 
 // A Buffer is reusable memory for an item that has a single reader. Without reuse, such items are most of the garbage
@@ -22,4 +24,7 @@ func NewBuffer(size int) *Buffer {
 }
 
 // Release must be the last use of the buffer's memory.
-func (b *Buffer) Release() { freeBuffers[bits.Len(uint(cap(b.Bytes)-1))].Put(b) }
+func (b *Buffer) Release() {
+	poison.Fill(b.Bytes)
+	freeBuffers[bits.Len(uint(cap(b.Bytes)-1))].Put(b)
+}

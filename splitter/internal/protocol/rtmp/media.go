@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy/poison"
 	"weir/proxy/prefetch"
 	"weir/proxy/tcp"
 	"weir/splitter/internal/format/flv"
@@ -133,6 +134,7 @@ func (r *mediaReader) EndBatch() {
 	if in := &r.conn.in; cap(in.spare) <= maxPooledBody {
 		*r.body = in.spare
 	}
+	poison.Fill(*r.body)
 	bodyPool.Put(r.body)
 	r.body, r.conn.in.spare, r.pending = nil, nil, nil
 }

@@ -10,6 +10,7 @@ import (
 	"weak"
 
 	"weir/proxy"
+	"weir/proxy/poison"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
@@ -362,6 +363,7 @@ func (c *connWriter) getBuffer() {
 func (c *connWriter) putBuffer() {
 	c.out = nil
 	if c.pooled != nil {
+		poison.Fill(*c.pooled)
 		c.s.scratch.Put(c.pooled)
 		c.pooled = nil
 	}
