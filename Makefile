@@ -88,6 +88,8 @@ PLAYING = $(addprefix ./cmd/weir/e2e/,media browser node) ./cmd/weir ./cmd/weir/
 TAGGED  = $(patsubst %/,./%,$(sort $(dir $(TAGGED_FILES))))
 TAGGED_FILES = $(shell grep -rl --include='*_test.go' '^//go:build e2e' */)
 TAGGED_TESTS = $(shell grep -hoE '^func (Test|Fuzz)\w+' $(TAGGED_FILES) | cut -c6- | paste -sd '|' -)
+# BATCHED are the encoder and failover tests that run again with reads batched from the first input on.
+BATCHED := EncodersPublish|BackupAtAnotherEdge|RTMP(Publishers|Backup|LateAudio)|FailoverLoses|OriginFailures
 # CORE are the packages whose goroutines share the most state.
 CORE := ./cache ./cache/store ./admission ./passthrough/relay $(addprefix ./proxy/,front cluster tcp) \
         ./splitter/flow $(addprefix ./splitter/internal/,live netio publish)
@@ -104,6 +106,8 @@ e2e: ## run the tests with real players, proxies and the last release
 	$(GO) test -tags e2e ./cache # the tag adds players to its other tests
 	@$(GO) test -tags e2e -p 3 -run '^($(TAGGED_TESTS))$$' $(filter-out ./cache $(PLAYING) ./cmd/weir/e2e/%,$(TAGGED))
 	$(GO) test -tags e2e -p 3 -parallel 4 -timeout 20m $(PLAYING)
+	WEIR_SPLITTER_BATCH_FROM=1 $(GO) test -tags e2e -count 1 -p 3 -parallel 4 -run '$(BATCHED)' \
+		./cmd/weir ./cmd/weir/e2e/media ./cmd/weir/e2e/failover
 
 # No goroutine outlives its test, so the race detector need not wait a second at the end of each package. The
 # tests with the most data are left to make race.

@@ -39,6 +39,14 @@ part_abr() {
 	run -run "$abr" $e2e/node -args -abr
 }
 
+# Reads are usually batched only from the sixteenth input on, which few tests reach.
+part_batched() {
+	export WEIR_SPLITTER_BATCH_FROM=1
+	part_encoders
+	part_failover
+	part_media
+}
+
 # Needs obs-studio, xvfb, and an ffmpeg with Enhanced RTMP and WHIP: micromamba create -p DIR -c conda-forge ffmpeg=9
 part_encoders() { run -parallel 3 -run "$encoders" $e2e/media -args -encoders "${NEW_FFMPEG:-ffmpeg}"; }
 

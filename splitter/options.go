@@ -5,10 +5,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/tcp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/protocol"
@@ -170,6 +172,9 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 			"Without one, all may")
 	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg",
 		"path of the ffmpeg `program` that makes snapshot.jpg. Without it, only snapshot.mp4 is available")
+	batchFrom := fs.Uint("splitter.batch-from", 16,
+		"`number` of RTMP and RTSP inputs from which their reads are batched, which saves CPU and adds about 8ms. "+
+			"0 never batches")
 	var protocols protocol.Flags
 	protocols.Declare(fs)
 	return func(env proxy.Env) (proxy.Mode, error) {
@@ -182,6 +187,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		if f := fs.Lookup("cache.ignore-query"); f != nil {
 			o.Ignore = strings.Join(proxy.ParseQueryFilter(cmp.Or(f.Value.String(), f.DefValue), f.DefValue), ",")
 		}
+		tcp.SetBatchThreshold(int(min(*batchFrom, math.MaxInt32)))
 		return newSplitter(*o, &protocols, env)
 	}
 }

@@ -241,3 +241,14 @@ func TestFramePacer(t *testing.T) {
 		}
 	}
 }
+
+func TestBatchThreshold(t *testing.T) {
+	b := new(readBatcher)
+	b.setThreshold(1)
+	startStreams(t, b, 1)
+	b.setThreshold(0)
+	b.readers.Add(minBatchClients)
+	if b.isCrowded() {
+		t.Error("reads are batched although that is off")
+	}
+}

@@ -1,6 +1,8 @@
 package tcp
 
 import (
+	"cmp"
+	"math"
 	"runtime"
 	"slices"
 	"sync"
@@ -13,7 +15,7 @@ import (
 const (
 	// batchInterval is the time between two rounds of polls.
 	batchInterval = 8 * time.Millisecond
-	// minBatchClients is the number of served readers from which reads are batched.
+	// minBatchClients is the default number of served readers from which reads are batched.
 	minBatchClients = 16
 	// pollsPerGoroutine is how many readers of a round share a goroutine. They take most of the interval.
 	pollsPerGoroutine = 64
@@ -25,7 +27,8 @@ var batches readBatcher
 // A readBatcher polls the readers that are due once per batchInterval. If a poll blocks, the next round takes over the
 // remaining ones. Its timer runs only while it has readers.
 type readBatcher struct {
-	readers atomic.Int32 // in Serve
+	readers   atomic.Int32 // in Serve
+	threshold atomic.Int64 // replaces minBatchClients, unless it is 0
 
 	mu      sync.Mutex
 	waiting []waitingReader
@@ -39,7 +42,16 @@ type waitingReader struct {
 	due time.Time
 }
 
-func (b *readBatcher) isCrowded() bool { return b.readers.Load() >= minBatchClients }
+// SetBatchThreshold sets how many BatchReaders the process must serve for their reads to be batched. 0 means never.
+func SetBatchThreshold(readers int) { batches.setThreshold(readers) }
+
+func (b *readBatcher) setThreshold(readers int) {
+	b.threshold.Store(cmp.Or(int64(readers), math.MaxInt64))
+}
+
+func (b *readBatcher) isCrowded() bool {
+	return int64(b.readers.Load()) >= cmp.Or(b.threshold.Load(), minBatchClients)
+}
 
 // add schedules one poll of r, in the first round from a time on.
 func (b *readBatcher) add(r *BatchReader, due time.Time) {
