@@ -105,8 +105,9 @@ func (s *TrackSelection) Await(ctx context.Context, timeout time.Duration, start
 }
 
 // AwaitStart is like Await, for the Start method of a packager, which returns nil if the packager closes or its context
-// is done. It waits for at most live.KeyframeTimeout.
+// is done. It waits for live.PaceStart, and then for at most live.KeyframeTimeout.
 func AwaitStart[T any](ctx context.Context, s *TrackSelection, start func(context.Context) *T) (first *T, err error) {
+	live.PaceStart(ctx)
 	err = s.Await(ctx, live.KeyframeTimeout, func(ctx context.Context) bool {
 		first = start(ctx)
 		return first != nil || ctx.Err() == nil

@@ -197,6 +197,8 @@ func (s *liveSession) Play(
 		if v := req.Header.Values(startHeader); len(v) == 1 && v[0] == flow.StartEdge {
 			start = flow.StartEdge
 		}
+	} else {
+		live.PaceStart(ctx)
 	}
 	o := s.feed.Flow.FindStart(start, time.Now())
 	o.ShowTracks(len(s.channels))
