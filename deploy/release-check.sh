@@ -14,14 +14,13 @@ abr='^TestLadder(OfFiles|Survives)?$'
 encoders='^Test(EnhancedRTMP|OBS|FFmpegWHIP)'
 past='ThePast$'
 releases='MixedCluster|ReadsOlder|FromRelease|ProgramsBuild'
-soak='^TestSoak$'
 webrtc='^TestClients'
 
 run() { go test -tags e2e -vet=off -count 1 -v -p 1 -timeout 2h "$@"; }
 
 # strict PACKAGE FLAG... runs one test at a time, as wall-clock limits require.
 strict() {
-	run -parallel 1 -skip "$abr|$encoders|$past|$releases|$soak|$webrtc|^Test(Helper|BaselineServer)Process$" \
+	run -parallel 1 -skip "$abr|$encoders|$past|$releases|$webrtc|^Test(Helper|BaselineServer)Process$" \
 		"$e2e/$1" -args -strict "${@:2}"
 }
 
@@ -87,7 +86,18 @@ part_releases() {
 	run -parallel 3 -run "$releases" $e2e/{cluster,cache,node} -args -releases
 }
 
-part_soak() { run -timeout 0 -run "$soak" $e2e/failover -args -soak "${SOAK:-10m}"; }
+# soak NAME FLAG... keeps the journal and the edges' logs in soak-NAME.
+soak() {
+	rm -rf "$logs/soak-$1"
+	run -timeout 0 -run '^TestSoak$' $e2e/soak -args -length "${SOAK:-10m}" -binary "$PWD/build/weir-poison" \
+		-dir "$PWD/$logs/soak-$1" "${@:2}"
+}
+
+part_soak() {
+	go build -tags poison -o build/weir-poison ./cmd/weir
+	for seed in ${SEEDS:-1 2 3}; do soak "$seed" -seed "$seed"; done
+	soak upgrade -old 5509a5fe
+}
 
 # Needs firefox-esr, coturn, gstreamer1.0-nice and gir1.2-gst-plugins-bad-1.0.
 part_webrtc() {

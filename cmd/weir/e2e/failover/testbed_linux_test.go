@@ -45,13 +45,14 @@ type testbed struct {
 }
 
 // newTestbed starts a testbed, and returns once every live viewer receives media.
-func newTestbed(t testing.TB, c viewerMix, flags ...string) *testbed {
+func newTestbed(t testing.TB, c viewerMix) *testbed {
 	t.Helper()
 	r := &testbed{LAN: harness.NewLAN(t, "origin1", "origin2", "split", "relay", "viewers"), viewerMix: c,
 		live: map[string][]*harness.Viewer{}, playing: map[string][]*hlsViewer{}}
 	if c.vod > 0 {
 		r.clip = indexClip(t)
 	}
+	var flags []string
 	if !c.strict {
 		flags = append(flags, "-origin.check", "1s") // detects recovered origins sooner
 	}

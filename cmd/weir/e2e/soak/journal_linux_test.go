@@ -1,0 +1,148 @@
+//go:build e2e
+
+package soak
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+type symptom string
+
+const (
+	corrupt    symptom = "corrupt"     // a wrong CRC or container
+	foreign    symptom = "foreign"     // a frame of another stream
+	noKeyframe symptom = "no-keyframe" // a frame without its references
+	torn       symptom = "torn"        // a jump of a packet counter
+	gap        symptom = "gap"         // lost frames
+	repeat     symptom = "repeat"
+	pause      symptom = "pause" // late frames
+	stuck      symptom = "stuck" // a pause that does not end
+	mute       symptom = "mute"  // video without audio
+	ptsBack    symptom = "pts-back"
+	ptsJump    symptom = "pts-jump"
+	avOffset   symptom = "av-offset"
+	delay      symptom = "delay"
+	slip       symptom = "slip" // of the timestamps against the clock
+	date       symptom = "date" // of EXT-X-PROGRAM-DATE-TIME
+	disconnect symptom = "disconnect"
+	refused    symptom = "refused"
+	httpError  symptom = "http"     // a failed request of an HLS player
+	playlist   symptom = "playlist" // that contradicts an earlier one
+	pulls      symptom = "pulls"    // several sessions at a source
+	pushes     symptom = "pushes"   // none or several at the platform
+	fills      symptom = "fills"    // several requests for a segment at the origin
+	apiError   symptom = "api"
+	crash      symptom = "crash"
+	leak       symptom = "leak"
+	noExit     symptom = "no-exit"
+)
+
+// A finding is a deviation from perfect delivery.
+type finding struct {
+	viewer
+	process  *process // may be nil
+	what     symptom
+	track    track
+	size     time.Duration
+	count    int  // of pulls, pushes or fills
+	isSwitch bool // the frame is from another encoder than the last
+	detail   string
+	at       time.Duration
+	position time.Duration // the capture time of the viewer's last frame
+}
+
+func (f finding) is(all ...symptom) bool { return slices.Contains(all, f.what) }
+
+func (f finding) String() string {
+	what, size := string(f.what), fmt.Sprintf("%.2fs", f.size.Seconds())
+	if f.track == audio {
+		what = "audio-" + what
+	}
+	if f.is(pulls, pushes, fills) {
+		size = strconv.Itoa(f.count)
+	}
+	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s@%v:%s\t%v\t%s", what, size, f.stream.path, f.stream.spec,
+		f.kind, f.edge, f.habit, f.process, strings.Join(strings.Fields(f.detail), " "))
+}
+
+// A journal judges findings by the events so far, and writes both as lines of tab-separated values.
+type journal struct {
+	began  time.Time
+	frames atomic.Int64 // that have been checked
+	out    io.Writer    // must be safe for concurrent use
+
+	mu     sync.Mutex
+	events []*event
+	faults []finding // that no rule allows
+}
+
+func newJournal(out io.Writer) *journal { return &journal{began: time.Now(), out: out} }
+
+// now returns the time since the start of the test.
+func (j *journal) now() time.Duration { return time.Since(j.began) }
+
+// log writes a line. Its time of day relates it to the edges' logs.
+func (j *journal) log(fields ...any) {
+	line := fmt.Sprintf("%.2f\t%s", j.now().Seconds(), time.Now().Format("15:04:05.000"))
+	for _, f := range fields {
+		line += fmt.Sprint("\t", f)
+	}
+	fmt.Fprintln(j.out, line)
+}
+
+// begin adds an event, and returns the function that ends it.
+func (j *journal) begin(ev *event) (end func()) {
+	j.log("event", ev.step, ev.processes)
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.events = append(j.events, ev)
+	return func() {
+		j.log("over", ev.step)
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		ev.end = j.now()
+	}
+}
+
+func (j *journal) record(f finding) {
+	f.at = j.now()
+	j.mu.Lock()
+	page := f.allowedBy(j.events)
+	if page == "" {
+		j.faults = append(j.faults, f)
+	}
+	j.mu.Unlock()
+	j.log(cmp.Or(page, "FAULT"), f)
+}
+
+func (j *journal) hasFault(match func(finding) bool) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.ContainsFunc(j.faults, match)
+}
+
+// report fails the test with the first fault of each symptom.
+func (j *journal) report(t *testing.T) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	t.Logf("%d frames checked, %d faults, after the events %v", j.frames.Load(), len(j.faults), j.events)
+	if j.frames.Load() == 0 {
+		t.Error("no viewer has received a frame")
+	}
+	isReported := map[symptom]bool{}
+	for _, f := range j.faults {
+		if !isReported[f.what] {
+			t.Errorf("at %.1f s: %v", f.at.Seconds(), f)
+		}
+		isReported[f.what] = true
+	}
+}

@@ -1,0 +1,164 @@
+//go:build e2e
+
+package soak
+
+import (
+	"slices"
+	"time"
+)
+
+// This file has what the manual allows. Change a rule only together with its page in docs/reference.
+
+const (
+	// slack is added to limits on time, for the frame interval and the scheduling of the test.
+	slack = 500 * time.Millisecond
+	// failover is the pause when a source or edge freezes (performance.md).
+	failover = 2200*time.Millisecond + slack
+	// newPlaylist is the time from a packager's first frame to its first playlist: 3 s, and then the end of a segment.
+	newPlaylist = 3*time.Second + segment
+	// srtTimeout is how long SRT takes to notice a silent peer.
+	srtTimeout = 5 * time.Second
+	// recovery is how long the effects of an event may outlast it (cluster.md).
+	recovery = 10 * time.Second
+)
+
+// rules lists what a page allows after an event.
+var rules = []struct {
+	page   string
+	allows func(finding, *event) bool
+}{
+	{"deployment.md#shutdown", finding.isAtFailedEdge},
+	{"deployment.md#zero-downtime-upgrades", finding.isFromUpgrade},
+	{"publishing.md#backup-encoders", finding.isFromOutage},
+	{"performance.md#failover", finding.isFromFailover},
+	{"cluster.md#scaling-and-rolling-updates", finding.isFromLostPeer},
+	{"timeshift.md#in-a-cluster", finding.isFromLostRecorder},
+}
+
+// allowedBy returns the page that allows the finding, or "".
+func (f finding) allowedBy(events []*event) string {
+	if f.lags() && f.is(gap, pause, torn, stuck, disconnect) {
+		return "concepts.md#playback-urls"
+	}
+	for _, ev := range events {
+		for _, r := range rules {
+			if f.follows(ev) && r.allows(f, ev) {
+				return r.page
+			}
+		}
+	}
+	return ""
+}
+
+// follows reports whether the finding, or the media that it is about, is from the time of an event.
+func (f finding) follows(ev *event) bool {
+	end := ev.end + recovery + f.buffer()
+	isDelayed := f.isPast() || f.lags() || f.is(pause, gap)
+	isMediaOfEvent := f.position >= ev.start-2*segment && f.position <= end
+	return f.at <= end || isDelayed && isMediaOfEvent
+}
+
+// isLossWithin reports whether the finding is a gap or a pause of at most d, besides the viewer's own buffering.
+func (f finding) isLossWithin(d time.Duration) bool {
+	return f.is(gap, pause) && f.size <= d+f.buffer()
+}
+
+func (f finding) isFailure() bool { return f.is(disconnect, refused, httpError) }
+
+// elapsed returns for how long an event had lasted at the time of the finding.
+func (f finding) elapsed(ev *event) time.Duration { return min(ev.end, f.at) - ev.start }
+
+// failedEncoders returns how many of the stream's encoders an event has stopped or disconnected.
+func (f finding) failedEncoders(ev *event) (n int) {
+	for _, e := range f.stream.encoders {
+		if !ev.is(reload, api, upgrade) && slices.Contains(ev.encoders, e) {
+			n++
+		}
+	}
+	return n
+}
+
+// isAtFailedEdge allows the clients of a process to share its fate. The edge of a push is not known.
+func (f finding) isAtFailedEdge(ev *event) bool {
+	if ev.is(retire) {
+		return f.is(disconnect) && slices.Contains(ev.processes, f.process)
+	}
+	isOwn := f.edge == ev.edge || f.habit == roam || f.kind == platform
+	if !isOwn || !ev.is(stop, kill, freeze) {
+		return false
+	}
+	return f.isFailure() || ev.is(freeze) && (f.is(torn) || f.isLossWithin(f.elapsed(ev)+failover))
+}
+
+func (f finding) isFromUpgrade(ev *event) bool {
+	switch {
+	case !ev.is(upgrade, retire):
+		return false
+	case f.kind == platform:
+		return f.is(disconnect) // pushes.md
+	case f.is(fills):
+		return f.count <= 2 // the new process starts with an empty memory
+	}
+	return f.isFromHandover()
+}
+
+// isFromHandover allows a playlist that moves to repeat a GOP, and that of a ladder to repeat or skip 2 s (abr.md).
+func (f finding) isFromHandover() bool {
+	switch {
+	case !f.isHLS() || f.stream.isRecorded:
+		return false
+	case f.stream.members != nil:
+		return f.is(gap, repeat) && f.size <= 2*time.Second+period[video]
+	}
+	return f.is(repeat) && f.size <= gop+period[video]
+}
+
+// isFromOutage allows viewers to wait while no encoder delivers. HLS and the past stay with one rendition of a ladder.
+func (f finding) isFromOutage(ev *event) bool {
+	needed := len(f.stream.encoders)
+	if f.stream.members != nil && f.buffer() > 0 {
+		needed = 1
+	}
+	if f.failedEncoders(ev) < max(needed, 1) {
+		return false
+	}
+	outage := f.elapsed(ev) + retryDelay + failover
+	if f.stream.source() == srtEncoder && ev.is(kill) {
+		outage += srtTimeout
+	}
+	if f.isHLS() && ev.edge != nil {
+		outage += newPlaylist
+	}
+	return f.isLossWithin(outage) || f.is(refused, httpError)
+}
+
+// isFromFailover allows the switch to a backup and back, which starts from the last keyframe of the next encoder.
+func (f finding) isFromFailover(ev *event) bool {
+	isLastGOP := f.is(repeat) && f.isSwitch && f.size <= gop+slack
+	return f.failedEncoders(ev) > 0 && (isLastGOP || f.isLossWithin(failover))
+}
+
+// isFromLostPeer allows the effects of a move of a stream's pull and packager.
+func (f finding) isFromLostPeer(ev *event) bool {
+	switch {
+	case !ev.is(stop, kill, freeze) || f.kind == operator || f.stream.source() == relayed:
+		return false
+	case f.is(fills, pulls):
+		return f.count <= 2
+	case f.stream.source() == cached:
+		return false
+	case ev.is(stop):
+		return f.isFromHandover()
+	case f.isHLS():
+		return f.is(httpError) || f.isLossWithin(failover+newPlaylist)
+	}
+	return f.stream.encoders[0].isSource() && f.isLossWithin(failover)
+}
+
+// isFromLostRecorder allows a gap for what an edge has recorded while that edge is away.
+func (f finding) isFromLostRecorder(ev *event) bool {
+	if !f.isPast() || !ev.is(stop, kill, freeze) {
+		return false
+	}
+	return f.is(gap, refused, httpError) || f.isLossWithin(f.elapsed(ev)+failover)
+}
