@@ -45,6 +45,7 @@ type LocalCandidateState struct {
 	Path          string
 	Group, Source netip.Addr // Group is invalid for a push
 
+	enteredAt   time.Time
 	sends       bool          // this edge is the sender
 	sender      uint64        // node ID of the sender
 	hasConflict bool          // another stream uses the same group, and keeps it
@@ -72,10 +73,10 @@ func ClaimKey(what string) uint64 {
 }
 
 // Enter makes this edge a candidate for sending x. For a multicast group, it elects the sender at once, since a viewer
-// is waiting. For a push, Run elects the sender in its next round, so that edges that start together learn of each
-// other first.
+// is waiting. For a push, Run elects the sender after a whole round, so that edges that start together learn of
+// each other first.
 func (e *SenderElector) Enter(x *LocalCandidateState) {
-	x.changed = make(chan struct{})
+	x.changed, x.enteredAt = make(chan struct{}), time.Now()
 	e.mu.Lock()
 	e.claims[x] = struct{}{}
 	if x.Group.IsValid() {
@@ -141,7 +142,10 @@ func (e *SenderElector) Run(ctx context.Context) {
 		e.mu.Lock()
 		all := e.Candidates()
 		for x := range e.claims {
-			e.elect(x, all)
+			isAnnounced := e.peers == proxy.Alone || time.Since(x.enteredAt) >= gossipInterval
+			if isAnnounced || x.Group.IsValid() {
+				e.elect(x, all)
+			}
 		}
 		e.mu.Unlock()
 		e.announce()
