@@ -136,7 +136,8 @@ func (t transition) isContinuous() bool { return t.next.n == t.last.n+1 && !t.is
 func (t transition) note(what symptom, size time.Duration) {
 	t.c.record(finding{
 		what: what, size: size, track: t.next.track, isSwitch: t.last.count > 0 && t.isSwitch(),
-		detail: fmt.Sprintf("frame %v of s%d-%d after %v of s%d-%d, PTS %+.3f, signaled %t",
+		isAtStart: time.Duration(t.last.count)*period[t.last.track] <= 2*gop,
+		detail: fmt.Sprintf("frame %.2f of s%d-%d after %.2f of s%d-%d, PTS %+.3f, signaled %t",
 			t.next.captured().Seconds(), t.next.stream, t.next.encoder, t.last.captured().Seconds(), t.last.stream,
 			t.last.encoder, (t.next.pts - t.last.pts).Seconds(), t.last.isSignaled),
 	})

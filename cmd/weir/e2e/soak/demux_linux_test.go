@@ -175,7 +175,8 @@ func (d *tsDemuxer) checkPacket(pkt []byte) {
 		isDiscontinuity = payload[0] > 0 && payload[1]&0x80 != 0
 		payload = payload[1+int(payload[0]):]
 	}
-	switch isCounted := len(payload) > 0 && pid != nullPID; {
+	isRepeatedPAT := pid == 0 && counter == s.counter // ISO 13818-1 §2.4.3.3
+	switch isCounted := len(payload) > 0 && pid != nullPID && !isRepeatedPAT; {
 	case isDiscontinuity:
 		d.interrupt(s)
 		d.signalDiscontinuity(video, audio)

@@ -49,15 +49,16 @@ const (
 // A finding is a deviation from perfect delivery.
 type finding struct {
 	viewer
-	process  *process // may be nil
-	what     symptom
-	track    track
-	size     time.Duration
-	count    int  // of pulls, pushes or fills
-	isSwitch bool // the frame is from another encoder than the last
-	detail   string
-	at       time.Duration
-	position time.Duration // the capture time of the viewer's last frame
+	process   *process // may be nil
+	what      symptom
+	track     track
+	size      time.Duration
+	count     int  // of pulls, pushes or fills
+	isSwitch  bool // the frame is from another encoder than the last
+	isAtStart bool // of the session
+	detail    string
+	at        time.Duration
+	position  time.Duration // the capture time of the viewer's last frame
 }
 
 func (f finding) is(all ...symptom) bool { return slices.Contains(all, f.what) }

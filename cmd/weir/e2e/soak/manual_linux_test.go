@@ -37,8 +37,13 @@ var rules = []struct {
 
 // allowedBy returns the page that allows the finding, or "".
 func (f finding) allowedBy(events []*event) string {
-	if f.lags() && f.is(gap, pause, torn, stuck, disconnect) {
+	switch isEarlyGap := f.isAtStart && f.is(gap); {
+	case f.lags() && f.is(gap, pause, torn, stuck, disconnect):
 		return "concepts.md#playback-urls"
+	case isEarlyGap && f.kind == whep && f.size < gop: // it is still sent the GOP cache when a keyframe comes
+		return "concepts.md#playback-urls"
+	case isEarlyGap && f.isResync():
+		return "cameras.md#bad-timestamps"
 	}
 	for _, ev := range events {
 		for _, r := range rules {
@@ -62,6 +67,9 @@ func (f finding) follows(ev *event) bool {
 func (f finding) isLossWithin(d time.Duration) bool {
 	return f.is(gap, pause) && f.size <= d+f.buffer()
 }
+
+// isResync reports whether a gap may be the correction of audio that has arrived with the next video frame.
+func (f finding) isResync() bool { return f.track == audio && f.is(gap) && f.size <= period[video] }
 
 func (f finding) isFailure() bool { return f.is(disconnect, refused, httpError) }
 
@@ -99,7 +107,18 @@ func (f finding) isFromUpgrade(ev *event) bool {
 	case f.is(fills):
 		return f.count <= 2 // the new process starts with an empty memory
 	}
-	return f.isFromHandover()
+	return f.isFromHandover() || f.isFromMove()
+}
+
+// isFromMove allows the inexact switch of a pull that is not recorded (cluster.md).
+func (f finding) isFromMove() bool {
+	switch {
+	case f.kind == operator || f.stream.isRecorded || !f.stream.encoders[0].isSource():
+		return false
+	case f.stream.source() == tsChannel:
+		return f.is(gap) && f.size <= gop+period[video]
+	}
+	return f.isResync() || f.is(repeat, avOffset) && f.size.Abs() <= period[video]+period[audio]
 }
 
 // isFromHandover allows a playlist that moves to repeat a GOP, and that of a ladder to repeat or skip 2 s (abr.md).
@@ -147,8 +166,10 @@ func (f finding) isFromLostPeer(ev *event) bool {
 		return f.count <= 2
 	case f.stream.source() == cached:
 		return false
+	case f.isFromHandover() || f.isFromMove():
+		return true
 	case ev.is(stop):
-		return f.isFromHandover()
+		return false
 	case f.isHLS():
 		return f.is(httpError) || f.isLossWithin(failover+newPlaylist)
 	}
