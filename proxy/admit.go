@@ -48,6 +48,7 @@ type Viewer struct {
 	Secure      bool         // the request came over TLS, so media must not be sent unencrypted
 	Peer        bool         // the client is an authenticated edge of this cluster
 	NewProcess  bool         // that edge is the new process of an upgrade of this one
+	OldProcess  bool         // that edge is a process that an upgrade has replaced with this one
 	Publish     bool         // the client wants to publish the stream at Path, and needs the permission for that
 	Certificate string       // common name of the verified client certificate; empty if none
 	Path        string       // canonical; see CleanPath
@@ -88,7 +89,7 @@ func (v Viewer) ForRequest(req *wire.Request) (*Viewer, error) {
 	}
 	return &Viewer{
 		Addr: v.Addr, Protocol: v.Protocol, Secure: v.Secure, Certificate: v.Certificate, Otherwise: v.Otherwise,
-		Cookie: v.Cookie, NewProcess: v.NewProcess,
+		Cookie: v.Cookie, NewProcess: v.NewProcess, OldProcess: v.OldProcess,
 		Peer: v.Peer && path == v.Path, // a peer's token covers one path
 		Path: path, Query: query, Method: req.Method, Target: req.URL,
 		Authorization: req.Header.Get("Authorization"), UserAgent: req.Header.Get("User-Agent"),

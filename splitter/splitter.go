@@ -241,6 +241,17 @@ func (s *Splitter) Feeds(path string) bool {
 	return slices.ContainsFunc(s.env.Feeds.AtPath(path), (*live.Feed).IsUpFromOrigin)
 }
 
+// OwnPulls returns the IDs of the streams that this process pulls from their origins, as for Segments.
+func (s *Splitter) OwnPulls() map[string]bool {
+	ids := map[string]bool{}
+	for _, f := range s.env.Feeds.Streams() {
+		if f.IsPulledFromOrigin() {
+			ids[f.ID()] = true
+		}
+	}
+	return ids
+}
+
 // Leave hands the streams that this edge pulls, and their HLS and DASH segments, over to other edges of the cluster.
 // It returns when that is done, after ten seconds at most. Viewers stay connected.
 func (s *Splitter) Leave(ctx context.Context) { s.env.Feeds.Leave(ctx) }

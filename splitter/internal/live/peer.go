@@ -46,6 +46,12 @@ func (f *Feed) IsUpFromOrigin() bool {
 	return state == Up && !from.IsPeer
 }
 
+// IsPulledFromOrigin is like IsUpFromOrigin, but false for a feed that reads inputs.
+func (f *Feed) IsPulledFromOrigin() bool {
+	state, from, _ := f.watchState()
+	return state == Up && !from.IsPeer && !from.IsInput
+}
+
 // mayBeWaitingForPeer reports whether the feed is still opening, and may be pulling from another edge. A request from a
 // peer must not wait for such a feed, or two edges could wait for each other.
 func (f *Feed) mayBeWaitingForPeer() bool {

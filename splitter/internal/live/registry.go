@@ -161,12 +161,13 @@ func (r *Registry) OpenForPreview(ctx context.Context, v *proxy.Viewer, k Stream
 
 // openReserved opens the feed of k for v. release, which may be nil, gives up its share of the pre-admission quota.
 func (r *Registry) openReserved(ctx context.Context, v *proxy.Viewer, k StreamKey, release func()) (*Feed, error) {
-	f, err := r.open(ctx, feedOpenRequest{StreamKey: k, forPeer: v.Peer, via: v.Via, allowance: release})
+	isEdge := v.Peer && !v.OldProcess // no edge dials an old process, so it closes no loop
+	f, err := r.open(ctx, feedOpenRequest{StreamKey: k, forPeer: isEdge, via: v.Via, allowance: release})
 	switch {
 	case IsLoginRefused(err):
 		r.negative.demanded.Add(k.Path, time.Now())
 	case err != nil:
-	case v.Peer && !f.canServePeer(ctx):
+	case isEdge && !f.canServePeer(ctx):
 		err = &proxy.Refusal{Reason: proxy.PeerChain}
 	case f.isOrphaned():
 		err = &proxy.Refusal{Reason: proxy.NoOrigin}

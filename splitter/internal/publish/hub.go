@@ -352,5 +352,6 @@ func (h *Hub) Disconnect(id string) bool {
 	return false
 }
 
-// Yield says that encoders connect to a new process from now on. Viewers then do not wait for one that has left.
+// Yield says that encoders connect to a new process from now on. Without a live.Successor, viewers then do not wait
+// for one that has left.
 func (h *Hub) Yield() { h.hasYielded.Store(true) }

@@ -50,7 +50,9 @@ func (in *input) err() error {
 	return *in.pull.err.Load()
 }
 
-func (in *input) isMember() bool { return in.offer.role == "" && !in.isFallback }
+func (in *input) isMember() bool { return in.offer.role == "" && !in.isFallback && !in.isSuccessor() }
+
+func (in *input) isSuccessor() bool { return in.key == live.SuccessorKey(in.key.Path) }
 
 // awaitKeyframe is called when the input is chosen. A keyframe that is just arriving counts, unless it may come from
 // the GOP cache of another edge.
@@ -89,6 +91,8 @@ func (in *input) name() string {
 	switch {
 	case in.isMember():
 		return in.key.Path
+	case in.isSuccessor():
+		return "the new process"
 	case in.isFallback:
 		return "fallback"
 	case in.offer.edge != "":

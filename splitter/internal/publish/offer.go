@@ -87,7 +87,7 @@ func (h *Hub) UpstreamOf(k live.StreamKey) proxy.Upstream {
 	if h.Feeds.IsVariant(k) {
 		return variantUpstream{h.cfg.Upstream, h.Feeds}
 	}
-	if !k.IsInput() || k == fallbackKey(k.Path) {
+	if !k.IsInput() || k == fallbackKey(k.Path) || k == live.SuccessorKey(k.Path) {
 		return nil
 	}
 	return inputUpstream{h, k}

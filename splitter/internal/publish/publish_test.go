@@ -8,6 +8,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,9 +43,12 @@ type sources struct {
 	proxy.Upstream
 	proxy.NoOrigins
 	live.NoCatalog
-	targets map[string]string
+	live.Successor
+	targets    map[string]string
+	isUpgraded *atomic.Bool
 }
 
+func (s sources) HasSuccessor() bool              { return s.isUpgraded.Load() }
 func (s sources) Source(path string) bool         { return s.targets[path] != "" }
 func (s sources) SourceTarget(path string) string { return s.targets[path] }
 
@@ -54,6 +58,8 @@ type node struct {
 	t    *testing.T
 	gate proxytest.FakeAdmitter
 	logs *observer.ObservedLogs
+
+	isUpgraded *atomic.Bool // a successor has every path, like a source
 }
 
 // withNode runs a test with -publish /live/ and /loop/#fallback=/slate. An origin has the stream /live/origin,
@@ -62,17 +68,17 @@ func withNode(t *testing.T, test func(t *testing.T, n *node)) {
 	synctest.Test(t, func(t *testing.T) {
 		rules, err := publish.ParseRules("/live/ /live/vod/talks/ /loop/#fallback=/slate /loop/listed#fallback=/slate")
 		proxytest.Must(t, err)
-		up := sources{targets: map[string]string{
+		up := sources{isUpgraded: new(atomic.Bool), targets: map[string]string{
 			"/live/camera": "rtsp://a", "/live/gate": "rtsp://a#fallback", "/slate": "rtsp://a",
 		}}
 		core, logs := observer.New(zap.InfoLevel)
-		n := &node{t: t, logs: logs}
+		n := &node{t: t, logs: logs, isUpgraded: up.isUpgraded}
 		n.Hub = publish.NewHub(publish.Config{
 			Rules: rules, Gate: &n.gate, Upstream: up, Log: zap.New(core), Metrics: prometheus.NewRegistry(),
 			Timeout: 5 * time.Second, ReconnectTimeout: reconnect, FailbackDelay: failback,
 			IsAsset: func(path string) bool { return strings.HasPrefix(path, "/live/vod/") },
 			Pull: func(ctx context.Context, f *live.Feed) error {
-				if !up.Source(f.Path) && f.Path != "/live/origin" {
+				if !up.Source(f.Path) && f.Path != "/live/origin" && f.StreamKey != live.SuccessorKey(f.Path) {
 					return &proxy.Refusal{Reason: proxy.NoOrigin}
 				}
 				camera := proxytest.NewCamera(f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio)).Packet)
@@ -309,6 +315,23 @@ func TestViewersOfAnOldProcessDoNotWaitForAnEncoder(t *testing.T) {
 		if v.feed.State() != live.Ended || withFallback.feed.State() != live.Up {
 			t.Errorf("the feed is %v, and one with a fallback %v", v.feed.State(), withFallback.feed.State())
 		}
+	})
+}
+
+func TestOldProcessKeepsOnlyItsPrimary(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		primary := n.publish("/live/a", 'p')
+		n.publish("/live/a?backup=1", 'b')
+		n.publish("/live/b?backup=1", 'b')
+		v, onBackup := n.watch("/live/a"), n.watch("/live/b")
+		n.isUpgraded.Store(true)
+		n.Yield()
+		wait(5 * time.Second)
+		v.want('p', afterKill)
+		onBackup.want('s', afterKill)
+		primary.kill()
+		wait(3 * time.Second)
+		v.want('s', 2*time.Second+afterKill) // at its next keyframe
 	})
 }
 

@@ -47,6 +47,9 @@ func (r *publisherRanking) awaitPublishers(ctx context.Context) {
 }
 
 func (r *publisherRanking) rank(ctx context.Context, now time.Time) (inputs []*input, _ error) {
+	if r.feed.Successor() != nil {
+		return r.rankAfterUpgrade(ctx, now), nil
+	}
 	for _, o := range r.hub.offers(r.feed.Path) {
 		inputs = append(inputs, r.open(ctx, o.id.key(r.feed.Path), o, now))
 	}
@@ -64,6 +67,16 @@ func (r *publisherRanking) rank(ctx context.Context, now time.Time) (inputs []*i
 		r.warnOfFallback(in)
 	}
 	return inputs, nil
+}
+
+// rankAfterUpgrade returns the current input, and as its only replacement what the newest process shows.
+func (r *publisherRanking) rankAfterUpgrade(ctx context.Context, now time.Time) []*input {
+	next := r.open(ctx, live.SuccessorKey(r.feed.Path), offer{}, now)
+	if r.current == nil || r.current == next {
+		return []*input{next}
+	}
+	next.leftAt = r.current.last.Add(keyframeSpread) // it has had the same frames so far
+	return []*input{r.current, next}
 }
 
 // wantsFallback reports whether the fallback should be open beside the given publishers.
@@ -96,6 +109,8 @@ func (r *publisherRanking) isPending(in *input, now time.Time) bool {
 
 func (r *publisherRanking) isPreferred(in *input) bool {
 	switch {
+	case in.isSuccessor(): // only that process learns when a better input returns
+		return in != r.current && r.current.offer.role != stream.Primary
 	case in.isFallback || r.current.isFallback:
 		return !in.isFallback
 	case in.offer.role == r.current.offer.role:

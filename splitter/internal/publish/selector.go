@@ -335,7 +335,8 @@ func (s *selector) checkAway(now time.Time) error {
 		s.feed.MarkAway()
 	}
 	mayDeliver := func(in *input) bool { return in.err() == nil }
-	isHopeless := s.hub.hasYielded.Load() && !slices.ContainsFunc(s.inputs, mayDeliver)
+	isCutOff := s.hub.hasYielded.Load() && s.feed.Successor() == nil
+	isHopeless := isCutOff && !slices.ContainsFunc(s.inputs, mayDeliver)
 	if isHopeless || now.Sub(s.awaySince) >= s.hub.cfg.ReconnectTimeout {
 		return errGaveUp
 	}

@@ -154,15 +154,24 @@ type failbackProber struct {
 	sharedAt time.Time // when that trial ended
 }
 
+// backup returns the origin of the connection, if that is a backup from which the feed should return.
+func (s *upstreamSession) backup() (_ source.FailoverOrigin, ok bool) {
+	for _, o := range s.sup.sourceOrigins() {
+		if o.Name == s.link.Origin {
+			return o, o.Rank > 0 && s.sup.cfg.FailbackDelay > 0
+		}
+	}
+	return source.FailoverOrigin{}, false
+}
+
 // watchWithFailback is like conn.watch. If conn is to a backup, it also ends when a preferred URL has delivered media
 // for Config.FailbackDelay. The error is then errFailback, or errTracksChanged if viewers cannot continue there.
 func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *upstreamSession) error {
-	all := p.sourceOrigins()
-	i := slices.IndexFunc(all, func(o source.FailoverOrigin) bool { return o.Name == conn.link.Origin })
-	if i < 0 || all[i].Rank == 0 || p.cfg.FailbackDelay == 0 {
+	current, canFailBack := conn.backup()
+	if !canFailBack || p.feed.Successor() != nil {
 		return conn.watch(ctx)
 	}
-	f := &failbackProber{trial: p.newSupervisor(p.feed), current: all[i], sdp: p.feed.SDP}
+	f := &failbackProber{trial: p.newSupervisor(p.feed), current: current, sdp: p.feed.SDP}
 	watching, stop := context.WithCancel(ctx)
 	var result error
 	var wg sync.WaitGroup

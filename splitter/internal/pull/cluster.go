@@ -50,6 +50,7 @@ var errReleased = fmt.Errorf("leaving the session to another edge: %w", live.Err
 // An oldProcess is an Upstream that dials this node's previous process first, after an upgrade.
 type oldProcess interface {
 	OldProcessFeeds(ctx context.Context, path string) bool
+	OldProcessWaits(path string) bool
 }
 
 // adopt describes the stream at an edge that already pulls it. Without success, direct reports whether the next attempt
@@ -94,8 +95,13 @@ func (p *reconnectSupervisor) shouldAwaitOwner(conn *upstreamSession, err error)
 	return isOwner && !p.feed.IsDirect() && time.Since(p.outage.since) < takeoverTimeout
 }
 
-// successor returns the edge for which the feed has just released its session, or "".
-func (p *reconnectSupervisor) successor() string {
+// dialSuccessor describes the stream at the node's newest process, to which dialOnce then sends every request.
+func (p *reconnectSupervisor) dialSuccessor(ctx context.Context) (*upstreamSession, error) {
+	return p.dialOnce(ctx, proxy.DialRequest{Path: p.feed.Path, AnySource: true}, nil)
+}
+
+// newOwner returns the edge for which the feed has just released its session, or "".
+func (p *reconnectSupervisor) newOwner() string {
 	if time.Since(p.move.releasedAt) > releaseTimeout {
 		return ""
 	}
@@ -126,11 +132,18 @@ func (s *upstreamSession) checkMove(now time.Time) error {
 	return moveError{edge}
 }
 
-// betterSource returns the edge that should replace the connection, or "" for the origin.
+// betterSource returns the edge that should replace the connection, or "" for the origin or the successor.
 func (s *upstreamSession) betterSource() (edge string, ok bool) {
 	f := s.sup.feed
-	if isExiting := s.link.Own && s.sup.exiting != ""; isExiting || f.Directory == nil {
-		return "", isExiting
+	if f.Successor() != nil {
+		_, canFailBack := s.backup() // which is for the successor to decide
+		return "", s.isOutdated || canFailBack
+	}
+	if old, ok := proxy.As[oldProcess](f.Upstream); ok && s.link.Own && old.OldProcessWaits(f.Path) {
+		return "", true
+	}
+	if s.isOutdated || f.Directory == nil {
+		return "", s.isOutdated
 	}
 	best, hasBest := f.PreferredHolder()
 	if hasBest && live.IsLeaving(best) && f.Peer() != "" && f.Directory.OwnerOf(f.Path) == "" {
@@ -194,10 +207,13 @@ func (p *reconnectSupervisor) moveTo(ctx context.Context, old *upstreamSession, 
 	defer cancel()
 	var next *upstreamSession
 	var err error
-	if edge != "" {
+	switch {
+	case p.feed.Successor() != nil:
+		next, err = p.dialSuccessor(ctx)
+	case edge != "":
 		defer p.feed.BeginMerge()()
 		next, err = p.dialEdge(ctx, edge)
-	} else {
+	default:
 		next, err = p.describeUpstream(ctx, true)
 	}
 	if err != nil {

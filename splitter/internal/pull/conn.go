@@ -32,6 +32,7 @@ type upstreamSession struct {
 	missing        string // see live.TrackOmittingSource
 	transport      live.Transport
 	isReconnect    bool        // viewers were already watching when the connection was made
+	isSuccessor    bool        // the server is the node's newest process
 	isOtherURL     bool        // the source has backups, and the previous connection was to another of its URLs
 	hasAlternative func() bool // reports whether another origin could serve the feed
 
@@ -43,6 +44,7 @@ type upstreamSession struct {
 
 	watchedSince time.Time    // used only by watch
 	hasBuffered  bool         // a live.BufferingSource has filled its buffer; used only by watch
+	isOutdated   bool         // the server is a process of this node that may soon exit; used only by watch
 	hasSeenClaim bool         // the peer has claimed the stream; used only by watch
 	standby      *standbySink // set by replace
 
@@ -64,8 +66,8 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	p := s.sup
 	_, claims := p.feed.Claim()
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
-		Feed: p.feed, Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
-		HasAlternative: s.hasAlternative, Hops: p.feed.Hops(s.isPeer()), RefuseRelay: claims,
+		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
+		HasAlternative: s.hasAlternative, Hops: p.feed.Hops(s.isPeer()), RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 	})
 	if err != nil {

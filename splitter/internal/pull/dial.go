@@ -19,11 +19,14 @@ import (
 // describe connects to an edge that has the stream, or else to the owner of the path or an origin, and reads the SDP.
 // On success the caller closes the connection. Errors are *proxy.Refusal.
 func (p *reconnectSupervisor) describe(ctx context.Context) (*upstreamSession, error) {
+	if p.feed.Successor() != nil {
+		return p.dialSuccessor(ctx)
+	}
 	conn, direct := p.adopt(ctx)
 	if conn != nil {
 		return conn, nil
 	}
-	if edge := p.successor(); edge != "" {
+	if edge := p.newOwner(); edge != "" {
 		return p.dialEdge(ctx, edge)
 	}
 	return p.describeUpstream(ctx, direct)
@@ -107,7 +110,14 @@ func (p *reconnectSupervisor) dialOnce(
 	if p.exiting != "" {
 		w.Avoid = append(slices.Clip(w.Avoid), p.exiting)
 	}
-	link, err := p.feed.Upstream.DialRTSP(ctx, w)
+	var link *proxy.Link
+	var err error
+	successor := p.feed.Successor()
+	if successor != nil {
+		link, err = successor.DialSuccessor(ctx, w.Path)
+	} else {
+		link, err = p.feed.Upstream.DialRTSP(ctx, w)
+	}
 	if err != nil {
 		return nil, proxy.Refused(err)
 	}
@@ -116,13 +126,17 @@ func (p *reconnectSupervisor) dialOnce(
 		given = nil
 		u.Path, u.RawPath, u.RawQuery = target.Path, target.RawPath, target.RawQuery
 	} else if u.RawQuery == "" && (link.Mark != "" || !p.feed.IsInput()) { // an origin may have a query of its own
-		u.RawQuery = p.feed.Query
+		u.RawQuery = p.feed.UpstreamQuery()
 	}
 	others, known := append(slices.Clone(p.mismatched), link.Origin), p.mismatchedAt
 	conn := &upstreamSession{
 		sup: p, link: link, upstreamURL: given, transport: p.transportFor(link), isReconnect: p.hasPlayed,
+		isSuccessor: successor != nil,
 	}
 	conn.hasAlternative = func() bool {
+		if conn.isSuccessor { // it fails over itself
+			return false
+		}
 		if time.Since(known) > mismatchTTL {
 			return p.hasAlternative(link.Origin)
 		}

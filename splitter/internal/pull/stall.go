@@ -32,10 +32,12 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			return s.err
 		case <-s.link.Leave:
 			s.link.Leave = nil
-			if s.link.Own && s.sup.feed.IsRecorded() {
-				s.sup.exiting = s.link.Origin
-			}
-			if !s.link.Own && !s.hasSeenClaim { // an edge with a claim hands the stream over itself
+			switch {
+			case s.isSuccessor:
+				s.isOutdated = true
+			case s.link.Own && s.sup.feed.IsRecorded():
+				s.isOutdated, s.sup.exiting = true, s.link.Origin
+			case !s.link.Own && !s.hasSeenClaim: // an edge with a claim hands the stream over itself
 				return live.ErrOriginDraining
 			}
 		case now := <-tick.C:

@@ -76,7 +76,7 @@ func (a admissionPart) listViewers(r *http.Request, res *api.Response) {
 	for _, p := range slices.Backward(a.older) {
 		var list viewerList
 		req := adminRequest{r.Method, r.URL.Path, query.Encode()}
-		old, ok := callOlder[api.Response](r.Context(), p, admissionRequest, req)
+		old, ok := callProcess[api.Response](r.Context(), p, admissionRequest, req)
 		if ok && json.Unmarshal(old.Body, &list) == nil {
 			all = viewerList{append(all.Viewers, list.Viewers...), all.Total + list.Total, all.More || list.More}
 		}
@@ -94,7 +94,7 @@ func (a admissionPart) kick(r *http.Request, res *api.Response) {
 		if res.Code != http.StatusNotFound {
 			return
 		}
-		old, _ := callOlder[api.Response](r.Context(), p, admissionRequest, requestOf(r))
+		old, _ := callProcess[api.Response](r.Context(), p, admissionRequest, requestOf(r))
 		if old.Code == http.StatusOK {
 			*res = old
 			p.copyBlocks(a.Gate)
@@ -104,7 +104,7 @@ func (a admissionPart) kick(r *http.Request, res *api.Response) {
 
 func (a admissionPart) block(r *http.Request, _ *api.Response) {
 	for _, p := range a.older {
-		callOlder[api.Response](r.Context(), p, admissionRequest, requestOf(r))
+		callProcess[api.Response](r.Context(), p, admissionRequest, requestOf(r))
 	}
 }
 

@@ -80,7 +80,7 @@ func syncMap[K comparable, V any](k *banKeeper, current func() map[K]V, request,
 	defer k.mu.Unlock()
 	m := current()
 	for _, p := range k.older {
-		callOlder[struct{}](context.Background(), p, request, m)
+		callProcess[struct{}](context.Background(), p, request, m)
 	}
 	if err := saveMap(k.sourceFile, suffix, m); err != nil {
 		return fmt.Errorf("the change is in effect, but cannot be stored: %w", err)

@@ -43,8 +43,8 @@ func (n *Node) shareChecks(balancer *passthrough.Balancer) {
 	directory, isShared := proxy.As[proxy.Directory](n.peerUpstream)
 	var joined sync.Once
 	balancer.ShareChecks(directory, func(ctx context.Context, path string) bool {
-		if !isShared {
-			return false
+		if isPulling := n.older.isPulling(ctx, sourceStreamID(path)); isPulling || !isShared {
+			return isPulling
 		}
 		joined.Do(func() {
 			joining, cancel := context.WithTimeout(ctx, joinDelay)

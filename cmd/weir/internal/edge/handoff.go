@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"net/url"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -34,6 +33,7 @@ type streamHandoffEndpoint struct{ Addr, Secret string }
 
 const (
 	segmentsPrefix   = "segments " // an older process takes it for an unknown path
+	openPrefix       = "open "     // from an older process; followed by its address, a space and a path
 	exitRequest      = "exit"      // the old process closes the connection when its last viewer has left
 	replyAvailable   = '+'
 	replyUnavailable = '-'
@@ -55,21 +55,23 @@ type liveStreamProvider interface {
 	Segments(id string) func(io.Writer) error
 }
 
-// A streamHandoffServer serves the old process's live streams and state to newer processes.
+// A streamHandoffServer serves live streams and state to the other processes of the node.
 type streamHandoffServer struct {
 	streamHandoffEndpoint
 	net.Listener
 	mode     liveStreamProvider // nil if no mode has live streams
 	handlers map[string]handoffHandler
+	older    olderProcesses
 	log      *zap.Logger
 }
 
 func (n *Node) newHandoffServer() (*streamHandoffServer, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return nil, fmt.Errorf("listen for the new process: %w", err)
+		return nil, fmt.Errorf("listen for the other processes of an upgrade: %w", err)
 	}
-	s := &streamHandoffServer{streamHandoffEndpoint{l.Addr().String(), rand.Text()}, l, nil, n.handoffHandlers(), n.log}
+	s := &streamHandoffServer{Listener: l, handlers: n.handoffHandlers(), older: n.older, log: n.log}
+	s.streamHandoffEndpoint = streamHandoffEndpoint{l.Addr().String(), rand.Text()}
 	s.handlers[exitRequest] = func(io.Reader, io.Writer) error { <-n.drained; return nil }
 	if n.splitter != nil {
 		s.mode = n.splitter
@@ -112,7 +114,8 @@ func (s *streamHandoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 		handle(in, c)                                       //nolint:errcheck // the client sees the failure
 		return
 	}
-	if s.mode == nil || !s.mode.Feeds(path) {
+	v := &proxy.Viewer{Addr: c.RemoteAddr().(*net.TCPAddr).AddrPort(), Protocol: "rtsp", Peer: true}
+	if s.mode == nil || !s.admit(ctx, v, path) {
 		c.Write([]byte{replyUnavailable}) //nolint:errcheck // the client sees the failure
 		return
 	}
@@ -125,13 +128,22 @@ func (s *streamHandoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 		return
 	}
 	c.SetDeadline(time.Time{}) //nolint:errcheck // the next read or write fails too
-	v, err := (&proxy.Viewer{Addr: c.RemoteAddr().(*net.TCPAddr).AddrPort(), Protocol: "rtsp", Peer: true,
-		NewProcess: true, Path: path}).ForRequest(first)
-	if err != nil {
+	if v, err = v.ForRequest(first); err != nil {
 		return
 	}
 	again := prefixedConn{c, io.MultiReader(strings.NewReader(string(first.Raw)), in)}
 	s.mode.ServeRTSP(ctx, proxy.NewRTSPConn(again, first, v, c, nil))
+}
+
+// admit completes v from a request for a live stream, and reports whether this process can serve it.
+func (s *streamHandoffServer) admit(ctx context.Context, v *proxy.Viewer, request string) bool {
+	if rest, ok := strings.CutPrefix(request, openPrefix); ok {
+		caller, path, _ := strings.Cut(rest, " ")
+		v.Path, v.OldProcess = path, true
+		return s.older.reverse(ctx, caller, path)
+	}
+	v.Path, v.NewProcess = request, true
+	return !s.older.dropLost(ctx, v.Path) && s.mode.Feeds(v.Path)
 }
 
 // serveSegments writes the segments of a stream, and reports false if it has none.
@@ -161,110 +173,37 @@ type prefixedConn struct {
 
 func (c prefixedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
 
-// A streamHandoffUpstream dials the old process for a live stream first, and then the wrapped Upstream.
-type streamHandoffUpstream struct {
-	proxy.Upstream
+// A handoffClient sends requests to another process of this node.
+type handoffClient struct {
 	streamHandoffEndpoint
-	isGone  atomic.Bool   // the old process has exited
-	exiting chan struct{} // closed when it is about to
-
-	// hasSameSource reports whether both processes have the same source at a path. If the source has been changed or
-	// deleted, the old process has the wrong stream.
-	hasSameSource func(path string) bool
-}
-
-var _ proxy.UpstreamWrapper = (*streamHandoffUpstream)(nil)
-
-// withHandoff wraps u so that it pulls live streams from the old process of a binary upgrade first. It returns u
-// unchanged if no old process offers streams.
-func (n *Node) withHandoff(u proxy.Upstream) proxy.Upstream {
-	if n.handed.Streams == nil {
-		return u
-	}
-	if n.handed.HasPeers && n.Peers != nil {
-		n.Peers.ExpectPeers()
-	}
-	handoff := &streamHandoffUpstream{
-		Upstream: u, streamHandoffEndpoint: *n.handed.Streams, exiting: make(chan struct{}),
-		hasSameSource: func(path string) bool { return n.reloader.hasInitialSource(path) }, // it is built later
-	}
-	go handoff.watchExit() // until either process exits
-	return handoff
-}
-
-func (u *streamHandoffUpstream) watchExit() {
-	defer close(u.exiting)
-	if c := u.dialOldProcess(context.Background(), exitRequest); c != nil {
-		defer c.Close()
-		io.Copy(io.Discard, c) //nolint:errcheck // any end counts
-	}
-}
-
-// mayHave reports whether it is worth asking the old process for the stream at path.
-func (u *streamHandoffUpstream) mayHave(path string) bool {
-	return !u.isGone.Load() && u.hasSameSource(path)
-}
-
-// Unwrap implements proxy.UpstreamWrapper.
-func (u *streamHandoffUpstream) Unwrap() proxy.Upstream { return u.Upstream }
-
-// oldProcessOrigin is the origin name shown for a stream that is pulled from the old process during a binary upgrade.
-const oldProcessOrigin = "the process before"
-
-// DialRTSP implements proxy.Upstream.
-func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if w.Origin+w.Edge == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && u.mayHave(w.Path) {
-		if link := u.dialStream(ctx, w.Path); link != nil {
-			return link, nil
-		}
-	}
-	return u.Upstream.DialRTSP(ctx, w)
-}
-
-// OldProcessFeeds reports whether DialRTSP would connect to the old process for path.
-func (u *streamHandoffUpstream) OldProcessFeeds(ctx context.Context, path string) bool {
-	if !u.mayHave(path) {
-		return false
-	}
-	c := u.dialOldProcess(ctx, path)
-	return c != nil && c.Close() == nil
-}
-
-// ReadOldProcess returns the HLS and DASH segments that the old process has of a stream, or nil. Reads fail when ctx is
-// done.
-func (u *streamHandoffUpstream) ReadOldProcess(ctx context.Context, id string) io.ReadCloser {
-	if u.isGone.Load() {
-		return nil
-	}
-	c := u.dialOldProcess(ctx, segmentsPrefix+id)
-	if c != nil {
-		context.AfterFunc(ctx, func() { c.Close() })
-	}
-	return c
+	isGone atomic.Bool // the process has exited
 }
 
 // dialStream returns a link to the old process if that has the stream at path, and otherwise nil.
-func (u *streamHandoffUpstream) dialStream(ctx context.Context, path string) *proxy.Link {
-	c := u.dialOldProcess(ctx, path)
+func (p *olderProcess) dialStream(ctx context.Context, path string) *proxy.Link {
+	c := p.dial(ctx, path)
 	if c == nil {
 		return nil
 	}
 	return &proxy.Link{
-		Conn: c, URL: &url.URL{Scheme: "rtsp", Host: u.Addr, Path: path}, Origin: oldProcessOrigin,
-		Mark: "borrowed", Own: true, Leave: u.exiting, Fail: func(error) {},
+		Conn: c, URL: &url.URL{Scheme: "rtsp", Host: p.Addr, Path: path}, Origin: p.origin,
+		Mark: "borrowed", Own: true, Leave: p.exiting, Fail: func(error) {},
 	}
 }
 
-// dialOldProcess returns a connection on which the old process serves path, or nil.
-func (u *streamHandoffUpstream) dialOldProcess(ctx context.Context, path string) net.Conn {
-	c, err := (&net.Dialer{Timeout: handoffDialTimeout}).DialContext(ctx, "tcp", u.Addr)
+// dial returns a connection on which the process serves a request, or nil.
+func (p *handoffClient) dial(ctx context.Context, request string) net.Conn {
+	if p.isGone.Load() {
+		return nil
+	}
+	c, err := (&net.Dialer{Timeout: handoffDialTimeout}).DialContext(ctx, "tcp", p.Addr)
 	if err != nil {
-		u.isGone.Store(u.isGone.Load() || errors.Is(err, syscall.ECONNREFUSED))
+		p.isGone.Store(p.isGone.Load() || errors.Is(err, syscall.ECONNREFUSED))
 		return nil
 	}
 	c.SetDeadline(time.Now().Add(handoffDialTimeout)) //nolint:errcheck // the next read or write fails too
 	answer := []byte{replyUnavailable}
-	if _, err = io.WriteString(c, u.Secret+" "+path+"\n"); err == nil {
+	if _, err = io.WriteString(c, p.Secret+" "+request+"\n"); err == nil {
 		_, err = io.ReadFull(c, answer)
 	}
 	if err != nil || answer[0] != replyAvailable || c.SetDeadline(time.Time{}) != nil {

@@ -42,7 +42,7 @@ const (
 func (n *Node) disconnectPublisher(id string) bool {
 	isFound := n.splitter != nil && n.dropPublisher(id)
 	for _, p := range n.older {
-		if wasThere, _ := callOlder[bool](context.Background(), p, disconnectRequest, id); wasThere {
+		if wasThere, _ := callProcess[bool](context.Background(), p, disconnectRequest, id); wasThere {
 			isFound = true
 		}
 	}

@@ -3,7 +3,9 @@ package edge
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"sync"
@@ -11,6 +13,7 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/api"
+	"weir/proxy/cluster"
 )
 
 // These requests take the place of a path on a handoff connection, and are followed by a line with a JSON argument. The
@@ -25,6 +28,12 @@ const (
 	admissionRequest   = "admission"  // an adminRequest, and its api.Response
 	listsRequest       = "lists"      // the channel lists
 	thumbnailsRequest  = "thumbnails" // the thumbnails of the sources
+	sourceRequest      = "source"     // the target of the source at a path
+	successorRequest   = "successor"  // a successorIntroduction, and the IDs of the streams that the process pulls
+
+	// An older process sends these to the newest.
+	holdersRequest = "holders" // the edges that announce a key; null while that is unknown
+	edgeRequest    = "edge"    // an HTTP request for another edge and its response, in place of JSON
 )
 
 // handoffResultTimeout limits the transfer of a result, which for channel lists may have hundreds of megabytes.
@@ -47,10 +56,11 @@ func withArgument[A, R any](f func(A) R) handoffHandler {
 	}
 }
 
-// handoffHandlers returns what this process does for newer ones, by request.
+// handoffHandlers returns what this process does for the others, by request.
 func (n *Node) handoffHandlers() map[string]handoffHandler {
 	handlers := map[string]handoffHandler{
 		blocksRequest:      withResult(n.admission.Blocks),
+		sourceRequest:      withArgument(n.reloader.currentTarget),
 		listsRequest:       withResult(n.lists.Export),
 		setBansRequest:     withArgument(func(bans banSet) (_ struct{}) { n.bans.replace(bans); return }),
 		mergeTokensRequest: withArgument(func(t tokenSet) (_ struct{}) { n.admission.MergeTokens(t); return }),
@@ -63,16 +73,30 @@ func (n *Node) handoffHandlers() map[string]handoffHandler {
 		handlers[thumbnailsRequest] = withResult(n.splitter.Thumbnails)
 		handlers[publishersRequest] = withResult(n.splitter.OwnPublishers)
 		handlers[disconnectRequest] = withArgument(n.dropPublisher)
+		handlers[successorRequest] = withArgument(func(in successorIntroduction) map[string]bool {
+			n.successor.set(in)
+			return n.splitter.OwnPulls()
+		})
+	}
+	if peers, ok := n.peerUpstream.(*cluster.Upstream); ok {
+		addClusterHandlers(handlers, peers)
 	}
 	return handlers
 }
 
 // An olderProcess is a process of this node that has been upgraded, and may still have viewers and publishers.
 type olderProcess struct {
-	streamHandoffUpstream
+	handoffClient
+	origin     string        // its name as the origin of a stream
+	exiting    chan struct{} // closed when it is about to exit
+	introduced chan struct{} // closed when pulls is first known
 
 	mu         sync.Mutex
 	publishers map[string]inheritanceState // by ID; a publisher that is missing has yet to be inherited
+	borrowed   map[string][]*borrowedConn  // by path
+	requested  map[string]bool             // the paths that it has asked this process for
+	pulls      map[string]bool             // the IDs of the streams that it pulls from their sources
+	claims     map[string]func()           // withdraw the announcements of those
 }
 
 // olderProcesses lists the older processes of a node, oldest first.
@@ -83,8 +107,15 @@ func newOlderProcesses(state upgradeHandoffState) (all olderProcesses) {
 	if state.Streams != nil {
 		endpoints = append(endpoints, *state.Streams)
 	}
-	for _, at := range endpoints {
-		p := &olderProcess{publishers: map[string]inheritanceState{}}
+	for i, at := range endpoints {
+		p := &olderProcess{
+			origin: "the process before", exiting: make(chan struct{}), introduced: make(chan struct{}),
+			publishers: map[string]inheritanceState{}, borrowed: map[string][]*borrowedConn{},
+			requested: map[string]bool{}, claims: map[string]func(){},
+		}
+		if i < len(endpoints)-1 {
+			p.origin = fmt.Sprint("older process ", i+1)
+		}
 		p.streamHandoffEndpoint = at
 		for _, id := range state.Kicked {
 			p.publishers[id] = publisherKicked
@@ -112,13 +143,15 @@ func (all olderProcesses) running() (endpoints []streamHandoffEndpoint) {
 	return endpoints
 }
 
-// callOlder sends a request to an older process. ok is false if that has exited, is stalled, or lacks the request.
-func callOlder[R, A any](ctx context.Context, p *olderProcess, request string, arg A) (result R, ok bool) {
-	if p.isGone.Load() {
-		return result, false
-	}
+// A handoffDialer is an older or a newer process.
+type handoffDialer interface {
+	dial(ctx context.Context, request string) net.Conn
+}
+
+// callProcess sends a request to another process. ok is false if that has exited, is stalled, or lacks the request.
+func callProcess[R, A any](ctx context.Context, p handoffDialer, request string, arg A) (result R, ok bool) {
 	line, _ := json.Marshal(arg) // no argument has a value that can fail
-	c := p.dialOldProcess(ctx, request+"\n"+string(line))
+	c := p.dial(ctx, request+"\n"+string(line))
 	if c == nil {
 		return result, false
 	}
@@ -128,9 +161,9 @@ func callOlder[R, A any](ctx context.Context, p *olderProcess, request string, a
 	return result, err == nil
 }
 
-// askOlder is callOlder for a request without an argument.
+// askOlder is callProcess for a request without an argument.
 func askOlder[R any](ctx context.Context, p *olderProcess, request string) (result R, ok bool) {
-	return callOlder[R](ctx, p, request, struct{}{})
+	return callProcess[R](ctx, p, request, struct{}{})
 }
 
 // copyBlocks adds the blocks of the process to gate.

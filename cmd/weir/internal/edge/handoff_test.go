@@ -37,16 +37,16 @@ func TestHandoffPanicEndsOneConnection(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
 	defer l.Close()
-	server := &streamHandoffServer{endpointOf(l), l, panickingMode{}, nil, panics.Log}
+	server := &streamHandoffServer{endpointOf(l), l, panickingMode{}, nil, nil, panics.Log}
 	go server.serve(t.Context())
-	client := &streamHandoffUpstream{streamHandoffEndpoint: server.streamHandoffEndpoint}
-	if client.dialOldProcess(t.Context(), "/panic") != nil {
+	client := &handoffClient{streamHandoffEndpoint: server.streamHandoffEndpoint}
+	if client.dial(t.Context(), "/panic") != nil {
 		t.Error("got a connection despite the panic")
 	}
 	panics.Expect("panickingMode.Feeds")
 	var c net.Conn
 	proxytest.WaitFor(t, "a connection", func() bool {
-		c = client.dialOldProcess(t.Context(), "/cam")
+		c = client.dial(t.Context(), "/cam")
 		return c != nil
 	})
 	player := proxytest.NewPlayer(t, c, "rtsp://old/cam")
@@ -71,10 +71,10 @@ func TestHandoffPassesSegments(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
 	defer l.Close()
-	server := &streamHandoffServer{endpointOf(l), l, segmentsMode{}, nil, zap.NewNop()}
+	server := &streamHandoffServer{endpointOf(l), l, segmentsMode{}, nil, nil, zap.NewNop()}
 	go server.serve(t.Context())
-	client := &streamHandoffUpstream{streamHandoffEndpoint: server.streamHandoffEndpoint}
-	client.hasSameSource = func(string) bool { return true }
+	client := &streamHandoffUpstream{older: newOlderProcesses(upgradeHandoffState{Streams: new(endpointOf(l))})}
+	client.hasSameSource = func(context.Context, *olderProcess, string) bool { return true }
 	if client.ReadOldProcess(t.Context(), "/other?") != nil || client.OldProcessFeeds(t.Context(), "/other") {
 		t.Error("the old process has a stream that it does not know")
 	}

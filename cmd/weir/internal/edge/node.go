@@ -295,17 +295,23 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	if err := n.loadState(ctx); err != nil {
 		return err
 	}
+	lead, err := n.serveOlder()
+	if err != nil {
+		return err
+	}
 	parts := service.Start(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
 	go n.api.Run(serving)
 	defer cli.Spawn(serving, n.reloader.watch)()
 	n.inherited.ReportReady(nil)
+	leading, stopLeading := context.WithCancel(serving)
+	defer stopLeading()
+	go lead(leading)
 	if n.inherited.IsSuccessor() {
 		go n.catchUp(serving)
 		go service.FeedWatchdog(serving, n.Admin.Live, n.log)
 	} else {
 		go service.NotifySystemd(serving, n.Admin.Live, n.log)
 	}
-	var err error
 	isGraceful := false
 	select {
 	case sig := <-signals:
@@ -321,6 +327,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	case err = <-parts.Failed():
 		n.log.Error("a component failed; shutting down", zap.Error(err))
 	}
+	stopLeading() // its claims would hide that this edge is leaving
 	if n.inherited != nil {
 		go n.stopLateSuccessor(serving)
 	}

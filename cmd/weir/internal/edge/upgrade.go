@@ -34,6 +34,7 @@ type binaryUpgrader struct {
 	executable os.FileInfo             // at startup; nil if unknown
 	handed     upgradeHandoffState     // by the old process; zero if there is none
 	older      olderProcesses
+	successor  successorSlot
 	changes    *changeGate
 	drained    chan struct{} // closed when the last viewer has left after an upgrade
 }
@@ -112,6 +113,20 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 		handoff.Close() //nolint:errcheck // it has no client
 	}
 	return successor, err
+}
+
+// serveOlder starts serving the older processes. lead makes them turn to this one, until its context is done.
+func (n *Node) serveOlder() (lead func(context.Context), err error) {
+	if len(n.older) == 0 {
+		return func(context.Context) {}, nil
+	}
+	handoff, err := n.newHandoffServer()
+	if err != nil {
+		return nil, err
+	}
+	go handoff.serve(context.Background()) // until this process exits
+	directory, _ := proxy.As[proxy.Directory](n.peerUpstream)
+	return func(ctx context.Context) { n.older.lead(ctx, handoff.streamHandoffEndpoint, directory) }, nil
 }
 
 func isWatchdogPID(variable string) bool { return strings.HasPrefix(variable, "WATCHDOG_PID=") }

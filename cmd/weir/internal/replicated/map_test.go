@@ -190,7 +190,8 @@ func TestMapIsBounded(t *testing.T) {
 func TestTotalsFollowSingleWrites(t *testing.T) {
 	now, got := time.Now(), new(table)
 	for i := range 100 {
-		e := Entry{Key: strings.Repeat("k", 1+i%7), Value: strings.Repeat("v", i%3), Version: now.UnixMicro() + int64(i)}
+		e := Entry{Key: strings.Repeat("k", 1+i%7), Value: strings.Repeat("v", i%3)}
+		e.Version = now.UnixMicro() + int64(i)
 		got, _ = got.merge([]Entry{e}, now)
 	}
 	want := got.sweep(now)

@@ -1,0 +1,236 @@
+package edge
+
+import (
+	"context"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/cluster"
+)
+
+// A streamHandoffUpstream dials the older processes for a live stream first, and then the wrapped Upstream.
+type streamHandoffUpstream struct {
+	proxy.Upstream
+	older olderProcesses
+
+	// hasSameSource reports whether p and this process have the same source at a path. If the source has been changed
+	// or deleted, p has the wrong stream.
+	hasSameSource func(ctx context.Context, p *olderProcess, path string) bool
+}
+
+var _ proxy.UpstreamWrapper = (*streamHandoffUpstream)(nil)
+
+// withHandoff wraps u so that it gets live streams from the other processes of this node.
+func (n *Node) withHandoff(u proxy.Upstream) proxy.Upstream {
+	if peers, ok := u.(*cluster.Upstream); ok {
+		u = successorCluster{peers, &n.successor}
+	}
+	u = successorUpstream{u, &n.successor}
+	if len(n.older) == 0 {
+		return u
+	}
+	if n.handed.HasPeers && n.Peers != nil {
+		n.Peers.ExpectPeers()
+	}
+	for _, p := range n.older {
+		go p.watchExit() // until either process exits
+	}
+	return &streamHandoffUpstream{u, n.older, n.hasSameSource}
+}
+
+func (n *Node) hasSameSource(ctx context.Context, p *olderProcess, path string) bool {
+	if p == n.older.newest() { // it may lack sourceRequest
+		return n.reloader.hasInitialSource(path)
+	}
+	target, ok := callProcess[string](ctx, p, sourceRequest, path)
+	return ok && target == n.reloader.currentTarget(path)
+}
+
+func (p *olderProcess) watchExit() {
+	defer close(p.exiting)
+	if c := p.dial(context.Background(), exitRequest); c != nil {
+		defer c.Close()
+		io.Copy(io.Discard, c) //nolint:errcheck // any end counts
+	}
+}
+
+// Unwrap implements proxy.UpstreamWrapper.
+func (u *streamHandoffUpstream) Unwrap() proxy.Upstream { return u.Upstream }
+
+// DialRTSP implements proxy.Upstream.
+func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	if w.Origin+w.Edge == "" {
+		if link := u.dialOlder(ctx, w); link != nil {
+			return link, nil
+		}
+	}
+	return u.Upstream.DialRTSP(ctx, w)
+}
+
+// dialOlder returns a link to the newest of the older processes that has the stream, or nil.
+func (u *streamHandoffUpstream) dialOlder(ctx context.Context, w proxy.DialRequest) *proxy.Link {
+	for _, p := range slices.Backward(u.older) {
+		if slices.Contains(w.Avoid, p.origin) || p.isGone.Load() || !u.hasSameSource(ctx, p, w.Path) {
+			continue
+		}
+		if link := p.borrow(ctx, w.Path); link != nil {
+			return link
+		}
+	}
+	return nil
+}
+
+// OldProcessFeeds reports whether DialRTSP would connect to an older process for path.
+func (u *streamHandoffUpstream) OldProcessFeeds(ctx context.Context, path string) bool {
+	link := u.dialOlder(ctx, proxy.DialRequest{Path: path})
+	return link != nil && link.Close() == nil
+}
+
+// OldProcessWaits reports whether an older process supplies the stream at path, and wants to get it from this one.
+func (u *streamHandoffUpstream) OldProcessWaits(path string) bool { return u.older.waitsFor(path) }
+
+// ReadOldProcess returns the HLS and DASH segments that the old process has of a stream, or nil. Reads fail when ctx is
+// done.
+func (u *streamHandoffUpstream) ReadOldProcess(ctx context.Context, id string) io.ReadCloser {
+	c := u.older.newest().dial(ctx, segmentsPrefix+id)
+	if c != nil {
+		context.AfterFunc(ctx, func() { c.Close() })
+	}
+	return c
+}
+
+// A borrowedConn carries a stream that an older process pulls.
+type borrowedConn struct {
+	net.Conn
+	from *olderProcess
+	path string
+}
+
+// borrow is like dialStream, and tracks the link. It returns nil if the process has asked this one for the stream.
+func (p *olderProcess) borrow(ctx context.Context, path string) *proxy.Link {
+	link := p.dialStream(ctx, path)
+	if link == nil {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.requested[path] {
+		link.Close()
+		return nil
+	}
+	c := &borrowedConn{link.Conn, p, path}
+	link.Conn, p.borrowed[path] = c, append(p.borrowed[path], c)
+	return link
+}
+
+func (c *borrowedConn) Close() error {
+	p := c.from
+	p.mu.Lock()
+	p.borrowed[c.path] = slices.DeleteFunc(p.borrowed[c.path], func(o *borrowedConn) bool { return o == c })
+	if len(p.borrowed[c.path]) == 0 {
+		delete(p.borrowed, c.path)
+	}
+	p.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// dropLost closes the connections for a stream to the processes that have lost its source, and reports whether there
+// were any. Such a process gets the stream from the newest one, so it would go in a circle.
+func (all olderProcesses) dropLost(ctx context.Context, path string) (hasDropped bool) {
+	for _, p := range all {
+		p.mu.Lock()
+		conns := slices.Clone(p.borrowed[path])
+		p.mu.Unlock()
+		if len(conns) == 0 {
+			continue
+		}
+		if c := p.dial(ctx, path); c != nil {
+			c.Close()
+			continue
+		}
+		hasDropped = true
+		for _, c := range conns {
+			c.Close()
+		}
+	}
+	return hasDropped
+}
+
+// reverse is called when the process with the given address asks for a stream. It reports false for as long as the
+// stream still comes from that process.
+func (all olderProcesses) reverse(ctx context.Context, caller, path string) bool {
+	for _, p := range all {
+		if p.Addr == caller {
+			p.mu.Lock()
+			p.requested[path] = true
+			p.mu.Unlock()
+		}
+	}
+	all.dropLost(ctx, path)
+	return !all.waitsFor(path)
+}
+
+func (all olderProcesses) waitsFor(path string) bool {
+	return slices.ContainsFunc(all, func(p *olderProcess) bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.requested[path] && len(p.borrowed[path]) > 0
+	})
+}
+
+const (
+	// introductionInterval is how often the newest process introduces itself to an older one, and learns its pulls.
+	introductionInterval = time.Second
+	// olderClaimRank is the worst rank of a claim whose edge is not shutting down.
+	olderClaimRank = 1<<62 - 1
+)
+
+// lead offers this process's streams at self to the older ones until ctx is done. It claims their pulls in directory,
+// which may be nil, so that no edge opens a second session.
+func (all olderProcesses) lead(ctx context.Context, self streamHandoffEndpoint, directory proxy.Directory) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, p := range all {
+		wg.Go(func() {
+			defer p.setPulls(nil, directory)
+			for ok := true; ok && !p.isGone.Load(); ok = proxy.Sleep(ctx, introductionInterval) {
+				ids, _ := callProcess[map[string]bool](ctx, p, successorRequest, successorIntroduction{self, p.Addr})
+				p.setPulls(ids, directory)
+			}
+		})
+	}
+}
+
+func (p *olderProcess) setPulls(ids map[string]bool, directory proxy.Directory) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !proxy.IsClosed(p.introduced) {
+		close(p.introduced)
+	}
+	p.pulls = ids
+	for id, withdraw := range p.claims {
+		if !ids[id] {
+			withdraw()
+			delete(p.claims, id)
+		}
+	}
+	for id := range ids {
+		if directory != nil && p.claims[id] == nil {
+			p.claims[id] = directory.Announce(id, olderClaimRank)
+		}
+	}
+}
+
+// isPulling reports whether an older process pulls a stream from its source. It waits until that is known.
+func (all olderProcesses) isPulling(ctx context.Context, id string) bool {
+	return slices.ContainsFunc(all, func(p *olderProcess) bool {
+		proxy.Wait(ctx, p.introduced)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.pulls[id]
+	})
+}

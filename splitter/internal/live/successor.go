@@ -1,0 +1,40 @@
+package live
+
+import (
+	"context"
+
+	"weir/proxy"
+)
+
+// A Successor is an Upstream that reaches the node's newest process after an upgrade. This process then keeps the
+// sources that it has, but chooses no others.
+type Successor interface {
+	// HasSuccessor reports whether a newer process runs.
+	HasSuccessor() bool
+	// DialSuccessor connects to it. Link.Leave is closed when there is a yet newer one.
+	DialSuccessor(ctx context.Context, path string) (*proxy.Link, error)
+}
+
+// Successor returns where the feed must get its next source, or nil if it chooses that itself.
+func (f *Feed) Successor() Successor {
+	s, ok := proxy.As[Successor](f.Upstream)
+	if ok && (s.HasSuccessor() || f.isSuccessorInput()) {
+		return s
+	}
+	return nil
+}
+
+const successorInput = "successor"
+
+// SuccessorKey returns the key of the input that has what the newest process shows at path.
+func SuccessorKey(path string) StreamKey { return InputKey(path, successorInput) }
+
+func (k StreamKey) isSuccessorInput() bool { return k.Query == inputQuery+successorInput }
+
+// UpstreamQuery returns the query with which the stream is requested.
+func (k StreamKey) UpstreamQuery() string {
+	if k.isSuccessorInput() {
+		return ""
+	}
+	return k.Query
+}
