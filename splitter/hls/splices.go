@@ -30,6 +30,7 @@ type pendingSplice struct {
 type splice struct {
 	manifest.Splice
 	EventID  uint32
+	Type     int `json:",omitempty"` // as in scte35.Command
 	PTS      time.Duration
 	WallTime time.Time // PTS on the timeline of Segment.Zero
 }
@@ -48,18 +49,25 @@ func (m *Muxer) listedSplices(s *playlistSnapshot) []splice {
 	return s.splices
 }
 
-// add takes the command in an event, unless it is damaged or known.
+// add takes the commands in an event, unless it is damaged.
 func (s *spliceState) add(e *mp4.Event) {
-	c, err := scte35.Parse(e.Data)
-	if err != nil || c.Kind == scte35.Null {
-		return
+	all, _ := scte35.ParseAll(e.Data)
+	for _, c := range all {
+		if c.Kind != scte35.Null {
+			s.addCommand(c, e)
+		}
 	}
+}
+
+// addCommand takes a command of an event, unless it is known.
+func (s *spliceState) addCommand(c scte35.Command, e *mp4.Event) {
 	isNear := func(pts time.Duration) bool { return (pts - e.PTS).Abs() < time.Second }
 	isListed := slices.ContainsFunc(s.Listed, func(o splice) bool {
 		return isNear(o.PTS) && string(o.Section) == string(e.Data)
 	})
 	isReplaced := func(o pendingSplice) bool { // by a repetition, a correction or a cancellation
-		isSame := o.Kind == c.Kind && (c.Kind != scte35.Other || string(o.Section) == string(e.Data))
+		isAlike := o.Kind == c.Kind && o.Type == c.Type
+		isSame := isAlike && (c.Kind != scte35.Other || string(o.Section) == string(e.Data))
 		return o.EventID == c.EventID && (isSame && !s.isEarlierBreak(&o, e.PTS) || c.Kind == scte35.Cancel)
 	}
 	s.Pending = slices.DeleteFunc(slices.Clone(s.Pending), isReplaced) // a copy, since isReplaced reads the list
@@ -76,7 +84,9 @@ func (s *spliceState) isEarlierBreak(p *pendingSplice, pts time.Duration) bool {
 	}
 	return slices.ContainsFunc(s.Pending, func(o pendingSplice) bool {
 		isBetween := p.PTS < o.PTS && o.PTS <= pts
-		return isBetween && o.EventID == p.EventID && o.Kind != p.Kind
+		isBackToBack := p.Kind == scte35.In && p.PTS == o.PTS && o.PTS < pts
+		isCounterpart := o.EventID == p.EventID && o.Type == p.Type && o.Kind != p.Kind
+		return isCounterpart && (isBetween || isBackToBack)
 	})
 }
 
@@ -121,7 +131,7 @@ func (s *spliceState) apply(f *mp4.Fragment, g *segment) {
 }
 
 func (s *spliceState) list(p *pendingSplice, f *mp4.Fragment, g *segment) {
-	listed := splice{EventID: p.EventID, PTS: p.PTS, WallTime: g.zero.Add(f.PresentationTime())}
+	listed := splice{EventID: p.EventID, Type: p.Type, PTS: p.PTS, WallTime: g.zero.Add(f.PresentationTime())}
 	listed.Splice = manifest.Splice{
 		Time: g.date.Add(f.Begins).Truncate(time.Millisecond), Duration: p.Duration, Section: p.Section,
 		IsOut: p.Kind == scte35.Out, IsIn: p.Kind == scte35.In,
@@ -131,23 +141,25 @@ func (s *spliceState) list(p *pendingSplice, f *mp4.Fragment, g *segment) {
 		listed.ID++
 	}
 	if listed.IsIn {
-		listed.Out = s.openBreak(p.EventID)
+		listed.Out = s.openBreak(&p.Command)
+		listed.IsIn = listed.Out != nil || p.Type == 0 // a descriptor without its start ends nothing
 	}
 	s.Listed = append(slices.Clip(s.Listed[max(0, len(s.Listed)+1-maxSplices):]), listed)
 }
 
-// openBreak returns the start of the break that has no end yet: the one with the given event ID, or else the latest.
-func (s *spliceState) openBreak(eventID uint32) (start *manifest.Splice) {
-	for _, o := range slices.Backward(s.Listed) {
-		switch {
-		case !o.IsOut || s.endOf(&o) != nil:
-		case o.EventID == eventID:
-			return &o.Splice
-		case start == nil:
-			start = &o.Splice
+// openBreak returns the start of the break that a command ends, or nil.
+func (s *spliceState) openBreak(end *scte35.Command) *manifest.Splice {
+	var open []scte35.Command
+	var starts []*manifest.Splice
+	for _, o := range s.Listed {
+		if o.IsOut && s.endOf(&o) == nil {
+			open, starts = append(open, scte35.Command{EventID: o.EventID, Type: o.Type}), append(starts, &o.Splice)
 		}
 	}
-	return start
+	if i := end.StartIn(open); i >= 0 {
+		return starts[i]
+	}
+	return nil
 }
 
 // endOf returns the command that has ended a break, or nil.

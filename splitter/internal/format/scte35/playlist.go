@@ -1,6 +1,7 @@
 package scte35
 
 import (
+	"slices"
 	"time"
 
 	"weir/proxy/playlist"
@@ -17,7 +18,8 @@ func HasSectionFor(all []playlist.Marker, times []time.Duration, i int) bool {
 	}
 	for j, m := range all {
 		if (times[j] - times[i]).Abs() < time.Second {
-			if c, _ := Parse([]byte(m.Section)); c.Kind == want {
+			commands, _ := ParseAll([]byte(m.Section))
+			if slices.ContainsFunc(commands, func(c Command) bool { return c.Kind == want }) {
 				return true
 			}
 		}

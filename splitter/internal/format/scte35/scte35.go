@@ -3,6 +3,7 @@
 package scte35
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -24,10 +25,11 @@ const (
 	Other              // such as a program boundary, or an encrypted command
 )
 
-// A Command is the content of a splice_info_section.
+// A Command is the content of a splice_info_section, or of one of its segmentation descriptors.
 type Command struct {
 	Kind    Kind
 	EventID uint32 // splice_event_id or segmentation_event_id
+	Type    int    // for Out and In: the segmentation_type_id that starts the break; 0 for a splice_insert
 
 	HasTime bool  // false for an immediate command
 	Time    int64 // the 33-bit PTS of the splice, with pts_adjustment applied
@@ -58,42 +60,70 @@ var (
 	ErrCRC       = errors.New("wrong CRC in an SCTE-35 section")
 )
 
-// Parse parses a splice_info_section (§9.6). It ignores bytes after the section.
+// Parse returns the outermost command of ParseAll, which stands for the section.
 func Parse(section []byte) (Command, error) {
+	all, err := ParseAll(section)
+	if err != nil {
+		return Command{}, err
+	}
+	depth := func(c Command) uint { return uint(slices.Index(breakTypes, c.Type)) } // the highest without a Type
+	return slices.MinFunc(all, func(a, b Command) int { return cmp.Compare(depth(a), depth(b)) }), nil
+}
+
+// ParseAll parses a splice_info_section (§9.6), and ignores bytes after it. It returns a command for each segmentation
+// descriptor that starts, ends or cancels a break, with the starts last, or else a single command.
+func ParseAll(section []byte) ([]Command, error) {
 	if len(section) < headerSize || section[0] != tableID {
-		return Command{}, ErrMalformed
+		return nil, ErrMalformed
 	}
 	size := 3 + int(binary.BigEndian.Uint16(section[1:])&0xfff)
 	if size < headerSize+crcSize || size > len(section) {
-		return Command{}, ErrMalformed
+		return nil, ErrMalformed
 	}
 	if codec.SectionCRC(section[:size]) != 0 {
-		return Command{}, ErrCRC
+		return nil, ErrCRC
 	}
-	c := Command{Kind: Other}
+	all := []Command{{Kind: Other}}
 	r := &codec.BitReader{Data: section[:size-crcSize], Pos: 8 * 4}
 	if isEncrypted := r.Flag(); isEncrypted {
-		return c, nil
+		return all, nil
 	}
 	r.Pos += 6
 	adjustment := readTicks(r, 33)
 	r.Pos = 8 * headerSize
-	switch section[headerSize-1] {
+	switch c := &all[0]; section[headerSize-1] {
 	case spliceNull, bandwidthReservation:
 		c.Kind = Null
 	case spliceInsert:
 		c.readInsert(r)
 	case timeSignal:
 		c.Time, c.HasTime = readSpliceTime(r)
-		c.readDescriptors(r)
+		all = c.readDescriptors(r)
 	}
 	if r.Overrun() {
-		return Command{}, ErrMalformed
+		return nil, ErrMalformed
 	}
-	if c.HasTime {
-		c.Time = (c.Time + adjustment) & ptsMask
+	for i, c := range all {
+		if c.HasTime {
+			all[i].Time = (c.Time + adjustment) & ptsMask
+		}
 	}
-	return c, nil
+	return all, nil
+}
+
+// StartIn returns the index of the break that c ends, among open ones with the latest last, or -1. Descriptors pair by
+// event ID and type. Encoders often end a break by a splice_insert with another ID, so that ends the latest.
+func (c *Command) StartIn(open []Command) int {
+	for i, o := range slices.Backward(open) {
+		isSameType := o.Type == c.Type || o.Type == 0 || c.Type == 0
+		if o.EventID == c.EventID && isSameType {
+			return i
+		}
+	}
+	if c.Type != 0 {
+		return -1
+	}
+	return len(open) - 1
 }
 
 // readTicks reads a field of more than 16 bits.
@@ -157,35 +187,45 @@ func (c *Command) readInsert(r *codec.BitReader) {
 // in this order: break, placement opportunities, ad blocks, advertisements, overlay placement opportunities.
 var breakTypes = []int{0x22, 0x34, 0x36, 0x44, 0x46, 0x30, 0x32, 0x38, 0x3a}
 
-// readDescriptors reads the descriptors of a time_signal. Of several segmentation descriptors the outermost counts, so
-// that the start and the end of a break have the same event ID.
-func (c *Command) readDescriptors(r *codec.BitReader) {
+// readDescriptors returns the commands of a time_signal, whose time c has.
+func (c *Command) readDescriptors(r *codec.BitReader) (all []Command) {
 	size := r.Read(16)
 	start := r.Pos / 8
 	r.Pos += 8 * size
 	if r.Overrun() {
-		return
+		return nil
 	}
-	best := len(breakTypes) + 1
+	var starts, others []Command
 	for b := r.Data[start:][:size]; len(b) >= 2; {
 		end := min(len(b), 2+int(b[1]))
-		if d, rank, ok := parseSegmentation(b[:end]); ok && rank < best {
-			c.Kind, c.EventID, c.Duration, best = d.Kind, d.EventID, d.Duration, rank
+		d, ok := parseSegmentation(b[:end])
+		d.HasTime, d.Time, b = c.HasTime, c.Time, b[end:]
+		switch {
+		case !ok:
+		case d.Kind == Out:
+			starts = append(starts, d)
+		case d.Kind == Other:
+			others = append(others, d)
+		default:
+			all = append(all, d)
 		}
-		b = b[end:]
 	}
+	if all = append(all, starts...); all == nil {
+		return append(others, *c)[:1]
+	}
+	return all
 }
 
-// parseSegmentation parses a segmentation_descriptor (§10.3.3). rank is its index in breakTypes, or else their number.
-func parseSegmentation(b []byte) (c Command, rank int, ok bool) {
+// parseSegmentation parses a segmentation_descriptor (§10.3.3).
+func parseSegmentation(b []byte) (c Command, ok bool) {
 	if len(b) < 6 || b[0] != segmentationTag || string(b[2:6]) != "CUEI" {
-		return c, 0, false
+		return c, false
 	}
 	r := &codec.BitReader{Data: b[6:]}
 	c.Kind = Other
 	c.readEvent(r)
 	if c.Kind == Cancel {
-		return c, len(breakTypes), !r.Overrun()
+		return c, !r.Overrun()
 	}
 	isProgram, hasDuration := r.Flag(), r.Flag()
 	r.Pos += 6
@@ -200,16 +240,13 @@ func parseSegmentation(b []byte) (c Command, rank int, ok bool) {
 	upidSize := r.Read(8)
 	r.Pos += 8 * upidSize
 	typeID := r.Read(8)
-	rank = slices.Index(breakTypes, typeID&^1)
-	switch {
-	case rank < 0:
-		rank = len(breakTypes)
-	case typeID&1 == 0:
-		c.Kind = Out
-	default:
-		c.Kind = In
+	if start := typeID &^ 1; slices.Contains(breakTypes, start) {
+		c.Kind, c.Type = In, start
+		if typeID == start {
+			c.Kind = Out
+		}
 	}
-	return c, rank, !r.Overrun()
+	return c, !r.Overrun()
 }
 
 // NewInsert returns the section of an immediate splice_insert. If duration is positive, it is that of the break, which

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -41,13 +42,14 @@ var commands = map[string]struct {
 		Command{Kind: Out, EventID: 7, HasTime: true, Time: 0x110, Duration: time.Second}},
 	"cancel": {section("05 00000007 ff 0000"), Command{Kind: Cancel, EventID: 7}},
 	"outermost descriptor": {section("06 fe00000100 0029" + adEnd + opportunityStart),
-		Command{Kind: Out, EventID: 3, HasTime: true, Time: 0x110, Duration: 30 * time.Second}},
-	"immediate end":   {section("06 7f 0011" + adEnd), Command{Kind: In, EventID: 2}},
+		Command{Kind: Out, EventID: 3, Type: 0x34, HasTime: true, Time: 0x110, Duration: 30 * time.Second}},
+	"immediate end":   {section("06 7f 0011" + adEnd), Command{Kind: In, EventID: 2, Type: 0x30}},
 	"canceled signal": {section("06 7f 000b 0209 43554549 00000002 ff"), Command{Kind: Cancel, EventID: 2}},
-	"no break":        {section("06 7f 0011 020f 43554549 00000002 7f bf 0000 10 0000"), Command{Kind: Other, EventID: 2}},
-	"private":         {section("ff 41424344 0000"), Command{Kind: Other}},
-	"new out":         {NewInsert(9, true, time.Minute), Command{Kind: Out, EventID: 9, Duration: time.Minute}},
-	"new in":          {NewInsert(9, false, 0), Command{Kind: In, EventID: 9}},
+	"no break": {section("06 7f 0011 020f 43554549 00000002 7f bf 0000 10 0000"),
+		Command{Kind: Other, EventID: 2}},
+	"private": {section("ff 41424344 0000"), Command{Kind: Other}},
+	"new out": {NewInsert(9, true, time.Minute), Command{Kind: Out, EventID: 9, Duration: time.Minute}},
+	"new in":  {NewInsert(9, false, 0), Command{Kind: In, EventID: 9}},
 }
 
 func TestParse(t *testing.T) {
@@ -83,4 +85,17 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%+v", c)
 		}
 	})
+}
+
+func TestDescriptorsPairByIDAndType(t *testing.T) {
+	all, _ := ParseAll(section("06 fe00000100 0029" + opportunityStart + adEnd))
+	if len(all) != 2 || all[0].Kind != In || all[0].Time != 0x110 {
+		t.Fatalf("%+v", all)
+	}
+	open := []Command{{EventID: 2, Type: 0x30}, {EventID: 2, Type: 0x22}, all[1]}
+	insert := Command{Kind: In, EventID: 9}
+	got := []int{all[0].StartIn(open), all[0].StartIn(open[1:]), insert.StartIn(open)}
+	if !slices.Equal(got, []int{0, -1, 2}) {
+		t.Errorf("the ends belong to the breaks %d", got)
+	}
 }

@@ -30,7 +30,7 @@ func addSplices(a *index.Builder, h *playlist.HLS) {
 	}
 	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(times[i], times[j]) })
 	var lastBreak uint32 // its event ID
-	openBreaks := map[uint32]*manifest.Splice{}
+	var open openBreaks
 	for _, i := range order {
 		m, s := &h.Markers[i], manifest.Splice{ID: uint32(i + 1), Time: a.DateOf(times[i])}
 		switch {
@@ -51,17 +51,39 @@ func addSplices(a *index.Builder, h *playlist.HLS) {
 		if c.Kind == scte35.Null || slices.ContainsFunc(a.Splices, isRepeat) {
 			continue
 		}
-		s.Duration, s.IsOut, s.IsIn = c.Duration, c.Kind == scte35.Out, c.Kind == scte35.In
-		if s.IsOut {
-			lastBreak, openBreaks[c.EventID] = c.EventID, &s
-		} else if s.IsIn {
-			if openBreaks[c.EventID] == nil {
-				c.EventID = lastBreak
-			}
-			s.Out, openBreaks[c.EventID] = openBreaks[c.EventID], nil
+		if c.Kind == scte35.Out {
+			lastBreak = c.EventID
 		}
-		a.Splices, a.Weight = append(a.Splices, s), a.Weight+int64(len(s.Section))
+		a.Splices, a.Weight = append(a.Splices, open.split(s)...), a.Weight+int64(len(s.Section))
 	}
+}
+
+// openBreaks holds the breaks that have no end yet.
+type openBreaks struct {
+	commands []scte35.Command
+	starts   []*manifest.Splice
+}
+
+// split returns a copy of a marker for each command in its section, with the ends paired to their starts.
+func (o *openBreaks) split(marker manifest.Splice) (all []manifest.Splice) {
+	const maxCommands = 16 // playlists repeat the section for each
+	commands, _ := scte35.ParseAll(marker.Section)
+	for n, c := range commands[:min(len(commands), maxCommands)] {
+		s := marker
+		s.ID += uint32(n * playlist.MaxMarkers)
+		s.Duration, s.IsOut, s.IsIn = c.Duration, c.Kind == scte35.Out, c.Kind == scte35.In
+		switch i := c.StartIn(o.commands); {
+		case s.IsOut:
+			o.commands, o.starts = append(o.commands, c), append(o.starts, &s)
+		case s.IsIn && i >= 0:
+			s.Out = o.starts[i]
+			o.commands, o.starts = slices.Delete(o.commands, i, i+1), slices.Delete(o.starts, i, i+1)
+		case c.Type != 0:
+			s.IsIn = false // a descriptor without its start ends nothing
+		}
+		all = append(all, s)
+	}
+	return all
 }
 
 // snapToSegment returns the start of a segment if that is about the given time, and otherwise that time.
