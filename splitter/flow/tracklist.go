@@ -101,15 +101,30 @@ func (f *Flow) setTracks(s *sdp.Session) {
 		}
 	}
 	f.sourceTracks = index
-	if len(f.media) > len(f.Session().Media) {
+	sections := f.withLanguagesOf(s)
+	hasSameLanguage := func(a, b sdp.Media) bool { return a.Attribute("lang") == b.Attribute("lang") }
+	if !slices.EqualFunc(sections, f.Session().Media, hasSameLanguage) {
 		all := *f.visible
-		all.Media = slices.Clip(f.media)
+		all.Media = sections
 		f.session.Store(&all)
 		f.restoreGOP() // the other flow may number the new tracks differently
 		for _, w := range f.forwarders {
 			w.to.SetTracks(&all)
 		}
 	}
+}
+
+// withLanguagesOf returns the flow's tracks, with the language that the source now has on each, unless that belongs to
+// another track. f.media keeps the first languages, by which tracks are matched.
+func (f *Flow) withLanguagesOf(source *sdp.Session) []sdp.Media {
+	all, tracks := slices.Clone(f.media), media.Tracks(f.media)
+	for _, t := range media.Tracks(source.Media) {
+		isNew := t.Language != "" && media.SelectLanguage(tracks, t.Language, media.Any) == nil
+		if i := f.trackOf(t.ID); i >= 0 && t.Kind == media.Audio && isNew {
+			all[i].SetAttribute("lang", t.Language)
+		}
+	}
+	return all
 }
 
 // trackOf returns the flow's index for a track of the source, or -1.

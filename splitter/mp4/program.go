@@ -98,6 +98,7 @@ func (p *Packager) AddTracks(all []media.Track) (added []media.Track) {
 	isFurther := func(t media.Track) bool { return !isMuxed(&t) && newAlternateFormat(&t) != nil }
 	hasFurther := slices.ContainsFunc(all, isFurther)
 	for i, key := range media.Keys(all) {
+		w.relabel(&all[i])
 		switch t := all[i]; {
 		case isMuxed(&t) && hasFurther && !w.listsMuxedAudio():
 			w.muxed = w.list(ProgramTrack{Track: t, Key: key, IsMuxed: true})
@@ -108,6 +109,20 @@ func (p *Packager) AddTracks(all []media.Track) (added []media.Track) {
 		}
 	}
 	return added
+}
+
+// relabel follows a change of a listed track's language. Its key stays, because players are requesting it.
+func (w *programWriter) relabel(t *media.Track) {
+	for _, a := range w.audio {
+		if a.entry.ID == t.ID {
+			a.entry.Language = t.Language
+		}
+	}
+	for i, listed := range w.program.Tracks {
+		if listed.ID == t.ID && listed.Language != t.Language {
+			w.edit().Tracks[i].Language = t.Language
+		}
+	}
 }
 
 // listsMuxedAudio reports whether the audio in the fragments' bytes is one of several tracks. w may be nil.
