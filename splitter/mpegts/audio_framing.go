@@ -30,6 +30,7 @@ type audioConfig struct {
 	codec          frames.AudioCodec
 	rate, channels int
 	aac            string // the AudioSpecificConfig
+	isMP2          bool
 }
 
 // An audioParserState holds what one audio frame leaves for the next.
@@ -59,7 +60,9 @@ func (p *audioParserState) track() media.Track {
 	case media.Opus:
 		return media.OpusTrack(p.opus)
 	}
-	return media.AudioTrack(c.codec, c.rate, c.channels)
+	t := media.AudioTrack(c.codec, c.rate, c.channels)
+	t.IsMP2 = c.isMP2
+	return t
 }
 
 // detect switches to the framing that a PES payload really has, as ffmpeg does when the PMT is wrong. It reports
@@ -106,7 +109,7 @@ func parseADTS(p *audioParserState, frame []byte) {
 	before := p.adts
 	p.frames, p.samples = p.adts.Split(p.frames, frame), 1024
 	if a := &p.adts; *a != before || p.config.codec != frames.AAC {
-		p.config = audioConfig{frames.AAC, a.SampleRate(), a.Channels(), string(a.Config())}
+		p.config = audioConfig{frames.AAC, a.SampleRate(), a.Channels(), string(a.Config()), false}
 	}
 	if p.config.channels == 0 {
 		clear(p.frames)
@@ -129,7 +132,7 @@ func parseLATM(p *audioParserState, frame []byte) {
 	p.frames, _ = p.latm.Split(p.frames, frame[3:])
 	if config := p.latm.Config; config != nil && p.config.aac != string(config) {
 		c, _ := codec.ParseAACConfig(config)
-		p.config = audioConfig{frames.AAC, c.SampleRate, codec.AACChannels(&c), string(config)}
+		p.config = audioConfig{frames.AAC, c.SampleRate, codec.AACChannels(&c), string(config), false}
 		p.samples = codec.AACFrameSamples(&c)
 		p.adts, _ = codec.ADTSOf(config)
 	}
@@ -145,7 +148,8 @@ func mpegSize(_ *audioParserState, b []byte) int {
 
 func parseMPEG(p *audioParserState, frame []byte) {
 	h, _ := frames.MPEGHeader(frame)
-	p.config, p.frames, p.samples = audioConfig{codec: frames.MPEG, rate: h.Rate}, append(p.frames, frame), h.Samples
+	p.config = audioConfig{codec: frames.MPEG, rate: h.Rate, isMP2: h.Layer < 3}
+	p.frames, p.samples = append(p.frames, frame), h.Samples
 }
 
 // maxSyncframes is the most that an E-AC-3 frame can have: eight independent substreams with eight dependent ones each.

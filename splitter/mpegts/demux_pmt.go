@@ -29,6 +29,7 @@ func (d *Demuxer) selectTracks() error {
 			d.byPID[t.pid] = t
 		}
 	}
+	d.resetCandidates(chosen)
 	return nil
 }
 
@@ -43,6 +44,9 @@ func (d *Demuxer) listTracks(streams []pmtEntry) (tracks []*trackDemuxState) {
 				tracks = append(tracks, t)
 			}
 		}
+	}
+	for _, e := range streams {
+		sparse = append(sparse, d.foundTracks(&e)...)
 	}
 	if d.keepsAll {
 		markFurtherAudio(tracks)
@@ -132,12 +136,28 @@ func (d *Demuxer) continueTracks(now []*trackDemuxState) (absent []*trackDemuxSt
 				return old.hasSameCodec(t) && !slices.Contains(d.tracks, t) && continues(old, t)
 			})
 			if i >= 0 {
+				d.relabel(old, now[i].labels.Language)
 				old.pid, now[i] = now[i].pid, old
 			}
 			return i >= 0
 		})
 	}
 	return absent
+}
+
+// relabel announces the language of the stream that an audio track continues with. The track keeps its labels, so that
+// it returns to its own language when that is back.
+func (d *Demuxer) relabel(t *trackDemuxState, language string) {
+	isDescribed := t.isAudio() && t.index != notDescribed
+	isNew := language != "" && media.LanguageTag(language) != media.LanguageTag(t.labeled().Language)
+	if !isDescribed || !isNew || d.Declared.Language != "" {
+		return
+	}
+	t.track.Language = language
+	d.session = new(*d.session)
+	d.session.Media = slices.Clone(d.session.Media)
+	d.session.Media[t.index].SetAttribute("lang", language)
+	d.announceTracks()
 }
 
 func (t *trackDemuxState) hasSameLabels(o *trackDemuxState) bool {

@@ -5,6 +5,7 @@ import (
 
 	"weir/proxy/sdp"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/teletext"
 )
 
 // unsupportedStreams names the common stream types that the demuxer skips (ISO/IEC 13818-1 table 2-34, Blu-ray).
@@ -40,7 +41,7 @@ func (e *pmtEntry) unsupportedCodec() (media.Kind, media.Codec) {
 		return media.Audio, "PCM"
 	case e.hasDescriptor(subtitlingTag, ""):
 		return media.Text, "DVB"
-	case e.hasDescriptor(teletextTag, ""), e.hasDescriptor(vbiTeletextTag, ""):
+	case e.isTeletext():
 		return media.Data, "teletext"
 	case e.hasDescriptor(registrationTag, "KLVA"):
 		return media.Data, "KLV"
@@ -63,7 +64,14 @@ func (d *Demuxer) Program() (supported, unsupported []sdp.Media) {
 		}
 	}
 	for _, e := range streams {
-		if len(d.newTracks(&e)) == 0 && !d.isUnlabeledAudio(e.pid) {
+		pages := e.subtitlePages()
+		for _, p := range pages {
+			if !teletext.Supports(p.language) {
+				t := media.Track{Kind: media.Text, Codec: media.Teletext, Language: p.language, Role: p.role}
+				unsupported = append(unsupported, outline(t))
+			}
+		}
+		if len(pages)+len(d.newTracks(&e))+len(d.foundTracks(&e)) == 0 && !d.isUnlabeledAudio(e.pid) {
 			kind, name := e.unsupportedCodec()
 			unsupported = append(unsupported, outline(media.Track{Kind: kind, Codec: name, Language: e.language()}))
 		}

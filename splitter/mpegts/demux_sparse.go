@@ -51,37 +51,47 @@ type sparseDemuxState struct {
 	lastPES  int64 // the demuxer's lastPTS at the last PES packet of teletext
 
 	sections sectionBuffer  // of SCTE-35
+	isInPES  bool           // the sections are in PES packets, as ffmpeg writes them
 	recent   []recentSplice // newest last
 }
 
 // A recentSplice is an SCTE-35 command that has been passed on.
 type recentSplice struct {
 	scte35.Command
-	crc    uint32 // for a command of the kind Other, whose meaning is unknown
+	crc    uint32 // for a command of the kind Other, whose meaning is unknown, or one of several
 	seenAt int64
 	pts    int64
 }
 
 // newSparseTracks returns the sparse tracks for a PMT entry.
 func (d *Demuxer) newSparseTracks(e *pmtEntry) (tracks []*trackDemuxState) {
-	add := func(f *streamFormat) *trackDemuxState {
-		t := d.newCodecTrack(f)
-		t.pid, tracks = e.pid, append(tracks, t)
-		return t
-	}
 	switch {
 	case e.streamType == scte35StreamType:
-		add(scte35Format)
+		tracks = append(tracks, d.newSparseTrack(scte35Format, e.pid, teletextPage{}))
 	case e.isID3():
-		add(id3Format)
+		tracks = append(tracks, d.newSparseTrack(id3Format, e.pid, teletextPage{}))
 	}
 	for _, p := range e.subtitlePages() {
-		t := add(teletextFormat)
-		emit := func(pts int64, cue media.Cue) { d.emitSparse(t, cue.Data(), pts) }
-		t.labels, t.sparse.page = media.Track{Language: p.language, Role: p.role}, p.number
-		t.sparse.teletext = teletext.NewDecoder(p.number, media.LanguageTag(p.language), emit)
+		if teletext.Supports(p.language) {
+			tracks = append(tracks, d.newSparseTrack(teletextFormat, e.pid, p))
+		}
 	}
 	return tracks
+}
+
+func (d *Demuxer) newSparseTrack(f *streamFormat, pid uint16, p teletextPage) *trackDemuxState {
+	t := d.newCodecTrack(f)
+	t.pid, t.sparse.page = pid, p.number
+	t.labels = media.Track{Language: media.LanguageOfWord(p.language), Role: p.role}
+	if p.number != 0 {
+		t.sparse.teletext = teletext.NewDecoder(p.number, t.labels.Language, func(pts int64, cue media.Cue) {
+			if d.confirm(t) {
+				d.emitSparse(t, cue.Data(), pts)
+			}
+		})
+		t.sparse.teletext.Warn = d.warn
+	}
+	return t
 }
 
 // sparseClockRate returns the clock rate of the first video track that has frames, or else of the first such track.
@@ -94,17 +104,25 @@ func sparseClockRate(tracks []*trackDemuxState) int64 {
 
 // demuxSparse handles a TS packet that is neither video nor audio.
 func (d *Demuxer) demuxSparse(p []byte) {
-	for _, t := range d.sparse {
-		switch s := &t.sparse; {
-		case t.pid != pidOf(p):
-			if s.teletext != nil && d.lastPTS-s.lastPES > pageTimeout {
+	for _, tracks := range [...][]*trackDemuxState{d.sparse, d.candidates} {
+		for _, t := range tracks {
+			if t.pid == pidOf(p) {
+				d.addSparsePacket(t, p)
+			} else if s := &t.sparse; s.teletext != nil && d.lastPTS-s.lastPES > pageTimeout {
 				s.teletext.Flush()
 			}
-		case t.format != scte35Format:
-			d.addPacket(t, p)
-		case t.pes.counter.check(p, codec.TSPayload(p)) != duplicate:
-			s.sections.add(p, func(section []byte) { d.addSplice(t, section) })
 		}
+	}
+}
+
+func (d *Demuxer) addSparsePacket(t *trackDemuxState, p []byte) {
+	if codec.TSStartsUnit(p) {
+		t.sparse.isInPES = bytes.HasPrefix(codec.TSPayload(p), startCode)
+	}
+	if t.format != scte35Format || t.sparse.isInPES {
+		d.addPacket(t, p)
+	} else if t.pes.counter.check(p, codec.TSPayload(p)) != duplicate {
+		t.sparse.sections.add(p, func(section []byte) { d.addSplice(t, section) })
 	}
 }
 
@@ -126,15 +144,20 @@ func (d *Demuxer) sparseTime(pts int64, hasPTS bool, limit int64) (at int64, ok 
 	return d.lastPTS, true
 }
 
-// addSparsePayload handles the payload of a PES packet of teletext or ID3.
+// addSparsePayload handles the payload of a PES packet of a sparse track.
 func (d *Demuxer) addSparsePayload(t *trackDemuxState, data []byte, h pesHeader) {
-	if t.format == id3Format {
+	switch {
+	case t.format == id3Format:
 		d.addID3(t, data, h)
-		return
-	}
-	if at, ok := d.sparseTime(h.pts, h.hasPTS, maxPageOffset); ok {
-		t.sparse.lastPES = d.lastPTS
-		t.sparse.teletext.Decode(data, at)
+	case t.format == scte35Format:
+		t.sparse.sections.split(data, func(section []byte) { d.addSplice(t, section) })
+	case t.sparse.teletext == nil:
+		d.findPages(t, data, h)
+	default:
+		if at, ok := d.sparseTime(h.pts, h.hasPTS, maxPageOffset); ok {
+			t.sparse.lastPES = d.lastPTS
+			t.sparse.teletext.Decode(data, at)
+		}
 	}
 }
 
@@ -168,16 +191,15 @@ func (d *Demuxer) addID3(t *trackDemuxState, data []byte, h pesHeader) {
 // addSplice passes on an SCTE-35 section, unless it is damaged, a heartbeat or a repeat in a live stream.
 func (d *Demuxer) addSplice(t *trackDemuxState, section []byte) {
 	c, err := scte35.Parse(section)
-	if err != nil {
+	if err != nil && !slices.Contains(d.candidates, t) {
 		d.warn(badSpliceWarning)
-		return
 	}
-	if c.Kind == scte35.Null {
+	if err != nil || !d.confirm(t) || c.Kind == scte35.Null {
 		return
 	}
 	at, ok := d.sparseTime(c.Time, c.HasTime, maxSpliceLead)
 	s := recentSplice{Command: c, seenAt: d.lastPTS, pts: at}
-	if c.Kind == scte35.Other {
+	if all, _ := scte35.ParseAll(section); c.Kind == scte35.Other || len(all) > 1 {
 		s.crc = binary.BigEndian.Uint32(section[len(section)-4:])
 	}
 	isRepeat := ok && d.collector == nil && t.sparse.remember(s) // ReadAll must not depend on where it starts

@@ -18,7 +18,7 @@ type trackDemuxState struct {
 	index       int // in the SDP; notDescribed for a track of a later PMT that has yet to be added
 	format      *streamFormat
 	track       media.Track // that of format, until audio has been announced
-	labels      media.Track // the Language, as an ISO 639 code, and the Role that the PMT declares
+	labels      media.Track // the Language, as a tag or ISO 639 code, and the Role that the PMT declares
 	isFurther   bool        // audio that viewers can do without; set only for a TrackSink
 	isAnnounced bool        // the first audio frame has set track
 	rate        int64       // RTP clock rate

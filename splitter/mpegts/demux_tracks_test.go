@@ -225,12 +225,13 @@ func TestTracksComeAndGo(t *testing.T) {
 	b.expectAudio(0, 0x22, 0, 0, 0, 0x21, 0)
 	b.list(videoEntry, aacEntry(0x22, "spa", 0)) // the main track goes on in any language
 	b.expectAudio(0, 0x22, 0, 0, 0, 0, 0)
-	b.expect("video audio-en audio-en-description x-scte35 audio-de audio-fr")
+	b.expect("video audio-es audio-en-description x-scte35 audio-de audio-fr")
 
 	b.list(videoEntry, german) // also in one that has a track of its own
 	b.expectAudio(0, 0x22, 0, 0, 0, 0x22, 0)
 	b.list(videoEntry, english, german)
 	b.expectAudio(0, 0x21, 0, 0, 0, 0x22, 0)
+	b.expect("video audio-en audio-en-description x-scte35 audio-de audio-fr")
 
 	b.list(videoEntry)
 	if !errors.Is(b.err, ErrTracksChanged) {
@@ -469,4 +470,41 @@ func TestSpliceBesideTheStreamIsNoRepeat(t *testing.T) {
 	b.splice(scte35.NewInsert(1, false, 0))
 	b.expectFrames(2, "900 "+string(out))
 	b.expectFrames(3, "4000 "+string(in))
+}
+
+func TestUnannouncedTracks(t *testing.T) {
+	pages, private := pmtEntry{0x30, 0x06, []byte("\x56\x05scr\x09\x00")}, pmtEntry{0x31, 0x06, nil}
+	b, out := newBroadcast(t, videoEntry, english, pages, private), scte35.NewInsert(1, true, 0)
+	b.play(1)
+	b.pes(pages.pid, b.now, subtitle("", true))
+	b.pes(private.pid, b.now, out[1:])
+	b.expect("video audio-en")
+	b.pes(pages.pid, b.now, subtitle("one", true))
+	b.pes(private.pid, b.now, out)
+	b.list(videoEntry, english, private, pages)
+	b.pes(pages.pid, b.now, subtitle("two", true))
+	b.expect("video audio-en text-hr x-scte35")
+	b.expectFrames(2, "1000 \none", "1000 \ntwo")
+	b.expectFrames(3, "900 "+string(out))
+	_, unsupported := b.d.Program()
+	if all, _ := ReadAll(0, b.ts); len(all) != 4 || unsupported != nil {
+		t.Errorf("a recording has %d tracks, and %q are unsupported", len(all), keysOf(unsupported))
+	}
+}
+
+func TestHebrewTeletextIsLeftOut(t *testing.T) {
+	b := newBroadcast(t, videoEntry, pmtEntry{0x30, 0x06, []byte("\x56\x0aheb\x10\x88eng\x10\x89")})
+	if some, others := b.d.Program(); keysOf(some) != "video text-en" || keysOf(others) != "text-he" {
+		t.Errorf("%q are supported, and %q are not", keysOf(some), keysOf(others))
+	}
+}
+
+func TestCandidatesAreBounded(t *testing.T) {
+	streams := []pmtEntry{english}
+	for i := range uint16(maxTracks + 1) {
+		streams = append(streams, pmtEntry{0x40 + i, 0x06, nil})
+	}
+	if n := len(newBroadcast(t, streams...).d.candidates); n != maxTracks {
+		t.Errorf("%d candidates", n)
+	}
 }

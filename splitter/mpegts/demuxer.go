@@ -61,7 +61,7 @@ type Demuxer struct {
 	// the demuxer begins without it. The default is 2 s. If the main audio or video track appears after all, Demux then
 	// returns ErrTracksChanged.
 	EmptyTrackTimeout time.Duration
-	// Warn, if set, is called with one of a few fixed texts whenever a marker is left out.
+	// Warn, if set, is called with one of a few fixed texts whenever a marker is left out, or text may be garbled.
 	Warn func(text string)
 	// Declared is what is known of the stream beside its PMT, as from a playlist: Captions and BitRate for the first
 	// video track, and Language, Label and IsDefault for the first audio track.
@@ -78,6 +78,8 @@ type Demuxer struct {
 	session  *sdp.Session                // nil while probing
 	probed   int                         // bytes read while probing
 	held     []bufferedPacket            // output held back while probing
+
+	candidates []*trackDemuxState // sparse tracks that the PMT may have failed to announce
 
 	hasLateTrack bool
 	sparseRate   int64 // the clock rate of sparse tracks, once probing has ended
@@ -148,6 +150,9 @@ func (d *Demuxer) demuxPacket(p []byte) error {
 		d.selectTracks() //nolint:errcheck // cannot fail while probing
 	}
 	if t := d.byPID[pidOf(p)]; t != nil {
+		if t.format == unlabeledFormat && !t.hasFrames {
+			d.demuxSparse(p)
+		}
 		d.addPacket(t, p)
 		if t.borrower != nil {
 			t = t.borrower

@@ -132,17 +132,21 @@ func (e *pmtEntry) isUnlabeled() bool {
 }
 
 // withMainAudio returns the streams of a program in the order of their tracks. E-AC-3, which the fewest outputs carry,
-// follows the other main audio. Supplementary audio comes last; if there is main audio, it is left out unless keepAll
-// is set. In a program without audio, unlabeled streams are taken to be audio; their content decides.
+// follows the other main audio, unless that would change the first language. Supplementary audio comes last; if there
+// is main audio, it is left out unless keepAll is set. In a program without audio, unlabeled streams are taken to be
+// audio; their content decides.
 func withMainAudio(all []pmtEntry, keepAll bool) []pmtEntry {
 	var used, last, supplementary []pmtEntry
-	hasMain := slices.ContainsFunc(all, func(e pmtEntry) bool { return e.isAudio() && !e.isSupplementaryAudio() })
+	isMain := func(e pmtEntry) bool { return e.isAudio() && !e.isSupplementaryAudio() }
+	first := slices.IndexFunc(all, isMain)
+	other := slices.IndexFunc(all, func(e pmtEntry) bool { return isMain(e) && e.format() != eac3Format })
+	movesEAC3 := other < 0 || all[other].language() == all[first].language()
 	hasAudio := slices.ContainsFunc(all, pmtEntry.isAudio)
 	for _, e := range all {
 		switch {
-		case hasMain && e.isSupplementaryAudio():
+		case first >= 0 && e.isSupplementaryAudio():
 			supplementary = append(supplementary, e)
-		case e.format() == eac3Format:
+		case movesEAC3 && e.format() == eac3Format:
 			last = append(last, e)
 		case !hasAudio && e.isUnlabeled():
 			e.streamType = unlabeledStreamType
@@ -161,7 +165,7 @@ func withMainAudio(all []pmtEntry, keepAll bool) []pmtEntry {
 func (e *pmtEntry) language() (code string) {
 	for tag, b := range e.allDescriptors() {
 		switch {
-		case tag == languageTag, tag == subtitlingTag, tag == teletextTag:
+		case tag == languageTag, tag == subtitlingTag, tag == teletextTag, tag == vbiTeletextTag:
 			code = cmp.Or(code, languageCode(b))
 		case tag == extensionTag && b[0] == supplementaryAudioExtension && len(b) > 2: // it overrides the others
 			code = cmp.Or(languageCode(b[2:]), code)
@@ -220,6 +224,11 @@ func (e *pmtEntry) subtitlePages() (pages []teletextPage) {
 		}
 	}
 	return pages
+}
+
+func (e *pmtEntry) isTeletext() bool {
+	isEmpty := bytes.HasPrefix(e.descriptors, []byte{teletextTag, 0})
+	return isEmpty || e.hasDescriptor(teletextTag, "") || e.hasDescriptor(vbiTeletextTag, "")
 }
 
 // isID3 reports whether a stream is metadata in PES packets, and is not declared to be of another format than ID3.

@@ -93,6 +93,8 @@ func describeUnsupported(f *live.Feed, tracks []media.Track, t *media.Track) str
 		return fmt.Sprintf("only the first %d tracks are carried", maxTracks)
 	case t.Codec == media.WebVTT:
 		return "subtitles are not carried"
+	case t.Kind == media.Text && t.Codec == media.Teletext:
+		return "teletext in this script is not supported"
 	case t.Kind == media.Text:
 		return "only text subtitles are supported, and no images"
 	case t.Kind == media.Data:

@@ -15,6 +15,9 @@ function attempt(what) {
 
 const baseLanguage = tag => attempt(() => new Intl.Locale(tag).language);
 
+// maximized adds the likely script and region to a tag: zh-TW is zh-Hant-TW.
+const maximized = tag => attempt(() => new Intl.Locale(tag).maximize()) ?? {};
+
 function languageName(tag) {
 	if (tag === 'qaa') return 'Original'; // in DVB
 	return attempt(() => new Intl.DisplayNames('en', { type: 'language' }).of(tag));
@@ -30,12 +33,16 @@ function choicesOf(all) {
 	return all.map(({ key }, i) => [key, names.indexOf(names[i]) < i ? `${names[i]} (${i + 1})` : names[i]]);
 }
 
-// inLanguage returns the best track for the first of some languages that has one.
+// inLanguage returns the best track for the first of some languages that has one: by script, role, region, the default
+// flag, and then order.
 function inLanguage(all, ...tags) {
 	for (const tag of tags.filter(baseLanguage)) {
-		const found = all.filter(t => baseLanguage(t.language) === baseLanguage(tag));
-		const main = found.filter(t => !t.role);
-		if (found.length) return main.find(t => t.language === tag) || main[0] || found[0];
+		const shares = part => t => maximized(t.language)[part] === maximized(tag)[part];
+		let found = all.filter(t => baseLanguage(t.language) === baseLanguage(tag));
+		for (const isBetter of [shares('script'), t => !t.role, shares('region'), t => t.default]) {
+			if (found.some(isBetter)) found = found.filter(isBetter);
+		}
+		if (found.length) return found[0];
 	}
 }
 
@@ -77,10 +84,10 @@ const tracks = {
 
 	// chooseSubtitles returns the subtitles to show when they are on.
 	chooseSubtitles() {
-		const all = this.ofType('text'), complete = all.filter(t => t.role !== 'forced-subtitle');
+		const all = this.ofType('text'), complete = all.filter(t => !t.role || t.role === 'caption');
 		return all.find(t => isPreferred(t, preferences.subtitles)) ||
 			inLanguage(complete, preferences.subtitles?.language, ...navigator.languages, this.audio?.language) ||
-			complete[0] || all[0];
+			complete.find(t => t.default) || complete[0] || all[0];
 	},
 
 	// wantsSubtitles reports whether they are on. Until the viewer decides, they are if only they have the browser's

@@ -46,6 +46,7 @@ var mediaFormats = map[string]mediaFileType{
 	".mkv": {"video/x-matroska", true}, ".mka": {"audio/x-matroska", true}, ".webm": {"video/webm", true},
 
 	".srt": {"application/x-subrip", false}, ".vtt": {"text/vtt", false},
+	".ass": {"text/x-ssa", false}, ".ssa": {"text/x-ssa", false},
 	".m4s": {"video/mp4", false}, ".fmp4": {"video/mp4", false}, ".cmfv": {"video/mp4", false},
 	".cmfa": {"audio/mp4", false}, ".aac": {"audio/aac", false}, ".mp3": {"audio/mpeg", false},
 	".avi": {"video/x-msvideo", false},

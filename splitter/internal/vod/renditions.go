@@ -36,9 +36,12 @@ func (l *Library) renditionsOf(
 	}
 	alternates = append(alternates, v.Alternates...)
 	for _, x := range set.files {
-		l.warn(e.path, x.warning)
+		l.warn(e.path, x.Omission)
 		if x.Omission == "" {
-			alternates = append(alternates, v.Sidecar(x.TrackInfo, x.revision, x.cues))
+			alternates = append(alternates, v.Sidecar(x.TrackInfo, x.revision, func() []media.Cue {
+				l.warn(e.path, x.parse().damage)
+				return x.parse().cues
+			}))
 		}
 	}
 	var tracks []media.Track
@@ -49,7 +52,7 @@ func (l *Library) renditionsOf(
 		x := &alternates[i]
 		x.ID = i
 		name := segmentName{variant: v.number, version: v.Version, key: key, revision: x.Revision, number: -1}
-		if x.IsDefault {
+		if x.IsDefault && x.Kind == media.Audio {
 			name.track, name.key, name.hasEvents = mainIndex, "", mainIndex == 0 && v.HasEvents()
 		}
 		all = append(all, rendition{x, v, key, name})
@@ -143,7 +146,7 @@ func (l *Library) muxRendition(
 		res.maxAge, res.etag = incompletePlaylistTTL, ""
 	}
 	switch {
-	case r.IsDefault, name.number >= len(v.Segments), name.isWebVTT && r.Kind != media.Text:
+	case r.name.key == "", name.number >= len(v.Segments), name.isWebVTT && r.Kind != media.Text:
 		return errNoSegment
 	case name.number < 0:
 		res.body = r.InitSegment()

@@ -186,7 +186,7 @@ func TestCaptionsAreDeclared(t *testing.T) {
 func srt(text string) []byte { return []byte("1\r\n00:00:05,000 --> 00:00:06,000\r\n" + text + "\r\n") }
 
 func TestSidecarsInFolder(t *testing.T) {
-	d := newTestFolder(t, "/vod/*=DIR/*.mp4", "movie.fr.srt", "movie.it.ass", "movie.2.mp4")
+	d := newTestFolder(t, "/vod/*=DIR/*.mp4", "movie.fr.srt", "movie.it.sub", "movie.2.mp4")
 	v := viewer{t, d.Library, "/vod/movie"}
 	d.write("movie.mp4", testMedia(t)["progressive.mp4"])
 	before, video := v.get("index.m3u8"), v.get("film_0.m3u8")
@@ -200,8 +200,13 @@ func TestSidecarsInFolder(t *testing.T) {
 	}
 	v.expectCues("text-ru-caption", " | 5.0-6.0 Привет | ")
 	old := mediaURI.FindAllString(v.get("film_0_text.m3u8"), -1)[1]
-	v.expectWarnings("movie.fr.srt is left out: it has no SRT", "movie.it.ass is left out: its format",
+	v.expect(old, "Plain") // only now is it parsed
+	v.expectWarnings("movie.fr.srt is left out: it has no SRT", "movie.it.sub is left out: its format",
 		"movie.srt is damaged: the cue in line 6")
+
+	if tracks, _ := d.Tracks(t.Context(), v.dir); !strings.Contains(fmt.Sprint(tracks), "guessed as Windows 1251") {
+		t.Errorf("no track names its guessed encoding: %v", tracks)
+	}
 
 	d.write("movie.srt", srt("Edited"))
 	v.expectCues("text", " | 5.0-6.0 Edited | ")
@@ -211,11 +216,35 @@ func TestSidecarsInFolder(t *testing.T) {
 	}
 }
 
-func TestSidecarNamesItsLanguageInEnglish(t *testing.T) {
-	x := describeSidecar("/movie", "http://origin/movie.Polish.forced.srt")
-	if x.Language != "pl" || x.Role != "forced-subtitle" || x.Label != "" {
-		t.Errorf("language %q, role %q, label %q", x.Language, x.Role, x.Label)
+func TestSidecarLabels(t *testing.T) {
+	for name, want := range map[string]string{
+		"movie.Polish.forced": "pl forced-subtitle", "movie-eng-forced": "en forced-subtitle", "movie_pob": "pt-BR",
+		"movie.English (SDH)": "en caption", "movie.en-sdh": "en caption", "movie.en-cc": "en caption",
+		"movie.hi": "hi", "movie.en.hi": "en caption", "movie.sdh": "caption", "movie.chs": "zh-Hans",
+		"movie.pt_BR": "pt-BR", "movie.fil": "fil", "movie.the.cut.de": "de the cut", "Subs/2_English": "en",
+		"movie.en-full": "en full", "movie.en.Commentary": "en supplementary Commentary",
+	} {
+		x := describeSidecar("/movie", "http://origin/"+name+".srt")
+		if got := strings.Join(strings.Fields(fmt.Sprintln(x.Language, x.Role, x.Label)), " "); got != want {
+			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
 	}
+}
+
+func TestSidecarPaths(t *testing.T) {
+	f := func(own, others string) {
+		t.Helper()
+		dir := t.TempDir()
+		for name := range strings.FieldsSeq(own + " /a.mp4 " + others) {
+			proxytest.Must(t, os.MkdirAll(filepath.Dir(dir+name), 0o700))
+			proxytest.Must(t, os.WriteFile(dir+name, nil, 0o600))
+		}
+		if got := strings.Join(localFolder(dir).sidecarPaths("/a"), " "); got != own {
+			t.Errorf("got %s, want %s", got, own)
+		}
+	}
+	f("/a-en.srt /a_de.ass /Subs/a.fr.srt /Subs/a/2_English.srt", "/ab.srt /a-2.mkv /a-2.en.srt /Subs/English.srt")
+	f("/subs/English.srt", "/English.srt")
 }
 
 func TestSidecarsAtOrigin(t *testing.T) {

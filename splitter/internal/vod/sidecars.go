@@ -1,15 +1,15 @@
 package vod
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/splitter/internal/format/media"
@@ -22,10 +22,16 @@ import (
 type sidecar struct {
 	asset.TrackInfo
 	url      string
-	revision string // a hash of the content
-	cues     []media.Cue
-	size     int64 // in memory
-	warning  string
+	revision string               // a hash of the content
+	size     int64                // in memory, once it is parsed
+	parse    func() parsedSidecar // does its work once; nil if the file is left out
+}
+
+// A parsedSidecar is the content of a sidecar.
+type parsedSidecar struct {
+	cues   []media.Cue
+	damage string // why cues are missing, or empty
+	guess  string // why the text may be garbled, or empty
 }
 
 // A sidecarSet has the sidecars of an asset at one time. It is immutable.
@@ -42,10 +48,10 @@ const (
 	sidecarTimeout   = 5 * time.Second // for all of an asset's, so that they cannot hold up its video for long
 )
 
-var sidecarFormats = map[string]string{".srt": "SRT", ".vtt": "WebVTT"}
+var sidecarFormats = map[string]string{".srt": "SRT", ".vtt": "WebVTT", ".ass": "ASS", ".ssa": "SSA"}
 
 // unsupportedSidecarFormats are reported as left out.
-var unsupportedSidecarFormats = []string{".ass", ".ssa", ".sub", ".sup", ".smi", ".ttml"}
+var unsupportedSidecarFormats = []string{".sub", ".sup", ".smi", ".ttml"}
 
 // sidecarsOf returns the sidecars of an entry. With revalidate, it reads them again, which reaches an origin at most
 // once per playlistTTL.
@@ -68,7 +74,7 @@ func (l *Library) sidecarsOf(ctx context.Context, e *catalogEntry, revalidate bo
 	return l.sidecars.Get(ctx, e.path, load)
 }
 
-// loadSidecars reads the sidecars of an entry, and returns their size. It parses only those that old lacks.
+// loadSidecars reads the sidecars of an entry, and returns their size. It keeps those of old that are the same.
 func (l *Library) loadSidecars(ctx context.Context, e *catalogEntry, old *sidecarSet) (*sidecarSet, int64, error) {
 	readCtx, cancel := context.WithTimeout(ctx, sidecarTimeout)
 	defer cancel()
@@ -86,10 +92,10 @@ func (l *Library) loadSidecars(ctx context.Context, e *catalogEntry, old *sideca
 		case err != nil:
 			x.leaveOut(err)
 			set.isIncomplete = set.isIncomplete || isTemporary(err)
-		case before >= 0 && old.files[before].revision == hashOf(data):
+		case before >= 0 && old.files[before].revision == sidecarRevision(data):
 			x = old.files[before]
 		default:
-			x.parse(data)
+			x.setContent(data)
 		}
 		set.files, size = append(set.files, x), size+x.size
 	}
@@ -111,137 +117,35 @@ func (x *sidecar) read(ctx context.Context, f *cachedFile, room int64) ([]byte, 
 	return data, err
 }
 
-func (x *sidecar) parse(data []byte) {
-	x.revision = hashOf(data)
-	if len(data) <= subtitle.MaxFileSize {
-		data = subtitle.ToUTF8(data, x.Language)
-	}
-	f, err := subtitle.Parse(data)
-	if err != nil {
+func sidecarRevision(data []byte) string { return hashOf(data) + asset.TextRevision }
+
+// setContent prepares to parse the file. That is left to its first viewer, because the video waits for the list.
+func (x *sidecar) setContent(data []byte) {
+	x.revision = sidecarRevision(data)
+	x.size = int64(len(data) + 64*min(bytes.Count(data, []byte(">")), subtitle.MaxCues))
+	if err := subtitle.Check(data); err != nil {
 		x.leaveOut(err)
-	} else if f.Damage != nil {
-		x.warning = fmt.Sprintf("%s is damaged: %v", x.fileName(), f.Damage)
+		return
 	}
-	x.cues, x.size = f.Cues, int64(len(data)+64*len(f.Cues))
+	x.parse = sync.OnceValue(func() (p parsedSidecar) {
+		text, codePage := subtitle.ToUTF8(data, x.Language)
+		if codePage != "" {
+			p.guess = fmt.Sprintf("the encoding of %s is guessed as %s; save it as UTF-8.", x.fileName(), codePage)
+		}
+		f, err := subtitle.Parse(text)
+		if err = cmp.Or(err, f.Damage); err != nil {
+			p.damage = fmt.Sprintf("%s is damaged: %v", x.fileName(), err)
+		}
+		p.cues = f.Cues
+		return p
+	})
 }
 
 func (x *sidecar) leaveOut(cause error) {
 	x.Omission = fmt.Sprintf("%s is left out: %v", x.fileName(), cause)
-	x.warning = x.Omission
 }
 
 func (x *sidecar) fileName() string { return path.Base(pathOf(x.url)) }
 
 // pathOf returns the decoded path of a URL.
 func pathOf(at string) string { return "/" + nameOf(at) }
-
-// sidecarStem returns the path of the entry's source file without its extension. Of several, such as movie-720.mp4 and
-// movie-1080.mp4, it returns the words that their names share, or else the first.
-func (e *catalogEntry) sidecarStem() string {
-	first := pathOf(e.urls[0])
-	for end := len(first) - len(path.Ext(first)); end > len(path.Dir(first)); {
-		differs := func(at string) bool { return !strings.HasPrefix(pathOf(at)+".", (first + ".")[:end+1]) }
-		if !slices.ContainsFunc(e.urls, differs) {
-			return first[:end]
-		}
-		end = strings.LastIndexAny(first[:end], "-_. ")
-	}
-	return strings.TrimSuffix(first, path.Ext(first))
-}
-
-// sidecarURLs returns the URLs at which the entry may have sidecars.
-func (e *catalogEntry) sidecarURLs() (all []string) {
-	stem, suffixes := e.sidecarStem(), e.subtitles
-	if e.folder != "" {
-		suffixes = e.folder.sidecarSuffixes(stem[1:])
-	}
-	for _, suffix := range suffixes[:min(len(suffixes), maxSidecars)] {
-		if u, err := url.Parse(e.urls[0]); err == nil {
-			u.Path, u.RawPath = stem+suffix, ""
-			all = append(all, u.String())
-		}
-	}
-	return all
-}
-
-// sidecarSuffixes returns what follows stem in the names of its sidecars, sorted.
-func (f localFolder) sidecarSuffixes(stem string) (all []string) {
-	dir, _, err := f.open(path.Dir(stem))
-	if err != nil {
-		return nil
-	}
-	defer dir.Close() //nolint:errcheck // it is only read
-	names, _ := dir.Readdirnames(maxListedNames)
-	var otherStems []string // movie.2.en.srt belongs to movie.2.mp4, if that exists
-	for _, name := range names {
-		suffix, ok := strings.CutPrefix(name, path.Base(stem))
-		ext := strings.ToLower(path.Ext(name))
-		switch {
-		case !ok || !strings.HasPrefix(suffix, "."):
-		case sidecarFormats[ext] != "" || slices.Contains(unsupportedSidecarFormats, ext):
-			all = append(all, suffix)
-		case formatOf(name).isListed && len(suffix) > len(ext):
-			otherStems = append(otherStems, suffix[:len(suffix)-len(ext)+1])
-		}
-	}
-	slices.Sort(all)
-	return slices.DeleteFunc(all, func(suffix string) bool {
-		return slices.ContainsFunc(otherStems, func(other string) bool { return strings.HasPrefix(suffix, other) })
-	})
-}
-
-var sidecarRoles = map[string]media.Role{
-	"forced": media.Forced, "foreign": media.Forced, "sdh": media.HardOfHearing, "cc": media.HardOfHearing,
-	"hi": media.HardOfHearing,
-}
-
-// languageNames are the tags for the English names that subtitle sites put in file names.
-var languageNames = map[string]string{
-	"arabic": "ar", "bulgarian": "bg", "chinese": "zh", "croatian": "hr", "czech": "cs", "danish": "da", "dutch": "nl",
-	"english": "en", "finnish": "fi", "french": "fr", "german": "de", "greek": "el", "hebrew": "he", "hindi": "hi",
-	"hungarian": "hu", "indonesian": "id", "italian": "it", "japanese": "ja", "korean": "ko", "norwegian": "no",
-	"persian": "fa", "polish": "pl", "portuguese": "pt", "romanian": "ro", "russian": "ru", "serbian": "sr",
-	"slovak": "sk", "spanish": "es", "swedish": "sv", "thai": "th", "turkish": "tr", "ukrainian": "uk",
-	"vietnamese": "vi",
-}
-
-var languageCode = regexp.MustCompile(`^[A-Za-z]{2,3}([-_][A-Za-z0-9]{2,4})*$`)
-
-// describeSidecar returns the sidecar at a URL, with the labels in its name. Unknown words become its label.
-func describeSidecar(stem, at string) sidecar {
-	x, suffix := sidecar{url: at}, strings.TrimPrefix(pathOf(at), stem)
-	ext := path.Ext(suffix)
-	x.Kind, x.Format = media.Text, cmp.Or(sidecarFormats[strings.ToLower(ext)], strings.ToUpper(ext[1:]))+" file"
-	var words []string
-	for word := range strings.SplitSeq(strings.TrimSuffix(suffix, ext), ".") {
-		role := sidecarRoles[strings.ToLower(word)]
-		isHindi := x.Language == "" && strings.EqualFold(word, "hi")
-		switch tag := media.LanguageTag(word); {
-		case role != "" && !isHindi:
-			x.Role = role
-		case x.Language == "" && tag != "" && languageCode.MatchString(word):
-			x.Language = tag
-		case x.Language == "" && languageNames[strings.ToLower(word)] != "":
-			x.Language = languageNames[strings.ToLower(word)]
-		case word != "" && word != "default":
-			words = append(words, word)
-		}
-	}
-	x.Label = strings.Join(words, " ")
-	return x
-}
-
-// parseSidecarOption returns the suffixes to try for a value of #subtitles, such as en+de.forced+fr.vtt.
-func parseSidecarOption(value string) (suffixes []string, err error) {
-	for name := range strings.SplitSeq(value, "+") {
-		switch name = strings.TrimSuffix("."+name, "."); {
-		case strings.Contains(name, "/"):
-			return nil, errOptions
-		case sidecarFormats[path.Ext(name)] != "":
-			suffixes = append(suffixes, name)
-		default:
-			suffixes = append(suffixes, name+".srt", name+".vtt")
-		}
-	}
-	return suffixes, nil
-}

@@ -2,6 +2,7 @@ package vod
 
 import (
 	"context"
+	"strings"
 
 	"go.uber.org/zap"
 
@@ -46,6 +47,10 @@ func (l *Library) Tracks(ctx context.Context, at string) (all []asset.TrackInfo,
 	}
 	all = v.TrackInfos()
 	for _, x := range set.files {
+		if x.Omission == "" {
+			p := x.parse()
+			x.Warning = strings.TrimSpace(p.guess + " " + p.damage)
+		}
 		all = append(all, x.TrackInfo)
 	}
 	return all, nil

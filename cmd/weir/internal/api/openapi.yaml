@@ -911,6 +911,7 @@ components:
               role: {type: string, description: As in DASH. A main track has none.}
               label: *text
               omitted: {type: string, description: Why viewers do not get the track.}
+              warning: {type: string, description: Why the text of subtitles may be garbled or incomplete.}
     VODMount:
       type: object
       required: [path, viewers]

@@ -45,6 +45,7 @@ type VODTrack struct {
 	Role     string `json:"role,omitempty"`
 	Label    string `json:"label,omitempty"`
 	Omitted  string `json:"omitted,omitempty"`
+	Warning  string `json:"warning,omitempty"`
 }
 
 func (s *Server) vodAsset(r *http.Request) (a VODAsset, err error) {
@@ -59,7 +60,8 @@ func (s *Server) vodAsset(r *http.Request) (a VODAsset, err error) {
 		return a, problem.New(http.StatusNotFound, "there is no VOD file at this path")
 	}
 	for _, t := range tracks {
-		a.Tracks = append(a.Tracks, VODTrack{string(t.Kind), t.Format, t.Language, string(t.Role), t.Label, t.Omission})
+		a.Tracks = append(a.Tracks,
+			VODTrack{string(t.Kind), t.Format, t.Language, string(t.Role), t.Label, t.Omission, t.Warning})
 	}
 	return a, nil
 }

@@ -32,8 +32,7 @@ type InitSegment struct {
 	lastSegment      uint32 // a checksum
 }
 
-// ReadInit parses an init segment, and selects the first supported video track and the first supported audio track.
-// An audio description is the last choice.
+// ReadInit parses an init segment, and selects a supported video and audio track with media.SelectMain.
 func ReadInit(b []byte) (*InitSegment, error) {
 	m, err := ReadMovie(b)
 	if err != nil {
@@ -44,8 +43,12 @@ func ReadInit(b []byte) (*InitSegment, error) {
 		track, err := newTrack(t)
 		return track == nil && err == nil
 	})
-	main, _ := media.SelectMain(supported, func(t *Trak) media.Kind { return t.Kind }, (*Trak).Rank)
-	for _, t := range main {
+	var labels []media.Track
+	for _, t := range supported {
+		labels = append(labels, t.Labels())
+	}
+	for _, i := range media.SelectMain(labels) {
+		t := supported[i]
 		track, err := newTrack(t)
 		if err != nil {
 			return nil, err

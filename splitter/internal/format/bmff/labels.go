@@ -22,10 +22,10 @@ func (m *Movie) dropChapters() {
 	m.Texts = slices.DeleteFunc(m.Texts, func(t *Trak) bool { return isChapters[t.ID] })
 }
 
-// Labels returns a track that has only Kind, ClockRate, Language, Role and Label.
+// Labels returns a track that has only Kind, ClockRate, Language, Role, Label and IsDefault.
 func (t *Trak) Labels() media.Track {
 	x := media.Track{Kind: t.Kind, Language: media.LanguageTag(t.language()), Role: t.role(), ClockRate: t.Timescale}
-	x.Label = strings.Trim(strings.ToValidUTF8(string(Find(t.Data, "udta", "name")), ""), "\x00")
+	x.SetTitle(strings.Trim(strings.ToValidUTF8(string(Find(t.Data, "udta", "name")), ""), "\x00"), t.IsEnabled)
 	return x
 }
 
@@ -77,14 +77,6 @@ func (t *Trak) role() media.Role {
 		}
 	}
 	return media.Main
-}
-
-// Rank is the rank for media.SelectMain: 1 for a description for the visually impaired, and otherwise 0.
-func (t *Trak) Rank() int {
-	if t.role() == media.Description {
-		return 1
-	}
-	return 0
 }
 
 // A TextFormat is the sample entry type of a subtitle track.

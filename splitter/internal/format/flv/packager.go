@@ -153,7 +153,8 @@ func NewPackager(tracks []media.Track) (*Packager, error) {
 	if t := media.Select(tracks, media.Video, media.Is(media.H264, media.H265, media.AV1)); t != nil {
 		p.video = &videoOutput{Track: *t, codec: videoFourCCs[t.Codec]}
 	}
-	if t := media.Select(tracks, media.Audio, func(t *media.Track) bool { return newAudioOutput(t) != nil }); t != nil {
+	isCarried := func(t *media.Track) bool { return newAudioOutput(t) != nil }
+	if t := media.Select(tracks, media.Audio, isCarried, media.Is(media.AAC, media.LATM)); t != nil {
 		p.audio = newAudioOutput(t)
 	}
 	if p.video == nil && p.audio == nil {
@@ -182,7 +183,7 @@ func newAudioOutput(t *media.Track) *audioOutput {
 	switch isG711 := t.ClockRate == 8000 && d.Channels <= 2; { // the low bits say 16 bits and stereo, and 44 kHz or less
 	case d.Codec == media.AAC:
 		a.head = []byte{0xaf, packetFrame}
-	case d.Codec == media.MPEGAudio:
+	case d.Codec == media.MPEGAudio && !t.IsMP2:
 		a.head = []byte{0x2f}
 	case d.Codec == media.Alaw && isG711:
 		a.head = []byte{0x72 | byte(d.Channels-1)}

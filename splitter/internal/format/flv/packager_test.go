@@ -179,3 +179,15 @@ func TestTagTimeHasItsTopByteLast(t *testing.T) {
 		t.Errorf("read back as %v", tags)
 	}
 }
+
+func TestAACIsPreferredAndMP2IsLeftOut(t *testing.T) {
+	aac, _ := media.AACTrack([]byte{0x11, 0x90})
+	mpeg := media.AudioTrack(media.MPEGAudio, 0, 0)
+	if p, err := NewPackager([]media.Track{mpeg, aac}); err != nil || p.Tracks()[0] != aac {
+		t.Errorf("AAC is not chosen: %v", err)
+	}
+	mpeg.IsMP2 = true
+	if _, err := NewPackager([]media.Track{mpeg}); err == nil {
+		t.Error("MP2 is carried")
+	}
+}

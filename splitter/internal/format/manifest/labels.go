@@ -3,6 +3,7 @@ package manifest
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -47,7 +48,22 @@ var autonyms = map[string]string{
 	"vi": "Tiếng Việt", "zh": "中文", "qaa": "Original",
 }
 
-func languageName(tag string) string { return cmp.Or(autonyms[tag], tag) }
+// languageName returns a name such as "Deutsch" or "Português BR", or else the tag.
+func languageName(tag string) string {
+	base, subtags, _ := strings.Cut(tag, "-")
+	if autonyms[base] == "" {
+		return tag
+	}
+	return strings.TrimSpace(autonyms[base] + " " + subtags)
+}
+
+// showsLanguage reports whether a label has the name of a language, in English or in that language.
+func showsLanguage(label, tag string) bool {
+	base, _, _ := strings.Cut(tag, "-")
+	isEnglishName := func(word string) bool { return len(word) > 3 && media.LanguageOfWord(word) == base }
+	hasAutonym := autonyms[base] != "" && strings.Contains(strings.ToLower(label), strings.ToLower(autonyms[base]))
+	return hasAutonym || strings.HasPrefix(label, tag+" (") || slices.ContainsFunc(media.Words(label), isEnglishName)
+}
 
 var roleNames = map[media.Role]string{
 	media.Description: " (audio description)", media.Supplementary: " (supplementary)", media.Forced: " (forced)",
@@ -55,7 +71,7 @@ var roleNames = map[media.Role]string{
 }
 
 // Name returns the name of an audio or subtitle track in a player's menu. number counts the tracks of its kind from 1.
-// The name is safe in a quoted attribute of HLS.
+// The name shows the language, if that is known, and is safe in a quoted attribute of HLS.
 func Name(t *media.Track, number int) string {
 	label := strings.Map(func(r rune) rune {
 		if r == '"' || !unicode.IsGraphic(r) {
@@ -63,6 +79,11 @@ func Name(t *media.Track, number int) string {
 		}
 		return r
 	}, fmt.Sprintf("%.64s", t.Label))
-	generated := cmp.Or(languageName(t.Language), fmt.Sprint("Track ", number)) + roleNames[t.Role]
-	return cmp.Or(strings.TrimSpace(label), generated)
+	switch label = strings.TrimSpace(label); {
+	case label == "", label == t.Language, label == languageName(t.Language):
+		return cmp.Or(languageName(t.Language), fmt.Sprint("Track ", number)) + roleNames[t.Role]
+	case t.Language == "", showsLanguage(label, t.Language):
+		return label
+	}
+	return languageName(t.Language) + " (" + label + ")"
 }

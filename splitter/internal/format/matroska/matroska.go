@@ -49,6 +49,7 @@ type CuePoint struct {
 	Track          *Track
 	Time, Duration time.Duration
 	Cluster        int64
+	Position       int64 // of the block in the data of its cluster; 0 if unknown
 }
 
 // HasSignature reports whether a file that starts with head is EBML.
@@ -138,13 +139,15 @@ func (f *File) readTopLevel(w *window) map[id]payload {
 // parseCues sets Cues. It omits the points that are outside the file.
 func (f *File) parseCues(cues payload) {
 	const idPoint, idTime, idPositions, idTrack, idClusterPosition, idDuration = 0xBB, 0xB3, 0xB7, 0xF7, 0xF1, 0xB2
+	const idRelativePosition = 0xF0
 	for point := range cues.all(idPoint) {
 		at := f.time(point.get(idTime).int())
 		for p := range point.all(idPositions) {
 			t, cluster := f.track(p.get(idTrack).int()), f.start+p.get(idClusterPosition).int()
 			isInside := cluster >= f.FirstCluster && cluster < f.End
 			if t != nil && isInside && len(f.Cues) < maxCuePoints {
-				f.Cues = append(f.Cues, CuePoint{t, at - t.codecDelay, f.time(p.get(idDuration).int()), cluster})
+				duration, position := f.time(p.get(idDuration).int()), min(p.get(idRelativePosition).int(), f.End)
+				f.Cues = append(f.Cues, CuePoint{t, at - t.codecDelay, duration, cluster, position})
 			}
 		}
 	}
@@ -173,7 +176,7 @@ type window struct {
 	read      ReadFunc
 	end       int64 // of the file
 	readAhead int64 // every read extends at least to this offset
-	readSize  int64
+	readSize  int64 // of the next read; 0 for minReadSize
 	from      int64
 	data      []byte
 	err       error
@@ -185,8 +188,9 @@ func (w *window) peek(at, n int64) []byte {
 		return nil
 	}
 	if at < w.from || min(at+n, w.end) > w.from+int64(len(w.data)) {
-		w.from, w.readSize = at, min(max(2*w.readSize, minReadSize), maxReadSize)
-		w.data, w.err = w.read(at, min(max(at+n, at+w.readSize, w.readAhead), w.end))
+		size := cmp.Or(w.readSize, minReadSize)
+		w.from, w.readSize = at, min(2*size, maxReadSize)
+		w.data, w.err = w.read(at, min(max(at+n, at+size, w.readAhead), w.end))
 	}
 	return w.data[at-w.from:]
 }

@@ -145,10 +145,10 @@ func TestTracks(t *testing.T) {
 	f(tracks(2, "A_DTS"), "DTS audio|en|||true|")
 	f(tracks(2, "A_AAC", elem(0x22B59C, "und"), number(0x88, 0), number(0x55AC, 1)), "AAC audio||description||false|")
 	f(tracks(2, "A_TRUEHD", elem(0x22B59C, "ger\x00"), elem(0x536E, "Regie"), number(0x55AF, 1)),
-		"TrueHD audio|de|supplementary|Regie|true|")
+		"TrueHD audio|de|supplementary|Regie|false|")
 	f(tracks(17, "S_HDMV/PGS", elem(0x22B59C, "por"), elem(0x22B59D, "pt-BR"), number(0x55AA, 1)),
-		"PGS subtitle track|pt-BR|forced-subtitle||true|")
-	f(tracks(17, "S_TEXT/UTF8", number(0x55AB, 1)), "SubRip subtitle track|en|caption||true|")
+		"PGS subtitle track|pt-BR|forced-subtitle||false|")
+	f(tracks(17, "S_TEXT/UTF8", number(0x55AB, 1)), "SubRip subtitle track|en|caption||false|")
 	f(tracks(1, "V_VP9", elem(0x6D80, elem(0x6240, number(0x5033, 1)))), "VP9 video|en|||true|is encrypted")
 	f(tracks(1, "V_VP9", compression()), "VP9 video|en|||true|is compressed in a way that is not supported")
 }
@@ -170,7 +170,7 @@ func withSeekHeads() string {
 
 func TestSeekHeadChain(t *testing.T) {
 	f, _ := open(t, withSeekHeads())
-	want := CuePoint{f.Tracks[0], 40 * time.Millisecond, 0, f.FirstCluster}
+	want := CuePoint{f.Tracks[0], 40 * time.Millisecond, 0, f.FirstCluster, 0}
 	if len(f.Cues) != 1 || f.Cues[0] != want {
 		t.Errorf("got %v, want %v", f.Cues, want)
 	}
@@ -215,4 +215,32 @@ func FuzzFile(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestSubtitlesAreReadWithoutTheirCluster(t *testing.T) {
+	padding := elem(idVoid, strings.Repeat("\x00", minReadSize))
+	data := file(tracks(0x11, "S_TEXT/UTF8"), cluster(0, padding, block(0, 0x80, "Hello"), padding))
+	f, _ := open(t, data)
+	var size int64
+	read := func(from, to int64) ([]byte, error) {
+		size += to - from
+		return reader(data)(from, to)
+	}
+	p := CuePoint{Track: f.Tracks[0], Cluster: f.FirstCluster, Position: int64(len(number(idTimestamp, 0) + padding))}
+	if cues, ok := f.SubtitlesAt(read, []CuePoint{p}); !ok || cues[0].Text != "Hello" || size > 2<<10 {
+		t.Errorf("%q from %d bytes", cues, size)
+	}
+	p.Position--
+	if _, ok := f.SubtitlesAt(read, []CuePoint{p}); ok {
+		t.Error("a wrong position is accepted")
+	}
+}
+
+func TestRotation(t *testing.T) {
+	const ninety = "\x42\xb4\x00\x00"
+	f, _ := open(t, file(tracks(1, "V_VP9", elem(0xE0, elem(0x7670, elem(0x7675, ninety)))), cluster(0)))
+	want, _ := binary.Append(nil, binary.BigEndian, []int32{0, -1 << 16, 0, 1 << 16, 0, 0, 0, 0, 1 << 30})
+	if got := f.Tracks[0].Matrix; !bytes.Equal(got, want) {
+		t.Errorf("the matrix is %x", got)
+	}
 }

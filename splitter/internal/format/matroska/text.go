@@ -2,7 +2,6 @@ package matroska
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -33,23 +32,45 @@ func (b *Block) Subtitle() media.Cue {
 	return c
 }
 
-// ClustersBetween returns the clusters with the subtitles of a track that overlap [from, to), if the Cues list the
-// track's subtitles with their durations.
-func (f *File) ClustersBetween(t *Track, from, to time.Duration) (clusters []int64, isIndexed bool) {
+// CuesBetween returns the cue points of a track's subtitles that overlap [from, to), in file order, if the Cues list
+// the track's subtitles with their durations.
+func (f *File) CuesBetween(t *Track, from, to time.Duration) (points []CuePoint, isIndexed bool) {
 	for _, p := range f.Cues {
 		if p.Track != t {
 			continue
 		}
 		isIndexed = isIndexed || p.Duration > 0
 		if p.Time < to && p.Time+cmp.Or(p.Duration, defaultCueDuration) > from {
-			clusters = append(clusters, p.Cluster)
+			points = append(points, p)
 		}
 	}
 	if !isIndexed {
 		return nil, false
 	}
-	slices.Sort(clusters)
-	return slices.Compact(clusters), true
+	slices.SortFunc(points, func(a, b CuePoint) int { return cmp.Compare(a.Cluster+a.Position, b.Cluster+b.Position) })
+	return slices.Compact(points), true
+}
+
+// SubtitlesAt reads only the blocks of some cue points, and not the video around them. It reports false unless each
+// has a valid Position.
+func (f *File) SubtitlesAt(read ReadFunc, points []CuePoint) (all []media.Cue, ok bool) {
+	const readSize = 512
+	for _, p := range points {
+		if p.Position == 0 {
+			return nil, false
+		}
+		r := f.NewReader(read, p.Cluster, 0)
+		r.window.readSize = readSize
+		r.readElement() // the cluster's header
+		r.Offset += p.Position
+		b, _ := r.readElement()
+		if b.Track != p.Track {
+			return nil, false
+		}
+		b.Time = p.Time
+		all = append(all, b.Subtitle())
+	}
+	return all, true
 }
 
 func textOf(b []byte) string {
@@ -71,13 +92,8 @@ func parseWebMVTT(frame, _ string) (settings, text string) {
 	return settings, text
 }
 
-// assHidden matches what SubStation Alpha does not show as text: a vector drawing, or a comment.
-var assHidden = regexp.MustCompile(`\{[^}]*\\p[1-9][^}]*\}[^{]*|\{[^\\}][^}]*\}`)
-
 // parseASS returns the text of a SubStation Alpha event, which is its ninth field, without its styles.
 func parseASS(frame, _ string) (settings, text string) {
 	fields := strings.SplitN(frame, ",", 9)
-	return subtitle.FromSRT(assEscapes.Replace(assHidden.ReplaceAllString(fields[len(fields)-1], "")))
+	return subtitle.FromASS(fields[len(fields)-1])
 }
-
-var assEscapes = strings.NewReplacer(`\n`, " ", `\h`, "\u00a0", "<", "&lt;")

@@ -33,7 +33,8 @@ type Track struct {
 	Obstacle      string // why the frames cannot be read, such as "is encrypted"; usually ""
 
 	Width, Height               int
-	DisplayWidth, DisplayHeight int // only their ratio counts
+	DisplayWidth, DisplayHeight int    // only their ratio counts
+	Matrix                      []byte // the rotation, as in the MP4 box tkhd, or nil
 
 	// The payloads of the MP4 boxes colr, mdcv and clli, or nil (ISO/IEC 14496-12 §12.1.5 to §12.1.7).
 	Color, MasteringDisplay, LightLevel []byte
@@ -78,7 +79,6 @@ func parseTrack(p payload) *Track {
 		codecDelay:    min(time.Duration(p.get(idDelay).int()), time.Second),
 	}
 	t.Language = media.LanguageTag(cmp.Or(p.get(idBCP47).string(), p.get(idLanguage).string(), "eng"))
-	t.Label, t.IsDefault = p.get(idName).string(), p.get(idDefault).uintOr(1) != 0
 	switch p.get(idType).uint() {
 	case 1:
 		t.Kind = media.Video
@@ -92,6 +92,7 @@ func parseTrack(p payload) *Track {
 		t.Kind = media.Data
 	}
 	t.Role = t.parseRole(p)
+	t.SetTitle(p.get(idName).string(), t.IsEnabled && p.get(idDefault).uintOr(1) != 0)
 	t.parseEncodings(p.get(idEncodings))
 	return t
 }
@@ -120,13 +121,26 @@ func (t *Track) parseRole(p payload) media.Role {
 
 func (t *Track) parseVideo(p payload) {
 	const idWidth, idHeight, idDisplayWidth, idDisplayHeight, idColor = 0xB0, 0xBA, 0x54B0, 0x54BA, 0x55B0
-	const idCropBottom, idCropTop, idCropLeft, idCropRight = 0x54AA, 0x54BB, 0x54CC, 0x54DD
+	const idCropBottom, idCropTop, idCropLeft, idCropRight, idProjection = 0x54AA, 0x54BB, 0x54CC, 0x54DD, 0x7670
 	size := func(typ id) int { return int(min(p.get(typ).uint(), math.MaxUint16)) }
 	t.Width, t.Height = size(idWidth), size(idHeight)
 	if size(idCropBottom)+size(idCropTop)+size(idCropLeft)+size(idCropRight) == 0 { // players get the whole picture
 		t.DisplayWidth, t.DisplayHeight = size(idDisplayWidth), size(idDisplayHeight)
 	}
 	t.parseColor(p.get(idColor))
+	t.parseProjection(p.get(idProjection))
+}
+
+// parseProjection reads the counterclockwise rotation of a rectangular picture.
+func (t *Track) parseProjection(p payload) {
+	const idType, idRoll = 0x7671, 0x7675
+	degrees := p.get(idRoll).float()
+	isRotated := degrees != 0 && math.Abs(degrees) < 360
+	if isRotated && p.get(idType).uint() == 0 {
+		sin, cos := math.Sincos(degrees * math.Pi / 180)
+		s, c := int32(math.Round(sin*(1<<16))), int32(math.Round(cos*(1<<16)))
+		t.Matrix, _ = binary.Append(nil, binary.BigEndian, []int32{c, -s, 0, s, c, 0, 0, 0, 1 << 30})
+	}
 }
 
 func (t *Track) parseColor(p payload) {

@@ -32,7 +32,7 @@ func TrackOf(m *sdp.Media, id int) Track {
 		ID: id, Kind: Kind(m.Type), Codec: Codec(strings.ToUpper(m.Encoding)), Config: m.Fmtp, ClockRate: m.ClockRate,
 		Language: LanguageTag(m.Attribute("lang")), Role: Role(m.Attribute("x-role")), Label: m.Attribute("label"),
 		IsDefault: m.Attribute("x-default") == "1", Captions: m.Attribute("x-captions"),
-		IsSidecar: IsSidecar(m),
+		IsSidecar: IsSidecar(m), IsMP2: m.Attribute("x-mp2") == "1",
 	}
 	t.Channels, _ = strconv.Atoi(m.Channels) // 0 means unknown
 	frameRate, _ := strconv.ParseFloat(m.Attribute("framerate"), 64)
@@ -81,6 +81,9 @@ func (t *Track) Section(payloadType int) string {
 	attribute("x-captions:", t.Captions)
 	if t.IsDefault {
 		attribute("x-default:", "1")
+	}
+	if t.IsMP2 {
+		attribute("x-mp2:", "1")
 	}
 	if t.IsSidecar {
 		attribute("x-sidecar:", "1")

@@ -5,8 +5,6 @@ package media
 
 import (
 	"cmp"
-	"slices"
-	"strings"
 	"time"
 
 	"weir/proxy/rtp"
@@ -56,6 +54,8 @@ const (
 	Alaw      Codec = "PCMA"
 	FLAC      Codec = "FLAC" // only in MP4
 
+	Teletext Codec = "TELETEXT" // only names a page that cannot become WebVTT, because of its script
+
 	WebVTT Codec = "X-WEBVTT" // a frame is a Cue
 	SCTE35 Codec = "X-SCTE35" // a frame is a splice_info_section, and its PTS is the splice time
 	ID3    Codec = "X-ID3"    // a frame is a whole tag
@@ -76,7 +76,7 @@ type Role string
 const (
 	Main          Role = ""                // ordinary audio or subtitles
 	Description   Role = "description"     // audio that describes the video
-	Supplementary Role = "supplementary"   // other audio that is never the default, such as a commentary
+	Supplementary Role = "supplementary"   // another track that is never the default, such as a commentary
 	Alternate     Role = "alternate"       // video that is another encoding of the main video
 	Forced        Role = "forced-subtitle" // subtitles for foreign dialog and signs
 	HardOfHearing Role = "caption"         // subtitles that also describe sounds
@@ -90,11 +90,12 @@ type Track struct {
 	Config    string // format parameters, as in a=fmtp
 	ClockRate int    // of RTP timestamps, or the timescale in a file, in Hz
 	Channels  int    // 0 for video, and if unknown
+	IsMP2     bool   // MPEG audio is known to have layer I or II, which MP3 decoders may lack
 
 	Language  string // see LanguageTag; "" if unknown
 	Role      Role
 	Label     string // for a player's menu
-	IsDefault bool   // preferred to earlier tracks of its kind
+	IsDefault bool   // preferred to all other tracks of its kind; see SetTitle
 	Captions  string // of video: the declared closed captions, such as "CC1:en,CC3:es"; see ParseCaptions
 	// IsSidecar marks audio or video that accompanies an MPEG-TS track, and is played only once that is demuxed. Like a
 	// sparse track, it has the low 32 bits of the PTS as RTP timestamps, whatever its ClockRate.
@@ -116,82 +117,4 @@ func Time(ticks int64, rate int) time.Duration {
 	r := int64(rate)
 	rounding := int64(cmp.Compare(ticks, 0)) * (r - 1)
 	return time.Duration(ticks/r)*time.Second + time.Duration((ticks%r*int64(time.Second)+rounding)/r)
-}
-
-// Select returns the track of a kind for an output that carries only one: the first that the output supports,
-// preferring the default track and then main tracks. It returns nil if there is none.
-func Select(tracks []Track, kind Kind, supports func(*Track) bool) (best *Track) {
-	for i := range tracks {
-		t := &tracks[i]
-		isCandidate := t.Kind == kind && supports(t)
-		if isCandidate && (best == nil || t.rank() < best.rank()) {
-			best = t
-		}
-	}
-	return best
-}
-
-// SelectMain is Select for the video and then the audio of a file, whose container ranks them. Either may be missing.
-// others has the remaining video and then the remaining audio, each with the lowest rank first.
-func SelectMain[T any](tracks []T, kindOf func(T) Kind, rank func(T) int) (main, others []T) {
-	for _, kind := range []Kind{Video, Audio} {
-		ranked := slices.DeleteFunc(slices.Clone(tracks), func(t T) bool { return kindOf(t) != kind })
-		slices.SortStableFunc(ranked, func(a, b T) int { return cmp.Compare(rank(a), rank(b)) })
-		if len(ranked) > 0 {
-			main, others = append(main, ranked[0]), append(others, ranked[1:]...)
-		}
-	}
-	return main, others
-}
-
-func (t *Track) rank() int {
-	switch {
-	case t.IsDefault:
-		return 0
-	case t.Role == Main:
-		return 1
-	}
-	return 2
-}
-
-// Is returns a predicate for Select that accepts the given codecs.
-func Is(codecs ...Codec) func(*Track) bool {
-	return func(t *Track) bool { return slices.Contains(codecs, t.Codec) }
-}
-
-// Any is the predicate for Select that accepts every track.
-func Any(*Track) bool { return true }
-
-// SelectLanguage returns the audio track that a user means by a key, a tag or an ISO 639 code, among those that an
-// output supports. A tag matches other regions of its language if it has no exact match. It returns nil if there is
-// none.
-func SelectLanguage(tracks []Track, wanted string, supports func(*Track) bool) *Track {
-	if i := slices.Index(Keys(tracks), wanted); i >= 0 {
-		return Select(tracks[i:i+1], Audio, supports)
-	}
-	tag := LanguageTag(wanted)
-	if tag == "" {
-		return nil
-	}
-	if t := Select(tracks, Audio, func(t *Track) bool { return t.Language == tag && supports(t) }); t != nil {
-		return t
-	}
-	return Select(tracks, Audio, func(t *Track) bool { return baseOf(t.Language) == baseOf(tag) && supports(t) })
-}
-
-func baseOf(tag string) string {
-	base, _, _ := strings.Cut(tag, "-")
-	return base
-}
-
-// DefaultAudio stands for no choice where the ID of an audio track is expected.
-const DefaultAudio = -1
-
-// WithAudio returns the tracks without any audio other than the one with the given ID. It returns all of them for
-// DefaultAudio.
-func WithAudio(tracks []Track, id int) []Track {
-	if id == DefaultAudio {
-		return tracks
-	}
-	return slices.DeleteFunc(slices.Clone(tracks), func(t Track) bool { return t.Kind == Audio && t.ID != id })
 }

@@ -2,7 +2,11 @@ package subtitle
 
 import (
 	"bytes"
+	"fmt"
+	"math"
+	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
@@ -16,91 +20,127 @@ import (
 	"weir/proxy/textfile"
 )
 
-// codePages has the encodings in which editors save languages, or else scripts, when they do not use Unicode. The first
-// is the usual one. The others are recognized by frequent letters, and so is a script if the language is unknown.
-var codePages = []struct {
-	names     string
-	encodings []encoding.Encoding
-	letters   string
-}{
-	{"cs hr hu pl ro sk sl sq bs sr-Latn", []encoding.Encoding{charmap.Windows1250, charmap.ISO8859_2}, "ąśźšžť"},
-	{"sr", []encoding.Encoding{charmap.Windows1251, charmap.Windows1250}, "аоеиščžć"},
-	{"tr az", []encoding.Encoding{charmap.Windows1254}, ""},
-	{"et lt lv", []encoding.Encoding{charmap.Windows1257}, ""},
-	{"vi", []encoding.Encoding{charmap.Windows1258}, ""},
-	{"Cyrl", []encoding.Encoding{charmap.Windows1251, charmap.KOI8R}, "аоеинт"},
-	{"Grek", []encoding.Encoding{charmap.Windows1253}, "αοετιν"},
-	{"Hebr", []encoding.Encoding{charmap.Windows1255}, "יוהלאת"},
-	{"Arab", []encoding.Encoding{charmap.Windows1256}, "الينمو"},
-	{"Thai", []encoding.Encoding{charmap.Windows874}, "านรอกเง่"},
-	{"Jpan", []encoding.Encoding{japanese.ShiftJIS, japanese.EUCJP}, "のにはいたなん"},
-	{"Kore", []encoding.Encoding{korean.EUCKR}, "이다는가어요"},
-	{"Hans", []encoding.Encoding{simplifiedchinese.GB18030, traditionalchinese.Big5}, "的我你是不了"},
-	{"Hant", []encoding.Encoding{traditionalchinese.Big5, simplifiedchinese.GB18030}, "的我你是不了"},
+// An alphabet is a model of some languages in the code pages in which editors save them.
+type alphabet struct {
+	names     string              // languages or scripts
+	encodings []encoding.Encoding // the usual one first
+	letters   string              // outside ASCII, roughly by falling frequency; for CJK, only the most frequent
 }
 
-// ToUTF8 converts a file in the given language from Unicode, or else from the language's code page. If tag is
-// empty, it guesses the script.
-func ToUTF8(data []byte, tag string) []byte {
+var (
+	western  = []encoding.Encoding{charmap.Windows1252, charmap.ISO8859_15, charmap.CodePage850}
+	central  = []encoding.Encoding{charmap.Windows1250, charmap.ISO8859_2, charmap.CodePage852}
+	baltic   = []encoding.Encoding{charmap.Windows1257, charmap.ISO8859_13}
+	cyrillic = []encoding.Encoding{charmap.Windows1251, charmap.KOI8U, charmap.ISO8859_5, charmap.CodePage866}
+	chinese  = []encoding.Encoding{simplifiedchinese.GB18030, traditionalchinese.Big5}
+)
+
+// alphabets stands in for a detector library. wlynxg/chardet, the maintained one, reads Polish and Turkish as Western.
+var alphabets = []alphabet{
+	{"en nl af", western, "éëïèáñóüöçíàêâ"}, {"fr", western, "éàèêçôîùûâïœë"}, {"de", western, "üäößé"},
+	{"es gl eu", western, "íáéóñúü"}, {"pt", western, "ãéáçêíóúõàâô"}, {"it", western, "èàòùìé"},
+	{"ca", western, "éàóíèòçúïü"}, {"sv fi", western, "äöåé"}, {"da no nb nn", western, "åøæé"},
+	{"is fo", western, "ðáíþéóæöúýø"}, {"sq", western, "ëç"},
+	{"pl", central, "łęążśóćńź"}, {"cs", central, "íáěéžřčšýůúňťďó"}, {"sk", central, "áíčžéýšúťľôňďäóĺŕ"},
+	{"hu", central, "éáöóőíüúű"}, {"hr bs sl sr", central, "čšžćđ"}, {"ro", central, "ăţşîâ"},
+	{"lt", baltic, "šėžąųįūčę"}, {"lv", baltic, "āēīšūņļžķģč"}, {"et", baltic, "äõüöšž"},
+	{"tr az", []encoding.Encoding{charmap.Windows1254}, "ıüşçğöiâî"}, // i is the lower case of İ
+	{"vi", []encoding.Encoding{charmap.Windows1258}, "\u0301\u0323\u0300ô\u0309ưđêàâơá\u0303óăíúùéè"},
+	{"Cyrl", cyrillic, "оеатнисрвлкмдупяыьзбгчйіжшхюэъцщјфёєїћљњђўќѓџґ"},
+	{"Grek", []encoding.Encoding{charmap.Windows1253, charmap.ISO8859_7}, "αοετινσρπκμυίςάηέλόήδγωύθχώφβξζψϊΐϋ"},
+	{"Hebr", []encoding.Encoding{charmap.Windows1255}, "יוהאלתמרשבנםכדעחקזפןךסצגטףץ"},
+	{"Arab", []encoding.Encoding{charmap.Windows1256, charmap.ISO8859_6},
+		"اليمنورتهبدعأكسفقحةکذجشىخصإطزگضغثءئآظپچؤژ\u064b"},
+	{"Thai", []encoding.Encoding{charmap.Windows874}, "าน่อรเ้กงมัยีวดลทไตะิสบคหแจปขพืูุชใ็ำโึ์ถผณฉซญศธษภฟๆ"},
+	{"Jpan", []encoding.Encoding{japanese.ShiftJIS, japanese.EUCJP}, "いのなたてしはにかでるんだとすがっまをーン"},
+	{"Kore", []encoding.Encoding{korean.EUCKR}, "이다는가어요지에하그고을니아나은야해서도"},
+	{"Hans Hant", chinese, "的我你是不了一们們这這有在他么麼好个個人来來"},
+}
+
+// ToUTF8 converts a file from Unicode, or else from the code page in which its text is the most likely. It returns the
+// name of that as guess. The language tag, which may be empty or wrong, decides only close calls.
+func ToUTF8(data []byte, tag string) (text []byte, guess string) {
 	data = textfile.Clean(bytes.ReplaceAll(data, []byte("\r\r\n"), []byte("\n"))) // CRLF converted once more
 	if isMostlyUTF8(data) {
-		return data
+		return data, ""
 	}
-	if tag == "" {
-		tag = guessScript(data)
-	}
-	text, _ := decode(data, tag)
-	return text
-}
-
-// decode converts data from the language's code page in which the most of its frequent letters appear.
-func decode(data []byte, tag string) (best []byte, bestScore int) {
-	all, letters := codePagesOf(tag)
-	bestScore = -1
-	for _, e := range all {
-		text, _ := e.NewDecoder().Bytes(data) // invalid bytes become U+FFFD
-		score := 0
-		for _, r := range letters {
-			score += bytes.Count(text, []byte(string(r)))
-		}
-		if score > bestScore {
-			best, bestScore = text, score
+	sample, best, lowest := sampleWords(data), western[0], math.Inf(1)
+	for _, a := range alphabets {
+		for i, e := range a.encodings {
+			text, _ = e.NewDecoder().Bytes(sample) // invalid bytes become U+FFFD
+			cost := a.cost(string(text)) + float64(i)
+			if !a.isFor(tag) {
+				cost += foreignCost
+			}
+			if cost < lowest {
+				best, lowest = e, cost
+			}
 		}
 	}
-	return best, bestScore
+	text, _ = best.NewDecoder().Bytes(data)
+	return text, fmt.Sprint(best)
 }
 
-// scriptWeights make the scores of scripts comparable: their frequent letters are about half of an alphabetic text, but
-// a much smaller part of one in two-byte characters.
-var scriptWeights = []struct {
-	tag    string
-	weight int
-}{{"ru", 1}, {"el", 1}, {"he", 1}, {"ar", 1}, {"th", 1}, {"ja", 8}, {"ko", 8}, {"zh", 12}}
+// sampleWords returns the first words that are not ASCII. Each counts once, or a foreign name could decide.
+func sampleWords(data []byte) (sample []byte) {
+	const size = 4 << 10
+	isHigh, isKnown := func(c byte) bool { return c >= utf8.RuneSelf }, map[string]bool{}
+	for word := range bytes.FieldsFuncSeq(data, func(r rune) bool { return r < '0' }) {
+		if len(sample) < size && slices.ContainsFunc(word, isHigh) && !isKnown[string(word)] {
+			sample = append(append(sample, word[:min(len(word), size)]...), ' ')
+			isKnown[string(word)] = true
+		}
+	}
+	return sample
+}
 
-// guessScript returns a language with the script of a text in a code page, or "" for Latin, whose accented letters
-// mostly stand alone.
-func guessScript(data []byte) (tag string) {
-	data = data[:min(len(data), 64<<10)]
-	single, adjacent := 0, 0
-	for i := 1; i < len(data); i++ {
-		switch {
-		case data[i] < utf8.RuneSelf:
-		case data[i-1] < utf8.RuneSelf:
-			single++
+func (a *alphabet) isFor(tag string) bool {
+	t, names := language.Make(tag), strings.Fields(a.names)
+	base, _, _ := t.Raw()
+	script, _ := t.Script()
+	return slices.Contains(names, base.String()) || slices.Contains(names, script.String())
+}
+
+// Costs are negative natural logarithms of probabilities.
+const (
+	punctuationCost = 3
+	oddPairCost     = 4
+	ideographCost   = 8
+	foreignCost     = 10
+)
+
+const punctuation = "\u00a0’‘“”„«»…–—¿¡°ºª£€´،؟，。、？！：「」"
+
+// cost is lower for a text that fits the alphabet, whose letters are taken to follow Zipf's law.
+func (a *alphabet) cost(text string) (sum float64) {
+	letters, previous := []rune(a.letters), ' '
+	scale := math.Log(float64(len(letters)+2) / 2)
+	for _, r := range text {
+		switch rank := slices.Index(letters, unicode.ToLower(r)); {
+		case r < utf8.RuneSelf:
+		case rank >= 0:
+			sum += math.Log(scale * (float64(rank) + 2.5))
+		case strings.ContainsRune(punctuation, r):
+			sum += punctuationCost
+		case r < 0xff00 && unicode.In(r, unicode.Han, unicode.Hangul, unicode.Hiragana, unicode.Katakana):
+			sum += ideographCost
 		default:
-			adjacent++
+			sum += foreignCost
 		}
-	}
-	if 2*adjacent < single {
-		return ""
-	}
-	bestScore := 0
-	for _, s := range scriptWeights {
-		if _, score := decode(data, s.tag); score*s.weight > bestScore {
-			tag, bestScore = s.tag, score*s.weight
+		if isOddPair(previous, r) {
+			sum += oddPairCost
 		}
+		previous = r
 	}
-	return tag
+	return sum
+}
+
+// isOddPair reports whether a word changes its script between two characters, or changes to upper case.
+func isOddPair(a, b rune) bool {
+	if !unicode.IsLetter(a) || !unicode.IsLetter(b) {
+		return a == '’' && unicode.Is(unicode.Greek, b) // in ISO 8859-7, it has the code of Ά in Windows-1253
+	}
+	return unicode.Is(unicode.Latin, a) != unicode.Is(unicode.Latin, b) || unicode.IsLower(a) && unicode.IsUpper(b)
 }
 
 // isMostlyUTF8 reports whether data is UTF-8, but for a few damaged characters.
@@ -114,18 +154,4 @@ func isMostlyUTF8(data []byte) bool {
 		}
 	}
 	return valid >= 8*invalid || utf8.Valid(data)
-}
-
-func codePagesOf(tag string) (all []encoding.Encoding, letters string) {
-	t := language.Make(tag)
-	base, _, _ := t.Raw()
-	script, _ := t.Script()
-	for _, p := range codePages {
-		for name := range strings.FieldsSeq(p.names) {
-			if name == tag || name == base.String() || name == script.String() {
-				return p.encodings, p.letters
-			}
-		}
-	}
-	return []encoding.Encoding{charmap.Windows1252}, ""
 }

@@ -1,6 +1,6 @@
-// Package subtitle reads SRT and WebVTT, and writes subtitle segments: WebVTT for HLS, and wvtt in MP4 for DASH.
+// Package subtitle reads SRT, WebVTT and ASS, and writes subtitle segments: WebVTT for HLS, and wvtt in MP4 for DASH.
 //
-// go-astisub gets one cue at a time, because it gives up a whole file at its first damaged cue.
+// It does not use go-astisub, which gives up a file at its first damaged cue, and takes any < for the start of a tag.
 package subtitle
 
 import (
@@ -9,10 +9,9 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
-
-	"github.com/asticode/go-astisub"
 
 	"weir/proxy/textfile"
 	"weir/splitter/internal/format/media"
@@ -25,7 +24,7 @@ const (
 	MaxCueSize  = 4 << 10
 )
 
-// A File is a parsed SRT or WebVTT file.
+// A File is a parsed subtitle file.
 type File struct {
 	Cues   []media.Cue   // sorted by their start
 	Map    *TimestampMap // nil if it has none
@@ -38,16 +37,52 @@ type TimestampMap struct {
 	PTS   int64
 }
 
-var timingLine = regexp.MustCompile(`(?m)^[ \t]*\d+:.*-->.*$`)
+// A format is the syntax of a file.
+type format struct {
+	cueLine *regexp.Regexp // starts a cue
+	// parseCue parses such a line, and the text from its end to the next one.
+	parseCue func(line, body string) (media.Cue, error)
+}
 
-// Parse parses SRT or WebVTT in any Unicode encoding. It leaves out damaged cues. WebVTT may have no cues.
+var (
+	timingLine = regexp.MustCompile(`(?m)^[ \t]*\d+:.*-->.*$`)
+
+	srtFormat    = &format{timingLine, parseSRTCue}
+	webVTTFormat = &format{timingLine, parseWebVTTCue}
+	assFormat    = &format{regexp.MustCompile(`(?m)^Dialogue:.*$`), parseASSCue}
+
+	errNoCues = errors.New("it has no SRT, WebVTT or ASS cues")
+)
+
+// Check returns the error of Parse for a file that is too large or has none of its formats. It reads only the start.
+func Check(data []byte) error {
+	_, err := formatOf(data)
+	return err
+}
+
+func formatOf(data []byte) (*format, error) {
+	const headSize = 16 << 10
+	switch head := string(textfile.Clean(data[:min(len(data), headSize)])); {
+	case len(data) > MaxFileSize:
+		return nil, fmt.Errorf("it is larger than %d MiB", MaxFileSize>>20)
+	case strings.HasPrefix(strings.TrimSpace(head), "WEBVTT"):
+		return webVTTFormat, nil
+	case timingLine.MatchString(head):
+		return srtFormat, nil
+	case strings.Contains(head, "[Script Info]"), strings.Contains(head, "[Events]"):
+		return assFormat, nil
+	}
+	return nil, errNoCues
+}
+
+// Parse parses SRT, WebVTT, ASS or SSA in any Unicode encoding. It leaves out damaged cues. WebVTT may have no cues.
 func Parse(data []byte) (f File, err error) {
-	if len(data) > MaxFileSize {
-		return f, fmt.Errorf("it is larger than %d MiB", MaxFileSize>>20)
+	syntax, err := formatOf(data)
+	if err != nil {
+		return f, err
 	}
 	text := strings.TrimRight(string(textfile.Clean(data)), "\n") // so that nextNumber spares the last cue
-	isWebVTT := strings.HasPrefix(strings.TrimSpace(text), "WEBVTT")
-	timings := timingLine.FindAllStringIndex(text, MaxCues+1)
+	timings := syntax.cueLine.FindAllStringIndex(text, MaxCues+1)
 	if len(timings) > MaxCues {
 		return f, fmt.Errorf("it has more than %d cues", MaxCues)
 	}
@@ -57,7 +92,7 @@ func Parse(data []byte) (f File, err error) {
 		return f, err
 	}
 	for i, at := range timings[:len(timings)-1] {
-		c, err := parseCue(text[at[0]:at[1]], text[at[1]:timings[i+1][0]], isWebVTT)
+		c, err := syntax.parseCue(text[at[0]:at[1]], text[at[1]:timings[i+1][0]])
 		if err != nil && f.Damage == nil {
 			f.Damage = fmt.Errorf("the cue in line %d %w", 1+strings.Count(text[:at[0]], "\n"), err)
 		}
@@ -65,95 +100,96 @@ func Parse(data []byte) (f File, err error) {
 			f.Cues = append(f.Cues, c)
 		}
 	}
-	if len(f.Cues) == 0 && !isWebVTT {
-		return f, cmp.Or(f.Damage, errors.New("it has no SRT or WebVTT cues"))
+	if len(f.Cues) == 0 && syntax != webVTTFormat {
+		return f, cmp.Or(f.Damage, errNoCues)
 	}
 	slices.SortStableFunc(f.Cues, func(a, b media.Cue) int { return cmp.Compare(a.Start, b.Start) })
 	return f, nil
 }
 
-var mapLine = regexp.MustCompile(`(?m)^X-TIMESTAMP-MAP.{0,100}`)
+var (
+	mapLine  = regexp.MustCompile(`(?m)^X-TIMESTAMP-MAP.{0,100}`)
+	mapField = regexp.MustCompile(`(LOCAL|MPEGTS) *:([^,]*)`)
+)
 
 func parseMap(header string) (*TimestampMap, error) {
 	line := mapLine.FindString(header)
 	if line == "" {
 		return nil, nil
 	}
-	s, err := astisub.ReadFromWebVTT(strings.NewReader("WEBVTT\n" + strings.ReplaceAll(line, "-->", "")))
-	if err != nil {
-		return nil, fmt.Errorf("its X-TIMESTAMP-MAP is invalid: %w", err)
+	fields := map[string]string{}
+	for _, m := range mapField.FindAllStringSubmatch(strings.ToUpper(line), -1) {
+		fields[m[1]] = strings.TrimSpace(m[2])
 	}
-	m := s.Metadata.WebVTTTimestampMap
-	return &TimestampMap{m.Local, m.MpegTS & ptsMask}, nil
+	local, ok := parseTime(cmp.Or(fields["LOCAL"], "0:0"))
+	pts, err := strconv.ParseInt(cmp.Or(fields["MPEGTS"], "0"), 10, 64)
+	if len(fields) == 0 || !ok || err != nil {
+		return nil, errors.New("its X-TIMESTAMP-MAP is invalid")
+	}
+	return &TimestampMap{local, pts & ptsMask}, nil
 }
 
-var nextNumber = regexp.MustCompile(`\n[ \t]*\d+[ \t]*\n$`)
+var clockTime = regexp.MustCompile(`^(?:(\d+):)?(\d+):(\d+)(?:[.,:](\d*))?$`)
 
-// parseCue parses a timing line, and the text from its end to the next one.
-func parseCue(timing, body string, isWebVTT bool) (c media.Cue, err error) {
-	start, rest, _ := strings.Cut(timing, "-->")
-	fields := strings.Fields(strings.ReplaceAll(rest, "-->", " "))
-	if len(fields) == 0 { // go-astisub would panic
-		return c, errors.New("has no end time")
+// parseTime parses a time of any format, with optional hours and an optional fraction.
+func parseTime(s string) (at time.Duration, ok bool) {
+	m := clockTime.FindStringSubmatch(strings.Join(strings.Fields(s), ""))
+	if m == nil {
+		return 0, false
 	}
-	s, err := astisub.ReadFromSRT(strings.NewReader(start + "-->" + fields[0])) // accepts the times of WebVTT too
-	if err != nil || len(s.Items) == 0 {
+	at, err := time.ParseDuration(fmt.Sprintf("0%sh%sm%s.%ss", m[1], m[2], m[3], m[4]))
+	return at, err == nil
+}
+
+// newCue returns a cue with only its times. size is that of its source.
+func newCue(start, end string, size int) (c media.Cue, err error) {
+	from, hasStart := parseTime(start)
+	to, hasEnd := parseTime(end)
+	switch {
+	case !hasStart || !hasEnd:
 		return c, errors.New("has an invalid time")
-	}
-	c.Start, c.End = s.Items[0].StartAt, s.Items[0].EndAt
-	if c.Start < 0 || c.End < c.Start {
+	case to < from:
 		return c, errors.New("ends before it starts")
-	}
-	if isWebVTT {
-		body, _, _ = strings.Cut(body, "\n\n")
-	}
-	if len(timing)+len(body) > MaxCueSize {
+	case size > MaxCueSize:
 		return c, fmt.Errorf("is longer than %d bytes", MaxCueSize)
 	}
-	if isWebVTT {
-		c.Settings, c.Text = strings.Join(fields[1:], " "), strings.TrimSpace(body)
-	} else {
-		c.Settings, c.Text = FromSRT(nextNumber.ReplaceAllString(body, ""))
-	}
-	return c, nil
+	return media.Cue{Start: from, End: to}, nil
 }
 
-var (
-	override  = regexp.MustCompile(`\{\\[^}]*\}`) // of SubStation Alpha, such as {\an8}
-	alignment = regexp.MustCompile(`\{[^}]*\\an([1-9])`)
-	// go-astisub drops blanks between tags, and takes any line with an arrow for a timing line.
-	protector = strings.NewReplacer("> <", ">\uFEFF <", "-->", "--\uFEFF>", "<br>", "\n", `\N`, "\n", "&gt;", "\uFEFF>")
-	escaper   = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "\uFEFF", "")
-)
-
-// Escape converts plain text to cue text.
-func Escape(text string) string { return escaper.Replace(text) }
-
-// FromSRT converts the text of an SRT cue to WebVTT. It keeps bold, italics, underlining and the position, and drops
-// fonts and other markup.
-func FromSRT(markup string) (settings, text string) {
-	markup = strings.ToValidUTF8(markup[:min(len(markup), MaxCueSize)], "\uFFFD")
-	if m := alignment.FindStringSubmatch(markup); m != nil {
-		key := m[1][0] - '1' // as on a numeric keypad
-		settings = []string{"", "line:50%", "line:0"}[key/3] + []string{" align:left", "", " align:right"}[key%3]
+// parseTiming returns the cue of a timing line, with body as its text.
+func parseTiming(line, body string) (c media.Cue, err error) {
+	start, rest, _ := strings.Cut(line, "-->")
+	fields := strings.Fields(strings.ReplaceAll(rest, "-->", " "))
+	if len(fields) == 0 {
+		return c, errors.New("has no end time")
 	}
-	markup = protector.Replace(override.ReplaceAllString(markup, ""))
-	s, _ := astisub.ReadFromSRT(strings.NewReader("0:0 --> 0:0\n" + markup)) // valid UTF-8 without a timing line
-	for _, line := range s.Items[0].Lines {
-		for _, item := range line.Items {
-			text += styled(item)
-		}
-		text += "\n"
-	}
-	return strings.TrimSpace(settings), cleanText(text)
+	c, err = newCue(start, fields[0], len(line)+len(body))
+	c.Settings, c.Text = strings.Join(fields[1:], " "), strings.TrimSpace(body)
+	return c, err
 }
 
-func styled(item astisub.LineItem) string {
-	text := Escape(item.Text)
-	if item.InlineStyle != nil {
-		for _, tag := range item.InlineStyle.WebVTTTags {
-			text = "<" + tag.Name + ">" + text + "</" + tag.Name + ">"
-		}
+func parseWebVTTCue(line, body string) (media.Cue, error) {
+	body, _, _ = strings.Cut(body, "\n\n")
+	return parseTiming(line, body)
+}
+
+// nextNumber matches the number of the next cue, also with doubled line ends.
+var nextNumber = regexp.MustCompile(`\n[ \t]*\d+[ \t]*\n$|\n\n[ \t]*\d+\s*\n$`)
+
+func parseSRTCue(line, body string) (media.Cue, error) {
+	c, err := parseTiming(line, nextNumber.ReplaceAllString(body, ""))
+	c.Settings, c.Text = FromSRT(c.Text)
+	return c, err
+}
+
+// parseASSCue parses an event with the standard ten fields.
+func parseASSCue(line, _ string) (c media.Cue, err error) {
+	const start, end, text = 1, 2, 9
+	fields := strings.SplitN(line, ",", text+1)
+	if len(fields) <= text {
+		return c, errors.New("has too few fields")
 	}
-	return text
+	c, err = newCue(fields[start], fields[end], 0) // a drawing may be long, and FromASS drops it
+	c.Settings, c.Text = FromASS(fields[text])
+	return c, err
 }

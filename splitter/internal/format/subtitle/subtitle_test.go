@@ -50,7 +50,7 @@ func TestParse(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"WEBVTT\n":                  "<nil>",
-		"<html>":                    "no SRT or WebVTT cues",
+		"<html>":                    "no SRT, WebVTT or ASS cues",
 		"0:2 --> 0:1\na":            "ends before it starts",
 		"0:x --> 0:1\na":            "invalid time",
 		"WEBVTT\nX-TIMESTAMP-MAP=x": "X-TIMESTAMP-MAP is invalid",
@@ -99,6 +99,7 @@ func TestWVTTSplitsOverlappingCues(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(srt))
 	f.Add([]byte(vtt))
+	f.Add([]byte("[Events]\nDialogue: 0,0:1,0:2,,,,,,,a"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		file, _ := Parse(data)
 		WVTTSegment(0, file.Cues, 0, time.Minute)
@@ -114,6 +115,11 @@ func TestScriptOfUnknownLanguage(t *testing.T) {
 		"Schöne Grüße. Informação, não é? Été à Noël.":   {charmap.Windows1252},
 		"Привет, как твои дела? Он сегодня не придет.":   {charmap.Windows1251, charmap.KOI8R},
 		"Καλημέρα, τι κάνετε; Δεν θα έρθει το απόγευμα.": {charmap.Windows1253},
+		"Άννα, έλα εδώ. Άργησες πάλι.":                   {charmap.Windows1253, charmap.ISO8859_7},
+		"Proszę, weź tę książkę. Już idę, byłeś tam?":    {charmap.Windows1250, charmap.ISO8859_2},
+		"Děkuji, už přijdu. Můžeš počkat?":               {charmap.Windows1250},
+		"Hayır, teşekkür ederim, değil mi?":              {charmap.Windows1254},
+		"Ačiū, aš nežinau, ką ji norėjo.":                {charmap.Windows1257},
 		"שלום, מה אתה עושה היום? הוא לא יבוא אלינו.":     {charmap.Windows1255},
 		"مرحبا، ماذا تفعل اليوم؟ لن يأتي إلى المنزل.":    {charmap.Windows1256},
 		"สวัสดี วันนี้อากาศร้อนมาก เราจะไปทำงานกัน":      {charmap.Windows874},
@@ -123,12 +129,12 @@ func TestScriptOfUnknownLanguage(t *testing.T) {
 	} {
 		for _, e := range encodings {
 			data, _ := e.NewEncoder().Bytes([]byte(text))
-			if got := string(ToUTF8(data, "")); got != text {
+			if got, _ := ToUTF8(data, ""); string(got) != text {
 				t.Errorf("%v: %q, want %q", e, got, text)
 			}
 		}
 	}
-	if got := string(ToUTF8([]byte("a\r\r\nb"), "")); got != "a\nb" {
+	if got, _ := ToUTF8([]byte("a\r\r\nb"), ""); string(got) != "a\nb" {
 		t.Errorf("CR CR LF becomes %q", got)
 	}
 }
@@ -141,13 +147,14 @@ func TestToUTF8(t *testing.T) {
 		{"", "Grüße", charmap.Windows1252}, {"pl", "Proszę, śpią", charmap.Windows1250},
 		{"pl", "Proszę, śpią", charmap.ISO8859_2}, {"ru", "Привет, это она", charmap.Windows1251},
 		{"ru", "Привет, это она", charmap.KOI8R}, {"sr", "Šta ćeš, čoveče", charmap.Windows1250},
+		{"en", "Привет, это она", charmap.Windows1251},
 		{"ar", "مرحبا", charmap.Windows1256}, {"tr", "Işık", charmap.Windows1254},
 		{"ja", "こんにちは", japanese.ShiftJIS}, {"zh", "我们是朋友", simplifiedchinese.GBK},
 		{"zh-TW", "我們是朋友", traditionalchinese.Big5}, {"zh", "我們是朋友", traditionalchinese.Big5},
 		{"ru", "1 Привет", unicode.UTF16(unicode.BigEndian, unicode.UseBOM)}, {"ja", "こんにちは", unicode.UTF8},
 	} {
 		data, _ := c.encoding.NewEncoder().Bytes([]byte(c.text))
-		if got := string(ToUTF8(data, c.tag)); got != c.text {
+		if got, _ := ToUTF8(data, c.tag); string(got) != c.text {
 			t.Errorf("%s in %v: %q, want %q", c.tag, c.encoding, got, c.text)
 		}
 	}
@@ -173,4 +180,20 @@ func FuzzCEA608(f *testing.F) {
 			t.Errorf("%d bytes of text", len(d.Text()))
 		}
 	})
+}
+
+func TestTextAsPeopleSaveIt(t *testing.T) {
+	const start = "1\n0:01,5 --> 0:02\n"
+	const ass = "[Script Info]\n[Events]\nComment: 0\nDialogue: 0,0:00:01.50,0:00:02.00,Default,,0,0,0,,"
+	for file, want := range map[string]string{
+		start + "\nOne\n\n\n\n2\n\n0:03 --> 0:04\n\nTwo": "One",
+		start + "<I>a<br/>b":                             "<i>a</i>\n<i>b</i>",
+		start + "{y:i}<<Oui>> x<y &amp; z":               "&lt;&lt;Oui&gt;&gt; x&lt;y &amp; z",
+		ass + `{\b1}Yes, sir\N<i>`:                       "Yes, sir\n&lt;i&gt;",
+	} {
+		f, err := Parse([]byte(file))
+		if err != nil || f.Cues[0].Text != want || f.Cues[0].Start != 1500*time.Millisecond {
+			t.Errorf("%q: %q, %v", file, f.Cues, err)
+		}
+	}
 }

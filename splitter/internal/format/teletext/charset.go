@@ -2,7 +2,9 @@ package teletext
 
 import (
 	"cmp"
+	"strings"
 
+	"golang.org/x/text/language"
 	"golang.org/x/text/unicode/norm"
 )
 
@@ -54,22 +56,64 @@ var (
 	russian   = alphabet("ЮАБЦДЕФГХИЙКЛМНОПЯРСТУЖВЬЪЗШЭЩЧЫюабцдефгхийклмнопярстужвьъзшэщч").with("&", "ы")
 	ukrainian = alphabet("ЮАБЦДЕФГХИЙКЛМНОПЯРСТУЖВЬІЗШЄЩЧЇюабцдефгхийклмнопярстужвьізшєщч").with("&", "ї")
 	greek     = alphabet("ΐΑΒΓΔΕΖΗΘΙΚΛΜΝΞΟΠΡʹΣΤΥΦΧΨΩΪΫάέήίΰαβγδεζηθικλμνξοπρςστυφχψωϊϋόύώ").with("<>", "«»")
+
+	unsupported = &charset{}
 )
 
-// charsets holds the G0 sets by region and national option (§15.2, table 32). Arabic and Hebrew are not supported.
+// charsets holds the G0 sets by region and national option (§15.2, table 32).
 var charsets = [16][8]*charset{
-	0: {english, german, swedish, italian, french, portuguese, czech},
-	1: {0: polish},
-	2: {6: turkish},
-	3: {5: croatian, 7: romanian},
-	4: {serbian, german, estonian, lettish, russian, ukrainian, czech},
-	6: {6: turkish, 7: greek},
+	0:  {english, german, swedish, italian, french, portuguese, czech},
+	1:  {0: polish},
+	2:  {6: turkish},
+	3:  {5: croatian, 7: romanian},
+	4:  {serbian, german, estonian, lettish, russian, ukrainian, czech},
+	6:  {6: turkish, 7: greek},
+	8:  {7: unsupported},                 // Arabic
+	10: {5: unsupported, 7: unsupported}, // Hebrew and Arabic
 }
 
-// defaultRegions has the region of a receiver that is sold for a language, unless that is 0.
-var defaultRegions = map[string]int{
-	"pl": 1, "tr": 2, "bs": 3, "hr": 3, "ro": 3, "sl": 3, "sr": 3,
-	"bg": 4, "et": 4, "lt": 4, "lv": 4, "mk": 4, "ru": 4, "uk": 4, "el": 6,
+// A locale has the region of a receiver that is sold for a language, and the language's own set.
+type locale struct {
+	region int
+	own    *charset
+}
+
+// locales has the languages that region 0 does not serve.
+var locales = map[string]locale{
+	"pl": {1, polish}, "tr": {2, turkish}, "ro": {3, romanian}, "el": {6, greek},
+	"bs": {3, croatian}, "hr": {3, croatian}, "sl": {3, croatian}, "sr": {3, croatian},
+	"et": {4, estonian}, "lt": {4, lettish}, "lv": {4, lettish},
+	"be": {4, russian}, "bg": {4, russian}, "mk": {4, serbian}, "ru": {4, russian}, "uk": {4, ukrainian},
+}
+
+func localeOf(tag string) locale {
+	base, _, _ := strings.Cut(tag, "-")
+	return locales[base]
+}
+
+// Texts for Decoder.Warn.
+const (
+	GuessWarning  = "the alphabet of teletext is guessed unless the stream designates it, so letters may be wrong"
+	scriptWarning = "teletext in Arabic or Hebrew is not supported, and is left out"
+)
+
+// NeedsGuess reports whether the national option of a page is ambiguous in a language, which may be unknown.
+func NeedsGuess(tag string) bool { return tag == "" || localeOf(tag).own != nil }
+
+// Supports reports whether the script of a language can be decoded. Those that run from right to left cannot.
+func Supports(tag string) bool {
+	script, _ := language.Make(tag).Script()
+	return script.String() != "Arab" && script.String() != "Hebr"
+}
+
+// guess returns the set for a national option, and whether the option names it. Encoders often leave the option at 0,
+// so the language's own set replaces one of another script, and the Serbian one, which has that option.
+func (l locale) guess(option int) (set *charset, isNamed bool) {
+	set = charsetOf(l.region, option)
+	if l.own != nil && (set == serbian || set['A'-' '] != l.own['A'-' ']) {
+		return l.own, set == l.own
+	}
+	return set, true
 }
 
 func charsetOf(region, option int) *charset {

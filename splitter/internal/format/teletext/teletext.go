@@ -6,6 +6,7 @@ package teletext
 
 import (
 	"bytes"
+	"cmp"
 	"math/bits"
 	"strings"
 
@@ -24,9 +25,13 @@ const (
 
 // A Decoder follows one page in the PES packets of a teletext stream. Its state has a fixed size.
 type Decoder struct {
-	page   int // such as 0x888
-	region int // selects among the national options; see charsetOf
-	emit   func(pts int64, cue media.Cue)
+	// Warn, if set, is called with a fixed text for each page that may be garbled, or is left out.
+	Warn func(text string)
+
+	page     int // such as 0x888
+	language string
+	region   int // selects among the national options; -1 until the stream designates it
+	emit     func(pts int64, cue media.Cue)
 
 	isOpen    bool  // the page's header has arrived, and more rows may follow
 	isSerial  bool  // a header of any magazine ends the page
@@ -43,11 +48,32 @@ type Decoder struct {
 // does. emit receives each new content of the page, without times, and with the PTS of its header. A cleared page has
 // no text.
 func NewDecoder(page int, language string, emit func(pts int64, cue media.Cue)) *Decoder {
-	return &Decoder{page: page, region: defaultRegions[language], emit: emit}
+	return &Decoder{page: page, language: language, region: -1, emit: emit}
 }
 
 // Decode consumes the payload of a PES packet (EN 300 472 §4.3). It skips damaged data.
 func (d *Decoder) Decode(payload []byte, pts int64) {
+	eachPacket(payload, func(b packet) { d.decodePacket(b[:], pts) })
+}
+
+// SubtitlePages returns the pages whose headers in the payload of a PES packet have the subtitle flag C6 (§9.3.1.3).
+func SubtitlePages(payload []byte) (pages []int) {
+	const subtitleFlag, fillerPage = 1 << 23, 0xff
+	eachPacket(payload, func(b packet) {
+		magazine, hasAddress := hamming84(b[:2])
+		header, _ := hamming84(b[2:8])
+		isHeader := hasAddress && magazine < 8
+		if isHeader && header&subtitleFlag != 0 && header&0xff != fillerPage {
+			pages = append(pages, cmp.Or(magazine, 8)<<8|header&0xff)
+		}
+	})
+	return pages
+}
+
+// A packet is a teletext packet, from its address on.
+type packet [2 + columns]byte
+
+func eachPacket(payload []byte, visit func(packet)) {
 	const teletextUnit, subtitleUnit, unitSize = 2, 3, 44
 	if len(payload) == 0 || payload[0]>>4 != 1 { // data_identifier
 		return
@@ -57,11 +83,11 @@ func (d *Decoder) Decode(payload []byte, pts int64) {
 		if !isTeletext || b[1] != unitSize {
 			continue
 		}
-		var packet [2 + columns]byte
-		for i := range packet {
-			packet[i] = bits.Reverse8(b[4+i])
+		var p packet
+		for i := range p {
+			p[i] = bits.Reverse8(b[4+i])
 		}
-		d.decodePacket(packet[:], pts)
+		visit(p)
 	}
 }
 
@@ -160,10 +186,26 @@ func (d *Decoder) Clear(pts int64) {
 	d.Flush()
 }
 
+// charset returns the G0 set of the page, and a warning if its text may not be right.
+func (d *Decoder) charset() (set *charset, warning string) {
+	if d.region >= 0 {
+		if set = charsetOf(d.region, d.option); set == unsupported {
+			warning = scriptWarning
+		}
+		return set, warning
+	}
+	set, isNamed := localeOf(d.language).guess(d.option)
+	if !isNamed || d.language == "" {
+		warning = GuessWarning
+	}
+	return set, warning
+}
+
 func (d *Decoder) render() (cue media.Cue) {
+	set, warning := d.charset()
 	var lines []string
 	for row := 1; row < rows; row++ {
-		line := d.renderRow(row)
+		line := d.renderRow(row, set)
 		if line == "" {
 			continue
 		}
@@ -175,6 +217,12 @@ func (d *Decoder) render() (cue media.Cue) {
 			row++
 		}
 	}
+	if lines != nil && warning != "" && d.Warn != nil {
+		d.Warn(warning)
+	}
+	if set == unsupported {
+		return media.Cue{}
+	}
 	cue.Text = escaper.Replace(strings.Join(lines, "\n"))
 	return cue
 }
@@ -182,8 +230,8 @@ func (d *Decoder) render() (cue media.Cue) {
 var escaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 
 // renderRow returns the boxed text of a row, which is all that a subtitle page shows.
-func (d *Decoder) renderRow(row int) string {
-	text, isBoxed, set := make([]rune, 0, columns), false, charsetOf(d.region, d.option)
+func (d *Decoder) renderRow(row int, set *charset) string {
+	text, isBoxed := make([]rune, 0, columns), false
 	for column, c := range d.cells[row] {
 		if c == startBox || c == endBox {
 			isBoxed = c == startBox

@@ -102,6 +102,9 @@ func TestPages(t *testing.T) {
 	f("parallel mode", "", "0:Hello", start, header(0x188, 0), boxed(0x100|22, "no"), hello, end)
 	f("serial mode", "", "0:Hello", header(0x888, serial), hello, header(0x100, serial))
 	f("Polish", "pl", "0:Łódź", start, boxed(20, "]_d~"), end)
+	f("Estonian without its option", "et", "0:Tere", start, boxed(20, "Tere"), end)
+	f("Russian without its option", "ru", "0:Язык", start, boxed(20, "Qz&k"), end)
+	f("Hebrew, by a packet 29", "", "", triplets(29, 0x55<<7), header(0x888, 5), hello, end)
 	f("Greek", "el", "0:Γεια", header(0x888, 7), boxed(20, "Ceia"), end)
 	f("Russian, by a packet 29", "", "1:Язык", triplets(29, 0x24<<7), header(0x888, 4), boxed(20, "Qz&k"), end)
 	f("packet 26", "", "0:Él ♪ @", start, triplets(26, enhancement(60, 4, 0), enhancement(2, 0x12, 'E'),

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
 	"weir/proxy/textfile"
 	"weir/splitter/frames"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
@@ -95,7 +95,7 @@ func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) e
 			return err
 		}
 		p.Started()
-		if err := checkAudio(out.Select().Carried); err != nil {
+		if err := checkAudio(out.Select()); err != nil {
 			p.Warn(err)
 		}
 		tcURL, err := c.push(ctx, out.Packager, p)
@@ -111,11 +111,11 @@ func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) e
 	}
 }
 
-// checkAudio returns an error unless the tracks have audio that platforms accept.
-func checkAudio(tracks []sdp.Media) error {
+// checkAudio returns an error unless the push carries audio that platforms accept.
+func checkAudio(tracks diagnose.TrackSelection) error {
 	const advice = "platforms such as YouTube may show nothing without AAC or MP3 audio"
-	for i := range tracks {
-		switch d := frames.NewAudioDepacketizer(&tracks[i]); {
+	for i := range tracks.Carried {
+		switch d := frames.NewAudioDepacketizer(&tracks.Carried[i]); {
 		case d == nil:
 		case d.Voice == frames.AAC, d.Voice == frames.MPEG:
 			return nil
@@ -123,7 +123,7 @@ func checkAudio(tracks []sdp.Media) error {
 			return fmt.Errorf("the audio is %s; %s", d.Voice, advice)
 		}
 	}
-	return errors.New("the push has no audio; " + advice)
+	return errors.New(cmp.Or(tracks.Warning(), "the push has no audio") + "; " + advice)
 }
 
 // dialPush returns a connection on which the server has accepted the stream.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
@@ -18,7 +19,8 @@ var audioMetadata = message{Type: flv.Data, Body: flv.EncodeAMF("onMetaData", ob
 func TestPushNeedsAudioThatPlatformsAccept(t *testing.T) {
 	f := func(audio, want string) {
 		t.Helper()
-		err := checkAudio(proxytest.ParseSDP(t, proxytest.SDPHead+proxytest.SDPH264+audio).Media)
+		carried := proxytest.ParseSDP(t, proxytest.SDPHead+proxytest.SDPH264+audio).Media
+		err := checkAudio(diagnose.TrackSelection{Carried: carried})
 		if !strings.HasPrefix(fmt.Sprint(err), want) {
 			t.Errorf("%q: got %v, want %s", audio, err, want)
 		}

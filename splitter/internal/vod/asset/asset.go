@@ -36,8 +36,9 @@ type (
 
 // Constants of the index.
 const (
-	AllTracks = index.AllTracks
-	WholeFile = index.WholeFile
+	AllTracks    = index.AllTracks
+	TextRevision = index.TextRevision
+	WholeFile    = index.WholeFile
 )
 
 // Variables and functions of the index and of playlists.

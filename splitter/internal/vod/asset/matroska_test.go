@@ -254,7 +254,7 @@ func TestMatroskaAlternates(t *testing.T) {
 		got = append(got, strings.Join(fields, " "))
 	}
 	want := []string{
-		"video", "audio en", "audio fr Doublage", "audio de", "text", "text forced-subtitle", "text",
+		"video", "audio de", "audio en", "audio fr Doublage", "text", "text forced-subtitle", "text",
 		"audio the DTS audio " + index.Unsupported, "video the H.264 video " + index.SecondVideo,
 	}
 	if !slices.Equal(got, want) {
@@ -278,6 +278,17 @@ func TestMatroskaAlternates(t *testing.T) {
 		if x.Kind == media.Audio && c.ends[0]/int64(x.ClockRate) != 20 {
 			t.Errorf("%s ends at %d", x.Format, c.ends[0])
 		}
+	}
+}
+
+func TestMatroskaBitrateLeavesOutOmittedAudio(t *testing.T) {
+	t.Parallel()
+	const args = "-t 4 -i clip.mp4 -map 0 -c copy"
+	dir := clipDir(t)
+	_, want := openBytes(t, memoryFile(makeMatroska(t, dir, args))).Bitrates()
+	_, got := openBytes(t, memoryFile(makeMatroska(t, dir, args+" -map 0:a -c:a:1 dca -strict -2"))).Bitrates()
+	if got < want*3/4 || got > want*3/2 {
+		t.Errorf("%d bit/s with DTS, and %d without", got, want)
 	}
 }
 

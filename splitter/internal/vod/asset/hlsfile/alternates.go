@@ -37,14 +37,14 @@ func (o *opener) addMuxedAlternates() {
 		case t.IsAudio():
 			a.AddAudio(t, &r, 1)
 		case text != "":
-			a.AddText(t.Track, format, mp4file.SampleCues(a, &r, 1, t.ClockRate, text))
+			a.AddText(index.TrackInfo{Track: t.Track, Format: format}, mp4file.SampleCues(a, &r, 1, t.ClockRate, text))
 		default:
 			a.Tracks[0].Omit(t.Track, format, "is not supported in HLS segments")
 		}
 	}
 	if d, isTS := m.demuxers[0].(*tsfile.Demuxer); isTS {
 		addStream := func(d *tsfile.Demuxer) { add(d, d.Tracks[1], index.StreamFormat(d.Streams[1].Track), "") }
-		o.reader.addTSEvents(a, tsfile.AddOtherStreams(a, d, addStream, m.head.Data, nil))
+		o.reader.addTSEvents(a, tsfile.AddOtherStreams(a, d, addStream, [][]byte{m.head.Data}))
 		return
 	}
 	o.reader.addMP4Events(a)
@@ -144,7 +144,8 @@ func (o *opener) addSubtitleRendition(to *index.Builder, uri string, label media
 	}
 	r := o.reader
 	m.shift(r.video.segments[0].start)
-	to.AddText(label, "WebVTT subtitle track", func(ctx context.Context, f index.File, n int) ([]media.Cue, error) {
+	info := index.TrackInfo{Track: label, Format: "WebVTT subtitle track"}
+	to.AddText(info, func(ctx context.Context, f index.File, n int) ([]media.Cue, error) {
 		return r.readCues(ctx, f, m, to.Segments[n])
 	})
 	return nil

@@ -22,6 +22,7 @@ type TrackInfo struct {
 	media.Track        // may have only its kind and labels
 	Format      string // such as "DTS audio"
 	Omission    string // why the track is left out, as a sentence; empty if it is not
+	Warning     string // why its text may be garbled or incomplete, or empty
 }
 
 // Name names the track in a message, as in: the DTS audio in "de".
@@ -79,14 +80,14 @@ func (a *Builder) AddAudio(t Track, r SegmentReader, index int) {
 	a.add(Alternate{TrackInfo: t.info(), audio: t, reader: r, index: index})
 }
 
-// AddText adds a subtitle track.
-func (a *Builder) AddText(label media.Track, format string, read CueReader) {
-	label.Kind = media.Text
-	a.add(Alternate{TrackInfo: TrackInfo{Track: label, Format: format}, cues: read})
+// AddText adds a subtitle track, with the builder's TextRevision.
+func (a *Builder) AddText(info TrackInfo, read CueReader) {
+	info.Kind = media.Text
+	a.add(Alternate{TrackInfo: info, Revision: a.TextRevision, cues: read})
 }
 
 func (a *Builder) add(x Alternate) {
-	x.IsDefault = false
+	x.IsDefault = x.IsDefault && x.Kind == media.Text // the default audio is no alternate
 	if a.HasRoomFor(x.Track, x.Format) {
 		a.Alternates = append(a.Alternates, x)
 	}
@@ -186,9 +187,9 @@ func (x *Alternate) Cues(ctx context.Context, from File, n int) ([]media.Cue, er
 }
 
 // Sidecar returns the alternate for subtitles from another file, whose times count from the start of the presentation.
-func (a *Asset) Sidecar(info TrackInfo, revision string, cues []media.Cue) Alternate {
+func (a *Asset) Sidecar(info TrackInfo, revision string, parse func() []media.Cue) Alternate {
 	read := func(_ context.Context, _ File, n int) ([]media.Cue, error) {
-		s, start := a.Segments[n], a.Segments[0].Begins+a.LeadIn
+		cues, s, start := parse(), a.Segments[n], a.Segments[0].Begins+a.LeadIn
 		return ShiftCues(subtitle.Overlapping(cues, s.Begins-start-time.Second, s.End()-start+time.Second), start), nil
 	}
 	return Alternate{TrackInfo: info, Revision: revision, cues: read}
@@ -242,7 +243,7 @@ func (a *Builder) WithEarlierCues(read CueReader) CueReader {
 // StreamFormat returns TrackInfo.Format for an elementary stream.
 func StreamFormat(t media.Track) string {
 	name := strings.TrimPrefix(codec.Name(string(t.Codec)), "X-")
-	if t.Codec == media.WebVTT {
+	if t.Codec == media.WebVTT || t.Codec == media.Teletext {
 		name = "teletext"
 	}
 	return name + " " + media.KindNames[t.Kind]

@@ -20,7 +20,8 @@ import (
 // because package film exports that type.
 type Builder struct {
 	*Asset
-	Plan *Plan // that the segments should follow, or nil
+	Plan         *Plan  // that the segments should follow, or nil
+	TextRevision string // the Revision of the subtitles that are added
 
 	// Finish copies these to the fields of the same names in Asset.
 	Tracks        []Track
@@ -53,6 +54,9 @@ func (a *Builder) Finish(s *Source) (*Asset, error) {
 	a.Rate = a.Video.FrameRate(a.Rate)
 	if a.Tracks[len(a.Tracks)-1].IsRevised {
 		a.ReviseVersion()
+	}
+	if a.Tracks[len(a.Tracks)-1].IsReselected {
+		a.Version = VersionHash(0, []byte(a.Version+"audio"))
 	}
 	if a.Plan != nil {
 		a.Version = VersionHash(0, []byte(a.Version+a.Plan.ID))

@@ -33,7 +33,8 @@ type Track struct {
 
 	omitted []TrackInfo // of an asset's first track: the tracks that are left out
 
-	StartsLate bool // the first part of an HLS or TS source lacks this audio track
+	IsReselected bool // see the function of that name
+	StartsLate   bool // the first part of an HLS or TS source lacks this audio track
 
 	layout  codec.ADTSConfig // the AAC configuration, if each sample needs its program_config_element
 	Framing bmff.NALFraming

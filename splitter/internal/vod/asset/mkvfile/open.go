@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/proxy/rtp"
@@ -27,7 +28,7 @@ func Open(a *index.Builder, s *index.Source) error {
 	} else if err != nil {
 		return err
 	}
-	r := &reader{file: file}
+	r := &reader{file: file, audioRates: map[*matroska.Track]byteRate{}}
 	head, err := r.readHead(read, int64(len(s.Data)))
 	if err != nil {
 		return err
@@ -43,7 +44,7 @@ func Open(a *index.Builder, s *index.Source) error {
 	}
 
 	r.addTracks(a, omitted)
-	a.Segments = r.segments(start)
+	a.Segments = r.segments(start, r.unusedByteRate(len(a.Tracks)))
 	a.Keyed = r.ptsDelay == 0 && isKeyed                           // the index does not say whether a GOP is open
 	a.Loop = r.cuts[len(r.cuts)-1].time - start + time.Millisecond // covers rounding
 	if lead := &r.tracks[0]; !lead.IsAudio() {
@@ -52,8 +53,9 @@ func Open(a *index.Builder, s *index.Source) error {
 	if file.IsTruncated {
 		a.Tracks[0].Warnings.Add(index.TruncationWarning)
 	}
-	a.Version = index.VersionHash(s.Size(), s.Data[:min(len(s.Data), 64<<10)], fmt.Append(nil, r.cuts))
-	a.Reader, a.Weight = r, int64(160*len(r.cuts)+32*cap(file.Cues)+16*index.MaxSeekPoints)
+	a.Version = index.VersionHash(s.Size(), s.Data[:min(len(s.Data), 64<<10)], fmt.Append(nil, r.cuts),
+		a.Tracks[0].Matrix)
+	a.Reader, a.Weight = r, int64(160*len(r.cuts)+40*cap(file.Cues)+16*index.MaxSeekPoints)
 	return nil
 }
 
@@ -71,6 +73,9 @@ func (r *reader) readHead(read matroska.ReadFunc, buffered int64) (firstBlocks, 
 	}
 	for b := range blocks.Blocks(r.file.FirstCluster + index.MaxLeadInSize) {
 		x := b.Track
+		if x.Kind == media.Audio {
+			r.audioRates[x] = r.audioRates[x].with(&b)
+		}
 		hasStarted := b.IsKey || x.Kind == media.Audio || head[x] != nil
 		if !hasStarted || len(head[x]) == enough || describerOf(x) == nil {
 			continue
@@ -252,15 +257,48 @@ func (r *reader) findEnd(read matroska.ReadFunc) (time.Duration, error) {
 	return 0, index.Malformed("no frames in the last %d bytes", index.MaxEmptyTailSize)
 }
 
-// segments returns the asset's segments. The first one includes audio that starts well before the video.
-func (r *reader) segments(start time.Duration) (all []index.Segment) {
+// segments returns the asset's segments. The first one includes audio that starts well before the video. Their
+// sizes leave out some bytes per second.
+func (r *reader) segments(start time.Duration, unused float64) (all []index.Segment) {
 	for i, to := range r.cuts[1:] {
 		from := r.cuts[i].time
 		size := max(0, r.index.OffsetAt(to.time)-r.index.OffsetAt(from))
+		size = max(size-int64(unused*(to.time-from).Seconds()), size/20)
 		if i == 0 && from-start > index.MaxStartGap {
 			from = start
 		}
 		all = append(all, index.Segment{Begins: from + r.shift, Lasts: to.time - from, Size: size})
 	}
 	return all
+}
+
+// A byteRate measures a track from its first block to the start of its latest.
+type byteRate struct {
+	start     time.Duration
+	size      int
+	perSecond float64
+}
+
+func (x byteRate) with(b *matroska.Block) byteRate {
+	if x.size == 0 {
+		x.start = b.Time
+	} else if b.Time > x.start {
+		x.perSecond = float64(x.size) / (b.Time - x.start).Seconds()
+	}
+	for _, frame := range b.Frames() {
+		x.size += len(frame)
+	}
+	return x
+}
+
+// unusedByteRate returns the bytes per second of the audio outside the first n tracks. Of the alternates, it counts
+// only those with a constant bitrate, so that the rest is not underestimated.
+func (r *reader) unusedByteRate(n int) (sum float64) {
+	for _, x := range r.file.Tracks {
+		i := slices.IndexFunc(r.tracks, func(t track) bool { return t.source == x })
+		if i < 0 || i >= n && strings.Contains(x.CodecID, "AC3") {
+			sum += r.audioRates[x].perSecond
+		}
+	}
+	return sum
 }

@@ -23,6 +23,8 @@ type reader struct {
 	shift    time.Duration // from the file's times to the asset's
 	ptsDelay time.Duration // PTS minus DTS of video that is not reordered
 
+	audioRates map[*matroska.Track]byteRate // at the start of the file
+
 	resolved sync.Map // of cut, by segment number; see cut
 	index    index.SeekIndex
 }
@@ -179,7 +181,7 @@ func (r *reader) collect(read matroska.ReadFunc, n int, cuts [2]cut, runs []fram
 	if to.cluster-from.cluster > index.MaxSegmentSize {
 		return index.ErrSegmentTooLarge
 	}
-	blocks := r.file.NewReader(read, from.cluster, to.cluster+index.ProbeSize)
+	blocks := r.file.NewReader(read, from.cluster, to.cluster+min(index.ProbeSize, (to.cluster-from.cluster)/8))
 	room, count := index.ByteBudget(index.MaxSegmentSize), 0
 	hasStarted, hasEnded := false, false
 	for b := range blocks.Blocks(to.cluster + index.MaxSegmentSize) {
@@ -296,10 +298,10 @@ func (r *reader) audioSamples(x *frameRun, from time.Duration, isFirst bool) (s 
 	return s
 }
 
-// readCues returns the subtitles of a track that overlap a segment. If the track is indexed, it reads only the
-// clusters that have them. Otherwise it finds those that start up to CueLookback earlier.
+// readCues returns the subtitles of a track that overlap a segment. If the track is indexed, it reads only their
+// blocks or clusters. Otherwise it finds those that start up to CueLookback earlier.
 func (r *reader) readCues(read matroska.ReadFunc, x *matroska.Track, s index.Segment) (all []media.Cue, err error) {
-	const maxClusters, maxCues = 64, 1 << 12
+	const maxBlocks, maxClusters, maxCues = 16, 64, 1 << 12
 	from, to := s.Begins-r.shift, s.End()-r.shift
 	collect := func(offset int64, earliest time.Duration, isPast func(*matroska.Block) bool) error {
 		blocks := r.file.NewReader(read, offset, 0)
@@ -314,8 +316,15 @@ func (r *reader) readCues(read matroska.ReadFunc, x *matroska.Track, s index.Seg
 		return blocks.Err()
 	}
 
-	clusters, isIndexed := r.file.ClustersBetween(x, from, to)
-	for _, at := range clusters[:min(len(clusters), maxClusters)] {
+	points, isIndexed := r.file.CuesBetween(x, from, to)
+	if isIndexed && len(points) <= maxBlocks {
+		if cues, ok := r.file.SubtitlesAt(read, points); ok {
+			return index.ShiftCues(cues, r.shift), nil
+		}
+	}
+	points = slices.CompactFunc(points, func(a, b matroska.CuePoint) bool { return a.Cluster == b.Cluster })
+	for _, p := range points[:min(len(points), maxClusters)] {
+		at := p.Cluster
 		if err := collect(at, math.MinInt64, func(b *matroska.Block) bool { return b.Cluster != at }); err != nil {
 			return nil, err
 		}

@@ -38,21 +38,21 @@ func (r *reader) selectTracks(head firstBlocks) (omitted []index.TrackInfo) {
 	omit := func(x *matroska.Track, reason string) {
 		omitted = append(omitted, index.TrackInfo{Track: x.Track, Format: x.Format(), Omission: reason})
 	}
+	var enabled, disabled []track
 	for _, x := range r.file.Tracks {
 		if x.HasText() && x.Obstacle == "" {
 			continue
 		}
-		if t, reason := newTrack(x, head[x]); t != nil {
-			r.tracks = append(r.tracks, *t)
-		} else {
+		switch t, reason := newTrack(x, head[x]); {
+		case t == nil:
 			omit(x, reason)
+		case x.IsEnabled:
+			enabled = append(enabled, *t)
+		default:
+			disabled = append(disabled, *t)
 		}
 	}
-	main, others := media.SelectMain(r.tracks, func(t track) media.Kind { return t.Kind }, track.rank)
-	for ; len(others) > 0 && !others[0].IsAudio(); others = others[1:] {
-		omit(others[0].source, index.SecondVideo)
-	}
-	r.tracks = append(main, others...)
+	r.tracks = mainFirst(append(enabled, disabled...), omit)
 	for len(r.tracks) > 0 && head[r.tracks[0].source] == nil {
 		omit(r.tracks[0].source, index.NoEarlyFrames)
 		r.tracks = r.tracks[1:]
@@ -60,19 +60,31 @@ func (r *reader) selectTracks(head firstBlocks) (omitted []index.TrackInfo) {
 	return omitted
 }
 
-// rank is lower for what trakRank prefers, and then for a default track.
-func (t track) rank() (rank int) {
-	x, isRare := t.source, slices.Contains([]media.Codec{media.AC3, media.EAC3, media.FLAC}, t.Codec)
-	for _, isWorse := range []bool{x.Role != media.Main, isRare, !x.IsEnabled, !x.IsDefault} {
-		rank *= 2
-		if isWorse {
-			rank++
+// mainFirst returns the main video and audio, and then the other audio in the order that its keys have always had.
+func mainFirst(all []track, omit func(*matroska.Track, string)) (sorted []track) {
+	var labels []media.Track
+	for _, t := range all {
+		labels = append(labels, t.Track.Track)
+	}
+	main := media.SelectMain(labels)
+	for _, i := range main {
+		all[i].IsReselected = index.IsReselected(labels, i, index.FormerFileRanks)
+		sorted = append(sorted, all[i])
+	}
+	for _, i := range index.FormerOrder(labels, index.FormerFileRanks) {
+		if !slices.Contains(main, i) {
+			sorted = append(sorted, all[i])
 		}
 	}
-	return rank
+	for i, t := range all {
+		if !t.IsAudio() && i != main[0] {
+			omit(t.source, index.SecondVideo)
+		}
+	}
+	return sorted
 }
 
-// NewTrack describes a video or audio track, given its first blocks, or else says why it is left out.
+// newTrack describes a video or audio track, given its first blocks, or else says why it is left out.
 func newTrack(x *matroska.Track, blocks []matroska.Block) (t *track, reason string) {
 	describe := describerOf(x)
 	switch {
@@ -109,9 +121,11 @@ func (r *reader) addTracks(a *index.Builder, omitted []index.TrackInfo) {
 		}
 	}
 	a.SetInitSegment()
+	a.TextRevision = index.TextRevision
 	for _, x := range r.file.Tracks {
 		if x.HasText() && x.Obstacle == "" {
-			a.AddText(x.Track, x.Format(), func(ctx context.Context, f index.File, n int) ([]media.Cue, error) {
+			info := index.TrackInfo{Track: x.Track, Format: x.Format()}
+			a.AddText(info, func(ctx context.Context, f index.File, n int) ([]media.Cue, error) {
 				return r.readCues(rangesOf(ctx, f), x, a.Segments[n])
 			})
 		}
@@ -182,7 +196,7 @@ func describeVideo(x *matroska.Track, frame []byte) *track {
 	if t == nil {
 		return nil
 	}
-	t.Framing = framing
+	t.Framing, t.Matrix = framing, x.Matrix
 	return &track{Track: *t, source: x}
 }
 

@@ -22,6 +22,9 @@ type otherTrak struct {
 // addOtherTraks calls add for each track of a movie that is not selected and can become an alternate. The others are
 // left out, and so is one for which add fails with a FormatError.
 func addOtherTraks(a *index.Builder, m *bmff.Movie, selected []selectedTrak, add func(*otherTrak) error) error {
+	if slices.ContainsFunc(m.Texts, func(t *bmff.Trak) bool { return new(t.Labels()).TitleRole() != media.Main }) {
+		a.TextRevision = index.TextRevision
+	}
 	for _, t := range slices.Concat(m.Traks, m.Texts) {
 		if slices.ContainsFunc(selected, func(s selectedTrak) bool { return s.Trak == t }) {
 			continue
@@ -91,7 +94,7 @@ func addProgressive(a *index.Builder, x *otherTrak, lead selectedTrak, plan *seg
 	}
 	x.alignWith(&a.Tracks[0], lead)
 	if x.format != "" {
-		a.AddText(of.Track, x.CodecName(), tableCues(a, t, of, x.format))
+		a.AddText(index.TrackInfo{Track: of.Track, Format: x.CodecName()}, tableCues(a, t, of, x.format))
 		a.Weight += t.memorySize()
 		return nil
 	}
@@ -197,7 +200,8 @@ func addFragmented(
 	}
 	a.Weight += int64(64 * len(r.points))
 	if x.format != "" {
-		a.AddText(x.track.Track, x.CodecName(), SampleCues(a, r, 0, x.track.ClockRate, x.format))
+		info := index.TrackInfo{Track: x.track.Track, Format: x.CodecName()}
+		a.AddText(info, SampleCues(a, r, 0, x.track.ClockRate, x.format))
 		return nil
 	}
 	head, err := r.readHead(s, first)

@@ -25,7 +25,7 @@ func Open(a *index.Builder, from *index.Source) error {
 		return err
 	}
 	var audio string
-	if slices.ContainsFunc(m.Traks, func(t *bmff.Trak) bool { return rareAudioRank(t) > 0 }) {
+	if slices.ContainsFunc(m.Traks, hasRareAudio) {
 		audio = a.Head.Codecs
 	}
 	a.Version, a.Plays = index.VersionHash(s.Size(), moov, a.Tracks[0].Matrix, []byte(audio)), true

@@ -19,7 +19,7 @@ type selectedTrak struct {
 	edits              []bmff.EditListEntry
 }
 
-// selectTracks selects one video and one audio track with supported codecs, in the order of trakRank.
+// selectTracks selects one video and one audio track with supported codecs.
 func selectTracks(a *index.Builder, m *bmff.Movie) (selected []selectedTrak, err error) {
 	traks := slices.Clone(m.Traks)
 	if !m.IsFragmented && slices.ContainsFunc(traks, func(t *bmff.Trak) bool { return t.SampleCount() > 0 }) {
@@ -27,12 +27,16 @@ func selectTracks(a *index.Builder, m *bmff.Movie) (selected []selectedTrak, err
 			return t.SampleCount() == 0 && len(t.Table("stts", 2)) == 0 // an empty track
 		})
 	}
-	traks = slices.DeleteFunc(traks, func(t *bmff.Trak) bool {
-		one, err := trakTrack(t)
-		return one == nil && err == nil // an unsupported codec
-	})
-	main, _ := media.SelectMain(traks, func(t *bmff.Trak) media.Kind { return t.Kind }, trakRank)
-	for _, t := range main {
+	labels := make([]media.Track, len(traks)) // without a kind for an unsupported codec
+	for i, t := range traks {
+		if one, err := trakTrack(t); one != nil {
+			labels[i] = one.Track
+		} else if err != nil {
+			labels[i] = t.Labels()
+		}
+	}
+	for _, i := range media.SelectMain(labels) {
+		t := traks[i]
 		one, err := trakTrack(t)
 		if err != nil {
 			return nil, index.Malformed("%v", err)
@@ -41,6 +45,7 @@ func selectTracks(a *index.Builder, m *bmff.Movie) (selected []selectedTrak, err
 		if err != nil {
 			return nil, index.Malformed("%v", err)
 		}
+		one.IsReselected = index.IsReselected(labels, i, index.FormerFileRanks)
 		a.Tracks, selected = append(a.Tracks, *one), append(selected, selectedTrak{t, edits[0], edits})
 	}
 	if selected == nil {
@@ -48,12 +53,6 @@ func selectTracks(a *index.Builder, m *bmff.Movie) (selected []selectedTrak, err
 	}
 	a.SetInitSegment()
 	return selected, nil
-}
-
-// trakRank is lower for a track that is preferred: for the main audio, then for common audio codecs, and then for
-// enabled tracks.
-func trakRank(t *bmff.Trak) int {
-	return 8*t.Rank() + 2*rareAudioRank(t) + int(bit(!t.IsEnabled))
 }
 
 // trakTrack describes a trak box. It returns nil for an unsupported codec.
@@ -118,12 +117,10 @@ func usedEntries(t *bmff.Trak) (used []int) {
 	return used
 }
 
-// rareAudioRank returns 1 for audio codecs that many players lack, 2 for those that most lack, and 0 otherwise. Some of
-// these players then refuse the video too.
-func rareAudioRank(t *bmff.Trak) int {
+// hasRareAudio reports whether a track has an audio codec that many players lack.
+func hasRareAudio(t *bmff.Trak) bool {
 	entry, _, _ := t.Entries[0].Decode()
-	if x, ok := entry.(*box.AudioSampleEntryBox); ok && index.AudioCodec(x) >= "mp4a.A" { // such as DTS and Vorbis
-		return 2
-	}
-	return int(bit(slices.Contains([]string{"ac-3", "ec-3", "fLaC"}, t.Entries[0].Type())))
+	x, ok := entry.(*box.AudioSampleEntryBox)
+	isExotic := ok && index.AudioCodec(x) >= "mp4a.A" // such as DTS and Vorbis
+	return isExotic || slices.Contains([]string{"ac-3", "ec-3", "fLaC"}, t.Entries[0].Type())
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/teletext"
 	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/mp4"
 	"weir/splitter/mpegts"
@@ -17,15 +18,15 @@ func (d *Demuxer) readAll(near int64, pieces ...[]byte) ([]mpegts.Stream, error)
 }
 
 // AddOtherStreams labels the main audio of a transport stream, and calls add for each other audio or teletext track,
-// with a demuxer for the first track and that one. It returns a demuxer for the first track and all markers. head is
-// the start of the stream. Audio that it lacks is looked for in tail.
-func AddOtherStreams(a *index.Builder, d *Demuxer, add func(*Demuxer), head, tail []byte) (markers *Demuxer) {
+// with a demuxer for the first track and that one. It returns a demuxer for the first track and all markers. parts
+// has the start of the stream, and optionally its end and samples, for the tracks that the start lacks.
+func AddOtherStreams(a *index.Builder, d *Demuxer, add func(*Demuxer), parts [][]byte) (markers *Demuxer) {
 	markers = &Demuxer{read: d.readAll, Tracks: d.Tracks[:1], Streams: slices.Clip(d.Streams[:1])}
-	missing, unsupportedTracks := programOf(slices.Concat(d.initPSI, [][]byte{head})[0])
+	missing, unsupportedTracks := programOf(slices.Concat(d.initPSI, parts)[0])
 	var seen []int
 	unmatched := []int{0, 1}[:len(d.Streams)] // the asset's own tracks
-	for part, ts := range [][]byte{head, tail} {
-		if part > 0 && len(missing) == 0 || ts == nil {
+	for part, ts := range parts {
+		if part > 0 && len(missing) == 0 && len(parts) <= 2 {
 			break
 		}
 		found, _ := d.readAll(0, ts) // packed audio has no others
@@ -60,9 +61,14 @@ func AddOtherStreams(a *index.Builder, d *Demuxer, add func(*Demuxer), head, tai
 	for _, t := range unsupportedTracks {
 		if t.Codec == "DVB" || t.Codec == "PGS" {
 			omitStream(a, t, index.ImageSubtitles)
+		} else if t.Kind == media.Text && t.Codec == media.Teletext {
+			omitStream(a, t, "is left out, because its script is not supported")
 		} else if t.Kind != media.Data {
 			omitStream(a, t, index.Unsupported)
 		}
+	}
+	if len(markers.Streams) > 2 && slices.ContainsFunc(unsupportedTracks, mayBeUnannounced) {
+		a.ReviseVersion() // earlier releases left unannounced SCTE-35 out of the emsg boxes
 	}
 	return markers
 }
@@ -94,6 +100,11 @@ func omitStream(a *index.Builder, t media.Track, reason string) {
 	a.Tracks[0].Omit(t, index.StreamFormat(t), reason)
 }
 
+// mayBeUnannounced reports whether an unsupported stream may turn out to have subtitles or SCTE-35.
+func mayBeUnannounced(t media.Track) bool {
+	return t.Kind == media.Data && (t.Codec == media.Teletext || t.Codec == "STREAM TYPE 0X06")
+}
+
 // programOf returns the tracks that the PMT in ts lists.
 func programOf(ts []byte) (supported, unsupported []media.Track) {
 	psi := mpegts.NewDemuxer(nil)
@@ -119,7 +130,11 @@ func (r *reader) addAlternate(a *index.Builder, d *Demuxer) {
 	read := func(ctx context.Context, f index.File, n int) ([]media.Cue, error) {
 		return other.readCues(ctx, f, a.Segments[n])
 	}
-	a.AddText(d.Tracks[1].Track, index.StreamFormat(d.Streams[1].Track), read)
+	info := index.TrackInfo{Track: d.Tracks[1].Track, Format: index.StreamFormat(d.Streams[1].Track)}
+	if teletext.NeedsGuess(info.Language) {
+		info.Warning = teletext.GuessWarning
+	}
+	a.AddText(info, read)
 }
 
 // readCues returns the teletext pages that are shown during a segment.

@@ -55,11 +55,13 @@ const sampleRateWarning = "the AAC audio is silent where its sample rate changes
 // the end of another program, or with an ad.
 func (d *Demuxer) AdoptAudio(parts ...[]byte) {
 	i, votes := len(d.Streams)-1, map[int]int{}
-	best := d.Streams[i]
+	best, isReselected := d.Streams[i], d.Tracks[i].IsReselected
 	for _, part := range parts {
 		found, _ := d.read(0, part) // a damaged part has no vote
 		isOther := func(x mpegts.Stream) bool { return x.Audio == nil || best.Audio != nil && !isSameCodec(&x, &best) }
-		for _, x := range mainStreams(slices.DeleteFunc(found, isOther)) {
+		main, isOtherChoice := mainStreams(slices.DeleteFunc(found, isOther))
+		isReselected = isReselected || isOtherChoice
+		for _, x := range main {
 			votes[x.ClockRate]++
 			if best.Audio == nil || votes[x.ClockRate] > votes[best.ClockRate] {
 				best = x
@@ -73,7 +75,8 @@ func (d *Demuxer) AdoptAudio(parts ...[]byte) {
 	if err != nil {
 		return
 	}
-	if t.IsRevised, best.Frames = true, nil; d.LacksAudio {
+	t.IsRevised, t.IsReselected, best.Frames = true, isReselected, nil
+	if d.LacksAudio {
 		t.StartsLate, d.LacksAudio, d.Tracks[0].Warnings = true, false, &index.WarningSet{}
 		d.Tracks, d.Streams = append(d.Tracks, t), append(d.Streams, best)
 		return
@@ -85,19 +88,26 @@ func (d *Demuxer) AdoptAudio(parts ...[]byte) {
 
 // surveyAudio samples the whole file for AdoptAudio, if the reads so far have met no audio or a second sample rate.
 func (r *reader) surveyAudio(ctx context.Context, f index.File) error {
-	const probes = 7
 	if !r.LacksAudio && !slices.Contains(r.Tracks[len(r.Tracks)-1].Warnings.All, sampleRateWarning) {
 		return nil
 	}
-	var parts [][]byte
+	parts, err := r.sampleParts(ctx, f)
+	if err == nil {
+		r.AdoptAudio(parts...)
+	}
+	return err
+}
+
+// sampleParts returns parts from all over the file, each with the PAT and the PMT.
+func (r *reader) sampleParts(ctx context.Context, f index.File) (parts [][]byte, err error) {
+	const probes = 7
 	for i := range int64(probes) {
 		at := r.size * (2*i + 1) / (2 * probes)
 		b, err := r.readBytes(ctx, f, at, at+scanSize)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		parts = append(parts, slices.Concat(r.psi, tsrtp.Packets(b)))
 	}
-	r.AdoptAudio(parts...)
-	return nil
+	return parts, nil
 }

@@ -32,12 +32,13 @@ func newDemuxer(read func(int64, ...[]byte) ([]mpegts.Stream, error), ts []byte)
 	if err != nil {
 		return nil, index.Malformed("%v", err)
 	}
-	for _, x := range mainStreams(all) {
+	main, isReselected := mainStreams(all)
+	for _, x := range main {
 		t, err := tsTrack(&x)
 		if err != nil {
 			return nil, err
 		}
-		x.Frames = nil
+		t.IsReselected, x.Frames = isReselected, nil
 		d.Tracks, d.Streams = append(d.Tracks, t), append(d.Streams, x)
 	}
 	d.hasUnusedTracks = len(all) > len(d.Tracks)
@@ -56,16 +57,16 @@ func (d *Demuxer) noteOmissions(ts []byte) {
 	}
 }
 
-// mainStreams selects a video and an audio stream. Audio codecs that many players lack are the last choice.
-func mainStreams(all []mpegts.Stream) []mpegts.Stream {
-	main, _ := media.SelectMain(all, func(x mpegts.Stream) media.Kind { return x.Kind }, func(x mpegts.Stream) int {
-		isCommon := x.Audio == nil || x.Audio.Codec == media.AAC || x.Audio.Codec == media.Opus
-		if isCommon {
-			return 0
-		}
-		return 1
-	})
-	return main
+// mainStreams selects a video and an audio stream, and reports index.IsReselected for the last of them.
+func mainStreams(all []mpegts.Stream) (main []mpegts.Stream, isReselected bool) {
+	var labels []media.Track
+	for _, x := range all {
+		labels = append(labels, x.Track)
+	}
+	for _, i := range media.SelectMain(labels) {
+		main, isReselected = append(main, all[i]), index.IsReselected(labels, i, index.FormerTSRanks)
+	}
+	return main, isReselected
 }
 
 // Demux implements index.Demuxer.
@@ -103,6 +104,8 @@ func (d *Demuxer) Frames(near time.Duration, pieces ...[]byte) ([]mpegts.Stream,
 			if typ.Audio != nil && typ.Audio.FitsADTS {
 				conformAAC(&d.Tracks[i], &all[i], typ.Audio.ADTS)
 			}
+		} else if typ.Codec.IsSparse() { // the PMT may not announce it
+			all[i].Track = typ.Track
 		} else if k = slices.IndexFunc(found, isSameKind); k >= 0 && typ.Audio != nil && !d.hasUnusedTracks {
 			d.Tracks[i].Warnings.Add(fmt.Sprintf("the %s audio is silent where it changes to %s; re-encode the file",
 				codec.Name(string(typ.Codec)), codec.Name(string(found[k].Codec))))

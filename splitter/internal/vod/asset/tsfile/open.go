@@ -69,7 +69,15 @@ func Open(a *index.Builder, s *index.Source) error {
 	}
 	a.Reader, a.Weight = r, int64(len(a.Segments)*48+len(r.psi)+index.MaxSeekPoints*16)
 	tail := slices.Concat(r.psi, tsrtp.Packets(known.Ranges[len(known.Ranges)-1].Data))
-	markers := AddOtherStreams(a, r.Demuxer, func(d *Demuxer) { r.addAlternate(a, d) }, s.Data, tail)
+	var samples [][]byte
+	if _, unsupported := programOf(r.psi); slices.ContainsFunc(unsupported, mayBeUnannounced) {
+		if samples, err = r.sampleParts(s.Ctx, known); err != nil {
+			return err
+		}
+	}
+	a.TextRevision = index.TextRevision
+	add := func(d *Demuxer) { r.addAlternate(a, d) }
+	markers := AddOtherStreams(a, r.Demuxer, add, append([][]byte{s.Data, tail}, samples...))
 	r.addEvents(a, markers)
 	return nil
 }
