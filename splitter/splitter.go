@@ -125,6 +125,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		return nil, err
 	}
 	router.Feeds, env.Publishers.Feeds = env.Feeds, env.Feeds
+	router.Timeshift = env.Timeshift
 	env.Router = web.NewRouter(router)
 	s.servers = protocol.NewServers(env, flags)
 	s.servers.Pushes.SetConfigured(pushes)

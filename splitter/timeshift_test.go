@@ -169,11 +169,28 @@ func TestTimeshiftURLs(t *testing.T) {
 			"weir_past_main_none_all.m3u8":    `404 `,
 			"weir_past_main_av_t0-1.m4s":      `404 `,
 			"weir_past_main_av_p1-0-999.m3u8": `200 `,
+			"live.mp4?utc=1":                  `400 .*always live.*index.m3u8`,
+			"snapshot.mp4?%75tc=1":            `400 .*always live`,
+			"weir_low.m3u8?utc=1":             `400 .*always live`,
+			"rewind.m3u8?utc=1&duration=1m":   `404 .*nothing is recorded`,
 			"../other/rewind.m3u8":            `404 `,
 		} {
 			status, body := e.fetch(name)
 			if !regexp.MustCompile("(?s)^" + want).MatchString(fmt.Sprint(status, " ", body)) {
 				t.Errorf("%s: got %d %s, want %s", name, status, body, want)
+			}
+		}
+	})
+}
+
+func TestTimeOfUnrecordedSourceIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTimeshiftCluster(t)
+		c.timeshift = ""
+		e := c.add("a")
+		for _, name := range []string{"", "index.m3u8", "live.mp4"} {
+			if status, body := e.fetch(name + "?utc=1"); status != 404 || !strings.Contains(body, "omit utc") {
+				t.Errorf("%s: %d %.100s", name, status, body)
 			}
 		}
 	})

@@ -165,9 +165,21 @@ func (h *authHook) ready() error {
 	return h.breaker.degradedErr()
 }
 
-// query returns the hook's decision, from the cache if possible. Identical concurrent queries share one request, which
-// continues even if the viewer that started it disconnects. Errors are *proxy.Refusal.
+// query returns the hook's decision. Errors are *proxy.Refusal. An anonymous viewer who is denied the past gets a
+// challenge only if the live stream needs credentials too, since players send a password only after one.
 func (h *authHook) query(ctx context.Context, q hookRequest) (*Grant, error) {
+	g, err := h.queryCached(ctx, q)
+	if err != nil && !q.hasCredentials() && proxy.Refused(err).Reason == proxy.Forbidden {
+		q.UTC, q.Query = "", proxy.QueryFilter{"utc", "lutc", "duration"}.Strip(q.Query)
+		_, liveErr := h.queryCached(ctx, q)
+		err = cmp.Or(liveErr, err)
+	}
+	return g, err
+}
+
+// queryCached returns one decision, from the cache if possible. Identical concurrent queries share one request, which
+// continues even if the viewer that started it disconnects.
+func (h *authHook) queryCached(ctx context.Context, q hookRequest) (*Grant, error) {
 	if q.size() > maxHookRequest {
 		return nil, refuse(proxy.BadRequest, "request is too large for the auth hook")
 	}

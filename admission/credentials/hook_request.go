@@ -162,7 +162,8 @@ func parseHookAllow(header http.Header, q *hookRequest) (*hookResult, error) {
 
 func hookDenial(status int, q *hookRequest) *hookResult {
 	reason := proxy.Forbidden
-	if status == http.StatusUnauthorized || !q.hasCredentials() {
+	needsLogin := !q.hasCredentials() && q.UTC == "" // for the past, see authHook.query
+	if status == http.StatusUnauthorized || needsLogin {
 		reason = proxy.Unauthorized
 	}
 	return &hookResult{refusal: refuse(reason, "auth hook denied the request"), expires: time.Now().Add(hookDenyTTL)}

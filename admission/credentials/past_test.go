@@ -88,3 +88,20 @@ func TestCachedApprovalExcludesThePast(t *testing.T) {
 		}
 	}
 }
+
+func TestHookDeniesThePastToAnonymousViewer(t *testing.T) {
+	for denied, want := range map[string]proxy.Reason{"utc": proxy.Forbidden, "read": proxy.Unauthorized} {
+		var s *hookServer
+		s = newHookServer(t, func(w http.ResponseWriter, _ *http.Request) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if strings.Contains(s.body, denied) {
+				w.WriteHeader(http.StatusForbidden)
+			}
+		})
+		c := newAccessProbe(t, Options{Hook: s.URL})
+		if err := c.Check(t.Context(), streamViewer("/index.m3u8?utc=5", ""), signedAt); reasonOf(err) != want {
+			t.Errorf("a hook that denies %s: %v, want %s", denied, err, want)
+		}
+	}
+}

@@ -345,8 +345,14 @@ func (e Entry) Append(b []byte) []byte {
 	} {
 		b = appendAttribute(b, a[0], a[1])
 	}
-	if e.Catchup > 0 { // Kodi takes only whole days
-		b = fmt.Appendf(b, ` catchup="shift" catchup-days="%.0f"`, math.Ceil(e.Catchup.Hours()/24))
+	if e.Catchup > 0 {
+		separator := "?"
+		if strings.Contains(e.URL, "?") {
+			separator = "&"
+		}
+		// Kodi takes only whole days. With catchup="shift", it ignores a rewind or pause of less than a minute.
+		b = fmt.Appendf(b, ` catchup="append" catchup-source="%sutc={utc}" catchup-days="%.0f"`,
+			separator, math.Ceil(e.Catchup.Hours()/24))
 	}
 	return append(b, ","+strings.Map(controlToSpace, e.Name)+"\n"+e.URL+"\n"...)
 }

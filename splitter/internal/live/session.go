@@ -43,7 +43,11 @@ func (r *Registry) join(ctx context.Context, gate proxy.Admitter, v *proxy.Viewe
 	if v.Recorded {
 		return nil, &proxy.Refusal{Reason: proxy.Forbidden, Err: errRecordingsOnly}
 	}
-	f, err := r.OpenFor(ctx, v, r.KeyOf(v.Path, v.Query, v.Taken))
+	k := r.KeyOf(v.Path, v.Query, v.Taken)
+	if err := k.CheckLive(v.Query, r.TimeshiftWindow(v.Path) > 0); err != nil {
+		return nil, err
+	}
+	f, err := r.OpenFor(ctx, v, k)
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package live
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -89,6 +90,30 @@ func (r *Registry) TimeshiftWindow(path string) time.Duration {
 		}
 	}
 	return rule.Window
+}
+
+// AsksForPast reports whether a query names a time to play from.
+func AsksForPast(query string) bool {
+	if query == "" {
+		return false
+	}
+	values, _ := url.ParseQuery(query) // it returns the valid parameters
+	return values.Has("utc")
+}
+
+// CheckLive refuses a query that names a time, for a request that would get the live stream of k. A time that is part
+// of the key is left to the origin.
+func (k StreamKey) CheckLive(query string, isRecorded bool) error {
+	switch {
+	case !AsksForPast(query), AsksForPast(k.Query):
+		return nil
+	case isRecorded:
+		return &proxy.Refusal{Reason: proxy.BadRequest, Detail: "this output is always live; " +
+			"utc works with index.m3u8, manifest.mpd, .ts, clip.mp4, clip.ts, RTSP and the player"}
+	}
+	return &proxy.Refusal{
+		Reason: proxy.NotFound, Detail: "this stream is not recorded (-timeshift); omit utc to play it live",
+	}
 }
 
 // IsTimeshifted reports whether the feed is to be recorded.

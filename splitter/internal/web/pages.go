@@ -51,7 +51,7 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 	ctx, v := r.Context(), proxy.ViewerFrom(r.Context())
 	at, isSource := v.Route.Stream, s.cfg.Feeds.IsSource(v.Route.Stream)
 	isSelectedByQuery := v.Route.Query != "" && live.Height(v.Route.Query) == 0 // and thus not recorded
-	hasTimeshift := s.cfg.Feeds.TimeshiftWindow(at) > 0 && !isSelectedByQuery
+	hasTimeshift := s.cfg.Timeshift.Keeps(at) > 0 && !isSelectedByQuery
 	_, asksForPast, err := timeshift.ParseQuery(r.URL.Query())
 	if hasTimeshift && err != nil {
 		s.Refuse(w, err)

@@ -45,6 +45,9 @@ type Route struct {
 	// Accepts reports whether the route serves a request. If it is nil, the route serves all but those of peer edges.
 	Accepts func(*http.Request) bool
 	Serve   Handler
+	// ServePast replaces Serve if the query names a time, and the stream is time-shifted. If it is nil, the router
+	// refuses such a request.
+	ServePast Handler
 	// Hit serves files whose names start with Prefix, bypassing net/http. It returns nil to leave the request to Serve.
 	Hit func(*proxy.FastRequest, proxy.Route) *proxy.FastResponse
 }

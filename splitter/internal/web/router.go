@@ -15,6 +15,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/timeshift"
 )
 
 // Config configures a Router.
@@ -29,7 +30,8 @@ type Config struct {
 	Channels []string               // paths of the linear channels
 	Assets   []string               // paths of the VOD assets that have a mount of their own
 
-	Publishing Publishing // may be nil
+	Publishing Publishing         // may be nil
+	Timeshift  *timeshift.Archive // may be nil
 	Posters    Posters
 	EmbedSites []string // see page.Player
 }
@@ -63,7 +65,9 @@ type Router struct {
 func NewRouter(cfg Config) *Router {
 	s := &Router{FileTimeout: defaultFileTimeout, Thumbnails: newThumbnails(), cfg: cfg, files: newFileCache()}
 	s.exports.workers = semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))
-	s.Handle(Route{Kind: proxy.RoutePage, Suffix: "/", Serve: s.servePlayer, Accepts: acceptsPage})
+	s.Handle(Route{
+		Kind: proxy.RoutePage, Suffix: "/", Serve: s.servePlayer, ServePast: s.servePlayer, Accepts: acceptsPage,
+	})
 	s.Handle(Route{Kind: proxy.RoutePreview, Suffix: "/" + posterName, Serve: s.servePoster, IsFor: s.hasPoster})
 	return s
 }
@@ -120,7 +124,7 @@ func (s *Router) servePreflight(w http.ResponseWriter, r *http.Request) bool {
 func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	route := s.resolved(p.Viewer, http.MethodGet, p.Path)
 	if own := s.reserved(route.Suffix); own != nil {
-		if own.Kind != route.Kind || own.Hit == nil {
+		if own.Kind != route.Kind || own.Hit == nil || strings.Contains(p.Query, "utc=") {
 			return nil
 		}
 		return own.Hit(p, route)
@@ -175,7 +179,7 @@ func (s *Router) handlerFor(r *http.Request, route proxy.Route) Handler {
 	switch {
 	case !isRead(r.Method) && entry == nil, v.Recorded, route.Kind == proxy.RouteVOD:
 	case entry != nil && (entry.Accepts == nil && !v.Peer || entry.Accepts != nil && entry.Accepts(r)):
-		return s.authorized(route, entry.Serve)
+		return s.authorized(route, entry)
 	case v.Peer, entry != nil && route.Stream != path:
 	case s.rootEntry(path) != nil:
 		return s.rootEntry(path).Serve
@@ -189,10 +193,14 @@ func (s *Router) handlerFor(r *http.Request, route proxy.Route) Handler {
 	return nil
 }
 
-// authorized returns a handler that authorizes the stream of route, and calls serve with a StreamViewer in the context.
-func (s *Router) authorized(route proxy.Route, serve Handler) Handler {
+// authorized returns a handler that authorizes the stream of route, and serves it with a StreamViewer in the context.
+func (s *Router) authorized(route proxy.Route, entry *Route) Handler {
 	return func(w http.ResponseWriter, r *http.Request) bool {
+		var serve Handler
 		v, err := s.authorize(r.Context(), route)
+		if err == nil {
+			serve, err = s.liveOrPast(v, entry)
+		}
 		switch {
 		case err == nil:
 			return serve(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
@@ -202,6 +210,18 @@ func (s *Router) authorized(route proxy.Route, serve Handler) Handler {
 		s.Refuse(w, err)
 		return true
 	}
+}
+
+// liveOrPast returns the handler for the time that v asks for, or a refusal if the route cannot serve that time.
+func (s *Router) liveOrPast(v *proxy.Viewer, entry *Route) (Handler, error) {
+	if v.Peer || v.Publish || !live.AsksForPast(v.Query) {
+		return entry.Serve, nil
+	}
+	isRecorded := s.cfg.Timeshift.Keeps(v.Route.Stream) > 0
+	if isRecorded && entry.ServePast != nil {
+		return entry.ServePast, nil
+	}
+	return entry.Serve, KeyOf(v).CheckLive(v.Query, isRecorded)
 }
 
 // authorize returns the StreamViewer of a request, and an error if its credentials do not cover the stream of route.

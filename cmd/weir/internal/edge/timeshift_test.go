@@ -31,7 +31,7 @@ func TestTimeshiftConfigErrors(t *testing.T) {
 		"origin: rtsp://a/#timeshift=2h":                    "only valid for -source",
 		"timeshift.dir: " + list:                            "not a directory",
 		dir + "timeshift: 2h":                               "expected PATH=DURATION",
-		dir + "timeshift:\n  /a: 1h\n  /b: 7d":              "line 4: -timeshift /b=7d: must be 0, or a duration",
+		dir + "timeshift:\n  /a: 1h\n  /b: 7x":              "line 4: -timeshift /b=7x: must be 0, or a duration",
 		dir + "timeshift.disk: 0":                           "1MiB or more",
 		dir + "mode: cache":                                 "-timeshift.dir needs splitter",
 		limited + "timeshift: /tv/=1h":                      "all channels of the list /tv",

@@ -52,7 +52,7 @@ const (
 // register adds the routes that exist only for time-shifted streams. They must precede the live ones.
 func (s *pastServer) register() {
 	route := web.Route{
-		Kind: proxy.RouteSegmented, Serve: s.serve,
+		Kind: proxy.RouteSegmented, Serve: s.serve, ServePast: s.serve,
 		IsFor: func(stream string) bool { return s.Timeshift.Keeps(stream) > 0 },
 	}
 	for _, route.Suffix = range []string{rewindIndexName, rewindManifestName} {
@@ -65,12 +65,9 @@ func (s *pastServer) register() {
 	}
 	route.Prefix, route.Excludes, route.Hit = "/"+segmented.Prefix, nil, s.serveFast
 	s.Router.Handle(route)
-	s.Router.Handle(web.Route{Kind: proxy.RoutePreview, IsFor: route.IsFor, Suffix: rangesName, Serve: s.serveRanges})
-}
-
-// isRequested reports whether a request for a live playlist or manifest asks for the past instead.
-func (s *pastServer) isRequested(r *http.Request, route proxy.Route) bool {
-	return isEntry(route.Suffix) && s.Timeshift.Keeps(route.Stream) > 0 && r.URL.Query().Has("utc")
+	s.Router.Handle(web.Route{
+		Kind: proxy.RoutePreview, IsFor: route.IsFor, Suffix: rangesName, Serve: s.serveRanges, ServePast: s.serveRanges,
+	})
 }
 
 func (s *pastServer) serve(w http.ResponseWriter, r *http.Request) bool {
@@ -211,7 +208,7 @@ func (s *pastServer) renderOnce(
 // viewOf returns the part of a window that a request for a playlist or manifest asks for.
 func viewOf(name string, query url.Values, now time.Time) (v segmented.View, err error) {
 	v.Began = now
-	if isEntry(name) {
+	if isEntry(name) || name == rewindIndexName || name == rewindManifestName {
 		v.Range, _, err = timeshift.ParseQuery(query)
 	} else if m := flussonicName.FindStringSubmatch(name[1:]); m != nil {
 		start, duration, ago := cmp.Or(m[1], m[2], m[4]), m[3], m[5]

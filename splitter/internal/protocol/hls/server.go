@@ -69,10 +69,12 @@ func Register(cfg Config) (record func(context.Context)) {
 	kept, _ := lru.New[live.StreamKey, hls.PlaylistContinuity](maxContinuities) // fails only for a size below 1
 	s.outputs.New = func(f *live.Feed) *feedOutput { return newFeedOutput(f, &s.Config, kept) }
 	route := web.Route{Kind: proxy.RouteSegmented, Elementary: true, Accepts: accepts, Serve: s.serve}
+	route.ServePast = s.past.serve
 	for _, route.Suffix = range []string{indexName, plainName, manifestName} {
 		cfg.Router.Handle(route)
 	}
 	route.Suffix, route.Prefix, route.Hit = "", "/"+hls.Prefix, s.serveFast
+	route.ServePast = nil
 	cfg.Router.Handle(route)
 	return s.record
 }
@@ -96,9 +98,6 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 	if v.Peer && v.Route.Suffix == windowName {
 		s.serveWindows(w, r, s.Feeds.Active(web.KeyOf(v)))
 		return true
-	}
-	if s.past.isRequested(r, v.Route) {
-		return s.past.serve(w, r)
 	}
 	f, err := s.openFeed(r.Context(), v)
 	switch {

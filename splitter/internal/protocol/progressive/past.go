@@ -1,6 +1,7 @@
 package progressive
 
 import (
+	"cmp"
 	"mime"
 	"net/http"
 	"path"
@@ -11,11 +12,13 @@ import (
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/replay"
-	"weir/splitter/internal/web"
 )
 
 // absolutePrefix starts Flussonic's name for MPEG-TS from a time, as in /tv/one/timeshift_abs-1798300000.ts.
 const absolutePrefix = "timeshift_abs-"
+
+// pauseTimeout is the write timeout of the past. Players pause by not reading, and then hold only one segment.
+const pauseTimeout = time.Hour
 
 // absoluteTime returns the time in such a URL path, and the path of its stream. That is "" for other URLs, and for
 // streams that are not time-shifted.
@@ -35,18 +38,10 @@ func (s *server) hasClips(stream string) bool {
 	return s.Archive.Keeps(stream) > 0 && !s.Feeds.IsSource(stream+"/clip") && !s.Feeds.HasPublisher(stream+"/clip")
 }
 
-// orPast returns a handler that serves the requests for the past as MPEG-TS, and leaves the others to serveLive.
-func (s *server) orPast(serveLive web.Handler) web.Handler {
-	return func(w http.ResponseWriter, r *http.Request) bool {
-		query := r.URL.Query()
-		if stream, start := s.absoluteTime(r.URL.Path); stream != "" {
-			query.Set("utc", start)
-		}
-		if !query.Has("utc") || s.Archive.Keeps(proxy.ViewerFrom(r.Context()).Route.Stream) == 0 {
-			return serveLive(w, r)
-		}
-		return s.servePast(w, r, query.Get("utc"), s.playPast)
-	}
+// servePastTS serves MPEG-TS from the time in the path or the query.
+func (s *server) servePastTS(w http.ResponseWriter, r *http.Request) bool {
+	_, start := s.absoluteTime(r.URL.Path)
+	return s.servePast(w, r, cmp.Or(start, r.URL.Query().Get("utc")), s.playPast)
 }
 
 // serveClip serves clip.mp4 and clip.ts.
@@ -92,6 +87,7 @@ func (s *server) playPast(w http.ResponseWriter, r *http.Request, req replay.Req
 	}
 	w.Header()["Weir-Warning"] = stream.Warnings()
 	ctx, out := s.newRawWriter(w, r, "video/mp2t")
+	out.lag = max(out.lag, pauseTimeout)
 	viewer := &httpViewer{meter: s.Feeds.Counters(req.Stream).NewMeter(ticket), out: out}
 	defer func() { out.end(err == nil) }()
 	if r.Method != http.MethodHead {

@@ -41,12 +41,16 @@ type server struct {
 func Register(cfg Config) {
 	s, r := &server{cfg, replay.NewClips(cfg.Archive, cfg.Log)}, cfg.Router
 	const kind = proxy.RouteContinuous
+	clip := web.Route{Kind: proxy.RouteClip, IsFor: s.hasClips, Serve: s.serveClip, ServePast: s.serveClip}
+	for _, clip.Suffix = range []string{"/clip.mp4", "/clip.ts"} {
+		r.Handle(clip)
+	}
 	r.Handle(
-		web.Route{Kind: kind, Resolve: s.streamOf, Accepts: web.AcceptAll, Serve: s.orPast(s.serveGroup)},
-		web.Route{Kind: proxy.RouteClip, Suffix: "/clip.mp4", IsFor: s.hasClips, Serve: s.serveClip},
-		web.Route{Kind: proxy.RouteClip, Suffix: "/clip.ts", IsFor: s.hasClips, Serve: s.serveClip},
+		web.Route{
+			Kind: kind, Resolve: s.streamOf, Accepts: web.AcceptAll, Serve: s.serveForeignURL, ServePast: s.servePastTS,
+		},
 		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: s.withWebSocket(r.WithFeed(s.serveMP4))},
-		web.Route{Kind: kind, Suffix: ".ts", Serve: s.orPast(r.WithFeed(s.serveTS))},
+		web.Route{Kind: kind, Suffix: ".ts", Serve: r.WithFeed(s.serveTS), ServePast: s.servePastTS},
 		web.Route{Kind: kind, Suffix: ".flv", Elementary: true, Serve: r.WithFeed(s.serveFLV)},
 		web.Route{Kind: kind, Suffix: web.MountSuffix, Elementary: true, Accepts: acceptsMount, Serve: s.serveMount},
 		web.Route{Kind: proxy.RoutePreview, Suffix: ".m3u", Serve: s.serveM3U},
@@ -70,9 +74,12 @@ func (s *server) streamOf(path string) string {
 	return stream
 }
 
-// serveGroup serves a multicast group as MPEG-TS at a udpxy or msd_lite URL. It ignores the query, with which clients
-// of those programs set buffer sizes.
-func (s *server) serveGroup(w http.ResponseWriter, r *http.Request) bool {
+// serveForeignURL serves the URLs of streamOf. It ignores the query with which clients of udpxy and msd_lite set buffer
+// sizes.
+func (s *server) serveForeignURL(w http.ResponseWriter, r *http.Request) bool {
+	if stream, _ := s.absoluteTime(r.URL.Path); stream != "" {
+		return s.servePastTS(w, r)
+	}
 	if f, err := s.Router.OpenFeed(r.Context(), proxy.ViewerFrom(r.Context())); err != nil {
 		s.Router.Refuse(w, err)
 	} else {

@@ -57,7 +57,11 @@ func (r streamResolver) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Vie
 		return nil, vodErr
 	case err != nil:
 		return nil, err
-	case v.Method == "DESCRIBE":
+	}
+	if err := n.CheckLive(v.Query, false); err != nil { // only now, since the next mode gets the query of a recording
+		return nil, err
+	}
+	if v.Method == "DESCRIBE" {
 		own.described = f.StreamKey // for a peer, it may be an input
 	}
 	return r.s.streams.Of(f), nil
