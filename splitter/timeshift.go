@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/source"
@@ -107,11 +108,49 @@ func (s *Splitter) TimeshiftDisk() stream.TimeshiftDisk {
 		if t.IsFailing {
 			one.Error = t.LastError
 		}
+		if t.IsRecording && t.Kept < t.Window/2 {
+			one.Warning = s.explainShortWindow(t, status.Budget)
+		}
 		all = append(all, one)
+	}
+	if s.CanTimeshift() {
+		all = s.addUnrecorded(all)
 	}
 	return stream.TimeshiftDisk{
 		UsedBytes: status.Used, LimitBytes: status.Budget, Error: status.LastError, Streams: all,
 	}
+}
+
+func (s *Splitter) explainShortWindow(t timeshift.StreamStatus, budget int64) string {
+	remedy := "raise -timeshift.disk"
+	if budget < int64(s.opt.TimeshiftDisk) {
+		remedy = "free space on the disk of -timeshift.dir"
+	}
+	return fmt.Sprintf("only %v of %v fit; %s, or shorten the windows", t.Kept.Round(time.Second), t.Window, remedy)
+}
+
+// addUnrecorded adds a warning for each running stream that this edge should record, and does not. all stays sorted.
+func (s *Splitter) addUnrecorded(all []stream.Timeshift) []stream.Timeshift {
+	const firstSegmentTimeout = 20 * time.Second
+	for _, f := range s.env.Feeds.Streams() {
+		if !f.IsTimeshifted() || f.State() != live.Up || time.Since(f.Since()) < firstSegmentTimeout {
+			continue
+		}
+		if _, isElsewhere := f.PreferredHolder(); isElsewhere || f.Peer() != "" {
+			continue
+		}
+		i, isListed := slices.BinarySearchFunc(all, f.Path, func(t stream.Timeshift, path string) int {
+			return strings.Compare(t.Path, path)
+		})
+		if !isListed {
+			window := s.env.Timeshift.Keeps(f.Path)
+			all = slices.Insert(all, i, stream.Timeshift{Path: f.Path, WindowS: window.Seconds(), Ranges: timeRanges(nil)})
+		}
+		if !all[i].Recording {
+			all[i].Warning = "nothing is recorded; the stream needs keyframes and a codec that HLS can carry, such as H.264"
+		}
+	}
+	return all
 }
 
 // Timeshift describes the window of the stream at path, with the ranges of the whole cluster, and the rest from the

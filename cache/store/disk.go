@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/diskspace"
 	"weir/proxy/filelock"
 	"weir/proxy/inherit"
 )
@@ -137,7 +138,7 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 		},
 	}
 	d.index = newIndex[diskFileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
-	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: freeSpace}
+	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: diskspace.Of}
 	d.backoff.log = o.Log
 	d.changed.L = &d.mu
 	if err := d.lockDir(); err != nil {

@@ -2,7 +2,6 @@ package store
 
 import (
 	"errors"
-	"math"
 	"os"
 	"syscall"
 )
@@ -15,14 +14,4 @@ func allocate(f *os.File, size int64) error {
 		return &os.PathError{Op: "fallocate", Path: f.Name(), Err: err}
 	}
 	return nil
-}
-
-// freeSpace returns the free and total bytes of the file system that holds dir.
-func freeSpace(dir string) (free, total int64) {
-	var s syscall.Statfs_t
-	if syscall.Statfs(dir, &s) != nil {
-		return math.MaxInt64 / 2, 0
-	}
-	block := int64(s.Bsize) //nolint:unconvert // the type differs between architectures
-	return int64(s.Bavail) * block, int64(s.Blocks) * block
 }

@@ -2,13 +2,7 @@
 
 package store
 
-import (
-	"math"
-	"os"
-)
+import "os"
 
 // allocate does nothing on this platform, so a full disk is detected only when writing.
 func allocate(*os.File, int64) error { return nil }
-
-// freeSpace reports unlimited space on this platform, so a full disk is detected only when writing.
-func freeSpace(string) (free, total int64) { return math.MaxInt64 / 2, 0 }

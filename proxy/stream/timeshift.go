@@ -9,7 +9,8 @@ type Timeshift struct {
 	Ranges    []TimeRange `json:"ranges"`   // oldest first
 	Bytes     int64       `json:"bytes"`    // at this edge, like the rest
 	Recording bool        `json:"recording"`
-	Error     string      `json:"error,omitempty"` // while the recording fails
+	Error     string      `json:"error,omitempty"`   // while the recording fails
+	Warning   string      `json:"warning,omitempty"` // while the stream runs, and keeps much less than its window
 }
 
 // A TimeRange is a time that has been recorded without a gap.

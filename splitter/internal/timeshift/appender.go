@@ -111,7 +111,7 @@ func (p *appender) store(s *Segment, content []byte) error {
 		charge += footerSize + fileOverhead
 	}
 	charge += 2 * int64(len(head)) // the index repeats it
-	if err := a.reserve(charge, a.cfg.Budget); err != nil {
+	if err := a.reserve(charge, a.budget.Load()); err != nil {
 		p.abandon(f, 0)
 		return err
 	}
@@ -142,7 +142,7 @@ func (p *appender) claimFile(s *Segment, window time.Duration) *localFile {
 	continues := s.Format == last.Format && s.Number == last.Number+1 && s.Start.Sub(last.End()).Abs() < maxHole
 	// Files are deleted whole, so each is a small part of its window and of its share of the budget.
 	isLong := time.Duration(s.Start.UnixNano()-f.start) >= min(max(window/20, 10*time.Second), 5*time.Minute)
-	isLarge := f.charged >= a.cfg.Budget/int64(16*a.appenders) || len(f.index.encoded) > maxIndexSize/2
+	isLarge := f.charged >= a.budget.Load()/int64(16*a.appenders) || len(f.index.encoded) > maxIndexSize/2
 	if isLong || isLarge || !continues {
 		p.closeFile()
 		return nil

@@ -10,12 +10,14 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/diskspace"
 	"weir/proxy/event"
 	"weir/proxy/filelock"
 	"weir/splitter/internal/loadcache"
@@ -58,6 +60,7 @@ type Archive struct {
 	contents *loadcache.Cache[*[]byte]
 	counters counters
 	disk     disk
+	budget   atomic.Int64       // Config.Budget, or less if the disk lacks the space
 	locked   chan struct{}      // closed when this process has first owned the directory
 	closing  context.Context    // done once it accepts no new appenders
 	refuse   context.CancelFunc // ends closing
@@ -86,6 +89,7 @@ type Archive struct {
 type disk struct {
 	write func(*os.File, []byte) (int, error)
 	seal  func(file) (file, error)
+	space func(dir string) (free, total int64)
 }
 
 // A stream has the files of a path at this edge. Archive.mu guards it.
@@ -100,6 +104,8 @@ type stream struct {
 	window  time.Duration // the same, but it outlasts the rule by orphanTTL
 	ruledAt time.Time     // when it last had a rule, or was loaded
 	failure failure
+
+	evictedTo time.Time // the end of the last file that has made room for others
 }
 
 // A localFile is a file that this process accounts for. Archive.mu guards it.
@@ -118,12 +124,13 @@ func (f *localFile) canDelete() bool { return !f.isBusy && time.Now().After(f.de
 // New locks and reads the directory, which it creates if necessary.
 func New(cfg Config) (*Archive, error) {
 	a := &Archive{
-		cfg: cfg, locked: make(chan struct{}), disk: disk{(*os.File).Write, file.seal},
+		cfg: cfg, locked: make(chan struct{}), disk: disk{(*os.File).Write, file.seal, diskspace.Of},
 		indexes:  loadcache.New[*index](indexCacheSize, cfg.Log),
 		contents: loadcache.New[*[]byte](segmentCacheSize, cfg.Log),
 		streams:  map[string]*stream{}, views: map[string]*view{}, changes: time.Now().UnixNano(),
 	}
 	a.closing, a.refuse = context.WithCancel(context.Background())
+	a.budget.Store(cfg.Budget)
 	if err := a.open(); err != nil {
 		return nil, fmt.Errorf("time-shift directory %s: %w", cfg.Dir, err)
 	}

@@ -327,6 +327,36 @@ func TestFullDiskMakesAGap(t *testing.T) {
 	})
 }
 
+func TestBudgetFollowsFreeSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 400 << 10
+		a := startArchive(t, time.Hour, Config{Dir: t.TempDir()}, func(a *Archive) {
+			a.disk.space = func(dir string) (int64, int64) { return size - diskUse(dir), size }
+		})
+		w := a.writer("/tv")
+		w.size = 30 << 10
+		w.record(40 * time.Second)
+		s := a.Status().Streams[0]
+		if used := diskUse(a.cfg.Dir); used > size || used < size/2 || len(s.Ranges) != 1 || s.Kept > 30*time.Second {
+			t.Errorf("%d bytes are used, and the status is %+v", used, s)
+		}
+	})
+}
+
+func TestListingFollowsDeletedFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, began := startArchive(t, time.Minute, Config{Dir: t.TempDir()}), time.Now()
+		a.writer("/tv").record(26 * time.Second)
+		before := a.Status().Used
+		proxytest.Must(t, os.Remove(storedFiles(t, a.cfg.Dir)[1]))
+		time.Sleep((checkRounds + 1) * tidyInterval)
+		a.wantRanges("/tv", began, 0, 10, 20, 26)
+		if s := a.Status(); s.Used >= before || s.Streams[0].Kept != time.Minute {
+			t.Errorf("the status is %+v", s)
+		}
+	})
+}
+
 func TestHangingDiskBlocksOnlyItsRecorder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hangs atomic.Bool

@@ -26,9 +26,13 @@ const (
 	retryDelay = time.Minute
 	// fullDiskDelay is how long the disk must be full before files are given up for new ones.
 	fullDiskDelay = 30 * time.Second
+	// maxHeadroom is the most space that the files leave free on a disk that is smaller than the budget.
+	maxHeadroom = 256 << 20
+	// checkRounds is after how many tidyIntervals the files of a stream are compared with its directory.
+	checkRounds = 4
 )
 
-var errBudget = errors.New("the disk budget is too small for the segments that are being written")
+var errBudget = errors.New("-timeshift.disk or the free space is too small for the segments that are being written")
 
 // grace returns how long a file stays after it has left its window, for players with an older playlist.
 func grace(window time.Duration) time.Duration {
@@ -60,14 +64,24 @@ func (a *Archive) reserve(n, limit int64) error {
 		if err := a.remove(s, f); err != nil {
 			return err
 		}
+		a.update(func() { s.evictedTo = time.Unix(0, f.until()) })
 	}
 	return nil
 }
 
-// noteFullDisk gives up a sixteenth of the files for each fullDiskDelay in which writes fail for lack of space. A disk
-// that is smaller than the budget thus keeps the newest media, and one that is briefly full loses none.
+// fitBudget limits the budget to what the disk has room for.
+func (a *Archive) fitBudget() {
+	a.deleting.Lock() // or a file may count neither as used nor as free
+	defer a.deleting.Unlock()
+	room, _ := a.disk.space(a.cfg.Dir)
+	a.update(func() { room += a.used })
+	a.budget.Store(min(a.cfg.Budget, max(room-min(room/8, maxHeadroom), 1)))
+}
+
+// noteFullDisk gives up a sixteenth of the files for each fullDiskDelay in which writes fail for lack of space. That
+// keeps the newest media under a limit that fitBudget cannot see, such as a quota.
 func (a *Archive) noteFullDisk() {
-	limit := a.cfg.Budget
+	limit := a.budget.Load()
 	a.update(func() {
 		since := time.Since(a.fullAt)
 		if since >= fullDiskDelay {
@@ -137,14 +151,18 @@ func (a *Archive) allStreams() []*stream {
 
 // expireFiles deletes the files that exceed their window or the budget, until ctx is done.
 func (a *Archive) expireFiles(ctx context.Context) {
-	for last := time.Now(); ctx.Err() == nil; proxy.Sleep(ctx, tidyInterval) {
+	for last, round := time.Now(), 0; ctx.Err() == nil; proxy.Sleep(ctx, tidyInterval) {
 		now := time.Now()
 		a.noteClockStep(clockStep(last))
-		last = now
+		last, round = now, round+1
 		for _, s := range a.allStreams() {
+			if round%checkRounds == 0 {
+				a.dropMissing(s)
+			}
 			a.expire(s, now)
 		}
-		if err := a.reserve(0, a.cfg.Budget); !errors.Is(err, errBudget) {
+		a.fitBudget()
+		if err := a.reserve(0, a.budget.Load()); !errors.Is(err, errBudget) {
 			a.report("cannot delete a time-shift file", err)
 		}
 	}
@@ -153,6 +171,28 @@ func (a *Archive) expireFiles(ctx context.Context) {
 func (a *Archive) noteClockStep(step time.Duration) {
 	if step > maxClockStep {
 		a.update(func() { a.expiresAt = time.Now().Add(clockStepDelay) })
+	}
+}
+
+// dropMissing forgets the files of a stream that another program has deleted.
+func (a *Archive) dropMissing(s *stream) {
+	missing := map[string]*fileRef{}
+	a.update(func() {
+		for _, f := range s.files {
+			missing[f.String()] = f.fileRef
+		}
+	})
+	entries, err := os.ReadDir(a.dirOf(s.path))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return // reads and writes report it
+	}
+	for _, e := range entries {
+		delete(missing, e.Name())
+	}
+	for _, ref := range missing { // a file that has been sealed meanwhile has another one
+		if f := a.claim(s, func(f *localFile) bool { return f.fileRef == ref }); f != nil {
+			a.report("cannot delete a time-shift file", a.remove(s, f))
+		}
 	}
 }
 

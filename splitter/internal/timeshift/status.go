@@ -33,6 +33,7 @@ type Status struct {
 type StreamStatus struct {
 	Path        string
 	Window      time.Duration // 0 if it is no longer time-shifted
+	Kept        time.Duration // Window, or less if the budget has cut it
 	Ranges      []Range       // within the window, if there is one
 	Bytes       int64
 	IsRecording bool
@@ -58,7 +59,7 @@ func (a *Archive) Status() (status Status) {
 		return status
 	}
 	a.update(func() {
-		status = Status{Used: a.used, Budget: a.cfg.Budget}
+		status = Status{Used: a.used, Budget: a.budget.Load()}
 		if time.Since(a.reportedAt) < 5*retryDelay { // one that persists is reported again by then
 			status.LastError = errorText(a.problem)
 		}
@@ -68,6 +69,7 @@ func (a *Archive) Status() (status Status) {
 		var files []file
 		a.update(func() {
 			files, t.Bytes, t.IsRecording = s.snapshot(), s.bytes(), s.appenders > 0
+			t.Kept = min(t.Window, time.Since(s.evictedTo))
 			t.IsFailing, t.LastError, t.LastErrorAt = s.failure.isOngoing, errorText(s.failure.err), s.failure.at
 		})
 		t.Ranges = unionOf(files)

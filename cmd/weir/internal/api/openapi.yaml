@@ -990,12 +990,13 @@ components:
         bytes: {<<: *count, description: On this edge's disk.}
         recording: {type: boolean, description: This edge is recording it.}
         error: {type: string, description: Why the recording fails at this edge.}
+        warning: {type: string, description: Why the running stream keeps less than half of its window.}
     TimeshiftDisk:
       type: object
       required: [used_bytes, limit_bytes, streams]
       properties:
         used_bytes: *count
-        limit_bytes: {<<: *count, description: "`-timeshift.disk`, or 0 without `-timeshift.dir`."}
+        limit_bytes: {<<: *count, description: "`-timeshift.disk` as far as the disk has room, or 0 without `-timeshift.dir`."}
         error: {type: string, description: The latest problem with files that are already written.}
         streams: {type: array, items: {$ref: "#/components/schemas/Timeshift"}}
     Cache:

@@ -27,6 +27,9 @@ func (s *Server) timeshiftAlerts() (all []Alert) {
 		if t.Error != "" {
 			all = append(all, Alert{Path: t.Path, Message: "the time-shift recording fails", Error: t.Error})
 		}
+		if t.Warning != "" {
+			all = append(all, Alert{Path: t.Path, Message: "time-shift keeps less than its window", Error: t.Warning})
+		}
 	}
 	return all
 }

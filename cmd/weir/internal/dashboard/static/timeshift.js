@@ -18,7 +18,7 @@ export const timeshiftFacts = w => w && {
     gapsOf(w) && `${formatCount(gapsOf(w))} ${gapsOf(w) > 1 ? 'gaps' : 'gap'}`,
     `${formatBytes(w.bytes)} at this edge`,
   ].filter(Boolean).join(', '),
-  'Recording error': w.error,
+  'Recording error': w.error ?? w.warning,
 };
 
 const stateOf = w =>
@@ -31,7 +31,7 @@ export function timeshiftTable() {
     columns: [
       {title: 'Stream', cell: streamLink},
       {title: 'State', isUnlabeled: true, cell: stateOf},
-      {title: 'Error', kind: 'wide', isUnlabeled: true, cell: w => w.error},
+      {title: 'Error', kind: 'wide', isUnlabeled: true, cell: w => w.error ?? w.warning},
       {title: 'Recorded', kind: 'number', cell: formatRecorded},
       {title: 'Gaps', kind: 'number', cell: w => formatCount(gapsOf(w))},
       {title: 'Size', kind: 'number', cell: w => formatBytes(w.bytes)},
