@@ -78,7 +78,7 @@ func (t *runLengthTable) add(value int64) {
 }
 
 // Add appends frames to the track with the given key, as one chunk. init has only that track. Its parameters may
-// change, but its codec may not, because players do not follow that.
+// change, but its codec and sample rate may not, because players do not follow that.
 func (x *FileIndex) Add(key, language string, init *InitSegment, frames []media.Frame) error {
 	if len(frames) == 0 {
 		return nil
@@ -92,6 +92,9 @@ func (x *FileIndex) Add(key, language string, init *InitSegment, frames []media.
 	t := x.tracks[i]
 	if t.family() != c.family() {
 		return fmt.Errorf("the codec changes from %s to %s", t.CodecString, c.CodecString)
+	}
+	if t.SampleRate != c.SampleRate {
+		return fmt.Errorf("the sample rate changes from %d to %d Hz", t.SampleRate, c.SampleRate)
 	}
 	entry := slices.IndexFunc(t.entries, func(e []byte) bool { return bytes.Equal(e, c.Entry) })
 	if entry < 0 {
@@ -141,10 +144,9 @@ func (x *FileIndex) Size() (n int) {
 }
 
 // Header returns the file up to its data. Edit lists limit it to the frames with a PTS from start to end, and to the
-// extent of the first track, which must exist.
+// extent of the first track, which must exist. If end is 0, the file shows all frames of all tracks.
 func (x *FileIndex) Header(start, end time.Duration) []byte {
-	start, end = max(start, x.tracks[0].firstPTS), min(end, x.tracks[0].endPTS)
-	end = max(start, end)
+	start, end = x.clamp(start, end)
 	const mdatHeader = 16
 	moov := func(dataAt int64) []byte {
 		boxes := [][]byte{mvhd(int((end - start).Milliseconds()), len(x.tracks))}
@@ -162,6 +164,18 @@ func (x *FileIndex) Header(start, end time.Duration) []byte {
 	}
 	header := slices.Concat(fileType, moov(int64(len(fileType)+len(moov(0))+mdatHeader)), uint32s(1), []byte("mdat"))
 	return binary.BigEndian.AppendUint64(header, uint64(mdatHeader+x.dataSize))
+}
+
+// clamp returns the times that Header shows.
+func (x *FileIndex) clamp(start, end time.Duration) (from, to time.Duration) {
+	from, to = x.tracks[0].firstPTS, x.tracks[0].endPTS
+	if end != 0 {
+		return max(start, from), max(start, from, min(end, to))
+	}
+	for _, t := range x.tracks {
+		from, to = min(from, t.firstPTS), max(to, t.endPTS)
+	}
+	return from, to
 }
 
 // edits returns the edts box (§8.6.5) for a movie from start to end, and the track's duration in milliseconds.

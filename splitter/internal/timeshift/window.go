@@ -99,6 +99,19 @@ func (w *Window) Ranges() []Range {
 	return rangesFrom(w.ranges, start)
 }
 
+// Stored returns the parts of r at which any rendition has media, including those that have recently left the window.
+func (w *Window) Stored(r Range) []Range {
+	ranges := rangesFrom(w.ranges, r.Start)
+	if r.IsOpen() {
+		return ranges
+	}
+	ranges = slices.DeleteFunc(ranges, func(o Range) bool { return !o.Start.Before(r.End) })
+	if n := len(ranges); n > 0 && ranges[n-1].End.After(r.End) {
+		ranges[n-1].End = r.End
+	}
+	return ranges
+}
+
 func (w *Window) end() time.Time { return w.ranges[len(w.ranges)-1].End }
 
 // Segments returns the segments of a rendition that overlap r, oldest first, including those that have recently left

@@ -98,14 +98,13 @@ func (s *server) playPast(w http.ResponseWriter, r *http.Request, req replay.Req
 
 func (s *server) sendClip(w http.ResponseWriter, r *http.Request, req replay.Request, ticket proxy.Ticket) error {
 	return s.clips.Serve(r.Context(), req, func(clip *replay.Clip) {
-		ext, contentType := path.Ext(r.URL.Path), "video/mp2t"
+		contentType := "video/mp2t"
 		if req.IsMP4 {
 			contentType = "video/mp4"
 		}
-		name := strings.ReplaceAll(req.Stream[1:], "/", "-") + clip.Start.UTC().Format("-20060102-150405Z") + ext
 		h := w.Header()
 		h.Set("Content-Type", contentType)
-		h.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
+		h.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": clip.FileName()}))
 		h.Set("Cache-Control", "private")
 		h.Set("Etag", clip.ETag)
 		h["Weir-Warning"] = clip.Warnings

@@ -1,15 +1,21 @@
 package replay
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"io"
+	"regexp"
+	"slices"
 	"sort"
+	"strings"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/rtp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/mp4"
@@ -19,8 +25,9 @@ import (
 const (
 	// maxClipDuration keeps the duration of a track within the 32 bits of an mdhd box.
 	maxClipDuration = 4 * time.Hour
-	// maxClipMemory bounds the index of one clip, in bytes. A clipPart takes about clipPartMemory.
-	maxClipMemory  = 24 << 20
+	// maxClipMemory bounds the index of one clip, in bytes. Four hours with uneven timestamps take 17 MB for video of
+	// 60 fps, and 8 MB for each language. A clipPart takes about clipPartMemory.
+	maxClipMemory  = 64 << 20
 	clipPartMemory = 400
 )
 
@@ -45,12 +52,55 @@ type clipPart struct {
 
 func (c *Clip) memory() int { return len(c.header) + clipPartMemory*len(c.parts) }
 
-// startsIn reports whether a window still has the clip's first segment.
-func (c *Clip) startsIn(ctx context.Context, w *timeshift.Window) bool {
-	p := c.parts[0]
-	middle := p.Start.Add(p.Duration / 2)
-	all, _ := w.Segments(ctx, p.rendition, timeshift.Range{Start: middle, End: middle.Add(1)}) // none after an error
-	return len(all) > 0
+// FileName returns a name with the stream's path and the UTC time. Publishers choose their paths, so it keeps only what
+// is safe in any directory.
+func (c *Clip) FileName() string {
+	const maxLabel = 200 // bytes
+	label := unsafeInName.ReplaceAllString(proxy.RedactPath(c.renderer.Stream), "-")
+	label = strings.TrimLeft(strings.ToValidUTF8(label[:min(len(label), maxLabel)], ""), "-.")
+	name := cmp.Or(label, "stream") + c.Start.UTC().Format("-20060102-150405Z")
+	if c.renderer.IsMP4 {
+		return name + ".mp4"
+	}
+	return name + ".ts"
+}
+
+var unsafeInName = regexp.MustCompile(`[/\\:*?"<>|[:cntrl:]]`)
+
+// LacksTracks reports whether the clip is MPEG-TS, and that cannot carry all tracks.
+func (c *Clip) LacksTracks() bool { return c.renderer.lacksTracks }
+
+// A ChangeError is the cause of a refusal of MP4, if the range is fit for it up to a time.
+type ChangeError struct{ At time.Time }
+
+func (e ChangeError) Error() string { return "the codec changes at " + e.At.UTC().Format(time.RFC3339) }
+
+var errNeedsTS = &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: "MP4 cannot carry this recording; use clip.ts"}
+
+// checkTransport refuses an MP4 whose video, or all of whose media, is only in the transport rendition.
+func (c *Clip) checkTransport(ctx context.Context, a *timeshift.Archive) error {
+	r := c.renderer.Range
+	if len(c.parts) > 0 {
+		i := slices.IndexFunc(c.parts, func(p clipPart) bool { return !p.init().HasVideo() })
+		if i < 0 {
+			return nil
+		}
+		r.Start = c.parts[i].Start
+	}
+	w, err := a.Window(ctx, c.renderer.Stream)
+	if err != nil {
+		return err
+	}
+	all, err := w.Segments(ctx, timeshift.TransportRendition, r)
+	i := slices.IndexFunc(all, func(s *timeshift.Segment) bool { return s.IsKey })
+	if i < 0 {
+		return err
+	}
+	content, err := a.ReadOnce(ctx, all[i])
+	if err == nil && (len(c.parts) == 0 || rtp.MP2T.IsKey(content[0])) {
+		return errNeedsTS
+	}
+	return err
 }
 
 // checkClip refuses a range that cannot be a clip, or not yet.
@@ -69,8 +119,8 @@ func checkClip(r timeshift.Range, w *timeshift.Window) error {
 	return nil
 }
 
-// newClip reads the media of a request once, to find the sizes of its parts.
-func newClip(ctx context.Context, a *timeshift.Archive, req Request) (*Clip, error) {
+// NewClip reads the media of a request once, to find the sizes of its parts.
+func NewClip(ctx context.Context, a *timeshift.Archive, req Request) (*Clip, error) {
 	c := &Clip{renderer: renderer{Request: req, read: a.ReadOnce}}
 	from := cursor{Request: req, archive: a}
 	var index mp4.FileIndex
@@ -86,7 +136,8 @@ func newClip(ctx context.Context, a *timeshift.Archive, req Request) (*Clip, err
 		}
 		return err
 	}
-	for err := error(nil); !errors.Is(err, io.EOF); err = from.visitNext(ctx, add) {
+	isEnd := func(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, ErrNotRecorded) }
+	for err := error(nil); !isEnd(err); err = from.visitNext(ctx, add) {
 		if err != nil {
 			return nil, err
 		}
@@ -94,11 +145,19 @@ func newClip(ctx context.Context, a *timeshift.Archive, req Request) (*Clip, err
 			return nil, &proxy.Refusal{Reason: proxy.BadRequest, Detail: "the clip has too many frames; shorten it"}
 		}
 	}
+	if req.IsMP4 {
+		if err := c.checkTransport(ctx, a); err != nil {
+			return nil, err
+		}
+	}
 	if c.Size == 0 {
-		return nil, errNotRecorded
+		return nil, ErrNotRecorded
 	}
 	first, last := c.parts[0], c.parts[len(c.parts)-1]
-	if req.IsMP4 {
+	switch {
+	case req.IsMP4 && req.IsUncut:
+		c.header = index.Header(0, 0)
+	case req.IsMP4:
 		c.header = index.Header(first.outputTime(req.Range.Start), last.outputTime(req.Range.End))
 	}
 	hash.Write(c.header)
@@ -112,27 +171,28 @@ func newClip(ctx context.Context, a *timeshift.Archive, req Request) (*Clip, err
 }
 
 // render returns the bytes of a part. It adds those of MP4 to index, unless that is nil.
-func (c *Clip) render(ctx context.Context, p *part, j *mpegts.Joiner, index *mp4.FileIndex) (data []byte, err error) {
+func (c *Clip) render(ctx context.Context, p *part, j *mpegts.Joiner, index *mp4.FileIndex) ([]byte, error) {
 	if !c.renderer.IsMP4 {
 		return c.renderer.ts(ctx, p, j)
 	}
 	chunks, err := c.renderer.chunks(ctx, p)
+	var data [][]byte
 	for _, x := range chunks {
 		if p.hasChanged && x.Kind == media.Video {
 			x.addParameterSets()
 		}
 		for i := range x.frames {
-			data = append(data, x.frames[i].Data...)
+			data = append(data, x.frames[i].Data)
 		}
 		if index == nil {
 			continue
 		}
 		if err := index.Add(x.Key, x.Language, x.Init, x.frames); err != nil {
 			detail := fmt.Sprintf("%v at utc=%d; end the clip there, or use clip.ts", err, p.Start.Unix())
-			return nil, &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: detail}
+			return nil, &proxy.Refusal{Reason: proxy.UnsupportedCodec, Err: ChangeError{p.Start}, Detail: detail}
 		}
 	}
-	return data, err
+	return bytes.Join(data, nil), err
 }
 
 // NewReader returns the clip's bytes. It calls sent with the number of those that it returns.

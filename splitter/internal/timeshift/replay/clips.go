@@ -55,14 +55,9 @@ func (c *Clips) Serve(ctx context.Context, req Request, serve func(*Clip)) error
 	if err := checkClip(req.Range, w); err != nil {
 		return err
 	}
-	key := fmt.Sprintf("%q %d %d %q %d %t",
-		req.Stream, req.Range.Start.UnixNano(), req.Range.End.UnixNano(), req.Language, req.Height, req.IsMP4)
-	prepare := func(ctx context.Context) (*Clip, int64, error) { return c.prepare(ctx, req, w) }
-	clip, err := c.cache.Get(ctx, key, prepare)
-	if err == nil && !clip.startsIn(ctx, w) {
-		c.cache.RemoveIf(key, clip)
-		clip, err = c.cache.Get(ctx, key, prepare)
-	}
+	key := fmt.Sprintf("%q %v %v %q %d %t",
+		req.Stream, req.Range, w.Stored(req.Range), req.Language, req.Height, req.IsMP4)
+	clip, err := c.cache.Get(ctx, key, func(ctx context.Context) (*Clip, int64, error) { return c.prepare(ctx, req, w) })
 	if err != nil {
 		return err
 	}
@@ -82,7 +77,7 @@ func (c *Clips) prepare(ctx context.Context, req Request, w *timeshift.Window) (
 		return nil, 0, errBusy
 	}
 	defer c.preparing.Release(1)
-	clip, err := newClip(ctx, c.archive, req)
+	clip, err := NewClip(ctx, c.archive, req)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -31,6 +31,8 @@ type Request struct {
 	Language string // see live.Language; "" for all audio
 	Height   int    // selects the nearest rendition of a ladder; 0 for the first
 	IsMP4    bool
+	// IsUncut selects all frames of the segments whose middle is in Range, so that adjacent ranges have each frame once.
+	IsUncut bool
 }
 
 const (
@@ -54,7 +56,8 @@ const (
 	origin = 2 * time.Second
 )
 
-var errNotRecorded = &proxy.Refusal{Reason: proxy.NotFound, Detail: "nothing is recorded in the requested range"}
+// ErrNotRecorded is the refusal of a range without media.
+var ErrNotRecorded = &proxy.Refusal{Reason: proxy.NotFound, Detail: "nothing is recorded in the requested range"}
 
 // A part is a segment with its place in the output. It is immutable.
 type part struct {
@@ -141,7 +144,7 @@ func (c *cursor) next(ctx context.Context) (*part, error) {
 				return nil, ctx.Err()
 			}
 		case c.last == nil:
-			return nil, errNotRecorded
+			return nil, ErrNotRecorded
 		default:
 			return nil, io.EOF
 		}
@@ -168,7 +171,11 @@ func (c *cursor) mayGrow(w *timeshift.Window) bool {
 
 // find returns the next part, or nil if the window does not have it.
 func (c *cursor) find(ctx context.Context, w *timeshift.Window) (*part, error) {
-	for _, r := range w.Ranges() {
+	ranges := w.Ranges()
+	if c.IsUncut {
+		ranges = w.Stored(c.Range)
+	}
+	for _, r := range ranges {
 		from := c.position()
 		if r.Start.Sub(from) > maxTransportSkip || c.last == nil && r.Start.After(from) {
 			from = r.Start
@@ -197,8 +204,8 @@ func (c *cursor) choose(ctx context.Context, w *timeshift.Window, from time.Time
 		if err != nil {
 			return nil, err
 		}
-		if i := slices.IndexFunc(all, func(s *timeshift.Segment) bool { return c.canFollow(name, s) }); i >= 0 {
-			found = append(found, &part{Segment: all[i], rendition: name})
+		if s := c.firstDecodable(name, slices.DeleteFunc(all, c.isUnwanted)); s != nil {
+			found = append(found, &part{Segment: s, rendition: name})
 		} else if c.last != nil && name == c.last.rendition && time.Since(c.position()) < settleDelay {
 			return nil, nil // the others are only sooner
 		}
@@ -212,16 +219,31 @@ func (c *cursor) choose(ctx context.Context, w *timeshift.Window, from time.Time
 	return slices.MinFunc(found, func(a, b *part) int { return cmp.Compare(c.rank(a), c.rank(b)) }), nil
 }
 
-// canFollow reports whether a segment has new media, which can be decoded after the last part.
-func (c *cursor) canFollow(rendition string, s *timeshift.Segment) bool {
+// isUnwanted reports whether a segment has no new media for the request.
+func (c *cursor) isUnwanted(s *timeshift.Segment) bool {
 	middle := s.Start.Add(s.Duration / 2)
+	isOutside := middle.Before(c.Range.Start) || !c.isBeforeEnd(middle)
 	switch {
-	case s.IsGap, middle.Before(c.lostTo):
-		return false
-	case c.last == nil:
-		return s.IsKey || c.lostTo.IsZero() // see moveToKeyframe
+	case s.IsGap, middle.Before(c.lostTo), c.IsUncut && isOutside:
+		return true
 	}
-	return middle.After(c.last.End()) && (s.IsKey || c.continues(rendition, s))
+	return c.last != nil && !middle.After(c.last.End())
+}
+
+// firstDecodable returns the first of a rendition's segments that can follow the last part, or nil. Video with intra
+// refresh has no keyframes, so it resumes anywhere after a gap.
+func (c *cursor) firstDecodable(rendition string, all []*timeshift.Segment) *timeshift.Segment {
+	isStart := c.last == nil && c.lostTo.IsZero() // see moveToKeyframe
+	for _, s := range all {
+		if isStart || s.IsKey || c.continues(rendition, s) {
+			return s
+		}
+	}
+	isSwitch := c.last != nil && c.last.rendition != rendition
+	if len(all) == 0 || isSwitch {
+		return nil
+	}
+	return all[0]
 }
 
 // continues reports whether a segment directly follows the last part. The transport rendition marks its own
@@ -252,7 +274,8 @@ func (c *cursor) rank(p *part) int {
 // place completes a part. It returns nil if its audio is still being recorded.
 func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *part, err error) {
 	p.isFirst, p.isBreak = c.last == nil, !c.continues(p.rendition, p.Segment)
-	if p.isFirst && !p.IsKey {
+	mayGoBack := c.lostTo.IsZero() && !c.IsUncut
+	if p.isFirst && !p.IsKey && mayGoBack {
 		if err := p.moveToKeyframe(ctx, w); err != nil {
 			return nil, err
 		}

@@ -26,8 +26,9 @@ import (
 // A renderer reads the media of parts. The same part and Joiner always give the same bytes.
 type renderer struct {
 	Request
-	read     func(context.Context, *timeshift.Segment) (timeshift.Content, error)
-	warnings []string // about the first part
+	read        func(context.Context, *timeshift.Segment) (timeshift.Content, error)
+	warnings    []string // about the first part
+	lacksTracks bool     // MPEG-TS has left out a track of any part
 }
 
 // A chunk is the frames that one track has in one segment, on the output's timeline.
@@ -65,7 +66,7 @@ func (r *renderer) chunks(ctx context.Context, p *part) (all []chunk, err error)
 // trim moves the frames to the output's timeline, and removes those outside the part and the requested range.
 func (r *renderer) trim(p *part, all []chunk) {
 	from, to := time.Duration(0), time.Duration(math.MaxInt64)
-	if !r.Range.IsOpen() {
+	if !r.Range.IsOpen() && !r.IsUncut {
 		to = unixTime(r.Range.End)
 	}
 	for i, f := range all[0].frames {
@@ -73,6 +74,9 @@ func (r *renderer) trim(p *part, all []chunk) {
 		if isStart || p.isBreak && i == 0 {
 			from = f.DTS
 		}
+	}
+	if r.IsUncut && p.isFirst {
+		from = 0
 	}
 	for i := range all {
 		c := &all[i]
@@ -153,6 +157,7 @@ func (r *renderer) mux(ctx context.Context, p *part, j *mpegts.Joiner) ([]byte, 
 	slices.SortStableFunc(all, func(a, b media.Frame) int { return cmp.Compare(a.DTS, b.DTS) })
 	ts, carried, err := j.Mux(tracks, all)
 	if len(carried) < len(tracks) {
+		r.lacksTracks = true
 		r.warn(p, "MPEG-TS cannot carry all tracks of the recording; clip.mp4 and HLS have them")
 	}
 	if err != nil {

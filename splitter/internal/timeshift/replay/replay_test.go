@@ -265,6 +265,43 @@ func TestRangesOfAClip(t *testing.T) {
 	})
 }
 
+func TestClipFollowsTheRecordedRanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, s := newFixture(t, 5*time.Minute), embedded(t)
+		f.record("main", 0, s[:50], 25, "v")
+		f.download(f.request(0, 20, true))
+		f.record("main", 9, s[51:101], 25, "v") // no segment starts with a keyframe, as with intra refresh
+		if clip, _ := f.download(f.request(0, 20, true)); len(clip.parts) != 4 {
+			t.Errorf("%d parts, want 4", len(clip.parts))
+		}
+	})
+}
+
+func TestMP4WithoutTheVideoIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 5*time.Minute)
+		f.record("main", 0, embedded(t)[:25], 25, "de")
+		for _, at := range []float64{0, 9} { // with and without audio
+			f.recordTransport(at, livetest.Clip(t))
+			if err := f.clips.Serve(t.Context(), f.request(at, 1, true), func(*Clip) {}); !errors.Is(err, errNeedsTS) {
+				t.Errorf("at %v s: %v", at, err)
+			}
+		}
+	})
+}
+
+func TestFileNameIsSafe(t *testing.T) {
+	for path, want := range map[string]string{
+		"/live/show": "live-show", "/.a/b\\c\n": "a-b-c-", "/a/key=secret": "a-key=…", "/...": "stream",
+		"/" + strings.Repeat("é", 200): strings.Repeat("é", 99),
+	} {
+		c := Clip{Start: time.Unix(0, 0), renderer: renderer{Request: Request{Stream: path}}}
+		if got := c.FileName(); got != want+"-19700101-000000Z.ts" {
+			t.Errorf("%q: %q", path, got)
+		}
+	}
+}
+
 func TestClipRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 5*time.Minute)

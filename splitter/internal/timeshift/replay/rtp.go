@@ -134,12 +134,12 @@ func (r *RTPSource) Seek(ctx context.Context, to time.Duration) (playout.Positio
 		req.Range.End = r.Until
 	}
 	next.stream = newStream(r.Archive, req, !r.isTransport())
-	var err error = errNotRecorded
+	var err error = ErrNotRecorded
 	if req.Range.Start.Before(time.Now()) {
 		err = next.advance(ctx)
 	}
-	if errors.Is(err, errNotRecorded) {
-		err = &proxy.Refusal{Reason: proxy.BadRange, Detail: errNotRecorded.Detail}
+	if errors.Is(err, ErrNotRecorded) {
+		err = &proxy.Refusal{Reason: proxy.BadRange, Detail: ErrNotRecorded.Detail}
 	}
 	if err != nil {
 		return playout.Position{}, 0, err
