@@ -71,7 +71,7 @@ part_large() {
 
 part_manual() { run -parallel 4 -run '^TestCommandsOfManual$' ./cmd/weir -args -reference; }
 
-part_past() { run -run "$past" $e2e/{browser,cluster} -args -past; }
+part_past() { run -run "$past" $e2e/{browser,cluster} ./splitter/internal/timeshift/replay -args -past; }
 
 # This repeats tier 2, so it is not verbose: the tests of other parts are skipped.
 part_race() {

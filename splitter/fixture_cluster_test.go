@@ -30,6 +30,7 @@ type simCluster struct {
 	began     time.Time
 	members   []string // of the ladder /cam for new edges; nil if that is the camera's stream
 	timeshift string   // the value of -timeshift for new edges
+	export    string   // that of -timeshift.export
 
 	mu             sync.Mutex // guards the fields below, and those of the edges
 	edges          []*simEdge
@@ -140,6 +141,7 @@ func (c *simCluster) start(e *simEdge) *simEdge {
 	o.Transport, o.Start = "tcp", "burst"
 	if c.timeshift != "" {
 		o.Timeshift, o.TimeshiftDir, o.TimeshiftDisk = c.timeshift, c.t.TempDir(), 1<<30
+		o.TimeshiftExport = c.export
 	}
 	e.edge = newUnstartedEdge(c.t, o, proxy.Env{Next: proxy.Refuse, Upstream: e, Gate: proxy.Open, Peers: e})
 	if c.members != nil {

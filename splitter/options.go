@@ -45,6 +45,8 @@ type Options struct {
 	TimeshiftDir string
 	// TimeshiftDisk limits the size of that directory.
 	TimeshiftDisk proxy.Bytes // default 10GiB
+	// TimeshiftExport lists the directories in which broadcasts are kept as PATH=DIRECTORY, separated by spaces.
+	TimeshiftExport string
 	// Linger is how long a stream is still pulled from its origin after the last viewer leaves, so that a returning
 	// viewer needs no new origin connection.
 	Linger time.Duration // default 10s
@@ -141,6 +143,9 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.Var(&o.TimeshiftDisk, "timeshift.disk",
 		"`size` limit of -timeshift.dir, at least 1MiB. If the windows need more, all become shorter. An hour of "+
 			"4 Mbit/s takes 1.7GiB")
+	fs.Var((*entryList)(&o.TimeshiftExport), "timeshift.export",
+		"`PATH=DIRECTORY` writes each broadcast of the time-shifted streams at and below PATH to a file that stays, "+
+			"when it ends and hourly, such as /live/=/var/lib/weir/events; repeatable")
 	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second,
 		"how long a stream is still pulled after its last viewer has left")
 	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second,
@@ -228,7 +233,7 @@ func (l *pushList) Set(s string) error { return (*entryList)(l).Set(s) }
 func (o *Options) Validate() error { return o.validate(o.protocolFlags()) }
 
 func (o *Options) validate(protocols *protocol.Flags) error {
-	errs := []error{protocols.Validate(), o.validateTimeshift()}
+	errs := []error{protocols.Validate(), o.validateTimeshift(), o.validateExport()}
 	bad := func(flag string, v any, want string) {
 		errs = append(errs, fmt.Errorf("%s %v: must be %s", flag, v, want))
 	}

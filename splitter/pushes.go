@@ -19,11 +19,13 @@ func pushRules(fs *flag.FlagSet) []push.Rule {
 	return rules
 }
 
-// Change applies the values of -abr, -timeshift and -push in fs. Pushes that stay the same keep their connections.
+// Change applies the values of -abr, -timeshift, -timeshift.export and -push in fs. Pushes that stay the same keep
+// their connections.
 func (s *Splitter) Change(fs *flag.FlagSet) {
 	s.changeLadders(func(c *ladderConfig) { c.configured = fs.Lookup("abr").Value.String() })
 	if s.CanTimeshift() {
 		s.env.Feeds.SetTimeshiftRules(timeshiftRules(fs))
+		s.setExportRules(fs.Lookup("timeshift.export").Value.String())
 	}
 	s.servers.Pushes.SetConfigured(pushRules(fs))
 }

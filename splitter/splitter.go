@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"weir/proxy"
 	"weir/splitter/flow"
@@ -26,6 +27,7 @@ import (
 	"weir/splitter/internal/pull"
 	"weir/splitter/internal/push"
 	"weir/splitter/internal/timeshift"
+	"weir/splitter/internal/timeshift/export"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
 	"weir/splitter/multicast"
@@ -41,6 +43,9 @@ type Splitter struct {
 	listing publish.Listing
 	ladders ladderConfig
 	servers *protocol.Servers
+
+	exporter    *export.Exporter // nil unless CanTimeshift
+	exportRules atomic.Pointer[live.TimeshiftRules]
 }
 
 var (
@@ -184,6 +189,9 @@ func (s *Splitter) Run(ctx context.Context) error {
 	if s.env.Timeshift != nil {
 		wg.Go(func() { s.env.Timeshift.Run(archive) })
 	}
+	if s.exporter != nil {
+		wg.Go(func() { s.exporter.Run(ctx) })
+	}
 	wg.Go(func() { s.env.Elector.Run(core) })
 	wg.Go(func() { <-ctx.Done(); s.env.Feeds.Drain() })
 	s.servers.Run(ctx)
@@ -210,6 +218,9 @@ func (s *Splitter) Yield() {
 	s.env.Publishers.Yield()
 	s.servers.Pushes.Yield()
 	s.env.Timeshift.Yield()
+	if s.exporter != nil {
+		s.exporter.Yield()
+	}
 }
 
 // Hit implements proxy.FastHandler.

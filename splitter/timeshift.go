@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -44,17 +45,29 @@ func (o *Options) validateTimeshift() error {
 	return nil
 }
 
-// CheckTimeshift reports the values of -source that ask for time-shift although fs has no directory for it, and the
-// channel lists with a limit of pulls that -timeshift would record as a whole.
+// CheckTimeshift reports the values of -source that ask for time-shift although fs has no directory for it, the channel
+// lists with a limit of pulls that -timeshift would record as a whole, and exports of paths that are not recorded.
 func CheckTimeshift(fs *flag.FlagSet, sources, limitedLists []string) error {
 	var errs []error
 	hasDir := fs.Lookup("timeshift.dir").Value.String() != ""
+	var ofSources live.TimeshiftRules
 	for _, entry := range sources {
-		if path, target, _ := strings.Cut(entry, "="); !hasDir && source.Parse(target).Window() > 0 {
+		path, target, _ := strings.Cut(entry, "=")
+		if window := source.Parse(target).Window(); window > 0 && hasDir {
+			clean, _ := proxy.CleanPath(path) // the catalog reports an invalid one
+			ofSources = append(ofSources, live.TimeshiftRule{Path: clean, Window: window})
+		} else if window > 0 {
 			errs = append(errs, fmt.Errorf("-source %s=...: timeshift %w", path, ErrNoTimeshiftDir))
 		}
 	}
 	rules := timeshiftRules(fs)
+	exports, _ := live.ParseExportRules(fs.Lookup("timeshift.export").Value.String()) // Options reports the error
+	for _, x := range exports {
+		if !rules.HasWindowBelow(x) && !ofSources.HasWindowBelow(x) {
+			errs = append(errs, fmt.Errorf("-timeshift.export %s=...: nothing is recorded there; add a rule such as "+
+				"-timeshift %s/=3h", x.Path, strings.TrimSuffix(x.Path, "/")))
+		}
+	}
 	for _, list := range limitedLists {
 		if rule := rules.Match(list); rule.Window > 0 {
 			errs = append(errs, fmt.Errorf("-timeshift %s=...: it would pull all channels of the list %s, which has "+
@@ -77,11 +90,16 @@ func (s *Splitter) openArchive() (err error) {
 	if o.TimeshiftDir != "" {
 		rules, _ := live.ParseTimeshiftRules(o.Timeshift) // validated before
 		env.Feeds.SetTimeshiftRules(rules)
+		s.setExportRules(o.TimeshiftExport)
 		cfg.Metrics = env.Metrics
+		cfg.Exports = func(path string) ([]byte, error) { return s.exporter.PeerState(path) }
 	} else if cfg.Directory == nil {
 		return nil
 	}
 	env.Timeshift, err = timeshift.New(cfg)
+	if s.CanTimeshift() {
+		s.exporter = s.newExporter()
+	}
 	return err
 }
 
@@ -95,26 +113,33 @@ func (s *Splitter) IsTimeshifted(path string) bool {
 
 // TimeshiftDisk describes the recordings of this edge.
 func (s *Splitter) TimeshiftDisk() stream.TimeshiftDisk {
-	var status timeshift.Status
-	if s.CanTimeshift() {
-		status = s.env.Timeshift.Status()
+	if !s.CanTimeshift() {
+		return stream.TimeshiftDisk{Streams: []stream.Timeshift{}}
+	}
+	status, isDue := s.env.Timeshift.Status(), s.dueForRecording()
+	byPath := map[string]timeshift.StreamStatus{}
+	for _, path := range slices.AppendSeq(s.exporter.Paths(), maps.Keys(isDue)) {
+		byPath[path] = timeshift.StreamStatus{Window: s.env.Timeshift.Keeps(path)}
+	}
+	for _, t := range status.Streams {
+		byPath[t.Path] = t
 	}
 	all := []stream.Timeshift{}
-	for _, t := range status.Streams {
+	for _, path := range slices.Sorted(maps.Keys(byPath)) {
+		t := byPath[path]
 		one := stream.Timeshift{
-			Path: t.Path, WindowS: t.Window.Seconds(), Ranges: timeRanges(t.Ranges), Bytes: t.Bytes,
-			Recording: t.IsRecording,
+			Path: path, WindowS: t.Window.Seconds(), Ranges: timeRanges(t.Ranges), Bytes: t.Bytes,
+			Recording: t.IsRecording, Export: s.exporter.Status(path),
 		}
-		if t.IsFailing {
+		switch {
+		case t.IsFailing:
 			one.Error = t.LastError
-		}
-		if t.IsRecording && t.Kept < t.Window/2 {
+		case t.IsRecording && t.Kept < t.Window/2:
 			one.Warning = s.explainShortWindow(t, status.Budget)
+		case !t.IsRecording && isDue[path]:
+			one.Warning = "nothing is recorded; the stream needs keyframes and a codec that HLS can carry, such as H.264"
 		}
 		all = append(all, one)
-	}
-	if s.CanTimeshift() {
-		all = s.addUnrecorded(all)
 	}
 	return stream.TimeshiftDisk{
 		UsedBytes: status.Used, LimitBytes: status.Budget, Error: status.LastError, Streams: all,
@@ -129,28 +154,19 @@ func (s *Splitter) explainShortWindow(t timeshift.StreamStatus, budget int64) st
 	return fmt.Sprintf("only %v of %v fit; %s, or shorten the windows", t.Kept.Round(time.Second), t.Window, remedy)
 }
 
-// addUnrecorded adds a warning for each running stream that this edge should record, and does not. all stays sorted.
-func (s *Splitter) addUnrecorded(all []stream.Timeshift) []stream.Timeshift {
+// dueForRecording returns the paths of the running streams that this edge should be recording by now.
+func (s *Splitter) dueForRecording() map[string]bool {
 	const firstSegmentTimeout = 20 * time.Second
+	paths := map[string]bool{}
 	for _, f := range s.env.Feeds.Streams() {
 		if !f.IsTimeshifted() || f.State() != live.Up || time.Since(f.Since()) < firstSegmentTimeout {
 			continue
 		}
-		if _, isElsewhere := f.PreferredHolder(); isElsewhere || f.Peer() != "" {
-			continue
-		}
-		i, isListed := slices.BinarySearchFunc(all, f.Path, func(t stream.Timeshift, path string) int {
-			return strings.Compare(t.Path, path)
-		})
-		if !isListed {
-			window := s.env.Timeshift.Keeps(f.Path)
-			all = slices.Insert(all, i, stream.Timeshift{Path: f.Path, WindowS: window.Seconds(), Ranges: timeRanges(nil)})
-		}
-		if !all[i].Recording {
-			all[i].Warning = "nothing is recorded; the stream needs keyframes and a codec that HLS can carry, such as H.264"
+		if _, isElsewhere := f.PreferredHolder(); !isElsewhere && f.Peer() == "" {
+			paths[f.Path] = true
 		}
 	}
-	return all
+	return paths
 }
 
 // Timeshift describes the window of the stream at path, with the ranges of the whole cluster, and the rest from the

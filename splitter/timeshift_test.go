@@ -1,12 +1,15 @@
 package splitter_test
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
 	"math"
 	"net/http"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -51,16 +54,52 @@ var (
 func (e *simEdge) frameNumbers(playlist string) (all []int) {
 	for _, name := range pastFile.FindAllString(playlist, -1) {
 		_, body := e.fetch(name)
-		var latin1 []rune
-		for _, b := range []byte(body[strings.Index(body, "mdat"):]) {
-			latin1 = append(latin1, rune(b))
-		}
-		for _, m := range cameraSample.FindAllStringSubmatch(string(latin1), -1) {
-			r := []rune(m[1])
-			all = append(all, int(binary.BigEndian.Uint16([]byte{byte(r[0]), byte(r[1])})&0x7fff))
-		}
+		all = append(all, framesIn([]byte(body))...)
 	}
 	return all
+}
+
+// framesIn returns the numbers of the frames in an MP4.
+func framesIn(file []byte) (all []int) {
+	var latin1 []rune
+	for _, b := range file[bytes.Index(file, []byte("mdat")):] {
+		latin1 = append(latin1, rune(b))
+	}
+	for _, m := range cameraSample.FindAllStringSubmatch(string(latin1), -1) {
+		r := []rune(m[1])
+		all = append(all, int(binary.BigEndian.Uint16([]byte{byte(r[0]), byte(r[1])})&0x7fff))
+	}
+	return all
+}
+
+// The second file has media of both edges, so both want to write it.
+func TestClusterExportsEachFrameOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := newTimeshiftCluster(t), t.TempDir()
+		c.timeshift, c.export = "/cam=30s", "/="+dir
+		a := c.add("a")
+		time.Sleep(10 * time.Second)
+		c.add("b")
+		time.Sleep(10 * time.Second)
+		c.update(func() { a.isDraining = true })
+		a.Leave(t.Context())
+		time.Sleep(35 * time.Second)
+		names, _ := filepath.Glob(dir + "/cam-*Z*.mp4")
+		var frames []int
+		for _, name := range names {
+			file, err := os.ReadFile(name)
+			proxytest.Must(t, err)
+			frames = append(frames, framesIn(file)...)
+		}
+		for i := range frames {
+			if frames[i] != frames[0]+i {
+				t.Fatalf("frame %d follows %d in %v", frames[i], frames[i-1], names)
+			}
+		}
+		if len(frames) < 400 {
+			t.Errorf("%d frames in %v", len(frames), names)
+		}
+	})
 }
 
 // A stream without viewers is recorded once. Every edge plays all of it, also after the recording has moved.
@@ -183,15 +222,17 @@ func TestTimeshiftURLs(t *testing.T) {
 	})
 }
 
-func TestTimeOfUnrecordedSourceIsRefused(t *testing.T) {
+func TestTimeOfUnrecordedStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTimeshiftCluster(t)
-		c.timeshift = ""
-		e := c.add("a")
-		for _, name := range []string{"", "index.m3u8", "live.mp4"} {
-			if status, body := e.fetch(name + "?utc=1"); status != 404 || !strings.Contains(body, "omit utc") {
-				t.Errorf("%s: %d %.100s", name, status, body)
-			}
+		c := newSimCluster(t, 0)
+		if status, body := c.add("a").fetch("index.m3u8?utc=1"); status != http.StatusOK {
+			t.Errorf("an origin should get the query: %d %s", status, body)
+		}
+		c.members = []string{"/hi", "/lo"}
+		e := c.add("b")
+		e.fetch("index.m3u8")
+		if status, body := e.fetch("index.m3u8?utc=1"); status != 404 || !strings.Contains(body, "omit utc") {
+			t.Errorf("a ladder ignores the query, and should refuse it: %d %s", status, body)
 		}
 	})
 }

@@ -30,7 +30,8 @@ const (
 	PushDown Type = "push.down" // it has failed, and is retried
 	PushIdle Type = "push.idle" // it no longer sends or fails at this edge
 
-	TimeshiftGap Type = "timeshift.gap" // a slow, full or failing disk has interrupted a recording
+	TimeshiftGap      Type = "timeshift.gap"      // a slow, full or failing disk has interrupted a recording
+	TimeshiftExported Type = "timeshift.exported" // a file of -timeshift.export is complete
 )
 
 // An Event is a change in the state of a stream, an origin, a publisher or a push. It contains no credentials.
@@ -47,6 +48,7 @@ type Event struct {
 	Push           string    `json:"push,omitempty"`    // the ID of a push
 	Reason         string    `json:"reason,omitempty"`  // a stream.FailureReason
 	Error          string    `json:"error,omitempty"`
+	File           string    `json:"file,omitempty"` // of an export
 }
 
 // Capacity is the number of events that a Log keeps.

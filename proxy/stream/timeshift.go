@@ -11,6 +11,15 @@ type Timeshift struct {
 	Recording bool        `json:"recording"`
 	Error     string      `json:"error,omitempty"`   // while the recording fails
 	Warning   string      `json:"warning,omitempty"` // while the stream runs, and keeps much less than its window
+	Export    *Export     `json:"export,omitempty"`
+}
+
+// Export describes how far an edge has exported a stream.
+type Export struct {
+	Dir          string    `json:"dir"`
+	LastFile     string    `json:"last_file,omitempty"`
+	PendingSince time.Time `json:"pending_since,omitzero"` // the start of the oldest media that is in no file yet
+	Error        string    `json:"error,omitempty"`
 }
 
 // A TimeRange is a time that has been recorded without a gap.

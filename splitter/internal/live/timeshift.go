@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -12,10 +13,11 @@ import (
 	"weir/proxy/source"
 )
 
-// A TimeshiftRule sets the window of the streams at and below a path.
+// A TimeshiftRule sets the window or the export directory of the streams at and below a path.
 type TimeshiftRule struct {
 	Path     string        // canonical
 	Window   time.Duration // 0 exempts them
+	Dir      string        // of -timeshift.export
 	isFolder bool          // the path was written with a final slash
 }
 
@@ -24,13 +26,34 @@ func (rule TimeshiftRule) covers(path string) bool {
 	return ok && (rest == "" || rest[0] == '/')
 }
 
-// TimeshiftRules are the values of -timeshift, the longest path first.
+// TimeshiftRules are the values of -timeshift or -timeshift.export, the longest path first.
 type TimeshiftRules []TimeshiftRule
 
 // ParseTimeshiftRules parses entries of the form PATH=DURATION, which are separated by white space.
-func ParseTimeshiftRules(list string) (rules TimeshiftRules, err error) {
+func ParseTimeshiftRules(list string) (TimeshiftRules, error) {
+	const form = "PATH=DURATION without a wildcard, such as /tv/=2h"
+	return parseTimeshiftRules(list, form, func(rule *TimeshiftRule, window string) (err error) {
+		rule.Window, err = source.ParseTimeshift(window)
+		return err
+	})
+}
+
+// ParseExportRules is like ParseTimeshiftRules, for PATH=DIRECTORY.
+func ParseExportRules(list string) (TimeshiftRules, error) {
+	const form = "PATH=DIRECTORY without a wildcard, such as /live/=/var/lib/weir/events"
+	return parseTimeshiftRules(list, form, func(rule *TimeshiftRule, dir string) (err error) {
+		rule.Dir, err = filepath.Abs(dir)
+		return err
+	})
+}
+
+func parseTimeshiftRules(list, form string, set func(*TimeshiftRule, string) error) (rules TimeshiftRules, err error) {
 	for _, entry := range source.SplitEntries(list) {
-		rule, err := parseTimeshiftRule(entry)
+		rule, value, ok := cutTimeshiftRule(entry)
+		if !ok {
+			return nil, fmt.Errorf("%s: expected %s", entry, form)
+		}
+		err := set(&rule, value)
 		if err == nil && slices.ContainsFunc(rules, func(o TimeshiftRule) bool { return o.Path == rule.Path }) {
 			err = errors.New("the path is given twice")
 		}
@@ -43,16 +66,17 @@ func ParseTimeshiftRules(list string) (rules TimeshiftRules, err error) {
 	return rules, nil
 }
 
-func parseTimeshiftRule(entry string) (rule TimeshiftRule, err error) {
-	path, window, ok := strings.Cut(entry, "=")
-	rule.Path, err = proxy.CleanPath(path)
-	isPath := err == nil && strings.HasPrefix(path, "/") && !strings.ContainsAny(rule.Path, "*?")
-	if !ok || !isPath {
-		return rule, errors.New("expected PATH=DURATION without a wildcard, such as /tv/=2h")
-	}
-	rule.isFolder = strings.HasSuffix(path, "/")
-	rule.Window, err = source.ParseTimeshift(window)
-	return rule, err
+func cutTimeshiftRule(entry string) (rule TimeshiftRule, value string, ok bool) {
+	path, value, _ := strings.Cut(entry, "=")
+	clean, err := proxy.CleanPath(path)
+	isPath := err == nil && strings.HasPrefix(path, "/") && !strings.ContainsAny(clean, "*?")
+	return TimeshiftRule{Path: clean, isFolder: strings.HasSuffix(path, "/")}, value, isPath && value != ""
+}
+
+// HasWindowBelow reports whether the rules give a window to any stream that another rule covers.
+func (rules TimeshiftRules) HasWindowBelow(other TimeshiftRule) bool {
+	return rules.Match(other.Path).Window > 0 ||
+		slices.ContainsFunc(rules, func(rule TimeshiftRule) bool { return rule.Window > 0 && other.covers(rule.Path) })
 }
 
 // Match returns the rule that decides about path. Its Window is 0 if there is none.

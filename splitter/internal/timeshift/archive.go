@@ -44,6 +44,8 @@ type Config struct {
 	Window func(stream string) time.Duration
 	// IsSuccessor is set in the new process of an upgrade, which waits until the old one has released Dir.
 	IsSuccessor bool
+	// Exports returns this edge's response to Window.AskExports.
+	Exports func(stream string) ([]byte, error)
 
 	Log       *zap.Logger
 	Metrics   prometheus.Registerer

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 // PeerSuffix follows the path of a stream in the requests of other edges. Their query is one of:
 //
 //	known=VERSION                   the files, as a peerListing
+//	known=0&exports                 the result of Config.Exports; an edge without that sends its files
 //	file=NAME                       the index of a file
 //	file=NAME&extent=EXTENT[&once]  the content of a segment, which is not cached with once
 const PeerSuffix = "/weir_timeshift"
@@ -79,6 +81,9 @@ func (a *Archive) respond(ctx context.Context, stream string, query url.Values) 
 	if a == nil || a.cfg.Dir == "" {
 		return nil, errNothingRecorded
 	}
+	if query.Has("exports") && a.cfg.Exports != nil {
+		return a.cfg.Exports(stream)
+	}
 	if query.Has("known") {
 		return json.Marshal(a.listFor(stream, query.Get("known")))
 	}
@@ -127,6 +132,26 @@ func (a *Archive) listFor(path, known string) (l peerListing) {
 		}
 	}
 	return l
+}
+
+// AskExports returns the state of the stream's export at each other edge that has files of it, as a JSON object.
+func (w *Window) AskExports(ctx context.Context) (responses [][]byte, err error) {
+	edges := w.archive.holdersOf(ctx, w.Stream)
+	for _, files := range w.renditions { // an announcement lapses briefly in an upgrade
+		for _, f := range files {
+			if f.edge != "" && !slices.Contains(edges, f.edge) {
+				edges = append(edges, f.edge)
+			}
+		}
+	}
+	for _, edge := range edges {
+		body, err := w.archive.ask(ctx, &fileRef{edge: edge, stream: w.Stream}, url.Values{"known": {"0"}, "exports": {""}})
+		if err != nil {
+			return nil, fmt.Errorf("asking %s for its exports: %w", edge, err)
+		}
+		responses = append(responses, body)
+	}
+	return responses, nil
 }
 
 // fetchFiles returns the files of the edge and the stream in at, unless their version is still the known one. It skips

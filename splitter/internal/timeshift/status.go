@@ -35,6 +35,7 @@ type StreamStatus struct {
 	Window      time.Duration // 0 if it is no longer time-shifted
 	Kept        time.Duration // Window, or less if the budget has cut it
 	Ranges      []Range       // within the window, if there is one
+	Stored      []Range       // including those that have left it
 	Bytes       int64
 	IsRecording bool
 	IsFailing   bool // the recording has not yet recovered from LastError
@@ -72,7 +73,8 @@ func (a *Archive) Status() (status Status) {
 			t.Kept = min(t.Window, time.Since(s.evictedTo))
 			t.IsFailing, t.LastError, t.LastErrorAt = s.failure.isOngoing, errorText(s.failure.err), s.failure.at
 		})
-		t.Ranges = unionOf(files)
+		t.Stored = unionOf(files)
+		t.Ranges = t.Stored
 		if t.Window > 0 {
 			t.Ranges = rangesFrom(t.Ranges, time.Now().Add(-t.Window))
 		}

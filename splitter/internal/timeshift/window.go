@@ -196,6 +196,9 @@ func (w *Window) Read(ctx context.Context, s *Segment) (Content, error) {
 
 // ReadOnce is like Read, but bypasses the cache, so that a download does not displace the segments of viewers.
 func (a *Archive) ReadOnce(ctx context.Context, s *Segment) (Content, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	b, err := a.read(ctx, s.file, s.extent, false)
 	if err != nil {
 		return nil, err

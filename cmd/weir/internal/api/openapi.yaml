@@ -991,6 +991,15 @@ components:
         recording: {type: boolean, description: This edge is recording it.}
         error: {type: string, description: Why the recording fails at this edge.}
         warning: {type: string, description: Why the running stream keeps less than half of its window.}
+        export:
+          type: object
+          description: The state of `-timeshift.export` at this edge.
+          required: [dir]
+          properties:
+            dir: *text
+            last_file: *text
+            pending_since: {<<: *time, description: The start of the oldest media that is in no file yet.}
+            error: {type: string, description: Why a file is late or incomplete.}
     TimeshiftDisk:
       type: object
       required: [used_bytes, limit_bytes, streams]
@@ -1182,7 +1191,7 @@ components:
         type:
           type: string
           enum: [stream.up, stream.down, stream.idle, stream.switched, origin.up, origin.down, publisher.connected,
-                 publisher.disconnected, push.up, push.down, push.idle]
+                 publisher.disconnected, push.up, push.down, push.idle, timeshift.gap, timeshift.exported]
         time: *time
         node: *text
         path: *text
@@ -1190,6 +1199,7 @@ components:
         origin: *text
         previous_origin: *text
         address: {type: string, description: Of a publisher.}
+        file: {type: string, description: Of an export.}
         push: {type: string, description: The ID of a push.}
         reason: {$ref: "#/components/schemas/Reason"}
         error: *text

@@ -30,6 +30,9 @@ func (s *Server) timeshiftAlerts() (all []Alert) {
 		if t.Warning != "" {
 			all = append(all, Alert{Path: t.Path, Message: "time-shift keeps less than its window", Error: t.Warning})
 		}
+		if x := t.Export; x != nil && x.Error != "" {
+			all = append(all, Alert{Path: t.Path, Message: "the time-shift export is incomplete", Error: x.Error})
+		}
 	}
 	return all
 }

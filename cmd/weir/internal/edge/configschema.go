@@ -40,9 +40,10 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 			Path: cli.LiteralPath, TargetKey: "url",
 			Fields: slices.Concat(credentials, []cli.SchemaField{{Key: "mode"}, {Key: "every"}}),
 		},
-		"abr":            {Path: cli.EscapedPath, TargetKey: "members", JoinsTargets: true},
-		"timeshift":      {Path: cli.EscapedPath, TargetKey: "window"},
-		"srt.passphrase": {Path: cli.EscapedPath, TargetKey: "passphrase"},
+		"abr":              {Path: cli.EscapedPath, TargetKey: "members", JoinsTargets: true},
+		"timeshift":        {Path: cli.EscapedPath, TargetKey: "window"},
+		"timeshift.export": {Path: cli.EscapedPath, TargetKey: "dir"},
+		"srt.passphrase":   {Path: cli.EscapedPath, TargetKey: "passphrase"},
 		"splitter.channel": {Path: cli.LiteralPath, TargetKey: "file", ListKey: "assets", Fields: []cli.SchemaField{
 			{Key: "assets", Option: "asset", Kind: cli.List},
 		}},

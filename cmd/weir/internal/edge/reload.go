@@ -31,7 +31,7 @@ import (
 // isReloadable reports whether a change of the flag takes effect without a restart.
 func isReloadable(name string) bool {
 	switch name {
-	case "origin", "splitter.source", "splitter.push", "abr", "timeshift", "m3u", "log.level",
+	case "origin", "splitter.source", "splitter.push", "abr", "timeshift", "timeshift.export", "m3u", "log.level",
 		"cache.media", "cache.frozen", "cache.prefetch", "cache.cookies":
 		return true
 	case "admission.ban", "admission.cluster":

@@ -61,18 +61,23 @@ type fixture struct {
 	zero      time.Time
 	sequences map[string]int64
 	run       int64
+	inits     map[*mp4.TrackConfig]*mp4.InitSegment // another one would start a file
 }
 
 func newFixture(t *testing.T, age time.Duration) *fixture {
 	a, err := timeshift.New(timeshift.Config{
-		Dir: t.TempDir(), Budget: 1 << 30, Window: func(string) time.Duration { return time.Hour }, Log: zap.NewNop(),
+		Dir: t.TempDir(), Budget: 4 << 30, Log: zap.NewNop(),
+		Window: func(string) time.Duration { return 5 * time.Hour },
 	})
 	proxytest.Must(t, err)
 	proxytest.Go(t, a.Run)
 	r := a.Record("/tv")
 	t.Cleanup(r.Close)
 	now := time.Now()
-	return &fixture{t, a, r, NewClips(a, zap.NewNop()), now.Add(now.Truncate(time.Second).Sub(now) - age), map[string]int64{}, 0}
+	return &fixture{
+		T: t, archive: a, recording: r, clips: NewClips(a, zap.NewNop()), sequences: map[string]int64{},
+		zero: now.Add(now.Truncate(time.Second).Sub(now) - age), inits: map[*mp4.TrackConfig]*mp4.InitSegment{},
+	}
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
@@ -100,7 +105,9 @@ func (f *fixture) record(rendition string, at float64, from source, frames int, 
 			if key != "v" {
 				i, t = len(head.Configs())-1, media.Track{Kind: media.Audio, Language: key}
 			}
-			in.Format.Tracks = append(in.Format.Tracks, timeshift.Track{Track: t, Key: key, Init: head.Track(i)})
+			c := head.Configs()[i]
+			f.inits[c] = cmp.Or(f.inits[c], head.Track(i))
+			in.Format.Tracks = append(in.Format.Tracks, timeshift.Track{Track: t, Key: key, Init: f.inits[c]})
 			runs = append(runs, head.SplitTracks(data...)[i])
 		}
 		in.Pack = func(offset time.Duration) (p timeshift.Packed) {
@@ -286,6 +293,18 @@ func TestMP4WithoutTheVideoIsRefused(t *testing.T) {
 			if err := f.clips.Serve(t.Context(), f.request(at, 1, true), func(*Clip) {}); !errors.Is(err, errNeedsTS) {
 				t.Errorf("at %v s: %v", at, err)
 			}
+		}
+	})
+}
+
+func TestMP4RefusesChangeOfSampleRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, other := newFixture(t, 5*time.Minute), embedded(t)
+		other[0].Head.Configs()[1].SampleRate /= 2
+		f.record("main", 0, embedded(t)[:25], 25, "v", "de")
+		f.record("main", 9, other[:25], 25, "v", "de")
+		if _, err := NewClip(t.Context(), f.archive, f.request(0, 20, true)); !errors.As(err, new(ChangeError)) {
+			t.Errorf("got %v, want a ChangeError", err)
 		}
 	})
 }

@@ -34,7 +34,7 @@ export const setting = async name => (await get('config')).settings.find(s => s.
 
 const eventTypes = [
   'stream.up', 'stream.down', 'stream.idle', 'stream.switched', 'origin.up', 'origin.down', 'publisher.connected',
-  'publisher.disconnected', 'push.up', 'push.down', 'push.idle', 'timeshift.gap', 'gap',
+  'publisher.disconnected', 'push.up', 'push.down', 'push.idle', 'timeshift.gap', 'timeshift.exported', 'gap',
 ];
 
 // onEvent calls listener after each event of the edge. A browser has only six connections to a server, so one tab reads

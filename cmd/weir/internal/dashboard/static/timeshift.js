@@ -19,6 +19,8 @@ export const timeshiftFacts = w => w && {
     `${formatBytes(w.bytes)} at this edge`,
   ].filter(Boolean).join(', '),
   'Recording error': w.error ?? w.warning,
+  'Last export': w.export && (w.export.last_file ?? 'none yet'),
+  'Export error': w.export?.error,
 };
 
 const stateOf = w =>

@@ -1,0 +1,280 @@
+// Package export writes the broadcasts in time-shift windows to files that stay.
+//
+// It does not follow the live streams. It compares the recorded times with a ledger of the exported ones, and writes
+// what is due as a clip. The same step therefore makes up for a crash, a full disk or an edge that was away.
+package export
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/event"
+	"weir/proxy/filelock"
+	"weir/proxy/stream"
+	"weir/splitter/internal/timeshift"
+)
+
+const (
+	pollInterval = time.Second
+	// A failed export is tried again after retryDelay, plus retryFactor times as long as the attempt has taken.
+	retryDelay  = 5 * time.Second
+	retryFactor = 4
+	// lossTTL is how long the status reports media that was deleted before its export.
+	lossTTL = 24 * time.Hour
+)
+
+var errInterrupted = errors.New("a restart has interrupted a broadcast; its file will be written from the window")
+
+// Config configures an Exporter.
+type Config struct {
+	Archive  *timeshift.Archive
+	StateDir string // that of the archive
+	// DirOf returns the directory for the files of a stream, or "". The result may change at any time.
+	DirOf func(stream string) string
+	// IsRunning reports whether a stream delivers at this edge, or waits for its source to return.
+	IsRunning        func(stream string) bool
+	ReconnectTimeout time.Duration
+	IsSuccessor      bool // this is the new process of an upgrade
+	Log              *zap.Logger
+	Events           *event.Log
+}
+
+// An Exporter writes one file at a time.
+type Exporter struct {
+	cfg     Config
+	yielded context.Context
+	yield   context.CancelFunc
+	saved   []byte // the ledger on the disk
+
+	mu      sync.Mutex // only Run changes what it guards, and so reads that without it
+	ledger  ledger
+	isReady bool   // the ledger is loaded, and no other process changes it
+	claimed string // the stream that is being exported
+	problem error  // why the ledger cannot be loaded
+}
+
+// New returns an exporter.
+func New(cfg Config) *Exporter {
+	e := &Exporter{cfg: cfg}
+	e.yielded, e.yield = context.WithCancel(context.Background())
+	return e
+}
+
+// Yield leaves the exports, including one in progress, to the new process of an upgrade.
+func (e *Exporter) Yield() { e.yield() }
+
+// Run exports until ctx is done or Yield is called.
+func (e *Exporter) Run(ctx context.Context) {
+	defer context.AfterFunc(ctx, e.yield)()
+	ctx = e.yielded
+	lock := e.acquire(ctx)
+	if lock == nil {
+		return
+	}
+	defer lock.Close() //nolint:errcheck // nothing was written
+	defer e.update(func() { e.isReady = false })
+	// At a start, the edge first has to join its cluster. Later, edges that have backed off must not collide again.
+	for delay := settleDelay; proxy.Sleep(ctx, delay); delay = pollInterval/2 + rand.N(pollInterval) {
+		e.visitAll(ctx)
+	}
+}
+
+// acquire waits for the old process of an upgrade, and loads the ledger. It returns nil if ctx is done first.
+func (e *Exporter) acquire(ctx context.Context) (lock *os.File) {
+	for ; ctx.Err() == nil; proxy.Sleep(ctx, pollInterval/10) {
+		lock, err := filelock.TryLock(filepath.Join(e.cfg.StateDir, lockName))
+		if err == nil {
+			if err = e.load(); err == nil {
+				return lock
+			}
+			err = errors.Join(err, lock.Close())
+		}
+		if !errors.Is(err, filelock.ErrInUse) {
+			e.update(func() { e.problem = err })
+		}
+	}
+	return nil
+}
+
+func (e *Exporter) update(change func()) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	change()
+}
+
+func (e *Exporter) visitAll(ctx context.Context) {
+	disk, streams := e.cfg.Archive.Status(), map[string]timeshift.StreamStatus{}
+	for _, s := range disk.Streams {
+		streams[s.Path] = s
+		if e.ledger.Streams[key(s.Path)] == nil && e.cfg.DirOf(s.Path) != "" {
+			e.update(func() { e.ledger.Streams[key(s.Path)] = &entry{} })
+		}
+	}
+	share := keptShare(disk)
+	for k, x := range e.ledger.Streams {
+		path := pathOf(k)
+		e.visit(ctx, &job{
+			entry: x, path: path, dir: e.cfg.DirOf(path), stored: streams[path].Stored,
+			schedule: newSchedule(time.Duration(share*float64(streams[path].Window)), e.cfg.ReconnectTimeout),
+		})
+		if len(streams[path].Stored) == 0 && x.Staged == nil && !x.hasRecentLoss() {
+			e.update(func() { delete(e.ledger.Streams, k) })
+		}
+	}
+	e.save() //nolint:errcheck // the next round tries again, and no file appears without it
+}
+
+// A job is the export of one stream in one round.
+type job struct {
+	*entry
+	schedule
+	path, dir string
+	stored    rangeSet // at this edge
+}
+
+// visit writes the next file of a stream if that is due.
+func (e *Exporter) visit(ctx context.Context, j *job) {
+	e.review(j)
+	began := time.Now()
+	if began.Before(j.retryAt) {
+		return
+	}
+	err := e.advance(ctx, j)
+	if ctx.Err() != nil {
+		return
+	}
+	if err != nil {
+		if j.err == nil || errors.Is(j.err, errInterrupted) {
+			e.cfg.Log.Warn("cannot export a broadcast", zap.String("path", proxy.RedactPath(j.path)), zap.Error(err))
+		}
+		e.update(func() { j.err, j.retryAt = err, time.Now().Add(retryDelay+retryFactor*time.Since(began)) })
+	}
+	e.review(j)
+}
+
+// review brings the entry of a stream up to date with its files and its feed.
+func (e *Exporter) review(j *job) {
+	pending, isRunning := j.stored.without(j.Done), e.cfg.IsRunning(j.path)
+	wasPending := j.dir != "" && !j.PendingSince.IsZero() && j.Staged == nil
+	isLost := wasPending && !j.stored.has(j.PendingSince) && !j.Done.has(j.PendingSince)
+	if isLost {
+		e.cfg.Log.Warn("media was deleted before its export", zap.String("path", proxy.RedactPath(j.path)))
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if isLost {
+		j.LostAt = time.Now().UTC()
+	}
+	if isRunning {
+		j.runningAt = time.Now()
+	}
+	j.PendingSince = time.Time{}
+	if len(pending) > 0 && j.dir != "" {
+		j.PendingSince = pending[0].Start.UTC()
+	}
+	isComplete := j.PendingSince.IsZero() && j.Staged == nil
+	hasResumed := isRunning && errors.Is(j.err, errInterrupted)
+	if isComplete || hasResumed {
+		j.err = nil
+	}
+}
+
+func (e *Exporter) advance(ctx context.Context, j *job) (err error) {
+	defer proxy.Recover(e.cfg.Log, proxy.ScopePackager, func(cause error) { err = cause })
+	if j.Staged != nil {
+		return e.publish(j)
+	}
+	if j.PendingSince.IsZero() || j.length == 0 {
+		return nil
+	}
+	w, err := e.cfg.Archive.Window(ctx, j.path)
+	if err != nil {
+		return err
+	}
+	all := w.Stored(timeshift.Range{})
+	if _, isDue := j.next(all); !isDue {
+		return nil
+	}
+	// Each edge claims before it asks, so of two that export at once, at least one sees the other's claim.
+	e.update(func() { e.claimed = j.path })
+	defer e.update(func() { e.claimed = "" })
+	if isFree, err := e.consult(ctx, j, w); !isFree {
+		return err
+	}
+	if r, isDue := j.next(all); isDue {
+		return e.export(ctx, j, w, r)
+	}
+	return nil
+}
+
+// A peerState is what an edge reports to the others about a stream.
+type peerState struct {
+	Done      rangeSet
+	IsClaimed bool
+}
+
+// PeerState returns the response to timeshift.Window.AskExports.
+func (e *Exporter) PeerState(path string) ([]byte, error) {
+	hasRule := e.cfg.DirOf(path) != ""
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s := peerState{IsClaimed: e.claimed == path || hasRule && !e.isReady}
+	if x := e.ledger.Streams[key(path)]; x != nil {
+		s.Done, s.IsClaimed = x.Done, s.IsClaimed || x.Staged != nil
+	}
+	return json.Marshal(s)
+}
+
+// consult adds the exports of other edges to the ledger, and reports whether none of them is exporting the stream.
+func (e *Exporter) consult(ctx context.Context, j *job, w *timeshift.Window) (isFree bool, err error) {
+	responses, err := w.AskExports(ctx)
+	if err != nil {
+		return false, err
+	}
+	isFree = true
+	for _, body := range responses {
+		var s peerState
+		if err := json.Unmarshal(body, &s); err != nil {
+			return false, fmt.Errorf("reading the exports of another edge: %w", err)
+		}
+		e.update(func() { j.markDone(s.Done) })
+		isFree = isFree && !s.IsClaimed
+	}
+	return isFree, nil
+}
+
+// Paths returns the streams in the ledger. After a loss, that includes those without a recording.
+func (e *Exporter) Paths() (paths []string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for k := range e.ledger.Streams {
+		paths = append(paths, pathOf(k))
+	}
+	return paths
+}
+
+// Status describes the export of a stream, or returns nil if it has no rule.
+func (e *Exporter) Status(path string) *stream.Export {
+	s := &stream.Export{Dir: e.cfg.DirOf(path)}
+	if s.Dir == "" {
+		return nil
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if x := e.ledger.Streams[key(path)]; x != nil {
+		s.LastFile, s.PendingSince, s.Error = x.LastFile, x.PendingSince, x.problem()
+	} else if e.problem != nil {
+		s.Error = e.problem.Error()
+	}
+	return s
+}

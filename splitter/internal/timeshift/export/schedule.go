@@ -1,0 +1,109 @@
+package export
+
+import (
+	"slices"
+	"time"
+
+	"weir/splitter/internal/timeshift"
+)
+
+const (
+	// A running broadcast is cut into files of maxLength, or shorter ones if its window could not hold two.
+	minLength, maxLength = 5 * time.Second, time.Hour
+	// minReconnect is a gap that never ends a broadcast, whatever the reconnect timeout.
+	minReconnect = 10 * time.Second
+	// settleDelay is how long media may take to appear in the window.
+	settleDelay = 5 * time.Second
+)
+
+// A schedule divides a stream's recording into files.
+type schedule struct {
+	length time.Duration // of a file; 0 if the stream has no window
+	maxGap time.Duration // within a broadcast
+}
+
+func newSchedule(kept, reconnectTimeout time.Duration) schedule {
+	if kept == 0 {
+		return schedule{}
+	}
+	return schedule{min(max(kept/2, minLength), maxLength), max(reconnectTimeout, minReconnect)}
+}
+
+// keptShare estimates the part of each window that the budget will hold.
+func keptShare(disk timeshift.Status) (share float64) {
+	if disk.Used <= disk.Budget/2 {
+		return 1
+	}
+	for _, s := range disk.Streams {
+		if len(s.Stored) > 0 && s.Window > 0 {
+			share = max(share, time.Since(s.Stored[0].Start).Seconds()/s.Window.Seconds())
+		}
+	}
+	return min(share*float64(disk.Budget)/float64(disk.Used), 1)
+}
+
+// next returns the rest of the oldest broadcast of which this edge has pending media, given what the cluster has
+// recorded. A file is due if that has ended, or is long enough.
+func (j *job) next(recorded rangeSet) (r timeshift.Range, isDue bool) {
+	own, all := j.stored.without(j.Done), j.broadcasts(recorded.without(j.Done))
+	for i, r := range all {
+		if !own.overlaps(r) {
+			continue
+		}
+		isQuiet := time.Since(r.End) > j.maxGap+settleDelay && time.Since(j.runningAt) > 2*pollInterval
+		return r, i < len(all)-1 || isQuiet || time.Since(r.Start) > j.length+settleDelay
+	}
+	return r, false
+}
+
+// broadcasts joins pending ranges across short gaps, unless those have been exported.
+func (j *job) broadcasts(pending rangeSet) rangeSet {
+	return pending.join(func(gap timeshift.Range) bool {
+		return gap.End.Sub(gap.Start) <= j.maxGap && !j.Done.overlaps(gap)
+	})
+}
+
+// A rangeSet has closed ranges that do not overlap, oldest first.
+type rangeSet []timeshift.Range
+
+func (s rangeSet) overlaps(r timeshift.Range) bool {
+	return slices.ContainsFunc(s, func(o timeshift.Range) bool { return o.Start.Before(r.End) && r.Start.Before(o.End) })
+}
+
+func (s rangeSet) has(t time.Time) bool { return s.overlaps(timeshift.Range{Start: t, End: t.Add(1)}) }
+
+// join returns a copy without the gaps that match.
+func (s rangeSet) join(matches func(gap timeshift.Range) bool) (joined rangeSet) {
+	for _, r := range s {
+		if n := len(joined); n > 0 && matches(timeshift.Range{Start: joined[n-1].End, End: r.Start}) {
+			joined[n-1].End = r.End
+		} else {
+			joined = append(joined, r)
+		}
+	}
+	return joined
+}
+
+func (s rangeSet) with(other rangeSet) rangeSet {
+	all := slices.Concat(s, other.without(s))
+	slices.SortFunc(all, func(a, b timeshift.Range) int { return a.Start.Compare(b.Start) })
+	return all.join(func(gap timeshift.Range) bool { return gap.Start.Equal(gap.End) })
+}
+
+func (s rangeSet) without(other rangeSet) (rest rangeSet) {
+	for _, r := range s {
+		for len(other) > 0 && !other[0].End.After(r.Start) {
+			other = other[1:]
+		}
+		for i := 0; i < len(other) && other[i].Start.Before(r.End); i++ {
+			if other[i].Start.After(r.Start) {
+				rest = append(rest, timeshift.Range{Start: r.Start, End: other[i].Start})
+			}
+			r.Start = other[i].End
+		}
+		if r.Start.Before(r.End) {
+			rest = append(rest, r)
+		}
+	}
+	return rest
+}
