@@ -133,7 +133,7 @@ class Player {
 		if (!('published' in this.video.dataset) || isPaused || past.isActive) return false;
 		const { waiting } = await this.fetchHints();
 		if (waiting && !isPaused && !past.isActive) {
-			showState('muted', 'waiting', counters.connections ?
+			showState('muted', 'waiting', counters.connections || 'wasPublished' in this.video.dataset ?
 				'The stream has ended. It plays here if it starts again.' :
 				'The stream has not started yet. It plays here as soon as it does.');
 		}
@@ -238,7 +238,8 @@ class Player {
 		await Promise.race([hls.play(signal, { latency: hlsLatency }), ended]).finally(() => clearInterval(timer));
 	}
 
-	// playPast plays one range, and seeks to the next at its end.
+	// playPast plays one range, and seeks to the next at its end. Where the decoder fails, it steps ahead until it is
+	// past the next keyframe.
 	async playPast(signal) {
 		const v = this.video, range = await past.locate(signal);
 		if (!range) return past.seek(Infinity);
@@ -251,7 +252,13 @@ class Player {
 			this.range = undefined;
 			past.seek(Math.max(hls.position, range.start + 1));
 		});
-		await hls.play(signal, { at: range.start });
+		const playing = hls.play(signal, { at: range.start }).catch(err => { if (!v.error || err.status) throw err; });
+		await Promise.race([playing, once(v, 'error', signal)]);
+		if (signal.aborted) return;
+		this.range = undefined;
+		showMessage('Skipping what the browser cannot decode …');
+		await pause(200);
+		if (!signal.aborted) past.seek(past.at + 1);
 	}
 
 	// openHLS returns the player of a multivariant playlist, and prepares the page for it.

@@ -65,6 +65,8 @@ type Player struct {
 
 	IsLadder          bool     // the live stream has several renditions
 	HasTimeshift      bool     // its past is recorded
+	Start             int64    // the requested time in Unix milliseconds, or 0 for live
+	WasPublished      bool     // its window has a broadcast
 	AcceptsPublishers bool     // the player waits for an encoder
 	Poster            string   // relative URL of the image that is shown while there is no video, or ""
 	EmbedSites        []string // the only other sites that may show the page in a frame; all may if there are none

@@ -4,6 +4,7 @@ const rangesInterval = 5; // seconds between two requests for the recorded range
 const recordingDelay = 20; // the most seconds until a frame is in those ranges
 const catchUpDuration = 3600; // seconds in one playlist
 const seekStep = 10; // seconds per arrow key
+const maxReconnect = 60; // seconds of a gap that the replay counts as part of one broadcast
 
 const past = {
 	isOffered: 'timeshift' in video.dataset,
@@ -31,20 +32,35 @@ const past = {
 		showTimeline();
 	},
 
-	// locate returns the range to play from the position, which it moves out of a gap. The range ends at the next gap,
-	// after which the tracks and codecs may be others. The result is undefined if nothing later is recorded.
+	// locate returns the range to play from the position, which it moves out of a gap. The range ends at the next gap
+	// or change of codecs. The result is undefined if nothing later is recorded.
 	async locate(signal) {
 		for (; ; await pause(500)) {
 			await this.refresh(signal);
 			const found = this.ranges.find(r => r.end > this.at + 0.5);
 			if (found) {
-				const start = this.at = Math.max(this.at, found.start), isLast = found === this.ranges.at(-1);
-				return { start, end: Math.min(start + catchUpDuration, isLast ? Infinity : found.end) };
+				const start = Math.max(this.at, found.start), isGrowing = found === this.ranges.at(-1) && this.isRecording;
+				const end = Math.min(start + catchUpDuration, isGrowing ? Infinity : found.end);
+				const range = await withOneCodec({ start, end }, signal);
+				this.at = range.start;
+				return range;
 			}
 			if (!this.isRecording || this.at > this.now) return undefined;
 		}
 	},
 };
+
+// withOneCodec ends a range before its first change of codecs, which a SourceBuffer cannot follow. If the range starts
+// just before one, it then starts there.
+async function withOneCodec({ start, end }, signal) {
+	const margin = 0.05; // so that the playlist has no segment of the other side
+	const { changes = [] } = await (await get(rangeURL('timeshift.json', { start, end }), signal, 0)).json();
+	for (const at of changes) {
+		if (at > start + 0.5) return { start, end: at - margin };
+		if (at + margin < end) start = Math.max(start, at + margin);
+	}
+	return { start, end };
+}
 
 const rangeURL = (name, { start, end }) =>
 	withQuery(`${name}?utc=${start.toFixed(3)}&duration=${(end - start).toFixed(3)}`);
@@ -67,6 +83,7 @@ function showTimeline() {
 	seek.setAttribute('aria-valuetext', past.isActive || isDragging ? $('time').textContent : 'Live');
 	$('live').setAttribute('aria-pressed', !past.isActive);
 	for (const id of ['timeline', 'live', 'time', 'cut']) $(id).hidden = !ranges.length && !past.isActive;
+	$('replay').hidden = !ranges.length || $('state').textContent !== 'waiting';
 
 	const percent = at => `${100 * Math.max(0, at - start) / (now - start)}%`;
 	const stripe = (selector, range) => {
@@ -102,17 +119,21 @@ function showClip(isShown) {
 
 // followWindow keeps the ranges up to date, unless the viewer may watch only the live stream. The player shows errors.
 async function followWindow() {
-	for (let err; err?.status !== 403; await pause(rangesInterval * 1000)) {
+	for (let err; ![401, 403].includes(err?.status); await pause(rangesInterval * 1000)) {
 		if (!document.hidden) err = await past.refresh().then(showTimeline, err => err);
+		// The playlist of a range that was still being recorded does not end with its broadcast.
+		const isAtEnd = !past.isRecording && past.at > past.ranges.at(-1)?.end - 1;
+		if (isAtEnd && !video.paused) past.seek(Infinity);
 	}
 }
 
 if (past.isOffered) {
-	const requested = params.get('utc')?.replace(' ', '+');
-	if (requested) past.at = isNaN(requested) ? Date.parse(requested) / 1000 : Number(requested);
+	if (video.dataset.start) past.at = video.dataset.start / 1000;
 	$('seek').oninput = () => { isDragging = true; showTimeline(); };
 	$('seek').onchange = () => { isDragging = false; past.seek(Number($('seek').value)); };
 	$('live').onclick = () => past.seek(Infinity);
+	$('replay').onclick = () =>
+		past.seek(past.ranges.findLast((r, i, all) => !i || r.start - all[i - 1].end > maxReconnect).start);
 	$('cut').onclick = () => $('clip').hidden ? markClip(clip.end ? {} : { end: past.position }) : showClip(false);
 	$('from').onclick = () => markClip({ start: past.position });
 	$('to').onclick = () => markClip({ end: past.position });

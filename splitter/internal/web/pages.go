@@ -52,7 +52,7 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 	at, isSource := v.Route.Stream, s.cfg.Feeds.IsSource(v.Route.Stream)
 	isSelectedByQuery := v.Route.Query != "" && live.Height(v.Route.Query) == 0 // and thus not recorded
 	hasTimeshift := s.cfg.Timeshift.Keeps(at) > 0 && !isSelectedByQuery
-	_, asksForPast, err := timeshift.ParseQuery(r.URL.Query())
+	asked, asksForPast, err := timeshift.ParseQuery(r.URL.Query())
 	if hasTimeshift && err != nil {
 		s.Refuse(w, err)
 		return true
@@ -75,6 +75,13 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 		}
 		if err != nil && isAwaited {
 			p.Problem = "" // the player finds out whether it must wait
+		}
+		if hasTimeshift && asksForPast {
+			p.Start = max(asked.Start.UnixMilli(), 1)
+		}
+		if hasTimeshift && isAwaited {
+			_, err := s.cfg.Timeshift.Window(r.Context(), at)
+			p.WasPublished = err == nil
 		}
 		if s.hasPoster(at) {
 			p.Poster = posterName

@@ -117,7 +117,11 @@ func TestPagePlaysThePast(t *testing.T) {
 	page.navigate(url)
 	awaitRecording(t, url, 1, 9)
 	encoder.Kill()
-	page.awaitState("waiting")
+	page.navigate(url) // a late viewer
+	page.waitUntil("message.textContent.includes('has ended') && !replay.hidden")
+	start := awaitRecording(t, url, 1, 9)[0].Start
+	page.eval("replay.click(), true", new(bool))
+	page.waitUntil(fmt.Sprintf("shown.at(-1) < %f", start+3))
 	encoder = publishClock(t, rtmp, 144, clockGOP)
 	ranges := awaitRecording(t, url, 2, 3)
 

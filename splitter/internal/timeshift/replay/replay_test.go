@@ -46,9 +46,11 @@ func newSource(t *testing.T, c *cliptest.Clip) (all source) {
 }
 
 // embedded returns almost 8 s of H.264 and AAC, with 25 frames in each second and in each GOP.
-func embedded(t *testing.T) source {
+func embedded(t *testing.T) source { return demux(t, livetest.Clip(t)) }
+
+func demux(t *testing.T, ts []byte) source {
 	var sink cliptest.DemuxSink
-	proxytest.Must(t, mpegts.NewDemuxer(&sink).Demux(livetest.Clip(t)))
+	proxytest.Must(t, mpegts.NewDemuxer(&sink).Demux(ts))
 	return newSource(t, &sink.Clip)
 }
 
@@ -64,9 +66,11 @@ type fixture struct {
 	inits     map[*mp4.TrackConfig]*mp4.InitSegment // another one would start a file
 }
 
-func newFixture(t *testing.T, age time.Duration) *fixture {
+func newFixture(t *testing.T, age time.Duration) *fixture { return newFixtureIn(t, t.TempDir(), age) }
+
+func newFixtureIn(t *testing.T, dir string, age time.Duration) *fixture {
 	a, err := timeshift.New(timeshift.Config{
-		Dir: t.TempDir(), Budget: 4 << 30, Log: zap.NewNop(),
+		Dir: dir, Budget: 4 << 30, Log: zap.NewNop(),
 		Window: func(string) time.Duration { return 5 * time.Hour },
 	})
 	proxytest.Must(t, err)
@@ -113,7 +117,9 @@ func (f *fixture) record(rendition string, at float64, from source, frames int, 
 		in.Pack = func(offset time.Duration) (p timeshift.Packed) {
 			for i, t := range in.Format.Tracks {
 				ticks := codec.Ticks(offset+seconds(at)-from[0].Begins, t.Init.Configs()[0].ClockRate)
-				p.Spans, p.Content = append(p.Spans, manifest.Span{}), append(p.Content, runs[i].Fragment(1, ticks))
+				start, length := runs[i].Span()
+				p.Spans = append(p.Spans, manifest.Span{Start: start + ticks, Duration: length})
+				p.Content = append(p.Content, runs[i].Fragment(1, ticks))
 			}
 			return p
 		}
