@@ -137,7 +137,7 @@ func (s *Splitter) TimeshiftDisk() stream.TimeshiftDisk {
 		case t.IsRecording && t.Kept < t.Window/2:
 			one.Warning = s.explainShortWindow(t, status.Budget)
 		case !t.IsRecording && isDue[path]:
-			one.Warning = "nothing is recorded; the stream needs keyframes and a codec that HLS can carry, such as H.264"
+			one.Warning = "nothing is recorded; the stream needs keyframes and a codec of HLS, such as H.264"
 		}
 		all = append(all, one)
 	}

@@ -144,8 +144,9 @@ func (w *Window) AskExports(ctx context.Context) (responses [][]byte, err error)
 			}
 		}
 	}
+	query := url.Values{"known": {"0"}, "exports": {""}}
 	for _, edge := range edges {
-		body, err := w.archive.ask(ctx, &fileRef{edge: edge, stream: w.Stream}, url.Values{"known": {"0"}, "exports": {""}})
+		body, err := w.archive.ask(ctx, &fileRef{edge: edge, stream: w.Stream}, query)
 		if err != nil {
 			return nil, fmt.Errorf("asking %s for its exports: %w", edge, err)
 		}

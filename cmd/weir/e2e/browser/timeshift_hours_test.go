@@ -17,7 +17,8 @@ import (
 const seekScript = `(async times => {
 	const pause = ms => new Promise(done => setTimeout(done, ms));
 	const pages = await Promise.all(times.map(async at => {
-		const page = document.body.appendChild(Object.assign(document.createElement('iframe'), { src: './' })).contentWindow;
+		const frame = Object.assign(document.createElement('iframe'), { src: './' });
+		const page = document.body.appendChild(frame).contentWindow;
 		while (!page.seek?.onchange || page.timeline.hidden) await pause(100);
 		Object.assign(page.seek, { value: at }).dispatchEvent(new Event('change'));
 		while (page.state.textContent !== 'time-shift') await pause(100);

@@ -49,8 +49,9 @@ func TestGuideKeepsTheEvent(t *testing.T) {
 	t.Cleanup(func() { t.Log(run("cat log")) })
 
 	run("echo k1 " + strings.Repeat("ab", 32) + " >url.keys")
-	proxytest.Start(t, command("exec $0 -config weir.yaml -rtmp HOST:11935 -http HOST:0 -rtsp HOST:0 -admin HOST:19090 "+
-		"-splitter.udp= -passthrough.udp= -admission.shed-cpu 0 -splitter.reconnect-timeout 10s >log 2>&1"))
+	proxytest.Start(t, command("exec $0 -config weir.yaml -rtmp HOST:11935 -http HOST:0 -rtsp HOST:0 "+
+		"-admin HOST:19090 -splitter.udp= -passthrough.udp= -admission.shed-cpu 0 "+
+		"-splitter.reconnect-timeout 10s >log 2>&1"))
 	proxytest.WaitFor(t, "the edge", func() bool { return harness.Connect(host+":11935") == nil })
 	encoder := proxytest.Start(t, command("exec ffmpeg -nostdin -v error -re -i show.flv -c copy -f flv "+
 		"rtmp://HOST:11935/live/show?token=$($0 sign -keys url.keys -publish -path /live/show -for 1h)"))

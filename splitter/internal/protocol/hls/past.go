@@ -66,7 +66,8 @@ func (s *pastServer) register() {
 	route.Prefix, route.Excludes, route.Hit = "/"+segmented.Prefix, nil, s.serveFast
 	s.Router.Handle(route)
 	s.Router.Handle(web.Route{
-		Kind: proxy.RoutePreview, IsFor: route.IsFor, Suffix: rangesName, Serve: s.serveRanges, ServePast: s.serveRanges,
+		Kind: proxy.RoutePreview, IsFor: route.IsFor, Suffix: rangesName,
+		Serve: s.serveRanges, ServePast: s.serveRanges,
 	})
 }
 
@@ -208,9 +209,9 @@ func (s *pastServer) renderOnce(
 // viewOf returns the part of a window that a request for a playlist or manifest asks for.
 func viewOf(name string, query url.Values, now time.Time) (v segmented.View, err error) {
 	v.Began = now
-	if isEntry(name) || name == rewindIndexName || name == rewindManifestName {
+	if m := flussonicName.FindStringSubmatch(name[1:]); m == nil {
 		v.Range, _, err = timeshift.ParseQuery(query)
-	} else if m := flussonicName.FindStringSubmatch(name[1:]); m != nil {
+	} else {
 		start, duration, ago := cmp.Or(m[1], m[2], m[4]), m[3], m[5]
 		v.Range, err = timeshift.ParseRange(cmp.Or(start, ago), duration)
 		if ago != "" {

@@ -49,6 +49,9 @@ func (e *Exporter) export(ctx context.Context, j *job, w *timeshift.Window, r ti
 		e.update(func() { j.markDone(ranges) })
 		return nil
 	}
+	if err := e.save(); err != nil { // with the ID, the next process finds what a crash has left
+		return err
+	}
 	hash := sha256.Sum256([]byte(e.ledger.ID + j.path))
 	temp := filepath.Join(j.dir, fmt.Sprintf(".weir-%x%s", hash[:8], tempSuffix))
 	if err := writeClip(ctx, temp, clip); err != nil {

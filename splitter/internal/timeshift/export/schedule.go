@@ -67,7 +67,9 @@ func (j *job) broadcasts(pending rangeSet) rangeSet {
 type rangeSet []timeshift.Range
 
 func (s rangeSet) overlaps(r timeshift.Range) bool {
-	return slices.ContainsFunc(s, func(o timeshift.Range) bool { return o.Start.Before(r.End) && r.Start.Before(o.End) })
+	return slices.ContainsFunc(s, func(o timeshift.Range) bool {
+		return o.Start.Before(r.End) && r.Start.Before(o.End)
+	})
 }
 
 func (s rangeSet) has(t time.Time) bool { return s.overlaps(timeshift.Range{Start: t, End: t.Add(1)}) }

@@ -57,7 +57,8 @@ func (c *Clips) Serve(ctx context.Context, req Request, serve func(*Clip)) error
 	}
 	key := fmt.Sprintf("%q %v %v %q %d %t",
 		req.Stream, req.Range, w.Stored(req.Range), req.Language, req.Height, req.IsMP4)
-	clip, err := c.cache.Get(ctx, key, func(ctx context.Context) (*Clip, int64, error) { return c.prepare(ctx, req, w) })
+	prepare := func(ctx context.Context) (*Clip, int64, error) { return c.prepare(ctx, req, w) }
+	clip, err := c.cache.Get(ctx, key, prepare)
 	if err != nil {
 		return err
 	}

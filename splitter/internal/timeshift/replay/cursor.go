@@ -31,7 +31,7 @@ type Request struct {
 	Language string // see live.Language; "" for all audio
 	Height   int    // selects the nearest rendition of a ladder; 0 for the first
 	IsMP4    bool
-	// IsUncut selects all frames of the segments whose middle is in Range, so that adjacent ranges have each frame once.
+	// IsUncut selects all frames of the segments whose middle is in Range. Adjacent ranges then have each frame once.
 	IsUncut bool
 }
 

@@ -66,7 +66,8 @@ func TestLongestClipOfThePast(t *testing.T) {
 	for name, isMP4 := range map[string]bool{"MP4": true, "MPEG-TS": false} {
 		began := time.Now()
 		proxytest.Must(t, f.clips.Serve(t.Context(), f.request(0, maxClipDuration.Seconds(), isMP4), func(c *Clip) {
-			t.Logf("%s of %d MB: first byte after %v, index of %d MB", name, c.Size/1e6, time.Since(began), c.memory()/1e6)
+			t.Logf("%s of %d MB: first byte after %v, index of %d MB",
+				name, c.Size/1e6, time.Since(began), c.memory()/1e6)
 			_, err := io.CopyN(io.Discard, c.NewReader(t.Context(), func(int) {}), c.Size)
 			proxytest.Must(t, err)
 		}))
