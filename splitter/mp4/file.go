@@ -25,6 +25,28 @@ func (s *InitSegment) Frames(fragment []byte) (all []media.Frame) {
 	return all
 }
 
+// Silence returns a silent fragment for s, which has one audio track, or nil if its codec has none. Fragments of
+// adjacent times continue each other.
+func (s *InitSegment) Silence(from, to time.Duration) []byte {
+	c, ticks := s.configs[0], int64(1024)
+	var frame []byte
+	switch isAACLC := c.CodecString == "mp4a.40.2" && c.ClockRate == c.SampleRate; {
+	case c.Codec == media.FLAC:
+		frame = flacFrame(0, c.Channels, make([]byte, 2*c.Channels*int(ticks)))
+	case c.Codec == media.Opus && c.Channels <= 2:
+		frame, ticks = SilentOpus, 960
+	case isAACLC && c.Channels == 1:
+		frame = SilentMono
+	case isAACLC && c.Channels == 2:
+		frame = SilentStereo
+	default:
+		return nil
+	}
+	first, end := codec.Ticks(from, c.ClockRate)/ticks, codec.Ticks(to, c.ClockRate)/ticks
+	samples := slices.Repeat([]sample{{data: frame, duration: int(ticks), key: true}}, int(max(end-first, 1)))
+	return slices.Concat(marshalParts(1, []sampleRun{{track: 1, dts: first * ticks, samples: samples}})...)
+}
+
 // FLACSamples returns the interleaved big-endian 16-bit samples of a FLAC frame that this package has written.
 func FLACSamples(frame []byte) (samples []byte) {
 	const fixedHeader, sizeAndCRC, footer = 4, 3, 2

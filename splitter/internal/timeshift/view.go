@@ -38,6 +38,7 @@ type view struct {
 
 	window  *Window // nil after a change of the listings
 	version int64   // of the local stream in window
+	history []Range // see Window.History
 }
 
 // A listing is the copy of the files that another process has of a stream.
@@ -216,6 +217,7 @@ func (a *Archive) merge(v *view, path string, length time.Duration) *Window {
 		files = append(files, l.files...)
 	}
 	v.window, v.version = newWindow(a, path, length, files), local.version
+	v.history = v.window.extendHistory(v.history)
 	if len(files) == 0 && len(v.listings) == 0 { // clients can invent any number of paths
 		delete(a.views, path)
 	}

@@ -19,6 +19,8 @@ const (
 	maxHole = 500 * time.Millisecond
 	// maxOverlap is how far the segments of two recordings may overlap, as by a fragment of audio at a move.
 	maxOverlap = int64(maxHole / 2)
+	// maxExpiredRanges bounds what Window.History remembers.
+	maxExpiredRanges = 1000
 	// segmentOverhead is the memory of a parsed index entry, in bytes.
 	segmentOverhead = 200
 )
@@ -30,6 +32,7 @@ type Window struct {
 
 	archive    *Archive
 	ranges     []Range
+	history    []Range
 	renditions map[string][]windowFile // by start
 }
 
@@ -86,6 +89,15 @@ func rangesFrom(ranges []Range, start time.Time) []Range {
 	return ranges
 }
 
+// rangesBefore returns a copy of ranges without the time from end on.
+func rangesBefore(ranges []Range, end time.Time) []Range {
+	ranges = slices.DeleteFunc(slices.Clone(ranges), func(r Range) bool { return !r.Start.Before(end) })
+	if n := len(ranges); n > 0 && ranges[n-1].End.After(end) {
+		ranges[n-1].End = end
+	}
+	return ranges
+}
+
 // Renditions returns the sorted names of the renditions.
 func (w *Window) Renditions() []string { return slices.Sorted(maps.Keys(w.renditions)) }
 
@@ -105,11 +117,24 @@ func (w *Window) Stored(r Range) []Range {
 	if r.IsOpen() {
 		return ranges
 	}
-	ranges = slices.DeleteFunc(ranges, func(o Range) bool { return !o.Start.Before(r.End) })
-	if n := len(ranges); n > 0 && ranges[n-1].End.After(r.End) {
-		ranges[n-1].End = r.End
+	return rangesBefore(ranges, r.End)
+}
+
+// History is like Ranges, but keeps those that have expired while the stream had viewers at this edge. The result must
+// not be modified.
+func (w *Window) History() []Range { return w.history }
+
+// extendHistory completes a new window with the history of the previous one, and returns its own.
+func (w *Window) extendHistory(previous []Range) []Range {
+	if len(w.ranges) == 0 {
+		return previous
 	}
-	return ranges
+	old, ranges := rangesBefore(previous, w.ranges[0].Start), slices.Clone(w.ranges)
+	if n := len(old); n > 0 && ranges[0].Start.Sub(old[n-1].End) < maxHole {
+		ranges[0].Start, old = old[n-1].Start, old[:n-1]
+	}
+	w.history = append(old[max(len(old)-maxExpiredRanges, 0):], ranges...)
+	return w.history
 }
 
 func (w *Window) end() time.Time { return w.ranges[len(w.ranges)-1].End }

@@ -229,18 +229,24 @@ type jsonRange struct {
 
 func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 
-// serveRanges lists what is recorded of a stream.
+// serveRanges lists what is recorded of a stream, and the changes of codecs within a requested range.
 func (s *pastServer) serveRanges(w http.ResponseWriter, r *http.Request) bool {
 	stream := proxy.ViewerFrom(r.Context()).Route.Stream
 	list := struct {
-		Window float64     `json:"window"`
-		Now    float64     `json:"now"`
-		Ranges []jsonRange `json:"ranges"`
-		Gaps   []jsonRange `json:"gaps"`
-	}{s.Timeshift.Keeps(stream).Seconds(), unixSeconds(time.Now()), []jsonRange{}, []jsonRange{}}
+		Window  float64     `json:"window"`
+		Now     float64     `json:"now"`
+		Ranges  []jsonRange `json:"ranges"`
+		Gaps    []jsonRange `json:"gaps"`
+		Changes []float64   `json:"changes,omitempty"`
+	}{s.Timeshift.Keeps(stream).Seconds(), unixSeconds(time.Now()), []jsonRange{}, []jsonRange{}, nil}
 	var ranges []timeshift.Range
 	if window, err := s.Timeshift.Window(r.Context(), stream); err == nil {
 		ranges = window.Ranges()
+		if asked, _, _ := timeshift.ParseQuery(r.URL.Query()); !asked.IsOpen() {
+			for _, at := range segmented.CodecChanges(r.Context(), window, asked) {
+				list.Changes = append(list.Changes, unixSeconds(at))
+			}
+		}
 	} else if proxy.Refused(err).Reason != proxy.NotFound {
 		s.refuse(w, err)
 		return true

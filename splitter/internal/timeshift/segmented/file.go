@@ -111,7 +111,9 @@ func (f *File) findInit(ctx context.Context, w *timeshift.Window) (*hls.Response
 		if err != nil {
 			return nil, err
 		}
-		all = slices.CompactFunc(slices.Clone(all), func(a, b *timeshift.Segment) bool { return a.Format == b.Format })
+		if all, err = f.withSilence(ctx, w, firstOfEachFormat(all)); err != nil {
+			return nil, err
+		}
 		for _, s := range all {
 			if f.tracks(s.Format) != nil && f.initName(s.Format) == f.name {
 				return &hls.Response{Type: "video/mp4", Pieces: [][]byte{f.init(s.Format)}, Keeps: w.Length}, nil
@@ -121,6 +123,10 @@ func (f *File) findInit(ctx context.Context, w *timeshift.Window) (*hls.Response
 	return nil, errNoFile
 }
 
+func firstOfEachFormat(all []*timeshift.Segment) []*timeshift.Segment {
+	return slices.CompactFunc(slices.Clone(all), func(a, b *timeshift.Segment) bool { return a.Format == b.Format })
+}
+
 // maxTrackOffset is how far the samples of a track may lie from their segment.
 const maxTrackOffset = 5 * time.Second
 
@@ -128,6 +134,9 @@ const maxTrackOffset = 5 * time.Second
 func (f *File) findSegment(ctx context.Context, w *timeshift.Window) (*timeshift.Segment, bool, error) {
 	around := timeshift.Range{Start: f.start.Add(-maxTrackOffset), End: f.start.Add(maxTrackOffset)}
 	near, err := w.Segments(ctx, f.rendition, around)
+	if err == nil {
+		near, err = f.withSilence(ctx, w, near)
+	}
 	i := slices.IndexFunc(near, f.isNameOf)
 	if i < 0 {
 		return nil, false, cmp.Or[error](err, errNoFile)
@@ -164,13 +173,16 @@ func (f *File) encode(s *timeshift.Segment, content timeshift.Content) (*hls.Res
 		res.Pieces = [][]byte{f.fragment(s, content, some[0])}
 	}
 	if hasTags(s.Format, t.Key) {
-		res.Pieces = slices.Insert(res.Pieces, 0, content[len(s.Format.Tracks)])
+		res.Pieces = slices.Insert(res.Pieces, 0, content[len(content)-1])
 	}
 	return res, nil
 }
 
 // fragment returns the fragment of a track, without what the name skips.
 func (f *File) fragment(s *timeshift.Segment, content timeshift.Content, track int) []byte {
+	if t := &s.Format.Tracks[track]; t.Key == silenceKey {
+		return t.Init.Silence(time.Duration(s.Start.UnixNano())+f.skip, time.Duration(s.End().UnixNano()))
+	}
 	if f.skip == 0 || s.Spans[track].Duration == 0 {
 		return content[track]
 	}

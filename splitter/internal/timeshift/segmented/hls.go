@@ -30,8 +30,8 @@ func Index(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, err
 	if v.isOver(all[0].segments, time.Now()) {
 		v.Began = time.Time{} // all players get the same names
 	}
-	if at := lastCodecChange(all); v.isWhole() && !at.IsZero() { // players start at the end, and cannot change codecs
-		v.since = at.Add(manifest.Tolerance)
+	if at := codecChanges(all); v.isWhole() && at != nil { // players start at the end, and cannot change codecs
+		v.since = at[len(at)-1].Add(manifest.Tolerance)
 	}
 	var p manifest.Multivariant
 	for _, r := range all {
@@ -89,18 +89,23 @@ func (f *File) Playlist(ctx context.Context, w *timeshift.Window, now time.Time,
 		IsVOD: v.isOver(listed, now), Start: v.startIn(first),
 	}
 	p.IsEvent = !v.IsOpen() && v.End.Sub(v.Start) <= w.Length // a longer range loses segments before it is over
-	if !v.isDelayed() && !p.IsVOD {
+	// The delta after a short playlist would skip segments that the player lacks.
+	if !p.IsVOD && !v.isStarting(now) {
 		p.SkipUntil = 6 * p.TargetDuration // rfc8216bis §4.4.3.8
 	}
 	if canSkip && p.SkipUntil > 0 {
 		p.Skipped = skippable(listed, p.SkipUntil)
+	}
+	listed, err = f.withSilence(ctx, w, listed)
+	if err != nil {
+		return nil, err
 	}
 	f.list(&p, listed)
 	if skipped := f.leadIn(ctx, w, first); skipped > 0 {
 		p.Start = max(p.Start-skipped, time.Millisecond)
 		if p.Skipped == 0 {
 			entry, millis := &p.Segments[0], (skipped + time.Millisecond - 1).Milliseconds()
-			entry.URI = f.fileName(fmt.Sprintf("s%d-%d.m4s", first.Start.UnixMilli(), millis))
+			entry.URI = f.of(listed[0].Format).fileName(fmt.Sprintf("s%d-%d.m4s", first.Start.UnixMilli(), millis))
 			entry.Date, entry.Duration = entry.Date.Add(skipped), entry.Duration-skipped
 		}
 	}
@@ -159,14 +164,14 @@ func (s selector) list(p *manifest.MediaPlaylist, all []*timeshift.Segment) {
 	var tracks []int
 	for _, g := range all[p.Skipped:] {
 		entry := manifest.Segment{
-			URI: s.fileName(fmt.Sprint("s", g.Start.UnixMilli(), extension)), Duration: g.Duration, Date: g.Start,
-			IsDiscontinuity: g.Format.Run != previous.Run,
+			URI:      s.of(g.Format).fileName(fmt.Sprint("s", g.Start.UnixMilli(), extension)),
+			Duration: g.Duration, Date: g.Start, IsDiscontinuity: g.Format.Run != previous.Run,
 			// All renditions must count the same discontinuities, also if one has no segment between two of them.
 			MissedDiscontinuities: int(min(max(g.Format.Run-previous.Run-1, 0), maxMissedRuns)),
 		}
 		if g.Format != format {
 			format, tracks = g.Format, s.tracks(g.Format)
-			if name := s.initName(format); hasInit && tracks != nil && name != init {
+			if name := s.of(format).initName(format); hasInit && tracks != nil && name != init {
 				entry.Init, init = name, name
 			}
 		}

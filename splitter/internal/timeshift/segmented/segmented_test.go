@@ -96,7 +96,10 @@ func TestUnfinishedRangeBeginsShort(t *testing.T) {
 		for until := 62.; until <= 67; until++ {
 			s.play(until)
 			next := e.get(name)
-			if !strings.HasPrefix(next, text) {
+			if offersDeltas := strings.Contains(next, "CAN-SKIP"); offersDeltas != (len(files(next)) > 6) {
+				t.Fatalf("only the long playlist may offer delta updates:\n%s", next)
+			}
+			if !strings.Contains(next, text[strings.Index(text, "#EXT-X-MAP"):]) {
 				t.Fatalf("the playlist changes from\n%s\nto\n%s", text, next)
 			}
 			text = next
@@ -153,8 +156,50 @@ func TestDelayedPlaylist(t *testing.T) {
 		}
 		find(t, e.mpd(e.between(20, 640)),
 			`(?s)Duration="PT(19.96|20.00)0S".*<Period .*<Period [^>]*"PT(9.96|10.00)0S"`)
-		if len(files(text)) != delayedAhead+delayedBehind {
+		if len(files(text)) != len(shown) { // for a player that has paused
 			t.Errorf("the last playlist is\n%s", text)
+		}
+	})
+}
+
+func TestDelayedPlaylistOutlastsItsGap(t *testing.T) {
+	simulate(t, 40*time.Second, func(t *testing.T, e *edge) {
+		s := e.connect(fullHD)
+		s.play(8)
+		s.disconnect()
+		time.Sleep(12 * time.Second)
+		s = e.connect(fullHD)
+		defer s.disconnect()
+		s.play(34)
+		name := e.variant(e.from(5))
+		for now := 38.; now < 80; now += 4 {
+			s.play(now)
+			if all := files(e.get(name)); e.shown(all[len(all)-1]) != now-14 {
+				t.Fatalf("at %v s, the playlist ends with %v s", now, e.shown(all[len(all)-1]))
+			}
+		}
+	})
+}
+
+func TestMuxedPlaylistHasAudioThroughout(t *testing.T) {
+	simulate(t, time.Hour, func(t *testing.T, e *edge) {
+		for i, tracks := range [][]media.Track{nil, {aac("")}, nil} {
+			s := e.connect(fullHD, tracks...)
+			s.play(float64(8*i + 8))
+			s.disconnect()
+		}
+		v := e.between(0, 23)
+		text := e.get(e.variant(v))
+		for _, name := range files(text) {
+			if strings.Count(e.get(name), "traf") != 2 {
+				t.Errorf("%s does not have two tracks", name)
+			}
+		}
+		for _, m := range regexp.MustCompile(`MAP:URI="(.*)"`).FindAllStringSubmatch(text, -1) {
+			find(t, e.get(m[1]), "mp4a")
+		}
+		if got := CodecChanges(t.Context(), e.snapshot(), v.Range); len(got) != 2 {
+			t.Errorf("the changes are %v", got)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package segmented
 
 import (
+	"context"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -28,8 +29,8 @@ func (s selector) fileName(rest string) string {
 func (s selector) tracks(f *timeshift.Format) (some []int) {
 	for i := range f.Tracks {
 		key := f.Tracks[i].Key
-		isMain := key == timeshift.VideoKey || key == timeshift.AudioKey
-		if key == s.key || isMain && s.key == muxedKey {
+		isMain := key == timeshift.VideoKey || key == timeshift.AudioKey || key == silenceKey
+		if key == s.key || isMain && (s.key == muxedKey || s.hasSilence()) {
 			some = append(some, i)
 		}
 	}
@@ -92,17 +93,24 @@ func tracksOf(segments []*timeshift.Segment) (all []manifest.Track) {
 	return all
 }
 
-// lastCodecChange returns when the video or the main audio of a rendition last got another codec, or the zero time.
-func lastCodecChange(all []rendition) (at time.Time) {
+// CodecChanges returns the sorted times within a range at which the video or the main audio appears, ends, or gets
+// another codec.
+func CodecChanges(ctx context.Context, w *timeshift.Window, r timeshift.Range) []time.Time {
+	all, _ := View{Range: r}.renditions(ctx, w) // the request for the playlist gets the error
+	return codecChanges(all)
+}
+
+func codecChanges(all []rendition) (times []time.Time) {
 	for _, r := range all {
 		for i, s := range r.segments[1:] {
 			previous := r.segments[i].Format
-			if s.Format != previous && s.Start.After(at) && !slices.Equal(mainCodecs(previous), mainCodecs(s.Format)) {
-				at = s.Start
+			if s.Format != previous && !slices.Equal(mainCodecs(previous), mainCodecs(s.Format)) {
+				times = append(times, s.Start)
 			}
 		}
 	}
-	return at
+	slices.SortFunc(times, time.Time.Compare)
+	return times
 }
 
 func mainCodecs(f *timeshift.Format) (all []media.Codec) {

@@ -58,11 +58,11 @@ const (
 	// maxRecordingDelay is how long after its end a segment may still appear in the window.
 	maxRecordingDelay = 45 * time.Second
 
-	// A delayed playlist has the segment that is due, and some after and before it. Players start three from the end.
-	delayedAhead  = 3
-	delayedBehind = 5
-	// delayedReach is how far around the due time those are.
-	delayedReach = delayedBehind * maxKeyframeDistance
+	// delayedAhead is how many segments a delayed playlist has from the one that is due. Players start three from the
+	// end.
+	delayedAhead = 3
+	// maxPause is how much it keeps before that one. A player whose segment is no longer listed jumps ahead.
+	maxPause = 35 * time.Minute
 	// startDelay is how long a player may take from the multivariant playlist to its media playlists.
 	startDelay = 5 * time.Second
 )
@@ -115,12 +115,14 @@ func (v View) listed(
 		}
 		return all, err
 	}
-	recorded := timeline(w.Ranges())
+	recorded := timeline(w.History()) // a gap that the viewer has skipped must count even after it has expired
 	due := min(recorded.offsetOf(v.Start)+max(now.Sub(v.Began), 0), recorded.length())
-	near := timeshift.Range{Start: recorded.timeAt(due - delayedReach), End: recorded.timeAt(due + delayedReach)}
+	first := max(due-maxPause, recorded.offsetOf(v.Start)-maxKeyframeDistance)
+	last := max(due, recorded.offsetOf(w.Ranges()[0].Start)) + delayedAhead*maxKeyframeDistance
+	near := timeshift.Range{Start: recorded.timeAt(first), End: recorded.timeAt(last)}
 	all, err := w.Segments(ctx, rendition, near)
 	end := min(indexAt(all, recorded.timeAt(due))+delayedAhead, len(all))
-	return all[max(startIndex(all[:end], v.Start), end-delayedAhead-delayedBehind):end], err
+	return all[startIndex(all[:end], v.Start):end], err
 }
 
 // startIn returns where players start in a playlist that begins with the given segment, or 0 to leave it to them.
