@@ -171,6 +171,19 @@ func (r *Reader) pushVideo(t *trackReader, pkt []byte) {
 	}
 }
 
+// Finish passes the last video frame of a source that has ended to some sinks, which must not be eager. They would get
+// it only with the next one.
+func (r *Reader) Finish(takes func(Sink) bool) {
+	for _, t := range r.tracks {
+		if t.video == nil {
+			continue
+		}
+		if f, ok := t.video.last(); ok {
+			t.writeTo(&f, takes)
+		}
+	}
+}
+
 // emit writes a frame that depends on no other, unless it is empty.
 func (r *Reader) emit(t *trackReader, data []byte, ts uint32, ticks int) {
 	if len(data) == 0 || r.isWaiting() {

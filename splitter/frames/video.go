@@ -185,6 +185,19 @@ func (v *VideoDepacketizer) takeEarly() (done media.Frame, ok bool) {
 	return done, true
 }
 
+// last returns the current frame with the duration of the previous one, if a marker bit has ended it.
+func (v *VideoDepacketizer) last() (done media.Frame, ok bool) {
+	f, t := &v.current, &v.admitted
+	isComplete := v.marker.markedAt == f.slices && !f.inFragment && !f.damaged
+	if !isComplete || t.params == nil || v.FrameDuration() == 0 {
+		return done, false
+	}
+	done = t.frame(f.data)
+	done.PTS, done.DTS, done.IsAfterGap = media.Time(t.pts, v.Rate), media.Time(t.dts, v.Rate), t.afterGap
+	done.Duration = media.Time(v.FrameDuration(), v.Rate)
+	return done, true
+}
+
 // isDecodable reports whether the current frame, its parameter sets and the frames that it refers to have arrived.
 func (v *VideoDepacketizer) isDecodable() bool {
 	f := &v.current

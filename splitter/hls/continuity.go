@@ -81,7 +81,7 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 	all := m.startup[first:]
 	firstCut, edge := m.gridCuts(all)
 	switch open := totalDuration(all[edge:]); {
-	case m.canStart(totalDuration(all[firstCut:edge]), open):
+	case m.canStart(totalDuration(all[firstCut:edge]), open) && !m.opt.IsRecorded: // a recording omits no frame
 		all, edge = all[firstCut:], edge-firstCut
 	case m.canStart(totalDuration(all[:edge]), open): // with the end of a segment, rather than later
 	case m.canWait(all):
@@ -90,6 +90,11 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 	default:
 		edge = len(all) - 1
 	}
+	m.startWith(all, edge)
+}
+
+// startWith builds the first segments. The open one starts at all[edge].
+func (m *Muxer) startWith(all []*mp4.Fragment, edge int) {
 	m.chooseTargets(all[:edge])
 	m.segments = []segment{{
 		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: all[0].Head, start: all[0].Begins,

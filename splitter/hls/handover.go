@@ -23,6 +23,10 @@ import (
 // Seal completes the open segment and ends the muxer. Unlike Close, it keeps the media: Get still returns files and the
 // last playlists, but blocking requests fail with ErrEnded. Seal reports false if there has been no playlist.
 func (m *Muxer) Seal() bool {
+	if m.opt.IsRecorded && m.ladder == nil && len(m.startup) > 1 { // the broadcast is too short for a live playlist
+		m.startWith(m.startup, len(m.startup)-1)
+		m.publish()
+	}
 	m.isSealed = true
 	if s := m.current.Load(); len(s.segments) < 2 {
 		m.Close()

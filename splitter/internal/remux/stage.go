@@ -195,6 +195,19 @@ func (m *Member) Attach(packager frames.Sink, newReader func(*flow.Flow) flow.Re
 	}
 }
 
+// Finish passes the rest of a feed that has ended to the member's packagers. See frames.Reader.Finish.
+func (m *Member) Finish() {
+	s := m.Stage
+	for more := true; more; {
+		_, more = s.work()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.readers {
+		r.Finish(func(sink frames.Sink) bool { return sink.(*guardedSink).member == m })
+	}
+}
+
 // Leave removes the output from the stage. It may still be flushed once.
 func (m *Member) Leave() {
 	s := m.Stage

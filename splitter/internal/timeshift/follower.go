@@ -33,8 +33,10 @@ func (r *Recording) Follow(ctx context.Context, m *hls.Muxer) error {
 			if err := r.Write(ctx, f.input(ctx, &all[next])); err != nil {
 				return err
 			}
-		case hasEnded, errors.Is(err, hls.ErrEnded):
+		case hasEnded:
 			return nil
+		case errors.Is(err, hls.ErrEnded): // sealing may have made its first segments
+			hasEnded = true
 		case err == nil:
 			hasEnded = errors.Is(m.WaitSegment(ctx, f.number), hls.ErrEnded)
 		}

@@ -292,7 +292,10 @@ func (o *feedOutput) dropBackend(m *segmentProvider, never bool) {
 }
 
 // Close implements live.Output.
-func (o *feedOutput) Close(context.Context) {
+func (o *feedOutput) Close(ctx context.Context) {
+	if ctx.Err() == nil { // otherwise this process stops, and the stream goes on elsewhere
+		o.finishRecording()
+	}
 	o.cancel()
 	o.Reset()
 	o.requests.Wait()

@@ -185,7 +185,7 @@ func (e *edge) connect(sps string, tracks ...media.Track) *source {
 }
 
 func muxerOptions() hls.Options {
-	return hls.Options{Date: func(*mp4.Fragment) time.Time { return time.Now() }}
+	return hls.Options{IsRecorded: true, Date: func(*mp4.Fragment) time.Time { return time.Now() }}
 }
 
 func (s *source) record(m *hls.Muxer, start time.Duration) {

@@ -181,6 +181,17 @@ func TestDelayedPlaylistOutlastsItsGap(t *testing.T) {
 	})
 }
 
+func TestShortBroadcastIsRecorded(t *testing.T) {
+	simulate(t, time.Hour, func(t *testing.T, e *edge) {
+		s := e.connect(fullHD)
+		s.play(3)
+		s.disconnect()
+		if r := e.snapshot().Ranges()[0]; r.End.Sub(r.Start) < 2900*time.Millisecond {
+			t.Errorf("%v is recorded", r)
+		}
+	})
+}
+
 func TestMuxedPlaylistHasAudioThroughout(t *testing.T) {
 	simulate(t, time.Hour, func(t *testing.T, e *edge) {
 		for i, tracks := range [][]media.Track{nil, {aac("")}, nil} {
