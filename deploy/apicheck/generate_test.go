@@ -39,7 +39,7 @@ func generateProgram(t *testing.T, m *module) string {
 // isInternal reports whether a package is exempt from the promise. Those in proxy say so in their comments.
 func isInternal(importPath string) bool {
 	return strings.Contains(importPath+"/", "/internal/") || importPath == modulePrefix+"proxy/login" ||
-		importPath == modulePrefix+"proxy/filelock"
+		importPath == modulePrefix+"proxy/filelock" || importPath == modulePrefix+"proxy/diskspace"
 }
 
 // A generator writes one declaration per use of an exported name.
