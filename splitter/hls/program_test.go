@@ -163,8 +163,8 @@ func TestAudioRenditions(t *testing.T) {
 	requireAll(t, b.index(),
 		`"aac",NAME="English \(audio description\)",LANGUAGE="en",AUTOSELECT=YES,CHARACTERISTICS="[^"]*describes-video"`,
 		`"aac",NAME="Français",LANGUAGE="fr",DEFAULT=YES,AUTOSELECT=YES,CHANNELS="2",URI="weir_low_audio-fr.m3u8"`,
-		`"ac-3",NAME="English",LANGUAGE="en",AUTOSELECT=YES`, `"ac-3",NAME="Français",LANGUAGE="fr",DEFAULT=YES`,
-		`CODECS="avc1\.\w+,mp4a.40.2".*AUDIO="aac"\nweir_low_video.m3u8\n.*,ac-3,mp4a.40.2".*AUDIO="ac-3"\n`)
+		`"ac-3",NAME="English",LANGUAGE="en",DEFAULT=YES`,
+		`CODECS="avc1\.\w+,mp4a.40.2".*AUDIO="aac"\nweir_low_video.m3u8\n.*CODECS="avc1\.\w+,ac-3".*AUDIO="ac-3"\n`)
 	requireAll(t, get(t, b.m, "weir_low_video.m3u8"), `RENDITION-REPORT:URI="weir_low_audio-de.m3u8",LAST-MSN=4,`)
 	for playlist, want := range map[string]string{"audio-de": "de", "audio-fr": "fr", "video": ""} {
 		segment := b.lastSegment("weir_plain_" + playlist + ".m3u8")

@@ -299,7 +299,8 @@ func TestPartHoldBack(t *testing.T) {
 // A rendition has the bit rate that its source declares, unless another declares the same.
 func TestDeclaredBitRates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStudio(t, false, &encoder{gop: 50, kbps: 900}, &encoder{gop: 50, kbps: 500}, &encoder{gop: 50, kbps: 500})
+		s := newStudio(t, false, &encoder{gop: 50, kbps: 900},
+			&encoder{gop: 50, kbps: 500}, &encoder{gop: 50, kbps: 500})
 		s.play(5 * time.Second)
 		s.requireCount(s.index(), "BANDWIDTH=900000,", 1)
 		s.requireCount(s.index(), "BANDWIDTH=500000,", 0)

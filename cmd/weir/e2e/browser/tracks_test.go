@@ -104,10 +104,13 @@ func TestPlayersSwitchLanguage(t *testing.T) {
 	const movie = "/vod/movie.mp4/"
 	groups := [][]string{{"page /tv/", "page " + movie, "hls " + movie + "index.m3u8", "dash " + movie + "manifest.mpd"}}
 	if *allPlayers {
+		const mixed = "/vod/movie.mkv/" // German is in Opus, which Shaka prefers to the default language
+		harness.RunFFmpeg(t, dir, "-i", "movie.mp4", "-map", "0", "-c", "copy", "-c:a:1", "libopus", "movie.mkv")
 		groups = append(groups,
 			[]string{"hls /tv/index.m3u8", "shaka /tv/index.m3u8", "dash /tv/manifest.mpd"},
 			[]string{"hls /tv/plain.m3u8", "shaka /tv/plain.m3u8", "shaka /tv/manifest.mpd"},
-			[]string{"shaka " + movie + "index.m3u8", "shaka " + movie + "manifest.mpd"})
+			[]string{"shaka " + movie + "index.m3u8", "shaka " + movie + "manifest.mpd"},
+			[]string{"page " + mixed, "hls " + mixed + "index.m3u8"})
 	}
 	for i, plays := range groups {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package manifest writes HLS playlists (RFC 8216, and rfc8216bis for low latency) and DASH MPDs (ISO/IEC 23009-1),
-// for live streams, ladders, VOD and time-shift. Callers supply tracks, the times of segments, and all URIs. The package
+// for live streams, ladders, VOD and time-shift. Callers supply tracks, segment times, and all URIs. The package
 // derives the rest: codecs, color, names, roles, audio groups, Periods and AdaptationSets.
 //
 // It appends to a buffer instead of using a library, because a live playlist is written again for every part.

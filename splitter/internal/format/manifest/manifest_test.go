@@ -123,7 +123,7 @@ func requireMatches(t *testing.T, text []byte, pattern, want string) {
 	}
 }
 
-// Each audio group has all languages that browsers can decode, and declares their codecs.
+// The audio groups that browsers decode have the same languages, and declare their codecs.
 func TestAudioGroupsAreComplete(t *testing.T) {
 	p := Multivariant{Variants: []Variant{{Track: newTrack("v", media.Video, "avc1")}}}
 	for _, name := range []string{"ja/opus", "en/mp4a.40.2", "en/ac-3", "de/ac-3"} {
@@ -135,9 +135,9 @@ func TestAudioGroupsAreComplete(t *testing.T) {
 	text := p.AppendHLS(nil)
 	requireMatches(t, text, `ID="opus".*URI="(.*)"`, "ja/opus en/mp4a.40.2")
 	requireMatches(t, text, `ID="aac".*URI="(.*)"`, "en/mp4a.40.2 ja/opus")
-	requireMatches(t, text, `ID="ac-3".*URI="(.*)"`, "en/ac-3 de/ac-3 ja/opus")
-	requireMatches(t, text, `"(..)",DEFAULT`, "ja ja ja")
-	requireMatches(t, text, `CODECS="avc1,(.*?)"`, "opus,mp4a.40.2 mp4a.40.2,opus ac-3,opus")
+	requireMatches(t, text, `ID="ac-3".*URI="(.*)"`, "en/ac-3 de/ac-3")
+	requireMatches(t, text, `"(..)",DEFAULT`, "ja en ja")
+	requireMatches(t, text, `CODECS="avc1,(.*?)"`, "opus,mp4a.40.2 mp4a.40.2,opus ac-3")
 }
 
 // videoRun returns a run whose segments have the given boundaries, in seconds.

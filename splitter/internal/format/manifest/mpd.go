@@ -133,7 +133,7 @@ const SwitchingParameter = "switching"
 
 var switchingProperty = regexp.MustCompile(`<SupplementalProperty schemeIdUri="` + switchingScheme + `".*\n`)
 
-// ForQuery returns an MPD as a request asks for it. With switching=0, players do not adapt between unaligned renditions.
+// ForQuery returns an MPD as requested. With switching=0, players do not adapt between unaligned renditions.
 // That is for ExoPlayer, which merges switchable sets and then takes their segments for aligned.
 func ForQuery(mpd []byte, query url.Values) []byte {
 	if query.Get(SwitchingParameter) != "0" {

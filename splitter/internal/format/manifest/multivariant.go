@@ -94,11 +94,12 @@ func (p *Multivariant) variants(hasAudioGroups bool) (all []*Track) {
 }
 
 // A group is a rendition group. Players offer only the audio of the current variant's group, so all groups should have
-// the same members (RFC 8216 §4.3.4.1.1).
+// the same members (RFC 8216 §4.3.4.1.1). Only portable codecs are mixed for that: Shaka 5 assumes one codec per group,
+// and would take AC-3 beside AAC for something that the browser decodes.
 type group struct {
 	id      string
 	own     menu // the members with the group's codec
-	members menu // also the languages and roles that own lacks, as far as they exist in a portable codec
+	members menu // also the languages and roles that own lacks
 }
 
 func (g group) isBorrowed(t *Track) bool { return groupID(t) != g.id }
@@ -119,7 +120,8 @@ func audioGroups(audio menu) (all []group) {
 		g.own, rest = slices.DeleteFunc(slices.Clone(rest), g.isBorrowed), rest.where(g.isBorrowed)
 		g.members = audio.where(func(t *Track) bool {
 			isLacking := !slices.ContainsFunc(g.own, t.isAlike)
-			return !g.isBorrowed(t) || isLacking && t.isPortable()
+			canBorrow := g.isPortable() && t.isPortable()
+			return !g.isBorrowed(t) || isLacking && canBorrow
 		})
 		all = append(all, g)
 	}

@@ -15,7 +15,7 @@ type Representation struct {
 	Track
 	Template SegmentTemplate
 	SetID    int // of its AdaptationSet; the next free one is used if another set has it
-	// SAPType is the highest type of stream access point that starts a segment of video, or 0 if some start without one.
+	// SAPType is the highest type of stream access point that starts a video segment, or 0 if some lack one.
 	SAPType   int
 	HasID3    bool // segments may have emsg boxes with ID3 tags
 	HasSCTE35 bool // or with SCTE-35 sections

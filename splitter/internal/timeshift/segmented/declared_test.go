@@ -48,13 +48,14 @@ func TestAllKindsDeclareTheSame(t *testing.T) {
 		s.copyTo(ladder.Member(hls.AudioMember, 0), s.tracks[1:])
 		s.play(9)
 		ladder.Open()
+		ladderMPD := e.text(dash.NewLadder(ladder, "").Manifest(ctx))
 
 		live := declarations(s.manifests())
 		for _, want := range []string{"RANGE=PQ", `Characteristics" value="16"`, `sar="4:3"`, "Deutsch", "RATE=25.0"} {
 			find(t, live, want)
 		}
 		for kind, manifests := range map[string]string{
-			"ladder": e.text(ladder.Index(ctx, hls.StandardPlaylist)) + e.text(dash.NewLadder(ladder, "").Manifest(ctx)),
+			"ladder": e.text(ladder.Index(ctx, hls.StandardPlaylist)) + ladderMPD,
 			"file":   vodManifests(t, s.file()),
 			"past":   e.index(View{}) + e.mpd(View{}),
 		} {
