@@ -120,6 +120,10 @@ func (h *Host) MoveGossipTo(bridge string) {
 
 // Run calls f on a thread in the host's namespace, so that the sockets it creates are the host's.
 func (h *Host) Run(f func()) {
+	if h.Namespace == "" { // see Loopback
+		f()
+		return
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
