@@ -29,6 +29,10 @@ type mediaClock struct {
 	offsets    [8]wallClockOffset // newest first
 }
 
+// maxDemuxDelay is how late the last frame of a demuxed epoch may be. A later one has waited in the demuxer until the
+// source returned, and would hide the outage.
+const maxDemuxDelay = 250 * time.Millisecond
+
 // newEpoch resets the per-connection state when the source reconnects.
 func (c *mediaClock) newEpoch() {
 	c.arrival = time.Time{}
@@ -36,9 +40,13 @@ func (c *mediaClock) newEpoch() {
 		t.started, t.open = false, false
 		t.lastInput, t.origin = sourceRTPHeader{}, originSenderReport{}
 		t.delay = arrivalDelayTracker{}
-		if t.line != nil {
-			t.line.Stop()
+		if t.line == nil {
+			continue
 		}
+		if late := t.line.Lateness(); c.normalizer.HasOneClock && late > maxDemuxDelay {
+			t.arrived = t.arrived.Add(-late)
+		}
+		t.line.Stop()
 	}
 }
 

@@ -125,6 +125,9 @@ func (f *Flow) NoteEstimatedArrivals() {
 	}
 }
 
+// NoteDemuxed says that the tracks come from one MPEG-TS, and so share a clock. Call it before the first packet.
+func (f *Flow) NoteDemuxed() { f.clock.normalizer.HasOneClock = true }
+
 // newEpoch prepares for packets from a new source connection. It drops the GOP cache, so viewers wait for the new
 // source's first keyframe.
 func (f *Flow) newEpoch(now time.Time) {

@@ -58,7 +58,8 @@ func (r *Reader) PTS(ts uint32, track int) time.Duration {
 	return t.date(ts).Sub(l.zero())
 }
 
-// DateOf returns the media time of a PTS, which approximates the capture time.
+// DateOf returns the media time of a PTS, as in the RTCP sender reports. The dates that viewers get come from package
+// wallclock instead.
 func (f *Flow) DateOf(pts time.Duration) time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -201,6 +201,7 @@ func (a *tsDemux) signalReady() {
 func (a *tsDemux) Begin(s *sdp.Session, at []uint32) {
 	if a.flow == nil {
 		a.flow = a.feed.newFlow(s)
+		a.flow.NoteDemuxed()
 	}
 	a.flow.Begin(s, time.Now())
 	a.epochDate = a.reader.Date(a.timestamp, a.feed.tsTrack())

@@ -99,7 +99,7 @@ func (t *TrackNormalizer) fits(ts uint32, now time.Time) bool {
 	due, progress, tolerance := t.due(now), t.peerProgress(now), t.tolerance(now)
 	limit := minFrozenPause + tolerance
 	isBehind := min(progress, now.Sub(t.arrived))-max(step, 0) > limit && t.earliness(max(step, 0), now) < -limit
-	if isBehind && !t.cfg.IsOnDemand {
+	if isBehind && t.hasOwnClock() {
 		return false // the track has paused, and its clock with it
 	}
 	switch {

@@ -221,7 +221,7 @@ func (t *TrackNormalizer) reportedLag() time.Duration {
 // differ.
 func (t *TrackNormalizer) arrivalError(ref *TrackNormalizer) time.Duration {
 	s := &t.sync
-	if !s.hasBaseline || t.cfg.IsOnDemand {
+	if !s.hasBaseline || !t.hasOwnClock() {
 		return 0
 	}
 	inSync := s.baseline - t.skewOffset(ref, t.arrived)

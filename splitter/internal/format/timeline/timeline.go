@@ -22,6 +22,9 @@ const maxDrift = 0.025
 
 // A StreamNormalizer normalizes the timestamps of one stream's tracks. The zero value is ready to use.
 type StreamNormalizer struct {
+	// HasOneClock says that the timestamps of all tracks come from one clock, as in MPEG-TS.
+	HasOneClock bool
+
 	tracks      []*TrackNormalizer
 	periodStart time.Time // of the period over which arrival delays are measured
 	settled     bool      // the tracks' initial sync is final
@@ -105,6 +108,12 @@ func (t *TrackNormalizer) Start(in, out uint32, now time.Time) {
 func (t *TrackNormalizer) Stop() { t.trackRunState = trackRunState{} }
 
 func (t *TrackNormalizer) isRunning() bool { return t != nil && !t.began.IsZero() }
+
+// hasOwnClock reports whether the track can drift from the others, so that arrival times say something about its sync.
+func (t *TrackNormalizer) hasOwnClock() bool { return !t.n.HasOneClock && !t.cfg.IsOnDemand }
+
+// Lateness returns how far the last timestamp was behind the live edge when it arrived.
+func (t *TrackNormalizer) Lateness() time.Duration { return t.due(t.arrived) }
 
 // Normalize returns the normalized timestamp of the next frame or audio packet. Call it once per source timestamp, in
 // the order of arrival. lasting is false if out is a one-time substitute for an implausible timestamp; the caller must
