@@ -184,6 +184,17 @@ func (a *audioTrack) next(now, maxSilence int64) int64 {
 	return a.placer.End
 }
 
+// resumeWith reports whether the pending audio may go out with a video frame. After an outage it must not join the last
+// frame from before, which has been waiting for its duration. It starts with the next keyframe.
+func (a *audioTrack) resumeWith(f *media.Frame) bool {
+	if a.afterGap && f.IsAfterGap {
+		early, _ := slices.BinarySearch(a.starts, a.track.Ticks(f.DTS))
+		a.take(nil, 0, early)
+	}
+	a.afterGap = a.afterGap && len(a.starts) > 0 && a.starts[0] > a.track.Ticks(f.DTS+f.Duration)
+	return !a.afterGap
+}
+
 // drain moves the pending samples into a new run with the given track ID, and appends that to runs.
 func (a *audioTrack) drain(runs []sampleRun, track int) []sampleRun {
 	return a.take(runs, track, len(a.samples))

@@ -52,9 +52,11 @@ func (p *Packager) writeVideo(f *media.Frame) {
 	out := &Fragment{Key: f.IsKey, IntraRefresh: f.IsIntraRefresh, Away: f.IsAfterGap}
 	if a != nil {
 		a.fillIfSilent(codec.Rescale(dts+ticks, v.ClockRate, a.track.ClockRate), p.maxSilence())
-		if p.program.listsMuxedAudio() {
+		switch {
+		case !a.resumeWith(f):
+		case p.program.listsMuxedAudio():
 			runs = a.pace(runs, 2, f.DTS+f.Duration)
-		} else {
+		default:
 			runs = a.drain(runs, 2)
 		}
 		out.nextAudio = a.next(a.track.Ticks(f.DTS), p.maxSilence())
