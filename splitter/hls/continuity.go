@@ -98,12 +98,12 @@ func (m *Muxer) startWith(all []*mp4.Fragment, edge int) {
 	m.chooseTargets(all[:edge])
 	m.segments = []segment{{
 		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: all[0].Head, start: all[0].Begins,
-		zero: m.clock.next(), date: m.dateOf(all[0]), derived: &segmentFormatCache{},
+		derived: &segmentFormatCache{},
 	}}
 	if m.ladder != nil {
 		m.open().number = m.ladder.numberAt(all[0].Begins)
-		m.ladder.place(m.open())
 	}
+	m.place(m.open(), nil, all[0])
 	m.lastKey = all[0].Begins - maxGOP // the GOP before it is unknown
 	m.splices.dropPending(all[0].PresentationTime() - spliceTolerance)
 	for i, f := range all {

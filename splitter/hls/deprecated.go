@@ -66,3 +66,8 @@ const Plain = StandardPlaylist
 //
 // Deprecated: Use [Muxer.TargetDuration].
 func (m *Muxer) Target() time.Duration { return m.TargetDuration() }
+
+// Lag returns 0.
+//
+// Deprecated: Zero follows the wall clock.
+func (s *Segment) Lag() time.Duration { return 0 }

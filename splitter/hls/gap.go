@@ -27,11 +27,7 @@ func (m *Muxer) OpenGap() (gap Segment, ok bool) {
 	if s.segments == nil || !s.open().isGap {
 		return Segment{}, false
 	}
-	g := s.open()
-	return Segment{
-		Number: g.number, Inits: g.initNumber, Head: g.init, Lasts: g.duration, Zero: g.zero, Start: g.start,
-		Program: g.program, IsGap: true, source: g,
-	}, true
+	return s.open().export(), true
 }
 
 // FillGap declares that a muxer of a ladder has no media until the given time. It continues at a keyframe after that.

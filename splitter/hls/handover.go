@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/wallclock"
 	"weir/splitter/mp4"
 )
 
@@ -60,6 +61,7 @@ func (m *Muxer) Resume(o Options) (next *Muxer, start time.Duration) {
 	next.id, next.muxerState, next.isResuming = m.id, m.muxerState, true
 	next.segments, next.splices.Pending = slices.Clone(m.segments), slices.Clone(m.splices.Pending)
 	next.cues.cues = slices.Clip(m.cues.cues)
+	next.clock.Continue(m.open().start, m.open().dates)
 	next.publish()
 	last := &m.segments[len(m.segments)-2]
 	start = last.start + last.duration
@@ -74,7 +76,7 @@ func (m *Muxer) Resume(o Options) (next *Muxer, start time.Duration) {
 // gap, while a timeline that lags only shortens their buffer until the clock has caught up.
 func (o *Options) maxClockGap() time.Duration {
 	if o.IsRecorded {
-		return minDrift
+		return 10 * time.Millisecond
 	}
 	return time.Second
 }
@@ -87,16 +89,15 @@ func (m *Muxer) resumeAt(f *mp4.Fragment) {
 		open.initNumber--
 		m.replaceInit(last.init, f.Head)
 	}
-	m.clock.zero = last.zero
-	if m.clock.earliest.Sub(last.zero) > m.opt.maxClockGap() {
-		m.clock.zero = m.clock.earliest
+	open.init, open.start, open.derived = f.Head, f.Begins, &segmentFormatCache{}
+	sealed, resumed := open.dates.Zero, m.clock.Estimate()
+	m.clock.SkipLoss(m.opt.maxClockGap())
+	m.place(open, nil, f)
+	if m.opt.Date != nil {
+		sealed, resumed = last.date, open.date
+		open.date = sealed.Add(max(resumed.Sub(sealed), 0))
 	}
-	open.date = m.dateOf(f)
-	m.splices.resume(open.date.Sub(last.date))
-	if open.date.Before(last.date) {
-		open.date = last.date
-	}
-	open.init, open.start, open.zero, open.derived = f.Head, f.Begins, m.clock.zero, &segmentFormatCache{}
+	m.splices.resume(resumed.Sub(sealed))
 	m.isResuming, m.lastKey = false, f.Begins-m.gops[0]
 }
 
@@ -138,6 +139,7 @@ type (
 		Parts                   []wirePart
 		Program                 int // counted from 1; 0 for none
 		IsGap                   bool
+		Stretch                 time.Duration `json:",omitempty"`
 	}
 	wirePart struct {
 		Number, Size int
@@ -175,8 +177,8 @@ func (m *Muxer) write(w io.Writer, followers int) (int64, error) {
 	var media, audio net.Buffers
 	for _, g := range m.segments {
 		s := wireSegment{
-			g.number, g.discontinuities, g.initNumber, g.keySize, g.isRefresh, g.start, g.zero, g.date, nil,
-			head.addProgram(g.program), g.isGap,
+			g.number, g.discontinuities, g.initNumber, g.keySize, g.isRefresh, g.start, g.dates.Zero, g.date, nil,
+			head.addProgram(g.program), g.isGap, g.dates.Stretch,
 		}
 		for _, p := range g.parts {
 			part := wirePart{p.number, len(p.bytes), p.duration, p.key, p.filler, nil, p.tags}
@@ -367,8 +369,8 @@ func (w *wireMuxer) isValid(maxBytes int64) bool {
 func (s *wireSegment) read(r io.Reader, init *mp4.InitSegment) (segment, error) {
 	g := segment{
 		number: s.Number, discontinuities: s.Discontinuities, initNumber: s.Init, init: init, start: s.Start,
-		keySize: s.KeySize, isRefresh: s.IsRefresh, zero: s.Zero, date: s.Date, isGap: s.IsGap,
-		derived: &segmentFormatCache{},
+		keySize: s.KeySize, isRefresh: s.IsRefresh, date: s.Date, isGap: s.IsGap,
+		dates: wallclock.Span{Zero: s.Zero, Stretch: s.Stretch}, derived: &segmentFormatCache{},
 	}
 	for _, p := range s.Parts {
 		b, err := readFragments(r, p.Size, init)

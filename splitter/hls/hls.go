@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/wallclock"
 	"weir/splitter/mp4"
 )
 
@@ -38,7 +39,8 @@ type Options struct {
 	MaxBytes int64
 	// Query is appended to every URI in the playlists. It has no leading question mark.
 	Query string
-	// Date returns the capture time of a fragment, for EXT-X-PROGRAM-DATE-TIME.
+	// Date returns the capture time of a fragment, for EXT-X-PROGRAM-DATE-TIME. A jump is approached by half a percent
+	// of each segment's duration, and no Segment is stretched. By default, dates say when the media has arrived.
 	Date func(*mp4.Fragment) time.Time
 	// SourceTime returns a fragment's time by a clock that other muxers of the same frames share. They then cut their
 	// segments at the same keyframes. The default is the time since the muxer's first fragment.
@@ -72,12 +74,12 @@ type Muxer struct {
 
 	segments     []segment // the last one is still open
 	pending      []*mp4.Fragment
-	partDuration time.Duration // of the open part
-	lastKey      time.Duration // start of the last keyframe
-	lastCell     int64         // grid cell of the last keyframe; see cellOf
-	frameCount   int           // frames in the open segment
-	keyCount     int           // keyframes among them
-	clock        wallClockEstimator
+	partDuration time.Duration     // of the open part
+	lastKey      time.Duration     // start of the last keyframe
+	lastCell     int64             // grid cell of the last keyframe; see cellOf
+	frameCount   int               // frames in the open segment
+	keyCount     int               // keyframes among them
+	clock        *wallclock.Mapper // shared in a ladder
 
 	current atomic.Pointer[playlistSnapshot]
 }
@@ -103,6 +105,7 @@ func New(o Options) *Muxer {
 	o.Part = o.part()
 	o.MaxBytes = cmp.Or(o.MaxBytes, max(256<<20, int64(o.Window/time.Second)*(2<<20)))
 	m := &Muxer{opt: o, muxerState: muxerState{continuity: o.Terms}, id: hex.EncodeToString(b[:])}
+	m.clock = &wallclock.Mapper{KeepsRate: o.Date != nil}
 	m.current.Store(&playlistSnapshot{next: make(chan struct{})})
 	return m
 }
@@ -122,12 +125,13 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 		first := fs[0].Begins
 		m.opt.SourceTime = func(f *mp4.Fragment) time.Duration { return f.Begins - first }
 	}
-	m.clock.note(time.Now().Add(-last.Begins - last.Lasts))
 	for _, f := range fs {
 		m.addEvents(f.Events)
 	}
 	if m.ladder != nil {
 		m.ladder.observe(m, fs)
+	} else {
+		m.clock.Observe(last.Begins+last.Lasts, time.Now())
 	}
 	switch {
 	case m.segments == nil:

@@ -2,7 +2,6 @@ package hls
 
 import (
 	"context"
-	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/wallclock"
 	"weir/splitter/mp4"
 )
 
@@ -34,8 +34,7 @@ type Ladder struct {
 	discontinuity int64         // the sequence number of segments from resumedAt on
 	resumedAt     time.Duration
 	isResuming    bool // Resume has made the ladder, and it has had no fragment yet
-	clock         wallClockEstimator
-	zeros         map[int64]time.Time // Segment.Zero by grid cell, for the recent cells
+	clock         wallclock.Mapper
 }
 
 // AudioMember is the name of the muxer with a ladder's audio and subtitles.
@@ -43,11 +42,8 @@ const AudioMember = "main-audio"
 
 // NewLadder returns a ladder without muxers. The Date, SourceTime and ShortStart of the options are ignored.
 func NewLadder(o Options) *Ladder {
-	l := &Ladder{
-		opt: o, inherited: o.Terms, opened: make(chan struct{}), discontinuity: o.Terms.Breaks,
-		zeros: map[int64]time.Time{},
-	}
-	l.opt.Date = func(f *mp4.Fragment) time.Time { return l.zeroAt(f.Begins).Add(f.Begins) }
+	l := &Ladder{opt: o, inherited: o.Terms, opened: make(chan struct{}), discontinuity: o.Terms.Breaks}
+	l.opt.Date = nil
 	l.opt.SourceTime = (*mp4.Fragment).PresentationTime
 	l.members.Store(new([]*Muxer))
 	return l
@@ -106,7 +102,7 @@ func (l *Ladder) Member(name string, bitRate int) *Muxer {
 }
 
 func (l *Ladder) add(m *Muxer) {
-	m.ladder = l
+	m.ladder, m.clock = l, &l.clock
 	all := append(slices.Clone(*l.members.Load()), m)
 	slices.SortStableFunc(all, func(a, b *Muxer) int { return strings.Compare(a.name, b.name) })
 	l.members.Store(&all)
@@ -242,7 +238,10 @@ func (l *Ladder) Resume(o Options) (next *Ladder, start time.Duration) {
 	for _, m := range l.Members() {
 		successor, end := m.Resume(next.opt)
 		next.add(successor)
-		start, next.clock.zero = max(start, end), m.open().zero
+		if end >= start {
+			start = end
+			next.clock.Continue(m.open().start, m.open().dates)
+		}
 	}
 	next.end, next.resumedAt, next.isResuming = start, start, true
 	next.Open()
@@ -260,9 +259,9 @@ func (l *Ladder) observe(from *Muxer, fs []*mp4.Fragment) {
 			l.shareSplices(f.Events)
 		}
 	}
-	l.clock.note(time.Now().Add(-l.end))
-	if l.isResuming && l.clock.earliest.Sub(l.clock.zero) > l.opt.maxClockGap() {
-		l.clock.zero = l.clock.earliest
+	l.clock.Observe(l.end, time.Now())
+	if l.isResuming {
+		l.clock.SkipLoss(l.opt.maxClockGap())
 	}
 	l.isResuming = false
 }
@@ -282,29 +281,12 @@ func (l *Ladder) shareSplices(events []mp4.Event) {
 	}
 }
 
-// place gives a new segment the date and the discontinuity sequence number of its time.
-func (l *Ladder) place(g *segment) {
-	g.zero, g.discontinuities = l.zeroAt(g.start), l.discontinuityAt(g.start)
-	g.date, g.lag = g.zero, l.clock.lag()
-}
-
 // discontinuityAt returns the discontinuity sequence number of a segment that starts at the given time.
 func (l *Ladder) discontinuityAt(start time.Duration) int64 {
 	if start < l.resumedAt {
 		return l.discontinuity - 1
 	}
 	return l.discontinuity
-}
-
-// zeroAt returns Segment.Zero for a segment that starts at the given time. It is also the date of media time 0.
-func (l *Ladder) zeroAt(start time.Duration) time.Time {
-	const rememberedCells = 30
-	cell := int64(start / cellDuration)
-	if _, ok := l.zeros[cell]; !ok {
-		l.zeros[cell] = l.clock.next()
-		maps.DeleteFunc(l.zeros, func(old int64, _ time.Time) bool { return old < cell-rememberedCells })
-	}
-	return l.zeros[cell]
 }
 
 // numberAt returns the media sequence number for a new muxer's first segment: that of another muxer's segment at the

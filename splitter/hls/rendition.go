@@ -106,13 +106,13 @@ func (g *segment) withTags(r rendition, parts []partialSegment, pieces [][]byte)
 	if g.program == nil || !g.program.HasID3 || isBesideVideo {
 		return pieces
 	}
-	return append(tagBoxes(parts, 0), pieces...)
+	return append(tagBoxes(parts, func(time.Duration) time.Duration { return 0 }), pieces...)
 }
 
-func tagBoxes(parts []partialSegment, offset time.Duration) (boxes [][]byte) {
+func tagBoxes(parts []partialSegment, offsetAt func(pts time.Duration) time.Duration) (boxes [][]byte) {
 	for i := range parts {
 		for _, tag := range parts[i].tags {
-			boxes = append(boxes, tag.Box(offset))
+			boxes = append(boxes, tag.Box(offsetAt(tag.PTS)))
 		}
 	}
 	return boxes

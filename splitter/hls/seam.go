@@ -65,7 +65,7 @@ func (s *Seam) WriteFrame(f *media.Frame) {
 // Continue declares that the fragments will be moved by the offset of the muxer's Seam. The muxer then goes on with the
 // first frame that it lacks, and without a discontinuity. So does the audio of its ladder.
 func (m *Muxer) Continue() {
-	m.isSeamless, m.audioSeam, m.clock.zero = true, newAudioSeam(m.segments), m.open().zero
+	m.isSeamless, m.audioSeam = true, newAudioSeam(m.segments)
 	if l := m.ladder; l != nil && l.isResuming {
 		l.isResuming, l.discontinuity, l.resumedAt = false, l.discontinuity-1, 0
 		for _, o := range l.Members() {

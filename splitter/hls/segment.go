@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/splitter/internal/format/wallclock"
 	"weir/splitter/mp4"
 )
 
@@ -23,10 +24,9 @@ type segment struct {
 	isRefresh       bool             // that keyframe is only an intra refresh
 	endsAtKey       bool             // it has the rest of a GOP that another muxer has begun
 	parts           []partialSegment // append only, because states share it
-	zero            time.Time        // see Segment.Zero
-	lag             time.Duration    // see Segment.Lag
-	date            time.Time        // capture time of media time 0
-	rates           rates            // of the stream when the segment was complete
+	dates           wallclock.Span
+	date            time.Time // of media time 0 in playlists: dates.Zero, unless Options.Date is set
+	rates           rates     // of the stream when the segment was complete
 	derived         *segmentFormatCache
 }
 
@@ -149,6 +149,7 @@ func (m *Muxer) recentGOP() (longer time.Duration) {
 func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.closePart()
 	last := m.open()
+	last.dates.Stretch = m.clock.Span(last.start, last.duration).Stretch
 	m.rates.measure(last)
 	if !m.isSealed { // or else the segment has fewer frames than frameCount says
 		m.rates.countFrames(last, m.frameCount)
@@ -170,16 +171,12 @@ func (m *Muxer) appendSegment(f *mp4.Fragment, newInit bool) *segment {
 	m.frameCount, m.keyCount, m.partDuration = 0, 0, 0
 	s := segment{
 		number: last.number + 1, discontinuities: last.discontinuities, initNumber: last.initNumber, init: f.Head,
-		program: last.program, start: f.Begins, zero: m.clock.next(), date: m.nextDate(last, f),
-		derived: &segmentFormatCache{},
+		program: last.program, start: f.Begins, derived: &segmentFormatCache{},
 	}
-	s.lag = m.clock.lag()
 	if newInit {
 		s.initNumber++
 	}
-	if m.ladder != nil {
-		m.ladder.place(&s)
-	}
+	m.place(&s, last, f)
 	m.segments = append(m.segments, s)
 	return m.open()
 }
@@ -198,16 +195,6 @@ func (m *Muxer) predictFrames(last *segment, f *mp4.Fragment) int {
 	}
 	return m.expectedFrames
 }
-
-// nextDate returns the date of media time 0 for the segment that starts at f. That is the stream's own, unless it would
-// jump, as after a handover: then it is approached by half a percent of each segment's duration.
-func (m *Muxer) nextDate(last *segment, f *mp4.Fragment) time.Time {
-	limit := last.duration / 200
-	return last.date.Add(min(max(m.dateOf(f).Sub(last.date), -limit), limit))
-}
-
-// dateOf returns the date of media time 0, by the date of f.
-func (m *Muxer) dateOf(f *mp4.Fragment) time.Time { return m.opt.Date(f).Add(-f.Begins) }
 
 // slideWindow slides the playlist window after a segment is complete, and drops the segments that players can no longer
 // ask for. The window is bounded by duration, by count and in bytes.

@@ -131,7 +131,7 @@ func (s *spliceState) apply(f *mp4.Fragment, g *segment) {
 }
 
 func (s *spliceState) list(p *pendingSplice, f *mp4.Fragment, g *segment) {
-	listed := splice{EventID: p.EventID, Type: p.Type, PTS: p.PTS, WallTime: g.zero.Add(f.PresentationTime())}
+	listed := splice{EventID: p.EventID, Type: p.Type, PTS: p.PTS, WallTime: g.dates.Zero.Add(f.PresentationTime())}
 	listed.Splice = manifest.Splice{
 		Time: g.date.Add(f.Begins).Truncate(time.Millisecond), Duration: p.Duration, Section: p.Section,
 		IsOut: p.Kind == scte35.Out, IsIn: p.Kind == scte35.In,

@@ -2,23 +2,23 @@ package hls
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/wallclock"
 	"weir/splitter/mp4"
 )
 
-// A Segment is a complete media segment, as package dash needs it.
+// A Segment is a complete media segment, as package dash needs it. If the source has not kept to real time, the
+// segment and its media are stretched from Start on, so that it ends where the next one starts.
 type Segment struct {
 	Number int64
 	Inits  int // number of its init segment
 	Head   *mp4.InitSegment
 	Lasts  time.Duration
-	// Zero is the wall-clock time of media time 0. It follows the drift of the source's clock, in steps between
-	// segments that are too small to disturb players.
+	// Zero is the wall-clock time of media time 0. It may differ between segments.
 	Zero time.Time
 
 	Start   time.Duration // the media time of its first frame
@@ -36,10 +36,16 @@ func (m *Muxer) Segments(ctx context.Context) (all []Segment, listed int, err er
 		return nil, 0, err
 	}
 	for i := range s.segments[:len(s.segments)-1] {
-		g := &s.segments[i]
-		all = append(all, Segment{g.number, g.initNumber, g.init, g.duration, g.zero, g.start, g.program, g.isGap, g})
+		all = append(all, s.segments[i].export())
 	}
 	return all, s.listed, nil
+}
+
+func (g *segment) export() Segment {
+	return Segment{
+		Number: g.number, Inits: g.initNumber, Head: g.init, Lasts: g.duration + g.dates.Stretch, Zero: g.dates.Zero,
+		Start: g.start, Program: g.program, IsGap: g.isGap, source: g,
+	}
 }
 
 // WaitSegment waits until a segment after the given number is complete.
@@ -65,14 +71,19 @@ type segmentFormatCache struct {
 // Discontinuity returns the segment's discontinuity sequence number.
 func (s *Segment) Discontinuity() int64 { return s.source.discontinuities }
 
-// Lag returns how far Zero is behind the wall clock, as after a pause that the source's timestamps do not show.
-func (s *Segment) Lag() time.Duration { return s.source.lag }
+// Dates returns how the segment is mapped to the wall clock.
+func (s *Segment) Dates() wallclock.Span { return s.source.dates }
 
-// Tracks returns the segment's samples by track. They are computed once, and the media is not copied.
-func (s *Segment) Tracks() []mp4.TrackRun { return s.source.tracks() }
+// Tracks returns the segment's samples by track. The media is not copied.
+func (s *Segment) Tracks() []mp4.TrackRun {
+	return s.source.stretch(s.source.tracks(), func(i int) *mp4.TrackConfig { return s.Head.Configs()[i] })
+}
 
 // ProgramTracks returns the samples of the program's audio tracks, by their index there.
-func (s *Segment) ProgramTracks() []mp4.TrackRun { return s.source.programRuns() }
+func (s *Segment) ProgramTracks() []mp4.TrackRun {
+	config := func(i int) *mp4.TrackConfig { return s.Program.Tracks[i].Init.Configs()[0] }
+	return s.source.stretch(s.source.programRuns(), config)
+}
 
 func (g *segment) programRuns() []mp4.TrackRun {
 	g.derived.splitting.Do(func() {
@@ -91,11 +102,18 @@ func (g *segment) programRuns() []mp4.TrackRun {
 func (s *Segment) Offered() (audio, subtitles []mp4.ProgramTrack) { return s.source.offered() }
 
 // ID3Boxes returns the segment's ID3 tags as emsg boxes, with times that are moved by offset.
-func (s *Segment) ID3Boxes(offset time.Duration) [][]byte { return tagBoxes(s.source.parts, offset) }
+func (s *Segment) ID3Boxes(offset time.Duration) [][]byte {
+	return tagBoxes(s.source.parts, func(at time.Duration) time.Duration { return offset + s.source.stretchAt(at) })
+}
 
 // Cues returns the cues of a subtitle track in a segment. It may wait briefly for late ones.
 func (m *Muxer) Cues(ctx context.Context, s *Segment, key string) []media.Cue {
-	return m.awaitCues(ctx, key, s.Start, s.Start+s.Lasts, segmentCueDelay)
+	g := s.source
+	cues := m.awaitCues(ctx, key, g.start, g.start+g.duration, segmentCueDelay)
+	for i, c := range cues {
+		cues[i].Start, cues[i].End = c.Start+g.stretchAt(c.Start), c.End+g.stretchAt(c.End)
+	}
+	return cues
 }
 
 // Splices returns the listed splice commands, with times on the timeline of Segment.Zero.
@@ -124,44 +142,4 @@ func (s *Segment) SAPType() int {
 func (g *segment) tracks() []mp4.TrackRun {
 	g.derived.once.Do(func() { g.derived.tracks = g.init.SplitTracks(g.media()...) })
 	return g.derived.tracks
-}
-
-// Limits for following the source's clock. Segment.Zero moves by at most maxDrift per segment, ten times the drift of a
-// quartz clock. It stays fixed while the error is below minDrift, so that most segments start exactly where the
-// previous one ends.
-const (
-	maxDrift = 3 * time.Millisecond
-	minDrift = 10 * time.Millisecond
-)
-
-// A wallClockEstimator estimates the wall-clock time of media time 0. It uses the earliest estimate during each
-// segment, since network delay can only make an estimate later.
-type wallClockEstimator struct {
-	zero, earliest time.Time
-	lags           [3]time.Duration // of zero behind the last estimates
-}
-
-// lag returns how far zero has stayed behind the estimates. A burst after a stall is too short for that.
-func (c *wallClockEstimator) lag() time.Duration { return max(slices.Min(c.lags[:]), 0) }
-
-// note records one estimate of the wall-clock time of media time 0, and keeps the earliest for the current segment.
-func (c *wallClockEstimator) note(zero time.Time) {
-	if c.earliest.IsZero() || zero.Before(c.earliest) {
-		c.earliest = zero
-	}
-}
-
-// next returns the wall-clock time of media time 0 to use for a new segment. It moves the previous value toward the
-// latest estimate by at most maxDrift.
-func (c *wallClockEstimator) next() time.Time {
-	off := c.earliest.Sub(c.zero)
-	switch {
-	case c.zero.IsZero():
-		c.zero = c.earliest
-	case !c.earliest.IsZero() && off.Abs() > minDrift:
-		c.zero = c.zero.Add(min(max(off, -maxDrift), maxDrift))
-	}
-	c.lags = [3]time.Duration{c.earliest.Sub(c.zero), c.lags[0], c.lags[1]}
-	c.earliest = time.Time{}
-	return c.zero
 }

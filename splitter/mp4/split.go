@@ -2,8 +2,13 @@ package mp4
 
 import (
 	"encoding/binary"
+	"math"
+	"time"
 
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/wallclock"
 )
 
 // A TrackRun holds the samples of one track from consecutive fragments.
@@ -163,6 +168,38 @@ func (r *TrackRun) Skip(ticks int64) (skipped int64) {
 	r.samples, r.dts = r.samples[first:], r.dts+skipped
 	return skipped
 }
+
+// Stretch changes the duration of a run that has samples by dates.Stretch. Copies of the run stay as they are.
+//
+// Players time audio by counting samples, so its frames are dropped or repeated instead. They lie on a grid of the wall
+// clock, which makes those of consecutive runs meet.
+func (r *TrackRun) Stretch(c *TrackConfig, dates wallclock.Span) {
+	old, length := r.sampleRun, r.end-r.dts
+	ratio := max(1+dates.Stretch.Seconds()*float64(c.ClockRate)/float64(length), 0)
+	scale := func(at int64) int64 { return old.dts + int64(math.Round(float64(at-old.dts)*ratio)) }
+	if frame := int64(old.samples[len(old.samples)-1].duration); c.Kind == media.Audio && frame > 0 {
+		zero := codec.Ticks(time.Duration(dates.Zero.UnixNano()), c.ClockRate)
+		r.dts = (zero+r.dts+frame/2)/frame*frame - zero
+	}
+	r.samples, r.end = nil, r.dts
+	at := old.dts
+	for _, x := range old.samples {
+		pts := scale(at + int64(x.ptsOffset))
+		at += int64(x.duration)
+		room, copies := int(scale(at)-r.end), 1
+		if c.Kind == media.Audio {
+			copies = min((room+x.duration/2)/max(x.duration, 1), maxAudioCopies)
+		} else {
+			x.ptsOffset, x.duration = int(pts-r.end), max(room, 1)
+		}
+		for range copies {
+			r.samples, r.end = append(r.samples, x), r.end+int64(x.duration)
+		}
+	}
+}
+
+// maxAudioCopies bounds the size of stretched audio.
+const maxAudioCopies = 8
 
 // Fragment returns all samples as one fragment, with decode times moved by offset ticks. The first buffer is the
 // header; the others are the sample data, which is not copied.

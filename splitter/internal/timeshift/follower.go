@@ -47,19 +47,21 @@ func (r *Recording) Follow(ctx context.Context, m *hls.Muxer) error {
 // A follower converts the segments of one muxer.
 type follower struct {
 	muxer  *hls.Muxer
-	number int64   // of the last segment
-	tracks []Track // of the last segment
+	number int64         // of the last segment
+	tracks []Track       // of the last segment
+	target time.Duration // a stretched segment may exceed that of the muxer
 }
 
 // input describes a segment. Its Pack must be called before the next input.
 func (f *follower) input(ctx context.Context, s *hls.Segment) *Input {
 	tracks, runs := f.split(s)
 	f.number, f.tracks = s.Number, tracks
-	format := Format{TargetDuration: f.muxer.TargetDuration(), Tracks: tracks, Muxer: f.muxer.ID()}
+	f.target = max(f.target, f.muxer.TargetDuration(), s.Lasts.Round(time.Second))
+	format := Format{TargetDuration: f.target, Tracks: tracks, Muxer: f.muxer.ID()}
 	format.HasID3 = s.Program != nil && s.Program.HasID3
 	return &Input{
 		Rendition: cmp.Or(f.muxer.Name(), MainRendition), Format: format, Sequence: s.Number,
-		Discontinuity: s.Discontinuity(), Zero: s.Zero, Lag: s.Lag(), Start: s.Start, Duration: s.Lasts,
+		Discontinuity: s.Discontinuity() + s.Dates().Gaps, Zero: s.Zero, Start: s.Start, Duration: s.Lasts,
 		IsKey: s.SAPType() > 0, IsGap: s.IsGap,
 		Pack: func(offset time.Duration) Packed { return f.pack(ctx, s, runs, offset) },
 	}

@@ -16,8 +16,7 @@ type Input struct {
 	Format    Format // without Run, Since and Skew
 	// Sequence and Discontinuity are the packager's counters. A skipped Sequence is a gap.
 	Sequence, Discontinuity int64
-	Zero                    time.Time     // the wall-clock time of media time 0
-	Lag                     time.Duration // how much later Zero should be by now
+	Zero                    time.Time // the wall-clock time of media time 0
 	Start, Duration         time.Duration
 	IsKey, IsGap            bool
 	// Pack returns the media, with offset added to its times.
@@ -206,7 +205,7 @@ func (r *Recording) place(t *recordedRendition, in *Input) (s *Segment, run int6
 }
 
 // followClock adjusts the shift to the steps that the system clock has made since the packager began, whose times are
-// monotonic. A step forward is a gap, and so is a lag. After a step back, the recording stays ahead of the clock, and
+// monotonic. A step forward is a gap. After a step back, the recording stays ahead of the clock, and
 // approaches it slowly. r.mu must be held.
 func (r *Recording) followClock(in *Input) {
 	step := r.clockStep(in.Zero)
@@ -215,10 +214,10 @@ func (r *Recording) followClock(in *Input) {
 	switch {
 	case !r.isStarted:
 		r.shift = step
-	case step+in.Lag-r.shift > minClockStep:
-		r.shift = step + in.Lag
+	case step-r.shift > minClockStep:
+		r.shift = step
 		r.runBase++
-	case r.shift-step-in.Lag > sameStart:
+	case r.shift-step > sameStart:
 		r.shift -= min(elapsed, in.Duration) / slewRatio
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/wallclock"
 	"weir/splitter/internal/live"
 	"weir/splitter/mpegts"
 )
@@ -29,10 +30,6 @@ const (
 	transportReadInterval = 200 * time.Millisecond
 	// maxTransportPause is the longest step of a feed's timestamps that is no gap.
 	maxTransportPause = 2 * time.Second
-	// A clock error above maxTransportDrift is reduced by transportSlew with each segment.
-	maxTransportDrift, transportSlew = 50 * time.Millisecond, time.Millisecond
-	// maxTransportDelay is the error, and the time that it must last, from which the clock steps forward instead.
-	maxTransportDelay = time.Second
 	// transportYieldDelay is how long the old process of an upgrade goes on, until the new one has the stream too.
 	transportYieldDelay = 3 * time.Second
 )
@@ -124,13 +121,10 @@ type transportSegment struct {
 type transportCutter struct {
 	emit func(*transportSegment)
 
-	tables    mpegts.TableTracker
-	timeline  frames.TimestampUnwrapper
-	at        time.Duration // the send time of the last packet
-	zero      time.Time     // the wall-clock time of send time 0
-	earliest  time.Time     // its best estimate since the last segment
-	lateSince time.Time     // since when that estimate exceeds zero by maxTransportDelay
-	steps     int64         // of zero
+	tables   mpegts.TableTracker
+	timeline frames.TimestampUnwrapper
+	at       time.Duration // the send time of the last packet
+	clock    wallclock.Mapper
 
 	ts       []byte // the open segment
 	start    time.Duration
@@ -139,7 +133,7 @@ type transportCutter struct {
 	isNeeded bool // it has had something that other renditions lack
 
 	sequence, discontinuity int64
-	complete                []*transportSegment // without their Zero
+	complete                []*transportSegment // not dated yet
 }
 
 // write takes an RTP packet.
@@ -185,46 +179,24 @@ func (c *transportCutter) cut(isKey bool) {
 
 // flush emits the complete segments, given when the last packet has arrived.
 func (c *transportCutter) flush(now time.Time) {
-	if zero := now.Add(-c.at); c.ts != nil && (c.earliest.IsZero() || zero.Before(c.earliest)) {
-		c.earliest = zero
+	if c.ts != nil {
+		c.clock.Observe(c.at, now)
 	}
-	if len(c.complete) == 0 {
-		return
-	}
-	c.followClock(now)
 	for _, s := range c.complete {
-		s.Zero, s.Discontinuity = c.zero, s.Discontinuity+c.steps
+		dates := c.clock.Span(s.Start, s.Duration)
+		s.Zero, s.Duration, s.Discontinuity = dates.Zero, s.Duration+dates.Stretch, s.Discontinuity+dates.Gaps
 		c.emit(s)
 	}
-	c.complete, c.earliest = nil, time.Time{}
-}
-
-// followClock moves zero toward its estimate. A feed's timestamps leave out a short outage, so a delay that lasts is a
-// gap. One that a burst makes up for is not.
-func (c *transportCutter) followClock(now time.Time) {
-	drift := c.earliest.Sub(c.zero)
-	if drift < maxTransportDelay || c.zero.IsZero() {
-		c.lateSince = time.Time{}
-	} else if c.lateSince.IsZero() {
-		c.lateSince = now
-	}
-	switch {
-	case c.zero.IsZero():
-		c.zero = c.earliest
-	case !c.lateSince.IsZero() && now.Sub(c.lateSince) >= maxTransportDelay:
-		c.zero, c.lateSince = c.earliest, time.Time{}
-		c.steps++
-	case drift.Abs() > maxTransportDrift:
-		c.zero = c.zero.Add(min(max(drift, -transportSlew), transportSlew))
-	}
+	c.complete = nil
 }
 
 func newTransportSegment(ts []byte, in Input) *transportSegment {
 	track := Track{Track: media.Track{Kind: media.Video, Codec: media.MPEGTS, ClockRate: tsrtp.ClockRate}, Key: "ts"}
 	in.Rendition, in.Format = TransportRendition, Format{TargetDuration: maxTransportSegment, Tracks: []Track{track}}
-	in.Pack = func(offset time.Duration) Packed {
-		span := manifest.Span{Start: track.Ticks(offset + in.Start), Duration: track.Ticks(in.Duration)}
+	s := &transportSegment{in, ts}
+	s.Pack = func(offset time.Duration) Packed {
+		span := manifest.Span{Start: track.Ticks(offset + s.Start), Duration: track.Ticks(s.Duration)}
 		return Packed{Spans: []manifest.Span{span}, Content: [][][]byte{{ts}}}
 	}
-	return &transportSegment{in, ts}
+	return s
 }

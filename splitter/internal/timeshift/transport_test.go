@@ -78,11 +78,11 @@ func TestTransportClockFollowsAnOutage(t *testing.T) {
 	late := func(delays ...time.Duration) (offBy time.Duration, runs int64) {
 		var now time.Time
 		c := transportCutter{ts: eitPacket, emit: func(s *transportSegment) {
-			offBy, runs = now.Sub(s.Zero.Add(s.Start)).Round(time.Second), s.Discontinuity
+			offBy, runs = now.Sub(s.Zero.Add(s.Start+s.Duration)).Round(time.Second), s.Discontinuity
 		}}
 		for i, delay := range delays {
 			c.at = time.Duration(i) * time.Second
-			c.complete = []*transportSegment{{Input: Input{Start: c.at}}}
+			c.complete = []*transportSegment{{Input: Input{Start: c.at - time.Second, Duration: time.Second}}}
 			now = time.Unix(1000, 0).Add(c.at + delay*time.Second)
 			c.flush(now)
 		}

@@ -83,7 +83,6 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 	}
 	packager.ReuseFragments()
 	src, newReader := m.Stage.Flow, (*flow.Flow).NewHistoryReader
-	opt.Date = func(f *mp4.Fragment) time.Time { return src.DateOf(f.PTS) }
 	opt.SourceTime = func(f *mp4.Fragment) time.Duration { return src.SourceTimeOf(f.PTS) }
 	c := &localSegmentProvider{last: packager.Newest()}
 	if previous == nil {
