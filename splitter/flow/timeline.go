@@ -66,6 +66,14 @@ func (f *Flow) DateOf(pts time.Duration) time.Time {
 	return f.clock.timeline.zero().Add(pts)
 }
 
+// LiveEdge returns the PTS of the last frame, and when that has arrived. The flow must have had one.
+func (f *Flow) LiveEdge() (pts time.Duration, arrived time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	l := &f.clock.timeline
+	return rtp.Duration(l.ticks, l.track.Rate), l.track.arrived
+}
+
 // SourceTimeOf returns the current source's own timestamp for a frame's PTS. It wraps as the RTP timestamp does, and is
 // the same in all flows that receive the frame.
 func (f *Flow) SourceTimeOf(pts time.Duration) time.Duration {

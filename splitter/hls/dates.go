@@ -10,6 +10,20 @@ import (
 // Playlists only label segments with their dates. The timestamps of DASH and of recordings are dates, so a Segment has
 // its media stretched to them.
 
+// observe records the arrival of fragments.
+func (m *Muxer) observe(fs []*mp4.Fragment) {
+	last := fs[len(fs)-1]
+	switch {
+	case m.ladder != nil:
+		m.ladder.observe(m, fs)
+	case m.opt.LiveEdge != nil:
+		pts, arrived := m.opt.LiveEdge()
+		m.clock.Observe(pts+last.PresentationTime()-last.PTS, arrived)
+	default:
+		m.clock.Observe(last.Begins+last.Lasts, time.Now())
+	}
+}
+
 // place dates a segment that starts with f. previous is nil if it continues none.
 func (m *Muxer) place(g, previous *segment, f *mp4.Fragment) {
 	g.dates = m.clock.Span(g.start, 0)

@@ -42,6 +42,9 @@ type Options struct {
 	// Date returns the capture time of a fragment, for EXT-X-PROGRAM-DATE-TIME. A jump is approached by half a percent
 	// of each segment's duration, and no Segment is stretched. By default, dates say when the media has arrived.
 	Date func(*mp4.Fragment) time.Time
+	// LiveEdge returns the PTS of the stream's newest frame, and when that has arrived. By default, fragments count as
+	// arriving when they are added.
+	LiveEdge func() (pts time.Duration, arrived time.Time)
 	// SourceTime returns a fragment's time by a clock that other muxers of the same frames share. They then cut their
 	// segments at the same keyframes. The default is the time since the muxer's first fragment.
 	SourceTime func(*mp4.Fragment) time.Duration
@@ -128,11 +131,7 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 	for _, f := range fs {
 		m.addEvents(f.Events)
 	}
-	if m.ladder != nil {
-		m.ladder.observe(m, fs)
-	} else {
-		m.clock.Observe(last.Begins+last.Lasts, time.Now())
-	}
+	m.observe(fs)
 	switch {
 	case m.segments == nil:
 		m.maybeStart(fs)

@@ -83,6 +83,7 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 	}
 	packager.ReuseFragments()
 	src, newReader := m.Stage.Flow, (*flow.Flow).NewHistoryReader
+	opt.LiveEdge = src.LiveEdge
 	opt.SourceTime = func(f *mp4.Fragment) time.Duration { return src.SourceTimeOf(f.PTS) }
 	c := &localSegmentProvider{last: packager.Newest()}
 	if previous == nil {
