@@ -124,6 +124,7 @@ type Rendition struct {
 	Height    int     `json:"height,omitempty"`
 	GOP       float64 `json:"gop_s,omitempty"`
 	IsAligned *bool   `json:"aligned,omitempty"` // it has the keyframes of the rendition that started first
+	Sync      string  `json:"sync,omitempty"`    // what matches it to the others: "timestamps" or "arrival"
 }
 
 // An ActiveStream is a stream that is being pulled.

@@ -272,6 +272,7 @@ func (p *Packager) Status() (all []live.RenditionStatus) {
 		s := live.RenditionStatus{Path: r.Key.Path, Name: r.name, GOP: r.cadence.GOP, Height: r.height}
 		if r.clock != nil {
 			s.IsDelivering, s.IsAligned = p.silenceOf(r) <= r.failureTimeout(), r.clock.isAligned
+			s.SharesClock = r.hasOneClock || r.clock.hasSibling
 		}
 		all = append(all, s)
 	}

@@ -44,6 +44,7 @@ type encoder struct {
 	kbps       int           // as declared
 	base       uint32
 	hasAudio   bool
+	hasSpeech  bool                // no two audio frames are equal
 	hasCues    bool                // one with each keyframe; it needs hasAudio
 	timestamp  func(frame int) int // of the video, without base; nil is 25 frames per second
 
@@ -71,7 +72,11 @@ func (e *encoder) send(tick int) {
 	nal := fmt.Appendf([]byte(header), "frame %d.%*s", n, e.padding, "")
 	e.out[0].WriteNAL(rtp.H264, nal, e.base+uint32(ts), true, to(0))
 	if e.hasAudio && !e.isMute {
-		e.out[1].WriteAudio(frames.Mulaw, bytes.Repeat([]byte{0x80}, 320), e.base+uint32(n*320), to(1))
+		samples := bytes.Repeat([]byte{0x80}, 320)
+		if e.hasSpeech {
+			copy(samples, fmt.Sprint(n))
+		}
+		e.out[1].WriteAudio(frames.Mulaw, samples, e.base+uint32(n*320), to(1))
 	}
 	if e.hasCues && n%e.gop == e.phase {
 		e.out[2].WriteSparse(fmt.Appendf(nil, "\ncue %d.", n), time.Second, e.base+uint32(ts), to(2))
@@ -253,6 +258,23 @@ func TestOutputsOfOneEncoder(t *testing.T) {
 		s.requireCount(s.manifest(), `suggestedPresentationDelay="PT7S"`, 1)
 		s.requireCount(s.manifest(), "adaptation-set-switching", 0)
 	})
+}
+
+// Equal audio shows that a late output has the clock of the other. Silence does not.
+func TestOutputWithLookahead(t *testing.T) {
+	for _, late := range []encoder{{latency: 25, hasSpeech: true}, {latency: 48, hasSpeech: true}, {latency: 25}} {
+		synctest.Test(t, func(t *testing.T) {
+			late.gop, late.hasAudio = 50, true
+			s := newStudio(t, false, &encoder{gop: 50, hasAudio: true, hasSpeech: late.hasSpeech}, &late)
+			s.play(10 * time.Second)
+			if status := s.packager.Status()[1]; status.SharesClock != late.hasSpeech {
+				t.Errorf("with a latency of %d frames: %+v", late.latency, status)
+			}
+			if late.hasSpeech {
+				s.requireAligned(3, "video-2", "video-1")
+			}
+		})
+	}
 }
 
 // The subtitles of one rendition serve all, and are in step with them.

@@ -145,7 +145,8 @@ func (r *rendition) start(p *Packager) {
 	probe := r.probe
 	r.probe, r.cadence, r.height, r.lastProgress = nil, probe.cadence(), probe.height, p.progress
 	r.deliveredAt = time.Now()
-	r.clock, r.muxer = p.timeline.join(probe, r.hasOneClock), p.Ladder.Member(r.name, 0)
+	r.clock = p.timeline.join(probe, r.hasOneClock, p.findSibling(r))
+	r.muxer = p.Ladder.Member(r.name, 0)
 	if probe.seam.IsFound && p.timeline.isSeamless {
 		r.muxer.Continue()
 	}

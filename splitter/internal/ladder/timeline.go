@@ -25,7 +25,7 @@ const maxKeyframes = 64
 
 // A timeline gives the same frame the same time in all renditions. Each feed has a timeline of its own, and bridges
 // jumps and reconnects in its own way, so a rendition's offset is corrected at every keyframe that another one has too.
-// Renditions without common keyframes are related by their sender reports, or else by their arrival.
+// It starts from the source timestamps if those are by one clock, or else from sender reports or arrival times.
 type timeline struct {
 	start      time.Duration // if positive, the time for the first rendition's newest keyframe
 	isSeamless bool          // that rendition has found its seam, which replaces start
@@ -46,6 +46,7 @@ type renditionClock struct {
 	timeline    *timeline
 	flow        *flow.Flow
 	hasOneClock bool
+	hasSibling  bool          // it is matched to another rendition by their source timestamps
 	frame       time.Duration // its average frame duration
 	isAligned   bool          // it has the timeline's keyframes
 	since       time.Duration // the PTS from which the offset is known
@@ -72,8 +73,8 @@ func (c *renditionClock) move(f *media.Frame) media.Frame {
 	return moved
 }
 
-// join returns the clock for a rendition whose probe has been detached.
-func (t *timeline) join(p *probe, hasOneClock bool) *renditionClock {
+// join returns the clock for a rendition whose probe has been detached. sibling is the result of findSibling.
+func (t *timeline) join(p *probe, hasOneClock bool, sibling *renditionClock) *renditionClock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &renditionClock{
@@ -81,6 +82,9 @@ func (t *timeline) join(p *probe, hasOneClock bool) *renditionClock {
 		frame: p.cadence().Frame,
 	}
 	offset := t.estimate(p)
+	if matched, ok := t.matchSibling(p, offset, sibling); ok {
+		offset, c.hasSibling, sibling.hasSibling = matched, true, true
+	}
 	newest := keyframe{p.keys[1] + offset, p.flow.SourceTimeOf(p.keys[1])}
 	gop := p.cadence().GOP
 	expected := p.keys[0] + offset - max(0, t.gop-gop) - maxLatencyDifference // of a rendition that still delivers
@@ -91,15 +95,33 @@ func (t *timeline) join(p *probe, hasOneClock bool) *renditionClock {
 	case len(t.keyframes) == 0 || t.keyframes[len(t.keyframes)-1].at < expected:
 		t.keyframes, t.gop = nil, gop
 	default:
-		step = t.stepToKeyframe(newest.at)
-		drift := step - t.stepToKeyframe(p.keys[0]+offset)
-		c.isAligned = step.Abs() <= maxLatencyDifference && drift.Abs() <= maxGOPDifference
+		step, c.isAligned = t.align(p, offset)
 		if c.isAligned {
 			offset += step
 		}
 	}
 	c.offset.Store(int64(offset))
 	return c
+}
+
+// align returns the correction of an offset that puts a rendition's keyframes on the known ones, if there is one.
+func (t *timeline) align(p *probe, offset time.Duration) (step time.Duration, ok bool) {
+	step = t.stepToKeyframe(p.keys[1] + offset)
+	drift := step - t.stepToKeyframe(p.keys[0]+offset)
+	return step, step.Abs() <= maxLatencyDifference && drift.Abs() <= maxGOPDifference
+}
+
+// matchSibling returns the offset that follows from the source timestamps, unless the estimate or the keyframes
+// contradict it.
+func (t *timeline) matchSibling(p *probe, estimate time.Duration, sibling *renditionClock) (time.Duration, bool) {
+	if sibling == nil || len(t.keyframes) == 0 {
+		return 0, false
+	}
+	theirs := sibling.flow.SourceTimeOf(p.keys[1] + estimate - time.Duration(sibling.offset.Load()))
+	step := sourceDistance(theirs, p.flow.SourceTimeOf(p.keys[1]))
+	_, wasAligned := t.align(p, estimate)
+	_, isAligned := t.align(p, estimate+step)
+	return estimate + step, step.Abs() < maxLookahead && (isAligned || !wasAligned)
 }
 
 // estimate returns the offset that the dates of a rendition's frames suggest.

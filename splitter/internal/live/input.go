@@ -2,6 +2,7 @@ package live
 
 import (
 	"strings"
+	"time"
 
 	"weir/proxy"
 )
@@ -17,6 +18,8 @@ type Publishing interface {
 	IsFallbackOnly(path string) bool
 	// PublishedPaths returns the paths that have a publisher at this edge.
 	PublishedPaths() []string
+	// PublishedSince returns when the only publisher of path at this edge has connected, or the zero time.
+	PublishedSince(path string) time.Time
 	// UpstreamOf returns where the feed of k is pulled from, or nil for RegistryConfig.Upstream.
 	UpstreamOf(k StreamKey) proxy.Upstream
 }
@@ -28,6 +31,7 @@ func (noPublishing) HasPublisher(string) bool            { return false }
 func (noPublishing) IgnoresQuery(string) bool            { return false }
 func (noPublishing) IsFallbackOnly(string) bool          { return false }
 func (noPublishing) PublishedPaths() []string            { return nil }
+func (noPublishing) PublishedSince(string) time.Time     { return time.Time{} }
 func (noPublishing) UpstreamOf(StreamKey) proxy.Upstream { return nil }
 
 // inputQuery begins the query of an input.

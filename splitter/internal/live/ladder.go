@@ -71,6 +71,11 @@ func (f *Feed) HoldRendition(ctx context.Context) {
 	f.extendGrace()
 }
 
+// PublishedSince is Publishing.PublishedSince for a rendition of the feed's ladder.
+func (f *Feed) PublishedSince(r Rendition) time.Time {
+	return f.reg.cfg.Publishing.PublishedSince(r.Key.Path)
+}
+
 // A RenditionStatus describes a rendition while it is packaged.
 type RenditionStatus struct {
 	Path, Name   string // Name is the one in file names
@@ -78,6 +83,7 @@ type RenditionStatus struct {
 	GOP          time.Duration
 	IsDelivering bool
 	IsAligned    bool // it has the keyframes of the first rendition that started
+	SharesClock  bool // it is matched to another by their source timestamps
 }
 
 // A LadderOutput is an Output that packages a ladder.
@@ -136,6 +142,10 @@ func (r *Registry) Renditions(path string) (all []stream.Rendition) {
 			d := stream.Rendition{Path: s.Path, Name: s.Name, State: stream.Failed, Height: s.Height}
 			if s.IsDelivering {
 				d.State, d.GOP, d.IsAligned = stream.Live, Seconds(s.GOP), &s.IsAligned
+				d.Sync = "arrival"
+				if s.SharesClock {
+					d.Sync = "timestamps"
+				}
 			}
 			all = append(all, d)
 		}

@@ -285,6 +285,15 @@ func (h *Hub) HasPublisher(path string) bool {
 	return slices.ContainsFunc(h.Feeds.Members(path), h.HasPublisher)
 }
 
+// PublishedSince implements live.Publishing.
+func (h *Hub) PublishedSince(path string) time.Time {
+	// The publishers of an upgrade are all inherited at once.
+	if all := h.sessionsAt(path); len(all) == 1 && !all[0].isInherited {
+		return all[0].since
+	}
+	return time.Time{}
+}
+
 // IgnoresQuery implements live.Publishing.
 func (h *Hub) IgnoresQuery(path string) bool {
 	r, ok := h.ruleOf(path)

@@ -718,6 +718,10 @@ components:
         height: {type: integer}
         gop_s: {type: number, description: The keyframe interval.}
         aligned: {type: boolean, description: It has the keyframes of the rendition that started first.}
+        sync:
+          type: string
+          enum: [timestamps, arrival]
+          description: What matches its frames to the others. With arrival, a difference in latency shifts lip sync.
     Stream:
       allOf:
         - &status {$ref: "#/components/schemas/Status"}
