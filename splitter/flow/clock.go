@@ -20,6 +20,7 @@ type mediaClock struct {
 	media      time.Time        // media time of that packet
 	settled    bool             // the time source is chosen, so sender reports may be sent
 	fromOrigin bool             // media time follows the origin's sender reports
+	gained     time.Duration    // how much further than the elapsed time the epochs have moved media time
 	epoch      int
 	normalizer timeline.StreamNormalizer
 	timeline   streamTimeline
@@ -56,10 +57,10 @@ const maxGapExtension = time.Second
 
 // startTrack computes the offsets that keep a track's sequence numbers and timestamps continuous across source
 // connections. pkt is the track's first packet on this connection. All tracks resume after the same timestamp gap, and
-// none overlaps its previous packet.
+// none overlaps its previous packet. Players keep a gap that is too long as delay, so the next one makes up for it.
 func (c *mediaClock) startTrack(t *rtpTrackState, pkt []byte, now time.Time) {
 	if c.arrival.IsZero() {
-		c.arrival, c.media = now, c.now(now)
+		c.arrival, c.media = now, c.now(now).Add(-c.gained)
 		c.epoch++
 	}
 	at := c.media.Add(now.Sub(c.arrival))
@@ -81,7 +82,12 @@ func (c *mediaClock) startTrack(t *rtpTrackState, pkt []byte, now time.Time) {
 	case t.data && now.Sub(t.arrived) > longSilence:
 		t.num.Begin(seq, ts, t.Timestamp(at))
 	default:
-		c.media = c.media.Add(min(t.num.Splice(&t.ClockMapping, &t.pace, seq, ts, at), maxGapExtension))
+		due := c.now(now)
+		later := t.num.Splice(&t.ClockMapping, &t.pace, seq, ts, at)
+		c.media = c.media.Add(min(later, maxGapExtension))
+		if t == c.reference() {
+			c.gained = min(max(c.gained+at.Sub(due)+later, 0), maxGapExtension)
+		}
 	}
 	t.started = true
 }
