@@ -31,12 +31,10 @@ type timeline struct {
 	isSeamless bool          // that rendition has found its seam, which replaces start
 
 	mu        sync.Mutex
-	keyframes []keyframe    // of the aligned renditions, oldest first
-	gop       time.Duration // of the first of them
-	zero      time.Time     // the date of time 0, by the clock of the flow with the latest keyframe
-	skew      time.Duration // how far that clock is ahead of the arrival times
-	latest    time.Duration // the time of that keyframe
-	frame     time.Duration // the frame duration of its rendition
+	keyframes []keyframe      // of the aligned renditions, oldest first
+	gop       time.Duration   // of the first of them
+	latest    time.Duration   // the time of the latest keyframe
+	leader    *renditionClock // that has delivered it first; nil before that
 }
 
 type keyframe struct{ at, sourceTime time.Duration }
@@ -124,26 +122,30 @@ func (t *timeline) matchSibling(p *probe, estimate time.Duration, sibling *rendi
 	return estimate + step, step.Abs() < maxLookahead && (isAligned || !wasAligned)
 }
 
-// estimate returns the offset that the dates of a rendition's frames suggest.
+// estimate returns the offset that a rendition's sender reports suggest, or else its arrival.
 func (t *timeline) estimate(p *probe) time.Duration {
 	const margin = 500 * time.Nanosecond // keeps the errors of converted timestamps from changing a tick
-	if p.seam.IsFound && (t.zero.IsZero() || t.isSeamless) {
+	if p.seam.IsFound && (t.leader == nil || t.isSeamless) {
 		t.isSeamless = true
 		return p.seam.Offset + margin
 	}
-	if t.zero.IsZero() && t.start == 0 {
+	if t.leader == nil && t.start == 0 {
 		return margin
 	}
-	if t.zero.IsZero() { // the keyframe's DTS must not be before the start
+	if t.leader == nil { // the keyframe's DTS must not be before the start
 		reordering := time.Duration(media.MaxReorderDepth/4) * p.cadence().Frame
 		return (t.start + reordering - p.keys[1]).Truncate(time.Millisecond) + margin
 	}
-	offset := p.flow.DateOf(0).Sub(t.zero)
-	if difference := p.flow.ClockSkew(time.Now()) - t.skew; difference.Abs() > maxLatencyDifference {
-		offset -= difference // the dates are not by the same clock
+	offset, theirs := time.Duration(t.leader.offset.Load()), t.leader.flow
+	if p.flow == theirs {
+		return offset
+	}
+	offset += p.flow.DateOf(0).Sub(theirs.DateOf(0))
+	if skew := p.flow.ClockSkew(time.Now()) - theirs.ClockSkew(time.Now()); skew.Abs() > maxLatencyDifference {
+		offset -= skew // the reports are not by the same clock
 	}
 	// The streams of a camera come from one sensor, so the nearest frame of the faster one is the same frame.
-	distance := (p.keys[1] + offset - t.latest).Round(min(t.frame, p.cadence().Frame))
+	distance := (p.keys[1] + offset - t.latest).Round(min(t.leader.frame, p.cadence().Frame))
 	return t.latest + distance - p.keys[1]
 }
 
@@ -181,10 +183,11 @@ func (t *timeline) stepToKeyframe(at time.Duration) time.Duration {
 func (c *renditionClock) synchronize(pts time.Duration) {
 	t := c.timeline
 	k := keyframe{pts + time.Duration(c.offset.Load()), c.flow.SourceTimeOf(pts)}
-	zero, skew := c.flow.DateOf(pts).Add(-k.at), c.flow.ClockSkew(time.Now())
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.zero, t.skew, t.latest, t.frame = zero, skew, k.at, c.frame
+	if t.leader == nil || k.at > t.latest+maxDrift {
+		t.leader, t.latest = c, k.at
+	}
 	if !c.isAligned {
 		return
 	}
