@@ -20,6 +20,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/mp4"
 )
@@ -85,6 +86,17 @@ func (p *part) init() *mp4.InitSegment { return p.Format.Tracks[0].Init }
 
 // outputTime converts a time of the part's run to the output's timeline.
 func (p *part) outputTime(t time.Time) time.Duration { return unixTime(t) + p.shift }
+
+// audioOverhang returns how far the part's audio reaches into a gap of the video that ends at the given time.
+func (p *part) audioOverhang(until time.Time) (d time.Duration) {
+	for i, span := range p.Spans[:min(len(p.Spans), len(p.Format.Tracks))] {
+		if t := &p.Format.Tracks[i]; t.Kind == media.Audio && t.Init != nil {
+			end := min(t.Init.Configs()[0].Time(span.Start+span.Duration), unixTime(until))
+			d = max(d, end-unixTime(p.End()))
+		}
+	}
+	return d
+}
 
 // A cursor lists the parts of a request.
 type cursor struct {
@@ -288,7 +300,7 @@ func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *pa
 	case p.isFirst:
 		p.shift = origin - p.outputTime(p.Start)
 	case p.isBreak:
-		p.shift = c.last.outputTime(c.last.End()) - p.outputTime(p.Start)
+		p.shift = c.last.outputTime(c.last.End()) + c.last.audioOverhang(p.Start) - p.outputTime(p.Start)
 	default:
 		p.shift, p.audioFrom = c.last.shift, c.last.End()
 	}
