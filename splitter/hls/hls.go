@@ -123,7 +123,6 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 	if len(fs) == 0 || m.isSealed {
 		return
 	}
-	last := fs[len(fs)-1]
 	if m.opt.SourceTime == nil {
 		first := fs[0].Begins
 		m.opt.SourceTime = func(f *mp4.Fragment) time.Duration { return f.Begins - first }

@@ -1,7 +1,7 @@
 // Package wallclock maps the timestamps of a live stream to dates. Live HLS, DASH, ladders and recordings all take
 // their dates from a Mapper, by these rules:
 //
-//   - A date says when the media reached the edge. It is at most 0.5 s after that, and about 1 s before it, except
+//   - A date says when the media reached the edge. It is up to about 0.5 s after that, or 1 s before it, except
 //     while a backlog is passing. Dates are compared with the clock each time, so errors do not add up.
 //   - Media that has arrived before the first date is needed is dated backward from its end.
 //   - Dates increase, and one that has been returned never changes.
@@ -21,6 +21,9 @@ import (
 const (
 	// maxLead and maxLag are how far a date may be after and before the arrival.
 	maxLead, maxLag = 500 * time.Millisecond, time.Second
+	// An error beyond those is corrected over this much media. Renditions that cut at other times would otherwise be
+	// stretched unevenly by jitter. That adds at most maxOvershoot to the lead.
+	smoothing, maxOvershoot = 2 * time.Second, 400 * time.Millisecond
 	// minPause is the shortest silence that can become a gap.
 	minPause = time.Second
 	// period is the length of one measurement of the arrival times.
@@ -130,7 +133,7 @@ func (m *Mapper) pointAt(at time.Duration) point {
 		return next
 	}
 	p := m.points[i-1]
-	step := time.Duration(float64(next.correction-p.correction) * float64(at-p.at) / float64(next.at-p.at))
+	step := scale(next.correction-p.correction, float64(at-p.at)/float64(next.at-p.at))
 	return point{at, p.zero.Add(step), p.correction + step, p.gaps}
 }
 
@@ -139,22 +142,26 @@ func (m *Mapper) advance(p point, at time.Duration) point {
 	length, lag := at-p.at, m.Estimate().Sub(p.zero)
 	lead := p.zero.Add(at).Sub(m.arrived)
 	isCatchingUp := m.estimates[2].Sub(m.estimates[1]) > period/5
+	share := min(float64(length)/float64(smoothing), 1)
 	var step time.Duration
 	switch {
 	case m.arrived.IsZero():
 	case lead > maxLead+maxSlew && !m.KeepsRate:
 		shortest := max(length/maxCompression, min(length, minCompressed))
-		step = max(maxLead-lead, shortest-length)
+		cut := max(scale(lead-maxLead, share), lead-maxLead-maxOvershoot)
+		step = -min(cut, length-shortest)
 	case lag > 0 && isCatchingUp:
 	case !m.beforePause.IsZero():
 		if length > sameCut && m.Estimate().Sub(m.beforePause) >= minPause {
 			p.zero, p.gaps, m.beforePause = p.zero.Add(max(lag, 0)), p.gaps+1, time.Time{}
 		}
-	case lag > maxLag+maxSlew && length > sameCut && !m.KeepsRate:
-		step = lag - maxLag
+	case lag > maxLag+maxSlew && !m.KeepsRate:
+		step = scale(lag-maxLag, share)
 	case lag.Abs() > minDrift:
 		limit := min(length/slewRatio, maxSlew)
 		step = min(max(lag, -limit), limit)
 	}
 	return point{at, p.zero.Add(step), p.correction + step, p.gaps}
 }
+
+func scale(d time.Duration, by float64) time.Duration { return time.Duration(float64(d) * by) }
