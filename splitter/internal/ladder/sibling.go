@@ -2,6 +2,7 @@ package ladder
 
 import (
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"weir/splitter/flow"
@@ -20,17 +21,33 @@ const (
 	minEqualFrames = 2
 )
 
-// findSibling returns the clock of a running rendition that has the same source clock as r, or nil.
-func (p *Packager) findSibling(r *rendition) *renditionClock {
+// A sibling is a running rendition that has the source clock of a new one.
+type sibling struct {
+	*renditionClock
+	ahead time.Duration // its PTS minus that of the new one, for the same frame
+}
+
+// findSibling returns nil if r has none.
+func (p *Packager) findSibling(r *rendition) *sibling {
 	for _, o := range p.renditions {
 		if o.clock == nil || o.clock.isLost.Load() || r.hasOneClock {
 			continue
 		}
-		if p.haveConnectedTogether(r, o) || r.recentAudio().overlaps(o.recentAudio()) {
-			return o.clock
+		if ahead, ok := r.recentAudio().distanceTo(o.recentAudio()); ok {
+			return &sibling{o.clock, ahead}
+		}
+		if p.haveConnectedTogether(r, o) {
+			return &sibling{o.clock, distanceBySource(r.member.Stage.Flow, o.clock.flow)}
 		}
 	}
 	return nil
+}
+
+// distanceBySource returns how much higher the PTS of the same source timestamp is in b than in a.
+func distanceBySource(a, b *flow.Flow) time.Duration {
+	from, _ := a.LiveEdge()
+	to, _ := b.LiveEdge()
+	return to - from - sourceDistance(a.SourceTimeOf(from), b.SourceTimeOf(to))
 }
 
 func (p *Packager) haveConnectedTogether(a, b *rendition) bool {
@@ -41,12 +58,11 @@ func (p *Packager) haveConnectedTogether(a, b *rendition) bool {
 // An audioFingerprint identifies the audio in a flow's history.
 type audioFingerprint struct {
 	track media.Track
-	flow  *flow.Flow
-	times map[uint32][]time.Duration // source timestamps, by the checksum of the frame
+	times map[uint32][]time.Duration // PTS, by the checksum of the frame
 }
 
 func (r *rendition) recentAudio() *audioFingerprint {
-	a := &audioFingerprint{flow: r.member.Stage.Flow, times: map[uint32][]time.Duration{}}
+	a := &audioFingerprint{times: map[uint32][]time.Duration{}}
 	if t := media.Select(r.member.Stage.Tracks(), media.Audio, media.Any); t != nil {
 		a.track = *t
 		r.member.Attach(a, (*flow.Flow).NewHistoryReader)()
@@ -58,18 +74,21 @@ func (a *audioFingerprint) Tracks() []media.Track { return []media.Track{a.track
 
 func (a *audioFingerprint) WriteFrame(f *media.Frame) {
 	sum := crc32.ChecksumIEEE(f.Data)
-	a.times[sum] = append(a.times[sum], a.flow.SourceTimeOf(f.PTS))
+	a.times[sum] = append(a.times[sum], f.PTS)
 }
 
-// overlaps reports whether both have the same frames at about the same times: ffmpeg shifts an output with B-frames.
-// Frames that recur, like silence, prove nothing.
-func (a *audioFingerprint) overlaps(b *audioFingerprint) bool {
-	equal := 0
+// distanceTo returns how much higher the PTS of the same frames is in b, if they agree on that. Frames that recur, like
+// silence, prove nothing.
+func (a *audioFingerprint) distanceTo(b *audioFingerprint) (d time.Duration, ok bool) {
+	var all []time.Duration
 	for sum, ours := range a.times {
-		theirs := b.times[sum]
-		if len(ours) == 1 && len(theirs) == 1 && sourceDistance(ours[0], theirs[0]).Abs() < maxLatencyDifference {
-			equal++
+		if theirs := b.times[sum]; len(ours) == 1 && len(theirs) == 1 {
+			all = append(all, theirs[0]-ours[0])
 		}
 	}
-	return equal >= minEqualFrames
+	if len(all) < minEqualFrames {
+		return 0, false
+	}
+	slices.Sort(all)
+	return all[len(all)/2], all[len(all)-1]-all[0] < maxLatencyDifference
 }

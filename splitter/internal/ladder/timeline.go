@@ -71,8 +71,8 @@ func (c *renditionClock) move(f *media.Frame) media.Frame {
 	return moved
 }
 
-// join returns the clock for a rendition whose probe has been detached. sibling is the result of findSibling.
-func (t *timeline) join(p *probe, hasOneClock bool, sibling *renditionClock) *renditionClock {
+// join returns the clock for a rendition whose probe has been detached. s may be nil.
+func (t *timeline) join(p *probe, hasOneClock bool, s *sibling) *renditionClock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &renditionClock{
@@ -80,8 +80,8 @@ func (t *timeline) join(p *probe, hasOneClock bool, sibling *renditionClock) *re
 		frame: p.cadence().Frame,
 	}
 	offset := t.estimate(p)
-	if matched, ok := t.matchSibling(p, offset, sibling); ok {
-		offset, c.hasSibling, sibling.hasSibling = matched, true, true
+	if matched, ok := t.matchSibling(p, offset, s); ok {
+		offset, c.hasSibling, s.hasSibling = matched, true, true
 	}
 	newest := keyframe{p.keys[1] + offset, p.flow.SourceTimeOf(p.keys[1])}
 	gop := p.cadence().GOP
@@ -111,15 +111,14 @@ func (t *timeline) align(p *probe, offset time.Duration) (step time.Duration, ok
 
 // matchSibling returns the offset that follows from the source timestamps, unless the estimate or the keyframes
 // contradict it.
-func (t *timeline) matchSibling(p *probe, estimate time.Duration, sibling *renditionClock) (time.Duration, bool) {
-	if sibling == nil || len(t.keyframes) == 0 {
+func (t *timeline) matchSibling(p *probe, estimate time.Duration, s *sibling) (time.Duration, bool) {
+	if s == nil || len(t.keyframes) == 0 {
 		return 0, false
 	}
-	theirs := sibling.flow.SourceTimeOf(p.keys[1] + estimate - time.Duration(sibling.offset.Load()))
-	step := sourceDistance(theirs, p.flow.SourceTimeOf(p.keys[1]))
+	offset := time.Duration(s.offset.Load()) + s.ahead
 	_, wasAligned := t.align(p, estimate)
-	_, isAligned := t.align(p, estimate+step)
-	return estimate + step, step.Abs() < maxLookahead && (isAligned || !wasAligned)
+	_, isAligned := t.align(p, offset)
+	return offset, (offset-estimate).Abs() < maxLookahead && (isAligned || !wasAligned)
 }
 
 // estimate returns the offset that a rendition's sender reports suggest, or else its arrival.
