@@ -105,6 +105,7 @@ func (r *rendition) follow(p *Packager) {
 	if p.audio != nil && p.audio.supplier == r {
 		p.audio.detachSupplier()
 	}
+	lost := r.clock
 	r.leave()
 	if stage == nil {
 		return
@@ -119,7 +120,7 @@ func (r *rendition) follow(p *Packager) {
 		return
 	}
 	r.bitRate = tracks[r.track].BitRate
-	r.probe = &probe{track: tracks[r.track], flow: stage.Flow, seam: r.muxer.Seam(tracks[r.track])}
+	r.probe = &probe{track: tracks[r.track], flow: stage.Flow, seam: r.muxer.Seam(tracks[r.track]), lost: lost}
 	r.detach = r.member.Attach(r.probe, (*flow.Flow).NewHistoryReader)
 }
 
@@ -220,6 +221,7 @@ func (s *videoSink) WriteFrame(f *media.Frame) {
 type probe struct {
 	track media.Track
 	flow  *flow.Flow
+	lost  *renditionClock // the rendition's previous one; may be nil
 
 	mu         sync.Mutex
 	keys       [2]time.Duration // the PTS of the last two keyframes, oldest first

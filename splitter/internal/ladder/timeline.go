@@ -135,6 +135,9 @@ func (t *timeline) estimate(p *probe) time.Duration {
 		reordering := time.Duration(media.MaxReorderDepth/4) * p.cadence().Frame
 		return (t.start + reordering - p.keys[1]).Truncate(time.Millisecond) + margin
 	}
+	if c := p.lost; c != nil && c.hasSibling && c.flow == p.flow { // its latency is known, and its flow bridges the gap
+		return time.Duration(c.offset.Load())
+	}
 	offset, theirs := time.Duration(t.leader.offset.Load()), t.leader.flow
 	if p.flow == theirs {
 		return offset
