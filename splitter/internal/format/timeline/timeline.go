@@ -74,6 +74,7 @@ type TrackNormalizer struct {
 type trackRunState struct {
 	began      time.Time // zero if the track is stopped
 	arrived    time.Time // of the last timestamp
+	lateness   time.Duration
 	reportedAt time.Time // arrived, at the last sender report
 	timestampJumpFilter
 	group  miniGOP
@@ -112,8 +113,8 @@ func (t *TrackNormalizer) isRunning() bool { return t != nil && !t.began.IsZero(
 // hasOwnClock reports whether the track can drift from the others, so that arrival times say something about its sync.
 func (t *TrackNormalizer) hasOwnClock() bool { return !t.n.HasOneClock && !t.cfg.IsOnDemand }
 
-// Lateness returns how far the last timestamp was behind the live edge when it arrived.
-func (t *TrackNormalizer) Lateness() time.Duration { return t.due(t.arrived) }
+// Lateness returns how much later the last burst of timestamps has arrived than the one before it predicts.
+func (t *TrackNormalizer) Lateness() time.Duration { return t.lateness }
 
 // Normalize returns the normalized timestamp of the next frame or audio packet. Call it once per source timestamp, in
 // the order of arrival. lasting is false if out is a one-time substitute for an implausible timestamp; the caller must
@@ -122,9 +123,13 @@ func (t *TrackNormalizer) Normalize(in uint32, now time.Time) (out uint32, lasti
 	t.n.endPeriod(now)
 	before := t.high
 	ts, lasting := t.filter(in, now)
-	t.arrived = now
+	step, waited := t.duration(t.high-before), now.Sub(t.arrived)
+	if waited > t.interval()/2 {
+		t.lateness = 0
+	}
+	t.arrived, t.lateness = now, t.lateness+waited-step
 	t.notePeer(now)
-	t.follow(t.duration(t.high - before))
+	t.follow(step)
 	return ts + t.ticks(t.sync.correction), lasting
 }
 

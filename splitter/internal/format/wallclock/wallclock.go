@@ -7,8 +7,8 @@
 //   - Dates increase, and one that has been returned never changes.
 //   - Within the limits, dates keep the rate of the timestamps, and only follow the drift of a quartz clock. At a
 //     limit, media is compressed or stretched: that of a later backlog, or of a source with a wrong clock.
-//   - A gap means that nothing arrived. If the timestamps leave a pause out, its gap comes at the first segment boundary
-//     at which it is clear that no burst makes up for it.
+//   - A gap means that nothing arrived. If the timestamps leave a pause out, its gap comes at the first segment
+//     boundary at which it is clear that no burst makes up for it.
 //   - The tracks and renditions of a stream share one Mapper, and so keep their offsets.
 package wallclock
 
@@ -29,8 +29,8 @@ const (
 	// period is the length of one measurement of the arrival times.
 	period = 500 * time.Millisecond
 
-	// An error above minDrift is reduced by one part in slewRatio of the media, and by at most maxSlew at a time. Players
-	// do not notice such a step between segments.
+	// An error above minDrift is reduced by one part in slewRatio of the media, and by at most maxSlew at a time.
+	// Players do not notice such a step between segments.
 	minDrift, maxSlew = 10 * time.Millisecond, 3 * time.Millisecond
 	slewRatio         = 600
 

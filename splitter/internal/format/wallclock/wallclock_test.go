@@ -14,7 +14,9 @@ func TestMapper(t *testing.T) {
 		gaps      int64
 	}{
 		"quartz drift": {arrival: func(at duration) duration { return at + at/1000 }},
-		"slow bursts":  {arrival: func(at duration) duration { return max((at+4*s).Truncate(6*s)+(at+4*s)%(6*s)/3, at) }},
+		"slow bursts": {arrival: func(at duration) duration {
+			return max((at+4*s).Truncate(6*s)+(at+4*s)%(6*s)/3, at)
+		}},
 		"stall": {arrival: func(at duration) duration {
 			return max(at, min(at/(11*s), 1)*(15*s+(at-11*s)/2))
 		}},
