@@ -46,6 +46,8 @@ part_batched() {
 	part_media
 }
 
+part_dates() { run -run '^TestDates$' ./splitter -args -dates-length 24h; }
+
 # Needs obs-studio, xvfb, and an ffmpeg with Enhanced RTMP and WHIP: micromamba create -p DIR -c conda-forge ffmpeg=9
 part_encoders() { run -parallel 3 -run "$encoders" $e2e/media -args -encoders "${NEW_FFMPEG:-ffmpeg}"; }
 
