@@ -41,8 +41,8 @@ func TestLiveHLSPlays(t *testing.T) {
 			return from != nil && now[0].Time > from[0]+seconds && now[1].Time > from[1]+seconds
 		})
 		for _, r := range now {
-			if err == nil && r.Width != 640 {
-				t.Errorf("width %d, want 640", r.Width)
+			if err == nil && (r.Width != 640 || r.AudioBytes == 0) {
+				t.Errorf("width %d and %d bytes of audio, want 640 and some", r.Width, r.AudioBytes)
 			}
 		}
 		return err

@@ -362,10 +362,9 @@ func measurePublish(t *testing.T) {
 	page.wait(8 * time.Second)
 	var low struct {
 		liveReport
-		AudioBytes, Parts int
+		Parts int
 	}
-	page.eval(`({...look()[0], audioBytes: players[0].video.webkitAudioDecodedByteCount,
-		parts: players[0].hls?.latestLevelDetails?.partList?.length})`, &low)
+	page.eval(`({...look()[0], parts: players[0].hls?.latestLevelDetails?.partList?.length})`, &low)
 	if t.Logf("hls.js: %+v", low); low.Frames < 100 || low.AudioBytes == 0 || low.Parts == 0 {
 		t.Error("want LL-HLS with video and audio")
 	}
