@@ -148,8 +148,8 @@ func (m *muxer) maybeFlushAudio(a *audioStream) {
 	if duration(to-from) < wait && a.pending < maxGathered {
 		return
 	}
-	at := max(duration(from)-muxDelay, m.end)
-	m.beginFrame(m.video == nil, at)
+	at := duration(from) - muxDelay
+	m.beginFrame(m.video == nil, max(at, m.end))
 	if m.video != nil || len(m.audio[0].runs) == 0 { // no other packet carries a PCR
 		m.buf = m.pcr.appendPCRPacket(m.buf)
 	}
@@ -167,8 +167,12 @@ func (m *muxer) beginFrame(key bool, at time.Duration) {
 		return
 	}
 	m.lastPSI = at
-	m.buf = m.pat.appendSection(m.buf, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff})
-	m.buf = m.pmt.appendSection(m.buf, 2, 1, m.pmtBody)
+	m.buf = m.appendTables(m.buf)
+}
+
+func (m *muxer) appendTables(b []byte) []byte {
+	b = m.pat.appendSection(b, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff})
+	return m.pmt.appendSection(b, 2, 1, m.pmtBody)
 }
 
 // finishFrame appends the pending audio and stamps the PCRs with their send times, which never go back. It publishes
@@ -176,6 +180,9 @@ func (m *muxer) beginFrame(key bool, at time.Duration) {
 func (m *muxer) finishFrame(at, length time.Duration, key bool) {
 	for i, a := range m.audio {
 		m.buf = a.appendPending(m.buf, m.video == nil && i == 0)
+	}
+	if at < 0 { // the PCR stays at 0 until the timestamps have reached muxDelay
+		length = max(at+length, 0)
 	}
 	if at = max(at, m.end); m.frameStart == 0 {
 		m.at, m.key = at, key

@@ -22,12 +22,18 @@ func (j *Joiner) Mux(tracks []media.Track, frames []media.Frame) (ts []byte, car
 	if err != nil {
 		return nil, nil, err
 	}
-	m, first := p.muxer, p.tail
+	m := p.muxer
 	if j.pmt != "" && j.pmt != string(m.pmtBody) {
 		j.version++
 	}
 	j.pmt, m.pmt.version = string(m.pmtBody), j.version
 	m.lastPSI = -psiInterval
+	return p.muxAll(frames), p.tracks, nil
+}
+
+// muxAll returns the packets of all frames whose tracks the packager carries.
+func (p *Packager) muxAll(frames []media.Frame) []byte {
+	first := p.tail
 	for i := range frames {
 		if slices.ContainsFunc(p.tracks, func(t media.Track) bool { return t.ID == frames[i].Track }) {
 			p.WriteFrame(&frames[i])
@@ -37,10 +43,10 @@ func (j *Joiner) Mux(tracks []media.Track, frames []media.Frame) (ts []byte, car
 	for b := first.After(); b != nil; b = b.After() {
 		bursts = append(bursts, b.Bytes)
 	}
-	for _, a := range m.audio {
+	for _, a := range p.muxer.audio {
 		bursts = append(bursts, a.appendPending(nil, false))
 	}
-	return slices.Concat(bursts...), p.tracks, nil
+	return slices.Concat(bursts...)
 }
 
 // Continue shifts the continuity counters of a segment so that they follow those of the previous one.

@@ -33,6 +33,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
 	"weir/splitter/internal/vod/playout"
@@ -256,6 +257,12 @@ func (l *Library) respond(req *http.Request, e *catalogEntry, name string) (*gen
 		return l.manifest(ctx, e, req.URL.Query())
 	case nvodName:
 		return l.nvodPlaylist(ctx, e, req.URL.RawQuery)
+	}
+	if source, ok := hlsts.PlaylistSource(name, indexName); ok {
+		return l.tsPlaylist(req, e, source)
+	}
+	if segment, ok := hlsts.ParseSegment(name); ok {
+		return l.tsSegment(req, e, segment)
 	}
 	usual, track := cutVideoOnly(name)
 	if channel, variant, ok := parseChannelPlaylistName(usual); ok {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset"
 )
@@ -20,6 +21,7 @@ const (
 
 // isAssetName reports whether name can be in an asset's directory. The empty name is the player page.
 func isAssetName(name string) bool {
+	name, _ = hlsts.PlaylistSource(name, indexName)
 	return name == "" || name == indexName || name == manifestName || name == nvodName ||
 		strings.HasPrefix(name, namePrefix)
 }

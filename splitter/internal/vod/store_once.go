@@ -34,7 +34,9 @@ func (l *Library) hlsSegmentsOf(o *parsedAsset) *segmentName {
 
 // prepareSegment sets where the file gets the samples for the segment called name, which req requests.
 func (f *cachedFile) prepareSegment(req *http.Request, name segmentName) {
-	if f.hlsSegments == nil || name.track != asset.AllTracks || name.loop > 0 || req.URL.RawQuery != "" {
+	isPlainURL := req.URL.RawQuery == "" && path.Ext(req.URL.Path) != ".ts"
+	isStored := isPlainURL && name.track == asset.AllTracks && name.loop == 0
+	if f.hlsSegments == nil || !isStored {
 		return
 	}
 	f.hlsSegments = nil // it is that segment

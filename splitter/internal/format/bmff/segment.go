@@ -57,7 +57,7 @@ func (seg *InitSegment) readSamples(segment []byte) (all []media.Frame, err erro
 					return all, cmp.Or(err, errors.New("the segment is corrupt: its samples overlap"))
 				}
 				all = append(all, media.Frame{
-					Track: i, Data: data, Duration: rtp.Duration(int64(s.Duration), t.timescale),
+					Track: i, Data: data, IsKey: s.IsSync, Duration: rtp.Duration(int64(s.Duration), t.timescale),
 					DTS: rtp.Duration(dts, t.timescale), PTS: rtp.Duration(dts+int64(s.PTSOffset), t.timescale),
 				})
 				dts += int64(s.Duration)
