@@ -88,7 +88,7 @@ func (m *Muxer) startMemberSegment(f *mp4.Fragment) {
 	isNewInit := f.Head != g.init
 	if m.isResuming {
 		m.segments, m.isResuming = m.segments[:len(m.segments)-1], false
-		m.appendSegment(f, isNewInit)
+		m.appendSegment(f, false, isNewInit)
 		return
 	}
 	m.startSegment(f, false, isNewInit)

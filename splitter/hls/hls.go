@@ -74,6 +74,7 @@ type Muxer struct {
 	isSeamless bool            // see Continue
 	audioSeam  *audioSeam      // from Continue until there is new audio
 	isSealed   bool
+	isPaused   bool // the open segment is a placeholder; see Pause
 
 	segments     []segment // the last one is still open
 	pending      []*mp4.Fragment

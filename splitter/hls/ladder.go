@@ -251,7 +251,9 @@ func (l *Ladder) Resume(o Options) (next *Ladder, start time.Duration) {
 // observe takes note of fragments that a muxer is about to add.
 func (l *Ladder) observe(from *Muxer, fs []*mp4.Fragment) {
 	for _, f := range fs {
-		if l.end > 0 && f.Begins-l.end > from.TargetDuration() {
+		hole := f.Begins - l.end
+		isOutage := hole > from.TargetDuration() || from.isPaused && hole > cellLead
+		if l.end > 0 && isOutage {
 			l.resume(f.Begins)
 		}
 		l.end = max(l.end, f.Begins+f.Lasts)

@@ -61,6 +61,8 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 		startsCell, m.lastCell = cell != m.lastCell, cell
 	}
 	switch hasHole := hole >= timeResolution; {
+	case m.isPaused:
+		m.startSegment(f, newInit || f.Away || hole > maxOverlap, newInit)
 	case m.frameCount == 0:
 	case newInit || f.Away || hasHole && m.elapsed()+hole > m.longestSegment():
 		m.startSegment(f, true, newInit)
@@ -145,8 +147,24 @@ func (m *Muxer) recentGOP() (longer time.Duration) {
 	return longer
 }
 
+// Pause completes the open segment, so that players get the last frames of a source that has stopped. It must not be
+// called concurrently with Add, which may follow.
+func (m *Muxer) Pause() {
+	if m.segments == nil || m.elapsed() < timeResolution {
+		return
+	}
+	m.startSegment(&mp4.Fragment{Head: m.open().init, Begins: m.End()}, false, false)
+	m.isPaused = true
+	m.publish()
+}
+
 // startSegment completes the open segment and opens a new one that starts at f.
 func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
+	if m.isPaused {
+		m.segments, m.isPaused = m.segments[:len(m.segments)-1], false
+		m.appendSegment(f, discontinuity, newInit)
+		return
+	}
 	m.closePart()
 	last := m.open()
 	last.dates.Stretch = m.clock.Span(last.start, last.duration).Stretch
@@ -158,27 +176,26 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	if !discontinuity {
 		m.expectedFrames = m.predictFrames(last, f)
 	}
-	g := m.appendSegment(f, newInit)
-	if discontinuity && m.ladder == nil {
-		g.discontinuities++
-	}
+	m.appendSegment(f, discontinuity, newInit)
 	m.slideWindow()
 }
 
 // appendSegment opens a segment that starts at f.
-func (m *Muxer) appendSegment(f *mp4.Fragment, newInit bool) *segment {
+func (m *Muxer) appendSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	last := m.open()
 	m.frameCount, m.keyCount, m.partDuration = 0, 0, 0
 	s := segment{
 		number: last.number + 1, discontinuities: last.discontinuities, initNumber: last.initNumber, init: f.Head,
 		program: last.program, start: f.Begins, derived: &segmentFormatCache{},
 	}
+	if discontinuity && m.ladder == nil {
+		s.discontinuities++
+	}
 	if newInit {
 		s.initNumber++
 	}
 	m.place(&s, last, f)
 	m.segments = append(m.segments, s)
-	return m.open()
 }
 
 // predictFrames returns how many frames the segment that starts at f will have, if the GOPs stay as they were in last.

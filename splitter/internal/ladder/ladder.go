@@ -61,6 +61,7 @@ type Packager struct {
 	// outage of all.
 	progress     time.Duration
 	lastDelivery time.Time
+	isPaused     bool          // see pauseInOutage
 	end          time.Duration // of the newest video
 
 	firstProbed, firstPlaylist time.Time
@@ -118,10 +119,24 @@ func (p *Packager) Work(now time.Time) {
 		}
 	}
 	p.workAudio()
+	p.pauseInOutage(now)
 	p.Ladder.SetAligned(!slices.ContainsFunc(p.renditions, (*rendition).isUnaligned))
 	if !p.Ladder.IsOpen() && p.isComplete(now) {
 		p.Ladder.Open()
 		p.reportAlignment()
+	}
+}
+
+// pauseInOutage completes the open segments once all renditions have stopped. Their feeds may wait for a reconnect
+// while that of the ladder is still up.
+func (p *Packager) pauseInOutage(now time.Time) {
+	mayDeliver := func(r *rendition) bool { return now.Sub(r.deliveredAt) < 2*r.failureTimeout() }
+	wasPaused := p.isPaused
+	p.isPaused = !slices.ContainsFunc(p.renditions, mayDeliver)
+	if p.isPaused && !wasPaused {
+		for _, m := range p.Ladder.Members() {
+			m.Pause()
+		}
 	}
 }
 
