@@ -12,7 +12,7 @@ FILES    := /usr/lib/nginx/modules/ngx_stream_module.so /usr/lib/nginx/modules/n
 PACKAGES := curl ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-base gstreamer1.0-plugins-good \
             gstreamer1.0-plugins-bad gstreamer1.0-libav gstreamer1.0-rtsp srt-tools gir1.2-gst-rtsp-server-1.0 python3-gi \
             haproxy nginx libnginx-mod-stream libnginx-mod-rtmp icecast2 vlc-bin vlc-plugin-base chromium-headless-shell gcc libc6-dev man-db zsh fish systemd prometheus \
-            git iproute2 $(if $(shell command -v npm),,npm)
+            mpv git iproute2 $(if $(shell command -v npm),,npm)
 PLAYERS  := build/players/hls.min.js build/players/dash.all.min.js build/players/shaka-player.compiled.js \
             build/players/video.min.js build/players/axe.min.js
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)

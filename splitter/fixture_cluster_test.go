@@ -36,6 +36,8 @@ type simCluster struct {
 	edges          []*simEdge
 	maxSessions    int // of the camera; 0 for any number
 	sessions       int
+	cameraConns    []net.Conn
+	isCameraDown   bool
 	target, dialed string // the URL of /cam if it is an #always source, now and at the last dial
 }
 
@@ -112,12 +114,12 @@ func (e *simEdge) dialCamera(path string) (*proxy.Link, error) {
 	c := e.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.sessions == c.maxSessions && c.maxSessions > 0 {
+	if c.isCameraDown || c.sessions == c.maxSessions && c.maxSessions > 0 {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 	}
 	c.sessions, c.dialed = c.sessions+1, c.target
 	client, server := net.Pipe()
-	e.camera = server
+	e.camera, c.cameraConns = server, append(c.cameraConns, server)
 	c.origin.wg.Go(func() {
 		c.origin.serve(server)
 		c.update(func() { c.sessions-- })

@@ -184,8 +184,11 @@ func (f *Feed) MarkUp(from Origin) {
 func (f *Feed) MarkAway() {
 	f.Flow.SourceLost()
 	f.mu.Lock()
-	defer f.mu.Unlock()
 	f.setState(Away, Origin{IsPeer: f.origin.IsPeer, IsInput: f.origin.IsInput})
+	f.mu.Unlock()
+	if out := findOutput[PausableOutput](f); out != nil {
+		out.SourceLost()
+	}
 }
 
 // ObserveMedia records when the source last delivered a packet of any track, and of a video track. Feed.Flow cannot

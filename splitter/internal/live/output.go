@@ -26,6 +26,12 @@ type ResettableOutput interface {
 	Reset()
 }
 
+// A PausableOutput is an Output that holds media back until more arrives.
+type PausableOutput interface {
+	// SourceLost is called when the feed has become Away. It must not block.
+	SourceLost()
+}
+
 // A DiagnosticOutput is an Output that explains why the feed's other outputs lack media.
 type DiagnosticOutput interface {
 	// Check is called regularly while a source plays.

@@ -25,7 +25,7 @@ func (s *Router) isChannelList(path string) bool {
 
 // streamSuffixes maps the values of ?format= to the URL forms of a stream. MPEG-TS is the default, because it carries
 // all audio codecs and starts at once.
-var streamSuffixes = map[string]string{"": ".ts", "ts": ".ts", "hls": "/index.m3u8"}
+var streamSuffixes = map[string]string{"": ".ts", "ts": ".ts", "hls": "/index.m3u8", "hls-ts": "/ts.m3u8"}
 
 // A batch of the list ends after this many bytes or channels.
 const batchBytes, batchChannels = 32 << 10, 4096
@@ -60,7 +60,7 @@ func (s *Router) serveChannelList(w http.ResponseWriter, r *http.Request) bool {
 	}
 	suffix, ok := streamSuffixes[r.URL.Query().Get("format")]
 	if !ok {
-		s.Refuse(w, &proxy.Refusal{Reason: proxy.BadRequest, Detail: "format must be ts or hls"})
+		s.Refuse(w, &proxy.Refusal{Reason: proxy.BadRequest, Detail: "format must be ts, hls or hls-ts"})
 		return true
 	}
 	h := w.Header()

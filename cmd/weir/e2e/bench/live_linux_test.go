@@ -45,6 +45,7 @@ var liveRows = []liveRow{
 	{"ts", 1, 300, "ts", 3 * time.Second, time.Second},
 	{"rtsp", 1, 300, "rtsp", 3 * time.Second, time.Second},
 	{"hls", 1, 300, "hls", 6 * time.Second, 2 * time.Second},
+	{"hls-ts", 1, 300, "hls-ts", 6 * time.Second, 2 * time.Second},
 	{"srt", 1, 30, "srt", 3 * time.Second, 2500 * time.Millisecond},
 	{"publishers", 200, 0, "", 6 * time.Second, 0},
 	{"flv-pairs", 200, 200, "flv", 6 * time.Second, 3 * time.Second},
@@ -65,7 +66,7 @@ func BenchmarkLive(b *testing.B) {
 	})
 	for _, row := range liveRows {
 		names := slices.Sorted(maps.Keys(servers))
-		if slices.Contains([]string{"ts", "rtsp", "srt"}, row.protocol) {
+		if slices.Contains([]string{"ts", "hls-ts", "rtsp", "srt"}, row.protocol) {
 			names = slices.DeleteFunc(names, func(name string) bool { return name == "nginx" })
 		}
 		b.Run(row.name, func(b *testing.B) { row.compare(b, names, servers, clip) })
@@ -139,7 +140,7 @@ func liveWeir(binary string, flags ...string) liveStarter {
 		cmd.Args = append(cmd.Args, flags...)
 		stream := "http://" + web + "/live/s%d"
 		return &liveTarget{measuredProcess: startMeasured(b, "weir", rtmp, cmd), admin: admin, urls: map[string]string{
-			"flv": stream + ".flv", "ts": stream + ".ts", "hls": stream + "/plain.m3u8",
+			"flv": stream + ".flv", "ts": stream + ".ts", "hls": stream + "/plain.m3u8", "hls-ts": stream + "/ts.m3u8",
 			"rtmp": "rtmp://" + rtmp + "/live/s%d", "rtsp": "rtsp://" + rtsp + "/live/s%d",
 			"srt": "srt://" + srt + "?streamid=#!::r=live/s%d",
 		}}
@@ -225,7 +226,7 @@ func (r liveRow) measure(b *testing.B, name string, server *liveTarget, clip str
 	<-time.After(r.settle)
 
 	cpu := cpuTime(b, server.pid)
-	delays, err := load.observe(r.protocol == "hls")
+	delays, err := load.observe(strings.HasPrefix(r.protocol, "hls"))
 	cpu = cpuTime(b, server.pid) - cpu
 	if err != nil {
 		return nil, err

@@ -78,7 +78,7 @@ func (l *liveLoad) view(protocol, pattern string, n int) {
 		protocol = "rtmp"
 	}
 	ramp := liveGOP / 2
-	if protocol == "hls" {
+	if strings.HasPrefix(protocol, "hls") {
 		ramp = liveGOP // so that the requests are spread evenly
 	}
 	order := rand.Perm(n) // or each viewer would be in phase with its stream's keyframes

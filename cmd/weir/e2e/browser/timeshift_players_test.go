@@ -72,12 +72,17 @@ func playWithFFmpeg(t *testing.T, url string, until float64) []float64 {
 
 // playWithVLC has VLC remux the stream, since it has no display.
 func playWithVLC(t *testing.T, url string, until float64) []float64 {
-	args := []string{"cvlc", "--quiet", url, "--sout", "#std{access=file,mux=ts,dst=-}", "vlc://quit"}
+	args := vlcCommand(url, "--sout", "#std{access=file,mux=ts,dst=-}")
+	return decodeClock(t, "pipe:", outputOf(t, nil, args...), until)
+}
+
+func vlcCommand(url string, options ...string) []string {
+	args := append([]string{"cvlc", "--quiet", url, "vlc://quit"}, options...)
 	if os.Getuid() == 0 { // VLC refuses to run as root
 		args = append([]string{"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env",
 			"HOME=/nonexistent"}, args...)
 	}
-	return decodeClock(t, "pipe:", outputOf(t, nil, args...), until)
+	return args
 }
 
 // decodeClock is like playWithHLSJS for an input of ffmpeg.

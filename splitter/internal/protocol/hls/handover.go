@@ -121,8 +121,9 @@ func (o *feedOutput) followPackager(m segmentProvider, now time.Time) {
 	}
 	edge, _ := o.packagerEdge(now)
 	local, isLocal := m.(localProvider)
-	switch {
-	case o.feed.HasLostPeer():
+	switch state := o.feed.State(); {
+	case o.feed.HasLostPeer(), state == live.Ended:
+	case state == live.Away && !isLocal: // this edge has nothing to package, and the other may have ended the stream
 	case edge != m.edge() && o.canAskEdges(), isLocal && local.isSealed():
 		o.giveWay()
 		o.startBackend(now) //nolint:errcheck // the next request gets the error
@@ -168,9 +169,14 @@ func (o *feedOutput) sealBackend() {
 	}
 }
 
-// retire keeps a sealed muxer for as long as a player may use its last playlist (RFC 8216 §6.2.2). o.mu must be held.
+// windowTTL returns for how long a player may use its last playlist (RFC 8216 §6.2.2), given the target duration.
+func (c *Config) windowTTL(target time.Duration) time.Duration {
+	return max(c.Window, 7*target) + 2*target
+}
+
+// retire keeps a sealed muxer for windowTTL. o.mu must be held.
 func (o *feedOutput) retire(m *hls.Muxer) {
-	ttl := max(o.cfg.Window, 7*m.TargetDuration()) + 2*m.TargetDuration()
+	ttl := o.cfg.windowTTL(m.TargetDuration())
 	r := &retiredMuxer{Muxer: m, files: filesOf(m, o.feed.Query), expires: time.Now().Add(ttl)}
 	o.retired = append(slices.Clone(o.retired[max(0, len(o.retired)+1-maxRetired):]), r)
 	o.hasRetired.Store(true)

@@ -29,6 +29,7 @@ type feedOutput struct {
 
 	ctx    context.Context // of transfers
 	cancel context.CancelFunc
+	ended  *endedStream // may be read once ctx is done
 
 	replacements   atomic.Uint64 // changes when a failed request is worth repeating
 	isTransferring atomic.Bool   // transfers is not empty
@@ -47,6 +48,7 @@ type feedOutput struct {
 	recorder     *recorder      // of the current backend, if the feed is time-shifted and packaged here
 	handoverState
 
+	respond respondFunc
 	players playerSet
 	gzip    gzipCache
 	recent  recentFiles
@@ -54,7 +56,9 @@ type feedOutput struct {
 
 func newFeedOutput(f *live.Feed, cfg *Config, kept *lru.Cache[live.StreamKey, hls.PlaylistContinuity]) *feedOutput {
 	ctx, cancel := context.WithCancel(context.Background()) // canceled by Close
-	return &feedOutput{feed: f, cfg: cfg, continuities: kept, ctx: ctx, cancel: cancel}
+	o := &feedOutput{feed: f, cfg: cfg, continuities: kept, ctx: ctx, cancel: cancel}
+	o.respond = cfg.ts.around(f, o.packagedFile)
+	return o
 }
 
 // A segmentProvider produces playlists and segments: a localSegmentProvider, or a peerSegmentProvider that fetches them
@@ -98,9 +102,9 @@ func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
 	return p, nil
 }
 
-// respond returns the playlist, manifest or segment called name. If the packager moves meanwhile, it starts over. If
+// packagedFile is the respondFunc for the files of the backend. If the packager moves meanwhile, it starts over. If
 // the peer edge that packages the stream fails, it first waits for the feed to reconnect.
-func (o *feedOutput) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
+func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	for {
 		replacements := o.replacements.Load()
 		if a := o.retiredFile(name); a != nil {
@@ -152,6 +156,7 @@ func (o *feedOutput) startBackend(now time.Time) (err error) {
 	if o.feed.State() == live.Ended { // nothing would stop a backend that starts now
 		return hls.ErrEnded
 	}
+	o.cfg.watched.Store(o.feed.StreamKey, o)
 	o.joinStage(now)
 	state, _ := o.continuities.Get(o.feed.StreamKey)
 	var m segmentProvider
@@ -294,8 +299,9 @@ func (o *feedOutput) dropBackend(m *segmentProvider, never bool) {
 // Close implements live.Output.
 func (o *feedOutput) Close(ctx context.Context) {
 	if ctx.Err() == nil { // otherwise this process stops, and the stream goes on elsewhere
-		o.finishRecording()
+		o.finish()
 	}
+	o.keepEnded()
 	o.cancel()
 	o.Reset()
 	o.requests.Wait()

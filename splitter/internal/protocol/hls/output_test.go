@@ -72,7 +72,7 @@ func TestFlowIsIdleForStandardPlayers(t *testing.T) {
 		f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{}, nil), time.Now())
 		kept, err := lru.New[live.StreamKey, hls.PlaylistContinuity](1)
 		proxytest.Must(t, err)
-		out := newFeedOutput(f, &Config{}, kept)
+		out := newFeedOutput(f, &Config{watched: &sync.Map{}}, kept)
 		defer out.Close(t.Context())
 		canceled, cancel := context.WithCancel(t.Context())
 		cancel()

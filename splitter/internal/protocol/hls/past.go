@@ -14,7 +14,9 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/format/manifest"
+	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/segmented"
@@ -55,7 +57,7 @@ func (s *pastServer) register() {
 		Kind: proxy.RouteSegmented, Serve: s.serve, ServePast: s.serve,
 		IsFor: func(stream string) bool { return s.Timeshift.Keeps(stream) > 0 },
 	}
-	for _, route.Suffix = range []string{rewindIndexName, rewindManifestName} {
+	for _, route.Suffix = range []string{rewindIndexName, hlsts.PlaylistName(rewindIndexName), rewindManifestName} {
 		s.Router.Handle(route)
 	}
 	route.Suffix = ""
@@ -143,20 +145,27 @@ func (s *pastServer) respond(
 	}
 	var id string
 	var render func() (*hls.Response, error)
-	switch name := route.Suffix[1:]; {
+	source, isTS := hlsts.PlaylistSource(route.Suffix, plainName)
+	switch name := source[1:]; {
 	case strings.HasPrefix(name, segmented.Prefix):
 		f, err := segmented.ParseFile(name)
 		if err != nil {
 			return a, err
 		}
-		canSkip := query.Has("_HLS_skip")
-		id = fmt.Sprint(f.PlaylistID(ctx, w, now), canSkip)
+		canSkip := query.Has("_HLS_skip") && !isTS
+		id = fmt.Sprint(f.PlaylistID(ctx, w, now), canSkip, isTS)
 		render = func() (*hls.Response, error) { return f.Playlist(ctx, w, now, canSkip) }
 	case strings.HasSuffix(name, ".mpd"):
 		id = segmented.View{Range: view.Range}.String()
 		render = func() (*hls.Response, error) { return segmented.MPD(ctx, w, view) }
 	default:
-		return unencoded(segmented.Index(ctx, w, view))
+		render = func() (*hls.Response, error) { return segmented.Index(ctx, w, view) }
+	}
+	if isTS {
+		render = s.withTS(route.Stream, render)
+	}
+	if id == "" { // each viewer has a multivariant playlist of its own
+		return unencoded(render())
 	}
 	t, err := s.renderOnce(ctx, w, id, render)
 	if err != nil {
@@ -170,17 +179,39 @@ func (s *pastServer) respond(
 	return t.gzip.encode(&text, acceptEncoding), nil
 }
 
+// withTS returns a function that converts the playlist of render.
+func (s *pastServer) withTS(stream string, render func() (*hls.Response, error)) func() (*hls.Response, error) {
+	return func() (*hls.Response, error) {
+		a, err := render()
+		if err != nil {
+			return nil, err
+		}
+		return tsPlaylist(a, func(warning string) {
+			if f := s.Feeds.Active(live.StreamKey{Path: stream}); f != nil {
+				f.Warn(warning)
+			}
+		})
+	}
+}
+
 // mediaFile returns a segment or an init segment. Viewers get the same buffers, which the front can then send from one
 // copy in the kernel. The key has the minute, so that a segment does not outlive its window by more.
 func (s *pastServer) mediaFile(ctx context.Context, stream, name string) (*hls.Response, error) {
 	key := stream + "/" + name + strconv.FormatInt(time.Now().Unix()/60, 10)
 	return s.media.Get(ctx, key, func(ctx context.Context) (*hls.Response, int64, error) {
-		a, err := segmented.Media(ctx, s.Timeshift, stream, name)
+		a, err := s.readMedia(ctx, stream, name)
 		if err != nil {
 			return nil, 0, err
 		}
 		return a, int64(a.Size()), nil
 	})
+}
+
+func (s *pastServer) readMedia(ctx context.Context, stream, name string) (*hls.Response, error) {
+	if segment, ok := hlsts.ParseSegment(name); ok {
+		return tsSegment(segment, func(name string) (*hls.Response, error) { return s.mediaFile(ctx, stream, name) })
+	}
+	return segmented.Media(ctx, s.Timeshift, stream, name)
 }
 
 func unencoded(a *hls.Response, err error) (encodedResponse, error) {

@@ -143,19 +143,6 @@ func (r *recorder) follow(m *hls.Muxer, log *zap.Logger) {
 	})
 }
 
-// finishRecording gives the recorder the last frames of a feed that has ended.
-func (o *feedOutput) finishRecording() {
-	defer proxy.Recover(o.feed.Log, proxy.ScopePackager, nil)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	m := o.current.Load()
-	if m == nil || o.recorder == nil || (*m).(localProvider).isSealed() {
-		return
-	}
-	o.member.Finish()
-	(*m).work()
-}
-
 // stopRecording stops the recorder at once, and leaves the backend to its players.
 func (o *feedOutput) stopRecording() {
 	o.mu.Lock()

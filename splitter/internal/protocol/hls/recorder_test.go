@@ -52,7 +52,7 @@ func newRecordedRadio(t *testing.T, up proxy.Upstream) *feedOutput {
 	proxytest.Must(t, err)
 	kept, err := lru.New[live.StreamKey, hls.PlaylistContinuity](1)
 	proxytest.Must(t, err)
-	out := newFeedOutput(f, &Config{Timeshift: archive, Linger: time.Hour}, kept)
+	out := newFeedOutput(f, &Config{Timeshift: archive, Linger: time.Hour, watched: &sync.Map{}}, kept)
 	t.Cleanup(func() { out.Close(t.Context()) })
 	return out
 }

@@ -9,7 +9,9 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -19,6 +21,7 @@ import (
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/diagnose"
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
@@ -33,8 +36,11 @@ import (
 const (
 	indexName    = "/index.m3u8"
 	plainName    = "/plain.m3u8" // without LL-HLS, for players that handle it badly
+	tsName       = "/" + hlsts.IndexName
 	manifestName = "/manifest.mpd"
 )
+
+var entryNames = []string{indexName, plainName, tsName, manifestName}
 
 // Config configures the HLS and DASH outputs.
 type Config struct {
@@ -47,6 +53,10 @@ type Config struct {
 	Timeshift *timeshift.Archive // may be nil
 
 	Linger time.Duration // how long packaging continues after the last player
+
+	// What the outputs share. Register sets it.
+	ts      tsCache
+	watched *sync.Map // by live.StreamKey: the last *feedOutput with a backend, also for a while after its end
 }
 
 type server struct {
@@ -60,6 +70,7 @@ const maxContinuities = 4096
 
 // Register adds the routes of HLS and DASH. The function that it returns records the time-shifted streams.
 func Register(cfg Config) (record func(context.Context)) {
+	cfg.ts, cfg.watched = tsCache{loadcache.New[*tsFile](maxTSBytes, cfg.Log)}, &sync.Map{}
 	s := &server{Config: cfg}
 	s.past = pastServer{
 		Config: &s.Config, texts: loadcache.New[*sharedText](maxSharedTextBytes, cfg.Log),
@@ -70,7 +81,7 @@ func Register(cfg Config) (record func(context.Context)) {
 	s.outputs.New = func(f *live.Feed) *feedOutput { return newFeedOutput(f, &s.Config, kept) }
 	route := web.Route{Kind: proxy.RouteSegmented, Elementary: true, Accepts: accepts, Serve: s.serve}
 	route.ServePast = s.past.serve
-	for _, route.Suffix = range []string{indexName, plainName, manifestName} {
+	for _, route.Suffix = range entryNames {
 		cfg.Router.Handle(route)
 	}
 	route.Suffix, route.Prefix, route.Hit = "", "/"+hls.Prefix, s.serveFast
@@ -80,7 +91,7 @@ func Register(cfg Config) (record func(context.Context)) {
 }
 
 // isEntry reports whether a name is one of those that players open first.
-func isEntry(name string) bool { return name == indexName || name == plainName || name == manifestName }
+func isEntry(name string) bool { return slices.Contains(entryNames, name) }
 
 // accepts reports whether the HLS and DASH routes serve a request. It leaves two kinds to the next mode: a peer edge's
 // request for an origin's file, and a blocking reload of index.m3u8. Our index.m3u8 is a multivariant playlist, which
@@ -99,10 +110,14 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 		s.serveWindows(w, r, s.Feeds.Active(web.KeyOf(v)))
 		return true
 	}
+	if !isPlaylist(v.Route.Suffix) && s.serveEnded(w, r) {
+		return true
+	}
 	f, err := s.openFeed(r.Context(), v)
 	switch {
 	case err == nil:
 		s.serveFeed(w, r, f, v.Route.Suffix)
+	case isSourceGone(err) && s.serveEnded(w, r):
 	case s.Router.IsForNextMode(r, err):
 		return false
 	default:
@@ -158,7 +173,7 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	p, err := out.enter(v)
 	if err != nil {
 		ticket.Failed()
-		s.refuse(w, f, err)
+		s.fail(w, r, f, err)
 		return
 	}
 	defer out.players.done(p)
@@ -174,7 +189,7 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	}
 	if err != nil {
 		ticket.Failed()
-		s.refuse(w, f, err)
+		s.fail(w, r, f, err)
 		return
 	}
 	acceptEncoding := strings.Join(r.Header.Values("Accept-Encoding"), ",")
@@ -184,6 +199,17 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	n := writeResponse(w, r, out.gzip.encode(a, name, acceptEncoding))
 	ticket.Sent(n)
 	p.meter.Sent(n)
+}
+
+// fail refuses a request, unless the stream has ended meanwhile and has left the file.
+func (s *server) fail(w http.ResponseWriter, r *http.Request, f *live.Feed, err error) {
+	if v := proxy.ViewerFrom(r.Context()); f.State() == live.Ended && !isEntry(v.Route.Suffix) {
+		_, openErr := s.openFeed(r.Context(), v)
+		if openErr != nil && isSourceGone(openErr) && s.serveEnded(w, r) {
+			return
+		}
+	}
+	s.refuse(w, f, err)
 }
 
 // startTimeout is how long a new player waits for the first segment.

@@ -5,6 +5,7 @@ package progressive
 
 import (
 	"net/http"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -13,6 +14,7 @@ import (
 	"weir/proxy/udp"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/timeshift"
@@ -50,7 +52,9 @@ func Register(cfg Config) {
 			Kind: kind, Resolve: s.streamOf, Accepts: web.AcceptAll, Serve: s.serveForeignURL, ServePast: s.servePastTS,
 		},
 		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: s.withWebSocket(r.WithFeed(s.serveMP4))},
-		web.Route{Kind: kind, Suffix: ".ts", Serve: r.WithFeed(s.serveTS), ServePast: s.servePastTS},
+		web.Route{
+			Kind: kind, Suffix: ".ts", Excludes: isHLSSegment, Serve: r.WithFeed(s.serveTS), ServePast: s.servePastTS,
+		},
 		web.Route{Kind: kind, Suffix: ".flv", Elementary: true, Serve: r.WithFeed(s.serveFLV)},
 		web.Route{Kind: kind, Suffix: web.MountSuffix, Elementary: true, Accepts: acceptsMount, Serve: s.serveMount},
 		web.Route{Kind: proxy.RoutePreview, Suffix: ".m3u", Serve: s.serveM3U},
@@ -62,6 +66,11 @@ func Register(cfg Config) {
 			Serve: r.WithFeed(s.serveRadio),
 		})
 	}
+}
+
+// isHLSSegment reports whether a name that ends in .ts is that of a segment of ts.m3u8.
+func isHLSSegment(name string) bool {
+	return strings.HasPrefix(name, hls.Prefix) && hlsts.IsSegment(name)
 }
 
 // streamOf returns the stream of an MPEG-TS URL in the form of another server: Flussonic's for a time, or that of udpxy

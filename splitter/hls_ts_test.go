@@ -1,0 +1,137 @@
+package splitter_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/mpegts"
+)
+
+// file returns a file of the stream, which must exist.
+func (e *simEdge) file(name string) string {
+	e.c.t.Helper()
+	status, body := e.fetch(name)
+	if status != http.StatusOK {
+		e.c.t.Fatalf("%s at %s: %d %s", name, e.name, status, body)
+	}
+	return body
+}
+
+// tsFrames returns the frames in the segments of a media playlist.
+func (e *simEdge) tsFrames(playlist string) map[media.Kind][]media.Frame {
+	var ts []byte
+	for _, name := range playlistURIs(playlist) {
+		ts = append(ts, e.file(name)...)
+	}
+	streams, err := mpegts.ReadAll(0, ts)
+	proxytest.Must(e.c.t, err)
+	all := map[media.Kind][]media.Frame{}
+	for _, s := range streams {
+		all[s.Kind] = s.Frames
+	}
+	return all
+}
+
+func forStreamAndLadder(t *testing.T, test func(*testing.T, *simCluster)) {
+	for name, members := range map[string][]string{"stream": nil, "ladder": {"/high", "/low"}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newSimCluster(t, 0)
+				c.members = members
+				test(t, c)
+			})
+		})
+	}
+}
+
+func TestTSIsTheSameAtAllEdges(t *testing.T) {
+	forStreamAndLadder(t, func(t *testing.T, c *simCluster) {
+		a, b := c.add("a"), c.add("b")
+		index := b.file("ts.m3u8")
+		time.Sleep(5 * time.Second)
+		playlist := a.file(playlistURIs(index)[0])
+		for _, name := range playlistURIs(playlist) {
+			if a.file(name) != b.file(name) {
+				t.Errorf("%s differs", name)
+			}
+		}
+		video, audio := a.tsFrames(playlist)[media.Video], a.tsFrames(playlist)[media.Audio]
+		if c.members != nil {
+			audio = a.tsFrames(a.file(between(index, `URI="`, `"`)))[media.Audio]
+		}
+		if len(video) < 50 || len(audio) < 250 {
+			t.Errorf("%d video and %d audio frames in\n%s", len(video), len(audio), playlist)
+		}
+	})
+}
+
+func TestTSOfThePast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTimeshiftCluster(t)
+		e := c.add("a")
+		time.Sleep(20 * time.Second)
+		for _, name := range []string{"rewind.ts.m3u8", fmt.Sprintf("ts.m3u8?utc=%d&duration=6", c.began.Unix()+7)} {
+			playlist := e.pastPlaylist(name)
+			if got := e.tsFrames(playlist); len(got[media.Video]) < 55 || len(got[media.Audio]) < 275 {
+				t.Errorf("%d video and %d audio frames in\n%s", len(got[media.Video]), len(got[media.Audio]), playlist)
+			}
+		}
+	})
+}
+
+// stopCamera disconnects the camera, which then refuses new sessions.
+func (c *simCluster) stopCamera() {
+	c.update(func() {
+		c.isCameraDown = true
+		for _, conn := range c.cameraConns {
+			conn.Close()
+		}
+	})
+}
+
+// A playlist lists the last frames of a lost source, goes on if that returns, and ends at every edge if it does not.
+func TestEndOfALiveStream(t *testing.T) {
+	forStreamAndLadder(t, func(t *testing.T, c *simCluster) {
+		a, b := c.add("a"), c.add("b")
+		name := playlistURIs(b.file("ts.m3u8"))[0]
+		follow := func(seconds int) (atA, atB string) {
+			for range seconds {
+				time.Sleep(time.Second)
+				atA, atB = a.file(name), b.file(name)
+			}
+			return atA, atB
+		}
+		var last int
+		check := func(e *simEdge, playlist string, isEnded bool) {
+			t.Helper()
+			video := e.tsFrames(playlist)[media.Video]
+			data := video[len(video)-1].Data
+			const heldFrames = 2 // the depacketizer needs later packets to end a frame, and to know its duration
+			if byte(last)-data[len(data)-1] > heldFrames || strings.HasSuffix(playlist, "#EXT-X-ENDLIST\n") != isEnded {
+				t.Errorf("%s ends with %x, want frame %x and an end: %v\n%s", e.name, data, last, isEnded, playlist)
+			}
+		}
+		for range 2 {
+			c.update(func() { c.isCameraDown = false })
+			follow(10)
+			time.Sleep(750 * time.Millisecond)
+			last = int(time.Since(c.began) / frameInterval)
+			c.stopCamera()
+			atA, _ := follow(4)
+			check(a, atA, false)
+		}
+		atA, atB := follow(32)
+		check(a, atA, true)
+		check(b, atB, true)
+		time.Sleep(time.Minute)
+		if status, _ := b.fetch(name); status == http.StatusOK {
+			t.Error("the ended playlist is kept for ever")
+		}
+	})
+}

@@ -1,0 +1,172 @@
+package hls
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"regexp"
+	"sync"
+	"time"
+
+	"weir/proxy"
+	"weir/splitter/hls"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/web"
+)
+
+// A stream ends in two steps. When its source is lost, the open segments are completed. When the feed has ended, its
+// last playlists are kept. Players get them, with EXT-X-ENDLIST, only if the stream cannot be opened again: a feed also
+// ends when its tracks change, and the next one then continues its playlists.
+
+// pauseDelay is how long a source may be away before the open segments are completed. A failover takes less.
+const pauseDelay = time.Second
+
+// SourceLost implements live.PausableOutput.
+func (o *feedOutput) SourceLost() {
+	time.AfterFunc(pauseDelay, func() {
+		defer proxy.Recover(o.feed.Log, proxy.ScopePackager, o.Abort)
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if o.feed.State() == live.Away && time.Since(o.feed.Since()) >= pauseDelay {
+			o.pause()
+		}
+	})
+}
+
+// pause completes the open segments of a local backend, and returns that, or else nil. o.mu must be held.
+func (o *feedOutput) pause() localProvider {
+	m := o.current.Load()
+	if m == nil {
+		return nil
+	}
+	local, ok := (*m).(localProvider)
+	if !ok || local.isSealed() {
+		return nil
+	}
+	for _, muxer := range local.muxers() {
+		muxer.Pause()
+	}
+	return local
+}
+
+// An endedStream has the last media playlists and segments of a feed.
+type endedStream struct {
+	respond    respondFunc
+	continuity hls.PlaylistContinuity
+	peer       *peerSegmentProvider // nil if this edge has packaged them
+}
+
+// finish gives the recorder and the players the last frames of a feed that has ended.
+func (o *feedOutput) finish() {
+	defer proxy.Recover(o.feed.Log, proxy.ScopePackager, nil)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	m := o.current.Load()
+	if m == nil || !o.isInUse() {
+		return
+	}
+	if local, ok := (*m).(localProvider); ok && !local.isSealed() {
+		o.member.Finish()
+		(*m).work()
+		o.pause()
+	}
+	if o.players.count() > 0 {
+		o.ended = o.newEndedStream()
+	}
+}
+
+// keepEnded keeps the endedStream, if there is one, for as long as players may use their last playlist.
+func (o *feedOutput) keepEnded() {
+	if o.ended == nil {
+		o.cfg.watched.CompareAndDelete(o.feed.StreamKey, o)
+		return
+	}
+	o.ended.respond = o.cfg.ts.around(o.feed, o.ended.respond)
+	time.AfterFunc(o.cfg.windowTTL(time.Duration(o.ended.continuity.Segment)*time.Second), func() {
+		o.cfg.watched.CompareAndDelete(o.feed.StreamKey, o)
+		if peer := o.ended.peer; peer != nil {
+			peer.close()
+			peer.requests.Wait()
+		}
+	})
+}
+
+// newEndedStream returns nil if the backend has no playlist. o.mu must be held.
+func (o *feedOutput) newEndedStream() *endedStream {
+	state := o.continuity()
+	if m := o.current.Load(); m != nil && (*m).edge() != "" {
+		peer := o.newPeerBackend((*m).edge(), state).(*peerSegmentProvider)
+		peer.requests = &sync.WaitGroup{} // they outlive the output
+		return &endedStream{peer.respond, state, peer}
+	}
+	if local := o.pause(); local != nil {
+		if window := local.seal(); window != nil {
+			return &endedStream{withEndList(filesOf(window, o.feed.Query)), state, nil}
+		}
+	}
+	return nil
+}
+
+// endedStream returns that of a stream, or nil. It waits for an output that is closing.
+func (s *server) endedStream(ctx context.Context, key live.StreamKey) *endedStream {
+	found, ok := s.watched.Load(key)
+	if !ok {
+		return nil
+	}
+	o := found.(*feedOutput)
+	if o.feed.State() != live.Ended || !proxy.Wait(ctx, o.ctx.Done()) {
+		return nil
+	}
+	return o.ended
+}
+
+var preloadHint = regexp.MustCompile("#EXT-X-PRELOAD-HINT:.*\n")
+
+// withEndList serves the files of a sealed window. Ended playlists have no preload hint, and ignore delivery directives
+// (rfc8216bis §4.4.5.3, §6.2.5.2).
+func withEndList(files windowFiles) respondFunc {
+	return func(ctx context.Context, name string, _ url.Values) (*hls.Response, error) {
+		a, err := files.get(ctx, name, nil)
+		if err == nil && isPlaylist(name) {
+			a.Pieces = [][]byte{append(preloadHint.ReplaceAll(a.Pieces[0], nil), "#EXT-X-ENDLIST\n"...)}
+		}
+		return a, err
+	}
+}
+
+// isSourceGone reports whether a feed could not be opened because of its source, and not because of a limit.
+func isSourceGone(err error) bool {
+	switch proxy.Refused(err).Reason {
+	case proxy.NotFound, proxy.NoOrigin, proxy.NotLive, proxy.OriginDown, proxy.OriginSlow, proxy.OriginBad:
+		return true
+	}
+	return false
+}
+
+// serveEnded serves a file of an endedStream, and reports whether there is one. New players get none.
+func (s *server) serveEnded(w http.ResponseWriter, r *http.Request) bool {
+	v := proxy.ViewerFrom(r.Context())
+	e := s.endedStream(r.Context(), web.KeyOf(v))
+	if e == nil || isEntry(v.Route.Suffix) {
+		return false
+	}
+	if v.Peer && e.peer != nil { // two edges must not ask each other
+		return false
+	}
+	a, err := e.respond(r.Context(), v.Route.Suffix, nil)
+	if err != nil {
+		return false
+	}
+	ticket := s.Router.Admit(w, r)
+	if ticket == nil {
+		return true
+	}
+	defer ticket.Close()
+	if v.Peer {
+		w.Header().Set(continuityHeader, e.continuity.String())
+	}
+	n := writeResponse(w, r, encodedResponse{Response: *a})
+	ticket.Sent(n)
+	s.Feeds.Counters(v.Route.Stream).Sent(n)
+	return true
+}
