@@ -3,6 +3,7 @@ package splitter_test
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -95,6 +96,8 @@ func (c *simCluster) stopCamera() {
 	})
 }
 
+var stragglerSegment = regexp.MustCompile(`EXTINF:0\.[12]0*,\n.*\n#EXT-X-DISCONTINUITY\n`)
+
 // A playlist lists the last frames of a lost source, goes on if that returns, and ends at every edge if it does not.
 func TestEndOfALiveStream(t *testing.T) {
 	forStreamAndLadder(t, func(t *testing.T, c *simCluster) {
@@ -125,6 +128,9 @@ func TestEndOfALiveStream(t *testing.T) {
 			c.stopCamera()
 			atA, _ := follow(4)
 			check(a, atA, false)
+			if c.members != nil && stragglerSegment.MatchString(atA) {
+				t.Errorf("a frame from before the outage has a segment of its own:\n%s", atA)
+			}
 		}
 		atA, atB := follow(32)
 		check(a, atA, true)

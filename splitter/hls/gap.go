@@ -2,6 +2,7 @@ package hls
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"weir/splitter/mp4"
@@ -92,4 +93,25 @@ func (m *Muxer) startMemberSegment(f *mp4.Fragment) {
 		return
 	}
 	m.startSegment(f, false, isNewInit)
+}
+
+// maxStragglers is how many frames from before an outage a depacketizer may release only after it.
+const maxStragglers = 2
+
+// dropStragglers returns the fragments to add after Pause. It holds back those that continue the last segment, and
+// drops them if a gap follows at once. They would make a segment that other renditions lack, and so shift its numbers.
+func (m *Muxer) dropStragglers(fs []*mp4.Fragment) []*mp4.Fragment {
+	all, end := slices.Concat(m.stragglers, fs), m.End()
+	m.stragglers = nil
+	for i, f := range all {
+		if f.Begins-end > maxOverlap {
+			return all[i:]
+		}
+		if i == maxStragglers {
+			return all
+		}
+		end = f.Begins + f.Lasts
+	}
+	m.stragglers = all
+	return nil
 }

@@ -76,6 +76,8 @@ type Muxer struct {
 	isSealed   bool
 	isPaused   bool // the open segment is a placeholder; see Pause
 
+	stragglers []*mp4.Fragment // see dropStragglers
+
 	segments     []segment // the last one is still open
 	pending      []*mp4.Fragment
 	partDuration time.Duration     // of the open part
@@ -120,6 +122,9 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 	m.joinAudio(fs)
 	if m.isSeamless && m.isResuming {
 		fs = m.crossSeam(fs)
+	}
+	if m.isPaused && m.ladder != nil {
+		fs = m.dropStragglers(fs)
 	}
 	if len(fs) == 0 || m.isSealed {
 		return

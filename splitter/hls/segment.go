@@ -161,7 +161,7 @@ func (m *Muxer) Pause() {
 // startSegment completes the open segment and opens a new one that starts at f.
 func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	if m.isPaused {
-		m.segments, m.isPaused = m.segments[:len(m.segments)-1], false
+		m.segments, m.isPaused, m.stragglers = m.segments[:len(m.segments)-1], false, nil
 		m.appendSegment(f, discontinuity, newInit)
 		return
 	}
