@@ -41,8 +41,8 @@ func TestPlayersPlayTSThroughAReconnect(t *testing.T) {
 	url := fmt.Sprintf("http://%s/tv/one/ts.m3u8", n.Front.HTTPAddr())
 	publish := func(level float64) *proxytest.Process {
 		return proxytest.Start(t, exec.Command("ffmpeg", strings.Fields(fmt.Sprintf("-nostdin -v warning -re -f lavfi "+
-			"-i testsrc2=s=128x72:r=10 -f lavfi -i aevalsrc=%g:s=16000 -c:v libx264 -preset ultrafast -tune zerolatency "+
-			"-g 10 -c:a aac -f flv rtmp://%s/tv/one", level, n.Front.Addr("rtmp")))...))
+			"-i testsrc2=s=128x72:r=10 -f lavfi -i aevalsrc=%g:s=16000 -c:v libx264 -preset ultrafast "+
+			"-tune zerolatency -g 10 -c:a aac -f flv rtmp://%s/tv/one", level, n.Front.Addr("rtmp")))...))
 	}
 	encoder := publish(-0.5)
 	proxytest.WaitFor(t, url, func() bool {

@@ -44,7 +44,8 @@ func mediaPlaylist(source string) (b []byte) {
 		case "#EXT-X-MAP":
 			init = attribute(line, "URI")
 			continue
-		case "#EXT-X-SERVER-CONTROL", "#EXT-X-PART-INF", "#EXT-X-PART", "#EXT-X-PRELOAD-HINT", "#EXT-X-RENDITION-REPORT":
+		case "#EXT-X-SERVER-CONTROL", "#EXT-X-PART-INF", "#EXT-X-PART", "#EXT-X-PRELOAD-HINT",
+			"#EXT-X-RENDITION-REPORT":
 			continue
 		}
 		if line[0] != '#' {
