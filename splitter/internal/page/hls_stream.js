@@ -20,6 +20,8 @@ function firstTimestamp(init, chunk) {
 	return ticks / mdhd.getUint32(mdhd.getUint8(0) ? 20 : 12);
 }
 
+const rejectedChunks = new Set(); // the URIs of those that the browser could not parse; they count as gaps
+
 // An HLSStream is the video with any muxed audio, or an audio rendition.
 class HLSStream {
 	playlist = null; // the one that continues at end; null if loading must start at a keyframe
@@ -31,6 +33,7 @@ class HLSStream {
 		this.lastWanted = wanted();
 		this.mime = this.lastWanted.mime;
 		this.buffer = source.addSourceBuffer(this.mime);
+		this.buffer.onerror = () => this.appended && rejectedChunks.add(this.appended);
 		this.end = at; // the position up to which it has loaded
 	}
 
@@ -78,6 +81,7 @@ class HLSStream {
 		const chunk = entry || await playlist?.after(this.end, signal);
 		signal.throwIfAborted();
 		if (!chunk) return false;
+		chunk.isGap ||= rejectedChunks.has(chunk.uri);
 		const isMissing = chunk.isGap || chunk.start > this.end + 1;
 		if (isMissing) playlist.failed = Date.now();
 		const hasSubstitute = isMissing && this.wanted() !== playlist;
@@ -132,7 +136,9 @@ class HLSStream {
 		} else if (!init && Math.abs(this.buffer.timestampOffset - chunk.start) > maxDrift) {
 			this.buffer.timestampOffset = chunk.start; // the browser advances it for MP3, which has no timestamps
 		}
+		this.appended = chunk.uri;
 		await this.appendBytes(data, signal);
+		this.appended = undefined;
 	}
 
 	// download returns the bytes of a chunk. It gives up one of a variant if the buffer would run out first.

@@ -73,7 +73,7 @@ func TestPlayersStayInThePast(t *testing.T) {
 		first, last := positions[i][0]-zero-s.at, positions[i][len(positions[i])-1]-zero-s.at
 		played := last - first - s.skipped
 		t.Logf("%s: from %+.1f s to %+.1f s", s.name, first, last)
-		if first < 0 || first > 10 || played < 50 || played > 70 {
+		if first < 0 || first > 10 || played < 50 || played > 65 {
 			t.Errorf("%s: the positions are %.0f", s.name, positions[i])
 		}
 	}
