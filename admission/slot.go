@@ -2,6 +2,7 @@ package admission
 
 import (
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -42,10 +43,22 @@ type viewerIdentity struct {
 	key      httpSlotKey // zero for RTSP
 	client   netip.Addr  // see addresses.Client
 	stream   string
+	ladder   *proxy.LadderGroup // of the stream; nil if it has none, and in a slot
 	subject,
 	class string
 	max  int           // the user's limit on concurrent viewers, from its credentials; 0 means none
 	rate proxy.BitRate // declared bitrate of the stream; 0 if unknown
+}
+
+// streams returns the paths that share the viewer's per-stream limit.
+func (id *viewerIdentity) streams() []string {
+	if id.ladder != nil {
+		all := slices.Concat(id.ladder.Ladders[:1], id.ladder.Members)
+		if slices.Contains(all, id.stream) { // it may be the folder of a file with such a name
+			return all
+		}
+	}
+	return []string{id.stream}
 }
 
 // publisherSuffix follows the path in the stream of a publisher's slot.

@@ -149,13 +149,17 @@ func (st *viewerSlotTable) hasClient(client netip.Addr) bool {
 func (st *viewerSlotTable) checkLimits(id *viewerIdentity) error {
 	o, a := st.o, st.remote
 	subject := st.subjects[id.subject] + a.count(countBySubject, id.subject)
+	viewers := 0
+	for _, path := range id.streams() {
+		viewers += st.streamViewers(path) + a.count(countByStream, path)
+	}
 	share := func(n int) int { return int(o.Classes.share(id.class, int64(n))) }
 	switch {
 	case id.subject != "" && isAtLimit(subject, o.PerSubject), id.subject != "" && isAtLimit(subject, id.max):
 		return refuseAtLimit(proxy.TooMany, "per-user viewer limit reached")
 	case isAtLimit(st.clients[id.client], o.PerClient):
 		return refuseAtLimit(proxy.TooMany, "per-client viewer limit reached (-admission.per-client)")
-	case isAtLimit(st.streamViewers(id.stream)+a.count(countByStream, id.stream), share(o.PerStream)):
+	case isAtLimit(viewers, share(o.PerStream)):
 		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
 	case isAtLimit(len(st.slots)+a.viewers, share(o.Viewers)):
 		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.max-viewers)")
@@ -212,7 +216,7 @@ func (st *viewerSlotTable) estimateRate(stream string, rate proxy.BitRate) proxy
 // must be held.
 func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *viewerSlot {
 	st.lastID++
-	id.stream, id.subject = strings.Clone(id.stream), strings.Clone(id.subject)
+	id.stream, id.subject, id.ladder = strings.Clone(id.stream), strings.Clone(id.subject), nil
 	req.userAgent = strings.Clone(req.userAgent)
 	p := &viewerSlot{
 		table: st, viewerIdentity: id, admittedViewer: req, id: st.lastID, since: now,

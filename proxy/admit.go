@@ -78,6 +78,8 @@ type Viewer struct {
 	// StreamCheck is set if the viewer's credentials allow access to a file at Path, but may not allow the stream
 	// Route.Stream. The handler must call it, and serve the stream only if it succeeds.
 	StreamCheck StreamChecker
+	// Ladder is set by Check if the stream is a ladder or a member of one.
+	Ladder *LadderGroup
 }
 
 // ForRequest returns a Viewer for another RTSP request of the same client, which must pass Check again. Its errors are

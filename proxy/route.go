@@ -13,6 +13,18 @@ type Resolver interface {
 	Resolve(method, path string) Route
 }
 
+// A LadderResolver is a Handler with ladders, each of which forms one stream with its members.
+type LadderResolver interface {
+	// ResolveLadder returns nil unless the stream at path is a ladder or a member. It does no I/O.
+	ResolveLadder(path string) *LadderGroup
+}
+
+// A LadderGroup holds the paths that belong to the same stream as a given one.
+type LadderGroup struct {
+	Ladders []string // the path itself, or else the ladders that have it as a member; never empty
+	Members []string // of the first ladder, the best first
+}
+
 // A Route identifies the stream that an HTTP request reads, and the form in which it is delivered.
 type Route struct {
 	Kind   RouteKind

@@ -102,7 +102,20 @@ func (s *Splitter) LadderConfigs() []stream.Ladder {
 }
 
 // Ladders returns the sorted paths of the ladders. That of a wildcard is listed while it has a member.
-func (s *Splitter) Ladders() []string { return s.env.Feeds.Ladders(s.listing.Published()) }
+func (s *Splitter) Ladders() []string { return s.env.Feeds.Ladders(s.listing.Paths()) }
+
+// ResolveLadder implements proxy.LadderResolver.
+func (s *Splitter) ResolveLadder(path string) *proxy.LadderGroup {
+	feeds := s.env.Feeds
+	if members := feeds.Members(path); members != nil {
+		return &proxy.LadderGroup{Ladders: []string{path}, Members: members}
+	}
+	ladders := feeds.LaddersOf(path)
+	if len(ladders) == 0 {
+		return nil
+	}
+	return &proxy.LadderGroup{Ladders: ladders, Members: feeds.Members(ladders[0])}
+}
 
 // Renditions describes the renditions of the stream at path, or returns nil if it is no ladder. It starts no pull.
 func (s *Splitter) Renditions(path string) []stream.Rendition { return s.env.Feeds.Renditions(path) }

@@ -75,7 +75,7 @@ func CheckPaths(
 		case isPublished && isPublic && r.IsWildcard():
 			warnings = append(warnings, name+": anyone may publish below this path, and so to that server; require "+
 				"credentials with -admission.users, -admission.keys, -admission.jwt or -admission.hook")
-		case isPublished:
+		case isPublished, !r.IsWildcard() && slices.ContainsFunc(ladders.Members(r.Path), rules.Accepts):
 		case r.PublishedOnly:
 			errs = append(errs, errors.New(name+": it waits for an encoder, but -publish lacks this path"))
 		case !canExist(r.Path):

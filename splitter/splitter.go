@@ -52,6 +52,7 @@ var (
 	_ proxy.Mode             = (*Splitter)(nil)
 	_ proxy.LivenessChecker  = (*Splitter)(nil)
 	_ proxy.Resolver         = (*Splitter)(nil)
+	_ proxy.LadderResolver   = (*Splitter)(nil)
 	_ proxy.FastHandler      = (*Splitter)(nil)
 	_ proxy.ProtocolProvider = (*Splitter)(nil)
 	_ proxy.UpgradeReleaser  = (*Splitter)(nil)

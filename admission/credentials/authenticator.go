@@ -175,7 +175,7 @@ func (c *Authenticator) CanAccess(v *proxy.Viewer, path string, now time.Time) b
 		return true
 	}
 	at := *v
-	at.Path, at.Route = path, proxy.Route{Stream: path}
+	at.Path, at.Route, at.Ladder = path, proxy.Route{Stream: path}, nil
 	g, ok := v.Grant.(*Grant)
 	if !ok || c.hook != nil {
 		return false

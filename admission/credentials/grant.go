@@ -3,6 +3,7 @@ package credentials
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -79,8 +80,36 @@ func (g *Grant) Authorize(v *proxy.Viewer, now time.Time) error {
 }
 
 // access returns whether g allows the request of v as a file, as a stream, or as both. It returns a refusal if g allows
-// neither.
+// neither. A grant for a ladder covers its members, unless it is from a hook, which is asked each time.
 func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, error) {
+	a, err := g.accessPath(v, now)
+	if a.stream || v.Ladder == nil || !g.coversLadder(v, now) {
+		return a, err
+	}
+	if v.Protocol != "http" || v.Publish { // the path is the stream
+		return fileOrStreamAccess{file: true, stream: true}, nil
+	}
+	if v.Route.Stream == "" || v.Route.Kind == proxy.RouteVOD {
+		return a, err
+	}
+	return fileOrStreamAccess{file: a.file && !a.recorded, stream: true}, nil
+}
+
+func (g *Grant) coversLadder(v *proxy.Viewer, now time.Time) bool {
+	_, isFromHook := g.scope.(hookPathScope)
+	if isFromHook || g.isLiveOnly && pastStart(v) != "" {
+		return false
+	}
+	return slices.ContainsFunc(v.Ladder.Ladders, func(path string) bool {
+		at := *v
+		at.Path, at.Route = path, proxy.Route{Stream: path}
+		a, _ := g.accessPath(&at, now)
+		return a.stream
+	})
+}
+
+// accessPath is access without regard to ladders.
+func (g *Grant) accessPath(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, error) {
 	switch {
 	case !g.Until.IsZero() && !now.Before(g.Until):
 		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials have expired")

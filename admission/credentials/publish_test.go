@@ -131,3 +131,20 @@ func TestHookIsAskedForThePublishAction(t *testing.T) {
 	down := Options{Hook: "http://" + proxytest.ClosedAddr(t), HookOpen: true}
 	newAccessProbe(t, down).want(proxy.Viewer{}, "", proxy.AuthUnavailable)
 }
+
+func TestGrantForALadderCoversItsMembers(t *testing.T) {
+	group := &proxy.LadderGroup{Ladders: []string{"/other", "/show"}, Members: []string{"/live/a", "/live/b"}}
+	p := newAccessProbe(t, Options{Keys: proxytest.File(t, "keys", keysText)})
+	with := func(c Claim) proxy.Viewer { return proxy.Viewer{Query: "token=" + signedToken(t, c), Ladder: group} }
+	p.want(with(Claim{Path: "/show"}), "", proxy.Forbidden)
+	p.want(with(Claim{Path: "/show", Publish: true}), proxy.Forbidden, "")
+	p.want(with(Claim{Path: "/live/b", Publish: true}), proxy.Forbidden, proxy.Forbidden)
+
+	v := &proxy.Viewer{Protocol: "http", Path: "/live/a.ts", Route: proxy.Route{Stream: "/live/a"}, Ladder: group}
+	if a, _ := (&Grant{scope: PathPrefixes{"/show"}}).access(v, signedAt); !a.stream || a.file {
+		t.Errorf("over HTTP: %+v, want only the stream", a)
+	}
+	if (&hookRequest{Path: "show"}).grant().Authorize(v, signedAt) == nil {
+		t.Error("a hook's approval of the ladder covers a member")
+	}
+}

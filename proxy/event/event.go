@@ -5,6 +5,7 @@
 package event
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -48,7 +49,8 @@ type Event struct {
 	Push           string    `json:"push,omitempty"`    // the ID of a push
 	Reason         string    `json:"reason,omitempty"`  // a stream.FailureReason
 	Error          string    `json:"error,omitempty"`
-	File           string    `json:"file,omitempty"` // of an export
+	File           string    `json:"file,omitempty"`   // of an export
+	Ladder         string    `json:"ladder,omitempty"` // of which Path is a member
 }
 
 // Capacity is the number of events that a Log keeps.
@@ -58,10 +60,11 @@ const Capacity = 10_000
 type Log struct {
 	Node string // copied into each event; set it before the first one
 
-	mu      sync.Mutex
-	events  []Event // oldest first
-	lastID  uint64
-	changed chan struct{} // closed and replaced by Publish
+	mu        sync.Mutex
+	events    []Event // oldest first
+	lastID    uint64
+	changed   chan struct{}                // closed and replaced by Publish
+	laddersOf func(member string) []string // may be nil
 }
 
 // NewLog returns an empty log. Its IDs start at the time in microseconds, so they also increase across restarts.
@@ -75,9 +78,19 @@ func (l *Log) Publish(e Event) {
 	defer l.mu.Unlock()
 	l.lastID++
 	e.ID, e.Time, e.Node = l.lastID, time.Now(), l.Node
+	if l.laddersOf != nil {
+		e.Ladder = cmp.Or(l.laddersOf(e.Path)...)
+	}
 	l.events = append(l.events[max(0, len(l.events)+1-Capacity):], e)
 	close(l.changed)
 	l.changed = make(chan struct{})
+}
+
+// SetLadders makes Publish fill in Event.Ladder. laddersOf must take no lock.
+func (l *Log) SetLadders(laddersOf func(member string) []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.laddersOf = laddersOf
 }
 
 // Recent returns all events that the log still has, oldest first.

@@ -21,6 +21,7 @@ const MaxRenditions = 9
 // no ladders.
 type LadderRules struct {
 	members   map[string][]string // by the pattern of a ladder; nil for that of a member
+	owners    map[string][]string // the patterns of the ladders, by that of a member
 	wildcards []string            // the keys that have a *, the most specific first
 	Ladders   []string            // the patterns of the ladders
 }
@@ -45,7 +46,10 @@ func (rules *LadderRules) Add(path string, members []string) error {
 		return err
 	}
 	if rules.members == nil {
-		rules.members = map[string][]string{}
+		rules.members, rules.owners = map[string][]string{}, map[string][]string{}
+	}
+	for _, m := range members {
+		rules.owners[m] = append(rules.owners[m], path)
 	}
 	for _, pattern := range append([]string{path}, members...) {
 		if _, isKnown := rules.members[pattern]; !isKnown && strings.Contains(pattern, "*") {
@@ -171,8 +175,25 @@ func (rules LadderRules) Members(path string) (members []string) {
 	return members
 }
 
+// LaddersOf returns the ladders that have the given member.
+func (rules LadderRules) LaddersOf(member string) []string {
+	all := slices.Clone(rules.owners[member])
+	for _, pattern := range rules.wildcards {
+		if name, ok := matchWildcard(pattern, member); ok {
+			for _, owner := range rules.owners[pattern] {
+				all = append(all, strings.Replace(owner, "*", name, 1))
+			}
+		}
+	}
+	// A more specific pattern may give such a path other members.
+	return slices.DeleteFunc(all, func(path string) bool { return !slices.Contains(rules.Members(path), member) })
+}
+
 // SetLadderRules replaces the ladders. Their running feeds follow within a second.
-func (r *Registry) SetLadderRules(rules LadderRules) { r.ladders.Store(&rules) }
+func (r *Registry) SetLadderRules(rules LadderRules) {
+	r.ladders.Store(&rules)
+	r.States.Events.SetLadders(rules.LaddersOf)
+}
 
 // Members is LadderRules.Members. A source or a channel at path wins over a ladder.
 func (r *Registry) Members(path string) []string {
@@ -181,6 +202,16 @@ func (r *Registry) Members(path string) []string {
 		return nil
 	}
 	return members
+}
+
+// WithMembers returns path, followed by its members if it is a ladder.
+func (r *Registry) WithMembers(path string) []string {
+	return append([]string{path}, r.Members(path)...)
+}
+
+// LaddersOf is the inverse of Members.
+func (r *Registry) LaddersOf(member string) []string {
+	return slices.DeleteFunc(r.ladders.Load().LaddersOf(member), func(path string) bool { return !r.IsLadder(path) })
 }
 
 // IsLadder reports whether path is a ladder of -abr.
@@ -195,15 +226,10 @@ func (r *Registry) Ladders(published []string) (all []string) {
 	for _, pattern := range rules.Ladders {
 		if !strings.Contains(pattern, "*") {
 			all = append(all, pattern)
-			continue
 		}
-		for _, m := range rules.members[pattern] {
-			for _, path := range published {
-				if name, ok := matchWildcard(m, path); ok {
-					all = append(all, strings.Replace(pattern, "*", name, 1))
-				}
-			}
-		}
+	}
+	for _, path := range published {
+		all = append(all, rules.LaddersOf(path)...)
 	}
 	slices.Sort(all)
 	return slices.DeleteFunc(slices.Compact(all), func(path string) bool { return !r.IsLadder(path) })

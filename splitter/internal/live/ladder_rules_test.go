@@ -23,6 +23,19 @@ func TestLadderRules(t *testing.T) {
 	}
 }
 
+func TestLaddersOf(t *testing.T) {
+	rules, err := live.ParseLadderRules("/live/*=/live/*_{720,360} /live/door=/main,/live/a_360")
+	proxytest.Must(t, err)
+	for path, want := range map[string]string{
+		"/live/a_720": "/live/a", "/live/a_360": "/live/door /live/a", "/main": "/live/door",
+		"/live/door_720": "", "/live/a_720_720": "", "/live/a": "",
+	} {
+		if got := strings.Join(rules.LaddersOf(path), " "); got != want {
+			t.Errorf("%s is a member of %q, want %q", path, got, want)
+		}
+	}
+}
+
 func TestInvalidLadderRules(t *testing.T) {
 	for list, want := range map[string]string{
 		"/a":                         "2 to 9 members",

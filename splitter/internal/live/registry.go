@@ -418,8 +418,13 @@ func (r *Registry) HasOrigins() bool { return r.catalog.HasOrigins() }
 // Sources returns the paths of the configured sources.
 func (r *Registry) Sources() []string { return r.origins.Sources() }
 
-// Metadata returns the display name and the other metadata of the source at path.
-func (r *Registry) Metadata(path string) source.Metadata { return r.sourceConfig(path).Metadata }
+// Metadata returns the display name and the other metadata of the source at path. A ladder has its first member's.
+func (r *Registry) Metadata(path string) source.Metadata {
+	if members := r.Members(path); members != nil {
+		path = members[0]
+	}
+	return r.sourceConfig(path).Metadata
+}
 
 // sourceConfig returns the configuration of the source at path, credentials included. It is zero if there is none.
 func (r *Registry) sourceConfig(path string) source.Config {

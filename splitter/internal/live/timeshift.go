@@ -108,7 +108,7 @@ func (r *Registry) TimeshiftWindow(path string) time.Duration {
 	if rule.Window == 0 || r.isNearVOD(path) {
 		return 0
 	}
-	for _, ladder := range r.laddersWith(path) {
+	for _, ladder := range r.LaddersOf(path) {
 		if rule.covers(ladder) && rules.Match(ladder).Window > 0 {
 			return 0
 		}
@@ -150,7 +150,7 @@ func (f *Feed) IsRecorded() bool { return f.Query == "" && f.reg != nil && f.reg
 
 func (r *Registry) isRecorded(path string) bool {
 	hasWindow := func(path string) bool { return r.TimeshiftWindow(path) > 0 }
-	return r.timeshift.Load() != nil && slices.ContainsFunc(append(r.laddersWith(path), path), hasWindow)
+	return r.timeshift.Load() != nil && slices.ContainsFunc(append(r.LaddersOf(path), path), hasWindow)
 }
 
 func (r *Registry) isNearVOD(path string) bool {
@@ -159,22 +159,6 @@ func (r *Registry) isNearVOD(path string) bool {
 	}
 	asset, up := r.cfg.Channel(path)
 	return up != nil && asset != path
-}
-
-// laddersWith returns the ladders of -abr that have the given member.
-func (r *Registry) laddersWith(member string) (all []string) {
-	rules := r.ladders.Load()
-	if _, isNamed := rules.members[member]; !isNamed && len(rules.wildcards) == 0 {
-		return nil
-	}
-	for _, pattern := range rules.Ladders {
-		for _, m := range rules.members[pattern] {
-			if name, ok := matchWildcard(m, member); ok || m == member {
-				all = append(all, strings.Replace(pattern, "*", name, 1))
-			}
-		}
-	}
-	return slices.DeleteFunc(all, func(path string) bool { return !r.IsLadder(path) })
 }
 
 // Timeshifted returns the sorted paths of the streams that are recorded even without viewers, at this edge or another.

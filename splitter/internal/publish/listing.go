@@ -76,17 +76,11 @@ func packPaths(paths []string) (messages [listingTopics][]byte, omitted int) {
 
 // IsOpen reports whether a path, or a member of its ladder, accepts publishers.
 func (l Listing) IsOpen(path string) bool {
-	return l.Hub.IsOpen(path) || slices.ContainsFunc(l.Feeds.Members(path), l.Hub.IsOpen)
+	return slices.ContainsFunc(l.Feeds.WithMembers(path), l.Hub.IsOpen)
 }
 
-// Paths returns the result of Published, and the ladders.
+// Paths returns the paths that have a publisher at any edge, in no order and possibly repeated.
 func (l Listing) Paths() []string {
-	paths := l.Published()
-	return append(paths, l.Feeds.Ladders(paths)...)
-}
-
-// Published returns the paths that have a publisher at any edge, in no order and possibly repeated.
-func (l Listing) Published() []string {
 	paths := l.ownPaths()
 	for i := 0; l.peers != nil && i < listingTopics; i++ {
 		for _, b := range l.peers.Retained(listingTopic(i)) {

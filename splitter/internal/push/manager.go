@@ -256,7 +256,7 @@ func (p *jobPlan) jobFor(r Rule, path string) (*job, error) {
 	}
 	j := p.old[k]
 	needsEncoder := r.PublishedOnly || r.IsWildcard() && !p.Feeds.IsSource(path)
-	isDelivering := p.Publishers.IsDelivering(path)
+	isDelivering := slices.ContainsFunc(p.Feeds.WithMembers(path), p.Publishers.IsDelivering)
 	isRecent := j != nil && time.Since(j.deliveredAt) < encoderTimeout
 	if needsEncoder && !isDelivering && !isRecent {
 		return nil, nil

@@ -8,6 +8,7 @@ package push
 import (
 	"context"
 	"net/url"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -126,7 +127,8 @@ func (p *Push) sendFeed(ctx context.Context) (err error) {
 	defer proxy.Recover(p.Log, proxy.ScopePackager, func(cause error) { err = cause })
 	f, err := p.cfg.Feeds.Open(ctx, live.StreamKey{Path: p.Path})
 	if err != nil {
-		if p.cfg.Publishers.IsOpen(p.Path) && !p.cfg.Publishers.IsDelivering(p.Path) {
+		paths, publishers := p.cfg.Feeds.WithMembers(p.Path), p.cfg.Publishers
+		if slices.ContainsFunc(paths, publishers.IsOpen) && !slices.ContainsFunc(paths, publishers.IsDelivering) {
 			return nil
 		}
 		return err

@@ -102,6 +102,7 @@ func (s *Router) unlistedPaths() []string {
 		}
 	}
 	paths = slices.DeleteFunc(paths, func(path string) bool { return feeds.ListOf(path).Path != "" })
+	paths = append(paths, feeds.Ladders(paths)...)
 	slices.Sort(paths)
 	paths = slices.Compact(paths)
 	if last := s.exports.paths.Load(); last != nil && slices.Equal(*last, paths) {
@@ -140,7 +141,7 @@ func (l *listWriter) fill(paths, skipped []string) (rest []string) {
 		if i == batchChannels || len(l.batch) >= batchBytes {
 			return paths[i:]
 		}
-		if _, isSkipped := slices.BinarySearch(skipped, path); isSkipped || !l.router.MayList(v, path) {
+		if _, isSkipped := slices.BinarySearch(skipped, path); isSkipped || !l.router.isListed(v, path) {
 			continue
 		}
 		m, u := l.router.cfg.Feeds.Metadata(path), proxy.PublicURL(l.r, path+l.suffix)

@@ -60,6 +60,12 @@ func (s *Router) MayList(v *proxy.Viewer, path string) bool {
 	return !restricts || gate.May(v, path)
 }
 
+// isListed is MayList, but leaves out the members of a ladder that v is shown.
+func (s *Router) isListed(v *proxy.Viewer, path string) bool {
+	mayList := func(path string) bool { return s.MayList(v, path) }
+	return mayList(path) && !slices.ContainsFunc(s.cfg.Feeds.LaddersOf(path), mayList)
+}
+
 // HasIndex reports whether viewers may be shown streams whose paths they do not know.
 func (s *Router) HasIndex() bool { return s.cfg.Index }
 
@@ -83,7 +89,7 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 	}
 	assets, warning := s.vodCards(r)
 	list := page.NewList(query, s.sourceCatalog(), page.NewCatalog(append(others, assets...)),
-		func(path string) bool { return s.MayList(v, path) })
+		func(path string) bool { return s.isListed(v, path) })
 	list.Title, list.IsIndex, list.HasOrigins, list.Warning = "Streams", true, s.cfg.Feeds.HasOrigins(), warning
 	for i, c := range list.Cards {
 		if f, isRunning := running[c.Path]; isRunning {
@@ -99,6 +105,7 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 // otherCards returns the cards of the live streams that are not configured sources.
 func (s *Router) otherCards(running map[string]stream.ActiveStream) (cards []page.Card) {
 	paths := slices.AppendSeq(slices.Concat(s.cfg.Channels, s.publishedPaths()), maps.Keys(running))
+	paths = append(paths, s.cfg.Feeds.Ladders(paths)...)
 	slices.Sort(paths)
 	for _, at := range slices.Compact(paths) {
 		if !s.cfg.Feeds.IsSource(at) || s.cfg.Feeds.IsLadder(at) {
@@ -108,7 +115,7 @@ func (s *Router) otherCards(running map[string]stream.ActiveStream) (cards []pag
 	return cards
 }
 
-// publishedPaths returns the paths that have a publisher at any edge, and the ladders.
+// publishedPaths returns the paths that have a publisher at any edge.
 func (s *Router) publishedPaths() []string {
 	if s.cfg.Publishing == nil {
 		return nil

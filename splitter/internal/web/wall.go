@@ -43,7 +43,7 @@ func (s *Router) pagedWall(
 		if f := running[c.Path]; f.Status.State == stream.Live {
 			isShown = describe(c, f.Status, f.Stats()).Kind != page.RadioCard
 		}
-		if !isShown || !s.MayList(v, c.Path) {
+		if !isShown || !s.isListed(v, c.Path) {
 			continue
 		}
 		isListFull := list.MaxPulls > 0 && pulls[list.Path] == list.MaxPulls

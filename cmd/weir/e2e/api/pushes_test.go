@@ -119,11 +119,12 @@ func TestPushesFollowTheEncoderAndNotTheFallback(t *testing.T) {
 	c := newClient(t, "-rtmp", "127.0.0.1:0", "-publish", "/live/#fallback=/slate",
 		"-source", "/slate="+edgetest.Origin(t, origintest.Options{}).URL()+"/live/clock",
 		"-push", "/live/a="+url+"event#id=event,published-only", "-push", "/live/*="+url+"all/*#id=all",
-		"-push", "/live/a="+url+"always")
+		"-push", "/live/a="+url+"always",
+		"-abr", "/live/abr=/live/a,/live/b", "-push", "/live/abr="+url+"ladder#published-only")
 	platform.waitForPublishers("/in/always")
 	c.waitForPush("event", stream.PushWaiting)
 	c.do(201, "putPush", "obs", `{"path":"/slate","url":"rtmp://`+c.node.Front.Addr("rtmp").String()+`/live/a"}`)
-	platform.waitForPublishers("/in/all/a", "/in/always", "/in/event")
+	platform.waitForPublishers("/in/all/a", "/in/always", "/in/event", "/in/ladder")
 	proxytest.WaitFor(t, "a bit rate", func() bool { return c.waitForPush("all", stream.PushSending).Bitrate > 0 })
 	c.do(204, "deletePush", "obs", "")
 	platform.waitForPublishers("/in/always")
