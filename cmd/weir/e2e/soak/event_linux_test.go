@@ -108,7 +108,8 @@ func (b *testbed) newEvent(s step) *event {
 	ev := &event{step: s, start: b.now(), end: forever}
 	if !s.is(die, hang) {
 		ev.edge = b.edges[s.target%len(b.edges)]
-		ev.processes = slices.DeleteFunc(ev.edge.alive(), func(p *process) bool { return s.is(retire) && !p.isOld.Load() })
+		isSpared := func(p *process) bool { return s.is(retire) && !p.isOld.Load() }
+		ev.processes = slices.DeleteFunc(ev.edge.alive(), isSpared)
 	}
 	for _, stream := range b.streams {
 		for _, e := range stream.encoders {
@@ -172,9 +173,9 @@ func (ev *event) setEncoders(isDead, isHung bool) {
 func (b *testbed) changeState(first *edge) {
 	second, third := b.upEdge(first.index+1), b.upEdge(first.index+2)
 	path := fmt.Sprint("/idle/a", b.now().Milliseconds())
-	first.do(http.MethodPut, "/api/v1/sources"+path, fmt.Sprintf(`{"url":"%s/none","always":true}`, b.servers.idleCamera))
+	first.do(http.MethodPut, "/api/v1/sources"+path, `{"always":true,"url":"`+b.servers.idleCamera+`/none"}`)
 	first.do(http.MethodPut, "/api/v1/bans/192.0.2.1?for=5s", "")
-	first.do(http.MethodPut, "/api/v1/ladders/idle/ladder", fmt.Sprintf(`{"members":[%q,"/live/no"]}`, b.streams[0].path))
+	first.do(http.MethodPut, "/api/v1/ladders/idle/ladder", `{"members":["`+b.streams[0].path+`","/live/none"]}`)
 	first.do(http.MethodDelete, "/api/v1/tokens/"+b.sign("-path", path), "")
 	b.sleepUntil(b.now() + time.Second)
 	second.do(http.MethodPatch, "/api/v1/sources"+path, `{"name":"other"}`)

@@ -38,7 +38,7 @@ var (
 	old     = flag.String("old", "", "`commit`, or absolute path of a binary, that edges run until their first upgrade")
 	keepDir = flag.String("dir", "", "absolute `path` of a new directory that keeps the journal, logs and profiles")
 	wrap    = flag.Duration("wrap", 0, "timestamps wrap this long after the start of each connection")
-	settle  = flag.Duration("settle", 2*time.Minute, "time for the edges to release their resources; 0 skips that check")
+	settle  = flag.Duration("settle", 2*time.Minute, "time for the edges to free their resources; 0 skips that check")
 )
 
 func TestSoak(t *testing.T) {
