@@ -106,6 +106,8 @@ func (f finding) isFromUpgrade(ev *event) bool {
 		return f.is(disconnect) // pushes.md
 	case f.is(fills):
 		return f.count <= 2 // the new process starts with an empty memory
+	case f.is(gap) && f.stream.encoders[0].isSource() && !f.stream.isRecorded:
+		return f.size <= gop+period[video] || f.isFromHandover() // it connects to the source when the old one exits
 	}
 	return f.isFromHandover() || f.isFromMove()
 }
