@@ -62,12 +62,16 @@ func parseScript(script string) (plan []step, err error) {
 	return plan, nil
 }
 
-// seededPlan returns an event for about every 30 s. Edge 0 keeps its process, so that leaks add up, unless that is an
-// old release.
+// seededPlan returns an event for about every 30 s. Edge 0 keeps its process, so that leaks add up. With -old, the
+// plan starts with an upgrade of each edge.
 func seededPlan(edges int, length time.Duration) (plan []step) {
 	const rest = 25 * time.Second
 	r, upgraded := newRand(1), 0
-	for at := rest + 5*time.Second; ; {
+	at := rest + 5*time.Second
+	for i := 0; *old != "" && i < edges; i++ {
+		plan, at = append(plan, step{at: at, action: upgrade, target: i}), at+rest
+	}
+	for {
 		for _, i := range r.Perm(len(deck)) {
 			s := step{at: at, action: deck[i], target: r.IntN(edges)}
 			switch {
@@ -75,8 +79,6 @@ func seededPlan(edges int, length time.Duration) (plan []step) {
 				s.target = r.IntN(groups)
 			case s.is(retire):
 				s.target = upgraded
-			case s.is(upgrade) && *old != "":
-				s.target = (upgraded + 1) % edges
 			case s.is(upgrade, stop, kill):
 				s.target = 1 + r.IntN(edges-1)
 			}

@@ -46,6 +46,9 @@ func (f finding) allowedBy(events []*event) string {
 		return "cameras.md#bad-timestamps"
 	}
 	for _, ev := range events {
+		if f.isFromRelease(ev) {
+			return "upgrades.md#from-release-5509a5fe"
+		}
 		for _, r := range rules {
 			if f.follows(ev) && r.allows(f, ev) {
 				return r.page
@@ -121,6 +124,24 @@ func (f finding) isFromMove() bool {
 		return f.is(gap) && f.size <= gop+period[video]
 	}
 	return f.isResync() || f.is(repeat, avOffset) && f.size.Abs() <= period[video]+period[audio]
+}
+
+// isFromRelease allows what the old process of the last release cannot do, for as long as it runs. HLS players have
+// left it.
+func (f finding) isFromRelease(ev *event) bool {
+	if !ev.is(upgrade) {
+		return false
+	}
+	return slices.ContainsFunc(ev.processes, func(p *process) bool {
+		switch {
+		case !p.isRelease:
+			return false
+		case f.is(pulls):
+			return !p.hasExited()
+		}
+		isItsViewer := p == f.process && !f.isHLS() && f.kind != publisher
+		return isItsViewer && f.is(gap, pause, stuck, disconnect, slip)
+	})
 }
 
 // isFromHandover allows a playlist that moves to repeat a GOP, and that of a ladder to repeat or skip 2 s (abr.md).
