@@ -296,6 +296,17 @@ func (o *feedOutput) requestWindows() {
 	o.asked = asked
 }
 
+// askAgain fetches the other edges' windows once more, if this edge packages the feed. A peer is ahead of its playlist,
+// so one of them has stood in for it during a stall.
+func (o *feedOutput) askAgain() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if m := o.current.Load(); m != nil {
+		o.asked = nil
+		o.followPackager(*m, time.Now())
+	}
+}
+
 // requestWindow starts to fetch the windows of an edge. o.mu must be held.
 func (o *feedOutput) requestWindow(edge string) <-chan struct{} {
 	return o.startTransfer(transfer{edge: edge}, func(ctx context.Context) {

@@ -333,6 +333,9 @@ func (o *feedOutput) adoptContinuity(h http.Header) {
 		o.mu.Unlock()
 	}
 	state, _ := hls.ParseContinuity(h.Get(continuityHeader)) // an invalid one has no targets
+	if state.Number > o.continuity().Number {
+		o.askAgain()
+	}
 	if known, _ := o.continuities.Get(o.feed.StreamKey); state.Part > 0 && state.Number > known.Number {
 		o.continuities.Add(o.feed.StreamKey, state)
 	}
