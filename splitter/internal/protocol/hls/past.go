@@ -34,8 +34,9 @@ var flussonicName = regexp.MustCompile(`^(?:(?:archive-([^-]+)|(?:index|video)-(
 // A pastServer serves the time-shift windows as HLS and DASH. It needs no feed.
 type pastServer struct {
 	*Config
-	texts *loadcache.Cache[*sharedText]
-	media *loadcache.Cache[*hls.Response]
+	texts     *loadcache.Cache[*sharedText]
+	media     *loadcache.Cache[*hls.Response]
+	playheads segmented.Playheads
 }
 
 // A sharedText is a playlist or MPD, which may list hours. It is rendered and compressed once per segment.
@@ -150,6 +151,9 @@ func (s *pastServer) respond(
 	case strings.HasPrefix(name, segmented.Prefix):
 		f, err := segmented.ParseFile(name)
 		if err != nil {
+			return a, err
+		}
+		if err := s.playheads.Advance(f, w, now); err != nil {
 			return a, err
 		}
 		canSkip := query.Has("_HLS_skip") && !isTS

@@ -27,6 +27,7 @@ import (
 	"weir/splitter/internal/loadcache"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/timeshift"
+	"weir/splitter/internal/timeshift/segmented"
 	"weir/splitter/internal/web"
 	"weir/splitter/mp4"
 )
@@ -74,7 +75,7 @@ func Register(cfg Config) (record func(context.Context)) {
 	s := &server{Config: cfg}
 	s.past = pastServer{
 		Config: &s.Config, texts: loadcache.New[*sharedText](maxSharedTextBytes, cfg.Log),
-		media: loadcache.New[*hls.Response](maxPastMediaBytes, cfg.Log),
+		media: loadcache.New[*hls.Response](maxPastMediaBytes, cfg.Log), playheads: segmented.NewPlayheads(),
 	}
 	s.past.register()
 	kept, _ := lru.New[live.StreamKey, hls.PlaylistContinuity](maxContinuities) // fails only for a size below 1

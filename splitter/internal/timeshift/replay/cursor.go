@@ -265,7 +265,7 @@ func (c *cursor) continues(rendition string, s *timeshift.Segment) bool {
 	if last == nil || last.rendition != rendition {
 		return false
 	}
-	isSameRun := last.isTransport() || last.Format.Run == s.Format.Run
+	isSameRun := last.isTransport() || last.Format.Run == s.Format.Run && s.Number <= last.Number+1
 	return isSameRun && s.Start.Sub(last.End()).Abs() < minGap
 }
 

@@ -423,3 +423,12 @@ func TestRTPQueueHoldsOneSegment(t *testing.T) {
 		}
 	})
 }
+
+// A move can leave a segment of one frame. If its edge is missing, the next segment lacks its references.
+func TestShortMissingSegmentIsABreak(t *testing.T) {
+	last := &timeshift.Segment{Format: &timeshift.Format{}, Number: 1, Duration: time.Second}
+	c := cursor{last: &part{Segment: last}}
+	if c.continues("", &timeshift.Segment{Format: last.Format, Number: 3, Start: last.End().Add(minGap / 2)}) {
+		t.Error("segment 3 continues segment 1")
+	}
+}

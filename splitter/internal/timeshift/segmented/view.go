@@ -1,5 +1,5 @@
-// Package segmented presents a time-shift window as HLS and DASH. It keeps no state: the name of a media playlist says
-// what it lists, since ffmpeg, VLC and GStreamer do not pass a query on. It knows nothing of HTTP.
+// Package segmented presents a time-shift window as HLS and DASH. The name of a media playlist says what it lists,
+// since ffmpeg, VLC and GStreamer do not pass a query on. It knows nothing of HTTP.
 //
 //	weir_past_RENDITION_TRACK_all.m3u8       the media playlist of the whole window
 //	weir_past_RENDITION_TRACK_allMILLIS.m3u8   the same since a change of codecs
@@ -33,7 +33,8 @@ type View struct {
 	// stays so, and slides. That of a closed one gets the rest after startDelay, so that players can seek.
 	Began time.Time
 
-	since time.Time // without a Range: what ends before this time is left out
+	since    time.Time // without a Range: what ends before this time is left out
+	playhead playhead  // of a delayed view; zero if it is not known
 }
 
 func (v View) isWhole() bool   { return v.Start.IsZero() }
@@ -116,13 +117,39 @@ func (v View) listed(
 		return all, err
 	}
 	recorded := timeline(w.History()) // a gap that the viewer has skipped must count even after it has expired
-	due := min(recorded.offsetOf(v.Start)+max(now.Sub(v.Began), 0), recorded.length())
+	due := v.dueOffset(recorded, now)
 	first := max(due-maxPause, recorded.offsetOf(v.Start)-maxKeyframeDistance)
 	last := max(due, recorded.offsetOf(w.Ranges()[0].Start)) + delayedAhead*maxKeyframeDistance
 	near := timeshift.Range{Start: recorded.timeAt(first), End: recorded.timeAt(last)}
 	all, err := w.Segments(ctx, rendition, near)
+	all = consecutive(all, indexAt(all, recorded.timeAt(due))+1)
 	end := min(indexAt(all, recorded.timeAt(due))+delayedAhead, len(all))
 	return all[startIndex(all[:end], v.Start):end], err
+}
+
+// dueOffset returns where in the recording the player of a delayed view is.
+func (v View) dueOffset(recorded timeline, now time.Time) time.Duration {
+	offset, since := recorded.offsetOf(v.Start), v.Began
+	if !v.playhead.at.IsZero() {
+		offset, since = recorded.offsetOf(v.playhead.due), v.playhead.at
+	}
+	return min(offset+max(now.Sub(since), 0), recorded.length())
+}
+
+// consecutive returns the segments around an index that have consecutive numbers. A playlist states only its first
+// number, so one that slid over the segments of a missing edge would renumber the rest.
+func consecutive(all []*timeshift.Segment, around int) []*timeshift.Segment {
+	from := 0
+	for i := 1; i < len(all); i++ {
+		switch {
+		case all[i].Number == all[i-1].Number+1:
+		case i > around:
+			return all[from:i]
+		default:
+			from = i
+		}
+	}
+	return all[from:]
 }
 
 // startIn returns where players start in a playlist that begins with the given segment, or 0 to leave it to them.

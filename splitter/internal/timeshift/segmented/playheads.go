@@ -1,0 +1,52 @@
+package segmented
+
+import (
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"weir/splitter/internal/timeshift"
+)
+
+// maxPlayheads bounds Playheads. One takes about 200 bytes.
+const maxPlayheads = 1 << 16
+
+// Playheads remembers how far the players of delayed playlists are. Their names say that too, but only as long as the
+// window has the same gaps since their start. Those change when an edge leaves or returns.
+type Playheads struct {
+	known *lru.Cache[playerKey, playhead]
+}
+
+// A playerKey is the same for all media playlists of a player.
+type playerKey struct {
+	stream       string
+	start, began int64
+}
+
+// A playhead is the recorded time that is due at some time.
+type playhead struct{ due, at time.Time }
+
+// NewPlayheads returns an empty set.
+func NewPlayheads() Playheads {
+	known, _ := lru.New[playerKey, playhead](maxPlayheads) // fails only for a size below 1
+	return Playheads{known}
+}
+
+// Advance makes a playlist continue from where its player is. It fails while the window ends before that, since the
+// media sequence would go back.
+func (p Playheads) Advance(f *File, w *timeshift.Window, now time.Time) error {
+	v, recorded := &f.view, timeline(w.History())
+	if !v.isDelayed() {
+		return nil
+	}
+	key := playerKey{w.Stream, v.Start.UnixMilli(), v.Began.UnixMilli()}
+	v.playhead, _ = p.known.Get(key)
+	if v.playhead.due.After(recorded[len(recorded)-1].End) {
+		return timeshift.ErrEdgeSilent
+	}
+	if oldest := w.Ranges()[0].Start; v.playhead.due.Before(oldest) {
+		v.playhead.due = oldest
+	}
+	p.known.Add(key, playhead{recorded.timeAt(v.dueOffset(recorded, now)), now})
+	return nil
+}
