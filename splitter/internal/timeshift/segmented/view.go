@@ -123,6 +123,9 @@ func (v View) listed(
 	near := timeshift.Range{Start: recorded.timeAt(first), End: recorded.timeAt(last)}
 	all, err := w.Segments(ctx, rendition, near)
 	all = consecutive(all, indexAt(all, recorded.timeAt(due))+1)
+	if len(all) > 1 && all[0].Start.After(v.Start) && lacksReferences(all) {
+		all = all[1:]
+	}
 	end := min(indexAt(all, recorded.timeAt(due))+delayedAhead, len(all))
 	return all[startIndex(all[:end], v.Start):end], err
 }
@@ -151,6 +154,9 @@ func consecutive(all []*timeshift.Segment, around int) []*timeshift.Segment {
 	}
 	return all[from:]
 }
+
+// lacksReferences reports whether the first of several segments is the rest of a GOP, as after a move of the recording.
+func lacksReferences(all []*timeshift.Segment) bool { return !all[0].IsKey && all[1].IsKey }
 
 // startIn returns where players start in a playlist that begins with the given segment, or 0 to leave it to them.
 func (v View) startIn(first *timeshift.Segment) time.Duration {
