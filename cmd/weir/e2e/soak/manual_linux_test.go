@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// This file has what the manual allows. Change a rule only together with its page in docs/reference.
+// This file has what the manual allows. Change a rule only together with its page.
 
 const (
 	// slack is added to limits on time, for the frame interval and the scheduling of the test.
@@ -21,6 +21,8 @@ const (
 	// recovery is how long the effects of an event may outlast it (cluster.md).
 	recovery = 10 * time.Second
 )
+
+const releasePage = "upgrades.md#from-release-5509a5fe"
 
 // rules lists what a page allows after an event.
 var rules = []struct {
@@ -42,12 +44,14 @@ func (f finding) allowedBy(events []*event) string {
 		return "concepts.md#playback-urls"
 	case isEarlyGap && f.kind == whep && f.size < gop: // it is still sent the GOP cache when a keyframe comes
 		return "concepts.md#playback-urls"
+	case *old != "" && len(events) == 0 && f.kind == platform && f.is(disconnect):
+		return releasePage
 	case isEarlyGap && f.isResync():
 		return "cameras.md#bad-timestamps"
 	}
 	for _, ev := range events {
 		if f.isFromRelease(ev) {
-			return "upgrades.md#from-release-5509a5fe"
+			return releasePage
 		}
 		for _, r := range rules {
 			if f.follows(ev) && r.allows(f, ev) {
@@ -109,6 +113,8 @@ func (f finding) isFromUpgrade(ev *event) bool {
 		return f.is(disconnect) // pushes.md
 	case f.is(fills):
 		return f.count <= 2 // the new process starts with an empty memory
+	case f.isResync() && f.edge == ev.edge && f.buffer() == 0:
+		return true // an old process moves to the newest
 	case f.is(gap) && f.stream.encoders[0].isSource() && !f.stream.isRecorded:
 		return f.size <= gop+period[video] || f.isFromHandover() // it connects to the source when the old one exits
 	}
@@ -140,15 +146,17 @@ func (f finding) isFromRelease(ev *event) bool {
 			return !p.hasExited()
 		}
 		isItsViewer := p == f.process && !f.isHLS() && f.kind != publisher
-		return isItsViewer && f.is(gap, pause, stuck, disconnect, slip)
+		return isItsViewer && f.is(gap, pause, stuck, disconnect, slip, avOffset)
 	})
 }
 
 // isFromHandover allows a playlist that moves to repeat a GOP, and that of a ladder to repeat or skip 2 s (abr.md).
 func (f finding) isFromHandover() bool {
 	switch {
-	case !f.isHLS() || f.stream.isRecorded:
+	case !f.isHLS():
 		return false
+	case f.stream.isRecorded:
+		return f.is(noKeyframe) && f.isAtStart // hls.md
 	case f.stream.members != nil:
 		return f.is(gap, repeat) && f.size <= 2*time.Second+period[video]
 	}
@@ -189,7 +197,7 @@ func (f finding) isFromLostPeer(ev *event) bool {
 		return f.count <= 2
 	case f.stream.source() == cached:
 		return false
-	case f.isFromHandover() || f.isFromMove():
+	case f.isFromMove(), f.isFromHandover() && !ev.is(kill):
 		return true
 	case ev.is(stop):
 		return false
