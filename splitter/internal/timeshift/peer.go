@@ -79,7 +79,7 @@ func (a *Archive) ServePeer(w http.ResponseWriter, r *http.Request, stream strin
 
 func (a *Archive) respond(ctx context.Context, stream string, query url.Values) ([]byte, error) {
 	if a == nil || a.cfg.Dir == "" {
-		return nil, errNothingRecorded
+		return nil, ErrNothingRecorded
 	}
 	if query.Has("exports") && a.cfg.Exports != nil {
 		return a.cfg.Exports(stream)

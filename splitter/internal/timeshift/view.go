@@ -27,7 +27,8 @@ const (
 )
 
 var (
-	errNothingRecorded = &proxy.Refusal{Reason: proxy.NotFound, Detail: "nothing of this stream is recorded"}
+	// ErrNothingRecorded is the refusal of a stream without a window.
+	ErrNothingRecorded = &proxy.Refusal{Reason: proxy.NotFound, Detail: "nothing of this stream is recorded"}
 	errGone            = &proxy.Refusal{Reason: proxy.NotFound, Detail: "this part of the recording is gone"}
 )
 
@@ -63,7 +64,7 @@ func (l *listing) silence() time.Duration {
 // NotFound refusal if there is nothing, or ErrEdgeSilent if that is unknown.
 func (a *Archive) Window(ctx context.Context, path string) (*Window, error) {
 	if a == nil {
-		return nil, errNothingRecorded
+		return nil, ErrNothingRecorded
 	}
 	w, err := a.knownWindow(ctx, path)
 	timeout := minSilence // the rest of the window is better than nothing
@@ -80,7 +81,7 @@ func (a *Archive) Window(ctx context.Context, path string) (*Window, error) {
 func (a *Archive) knownWindow(ctx context.Context, path string) (*Window, error) {
 	length := a.Keeps(path)
 	if length == 0 {
-		return nil, errNothingRecorded
+		return nil, ErrNothingRecorded
 	}
 	v, pending := a.refresh(path, a.holdersOf(ctx, path))
 	for _, l := range pending {
@@ -93,7 +94,7 @@ func (a *Archive) knownWindow(ctx context.Context, path string) (*Window, error)
 	}
 	w := a.merge(v, path, length)
 	if len(w.ranges) == 0 || time.Since(w.end()) >= length {
-		return nil, errNothingRecorded
+		return nil, ErrNothingRecorded
 	}
 	return w, nil
 }
@@ -104,7 +105,7 @@ func (a *Archive) holdersOf(ctx context.Context, path string) (edges []string) {
 		return nil
 	}
 	if a.holds(func() bool { return a.views[path] == nil }) {
-		ctx, cancel := context.WithTimeout(ctx, listingDelay)
+		ctx, cancel := context.WithTimeout(ctx, minSilence) // after an upgrade, the process has yet to join
 		defer cancel()
 		a.cfg.Directory.AwaitAnnouncements(ctx)
 	}

@@ -109,15 +109,25 @@ type cursor struct {
 // visitNext passes the next part to read. A part that has been deleted or damaged becomes a gap. Once playback has
 // begun, it waits for an edge that does not respond.
 func (c *cursor) visitNext(ctx context.Context, read func(*part) error) error {
-	for {
+	for began := time.Now(); ; {
 		err := c.tryNext(ctx, read)
-		if c.last == nil || !errors.Is(err, timeshift.ErrEdgeSilent) {
+		if c.last == nil || !c.isTemporary(err, began) {
 			return err
 		}
 		if !proxy.Sleep(ctx, pollInterval) {
 			return ctx.Err()
 		}
 	}
+}
+
+// isTemporary reports whether to wait after an error. The window is empty from when the only edge with files has left
+// until its successor has a segment.
+func (c *cursor) isTemporary(err error, since time.Time) bool {
+	isEmpty := errors.Is(err, timeshift.ErrNothingRecorded) && c.archive.Keeps(c.Stream) > 0
+	if isEmpty && c.Range.IsOpen() {
+		return time.Since(since) < outageTimeout
+	}
+	return errors.Is(err, timeshift.ErrEdgeSilent)
 }
 
 func (c *cursor) tryNext(ctx context.Context, read func(*part) error) error {

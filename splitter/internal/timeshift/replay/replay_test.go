@@ -432,3 +432,16 @@ func TestShortMissingSegmentIsABreak(t *testing.T) {
 		t.Error("segment 3 continues segment 1")
 	}
 }
+
+func TestPlaybackWaitsWhileTheWindowIsEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, s := newFixture(t, 0), embedded(t)
+		last := &timeshift.Segment{Format: &timeshift.Format{}, Start: f.zero} // of an edge that has left
+		c := cursor{Request: f.request(0, 0, false), archive: f.archive, last: &part{Segment: last}}
+		proxytest.Go(t, func(ctx context.Context) {
+			proxy.Sleep(ctx, 8*time.Second)
+			f.record("main", 6, s[:50], 25, "v")
+		})
+		proxytest.Must(t, c.visitNext(t.Context(), func(*part) error { return nil }))
+	})
+}
