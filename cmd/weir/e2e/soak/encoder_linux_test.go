@@ -100,8 +100,8 @@ const (
 
 // keepPublishing reconnects whenever the connection ends, to the next edge if its own is down.
 func (e *encoder) keepPublishing() {
-	proxy.Sleep(e.bed.playing, time.Duration(e.index)*2*gop) // or the stream might start with its backup
-	for ctx := e.bed.playing; ctx.Err() == nil; proxy.Sleep(ctx, retryDelay) {
+	proxy.Sleep(e.bed.publishing, time.Duration(e.index)*2*gop) // or the stream might start with its backup
+	for ctx := e.bed.publishing; ctx.Err() == nil; proxy.Sleep(ctx, retryDelay) {
 		if e.isDead.Load() || e.isHung.Load() {
 			continue
 		}

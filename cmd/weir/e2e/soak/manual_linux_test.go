@@ -179,7 +179,7 @@ func (f finding) isFromOutage(ev *event) bool {
 	if f.isHLS() && ev.edge != nil {
 		outage += newPlaylist
 	}
-	return f.isLossWithin(outage) || f.is(refused, httpError)
+	return f.isLossWithin(outage) || f.is(refused, httpError) || f.isFromMove()
 }
 
 // isFromFailover allows the switch to a backup and back, which starts from the last keyframe of the next encoder.

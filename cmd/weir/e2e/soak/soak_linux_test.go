@@ -88,9 +88,9 @@ type testbed struct {
 
 	viewToken, publishToken string
 
-	playing     context.Context // of viewers and publishers
-	stopPlaying context.CancelFunc
-	clients     sync.WaitGroup
+	playing, publishing         context.Context
+	stopPlaying, stopPublishing context.CancelFunc
+	viewers, publishers         sync.WaitGroup
 }
 
 func newTestbed(t *testing.T, edges int, specs string) *testbed {
@@ -98,6 +98,7 @@ func newTestbed(t *testing.T, edges int, specs string) *testbed {
 	t.Cleanup(stop)
 	b := &testbed{t: t, ctx: ctx, dir: cmp.Or(*keepDir, filepath.Join(t.TempDir(), "soak")), binary: *weir}
 	b.playing, b.stopPlaying = context.WithCancel(ctx)
+	b.publishing, b.stopPublishing = context.WithCancel(ctx)
 	if b.binary == "" {
 		b.binary = harness.Binary(t)
 	}
@@ -156,21 +157,24 @@ func (b *testbed) start(audience []viewer) {
 	for _, s := range b.streams {
 		for _, e := range s.encoders {
 			if e.isPublisher() && s.members == nil {
-				b.clients.Go(e.keepPublishing)
+				b.publishers.Go(e.keepPublishing)
 			}
 		}
 	}
 	b.sleepUntil(b.now() + 3*gop)
 	for i, v := range audience {
-		b.clients.Go(func() { b.keepWatching(v, newRand(2+i)) })
+		b.viewers.Go(func() { b.keepWatching(v, newRand(2+i)) })
 	}
 }
 
 func newRand(purpose int) *rand.Rand { return rand.New(rand.NewPCG(*seed, uint64(purpose))) }
 
+// stopClients stops the viewers first, or they would see a failover.
 func (b *testbed) stopClients() {
 	b.stopPlaying()
-	b.clients.Wait()
+	b.viewers.Wait()
+	b.stopPublishing()
+	b.publishers.Wait()
 }
 
 func (b *testbed) sleepUntil(at time.Duration) {
