@@ -184,7 +184,8 @@ func (f finding) isFromOutage(ev *event) bool {
 
 // isFromFailover allows the switch to a backup and back, which starts from the last keyframe of the next encoder.
 func (f finding) isFromFailover(ev *event) bool {
-	isLastGOP := f.is(repeat) && f.isSwitch && f.size <= gop+slack
+	isReplayedLadder := f.stream.members != nil && f.isPast() && !f.isHLS() // timeshift.md; its audio is shared
+	isLastGOP := f.is(repeat) && (f.isSwitch || isReplayedLadder) && f.size <= gop+slack
 	return f.failedEncoders(ev) > 0 && (isLastGOP || f.isLossWithin(failover))
 }
 
