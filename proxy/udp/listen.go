@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"runtime"
 	"strings"
 
 	"golang.org/x/net/ipv4"
@@ -113,6 +114,9 @@ func (lc ListenConfig) Listen() (*net.UDPConn, error) {
 }
 
 func (lc ListenConfig) join(c *net.UDPConn) error {
+	if lc.From.IsValid() && runtime.GOOS == "windows" {
+		return errors.New("source-specific multicast is not supported on Windows; leave out the sender's address")
+	}
 	iface, err := findInterface(lc.Interface)
 	if err != nil {
 		return err

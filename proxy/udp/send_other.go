@@ -1,4 +1,4 @@
-//go:build !linux
+//go:build !linux || portable
 
 package udp
 
@@ -14,37 +14,28 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// A batchSender sends messages with golang.org/x/net.
-type batchSender struct {
-	pc interface {
-		WriteBatch([]ipv4.Message, int) (int, error)
-	}
-	ms []ipv4.Message
-}
+// A plainSender sends one datagram per system call. The batches of golang.org/x/net do no better outside Linux, and
+// always fail on Windows.
+type plainSender struct{ conn *net.UDPConn }
 
-func newSender(c syscall.Conn, v6 bool) platformSender {
-	s := &batchSender{}
-	if u := c.(*net.UDPConn); v6 {
-		s.pc = ipv6.NewPacketConn(u)
-	} else {
-		s.pc = ipv4.NewPacketConn(u)
-	}
-	return s
-}
+func newSender(c syscall.Conn, _ bool) platformSender { return plainSender{c.(*net.UDPConn)} }
 
-// send implements platformSender.
-func (s *batchSender) send(msgs []message) (int, error) {
-	s.ms = s.ms[:0]
-	for _, p := range msgs {
-		s.ms = append(s.ms, ipv4.Message{Buffers: p.bufs, Addr: p.to, OOB: sourceControl(p.from)})
+// send implements platformSender. Without GSO, a message is one datagram. macOS fails with ENOBUFS instead of
+// blocking, but Windows waits while the buffer is full.
+func (s plainSender) send(msgs []message) (int, error) {
+	for i, m := range msgs {
+		if s.conn.RemoteAddr() != nil {
+			m.to = nil
+		}
+		if _, _, err := s.conn.WriteMsgUDP(m.bufs[0], sourceControl(m.from), m.to); err != nil {
+			return i, err
+		}
 	}
-	defer clear(s.ms) // do not keep the packets alive
-	n, err := s.pc.WriteBatch(s.ms, dontWait)
-	return max(n, 0), err
+	return len(msgs), nil
 }
 
 // wait implements platformSender.
-func (*batchSender) wait() { time.Sleep(time.Millisecond) }
+func (plainSender) wait() { time.Sleep(time.Millisecond) }
 
 // sourceControl returns the control message that sets the source address, or nil if the system has none.
 func sourceControl(from netip.Addr) []byte {
