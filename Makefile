@@ -141,7 +141,7 @@ build/kube/pause: deploy/kube/fetch.sh
 lint packager: export GOGC := 400
 
 .PHONY: lint
-lint: ## run gofmt, vet and staticcheck, and type-check for macOS and Windows
+lint: ## run gofmt, vet and staticcheck, and type-check for macOS, Windows and 32-bit ARM
 	@files=$$(gofmt -l $(filter-out build/ dist/,$(wildcard */))); test -z "$$files" || { echo "not gofmt'ed:"; echo "$$files"; exit 1; }
 	@$(GO) build -C deploy/lint -buildvcs=false -o ../../build/ ./... # the binary's hash keys its cache, so omit the commit
 	build/lint -tags e2e ./...

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -120,7 +121,7 @@ func (i *Identity) validate() error {
 		return bad("name", strconv.Quote(i.Name))
 	case i.Weight < 0 || i.Weight > 1<<16-1:
 		return bad("weight", i.Weight)
-	case i.Capacity < 0 || i.Capacity > 1<<32-1:
+	case i.Capacity < 0 || int64(i.Capacity) > math.MaxUint32:
 		return bad("capacity", i.Capacity)
 	}
 	for _, m := range i.Modes {

@@ -1,5 +1,5 @@
-// Systems type-checks the module for macOS and Windows, skipping the function bodies of dependencies. It compiles
-// nothing, because a cross-build with a cold cache takes a minute and a half per system.
+// Systems type-checks the module for macOS, Windows and 32-bit ARM, skipping the function bodies of dependencies. It
+// compiles nothing, because a cross-build with a cold cache takes a minute and a half per system.
 package main
 
 import (
@@ -14,6 +14,8 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
+var architectures = map[string]string{"darwin": "arm64", "windows": "amd64", "linux": "arm"}
+
 func main() {
 	here, err := os.Getwd()
 	if err != nil {
@@ -21,11 +23,11 @@ func main() {
 		os.Exit(1)
 	}
 	bad := false
-	for _, system := range []string{"darwin", "windows"} {
+	for _, system := range []string{"darwin", "windows", "linux"} {
 		all, err := packages.Load(&packages.Config{
 			Mode: packages.NeedName | packages.NeedFiles | packages.NeedCompiledGoFiles | packages.NeedImports |
 				packages.NeedDeps | packages.NeedTypes | packages.NeedSyntax,
-			Env: append(os.Environ(), "GOOS="+system, "CGO_ENABLED=0", "GOFLAGS="),
+			Env: append(os.Environ(), "GOOS="+system, "GOARCH="+architectures[system], "CGO_ENABLED=0", "GOFLAGS="),
 			ParseFile: func(set *token.FileSet, name string, text []byte) (*ast.File, error) {
 				file, err := parser.ParseFile(set, name, text, parser.SkipObjectResolution)
 				if !strings.HasPrefix(name, here) {
