@@ -2,6 +2,7 @@ package srtconn
 
 import (
 	"errors"
+	"hash/maphash"
 	"net"
 	"net/netip"
 	"os"
@@ -62,8 +63,17 @@ type udpSocket struct {
 	count func(received, sent int)
 	oob   []byte
 
+	seed   maphash.Seed
+	queues [sendQueues]sendQueue
+}
+
+// sendQueues is how many connections of one port can send at the same time.
+const sendQueues = 16
+
+// A sendQueue sends the datagrams of some remote addresses, each in order.
+type sendQueue struct {
 	mu    sync.Mutex
-	batch *udp.Batch
+	batch *udp.Batch // nil until it is used
 }
 
 // NewSocket returns a Socket for c. count, which may be nil, gets the bytes that pass.
@@ -77,7 +87,9 @@ func NewSocket(c *net.UDPConn, count func(received, sent int)) Socket {
 	if ipv6.NewPacketConn(c).SetControlMessage(ipv6.FlagDst, true) != nil {
 		ipv4.NewPacketConn(c).SetControlMessage(ipv4.FlagDst, true) //nolint:errcheck
 	}
-	return &udpSocket{conn: c, read: udp.NewReceiver(c), count: count, oob: make([]byte, 128), batch: udp.NewBatch(c)}
+	return &udpSocket{
+		conn: c, read: udp.NewReceiver(c), count: count, oob: make([]byte, 128), seed: maphash.MakeSeed(),
+	}
 }
 
 // Read implements Socket. It sets Route.Local only for handshakes, since a connection keeps its route.
@@ -111,13 +123,17 @@ func destination(oob []byte) netip.Addr {
 // Write implements Socket.
 func (s *udpSocket) Write(to Route, datagrams ...[]byte) {
 	addr, n := net.UDPAddrFromAddrPort(to.Remote), 0
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	q := &s.queues[maphash.Comparable(s.seed, to.Remote)%sendQueues]
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.batch == nil {
+		q.batch = udp.NewBatch(s.conn)
+	}
 	for _, b := range datagrams {
-		s.batch.AddFrom(b, addr, to.Local)
+		q.batch.AddFrom(b, addr, to.Local)
 		n += len(b)
 	}
-	s.batch.Send()
+	q.batch.Send()
 	s.count(0, n)
 }
 
