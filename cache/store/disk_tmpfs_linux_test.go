@@ -3,6 +3,8 @@
 package store
 
 import (
+	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -42,6 +44,8 @@ func TestDiskFull(t *testing.T) {
 
 func TestDiskReadOnly(t *testing.T) {
 	dir := mountTmpfs(t, "4m")
+	// After an I/O error, the kernel makes a file system read-only despite open files. A remount cannot do that.
+	proxytest.Must(t, os.Symlink(filepath.Join(t.TempDir(), "lock"), filepath.Join(dir, "lock")))
 	synctest.Test(t, func(t *testing.T) {
 		r := startDisk(t, DiskOptions{Dir: dir})
 		m := diskMetaOf(newDiskID())

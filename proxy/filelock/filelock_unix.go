@@ -3,20 +3,25 @@
 package filelock
 
 import (
+	"errors"
 	"os"
 	"syscall"
 )
 
-// TryLock opens name and takes an exclusive flock, which ends when the file is closed. The file is opened read-only, so
-// that the file system can still be remounted read-only.
+// TryLock opens name and takes an exclusive flock, which ends when the file is closed. On NFS, that needs a file that
+// is open for writing (flock(2)).
 func TryLock(name string) (*os.File, error) {
-	f, err := os.OpenFile(name, os.O_RDONLY|os.O_CREATE, 0o600)
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
-		f.Close() //nolint:errcheck // nothing was written
+	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if err == nil {
+		return f, nil
+	}
+	f.Close() //nolint:errcheck // nothing was written
+	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, ErrInUse
 	}
-	return f, nil
+	return nil, &os.PathError{Op: "lock", Path: name, Err: err}
 }
