@@ -18,6 +18,8 @@
   "cluster.require-tls" true "cluster.label" (print .Release.Namespace "." .Release.Name) }}
 {{- if .Values.diskCache.enabled }}
   {{- $_ := set $defaults "source-file" "/var/lib/weir/sources" }}
+{{- else if .Values.timeshift.enabled }}
+  {{- $_ := set $defaults "source-file" "/var/lib/weir-timeshift/sources" }}
 {{- end }}
 {{- if not .Values.hostNetwork }}
   {{- /* A Service would send RTP to another pod than the one that has the RTSP session. */}}
