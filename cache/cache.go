@@ -58,6 +58,7 @@ import (
 	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/host"
 )
 
 // A Cache is the HTTP caching mode. It implements proxy.Mode.
@@ -91,7 +92,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	machine := store.MachineMemory()
+	machine := host.Memory()
 	o.capMemory(machine, env.Log.Named("cache"))
 	c := &Cache{opt: o, env: env, log: env.Log.Named("cache"), id: "weir-" + strings.ToLower(rand.Text()[:10])}
 	c.background = newTaskGroup(c.log)

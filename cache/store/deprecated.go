@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"time"
+
+	"weir/proxy/host"
 )
 
 // Deprecated: Use [Fill].
@@ -177,3 +179,6 @@ type ObjectInfo = MetadataProvider
 
 // Deprecated: Use [CacheCallbacks].
 type Backend = CacheCallbacks
+
+// Deprecated: Weir no longer uses it.
+func MachineMemory() int64 { return host.Memory() }

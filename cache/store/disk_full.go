@@ -1,9 +1,6 @@
 package store
 
-import (
-	"errors"
-	"syscall"
-)
+import "weir/proxy/host"
 
 // reservedSpace returns how many bytes to keep free on a file system of the given size: 2%, but between 1 MiB and 1
 // GiB.
@@ -57,7 +54,7 @@ const maxFullRetries = 3
 func (d *Disk) createEvicting(f *chunkFile, h *fileHeader, head, body []byte) error {
 	err := d.create(h, head, body)
 	for range maxFullRetries {
-		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+		if !host.IsDiskFull(err) {
 			break
 		}
 		d.index.remove(f.key()) // do not evict the new file itself

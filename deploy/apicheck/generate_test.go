@@ -38,8 +38,11 @@ func generateProgram(t *testing.T, m *module) string {
 
 // isInternal reports whether a package is exempt from the promise. Those in proxy say so in their comments.
 func isInternal(importPath string) bool {
-	return strings.Contains(importPath+"/", "/internal/") || importPath == modulePrefix+"proxy/login" ||
-		importPath == modulePrefix+"proxy/filelock" || importPath == modulePrefix+"proxy/diskspace"
+	switch strings.TrimPrefix(importPath, modulePrefix) {
+	case "proxy/login", "proxy/filelock", "proxy/host", "proxy/alert", "proxy/diskspace", "proxy/poison":
+		return true
+	}
+	return strings.Contains(importPath+"/", "/internal/")
 }
 
 // A generator writes one declaration per use of an exported name.

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/proxy/cgroup"
+	"weir/proxy/host"
 )
 
 // If the process has more than manyFiles open files, it counts them only once per manyFilesInterval, because listing
@@ -85,8 +86,8 @@ func (s *resourceSampler) memory(g cgroupStats) float64 {
 }
 
 func (s *resourceSampler) files(now time.Time) float64 {
-	var limit unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || limit.Cur == 0 {
+	limit := host.OpenFileLimit()
+	if limit == 0 {
 		return unknown
 	}
 	if s.open < manyFiles || now.Sub(s.counted) >= manyFilesInterval {
@@ -95,7 +96,7 @@ func (s *resourceSampler) files(now time.Time) float64 {
 	if s.open == 0 {
 		return unknown
 	}
-	return 100 * float64(s.open) / float64(limit.Cur)
+	return 100 * float64(s.open) / float64(limit)
 }
 
 // openFiles returns the number of open file descriptors, or 0 if unknown. Since Linux 6.2 that is the size of

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/url"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/host"
 	"weir/proxy/sdp"
 	"weir/proxy/source"
 	"weir/proxy/textfile"
@@ -65,8 +67,8 @@ func parseTarget(path, target string) (*Entry, []error) {
 	if err := findCommonMistake(target); err != nil {
 		return nil, []error{err}
 	}
-	if strings.HasPrefix(target, "/") {
-		target = "file://" + target
+	if file, _ := host.FilePath(target); filepath.IsAbs(file) && !strings.HasPrefix(target, "file:") {
+		target = "file:///" + strings.TrimPrefix(file, "/")
 	}
 	if !strings.Contains(target, "://") {
 		err := missingScheme(target)
@@ -137,7 +139,8 @@ func parseFileSource(raw string) (*Entry, []error) {
 	}
 	s := &Entry{URL: u, Weight: 1}
 	problems := s.readOptions(options)
-	text, err := readRegularFile(u.Path)
+	file, _ := host.FilePath(u.Path)
+	text, err := readRegularFile(file)
 	if err == nil {
 		_, err = sdp.ParseFile(text)
 	}

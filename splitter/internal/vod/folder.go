@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/host"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/vod/asset"
@@ -57,8 +58,18 @@ var unsupportedFormats = []string{".avi", ".flv", ".wmv", ".mpg", ".mpeg", ".ogv
 
 func formatOf(name string) mediaFileType { return mediaFormats[strings.ToLower(path.Ext(name))] }
 
-// isHidden reports whether an element of a relative path starts with a dot, as ".." does too.
-func isHidden(name string) bool { return name != "." && strings.Contains("/"+name, "/.") }
+// systemFolders are the recycle bins, snapshots and thumbnails of NAS systems and Windows, in lower case.
+var systemFolders = []string{
+	"#recycle", "#snapshot", "@eadir", "@recycle", "@recently-snapshot", "$recycle.bin", "recycler",
+	"network trash folder", "system volume information",
+}
+
+// isHidden reports whether an element of a relative path is a system folder or starts with a dot, as ".." does too.
+func isHidden(name string) bool {
+	return name != "." && slices.ContainsFunc(strings.Split(name, "/"), func(element string) bool {
+		return strings.HasPrefix(element, ".") || slices.Contains(systemFolders, strings.ToLower(element))
+	})
+}
 
 // fileURL returns the URL of the file with the given name in a folder.
 func fileURL(name string) string { return (&url.URL{Scheme: "file", Path: "/" + name}).String() }
@@ -275,14 +286,11 @@ func checksumEnds(file io.ReaderAt, size int64) (sum uint32) {
 // localPattern returns the file name pattern of a mount's target, or "" if the target is not local. A path without a
 // scheme is local if it is relative; for an absolute one, see Options.LocalPaths.
 func localPattern(target string) string {
-	pattern, isURL := strings.CutPrefix(target, "file://")
-	if isURL && strings.HasPrefix(pattern, "localhost/") {
-		pattern = strings.TrimPrefix(pattern, "localhost")
-	}
-	if decoded, err := url.PathUnescape(pattern); err == nil {
+	pattern, isFile := host.FilePath(target)
+	if decoded, err := url.PathUnescape(pattern); err == nil && !strings.HasPrefix(target, "file:") {
 		pattern = decoded
 	}
-	if first, _, _ := strings.Cut(pattern, "/"); !isURL && first != "." && first != ".." {
+	if first, _, _ := strings.Cut(pattern, "/"); !isFile || strings.HasPrefix(target, "/") {
 		if _, err := os.Stat(first); err != nil { // probably a URL without its scheme, which may hold a password
 			return ""
 		}
@@ -317,7 +325,7 @@ func (m *mount) setFolder(at, pattern string) error {
 		}
 		m.urls = append(m.urls, fileURL(before)+"*"+strings.TrimPrefix(fileURL(after), fileURL("")))
 	}
-	return m.checkFolder()
+	return nil
 }
 
 // checkFolder checks that a mount's folder can be read and, without a wildcard, that it has one of the files.

@@ -75,13 +75,23 @@ func (o *Options) Validate() error {
 	return errors.Join(err, otherErr, fmt.Errorf("-vod.nvod-join %s: must be closest, next or prior", o.Join))
 }
 
-// CheckFolders reports the mounts that cannot work although they are valid: with LocalPaths, those whose absolute path
-// names no local files. They do not keep an edge from starting, because a reload may add an origin for them.
+// CheckFolders reports the mounts that cannot work now although they are valid: those whose folder is missing, and with
+// LocalPaths, those whose absolute path names no local files. They do not keep an edge from starting, because the
+// folder may be mounted later, and a reload may add an origin.
 func (o *Options) CheckFolders() error {
 	var errs []error
 	for _, s := range o.Titles {
-		if m, err := parseMount(s, true); o.LocalPaths && err == nil && m.doubt != nil {
-			errs = append(errs, fmt.Errorf("-vod %s: %w", redact(s), m.doubt))
+		m, err := parseMount(s, o.LocalPaths)
+		switch {
+		case err != nil:
+			continue // Validate reports it
+		case m.folder != "":
+			err = m.checkFolder()
+		case o.LocalPaths:
+			err = m.doubt
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("-vod %s: %w", redact(s), err))
 		}
 	}
 	return errors.Join(errs...)
@@ -227,13 +237,17 @@ func (m *mount) setAbsolutePath(at, target string, localPaths bool) error {
 		localErr = errors.New("the root directory is served only as file:///")
 	}
 	err := m.setURLs(at, target)
+	isOnlyLocal := localPaths && err != nil
+	if localErr == nil && !isOnlyLocal {
+		localErr = local.checkFolder()
+	}
 	switch {
 	case localErr == nil && (localPaths || err != nil):
 		*m = local
 		return nil
 	case localErr == nil:
 		m.doubt = fmt.Errorf("to serve the local folder instead, write file://%s", target)
-	case localPaths && err != nil:
+	case isOnlyLocal:
 		return localErr
 	case localPaths:
 		m.doubt = fmt.Errorf("%w, and there is no HTTP origin to fetch the path from", localErr)

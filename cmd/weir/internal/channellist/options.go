@@ -16,6 +16,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"weir/proxy"
+	"weir/proxy/host"
 	"weir/proxy/stream"
 )
 
@@ -160,11 +161,9 @@ func parseConfig(raw string) (c listConfig, err error) {
 
 func (c *listConfig) setLocation(target string) error {
 	u, err := url.Parse(target)
-	switch {
-	case strings.HasPrefix(target, "/"), target != "" && !strings.ContainsAny(target, ":?@"):
-		c.file = target
-	case err == nil && u.Scheme == "file" && u.Host == "" && u.Path != "":
-		c.file = u.Path
+	switch file, isFile := host.FilePath(target); {
+	case isFile, target != "" && !strings.ContainsAny(target, ":?@"):
+		c.file = file
 	case err == nil && proxy.Schemes[u.Scheme].HTTP && u.Hostname() != "":
 		c.url = u
 	default:

@@ -12,7 +12,6 @@ import (
 
 	"weir/admission"
 	"weir/cache"
-	"weir/cache/store"
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/webhook"
@@ -22,6 +21,7 @@ import (
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
 	"weir/proxy/front"
+	"weir/proxy/host"
 	"weir/proxy/inherit"
 	"weir/splitter"
 )
@@ -179,7 +179,7 @@ func (c *Config) modeChain() []string {
 // memoryBudget returns -cache.memory, but at most half of the machine's or the container's memory.
 func (c *Config) memoryBudget() proxy.Bytes {
 	budget := *c.Flags.Lookup("cache.memory").Value.(*proxy.Bytes)
-	if machine := store.MachineMemory(); machine > 0 {
+	if machine := host.Memory(); machine > 0 {
 		return min(budget, proxy.Bytes(machine/2))
 	}
 	return budget

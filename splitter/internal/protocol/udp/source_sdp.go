@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/host"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/proxy/textfile"
@@ -71,7 +72,8 @@ func checkListedSDP(text []byte, listServer netip.Addr) error {
 
 // OpenSDPFile implements live.OpenSourceFunc for file:// URLs.
 func OpenSDPFile(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
-	text, err := textfile.ReadFile(l.URL.Path, textfile.SmallLimit)
+	file, _ := host.FilePath(l.URL.Path)
+	text, err := textfile.ReadFile(file, textfile.SmallLimit)
 	if err != nil {
 		return nil, err
 	}

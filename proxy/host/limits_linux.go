@@ -1,4 +1,4 @@
-package store
+package host
 
 import (
 	"math"
@@ -12,9 +12,16 @@ import (
 	"weir/proxy/cgroup"
 )
 
-// MachineMemory returns the bytes of memory available to this process: the machine's RAM or the cgroup limit, whichever
-// is lower. It returns 0 if that is unknown.
-func MachineMemory() int64 {
+// OpenFileLimit returns how many file descriptors this process may have, or 0 if that is unknown.
+func OpenFileLimit() int {
+	var limit unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {
+		return 0
+	}
+	return int(min(limit.Cur, math.MaxInt32))
+}
+
+func readMemory() int64 {
 	var info unix.Sysinfo_t
 	if unix.Sysinfo(&info) != nil {
 		return 0
