@@ -20,6 +20,7 @@ import (
 	"weir/admission/credentials"
 	"weir/admission/internal/shed"
 	"weir/proxy"
+	"weir/proxy/alert"
 )
 
 // Config holds the options and dependencies of a [Gate].
@@ -36,12 +37,14 @@ type Config struct {
 	Peers   proxy.Peers
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
+	Alerts  *alert.Registry // may be nil
 }
 
 // A Gate performs admission control for a node. It implements proxy.Admitter and proxy.Part.
 type Gate struct {
 	o           Options
 	log         *zap.Logger
+	alerts      *alert.Registry
 	peers       proxy.Peers
 	current     atomic.Pointer[reloadablePolicy] // replaced by Configure
 	changed     chan struct{}                    // signals a new policy; capacity 1
@@ -71,7 +74,7 @@ var (
 func New(cfg Config) (*Gate, error) {
 	g := &Gate{
 		o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers, streams: newStreamIndex(),
-		changed: make(chan struct{}, 1),
+		changed: make(chan struct{}, 1), alerts: cfg.Alerts,
 	}
 	g.o.certificates, g.o.trusted = cfg.Certificates, cfg.Trusted
 	r, err := newPolicy(&g.o, nil, g.log)
@@ -198,8 +201,7 @@ func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
 // protocols call Check themselves, and log its error. A challenge is not logged, since most logins begin with one.
 func (g *Gate) logRefusedPublisher(v *proxy.Viewer, err error) {
 	if (v.Protocol == "rtsp" || v.Route.Kind == proxy.RoutePublish) && !errors.Is(err, credentials.ErrChallenged) {
-		g.log.Info("publisher refused", zap.String("folder", path.Dir(v.Path)), zap.String("protocol", v.Protocol),
-			zap.Stringer("address", v.Addr), zap.Error(err))
+		g.alerts.NoteRefusal(g.log, alert.Refusal{Path: v.Path, Protocol: v.Protocol, Addr: v.Addr, Err: err})
 	}
 }
 

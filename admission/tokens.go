@@ -66,7 +66,9 @@ func (t *tokenTable) merge(records map[string]TokenRecord) {
 	t.byID.Store(&next)
 }
 
-var errRevoked = &proxy.Refusal{Reason: proxy.Forbidden, Err: errors.New("token has been revoked")}
+var errRevoked = &proxy.Refusal{
+	Reason: proxy.Forbidden, Detail: "the token has been revoked", Err: errors.New("token has been revoked"),
+}
 
 // tokenID returns the ID of the token that has authorized v, or "".
 func tokenID(v *proxy.Viewer) string {

@@ -24,6 +24,9 @@ const (
 	OriginUp       Type = "origin.up"
 	OriginDown     Type = "origin.down"
 
+	AlertRaised  Type = "alert.raised" // a problem has appeared that has no type of its own
+	AlertCleared Type = "alert.cleared"
+
 	PublisherConnected    Type = "publisher.connected"
 	PublisherDisconnected Type = "publisher.disconnected"
 
@@ -49,8 +52,9 @@ type Event struct {
 	Push           string    `json:"push,omitempty"`    // the ID of a push
 	Reason         string    `json:"reason,omitempty"`  // a stream.FailureReason
 	Error          string    `json:"error,omitempty"`
-	File           string    `json:"file,omitempty"`   // of an export
-	Ladder         string    `json:"ladder,omitempty"` // of which Path is a member
+	File           string    `json:"file,omitempty"`    // of an export
+	Ladder         string    `json:"ladder,omitempty"`  // of which Path is a member
+	Message        string    `json:"message,omitempty"` // of an alert
 }
 
 // Capacity is the number of events that a Log keeps.

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/event"
 )
 
@@ -26,6 +27,7 @@ const (
 // been pulled and passes its health checks takes no memory. A StateTracker is safe for concurrent use.
 type StateTracker struct {
 	Events *event.Log
+	Alerts *alert.Registry // may be nil
 
 	log     *zap.Logger
 	redact  func(path, text string) string

@@ -31,6 +31,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/sync/singleflight"
 
 	"weir/proxy"
 	"weir/splitter/internal/format/hlsts"
@@ -61,12 +62,13 @@ type Library struct {
 	sidecars       *loadcache.Cache[*sidecarSet]      // by asset path
 	packets        *loadcache.Cache[*playout.Segment] // segments packetized for RTSP
 	thumbnails     *loadcache.Cache[*Thumbnail]       // by path and version
-	playoutBudget  *playout.MemoryBudget              // bounds the packets that are being played
-	join           string                             // see Options.Join
-	channelFiles   map[string]string                  // by the linear channel's path
-	skipped        sync.Map                           // []error by a value of channelFiles; see SkippedAssets
-	downOrigins    sync.Map                           // set of hosts that were logged as down
-	loggedErrors   *lru.Cache[string, string]         // the last logged error, by asset path
+	folderProbes   singleflight.Group
+	playoutBudget  *playout.MemoryBudget      // bounds the packets that are being played
+	join           string                     // see Options.Join
+	channelFiles   map[string]string          // by the linear channel's path
+	skipped        sync.Map                   // []error by a value of channelFiles; see SkippedAssets
+	downOrigins    sync.Map                   // set of hosts that were logged as down
+	loggedErrors   *lru.Cache[string, string] // the last logged error, by asset path
 	warnings       *lru.Cache[live.VODWarning, struct{}]
 	recordings     *loadcache.Cache[*rtspRecording] // by asset path
 	recordingCache *rtspcache.Cache

@@ -2,45 +2,29 @@ package api
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
+	"weir/proxy/alert"
 	"weir/proxy/source"
 	"weir/proxy/stream"
 )
 
-// An Alert is something that is wrong now. It concerns a stream, an origin, or else the edge.
-type Alert struct {
-	Path    string    `json:"path,omitempty"`
-	Query   string    `json:"query,omitempty"`
-	Origin  string    `json:"origin,omitempty"`
-	Push    string    `json:"push,omitempty"` // the ID of a push of the stream
-	Message string    `json:"message"`
-	Error   string    `json:"error,omitempty"` // the last error of a failed stream or reload
-	Since   time.Time `json:"since,omitzero"`
-
-	// These are set if several streams have failed for one cause. Path is then the first of them.
-	Server  string   `json:"server,omitempty"`
-	Streams int      `json:"streams,omitempty"`
-	Paths   []string `json:"paths,omitempty"` // the first maxAlertPaths
-}
+// An Alert is something that is wrong now.
+type Alert = alert.Alert
 
 // listAlerts lists the alerts of the edge, then those of origins, then those of streams.
 func (s *Server) listAlerts(r *http.Request) (ListPage[Alert], error) {
-	all := append(s.originAlerts(), s.streamAlerts()...)
-	all = append(all, s.edgeAlerts(len(all) > 0)...)
-	all = append(all, s.pushAlerts()...)
-	all = append(all, s.channelAlerts()...)
-	all = append(all, s.timeshiftAlerts()...)
-	for path, d := range s.cfg.Sources.DisabledSources() {
-		all = append(all, Alert{Path: path, Message: "the source is disabled", Error: d.Error, Since: d.Since})
-	}
-	return pageOf(r, all, func(a Alert) string {
+	return pageOf(r, s.states.Alerts.List(), func(a Alert) string {
 		return string(appendNatural(nil, a.Path)) + a.Query + "\x00" + a.Origin + "\x00" + a.Message + a.Push
 	})
+}
+
+// healthAlerts returns the failures of origins and streams, and what keeps a component from being ready.
+func (s *Server) healthAlerts() []Alert {
+	all := append(s.originAlerts(), s.streamAlerts()...)
+	return append(all, s.edgeAlerts(len(all) > 0)...)
 }
 
 // edgeAlerts returns the problems of the components. The balancer's problem is a summary of failing origins and
@@ -51,7 +35,6 @@ func (s *Server) edgeAlerts(hasDetails bool) (all []Alert) {
 	if summary.Draining {
 		all = append(all, Alert{Message: "draining, so load balancers send no new viewers"})
 	}
-	all = append(all, s.cfg.Alerts()...)
 	var outages string
 	for _, p := range summary.Problems {
 		if strings.HasPrefix(p, "origins: ") {
@@ -78,6 +61,7 @@ func (s *Server) originAlerts() (all []Alert) {
 			a.Message, a.Since = o.Trouble, o.Worse
 		case o.State == "down", o.State == "ejected":
 			a.Message = strings.TrimSuffix(o.State+": "+o.Reason, ": ")
+			a.HasOwnEvent = true
 		case o.Word == "unwell":
 			a.Message = "its agent reports it as unhealthy"
 		default:
@@ -94,6 +78,7 @@ func (s *Server) streamAlerts() (all []Alert) {
 		a := Alert{Path: k.Path, Query: k.Query, Message: problem}
 		if status.State == stream.Failed {
 			a.Message, a.Error, a.Since = cmp.Or(status.Reason.Description(), "failed"), status.LastError, status.Since
+			a.HasOwnEvent = true
 			if cause, ok := s.causeOf(k.Path, status.Reason); ok {
 				byCause[cause] = append(byCause[cause], a)
 				return
@@ -112,16 +97,6 @@ func (s *Server) streamAlerts() (all []Alert) {
 	}
 	for cause, alerts := range byCause {
 		all = append(all, mergeAlerts(cause.server, alerts))
-	}
-	return all
-}
-
-func (s *Server) channelAlerts() (all []Alert) {
-	for _, path := range s.channels {
-		if skipped := s.cfg.VOD.SkippedAssets(path); len(skipped) > 0 {
-			message := fmt.Sprintf("the channel skips %d of its assets", len(skipped))
-			all = append(all, Alert{Path: path, Message: message, Error: skipped[0].Error()})
-		}
 	}
 	return all
 }

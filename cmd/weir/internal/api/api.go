@@ -52,9 +52,9 @@ type Config struct {
 	VOD       *splitter.VODLibrary
 	Listeners []ViewerListener
 	Settings  func() []Setting
+	Metrics   prometheus.Registerer
 	Lists     func() []channellist.Status
 
-	Alerts func() []Alert // of the configuration
 	// SetLadder stores and applies a ladder, or with nil removes it. Its errors are like those of RecordToken.
 	SetLadder func(path string, members []string) error
 	// RecordToken adds a record at all edges, and stores it. Errors that the client can correct are *problem.Details.
@@ -74,6 +74,7 @@ type Server struct {
 	process  *prometheus.Registry // has only the process metrics, which are cheap to gather
 	tests    chan struct{}        // a semaphore for source tests
 	samples  loadSampleLog
+	alerts   prometheus.Gauge
 	natural  atomic.Pointer[naturalSortKeys] // of the last sorted list
 	editing  sync.Mutex                      // serializes the changes that read before they write
 }
@@ -83,7 +84,12 @@ func New(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, states: cfg.Balancer.Streams(), process: prometheus.NewRegistry(),
 		tests: make(chan struct{}, maxSourceTests), channels: cfg.VOD.LinearChannels(),
+		alerts: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "weir_alerts", Help: "Problems that the dashboard and weir alerts list.",
+		}),
 	}
+	cfg.Metrics.MustRegister(s.alerts)
+	s.states.Alerts.Add(s.healthAlerts, s.pushAlerts, s.timeshiftAlerts)
 	s.process.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	s.splitter, _ = s.part("splitter").(*splitter.Splitter)
 	mux := http.NewServeMux()

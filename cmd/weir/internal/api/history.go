@@ -70,7 +70,7 @@ type cumulativeLoadCounters struct {
 	hits, requests uint64
 }
 
-// Run samples the edge's load until ctx is done.
+// Run samples the edge's load and alerts until ctx is done.
 func (s *Server) Run(ctx context.Context) {
 	var last cumulativeLoadCounters
 	for {
@@ -80,6 +80,7 @@ func (s *Server) Run(ctx context.Context) {
 		if !proxy.Sleep(ctx, sampleInterval) {
 			return
 		}
+		s.alerts.Set(float64(s.states.Alerts.Announce(s.states.Events)))
 	}
 }
 

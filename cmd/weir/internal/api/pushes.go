@@ -180,7 +180,7 @@ func (s *Server) pushAlerts() (all []Alert) {
 				cause := [2]string{p.Server, one.LastError[strings.LastIndexByte(one.LastError, ':')+1:]}
 				byCause[cause] = append(byCause[cause], Alert{
 					Path: one.Path, Push: p.ID, Message: "the push " + p.ID + " to " + p.Server + " fails",
-					Error: one.LastError, Since: one.Since,
+					Error: one.LastError, Since: one.Since, HasOwnEvent: true,
 				})
 			}
 		}

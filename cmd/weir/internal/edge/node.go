@@ -27,6 +27,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/access"
 	"weir/proxy/admin"
+	"weir/proxy/alert"
 	"weir/proxy/cluster"
 	"weir/proxy/event"
 	"weir/proxy/front"
@@ -46,6 +47,7 @@ type Node struct {
 	Front                     *front.Front
 	admission                 *admission.Gate
 	splitter                  *splitter.Splitter // nil if it is not in -mode
+	alerts                    alert.Registry
 	bans                      *banKeeper
 	sourceFile                string            // -source-file
 	adminToken                string            // for the admin API of an old process
@@ -123,7 +125,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler) proxy.Handler, err error) {
 	n.admission, err = admission.New(admission.Config{
 		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
-		Edge: n.peerAddrMatcher(), Metrics: n.Metrics, Log: n.log,
+		Edge: n.peerAddrMatcher(), Alerts: &n.alerts, Metrics: n.Metrics, Log: n.log,
 	})
 	if err != nil {
 		return nil, err
@@ -147,6 +149,7 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 	origins := *c.Origins
 	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
+	balancer.Streams().Alerts = &n.alerts
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
 	n.lists, n.initialLists = channellist.New(balancer.SetListedSources, n.log), *c.lists
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "m3u", Part: n.lists})
@@ -235,7 +238,7 @@ func (n *Node) addAdmin(
 	n.Metrics.MustRegister(n.Admin)
 	cfg := api.Config{
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, VOD: library,
-		Settings: n.reloader.settings, Lists: n.lists.Lists, Alerts: n.alerts,
+		Settings: n.reloader.settings, Lists: n.lists.Lists, Metrics: n.Metrics,
 		Gate: n.admission, RecordToken: n.recordToken, DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
 		SetLadder: n.reloader.setLadder,
 	}
@@ -248,6 +251,10 @@ func (n *Node) addAdmin(
 		cfg.Cluster, cfg.Bans = n.Peers, sharedBans{n.shared}
 	}
 	n.api = api.New(cfg)
+	n.alerts.Add(n.configAlerts, library.Alerts)
+	if n.Peers != nil {
+		n.alerts.Add(n.Peers.Alerts)
+	}
 	return nil
 }
 

@@ -146,11 +146,14 @@ func (r *configReloader) importUnsaved(k storedKind, unsaved map[string][]byte) 
 	return errors.Join(next.write(), k.apply(next))
 }
 
-// alerts returns a failed reload, and a warning if a restart would undo changes of the admin API.
-func (n *Node) alerts() (all []api.Alert) {
+// configAlerts reports a failed reload, disabled sources, and changes of the admin API that a restart would undo.
+func (n *Node) configAlerts() (all []api.Alert) {
 	r := n.reloader
 	if a := r.failure.Load(); a != nil {
 		all = append(all, *a)
+	}
+	for path, d := range r.DisabledSources() {
+		all = append(all, api.Alert{Path: path, Message: "the source is disabled", Error: d.Error, Since: d.Since})
 	}
 	if n.sourceFile != "" {
 		return all

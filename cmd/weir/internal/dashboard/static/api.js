@@ -33,6 +33,7 @@ export const countStreams = node => Object.values(node.streams).reduce((a, b) =>
 export const setting = async name => (await get('config')).settings.find(s => s.name === name).value;
 
 const eventTypes = [
+  'alert.raised', 'alert.cleared',
   'stream.up', 'stream.down', 'stream.idle', 'stream.switched', 'origin.up', 'origin.down', 'publisher.connected',
   'publisher.disconnected', 'push.up', 'push.down', 'push.idle', 'timeshift.gap', 'timeshift.exported', 'gap',
 ];

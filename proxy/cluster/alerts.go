@@ -1,0 +1,32 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"weir/proxy/alert"
+)
+
+// A node's notice that it leaves may arrive after it is gone, so its loss is reported after crashAlertDelay. A
+// replacement may have another name, so the alert ends after crashAlertTTL.
+const (
+	crashAlertDelay = 3 * time.Second
+	crashAlertTTL   = time.Hour
+)
+
+// Alerts reports the edges that have disappeared without leaving the cluster.
+func (c *Cluster) Alerts() []alert.Alert { return crashAlerts(c.Nodes(), time.Now()) }
+
+func crashAlerts(nodes []Node, now time.Time) (all []alert.Alert) {
+	for _, n := range nodes {
+		hasCrashed := n.Role == Edge && n.State == Left && !n.Bye
+		if age := now.Sub(n.Since); !hasCrashed || age < crashAlertDelay || age > crashAlertTTL {
+			continue
+		}
+		isReplaced := slices.ContainsFunc(nodes, func(o Node) bool { return o.Name == n.Name && o.State != Left })
+		if !isReplaced {
+			all = append(all, alert.Alert{Message: "edge " + n.Name + " has crashed or is unreachable", Since: n.Since})
+		}
+	}
+	return all
+}

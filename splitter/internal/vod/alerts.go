@@ -1,0 +1,41 @@
+package vod
+
+import (
+	"fmt"
+	"time"
+
+	"weir/proxy/alert"
+)
+
+// Alerts reports unavailable folders, and linear channels that skip assets.
+func (l *Library) Alerts() (all []alert.Alert) {
+	for _, m := range l.mounts {
+		if err := l.probeFolder(m); err != nil {
+			message := "the VOD folder of " + m.pathPrefix + " is not available"
+			all = append(all, alert.Alert{Message: message, Error: err.Error()})
+		}
+	}
+	for path := range l.channelFiles {
+		if skipped := l.SkippedAssets(path); len(skipped) > 0 {
+			message := fmt.Sprintf("the channel skips %d of its assets", len(skipped))
+			all = append(all, alert.Alert{Path: path, Message: message, Error: skipped[0].Error()})
+		}
+	}
+	return all
+}
+
+const folderProbeTimeout = time.Second
+
+// probeFolder is checkFolder with a timeout. A system call on a network mount may hang until its server returns, so
+// each mount has at most one under way.
+func (l *Library) probeFolder(m *mount) error {
+	if m.folder == "" {
+		return nil
+	}
+	select {
+	case result := <-l.folderProbes.DoChan(m.pathPrefix+m.origin, func() (any, error) { return nil, m.checkFolder() }):
+		return result.Err
+	case <-time.After(folderProbeTimeout):
+		return fmt.Errorf("the folder %s does not respond", m.folder)
+	}
+}
