@@ -220,3 +220,19 @@ func (s *certStore) status() *certStatus {
 	}
 	return &certStatus{NotAfter: s.notAfter(), Error: s.errorText()}
 }
+
+// CertificateName returns the first host name of the certificate that is not a wildcard, or "".
+func (f *Front) CertificateName() string {
+	if f.certs == nil {
+		return ""
+	}
+	if first, _, _ := strings.Cut(f.cfg.ACME, ","); first != "" {
+		return strings.TrimSpace(first)
+	}
+	for _, name := range f.certs.current.Load().Leaf.DNSNames {
+		if !strings.HasPrefix(name, "*") {
+			return name
+		}
+	}
+	return ""
+}

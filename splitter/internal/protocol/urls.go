@@ -19,8 +19,8 @@ type playbackURL struct {
 	format func(host string, k stream.Key) string // for a URL that is not the path and a suffix
 }
 
-// PlaybackURLs returns the URLs of a stream by their keys in the API. Each listener has its name as its scheme, and a
-// host with a port. The first listener of a protocol wins.
+// PlaybackURLs returns the URLs of a stream by their keys in the API. Each listener has its name as its scheme, a
+// host with a port, and maybe a path prefix. The first listener of a protocol wins.
 func PlaybackURLs(listeners []url.URL, k stream.Key, tracks []stream.Track) map[string]string {
 	urls := map[string]string{}
 	for _, p := range protocols {
@@ -50,6 +50,6 @@ func (u playbackURL) at(listener url.URL, k stream.Key) string {
 	if u.format != nil {
 		return u.format(listener.Host, k)
 	}
-	listener.Path, listener.RawQuery = k.Path+u.suffix, k.Query
+	listener.Path, listener.RawQuery = listener.Path+k.Path+u.suffix, k.Query
 	return listener.String()
 }

@@ -51,10 +51,12 @@ type Config struct {
 	Pushes    PushStore
 	VOD       *splitter.VODLibrary
 	Listeners []ViewerListener
+	Public    PublicAddress
 	Settings  func() []Setting
 	Metrics   prometheus.Registerer
 	Lists     func() []channellist.Status
 
+	CertificateName func() string
 	// SetLadder stores and applies a ladder, or with nil removes it. Its errors are like those of RecordToken.
 	SetLadder func(path string, members []string) error
 	// RecordToken adds a record at all edges, and stores it. Errors that the client can correct are *problem.Details.

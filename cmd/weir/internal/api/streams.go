@@ -2,12 +2,9 @@ package api
 
 import (
 	"cmp"
-	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
@@ -15,7 +12,6 @@ import (
 	"weir/proxy/problem"
 	"weir/proxy/source"
 	"weir/proxy/stream"
-	"weir/splitter"
 )
 
 // A StreamKind says where a stream comes from.
@@ -39,12 +35,6 @@ type Stream struct {
 	Renditions []stream.Rendition `json:"renditions,omitempty"`
 	Timeshift  *stream.Timeshift  `json:"timeshift,omitempty"`
 	URLs       map[string]string  `json:"urls"` // for playback on this node's listeners, without credentials
-}
-
-// A ViewerListener accepts viewers.
-type ViewerListener struct {
-	Scheme string // a key of proxy.Schemes
-	Addr   netip.AddrPort
 }
 
 // A streamCatalog is a snapshot of the streams. It holds no more than a name for each idle one.
@@ -169,23 +159,6 @@ func (c streamCatalog) describe(r *http.Request, name string) Stream {
 	s.URLs = c.playbackURLs(r, s.Key, s.Tracks)
 	c.addTimeshift(r, &s)
 	return s
-}
-
-// playbackURLs returns the URLs of a stream. A listener on all addresses gets the host name that r was sent to.
-func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Track) map[string]string {
-	var listeners []url.URL
-	for _, l := range s.cfg.Listeners {
-		if s.splitter == nil && proxy.Schemes[l.Scheme].HTTP {
-			continue // the other modes serve only the origin's own URLs
-		}
-		host := l.Addr.Addr().Unmap().String()
-		if l.Addr.Addr().Unmap().IsUnspecified() {
-			host = cmp.Or((&url.URL{Host: r.Host}).Hostname(), "localhost")
-		}
-		host = net.JoinHostPort(host, strconv.Itoa(int(l.Addr.Port())))
-		listeners = append(listeners, url.URL{Scheme: l.Scheme, Host: host})
-	}
-	return splitter.PlaybackURLs(listeners, k, tracks)
 }
 
 func (s *Server) listStreams(r *http.Request) (ListPage[Stream], error) {

@@ -12,6 +12,7 @@ import (
 
 	"weir/admission"
 	"weir/cache"
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/webhook"
@@ -57,6 +58,7 @@ type Config struct {
 	watch          bool
 	sourceFile     string
 	originOptional bool
+	public         api.PublicAddress
 	storedSources  entryStore                                  // read from sourceFile by validate
 	storedPushes   entryStore                                  // likewise
 	storedLadders  entryStore                                  // likewise
@@ -88,6 +90,9 @@ func NewConfig(name string) *Config {
 		"admin API (PUT /sources/PATH), passwords included; pushes go to FILE.pushes, and ladders to FILE.ladders. "+
 		"Each edge needs its own. If empty, they are kept in memory, or in the state directory of a systemd service "+
 		"outside a cluster")
+	fs.Var(&c.public, "front.public-address", "`HOST` in the links, keys and embed codes of the dashboard and the "+
+		"admin API, or behind a reverse proxy a URL such as https://example.com/video. The default is the name in "+
+		"the certificate")
 	fs.BoolVar(&c.originOptional, "origin.optional", false,
 		"be ready without any origin or source, for a cluster whose sources all come through the admin API")
 	fs.BoolVar(&c.watch, "config.watch", false,

@@ -240,7 +240,7 @@ func (n *Node) addAdmin(
 		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, VOD: library,
 		Settings: n.reloader.settings, Lists: n.lists.Lists, Metrics: n.Metrics,
 		Gate: n.admission, RecordToken: n.recordToken, DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
-		SetLadder: n.reloader.setLadder,
+		SetLadder: n.reloader.setLadder, Public: c.public, CertificateName: n.Front.CertificateName,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {

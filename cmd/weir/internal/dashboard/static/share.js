@@ -21,13 +21,19 @@ function copyRow(label, text, what = `${label} URL`) {
 
 function embedCode(player) {
   const src = (player + (player.includes('?') ? '&' : '?') + 'embed').replaceAll('&', '&amp;');
-  return `<iframe src="${src}" title="Live stream" width="640" height="360" allow="autoplay; fullscreen"></iframe>`;
+  return `<iframe src="${src}" title="Live stream" width="640" height="360" ` +
+    'style="max-width:100%;height:auto;aspect-ratio:16/9;border:0" allow="autoplay; fullscreen"></iframe>';
 }
+
+const isLoopback = url => /^\w+:\/\/(localhost|127\.[\d.]+|\[::1\])[:/]/.test(url);
 
 // urlRows returns the children of a <dl class="urls">.
 export const urlRows = urls => [
   Object.entries(urlLabels).map(([name, label]) => urls[name] && copyRow(label, urls[name])),
   urls.player && copyRow('Embed', embedCode(urls.player), 'embed code'),
+  Object.values(urls).some(isLoopback) && [
+    el('dt.warn', 'Local only'), el('dd', 'These work only on this machine. Set front.public-address to share them.'),
+  ],
 ];
 
 // obsRows splits an RTMP URL into the two fields that encoders ask for.
