@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -182,6 +183,34 @@ func (g *Gate) StreamViewers(path string) int {
 	g.slots.mu.Lock()
 	defer g.slots.mu.Unlock()
 	return g.slots.streamViewers(path)
+}
+
+// An Audience describes the current viewers of a stream at this edge.
+type Audience struct {
+	Viewers    int
+	Rate       proxy.BitRate              // per viewer; 0 until it is measured
+	Deliveries [proxy.CacheHit + 1]uint64 // the responses of HTTP origins, by proxy.Delivery
+}
+
+// Audiences returns the streams that have viewers.
+func (g *Gate) Audiences() map[string]Audience {
+	st := g.slots
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	all := make(map[string]Audience, len(st.streams))
+	for _, slot := range st.slots {
+		usage := st.streams[slot.stream]
+		if usage == nil || strings.HasSuffix(slot.stream, publisherSuffix) {
+			continue
+		}
+		a := all[slot.stream]
+		a.Viewers, a.Rate = usage.viewers, usage.rate
+		for d := range a.Deliveries {
+			a.Deliveries[d] += uint64(slot.deliveries[d].Load())
+		}
+		all[slot.stream] = a
+	}
+	return all
 }
 
 func (st *viewerSlotTable) streamStatuses() []streamStatus {

@@ -18,6 +18,7 @@ type viewerSlot struct {
 	id             uint64
 	since          time.Time
 	sent           atomic.Int64 // bytes since the last sample
+	deliveries     [proxy.CacheHit + 1]atomic.Uint32
 
 	// table.mu guards the fields below.
 	released   bool
@@ -86,6 +87,9 @@ func (v *viewerSlot) Failed() {
 	defer v.table.mu.Unlock()
 	v.failed++
 }
+
+// CountDelivery serves proxy.CountDelivery.
+func (v *viewerSlot) CountDelivery(d proxy.Delivery) { v.deliveries[d].Add(1) }
 
 // Close implements proxy.Ticket. An RTSP slot is freed immediately. An HTTP slot is kept for Options.Window if any of
 // its requests has succeeded.

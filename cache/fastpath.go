@@ -99,6 +99,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	h.failed = m.Status >= http.StatusBadRequest
 	c.touch(o, m, now)
 	c.metrics.hits.inc()
+	proxy.CountDelivery(h.ticket, proxy.CacheHit)
 	age := m.age(now)
 	b := append(append(h.buf[:0], text...), cors...)
 	b = strconv.AppendInt(append(b, "Age: "...), int64(age/time.Second), 10)

@@ -25,6 +25,7 @@ type uncachedRequestKey struct{}
 func (v *viewerRequest) forward(reason string, given *http.Response) {
 	v.status = cacheStatus{fwd: reason}
 	v.c.metrics.passed.inc()
+	proxy.CountDelivery(v.ticket, proxy.Relayed)
 	ctx := context.WithValue(v.req.Context(), uncachedRequestKey{}, &uncachedRequest{v, given})
 	v.c.forward.Serve(v.w, v.req.WithContext(ctx), v.ticket)
 }

@@ -185,14 +185,17 @@ func (c *Cache) setCommonHeader(h http.Header, m *objectMetadata) {
 
 // setHeader sets the response headers and counts the hit or miss. Call it once per response.
 func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now time.Time) {
+	delivery := proxy.CacheHit
 	switch met := v.c.metrics; {
 	case !v.status.hit:
 		met.misses.inc()
+		delivery = proxy.CacheMiss
 	case v.status.stale:
 		met.stale.inc()
 	default:
 		met.hits.inc()
 	}
+	proxy.CountDelivery(v.ticket, delivery)
 	if b.code >= http.StatusBadRequest {
 		v.ticket.Failed()
 	}

@@ -40,6 +40,23 @@ type Ticket interface {
 	Close()                // releases the slot; call it once per Admit
 }
 
+// A Delivery says how a response of an HTTP origin has reached a viewer.
+type Delivery int
+
+// The kinds of Delivery.
+const (
+	Relayed Delivery = iota
+	CacheMiss
+	CacheHit
+)
+
+// CountDelivery counts a response toward the figures of a ticket's stream, if the Admitter keeps any.
+func CountDelivery(t Ticket, d Delivery) {
+	if counter, ok := t.(interface{ CountDelivery(Delivery) }); ok {
+		counter.CountDelivery(d)
+	}
+}
+
 // A Viewer describes a client and its request. Package front fills it in. Admitter.Check then adds the results of
 // authorization, and removes the parameters that it used from Query. After that the Viewer is not modified.
 type Viewer struct {

@@ -310,6 +310,7 @@ func (r *Relay) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	defer ticket.Close()
+	proxy.CountDelivery(ticket, proxy.Relayed)
 	r.Forward.Serve(w, req, ticket)
 }
 

@@ -41,7 +41,7 @@ func (s *Server) edgeAlerts(hasDetails bool) (all []Alert) {
 			outages = p
 		}
 	}
-	for _, p := range summary.Problems {
+	for _, p := range slices.DeleteFunc(summary.Problems, isNoOrigin) {
 		_, reason, _ := strings.Cut(p, ": ")
 		isRepeated := strings.Contains(outages, reason) && (hasDetails || p != outages)
 		isAway := hasDetails && strings.HasSuffix(reason, " is away")
@@ -52,6 +52,9 @@ func (s *Server) edgeAlerts(hasDetails bool) (all []Alert) {
 	}
 	return all
 }
+
+// isNoOrigin reports whether a component is unready only because the edge is still empty, which is not an alert.
+func isNoOrigin(problem string) bool { return strings.HasSuffix(problem, ": no origin is configured") }
 
 func (s *Server) originAlerts() (all []Alert) {
 	for _, o := range s.cfg.Balancer.Servers() {

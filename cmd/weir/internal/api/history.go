@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/cache"
 	"weir/proxy"
 	"weir/proxy/stream"
 )
@@ -23,6 +24,7 @@ type LoadSample struct {
 	Time          time.Time `json:"time"`
 	Viewers       int       `json:"viewers"`
 	BitrateOut    int64     `json:"out_bits_per_second"`
+	BitrateSpared int64     `json:"spared_bits_per_second"` // what the origins did not have to send
 	LiveStreams   int       `json:"live_streams"`
 	CacheHitRatio *float64  `json:"cache_hit_ratio,omitempty"` // nil without cacheable requests
 	CPUCores      *float64  `json:"cpu_cores,omitempty"`       // nil in the first sample
@@ -68,6 +70,7 @@ type cumulativeLoadCounters struct {
 	at             time.Time
 	cpuSeconds     float64
 	hits, requests uint64
+	cacheSpared    int64 // bytes
 }
 
 // Run samples the edge's load and alerts until ctx is done.
@@ -75,12 +78,22 @@ func (s *Server) Run(ctx context.Context) {
 	var last cumulativeLoadCounters
 	for {
 		sample := s.sample(&last)
-		sample.LiveStreams = len(s.liveStreams())
+		s.addStreams(&sample)
 		s.samples.add(sample)
 		if !proxy.Sleep(ctx, sampleInterval) {
 			return
 		}
 		s.alerts.Set(float64(s.states.Alerts.Announce(s.states.Events)))
+	}
+}
+
+// addStreams adds the figures of the live streams. All viewers of a feed but one are spared from its origin.
+func (s *Server) addStreams(sample *LoadSample) {
+	live, audiences := s.liveStreams(), s.cfg.Gate.Audiences()
+	sample.LiveStreams = len(live) + len(s.proxiedStreams())
+	for _, r := range live {
+		a := audiences[r.String()]
+		sample.BitrateSpared += int64(a.Rate) * int64(max(a.Viewers-1, 0))
 	}
 }
 
@@ -97,7 +110,10 @@ func (s *Server) sample(last *cumulativeLoadCounters) LoadSample {
 	if !last.at.IsZero() {
 		sample.CPUCores = ratio(now.cpuSeconds-last.cpuSeconds, now.at.Sub(last.at).Seconds())
 	}
-	if c, err := s.cache(nil); err == nil {
+	if part := s.part("cache"); part != nil {
+		c := part.Status().(cache.Status)
+		now.cacheSpared = int64(c.BytesFromRAM+c.BytesFromDisk) - int64(c.BytesFilled)
+		sample.BitrateSpared = 8 * max(now.cacheSpared-last.cacheSpared, 0) / int64(sampleInterval/time.Second)
 		now.hits, now.requests = c.Hits+c.Stale, c.Hits+c.Stale+c.Misses
 		sample.CacheHitRatio = ratio(float64(now.hits-last.hits), float64(now.requests-last.requests))
 	}

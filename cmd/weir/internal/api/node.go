@@ -14,6 +14,7 @@ import (
 type NodeSummary struct {
 	Name string `json:"name"`
 	admin.Summary
+	IsEmpty     bool                 `json:"empty,omitempty"` // it has no source or origin, and expects none
 	Viewers     int                  `json:"viewers"`
 	BitrateOut  int64                `json:"out_bits_per_second"`
 	Streams     map[stream.State]int `json:"streams"`
@@ -26,6 +27,7 @@ func (s *Server) node(r *http.Request) (NodeSummary, error) {
 		Name: s.states.Events.Node, Summary: s.cfg.Admin.Summary(),
 		Streams: map[stream.State]int{stream.Idle: 0, stream.Connecting: 0, stream.Live: 0, stream.Failed: 0},
 	}
+	n.IsEmpty = slices.ContainsFunc(n.Problems, isNoOrigin)
 	n.Viewers, n.BitrateOut = s.audience()
 	n.CPUSeconds, n.MemoryBytes = s.resourceUsage()
 	c := s.newCatalog()

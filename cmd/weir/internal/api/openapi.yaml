@@ -734,8 +734,11 @@ components:
             query: {type: string, description: "Selects a stream at an origin. Values that may be secret are hidden."}
             kind:
               type: string
-              enum: [source, channel, ladder, dynamic]
-              description: A configured source, a linear channel, a ladder of `-abr`, or another path that is running.
+              enum: [source, channel, ladder, cached, relayed, dynamic]
+              description: >-
+                A configured source, a linear channel, a ladder of `-abr`, a path with viewers in the cache or in
+                pass-through, or another path that is running.
+            cache_hit_ratio: {type: number, description: "Of a cached stream's current viewers, from 0 to 1."}
             renditions: {type: array, items: {$ref: "#/components/schemas/Rendition"}}
             timeshift: {$ref: "#/components/schemas/Timeshift"}
             origin: {type: string, description: The server or edge that it is pulled from.}
@@ -1090,6 +1093,7 @@ components:
         viewers: *count
         out_bits_per_second: *count
         live_streams: *count
+        spared_bits_per_second: {type: integer, description: What viewers got without the origins sending it.}
         cache_hit_ratio: {type: number, description: From 0 to 1. Absent without cacheable requests.}
         cpu_cores: {type: number, description: Absent in the first sample.}
         memory_bytes: *count

@@ -22,6 +22,8 @@ const (
 	KindSource  StreamKind = "source"  // a configured source
 	KindChannel StreamKind = "channel" // a linear channel
 	KindLadder  StreamKind = "ladder"  // of -abr
+	KindCached  StreamKind = "cached"  // of an HTTP origin, while it has viewers
+	KindRelayed StreamKind = "relayed" // by pass-through, likewise
 	KindDynamic StreamKind = "dynamic" // any other path; it is listed while it is pulled
 )
 
@@ -32,9 +34,10 @@ type Stream struct {
 	source.Metadata
 	stream.Status
 	stream.Stats
-	Renditions []stream.Rendition `json:"renditions,omitempty"`
-	Timeshift  *stream.Timeshift  `json:"timeshift,omitempty"`
-	URLs       map[string]string  `json:"urls"` // for playback on this node's listeners, without credentials
+	Renditions    []stream.Rendition `json:"renditions,omitempty"`
+	Timeshift     *stream.Timeshift  `json:"timeshift,omitempty"`
+	CacheHitRatio *float64           `json:"cache_hit_ratio,omitempty"` // of the current viewers
+	URLs          map[string]string  `json:"urls"`                      // for playback on this node's listeners, without credentials
 }
 
 // A streamCatalog is a snapshot of the streams. It holds no more than a name for each idle one.
@@ -44,6 +47,7 @@ type streamCatalog struct {
 	ladders []string // sorted
 	running map[string]stream.ActiveStream
 	active  map[string]stream.Status
+	proxied map[string]proxiedStream // these are also in running
 	disk    func() stream.TimeshiftDisk
 }
 
@@ -57,6 +61,18 @@ func (s *Server) newCatalog() streamCatalog {
 	for _, r := range s.running() {
 		c.running[r.String()] = r
 		others = append(others, r.String())
+	}
+	c.proxied = s.proxiedStreams()
+	for path, p := range c.proxied {
+		if _, isSplit := c.running[path]; isSplit {
+			delete(c.proxied, path)
+			continue
+		}
+		c.running[path] = stream.ActiveStream{
+			Key: stream.Key{Path: path}, Status: stream.Status{State: stream.Live},
+			Stats: func() stream.Stats { return p.stats },
+		}
+		others = append(others, path)
 	}
 	slices.Sort(others)
 	c.names = union(s.cfg.Balancer.Sources(), slices.Compact(others))
@@ -152,6 +168,10 @@ func (c streamCatalog) describe(r *http.Request, name string) Stream {
 		s.Kind, s.Metadata = KindSource, source.Parse(target).Metadata
 	} else if slices.Contains(c.ladders, name) {
 		s.Kind = KindLadder
+	}
+	if p, ok := c.proxied[name]; ok && s.Kind == KindDynamic {
+		s.Kind, s.CacheHitRatio, s.URLs = p.kind, p.hitRatio, map[string]string{} // its URLs are the origin's
+		return s
 	}
 	if c.splitter != nil && s.Query == "" {
 		s.Renditions = c.splitter.Renditions(name)

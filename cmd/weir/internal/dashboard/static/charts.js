@@ -16,6 +16,7 @@ const metrics = [
   {title: 'Viewers', field: 'viewers', now: node => node.viewers, format: formatCount, color: 'accent', top: 2},
   {title: 'Egress', field: 'out_bits_per_second', now: node => node.out_bits_per_second, format: formatBitrate,
     color: 'accent', top: 1e6},
+  {title: 'Origins spared', field: 'spared_bits_per_second', format: formatBitrate, color: 'good', top: 1e6},
   {title: 'Live streams', field: 'live_streams', now: node => node.streams.live, format: formatCount, color: 'good',
     top: 2, note: node => `(${formatCount(node.streams.failed)} failed, ${formatCount(node.streams.idle)} idle)`},
   {title: 'Cache hit ratio', field: 'cache_hit_ratio', format: formatPercent, color: 'good', top: 1, steps: ratioSteps},

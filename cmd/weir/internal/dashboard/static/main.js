@@ -60,7 +60,8 @@ async function refresh() {
 
 function showNode(node) {
   slowdown = countStreams(node) > manyStreams ? 2 : 1;
-  const [tone, state] = node.draining ? ['warn', 'draining'] : node.ready ? ['good', 'ready'] : ['bad', 'not ready'];
+  const unready = node.empty ? ['muted', 'empty'] : ['bad', 'not ready'];
+  const [tone, state] = node.draining ? ['warn', 'draining'] : node.ready ? ['good', 'ready'] : unready;
   update(document.getElementById('node'), el('span.muted.truncate', node.name), badge(tone, state));
 }
 

@@ -8,7 +8,7 @@ import {timeshiftTable} from './timeshift.js';
 import {el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
 import {vodTable} from './vod.js';
 import {
-  formatCount, formatSince, hiddenHeading, link, panel, streamLink, streamName, textInput, update,
+  describeProxied, formatCount, formatSince, hiddenHeading, link, panel, streamLink, streamName, textInput, update,
 } from './widgets.js';
 
 export function overview(params) {
@@ -27,7 +27,9 @@ function problems() {
   const title = el('span.bad'), list = el('ul'), more = el('button.quiet', {type: 'button', onclick: toggle});
   const box = panel(title, more, list), allWell = el('p.notice.good', 'No problems.');
   box.classList.add('problems');
-  box.hidden = allWell.hidden = true;
+  const welcome = el('p.notice', el('span', 'Weir is running. ', el('a', {href: link('source')}, 'Add a source'),
+    ', such as a camera. To cache or balance a server, start Weir with ', el('code', '-origin URL'), '.'));
+  box.hidden = allWell.hidden = welcome.hidden = true;
 
   function toggle() {
     limit = limit === few ? many : few;
@@ -42,7 +44,7 @@ function problems() {
     return el('a', {href: link('edge')}, 'This edge');
   }
 
-  async function refresh() {
+  async function refresh(node) {
     const {items, total} = await get('alerts', {limit});
     const summary = total === 1 ? '1 problem' : `${formatCount(total)} problems`;
     if (box.isConnected) document.title = `${total ? summary : 'Overview'} · Weir`;
@@ -54,20 +56,23 @@ function problems() {
       alert.since && el('span.muted', formatSince(alert.since)))));
     more.hidden = total <= few;
     box.hidden = !total;
-    allWell.hidden = total > 0;
+    welcome.hidden = !node.empty;
+    allWell.hidden = total > 0 || node.empty;
   }
-  return {content: [box, allWell], refresh};
+  return {content: [welcome, box, allWell], refresh};
 }
 
+const note = stream => stream.name ?? describeProxied(stream);
 const video = stream => stream.tracks?.find(track => track.type === 'video') ?? {};
 
-// figure creates a column that is empty unless the stream is live, or the value is not zero.
+// figure creates a column that is empty unless the splitter has the stream live, or the value is not zero.
 const figure = (title, field, format) => ({
-  title, kind: 'number', sort: '-' + field, cell: s => (s.state === 'live' || s[field] > 0) && format(s[field]),
+  title, kind: 'number', sort: '-' + field,
+  cell: s => (s.state === 'live' && !describeProxied(s) || s[field] > 0) && format(s[field]),
 });
 
 const columns = [
-  {title: 'Stream', sort: 'path', cell: s => [streamLink(s), s.name && el('span.muted', ' ', s.name)]},
+  {title: 'Stream', sort: 'path', cell: s => [streamLink(s), note(s) && el('span.muted', ' ', note(s))]},
   {title: 'State', sort: 'state', isUnlabeled: true, cell: stateBadge},
   {title: 'Codecs', sort: '-codecs', isUnlabeled: true,
     cell: s => [...new Set(s.tracks?.map(track => track.codec))].join(', ')},

@@ -1,6 +1,6 @@
 // The view of one stream.
 
-import {at, get, url} from './api.js';
+import {at, get, setting, url} from './api.js';
 import {eventTable} from './events.js';
 import {cannotDecode, decodeFrame, stopMedia, trackFacts} from './media.js';
 import {publisherTable} from './publishers.js';
@@ -12,7 +12,9 @@ import {srtTable} from './srt.js';
 import {timeshiftFacts} from './timeshift.js';
 import {el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
 import {viewerTable} from './viewers.js';
-import {facts, formatCount, formatSince, formatTime, link, panel, streamName, toast, update} from './widgets.js';
+import {
+  describeProxied, facts, formatCount, formatSince, formatTime, link, panel, streamName, toast, update,
+} from './widgets.js';
 
 export function streamView(params) {
   const key = {path: params.get('path') ?? '', query: params.get('query')};
@@ -28,15 +30,19 @@ export function streamView(params) {
   async function refreshStream() {
     const stream = await get(at('streams', key.path), {query: key.query, allow_missing: true});
     const isMissing = stream.kind === 'dynamic' && stream.state === 'idle';
+    const isClosed = isMissing && !(await setting('publish'))?.length;
     const source = stream.kind === 'source' ? await get(at('sources', key.path)) : null;
     update(heading, el('h1', stream.name ?? streamName(key)), stateBadge(stream), el('.grow'),
       source?.editable && [el('a.button', {href: link('source', {path: key.path})}, 'Edit'), removeButton(key.path)]);
     update(notices, stream.state === 'failed' && el('p.notice.bad', stream.last_error ?? 'The source has failed.'),
       isMissing && el('p.notice.warn', 'No stream is configured or running at this path yet.'),
+      isClosed && el('p.notice.warn', 'No encoder may publish: set publish: /live/ in the configuration.'),
+      isMissing && !stream.urls.rtmp && el('p.notice.warn', 'OBS needs RTMP: set rtmp: ":1935" in the configuration.'),
       stream.warnings?.map(warning => el('p.notice.warn', warning)), alignmentNotices(stream));
     notices.hidden = !notices.hasChildNodes();
     update(details, trackFacts(stream.tracks), facts(describe(stream, source)));
     update(urls, urlRows(stream.urls));
+    urls.parentNode.hidden = !urls.hasChildNodes();
     renditions.show(stream);
     screen.show(stream, isMissing);
   }
@@ -55,6 +61,9 @@ export function streamView(params) {
 }
 
 function describe(stream, source) {
+  if (describeProxied(stream)) {
+    return {'Input': describeProxied(stream), 'Bitrate': `${formatBitrate(stream.out_bits_per_second)} out`};
+  }
   const isLive = stream.state === 'live';
   return {
     'Now playing': stream.title,
@@ -96,7 +105,8 @@ function preview({path, query}) {
   async function show(stream, isMissing) {
     if (video || isLoading) return;
     // The API hides parts of a query, so it cannot play such a stream. MP4 does not carry Motion JPEG.
-    playButton.hidden = Boolean(isMissing || query || stream.urls.mjpeg);
+    playButton.hidden = Boolean(isMissing || query || stream.urls.mjpeg || describeProxied(stream));
+    if (describeProxied(stream)) return display(el('p', `A ${stream.kind} stream has no preview.`));
     const hasVideo = stream.tracks?.some(track => track.type === 'video');
     if (stream.state !== 'live' || !hasVideo) {
       return display(el('p', isMissing ? 'Not started' : placeholders[stream.state]));

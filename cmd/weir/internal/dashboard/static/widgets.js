@@ -84,3 +84,7 @@ export function inlineForm(onSubmit, ...controls) {
 export const textInput = (name, label, attributes) => el('input', {
   name, 'aria-label': label, placeholder: label, autocomplete: 'off', spellcheck: 'false', ...attributes,
 });
+
+// describeProxied summarizes a stream of the cache or of pass-through, whose media Weir does not parse.
+export const describeProxied = s => ['cached', 'relayed'].includes(s.kind) &&
+  `${s.kind} from ${s.origin}${s.kind === 'cached' ? `, ${formatPercent(s.cache_hit_ratio)} hits` : ''}`;
