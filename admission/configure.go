@@ -68,7 +68,7 @@ func (g *Gate) Configure(o Options) error {
 	}
 	g.current.Store(r)
 	g.slots.configure(&o)
-	g.connections.configure(o.Connections, o.ClientConnections)
+	g.connections.configure(o.connectionLimit(), o.ClientConnections)
 	g.shedder.SetLimits(o.shedLimits())
 	if g.handler != nil {
 		g.handler.Store(newMiddleware(g.next, &o, g.streams, g.isPlaying))

@@ -85,7 +85,7 @@ func New(cfg Config) (*Gate, error) {
 	exempt := newLimitExemptAddrs(cfg.Trusted, cfg.Edge)
 	g.manualBans.exempt = exempt
 	g.bans = newBanTable(g.o.Ban, exempt, g.log)
-	g.connections = newConnLimiter(g.o.Connections, g.o.ClientConnections, exempt)
+	g.connections = newConnLimiter(g.o.connectionLimit(), g.o.ClientConnections, exempt)
 	g.shedder = shed.New(g.o.shedLimits(), g.log)
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
 	g.registerMetrics(cfg.Metrics)
@@ -177,7 +177,11 @@ func (g *Gate) checkBans(a netip.Addr, now time.Time) error {
 
 // Accept implements proxy.Admitter.
 func (g *Gate) Accept(a netip.Addr) (leave func(), err error) {
-	if err = g.checkBans(a, time.Now()); err == nil {
+	err = g.checkBans(a, time.Now())
+	if err == nil && g.shedder.IsOutOfFiles() { // relayed connections take two, so the limit may not suffice
+		err = refuseWithRetry(proxy.Full, "no file descriptors are left", 2*time.Second, 10*time.Second)
+	}
+	if err == nil {
 		leave, err = g.connections.acquire(a)
 	}
 	return leave, g.countRefusal(err)

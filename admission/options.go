@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
+	"weir/proxy/host"
 )
 
 // Options holds the -admission.* flags. A limit of 0 means no limit.
@@ -124,7 +126,7 @@ func (o *Options) limitFlags(fs *flag.FlagSet) {
 // protectionFlags declares the flags that protect the node: connection limits, load shedding, address lists and bans.
 func (o *Options) protectionFlags(fs *flag.FlagSet) {
 	fs.IntVar(&o.Connections, "admission.connections", 0,
-		"maximum open connections, including those from other edges. 0 means no limit")
+		"maximum open connections, including those from other edges. 0 means 80% of the file descriptor limit")
 	fs.IntVar(&o.ClientConnections, "admission.client-connections", 0,
 		"maximum open connections per client address (per /64 for IPv6); a browser opens up to six. Edges and trusted"+
 			" proxies are exempt, and 0 means no limit")
@@ -258,3 +260,6 @@ func (o *Options) credentials() *credentials.Options {
 	}
 	return c
 }
+
+// connectionLimit returns Connections. Its default leaves descriptors for origins, recordings and the admin API.
+func (o *Options) connectionLimit() int { return cmp.Or(o.Connections, host.OpenFileLimit()/5*4) }

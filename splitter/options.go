@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/host"
 	"weir/proxy/tcp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
@@ -112,7 +113,7 @@ type Options struct {
 // Flags declares the splitter's flags. It is a proxy.ModeRegistrar.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
-	o.Past, o.TimeshiftDisk = 512<<20, 10<<30
+	o.Past, o.TimeshiftDisk = proxy.Bytes(max(host.Budget(512<<20), flow.MinCacheBytes)), 10<<30
 	fs.StringVar(&o.UDP, "splitter.udp", ":8000",
 		"`address` of the RTP port for RTSP viewers over UDP. The port must be even; RTCP uses the next one. Empty "+
 			"disables UDP")

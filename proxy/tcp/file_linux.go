@@ -11,6 +11,8 @@ import (
 	"time"
 	"unsafe"
 
+	"weir/proxy/host"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -106,7 +108,7 @@ func countHit(key bodyKey, isPopular bool) (b *bodyFile, mustFill bool) {
 	isHot := b.size >= minHugeSize && time.Since(b.firstHit) < hugeHitInterval
 	b.isHuge = isHot && bodies.bytes < maxFileBytes/2
 	cost := max(b.fileSize(), maxFileBytes/maxFiles)
-	if bodies.bytes+cost > maxFileBytes {
+	if int64(bodies.bytes+cost) > host.Budget(maxFileBytes) {
 		return b, false
 	}
 	b.cost = cost

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"syscall"
 
+	"weir/proxy/host"
 	"weir/proxy/inherit"
 )
 
@@ -90,7 +91,7 @@ func (p *Pair) OpenSendSockets() {
 		}
 		p.spares = append(p.spares, f)
 	}
-	p.once.Do(func() { p.makeBacklogs(largeBacklog) })
+	p.once.Do(func() { p.makeBacklogs(int(host.Budget(largeBacklog))) })
 }
 
 func (p *Pair) makeBacklogs(limit int) {

@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/proxy/host"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/wallclock"
 	"weir/splitter/mp4"
@@ -109,7 +110,7 @@ func New(o Options) *Muxer {
 	var b [4]byte
 	rand.Read(b[:]) //nolint:errcheck // never fails
 	o.Part = o.part()
-	o.MaxBytes = cmp.Or(o.MaxBytes, max(256<<20, int64(o.Window/time.Second)*(2<<20)))
+	o.MaxBytes = cmp.Or(o.MaxBytes, max(host.Budget(256<<20), int64(o.Window/time.Second)*(2<<20)))
 	m := &Muxer{opt: o, muxerState: muxerState{continuity: o.Terms}, id: hex.EncodeToString(b[:])}
 	m.clock = &wallclock.Mapper{KeepsRate: o.Date != nil}
 	m.current.Store(&playlistSnapshot{next: make(chan struct{})})

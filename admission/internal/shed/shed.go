@@ -110,6 +110,13 @@ func (ls *Shedder) Reason() string {
 	return ""
 }
 
+// IsOutOfFiles reports whether half of the descriptors above their limit are in use too. Then even current viewers get
+// no new connection.
+func (ls *Shedder) IsOutOfFiles() bool {
+	used, limit := ls.last.Load(), ls.limits.Load().Files
+	return used != nil && limit > 0 && used.Files >= float64(limit+100)/2
+}
+
 // Ready returns an error once the node has been overloaded for unreadyDelay.
 func (ls *Shedder) Ready() error {
 	if s := ls.state.Load(); s != nil && time.Since(s.since) > unreadyDelay {

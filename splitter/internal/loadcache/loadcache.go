@@ -4,29 +4,33 @@ package loadcache
 import (
 	"context"
 	"sync"
+	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/host"
 )
 
 // A Cache is an LRU cache bounded in bytes, in which concurrent requests for a key share one load. The newest
-// entry is kept even if it alone exceeds the capacity.
+// entry is kept even if it alone exceeds the capacity. Entries that are not used for one to two IdleTTL are released.
 type Cache[T comparable] struct {
-	Capacity int64 // may be changed before the first use
+	Capacity int64         // may be changed before the first use
+	IdleTTL  time.Duration // likewise. A short-lived cache sets 0, since the timer would keep it in memory.
 	log      *zap.Logger
 
 	mu      sync.Mutex
 	entries *lru.LRU[string, *entry[T]]
 	size    int64
+	sweeper *time.Timer // nil while the cache is empty
 }
 
 const maxEntries = 10000
 
-// New returns a cache of capacity bytes. It logs the panics of loads.
+// New returns a cache of capacity bytes, or less on a small host. It logs the panics of loads.
 func New[T comparable](capacity int64, log *zap.Logger) *Cache[T] {
-	l := &Cache[T]{Capacity: capacity, log: log}
+	l := &Cache[T]{Capacity: host.Budget(capacity), IdleTTL: 5 * time.Minute, log: log}
 	// fails only for a size below 1
 	l.entries, _ = lru.NewLRU(maxEntries, func(_ string, x *entry[T]) { l.size -= x.size })
 	return l
@@ -39,7 +43,9 @@ type entry[T comparable] struct {
 	err         error
 	isAbandoned bool // the loading caller's context ended
 
-	size int64 // 0 until loaded; guarded by Cache.mu
+	// Cache.mu guards these.
+	size   int64 // 0 until loaded
+	isIdle bool  // it has not been used since the last sweep
 }
 
 // Get returns the value for a key. The first caller runs fetch, which also returns the value's size in bytes. If that
@@ -66,11 +72,33 @@ func (c *Cache[T]) entry(name string) (x *entry[T], revalidate bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x, ok := c.entries.Get(name); ok {
+		x.isIdle = false
 		return x, false
 	}
 	x = &entry[T]{done: make(chan struct{})}
 	c.entries.Add(name, x)
+	if c.sweeper == nil && c.IdleTTL > 0 {
+		c.sweeper = time.AfterFunc(c.IdleTTL, c.sweep)
+	}
 	return x, true
+}
+
+// sweep removes the entries that have been idle since its last call.
+func (c *Cache[T]) sweep() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, name := range c.entries.Keys() {
+		x, _ := c.entries.Peek(name)
+		if x.isIdle {
+			c.entries.Remove(name)
+		}
+		x.isIdle = true
+	}
+	if c.entries.Len() == 0 {
+		c.sweeper = nil
+		return
+	}
+	c.sweeper.Reset(c.IdleTTL)
 }
 
 func (c *Cache[T]) load(

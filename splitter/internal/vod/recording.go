@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/host"
 	"weir/proxy/rtspclient"
 	"weir/splitter/internal/vod/asset"
 	"weir/splitter/internal/vod/rtspcache"
@@ -23,7 +24,7 @@ type RecordingBufferLimits struct {
 	Bytes proxy.Bytes   // for all recordings together
 }
 
-var defaultWindow = RecordingBufferLimits{time.Minute, 256 << 20}
+var defaultWindow = RecordingBufferLimits{time.Minute, proxy.Bytes(max(host.Budget(256<<20), minWindowBytes))}
 
 // minWindowBytes is the minimum size of the buffer for RTSP recordings. It holds the segments that a few viewers need
 // at the same time.

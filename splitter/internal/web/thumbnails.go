@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy/host"
+
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
@@ -71,7 +73,7 @@ func (c *Thumbnails) Put(path string, t Thumbnail) {
 	defer c.mu.Unlock()
 	c.byPath.Remove(path)
 	c.byPath.Add(path, t)
-	for c.size += t.size(); c.size > maxThumbnailBytes; {
+	for c.size += t.size(); int64(c.size) > host.Budget(maxThumbnailBytes); {
 		c.byPath.RemoveOldest()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 
 	"go.uber.org/zap"
 
@@ -54,6 +55,9 @@ func Serve(ctx context.Context, in cli.CommandInvocation) (err error) {
 	n, err := New(c, log, level)
 	if err != nil {
 		return err
+	}
+	if !slices.Contains(c.modeChain(), "cache") { // which sets a limit that leaves room for its RAM tier
+		service.LimitHeap()
 	}
 	defer cli.Spawn(context.WithoutCancel(ctx), service.PaceGC)()
 	return n.Run(ctx, in.Signals)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/host"
 )
 
 // By default, Go lets the heap grow to twice its live size between collections, because it assumes that their cost is
@@ -42,6 +43,14 @@ const (
 
 // gcPaceInterval is how often PaceGC looks at the heap.
 const gcPaceInterval = time.Second
+
+// LimitHeap makes the garbage collector keep the heap below the default level of load shedding, unless the environment
+// sets GOMEMLIMIT.
+func LimitHeap() {
+	if os.Getenv("GOMEMLIMIT") == "" && host.Memory() > 0 {
+		debug.SetMemoryLimit(host.Memory() / 5 * 4)
+	}
+}
 
 // PaceGC adjusts the garbage collector's target percentage and the heap's page size until ctx is done. It does nothing
 // if the environment sets GOGC.

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/host"
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
@@ -151,7 +152,7 @@ func (pp *peerSegmentProvider) evict(now time.Time) {
 		}
 		n := p.size()
 		total += n
-		return n > 0 && total > maxPeerCacheBytes
+		return n > 0 && int64(total) > host.Budget(maxPeerCacheBytes)
 	})
 }
 

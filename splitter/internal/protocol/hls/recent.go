@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy/host"
 	"weir/splitter/hls"
 )
 
@@ -62,7 +63,7 @@ func (r *recentFiles) share(name string, a *hls.Response) (_ *hls.Response, isPo
 	if r.byName == nil {
 		r.byName = map[string]recentFile{}
 	}
-	if r.bytes+size <= maxRecentBytes {
+	if int64(r.bytes+size) <= host.Budget(maxRecentBytes) {
 		r.byName[strings.Clone(name)] = recentFile{a, time.Now().Add(recentFileTTL)}
 		r.bytes += size
 	}
