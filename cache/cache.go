@@ -138,8 +138,9 @@ func (c *Cache) diskOptions() store.DiskOptions {
 		Dir: o.Dir, Limit: int64(o.Disk), Largest: max(o.slice(), store.MinChunk), Policy: o.Policy,
 		Queue: max(int64(o.Memory)/8, 1), Log: c.log, Estate: c.env.Estate,
 		New: func() store.MetadataRecord { return new(objectMetadata) }, Hash: keys.Hash, Known: o.loadedLimit(),
-		Wanted: c.mustLoad,
-		Gone:   c.onDiskEvict,
+		Wanted:  c.mustLoad,
+		Gone:    c.onDiskEvict,
+		Mounted: func() { c.purges.deferred.adoptFile() },
 	}
 }
 

@@ -28,7 +28,8 @@ type deferredPurgeList struct {
 
 	rules atomic.Pointer[[]purgeRule] // compiled from log; copy-on-write
 
-	saving chan struct{} // holds a token while the file is written; only other saves wait for it
+	saving     chan struct{} // holds a token while the file is written; only other saves wait for it
+	isDetached atomic.Bool   // the file has not been read yet, and must not be replaced
 
 	mu             sync.Mutex
 	log            purge.Log
@@ -43,20 +44,40 @@ func loadDeferredPurges(c *Cache, file string) (*deferredPurgeList, error) {
 		log: purge.Log{Most: maxPurges},
 	}
 	r.rules.Store(&[]purgeRule{})
-	var purges []purge.Order
-	err := store.Load(file, &purges)
-	if errors.Is(err, fs.ErrNotExist) {
+	if c.store.tiers.Disk.Paused() {
+		r.isDetached.Store(true)
 		return r, nil
 	}
-	if err != nil {
-		return r, err
+	return r, r.load()
+}
+
+// load adds the purges of the file.
+func (r *deferredPurgeList) load() error {
+	var purges []purge.Order
+	err := store.Load(r.file, &purges)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for _, p := range purges {
 		r.log.Add(p, p.At)
 	}
 	r.rebuildRules()
 	r.wake()
-	return r, nil
+	return nil
+}
+
+// adoptFile merges the purges so far with the file of a directory that has just become available.
+func (r *deferredPurgeList) adoptFile() {
+	err := r.load()
+	r.isDetached.Store(false)
+	if err := errors.Join(err, r.save()); err != nil {
+		r.c.store.tiers.Disk.ReportError(fmt.Errorf("merge pending purges: %w", err))
+	}
 }
 
 // softSweepDelay is how long after a soft purge the background sweep of unloaded objects starts. There is no hurry,
@@ -108,6 +129,9 @@ func (r *deferredPurgeList) wakeLater() {
 // save writes the current deferred purges to the file, or removes the file if there are none. Concurrent calls run one
 // at a time, and each reads the deferred purges only then, so the newest state is written last.
 func (r *deferredPurgeList) save() error {
+	if r.isDetached.Load() {
+		return errors.New("the cache directory is not available")
+	}
 	r.saving <- struct{}{}
 	defer func() { <-r.saving }()
 	if orders := r.orders(); len(orders) > 0 {

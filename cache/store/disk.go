@@ -40,17 +40,18 @@ var (
 // a machine crash can; checksums detect that. All files together, including temporary ones, stay within the limit. A
 // deleted file that a viewer still has open is not counted.
 type Disk struct {
-	o       DiskOptions
-	index   *evictionIndex[diskFileRef] // its locks, and those of stubs, are acquired after mu
-	stubs   *diskStubIndex              // objects that are not in files
-	fs      fileSystem
-	backoff diskBackoff
-	backlog writeRetryBacklog
-	tempTag string                    // identifies this process's temporary files
-	found   func(MetadataRecord, int) // see Run
-	opened  time.Time
-	scanned chan struct{} // closed when the startup scan is complete
-	closed  atomic.Bool   // Run has returned, and the directory is no longer modified
+	o        DiskOptions
+	index    *evictionIndex[diskFileRef] // its locks, and those of stubs, are acquired after mu
+	stubs    *diskStubIndex              // objects that are not in files
+	fs       fileSystem
+	backoff  diskBackoff
+	backlog  writeRetryBacklog
+	tempTag  string                    // identifies this process's temporary files
+	found    func(MetadataRecord, int) // see Run
+	opened   time.Time
+	scanned  chan struct{} // closed when the startup scan is complete
+	closed   atomic.Bool   // Run has returned, and the directory is no longer modified
+	isAbsent atomic.Bool   // see DiskOptions.Mounted
 
 	mu      sync.Mutex
 	changed sync.Cond // signals new work, freed space or shutdown
@@ -115,6 +116,10 @@ type DiskOptions struct {
 	Known   int                       // idle objects to keep loaded; 0 means all
 	Wanted  func(MetadataRecord) bool // reports whether the scan must load an object even above Known
 	Gone    func(MetadataRecord, int) // called, without a lock, for each evicted or corrupt chunk
+
+	// If Mounted is set, OpenDisk accepts a directory that is not available yet. Run waits for it, and then calls
+	// Mounted before it reads any file.
+	Mounted func()
 }
 
 // OpenDisk creates the cache directory if necessary, and locks it. It fails if another process has the lock or the
@@ -141,10 +146,26 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: diskspace.Of}
 	d.backoff.log = o.Log
 	d.changed.L = &d.mu
-	if err := d.lockDir(); err != nil {
+	switch err := d.lockDir(); {
+	case err == nil:
+	case o.Mounted == nil, errors.Is(err, errDirInUse):
 		return nil, fmt.Errorf("cache directory %s: %w", o.Dir, err)
+	default:
+		o.Log.Warn("the cache directory is not available; using only RAM until it is", zap.Error(err))
+		d.isAbsent.Store(true)
 	}
 	return d, nil
+}
+
+// awaitDir waits for a directory that was not available at the start, and reports whether it is now.
+func (d *Disk) awaitDir(ctx context.Context) bool {
+	for d.isAbsent.Load() && proxy.Sleep(ctx, time.Second) {
+		if d.lockDir() == nil {
+			d.o.Mounted()
+			d.isAbsent.Store(false)
+		}
+	}
+	return !d.isAbsent.Load()
 }
 
 func createFile(name string) (*os.File, error) {
@@ -190,6 +211,10 @@ func (d *Disk) lockDir() error {
 func (d *Disk) Run(ctx context.Context, found func(MetadataRecord, int)) error {
 	d.found = found
 	proxy.Wait(ctx, d.o.Estate.Released())
+	if !d.awaitDir(ctx) {
+		d.closed.Store(true)
+		return nil
+	}
 	d.measure(ctx)
 	var writers sync.WaitGroup
 	for range diskWriters {
@@ -303,7 +328,7 @@ func (d *Disk) Failures() uint64 { return d.backoff.failures() }
 func (d *Disk) ReportError(err error) { d.backoff.count(err) }
 
 // Paused reports whether writes are suspended after a disk error.
-func (d *Disk) Paused() bool { return d.backoff.isPaused() }
+func (d *Disk) Paused() bool { return d.isAbsent.Load() || d.backoff.isPaused() }
 
 // Dir returns the absolute path of the cache directory.
 func (d *Disk) Dir() string { return d.o.Dir }
