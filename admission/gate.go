@@ -54,9 +54,10 @@ type Gate struct {
 	draining    atomic.Bool // set through the admin API
 	connections *connLimiter
 	shedder     *shed.Shedder
-	next        proxy.Handler      // the argument of Wrap
-	handler     *reloadableHandler // the result of Wrap; nil before it is called
-	resolver    proxy.Resolver     // next, if it is one
+	next        proxy.Handler        // the argument of Wrap
+	handler     *reloadableHandler   // the result of Wrap; nil before it is called
+	resolver    proxy.Resolver       // next, if it is one
+	ladders     proxy.LadderResolver // likewise
 	streams     *urlStreamIndex
 	slots       *viewerSlotTable
 	refusals    refusalCounter
@@ -101,6 +102,7 @@ func New(cfg Config) (*Gate, error) {
 func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
 	g.next, g.handler = next, &reloadableHandler{disconnected: g.releaseContinuous}
 	g.resolver, _ = next.(proxy.Resolver)
+	g.ladders, _ = next.(proxy.LadderResolver)
 	g.handler.Store(newMiddleware(next, &g.o, g.streams, g.isPlaying))
 	if _, ok := next.(proxy.FastHandler); ok {
 		return reloadableFastHandler{g.handler}
@@ -251,6 +253,9 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 		v.Publish, v.Path = true, v.Route.Stream
 	default:
 	}
+	if g.ladders != nil {
+		v.Ladder = g.ladders.ResolveLadder(cmp.Or(v.Route.Stream, v.Path))
+	}
 	err := r.credentials.Check(ctx, v, now)
 	if err == nil && g.tokens.isRevoked(tokenID(v)) {
 		return errRevoked
@@ -352,6 +357,8 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	}
 	if v.Publish { // it is no viewer of its stream, which may have reached -admission.per-stream
 		id.stream += publisherSuffix
+	} else {
+		id.ladder = v.Ladder
 	}
 	if v.Protocol != "http" || v.Publish {
 		return id

@@ -35,6 +35,8 @@ type Alert struct {
 	Streams int      `json:"streams,omitempty"`
 	Paths   []string `json:"paths,omitempty"` // the first 100
 
+	Ladder string `json:"ladder,omitempty"` // of which Path is a member
+
 	HasOwnEvent bool `json:"-"` // such as stream.down, so the Registry publishes none
 }
 

@@ -4,6 +4,7 @@ package api
 
 import (
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -72,4 +73,36 @@ func TestInvalidLaddersAreRejected(t *testing.T) {
 	c.do(409, "putLadder", "b", valid) // a source
 	c.do(409, "deleteLadder", "a", "")
 	c.do(404, "deleteLadder", "x", "")
+}
+
+func TestLadderIsOneStream(t *testing.T) {
+	t.Parallel()
+	camera := "rtsp://" + proxytest.ClosedAddr(t)
+	c := newClient(t, "-abr", "/door=/cam-hi,/cam-lo", "-origin.check", "50ms",
+		"-source", "/cam-hi="+camera+"/1#name=Entrance", "-source", "/cam-lo="+camera+"/2")
+	get := func(path string) string {
+		req, err := http.NewRequest(http.MethodGet, "http://"+c.node.Front.HTTPAddr().String()+path, nil)
+		proxytest.Must(t, err)
+		req.Header.Set("Accept", "text/html")
+		res, err := http.DefaultClient.Do(req)
+		proxytest.Must(t, err)
+		defer res.Body.Close()
+		return proxytest.ReadAll(t, res.Body)
+	}
+	for _, path := range []string{"/", "/?wall", "/playlist.m3u"} {
+		if got := get(path); !strings.Contains(got, "Entrance") || strings.Contains(got, "cam-") {
+			t.Errorf("%s should show the ladder under its first member's name, and no member:\n%s", path, got)
+		}
+	}
+	get("/door/live.mp4")
+	proxytest.WaitFor(t, "one alert, for the ladder", func() bool {
+		paths := ""
+		for _, a := range result[api.ListPage[api.Alert]](c, "listAlerts", "", "").Items {
+			paths += a.Path
+		}
+		return paths == "/door"
+	})
+	if got := c.do(200, "listEvents", "", ""); !strings.Contains(string(got), `"ladder":"/door"`) {
+		t.Errorf("no event names the ladder: %s", got)
+	}
 }

@@ -76,10 +76,20 @@ func (s *Server) originAlerts() (all []Alert) {
 }
 
 func (s *Server) streamAlerts() (all []Alert) {
-	active, byCause := s.states.Active(), map[failureCause][]Alert{}
+	streams, byCause := map[stream.Key]stream.ActiveStream{}, map[failureCause][]Alert{}
+	for path, status := range s.states.Active() {
+		streams[stream.Key{Path: path}] = stream.ActiveStream{Status: status}
+	}
+	for _, r := range s.running() {
+		streams[r.Key] = r
+	}
+	hasFailed := func(path string) bool { return streams[stream.Key{Path: path}].Status.State == stream.Failed }
 	add := func(k stream.Key, status stream.Status, problem string) {
 		a := Alert{Path: k.Path, Query: k.Query, Message: problem}
 		if status.State == stream.Failed {
+			if !s.attributeFailure(&a, hasFailed) {
+				return
+			}
 			a.Message, a.Error, a.Since = cmp.Or(status.Reason.Description(), "failed"), status.LastError, status.Since
 			a.HasOwnEvent = true
 			if cause, ok := s.causeOf(k.Path, status.Reason); ok {
@@ -91,17 +101,30 @@ func (s *Server) streamAlerts() (all []Alert) {
 			all = append(all, a)
 		}
 	}
-	for _, r := range s.running() {
-		delete(active, r.String())
-		add(r.Key, r.Status, r.Problem)
-	}
-	for path, status := range active {
-		add(stream.Key{Path: path}, status, "")
+	for k, r := range streams {
+		add(k, r.Status, r.Problem)
 	}
 	for cause, alerts := range byCause {
 		all = append(all, mergeAlerts(cause.server, alerts))
 	}
 	return all
+}
+
+// attributeFailure gives a ladder that has failed as a whole one alert, with the cause of its first failed member. It
+// reports whether a, the alert of a failed stream, is to be listed.
+func (s *Server) attributeFailure(a *Alert, hasFailed func(path string) bool) bool {
+	ladder, members := s.ladderOf(a.Path)
+	failed := slices.DeleteFunc(slices.Clone(members), func(m string) bool { return !hasFailed(m) })
+	switch {
+	case len(failed) == 0:
+	case len(failed) == len(members) || hasFailed(ladder):
+		isCause := a.Path == failed[0] && a.Query == ""
+		a.Path = ladder
+		return isCause
+	case a.Path != ladder:
+		a.Ladder = ladder
+	}
+	return true
 }
 
 // maxAlertPaths limits Alert.Paths.

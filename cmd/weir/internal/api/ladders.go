@@ -106,3 +106,13 @@ func (s *Server) deleteLadder(r *http.Request) error {
 		return s.cfg.SetLadder(l.Path, nil)
 	}
 }
+
+// ladderOf returns the ladder that is or contains the stream at path, and its members. Both are empty if there is none.
+func (s *Server) ladderOf(path string) (ladder string, members []string) {
+	if s.splitter != nil {
+		if g := s.splitter.ResolveLadder(path); g != nil {
+			return g.Ladders[0], g.Members
+		}
+	}
+	return "", nil
+}

@@ -1158,6 +1158,7 @@ components:
         server: {type: string, description: Several streams or pushes fail there for one cause. `path` is the first.}
         streams: {type: integer, description: How many those are.}
         paths: {type: array, items: *text, description: The first 100 of them.}
+        ladder: {type: string, description: The ladder of which `path` is a member.}
     Cluster:
       type: object
       required: [enabled, name, nodes]
@@ -1209,5 +1210,6 @@ components:
         address: {type: string, description: Of a publisher.}
         file: {type: string, description: Of an export.}
         push: {type: string, description: The ID of a push.}
+        ladder: {type: string, description: The ladder of which `path` is a member.}
         reason: {$ref: "#/components/schemas/Reason"}
         error: *text

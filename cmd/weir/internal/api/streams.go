@@ -74,6 +74,12 @@ func (s *Server) newCatalog() streamCatalog {
 		}
 		others = append(others, path)
 	}
+	for _, path := range c.ladders { // one without viewers has no feed, but is live if a member is
+		_, members := s.ladderOf(path)
+		if i := slices.IndexFunc(members, func(m string) bool { return c.state(m) == stream.Live }); i >= 0 {
+			c.active[path] = stream.Status{State: stream.Live, Since: c.status(members[i]).Since}
+		}
+	}
 	slices.Sort(others)
 	c.names = union(s.cfg.Balancer.Sources(), slices.Compact(others))
 	return c
@@ -108,6 +114,9 @@ func (c streamCatalog) has(name string) bool {
 func (c streamCatalog) status(name string) stream.Status {
 	if r, ok := c.running[name]; ok {
 		return r.Status
+	}
+	if status, ok := c.active[name]; ok {
+		return status
 	}
 	return c.states.Status(name)
 }
@@ -150,11 +159,19 @@ func (c streamCatalog) mentions(name, text string) bool {
 	if strings.Contains(strings.ToLower(name), text) {
 		return true
 	}
-	s := source.Parse(c.cfg.Balancer.SourceTarget(name))
+	s := c.sourceOf(name)
 	if strings.Contains(text, "://") {
 		return strings.EqualFold(redact(s.Endpoint).Server, text)
 	}
 	return strings.Contains(strings.ToLower(s.Name), text) || strings.Contains(strings.ToLower(s.Group), text)
+}
+
+// sourceOf returns the source of a stream, or that of a ladder's first member.
+func (c streamCatalog) sourceOf(name string) source.Config {
+	if ladder, members := c.ladderOf(name); ladder == name {
+		name = cmp.Or(members...)
+	}
+	return source.Parse(c.cfg.Balancer.SourceTarget(name))
 }
 
 func (c streamCatalog) describe(r *http.Request, name string) Stream {
@@ -167,7 +184,7 @@ func (c streamCatalog) describe(r *http.Request, name string) Stream {
 	} else if target := c.cfg.Balancer.SourceTarget(name); target != "" {
 		s.Kind, s.Metadata = KindSource, source.Parse(target).Metadata
 	} else if slices.Contains(c.ladders, name) {
-		s.Kind = KindLadder
+		s.Kind, s.Metadata = KindLadder, c.sourceOf(name).Metadata
 	}
 	if p, ok := c.proxied[name]; ok && s.Kind == KindDynamic {
 		s.Kind, s.CacheHitRatio, s.URLs = p.kind, p.hitRatio, map[string]string{} // its URLs are the origin's

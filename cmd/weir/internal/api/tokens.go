@@ -25,8 +25,9 @@ type IssuedToken struct {
 func (s *Server) listTokens(r *http.Request) (ListPage[admission.TokenRecord], error) {
 	var all []admission.TokenRecord
 	path := r.URL.Query().Get("path")
+	ladder, _ := s.ladderOf(path)
 	for _, t := range s.cfg.Gate.Tokens() {
-		if path == "" || t.Covers(path) {
+		if path == "" || t.Covers(path) || t.Covers(ladder) {
 			all = append(all, t)
 		}
 	}
