@@ -22,7 +22,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,6 +32,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 )
@@ -137,8 +137,7 @@ func refusal(why proxy.Reason, detail string) *proxy.Refusal {
 	return &proxy.Refusal{Reason: why, Detail: detail, Err: errors.New(detail)}
 }
 
-// refuse logs and counts a refusal, and returns it with a Detail. The log has only the folder of the path, since the
-// last element may be a stream key that was meant for another server.
+// refuse logs and counts a refusal, and returns it with a Detail.
 func (h *Hub) refuse(v *proxy.Viewer, err error) error {
 	r := *proxy.Refused(err)
 	if r.Reason == proxy.Unauthorized { // its description mentions a challenge, which RTMP and SRT do not have
@@ -146,9 +145,14 @@ func (h *Hub) refuse(v *proxy.Viewer, err error) error {
 	}
 	r.Detail = cmp.Or(r.Detail, r.Reason.Description())
 	h.metrics.refused.WithLabelValues(string(r.Reason)).Inc()
-	h.cfg.Log.Info("publisher refused", zap.String("folder", path.Dir(v.Path)), zap.String("protocol", v.Protocol),
-		zap.Stringer("address", v.Addr), zap.Error(err))
+	h.NoteRefusal(v, err)
 	return &r
+}
+
+// NoteRefusal reports a refused publisher to the operator. Accept and Admit do that for their own errors.
+func (h *Hub) NoteRefusal(v *proxy.Viewer, err error) {
+	refused := alert.Refusal{Path: v.Path, Protocol: v.Protocol, Addr: v.Addr, Err: err}
+	h.Feeds.States.Alerts.NoteRefusal(h.cfg.Log, refused)
 }
 
 // replaceTimeout is how long a publisher waits for the one in its place to fall silent. An encoder often reconnects

@@ -1068,6 +1068,7 @@ components:
         - cpu_seconds
         - memory_bytes
       properties:
+        empty: {type: boolean, description: "The edge has no source or origin, and expects none."}
         name: {type: string, description: "The name in the cluster, or else the host name."}
         version: *text
         uptime_s: *count
@@ -1200,7 +1201,9 @@ components:
         type:
           type: string
           enum: [stream.up, stream.down, stream.idle, stream.switched, origin.up, origin.down, publisher.connected,
-                 publisher.disconnected, push.up, push.down, push.idle, timeshift.gap, timeshift.exported]
+                 publisher.disconnected, push.up, push.down, push.idle, timeshift.gap, timeshift.exported,
+                 alert.raised, alert.cleared]
+        message: {type: string, description: Of an alert.}
         time: *time
         node: *text
         path: *text

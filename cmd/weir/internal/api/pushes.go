@@ -175,6 +175,12 @@ func (s *Server) pushAlerts() (all []Alert) {
 	byCause := map[[2]string][]Alert{}
 	for _, p := range s.ownPushes() {
 		for _, one := range append(p.Streams, p.PushStatus) {
+			if one.State == stream.PushSending && one.LastErrorAt.After(one.Since) {
+				all = append(all, Alert{
+					Path: one.Path, Push: p.ID, Message: "the push " + p.ID + " may not be usable at " + p.Server,
+					Error: one.LastError, Since: one.LastErrorAt,
+				})
+			}
 			if one.State == stream.PushFailed {
 				// The start of an error may have the local port.
 				cause := [2]string{p.Server, one.LastError[strings.LastIndexByte(one.LastError, ':')+1:]}

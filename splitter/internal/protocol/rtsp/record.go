@@ -62,7 +62,7 @@ func (s *Server) serveRecord(ctx context.Context, rc *proxy.RTSPConn) {
 		c.tracks, err = parseAnnouncement(rc.First.Body)
 	}
 	if err != nil {
-		s.cfg.Log.Info("publisher refused", zap.Stringer("address", rc.Viewer.Addr), zap.Error(err))
+		s.cfg.Publishers.NoteRefusal(rc.Viewer, err)
 		c.respond(rc.First, nil, badRecordRequest(err)) //nolint:errcheck // closing anyway
 		return
 	}
