@@ -257,7 +257,9 @@ type substitute struct {
 func (l *playlistFollower) shareSubstitute() {
 	var s *substitute
 	if c := &l.variants; c.isSubstitute() {
-		s = &substitute{rankURI(c.ranks[c.current]), loadcache.New[*[]byte](maxVariantBytes, l.client.Log)}
+		segments := loadcache.New[*[]byte](maxVariantBytes, l.client.Log)
+		segments.IdleTTL = 0
+		s = &substitute{rankURI(c.ranks[c.current]), segments}
 	}
 	l.substitute.Store(s)
 }
