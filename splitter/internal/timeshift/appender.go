@@ -7,8 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
+
+	"weir/proxy/host"
 )
 
 // slowWriteTimeout is how long a write may take before it is reported, since it may never return.
@@ -79,7 +80,7 @@ func (p *appender) append(s *Segment, content [][][]byte) error {
 	*buffer = appendContent((*buffer)[:0], content)
 
 	err := p.store(s, *buffer)
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+	if host.IsDiskFull(err) {
 		a.noteFullDisk()
 	}
 	if err != nil {
