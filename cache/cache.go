@@ -126,7 +126,10 @@ func (c *Cache) openDisk() (err error) {
 	if c.store.tiers.Disk, err = store.OpenDisk(c.diskOptions()); err != nil {
 		return fmt.Errorf("-cache.dir: %w", err)
 	}
-	if c.purges.deferred, err = loadDeferredPurges(c, filepath.Join(c.store.tiers.Disk.Dir(), "purges")); err != nil {
+	c.purges.deferred, err = loadDeferredPurges(c, filepath.Join(c.store.tiers.Disk.Dir(), "purges"))
+	if c.store.tiers.Disk.Paused() { // the directory is not available yet
+		c.purges.deferred.isDetached.Store(true)
+	} else if err != nil {
 		c.store.tiers.Disk.ReportError(fmt.Errorf("load pending purges: %w", err))
 	}
 	return nil

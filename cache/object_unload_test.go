@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/cache/purge"
+	"weir/cache/store"
 	"weir/proxy/proxytest"
 )
 
@@ -110,6 +111,26 @@ func TestPurgeCoversStubs(t *testing.T) {
 		_, err := os.Stat(filepath.Join(dir, "purges"))
 		return r.store.tiers.Disk.NumStubs() == 0 && os.IsNotExist(err)
 	})
+}
+
+// A directory that is mounted after the start is used, and the purges of both periods apply to it.
+func TestLateDirectory(t *testing.T) {
+	t.Parallel()
+	disk, mount, link := t.TempDir(), filepath.Join(t.TempDir(), "mount"), filepath.Join(t.TempDir(), "link")
+	populateDisk(t, disk, 3)
+	proxytest.Must(t, store.Save(filepath.Join(disk, "purges"), []purge.Order{{Tag: "tag0", At: time.Now()}}))
+	proxytest.Must(t, os.Symlink(mount, link))
+	r := startCache(t, serveText("new!", "Cache-Control", "max-age=600"),
+		func(o *Options) { o.Dir, o.Disk = link, 64<<20 })
+	r.expect(r.get("/other.js"), 200, "new!", "fwd=uri-miss")
+	r.purge(purge.Order{Tag: "tag1"})
+	proxytest.WantDegraded(t, "before the mount", r.Ready(), "cache directory")
+
+	proxytest.Must(t, os.Symlink(disk, mount))
+	proxytest.WaitFor(t, "the scan", r.store.tiers.Disk.IsScanned)
+	r.expect(r.get(pathOfStored(0)), 200, "new!", "")
+	r.expect(r.get(pathOfStored(1)), 200, "new!", "")
+	r.expect(r.get(pathOfStored(2)), 200, "body", "; hit")
 }
 
 // A restart before the sweep does not bring purged objects back.

@@ -44,10 +44,6 @@ func loadDeferredPurges(c *Cache, file string) (*deferredPurgeList, error) {
 		log: purge.Log{Most: maxPurges},
 	}
 	r.rules.Store(&[]purgeRule{})
-	if c.store.tiers.Disk.Paused() {
-		r.isDetached.Store(true)
-		return r, nil
-	}
 	return r, r.load()
 }
 
@@ -63,6 +59,10 @@ func (r *deferredPurgeList) load() error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	for _, n := range slices.Backward(r.log.Purges) { // a purge replaces those before it, so the newest come last
+		purges = append(purges, n.Order)
+	}
+	r.log.Purges = nil
 	for _, p := range purges {
 		r.log.Add(p, p.At)
 	}

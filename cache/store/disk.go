@@ -252,7 +252,7 @@ func (d *Disk) put(p chunkWriteRequest, done func(ok bool)) {
 }
 
 func (d *Disk) enqueue(p chunkWriteRequest, done func(ok bool)) (there, queued bool) {
-	paused := d.backoff.isPaused()
+	paused := d.Paused()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f := d.find(p.Meta.Stored().ID, p.N); f != nil {
@@ -272,7 +272,7 @@ func (d *Disk) enqueue(p chunkWriteRequest, done func(ok bool)) (there, queued b
 // hasQueueRoom reports whether the write queue has room to retry chunks that it rejected earlier. Retries may fill only
 // half of the queue, to leave room for new chunks.
 func (d *Disk) hasQueueRoom() bool {
-	paused := d.backoff.isPaused()
+	paused := d.Paused()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return !paused && !d.work.closing && len(d.work.queue) < diskQueueLen/2 && d.work.queuedBytes <= d.o.Queue/2
