@@ -3,7 +3,7 @@
 GO       ?= go
 # Players, proxies and tools for the end-to-end tests, and gcc for the race detector.
 PROGRAMS := curl ffmpeg ffprobe gst-launch-1.0 gcc haproxy nginx icecast2 cvlc chromium-headless-shell man zsh fish systemd-analyze promtool \
-            srt-live-transmit git ip npm python3
+            srt-live-transmit mpv git ip npm python3
 ELEMENTS := playbin rtspsrc rtph264depay rtph264pay rtpmp4gdepay rtpmp4gpay h264parse avdec_h264 avdec_aac openh264enc avenc_aac qtdemux \
             rtmp2src rtmp2sink flvmux flvdemux srtsink rtspclientsink
 FILES    := /usr/lib/nginx/modules/ngx_stream_module.so /usr/lib/nginx/modules/ngx_rtmp_module.so \
