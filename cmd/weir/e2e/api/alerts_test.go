@@ -4,6 +4,8 @@ package api
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -67,4 +69,13 @@ func TestChannelThatSkipsAssetsHasAnAlert(t *testing.T) {
 	c := newClient(t, "-vod", "/vod="+t.TempDir(), "-channel", "/tv="+list)
 	c.at("http://"+c.node.Front.HTTPAddr().String()).send("GET", "/tv.ts", "", "Authorization", "")
 	c.wantBody("listAlerts", "", `{"path":"/tv","message":"the channel skips 2 of its assets","error":"/vod/a: `)
+}
+
+func TestMissingFolderIsAnAlert(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "nas")
+	c := newClient(t, "-vod", "/vod=file://"+dir)
+	c.wantBody("listAlerts", "", "nas does not exist")
+	proxytest.Must(t, os.Mkdir(dir, 0o700))
+	c.wantBody("listAlerts", "", `"total":0`)
 }

@@ -48,8 +48,8 @@ func startCluster(t *testing.T, more ...string) *cluster {
 	dir := t.TempDir()
 	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "clip.mp4")
 	c := &cluster{remote: startEdge(t, "-publish=/")}
-	remote := "rtmp://" + c.remote + harness.RTMPPort
-	startEncoder(t, dir, "-c copy -f flv "+remote+"/hi -c copy -f flv "+remote+"/lo -vn -c copy -f flv "+remote+"/radio")
+	output := "-c copy -f flv rtmp://" + c.remote + harness.RTMPPort
+	startEncoder(t, dir, output+"/hi "+output+"/lo -vn "+output+"/radio")
 	proxytest.WaitFor(t, "the origin's streams", func() bool {
 		return len(harness.AdminClient{T: t, Host: c.remote}.List("/publishers", "path")) == 3
 	})

@@ -37,7 +37,7 @@ type Stream struct {
 	Renditions    []stream.Rendition `json:"renditions,omitempty"`
 	Timeshift     *stream.Timeshift  `json:"timeshift,omitempty"`
 	CacheHitRatio *float64           `json:"cache_hit_ratio,omitempty"` // of the current viewers
-	URLs          map[string]string  `json:"urls"`                      // for playback on this node's listeners, without credentials
+	URLs          map[string]string  `json:"urls"`                      // for playback, without credentials
 }
 
 // A streamCatalog is a snapshot of the streams. It holds no more than a name for each idle one.
