@@ -108,7 +108,7 @@ func TestFolderPlays(t *testing.T) {
 func TestFolderIsConfined(t *testing.T) {
 	t.Parallel()
 	d := newTestFolder(t, "/vod=DIR", "ok.ts", "../outside.ts", ".hidden.ts", ".private/a.ts", "notes.txt", "dir.ts/a",
-		"#recycle/a.ts", "sub/@eaDir/a.ts")
+		"#recycle/a.ts", "dir.ts/@eaDir/a.ts")
 	for link, target := range map[string]string{
 		"up.ts": "../outside.ts", "absolute.ts": d.dir + "/../outside.ts", "parent": "..", "hidden.ts": ".hidden.ts",
 		"public": ".private", "notes.ts": "notes.txt", "loop.ts": "loop.ts", "device.ts": os.DevNull,
@@ -119,7 +119,7 @@ func TestFolderIsConfined(t *testing.T) {
 	proxytest.Must(t, syscall.Mkfifo(filepath.Join(d.dir, "fifo.ts"), 0o600))
 	for _, name := range []string{
 		"../outside.ts", "up.ts", "absolute.ts", "parent/outside.ts", ".hidden.ts", "hidden.ts", ".private/a.ts",
-		"#recycle/a.ts", "sub/@eaDir/a.ts",
+		"#recycle/a.ts", "dir.ts/@eaDir/a.ts",
 		"public/a.ts", "notes.txt", "notes.ts", "loop.ts", "device.ts", "fifo.ts", "dir.ts",
 	} {
 		for _, suffix := range []string{"", "/film_0.m4s", "/index.m3u8"} {
