@@ -32,12 +32,12 @@ type member struct {
 	since          time.Time
 	rejoinAttempts int  // since it left
 	synced         bool // contacted by syncWithNext
+	contact        *contact
 
 	// Used only for a member that has this node's name:
 	pingsAnswered  int                // consecutive
 	state          nodeLifecycleState // its announced state
 	conflictLogged bool
-	contact        contact
 }
 
 // A memberTable holds one member for each known process of the other cluster nodes. Cluster.mu guards all fields except
@@ -140,7 +140,7 @@ func (c *Cluster) addMember(n *memberlist.Node, i Identity, now time.Time) (fres
 	defer c.mu.Unlock()
 	m := c.members.all[n.Name]
 	if fresh = m == nil || m.left; fresh {
-		m = &member{since: now}
+		m = &member{since: now, contact: new(contact)}
 		c.members.all[n.Name] = m
 	}
 	m.Identity, m.gossip, m.meta = i, addrOf(n), string(n.Meta)

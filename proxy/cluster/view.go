@@ -72,7 +72,7 @@ func (c *Cluster) buildView(now time.Time) *membershipView {
 	}
 	v := &membershipView{nodes: []Node{self}, names: map[ID]string{c.self.ID: c.self.Name}}
 	for id, m := range best {
-		n := Node{Identity: m.Identity, Gossip: m.gossip, State: Alive, Since: m.since, contact: &m.contact}
+		n := Node{Identity: m.Identity, Gossip: m.gossip, State: Alive, Since: m.since, contact: m.contact}
 		if e := c.table.get(id, "", now); m.left {
 			n.State, n.Bye = Left, m.graceful
 		} else if state := c.stateOf(m, now).state(); state != Alive {
