@@ -83,8 +83,8 @@ func TestTimeshiftWindows(t *testing.T) {
 
 func TestInvalidTimeshiftRules(t *testing.T) {
 	for list, want := range map[string]string{
-		"2h": "expected PATH=DURATION", "tv=2h": "expected PATH", "/tv/*=2h": "wildcard", "/tv=": "such as 90m",
-		"/tv=7d": "such as 90m", "/tv=-1h": "at least 1s", "/tv=120": "a duration", "/tv/=1h /tv=2h": "twice",
+		"2h": "expected PATH=DURATION", "tv=2h": "expected PATH", "/tv/*=2h": "wildcard", "/tv=": "such as /tv/=2h",
+		"/tv=7x": "such as 90m", "/tv=-1h": "at least 1s", "/tv=120": "a duration", "/tv/=1h /tv=2h": "twice",
 	} {
 		if _, err := live.ParseTimeshiftRules(list); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", list, err, want)
