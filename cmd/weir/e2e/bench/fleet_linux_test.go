@@ -18,7 +18,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// These benchmarks give the figures of docs/reference/tiers.md, and fail if one misses its bar.
+// These benchmarks give the figures of docs/design/benchmarks.md#clusters, and fail if one misses its bar.
 
 const (
 	fleetSize = 30
