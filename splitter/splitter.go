@@ -122,6 +122,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		}
 	}
 	env.Feeds = live.NewRegistry(feeds)
+	env.Feeds.States.Alerts.Add(env.Feeds.BackupAlerts)
 	s.changeLadders(func(c *ladderConfig) { c.configured = o.ABR })
 	if env.VOD != nil {
 		env.Feeds.AddStatusProvider(env.VOD)

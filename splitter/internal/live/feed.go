@@ -84,6 +84,8 @@ type Origin struct {
 	Name    string // as in proxy.Link.Origin
 	IsPeer  bool   // another edge of the cluster
 	IsInput bool   // see InputKey; each edge reads the inputs itself, so none has to take the feed over
+
+	IsBackup bool // a backup encoder or URL
 }
 
 func newFeed(r *Registry, req feedOpenRequest) *Feed {

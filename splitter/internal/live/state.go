@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/stream"
 	"weir/proxy/udp"
 )
@@ -75,4 +76,19 @@ func (f *Feed) running() stream.ActiveStream {
 	defer f.mu.Unlock()
 	r.Origin = f.origin.Name
 	return r
+}
+
+// BackupAlerts is the alert.Source of the streams that a backup keeps on air.
+func (r *Registry) BackupAlerts() (all []alert.Alert) {
+	for _, f := range r.Streams() {
+		f.mu.Lock()
+		isOnBackup, since := f.state == Up && f.origin.IsBackup, f.since
+		f.mu.Unlock()
+		if isOnBackup {
+			all = append(all, alert.Alert{
+				Path: f.Path, Query: f.RedactedQuery(), Message: "the backup is on air", Since: since,
+			})
+		}
+	}
+	return all
 }

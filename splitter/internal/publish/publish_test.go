@@ -234,6 +234,9 @@ func TestBackupTakesOverAndPrimaryReturns(t *testing.T) {
 		primary.kill()
 		wait(afterKill)
 		v.want('b', afterKill)
+		if alerts := n.Feeds.BackupAlerts(); len(alerts) != 1 || alerts[0].Path != "/live/a" {
+			t.Errorf("alerts with the backup on air: %+v", alerts)
+		}
 
 		for range 5 { // a primary that keeps failing is not shown
 			primary = n.publish("/live/a", 'p')
@@ -244,6 +247,9 @@ func TestBackupTakesOverAndPrimaryReturns(t *testing.T) {
 		primary = n.publish("/live/a", 'p')
 		wait(failback + gop + afterKill)
 		v.want('p', afterKill)
+		if alerts := n.Feeds.BackupAlerts(); alerts != nil {
+			t.Errorf("alerts after the failback: %+v", alerts)
+		}
 
 		primary.freeze()
 		wait(afterFreeze)

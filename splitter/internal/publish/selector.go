@@ -262,7 +262,7 @@ func (s *selector) switchTo(next *input, now time.Time) {
 // markUp never lets the feed count as coming from another edge, even if its input does. It so claims the stream, and
 // HLS stays with the oldest claim whichever input is active.
 func (s *selector) markUp(from *input) {
-	s.feed.MarkUp(live.Origin{Name: from.name(), IsInput: true})
+	s.feed.MarkUp(live.Origin{Name: from.name(), IsInput: true, IsBackup: from.offer.role == stream.Backup})
 	s.feed.Progress.Delivering(from.name())
 }
 

@@ -154,7 +154,7 @@ type failbackProber struct {
 	sharedAt time.Time // when that trial ended
 }
 
-// backup returns the origin of the connection, if that is a backup from which the feed should return.
+// backup returns the origin of the connection, and whether that is a backup from which the feed should return.
 func (s *upstreamSession) backup() (_ source.FailoverOrigin, ok bool) {
 	for _, o := range s.sup.sourceOrigins() {
 		if o.Name == s.link.Origin {

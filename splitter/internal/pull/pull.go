@@ -200,7 +200,10 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) 
 func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.hasPlayed = true
 	p.changedTracks.Remove(p.feed.StreamKey)
-	p.feed.MarkUp(live.Origin{Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own})
+	origin, _ := conn.backup()
+	p.feed.MarkUp(live.Origin{
+		Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own, IsBackup: origin.Rank > 0,
+	})
 }
 
 // errTrackMissing means that an origin has refused a track that viewers are receiving. Such an origin is skipped if
