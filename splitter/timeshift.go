@@ -98,6 +98,7 @@ func (s *Splitter) openArchive() (err error) {
 	}
 	env.Timeshift, err = timeshift.New(cfg)
 	if s.CanTimeshift() {
+		env.Feeds.States.Alerts.Add(env.Timeshift.Alerts)
 		s.exporter = s.newExporter()
 	}
 	return err
@@ -136,7 +137,7 @@ func (s *Splitter) TimeshiftDisk() stream.TimeshiftDisk {
 			one.Error = t.LastError
 		case t.IsRecording && t.Kept < t.Window/2:
 			one.Warning = s.explainShortWindow(t, status.Budget)
-		case !t.IsRecording && isDue[path]:
+		case !t.IsRecording && isDue[path] && s.env.Timeshift.Alerts() == nil:
 			one.Warning = "nothing is recorded; the stream needs keyframes and a codec of HLS, such as H.264"
 		}
 		all = append(all, one)

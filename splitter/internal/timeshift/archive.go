@@ -83,6 +83,7 @@ type Archive struct {
 	used       int64     // bytes are charged before they are written, and until they have been deleted
 	fullAt     time.Time // see noteFullDisk
 	expiresAt  time.Time // no file expires before then
+	openErr    error     // why the directory is not available yet
 	problem    error     // the latest one that concerns no recording
 	reportedAt time.Time // when one was last logged
 }
@@ -123,7 +124,7 @@ type localFile struct {
 
 func (f *localFile) canDelete() bool { return !f.isBusy && time.Now().After(f.deleteAt) }
 
-// New locks and reads the directory, which it creates if necessary.
+// New locks and reads the directory, which it creates if necessary. If it is not available, Run waits for it.
 func New(cfg Config) (*Archive, error) {
 	a := &Archive{
 		cfg: cfg, locked: make(chan struct{}), disk: disk{(*os.File).Write, file.seal, diskspace.Of},
@@ -133,7 +134,7 @@ func New(cfg Config) (*Archive, error) {
 	}
 	a.closing, a.refuse = context.WithCancel(context.Background())
 	a.budget.Store(cfg.Budget)
-	if err := a.open(); err != nil {
+	if err := a.open(); errors.Is(err, filelock.ErrInUse) {
 		return nil, fmt.Errorf("time-shift directory %s: %w", cfg.Dir, err)
 	}
 	if cfg.Metrics != nil {
@@ -147,14 +148,17 @@ func (a *Archive) open() error {
 		a.refuse()
 		return nil
 	}
-	if err := os.MkdirAll(a.cfg.Dir, 0o700); err != nil || a.cfg.IsSuccessor {
-		return err
+	if a.cfg.IsSuccessor {
+		return nil
 	}
 	return a.acquire(filelock.Lock)
 }
 
 // acquire takes over the directory.
 func (a *Archive) acquire(lockFile func(string) (*os.File, error)) error {
+	if err := os.MkdirAll(a.cfg.Dir, 0o700); err != nil {
+		return err
+	}
 	lock, err := lockFile(filepath.Join(a.cfg.Dir, lockName))
 	if err != nil {
 		return err
@@ -165,6 +169,7 @@ func (a *Archive) acquire(lockFile func(string) (*os.File, error)) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.lock, a.isOwner, a.expiresAt = lock, true, time.Now().Add(startupDelay)
+	a.openErr = nil
 	close(a.locked)
 	return nil
 }
@@ -314,7 +319,7 @@ func (a *Archive) Yield() {
 
 // own looks after the directory from the moment that it is free until Yield is called or ctx is done.
 func (a *Archive) own(ctx context.Context) {
-	if a.cfg.IsSuccessor && !a.awaitLock() {
+	if !a.holds(func() bool { return a.isOwner }) && !a.awaitLock() {
 		return
 	}
 	var wg sync.WaitGroup
@@ -333,18 +338,20 @@ func (a *Archive) own(ctx context.Context) {
 	a.release()
 }
 
-// awaitLock waits for the old process of an upgrade, and meanwhile announces its files.
+// awaitLock waits for a late mount, or for the old process of an upgrade, whose files it announces meanwhile.
 func (a *Archive) awaitLock() bool {
-	a.report("cannot read the time-shift directory", a.load(false))
+	a.load(false) //nolint:errcheck // acquire reports it
 	for began := time.Now(); ; {
-		err := a.acquire(filelock.TryLock)
+		err, interval := a.acquire(filelock.TryLock), lockPollInterval
 		if err == nil {
 			return true
 		}
-		if time.Since(began) > 2*yieldTimeout {
-			a.report("cannot lock the time-shift directory", err)
+		if !errors.Is(err, filelock.ErrInUse) || time.Since(began) > 2*yieldTimeout {
+			a.report("the time-shift directory is not available; nothing is recorded until it is", err)
+			a.update(func() { a.openErr = err })
+			interval = tidyInterval
 		}
-		if !proxy.Sleep(a.closing, lockPollInterval) {
+		if !proxy.Sleep(a.closing, interval) {
 			return false
 		}
 	}

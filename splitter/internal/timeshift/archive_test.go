@@ -479,3 +479,21 @@ func TestNilArchiveKeepsNothing(t *testing.T) {
 		t.Errorf("a nil archive has a window: %v", err)
 	}
 }
+
+func TestLateDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mount := filepath.Join(t.TempDir(), "nas")
+		proxytest.Must(t, os.WriteFile(mount, nil, 0o600)) // stops root, too
+		a := startArchive(t, time.Hour, Config{Dir: filepath.Join(mount, "past")})
+		time.Sleep(time.Minute)
+		if alerts := a.Alerts(); len(alerts) != 1 {
+			t.Errorf("alerts without the directory: %+v", alerts)
+		}
+		proxytest.Must(t, os.Remove(mount))
+		a.writer("/tv").record(3 * testSegment)
+		a.wantPlay("/tv", 3*testSegment)
+		if alerts := a.Alerts(); alerts != nil {
+			t.Errorf("alerts with the directory: %+v", alerts)
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/event"
 )
 
@@ -174,4 +175,14 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	for path, d := range recorded {
 		ch <- prometheus.MustNewConstMetric(recordedDesc, prometheus.GaugeValue, d.Seconds(), path)
 	}
+}
+
+// Alerts is the alert.Source of the directory.
+func (a *Archive) Alerts() []alert.Alert {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.openErr == nil {
+		return nil
+	}
+	return []alert.Alert{{Message: "-timeshift.dir is not available, so nothing is recorded", Error: a.openErr.Error()}}
 }
