@@ -30,6 +30,8 @@ type YAMLFlagSchema struct {
 	RepeatsPath bool
 	// JoinsTargets lets TargetKey have a list, which stands for its items separated by commas.
 	JoinsTargets bool
+	// HasOptionalTarget is for a flag that takes PATH or PATH#TargetKey=VALUE.
+	HasOptionalTarget bool
 }
 
 // A FlagPathSyntax says how a flag's value begins.
@@ -169,7 +171,12 @@ func (c *yamlEntryConverter) withPath(s *YAMLFlagSchema, n *yaml.Node, target st
 	if decoded, err := url.PathUnescape(path); err == nil {
 		path = decoded
 	}
-	if s.Path == EscapedPath {
+	switch {
+	case s.HasOptionalTarget && target == "":
+		return path
+	case s.HasOptionalTarget:
+		return path + "#" + s.TargetKey + "=" + target
+	case s.Path == EscapedPath:
 		return source.Entry(path, target)
 	}
 	if strings.Contains(path, "=") {
@@ -218,7 +225,7 @@ func (c *yamlEntryConverter) target(s *YAMLFlagSchema, pairs []yamlPair, prefix 
 	entry, hasList := &yaml.Node{Line: c.value.Line}, seen[s.ListKey] && len(t.options) > 0
 	switch {
 	case len(c.value.errs) > failures:
-	case t.url == "" && !hasList:
+	case t.url == "" && !hasList && !s.HasOptionalTarget:
 		c.fail(entry, fmt.Errorf("%s%s is missing", prefix, s.TargetKey))
 	case t.url != "" && hasList:
 		c.fail(entry, fmt.Errorf("give either %s or %s", s.TargetKey, s.ListKey))

@@ -43,6 +43,8 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 		"abr":              {Path: cli.EscapedPath, TargetKey: "members", JoinsTargets: true},
 		"timeshift":        {Path: cli.EscapedPath, TargetKey: "window"},
 		"timeshift.export": {Path: cli.EscapedPath, TargetKey: "dir"},
+		"front.poster":     {Path: cli.LiteralPath, TargetKey: "file"},
+		"publish":          {Path: cli.LiteralPath, TargetKey: "fallback", HasOptionalTarget: true},
 		"srt.passphrase":   {Path: cli.EscapedPath, TargetKey: "passphrase"},
 		"splitter.channel": {Path: cli.LiteralPath, TargetKey: "file", ListKey: "assets", Fields: []cli.SchemaField{
 			{Key: "assets", Option: "asset", Kind: cli.List},

@@ -305,3 +305,11 @@ m3u:
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
 }
+
+func TestPublishAsAMap(t *testing.T) {
+	c := validConfig(t, "publish:\n  /a/:\n  /b/: {fallback: /slate}\n  /c/: {}")
+	want := []string{"/a/", "/b/#fallback=/slate", "/c/"}
+	if got := strings.Fields(c.Splitter.Publish); !slices.Equal(got, want) {
+		t.Errorf("-publish is %q, want %q", got, want)
+	}
+}
