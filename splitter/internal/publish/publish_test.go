@@ -108,6 +108,7 @@ type encoder struct {
 	freeze, kill context.CancelFunc
 	sending      context.Context
 	alive        context.Context
+	result       error      // of Run, if not io.EOF
 	ended        chan error // the result of Publisher.Run
 }
 
@@ -121,7 +122,7 @@ func (e *encoder) Run(ctx context.Context, to live.Sink) error {
 	e.sink = to
 	e.send(e.sending, camera)
 	<-e.alive.Done()
-	return io.EOF
+	return cmp.Or(e.result, io.EOF)
 }
 
 func (n *node) accept(target string) (*publish.Publisher, error) {
@@ -287,6 +288,22 @@ func TestBackupThatConnectsAfterTheFailure(t *testing.T) {
 			t.Errorf("admission: %+v", c)
 		}
 	})
+}
+
+func TestDeliberateEndIsNoFailure(t *testing.T) {
+	for result, want := range map[error]bool{io.EOF: true, publish.ErrEnded: false} {
+		withNode(t, func(t *testing.T, n *node) {
+			e := n.publish("/live/a", 'p')
+			v := n.watch("/live/a")
+			wait(time.Second)
+			e.result = result
+			e.kill()
+			wait(reconnect - time.Second)
+			if status := v.feed.Progress.Status(); (status.State == stream.Failed) != want {
+				t.Errorf("after %q, the stream is %s", result, status.Label())
+			}
+		})
+	}
 }
 
 func TestReconnectReplacesOnlyASilentConnection(t *testing.T) {

@@ -63,6 +63,7 @@ type selector struct {
 	current   *input    // what viewers see, or nil
 	next      *input    // replaces current at its next keyframe; may be nil
 	awaySince time.Time // when the feed was left without media; zero while it has some
+	hasEnded  bool      // the last input has ended on purpose, and none has followed
 }
 
 func newSelector(h *Hub, f *live.Feed, r ranking, absent error) *selector {
@@ -254,6 +255,7 @@ func (s *selector) switchTo(next *input, now time.Time) {
 	}
 	s.leave()
 	s.current, s.next, s.awaySince = next, nil, time.Time{}
+	s.hasEnded = false
 	s.countShown(1)
 	s.relay.start(next.feed, s.feed, s.startMode(next, now))
 	s.markUp(next)
@@ -314,6 +316,7 @@ func (s *selector) leave() {
 
 // lose leaves the current input, which has disconnected. Viewers stay connected.
 func (s *selector) lose() {
+	s.hasEnded = s.current.offer.local.hasEnded()
 	s.leave()
 	s.feed.Flow.SourceLost()
 	s.reportLoss(errDisconnected)
@@ -340,7 +343,9 @@ func (s *selector) checkAway(now time.Time) error {
 	if isHopeless || now.Sub(s.awaySince) >= s.hub.cfg.ReconnectTimeout {
 		return errGaveUp
 	}
-	s.reportFailure(now)
+	if !s.hasEnded {
+		s.reportFailure(now)
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package publish
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -32,6 +33,12 @@ type session struct {
 	activity activity
 	shownBy  atomic.Int32 // the selectors that show it
 }
+
+// ErrEnded is the error of a source whose encoder has ended the stream on purpose, which is no failure.
+var ErrEnded = errors.New("the encoder has ended the stream")
+
+// hasEnded reports whether the source has returned ErrEnded. s may be nil.
+func (s *session) hasEnded() bool { return s != nil && errors.Is(context.Cause(s.running), ErrEnded) }
 
 func (s *session) serve() error {
 	defer s.sourceRun.Do(func() {}) // waits for the source, or keeps it from starting

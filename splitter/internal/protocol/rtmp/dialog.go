@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/splitter/internal/publish"
 )
 
 // idleTimeout is how long a client may stay connected without a stream. Apps connect when their preview opens, and
@@ -25,7 +26,6 @@ const (
 )
 
 var (
-	errUnpublished  = errors.New("the encoder has ended the stream")
 	errSecondStream = errors.New("the connection already has a stream; open another connection")
 )
 
@@ -167,7 +167,7 @@ func (d *dialog) handleWhilePublishing(r command) error {
 	if !r.isRequest() {
 		d.respond(r) //nolint:errcheck // what the encoder has sent can still be read
 		if d.isUnpublish(r) {
-			return errUnpublished
+			return publish.ErrEnded
 		}
 		return nil
 	}

@@ -22,8 +22,7 @@ var errNoMedia = fmt.Errorf("no usable frame within %v", mediaTimeout)
 func (s *Server) publish(ctx context.Context, d *dialog) error {
 	v, err := d.viewer()
 	if err != nil {
-		s.cfg.Log.Info("publisher refused", zap.String("protocol", d.client.Protocol),
-			zap.Stringer("address", d.client.Addr), zap.Error(err))
+		s.cfg.Publishers.NoteRefusal(&d.client, err)
 		return err
 	}
 	admitted, err := s.accept(ctx, v)

@@ -81,7 +81,7 @@ func (s *Server) serveRequest(ctx context.Context, d *dialog) error {
 	if r, ok := errors.AsType[*proxy.Refusal](err); ok {
 		s.refuse(d, publishRefusal(r))
 	}
-	if !errors.Is(err, errUnpublished) {
+	if !errors.Is(err, publish.ErrEnded) {
 		return errDone
 	}
 	return d.unpublish()

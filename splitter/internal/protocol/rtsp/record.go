@@ -33,7 +33,7 @@ const (
 )
 
 var (
-	errTeardown  = errors.New("the publisher sent TEARDOWN")
+	errTeardown  = fmt.Errorf("the publisher sent TEARDOWN: %w", publish.ErrEnded)
 	errNoRequest = errors.New("expected a request")
 )
 
