@@ -309,7 +309,7 @@ m3u:
 func TestPublishAsAMap(t *testing.T) {
 	c := validConfig(t, "publish:\n  /a/:\n  /b/: {fallback: /slate}\n  /c/: {}")
 	want := []string{"/a/", "/b/#fallback=/slate", "/c/"}
-	if got := strings.Fields(c.Splitter.Publish); !slices.Equal(got, want) {
+	if got := strings.Fields(c.Flags.Lookup("publish").Value.String()); !slices.Equal(got, want) {
 		t.Errorf("-publish is %q, want %q", got, want)
 	}
 }

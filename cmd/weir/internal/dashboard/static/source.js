@@ -50,7 +50,7 @@ function editor(old) {
     if (isBusy || !form.elements.url.reportValidity()) return;
     isBusy = error.hidden = true;
     await action(sourceInput(form, old)).catch(({message}) => {
-      fill(error, message).hidden = false;
+      fill(error, message.replace(/-source \/\S*: /g, '')).hidden = false; // the form has no flags
       error.scrollIntoView({block: 'nearest'});
     });
     isBusy = false;
