@@ -29,6 +29,7 @@ part_browser() { strict browser -allplayers -webrtc -play 1m; }
 part_cache() { strict cache -kills 20; }
 part_cluster() { strict cluster -partition 12s; }
 part_failover() { strict failover -originkills 20; }
+part_features() { strict features; }
 part_media() { strict media; }
 part_multicast() { strict multicast; }
 part_node() { strict node -scrapes 1000; }
@@ -36,6 +37,16 @@ part_node() { strict node -scrapes 1000; }
 part_abr() {
 	run -parallel 4 -run "$abr" $e2e/browser -args -abr 2m
 	run -run "$abr" $e2e/node -args -abr
+}
+
+# Needs qemu-user. The demo's viewers must outlast a killed origin.
+part_arm() {
+	for pair in arm:arm arm64:aarch64; do
+		GOARCH=${pair%:*} go build -o build/weir-emulated ./cmd/weir
+		summary=$("qemu-${pair#*:}" build/weir-emulated demo -for 20s -kill 8s -json)
+		echo "$summary"
+		grep -Eq '"viewers_at_the_end": ?5' <<<"$summary"
+	done
 }
 
 # Reads are usually batched only from the sixteenth input on, which few tests reach.
@@ -74,6 +85,12 @@ part_large() {
 part_manual() { run -parallel 4 -run '^TestCommandsOfManual$' ./cmd/weir -args -reference; }
 
 part_past() { run -run "$past" $e2e/{browser,cluster} ./splitter/internal/timeshift/replay -args -past; }
+
+# The tag selects the socket code of macOS and Windows.
+part_portable() {
+	run -v=false -tags e2e,portable ./proxy/{tcp,udp} ./passthrough/relay ./splitter \
+		./splitter/internal/{netio,srtconn,protocol/{rtsp,srt,udp,webrtc}}
+}
 
 # This repeats tier 2, so it is not verbose: the tests of other parts are skipped.
 part_race() {
