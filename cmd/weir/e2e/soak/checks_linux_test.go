@@ -92,6 +92,7 @@ func TestOnlyTheManualExcuses(t *testing.T) {
 	f(false, kill, pause, 2*time.Second, time.Minute)
 	f(false, kill, disconnect, 0, 0)
 	f(false, kill, corrupt, 0, 0)
-	f(false, upgrade, gap, time.Second, 0)
+	f(true, upgrade, gap, gop, 0)
+	f(false, upgrade, gap, 2*gop, 0)
 	f(false, reload, pause, 2*time.Second, 0)
 }
