@@ -70,7 +70,8 @@ func TestClipsShowTheirRange(t *testing.T) {
 	}
 	_, file := f.download(f.request(1.4, 10, true))
 	got := run(t, "ffprobe", file, "-show_entries format=duration:stream=start_time:stream_tags=language -of csv=p=0")
-	if want := "0.000000,und 0.000000,deu 0.000000,eng 4.000000"; strings.Join(got, " ") != want {
+	// The audio before the gap lasts 31 ms longer than its video.
+	if want := "0.000000,und 0.000000,deu 0.000000,eng 4.031000"; strings.Join(got, " ") != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if string(file[len("....ftypisom....isomiso2mp41...."):][:4]) != "moov" {
@@ -82,9 +83,10 @@ func TestClipsFollowNewParameters(t *testing.T) {
 	t.Parallel()
 	encode := func(video, rtpmap string) source {
 		return newSource(t, cliptest.Encode(t, "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 "+rtpmap+"/90000\r\n"+
-			"m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/44100/1\r\n"+
-			"a=fmtp:97 mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=1208\r\n",
-			"-c:v", video, "-preset", "ultrafast", "-pix_fmt", "yuv420p", "-bf", "2", "-g", "25", "-c:a", "aac"))[:25]
+			"m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/1\r\n"+
+			"a=fmtp:97 mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=1188\r\n",
+			"-c:v", video, "-preset", "ultrafast", "-pix_fmt", "yuv420p", "-bf", "2", "-g", "25",
+			"-c:a", "aac", "-ar", "48000"))[:25]
 	}
 	f := newFixture(t, 5*time.Minute)
 	for i, s := range []source{embedded(t)[:25], encode("libx264", "H264"), encode("libx265", "H265")} {
