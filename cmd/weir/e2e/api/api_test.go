@@ -323,7 +323,7 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 		id, target, body, want string
 	}{
 		{200, "getOpenAPI", "", "", "3.0.3"},
-		{200, "getNode", "", "", `"streams":{"connecting":0,"failed":1,"idle":0,"live":1}`},
+		{200, "getNode", "", "", `"streams":{"connecting":0,"failed":1,"idle":0,"live":2}`}, // one is cached
 		{200, "patchNode", "", `{"draining":true}`, `"ready":false,"draining":true`},
 		{200, "patchNode", "", `{"draining":false,"log_level":"warn"}`, `"draining":false,"log_level":"warn"`},
 		{400, "patchNode", "", `{"log_level":"loud"}`, "must be debug"},

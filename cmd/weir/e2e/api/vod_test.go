@@ -32,7 +32,7 @@ func TestVODIsListedWithItsViewers(t *testing.T) {
 	tracks := result[api.VODAsset](c, "getVODAsset", "films/clip.ts", "").Tracks
 	damaged := api.VODTrack{
 		Type: "text", Format: "SRT file", Language: "de",
-		Omitted: "clip.de.srt is left out: it has no SRT or WebVTT cues",
+		Omitted: "clip.de.srt is left out: it has no SRT, WebVTT or ASS cues",
 	}
 	if tracks[0].Format != "H.264 video" || tracks[len(tracks)-1] != damaged {
 		t.Errorf("%+v", tracks)

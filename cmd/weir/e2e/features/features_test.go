@@ -151,14 +151,18 @@ func checkDASH(t *testing.T, s stream) {
 }
 
 func checkMJPEG(t *testing.T, s stream) {
-	want(t, s.url("/live.mjpeg"), http.StatusUnsupportedMediaType, "video")
+	reason := "H.264 video is not supported"
+	if s.isAudioOnly {
+		reason = "no track"
+	}
+	want(t, s.url("/live.mjpeg"), http.StatusUnsupportedMediaType, reason)
 }
 
 func checkPage(t *testing.T, s stream) { want(t, s.url("/"), http.StatusOK, "<script") }
 
 func checkSnapshot(t *testing.T, s stream) {
 	if s.isAudioOnly {
-		want(t, s.url("/snapshot.mp4"), http.StatusUnsupportedMediaType, "video")
+		want(t, s.url("/snapshot.mp4"), http.StatusNotFound, "no track")
 		return
 	}
 	want(t, s.url("/snapshot.mp4"), http.StatusOK, "mdat")
