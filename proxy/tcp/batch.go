@@ -11,8 +11,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"weir/proxy/prefetch"
 )
 
 const (
@@ -51,12 +49,10 @@ type BatchReader struct {
 	wake     chan struct{} // resumes a handler that waits in a message
 	done     chan error    // ends batching
 
-	pace   framePacer
-	state  batchState
-	cached prefetch.List // of a handler that is a prefetch.Lister; empty unless each frame is polled for
+	pace  framePacer
+	state batchState
 
 	isEmpty bool // the last read has emptied the socket
-	isIdle  bool // Idle has postponed the next poll
 	isBusy  bool // a read of this poll has filled its buffer
 
 	buf []byte // the argument of readSocket; n and err are its results
@@ -73,8 +69,7 @@ const (
 	inMessage                         // it waits for the next poll
 )
 
-// A MessageHandler consumes the input of a BatchReader. Its calls come from changing goroutines, one at a time. If it is
-// a prefetch.Lister, its state is loaded before each batch.
+// A MessageHandler consumes the input of a BatchReader. Its calls come from changing goroutines, one at a time.
 type MessageHandler interface {
 	// HandleMessage reads and handles one message. While it blocks, other streams may wait for up to 8 ms.
 	HandleMessage() error
@@ -120,7 +115,7 @@ func (r *BatchReader) serveBatched() error {
 	*r.in, r.state = bufio.Reader{}, betweenMessages
 	r.batcher.add(r, r.pace.due)
 	err := <-r.done
-	r.state, r.cached = unbatched, prefetch.List{}
+	r.state = unbatched
 	if p, ok := errors.AsType[handlerPanic](err); ok {
 		panic(p)
 	}
@@ -160,14 +155,7 @@ func (r *BatchReader) handleInput() (err error) {
 		}
 	}()
 	defer r.handler.EndBatch()
-	if r.pace.polls == 1 { // a frame is expected, and the loads overlap with its read
-		r.loadState()
-	}
 	err = r.beginMessage()
-	if err == nil && r.pace.polls > 2 { // the state has left the cache again
-		r.loadState()
-	}
-	r.isIdle = false
 	for err == nil {
 		if err = r.handler.HandleMessage(); err == nil {
 			err = r.beginMessage()
@@ -177,12 +165,6 @@ func (r *BatchReader) handleInput() (err error) {
 		return nil
 	}
 	return err
-}
-
-func (r *BatchReader) loadState() {
-	if lister, ok := r.handler.(prefetch.Lister); ok && !r.isIdle {
-		r.cached.Load(lister)
-	}
 }
 
 // beginMessage returns errNoInput if no byte of another message has arrived.
@@ -259,9 +241,9 @@ func (r *BatchReader) EndFrame(timestamp time.Duration) {
 // Idle postpones the next poll for IdleInterval, and reports whether it does. It spares a stream whose rate would fill
 // the buffers meanwhile. It may be called only from EndBatch.
 func (r *BatchReader) Idle(now time.Time) bool {
-	r.isIdle = !r.isBusy && r.batcher.isCrowded()
-	if r.isIdle {
-		r.pace.due, r.cached = now.Add(IdleInterval), prefetch.List{}
+	if r.isBusy || !r.batcher.isCrowded() {
+		return false
 	}
-	return r.isIdle
+	r.pace.due = now.Add(IdleInterval)
+	return true
 }

@@ -3,7 +3,6 @@ package tcp
 import (
 	"cmp"
 	"math"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -91,7 +90,6 @@ func (b *readBatcher) collect(now time.Time) int {
 
 // poll polls readers until the queue is empty.
 func (b *readBatcher) poll() {
-	growStack()
 	for r := b.next(); r != nil; r = b.next() {
 		r.poll()
 	}
@@ -106,12 +104,4 @@ func (b *readBatcher) next() *BatchReader {
 	r := b.due[0]
 	b.due[0], b.due = nil, b.due[1:]
 	return r
-}
-
-// growStack gives a new goroutine the stack that a handler needs. Growing it later, in steps, takes 2% of the CPU.
-//
-//go:noinline
-func growStack() {
-	var frame [10 << 10]byte
-	runtime.KeepAlive(&frame)
 }

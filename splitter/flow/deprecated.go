@@ -1,6 +1,10 @@
 package flow
 
-import "time"
+import (
+	"time"
+
+	"weir/proxy/prefetch"
+)
 
 // Opening is the former name of StartPoint.
 //
@@ -131,3 +135,12 @@ func NewPool(workers int, past int64) *FanoutPool { return NewFanoutPool(workers
 //
 // Deprecated: Use [DatagramBatch].
 type Batch = DatagramBatch
+
+// Deprecated: ListState does nothing.
+func (*Flow) ListState(*prefetch.List) {}
+
+// Deprecated: ListState does nothing.
+func (*Forwarder) ListState(*prefetch.List) {}
+
+// Deprecated: ListState does nothing.
+func (*ReceiverGroup) ListState(*prefetch.List) {}

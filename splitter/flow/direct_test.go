@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/prefetch"
 	"weir/proxy/rtp"
 )
 
@@ -137,29 +136,6 @@ func TestGroupDeliver(t *testing.T) {
 			t.Errorf("the first flush had the caller's batch: %t; the second the worker's: %t", isOwn, isWorkers)
 		}
 	})
-}
-
-// A lockingLister takes the lock of a flow, as the stage of its packagers does under its own.
-type lockingLister struct {
-	fakeReceiver
-	flows []*Flow
-	lists int
-}
-
-func (r *lockingLister) ListState(*prefetch.List) {
-	for _, f := range r.flows {
-		f.Arrivals()
-	}
-	r.lists++
-}
-
-func TestReceiversAreListedWithoutLocks(t *testing.T) {
-	p := newPublishedFlow(t, NewFanoutPool(1, 0))
-	r := &lockingLister{flows: []*Flow{p.input, p.path}}
-	p.path.Join(r)
-	if new(prefetch.List).Add(p.input); r.lists != 1 {
-		t.Errorf("the receiver was listed %d times", r.lists)
-	}
 }
 
 // BenchmarkPublishedFrame measures the way of a frame of 11 KB through both flows of a published stream.

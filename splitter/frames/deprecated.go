@@ -1,6 +1,7 @@
 package frames
 
 import (
+	"weir/proxy/prefetch"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/format/codec"
@@ -160,3 +161,9 @@ func (p *Packetizer) Frame(audioCodec AudioCodec, frame []byte, ts uint32, emit 
 //
 // Deprecated: Use [TimelineStart].
 const Origin = TimelineStart
+
+// Deprecated: ListState does nothing.
+func (*Packetizer) ListState(*prefetch.List) {}
+
+// Deprecated: ListState does nothing.
+func (*Reader) ListState(*prefetch.List) {}

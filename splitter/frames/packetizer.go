@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"weir/proxy/prefetch"
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
 )
@@ -157,6 +156,3 @@ func appendAudioHeader(b []byte, audioCodec AudioCodec, size, at, fragmentSize i
 	}
 	return b
 }
-
-// ListState implements prefetch.Lister.
-func (p *Packetizer) ListState(l *prefetch.List) { l.Add(p.pkt) }

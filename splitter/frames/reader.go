@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/prefetch"
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/rtpjpeg"
@@ -269,12 +268,4 @@ func (r *Reader) Errors() (errs []error) {
 		}
 	}
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-}
-
-// ListState implements prefetch.Lister.
-func (r *Reader) ListState(l *prefetch.List) {
-	l.Add(r.tracks, r.sinks)
-	for _, t := range r.tracks {
-		l.Add(t.video, t.audio, t.sinks[:0])
-	}
 }

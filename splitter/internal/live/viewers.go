@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/prefetch"
 )
 
 // A Viewer is a client that watches a feed. While it is subscribed, it keeps the feed alive and appears in the status.
@@ -167,9 +166,6 @@ func (m *ViewerTrafficMeter) Sent(n int) {
 		m.ticket.Sent(n)
 	}
 }
-
-// ListState implements prefetch.Lister.
-func (m *ViewerTrafficMeter) ListState(l *prefetch.List) { l.Add(m.ticket, m.path) }
 
 // Jumped counts that the viewer fell behind and skipped to a later keyframe.
 func (m *ViewerTrafficMeter) Jumped() {

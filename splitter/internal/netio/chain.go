@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/prefetch"
 	"weir/splitter/flow"
 )
 
@@ -152,9 +151,4 @@ func (c *StreamConn) leaveNonblocking() error {
 		return c.Send(rest)
 	}
 	return nil
-}
-
-// ListState implements prefetch.Lister.
-func (r *fanoutWriter[P]) ListState(l *prefetch.List) {
-	l.Add(r.ChainViewer, r.Meter, r.Conn, r.Conn.nonblocking, r.Conn.conn, r.Conn.nonblocking.raw)
 }

@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy/event"
-	"weir/proxy/prefetch"
 	"weir/proxy/rtp"
 	"weir/proxy/stream"
 	"weir/splitter/flow"
@@ -104,9 +103,6 @@ func (s *inputSink) EnableDirect() { s.isDirect = true }
 
 // IsIdle is false for a standby, since a failover would add whatever waits in its socket to the viewers' latency.
 func (s *inputSink) IsIdle() bool { return s.session.shownBy.Load() > 0 && s.Flow.IsIdle() }
-
-// ListState implements prefetch.Lister.
-func (s *inputSink) ListState(l *prefetch.List) { l.Add(s.Flow, &s.session.activity) }
 
 // Packet implements live.Sink.
 func (s *inputSink) Packet(track int, pkt []byte, now time.Time) {

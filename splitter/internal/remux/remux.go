@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/prefetch"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/frames"
@@ -339,6 +338,3 @@ func (o *PackagerOutput[P]) Reset() {
 		o.end()
 	}
 }
-
-// ListState implements prefetch.Lister.
-func (o *PackagerOutput[P]) ListState(l *prefetch.List) { l.Add(o.Viewers) }

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"weir/proxy"
-	"weir/proxy/prefetch"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/frames"
@@ -254,21 +253,3 @@ func (g *guardedSink) Flush() {
 		f.Flush()
 	}
 }
-
-// ListState implements prefetch.Lister.
-func (s *Stage) ListState(l *prefetch.List) {
-	members := s.members.Load()
-	l.Add(members, *members, &s.feed.Log)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l.Add(s.readers)
-}
-
-// ListState implements prefetch.Lister.
-func (r *stageReader) ListState(l *prefetch.List) { l.Add(r.Reader) }
-
-// ListState implements prefetch.Lister.
-func (m *Member) ListState(l *prefetch.List) { l.Add(m.output) }
-
-// ListState implements prefetch.Lister.
-func (g *guardedSink) ListState(l *prefetch.List) { l.Add(g.Sink) }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
-	"weir/proxy/prefetch"
 	"weir/proxy/rtp"
 	"weir/splitter/chain"
 	"weir/splitter/frames"
@@ -396,6 +395,3 @@ func (p *Packager) Start(ctx context.Context) *Burst { return p.tracker.Start(ct
 
 // Skip returns the burst at which a viewer continues whose next one is b. That is b, unless the viewer is far behind.
 func (p *Packager) Skip(b *Burst) *Burst { return p.tracker.Skip(b) }
-
-// ListState implements prefetch.Lister.
-func (p *Packager) ListState(l *prefetch.List) { l.Add(p.video, p.audio, p.buf, p.tracker) }

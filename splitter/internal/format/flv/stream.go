@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"weir/proxy/prefetch"
 	"weir/proxy/sdp"
 )
 
@@ -111,10 +110,4 @@ func (s *Stream) flush(to Sink) error {
 		}
 	}
 	return err
-}
-
-// ListState implements prefetch.Lister.
-func (s *Stream) ListState(l *prefetch.List) {
-	d := &s.Demuxer
-	l.Add(d.held, d.video.format, d.audio.format, &d.video.out, &d.audio.out)
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weir/proxy/poison"
-	"weir/proxy/prefetch"
 	"weir/proxy/tcp"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
@@ -89,11 +88,6 @@ func (r *mediaReader) serve(s *flv.Stream, to live.Sink, step func() error) erro
 		return err
 	}
 	return r.conn.socket.Serve(r.conn.in.r, r)
-}
-
-// ListState implements prefetch.Lister.
-func (r *mediaReader) ListState(l *prefetch.List) {
-	l.Add(r.conn, r.conn.Conn, r.conn.in.streams, r.stream, r.sink)
 }
 
 // maxPooledBody is the capacity of the largest message buffer that another connection may get, in bytes.
