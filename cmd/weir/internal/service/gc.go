@@ -3,7 +3,6 @@ package service
 import (
 	"context"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -29,18 +28,6 @@ const (
 	maxGCPercent = 500
 )
 
-// Streams whose slabs are reused allocate almost nothing. A process that has stayed below quietAllocation per
-// gcPaceInterval for quietDelay gets only the headroom that it fills in quietGCPeriod. It returns the garbage of its
-// last burst to the system, unless it would soon need that memory again.
-const (
-	quietAllocation = 1 << 20 // bytes, or a hundredth of the live heap
-	quietDelay      = 2500 * time.Millisecond
-	quietGCPeriod   = 20 * time.Second
-	quietGCHeadroom = 3 << 20          // the least, in bytes, or a quarter of those that a collection scans
-	minReleaseTTL   = 90 * time.Second // the least time in which the process allocates as much again
-	releaseInterval = 30 * time.Second // the least, on average, since a release takes two collections
-)
-
 // gcPaceInterval is how often PaceGC looks at the heap.
 const gcPaceInterval = time.Second
 
@@ -52,27 +39,18 @@ func LimitHeap() {
 	}
 }
 
-// PaceGC adjusts the garbage collector's target percentage and the heap's page size until ctx is done. It does nothing
-// if the environment sets GOGC.
+// PaceGC adjusts the garbage collector's target percentage to the heap until ctx is done. It does nothing if the
+// environment sets GOGC.
 func PaceGC(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
 	var pacer gcPacer
-	pages := newHugePages()
-	for current := 100; pacer.sleep(ctx, gcPaceInterval); {
-		heap := readHeap()
-		percent, canRelease := pacer.next(heap, time.Now())
-		if percent != current {
+	for current := 100; proxy.Sleep(ctx, gcPaceInterval); {
+		if percent := pacer.next(readHeap(), time.Now()); percent != current {
 			debug.SetGCPercent(percent) // stops the world
 			current = percent
 		}
-		if canRelease {
-			runtime.GC() // a sync.Pool keeps its surplus for one collection
-			debug.FreeOSMemory()
-		}
-		pages.collapse(heap.live)
-		pages.collapseCode(heap.allocated)
 	}
 }
 
@@ -93,64 +71,22 @@ func readHeap() heapSizes {
 
 // A gcPacer follows the rate of allocation.
 type gcPacer struct {
-	allocated            uint64 // heapSizes.allocated at lastCall
-	burst                uint64 // bytes allocated since the process was last quiet
-	steps                uint64 // the quiet headroom, in units of quietGCHeadroom, so that GOGC rarely changes
-	lastCall             time.Time
-	lastBusy, lastActive time.Time
-	releases             [2]time.Time // the newest first; a start and the first clients need one each
-	isQuiet              bool
+	allocated uint64 // heapSizes.allocated at the last call of next
+	lastBusy  time.Time
 }
 
-// sleep waits for d, and reports false if ctx is done. In a quiet process, a collection ends the wait: it may be the
-// start of a burst, which would fill the small headroom dozens of times.
-func (p *gcPacer) sleep(ctx context.Context, d time.Duration) bool {
-	wait, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if p.isQuiet {
-		defer runtime.AddCleanup(new(*byte), func(cancel context.CancelFunc) { cancel() }, cancel).Stop()
-	}
-	proxy.Sleep(wait, d)
-	return ctx.Err() == nil
-}
-
-// next returns the GOGC value for the next gcPaceInterval, and whether there is garbage to release.
-func (p *gcPacer) next(heap heapSizes, now time.Time) (percent int, canRelease bool) {
-	recent := heap.allocated - p.allocated
-	if recent >= minGCHeadroom {
+// next returns the GOGC value for the next gcPaceInterval.
+func (p *gcPacer) next(heap heapSizes, now time.Time) int {
+	if heap.allocated-p.allocated >= minGCHeadroom {
 		p.lastBusy = now
 	}
-	if recent >= max(quietAllocation, heap.live/100) {
-		p.lastActive, p.burst = now, p.burst+recent
-	}
-	if now.Sub(p.lastCall) >= gcPaceInterval { // a shorter wait does not show the rate
-		p.steps = max(recent*uint64(quietGCPeriod/gcPaceInterval)/quietGCHeadroom, 1)
-	}
-	p.allocated, p.lastCall, p.isQuiet = heap.allocated, now, now.Sub(p.lastActive) > quietDelay
-	percent = min(max(heap.percentOf(max(minGCHeadroom, scannedHeadroom*heap.scanned)), minGCPercent), 100)
-	if p.isQuiet {
-		headroom := max(p.steps*quietGCHeadroom, heap.scanned/4)
-		return min(max(heap.percentOf(headroom), 1), percent), p.endBurst(heap.live, recent, now)
-	}
+	p.allocated = heap.allocated
+	headroom := max(minGCHeadroom, scannedHeadroom*heap.scanned)
+	percent := min(max(heap.percentOf(headroom), minGCPercent), 100)
 	if now.Sub(p.lastBusy) < busyTTL {
 		percent = max(percent, min(heap.percentOf(minGCHeadroom), maxGCPercent))
 	}
-	return percent, false
-}
-
-// endBurst reports whether a quiet process, which has just allocated recent bytes, should release its last burst.
-func (p *gcPacer) endBurst(live, recent uint64, now time.Time) bool {
-	if now.Sub(p.releases[1]) < 2*releaseInterval {
-		return false
-	}
-	isLarge := p.burst > max(quietGCHeadroom, live/10)
-	staysFree := p.steps == 1 || p.burst > recent*uint64(minReleaseTTL/gcPaceInterval)
-	p.burst = 0
-	if !isLarge || !staysFree {
-		return false
-	}
-	p.releases = [2]time.Time{now, p.releases[0]}
-	return true
+	return percent
 }
 
 // percentOf returns the GOGC value that leaves the given headroom.
