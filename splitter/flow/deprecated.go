@@ -144,3 +144,9 @@ func (*Forwarder) ListState(*prefetch.List) {}
 
 // Deprecated: ListState does nothing.
 func (*ReceiverGroup) ListState(*prefetch.List) {}
+
+// Deprecated: Use [Flow.Packet].
+func (f *Flow) Deliver(track int, pkt []byte, now time.Time) { f.Packet(track, pkt, now) }
+
+// Deprecated: Use [ReceiverGroup.Publish].
+func (g *ReceiverGroup) Deliver(DatagramBatch) { g.Publish() }

@@ -48,11 +48,6 @@ type fanoutWorker struct {
 	wake chan struct{} // capacity 1
 	log  *zap.Logger   // for panics; may be nil
 
-	serving   sync.Mutex           // held by the worker's goroutine, or by a source that stands in for it
-	newBatch  func() DatagramBatch // nil unless the worker runs
-	batch     DatagramBatch
-	receivers []Receiver // reused for each shard
-
 	mu    sync.Mutex
 	queue []*receiverShard
 }
@@ -60,7 +55,6 @@ type fanoutWorker struct {
 // A receiverShard is the subset of a flow's receivers that one worker serves.
 type receiverShard struct {
 	w      *fanoutWorker
-	set    *receiverShardSet
 	isUsed atomic.Bool // it has receivers
 	queued atomic.Bool
 
@@ -78,56 +72,30 @@ func newWorkers(n int) []*fanoutWorker {
 
 // run serves queued shards until ctx is done.
 func (w *fanoutWorker) run(ctx context.Context, newBatch func() DatagramBatch) {
-	w.setBatch(newBatch, newBatch())
-	defer w.setBatch(nil, nil)
+	b := newBatch()
+	var receivers []Receiver // reused for each shard
 	var queue []*receiverShard
 	for proxy.Wait(ctx, w.wake) {
 		queue = w.dequeue(queue)
-		w.serving.Lock()
 		for _, s := range queue {
 			s.queued.Store(false) // before flushing, so that any later publication queues it again
-			w.serve(s)
+			receivers = s.snapshot(receivers)
+			more := s.flush(receivers, b)
+			clear(receivers) // do not keep departed receivers alive
+			if !w.send(b) {
+				b = newBatch()
+			}
+			if more {
+				s.enqueue() // after the other shards
+			}
 		}
-		w.serving.Unlock()
 	}
 }
 
-func (w *fanoutWorker) setBatch(newBatch func() DatagramBatch, b DatagramBatch) {
-	w.serving.Lock()
-	defer w.serving.Unlock()
-	w.newBatch, w.batch = newBatch, b
-}
-
-// tryServe flushes a shard on the calling goroutine, unless the worker is busy or does not run.
-func (w *fanoutWorker) tryServe(s *receiverShard) (ok bool) {
-	if !w.serving.TryLock() {
-		return false
-	}
-	defer w.serving.Unlock()
-	if w.newBatch == nil {
-		return false
-	}
-	w.serve(s)
-	return true
-}
-
-// serve flushes a shard once. w.serving must be held.
-func (w *fanoutWorker) serve(s *receiverShard) {
-	w.receivers = s.snapshot(w.receivers)
-	more := s.flush(w.receivers, w.batch)
-	clear(w.receivers) // do not keep departed receivers alive
-	if !w.send() {
-		w.batch = w.newBatch()
-	}
-	if more {
-		s.enqueue() // after the other shards
-	}
-}
-
-// send sends the batch. It reports false after a panic, which leaves the batch in an unknown state.
-func (w *fanoutWorker) send() (ok bool) {
+// send sends a batch. It reports false after a panic, which leaves the batch in an unknown state.
+func (w *fanoutWorker) send(b DatagramBatch) (ok bool) {
 	defer proxy.Recover(w.log, proxy.ScopeFanout, nil)
-	w.batch.Send()
+	b.Send()
 	return true
 }
 
@@ -204,23 +172,18 @@ func (s *receiverShard) needsPackets() bool {
 type receiverShardSet struct {
 	shards []*receiverShard
 	next   atomic.Uint32
-	count  atomic.Int32 // of the receivers in all shards
-	state  atomic.Int32 // uncorked, corked or pending
 }
 
 func newReceiverShardSet(workers []*fanoutWorker) *receiverShardSet {
 	f := &receiverShardSet{}
 	for _, w := range workers {
-		f.shards = append(f.shards, &receiverShard{w: w, set: f})
+		f.shards = append(f.shards, &receiverShard{w: w})
 	}
 	return f
 }
 
-// publish wakes the workers that have receivers of the flow, unless the set is corked. It does not block.
+// publish wakes the workers that have receivers of the flow. It does not block.
 func (set *receiverShardSet) publish() {
-	if set.state.CompareAndSwap(corked, pending) || set.state.Load() == pending {
-		return
-	}
 	for _, s := range set.shards {
 		if s.hasReceivers() {
 			s.enqueue()
@@ -228,11 +191,13 @@ func (set *receiverShardSet) publish() {
 	}
 }
 
-func (set *receiverShardSet) hasReceivers() bool { return set.count.Load() > 0 }
+func (set *receiverShardSet) hasReceivers() bool {
+	return slices.ContainsFunc(set.shards, (*receiverShard).hasReceivers)
+}
 
 // isIdle reports whether no receiver needs packets at once.
 func (set *receiverShardSet) isIdle() bool {
-	return !set.hasReceivers() || !slices.ContainsFunc(set.shards, (*receiverShard).needsPackets)
+	return !slices.ContainsFunc(set.shards, (*receiverShard).needsPackets)
 }
 
 // add assigns a receiver to the next worker, round robin, and returns a function that removes it.
@@ -242,7 +207,6 @@ func (set *receiverShardSet) add(r Receiver) (remove func()) {
 	defer s.mu.Unlock()
 	s.receivers = append(s.receivers, r)
 	s.isUsed.Store(true)
-	set.count.Add(1)
 	return func() { s.remove(r) }
 }
 
@@ -252,6 +216,5 @@ func (s *receiverShard) remove(r Receiver) {
 	if i := slices.Index(s.receivers, r); i >= 0 {
 		s.receivers = slices.Delete(s.receivers, i, i+1)
 		s.isUsed.Store(len(s.receivers) > 0)
-		s.set.count.Add(-1)
 	}
 }

@@ -16,7 +16,7 @@
 // than 1 MiB behind skips to the newest keyframe.
 //
 // Lock order: Flow.mu comes before that of a flow to which it forwards, and before receiverShard.mu, fanoutWorker.mu
-// and catchUpPacketCache.mu. Callers may hold their own locks, except those of Deliver.
+// and catchUpPacketCache.mu. Callers may hold their own locks.
 package flow
 
 import (

@@ -12,10 +12,6 @@ import (
 func (f *Flow) Packet(track int, pkt []byte, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.ingest(track, pkt, now)
-}
-
-func (f *Flow) ingest(track int, pkt []byte, now time.Time) {
 	i := f.trackOf(track)
 	if i < 0 || !isForwardable(pkt) {
 		f.dropped++

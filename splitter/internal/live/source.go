@@ -57,13 +57,6 @@ type TrackAddingSink interface {
 	SetTracks(*sdp.Session)
 }
 
-// A DirectSink is a Sink that can serve a few viewers on the source's goroutine; see flow.Flow.Deliver.
-type DirectSink interface {
-	// EnableDirect promises, before the first packet, that the source calls Packet with valid RTP, one frame at a time,
-	// and without holding a lock.
-	EnableDirect()
-}
-
 // A HandshakeSource is a Source that needs a handshake before Run, as RTSP does. Setup is called first, then Play.
 type HandshakeSource interface {
 	// Setup requests the tracks, and sets Missing in the SDP for those that the server refuses. It returns the

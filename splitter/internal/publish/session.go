@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy/event"
-	"weir/proxy/rtp"
 	"weir/proxy/stream"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
@@ -92,29 +91,16 @@ func originName(role stream.Role) string { return string(role) + " publisher" }
 // An inputSink is the live.Sink of a publisher.
 type inputSink struct {
 	*flow.Flow
-	feed     *live.Feed
-	session  *session
-	isDirect bool
-	observed time.Time // the arrival of a direct source's last frame
+	feed    *live.Feed
+	session *session
 }
-
-// EnableDirect implements live.DirectSink.
-func (s *inputSink) EnableDirect() { s.isDirect = true }
 
 // IsIdle is false for a standby, since a failover would add whatever waits in its socket to the viewers' latency.
 func (s *inputSink) IsIdle() bool { return s.session.shownBy.Load() > 0 && s.Flow.IsIdle() }
 
 // Packet implements live.Sink.
 func (s *inputSink) Packet(track int, pkt []byte, now time.Time) {
-	if s.isDirect {
-		s.Deliver(track, pkt, now)
-		if now.Equal(s.observed) && !rtp.Marker(pkt) { // the frame's last packet follows at once
-			return
-		}
-		s.observed = now
-	} else {
-		s.Flow.Packet(track, pkt, now)
-	}
+	s.Flow.Packet(track, pkt, now)
 	if s.session.activity.observe(s.Arrivals()) != unchanged {
 		s.session.hub.wakeSelector(s.session.path)
 	}

@@ -299,9 +299,9 @@ func (o *PackagerOutput[P]) stop() {
 }
 
 // Flush implements flow.Receiver.
-func (o *PackagerOutput[P]) Flush(b flow.DatagramBatch) (more bool) {
+func (o *PackagerOutput[P]) Flush(flow.DatagramBatch) (more bool) {
 	if o.hasNewOutput() {
-		o.Viewers.Deliver(b)
+		o.Viewers.Publish()
 	}
 	return false
 }

@@ -101,9 +101,6 @@ func (s *source) Follow(previous live.ResumableSource) {
 // Run implements live.Source. After flv.ErrTracksChanged, the source can be described and run again.
 func (s *source) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, s.abort)()
-	if d, ok := to.(live.DirectSink); ok {
-		d.EnableDirect()
-	}
 	if r, ok := s.stream.Tags.(batchingReader); ok {
 		s.stream.Arrival = r.arrival
 		s.stream.Serve = func(step func() error) error { return r.serve(&s.stream, to, step) }
