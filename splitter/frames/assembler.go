@@ -1,12 +1,9 @@
 package frames
 
 import (
-	"sync"
-
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpav1"
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpvp9"
 
-	"weir/proxy/poison"
 	"weir/proxy/rtp"
 )
 
@@ -16,12 +13,11 @@ const maxFrameSize = 16 << 20
 // A videoFrameAssembler builds one video frame at a time from RTP payloads, in the form of an MP4 sample.
 type videoFrameAssembler struct {
 	partialFrame
-	codec    rtp.Codec
-	sets     [][]byte // the latest parameter sets, from the SDP or in band
-	scratch  []byte
-	isPooled bool // data comes from frameBuffers
-	av1      rtpav1.Decoder
-	vp9      rtpvp9.Decoder
+	codec   rtp.Codec
+	sets    [][]byte // the latest parameter sets, from the SDP or in band
+	scratch []byte
+	av1     rtpav1.Decoder
+	vp9     rtpvp9.Decoder
 
 	nalCount      uint
 	hasStartCodes bool // one of those NAL units had an Annex B start code
@@ -52,27 +48,8 @@ type partialFrame struct {
 // reset starts a new frame, and reuses the buffer.
 func (a *videoFrameAssembler) reset() { a.partialFrame = partialFrame{data: a.data[:0]} }
 
-// frameBuffers lets the streams whose frames are not held share a few buffers, which stay in the CPU's cache. That saves
-// 3% of the CPU for 200 streams with an FLV viewer.
-var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// maxPooledFrame is the capacity of the largest buffer that another stream may get, in bytes.
-const maxPooledFrame = 1 << 20
-
-// release discards the data of a frame that has been used, and takes later buffers from the pool.
-func (a *videoFrameAssembler) release() {
-	if cap(a.data) <= maxPooledFrame {
-		poison.Fill(a.data)
-		frameBuffers.Put(new(a.data[:0]))
-	}
-	a.data, a.isPooled = nil, true
-}
-
 // add appends the payload of an RTP packet.
 func (a *videoFrameAssembler) add(pkt []byte) {
-	if a.isPooled && a.data == nil {
-		a.data = *frameBuffers.Get().(*[]byte)
-	}
 	switch p := rtp.Payload(pkt); {
 	case len(p) == 0:
 	case len(a.data) > maxFrameSize || a.buffered > maxFrameSize:

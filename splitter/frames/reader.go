@@ -164,9 +164,6 @@ func (r *Reader) pushVideo(t *trackReader, pkt []byte) {
 	if f, ok := t.video.takeEarly(); ok {
 		r.frame = f
 		t.writeTo(&r.frame, IsEager)
-		if !slices.ContainsFunc(t.sinks, func(s Sink) bool { return !IsEager(s) }) {
-			t.video.current.release()
-		}
 	}
 }
 
@@ -232,10 +229,6 @@ func (r *Reader) Merge(o *Reader) (ok bool) {
 	for _, t := range o.tracks {
 		if ours := r.track(t.ID); ours != nil {
 			ours.sinks = append(ours.sinks, t.sinks...)
-			if t.video != nil && ours.video.current.isPooled { // it lacks the frames that the new sinks are still to get
-				ours.video = t.video
-				r.useClock(ours)
-			}
 			continue
 		}
 		r.tracks = append(r.tracks, t)

@@ -33,7 +33,7 @@ func (*frameList) Tracks() []media.Track       { return []media.Track{media.Vide
 func (l *frameList) IsEager() bool             { return l.isEager }
 func (l *frameList) WriteFrame(f *media.Frame) { l.frames = append(l.frames, string(f.Data)) }
 
-// A reader with only eager sinks keeps no frames. A sink that needs them can join it at any packet all the same.
+// A sink that is not eager can join a reader with only eager sinks at any packet.
 func TestMergeIntoEagerReader(t *testing.T) {
 	const count = 12
 	var packets packetList
@@ -56,8 +56,8 @@ func TestMergeIntoEagerReader(t *testing.T) {
 		r, other := NewReader(&source, eager), NewReader(new(packets[:at]), holding)
 		r.Work(1 << 20)
 		other.Work(1 << 20)
-		if !r.tracks[0].video.current.isPooled || !r.Merge(other) {
-			t.Fatalf("at packet %d, the reader keeps its frames, or does not merge", at)
+		if !r.Merge(other) {
+			t.Fatalf("at packet %d, the reader does not merge", at)
 		}
 		source = packets[at:]
 		r.Work(1 << 20)
@@ -66,18 +66,6 @@ func TestMergeIntoEagerReader(t *testing.T) {
 		}
 		if len(eager.frames) != count || !slices.Equal(eager.frames[:count-1], want.frames) {
 			t.Errorf("merged at packet %d, the eager sink got %q", at, eager.frames)
-		}
-	}
-}
-
-func TestSharedFrameBuffersAreBounded(t *testing.T) {
-	var a videoFrameAssembler
-	a.data = make([]byte, maxPooledFrame+1)
-	a.release()
-	for size := 1; size > 0; { // until the pool is empty
-		size = cap(*frameBuffers.Get().(*[]byte))
-		if size > maxPooledFrame {
-			t.Errorf("another stream gets a buffer of %d bytes", size)
 		}
 	}
 }
