@@ -86,37 +86,9 @@ func (r *Route) hasPrefixOf(suffix string) bool {
 // before the first request.
 func (s *Router) Handle(routes ...Route) {
 	for _, r := range routes {
-		s.routes.add(&r)
+		s.routes = append(s.routes, &r)
 	}
 }
-
-// A routeTable lists routes in the order of their registration. It spares a request most of them: each is a cache miss.
-type routeTable struct {
-	resolvers []*Route
-	byInitial [32][]*Route // all, by the initialOf the names that they may match
-}
-
-// initialOf returns a hash of the first character of a file name such as "/live.mp4", or of an extension.
-func initialOf(name string) int {
-	if len(name) < 2 {
-		return 0
-	}
-	return int(name[1]) % len(routeTable{}.byInitial)
-}
-
-func (t *routeTable) add(r *Route) {
-	if r.Resolve != nil {
-		t.resolvers = append(t.resolvers, r)
-	}
-	for i := range t.byInitial {
-		if r.isExtension() || i == initialOf(r.Suffix+r.Prefix) {
-			t.byInitial[i] = append(t.byInitial[i], r)
-		}
-	}
-}
-
-// candidates returns the routes that may match a file name, or the Suffix of a proxy.Route.
-func (t *routeTable) candidates(name string) []*Route { return t.byInitial[initialOf(name)] }
 
 // Resolve implements proxy.Resolver. It is the only place where a URL is mapped to a stream.
 func (s *Router) Resolve(method, path string) proxy.Route {
@@ -131,7 +103,10 @@ func (s *Router) Resolve(method, path string) proxy.Route {
 	if s.isChannelList(path) {
 		return proxy.Route{Kind: proxy.RouteChannelList}
 	}
-	for _, r := range s.routes.resolvers {
+	for _, r := range s.routes {
+		if r.Resolve == nil {
+			continue
+		}
 		if stream := r.Resolve(path); stream != "" {
 			return proxy.Route{Kind: r.Kind, Stream: stream, Exists: true}
 		}
@@ -161,7 +136,7 @@ func isRead(method string) bool { return method == http.MethodGet || method == h
 
 // resolveOwn tries the routes that have a Suffix or a Prefix. slash is the index of the last slash in path.
 func (s *Router) resolveOwn(method, path string, slash int) (route proxy.Route, ok bool) {
-	for _, r := range s.routes.candidates(path[slash:]) {
+	for _, r := range s.routes {
 		suffix := r.match(path[slash:], slash == 0)
 		if suffix != "" && (isRead(method) || slices.Contains(r.Methods, method)) &&
 			(r.IsFor == nil || r.IsFor(path[:slash])) {
@@ -183,7 +158,7 @@ func (s *Router) resolveMount(paths ...string) proxy.Route {
 
 // rootEntry returns the AtRoot route whose Suffix is path, or nil.
 func (s *Router) rootEntry(path string) *Route {
-	for _, r := range s.routes.candidates(path) {
+	for _, r := range s.routes {
 		if r.AtRoot && r.Suffix == path {
 			return r
 		}
@@ -217,7 +192,7 @@ func (s *Router) resolved(v *proxy.Viewer, method, path string) proxy.Route {
 
 // entry returns the registered Route that Resolve matched to produce route, or nil.
 func (s *Router) entry(route proxy.Route) *Route {
-	for _, r := range s.routes.candidates(route.Suffix) {
+	for _, r := range s.routes {
 		if r.Kind == route.Kind && (r.Prefix == "" && r.Suffix == route.Suffix || r.hasPrefixOf(route.Suffix)) {
 			return r
 		}
@@ -227,7 +202,7 @@ func (s *Router) entry(route proxy.Route) *Route {
 
 // reserved returns the route whose Prefix matches the start of suffix, or nil.
 func (s *Router) reserved(suffix string) *Route {
-	for _, r := range s.routes.candidates(suffix) {
+	for _, r := range s.routes {
 		if r.hasPrefixOf(suffix) {
 			return r
 		}

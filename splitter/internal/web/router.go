@@ -55,7 +55,7 @@ type Router struct {
 	Thumbnails *Thumbnails
 
 	cfg     Config
-	routes  routeTable
+	routes  []*Route
 	files   fileExistenceCache
 	sources catalogCache
 	exports listExports

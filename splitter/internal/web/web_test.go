@@ -42,14 +42,14 @@ func FuzzParseEmbedSites(f *testing.F) {
 }
 
 // The earlier route wins, whether it has an extension, a prefix or a whole name.
-func TestRouteTableKeepsOrder(t *testing.T) {
+func TestRoutesKeepOrder(t *testing.T) {
 	var s Router
 	s.Handle(Route{Suffix: "/clip.ts"}, Route{Suffix: ".ts"}, Route{Prefix: "/weir_"}, Route{Suffix: "/"})
 	for name, want := range map[string]string{
 		"/clip.ts": "/clip.ts .ts ", "/weir_1.ts": ".ts /weir_ ", "/ü.ts": ".ts ", "/": "/ ", "/Weir_1": "",
 	} {
 		got := ""
-		for _, r := range s.routes.candidates(name) {
+		for _, r := range s.routes {
 			if r.match(name, false) != "" {
 				got += r.Suffix + r.Prefix + " "
 			}
