@@ -53,7 +53,7 @@ type FastResponse struct {
 	// IsShared promises that the bytes of Body are not modified for as long as there is a reference to them. Responses
 	// with the same buffers may then be sent from one copy in the kernel.
 	IsShared bool
-	// IsPopular expects many such responses, so that the copy is made at once. Wait may set it.
+	// Deprecated: IsPopular has no effect.
 	IsPopular bool
 
 	// Wait, if not nil, blocks until Header and Body are set or soon after ctx is done. It serves responses that are

@@ -157,7 +157,7 @@ func (h *fastPathLogHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 		x.Done = x.done
 	}
 	x.inner, x.entry, x.Header, x.Body = inner, newEntry(p.Viewer, "HTTP/1.1"), inner.Header, inner.Body
-	x.ZeroCopy, x.IsShared, x.IsPopular = inner.ZeroCopy, inner.IsShared, inner.IsPopular
+	x.ZeroCopy, x.IsShared = inner.ZeroCopy, inner.IsShared
 	if x.Wait = nil; inner.Wait != nil {
 		x.Wait = x.wait
 	}
@@ -167,7 +167,7 @@ func (h *fastPathLogHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 // wait implements FastResponse.Wait.
 func (r *loggingFastResponse) wait(ctx context.Context) {
 	r.inner.Wait(ctx)
-	r.Header, r.Body, r.IsPopular = r.inner.Header, r.inner.Body, r.inner.IsPopular
+	r.Header, r.Body = r.inner.Header, r.inner.Body
 }
 
 var cacheStatus = []byte("\r\nCache-Status: ")

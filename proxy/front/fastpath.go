@@ -335,7 +335,7 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 	case h.ZeroCopy:
 		sent, err = c.writePlain(tcp.WritePages)
 	case h.IsShared:
-		sent, err = c.writePlain(tcp.SharedWriter(h.Body, h.IsPopular))
+		sent, err = c.writePlain(tcp.BodyWriter(h.Body))
 	default:
 		sent, err = c.writePlain(tcp.WriteBuffers)
 	}

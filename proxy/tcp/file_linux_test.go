@@ -18,28 +18,15 @@ import (
 // popularBody sends body often enough, and returns its state.
 func popularBody(t *testing.T, body net.Buffers) *bodyFile {
 	for range minFileHits {
-		SharedWriter(body, false)
+		BodyWriter(body)
 	}
 	key := bodyKey{unsafe.SliceData(body[0]), unsafe.SliceData(body[len(body)-1]), sizeOf(body)}
-	b, _ := countHit(key, false)
+	b, _ := countHit(key)
 	t.Cleanup(func() { forget(key, b) })
 	return b
 }
 
-// A body that is expected to be popular gets its file at the first response, and only once.
-func TestPopularBodyIsFilledAtOnce(t *testing.T) {
-	body := randomMedia()
-	key := bodyKey{&body[0], &body[0], int64(len(body))}
-	for hit := range 2 * minFileHits {
-		b, mustFill := countHit(key, true)
-		t.Cleanup(func() { forget(key, b) })
-		if mustFill != (hit == 0) {
-			t.Errorf("hit %d fills the file: %t", hit, mustFill)
-		}
-	}
-}
-
-func TestSharedWriter(t *testing.T) {
+func TestBodyWriter(t *testing.T) {
 	media := randomMedia()
 	for _, expires := range []bool{false, true} {
 		body := net.Buffers{media[:1000], nil, bytes.Clone(media[1000:])}
@@ -96,7 +83,7 @@ func TestBodiesWithTheSameStartAreDistinct(t *testing.T) {
 	popularBody(t, net.Buffers{start, []byte("first")})
 	viewer, c := connPair(t)
 	got, body := readAllLater(viewer), net.Buffers{start, []byte("other")}
-	_, err := SharedWriter(body, false)(c, new(slices.Clone(body)))
+	_, err := BodyWriter(body)(c, new(slices.Clone(body)))
 	c.Close()
 	if b := <-got; err != nil || !bytes.HasSuffix(b, []byte("other")) {
 		t.Errorf("the body ends with %q: %v", b[max(0, len(b)-5):], err)

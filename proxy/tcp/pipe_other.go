@@ -29,5 +29,5 @@ func (*Pipe) Send(*net.TCPConn) (int, error) { return 0, errors.ErrUnsupported }
 // WritePages is WriteBuffers.
 func WritePages(c net.Conn, v *net.Buffers) (int64, error) { return WriteBuffers(c, v) }
 
-// SharedWriter returns WriteBuffers.
-func SharedWriter(net.Buffers, bool) func(net.Conn, *net.Buffers) (int64, error) { return WriteBuffers }
+// BodyWriter returns WriteBuffers.
+func BodyWriter(net.Buffers) func(net.Conn, *net.Buffers) (int64, error) { return WriteBuffers }

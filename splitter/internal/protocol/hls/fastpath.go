@@ -87,16 +87,16 @@ func (r *fastResponse) wait(ctx context.Context) {
 	}
 }
 
-// find returns the requested file, and sets IsPopular.
-func (r *fastResponse) find(ctx context.Context) (a *hls.Response, err error) {
-	a, r.IsPopular = r.out.recent.get(r.name)
-	if a != nil {
+// find returns the requested file.
+func (r *fastResponse) find(ctx context.Context) (*hls.Response, error) {
+	if a := r.out.recent.get(r.name); a != nil {
 		return a, nil
 	}
-	if a, err = r.out.respond(ctx, r.name, directives(r.query)); err == nil {
-		a, r.IsPopular = r.out.recent.share(r.name, a)
+	a, err := r.out.respond(ctx, r.name, directives(r.query))
+	if err != nil {
+		return nil, err
 	}
-	return a, err
+	return r.out.recent.share(r.name, a), nil
 }
 
 // done implements FastResponse.Done.

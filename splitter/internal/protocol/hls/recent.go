@@ -13,20 +13,15 @@ const (
 	recentFileTTL  = 4 * time.Second
 	minRecentFile  = 64 << 10 // bytes; the front copies smaller bodies anyway
 	maxRecentBytes = 64 << 20 // most of them belong to the muxer's window
-	// popularRepeats is from how many repeated requests per second a file is expected to be sent often. The number of
-	// players does not show that, since those behind one proxy may count as one.
-	popularRepeats = 50
 )
 
 // recentFiles holds the segments and parts that a feed has just served, so that all players get the same buffers. The
 // front recognizes a shared body by those, but a muxer writes the moof box of a single track for each request. The zero
 // value is ready to use.
 type recentFiles struct {
-	mu        sync.Mutex
-	byName    map[string]recentFile
-	bytes     int
-	repeats   int  // since the last sweep
-	isPopular bool // there were popularRepeats between the last two sweeps
+	mu     sync.Mutex
+	byName map[string]recentFile
+	bytes  int
 }
 
 type recentFile struct {
@@ -34,31 +29,23 @@ type recentFile struct {
 	expires time.Time
 }
 
-// get returns a recent file or nil, and whether many more requests for it are expected.
-func (r *recentFiles) get(name string) (_ *hls.Response, isPopular bool) {
+// get returns a recent file, or nil.
+func (r *recentFiles) get(name string) *hls.Response {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.repeat(name)
-}
-
-func (r *recentFiles) repeat(name string) (_ *hls.Response, isPopular bool) {
-	f, ok := r.byName[name]
-	if ok {
-		r.repeats++
-	}
-	return f.Response, ok && r.isPopular
+	return r.byName[name].Response
 }
 
 // share returns a, or what a concurrent request has stored first. All low-latency players wait for a part together.
-func (r *recentFiles) share(name string, a *hls.Response) (_ *hls.Response, isPopular bool) {
+func (r *recentFiles) share(name string, a *hls.Response) *hls.Response {
 	size := a.Size()
 	if size < minRecentFile || a.Keeps == 0 || isPlaylist(name) {
-		return a, false
+		return a
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if first, isPopular := r.repeat(name); first != nil {
-		return first, isPopular
+	if first, ok := r.byName[name]; ok {
+		return first.Response
 	}
 	if r.byName == nil {
 		r.byName = map[string]recentFile{}
@@ -67,14 +54,13 @@ func (r *recentFiles) share(name string, a *hls.Response) (_ *hls.Response, isPo
 		r.byName[strings.Clone(name)] = recentFile{a, time.Now().Add(recentFileTTL)}
 		r.bytes += size
 	}
-	return a, false
+	return a
 }
 
 // sweep drops the files that have expired by a time. It is called once per second.
 func (r *recentFiles) sweep(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.isPopular, r.repeats = r.repeats >= popularRepeats, 0
 	for name, f := range r.byName {
 		if !now.Before(f.expires) {
 			delete(r.byName, name)

@@ -17,9 +17,9 @@ func newSegment() *hls.Response {
 
 func TestPlayersShareARecentFile(t *testing.T) {
 	var files recentFiles
-	first, _ := files.share("/seg1.m4s", newSegment())
-	concurrent, _ := files.share("/seg1.m4s", newSegment())
-	if later, _ := files.get("/seg1.m4s"); concurrent != first || later != first {
+	first := files.share("/seg1.m4s", newSegment())
+	concurrent := files.share("/seg1.m4s", newSegment())
+	if later := files.get("/seg1.m4s"); concurrent != first || later != first {
 		t.Error("players get different buffers")
 	}
 	files.share(manifestName, newSegment())
@@ -29,29 +29,12 @@ func TestPlayersShareARecentFile(t *testing.T) {
 	}
 }
 
-// A file that a single player requests is never worth a copy in the kernel, however busy its stream is.
-func TestOnlyRepeatedFilesArePopular(t *testing.T) {
-	var files recentFiles
-	files.share("/seg0.m4s", newSegment())
-	for i, repeats := range []int{popularRepeats - 1, popularRepeats, 0} {
-		for range repeats {
-			files.get("/seg0.m4s")
-		}
-		files.sweep(time.Time{})
-		name := fmt.Sprint("/seg", i+1, ".m4s")
-		_, first := files.share(name, newSegment())
-		if _, second := files.get(name); first || second != (repeats == popularRepeats) {
-			t.Errorf("after %d repeats, the first request is popular: %t, and the second: %t", repeats, first, second)
-		}
-	}
-}
-
 func TestRecentFilesAreBounded(t *testing.T) {
 	var files recentFiles
 	want := maxRecentBytes / len(testSamples)
 	for round := range 2 {
 		for i := range 2 * want {
-			if a, _ := files.share(fmt.Sprint("/seg", round, i), newSegment()); a == nil {
+			if a := files.share(fmt.Sprint("/seg", round, i), newSegment()); a == nil {
 				t.Fatal("a file beyond the bound is not served")
 			}
 		}
