@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Files from an earlier release are served under the viewer's spelling, and survive another restart. Commit 255d6a9
+// Files from an earlier release are served under the viewer's spelling, and survive another restart. Release 1
 // wrote testdata/older after requests for /film(1).mp4?b=2&a=1 and /a+b.mp4.
 func TestLegacyFilesAreServed(t *testing.T) {
 	t.Run("known", func(t *testing.T) { testLegacyFiles(t, 0) })

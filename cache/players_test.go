@@ -125,7 +125,7 @@ func TestRangeOfLongPlaylist(t *testing.T) {
 	}
 }
 
-// A playlist that is on disk as a slice is fetched again. Release 5509a5fe wrote testdata/sliced.
+// A playlist that is on disk as a slice is fetched again. Release 4 wrote testdata/sliced.
 func TestSlicedPlaylistOnDisk(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		dir := t.TempDir()

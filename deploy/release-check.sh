@@ -115,7 +115,7 @@ soak() {
 part_soak() {
 	go build -tags poison -o build/weir-poison ./cmd/weir
 	for seed in ${SEEDS:-1 2 3}; do soak "$seed" -seed "$seed"; done
-	soak upgrade -old 5509a5fe
+	soak upgrade -old "$(awk 'END { print $2 }' deploy/releases.txt)"
 }
 
 # Needs firefox-esr, coturn, gstreamer1.0-nice and gir1.2-gst-plugins-bad-1.0.

@@ -15,6 +15,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -24,13 +25,17 @@ import (
 
 const moduleRoot = "../.."
 
-// releases are the commits whose exported API is a promise.
-var releases = []string{"255d6a9", "041f2c9", "01fd1061", "5509a5fe"}
+// releases returns the commits whose exported API is a promise.
+func releases(t *testing.T) []string {
+	list, err := os.ReadFile("../releases.txt")
+	proxytest.Must(t, err)
+	return regexp.MustCompile(`[0-9a-f]{7,}`).FindAllString(string(list), -1)
+}
 
 func TestReleasedAPIStillCompiles(t *testing.T) {
 	libraries := libraryImporter(t)
 	current := newModule(os.DirFS(moduleRoot), libraries)
-	for _, commit := range releases {
+	for _, commit := range releases(t) {
 		t.Run(commit, func(t *testing.T) {
 			program := generateProgram(t, newModule(archive(t, commit), libraries))
 			uses := strings.Count(program, "\n")

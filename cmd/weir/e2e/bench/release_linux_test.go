@@ -4,6 +4,7 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"flag"
 	"fmt"
@@ -26,7 +27,7 @@ import (
 
 // The benchmarks in this file compare two builds of Weir. With the same binary for both, they measure their own noise.
 var (
-	oldBuild    = flag.String("old", "5509a5fe", "the commit, or the absolute path of the binary, to compare with")
+	oldBuild    = flag.String("old", "", "the commit, or the absolute path of a binary, instead of the last release")
 	newBuild    = flag.String("new", "", "the absolute path of the binary to measure, instead of the working tree")
 	buildRounds = flag.Int("rounds", 3, "how often each build is measured")
 )
@@ -41,11 +42,12 @@ func newBinary(b *testing.B) string {
 
 // builds returns the binaries to compare: the new one, and the old one.
 func builds(b *testing.B) [2]string {
-	binaries := [2]string{newBinary(b), *oldBuild}
-	if !strings.HasPrefix(*oldBuild, "/") {
-		binaries[1] = harness.OptimizedOlderBinary(b, *oldBuild)
+	releases := harness.Releases(b)
+	old := cmp.Or(*oldBuild, releases[len(releases)-1])
+	if !strings.HasPrefix(old, "/") {
+		old = harness.OptimizedOlderBinary(b, old)
 	}
-	return binaries
+	return [2]string{newBinary(b), old}
 }
 
 // figures are the results of one measurement, by unit.

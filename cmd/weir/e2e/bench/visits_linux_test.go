@@ -43,7 +43,7 @@ func BenchmarkViewerChurn(b *testing.B) {
 			"-admin", "127.0.0.1:0", "-splitter.udp", "", "-log.level", "warn"))
 	}
 	all := []*measuredProcess{
-		edge("older", harness.OptimizedOlderBinary(b, harness.Releases[0])), edge("weir", harness.ReleaseBinary(b)),
+		edge("older", harness.OptimizedOlderBinary(b, harness.Releases(b)[0])), edge("weir", harness.ReleaseBinary(b)),
 		{name: "bare", addr: baseline.line(b), pid: baseline.pid},
 	}
 	for b.Loop() {

@@ -76,7 +76,7 @@ func storedBytes(t *testing.T, dir string) (n int64) {
 // TestReadsOlderSourcesAndPurges kills a release after it has stored a source and purged a prefix and a tag.
 // The current binary must have the source, and must not serve what was purged.
 func TestReadsOlderSourcesAndPurges(t *testing.T) {
-	harness.ForEachReleaseSince(t, "041f2c9", readsOlderSourcesAndPurges)
+	harness.ForEachReleaseSince(t, 2, readsOlderSourcesAndPurges)
 }
 
 func readsOlderSourcesAndPurges(t *testing.T, older string) {

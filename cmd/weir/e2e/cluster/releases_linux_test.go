@@ -82,7 +82,7 @@ func runMixedCluster(t *testing.T, older string) {
 // With -cluster.require-tls, nothing is shared with a release without TLS in either direction, and the edge says so.
 func TestMixedClusterRequiringTLS(t *testing.T) {
 	t.Parallel()
-	older := harness.NeedRelease(t, "041f2c9")
+	older := harness.NeedRelease(t, 2)
 	edges := newMixedCluster(t, []string{older, harness.Binary(t)}, "-cluster.require-tls")
 	for i := range mixedPaths {
 		if path := fmt.Sprint("/movie/", i); edges[0].get(path) == edges[1].get(path) {

@@ -82,7 +82,7 @@ func wantEqual(t *testing.T, what string, got, want []string) {
 
 // The current binary reads the sources file of a release, and the release reads it again after a change and a ban.
 func TestReadsOlderSourcesFile(t *testing.T) {
-	harness.ForEachReleaseSince(t, "01fd1061", func(t *testing.T, older string) {
+	harness.ForEachReleaseSince(t, 3, func(t *testing.T, older string) {
 		e := newStoringEdge(t, "-source-file", filepath.Join(t.TempDir(), "sources"))
 		e.start(older)
 		e.addSources()
@@ -99,7 +99,7 @@ func TestReadsOlderSourcesFile(t *testing.T) {
 
 // Likewise for the cluster's sources and bans.
 func TestReadsOlderClusterFile(t *testing.T) {
-	harness.ForEachReleaseSince(t, "01fd1061", func(t *testing.T, older string) {
+	harness.ForEachReleaseSince(t, 3, func(t *testing.T, older string) {
 		e := newStoringEdge(t, "-source-file", filepath.Join(t.TempDir(), "sources")).withCluster("a")
 		e.start(older)
 		e.addSources()
@@ -118,7 +118,7 @@ func TestReadsOlderClusterFile(t *testing.T) {
 
 // A new edge copies the sources and bans of a release, and each edge gets the other's changes.
 func TestMixedClusterSharesSourcesAndBans(t *testing.T) {
-	harness.ForEachReleaseSince(t, "01fd1061", func(t *testing.T, older string) {
+	harness.ForEachReleaseSince(t, 3, func(t *testing.T, older string) {
 		a := newStoringEdge(t).withCluster("older")
 		b := newStoringEdge(t, "-cluster.join", a.Host+harness.GossipPort).withCluster("today")
 		agree := func(entries int) {

@@ -105,7 +105,7 @@ func issuerCertificate(t *testing.T, host string) []byte {
 // TestReadsOlderACMEDirectory starts on the ACME directory of a release. The CA is unreachable, so the
 // certificate can only be the stored one. Temporary copies of keys are removed.
 func TestReadsOlderACMEDirectory(t *testing.T) {
-	harness.ForEachReleaseSince(t, "041f2c9", readsOlderACMEDirectory)
+	harness.ForEachReleaseSince(t, 2, readsOlderACMEDirectory)
 }
 
 func readsOlderACMEDirectory(t *testing.T, older string) {

@@ -245,7 +245,7 @@ func TestKicksAndBansReachOlderProcesses(t *testing.T) {
 }
 
 func TestUpgradeFromRelease(t *testing.T) {
-	harness.ForEachReleaseSince(t, "5509a5fe", func(t *testing.T, older string) {
+	harness.ForEachReleaseSince(t, 4, func(t *testing.T, older string) {
 		upgradeCarriesState(t, newStateTestbed(t, older))
 	})
 }
@@ -253,7 +253,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 // This release accepts changes until the new process serves, passes no channels, and cannot disconnect its publishers.
 func TestUpgradeFromReleaseWithoutFreeze(t *testing.T) {
 	t.Parallel()
-	r := newStateTestbed(t, harness.NeedRelease(t, "01fd1061"))
+	r := newStateTestbed(t, harness.NeedRelease(t, 3))
 	edgetest.Publish(t, r.url("/pushed/a"), 'a')
 	encoder := edgetest.Publish(t, r.url("/pushed/b"), 'b')
 	viewer := r.watch("tcp")

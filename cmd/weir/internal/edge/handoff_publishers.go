@@ -35,7 +35,7 @@ const (
 	publisherNew inheritanceState = iota
 	publisherPulled
 	publisherEnded  // it was replaced or banned, or its pull has failed
-	publisherKicked // releases up to 01fd1061 cannot be asked to disconnect it, so it must stay off the air
+	publisherKicked // releases 1 to 3 cannot be asked to disconnect it, so it must stay off the air
 )
 
 // disconnectPublisher ends a publisher in all processes of this node, and reports whether there was one.

@@ -13,7 +13,7 @@ import (
 	"weir/cmd/weir/internal/api"
 )
 
-// copyFromAdminAPI completes the state that an old process of release 01fd1061 has passed. That process omits the log
+// copyFromAdminAPI completes the state that an old process of release 3 has passed. That process omits the log
 // level and the drains of origins, and has gone on accepting changes. The admin port still leads to it, as long as this
 // process does not accept there. Earlier releases lack these routes.
 func (n *Node) copyFromAdminAPI(ctx context.Context) error {

@@ -32,7 +32,7 @@ type upgradeHandoffState struct {
 	Older  []streamHandoffEndpoint
 	Shared []replicated.Entry // the sources and bans of the cluster
 
-	// IsFrozen says that the admin API of the old process accepts no more changes. Releases up to 01fd1061 lack this
+	// IsFrozen says that the admin API of the old process accepts no more changes. Releases 1 to 3 lack this
 	// field and those below.
 	IsFrozen     bool
 	Kicked       []string          // IDs of publishers that are still connected to Older

@@ -8,41 +8,45 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"testing"
 
 	"weir/proxy/proxytest"
 )
 
-// Releases are the commits that users run, oldest first. Their stored files and cluster protocol must keep working.
-var Releases = []string{"255d6a9", "041f2c9", "01fd1061", "5509a5fe"}
+// Releases returns the commits in deploy/releases.txt, starting with release 1.
+func Releases(t testing.TB) []string {
+	list, err := os.ReadFile(filepath.Join(moduleRoot(), "deploy", "releases.txt"))
+	proxytest.Must(t, err)
+	return regexp.MustCompile(`[0-9a-f]{7,}`).FindAllString(string(list), -1)
+}
 
 // allReleases is set by make test-releases. Building the earlier releases takes as long as building the last.
 var allReleases = flag.Bool("releases", false, "test with every release, not only with the last")
 
 // ForEachRelease runs test as a parallel subtest with the binary of each release.
 func ForEachRelease(t *testing.T, test func(t *testing.T, older string)) {
-	ForEachReleaseSince(t, Releases[0], test)
+	ForEachReleaseSince(t, 1, test)
 }
 
 // ForEachReleaseSince is like ForEachRelease, for what the releases before first lack.
-func ForEachReleaseSince(t *testing.T, first string, test func(t *testing.T, older string)) {
+func ForEachReleaseSince(t *testing.T, first int, test func(t *testing.T, older string)) {
 	t.Parallel()
-	for _, commit := range Releases[slices.Index(Releases, first):] {
-		t.Run(commit, func(t *testing.T) {
+	for release := first; release <= len(Releases(t)); release++ {
+		t.Run(fmt.Sprint("release", release), func(t *testing.T) {
 			t.Parallel()
-			test(t, NeedRelease(t, commit))
+			test(t, NeedRelease(t, release))
 		})
 	}
 }
 
-// NeedRelease is like OlderBinary, but skips the test unless the release is the last one or -releases is set.
-func NeedRelease(t testing.TB, commit string) string {
+// NeedRelease returns the binary of a release. It skips the test unless that is the last one or -releases is set.
+func NeedRelease(t testing.TB, release int) string {
 	t.Helper()
-	if !*allReleases && commit != Releases[len(Releases)-1] {
+	commits := Releases(t)
+	if !*allReleases && release != len(commits) {
 		t.Skip("make test-releases runs this")
 	}
-	return OlderBinary(t, commit)
+	return OlderBinary(t, commits[release-1])
 }
 
 // OlderBinary returns the path of the weir binary of a released commit. It is built once and kept in build/.
