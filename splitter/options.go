@@ -97,6 +97,9 @@ type Options struct {
 	// Decoder is the program that converts keyframes to JPEG. It must accept ffmpeg's arguments. Empty disables JPEG
 	// snapshots.
 	Decoder string // default ffmpeg
+	// AudioConversions limits the processes of Decoder that convert audio. 0 turns conversion off, and -1 derives the
+	// limit from the host's cores and memory.
+	AudioConversions int // default -1
 	// WebRTC enables the routes of WHEP and WHIP. Package front must then serve the listener "webrtc".
 	WebRTC bool
 	// WebRTCAddress lists the hosts, each with an optional port, at which peers reach that listener. They are separated
@@ -177,7 +180,10 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		"a `site` whose pages may embed the players, such as https://example.com or *.example.com; repeatable. "+
 			"Without one, all may")
 	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg",
-		"path of the ffmpeg `program` that makes snapshot.jpg. Without it, only snapshot.mp4 is available")
+		"path of the ffmpeg `program` that makes snapshot.jpg, and converts audio that would not play")
+	fs.IntVar(&o.AudioConversions, "splitter.audio-conversions", -1,
+		"maximum `number` of ffmpeg processes that convert audio. 0 turns conversion off, and -1 allows 10 per core, "+
+			"but only one per 64 MiB of memory")
 	batchFrom := fs.Uint("splitter.batch-from", 16,
 		"`number` of RTMP and RTSP inputs from which their reads are batched, which saves CPU and adds about 8ms. "+
 			"0 never batches")
@@ -254,6 +260,9 @@ func (o *Options) validate(protocols *protocol.Flags) error {
 	check("-front.embed-site", errorOf(web.ParseEmbedSites(o.EmbedSites)))
 	if o.Linger < 0 {
 		bad("-splitter.linger", o.Linger, "0 or more")
+	}
+	if o.AudioConversions < -1 {
+		bad("-splitter.audio-conversions", o.AudioConversions, "-1 or more")
 	}
 	if o.Wait < 0 {
 		bad("-splitter.reconnect-timeout", o.Wait, "0 or more")

@@ -19,6 +19,7 @@ import (
 	"weir/proxy"
 	"weir/splitter/flow"
 	"weir/splitter/internal/election"
+	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol"
@@ -88,7 +89,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 	env := &protocol.Dependencies{
 		Env: node, Admin: newAdminMux(), Elector: election.NewSenderElector(node.Peers), Decoder: still.New(o.Decoder),
 		Losses: netio.NewUDPDropCounters(node.Metrics), Start: o.Start, WriteTimeout: o.Lag, ReconnectTimeout: o.Wait,
-		Linger: o.Linger,
+		Linger: o.Linger, Converters: ffmpeg.NewPool(ffmpeg.Find(o.Decoder), o.AudioConversions, node.Metrics),
 	}
 	env.VOD, _ = proxy.As[*vod.Library](node.Upstream)
 	pushes, _ := protocol.ParsePushes(o.Push) // validated above
@@ -100,7 +101,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 	s.puller = s.newPuller()
 	env.Publishers = newHub(o, env, s.puller.Pull)
 	feeds := live.RegistryConfig{
-		Pull: env.Publishers.Pull, Publishing: env.Publishers,
+		Pull: env.Publishers.Pull, Publishing: env.Publishers, Converters: env.Converters,
 		Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
 		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""),
 		PastQuery: timeshift.Parameters, StableSSRC: env.Multicast != nil || len(pushes) > 0,

@@ -22,7 +22,7 @@ const (
 	// The layers of the splitter.
 	media = " splitter/flow splitter/frames splitter/chain splitter/mp4 splitter/mpegts splitter/radio splitter/hls " +
 		"splitter/dash splitter/multicast splitter/still splitter/page splitter/internal/page " +
-		"splitter/internal/format/* splitter/internal/loadcache "
+		"splitter/internal/format/* splitter/internal/loadcache splitter/internal/ffmpeg "
 	core   = " splitter/internal/live "
 	shared = " splitter/internal/web splitter/internal/fetch splitter/internal/remux splitter/internal/netio " +
 		"splitter/internal/election splitter/internal/push splitter/internal/publish splitter/internal/vod/... " +

@@ -26,6 +26,7 @@ import (
 	"weir/proxy/source"
 	"weir/proxy/stream"
 	"weir/splitter/flow"
+	"weir/splitter/internal/ffmpeg"
 )
 
 // A PullFunc supplies a feed with media until ctx is done or it gives up. It calls Feed.Attach for each source, and
@@ -35,6 +36,8 @@ type PullFunc func(ctx context.Context, f *Feed) error
 
 // RegistryConfig configures a Registry.
 type RegistryConfig struct {
+	Converters *ffmpeg.Pool // of audio; may be nil
+
 	Pull     PullFunc
 	Pool     *flow.FanoutPool
 	Upstream proxy.Upstream
@@ -430,3 +433,6 @@ func (r *Registry) Metadata(path string) source.Metadata {
 func (r *Registry) sourceConfig(path string) source.Config {
 	return source.Parse(r.catalog.SourceTarget(path))
 }
+
+// Converters returns the pool of processes that convert audio, which may be nil.
+func (r *Registry) Converters() *ffmpeg.Pool { return r.cfg.Converters }

@@ -14,6 +14,7 @@ import (
 	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol/hls"
@@ -222,6 +223,7 @@ type Dependencies struct {
 	Timeshift  *timeshift.Archive // nil without -timeshift.dir and a cluster
 	Elector    *election.SenderElector
 	Decoder    *still.Decoder
+	Converters *ffmpeg.Pool
 
 	UDP       *netio.RTPSocketPair // may be nil
 	Losses    *netio.UDPDropCounters

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"golang.org/x/text/language"
+
+	"weir/splitter/internal/format/codec"
 )
 
 // maxLanguageTag is the length that RFC 5646 §4.4.1 asks implementations to support.
@@ -42,6 +44,9 @@ func Keys(tracks []Track) []string {
 			key = string(t.Codec)
 		}
 		key = strings.Trim(notInKey.ReplaceAllString(strings.ToLower(key+"-"+t.Language+"-"+string(t.Role)), "-"), "-")
+		if t.IsDerived {
+			key += "-" + strings.ToLower(codec.Name(string(t.Codec)))
+		}
 		keys[i] = key
 		for n := 2; slices.Contains(keys[:i], keys[i]); n++ {
 			keys[i] = fmt.Sprint(key, "-", n)

@@ -1,6 +1,6 @@
 // Package media defines the tracks and frames that all formats exchange, and how an output chooses among tracks.
 //
-// Edges exchange nothing but SDP and RTP, so every field of a Track has a form in SDP.
+// Edges exchange nothing but SDP and RTP, so every field of a source's Track has a form in SDP.
 package media
 
 import (
@@ -100,6 +100,8 @@ type Track struct {
 	// IsSidecar marks audio or video that accompanies an MPEG-TS track, and is played only once that is demuxed. Like a
 	// sparse track, it has the low 32 bits of the PTS as RTP timestamps, whatever its ClockRate.
 	IsSidecar bool
+	// IsDerived marks audio that is converted from another track on demand; see Derive. It is in no SDP.
+	IsDerived bool `json:",omitempty"`
 
 	FrameRate float64 // as the sender declares it, or 0
 	BitRate   int     // likewise, in bits per second

@@ -1,0 +1,51 @@
+package ffmpeg
+
+import (
+	"strings"
+
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
+)
+
+// An Encoder describes how ffmpeg writes the audio of a derived track; see media.Derive.
+type Encoder struct {
+	FrameSamples int
+	Delay        int // how many samples of the output precede time 0 of the input
+	// Cut returns the first frame of some output, and what follows. frame is nil if there is no complete one.
+	Cut func(output []byte) (frame, rest []byte)
+
+	options string
+}
+
+// Encoders has the encoders by codec.
+var Encoders = map[media.Codec]*Encoder{
+	// Noise substitution would make the joins between the outputs of two processes audible.
+	media.AAC:  {1024, 1024, cutADTS, "-c:a aac -aac_coder fast -aac_pns 0 -f adts"},
+	media.Opus: {960, 120, cutOpus, "-c:a libopus -application lowdelay -compression_level 5 -vbr off -f data"},
+}
+
+// Args returns the arguments for input in a container, such as "matroska" or "mov". The output has no timestamps: it
+// starts at the input's time 0, and is padded or trimmed wherever it would be 10 ms off. The downmix has the center
+// channel, and does not clip.
+func (e *Encoder) Args(container string) []string {
+	return strings.Fields("-probesize 32 -analyzeduration 1 -copyts -f " + container + " -i pipe:0 -map 0:a:0 " +
+		"-filter_threads 1 -af aresample=48000:async=1:min_hard_comp=0.01:first_pts=0:rematrix_maxval=1 " +
+		"-ac 2 -b:a 128k -threads 1 -flush_packets 1 " + e.options + " pipe:1")
+}
+
+func cutADTS(b []byte) (frame, rest []byte) {
+	_, headerLen, size := codec.ParseADTS(b)
+	if size <= headerLen || size > len(b) {
+		return nil, b
+	}
+	return b[headerLen:size], b[size:]
+}
+
+// cutOpus needs no container, because the bit rate is constant.
+func cutOpus(b []byte) (frame, rest []byte) {
+	const size = media.DerivedBitRate / 8 / 50
+	if len(b) < size {
+		return nil, b
+	}
+	return b[:size], b[size:]
+}
