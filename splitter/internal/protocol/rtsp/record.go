@@ -21,6 +21,7 @@ import (
 	"weir/proxy/sdp"
 	"weir/proxy/wire"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/publish"
 )
 
 const (
