@@ -252,6 +252,7 @@ func TestBackupTakesOverAndPrimaryReturns(t *testing.T) {
 			t.Errorf("alerts after the failback: %+v", alerts)
 		}
 
+		wait(gop) // the backup cannot take over within a GOP that it has already shown
 		primary.freeze()
 		wait(afterFreeze)
 		v.want('b', afterFreeze)
