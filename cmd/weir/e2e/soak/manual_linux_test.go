@@ -22,7 +22,7 @@ const (
 	recovery = 10 * time.Second
 )
 
-const releasePage = "upgrades.md#from-release-5509a5fe"
+const releasePage = "upgrades.md#from-release-4"
 
 // rules lists what a page allows after an event.
 var rules = []struct {
