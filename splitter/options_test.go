@@ -73,7 +73,7 @@ func TestFlags(t *testing.T) {
 	want := Options{Wait: 30 * time.Second, Failback: 30 * time.Second, Lag: 5 * time.Second,
 		Start: "instant", Past: 512 << 20,
 		Timeout: 5 * time.Second, Transport: "auto", Index: "on", MulticastTTL: 1,
-		Decoder: "ffmpeg", TimeshiftDisk: 10 << 30}
+		Decoder: "ffmpeg", AudioConversions: -1, TimeshiftDisk: 10 << 30}
 	if got := m.(*Splitter).opt; got != want {
 		t.Errorf("options %+v, want %+v", got, want)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/flow"
+	"weir/splitter/internal/derive"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/live"
@@ -123,7 +124,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		}
 	}
 	env.Feeds = live.NewRegistry(feeds)
-	env.Feeds.States.Alerts.Add(env.Feeds.BackupAlerts)
+	env.Feeds.States.Alerts.Add(env.Feeds.BackupAlerts, derive.Alerts(env.Feeds))
 	s.changeLadders(func(c *ladderConfig) { c.configured = o.ABR })
 	if env.VOD != nil {
 		env.Feeds.AddStatusProvider(env.VOD)

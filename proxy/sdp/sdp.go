@@ -152,6 +152,9 @@ func payloadType(s string) (pt int, ok bool) {
 func (m *Media) format(pt int) Format {
 	f := Format{PayloadType: pt}
 	f.Encoding, f.ClockRate = staticType(pt)
+	if pt == 10 { // the only static type in stereo
+		f.Channels = "2"
+	}
 	number := strconv.Itoa(pt) + " "
 	for _, l := range m.lines {
 		if v, ok := strings.CutPrefix(l, "a=rtpmap:"+number); ok {
@@ -167,7 +170,7 @@ func (m *Media) format(pt int) Format {
 // parseRTPMap parses an a=rtpmap value such as "H264/90000" or "MPEG4-GENERIC/48000/2".
 func (f *Format) parseRTPMap(v string) {
 	p := strings.Split(strings.TrimSpace(v), "/")
-	f.Encoding = p[0]
+	f.Encoding, f.Channels = p[0], ""
 	if len(p) > 1 {
 		f.ClockRate, _ = strconv.Atoi(p[1]) // 0 means unknown
 	}
@@ -186,6 +189,8 @@ func staticType(pt int) (encoding string, clock int) {
 		return "PCMA", 8000
 	case 9:
 		return "G722", 8000
+	case 10, 11:
+		return "L16", 44100
 	case 14:
 		return "MPA", 90000
 	case 26:

@@ -56,7 +56,11 @@ func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 		return nil, hls.ErrNotFound
 	}
 	for i := range all {
-		if pieces := mux.file(ctx, &all[i], track, kind, number); pieces != nil {
+		pieces, err := mux.file(ctx, &all[i], track, kind, number)
+		if err != nil {
+			return nil, err
+		}
+		if pieces != nil {
 			return &hls.Response{Type: "video/mp4", Pieces: pieces, Keeps: 6 * mux.source.TargetDuration()}, nil
 		}
 	}
@@ -71,17 +75,19 @@ func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 
 // file returns one track of s as a file: its init segment if kind is "init", or its media segment if kind is "seg".
 // number is the init segment's number or the media's start time. file returns nil if s does not match.
-func (mux *Muxer) file(ctx context.Context, s *hls.Segment, name trackName, kind string, number int64) [][]byte {
+func (mux *Muxer) file(
+	ctx context.Context, s *hls.Segment, name trackName, kind string, number int64,
+) ([][]byte, error) {
 	switch t, ok := trackOf(s, name); {
 	case !ok:
 	case kind == "init" && number == int64(s.Inits):
-		return [][]byte{t.init()}
+		return [][]byte{t.init()}, nil
 	case kind == "seg":
 		if at, duration := t.span(); duration > 0 && at == number {
 			return mux.content(ctx, t)
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // isSegmentEnd reports whether a track of s ends at the given manifest time.

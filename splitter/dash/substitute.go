@@ -73,7 +73,8 @@ func (mux *Muxer) mediaAt(ctx context.Context, all []hls.Segment, name trackName
 	for i := range all {
 		if at, duration := spanOf(&all[i], name); max(at, from) < min(at+duration, to) {
 			t, _ := trackOf(&all[i], name)
-			pieces = append(pieces, mux.content(ctx, t)...)
+			content, _ := mux.content(ctx, t) // audio that cannot be converted is a gap
+			pieces = append(pieces, content...)
 		}
 	}
 	if pieces == nil && start >= ticksAt(now.Add(-maxGapAge), rate) {

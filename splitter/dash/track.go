@@ -91,20 +91,24 @@ func spanOf(s *hls.Segment, name trackName) (at, duration int64) {
 }
 
 // content returns the media segment of a track. The first track has the ID3 tags.
-func (mux *Muxer) content(ctx context.Context, t track) [][]byte {
+func (mux *Muxer) content(ctx context.Context, t track) ([][]byte, error) {
 	s, offset := t.segment, t.offset()
 	if t.Kind == media.Text {
 		cues := mux.source.Cues(ctx, s, t.further.Key)
 		for i := range cues {
 			cues[i].Start, cues[i].End = cues[i].Start+offset, cues[i].End+offset
 		}
-		return [][]byte{subtitle.WVTTSegment(s.Number, cues, s.Start+offset, s.Start+s.Lasts+offset)}
+		return [][]byte{subtitle.WVTTSegment(s.Number, cues, s.Start+offset, s.Start+s.Lasts+offset)}, nil
 	}
-	pieces := t.samples().Fragment(s.Number, codec.Ticks(offset, t.ClockRate))
+	samples := t.samples()
+	if err := samples.Await(ctx); err != nil {
+		return nil, err
+	}
+	pieces := samples.Fragment(s.Number, codec.Ticks(offset, t.ClockRate))
 	if t.hasID3() {
-		return append(s.ID3Boxes(offset), pieces...)
+		return append(s.ID3Boxes(offset), pieces...), nil
 	}
-	return pieces
+	return pieces, nil
 }
 
 func (t *track) hasID3() bool {

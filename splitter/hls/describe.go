@@ -3,6 +3,7 @@ package hls
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
@@ -20,7 +21,8 @@ func (g *segment) describe() (all []manifest.Track) {
 		t.Key, t.Bandwidth = strconv.Itoa(i), g.rates.muxed[i]
 		all = append(all, t)
 	}
-	for _, t := range slices.Concat(g.offered()) {
+	audio, subtitles := g.offered()
+	for _, t := range slices.Concat(g.withDerived(audio, false), subtitles) {
 		if t.IsMuxed {
 			all[len(g.init.Configs())-1].Track = t.Track
 		} else {
@@ -43,7 +45,14 @@ func (g *segment) describeInit(init *mp4.InitSegment) manifest.Track {
 }
 
 func (g *segment) describeFurther(t mp4.ProgramTrack) manifest.Track {
-	return manifest.Track{Track: t.Track, Key: t.Key, Init: t.Init, Bandwidth: g.rates.further[t.Key]}
+	bandwidth := g.rates.further[t.Key]
+	switch {
+	case t.IsDerived: // its size is not known yet
+		bandwidth = media.DerivedBitRate * 5 / 4
+	case t.IsMuxed:
+		bandwidth = g.rates.muxed[len(g.init.Configs())-1]
+	}
+	return manifest.Track{Track: t.Track, Key: t.Key, Init: t.Init, Bandwidth: bandwidth}
 }
 
 // multivariant returns the multivariant playlist of a ladder's muxers, or of a single one. Its media playlists have
@@ -78,6 +87,8 @@ func multivariant(all []*Muxer, name string) ([]byte, error) {
 func (m *Muxer) describe(s *playlistSnapshot, name string) (v manifest.Variant, renditions []manifest.Track) {
 	g := *s.lastComplete()
 	audio, subtitles := g.offered()
+	name, wantsAAC := strings.CutPrefix(name, AACPrefix)
+	audio = g.withDerived(audio, wantsAAC)
 	g.init, g.program = s.open().init, s.program()
 	v.Track = g.describeInit(g.init)
 	if g.variant(audio) == videoOnly {

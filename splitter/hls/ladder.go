@@ -183,7 +183,7 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 		return nil, err
 	}
 	if !l.IsAligned() {
-		name = StandardPlaylist
+		name = strings.Replace(name, LowLatencyPlaylist, StandardPlaylist, 1)
 	}
 	index := &renderedIndex{name: name}
 	for _, m := range all {

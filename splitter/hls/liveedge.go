@@ -1,6 +1,7 @@
 package hls
 
 import (
+	"slices"
 	"time"
 
 	"weir/splitter/internal/format/manifest"
@@ -26,7 +27,8 @@ func (m *Muxer) guardsLiveEdge(g *segment, r rendition) bool {
 }
 
 func (m *Muxer) hasRenditions(g *segment) bool {
-	return m.ladder != nil || g.program != nil && len(g.program.Tracks) > 0
+	isListed := func(t mp4.ProgramTrack) bool { return !t.IsOnRequest }
+	return m.ladder != nil || g.program != nil && slices.ContainsFunc(g.program.Tracks, isListed)
 }
 
 // forFirstLoad returns the snapshot for a request without delivery directives. While there are few segments, its

@@ -33,7 +33,6 @@ func (r *rates) measure(g *segment) {
 	further := map[string]int64{}
 	for _, t := range audio {
 		if t.IsMuxed {
-			further[t.Key] = r.muxed[len(g.init.Configs())-1]
 			continue
 		}
 		var size int64

@@ -119,7 +119,7 @@ func tagBoxes(parts []partialSegment, offsetAt func(pts time.Duration) time.Dura
 }
 
 // offered returns the tracks that new players can choose, in the order of the source. Audio is among them only if the
-// muxed rendition lacks some.
+// muxed rendition lacks some. See also withDerived.
 func (g *segment) offered() (audio, subtitles []mp4.ProgramTrack) {
 	if g.program == nil {
 		return nil, nil
@@ -127,7 +127,7 @@ func (g *segment) offered() (audio, subtitles []mp4.ProgramTrack) {
 	for _, t := range g.program.Tracks {
 		if t.Kind == media.Text {
 			subtitles = append(subtitles, t)
-		} else if t.IsMuxed || !t.IsAbsent {
+		} else if t.IsMuxed || !t.IsAbsent && !t.IsDerived {
 			audio = append(audio, t)
 		}
 	}
@@ -150,6 +150,7 @@ func (g *segment) variant(audio []mp4.ProgramTrack) rendition {
 func (s *playlistSnapshot) renditions() (all []rendition) {
 	g := s.lastComplete()
 	audio, subtitles := g.offered()
+	audio = g.withDerived(audio, false)
 	if audio == nil || g.init.HasVideo() {
 		all = append(all, g.variant(audio))
 	}

@@ -67,6 +67,9 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 			return nil, err
 		}
 	}
+	if err := s.awaitDerived(ctx, r, kind, number); err != nil {
+		return nil, err
+	}
 	if a := m.file(ctx, s, r, kind, number); a != nil {
 		a.Keeps = 2 * m.blockTimeout()
 		return a, nil

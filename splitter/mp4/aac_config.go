@@ -42,7 +42,7 @@ func (p *Packager) hold(f *media.Frame) {
 		}
 		return
 	}
-	if s.awaitsAAC(a.params, (f.PTS + f.Duration - s.firstPTS).Abs()) {
+	if !a.track.IsDerived && s.awaitsAAC(a.params, (f.PTS+f.Duration-s.firstPTS).Abs()) {
 		return
 	}
 	p.startup = nil

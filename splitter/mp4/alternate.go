@@ -76,6 +76,9 @@ func (a *alternateAudio) begin(pts time.Duration) {
 
 func (a *alternateAudio) write(f *media.Frame) {
 	a.params = f.Audio
+	if f.Promise != nil {
+		a.entry.promiser = f.Promise.Promiser
+	}
 	if a.entry.Init == nil || a.index < 0 && a.isOutdated() {
 		a.describeFrame(f.Data)
 	}
@@ -84,7 +87,7 @@ func (a *alternateAudio) write(f *media.Frame) {
 	}
 	a.begin(f.PTS)
 	a.arrived, a.lastFrame = true, f.PTS
-	a.place(a.track.Ticks(f.PTS), f.Data, int(a.track.Ticks(f.Duration)), a.track.Ticks(maxAlternateGap))
+	a.place(f, a.track.Ticks(maxAlternateGap))
 	if a.size > maxPendingAudio {
 		a.reset()
 	}

@@ -7,6 +7,7 @@ import (
 
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/audioentry"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/timeline"
 )
@@ -24,6 +25,8 @@ type audioTrack struct {
 	size        int     // bytes that samples take, overhead included
 
 	lag time.Duration // how far the audio has recently been behind the fragments; see pace
+
+	dueAt time.Time // of derived audio: when its first frame counts as missing
 }
 
 // selectAudio returns the audio track of the output, or nil. MPEG audio is a last resort without video, because
@@ -38,13 +41,24 @@ func selectAudio(tracks []media.Track, hasVideo bool) *audioTrack {
 	if t == nil {
 		return nil
 	}
-	return &audioTrack{audioFormat: newAudioFormat(t)}
+	a := &audioTrack{audioFormat: newAudioFormat(t)}
+	if t.IsDerived {
+		a.dueAt = time.Now().Add(conversionDelay)
+	}
+	return a
 }
+
+// conversionDelay is how long fragments go out without silence in the place of derived audio, while ffmpeg starts. The
+// audio of the cached GOP would otherwise be lost.
+const conversionDelay = time.Second
 
 // start begins the audio at the given PTS.
 func (a *audioTrack) start(pts time.Duration) {
 	a.lastAudioAt = a.track.Ticks(pts)
-	a.placer = timeline.GaplessAudioAligner{Rate: a.track.ClockRate, End: a.lastAudioAt}
+	if a.track.IsDerived { // silence then lies on the grid of its frames
+		a.lastAudioAt -= a.lastAudioAt % int64(codec.AACFrameSamples(&a.params.AAC))
+	}
+	a.placer = timeline.GaplessAudioAligner{Rate: a.track.ClockRate, End: a.lastAudioAt, IsExact: a.track.IsDerived}
 }
 
 // writeAudio queues an audio frame. Without video, it publishes a fragment every 100 ms.
@@ -57,7 +71,7 @@ func (p *Packager) writeAudio(f *media.Frame) {
 		return
 	}
 	ticks := a.track.Ticks(f.Duration)
-	a.place(a.track.Ticks(f.PTS), f.Data, int(ticks), p.maxSilence())
+	a.place(f, p.maxSilence())
 	switch isFull := a.size > maxPendingAudio; {
 	case p.video == nil && (isFull || a.isDue(ticks)):
 		p.publishAudio()
@@ -125,9 +139,10 @@ func (p *Packager) maxSilence() int64 {
 	return second
 }
 
-// place queues an audio frame with the given PTS for the next fragment. If a gap of at most maxSilence precedes the
+// place queues an audio frame for the next fragment. If a gap of at most maxSilence precedes the
 // frame, it first fills the gap with silence.
-func (a *audioTrack) place(pts int64, frame []byte, ticks int, maxSilence int64) {
+func (a *audioTrack) place(f *media.Frame, maxSilence int64) {
+	pts, ticks := a.track.Ticks(f.PTS), int(a.track.Ticks(f.Duration))
 	at, ok := a.placer.Place(pts, int64(ticks))
 	switch gap := at - a.placer.End; {
 	case !ok:
@@ -141,7 +156,8 @@ func (a *audioTrack) place(pts int64, frame []byte, ticks int, maxSilence int64)
 		a.appendSilence(at - int64(ticks/2))
 		at = a.placer.End
 	}
-	a.enqueue(at, a.pack(frame), ticks)
+	a.enqueue(at, a.pack(f.Data), ticks)
+	a.samples[len(a.samples)-1].promise = f.Promise
 }
 
 func (a *audioTrack) enqueue(at int64, frame []byte, ticks int) {
@@ -167,7 +183,7 @@ func (a *audioTrack) fillIfSilent(until, maxSilence int64) {
 	if a.arrived {
 		a.arrived, a.lastAudioAt = false, max(until, a.placer.End)
 	}
-	if until-a.lastAudioAt > int64(a.track.ClockRate/2) {
+	if until-a.lastAudioAt > int64(a.track.ClockRate/2) && time.Now().After(a.dueAt) {
 		a.placer.End = max(a.placer.End, until-maxSilence)
 		a.appendSilence(until)
 	}

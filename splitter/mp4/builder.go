@@ -14,7 +14,7 @@ func (b *FragmentBuilder) StartTrack(number int, at int64) {
 // Add appends a sample to the current track. Its duration and its PTS minus DTS are in ticks.
 func (b *FragmentBuilder) Add(data []byte, ticks, ptsOffset int, key bool) {
 	r := &b.runs[len(b.runs)-1]
-	r.samples = append(r.samples, sample{data, ticks, ptsOffset, key})
+	r.samples = append(r.samples, sample{data, ticks, ptsOffset, key, nil})
 }
 
 // Shift adds ticks to the decode times of the track with the given ID.

@@ -7,6 +7,7 @@ import (
 	"weir/splitter/chain"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // A Fragment is one moof and mdat pair of a live MP4 stream. All viewers share it, so it must not be modified.
@@ -68,6 +69,7 @@ type sample struct {
 	duration  int // in ticks
 	ptsOffset int // PTS minus DTS, in ticks
 	key       bool
+	promise   *media.Promise // of data that replaces the silence; may be nil
 }
 
 // A sampleRun holds the samples of one track in a fragment.

@@ -27,6 +27,19 @@ type ProgramTrack struct {
 	Init     *InitSegment // nil for subtitles
 	IsMuxed  bool         // it is the last track of the fragments' bytes
 	IsAbsent bool         // it has had no frame for absenceTimeout
+	// IsOnRequest marks a derived track whose original browsers play.
+	IsOnRequest bool `json:",omitempty"`
+
+	promiser media.Promiser // of a derived track; nil if it comes from another process
+}
+
+// IsOffered reports whether new players get a derived track as further audio.
+func (t *ProgramTrack) IsOffered(wantsAAC bool) bool {
+	isUnwanted := t.IsOnRequest && !wantsAAC
+	if t.IsMuxed || t.IsAbsent || isUnwanted {
+		return false
+	}
+	return t.promiser == nil || t.promiser.Err() == nil
 }
 
 // Track returns the index of the track with the given key, or -1. p may be nil.
@@ -74,9 +87,13 @@ type programWriter struct {
 	scanner  codec.CaptionScanner
 }
 
-// NewProgramPackager returns a packager whose fragments also have a Program, for HLS and DASH.
+// NewProgramPackager returns a packager whose fragments also have a Program, for HLS and DASH. Derived audio is in
+// their bytes only if nothing else can be.
 func NewProgramPackager(tracks []media.Track) (*Packager, error) {
-	p, err := NewPackager(tracks)
+	p, err := NewPackager(originals(tracks))
+	if err != nil {
+		p, err = NewPackager(tracks)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -88,6 +105,22 @@ func NewProgramPackager(tracks []media.Track) (*Packager, error) {
 	return p, nil
 }
 
+func originals(tracks []media.Track) []media.Track {
+	return slices.DeleteFunc(slices.Clone(tracks), func(t media.Track) bool { return t.IsDerived })
+}
+
+// TakesPromises reports whether the frames of a derived track may have a promise instead of their data.
+func (p *Packager) TakesPromises(track int) bool {
+	return p.program != nil && p.program.indexOf(track) >= 0
+}
+
+// isOnRequest returns ProgramTrack.IsOnRequest for one of all tracks.
+func isOnRequest(t *media.Track, all []media.Track) bool {
+	plays := func(o *media.Track) bool { return o.Codec != media.MPEGAudio && newAudioFormat(o) != nil }
+	isAlike := func(o media.Track) bool { return o.Language == t.Language && o.Role == t.Role }
+	return t.IsDerived && !slices.ContainsFunc(media.Unplayable(originals(all), plays), isAlike)
+}
+
 // AddTracks implements frames.TrackAdder. Only a packager from NewProgramPackager takes further tracks.
 func (p *Packager) AddTracks(all []media.Track) (added []media.Track) {
 	w := p.program
@@ -96,7 +129,7 @@ func (p *Packager) AddTracks(all []media.Track) (added []media.Track) {
 	}
 	isMuxed := func(t *media.Track) bool { return p.audio != nil && t.ID == p.audio.track.ID }
 	isFurther := func(t media.Track) bool { return !isMuxed(&t) && newAlternateFormat(&t) != nil }
-	hasFurther := slices.ContainsFunc(all, isFurther)
+	hasFurther := slices.ContainsFunc(all, func(t media.Track) bool { return isFurther(t) && !isOnRequest(&t, all) })
 	for i, key := range media.Keys(all) {
 		w.relabel(&all[i])
 		switch t := all[i]; {
@@ -104,7 +137,7 @@ func (p *Packager) AddTracks(all []media.Track) (added []media.Track) {
 			w.muxed = w.list(ProgramTrack{Track: t, Key: key, IsMuxed: true})
 		case w.indexOf(t.ID) >= 0:
 		case t.Codec.IsSparse() || isFurther(t):
-			w.add(ProgramTrack{Track: t, Key: key}, p.video != nil)
+			w.add(ProgramTrack{Track: t, Key: key, IsOnRequest: isOnRequest(&t, all)}, p.video != nil)
 			added = append(added, t)
 		}
 	}
@@ -220,7 +253,8 @@ func (w *programWriter) complete(f *Fragment) (hasNewInit bool) {
 		if a.index < 0 {
 			a.index = w.list(a.entry)
 		}
-		if listed := &w.program.Tracks[a.index]; listed.Init != a.entry.Init || listed.IsAbsent != a.entry.IsAbsent {
+		listed := &w.program.Tracks[a.index]
+		if listed.Init != a.entry.Init || listed.IsAbsent != a.entry.IsAbsent || listed.promiser != a.entry.promiser {
 			w.edit().Tracks[a.index] = a.entry
 		}
 		a.fillIfSilent(a.track.Ticks(end), a.track.Ticks(maxAlternateGap))

@@ -1,8 +1,10 @@
 package mp4
 
 import (
+	"context"
 	"encoding/binary"
 	"math"
+	"slices"
 	"time"
 
 	"weir/splitter/frames"
@@ -125,6 +127,9 @@ func (r *TrackRun) Size() (samples, bytes int) {
 // MemorySize returns the bytes that the samples take, if the run alone refers to their data.
 func (r *TrackRun) MemorySize() int64 {
 	samples, bytes := r.Size()
+	if samples > 0 && r.samples[0].promise != nil {
+		bytes += int(r.duration() * media.DerivedBitRate / 8 / media.DerivedSampleRate)
+	}
 	return int64(bytes + samples*sampleOverhead)
 }
 
@@ -201,10 +206,32 @@ func (r *TrackRun) Stretch(c *TrackConfig, dates wallclock.Span) {
 // maxAudioCopies bounds the size of stretched audio.
 const maxAudioCopies = 8
 
+// Await waits until derived audio has been converted. Fragment has silence for any that has not.
+func (r *TrackRun) Await(ctx context.Context) error {
+	var done media.Promiser // in a ladder, there is one for each supplier
+	for _, x := range slices.Backward(r.samples) {
+		if p := x.promise; p != nil && p.Promiser != done {
+			if err := p.Promiser.Await(ctx, p); err != nil {
+				return err
+			}
+			done = p.Promiser
+		}
+	}
+	return nil
+}
+
 // Fragment returns all samples as one fragment, with decode times moved by offset ticks. The first buffer is the
 // header; the others are the sample data, which is not copied.
 func (r *TrackRun) Fragment(number, offset int64) [][]byte {
 	run := r.sampleRun
 	run.dts += offset
+	if slices.ContainsFunc(run.samples, func(x sample) bool { return x.promise != nil }) {
+		run.samples = slices.Clone(run.samples)
+		for i, x := range run.samples {
+			if x.promise != nil && x.promise.Data() != nil {
+				run.samples[i].data = x.promise.Data()
+			}
+		}
+	}
 	return marshalParts(number, []sampleRun{run})
 }

@@ -48,7 +48,7 @@ func (p *Packager) writeVideo(f *media.Frame) {
 	}
 	v.frameDuration = f.Duration
 	dts, ticks := v.Ticks(f.DTS), v.Ticks(f.Duration)
-	runs := []sampleRun{{1, dts, []sample{{f.Data, int(ticks), int(v.Ticks(f.PTS) - dts), f.IsKey}}}}
+	runs := []sampleRun{{1, dts, []sample{{f.Data, int(ticks), int(v.Ticks(f.PTS) - dts), f.IsKey, nil}}}}
 	out := &Fragment{Key: f.IsKey, IntraRefresh: f.IsIntraRefresh, Away: f.IsAfterGap}
 	if a != nil {
 		a.fillIfSilent(codec.Rescale(dts+ticks, v.ClockRate, a.track.ClockRate), p.maxSilence())

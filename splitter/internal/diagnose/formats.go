@@ -11,36 +11,12 @@ import (
 
 // A Format says which tracks one kind of output carries.
 type Format struct {
-	Name      string // in messages
-	PassesTS  bool   // it carries all of an MPEG-TS feed
-	HasLadder bool   // it carries alternate video too
+	Name      string      // in messages
+	PassesTS  bool        // it carries all of an MPEG-TS feed
+	HasLadder bool        // it carries alternate video too
+	Derived   media.Codec // to which audio is converted if the output cannot carry it; "" for only on request
 	// Carried returns those of a feed's tracks that the output would carry if the feed had no others.
 	Carried func(*live.Feed, []media.Track) []media.Track
-}
-
-// CanChoose reports whether the output carries t if that is the only audio track.
-func (o *Format) CanChoose(f *live.Feed, tracks []media.Track, t *media.Track) bool {
-	return t.Kind == media.Audio && slices.Contains(o.Carried(f, media.WithAudio(tracks, t.ID)), *t)
-}
-
-// ChooseAudio returns the ID of the audio track that a query asks for, or media.DefaultAudio if the output carries
-// that anyway. If the output has no such track, the result is the default with a warning.
-func (o *Format) ChooseAudio(f *live.Feed, query string) (id int, warning string) {
-	wanted := live.Language(query)
-	if wanted == "" {
-		return media.DefaultAudio, ""
-	}
-	_, sections := f.Elementary()
-	tracks := media.Tracks(sections)
-	t := media.SelectLanguage(tracks, wanted, func(t *media.Track) bool { return o.CanChoose(f, tracks, t) })
-	switch {
-	case t == nil:
-		warning = fmt.Sprintf("the stream has no audio %+.40q for %s; using the default", wanted, o.Name)
-		return media.DefaultAudio, warning
-	case slices.Contains(o.Carried(f, tracks), *t):
-		return media.DefaultAudio, ""
-	}
-	return t.ID, ""
 }
 
 // maxTracks is the most tracks of a flow, as of an SDP. A PMT may list more.
@@ -56,13 +32,15 @@ func (all Formats) Omissions(f *live.Feed, tracks []media.Track) []string {
 		if o.PassesTS && f.IsTS() {
 			continue
 		}
-		carried := o.Carried(f, tracks)
+		carried, converted := o.Carried(f, tracks), o.Converted(f, tracks)
+		main := media.Select(tracks, media.Audio, media.Any)
 		for i, t := range tracks {
 			switch {
 			case t.ID >= maxTracks:
 				unsupported[i] = append(unsupported[i], o.Name)
-			case slices.Contains(carried, t), o.HasLadder && t.Role == media.Alternate:
-			case o.CanChoose(f, tracks, &t):
+			case Includes(f, carried, &t), o.HasLadder && t.Role == media.Alternate:
+			case slices.Contains(converted, t) && t == *main:
+			case slices.Contains(converted, t), o.CanChoose(f, tracks, &t):
 				onRequest[i] = append(onRequest[i], o.Name)
 			default:
 				unsupported[i] = append(unsupported[i], o.Name)

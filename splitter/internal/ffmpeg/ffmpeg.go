@@ -49,7 +49,8 @@ func run(ctx context.Context, path string, j Job) error {
 	defer input.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	cmd, stderr := exec.CommandContext(ctx, path, slices.Concat(restrictions, j.Args)...), &limitedBuffer{max: maxStderr}
+	cmd := exec.CommandContext(ctx, path, slices.Concat(restrictions, j.Args)...)
+	stderr := &limitedBuffer{max: maxStderr}
 	cmd.Stdout, cmd.Stderr, cmd.Env, cmd.WaitDelay = j.Output, stderr, []string{}, time.Second
 	stdin, err := cmd.StdinPipe()
 	if err != nil {

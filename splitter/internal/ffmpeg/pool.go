@@ -58,7 +58,8 @@ func NewPool(program Program, limit int, metrics prometheus.Registerer) *Pool {
 	}
 	p, auto := &Pool{program: program, slots: make(chan struct{}, limit)}, promauto.With(metrics)
 	p.failures = auto.NewCounter(prometheus.CounterOpts{
-		Name: "weir_splitter_audio_conversion_failures_total", Help: "Audio conversions in which ffmpeg crashed or hung.",
+		Name: "weir_splitter_audio_conversion_failures_total",
+		Help: "Audio conversions in which ffmpeg crashed or hung.",
 	})
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "weir_splitter_audio_conversions", Help: "Running ffmpeg processes that convert audio.",

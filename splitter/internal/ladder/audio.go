@@ -9,6 +9,7 @@ import (
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/mp4"
 )
@@ -87,7 +88,7 @@ func (p *Packager) findSupplier() {
 			continue
 		}
 		a.detachSupplier()
-		sink := &audioSink{audioPackager: a, clock: r.clock, flow: r.member.Stage.Flow}
+		sink := &audioSink{audioPackager: a, clock: r.clock, feed: r.member.Stage.Feed, flow: r.member.Stage.Flow}
 		sink.cutoff = remux.Cutoff{Flow: sink.flow, Time: p.Cutoff}
 		sink.AddTracks(r.member.Stage.Tracks())
 		a.supplier, a.attachedAt, a.lastProgress = r, p.progress, p.progress
@@ -109,7 +110,7 @@ func optionalSections(f *flow.Flow) (sections []sdp.Media, ids []int) {
 // newAudioPackager returns nil if the rendition has no audio that MP4 can carry.
 func newAudioPackager(r *rendition, l *hls.Ladder) *audioPackager {
 	sections, _ := optionalSections(r.member.Stage.Flow)
-	packager, err := mp4.NewProgramPackager(media.Tracks(sections))
+	packager, err := remux.NewProgramPackager(r.member.Stage.Feed, media.Tracks(sections))
 	if err != nil {
 		return nil
 	}
@@ -140,6 +141,7 @@ func (a *audioPackager) detachSupplier() {
 type audioSink struct {
 	*audioPackager
 	clock  *renditionClock
+	feed   *live.Feed
 	flow   *flow.Flow
 	cutoff remux.Cutoff
 	tracks []media.Track // of the supplier
@@ -159,22 +161,35 @@ func (s *audioSink) AddTracks(all []media.Track) (added []media.Track) {
 			index[j], s.sections = len(s.sections), append(s.sections, sections[j])
 		}
 	}
-	s.packager.AddTracks(media.Tracks(s.sections))
+	s.packager.AddTracks(remux.WithAAC(s.feed, media.Tracks(s.sections)))
 	taken := s.packager.Tracks()
 	if s.ids == nil {
 		s.ids = map[int]int{}
 	}
 	for _, t := range all {
 		j := slices.Index(ids, t.ID)
-		if _, isKnown := s.ids[t.ID]; isKnown || j < 0 {
+		if j < 0 {
 			continue
 		}
-		if slices.ContainsFunc(taken, func(o media.Track) bool { return o.ID == index[j] }) {
-			s.ids[t.ID], added = index[j], append(added, t)
+		for _, o := range taken {
+			ours := t
+			if o.IsDerived {
+				ours = media.Derive(&t, o.Codec)
+			}
+			if _, isKnown := s.ids[ours.ID]; !isKnown && o.OriginalID() == index[j] {
+				s.ids[ours.ID], added = o.ID, append(added, ours)
+			}
 		}
 	}
 	s.tracks = append(s.tracks, added...)
 	return added
+}
+
+// TakesPromises is mp4.Packager.TakesPromises.
+func (s *audioSink) TakesPromises(track int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.packager.TakesPromises(s.ids[track])
 }
 
 func (s *audioSink) WriteFrame(f *media.Frame) {

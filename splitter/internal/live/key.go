@@ -24,7 +24,31 @@ func Language(query string) string {
 	return values.Get(languageParameter[0])
 }
 
-// KeyOf returns the key of a request for path. Credentials, the language and RegistryConfig.IgnoreQuery are removed
+// An AudioChoice is a query parameter that overrides whether audio is converted. Other values of "audio" belong to the
+// stream, since cameras have a parameter of that name.
+type AudioChoice string
+
+// The choices.
+const (
+	AudioAAC      AudioChoice = "audio=aac"
+	AudioOriginal AudioChoice = "audio=original"
+)
+
+func isAudioChoice(param string) bool {
+	return param == string(AudioAAC) || param == string(AudioOriginal)
+}
+
+// AudioCodec returns the choice in a query, or "".
+func AudioCodec(query string) AudioChoice {
+	for param := range strings.SplitSeq(query, "&") {
+		if isAudioChoice(param) {
+			return AudioChoice(param)
+		}
+	}
+	return ""
+}
+
+// KeyOf returns the key of a request for path. Credentials, the audio and RegistryConfig.IgnoreQuery are removed
 // from the query, and for a time-shifted path also PastQuery. A configured source keeps only the Height, because its
 // URL already says what to pull, and so do a published stream and a ladder.
 func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredentials) StreamKey {
@@ -38,6 +62,9 @@ func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredenti
 		return StreamKey{Path: path}
 	}
 	query = languageParameter.Strip(credentials.Strip(query))
+	if AudioCodec(query) != "" {
+		query = strings.Join(slices.DeleteFunc(strings.Split(query, "&"), isAudioChoice), "&")
+	}
 	if r.TimeshiftWindow(path) > 0 {
 		query = r.cfg.PastQuery.Strip(query)
 	}

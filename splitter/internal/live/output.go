@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/flow"
+	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/media"
 )
 
@@ -168,6 +169,9 @@ func (f *Feed) isExtra(t *media.Track) bool {
 func (f *Feed) WantsExtras(kind media.Kind) bool {
 	return f != nil && (f.demand[slices.Index(extraKinds[:], kind)].Load() > 0 || f.IsInput())
 }
+
+// Converters is Registry.Converters.
+func (f *Feed) Converters() *ffmpeg.Pool { return f.reg.Converters() }
 
 // NewGroup returns an empty group of receivers that the feed's fan-out workers serve.
 func (f *Feed) NewGroup() *flow.ReceiverGroup { return f.reg.cfg.Pool.NewGroup() }

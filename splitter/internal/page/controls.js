@@ -53,6 +53,11 @@ function showMissingAudio(codec, hasOther) {
 	button.disabled = $('volume').hidden = true;
 }
 
+// showConversionProblem says why the edge does not convert the audio, or removes that notice.
+function showConversionProblem(reason) {
+	$('conversion').textContent = reason ? sentence(reason) : '';
+}
+
 // currentFrame returns the element that shows the video, and its size.
 const currentFrame = () => $('frame').hidden ? [video, video.videoWidth, video.videoHeight] :
 	[$('frame'), $('frame').naturalWidth, $('frame').naturalHeight];

@@ -164,6 +164,7 @@ class Player {
 	async fetchHints(signal) {
 		const hints = await fetch(withQuery('player.json'), { signal, cache: 'no-store' })
 			.then(response => response.json()).catch(() => ({}));
+		showConversionProblem(hints.no_audio);
 		if (hints.tracks) this.knownTracks = hints.tracks;
 		if (hints.tracks && !this.usesHLS) tracks.offer(hints.tracks);
 		if (hints.ladder && !this.isLadder && !params.has('height')) {
@@ -373,6 +374,7 @@ class Player {
 			this.announced = type;
 			counters.connections++;
 			updateAudioButton(/mp4a|opus|flac/i.test(type), unheard);
+			if (unheard) this.fetchHints(abort.signal);
 			if (/mp4a\.6/.test(type)) {
 				abort.abort();
 				return await this.playMP3();

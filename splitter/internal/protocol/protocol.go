@@ -64,7 +64,7 @@ type Flags struct {
 
 // protocols lists all protocols. Formats and routes are matched in this order.
 var protocols = []registration{
-	{serve: serveTimeshiftPeers},
+	{serve: servePeers},
 	{
 		schemes: map[string]live.OpenSourceFunc{"rtsp": rtsp.Open, "rtsps": rtsp.Open},
 		urls:    []playbackURL{{key: "rtsp", scheme: "rtsp"}},

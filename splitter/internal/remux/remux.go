@@ -48,10 +48,11 @@ type Packager interface {
 
 // A packagerFactory says how to start the packager of one kind of stream.
 type packagerFactory[P Packager] struct {
-	name      string     // of the output, in messages
-	kind      media.Kind // set if the output carries only video or only audio
-	passesTS  bool       // the packager takes an MPEG-TS feed as it is, without demuxing
-	hasLadder bool       // see diagnose.Format
+	name      string      // of the output, in messages
+	kind      media.Kind  // set if the output carries only video or only audio
+	passesTS  bool        // the packager takes an MPEG-TS feed as it is, without demuxing
+	hasLadder bool        // see diagnose.Format
+	derived   media.Codec // likewise
 
 	newReader   func(*flow.Flow) flow.Reader // chooses where in the flow to start
 	newPackager func(*live.Feed, []media.Track) (P, error)
@@ -66,17 +67,17 @@ func ofTracks[P Packager](newPackager func([]media.Track) (P, error)) func(*live
 // The kinds of streams.
 var (
 	MP4 = newKind(packagerFactory[*mp4.Packager]{
-		name: "MP4", newReader: (*flow.Flow).NewReader, newPackager: ofTracks(mp4.NewPackager),
+		name: "MP4", derived: media.AAC, newReader: (*flow.Flow).NewReader, newPackager: ofTracks(mp4.NewPackager),
 	})
 	// Program only shows what HLS and DASH carry. They run its packager themselves.
 	Program = newKind(packagerFactory[*mp4.Packager]{
-		name: "HLS and DASH", hasLadder: true, newPackager: ofTracks(mp4.NewProgramPackager),
+		name: "HLS and DASH", hasLadder: true, newPackager: NewProgramPackager,
 	})
 	TS = newKind(packagerFactory[*mpegts.Packager]{
 		name: "MPEG-TS", passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: ofTracks(newTSPackager),
 	})
 	FLV = newKind(packagerFactory[*flv.Packager]{
-		name: "FLV", newReader: (*flow.Flow).NewReader, newPackager: ofTracks(flv.NewPackager),
+		name: "FLV", derived: media.AAC, newReader: (*flow.Flow).NewReader, newPackager: ofTracks(flv.NewPackager),
 		newPrivate: ofTracks(flv.NewPrivatePackager),
 	})
 	JPEG = newKind(packagerFactory[*rtpjpeg.Packager]{
@@ -95,10 +96,11 @@ type Kind[P Packager] struct {
 
 func newKind[P Packager](of packagerFactory[P]) *Kind[P] {
 	k := &Kind[P]{Format: diagnose.Format{
-		Name: of.name, PassesTS: of.passesTS, HasLadder: of.hasLadder, Carried: of.carried,
+		Name: of.name, PassesTS: of.passesTS, HasLadder: of.hasLadder, Derived: of.derived, Carried: of.carried,
 	}}
 	k.NewFor = func(f *live.Feed, audio int) *PackagerOutput[P] {
 		o := &PackagerOutput[P]{Viewers: f.NewGroup(), feed: f, audio: audio, packagerFactory: of}
+		o.passesTS = of.passesTS && audio == media.DefaultAudio
 		if of.newPrivate != nil {
 			o.private = &PackagerOutput[P]{Viewers: o.Viewers, feed: f, audio: audio, packagerFactory: of}
 			o.private.newPackager = of.newPrivate
@@ -108,7 +110,7 @@ func newKind[P Packager](of packagerFactory[P]) *Kind[P] {
 	return k
 }
 
-// In returns the feed's output in the language that a query asks for. The warning says why it has the default instead.
+// In returns the feed's output with the audio that a query asks for. The warning says why it has the default instead.
 func (k *Kind[P]) In(f *live.Feed, query string) (o *PackagerOutput[P], warning string) {
 	audio, warning := k.ChooseAudio(f, query)
 	return k.For(f, audio), warning
@@ -165,7 +167,7 @@ func (o *PackagerOutput[P]) Select() diagnose.TrackSelection {
 	carried := o.carried(o.feed, media.WithAudio(tracks, o.audio))
 	for _, kind := range []media.Kind{media.Video, media.Audio} {
 		if o.kind == "" || o.kind == kind {
-			selection.Choose(sections, kind, func(t *media.Track) bool { return slices.Contains(carried, *t) })
+			selection.Choose(sections, kind, func(t *media.Track) bool { return diagnose.Includes(o.feed, carried, t) })
 		}
 	}
 	return selection

@@ -24,7 +24,7 @@ import (
 // Lock order: an output's lock comes before Stage.mu.
 type Stage struct {
 	Flow *flow.Flow
-	feed *live.Feed
+	Feed *live.Feed
 
 	mu      sync.Mutex
 	readers []*stageReader
@@ -68,7 +68,7 @@ func stageOf(f *live.Feed, src *flow.Flow) *Stage {
 		s = &all.own
 	}
 	if *s == nil || (*s).Flow != src {
-		*s = &Stage{Flow: src, feed: f}
+		*s = &Stage{Flow: src, Feed: f}
 		(*s).members.Store(new([]*Member))
 	}
 	return *s
@@ -85,7 +85,7 @@ func (s *Stage) Join(out Output) *Member {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stop == nil {
-		leave, unwatch := s.Flow.Join(s), diagnose.MonitorOf(s.feed).Watch(s)
+		leave, unwatch := s.Flow.Join(s), diagnose.MonitorOf(s.Feed).Watch(s)
 		s.stop = func() { leave(); unwatch() }
 	}
 	m := &Member{Stage: s, output: out}
@@ -175,7 +175,8 @@ type Member struct {
 // Attach passes frames to a packager until detach has returned. It starts where newReader does, and has passed all
 // published frames when it returns.
 func (m *Member) Attach(packager frames.Sink, newReader func(*flow.Flow) flow.Reader) (detach func()) {
-	s, sink := m.Stage, &guardedSink{packager, m}
+	s, sink := m.Stage, &guardedSink{Sink: packager, member: m}
+	sink.take(packager.Tracks())
 	r := &stageReader{packets: newReader(s.Flow)}
 	r.packets.Borrow()
 	r.Reader = frames.NewReader(&r.packets, sink)
@@ -185,12 +186,16 @@ func (m *Member) Attach(packager frames.Sink, newReader func(*flow.Flow) flow.Re
 	defer s.mu.Unlock()
 	r.Work(live.WorkQuantum) // what the last Flush has passed to the others
 	s.readers = append(s.readers, r)
-	release := s.feed.UseTracks(packager.Tracks())
+	release := s.Feed.UseTracks(sink.tracks)
 	return func() {
 		release()
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.readers = slices.DeleteFunc(s.readers, func(r *stageReader) bool { return !r.Remove(sink) })
+		for _, in := range sink.derived {
+			in.Close()
+		}
+		sink.derived = nil
 	}
 }
 
@@ -218,7 +223,7 @@ func (m *Member) Leave() {
 func (m *Member) fail(cause error) { m.failure.Store(&cause) }
 
 func (m *Member) flushOutput(b flow.DatagramBatch) {
-	defer proxy.Recover(m.Stage.feed.Log, proxy.ScopeFanout, m.output.Abort)
+	defer proxy.Recover(m.Stage.Feed.Log, proxy.ScopeFanout, m.output.Abort)
 	if cause := m.failure.Swap(nil); cause != nil {
 		m.output.Abort(*cause)
 		return
@@ -226,22 +231,26 @@ func (m *Member) flushOutput(b flow.DatagramBatch) {
 	m.output.Flush(b)
 }
 
-// A guardedSink turns a panic in a packager into the failure of its member.
+// A guardedSink turns a panic in a packager into the failure of its member, and supplies its derived tracks.
 type guardedSink struct {
 	frames.Sink
-	member *Member
+	member  *Member
+	tracks  []media.Track // that it takes from the flow
+	derived []*derivedInput
 }
 
+func (g *guardedSink) Tracks() []media.Track { return g.tracks }
+
 func (g *guardedSink) WriteFrame(f *media.Frame) {
-	defer proxy.Recover(g.member.Stage.feed.Log, proxy.ScopeFanout, g.member.fail)
-	if g.member.failure.Load() == nil {
+	defer proxy.Recover(g.member.Stage.Feed.Log, proxy.ScopeFanout, g.member.fail)
+	if g.member.failure.Load() == nil && g.writeDerived(f) {
 		g.Sink.WriteFrame(f)
 	}
 }
 
 func (g *guardedSink) AddTracks(all []media.Track) []media.Track {
 	if adder, ok := g.Sink.(frames.TrackAdder); ok {
-		return adder.AddTracks(all)
+		return g.take(adder.AddTracks(WithAAC(g.member.Stage.Feed, all)))
 	}
 	return nil
 }
@@ -249,6 +258,9 @@ func (g *guardedSink) AddTracks(all []media.Track) []media.Track {
 func (g *guardedSink) IsEager() bool { return frames.IsEager(g.Sink) }
 
 func (g *guardedSink) Flush() {
+	for _, in := range g.derived {
+		in.Update() // or it would hold on to the ring while the original is silent
+	}
 	if f, ok := g.Sink.(frames.Flusher); ok {
 		f.Flush()
 	}

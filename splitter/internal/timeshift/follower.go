@@ -77,11 +77,13 @@ func (f *follower) split(s *hls.Segment) (tracks []Track, runs []*mp4.TrackRun) 
 			t.Key, run = VideoKey, &s.Tracks()[i]
 		case i < len(s.Head.Configs()):
 			t.Key, run = AudioKey, &s.Tracks()[i]
+		case t.IsDerived: // the past is converted on request
+			continue
 		case t.Kind == media.Audio:
 			run = &s.ProgramTracks()[s.Program.Track(t.Key)]
 		}
-		if i < len(f.tracks) && hasSameInit(f.tracks[i], t) {
-			t.Init = f.tracks[i].Init // so that an unchanged track compares as equal
+		if n := len(tracks); n < len(f.tracks) && hasSameInit(f.tracks[n], t) {
+			t.Init = f.tracks[n].Init // so that an unchanged track compares as equal
 		}
 		tracks, runs = append(tracks, t), append(runs, run)
 	}

@@ -38,6 +38,7 @@ func StartNode(t testing.TB, flags ...string) *edge.Node {
 func RunNode(t testing.TB, log *zap.Logger, flags ...string) *edge.Node {
 	t.Helper()
 	c := edge.NewConfig("weir")
+	flags = append([]string{"-splitter.audio-conversions=0"}, flags...) // a test that needs ffmpeg says so
 	proxytest.Must(t, c.Parse(flags))
 	n, err := edge.New(c, log, zap.NewAtomicLevelAt(log.Level()))
 	proxytest.Must(t, err)

@@ -27,8 +27,10 @@ type Variant struct {
 // they decode.
 func (p *Multivariant) AppendHLS(b []byte) []byte {
 	var renditions []*Track
-	for i := range p.Renditions {
-		renditions = append(renditions, &p.Renditions[i])
+	for _, t := range p.Renditions {
+		replaces := func(o Track) bool { return o.IsDerived && o.isAlike(&t) }
+		t.isReplaced = t.Init != nil && t.Init.Layer > 0 && slices.ContainsFunc(p.Renditions, replaces)
+		renditions = append(renditions, &t)
 	}
 	groups, subtitles := audioGroups(menuOf(renditions, media.Audio)), menuOf(renditions, media.Text)
 	variants := p.variants(groups != nil)
@@ -107,7 +109,7 @@ func (g group) isPortable() bool         { return g.own[0].isPortable() }
 
 func groupID(t *Track) string {
 	id := strings.ToLower(t.hlsCodecs()[0])
-	if strings.HasPrefix(id, "mp4a.40.") {
+	if strings.HasPrefix(id, "mp4a.40.") && !t.isReplaced {
 		return "aac"
 	}
 	return id

@@ -20,6 +20,8 @@ type Track struct {
 	AverageBandwidth int64            // 0 for a live stream, whose future is unknown
 	Key              string           // unique in the stream; the ID of its Representation in DASH
 	URI              string           // of its media playlist in HLS
+
+	isReplaced bool // packed MPEG audio beside a derived track, with which it must not share a group
 }
 
 func (t *Track) config() *mp4.TrackConfig { return t.Init.Configs()[0] }
@@ -39,7 +41,7 @@ func (t *Track) hlsCodecs() []string {
 // isPortable reports whether the track is without MPEG audio in MP4, AC-3, E-AC-3, DTS and Vorbis. Browsers that lack a
 // variant's audio codec refuse its video too.
 func (t *Track) isPortable() bool {
-	return !slices.ContainsFunc(t.hlsCodecs(), func(codec string) bool {
+	return !t.isReplaced && !slices.ContainsFunc(t.hlsCodecs(), func(codec string) bool {
 		return slices.Contains([]string{"mp4a.69", "mp4a.6B", "mp4a.A9", "mp4a.DD", "ac-3", "ec-3"}, codec)
 	})
 }
@@ -67,7 +69,7 @@ func (m menu) best() *Track {
 		tracks[i] = t.Track
 		tracks[i].ID = i
 	}
-	return m[media.Select(tracks, m[0].Kind, media.Any).ID]
+	return m[media.Select(tracks, m[0].Kind, media.Any, func(t *media.Track) bool { return t.IsDerived }).ID]
 }
 
 // names returns a unique name for each track.

@@ -1,6 +1,10 @@
 package media
 
-import "slices"
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+)
 
 // A derived track is stereo, at these rates.
 const (
@@ -38,4 +42,30 @@ func Unplayable(tracks []Track, plays func(*Track) bool) (some []Track) {
 		}
 	}
 	return some
+}
+
+// A Promise stands for the data of a derived frame, which is converted only on demand. It is safe for concurrent use.
+type Promise struct {
+	Promiser Promiser
+	Index    int64 // the frame's PTS divided by its duration
+	data     atomic.Pointer[[]byte]
+}
+
+// A Promiser converts the frames of one derived track.
+type Promiser interface {
+	// Await demands the data of p, and waits until it and all earlier promises have theirs, or never will.
+	Await(ctx context.Context, p *Promise) error
+	// Err returns why Await would fail now, or nil.
+	Err() error
+}
+
+// Fulfill sets the data.
+func (p *Promise) Fulfill(data []byte) { p.data.Store(&data) }
+
+// Data returns the data, or nil.
+func (p *Promise) Data() []byte {
+	if data := p.data.Load(); data != nil {
+		return *data
+	}
+	return nil
 }

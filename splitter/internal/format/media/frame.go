@@ -24,6 +24,8 @@ type Frame struct {
 
 	Video *VideoParams // set for video other than JPEG
 	Audio *AudioParams // set for audio
+
+	Promise *Promise // set if Data is silence that stands in for derived audio
 }
 
 // AudioParams is the decoder configuration of an audio track, which may change in band. It is immutable.

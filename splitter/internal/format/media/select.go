@@ -33,7 +33,7 @@ func Select(tracks []Track, kind Kind, supports func(*Track) bool, prefers ...fu
 // commonCodecs are the preferences of Select for the audio that most players decode.
 var commonCodecs = []func(*Track) bool{
 	Is(AAC, LATM, Opus, MultiOpus),
-	func(t *Track) bool { return t.Codec == MPEGAudio && !t.IsMP2 },
+	(*Track).IsMP3,
 	Is(MPEGAudio, AC3, EAC3, FLAC),
 }
 
@@ -89,11 +89,20 @@ func baseOf(tag string) string {
 // DefaultAudio stands for no choice where the ID of an audio track is expected.
 const DefaultAudio = -1
 
-// WithAudio returns the tracks without any audio other than the one with the given ID. It returns all of them for
-// DefaultAudio.
+// WithAudio returns the tracks without any audio other than the one with the given ID, which may be derived from one
+// of them. It returns all of them for DefaultAudio.
 func WithAudio(tracks []Track, id int) []Track {
 	if id == DefaultAudio {
 		return tracks
 	}
-	return slices.DeleteFunc(slices.Clone(tracks), func(t Track) bool { return t.Kind == Audio && t.ID != id })
+	tracks = slices.Clone(tracks)
+	for i := range tracks {
+		switch t := &tracks[i]; id - t.ID {
+		case derivedIDStep:
+			*t = Derive(t, AAC)
+		case 2 * derivedIDStep:
+			*t = Derive(t, Opus)
+		}
+	}
+	return slices.DeleteFunc(tracks, func(t Track) bool { return t.Kind == Audio && t.ID != id })
 }

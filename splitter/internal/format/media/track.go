@@ -107,6 +107,12 @@ type Track struct {
 	BitRate   int     // likewise, in bits per second
 }
 
+// IsAAC reports whether the track is AAC, in either payload format.
+func (t *Track) IsAAC() bool { return t.Codec == AAC || t.Codec == LATM }
+
+// IsMP3 reports whether the track is MPEG audio, and not known to have another layer.
+func (t *Track) IsMP3() bool { return t.Codec == MPEGAudio && !t.IsMP2 }
+
 // Ticks converts a frame's time to the track's clock rate.
 func (t *Track) Ticks(d time.Duration) int64 { return codec.Ticks(d, t.ClockRate) }
 

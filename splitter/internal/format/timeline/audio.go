@@ -57,6 +57,7 @@ type GaplessAudioAligner struct {
 	Rate    int   // ticks per second
 	End     int64 // of the audio so far, or where it should start
 	Started bool  // End is the end of a frame
+	IsExact bool  // the PTS have no jitter, so only half a frame is tolerated
 
 	jitter AudioJitterFilter
 }
@@ -66,6 +67,9 @@ type GaplessAudioAligner struct {
 func (a *GaplessAudioAligner) Place(pts int64, ticks int64) (start int64, ok bool) {
 	off := pts - a.End
 	switch {
+	case a.IsExact && abs(off) > ticks/2:
+		return pts, off > 0
+	case a.IsExact:
 	case a.Started:
 		off = a.jitter.Correction(off, ticks, a.Rate)
 		return a.End + off, off >= 0

@@ -77,7 +77,7 @@ func (c *Config) muxerOptions(f *live.Feed) hls.Options {
 // from the next frame. If previous is nil, it starts with opt.Terms, and with the history since o.cutoff.
 func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxer) (segmentProvider, error) {
 	m := o.member
-	packager, err := mp4.NewProgramPackager(m.Stage.Tracks())
+	packager, err := remux.NewProgramPackager(o.feed, m.Stage.Tracks())
 	if err != nil {
 		return nil, err
 	}
@@ -130,6 +130,8 @@ func (p *localSegmentProvider) respond(ctx context.Context, name string, query u
 		return p.muxer.Index(ctx, hls.LowLatencyPlaylist)
 	case plainName:
 		return p.muxer.Index(ctx, hls.StandardPlaylist)
+	case aacIndexName, aacPlainName:
+		return p.muxer.Index(ctx, name[1:])
 	case manifestName:
 		return p.dash.Manifest(ctx)
 	}

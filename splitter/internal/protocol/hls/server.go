@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -40,6 +41,26 @@ const (
 	tsName       = "/" + hlsts.IndexName
 	manifestName = "/manifest.mpd"
 )
+
+// The multivariant playlists for ?audio=aac and ts.m3u8, by the names under which edges exchange them.
+const (
+	aacIndexName = "/" + hls.AACPrefix + hls.LowLatencyPlaylist
+	aacPlainName = "/" + hls.AACPrefix + hls.StandardPlaylist
+)
+
+var aacNames = map[string]string{indexName: aacIndexName, plainName: aacPlainName}
+
+// withAAC returns a respondFunc whose multivariant playlists have all audio in AAC, unless an older edge packages them.
+func (respond respondFunc) withAAC() respondFunc {
+	return func(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
+		if other, ok := aacNames[name]; ok {
+			if a, err := respond(ctx, other, query); !errors.Is(err, hls.ErrNotFound) {
+				return a, err
+			}
+		}
+		return respond(ctx, name, query)
+	}
+}
 
 var entryNames = []string{indexName, plainName, tsName, manifestName}
 
@@ -222,10 +243,17 @@ func respond(w http.ResponseWriter, r *http.Request, out *feedOutput, name strin
 	if !isEntry(name) {
 		return out.respond(r.Context(), name, r.URL.Query())
 	}
+	if err := remux.MP4.RefuseAAC(out.feed, r.URL.RawQuery); err != nil {
+		return nil, err
+	}
+	get := out.respond
+	if live.AudioCodec(r.URL.RawQuery) == live.AudioAAC {
+		get = get.withAAC()
+	}
 	tracks := tracksOf(out.feed)
 	web.WarnOfOmitted(w, &tracks)
 	refused := tracks.Await(r.Context(), startTimeout, func(ctx context.Context) bool {
-		a, err = out.respond(ctx, name, r.URL.Query())
+		a, err = get(ctx, name, r.URL.Query())
 		return !errors.Is(err, hls.ErrTimeout)
 	})
 	if name == manifestName && a != nil {

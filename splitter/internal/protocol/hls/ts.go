@@ -45,11 +45,21 @@ func (c tsCache) around(f *live.Feed, packaged respondFunc) respondFunc {
 			return packaged(ctx, name, query)
 		}
 		a, err := get(source)
+		if err == nil && name == tsName && needsAAC(a, query) {
+			name = aacPlainName
+			a, err = packaged.withAAC()(ctx, source, nil)
+		}
 		if err != nil {
 			return nil, err
 		}
 		return c.load(ctx, id+name, a.Pieces[0], func() (*hls.Response, error) { return tsPlaylist(a, f.Warn) })
 	}
+}
+
+// needsAAC reports whether ts.m3u8 is asked for AAC, or cannot carry some audio of a multivariant playlist.
+func needsAAC(source *hls.Response, query url.Values) bool {
+	_, warning, err := hlsts.Playlist(source.Pieces[0])
+	return warning != "" || err != nil || live.AudioCodec(query.Encode()) == live.AudioAAC
 }
 
 // load returns the result of convert, which it calls once for each key and source.

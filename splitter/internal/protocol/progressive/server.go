@@ -51,11 +51,11 @@ func Register(cfg Config) {
 		web.Route{
 			Kind: kind, Resolve: s.streamOf, Accepts: web.AcceptAll, Serve: s.serveForeignURL, ServePast: s.servePastTS,
 		},
-		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: s.withWebSocket(r.WithFeed(s.serveMP4))},
+		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: s.withWebSocket(s.withAudio(s.serveMP4))},
 		web.Route{
-			Kind: kind, Suffix: ".ts", Excludes: isHLSSegment, Serve: r.WithFeed(s.serveTS), ServePast: s.servePastTS,
+			Kind: kind, Suffix: ".ts", Excludes: isHLSSegment, Serve: s.withAudio(s.serveTS), ServePast: s.servePastTS,
 		},
-		web.Route{Kind: kind, Suffix: ".flv", Elementary: true, Serve: r.WithFeed(s.serveFLV)},
+		web.Route{Kind: kind, Suffix: ".flv", Elementary: true, Serve: s.withAudio(s.serveFLV)},
 		web.Route{Kind: kind, Suffix: web.MountSuffix, Elementary: true, Accepts: acceptsMount, Serve: s.serveMount},
 		web.Route{Kind: proxy.RoutePreview, Suffix: ".m3u", Serve: s.serveM3U},
 		web.Route{Kind: proxy.RoutePreview, Suffix: "/status-json.xsl", AtRoot: true, Serve: s.serveIcecastStatus},
@@ -63,7 +63,7 @@ func Register(cfg Config) {
 	for ext := range radio.Formats {
 		r.Handle(web.Route{
 			Kind: kind, Suffix: ext, Excludes: hls.IsPackedAudio, InSourcePath: true, Elementary: true,
-			Serve: r.WithFeed(s.serveRadio),
+			Serve: s.withAudio(s.serveRadio),
 		})
 	}
 }
@@ -97,6 +97,20 @@ func (s *server) serveForeignURL(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
+// withAudio is Router.WithFeed, but refuses a request for AAC while that cannot be derived.
+func (s *server) withAudio(serve func(http.ResponseWriter, *http.Request, *live.Feed)) web.Handler {
+	return s.Router.WithFeed(func(w http.ResponseWriter, r *http.Request, f *live.Feed) {
+		if live.AudioCodec(r.URL.RawQuery) == live.AudioAAC {
+			f.WaitElementary(r.Context())
+			if err := remux.MP4.RefuseAAC(f, r.URL.RawQuery); err != nil {
+				s.Router.Refuse(w, err)
+				return
+			}
+		}
+		serve(w, r, f)
+	})
+}
+
 // inLanguage returns the output with the audio that r asks for, and warns if the stream has no such audio.
 func inLanguage[P remux.Packager](
 	w http.ResponseWriter, r *http.Request, f *live.Feed, kind *remux.Kind[P],
@@ -110,7 +124,11 @@ func inLanguage[P remux.Packager](
 
 // serveTS serves the feed as MPEG-TS.
 func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
-	serveStream(s, w, r, remux.TS.Of(f),
+	stream := remux.TS.Of(f)
+	if live.AudioCodec(r.URL.RawQuery) == live.AudioAAC {
+		stream = inLanguage(w, r, f, remux.TS)
+	}
+	serveStream(s, w, r, stream,
 		func(x *httpViewer, packager *mpegts.Packager, first *mpegts.PacketBurst) (err error) {
 			ctx, out := s.newRawWriter(w, r, "video/mp2t")
 			x.out = out

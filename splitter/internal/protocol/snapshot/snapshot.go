@@ -18,6 +18,7 @@ import (
 	"weir/proxy/sdp"
 	"weir/proxy/stream"
 	"weir/splitter/internal/diagnose"
+	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/ladder"
 	"weir/splitter/internal/live"
@@ -170,6 +171,7 @@ type playbackDiagnosis struct {
 	Audio   string `json:"audio,omitempty"`    // the codec at the source; live.mp4 carries G.711 as FLAC
 	Waiting bool   `json:"waiting,omitempty"`  // see lacksEncoder
 	Ladder  bool   `json:"ladder,omitempty"`   // HLS has several renditions
+	NoAudio string `json:"no_audio,omitempty"` // why the audio is not converted
 
 	Tracks []page.Track `json:"tracks,omitempty"` // see menuTracks
 }
@@ -185,6 +187,9 @@ func hintsOf(f *live.Feed, query string) playbackDiagnosis {
 			d.Audio = m.Encoding
 		}
 	}
+	if err := remux.MP4.ConversionErr(f, query); err != nil && !errors.Is(err, ffmpeg.ErrOff) {
+		d.NoAudio = err.Error()
+	}
 	if name := f.SDP.Name(); name != "-" { // the placeholder for no name (RFC 8866 §5.3)
 		d.Station = name
 	}
@@ -197,10 +202,12 @@ func menuTracks(f *live.Feed, query string) (all []page.Track) {
 	tracks := media.Tracks(f.ElementaryTracks())
 	audio, _ := remux.MP4.ChooseAudio(f, query)
 	usual := remux.MP4.Carried(f, media.WithAudio(tracks, audio))
+	converted := remux.MP4.Converted(f, tracks)
 	for i, key := range media.Keys(tracks) {
-		if t := &tracks[i]; t.Codec == media.WebVTT || remux.MP4.CanChoose(f, tracks, t) {
+		t := &tracks[i]
+		if t.Codec == media.WebVTT || remux.MP4.CanChoose(f, tracks, t) || slices.Contains(converted, *t) {
 			entry := page.NewTrack(t, key)
-			entry.IsDefault = slices.Contains(usual, *t)
+			entry.IsDefault = diagnose.Includes(f, usual, t)
 			all = append(all, entry)
 		}
 	}

@@ -3,13 +3,16 @@ package webrtc
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/internal/derive"
 	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
@@ -20,14 +23,16 @@ var outputs = &live.OutputKind[*output]{
 }
 
 // Format says which tracks WebRTC carries.
-var Format = diagnose.Format{Name: "WebRTC", Carried: func(_ *live.Feed, tracks []media.Track) (all []media.Track) {
+var Format = diagnose.Format{Name: "WebRTC", Derived: media.Opus, Carried: carried}
+
+func carried(_ *live.Feed, tracks []media.Track) (all []media.Track) {
 	for _, kind := range []media.Kind{media.Video, media.Audio} {
 		if t := media.Select(tracks, kind, carries); t != nil {
 			all = append(all, *t)
 		}
 	}
 	return all
-}}
+}
 
 func carries(t *media.Track) bool {
 	format := sdp.Format{Encoding: string(t.Codec), ClockRate: t.ClockRate, Channels: strconv.Itoa(max(1, t.Channels))}
@@ -75,9 +80,12 @@ type stream struct {
 // A track is one track of a stream.
 type track struct {
 	sdp.Media
-	number int // in the flow
-	log    *packetLog
+	number  int // in the flow
+	log     *packetLog
+	derived *derive.Reader // supplies the track instead of the flow; may be nil
 }
+
+func (t *track) isDerived() bool { return t != nil && t.derived != nil }
 
 var (
 	errEnded         = errors.New("the stream has ended")
@@ -106,7 +114,10 @@ func (o *output) newStream() *stream {
 			emit: s.video.log.addVideo,
 		}
 	}
-	if s.audio != nil {
+	if s.audio.isDerived() {
+		stop := s.audio.derived.Wake(s)
+		s.releaseAudio = func() { stop(); s.audio.derived.Close() }
+	} else if s.audio != nil {
 		s.releaseAudio = o.feed.UseTracks([]media.Track{media.TrackOf(&s.audio.Media, s.audio.number)})
 	}
 	s.leave = src.Join(s)
@@ -118,6 +129,14 @@ func (o *output) newStream() *stream {
 
 // choose returns the track of a kind that WebRTC carries, or else notes what is left out.
 func (s *stream) choose(sections []sdp.Media, kind media.Kind) *track {
+	tracks := media.WithAudio(media.Tracks(sections), s.audioID)
+	if t := media.Select(tracks, kind, media.Any); t != nil && t.IsDerived {
+		format := sdp.Format{Encoding: "opus", ClockRate: t.ClockRate, Channels: "2"}
+		return &track{
+			Media: sdp.Media{Type: string(kind), Format: format}, number: t.ID, log: newPacketLog(t.ClockRate),
+			derived: derive.Open(s.feed, s.flow, t, derive.RealTime),
+		}
+	}
 	carriesOf := func(all []sdp.Media) func(*media.Track) bool {
 		return func(t *media.Track) bool { _, ok := codecOf(all[t.ID]); return ok }
 	}
@@ -127,7 +146,7 @@ func (s *stream) choose(sections []sdp.Media, kind media.Kind) *track {
 		selection.Output += " with this sample rate or number of channels"
 	}
 	s.selections = append(s.selections, selection)
-	t := media.Select(media.WithAudio(media.Tracks(sections), s.audioID), kind, carriesOf(sections))
+	t := media.Select(tracks, kind, carriesOf(sections))
 	if t == nil {
 		return nil
 	}
@@ -202,6 +221,11 @@ func (s *stream) publish() (hasNew bool) {
 
 // adapt moves packets from the flow to the logs, and reports whether any are left.
 func (s *stream) adapt() (more bool) {
+	if s.audio.isDerived() {
+		for f := range s.audio.derived.Frames(math.MaxInt64) {
+			s.audio.log.add(f.Data, uint32(rtp.Ticks(f.PTS, s.audio.ClockRate)), false)
+		}
+	}
 	size := 0
 	for size < live.WorkQuantum && s.reader.Ready() {
 		pkt, channel, _ := s.reader.Next()
@@ -216,6 +240,21 @@ func (s *stream) adapt() (more bool) {
 		}
 	}
 	return size >= live.WorkQuantum
+}
+
+// clockOf returns a media time and its RTP timestamp in a track, given the sender reports of the flow's visible tracks.
+// The timestamps of derived audio are its PTS.
+func (s *stream) clockOf(t *track, reports [][]byte) (at time.Time, timestamp uint32, ok bool) {
+	for i, report := range reports {
+		_, ntp, timestamp, ok := rtp.ParseSenderReport(report)
+		switch at := rtp.FromNTP(ntp); {
+		case ok && t.isDerived():
+			return at, uint32(rtp.Ticks(at.Sub(s.flow.DateOf(0)), t.ClockRate)), true
+		case ok && i == t.number:
+			return at, timestamp, true
+		}
+	}
+	return at, 0, false
 }
 
 // minFramesSeen is how many frames show whether a stream uses the B-frames that its SPS allows.

@@ -192,9 +192,9 @@ func (v *viewer) sendReports(b *netio.PortBatch, now time.Time) {
 		if s == nil {
 			continue
 		}
-		if _, ntp, timestamp, ok := rtp.ParseSenderReport(reports[s.number]); ok {
+		if at, timestamp, ok := v.stream.clockOf(s.track, reports); ok {
 			r := rtp.SenderReport{
-				SSRC: s.ssrc, Time: rtp.FromNTP(ntp), RTP: timestamp, Packets: s.packets, Octets: s.octets,
+				SSRC: s.ssrc, Time: at, RTP: timestamp, Packets: s.packets, Octets: s.octets,
 			}
 			v.agent.selected.Load().send(b, v.keys.Encrypt(r.Append(nil, cname)))
 		}

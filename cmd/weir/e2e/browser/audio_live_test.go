@@ -1,0 +1,45 @@
+//go:build e2e
+
+package browser
+
+import (
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+)
+
+// hearsBeep is true while the loudest frequency of the last video element is 1 kHz.
+const hearsBeep = `(() => {
+	const video = window.shown ?? document.querySelector('video');
+	if (!video?.currentTime) return false;
+	if (!video.analyser) {
+		const context = new AudioContext({sampleRate: 48000});
+		video.muted = false;
+		video.analyser = new AnalyserNode(context, {smoothingTimeConstant: 0});
+		(video.srcObject ? context.createMediaStreamSource(video.srcObject) : context.createMediaElementSource(video))
+			.connect(video.analyser).connect(context.destination);
+	}
+	const levels = new Float32Array(1024);
+	video.analyser.getFloatFrequencyData(levels);
+	const peak = Math.max(...levels);
+	return peak > -60 && Math.abs(levels.indexOf(peak) * 24000 / 1024 - 1000) < 30;
+})()`
+
+func TestConvertedLiveAudioPlays(t *testing.T) {
+	needBrowser(t)
+	t.Parallel()
+	for name, encoder := range map[string]string{
+		"MP2": "mp2", "AC-3": "ac3 -af pan=5.1(side)|FC=c0", "E-AC-3": "eac3", "AAC": "aac -mpegts_flags latm",
+	} {
+		t.Run(name, func(t *testing.T) {
+			addr := harness.FreeUDPAddr(t)
+			_, base := startWebRTCNode(t, "-splitter.audio-conversions=2", "-source", "/tv=udp://@"+addr)
+			harness.PublishBeeps(t, encoder+" -f mpegts udp://"+addr+"?pkt_size=1316")
+			b := openTab(t, base+"/tv/", webrtcFlags...)
+			b.waitUntil(hearsBeep)
+			b.eval(whepScript, new(any))
+			b.watchWHEP(base + "/tv/whep")
+			b.waitUntil(hearsBeep)
+		})
+	}
+}

@@ -1,0 +1,251 @@
+package derive
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"math"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/ffmpeg"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+func TestMain(m *testing.M) { proxytest.Main(m) }
+
+// A fakeFFmpeg writes AAC frames that contain the original frame in which they start.
+type fakeFFmpeg struct {
+	starts, running atomic.Int32
+	crashes, hangs  atomic.Bool
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
+
+func (p *fakeFFmpeg) run(ctx context.Context, j ffmpeg.Job) (err error) {
+	p.starts.Add(1)
+	p.running.Add(1)
+	defer p.running.Add(-1)
+	adts, _ := codec.ADTSOf([]byte{0x11, 0x90})
+	samples := int64(-1024)
+	j.Input(ctx, writerFunc(func(b []byte) (int, error) {
+		if p.crashes.Load() {
+			err = errors.New("exit status 1")
+			return 0, err
+		}
+		for _, cluster := range bytes.Split(b, []byte(idCluster))[1:] {
+			end := time.Duration(binary.BigEndian.Uint64(cluster[9:]))*time.Microsecond + 20*time.Millisecond
+			for ; media.Time(samples, 48000) < end && !p.hangs.Load(); samples += 1024 {
+				j.Output.Write(adts.AppendFrame(nil, cluster[26:]))
+			}
+		}
+		return len(b), nil
+	}))
+	return errors.Join(err, context.Cause(ctx))
+}
+
+// A station is a feed with video, and Opus frames that have their number as content.
+type station struct {
+	*live.Feed
+	feeds  *live.Registry
+	camera *proxytest.Camera
+	track  media.Track
+	times  []time.Duration // the PTS of the video that was sent with each audio frame
+}
+
+func newStation(t testing.TB, pool *ffmpeg.Pool) *station {
+	s := &station{feeds: livetest.NewRegistry(t, live.RegistryConfig{Converters: pool}, livetest.NoBatch)}
+	s.Feed, s.camera = livetest.CameraFeed(t, s.feeds, time.Now())
+	s.track = media.Derive(&media.Tracks(s.SDP.Media)[1], media.AAC)
+	return s
+}
+
+func (s *station) open(t testing.TB, mode Mode) *Reader {
+	r := Open(s.Feed, s.Flow, &s.track, mode)
+	t.Cleanup(r.Close)
+	return r
+}
+
+func play(d time.Duration, all ...*station) {
+	for range d / (20 * time.Millisecond) {
+		for _, s := range all {
+			n := len(s.times)
+			if n%2 == 0 {
+				s.camera.SendFrame(n%50 == 0, 1, time.Now())
+			}
+			pts, _ := s.Flow.LiveEdge()
+			s.times = append(s.times, pts+time.Duration(n%2)*20*time.Millisecond)
+			s.camera.TS[1] += 960
+			s.camera.Send(1, time.Now(), true, 0xf8, byte(n>>8), byte(n))
+		}
+		<-time.After(20 * time.Millisecond)
+	}
+	synctest.Wait()
+}
+
+func (s *station) failOver(outage time.Duration) {
+	s.Flow.SourceLost()
+	<-time.After(outage)
+	s.camera.Renumber()
+	s.Flow.Begin(s.SDP, time.Now())
+}
+
+// wantSync reads the new frames, which must last about d and be in sync with the video.
+func (s *station) wantSync(t *testing.T, r *Reader, d time.Duration) {
+	t.Helper()
+	for f := range r.Frames(math.MaxInt64) {
+		if off := f.PTS - s.times[binary.BigEndian.Uint16(f.Data[1:])]; off.Abs() > 45*time.Millisecond {
+			t.Fatalf("a frame is %v off", off)
+		}
+		d -= f.Duration
+	}
+	if d.Abs() > 150*time.Millisecond {
+		t.Fatalf("%v of audio are missing", d)
+	}
+}
+
+func lastPromise(r *Reader) (p *media.Promise) {
+	r.Update()
+	for f := range r.Frames(math.MaxInt64) {
+		p = f.Promise
+	}
+	return p
+}
+
+func withFake(t *testing.T, test func(*testing.T, *station, *fakeFFmpeg)) {
+	synctest.Test(t, func(t *testing.T) {
+		var p fakeFFmpeg
+		test(t, newStation(t, ffmpeg.NewPool(p.run, 1, nil)), &p)
+	})
+}
+
+func TestOneProcessKeepsSyncThroughFailovers(t *testing.T) {
+	withFake(t, func(t *testing.T, s *station, p *fakeFFmpeg) {
+		a, b := s.open(t, Converted), s.open(t, Converted)
+		for i := range 11 {
+			play(time.Second, s)
+			s.wantSync(t, a, time.Second)
+			s.wantSync(t, b, time.Second)
+			s.failOver(time.Duration(i) * 613 * time.Millisecond)
+		}
+		if n := p.starts.Load(); n != 1 {
+			t.Errorf("%d processes", n)
+		}
+	})
+}
+
+func TestPromisesAreConvertedOnDemand(t *testing.T) {
+	withFake(t, func(t *testing.T, s *station, p *fakeFFmpeg) {
+		r := s.open(t, Promised)
+		play(time.Second, s)
+		expired := lastPromise(r)
+		play(maxBacklog/2, s)
+		recent := lastPromise(r)
+		play(maxBacklog/2+time.Second, s)
+		r.Update()
+		if p.starts.Load() != 0 {
+			t.Fatal("a process runs without a listener")
+		}
+		proxytest.Must(t, recent.Promiser.Await(t.Context(), recent))
+		proxytest.Must(t, expired.Promiser.Await(t.Context(), expired))
+		if recent.Data() == nil || expired.Data() != nil {
+			t.Errorf("within the backlog %x, before it %x", recent.Data(), expired.Data())
+		}
+		<-time.After(requestTTL + time.Second)
+		if p.running.Load() != 0 {
+			t.Error("the process has outlived its listeners")
+		}
+	})
+}
+
+func TestFailuresAreExplainedAndRetried(t *testing.T) {
+	f := func(want error, fault func(s *station, p *fakeFFmpeg) (repair func())) {
+		withFake(t, func(t *testing.T, s *station, p *fakeFFmpeg) {
+			repair := fault(s, p)
+			listener, segments := s.open(t, Converted), s.open(t, Promised)
+			play(hangTimeout+time.Second, s)
+			promise, asked := lastPromise(segments), time.Now()
+			if err := promise.Promiser.Await(t.Context(), promise); !errors.Is(err, want) || time.Since(asked) > 0 {
+				t.Errorf("%v after %v, want %v at once", err, time.Since(asked), want)
+			}
+			if alerts := Alerts(s.feeds)(); len(alerts) != 1 || !errors.Is(Err(s.Feed, &s.track), want) {
+				t.Errorf("alerts %v, want %v", alerts, want)
+			}
+			s.wantSync(t, listener, 0)
+			repair()
+			play(4*time.Second, s)
+			if len(listener.available()) == 0 || Err(s.Feed, &s.track) != nil || Alerts(s.feeds)() != nil {
+				t.Errorf("no recovery from %v", want)
+			}
+		})
+	}
+	set := func(b *atomic.Bool) func() {
+		b.Store(true)
+		return func() { b.Store(false) }
+	}
+	f(ffmpeg.ErrFailed, func(_ *station, p *fakeFFmpeg) func() { return set(&p.crashes) })
+	f(ffmpeg.ErrFailed, func(_ *station, p *fakeFFmpeg) func() { return set(&p.hangs) })
+	f(ffmpeg.ErrLimit, func(s *station, _ *fakeFFmpeg) func() {
+		_, release, _ := s.Converters().Reserve(context.Background())
+		return release
+	})
+}
+
+type pipeResponse struct {
+	*httptest.ResponseRecorder
+	w io.Writer
+}
+
+func (p pipeResponse) Write(b []byte) (int, error) { return p.w.Write(b) }
+
+func TestAnotherEdgeFollowsItsOwnTimeline(t *testing.T) {
+	withFake(t, func(t *testing.T, owner *station, _ *fakeFFmpeg) {
+		other := newStation(t, nil)
+		other.camera.Renumber()
+		play(time.Second, owner, other)
+		r := other.open(t, Promised)
+		t.Cleanup(other.Flow.Join(r.conversion))
+		body, w := io.Pipe()
+		defer body.Close()
+		proxytest.Go(t, func(ctx context.Context) {
+			req := httptest.NewRequestWithContext(ctx, "GET", "/", nil)
+			ServePeer(pipeResponse{httptest.NewRecorder(), w}, req, owner.Feed, PeerPrefix+"audio_"+string(media.AAC))
+		})
+		proxytest.Go(t, func(ctx context.Context) { r.conversion.receive(ctx, body) })
+		listener := *r
+		listener.mode = Converted
+		play(time.Second, owner, other)
+		other.wantSync(t, &listener, 2*time.Second)
+		other.failOver(700 * time.Millisecond) // a gap that the owner's timeline lacks
+		play(time.Second, owner, other)
+		other.wantSync(t, &listener, time.Second)
+	})
+}
+
+func FuzzReceive(f *testing.F) {
+	seed, _ := binary.Append(nil, binary.BigEndian, peerFrame{Index: 5, Size: 1})
+	f.Add(append(seed, 1))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		withFake(t, func(t *testing.T, s *station, _ *fakeFFmpeg) {
+			play(200*time.Millisecond, s)
+			s.open(t, Promised).conversion.receive(t.Context(), bytes.NewReader(b))
+		})
+	})
+}
+
+func TestG726IsRepacked(t *testing.T) {
+	if got := toMSBFirst([]byte{0b11_010_001, 0b0_101_100_0, 0b000_111_11}, 3); string(got) != "\x29\xcb\xb8" {
+		t.Errorf("the samples 1 to 7 and 0 are %08b", got)
+	}
+}

@@ -1,0 +1,124 @@
+package remux
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/flow"
+	"weir/splitter/hls"
+	"weir/splitter/internal/ffmpeg"
+	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// feedWith returns a feed with the given tracks, and the number of processes that it has started.
+func feedWith(t *testing.T, limit int, tracks ...media.Track) (*live.Feed, *proxytest.Camera, *atomic.Int32) {
+	desc, err := media.Describe(tracks, func(i int) int { return 96 + i })
+	proxytest.Must(t, err)
+	var starts atomic.Int32
+	program := func(ctx context.Context, j ffmpeg.Job) error {
+		starts.Add(1)
+		j.Input(ctx, io.Discard)
+		return ctx.Err()
+	}
+	f, camera := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{
+		Converters: ffmpeg.NewPool(program, limit, nil), Linger: time.Hour,
+		Pull: func(ctx context.Context, f *live.Feed) error {
+			f.Attach(desc)
+			f.MarkUp(live.Origin{})
+			<-ctx.Done()
+			return nil
+		},
+	}, livetest.NoBatch), time.Now())
+	return f, camera, &starts
+}
+
+func TestAudioChoiceDerivesOnlyWhatIsNeeded(t *testing.T) {
+	in := func(language string, c media.Codec) media.Track {
+		track := media.AudioTrack(c, 48000, 2)
+		track.Language = language
+		return track
+	}
+	tracks := []media.Track{
+		media.VideoTrack(media.H264), in("de", media.MPEGAudio), in("de", media.AC3), in("en", media.Opus),
+	}
+	f := func(limit int, query, want string) {
+		t.Helper()
+		feed, _, _ := feedWith(t, limit, tracks...)
+		id, _ := MP4.ChooseAudio(feed, query)
+		carried := MP4.Carried(feed, media.WithAudio(media.Tracks(feed.SDP.Media), id))
+		if got := media.Keys(carried)[1]; got != want {
+			t.Errorf("%q with a limit of %d: %s, want %s", query, limit, got, want)
+		}
+	}
+	f(1, "", "audio-de-aac")
+	f(1, "lang=audio-de", "audio-de-aac")
+	f(1, "lang=en", "audio-en")
+	f(1, "lang=en&audio=aac", "audio-en-aac")
+	f(1, "audio=original", "audio-en")
+	f(0, "", "audio-en")
+}
+
+func sendAudio(c *proxytest.Camera, n int, interval time.Duration, ticks uint32, payload []byte) {
+	for range n {
+		c.TS[0] += ticks
+		c.Send(0, time.Now(), true, payload...)
+		<-time.After(interval)
+	}
+}
+
+func TestPlayableAudioKeepsItsPlaylist(t *testing.T) {
+	index := func(limit int, name string) (text string) {
+		synctest.Test(t, func(t *testing.T) {
+			f, camera, starts := feedWith(t, limit, media.OpusTrack(nil))
+			sendAudio(camera, 350, 20*time.Millisecond, 960, []byte{0xf8, 1})
+			member := ElementaryStage(f).Join(MP4.Of(f))
+			defer member.Leave()
+			packager, err := NewProgramPackager(f, member.Stage.Tracks())
+			proxytest.Must(t, err)
+			muxer, first := hls.New(hls.Options{}), packager.Newest()
+			defer member.Attach(packager, (*flow.Flow).NewHistoryReader)()
+			for fragment := first.After(); fragment != nil; fragment = fragment.After() {
+				muxer.Add(fragment)
+			}
+			a, err := muxer.Index(t.Context(), name)
+			proxytest.Must(t, err)
+			text = string(a.Pieces[0])
+			if synctest.Wait(); starts.Load() > 0 {
+				t.Error("a playlist has started a process")
+			}
+		})
+		return text
+	}
+	if on, off := index(1, hls.StandardPlaylist), index(0, hls.StandardPlaylist); on != off {
+		t.Errorf("with conversion:\n%s\nwithout:\n%s", on, off)
+	}
+	if text := index(1, hls.AACPrefix+hls.StandardPlaylist); !strings.Contains(text, `CODECS="mp4a.40.2"`) {
+		t.Errorf("no AAC on request:\n%s", text)
+	}
+}
+
+func TestNewAudioFormatGetsNewProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, camera, starts := feedWith(t, 1, media.AudioTrack(media.MPEGAudio, 0, 0))
+		out, _ := FLV.In(f, "audio=aac")
+		packager, err := out.Acquire()
+		proxytest.Must(t, err)
+		defer out.Release(packager)
+		for _, mode := range []byte{0x00, 0xc0} { // stereo, mono
+			payload := append([]byte{0, 0, 0, 0, 0xff, 0xfd, 0x44, mode}, bytes.Repeat([]byte{1}, 188)...)
+			sendAudio(camera, 50, 24*time.Millisecond, 2160, payload)
+		}
+		if n := starts.Load(); n != 2 {
+			t.Errorf("%d processes for two formats", n)
+		}
+	})
+}
