@@ -34,6 +34,15 @@ type mediaClock struct {
 // source returned, and would hide the outage.
 const maxDemuxDelay = 250 * time.Millisecond
 
+// demuxDelay returns how long the last frame of a track has waited in the demuxer, or 0. t may be nil.
+func (c *mediaClock) demuxDelay(t *rtpTrackState) time.Duration {
+	isDemuxed := c.normalizer.HasOneClock && t != nil && t.line != nil
+	if !isDemuxed || t.line.Lateness() <= maxDemuxDelay {
+		return 0
+	}
+	return t.line.Lateness()
+}
+
 // newEpoch resets the per-connection state when the source reconnects.
 func (c *mediaClock) newEpoch() {
 	c.arrival = time.Time{}
@@ -41,13 +50,10 @@ func (c *mediaClock) newEpoch() {
 		t.started, t.open = false, false
 		t.lastInput, t.origin = sourceRTPHeader{}, originSenderReport{}
 		t.delay = arrivalDelayTracker{}
-		if t.line == nil {
-			continue
+		if t.line != nil {
+			t.arrived = t.arrived.Add(-c.demuxDelay(t))
+			t.line.Stop()
 		}
-		if late := t.line.Lateness(); c.normalizer.HasOneClock && late > maxDemuxDelay {
-			t.arrived = t.arrived.Add(-late)
-		}
-		t.line.Stop()
 	}
 }
 

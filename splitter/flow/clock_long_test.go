@@ -167,3 +167,30 @@ func TestSecondVideoTrackWaitsForKeyframe(t *testing.T) {
 		t.Errorf("%s, want %s", got.String(), want)
 	}
 }
+
+// An edge stalls for 12 s, and its encoder gives up after 5 s. The demuxer holds the last frame until it is back.
+func TestDemuxedBacklogKeepsItsTime(t *testing.T) {
+	c, now := newCamera(t, avSDP), time.Now()
+	c.NoteDemuxed()
+	c.newEpoch(now)
+	send := func(frames int, interval time.Duration) {
+		for range frames {
+			now = now.Add(interval)
+			c.TS[0] += 3600
+			c.Send(0, now, true, 0x65, 0, 0)
+		}
+	}
+	check := func(when string) {
+		if skew := c.ClockSkew(now); skew.Abs() > 100*time.Millisecond {
+			t.Errorf("%s, the timestamps are off by %v", when, skew)
+		}
+	}
+	send(100, 40*time.Millisecond)
+	send(1, 12*time.Second)
+	send(125, time.Millisecond)
+	send(1, time.Second)
+	check("after the held frame")
+	c.newEpoch(now)
+	send(10, 40*time.Millisecond)
+	check("after the reconnect")
+}

@@ -88,5 +88,5 @@ func (f *Flow) SourceTimeOf(pts time.Duration) time.Duration {
 func (f *Flow) ClockSkew(now time.Time) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.clock.now(now).Sub(now)
+	return f.clock.now(now).Sub(now) + f.clock.demuxDelay(f.clock.reference())
 }

@@ -75,6 +75,7 @@ type trackRunState struct {
 	began      time.Time // zero if the track is stopped
 	arrived    time.Time // of the last timestamp
 	lateness   time.Duration
+	resumedAt  time.Time // the end of the last pause
 	reportedAt time.Time // arrived, at the last sender report
 	timestampJumpFilter
 	group  miniGOP
@@ -114,6 +115,7 @@ func (t *TrackNormalizer) isRunning() bool { return t != nil && !t.began.IsZero(
 func (t *TrackNormalizer) hasOwnClock() bool { return !t.n.HasOneClock && !t.cfg.IsOnDemand }
 
 // Lateness returns how much later the last burst of timestamps has arrived than the one before it predicts.
+// The backlog after a pause counts as one burst with the timestamp that follows it.
 func (t *TrackNormalizer) Lateness() time.Duration { return t.lateness }
 
 // Normalize returns the normalized timestamp of the next frame or audio packet. Call it once per source timestamp, in
@@ -123,14 +125,22 @@ func (t *TrackNormalizer) Normalize(in uint32, now time.Time) (out uint32, lasti
 	t.n.endPeriod(now)
 	before := t.high
 	ts, lasting := t.filter(in, now)
-	step, waited := t.duration(t.high-before), now.Sub(t.arrived)
-	if waited > t.interval()/2 {
-		t.lateness = 0
-	}
-	t.arrived, t.lateness = now, t.lateness+waited-step
+	step := t.duration(t.high - before)
+	t.noteArrival(step, now)
 	t.notePeer(now)
 	t.follow(step)
 	return ts + t.ticks(t.sync.correction), lasting
+}
+
+func (t *TrackNormalizer) noteArrival(step time.Duration, now time.Time) {
+	waited, followsBacklog := now.Sub(t.arrived), t.arrived.Sub(t.resumedAt) < minFrozenPause
+	if waited > t.interval()/2 && !followsBacklog {
+		t.lateness = 0
+		if waited-step > minFrozenPause {
+			t.resumedAt = now
+		}
+	}
+	t.arrived, t.lateness = now, t.lateness+waited-step
 }
 
 // Newest returns the highest normalized timestamp so far.
