@@ -46,9 +46,14 @@ type sources struct {
 	live.Successor
 	targets    map[string]string
 	isUpgraded *atomic.Bool
+	stall      *atomic.Int64
 }
 
-func (s sources) HasSuccessor() bool              { return s.isUpgraded.Load() }
+func (s sources) HasSuccessor() bool {
+	proxy.Sleep(context.Background(), time.Duration(s.stall.Swap(0)))
+	return s.isUpgraded.Load()
+}
+
 func (s sources) Source(path string) bool         { return s.targets[path] != "" }
 func (s sources) SourceTarget(path string) string { return s.targets[path] }
 
@@ -59,7 +64,8 @@ type node struct {
 	gate proxytest.FakeAdmitter
 	logs *observer.ObservedLogs
 
-	isUpgraded *atomic.Bool // a successor has every path, like a source
+	isUpgraded *atomic.Bool  // a successor has every path, like a source
+	stall      *atomic.Int64 // how long the next decision of a selector takes
 }
 
 // withNode runs a test with -publish /live/ and /loop/#fallback=/slate. An origin has the stream /live/origin,
@@ -68,11 +74,11 @@ func withNode(t *testing.T, test func(t *testing.T, n *node)) {
 	synctest.Test(t, func(t *testing.T) {
 		rules, err := publish.ParseRules("/live/ /live/vod/talks/ /loop/#fallback=/slate /loop/listed#fallback=/slate")
 		proxytest.Must(t, err)
-		up := sources{isUpgraded: new(atomic.Bool), targets: map[string]string{
+		up := sources{isUpgraded: new(atomic.Bool), stall: new(atomic.Int64), targets: map[string]string{
 			"/live/camera": "rtsp://a", "/live/gate": "rtsp://a#fallback", "/slate": "rtsp://a",
 		}}
 		core, logs := observer.New(zap.InfoLevel)
-		n := &node{t: t, logs: logs, isUpgraded: up.isUpgraded}
+		n := &node{t: t, logs: logs, isUpgraded: up.isUpgraded, stall: up.stall}
 		n.Hub = publish.NewHub(publish.Config{
 			Rules: rules, Gate: &n.gate, Upstream: up, Log: zap.New(core), Metrics: prometheus.NewRegistry(),
 			Timeout: 5 * time.Second, ReconnectTimeout: reconnect, FailbackDelay: failback,
@@ -222,6 +228,29 @@ const (
 	afterKill   = 200 * time.Millisecond
 	afterFreeze = 1200 * time.Millisecond
 )
+
+func TestStalledEdgeKeepsItsInput(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		publishWithPause := func(target string, mark byte, pause time.Duration) {
+			n.publishWith(target, proxytest.SDPVideoAudio, func(ctx context.Context, c *proxytest.Camera) {
+				before, cancel := context.WithTimeout(ctx, gop)
+				defer cancel()
+				edgetest.SendMarked(before, c, mark)
+				n.stall.Store(int64(3 * time.Second))
+				proxytest.WaitFor(t, "the stall", func() bool { return n.stall.Load() == 0 })
+				proxy.Sleep(ctx, pause)
+				edgetest.SendMarked(ctx, c, mark)
+			})
+		}
+		publishWithPause("/live/a", 'p', 3300*time.Millisecond)
+		publishWithPause("/live/a?backup=1", 'b', 3*time.Second)
+		n.watch("/live/a")
+		wait(4 * gop)
+		if n.logs.FilterMessage("switching the input").Len() > 0 {
+			t.Error("the backup has taken over")
+		}
+	})
+}
 
 func TestBackupTakesOverAndPrimaryReturns(t *testing.T) {
 	withNode(t, func(t *testing.T, n *node) {

@@ -24,6 +24,9 @@ const (
 	gossipDelay = time.Second
 	// pollInterval is how often a selector that lacks a publisher looks for one at other edges.
 	pollInterval = 100 * time.Millisecond
+	// A selector that wakes this much too late has stalled with its process. Its inputs then get as long to catch up,
+	// or it would switch to whichever backlog is read first.
+	catchUpDelay = minStall / 2
 )
 
 var (
@@ -88,7 +91,8 @@ func (s *selector) run(ctx context.Context) error {
 		if err := s.step(now); err != nil {
 			return err
 		}
-		timer.Reset(s.untilCheck(now))
+		due := now.Add(s.untilCheck(now))
+		timer.Reset(time.Until(due))
 		select {
 		case <-timer.C:
 		case <-s.news:
@@ -97,6 +101,9 @@ func (s *selector) run(ctx context.Context) error {
 				return nil
 			}
 			return proxy.Refused(ctx.Err())
+		}
+		if time.Since(due) > catchUpDelay {
+			proxy.Sleep(ctx, catchUpDelay)
 		}
 	}
 }
