@@ -1,6 +1,7 @@
 package hls
 
 import (
+	"bytes"
 	"encoding/binary"
 	"io"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/hls"
 )
@@ -60,5 +62,43 @@ func TestFirstPlayerSurvivesUpgrade(t *testing.T) {
 		proxytest.Must(t, o.Transfer(io.Discard))
 		playRadio(o, 50, 300)
 		proxytest.Must(t, <-done)
+	})
+}
+
+// A standInUpstream is a cluster with one other edge, which has a younger claim.
+type standInUpstream struct {
+	proxy.Upstream
+	proxy.Directory
+	standIn *feedOutput
+}
+
+func (standInUpstream) Self() string                   { return "a" }
+func (standInUpstream) Announce(string, uint64) func() { return func() {} }
+func (standInUpstream) Holders(string) []proxy.Holder {
+	return []proxy.Holder{{Edge: "b", Rank: 1 << 60}}
+}
+
+func (u standInUpstream) AskEdge(string, *http.Request) (*http.Response, error) {
+	var b bytes.Buffer
+	err := u.standIn.handOver(&b, "a", false)
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(&b)}, err
+}
+
+// An edge that has stalled sees no change of the claims, although another one has packaged meanwhile.
+func TestStalledPackagerPassesItsStandIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		standIn := newRecordedRadio(t, nil)
+		stalled := newRecordedRadio(t, standInUpstream{Upstream: proxytest.Env(t).Upstream, standIn: standIn})
+		for _, o := range []*feedOutput{stalled, standIn} {
+			_, err := o.ensureBackend()
+			proxytest.Must(t, err)
+			playRadio(o, 0, 300)
+		}
+		seen := standIn.continuity()
+		stalled.adoptContinuity(http.Header{continuityHeader: {seen.String()}})
+		synctest.Wait()
+		if got := stalled.continuity().Number; got < seen.Number {
+			t.Errorf("the media sequence goes back by %d", seen.Number-got)
+		}
 	})
 }
