@@ -281,12 +281,13 @@ func (s *Splitter) LeaveShared(ctx context.Context) { s.env.Feeds.LeaveShared(ct
 func (s *Splitter) AwaitNewProcess(ctx context.Context) { s.env.Feeds.AwaitNewProcess(ctx) }
 
 // Segments returns a function that writes a stream's HLS and DASH segments for the new process of an upgrade, which
-// then packages the stream. It returns nil if the stream has no packager. id is the path, "?" and the query.
+// then packages the stream. It returns nil if the stream has no packager. id is the path, "?" and the query, or
+// names a state that belongs to no feed.
 func (s *Splitter) Segments(id string) func(io.Writer) error {
 	if o := s.env.Feeds.Transferable(id); o != nil {
 		return o.Transfer
 	}
-	return nil
+	return s.servers.States[id]
 }
 
 // Admin implements proxy.AdminProvider:

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"io"
 	"net/http"
 	"sync"
 	"time"
@@ -111,9 +112,11 @@ var protocols = []registration{
 		},
 		outputs: []diagnose.Format{remux.Program.Format},
 		serve: func(e *Dependencies, s *Servers) {
+			playheads := hls.InheritPlayheads(e.Upstream, e.Log)
+			s.States[hls.PlayheadsID] = func(w io.Writer) error { return playheads().Export(w) }
 			s.runners = append(s.runners, hls.Register(hls.Config{
 				Flags: s.flags.HLS, Feeds: e.Feeds, Router: e.Router, Gate: e.Gate, Log: e.Log, Timeshift: e.Timeshift,
-				Linger: e.Linger,
+				Playheads: playheads, Linger: e.Linger,
 			}))
 		},
 	},
@@ -243,6 +246,7 @@ type Servers struct {
 	ByProtocol  map[string]proxy.ProtocolServer // take the clients of the other listeners
 	SRT         *srt.Connections
 	Pushes      *push.Manager
+	States      map[string]func(io.Writer) error // by ID: write what a new process inherits, besides segments
 	flags       *Flags
 	preparePush []func(push.Target)            // each gives the targets of one protocol what they need to send
 	schemes     map[string]live.OpenSourceFunc // sources that depend on a runner
@@ -253,6 +257,7 @@ type Servers struct {
 func NewServers(e *Dependencies, flags *Flags) *Servers {
 	s := &Servers{
 		ByProtocol: map[string]proxy.ProtocolServer{}, flags: flags, schemes: map[string]live.OpenSourceFunc{},
+		States: map[string]func(io.Writer) error{},
 	}
 	s.Pushes = newPushManager(e, s)
 	s.runners = append(s.runners, s.Pushes.Run)

@@ -34,9 +34,8 @@ var flussonicName = regexp.MustCompile(`^(?:(?:archive-([^-]+)|(?:index|video)-(
 // A pastServer serves the time-shift windows as HLS and DASH. It needs no feed.
 type pastServer struct {
 	*Config
-	texts     *loadcache.Cache[*sharedText]
-	media     *loadcache.Cache[*hls.Response]
-	playheads segmented.Playheads
+	texts *loadcache.Cache[*sharedText]
+	media *loadcache.Cache[*hls.Response]
 }
 
 // A sharedText is a playlist or MPD, which may list hours. It is rendered and compressed once per segment.
@@ -153,7 +152,7 @@ func (s *pastServer) respond(
 		if err != nil {
 			return a, err
 		}
-		if err := s.playheads.Advance(f, w, now); err != nil {
+		if err := s.Playheads().Advance(f, w, now); err != nil {
 			return a, err
 		}
 		canSkip := query.Has("_HLS_skip") && !isTS

@@ -41,6 +41,7 @@ func (s *server) record(ctx context.Context) {
 	if s.Timeshift == nil {
 		return
 	}
+	s.Playheads() // before the old process of an upgrade exits
 	var recorders sync.WaitGroup
 	defer recorders.Wait()
 	var recorded []*feedOutput

@@ -72,7 +72,8 @@ type Config struct {
 	Gate   proxy.Admitter
 	Log    *zap.Logger
 
-	Timeshift *timeshift.Archive // may be nil
+	Timeshift *timeshift.Archive         // may be nil
+	Playheads func() segmented.Playheads // see InheritPlayheads; required with Timeshift
 
 	Linger time.Duration // how long packaging continues after the last player
 
@@ -96,7 +97,7 @@ func Register(cfg Config) (record func(context.Context)) {
 	s := &server{Config: cfg}
 	s.past = pastServer{
 		Config: &s.Config, texts: loadcache.New[*sharedText](maxSharedTextBytes, cfg.Log),
-		media: loadcache.New[*hls.Response](maxPastMediaBytes, cfg.Log), playheads: segmented.NewPlayheads(),
+		media: loadcache.New[*hls.Response](maxPastMediaBytes, cfg.Log),
 	}
 	s.past.register()
 	kept, _ := lru.New[live.StreamKey, hls.PlaylistContinuity](maxContinuities) // fails only for a size below 1

@@ -1,6 +1,8 @@
 package segmented
 
 import (
+	"encoding/json"
+	"io"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -49,4 +51,32 @@ func (p Playheads) Advance(f *File, w *timeshift.Window, now time.Time) error {
 	}
 	p.known.Add(key, playhead{recorded.timeAt(v.dueOffset(recorded, now)), now})
 	return nil
+}
+
+// A wirePlayhead is what processes of different versions exchange, so fields may only be added.
+type wirePlayhead struct {
+	Stream       string
+	Start, Began int64
+	Due, At      time.Time
+}
+
+// Export writes the playheads for the new process of an upgrade.
+func (p Playheads) Export(w io.Writer) error {
+	var all []wirePlayhead
+	for _, key := range p.known.Keys() {
+		if h, ok := p.known.Peek(key); ok {
+			all = append(all, wirePlayhead{key.stream, key.start, key.began, h.due, h.at})
+		}
+	}
+	return json.NewEncoder(w).Encode(all)
+}
+
+// Import adds the playheads that Export has written.
+func (p Playheads) Import(r io.Reader) error {
+	var all []wirePlayhead
+	err := json.NewDecoder(r).Decode(&all)
+	for _, h := range all {
+		p.known.Add(playerKey{h.Stream, h.Start, h.Began}, playhead{h.Due, h.At})
+	}
+	return err
 }

@@ -1,10 +1,12 @@
 package segmented
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 	"time"
 
+	"weir/proxy/proxytest"
 	"weir/splitter/internal/timeshift"
 )
 
@@ -34,4 +36,36 @@ func TestDelayedPlaylistHasConsecutiveNumbers(t *testing.T) {
 			t.Errorf("around index %d: %s, want %s", around, got, want)
 		}
 	}
+}
+
+// The new process cannot know that the player has skipped a gap, which has expired.
+func TestPlayheadOutlivesAnUpgrade(t *testing.T) {
+	simulate(t, 10*time.Second, func(t *testing.T, e *edge) {
+		s := e.connect(small)
+		s.play(8)
+		s.disconnect()
+		name, old, next := e.variant(e.from(0)), NewPlayheads(), NewPlayheads()
+		playlist := func(p Playheads) string {
+			f, err := ParseFile(name)
+			proxytest.Must(t, err)
+			proxytest.Must(t, p.Advance(f, e.snapshot(), time.Now()))
+			return e.text(f.Playlist(t.Context(), e.snapshot(), time.Now(), false))
+		}
+		<-time.After(4 * time.Second)
+		s = e.connect(small)
+		for at := 18.0; at < 40; at += 2 {
+			s.play(at)
+			playlist(old)
+		}
+		s.disconnect()
+		want := playlist(old)
+		e.stop()
+		e.start()
+		var state bytes.Buffer
+		proxytest.Must(t, old.Export(&state))
+		proxytest.Must(t, next.Import(&state))
+		if got := playlist(next); got != want || playlist(NewPlayheads()) == want {
+			t.Errorf("got\n%s\nwant, and only with the playhead,\n%s", got, want)
+		}
+	})
 }
