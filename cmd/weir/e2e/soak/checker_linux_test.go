@@ -207,7 +207,7 @@ func (c *checker) checkTrends() {
 		if isComplete && t.hasChanged(limit) {
 			c.record(finding{what: what, size: t.least, detail: fmt.Sprint("connected at ", c.born)})
 		}
-		t.isSet = false
+		t.samples = 0
 	}
 	check(avOffset, &t.avOffset, maxAVOffset)
 	check(date, &t.date, maxDateError)
@@ -220,19 +220,20 @@ func (c *checker) checkTrends() {
 // A trend is the smallest error of a trendWindow.
 type trend struct {
 	least, noted time.Duration
-	isSet        bool
+	samples      int
 }
 
 func (t *trend) observe(v time.Duration) {
-	if !t.isSet || v.Abs() < t.least.Abs() {
-		t.least, t.isSet = v, true
+	if t.samples == 0 || v.Abs() < t.least.Abs() {
+		t.least = v
 	}
+	t.samples++
 }
 
 // hasChanged reports whether the error is above the limit, and was not about the same in the last report.
 func (t *trend) hasChanged(limit time.Duration) bool {
 	switch {
-	case !t.isSet:
+	case t.samples < 2: // a single one is that of the frame that ends a pause
 	case t.least.Abs() < limit/2:
 		t.noted = 0
 	case t.least.Abs() > limit && (t.least-t.noted).Abs() > limit/2:
