@@ -99,6 +99,16 @@ func (u *Upstream) AllHolders(key string) []proxy.Holder {
 	return u.directory.lookup(key, func(ID) bool { return true })
 }
 
+// LastDeparture returns when the last edge left that has not returned, or the zero time.
+func (u *Upstream) LastDeparture() (last time.Time) {
+	for _, n := range u.c.currentView().nodes {
+		if n.Role == Edge && n.State == Left && n.Since.After(last) {
+			last = n.Since
+		}
+	}
+	return last
+}
+
 func (d *directory) lookup(key string, isWanted func(ID) bool) (all []proxy.Holder) {
 	hash := xxhash.Sum64String(key)
 	d.mu.RLock()

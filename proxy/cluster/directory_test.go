@@ -49,8 +49,12 @@ func TestAnnouncementsAreOrderedByRank(t *testing.T) {
 	withdraw()
 	withdraw()
 	c.waitForHolders("/cam", "a=7", "b=7")
+	before := c.LastDeparture()
 	a.node.leaveAndWait()
 	c.waitForHolders("/cam", "b=7")
+	if !c.LastDeparture().After(before) {
+		t.Error("the departure has no time")
+	}
 }
 
 // A table of 5,000 streams is 80 times the size of a gossip record.

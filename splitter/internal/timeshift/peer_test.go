@@ -20,9 +20,10 @@ import (
 
 // A testCluster connects archives without a network.
 type testCluster struct {
-	t     *testing.T
-	mu    sync.Mutex
-	edges []*testEdge
+	t      *testing.T
+	mu     sync.Mutex
+	edges  []*testEdge
+	leftAt time.Time
 }
 
 type testEdge struct {
@@ -178,6 +179,13 @@ func (e *testEdge) leave() {
 	e.cluster.mu.Lock()
 	defer e.cluster.mu.Unlock()
 	clear(e.announced)
+	e.cluster.leftAt = time.Now()
+}
+
+func (e *testEdge) LastDeparture() time.Time {
+	e.cluster.mu.Lock()
+	defer e.cluster.mu.Unlock()
+	return e.cluster.leftAt
 }
 
 func TestHangingEdgeIsAGapOnceItHasLeft(t *testing.T) {

@@ -65,12 +65,13 @@ type recordedRendition struct {
 	sequence int64         // of the last Input that was due; 0 before the first
 	isLost   bool          // the disk has refused that one
 	backlog  time.Duration // how much longer the recent writes have taken than their media lasts
+	dueAt    time.Time     // a later Input follows a pause; zero before the first
 
 	// The end and the last run of all renditions, before this one began.
 	windowEnd time.Time
 	windowRun int64
 
-	// isEndUnsure means that an edge that does not respond may have segments after last. Their numbers must not recur.
+	// isEndUnsure means that an edge that is away may have segments after last. Their numbers must not recur.
 	isEndUnsure bool
 }
 
@@ -102,6 +103,7 @@ func (r *Recording) Write(ctx context.Context, in *Input) error {
 	if err != nil {
 		return err
 	}
+	r.join(ctx, t, in)
 	s, run, offset := r.place(t, in)
 	if s == nil {
 		if in.Sequence == t.sequence+1 { // a repeat is no gap
@@ -127,7 +129,7 @@ func (r *Recording) Write(ctx context.Context, in *Input) error {
 	return nil
 }
 
-// rendition returns the state of a rendition. At first, that means waiting for the directory, and looking up its end.
+// rendition returns the state of a rendition. At first, that means waiting for the directory.
 func (r *Recording) rendition(ctx context.Context, name string) (*recordedRendition, error) {
 	r.mu.Lock()
 	t := r.renditions[name]
@@ -140,38 +142,29 @@ func (r *Recording) rendition(ctx context.Context, name string) (*recordedRendit
 		return nil, err
 	}
 	t = &recordedRendition{appender: p}
-	if w, err := r.archive.knownWindow(ctx, r.stream); err == nil { // otherwise the numbers start over
-		t.findEnd(ctx, w, name)
-		t.isEndUnsure = r.archive.hasListing(r.stream, (*listing).isLate)
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.renditions[name] = t
 	return t, nil
 }
 
-func (t *recordedRendition) findEnd(ctx context.Context, w *Window, name string) {
-	ranges := w.Ranges()
-	end := ranges[len(ranges)-1].End
-	for _, other := range w.Renditions() {
-		all, _ := w.Segments(ctx, other, Range{Start: end.Add(-maxRepeat)}) // a damaged index counts as empty
-		if len(all) == 0 || (other == TransportRendition) != (name == TransportRendition) {
-			continue
-		}
-		last := all[len(all)-1]
-		if other == name {
-			t.last = last
-		}
-		if last.End().After(t.windowEnd) {
-			t.windowEnd = last.End()
-		}
-		t.windowRun = max(t.windowRun, last.Format.Run)
-	}
-}
-
 // hasMissed reports whether a segment before in is not in the window.
 func (t *recordedRendition) hasMissed(in *Input) bool {
 	return t.last != nil && t.sequence > 0 && (t.isLost || in.Sequence != t.sequence+1)
+}
+
+// has reports whether the window has too much of the time of a segment that starts at the given time.
+func (t *recordedRendition) has(in *Input, at time.Time) bool {
+	overlap := t.last.End().Sub(at)
+	if t.last.isRemote() {
+		return overlap > overlapLimit(in.Rendition, in.Duration)
+	}
+	return overlap > in.Duration/2
+}
+
+// isInherited reports whether the last segment is from the same muxer as in, which may have been handed over.
+func (t *recordedRendition) isInherited(in *Input) bool {
+	return t.last != nil && in.Format.Muxer != "" && in.Format.Muxer == t.last.Format.Muxer
 }
 
 // place returns the index entry of a segment without what Pack adds, its run, and its Unix time minus its media time.
@@ -190,7 +183,7 @@ func (r *Recording) place(t *recordedRendition, in *Input) (s *Segment, run int6
 		IsKey: in.IsKey, IsGap: in.IsGap,
 	}
 	if t.last != nil {
-		if s.Start.Add(s.Duration / 2).Before(t.last.End()) {
+		if t.has(in, s.Start) {
 			return nil, 0, 0
 		}
 		s.Number = t.last.Number + 1
@@ -227,18 +220,19 @@ func (r *Recording) followClock(in *Input) {
 func (r *Recording) start(t *recordedRendition, in *Input, at time.Time) bool {
 	overlap := t.windowEnd.Sub(at)
 	isHistory := in.Zero.Add(in.Start).Before(r.since)
-	isInherited := t.last != nil && in.Format.Muxer != "" && in.Format.Muxer == t.last.Format.Muxer
+	isInherited := t.isInherited(in)
+	hasRival := t.last.isRemote() && time.Until(t.last.End()) < minClockStep // or else the edges' clocks differ
 	switch {
-	case isInherited && in.Sequence < t.last.Number+t.last.Format.Skew:
+	case isInherited && in.Sequence < t.last.sequence():
 		return false
-	case isInherited && in.Sequence == t.last.Number+t.last.Format.Skew:
+	case isInherited && in.Sequence == t.last.sequence():
 		r.runBase = t.last.Format.Run - in.Discontinuity
-		r.shift += t.last.Start.Sub(at)
-	case isHistory && overlap > in.Duration/2 && overlap < maxRepeat:
+		r.shift += t.last.Start.Sub(at).Round(time.Millisecond) // so that a segment of both gets one name
+	case isHistory && overlap > in.Duration/2 && overlap < maxRepeat, hasRival && t.has(in, at):
 		return false
 	default:
 		r.runBase = t.windowRun + 1 - in.Discontinuity
-		r.shift += max(overlap, 0)
+		r.shift += max(overlap, 0).Round(time.Millisecond)
 	}
 	r.isStarted = true
 	return true

@@ -48,6 +48,22 @@ func (c *camera) skip() {
 	c.in.Sequence, c.in.Start = c.in.Sequence+1, c.in.Start+c.in.Duration
 }
 
+// wantTimeline compares the segments of /cam with a list of number/run@seconds.
+func wantTimeline(t *testing.T, a *Archive, began time.Time, want string) {
+	t.Helper()
+	w, err := a.Window(t.Context(), "/cam")
+	proxytest.Must(t, err)
+	all, err := w.Segments(t.Context(), MainRendition, Range{Start: began})
+	proxytest.Must(t, err)
+	var got []string
+	for _, s := range all {
+		got = append(got, fmt.Sprintf("%d/%d@%g", s.Number, s.Format.Run, s.Start.Sub(began).Seconds()))
+	}
+	if strings.Join(got, " ") != want {
+		t.Errorf("got %v, want %s", got, want)
+	}
+}
+
 // Times increase, and numbers have no holes, whatever the clock and the disk do.
 func TestRecordingTimeline(t *testing.T) {
 	t.Parallel()
@@ -106,18 +122,7 @@ func TestRecordingTimeline(t *testing.T) {
 				cam = c.between(a, cam)
 				cam.write(2)
 				cam.recording.Close()
-
-				w, err := a.Window(t.Context(), "/cam")
-				proxytest.Must(t, err)
-				all, err := w.Segments(t.Context(), MainRendition, Range{Start: began})
-				proxytest.Must(t, err)
-				var got []string
-				for _, s := range all {
-					got = append(got, fmt.Sprintf("%d/%d@%g", s.Number, s.Format.Run, s.Start.Sub(began).Seconds()))
-				}
-				if strings.Join(got, " ") != c.want {
-					t.Errorf("got %v, want %s", got, c.want)
-				}
+				wantTimeline(t, a, began, c.want)
 			})
 		})
 	}

@@ -70,6 +70,12 @@ type Segment struct {
 // End returns the time at which the segment ends.
 func (s *Segment) End() time.Time { return s.Start.Add(s.Duration) }
 
+// sequence returns the segment's number in its live muxer.
+func (s *Segment) sequence() int64 { return s.Number + s.Format.Skew }
+
+// isRemote reports whether another edge has the segment, which may be nil.
+func (s *Segment) isRemote() bool { return s != nil && s.file != nil && s.file.edge != "" }
+
 // Content is the media of a segment, by track of its Format. It must not be modified. Video and audio are one fragment
 // each, for Track.Init.SplitTracks. Subtitles are a JSON array of media.Cue. With Format.HasID3, a further element has
 // emsg boxes.

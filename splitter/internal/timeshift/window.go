@@ -18,7 +18,7 @@ const (
 	// maxHole is the longest pause between segments that is not a gap.
 	maxHole = 500 * time.Millisecond
 	// maxOverlap is how far the segments of two recordings may overlap, as by a fragment of audio at a move.
-	maxOverlap = int64(maxHole / 2)
+	maxOverlap = maxHole / 2
 	// maxExpiredRanges bounds what Window.History remembers.
 	maxExpiredRanges = 1000
 	// segmentOverhead is the memory of a parsed index entry, in bytes.
@@ -167,6 +167,19 @@ func (w *Window) Segments(ctx context.Context, rendition string, r Range) (segme
 	return segments, nil
 }
 
+// lastSegment returns the newest segment of a rendition, or nil if that is unreadable or long before the window's end.
+func (w *Window) lastSegment(ctx context.Context, rendition string) *Segment {
+	files := w.renditions[rendition]
+	newest := time.Unix(0, files[len(files)-1].start).Add(maxHole) // its index is at hand even if its edge is silent
+	for _, start := range []time.Time{newest, newest.Add(-maxRepeat)} {
+		all, _ := w.Segments(ctx, rendition, Range{Start: start})
+		if n := len(all); n > 0 && w.end().Sub(all[n-1].End()) < maxRepeat {
+			return all[n-1]
+		}
+	}
+	return nil
+}
+
 // unixNano is like t.UnixNano, but saturates.
 func unixNano(t time.Time) int64 { return int64(t.Sub(time.Unix(0, 0))) }
 
@@ -174,16 +187,21 @@ func (f windowFile) appendVisible(segments []*Segment, x *index, from, to int64)
 	for _, s := range x.segments {
 		start := s.Start.UnixNano()
 		end := start + int64(s.Duration)
-		limit := int64(s.Duration / 2)         // a move may end in a segment that is shorter than maxOverlap
-		if f.rendition != TransportRendition { // each edge dates those by its own arrival times
-			limit = min(limit, maxOverlap)
-		}
+		limit := int64(overlapLimit(f.rendition, s.Duration))
 		hides := func(o file) bool { return min(end, o.until())-max(start, o.start) > limit }
 		if start < to && end > from && !slices.ContainsFunc(f.hiddenBy, hides) {
 			segments = append(segments, s)
 		}
 	}
 	return segments
+}
+
+// overlapLimit returns how much of a segment another recording may have too.
+func overlapLimit(rendition string, duration time.Duration) time.Duration {
+	if rendition == TransportRendition { // each edge dates those by its own arrival times
+		return duration / 2
+	}
+	return min(duration/2, maxOverlap) // a move may end in a very short segment
 }
 
 func (a *Archive) indexOf(ctx context.Context, f file) (*index, error) {

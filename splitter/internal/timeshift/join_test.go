@@ -1,0 +1,106 @@
+package timeshift
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+// A rivalry is two edges that record one camera. Edge a has recorded its first 4 s.
+type rivalry struct {
+	a, b  *testEdge
+	first *camera
+	began time.Time
+}
+
+func withRivalry(t *testing.T, want string, test func(*testing.T, *rivalry)) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &testCluster{t: t}
+		r := &rivalry{a: cluster.add("a", t.TempDir()), b: cluster.add("b", t.TempDir()), began: time.Now()}
+		r.first = newCamera(t, r.a.Archive, 0)
+		r.first.write(2)
+		test(t, r)
+		r.b.mustWindow("/cam") // the first request does not wait for an edge that has been silent
+		proxy.Sleep(t.Context(), minSilence)
+		wantTimeline(t, r.a.Archive, r.began, want)
+		wantTimeline(t, r.b.Archive, r.began, want)
+	})
+}
+
+// standIn returns a camera that starts at an edge in a second, with the given sequence number.
+func standIn(t *testing.T, e *testEdge, sequence int64) *camera {
+	proxy.Sleep(t.Context(), time.Second)
+	c := newCamera(t, e.Archive, 0)
+	c.in.Sequence = sequence
+	return c
+}
+
+// finish writes segments as soon as they are complete, and closes the recording.
+func (c *camera) finish(segments int) {
+	defer c.recording.Close()
+	for range segments {
+		proxy.Sleep(c.t.Context(), time.Until(c.in.Zero.Add(c.in.Start+c.in.Duration)))
+		proxytest.Must(c.t, c.recording.Write(c.t.Context(), &c.in))
+		c.in.Sequence, c.in.Start = c.in.Sequence+1, c.in.Start+c.in.Duration
+	}
+}
+
+func TestStalledRecorderContinuesItsStandIn(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 100/1@5 101/1@7 102/1@9 103/2@12 104/2@14", func(t *testing.T, r *rivalry) {
+		r.a.hangs.Store(true)
+		second := standIn(t, r.b, 100)
+		second.write(1)
+		r.a.hangs.Store(false)
+		var wg sync.WaitGroup
+		wg.Go(func() { second.finish(2) })
+		r.first.finish(6)
+		wg.Wait()
+	})
+}
+
+func TestShortStallLosesNothing(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 3/1@4 4/1@6", func(t *testing.T, r *rivalry) {
+		second := standIn(t, r.b, 100)
+		proxy.Sleep(t.Context(), 3*time.Second)
+		var wg sync.WaitGroup
+		wg.Go(func() { second.finish(1) })
+		r.first.finish(2)
+		wg.Wait()
+	})
+}
+
+func TestNumbersOfAnAbsentEdgeDoNotRecur(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 3/2@5 4/2@7 200/2@10", func(t *testing.T, r *rivalry) {
+		r.first.finish(0)
+		standIn(t, r.b, 100).finish(2)
+		r.b.leave()
+		standIn(t, r.a, 200).finish(1)
+		r.b.Announce(announcementPrefix+"/cam", 0)
+	})
+}
+
+func TestSuccessorWaitsForAnEdgeInAnUpgrade(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 3/2@4", func(t *testing.T, r *rivalry) {
+		r.first.finish(0)
+		r.a.leave()
+		time.AfterFunc(time.Second, func() { r.a.Announce(announcementPrefix+"/cam", 0) })
+		second := newCamera(t, r.b.Archive, 0)
+		second.in.Zero, second.in.Sequence = r.began, 100
+		second.finish(3)
+	})
+}
+
+func TestSuccessorRoundsTimesAlike(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 3/1@4", func(t *testing.T, r *rivalry) {
+		r.first.finish(0)
+		second := newCamera(t, r.b.Archive, 0)
+		second.in.Format, second.in.Zero = r.first.in.Format, r.began.Add(-400*time.Microsecond)
+		second.write(2)
+		second.in.Zero = r.began.Add(400 * time.Microsecond)
+		second.finish(1)
+	})
+}
