@@ -51,6 +51,7 @@ func runScripts(t *testing.T, dir string) {
 func setUpScript(env *testscript.Env) error {
 	env.Defer(harness.AcquirePlayerSlot())
 	env.Setenv("GORACE", os.Getenv("GORACE"))
+	env.Setenv("XDG_STATE_HOME", env.WorkDir+"/xdg")
 	return freePorts(env)
 }
 

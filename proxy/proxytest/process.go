@@ -2,6 +2,7 @@ package proxytest
 
 import (
 	"bytes"
+	"crypto/rand"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,7 +20,8 @@ var crashPattern = regexp.MustCompile(`(?m)DATA RACE|panic serving|^(panic|fatal
 
 // A Process is a child process that runs until its test ends. It is safe for concurrent use.
 type Process struct {
-	Cmd *exec.Cmd
+	Cmd       *exec.Cmd
+	StateHome string // its XDG_STATE_HOME
 
 	t      testing.TB
 	output TailBuffer
@@ -28,11 +30,14 @@ type Process struct {
 }
 
 // Start runs cmd. When the test ends, it interrupts the process and waits for it. A data race or a panic in the output
-// fails the test, and a failed test logs the output.
+// fails the test, and a failed test logs the output. Each process gets a new XDG_STATE_HOME.
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p := &Process{Cmd: cmd, t: t, done: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = &p.output, &p.output
+	p.StateHome = filepath.Join(os.TempDir(), "weir-state-"+rand.Text()) // the process creates it, as whichever user
+	t.Cleanup(func() { os.RemoveAll(p.StateHome) })                      //nolint:errcheck // a successor may still be writing
+	cmd.Env = append(cmd.Environ(), "XDG_STATE_HOME="+p.StateHome)
 	dieWithParent(cmd)
 	started := make(chan error)
 	go p.run(started)

@@ -339,10 +339,10 @@ func TestUpgradeWithManyPublishers(t *testing.T) {
 	}
 }
 
-// Without -source-file, a source, a push and a thumbnail survive an upgrade, and an alert warns of a restart.
+// With an empty -source-file, a source, a push and a thumbnail survive an upgrade, and an alert warns of a restart.
 func TestUpgradeCarriesUnsavedState(t *testing.T) {
 	t.Parallel()
-	r := &stateTestbed{upgradeTestbed: newUpgradeTestbedOf(t, harness.Binary(t))}
+	r := &stateTestbed{upgradeTestbed: newUpgradeTestbedOf(t, harness.Binary(t), "-source-file", "")}
 	r.api = harness.AdminClient{T: t, Host: r.host}
 	r.api.Do("PUT", "/sources/door", `{"url": "`+r.camera.URL()+harness.LivePath+`"}`)
 	r.api.Do("PUT", "/pushes/tube", `{"path": "/door", "url": "rtmp://127.0.0.1:1/live/key", "paused": true}`)
@@ -358,4 +358,23 @@ func TestUpgradeCarriesUnsavedState(t *testing.T) {
 	if alerts := r.api.List("/alerts", "message"); !strings.Contains(fmt.Sprint(alerts), "a restart would lose 2 ") {
 		t.Errorf("alerts: %q", alerts)
 	}
+}
+
+// What the last release had only in memory is saved after an upgrade, and the next process inherits the lock.
+func TestUpgradeSavesInheritedState(t *testing.T) {
+	harness.ForEachReleaseSince(t, "5509a5fe", func(t *testing.T, older string) {
+		r := &stateTestbed{upgradeTestbed: newUpgradeTestbedOf(t, older)}
+		r.api = harness.AdminClient{T: t, Host: r.host}
+		r.api.Do("PUT", "/sources/door", `{"url": "`+r.camera.URL()+harness.LivePath+`"}`)
+		r.api.Do("PUT", "/bans/192.0.2.1", "")
+		r.upgradeWhile(func() {})
+		r.upgradeWhile(func() {})
+		r.wantSame("keeps_state", r.api.List("/node", "keeps_state"), []string{"true"})
+		for _, name := range []string{"sources", "sources.bans"} {
+			proxytest.WaitFor(t, name, func() bool {
+				found, _ := filepath.Glob(filepath.Join(r.edge.StateHome, "weir", "*", name))
+				return len(found) == 1
+			})
+		}
+	})
 }

@@ -57,6 +57,7 @@ type Config struct {
 	Lists     func() []channellist.Status
 
 	CertificateName func() string
+	KeepsState      func() bool
 	// SetLadder stores and applies a ladder, or with nil removes it. Its errors are like those of RecordToken.
 	SetLadder func(path string, members []string) error
 	// RecordToken adds a record at all edges, and stores it. Errors that the client can correct are *problem.Details.

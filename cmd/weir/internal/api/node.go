@@ -20,11 +20,12 @@ type NodeSummary struct {
 	Streams     map[stream.State]int `json:"streams"`
 	CPUSeconds  float64              `json:"cpu_seconds"`
 	MemoryBytes int64                `json:"memory_bytes"`
+	KeepsState  bool                 `json:"keeps_state"`
 }
 
 func (s *Server) node(r *http.Request) (NodeSummary, error) {
 	n := NodeSummary{
-		Name: s.states.Events.Node, Summary: s.cfg.Admin.Summary(),
+		Name: s.states.Events.Node, Summary: s.cfg.Admin.Summary(), KeepsState: s.cfg.KeepsState(),
 		Streams: map[stream.State]int{stream.Idle: 0, stream.Connecting: 0, stream.Live: 0, stream.Failed: 0},
 	}
 	n.IsEmpty = slices.ContainsFunc(n.Problems, isNoOrigin)

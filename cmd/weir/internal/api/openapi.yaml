@@ -8,7 +8,7 @@ info:
 
     Errors are problem details (RFC 9457). Later releases may add fields, operations and event types.
 
-    Sources survive a restart only in a cluster, or with `-source-file`. To add a camera, `PUT /sources/{path}` with
+    Changes survive a restart, unless `-source-file` is set to "". To add a camera, `PUT /sources/{path}` with
     its `url` and `"always": true`, then poll that source or read `/events` until `state` is `live` or `failed`. `PATCH`
     corrects single fields, such as `password`. Without `always`, a working source stays `idle` until it has a viewer.
 servers:
@@ -1069,6 +1069,7 @@ components:
         - memory_bytes
       properties:
         empty: {type: boolean, description: "The edge has no source or origin, and expects none."}
+        keeps_state: {type: boolean, description: Changes through this API are saved to disk.}
         name: {type: string, description: "The name in the cluster, or else the host name."}
         version: *text
         uptime_s: *count

@@ -17,7 +17,7 @@ import (
 // of the API and the requests of other edges also end at these routes.
 type admissionPart struct {
 	*admission.Gate
-	bans    *banKeeper
+	onBan   func() error // called after each change of the bans
 	older   olderProcesses
 	changes *changeGate
 }
@@ -112,7 +112,7 @@ func (a admissionPart) syncBans(_ *http.Request, res *api.Response) {
 	if res.Code != http.StatusOK {
 		return
 	}
-	if err := a.bans.sync(); err != nil {
+	if err := a.onBan(); err != nil {
 		res.Body = nil
 		http.Error(res, err.Error(), http.StatusInternalServerError)
 	}

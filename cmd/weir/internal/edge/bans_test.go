@@ -41,7 +41,7 @@ func TestBanThatCannotBeStoredIsAnError(t *testing.T) {
 
 func TestInvalidBansFileIsAnError(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "sources")
-	proxytest.Must(t, os.WriteFile(file+bansFileSuffix, []byte(`{"nonsense": 1}`), 0o600))
+	proxytest.Must(t, os.WriteFile(file+".bans", []byte(`{"nonsense": 1}`), 0o600))
 	c := NewConfig("weir")
 	proxytest.Must(t, c.Parse([]string{
 		"-source-file", file, "-rtsp", "127.0.0.1:0", "-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "",

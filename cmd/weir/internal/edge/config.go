@@ -5,8 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -15,6 +13,7 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/state"
 	"weir/cmd/weir/internal/webhook"
 	"weir/passthrough"
 	"weir/proxy"
@@ -53,19 +52,17 @@ type Config struct {
 	webhooks     *webhook.Options
 	modeBuilders map[string]proxy.ModeBuilder
 
-	mode           string
-	printVersion   bool
-	watch          bool
-	sourceFile     string
-	originOptional bool
-	public         api.PublicAddress
-	storedSources  entryStore                                  // read from sourceFile by validate
-	storedPushes   entryStore                                  // likewise
-	storedLadders  entryStore                                  // likewise
-	inherited      *inherit.State                              // sockets and state that survive an upgrade
-	parseErr       error                                       // from Parse; New reports it with the other errors
-	reread         func() (*Config, error)                     // reads the configuration again; nil if it cannot
-	isolated       map[*cli.ConfigEntry][]flagValidationResult // memoizes lineOfValue
+	mode            string
+	printVersion    bool
+	watch           bool
+	sourceFile      string
+	originOptional  bool
+	public          api.PublicAddress
+	hasDefaultStore bool                                        // false for the demo
+	inherited       *inherit.State                              // sockets and state that survive an upgrade
+	parseErr        error                                       // from Parse; New reports it with the other errors
+	reread          func() (*Config, error)                     // reads the configuration again; nil if it cannot
+	isolated        map[*cli.ConfigEntry][]flagValidationResult // memoizes lineOfValue
 }
 
 // NewConfig declares the flags of an edge.
@@ -87,9 +84,9 @@ func NewConfig(name string) *Config {
 	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","),
 		"comma-separated `modes`, tried in order until one handles the request")
 	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the "+
-		"admin API (PUT /sources/PATH), passwords included; pushes go to FILE.pushes, and ladders to FILE.ladders. "+
-		"Each edge needs its own. If empty, they are kept in memory, or in the state directory of a systemd service "+
-		"outside a cluster")
+		"admin API, passwords included; pushes, ladders, bans and tokens go to FILE.pushes and so on. Each edge needs "+
+		"its own. The default is in systemd's state directory, or else below $XDG_STATE_HOME/weir. An explicitly "+
+		"empty value keeps nothing")
 	fs.Var(&c.public, "front.public-address", "`HOST` in the links, keys and embed codes of the dashboard and the "+
 		"admin API, or behind a reverse proxy a URL such as https://example.com/video. The default is the name in "+
 		"the certificate")
@@ -111,22 +108,13 @@ func (c *Config) isEmpty() bool {
 
 // validate returns all flag errors together. It skips each mode's own flags, which are checked when that mode is built.
 func (c *Config) validate() error {
-	state, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
-	hasDefault := state != "" && c.cluster.Off()
-	if hasDefault && c.Source("splitter.source-file") == "" {
-		c.sourceFile = filepath.Join(state, "sources")
-	}
-	var err, pushErr, ladderErr error
-	c.storedSources, err = readEntries(c.sourceFile)
-	c.storedPushes, pushErr = readBeside(c.sourceFile, pushFileSuffix)
-	c.storedLadders, ladderErr = readBeside(c.sourceFile, ladderFileSuffix)
 	// The agents of a cluster may announce HTTP origins.
 	c.vod.LocalPaths = c.cluster.Off() && !slices.ContainsFunc(c.Origins.Origins, func(url string) bool {
 		return strings.Contains(strings.ToLower(url), "http")
 	})
 	errs := []error{
-		err, c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(),
-		c.access.Validate(), c.webhooks.Validate(), c.lists.Validate(), pushErr, ladderErr,
+		c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(),
+		c.access.Validate(), c.webhooks.Validate(), c.lists.Validate(), c.validateSourceFile(),
 		splitter.CheckLadders(c.Flags, c.Origins.Sources),
 		splitter.CheckTimeshift(c.Flags, c.Origins.Sources, c.lists.Limited()),
 	}
@@ -167,6 +155,16 @@ func (c *Config) validate() error {
 	return errors.Join(errs...)
 }
 
+// validateSourceFile checks the files of -source-file that an operator may edit.
+func (c *Config) validateSourceFile() error {
+	var errs []error
+	for _, f := range state.TextFiles {
+		_, err := state.At(c.sourceFile).Read(f, ownEntries{}.decode)
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
 // canPublish reports whether any path accepts publishers.
 func (c *Config) canPublish() bool { return c.Flags.Lookup("publish").Value.String() != "" }
 
@@ -192,5 +190,5 @@ func (c *Config) memoryBudget() proxy.Bytes {
 
 // expectsAPISources reports whether the first source may come through the admin API, so that the edge needs none.
 func (c *Config) expectsAPISources() bool {
-	return c.sourceFile != "" && c.Source("splitter.source-file") != "" || c.originOptional
+	return c.sourceFile != "" || c.originOptional
 }

@@ -20,7 +20,7 @@ import (
 // Serve runs an edge. It is the default command.
 func Serve(ctx context.Context, in cli.CommandInvocation) (err error) {
 	c := NewConfig("weir")
-	c.Version = in.Version
+	c.Version, c.hasDefaultStore = in.Version, true
 	if c.inherited, err = inherit.Claim(); err != nil {
 		return err
 	}

@@ -62,7 +62,7 @@ func (n *Node) handoffHandlers() map[string]handoffHandler {
 		blocksRequest:      withResult(n.admission.Blocks),
 		sourceRequest:      withArgument(n.reloader.currentTarget),
 		listsRequest:       withResult(n.lists.Export),
-		setBansRequest:     withArgument(func(bans banSet) (_ struct{}) { n.bans.replace(bans); return }),
+		setBansRequest:     withArgument(func(bans banSet) (_ struct{}) { n.replaceBans(bans); return }),
 		mergeTokensRequest: withArgument(func(t tokenSet) (_ struct{}) { n.admission.MergeTokens(t); return }),
 		admissionRequest: withArgument(func(r adminRequest) *api.Response {
 			req := &http.Request{Method: r.Method, URL: &url.URL{Path: r.Path, RawQuery: r.Query}}

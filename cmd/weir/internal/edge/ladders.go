@@ -2,16 +2,13 @@ package edge
 
 import "encoding/json"
 
-// ladderFileSuffix is like pushFileSuffix. The value of an entry is the list of a ladder's members in JSON.
-const ladderFileSuffix = ".ladders"
-
-// applyLadders puts the stored ladders into effect. r.mu must be held.
-func (r *configReloader) applyLadders(stored entryStore) error {
-	r.storedLadders = stored
+// applyLadders puts the stored ladders into effect. The value of an entry is the list of a ladder's members in JSON.
+// r.mu must be held.
+func (r *configReloader) applyLadders() error {
 	all := map[string][]string{}
-	for _, path := range stored.paths() {
+	for _, path := range r.storedLadders.paths() {
 		var members []string
-		if json.Unmarshal([]byte(stored.target(path)), &members) != nil {
+		if json.Unmarshal([]byte(r.storedLadders.target(path)), &members) != nil {
 			members = nil // so that it is listed with an error
 		}
 		all[path] = members
@@ -28,5 +25,5 @@ func (r *configReloader) setLadder(path string, members []string) error {
 	if members != nil {
 		value, _ = json.Marshal(members) // has no value that can fail
 	}
-	return sourceProblem(r.store(r.ladderKind(), path, string(value), r.shared != nil))
+	return sourceProblem(r.change(r.storedLadders, path, string(value), r.shared != nil))
 }

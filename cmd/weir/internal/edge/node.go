@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -22,6 +24,7 @@ import (
 	"weir/cmd/weir/internal/dashboard"
 	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/service"
+	"weir/cmd/weir/internal/state"
 	"weir/cmd/weir/internal/webhook"
 	"weir/passthrough"
 	"weir/proxy"
@@ -48,8 +51,9 @@ type Node struct {
 	admission                 *admission.Gate
 	splitter                  *splitter.Splitter // nil if it is not in -mode
 	alerts                    alert.Registry
-	bans                      *banKeeper
-	sourceFile                string            // -source-file
+	store                     *state.Store
+	isRestored                bool              // restoreState has read the files, which may now be replaced
+	syncMu                    sync.Mutex        // serializes syncMap, including its I/O
 	adminToken                string            // for the admin API of an old process
 	Peers                     *cluster.Cluster  // nil without a cluster
 	peerUpstream              proxy.Upstream    // fetches through the edge that owns a path; nil without a cluster
@@ -84,7 +88,6 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		_, modeErr := n.addModes(c, env) // only to collect the modes' errors
 		return nil, errors.Join(c.locate(errors.Join(err, modeErr)), c.parseErr)
 	}
-	n.sourceFile = c.sourceFile // validate may have set it
 	if err := n.addCluster(c, &env); err != nil {
 		return nil, err
 	}
@@ -115,7 +118,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	c.inherited.CloseUnused()
 	n.startFields = n.describe(c)
 	if !n.isOldProcessWritable() { // otherwise catchUp does this
-		n.reloader.removeTempFiles()
+		n.store.RemoveTempFiles(n.log)
 		n.changes.open()
 	}
 	return n, nil
@@ -137,9 +140,8 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler)
 	if env.Gate, wrap, err = n.addAccessLog(c, n.admission); err != nil {
 		return nil, err
 	}
-	n.bans = &banKeeper{gate: n.admission, sourceFile: c.sourceFile, older: n.older}
 	n.Parts = append(n.Parts,
-		admin.NamedPart{Name: "admission", Part: admissionPart{n.admission, n.bans, n.older, n.changes}})
+		admin.NamedPart{Name: "admission", Part: admissionPart{n.admission, n.syncBans, n.older, n.changes}})
 	return wrap, nil
 }
 
@@ -215,6 +217,7 @@ func (n *Node) addEvents(c *Config, events *event.Log) {
 func (n *Node) addAdmin(
 	c *Config, balancer *passthrough.Balancer, library *splitter.VODLibrary, level zap.AtomicLevel,
 ) (err error) {
+	n.store = c.openStore(n.log)
 	if err := n.addReloader(c, balancer, level); err != nil {
 		return err
 	}
@@ -241,6 +244,7 @@ func (n *Node) addAdmin(
 		Settings: n.reloader.settings, Lists: n.lists.Lists, Metrics: n.Metrics,
 		Gate: n.admission, RecordToken: n.recordToken, DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
 		SetLadder: n.reloader.setLadder, Public: c.public, CertificateName: n.Front.CertificateName,
+		KeepsState: n.store.IsSaving,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {
@@ -251,7 +255,7 @@ func (n *Node) addAdmin(
 		cfg.Cluster, cfg.Bans = n.Peers, sharedBans{n.shared}
 	}
 	n.api = api.New(cfg)
-	n.alerts.Add(n.configAlerts, library.Alerts)
+	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts)
 	if n.Peers != nil {
 		n.alerts.Add(n.Peers.Alerts)
 	}
@@ -295,6 +299,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	base := context.WithoutCancel(ctx)
 	serving, stopServing := context.WithCancel(base)
 	defer stopServing()
+	defer n.store.Close()
 	defer n.inheritPublishers()()
 	go service.OnHangup(serving, n.handleHangup, n.log)
 	go service.OnSignal(serving, n.handleUpgradeSignal, upgradeSignals...)
@@ -308,6 +313,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	}
 	parts := service.Start(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
 	go n.api.Run(serving)
+	defer cli.Spawn(serving, n.store.Run)()
 	defer cli.Spawn(serving, n.reloader.watch)()
 	n.inherited.ReportReady(nil)
 	leading, stopLeading := context.WithCancel(serving)
@@ -385,7 +391,7 @@ func (n *Node) addAccessLog(
 	return l.Gate(gate), func(h proxy.Handler) proxy.Handler { return l.Wrap(gate.Wrap(h)) }, nil
 }
 
-// describe returns log fields for the version and for every listener that is enabled.
+// describe returns log fields for the version, every listener that is enabled, and the place of the state.
 func (n *Node) describe(c *Config) []zap.Field {
 	fields := []zap.Field{zap.String("version", c.Version), zap.Stringer("admin", n.Admin.Addr())}
 	for _, l := range n.allListeners(c) {
@@ -401,7 +407,7 @@ func (n *Node) describe(c *Config) []zap.Field {
 	if n.Peers != nil {
 		fields = append(fields, zap.String("gossip", c.cluster.Listen))
 	}
-	return fields
+	return append(fields, zap.String("state", cmp.Or(n.store.Path(), "not kept")))
 }
 
 // A listenerAddr is the address of one of the edge's listeners for viewers.

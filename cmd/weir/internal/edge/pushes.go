@@ -8,16 +8,11 @@ import (
 	"weir/proxy/stream"
 )
 
-// pushFileSuffix follows the name of -source-file in the name of the file that stores an edge's own pushes. They are
-// not in -source-file itself, which older releases must still be able to read. The path of an entry is "/" and the
-// push's ID, and its value is a stream.PushConfig in JSON.
-const pushFileSuffix = ".pushes"
-
-// applyPushes puts the stored pushes into effect. r.mu must be held.
-func (r *configReloader) applyPushes(stored entryStore) error {
-	r.storedPushes = stored
+// applyPushes puts the stored pushes into effect. The path of an entry is "/" and the push's ID, and its value is a
+// stream.PushConfig in JSON. r.mu must be held.
+func (r *configReloader) applyPushes() error {
 	all := map[string]stream.PushConfig{}
-	for _, path := range stored.paths() {
+	for _, path := range r.storedPushes.paths() {
 		all[path[1:]] = r.decodePush(path)
 	}
 	if r.splitter != nil {
@@ -48,5 +43,5 @@ func (r *configReloader) SetPush(id string, c *stream.PushConfig) error {
 	if c != nil {
 		value, _ = json.Marshal(c) // has no value that can fail
 	}
-	return sourceProblem(r.store(r.pushKind(), "/"+id, string(value), r.shared != nil))
+	return sourceProblem(r.change(r.storedPushes, "/"+id, string(value), r.shared != nil))
 }

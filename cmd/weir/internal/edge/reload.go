@@ -22,6 +22,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/service"
+	"weir/cmd/weir/internal/state"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/cluster"
@@ -48,6 +49,7 @@ type configReloader struct {
 	admission  *admission.Gate
 	origins    *passthrough.Balancer
 	lists      *channellist.Loader
+	store      *state.Store
 	modes      []reloadableMode
 	splitter   *splitter.Splitter // nil without the splitter
 	shared     *replicated.Map    // nil without cluster keys; it calls the reloader, so never change it with mu held
@@ -64,9 +66,9 @@ type configReloader struct {
 	configured    passthrough.OriginOptions
 	fixedSources  map[string]string // the targets in configured, by path
 	unstable      map[string]bool   // the paths of the sources that are disabled or SDP files
-	storedSources entryStore
-	storedPushes  entryStore
-	storedLadders entryStore
+	storedSources *entryTable
+	storedPushes  *entryTable
+	storedLadders *entryTable
 }
 
 // A reloadableMode is a mode that can apply some of its flags without a restart.
@@ -121,6 +123,10 @@ func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err err
 	next, err := r.reread()
 	r.inputs = next.Inputs
 	if done.Mistakes = next.allErrors(err); len(done.Mistakes) > 0 {
+		return done, errInvalidConfig
+	}
+	if err := r.rereadTables(); err != nil {
+		done.Mistakes = []string{err.Error()}
 		return done, errInvalidConfig
 	}
 	done.Changed, done.Restart = r.compare(next)
@@ -178,16 +184,13 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 	if err := r.admission.Configure(*next.Admission); err != nil {
 		return err
 	}
-	if err := r.applySources(*next.Origins, r.storedSources.reread(next.storedSources)); err != nil {
+	if err := r.applySources(*next.Origins); err != nil {
 		return err
 	}
 	for _, m := range r.modes {
 		m.Change(next.Flags)
 	}
-	if err := r.applyPushes(r.storedPushes.reread(next.storedPushes)); err != nil {
-		return err
-	}
-	if err := r.applyLadders(r.storedLadders.reread(next.storedLadders)); err != nil {
+	if err := errors.Join(r.applyPushes(), r.applyLadders()); err != nil {
 		return err
 	}
 	if slices.Contains(changed, "log.level") { // otherwise a level set through the admin API stays
@@ -220,13 +223,16 @@ func (r *configReloader) recordEffective(next *Config, done reloadResult) {
 	})
 }
 
-// addReloader creates the node's reloader, and applies the stored entries.
+// addReloader creates the node's reloader, and applies the configured sources.
 func (n *Node) addReloader(c *Config, origins *passthrough.Balancer, level zap.AtomicLevel) error {
 	r := &configReloader{
 		log: n.log, level: level, peers: n.Peers, admission: n.admission, origins: origins, lists: n.lists,
 		reread: c.reread, effective: map[string]effectiveFlag{}, isWatching: c.watch, inputs: c.Inputs,
-		splitter: n.splitter,
+		splitter: n.splitter, store: n.store,
 	}
+	r.storedSources = newEntryTable("source", state.Sources, func() error { return r.applySources(r.configured) })
+	r.storedPushes = newEntryTable("push", state.Pushes, r.applyPushes)
+	r.storedLadders = newEntryTable("ladder", state.Ladders, r.applyLadders)
 	for _, p := range n.Parts {
 		if m, ok := p.Part.(reloadableMode); ok {
 			r.modes = append(r.modes, m)
@@ -235,8 +241,7 @@ func (n *Node) addReloader(c *Config, origins *passthrough.Balancer, level zap.A
 	r.recordEffective(c, reloadResult{})
 	n.reloader = r
 	r.disabled.Store(&map[string]api.DisabledSource{})
-	return errors.Join(r.applySources(*c.Origins, c.storedSources), r.applyPushes(c.storedPushes),
-		r.applyLadders(c.storedLadders))
+	return r.applySources(*c.Origins)
 }
 
 // handleHangup reloads the configuration on SIGHUP. Under systemd, it also starts a binary upgrade if the executable

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/state"
 	"weir/proxy/proxytest"
 )
 
@@ -144,7 +145,7 @@ func TestReloadWithReferences(t *testing.T) {
 	secret, stored := proxytest.File(t, "secret", []byte("hush1\n")), filepath.Join(t.TempDir(), "sources")
 	t.Setenv("KEY", "hush")
 	const released = "/old=rtsp://10.0.0.3/${KEY}#always,max=2\n"
-	proxytest.Must(t, os.WriteFile(stored, []byte(sourceFileHeader+released), 0o600))
+	proxytest.Must(t, os.WriteFile(stored, []byte(state.TextHeader+released), 0o600))
 	text := `
 expand: true
 source-file: ` + stored + `

@@ -181,7 +181,7 @@ func (r *configReloader) TrialUpstream(path, target string) (proxy.Upstream, err
 }
 
 // changeSource makes the URL target the source of the stream at path, or removes the source if target is empty.
-// See store for toCluster.
+// See change for toCluster.
 func (r *configReloader) changeSource(path, target string, toCluster bool) error {
 	r.mu.Lock()
 	isConfigured := r.fixedSources[path] != ""
@@ -197,19 +197,9 @@ func (r *configReloader) changeSource(path, target string, toCluster bool) error
 	if source.Parse(target).Window() > 0 && !r.splitter.CanTimeshift() {
 		return fmt.Errorf("%w: timeshift %w", errInvalidSource, splitter.ErrNoTimeshiftDir)
 	}
-	err := r.store(r.sourceKind(), path, target, toCluster)
+	err := r.change(r.storedSources, path, target, toCluster)
 	if s, ok := r.DisabledSources()[path]; ok && err == nil { // its file has changed since the validation
 		return fmt.Errorf("the source is stored, but disabled: %s", s.Error)
 	}
 	return err
-}
-
-// removeTempFiles deletes leftover temporary copies of the -source-file file. It holds r.mu, so that it cannot delete a
-// copy that is still being written.
-func (r *configReloader) removeTempFiles() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, k := range r.kinds() {
-		removeTempFiles(k.current.file, r.log)
-	}
 }

@@ -15,13 +15,14 @@ import (
 	"testing"
 	"time"
 
+	"weir/cmd/weir/internal/state"
 	"weir/proxy/proxytest"
 	"weir/proxy/textfile"
 )
 
 func TestStartRemovesTempSourceFiles(t *testing.T) {
 	dir := t.TempDir()
-	stored := sourceFileHeader + "/cam=rtsp://me:secret@127.0.0.1:1/\n"
+	stored := state.TextHeader + "/cam=rtsp://me:secret@127.0.0.1:1/\n"
 	removed := map[string]string{"sources.tmp7": stored, "sources.2596996162": stored, "sources.4039455774": ""}
 	kept := map[string]string{
 		"sources": stored, "sources.1": stored, "sources.bak": stored, "sources.20250131": stored,
@@ -122,4 +123,20 @@ func TestWriteDoesNotReprocessOtherSources(t *testing.T) {
 	if few, many := allocations(1), allocations(200); many > 2*few {
 		t.Errorf("%.0f allocations beside 200 sources, and %.0f beside one", many, few)
 	}
+}
+
+// An edge's own file does not restore what the cluster has deleted since, but may add it again later.
+func TestOwnFileYieldsToLaterDeletion(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "sources")
+	config := "source-file: " + file + "\ncluster.listen: 127.0.0.1:0\ncluster.key-file: " +
+		proxytest.File(t, "keys", []byte(strings.Repeat("5a", 32)))
+	n, _ := newReloadableNode(t, config)
+	wantResponse(t, callAdmin(n, "PUT", "/api/v1/sources/cam", `{"url": "rtsp://127.0.0.1:1/"}`), 201, "")
+	wantResponse(t, callAdmin(n, "DELETE", "/api/v1/sources/cam", ""), 204, "")
+	proxytest.Must(t, os.WriteFile(file, []byte("/cam=rtsp://127.0.0.1:1/"), 0o600))
+	proxytest.Must(t, os.Chtimes(file, time.Time{}, time.Now().Add(-time.Hour)))
+	n, _ = newReloadableNode(t, config)
+	wantResponse(t, callAdmin(n, "PUT", "/sources/cam", "rtsp://127.0.0.1:1/"), 201, "")
+	n, _ = newReloadableNode(t, config)
+	wantResponse(t, callAdmin(n, "GET", "/sources/cam", ""), 200, "")
 }

@@ -11,105 +11,101 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/replicated"
 	"weir/proxy"
 	"weir/proxy/source"
 )
 
-// A storedKind is one kind of entry that the admin API stores, in the cluster or at this edge.
-type storedKind struct {
-	name    string                 // in messages, and at the start of its keys in the cluster's shared state
-	current *entryStore            // guarded by configReloader.mu
-	apply   func(entryStore) error // puts a store into effect, and makes it current; configReloader.mu must be held
+func (r *configReloader) tables() []*entryTable {
+	return []*entryTable{r.storedSources, r.storedPushes, r.storedLadders}
 }
 
-func (r *configReloader) sourceKind() storedKind {
-	return storedKind{"source", &r.storedSources, func(s entryStore) error { return r.applySources(r.configured, s) }}
-}
-
-func (r *configReloader) pushKind() storedKind {
-	return storedKind{"push", &r.storedPushes, r.applyPushes}
-}
-
-func (r *configReloader) ladderKind() storedKind {
-	return storedKind{"ladder", &r.storedLadders, r.applyLadders}
-}
-
-func (r *configReloader) kinds() []storedKind {
-	return []storedKind{r.sourceKind(), r.pushKind(), r.ladderKind()}
-}
-
-// readBeside reads the store in the file whose name is that of -source-file with a suffix. It need not exist yet.
-func readBeside(sourceFile, suffix string) (entryStore, error) {
-	if sourceFile == "" {
-		return readEntries("")
+// load applies the content of a table's file.
+func (r *configReloader) load(t *entryTable, content []byte) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := t.byPath.decode(content); err != nil {
+		return err
 	}
-	return readEntries(sourceFile + suffix)
+	return t.apply()
+}
+
+// rereadTables replaces the edge's own entries with those in the files, if all are valid. r.mu must be held.
+func (r *configReloader) rereadTables() (err error) {
+	read := map[*entryTable]ownEntries{}
+	for _, t := range r.tables() {
+		if read[t], err = t.reread(r.store); err != nil {
+			return err
+		}
+	}
+	for t, entries := range read {
+		t.byPath = entries
+	}
+	return nil
 }
 
 // sharedKey returns the key of an entry in the cluster. Its path is escaped, because JSON cannot carry every byte.
 func sharedKey(kind, path string) string { return kind + " " + (&url.URL{Path: path}).EscapedPath() }
 
-// windowSuffix follows the name of a kind in the keys of entryStore.sharedWindows.
+// windowSuffix follows the name of a table in the keys of entryTable.sharedWindows.
 const windowSuffix = "-timeshift"
 
 // share sets an entry in the whole cluster.
-func (r *configReloader) share(k storedKind, path, value string) error {
+func (r *configReloader) share(t *entryTable, path, value string) error {
 	var window string
-	if k.current == &r.storedSources {
+	if t == r.storedSources {
 		value, window = source.CutTimeshift(value)
 	}
-	if key := sharedKey(k.name+windowSuffix, path); window != "" || r.shared.Has(key) {
+	if key := sharedKey(t.name+windowSuffix, path); window != "" || r.shared.Has(key) {
 		if err := r.shared.Set(key, window, time.Time{}); err != nil {
 			return err
 		}
 	}
-	return r.shared.Set(sharedKey(k.name, path), value, time.Time{})
+	return r.shared.Set(sharedKey(t.name, path), value, time.Time{})
 }
 
-// store saves and applies an entry, or removes it if value is empty. The change is made in the whole cluster if
+// change saves and applies an entry, or removes it if value is empty. The change is made in the whole cluster if
 // toCluster is set, or if the entry is already shared.
-func (r *configReloader) store(k storedKind, path, value string, toCluster bool) error {
+func (r *configReloader) change(t *entryTable, path, value string, toCluster bool) error {
 	r.mu.Lock()
-	isShared, isLocal := k.current.shared[path] != "", k.current.byPath[path] != ""
+	isShared, isLocal := t.shared[path] != "", t.byPath[path] != ""
 	r.mu.Unlock()
 	if !toCluster && !isShared {
-		return r.storeLocally(k, path, value)
+		return r.changeLocally(t, path, value)
 	}
 	if !utf8.ValidString(value) {
 		return fmt.Errorf("%w: not UTF-8", errInvalidSource)
 	}
-	if err := r.share(k, path, value); err != nil || !isLocal {
+	if err := r.share(t, path, value); err != nil || !isLocal {
 		return err
 	}
-	return r.storeLocally(k, path, "") // or it would return when the shared one is deleted
+	return r.changeLocally(t, path, "") // the shared one replaces it
 }
 
-// storeLocally saves a change in the edge's own file, if it has one, and then applies it.
-func (r *configReloader) storeLocally(k storedKind, path, value string) error {
+// changeLocally saves a change in the edge's own file, if it has one, and then applies it.
+func (r *configReloader) changeLocally(t *entryTable, path, value string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	old := k.current.byPath[path]
-	setOrDelete(k.current.byPath, path, value)
-	if err := k.current.write(); err != nil {
-		setOrDelete(k.current.byPath, path, old)
-		return fmt.Errorf("store the %s: %w", k.name, err)
+	old := t.byPath[path]
+	setOrDelete(t.byPath, path, value)
+	if err := t.save(r.store); err != nil {
+		setOrDelete(t.byPath, path, old)
+		return fmt.Errorf("store the %s: %w", t.name, err)
 	}
-	if err := r.applyChanges(k, path); err != nil {
+	if err := r.applyChanges(t, path); err != nil {
 		return err
 	}
-	r.log.Info(k.name+" changed through the admin API", zap.String("path", path), zap.Bool("removed", value == ""))
+	r.log.Info(t.name+" changed through the admin API", zap.String("path", path), zap.Bool("removed", value == ""))
 	return nil
 }
 
 // maxSingleChanges is how many sources are applied one by one rather than together with all others.
 const maxSingleChanges = 16
 
-// applyChanges puts the store of a kind into effect, after its entries at paths have changed. r.mu must be held.
-func (r *configReloader) applyChanges(k storedKind, paths ...string) error {
-	if k.current != &r.storedSources || len(paths) > maxSingleChanges {
-		return k.apply(*k.current)
+// applyChanges puts a table into effect, after its entries at paths have changed. r.mu must be held.
+func (r *configReloader) applyChanges(t *entryTable, paths ...string) error {
+	if t != r.storedSources || len(paths) > maxSingleChanges {
+		return t.apply()
 	}
 	for _, path := range paths {
 		r.applySource(path)
@@ -117,60 +113,37 @@ func (r *configReloader) applyChanges(k storedKind, paths ...string) error {
 	return nil
 }
 
-// exportUnsaved returns the entries that are in no file, encoded and by the name of their kind.
+// exportUnsaved returns the edge's own entries by the name of their table, unless they are in -source-file. The next
+// process may be unable to find a default file: it may have another address, or be of an older release.
 func (r *configReloader) exportUnsaved() map[string][]byte {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.storedSources.file != "" {
+	if r.store.IsExplicit() {
 		return nil
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	unsaved := map[string][]byte{}
-	for _, k := range r.kinds() {
-		unsaved[k.name] = k.current.encode()
+	for _, t := range r.tables() {
+		entries, _ := t.reread(r.store) // a crashed successor may have written; an error leaves the entries in memory
+		unsaved[t.name] = entries.encode()
 	}
 	return unsaved
 }
 
-// importUnsaved adds what the old process of an upgrade has exported of one kind, and saves it if it can.
-func (r *configReloader) importUnsaved(k storedKind, unsaved map[string][]byte) error {
+// importUnsaved applies and saves what the old process of an upgrade has exported of a table. That replaces the entries
+// of a file that it has read too, and adds to those of any other.
+func (r *configReloader) importUnsaved(t *entryTable, handed upgradeHandoffState) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(unsaved[k.name]) <= len(sourceFileHeader) {
-		return nil
+	text, isExported := handed.Unsaved[t.name]
+	entries := maps.Clone(t.byPath)
+	if isExported && handed.StateFile == r.store.Path() {
+		clear(entries)
 	}
-	next := *k.current
-	next.byPath = maps.Clone(next.byPath)
-	if err := next.decode(unsaved[k.name]); err != nil {
+	if err := entries.decode(text); err != nil || maps.Equal(entries, t.byPath) {
 		return err
 	}
-	return errors.Join(next.write(), k.apply(next))
-}
-
-// configAlerts reports a failed reload, disabled sources, and changes of the admin API that a restart would undo.
-func (n *Node) configAlerts() (all []api.Alert) {
-	r := n.reloader
-	if a := r.failure.Load(); a != nil {
-		all = append(all, *a)
-	}
-	for path, d := range r.DisabledSources() {
-		all = append(all, api.Alert{Path: path, Message: "the source is disabled", Error: d.Error, Since: d.Since})
-	}
-	if n.sourceFile != "" {
-		return all
-	}
-	r.mu.Lock()
-	unsaved := len(r.storedSources.byPath) + len(r.storedPushes.byPath) + len(r.storedLadders.byPath)
-	r.mu.Unlock()
-	for _, t := range n.admission.Tokens() {
-		if t.Revoked && n.shared == nil {
-			unsaved++
-		}
-	}
-	if unsaved > 0 {
-		all = append(all, api.Alert{Message: fmt.Sprintf("a restart would lose %d of the sources, pushes, ladders and "+
-			"revocations; to save them, set source-file in the configuration and run weir upgrade", unsaved)})
-	}
-	return all
+	t.byPath = entries
+	return errors.Join(t.save(r.store), t.apply())
 }
 
 // valuesOf returns the values of one kind among the entries of the shared state, by path.
@@ -186,27 +159,36 @@ func valuesOf(kind string, entries []replicated.Entry) map[string]string {
 	return values
 }
 
-// applyShared puts into effect those changes of the cluster's shared state that are of one kind.
-func (r *configReloader) applyShared(k storedKind, changed []replicated.Entry) {
-	values, windows := valuesOf(k.name, changed), valuesOf(k.name+windowSuffix, changed)
+// applyShared puts into effect those changes of the cluster's shared state that belong to a table. A deletion also
+// removes the edge's own entry at that path, which would otherwise take the place of the deleted one.
+func (r *configReloader) applyShared(t *entryTable, changed []replicated.Entry) {
+	values, windows := valuesOf(t.name, changed), valuesOf(t.name+windowSuffix, changed)
 	if len(values)+len(windows) == 0 {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var paths []string
+	own := len(t.byPath)
 	for path, value := range values {
-		setOrDelete(k.current.shared, path, value)
+		setOrDelete(t.shared, path, value)
+		if value == "" {
+			delete(t.byPath, path)
+		}
 		paths = append(paths, path)
 	}
 	for path, window := range windows {
-		setOrDelete(k.current.sharedWindows, path, window)
+		setOrDelete(t.sharedWindows, path, window)
 		paths = append(paths, path)
 	}
-	if err := r.applyChanges(k, paths...); err != nil {
-		r.log.Error("cannot apply a change of the cluster", zap.String("kind", k.name), zap.Error(err))
+	err := r.applyChanges(t, paths...)
+	if len(t.byPath) < own {
+		err = errors.Join(err, t.save(r.store))
+	}
+	if err != nil {
+		r.log.Error("cannot apply a change of the cluster", zap.String("kind", t.name), zap.Error(err))
 		return
 	}
-	r.log.Info("shared state of the cluster changed", zap.String("kind", k.name), zap.Int("changed", len(values)),
-		zap.Int("entries", len(k.current.shared)))
+	r.log.Info("shared state of the cluster changed", zap.String("kind", t.name), zap.Int("changed", len(values)),
+		zap.Int("entries", len(t.shared)))
 }

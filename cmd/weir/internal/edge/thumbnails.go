@@ -5,31 +5,28 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cmd/weir/internal/state"
 	"weir/splitter"
 )
-
-// thumbnailsFileSuffix follows the name of -source-file in the name of the file that stores the thumbnails.
-const thumbnailsFileSuffix = ".thumbnails"
 
 // loadThumbnails takes the thumbnails of the old process, or else those that were saved at the last shutdown.
 func (n *Node) loadThumbnails(ctx context.Context) {
 	if n.splitter == nil {
 		return
 	}
-	var all map[string]splitter.Thumbnail
 	if old := n.older.newest(); old != nil {
-		all, _ = askOlder[map[string]splitter.Thumbnail](ctx, old, thumbnailsRequest) // a release may have none
-	} else if err := loadMap(n.sourceFile, thumbnailsFileSuffix, &all); err != nil {
+		all, _ := askOlder[map[string]splitter.Thumbnail](ctx, old, thumbnailsRequest) // a release may have none
+		n.splitter.AddThumbnails(all)
+	} else if _, err := n.store.Read(state.Thumbnails, fromJSON(n.splitter.AddThumbnails)); err != nil {
 		n.log.Warn("cannot read the thumbnails", zap.Error(err))
 	}
-	n.splitter.AddThumbnails(all)
 }
 
 func (n *Node) saveThumbnails() {
 	if n.splitter == nil {
 		return
 	}
-	if err := saveMap(n.sourceFile, thumbnailsFileSuffix, n.splitter.Thumbnails()); err != nil {
+	if err := saveMap(n.store, state.Thumbnails, n.splitter.Thumbnails()); err != nil {
 		n.log.Warn("cannot store the thumbnails", zap.Error(err))
 	}
 }

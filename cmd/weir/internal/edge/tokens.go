@@ -9,24 +9,26 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/replicated"
+	"weir/cmd/weir/internal/state"
 )
 
-const (
-	// tokensFileSuffix follows the name of -source-file in the name of the file that stores the token records.
-	tokensFileSuffix = ".tokens"
-	// tokenKeyPrefix, the ID and whether it is revoked are the key of a record in the cluster's shared state. A
-	// revocation has its own key, so that no write can replace it.
-	tokenKeyPrefix = "token "
-)
+// tokenKeyPrefix, the ID and whether it is revoked are the key of a record in the cluster's shared state. A revocation
+// has its own key, so that no write can replace it.
+const tokenKeyPrefix = "token "
 
 // A tokenSet holds token records by ID. Its JSON form is stored, and shared with other releases.
 type tokenSet = map[string]admission.TokenRecord
+
+// syncTokens follows each change of the token records.
+func (n *Node) syncTokens() error {
+	return syncMap(n, n.admission.Tokens, mergeTokensRequest, state.Tokens)
+}
 
 // recordToken puts a record into effect in all processes of this node and at all edges, and stores it.
 func (n *Node) recordToken(r admission.TokenRecord) error {
 	n.admission.MergeTokens(tokenSet{r.ID: r})
 	n.log.Info("token recorded", zap.String("id", r.ID), zap.String("path", r.Path), zap.Bool("revoked", r.Revoked))
-	storeErr := n.bans.syncTokens()
+	storeErr := n.syncTokens()
 	if n.shared != nil {
 		value, _ := json.Marshal(r) // a claim's expiry is a valid JSON time
 		key := fmt.Sprintf("%s%s %t", tokenKeyPrefix, r.ID, r.Revoked)
@@ -51,10 +53,7 @@ func (n *Node) applySharedTokens(changed []replicated.Entry) {
 		return
 	}
 	n.admission.MergeTokens(tokens)
-	if n.shared == nil { // these are the initial entries, which restoreState has yet to complete
-		return
-	}
-	if err := n.bans.syncTokens(); err != nil {
+	if err := n.syncTokens(); err != nil {
 		n.log.Warn("cannot store the token records of this edge", zap.Error(err))
 	}
 }

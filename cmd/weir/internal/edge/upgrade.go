@@ -234,9 +234,10 @@ func (n *Node) stopLateSuccessor(ctx context.Context) {
 }
 
 // releaseResources hands the new process of an upgrade the resources that only one process can hold: the admin API,
-// gossip, the polling of channel lists and the cache directory.
+// gossip, the polling of channel lists, and the directories of the cache and the state.
 func (n *Node) releaseResources(successor *inherit.Successor, parts *service.Group) {
 	defer successor.Release()
+	defer n.store.Close()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { parts.StopPart("admin") })

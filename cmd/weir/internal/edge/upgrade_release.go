@@ -49,7 +49,7 @@ func (n *Node) copyFromAdminAPI(ctx context.Context) error {
 			bans[p] = b.Until
 		}
 	}
-	n.bans.replace(bans)
+	n.replaceBans(bans)
 	return nil
 }
 

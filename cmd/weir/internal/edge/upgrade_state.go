@@ -39,6 +39,7 @@ type upgradeHandoffState struct {
 	OriginDrains []string          // names
 	LogLevel     *zapcore.Level    // nil unless it differs from -log.level
 	Unsaved      map[string][]byte // see exportUnsaved
+	StateFile    string            // the path of the store whose entries Unsaved includes
 }
 
 // exportState returns the state for a new process. The admin API must be frozen.
@@ -46,7 +47,7 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 	s := upgradeHandoffState{
 		Streams: handoff, Orders: n.admission.AdminState(), Older: n.older.running(), IsFrozen: true,
 		Kicked: n.older.kickedPublishers(), OriginDrains: n.reloader.origins.Drains(),
-		LogLevel: n.reloader.changedLevel(), Unsaved: n.reloader.exportUnsaved(),
+		LogLevel: n.reloader.changedLevel(), Unsaved: n.reloader.exportUnsaved(), StateFile: n.store.Path(),
 	}
 	if n.discovery != nil {
 		s.Found = n.discovery.snapshot()
@@ -63,17 +64,23 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 // restoreState applies what operators had set before an upgrade or a restart. It comes after the cluster's state,
 // because a ban at this edge alone overrides that.
 func (n *Node) restoreState() error {
-	for _, k := range n.reloader.kinds() {
-		if err := n.reloader.importUnsaved(k, n.handed.Unsaved); err != nil {
+	defer func() { n.isRestored = true }()
+	for _, k := range n.kinds() {
+		if err := n.load(k); err != nil {
+			return err
+		}
+	}
+	for _, t := range n.reloader.tables() {
+		if err := n.reloader.importUnsaved(t, n.handed); err != nil {
 			return err
 		}
 	}
 	n.reloader.initial = sourceTargets(n.reloader.storedSources.mergeInto(n.reloader.configured))
 	if !n.inherited.IsSuccessor() {
-		return n.bans.load()
+		return nil
 	}
 	n.admission.RestoreAdminState(n.handed.Orders)
-	n.bans.replace(n.handed.Orders.Bans)
+	n.replaceBans(n.handed.Orders.Bans)
 	n.reloader.origins.RestoreDrains(n.handed.OriginDrains)
 	if n.handed.LogLevel != nil {
 		n.reloader.level.SetLevel(*n.handed.LogLevel)
@@ -120,13 +127,13 @@ func (n *Node) catchUp(ctx context.Context) {
 	}
 	if n.isOldProcessWritable() {
 		defer n.changes.open()
-		n.reloader.removeTempFiles()
+		n.store.RemoveTempFiles(n.log)
 	}
 	if old := n.older.newest(); old != nil {
 		old.copyBlocks(n.admission)
 	}
 	n.reloader.reloadForUpgrade()
-	if err := errors.Join(n.mergeSavedShared(), n.bans.sync(), n.bans.syncTokens()); err != nil {
+	if err := errors.Join(n.restoreShared(), n.syncBans(), n.syncTokens()); err != nil {
 		n.log.Error("cannot use the files of -source-file", zap.Error(err))
 	}
 }

@@ -42,8 +42,8 @@ const (
 // ErrFull rejects a write that would make the map too large.
 var ErrFull = errors.New("the cluster's sources and bans would exceed their limit of 4 MiB; delete others first")
 
-// ErrStopped rejects a write that no other edge could copy any more.
-var ErrStopped = errors.New("this edge is leaving the cluster; repeat the request at another")
+// ErrStopped rejects a write that no other edge could copy any more, or that would hide the age of a stale copy.
+var ErrStopped = errors.New("this edge is joining or leaving the cluster; repeat the request at another")
 
 // A Cluster connects a Map to the other edges. *[cluster.Cluster] implements it.
 type Cluster interface {
@@ -58,11 +58,13 @@ type Cluster interface {
 // Config holds a Map's dependencies.
 type Config struct {
 	Cluster Cluster
-	Initial []Entry               // saved, or inherited from a previous process
-	Apply   func(changed []Entry) // called for the initial entries and after each change, never concurrently
-	Save    func([]Entry) error   // stores all entries before a change is applied; may be nil
+	Initial []Entry                    // the current copy of the old process of an upgrade
+	Apply   func(changed []Entry)      // called for the initial entries and after each change, never concurrently
+	Save    func(encoded []byte) error // stores all entries before a change is applied; may be nil
 	Log     *zap.Logger
 
+	// SaveOutdated stores a stale copy that is dropped. It is nil if Save is.
+	SaveOutdated func(encoded []byte) error
 	// IsInherited says that Initial is the current copy of a running process, so that the map is ready at once.
 	IsInherited bool
 	// IsSeedless says that the edge has no -cluster.join. It cannot tell a new cluster from one that it has left for a
@@ -79,11 +81,13 @@ type Map struct {
 
 	mu        sync.Mutex // serializes changes, including Save and Apply; readers never wait for it
 	isStopped bool
+	stale     []Entry   // a saved copy that waits for those of the other edges; see Restore
+	savedAt   time.Time // of the last attempt
 }
 
 // New applies the initial entries, and registers the map with the cluster, which must not run yet.
 func New(cfg Config) *Map {
-	m := &Map{cfg: cfg, merged: map[string]string{}}
+	m := &Map{cfg: cfg, merged: map[string]string{}, savedAt: time.Now()}
 	m.isStarted.Store(cfg.IsInherited)
 	m.install(new(table).merge(cfg.Initial, time.Now()))
 	cfg.Cluster.HandleControl("GET "+controlPath, http.HandlerFunc(m.serveCopy))
@@ -93,6 +97,11 @@ func New(cfg Config) *Map {
 
 // Entries returns all entries, including the deleted ones, in the order of their writes.
 func (m *Map) Entries() []Entry { return m.table.Load().sorted() }
+
+// DeletedSince returns the deletions that are later than t.
+func (m *Map) DeletedSince(t time.Time) []Entry {
+	return slices.DeleteFunc(m.Entries(), func(e Entry) bool { return e.Value != "" || e.Version <= t.UnixMicro() })
+}
 
 // Has reports whether key has a value.
 func (m *Map) Has(key string) bool { return m.table.Load().get(key).IsLive(time.Now()) }
@@ -123,7 +132,7 @@ func (m *Map) send(edges []string, entries []Entry) {
 func (m *Map) write(e *Entry) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.isStopped {
+	if m.isStopped || m.stale != nil {
 		return ErrStopped
 	}
 	now, old := time.Now(), m.table.Load()
@@ -151,6 +160,10 @@ func (m *Map) mergeEncoded(encoded []byte) error {
 func (m *Map) Merge(entries []Entry) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	return m.merge(entries)
+}
+
+func (m *Map) merge(entries []Entry) error {
 	old := m.table.Load()
 	next, changed := old.merge(entries, time.Now())
 	switch {
@@ -170,7 +183,8 @@ func (m *Map) save(t *table) error {
 	if m.cfg.Save == nil {
 		return nil
 	}
-	if err := m.cfg.Save(t.sorted()); err != nil {
+	m.savedAt = time.Now()
+	if err := m.cfg.Save(t.encode()); err != nil {
 		return fmt.Errorf("save the cluster's sources and bans: %w", err)
 	}
 	return nil
@@ -209,6 +223,7 @@ func (m *Map) Run(ctx context.Context) error {
 	defer m.handOver()
 	m.fetchFirstCopy(ctx)
 	for proxy.Sleep(ctx, syncInterval) {
+		m.refreshSaved()
 		// Digests also differ while gossip is under way, so one edge at a time is enough. Map order spreads the choice.
 		for edge, digest := range m.differingEdges() {
 			m.fetch(ctx, edge, digest) //nolint:errcheck // it is tried again
@@ -256,7 +271,7 @@ func (m *Map) fetchFirstCopy(ctx context.Context) {
 			return
 		}
 	}
-	m.isStarted.Store(true)
+	m.finishStart()
 }
 
 // isEqualAt reports whether an edge has announced the same digest as this one.

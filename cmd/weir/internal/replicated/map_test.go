@@ -41,9 +41,20 @@ type testEdge struct {
 	digest  []byte
 	applied map[string]string
 	stop    context.CancelFunc
+
+	saved, outdated []byte
 }
 
 func (n *network) start(t *testing.T, name string, initial ...Entry) *testEdge {
+	return n.restart(t, name, savedCopy{initial, time.Now()})
+}
+
+type savedCopy struct {
+	entries []Entry
+	at      time.Time
+}
+
+func (n *network) restart(t *testing.T, name string, saved savedCopy) *testEdge {
 	e := &testEdge{net: n, name: name, applied: map[string]string{}}
 	apply := func(changed []Entry) {
 		for _, c := range changed {
@@ -51,8 +62,11 @@ func (n *network) start(t *testing.T, name string, initial ...Entry) *testEdge {
 		}
 	}
 	e.Map = New(Config{
-		Cluster: edgeView{e}, Initial: initial, Log: zap.NewNop(), Apply: apply, IsSeedless: n.isSeedless,
+		Cluster: edgeView{e}, Log: zap.NewNop(), Apply: apply, IsSeedless: n.isSeedless,
+		Save:         func(b []byte) error { e.saved = b; return nil },
+		SaveOutdated: func(b []byte) error { e.outdated = b; return nil },
 	})
+	proxytest.Must(t, e.Restore(saved.entries, saved.at))
 	n.locked(func() { n.edges[name] = e })
 	ctx, stop := context.WithCancel(t.Context())
 	e.stop = stop
@@ -136,6 +150,11 @@ func TestPartitionedWritesConverge(t *testing.T) {
 			if !maps.Equal(e.applied, want) || e.Ready() != nil {
 				t.Errorf("%s differs from the last writes, or is not ready: %v", e.name, e.Ready())
 			}
+			saved, err := Decode(e.saved)
+			slices.SortFunc(saved, compareEntries)
+			if !slices.Equal(saved, e.Entries()) {
+				t.Errorf("%s has saved other entries: %v", e.name, err)
+			}
 		}
 		before := n.requests
 		if advance(time.Minute); n.requests != before {
@@ -168,6 +187,28 @@ func TestOldCopyDoesNotUndoDeletion(t *testing.T) {
 	})
 }
 
+// A copy that is older than any tombstone fills a cluster that has lost its own, but not one that has gone on.
+func TestStaleCopy(t *testing.T) {
+	for _, isDeleted := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			n, off := &network{edges: map[string]*testEdge{}}, time.Now().Add(-2*tombstoneTTL)
+			v := off.UnixMicro()
+			var deletions []Entry
+			if isDeleted {
+				deletions = []Entry{{Key: "k", Version: v + 1}, {Key: "other", Version: v + 2}}
+			}
+			a := n.start(t, "a", deletions...)
+			synctest.Wait()
+			b := n.restart(t, "b", savedCopy{[]Entry{{Key: "k", Value: "v", Version: v}}, off})
+			advance(5 * time.Second)
+			if a.Has("k") == isDeleted || b.Has("k") == isDeleted || (b.outdated != nil) != isDeleted {
+				t.Errorf("deleted: %v; a has %v, b %v and %s", isDeleted, a.Entries(), b.Entries(), b.outdated)
+			}
+			proxytest.Must(t, b.Set("new", "v", time.Time{}))
+		})
+	}
+}
+
 func TestMapIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, value := (&network{edges: map[string]*testEdge{}}).start(t, "a"), strings.Repeat("v", maxLiveBytes/2)
@@ -181,6 +222,8 @@ func TestMapIsBounded(t *testing.T) {
 		if n := len(a.Entries()); n != 2 {
 			t.Errorf("%d entries, want the large expired one to be dropped", n)
 		}
+		advance(time.Second)
+		proxytest.Must(t, a.Set("2", value, time.Time{})) // the latest write is always kept
 		if later, _ := a.table.Load().merge(nil, time.Now().Add(2*tombstoneTTL)); later.count != 1 {
 			t.Error("an old tombstone is kept")
 		}

@@ -14,8 +14,7 @@ import (
 )
 
 const (
-	// tombstoneTTL is how long a deleted or expired entry is remembered after it was written. An edge that returns with
-	// an older copy after that brings the entry back.
+	// tombstoneTTL is how long a deleted or expired entry is remembered after it was written.
 	tombstoneTTL = 30 * 24 * time.Hour
 	// maxTombstoneBytes limits the deleted and expired entries. The oldest are dropped.
 	maxTombstoneBytes = 2 << 20
@@ -55,6 +54,7 @@ func (e Entry) hash() uint64 {
 // A table is an immutable set of entries. Its successor shares the shards that have not changed.
 type table struct {
 	shards               [256]map[string]Entry
+	encoded              [256][]byte // the JSON of each shard without brackets; nil until encode needs it
 	count                int
 	sum                  uint64 // of the entries' hashes
 	liveBytes, deadBytes int
@@ -105,7 +105,7 @@ func (t *table) put(e Entry, now time.Time) {
 	} else if t.shards[i] == nil {
 		t.shards[i] = map[string]Entry{}
 	}
-	t.shards[i][e.Key] = e
+	t.shards[i][e.Key], t.encoded[i] = e, nil
 	t.account(e, 1, now)
 	due := t.sweepAt
 	if !e.IsLive(now) {
@@ -129,19 +129,36 @@ func (t *table) account(e Entry, sign int, now time.Time) {
 	}
 }
 
-// sweep returns a table without the deleted and expired entries that are too old or too many.
+// sweep returns a table without the deleted and expired entries that are too old or too many. The latest write
+// never gets too old, because it shows a returning edge that its copy is outdated.
 func (t *table) sweep(now time.Time) *table {
 	next, deadBytes := &table{sweepAt: now.Add(tombstoneTTL)}, 0
 	for _, e := range slices.Backward(t.sorted()) {
 		if !e.IsLive(now) {
 			deadBytes += e.size()
-			if deadBytes > maxTombstoneBytes || now.Sub(time.UnixMicro(e.Version)) > tombstoneTTL {
+			isTooOld := next.count > 0 && now.Sub(time.UnixMicro(e.Version)) > tombstoneTTL
+			if deadBytes > maxTombstoneBytes || isTooOld {
 				continue
 			}
 		}
 		next.put(e, now)
 	}
 	return next
+}
+
+// encode is like Encode for all entries, but encodes only the shards that have changed. Map.mu must be held.
+func (t *table) encode() []byte {
+	var parts [][]byte
+	for i, shard := range t.shards {
+		if len(shard) == 0 {
+			continue
+		}
+		if t.encoded[i] == nil {
+			t.encoded[i] = bytes.Trim(Encode(slices.Collect(maps.Values(shard))), "[]\n")
+		}
+		parts = append(parts, t.encoded[i])
+	}
+	return slices.Concat([]byte("["), bytes.Join(parts, []byte(",\n")), []byte("]\n"))
 }
 
 // Encode returns entries as JSON, which is the format both between edges and on disk.

@@ -1,6 +1,6 @@
 // The form that adds, tests, edits and removes a source.
 
-import {at, get, request, setting} from './api.js';
+import {at, get, request} from './api.js';
 import {cannotDecode, decodeFrame, trackFacts} from './media.js';
 import {el, fill, stateBadge} from './ui.js';
 import {act, link, panel, toast} from './widgets.js';
@@ -19,11 +19,11 @@ export function sourceView(params) {
   const path = params.get('path'), title = path ? `Edit ${path}` : 'Add a source', content = el('.stack');
   async function refresh() {
     if (content.hasChildNodes()) return; // a refresh must not touch what the operator has typed
-    const [old, file] = await Promise.all([path ? get(at('sources', path)) : {}, setting('splitter.source-file')]);
-    const isStored = file || (await get('cluster')).shares_sources;
+    const [old, node] = await Promise.all([path ? get(at('sources', path)) : {}, get('node')]);
+    const isStored = node.keeps_state || (await get('cluster')).shares_sources;
     if (content.hasChildNodes()) return;
     fill(content,
-      !isStored && el('p.notice.warn', 'This edge has no -source-file, so it keeps the source only until it restarts.'),
+      !isStored && el('p.notice.warn', 'This edge saves no state, so it keeps the source only until it restarts.'),
       editor(old));
     content.querySelector('input:not([readonly])').focus();
   }
