@@ -71,6 +71,13 @@ timeshift:
   sizeGiB: 50 # of each volume, of which the recordings use 90%
   storageClassName: null
 
+# Changes through the admin API are saved on either of those volumes, or else in an emptyDir, which lasts as long as its
+# pod. This replaces the emptyDir with a volume, and makes the workload a StatefulSet.
+stateVolume:
+  enabled: false
+  sizeGiB: 1
+  storageClassName: null
+
 # The cache and the Go runtime adapt to the memory limit. A CPU limit would stall streams.
 resources:
   requests: {cpu: 250m, memory: 1Gi}

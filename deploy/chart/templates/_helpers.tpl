@@ -62,3 +62,9 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end }}
 {{- print .Chart.Version (toJson $flags) | sha256sum }}
 {{- end }}
+
+{{/* The kind of the workload. stateVolume is missing after an upgrade with --reuse-values. */}}
+{{- define "weir.kind" -}}
+{{- if or .Values.diskCache.enabled .Values.timeshift.enabled (.Values.stateVolume).enabled }}StatefulSet
+{{- else }}Deployment{{ end }}
+{{- end }}

@@ -20,6 +20,8 @@
   {{- $_ := set $defaults "source-file" "/var/lib/weir/sources" }}
 {{- else if .Values.timeshift.enabled }}
   {{- $_ := set $defaults "source-file" "/var/lib/weir-timeshift/sources" }}
+{{- else if not (hasKey $flags "splitter.source-file") }}
+  {{- $_ := set $defaults "source-file" "/var/lib/weir-state/sources" }}
 {{- end }}
 {{- if not .Values.hostNetwork }}
   {{- /* A Service would send RTP to another pod than the one that has the RTSP session. */}}

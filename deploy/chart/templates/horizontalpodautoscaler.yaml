@@ -11,7 +11,7 @@ metadata:
 spec:
   scaleTargetRef:
     apiVersion: apps/v1
-    kind: {{ ternary "StatefulSet" "Deployment" (or $.Values.diskCache.enabled $.Values.timeshift.enabled) }}
+    kind: {{ include "weir.kind" $ }}
     name: {{ include "weir.name" $ }}
   minReplicas: {{ .minReplicas }}
   maxReplicas: {{ .maxReplicas }}

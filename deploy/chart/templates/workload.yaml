@@ -2,13 +2,16 @@
 {{- $ports := include "weir.ports" . | fromYamlArray }}
 {{- $disk := .Values.diskCache }}
 {{- $timeshift := .Values.timeshift }}
-{{- $isStateful := or $disk.enabled $timeshift.enabled }}
+{{- $hasMediaVolume := or $disk.enabled $timeshift.enabled }}
+{{- $isStateful := eq (include "weir.kind" .) "StatefulSet" }}
+{{- $claims := dict "data" $disk "timeshift" $timeshift }}
+{{- if not $hasMediaVolume }}{{ $claims = dict "weir-state" (default dict .Values.stateVolume) }}{{ end }}
 {{- $drain := .Values.drain }}
 {{- $webrtc := .Values.webrtc }}
 {{- $repository := required "set image.repository to where you pushed the image" .Values.image.repository }}
 {{- $tag := required "set image.tag to the image's version" .Values.image.tag -}}
 apiVersion: apps/v1
-kind: {{ ternary "StatefulSet" "Deployment" $isStateful }}
+kind: {{ include "weir.kind" . }}
 metadata:
   name: {{ $name }}
   labels: {{- include "weir.labels" . | nindent 4 }}
@@ -23,7 +26,7 @@ spec:
   serviceName: {{ $name }}-peers
   podManagementPolicy: Parallel
   volumeClaimTemplates:
-    {{- range $claim, $volume := dict "data" $disk "timeshift" $timeshift }}
+    {{- range $claim, $volume := $claims }}
     {{- if $volume.enabled }}
     - metadata: {name: {{ $claim }}}
       spec:
@@ -47,6 +50,10 @@ spec:
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
         checksum/config: {{ include "weir.restartChecksum" . | quote }}
+        {{- $evict := "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" }}
+        {{- if not (or $isStateful (hasKey .Values.podAnnotations $evict)) }}
+        {{ $evict }}: weir-state
+        {{- end }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       automountServiceAccountToken: false
@@ -179,6 +186,9 @@ spec:
             {{- if $timeshift.enabled }}
             - {name: timeshift, mountPath: /var/lib/weir-timeshift}
             {{- end }}
+            {{- if not $hasMediaVolume }}
+            - {name: weir-state, mountPath: /var/lib/weir-state}
+            {{- end }}
             {{- if .Values.tlsSecret }}
             - {name: tls, mountPath: /run/weir/tls, readOnly: true}
             {{- end }}
@@ -191,6 +201,9 @@ spec:
             secretName: {{ include "weir.secretName" . }}
             items: [{key: cluster-keys, path: cluster-keys}]
             defaultMode: 0440
+        {{- if not $isStateful }}
+        - {name: weir-state, emptyDir: {}}
+        {{- end }}
         {{- with .Values.tlsSecret }}
         - name: tls
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
