@@ -84,9 +84,9 @@ func NewConfig(name string) *Config {
 	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","),
 		"comma-separated `modes`, tried in order until one handles the request")
 	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the "+
-		"admin API, passwords included; pushes, ladders, bans and tokens go to FILE.pushes and so on. Each edge needs "+
-		"its own. The default is in systemd's state directory, or else below $XDG_STATE_HOME/weir. An explicitly "+
-		"empty value keeps nothing")
+		"admin API, passwords included; pushes, ladders, bans, keys and revocations go to FILE.pushes and so on. "+
+		"Each edge needs its own. The default is in systemd's state directory, or else below $XDG_STATE_HOME/weir. "+
+		"An explicitly empty value keeps nothing")
 	fs.Var(&c.public, "front.public-address", "`HOST` in the links, keys and embed codes of the dashboard and the "+
 		"admin API, or behind a reverse proxy a URL such as https://example.com/video. The default is the name in "+
 		"the certificate")
