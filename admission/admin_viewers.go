@@ -188,7 +188,8 @@ func (g *Gate) StreamViewers(path string) int {
 // An Audience describes the current viewers of a stream at this edge.
 type Audience struct {
 	Viewers    int
-	Rate       proxy.BitRate              // per viewer; 0 until it is measured
+	Egress     proxy.BitRate              // to all viewers
+	MaxEgress  proxy.BitRate              // to one viewer
 	Deliveries [proxy.CacheHit + 1]uint64 // the responses of HTTP origins, by proxy.Delivery
 }
 
@@ -204,7 +205,9 @@ func (g *Gate) Audiences() map[string]Audience {
 			continue
 		}
 		a := all[slot.stream]
-		a.Viewers, a.Rate = usage.viewers, usage.rate
+		a.Viewers = usage.viewers
+		a.Egress += slot.egress
+		a.MaxEgress = max(a.MaxEgress, slot.egress)
 		for d := range a.Deliveries {
 			a.Deliveries[d] += uint64(slot.deliveries[d].Load())
 		}

@@ -22,7 +22,8 @@ type viewerSlot struct {
 
 	// table.mu guards the fields below.
 	released   bool
-	total      int64 // bytes sent up to the last sample
+	total      int64         // bytes sent up to the last sample
+	egress     proxy.BitRate // moving average; reserved is a peak
 	reserved   proxy.BitRate
 	estimated  bool // reserved is neither declared nor measured
 	meter      bitrateMeter

@@ -21,6 +21,8 @@ func (st *viewerSlotTable) sample(now time.Time) {
 	for _, p := range st.slots {
 		n := p.sent.Swap(0)
 		p.total += n
+		samples := 1 + int(now.Sub(p.since).Abs()/sampleInterval)
+		p.egress = smoothEgress(p.egress, n, min(samples, httpSampleSpan))
 		if p.download {
 			downloaded += n
 			st.sampleDownload(p, n)
@@ -31,12 +33,13 @@ func (st *viewerSlotTable) sample(now time.Time) {
 			st.setMeasured(p, p.meter.rate())
 		}
 	}
-	st.egress, st.downloadEgress = smoothEgress(st.egress, bytes), smoothEgress(st.downloadEgress, downloaded)
+	st.egress = smoothEgress(st.egress, bytes, egressSmoothing)
+	st.downloadEgress = smoothEgress(st.downloadEgress, downloaded, egressSmoothing)
 }
 
-// smoothEgress adds the bytes of one sampleInterval to a moving average.
-func smoothEgress(average proxy.BitRate, bytes int64) proxy.BitRate {
-	return average + (proxy.BitRate(float64(bytes*8)/sampleInterval.Seconds())-average)/egressSmoothing
+// smoothEgress adds the bytes of one sampleInterval to a moving average over about span samples.
+func smoothEgress(average proxy.BitRate, bytes int64, span int) proxy.BitRate {
+	return average + (proxy.BitRate(float64(bytes*8)/sampleInterval.Seconds())-average)/proxy.BitRate(span)
 }
 
 // setMeasured replaces a slot's reservation with its measured bitrate, and updates the average of its stream. st.mu

@@ -37,3 +37,15 @@ func TestProxiedStreamsAreListed(t *testing.T) {
 		}
 	}
 }
+
+func TestCachedDownloadHasABitrate(t *testing.T) {
+	t.Parallel()
+	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "media") })
+	addr := proxytest.Host() + harness.HTTPPort
+	c := newClient(t, "-mode", "cache", "-origin", origin.URL, "-http", addr)
+	proxytest.WaitFor(t, "a bit rate", func() bool {
+		harness.ResponseContains("http://"+addr+"/films/a.mp4", "200", "media")
+		all := result[api.ListPage[api.Stream]](c, "listStreams", "", "").Items
+		return len(all) == 1 && all[0].BitrateOut > 0
+	})
+}

@@ -93,7 +93,7 @@ func (s *Server) addStreams(sample *LoadSample) {
 	sample.LiveStreams = len(live) + len(s.proxiedStreams())
 	for _, r := range live {
 		a := audiences[r.String()]
-		sample.BitrateSpared += int64(a.Rate) * int64(max(a.Viewers-1, 0))
+		sample.BitrateSpared += int64(a.Egress - a.MaxEgress)
 	}
 }
 

@@ -23,7 +23,7 @@ func (s *Server) proxiedStreams() map[string]proxiedStream {
 	servers := sync.OnceValue(s.cfg.Balancer.Servers)
 	for path, a := range s.cfg.Gate.Audiences() {
 		hits, misses := float64(a.Deliveries[proxy.CacheHit]), float64(a.Deliveries[proxy.CacheMiss])
-		origins, rate := relayed[path], int64(a.Rate)*int64(a.Viewers)
+		origins, rate := relayed[path], int64(a.Egress)
 		if hits+misses > 0 || a.Deliveries[proxy.Relayed] > 0 {
 			origins = append(origins, httpOrigins(servers(), path)...)
 		}
@@ -35,7 +35,7 @@ func (s *Server) proxiedStreams() map[string]proxiedStream {
 			Origin: strings.Join(slices.Compact(origins), ", "), Viewers: a.Viewers, BitrateIn: rate, BitrateOut: rate,
 		}}
 		if p.hitRatio != nil {
-			p.kind, p.stats.BitrateIn = KindCached, int64(a.Rate)
+			p.kind, p.stats.BitrateIn = KindCached, int64(a.MaxEgress)
 		}
 		all[path] = p
 	}
