@@ -108,10 +108,7 @@ func (c *Config) isEmpty() bool {
 
 // validate returns all flag errors together. It skips each mode's own flags, which are checked when that mode is built.
 func (c *Config) validate() error {
-	// The agents of a cluster may announce HTTP origins.
-	c.vod.LocalPaths = c.cluster.Off() && !slices.ContainsFunc(c.Origins.Origins, func(url string) bool {
-		return strings.Contains(strings.ToLower(url), "http")
-	})
+	c.setLocalPaths()
 	errs := []error{
 		c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(),
 		c.access.Validate(), c.webhooks.Validate(), c.lists.Validate(), c.validateSourceFile(),
@@ -153,6 +150,14 @@ func (c *Config) validate() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// setLocalPaths lets an absolute path in -vod mean a local one if there can be no HTTP origin.
+func (c *Config) setLocalPaths() {
+	// The agents of a cluster may announce HTTP origins.
+	c.vod.LocalPaths = c.cluster.Off() && !slices.ContainsFunc(c.Origins.Origins, func(url string) bool {
+		return strings.Contains(strings.ToLower(url), "http")
+	})
 }
 
 // validateSourceFile checks the files of -source-file that an operator may edit.

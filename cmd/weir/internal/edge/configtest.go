@@ -29,7 +29,8 @@ func testConfig(file string, w io.Writer) error {
 	if parsed == nil {
 		warnings, pathErr = c.checkPaths()
 	}
-	errs := c.allErrors(parsed, pathErr)
+	c.setLocalPaths()
+	errs := c.allErrors(parsed, c.vod.CheckFolders(), pathErr) // a start or a reload accepts a missing folder
 	for _, text := range slices.Concat(c.Ignored, warnings) {
 		fmt.Fprintf(w, "%s: warning: %s\n", file, c.Conceal(text))
 	}
@@ -48,7 +49,7 @@ func (c *Config) allErrors(parsed error, more ...error) (texts []string) {
 	}
 	all := slices.Clone(c.Errors)
 	for _, err := range append([]error{
-		c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateAdmission(), c.vod.CheckFolders(),
+		c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateAdmission(),
 	}, more...) {
 		if err == nil {
 			continue

@@ -228,3 +228,10 @@ func TestNodeIsReadyBeforeItsFirstSource(t *testing.T) {
 		}
 	}
 }
+
+func TestReloadAcceptsAMissingFolder(t *testing.T) {
+	r, _ := newTestReloader(t, "vod: /vod=file://"+filepath.Join(t.TempDir(), "nas"))
+	if done, err := r.reload(); err != nil {
+		t.Errorf("%v: %q", err, done.Mistakes)
+	}
+}
