@@ -2,6 +2,7 @@ package vod
 
 import (
 	"fmt"
+	"sync"
 	"time"
 
 	"weir/proxy/alert"
@@ -9,8 +10,14 @@ import (
 
 // Alerts reports unavailable folders, and linear channels that skip assets.
 func (l *Library) Alerts() (all []alert.Alert) {
-	for _, m := range l.mounts {
-		if err := l.probeFolder(m); err != nil {
+	var probes sync.WaitGroup
+	errs := make([]error, len(l.mounts))
+	for i, m := range l.mounts { // the folders of one NAS all hang together
+		probes.Go(func() { errs[i] = l.probeFolder(m) })
+	}
+	probes.Wait()
+	for i, m := range l.mounts {
+		if err := errs[i]; err != nil {
 			message := "the VOD folder of " + m.pathPrefix + " is not available"
 			all = append(all, alert.Alert{Message: message, Error: err.Error()})
 		}
