@@ -31,15 +31,17 @@ func readMemory() int64 {
 
 // groupLimit returns the lowest memory limit of a cgroup and its ancestors.
 func groupLimit(g cgroup.Group) int64 {
-	name := "memory.max"
+	names := []string{"memory.max", "memory.high"} // above the latter, the kernel throttles
 	if g.V1 {
-		name = "memory.limit_in_bytes"
+		names = []string{"memory.limit_in_bytes"}
 	}
 	limit := int64(math.MaxInt64)
 	for dir := range g.Dirs() {
-		b, _ := os.ReadFile(path.Join(dir, name))
-		if n, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64); err == nil && n > 0 { // skips "max"
-			limit = min(limit, n)
+		for _, name := range names {
+			b, _ := os.ReadFile(path.Join(dir, name))
+			if n, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64); err == nil && n > 0 { // skips "max"
+				limit = min(limit, n)
+			}
 		}
 	}
 	return limit

@@ -15,7 +15,7 @@ func TestGroupLimit(t *testing.T) {
 	root := t.TempDir()
 	for name, text := range map[string]string{
 		"two/memory.max": "9000\n", "two/a/memory.max": "max\n", "two/a/b/memory.max": "7000\n",
-		"two/c/memory.max":          "10000\n",
+		"two/c/memory.max": "10000\n", "two/d/memory.high": "6000\n",
 		"one/memory.limit_in_bytes": "9223372036854771712\n", "one/a/memory.limit_in_bytes": "5000\n",
 	} {
 		name = filepath.Join(root, name)
@@ -31,6 +31,7 @@ func TestGroupLimit(t *testing.T) {
 	f(false, "two", "/a/b", 7000)
 	f(false, "two", "/a", 9000)
 	f(false, "two", "/c", 9000)
+	f(false, "two", "/d", 6000)
 	f(false, "two", "/gone", 9000)
 	f(true, "one", "/a/b", 5000)
 	f(true, "one", "/", 9223372036854771712)
