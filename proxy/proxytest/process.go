@@ -36,7 +36,7 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	p := &Process{Cmd: cmd, t: t, done: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = &p.output, &p.output
 	p.StateHome = filepath.Join(os.TempDir(), "weir-state-"+rand.Text()) // the process creates it, as whichever user
-	t.Cleanup(func() { os.RemoveAll(p.StateHome) })                      //nolint:errcheck // a successor may still be writing
+	t.Cleanup(func() { os.RemoveAll(p.StateHome) })                      //nolint:errcheck // a successor may write
 	cmd.Env = append(cmd.Environ(), "XDG_STATE_HOME="+p.StateHome)
 	dieWithParent(cmd)
 	started := make(chan error)

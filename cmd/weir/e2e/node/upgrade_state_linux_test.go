@@ -362,7 +362,7 @@ func TestUpgradeCarriesUnsavedState(t *testing.T) {
 
 // What the last release had only in memory is saved after an upgrade, and the next process inherits the lock.
 func TestUpgradeSavesInheritedState(t *testing.T) {
-	harness.ForEachReleaseSince(t, "5509a5fe", func(t *testing.T, older string) {
+	harness.ForEachReleaseSince(t, 4, func(t *testing.T, older string) {
 		r := &stateTestbed{upgradeTestbed: newUpgradeTestbedOf(t, older)}
 		r.api = harness.AdminClient{T: t, Host: r.host}
 		r.api.Do("PUT", "/sources/door", `{"url": "`+r.camera.URL()+harness.LivePath+`"}`)
