@@ -221,7 +221,7 @@ func (s *certStore) status() *certStatus {
 	return &certStatus{NotAfter: s.notAfter(), Error: s.errorText()}
 }
 
-// CertificateName returns the first host name of the certificate that is not a wildcard, or "".
+// CertificateName returns the host name of the certificate that suits a public link, or "".
 func (f *Front) CertificateName() string {
 	if f.certs == nil {
 		return ""
@@ -229,10 +229,17 @@ func (f *Front) CertificateName() string {
 	if first, _, _ := strings.Cut(f.cfg.ACME, ","); first != "" {
 		return strings.TrimSpace(first)
 	}
-	for _, name := range f.certs.current.Load().Leaf.DNSNames {
-		if !strings.HasPrefix(name, "*") {
+	return publicName(f.certs.current.Load().Leaf.DNSNames)
+}
+
+// publicName returns the first name that is not a wildcard, and localhost only if there is no other.
+func publicName(names []string) (fallback string) {
+	for _, name := range names {
+		if name == "localhost" {
+			fallback = name
+		} else if !strings.HasPrefix(name, "*") {
 			return name
 		}
 	}
-	return ""
+	return fallback
 }
