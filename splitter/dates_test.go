@@ -56,14 +56,10 @@ func checkDates(t *testing.T, s *unsteadySource) {
 		v.checkGaps()
 		v.checkClip()
 	}
-	v.checkSync(live, maxSyncError, func(frame int) bool { return s.kind != ladderSource || s.isSteadyAt(frame) })
+	v.checkSync(live, func(frame int) bool { return s.kind != ladderSource || s.isSteadyAt(frame) })
 	v.checkDelay(live)
-	tolerance := maxSyncError
-	if s.kind == ladderSource && math.Abs(s.rate-1) > 0.1 {
-		tolerance *= 2 // its audio and video are stretched between different cuts
-	}
 	for _, out := range []*playedOutput{dash, past} {
-		v.checkSync(out, tolerance, s.isSteadyAt)
+		v.checkSync(out, s.isSteadyAt)
 		for _, f := range out.video {
 			v.checkDate(out.name, f.number, time.Unix(0, int64(f.pts)))
 		}
@@ -183,7 +179,7 @@ func (v *dateViewer) checkDate(output string, frame int, date time.Time) {
 	}
 }
 
-func (v *dateViewer) checkSync(out *playedOutput, tolerance time.Duration, applies func(frame int) bool) {
+func (v *dateViewer) checkSync(out *playedOutput, applies func(frame int) bool) {
 	audio, compared := map[int]time.Duration{}, 0
 	for _, f := range out.audio {
 		if _, isRepeat := audio[f.number]; !isRepeat {
@@ -196,7 +192,7 @@ func (v *dateViewer) checkSync(out *playedOutput, tolerance time.Duration, appli
 			continue
 		}
 		compared++
-		if (pts - f.pts).Abs() > tolerance {
+		if (pts - f.pts).Abs() > maxSyncError {
 			v.t.Fatalf("%s: the audio of %s is %v late", out.name, v.source.describe(f.number), pts-f.pts)
 		}
 	}

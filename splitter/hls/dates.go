@@ -44,7 +44,7 @@ func (m *Muxer) place(g, previous *segment, f *mp4.Fragment) {
 // stretchAt returns how far the stretching of the segment moves a media time.
 func (g *segment) stretchAt(at time.Duration) time.Duration {
 	share := float64(min(max(at-g.start, 0), g.duration)) / float64(max(g.duration, 1))
-	return time.Duration(share * float64(g.dates.Stretch))
+	return g.dates.StretchAt(share)
 }
 
 // stretch returns the segment's runs with the duration that its dates give them.

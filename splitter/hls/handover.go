@@ -139,7 +139,8 @@ type (
 		Parts                   []wirePart
 		Program                 int // counted from 1; 0 for none
 		IsGap                   bool
-		Stretch                 time.Duration `json:",omitempty"`
+		Stretch                 time.Duration    `json:",omitempty"`
+		Knots                   []wallclock.Knot `json:",omitempty"`
 	}
 	wirePart struct {
 		Number, Size int
@@ -178,7 +179,7 @@ func (m *Muxer) write(w io.Writer, followers int) (int64, error) {
 	for _, g := range m.segments {
 		s := wireSegment{
 			g.number, g.discontinuities, g.initNumber, g.keySize, g.isRefresh, g.start, g.dates.Zero, g.date, nil,
-			head.addProgram(g.program), g.isGap, g.dates.Stretch,
+			head.addProgram(g.program), g.isGap, g.dates.Stretch, g.dates.Knots,
 		}
 		for _, p := range g.parts {
 			part := wirePart{p.number, len(p.bytes), p.duration, p.key, p.filler, nil, p.tags}
@@ -370,7 +371,7 @@ func (s *wireSegment) read(r io.Reader, init *mp4.InitSegment) (segment, error) 
 	g := segment{
 		number: s.Number, discontinuities: s.Discontinuities, initNumber: s.Init, init: init, start: s.Start,
 		keySize: s.KeySize, isRefresh: s.IsRefresh, date: s.Date, isGap: s.IsGap,
-		dates: wallclock.Span{Zero: s.Zero, Stretch: s.Stretch}, derived: &segmentFormatCache{},
+		dates: wallclock.Span{Zero: s.Zero, Stretch: s.Stretch, Knots: s.Knots}, derived: &segmentFormatCache{},
 	}
 	for _, p := range s.Parts {
 		b, err := readFragments(r, p.Size, init)

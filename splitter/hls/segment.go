@@ -167,7 +167,8 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	}
 	m.closePart()
 	last := m.open()
-	last.dates.Stretch = m.clock.Span(last.start, last.duration).Stretch
+	whole := m.clock.Span(last.start, last.duration)
+	last.dates.Stretch, last.dates.Knots = whole.Stretch, whole.Knots
 	m.rates.measure(last)
 	if !m.isSealed { // or else the segment has fewer frames than frameCount says
 		m.rates.countFrames(last, m.frameCount)

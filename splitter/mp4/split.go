@@ -180,8 +180,10 @@ func (r *TrackRun) Skip(ticks int64) (skipped int64) {
 // clock, which makes those of consecutive runs meet.
 func (r *TrackRun) Stretch(c *TrackConfig, dates wallclock.Span) {
 	old, length := r.sampleRun, r.end-r.dts
-	ratio := max(1+dates.Stretch.Seconds()*float64(c.ClockRate)/float64(length), 0)
-	scale := func(at int64) int64 { return old.dts + int64(math.Round(float64(at-old.dts)*ratio)) }
+	scale := func(at int64) int64 {
+		moved := dates.StretchAt(float64(at-old.dts) / float64(length))
+		return at + int64(math.Round(moved.Seconds()*float64(c.ClockRate)))
+	}
 	if frame := int64(old.samples[len(old.samples)-1].duration); c.Kind == media.Audio && frame > 0 {
 		zero := codec.Ticks(time.Duration(dates.Zero.UnixNano()), c.ClockRate)
 		r.dts = (zero+r.dts+frame/2)/frame*frame - zero

@@ -71,6 +71,26 @@ type Span struct {
 	Zero    time.Time     // the date of its start, minus the media time of that
 	Stretch time.Duration // how much longer it lasts by the dates than by its timestamps
 	Gaps    int64         // how many gaps before it are not in the timestamps
+	Knots   []Knot
+}
+
+// A Knot is where the stretching of a segment changes its rate, at a cut of another rendition.
+type Knot struct {
+	Share   float64       // of the segment, between 0 and 1
+	Stretch time.Duration // up to there
+}
+
+// StretchAt returns how far the stretching moves the media at a share of the segment.
+func (s Span) StretchAt(share float64) time.Duration {
+	from, to := Knot{}, Knot{1, s.Stretch}
+	for _, k := range s.Knots {
+		if k.Share > share {
+			to = k
+			break
+		}
+		from = k
+	}
+	return from.Stretch + scale(to.Stretch-from.Stretch, (share-from.Share)/(to.Share-from.Share))
 }
 
 // Observe records that the media up to end has arrived by now.
@@ -110,14 +130,24 @@ func (m *Mapper) SkipLoss(tolerance time.Duration) {
 	}
 }
 
-// Span returns the dates of media that has arrived. Only Stretch depends on the duration.
+// Span returns the dates of media that has arrived. Only Stretch and Knots depend on the duration.
 func (m *Mapper) Span(start, duration time.Duration) Span {
 	from, to := m.pointAt(start), m.pointAt(start+duration)
 	s := Span{Zero: from.zero, Gaps: from.gaps}
 	if stretch := to.correction - from.correction; stretch.Abs() > duration/slewRatio+time.Microsecond {
-		s.Stretch = stretch
+		s.Stretch, s.Knots = stretch, m.knots(from, to)
 	}
 	return s
+}
+
+// knots returns the points between two others.
+func (m *Mapper) knots(from, to point) (all []Knot) {
+	for _, p := range m.points {
+		if from.at < p.at && p.at < to.at {
+			all = append(all, Knot{float64(p.at-from.at) / float64(to.at-from.at), p.correction - from.correction})
+		}
+	}
+	return all
 }
 
 func (m *Mapper) pointAt(at time.Duration) point {

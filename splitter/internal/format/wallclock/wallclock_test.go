@@ -1,6 +1,7 @@
 package wallclock
 
 import (
+	"reflect"
 	"testing"
 	"time"
 )
@@ -40,7 +41,7 @@ func TestMapper(t *testing.T) {
 				if at > segment && span.Gaps == last.Gaps && hole.Abs() > maxSlew {
 					t.Fatalf("the segment up to %v starts %v after the previous one", at, hole)
 				}
-				if at > segment && m.Span(at-2*segment, segment) != last {
+				if at > segment && !reflect.DeepEqual(m.Span(at-2*segment, segment), last) {
 					t.Fatalf("a date has changed at %v", at)
 				}
 				last, stretches = span, stretches || span.Stretch != 0
