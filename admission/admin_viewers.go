@@ -14,6 +14,7 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
+	"weir/proxy/playlist"
 )
 
 const (
@@ -193,6 +194,15 @@ type Audience struct {
 	Deliveries [proxy.CacheHit + 1]uint64 // the responses of HTTP origins, by proxy.Delivery
 }
 
+// isWatching reports whether a slot receives media, unlike a publisher or a client that has fetched only a page, an
+// icon or a health check. An open response may be a radio stream. table.mu must be held.
+func (v *viewerSlot) isWatching() bool {
+	if v.download && v.open == 0 {
+		return isStandalone(playlist.Of(v.stream))
+	}
+	return !strings.HasSuffix(v.stream, publisherSuffix)
+}
+
 // Audiences returns the streams that have viewers.
 func (g *Gate) Audiences() map[string]Audience {
 	st := g.slots
@@ -201,7 +211,7 @@ func (g *Gate) Audiences() map[string]Audience {
 	all := make(map[string]Audience, len(st.streams))
 	for _, slot := range st.slots {
 		usage := st.streams[slot.stream]
-		if usage == nil || strings.HasSuffix(slot.stream, publisherSuffix) {
+		if usage == nil || !slot.isWatching() {
 			continue
 		}
 		a := all[slot.stream]

@@ -158,3 +158,17 @@ func TestPlaylistPromotesDownloadSlot(t *testing.T) {
 		ask("/other/index.m3u8", 2, 0, "")
 	})
 }
+
+func TestOnlyMediaHasAnAudience(t *testing.T) {
+	for path, want := range map[string]int{
+		"/livez": 0, "/favicon.ico": 0, "/js/player.js": 0, "/movie.mp4": 1, "/news/index.m3u8": 1, "/news/1.ts": 1,
+	} {
+		g := newTestGate(t)
+		ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, 0))
+		proxytest.Must(t, err)
+		ticket.Close()
+		if got := g.Audiences(); len(got) != want {
+			t.Errorf("%s: audiences %v, want %d", path, got, want)
+		}
+	}
+}
