@@ -173,3 +173,10 @@ func TestDashboard(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyDashboardInvitesToAddASource(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	t.Parallel()
+	n := harness.StartNode(t, "-rtsp", "", "-http", "127.0.0.1:0", "-splitter.udp", "", "-admin.token", "t0ken")
+	openDashboard(t, n, "t0ken").waitUntil(`document.body?.innerText.includes('Weir is running. Add a source')`)
+}

@@ -45,7 +45,7 @@ function problems() {
   }
 
   async function refresh(node) {
-    const {items, total} = await get('alerts', {limit});
+    const [{items, total}, {empty}] = await Promise.all([get('alerts', {limit}), node]);
     const summary = total === 1 ? '1 problem' : `${formatCount(total)} problems`;
     if (box.isConnected) document.title = `${total ? summary : 'Overview'} · Weir`;
     update(title, summary);
@@ -56,8 +56,8 @@ function problems() {
       alert.since && el('span.muted', formatSince(alert.since)))));
     more.hidden = total <= few;
     box.hidden = !total;
-    welcome.hidden = !node.empty;
-    allWell.hidden = total > 0 || node.empty;
+    welcome.hidden = !empty;
+    allWell.hidden = total > 0 || empty;
   }
   return {content: [welcome, box, allWell], refresh};
 }

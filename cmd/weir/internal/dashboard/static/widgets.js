@@ -87,4 +87,4 @@ export const textInput = (name, label, attributes) => el('input', {
 
 // describeProxied summarizes a stream of the cache or of pass-through, whose media Weir does not parse.
 export const describeProxied = s => ['cached', 'relayed'].includes(s.kind) &&
-  `${s.kind} from ${s.origin}${s.kind === 'cached' ? `, ${formatPercent(s.cache_hit_ratio)} hits` : ''}`;
+  `${s.kind}${s.kind === 'cached' ? ` (${formatPercent(s.cache_hit_ratio)} hits)` : ''} from ${s.origin}`;
