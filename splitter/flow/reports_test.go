@@ -103,3 +103,16 @@ func TestReportsWithoutMedia(t *testing.T) {
 		}
 	})
 }
+
+// Without them, another edge would synchronize the tracks by their arrival, and pass that offset on.
+func TestViewerGetsReportsDuringReconnect(t *testing.T) {
+	c, start := newCamera(t, avSDP), time.Now()
+	c.newEpoch(start)
+	now := c.playUntilSettled(start)
+	c.newEpoch(now)
+	for track, report := range c.FindStart(StartEdge, now).Reports() {
+		if report == nil {
+			t.Errorf("track %d has no sender report", track)
+		}
+	}
+}

@@ -73,14 +73,14 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 		first = f.clock.now(now)
 	}
 	for i, t := range f.tracks {
+		if f.clock.settled && t.num.Started() { // its mapping outlasts a reconnect
+			o.Tracks[i].Report = f.buildReport(t, now)
+		}
 		if !t.started {
 			continue
 		}
 		if !o.waiting && (o.catchUp == nil || o.Tracks[i].Known) { // else the track is newer than the fast start
 			o.Tracks[i].fill(t, first, i == leader)
-		}
-		if f.clock.settled {
-			o.Tracks[i].Report = f.buildReport(t, now)
 		}
 	}
 	o.shown = len(f.visible.Media)
