@@ -30,7 +30,8 @@ const (
 //
 // A recorded feed must not lose or repeat a frame either. The connection that reaches the keyframe first therefore
 // waits for the other. With MPEG-TS the new one simply falls behind, and the splicer drops what it repeats. Audio is
-// joined by its content, since over UDP it has no order relative to the video.
+// joined by its content, since over UDP it has no order relative to the video. The same goes for an old process
+// that moves from one successor to the next.
 type standbySink struct {
 	old, next *upstreamSession
 	video     int // the track with the keyframes, or -1
@@ -77,8 +78,9 @@ type senderReport struct {
 func (s *upstreamSession) newStandby(old *upstreamSession) *standbySink {
 	return &standbySink{
 		old: old, next: s, deadline: time.Now().Add(keyframeTimeout), activated: make(chan struct{}),
-		reports: map[int]senderReport{}, isExact: s.sup.feed.IsRecorded(), meeting: make(chan struct{}),
-		passed: map[int]recentPackets{}, held: map[int]recentPackets{},
+		reports: map[int]senderReport{}, meeting: make(chan struct{}),
+		isExact: s.sup.feed.IsRecorded() || old.isSuccessor,
+		passed:  map[int]recentPackets{}, held: map[int]recentPackets{},
 		video: slices.IndexFunc(s.sdp.Media, func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }),
 	}
 }

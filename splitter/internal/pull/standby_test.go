@@ -55,8 +55,8 @@ func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 			proxy.Sleep(t.Context(), interval)
 			reader.Ready()
 			proxy.Sleep(t.Context(), (2*gop-4)*interval)
+			old.isSuccessor = true // which has the effect of a recording
 			k := connect().newStandby(old)
-			k.isExact = true
 			old.successor.Store(k)
 			wg.Go(func() { send(k, gop, lag*6/5-interval, 1) })
 			send(k, gop, lag, 0)
