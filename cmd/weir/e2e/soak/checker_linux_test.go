@@ -32,6 +32,7 @@ type checker struct {
 	date      time.Time     // of the next video frame by its playlist, or zero
 	mute      time.Duration // of video since the last audio
 	slip      time.Duration // how far the timestamps have run ahead of the capture times
+	resumedAt time.Duration // the end of the last pause, which accounts for the delay of earlier frames
 	windowEnd time.Duration
 	trends    struct{ delay, avOffset, slip, date, mute trend }
 }
@@ -177,6 +178,7 @@ func (t transition) checkVideo() {
 	}
 	if silence := t.next.arrival - max(t.c.born, t.last.arrival); silence > limit {
 		t.note(pause, silence)
+		t.c.resumedAt = t.next.arrival
 	}
 }
 
@@ -191,7 +193,7 @@ func (c *checker) checkTrends() {
 		t.date.observe(c.date.Sub(c.journal.began) - v.captured())
 		c.date = time.Time{}
 	}
-	if !c.isPast() {
+	if !c.isPast() && v.captured() >= c.resumedAt {
 		t.delay.observe(v.arrival - v.captured())
 		t.slip.observe(c.slip)
 	}

@@ -202,6 +202,9 @@ func (f finding) isFromLostPeer(ev *event) bool {
 		return true
 	case ev.is(stop):
 		return false
+	case f.is(playlist): // a stalled edge serves its own until it has heard of its stand-in
+		hasJustResumed := ev.is(freeze) && f.at > ev.end && f.at <= ev.end+2*time.Second+slack
+		return hasJustResumed && f.habit == roam && !f.isPast()
 	case f.isHLS():
 		return f.is(httpError) || f.isLossWithin(failover+newPlaylist)
 	}
