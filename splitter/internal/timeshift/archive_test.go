@@ -343,6 +343,21 @@ func TestBudgetFollowsFreeSpace(t *testing.T) {
 	})
 }
 
+func TestFullDiskKeepsAnEndedBroadcast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var free atomic.Int64
+		free.Store(1 << 30)
+		a := startArchive(t, time.Hour, Config{Dir: t.TempDir()}, func(a *Archive) {
+			a.disk.space = func(string) (int64, int64) { return free.Load(), 1 << 30 }
+		})
+		began := time.Now()
+		a.writer("/tv").record(10 * time.Second)
+		free.Store(0)
+		time.Sleep(time.Minute)
+		a.wantRanges("/tv", began, 0, 10)
+	})
+}
+
 func TestListingFollowsDeletedFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, began := startArchive(t, time.Minute, Config{Dir: t.TempDir()}), time.Now()

@@ -161,8 +161,8 @@ func (a *Archive) expireFiles(ctx context.Context) {
 			}
 			a.expire(s, now)
 		}
-		a.fitBudget()
-		if err := a.reserve(0, a.budget.Load()); !errors.Is(err, errBudget) {
+		a.fitBudget() // applies only to new media: on a full disk, an ended broadcast must stay for its export
+		if err := a.reserve(0, a.cfg.Budget); !errors.Is(err, errBudget) {
 			a.report("cannot delete a time-shift file", err)
 		}
 	}
