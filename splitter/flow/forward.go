@@ -20,8 +20,11 @@ type Forwarder struct {
 	canShare bool // see ShareGOP
 }
 
+// StartHistory makes Forward start where NewHistoryReader does.
+const StartHistory = "history"
+
 // Forward passes the cached GOP and all later packets to write, which must hand them to to.Packet. It passes sender
-// reports to that flow directly. start is StartBurst or StartInstant.
+// reports to that flow directly. start is StartBurst, StartInstant or StartHistory.
 func (f *Flow) Forward(to *Flow, start string, write func(track int, pkt []byte, now time.Time)) *Forwarder {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -37,6 +40,9 @@ func (f *Flow) Forward(to *Flow, start string, write func(track int, pkt []byte,
 		w.catchUp = f.currentCatchUp()
 	}
 	at, _ := f.ring.start()
+	if past := f.ring.historyStart.Load(); past != nil && start == StartHistory {
+		at = *past
+	}
 	f.ring.walk(at, func(channel uint8, pkt []byte) (more bool) {
 		if channel%2 == 0 && (w.catchUp == nil || w.catchUp.isVideo(channel)) {
 			w.pass(channel, pkt, now)

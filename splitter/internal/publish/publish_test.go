@@ -578,3 +578,15 @@ func TestParseRules(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordedStreamGetsTheEncodersFirstGOP(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		n.publish("/live/show", 'a')
+		wait(gop + gop/2)
+		n.Feeds.SetTimeshiftRules(live.TimeshiftRules{{Path: "/live/show", Window: time.Hour}})
+		r := n.watch("/live/show").feed.Flow.NewHistoryReader()
+		if frames := len(livetest.ReadAll(&r, 0)); frames < 75 {
+			t.Errorf("the history has %d frames", frames)
+		}
+	})
+}

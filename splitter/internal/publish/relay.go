@@ -22,6 +22,9 @@ type relay struct {
 // start begins with the cached GOP of an input, in one of the start modes of package flow.
 func (r *relay) start(from, to *live.Feed, mode string) {
 	changesPayloads := r.splicer != nil // the PIDs of a later input are mapped to those of the first
+	if r.from == nil && from.IsInput() && to.IsTimeshifted() {
+		mode = flow.StartHistory // an encoder's first burst may be longer than a GOP, and audio has no GOP cache
+	}
 	tracks := from.Flow.Session()
 	out := to.Attach(tracks)
 	r.from, r.forwarder = from, from.Flow.Forward(out, mode, r.writerTo(out, tracks))

@@ -98,17 +98,26 @@ func (a *Archive) recordTransport(ctx context.Context, f *live.Feed) {
 	defer reader.Stop()
 	track := slices.IndexFunc(f.SDP.Media, func(m sdp.Media) bool { return rtp.CodecOf(m.Encoding) == rtp.MP2T })
 	for {
+		isWanted, hasStopped := a.hasTransport(f), hasStopped(f)
 		reader.CatchUp()
 		for pkt, of := reader.Packet(); pkt != nil; pkt, of = reader.Packet() {
 			if of == track {
 				c.write(pkt)
 			}
 		}
+		if hasStopped {
+			c.finish()
+		}
 		c.flush(f.Flow.Arrivals().Any)
-		if !a.hasTransport(f) || !proxy.Sleep(ctx, transportReadInterval) {
+		if !isWanted || !proxy.Sleep(ctx, transportReadInterval) {
 			return
 		}
 	}
+}
+
+// hasStopped reports whether a feed has ended, or has been without a source for long enough to make a gap.
+func hasStopped(f *live.Feed) bool {
+	return f.State() == live.Ended || f.State() == live.Away && time.Since(f.Since()) > maxTransportPause
 }
 
 // A transportSegment is an Input with its packets.
@@ -141,8 +150,8 @@ func (c *transportCutter) write(pkt []byte) {
 	ticks, _ := c.timeline.Advance(rtp.Timestamp(pkt), tsrtp.ClockRate, 0)
 	at := rtp.Duration(ticks, tsrtp.ClockRate)
 	if c.discontinuity == 0 || at-c.at > maxTransportPause {
-		c.cut(false)
-		c.start, c.hasKeys = at, false
+		c.finish()
+		c.start = at
 		c.discontinuity++
 	}
 	c.at = max(at, c.start)
@@ -175,6 +184,12 @@ func (c *transportCutter) cut(isKey bool) {
 	}
 	c.ts = c.tables.AppendTables(c.ts[:0])
 	c.start, c.isKey, c.hasKeys = c.at, isKey, c.hasKeys || isKey
+}
+
+// finish completes the last segment before a gap.
+func (c *transportCutter) finish() {
+	c.cut(false)
+	c.hasKeys = false
 }
 
 // flush emits the complete segments, given when the last packet has arrived.

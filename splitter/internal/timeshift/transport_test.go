@@ -96,15 +96,15 @@ func TestTransportClockFollowsAnOutage(t *testing.T) {
 	}
 }
 
-// transportFeed returns a registry whose /tv has a GOP with an EIT each second.
-func transportFeed(t *testing.T) *live.Registry {
+// transportFeed returns a registry whose /tv has a GOP with an EIT each second, in two packets.
+func transportFeed(t *testing.T, packets int) *live.Registry {
 	gop := slices.Concat(eitPacket, cutTransport(slices.Concat(eitPacket, livetest.Clip(t)), 0, 0)[0].ts)
 	feeds := livetest.NewRegistry(t, live.RegistryConfig{Pull: func(ctx context.Context, f *live.Feed) error {
 		to := f.Attach(tsrtp.Description())
 		to.Begin(f.SDP, time.Now())
 		f.MarkUp(live.Origin{Name: "tuner"})
 		defer f.Hold()()
-		for n := 0; ctx.Err() == nil; n++ {
+		for n := 0; n < packets && ctx.Err() == nil; n++ {
 			pkt := livetest.RTPPacket(33, n, gop[n%2*4*tsrtp.PacketSize:][:4*tsrtp.PacketSize])
 			binary.BigEndian.PutUint32(pkt[4:], uint32(n*tsrtp.ClockRate/2))
 			to.Packet(0, pkt, time.Now())
@@ -119,7 +119,7 @@ func transportFeed(t *testing.T) *live.Registry {
 
 func TestTransportQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		feeds, began := transportFeed(t), time.Now()
+		feeds, began := transportFeed(t, 1000), time.Now()
 		a := startArchive(t, time.Hour, Config{Dir: t.TempDir()}, func(a *Archive) {
 			a.disk.write = func(f *os.File, b []byte) (int, error) {
 				proxy.Sleep(t.Context(), time.Until(began.Add(100*time.Second)))
@@ -137,7 +137,7 @@ func TestTransportQueueIsBounded(t *testing.T) {
 
 func TestTransportSurvivesAnUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		feeds, dir := transportFeed(t), t.TempDir()
+		feeds, dir := transportFeed(t, 1000), t.TempDir()
 		old := startArchive(t, time.Hour, Config{Dir: dir})
 		proxytest.Go(t, func(ctx context.Context) { old.RecordTransport(ctx, feeds) })
 		proxy.Sleep(t.Context(), 10050*time.Millisecond)
@@ -148,6 +148,17 @@ func TestTransportSurvivesAnUpgrade(t *testing.T) {
 		all, err := a.mustWindow("/tv").Segments(t.Context(), TransportRendition, Range{})
 		if r := a.mustWindow("/tv").Ranges(); err != nil || len(r) != 1 || len(all) != 20 {
 			t.Errorf("%d segments in %v, error %v", len(all), r, err)
+		}
+	})
+}
+
+func TestTransportKeepsTheLastGOP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		feeds, a := transportFeed(t, 6), startArchive(t, time.Hour, Config{Dir: t.TempDir()})
+		proxytest.Go(t, func(ctx context.Context) { a.RecordTransport(ctx, feeds) })
+		proxy.Sleep(t.Context(), 10*time.Second)
+		if all, err := a.mustWindow("/tv").Segments(t.Context(), TransportRendition, Range{}); len(all) != 3 {
+			t.Errorf("%d segments, error %v", len(all), err)
 		}
 	})
 }

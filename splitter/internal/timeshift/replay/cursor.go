@@ -66,6 +66,7 @@ type part struct {
 	rendition  string
 	audio      []*timeshift.Segment // the shared audio of a ladder, which overlaps it
 	audioFrom  time.Time            // where the previous part's share of that has ended
+	audioTail  time.Duration        // how far its own share goes on where the video stops
 	shift      time.Duration        // output time minus Unix time
 	isFirst    bool
 	isBreak    bool // it does not continue the previous part, or is the first
@@ -81,6 +82,10 @@ func (p *part) maxSkip() time.Duration {
 	return maxSkip
 }
 
+// mayCover reports whether the media of a segment may all be in a transport part, or before it. Their dates differ,
+// since that is dated by its packets and not by its frames.
+func (p *part) mayCover(s *timeshift.Segment) bool { return s.End().Sub(p.End()) < audioSlack }
+
 // init returns the init segment of the first track. The transport rendition has none.
 func (p *part) init() *mp4.InitSegment { return p.Format.Tracks[0].Init }
 
@@ -89,6 +94,7 @@ func (p *part) outputTime(t time.Time) time.Duration { return unixTime(t) + p.sh
 
 // audioOverhang returns how far the part's audio reaches into a gap of the video that ends at the given time.
 func (p *part) audioOverhang(until time.Time) (d time.Duration) {
+	d = p.audioTail
 	for i, span := range p.Spans[:min(len(p.Spans), len(p.Format.Tracks))] {
 		if t := &p.Format.Tracks[i]; t.Kind == media.Audio && t.Init != nil {
 			end := min(t.Init.Configs()[0].Time(span.Start+span.Duration), unixTime(until))
@@ -226,6 +232,9 @@ func (c *cursor) choose(ctx context.Context, w *timeshift.Window, from time.Time
 		if err != nil {
 			return nil, err
 		}
+		if c.last != nil && c.last.isTransport() && name != c.last.rendition {
+			all = slices.DeleteFunc(all, c.last.mayCover)
+		}
 		if s := c.firstDecodable(name, slices.DeleteFunc(all, c.isUnwanted)); s != nil {
 			found = append(found, &part{Segment: s, rendition: name})
 		} else if c.last != nil && name == c.last.rendition && time.Since(c.position()) < settleDelay {
@@ -323,7 +332,19 @@ func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *pa
 	if err != nil || !isComplete && time.Since(r.End) < settleDelay {
 		return nil, err
 	}
+	if len(p.audio) > 0 && !isComplete {
+		return p, p.addAudioTail(ctx, w)
+	}
 	return p, nil
+}
+
+// addAudioTail gives the part the rest of a ladder's audio, unless more video follows.
+func (p *part) addAudioTail(ctx context.Context, w *timeshift.Window) error {
+	near, err := w.Segments(ctx, p.rendition, timeshift.Range{Start: p.Start, End: p.End().Add(audioSlack)})
+	if !slices.ContainsFunc(near, func(s *timeshift.Segment) bool { return s.Start.After(p.Start) }) {
+		p.audioTail = max(p.audio[len(p.audio)-1].End().Sub(p.End()), 0)
+	}
+	return err
 }
 
 // moveToKeyframe replaces the part's segment with the last one before it that starts with a keyframe, if there is one.

@@ -81,7 +81,7 @@ func (r *renderer) trim(p *part, all []chunk) {
 	for i := range all {
 		c := &all[i]
 		if len(p.audio) > 0 && c.Kind == media.Audio {
-			from, to = max(from, unixTime(p.audioFrom)), min(to, unixTime(p.End()))
+			from, to = max(from, unixTime(p.audioFrom)), min(to, unixTime(p.End())+p.audioTail)
 		}
 		c.frames = slices.DeleteFunc(c.frames, func(f media.Frame) bool { return f.DTS < from || f.DTS >= to })
 		for i := range c.frames {

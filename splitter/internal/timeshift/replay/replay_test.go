@@ -228,6 +228,22 @@ func TestOtherRenditionFillsShortHole(t *testing.T) {
 	})
 }
 
+func TestLadderKeepsTheAudioAfterItsLastFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, s := newFixture(t, 5*time.Minute), embedded(t)
+		f.record("video-1", 0, s[:55], 25, "v")
+		f.record(hls.AudioMember, 0, s[:65], 35, "de")
+		req := f.request(0, 3, true)
+		req.IsUncut = true
+		_, file := f.download(req)
+		run := s[0].Head.SplitTracks(s[58].Bytes, s[59].Bytes, s[60].Bytes)[1]
+		late := s[0].Head.Track(1).Frames(slices.Concat(run.Fragment(1, 0)...))
+		if !bytes.Contains(file, late[len(late)-1].Data) {
+			t.Error("the audio ends with the video")
+		}
+	})
+}
+
 func TestTransportRenditionIsPreferred(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 5*time.Minute)
@@ -243,6 +259,19 @@ func TestTransportRenditionIsPreferred(t *testing.T) {
 		}
 		if clip, _ := f.download(f.request(0, 7, true)); len(clip.Warnings) != 1 {
 			t.Errorf("warnings of the MP4: %q", clip.Warnings)
+		}
+	})
+}
+
+func TestTransportIsNotFollowedByItsOwnEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 5*time.Minute)
+		f.record("main", 0.7, embedded(t)[:50], 25, "v", "de")
+		_, second := f.download(f.request(0.7, 1, false))
+		f.recordTransport(0, second)
+		f.recordTransport(1, second)
+		if _, ts := f.download(f.request(0, 2.7, false)); len(ts) != 2*len(second) {
+			t.Errorf("%d bytes from two segments of %d", len(ts), len(second))
 		}
 	})
 }
