@@ -136,6 +136,8 @@ func (l *Library) renditionPlaylist(
 func (l *Library) muxRendition(
 	ctx context.Context, e *catalogEntry, v variant, from *cachedFile, name segmentName, res *generatedHTTPResponse,
 ) error {
+	all, _, _ := l.renditionsOf(ctx, e, v, false) // findRendition reports the error
+	name.key = currentKey(all, name)
 	r, err := l.findRendition(ctx, e, v, name.key, false)
 	if err != nil || r.Revision != name.revision { // perhaps this edge has not noticed a change
 		if r, err = l.findRendition(ctx, e, v, name.key, true); err != nil {

@@ -48,7 +48,10 @@ func (t *Track) TitleRole() Role {
 // outranks the file's default flag.
 func (t *Track) SetTitle(title string, hasDefaultFlag bool) {
 	t.Label = title
-	t.Role = cmp.Or(t.Role, t.TitleRole())
+	if t.Role == Main {
+		t.Role = t.TitleRole()
+		t.IsRoleGuessed = t.Role != Main
+	}
 	t.IsDefault = hasDefaultFlag && t.Role == Main
 }
 

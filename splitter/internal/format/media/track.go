@@ -92,6 +92,8 @@ type Track struct {
 	Channels  int    // 0 for video, and if unknown
 	IsMP2     bool   // MPEG audio is known to have layer I or II, which MP3 decoders may lack
 
+	IsRoleGuessed bool `json:"-"` // SetTitle has taken Role from Label
+
 	Language  string // see LanguageTag; "" if unknown
 	Role      Role
 	Label     string // for a player's menu

@@ -48,6 +48,7 @@ type Track struct {
 func (t *Track) SetLabels(l media.Track) {
 	t.Kind = cmp.Or(t.Kind, l.Kind)
 	t.Language, t.Role, t.Label, t.IsDefault = l.Language, l.Role, l.Label, l.IsDefault
+	t.IsRoleGuessed = l.IsRoleGuessed
 }
 
 // Normalize returns a sample in the form that the init segment declares. entry is the index of its sample entry.
