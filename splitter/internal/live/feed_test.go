@@ -194,3 +194,11 @@ func TestCollectorHoldsNoLockWhileSending(t *testing.T) {
 		}
 	})
 }
+
+func TestLinearChannelLeavesNoTimeToAnOrigin(t *testing.T) {
+	r := newTestRegistry(t, time.Second)
+	r.cfg.LinearChannels = []string{"/loop"}
+	if k := r.KeyOf("/loop", "utc=1", nil); k.CheckLive("utc=1", false) == nil {
+		t.Errorf("%v would play live", k)
+	}
+}

@@ -50,12 +50,13 @@ func AudioCodec(query string) AudioChoice {
 
 // KeyOf returns the key of a request for path. Credentials, the audio and RegistryConfig.IgnoreQuery are removed
 // from the query, and for a time-shifted path also PastQuery. A configured source keeps only the Height, because its
-// URL already says what to pull, and so do a published stream and a ladder.
+// URL already says what to pull, and so do a published stream, a ladder and a linear channel.
 func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredentials) StreamKey {
 	if query == "" {
 		return StreamKey{Path: path}
 	}
-	if r.IsLadder(path) || r.IsSource(path) || r.cfg.Publishing.IgnoresQuery(path) {
+	isConfigured := r.IsLadder(path) || r.IsSource(path) || slices.Contains(r.cfg.LinearChannels, path)
+	if isConfigured || r.cfg.Publishing.IgnoresQuery(path) {
 		if height := Height(query); height > 0 {
 			return StreamKey{path, "height=" + strconv.Itoa(height)}
 		}

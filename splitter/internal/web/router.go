@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -258,9 +259,10 @@ func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) boo
 	return err == nil
 }
 
-// IsKnown reports whether path is a configured source, a running feed, a published stream or a VOD asset. It contacts
-// no origin.
+// IsKnown reports whether path is a configured source or channel, a running feed, a published stream or a VOD asset. It
+// contacts no origin.
 func (s *Router) IsKnown(path string) bool {
-	return s.cfg.IsVOD(path+"/") && !strings.Contains(path[strings.LastIndexByte(path, '/'):], ".") ||
-		s.cfg.Feeds.IsSource(path) || len(s.cfg.Feeds.AtPath(path)) > 0 || s.cfg.Feeds.HasPublisher(path)
+	isAsset := s.cfg.IsVOD(path+"/") && !strings.Contains(path[strings.LastIndexByte(path, '/'):], ".")
+	isConfigured := isAsset || s.cfg.Feeds.IsSource(path) || slices.Contains(s.cfg.Channels, path)
+	return isConfigured || len(s.cfg.Feeds.AtPath(path)) > 0 || s.cfg.Feeds.HasPublisher(path)
 }
