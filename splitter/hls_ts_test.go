@@ -55,6 +55,9 @@ func TestTSIsTheSameAtAllEdges(t *testing.T) {
 	forStreamAndLadder(t, func(t *testing.T, c *simCluster) {
 		a, b := c.add("a"), c.add("b")
 		index := b.file("ts.m3u8")
+		if first := b.file(playlistURIs(index)[0]); len(playlistURIs(first)) < 3 {
+			t.Errorf("the first viewer gets too few segments for VLC:\n%s", first)
+		}
 		time.Sleep(5 * time.Second)
 		playlist := a.file(playlistURIs(index)[0])
 		for _, name := range playlistURIs(playlist) {
@@ -115,8 +118,7 @@ func TestEndOfALiveStream(t *testing.T) {
 			t.Helper()
 			video := e.tsFrames(playlist)[media.Video]
 			data := video[len(video)-1].Data
-			const heldFrames = 2 // the depacketizer needs later packets to end a frame, and to know its duration
-			if byte(last)-data[len(data)-1] > heldFrames || strings.HasSuffix(playlist, "#EXT-X-ENDLIST\n") != isEnded {
+			if data[len(data)-1] != byte(last) || strings.HasSuffix(playlist, "#EXT-X-ENDLIST\n") != isEnded {
 				t.Errorf("%s ends with %x, want frame %x and an end: %v\n%s", e.name, data, last, isEnded, playlist)
 			}
 		}
@@ -128,7 +130,7 @@ func TestEndOfALiveStream(t *testing.T) {
 			c.stopCamera()
 			atA, _ := follow(4)
 			check(a, atA, false)
-			if c.members != nil && stragglerSegment.MatchString(atA) {
+			if stragglerSegment.MatchString(atA) {
 				t.Errorf("a frame from before the outage has a segment of its own:\n%s", atA)
 			}
 		}
@@ -138,6 +140,25 @@ func TestEndOfALiveStream(t *testing.T) {
 		time.Sleep(time.Minute)
 		if status, _ := b.fetch(name); status == http.StatusOK {
 			t.Error("the ended playlist is kept for ever")
+		}
+	})
+}
+
+// VLC and mpv stop if the timestamps go back, although other tracks make a new feed.
+func TestTimestampsGoOnWithOtherTracks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSimCluster(t, 0)
+		e := c.add("a")
+		name := playlistURIs(e.file("ts.m3u8"))[0]
+		before := e.tsFrames(e.file(name))[media.Video]
+		c.stopCamera()
+		time.Sleep(time.Second)
+		c.update(func() { c.isCameraDown, c.origin.sdp = false, strings.ReplaceAll(c.origin.sdp, "opus", "other") })
+		time.Sleep(4 * time.Second)
+		after := e.tsFrames(e.file(name))
+		step := after[media.Video][0].DTS - before[len(before)-1].DTS
+		if after[media.Audio] != nil || step <= 0 || step > time.Second {
+			t.Errorf("the video goes on after %v, with %d audio frames", step, len(after[media.Audio]))
 		}
 	})
 }

@@ -45,6 +45,9 @@ func IsEager(s Sink) bool {
 // A Flusher is a Sink that wants to know when no more frames are waiting.
 type Flusher interface{ Flush() }
 
+// A Finisher is a Sink that holds frames until more arrive, and releases them when the source has stopped.
+type Finisher interface{ Finish() }
+
 // A Reader converts the packets of a Source to frames, once for all its sinks. It depacketizes only the tracks that
 // they take. Errors is safe for concurrent use with Work, but no other method is.
 type Reader struct {
@@ -167,8 +170,8 @@ func (r *Reader) pushVideo(t *trackReader, pkt []byte) {
 	}
 }
 
-// Finish passes the last video frame of a source that has ended to some sinks, which must not be eager. They would get
-// it only with the next one.
+// Finish passes the last video frame of a source that has stopped to some sinks, which must not be eager, and then
+// finishes them. If the source returns, they get that frame again.
 func (r *Reader) Finish(takes func(Sink) bool) {
 	for _, t := range r.tracks {
 		if t.video == nil {
@@ -176,6 +179,11 @@ func (r *Reader) Finish(takes func(Sink) bool) {
 		}
 		if f, ok := t.video.last(); ok {
 			t.writeTo(&f, takes)
+		}
+	}
+	for _, s := range r.sinks {
+		if f, ok := s.(Finisher); ok && takes(s) {
+			f.Finish()
 		}
 	}
 }

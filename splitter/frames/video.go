@@ -194,7 +194,7 @@ func (v *VideoDepacketizer) last() (done media.Frame, ok bool) {
 	}
 	done = t.frame(f.data)
 	done.PTS, done.DTS, done.IsAfterGap = media.Time(t.pts, v.Rate), media.Time(t.dts, v.Rate), t.afterGap
-	done.Duration = media.Time(v.FrameDuration(), v.Rate)
+	done.Duration, done.IsLast = media.Time(v.FrameDuration(), v.Rate), true
 	return done, true
 }
 

@@ -118,6 +118,13 @@ func (p *Packager) PadAudio(until time.Duration) (ok bool) {
 	return true
 }
 
+// Finish implements frames.Finisher. With video, the last frame has taken the pending audio along.
+func (p *Packager) Finish() {
+	if p.video == nil {
+		p.publishAudio()
+	}
+}
+
 // publishAudio publishes the pending audio of an audio-only stream as one fragment.
 func (p *Packager) publishAudio() {
 	a := p.audio

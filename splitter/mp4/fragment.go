@@ -31,6 +31,7 @@ type Fragment struct {
 	alternates  []sampleRun   // further audio; track is the index in Program
 	shift       time.Duration // see Packager.StartAt
 	nextAudio   int64         // decode time of the audio that follows it, in ticks and without shift
+	isLast      bool          // the source has stopped, so it takes all pending audio
 	number      int64
 	offset, end int64           // bytes of the stream before it, and including it
 	pooled      *backlog.Buffer // the memory of Bytes; see Packager.ReuseFragments

@@ -257,9 +257,14 @@ func (w *programWriter) complete(f *Fragment) (hasNewInit bool) {
 		if listed.Init != a.entry.Init || listed.IsAbsent != a.entry.IsAbsent || listed.promiser != a.entry.promiser {
 			w.edit().Tracks[a.index] = a.entry
 		}
+		a.arrived = a.arrived || f.Away // as in writeVideo
 		a.fillIfSilent(a.track.Ticks(end), a.track.Ticks(maxAlternateGap))
 		n := len(f.alternates)
-		f.alternates = a.pace(f.alternates, a.index, end)
+		if f.isLast {
+			f.alternates = a.drain(f.alternates, a.index)
+		} else {
+			f.alternates = a.pace(f.alternates, a.index, end)
+		}
 		if len(f.alternates) > n {
 			f.alternates[n].dts += a.track.Ticks(f.shift)
 		}

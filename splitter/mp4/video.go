@@ -49,12 +49,13 @@ func (p *Packager) writeVideo(f *media.Frame) {
 	v.frameDuration = f.Duration
 	dts, ticks := v.Ticks(f.DTS), v.Ticks(f.Duration)
 	runs := []sampleRun{{1, dts, []sample{{f.Data, int(ticks), int(v.Ticks(f.PTS) - dts), f.IsKey, nil}}}}
-	out := &Fragment{Key: f.IsKey, IntraRefresh: f.IsIntraRefresh, Away: f.IsAfterGap}
+	out := &Fragment{Key: f.IsKey, IntraRefresh: f.IsIntraRefresh, Away: f.IsAfterGap, isLast: f.IsLast}
 	if a != nil {
+		a.arrived = a.arrived || f.IsAfterGap // silence would displace audio that resumes a little later
 		a.fillIfSilent(codec.Rescale(dts+ticks, v.ClockRate, a.track.ClockRate), p.maxSilence())
 		switch {
 		case !a.resumeWith(f):
-		case p.program.listsMuxedAudio():
+		case p.program.listsMuxedAudio() && !f.IsLast:
 			runs = a.pace(runs, 2, f.DTS+f.Duration)
 		default:
 			runs = a.drain(runs, 2)

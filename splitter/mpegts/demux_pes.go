@@ -29,6 +29,9 @@ type pesReader struct {
 	lastDTS, dtsStep int64 // of the last PES packets with a timestamp
 }
 
+// hasEnded reports whether the last TS packet is known to have ended a PES packet.
+func (r *pesReader) hasEnded() bool { return r.isPadded && r.remaining < 0 || r.remaining == 0 }
+
 // A continuityGapKind says what the continuity counter of a TS packet reveals about the packets before it.
 type continuityGapKind uint8
 
@@ -106,7 +109,7 @@ func (d *Demuxer) addPacket(t *trackDemuxState, p []byte) {
 		return
 	case codec.TSStartsUnit(p):
 		r.gap, r.inPayload = gap, false
-		r.isPadded = r.isPadded && r.remaining < 0 || r.remaining == 0
+		r.isPadded = r.hasEnded()
 		data = d.addHeader(t, append(r.header[:0], data...))
 	case gap != noGap:
 		d.interrupt(t, true)

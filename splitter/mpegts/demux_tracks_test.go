@@ -508,3 +508,18 @@ func TestCandidatesAreBounded(t *testing.T) {
 		t.Errorf("%d candidates", n)
 	}
 }
+
+func TestOnlyCompleteFramesAreFlushed(t *testing.T) {
+	b := newBroadcast(t, pmtEntry{pid: 0x100, streamType: 0x1b})
+	b.play(1)
+	frame := annexB(append([]byte{0x65, 0x88, 0x84}, strings.Repeat("x", 300)...))
+	ts := b.writer(0x100).appendPES(nil, appendPESHeader(nil, 0xe0, len(frame), b.now, b.now), frame, adaptationFlags{})
+	for want, packet := range [][]byte{ts[:packetSize], ts[packetSize:]} {
+		b.send(packet)
+		b.Packets = nil
+		b.d.FlushCompleteFrames()
+		if len(b.Packets) != want {
+			t.Errorf("%d RTP packets, want %d", len(b.Packets), want)
+		}
+	}
+}

@@ -351,6 +351,17 @@ func (d *Demuxer) Flush() error {
 	return nil
 }
 
+// FlushCompleteFrames emits the buffered video frames that are known to be whole. Unlike Flush, it suits input that may
+// have been cut off, or may continue.
+func (d *Demuxer) FlushCompleteFrames() {
+	for _, t := range d.tracks {
+		if t.video != nil && t.pes.hasEnded() && !t.video.spansPES {
+			t.video.flush()
+			t.pes.inPayload = false
+		}
+	}
+}
+
 // finishProbing builds the SDP for the tracks found so far, and delivers the held packets.
 func (d *Demuxer) finishProbing() error {
 	timed := slices.DeleteFunc(slices.Clone(d.tracks), (*trackDemuxState).isSparse)

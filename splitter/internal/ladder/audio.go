@@ -1,6 +1,7 @@
 package ladder
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -31,8 +32,9 @@ type audioPackager struct {
 
 	mu       sync.Mutex
 	packager *mp4.Packager
-	sections []sdp.Media // the packager's tracks; their indexes are the IDs
-	hasFrame bool        // audio has arrived since the last work
+	sections []sdp.Media           // the packager's tracks; their indexes are the IDs
+	ends     map[int]time.Duration // of the last frame of each audio track
+	hasFrame bool                  // audio has arrived since the last work
 }
 
 // workAudio passes new audio to its muxer. If there is none, it looks for another supplier, and then pads the track.
@@ -89,6 +91,7 @@ func (p *Packager) findSupplier() {
 		}
 		a.detachSupplier()
 		sink := &audioSink{audioPackager: a, clock: r.clock, feed: r.member.Stage.Feed, flow: r.member.Stage.Flow}
+		sink.starts = maps.Clone(a.ends)
 		sink.cutoff = remux.Cutoff{Flow: sink.flow, Time: p.Cutoff}
 		sink.AddTracks(r.member.Stage.Tracks())
 		a.supplier, a.attachedAt, a.lastProgress = r, p.progress, p.progress
@@ -117,7 +120,7 @@ func newAudioPackager(r *rendition, l *hls.Ladder) *audioPackager {
 	packager.ReuseFragments()
 	return &audioPackager{
 		muxer: l.Member(hls.AudioMember, 0), chain: fragmentChain{packager.Newest()}, packager: packager,
-		sections: sections,
+		sections: sections, ends: map[int]time.Duration{},
 	}
 }
 
@@ -146,6 +149,9 @@ type audioSink struct {
 	cutoff remux.Cutoff
 	tracks []media.Track // of the supplier
 	ids    map[int]int   // of the packager's tracks, by those of the supplier's
+
+	// starts has where the last supplier has ended. The packager would take a short overlap for jitter, and repeat it.
+	starts map[int]time.Duration
 }
 
 func (s *audioSink) Tracks() []media.Track { return s.tracks }
@@ -200,5 +206,18 @@ func (s *audioSink) WriteFrame(f *media.Frame) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	moved.Track, s.hasFrame = s.ids[f.Track], s.hasFrame || f.Audio != nil
+	if f.Audio != nil {
+		if moved.PTS+moved.Duration/2 < s.starts[moved.Track] {
+			return
+		}
+		s.ends[moved.Track] = moved.PTS + moved.Duration
+	}
 	s.packager.WriteFrame(&moved)
+}
+
+// Finish implements frames.Finisher.
+func (s *audioSink) Finish() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.packager.Finish()
 }

@@ -134,9 +134,23 @@ func (p *Packager) pauseInOutage(now time.Time) {
 	wasPaused := p.isPaused
 	p.isPaused = !slices.ContainsFunc(p.renditions, mayDeliver)
 	if p.isPaused && !wasPaused {
-		for _, m := range p.Ladder.Members() {
-			m.Pause()
+		p.Pause()
+	}
+}
+
+// Pause completes the open segments with the last frames of renditions that have stopped.
+func (p *Packager) Pause() {
+	for _, r := range p.renditions {
+		if r.clock != nil {
+			r.member.Finish()
+			r.muxer.Add(r.chain.take()...)
 		}
+	}
+	if a := p.audio; a != nil {
+		a.muxer.Add(a.chain.take()...)
+	}
+	for _, m := range p.Ladder.Members() {
+		m.Pause()
 	}
 }
 

@@ -311,6 +311,15 @@ func (a *tsDemux) endFlow() {
 	a.flow = nil
 }
 
+// FinishDemuxing passes the last video frame of an MPEG-TS source that has stopped to the flow of Elementary.
+func (f *Feed) FinishDemuxing() {
+	f.demux.mu.Lock()
+	defer f.demux.mu.Unlock()
+	if f.demux.flow != nil {
+		f.demux.demuxer.FlushCompleteFrames()
+	}
+}
+
 // IsDemuxing reports whether the feed's MPEG-TS is being demuxed for an output.
 func (f *Feed) IsDemuxing() bool {
 	f.demux.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/sdp"
@@ -199,9 +200,10 @@ func (m *Member) Attach(packager frames.Sink, newReader func(*flow.Flow) flow.Re
 	}
 }
 
-// Finish passes the rest of a feed that has ended to the member's packagers. See frames.Reader.Finish.
+// Finish passes the rest of a feed that has stopped to the member's packagers. See frames.Reader.Finish.
 func (m *Member) Finish() {
 	s := m.Stage
+	s.Feed.FinishDemuxing()
 	for more := true; more; {
 		_, more = s.work()
 	}
@@ -237,14 +239,28 @@ type guardedSink struct {
 	member  *Member
 	tracks  []media.Track // that it takes from the flow
 	derived []*derivedInput
+	lastDTS *time.Duration // of the video frame from Member.Finish, which the packager must not get twice; may be nil
 }
 
 func (g *guardedSink) Tracks() []media.Track { return g.tracks }
 
 func (g *guardedSink) WriteFrame(f *media.Frame) {
 	defer proxy.Recover(g.member.Stage.Feed.Log, proxy.ScopeFanout, g.member.fail)
-	if g.member.failure.Load() == nil && g.writeDerived(f) {
+	isRepeated := g.lastDTS != nil && f.Video != nil && f.DTS == *g.lastDTS
+	if isRepeated || g.member.failure.Load() != nil {
+		return
+	}
+	if f.IsLast {
+		g.lastDTS = new(f.DTS)
+	}
+	if g.writeDerived(f) {
 		g.Sink.WriteFrame(f)
+	}
+}
+
+func (g *guardedSink) Finish() {
+	if f, ok := g.Sink.(frames.Finisher); ok {
+		f.Finish()
 	}
 }
 

@@ -21,6 +21,7 @@ type Frame struct {
 	IsKey          bool // a decoder can start here
 	IsIntraRefresh bool // qualifies IsKey: the picture is complete only some frames later
 	IsAfterGap     bool // video is missing before it, as after a source outage
+	IsLast         bool // the source has stopped after this video frame, so its Duration is a guess
 
 	Video *VideoParams // set for video other than JPEG
 	Audio *AudioParams // set for audio

@@ -43,9 +43,7 @@ func (o *feedOutput) pause() localProvider {
 	if !ok || local.isSealed() {
 		return nil
 	}
-	for _, muxer := range local.muxers() {
-		muxer.Pause()
-	}
+	local.pause()
 	return local
 }
 
@@ -54,6 +52,7 @@ type endedStream struct {
 	respond    respondFunc
 	continuity hls.PlaylistContinuity
 	peer       *peerSegmentProvider // nil if this edge has packaged them
+	end        time.Duration        // of their timestamps; 0 with a peer
 }
 
 // finish gives the recorder and the players the last frames of a feed that has ended.
@@ -61,13 +60,7 @@ func (o *feedOutput) finish() {
 	defer proxy.Recover(o.feed.Log, proxy.ScopePackager, nil)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	m := o.current.Load()
-	if m == nil || !o.isInUse() {
-		return
-	}
-	if local, ok := (*m).(localProvider); ok && !local.isSealed() {
-		o.member.Finish()
-		(*m).work()
+	if o.isInUse() {
 		o.pause()
 	}
 	if o.players.count() > 0 {
@@ -97,14 +90,23 @@ func (o *feedOutput) newEndedStream() *endedStream {
 	if m := o.current.Load(); m != nil && (*m).edge() != "" {
 		peer := o.newPeerBackend((*m).edge(), state).(*peerSegmentProvider)
 		peer.requests = &sync.WaitGroup{} // they outlive the output
-		return &endedStream{peer.respond, state, peer}
+		return &endedStream{respond: peer.respond, continuity: state, peer: peer}
 	}
 	if local := o.pause(); local != nil {
 		if window := local.seal(); window != nil {
-			return &endedStream{withEndList(filesOf(window, o.feed.Query)), state, nil}
+			return &endedStream{withEndList(filesOf(window, o.feed.Query)), state, nil, window.End()}
 		}
 	}
 	return nil
+}
+
+// watch registers the output as that of its stream. If players remain from a feed that has ended, it notes where their
+// timestamps go on: VLC and mpv stop if those go back. o.mu must be held.
+func (o *feedOutput) watch() {
+	found, _ := o.cfg.watched.Swap(o.feed.StreamKey, o)
+	if previous, ok := found.(*feedOutput); ok && previous.ctx.Err() != nil && previous.ended != nil {
+		o.startAt = previous.ended.end
+	}
 }
 
 // endedStream returns that of a stream, or nil. It waits for an output that is closing.

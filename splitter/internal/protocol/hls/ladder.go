@@ -37,6 +37,7 @@ func (o *feedOutput) newLadderProvider(opt hls.Options, previous *hls.Muxer) seg
 func (p *ladderProvider) edge() string                       { return "" }
 func (p *ladderProvider) continuity() hls.PlaylistContinuity { return p.hls.Continuity() }
 func (p *ladderProvider) muxers() []*hls.Muxer               { return p.hls.Members() }
+func (p *ladderProvider) pause()                             { p.packager.Pause() }
 func (p *ladderProvider) isSealed() bool                     { return p.sealed }
 
 func (p *ladderProvider) work() {

@@ -44,6 +44,7 @@ type feedOutput struct {
 	badPeer      string                          // a peer that supplies the feed but cannot package it
 	peerFailures int                             // consecutive failures, each within peerFailureTTL of the previous one
 	lastFailure  time.Time
+	startAt      time.Duration  // see watch
 	requests     sync.WaitGroup // requests to peers
 	recorder     *recorder      // of the current backend, if the feed is time-shifted and packaged here
 	handoverState
@@ -156,7 +157,7 @@ func (o *feedOutput) startBackend(now time.Time) (err error) {
 	if o.feed.State() == live.Ended { // nothing would stop a backend that starts now
 		return hls.ErrEnded
 	}
-	o.cfg.watched.Store(o.feed.StreamKey, o)
+	o.watch()
 	o.joinStage(now)
 	state, _ := o.continuities.Get(o.feed.StreamKey)
 	var m segmentProvider

@@ -23,6 +23,7 @@ type localSegmentProvider struct {
 	last   *mp4.Fragment // the last fragment given to muxer
 	cutoff remux.Cutoff
 	sealed bool
+	member *remux.Member
 	detach func() // the MP4 packager from the stage
 
 	lastUrgent moment.Time // the last request for which isUrgent holds
@@ -44,6 +45,8 @@ type localProvider interface {
 	// seal ends the muxer, and returns it if that leaves a window to retire.
 	seal() *hls.Muxer
 	isSealed() bool
+	// pause completes the open segments with the last frames of a source that has stopped.
+	pause()
 	// muxers returns the muxer, or those of a ladder that have a playlist.
 	muxers() []*hls.Muxer
 }
@@ -85,8 +88,9 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 	src, newReader := m.Stage.Flow, (*flow.Flow).NewHistoryReader
 	opt.LiveEdge = src.LiveEdge
 	opt.SourceTime = func(f *mp4.Fragment) time.Duration { return src.SourceTimeOf(f.PTS) }
-	c := &localSegmentProvider{last: packager.Newest()}
+	c := &localSegmentProvider{member: m, last: packager.Newest()}
 	if previous == nil {
+		packager.StartAt(o.startAt)
 		opt.ShortStart = src.HasShortHistory()
 		c.muxer, c.cutoff = hls.New(opt), remux.Cutoff{Flow: src, Time: o.cutoff}
 	} else {
@@ -119,6 +123,12 @@ func (p *localSegmentProvider) work() {
 		}
 	}
 	p.muxer.Add(fs...)
+}
+
+func (p *localSegmentProvider) pause() {
+	p.member.Finish()
+	p.work()
+	p.muxer.Pause()
 }
 
 func (p *localSegmentProvider) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {

@@ -257,6 +257,9 @@ func respond(w http.ResponseWriter, r *http.Request, out *feedOutput, name strin
 		a, err = get(ctx, name, r.URL.Query())
 		return !errors.Is(err, hls.ErrTimeout)
 	})
+	if name == tsName && err == nil && a != nil {
+		awaitSegments(r.Context(), a.Pieces[0], out.respond)
+	}
 	if name == manifestName && a != nil {
 		text := manifest.ForQuery(a.Pieces[0], r.URL.Query())
 		a = &hls.Response{Type: a.Type, Pieces: append([][]byte{text}, a.Pieces[1:]...)}

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"net/url"
+	"regexp"
 	"slices"
 	"time"
 
+	"weir/proxy"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/live"
@@ -61,6 +63,25 @@ func needsAAC(source *hls.Response, query url.Values) bool {
 	_, warning, err := hlsts.Playlist(source.Pieces[0])
 	return warning != "" || err != nil || live.AudioCodec(query.Encode()) == live.AudioAAC
 }
+
+// awaitSegments waits until a variant of a multivariant playlist has three segments, as players expect (RFC 8216
+// §6.3.3). If VLC 3 starts with two, it stalls at every segment.
+func awaitSegments(ctx context.Context, playlist []byte, get respondFunc) {
+	const minSegments, timeout, pollInterval = 3, 3 * time.Second, 100 * time.Millisecond
+	variant := variantName.FindSubmatch(playlist)
+	if variant == nil {
+		return
+	}
+	for began := time.Now(); time.Since(began) < timeout; {
+		a, err := get(ctx, "/"+string(variant[1]), nil)
+		isShort := err == nil && bytes.Count(a.Pieces[0], []byte("#EXTINF:")) < minSegments
+		if !isShort || !proxy.Sleep(ctx, pollInterval) {
+			return
+		}
+	}
+}
+
+var variantName = regexp.MustCompile(`#EXT-X-STREAM-INF:.*\n([^?\n]+)`)
 
 // load returns the result of convert, which it calls once for each key and source.
 func (c tsCache) load(
