@@ -125,7 +125,7 @@ func TestEndOfALiveStream(t *testing.T) {
 		for range 2 {
 			c.update(func() { c.isCameraDown = false })
 			follow(10)
-			time.Sleep(750 * time.Millisecond)
+			time.Sleep(750*time.Millisecond - time.Since(c.began)%frameInterval) // between two frames
 			last = int(time.Since(c.began) / frameInterval)
 			c.stopCamera()
 			atA, _ := follow(4)
