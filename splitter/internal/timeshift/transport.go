@@ -188,6 +188,9 @@ func (c *transportCutter) cut(isKey bool) {
 
 // finish completes the last segment before a gap.
 func (c *transportCutter) finish() {
+	if c.hasKeys {
+		c.at += 40 * time.Millisecond // for its last frame; a segment without a duration would count as a repeat
+	}
 	c.cut(false)
 	c.hasKeys = false
 }

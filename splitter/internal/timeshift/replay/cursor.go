@@ -161,13 +161,14 @@ func (c *cursor) next(ctx context.Context) (*part, error) {
 		if err != nil {
 			return nil, err
 		}
+		mayGrow := c.mayGrow(w) // before find, which withholds a part only while that holds
 		p, err := c.find(ctx, w)
 		switch {
 		case err != nil:
 			return nil, err
 		case p != nil && c.isBeforeEnd(p.Start):
 			return p, nil
-		case p == nil && c.mayGrow(w):
+		case p == nil && mayGrow:
 			if !proxy.Sleep(ctx, pollInterval) {
 				return nil, ctx.Err()
 			}
@@ -329,7 +330,8 @@ func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *pa
 	r := timeshift.Range{Start: p.Start.Add(-audioSlack), End: p.End().Add(audioSlack)}
 	p.audio, err = w.Segments(ctx, hls.AudioMember, r)
 	isComplete := len(p.audio) > 0 && !p.audio[len(p.audio)-1].End().Before(r.End)
-	if err != nil || !isComplete && time.Since(r.End) < settleDelay {
+	isAwaited := !isComplete && time.Since(r.End) < settleDelay && c.mayGrow(w)
+	if err != nil || isAwaited {
 		return nil, err
 	}
 	if len(p.audio) > 0 && !isComplete {

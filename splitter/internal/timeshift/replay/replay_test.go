@@ -230,10 +230,10 @@ func TestOtherRenditionFillsShortHole(t *testing.T) {
 
 func TestLadderKeepsTheAudioAfterItsLastFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, s := newFixture(t, 5*time.Minute), embedded(t)
+		f, s := newFixture(t, 5*time.Second), embedded(t) // more audio may still follow
 		f.record("video-1", 0, s[:55], 25, "v")
 		f.record(hls.AudioMember, 0, s[:65], 35, "de")
-		req := f.request(0, 3, true)
+		req := f.request(0, 2.6, true)
 		req.IsUncut = true
 		_, file := f.download(req)
 		run := s[0].Head.SplitTracks(s[58].Bytes, s[59].Bytes, s[60].Bytes)[1]
