@@ -137,6 +137,10 @@ func (c *conversion) Err() error {
 	switch {
 	case c.hasFailed():
 		return c.failure
+	case errors.Is(c.failure, ffmpeg.ErrFailed) && c.users > 0: // no player gets the track until a trial has succeeded
+		c.failedUntil = time.Now().Add(ffmpeg.FailureTTL)
+		c.want(requestTTL)
+		return c.failure
 	case c.isRunning:
 		return nil
 	}

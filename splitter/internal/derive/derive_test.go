@@ -202,6 +202,22 @@ func TestFailuresAreExplainedAndRetried(t *testing.T) {
 	})
 }
 
+func TestFailedTrackIsOfferedOnlyAfterATrial(t *testing.T) {
+	withFake(t, func(t *testing.T, s *station, p *fakeFFmpeg) {
+		p.crashes.Store(true)
+		r := s.open(t, Promised)
+		play(time.Second, s)
+		r.conversion.Await(t.Context(), lastPromise(r))
+		<-time.After(2 * ffmpeg.FailureTTL)
+		p.crashes.Store(false)
+		before := Err(s.Feed, &s.track)
+		synctest.Wait()
+		if after := Err(s.Feed, &s.track); before == nil || after != nil {
+			t.Errorf("before the trial %v, after it %v", before, after)
+		}
+	})
+}
+
 type pipeResponse struct {
 	*httptest.ResponseRecorder
 	w io.Writer
