@@ -31,6 +31,7 @@ const withChoice = (name, ...more) => withQuery(addQuery(name,
 	queryOf([['lang', tracks.ofType('audio').length > 1 && tracks.audio.key], ...more,
 		['height', player.isLadder && isWallTile && 1]])));
 const mp4URL = () => withChoice('live.mp4', ['cues', tracks.subtitles && 1]);
+const whepURL = () => withChoice('whep', ['audio', 'original']); // a wall of AAC cameras must not start ffmpeg for each
 
 const counters = { bytes: 0, connections: 0, jpegs: 0, transport: '' }; // for the statistics
 
@@ -287,12 +288,12 @@ class Player {
 		try {
 			rejectWarning(probe);
 			for (const kind of ['video', 'audio']) session.peer.addTransceiver(kind, { direction: 'recvonly' });
-			rejectWarning(await session.connect(withChoice('whep')).catch(async err => {
+			rejectWarning(await session.connect(whepURL()).catch(async err => {
 				if (!this.hasMP4 || !err.body?.startsWith('Too Many Sessions')) throw err;
 				await closeMP4(); // it has taken the user's last slot
 				await pause(200);
 				this.mayUseWebRTC = false; // until this has worked
-				return session.connect(withChoice('whep'));
+				return session.connect(whepURL());
 			}));
 			await awaitConnection(session);
 			session.endWhenGone(() => Date.now() - this.advanced > 1000);
@@ -509,7 +510,7 @@ class Player {
 // the browser's six connections, so a second request waits until live.mp4 has found the stream.
 async function probeWHEP(connecting) {
 	const probe = timeout =>
-		fetch(withChoice('whep'), { signal: AbortSignal.timeout?.(timeout), cache: 'no-store' }).catch(() => null);
+		fetch(whepURL(), { signal: AbortSignal.timeout?.(timeout), cache: 'no-store' }).catch(() => null);
 	const isUp = connecting.then(() => true, err => err instanceof FatalError);
 	return await probe(1500) || (await isUp ? probe(10000) : null);
 }

@@ -37,9 +37,19 @@ func TestConvertedLiveAudioPlays(t *testing.T) {
 			harness.PublishBeeps(t, encoder+" -f mpegts udp://"+addr+"?pkt_size=1316")
 			b := openTab(t, base+"/tv/", webrtcFlags...)
 			b.waitUntil(hearsBeep)
+			b.waitUntil("/audio is not supported/.test(counters.withoutWebRTC)")
 			b.eval(whepScript, new(any))
 			b.watchWHEP(base + "/tv/whep")
 			b.waitUntil(hearsBeep)
 		})
 	}
+}
+
+func TestPageSaysWhyLiveAudioIsNotConverted(t *testing.T) {
+	needBrowser(t)
+	t.Parallel()
+	addr := harness.FreeUDPAddr(t)
+	_, base := startWebRTCNode(t, "-splitter.audio-conversions=1", "-ffmpeg=", "-source", "/tv=udp://@"+addr)
+	harness.PublishBeeps(t, "mp2 -f mpegts udp://"+addr+"?pkt_size=1316")
+	openTab(t, base+"/tv/").waitUntil("!!document.body?.innerText.includes('needs ffmpeg') && " + isLive)
 }
