@@ -13,7 +13,7 @@ import (
 
 const (
 	// maxBacklog is how far back a conversion can start. HLS players start three segments behind the live edge.
-	maxBacklog      = 20 * time.Second
+	maxBacklog      = 30 * time.Second
 	maxBacklogBytes = 2 << 20
 	frameOverhead   = 128 // the bytes that a frame takes besides its data
 )

@@ -18,7 +18,7 @@ import (
 
 const (
 	// A conversion goes on for requestTTL after a request for a segment, and for listenerTTL after its last listener.
-	requestTTL  = 10 * time.Second
+	requestTTL  = 12 * time.Second
 	listenerTTL = 2 * time.Second
 	// hangTimeout is how long the original may go on arriving without any output.
 	hangTimeout = 4 * time.Second
