@@ -75,14 +75,14 @@ scripts:
 overrides:
   deb:
     depends: [passwd, init-system-helpers]
-    recommends: [ca-certificates]
+    recommends: [ca-certificates, ffmpeg]
     scripts:
       postinstall: deploy/package/deb/postinst
       preremove: deploy/package/deb/prerm
       postremove: deploy/package/deb/postrm
   rpm:
     depends: [/usr/sbin/useradd, systemd]
-    recommends: [ca-certificates]
+    recommends: [ca-certificates, /usr/bin/ffmpeg] # of ffmpeg or ffmpeg-free
     scripts:
       postinstall: deploy/package/rpm/post
       preremove: deploy/package/rpm/preun
