@@ -64,7 +64,8 @@ func Flags(fs *flag.FlagSet) *Options {
 			"http(s), rtmp(s), srt, udp or rtp URL or an SDP file; repeatable. Options follow a #, separated by "+
 			"commas: always "+
 			"(pull without viewers), name=TEXT, logo=URL, group=TEXT, tvg-id=ID, transport=tcp|udp|auto, backup=URL, "+
-			"interface=NAME, program=N, lang=de (the default audio), audio=2:es and captions=CC3:es (languages of "+
+			"interface=NAME, program=N, audio=off, "+
+			"lang=de (the default audio), audio=2:es and captions=CC3:es (languages of "+
 			"tracks), variants=N (the most variants of HLS to pull; default 8), "+
 			"and max, ca, fingerprint, header and probe as for -origin")
 	fs.StringVar(&o.Groups, "splitter.groups", "",

@@ -11,7 +11,7 @@ import (
 // TrackOptions supply what a source does not say about its tracks. They apply to its backups too.
 type TrackOptions struct {
 	Lang     string   `json:"lang,omitempty"`     // the language of the default audio
-	Audio    []string `json:"audio,omitempty"`    // such as "2:es", the language of the second audio track
+	Audio    []string `json:"audio,omitempty"`    // such as "2:es", the language of the second audio track, or "off"
 	Captions []string `json:"captions,omitempty"` // such as "CC3:es", the language of a closed caption channel
 }
 
@@ -24,8 +24,10 @@ var (
 func CheckTrackOption(name, value string) error {
 	const maxTag = 35 // RFC 5646 §4.4.1
 	switch {
+	case name == "audio" && value == "off":
+		return nil
 	case name == "audio" && !audioOption.MatchString(value):
-		return errors.New("must be the number of an audio track from 1 to 32 and its language, as in 2:es")
+		return errors.New("must be the number of an audio track from 1 to 32 and its language, as in 2:es, or off")
 	case name == "captions" && !captionsOption.MatchString(value):
 		return errors.New("must be CC1 to CC4 or SERVICE1 to SERVICE63 and its language, as in CC3:es")
 	case name != "lang":

@@ -169,6 +169,9 @@ func (c *Entry) readOptions(options string) (problems []error) {
 			problems = append(problems, fmt.Errorf("%s: %w", optionName(name), err))
 		}
 	}
+	if slices.Contains(strings.Split(options, ","), "audio=off") {
+		problems = append(problems, c.forbid("not valid with audio=off, which would mute the publishers", "fallback")...)
+	}
 	if err := c.trust.check(c.IsTLS()); err != nil {
 		problems = append(problems, err)
 	}

@@ -13,13 +13,16 @@ import (
 // newFlow returns a flow whose tracks have the labels of the source's options. Since they are in its SDP, all outputs
 // and downstream edges agree on them.
 func (f *Feed) newFlow(desc *sdp.Session) *flow.Flow {
-	created := f.reg.cfg.Pool.New(f.label(desc))
-	created.LabelTracks(f.label)
+	created := f.reg.cfg.Pool.New(f.Label(desc))
+	created.LabelTracks(f.Label)
 	return created
 }
 
-// label returns desc with the source's options applied. It does not modify desc.
-func (f *Feed) label(desc *sdp.Session) *sdp.Session {
+// IsAudioOff reports whether the source's options leave out its audio.
+func (f *Feed) IsAudioOff() bool { return slices.Contains(f.labels.Audio, "off") }
+
+// Label returns desc with the source's options applied. It does not modify desc.
+func (f *Feed) Label(desc *sdp.Session) *sdp.Session {
 	o := &f.labels
 	if o.Lang == "" && len(o.Audio)+len(o.Captions) == 0 {
 		return desc
@@ -29,6 +32,8 @@ func (f *Feed) label(desc *sdp.Session) *sdp.Session {
 	var audio []*sdp.Media
 	for i := range desc.Media {
 		switch m := &desc.Media[i]; {
+		case m.Type == "audio" && f.IsAudioOff():
+			media.Exclude(m)
 		case m.Type == "audio" && !m.BackChannel:
 			audio = append(audio, m)
 		case m.Type == "video" && len(o.Captions) > 0:

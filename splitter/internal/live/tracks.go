@@ -32,7 +32,7 @@ func (f *Feed) currentFlow() *flow.Flow {
 // describeTracks describes the tracks that a probe has found. A running demuxer knows better, since it has seen more of
 // the stream. Markers are left out until there has been one, because many channels declare them and send none.
 func (f *Feed) describeTracks(p *videoFormatProbe) (all []stream.Track) {
-	src, sections, used := f.currentFlow(), f.label(&sdp.Session{Media: p.media}).Media, p.used
+	src, sections, used := f.currentFlow(), f.Label(&sdp.Session{Media: p.media}).Media, p.used
 	if !f.IsTS() || src != f.Flow {
 		sections, used, p.silent = f.ElementaryTracks(), src.UsedTracks(), f.demux.silentTracks()
 	} else { // sparse tracks beside the MPEG-TS

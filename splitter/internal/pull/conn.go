@@ -87,6 +87,10 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		s.link.Fail(nil)
 	}
 	s.sdp = source.Description()
+	hasVideo := media.Select(media.Tracks(s.sdp.Media), media.Video, media.Any) != nil
+	if p.feed.IsAudioOff() && !hasVideo {
+		return toRefusal(live.BadSourcef("the stream has %w: its audio is off", live.ErrNoSupportedTrack))
+	}
 	s.lastPacket = make([]moment.Time, len(s.sdp.Media))
 	p.stall.Reset()
 	return nil
@@ -226,7 +230,7 @@ func (s *upstreamSession) redialTCP(ctx context.Context) error {
 // checkTracks returns errTracksChanged, with the tracks of both sides, unless viewers that received the SDP want can
 // continue with this connection.
 func (s *upstreamSession) checkTracks(want *sdp.Session) error {
-	if !s.sdp.IsVOD() && media.Compatible(want, s.sdp, s.sup.cfg.Strict) {
+	if !s.sdp.IsVOD() && media.Compatible(want, s.sup.feed.Label(s.sdp), s.sup.cfg.Strict) {
 		return nil
 	}
 	return fmt.Errorf("viewers must reconnect, because %w from %s to %s at %s", errTracksChanged, trackNames(want),
@@ -285,7 +289,12 @@ func (s *upstreamSession) Packet(track int, pkt []byte, now time.Time) {
 		s.flow.Packet(track, pkt, now)
 		return
 	}
-	s.sup.splicer.Splice(pkt, now, func(pkt []byte) { s.flow.Packet(track, pkt, now) })
+	s.sup.splicer.Splice(pkt, now, func(pkt []byte) {
+		if s.sup.feed.IsAudioOff() {
+			pkt = s.sup.audioFilter.Filter(pkt)
+		}
+		s.flow.Packet(track, pkt, now)
+	})
 }
 
 // notePacket records the arrival of a packet, unless its track was added later, and so is not watched.

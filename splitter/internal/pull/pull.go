@@ -19,6 +19,7 @@ import (
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
+	"weir/splitter/mpegts"
 )
 
 // Config configures a Puller.
@@ -115,6 +116,7 @@ type reconnectSupervisor struct {
 	stall        rtp.StallDetector    // learns the stream's usual gaps across connections
 	previous     live.ResumableSource // the previous source
 	splicer      *tsrtp.Splicer       // nil unless the feed carries MPEG-TS; used by the source that plays
+	audioFilter  mpegts.AudioFilter   // follows the splicer if the audio is off
 }
 
 func (u *Puller) newSupervisor(f *live.Feed) *reconnectSupervisor {

@@ -784,7 +784,7 @@ components:
       description: What the source does not say about its tracks. A change applies when the stream next starts.
       properties:
         lang: {type: string, example: de, description: The language of the default audio.}
-        audio: {<<: *texts, description: 'The languages of audio tracks by number, each as "2:es".'}
+        audio: {<<: *texts, description: 'The languages of audio tracks by number, each as "2:es", or "off".'}
         captions: {<<: *texts, description: 'The languages of closed captions, each as "CC3:es".'}
     EndpointOptions:
       type: object

@@ -38,6 +38,13 @@ func IsSparse(m *sdp.Media) bool { return Codec(m.Encoding).IsSparse() }
 // IsSidecar is Track.IsSidecar for a media section.
 func IsSidecar(m *sdp.Media) bool { return m.Attribute("x-sidecar") == "1" }
 
+// Exclude makes a flow ignore an audio section, without renumbering the others. As a sidecar it is hidden and optional,
+// and a missing one is never added.
+func Exclude(m *sdp.Media) {
+	m.Missing = true
+	m.SetAttribute("x-sidecar", "1")
+}
+
 // IsAlternate reports whether a media section has the role Alternate.
 func IsAlternate(m *sdp.Media) bool { return Role(m.Attribute("x-role")) == Alternate }
 
