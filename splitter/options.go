@@ -130,7 +130,8 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.Var((*pushList)(&o.Push), "splitter.push",
 		"`PATH=URL` sends a stream continuously, such as /live/cam=udp://239.1.1.1:5004; repeatable. rtmp://, "+
 			"rtmps:// and srt:// publish to a server, also from /live/* to a URL with a *. udp:// is MPEG-TS and "+
-			"rtp:// is MPEG-TS in RTP. Options follow #, separated by commas: id=NAME, paused, published-only, and "+
+			"rtp:// is MPEG-TS in RTP. Options follow #, separated by commas: id=NAME, paused, published-only, for "+
+			"RTMP audio=aac, audio=original, silence, and "+
 			"for UDP plain, rate=8M, ttl=N, interface=NAME, broadcast, name=TEXT, silent")
 	fs.Var((*entryList)(&o.Publish), "publish",
 		"`PATH` at and below which encoders may publish, such as /live/; repeatable. With #fallback=PATH, viewers see "+

@@ -19,7 +19,7 @@ func TestParsePushes(t *testing.T) {
 		"/a=rtmp:///s3cret":                                   "must be PATH=rtmp://HOST/APP/KEY",
 		"/a=rtmp://h/live/s3cret%":                            "not a URL",
 		"/=rtmp://h/live/s3cret":                              "must be PATH=URL",
-		"/a=rtmp://h/live/k#s3cret":                           "the only option is ca=FILE",
+		"/a=rtmp://h/live/k#s3cret":                           "the options are",
 		"/a=rtmps://h/live/s3cret#ca=/no/such/file":           "option ca",
 		"/a=rtmp://h/live/s3cret /a=rtmp://h/live/s3cret":     "given twice",
 		"/a=h/live/s3cret":                                    "must begin with one of",

@@ -54,6 +54,7 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 			{Key: "published_only", Option: "published-only", Kind: cli.Switch},
 			{Key: "name"}, {Key: "rate"}, {Key: "ttl"}, {Key: "interface"}, {Key: "ca"},
 			{Key: "plain", Kind: cli.Switch}, {Key: "broadcast", Kind: cli.Switch}, {Key: "silent", Kind: cli.Switch},
+			{Key: "audio"}, {Key: "silence", Kind: cli.Switch},
 		}},
 	}
 }

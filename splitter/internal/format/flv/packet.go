@@ -1,6 +1,10 @@
 package flv
 
-import "strconv"
+import (
+	"strconv"
+
+	"weir/splitter/internal/format/media"
+)
 
 // A fourCC names a codec as Enhanced RTMP does. The codecs of the original format have one here too.
 type fourCC string
@@ -17,6 +21,14 @@ const (
 	alaw  fourCC = "alaw"
 	mulaw fourCC = "ulaw"
 )
+
+// AudioFourCC returns the name of MP3 or of an audio codec that needs Enhanced RTMP, or else "".
+func AudioFourCC(c media.Codec) string {
+	if c == media.MPEGAudio {
+		return string(mp3)
+	}
+	return string(audioFourCCs[c])
+}
 
 // FourCCs lists the codecs that a Demuxer takes in the form of Enhanced RTMP.
 var FourCCs = []string{

@@ -40,6 +40,9 @@ const (
 	MaxBody = 1<<24 - 1
 )
 
+// IsKey reports whether a video tag has a keyframe or a decoder configuration.
+func (t Tag) IsKey() bool { return len(t.Body) > 0 && t.Body[0]>>4&7 == keyFrame }
+
 // Append appends the tag as it is stored in a file, followed by its size.
 func (t Tag) Append(b []byte) []byte { return appendTag(b, t.Type, t.Time, t.Body, nil) }
 

@@ -29,7 +29,8 @@ const (
 type client struct {
 	*conn
 	endpoint
-	stream uint32
+	stream   uint32
+	greeting command // the server's response to connect
 }
 
 // A borrowedConn is the connection of a proxy.Link, which only the link's owner may close.
@@ -107,7 +108,7 @@ func (c *client) createStream(app, tcURL string) error {
 		"audioCodecs", allAudio, "videoCodecs", allVideo, "fourCcList", codecs,
 		"capsEx", canReconnect+canMultitrack)))
 	if err == nil {
-		_, err = c.await(func(r command) bool { return r.name == "_result" })
+		c.greeting, err = c.await(func(r command) bool { return r.name == "_result" })
 	}
 	if err == nil {
 		err = c.send(0, call("createStream", 2, nil))

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/bluenviron/gortmplib/pkg/amf0"
 	"github.com/bluenviron/gortmplib/pkg/handshake"
 	"go.uber.org/zap"
 
@@ -99,9 +100,14 @@ func (d *dialog) connect(r command) error {
 	d.app, d.tcURL, d.client.UserAgent = r.field(0, "app"), r.field(0, "tcUrl"), r.field(0, "flashVer")
 	return d.send(0, control(typeWindowAckSize, ackWindow), control(typePeerBandwidth, ackWindow, dynamicLimit),
 		control(typeSetChunkSize, serverChunkSize),
-		call("_result", r.transaction, object("fmsVer", "FMS/3,0,1,123", "capabilities", 31.0), object(
-			"level", "status", "code", "NetConnection.Connect.Success", "description", "Connected",
-			"objectEncoding", 0.0)))
+		call("_result", r.transaction, greeting...))
+}
+
+// greeting is the response to connect. It is the same in all releases, and pushes recognize Weir by it: other servers
+// have another description or more fields.
+var greeting = amf0.Data{
+	object("fmsVer", "FMS/3,0,1,123", "capabilities", 31.0),
+	object("level", "status", "code", "NetConnection.Connect.Success", "description", "Connected", "objectEncoding", 0.0),
 }
 
 // callbackCodes are the status codes with which Adobe's server calls a client back, such as onFCPublish for FCPublish.

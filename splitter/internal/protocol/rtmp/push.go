@@ -1,7 +1,6 @@
 package rtmp
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -15,9 +14,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/textfile"
-	"weir/splitter/frames"
-	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
 	"weir/splitter/internal/remux"
@@ -35,9 +33,12 @@ type pushTarget struct {
 	url   *url.URL
 	tls   *tls.Config   // nil for rtmp://
 	delay time.Duration // before the next attempt
+
+	audio       live.AudioChoice // "" lets the server decide
+	addsSilence bool
 }
 
-// ParsePush implements push.ParseFunc for rtmp:// and rtmps://. The only option is ca=FILE.
+// ParsePush implements push.ParseFunc for rtmp:// and rtmps://.
 func ParsePush(u *url.URL, options string) (push.Target, error) {
 	t := &pushTarget{url: u}
 	if app, _ := splitURL(u); u.Hostname() == "" || app == "" {
@@ -46,22 +47,36 @@ func ParsePush(u *url.URL, options string) (push.Target, error) {
 	if proxy.Schemes[u.Scheme].TLS {
 		t.tls = &tls.Config{ServerName: u.Hostname(), MinVersion: tls.VersionTLS12}
 	}
-	if options == "" {
-		return t, nil
-	}
-	file, ok := strings.CutPrefix(options, "ca=")
-	if !ok || t.tls == nil {
-		return nil, errors.New("the only option is ca=FILE, for rtmps://; write # in a stream key as %23")
-	}
-	file, err := url.PathUnescape(file)
-	if err != nil {
-		return nil, fmt.Errorf("option ca: %w", err)
-	}
-	pem, err := textfile.ReadFile(file, textfile.SmallLimit)
-	if t.tls.RootCAs = x509.NewCertPool(); err != nil || !t.tls.RootCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("option ca: %w", cmp.Or(err, errors.New("the file contains no PEM certificate")))
+	for option := range strings.SplitSeq(options, ",") {
+		switch file, isCA := strings.CutPrefix(option, "ca="); {
+		case option == "":
+		case option == string(live.AudioAAC), option == string(live.AudioOriginal):
+			t.audio = live.AudioChoice(option)
+		case option == "silence":
+			t.addsSilence = true
+		case isCA && t.tls != nil:
+			if err := t.trust(file); err != nil {
+				return nil, fmt.Errorf("option ca: %w", err)
+			}
+		default:
+			return nil, errors.New("the options are audio=aac, audio=original, silence, and ca=FILE for rtmps://; " +
+				"write # in a stream key as %23")
+		}
 	}
 	return t, nil
+}
+
+func (t *pushTarget) trust(file string) error {
+	file, err := url.PathUnescape(file)
+	if err != nil {
+		return err
+	}
+	pem, err := textfile.ReadFile(file, textfile.SmallLimit)
+	t.tls.RootCAs = x509.NewCertPool()
+	if err == nil && !t.tls.RootCAs.AppendCertsFromPEM(pem) {
+		return errors.New("the file contains no PEM certificate")
+	}
+	return err
 }
 
 // String implements push.Target. It leaves out the whole path, since the key may be anywhere in it.
@@ -84,21 +99,33 @@ func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error
 }
 
 func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) error {
-	out, _, err := remux.Open(ctx, remux.FLV.Of(f), (*flv.Packager).Start)
+	out, err := openPackager(ctx, f, t.audio)
 	if err != nil {
 		return err
 	}
-	defer out.Leave()
+	defer func() { out.Leave() }()
+	choice := t.audio
 	for to := newEndpoint(t.url, t.tls); ; {
 		c, err := dialPush(ctx, to)
 		if err != nil {
 			return err
 		}
-		p.Started()
-		if err := checkAudio(out.Select()); err != nil {
-			p.Warn(err)
+		if choice == "" && !c.takes(trackOf(out.Packager, media.Audio).Codec) {
+			choice = live.AudioAAC
 		}
-		tcURL, err := c.push(ctx, out.Packager, p)
+		if chosen, _ := remux.FLV.In(f, string(choice)); chosen != out.PackagerOutput {
+			next, err := openPackager(ctx, f, choice)
+			if err != nil {
+				c.Close()
+				return err
+			}
+			out.Leave()
+			out = next
+		}
+		p.Started()
+		stream, tracks := &outgoing{Packager: out.Packager, push: p}, out.Select()
+		stream.checkCodecs(tracks.Warning(), remux.FLV.ConversionErr(f, string(choice)), t.addsSilence)
+		tcURL, err := c.push(ctx, stream)
 		if !errors.Is(err, errReconnect) {
 			return err
 		}
@@ -111,19 +138,11 @@ func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) e
 	}
 }
 
-// checkAudio returns an error unless the push carries audio that platforms accept.
-func checkAudio(tracks diagnose.TrackSelection) error {
-	const advice = "platforms such as YouTube may show nothing without AAC or MP3 audio"
-	for i := range tracks.Carried {
-		switch d := frames.NewAudioDepacketizer(&tracks.Carried[i]); {
-		case d == nil:
-		case d.Voice == frames.AAC, d.Voice == frames.MPEG:
-			return nil
-		default:
-			return fmt.Errorf("the audio is %s; %s", d.Voice, advice)
-		}
-	}
-	return errors.New(cmp.Or(tracks.Warning(), "the push has no audio") + "; " + advice)
+func openPackager(ctx context.Context, f *live.Feed, audio live.AudioChoice) (remux.Share[*flv.Packager], error) {
+	f.WaitElementary(ctx)
+	chosen, _ := remux.FLV.In(f, string(audio))
+	out, _, err := remux.Open(ctx, chosen, (*flv.Packager).Start)
+	return out, err
 }
 
 // dialPush returns a connection on which the server has accepted the stream.
@@ -149,7 +168,7 @@ var errReconnect = errors.New("the server has asked for a new connection")
 
 // push sends a stream, and closes the connection. After a reconnect request, it returns errReconnect before the next
 // keyframe, and the tcUrl of the request if that has one.
-func (c *client) push(ctx context.Context, from *flv.Packager, p *push.Push) (tcURL string, err error) {
+func (c *client) push(ctx context.Context, from *outgoing) (tcURL string, err error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer c.Close()
@@ -158,10 +177,10 @@ func (c *client) push(ctx context.Context, from *flv.Packager, p *push.Push) (tc
 	defer context.AfterFunc(sending, func() { c.Close() })()
 	reconnect := make(chan string, 1)
 	wg.Go(func() {
-		defer proxy.Recover(p.Log, proxy.ScopePackager, cancel)
+		defer proxy.Recover(from.push.Log, proxy.ScopePackager, cancel)
 		cancel(cause(ctx, c.readWhilePushing(reconnect)))
 	})
-	err = c.sendBursts(sending, from, p.Sent, func() bool { return len(reconnect) > 0 })
+	err = c.sendBursts(sending, from, func() bool { return len(reconnect) > 0 })
 	if errors.Is(err, errReconnect) {
 		return <-reconnect, errReconnect
 	}
@@ -181,17 +200,26 @@ func (c *client) readWhilePushing(reconnect chan<- string) error {
 
 // sendBursts sends a stream from its last keyframe on. Its times start at 0, which some platforms expect. Once
 // mustMove reports true, it returns errReconnect at the burst with which a new connection would start.
-func (c *client) sendBursts(ctx context.Context, from *flv.Packager, count func(n int), mustMove func() bool) error {
+func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func() bool) error {
 	var config *flv.Config
 	var start uint32
 	var buf []byte
-	add := func(t flv.Tag) {
+	write := func(t flv.Tag) {
 		if t.Type == flv.Data {
 			t.Body = append(flv.EncodeAMF("@setDataFrame"), t.Body...)
-		} else if t.Time -= start; -t.Time < 10_000 { // audio may be slightly older than the first keyframe
-			t.Time = 0
 		}
 		buf = appendChunks(buf, t, c.stream, c.chunkSize)
+	}
+	if from.isSilenced {
+		write = flv.WithSilence(write)
+	}
+	add := func(t flv.Tag) {
+		t.Time -= start
+		if t.Type == flv.Data || -t.Time < 10_000 { // audio may be slightly older than the first keyframe
+			t.Time = 0
+		}
+		from.checkGOP(t)
+		write(t)
 	}
 	for b := from.Start(ctx); b != nil; b, buf = b.Next(ctx), buf[:0] {
 		b = from.Skip(b)
@@ -210,7 +238,8 @@ func (c *client) sendBursts(ctx context.Context, from *flv.Packager, count func(
 		c.SetWriteDeadline(time.Now().Add(pushTimeout)) //nolint:errcheck // the write reports it
 		n, err := c.Write(buf)
 		c.SetWriteDeadline(time.Time{}) //nolint:errcheck // pings must be answered while the source is away
-		if count(n); err != nil {
+		from.push.Sent(n)
+		if err != nil {
 			return err
 		}
 	}

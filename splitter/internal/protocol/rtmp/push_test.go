@@ -4,31 +4,64 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/bluenviron/gortmplib/pkg/amf0"
+	"go.uber.org/zap"
+
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/diagnose"
+	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
 )
 
 var audioMetadata = message{Type: flv.Data, Body: flv.EncodeAMF("onMetaData", object("audiocodecid", 7.0))}
 
-func TestPushNeedsAudioThatPlatformsAccept(t *testing.T) {
-	f := func(audio, want string) {
+func TestServerTakesDeclaredAudio(t *testing.T) {
+	f := func(want bool, args ...any) {
 		t.Helper()
-		carried := proxytest.ParseSDP(t, proxytest.SDPHead+proxytest.SDPH264+audio).Media
-		err := checkAudio(diagnose.TrackSelection{Carried: carried})
-		if !strings.HasPrefix(fmt.Sprint(err), want) {
-			t.Errorf("%q: got %v, want %s", audio, err, want)
+		c := client{greeting: parseCommand(call("_result", 1, args...).Body)}
+		if c.takes(media.Opus) != want {
+			t.Errorf("%v: want %v", args, want)
 		}
 	}
-	f("", "the push has no audio")
-	f("m=audio 0 RTP/AVP 8\r\n", "the audio is PCMA")
-	f("m=audio 0 RTP/AVP 14\r\n", "<nil>")
-	f("m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000\r\na=fmtp:97 sizelength=13;config=1190\r\n", "<nil>")
+	f(true, greeting...)
+	f(false, greeting[0], object("description", "Connection succeeded."))
+	f(true, object("fourCcList", amf0.StrictArray{object(), "Opus"}))
+	f(false, object("fourCcList", amf0.StrictArray{"hvc1"}))
+	f(true, nil, object("audioFourCcInfoMap", object("*", 4.0)))
+	f(false, object("audioFourCcInfoMap", object("Opus", 2.0)))
+}
+
+func TestPushWarnsOfWhatPlatformsRefuse(t *testing.T) {
+	target := &pushTarget{url: &url.URL{}}
+	f := func(video, audio media.Codec, unconverted error, gop uint32, want string) {
+		t.Helper()
+		packager, err := flv.NewPackager([]media.Track{media.VideoTrack(video), media.AudioTrack(audio, 8000, 1)})
+		proxytest.Must(t, err)
+		o := &outgoing{Packager: packager, push: push.New(push.Config{Log: zap.NewNop()}, "/a", target)}
+		o.checkCodecs("", unconverted, target.addsSilence)
+		for ms := uint32(0); ms < 10_000; ms += 40 {
+			tag := flv.Tag{Type: flv.Video, Time: ms + ms/7000*60_000, Body: []byte{0x27}} // with an outage
+			if ms%gop == 0 {
+				tag.Body[0] = 0x17
+			}
+			o.checkGOP(tag)
+		}
+		if got := o.push.Status().LastError; !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("got %q, want %s", got, want)
+		}
+	}
+	f(media.H264, media.MPEGAudio, nil, 4000, "^$")
+	f(media.H264, "", nil, 2000, "the push has no audio")
+	f(media.H265, media.Alaw, ffmpeg.ErrMissing, 5000, "the audio is PCMA.*needs ffmpeg.*is H.265.*keyframe interval")
+	target.addsSilence = true
+	f(media.H264, "", nil, 2000, "^$")
+	f(media.H264, media.Alaw, ffmpeg.ErrMissing, 2000, "silence instead")
 }
 
 func TestPushFollowsAReconnectRequest(t *testing.T) {
