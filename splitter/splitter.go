@@ -28,6 +28,7 @@ import (
 	"weir/splitter/internal/publish"
 	"weir/splitter/internal/pull"
 	"weir/splitter/internal/push"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/export"
 	"weir/splitter/internal/vod"
@@ -128,6 +129,8 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 	s.changeLadders(func(c *ladderConfig) { c.configured = o.ABR })
 	if env.VOD != nil {
 		env.Feeds.AddStatusProvider(env.VOD)
+		env.VOD.Converter = segmentaudio.New(env.Converters, env.Log)
+		env.Feeds.States.Alerts.Add(env.VOD.Converter.Alerts)
 	}
 	if err := s.openArchive(); err != nil {
 		env.UDP.Close()

@@ -23,7 +23,7 @@ const (
 	media = " splitter/flow splitter/frames splitter/chain splitter/mp4 splitter/mpegts splitter/radio splitter/hls " +
 		"splitter/dash splitter/multicast splitter/still splitter/page splitter/internal/page " +
 		"splitter/internal/format/* splitter/internal/loadcache splitter/internal/ffmpeg "
-	core   = " splitter/internal/live splitter/internal/derive "
+	core   = " splitter/internal/live splitter/internal/derive splitter/internal/segmentaudio "
 	shared = " splitter/internal/web splitter/internal/fetch splitter/internal/remux splitter/internal/netio " +
 		"splitter/internal/election splitter/internal/push splitter/internal/publish splitter/internal/vod/... " +
 		"splitter/internal/srtconn splitter/internal/diagnose splitter/internal/ladder splitter/internal/timeshift/... "

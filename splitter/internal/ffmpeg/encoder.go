@@ -1,7 +1,9 @@
 package ffmpeg
 
 import (
+	"fmt"
 	"strings"
+	"time"
 
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
@@ -27,10 +29,18 @@ var Encoders = map[media.Codec]*Encoder{
 // Args returns the arguments for input in a container, such as "matroska" or "mov". The output has no timestamps: it
 // starts at the input's time 0, and is padded or trimmed wherever it would be 10 ms off. The downmix has the center
 // channel, and does not clip.
-func (e *Encoder) Args(container string) []string {
+func (e *Encoder) Args(container string) []string { return e.args(container, ":first_pts=0") }
+
+// ArgsFrom is like Args, but the output starts at a time after the input's first frame. The input may then change its
+// layout, at which ffmpeg restarts its filters.
+func (e *Encoder) ArgsFrom(container string, start time.Duration) []string {
+	return e.args(container, fmt.Sprint(",atrim=start=", start.Seconds()))
+}
+
+func (e *Encoder) args(container, start string) []string {
 	return strings.Fields("-probesize 32 -analyzeduration 1 -copyts -f " + container + " -i pipe:0 -map 0:a:0 " +
-		"-filter_threads 1 -af aresample=48000:async=1:min_hard_comp=0.01:first_pts=0:rematrix_maxval=1 " +
-		"-ac 2 -b:a 128k -threads 1 -flush_packets 1 " + e.options + " pipe:1")
+		"-filter_threads 1 -af aresample=48000:async=1:min_hard_comp=0.01:rematrix_maxval=1" + start +
+		" -ac 2 -b:a 128k -threads 1 -flush_packets 1 " + e.options + " pipe:1")
 }
 
 func cutADTS(b []byte) (frame, rest []byte) {

@@ -45,6 +45,7 @@ function toggleSound() {
 // showMissingAudio names the codec of the preferred audio, if that does not play. Unless other audio does, the notice
 // replaces the audio controls.
 function showMissingAudio(codec, hasOther) {
+	if (codec && video.dataset.unconverted) showConversionProblem(video.dataset.unconverted);
 	$('substitute').textContent = codec && hasOther ? `Other audio: cannot play ${codec}` : '';
 	if (!codec || hasOther) return;
 	const button = fill($('sound'), icon('muted'), 'No audio: ' + codec);

@@ -59,12 +59,14 @@ function parseVariant([, line, uri]) {
 // parseTrack returns a rendition as a page.Track. The name of its playlist has its key.
 function parseTrack([, line], variants) {
 	const a = attributesOf(line), type = a.TYPE === 'AUDIO' ? 'audio' : 'text';
-	const key = /_((?:audio|text)[a-z\d-]*)[_.]/.exec(a.URI)?.[1] ?? type;
+	const key = /_((?:audio|text)[a-z\d-]*)[_.]/.exec(a.URI)?.[1] ?? (/-aac_/.test(a.URI) ? 'audio-aac' : type);
 	const role = Object.keys(roleNames).find(name => key.includes(name));
 	const codec = type === 'audio' && variants.find(v => v.group === a['GROUP-ID']).audio;
 	const label = a.LANGUAGE ? undefined : a.NAME, mime = codec && mimeOf(type, codec);
 	return { type, key, role, label, codec, mime, language: a.LANGUAGE, default: !!a.DEFAULT, file: a.URI };
 }
+
+const isDerived = track => /-aac\b/.test(track.key);
 
 class HLSPlayer {
 	playlists = new Map(); // by URI
@@ -92,7 +94,8 @@ class HLSPlayer {
 		if (this.isLive) text = text.replaceAll('weir_plain_', 'weir_low_');
 		const listed = [...text.matchAll(/^#EXT-X-STREAM-INF:(.*)\n(.+)/gm)].map(parseVariant);
 		if (!listed.length) listed.push({ uri: this.url, mime: video.dataset.type }); // it is a media playlist
-		const renditions = [...text.matchAll(/^#EXT-X-MEDIA:(.*URI=.*)/gm)].map(match => parseTrack(match, listed));
+		const renditions = [...text.matchAll(/^#EXT-X-MEDIA:(.*URI=.*)/gm)].map(match => parseTrack(match, listed))
+			.filter(t => !isDerived(t) || !this.unconverted);
 		const isFirst = t => t === renditions.find(o => o.file === t.file); // groups of other codecs repeat a track
 		this.offerTracks(renditions.filter(t => isFirst(t) && (!t.mime || canPlay(t.mime))));
 		let playable = listed.filter(v => canPlay(v.mime));
@@ -109,8 +112,13 @@ class HLSPlayer {
 		quality.offer(this.hasVideo || !tracks.audio?.file ? this.variants : []);
 	}
 
+	// offerTracks prefers an original to its derived track, except for packed MPEG audio, which may be MP2.
 	offerTracks(renditions) {
-		const all = renditions.map(t => ({ ...t, ...this.known().find(k => k.key === t.key), file: t.file }));
+		const originalKey = t => t.key.replace(/-aac\b/, '');
+		const hasOriginal = t => renditions.some(o => o.key === originalKey(t) && !isPackedMP3(o.codec));
+		const hasDerived = t => renditions.some(o => isDerived(o) && originalKey(o) === t.key && !hasOriginal(o));
+		const all = renditions.filter(t => isDerived(t) ? !hasOriginal(t) : !hasDerived(t))
+			.map(t => ({ ...t, ...this.known().find(k => k.key === t.key), file: t.file }));
 		const audio = all.filter(t => t.type === 'audio'), language = params.get('lang');
 		const requested = audio.find(t => t.key === language) ?? inLanguage(audio, language);
 		if (requested) for (const track of audio) track.default = track === requested;
@@ -119,8 +127,20 @@ class HLSPlayer {
 	}
 
 	// play plays from a position until it is aborted, or throws why it cannot. The default is the live edge, less a
-	// latency.
+	// latency. If the edge stops converting the audio, it goes on without that.
 	async play(signal, { at, latency }) {
+		try {
+			await this.playStreams(signal, at, latency);
+		} catch (err) {
+			if (!err.unconverted) throw err;
+			this.unconverted = true;
+			showConversionProblem(err.unconverted);
+			await this.load(signal);
+			await this.playStreams(signal, this.isLive ? undefined : this.position, latency);
+		}
+	}
+
+	async playStreams(signal, at, latency) {
 		const audio = () => this.playlistOf(tracks.audio.file, { mime: tracks.audio.mime });
 		const variant = () => quality.wanted();
 		const choices = [quality.variants.length && variant, tracks.audio?.file && audio].filter(Boolean);

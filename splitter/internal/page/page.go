@@ -63,6 +63,8 @@ type Player struct {
 	Video  string        // the format of its video, such as "VP8 video", or ""
 	Offset time.Duration // the time in the subtitle segments at which File starts
 
+	Unconverted string // why the VOD file lacks derived audio, or ""
+
 	IsLadder          bool     // the live stream has several renditions
 	HasTimeshift      bool     // its past is recorded
 	Start             int64    // the requested time in Unix milliseconds, or 0 for live

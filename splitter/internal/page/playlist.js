@@ -18,7 +18,9 @@ async function get(url, signal, retries = 30) {
 		const status = response?.status, body = await response?.text();
 		const cause = response ? explain(status, body) : noResponse;
 		const isTemporary = [undefined, 429, 502, 503, 504].includes(status);
-		if (!isTemporary || tries === retries) throw Object.assign(new Error(cause), { status, body });
+		const unconverted = tries > 0 && /audio conversion [^.\n]*/.exec(body)?.[0]; // the video must not wait for that
+		const isFinal = !isTemporary || tries === retries || unconverted;
+		if (isFinal) throw Object.assign(new Error(cause), { status, body, unconverted });
 		get.isRetrying = true;
 		showMessage(cause + ' Trying again …');
 		await pause(1000);

@@ -37,6 +37,7 @@ import (
 	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/vod/playout"
 	"weir/splitter/internal/vod/rtspcache"
 )
@@ -48,6 +49,8 @@ type Library struct {
 	HasIndex bool
 	// EmbedSites is page.Player.EmbedSites. It may be set before the first request.
 	EmbedSites []string
+	// Converter derives AAC from other audio. It may be set before the first request.
+	Converter *segmentaudio.Converter
 
 	mounts         []*mount
 	hasFolders     bool                // one of the mounts is local
@@ -254,7 +257,7 @@ func (l *Library) respond(req *http.Request, e *catalogEntry, name string) (*gen
 	case "":
 		return l.playerPage(ctx, e)
 	case indexName:
-		return l.indexPlaylist(ctx, e)
+		return l.indexPlaylist(req, e)
 	case manifestName:
 		return l.manifest(ctx, e, req.URL.Query())
 	case nvodName:

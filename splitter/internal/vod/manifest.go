@@ -11,6 +11,7 @@ import (
 
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -21,7 +22,7 @@ var errManifestSize = &unplayableError{"the DASH manifest would exceed 16 MiB; u
 
 // manifest returns the DASH MPD (ISO/IEC 23009-1). It lists the same segments as HLS, one track at a time.
 func (l *Library) manifest(ctx context.Context, e *catalogEntry, query url.Values) (*generatedHTTPResponse, error) {
-	p, err := l.openProgram(ctx, e)
+	p, err := l.openProgram(ctx, e, segmentaudio.OfferFor(query.Encode(), false))
 	if err != nil {
 		return nil, err
 	}

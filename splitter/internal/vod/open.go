@@ -84,7 +84,7 @@ func (l *Library) open(
 			return nil, nil, err
 		}
 	}
-	l.warn(e.path, o.asset.Warnings()...)
+	l.warn(e.path, l.warningsOf(o.asset)...)
 	return o, l.fileOf(o), nil
 }
 

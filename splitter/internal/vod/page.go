@@ -9,6 +9,7 @@ import (
 
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/page"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -47,7 +48,7 @@ func (l *Library) Mounts() (all []Mount) {
 }
 
 // playerPage returns the HTML player. It plays the source file by range requests if browsers support its container and
-// there is no choice of audio or quality, and HLS otherwise.
+// audio and there is no choice of audio or quality, and HLS otherwise.
 func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHTTPResponse, error) {
 	v, err := l.openFirstVariant(ctx, e)
 	if err != nil {
@@ -55,10 +56,17 @@ func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHT
 	}
 	p := page.Player{Name: path.Base(e.path), File: fileName(v.number), EmbedSites: l.EmbedSites}
 	renditions, _, _ := l.renditionsOf(ctx, e, v, true) // the video plays without them
+	derived, maxAge, err := l.offerDerived(e, v, renditions, &segmentaudio.Offer{})
+	if err != nil {
+		p.Unconverted = err.Error()
+	}
+	renditions = append(renditions, derived...)
 	p.Tracks, p.Audio, p.Video = v.pageTracks(renditions), v.pageAudio(renditions), v.videoFormat()
 	isOtherAudio := func(t page.Track) bool { return t.Kind == media.Audio && !t.IsDefault }
 	hasChoice := len(e.urls) > 1 || slices.ContainsFunc(p.Tracks, isOtherAudio)
-	if v.Plays && !hasChoice {
+	isNeeded := func(r rendition) bool { return r.source.Codec != media.FLAC } // browsers play that in a file
+	if v.Plays && !hasChoice && !slices.ContainsFunc(derived, isNeeded) {
+		p.Tracks = p.Tracks[:len(p.Tracks)-len(derived)]
 		p.Offset = v.Segments[0].Begins + v.LeadIn
 	} else {
 		p.File, p.Type = indexName, v.Head.Type
@@ -71,7 +79,7 @@ func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHT
 	header := http.Header{}
 	html := p.Render(header)
 	a := playlistResponse(header.Get("Content-Type"), html)
-	a.header = header
+	a.header, a.maxAge = header, maxAge
 	return a, nil
 }
 

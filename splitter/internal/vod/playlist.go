@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"math"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -14,8 +15,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/proxy"
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -119,8 +122,9 @@ func moreInformative(before, now error) error {
 }
 
 // indexPlaylist returns index.m3u8.
-func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*generatedHTTPResponse, error) {
-	p, err := l.openProgram(ctx, e)
+func (l *Library) indexPlaylist(req *http.Request, e *catalogEntry) (*generatedHTTPResponse, error) {
+	_, isTS := hlsts.PlaylistSource(path.Base(req.URL.Path), indexName)
+	p, err := l.openProgram(req.Context(), e, segmentaudio.OfferFor(req.URL.RawQuery, isTS))
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +133,7 @@ func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*generate
 
 // multivariantPlaylist returns an HLS multivariant playlist. name gives the URI of each media playlist.
 func multivariantPlaylist(of program, name func(variant int) string) *generatedHTTPResponse {
-	p := manifest.Multivariant{IsIndependent: true}
+	p := manifest.Multivariant{IsIndependent: true, KeepsMuxed: of.keepsMuxed}
 	for _, v := range of.variants {
 		p.Variants = append(p.Variants, v.describe(name(v.number)))
 		p.IsIndependent = p.IsIndependent && v.Keyed
@@ -240,7 +244,7 @@ func (l *Library) mediaResponse(req *http.Request, e *catalogEntry, name string)
 		from.prepareSegment(req, seg)
 		res.segment, err = muxSegment(ctx, o, from, seg)
 	}
-	l.warn(e.path, o.asset.Warnings()...)
+	l.warn(e.path, l.warningsOf(o.asset)...)
 	var cause asset.FormatError
 	switch {
 	case errors.Is(err, errChanged):

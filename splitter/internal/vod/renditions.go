@@ -8,8 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -19,6 +21,8 @@ type rendition struct {
 	of   variant
 	key  string      // see media.Keys
 	name segmentName // of its init segment
+
+	source *asset.Alternate // from which it is derived, or nil
 }
 
 // renditionsOf returns the audio tracks of a variant, the main one first, and its subtitles.
@@ -55,7 +59,7 @@ func (l *Library) renditionsOf(
 		if x.IsDefault && x.Kind == media.Audio {
 			name.track, name.key, name.hasEvents = mainIndex, "", mainIndex == 0 && v.HasEvents()
 		}
-		all = append(all, rendition{x, v, key, name})
+		all = append(all, rendition{Alternate: x, of: v, key: key, name: name})
 	}
 	if set.isIncomplete {
 		return all, incompletePlaylistTTL, nil
@@ -68,10 +72,11 @@ type program struct {
 	variants         []variant
 	audio, subtitles []rendition
 	maxAge           time.Duration // how long the list may be cached
+	keepsMuxed       bool          // see manifest.Multivariant
 }
 
 // openProgram opens the variants of an entry. The renditions come from the first variant that has audio.
-func (l *Library) openProgram(ctx context.Context, e *catalogEntry) (p program, err error) {
+func (l *Library) openProgram(ctx context.Context, e *catalogEntry, offer *segmentaudio.Offer) (p program, err error) {
 	if p.variants, p.maxAge, err = l.openVariants(ctx, e); err != nil {
 		return p, err
 	}
@@ -82,7 +87,11 @@ func (l *Library) openProgram(ctx context.Context, e *catalogEntry) (p program, 
 		_, index := v.MainAudio()
 		return index >= 0
 	})
-	all, maxAge, err := l.renditionsOf(ctx, e, p.variants[max(first, 0)], true)
+	v := p.variants[max(first, 0)]
+	all, maxAge, err := l.renditionsOf(ctx, e, v, true)
+	if err != nil {
+		return p, err
+	}
 	p.maxAge = min(p.maxAge, maxAge)
 	for _, r := range all {
 		if r.Kind == media.Audio {
@@ -91,7 +100,16 @@ func (l *Library) openProgram(ctx context.Context, e *catalogEntry) (p program, 
 			p.subtitles = append(p.subtitles, r)
 		}
 	}
-	return p, err
+	isMuxed := p.audio != nil && !p.hasAudioRenditions()
+	derived, maxAge, err := l.offerDerived(e, v, p.audio, offer)
+	if err != nil && offer.IsAACOnly {
+		return p, ffmpeg.Refusal(err)
+	}
+	if isMuxed && derived != nil && offer.KeepsMuxed() {
+		p.audio, p.keepsMuxed = nil, true
+	}
+	p.audio, p.maxAge = append(p.audio, derived...), min(p.maxAge, maxAge)
+	return p, nil
 }
 
 // hasAudioRenditions reports whether the audio is labeled, and in HLS apart from the video. That takes several tracks.
@@ -102,7 +120,8 @@ func (p *program) hasAudioRenditions() bool {
 	}
 	isLeftOut := func(t asset.TrackInfo) bool { return t.Kind == media.Audio && t.Omission != "" }
 	r := p.audio[0]
-	return !r.IsDefault || r.Language != "" && slices.ContainsFunc(r.of.TrackInfos(), isLeftOut)
+	isMain := r.name.key == ""
+	return !isMain || r.Language != "" && slices.ContainsFunc(r.of.TrackInfos(), isLeftOut)
 }
 
 // findRendition returns the rendition of a variant with the given key.
@@ -110,10 +129,15 @@ func (l *Library) findRendition(
 	ctx context.Context, e *catalogEntry, v variant, key string, revalidate bool,
 ) (r rendition, err error) {
 	all, _, err := l.renditionsOf(ctx, e, v, revalidate)
-	if i := slices.IndexFunc(all, func(r rendition) bool { return r.key == key }); i >= 0 {
+	all = append(all, v.derivedRenditions(&segmentaudio.Offer{IsAACOnly: true})...)
+	switch i := slices.IndexFunc(all, func(r rendition) bool { return r.key == key }); {
+	case i < 0:
+		return r, moreInformative(err, errNoSegment)
+	case all[i].IsDerived && !l.Converter.IsEnabled():
+		return r, ffmpeg.Refusal(l.Converter.Report(e.path))
+	default:
 		return all[i], nil
 	}
-	return r, moreInformative(err, errNoSegment)
 }
 
 // renditionPlaylist returns the HLS media playlist of a rendition.
@@ -150,6 +174,8 @@ func (l *Library) muxRendition(
 	switch {
 	case r.name.key == "", name.number >= len(v.Segments), name.isWebVTT && r.Kind != media.Text:
 		return errNoSegment
+	case r.IsDerived:
+		res.body, err = l.convert(ctx, e, r, from, name.number)
 	case name.number < 0:
 		res.body = r.InitSegment()
 	case r.Kind == media.Text:

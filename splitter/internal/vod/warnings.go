@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -46,6 +47,11 @@ func (l *Library) Tracks(ctx context.Context, at string) (all []asset.TrackInfo,
 		return nil, proxy.Refused(err)
 	}
 	all = v.TrackInfos()
+	for _, r := range v.derivedRenditions(&segmentaudio.Offer{}) {
+		if l.Converter.Err(e.path) == nil {
+			all = append(all, r.TrackInfo)
+		}
+	}
 	for _, x := range set.files {
 		if x.Omission == "" {
 			p := x.parse()

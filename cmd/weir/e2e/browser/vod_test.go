@@ -4,6 +4,7 @@ package browser
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
@@ -38,6 +39,37 @@ func TestVODPageSeeksBack(t *testing.T) {
 		return true;
 	})(document.querySelector('video'))`, new(bool))
 	loaded(45)
+}
+
+// The page plays the dialog of a film with AC-3 after a seek, and goes on without it when the conversion fails.
+func TestVODPagePlaysConvertedAudio(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	t.Parallel()
+	dir := t.TempDir()
+	harness.RunFFmpeg(t, dir, strings.Fields("-f lavfi -i color=s=64x64:r=5 -f lavfi -i sine=1000:r=48000 -t 120 -g 10 "+
+		"-af pan=5.1(side)|FC=c0 -c:a ac3 film.mp4")...)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.audio-conversions=-1", "-vod", "/vod/*="+dir+"/*.mp4")
+	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/vod/film/")
+	await := func(script string) {
+		t.Helper()
+		proxytest.WaitFor(t, script, func() (ok bool) {
+			page.eval("(v => {"+script+"})(document.querySelector('video'))", &ok)
+			return ok
+		})
+	}
+	await(`return v?.readyState > 0`)
+	await(`const context = new AudioContext({ sampleRate: 32000 });
+		window.analyser = new AnalyserNode(context, { fftSize: 64 });
+		context.createMediaElementSource(v).connect(analyser).connect(context.destination);
+		v.currentTime = 100; v.play(); return true`)
+	await(`const levels = new Float32Array(32), binOfTone = 2;
+		analyser.getFloatFrequencyData(levels);
+		return v.currentTime > 100.5 && levels[binOfTone] > -60 && levels[binOfTone] === Math.max(...levels)`)
+	await(`const real = fetch, refuse = async () => new Response('audio conversion has failed', { status: 503 });
+		window.fetch = (url, options) => url.includes('-aac') ? refuse() : real(url, options);
+		v.currentTime = 50; return true`)
+	await(`return v.currentTime > 50.5 && document.getElementById('conversion').textContent.includes('has failed')`)
 }
 
 // startVODEdge runs an edge in front of an MP4 origin. at is the asset's URL, with a trailing slash.

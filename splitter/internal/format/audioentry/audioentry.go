@@ -52,6 +52,31 @@ func MPEG(h *frames.AudioHeader) Entry {
 	return newEntry("mp4a", h.Channels, h.Rate, esds)
 }
 
+// MPEG4 returns the entry for another object type (ISO/IEC 14496-1 §7.2.6). Unlike mp4ff, it takes a configuration of
+// more than 127 bytes.
+func MPEG4(objectType byte, config []byte, rate, channels int) Entry {
+	const esTag, decoderTag, configTag, audioStream = 3, 4, 5, 0x15
+	descriptor := func(tag byte, fields, child []byte) []byte {
+		n := len(fields) + len(child)
+		return slices.Concat([]byte{tag, 0x80 | byte(n>>14), 0x80 | byte(n>>7), byte(n) & 0x7f}, fields, child)
+	}
+	if config != nil {
+		config = descriptor(configTag, config, nil)
+	}
+	decoder := descriptor(decoderTag, []byte{objectType, audioStream, 12: 0}, config)
+	esds := append([]byte{0, 0, 0, 0}, descriptor(esTag, []byte{0, 1, 0}, decoder)...)
+	e := newEntry("mp4a", channels, rate, nil)
+	e.Children = append(e.Children, box.CreateUnknownBox("esds", uint64(8+len(esds)), esds)) // AddChild wants an EsdsBox
+	return e
+}
+
+// PCM returns the QuickTime entry of the given type.
+func PCM(typ string, bits, rate, channels int) Entry {
+	e := newEntry(typ, channels, rate, nil)
+	e.SampleSize = uint16(bits)
+	return e
+}
+
 // Opus returns the entry for Opus ("Encapsulation of Opus in ISO Base Media File Format" §4.3.2).
 func Opus(m codec.OpusMapping) Entry {
 	d := &box.DopsBox{OutputChannelCount: byte(m.Channels()), PreSkip: 312, InputSampleRate: 48000}

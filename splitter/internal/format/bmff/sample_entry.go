@@ -26,6 +26,19 @@ type SampleEntry struct {
 	isVideo bool
 }
 
+// Bytes returns a copy of the box.
+func (e SampleEntry) Bytes() []byte {
+	size := binary.BigEndian.AppendUint32(nil, uint32(8+len(e.raw.Payload)))
+	return slices.Concat(size, []byte(e.raw.Type), e.raw.Payload)
+}
+
+// PCMFrameSize returns the bytes of one sample in all channels of QuickTime's PCM or G.711.
+func (e SampleEntry) PCMFrameSize() uint32 {
+	x := decodeAudioEntry(e.raw)
+	widths := map[string]uint16{"alaw": 1, "ulaw": 1, "in24": 3, "in32": 4, "fl32": 4, "fl64": 8}
+	return uint32(x.ChannelCount) * uint32(cmp.Or(widths[e.raw.Type], x.SampleSize/8))
+}
+
 // Type returns the type of the entry in the file.
 func (e SampleEntry) Type() string { return e.raw.Type }
 

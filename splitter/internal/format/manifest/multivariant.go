@@ -15,6 +15,7 @@ type Multivariant struct {
 	// Renditions are the audio and the subtitles with playlists of their own. Such audio replaces that in the variants.
 	Renditions    []Track
 	IsIndependent bool // every video segment, also a future one, starts with a keyframe
+	KeepsMuxed    bool // the variants are first listed with their own audio, for players that ignore renditions
 }
 
 // A Variant is one quality of a stream.
@@ -55,6 +56,11 @@ func (p *Multivariant) AppendHLS(b []byte) []byte {
 	if captions := captionsOf(videos); len(captions) > 0 {
 		b = appendCaptions(b, captions)
 		shared += `,CLOSED-CAPTIONS="captions"`
+	}
+	if p.KeepsMuxed {
+		for _, v := range p.Variants {
+			b = group{}.appendVariant(b, &v.Track, shared)
+		}
 	}
 	for _, g := range groups {
 		for _, v := range videos {

@@ -29,6 +29,7 @@ type Track struct {
 	CodecPrivate  []byte
 	FrameDuration time.Duration // 0 if unknown
 	SampleRate    int
+	BitDepth      int // of PCM
 	IsEnabled     bool
 	Obstacle      string // why the frames cannot be read, such as "is encrypted"; usually ""
 
@@ -68,6 +69,7 @@ func parseTrack(p payload) *Track {
 		idNumber, idType, idCodec, idPrivate, idDelay, idFrameDuration = 0xD7, 0x83, 0x86, 0x63A2, 0x56AA, 0x23E383
 		idEnabled, idDefault, idName, idLanguage, idBCP47              = 0xB9, 0x88, 0x536E, 0x22B59C, 0x22B59D
 		idVideo, idAudio, idSampleRate, idChannels, idEncodings        = 0xE0, 0xE1, 0xB5, 0x9F, 0x6D80
+		idBitDepth                                                     = 0x6264
 	)
 	private := p.get(idPrivate)
 	t := &Track{
@@ -86,6 +88,7 @@ func parseTrack(p payload) *Track {
 	case 2:
 		t.Kind, t.Channels = media.Audio, int(uint8(p.get(idAudio).get(idChannels).uintOr(1)))
 		t.SampleRate = int(scaled(p.get(idAudio).get(idSampleRate), 1))
+		t.BitDepth = int(uint8(p.get(idAudio).get(idBitDepth).uint()))
 	case 0x11:
 		t.Kind = media.Text
 	default:

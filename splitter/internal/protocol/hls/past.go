@@ -18,6 +18,7 @@ import (
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/segmented"
 	"weir/splitter/internal/web"
@@ -34,8 +35,9 @@ var flussonicName = regexp.MustCompile(`^(?:(?:archive-([^-]+)|(?:index|video)-(
 // A pastServer serves the time-shift windows as HLS and DASH. It needs no feed.
 type pastServer struct {
 	*Config
-	texts *loadcache.Cache[*sharedText]
-	media *loadcache.Cache[*hls.Response]
+	texts     *loadcache.Cache[*sharedText]
+	media     *loadcache.Cache[*hls.Response]
+	converter *segmentaudio.Converter
 }
 
 // A sharedText is a playlist or MPD, which may list hours. It is rendered and compressed once per segment.
@@ -146,6 +148,9 @@ func (s *pastServer) respond(
 	var id string
 	var render func() (*hls.Response, error)
 	source, isTS := hlsts.PlaylistSource(route.Suffix, plainName)
+	if s.converter.Err(route.Stream) == nil {
+		view.Audio = segmentaudio.OfferFor(query.Encode(), isTS)
+	}
 	switch name := source[1:]; {
 	case strings.HasPrefix(name, segmented.Prefix):
 		f, err := segmented.ParseFile(name)
@@ -159,7 +164,7 @@ func (s *pastServer) respond(
 		id = fmt.Sprint(f.PlaylistID(ctx, w, now), canSkip, isTS)
 		render = func() (*hls.Response, error) { return f.Playlist(ctx, w, now, canSkip) }
 	case strings.HasSuffix(name, ".mpd"):
-		id = segmented.View{Range: view.Range}.String()
+		id = fmt.Sprint(segmented.View{Range: view.Range}, view.Audio)
 		render = func() (*hls.Response, error) { return segmented.MPD(ctx, w, view) }
 	default:
 		render = func() (*hls.Response, error) { return segmented.Index(ctx, w, view) }
@@ -214,7 +219,7 @@ func (s *pastServer) readMedia(ctx context.Context, stream, name string) (*hls.R
 	if segment, ok := hlsts.ParseSegment(name); ok {
 		return tsSegment(segment, func(name string) (*hls.Response, error) { return s.mediaFile(ctx, stream, name) })
 	}
-	return segmented.Media(ctx, s.Timeshift, stream, name)
+	return segmented.Media(ctx, s.Timeshift, s.converter, stream, name)
 }
 
 func unencoded(a *hls.Response, err error) (encodedResponse, error) {

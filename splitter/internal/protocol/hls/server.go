@@ -27,6 +27,7 @@ import (
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
 	"weir/splitter/internal/remux"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/segmented"
 	"weir/splitter/internal/web"
@@ -97,8 +98,10 @@ func Register(cfg Config) (record func(context.Context)) {
 	s := &server{Config: cfg}
 	s.past = pastServer{
 		Config: &s.Config, texts: loadcache.New[*sharedText](maxSharedTextBytes, cfg.Log),
-		media: loadcache.New[*hls.Response](maxPastMediaBytes, cfg.Log),
+		media:     loadcache.New[*hls.Response](maxPastMediaBytes, cfg.Log),
+		converter: segmentaudio.New(cfg.Feeds.Converters(), cfg.Log),
 	}
+	cfg.Feeds.States.Alerts.Add(s.past.converter.Alerts)
 	s.past.register()
 	kept, _ := lru.New[live.StreamKey, hls.PlaylistContinuity](maxContinuities) // fails only for a size below 1
 	s.outputs.New = func(f *live.Feed) *feedOutput { return newFeedOutput(f, &s.Config, kept) }

@@ -16,6 +16,7 @@ import (
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/mp4"
 )
@@ -71,7 +72,9 @@ func ParseFile(name string) (*File, error) {
 }
 
 // Media returns a segment or an init segment of a stream. Its bytes never change.
-func Media(ctx context.Context, a *timeshift.Archive, stream, name string) (*hls.Response, error) {
+func Media(
+	ctx context.Context, a *timeshift.Archive, c *segmentaudio.Converter, stream, name string,
+) (*hls.Response, error) {
 	f, err := ParseFile(name)
 	if err != nil {
 		return nil, err
@@ -83,15 +86,17 @@ func Media(ctx context.Context, a *timeshift.Archive, stream, name string) (*hls
 	if f.kind == initSegment {
 		return f.findInit(ctx, w)
 	}
-	s, isDiscontinuity, err := f.findSegment(ctx, w)
+	near, isDiscontinuity, err := f.findSegment(ctx, w)
 	if err != nil {
 		return nil, err
 	}
-	content, err := a.Read(ctx, s)
-	if err != nil {
-		return nil, err
+	s := near[len(near)-1]
+	var res *hls.Response
+	if t := trackOf(s.Format, f.key); t != nil && t.IsDerived {
+		res, err = f.convert(ctx, w, c, near)
+	} else {
+		res, err = f.encode(ctx, w, s)
 	}
-	res, err := f.encode(s, content)
 	if err != nil {
 		return nil, err
 	}
@@ -103,6 +108,16 @@ func Media(ctx context.Context, a *timeshift.Archive, stream, name string) (*hls
 	return res, nil
 }
 
+// withTrack adds the file's track to segments, if it is one that is not stored.
+func (f *File) withTrack(
+	ctx context.Context, w *timeshift.Window, segments []*timeshift.Segment,
+) ([]*timeshift.Segment, error) {
+	if f.isDerived() {
+		return withDerived(segments, &segmentaudio.Offer{IsAACOnly: true}), nil
+	}
+	return f.withSilence(ctx, w, segments)
+}
+
 // findInit looks for the format of an init segment, from the newest to ever older ones.
 func (f *File) findInit(ctx context.Context, w *timeshift.Window) (*hls.Response, error) {
 	ranges := w.Ranges()
@@ -111,7 +126,7 @@ func (f *File) findInit(ctx context.Context, w *timeshift.Window) (*hls.Response
 		if err != nil {
 			return nil, err
 		}
-		if all, err = f.withSilence(ctx, w, firstOfEachFormat(all)); err != nil {
+		if all, err = f.withTrack(ctx, w, firstOfEachFormat(all)); err != nil {
 			return nil, err
 		}
 		for _, s := range all {
@@ -130,12 +145,12 @@ func firstOfEachFormat(all []*timeshift.Segment) []*timeshift.Segment {
 // maxTrackOffset is how far the samples of a track may lie from their segment.
 const maxTrackOffset = 5 * time.Second
 
-// findSegment returns the segment of the file, and whether it is the first after a discontinuity.
-func (f *File) findSegment(ctx context.Context, w *timeshift.Window) (*timeshift.Segment, bool, error) {
+// findSegment returns some segments that end with that of the file, and whether it follows a discontinuity.
+func (f *File) findSegment(ctx context.Context, w *timeshift.Window) ([]*timeshift.Segment, bool, error) {
 	around := timeshift.Range{Start: f.start.Add(-maxTrackOffset), End: f.start.Add(maxTrackOffset)}
 	near, err := w.Segments(ctx, f.rendition, around)
 	if err == nil {
-		near, err = f.withSilence(ctx, w, near)
+		near, err = f.withTrack(ctx, w, near)
 	}
 	i := slices.IndexFunc(near, f.isNameOf)
 	if i < 0 {
@@ -144,7 +159,7 @@ func (f *File) findSegment(ctx context.Context, w *timeshift.Window) (*timeshift
 	const firstRun = 1
 	run := near[i].Format.Run
 	startsRun := i == 0 || near[i-1].Format.Run != run
-	return near[i], startsRun && run > firstRun, nil
+	return near[:i+1], startsRun && run > firstRun, nil
 }
 
 func (f *File) isNameOf(s *timeshift.Segment) bool {
@@ -157,7 +172,11 @@ func (f *File) isNameOf(s *timeshift.Segment) bool {
 }
 
 // encode returns the selected tracks of a segment, in the container that the name asks for.
-func (f *File) encode(s *timeshift.Segment, content timeshift.Content) (*hls.Response, error) {
+func (f *File) encode(ctx context.Context, w *timeshift.Window, s *timeshift.Segment) (*hls.Response, error) {
+	content, err := w.Read(ctx, s)
+	if err != nil {
+		return nil, err
+	}
 	some := f.tracks(s.Format)
 	t, res := &s.Format.Tracks[some[0]], &hls.Response{Type: "video/mp4"}
 	switch {

@@ -21,6 +21,7 @@ import (
 	"weir/splitter/frames"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/mp4"
 )
@@ -42,6 +43,8 @@ type edge struct {
 	window  time.Duration
 	archive *timeshift.Archive
 	stop    func()
+
+	converter *segmentaudio.Converter
 }
 
 // simulate runs a test with an edge that keeps the given time.
@@ -107,7 +110,7 @@ func (e *edge) get(name string) string {
 		return e.text(f.Playlist(e.t.Context(), e.snapshot(), time.Now(), false))
 	}
 	synctest.Wait()
-	return e.text(Media(e.t.Context(), e.archive, stream, name))
+	return e.text(Media(e.t.Context(), e.archive, e.converter, stream, name))
 }
 
 // files returns the lines of a playlist that are URIs.

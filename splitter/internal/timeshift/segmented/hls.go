@@ -58,16 +58,21 @@ func isAudio(t manifest.Track) bool { return t.Kind == media.Audio }
 // muxMainAudio moves the audio into the variant if there is no other, as in a live playlist.
 func muxMainAudio(p *manifest.Multivariant, v View) {
 	i := slices.IndexFunc(p.Renditions, isAudio)
-	if i < 0 || p.Renditions[i].Key != timeshift.AudioKey || slices.ContainsFunc(p.Renditions[i+1:], isAudio) {
+	isOther := func(t manifest.Track) bool { return isAudio(t) && !(t.IsDerived && v.Audio.KeepsMuxed()) }
+	if i < 0 || p.Renditions[i].Key != timeshift.AudioKey || slices.ContainsFunc(p.Renditions[i+1:], isOther) {
 		return
 	}
 	audio := p.Renditions[i]
 	p.Renditions = slices.Delete(p.Renditions, i, i+1)
+	p.KeepsMuxed = slices.ContainsFunc(p.Renditions, isAudio)
 	if p.Variants == nil {
 		p.Variants = []manifest.Variant{{Track: audio}}
 		return
 	}
 	muxed := &p.Variants[0]
+	if p.KeepsMuxed {
+		muxed.Video = new(muxed.Track)
+	}
 	muxed.URI = selector{timeshift.MainRendition, muxedKey}.fileName(v.String() + ".m3u8")
 	muxed.Init, muxed.Bandwidth = mp4.JoinInits(muxed.Init, audio.Init), muxed.Bandwidth+audio.Bandwidth
 }
@@ -76,6 +81,9 @@ func muxMainAudio(p *manifest.Multivariant, v View) {
 func (f *File) Playlist(ctx context.Context, w *timeshift.Window, now time.Time, canSkip bool) (*hls.Response, error) {
 	v := f.view
 	listed, err := v.listed(ctx, w, f.rendition, now)
+	if err == nil {
+		listed, err = f.withTrack(ctx, w, listed)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -95,10 +103,6 @@ func (f *File) Playlist(ctx context.Context, w *timeshift.Window, now time.Time,
 	}
 	if canSkip && p.SkipUntil > 0 {
 		p.Skipped = skippable(listed, p.SkipUntil)
-	}
-	listed, err = f.withSilence(ctx, w, listed)
-	if err != nil {
-		return nil, err
 	}
 	f.list(&p, listed)
 	if skipped := f.leadIn(ctx, w, first); skipped > 0 {

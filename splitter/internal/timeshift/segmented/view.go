@@ -19,6 +19,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/hls"
+	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/timeshift"
 )
 
@@ -32,6 +33,8 @@ type View struct {
 	// complete, so it reaches only a little beyond Start at first, and advances in real time. That of an open Range
 	// stays so, and slides. That of a closed one gets the rest after startDelay, so that players can seek.
 	Began time.Time
+	// Audio selects the derived tracks of a multivariant playlist or MPD. It may be nil.
+	Audio *segmentaudio.Offer
 
 	since    time.Time // without a Range: what ends before this time is left out
 	playhead playhead  // of a delayed view; zero if it is not known
@@ -228,6 +231,7 @@ func (v View) renditions(ctx context.Context, w *timeshift.Window) ([]rendition,
 			continue
 		}
 		all, err := v.all(ctx, w, name)
+		all = withDerived(all, v.Audio)
 		switch {
 		case err != nil:
 			return nil, err

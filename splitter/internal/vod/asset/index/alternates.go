@@ -77,7 +77,13 @@ const maxAlternates = 64
 
 // AddAudio adds an audio track, which r reads under the given index.
 func (a *Builder) AddAudio(t Track, r SegmentReader, index int) {
-	a.add(Alternate{TrackInfo: t.info(), audio: t, reader: r, index: index})
+	x := Alternate{TrackInfo: t.info(), audio: t, reader: r, index: index}
+	if t.ForeignFormat == "" {
+		a.add(x)
+	} else if len(a.Foreign) < maxAlternates {
+		x.TrackInfo = omittedInfo(t.Track, t.ForeignFormat, Unsupported)
+		a.Foreign = append(a.Foreign, x)
+	}
 }
 
 // AddText adds a subtitle track, with the builder's TextRevision.
@@ -103,11 +109,15 @@ func (a *Builder) HasRoomFor(label media.Track, format string) bool {
 
 // Omit records, with the first track of an asset, that another track is left out.
 func (t *Track) Omit(label media.Track, format, reason string) {
+	if len(t.omitted) < maxAlternates {
+		t.omitted = append(t.omitted, omittedInfo(label, format, reason))
+	}
+}
+
+func omittedInfo(label media.Track, format, reason string) TrackInfo {
 	x := TrackInfo{Track: label, Format: format}
 	x.Omission = x.Name() + " " + reason
-	if len(t.omitted) < maxAlternates {
-		t.omitted = append(t.omitted, x)
-	}
+	return x
 }
 
 func (t *Track) info() TrackInfo {
@@ -121,7 +131,7 @@ func (t *Track) info() TrackInfo {
 // MainAudio returns the audio track of AllTracks as an alternate, and its index. That is -1 if there is none.
 func (a *Asset) MainAudio() (x Alternate, index int) {
 	if index = slices.IndexFunc(a.tracks, Track.IsAudio); index >= 0 {
-		x = Alternate{TrackInfo: a.tracks[index].info(), audio: a.tracks[index]}
+		x = Alternate{TrackInfo: a.tracks[index].info(), audio: a.tracks[index], reader: a.reader, index: index}
 		x.IsDefault, x.audio.Bitrate = true, a.TrackBitrate(index)
 	}
 	return x, index
@@ -175,10 +185,15 @@ func (x *Alternate) InitSegment() []byte {
 // MuxAudio is MuxSegmentParts for one of the Alternates.
 func (a *Asset) MuxAudio(ctx context.Context, from File, n int, x *Alternate) ([][]byte, error) {
 	var sink mp4.FragmentBuilder
-	err := a.limit(n, &sink, func(sink SampleSink) error {
+	err := a.ReadAudio(ctx, from, n, x, &sink)
+	return sink.FragmentParts(int64(n) + 1), err
+}
+
+// ReadAudio is Samples for one audio track.
+func (a *Asset) ReadAudio(ctx context.Context, from File, n int, x *Alternate, to SampleSink) error {
+	return a.limit(n, to, func(sink SampleSink) error {
 		return x.reader.ReadSegment(ctx, from, n, []int{x.index}, sink)
 	})
-	return sink.FragmentParts(int64(n) + 1), err
 }
 
 // Cues returns at least the cues of a subtitle track that overlap segment n, which must exist.

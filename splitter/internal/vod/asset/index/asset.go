@@ -63,6 +63,7 @@ type Asset struct {
 	Loop time.Duration
 
 	Alternates []Alternate
+	Foreign    []Alternate       // the audio that is left out, but can be converted; see Track.ForeignFormat
 	Splices    []manifest.Splice // the ad markers of an HLS playlist; see StartDate
 	Captions   string            // the closed captions in the video, as in media.Track
 	// IsIncomplete means that an alternate could not be read from another file, so a later Open may find more.

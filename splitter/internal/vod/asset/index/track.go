@@ -33,6 +33,9 @@ type Track struct {
 
 	omitted []TrackInfo // of an asset's first track: the tracks that are left out
 
+	// ForeignFormat is the TrackInfo.Format of audio that is never served as it is, but that ffmpeg decodes.
+	ForeignFormat string
+
 	IsReselected bool // see the function of that name
 	StartsLate   bool // the first part of an HLS or TS source lacks this audio track
 
@@ -77,6 +80,14 @@ func NewTrack(entry box.Box, rate int) *Track {
 	if !t.Describe(entry) {
 		return nil
 	}
+	return t
+}
+
+// NewForeignTrack returns a track with a ForeignFormat, given its encoded sample entry and its timescale.
+func NewForeignTrack(labels media.Track, format string, entry []byte, rate int) *Track {
+	t := &Track{ForeignFormat: format, Warnings: &WarningSet{}}
+	t.Entry, t.ClockRate, t.SampleRate = entry, rate, rate
+	t.SetLabels(labels)
 	return t
 }
 

@@ -29,7 +29,7 @@ func Open(a *index.Builder, s *index.Source) error {
 		return err
 	}
 	r := &reader{file: file, audioRates: map[*matroska.Track]byteRate{}}
-	head, err := r.readHead(read, int64(len(s.Data)))
+	head, foreign, err := r.readHead(read, int64(len(s.Data)))
 	if err != nil {
 		return err
 	}
@@ -45,6 +45,7 @@ func Open(a *index.Builder, s *index.Source) error {
 
 	r.addTracks(a, omitted)
 	a.Segments = r.segments(start, r.unusedByteRate(len(a.Tracks)))
+	r.addForeignTracks(a, foreign)
 	a.Keyed = r.ptsDelay == 0 && isKeyed                           // the index does not say whether a GOP is open
 	a.Loop = r.cuts[len(r.cuts)-1].time - start + time.Millisecond // covers rounding
 	if lead := &r.tracks[0]; !lead.IsAudio() {
@@ -63,10 +64,11 @@ func Open(a *index.Builder, s *index.Source) error {
 type firstBlocks map[*matroska.Track][]matroska.Block
 
 // readHead reads until it has a block of every supported track, and enough of the video to see how it is reordered.
-// The bytes before the offset buffered have been read already.
-func (r *reader) readHead(read matroska.ReadFunc, buffered int64) (firstBlocks, error) {
+// The bytes before the offset buffered have been read already. foreign has the unsupported audio on the way.
+func (r *reader) readHead(read matroska.ReadFunc, buffered int64) (head, foreign firstBlocks, err error) {
 	const enough = 2 * media.MaxReorderDepth
-	head, blocks := firstBlocks{}, r.file.NewReader(read, r.file.FirstCluster, buffered)
+	head, foreign = firstBlocks{}, firstBlocks{}
+	blocks := r.file.NewReader(read, r.file.FirstCluster, buffered)
 	needsMore := func(x *matroska.Track) bool {
 		hasEnough := head[x] != nil && x.Kind == media.Audio || len(head[x]) >= media.MaxReorderDepth
 		return !hasEnough && describerOf(x) != nil
@@ -75,6 +77,9 @@ func (r *reader) readHead(read matroska.ReadFunc, buffered int64) (firstBlocks, 
 		x := b.Track
 		if x.Kind == media.Audio {
 			r.audioRates[x] = r.audioRates[x].with(&b)
+			if describerOf(x) == nil && len(foreign[x]) < enough {
+				foreign[x] = append(foreign[x], b)
+			}
 		}
 		hasStarted := b.IsKey || x.Kind == media.Audio || head[x] != nil
 		if !hasStarted || len(head[x]) == enough || describerOf(x) == nil {
@@ -85,7 +90,7 @@ func (r *reader) readHead(read matroska.ReadFunc, buffered int64) (firstBlocks, 
 			break
 		}
 	}
-	return head, blocks.Err()
+	return head, foreign, blocks.Err()
 }
 
 // align sets the timeline so that the lowest DTS is 0, and returns the time in the file at which the asset starts.

@@ -164,9 +164,12 @@ func (r *reader) ReadSegment(ctx context.Context, f index.File, n int, tracks []
 	}
 	for k := range runs {
 		var s index.SampleRun
-		if runs[k].track.IsAudio() {
+		switch t := runs[k].track; {
+		case t.ForeignFormat != "":
+			s = r.foreignSamples(&runs[k])
+		case t.IsAudio():
 			s = r.audioSamples(&runs[k], from.time, n == 0)
-		} else {
+		default:
 			s = r.videoSamples(&runs[k])
 		}
 		s.Emit(sink, k+1)

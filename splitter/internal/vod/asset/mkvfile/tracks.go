@@ -30,6 +30,7 @@ type track struct {
 
 	// Audio frames usually start a whole number of samplesPerFrame after origin, in ticks.
 	origin, samplesPerFrame int64
+	foreignTicks            func(previous, frame []byte) int // the duration of a frame with a ForeignFormat
 }
 
 // selectTracks selects a video track and all audio tracks, with the main audio first. It returns the tracks that it
@@ -300,14 +301,17 @@ func (t *track) blockDuration(b *matroska.Block) time.Duration {
 // isKeyBlock reports whether decoding can start at a block. Muxers often flag audio wrongly.
 func (t *track) isKeyBlock(b *matroska.Block) bool { return b.IsKey || t.IsAudio() }
 
-// snap converts the time of an audio frame to ticks, and undoes its rounding.
-func (t *track) snap(at time.Duration) int64 {
+// snap is unround for a DTS in MP4, which cannot be negative.
+func (t *track) snap(at time.Duration) int64 { return max(t.unround(at), 0) }
+
+// unround converts the time of an audio frame to ticks, and undoes its rounding.
+func (t *track) unround(at time.Duration) int64 {
 	ticks := rtp.Ticks(at, t.ClockRate)
 	exact := t.origin + (ticks-t.origin+t.samplesPerFrame/2)/t.samplesPerFrame*t.samplesPerFrame
 	if rtp.Duration(exact-ticks, t.ClockRate).Abs() <= blockRounding {
 		ticks = exact
 	}
-	return max(ticks, 0)
+	return ticks
 }
 
 // precedesStart reports whether b is a leading frame of the track's first keyframe. A file that was cut from an open

@@ -1,6 +1,7 @@
 package mp4file
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -32,9 +33,11 @@ func addOtherTraks(a *index.Builder, m *bmff.Movie, selected []selectedTrak, add
 		x, reason := newOtherTrak(a, t)
 		if x != nil && a.HasRoomFor(t.Labels(), t.CodecName()) {
 			err := add(x)
-			if reason = index.DamageOf(err); reason == "" && err != nil {
+			damage := index.DamageOf(err)
+			if damage == "" && err != nil {
 				return err
 			}
+			reason = cmp.Or(reason, damage)
 		}
 		if reason != "" {
 			a.Tracks[0].Omit(t.Labels(), t.CodecName(), reason)
@@ -43,13 +46,16 @@ func addOtherTraks(a *index.Builder, m *bmff.Movie, selected []selectedTrak, add
 	return nil
 }
 
-// newOtherTrak describes a trak box, or returns why it is left out.
+// newOtherTrak describes a trak box, or returns why it is left out. It does both for audio that can be converted.
 func newOtherTrak(a *index.Builder, t *bmff.Trak) (x *otherTrak, reason string) {
 	edits, err := t.Edits()
 	x = &otherTrak{selectedTrak: selectedTrak{Trak: t, edits: edits}}
 	format := bmff.TextFormat(t.Entries[0].Type())
 	switch {
 	case err != nil:
+	case t.Kind == media.Audio && isForeign(t.Entries[0]):
+		x.track = index.NewForeignTrack(t.Labels(), t.CodecName(), t.Entries[0].Bytes(), t.Timescale)
+		x.track.SourceID, reason = t.ID, index.Unsupported
 	case t.Kind != media.Text:
 		x.track, err = trakTrack(t)
 	case format == "mp4s":
@@ -69,7 +75,11 @@ func newOtherTrak(a *index.Builder, t *bmff.Trak) (x *otherTrak, reason string) 
 		return nil, index.NoFrames
 	}
 	x.EditListEntry = edits[0]
-	return x, ""
+	return x, reason
+}
+
+func isForeign(e bmff.SampleEntry) bool {
+	return slices.Contains([]string{"DTS", "PCM", "G.711"}, bmff.EntryName(e.Type()))
 }
 
 // alignWith gives the track the delay that align has given the first track, whose trak box is lead.

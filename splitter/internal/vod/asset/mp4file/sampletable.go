@@ -64,7 +64,12 @@ func newSampleTable(trak *bmff.Trak, of *index.Track, size int64) (*sampleTable,
 	if uniformSize > 0 {
 		t.to = trak.SampleCount()
 	}
-	if t.readChunks(stsc, offsets); t.to == 0 || t.to > maxSamples || len(stts) == 0 {
+	t.readChunks(stsc, offsets)
+	hasPCMSamples := of.ForeignFormat != "" && uniformSize > 0 && len(stts) == 2 && stts[1] == 1
+	if hasPCMSamples {
+		stts = t.mergeChunks(trak.Entries[0])
+	}
+	if t.to == 0 || t.to > maxSamples || len(stts) == 0 {
 		return nil, index.Malformed("a track has %d samples", min(t.to, maxSamples*len(stts)))
 	}
 	if t.readDurations(stts); t.endDTS() > rtp.Ticks(index.MaxDuration, trak.Timescale) {
@@ -80,6 +85,25 @@ func newSampleTable(trak *bmff.Trak, of *index.Track, size int64) (*sampleTable,
 	}
 	t.readKeyframes(trak)
 	return t, nil
+}
+
+// mergeChunks makes one sample of each chunk of PCM, whose tables count single ticks. It returns the new stts entries.
+func (t *sampleTable) mergeChunks(e bmff.SampleEntry) (stts []uint32) {
+	size := uint32(t.uniformSize)
+	if size == 1 { // in QuickTime, whatever the real size is
+		size = e.PCMFrameSize()
+	}
+	t.sizes = make([]uint32, len(t.chunks))
+	for i, c := range t.chunks {
+		ticks := uint32(t.to) - c.first
+		if i+1 < len(t.chunks) {
+			ticks = t.chunks[i+1].first - c.first
+		}
+		t.sizes[i], t.chunks[i].first = ticks*size, uint32(i)
+		stts = append(stts, 1, ticks)
+	}
+	t.to, t.uniformSize = len(t.chunks), 0
+	return stts
 }
 
 // readDurations reads the entries of a stts box. The last one also applies to any samples that they do not cover.
