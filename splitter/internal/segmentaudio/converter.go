@@ -44,6 +44,7 @@ type Converter struct {
 type failure struct {
 	reason error // one of those in package ffmpeg
 	at     time.Time
+	isHang bool
 }
 
 // New returns a converter whose processes run in pool.
@@ -70,7 +71,7 @@ func (c *Converter) Err(path string) error {
 func (c *Converter) Report(path string) error {
 	err := c.Err(path)
 	if errors.Is(err, ffmpeg.ErrMissing) || errors.Is(err, ffmpeg.ErrLimit) {
-		c.failures.Add(path, failure{err, time.Now()})
+		c.failures.Add(path, failure{reason: err, at: time.Now()})
 	}
 	return err
 }
@@ -118,8 +119,8 @@ func (c *Converter) Convert(ctx context.Context, path string, s *Segment) ([]byt
 }
 
 func (c *Converter) encode(ctx context.Context, path string, input []byte, d time.Duration) ([]byte, error) {
-	if err := c.recentFailure(path); errors.Is(err, ffmpeg.ErrFailed) {
-		return nil, ffmpeg.Refusal(err)
+	if f, _ := c.failures.Peek(path); f.isHang && c.recentFailure(path) != nil { // a crash may concern one segment
+		return nil, ffmpeg.Refusal(f.reason)
 	}
 	program, release, err := c.pool.Reserve(ctx)
 	if err != nil {
@@ -143,6 +144,6 @@ func (c *Converter) fail(ctx context.Context, path string, reason, cause error) 
 	if !errors.Is(c.recentFailure(path), reason) {
 		c.log.Warn("cannot convert the audio of a segment", zap.String("path", path), zap.Error(cause))
 	}
-	c.failures.Add(path, failure{reason, time.Now()})
+	c.failures.Add(path, failure{reason, time.Now(), errors.Is(cause, context.DeadlineExceeded)})
 	return ffmpeg.Refusal(reason)
 }

@@ -49,7 +49,8 @@ func trackOf(p *flv.Packager, kind media.Kind) *media.Track {
 type outgoing struct {
 	*flv.Packager
 	push       *push.Push
-	isSilenced bool // see flv.WithSilence
+	isSilenced bool        // see flv.WithSilence
+	canConvert func() bool // nil unless the push waits for a conversion to become available
 
 	problems   []string
 	videoTime  uint32        // of the last frame

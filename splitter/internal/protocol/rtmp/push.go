@@ -26,6 +26,8 @@ const (
 	pushTimeout = 15 * time.Second
 	// maxPushDelay is the longest pause between attempts. A push that has lasted this long starts over without one.
 	maxPushDelay = 15 * time.Second
+	// conversionInterval is how often a push that lacks converted audio checks for it.
+	conversionInterval = 2 * time.Second
 )
 
 // A pushTarget is an RTMP server to which a stream is published.
@@ -124,12 +126,16 @@ func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) e
 		}
 		p.Started()
 		stream, tracks := &outgoing{Packager: out.Packager, push: p}, out.Select()
-		stream.checkCodecs(tracks.Warning(), remux.FLV.ConversionErr(f, string(choice)), t.addsSilence)
+		unconverted := remux.FLV.ConversionErr(f, string(choice))
+		stream.checkCodecs(tracks.Warning(), unconverted, t.addsSilence)
+		if unconverted != nil && f.Converters().IsEnabled() {
+			stream.canConvert = func() bool { return remux.FLV.ConversionErr(f, string(choice)) == nil }
+		}
 		tcURL, err := c.push(ctx, stream)
 		if !errors.Is(err, errReconnect) {
 			return err
 		}
-		p.Log.Info("the server of a push has asked for a new connection")
+		p.Log.Info("a push reconnects, as its server has asked or to change its audio")
 		to = c.endpoint
 		if err := to.redirect(tcURL); err != nil {
 			p.Warn(err)
@@ -179,6 +185,13 @@ func (c *client) push(ctx context.Context, from *outgoing) (tcURL string, err er
 	wg.Go(func() {
 		defer proxy.Recover(from.push.Log, proxy.ScopePackager, cancel)
 		cancel(cause(ctx, c.readWhilePushing(reconnect)))
+	})
+	wg.Go(func() {
+		for from.canConvert != nil && proxy.Sleep(sending, conversionInterval) {
+			if from.canConvert() { // servers take no change of codec within a connection
+				proxy.TrySend(reconnect, "")
+			}
+		}
 	})
 	err = c.sendBursts(sending, from, func() bool { return len(reconnect) > 0 })
 	if errors.Is(err, errReconnect) {
