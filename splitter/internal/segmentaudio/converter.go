@@ -129,7 +129,8 @@ func (c *Converter) encode(ctx context.Context, path string, input []byte, d tim
 	defer release()
 	bounded, cancel := context.WithTimeout(ctx, startTimeout+d/4)
 	defer cancel()
-	output, err := program.Output(bounded, encoder.ArgsFrom("mov", leadIn), input, int((d+leadIn).Seconds())*maxByteRate)
+	args := append([]string{"-max_error_rate", "1"}, encoder.ArgsFrom("mov", leadIn)...) // damage becomes silence
+	output, err := program.Output(bounded, args, input, int((d+leadIn).Seconds())*maxByteRate)
 	if frame, _ := encoder.Cut(output); frame == nil {
 		return nil, c.fail(ctx, path, ffmpeg.ErrFailed, cmp.Or(err, errors.New("the output is not AAC")))
 	}

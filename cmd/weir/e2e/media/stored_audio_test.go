@@ -23,9 +23,10 @@ import (
 )
 
 const (
-	// toneFilm has a tone, which ends when the picture turns white.
-	toneFilm = "-f lavfi -i color=s=32x32:d=20,negate=enable='gte(t,9)' -f lavfi -i sine=997:r=48000:d=9,apad=pad_dur=11 " +
-		"-c:v libx264 -g 25 -sc_threshold 0 -strict -2 "
+	// toneFilm has a tone, which ends when the picture turns white. An AC-3 frame has whole periods of it, since a
+	// recording drops or repeats one to follow the clock. An AAC frame does not.
+	toneFilm = "-f lavfi -i color=s=32x32:d=20,negate=enable='gte(t,9)' " +
+		"-f lavfi -i sine=968.75:r=48000:d=9,apad=pad_dur=11 -c:v libx264 -g 25 -sc_threshold 0 -strict -2 "
 	centerOnly = " -af pan=5.1(side)|FC=c0"
 )
 
@@ -36,7 +37,7 @@ func TestFilesAreConvertedBySegment(t *testing.T) {
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.audio-conversions=-1", "-vod", "/vod/*="+dir+"/*")
 	for name, audio := range map[string]string{
 		"ac3.mp4": "ac3" + centerOnly, "dts.mkv": "dca" + centerOnly, "vorbis.mkv": "libvorbis -ar 44100",
-		"flac.mkv": "flac", "pcm.mkv": "pcm_s24le", "pcm.mov": "pcm_s16be -ac 2", "mp2.ts": "mp2 -ar 44100",
+		"flac.mkv": "flac", "pcm.mkv": "pcm_s24le", "pcm.mov": "pcm_s16be -ac 2", "mp2.mkv": "mp2 -ar 44100",
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-t 11 -c:a "+audio+" "+name)...)
@@ -98,14 +99,14 @@ func checkDerivedAudio(t *testing.T, dir, name string) {
 
 // checkTone fits a sine wave to each 10 ms. A gap or an overlap changes its phase, and a click leaves a residue.
 func checkTone(t *testing.T, pcm []byte) {
-	const rate, window = 48000, 481
+	const rate, window = 48000, 495
 	var previous complex128
 	for from := rate; from < 8.5*rate; from += window {
 		var wave complex128
 		var power float64
 		for i := from; i < from+window; i++ {
 			x := float64(int16(binary.LittleEndian.Uint16(pcm[2*i:])))
-			wave += cmplx.Rect(2*x/window, 2*math.Pi*997*float64(i)/rate)
+			wave += cmplx.Rect(2*x/window, 2*math.Pi*968.75*float64(i)/rate)
 			power += 2 * x * x / window
 		}
 		level := cmplx.Abs(wave)

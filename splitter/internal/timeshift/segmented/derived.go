@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/bmff"
@@ -86,6 +87,10 @@ func (f *File) convert(
 		if source.Init.Codecs != original.Init.Codecs || timescale(source) != timescale(original) {
 			continue
 		}
+		span := s.Spans[f.tracks(s.Format)[0]]
+		if gap := out.Span.Start - span.Start - span.Duration; s != last && max(gap, -gap) == segmentaudio.FrameTicks {
+			out.Span = manifest.Span{Start: out.Span.Start - gap, Duration: out.Span.Duration + gap} // a step of the clock
+		}
 		content, err := w.Read(ctx, s)
 		if err == nil {
 			err = addFragment(&out, content[t.OriginalID()])
@@ -103,7 +108,7 @@ func addFragment(to *segmentaudio.Segment, fragment []byte) error {
 	if err != nil {
 		return err
 	}
-	to.Track(1, tracks[0].DTS)
+	to.Track(1, onFrameGrid(tracks[0].DTS, tracks[0].Samples, to.Source.Configs()[0].Ticks(maxGridStep)))
 	for _, s := range tracks[0].Samples {
 		data, err := s.Slice(fragment, 0)
 		if err != nil {
@@ -112,4 +117,20 @@ func addFragment(to *segmentaudio.Segment, fragment []byte) error {
 		to.Add(data, int(s.Duration), 0, true)
 	}
 	return nil
+}
+
+// maxGridStep is the longest frame that onFrameGrid moves, by up to half of that.
+const maxGridStep = 36 * time.Millisecond
+
+// onFrameGrid moves the start of frames of one duration to the grid of mp4.TrackRun.Stretch. Recorded times follow the
+// clock in small steps, which would otherwise be heard.
+func onFrameGrid(dts int64, frames []bmff.FragmentSample, maxStep int64) int64 {
+	differs := func(s bmff.FragmentSample) bool { return s.Duration != frames[0].Duration }
+	if len(frames) == 0 || slices.ContainsFunc(frames, differs) {
+		return dts
+	}
+	if step := int64(frames[0].Duration); step > 0 && step <= maxStep {
+		return (dts + step/2) / step * step
+	}
+	return dts
 }
