@@ -91,6 +91,9 @@ func (b *backlog) promisesFrom(index int64) []*media.Promise {
 	return b.promises[sort.Search(len(b.promises), func(i int) bool { return b.promises[i].Index >= index }):]
 }
 
+// lag returns the duration of the open promises.
+func (b *backlog) lag() time.Duration { return b.timeOf(int64(len(b.promisesFrom(b.settled)))) }
+
 // settle gives a promise a copy of its data, and gives up on earlier ones. There is none for a gap in the original.
 func (b *backlog) settle(index int64, data []byte) {
 	if rest := b.promisesFrom(index); index >= b.settled && len(rest) > 0 {

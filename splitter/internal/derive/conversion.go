@@ -22,6 +22,9 @@ const (
 	listenerTTL = 2 * time.Second
 	// hangTimeout is how long the original may go on arriving without any output.
 	hangTimeout = 4 * time.Second
+	// maxLag is how far the output may be behind the original, unless it is catching up. Players of HLS and DASH stop
+	// their video while they wait for audio, so the rest is then given up.
+	maxLag = 3 * time.Second
 	// pauseTimeout is how long the original may be missing before it counts as paused. Its end stays in ffmpeg.
 	pauseTimeout  = time.Second
 	checkInterval = 250 * time.Millisecond
@@ -31,7 +34,10 @@ const (
 	maxRetryDelay = 16 * time.Second
 )
 
-var errHung = errors.New("no output for " + hangTimeout.String())
+var (
+	errHung = errors.New("no output for " + hangTimeout.String())
+	errSlow = errors.New("audio conversion is slower than real time and skips audio; the host may lack CPU time")
+)
 
 // A conversion produces one derived track of a flow, once for all outputs.
 type conversion struct {
@@ -214,6 +220,8 @@ func (c *conversion) run() {
 		wasStable, err := c.attempt(edge, produce)
 		switch {
 		case errors.Is(err, context.Canceled):
+		case errors.Is(err, errSlow):
+			c.skipBacklog()
 		case wasStable:
 			c.feed.Log.Warn("restarting the audio conversion", zap.Error(err))
 			delay = time.Second
@@ -231,7 +239,7 @@ func (c *conversion) run() {
 	}
 }
 
-// attempt runs produce until it fails or hangs, the audio is no longer wanted, or the stream has another owner.
+// attempt runs produce until it fails, hangs or lags, the audio is no longer wanted, or the stream has another owner.
 func (c *conversion) attempt(edge owner, produce func(context.Context) error) (wasStable bool, err error) {
 	var producer sync.WaitGroup
 	ctx, cancel := context.WithCancelCause(c.ctx)
@@ -240,6 +248,7 @@ func (c *conversion) attempt(edge owner, produce func(context.Context) error) (w
 		defer proxy.Recover(c.feed.Log, proxy.ScopePackager, cancel)
 		cancel(produce(ctx))
 	})
+	var trend lagTrend
 	for aliveAt := time.Now(); proxy.Sleep(ctx, checkInterval); {
 		hasMoved := ownerOf(c.feed) != edge
 		c.mu.Lock()
@@ -247,16 +256,42 @@ func (c *conversion) attempt(edge owner, produce func(context.Context) error) (w
 		if isIdle || c.lastOutput.After(aliveAt) {
 			aliveAt = time.Now()
 		}
-		if hasMoved || !c.isWanted() {
+		switch {
+		case hasMoved || !c.isWanted():
 			cancel(nil)
-		} else if time.Since(aliveAt) >= hangTimeout {
+		case time.Since(aliveAt) >= hangTimeout:
 			cancel(errHung)
+		case !c.lastOutput.IsZero() && trend.isFallingBehind(c.lag()):
+			cancel(errSlow)
 		}
 		c.output.raise() // for the timeout in Await
 		c.mu.Unlock()
 	}
 	producer.Wait()
 	return c.lastOutput.Sub(c.firstOutput) >= stablePeriod, context.Cause(ctx)
+}
+
+// A lagTrend distinguishes a slow conversion from one that works off a backlog.
+type lagTrend struct {
+	least time.Duration // since the lag was last within maxLag
+	since time.Time
+}
+
+// isFallingBehind takes the current lag, and reports whether it has exceeded maxLag for hangTimeout without shrinking.
+func (t *lagTrend) isFallingBehind(lag time.Duration) bool {
+	if t.least <= maxLag || lag < t.least {
+		t.least, t.since = lag, time.Now()
+	}
+	return time.Since(t.since) >= hangTimeout
+}
+
+// skipBacklog gives up on all open promises.
+func (c *conversion) skipBacklog() {
+	Report(c.feed, errSlow)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.settled = c.next
+	c.output.raise()
 }
 
 func (c *conversion) fail(reason error, ttl time.Duration) {

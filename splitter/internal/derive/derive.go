@@ -106,7 +106,9 @@ func Report(f *live.Feed, problem error) {
 	o := outputs.Of(f)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.problem, o.problemAt = problem, time.Now()
+	if problem != nil || !errors.Is(o.problem, errSlow) { // new output does not disprove that one, so it expires
+		o.problem, o.problemAt = problem, time.Now()
+	}
 }
 
 // Alerts returns the source of the alerts of Report.

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/codec"
@@ -27,6 +28,7 @@ func TestMain(m *testing.M) { proxytest.Main(m) }
 type fakeFFmpeg struct {
 	starts, running atomic.Int32
 	crashes, hangs  atomic.Bool
+	frameTime       time.Duration // how long each frame takes
 }
 
 type writerFunc func([]byte) (int, error)
@@ -47,6 +49,9 @@ func (p *fakeFFmpeg) run(ctx context.Context, j ffmpeg.Job) (err error) {
 		for _, cluster := range bytes.Split(b, []byte(idCluster))[1:] {
 			end := time.Duration(binary.BigEndian.Uint64(cluster[9:]))*time.Microsecond + 20*time.Millisecond
 			for ; media.Time(samples, 48000) < end && !p.hangs.Load(); samples += 1024 {
+				if p.frameTime > 0 && !proxy.Sleep(ctx, p.frameTime) {
+					return 0, ctx.Err()
+				}
 				j.Output.Write(adts.AppendFrame(nil, cluster[26:]))
 			}
 		}
@@ -216,6 +221,30 @@ func TestFailedTrackIsOfferedOnlyAfterATrial(t *testing.T) {
 			t.Errorf("before the trial %v, after it %v", before, after)
 		}
 	})
+}
+
+func TestOnlyASlowConversionSkipsAudio(t *testing.T) {
+	f := func(frameTime time.Duration, skips bool) {
+		withFake(t, func(t *testing.T, s *station, p *fakeFFmpeg) {
+			p.frameTime = frameTime
+			segments := s.open(t, Promised)
+			t.Cleanup(s.Flow.Join(segments.conversion))
+			play(10*time.Second, s)
+			promise := lastPromise(segments)
+			s.open(t, Converted)
+			play(7*time.Second, s)
+			asked := time.Now()
+			proxytest.Must(t, promise.Promiser.Await(t.Context(), promise))
+			if waited := time.Since(asked); waited > 0 || (promise.Data() == nil) != skips {
+				t.Errorf("%v per frame: got %x after %v", frameTime, promise.Data(), waited)
+			}
+			if alerts := Alerts(s.feeds)(); (alerts != nil) != skips {
+				t.Errorf("%v per frame: alerts %v", frameTime, alerts)
+			}
+		})
+	}
+	f(12*time.Millisecond, false)
+	f(60*time.Millisecond, true)
 }
 
 type pipeResponse struct {
