@@ -289,6 +289,22 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
+func TestStrayFormatsStartNoProcess(t *testing.T) {
+	for formats, want := range map[string]string{"aaxa": "aa", "xyya": "a", "bb": "", "xbbba": "bbb"} {
+		var frames []originalFrame
+		for _, id := range formats {
+			frames = append(frames, originalFrame{format: inputFormat{codecID: string(id)}})
+		}
+		got := ""
+		for _, f := range nextRun(frames, inputFormat{codecID: "a"}) {
+			got += f.format.codecID
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", formats, got, want)
+		}
+	}
+}
+
 func TestG726IsRepacked(t *testing.T) {
 	if got := toMSBFirst([]byte{0b11_010_001, 0b0_101_100_0, 0b000_111_11}, 3); string(got) != "\x29\xcb\xb8" {
 		t.Errorf("the samples 1 to 7 and 0 are %08b", got)

@@ -16,6 +16,8 @@ const (
 	preroll = 200 * time.Millisecond
 	// maxGap is the longest gap in the original that one process bridges. It has to encode as much silence.
 	maxGap = 30 * time.Second
+	// minRun is how many frames in a row must have a new format. Fewer are taken to have damaged headers.
+	minRun = 3
 	// restartInterval limits how often a changing format starts a process.
 	restartInterval = time.Second
 	maxFrameSize    = 8 << 10 // of a derived frame with its header, in bytes
@@ -61,15 +63,30 @@ type process struct {
 	partial []byte // of that frame
 }
 
-// await returns the next original frames, or nil when ctx is done.
+// await returns the next original frames of one format, or nil when ctx is done.
 func (p *process) await(ctx context.Context) []originalFrame {
 	c := p.conversion
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for ; ctx.Err() == nil; c.wait(ctx, &c.input) {
-		if frames := c.framesAfter(p.position); len(frames) > 0 {
+		if frames := nextRun(c.framesAfter(p.position), p.format); len(frames) > 0 {
 			return frames
 		}
+	}
+	return nil
+}
+
+// nextRun returns the first consecutive frames that have the current format, or enough of another one.
+func nextRun(frames []originalFrame, current inputFormat) []originalFrame {
+	for len(frames) > 0 {
+		n := 1
+		for n < len(frames) && frames[n].format == frames[0].format {
+			n++
+		}
+		if frames[0].format == current || n >= minRun {
+			return frames[:n]
+		}
+		frames = frames[n:]
 	}
 	return nil
 }
