@@ -330,14 +330,22 @@ func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *pa
 	r := timeshift.Range{Start: p.Start.Add(-audioSlack), End: p.End().Add(audioSlack)}
 	p.audio, err = w.Segments(ctx, hls.AudioMember, r)
 	isComplete := len(p.audio) > 0 && !p.audio[len(p.audio)-1].End().Before(r.End)
-	isAwaited := !isComplete && time.Since(r.End) < settleDelay && c.mayGrow(w)
-	if err != nil || isAwaited {
+	if err != nil || !isComplete && c.mayGetAudio(ctx, w, r.End) {
 		return nil, err
 	}
 	if len(p.audio) > 0 && !isComplete {
 		return p, p.addAudioTail(ctx, w)
 	}
 	return p, nil
+}
+
+// mayGetAudio reports whether a ladder's audio before a time may yet be recorded. Later audio proves a gap.
+func (c *cursor) mayGetAudio(ctx context.Context, w *timeshift.Window, before time.Time) bool {
+	if time.Since(before) >= settleDelay || !c.mayGrow(w) {
+		return false
+	}
+	later, err := w.Segments(ctx, hls.AudioMember, timeshift.Range{Start: before, End: before.Add(settleDelay)})
+	return err != nil || len(later) == 0
 }
 
 // addAudioTail gives the part the rest of a ladder's audio, unless more video follows.

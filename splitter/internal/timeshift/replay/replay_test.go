@@ -244,6 +244,20 @@ func TestLadderKeepsTheAudioAfterItsLastFrame(t *testing.T) {
 	})
 }
 
+func TestLadderDoesNotWaitForAudioInAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, s, began := newFixture(t, 8*time.Second), embedded(t), time.Now()
+		f.record("video-1", 0, s[:175], 25, "v")
+		f.record(hls.AudioMember, 0, s[:25], 25, "de")
+		f.run++
+		f.record(hls.AudioMember, 5, s[125:175], 25, "de")
+		f.download(f.request(0, 2, true))
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the clip has waited for %v", waited)
+		}
+	})
+}
+
 func TestTransportRenditionIsPreferred(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 5*time.Minute)
