@@ -1,9 +1,12 @@
 package live
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
+
+	"weir/proxy"
 )
 
 // IsStable is the failback rule of publishers, members of a ladder, backup URLs and HLS variants. A stream that plays
@@ -11,6 +14,15 @@ import (
 // With a delay of 0 it never does.
 func IsStable(since, until time.Time, delay time.Duration) bool {
 	return delay > 0 && until.Sub(since) >= delay
+}
+
+// CatchUp precedes a check of inputs that was due at the given time. If that is long past, the process has stalled, and
+// the inputs get time to read their backlog, or they would seem silent.
+func CatchUp(ctx context.Context, due time.Time) {
+	const delay = 500 * time.Millisecond
+	if time.Since(due) > delay {
+		proxy.Sleep(ctx, delay)
+	}
 }
 
 // A SegmentHistory remembers the last segments that one URL has delivered, beyond the connection and the feed. A dead

@@ -24,9 +24,6 @@ const (
 	gossipDelay = time.Second
 	// pollInterval is how often a selector that lacks a publisher looks for one at other edges.
 	pollInterval = 100 * time.Millisecond
-	// A selector that wakes this much too late has stalled with its process. Its inputs then get as long to catch up,
-	// or it would switch to whichever backlog is read first.
-	catchUpDelay = minStall / 2
 )
 
 var (
@@ -102,9 +99,7 @@ func (s *selector) run(ctx context.Context) error {
 			}
 			return proxy.Refused(ctx.Err())
 		}
-		if time.Since(due) > catchUpDelay {
-			proxy.Sleep(ctx, catchUpDelay)
-		}
+		live.CatchUp(ctx, due)
 	}
 }
 

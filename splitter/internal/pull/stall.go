@@ -40,7 +40,9 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			case !s.link.Own && !s.hasSeenClaim: // an edge with a claim hands the stream over itself
 				return live.ErrOriginDraining
 			}
-		case now := <-tick.C:
+		case due := <-tick.C:
+			live.CatchUp(ctx, due)
+			now := time.Now()
 			s.observeTracks()
 			if err := s.checkSilence(now); err != nil {
 				return singleStreamError{err}
