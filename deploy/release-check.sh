@@ -86,9 +86,12 @@ part_manual() { run -parallel 4 -run '^TestCommandsOfManual$' ./cmd/weir -args -
 
 part_past() { run -run "$past" $e2e/{browser,cluster} ./splitter/internal/timeshift/replay -args -past; }
 
-# The tag selects the socket code of macOS and Windows.
+# The tag selects the socket code of macOS and Windows. It removes what the tests in native are about: writes by fan-out
+# workers, batched reads, TCP_INFO and the handover of UDP sockets.
 part_portable() {
-	run -v=false -tags e2e,portable ./proxy/{tcp,udp} ./passthrough/relay ./splitter \
+	local native='Worker|FanoutAllocations|SlowViewerGetsEverything|ByeOverTCP|BatchReader|LowBitRate|InheritedSocket'
+	run -v=false -tags e2e,portable -run 'SRT|WHEP|WHIP|WebRTC' $e2e/{media,browser}
+	run -v=false -tags e2e,portable -skip "$native" ./proxy/{tcp,udp} ./passthrough/relay ./splitter \
 		./splitter/internal/{netio,srtconn,protocol/{rtsp,srt,udp,webrtc}}
 }
 
