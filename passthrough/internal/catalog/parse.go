@@ -170,7 +170,7 @@ func (c *Entry) readOptions(options string) (problems []error) {
 		}
 	}
 	if slices.Contains(strings.Split(options, ","), "audio=off") {
-		problems = append(problems, c.forbid("not valid with audio=off, which would mute the publishers", "fallback")...)
+		problems = append(problems, c.forbid("not valid with audio=off, which would mute publishers", "fallback")...)
 	}
 	if err := c.trust.check(c.IsTLS()); err != nil {
 		problems = append(problems, err)

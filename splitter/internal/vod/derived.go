@@ -25,7 +25,8 @@ func (v variant) audioSources() (all []asset.Alternate, tracks []media.Track) {
 		x.ID = i
 		tracks = append(tracks, x.Track)
 	}
-	best := media.Select(tracks, media.Audio, func(t *media.Track) bool { return t.ID == 0 || all[t.ID].Omission != "" })
+	isMainOrForeign := func(t *media.Track) bool { return t.ID == 0 || all[t.ID].Omission != "" }
+	best := media.Select(tracks, media.Audio, isMainOrForeign)
 	for i := range tracks {
 		tracks[i].IsDefault = i == best.ID
 	}

@@ -47,8 +47,8 @@ func TestVODPagePlaysConvertedAudio(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
 	dir := t.TempDir()
-	harness.RunFFmpeg(t, dir, strings.Fields("-f lavfi -i color=s=64x64:r=5 -f lavfi -i sine=1000:r=48000 -t 120 -g 10 "+
-		"-af pan=5.1(side)|FC=c0 -c:a ac3 film.mp4")...)
+	harness.RunFFmpeg(t, dir, strings.Fields("-f lavfi -i color=s=64x64:r=5 -f lavfi -i sine=1000:r=48000 -t 120 "+
+		"-g 10 -af pan=5.1(side)|FC=c0 -c:a ac3 film.mp4")...)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.audio-conversions=-1", "-vod", "/vod/*="+dir+"/*.mp4")
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/vod/film/")
 	await := func(script string) {

@@ -66,7 +66,7 @@ func MPEG4(objectType byte, config []byte, rate, channels int) Entry {
 	decoder := descriptor(decoderTag, []byte{objectType, audioStream, 12: 0}, config)
 	esds := append([]byte{0, 0, 0, 0}, descriptor(esTag, []byte{0, 1, 0}, decoder)...)
 	e := newEntry("mp4a", channels, rate, nil)
-	e.Children = append(e.Children, box.CreateUnknownBox("esds", uint64(8+len(esds)), esds)) // AddChild wants an EsdsBox
+	e.Children = append(e.Children, box.CreateUnknownBox("esds", uint64(8+len(esds)), esds)) // AddChild would panic
 	return e
 }
 

@@ -107,7 +107,8 @@ func (d *dialog) connect(r command) error {
 // have another description or more fields.
 var greeting = amf0.Data{
 	object("fmsVer", "FMS/3,0,1,123", "capabilities", 31.0),
-	object("level", "status", "code", "NetConnection.Connect.Success", "description", "Connected", "objectEncoding", 0.0),
+	object("level", "status", "code", "NetConnection.Connect.Success", "description", "Connected",
+		"objectEncoding", 0.0),
 }
 
 // callbackCodes are the status codes with which Adobe's server calls a client back, such as onFCPublish for FCPublish.

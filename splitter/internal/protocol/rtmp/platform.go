@@ -79,7 +79,7 @@ func (o *outgoing) checkCodecs(omission string, unconverted error, addsSilence b
 		o.warn(problem + "; platforms such as YouTube may show nothing without AAC or MP3 audio")
 	}
 	if video.Codec != "" && video.Codec != media.H264 {
-		o.warn(fmt.Sprintf("the video is %s; platforms such as Facebook require H.264", codec.Name(string(video.Codec))))
+		o.warn(fmt.Sprintf("the video is %s; platforms such as Facebook need H.264", codec.Name(string(video.Codec))))
 	}
 }
 
@@ -103,6 +103,6 @@ func (o *outgoing) checkGOP(t flv.Tag) {
 	}
 	o.videoTime, o.hasLongGOP = t.Time, o.gop > maxGOP
 	if o.hasLongGOP {
-		o.warn("the keyframe interval exceeds 4 s, the limit of platforms such as Facebook; set it to 2 s at the encoder")
+		o.warn("the keyframe interval exceeds 4 s, the limit of platforms such as Facebook; set it to 2 s")
 	}
 }

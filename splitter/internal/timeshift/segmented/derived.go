@@ -88,8 +88,9 @@ func (f *File) convert(
 			continue
 		}
 		span := s.Spans[f.tracks(s.Format)[0]]
+		// A step of the clock may round the two sides of a join to different frames.
 		if gap := out.Span.Start - span.Start - span.Duration; s != last && max(gap, -gap) == segmentaudio.FrameTicks {
-			out.Span = manifest.Span{Start: out.Span.Start - gap, Duration: out.Span.Duration + gap} // a step of the clock
+			out.Span = manifest.Span{Start: out.Span.Start - gap, Duration: out.Span.Duration + gap}
 		}
 		content, err := w.Read(ctx, s)
 		if err == nil {
