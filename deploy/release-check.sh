@@ -90,7 +90,7 @@ part_past() { run -run "$past" $e2e/{browser,cluster} ./splitter/internal/timesh
 # workers, batched reads, TCP_INFO and the handover of UDP sockets.
 part_portable() {
 	local native='Worker|FanoutAllocations|SlowViewerGetsEverything|ByeOverTCP|BatchReader|LowBitRate|InheritedSocket'
-	run -v=false -tags e2e,portable -run 'SRT|WHEP|WHIP|WebRTC' $e2e/{media,browser}
+	run -v=false -tags e2e,portable -run 'SRT|WHEP|WHIP|WebRTC' -skip "Upgrade|$encoders" $e2e/{media,browser,node}
 	run -v=false -tags e2e,portable -skip "$native" ./proxy/{tcp,udp} ./passthrough/relay ./splitter \
 		./splitter/internal/{netio,srtconn,protocol/{rtsp,srt,udp,webrtc}}
 }
