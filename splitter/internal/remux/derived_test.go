@@ -79,13 +79,14 @@ func TestPlayableAudioKeepsItsPlaylist(t *testing.T) {
 	index := func(limit int, name string) (text string) {
 		synctest.Test(t, func(t *testing.T) {
 			f, camera, starts := feedWith(t, limit, media.OpusTrack(nil))
-			sendAudio(camera, 350, 20*time.Millisecond, 960, []byte{0xf8, 1})
 			member := ElementaryStage(f).Join(MP4.Of(f))
 			defer member.Leave()
 			packager, err := NewProgramPackager(f, member.Stage.Tracks())
 			proxytest.Must(t, err)
 			muxer, first := hls.New(hls.Options{}), packager.Newest()
 			defer member.Attach(packager, (*flow.Flow).NewHistoryReader)()
+			sendAudio(camera, 350, 20*time.Millisecond, 960, []byte{0xf8, 1})
+			synctest.Wait()
 			for fragment := first.After(); fragment != nil; fragment = fragment.After() {
 				muxer.Add(fragment)
 			}
