@@ -86,6 +86,7 @@ func startEdge(t *testing.T, more ...string) string {
 		"-rtsp", host + harness.RTSPPort, "-http", host + harness.HTTPPort, "-rtmp", host + harness.RTMPPort,
 		"-srt", host + srtPort, "-webrtc", host + ":18189", "-admin", host + harness.AdminPort,
 		"-splitter.udp=", "-passthrough.udp=", "-admission.shed-cpu=0", "-drain.delay=0s",
+		"-splitter.audio-conversions=0", // one for WebRTC per stream would not keep up beside the players
 	}
 	for _, arg := range more {
 		args = append(args, strings.ReplaceAll(arg, "HOST", host))
