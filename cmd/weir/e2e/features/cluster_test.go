@@ -3,6 +3,7 @@
 package features
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -108,8 +109,9 @@ func startEncoder(t *testing.T, dir, outputs string) {
 	proxytest.Start(t, cmd)
 }
 
+// newToken returns a token for a new user, which counts as another viewer.
 func newToken(t *testing.T, host, path string, canPublish bool) string {
-	request := fmt.Sprintf(`{"path": %q, "publish": %t, "for": "1h"}`, path, canPublish)
+	request := fmt.Sprintf(`{"path": %q, "publish": %t, "user": %q, "for": "1h"}`, path, canPublish, rand.Text())
 	body := harness.AdminClient{T: t, Host: host}.Do(http.MethodPost, "/tokens", request)
 	var response struct{ Token string }
 	proxytest.Must(t, json.Unmarshal(body, &response))

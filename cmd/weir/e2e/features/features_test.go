@@ -77,6 +77,7 @@ func TestViewerLimit(t *testing.T) {
 			})
 		}
 		for _, s := range streams {
+			s.token = newToken(t, s.host, s.path(), false)
 			proxytest.WaitFor(t, "a third viewer to be refused", func() bool {
 				return statusOf(t, s.url(".flv")) == http.StatusServiceUnavailable
 			})
