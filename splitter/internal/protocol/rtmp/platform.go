@@ -37,8 +37,11 @@ func (c *client) takes(audio media.Codec) bool {
 			}
 		}
 	}
-	return reflect.DeepEqual(c.greeting.args, greeting)
+	return c.isWeir()
 }
+
+// isWeir reports whether the server is Weir.
+func (c *client) isWeir() bool { return reflect.DeepEqual(c.greeting.args, greeting) }
 
 // trackOf returns the packager's track of a kind, or the zero value.
 func trackOf(p *flv.Packager, kind media.Kind) *media.Track {
@@ -49,6 +52,7 @@ func trackOf(p *flv.Packager, kind media.Kind) *media.Track {
 type outgoing struct {
 	*flv.Packager
 	push       *push.Push
+	isToWeir   bool        // which takes any video
 	isSilenced bool        // see flv.WithSilence
 	canConvert func() bool // nil unless the push waits for a conversion to become available
 
@@ -78,7 +82,7 @@ func (o *outgoing) checkCodecs(omission string, unconverted error, addsSilence b
 	case !o.isSilenced && !isAccepted:
 		o.warn(problem + "; platforms such as YouTube may show nothing without AAC or MP3 audio")
 	}
-	if video.Codec != "" && video.Codec != media.H264 {
+	if video.Codec != "" && video.Codec != media.H264 && !o.isToWeir {
 		o.warn(fmt.Sprintf("the video is %s; platforms such as Facebook need H.264", codec.Name(string(video.Codec))))
 	}
 }
@@ -92,7 +96,7 @@ func (o *outgoing) warn(problem string) {
 // checkGOP measures the keyframe interval, without the outages of the source.
 func (o *outgoing) checkGOP(t flv.Tag) {
 	const maxFrameInterval = 1100 * time.Millisecond
-	if t.Type != flv.Video || o.hasLongGOP {
+	if t.Type != flv.Video || o.hasLongGOP || o.isToWeir {
 		return
 	}
 	if step := time.Duration(t.Time-o.videoTime) * time.Millisecond; step <= maxFrameInterval {

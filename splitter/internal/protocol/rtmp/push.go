@@ -125,7 +125,7 @@ func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) e
 			out = next
 		}
 		p.Started()
-		stream, tracks := &outgoing{Packager: out.Packager, push: p}, out.Select()
+		stream, tracks := &outgoing{Packager: out.Packager, push: p, isToWeir: c.isWeir()}, out.Select()
 		unconverted := remux.FLV.ConversionErr(f, string(choice))
 		stream.checkCodecs(tracks.Warning(), unconverted, t.addsSilence)
 		if unconverted != nil && f.Converters().IsEnabled() {

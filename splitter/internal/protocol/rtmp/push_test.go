@@ -38,12 +38,13 @@ func TestServerTakesDeclaredAudio(t *testing.T) {
 }
 
 func TestPushWarnsOfWhatPlatformsRefuse(t *testing.T) {
-	target := &pushTarget{url: &url.URL{}}
+	target, isToWeir := &pushTarget{url: &url.URL{}}, false
 	f := func(video, audio media.Codec, unconverted error, gop uint32, want string) {
 		t.Helper()
 		packager, err := flv.NewPackager([]media.Track{media.VideoTrack(video), media.AudioTrack(audio, 8000, 1)})
 		proxytest.Must(t, err)
 		o := &outgoing{Packager: packager, push: push.New(push.Config{Log: zap.NewNop()}, "/a", target)}
+		o.isToWeir = isToWeir
 		o.checkCodecs("", unconverted, target.addsSilence)
 		for ms := uint32(0); ms < 10_000; ms += 40 {
 			tag := flv.Tag{Type: flv.Video, Time: ms + ms/7000*60_000, Body: []byte{0x27}} // with an outage
@@ -62,6 +63,8 @@ func TestPushWarnsOfWhatPlatformsRefuse(t *testing.T) {
 	target.addsSilence = true
 	f(media.H264, "", nil, 2000, "^$")
 	f(media.H264, media.Alaw, ffmpeg.ErrMissing, 2000, "silence instead")
+	isToWeir = true
+	f(media.H265, media.MPEGAudio, nil, 5000, "^$")
 }
 
 func TestPushFollowsAReconnectRequest(t *testing.T) {
