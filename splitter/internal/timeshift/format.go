@@ -33,6 +33,8 @@ const (
 const (
 	keyFlag = 1 << iota
 	gapFlag
+
+	slewShift = 4 // the bits from here on hold Segment.Slew
 )
 
 var (
@@ -145,7 +147,7 @@ func (e extent) matches(content []byte) bool {
 
 // encodeEntry returns the block that precedes the content of a segment.
 func encodeEntry(s *Segment, content []byte) ([]byte, error) {
-	var flags int64
+	flags := s.Slew.Milliseconds() << slewShift
 	if s.IsKey {
 		flags |= keyFlag
 	}
@@ -181,6 +183,7 @@ func cutEntry(b []byte, offset int64) (s *Segment, rest []byte) {
 	s = &Segment{Number: next(), Start: time.Unix(0, next()), Duration: time.Duration(next())}
 	flags := next()
 	s.IsKey, s.IsGap = flags&keyFlag != 0, flags&gapFlag != 0
+	s.Slew = time.Duration(flags>>slewShift) * time.Millisecond
 	s.extent = extent{offset + int64(len(b)-len(rest)), next(), uint32(next())}
 	for n := next(); n > 0 && ok; n-- {
 		s.Spans = append(s.Spans, manifest.Span{Start: next(), Duration: next()})

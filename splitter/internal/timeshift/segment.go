@@ -58,6 +58,10 @@ type Segment struct {
 	IsKey    bool // it starts with a keyframe
 	IsGap    bool // it has no media, because this rendition of a ladder was missing
 
+	// Slew is the sum of the small steps between segments by which the rendition's times have followed the clock, in
+	// whole milliseconds. With it subtracted, the samples of consecutive segments meet.
+	Slew time.Duration
+
 	// Spans has the earliest PTS and the duration of each track of Format, in its ticks since the Unix epoch. Those of
 	// subtitles are milliseconds. A track without samples has the duration 0.
 	Spans   []manifest.Span

@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// toneFilm has a tone, which ends when the picture turns white. An AC-3 frame has whole periods of it, since a
-	// recording drops or repeats one to follow the clock. An AAC frame does not.
+	// toneFilm has a tone, which ends when the picture turns white. No frame has whole periods of it, so one that is
+	// dropped or repeated shifts its phase.
 	toneFilm = "-f lavfi -i color=s=32x32:d=20,negate=enable='gte(t,9)' " +
-		"-f lavfi -i sine=968.75:r=48000:d=9,apad=pad_dur=11 -c:v libx264 -g 25 -sc_threshold 0 -strict -2 "
+		"-f lavfi -i sine=997:r=48000:d=9,apad=pad_dur=11 -c:v libx264 -g 25 -sc_threshold 0 -strict -2 "
 	centerOnly = " -af pan=5.1(side)|FC=c0"
 )
 
@@ -40,7 +40,7 @@ func TestFilesAreConvertedBySegment(t *testing.T) {
 		"flac.mkv": "flac", "pcm.mkv": "pcm_s24le", "pcm.mov": "pcm_s16be -ac 2", "mp2.mkv": "mp2 -ar 44100",
 	} {
 		t.Run(name, func(t *testing.T) {
-			harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-t 11 -c:a "+audio+" "+name)...)
+			harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-t 13 -c:a "+audio+" "+name)...)
 			checkDerivedAudio(t, "http://"+n.Front.HTTPAddr().String()+"/vod/"+name+"/", "index.m3u8")
 		})
 	}
@@ -52,8 +52,9 @@ func TestThePastIsConvertedBySegment(t *testing.T) {
 	dir := t.TempDir()
 	harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-c:a ac3"+centerOnly+" tv.ts")...)
 	tuner := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		cmd := exec.CommandContext(r.Context(), "ffmpeg", "-re", "-i", filepath.Join(dir, "tv.ts"), "-c", "copy",
-			"-f", "mpegts", "-")
+		// The tuner is slow, so that the recording makes steps to follow the clock.
+		cmd := exec.CommandContext(r.Context(), "ffmpeg", "-readrate", "0.99", "-i", filepath.Join(dir, "tv.ts"),
+			"-c", "copy", "-f", "mpegts", "-")
 		cmd.Stdout = w
 		cmd.Run() //nolint:errcheck // it ends with the request
 	}))
@@ -99,14 +100,17 @@ func checkDerivedAudio(t *testing.T, dir, name string) {
 
 // checkTone fits a sine wave to each 10 ms. A gap or an overlap changes its phase, and a click leaves a residue.
 func checkTone(t *testing.T, pcm []byte) {
-	const rate, window = 48000, 495
+	const rate, window = 48000, 481
+	if len(pcm) < 2*9*rate {
+		t.Fatalf("the audio has only %d samples", len(pcm)/2)
+	}
 	var previous complex128
 	for from := rate; from < 8.5*rate; from += window {
 		var wave complex128
 		var power float64
 		for i := from; i < from+window; i++ {
 			x := float64(int16(binary.LittleEndian.Uint16(pcm[2*i:])))
-			wave += cmplx.Rect(2*x/window, 2*math.Pi*968.75*float64(i)/rate)
+			wave += cmplx.Rect(2*x/window, 2*math.Pi*997*float64(i)/rate)
 			power += 2 * x * x / window
 		}
 		level := cmplx.Abs(wave)

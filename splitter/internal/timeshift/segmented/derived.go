@@ -9,6 +9,7 @@ import (
 
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/segmentaudio"
@@ -63,11 +64,14 @@ func derivedFormat(f *timeshift.Format, offer *segmentaudio.Offer) *timeshift.Fo
 }
 
 // derivedSpan returns the span of what is derived from a track. It is cut earlier than that, so that it does not depend
-// on the next segment, which may not exist yet.
+// on the next segment, which may not exist yet. Its grid moves with the slew, so it makes the same steps as the
+// original, and no sample is lost or added.
 func derivedSpan(s *timeshift.Segment, track int) manifest.Span {
 	span, rate := s.Spans[track], timescale(&s.Format.Tracks[track])
 	from, to := media.Time(span.Start, rate), media.Time(span.Start+span.Duration, rate)
-	return segmentaudio.SpanOf(from-segmentaudio.PostRoll, to-segmentaudio.PostRoll)
+	span = segmentaudio.SpanOf(from-s.Slew-segmentaudio.PostRoll, to-s.Slew-segmentaudio.PostRoll)
+	span.Start += codec.Ticks(s.Slew, media.DerivedSampleRate)
+	return span
 }
 
 // convert returns the file's derived track of the last of some consecutive segments.
@@ -87,14 +91,15 @@ func (f *File) convert(
 		if source.Init.Codecs != original.Init.Codecs || timescale(source) != timescale(original) {
 			continue
 		}
-		span := s.Spans[f.tracks(s.Format)[0]]
-		// A step of the clock may round the two sides of a join to different frames.
+		span, step := s.Spans[f.tracks(s.Format)[0]], last.Slew-s.Slew
+		span.Start += codec.Ticks(step, media.DerivedSampleRate)
+		// A step that is no slew may round the two sides of a join to different frames.
 		if gap := out.Span.Start - span.Start - span.Duration; s != last && max(gap, -gap) == segmentaudio.FrameTicks {
 			out.Span = manifest.Span{Start: out.Span.Start - gap, Duration: out.Span.Duration + gap}
 		}
 		content, err := w.Read(ctx, s)
 		if err == nil {
-			err = addFragment(&out, content[t.OriginalID()])
+			err = addFragment(&out, content[t.OriginalID()], step)
 		}
 		if err != nil && s == last { // the one before may have expired
 			return nil, fmt.Errorf("read recorded audio: %w", err)
@@ -104,12 +109,12 @@ func (f *File) convert(
 	return &hls.Response{Type: "video/mp4", Pieces: [][]byte{fragment}}, err
 }
 
-func addFragment(to *segmentaudio.Segment, fragment []byte) error {
+func addFragment(to *segmentaudio.Segment, fragment []byte, delay time.Duration) error {
 	tracks, err := new(bmff.Movie).FragmentParser([]uint32{1}).Parse(fragment, 0, len(fragment))
 	if err != nil {
 		return err
 	}
-	to.Track(1, onFrameGrid(tracks[0].DTS, tracks[0].Samples, to.Source.Configs()[0].Ticks(maxGridStep)))
+	to.Track(1, tracks[0].DTS+to.Source.Configs()[0].Ticks(delay))
 	for _, s := range tracks[0].Samples {
 		data, err := s.Slice(fragment, 0)
 		if err != nil {
@@ -118,20 +123,4 @@ func addFragment(to *segmentaudio.Segment, fragment []byte) error {
 		to.Add(data, int(s.Duration), 0, true)
 	}
 	return nil
-}
-
-// maxGridStep is the longest frame that onFrameGrid moves, by up to half of that.
-const maxGridStep = 36 * time.Millisecond
-
-// onFrameGrid moves the start of frames of one duration to the grid of mp4.TrackRun.Stretch. Recorded times follow the
-// clock in small steps, which would otherwise be heard.
-func onFrameGrid(dts int64, frames []bmff.FragmentSample, maxStep int64) int64 {
-	differs := func(s bmff.FragmentSample) bool { return s.Duration != frames[0].Duration }
-	if len(frames) == 0 || slices.ContainsFunc(frames, differs) {
-		return dts
-	}
-	if step := int64(frames[0].Duration); step > 0 && step <= maxStep {
-		return (dts + step/2) / step * step
-	}
-	return dts
 }

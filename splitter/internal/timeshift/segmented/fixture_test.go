@@ -160,6 +160,7 @@ type source struct {
 	last     *mp4.Fragment
 	gop      time.Duration
 	now      time.Duration // media time
+	drift    time.Duration // how much longer a frame takes than its timestamps say
 	audioEnd time.Duration
 	recorded chan struct{}
 	padding  int // bytes in each video frame
@@ -213,7 +214,7 @@ func (s *source) play(until float64) {
 		data := binary.BigEndian.AppendUint64([]byte{0, 0, 0, 9, 0x41}, uint64(time.Now().UnixNano()))
 		data = append(data, make([]byte, s.padding)...)
 		binary.BigEndian.PutUint32(data, uint32(len(data)-4))
-		time.Sleep(frameInterval)
+		time.Sleep(frameInterval + s.drift)
 		s.write(&media.Frame{
 			Data: data, PTS: s.now, DTS: s.now, Duration: frameInterval, Video: s.params,
 			IsKey: s.now%s.gop == 0,
