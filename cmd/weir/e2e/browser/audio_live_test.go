@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
 )
 
 // hearsBeep is true while the loudest frequency of the last video element is 1 kHz.
@@ -44,6 +45,33 @@ func TestConvertedLiveAudioPlays(t *testing.T) {
 			b.waitUntil(hearsBeep)
 		})
 	}
+}
+
+// Chromium publishes a tone in Opus, which is pushed to nginx-rtmp, and plays what is pulled back from there.
+func TestConvertedOpusReachesAPlatform(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	t.Parallel()
+	addr := proxytest.ClosedAddr(t)
+	proxytest.Start(t, harness.NginxRTMP(t, addr, 4096))
+	platform := "rtmp://" + addr + "/live/key"
+	_, base := startWebRTCNode(t, "-splitter.audio-conversions=1", "-push", "/in/cam="+platform)
+	_, back := startWebRTCNode(t, "-splitter.audio-conversions=0", "-source", "/back="+platform)
+	b := openTab(t, base+"/in/cam/publish", webrtcFlags...)
+	b.waitUntil("navigator.mediaDevices && document.readyState === 'complete'")
+	b.eval(`const open = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices);
+		navigator.mediaDevices.getUserMedia = async () => {
+			const camera = await open({video: {height: 180, frameRate: 10}}), context = new AudioContext();
+			const tone = window.tone = new OscillatorNode(context, {frequency: 1000});
+			tone.start();
+			camera.addTrack(tone.connect(context.createMediaStreamDestination()).stream.getTracks()[0]);
+			return camera;
+		}; true`, new(bool))
+	b.publish("camera")
+	proxytest.WaitFor(t, "the platform has AAC", func() bool {
+		ok, _ := harness.ResponseContains(back+"/back/index.m3u8", "200", "mp4a.40.2")
+		return ok
+	})
+	openTab(t, back+"/back/", webrtcFlags...).waitUntil(hearsBeep)
 }
 
 func TestPageSaysWhyLiveAudioIsNotConverted(t *testing.T) {

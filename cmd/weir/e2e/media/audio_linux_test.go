@@ -6,6 +6,7 @@ import (
 	"context"
 	"math"
 	"os/exec"
+	"path"
 	"regexp"
 	"strconv"
 	"strings"
@@ -110,6 +111,34 @@ func TestAudioIsConvertedOncePerCluster(t *testing.T) {
 	}
 	first.Upgrade()
 	wantLipSync(t, first.HTTP+"/in/tv/live.mp4", source)
+}
+
+func TestPushHasConvertedOrOriginalAudio(t *testing.T) {
+	t.Parallel()
+	nginx, weir := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
+	proxytest.Start(t, harness.NginxRTMP(t, nginx, 4096))
+	receiver := harness.StartNode(t, "-http=127.0.0.1:0", "-rtmp", weir, "-publish=/live/",
+		"-splitter.audio-conversions=0", "-admission.shed-cpu=0")
+	codecs := map[string]string{
+		nginx + "/live/a": "aac", nginx + "/live/b#audio=original": "pcm_alaw",
+		weir + "/live/c": "pcm_alaw", weir + "/live/d#audio=aac": "aac",
+	}
+	flags := []string{"-publish=/in/", "-splitter.audio-conversions=1", "-admission.shed-cpu=0"}
+	for target := range codecs {
+		flags = append(flags, "-push=/in/cam=rtmp://"+target)
+	}
+	n := harness.StartNode(t, flags...)
+	harness.PublishBeeps(t, "pcm_alaw -ar 8000"+overRTSP+"rtsp://"+n.Front.RTSPAddr().String()+"/in/cam")
+	for _, name := range []string{"c", "d"} {
+		awaitText(t, "http://"+receiver.Front.HTTPAddr().String()+"/live/"+name+"/snapshot.mp4", "200", "")
+	}
+	for target, codec := range codecs {
+		t.Run(path.Base(target), func(t *testing.T) {
+			t.Parallel()
+			url, _, _ := strings.Cut(target, "#")
+			t.Logf("%+.3f s", beepDelay(t, "rtmp://"+url, codec))
+		})
+	}
 }
 
 func TestAudioThatCannotBeConverted(t *testing.T) {
