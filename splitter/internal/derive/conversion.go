@@ -3,6 +3,7 @@ package derive
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -34,10 +35,7 @@ const (
 	maxRetryDelay = 16 * time.Second
 )
 
-var (
-	errHung = errors.New("no output for " + hangTimeout.String())
-	errSlow = errors.New("audio conversion is slower than real time and skips audio; the host may lack CPU time")
-)
+var errSlow = errors.New("audio conversion is slower than real time and skips audio; the host may lack CPU time")
 
 // A conversion produces one derived track of a flow, once for all outputs.
 type conversion struct {
@@ -159,7 +157,9 @@ func (c *conversion) hasFailed() bool { return c.failure != nil && time.Now().Be
 func (c *conversion) Await(ctx context.Context, p *media.Promise) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.want(requestTTL)
+	if !c.isAbandoned() {
+		c.want(requestTTL)
+	}
 	for c.isRunning && p.Index >= c.settled {
 		if c.hasFailed() {
 			return ffmpeg.Refusal(c.failure)
@@ -174,6 +174,9 @@ func (c *conversion) Await(ctx context.Context, p *media.Promise) error {
 	}
 	return nil
 }
+
+// isAbandoned reports whether the conversion runs without a reader, as when a ladder has changed its supplier.
+func (c *conversion) isAbandoned() bool { return c.isRunning && c.users == 1 }
 
 func (c *conversion) isPaused() bool { return time.Since(c.arrivedAt) > pauseTimeout }
 
@@ -259,8 +262,8 @@ func (c *conversion) attempt(edge owner, produce func(context.Context) error) (w
 		switch {
 		case hasMoved || !c.isWanted():
 			cancel(nil)
-		case time.Since(aliveAt) >= hangTimeout:
-			cancel(errHung)
+		case time.Since(aliveAt) >= c.outputTimeout():
+			cancel(fmt.Errorf("no output for %v", c.outputTimeout()))
 		case !c.lastOutput.IsZero() && trend.isFallingBehind(c.lag()):
 			cancel(errSlow)
 		}
@@ -269,6 +272,14 @@ func (c *conversion) attempt(edge owner, produce func(context.Context) error) (w
 	}
 	producer.Wait()
 	return c.lastOutput.Sub(c.firstOutput) >= stablePeriod, context.Cause(ctx)
+}
+
+// outputTimeout returns how long the attempt may go without output.
+func (c *conversion) outputTimeout() time.Duration {
+	if c.firstOutput.IsZero() {
+		return hangTimeout + c.feed.Converters().StartDelay()
+	}
+	return hangTimeout
 }
 
 // A lagTrend distinguishes a slow conversion from one that works off a backlog.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"net/http/httptest"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -275,6 +276,40 @@ func TestAnotherEdgeFollowsItsOwnTimeline(t *testing.T) {
 		other.failOver(700 * time.Millisecond) // a gap that the owner's timeline lacks
 		play(time.Second, owner, other)
 		other.wantSync(t, &listener, time.Second)
+	})
+}
+
+func TestProcessEndsSoonAfterItsLastReader(t *testing.T) {
+	withFake(t, func(t *testing.T, s *station, p *fakeFFmpeg) {
+		r := Open(s.Feed, s.Flow, &s.track, Promised)
+		play(time.Second, s)
+		promise := lastPromise(r)
+		proxytest.Must(t, promise.Promiser.Await(t.Context(), promise))
+		r.Close()
+		proxytest.Must(t, promise.Promiser.Await(t.Context(), promise))
+		play(listenerTTL+time.Second, s)
+		if p.running.Load() != 0 {
+			t.Error("the process is still running")
+		}
+	})
+}
+
+func TestStartMayTakeLongerAmongManyProcesses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p fakeFFmpeg
+		others := 3 * runtime.GOMAXPROCS(0)
+		s := newStation(t, ffmpeg.NewPool(p.run, others+1, nil))
+		for range others {
+			s.Converters().Reserve(t.Context())
+		}
+		p.hangs.Store(true)
+		s.open(t, Converted)
+		play(hangTimeout+2*time.Second, s)
+		proxytest.Must(t, Err(s.Feed, &s.track))
+		play(2*time.Second, s)
+		if err := Err(s.Feed, &s.track); !errors.Is(err, ffmpeg.ErrFailed) {
+			t.Errorf("a hang is reported as %v", err)
+		}
 	})
 }
 

@@ -51,6 +51,9 @@ func (r *Reader) count(delta int) {
 		c.listeners += delta
 		c.want(listenerTTL)
 	}
+	if c.isAbandoned() {
+		c.wantedUntil = time.Now().Add(listenerTTL)
+	}
 }
 
 // Update reads the flow's new packets. Only a running conversion does that itself.

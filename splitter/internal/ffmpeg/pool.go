@@ -30,7 +30,8 @@ const (
 	// FailureTTL is how long a stream or file is offered without converted audio after ffmpeg has failed on it.
 	FailureTTL = 30 * time.Second
 	// slotTimeout is how long Reserve waits for another process to end.
-	slotTimeout = time.Second
+	slotTimeout   = time.Second
+	maxStartDelay = 8 * time.Second
 )
 
 // defaultLimit returns the number of conversions that take at most half of the host's cores, at 5% of one each, and a
@@ -84,6 +85,15 @@ func (p *Pool) Err() error {
 		return ErrLimit
 	}
 	return nil
+}
+
+// StartDelay returns how much longer a process may take to start because of the others: a second for each that shares
+// its core. Loading ffmpeg and working off a backlog take far more CPU time than keeping up.
+func (p *Pool) StartDelay() time.Duration {
+	if p == nil {
+		return 0
+	}
+	return min(time.Duration(max(len(p.slots)-1, 0)/runtime.GOMAXPROCS(0))*time.Second, maxStartDelay)
 }
 
 // Reserve takes a slot, in which the caller may run one job at a time until it calls release. It waits briefly for
