@@ -45,3 +45,84 @@ func (s *playlistSnapshot) awaitDerived(ctx context.Context, r rendition, kind s
 	}
 	return nil
 }
+
+// A derivedFunc may change the samples that the parts of a segment have of a derived track. original has the samples of
+// source in that segment and its neighbors. No run is empty.
+type derivedFunc = func(parts []mp4.TrackRun, source *mp4.InitSegment, original []mp4.TrackRun)
+
+// EachDerived calls f for each segment and derived track whose original is in the window. m must be a result of Read
+// that is not in use yet.
+func (m *Muxer) EachDerived(f derivedFunc) {
+	for _, member := range m.withLadder() {
+		all := member.segments[:len(member.segments)-1]
+		for i := range all {
+			all[i].eachDerived(all[max(i-1, 0):min(i+2, len(all))], f)
+		}
+	}
+}
+
+func (g *segment) eachDerived(around []segment, f derivedFunc) {
+	if g.program == nil {
+		return
+	}
+	for track, t := range g.program.Tracks {
+		if !t.IsDerived || t.IsMuxed {
+			continue
+		}
+		source, _ := g.originalOf(t.Key)
+		parts := g.partRuns(track)
+		if source == nil || parts == nil {
+			continue
+		}
+		var original []mp4.TrackRun
+		for i := range around {
+			init, runs := around[i].originalOf(t.Key)
+			if init != nil && slices.Equal(init.Bytes, source.Bytes) {
+				original = append(original, runs...)
+			}
+		}
+		before := memorySize(parts)
+		f(parts, source, original)
+		g.extraSize += memorySize(parts) - before
+	}
+	*g.derived = segmentFormatCache{} // it has copies of the samples
+}
+
+// originalOf returns the audio from which a track is derived, or nil if the segment lacks it.
+func (g *segment) originalOf(key string) (*mp4.InitSegment, []mp4.TrackRun) {
+	t, _ := g.track(rendition(key))
+	if t == nil || g.isGap {
+		return nil, nil
+	}
+	isOriginal := func(o mp4.ProgramTrack) bool { return o.ID == t.OriginalID() }
+	if i := slices.IndexFunc(g.program.Tracks, isOriginal); i >= 0 {
+		return g.program.Tracks[i].Init, g.partRuns(i)
+	}
+	last := len(g.init.Configs()) - 1
+	if t.IsOnRequest && g.init.Configs()[last].Kind == t.Kind { // a program does not list the only original
+		return g.init.Track(last), appendRun(nil, g.tracks()[last])
+	}
+	return nil, nil
+}
+
+func (g *segment) partRuns(track int) (runs []mp4.TrackRun) {
+	for i := range g.parts {
+		runs = appendRun(runs, g.audioOf(&g.parts[i], track))
+	}
+	return runs
+}
+
+func memorySize(runs []mp4.TrackRun) (size int64) {
+	for i := range runs {
+		size += runs[i].MemorySize()
+	}
+	return size
+}
+
+// appendRun appends a run unless it is empty.
+func appendRun(runs []mp4.TrackRun, r mp4.TrackRun) []mp4.TrackRun {
+	if samples, _ := r.Size(); samples == 0 {
+		return runs
+	}
+	return append(runs, r)
+}

@@ -156,16 +156,21 @@ const maxWireMuxer = 32 << 20
 
 // WriteTo encodes a sealed muxer for Read, with all of its ladder.
 func (m *Muxer) WriteTo(w io.Writer) (total int64, err error) {
-	all := []*Muxer{m}
-	if m.ladder != nil {
-		all = m.ladder.Members()
-	}
+	all := m.withLadder()
 	for i := 0; i < len(all) && err == nil; i++ {
 		var n int64
 		n, err = all[i].write(w, len(all)-1-i)
 		total += n
 	}
 	return total, err
+}
+
+// withLadder returns the muxers of m's ladder, or else m.
+func (m *Muxer) withLadder() []*Muxer {
+	if m.ladder != nil {
+		return m.ladder.Members()
+	}
+	return []*Muxer{m}
 }
 
 func (m *Muxer) write(w io.Writer, followers int) (int64, error) {

@@ -208,6 +208,17 @@ func (r *TrackRun) Stretch(c *TrackConfig, dates wallclock.Span) {
 // maxAudioCopies bounds the size of stretched audio.
 const maxAudioCopies = 8
 
+// ReplaceSilence gives each silent sample of derived audio the promise for its DTS, also in copies of the run.
+func (r *TrackRun) ReplaceSilence(promise func(dts int64) *media.Promise) {
+	dts := r.dts
+	for i, x := range r.samples {
+		if slices.Equal(x.data, SilentStereo) {
+			r.samples[i].promise = promise(dts)
+		}
+		dts += int64(x.duration)
+	}
+}
+
 // Await waits until derived audio has been converted. Fragment has silence for any that has not.
 func (r *TrackRun) Await(ctx context.Context) error {
 	var done media.Promiser // in a ladder, there is one for each supplier

@@ -14,9 +14,12 @@ import (
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/ffmpeg"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/mp4"
 )
 
 // feedWith returns a feed with the given tracks, and the number of processes that it has started.
@@ -75,21 +78,65 @@ func sendAudio(c *proxytest.Camera, n int, interval time.Duration, ticks uint32,
 	}
 }
 
+func packageHLS(t *testing.T, f *live.Feed, send func()) *hls.Muxer {
+	member := ElementaryStage(f).Join(MP4.Of(f))
+	t.Cleanup(member.Leave)
+	packager, err := NewProgramPackager(f, member.Stage.Tracks())
+	proxytest.Must(t, err)
+	muxer, first := hls.New(hls.Options{}), packager.Newest()
+	t.Cleanup(member.Attach(packager, (*flow.Flow).NewHistoryReader))
+	send()
+	synctest.Wait()
+	for fragment := first.After(); fragment != nil; fragment = fragment.After() {
+		muxer.Add(fragment)
+	}
+	return muxer
+}
+
+func TestInheritedSegmentsAreConvertedOnRequest(t *testing.T) {
+	f := func(output, want []byte, tracks ...media.Track) {
+		synctest.Test(t, func(t *testing.T) {
+			feed, camera, _ := feedWith(t, 1, tracks...)
+			var wire, input bytes.Buffer
+			old := packageHLS(t, feed, func() { sendAudio(camera, 350, 20*time.Millisecond, 960, []byte("\xf8tone")) })
+			old.Seal()
+			old.WriteTo(&wire)
+			m, err := hls.Read(&wire, hls.Options{})
+			proxytest.Must(t, err)
+			program := func(ctx context.Context, j ffmpeg.Job) error {
+				j.Input(ctx, &input)
+				_, err := j.Output.Write(bytes.Repeat(output, 400))
+				return err
+			}
+			m.EachDerived(segmentaudio.New(ffmpeg.NewPool(program, 1, nil), feed.Log).Inherit(feed.Path))
+			all, _, err := m.Segments(t.Context())
+			if err != nil || input.Len() > 0 {
+				t.Fatalf("%v; %d bytes converted without a request", err, input.Len())
+			}
+			run := all[0].ProgramTracks()[all[0].Program.Track("audio-aac")]
+			proxytest.Must(t, run.Await(t.Context()))
+			n, _ := run.Size()
+			if n == 0 || !bytes.HasSuffix(bytes.Join(run.Fragment(0, 0), nil), bytes.Repeat(want, n)) {
+				t.Errorf("%d tracks: not all %d frames are %q", len(tracks), n, want)
+			}
+			if !bytes.Contains(input.Bytes(), []byte("tone")) {
+				t.Errorf("%d tracks: ffmpeg has not got the original", len(tracks))
+			}
+		})
+	}
+	adts, _ := codec.ADTSOf([]byte{0x11, 0x90})
+	aac, opus, german := []byte("converted"), media.OpusTrack(nil), media.OpusTrack(nil)
+	german.Language = "de"
+	f(adts.AppendFrame(nil, aac), aac, opus)
+	f(adts.AppendFrame(nil, aac), aac, opus, german)
+	f(nil, mp4.SilentStereo, opus)
+}
+
 func TestPlayableAudioKeepsItsPlaylist(t *testing.T) {
 	index := func(limit int, name string) (text string) {
 		synctest.Test(t, func(t *testing.T) {
 			f, camera, starts := feedWith(t, limit, media.OpusTrack(nil))
-			member := ElementaryStage(f).Join(MP4.Of(f))
-			defer member.Leave()
-			packager, err := NewProgramPackager(f, member.Stage.Tracks())
-			proxytest.Must(t, err)
-			muxer, first := hls.New(hls.Options{}), packager.Newest()
-			defer member.Attach(packager, (*flow.Flow).NewHistoryReader)()
-			sendAudio(camera, 350, 20*time.Millisecond, 960, []byte{0xf8, 1})
-			synctest.Wait()
-			for fragment := first.After(); fragment != nil; fragment = fragment.After() {
-				muxer.Add(fragment)
-			}
+			muxer := packageHLS(t, f, func() { sendAudio(camera, 350, 20*time.Millisecond, 960, []byte{0xf8, 1}) })
 			a, err := muxer.Index(t.Context(), name)
 			proxytest.Must(t, err)
 			text = string(a.Pieces[0])

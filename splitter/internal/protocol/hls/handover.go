@@ -344,6 +344,7 @@ func (o *feedOutput) fetchWindows(ctx context.Context, edge, header string) (all
 		if err != nil {
 			return all, err
 		}
+		m.EachDerived(o.cfg.converter.Inherit(o.feed.Path))
 		all = append(all, m)
 	}
 	return all, nil

@@ -35,9 +35,8 @@ var flussonicName = regexp.MustCompile(`^(?:(?:archive-([^-]+)|(?:index|video)-(
 // A pastServer serves the time-shift windows as HLS and DASH. It needs no feed.
 type pastServer struct {
 	*Config
-	texts     *loadcache.Cache[*sharedText]
-	media     *loadcache.Cache[*hls.Response]
-	converter *segmentaudio.Converter
+	texts *loadcache.Cache[*sharedText]
+	media *loadcache.Cache[*hls.Response]
 }
 
 // A sharedText is a playlist or MPD, which may list hours. It is rendered and compressed once per segment.

@@ -79,8 +79,9 @@ type Config struct {
 	Linger time.Duration // how long packaging continues after the last player
 
 	// What the outputs share. Register sets it.
-	ts      tsCache
-	watched *sync.Map // by live.StreamKey: the last *feedOutput with a backend, also for a while after its end
+	ts        tsCache
+	converter *segmentaudio.Converter
+	watched   *sync.Map // by live.StreamKey: the last *feedOutput with a backend, also for a while after its end
 }
 
 type server struct {
@@ -95,13 +96,13 @@ const maxContinuities = 4096
 // Register adds the routes of HLS and DASH. The function that it returns records the time-shifted streams.
 func Register(cfg Config) (record func(context.Context)) {
 	cfg.ts, cfg.watched = tsCache{loadcache.New[*tsFile](maxTSBytes, cfg.Log)}, &sync.Map{}
+	cfg.converter = segmentaudio.New(cfg.Feeds.Converters(), cfg.Log)
 	s := &server{Config: cfg}
 	s.past = pastServer{
 		Config: &s.Config, texts: loadcache.New[*sharedText](maxSharedTextBytes, cfg.Log),
-		media:     loadcache.New[*hls.Response](maxPastMediaBytes, cfg.Log),
-		converter: segmentaudio.New(cfg.Feeds.Converters(), cfg.Log),
+		media: loadcache.New[*hls.Response](maxPastMediaBytes, cfg.Log),
 	}
-	cfg.Feeds.States.Alerts.Add(s.past.converter.Alerts)
+	cfg.Feeds.States.Alerts.Add(cfg.converter.Alerts)
 	s.past.register()
 	kept, _ := lru.New[live.StreamKey, hls.PlaylistContinuity](maxContinuities) // fails only for a size below 1
 	s.outputs.New = func(f *live.Feed) *feedOutput { return newFeedOutput(f, &s.Config, kept) }
