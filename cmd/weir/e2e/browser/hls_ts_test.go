@@ -3,6 +3,7 @@
 package browser
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"os/exec"
@@ -30,6 +31,26 @@ func (s *playedSignal) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// playWithMPV measures the audio in a filter, because --ao=pcm hangs after a timestamp jump of over 5 s.
+func playWithMPV(t *testing.T, url string) *playedSignal {
+	const key, frameSamples = "lavfi.astats.1.DC_offset", 1024
+	lines := bufio.NewScanner(outputOf(t, nil, "mpv", "--no-config", "--really-quiet", "--vo=null", "--ao=null",
+		"--af=lavfi=[astats=metadata=1:reset=1,ametadata=print:key="+key+":direct=1:file=-]", url))
+	s := &playedSignal{}
+	go func() { // it ends with the player
+		for lines.Scan() {
+			var level float64
+			fmt.Sscanf(lines.Text(), key+"=%g", &level) //nolint:errcheck // other lines count as silence
+			if level < -0.25 {
+				s.low.Add(frameSamples)
+			} else if level > 0.25 {
+				s.high.Add(frameSamples)
+			}
+		}
+	}()
+	return s
+}
+
 // VLC, mpv, ffmpeg and hls.js play ts.m3u8 with audio through an encoder's reconnect. The first encoder sends a
 // negative level, and the second a positive one.
 func TestPlayersPlayTSThroughAReconnect(t *testing.T) {
@@ -49,12 +70,10 @@ func TestPlayersPlayTSThroughAReconnect(t *testing.T) {
 		ok, _ := harness.ResponseContains(url, "200", "#EXTM3U")
 		return ok
 	})
-	heard := map[string]*playedSignal{}
+	heard := map[string]*playedSignal{"mpv": playWithMPV(t, url)}
 	for name, args := range map[string][]string{
 		"VLC": vlcCommand(url, "--vout=dummy", "--aout=afile", "--audiofile-file=-", "--audiofile-format=u8",
 			"--no-audiofile-wav"),
-		"mpv": strings.Fields("mpv --no-config --really-quiet --vo=null --ao=pcm --ao-pcm-file=/dev/stdout " +
-			"--audio-format=u8 " + url),
 		"ffmpeg": strings.Fields("ffmpeg -nostdin -v error -i " + url + " -f u8 - -f null -"),
 	} {
 		heard[name] = &playedSignal{}
