@@ -29,7 +29,11 @@ func beepDelay(t *testing.T, url, codec string) float64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
-	args := "-nostdin -analyzeduration 500000 -i " + url +
+	probe := "500k"
+	if strings.HasPrefix(url, "rtmp:") {
+		probe = "2M" // nginx-rtmp sends no video before the next keyframe
+	}
+	args := "-nostdin -analyzeduration " + probe + " -i " + url +
 		" -t 5 -map 0:v:0 -map 0:a:0 -vf blackdetect=0.2 -af silencedetect=-40dB:0.2 -f null -"
 	out, err := exec.CommandContext(ctx, "ffmpeg", strings.Fields(args)...).CombinedOutput()
 	times := map[string][]float64{}
