@@ -34,13 +34,17 @@ func (s *playedSignal) Write(b []byte) (int, error) {
 // playWithMPV measures the audio in a filter, because --ao=pcm hangs after a timestamp jump of over 5 s.
 func playWithMPV(t *testing.T, url string) *playedSignal {
 	const key, frameSamples = "lavfi.astats.1.DC_offset", 1024
-	lines := bufio.NewScanner(outputOf(t, nil, "mpv", "--no-config", "--really-quiet", "--vo=null", "--ao=null",
+	lines := bufio.NewReader(outputOf(t, nil, "mpv", "--no-config", "--really-quiet", "--vo=null", "--ao=null",
 		"--af=lavfi=[astats=metadata=1:reset=1,ametadata=print:key="+key+":direct=1:file=-]", url))
 	s := &playedSignal{}
 	go func() { // it ends with the player
-		for lines.Scan() {
+		for {
+			line, err := lines.ReadString('\n')
+			if err != nil {
+				return
+			}
 			var level float64
-			fmt.Sscanf(lines.Text(), key+"=%g", &level) //nolint:errcheck // other lines count as silence
+			fmt.Sscanf(line, key+"=%g", &level) //nolint:errcheck // other lines count as silence
 			if level < -0.25 {
 				s.low.Add(frameSamples)
 			} else if level > 0.25 {
