@@ -183,7 +183,8 @@ func (s *Store) flush() (err error) {
 		return err
 	}
 	if s.awaitsLock() {
-		if s.lock, err = s.inherited.Lock(s.name(lockFile), filelock.Lock); err != nil {
+		s.lock, err = s.inherited.Lock(s.name(lockFile), filelock.Lock)
+		if err != nil {
 			return err
 		}
 	}
