@@ -66,6 +66,9 @@ type trackReader struct {
 	video *VideoDepacketizer
 	audio *AudioDepacketizer
 	jpeg  *rtpjpeg.Depacketizer
+
+	raw       *media.RawAudio
+	rawParams *media.AudioParams
 }
 
 // NewReader returns a reader with one sink.
@@ -88,6 +91,9 @@ func (r *Reader) addTrack(track media.Track, sink Sink) *trackReader {
 	t.video, t.audio = newVideoDepacketizer(&track), newAudioDepacketizer(&track)
 	if track.Codec == media.JPEG {
 		t.jpeg = &rtpjpeg.Depacketizer{}
+	}
+	if raw := media.RawAudioOf(&track); raw != nil {
+		t.raw, t.rawParams = raw, &media.AudioParams{Codec: track.Codec, Channels: raw.Channels}
 	}
 	if t.video != nil {
 		r.useClock(t)
@@ -150,6 +156,10 @@ func (r *Reader) depacketize(t *trackReader, pkt []byte) {
 		r.pushVideo(t, pkt)
 	case t.audio != nil:
 		t.audio.Depacketize(pkt, func(data []byte, ts uint32, ticks int) { r.emit(t, data, ts, ticks) })
+	case t.raw != nil:
+		if ticks := t.Ticks(t.raw.Duration(rtp.Payload(pkt))); ticks > 0 {
+			r.emit(t, t.raw.Frame(rtp.Payload(pkt)), rtp.Timestamp(pkt), int(ticks))
+		}
 	case t.jpeg != nil:
 		r.emit(t, t.jpeg.Depacketize(pkt), rtp.Timestamp(pkt), 0)
 	case t.Codec.IsSparse():
@@ -194,9 +204,12 @@ func (r *Reader) emit(t *trackReader, data []byte, ts uint32, ticks int) {
 		return
 	}
 	pts := r.src.PTS(ts, t.ID)
-	r.frame = media.Frame{Data: data, PTS: pts, DTS: pts, IsKey: true}
+	r.frame = media.Frame{Data: data, PTS: pts, DTS: pts, IsKey: true, Audio: t.rawParams}
 	if t.audio != nil {
-		r.frame.Duration, r.frame.Audio = media.Time(int64(ticks), t.ClockRate), t.audio.Params()
+		r.frame.Audio = t.audio.Params()
+	}
+	if ticks > 0 {
+		r.frame.Duration = t.Time(int64(ticks))
 	}
 	t.write(&r.frame)
 	r.frame.Data = nil // it may be part of the ring

@@ -66,7 +66,7 @@ func (g *segment) eachDerived(around []segment, f derivedFunc) {
 		return
 	}
 	for track, t := range g.program.Tracks {
-		if !t.IsDerived || t.IsMuxed {
+		if !t.IsDerived {
 			continue
 		}
 		source, _ := g.originalOf(t.Key)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 )
@@ -155,7 +156,9 @@ func (s *playlistSnapshot) renditions() (all []rendition) {
 		all = append(all, g.variant(audio))
 	}
 	for _, t := range slices.Concat(audio, subtitles) {
-		all = append(all, rendition(t.Key))
+		if !manifest.IsUnlisted(t.Init) {
+			all = append(all, rendition(t.Key))
+		}
 	}
 	return all
 }

@@ -3,9 +3,6 @@ package mp4
 import (
 	"time"
 
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/audioentry"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 )
 
@@ -27,10 +24,13 @@ type alternateAudio struct {
 	lastFrame time.Duration // its PTS
 }
 
-// newAlternateFormat is newAudioFormat for players that choose among codecs.
+// newAlternateFormat is newAudioFormat for players that choose among codecs, and for the originals of derived tracks.
 func newAlternateFormat(t *media.Track) *audioFormat {
+	if raw := media.RawAudioOf(t); raw != nil {
+		return newPlainFormat(t).raw(raw)
+	}
 	if t.Codec == media.AC3 || t.Codec == media.EAC3 {
-		return newRawFormat(t)
+		return newPlainFormat(t)
 	}
 	return newAudioFormat(t)
 }
@@ -48,21 +48,10 @@ func (a *alternateAudio) describe(c TrackConfig) { a.entry.Init = InitSegmentOf(
 
 // describeFrame derives the init segment from the first frame.
 func (a *alternateAudio) describeFrame(frame []byte) {
-	switch a.params.Codec {
-	case media.AAC:
+	if a.isDescribedByFrames() {
+		a.entry.Init = a.initOf(frame, a.isPacked)
+	} else {
 		a.describe(a.aac().TrackConfig)
-	case media.MPEGAudio:
-		if h, ok := frames.MPEGHeader(frame); ok {
-			a.describe(*mpegAudioConfig(&h, a.track.ClockRate))
-			if a.isPacked {
-				a.entry.Init.Layer = h.Layer
-			}
-		}
-	default:
-		if h, ok := codec.ParseAC3(frame); ok {
-			entry := audioentry.AC3(frame)
-			a.describe(a.setConfig(entry.Type(), h.Channels(), entry).TrackConfig)
-		}
 	}
 }
 

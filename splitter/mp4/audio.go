@@ -65,9 +65,7 @@ func (a *audioTrack) start(pts time.Duration) {
 func (p *Packager) writeAudio(f *media.Frame) {
 	a := p.audio
 	a.params, a.arrived = f.Audio, true
-	if a.params.Codec == media.MPEGAudio {
-		p.updateMPEGInit(f.Data)
-	} else if !p.followAACConfig() {
+	if !p.followFormat(f.Data) {
 		return
 	}
 	ticks := a.track.Ticks(f.Duration)
@@ -255,16 +253,19 @@ func (a *audioTrack) take(runs []sampleRun, track, n int) []sampleRun {
 	return runs
 }
 
-// updateMPEGInit builds a new init segment if an MPEG audio frame has a new layer or sample rate. The SDP gives
-// neither.
-func (p *Packager) updateMPEGInit(frame []byte) {
-	h, ok := frames.MPEGHeader(frame)
-	if !ok || p.init != nil && p.init.Layer == h.Layer && p.init.configs[0].SampleRate == h.Rate {
-		return
+// followFormat updates the init segment for an audio frame, and reports whether that can be stored. MPEG audio gets a
+// new one with a new layer or sample rate.
+func (p *Packager) followFormat(frame []byte) (fits bool) {
+	if !p.audio.isDescribedByFrames() {
+		return p.followAACConfig()
 	}
-	p.publishAudio()
-	p.init = InitSegmentOf(mpegAudioConfig(&h, p.audio.track.ClockRate))
-	p.init.Layer = h.Layer
+	h, isMPEG := frames.MPEGHeader(frame)
+	hasChanged := func() bool { return p.init.Layer != h.Layer || p.init.configs[0].SampleRate != h.Rate }
+	if p.init == nil || isMPEG && hasChanged() {
+		p.publishAudio()
+		p.init = p.audio.initOf(frame, true)
+	}
+	return p.init != nil
 }
 
 // mpegAudioConfig returns the track configuration for MPEG audio.

@@ -35,8 +35,8 @@ type audioFormat struct {
 	isLayoutNew          bool             // decoders may not know the layout of the next frame
 }
 
-// newRawFormat returns a format without a sample entry, whose samples are the frames.
-func newRawFormat(t *media.Track) *audioFormat {
+// newPlainFormat returns a format without a sample entry, whose samples are the frames.
+func newPlainFormat(t *media.Track) *audioFormat {
 	v := &audioFormat{track: *t, params: frames.AudioParamsOf(t)}
 	v.pack = v.clone
 	return v
@@ -55,12 +55,12 @@ func (v *audioFormat) clone(frame []byte) []byte {
 
 // newAudioFormat returns the MP4 format of an audio track, or nil if browsers do not play its codec in an MP4.
 func newAudioFormat(t *media.Track) *audioFormat {
-	v := newRawFormat(t)
+	v := newPlainFormat(t)
 	if v.params == nil {
 		return nil
 	}
 	switch v.params.Codec {
-	case media.MPEGAudio: // see updateMPEGInit
+	case media.MPEGAudio: // see initOf
 		return v
 	case media.AAC:
 		return v.aac()
@@ -139,4 +139,38 @@ func (v *audioFormat) g711(decode func([]byte) []byte) *audioFormat {
 	v.pack = func(frame []byte) []byte { return pack(decode(frame)) }
 	v.silence = func() ([]byte, int) { return pack(make([]byte, 2*channels*(rate/50))), rate / 50 }
 	return v.setConfig("fLaC", channels, audioentry.FLAC(flacStreamInfo(rate, channels), rate, channels))
+}
+
+// rawCodecString is the codec string of raw audio. No manifest has it, except at edges of earlier releases. Those know
+// that browsers lack this private object type, and also offer the video alone.
+const rawCodecString = "mp4a.DD"
+
+func (v *audioFormat) raw(r *media.RawAudio) *audioFormat {
+	samples := r.Rate / 50 &^ 7 // in whole bytes
+	silent := bytes.Repeat([]byte{r.Silence}, samples*r.Channels*r.Bits/8)
+	v.silence = func() ([]byte, int) { return silent, int(v.track.Ticks(r.Duration(silent))) }
+	v.params = &media.AudioParams{Codec: v.track.Codec, Channels: r.Channels}
+	return v.setConfig(rawCodecString, r.Channels, audioentry.Raw(r))
+}
+
+// isDescribedByFrames reports whether the SDP lacks what the sample entry needs; see initOf.
+func (v *audioFormat) isDescribedByFrames() bool {
+	return media.Is(media.MPEGAudio, media.AC3, media.EAC3)(&v.track)
+}
+
+// initOf returns the init segment for a frame of MPEG audio, AC-3 or E-AC-3, or nil if that is invalid. With isPacked,
+// it has InitSegment.Layer.
+func (v *audioFormat) initOf(frame []byte, isPacked bool) (init *InitSegment) {
+	if v.params.Codec != media.MPEGAudio {
+		if h, ok := codec.ParseAC3(frame); ok {
+			entry := audioentry.AC3(frame)
+			init = InitSegmentOf(new(v.setConfig(entry.Type(), h.Channels(), entry).TrackConfig))
+		}
+	} else if h, ok := frames.MPEGHeader(frame); ok {
+		init = InitSegmentOf(mpegAudioConfig(&h, v.track.ClockRate))
+		if isPacked {
+			init.Layer = h.Layer
+		}
+	}
+	return init
 }

@@ -51,20 +51,27 @@ type Packager struct {
 }
 
 // NewPackager returns a packager for a flow with the given tracks.
-func NewPackager(tracks []media.Track) (*Packager, error) {
+func NewPackager(tracks []media.Track) (*Packager, error) { return newPackager(tracks, nil) }
+
+// newPackager muxes lastResort, which may be nil, if none of the tracks is supported.
+func newPackager(tracks []media.Track, lastResort *media.Track) (*Packager, error) {
 	p := &Packager{tail: &Fragment{Link: chain.New[Fragment]()}}
 	p.tracker = backlog.New(p.tail, (*Fragment).position, (*Fragment).Relink)
 	if t := media.Select(tracks, media.Video, media.Is(media.H264, media.H265, media.AV1, media.VP9)); t != nil {
 		p.video = &videoTrack{Track: *t}
 	}
 	p.audio = selectAudio(tracks, p.video != nil)
+	if p.video == nil && p.audio == nil {
+		if lastResort == nil {
+			return nil, ErrTracks
+		}
+		p.audio = &audioTrack{audioFormat: newAlternateFormat(lastResort)}
+	}
 	switch {
-	case p.video == nil && p.audio == nil:
-		return nil, ErrTracks
 	case p.video == nil:
 		p.omitted = media.Select(tracks, media.Video, media.Any)
 		p.audio.start(0)
-		if p.audio.params.Codec != media.MPEGAudio {
+		if !p.audio.isDescribedByFrames() {
 			p.init = InitSegmentOf(new(p.audio.TrackConfig))
 		}
 	case p.audio == nil:

@@ -36,7 +36,7 @@ type ProgramTrack struct {
 // IsOffered reports whether new players get a derived track as further audio.
 func (t *ProgramTrack) IsOffered(wantsAAC bool) bool {
 	isUnwanted := t.IsOnRequest && !wantsAAC
-	if t.IsMuxed || t.IsAbsent || isUnwanted {
+	if t.IsAbsent || isUnwanted {
 		return false
 	}
 	return t.promiser == nil || t.promiser.Err() == nil
@@ -87,13 +87,11 @@ type programWriter struct {
 	scanner  codec.CaptionScanner
 }
 
-// NewProgramPackager returns a packager whose fragments also have a Program, for HLS and DASH. Derived audio is in
-// their bytes only if nothing else can be.
+// NewProgramPackager returns a packager whose fragments also have a Program, for HLS and DASH. Derived audio is never
+// in their bytes, so its frames may have a promise instead of their data.
 func NewProgramPackager(tracks []media.Track) (*Packager, error) {
-	p, err := NewPackager(originals(tracks))
-	if err != nil {
-		p, err = NewPackager(tracks)
-	}
+	canSetPace := func(t *media.Track) bool { return hasDerived(t, tracks) && newAlternateFormat(t) != nil }
+	p, err := newPackager(originals(tracks), media.Select(tracks, media.Audio, canSetPace))
 	if err != nil {
 		return nil, err
 	}
@@ -109,10 +107,12 @@ func originals(tracks []media.Track) []media.Track {
 	return slices.DeleteFunc(slices.Clone(tracks), func(t media.Track) bool { return t.IsDerived })
 }
 
-// TakesPromises reports whether the frames of a derived track may have a promise instead of their data.
-func (p *Packager) TakesPromises(track int) bool {
-	return p.program != nil && p.program.indexOf(track) >= 0
+func hasDerived(t *media.Track, all []media.Track) bool {
+	return slices.ContainsFunc(all, func(o media.Track) bool { return o.IsDerived && o.OriginalID() == t.ID })
 }
+
+// TakesPromises reports whether the frames of derived tracks may have a promise instead of their data.
+func (p *Packager) TakesPromises() bool { return p.program != nil }
 
 // isOnRequest returns ProgramTrack.IsOnRequest for one of all tracks.
 func isOnRequest(t *media.Track, all []media.Track) bool {
@@ -128,7 +128,10 @@ func (p *Packager) AddTracks(all []media.Track) (added []media.Track) {
 		return nil
 	}
 	isMuxed := func(t *media.Track) bool { return p.audio != nil && t.ID == p.audio.track.ID }
-	isFurther := func(t media.Track) bool { return !isMuxed(&t) && newAlternateFormat(&t) != nil }
+	isFurther := func(t media.Track) bool {
+		isUseful := media.RawAudioOf(&t) == nil || hasDerived(&t, all)
+		return isUseful && !isMuxed(&t) && newAlternateFormat(&t) != nil
+	}
 	hasFurther := slices.ContainsFunc(all, func(t media.Track) bool { return isFurther(t) && !isOnRequest(&t, all) })
 	for i, key := range media.Keys(all) {
 		w.relabel(&all[i])

@@ -339,9 +339,3 @@ func TestStrayFormatsStartNoProcess(t *testing.T) {
 		}
 	}
 }
-
-func TestG726IsRepacked(t *testing.T) {
-	if got := toMSBFirst([]byte{0b11_010_001, 0b0_101_100_0, 0b000_111_11}, 3); string(got) != "\x29\xcb\xb8" {
-		t.Errorf("the samples 1 to 7 and 0 are %08b", got)
-	}
-}

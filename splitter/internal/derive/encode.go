@@ -98,7 +98,7 @@ func (p *process) writeInput(ctx context.Context, w io.Writer) {
 			if p.isComplete {
 				break
 			}
-			b, p.position = p.format.appendFrame(b, f.data, f.start-p.zero), f.end
+			b, p.position = appendFrame(b, f.data, f.start-p.zero), f.end
 		}
 		if _, err := w.Write(b); err != nil {
 			return

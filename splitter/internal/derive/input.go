@@ -19,42 +19,20 @@ import (
 type inputFormat struct {
 	codecID, codecPrivate string
 	rate, channels        int
-	sampleCodec
+	bits                  int    // per sample, if that is fixed
+	waveFormat            uint16 // see media.RawAudio
 }
 
-// A sampleCodec is an encoding whose payloads are just samples (RFC 3551 §4.3).
-type sampleCodec struct {
-	bits       int    // per sample
-	waveFormat uint16 // the tag in WAVEFORMATEX, or 0 for big-endian PCM
-	isLSBFirst bool   // G.726 as in RFC 3551 §4.5.4; WAVE has the order of AAL2
-}
-
-const g722 media.Codec = "G722"
-
-var sampleCodecs = map[media.Codec]sampleCodec{
-	"L8": {bits: 8}, "L16": {bits: 16}, "L24": {bits: 24},
-	media.Alaw: {8, 6, false}, media.Mulaw: {8, 7, false}, g722: {4, 0x28f, false},
-	"G726-16": {2, 0x45, true}, "AAL2-G726-16": {2, 0x45, false},
-	"G726-24": {3, 0x45, true}, "AAL2-G726-24": {3, 0x45, false},
-	"G726-32": {4, 0x45, true}, "AAL2-G726-32": {4, 0x45, false},
-	"G726-40": {5, 0x45, true}, "AAL2-G726-40": {5, 0x45, false},
-}
+var g711WaveFormats = map[media.Codec]uint16{media.Alaw: 6, media.Mulaw: 7}
 
 func canConvert(t *media.Track) bool {
-	if t.Kind != media.Audio || t.IsSidecar {
-		return false
-	}
-	if _, ok := sampleCodecs[t.Codec]; ok {
-		return t.ClockRate >= 8000 && t.ClockRate <= 192000 && t.Channels <= 8
-	}
-	return frames.AudioParamsOf(t) != nil
+	return !t.IsSidecar && (media.RawAudioOf(t) != nil || frames.AudioParamsOf(t) != nil)
 }
 
 // formatOf returns the format and the exact duration of a frame, or 0 if it is invalid.
 func formatOf(t *media.Track, f *media.Frame) (inputFormat, time.Duration) {
-	if c, ok := sampleCodecs[t.Codec]; ok {
-		format := c.formatOf(t)
-		return format, media.Time(int64(8*len(f.Data)/c.bits/format.channels), format.rate)
+	if raw := media.RawAudioOf(t); raw != nil {
+		return rawFormat(raw), f.Duration
 	}
 	switch a := f.Audio; a.Codec {
 	case media.AAC:
@@ -65,6 +43,9 @@ func formatOf(t *media.Track, f *media.Frame) (inputFormat, time.Duration) {
 		head := append([]byte("OpusHead"), 1, byte(a.Channels), 0, 0, 0x80, 0xbb, 0, 0, 0, 0)
 		head = append(append(head, codec.OpusMapping(a.Config).Family()), a.Config...)
 		return inputFormat{codecID: "A_OPUS", codecPrivate: string(head), rate: 48000, channels: a.Channels}, f.Duration
+	case media.Alaw, media.Mulaw:
+		raw := media.RawAudio{Rate: t.ClockRate, Channels: a.Channels, Bits: 8, WaveFormat: g711WaveFormats[a.Codec]}
+		return rawFormat(&raw), f.Duration
 	case media.MPEGAudio:
 		if h, ok := frames.MPEGHeader(f.Data); ok {
 			format := inputFormat{codecID: "A_MPEG/L" + strconv.Itoa(h.Layer), rate: h.Rate, channels: h.Channels}
@@ -78,13 +59,10 @@ func formatOf(t *media.Track, f *media.Frame) (inputFormat, time.Duration) {
 	return inputFormat{}, 0
 }
 
-func (c sampleCodec) formatOf(t *media.Track) inputFormat {
-	f := inputFormat{codecID: "A_PCM/INT/BIG", rate: t.ClockRate, channels: max(1, t.Channels), sampleCodec: c}
-	if t.Codec == g722 { // its RTP clock has half the rate (RFC 3551 §4.5.2)
-		f.rate = 16000
-	}
-	if c.waveFormat != 0 {
-		f.codecID = "A_MS/ACM"
+func rawFormat(r *media.RawAudio) inputFormat {
+	f := inputFormat{codecID: "A_MS/ACM", rate: r.Rate, channels: r.Channels, bits: r.Bits, waveFormat: r.WaveFormat}
+	if r.WaveFormat == 0 {
+		f.codecID = "A_PCM/INT/BIG"
 	}
 	return f
 }
@@ -132,20 +110,7 @@ func (f *inputFormat) header() []byte {
 }
 
 // appendFrame appends a cluster with one frame.
-func (f *inputFormat) appendFrame(b, data []byte, at time.Duration) []byte {
-	if f.isLSBFirst {
-		data = toMSBFirst(data, f.bits)
-	}
+func appendFrame(b, data []byte, at time.Duration) []byte {
 	block := element(idSimpleBlock, []byte{0x81, 0, 0, 0x80}, data) // a keyframe of track 1, at the cluster's time
 	return append(b, element(idCluster, number(idTimestamp, uint64(at.Microseconds())), block)...)
-}
-
-// toMSBFirst repacks samples of the given number of bits.
-func toMSBFirst(data []byte, bits int) []byte {
-	out := make([]byte, len(data))
-	for from := range 8 * len(data) / bits * bits {
-		to := from - from%bits + bits - 1 - from%bits
-		out[to/8] |= data[from/8] >> (from % 8) & 1 << (7 - to%8)
-	}
-	return out
 }

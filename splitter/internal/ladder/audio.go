@@ -113,7 +113,7 @@ func optionalSections(f *flow.Flow) (sections []sdp.Media, ids []int) {
 // newAudioPackager returns nil if the rendition has no audio that MP4 can carry.
 func newAudioPackager(r *rendition, l *hls.Ladder) *audioPackager {
 	sections, _ := optionalSections(r.member.Stage.Flow)
-	packager, err := remux.NewProgramPackager(r.member.Stage.Feed, media.Tracks(sections))
+	packager, err := mp4.NewProgramPackager(remux.WithAAC(r.member.Stage.Feed, media.Tracks(sections)))
 	if err != nil {
 		return nil
 	}
@@ -192,11 +192,7 @@ func (s *audioSink) AddTracks(all []media.Track) (added []media.Track) {
 }
 
 // TakesPromises is mp4.Packager.TakesPromises.
-func (s *audioSink) TakesPromises(track int) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.packager.TakesPromises(s.ids[track])
-}
+func (*audioSink) TakesPromises() bool { return true }
 
 func (s *audioSink) WriteFrame(f *media.Frame) {
 	if s.clock.isLost.Load() || s.cutoff.Drops(f.PTS, f.Duration) {

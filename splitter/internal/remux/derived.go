@@ -30,14 +30,17 @@ func NewProgramPackager(f *live.Feed, tracks []media.Track) (*mp4.Packager, erro
 	if err != nil {
 		return nil, err
 	}
-	if main := &p.Tracks()[0]; main.IsDerived && derive.Err(f, main) != nil {
+	if main := p.Tracks()[0]; isRaw(main) && derive.Err(f, new(media.Derive(&main, media.AAC))) != nil {
 		return nil, mp4.ErrTracks
 	}
 	return p, nil
 }
 
+// isRaw reports whether a packager takes a track only for a later conversion.
+func isRaw(t media.Track) bool { return media.RawAudioOf(&t) != nil }
+
 // A promiseSink is a frames.Sink that may take the frames of a derived track before their data.
-type promiseSink interface{ TakesPromises(track int) bool }
+type promiseSink interface{ TakesPromises() bool }
 
 // A derivedInput supplies a packager with one derived track. The frames of the original set its pace, so that it is
 // interleaved with the video as that is, also in the history.
@@ -55,7 +58,7 @@ func (g *guardedSink) take(tracks []media.Track) []media.Track {
 		isOriginal := func(o media.Track) bool { return o.ID == t.OriginalID() }
 		if t.IsDerived {
 			mode := derive.Converted
-			if p, ok := g.Sink.(promiseSink); ok && p.TakesPromises(t.ID) {
+			if p, ok := g.Sink.(promiseSink); ok && p.TakesPromises() {
 				mode = derive.Promised
 			}
 			g.derived = append(g.derived, &derivedInput{

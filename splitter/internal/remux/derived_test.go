@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -169,4 +171,27 @@ func TestNewAudioFormatGetsNewProcess(t *testing.T) {
 			t.Errorf("%d processes for two formats", n)
 		}
 	})
+}
+
+// Without video, as in a radio or a ladder's audio, the original sets the pace of the segments.
+func TestSegmentsNeverWaitForConversion(t *testing.T) {
+	f := func(track media.Track, ticks uint32, payload []byte, want ...string) {
+		synctest.Test(t, func(t *testing.T) {
+			feed, camera, starts := feedWith(t, 1, track)
+			muxer := packageHLS(t, feed, func() { sendAudio(camera, 250, 32*time.Millisecond, ticks, payload) })
+			a, err := muxer.Index(t.Context(), hls.StandardPlaylist)
+			proxytest.Must(t, err)
+			var got []string
+			for _, m := range regexp.MustCompile(`CODECS="(.*?)"`).FindAllSubmatch(a.Pieces[0], -1) {
+				got = append(got, string(m[1]))
+			}
+			if !slices.Equal(got, want) || starts.Load() > 0 {
+				t.Errorf("%s: %d processes for\n%s", track.Codec, starts.Load(), a.Pieces[0])
+			}
+		})
+	}
+	f(media.AudioTrack("G722", 8000, 1), 256, make([]byte, 256), "mp4a.40.2")
+	f(media.AudioTrack("G726-32", 8000, 1), 256, make([]byte, 128), "mp4a.40.2")
+	f(media.AudioTrack("L16", 8000, 1), 256, make([]byte, 512), "mp4a.40.2")
+	f(media.AudioTrack(media.AC3, 48000, 2), 1536, []byte{0, 1, 0x0b, 0x77, 7: 0x40, 0x40, 129: 0}, "mp4a.40.2", "ac-3")
 }

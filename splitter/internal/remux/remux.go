@@ -123,7 +123,7 @@ func (of *packagerFactory[P]) carried(f *live.Feed, tracks []media.Track) []medi
 	if err != nil {
 		return nil
 	}
-	return packager.Tracks()
+	return slices.DeleteFunc(packager.Tracks(), isRaw)
 }
 
 // tsWriteInterval is how much of a transport stream is written to a viewer at once. Players buffer far more. For 150

@@ -61,7 +61,26 @@ func TestThePastIsConvertedBySegment(t *testing.T) {
 	t.Cleanup(tuner.Close)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.audio-conversions=-1", "-timeshift.dir", t.TempDir(),
 		"-source", "/tv="+tuner.URL+"/tv.ts#timeshift=1h")
-	at := "http://" + n.Front.HTTPAddr().String() + "/tv/"
+	checkDerivedPast(t, "http://"+n.Front.HTTPAddr().String()+"/tv/")
+}
+
+func TestThePastOfRawAudioIsConverted(t *testing.T) {
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	t.Parallel()
+	n := harness.StartNode(t, "-http=127.0.0.1:0", "-splitter.audio-conversions=-1", "-timeshift.dir", t.TempDir(),
+		"-publish=/in/", "-timeshift=/in/=1h", "-admission.shed-cpu=0")
+	encoders := map[string]string{"g722": "g722 -ar 16000", "g726": "g726le -ar 8000", "pcm": "pcm_s16be"}
+	for name, audio := range encoders {
+		args := "-re " + toneFilm + "-tune zerolatency -c:a " + audio + overRTSP
+		url := "rtsp://" + n.Front.RTSPAddr().String() + "/in/" + name
+		proxytest.Start(t, exec.Command("ffmpeg", strings.Fields(args+url)...))
+	}
+	for name := range encoders {
+		t.Run(name, func(t *testing.T) { checkDerivedPast(t, "http://"+n.Front.HTTPAddr().String()+"/in/"+name+"/") })
+	}
+}
+
+func checkDerivedPast(t *testing.T, at string) {
 	proxytest.WaitFor(t, "the flash to be recorded", func() bool {
 		seconds := 0.0
 		for _, d := range submatches(`EXTINF:([\d.]+)`, bodyAt(t, at+"weir_past_main_v_all.m3u8")) {

@@ -3,13 +3,16 @@ package audioentry
 
 import (
 	"bytes"
+	"encoding/binary"
 	"math/bits"
 	"slices"
+	"strings"
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/media"
 )
 
 // An Entry is an audio sample entry.
@@ -75,6 +78,29 @@ func PCM(typ string, bits, rate, channels int) Entry {
 	e := newEntry(typ, channels, rate, nil)
 	e.SampleSize = uint16(bits)
 	return e
+}
+
+// The QuickTime types of raw audio. A WAVE format tag completes the last.
+const unsignedPCM, signedPCM, wavePrefix = "raw ", "twos", "ms"
+
+// Raw returns the QuickTime entry for audio that is kept only to be converted.
+func Raw(r *media.RawAudio) Entry {
+	typ := signedPCM
+	if r.WaveFormat != 0 {
+		typ = string(binary.BigEndian.AppendUint16([]byte(wavePrefix), r.WaveFormat))
+	} else if r.Bits == 8 {
+		typ = unsignedPCM
+	}
+	return PCM(typ, r.Bits, r.Rate, r.Channels)
+}
+
+// IsRaw reports whether an encoded entry is a result of Raw.
+func IsRaw(entry []byte) bool {
+	if len(entry) < 8 {
+		return false
+	}
+	typ := string(entry[4:8])
+	return typ == unsignedPCM || typ == signedPCM || strings.HasPrefix(typ, wavePrefix)
 }
 
 // Opus returns the entry for Opus ("Encapsulation of Opus in ISO Base Media File Format" §4.3.2).

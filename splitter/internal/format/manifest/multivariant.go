@@ -29,6 +29,9 @@ type Variant struct {
 func (p *Multivariant) AppendHLS(b []byte) []byte {
 	var renditions []*Track
 	for _, t := range p.Renditions {
+		if IsUnlisted(t.Init) {
+			continue
+		}
 		replaces := func(o Track) bool { return o.IsDerived && o.isAlike(&t) }
 		t.isReplaced = t.Init != nil && t.Init.Layer > 0 && slices.ContainsFunc(p.Renditions, replaces)
 		renditions = append(renditions, &t)

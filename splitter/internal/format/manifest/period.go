@@ -95,7 +95,7 @@ func (p *Period) add(runs []Run, end time.Duration) {
 		}
 		t := &r.Template
 		t.TimeOffset, t.Timeline = codec.Ticks(p.Start, t.Timescale), t.between(p.Start, end)
-		if len(t.Timeline) > 0 {
+		if len(t.Timeline) > 0 && !IsUnlisted(r.Init) {
 			p.Representations = append(p.Representations, r)
 		}
 	}

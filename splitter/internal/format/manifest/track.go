@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
@@ -25,6 +26,12 @@ type Track struct {
 }
 
 func (t *Track) config() *mp4.TrackConfig { return t.Init.Configs()[0] }
+
+// IsUnlisted reports whether an init segment, which may be nil, is that of media.RawAudio. Manifests leave that out.
+func IsUnlisted(init *mp4.InitSegment) bool {
+	isRaw := func(c *mp4.TrackConfig) bool { return audioentry.IsRaw(c.Entry) }
+	return init != nil && slices.ContainsFunc(init.Configs(), isRaw)
+}
 
 func (t *Track) display() codec.VideoGeometry {
 	return codec.DisplayOf(t.Init.Width, t.Init.Height, t.Init.Bytes)

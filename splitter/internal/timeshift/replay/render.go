@@ -16,6 +16,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/timeshift"
@@ -38,10 +39,12 @@ type chunk struct {
 }
 
 func (r *renderer) warn(p *part, format string, args ...any) {
-	if p.isFirst {
-		r.warnings = append(r.warnings, fmt.Sprintf(format, args...))
+	if text := fmt.Sprintf(format, args...); p.isFirst && !slices.Contains(r.warnings, text) {
+		r.warnings = append(r.warnings, text)
 	}
 }
+
+const rawAudioWarning = "recorded G.722, G.726 and PCM play only in HLS and DASH"
 
 // chunks returns the video and audio of a part that belong in the output, the video first.
 func (r *renderer) chunks(ctx context.Context, p *part) (all []chunk, err error) {
@@ -54,10 +57,15 @@ func (r *renderer) chunks(ctx context.Context, p *part) (all []chunk, err error)
 			return nil, err
 		}
 		for i := range s.Format.Tracks {
-			if t := &s.Format.Tracks[i]; t.Init != nil {
+			if t := &s.Format.Tracks[i]; manifest.IsUnlisted(t.Init) {
+				r.warn(p, rawAudioWarning)
+			} else if t.Init != nil {
 				all = append(all, chunk{t, t.Init.Frames(content[i])})
 			}
 		}
+	}
+	if all == nil {
+		return nil, &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: rawAudioWarning}
 	}
 	r.trim(p, all)
 	return r.selectAudio(p, all), nil

@@ -39,7 +39,7 @@ func Index(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, err
 			t.URI = selector{r.name, t.Key}.fileName(v.String() + ".m3u8")
 			if t.Kind == media.Video {
 				p.Variants = append(p.Variants, manifest.Variant{Track: t})
-			} else {
+			} else if !manifest.IsUnlisted(t.Init) {
 				p.Renditions = append(p.Renditions, t)
 			}
 		}
