@@ -2,6 +2,7 @@ package segmentaudio
 
 import (
 	"bytes"
+	"math"
 	"slices"
 	"time"
 
@@ -55,8 +56,9 @@ type Segment struct {
 	Span   manifest.Span    // see SpanOf
 	Number int64            // of the fragment
 
-	next     int64  // the time of the next frame, in ticks of the source
-	previous []byte // the frame before frames
+	next     int64   // the time of the next frame, in ticks of the source
+	fraction float64 // of a tick, which next lacks
+	previous []byte  // the frame before frames
 	frames   []frame
 }
 
@@ -73,13 +75,25 @@ func (s *Segment) Range() (from, to time.Duration) {
 func (s *Segment) sourceTicks(d time.Duration) int64 { return s.Source.Configs()[0].Ticks(d) }
 
 // Track sets the time of the next frame.
-func (s *Segment) Track(_ int, at int64) { s.next = at }
+func (s *Segment) Track(_ int, at int64) { s.next, s.fraction = at, 0 }
+
+// advance moves past a frame. At 90 kHz, the duration of MPEG audio is rounded, by several samples per segment.
+func (s *Segment) advance(data []byte, ticks int) {
+	source, duration := s.Source.Configs()[0], float64(ticks)
+	if h, ok := frames.MPEGHeader(data); ok && source.Codec == media.MPEGAudio {
+		if exact := float64(h.Samples) * float64(source.ClockRate) / float64(h.Rate); math.Abs(exact-duration) < 1 {
+			duration = exact
+		}
+	}
+	whole := math.Round(s.fraction + duration)
+	s.next, s.fraction = s.next+int64(whole), s.fraction+duration-whole
+}
 
 // Add adds a frame, unless its time has been passed.
 func (s *Segment) Add(data []byte, ticks, _ int, _ bool) {
 	from, to := s.Range()
 	start := s.next
-	s.next += int64(ticks)
+	s.advance(data, ticks)
 	// The frame before a gap lasts to its end.
 	isEarly := s.next <= s.sourceTicks(from) || start < s.sourceTicks(from-leadIn/2)
 	switch n := len(s.frames); {

@@ -37,7 +37,7 @@ func TestFilesAreConvertedBySegment(t *testing.T) {
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.audio-conversions=-1", "-vod", "/vod/*="+dir+"/*")
 	for name, audio := range map[string]string{
 		"ac3.mp4": "ac3" + centerOnly, "dts.mkv": "dca" + centerOnly, "vorbis.mkv": "libvorbis -ar 44100",
-		"flac.mkv": "flac", "pcm.mkv": "pcm_s24le", "pcm.mov": "pcm_s16be -ac 2", "mp2.mkv": "mp2 -ar 44100",
+		"flac.mkv": "flac", "pcm.mkv": "pcm_s24le", "pcm.mov": "pcm_s16be -ac 2", "mp2.ts": "mp2 -ar 44100",
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-t 13 -c:a "+audio+" "+name)...)
