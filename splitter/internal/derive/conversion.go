@@ -210,17 +210,21 @@ func (c *conversion) stopIfUnwanted() bool {
 	return !c.isRunning
 }
 
-// run settles promises while they are wanted: from the edge that owns the stream, or else with ffmpeg.
+// run settles promises while they are wanted: from their owner, or else with ffmpeg.
 func (c *conversion) run() {
 	defer c.flow.Join(c)()
 	defer c.feed.UseTracks(c.Tracks())()
 	var unusable owner
 	for delay := time.Second; !c.stopIfUnwanted(); {
-		edge, produce := ownerOf(c.feed), c.encode
-		if edge != (owner{}) && edge != unusable {
-			produce = func(ctx context.Context) error { return c.fetch(ctx, edge.name) }
+		from, produce := c.owner(), c.encode
+		switch {
+		case from == owner{}, from == unusable:
+		case from.ladder != nil:
+			produce = func(ctx context.Context) error { return c.copyFrom(ctx, from.ladder) }
+		default:
+			produce = func(ctx context.Context) error { return c.fetch(ctx, from.name) }
 		}
-		wasStable, err := c.attempt(edge, produce)
+		wasStable, err := c.attempt(from, produce)
 		switch {
 		case errors.Is(err, context.Canceled):
 		case errors.Is(err, errSlow):
@@ -229,7 +233,7 @@ func (c *conversion) run() {
 			c.feed.Log.Warn("restarting the audio conversion", zap.Error(err))
 			delay = time.Second
 		case errors.Is(err, errPeerUnusable):
-			unusable = edge
+			unusable = from
 		case errors.Is(err, ffmpeg.ErrLimit):
 			c.fail(ffmpeg.ErrLimit, 3*time.Second)
 			proxy.Sleep(c.ctx, time.Second)
@@ -243,7 +247,7 @@ func (c *conversion) run() {
 }
 
 // attempt runs produce until it fails, hangs or lags, the audio is no longer wanted, or the stream has another owner.
-func (c *conversion) attempt(edge owner, produce func(context.Context) error) (wasStable bool, err error) {
+func (c *conversion) attempt(from owner, produce func(context.Context) error) (wasStable bool, err error) {
 	var producer sync.WaitGroup
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
@@ -253,7 +257,7 @@ func (c *conversion) attempt(edge owner, produce func(context.Context) error) (w
 	})
 	var trend lagTrend
 	for aliveAt := time.Now(); proxy.Sleep(ctx, checkInterval); {
-		hasMoved := ownerOf(c.feed) != edge
+		hasMoved := c.owner() != from
 		c.mu.Lock()
 		isIdle := c.isPaused() && c.end-c.timeOf(c.settled) < pauseTimeout
 		if isIdle || c.lastOutput.After(aliveAt) {

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/proxy/alert"
@@ -33,6 +34,7 @@ func Originals(tracks []media.Track, plays func(*media.Track) bool) []media.Trac
 type feedConversions struct {
 	feed    *live.Feed
 	running sync.WaitGroup
+	ladder  atomic.Pointer[feedConversions] // see Supply
 
 	mu        sync.Mutex
 	byID      map[int]*conversion // by derived track; nil once the feed has ended

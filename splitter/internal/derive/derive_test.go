@@ -313,6 +313,32 @@ func TestStartMayTakeLongerAmongManyProcesses(t *testing.T) {
 	})
 }
 
+func TestLadderSharesItsProcessWithItsMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p fakeFFmpeg
+		pool := ffmpeg.NewPool(p.run, 2, nil)
+		member, ladder := newStation(t, pool), newStation(t, pool)
+		defer Supply(member.Feed, ladder.Feed)()
+		segments := member.open(t, Promised)
+		request := func(when string, processes int32, playing ...*station) {
+			t.Helper()
+			play(2*time.Second, playing...)
+			promise := lastPromise(segments)
+			proxytest.Must(t, promise.Promiser.Await(t.Context(), promise))
+			if n := p.running.Load(); n != processes || promise.Data() == nil {
+				t.Errorf("%s: %d processes, and the frame %x", when, n, promise.Data())
+			}
+		}
+		request("HLS alone", 1, member, ladder)
+		listener := ladder.open(t, Converted)
+		request("with FLV", 1, member, ladder)
+		ladder.wantSync(t, listener, 4*time.Second)
+		request("the ladder's feed has stopped", 2, member)
+		play(2*time.Second, ladder)
+		ladder.wantSync(t, listener, 2*time.Second)
+	})
+}
+
 func FuzzReceive(f *testing.F) {
 	seed, _ := binary.Append(nil, binary.BigEndian, peerFrame{Index: 5, Size: 1})
 	f.Add(append(seed, 1))

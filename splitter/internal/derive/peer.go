@@ -44,15 +44,16 @@ type peerFrame struct {
 	Size          uint16
 }
 
-// An owner is the process that should convert a stream. The zero value stands for this one.
+// An owner is the edge, or the ladder, that should convert a stream. The zero value stands for neither.
 type owner struct {
-	name  string
-	epoch uint64
+	name   string
+	epoch  uint64
+	ladder *conversion
 }
 
 func ownerOf(f *live.Feed) owner {
 	h, _ := f.PreferredHolder()
-	return owner{h.Edge, h.Epoch}
+	return owner{name: h.Edge, epoch: h.Epoch}
 }
 
 // ServePeer sends a derived track of f to another edge, until either ends it. f may be nil.
@@ -121,6 +122,12 @@ func (c *conversion) describe(f *media.Frame) peerFrame {
 	return peerFrame{c.indexAt(f.PTS), original.start, c.end, original.checksum, uint16(len(f.Data))}
 }
 
+// name identifies the derived track in any flow of the stream.
+func (c *conversion) name() string {
+	keys := media.Keys(media.Tracks(c.flow.Session().Media[:c.original.ID+1]))
+	return keys[len(keys)-1] + "_" + string(c.track.Codec)
+}
+
 // fetch settles promises with the frames of another edge. That may not have noticed yet that it owns the stream.
 func (c *conversion) fetch(ctx context.Context, edge string) error {
 	err := c.fetchOnce(ctx, edge)
@@ -136,9 +143,7 @@ func (c *conversion) fetchOnce(ctx context.Context, edge string) error {
 	if !ok {
 		return errPeerUnusable
 	}
-	keys := media.Keys(media.Tracks(c.flow.Session().Media[:c.original.ID+1]))
-	name := PeerPrefix + keys[len(keys)-1] + "_" + string(c.track.Codec)
-	u := &url.URL{Path: c.feed.Path + name, RawQuery: c.feed.Query}
+	u := &url.URL{Path: c.feed.Path + PeerPrefix + c.name(), RawQuery: c.feed.Query}
 	req := &http.Request{Method: http.MethodGet, URL: u, Header: http.Header{"User-Agent": {"Weir"}}}
 	res, err := edges.AskEdge(edge, req.WithContext(ctx))
 	if err != nil {

@@ -31,8 +31,11 @@ type Reader struct {
 
 // Open returns a reader of t, which is derived from a track of src, a flow of f. The caller must close it.
 func Open(f *live.Feed, src *flow.Flow, t *media.Track, mode Mode) *Reader {
-	c := outputs.Of(f).get(src, t)
-	r := &Reader{conversion: c, mode: mode}
+	return outputs.Of(f).get(src, t).open(mode)
+}
+
+func (c *conversion) open(mode Mode) *Reader {
+	r, t := &Reader{conversion: c, mode: mode}, &c.track
 	r.frame = media.Frame{Track: t.ID, Duration: c.timeOf(1), IsKey: true, Audio: frames.AudioParamsOf(t)}
 	r.count(1)
 	r.Update()

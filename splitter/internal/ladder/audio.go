@@ -9,6 +9,7 @@ import (
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/hls"
+	"weir/splitter/internal/derive"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
@@ -95,7 +96,9 @@ func (p *Packager) findSupplier() {
 		sink.cutoff = remux.Cutoff{Flow: sink.flow, Time: p.Cutoff}
 		sink.AddTracks(r.member.Stage.Tracks())
 		a.supplier, a.attachedAt, a.lastProgress = r, p.progress, p.progress
-		a.detach = r.member.Attach(sink, (*flow.Flow).NewHistoryReader) // what is not new is dropped
+		stop := derive.Supply(sink.feed, p.Feed)
+		detach := r.member.Attach(sink, (*flow.Flow).NewHistoryReader) // what is not new is dropped
+		a.detach = func() { detach(); stop() }
 		return
 	}
 }
