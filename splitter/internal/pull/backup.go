@@ -139,6 +139,9 @@ func (p *reconnectSupervisor) requestFor(
 // errFailback ends the connection to a backup in favor of a preferred URL.
 var errFailback = errors.New("returning to a preferred URL")
 
+// errTrialPassed ends a trial pull, and then the watch of the connection to the backup, which keeps playing.
+var errTrialPassed = errors.New("a preferred URL is stable")
+
 // A failbackProber tests the URLs that are preferred to a feed's current one, with trial pulls whose media is
 // discarded. Health checks would not do: a server may pass them and send nothing, and a multicast source has none.
 //
@@ -165,7 +168,7 @@ func (s *upstreamSession) backup() (_ source.FailoverOrigin, ok bool) {
 }
 
 // watchWithFailback is like conn.watch. If conn is to a backup, it also ends when a preferred URL has delivered media
-// for Config.FailbackDelay. The error is then errFailback, or errTracksChanged if viewers cannot continue there.
+// for Config.FailbackDelay. The error is then errTrialPassed, or errTracksChanged if viewers cannot continue there.
 func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *upstreamSession) error {
 	current, canFailBack := conn.backup()
 	if !canFailBack || p.feed.Successor() != nil {
@@ -198,6 +201,32 @@ func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *upstr
 	return err
 }
 
+// failBack switches from a backup to the best URL that works, at a keyframe of that. If the two cannot play at once, it
+// returns errFailback, so that the feed reconnects.
+func (p *reconnectSupervisor) failBack(ctx context.Context, backup *upstreamSession) (*upstreamSession, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.Timeout+keyframeTimeout)
+	defer cancel()
+	p.avoid = ""
+	next, err := p.describeUpstream(ctx, true)
+	if err == nil {
+		p.follow(backup.link.Origin, next)
+		next, err = p.switchTo(ctx, backup, next)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w with a reconnect: %w", errFailback, err)
+	}
+	p.feed.Log.Info("leaving the backup", zap.String("origin", backup.link.Origin), zap.String("to", next.link.Origin))
+	return next, nil
+}
+
+// follow prepares a connection to continue one to the given origin.
+func (p *reconnectSupervisor) follow(origin string, next *upstreamSession) {
+	next.isOtherURL = next.link.Origin != origin && p.hasBackups()
+	if next.isOtherURL {
+		p.previous = nil // the segments of another URL have other numbers
+	}
+}
+
 // run makes trial pulls until one succeeds, and returns why the feed's connection must end then. It returns nil if ctx
 // is done first. exclusiveAt is when a trial last displaced a connection at the current server.
 func (f *failbackProber) run(ctx context.Context, exclusiveAt time.Time) error {
@@ -222,7 +251,7 @@ func (f *failbackProber) run(ctx context.Context, exclusiveAt time.Time) error {
 			if err := conn.checkTracks(f.sdp); err != nil {
 				return err
 			}
-			return errFailback
+			return errTrialPassed
 		}
 		if !proxy.Sleep(ctx, delay) {
 			return nil
@@ -248,7 +277,7 @@ func (p *reconnectSupervisor) pullTrial(ctx context.Context, origin string) (*up
 	if err != nil {
 		return nil, err
 	}
-	if err := conn.watch(ctx); !errors.Is(err, errFailback) {
+	if err := conn.watch(ctx); !errors.Is(err, errTrialPassed) {
 		return nil, err
 	}
 	return conn, nil

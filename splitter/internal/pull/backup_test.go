@@ -165,6 +165,25 @@ func TestBackupsInOrder(t *testing.T) {
 	}
 }
 
+func TestFailbackWaitsForKeyframe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newBackupSource(t, 2)
+		first := s.origins[0]
+		first.firstKey = uint32(3 * time.Second / first.frameInterval)
+		first.kill(true)
+		f := s.watch(t)
+		wantAt(t, f, time.Second, "1")
+		first.kill(false)
+		for range 2 * failbackDelay / time.Second {
+			<-time.After(time.Second)
+			if _, arrived := f.Flow.LiveEdge(); time.Since(arrived) > first.frameInterval {
+				t.Fatalf("the video has frozen for %v", time.Since(arrived))
+			}
+		}
+		wantAt(t, f, 0, "0")
+	})
+}
+
 func TestNoFailbackToFlappingURL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newBackupSource(t, 2)

@@ -170,6 +170,9 @@ func (s *upstreamSession) betterSource() (edge string, ok bool) {
 func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSession) (*upstreamSession, error) {
 	for {
 		err := p.watchWithFailback(ctx, conn)
+		if errors.Is(err, errTrialPassed) {
+			return p.failBack(ctx, conn)
+		}
 		move, ok := errors.AsType[moveError](err)
 		if !ok {
 			return nil, err
@@ -219,7 +222,13 @@ func (p *reconnectSupervisor) moveTo(ctx context.Context, old *upstreamSession, 
 	if err != nil {
 		return nil, err
 	}
-	if err = next.checkTracks(p.feed.SDP); err == nil {
+	return p.switchTo(ctx, old, next)
+}
+
+// switchTo is the rest of moveTo, for a connection that has been described. After an error, that is closed.
+func (p *reconnectSupervisor) switchTo(ctx context.Context, old, next *upstreamSession) (*upstreamSession, error) {
+	err := next.checkTracks(p.feed.SDP)
+	if err == nil {
 		err = next.setUp(ctx)
 	}
 	if err == nil && p.lacksTrack(next.sdp) {

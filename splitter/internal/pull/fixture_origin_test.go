@@ -32,6 +32,7 @@ type fakeOrigin struct {
 	paused        atomic.Bool // send no media for now
 	authorization string      // the required Authorization header, if any
 	frameInterval time.Duration
+	firstKey      uint32 // how many other frames precede the keyframes of a connection
 
 	mu       sync.Mutex // guards the fields below
 	down     bool       // dials fail
@@ -182,7 +183,11 @@ func (o *fakeOrigin) play(c net.Conn, gone <-chan struct{}) {
 	defer tick.Stop()
 	for n := uint32(0); ; n++ {
 		if !o.paused.Load() {
-			if _, err := c.Write(keyframePacket(n)); err != nil {
+			b := keyframePacket(n)
+			if n < o.firstKey {
+				b[16] = 0x41
+			}
+			if _, err := c.Write(b); err != nil {
 				return
 			}
 		}

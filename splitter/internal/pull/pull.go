@@ -180,9 +180,7 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if conn.isOtherURL = conn.link.Origin != p.outage.origin && p.hasBackups(); conn.isOtherURL {
-		p.previous = nil // the segments of another URL have other numbers
-	}
+	p.follow(p.outage.origin, conn)
 	err := conn.setUp(ctx)
 	if err == nil && p.lacksTrack(conn.sdp) && conn.hasAlternative() {
 		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: errTrackMissing}

@@ -12,7 +12,7 @@ import (
 )
 
 // watch blocks until the source ends, stalls or times out, and returns the cause. If ctx is done first, it returns the
-// error of ctx. A trial pull ends with errFailback once it is stable.
+// error of ctx. A trial pull ends with errTrialPassed once it is stable.
 func (s *upstreamSession) watch(ctx context.Context) error {
 	interval := min(stallCheckInterval, s.sup.cfg.Timeout/4)
 	tick := time.NewTimer(untilTick(interval))
@@ -48,7 +48,7 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 				return singleStreamError{err}
 			}
 			if s.hasPassedTrial() {
-				return errFailback
+				return errTrialPassed
 			}
 			if err := s.checkMove(now); err != nil {
 				return err

@@ -48,6 +48,7 @@ type standbySink struct {
 
 	mu      sync.Mutex
 	reports map[int]senderReport // the latest one of each track before the switch
+	tracks  *sdp.Session         // likewise, of SetTracks; may be nil
 	// The latest audio by track: what the old connection has passed on (under its mu, until it is muted), and what the
 	// new one has discarded.
 	passed, held map[int]recentPackets
@@ -79,7 +80,7 @@ func (s *upstreamSession) newStandby(old *upstreamSession) *standbySink {
 	return &standbySink{
 		old: old, next: s, deadline: time.Now().Add(keyframeTimeout), activated: make(chan struct{}),
 		reports: map[int]senderReport{}, meeting: make(chan struct{}),
-		isExact: s.sup.feed.IsRecorded() || old.isSuccessor,
+		isExact: s.sup.feed.IsRecorded() && !s.isOtherURL || old.isSuccessor,
 		passed:  map[int]recentPackets{}, held: map[int]recentPackets{},
 		video: slices.IndexFunc(s.sdp.Media, func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }),
 	}
@@ -144,8 +145,11 @@ func (k *standbySink) canSwitchAt(track int, pkt []byte, now time.Time) bool {
 		return k.hasSettled(now)
 	}
 	codec := rtp.CodecOf(k.next.sdp.Media[k.video].Encoding)
+	if codec == rtp.Other || codec == rtp.MP2T {
+		return true
+	}
 	earliest := now.Add(-maxSkew) // the old connection may have had this keyframe then, and must have waited at it
-	return codec == rtp.Other || codec == rtp.MP2T || k.isKeyframe(&k.next.sdp.Media[track], pkt, earliest)
+	return track == k.video && k.isKeyframe(&k.next.sdp.Media[track], pkt, earliest)
 }
 
 // hasSettled reports whether the new connection is past the server's GOP cache, as far as that matters.
@@ -213,6 +217,9 @@ func (k *standbySink) activate(isContinuous bool) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if k.tracks != nil {
+		k.next.SetTracks(k.tracks)
+	}
 	for track, r := range k.reports {
 		k.next.Report(track, r.ntp, r.ts)
 	}
@@ -240,6 +247,9 @@ func (k *standbySink) Report(track int, ntp uint64, ts uint32) {
 
 // SetTracks implements live.TrackAddingSink.
 func (k *standbySink) SetTracks(all *sdp.Session) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.tracks = all
 	if k.isActive.Load() {
 		k.next.SetTracks(all)
 	}
