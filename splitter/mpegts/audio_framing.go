@@ -21,6 +21,7 @@ var (
 	mpegFraming = &audioFraming{mpegSize, parseMPEG}
 	ac3Framing  = &audioFraming{ac3Size, parseAC3} // also E-AC-3
 	opusFraming = &audioFraming{opusSize, parseOpus}
+	dtsFraming  = &audioFraming{dtsSize, parseDTS} // only where the PMT declares it
 
 	audioFramings = [...]*audioFraming{adtsFraming, ac3Framing, mpegFraming, latmFraming, opusFraming}
 )
@@ -229,4 +230,19 @@ func parseOpus(p *audioParserState, frame []byte) {
 	headerLen, _ := parseOpusHeader(frame)
 	p.config, p.samples = audioConfig{codec: frames.Opus, rate: 48000}, frames.OpusTicks(frame[headerLen:])
 	p.frames = append(p.frames, frame[headerLen:])
+}
+
+func dtsSize(_ *audioParserState, b []byte) int {
+	if len(b) < codec.DTSHeaderLen {
+		return codec.DTSHeaderLen
+	}
+	return codec.ParseDTS(b).Size
+}
+
+// parseDTS keeps only the core of DTS-HD.
+func parseDTS(p *audioParserState, frame []byte) {
+	if h := codec.ParseDTS(frame); h.Samples > 0 {
+		p.config, p.samples = audioConfig{codec: media.DTS, rate: h.Rate}, h.Samples
+		p.frames = append(p.frames, frame)
+	}
 }

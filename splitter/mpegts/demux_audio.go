@@ -20,6 +20,7 @@ var (
 	ac3Format       = newAudioFormat(frames.AC3, ac3Framing)
 	eac3Format      = newAudioFormat(frames.EAC3, ac3Framing)
 	opusFormat      = newAudioFormat(frames.Opus, opusFraming)
+	dtsFormat       = newAudioFormat(media.DTS, dtsFraming) // only for ReadAll
 	unlabeledFormat = newAudioFormat("", adtsFraming)
 )
 

@@ -69,6 +69,9 @@ func (t *trackDemuxState) isExtra() bool { return t.isFurther || t.isSparse() }
 // newTracks returns the tracks for a PMT entry: none if its format is unsupported, and several for teletext.
 func (d *Demuxer) newTracks(e *pmtEntry) []*trackDemuxState {
 	v := e.format()
+	if _, c := e.unsupportedCodec(); v == nil && c == media.DTS && d.isReadingAll() {
+		v = dtsFormat
+	}
 	if v == nil {
 		return d.newSparseTracks(e)
 	}

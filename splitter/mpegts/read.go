@@ -13,7 +13,7 @@ import (
 // A Stream holds the frames of one track in part of a stored transport stream.
 type Stream struct {
 	media.Track
-	Audio *media.AudioParams // nil for other kinds
+	Audio *media.AudioParams // nil for other kinds, and for DTS
 
 	// Frames are in decode order. They have only Data, IsKey, their unwrapped times and, for audio, a Duration.
 	Frames    []media.Frame
@@ -34,6 +34,8 @@ func ReadMain(near int64, pieces ...[]byte) ([]Stream, error) {
 func ReadAll(near int64, pieces ...[]byte) ([]Stream, error) {
 	return readStreams(Demuxer{near: near, keepsAll: true}, pieces)
 }
+
+func (d *Demuxer) isReadingAll() bool { return d.collector != nil && d.keepsAll }
 
 func readStreams(d Demuxer, pieces [][]byte) ([]Stream, error) {
 	r := frameCollector{Demuxer: d, streams: map[streamKey]*collectedStream{}}
@@ -127,7 +129,7 @@ func (s *Stream) describe(t *trackDemuxState) bool {
 	s.Track = t.labeled()
 	s.ClockRate, s.Language = int(t.rate), media.LanguageTag(s.Language)
 	s.Audio = frames.AudioParamsOf(&s.Track)
-	return s.Audio != nil || !t.isAudio()
+	return s.Audio != nil || !t.isAudio() || s.Codec == media.DTS
 }
 
 // stream returns the stream that collects a track's frames. It returns nil if an earlier track with the same key has

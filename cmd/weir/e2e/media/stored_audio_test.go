@@ -38,6 +38,7 @@ func TestFilesAreConvertedBySegment(t *testing.T) {
 	for name, audio := range map[string]string{
 		"ac3.mp4": "ac3" + centerOnly, "dts.mkv": "dca" + centerOnly, "vorbis.mkv": "libvorbis -ar 44100",
 		"flac.mkv": "flac", "pcm.mkv": "pcm_s24le", "pcm.mov": "pcm_s16be -ac 2", "mp2.ts": "mp2 -ar 44100",
+		"dts.ts": "dca" + centerOnly,
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-t 13 -c:a "+audio+" "+name)...)

@@ -73,6 +73,9 @@ func MPEG4(objectType byte, config []byte, rate, channels int) Entry {
 	return e
 }
 
+// DTS returns the entry for DTS, as ffmpeg writes it.
+func DTS(rate, channels int) Entry { return MPEG4(0xa9, nil, rate, channels) }
+
 // PCM returns the QuickTime entry of the given type.
 func PCM(typ string, bits, rate, channels int) Entry {
 	e := newEntry(typ, channels, rate, nil)

@@ -53,6 +53,7 @@ const (
 	Mulaw     Codec = "PCMU"          // G.711; each packet counts as one frame
 	Alaw      Codec = "PCMA"
 	FLAC      Codec = "FLAC" // only in MP4
+	DTS       Codec = "DTS"  // only in files
 
 	Teletext Codec = "TELETEXT" // only names a page that cannot become WebVTT, because of its script
 

@@ -2,11 +2,13 @@ package mkvfile
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"strings"
 
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/audioentry"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/matroska"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset/index"
@@ -26,7 +28,7 @@ func (r *reader) addForeignTracks(a *index.Builder, head firstBlocks) {
 
 // newForeignTrack returns nil unless x is DTS, Vorbis, PCM or G.711.
 func newForeignTrack(x *matroska.Track) *track {
-	const dtsObjectType, vorbisObjectType = 0xa9, 0xdd
+	const vorbisObjectType = 0xdd
 	const blockSizesAt = 21 // after the signature of the identification header (Vorbis I §4.2.2)
 	_, vorbis, _ := bytes.Cut(x.CodecPrivate, []byte("\x01vorbis"))
 	pcm, bits := pcmType(x)
@@ -36,7 +38,7 @@ func newForeignTrack(x *matroska.Track) *track {
 	case x.Kind != media.Audio, x.Obstacle != "", x.SampleRate <= 0, x.Channels == 0:
 		return nil
 	case strings.HasPrefix(x.CodecID, "A_DTS"):
-		entry, t.foreignTicks = audioentry.MPEG4(dtsObjectType, nil, x.SampleRate, x.Channels), t.dtsTicks
+		entry, t.foreignTicks = audioentry.DTS(x.SampleRate, x.Channels), t.dtsTicks
 	case x.CodecID == "A_VORBIS" && len(vorbis) > blockSizesAt:
 		sizes := vorbisBlockSizes{1 << (vorbis[blockSizesAt] & 15), 1 << (vorbis[blockSizesAt] >> 4)}
 		entry = audioentry.MPEG4(vorbisObjectType, x.CodecPrivate, x.SampleRate, x.Channels)
@@ -69,13 +71,9 @@ func pcmType(x *matroska.Track) (typ string, bits int) {
 	return "", 0
 }
 
-// dtsTicks reads NBLKS from the header of the core (ETSI TS 102 114 §5.4.1), whose rate is at most 48 kHz.
+// dtsTicks scales the samples of the core, whose rate is at most 48 kHz.
 func (t *track) dtsTicks(_, frame []byte) int {
-	samples := 512
-	if len(frame) > 5 && string(frame[:4]) == "\x7f\xfe\x80\x01" {
-		samples = 32 * (1 + int(frame[4]&1<<6|frame[5]>>2))
-	}
-	return samples * max(t.ClockRate/44100, 1)
+	return cmp.Or(codec.ParseDTS(frame).Samples, 512) * max(t.ClockRate/44100, 1)
 }
 
 // vorbisBlockSizes has the samples of a short and of a long block.

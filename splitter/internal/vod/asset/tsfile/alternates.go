@@ -41,7 +41,7 @@ func AddOtherStreams(a *index.Builder, d *Demuxer, add func(*Demuxer), parts [][
 				continue
 			}
 			isListed := func(t media.Track) bool { return t.Kind == x.Kind && t.Language == x.Language }
-			if i := slices.IndexFunc(missing, isListed); i >= 0 {
+			if i := slices.IndexFunc(missing, isListed); i >= 0 && x.Codec != media.DTS {
 				missing = slices.Delete(missing, i, i+1)
 			}
 			i := slices.IndexFunc(unmatched, func(k int) bool { return isSameCodec(&d.Streams[k], &x) })

@@ -16,6 +16,10 @@ import (
 
 // tsTrack describes an elementary stream as an MP4 track. It fails if the frames do not suffice to start a decoder.
 func tsTrack(s *mpegts.Stream) (t index.Track, err error) {
+	if s.Codec == media.DTS { // the decoder finds the channels
+		entry := audioentry.DTS(s.ClockRate, 2).Bytes()
+		return *index.NewForeignTrack(s.Track, index.StreamFormat(s.Track), entry, s.ClockRate), nil
+	}
 	entry, err := tsSampleEntry(s)
 	if err != nil {
 		return t, err
