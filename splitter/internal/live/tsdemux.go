@@ -25,6 +25,7 @@ type tsDemux struct {
 	reader    flow.Reader
 	demuxer   *mpegts.Demuxer          // nil while stopped
 	timestamp uint32                   // RTP timestamp of the packet being demuxed
+	arrived   time.Time                // of its burst
 	flow      *flow.Flow               // nil until the tracks are known
 	epochDate time.Time                // of the demuxer's last call of Begin
 	external  map[int]func(pkt []byte) // by track of the feed: passes a track beside the MPEG-TS to the demuxer
@@ -162,6 +163,9 @@ func (a *tsDemux) work() (more bool, err error) {
 			a.signalReady()
 			return false, nil
 		}
+		if n == 0 {
+			a.noteArrival()
+		}
 		n += len(pkt)
 		if of != track {
 			a.addExternalTracks() // it may be newer than this call
@@ -176,6 +180,14 @@ func (a *tsDemux) work() (more bool, err error) {
 		}
 	}
 	return true, nil
+}
+
+// noteArrival leaves out the time for which the feed has held a burst back. It does not hold the last one of a
+// connection, so each gap would be too long by that, and players would gain it as delay.
+func (a *tsDemux) noteArrival() {
+	const maxHoldDelay = 100 * time.Millisecond
+	_, last := a.feed.Flow.LiveEdge()
+	a.arrived = time.Now().Add(-min(max(time.Since(last), 0), maxHoldDelay))
 }
 
 // addExternalTracks passes the demuxer the new tracks that the feed has beside its MPEG-TS, such as the subtitles,
@@ -203,7 +215,7 @@ func (a *tsDemux) Begin(s *sdp.Session, at []uint32) {
 		a.flow = a.feed.newFlow(s)
 		a.flow.NoteDemuxed()
 	}
-	a.flow.Begin(s, time.Now())
+	a.flow.Begin(s, a.arrived)
 	a.epochDate = a.reader.Date(a.timestamp, a.feed.tsTrack())
 	a.report(at, a.epochDate)
 }
@@ -222,7 +234,7 @@ func (a *tsDemux) report(at []uint32, date time.Time) {
 }
 
 // Packet implements mpegts.Sink.
-func (a *tsDemux) Packet(track int, pkt []byte) { a.flow.Packet(track, pkt, time.Now()) }
+func (a *tsDemux) Packet(track int, pkt []byte) { a.flow.Packet(track, pkt, a.arrived) }
 
 // Flush implements flow.Receiver.
 func (a *tsDemux) Flush(flow.DatagramBatch) (more bool) {
@@ -316,6 +328,7 @@ func (f *Feed) FinishDemuxing() {
 	f.demux.mu.Lock()
 	defer f.demux.mu.Unlock()
 	if f.demux.flow != nil {
+		f.demux.arrived = time.Now()
 		f.demux.demuxer.FlushCompleteFrames()
 	}
 }
