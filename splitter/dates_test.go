@@ -1,6 +1,7 @@
 package splitter_test
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"encoding/xml"
 	"flag"
@@ -9,17 +10,17 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/bluenviron/mediacommon/v2/pkg/formats/fmp4"
-
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/bmff"
 )
 
 var (
@@ -43,8 +44,15 @@ func checkDates(t *testing.T, s *unsteadySource) {
 	o := edgeOptions()
 	o.Timeout, o.Wait = 5*time.Second, time.Hour
 	o.Timeshift, o.TimeshiftDir, o.TimeshiftDisk = "/tv=1m", t.TempDir(), 1<<30
+	if s.kind == publishedSource {
+		o.Publish = "/tv"
+	}
 	v := dateViewer{t: t, source: s, edge: startPipeEdge(t, o, s), dates: map[string]string{}}
-	if s.kind == ladderSource {
+	switch s.kind {
+	case publishedSource:
+		s.conns.Go(func() { s.publish(v.edge) })
+		synctest.Wait()
+	case ladderSource:
 		v.edge.SetStoredLadders(map[string][]string{"/tv": {"/early", "/late"}})
 	}
 	live, dash, past := &playedOutput{name: "HLS"}, &playedOutput{name: "DASH"}, &playedOutput{name: "time-shift"}
@@ -139,12 +147,16 @@ func (v *dateViewer) read(out *playedOutput, name, date string) []playedFrame {
 		return nil
 	}
 	v.dates[strings.Clone(name)] = strings.Clone(date)
-	var parts fmp4.Parts
-	proxytest.Must(v.t, parts.Unmarshal([]byte(v.get(name))))
 	known, knownAudio := len(out.video), len(out.audio)
-	for _, part := range parts {
-		for _, track := range part.Tracks {
-			out.add(track)
+	segment, parser := []byte(v.get(name)), new(bmff.Movie).FragmentParser([]uint32{1, 2})
+	for b := segment; len(b) > 0; b = b[binary.BigEndian.Uint32(b):] {
+		if string(b[4:8]) != "moof" {
+			continue
+		}
+		tracks, err := parser.Parse(b, 0, len(b))
+		proxytest.Must(v.t, err)
+		for _, track := range tracks {
+			out.add(track, b)
 		}
 	}
 	if len(out.video) > known && len(out.audio) > knownAudio {
@@ -156,10 +168,11 @@ func (v *dateViewer) read(out *playedOutput, name, date string) []playedFrame {
 	return out.video[known:]
 }
 
-func (out *playedOutput) add(track *fmp4.PartTrack) {
-	dts := int64(track.BaseTime)
+func (out *playedOutput) add(track bmff.TrackFragment, fragment []byte) {
+	dts := track.DTS
 	for _, x := range track.Samples {
-		_, mark, _ := strings.Cut(string(x.Payload[max(len(x.Payload)-markSize, 0):]), "<")
+		data := fragment[x.Offset:][:x.Size]
+		_, mark, _ := strings.Cut(string(data[max(len(data)-markSize, 0):]), "<")
 		n, err := strconv.Atoi(strings.Trim(mark, "VA>"))
 		switch {
 		case err != nil:
@@ -205,6 +218,7 @@ func (v *dateViewer) checkSync(out *playedOutput, applies func(frame int) bool) 
 // Jitter makes each gap a little too long or too short, which adds up as a random walk.
 func (v *dateViewer) checkDelay(out *playedOutput) {
 	var delay time.Duration
+	slices.SortStableFunc(out.video, func(a, b playedFrame) int { return a.number - b.number }) // merges renditions
 	last := out.video[0]
 	for _, f := range out.video {
 		if f.number <= last.number {

@@ -74,10 +74,16 @@ func (e pipeEdge) watch(t *testing.T, path string) *edgetest.Watcher {
 
 // dialRTSP returns an RTSP connection for a path.
 func (e pipeEdge) dialRTSP(t *testing.T, path string) net.Conn {
+	return e.startRTSP(t, path, &wire.Request{Method: "OPTIONS"})
+}
+
+// startRTSP returns a connection on which the caller sends the given request first.
+func (e pipeEdge) startRTSP(t *testing.T, path string, first *wire.Request) net.Conn {
 	client, server := net.Pipe()
-	first := &wire.Request{Method: "OPTIONS", URL: "rtsp://edge" + path}
+	first.URL = "rtsp://edge" + path
+	v := &proxy.Viewer{Path: path, Publish: first.Method == "ANNOUNCE"}
 	proxytest.Go(t, func(ctx context.Context) {
-		e.ServeRTSP(ctx, proxy.NewRTSPConn(tcpAddrConn{server}, first, &proxy.Viewer{Path: path}, nil, nil))
+		e.ServeRTSP(ctx, proxy.NewRTSPConn(tcpAddrConn{server}, first, v, nil, nil))
 	})
 	return client
 }

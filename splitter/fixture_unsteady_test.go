@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -16,7 +17,9 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/rtp"
+	"weir/proxy/wire"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/media"
@@ -38,16 +41,19 @@ const (
 	markSize     = len("<V0000000>")
 )
 
+var unsteadySDP = (&sharedEncoder{gop: 1, audioRate: unsteadyAudioRate}).sdp()
+
 type sourceKind string
 
 const (
-	rtspSource   sourceKind = "RTSP"
-	tsSource     sourceKind = "MPEG-TS"
-	flvSource    sourceKind = "FLV"
-	ladderSource sourceKind = "ladder" // two FLV outputs of one encoder, of which /late has more latency
+	rtspSource      sourceKind = "RTSP"
+	tsSource        sourceKind = "MPEG-TS"
+	flvSource       sourceKind = "FLV"
+	ladderSource    sourceKind = "ladder" // two FLV outputs of one encoder, of which /late has more latency
+	publishedSource sourceKind = "publisher"
 )
 
-var sourceKinds = []sourceKind{rtspSource, tsSource, flvSource, ladderSource}
+var sourceKinds = []sourceKind{rtspSource, tsSource, flvSource, ladderSource, publishedSource}
 
 type sourceEvent string
 
@@ -94,9 +100,6 @@ func newUnsteadySource(t *testing.T, seed int, length time.Duration) *unsteadySo
 	for next := 30 * time.Second; at < length+time.Minute; f.pts += unsteadyFrame {
 		if at > next {
 			f.event = []sourceEvent{outage, failover, stall, pause}[r.IntN(4)]
-			if f.event == failover && s.kind == ladderSource {
-				f.event = outage // without a gap, renditions realign gradually; see ladder.TestBackupWithAnotherLatency
-			}
 			resumed = at + map[sourceEvent]time.Duration{
 				outage: between(2, 20), stall: between(1, 4), pause: between(2, 4),
 			}[f.event]
@@ -141,20 +144,42 @@ func (s *unsteadySource) dial(_ context.Context, w proxy.DialRequest) (*proxy.Li
 		latency = s.lookahead
 	}
 	first := s.frameAt(time.Now().Add(time.Nanosecond))
-	if time.Until(s.arrival(first)) > time.Second {
+	if time.Until(s.arrival(first)) > time.Second || s.kind == publishedSource {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 	}
 	client, server := net.Pipe()
 	u := &url.URL{Scheme: "http", Host: "source", Path: w.Path}
 	if s.kind == rtspSource {
 		u.Scheme = "rtsp"
-		origin := &scriptedOrigin{sdp: (&sharedEncoder{gop: 1, audioRate: unsteadyAudioRate}).sdp()}
+		origin := &scriptedOrigin{sdp: unsteadySDP}
 		origin.play = func(c net.Conn) { s.play(c, first, 0, newRTPEncoder()) }
 		s.conns.Go(func() { origin.serve(server); origin.wg.Wait() })
 	} else {
 		s.conns.Go(func() { s.serveHTTP(server, first, latency) })
 	}
 	return &proxy.Link{Conn: client, URL: u, Origin: "source", Fail: func(error) {}}, nil
+}
+
+// publish sends each session over an RTSP connection of its own.
+func (s *unsteadySource) publish(to pipeEdge) {
+	for n, f := range s.frames {
+		if n > 0 && f.session == s.frames[n-1].session {
+			continue
+		}
+		if n > 0 && !proxy.Sleep(s.t.Context(), time.Until(s.arrival(n))) {
+			return
+		}
+		c := to.startRTSP(s.t, "/tv", &wire.Request{Method: "ANNOUNCE", Body: []byte(unsteadySDP)})
+		p := proxytest.NewPlayer(s.t, c, "rtsp://edge/tv")
+		edgetest.Announce(p, unsteadySDP)
+		for _, track := range []string{"/0", "/1"} {
+			p.SaveSession(p.Request(200, "SETUP", track, "Transport", "RTP/AVP/TCP;mode=record"))
+		}
+		p.Request(200, "RECORD", "")
+		proxytest.Must(s.t, p.Conn.SetDeadline(time.Time{}))
+		s.conns.Go(func() { io.Copy(io.Discard, p.Conn) })
+		s.play(p.Conn, n, 0, newRTPEncoder())
+	}
 }
 
 func (s *unsteadySource) serveHTTP(c net.Conn, first, latency int) {

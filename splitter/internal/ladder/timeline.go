@@ -30,14 +30,19 @@ type timeline struct {
 	start      time.Duration // if positive, the time for the first rendition's newest keyframe
 	isSeamless bool          // that rendition has found its seam, which replaces start
 
-	mu        sync.Mutex
-	keyframes []keyframe      // of the aligned renditions, oldest first
-	gop       time.Duration   // of the first of them
-	latest    time.Duration   // the time of the latest keyframe
-	leader    *renditionClock // that has delivered it first; nil before that
+	mu         sync.Mutex
+	keyframes  []keyframe      // of the aligned renditions, oldest first
+	ofSiblings []keyframe      // likewise, but also while they realign
+	gop        time.Duration   // of the first of them
+	latest     time.Duration   // the time of the latest keyframe
+	leader     *renditionClock // that has delivered it first; nil before that
 }
 
 type keyframe struct{ at, sourceTime time.Duration }
+
+func (k keyframe) hasSourceOf(o keyframe) bool {
+	return sourceDistance(k.sourceTime, o.sourceTime).Abs() < time.Millisecond
+}
 
 // A renditionClock is one rendition's relation to a timeline.
 type renditionClock struct {
@@ -193,10 +198,33 @@ func (c *renditionClock) synchronize(pts time.Duration) {
 	if !c.isAligned {
 		return
 	}
-	defer func() { c.last = pts + time.Duration(c.offset.Load()) }()
-	if c.realign(k, pts) {
-		return
+	if !c.realign(k, pts) {
+		c.match(k, pts)
 	}
+	if c.hasSibling {
+		c.followSibling(k.sourceTime, pts)
+	}
+	c.last = pts + time.Duration(c.offset.Load())
+	if c.last != k.at {
+	}
+}
+
+// followSibling gives a keyframe the time that it has in a sibling, if that has had it. Their feeds may have bridged a
+// failover differently. A whole GOP apart, equal timestamps only mean that each connection counts from 0.
+func (c *renditionClock) followSibling(sourceTime, pts time.Duration) {
+	t, k := c.timeline, keyframe{pts + time.Duration(c.offset.Load()), sourceTime}
+	for _, known := range t.ofSiblings {
+		if known.hasSourceOf(k) && (known.at-k.at).Abs() < t.gop/2 {
+			c.offset.Store(int64(known.at - pts))
+			return
+		}
+	}
+	t.ofSiblings = append(t.ofSiblings[max(0, len(t.ofSiblings)-maxKeyframes):], k)
+}
+
+// match gives k the time of the same keyframe in another rendition, or else adds it to the timeline.
+func (c *renditionClock) match(k keyframe, pts time.Duration) {
+	t := c.timeline
 	for _, known := range slices.Backward(t.keyframes) {
 		if c.isSame(known, k) {
 			c.offset.Store(int64(known.at - pts))
@@ -219,7 +247,10 @@ func (c *renditionClock) realign(k keyframe, pts time.Duration) bool {
 	if c.doubts == 0 || len(c.timeline.keyframes) == 0 {
 		return false
 	}
-	switch step := c.timeline.stepToKeyframe(k.at); {
+	t := c.timeline
+	switch step := t.stepToKeyframe(k.at); {
+	case k.at-t.keyframes[len(t.keyframes)-1].at > t.gop+maxLookahead: // all have switched, so this one leads
+		c.doubts = 0
 	case step.Abs() > maxLatencyDifference:
 		c.doubts--
 	case step.Abs() > maxDrift:
@@ -239,9 +270,8 @@ func (c *renditionClock) isSame(known, k keyframe) bool {
 	}
 	// A flow removes a jump from each of its video tracks on its own, which can leave them a few milliseconds apart.
 	isSameFrame := distance < c.frame/2
-	hasSameSource := sourceDistance(known.sourceTime, k.sourceTime).Abs() < time.Millisecond
 	isAhead := known.at > c.last && distance < maxSourceDistance
-	return isSameFrame || hasSameSource && isAhead
+	return isSameFrame || known.hasSourceOf(k) && isAhead
 }
 
 // maxDrift is the largest correction at a keyframe. A larger one may be a scene cut that only one encoder has seen.

@@ -2,10 +2,11 @@ package timeline
 
 // The limits of an AudioJitterFilter, in milliseconds.
 const (
-	audioTolerance = 30  // an error that is never corrected
-	maxAudioJitter = 200 // a larger error is corrected at once
-	jitterPeriod   = 500 // how long an error that varies must last
-	steadyError    = 2   // how much an error may vary between frames, and count as constant
+	audioTolerance  = 30  // an error that is not corrected
+	steadyTolerance = 24  // the same without jitter; stretching to dates may add half a frame
+	maxAudioJitter  = 200 // a larger error is corrected at once
+	jitterPeriod    = 500 // how long an error that varies must last
+	steadyError     = 2   // how much an error may vary between frames, and count as constant
 )
 
 // steadyFrames is how many frames in a row must repeat an error for it to count as constant.
@@ -30,7 +31,11 @@ func (f *AudioJitterFilter) Correction(off, duration int64, rate int) int64 {
 		f.steady = 0
 	}
 	f.last = off
-	if abs(off) <= max(ticks(audioTolerance), duration*11/20) {
+	tolerance := ticks(audioTolerance)
+	if int64(f.steady)*duration >= ticks(jitterPeriod) {
+		tolerance = ticks(steadyTolerance)
+	}
+	if abs(off) <= max(tolerance, duration*11/20) {
 		f.least = 0
 		return 0
 	}
@@ -52,7 +57,7 @@ func abs(n int64) int64 { return max(n, -n) }
 
 // A GaplessAudioAligner lays the frames of an audio track end to end. Browsers play audio by counting samples, so
 // adjusting timestamps alone does not keep it in sync. Instead, the aligner drops a frame or leaves a gap when the
-// frames' positions keep differing from their PTS by more than both 30 ms and half a frame. All times are in ticks.
+// frames' positions keep differing from their PTS by more than both 24–30 ms and half a frame. All times are in ticks.
 type GaplessAudioAligner struct {
 	Rate    int   // ticks per second
 	End     int64 // of the audio so far, or where it should start
