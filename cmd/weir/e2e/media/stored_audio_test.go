@@ -42,7 +42,7 @@ func TestFilesAreConvertedBySegment(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-t 13 -c:a "+audio+" "+name)...)
-			checkDerivedAudio(t, "http://"+n.Front.HTTPAddr().String()+"/vod/"+name+"/", "index.m3u8")
+			checkTone(t, checkDerivedAudio(t, "http://"+n.Front.HTTPAddr().String()+"/vod/"+name+"/", "index.m3u8"))
 		})
 	}
 }
@@ -62,9 +62,10 @@ func TestThePastIsConvertedBySegment(t *testing.T) {
 	t.Cleanup(tuner.Close)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.audio-conversions=-1", "-timeshift.dir", t.TempDir(),
 		"-source", "/tv="+tuner.URL+"/tv.ts#timeshift=1h")
-	checkDerivedPast(t, "http://"+n.Front.HTTPAddr().String()+"/tv/")
+	checkTone(t, checkDerivedPast(t, "http://"+n.Front.HTTPAddr().String()+"/tv/"))
 }
 
+// The tone need not be steady: over RTSP, a frame may be dropped before the recording, to keep the tracks in sync.
 func TestThePastOfRawAudioIsConverted(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
@@ -72,7 +73,7 @@ func TestThePastOfRawAudioIsConverted(t *testing.T) {
 		"-publish=/in/", "-timeshift=/in/=1h", "-admission.shed-cpu=0")
 	encoders := map[string]string{"g722": "g722 -ar 16000", "g726": "g726le -ar 8000", "pcm": "pcm_s16be"}
 	for name, audio := range encoders {
-		args := "-re " + toneFilm + "-tune zerolatency -c:a " + audio + overRTSP
+		args := "-v error -re " + toneFilm + "-tune zerolatency -c:a " + audio + overRTSP
 		url := "rtsp://" + n.Front.RTSPAddr().String() + "/in/" + name
 		proxytest.Start(t, exec.Command("ffmpeg", strings.Fields(args+url)...))
 	}
@@ -81,7 +82,7 @@ func TestThePastOfRawAudioIsConverted(t *testing.T) {
 	}
 }
 
-func checkDerivedPast(t *testing.T, at string) {
+func checkDerivedPast(t *testing.T, at string) (pcm []byte) {
 	proxytest.WaitFor(t, "the flash to be recorded", func() bool {
 		seconds := 0.0
 		for _, d := range submatches(`EXTINF:([\d.]+)`, bodyAt(t, at+"weir_past_main_v_all.m3u8")) {
@@ -89,11 +90,11 @@ func checkDerivedPast(t *testing.T, at string) {
 		}
 		return seconds > 9.9
 	})
-	checkDerivedAudio(t, at, "rewind.m3u8")
+	return checkDerivedAudio(t, at, "rewind.m3u8")
 }
 
-// checkDerivedAudio checks the joins in the tone of toneFilm, and the lip sync of a player that skips a segment.
-func checkDerivedAudio(t *testing.T, dir, name string) {
+// checkDerivedAudio checks the lip sync of a player that skips a segment of toneFilm, and returns all its audio.
+func checkDerivedAudio(t *testing.T, dir, name string) (pcm []byte) {
 	index := bodyAt(t, dir+name)
 	download := func(pattern string) (whole, sought []byte) {
 		lists := submatches(pattern, index)
@@ -109,13 +110,13 @@ func checkDerivedAudio(t *testing.T, dir, name string) {
 	}
 	whole, audio := download(`URI="(.*-aac.*)"`)
 	_, video := download(`\n(\w+_v.*)`)
-	checkTone(t, filterMP4(t, whole, "-ac 1 -f s16le -"))
 	beep := eventTime(t, audio, "-af asetnsamples=48,silencedetect=-40dB:0.2,ametadata=print:lavfi.silence_start") - 0.2
 	flash := eventTime(t, video, "-vf blackdetect=0,metadata=print:lavfi.black_end")
 	t.Logf("the audio is %.0f ms late", 1000*(beep-flash))
 	if math.Abs(beep-flash) > 0.045 {
 		t.Fail()
 	}
+	return filterMP4(t, whole, "-ac 1 -f s16le -")
 }
 
 // checkTone fits a sine wave to each 10 ms. A gap or an overlap changes its phase, and a click leaves a residue.
