@@ -25,7 +25,7 @@ func FuzzForeignTrack(f *testing.F) {
 			f.Errorf("%s: a frame has %d samples, want %d", id, got, want)
 		}
 	}
-	seed("A_DTS", "", "\x7f\xfe\x80\x01\xfc\x7c", 0, 1024)
+	seed("A_DTS", "", "\x7f\xfe\x80\x01\xfc\x7c\x7d\xb2\x77\x00\x0d\x3b", 0, 1024)
 	seed("A_VORBIS", "\x01vorbis"+strings.Repeat("\xb8", 300), "\x00", 0, 576)
 	seed("A_VORBIS", "\x01vorbis", "", 0, -1)
 	seed("A_PCM/INT/LIT", "", "lllrrrlllrrr", 24, 2)
