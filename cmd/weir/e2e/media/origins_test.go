@@ -27,6 +27,7 @@ type testOrigin struct {
 	url       string // rtsp://host:port
 	live, vod string // paths
 	seek      int    // a position in seconds where a keyframe and an audio frame coincide, so that servers agree on it
+	pauseLoss uint64 // sequence numbers that the server itself may skip at each PAUSE
 	stats     func() originStats
 	players   atomic.Int32 // number that have played
 }
@@ -66,6 +67,7 @@ func startGstOrigin(t *testing.T) *testOrigin {
 	addr, err := p.line()
 	proxytest.Must(t, err)
 	return &testOrigin{name: "gst-rtsp-server", url: "rtsp://" + addr, live: "/live", vod: "/vod", seek: 16,
+		pauseLoss: 1, // now and then on a busy machine, also with -direct
 		stats: func() originStats {
 			s, err := p.stats()
 			if err != nil {

@@ -59,7 +59,7 @@ func playAll(t *testing.T, o *testOrigin, url string) {
 	f("gstreamer/live", func(t *testing.T, transport string) { gstLive(t, url+o.live, transport) })
 	f("gstreamer/seek", func(t *testing.T, transport string) { gstSeeks(t, url+o.vod, transport, o.seek) })
 	f("viewer/seek", func(t *testing.T, transport string) {
-		proxytest.Must(t, viewerSeeks(t, url+o.vod, transport, o.seek))
+		proxytest.Must(t, viewerSeeks(t, url+o.vod, transport, o))
 	})
 }
 

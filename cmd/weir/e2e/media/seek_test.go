@@ -103,9 +103,9 @@ func (s *seekingViewer) waitForSilence(t testing.TB) float64 {
 }
 
 // viewerSeeks plays, pauses, resumes, and seeks with and without a preceding PAUSE, checking the position at each step.
-// It returns an error if a packet was lost, except those that a server skips when it seeks while playing.
-func viewerSeeks(t testing.TB, url, transport string, to int) error {
-	s := &seekingViewer{}
+// It returns an error if a packet was lost, except those that the server skips at a seek or a pause.
+func viewerSeeks(t testing.TB, url, transport string, o *testOrigin) error {
+	s, to := &seekingViewer{}, o.seek
 	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
 	defer cancel()
 	v, err := rtspclient.Open(ctx, rtspclient.Options{
@@ -137,7 +137,7 @@ func viewerSeeks(t testing.TB, url, transport string, to int) error {
 	if transport == "udp" { // a busy machine may lose a datagram
 		leftOut++
 	}
-	if st := s.Stats(); st.Lost > leftOut || leftOut > 10 || st.Reordered > 0 && transport == "tcp" {
+	if st := s.Stats(); st.Lost > leftOut+2*o.pauseLoss || leftOut > 10 || st.Reordered > 0 && transport == "tcp" {
 		return fmt.Errorf("%+v with %d packets skipped by the seek, want no other loss", st, leftOut)
 	}
 	return nil
