@@ -30,7 +30,7 @@ const (
 	maxBodies    = 4096
 
 	// The kernel takes a reference to each page that it sends. In a huge page those share one counter, which saves a
-	// cache miss per 4 KiB, and 15% of the CPU of 300 HLS viewers. A file is rounded up to huge pages if its body has
+	// cache miss per 4 KiB, and 13% of the CPU of 300 HLS viewers. A file is rounded up to huge pages if its body has
 	// such a size, has had its minFileHits within hugeHitInterval, and half of maxFileBytes is free.
 	hugePageSize    = 2 << 20
 	minHugeSize     = 256 << 10
