@@ -35,6 +35,7 @@ type backlog struct {
 	frames       []originalFrame
 	size         int
 	end          time.Duration // of the last frame
+	resumedAt    time.Duration // the start of the first frame after the last gap
 	arrivedAt    time.Time
 	jitter       timeline.AudioJitterFilter
 	isContiguous bool // the next frame is expected at end
@@ -67,6 +68,9 @@ func (b *backlog) WriteFrame(f *media.Frame) {
 		start = b.end
 	} else if start < b.end {
 		return
+	}
+	if start-b.end > duration {
+		b.resumedAt = start
 	}
 	b.end, b.isContiguous, b.arrivedAt = start+duration, true, time.Now()
 	b.frames = append(b.frames, originalFrame{start, b.end, format, bytes.Clone(f.Data), crc32.ChecksumIEEE(f.Data)})

@@ -9,6 +9,7 @@ import (
 	"math"
 	"net/http/httptest"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -323,19 +324,27 @@ func TestLadderSharesItsProcessWithItsMember(t *testing.T) {
 		request := func(when string, processes int32, playing ...*station) {
 			t.Helper()
 			play(2*time.Second, playing...)
-			promise := lastPromise(segments)
-			proxytest.Must(t, promise.Promiser.Await(t.Context(), promise))
-			if n := p.running.Load(); n != processes || promise.Data() == nil {
-				t.Errorf("%s: %d processes, and the frame %x", when, n, promise.Data())
+			segments.Update()
+			for f := range segments.Frames(math.MaxInt64) {
+				proxytest.Must(t, f.Promise.Promiser.Await(t.Context(), f.Promise))
+				if f.Promise.Data() == nil {
+					t.Fatalf("%s: the frame at %v is silent", when, f.PTS)
+				}
+			}
+			if n := p.running.Load(); n != processes {
+				t.Errorf("%s: %d processes", when, n)
 			}
 		}
 		request("HLS alone", 1, member, ladder)
 		listener := ladder.open(t, Converted)
 		request("with FLV", 1, member, ladder)
 		ladder.wantSync(t, listener, 4*time.Second)
-		request("the ladder's feed has stopped", 2, member)
-		play(2*time.Second, ladder)
+		play(time.Second, member)
+		ladder.failOver(0)
+		ladder.times = slices.Clone(member.times)
+		request("after a gap in the ladder's feed", 1, member, ladder)
 		ladder.wantSync(t, listener, 2*time.Second)
+		request("the ladder's feed has stopped", 2, member)
 	})
 }
 

@@ -42,7 +42,7 @@ func (c *conversion) owner() owner {
 func (c *conversion) canCopy(from *conversion) bool {
 	ours, theirs := c.progress(), from.progress()
 	hasStopped := theirs.isPaused && !ours.isPaused // silence would go on matching its last frames
-	isTooNew := theirs.length+pauseTimeout < min(ours.lag, requestTTL)
+	isTooNew := theirs.end-theirs.resumedAt < min(ours.lag, requestTTL)
 	if ours.hasListeners || hasStopped || isTooNew {
 		return false
 	}
@@ -52,7 +52,8 @@ func (c *conversion) canCopy(from *conversion) bool {
 // A progress is a snapshot of a conversion. It is zero unless that is running.
 type progress struct {
 	recent                 []originalFrame
-	length, lag            time.Duration // of the backlog, and of its open promises
+	resumedAt, end         time.Duration // see backlog
+	lag                    time.Duration // likewise, but without the rounding to derived frames
 	isPaused, hasListeners bool
 }
 
@@ -63,7 +64,7 @@ func (c *conversion) progress() progress {
 		return progress{}
 	}
 	return progress{
-		recent: c.framesAfter(c.end - maxPeerLag), length: c.timeOf(int64(len(c.promises))), lag: c.lag(),
+		recent: c.framesAfter(c.end - maxPeerLag), resumedAt: c.resumedAt, end: c.end, lag: c.lag() - c.timeOf(2),
 		isPaused: c.isPaused(), hasListeners: c.listeners > 0,
 	}
 }
@@ -73,12 +74,18 @@ func (p progress) hasLastOf(o progress) bool {
 	return len(o.recent) > 0 && slices.ContainsFunc(p.recent, isLast)
 }
 
-// copyFrom settles promises with the frames of a ladder's conversion, and keeps that running.
+// copyFrom settles promises with the frames of a ladder's conversion, and keeps that running. It stops at a gap, which
+// the member may not have.
 func (c *conversion) copyFrom(ctx context.Context, ladder *conversion) error {
 	r := ladder.open(Converted)
 	defer r.Close()
 	var clock peerClock
+	resumedAt := ladder.progress().resumedAt
+	r.SkipTo(resumedAt)
 	for r.awaitData(ctx) {
+		if ladder.progress().resumedAt != resumedAt {
+			return context.Canceled
+		}
 		if err := ladder.Err(); err != nil {
 			return fmt.Errorf("%w: %w", errPeerUnusable, err)
 		}
