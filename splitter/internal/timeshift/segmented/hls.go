@@ -33,6 +33,9 @@ func Index(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, err
 	if at := codecChanges(all); v.isWhole() && at != nil { // players start at the end, and cannot change codecs
 		v.since = at[len(at)-1].Add(manifest.Tolerance)
 	}
+	if v.isWhole() {
+		all = withoutFailed(all)
+	}
 	var p manifest.Multivariant
 	for _, r := range all {
 		for _, t := range tracksOf(r.segments[indexAt(r.segments, v.since):]) {
@@ -51,6 +54,17 @@ func Index(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, err
 		muxMainAudio(&p, v)
 	}
 	return &hls.Response{Type: manifest.PlaylistType, Pieces: [][]byte{p.AppendHLS(nil)}}, nil
+}
+
+// withoutFailed leaves out the video renditions that end in a gap, unless all do, as the live playlist does. ffmpeg
+// waits for a segment of each.
+func withoutFailed(all []rendition) []rendition {
+	isVideo := func(r rendition) bool { return r.name != hls.AudioMember }
+	hasFailed := func(r rendition) bool { return isVideo(r) && r.segments[len(r.segments)-1].IsGap }
+	if rest := slices.DeleteFunc(slices.Clone(all), hasFailed); slices.ContainsFunc(rest, isVideo) {
+		return rest
+	}
+	return all
 }
 
 func isAudio(t manifest.Track) bool { return t.Kind == media.Audio }

@@ -13,6 +13,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/scte35"
+	"weir/splitter/internal/timeshift"
 )
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
@@ -372,4 +373,22 @@ func TestPauseWithoutTimestampJump(t *testing.T) {
 			t.Errorf("the range starts with the frame of %v s, want 34", got)
 		}
 	})
+}
+
+func TestRewindOmitsFailedRenditions(t *testing.T) {
+	of := func(name string, hasFailed bool) rendition {
+		return rendition{name, []*timeshift.Segment{{IsGap: !hasFailed}, {IsGap: hasFailed}}}
+	}
+	f := func(want string, all ...rendition) {
+		t.Helper()
+		var names []string
+		for _, r := range withoutFailed(all) {
+			names = append(names, r.name)
+		}
+		if got := strings.Join(names, " "); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+	f("main-audio video-2", of("main-audio", true), of("video-1", true), of("video-2", false))
+	f("main-audio video-1", of("main-audio", false), of("video-1", true))
 }
