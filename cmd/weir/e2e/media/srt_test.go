@@ -187,10 +187,13 @@ func TestSRTBackupAtAnotherEdge(t *testing.T) {
 		"passphrase="+srtPassphrase, "streamid=publish:aes/tv:backup=1"), 1)
 	needed = append(needed, backup)
 	a.signals <- syscall.SIGTERM
+	refusals := func() []observer.LoggedEntry { return a.logs.FilterMessage("SRT caller refused").All() }
 	await("the draining edge refuses a viewer", func() bool {
-		harness.SRTLiveTransmit(t, "srt://"+a.addr+"?streamid=read:aes/tv", "udp://"+harness.FreeUDPAddr(t)).
-			Run() //nolint:errcheck // it is refused, before the drain for its lack of a passphrase
-		return slices.ContainsFunc(a.logs.FilterMessage("SRT caller refused").All(),
+		// Before the drain, it is refused for its lack of a passphrase. srt-live-transmit does not always exit then.
+		before, url := len(refusals()), "srt://"+a.addr+"?streamid=read:aes/tv"
+		caller := proxytest.Start(t, harness.SRTLiveTransmit(t, url, "udp://"+harness.FreeUDPAddr(t)))
+		await("a refusal", func() bool { return caller.HasExited() || len(refusals()) > before })
+		return slices.ContainsFunc(refusals(),
 			func(e observer.LoggedEntry) bool { return e.ContextMap()["code"] == int64(1503) })
 	})
 	received := func() float64 { // 0 if the edge has exited, because its publisher has timed out
