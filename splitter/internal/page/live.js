@@ -753,7 +753,7 @@ if ($('poster').dataset.src) {
 $('latency').hidden = !params.has('latency');
 video.addEventListener('playing', () => {
 	player.advanced = Date.now();
-	if (!player.isMJPEG) showLive();
+	if (!player.isMJPEG && !video.paused) showLive(); // playback.play may have paused it again
 });
 video.addEventListener('play', () => isStopped() && !video.paused && playback.play()); // by a media key, for example
 video.addEventListener('click', () => {
