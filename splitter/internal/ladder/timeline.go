@@ -205,8 +205,6 @@ func (c *renditionClock) synchronize(pts time.Duration) {
 		c.followSibling(k.sourceTime, pts)
 	}
 	c.last = pts + time.Duration(c.offset.Load())
-	if c.last != k.at {
-	}
 }
 
 // followSibling gives a keyframe the time that it has in a sibling, if that has had it. Their feeds may have bridged a

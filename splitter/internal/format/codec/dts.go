@@ -10,7 +10,7 @@ type DTSHeader struct{ Size, Samples, Rate int }
 
 var dtsRates = [16]int{1: 8000, 16000, 32000, 6: 11025, 22050, 44100, 11: 12000, 24000, 48000}
 
-// ParseDTS parses the header at the start of b (ETSI TS 102 114 §5.4.1 and §7.5.2). The result is zero if there is none.
+// ParseDTS parses the header at the start of b (ETSI TS 102 114 §5.4.1 and §7.5.2). It is zero if there is none.
 func ParseDTS(b []byte) (h DTSHeader) {
 	if len(b) < DTSHeaderLen {
 		return h

@@ -2,8 +2,8 @@ package media
 
 import "time"
 
-// A RawAudio describes PCM, G.722 or G.726, whose RTP payloads are just samples (RFC 3551 §4.3). Players of HLS and DASH
-// get such audio only as a derived track.
+// A RawAudio describes PCM, G.722 or G.726, whose RTP payloads are just samples (RFC 3551 §4.3). Players of HLS and
+// DASH get such audio only as a derived track.
 type RawAudio struct {
 	Rate, Channels int
 	Bits           int    // per sample
