@@ -160,17 +160,27 @@ func (v *audioFormat) isDescribedByFrames() bool {
 
 // initOf returns the init segment for a frame of MPEG audio, AC-3 or E-AC-3, or nil if that is invalid. With isPacked,
 // it has InitSegment.Layer.
-func (v *audioFormat) initOf(frame []byte, isPacked bool) (init *InitSegment) {
+func (v *audioFormat) initOf(frame []byte, isPacked bool) *InitSegment {
 	if v.params.Codec != media.MPEGAudio {
-		if h, ok := codec.ParseAC3(frame); ok {
-			entry := audioentry.AC3(frame)
-			init = InitSegmentOf(new(v.setConfig(entry.Type(), h.Channels(), entry).TrackConfig))
-		}
-	} else if h, ok := frames.MPEGHeader(frame); ok {
-		init = InitSegmentOf(mpegAudioConfig(&h, v.track.ClockRate))
-		if isPacked {
-			init.Layer = h.Layer
-		}
+		return v.ac3Init(frame)
+	}
+	h, ok := frames.MPEGHeader(frame)
+	if !ok {
+		return nil
+	}
+	init := InitSegmentOf(mpegAudioConfig(&h, v.track.ClockRate))
+	if isPacked {
+		init.Layer = h.Layer
 	}
 	return init
+}
+
+func (v *audioFormat) ac3Init(frame []byte) *InitSegment {
+	h, ok := codec.ParseAC3(frame)
+	if !ok {
+		return nil
+	}
+	entry := audioentry.AC3(frame)
+	v.setConfig(entry.Type(), h.Channels(), entry)
+	return InitSegmentOf(new(v.TrackConfig))
 }
