@@ -270,6 +270,7 @@ func TestAnotherEdgeFollowsItsOwnTimeline(t *testing.T) {
 			ServePeer(pipeResponse{httptest.NewRecorder(), w}, req, owner.Feed, PeerPrefix+"audio_"+string(media.AAC))
 		})
 		proxytest.Go(t, func(ctx context.Context) { r.conversion.receive(ctx, body) })
+		synctest.Wait() // the owner's history starts at its last keyframe, and the next frame is one
 		listener := *r
 		listener.mode = Converted
 		play(time.Second, owner, other)
