@@ -10,6 +10,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -37,7 +38,7 @@ var errTooLong = errors.New("audio conversion takes segments of at most 5 minute
 type Converter struct {
 	pool     *ffmpeg.Pool
 	log      *zap.Logger
-	outputs  *loadcache.Cache[*[]byte]   // by a hash of the input
+	outputs  *loadcache.Cache[*[]byte]   // by a hash of the input, and the span
 	failures *lru.Cache[string, failure] // the latest, by the path of a file or stream
 }
 
@@ -99,17 +100,16 @@ func (c *Converter) Convert(ctx context.Context, path string, s *Segment) ([]byt
 	if !c.IsEnabled() {
 		return nil, ffmpeg.Refusal(c.Err(path))
 	}
-	duration := timeOf(s.Span.Duration)
-	if duration > maxDuration {
+	if timeOf(s.Span.Duration) > maxDuration {
 		return nil, ffmpeg.Refusal(errTooLong)
 	}
 	input := s.input()
 	if input == nil {
 		return s.fragment(nil), nil
 	}
-	key := sha256.Sum256(input)
-	output, err := c.outputs.Get(ctx, string(key[:]), func(ctx context.Context) (*[]byte, int64, error) {
-		output, err := c.encode(ctx, path, input, duration)
+	key := fmt.Sprint(sha256.Sum256(input), s.Span)
+	output, err := c.outputs.Get(ctx, key, func(ctx context.Context) (*[]byte, int64, error) {
+		output, err := c.encode(ctx, path, s, input)
 		return &output, int64(cap(output)), err
 	})
 	if err != nil {
@@ -118,7 +118,7 @@ func (c *Converter) Convert(ctx context.Context, path string, s *Segment) ([]byt
 	return s.fragment(*output), nil
 }
 
-func (c *Converter) encode(ctx context.Context, path string, input []byte, d time.Duration) ([]byte, error) {
+func (c *Converter) encode(ctx context.Context, path string, s *Segment, input []byte) ([]byte, error) {
 	if f, _ := c.failures.Peek(path); f.isHang && c.recentFailure(path) != nil { // a crash may concern one segment
 		return nil, ffmpeg.Refusal(f.reason)
 	}
@@ -127,9 +127,12 @@ func (c *Converter) encode(ctx context.Context, path string, input []byte, d tim
 		return nil, c.fail(ctx, path, err, err)
 	}
 	defer release()
+	d := timeOf(s.Span.Duration)
 	bounded, cancel := context.WithTimeout(ctx, startTimeout+d/4)
 	defer cancel()
-	args := append([]string{"-max_error_rate", "1"}, encoder.ArgsFrom("mov", leadIn)...) // damage becomes silence
+	from, _ := s.Range()
+	args := []string{"-max_error_rate", "1"} // damage becomes silence
+	args = append(args, encoder.ArgsFrom("mov", from-s.inputStart())...)
 	output, err := program.Output(bounded, args, input, int((d+leadIn).Seconds())*maxByteRate)
 	if frame, _ := encoder.Cut(output); frame == nil {
 		return nil, c.fail(ctx, path, ffmpeg.ErrFailed, cmp.Or(err, errors.New("the output is not AAC")))

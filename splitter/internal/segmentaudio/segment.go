@@ -22,8 +22,10 @@ const (
 	preRollFrames = 15
 	// PostRoll is how much audio the encoder needs after a segment: the overlap of its last frame, and its lookahead.
 	PostRoll = 80 * time.Millisecond
-	// leadIn is the time in ffmpeg's input at which the pre-roll starts.
+	// leadIn is about how long before the pre-roll ffmpeg's input starts.
 	leadIn = 4 * time.Second
+	// commonPeriod is a whole number of samples at every usual rate.
+	commonPeriod = 40 * time.Millisecond
 )
 
 var encoder = ffmpeg.Encoders[media.AAC]
@@ -70,6 +72,13 @@ type frame struct {
 // Range returns the times between which the source is needed.
 func (s *Segment) Range() (from, to time.Duration) {
 	return timeOf(s.Span.Start - preRollFrames*FrameTicks), timeOf(s.Span.Start+s.Span.Duration) + PostRoll
+}
+
+// inputStart returns the time at which ffmpeg's input starts. Both tracks have a sample there. Otherwise each segment
+// would be off by its own fraction of a sample, and the phase would jump at the joins.
+func (s *Segment) inputStart() time.Duration {
+	from, _ := s.Range()
+	return (from - leadIn).Round(commonPeriod)
 }
 
 func (s *Segment) sourceTicks(d time.Duration) int64 { return s.Source.Configs()[0].Ticks(d) }
@@ -119,7 +128,7 @@ func (s *Segment) input() []byte {
 		primer = s.frames[0].data
 	}
 	all := slices.Concat([]frame{
-		{data: primer, start: s.sourceTicks(from - leadIn)}, {data: primer, start: s.sourceTicks(from - leadIn*3/4)},
+		{data: primer, start: s.sourceTicks(s.inputStart())}, {data: primer, start: s.sourceTicks(from - leadIn*3/4)},
 	}, s.frames)
 	var b mp4.FragmentBuilder
 	b.StartTrack(1, 0)
