@@ -113,7 +113,7 @@ type Options struct {
 	SRTPassphrases string
 }
 
-// Flags declares the splitter's flags. It is a proxy.ModeRegistrar.
+// Flags declares the splitter's flags. It is a proxy.ModeRegistrar. Its length is that of the help texts.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
 	o.Past, o.TimeshiftDisk = proxy.Bytes(max(host.Budget(512<<20), flow.MinCacheBytes)), 10<<30

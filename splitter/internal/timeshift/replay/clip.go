@@ -73,6 +73,7 @@ func (c *Clip) LacksTracks() bool { return c.renderer.lacksTracks }
 // A ChangeError is the cause of a refusal of MP4, if the range is fit for it up to a time.
 type ChangeError struct{ At time.Time }
 
+// Error implements error.
 func (e ChangeError) Error() string { return "the codec changes at " + e.At.UTC().Format(time.RFC3339) }
 
 var errNeedsTS = &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: "MP4 cannot carry this recording; use clip.ts"}
