@@ -12,6 +12,14 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
+// checkPlayable returns an error if an asset plays only through its derived renditions.
+func checkPlayable(a *asset.Asset) error {
+	if cause := asset.FormatError(""); errors.As(asset.CheckPlayable(a), &cause) {
+		return &unplayableError{cause}
+	}
+	return nil
+}
+
 // audioSources returns the audio that can be converted, numbered from 0, with the main track first. The default is that
 // which the file prefers, even if it is left out.
 func (v variant) audioSources() (all []asset.Alternate, tracks []media.Track) {

@@ -104,6 +104,9 @@ func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query strin
 	if err != nil {
 		return nil, err
 	}
+	if err := checkPlayable(all[0].Asset); err != nil {
+		return nil, err
+	}
 	q, _ := url.ParseQuery(query) // malformed parameters are not ours
 	seconds, err := strconv.ParseFloat(q.Get("t"), 64)
 	if q.Get("t") != "" && (err != nil || !(seconds >= 0 && seconds < 1e6)) {

@@ -84,6 +84,10 @@ func (l *Library) open(
 			return nil, nil, err
 		}
 	}
+	canConvert := l.Converter.IsEnabled() && len(e.urls) == 1 // a ladder has the audio of another file
+	if err := checkPlayable(o.asset); err != nil && !canConvert {
+		return nil, nil, err
+	}
 	l.warn(e.path, l.warningsOf(o.asset)...)
 	return o, l.fileOf(o), nil
 }

@@ -60,6 +60,10 @@ func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHT
 	if err != nil {
 		p.Unconverted = err.Error()
 	}
+	head := v.Head
+	if checkPlayable(v.Asset) != nil {
+		head = segmentaudio.Describe(media.Derive(&media.Track{}, media.AAC)).Init
+	}
 	renditions = append(renditions, derived...)
 	p.Tracks, p.Audio, p.Video = v.pageTracks(renditions), v.pageAudio(renditions), v.videoFormat()
 	isOtherAudio := func(t page.Track) bool { return t.Kind == media.Audio && !t.IsDefault }
@@ -69,7 +73,7 @@ func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*generatedHT
 		p.Tracks = p.Tracks[:len(p.Tracks)-len(derived)]
 		p.Offset = v.Segments[0].Begins + v.LeadIn
 	} else {
-		p.File, p.Type = indexName, v.Head.Type
+		p.File, p.Type = indexName, head.Type
 	}
 	if parent, _ := path.Split(e.path); l.HasIndex && l.IsFolder(parent) {
 		p.Back = "../"

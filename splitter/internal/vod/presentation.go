@@ -77,6 +77,9 @@ func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentat
 	if err != nil {
 		return nil, err
 	}
+	if err := checkPlayable(v.Asset); err != nil {
+		return nil, err
+	}
 	o, _, err := l.open(ctx, e, v.number, false)
 	if err != nil {
 		return nil, err

@@ -101,9 +101,13 @@ func (l *Library) openProgram(ctx context.Context, e *catalogEntry, offer *segme
 		}
 	}
 	isMuxed := p.audio != nil && !p.hasAudioRenditions()
+	unplayable := checkPlayable(v.Asset)
 	derived, maxAge, err := l.offerDerived(e, v, p.audio, offer)
-	if err != nil && offer.IsAACOnly {
+	if err != nil && (offer.IsAACOnly || unplayable != nil) {
 		return p, ffmpeg.Refusal(err)
+	}
+	if derived == nil && unplayable != nil {
+		return p, unplayable
 	}
 	if isMuxed && derived != nil && offer.KeepsMuxed() {
 		p.audio, p.keepsMuxed = nil, true

@@ -38,11 +38,38 @@ func TestFilesAreConvertedBySegment(t *testing.T) {
 	for name, audio := range map[string]string{
 		"ac3.mp4": "ac3" + centerOnly, "dts.mkv": "dca" + centerOnly, "vorbis.mkv": "libvorbis -ar 44100",
 		"flac.mkv": "flac", "pcm.mkv": "pcm_s24le", "pcm.mov": "pcm_s16be -ac 2", "mp2.ts": "mp2 -ar 44100",
-		"dts.ts": "dca" + centerOnly,
+		"dts.ts": "dca" + centerOnly, "alaw.mkv": "pcm_alaw -ar 8000", "11kHz.mov": "pcm_s16le -ar 11025",
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-t 13 -c:a "+audio+" "+name)...)
 			checkTone(t, checkDerivedAudio(t, "http://"+n.Front.HTTPAddr().String()+"/vod/"+name+"/", "index.m3u8"))
+		})
+	}
+}
+
+func TestFilesWithoutVideoAreConverted(t *testing.T) {
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	t.Parallel()
+	dir := t.TempDir()
+	start := func(limit string) string {
+		n := harness.StartNode(t, "-http=127.0.0.1:0", "-splitter.audio-conversions="+limit, "-vod=/vod/*="+dir+"/*")
+		return "http://" + n.Front.HTTPAddr().String() + "/vod/"
+	}
+	on, off := start("-1"), start("0")
+	for name, audio := range map[string]string{
+		"dts.mka": "dca" + centerOnly, "dts.ts": "dca", "vorbis.webm": "libvorbis -ar 44100", "pcm.mka": "pcm_s24le",
+		"pcm.mov": "pcm_s16be",
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-t 13 -vn -c:a "+audio+" "+name)...)
+			for _, manifest := range []string{"/index.m3u8", "/ts.m3u8", "/manifest.mpd"} {
+				checkTone(t, ffmpegOutput(t, nil, "-i "+on+name+manifest+" -ac 1 -f s16le -"))
+			}
+			for _, url := range []string{off + name + "/index.m3u8", on + name + "/index.m3u8?audio=original"} {
+				if body := bodyAt(t, url); !bytes.Contains(body, []byte("is not supported, except")) {
+					t.Errorf("%s: %s", url, body)
+				}
+			}
 		})
 	}
 }
@@ -65,7 +92,6 @@ func TestThePastIsConvertedBySegment(t *testing.T) {
 	checkTone(t, checkDerivedPast(t, "http://"+n.Front.HTTPAddr().String()+"/tv/"))
 }
 
-// The tone need not be steady: over RTSP, a frame may be dropped before the recording, to keep the tracks in sync.
 func TestThePastOfRawAudioIsConverted(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
@@ -78,7 +104,9 @@ func TestThePastOfRawAudioIsConverted(t *testing.T) {
 		proxytest.Start(t, exec.Command("ffmpeg", strings.Fields(args+url)...))
 	}
 	for name := range encoders {
-		t.Run(name, func(t *testing.T) { checkDerivedPast(t, "http://"+n.Front.HTTPAddr().String()+"/in/"+name+"/") })
+		t.Run(name, func(t *testing.T) {
+			checkTone(t, checkDerivedPast(t, "http://"+n.Front.HTTPAddr().String()+"/in/"+name+"/"))
+		})
 	}
 }
 
@@ -154,8 +182,12 @@ func eventTime(t *testing.T, mp4 []byte, filters string) float64 {
 }
 
 func filterMP4(t *testing.T, mp4 []byte, args string) []byte {
-	cmd := exec.Command("ffmpeg", strings.Fields("-v error -copyts -i - "+args)...)
-	cmd.Stdin, cmd.Stderr = bytes.NewReader(mp4), t.Output()
+	return ffmpegOutput(t, mp4, "-copyts -i - "+args)
+}
+
+func ffmpegOutput(t *testing.T, stdin []byte, args string) []byte {
+	cmd := exec.Command("ffmpeg", strings.Fields("-v error "+args)...)
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(stdin), t.Output()
 	out, err := cmd.Output()
 	proxytest.Must(t, err)
 	return out

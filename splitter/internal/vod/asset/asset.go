@@ -46,6 +46,7 @@ var (
 	ErrNotFound    = index.ErrNotFound
 	StartDate      = index.StartDate
 	AreAligned     = index.AreAligned
+	CheckPlayable  = index.CheckPlayable
 	CommonPlan     = index.CommonPlan
 	DisplayName    = hlsfile.DisplayName
 	ReferencedURIs = hlsfile.ReferencedURIs

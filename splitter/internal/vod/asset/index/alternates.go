@@ -128,9 +128,25 @@ func (t *Track) info() TrackInfo {
 	return TrackInfo{Track: t.Track, Format: bmff.EntryName(name) + " " + string(t.Kind)}
 }
 
+// CheckPlayable returns a FormatError if an asset has only Foreign audio. Its one track then just times the segments.
+func CheckPlayable(a *Asset) error {
+	if format := a.tracks[0].ForeignFormat; format != "" {
+		return Malformed("the %s is not supported, except in on-demand HLS and DASH with audio conversion", format)
+	}
+	return nil
+}
+
+// playableTracks returns the tracks of AllTracks.
+func (a *Asset) playableTracks() []Track {
+	if a.tracks[0].ForeignFormat != "" {
+		return nil
+	}
+	return a.tracks
+}
+
 // MainAudio returns the audio track of AllTracks as an alternate, and its index. That is -1 if there is none.
 func (a *Asset) MainAudio() (x Alternate, index int) {
-	if index = slices.IndexFunc(a.tracks, Track.IsAudio); index >= 0 {
+	if index = slices.IndexFunc(a.playableTracks(), Track.IsAudio); index >= 0 {
 		x = Alternate{TrackInfo: a.tracks[index].info(), audio: a.tracks[index], reader: a.reader, index: index}
 		x.IsDefault, x.audio.Bitrate = true, a.TrackBitrate(index)
 	}
@@ -139,7 +155,7 @@ func (a *Asset) MainAudio() (x Alternate, index int) {
 
 // TrackInfos describes all tracks of the file: those of AllTracks, the alternates, and those that are left out.
 func (a *Asset) TrackInfos() (all []TrackInfo) {
-	for _, t := range a.tracks {
+	for _, t := range a.playableTracks() {
 		x := t.info()
 		x.IsDefault = true
 		all = append(all, x)

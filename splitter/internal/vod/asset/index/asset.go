@@ -122,6 +122,9 @@ func (a *Asset) MuxSegmentParts(
 	if trackIndex < AllTracks || trackIndex >= len(a.tracks) {
 		return nil, ErrNotFound
 	}
+	if err := CheckPlayable(a); err != nil {
+		return nil, err
+	}
 	tracks := []int{trackIndex}
 	if trackIndex == AllTracks {
 		tracks = a.allTracks()

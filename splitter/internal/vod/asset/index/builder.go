@@ -50,6 +50,7 @@ func (a *Builder) Finish(s *Source) (*Asset, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.Plays = a.Plays && a.playableTracks() != nil
 	a.Video = bmff.VideoFormatOf(a.Head.Bytes)
 	a.Rate = a.Video.FrameRate(a.Rate)
 	if a.Tracks[len(a.Tracks)-1].IsRevised {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"math"
+	"slices"
 	"strings"
 
 	"weir/proxy/rtp"
@@ -24,6 +25,20 @@ func (r *reader) addForeignTracks(a *index.Builder, head firstBlocks) {
 			a.AddAudio(t.Track, r, len(r.tracks)-1)
 		}
 	}
+}
+
+// foreignLead returns the track that times a file of only foreign audio, or nil for another file.
+func (r *reader) foreignLead(head firstBlocks) (lead []track) {
+	for _, x := range r.file.Tracks {
+		if x.Kind == media.Video {
+			return nil
+		}
+		if t := newForeignTrack(x); t != nil && head[x] != nil {
+			r.fitGrid(t, head[x])
+			lead = append(lead, *t)
+		}
+	}
+	return lead[:min(len(lead), 1)]
 }
 
 // newForeignTrack returns nil unless x is DTS, Vorbis, PCM or G.711.
@@ -111,9 +126,10 @@ func (r *reader) fitGrid(t *track, blocks []matroska.Block) {
 // foreignSamples gives the first frame of each block the time of that, which may be negative.
 func (r *reader) foreignSamples(x *frameRun) (s index.SampleRun) {
 	var previous []byte
-	var at int64
+	at, isContiguous := r.pcmStart(x)
+	s.DTS = at
 	for _, f := range x.frames {
-		if !f.isLaced {
+		if !f.isLaced && !isContiguous {
 			at += x.track.Silence.Fill(&s, x.track.unround(f.time+r.shift)-at)
 		}
 		duration := x.track.foreignTicks(previous, f.data)
@@ -121,4 +137,26 @@ func (r *reader) foreignSamples(x *frameRun) (s index.SampleRun) {
 		at, previous = at+int64(duration), f.data
 	}
 	return s
+}
+
+// pcmStart returns the start of a run of contiguous PCM in ticks, or 0 and false for any other run. Its blocks may vary
+// in size and follow no grid, but their timestamps are rounded up as far as down.
+func (r *reader) pcmStart(x *frameRun) (int64, bool) {
+	t := x.track
+	if _, bits := pcmType(t.source); bits == 0 || x.frames == nil {
+		return 0, false
+	}
+	var starts []int64
+	var elapsed int64
+	for _, f := range x.frames {
+		if !f.isLaced {
+			starts = append(starts, rtp.Ticks(f.time+r.shift, t.ClockRate)-elapsed)
+		}
+		elapsed += int64(t.foreignTicks(nil, f.data))
+	}
+	earliest, latest := slices.Min(starts), slices.Max(starts)
+	if rtp.Duration(latest-earliest, t.ClockRate) > blockRounding {
+		return 0, false
+	}
+	return earliest + (latest-earliest)/2, true
 }

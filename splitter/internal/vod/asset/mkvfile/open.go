@@ -35,6 +35,9 @@ func Open(a *index.Builder, s *index.Source) error {
 	}
 	omitted := r.selectTracks(head)
 	if len(r.tracks) == 0 {
+		r.tracks, head = r.foreignLead(foreign), foreign
+	}
+	if len(r.tracks) == 0 {
 		return noTrackError(omitted)
 	}
 	start := r.align(head)
@@ -80,6 +83,9 @@ func (r *reader) readHead(read matroska.ReadFunc, buffered int64) (head, foreign
 			if describerOf(x) == nil && len(foreign[x]) < enough {
 				foreign[x] = append(foreign[x], b)
 			}
+		}
+		if len(foreign[x]) == enough && !slices.ContainsFunc(r.file.Tracks, needsMore) {
+			break // no track is supported
 		}
 		hasStarted := b.IsKey || x.Kind == media.Audio || head[x] != nil
 		if !hasStarted || len(head[x]) == enough || describerOf(x) == nil {

@@ -280,6 +280,9 @@ func describeMPEG(x *matroska.Track, frame []byte) *track {
 
 // frameTicks returns the duration of an audio frame.
 func (t *track) frameTicks(frame []byte) int {
+	if t.foreignTicks != nil {
+		return t.foreignTicks(nil, frame)
+	}
 	if t.Codec == media.Opus {
 		return cmp.Or(frames.OpusTicks(frame), int(t.samplesPerFrame))
 	}

@@ -27,7 +27,7 @@ func addOtherTraks(a *index.Builder, m *bmff.Movie, selected []selectedTrak, add
 		a.TextRevision = index.TextRevision
 	}
 	for _, t := range slices.Concat(m.Traks, m.Texts) {
-		if slices.ContainsFunc(selected, func(s selectedTrak) bool { return s.Trak == t }) {
+		if slices.ContainsFunc(selected, func(s selectedTrak) bool { return s.Trak == t }) && !isForeign(t) {
 			continue
 		}
 		x, reason := newOtherTrak(a, t)
@@ -53,7 +53,7 @@ func newOtherTrak(a *index.Builder, t *bmff.Trak) (x *otherTrak, reason string) 
 	format := bmff.TextFormat(t.Entries[0].Type())
 	switch {
 	case err != nil:
-	case t.Kind == media.Audio && isForeign(t.Entries[0]):
+	case isForeign(t):
 		x.track = index.NewForeignTrack(t.Labels(), t.CodecName(), t.Entries[0].Bytes(), t.Timescale)
 		x.track.SourceID, reason = t.ID, index.Unsupported
 	case t.Kind != media.Text:
@@ -78,8 +78,9 @@ func newOtherTrak(a *index.Builder, t *bmff.Trak) (x *otherTrak, reason string) 
 	return x, reason
 }
 
-func isForeign(e bmff.SampleEntry) bool {
-	return slices.Contains([]string{"DTS", "PCM", "G.711"}, bmff.EntryName(e.Type()))
+func isForeign(t *bmff.Trak) bool {
+	name := bmff.EntryName(t.Entries[0].Type())
+	return t.Kind == media.Audio && slices.Contains([]string{"DTS", "PCM", "G.711"}, name)
 }
 
 // alignWith gives the track the delay that align has given the first track, whose trak box is lead.

@@ -21,7 +21,10 @@ func Open(a *index.Builder, from *index.Source) error {
 		return err
 	}
 	selected, err := selectTracks(a, m)
-	if err != nil {
+	if a.Tracks == nil {
+		selected = selectForeignLead(a, m)
+	}
+	if selected == nil {
 		return err
 	}
 	var audio string

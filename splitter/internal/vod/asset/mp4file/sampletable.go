@@ -67,7 +67,7 @@ func newSampleTable(trak *bmff.Trak, of *index.Track, size int64) (*sampleTable,
 	t.readChunks(stsc, offsets)
 	hasPCMSamples := of.ForeignFormat != "" && uniformSize > 0 && len(stts) == 2 && stts[1] == 1
 	if hasPCMSamples {
-		stts = t.mergeChunks(trak.Entries[0])
+		stts = t.groupPCM(trak.Entries[0])
 	}
 	if t.to == 0 || t.to > maxSamples || len(stts) == 0 {
 		return nil, index.Malformed("a track has %d samples", min(t.to, maxSamples*len(stts)))
@@ -87,22 +87,26 @@ func newSampleTable(trak *bmff.Trak, of *index.Track, size int64) (*sampleTable,
 	return t, nil
 }
 
-// mergeChunks makes one sample of each chunk of PCM, whose tables count single ticks. It returns the new stts entries.
-func (t *sampleTable) mergeChunks(e bmff.SampleEntry) (stts []uint32) {
+// groupPCM makes longer samples of PCM, whose tables count single ticks. It returns the new stts entries.
+func (t *sampleTable) groupPCM(e bmff.SampleEntry) (stts []uint32) {
+	const maxTicks = 4096 // a chunk may be longer than a segment
 	size := uint32(t.uniformSize)
 	if size == 1 { // in QuickTime, whatever the real size is
 		size = e.PCMFrameSize()
 	}
-	t.sizes = make([]uint32, len(t.chunks))
+	t.sizes = nil
 	for i, c := range t.chunks {
-		ticks := uint32(t.to) - c.first
+		end := t.to
 		if i+1 < len(t.chunks) {
-			ticks = t.chunks[i+1].first - c.first
+			end = int(t.chunks[i+1].first)
 		}
-		t.sizes[i], t.chunks[i].first = ticks*size, uint32(i)
-		stts = append(stts, 1, ticks)
+		t.chunks[i].first = uint32(len(t.sizes))
+		for left := end - int(c.first); left > 0; left -= maxTicks {
+			ticks := uint32(min(left, maxTicks))
+			t.sizes, stts = append(t.sizes, ticks*size), append(stts, 1, ticks)
+		}
 	}
-	t.to, t.uniformSize = len(t.chunks), 0
+	t.to, t.uniformSize = len(t.sizes), 0
 	return stts
 }
 

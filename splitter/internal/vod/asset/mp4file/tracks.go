@@ -55,6 +55,21 @@ func selectTracks(a *index.Builder, m *bmff.Movie) (selected []selectedTrak, err
 	return selected, nil
 }
 
+// selectForeignLead selects the track that times a file of only foreign audio. It returns nil for another file.
+func selectForeignLead(a *index.Builder, m *bmff.Movie) []selectedTrak {
+	isOther := func(t *bmff.Trak) bool { return !isForeign(t) }
+	if len(m.Traks) == 0 || slices.ContainsFunc(m.Traks, isOther) {
+		return nil
+	}
+	x, _ := newOtherTrak(a, m.Traks[0])
+	if x == nil {
+		return nil
+	}
+	a.Tracks = []index.Track{*x.track}
+	a.SetInitSegment()
+	return []selectedTrak{x.selectedTrak}
+}
+
 // trakTrack describes a trak box. It returns nil for an unsupported codec.
 //
 // Concatenated files have several sample entries, but players get only the first. If they differ in their parameter

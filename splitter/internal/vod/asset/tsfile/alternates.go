@@ -45,7 +45,7 @@ func AddOtherStreams(a *index.Builder, d *Demuxer, add func(*Demuxer), parts [][
 				missing = slices.Delete(missing, i, i+1)
 			}
 			i := slices.IndexFunc(unmatched, func(k int) bool { return isSameCodec(&d.Streams[k], &x) })
-			if i < 0 {
+			if i < 0 || x.Codec == media.DTS {
 				addStream(a, d, x, part > 0, add)
 				continue
 			}
@@ -103,6 +103,12 @@ func omitStream(a *index.Builder, t media.Track, reason string) {
 // mayBeUnannounced reports whether an unsupported stream may turn out to have subtitles or SCTE-35.
 func mayBeUnannounced(t media.Track) bool {
 	return t.Kind == media.Data && (t.Codec == media.Teletext || t.Codec == "STREAM TYPE 0X06")
+}
+
+// hasOnlyDTS reports whether the PMT in ts lists DTS, and no other audio or video.
+func hasOnlyDTS(ts []byte) bool {
+	all := slices.DeleteFunc(slices.Concat(programOf(ts)), func(t media.Track) bool { return t.Kind == media.Data })
+	return len(all) > 0 && !slices.ContainsFunc(all, func(t media.Track) bool { return t.Codec != media.DTS })
 }
 
 // programOf returns the tracks that the PMT in ts lists.

@@ -100,6 +100,9 @@ func (d *Demuxer) Frames(near time.Duration, pieces ...[]byte) ([]mpegts.Stream,
 		}
 		if k := slices.IndexFunc(found, isSame); k >= 0 {
 			all[i] = found[k]
+			if i == 0 && typ.Codec == media.DTS { // it is also an alternate, and callers shift frames in place
+				all[i].Frames = slices.Clone(all[i].Frames)
+			}
 			all[i].ClockRate = typ.ClockRate // the sample rate may have changed
 			if typ.Audio != nil && typ.Audio.FitsADTS {
 				conformAAC(&d.Tracks[i], &all[i], typ.Audio.ADTS)

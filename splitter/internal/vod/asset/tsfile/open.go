@@ -88,7 +88,11 @@ func (r *reader) readHead(s *index.Source) (*index.SampleRun, error) {
 	for {
 		ts, have := tsrtp.Packets(head), int64(len(head))
 		r.psi = slices.Clone(mpegts.PSIPackets(ts))
-		r.Demuxer, err = newDemuxer(mpegts.ReadMain, ts)
+		read := mpegts.ReadMain
+		if hasOnlyDTS(r.psi) {
+			read = mpegts.ReadAll
+		}
+		r.Demuxer, err = newDemuxer(read, ts)
 		isAtLimit := have >= r.size || have >= index.MaxLeadInSize
 		var all []mpegts.Stream
 		if err == nil {
