@@ -41,6 +41,7 @@ type checker struct {
 type trackState struct {
 	label
 	count        int
+	signaledAt   int // the count at the last discontinuity
 	pts, arrival time.Duration
 	zero         time.Time // of the PTS, by the last sender report
 	isSignaled   bool      // a discontinuity follows
@@ -70,7 +71,7 @@ func (c *checker) signalDiscontinuity(tracks ...track) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, t := range tracks {
-		c.tracks[t].isSignaled = true
+		c.tracks[t].isSignaled, c.tracks[t].signaledAt = true, c.tracks[t].count
 	}
 }
 
@@ -105,6 +106,7 @@ func (c *checker) advance(l label, pts time.Duration) {
 	defer c.mu.Unlock()
 	last := c.tracks[l.track]
 	next := trackState{label: l, count: last.count + 1, pts: pts, arrival: c.journal.now(), zero: last.zero}
+	next.signaledAt = last.signaledAt
 	s := transition{c, last, next}
 	if last.count > 0 {
 		s.checkOrder()
@@ -163,6 +165,7 @@ func (t transition) checkPTS() {
 		t.note(ptsBack, -step)
 	case off > gop+maxPause, t.isContinuous() && off.Abs() > slack:
 		t.note(ptsJump, off)
+	case t.last.count <= t.last.signaledAt+gopFrames: // a compressed GOP makes up for the step that was not counted
 	case t.next.track == video:
 		t.c.slip += off
 	}

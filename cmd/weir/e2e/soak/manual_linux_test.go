@@ -186,6 +186,10 @@ func (f finding) isFromOutage(ev *event) bool {
 func (f finding) isFromFailover(ev *event) bool {
 	isReplayedLadder := f.stream.members != nil && f.isPast() && !f.isHLS() // timeshift.md; its audio is shared
 	isLastGOP := f.is(repeat) && (f.isSwitch || isReplayedLadder) && f.size <= gop+slack
+	isPulledLadder := f.stream.members != nil && f.stream.encoders[0].isSource()
+	if isPulledLadder && ev.is(kill, freeze) {
+		return isLastGOP // a member fails with the edge that pulls it
+	}
 	return f.failedEncoders(ev) > 0 && (isLastGOP || f.isLossWithin(failover))
 }
 
