@@ -72,6 +72,18 @@ func TestVODPagePlaysConvertedAudio(t *testing.T) {
 	await(`return v.currentTime > 50.5 && document.getElementById('conversion').textContent.includes('has failed')`)
 }
 
+func TestVODPagePlaysConvertedAudioWithoutVideo(t *testing.T) {
+	needBrowser(t)
+	t.Parallel()
+	dir := t.TempDir()
+	harness.RunFFmpeg(t, dir, strings.Fields("-f lavfi -i sine=1000:r=48000 -t 60 -c:a pcm_s16le tone.mov")...)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.audio-conversions=-1", "-vod", "/vod/*="+dir+"/*")
+	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/vod/tone.mov/")
+	page.waitUntil("document.querySelector('video')?.readyState > 0")
+	page.eval("document.querySelector('video').play(), true", new(bool))
+	page.waitUntil(hearsBeep)
+}
+
 // startVODEdge runs an edge in front of an MP4 origin. at is the asset's URL, with a trailing slash.
 func startVODEdge(t testing.TB) (origin *harness.CountingOrigin, at string) {
 	t.Helper()
