@@ -100,7 +100,8 @@ part_race() {
 	export CGO_ENABLED=1
 	go list -race -tags e2e -export -test -deps ./... >/dev/null
 	run -v=false -race -run ProgramsBuild $e2e/node
-	run -v=false -race -p 2 -parallel 3 ./...
+	run -v=false -race -p 2 -parallel 3 -skip Converted ./...
+	run -v=false -race -parallel 1 -run Converted $e2e/{media,browser} ./splitter/internal/{derive,remux} # as in make e2e
 }
 
 part_releases() {
