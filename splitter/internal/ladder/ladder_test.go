@@ -599,3 +599,17 @@ func TestReplacementRepeatsNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestReplacementAlignsFeedsWithDifferentTimelines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		late := &encoder{gop: 25, isDown: true}
+		s := newStudio(t, false, &encoder{gop: 25, hasAudio: true}, late)
+		s.stop()
+		late.reconnect()
+		s.play(5 * time.Second)
+		s.cutoff = time.Now()
+		s.start(hls.NewLadder(hls.Options{}), 0)
+		s.play(12 * time.Second)
+		s.requireAligned(3, "video-1", "video-2")
+	})
+}

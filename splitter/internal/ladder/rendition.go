@@ -203,6 +203,9 @@ func (s *videoSink) WriteFrame(f *media.Frame) {
 		s.clock.interrupt(f.PTS)
 	}
 	if s.cutoff.Drops(f.PTS, f.Duration) {
+		if canStart(f) && !s.clock.isLost.Load() {
+			s.clock.synchronize(f.PTS) // or else the next rendition would start a timeline of its own
+		}
 		return
 	}
 	s.hasStarted = s.hasStarted || canStart(f)
