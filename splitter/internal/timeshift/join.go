@@ -48,6 +48,7 @@ func (r *Recording) awaitEnd(ctx context.Context, t *recordedRendition, in *Inpu
 	for wait := announceDelay - time.Since(at); proxy.Sleep(ctx, wait); wait = peerRetryInterval {
 		r.findEnd(ctx, t, in)
 		if !r.archive.hasListing(r.stream, isRecording) || time.Now().After(deadline) {
+			r.findEnd(ctx, t, in) // listings arrive in the background, so this one may be newer
 			return
 		}
 	}
