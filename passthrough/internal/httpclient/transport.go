@@ -182,7 +182,7 @@ func (t *syncTransport) takeIdle() *httpConn {
 func (t *syncTransport) putIdle(c *httpConn) {
 	c.idleSince = time.Now()
 	t.mu.Lock()
-	keep := !t.unused && len(t.idle) < maxIdleConns
+	keep := !t.unused && len(t.idle) < maxIdleConns && c.r.Buffered() == 0
 	if keep {
 		t.idle = append(t.idle, c)
 		t.scheduleSweep()
