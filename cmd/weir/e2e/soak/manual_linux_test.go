@@ -129,7 +129,8 @@ func (f finding) isFromMove() bool {
 	case f.stream.source() == tsChannel:
 		return f.is(gap) && f.size <= gop+period[video]
 	}
-	return f.isResync() || f.is(repeat, avOffset) && f.size.Abs() <= period[video]+period[audio]
+	isAudioGap := f.track == audio && f.is(gap)
+	return (isAudioGap || f.is(repeat, avOffset)) && f.size.Abs() <= period[video]+period[audio]
 }
 
 // isFromRelease allows what the old process of the last release cannot do, for as long as it runs. HLS players have
