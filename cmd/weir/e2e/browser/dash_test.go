@@ -76,8 +76,19 @@ func TestLiveDASHPlays(t *testing.T) {
 	if f := harness.OnlyFeed(n); f.Watching != 1 {
 		t.Errorf("%d viewers, want the browser", f.Watching)
 	}
+	failOver(t, n, origins)
+	proxytest.Must(t, shows("another source", time.Now().Add(time.Second)))
+	next.Store(startEdge())
+	proxytest.WaitFor(t, "the switch", func() bool { return active.Load() != n })
+	proxytest.Must(t, shows("another edge", time.Now().Add(6*time.Second)))
+}
+
+// failOver kills the origin of the edge's only feed, and waits until that plays from another.
+func failOver(t *testing.T, n *edge.Node, origins []*origintest.Origin) {
+	t.Helper()
+	pulled := harness.OnlyFeed(n).Origin // read once, because the feed may fail over within the loop
 	for _, o := range origins {
-		if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
+		if strings.HasSuffix(o.URL(), "//"+pulled) {
 			o.Die()
 		}
 	}
@@ -85,8 +96,4 @@ func TestLiveDASHPlays(t *testing.T) {
 		f := harness.OnlyFeed(n)
 		return f.Pulls == 2 && f.State == "up"
 	})
-	proxytest.Must(t, shows("another source", time.Now().Add(time.Second)))
-	next.Store(startEdge())
-	proxytest.WaitFor(t, "the switch", func() bool { return active.Load() != n })
-	proxytest.Must(t, shows("another edge", time.Now().Add(6*time.Second)))
 }

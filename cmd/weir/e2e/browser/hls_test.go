@@ -52,15 +52,7 @@ func TestLiveHLSPlays(t *testing.T) {
 		t.Errorf("%.1f s behind live, want 1.5", now[0].Behind)
 	}
 	page.screenshot("hls")
-	for _, o := range origins {
-		if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
-			o.Die()
-		}
-	}
-	proxytest.WaitFor(t, "another pull", func() bool {
-		f := harness.OnlyFeed(n)
-		return f.Pulls == 2 && f.State == "up"
-	})
+	failOver(t, n, origins)
 	proxytest.Must(t, plays(10))
 	if f := harness.OnlyFeed(n); f.Watching != 1 {
 		t.Errorf("%d viewers, want the browser", f.Watching)

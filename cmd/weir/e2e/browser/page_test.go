@@ -66,15 +66,7 @@ func TestPagePlays(t *testing.T) {
 	t.Logf("%.2f s buffered", now.Behind)
 	page.screenshot("player")
 	failedAt := time.Now()
-	for _, o := range origins {
-		if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
-			o.Die()
-		}
-	}
-	proxytest.WaitFor(t, "another pull", func() bool {
-		f := harness.OnlyFeed(n)
-		return f.Pulls == 2 && f.State == "up"
-	})
+	failOver(t, n, origins)
 	plays(25)
 	elapsed := time.Since(failedAt).Seconds()
 	if f := harness.OnlyFeed(n); f.Watching != 1 || f.Viewers[0].SinceS < elapsed {
