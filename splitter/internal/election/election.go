@@ -73,8 +73,8 @@ func ClaimKey(what string) uint64 {
 }
 
 // Enter makes this edge a candidate for sending x. For a multicast group, it elects the sender at once, since a viewer
-// is waiting. For a push, Run elects the sender after a whole round, so that edges that start together learn of
-// each other first.
+// is waiting. For a push, Run elects the sender after claimTTL, so that edges that start together learn of each
+// other first. Each of them would otherwise connect to the server.
 func (e *SenderElector) Enter(x *LocalCandidateState) {
 	x.changed, x.enteredAt = make(chan struct{}), time.Now()
 	e.mu.Lock()
@@ -142,7 +142,7 @@ func (e *SenderElector) Run(ctx context.Context) {
 		e.mu.Lock()
 		all := e.Candidates()
 		for x := range e.claims {
-			isAnnounced := e.peers == proxy.Alone || time.Since(x.enteredAt) >= gossipInterval
+			isAnnounced := e.peers == proxy.Alone || time.Since(x.enteredAt) >= claimTTL
 			if isAnnounced || x.Group.IsValid() {
 				e.elect(x, all)
 			}

@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/proxy"
 	"weir/splitter/internal/live/livetest"
 )
 
@@ -65,6 +68,43 @@ func TestOneSenderAndFailover(t *testing.T) {
 		}
 		synctest.Wait()
 	})
+}
+
+// slowPeers delays all that an edge gossips.
+type slowPeers struct{ proxy.Peers }
+
+func (p slowPeers) Tell(topic string, b []byte, ttl time.Duration) {
+	time.AfterFunc(900*time.Millisecond, func() { p.Peers.Tell(topic, b, ttl) })
+}
+
+// Only one edge ever connects a push, however long after the first one the path's owner starts.
+func TestPushStartsOnceWithSlowGossip(t *testing.T) {
+	for lead := time.Duration(0); lead < 4*time.Second; lead += 130 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			v := &livetest.FakeGossipCluster{}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			var wg sync.WaitGroup
+			var senders atomic.Int32
+			for _, name := range []string{"first", "owner"} {
+				e, x := NewSenderElector(slowPeers{v.Peer(name, "owner")}), &LocalCandidateState{Path: "/cam"}
+				e.Enter(x)
+				wg.Go(func() { e.Run(ctx) })
+				wg.Go(func() {
+					_, done := e.Await(ctx, x)
+					defer done()
+					if ctx.Err() == nil {
+						senders.Add(1)
+					}
+				})
+				time.Sleep(lead)
+			}
+			wg.Wait()
+			if n := senders.Load(); n != 1 {
+				t.Errorf("with starts %v apart, %d edges have sent", lead, n)
+			}
+		})
+	}
 }
 
 // Claims reach other edges by gossip, up to a limit, in messages of bounded size.

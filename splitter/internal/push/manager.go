@@ -70,11 +70,7 @@ func (m *Manager) Run(ctx context.Context) {
 	defer close(m.done)
 	defer context.AfterFunc(ctx, m.yield)()
 	proxy.Wait(m.yielded, m.cfg.Released)
-	m.cfg.Elector.AwaitPeers(m.yielded) // all edges then pull from the path's owner, with the same sequence numbers
-	m.change(func() {
-		m.isRunning = true
-		m.startJobs(false)
-	})
+	m.change(func() { m.isRunning = true })
 	for proxy.Sleep(m.yielded, updateInterval) {
 		m.change(func() {})
 	}
@@ -163,16 +159,16 @@ func (m *Manager) change(f func()) {
 	m.jobs = plan.jobs
 	m.view.Store(&view)
 	if m.isRunning {
-		m.startJobs(true)
+		m.startJobs()
 	}
 }
 
-func (m *Manager) startJobs(isNew bool) {
+func (m *Manager) startJobs() {
 	for _, j := range m.jobs {
 		if j.stop == nil {
 			var ctx context.Context
 			ctx, j.stop = context.WithCancel(m.yielded)
-			j.running.Go(func() { j.run(ctx, isNew) })
+			j.running.Go(func() { j.run(ctx) })
 		}
 	}
 }

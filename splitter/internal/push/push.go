@@ -84,12 +84,14 @@ func New(cfg Config, path string, t Target) *Push {
 	}
 }
 
-// run sends until ctx is done. isNew says that other edges may be starting the push at the same time. The election then
-// gets time to settle, or each of them would connect to the server.
-func (p *Push) run(ctx context.Context, isNew bool) {
+// run sends until ctx is done.
+func (p *Push) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { p.cfg.Feeds.KeepAlive(ctx, p.Path) })
+	wg.Go(func() {
+		p.cfg.Elector.AwaitPeers(ctx) // all edges then pull from the path's owner, with the same sequence numbers
+		p.cfg.Feeds.KeepAlive(ctx, p.Path)
+	})
 	name := p.Path + " " + p.Target.String()
 	if t, ok := p.Target.(SecretTarget); ok {
 		name += t.Secret()
@@ -97,9 +99,6 @@ func (p *Push) run(ctx context.Context, isNew bool) {
 	claim := &election.LocalCandidateState{Key: election.ClaimKey(name), Path: p.Path}
 	p.cfg.Elector.Enter(claim)
 	defer p.cfg.Elector.Leave(claim)
-	if isNew {
-		p.cfg.Elector.AwaitPeers(ctx)
-	}
 	for ctx.Err() == nil {
 		term, done := p.cfg.Elector.Await(ctx, claim)
 		p.sendDuring(term)
