@@ -3,6 +3,7 @@
 package soak
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -20,6 +21,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy"
+	"weir/proxy/moment"
 	"weir/proxy/proxytest"
 )
 
@@ -38,6 +41,7 @@ type process struct {
 	config    string      // tells it from a later process with the same ID
 	isRelease bool        // it runs the binary of -old
 	isOld     atomic.Bool // an upgrade has replaced it
+	seenAt    moment.Time // when it last ran, once it is old
 }
 
 func (p *process) String() string {
@@ -50,6 +54,13 @@ func (p *process) String() string {
 func (p *process) hasExited() bool {
 	args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.pid))
 	return !strings.Contains(string(args), p.config)
+}
+
+// watchExit updates seenAt until the process has exited, which an old one does whenever its last viewer leaves.
+func (p *process) watchExit(ctx context.Context) {
+	for ; !p.hasExited() && ctx.Err() == nil; proxy.Sleep(ctx, pollInterval) {
+		p.seenAt.Store(time.Now())
+	}
 }
 
 func signalAll(all []*process, s syscall.Signal) {

@@ -141,6 +141,7 @@ func (b *testbed) apply(s step) {
 		e.install(b.binary)
 		if pid := numberAfter(e.do(http.MethodPost, "/upgrade", ""), `"pid":`); pid != 0 {
 			e.current.Load().isOld.Store(true)
+			go e.current.Load().watchExit(b.ctx)
 			e.adopt(pid)
 		}
 	case retire:

@@ -22,7 +22,10 @@ const (
 	recovery = 10 * time.Second
 )
 
-const releasePage = "upgrades.md#from-release-4"
+const (
+	upgradePage = "deployment.md#zero-downtime-upgrades"
+	releasePage = "upgrades.md#from-release-4"
+)
 
 // rules lists what a page allows after an event.
 var rules = []struct {
@@ -30,7 +33,7 @@ var rules = []struct {
 	allows func(finding, *event) bool
 }{
 	{"deployment.md#shutdown", finding.isAtFailedEdge},
-	{"deployment.md#zero-downtime-upgrades", finding.isFromUpgrade},
+	{upgradePage, finding.isFromUpgrade},
 	{"publishing.md#backup-encoders", finding.isFromOutage},
 	{"performance.md#failover", finding.isFromFailover},
 	{"cluster.md#scaling-and-rolling-updates", finding.isFromLostPeer},
@@ -52,6 +55,9 @@ func (f finding) allowedBy(events []*event) string {
 	for _, ev := range events {
 		if f.isFromRelease(ev) {
 			return releasePage
+		}
+		if f.isFromNewSession() && slices.ContainsFunc(ev.processes, f.followsExit) {
+			return upgradePage
 		}
 		for _, r := range rules {
 			if f.follows(ev) && r.allows(f, ev) {
@@ -115,10 +121,19 @@ func (f finding) isFromUpgrade(ev *event) bool {
 		return f.count <= 2 // the new process starts with an empty memory
 	case f.isResync() && f.edge == ev.edge && f.buffer() == 0:
 		return true // an old process moves to the newest
-	case f.is(gap) && f.stream.encoders[0].isSource() && !f.stream.isRecorded:
-		return f.size <= gop+period[video] || f.isFromHandover() // it connects to the source when the old one exits
 	}
-	return f.isFromHandover() || f.isFromMove()
+	return f.isFromNewSession() || f.isFromHandover() || f.isFromMove()
+}
+
+// isFromNewSession allows the GOP that a new process loses when it connects to the source in place of an old one.
+func (f finding) isFromNewSession() bool {
+	isOneGOP := f.is(gap) && f.size <= gop+period[video]
+	return isOneGOP && f.stream.encoders[0].isSource() && !f.stream.isRecorded
+}
+
+// followsExit reports whether an old process has just exited.
+func (f finding) followsExit(p *process) bool {
+	return p.hasExited() && time.Since(p.seenAt.Load()) <= failover+f.buffer()
 }
 
 // isFromMove allows the inexact switch of a pull that is not recorded (cluster.md).
