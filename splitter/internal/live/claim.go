@@ -39,7 +39,8 @@ func (f *Feed) updateClaim() {
 	case f.state == Up && rank == 0:
 		rank = uint64(time.Now().UnixMilli())
 	}
-	isLeaving := f.reg.isLeaving.Load() || f.origin.IsInput && f.reg.isUpgrading.Load()
+	isHandedOver := f.reg.isUpgrading.Load() && f.origin.IsInput && len(f.Holders()) > 0 // see LeaveShared
+	isLeaving := f.reg.isLeaving.Load() || isHandedOver
 	if rank != 0 && isLeaving {
 		rank |= leavingRank
 	}

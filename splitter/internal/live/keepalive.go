@@ -59,8 +59,8 @@ func (r *Registry) pullTarget(path string) string {
 }
 
 // alwaysPaths returns the sorted paths of the streams that this edge pulls even without viewers.
-func (r *Registry) alwaysPaths() []string {
-	paths := append(slices.DeleteFunc(r.Timeshifted(), r.isKeptElsewhere), r.origins.Always()...)
+func (r *Registry) alwaysPaths(others *otherRecorders) []string {
+	paths := append(others.exclude(r.Timeshifted()), r.origins.Always()...)
 	slices.Sort(paths)
 	return paths
 }
@@ -70,8 +70,9 @@ func (r *Registry) keepAlwaysAlive(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	running := map[string]context.CancelFunc{}
+	others := &otherRecorders{reg: r, claimedAt: map[string]time.Time{}}
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, alwaysPollInterval) {
-		paths := r.alwaysPaths()
+		paths := r.alwaysPaths(others)
 		for path, stop := range running {
 			if _, ok := slices.BinarySearch(paths, path); !ok {
 				stop()

@@ -185,14 +185,3 @@ func (r *Registry) Timeshifted() []string {
 	slices.Sort(paths)
 	return slices.Compact(paths)
 }
-
-// isKeptElsewhere reports whether another edge has the best claim to the stream at path, and so records it.
-func (r *Registry) isKeptElsewhere(path string) bool {
-	k := StreamKey{Path: path}
-	if f := r.lookup(k); f != nil {
-		h, ok := f.PreferredHolder()
-		return ok && !IsLeaving(h)
-	}
-	directory, ok := proxy.As[proxy.Directory](r.cfg.Upstream)
-	return ok && slices.ContainsFunc(directory.Holders(k.ID()), func(h proxy.Holder) bool { return !IsLeaving(h) })
-}

@@ -22,8 +22,9 @@ type claimedUpstream struct {
 	proxy.Directory
 	proxy.NoOrigins
 	live.NoCatalog
-	targets map[string]string
-	other   atomic.Pointer[proxy.Holder]
+	targets   map[string]string
+	other     atomic.Pointer[proxy.Holder]
+	hasFailed atomic.Bool // the other edge
 }
 
 func (u *claimedUpstream) Source(path string) bool         { return u.targets[path] != "" }
@@ -32,7 +33,14 @@ func (u *claimedUpstream) SourceTarget(path string) string { return u.targets[pa
 func (u *claimedUpstream) Announce(string, uint64) func()  { return func() {} }
 func (u *claimedUpstream) Self() string                    { return "self" }
 
-func (u *claimedUpstream) Holders(string) []proxy.Holder {
+func (u *claimedUpstream) Holders(key string) []proxy.Holder {
+	if u.hasFailed.Load() {
+		return nil
+	}
+	return u.AllHolders(key)
+}
+
+func (u *claimedUpstream) AllHolders(string) []proxy.Holder {
 	if h := u.other.Load(); h != nil {
 		return []proxy.Holder{*h}
 	}
@@ -111,4 +119,26 @@ func TestOneEdgePullsTimeshiftedStream(t *testing.T) {
 		r.SetTimeshiftRules(nil)
 		want(false, "after the rule is gone")
 	})
+}
+
+func TestRecordingWaitsOnlyForAnUpgrade(t *testing.T) {
+	f := func(when string, want time.Duration, change func(*claimedUpstream)) {
+		synctest.Test(t, func(t *testing.T) {
+			u := &claimedUpstream{targets: map[string]string{"/one": "rtsp://camera/"}}
+			u.other.Store(&proxy.Holder{Edge: "other", Rank: 1})
+			r := timeshiftRegistry(t, u, "/one=1h", "")
+			proxy.Sleep(t.Context(), time.Minute+time.Millisecond)
+			change(u)
+			began := time.Now()
+			for r.Active(live.StreamKey{Path: "/one"}) == nil && time.Since(began) < time.Minute {
+				proxy.Sleep(t.Context(), time.Second)
+			}
+			if got := time.Since(began); got != want {
+				t.Errorf("%s: pulled after %v, want %v", when, got, want)
+			}
+		})
+	}
+	f("the claim vanishes", 5*time.Second, func(u *claimedUpstream) { u.other.Store(nil) })
+	f("its edge fails", time.Second, func(u *claimedUpstream) { u.hasFailed.Store(true) })
+	f("its edge stops", time.Second, func(u *claimedUpstream) { u.other.Store(&proxy.Holder{Rank: 1 << 62}) })
 }
