@@ -160,10 +160,21 @@ func (f finding) isFromRelease(ev *event) bool {
 			return false
 		case f.is(pulls):
 			return !p.hasExited()
+		case p == ev.processes[len(ev.processes)-1] && f.follows(ev) && f.isFromLostWindow():
+			return true
 		}
 		isItsViewer := p == f.process && !f.isHLS() && f.kind != publisher
 		return isItsViewer && f.is(gap, pause, stuck, disconnect, slip, avOffset)
 	})
+}
+
+// isFromLostWindow allows a new playlist and a gap in the recording, for a stream that several edges may claim.
+func (f finding) isFromLostWindow() bool {
+	isSegmented := f.isHLS() || f.isPast()
+	if !isSegmented || !f.isLossWithin(failover+newPlaylist) {
+		return false
+	}
+	return f.stream.members != nil || f.stream.encoders[0].isPublisher()
 }
 
 // isFromHandover allows a playlist that moves to repeat a GOP, and that of a ladder to repeat or skip 2 s (abr.md).
