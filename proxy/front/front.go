@@ -76,6 +76,7 @@ type Front struct {
 	lastTokenWarning   atomic.Int64  // Unix time of the last warning about an invalid peer token
 	drainTimeout       atomic.Int64  // a time.Duration
 	handedOver         atomic.Bool   // see HandOver
+	handOverBegun      chan struct{} // capacity 1; signaled by HandOver
 	timeoutChanged     chan struct{} // capacity 1; signaled by SetDrainTimeout
 
 	mu      sync.Mutex
@@ -94,7 +95,7 @@ var (
 func New(cfg Config) (*Front, error) {
 	f := &Front{
 		cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{},
-		timeoutChanged: make(chan struct{}, 1),
+		timeoutChanged: make(chan struct{}, 1), handOverBegun: make(chan struct{}, 1),
 	}
 	f.drainTimeout.Store(int64(cfg.DrainTimeout))
 	if cfg.hasTLS() {
@@ -170,14 +171,17 @@ func (f *Front) Run(ctx context.Context) error {
 	accepting.Go(func() { f.acceptHTTPS(serving, srv, &wg) })
 	f.log.Info("started", zap.String("rtsp", f.rtsp.addrOrOff()), zap.String("http", f.http.addrOrOff()),
 		zap.String("rtsps", f.rtsps.addrOrOff()), zap.String("https", f.https.addrOrOff()))
-	<-ctx.Done()
-	f.Drain()
+	if !proxy.Wait(ctx, f.handOverBegun) {
+		f.Drain()
+	}
 	for _, l := range f.listeners() {
 		l.Close() //nolint:errcheck // shutting down
 	}
 	accepting.Wait() // so that the drain sees the last accepted connection
 	if f.handedOver.Load() {
 		releaseUDP()
+		<-ctx.Done()
+		f.Drain()
 	}
 	f.waitAfterHandOver(srv)
 	f.shutdown(srv)
@@ -206,9 +210,13 @@ func (f *Front) SetDrainTimeout(d time.Duration) {
 	proxy.Notify(f.timeoutChanged)
 }
 
-// HandOver records that a new process now accepts on the same sockets. Call it before Run's context is done. Existing
-// viewers may then stay without limit, until SetDrainTimeout is called.
-func (f *Front) HandOver() { f.handedOver.Store(true) }
+// HandOver leaves the viewers' sockets to a new process. Call it as soon as that reads them, since it would discard the
+// packets of this one's UDP sessions. Other edges are served until Run's context is done. Existing viewers may then
+// stay without limit, until SetDrainTimeout is called.
+func (f *Front) HandOver() {
+	f.handedOver.Store(true)
+	proxy.Notify(f.handOverBegun)
+}
 
 // Ready implements [proxy.Part]. An invalid certificate only degrades the node: the other edges have the same one, so
 // moving viewers would not help.

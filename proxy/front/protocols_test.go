@@ -105,8 +105,9 @@ func TestUDPSessionsOutliveAnUpgrade(t *testing.T) {
 	ctx, leave, err := l.Accept(proxytest.Addr(1))
 	proxytest.Must(t, err)
 	d.HandOver()
+	proxytest.WaitFor(t, "the port is released before the drain", func() bool { return proxy.IsClosed(l.HandedOver) })
 	d.stop()
-	if <-l.HandedOver; ctx.Err() != nil {
+	if ctx.Err() != nil {
 		t.Error("the session has ended")
 	}
 	leave()

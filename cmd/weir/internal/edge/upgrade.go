@@ -155,11 +155,11 @@ func (n *Node) serveUpgrade(w http.ResponseWriter, _ *http.Request) {
 // handOver finishes an upgrade in the old process. The new process takes over, while this one serves only its connected
 // viewers; handOver returns when the last has left. A signal starts the usual drain timeout.
 func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, signals <-chan os.Signal) error {
+	n.Front.HandOver()
 	n.announce(successor)
 	if n.splitter != nil {
 		n.splitter.LeaveShared(context.Background()) // while other edges still reach this process
 	}
-	n.Front.HandOver()
 	parts.Drain()
 	down := make(chan error, 1)
 	go func() {
