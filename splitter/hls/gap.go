@@ -66,7 +66,7 @@ func (m *Muxer) addToMember(f *mp4.Fragment) {
 	g, hole := m.open(), f.Begins-m.End()
 	isAfterOutage := m.ladder.discontinuityAt(f.Begins) != g.discontinuities
 	isInterrupted := g.isGap || m.isResuming || isAfterOutage || hole > 0 && m.elapsed()+hole > m.longestSegment()
-	m.needsKey = hole < -maxOverlap || (m.needsKey || isInterrupted) && !f.Key
+	m.needsKey = hole+m.overlap < -maxOverlap || (m.needsKey || isInterrupted) && !f.Key
 	if isInterrupted && !isAfterOutage {
 		m.fillGap(f.Begins)
 	}
@@ -81,6 +81,7 @@ func (m *Muxer) addToMember(f *mp4.Fragment) {
 		m.startMemberSegment(f)
 	}
 	m.addFragment(f, false)
+	m.overlap = max(0, m.End()-f.Begins-f.Lasts)
 }
 
 // startMemberSegment starts a segment at f. The open segment of a successor is empty, and is used for it.

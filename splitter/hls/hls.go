@@ -67,8 +67,9 @@ type Muxer struct {
 	id  string // random, or inherited by Resume; makes file names unique
 	muxerState
 
-	ladder   *Ladder // nil unless the muxer is in one
-	needsKey bool    // a muxer in a ladder drops fragments until a keyframe
+	ladder   *Ladder       // nil unless the muxer is in one
+	needsKey bool          // a muxer in a ladder drops fragments until a keyframe
+	overlap  time.Duration // how far the open segment's overlaps have moved End past its last fragment
 
 	startup    []*mp4.Fragment // fragments held until there are enough for a playlist
 	isResuming bool            // Resume has made the muxer, and it has had no keyframe yet

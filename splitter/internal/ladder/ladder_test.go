@@ -613,3 +613,26 @@ func TestReplacementAlignsFeedsWithDifferentTimelines(t *testing.T) {
 		s.requireAligned(3, "video-1", "video-2")
 	})
 }
+
+// With several keyframes in a segment, the corrections add up to more than one overlap may be.
+func TestShortGOPsGetBackInStepWithoutLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first := &encoder{gop: 25, latency: 2, hasAudio: true}
+		s := newStudio(t, false, first, &encoder{gop: 25, latency: 2, base: 999})
+		s.play(9 * time.Second)
+		first.latency = 8
+		first.reconnect()
+		s.play(10 * time.Second)
+		var media string
+		for _, entry := range segmentEntry.FindAllStringSubmatch(s.playlist("video-1"), -1) {
+			media += s.get(entry[3])
+		}
+		for n := s.tick - 8*25; n < s.tick-3*25; n++ {
+			if !strings.Contains(media, fmt.Sprintf("frame %d.", n)) {
+				t.Fatalf("frame %d of %d is missing", n, s.tick)
+			}
+		}
+		s.play(20 * time.Second)
+		s.requireAligned(3, "video-1", "video-2")
+	})
+}
