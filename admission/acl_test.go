@@ -17,6 +17,7 @@ import (
 	"weir/admission/reload"
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/textfile"
 )
 
 // wantReason checks that err is a refusal with the given reason, or nil if want is empty.
@@ -200,6 +201,7 @@ func FuzzParsePrefixFile(f *testing.F) {
 	f.Add("0.0.0.0/0", uint32(0))
 	f.Add("fe80::1%eth0\n::ffff:0:0/95\n1.2.3.4/31", uint32(0x01020305))
 	f.Add("10.0.0.0/33", uint32(1))
+	f.Add("::\r0.0.0.1", uint32(1))
 	f.Fuzz(func(t *testing.T, text string, v4 uint32) {
 		table, err := parsePrefixFile([]byte(text))
 		if err != nil {
@@ -207,7 +209,7 @@ func FuzzParsePrefixFile(f *testing.F) {
 		}
 		a := netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, v4)))
 		want := false
-		for line := range strings.SplitSeq(text, "\n") {
+		for line := range strings.SplitSeq(string(textfile.Clean([]byte(text))), "\n") {
 			line, _, _ = strings.Cut(line, "#")
 			line = strings.TrimSpace(line)
 			p, errPrefix := netip.ParsePrefix(line)
