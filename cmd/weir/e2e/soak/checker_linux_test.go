@@ -196,7 +196,7 @@ func (c *checker) checkTrends() {
 		t.date.observe(c.date.Sub(c.journal.began) - v.captured())
 		c.date = time.Time{}
 	}
-	if !c.isPast() && v.captured() >= c.resumedAt {
+	if !c.isPast() && v.captured() >= max(c.born, c.resumedAt) { // during an outage, the GOP cache is old
 		t.delay.observe(v.arrival - v.captured())
 		t.slip.observe(c.slip)
 	}
