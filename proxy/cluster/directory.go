@@ -145,7 +145,7 @@ func (c *Cluster) ExpectPeers() {
 // isRejoining reports whether this node expects peers, and still lacks them or their records.
 func (d *directory) isRejoining() bool {
 	if time.Now().After(d.rejoinBy) {
-		return false
+		return d.c.isJoining()
 	}
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()

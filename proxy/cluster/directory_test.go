@@ -57,6 +57,18 @@ func TestAnnouncementsAreOrderedByRank(t *testing.T) {
 	}
 }
 
+// An edge that restarts would otherwise open a second session for each stream that it records or pushes.
+func TestFirstPullsWaitForTheSeeds(t *testing.T) {
+	t.Parallel()
+	a := startDirectoryNode(t, "a")
+	began := time.Now()
+	b := startDirectoryNode(t, "b", a.node)
+	b.AwaitAnnouncements(t.Context())
+	if b.Epoch(a.Self()) == 0 && time.Since(began) < firstJoinTimeout {
+		t.Error("a pull would start before the seed is known")
+	}
+}
+
 // A table of 5,000 streams is 80 times the size of a gossip record.
 func TestLargeTableReachesNewAndRunningEdges(t *testing.T) {
 	t.Parallel()

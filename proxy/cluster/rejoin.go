@@ -29,6 +29,8 @@ const (
 	seedRetriesPerRound = 10
 	// lookupTimeout limits one DNS lookup.
 	lookupTimeout = 3 * time.Second
+	// firstJoinTimeout is how long after the start new pulls wait for seeds that do not respond.
+	firstJoinTimeout = time.Second
 )
 
 var errJoining = errors.New("no node of -cluster.join has responded yet")
@@ -36,9 +38,16 @@ var errJoining = errors.New("no node of -cluster.join has responded yet")
 // seedJoinState is the outcome of contacting the seed nodes of -cluster.join.
 type seedJoinState struct {
 	joined     atomic.Bool      // a seed has responded
+	isTried    atomic.Bool      // the first round of attempts is over
 	timedOut   atomic.Bool      // the join timeout has passed
 	unresolved []string         // seeds whose names do not resolve; guarded by Cluster.mu
 	addrs      []netip.AddrPort // of the last lookup; likewise
+}
+
+// isJoining reports whether this node has just started, and waits for the first response of a seed.
+func (c *Cluster) isJoining() bool {
+	hasResult := c.seeds.joined.Load() || c.seeds.isTried.Load()
+	return len(c.opt.Join) > 0 && !hasResult && time.Since(c.self.since) < firstJoinTimeout
 }
 
 // rejoinLoop periodically contacts failed nodes and seed nodes that are not members, until ctx is done. memberlist
@@ -47,6 +56,7 @@ type seedJoinState struct {
 func (c *Cluster) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	for {
 		c.join(ctx, list, c.missingAddrs(c.resolveSeeds(ctx)))
+		c.seeds.isTried.Store(true)
 		wait := c.tuning.rejoinInterval
 		if time.Since(c.self.since) < leftNodeTTL { // retry faster while other nodes may be starting, too
 			wait /= 20
