@@ -61,6 +61,7 @@ func TestAnnouncementsAreOrderedByRank(t *testing.T) {
 func TestFirstPullsWaitForTheSeeds(t *testing.T) {
 	t.Parallel()
 	a := startDirectoryNode(t, "a")
+	waitForMembership(t, a.node, startDirectoryNode(t, "c", a.node).node)
 	began := time.Now()
 	b := startDirectoryNode(t, "b", a.node)
 	b.AwaitAnnouncements(t.Context())
