@@ -254,8 +254,9 @@ var commonMistakes = []struct {
 	{
 		// In rtsp://admin:12/ab@host, the user name and the start of the password are a valid host and port. A path may
 		// contain @ too, so this takes a common user name in place of the host, or an IPv4 address after the @.
+		// That must be unicast, since udpxy has paths such as /udp/@239.1.1.1:1234.
 		regexp.MustCompile(`(?i)^(rtsp|rtmp|http)s?://((admin|administrator|root|user|viewer):\d*[/?][^#]*@|` +
-			`[\w-]+:\d*[/?][^#=]*@\d+(\.\d+){3}([:/?#]|$))`),
+			`[\w-]+:\d*[/?][^#=]*@(1?\d?\d|2[01]\d|22[0-3])(\.\d+){3}([:/?#]|$))`),
 		"the password seems to contain / or ?; write them as %2F and %3F, or an @ in the path as %40",
 	},
 }

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"unicode"
 
+	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/m3u"
 	"weir/proxy/source"
@@ -137,6 +138,7 @@ func (b *snapshotBuilder) resolve(e m3u.Entry) (u *url.URL, problem string) {
 		u = b.base.ResolveReference(u)
 		u.Fragment = "" // a redirect may have given the base one, which would be read as options
 	}
+	u.RawQuery = strings.ReplaceAll(u.RawQuery, " ", "%20")
 	switch {
 	case !proxy.Schemes[u.Scheme].Dialed:
 		return nil, "unsupported protocol"
@@ -144,8 +146,9 @@ func (b *snapshotBuilder) resolve(e m3u.Entry) (u *url.URL, problem string) {
 		return nil, "not a URL"
 	case b.base != nil && source.CheckReferral(b.server, literalAddr(u.Hostname())) != nil:
 		return nil, "loopback or link-local address" // the balancer checks hostnames when it dials them
+	case strings.Contains(u.RequestURI(), "@") && passthrough.ValidateSource(source.Entry("/a", u.String())) != nil:
+		return nil, "the password seems to contain / or ?"
 	}
-	u.RawQuery = strings.ReplaceAll(u.RawQuery, " ", "%20")
 	return u, ""
 }
 

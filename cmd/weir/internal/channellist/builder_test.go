@@ -162,6 +162,7 @@ func TestInvalidOptions(t *testing.T) {
 // FuzzFetchedList checks that a fetched list yields only network sources below its path, with harmless options.
 func FuzzFetchedList(f *testing.F) {
 	f.Add("#EXTINF:-1 tvg-id=a,b#always\nhttp://a/#ca=/x|Referer=r,always\n#EXTINF:1,\n../a?b c\nudp://@239.1.1.1:1\n")
+	f.Add("http://a/b\nhttp://user:12/ab@192.0.2.1/a\n")
 	f.Fuzz(func(t *testing.T, list string) {
 		s, err := build(t, remote, strings.NewReader(list), nil)
 		if err != nil {
@@ -206,5 +207,18 @@ func TestRedirectCannotSetOptions(t *testing.T) {
 	proxytest.Must(t, err)
 	if got := s.targets["/tv/a"]; got != "http://a/l#name=A" {
 		t.Errorf("got %s", got)
+	}
+}
+
+func TestAtSignInPath(t *testing.T) {
+	const list = "http://router:4022/udp/@239.1.1.1:1234\nhttp://router:4022/rtp/192.0.2.1@232.1.1.1:1234\n" +
+		"http://bob:12/ab@192.0.2.1/a\n"
+	s, err := build(t, remote, strings.NewReader(list), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []SkippedLine{{3, "the password seems to contain / or ?"}}
+	if s.Channels != 2 || !slices.Equal(s.SkippedLines, want) {
+		t.Errorf("got %+v, want two channels and %v", s.EntryCounts, want)
 	}
 }
