@@ -153,7 +153,7 @@ func FuzzKey(f *testing.F) {
 	f.Add("/a?b%", "b=%2d&a=1;c&utm_x=%zz&a=2&=&b", uint64(2))
 	f.Add("/ü", "to%6Ben=1&%54OKEN&%5fHLS_x=%C3%bc+%20&%3d=%26", uint64(3))
 	f.Fuzz(func(t *testing.T, path, query string, seed uint64) {
-		if !strings.HasPrefix(path, "/") || strings.Contains(path, "\x00") {
+		if !strings.HasPrefix(path, "/") || strings.Contains(path+query, "\x00") { // the front refuses those
 			return
 		}
 		rules := &Config{Ignore: DefaultIgnore}
