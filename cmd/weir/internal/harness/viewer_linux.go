@@ -109,9 +109,11 @@ func (viewer *Viewer) packet(track int, pkt []byte) {
 	viewer.mu.Lock()
 	defer viewer.mu.Unlock()
 	viewer.packets.Record(now)
+	ts := rtp.Timestamp(pkt)
 	if track == 0 {
 		isKeyframe := rtp.H264.IsKey(rtp.Payload(pkt)) || rtp.H264.IsFramePrefix(rtp.Payload(pkt))
-		if !viewer.video.Last.IsZero() && now.Sub(viewer.video.Last) > MaxFrameGap && !isKeyframe {
+		step := rtp.Duration(int64(int32(ts-viewer.timestamps[0])), 90000) // a frame that is only late breaks no GOP
+		if viewer.started[0] && step > MaxFrameGap && !isKeyframe {
 			viewer.brokenGOPs++
 		}
 		viewer.video.Record(now)
@@ -119,7 +121,6 @@ func (viewer *Viewer) packet(track int, pkt []byte) {
 			viewer.frames++
 		}
 	}
-	ts := rtp.Timestamp(pkt)
 	if viewer.started[track] && int32(ts-viewer.timestamps[track]) < 0 {
 		viewer.backwardSteps++
 	}
