@@ -44,7 +44,7 @@ const (
 	maxSkip, maxTransportSkip = time.Second / 2, 5 * time.Second
 	// minGap is the shortest distance between two segments of a run that counts as a gap.
 	minGap = 250 * time.Millisecond
-	// maxGOP is how far before the requested time a keyframe is looked for.
+	// maxGOP is how far from the requested time a keyframe is looked for.
 	maxGOP = time.Minute
 	// audioSlack is how far the samples of a segment may be outside its time.
 	audioSlack = time.Second
@@ -308,7 +308,7 @@ func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *pa
 	p.isFirst, p.isBreak = c.last == nil, !c.continues(p.rendition, p.Segment)
 	mayGoBack := c.lostTo.IsZero() && !c.IsUncut
 	if p.isFirst && !p.IsKey && mayGoBack {
-		if err := p.moveToKeyframe(ctx, w); err != nil {
+		if err := c.moveToKeyframe(ctx, w, p); err != nil {
 			return nil, err
 		}
 	}
@@ -357,13 +357,15 @@ func (p *part) addAudioTail(ctx context.Context, w *timeshift.Window) error {
 	return err
 }
 
-// moveToKeyframe replaces the part's segment with the last one before it that starts with a keyframe, if there is one.
-func (p *part) moveToKeyframe(ctx context.Context, w *timeshift.Window) error {
-	earlier, err := w.Segments(ctx, p.rendition, timeshift.Range{Start: p.Start.Add(-maxGOP), End: p.Start})
-	for _, s := range slices.Backward(earlier) {
-		if s.IsKey && !s.IsGap {
+// moveToKeyframe replaces the part's segment with the last one before it that starts with a keyframe, or else with the
+// next such one, if there is any. A recording that another edge has begun may start within a GOP.
+func (c *cursor) moveToKeyframe(ctx context.Context, w *timeshift.Window, p *part) error {
+	start := p.Start
+	near, err := w.Segments(ctx, p.rendition, timeshift.Range{Start: start.Add(-maxGOP), End: start.Add(maxGOP)})
+	for _, s := range near {
+		isBetter := s.Start.Before(start) || !p.IsKey && c.isBeforeEnd(s.Start)
+		if s.IsKey && !s.IsGap && isBetter {
 			p.Segment = s
-			break
 		}
 	}
 	return err

@@ -321,6 +321,18 @@ func TestRangesOfAClip(t *testing.T) {
 	})
 }
 
+func TestRecordingThatStartsWithinAGOP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 5*time.Minute)
+		f.record("main", 0, embedded(t)[20:75], 5, "v")
+		clip, ts := f.download(f.request(0, 20, false))
+		checkTS(t, ts)
+		if len(clip.parts) != 10 {
+			t.Errorf("%d parts, want all but the first", len(clip.parts))
+		}
+	})
+}
+
 func TestClipFollowsTheRecordedRanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, s := newFixture(t, 5*time.Minute), embedded(t)
