@@ -131,10 +131,11 @@ func FuzzSDP(f *testing.F) {
 	f.Add("v=0\r\na=source-filter: incl IN IP4 * 198.51.100.7\r\nm=audio 0 RTP/AVP 0\r\na=rtcp:5001 IN IP4 " +
 		"198.51.100.7\r\na=rtcp-mux\r\n")
 	f.Add("a=control:rtsp://198.51.100.7/control:rtsp://h/\r\nc=\r\no=\r\nm=\r\na=")
+	f.Add("s=rtsp://h\ni=198.51.100.7\na=RTSP://0\nb=AS:1")
 	f.Fuzz(func(t *testing.T, body string) {
 		u := newTestMapper(t, "rtsp://edge/cam", "/cam", "rtsp://u:s3cret@198.51.100.7/x?channel=1")
 		got := string(viewerSDP([]byte(body), u))
-		body = withoutAddressAttributes(body)
+		body = withoutAddresses(body, u)
 		before, after := lineEnd.Split(body, -1), lineEnd.Split(got, -1)
 		if len(before) != len(after) || !slices.Equal(lineEnd.FindAllString(body, -1), lineEnd.FindAllString(got, -1)) {
 			t.Fatalf("%q became %q", body, got)
@@ -149,6 +150,8 @@ func FuzzSDP(f *testing.F) {
 					!strings.ContainsAny(strings.TrimSuffix(l, " IN IP4 127.0.0.1"), ".:@")
 			case strings.HasPrefix(l, "c="):
 				ok = l == "c=IN IP4 0.0.0.0" || l == "c=IN IP6 ::"
+			case strings.HasPrefix(l, "s="):
+				ok = ok || l == "s= "
 			case strings.HasPrefix(l, "m="):
 				ok = ok || strings.Contains(l, " 0 ")
 			case strings.HasPrefix(l, "a=") && strings.EqualFold(strings.TrimSpace(name[2:]), "control") && absolute:
@@ -161,11 +164,19 @@ func FuzzSDP(f *testing.F) {
 	})
 }
 
-// withoutAddressAttributes removes the source-filter and rtcp attributes from an SDP.
-func withoutAddressAttributes(body string) string {
+var optionalLine = regexp.MustCompile(`^[iuepa]=`)
+
+// withoutAddresses removes the source-filter and rtcp attributes from an SDP, and optional lines that name the origin.
+func withoutAddresses(body string, u *urlMapper) string {
+	addrs := u.originAddrs(sdpLines(body))
 	return strings.Join(slices.DeleteFunc(sdpLines(body), func(l string) bool {
 		l = strings.TrimRight(l, "\r\n")
-		return strings.HasPrefix(l, "a=") && isAddressAttribute(l)
+		if strings.HasPrefix(l, "a=") {
+			if _, isControl := sdpControl(l, u); isControl || isAddressAttribute(l) {
+				return !isControl
+			}
+		}
+		return optionalLine.MatchString(l) && revealsOrigin(l, addrs)
 	}), "")
 }
 
