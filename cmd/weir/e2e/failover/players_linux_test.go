@@ -108,10 +108,10 @@ func (rec *recording) check() {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
-	// a busy machine loses some UDP packets
-	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", rec.name, "-vsync",
-		"passthrough", "-enc_time_base", "-1", "-f", "null", "-").CombinedOutput(); err != nil ||
-		*harness.Strict && len(out) > 0 {
+	// setpts keeps the null muxer from reporting those too. The order is checked below.
+	out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", rec.name, "-vf", "setpts=N",
+		"-vsync", "passthrough", "-enc_time_base", "-1", "-f", "null", "-").CombinedOutput()
+	if err != nil || len(out) > 0 {
 		t.Errorf("%s does not play: %v\n%s", rec.name, err, harness.Tail(string(out)))
 	}
 	for _, stream := range []string{"v", "a"} {
