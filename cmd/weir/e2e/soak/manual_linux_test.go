@@ -158,13 +158,13 @@ func (f finding) isFromRelease(ev *event) bool {
 		switch {
 		case !p.isRelease:
 			return false
-		case f.is(pulls):
+		case f.is(pulls), f.is(slip, avOffset, date) && f.stream.encoders[0].isSource():
 			return !p.hasExited()
 		case p == ev.processes[len(ev.processes)-1] && f.follows(ev) && f.isFromLostWindow():
 			return true
 		}
 		isItsViewer := p == f.process && !f.isHLS() && f.kind != publisher
-		return isItsViewer && f.is(gap, pause, stuck, disconnect, slip, avOffset)
+		return isItsViewer && f.is(gap, repeat, pause, stuck, disconnect, slip, avOffset)
 	})
 }
 
