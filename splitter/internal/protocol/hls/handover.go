@@ -60,7 +60,7 @@ type handoverState struct {
 	successorUntil time.Time
 	offeredBy      string // the last edge that has offered its window
 	offeredAt      time.Time
-	hasAskedOld    bool                       // the window of the previous process has been requested
+	isDoneWithOld  bool                       // the window of the previous process is requested, or outdated
 	asked          map[string]uint64          // by edge: the rank of the last claim whose window was requested
 	transfers      map[transfer]chan struct{} // closed when the transfer ends
 	sending        int                        // windows that are being written
@@ -276,8 +276,8 @@ func (o *feedOutput) awaitTransfers(ctx context.Context) bool {
 // requestWindows fetches the windows of the other holders and of the previous process, once per claim. o.mu must be
 // held.
 func (o *feedOutput) requestWindows() {
-	if !o.hasAskedOld {
-		o.hasAskedOld = true
+	if !o.isDoneWithOld {
+		o.isDoneWithOld = true
 		if _, ok := proxy.As[oldProcessReader](o.feed.Upstream); ok {
 			o.requestWindow(oldProcess)
 		}

@@ -163,6 +163,7 @@ func (o *feedOutput) startBackend(now time.Time) (err error) {
 	var m segmentProvider
 	switch edge, _ := o.packagerEdge(now); {
 	case edge != "" && o.canAskEdges():
+		o.isDoneWithOld = true // players now follow that edge's playlist
 		if m = o.newPeerBackend(edge, state); o.hasWindowToOffer() {
 			o.offerWindows(edge)
 		}

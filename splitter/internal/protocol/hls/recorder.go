@@ -75,6 +75,7 @@ func (o *feedOutput) needsBackend() bool {
 	edge, _ := o.packagerEdge(now)
 	if edge != "" {
 		o.advanceCutoff(now.Add(recordInterval)) // that edge may record until the next call
+		o.isDoneWithOld = true
 	}
 	return edge == "" && o.current.Load() == nil && now.After(o.successorUntil)
 }

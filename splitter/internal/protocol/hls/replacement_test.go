@@ -2,9 +2,11 @@ package hls
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -101,4 +103,39 @@ func TestStalledPackagerPassesItsStandIn(t *testing.T) {
 			t.Errorf("the media sequence goes back by %d", seen.Number-got)
 		}
 	})
+}
+
+// An upgradedUpstream has an old process, and another edge whose claim has the given rank.
+type upgradedUpstream struct {
+	standInUpstream
+	rank, oldReads atomic.Uint64
+}
+
+func (u *upgradedUpstream) Holders(string) []proxy.Holder {
+	return []proxy.Holder{{Edge: "b", Rank: u.rank.Load()}}
+}
+
+func (u *upgradedUpstream) ReadOldProcess(context.Context, string) io.ReadCloser {
+	u.oldReads.Add(1)
+	return nil
+}
+
+// An old process may package a stream for as long as it runs, with a playlist that no player has seen.
+func TestWindowOfOldProcessIsOutdatedByAnotherEdge(t *testing.T) {
+	const older, younger = 1, 1 << 60
+	for firstRank, want := range map[uint64]uint64{older: 0, younger: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			u := &upgradedUpstream{}
+			u.Upstream, u.standIn = proxytest.Env(t).Upstream, newRecordedRadio(t, nil)
+			u.rank.Store(firstRank)
+			o := newRecordedRadio(t, u)
+			_, err := o.ensureBackend()
+			proxytest.Must(t, err)
+			u.rank.Store(younger)
+			playRadio(o, 0, 300)
+			if got := u.oldReads.Load(); got != want || o.continuity().Part == 0 {
+				t.Errorf("rank %d: %d requests to the old process, want %d; %v", firstRank, got, want, o.continuity())
+			}
+		})
+	}
 }
