@@ -63,6 +63,9 @@ func (m *Muxer) fillGap(until time.Duration) {
 
 // addToMember is addFragment for a muxer in a ladder.
 func (m *Muxer) addToMember(f *mp4.Fragment) {
+	if m.isResuming && f.Begins < m.ladder.resumedAt { // it would repeat history before the discontinuity
+		return
+	}
 	g, hole := m.open(), f.Begins-m.End()
 	isAfterOutage := m.ladder.discontinuityAt(f.Begins) != g.discontinuities
 	isInterrupted := g.isGap || m.isResuming || isAfterOutage || hole > 0 && m.elapsed()+hole > m.longestSegment()

@@ -554,6 +554,28 @@ func TestReplacedMembers(t *testing.T) {
 	})
 }
 
+// A rendition that ends before the others does not fill the difference with media that it has had.
+func TestHandoverRepeatsNothingBeforeItsDiscontinuity(t *testing.T) {
+	for extra := range time.Duration(5) {
+		synctest.Test(t, func(t *testing.T) {
+			s := newStudio(t, false, &encoder{gop: 10, hasAudio: true}, &encoder{gop: 10, latency: 9, base: 999})
+			s.play(6*time.Second + extra*2*frameInterval)
+			s.stop()
+			s.hls.Seal()
+			want := map[string]int{}
+			for _, m := range s.hls.Members() {
+				want[m.Name()] = strings.Count(s.playlist(m.Name()), "#EXTINF")
+			}
+			s.start(s.hls.Resume(hls.Options{Window: time.Minute}))
+			s.play(3 * time.Second)
+			for member, n := range want {
+				before, _, _ := strings.Cut(s.playlist(member), "#EXT-X-DISCONTINUITY\n")
+				s.requireCount(before, "#EXTINF", n)
+			}
+		})
+	}
+}
+
 // Another process continues all playlists after one discontinuity.
 func TestHandover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
