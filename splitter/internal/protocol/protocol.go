@@ -116,7 +116,7 @@ var protocols = []registration{
 			s.States[hls.PlayheadsID] = func(w io.Writer) error { return playheads().Export(w) }
 			s.runners = append(s.runners, hls.Register(hls.Config{
 				Flags: s.flags.HLS, Feeds: e.Feeds, Router: e.Router, Gate: e.Gate, Log: e.Log, Timeshift: e.Timeshift,
-				Playheads: playheads, Linger: e.Linger,
+				Playheads: playheads, Linger: e.Linger, Upstream: e.Upstream,
 			}))
 		},
 	},

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -117,7 +118,7 @@ func (u *upgradedUpstream) Holders(string) []proxy.Holder {
 
 func (u *upgradedUpstream) ReadOldProcess(context.Context, string) io.ReadCloser {
 	u.oldReads.Add(1)
-	return nil
+	return io.NopCloser(bytes.NewReader([]byte{0})) // the number of windows
 }
 
 // An old process may package a stream for as long as it runs, with a playlist that no player has seen.
@@ -138,4 +139,21 @@ func TestWindowOfOldProcessIsOutdatedByAnotherEdge(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestNewProcessRelaysRequestForWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &server{Config: Config{Upstream: &upgradedUpstream{}}, startedAt: time.Now()}
+		ctx := proxy.WithViewer(t.Context(), &proxy.Viewer{Peer: true})
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/radio"+windowName, nil)
+		r.Header.Set(successorHeader, "b")
+		s.serveWindows(w, r, nil)
+		if w.Code != http.StatusOK || w.Body.String() != "\x00" {
+			t.Errorf("got %d %q, want the response of the old process", w.Code, w.Body)
+		}
+		<-time.After(time.Minute)
+		if s.relayWindows(w, r) {
+			t.Error("an outdated window was relayed")
+		}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -73,6 +74,7 @@ type Config struct {
 	Gate   proxy.Admitter
 	Log    *zap.Logger
 
+	Upstream  proxy.Upstream             // leads to the old process of an upgrade; may be nil
 	Timeshift *timeshift.Archive         // may be nil
 	Playheads func() segmented.Playheads // see InheritPlayheads; required with Timeshift
 
@@ -86,8 +88,9 @@ type Config struct {
 
 type server struct {
 	Config
-	outputs live.OutputKind[*feedOutput]
-	past    pastServer
+	outputs   live.OutputKind[*feedOutput]
+	past      pastServer
+	startedAt time.Time
 }
 
 // maxContinuities is the number of streams whose playlist state is remembered after their feed has ended.
@@ -97,7 +100,7 @@ const maxContinuities = 4096
 func Register(cfg Config) (record func(context.Context)) {
 	cfg.ts, cfg.watched = tsCache{loadcache.New[*tsFile](maxTSBytes, cfg.Log)}, &sync.Map{}
 	cfg.converter = segmentaudio.New(cfg.Feeds.Converters(), cfg.Log)
-	s := &server{Config: cfg}
+	s := &server{Config: cfg, startedAt: time.Now()}
 	s.past = pastServer{
 		Config: &s.Config, texts: loadcache.New[*sharedText](maxSharedTextBytes, cfg.Log),
 		media: loadcache.New[*hls.Response](maxPastMediaBytes, cfg.Log),
@@ -169,6 +172,9 @@ func (s *server) openFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, err
 func (s *server) serveWindows(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	retrying := r.Header.Get(retryHeader)
 	successor := cmp.Or(r.Header.Get(successorHeader), retrying)
+	if f == nil && successor != "" && s.relayWindows(w, r) {
+		return
+	}
 	if f == nil || successor == "" {
 		s.Router.Refuse(w, &proxy.Refusal{Reason: proxy.NotFound})
 		return
@@ -178,6 +184,24 @@ func (s *server) serveWindows(w http.ResponseWriter, r *http.Request, f *live.Fe
 	if err := s.outputs.Of(f).handOver(w, successor, retrying != ""); err != nil {
 		f.Log.Warn("handover failed", zap.String("to", successor), zap.Error(err))
 	}
+}
+
+// relayWindows responds with the windows of the previous process, and reports whether that has the stream. While it
+// offers them to another edge, both processes accept that edge's connections.
+func (s *server) relayWindows(w http.ResponseWriter, r *http.Request) bool {
+	old, ok := proxy.As[oldProcessReader](s.Upstream)
+	if !ok || time.Since(s.startedAt) > handoverTimeout {
+		return false
+	}
+	body := old.ReadOldProcess(r.Context(), web.KeyOf(proxy.ViewerFrom(r.Context())).ID())
+	if body == nil {
+		return false
+	}
+	defer body.Close()
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Cache-Control", "no-store")
+	io.Copy(w, body) //nolint:errcheck // the edge reports an incomplete window
+	return true
 }
 
 // serveFeed serves one request of a player.
