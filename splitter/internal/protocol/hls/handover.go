@@ -397,7 +397,6 @@ func (o *feedOutput) askEdge(ctx context.Context, edge, name, header string) (*h
 func (o *feedOutput) acceptOffer(ctx context.Context, edge string) {
 	o.mu.Lock()
 	o.offeredBy, o.offeredAt = edge, time.Now()
-	o.advanceCutoff(o.offeredAt) // an older edge sends no cutoffHeader
 	done := o.requestWindow(edge)
 	o.mu.Unlock()
 	select {
