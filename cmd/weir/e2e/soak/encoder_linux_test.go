@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -176,6 +177,10 @@ func dial(ctx context.Context, addr string) (net.Conn, error) {
 func dialSRT(ctx context.Context, to *edge, streamID string) (net.Conn, error) {
 	c := srt.DefaultConfig()
 	c.StreamId, c.PayloadSize, c.PeerIdleTimeout = streamID, 7*tsPacketSize, srtTimeout
+	if strings.HasPrefix(streamID, "read:") {
+		// gosrt discards what arrives before Dial returns, and notices that only at the next frame.
+		c.ReceiverLatency += period[video]
+	}
 	conn, err := srt.Dial("srt", to.host+srtPort, c)
 	if err == nil {
 		context.AfterFunc(ctx, func() { conn.Close() })
