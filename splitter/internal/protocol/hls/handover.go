@@ -353,6 +353,9 @@ func (o *feedOutput) fetchWindows(ctx context.Context, edge, header string) (all
 // openWindows returns what handOver writes at an edge, or nil.
 func (o *feedOutput) openWindows(ctx context.Context, edge, header string) (io.ReadCloser, error) {
 	if old, ok := proxy.As[oldProcessReader](o.feed.Upstream); ok && edge == oldProcess {
+		if o.feed.IsTimeshifted() { // a player may come before the recorder
+			proxy.Sleep(ctx, recordDelay-time.Since(o.feed.Since()))
+		}
 		return old.ReadOldProcess(ctx, o.feed.ID()), nil
 	}
 	res, err := o.askEdge(ctx, edge, windowName, header)

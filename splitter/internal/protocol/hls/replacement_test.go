@@ -157,3 +157,16 @@ func TestNewProcessRelaysRequestForWindow(t *testing.T) {
 		}
 	})
 }
+
+// Without history, the new process could not find the frame at which a recording continues.
+func TestEarlyPlayerDoesNotHastenHandoverOfRecording(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &upgradedUpstream{}
+		u.Upstream = proxytest.Env(t).Upstream
+		o := newRecordedRadio(t, u)
+		_, err := o.fetchWindows(t.Context(), oldProcess, successorHeader)
+		if age := time.Since(o.feed.Since()); err != nil || age != recordDelay {
+			t.Errorf("the window was fetched after %v, want %v: %v", age, recordDelay, err)
+		}
+	})
+}
