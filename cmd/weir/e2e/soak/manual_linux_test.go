@@ -118,7 +118,7 @@ func (f finding) isFromUpgrade(ev *event) bool {
 	case f.kind == platform:
 		return f.is(disconnect) // pushes.md
 	case f.is(fills):
-		return f.count <= 2 // the new process starts with an empty memory
+		return f.count <= 3 // by both processes, and by the edge that owns the object between them
 	case f.isResync() && f.edge == ev.edge && f.buffer() == 0:
 		return true // an old process moves to the newest
 	}
@@ -171,7 +171,8 @@ func (f finding) isFromRelease(ev *event) bool {
 // isFromLostWindow allows a new playlist and a gap in the recording, for a stream that several edges may claim.
 func (f finding) isFromLostWindow() bool {
 	isSegmented := f.isHLS() || f.isPast()
-	if !isSegmented || !f.isLossWithin(failover+newPlaylist) {
+	isStep := f.is(gap, pause, repeat, ptsBack) && f.size <= failover+newPlaylist+f.buffer()
+	if !isSegmented || !isStep {
 		return false
 	}
 	return f.stream.members != nil || f.stream.encoders[0].isPublisher()
