@@ -58,7 +58,7 @@ func (g *segment) describeFurther(t mp4.ProgramTrack) manifest.Track {
 // multivariant returns the multivariant playlist of a ladder's muxers, or of a single one. Its media playlists have
 // names that start as name does. It leaves out the renditions that have failed, unless all have.
 //
-// Video never has EXT-X-INDEPENDENT-SEGMENTS, since its next GOP may outgrow the target duration.
+// With video it never has EXT-X-INDEPENDENT-SEGMENTS, since the next GOP may outgrow the target duration.
 func multivariant(all []*Muxer, name string) ([]byte, error) {
 	var p manifest.Multivariant
 	var failed []manifest.Variant

@@ -22,8 +22,11 @@ const probedSegments = 3
 
 // guardsLiveEdge reports whether the remedies apply to a rendition of g.
 func (m *Muxer) guardsLiveEdge(g *segment, r rendition) bool {
-	isVideo := g.init.HasVideo() && (r == muxed || r == videoOnly)
-	return isVideo && m.hasRenditions(g)
+	return g.hasVideo(r) && m.hasRenditions(g)
+}
+
+func (g *segment) hasVideo(r rendition) bool {
+	return g.init.HasVideo() && (r == muxed || r == videoOnly)
 }
 
 func (m *Muxer) hasRenditions(g *segment) bool {
@@ -68,4 +71,12 @@ func (m *Muxer) partHoldBack(g *segment) time.Duration {
 		return 3 * (m.continuity.Part + m.subtitleMargin())
 	}
 	return 3 * m.continuity.Part
+}
+
+// declaresIndependence reports whether a low-latency playlist has EXT-X-INDEPENDENT-SEGMENTS. Without the tag,
+// video.js 8 steps back to an independent part whenever its buffer is empty. If it has just loaded that part, it loads
+// it again and again, and then gives up. The tag is left out while a listed segment starts within a GOP.
+func declaresIndependence(listed []segment, r rendition) bool {
+	isDependent := func(g segment) bool { return g.isRefresh || g.keySize == 0 && !g.isGap }
+	return listed[0].hasVideo(r) && !slices.ContainsFunc(listed, isDependent)
 }

@@ -123,6 +123,7 @@ func (m *Muxer) renderPlaylist(s *playlistSnapshot, listed []segment, r renditio
 	if !low || s.hidesOpen || len(open.parts) == 0 {
 		listed = listed[:len(listed)-1]
 	}
+	p.IsIndependent = low && declaresIndependence(listed, r)
 	var remaining time.Duration // from the end of a segment to the live edge
 	size := 512
 	for i := range listed {

@@ -23,6 +23,7 @@ type MediaPlaylist struct {
 	DiscontinuitySequence *int64
 	IsVOD                 bool
 	IsEvent               bool          // segments are only ever added; ignored with IsVOD
+	IsIndependent         bool          // every segment starts with a keyframe
 	SkipUntil             time.Duration // offers delta updates that keep this much; not with PartTarget
 	Skipped               int           // segments that a delta update leaves out before Segments
 	Start                 time.Duration // where players start; 0 leaves it to them
@@ -87,6 +88,9 @@ func (p *MediaPlaylist) AppendHLS(b []byte) []byte {
 		b = append(b, "#EXT-X-PLAYLIST-TYPE:VOD\n"...)
 	} else if p.IsEvent {
 		b = append(b, "#EXT-X-PLAYLIST-TYPE:EVENT\n"...)
+	}
+	if p.IsIndependent {
+		b = append(b, "#EXT-X-INDEPENDENT-SEGMENTS\n"...)
 	}
 	b = appendMap(b, p.Init)
 	if p.Start > 0 {

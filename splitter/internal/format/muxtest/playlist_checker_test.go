@@ -212,7 +212,8 @@ func (c *playlistChecker) checkSegment(p *mediaPlaylist, i int) {
 		return // packed audio
 	}
 	first := c.samples(s.init, s.uri)[0]
-	c.require(first.sync || !c.independent, "%s breaks the promise of EXT-X-INDEPENDENT-SEGMENTS", s.uri)
+	isPromised := c.independent || strings.Contains(c.text, "#EXT-X-INDEPENDENT-SEGMENTS")
+	c.require(first.sync || !isPromised, "%s breaks the promise of EXT-X-INDEPENDENT-SEGMENTS", s.uri)
 	following := next.uri
 	if len(next.parts) > 0 {
 		following = next.parts[0].uri
