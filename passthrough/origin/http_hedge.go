@@ -13,8 +13,8 @@ import (
 	"weir/proxy"
 )
 
-// budgetPollInterval is how often a hedged request rechecks an exhausted retry budget.
-const budgetPollInterval = 250 * time.Millisecond
+// hedgePollInterval is how often a hedged request rechecks an exhausted retry budget, or an origin that lags.
+const hedgePollInterval = 250 * time.Millisecond
 
 // A hedgedRequest sends a slow request to other origins while the first attempt continues. The first good response
 // wins, and the other attempt is canceled. Only safe methods are hedged (RFC 9110 §9.2.1), and only within the pool's
@@ -140,9 +140,24 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 	if h.fallback.res == nil {
 		return false, false
 	}
-	// the primary may still send a better response
-	health.SleepUntil(h.primaryCtx, time.Now().Add(h.attemptTimeout))
-	return h.commit(h.fallback), false
+	return h.commit(h.awaitBetter()), false
+}
+
+// awaitBetter gives the primary time to send a better response than the fallback. Meanwhile it polls the fallback's
+// origin, if that only lags behind the primary. It returns that origin's best response.
+func (h *hedgedRequest) awaitBetter() originResponse {
+	o, deadline := h.fallback.o, time.Now().Add(h.attemptTimeout)
+	isLagging := h.parent.stream.IsExpectedAt(o.name)
+	for isLagging && time.Until(deadline) > hedgePollInterval && proxy.Sleep(h.primaryCtx, hedgePollInterval) {
+		if !h.parent.pool.budget.spend() {
+			continue
+		}
+		if res := h.send(o, httpclient.HeaderTimeout{Soft: h.delay, Blameless: true}); res != nil {
+			return originResponse{o, res}
+		}
+	}
+	health.SleepUntil(h.primaryCtx, deadline)
+	return h.fallback
 }
 
 // commit selects r, the response to a hedged request, as the one to serve. If the first origin's response has already
@@ -164,7 +179,7 @@ func (h *hedgedRequest) awaitBudget() bool {
 		if gone || h.parent.pool.budget.spend() {
 			return true
 		}
-		health.SleepUntil(h.primaryCtx, time.Now().Add(budgetPollInterval))
+		health.SleepUntil(h.primaryCtx, time.Now().Add(hedgePollInterval))
 	}
 	return false
 }

@@ -176,7 +176,7 @@ func TestHedgesAreBounded(t *testing.T) {
 		b.table.pools[0].budget.credit(-retryBurst)
 		b.table.pools[0].budget.credit(-1)
 		d := latency(t, b, "GET", dir+"/seg7.ts")
-		if d < httpclient.MinHedgeDelay || d > httpclient.MinHedgeDelay+2*budgetPollInterval {
+		if d < httpclient.MinHedgeDelay || d > httpclient.MinHedgeDelay+2*hedgePollInterval {
 			t.Errorf("took %v", d) // the budget has refilled in the meantime
 		}
 		b.table.pools[0].budget.credit(-5 * retryRate) // five seconds' worth of tokens
@@ -191,7 +191,7 @@ func TestHedgesAreBounded(t *testing.T) {
 		}
 		b.recorder.recordFailure(b.table.all()[0], httpclient.ErrStalled) // third consecutive failure
 		for range cap(went) {
-			if d := <-went; d > httpclient.MinHedgeDelay+2*budgetPollInterval {
+			if d := <-went; d > httpclient.MinHedgeDelay+2*hedgePollInterval {
 				t.Errorf("took %v though the origin has been found out", d)
 			}
 		}

@@ -106,6 +106,42 @@ func TestSegmentComesLater(t *testing.T) {
 	f("/seg1006.ts", 20*time.Second, 0, 404)
 }
 
+// When the leading origin freezes, viewers wait little longer than for a hedge, whichever origin they are routed to.
+func TestLeadingOriginFreezes(t *testing.T) {
+	f := func(name string, routedTo int, want time.Duration) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+			defer closeIdle(b)
+			dir, isFrozen, began := dirPreferring(t, b, routedTo), new(atomic.Bool), time.Now()
+			playlist := func(first uint64) string { return strings.Replace(livePlaylist(first, 6), ":60", ":1", 1) }
+			servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {
+				switch isLeader := addr == b.table.all()[0].addr; {
+				case isLeader && isFrozen.Load():
+					return "", time.Minute
+				case isLeader:
+					return playlist(1000), 0
+				case isFrozen.Load() && strings.HasSuffix(r.URL.Path, ".m3u8"):
+					return playlist(999), 0
+				case time.Since(began) > time.Second:
+					return "media", 0
+				}
+				return "404 Not Found", 0
+			})
+			markDirKnown(t, b, dir)
+			latency(t, b, "GET", dir+"/index.m3u8")
+			isFrozen.Store(true)
+			if d := latency(t, b, "GET", dir+name); d != want {
+				t.Errorf("%s through origin %d took %v, want %v", name, routedTo, d, want)
+			}
+		})
+	}
+	for routedTo := range 2 {
+		f("/index.m3u8", routedTo, time.Second)
+		f("/seg1005.ts", routedTo, 1250*time.Millisecond)
+	}
+}
+
 // After the leading origin has failed, the playlist stands still for as long as the other one needs to catch up. An
 // origin with unrelated numbers is not waited for.
 func TestPlaylistWaitsForLaggingOrigin(t *testing.T) {

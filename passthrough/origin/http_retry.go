@@ -284,7 +284,7 @@ func (rr *retryableRequest) improve(o *origin, res *http.Response, candidates []
 	if rr.stream == nil {
 		return o, res
 	}
-	origins := &streamOrigins{rr, candidates}
+	origins := &streamOrigins{rr, candidates, originResponse{o, res}}
 	best := rr.stream.Improve(rr.req.Context(), consistency.Response{Response: res, Origin: o.name}, origins)
 	return origins.named(best.Origin), best.Response
 }
@@ -293,6 +293,7 @@ func (rr *retryableRequest) improve(o *origin, res *http.Response, candidates []
 type streamOrigins struct {
 	rr         *retryableRequest
 	candidates []*origin
+	poor       originResponse // the response to improve
 }
 
 func (s *streamOrigins) named(name string) *origin {
@@ -310,13 +311,21 @@ func (s *streamOrigins) Untried() (names []string) {
 }
 
 // Send waits only as long as the dial timeout, or longer for a blocking playlist reload, because the poor response that
-// is at hand can still be served.
+// is at hand can still be served. If its origin only lags, another one gets no more time than before a hedge.
 func (s *streamOrigins) Send(name string) (*http.Response, error) {
-	timeout := httpclient.HeaderTimeout{Soft: s.rr.router.opts.Timeout}
-	if s.rr.stream.IsBlocking() {
-		timeout.Soft = httpclient.MaxStallTimeout
+	o, timeout := s.named(name), s.rr.router.opts.Timeout
+	switch {
+	case s.rr.stream.IsBlocking():
+		timeout = httpclient.MaxStallTimeout
+	case o != s.poor.o && s.isLagging():
+		timeout = o.headerLatency.Threshold(timeout)
 	}
-	return s.rr.attempt(s.named(name), timeout)
+	return s.rr.attempt(o, httpclient.HeaderTimeout{Soft: timeout})
+}
+
+// isLagging reports whether the poor response is an outdated playlist, or a 404 for a segment that is due.
+func (s *streamOrigins) isLagging() bool {
+	return responseRank(s.poor.res) == rankSuccess || s.rr.stream.IsExpectedAt(s.poor.o.name)
 }
 
 const (

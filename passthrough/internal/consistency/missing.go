@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
@@ -43,12 +44,30 @@ func (r *Request) retryMissing(res Response, origins Origins) Response {
 	return Response{found, others[0]}
 }
 
+// IsExpectedAt reports whether r is for a segment that the named origin should have soon, if it only lags. r may be
+// nil.
+func (r *Request) IsExpectedAt(origin string) bool {
+	if r == nil {
+		return false
+	}
+	_, ok := r.findListing(origin)
+	return ok
+}
+
+// findListing is Tracker.findListing for the segment that r requests, if any.
+func (r *Request) findListing(origin string) (target time.Duration, ok bool) {
+	name := path.Base(r.path)
+	if slices.Contains([]string{"/", "."}, name) || strings.HasSuffix(name, ".m3u8") {
+		return 0, false
+	}
+	return r.tracker.findListing(r.streamID, name, origin)
+}
+
 // retrySegment polls the origin of res for a segment that it does not have yet, if another origin's playlist has listed
 // it. That happens after a failover from an origin that was ahead, and this one should have the segment soon.
 func (r *Request) retrySegment(ctx context.Context, res Response, origins Origins) Response {
-	name := path.Base(r.path)
-	target, ok := r.tracker.findListing(r.streamID, name, res.Origin)
-	if !ok || slices.Contains([]string{"/", "."}, name) || strings.HasSuffix(name, ".m3u8") {
+	target, ok := r.findListing(res.Origin)
+	if !ok {
 		return res
 	}
 	if body, ok := res.Body.(*httpclient.Body); ok { // once read, it no longer counts toward the origin's load
