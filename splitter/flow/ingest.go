@@ -57,13 +57,15 @@ func isForwardable(pkt []byte) bool {
 
 // store copies a packet into the ring and rewrites its payload type, SSRC, sequence number and timestamp.
 func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
+	t := f.tracks[i]
+	since := now.Sub(t.arrived)
+	isFirst := !t.started || since > longSilence
+	if isFirst {
+		f.startTrack(t, pkt, now)
+	}
 	at := f.ring.writePosition()
 	b := f.append(uint8(2*i), pkt)
-	t := f.tracks[i]
-	switch since := now.Sub(t.arrived); {
-	case !t.started || since > longSilence:
-		f.startTrack(t, pkt, now)
-	case t.isClockJump(rtp.Timestamp(b), since):
+	if !isFirst && t.isClockJump(rtp.Timestamp(b), since) {
 		t.bridgeJump(b, since)
 	}
 	f.accept(t, b, now)
@@ -137,6 +139,8 @@ func (f *Flow) startTrack(t *rtpTrackState, pkt []byte, now time.Time) {
 	t.startTimeline(pkt, now)
 	if t == c.reference() {
 		c.timeline.start(t, t.num.MapTimestamp(ts)+t.shift, zero)
+	} else {
+		f.maybeReport(now) // ahead of pkt, or another edge would synchronize the track by its arrival
 	}
 }
 

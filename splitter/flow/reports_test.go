@@ -1,6 +1,7 @@
 package flow
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -114,5 +115,25 @@ func TestViewerGetsReportsDuringReconnect(t *testing.T) {
 		if report == nil {
 			t.Errorf("track %d has no sender report", track)
 		}
+	}
+}
+
+func TestReportsPrecedeFirstAudioPacket(t *testing.T) {
+	c, start := newCamera(t, avSDP), time.Now()
+	c.newEpoch(start)
+	at := c.ring.writePosition()
+	for track := range 2 {
+		c.SenderReport(track, rtp.NTP(start), c.TS[track])
+	}
+	c.SendFrame(true, 1, start)
+	later := start.Add(200 * time.Millisecond)
+	c.SendAudio(later)
+	c.SendFrame(false, 1, later)
+	var channels []uint8
+	for _, p := range readPackets(&at, 1, 2, 3) {
+		channels = append(channels, p.ch)
+	}
+	if want := []uint8{1, 3, 2}; !slices.Equal(channels, want) {
+		t.Errorf("channels %v, want %v", channels, want)
 	}
 }
