@@ -23,6 +23,7 @@ type input struct {
 	delivery
 	chosenAt time.Time // a keyframe after this time lets it take over
 	leftAt   time.Time // when viewers last saw it
+	seenAt   time.Time // viewers have had its keyframes up to this time from another input
 	failedAt time.Time // when a member of a ladder was last found not to deliver
 }
 
@@ -64,6 +65,9 @@ func (in *input) awaitKeyframe(now time.Time) {
 		in.chosenAt = now
 	default:
 		in.chosenAt = now.Add(-keyframeSpread)
+	}
+	if in.chosenAt.Before(in.seenAt) {
+		in.chosenAt = in.seenAt
 	}
 	if in.pull != nil {
 		in.pull.activity.awaitKeyframe(in.Keyframe)

@@ -388,6 +388,26 @@ func TestOldProcessKeepsOnlyItsPrimary(t *testing.T) {
 	})
 }
 
+func TestOldProcessRepeatsNoKeyframe(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		primary := n.publish("/live/a", 'p')
+		v := n.watch("/live/a")
+		n.isUpgraded.Store(true)
+		n.Yield()
+		successor, err := n.Feeds.Open(t.Context(), live.SuccessorKey("/live/a")) // with the primary's GOP phase
+		proxytest.Must(t, err)
+		defer successor.Hold()()
+		wait(gop + 70*time.Millisecond)
+		primary.kill()
+		wait(gop / 2)
+		if n.logs.FilterMessage("switching the input").Len() > 0 {
+			t.Error("the successor has taken over at a keyframe that viewers have had")
+		}
+		wait(gop)
+		v.want('s', gop)
+	})
+}
+
 func TestFallbacks(t *testing.T) {
 	for _, path := range []string{"/live/gate", "/live/origin", "/loop/a"} {
 		withNode(t, func(t *testing.T, n *node) {

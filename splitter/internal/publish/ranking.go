@@ -76,6 +76,7 @@ func (r *publisherRanking) rankAfterUpgrade(ctx context.Context, now time.Time) 
 		return []*input{next}
 	}
 	next.leftAt = r.current.last.Add(keyframeSpread) // it has had the same frames so far
+	next.seenAt = r.current.Keyframe.Add(keyframeSpread)
 	return []*input{r.current, next}
 }
 
