@@ -71,6 +71,9 @@ func (f finding) allowedBy(events []*event) string {
 // follows reports whether the finding, or the media that it is about, is from the time of an event.
 func (f finding) follows(ev *event) bool {
 	end := ev.end + recovery + f.buffer()
+	if f.stream != nil && len(f.stream.encoders) > 1 && f.failedEncoders(ev) > 0 {
+		end += failback // publishing.md
+	}
 	isDelayed := f.isPast() || f.lags() || f.is(pause, gap)
 	isMediaOfEvent := f.position >= ev.start-2*segment && f.position <= end
 	return f.at <= end || isDelayed && isMediaOfEvent
@@ -187,6 +190,9 @@ func (f finding) isFromHandover() bool {
 		return f.is(noKeyframe) && f.isAtStart // hls.md
 	case f.stream.members != nil:
 		return f.is(gap, repeat) && f.size <= 2*time.Second+period[video]
+	}
+	if f.track == audio { // the cut falls within an audio frame
+		return f.is(repeat) && f.size < gop+period[video]+period[audio]
 	}
 	return f.is(repeat) && f.size <= gop+period[video]
 }
