@@ -53,6 +53,7 @@ type Upstream struct {
 	mu       sync.Mutex
 	excluded map[ID]time.Time // failed peers, and when their exclusion ends
 	links    map[*peerRTSPConn]bool
+	dials    map[*peerHangDetector]bool // of links that are being opened
 }
 
 var _ interface {
@@ -72,7 +73,7 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 	u := &Upstream{
 		c: c, next: next, headerTimeout: peerHeaderTimeout, probeTimeout: peerProbeTimeout,
 		previousTimeout: previousOwnerTimeout, after: time.After,
-		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{},
+		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{}, dials: map[*peerHangDetector]bool{},
 	}
 	u.http = c.newTransport(alpnHTTP)
 	u.directory = newDirectory(c)
@@ -190,6 +191,11 @@ func (u *Upstream) exclude(n *Node, err error) {
 	fresh := !u.isExcluded(n.ID, now)
 	u.mu.Lock()
 	u.excluded[n.ID] = now.Add(exclusionTTL)
+	for dial := range u.dials {
+		if dial.n.ID == n.ID {
+			dial.onHang()
+		}
+	}
 	u.mu.Unlock()
 	if !fresh {
 		return

@@ -48,10 +48,23 @@ func (u *Upstream) dialRTSP(ctx context.Context, n *Node) (conn net.Conn, addr s
 	detector := &peerHangDetector{u: u, n: n, onHang: func() { cancel(errHung) }}
 	detector.begin()
 	defer detector.end()
+	defer u.trackDial(detector)()
 	if conn, err = u.c.dialTLS(ctx, n, alpnRTSP); err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return conn, addr, err
+}
+
+// trackDial makes a dial fail as soon as its peer is excluded, rather than after a probe of its own.
+func (u *Upstream) trackDial(d *peerHangDetector) (done func()) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.dials[d] = true
+	return func() {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		delete(u.dials, d)
+	}
 }
 
 // peerContextKey is the context key of the *Node that an HTTP request is for.

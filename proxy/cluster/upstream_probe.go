@@ -40,7 +40,7 @@ var errHung = errors.New("not responding: it accepts connections but sends nothi
 type peerHangDetector struct {
 	u      *Upstream
 	n      *Node
-	onHang func() // called at most once per wait
+	onHang func() // aborts the wait
 
 	mu         sync.Mutex
 	timer      *time.Timer

@@ -131,6 +131,28 @@ func TestPullFromHungPeerFails(t *testing.T) {
 	}
 }
 
+func TestExclusionEndsPendingDial(t *testing.T) {
+	t.Parallel()
+	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	proxytest.Must(t, err)
+	defer l.Close()
+	far := r.c.currentView().edges[1]
+	far.features, far.Gossip = featureTLS, l.Addr().(*net.TCPAddr).AddrPort()
+	result := make(chan error, 1)
+	go func() {
+		_, _, err := r.dialRTSP(t.Context(), &far)
+		result <- err
+	}()
+	conn, err := l.Accept()
+	proxytest.Must(t, err)
+	defer conn.Close()
+	r.exclude(&far, errHung)
+	if err := <-result; !errors.Is(err, errHung) {
+		t.Errorf("the dial ended with %v", err)
+	}
+}
+
 // A peer without an HTTP listener is probed over RTSP.
 func TestProbeOverRTSP(t *testing.T) {
 	t.Parallel()
