@@ -17,11 +17,15 @@ func IsStable(since, until time.Time, delay time.Duration) bool {
 }
 
 // CatchUp precedes a check of inputs that was due at the given time. If that is long past, the process has stalled, and
-// the inputs get time to read their backlog, or they would seem silent.
+// the inputs get time to read their backlog, or they would seem silent. That time is a series of sleeps, so that it
+// grows while the backlog keeps the process from running on time.
 func CatchUp(ctx context.Context, due time.Time) {
-	const delay = 500 * time.Millisecond
-	if time.Since(due) > delay {
-		proxy.Sleep(ctx, delay)
+	const delay, steps = 500 * time.Millisecond, 20
+	if time.Since(due) <= delay {
+		return
+	}
+	for range steps {
+		proxy.Sleep(ctx, delay/steps)
 	}
 }
 
