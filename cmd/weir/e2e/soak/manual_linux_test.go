@@ -158,17 +158,24 @@ func (f finding) isFromRelease(ev *event) bool {
 		return false
 	}
 	return slices.ContainsFunc(ev.processes, func(p *process) bool {
+		isReplaced := p == ev.processes[len(ev.processes)-1] && f.follows(ev)
 		switch {
 		case !p.isRelease:
 			return false
 		case f.is(pulls), f.is(slip, avOffset, date) && f.stream.encoders[0].isSource():
 			return !p.hasExited()
-		case p == ev.processes[len(ev.processes)-1] && f.follows(ev) && f.isFromLostWindow():
+		case isReplaced && (f.isFromLostWindow() || f.isFromLostDatagrams()):
 			return true
 		}
 		isItsViewer := p == f.process && !f.isHLS() && f.kind != publisher
 		return isItsViewer && f.is(gap, repeat, pause, stuck, disconnect, slip, avOffset)
 	})
+}
+
+// isFromLostDatagrams allows an SRT publisher to lose packets, and so the rest of a GOP.
+func (f finding) isFromLostDatagrams() bool {
+	isLoss := f.is(torn, noKeyframe) || f.is(gap) && f.size <= gop+slack
+	return isLoss && f.stream.source() == srtEncoder
 }
 
 // isFromLostWindow allows a new playlist and a gap in the recording, for a stream that several edges may claim.
@@ -181,7 +188,8 @@ func (f finding) isFromLostWindow() bool {
 	return f.stream.members != nil || f.stream.encoders[0].isPublisher()
 }
 
-// isFromHandover allows a playlist that moves to repeat a GOP, and that of a ladder to repeat or skip 2 s (abr.md).
+// isFromHandover allows a playlist that moves to repeat a GOP or skip its end, and that of a ladder to repeat or skip
+// 2 s (abr.md).
 func (f finding) isFromHandover() bool {
 	switch {
 	case !f.isHLS():
@@ -190,8 +198,9 @@ func (f finding) isFromHandover() bool {
 		return f.is(noKeyframe) && f.isAtStart // hls.md
 	case f.stream.members != nil:
 		return f.is(gap, repeat) && f.size <= 2*time.Second+period[video]
-	}
-	if f.track == audio { // the cut falls within an audio frame
+	case f.is(gap):
+		return f.size <= slack
+	case f.track == audio: // the cut falls within an audio frame
 		return f.is(repeat) && f.size < gop+period[video]+period[audio]
 	}
 	return f.is(repeat) && f.size <= gop+period[video]
