@@ -517,6 +517,41 @@ func TestBackupWithAnotherLatency(t *testing.T) {
 	}
 }
 
+// An output that reconnects may first send what it has queued, so that its feed overestimates the gap.
+func TestSiblingReturnsWithBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first := &encoder{gop: 50, hasAudio: true, hasSpeech: true}
+		s := newStudio(t, false, first, &encoder{gop: 50, hasAudio: true, hasSpeech: true})
+		s.play(8 * time.Second)
+		first.isDown, first.hasSpeech = true, false
+		s.play(9600 * time.Millisecond)
+		first.reconnect()
+		for tick := s.tick - s.tick%first.gop; tick < s.tick; tick++ {
+			first.send(tick)
+		}
+		s.play(12 * time.Second)
+		s.requireAligned(3, "video-1", "video-2")
+	})
+}
+
+// The next keyframe of the others cannot be predicted if GOPs vary, as they do when a file is looped.
+func TestEarlyRenditionReturnsWithIrregularGOPs(t *testing.T) {
+	for _, outage := range []time.Duration{4 * time.Second, 6 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			timestamp := func(n int) int { return n*3600 + n/100*1800 }
+			first := &encoder{gop: 50, timestamp: timestamp}
+			s := newStudio(t, false, first, &encoder{gop: 50, latency: 3, timestamp: timestamp})
+			s.play(8 * time.Second)
+			first.isDown = true
+			s.play(outage)
+			first.reconnect()
+			s.play(12 * time.Second)
+			s.requireAligned(3, "video-1", "video-2")
+			s.requireCount(s.index(), "weir_low_", 2)
+		})
+	}
+}
+
 // If the first rendition loses only its audio, another one supplies it.
 func TestFirstRenditionFallsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -89,14 +89,12 @@ func (t *timeline) join(p *probe, hasOneClock bool, s *sibling) *renditionClock 
 		offset, c.hasSibling, s.hasSibling = matched, true, true
 	}
 	newest := keyframe{p.keys[1] + offset, p.flow.SourceTimeOf(p.keys[1])}
-	gop := p.cadence().GOP
-	expected := p.keys[0] + offset - max(0, t.gop-gop) - maxLatencyDifference // of a rendition that still delivers
 	step, hasSource := t.stepBySource(newest)
 	switch {
 	case hasOneClock && hasSource:
 		offset += step
-	case len(t.keyframes) == 0 || t.keyframes[len(t.keyframes)-1].at < expected:
-		t.keyframes, t.gop = nil, gop
+	case !t.isCurrent(p, offset):
+		t.keyframes, t.gop = nil, p.cadence().GOP
 	default:
 		step, c.isAligned = t.align(p, offset)
 		if c.isAligned {
@@ -107,10 +105,30 @@ func (t *timeline) join(p *probe, hasOneClock bool, s *sibling) *renditionClock 
 	return c
 }
 
+// isCurrent reports whether another rendition has delivered a keyframe at about the time of the probe.
+func (t *timeline) isCurrent(p *probe, offset time.Duration) bool {
+	expected := p.keys[0] + offset - max(0, t.gop-p.cadence().GOP) - maxLatencyDifference
+	return len(t.keyframes) > 0 && t.keyframes[len(t.keyframes)-1].at >= expected
+}
+
+// fits reports whether an offset is near one that puts a rendition's keyframes on those of a running one.
+func (t *timeline) fits(p *probe, offset time.Duration) bool {
+	if !t.isCurrent(p, offset) {
+		return false
+	}
+	_, ok := t.align(p, offset)
+	return ok
+}
+
 // align returns the correction of an offset that puts a rendition's keyframes on the known ones, if there is one.
 func (t *timeline) align(p *probe, offset time.Duration) (step time.Duration, ok bool) {
 	step = t.stepToKeyframe(p.keys[1] + offset)
 	drift := step - t.stepToKeyframe(p.keys[0]+offset)
+	isPredicted := p.keys[1]+offset+step > t.keyframes[len(t.keyframes)-1].at
+	wasAligned := p.lost != nil && p.lost.isAligned
+	if isPredicted && wasAligned && drift.Abs() < p.lost.frame*3/4 { // GOPs vary, as where a file is looped
+		step, drift = step-drift, 0
+	}
 	return step, step.Abs() <= maxLatencyDifference && drift.Abs() <= maxGOPDifference
 }
 
@@ -126,7 +144,7 @@ func (t *timeline) matchSibling(p *probe, estimate time.Duration, s *sibling) (t
 	return offset, (offset-estimate).Abs() < maxLookahead && (isAligned || !wasAligned)
 }
 
-// estimate returns the offset that a rendition's sender reports suggest, or else its arrival.
+// estimate returns a rendition's approximate offset.
 func (t *timeline) estimate(p *probe) time.Duration {
 	const margin = 500 * time.Nanosecond // keeps the errors of converted timestamps from changing a tick
 	if p.seam.IsFound && (t.leader == nil || t.isSeamless) {
@@ -140,9 +158,18 @@ func (t *timeline) estimate(p *probe) time.Duration {
 		reordering := time.Duration(media.MaxReorderDepth/4) * p.cadence().Frame
 		return (t.start + reordering - p.keys[1]).Truncate(time.Millisecond) + margin
 	}
-	if c := p.lost; c != nil && c.hasSibling && c.flow == p.flow { // its latency is known, and its flow bridges the gap
-		return time.Duration(c.offset.Load())
+	offset := t.estimateByLeader(p)
+	if c := p.lost; c != nil && c.hasSibling && c.flow == p.flow {
+		// Its latency is known, and its flow bridges the gap, but by too much if the source resumes with a backlog.
+		if bridged := time.Duration(c.offset.Load()); t.fits(p, bridged) || !t.fits(p, offset) {
+			return bridged
+		}
 	}
+	return offset
+}
+
+// estimateByLeader compares the sender reports of a rendition with those of the leader, or else their arrival.
+func (t *timeline) estimateByLeader(p *probe) time.Duration {
 	offset, theirs := time.Duration(t.leader.offset.Load()), t.leader.flow
 	if p.flow == theirs {
 		return offset
