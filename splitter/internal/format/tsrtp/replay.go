@@ -42,7 +42,7 @@ func parsePESID(p []byte) (id pesID, ok bool) {
 	return id, true
 }
 
-// A pesHistory lists the PES packets that were last delivered on one PID.
+// A pesHistory lists the PES packets that were last delivered on one PID, without a gap between them.
 type pesHistory struct {
 	starts  []pesID
 	packets int // TS packets with a payload that were delivered of the last one

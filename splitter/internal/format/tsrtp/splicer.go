@@ -164,6 +164,9 @@ func (s *Splicer) observe(p []byte, now time.Time) (keep, jumps bool) {
 		if st.isTruncated && !starts {
 			return false, false // a decoder would append it to the PES packet of the previous connection
 		}
+		if st.isTruncated { // a later replay may start in the gap, which must not contradict the history
+			st.starts = st.starts[:0]
+		}
 		counter := p[3] & 0x0f
 		jumps = st.afterBreak && st.hasCounter && counter != (st.counter+1)&0x0f
 		st.counter, st.hasCounter, st.afterBreak, st.isTruncated = counter, true, false, false

@@ -184,6 +184,12 @@ func TestSplicerDropsReplay(t *testing.T) {
 	s.Switch()
 	s.send(all, 1)
 	s.check("a backup that is four seconds behind", 1, all[:4*secondSize], all)
+	s = newSplicedStream(t, all[:3*secondSize])
+	s.Connect()
+	s.send(all[6*secondSize:7*secondSize], 1)
+	s.Connect()
+	s.send(all[5*secondSize:], 100)
+	s.check("a replay that starts in an earlier outage", 1, all[:3*secondSize], all[6*secondSize:])
 }
 
 func TestSplicerIsBounded(t *testing.T) {
