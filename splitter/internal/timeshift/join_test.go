@@ -104,3 +104,15 @@ func TestSuccessorRoundsTimesAlike(t *testing.T) {
 		second.finish(1)
 	})
 }
+
+func TestRunAfterAnotherPackagerStartsWithAKeyframe(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 3/2@6 4/2@8", func(t *testing.T, r *rivalry) {
+		r.first.finish(0)
+		second := newCamera(t, r.b.Archive, 0)
+		for _, isKey := range []bool{false, true, false} {
+			second.in.IsKey = isKey
+			second.write(1)
+		}
+		second.finish(0)
+	})
+}

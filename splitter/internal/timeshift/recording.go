@@ -155,9 +155,14 @@ func (t *recordedRendition) hasMissed(in *Input) bool {
 	return t.last != nil && t.sequence > 0 && (t.isLost || in.Sequence != t.sequence+1)
 }
 
-// has reports whether the window has too much of the time of a segment that starts at the given time.
+// has reports whether the window has too much of the time of a segment that starts at the given time. That
+// includes the rest of a GOP whose start is from another packager, since a run must start with a keyframe.
 func (t *recordedRendition) has(in *Input, at time.Time) bool {
 	overlap := t.last.End().Sub(at)
+	startsInGOP := !in.IsKey && !in.IsGap
+	if startsInGOP && in.Format.Muxer != t.last.Format.Muxer {
+		return overlap > -in.Duration/2
+	}
 	if t.last.isRemote() {
 		return overlap > overlapLimit(in.Rendition, in.Duration)
 	}
