@@ -126,8 +126,8 @@ func (c *cursor) visitNext(ctx context.Context, read func(*part) error) error {
 	}
 }
 
-// isTemporary reports whether to wait after an error. The window is empty from when the only edge with files has left
-// until its successor has a segment.
+// isTemporary reports whether to wait after an error. The window is empty or ends early from when the recording edge
+// has left until its successor has a segment.
 func (c *cursor) isTemporary(err error, since time.Time) bool {
 	isEmpty := errors.Is(err, timeshift.ErrNothingRecorded) && c.archive.Keeps(c.Stream) > 0
 	if isEmpty && c.Range.IsOpen() {
@@ -174,6 +174,8 @@ func (c *cursor) next(ctx context.Context) (*part, error) {
 			}
 		case c.last == nil:
 			return nil, ErrNotRecorded
+		case c.Range.IsOpen() && c.position().Sub(endOf(w)) > maxTransportSkip: // its recorder has left
+			return nil, timeshift.ErrNothingRecorded
 		default:
 			return nil, io.EOF
 		}
@@ -190,10 +192,14 @@ func (c *cursor) position() time.Time {
 
 func (c *cursor) isBeforeEnd(t time.Time) bool { return c.Range.IsOpen() || t.Before(c.Range.End) }
 
+func endOf(w *timeshift.Window) time.Time {
+	ranges := w.Ranges()
+	return ranges[len(ranges)-1].End
+}
+
 // mayGrow reports whether the next part may yet be recorded.
 func (c *cursor) mayGrow(w *timeshift.Window) bool {
-	ranges, now := w.Ranges(), time.Now()
-	newest := ranges[len(ranges)-1].End
+	newest, now := endOf(w), time.Now()
 	isRecording := now.Sub(newest) < outageTimeout && c.position().Sub(newest) < outageTimeout
 	return isRecording && c.isBeforeEnd(c.position()) && c.isBeforeEnd(now.Add(-settleDelay))
 }

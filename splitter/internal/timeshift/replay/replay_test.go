@@ -488,15 +488,20 @@ func TestShortMissingSegmentIsABreak(t *testing.T) {
 	}
 }
 
-func TestPlaybackWaitsWhileTheWindowIsEmpty(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f, s := newFixture(t, 0), embedded(t)
-		last := &timeshift.Segment{Format: &timeshift.Format{}, Start: f.zero} // of an edge that has left
-		c := cursor{Request: f.request(0, 0, false), archive: f.archive, last: &part{Segment: last}}
-		proxytest.Go(t, func(ctx context.Context) {
-			proxy.Sleep(ctx, 8*time.Second)
-			f.record("main", 6, s[:50], 25, "v")
+func TestPlaybackWaitsForTheNextRecorder(t *testing.T) {
+	for _, hasOlderPart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f, s := newFixture(t, seconds(100)), embedded(t)
+			if hasOlderPart {
+				f.record("main", 0, s[:50], 25, "v")
+			}
+			last := &timeshift.Segment{Format: &timeshift.Format{}, Start: time.Now()} // of an edge that has left
+			c := cursor{Request: f.request(0, 0, false), archive: f.archive, last: &part{Segment: last}}
+			proxytest.Go(t, func(ctx context.Context) {
+				proxy.Sleep(ctx, 8*time.Second)
+				f.record("main", 106, s[:50], 25, "v")
+			})
+			proxytest.Must(t, c.visitNext(t.Context(), func(*part) error { return nil }))
 		})
-		proxytest.Must(t, c.visitNext(t.Context(), func(*part) error { return nil }))
-	})
+	}
 }
