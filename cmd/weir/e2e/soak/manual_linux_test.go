@@ -219,8 +219,11 @@ func (f finding) isFromOutage(ev *event) bool {
 	if f.stream.source() == srtEncoder && ev.is(kill) {
 		outage += srtTimeout
 	}
-	if f.isHLS() && ev.edge != nil {
+	switch {
+	case f.isHLS() && ev.edge != nil:
 		outage += newPlaylist
+	case f.stream.members != nil && f.buffer() > 0:
+		outage += gop // abr.md: a rendition returns after two keyframes
 	}
 	return f.isLossWithin(outage) || f.is(refused, httpError) || f.isFromMove()
 }
