@@ -53,7 +53,7 @@ func (in *input) err() error {
 
 func (in *input) isMember() bool { return in.offer.role == "" && !in.isFallback && !in.isSuccessor() }
 
-func (in *input) isSuccessor() bool { return in.key == live.SuccessorKey(in.key.Path) }
+func (in *input) isSuccessor() bool { return in.key.IsSuccessorInput() }
 
 // awaitKeyframe is called when the input is chosen. A keyframe that is just arriving counts, unless it may come from
 // the GOP cache of another edge.

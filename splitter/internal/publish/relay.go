@@ -27,7 +27,7 @@ func (r *relay) start(from, to *live.Feed, mode string) {
 	}
 	tracks := from.Flow.Session()
 	out := to.Attach(tracks)
-	r.from, r.forwarder = from, from.Flow.Forward(out, mode, r.writerTo(out, tracks))
+	r.from, r.forwarder = from, from.Flow.Forward(out, mode, r.writerTo(out, tracks, from.IsSuccessorInput()))
 	if from.IsInput() { // a fallback may have other viewers
 		from.Flow.OmitHistory(true)
 		if !changesPayloads {
@@ -50,14 +50,17 @@ func canCompressGOP(input *sdp.Session) bool {
 	return videos < 2 && !slices.ContainsFunc(input.Media, isTS)
 }
 
-// writerTo returns the function that writes the packets of a new input to a flow.
-func (r *relay) writerTo(out *flow.Flow, input *sdp.Session) func(track int, pkt []byte, now time.Time) {
+// writerTo returns the function that writes the packets of a new input to a flow. mayRepeat means that the input may
+// have had the same frames as the last one.
+func (r *relay) writerTo(out *flow.Flow, input *sdp.Session, mayRepeat bool) func(int, []byte, time.Time) {
 	tsTrack := slices.IndexFunc(input.Media, isTS)
 	switch {
 	case tsTrack < 0:
 		return out.Packet
 	case r.splicer == nil:
 		r.splicer = new(tsrtp.Splicer)
+	case mayRepeat:
+		r.splicer.Connect()
 	default:
 		r.splicer.Switch()
 	}

@@ -51,6 +51,18 @@ var errReleased = fmt.Errorf("leaving the session to another edge: %w", live.Err
 type oldProcess interface {
 	OldProcessFeeds(ctx context.Context, path string) bool
 	OldProcessWaits(path string) bool
+	OldProcessFailedOrigin(path string) string
+}
+
+// inheritFailure continues a failover that an older process has begun.
+func (p *reconnectSupervisor) inheritFailure() {
+	old, ok := proxy.As[oldProcess](p.feed.Upstream)
+	if !ok || p.outage.tries > 1 {
+		return
+	}
+	if origin := old.OldProcessFailedOrigin(p.feed.Path); origin != "" {
+		p.markFailed(origin)
+	}
 }
 
 // adopt describes the stream at an edge that already pulls it. Without success, direct reports whether the next attempt

@@ -22,6 +22,7 @@ func (p *reconnectSupervisor) describe(ctx context.Context) (*upstreamSession, e
 	if p.feed.Successor() != nil {
 		return p.dialSuccessor(ctx)
 	}
+	p.inheritFailure()
 	conn, direct := p.adopt(ctx)
 	if conn != nil {
 		return conn, nil
@@ -114,7 +115,7 @@ func (p *reconnectSupervisor) dialOnce(
 	var err error
 	successor := p.feed.Successor()
 	if successor != nil {
-		link, err = successor.DialSuccessor(ctx, w.Path)
+		link, err = successor.DialSuccessor(ctx, w.Path, p.outage.failed)
 	} else {
 		link, err = p.feed.Upstream.DialRTSP(ctx, w)
 	}

@@ -255,6 +255,9 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 	p.outage.origin, p.outage.hadMedia = conn.link.Origin, conn.hasDelivered(began, 0)
 	if p.avoid = ""; !wasStable || errors.Is(err, errStalled) || errors.Is(err, live.ErrNoMedia) {
 		p.markFailed(conn.link.Origin)
+		if !conn.isPeer() {
+			p.outage.failed = conn.link.Origin
+		}
 	} else if errors.Is(err, live.ErrOriginDraining) {
 		p.avoid = conn.link.Origin
 	}

@@ -19,6 +19,7 @@ import (
 type reconnectState struct {
 	since    time.Time // zero while there is no outage
 	origin   string    // the origin that was lost
+	failed   string    // the same if it should be tried last, unless it is an edge
 	hadMedia bool      // it had delivered media
 	tries    int
 	cause    error // the last error

@@ -37,3 +37,19 @@ func TestOlderProcessesFollowTheNewest(t *testing.T) {
 	wantOnly("after the failback", main)
 	t.Logf("longest gap: %v", harness.LongestGap(t, viewers))
 }
+
+func TestNewProcessSkipsTheURLThatStalledTheOldOne(t *testing.T) {
+	t.Parallel() // mostly idle
+	main, backup := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})
+	e := harness.StartFleet(t, 1, "-splitter.failback=0", "-splitter.lag=1m",
+		"-source", "/cam="+main.URL()+harness.LivePath+"#backup="+backup.URL()+harness.LivePath).Edges[0]
+	viewers := harness.Loopback(t).Watch(e.RTSP+"/cam", 1)
+	harness.WaitForVideo(t, "at first", viewers)
+	e.Upgrade()
+	main.Stall(true)
+	proxytest.WaitFor(t, "the failover", func() bool { return backup.Counts().Playing == 1 })
+	harness.WaitForVideo(t, "after the failover", viewers)
+	if pulls := main.Counts().Pulls; pulls != 1 {
+		t.Errorf("the stalled URL was pulled %d times", pulls)
+	}
+}

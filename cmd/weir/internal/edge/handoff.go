@@ -33,7 +33,7 @@ type streamHandoffEndpoint struct{ Addr, Secret string }
 
 const (
 	segmentsPrefix   = "segments " // an older process takes it for an unknown path
-	openPrefix       = "open "     // from an older process; followed by its address, a space and a path
+	openPrefix       = "open "     // from an older process; followed by "ADDRESS FAILED-ORIGIN PATH"
 	exitRequest      = "exit"      // the old process closes the connection when its last viewer has left
 	replyAvailable   = '+'
 	replyUnavailable = '-'
@@ -138,9 +138,11 @@ func (s *streamHandoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 // admit completes v from a request for a live stream, and reports whether this process can serve it.
 func (s *streamHandoffServer) admit(ctx context.Context, v *proxy.Viewer, request string) bool {
 	if rest, ok := strings.CutPrefix(request, openPrefix); ok {
-		caller, path, _ := strings.Cut(rest, " ")
+		caller, rest, _ := strings.Cut(rest, " ")
+		failed, path, _ := strings.Cut(rest, " ")
+		failed, _ = url.QueryUnescape(failed)
 		v.Path, v.OldProcess = path, true
-		return s.older.reverse(ctx, caller, path)
+		return s.older.reverse(ctx, caller, path, failed)
 	}
 	v.Path, v.NewProcess = request, true
 	return !s.older.dropLost(ctx, v.Path) && s.mode.Feeds(v.Path)

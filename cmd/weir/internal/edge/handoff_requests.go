@@ -94,7 +94,7 @@ type olderProcess struct {
 	mu         sync.Mutex
 	publishers map[string]inheritanceState // by ID; a publisher that is missing has yet to be inherited
 	borrowed   map[string][]*borrowedConn  // by path
-	requested  map[string]bool             // the paths that it has asked this process for
+	requested  map[string]streamRequest    // by path: the streams that it has asked this process for
 	pulls      map[string]bool             // the IDs of the streams that it pulls from their sources
 	claims     map[string]func()           // withdraw the announcements of those
 }
@@ -111,7 +111,7 @@ func newOlderProcesses(state upgradeHandoffState) (all olderProcesses) {
 		p := &olderProcess{
 			origin: "the process before", exiting: make(chan struct{}), introduced: make(chan struct{}),
 			publishers: map[string]inheritanceState{}, borrowed: map[string][]*borrowedConn{},
-			requested: map[string]bool{}, claims: map[string]func(){},
+			requested: map[string]streamRequest{}, claims: map[string]func(){},
 		}
 		if i < len(endpoints)-1 {
 			p.origin = fmt.Sprint("older process ", i+1)

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net"
@@ -93,6 +94,26 @@ func (u *streamHandoffUpstream) OldProcessFeeds(ctx context.Context, path string
 // OldProcessWaits reports whether an older process supplies the stream at path, and wants to get it from this one.
 func (u *streamHandoffUpstream) OldProcessWaits(path string) bool { return u.older.waitsFor(path) }
 
+// A streamRequest is the last request of an older process for a stream.
+type streamRequest struct {
+	at     time.Time
+	failed string // the origin that it has given up, or ""
+}
+
+// OldProcessFailedOrigin returns the origin that an older process has just given up for path, or "". This process would
+// otherwise wait for a hanging origin once more.
+func (u *streamHandoffUpstream) OldProcessFailedOrigin(path string) (origin string) {
+	for _, p := range u.older {
+		p.mu.Lock()
+		r := p.requested[path]
+		p.mu.Unlock()
+		if time.Since(r.at) < handoffDialTimeout {
+			origin = cmp.Or(origin, r.failed)
+		}
+	}
+	return origin
+}
+
 // ReadOldProcess returns the HLS and DASH segments that the old process has of a stream, or nil. Reads fail when ctx is
 // done.
 func (u *streamHandoffUpstream) ReadOldProcess(ctx context.Context, id string) io.ReadCloser {
@@ -118,7 +139,7 @@ func (p *olderProcess) borrow(ctx context.Context, path string) *proxy.Link {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.requested[path] {
+	if _, isRequested := p.requested[path]; isRequested {
 		link.Close()
 		return nil
 	}
@@ -162,11 +183,11 @@ func (all olderProcesses) dropLost(ctx context.Context, path string) (hasDropped
 
 // reverse is called when the process with the given address asks for a stream. It reports false for as long as the
 // stream still comes from that process.
-func (all olderProcesses) reverse(ctx context.Context, caller, path string) bool {
+func (all olderProcesses) reverse(ctx context.Context, caller, path, failed string) bool {
 	for _, p := range all {
 		if p.Addr == caller {
 			p.mu.Lock()
-			p.requested[path] = true
+			p.requested[path] = streamRequest{time.Now(), failed}
 			p.mu.Unlock()
 		}
 	}
@@ -178,7 +199,8 @@ func (all olderProcesses) waitsFor(path string) bool {
 	return slices.ContainsFunc(all, func(p *olderProcess) bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return p.requested[path] && len(p.borrowed[path]) > 0
+		_, isRequested := p.requested[path]
+		return isRequested && len(p.borrowed[path]) > 0
 	})
 }
 

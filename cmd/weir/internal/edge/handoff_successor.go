@@ -68,12 +68,12 @@ func (u successorUpstream) Unwrap() proxy.Upstream { return u.Upstream }
 func (u successorUpstream) HasSuccessor() bool { return u.successor.get() != nil }
 
 // DialSuccessor connects to the newest process, which opens the stream at path as it would for a viewer.
-func (u successorUpstream) DialSuccessor(ctx context.Context, path string) (*proxy.Link, error) {
+func (u successorUpstream) DialSuccessor(ctx context.Context, path, failed string) (*proxy.Link, error) {
 	p := u.successor.get()
 	if p == nil {
 		return nil, errSuccessorUnavailable
 	}
-	c := p.dial(ctx, openPrefix+p.caller+" "+path)
+	c := p.dial(ctx, openPrefix+p.caller+" "+url.QueryEscape(failed)+" "+path)
 	if c == nil {
 		return nil, errSuccessorUnavailable
 	}
