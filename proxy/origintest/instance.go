@@ -64,7 +64,7 @@ func (i *originInstance) bind(o *Origin) (err error) {
 	// The listener terminates TLS, because gortsplib would also enable SRTP.
 	i.rtsp.tls, i.rtsp.muted = o.opt.TLS, &o.faults.muted
 	i.rtsp.accepted = func() { o.counters.update(func(c *Counts) { c.Connections++ }) }
-	i.rtsp.patch = i.live.ssrcs.patch
+	i.rtsp.patch, i.rtsp.wholeFrames = i.live.ssrcs.patch, o.opt.WholeFrames
 	if o.opt.HTTP != "" {
 		if i.http, err = listen(o.opt.HTTP); err != nil {
 			return fmt.Errorf("bind HTTP: %w", err)

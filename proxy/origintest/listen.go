@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+
+	"weir/proxy/rtp"
 )
 
 // A listener tracks its connections, so that they can be counted and reset.
@@ -13,8 +15,9 @@ type listener struct {
 	tls   *tls.Config // nil for plaintext
 	muted *atomic.Bool
 
-	accepted func()       // called for each connection; may be nil
-	patch    func([]byte) // modifies written bytes in place; may be nil
+	accepted    func()       // called for each connection; may be nil
+	patch       func([]byte) // modifies written bytes in place; may be nil
+	wholeFrames bool         // see Options
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}
@@ -26,6 +29,8 @@ type conn struct {
 	net.Conn
 	tcp *net.TCPConn
 	l   *listener
+
+	pending []byte // the RTP packets of an incomplete frame, which one goroutine writes
 }
 
 func listen(addr string) (*listener, error) {
@@ -105,7 +110,17 @@ func (c *conn) Write(b []byte) (int, error) {
 	if c.l.patch != nil {
 		c.l.patch(b)
 	}
-	return c.Conn.Write(b)
+	isRTP := len(b) > 4+rtp.HeaderLen && b[0] == '$' && b[1]%2 == 0
+	if !c.l.wholeFrames || !isRTP {
+		return c.Conn.Write(b)
+	}
+	c.pending = append(c.pending, b...)
+	if !rtp.Marker(b[4:]) {
+		return len(b), nil
+	}
+	_, err := c.Conn.Write(c.pending)
+	c.pending = c.pending[:0]
+	return len(b), err
 }
 
 func (c *conn) Close() error {

@@ -40,6 +40,8 @@ type Options struct {
 	Log   *zap.Logger // may be nil
 
 	NoIndex bool // respond to GET / with 404 instead of a list of the files
+	// WholeFrames writes the interleaved packets of each frame at once, so that no failure of the origin truncates one.
+	WholeFrames bool
 }
 
 // An Origin is a test origin server. Its methods are safe for concurrent use, but Run may be called only once.

@@ -26,7 +26,7 @@ func TestPlayersSurviveKilledOrigins(t *testing.T) {
 	harness.NeedPlayer(t, "ffmpeg")
 	harness.NeedPlayer(t, "gst-launch-1.0")
 	t.Parallel() // mostly idle
-	r := newTestbed(t, viewerMix{})
+	r := newTestbed(t, viewerMix{wholeFrames: true})
 	recordings := []*recording{
 		r.record(r.split, "tcp", "mkv"), r.record(r.split, "udp", "mp4"), r.record(r.relay, "tcp", "mp4"),
 		r.record(r.relay, "udp", "mkv"),

@@ -25,6 +25,7 @@ type viewerMix struct {
 	from                                   float64 // start position of the first VOD viewer, in seconds
 	size                                   int64   // bytes per download
 	strict                                 bool    // faults last for their whole maxGap, and wall-clock limits apply
+	wholeFrames                            bool    // no origin fails within a frame, which a decoder would report
 }
 
 // A testbed is two origins, an edge with all modes, a passthrough-only edge, and viewers of every kind.
@@ -116,7 +117,8 @@ func (r *testbed) startOrigin(i int) *proxytest.Process {
 		window = 6 // a player that waits too long misses a segment
 	}
 	p := h.Start("origin", "-addr", h.Addr+":554", "-replica", h.Addr+":80", "-lag",
-		fmt.Sprint(time.Duration(i)*time.Second), "-window", fmt.Sprint(window))
+		fmt.Sprint(time.Duration(i)*time.Second), "-window", fmt.Sprint(window),
+		fmt.Sprint("-whole-frames=", r.wholeFrames))
 	r.viewers.WaitForListeners(h.Addr+":554", h.Addr+":80")
 	return p
 }

@@ -33,6 +33,7 @@ func OriginMain() {
 	radio := fs.String("radio", "", "")
 	lag := fs.Duration("lag", 0, "")
 	window := fs.Int64("window", ReplicaWindow, "")
+	wholeFrames := fs.Bool("whole-frames", false, "")
 	fs.Parse(os.Args[1:]) //nolint:errcheck // exits on error
 	if *web != "" {
 		go (&deterministicOrigin{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // clients see the failure
@@ -44,6 +45,7 @@ func OriginMain() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	opt := origintest.Options{Addr: *addr, HTTP: *files, User: *user, Password: *password, Log: zap.NewNop()}
+	opt.WholeFrames = *wholeFrames
 	if *live != "" {
 		opt.Live = strings.Split(*live, ",")
 	}
