@@ -261,10 +261,13 @@ func (f finding) isFromLostPeer(ev *event) bool {
 	return f.stream.encoders[0].isSource() && f.isLossWithin(failover)
 }
 
-// isFromLostRecorder allows a gap for what an edge has recorded while that edge is away.
+// isFromLostRecorder allows a gap for what an edge has recorded while that edge is away, and an overlap after a stall.
 func (f finding) isFromLostRecorder(ev *event) bool {
 	if !f.isPast() || !ev.is(stop, kill, freeze) {
 		return false
+	}
+	if f.is(repeat) {
+		return ev.is(freeze) && f.size <= slack
 	}
 	return f.is(gap, refused, httpError) || f.isLossWithin(f.elapsed(ev)+failover)
 }
