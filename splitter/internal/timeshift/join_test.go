@@ -116,3 +116,13 @@ func TestRunAfterAnotherPackagerStartsWithAKeyframe(t *testing.T) {
 		second.finish(0)
 	})
 }
+
+// The renditions of a ladder end at different times. One that continues exactly shows that the clocks agree.
+func TestRenditionThatEndsEarlyShiftsNothing(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 3/2@4", func(t *testing.T, r *rivalry) {
+		second := newCamera(t, r.b.Archive, 0)
+		r.first.in.Rendition, r.first.in.Duration = "other", 600*time.Millisecond
+		r.first.finish(1)
+		second.finish(1)
+	})
+}

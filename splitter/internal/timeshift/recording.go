@@ -243,6 +243,9 @@ func (r *Recording) start(t *recordedRendition, in *Input, at time.Time) bool {
 	case isHistory && overlap > in.Duration/2 && overlap < maxRepeat, hasRival && t.has(in, at):
 		return false
 	default:
+		if t.last != nil && t.last.End().Sub(at).Abs() < in.Duration/2 {
+			overlap = t.last.End().Sub(at) // the other renditions of a ladder may end later
+		}
 		r.runBase = t.windowRun + 1 - in.Discontinuity
 		r.shift += max(overlap, 0).Round(time.Millisecond)
 	}
