@@ -304,7 +304,8 @@ func TestSDPHidesOrigin(t *testing.T) {
 			t.Errorf("the response lacks %q:\n%s", want, got)
 		}
 	}
-	for _, secret := range []string{u.Port(), "secret", "token", "abc"} {
+	got = strings.ReplaceAll(got, e.url, "") // the edge may have the origin's port, at another address
+	for _, secret := range []string{u.Hostname(), ":" + u.Port(), "secret", "token", "abc"} {
 		if strings.Contains(got, secret) {
 			t.Errorf("the response leaks %q:\n%s", secret, got)
 		}

@@ -29,7 +29,8 @@ func TestStartBurstIsPaced(t *testing.T) {
 		if b == nil || int(rtp.Seq(b)) != i {
 			t.Fatalf("packet %d: % x", i, b[:min(12, len(b))])
 		}
-		if most := 64 * (1 + int(time.Since(start)/(5*time.Millisecond))); i >= most {
+		isCached := i < n-1 // the new packet is not paced if the burst has ended before it
+		if most := 64 * (1 + int(time.Since(start)/(5*time.Millisecond))); isCached && i >= most {
 			t.Fatalf("packet %d arrived after only %v", i, time.Since(start))
 		}
 	}
