@@ -87,6 +87,11 @@ func (f finding) isLossWithin(d time.Duration) bool {
 // isResync reports whether a gap may be the correction of audio that has arrived with the next video frame.
 func (f finding) isResync() bool { return f.track == audio && f.is(gap) && f.size <= period[video] }
 
+// isLostGOP reports whether a gap is of one GOP and the frame before it, which audio rounds up to whole frames.
+func (f finding) isLostGOP() bool {
+	return f.is(gap) && f.size < gop+period[video]+period[f.track]
+}
+
 func (f finding) isFailure() bool { return f.is(disconnect, refused, httpError) }
 
 // elapsed returns for how long an event had lasted at the time of the finding.
@@ -130,8 +135,7 @@ func (f finding) isFromUpgrade(ev *event) bool {
 
 // isFromNewSession allows the GOP that a new process loses when it connects to the source in place of an old one.
 func (f finding) isFromNewSession() bool {
-	isOneGOP := f.is(gap) && f.size <= gop+period[video]
-	return isOneGOP && f.stream.encoders[0].isSource() && !f.stream.isRecorded
+	return f.isLostGOP() && f.stream.encoders[0].isSource() && !f.stream.isRecorded
 }
 
 // followsExit reports whether an old process has just exited.
@@ -145,7 +149,7 @@ func (f finding) isFromMove() bool {
 	case f.kind == operator || f.stream.isRecorded || !f.stream.encoders[0].isSource():
 		return false
 	case f.stream.source() == tsChannel:
-		return f.is(gap) && f.size <= gop+period[video]
+		return f.isLostGOP()
 	}
 	isAudioGap := f.track == audio && f.is(gap)
 	return (isAudioGap || f.is(repeat, avOffset)) && f.size.Abs() <= period[video]+period[audio]
