@@ -272,7 +272,7 @@ func (r *ladderRun) awaitSteadyFor(timeout time.Duration, phase string, height i
 func (r *ladderRun) forceSwitches() {
 	const interval = 5 * time.Second
 	switches := int(*switchDuration / interval)
-	r.tab.eval(fmt.Sprint("window.dropsOldPlaylist = ", r.player.replaces && !r.isAligned()), new(bool))
+	r.tab.eval(fmt.Sprint("window.dropsOldPlaylist = ", !r.isAligned()), new(bool))
 	for i := range switches {
 		next := r.renditions[(i+1)%len(r.renditions)]
 		r.tab.eval(fmt.Sprintf(r.player.choose, next.height)+", true", new(bool))
