@@ -168,6 +168,20 @@ type BadLink struct {
 	IsCut atomic.Bool
 }
 
+// maxLosses is how often a BadLink loses one data packet. A latency of five round trips has room for four
+// retransmissions. At 5% loss, all of them would be lost about once in 3 million packets, which no receiver can repair.
+const maxLosses = 4
+
+// lossCounts are indexed by the first word of a packet, which is the sequence number of data.
+type lossCounts map[uint32]int
+
+// add counts a loss, and reports whether it is allowed.
+func (c lossCounts) add(word uint32) bool {
+	c[word]++
+	isControl := word>>31 == 1
+	return isControl || c[word] <= maxLosses
+}
+
 // Relay forwards to the address to until the test ends, and returns its own address.
 func (l *BadLink) Relay(t testing.TB, to string) string {
 	c, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -190,6 +204,7 @@ func (l *BadLink) Relay(t testing.TB, to string) string {
 	wg.Go(func() {
 		defer close(queue)
 		var caller netip.AddrPort
+		losses := lossCounts{}
 		for b := make([]byte, 1500); ; {
 			n, from, err := c.ReadFromUDPAddrPort(b)
 			if err != nil {
@@ -201,7 +216,8 @@ func (l *BadLink) Relay(t testing.TB, to string) string {
 					binary.BigEndian.PutUint32(d.b[8:], uint32(float64(binary.BigEndian.Uint32(b[8:]))*l.Speed))
 				}
 			}
-			if rand.Float64() >= l.Loss && !l.IsCut.Load() {
+			isLost := rand.Float64() < l.Loss && losses.add(binary.BigEndian.Uint32(b))
+			if !isLost && !l.IsCut.Load() {
 				queue <- d
 			}
 		}
