@@ -268,8 +268,10 @@ func TestBackupAtAnotherEdge(t *testing.T) {
 		began := time.Now()
 		fail()
 		edgetest.WaitForMark(t, 'b', viewers...)
-		if took := time.Since(began); *harness.Strict && took > limit {
-			t.Errorf("video resumed %v after the primary was %s, want at most %v", took, how, limit)
+		took := time.Since(began)
+		t.Logf("video resumed %v after the primary was %s", took, how)
+		if *harness.Strict && took > limit {
+			t.Errorf("want at most %v", limit)
 		}
 	}
 	failOver("killed", func() { primary.Conn.Close() }, 500*time.Millisecond)
