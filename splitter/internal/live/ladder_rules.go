@@ -214,6 +214,11 @@ func (r *Registry) LaddersOf(member string) []string {
 	return slices.DeleteFunc(r.ladders.Load().LaddersOf(member), func(path string) bool { return !r.IsLadder(path) })
 }
 
+// IsMember reports whether the feed is a member of a ladder of -abr.
+func (f *Feed) IsMember() bool {
+	return f.Query == "" && f.reg != nil && len(f.reg.LaddersOf(f.Path)) > 0
+}
+
 // IsLadder reports whether path is a ladder of -abr.
 func (r *Registry) IsLadder(path string) bool { return r.Members(path) != nil }
 

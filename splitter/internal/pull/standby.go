@@ -31,7 +31,7 @@ const (
 // A recorded feed must not lose or repeat a frame either. The connection that reaches the keyframe first therefore
 // waits for the other. With MPEG-TS the new one simply falls behind, and the splicer drops what it repeats. Audio is
 // joined by its content, since over UDP it has no order relative to the video. The same goes for an old process
-// that moves from one successor to the next.
+// that moves from one successor to the next, and for a member of a ladder, whose lip sync each repeat would shift.
 type standbySink struct {
 	old, next *upstreamSession
 	video     int // the track with the keyframes, or -1
@@ -77,10 +77,11 @@ type senderReport struct {
 }
 
 func (s *upstreamSession) newStandby(old *upstreamSession) *standbySink {
+	needsExact := s.sup.feed.IsRecorded() || s.sup.feed.IsMember()
 	return &standbySink{
 		old: old, next: s, deadline: time.Now().Add(keyframeTimeout), activated: make(chan struct{}),
 		reports: map[int]senderReport{}, meeting: make(chan struct{}),
-		isExact: s.sup.feed.IsRecorded() && !s.isOtherURL || old.isSuccessor,
+		isExact: needsExact && !s.isOtherURL || old.isSuccessor,
 		passed:  map[int]recentPackets{}, held: map[int]recentPackets{},
 		video: slices.IndexFunc(s.sdp.Media, func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }),
 	}

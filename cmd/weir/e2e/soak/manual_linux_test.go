@@ -148,6 +148,8 @@ func (f finding) isFromMove() bool {
 	switch {
 	case f.kind == operator || f.stream.isRecorded || !f.stream.encoders[0].isSource():
 		return false
+	case f.stream.members != nil && f.is(avOffset):
+		return false
 	case f.stream.source() == tsChannel:
 		return f.isLostGOP()
 	}
