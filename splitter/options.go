@@ -113,78 +113,13 @@ type Options struct {
 	SRTPassphrases string
 }
 
-// Flags declares the splitter's flags. It is a proxy.ModeRegistrar. Its length is that of the help texts.
+// Flags declares the splitter's flags. It is a proxy.ModeRegistrar.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
 	o.Past, o.TimeshiftDisk = proxy.Bytes(max(host.Budget(512<<20), flow.MinCacheBytes)), 10<<30
-	fs.StringVar(&o.UDP, "splitter.udp", ":8000",
-		"`address` of the RTP port for RTSP viewers over UDP. The port must be even; RTCP uses the next one. Empty "+
-			"disables UDP")
-	fs.StringVar(&o.Multicast, "splitter.multicast", "",
-		"address `range` for RTSP multicast, such as 239.20.0.0/16. Each live stream gets one group. Empty disables"+
-			" multicast")
-	fs.IntVar(&o.MulticastTTL, "splitter.multicast-ttl", 1,
-		"IP time-to-live of multicast packets. 1 keeps them on the local network")
-	fs.StringVar(&o.MulticastInterface, "splitter.multicast-interface", "",
-		"`name` of the network interface for multicast. Empty uses the routing table")
-	fs.Var((*pushList)(&o.Push), "splitter.push",
-		"`PATH=URL` sends a stream continuously, such as /live/cam=udp://239.1.1.1:5004; repeatable. rtmp://, "+
-			"rtmps:// and srt:// publish to a server, also from /live/* to a URL with a *. udp:// is MPEG-TS and "+
-			"rtp:// is MPEG-TS in RTP. Options follow #, separated by commas: id=NAME, paused, published-only, for "+
-			"RTMP audio=aac, audio=original, silence, and "+
-			"for UDP plain, rate=8M, ttl=N, interface=NAME, broadcast, name=TEXT, silent")
-	fs.Var((*entryList)(&o.Publish), "publish",
-		"`PATH` at and below which encoders may publish, such as /live/; repeatable. With #fallback=PATH, viewers see "+
-			"that stream or looped VOD asset while no encoder delivers")
-	fs.Var((*entryList)(&o.ABR), "abr",
-		"`PATH=MEMBER,MEMBER` serves 2 to 9 live streams as one with adaptive bit rate, such as "+
-			"/cam/door=/cam/door-main,/cam/door-sub or '/live/*=/live/*_{1080,720,360}'; repeatable")
-	fs.Var((*entryList)(&o.Timeshift), "timeshift",
-		"`PATH=DURATION` keeps that much of the past of the live streams at and below PATH, such as /tv/=2h, and "+
-			"pulls them even without viewers; repeatable. The longest PATH applies, and 0 exempts it. Requires "+
-			"-timeshift.dir")
-	fs.StringVar(&o.TimeshiftDir, "timeshift.dir", "",
-		"`directory` of the time-shift recordings, such as /var/lib/weir/timeshift. Each edge needs its own")
-	fs.Var(&o.TimeshiftDisk, "timeshift.disk",
-		"`size` limit of -timeshift.dir, at least 1MiB. If the windows need more, all become shorter. An hour of "+
-			"4 Mbit/s takes 1.7GiB")
-	fs.Var((*entryList)(&o.TimeshiftExport), "timeshift.export",
-		"`PATH=DIRECTORY` writes each broadcast of the time-shifted streams at and below PATH to a file that stays, "+
-			"when it ends and hourly, such as /live/=/var/lib/weir/events; repeatable")
-	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second,
-		"how long a stream is still pulled after its last viewer has left")
-	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second,
-		"how long viewers stay connected while their source is down")
-	fs.DurationVar(&o.Failback, "splitter.failback", 30*time.Second,
-		"how long a preferred URL, publisher or rendition must deliver media before the stream returns to "+
-			"it from a backup. 0 stays with the backup while it works")
-	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second,
-		"how long a viewer may accept no data before it is disconnected")
-	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant,
-		"`instant|burst|keyframe` selects how a new RTSP viewer starts. instant sends the GOP cache fast-forwarded "+
-			"to the live edge, burst sends it with its original timestamps, and keyframe waits for the next keyframe")
-	fs.Var(&o.Past, "splitter.past",
-		"memory limit in `bytes` for the GOP caches of all streams, at least 16MiB. 0 leaves only the limit of "+
-			"16MiB per stream")
-	fs.DurationVar(&o.Timeout, "splitter.timeout", 5*time.Second,
-		"how long an origin may take to respond, or send no media, before the edge reconnects")
-	fs.StringVar(&o.Transport, "splitter.transport", "tcp",
-		"`tcp|udp|auto` is the RTSP transport for pulls from origins. auto tries UDP, and falls back to TCP after "+
-			"3s")
-	fs.StringVar(&o.Index, "front.index", "on",
-		"`on|off`: list the live streams that a viewer may watch at / and in /playlist.m3u, and the files "+
-			"of local VOD folders")
-	fs.Var((*entryList)(&o.Posters), "front.poster",
-		"`PATH=FILE` is an image that the players of the live streams at and below PATH show while there is no "+
-			"video, such as /live/=poster.jpg; repeatable")
-	fs.Var((*entryList)(&o.EmbedSites), "front.embed-site",
-		"a `site` whose pages may embed the players, such as https://example.com or *.example.com; repeatable. "+
-			"Without one, all may")
-	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg",
-		"path of the ffmpeg `program` that makes snapshot.jpg, and converts audio that would not play")
-	fs.IntVar(&o.AudioConversions, "splitter.audio-conversions", -1,
-		"maximum `number` of ffmpeg processes that convert audio. 0 turns conversion off, and -1 allows 10 per core, "+
-			"but only one per 64 MiB of memory")
+	o.declareInputFlags(fs)
+	o.declareOutputFlags(fs)
+	o.declareTimeshiftFlags(fs)
 	batchFrom := fs.Uint("splitter.batch-from", 16,
 		"`number` of RTMP and RTSP inputs from which their reads are batched, which saves CPU and adds about 8ms. "+
 			"0 never batches")
@@ -203,6 +138,83 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		tcp.SetBatchThreshold(int(min(*batchFrom, math.MaxInt32)))
 		return newSplitter(*o, &protocols, env)
 	}
+}
+
+func (o *Options) declareInputFlags(fs *flag.FlagSet) {
+	fs.Var((*entryList)(&o.Publish), "publish",
+		"`PATH` at and below which encoders may publish, such as /live/; repeatable. With #fallback=PATH, viewers see "+
+			"that stream or looped VOD asset while no encoder delivers")
+	fs.Var((*entryList)(&o.ABR), "abr",
+		"`PATH=MEMBER,MEMBER` serves 2 to 9 live streams as one with adaptive bit rate, such as "+
+			"/cam/door=/cam/door-main,/cam/door-sub or '/live/*=/live/*_{1080,720,360}'; repeatable")
+	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second,
+		"how long a stream is still pulled after its last viewer has left")
+	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second,
+		"how long viewers stay connected while their source is down")
+	fs.DurationVar(&o.Failback, "splitter.failback", 30*time.Second,
+		"how long a preferred URL, publisher or rendition must deliver media before the stream returns to "+
+			"it from a backup. 0 stays with the backup while it works")
+	fs.DurationVar(&o.Timeout, "splitter.timeout", 5*time.Second,
+		"how long an origin may take to respond, or send no media, before the edge reconnects")
+	fs.StringVar(&o.Transport, "splitter.transport", "tcp",
+		"`tcp|udp|auto` is the RTSP transport for pulls from origins. auto tries UDP, and falls back to TCP after "+
+			"3s")
+}
+
+func (o *Options) declareOutputFlags(fs *flag.FlagSet) {
+	fs.StringVar(&o.UDP, "splitter.udp", ":8000",
+		"`address` of the RTP port for RTSP viewers over UDP. The port must be even; RTCP uses the next one. Empty "+
+			"disables UDP")
+	fs.StringVar(&o.Multicast, "splitter.multicast", "",
+		"address `range` for RTSP multicast, such as 239.20.0.0/16. Each live stream gets one group. Empty disables"+
+			" multicast")
+	fs.IntVar(&o.MulticastTTL, "splitter.multicast-ttl", 1,
+		"IP time-to-live of multicast packets. 1 keeps them on the local network")
+	fs.StringVar(&o.MulticastInterface, "splitter.multicast-interface", "",
+		"`name` of the network interface for multicast. Empty uses the routing table")
+	fs.Var((*pushList)(&o.Push), "splitter.push",
+		"`PATH=URL` sends a stream continuously, such as /live/cam=udp://239.1.1.1:5004; repeatable. rtmp://, "+
+			"rtmps:// and srt:// publish to a server, also from /live/* to a URL with a *. udp:// is MPEG-TS and "+
+			"rtp:// is MPEG-TS in RTP. Options follow #, separated by commas: id=NAME, paused, published-only, for "+
+			"RTMP audio=aac, audio=original, silence, and "+
+			"for UDP plain, rate=8M, ttl=N, interface=NAME, broadcast, name=TEXT, silent")
+	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second,
+		"how long a viewer may accept no data before it is disconnected")
+	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant,
+		"`instant|burst|keyframe` selects how a new RTSP viewer starts. instant sends the GOP cache fast-forwarded "+
+			"to the live edge, burst sends it with its original timestamps, and keyframe waits for the next keyframe")
+	fs.Var(&o.Past, "splitter.past",
+		"memory limit in `bytes` for the GOP caches of all streams, at least 16MiB. 0 leaves only the limit of "+
+			"16MiB per stream")
+	fs.StringVar(&o.Index, "front.index", "on",
+		"`on|off`: list the live streams that a viewer may watch at / and in /playlist.m3u, and the files "+
+			"of local VOD folders")
+	fs.Var((*entryList)(&o.Posters), "front.poster",
+		"`PATH=FILE` is an image that the players of the live streams at and below PATH show while there is no "+
+			"video, such as /live/=poster.jpg; repeatable")
+	fs.Var((*entryList)(&o.EmbedSites), "front.embed-site",
+		"a `site` whose pages may embed the players, such as https://example.com or *.example.com; repeatable. "+
+			"Without one, all may")
+	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg",
+		"path of the ffmpeg `program` that makes snapshot.jpg, and converts audio that would not play")
+	fs.IntVar(&o.AudioConversions, "splitter.audio-conversions", -1,
+		"maximum `number` of ffmpeg processes that convert audio. 0 turns conversion off, and -1 allows 10 per core, "+
+			"but only one per 64 MiB of memory")
+}
+
+func (o *Options) declareTimeshiftFlags(fs *flag.FlagSet) {
+	fs.Var((*entryList)(&o.Timeshift), "timeshift",
+		"`PATH=DURATION` keeps that much of the past of the live streams at and below PATH, such as /tv/=2h, and "+
+			"pulls them even without viewers; repeatable. The longest PATH applies, and 0 exempts it. Requires "+
+			"-timeshift.dir")
+	fs.StringVar(&o.TimeshiftDir, "timeshift.dir", "",
+		"`directory` of the time-shift recordings, such as /var/lib/weir/timeshift. Each edge needs its own")
+	fs.Var(&o.TimeshiftDisk, "timeshift.disk",
+		"`size` limit of -timeshift.dir, at least 1MiB. If the windows need more, all become shorter. An hour of "+
+			"4 Mbit/s takes 1.7GiB")
+	fs.Var((*entryList)(&o.TimeshiftExport), "timeshift.export",
+		"`PATH=DIRECTORY` writes each broadcast of the time-shifted streams at and below PATH to a file that stays, "+
+			"when it ends and hourly, such as /live/=/var/lib/weir/events; repeatable")
 }
 
 // protocolFlags returns the defaults of the protocols' flags, with the values for which Options has a field.
