@@ -142,12 +142,17 @@ func (r *Registry) updateClaims() {
 	}
 }
 
+// NeedsExactMove reports whether a planned change of the feed's source must neither lose nor repeat a frame. A
+// recording would keep the flaw. A ladder would fail over during a gap, and each repeat would shift its lip sync.
+func (f *Feed) NeedsExactMove() bool { return f.IsRecorded() || f.isMember() }
+
 // AwaitNewProcess waits until the new process of an upgrade has taken over the state of the outputs that have viewers
-// or are recorded, and has its own sessions for the recorded streams. It waits for successorTimeout at most.
+// or are recorded, and has its own sessions for the feeds that need an exact move. It waits for successorTimeout at
+// most.
 func (r *Registry) AwaitNewProcess(ctx context.Context) {
 	isNewProcess := func(v Viewer) bool { return v.Status().Transport == "tcp" } // all other connections have ended
 	r.awaitSuccessors(ctx, func(f *Feed) bool {
-		return f.awaitsSuccessor() || f.IsRecorded() && slices.ContainsFunc(f.Viewers(), isNewProcess)
+		return f.awaitsSuccessor() || f.NeedsExactMove() && slices.ContainsFunc(f.Viewers(), isNewProcess)
 	})
 }
 

@@ -214,8 +214,8 @@ func (r *Registry) LaddersOf(member string) []string {
 	return slices.DeleteFunc(r.ladders.Load().LaddersOf(member), func(path string) bool { return !r.IsLadder(path) })
 }
 
-// IsMember reports whether the feed is a member of a ladder of -abr.
-func (f *Feed) IsMember() bool {
+// isMember reports whether the feed is a member of a ladder of -abr.
+func (f *Feed) isMember() bool {
 	return f.Query == "" && f.reg != nil && len(f.reg.LaddersOf(f.Path)) > 0
 }
 

@@ -35,7 +35,7 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			switch {
 			case s.isSuccessor:
 				s.isOutdated = true
-			case s.link.Own && s.sup.feed.IsRecorded():
+			case s.link.Own && s.sup.feed.NeedsExactMove():
 				s.isOutdated, s.sup.exiting = true, s.link.Origin
 			case !s.link.Own && !s.hasSeenClaim: // an edge with a claim hands the stream over itself
 				return live.ErrOriginDraining

@@ -19,7 +19,7 @@ const (
 	keyframeTimeout = 5 * time.Second
 	// maxOldSilence is how long the old connection may be silent before there is no point in waiting.
 	maxOldSilence = 500 * time.Millisecond
-	// maxSkew is how far apart two connections may deliver a frame, for the switch of a recorded feed to be exact.
+	// maxSkew is how far apart two connections may deliver a frame, for a switch to be exact.
 	maxSkew = 400 * time.Millisecond
 	// maxRecent is how many packets of audio cover that.
 	maxRecent = 64
@@ -28,10 +28,10 @@ const (
 // A standbySink is the live.Sink of a connection that replaces one that still plays. It discards the media up to a
 // keyframe, and then mutes the old connection and takes its place, so that the video does not freeze.
 //
-// A recorded feed must not lose or repeat a frame either. The connection that reaches the keyframe first therefore
-// waits for the other. With MPEG-TS the new one simply falls behind, and the splicer drops what it repeats. Audio is
-// joined by its content, since over UDP it has no order relative to the video. The same goes for an old process
-// that moves from one successor to the next, and for a member of a ladder, whose lip sync each repeat would shift.
+// An exact switch neither loses nor repeats a frame; see live.Feed.NeedsExactMove. The connection that reaches the
+// keyframe first waits for the other. With MPEG-TS the new one simply falls behind, and the splicer drops what it
+// repeats. Audio is joined by its content, since over UDP it has no order relative to the video. An old process also
+// moves this way from one successor to the next.
 type standbySink struct {
 	old, next *upstreamSession
 	video     int // the track with the keyframes, or -1
@@ -77,11 +77,10 @@ type senderReport struct {
 }
 
 func (s *upstreamSession) newStandby(old *upstreamSession) *standbySink {
-	needsExact := s.sup.feed.IsRecorded() || s.sup.feed.IsMember()
 	return &standbySink{
 		old: old, next: s, deadline: time.Now().Add(keyframeTimeout), activated: make(chan struct{}),
 		reports: map[int]senderReport{}, meeting: make(chan struct{}),
-		isExact: needsExact && !s.isOtherURL || old.isSuccessor,
+		isExact: s.sup.feed.NeedsExactMove() && !s.isOtherURL || old.isSuccessor,
 		passed:  map[int]recentPackets{}, held: map[int]recentPackets{},
 		video: slices.IndexFunc(s.sdp.Media, func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }),
 	}

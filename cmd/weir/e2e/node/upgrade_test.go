@@ -103,6 +103,12 @@ func (r *upgradeTestbed) checkLog() {
 	}
 }
 
+func (r *upgradeTestbed) countInLog(message string) int {
+	b, err := os.ReadFile(r.log)
+	proxytest.Must(r.t, err)
+	return bytes.Count(b, []byte(message))
+}
+
 // nextNotification returns the next message sent to systemd.
 func (r *upgradeTestbed) nextNotification() string {
 	r.t.Helper()
@@ -381,8 +387,7 @@ func TestUpgradeKeepsPublishers(t *testing.T) {
 		r.stopAtCleanup(pids[i])
 		r.nextNotification()
 		proxytest.WaitFor(t, "the old process has closed its admin API", func() bool {
-			log, _ := os.ReadFile(r.log)
-			return bytes.Count(log, []byte("configuration reloaded")) >= 2*(i+1) // before and after
+			return r.countInLog("configuration reloaded") >= 2*(i+1) // before and after
 		})
 	}
 	proxytest.WaitFor(t, "the second process to exit", func() bool { return syscall.Kill(pids[0], 0) != nil })
@@ -393,4 +398,33 @@ func TestUpgradeKeepsPublishers(t *testing.T) {
 	proxytest.Must(t, r.edge.Wait())
 	edgetest.Publish(t, url, 'q')
 	edgetest.WaitForMark(t, 'q', late)
+}
+
+// The new process opens its own session for a ladder's member before the old one exits. The ladder would otherwise
+// fail over.
+func TestUpgradeMovesLadderMembers(t *testing.T) {
+	t.Parallel()
+	camera := edgetest.Origin(t, origintest.Options{})
+	source := camera.URL() + "/live/clock"
+	r := newUpgradeTestbed(t, "-source", "/main="+source, "-source", "/sub="+source, "-abr", "/door=/main,/sub")
+	url := "rtsp://" + r.host + harness.RTSPPort + "/door"
+	early := edgetest.Watch(t, url, "tcp")
+	var pid int
+	out, err := r.upgrade()
+	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
+		t.Fatalf("upgrade: %v, %s", err, out)
+	}
+	r.stopAtCleanup(pid)
+	proxytest.WaitFor(t, "the old process has closed its listeners", func() bool {
+		return r.countInLog("configuration reloaded") >= 2 // before and after
+	})
+	late := edgetest.Watch(t, url, "tcp")
+	r.waitForPackets(late)
+	r.leave(early)
+	proxytest.Must(t, r.edge.Wait())
+	r.waitForPackets(late)
+	r.leave(late)
+	if moves, losses := r.countInLog("source moved"), r.countInLog("source disconnected"); moves == 0 || losses > 0 {
+		t.Errorf("%d sources moved, and %d were lost", moves, losses)
+	}
 }

@@ -135,20 +135,25 @@ func (f finding) isFromUpgrade(ev *event) bool {
 
 // isFromNewSession allows the GOP that a new process loses when it connects to the source in place of an old one.
 func (f finding) isFromNewSession() bool {
-	return f.isLostGOP() && f.stream.encoders[0].isSource() && !f.stream.isRecorded
+	return f.isLostGOP() && f.stream.movesInexactly()
 }
+
+// movesInexactly reports whether the stream is pulled, and neither recorded nor a ladder (cluster.md).
+func (s *stream) movesInexactly() bool {
+	return s.encoders[0].isSource() && !s.isRecorded && s.members == nil
+}
+
+func (s *stream) isPulledLadder() bool { return s.members != nil && s.encoders[0].isSource() }
 
 // followsExit reports whether an old process has just exited.
 func (f finding) followsExit(p *process) bool {
 	return p.hasExited() && time.Since(p.seenAt.Load()) <= failover+f.buffer()
 }
 
-// isFromMove allows the inexact switch of a pull that is not recorded (cluster.md).
+// isFromMove allows the inexact switch of a pull.
 func (f finding) isFromMove() bool {
 	switch {
-	case f.kind == operator || f.stream.isRecorded || !f.stream.encoders[0].isSource():
-		return false
-	case f.stream.members != nil && f.is(avOffset):
+	case f.kind == operator || !f.stream.movesInexactly():
 		return false
 	case f.stream.source() == tsChannel:
 		return f.isLostGOP()
@@ -170,12 +175,19 @@ func (f finding) isFromRelease(ev *event) bool {
 			return false
 		case f.is(pulls), f.is(slip, avOffset, date) && f.stream.encoders[0].isSource():
 			return !p.hasExited()
-		case isReplaced && (f.isFromLostWindow() || f.isFromLostDatagrams()):
+		case isReplaced && (f.isFromLostWindow() || f.isFromLostDatagrams()), f.isFromLostMember(p):
 			return true
 		}
 		isItsViewer := p == f.process && !f.isHLS() && f.kind != publisher
 		return isItsViewer && f.is(gap, repeat, pause, stuck, disconnect, slip, avOffset)
 	})
+}
+
+// isFromLostMember allows a ladder to fail over and back when a process that pulls its members exits.
+func (f finding) isFromLostMember(p *process) bool {
+	isStep := f.isLostGOP() || f.is(repeat) && f.size <= gop+slack
+	isRecent := p.hasExited() && time.Since(p.seenAt.Load()) <= recovery+f.buffer()
+	return isStep && isRecent && f.stream.isPulledLadder()
 }
 
 // isFromLostDatagrams allows an SRT publisher to lose packets, and so the rest of a GOP.
@@ -238,8 +250,7 @@ func (f finding) isFromOutage(ev *event) bool {
 func (f finding) isFromFailover(ev *event) bool {
 	isReplayedLadder := f.stream.members != nil && f.isPast() && !f.isHLS() // timeshift.md; its audio is shared
 	isLastGOP := f.is(repeat) && (f.isSwitch || isReplayedLadder) && f.size <= gop+slack
-	isPulledLadder := f.stream.members != nil && f.stream.encoders[0].isSource()
-	if isPulledLadder && ev.is(kill, freeze) {
+	if f.stream.isPulledLadder() && ev.is(kill, freeze) {
 		return isLastGOP // a member fails with the edge that pulls it
 	}
 	return f.failedEncoders(ev) > 0 && (isLastGOP || f.isLossWithin(failover))
