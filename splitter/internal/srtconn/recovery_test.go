@@ -216,3 +216,19 @@ func TestPeerThatReportsEachLossOnce(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestEarlyLossIsRepairedWithoutReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, packets := newLink(80*ms, 0), 0
+		from, to := l.connect(t, setup{Config: Config{Latency: 400 * ms}})
+		l.set(0, func(b []byte) bool {
+			const nak = 0x8003 << 16
+			if !isData(b) {
+				return word(b, 0) != nak
+			}
+			packets++
+			return packets != 3
+		})
+		transfer(t, from, to, 20, frameInterval)
+	})
+}

@@ -13,6 +13,8 @@ import (
 const (
 	// minRetention is the shortest time for which a packet is kept (§4.6).
 	minRetention = time.Second
+	// slowNAKPeriod is the start of a connection, in which libsrt takes up to 300 ms to repeat a loss report.
+	slowNAKPeriod = time.Second
 	// maxCredit is how many retransmissions a sender can save up.
 	maxCredit = 2048
 	// congestedShare is the share of the stream's rate that may be retransmitted on a congested link in any case.
@@ -89,11 +91,13 @@ func (s *sender) requestOverdue(now time.Time) {
 	if s.queued == 0 || s.isBlocked() {
 		request(&s.sent[len(s.sent)-1], s.rto()+quietInterval)
 	}
+	// The first packet is missing for certain. The others may only be waiting for it, so they get time for its repair.
+	if !s.peer.repeatsNAKs || now.Sub(s.start) < slowNAKPeriod {
+		request(&s.sent[0], s.rto())
+	}
 	if s.peer.repeatsNAKs {
 		return
 	}
-	// The first packet is missing for certain. The others may only be waiting for it, so they get time for its repair.
-	request(&s.sent[0], s.rto())
 	for i := range s.sent {
 		request(&s.sent[i], max(2*s.rto(), s.peer.latency/3))
 	}
