@@ -277,5 +277,10 @@ func TestBackupAtAnotherEdge(t *testing.T) {
 	failOver("killed", func() { primary.Conn.Close() }, 500*time.Millisecond)
 	primary = publish(edges[2], "", 'q')
 	edgetest.WaitForMark(t, 'q', viewers...)
-	failOver("frozen", primary.Freeze, 2*time.Second)
+	// Viewers have seen the backup's last keyframe, so they wait for its next one.
+	failOver("frozen just after its return", primary.Freeze, 2*time.Second)
+	primary = publish(edges[0], "", 'r')
+	edgetest.WaitForMark(t, 'r', viewers...)
+	edgetest.WaitForPackets(t, viewers, 0, 50) // a GOP
+	failOver("frozen", primary.Freeze, 1500*time.Millisecond)
 }
