@@ -64,7 +64,10 @@ func checkDates(t *testing.T, s *unsteadySource) {
 		v.checkGaps()
 		v.checkClip()
 	}
-	v.checkSync(live, func(frame int) bool { return s.kind != ladderSource || s.isSteadyAt(frame) })
+	v.checkSync(live, func(frame int) bool {
+		isRealigning := s.frames[frame].event != outage && !s.isSteadyAt(frame)
+		return s.kind != ladderSource || !isRealigning
+	})
 	v.checkDelay(live)
 	for _, out := range []*playedOutput{dash, past} {
 		v.checkSync(out, s.isSteadyAt)

@@ -155,6 +155,10 @@ type audioSink struct {
 
 	// starts has where the last supplier has ended. The packager would take a short overlap for jitter, and repeat it.
 	starts map[int]time.Duration
+
+	// After an outage, audio returns before the video frame that invalidates the clock. It is dropped until the video
+	// is near the end of its gap.
+	end, gapEnd time.Duration // as PTS of the supplier
 }
 
 func (s *audioSink) Tracks() []media.Track { return s.tracks }
@@ -198,7 +202,13 @@ func (s *audioSink) AddTracks(all []media.Track) (added []media.Track) {
 func (*audioSink) TakesPromises() bool { return true }
 
 func (s *audioSink) WriteFrame(f *media.Frame) {
-	if s.clock.isLost.Load() || s.cutoff.Drops(f.PTS, f.Duration) {
+	if f.Audio != nil {
+		if f.PTS-s.end > audioTimeout {
+			s.gapEnd = f.PTS
+		}
+		s.end = max(s.end, f.PTS+f.Duration)
+	}
+	if !s.clock.isValidAt(s.gapEnd-audioTimeout) || s.cutoff.Drops(f.PTS, f.Duration) {
 		return
 	}
 	moved := s.clock.move(f)

@@ -199,9 +199,7 @@ func canStart(f *media.Frame) bool { return f.IsKey && f.Duration >= time.Millis
 func (s *videoSink) Tracks() []media.Track { return s.packager.Tracks() }
 
 func (s *videoSink) WriteFrame(f *media.Frame) {
-	if f.IsAfterGap {
-		s.clock.interrupt(f.PTS)
-	}
+	s.clock.checkGap(f)
 	if s.cutoff.Drops(f.PTS, f.Duration) {
 		if canStart(f) && !s.clock.isLost.Load() {
 			s.clock.synchronize(f.PTS) // or else the next rendition would start a timeline of its own

@@ -54,6 +54,7 @@ type renditionClock struct {
 	isAligned   bool          // it has the timeline's keyframes
 	since       time.Duration // the PTS from which the offset is known
 	offset      atomic.Int64  // a time.Duration to add to its PTS
+	checked     atomic.Int64  // the PTS up to which its video has been checked for gaps
 	isLost      atomic.Bool   // the offset has to be found again
 
 	// These are guarded by timeline.mu.
@@ -62,11 +63,18 @@ type renditionClock struct {
 	doubts int           // see realign
 }
 
-// interrupt takes note of a gap before a frame. The source may have reconnected with other timestamps.
-func (c *renditionClock) interrupt(pts time.Duration) {
-	if pts > c.since && !c.hasOneClock {
+// checkGap takes note of a gap before a video frame. The source may have reconnected with other timestamps.
+func (c *renditionClock) checkGap(f *media.Frame) {
+	if f.IsAfterGap && f.PTS > c.since && !c.hasOneClock {
 		c.isLost.Store(true)
 	}
+	c.checked.Store(max(c.checked.Load(), int64(f.PTS)))
+}
+
+// isValidAt reports whether the offset is known to hold at a PTS.
+func (c *renditionClock) isValidAt(pts time.Duration) bool {
+	isChecked := c.hasOneClock || pts <= time.Duration(c.checked.Load())+2*c.frame // a frame waits for the next
+	return isChecked && !c.isLost.Load()
 }
 
 // move returns a copy of a frame with its times on the timeline.
