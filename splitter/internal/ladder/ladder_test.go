@@ -517,6 +517,22 @@ func TestBackupWithAnotherLatency(t *testing.T) {
 	}
 }
 
+// Both outputs fail over, but only one has a gap. It returns at a keyframe at which the other was still realigning.
+func TestRenditionReturnsWhileOtherRealigns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, second := &encoder{gop: 50}, &encoder{gop: 50, latency: 3}
+		s := newStudio(t, false, first, second)
+		s.play(7 * time.Second)
+		second.isDown = true
+		s.play(2 * time.Second)
+		first.reconnect()
+		second.reconnect()
+		s.play(16 * time.Second)
+		s.requireAligned(3, "video-1", "video-2")
+		s.requireCount(s.index(), "weir_low_", 2)
+	})
+}
+
 // An output that reconnects may first send what it has queued, so that its feed overestimates the gap.
 func TestSiblingReturnsWithBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

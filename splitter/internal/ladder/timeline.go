@@ -211,12 +211,18 @@ func (t *timeline) stepBySource(k keyframe) (step time.Duration, ok bool) {
 	return step, ok
 }
 
-// stepToKeyframe returns the distance to the nearest keyframe. Outside the known ones, it assumes regular GOPs.
+// stepToKeyframe returns the distance to the nearest keyframe. It assumes regular GOPs outside the known ones, and in
+// the hole that is left when the only running rendition realigns.
 func (t *timeline) stepToKeyframe(at time.Duration) time.Duration {
 	nearest := slices.MinFunc(t.keyframes, func(a, b keyframe) int { return int((a.at - at).Abs() - (b.at - at).Abs()) })
 	step := nearest.at - at
 	if at < t.keyframes[0].at || at > t.keyframes[len(t.keyframes)-1].at {
-		step -= step.Round(t.gop)
+		return step - step.Round(t.gop)
+	}
+	if step.Abs() > max(t.gop*3/4, maxLatencyDifference) {
+		next := slices.IndexFunc(t.keyframes, func(k keyframe) bool { return k.at > at })
+		step = t.keyframes[next].at - at // the one before the hole may have another phase
+		return step - step.Round(t.gop)
 	}
 	return step
 }
