@@ -107,12 +107,34 @@ func decodeWithFFmpeg(h *harness.Host, url string, started chan<- struct{}, opti
 		started <- struct{}{}
 	}
 	text := out.text.String()
-	// a busy machine loses packets
-	if v, a := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"); err != nil || v < 50 || a < 100 ||
-		*harness.Strict && (v < 100 || a < 200) {
-		return fmt.Errorf("%s: %v, %d video and %d audio frames\n%.2000s", url, err, v, a, output)
+	v, a, gaps := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"), countVideoGaps(text)
+	hasPlayed := v >= 50 && a >= 100 // a busy machine loses packets
+	if *harness.Strict {
+		// Unlike audio, video waits for a keyframe: when ffmpeg joins a running group, and after the one outage.
+		const fps, gop, rounding = 25, 25, 2
+		want := a*1024*fps/48000 - (1+gaps)*(gop+rounding)
+		hasPlayed = a >= 200 && v >= want && gaps <= 1
+	}
+	if err != nil || !hasPlayed {
+		return fmt.Errorf("%s: %v, %d video frames with %d gaps, %d audio frames\n%.2000s", url, err, v, gaps, a, output)
 	}
 	return nil
+}
+
+// countVideoGaps counts where frames are missing in ffmpeg's framecrc output.
+func countVideoGaps(text string) (gaps int) {
+	end := 0
+	for line := range strings.Lines(text) {
+		var dts, pts, duration int
+		if _, err := fmt.Sscanf(line, "0, %d, %d, %d", &dts, &pts, &duration); err != nil {
+			continue // audio or a comment
+		}
+		if end > 0 && pts-end > duration { // ffmpeg rounds to whole frames
+			gaps++
+		}
+		end = pts + duration
+	}
+	return gaps
 }
 
 // A frameCRCWriter collects ffmpeg's framecrc output, and signals once after the first few video frames.
