@@ -35,19 +35,25 @@ func TestDates(t *testing.T) {
 	for seed := range *dateSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { checkDates(t, newUnsteadySource(t, seed, *dateLength)) })
+			synctest.Test(t, func(t *testing.T) { checkDates(t, seed, *dateLength) })
 		})
 	}
 }
 
-func checkDates(t *testing.T, s *unsteadySource) {
-	o := edgeOptions()
+// With this seed, the audio of a ladder returns from an outage before the video, and needs a new offset.
+func TestLadderAudioAfterOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) { checkDates(t, 3, 20*time.Minute) })
+}
+
+func checkDates(t *testing.T, seed int, length time.Duration) {
+	s, o := newUnsteadySource(t, seed, length), edgeOptions()
 	o.Timeout, o.Wait = 5*time.Second, time.Hour
 	o.Timeshift, o.TimeshiftDir, o.TimeshiftDisk = "/tv=1m", t.TempDir(), 1<<30
 	if s.kind == publishedSource {
 		o.Publish = "/tv"
 	}
-	v := dateViewer{t: t, source: s, edge: startPipeEdge(t, o, s), dates: map[string]string{}}
+	v := dateViewer{t: t, source: s, length: length, edge: startPipeEdge(t, o, s), dates: map[string]string{}}
 	switch s.kind {
 	case publishedSource:
 		s.conns.Go(func() { s.publish(v.edge) })
@@ -57,7 +63,7 @@ func checkDates(t *testing.T, s *unsteadySource) {
 	}
 	live, dash, past := &playedOutput{name: "HLS"}, &playedOutput{name: "DASH"}, &playedOutput{name: "time-shift"}
 	v.get("plain.m3u8")
-	for time.Since(s.began) < *dateLength && proxy.Sleep(t.Context(), 12*time.Second) {
+	for time.Since(s.began) < length && proxy.Sleep(t.Context(), 12*time.Second) {
 		v.playHLS(live, "plain.m3u8")
 		v.playDASH(dash)
 		v.playHLS(past, "rewind.m3u8")
@@ -92,6 +98,7 @@ type playedFrame struct {
 type dateViewer struct {
 	t      *testing.T
 	source *unsteadySource
+	length time.Duration
 	edge   pipeEdge
 	dates  map[string]string // by the name of each segment that has been read
 }
@@ -212,7 +219,7 @@ func (v *dateViewer) checkSync(out *playedOutput, applies func(frame int) bool) 
 			v.t.Fatalf("%s: the audio of %s is %v late", out.name, v.source.describe(f.number), pts-f.pts)
 		}
 	}
-	if compared < int(*dateLength/unsteadyFrame)/5 {
+	if compared < int(v.length/unsteadyFrame)/5 {
 		v.t.Errorf("%s has only %d frames with audio", out.name, compared)
 	}
 }
