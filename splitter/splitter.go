@@ -260,12 +260,13 @@ func (s *Splitter) Feeds(path string) bool {
 	return slices.ContainsFunc(s.env.Feeds.AtPath(path), (*live.Feed).IsUpFromOrigin)
 }
 
-// OwnPulls returns the IDs of the streams that this process pulls from their origins, as for Segments.
+// OwnPulls returns the IDs, as for Segments, of the streams that this process pulls: true from their origins, and false
+// from other edges.
 func (s *Splitter) OwnPulls() map[string]bool {
 	ids := map[string]bool{}
 	for _, f := range s.env.Feeds.Streams() {
-		if f.IsPulledFromOrigin() {
-			ids[f.ID()] = true
+		if isOwn := f.IsPulledFromOrigin(); isOwn || f.Peer() != "" {
+			ids[f.ID()] = isOwn
 		}
 	}
 	return ids

@@ -11,6 +11,9 @@ import (
 type Successor interface {
 	// HasSuccessor reports whether a newer process runs.
 	HasSuccessor() bool
+	// HolderAtSuccessor returns the best claim that it knows to a stream that this process gets from another edge. It
+	// does not block.
+	HolderAtSuccessor(id string) (h proxy.Holder, ok bool)
 	// DialSuccessor connects to it. Link.Leave is closed when there is a yet newer one. failed is an origin that it
 	// should try last, or "".
 	DialSuccessor(ctx context.Context, path, failed string) (*proxy.Link, error)

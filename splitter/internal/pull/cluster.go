@@ -147,9 +147,9 @@ func (s *upstreamSession) checkMove(now time.Time) error {
 // betterSource returns the edge that should replace the connection, or "" for the origin or the successor.
 func (s *upstreamSession) betterSource() (edge string, ok bool) {
 	f := s.sup.feed
-	if f.Successor() != nil {
+	if successor := f.Successor(); successor != nil {
 		_, canFailBack := s.backup() // which is for the successor to decide
-		return "", s.isOutdated || canFailBack
+		return "", s.isOutdated || canFailBack || s.isPeerSuperseded(successor)
 	}
 	if old, ok := proxy.As[oldProcess](f.Upstream); ok && s.link.Own && old.OldProcessWaits(f.Path) {
 		return "", true
@@ -175,6 +175,16 @@ func (s *upstreamSession) betterSource() (edge string, ok bool) {
 	}
 	// After an upgrade of the peer, its old process waits for this connection to end.
 	return s.link.Origin, s.hasSeenClaim && f.Directory.Epoch(s.link.Origin) > s.link.Epoch
+}
+
+// isPeerSuperseded reports whether an old process reads from an edge that is shutting down, has been upgraded, or has
+// given the stream to another. Without a claim it stays, since the successor would open a second session.
+func (s *upstreamSession) isPeerSuperseded(successor live.Successor) bool {
+	best, ok := successor.HolderAtSuccessor(s.sup.feed.ID())
+	if !ok || !s.isOtherEdge() {
+		return false
+	}
+	return live.IsLeaving(best) || best.Edge != s.link.Origin || best.Epoch != s.link.Epoch
 }
 
 // watchAndMove is like watchWithFailback, but it also moves the feed to a better source. It then returns the connection

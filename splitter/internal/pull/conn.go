@@ -61,6 +61,9 @@ type upstreamSession struct {
 // isPeer reports whether the source is a peer edge. conn may be nil.
 func (s *upstreamSession) isPeer() bool { return s != nil && s.link.Mark != "" }
 
+// isOtherEdge is like isPeer, but false for another process of this node.
+func (s *upstreamSession) isOtherEdge() bool { return s.link.Epoch != 0 }
+
 // describe opens the source and reads its SDP.
 func (s *upstreamSession) describe(ctx context.Context) error {
 	p := s.sup

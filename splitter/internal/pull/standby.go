@@ -31,7 +31,7 @@ const (
 // An exact switch neither loses nor repeats a frame; see live.Feed.NeedsExactMove. The connection that reaches the
 // keyframe first waits for the other. With MPEG-TS the new one simply falls behind, and the splicer drops what it
 // repeats. Audio is joined by its content, since over UDP it has no order relative to the video. An old process also
-// moves this way from one successor to the next.
+// moves this way to its successor, from the one before or from another edge.
 type standbySink struct {
 	old, next *upstreamSession
 	video     int // the track with the keyframes, or -1
@@ -77,10 +77,11 @@ type senderReport struct {
 }
 
 func (s *upstreamSession) newStandby(old *upstreamSession) *standbySink {
+	isSamePull := old.isSuccessor || s.isSuccessor && old.isOtherEdge()
 	return &standbySink{
 		old: old, next: s, deadline: time.Now().Add(keyframeTimeout), activated: make(chan struct{}),
 		reports: map[int]senderReport{}, meeting: make(chan struct{}),
-		isExact: s.sup.feed.NeedsExactMove() && !s.isOtherURL || old.isSuccessor,
+		isExact: s.sup.feed.NeedsExactMove() && !s.isOtherURL || isSamePull,
 		passed:  map[int]recentPackets{}, held: map[int]recentPackets{},
 		video: slices.IndexFunc(s.sdp.Media, func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }),
 	}

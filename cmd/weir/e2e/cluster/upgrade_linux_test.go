@@ -3,6 +3,8 @@
 package cluster
 
 import (
+	"regexp"
+	"syscall"
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
@@ -51,5 +53,38 @@ func TestNewProcessSkipsTheURLThatStalledTheOldOne(t *testing.T) {
 	harness.WaitForVideo(t, "after the failover", viewers)
 	if pulls := main.Counts().Pulls; pulls != 1 {
 		t.Errorf("the stalled URL was pulled %d times", pulls)
+	}
+}
+
+// An old process has left the cluster, but still moves before the edge that it reads from closes the connection.
+func TestOldProcessLeavesAnEdgeInTime(t *testing.T) {
+	t.Parallel() // mostly idle
+	moved := regexp.MustCompile(`source moved.*edge .*the new process`)
+	for name, end := range map[string]func(*harness.FleetEdge){
+		"upgrade":  (*harness.FleetEdge).Upgrade,
+		"shutdown": func(e *harness.FleetEdge) { e.Signal(syscall.SIGTERM) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel() // mostly idle
+			camera := edgetest.Origin(t, origintest.Options{})
+			f := harness.StartFleet(t, 2, "-splitter.lag=1m", "-source", "/cam="+camera.URL()+harness.LivePath)
+			reader, puller := f.Edges[0], f.Edges[1]
+			viewers := harness.Loopback(t).Watch(reader.RTSP+"/cam", 1)
+			if f.Pullers()[0] == reader {
+				reader, puller = puller, reader
+				viewers = harness.Loopback(t).Watch(reader.RTSP+"/cam", 1)
+			}
+			reader.Upgrade()
+			harness.WaitForVideo(t, "after the upgrade", viewers)
+			f.WaitForMembers()
+			if moved.MatchString(reader.Output()) {
+				t.Fatal("the old process has left an edge that stays")
+			}
+			end(puller)
+			proxytest.WaitFor(t, "the move", func() bool { return moved.MatchString(reader.Output()) })
+			proxytest.WaitFor(t, "one session", func() bool { return camera.Counts().Playing == 1 })
+			harness.WaitForVideo(t, "after the move", viewers)
+			t.Logf("longest gap: %v", harness.LongestGap(t, viewers))
+		})
 	}
 }

@@ -34,7 +34,6 @@ var rules = []struct {
 }{
 	{"deployment.md#shutdown", finding.isAtFailedEdge},
 	{upgradePage, finding.isFromUpgrade},
-	{upgradePage, finding.isFromUnannouncedStop},
 	{"publishing.md#backup-encoders", finding.isFromOutage},
 	{"performance.md#failover", finding.isFromFailover},
 	{"cluster.md#scaling-and-rolling-updates", finding.isFromLostPeer},
@@ -132,13 +131,6 @@ func (f finding) isFromUpgrade(ev *event) bool {
 		return true // an old process moves to the newest
 	}
 	return f.isFromNewSession() || f.isFromHandover() || f.isFromMove()
-}
-
-// isFromUnannouncedStop allows an old process to lose a GOP when the edge that pulls for it shuts down. HLS players
-// have left that process.
-func (f finding) isFromUnannouncedStop(ev *event) bool {
-	isAtOldProcess := f.process != nil && f.process.isOld.Load() && f.buffer() == 0
-	return ev.is(stop) && isAtOldProcess && f.isLostGOP() && f.stream.encoders[0].isSource()
 }
 
 // isFromNewSession allows the GOP that a new process loses when it connects to the source in place of an old one.

@@ -95,7 +95,7 @@ type olderProcess struct {
 	publishers map[string]inheritanceState // by ID; a publisher that is missing has yet to be inherited
 	borrowed   map[string][]*borrowedConn  // by path
 	requested  map[string]streamRequest    // by path: the streams that it has asked this process for
-	pulls      map[string]bool             // the IDs of the streams that it pulls from their sources
+	pulls      map[string]bool             // by ID: whether it pulls a stream from its source
 	claims     map[string]func()           // withdraw the announcements of those
 }
 

@@ -211,20 +211,42 @@ const (
 	olderClaimRank = 1<<62 - 1
 )
 
-// lead offers this process's streams at self to the older ones until ctx is done. It claims their pulls in directory,
-// which may be nil, so that no edge opens a second session.
-func (all olderProcesses) lead(ctx context.Context, self streamHandoffEndpoint, directory proxy.Directory) {
+// lead offers this process's streams at self to the older ones until ctx is done. It claims their pulls in the
+// cluster, so that no edge opens a second session, and reports where the streams are that they get from other edges.
+func (n *Node) lead(ctx context.Context, self streamHandoffEndpoint) {
+	directory, _ := proxy.As[proxy.Directory](n.peerUpstream)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, p := range all {
+	for _, p := range n.older {
 		wg.Go(func() {
 			defer p.setPulls(nil, directory)
+			var ids map[string]bool
 			for ok := true; ok && !p.isGone.Load(); ok = proxy.Sleep(ctx, introductionInterval) {
-				ids, _ := callProcess[map[string]bool](ctx, p, successorRequest, successorIntroduction{self, p.Addr})
+				in := successorIntroduction{self, p.Addr, n.holdersOf(ids, directory)}
+				ids, _ = callProcess[map[string]bool](ctx, p, successorRequest, in)
 				p.setPulls(ids, directory)
 			}
 		})
 	}
+}
+
+// holdersOf returns successorIntroduction.Holders for an older process's pulls. directory may be nil.
+func (n *Node) holdersOf(ids map[string]bool, directory proxy.Directory) map[string]proxy.Holder {
+	if directory == nil || n.splitter == nil {
+		return nil
+	}
+	own, holders := n.splitter.OwnPulls(), map[string]proxy.Holder{}
+	for id, isFromOrigin := range ids {
+		if isFromOrigin {
+			continue
+		}
+		if others := directory.Holders(id); len(others) > 0 {
+			holders[id] = others[0]
+		} else if own[id] {
+			holders[id] = proxy.Holder{Edge: directory.Self()}
+		}
+	}
+	return holders
 }
 
 func (p *olderProcess) setPulls(ids map[string]bool, directory proxy.Directory) {
@@ -240,8 +262,8 @@ func (p *olderProcess) setPulls(ids map[string]bool, directory proxy.Directory) 
 			delete(p.claims, id)
 		}
 	}
-	for id := range ids {
-		if directory != nil && p.claims[id] == nil {
+	for id, isFromOrigin := range ids {
+		if isFromOrigin && directory != nil && p.claims[id] == nil {
 			p.claims[id] = directory.Announce(id, olderClaimRank)
 		}
 	}

@@ -21,7 +21,8 @@ import (
 // A successorIntroduction is the argument of successorRequest.
 type successorIntroduction struct {
 	streamHandoffEndpoint
-	Caller string // identifies the older process in its requests for streams
+	Caller  string                  // identifies the older process in its requests for streams
+	Holders map[string]proxy.Holder // by ID: the best claim to each stream that it gets from another edge
 }
 
 // A newestProcess is the process that has last introduced itself.
@@ -32,9 +33,13 @@ type newestProcess struct {
 }
 
 // A successorSlot holds the node's newest process, unless that is this one.
-type successorSlot struct{ newest atomic.Pointer[newestProcess] }
+type successorSlot struct {
+	newest  atomic.Pointer[newestProcess]
+	holders atomic.Pointer[map[string]proxy.Holder] // of its last introduction
+}
 
 func (s *successorSlot) set(in successorIntroduction) {
+	s.holders.Store(&in.Holders)
 	if p := s.get(); p != nil && p.streamHandoffEndpoint == in.streamHandoffEndpoint {
 		return
 	}
@@ -66,6 +71,14 @@ func (u successorUpstream) Unwrap() proxy.Upstream { return u.Upstream }
 
 // HasSuccessor reports whether this process has been upgraded, and a newer one runs.
 func (u successorUpstream) HasSuccessor() bool { return u.successor.get() != nil }
+
+// HolderAtSuccessor returns the best claim to a stream that the newest process has reported.
+func (u successorUpstream) HolderAtSuccessor(id string) (h proxy.Holder, ok bool) {
+	if all := u.successor.holders.Load(); all != nil {
+		h, ok = (*all)[id]
+	}
+	return h, ok
+}
 
 // DialSuccessor connects to the newest process, which opens the stream at path as it would for a viewer.
 func (u successorUpstream) DialSuccessor(ctx context.Context, path, failed string) (*proxy.Link, error) {

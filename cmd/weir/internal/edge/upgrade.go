@@ -125,8 +125,7 @@ func (n *Node) serveOlder() (lead func(context.Context), err error) {
 		return nil, err
 	}
 	go handoff.serve(context.Background()) // until this process exits
-	directory, _ := proxy.As[proxy.Directory](n.peerUpstream)
-	return func(ctx context.Context) { n.older.lead(ctx, handoff.streamHandoffEndpoint, directory) }, nil
+	return func(ctx context.Context) { n.lead(ctx, handoff.streamHandoffEndpoint) }, nil
 }
 
 func isWatchdogPID(variable string) bool { return strings.HasPrefix(variable, "WATCHDOG_PID=") }
