@@ -147,18 +147,22 @@ func TestMulticast(t *testing.T) {
 		<-time.After(time.Second)
 		return edge.SentBytes()-before < 10_000 // a sixth of the stream's rate
 	})
-	playMulticast(t, l.Hosts["origin"], first, second, origin, "rtsp://"+edge.Addr+":8554/live/clock")
+	playMulticast(t, l, origin, "rtsp://"+edge.Addr+":8554/live/clock")
 }
 
 // playMulticast plays url with ffmpeg and GStreamer on two hosts, through a 3 s outage of the origin.
-func playMulticast(t testing.TB, origin, first, second *harness.Host, source *origintest.Origin, url string) {
+func playMulticast(t testing.TB, l *harness.LAN, source *origintest.Origin, url string) {
 	t.Helper()
 	harness.NeedPlayer(t, "ffmpeg")
 	harness.NeedGStreamer(t)
-	gst := second.Start(harness.Python, harness.Script("gstplayer.py"), strings.Replace(url, "rtsp:", "rtspu:", 1),
-		"play=6")
+	origin, edge, first, second := l.Hosts["origin"], l.Hosts["edge"], l.Hosts["first"], l.Hosts["second"]
+	idle := edge.SentBytes()
 	started, done := make(chan struct{}, 1), make(chan error, 1)
 	go func() { done <- decodeWithFFmpeg(first, url, started, "-rtsp_transport", "udp_multicast") }()
+	// Only a group's first member starts at a keyframe, and ffmpeg's frames are counted.
+	proxytest.WaitFor(t, "ffmpeg to join", func() bool { return edge.SentBytes()-idle > 10_000 })
+	gst := second.Start(harness.Python, harness.Script("gstplayer.py"), strings.Replace(url, "rtsp:", "rtspu:", 1),
+		"play=6")
 	<-started
 	source.Die()
 	<-time.After(3 * time.Second)

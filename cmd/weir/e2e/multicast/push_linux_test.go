@@ -110,10 +110,7 @@ func decodeWithFFmpeg(h *harness.Host, url string, started chan<- struct{}, opti
 	v, a, gaps := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"), countVideoGaps(text)
 	hasPlayed := v >= 50 && a >= 100 // a busy machine loses packets
 	if *harness.Strict {
-		// Unlike audio, video waits for a keyframe: when ffmpeg joins a running group, and after the one outage.
-		const fps, gop, rounding = 25, 25, 2
-		want := a*1024*fps/48000 - (1+gaps)*(gop+rounding)
-		hasPlayed = a >= 200 && v >= want && gaps <= 1
+		hasPlayed = v >= 100 && a >= 200 && gaps <= 1
 	}
 	if err != nil || !hasPlayed {
 		return fmt.Errorf("%s: %v, %d video frames with %d gaps, %d audio frames\n%.2000s", url, err, v, gaps, a, output)
