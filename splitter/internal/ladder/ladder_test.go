@@ -550,6 +550,47 @@ func TestSiblingReturnsWithBacklog(t *testing.T) {
 	})
 }
 
+// Without a sibling, a short backlog shifts the feed's dates too little to be taken for another clock.
+func TestLateRenditionReturnsWithBacklog(t *testing.T) {
+	for _, backlog := range []int{0, 4, 7, 9, 15} {
+		synctest.Test(t, func(t *testing.T) {
+			late := &encoder{gop: 50, latency: 5}
+			s := newStudio(t, false, &encoder{gop: 50}, late)
+			s.play(8 * time.Second)
+			late.isDown = true
+			s.play(3*time.Second + time.Duration(late.latency+backlog)*frameInterval)
+			late.reconnect()
+			for tick := s.tick - backlog; tick < s.tick; tick++ {
+				late.send(tick)
+			}
+			s.play(16 * time.Second)
+			s.requireAligned(3, "video-1", "video-2")
+			s.requireCount(s.index(), "weir_low_", 2)
+		})
+	}
+}
+
+// The dates of a feed that has reconnected are off, but its keyframes arrive with those of the other.
+func TestKeyframesThatArriveTogetherAreAligned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		second := &encoder{gop: 50, latency: 1}
+		s := newStudio(t, false, &encoder{gop: 50}, second)
+		s.stop()
+		second.isDown = true
+		s.play(3400 * time.Millisecond)
+		second.reconnect()
+		second.delay = 30 * time.Millisecond
+		for tick := s.tick - 9; tick < s.tick; tick++ {
+			second.send(tick)
+		}
+		second.delay = 0
+		s.play(20 * time.Second)
+		s.start(hls.NewLadder(hls.Options{}), 0)
+		s.play(12 * time.Second)
+		s.requireAligned(3, "video-1", "video-2")
+	})
+}
+
 // The next keyframe of the others cannot be predicted if GOPs vary, as they do when a file is looped.
 func TestEarlyRenditionReturnsWithIrregularGOPs(t *testing.T) {
 	for _, outage := range []time.Duration{4 * time.Second, 6 * time.Second} {

@@ -255,6 +255,8 @@ func (p *probe) WriteFrame(f *media.Frame) {
 	}
 }
 
+func (p *probe) wasAligned() bool { return p.lost != nil && p.lost.isAligned }
+
 func (p *probe) isEmpty() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -133,8 +133,7 @@ func (t *timeline) align(p *probe, offset time.Duration) (step time.Duration, ok
 	step = t.stepToKeyframe(p.keys[1] + offset)
 	drift := step - t.stepToKeyframe(p.keys[0]+offset)
 	isPredicted := p.keys[1]+offset+step > t.keyframes[len(t.keyframes)-1].at
-	wasAligned := p.lost != nil && p.lost.isAligned
-	if isPredicted && wasAligned && drift.Abs() < p.lost.frame*3/4 { // GOPs vary, as where a file is looped
+	if isPredicted && p.wasAligned() && drift.Abs() < p.lost.frame*3/4 { // GOPs vary, as where a file is looped
 		step, drift = step-drift, 0
 	}
 	return step, step.Abs() <= maxLatencyDifference && drift.Abs() <= maxGOPDifference
@@ -183,10 +182,25 @@ func (t *timeline) estimateByLeader(p *probe) time.Duration {
 		return offset
 	}
 	offset += p.flow.DateOf(0).Sub(theirs.DateOf(0))
-	if skew := p.flow.ClockSkew(time.Now()) - theirs.ClockSkew(time.Now()); skew.Abs() > maxLatencyDifference {
-		offset -= skew // the reports are not by the same clock
+	skew := p.flow.ClockSkew(time.Now()) - theirs.ClockSkew(time.Now())
+	byReports, byArrival := t.roundToFrame(p, offset), t.roundToFrame(p, offset-skew)
+	if skew.Abs() > maxLatencyDifference { // the reports are not by the same clock
+		return byArrival
 	}
-	// The streams of a camera come from one sensor, so the nearest frame of the faster one is the same frame.
+	if t.fits(p, byReports) || !t.fits(p, byArrival) {
+		return byReports
+	}
+	// Each reconnect, also at another edge, shifts a flow's dates. Keyframes that are merely near do not prove that.
+	arriveTogether := t.stepToKeyframe(p.keys[1]+byArrival).Abs() < p.cadence().Frame*3/2
+	if p.wasAligned() || arriveTogether {
+		return byArrival
+	}
+	return byReports
+}
+
+// roundToFrame returns the nearest offset that puts a rendition's frames on those of the leader. The streams of a
+// camera come from one sensor, so the nearest frame of the faster one is the same frame.
+func (t *timeline) roundToFrame(p *probe, offset time.Duration) time.Duration {
 	distance := (p.keys[1] + offset - t.latest).Round(min(t.leader.frame, p.cadence().Frame))
 	return t.latest + distance - p.keys[1]
 }
