@@ -114,7 +114,7 @@ func (k *standbySink) Packet(track int, pkt []byte, now time.Time) {
 		k.joinedAt.Store(now)
 	}
 	if !k.isActive.Load() && k.canSwitchAt(track, pkt, now) {
-		k.decide.Do(func() { k.activate(k.isExact && (k.video < 0 || k.awaitOld())) })
+		k.decide.Do(func() { k.activate(k.isExact && (k.video < 0 || k.awaitOld(now))) })
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -139,7 +139,7 @@ func (k *standbySink) remember(recent map[int]recentPackets, track int, pkt []by
 // canSwitchAt reports whether the feed can continue with a packet. MPEG-TS can at any, because its splicer finds the
 // first packet that viewers lack.
 func (k *standbySink) canSwitchAt(track int, pkt []byte, now time.Time) bool {
-	if last, _ := k.old.lastDelivery(); now.After(k.deadline) || now.Sub(last) > maxOldSilence {
+	if now.After(k.deadline) || k.isOldSilent(now) {
 		return true
 	}
 	if k.video < 0 {
@@ -151,6 +151,11 @@ func (k *standbySink) canSwitchAt(track int, pkt []byte, now time.Time) bool {
 	}
 	earliest := now.Add(-maxSkew) // the old connection may have had this keyframe then, and must have waited at it
 	return track == k.video && k.isKeyframe(&k.next.sdp.Media[track], pkt, earliest)
+}
+
+func (k *standbySink) isOldSilent(now time.Time) bool {
+	last, _ := k.old.lastDelivery()
+	return now.Sub(last) > maxOldSilence
 }
 
 // hasSettled reports whether the new connection is past the server's GOP cache, as far as that matters.
@@ -169,7 +174,10 @@ func (k *standbySink) isKeyframe(m *sdp.Media, pkt []byte, now time.Time) bool {
 }
 
 // awaitOld reports whether the new connection continues the old one exactly, once it returns.
-func (k *standbySink) awaitOld() bool {
+func (k *standbySink) awaitOld(now time.Time) bool {
+	if k.old.tsTrack < 0 && k.isOldSilent(now) && !k.hasSettled(now) {
+		return false // it would not stop at a keyframe, so whatever it delivered during the wait would be repeated
+	}
 	select {
 	case <-k.meeting:
 		return true

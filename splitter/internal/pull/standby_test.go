@@ -84,3 +84,26 @@ func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 		})
 	}
 }
+
+// Duplicate pulls may merge before either has had a frame.
+func TestSwitchBeforeFirstFrameRepeatsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newUpFeed(t, testOptions{}, newFakeOrigin().upstream())
+		connect := func() *upstreamSession {
+			return &upstreamSession{sup: f.sup, sdp: f.SDP, tsTrack: -1, lastPacket: make([]moment.Time, 2)}
+		}
+		old := connect()
+		old.flow, old.isSuccessor = f.Attach(f.SDP), true
+		k := connect().newStandby(old)
+		old.successor.Store(k)
+		keyframe := livetest.RTPPacket(byte(f.SDP.Media[k.video].PayloadType)|0x80, 0, []byte{0x65, 0x88})
+		var wg sync.WaitGroup
+		wg.Go(func() { k.Packet(k.video, keyframe, time.Now()) })
+		synctest.Wait()
+		old.Packet(k.video, keyframe, time.Now())
+		wg.Wait()
+		if last, _ := old.lastDelivery(); !last.IsZero() || !k.isActive.Load() {
+			t.Errorf("the old connection has passed the frame on at %v; switched: %v", last, k.isActive.Load())
+		}
+	})
+}
