@@ -139,6 +139,15 @@ func (w *Window) extendHistory(previous []Range) []Range {
 
 func (w *Window) end() time.Time { return w.ranges[len(w.ranges)-1].End }
 
+// EndOf returns the end of a rendition's media, or the Unix epoch if it has none.
+func (w *Window) EndOf(rendition string) time.Time {
+	var end int64
+	for _, f := range w.renditions[rendition] {
+		end = max(end, f.until())
+	}
+	return time.Unix(0, end)
+}
+
 // Segments returns the segments of a rendition that overlap r, oldest first, including those that have recently left
 // the window. Files that are damaged or deleted leave a gap. Segments of different files have different Format
 // pointers, even if the formats are equal.

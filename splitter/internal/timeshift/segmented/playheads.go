@@ -7,6 +7,7 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/timeshift"
 )
 
@@ -17,7 +18,10 @@ const maxPlayheads = 1 << 16
 // window has the same gaps since their start. Those change when an edge leaves or returns.
 type Playheads struct {
 	known *lru.Cache[playerKey, playhead]
+	ends  *lru.Cache[renditionKey, time.Time] // the latest that a window has had
 }
+
+type renditionKey struct{ stream, name string }
 
 // A playerKey is the same for all media playlists of a player.
 type playerKey struct {
@@ -31,11 +35,12 @@ type playhead struct{ due, at time.Time }
 // NewPlayheads returns an empty set.
 func NewPlayheads() Playheads {
 	known, _ := lru.New[playerKey, playhead](maxPlayheads) // fails only for a size below 1
-	return Playheads{known}
+	ends, _ := lru.New[renditionKey, time.Time](maxPlayheads)
+	return Playheads{known, ends}
 }
 
-// Advance makes a playlist continue from where its player is. It fails while the window ends before that, since the
-// media sequence would go back.
+// Advance makes a playlist continue from where its player is. It fails while the window or the rendition has lost its
+// media from there on, since the media sequence would go back.
 func (p Playheads) Advance(f *File, w *timeshift.Window, now time.Time) error {
 	v, recorded := &f.view, timeline(w.History())
 	if !v.isDelayed() {
@@ -43,7 +48,7 @@ func (p Playheads) Advance(f *File, w *timeshift.Window, now time.Time) error {
 	}
 	key := playerKey{w.Stream, v.Start.UnixMilli(), v.Began.UnixMilli()}
 	v.playhead, _ = p.known.Get(key)
-	if v.playhead.due.After(recorded[len(recorded)-1].End) {
+	if v.playhead.due.After(recorded[len(recorded)-1].End) || p.hasLost(w, f.rendition, v.playhead.due) {
 		return timeshift.ErrEdgeSilent
 	}
 	if oldest := w.Ranges()[0].Start; v.playhead.due.Before(oldest) {
@@ -51,6 +56,17 @@ func (p Playheads) Advance(f *File, w *timeshift.Window, now time.Time) error {
 	}
 	p.known.Add(key, playhead{recorded.timeAt(v.dueOffset(recorded, now)), now})
 	return nil
+}
+
+// hasLost reports whether a rendition ends before due, and has ended later. The stand-in of a missing edge may record
+// only the other renditions.
+func (p Playheads) hasLost(w *timeshift.Window, rendition string, due time.Time) bool {
+	key, end, oldest := renditionKey{w.Stream, rendition}, w.EndOf(rendition), w.Ranges()[0].Start
+	latest, _ := p.ends.Get(key)
+	if end.After(latest) && end.After(oldest) { // clients can invent names
+		p.ends.Add(key, end)
+	}
+	return due.After(end) && latest.Sub(end) > manifest.Tolerance && latest.After(oldest)
 }
 
 // A wirePlayhead is what processes of different versions exchange, so fields may only be added.

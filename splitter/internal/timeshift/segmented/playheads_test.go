@@ -2,11 +2,14 @@ package segmented
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/hls"
 	"weir/splitter/internal/timeshift"
 )
 
@@ -67,5 +70,44 @@ func TestPlayheadOutlivesAnUpgrade(t *testing.T) {
 		if got := playlist(next); got != want || playlist(NewPlayheads()) == want {
 			t.Errorf("got\n%s\nwant, and only with the playhead,\n%s", got, want)
 		}
+	})
+}
+
+// The edge with most of a rendition is missing, and its stand-in records only another one.
+func TestPlaylistWaitsForItsRendition(t *testing.T) {
+	simulate(t, time.Minute, func(t *testing.T, whole *edge) {
+		partial := &edge{t: t, began: whole.began, dir: t.TempDir(), window: whole.window}
+		partial.start()
+		defer partial.stop()
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			s := partial.connect(small)
+			s.play(6)
+			s.disconnect()
+			ladder := hls.NewLadder(muxerOptions())
+			ladder.ChooseTargets([]hls.Cadence{{Frame: frameInterval, GOP: s.gop}})
+			s.record(ladder.Member("video-2", 0), 0)
+			s.play(30)
+			s.disconnect()
+		})
+		s := whole.connect(small)
+		s.play(30)
+		s.disconnect()
+		wg.Wait()
+
+		name, p := whole.variant(whole.from(15)), NewPlayheads()
+		f := func(e *edge, want error) {
+			t.Helper()
+			file, err := ParseFile(name)
+			proxytest.Must(t, err)
+			if err := p.Advance(file, e.snapshot(), time.Now()); !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		}
+		f(partial, nil)
+		f(partial, nil) // a rendition that has merely ended is no error
+		f(whole, nil)
+		f(partial, timeshift.ErrEdgeSilent)
+		f(whole, nil)
 	})
 }
