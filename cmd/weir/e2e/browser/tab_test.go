@@ -158,6 +158,7 @@ func playerFiles() http.Handler {
 // gives up, which hls.js, dash.js and Shaka do when the machine pauses.
 func (b *tab) awaitPlayers(what string, reports *[]liveReport, done func() bool) (err error) {
 	b.t.Helper()
+	defer func() { b.t.Logf("%s: %+v", what, *reports) }() // also after a timeout
 	proxytest.WaitFor(b.t, what, func() bool {
 		b.eval("window.look ? look() : null", reports)
 		for _, r := range *reports {
@@ -167,6 +168,5 @@ func (b *tab) awaitPlayers(what string, reports *[]liveReport, done func() bool)
 		}
 		return err != nil || done()
 	})
-	b.t.Logf("%s: %+v", what, *reports)
 	return err
 }
