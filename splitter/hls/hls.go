@@ -52,7 +52,7 @@ type Options struct {
 	// Terms is the PlaylistContinuity of the previous muxer for the same players, if there was one.
 	Terms PlaylistContinuity
 	// ShortStart lets the first playlist appear with one short segment. It is for flows that keep no more history, and
-	// whose first viewer would otherwise always wait for a keyframe.
+	// whose first viewer would otherwise always wait for a keyframe, or for players that have already stalled.
 	ShortStart bool
 	// IsRecorded makes a handover exact if it can be, and otherwise keeps the time of what it loses. See Seam.
 	IsRecorded bool

@@ -40,7 +40,7 @@ type Ladder struct {
 // AudioMember is the name of the muxer with a ladder's audio and subtitles.
 const AudioMember = "main-audio"
 
-// NewLadder returns a ladder without muxers. It ignores the options Date, LiveEdge, SourceTime and ShortStart.
+// NewLadder returns a ladder without muxers. It ignores the options Date, LiveEdge and SourceTime.
 func NewLadder(o Options) *Ladder {
 	l := &Ladder{opt: o, inherited: o.Terms, opened: make(chan struct{}), discontinuity: o.Terms.Breaks}
 	l.opt.Date = nil

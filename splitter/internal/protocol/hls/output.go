@@ -218,6 +218,7 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 	// because segments last longer than a second.
 	state.Number = max(state.Number, now.Unix())
 	opt.Terms = state
+	opt.ShortStart = len(previous) > 1 // players may have just waited for the first playlist of a stand-in
 	return start(nil)
 }
 

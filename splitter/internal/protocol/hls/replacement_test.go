@@ -103,6 +103,10 @@ func TestStalledPackagerPassesItsStandIn(t *testing.T) {
 		if got := stalled.continuity().Number; got < seen.Number {
 			t.Errorf("the media sequence goes back by %d", seen.Number-got)
 		}
+		playRadio(stalled, 300, 440)
+		if isStarting(*stalled.current.Load()) {
+			t.Error("players wait for more than one segment")
+		}
 	})
 }
 
