@@ -90,8 +90,9 @@ TAGGED_FILES = $(shell grep -rl --include='*_test.go' '^//go:build e2e' */)
 TAGGED_TESTS = $(shell grep -hoE '^func (Test|Fuzz)\w+' $(TAGGED_FILES) | cut -c6- | paste -sd '|' -)
 # BATCHED are the encoder and failover tests that run again with reads batched from the first input on.
 BATCHED := EncodersPublish|BackupAtAnotherEdge|RTMP(Publishers|Backup|LateAudio)|FailoverLoses|OriginFailures
-# CONVERTING are the tests in which ffmpeg must convert audio in real time, which it cannot beside a dozen other tests.
-CONVERTING := Converted
+# REALTIME are the tests in which ffmpeg must convert audio, or video.js load parts, in real time. Neither can beside a
+# dozen other tests.
+REALTIME := Converted|VideoJS
 # CORE are the packages whose goroutines share the most state.
 CORE := ./cache ./cache/store ./admission ./passthrough/relay $(addprefix ./proxy/,front cluster tcp) \
         ./splitter/flow $(addprefix ./splitter/internal/,live netio publish)
@@ -107,8 +108,8 @@ e2e: ## run the tests with real players, proxies and the last release
 	GOGC=400 $(GO) test -tags e2e -count 1 -run ProgramsBuild ./cmd/weir/e2e/node
 	$(GO) test -tags e2e ./cache # the tag adds players to its other tests
 	@$(GO) test -tags e2e -p 3 -run '^($(TAGGED_TESTS))$$' $(filter-out ./cache $(PLAYING) ./cmd/weir/e2e/%,$(TAGGED))
-	$(GO) test -tags e2e -p 3 -parallel 4 -timeout 20m -skip '$(CONVERTING)' $(PLAYING)
-	$(GO) test -tags e2e -p 1 -parallel 2 -run '$(CONVERTING)' ./cmd/weir/e2e/media ./cmd/weir/e2e/browser
+	$(GO) test -tags e2e -p 3 -parallel 4 -timeout 20m -skip '$(REALTIME)' $(PLAYING)
+	$(GO) test -tags e2e -p 1 -parallel 2 -run '$(REALTIME)' ./cmd/weir/e2e/media ./cmd/weir/e2e/browser
 	WEIR_SPLITTER_BATCH_FROM=1 $(GO) test -tags e2e -count 1 -p 3 -parallel 4 -run '$(BATCHED)' \
 		./cmd/weir ./cmd/weir/e2e/media ./cmd/weir/e2e/failover
 
