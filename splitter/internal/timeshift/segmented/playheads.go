@@ -61,7 +61,7 @@ func (p Playheads) Advance(f *File, w *timeshift.Window, now time.Time) error {
 // hasLost reports whether a rendition ends before due, and has ended later. The stand-in of a missing edge may record
 // only the other renditions.
 func (p Playheads) hasLost(w *timeshift.Window, rendition string, due time.Time) bool {
-	key, end, oldest := renditionKey{w.Stream, rendition}, w.EndOf(rendition), w.Ranges()[0].Start
+	key, end, oldest := renditionKey{w.Stream, rendition}, w.EndOf(rendition), time.Now().Add(-w.Length)
 	latest, _ := p.ends.Get(key)
 	if end.After(latest) && end.After(oldest) { // clients can invent names
 		p.ends.Add(key, end)

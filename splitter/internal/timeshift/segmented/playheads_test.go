@@ -75,7 +75,7 @@ func TestPlayheadOutlivesAnUpgrade(t *testing.T) {
 
 // The edge with most of a rendition is missing, and its stand-in records only another one.
 func TestPlaylistWaitsForItsRendition(t *testing.T) {
-	simulate(t, time.Minute, func(t *testing.T, whole *edge) {
+	simulate(t, 30*time.Second, func(t *testing.T, whole *edge) {
 		partial := &edge{t: t, began: whole.began, dir: t.TempDir(), window: whole.window}
 		partial.start()
 		defer partial.stop()
@@ -84,10 +84,11 @@ func TestPlaylistWaitsForItsRendition(t *testing.T) {
 			s := partial.connect(small)
 			s.play(6)
 			s.disconnect()
+			<-time.After(26 * time.Second)
 			ladder := hls.NewLadder(muxerOptions())
 			ladder.ChooseTargets([]hls.Cadence{{Frame: frameInterval, GOP: s.gop}})
 			s.record(ladder.Member("video-2", 0), 0)
-			s.play(30)
+			s.play(40)
 			s.disconnect()
 		})
 		s := whole.connect(small)
@@ -106,6 +107,7 @@ func TestPlaylistWaitsForItsRendition(t *testing.T) {
 		}
 		f(partial, nil)
 		f(partial, nil) // a rendition that has merely ended is no error
+		p = NewPlayheads()
 		f(whole, nil)
 		f(partial, timeshift.ErrEdgeSilent)
 		f(whole, nil)
