@@ -267,7 +267,7 @@ func (o *feedOutput) sweep(now time.Time) {
 	for _, p := range gone {
 		o.feed.Unsubscribe(p)
 	}
-	if left > 0 || o.recorder != nil {
+	if left+len(gone) > 0 || o.recorder != nil { // after a stall, all players time out at once
 		o.lastUsed = now
 	} else if now.Sub(o.lastUsed) > o.cfg.Linger {
 		o.stop()

@@ -103,7 +103,10 @@ func TestStalledPackagerPassesItsStandIn(t *testing.T) {
 		if got := stalled.continuity().Number; got < seen.Number {
 			t.Errorf("the media sequence goes back by %d", seen.Number-got)
 		}
-		playRadio(stalled, 300, 440)
+		for n := 300; n < 600; n++ { // the backlog
+			sendRadioFrame(n, stalled)
+		}
+		playRadio(stalled, 600, 740)
 		if isStarting(*stalled.current.Load()) {
 			t.Error("players wait for more than one segment")
 		}
@@ -171,6 +174,46 @@ func TestEarlyPlayerDoesNotHastenHandoverOfRecording(t *testing.T) {
 		_, err := o.fetchWindows(t.Context(), oldProcess, successorHeader)
 		if age := time.Since(o.feed.Since()); err != nil || age != recordDelay {
 			t.Errorf("the window was fetched after %v, want %v: %v", age, recordDelay, err)
+		}
+	})
+}
+
+// After a stall, an edge may take over from its stand-in before it has read what the source has sent meanwhile.
+func TestReplacementSkipsBacklogOfStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newRecordedRadio(t, nil)
+		playRadio(o, 0, 300)
+		<-time.After(12 * time.Second)
+		o.adoptContinuity(http.Header{cutoffHeader: {"0s"}})
+		m, err := o.ensureBackend()
+		proxytest.Must(t, err)
+		for n := 300; n < 930; n++ {
+			<-time.After(time.Millisecond)
+			sendRadioFrame(n, o)
+		}
+		playRadio(o, 930, 1200)
+		all, _, err := (*m).(localProvider).muxers()[0].Segments(t.Context())
+		proxytest.Must(t, err)
+		if first := binary.BigEndian.Uint16(all[0].Tracks()[0].Append(nil)[1:]); first < 900 || first > 910 {
+			t.Errorf("the playlist starts at frame %d, want 900", first)
+		}
+	})
+}
+
+// The players return from the stand-in, and need the windows of both edges.
+func TestOutputLingersAfterStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newRecordedRadio(t, nil)
+		o.cfg.Linger = 10 * time.Second
+		p, err := o.enter(&proxy.Viewer{})
+		proxytest.Must(t, err)
+		o.players.done(p)
+		for _, wantsBackend := range []bool{true, false} {
+			<-time.After(12 * time.Second)
+			o.Flush(nil)
+			if hasBackend := o.current.Load() != nil; hasBackend != wantsBackend {
+				t.Errorf("packaging: %t, want %t", hasBackend, wantsBackend)
+			}
 		}
 	})
 }
