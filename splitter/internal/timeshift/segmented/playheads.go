@@ -2,6 +2,7 @@ package segmented
 
 import (
 	"encoding/json"
+	"errors"
 	"io"
 	"time"
 
@@ -76,7 +77,13 @@ type wirePlayhead struct {
 	Due, At      time.Time
 }
 
-// Export writes the playheads for the new process of an upgrade.
+// A wireEnd is an entry of Playheads.ends. Fields may only be added.
+type wireEnd struct {
+	Stream, Rendition string
+	End               time.Time
+}
+
+// Export writes two JSON arrays for the new process of an upgrade: the playheads, and the ends of the renditions.
 func (p Playheads) Export(w io.Writer) error {
 	var all []wirePlayhead
 	for _, key := range p.known.Keys() {
@@ -84,13 +91,28 @@ func (p Playheads) Export(w io.Writer) error {
 			all = append(all, wirePlayhead{key.stream, key.start, key.began, h.due, h.at})
 		}
 	}
-	return json.NewEncoder(w).Encode(all)
+	var ends []wireEnd
+	for _, key := range p.ends.Keys() {
+		if end, ok := p.ends.Peek(key); ok {
+			ends = append(ends, wireEnd{key.stream, key.name, end})
+		}
+	}
+	e := json.NewEncoder(w)
+	return errors.Join(e.Encode(all), e.Encode(ends))
 }
 
-// Import adds the playheads that Export has written.
+// Import adds what Export has written. The second array is optional.
 func (p Playheads) Import(r io.Reader) error {
 	var all []wirePlayhead
-	err := json.NewDecoder(r).Decode(&all)
+	var ends []wireEnd
+	d := json.NewDecoder(r)
+	err := d.Decode(&all)
+	if err == nil && d.More() {
+		err = d.Decode(&ends)
+	}
+	for _, e := range ends {
+		p.ends.Add(renditionKey{e.Stream, e.Rendition}, e.End)
+	}
 	for _, h := range all {
 		p.known.Add(playerKey{h.Stream, h.Start, h.Began}, playhead{h.Due, h.At})
 	}

@@ -110,6 +110,11 @@ func TestPlaylistWaitsForItsRendition(t *testing.T) {
 		p = NewPlayheads()
 		f(whole, nil)
 		f(partial, timeshift.ErrEdgeSilent)
+		var upgrade bytes.Buffer
+		proxytest.Must(t, p.Export(&upgrade))
+		p = NewPlayheads()
+		proxytest.Must(t, p.Import(&upgrade))
+		f(partial, timeshift.ErrEdgeSilent)
 		f(whole, nil)
 	})
 }
