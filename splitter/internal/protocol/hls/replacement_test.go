@@ -180,24 +180,29 @@ func TestEarlyPlayerDoesNotHastenHandoverOfRecording(t *testing.T) {
 
 // After a stall, an edge may take over from its stand-in before it has read what the source has sent meanwhile.
 func TestReplacementSkipsBacklogOfStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o := newRecordedRadio(t, nil)
-		playRadio(o, 0, 300)
-		<-time.After(12 * time.Second)
-		o.adoptContinuity(http.Header{cutoffHeader: {"0s"}})
-		m, err := o.ensureBackend()
-		proxytest.Must(t, err)
-		for n := 300; n < 930; n++ {
-			<-time.After(time.Millisecond)
-			sendRadioFrame(n, o)
-		}
-		playRadio(o, 930, 1200)
-		all, _, err := (*m).(localProvider).muxers()[0].Segments(t.Context())
-		proxytest.Must(t, err)
-		if first := binary.BigEndian.Uint16(all[0].Tracks()[0].Append(nil)[1:]); first < 900 || first > 910 {
-			t.Errorf("the playlist starts at frame %d, want 900", first)
-		}
-	})
+	f := func(name string, backlog, want int) {
+		synctest.Test(t, func(t *testing.T) {
+			o := newRecordedRadio(t, nil)
+			playRadio(o, 0, 300)
+			<-time.After(12 * time.Second)
+			o.adoptContinuity(http.Header{cutoffHeader: {"0s"}})
+			m, err := o.ensureBackend()
+			proxytest.Must(t, err)
+			for n := range backlog {
+				<-time.After(time.Millisecond)
+				sendRadioFrame(300+n, o)
+			}
+			playRadio(o, 300+backlog, want+300)
+			all, _, err := (*m).(localProvider).muxers()[0].Segments(t.Context())
+			proxytest.Must(t, err)
+			first := int(binary.BigEndian.Uint16(all[0].Tracks()[0].Append(nil)[1:]))
+			if first < want || first > want+10 {
+				t.Errorf("%s: the playlist starts at frame %d, want %d", name, first, want)
+			}
+		})
+	}
+	f("a backlog", 630, 900)
+	f("a source that has paused loses 4 s", 0, 490)
 }
 
 // The players return from the stand-in, and need the windows of both edges.
