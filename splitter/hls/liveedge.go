@@ -77,6 +77,6 @@ func (m *Muxer) partHoldBack(g *segment) time.Duration {
 // video.js 8 steps back to an independent part whenever its buffer is empty. If it has just loaded that part, it loads
 // it again and again, and then gives up. The tag is left out while a listed segment starts within a GOP.
 func declaresIndependence(listed []segment, r rendition) bool {
-	isDependent := func(g segment) bool { return g.isRefresh || g.keySize == 0 && !g.isGap }
+	isDependent := func(g segment) bool { return g.isRefresh || g.startsInGOP() }
 	return listed[0].hasVideo(r) && !slices.ContainsFunc(listed, isDependent)
 }

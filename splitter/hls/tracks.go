@@ -125,6 +125,11 @@ func (m *Muxer) Splices() (all []manifest.Splice) {
 	return all
 }
 
+// StartsInGOP reports whether the segment starts with neither a keyframe nor an intra refresh.
+func (s *Segment) StartsInGOP() bool { return s.source.startsInGOP() }
+
+func (g *segment) startsInGOP() bool { return g.keySize == 0 && !g.isGap }
+
 // SAPType returns the highest type of stream access point (ISO/IEC 14496-12 §I.3) that the segment may start with: 1
 // for a keyframe, 3 for a keyframe with leading frames, or 0 if it starts with another frame.
 func (s *Segment) SAPType() int {

@@ -62,7 +62,7 @@ func (f *follower) input(ctx context.Context, s *hls.Segment) *Input {
 	return &Input{
 		Rendition: cmp.Or(f.muxer.Name(), MainRendition), Format: format, Sequence: s.Number,
 		Discontinuity: s.Discontinuity() + s.Dates().Gaps, Zero: s.Zero, Start: s.Start, Duration: s.Lasts,
-		IsKey: s.SAPType() > 0, IsGap: s.IsGap,
+		IsKey: s.SAPType() > 0, IsGap: s.IsGap, StartsInGOP: s.StartsInGOP(),
 		Pack: func(offset time.Duration) Packed { return f.pack(ctx, s, runs, offset) },
 	}
 }

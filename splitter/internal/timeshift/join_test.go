@@ -106,14 +106,23 @@ func TestSuccessorRoundsTimesAlike(t *testing.T) {
 }
 
 func TestRunAfterAnotherPackagerStartsWithAKeyframe(t *testing.T) {
-	withRivalry(t, "1/1@0 2/1@2 3/2@6 4/2@8", func(t *testing.T, r *rivalry) {
+	withRivalry(t, "1/1@0 2/1@2 3/2@8 4/2@10", func(t *testing.T, r *rivalry) {
 		r.first.finish(0)
 		second := newCamera(t, r.b.Archive, 0)
-		for _, isKey := range []bool{false, true, false} {
-			second.in.IsKey = isKey
+		for _, isKey := range []bool{false, false, true, false} {
+			second.in.IsKey, second.in.StartsInGOP = isKey, !isKey
 			second.write(1)
 		}
 		second.finish(0)
+	})
+}
+
+func TestRunAfterAnotherPackagerStartsWithAnIntraRefresh(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 3/2@4", func(t *testing.T, r *rivalry) {
+		r.first.finish(0)
+		second := newCamera(t, r.b.Archive, 0)
+		second.in.IsKey = false
+		second.finish(1)
 	})
 }
 

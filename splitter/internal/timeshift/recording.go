@@ -19,6 +19,7 @@ type Input struct {
 	Zero                    time.Time // the wall-clock time of media time 0
 	Start, Duration         time.Duration
 	IsKey, IsGap            bool
+	StartsInGOP             bool // it needs the previous segment, unlike one that starts with an intra refresh
 	// Pack returns the media, with offset added to its times.
 	Pack func(offset time.Duration) Packed
 }
@@ -158,11 +159,10 @@ func (t *recordedRendition) hasMissed(in *Input) bool {
 // has reports whether the window has too much of the time of a segment that starts at the given time. That
 // includes the rest of a GOP whose start is from another packager, since a run must start with a keyframe.
 func (t *recordedRendition) has(in *Input, at time.Time) bool {
-	overlap := t.last.End().Sub(at)
-	startsInGOP := !in.IsKey && !in.IsGap
-	if startsInGOP && in.Format.Muxer != t.last.Format.Muxer {
-		return overlap > -in.Duration/2
+	if in.StartsInGOP && in.Format.Muxer != t.last.Format.Muxer {
+		return true
 	}
+	overlap := t.last.End().Sub(at)
 	if t.last.isRemote() {
 		return overlap > overlapLimit(in.Rendition, in.Duration)
 	}
