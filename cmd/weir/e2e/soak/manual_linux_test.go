@@ -168,12 +168,13 @@ func (f finding) isFromRelease(ev *event) bool {
 	if !ev.is(upgrade) {
 		return false
 	}
+	isInherited := f.is(slip, avOffset, date) || f.is(repeat) && f.size <= period[video]
 	return slices.ContainsFunc(ev.processes, func(p *process) bool {
 		isReplaced := p == ev.processes[len(ev.processes)-1] && f.follows(ev)
 		switch {
 		case !p.isRelease:
 			return false
-		case f.is(pulls), f.is(slip, avOffset, date) && f.stream.encoders[0].isSource():
+		case f.is(pulls), isInherited && f.stream.encoders[0].isSource():
 			return !p.hasExited()
 		case isReplaced && (f.isFromLostWindow() || f.isFromLostDatagrams()), f.isFromLostMember(p):
 			return true
