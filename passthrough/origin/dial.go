@@ -248,6 +248,7 @@ func isDialError(err error) bool {
 // connect dials an origin for a viewer and records the result. Its errors are of type *dialError and contain no
 // credentials.
 func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
+	awaitProbes(ctx, d.table.atSameServer(o))
 	dctx, cancel := context.WithTimeout(ctx, d.opts.Timeout)
 	defer cancel()
 	if o.ListServer.IsValid() {

@@ -14,6 +14,7 @@ import (
 	"weir/passthrough/internal/catalog"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/moment"
 )
 
 // An origin is one server, that is, one resolved address of an Entry. Everything but its originState is
@@ -47,7 +48,8 @@ type originState struct {
 	// HTTP requests without a response; they do not count as working sessions
 	awaitingHeader atomic.Int64
 
-	checker health.Probe // used only by the probe goroutine
+	checker     health.Probe // used only by the probe goroutine
+	probedUntil moment.Time  // until when a probe delays the new sessions of a source
 	originStats
 }
 

@@ -60,12 +60,14 @@ func (m *monitor) check(ctx context.Context, o *origin) {
 	}
 }
 
-// Some cameras accept only one connection, and drop it when a new one arrives. A -source is therefore not probed while
-// it delivers media, which proves its health anyway, and neither are its other URLs at the same server. An -origin is
-// always probed, since it may serve existing sessions but refuse new ones.
+// Some cameras accept only one connection, and drop either the older or the newer of two. A -source is therefore not
+// probed while it delivers media, which proves its health anyway, and neither are its other URLs at the same server. A
+// new session and a probe wait for each other. An -origin is always probed, since it may serve existing sessions but
+// refuse new ones.
 const (
 	deliveryTTL      = 5 * time.Second // how long after its last media a session counts as delivering
 	handshakeTimeout = 3 * time.Second // how long a probe waits for a new session to deliver
+	probeWaitTimeout = time.Second     // how long after its start a probe delays new sessions
 	handshakePoll    = 50 * time.Millisecond
 )
 
@@ -93,10 +95,28 @@ func awaitHandshakes(ctx context.Context, origins []*origin) {
 		return lastMedia.IsZero() && time.Since(opened) < handshakeTimeout
 	}
 	for _, o := range origins {
-		for o.hasSourceLink(isNew) && proxy.Sleep(ctx, handshakePoll) {
+		isConnecting := func() bool { return o.isDialing() || o.hasSourceLink(isNew) }
+		for isConnecting() && proxy.Sleep(ctx, handshakePoll) {
 		}
 	}
 }
+
+// isDialing reports whether o is an RTSP server with a session that has no connection yet.
+func (o *origin) isDialing() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.IsRTSP() && o.sessions > len(o.links)
+}
+
+// awaitProbes waits until the RTSP servers among the origins of a source have no connection from a probe.
+func awaitProbes(ctx context.Context, origins []*origin) {
+	for _, o := range origins {
+		for o.isInProbe() && proxy.Sleep(ctx, handshakePoll) {
+		}
+	}
+}
+
+func (o *origin) isInProbe() bool { return o.IsRTSP() && time.Now().Before(o.probedUntil.Load()) }
 
 // hasSourceLink reports whether o is a -source with an open connection for which matches returns true. matches receives
 // the times at which the connection last received media and was opened.
@@ -139,9 +159,11 @@ func (m *monitor) probe(ctx context.Context, o *origin) {
 		dialed = err == nil
 		return c, err
 	}
+	o.probedUntil.Store(began.Add(probeWaitTimeout))
 	err := m.runProbe(dctx, o, rejection, health.Target{
 		URL: o.ProbeURL(), Addr: o.addr, TLS: o.TLSConfig(), Header: o.Header, Dial: dial,
 	})
+	o.probedUntil.Store(time.Now().Add(handshakePoll)) // the server must first notice the close
 	endLogin(err)
 	if ctx.Err() != nil || health.IsLocalError(err) {
 		return // not the origin's fault

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -278,6 +279,72 @@ func TestProbeOff(t *testing.T) {
 			t.Errorf("after a dial that failed: %+v, want a timed ejection", s)
 		}
 	}, "-splitter.source", "/cam=rtsp://a#probe=off,max=1")
+}
+
+// Whichever of a session and a probe starts first, they are never at a camera together.
+func TestSessionAndProbeTakeTurns(t *testing.T) {
+	f := func(sessionDelay, probeDelay time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			b, camera := balancer(t, "-splitter.source", "/cam=rtsp://192.0.2.7/s#probe=tcp"), &singleClientCamera{t: t}
+			b.Dial = camera.dial
+			proxytest.Background(t, func(ctx context.Context) error {
+				time.Sleep(probeDelay)
+				return b.Run(ctx)
+			})
+			time.Sleep(sessionDelay)
+			dial(t, b, proxy.DialRequest{Path: "/cam"}).LastMedia.Store(time.Now())
+			time.Sleep(time.Second)
+			if n := camera.refused.Load(); n > 0 {
+				t.Errorf("session after %v, probe after %v: %d connections refused", sessionDelay, probeDelay, n)
+			}
+		})
+	}
+	f(100*time.Millisecond, 0)
+	f(205*time.Millisecond, 0) // the camera has yet to notice the close
+	f(0, 100*time.Millisecond)
+}
+
+func TestStalledProbeDelaysSessionBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, n := balancer(t, "-splitter.source", "/cam=rtsp://192.0.2.7/s"), newFakeNetwork()
+		var isProbed atomic.Bool
+		b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if isProbed.Swap(true) {
+				return n.dial(ctx, network, addr)
+			}
+			return hangingDial(ctx, network, addr)
+		}
+		proxytest.Background(t, b.Run)
+		synctest.Wait()
+		began := time.Now()
+		dial(t, b, proxy.DialRequest{Path: "/cam"})
+		if waited := time.Since(began); waited != time.Second {
+			t.Errorf("the session has waited for %v, want 1s", waited)
+		}
+	})
+}
+
+// A singleClientCamera is a dialer that refuses a connection while it has another.
+type singleClientCamera struct {
+	t       *testing.T
+	isBusy  atomic.Bool
+	refused atomic.Int32
+}
+
+func (c *singleClientCamera) dial(context.Context, string, string) (net.Conn, error) {
+	if c.isBusy.Swap(true) {
+		c.refused.Add(1)
+		return nil, errors.New("connection refused")
+	}
+	time.Sleep(200 * time.Millisecond)
+	near, far := net.Pipe()
+	c.t.Cleanup(func() { far.Close() })
+	go func() {
+		io.Copy(io.Discard, far) //nolint:errcheck // runs until either end is closed
+		proxy.Sleep(c.t.Context(), 10*time.Millisecond)
+		c.isBusy.Store(false)
+	}()
+	return near, nil
 }
 
 // A real origin that is killed is avoided, and is marked up again after it restarts.
