@@ -15,6 +15,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/hls"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/web"
 )
 
 func playRadio(o *feedOutput, from, to int) {
@@ -66,6 +69,41 @@ func TestFirstPlayerSurvivesUpgrade(t *testing.T) {
 		playRadio(o, 50, 300)
 		proxytest.Must(t, <-done)
 	})
+}
+
+// A drainingEdge serves a feed to a peer, and cancels each request after a timeout.
+type drainingEdge struct {
+	out     *feedOutput
+	feeds   *live.Registry
+	timeout time.Duration
+}
+
+func (e drainingEdge) AskEdge(_ string, req *http.Request) (*http.Response, error) {
+	s := &server{Config: Config{Router: web.NewRouter(web.Config{Feeds: e.feeds, Gate: proxy.Open})}}
+	s.outputs.New = func(*live.Feed) *feedOutput { return e.out }
+	ctx, cancel := context.WithCancel(proxy.WithViewer(req.Context(), &proxy.Viewer{Peer: true}))
+	defer cancel()
+	defer time.AfterFunc(e.timeout, cancel).Stop()
+	w := httptest.NewRecorder()
+	s.serveFeed(w, req.WithContext(ctx), e.out.feed, req.URL.Path)
+	return w.Result(), nil
+}
+
+// A peer that has missed the packager's move still has requests at the old edge when the drain of that edge ends.
+func TestPeerRepeatsRequestThatDrainCancels(t *testing.T) {
+	f := func(name string, drain time.Duration, want error) {
+		synctest.Test(t, func(t *testing.T) {
+			edge := drainingEdge{newRecordedRadio(t, nil), livetest.NewRegistry(t, live.RegistryConfig{}, nil), drain}
+			peer := &peerSegmentProvider{client: edge, ctx: t.Context()}
+			if _, err := peer.get(name, ""); err != want { //nolint:errorlint // errPeerUnsupported wraps it
+				t.Errorf("%s, with a drain of %v: %v, want %v", name, drain, err, want)
+			}
+		})
+	}
+	for _, name := range []string{indexName, "/" + hls.LowLatencyPlaylist} {
+		f(name, time.Second, errPeerUnavailable)
+		f(name, time.Hour, hls.ErrTimeout)
+	}
 }
 
 // A standInUpstream is a cluster with one other edge, which has a younger claim.

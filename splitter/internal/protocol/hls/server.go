@@ -235,7 +235,7 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 		return
 	}
 	a, err := respond(w, r, out, name)
-	if v.Peer && !errors.Is(err, hls.ErrEnded) {
+	if v.Peer && !isAbandoned(r.Context(), err) {
 		w.Header().Set(continuityHeader, out.continuity().String())
 	}
 	if err != nil {
@@ -250,6 +250,13 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	n := writeResponse(w, r, out.gzip.encode(a, name, acceptEncoding))
 	ticket.Sent(n)
 	p.meter.Sent(n)
+}
+
+// isAbandoned reports whether a request has failed because its packager has ended, or because it was canceled, as at
+// the end of a drain. A peer then gets 503 without continuityHeader, and repeats the request at the next packager.
+func isAbandoned(ctx context.Context, err error) bool {
+	wasWaiting := errors.Is(err, hls.ErrTimeout) || errors.Is(err, context.Canceled)
+	return errors.Is(err, hls.ErrEnded) || wasWaiting && ctx.Err() != nil
 }
 
 // fail refuses a request, unless the stream has ended meanwhile and has left the file.
