@@ -90,9 +90,9 @@ TAGGED_FILES = $(shell grep -rl --include='*_test.go' '^//go:build e2e' */)
 TAGGED_TESTS = $(shell grep -hoE '^func (Test|Fuzz)\w+' $(TAGGED_FILES) | cut -c6- | paste -sd '|' -)
 # BATCHED are the encoder and failover tests that run again with reads batched from the first input on.
 BATCHED := EncodersPublish|BackupAtAnotherEdge|RTMP(Publishers|Backup|LateAudio)|FailoverLoses|OriginFailures
-# REALTIME are the tests in which ffmpeg must convert audio, or video.js load parts, in real time. Neither can beside a
-# dozen other tests.
-REALTIME := Converted|VideoJS
+# REALTIME are the tests in which ffmpeg must convert audio, video.js load parts, or a page of several players follow a
+# live window, in real time. None can beside a dozen other tests.
+REALTIME := Converted|VideoJS|TestBrowsers|SwitchLanguage
 # CORE are the packages whose goroutines share the most state.
 CORE := ./cache ./cache/store ./admission ./passthrough/relay $(addprefix ./proxy/,front cluster tcp) \
         ./splitter/flow $(addprefix ./splitter/internal/,live netio publish)
