@@ -23,7 +23,7 @@ func startGroup(b *testing.B, n int) (all []*testNode) {
 
 // BenchmarkTell measures the time until a message has reached all nodes, for urgent messages and for frequent updates.
 func BenchmarkTell(b *testing.B) {
-	for _, n := range []int{5, 20} {
+	for _, n := range []int{5, 9, 20} {
 		all := startGroup(b, n)
 		f := func(what string, topic func(i int) string) {
 			b.Run(fmt.Sprintf("%s/nodes=%d", what, n), func(b *testing.B) {

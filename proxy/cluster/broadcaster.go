@@ -20,8 +20,9 @@ type broadcaster struct {
 // newBroadcaster returns a broadcaster that starts at epoch. nodes returns the cluster size; it is called with
 // a queue's lock held, so it must not call the broadcaster.
 func newBroadcaster(epoch uint64, nodes func() int) broadcaster {
+	scaled := func() int { return retransmitNodes(nodes()) }
 	queue := func(times int) *memberlist.TransmitLimitedQueue {
-		return &memberlist.TransmitLimitedQueue{NumNodes: nodes, RetransmitMult: times}
+		return &memberlist.TransmitLimitedQueue{NumNodes: scaled, RetransmitMult: times}
 	}
 	return broadcaster{epoch: epoch, state: stateAlive, urgent: queue(urgentRetransmits), bulk: queue(bulkRetransmits)}
 }

@@ -24,20 +24,30 @@ const (
 // Compile-time check that every record fits in a datagram. A larger one would stay queued forever.
 const _ = uint(maxRecordInPacket - maxRecord)
 
-// These constants set how often each node sends a gossip record: the constant times the number of decimal digits in the
-// node count. Urgent records must reach every node, while a lost bulk record is soon replaced by the next update. In a
-// simulation of 5 nodes without packet loss, a record failed to reach every node in 1 of 4 runs when sent twice, 1 of
-// 70 when sent 3 times, and none of 10,000 when sent 6 times. With 9 nodes, it failed in 1 of 5 runs when sent 3 times,
-// and 1 of 240 when sent 6 times.
+// These constants set how often each node sends a gossip record: the constant times the number of decimal digits in
+// retransmitNodes. Urgent records must reach every node, while a lost bulk record is replaced by the next update, or
+// repeated after settleDelay.
 const (
 	urgentRetransmits = 6
 	bulkRetransmits   = 3
 )
 
+// gossipFanout is the number of nodes that each gossip round sends to.
+const gossipFanout = 3
+
+// retransmitNodes returns the cluster size that the retransmissions are scaled to. A cluster that one round does not
+// cover counts as at least 10 nodes. Otherwise 1 bulk record in 5 would miss one of 9 nodes, without any packet loss.
+func retransmitNodes(alive int) int {
+	if alive-1 <= gossipFanout {
+		return alive
+	}
+	return max(alive, 10)
+}
+
 // gossipTimings holds the intervals and timeouts that tests shorten.
 type gossipTimings struct {
 	probeInterval, probeTimeout time.Duration // of memberlist's failure detector
-	gossipInterval              time.Duration // each round sends to three nodes
+	gossipInterval              time.Duration // of the gossip rounds
 	pushPullInterval            time.Duration // full state exchange with one node, per ten nodes
 	suspicionMult               int           // probe intervals, per digit of the cluster size, until a node is dead
 	gossipToDeadTTL             time.Duration // how long a dead node still receives gossip
@@ -76,6 +86,7 @@ func (c *Cluster) config() *memberlist.Config {
 	m.TCPTimeout = 5 * time.Second
 	m.DeadNodeReclaimTime = 30 * time.Second
 	m.ProbeInterval, m.ProbeTimeout = c.tuning.probeInterval, c.tuning.probeTimeout
+	m.GossipNodes = gossipFanout
 	m.GossipInterval, m.PushPullInterval = c.tuning.gossipInterval, 0 // see antiEntropyLoop
 	m.SuspicionMult, m.GossipToTheDeadTime = c.tuning.suspicionMult, c.tuning.gossipToDeadTTL
 	return m
