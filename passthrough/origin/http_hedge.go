@@ -79,7 +79,7 @@ func (rr *retryableRequest) newHedge(o *origin, others []*origin) *hedgedRequest
 		return nil
 	}
 	s, limit := rr.stream, rr.router.opts.Timeout
-	late := o.headerLatency.Threshold(limit)
+	late := o.headerLatency.StreamThreshold(limit)
 	switch {
 	case s == nil: // not a streaming request, so it may be slow by design
 		late = o.headerLatency.Threshold(time.Hour)

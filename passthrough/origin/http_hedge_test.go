@@ -68,6 +68,20 @@ func TestHungOriginIsHedged(t *testing.T) {
 	f("/index.m3u8?_HLS_msn=10", 20*time.Minute, 90*time.Second)
 }
 
+// The last requests of a short stall are answered late. If the origin then hangs, a viewer waits only a second longer.
+func TestHedgeAfterSlowResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		after := 900 * time.Millisecond
+		b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "x", after })
+		want := latency(t, b, "GET", dir+"/seg7.ts") + time.Second
+		after = time.Hour
+		if d := latency(t, b, "GET", dir+"/seg8.ts"); d != want {
+			t.Errorf("took %v, want %v", d, want)
+		}
+		closeIdle(b)
+	})
+}
+
 // Hedging also applies to plain files, which are balanced by load.
 func TestHungFileOriginIsHedged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

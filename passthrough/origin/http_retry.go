@@ -318,7 +318,7 @@ func (s *streamOrigins) Send(name string) (*http.Response, error) {
 	case s.rr.stream.IsBlocking():
 		timeout = httpclient.MaxStallTimeout
 	case o != s.poor.o && s.isLagging():
-		timeout = o.headerLatency.Threshold(timeout)
+		timeout = o.headerLatency.StreamThreshold(timeout)
 	}
 	return s.rr.attempt(o, httpclient.HeaderTimeout{Soft: timeout})
 }

@@ -43,3 +43,9 @@ func (e *Latency) Peak() time.Duration { return time.Duration(e.ns.Load()) }
 func (e *Latency) Threshold(limit time.Duration) time.Duration {
 	return min(max(MinHedgeDelay, HedgeFactor*e.Peak()), limit)
 }
+
+// StreamThreshold is Threshold for a playlist or segment. A player has only seconds of buffer, and one late response at
+// the end of a stall must not multiply the wait for the next, so it exceeds the estimate by at most MinHedgeDelay.
+func (e *Latency) StreamThreshold(limit time.Duration) time.Duration {
+	return min(e.Threshold(limit), e.Peak()+MinHedgeDelay)
+}
