@@ -2,6 +2,7 @@ package harness
 
 import (
 	"context"
+	"net/http"
 	"os/exec"
 	"strings"
 	"testing"
@@ -45,6 +46,10 @@ func PackagedVODOrigin(t testing.TB) (origin *CountingOrigin, assets string) {
 	RunFFmpeg(t, dir, "-i", "recorded.ts", "-c", "copy", "-map", "0:v", "-map", "0:a", "-f", "hls", "-hls_time", "4",
 		"-hls_playlist_type", "vod",
 		"-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "packaged.m3u8", "part%v.m3u8")
-	origin = StartCountingOrigin(t, &FileOrigin{Dir: dir})
+	files := &FileOrigin{Dir: dir}
+	origin = StartCountingOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600") // otherwise the multivariant playlist expires after 10 s
+		files.ServeHTTP(w, r)
+	}))
 	return origin, "/packaged=" + origin.URL + "/packaged.m3u8 /recorded=" + origin.URL + "/recorded.ts"
 }
