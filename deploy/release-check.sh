@@ -62,11 +62,12 @@ part_dates() { run -run '^TestDates$' ./splitter -args -dates-length 24h; }
 # Needs obs-studio, xvfb, and an ffmpeg with Enhanced RTMP and WHIP: micromamba create -p DIR -c conda-forge ffmpeg=9
 part_encoders() { run -parallel 3 -run "$encoders" $e2e/media -args -encoders "${NEW_FFMPEG:-ffmpeg}"; }
 
-# SIGINT ends each target, because the end of -fuzztime can fail it in Go 1.26 (go.dev/issue/75804).
+# SIGINT ends each target after 10 s, because -fuzztime can fail it in Go 1.26 (go.dev/issue/75804). Minimizing a
+# large input would take all of that time.
 part_fuzz() {
 	local limit='timeout --foreground --preserve-status --signal INT 10'
 	grep -rEo --include='*_test.go' '^func Fuzz\w+' -- */ | while IFS=': ' read -r file _ name; do
-		run -run '^$' -fuzz "^$name\$" -exec "$limit" "./${file%/*}"
+		run -run '^$' -fuzz "^$name\$" -fuzzminimizetime 0 -exec "$limit" "./${file%/*}"
 	done
 }
 
