@@ -49,6 +49,7 @@ type memOrigin struct {
 	tls  *tls.Config                                 // nil for plaintext
 	// splitDelay, if not zero, splits each response into two writes this far apart.
 	splitDelay time.Duration
+	failDelay  time.Duration // how long Link.Fail blocks
 
 	mu     sync.Mutex
 	load   setupLoad
@@ -153,6 +154,7 @@ func (st *memUpstream) Gone(origin string) bool {
 }
 
 func (a *memOrigin) countFailure(error) {
+	time.Sleep(a.failDelay)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.failed++

@@ -49,6 +49,7 @@ type upstreamConn struct {
 	gotMessage      bool                  // an RTSP message has arrived
 	described       *proxy.DescribeResult // DESCRIBE result from an earlier mode; nil once used
 	routes          atomic.Pointer[interleavedChannelMap]
+	failed          chan struct{}     // closed when the first call of fail returns
 	done            chan struct{}     // closed when run returns
 	stall           rtp.StallDetector // tracks the gaps in media after PLAY
 	nextStallCheck  moment.Time       // stalls are ignored until then
@@ -103,7 +104,8 @@ func (c *viewerConn) newUpstream(link *proxy.Link, nc net.Conn, request string, 
 	uc := &upstreamConn{relay: c.relay, viewer: c, link: link, nc: nc, stall: rtp.StallDetector{Paced: true},
 		urls: newURLMapper(request, c.rc.Viewer.Path, u), requestURL: request,
 		log:    c.log.With(zap.String("origin", link.Origin)),
-		reader: newBatchReader(nc, c.relay.opts.Beat, c.relay.epoch), done: make(chan struct{}),
+		reader: newBatchReader(nc, c.relay.opts.Beat, c.relay.epoch),
+		failed: make(chan struct{}), done: make(chan struct{}),
 		sessions: map[string]*session{}, migrationState: migrationState{wake: make(chan struct{}, 1)}}
 	if user := link.URL.User; user != nil {
 		uc.creds.User = user.Username()
@@ -320,6 +322,9 @@ func (uc *upstreamConn) run(ctx, connCtx context.Context) {
 		uc.teardownForHandover(m)
 	}
 	uc.fail(err)
+	// A timer or a writer may have called fail first, and may still be completing the pending requests. Those hold
+	// slots and ports, and a TEARDOWN among them ends a session that must not migrate.
+	proxy.Wait(uc.viewer.crashed, uc.failed)
 	uc.releaseHeld()
 	uc.releaseBuffer()
 	uc.migrate(ctx, connCtx, m)

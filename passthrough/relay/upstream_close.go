@@ -74,7 +74,8 @@ func (uc *upstreamConn) fail(err error) {
 	if !first {
 		return
 	}
-	if e.predecessor != nil { // before the close, which lets the migration go on to the next origin
+	defer close(uc.failed)
+	if e.predecessor != nil {
 		e.predecessor.requeue(e.requeue)
 	}
 	uc.nc.Close()
