@@ -225,7 +225,7 @@ func (m *sessionMigration) tryOrigin(ctx, connCtx context.Context) error {
 	}
 	m.tried.avoid = append(m.tried.avoid, link.Origin)
 	m.next = c.newUpstream(link, nc, m.old.requestURL, link.URL)
-	m.next.predecessor = m.old
+	m.next.predecessor, m.next.incoming = m.old, map[string]*session{}
 	if m.stallGrace > 0 {
 		m.next.handover.backoff, m.next.handover.retryAt = m.stallGrace, time.Now().Add(m.stallGrace)
 		m.next.nextStallCheck.Store(m.next.handover.retryAt)
@@ -438,6 +438,7 @@ func (m *sessionMigration) play(ctx context.Context, ms *migratingSession) error
 func (m *sessionMigration) install(ms *migratingSession) {
 	m.next.mu.Lock()
 	defer m.next.mu.Unlock()
+	m.next.incoming[ms.id] = ms.session
 	rt := m.next.routes.Load()
 	for i, t := range ms.tracks {
 		has := &m.sdp.Media[t.index]
@@ -509,7 +510,7 @@ func (m *sessionMigration) swap() (parked *originTransaction, ended []string, er
 			m.next.routes.Store(m.next.routes.Load().without(ms.session))
 		}
 	}
-	m.next.predecessor = nil
+	m.next.predecessor, m.next.incoming = nil, nil
 	clear(m.old.sessions)
 	m.old.migrating, m.old.successor = false, m.next
 	m.old.viewer.upstream.CompareAndSwap(m.old, m.next)

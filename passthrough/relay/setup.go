@@ -154,7 +154,7 @@ func parseInterleaved(header string, offered [2]int) *transportSpec {
 }
 
 // findOrCreateSession sets tx.session for a SETUP without a Session header. Some origins use one session per
-// connection, so the response may name an existing session.
+// connection, so the response may name an existing session, or one that is still migrating to this connection.
 func (uc *upstreamConn) findOrCreateSession(
 	tx *originTransaction, su *pendingSetup, origin string, timeout time.Duration,
 ) error {
@@ -163,7 +163,7 @@ func (uc *upstreamConn) findOrCreateSession(
 	}
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
-	s := uc.sessions[origin]
+	s := cmp.Or(uc.sessions[origin], uc.incoming[origin])
 	switch {
 	case uc.err != nil: // a session added after closing would never be ended
 		return uc.err

@@ -110,7 +110,7 @@ func isRedirect(res *wire.Response) bool {
 func (c *viewerConn) ensureUpstream(
 	ctx context.Context, tx *originTransaction, want proxy.DialRequest, target *url.URL,
 ) error {
-	if uc := c.upstream.Load(); uc != nil && !uc.isClosed() {
+	if uc := c.reusableUpstream(); uc != nil {
 		tx.upstream = uc
 		return nil
 	}
@@ -126,6 +126,20 @@ func (c *viewerConn) ensureUpstream(
 	c.upstream.Store(uc)
 	tx.upstream = uc
 	return nil
+}
+
+// reusableUpstream returns the open upstream connection, or nil if a new one may replace it. It first ends the
+// migration of a closed one, because nothing would close a successor that appeared after the replacement.
+func (c *viewerConn) reusableUpstream() *upstreamConn {
+	uc := c.upstream.Load()
+	if uc == nil || !uc.isClosed() {
+		return uc
+	}
+	uc.close()
+	if c.upstream.Load() == uc {
+		return nil
+	}
+	return c.reusableUpstream()
 }
 
 // cachedDescribe returns the origin's response to a DESCRIBE that an earlier mode in the handler chain, such as the

@@ -68,6 +68,7 @@ type upstreamConn struct {
 	drained              chan struct{}       // set while closing; closed when pending becomes empty
 	err                  error               // why the connection closed; nil while open
 	predecessor          *upstreamConn       // connection whose sessions are migrating here, or nil
+	incoming             map[string]*session // those sessions, keyed by this origin's ID, until they are bound
 	migrationState
 }
 

@@ -107,7 +107,8 @@ func (uc *upstreamConn) markClosed(err error) (e closedConnState, first bool) {
 	uc.err = toRefusal(err)
 	e = closedConnState{sessions: len(uc.sessions), responses: uc.responses, pending: uc.pending, failed: uc.pending}
 	uc.pending = nil
-	if err != errClosed && e.sessions > 0 {
+	// While there is a predecessor, its migration goes on to the next origin, and a second one would compete with it.
+	if err != errClosed && e.sessions > 0 && uc.predecessor == nil {
 		e.blocker = uc.sdpMigrationBlocker()
 		uc.migrating = e.blocker == ""
 	}
@@ -238,6 +239,7 @@ func (uc *upstreamConn) close() {
 	case <-time.After(uc.relay.timeouts.teardown):
 	}
 	uc.fail(errClosed)
+	uc.cancelMigration() // a pending SETUP may have created a session meanwhile, and the origin may then have failed
 	<-uc.done
 }
 

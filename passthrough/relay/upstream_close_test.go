@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,5 +51,33 @@ func TestNoFailoverAfterTeardownTimeout(t *testing.T) {
 		if n, _ := st.origins[1].counts(); n != 0 {
 			t.Errorf("the other origin was dialed %d times", n)
 		}
+	})
+}
+
+// A SETUP succeeds after its viewer has disconnected, and then the origin dies. The session must end, and not wait for
+// a request to start its failover.
+func TestOriginDiesAfterLateSetup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		st := newMemUpstream(packetInterval, "one")
+		withMemViewer(t, st, func(s *memViewer) {
+			s.Request(200, "PAUSE", "")
+			origin := st.origins[0]
+			origin.setState(frozen)
+			s.Session = ""
+			s.Send("SETUP", "/trackID=0", "Transport", overTCP)
+			s.Conn.Close()
+			time.Sleep(lastResponseTimeout + teardownTimeout/2)
+			fmt.Fprintf(origin.links[0], "RTSP/1.0 200 OK\r\nSession: late\r\nTransport: %s\r\n\r\n", overTCP)
+			synctest.Wait()
+			if n := len(s.relay.listSessions()); n != 1 {
+				t.Fatalf("%d sessions, want only the late one", n)
+			}
+			origin.setState(dead)
+			time.Sleep(teardownTimeout)
+			if n := s.gate.Count().Closes; n != 2 {
+				t.Errorf("%d slots released, want 2", n)
+				s.relay.stop()
+			}
+		})
 	})
 }
