@@ -40,8 +40,8 @@ func TestRandomTraffic(t *testing.T) {
 	}()
 	ids := &sessionIDs{}
 	var viewers sync.WaitGroup
-	for n := range 8 {
-		r := rand.New(rand.NewPCG(4, uint64(n)))
+	for viewer := range 8 {
+		r := rand.New(rand.NewPCG(4, uint64(viewer)))
 		viewers.Go(func() {
 			for n := 0; n < 25 || n < 1000 && ids.any(r) == "nobody"; n++ {
 				c, err := net.Dial("tcp", e.addr)
@@ -49,7 +49,7 @@ func TestRandomTraffic(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				(&chaosPeer{t: t, c: c, r: r, mark: fmt.Sprintf("viewer%d", n), ids: ids,
+				(&chaosPeer{t: t, c: c, r: r, mark: fmt.Sprintf("viewer%d-%03d", viewer, n), ids: ids,
 					url: "rtsp://" + e.addr + "/cam"}).runViewer()
 			}
 		})
