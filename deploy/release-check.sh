@@ -101,7 +101,7 @@ part_portable() {
 # This repeats tier 2, so it is not verbose: the tests of other parts are skipped. The same tests run alone there.
 part_race() {
 	export CGO_ENABLED=1
-	local realtime='Converted|VideoJS|TestBrowsers|SwitchLanguage'
+	local realtime=$(sed -n 's/^REALTIME := //p' Makefile)
 	go list -race -tags e2e -export -test -deps ./... >/dev/null
 	run -v=false -race -run ProgramsBuild $e2e/node
 	run -v=false -race -p 2 -parallel 3 -skip "$realtime" ./...
