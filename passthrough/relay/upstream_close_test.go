@@ -28,6 +28,7 @@ func TestDisconnectDuringResponseTimeout(t *testing.T) {
 		st := newIgnoringUpstream()
 		st.header = []string{"Authorization", "Digest x"} // prevents a failover, which would replay the SETUP
 		withMemViewer(t, st, func(s *memViewer) {
+			s.Frame() // otherwise the first packet may follow the PAUSE response, and block the edge
 			s.Request(200, "PAUSE", "")
 			s.Session = ""
 			s.Send("SETUP", "/trackID=0", "Transport", overTCP, "X-Ignore", "1")
@@ -60,6 +61,7 @@ func TestOriginDiesAfterLateSetup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newMemUpstream(packetInterval, "one")
 		withMemViewer(t, st, func(s *memViewer) {
+			s.Frame() // otherwise the first packet may follow the PAUSE response, and block the edge
 			s.Request(200, "PAUSE", "")
 			origin := st.origins[0]
 			origin.setState(frozen)
