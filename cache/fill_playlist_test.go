@@ -203,6 +203,31 @@ func TestSingleViewerGetsNewestPlaylist(t *testing.T) {
 	})
 }
 
+// While an origin hangs, each playlist arrives after the hedge delay: already stale, and just as the wait for it ends.
+// A viewer whose stale copy it replaces at that moment does not wait again.
+func TestViewerWaitsForPlaylistOnce(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		l := newLiveOrigin(10)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			time.Sleep(livePlaylistWait)
+			l.first.Add(1)
+			l.ServeHTTP(w, req)
+		}, func(o *Options) { o.Prefetch = 0 })
+		for range 20 { // repeat, because the timers of a round fire in any order
+			start := time.Now()
+			var viewers sync.WaitGroup
+			for range 20 {
+				viewers.Go(func() { r.expect(r.get("/live/index.m3u8"), 200, "*", "") })
+			}
+			viewers.Wait()
+			if waited := time.Since(start); waited > livePlaylistWait {
+				t.Errorf("a viewer waits for %v", waited)
+			}
+		}
+		time.Sleep(livePlaylistWait) // lets the last fill end
+	})
+}
+
 func gzipString(text string) string {
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)

@@ -24,6 +24,7 @@ type viewerRequest struct {
 	grant  *corsGrant // for the response from an object; may be nil
 
 	byteRange rangeRequest
+	hasWaited bool // livePlaylistWait has passed, so a repeated lookup accepts a stale playlist at once
 }
 
 // maxLookups bounds how often a request repeats its lookup because the cache changed under it. After that, it is
@@ -94,8 +95,9 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 		o.Invalidate() // current viewers keep it; this one starts a new fill at the live edge
 		return false
 	}
+	isStalePlaylist := f.usability == rules.StaleWhileRevalidate && m.Class.IsLive() && c.hasMediaRules(m.Class)
 	switch {
-	case f.usability == rules.StaleWhileRevalidate && m.Class.IsLive() && c.hasMediaRules(m.Class) && !d.OnlyIfCached:
+	case isStalePlaylist && !d.OnlyIfCached && !v.hasWaited:
 		return v.serveMiss(o, m, "stale", time.After(livePlaylistWait))
 	case f.usability != rules.MustValidate:
 		return v.serveHit(o, m, f.usability, now)
@@ -172,6 +174,7 @@ func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, time
 	case viewerLeft:
 		panic(http.ErrAbortHandler)
 	case waitTimedOut:
+		v.hasWaited = true
 		v.status = cacheStatus{hit: true, stale: true}
 		return v.respond(o, m, time.Now())
 	}
