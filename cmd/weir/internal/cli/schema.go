@@ -12,6 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"weir/proxy/pathrule"
 	"weir/proxy/source"
 )
 
@@ -59,11 +60,24 @@ type SchemaFieldKind int
 const (
 	Text       SchemaFieldKind = iota // name=value
 	Switch                            // a boolean, for an option without a value
+	Toggle                            // a boolean, for an option that false overrides
 	List                              // one or more values, each of which repeats the option
 	Headers                           // a List of "Name: value", or a map
 	Backups                           // a list of nested entries
 	Credential                        // username or password, which go into the URL
 )
+
+// OptionFields returns a field for each of the options.
+func OptionFields(options pathrule.Options) (fields []SchemaField) {
+	kinds := map[pathrule.Kind]SchemaFieldKind{
+		pathrule.Text: Text, pathrule.Switch: Switch, pathrule.Lax: Switch, pathrule.Toggle: Toggle,
+		pathrule.List: List, pathrule.Headers: Headers,
+	}
+	for _, o := range options {
+		fields = append(fields, SchemaField{Key: cmp.Or(o.Key, o.Name), Option: o.Name, Kind: kinds[o.Kind]})
+	}
+	return fields
+}
 
 // commonGuesses maps keys that other programs use to the right ones.
 var commonGuesses = map[string]string{
@@ -279,12 +293,15 @@ func (c *yamlEntryConverter) readField(t *urlWithOptions, f SchemaField, n *yaml
 		add(c.text(f.Key, n))
 	case Credential:
 		t.credentials[f.Key] = c.text(f.Key, n)
-	case Switch:
+	case Switch, Toggle:
 		word := cmp.Or(c.text(f.Key, n), "false")
-		if on, err := strconv.ParseBool(parseYAMLScalar(word)); err != nil {
+		switch on, err := strconv.ParseBool(parseYAMLScalar(word)); {
+		case err != nil:
 			c.fail(n, fmt.Errorf("%s must be true or false", f.Key))
-		} else if on {
+		case on:
 			t.options = append(t.options, option)
+		case f.Kind == Toggle:
+			add("false")
 		}
 	case Backups:
 		t.backups = append(t.backups, c.items(n)...)
