@@ -22,17 +22,10 @@ func SplitEntries(list string) (entries []string) {
 	return entries
 }
 
-// SplitPaths splits a list whose entries begin with a slash, and are separated by white space. Any other word continues
-// the entry before it, so that a path may contain spaces.
-func SplitPaths(list string) (entries []string) {
-	start, end := 0, 0 // of the current entry
-	for word := range strings.FieldsSeq(list) {
-		at := end + strings.Index(list[end:], word)
-		if end == 0 || word[0] == '/' {
-			start, entries = at, append(entries, "")
-		}
-		end = at + len(word)
-		entries[len(entries)-1] = list[start:end]
-	}
-	return entries
+// innerSpaces matches spaces that neither begin another path nor come before a delimiter.
+var innerSpaces = regexp.MustCompile(` +[^\s\pZ/,=#]`)
+
+// EscapeSpaces percent-encodes the spaces within the paths of a list, so that only those between its entries remain.
+func EscapeSpaces(list string) string {
+	return innerSpaces.ReplaceAllStringFunc(strings.Trim(list, " "), strings.NewReplacer(" ", "%20").Replace)
 }

@@ -52,20 +52,19 @@ type Flag interface {
 func (all Options) Parse(text string) (problems []error) {
 	unknown, problems := all.Extract(text)
 	for _, field := range unknown {
-		problems = append(problems, fmt.Errorf("%s: unknown option; use %s", printableName(field), all.names()))
+		if strings.TrimSpace(field) != "" {
+			problems = append(problems, fmt.Errorf("%s: unknown option; use %s", printableName(field), all.names()))
+		}
 	}
 	return problems
 }
 
-// Extract is like Parse, but returns the options that are not declared, as they are written.
+// Extract is like Parse, but returns the other fields of text, as they are written.
 func (all Options) Extract(text string) (unknown []string, problems []error) {
 	given := make([]bool, len(all))
 	for field := range strings.SplitSeq(text, ",") {
 		name, value, hasValue := strings.Cut(field, "=")
 		name = strings.TrimSpace(name)
-		if name == "" && !hasValue {
-			continue
-		}
 		i := all.index(name)
 		if i < 0 {
 			unknown = append(unknown, field)
@@ -156,6 +155,14 @@ func (all Options) Usage() string {
 
 // Find returns the option with the given name, which must be declared.
 func (all Options) Find(name string) *Option { return &all[all.index(name)] }
+
+// Select returns the options with the given names.
+func (all Options) Select(names ...string) (selected Options) {
+	for _, name := range names {
+		selected = append(selected, *all.Find(name))
+	}
+	return selected
+}
 
 // LastWins lets each of the options be given more than once, and returns them.
 func (all Options) LastWins() Options {

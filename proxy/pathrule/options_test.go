@@ -86,8 +86,8 @@ func FuzzFormatInvertsParse(f *testing.F) {
 }
 
 func TestSplit(t *testing.T) {
-	if got := SplitPaths(" /a  b#fallback=/c d\n/e "); !slices.Equal(got, []string{"/a  b#fallback=/c d", "/e"}) {
-		t.Errorf("SplitPaths = %q", got)
+	if got := EscapeSpaces(" /a  b c#fallback=/d e , /f /g "); got != "/a%20%20b%20c#fallback=/d%20e , /f /g" {
+		t.Errorf("EscapeSpaces = %q", got)
 	}
 	if got := SplitEntries("/a b=c /d e=f g"); !slices.Equal(got, []string{"/a b=c", "/d e=f g"}) {
 		t.Errorf("SplitEntries = %q", got)

@@ -47,6 +47,14 @@ func (p Pattern) folder() string {
 	return strings.TrimSuffix(p.before, "/")
 }
 
+// ByPrefix returns a table in which each of the values has the Prefix of its path.
+func ByPrefix[T any](values []T, pathOf func(T) string) (t Table[T]) {
+	for _, v := range values {
+		t.Set(Prefix(pathOf(v)), v)
+	}
+	return t
+}
+
 // Set adds a pattern, or replaces its value.
 func (t *Table[T]) Set(p Pattern, value T) {
 	if t.values == nil {

@@ -1,7 +1,9 @@
 package pathrule
 
 import (
+	"errors"
 	"fmt"
+	"math"
 	"strconv"
 )
 
@@ -68,10 +70,13 @@ type countValue struct {
 
 func (c countValue) Set(value string) (err error) {
 	*c.n, err = strconv.Atoi(value)
-	if err != nil || *c.n < 1 || *c.n > c.limit {
-		return fmt.Errorf("must be a number from 1 to %d", c.limit)
+	switch {
+	case err == nil && *c.n >= 1 && *c.n <= c.limit:
+		return nil
+	case c.limit == math.MaxInt:
+		return errors.New("must be a number of at least 1")
 	}
-	return nil
+	return fmt.Errorf("must be a number from 1 to %d", c.limit)
 }
 
 func (c countValue) Values() []string { return valueIf(*c.n != 0, strconv.Itoa(*c.n)) }
