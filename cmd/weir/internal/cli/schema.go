@@ -33,6 +33,9 @@ type YAMLFlagSchema struct {
 	JoinsTargets bool
 	// HasOptionalTarget is for a flag that takes PATH or PATH#TargetKey=VALUE.
 	HasOptionalTarget bool
+	// HasOnlyOptions is for a flag that takes PATH#option,option. It has no TargetKey, and a plain value under a path
+	// is the text of its options.
+	HasOnlyOptions bool
 }
 
 // A FlagPathSyntax says how a flag's value begins.
@@ -91,6 +94,10 @@ var commonGuesses = map[string]string{
 func (s *YAMLFlagSchema) shapeError(name string) error {
 	if s.Path == NoPath {
 		return fmt.Errorf(`%s is a list; begin each entry with "- %s: "`, name, s.TargetKey)
+	}
+	if s.HasOnlyOptions {
+		return fmt.Errorf(`%s is a map; write each entry as "/PATH:" with keys such as %s below it`,
+			name, s.Fields[0].Key)
 	}
 	return fmt.Errorf(`%s is a map; write each entry as "/PATH: %s", or as "/PATH:" with keys such as %s below it`,
 		name, strings.ToUpper(s.TargetKey), s.TargetKey)
@@ -186,6 +193,8 @@ func (c *yamlEntryConverter) withPath(s *YAMLFlagSchema, n *yaml.Node, target st
 		path = decoded
 	}
 	switch {
+	case s.HasOnlyOptions:
+		return (&url.URL{Path: path}).EscapedPath() + "#" + strings.TrimPrefix(target, "#")
 	case s.HasOptionalTarget && target == "":
 		return path
 	case s.HasOptionalTarget:
@@ -238,7 +247,7 @@ func (c *yamlEntryConverter) target(s *YAMLFlagSchema, pairs []yamlPair, prefix 
 	}
 	entry, hasList := &yaml.Node{Line: c.value.Line}, seen[s.ListKey] && len(t.options) > 0
 	switch {
-	case len(c.value.errs) > failures:
+	case len(c.value.errs) > failures, s.HasOnlyOptions:
 	case t.url == "" && !hasList && !s.HasOptionalTarget:
 		c.fail(entry, fmt.Errorf("%s%s is missing", prefix, s.TargetKey))
 	case t.url != "" && hasList:
@@ -253,7 +262,10 @@ func (c *yamlEntryConverter) target(s *YAMLFlagSchema, pairs []yamlPair, prefix 
 
 // field returns the field with the given key. The error does not quote a key that may be a misplaced secret.
 func (s *YAMLFlagSchema) field(key string) (SchemaField, error) {
-	keys := []string{s.TargetKey}
+	var keys []string
+	if !s.HasOnlyOptions {
+		keys = append(keys, s.TargetKey)
+	}
 	for _, f := range s.Fields {
 		if key == f.Key || key == f.Option && key != "" {
 			return f, nil
@@ -339,7 +351,7 @@ func (u *urlWithOptions) formatURL() string {
 // text returns the expanded value of a scalar.
 func (c *yamlEntryConverter) text(key string, n *yaml.Node) string {
 	if n.Kind != yaml.ScalarNode {
-		c.fail(n, fmt.Errorf("%s takes one value; quote it if it begins with [ or {", key))
+		c.fail(n, fmt.Errorf("%s takes one value; quote it if it begins with [ or {", cmp.Or(key, "a path")))
 		return ""
 	}
 	v, err := readScalar(n)
