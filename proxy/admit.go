@@ -86,6 +86,7 @@ type Viewer struct {
 	Grant   any                  // private data of the Admitter; may be nil
 
 	Recorded bool // restricted to recordings; enforced by the modes for RTSP, and by the Admitter for HTTP
+	CanWrite bool // has authenticated and may publish at Path, so its writes get the edge's credentials for an origin
 
 	// Route is the stream that an HTTP request reads. Check sets it if the handler is a Resolver.
 	Route Route

@@ -70,6 +70,8 @@ type Link struct {
 	HasLimit bool
 	// MaxVariants is how many variants of an HLS source may be pulled; 0 means the default.
 	MaxVariants int
+	// AllowsWrites reports that a request that changes the origin gets the credentials in URL, whatever its client.
+	AllowsWrites bool
 	// Logins, if not nil, holds the rejected logins that the Upstream knows of, for a pull to share. Like
 	// package login, it is internal to Weir.
 	Logins *login.Backoff

@@ -224,14 +224,15 @@ func (c *Authenticator) authenticate(ctx context.Context, v *proxy.Viewer, query
 	if s.tokenInHeader {
 		v.Taken = c.consumeHeader
 	}
-	if err == nil && v.Protocol == "http" && !v.Publish && isWriteMethod(v.Method) {
-		err = refuse(proxy.ReadOnly, "viewer credentials are read-only")
-	}
-	if err == nil {
+	switch {
+	case err != nil:
+	case v.Protocol == "http" && !v.Publish && isWriteMethod(v.Method):
+		err = c.authorizeWrite(ctx, v, &s, query, now)
+	default:
 		err = c.authorize(ctx, v, &s, query, now)
 	}
 	if err != nil {
-		return classifyRefusal(err, s.token != "" || s.basic || s.digest)
+		return classifyRefusal(err, s.isPresent())
 	}
 	return nil
 }
@@ -262,12 +263,7 @@ func classifyRefusal(err error, shown bool) error {
 	return &r
 }
 
-// isWriteMethod reports whether an HTTP method modifies the origin, which viewer credentials never allow. POST is
-// permitted, because players use it for DRM licenses and analytics.
+// isWriteMethod reports whether an HTTP method may modify the origin.
 func isWriteMethod(method string) bool {
-	switch method {
-	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPost:
-		return false
-	}
-	return true
+	return method != http.MethodGet && method != http.MethodHead && method != http.MethodOptions
 }

@@ -140,6 +140,29 @@ func TestCredentialsAreStripped(t *testing.T) {
 	}
 }
 
+func TestWritesNeedPublishPermission(t *testing.T) {
+	viewer, publisher := signedToken(t, Claim{Path: "/a"}), signedToken(t, Claim{Path: "/a", Publish: true})
+	f := func(method, path, token string, route proxy.Route, want proxy.Reason, canWrite bool) {
+		t.Helper()
+		v := httpViewer(path, "token="+token)
+		v.Method, v.Route = method, route
+		err := withKeys(t).Check(t.Context(), &v, signedAt)
+		if reasonOf(err) != want || v.CanWrite != canWrite || v.Publish {
+			t.Errorf("%s %s: %v, CanWrite %v, Publish %v; want %q, %v", method, path, err, v.CanWrite, v.Publish, want,
+				canWrite)
+		}
+	}
+	file := proxy.Route{Kind: proxy.RouteFile}
+	f("DELETE", "/a/1.ts", publisher, file, "", true)
+	f("POST", "/a/1.ts", publisher, file, "", true)
+	f("DELETE", "/b/1.ts", publisher, file, proxy.ReadOnly, false)
+	f("DELETE", "/a/1.ts", viewer, file, proxy.ReadOnly, false)
+	f("DELETE", "/a/1.ts", "", file, proxy.ReadOnly, false)
+	f("DELETE", "/a/1.ts", "guess", file, proxy.Unauthorized, false)
+	f("POST", "/a/license", viewer, file, "", false)
+	f("POST", "/a/whep", publisher, proxy.Route{Kind: proxy.RouteWebRTC, Stream: "/a"}, proxy.Forbidden, false)
+}
+
 // A valid token is verified again only after its cache entry has expired or been cleared.
 func TestTokenIsVerifiedOnce(t *testing.T) {
 	c := withKeys(t)

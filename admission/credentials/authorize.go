@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"net/http"
 	"net/netip"
 	"path"
 	"slices"
@@ -44,6 +45,7 @@ func (c *Authenticator) authorize(
 		t.grant.userToken = c.users.issueToken(t.grant.Subject, password)
 	}
 	c.apply(t.grant, v, now)
+	v.CanWrite = s.isPresent() && !isUserToken && t.grant.canPublish(v.Path)
 	v.Recorded, v.StreamOnly = t.access.recorded, !t.access.file
 	switch {
 	case v.Route.Stream == "" || t.access.stream:
@@ -53,6 +55,26 @@ func (c *Authenticator) authorize(
 		v.StreamCheck = denyAllStreamChecker{}
 	}
 	return nil
+}
+
+// authorizeWrite is authorize for an HTTP request that may modify an origin, which takes the permission to publish at
+// its path. Viewers may still POST, because players do that for WHEP, DRM licenses and analytics.
+func (c *Authenticator) authorizeWrite(
+	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time,
+) error {
+	isPost := v.Method == http.MethodPost
+	if s.isPresent() && v.Route.Stream == "" {
+		v.Publish = true
+		err := c.authorize(ctx, v, s, query, now)
+		v.Publish = false
+		if err == nil || !isPost && proxy.Refused(err).Reason != proxy.Forbidden {
+			return err
+		}
+	}
+	if isPost {
+		return c.authorize(ctx, v, s, query, now)
+	}
+	return refuse(proxy.ReadOnly, "viewer credentials are read-only")
 }
 
 // canBeAnonymous reports whether viewers at v's address may have the anonymous grant. If proxy headers disagree about

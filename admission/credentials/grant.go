@@ -38,6 +38,10 @@ func (g *Grant) ViewerLimit() int { return g.Max }
 // IsLiveOnly reports whether the grant excludes time-shift.
 func (g *Grant) IsLiveOnly() bool { return g.isLiveOnly }
 
+func (g *Grant) canPublish(path string) bool {
+	return g.publish != nil && g.publish.allowsStream(path, path)
+}
+
 // A pathScope is the set of canonical paths (see proxy.CleanPath) that a grant covers.
 type pathScope interface {
 	// Allows reports whether the scope covers the file at path.
@@ -115,7 +119,7 @@ func (g *Grant) accessPath(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, 
 		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials have expired")
 	case g.clientPrefix.IsValid() && !g.clientPrefix.Contains(v.Addr.Addr()):
 		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials are for another address")
-	case v.Publish && (g.publish == nil || !g.publish.allowsStream(v.Path, v.Path)):
+	case v.Publish && !g.canPublish(v.Path):
 		r := refuse(proxy.Forbidden, "credentials have no publish permission for this path")
 		r.Detail = r.Err.Error()
 		return fileOrStreamAccess{}, r

@@ -25,6 +25,8 @@ type requestCredentials struct {
 	digest         bool // the Authorization header uses Digest
 }
 
+func (c *requestCredentials) isPresent() bool { return c.token != "" || c.basic || c.digest }
+
 // parseCredentials extracts the credentials of a request. query is the original query, and names are its token
 // parameters. The cookie is used only if there is no other token. It returns Unauthorized for an invalid token, and
 // BadRequest for more than one (RFC 6750 §2).

@@ -227,7 +227,8 @@ func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, path stri
 		HasLimit:   o.Max > 0 || o.HasListLimit,
 		Logins:     d.logins,
 
-		MaxVariants: o.Variants,
+		MaxVariants:  o.Variants,
+		AllowsWrites: o.AllowsWrites,
 	}
 }
 

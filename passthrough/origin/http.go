@@ -3,7 +3,6 @@ package origin
 import (
 	"context"
 	"errors"
-	"maps"
 	"net/http"
 	"time"
 
@@ -49,6 +48,8 @@ type httpRouter struct {
 	downloads *download.Tracker
 	metrics   *metrics
 	log       *zap.Logger
+
+	credentials credentialPolicy
 }
 
 func (hr *httpRouter) tryOrigins(req *http.Request, body *httpclient.RetryableBody) (*http.Response, error) {
@@ -134,11 +135,12 @@ func (m mirror) Send(req *http.Request, w httpclient.HeaderTimeout) (*http.Respo
 	return m.router.send(m.o, m.router.originRequest(req, m.o), w)
 }
 
-// send sends one request to one origin. The request counts toward the origin's load until the response body is fully
-// read, fails or is closed.
+// send sends one request to one origin, with the edge's credentials if it may have them. The request counts toward the
+// origin's load until the response body is fully read, fails or is closed.
 func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
 	attempt := o.loginTo(out.URL.Path)
-	if o.HasCredentials() && hr.logins.Begin(attempt) != nil {
+	logsIn := hr.credentials.apply(out, o)
+	if logsIn && hr.logins.Begin(attempt) != nil {
 		if out.Body != nil {
 			out.Body.Close() //nolint:errcheck // required by http.RoundTripper
 		}
@@ -151,12 +153,13 @@ func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.HeaderTime
 		return nil, hr.reportError(out.Context(), o, err)
 	}
 	switch {
-	case !o.HasCredentials():
+	case !logsIn:
 	case res.StatusCode == http.StatusUnauthorized:
 		hr.logins.Reject(attempt, loginRefusal())
 	case res.StatusCode < http.StatusBadRequest:
 		hr.logins.Accept(attempt)
 	}
+	hr.credentials.observe(out, res, o)
 	o.RewriteLocation(res.Header, out.Host)
 	return res, nil
 }
@@ -177,23 +180,17 @@ func (hr *httpRouter) reportError(viewer context.Context, o *origin, err error) 
 func (hr *httpRouter) originRequest(req *http.Request, o *origin) *http.Request {
 	out := new(http.Request)
 	*out = *req
-	if req.Header == nil || len(o.Header) > 0 || o.URL.User != nil { // otherwise the header map can be shared
+	if req.Header == nil {
 		out.Header = http.Header{}
-		maps.Copy(out.Header, req.Header)
-		maps.Copy(out.Header, o.Header)
 	}
 	out.URL = o.HTTPURL(req.URL)
+	out.URL.User = nil
 	out.URL.RawQuery, out.URL.ForceQuery = req.URL.RawQuery, req.URL.ForceQuery
 	if hr.opts.Host != "preserve" {
 		out.Host = ""
 	}
 	if host := o.Header.Get("Host"); host != "" {
 		out.Host = host
-	}
-	if user := out.URL.User; user != nil { // unlike http.Client, a Transport ignores URL.User
-		password, _ := user.Password()
-		out.SetBasicAuth(user.Username(), password)
-		out.URL.User = nil
 	}
 	return out
 }

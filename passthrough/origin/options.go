@@ -55,8 +55,8 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.Var((*catalog.ListFlag)(&o.Origins), "origin",
 		"`URL` of an origin server, as rtsp://, rtsps://, http:// or https://host:port[/base]; repeatable. "+
 			"Options follow a #, separated by commas: weight=N, backup, path=/prefix/, max=SESSIONS, ca=FILE, "+
-			"fingerprint=SHA256, header=Name: value, and probe=tcp, rtsp, describe:/path, http:/path[=200-399], "+
-			"hls:/path or off")
+			"fingerprint=SHA256, header=Name: value, writes (any client's writes get the edge's credentials), "+
+			"and probe=tcp, rtsp, describe:/path, http:/path[=200-399], hls:/path or off")
 	// The name has the splitter's prefix because the splitter pulls sources. It is registered here because only this
 	// package knows the addresses of origins.
 	fs.Var((*catalog.ListFlag)(&o.Sources), "splitter.source",

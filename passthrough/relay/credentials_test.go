@@ -1,6 +1,8 @@
 package relay
 
 import (
+	"io"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -55,6 +57,39 @@ func TestRelayBasicAuth(t *testing.T) {
 	l.reply(l.request("PAUSE"), 500, "")
 	if p.WantStatus(500); !e.onlySession().playing.Load() {
 		t.Error("a session is paused that the origin does not pause")
+	}
+}
+
+// A request that may change the origin gets the edge's credentials only if the origin has the option writes.
+func TestRelayCredentialsAreForPlayback(t *testing.T) {
+	const edges, viewers = "Basic dTpzM2NyZXQ=", "Basic mine"
+	for options, want := range map[string]string{"": viewers, "#writes": edges} {
+		f := newScriptedOrigin(t)
+		p := newEdge(t, testOptions, strings.Replace(f.url(), "//", "//u:s3cret@", 1)+options).dial("/cam")
+		p.Send("SETUP", "/trackID=0", "Transport", overTCP)
+		l := f.accept()
+		l.reply(l.request("SETUP"), 401, "", "WWW-Authenticate", `Basic realm="x"`)
+		l.setup("77")
+		p.SaveSession(p.WantStatus(200))
+		check := func(method, body, want string) {
+			t.Helper()
+			p.Send(method, "", "Authorization", viewers, "Content-Length", strconv.Itoa(len(body)))
+			if _, err := io.WriteString(p.Conn, body); err != nil {
+				t.Fatal(err)
+			}
+			req, status := l.request(method), 200
+			if got := req.Header.Get("Authorization"); got != want {
+				t.Fatalf("%q: %s %q has Authorization %q, want %q", options, method, body, got, want)
+			}
+			if want == viewers {
+				status = 401
+			}
+			l.reply(req, status, "", "WWW-Authenticate", `Basic realm="y"`)
+			p.WantStatus(status)
+		}
+		check("SET_PARAMETER", "pan: 90\r\n", want)
+		check("REBOOT", "", want)
+		check("SET_PARAMETER", "", edges)
 	}
 }
 

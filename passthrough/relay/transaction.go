@@ -240,7 +240,7 @@ func (uc *upstreamConn) finishTransaction(tx *originTransaction, res *wire.Respo
 
 // rewriteResponse returns the viewer's version of an origin's response.
 func (uc *upstreamConn) rewriteResponse(tx *originTransaction, res *wire.Response, f responseRewrite) *wire.Response {
-	f.cseq, f.urls, f.credentials = tx.req.Header.Get("CSeq"), uc.urls, uc.hasCredentials
+	f.cseq, f.urls, f.credentials = tx.req.Header.Get("CSeq"), uc.urls, uc.logsIn(tx)
 	h := headerForViewer(res.Header, f)
 	// responses to PLAY are handled on the upstream goroutine, which owns splicers
 	if tx.session != nil && h.Get("RTP-Info") != "" && tx.session.splicers != nil {

@@ -221,13 +221,33 @@ func (uc *upstreamConn) droppedHeaders(tx *originTransaction) (names []string) {
 
 // headerRewrite returns the header changes for sending tx to the origin.
 func (uc *upstreamConn) headerRewrite(tx *originTransaction, target string) requestRewrite {
-	c := requestRewrite{cseq: tx.cseq, via: uc.relay.id, credentials: uc.hasCredentials, urls: uc.urls,
-		authorization: uc.creds.Authorization(tx.req.Method, target)}
+	c := requestRewrite{cseq: tx.cseq, via: uc.relay.id, credentials: uc.logsIn(tx), urls: uc.urls}
+	if c.credentials {
+		c.authorization = uc.creds.Authorization(tx.req.Method, target)
+	}
 	if c.session = tx.originSessionID; c.session == "" && tx.session != nil {
 		c.session = tx.session.binding.Load().id
 	}
 	c.transport = tx.transport
 	return c
+}
+
+// logsIn reports whether tx gets the edge's credentials, which are meant for playback. A request that may change the
+// origin, such as a SET_PARAMETER that moves a camera, otherwise keeps those of its viewer.
+func (uc *upstreamConn) logsIn(tx *originTransaction) bool {
+	if !uc.hasCredentials {
+		return false
+	}
+	viewerCanWrite := tx.conn != nil && tx.conn.rc.Viewer.CanWrite
+	return isPlayback(tx.req) || viewerCanWrite || uc.link.AllowsWrites
+}
+
+func isPlayback(req *wire.Request) bool {
+	switch req.Method {
+	case "OPTIONS", "DESCRIBE", "SETUP", "PLAY", "PAUSE", "GET_PARAMETER", "TEARDOWN":
+		return true
+	}
+	return req.Method == "SET_PARAMETER" && len(req.Body) == 0 // a keepalive
 }
 
 // write sends b to the origin. Concurrent calls do not interleave. A write error or timeout fails the connection.
@@ -423,12 +443,12 @@ func (uc *upstreamConn) handleResponse(res *wire.Response) {
 	switch {
 	case tx == nil:
 		uc.log.Debug("response matches no request", zap.Int("code", res.Code))
-	case res.Code == 401 && !tx.authRetried && uc.creds.HandleChallenge(res.Header):
+	case res.Code == 401 && uc.logsIn(tx) && !tx.authRetried && uc.creds.HandleChallenge(res.Header):
 		tx.authRetried = true
 		if err := uc.send(tx); err != nil {
 			uc.complete(tx, transactionResult{err: err})
 		}
-	case res.Code == 401 && uc.hasCredentials: // the origin rejected the edge's credentials
+	case res.Code == 401 && uc.logsIn(tx): // the origin rejected the edge's credentials
 		err := &proxy.Refusal{Reason: proxy.OriginRefused}
 		if !uc.hasSessions() { // close the connection, so that the next attempt passes the upstream's login backoff
 			uc.link.Fail(err)

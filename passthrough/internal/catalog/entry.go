@@ -31,6 +31,8 @@ type Entry struct {
 	Rank       int  // 0 if preferred; 1 for a backup -origin, or for the first backup of a source, and so on
 	Discovered bool // reported by an agent rather than configured
 
+	AllowsWrites bool // every client's writes get the edge's credentials
+
 	// Only for a source.
 	Always       bool
 	Transport    string     // overrides -splitter.transport

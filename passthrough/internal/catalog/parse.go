@@ -181,11 +181,12 @@ func (c *Entry) readOptions(options string) (problems []error) {
 // setOption applies one option. Its errors do not quote the value, which may be a secret header.
 func (c *Entry) setOption(name, value string, hasValue bool) (err error) {
 	switch name {
-	case "always", "fallback":
+	case "always", "fallback", "writes":
 		if hasValue {
 			return errors.New("takes no value")
 		}
 		c.Always = c.Always || name == "always"
+		c.AllowsWrites = c.AllowsWrites || name == "writes"
 	case "weight":
 		c.Weight, err = parseCount(value, 1000)
 	case "max":
@@ -219,7 +220,7 @@ func (c *Entry) setOption(name, value string, hasValue bool) (err error) {
 			return errors.New("must be one line of UTF-8 text")
 		}
 	default:
-		return errors.New("unknown option; use weight, path, max, ca, fingerprint, header, probe, " +
+		return errors.New("unknown option; use weight, path, max, ca, fingerprint, header, probe, writes, " +
 			"always, fallback, interface, program, transport, variants, backup, name, logo, group, tvg-id, " +
 			"lang, audio, captions or timeshift")
 	}

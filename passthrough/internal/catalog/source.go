@@ -98,7 +98,7 @@ func parseTarget(path, target string) (*Entry, []error) {
 	if s.URL.Scheme == "file" {
 		s.Name = s.URL.Path
 	}
-	return s, append(problems, s.forbid("only valid for -origin", "weight", "path")...)
+	return s, append(problems, s.forbid("only valid for -origin", "weight", "path", "writes")...)
 }
 
 // parseUDPSource parses the URL and options of a udp:// or rtp:// source.

@@ -21,6 +21,7 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 	return map[string]*cli.YAMLFlagSchema{
 		"origin": {TargetKey: "url", ExpandsAuthority: true, Fields: slices.Concat(server, []cli.SchemaField{
 			{Key: "weight"}, {Key: "backup", Kind: cli.Switch}, {Key: "paths", Option: "path", Kind: cli.List},
+			{Key: "writes", Kind: cli.Switch},
 		})},
 		"splitter.source": {
 			Path: cli.EscapedPath, TargetKey: "url", ExpandsAuthority: true,

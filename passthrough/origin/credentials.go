@@ -1,0 +1,99 @@
+package origin
+
+import (
+	"crypto/sha256"
+	"maps"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"weir/proxy"
+)
+
+// maxWHEPSessions is how many WHEP sessions at origins a credentialPolicy remembers.
+const maxWHEPSessions = 16384
+
+// A credentialPolicy decides which HTTP requests get the edge's credentials for an origin: the user and password of its
+// URL, and its configured headers, any of which may be an API key. They are meant for reading.
+type credentialPolicy struct {
+	whepSessions *lru.Cache[whepSessionID, struct{}]
+}
+
+// A whepSessionID is the hash of an origin's name and a session's URL there.
+type whepSessionID [sha256.Size]byte
+
+func newWHEPSessionID(o *origin, u *url.URL) whepSessionID {
+	return sha256.Sum256([]byte(o.name + " " + u.RequestURI()))
+}
+
+func newCredentialPolicy() credentialPolicy {
+	sessions, _ := lru.New[whepSessionID, struct{}](maxWHEPSessions) // fails only for a size below 1
+	return credentialPolicy{sessions}
+}
+
+// apply adds the edge's credentials to out, a request to o, if it may have them. It reports whether the edge logs in.
+func (p credentialPolicy) apply(out *http.Request, o *origin) (logsIn bool) {
+	hasAny := o.URL.User != nil || len(o.Header) > 0
+	if !hasAny || !p.allows(out, o) {
+		return false
+	}
+	out.Header = maps.Clone(out.Header) // other attempts share the map
+	maps.Copy(out.Header, o.Header)
+	if user := o.URL.User; user != nil {
+		password, _ := user.Password()
+		out.SetBasicAuth(user.Username(), password)
+	}
+	return o.HasCredentials()
+}
+
+func (p credentialPolicy) allows(out *http.Request, o *origin) bool {
+	switch {
+	case out.Method == http.MethodTrace: // the response would show them to the client
+		return false
+	case o.AllowsWrites:
+		return true
+	case proxy.ViewerFrom(out.Context()).CanWrite:
+		return out.Header["Destination"] == nil // WebDAV's COPY and MOVE write to a path that has not been authorized
+	case overridesMethod(out):
+		return false
+	}
+	switch out.Method {
+	case http.MethodGet, http.MethodHead, http.MethodOptions, "PROPFIND", "REPORT", "SEARCH":
+		return true
+	case http.MethodPatch, http.MethodDelete:
+		return p.whepSessions.Contains(newWHEPSessionID(o, out.URL))
+	}
+	return isWHEPOffer(out)
+}
+
+// observe remembers the WHEP session that res creates, if any, so that its viewer can update and end it.
+func (p credentialPolicy) observe(out *http.Request, res *http.Response, o *origin) {
+	location := res.Header.Get("Location")
+	if res.StatusCode != http.StatusCreated || location == "" || !isWHEPOffer(out) {
+		return
+	}
+	if session, err := out.URL.Parse(location); err == nil {
+		p.whepSessions.Add(newWHEPSessionID(o, session), struct{}{})
+	}
+}
+
+// isWHEPOffer reports whether req starts a WHEP session. Only its path distinguishes it from a WHIP publisher's offer.
+func isWHEPOffer(req *http.Request) bool {
+	isSDP := strings.HasPrefix(req.Header.Get("Content-Type"), "application/sdp")
+	return req.Method == http.MethodPost && isSDP && path.Base(req.URL.Path) == "whep"
+}
+
+// overridesMethod reports whether req has a header or parameter that web frameworks use in place of its method. Some
+// servers treat underscores in a header's name as hyphens.
+func overridesMethod(req *http.Request) bool {
+	for name := range req.Header {
+		switch strings.ReplaceAll(strings.ToLower(name), "_", "-") {
+		case "x-http-method-override", "x-http-method", "x-method-override":
+			return true
+		}
+	}
+	return req.URL.Query().Has("_method")
+}
