@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"regexp"
 	"strings"
@@ -87,6 +88,9 @@ type Config struct {
 	Estate  *inherit.State              // provides an inherited listener
 	Log     *zap.Logger
 
+	// ProxyProtocol lists the hosts that may begin a connection with a PROXY protocol header.
+	ProxyProtocol []netip.Prefix
+
 	// Middleware, if set, wraps each route that needs authorization. It sees only authorized requests.
 	Middleware func(http.Handler) http.Handler
 }
@@ -133,7 +137,13 @@ func newAdmin(o Options, c Config, ln net.Listener) *Admin {
 }
 
 // ServeHTTP serves a request as if it had arrived at the listener.
-func (a *Admin) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.handler.ServeHTTP(w, r) }
+func (a *Admin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodOptions && r.RequestURI == "*" { // a health check, which no ServeMux pattern matches
+		a.readyz(w, r)
+		return
+	}
+	a.handler.ServeHTTP(w, r)
+}
 
 var partName = regexp.MustCompile(`^[a-z0-9-]+$`)
 
@@ -173,7 +183,7 @@ func (a *Admin) Run(ctx context.Context) error {
 	defer stop()
 	conns.Go(func() { a.probeLiveness(background) })
 	served := make(chan error, 1)
-	go func() { served <- srv.Serve(deadlineListener{a.ln}) }()
+	go func() { served <- srv.Serve(proxyProtocolListener{deadlineListener{a.ln}, a.conf.ProxyProtocol}) }()
 	select {
 	case err := <-served:
 		stop()
@@ -207,6 +217,8 @@ func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server 
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          stdLog(a.log),
 		BaseContext:       func(net.Listener) context.Context { return ctx },
+		// The built-in handler would report any node as healthy.
+		DisableGeneralOptionsHandler: true,
 		ConnState: func(c net.Conn, s http.ConnState) {
 			switch s {
 			case http.StateNew:

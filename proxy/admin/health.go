@@ -27,15 +27,21 @@ type readinessResult struct {
 	Name   string
 	State  readinessState
 	Reason string // a single line; empty if ok
+	err    error  // the cause of stateFailed
 }
+
+var (
+	errNotResponding = errors.New("not responding")
+	errDraining      = errors.New("draining")
+)
 
 func (a *Admin) checkPart(p NamedPart) readinessResult {
 	if a.probes[p.Name].isStuck() { // Ready could block, too
-		return readinessResult{p.Name, stateFailed, "not responding"}
+		return readinessResult{p.Name, stateFailed, errNotResponding.Error(), errNotResponding}
 	}
 	err := p.Part.Ready()
 	if err == nil {
-		return readinessResult{p.Name, stateOK, ""}
+		return readinessResult{p.Name, stateOK, "", nil}
 	}
 	// The error may quote a remote server, including line breaks.
 	reason := strings.Map(func(r rune) rune {
@@ -45,9 +51,9 @@ func (a *Admin) checkPart(p NamedPart) readinessResult {
 		return r
 	}, err.Error())
 	if _, ok := errors.AsType[proxy.DegradedError](err); ok {
-		return readinessResult{p.Name, stateDegraded, reason}
+		return readinessResult{p.Name, stateDegraded, reason, nil}
 	}
-	return readinessResult{p.Name, stateFailed, reason}
+	return readinessResult{p.Name, stateFailed, reason, err}
 }
 
 // line formats the readiness result as one line of /readyz?verbose. It includes the reason only if reveal is set.
@@ -69,18 +75,27 @@ func (c readinessResult) line(reveal bool) string {
 	return s
 }
 
+// Ready returns nil if the node is ready for viewers, and otherwise joins the reasons. It is the rule of /readyz, for
+// the health checks on other ports.
+func (a *Admin) Ready() error {
+	_, err := a.checks()
+	return err
+}
+
 // checks returns the readiness of each part, and of the node as a whole. It skips the excluded parts.
-func (a *Admin) checks(excluded ...string) (all []readinessResult, ready bool) {
-	ready = !a.draining.Load()
+func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
+	var failures []error
+	if a.draining.Load() {
+		failures = append(failures, errDraining)
+	}
 	for _, p := range a.conf.Parts {
 		c := readinessResult{Name: p.Name, State: stateExcluded}
 		if !slices.Contains(excluded, p.Name) {
 			c = a.checkPart(p)
 		}
-		ready = ready && c.State != stateFailed
-		all = append(all, c)
+		all, failures = append(all, c), append(failures, c.err)
 	}
-	return all, ready
+	return all, errors.Join(failures...)
 }
 
 // readyz reports whether the node accepts viewers, and with ?verbose the state of each part. Only authorized requests
@@ -90,9 +105,9 @@ func (a *Admin) checks(excluded ...string) (all []readinessResult, ready bool) {
 // one probe fits nodes with different modes.
 func (a *Admin) readyz(w http.ResponseWriter, r *http.Request) {
 	excluded := r.URL.Query()["exclude"]
-	all, ready := a.checks(excluded...)
+	all, err := a.checks(excluded...)
 	code, body := http.StatusOK, "ok\n"
-	if !ready {
+	if err != nil {
 		code, body = http.StatusServiceUnavailable, "not ready\n"
 	}
 	if r.URL.Query().Has("verbose") {

@@ -120,3 +120,13 @@ func TestCheckUnreachableNode(t *testing.T) {
 		t.Errorf("Check of a closed port = %v, want an error without the password", err)
 	}
 }
+
+func TestOptionsIsAHealthCheck(t *testing.T) {
+	a := start(t, Options{}, config())
+	for _, want := range []int{200, 503} {
+		if got := sendRaw(t, a, "", "OPTIONS *"); got != want {
+			t.Errorf("OPTIONS * = %d, want %d", got, want)
+		}
+		a.Drain()
+	}
+}

@@ -17,8 +17,8 @@ func (a *Admin) Describe(to chan<- *prometheus.Desc) { to <- readyDesc; to <- he
 
 // Collect implements prometheus.Collector.
 func (a *Admin) Collect(to chan<- prometheus.Metric) {
-	all, ready := a.checks()
-	to <- prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, boolToFloat(ready))
+	all, err := a.checks()
+	to <- prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, boolToFloat(err == nil))
 	for _, c := range all {
 		to <- prometheus.MustNewConstMetric(healthyDesc, prometheus.GaugeValue, boolToFloat(c.State == stateOK), c.Name)
 	}

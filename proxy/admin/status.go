@@ -22,10 +22,9 @@ type statusResponse struct {
 }
 
 func (a *Admin) status() statusResponse {
-	_, ready := a.checks()
 	s := statusResponse{
 		Version: a.conf.Version, Uptime: int64(time.Since(a.started).Seconds()),
-		Ready: ready, Draining: a.draining.Load(), Parts: map[string]json.RawMessage{},
+		Ready: a.Ready() == nil, Draining: a.draining.Load(), Parts: map[string]json.RawMessage{},
 	}
 	for _, p := range a.conf.Parts {
 		s.Parts[p.Name] = a.partStatus(p)
@@ -45,9 +44,9 @@ type Summary struct {
 
 // Summary returns the node's health.
 func (a *Admin) Summary() Summary {
-	checks, ready := a.checks()
+	checks, err := a.checks()
 	s := Summary{
-		Version: a.conf.Version, Uptime: int64(time.Since(a.started).Seconds()), Ready: ready,
+		Version: a.conf.Version, Uptime: int64(time.Since(a.started).Seconds()), Ready: err == nil,
 		Draining: a.draining.Load() || a.isDrainRequested(), LogLevel: a.conf.Level.String(),
 	}
 	for _, c := range checks {

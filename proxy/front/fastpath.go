@@ -281,7 +281,7 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 		return 0, nil // net/http handles graceful shutdown
 	}
 	r, n := parseFastRequest(b)
-	if n == 0 {
+	if n == 0 || r.path == readyPath { // a health check bypasses admission control
 		return 0, nil
 	}
 	c.pipelined = b[n:]

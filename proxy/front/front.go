@@ -1,7 +1,7 @@
-// Package front is the server that viewers connect to. It listens, terminates TLS, responds to RTSP OPTIONS itself,
-// reads the first request that names a resource, checks it with admission control, and passes the connection or
-// request to the handler chain. It also counts bytes on the wire, enforces timeouts, and drains viewers at shutdown.
-// It knows nothing about media.
+// Package front is the server that viewers connect to. It listens, terminates TLS, responds to RTSP OPTIONS and
+// health checks itself, reads the first request that names a resource, checks it with admission control, and passes the
+// connection or request to the handler chain. It also counts bytes on the wire, enforces timeouts, and drains viewers
+// at shutdown. It knows nothing about media.
 //
 // Simple HTTP/1.1 requests for which the handler has a response ready ([proxy.FastHandler]) take a fast path that
 // bypasses net/http, with or without TLS; see fastPathConn.
@@ -52,9 +52,14 @@ type Config struct {
 	Servers map[string]proxy.ProtocolServer // for Options.Protocols, by protocol
 	Peer    func(token, path string) bool   // verifies the Weir-Peer token for a path; nil without a cluster
 	Estate  *inherit.State                  // inherited listeners; may be nil
-	Waits   func() bool                     // reports whether the node is not ready for viewers yet; may be nil
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
+
+	// Ready returns why the node is not ready for viewers, or nil. It decides the health checks on the viewers' ports.
+	// The error of an overload is a [proxy.Refusal] with that reason. Ready may be nil.
+	Ready func() error
+	// Waits reports whether the node takes no requests at all, not even from other edges. It may be nil.
+	Waits func() bool
 
 	// PeerRTSP and PeerHTTP yield the authenticated connections of other edges. Both or neither may be nil.
 	PeerRTSP, PeerHTTP net.Listener
@@ -73,6 +78,7 @@ type Front struct {
 	peerRTSP, peerHTTP *listener // nil without a cluster
 	ports              []protocolPort
 	draining           atomic.Bool
+	lastReadiness      atomic.Pointer[readinessResult]
 	lastTokenWarning   atomic.Int64  // Unix time of the last warning about an invalid peer token
 	drainTimeout       atomic.Int64  // a time.Duration
 	handedOver         atomic.Bool   // see HandOver
@@ -193,16 +199,8 @@ func (f *Front) Run(ctx context.Context) error {
 	return err
 }
 
-// Drain makes RTSP OPTIONS return 503, so that load balancers stop sending viewers.
+// Drain makes health checks return 503, so that load balancers stop sending viewers.
 func (f *Front) Drain() { f.draining.Store(true) }
-
-// notReady returns the refusal for health checks while the node is not ready for viewers, and otherwise nil.
-func (f *Front) notReady() *proxy.Refusal {
-	if f.cfg.Waits == nil || !f.cfg.Waits() {
-		return nil
-	}
-	return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
-}
 
 // SetDrainTimeout changes how long viewers may stay once Run's context is done, for example to stop quickly on Ctrl-C.
 func (f *Front) SetDrainTimeout(d time.Duration) {

@@ -85,21 +85,17 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		defer h2.finish()
 		w = h2
 	}
+	f.limitBody(w, r)
+	if isHTTPHealthCheck(r) {
+		f.serveHTTPHealthCheck(w, r, http1Conn(r))
+		return
+	}
 	if isNavigation(r) {
 		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r)}
 	}
-	f.limitBody(w, r)
-	switch {
-	case r.Method == http.MethodConnect:
+	if r.Method == http.MethodConnect {
 		w.Header().Set("Allow", "GET, HEAD, POST, OPTIONS") // RFC 9110 §15.5.6
 		http.Error(w, "CONNECT is not supported", http.StatusMethodNotAllowed)
-		return
-	case r.Method == http.MethodOptions && r.RequestURI == "*": // a load balancer's health check
-		if r := f.notReady(); r != nil {
-			r.WriteHTTP(w)
-			return
-		}
-		w.Header().Set("Content-Length", "0")
 		return
 	}
 	viewerPath, path, err := cleanPath(r.URL.EscapedPath())

@@ -24,6 +24,9 @@ func (f *Front) peerListener(protocol string, l net.Listener) *listener {
 	return ln
 }
 
+// isPeerConn reports whether c has arrived at the cluster's port. c may be nil.
+func (f *Front) isPeerConn(c *conn) bool { return c != nil && (c.l == f.peerHTTP || c.l == f.peerRTSP) }
+
 // servePeers serves other edges until stop is called. HTTP goes on while the viewers drain, because the new owners of
 // this edge's objects fill from its cache. Once accepting is done, it takes no new RTSP pulls, and after an upgrade it
 // closes its HTTP connections, so that the peers reconnect to the new process.

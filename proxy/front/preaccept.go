@@ -175,12 +175,7 @@ func (l *listener) refusalResponse(c io.Reader, r *proxy.Refusal) []byte {
 func httpRefusal(r *proxy.Refusal, req *http.Request) []byte {
 	rec := &responseRecorder{header: http.Header{}}
 	r.WriteHTTP(rec)
-	res := http.Response{StatusCode: rec.code, ProtoMajor: 1, ProtoMinor: 1, Header: rec.header,
-		Request: req, Close: true,
-		ContentLength: int64(rec.body.Len()), Body: io.NopCloser(&rec.body)}
-	var b bytes.Buffer
-	res.Write(&b) //nolint:errcheck // a Buffer does not fail
-	return b.Bytes()
+	return rec.format(req)
 }
 
 // A responseRecorder is an in-memory [http.ResponseWriter].
@@ -193,3 +188,14 @@ type responseRecorder struct {
 func (r *responseRecorder) Header() http.Header         { return r.header }
 func (r *responseRecorder) WriteHeader(code int)        { r.code = code }
 func (r *responseRecorder) Write(b []byte) (int, error) { return r.body.Write(b) }
+
+// format returns the recorded response to req, with "Connection: close". req may be nil.
+func (r *responseRecorder) format(req *http.Request) []byte {
+	res := http.Response{
+		StatusCode: r.code, ProtoMajor: 1, ProtoMinor: 1, Header: r.header, Request: req, Close: true,
+		ContentLength: int64(r.body.Len()), Body: io.NopCloser(&r.body),
+	}
+	var b bytes.Buffer
+	res.Write(&b) //nolint:errcheck // a Buffer does not fail
+	return b.Bytes()
+}

@@ -2,9 +2,11 @@ package front
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"net"
+	"net/http"
 	"os"
 	"strings"
 	"sync"
@@ -184,8 +186,10 @@ func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, er
 	defer func() { br.Reset(nil); readerPool.Put(br) }()
 	r := wire.NewReader(br)
 	c.SetReadDeadline(deadline) //nolint:errcheck // the read reports it
-	if h := peekTunnelLeg(br); h != nil {
-		return nil, h
+	if req, rest := peekHTTPRequest(br); req != nil {
+		if err := f.divertHTTP(c, req, rest); err != nil {
+			return nil, err
+		}
 	}
 	for {
 		m, err := r.Next()
@@ -203,7 +207,7 @@ func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, er
 			c.replay = append(append([]byte(nil), req.Raw...), rest...)
 			return req, c.SetReadDeadline(time.Time{})
 		}
-		if err := f.writeResponse(c, f.optionsResponse(req)); err != nil {
+		if err := f.writeResponse(c, f.optionsResponse(req, c.socket)); err != nil {
 			return nil, err
 		}
 		switch {
@@ -216,25 +220,27 @@ func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, er
 	}
 }
 
-// isHealthCheck reports whether an OPTIONS request is about the server as a whole. Players name their stream instead.
-func isHealthCheck(req *wire.Request) bool {
-	u, err := req.Target()
-	return req.URL == "*" || err != nil || strings.Trim(u.Path, "/") == ""
-}
+var errHealthCheckServed = errors.New("the connection was for an HTTP health check")
 
-// healthRefusal returns the refusal for RTSP health checks, or nil if the node is ready. While the node drains, its
-// Retry-After is Options.DrainNotice, the delay before the listener closes.
-func (f *Front) healthRefusal() *proxy.Refusal {
-	if f.draining.Load() && !f.handedOver.Load() { // after an upgrade, clients that are already connected are served
-		return &proxy.Refusal{Reason: proxy.Draining, RetryAfter: f.cfg.DrainNotice}
+// divertHTTP handles an HTTP request on the RTSP port, which rest follows. It returns an *rtspTunnelHalf,
+// errHealthCheckServed, or nil if the request is neither.
+func (f *Front) divertHTTP(c *rtspConn, req *http.Request, rest []byte) error {
+	if h := parseTunnelLeg(req); h != nil {
+		h.rest = bytes.Clone(rest)
+		return h
 	}
-	return f.notReady()
+	if !isHTTPHealthCheck(req) {
+		return nil
+	}
+	rec := &responseRecorder{header: http.Header{}}
+	f.serveHTTPHealthCheck(rec, req, c.socket)
+	c.Write(rec.format(req)) //nolint:errcheck // closing anyway
+	return errHealthCheckServed
 }
 
-// optionsResponse returns the response to RTSP OPTIONS. Only health checks fail while the node drains: a load balancer
-// sends players until it has noticed, and they give up after an error.
-func (f *Front) optionsResponse(req *wire.Request) *wire.Response {
-	if r := f.healthRefusal(); r != nil && isHealthCheck(req) {
+// optionsResponse returns the response to RTSP OPTIONS on c.
+func (f *Front) optionsResponse(req *wire.Request, c *conn) *wire.Response {
+	if r := f.optionsRefusal(req, c); r != nil {
 		return r.Response(req)
 	}
 	res := &wire.Response{Code: 200, Phrase: "OK"}

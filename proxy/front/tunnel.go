@@ -41,27 +41,25 @@ func parseTunnelLeg(r *http.Request) *rtspTunnelHalf {
 	return h
 }
 
-// peekTunnelLeg returns the tunnel request with which a connection on the RTSP port begins, or nil if it begins with
-// anything else. The header must fit into br's buffer.
-func peekTunnelLeg(br *bufio.Reader) *rtspTunnelHalf {
-	if b, err := br.Peek(5); err != nil || string(b[:4]) != "GET " && string(b) != "POST " {
-		return nil
+// peekHTTPRequest returns the HTTP GET, HEAD or POST with which a connection on the RTSP port begins, and the buffered
+// bytes after its header. It returns nil for anything else. The header must fit into br's buffer.
+func peekHTTPRequest(br *bufio.Reader) (r *http.Request, rest []byte) {
+	start, _ := br.Peek(len("POST "))
+	method, _, _ := strings.Cut(string(start), " ")
+	if method != http.MethodGet && method != http.MethodHead && method != http.MethodPost {
+		return nil, nil
 	}
 	for {
 		b, _ := br.Peek(br.Buffered())
 		if i := bytes.Index(b, []byte("\r\n\r\n")); i >= 0 {
 			r, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(b[:i+4])))
 			if err != nil {
-				return nil
+				return nil, nil
 			}
-			h := parseTunnelLeg(r)
-			if h != nil {
-				h.rest = bytes.Clone(b[i+4:])
-			}
-			return h
+			return r, b[i+4:]
 		}
 		if _, err := br.Peek(len(b) + 1); err != nil {
-			return nil
+			return nil, nil
 		}
 	}
 }

@@ -4,6 +4,7 @@ package shed
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"sync/atomic"
@@ -120,7 +121,7 @@ func (ls *Shedder) IsOutOfFiles() bool {
 // Ready returns an error once the node has been overloaded for unreadyDelay.
 func (ls *Shedder) Ready() error {
 	if s := ls.state.Load(); s != nil && time.Since(s.since) > unreadyDelay {
-		return fmt.Errorf("overloaded: %s", s.reason)
+		return &proxy.Refusal{Reason: proxy.Overloaded, Err: errors.New(s.reason)}
 	}
 	return nil
 }

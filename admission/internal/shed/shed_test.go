@@ -10,6 +10,8 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"weir/proxy"
 )
 
 var testTime = time.Date(2020, 2, 29, 12, 0, 0, 0, time.UTC)
@@ -86,7 +88,7 @@ func TestShedderReadiness(t *testing.T) {
 			now.Store(&l)
 			time.Sleep(after)
 			synctest.Wait()
-			if err := p.Ready(); (err == nil) != want {
+			if err := p.Ready(); (err == nil) != want || !want && proxy.Refused(err).Reason != proxy.Overloaded {
 				t.Errorf("load %v for %v: ready = %v", l, after, err)
 			}
 		}

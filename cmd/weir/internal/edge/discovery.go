@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -20,6 +21,7 @@ type originDiscovery struct {
 	balancer *passthrough.Balancer
 	log      *zap.Logger
 	changed  chan struct{} // capacity 1
+	hasRelay bool          // -mode includes passthrough
 
 	inherited      []passthrough.DiscoveredOrigin // the origins that the old process knew at an upgrade
 	inheritedUntil time.Time                      // when gossip alone starts to count
@@ -129,5 +131,11 @@ func (d *originDiscovery) Status() any {
 	}{len(d.snapshot())}
 }
 
-// Ready implements proxy.Part.
-func (d *originDiscovery) Ready() error { return nil }
+// Ready implements proxy.Part. An edge that knows no origin yet is not ready. If it has the pass-through mode, that
+// reports it, so that /readyz?exclude=passthrough ignores the origins altogether.
+func (d *originDiscovery) Ready() error {
+	if !d.hasRelay && d.balancer.IsAwaitingDiscovery() {
+		return errors.New("no origin has been discovered")
+	}
+	return nil
+}

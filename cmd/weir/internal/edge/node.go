@@ -169,6 +169,7 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 	}
 	balancer.ExpectDiscovery()
 	n.discovery = newOriginDiscovery(n.Peers, balancer, n.log)
+	n.discovery.hasRelay = slices.Contains(c.modeChain(), "passthrough")
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.discovery})
 	n.discovery.inherit(n.handed.Found)
 	return balancer, library, nil
@@ -186,6 +187,7 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 		Options: *c.Front, Handler: h, Gate: gate, Servers: servers, Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,
 		CanPublish: c.canPublish(),
+		Ready:      func() error { return n.Admin.Ready() }, // the admin API is built later
 	}
 	if n.Peers != nil {
 		cfg.Peer = n.Peers.VerifyPeerToken
@@ -233,7 +235,7 @@ func (n *Node) addAdmin(
 	dashboard.AddRoutes(routes)
 	n.Admin, err = admin.New(*c.admin, admin.Config{
 		Parts: n.Parts, Level: level, Metrics: n.Metrics, Version: c.Version, Estate: c.inherited, Log: n.log,
-		Routes: routes, Middleware: n.changes.wrap,
+		Routes: routes, Middleware: n.changes.wrap, ProxyProtocol: c.Front.ProxyProtocol,
 	})
 	if err != nil {
 		return err
