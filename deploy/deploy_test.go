@@ -4,16 +4,19 @@
 package deploy
 
 import (
+	"bufio"
 	"bytes"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
@@ -35,6 +38,11 @@ func startEdges(t *testing.T, file, notice string, more ...string) *balancedEdge
 	t.Helper()
 	proxytest.Must(t, build())
 	origin := edgetest.Origin(t, origintest.Options{HTTP: "127.0.0.1:0"})
+	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Set-Cookie", r.Header.Get("Cookie"))
+		w.Header().Set("Location", r.URL.RequestURI())
+	}))
+	t.Cleanup(echo.Close)
 	s := &balancedEdges{
 		rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t),
 		config: filepath.Join(t.TempDir(), filepath.Base(file)),
@@ -44,11 +52,9 @@ func startEdges(t *testing.T, file, notice string, more ...string) *balancedEdge
 		t.Fatal(err)
 	}
 	for i, shipped := range []string{"10.0.0.11", "10.0.0.12"} {
-		e := startEdge(t, origin.URL()+","+origin.HTTPURL(), notice, file)
+		e := startEdge(t, origin.URL()+","+origin.HTTPURL(), notice, file, "-origin", echo.URL+"#path=/echo/")
 		s.edges[i], notice = e, "0s"
-		ip, port, _ := strings.Cut(e.admin, ":")
-		more = append(more, shipped+":8080 check port 9090", e.http+" check addr "+ip+" port "+port,
-			shipped+":8554", e.rtsp, shipped+":8080", e.http)
+		more = append(more, shipped+":8554", e.rtsp, shipped+":8080", e.http)
 	}
 	text := strings.NewReplacer(more...).Replace(string(b))
 	if err := os.WriteFile(s.config, []byte(text), 0o600); err != nil {
@@ -153,6 +159,36 @@ func (s *balancedEdges) checkStreamAffinity(t *testing.T) {
 	}
 }
 
+// checkLongToken checks that the headers of a request and of its response may have several copies of a long token.
+func (s *balancedEdges) checkLongToken(t *testing.T) {
+	t.Helper()
+	token := "t=" + strings.Repeat("x", 9000)
+	req, err := http.NewRequestWithContext(t.Context(), "POST", "http://"+s.http+"/echo/?"+token, nil)
+	proxytest.Must(t, err)
+	req.Header = http.Header{"Cookie": {token}, "Referer": {req.URL.String()}}
+	res, err := http.DefaultClient.Do(req)
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK || res.Header.Get("Set-Cookie") != token {
+		t.Errorf("with a long token: %s, want 200 and the cookie", res.Status)
+	}
+}
+
+// checkManyConnections holds 700 RTSP connections, which take 1400 files at the load balancer.
+func (s *balancedEdges) checkManyConnections(t *testing.T) {
+	t.Helper()
+	for i := range 700 {
+		c, err := dialFromNewAddress()(t.Context(), "tcp", s.rtsp)
+		proxytest.Must(t, err)
+		defer c.Close()
+		c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
+		fmt.Fprint(c, "OPTIONS rtsp://edge/cam RTSP/1.0\r\nCSeq: 1\r\n\r\n")
+		if line, err := bufio.NewReader(c).ReadString('\n'); !strings.HasPrefix(line, "RTSP/1.0 200") {
+			t.Fatalf("connection %d: %q, %v", i+1, line, err)
+		}
+	}
+}
+
 // checkWebSocket checks that the player's WebSocket delivers video through the load balancer.
 func (s *balancedEdges) checkWebSocket(t *testing.T) {
 	t.Helper()
@@ -199,6 +235,7 @@ func TestHAProxy(t *testing.T) {
 	s.checkDrain(t, a)
 	s.checkHTTP(t)
 	s.checkWebSocket(t)
+	s.checkLongToken(t)
 }
 
 // A draining edge refuses connections, and nginx retries on the other edge without the viewer noticing.
@@ -208,7 +245,8 @@ func TestNginx(t *testing.T) {
 	dir := t.TempDir()
 	s := startEdges(t, "nginx/nginx.conf", "0s", "access_log off;", "access_log off; "+tempPaths(dir),
 		"proxy_connect_timeout 1s", "proxy_connect_timeout 1m") // for a busy machine
-	replace(t, s.config, "listen 8554", "listen "+s.rtsp, "listen 8080", "listen "+s.http)
+	replace(t, s.config, "listen 8554", "listen "+s.rtsp, "listen 8080", "listen "+s.http,
+		"worker_processes auto", "worker_processes 1")
 	args := []string{"-c", s.config, "-e", "stderr", "-g", "daemon off; pid " + dir + "/pid;"}
 	if out, err := exec.Command("nginx", append(args, "-t")...).CombinedOutput(); err != nil {
 		if strings.Contains(string(out), `unknown directive "stream"`) {
@@ -216,7 +254,8 @@ func TestNginx(t *testing.T) {
 		}
 		t.Fatalf("nginx -t: %v\n%s", err, out)
 	}
-	s.balancer = proxytest.Start(t, exec.Command("nginx", args...))
+	const likeSystemd = `ulimit -Sn 1024 && exec nginx "$@"`
+	s.balancer = proxytest.Start(t, exec.Command("sh", append([]string{"-c", likeSystemd, "sh"}, args...)...))
 	s.waitForBalancer(t)
 	s.checkHTTP(t)
 	a := s.connectViewers(t)
@@ -229,6 +268,8 @@ func TestNginx(t *testing.T) {
 		s.checkHTTP(t)
 	}
 	s.checkWebSocket(t)
+	s.checkLongToken(t)
+	s.checkManyConnections(t)
 }
 
 // tempPaths returns directives that move nginx's temporary files out of root's directories.
