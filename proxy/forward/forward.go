@@ -1,7 +1,8 @@
 // Package forward proxies one HTTP request through an http.RoundTripper according to RFC 9110 §7.6. It removes
 // hop-by-hop headers, and adds Via and Forwarded. Ranges, 1xx responses, trailers, upgrades and bodies of any length
 // pass through unchanged. Requests with a body or an upgrade go through httputil.ReverseProxy, and the others through
-// a responseRelay. Both get the deadlines and flushing that streaming needs.
+// a responseRelay. Both get the deadlines and flushing that streaming needs. An Icecast encoder's connection is relayed
+// as it is, once the origin has accepted it.
 //
 // It does not cache, choose origins, follow redirects or retry. Its header and range functions can also be used without
 // a Handler.

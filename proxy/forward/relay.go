@@ -57,6 +57,10 @@ func (h *Handler) relay(w *deadlineWriter, out *http.Request) {
 		h.handleError(w, out, errors.New("status 101 for a request without Upgrade"))
 		return
 	}
+	if origin, ok := res.Body.(io.Writer); ok && IsIcecastSource(out) {
+		h.relayIcecastSource(w, out, res, origin)
+		return
+	}
 	announced := r.writeHeader(res)
 	_, isReaderFrom := w.ResponseWriter.(io.ReaderFrom)
 	if err := r.copyBody(res, isReaderFrom && out.ProtoMajor == 1 && out.TLS == nil); err != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/forward"
 )
 
 const maxHTTPHeader = 64 << 10
@@ -173,6 +174,9 @@ func (f *Front) limitBody(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength != 0 {
 		// in-process writers have no deadlines
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(min(stallTimeout, f.cfg.Idle)))
+	}
+	if forward.IsIcecastSource(r) { // after a refusal, its media must not be parsed as the next request
+		w.Header().Set("Connection", "close")
 	}
 }
 

@@ -54,9 +54,6 @@ func NewTransport(dial func(context.Context) (net.Conn, error), log *zap.Logger)
 		IdleConnTimeout:        idleConnTimeout,
 	}
 	t.duplex.Protocols.SetHTTP1(true)
-	if runtime.GOOS == "windows" { // see tcp.SendIfQuiet
-		return t.duplex
-	}
 	return t
 }
 
@@ -88,8 +85,12 @@ func roundTrip(transport Transport, req *http.Request, arm armFunc) (*http.Respo
 	if !ok {
 		return transport.RoundTrip(req.WithContext(arm()))
 	}
+	if forward.IsIcecastSource(req) {
+		return t.openIcecastSource(arm(), req)
+	}
 	isSafe := req.Method == http.MethodGet || req.Method == http.MethodHead
-	if !isSafe || req.Body != nil || req.Header["Upgrade"] != nil {
+	needsDuplex := !isSafe || req.Body != nil || req.Header["Upgrade"] != nil
+	if needsDuplex || runtime.GOOS == "windows" { // see tcp.SendIfQuiet
 		return t.duplex.RoundTrip(req.WithContext(arm()))
 	}
 	if req.Context().Err() != nil {

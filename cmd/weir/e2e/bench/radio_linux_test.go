@@ -9,9 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -31,7 +29,7 @@ const (
 func BenchmarkRadio(b *testing.B) {
 	proxytest.Need(b, "icecast2", "icecast2")
 	addr, web, admin := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
-	icecast := startMeasured(b, "icecast2", addr, exec.Command("icecast2", "-c", icecastConfig(b, addr)))
+	icecast := startMeasured(b, "icecast2", addr, exec.Command("icecast2", "-c", harness.IcecastConfig(b, addr)))
 	go broadcast(b, addr)
 	station := "http://" + addr + "/one"
 	proxytest.WaitFor(b, "the station is on the air", func() bool {
@@ -81,29 +79,6 @@ func timeToFirstAudio(b *testing.B, url string) time.Duration {
 	return time.Since(began)
 }
 
-const icecastPassword = "on the air"
-
-// icecastConfig writes the configuration of an icecast2 that drops its privileges, and returns the file's name.
-func icecastConfig(b *testing.B, addr string) (name string) {
-	host, port, _ := net.SplitHostPort(addr)
-	dir, err := os.MkdirTemp("", "icecast")
-	proxytest.Must(b, err)
-	b.Cleanup(func() { os.RemoveAll(dir) })
-	proxytest.Must(b, os.Chmod(dir, 0o777)) //nolint:gosec // icecast2 writes its logs here as an unprivileged user
-	name = filepath.Join(dir, "icecast.xml")
-	proxytest.Must(b, os.WriteFile(name,
-		[]byte(strings.NewReplacer("HOST", host, "PORT", port, "DIR", dir, "PASSWORD", icecastPassword).Replace(
-			`<icecast><hostname>HOST</hostname><limits><clients>2000</clients><sources>2</sources></limits>
-		<authentication><source-password>PASSWORD</source-password>
-		<admin-user>admin</admin-user><admin-password>PASSWORD</admin-password></authentication>
-		<listen-socket><port>PORT</port><bind-address>HOST</bind-address></listen-socket>
-		<paths><logdir>DIR</logdir><webroot>DIR</webroot><adminroot>DIR</adminroot></paths>
-		<logging><accesslog>access.log</accesslog><errorlog>error.log</errorlog><loglevel>1</loglevel></logging>
-		<security><chroot>0</chroot><changeowner><user>nobody</user><group>nogroup</group></changeowner></security>
-		</icecast>`)), 0o644)) //nolint:gosec // icecast2 reads it as an unprivileged user
-	return name
-}
-
 // broadcast streams silent 128 kbit/s MP3 to icecast2 until the benchmark ends.
 func broadcast(b *testing.B, addr string) {
 	conn, err := net.Dial("tcp", addr)
@@ -114,7 +89,7 @@ func broadcast(b *testing.B, addr string) {
 	b.Cleanup(func() { conn.Close() })
 	fmt.Fprintf(conn, "PUT /one HTTP/1.1\r\nHost: %s\r\nAuthorization: Basic %s\r\nContent-Type: audio/mpeg\r\n\r\n",
 		addr,
-		base64.StdEncoding.EncodeToString([]byte("source:"+icecastPassword)))
+		base64.StdEncoding.EncodeToString([]byte("source:"+harness.IcecastPassword)))
 	if res, err := bufio.NewReader(conn).ReadString('\n'); err != nil || !strings.Contains(res, "200") {
 		b.Errorf("icecast2 responded to the source with %q, %v", res, err)
 		return
