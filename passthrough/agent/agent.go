@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"weir/passthrough/internal/capacity"
 	"weir/passthrough/report"
 	"weir/proxy"
 )
@@ -158,6 +159,18 @@ func (a *Agent) Admin() http.Handler {
 	mux.HandleFunc("POST /drain", set(true))
 	mux.HandleFunc("POST /ready", set(false))
 	return mux
+}
+
+// Reservations returns the handler with which edges reserve places before they dial the origin, and its pattern. Only
+// nodes of the cluster may reach it.
+func (a *Agent) Reservations() (pattern string, h http.Handler) {
+	return capacity.Prefix, capacity.NewLedger(a.opts.Capacity, func() (total int, err error) {
+		ports, err := a.countConns(time.Now())
+		for _, n := range ports {
+			total += n
+		}
+		return total, err
+	})
 }
 
 var errDraining = errors.New("draining")

@@ -31,6 +31,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
+	"weir/passthrough/internal/capacity"
 	"weir/passthrough/internal/catalog"
 	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/download"
@@ -130,7 +131,7 @@ func dialRefusal(ctx context.Context, errs []error) error {
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return ctx.Err() // the viewer has disconnected
-	case len(errs) == 0:
+	case len(errs) == 0 || errors.Is(err, capacity.ErrFull):
 		return &proxy.Refusal{Reason: proxy.Full, RetryAfter: retryAfter}
 	case ctx.Err() != nil || !slices.ContainsFunc(errs, isHardFailure):
 		return &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: err}

@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/time/rate"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/capacity"
 	"weir/proxy"
 	"weir/proxy/login"
 	"weir/proxy/moment"
@@ -64,6 +66,9 @@ type dialer struct {
 	logins   *login.Backoff
 	log      *zap.Logger
 	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
+
+	askAgent     capacity.SendFunc // nil without a cluster
+	agentWarning rate.Sometimes
 }
 
 // fallbackDelay is how long a dial may take before the next origin is dialed in parallel. It leaves time for one
@@ -250,6 +255,11 @@ func isDialError(err error) bool {
 // credentials.
 func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	awaitProbes(ctx, d.table.atSameServer(o))
+	endDial, err := d.reservePlace(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	defer endDial()
 	dctx, cancel := context.WithTimeout(ctx, d.opts.Timeout)
 	defer cancel()
 	if o.ListServer.IsValid() {

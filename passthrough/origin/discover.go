@@ -93,8 +93,11 @@ func (d *discovery) updateAgentState(o *origin, f report.DiscoveredOrigin, now t
 	if was && !o.agent.rejectsSessions() {
 		o.health.Recovered = now
 	}
-	after := o.agent.label()
+	after, isAtCapacity := o.agent.label(), o.agent.capacity > 0 && o.isFull(now)
 	d.table.mu.Unlock()
+	if isAtCapacity && o.http != nil {
+		o.http.CloseIdleConnections() // they hold places, and a full origin gets no request that would reuse them
+	}
 	if before != after && (before != "" || after != "ready") {
 		d.log.Info("agent reports origin as "+after, zap.String("origin", o.name), zap.String("agent", f.Node))
 	}

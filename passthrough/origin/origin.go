@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/capacity"
 	"weir/passthrough/internal/catalog"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
@@ -30,8 +31,9 @@ type origin struct {
 // originState is the mutable state of an origin: health, load and statistics. It is carried over when a change of DNS
 // records or options replaces the origin value.
 type originState struct {
-	mu   *sync.Mutex   // originTable.mu, because selection reads a whole pool at once
-	wake chan struct{} // requests an immediate probe; capacity 1
+	mu     *sync.Mutex   // originTable.mu, because selection reads a whole pool at once
+	wake   chan struct{} // requests an immediate probe; capacity 1
+	places *capacity.Client
 
 	health     health.Health
 	agent      reportedOriginState
@@ -70,7 +72,9 @@ type originStats struct {
 const reservationTTL = time.Second
 
 func (t *originTable) newState(s *catalog.Entry) *originState {
-	return &originState{mu: &t.mu, wake: make(chan struct{}, 1), logged: health.Idle, checker: s.Probe}
+	return &originState{
+		mu: &t.mu, wake: make(chan struct{}, 1), places: capacity.NewClient(), logged: health.Idle, checker: s.Probe,
+	}
 }
 
 // newOrigin returns the origin of s at addr, or at the unresolved hostname if addr is zero.

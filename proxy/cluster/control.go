@@ -42,9 +42,15 @@ type ControlResponse struct {
 	Err  error // no response arrived; [errors.ErrUnsupported] if the edge runs an older release
 }
 
-// HandleControl registers a handler for other edges' control requests, with a pattern as for [http.ServeMux]. The
-// cluster must have keys. Call it before Run.
+// HandleControl registers a handler for other edges' control requests, with a pattern as for [http.ServeMux].
+// Without keys, no edge can reach it. Call it before Run.
 func (c *Cluster) HandleControl(pattern string, h http.Handler) {
+	if len(c.keys()) == 0 {
+		return
+	}
+	if c.self.Role == Origin { // an edge does so in PeerListeners
+		c.announceTLS()
+	}
 	if c.control == nil {
 		c.control = http.NewServeMux()
 		c.listen(alpnControl)

@@ -13,12 +13,17 @@ func (c *Cluster) PeerListeners() (rtsp, http net.Listener) {
 	if len(c.keys()) == 0 {
 		return nil, nil
 	}
+	c.announceTLS()
+	return c.listen(alpnRTSP), c.listen(alpnHTTP)
+}
+
+// announceTLS announces that this node accepts TLS connections from other nodes.
+func (c *Cluster) announceTLS() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.self.features |= featureTLS
 	c.self.meta, _ = c.self.encode() // it has been encoded before, and features cannot make that fail
 	c.views.invalidate()
-	return c.listen(alpnRTSP), c.listen(alpnHTTP)
 }
 
 // listen returns the listener for one service between edges.

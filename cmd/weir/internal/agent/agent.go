@@ -152,6 +152,9 @@ func newRunningAgent(c *Config, log *zap.Logger, level zap.AtomicLevel) (*runnin
 	if err != nil {
 		return nil, err
 	}
+	if n.peers != nil && c.Origin.Capacity > 0 {
+		n.peers.HandleControl(a.Reservations())
+	}
 	n.parts = append(n.parts, admin.NamedPart{Name: "agent", Part: a})
 	n.admin, err = admin.New(*c.admin, admin.Config{
 		Parts: n.parts, Level: level, Metrics: reg, Version: c.Version, Log: log,

@@ -55,7 +55,17 @@ const discoveryInterval = time.Second
 func newOriginDiscovery(c *cluster.Cluster, to *passthrough.Balancer, log *zap.Logger) *originDiscovery {
 	d := &originDiscovery{cluster: c, balancer: to, log: log, changed: make(chan struct{}, 1)}
 	c.OnChange(func() { proxy.Notify(d.changed) })
+	to.AskAgentsWith(d.askAgent)
 	return d
+}
+
+// askAgent sends a control request to an agent, and returns the status code.
+func (d *originDiscovery) askAgent(ctx context.Context, node, method, path string) (int, error) {
+	responses := d.cluster.Control(ctx, map[string]cluster.ControlRequest{node: {Method: method, Target: path}})
+	if len(responses) == 0 {
+		return 0, errors.New("not a node of the cluster")
+	}
+	return responses[0].Code, responses[0].Err
 }
 
 // Run implements proxy.Part.
