@@ -7,6 +7,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/playlist"
 )
 
@@ -76,27 +77,5 @@ func percentEncode(s string) string {
 // they are copied instead of appended to.
 func setCookie(h http.Header, c *http.Cookie) {
 	h["Set-Cookie"] = append(slices.Clip(h["Set-Cookie"]), c.String())
-	markPrivate(h)
-}
-
-// markPrivate keeps a response that contains a token out of shared caches.
-func markPrivate(h http.Header) {
-	h.Del("Cdn-Cache-Control") // would override Cache-Control (RFC 9213 §2.1)
-	h.Del("Surrogate-Control")
-	if !isPrivate(h["Cache-Control"]) {
-		h["Cache-Control"] = append(slices.Clip(h["Cache-Control"]), "private")
-	}
-}
-
-// isPrivate reports whether Cache-Control forbids storage in shared caches (RFC 9111 §5.2.2). A private directive with
-// a list of header names does not.
-func isPrivate(values []string) bool {
-	for _, v := range values {
-		for d := range strings.SplitSeq(v, ",") {
-			if d = strings.TrimSpace(d); strings.EqualFold(d, "private") || strings.EqualFold(d, "no-store") {
-				return true
-			}
-		}
-	}
-	return false
+	cachecontrol.MarkPrivate(h)
 }

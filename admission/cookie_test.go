@@ -99,21 +99,7 @@ func TestSetCookieCopies(t *testing.T) {
 	if others[1] != "" {
 		t.Errorf("written where others read: %q", others)
 	}
-	if got := h["Cache-Control"]; len(got) != 2 || got[1] != "private" {
+	if got := h["Cache-Control"]; len(got) != 1 || got[0] != "max-age=3, private" {
 		t.Errorf("Cache-Control %q", got)
 	}
-}
-
-func TestIsPrivate(t *testing.T) {
-	f := func(want bool, values ...string) {
-		t.Helper()
-		if got := isPrivate(values); got != want {
-			t.Errorf("keptPrivate(%q) = %v", values, got)
-		}
-	}
-	f(false)
-	f(false, "public, max-age=3", "no-cache")
-	f(false, `private="set-cookie"`)
-	f(true, "max-age=3, Private")
-	f(true, "public", "no-store")
 }

@@ -114,7 +114,7 @@ func TestWrapCookie(t *testing.T) {
 	}
 	v := proxy.Viewer{Grant: g}
 	f("playlist", "/live/x.m3u8", v, true, "private", answer(200, ""))
-	f("MPD, part", "/live/x.mpd", v, true, "max-age=3|private", answer(206, "max-age=3"))
+	f("MPD, part", "/live/x.mpd", v, true, "max-age=3, private", answer(206, "max-age=3"))
 	f("page, not modified", "/live/", v, true, "no-store", answer(304, "no-store"))
 	f("nothing written", "/live/p.html", v, true, "private", answer(0, ""))
 	f("early hints", "/live/p.html", v, true, "private", func(w http.ResponseWriter, _ *http.Request) {

@@ -13,6 +13,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 )
 
 // addTokenToHLS adds the query parameter name=token to every relative URI in an HLS playlist (RFC 8216). Players drop
@@ -182,7 +183,7 @@ func (i *playlistTokenInjector) WriteHeader(code int) {
 	} {
 		h.Del(name)
 	}
-	markPrivate(h)
+	cachecontrol.MarkPrivate(h) // the body has the token
 	if i.head {
 		i.ResponseWriter.WriteHeader(code)
 	}

@@ -46,6 +46,7 @@ func (c *Authenticator) authorize(
 	}
 	c.apply(t.grant, v, now)
 	v.CanWrite = s.isPresent() && !isUserToken && t.grant.canPublish(v.Path)
+	v.Protected = c.isProtected(v, s, t.grant, now)
 	v.Recorded, v.StreamOnly = t.access.recorded, !t.access.file
 	switch {
 	case v.Route.Stream == "" || t.access.stream:
@@ -75,6 +76,17 @@ func (c *Authenticator) authorizeWrite(
 		return c.authorize(ctx, v, s, query, now)
 	}
 	return refuse(proxy.ReadOnly, "viewer credentials are read-only")
+}
+
+// isProtected reports whether v, which has the grant g, may have needed more than its URL. See proxy.Viewer.Protected.
+func (c *Authenticator) isProtected(v *proxy.Viewer, s *requestCredentials, g *Grant, now time.Time) bool {
+	if c.anonymous != nil && len(c.anonymousFrom) == 0 {
+		if open, _ := c.anonymous.access(v, now); open.file {
+			return false
+		}
+	}
+	isByAddress := g.clientPrefix.IsValid() || g == c.anonymous && len(c.anonymousFrom) > 0
+	return s.isInHeader() || v.Certificate != "" || isByAddress || g.isFailOpen
 }
 
 // canBeAnonymous reports whether viewers at v's address may have the anonymous grant. If proxy headers disagree about

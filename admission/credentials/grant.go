@@ -21,6 +21,7 @@ type Grant struct {
 	permissions  *mediaMTXPermissions // nil allows everything
 	publish      pathScope            // the streams that may be published; nil for none
 	isLiveOnly   bool                 // it excludes time-shift
+	isFailOpen   bool                 // given only because the auth hook is down
 	clientPrefix netip.Prefix         // the zero Prefix matches any address
 	Until        time.Time            // expiry, checked only when a session or request starts; zero means never
 	Token        string               // the token that was presented, if any; must not be logged

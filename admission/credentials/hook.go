@@ -249,7 +249,9 @@ func (h *authHook) acquire() bool {
 // that makes the hook fail. It never allows a publisher.
 func (h *authHook) fallback(q *hookRequest, down bool, msg string) *hookResult {
 	if h.failOpen && down && q.Action != publishAction {
-		return &hookResult{grant: q.grant()}
+		g := q.grant()
+		g.isFailOpen = true
+		return &hookResult{grant: g}
 	}
 	return &hookResult{refusal: refuseUnavailable(msg)}
 }

@@ -20,12 +20,18 @@ const (
 type requestCredentials struct {
 	token          string // empty if there is none
 	tokenInHeader  bool   // token came from the Authorization header
+	tokenInURL     bool   // token came from the query
 	basic          bool   // user and password came from Basic authentication
 	user, password string
 	digest         bool // the Authorization header uses Digest
 }
 
 func (c *requestCredentials) isPresent() bool { return c.token != "" || c.basic || c.digest }
+
+// isInHeader reports whether there are credentials in the Authorization header or in a cookie.
+func (c *requestCredentials) isInHeader() bool {
+	return c.basic || c.digest || c.token != "" && !c.tokenInURL
+}
 
 // parseCredentials extracts the credentials of a request. query is the original query, and names are its token
 // parameters. The cookie is used only if there is no other token. It returns Unauthorized for an invalid token, and
@@ -37,7 +43,7 @@ func parseCredentials(v *proxy.Viewer, query string, names []string, cookie stri
 	case n > 1 || n > 0 && s.token != "":
 		return s, refuse(proxy.BadRequest, "request has more than one token")
 	case n > 0:
-		s.token = queryToken
+		s.token, s.tokenInURL = queryToken, true
 	case s.token == "" && cookie != "":
 		s.token = TokenFromCookie(v.Cookie, cookie)
 	}

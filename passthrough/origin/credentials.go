@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -77,6 +78,15 @@ func (p credentialPolicy) observe(out *http.Request, res *http.Response, o *orig
 	}
 	if session, err := out.URL.Parse(location); err == nil {
 		p.whepSessions.Add(newWHEPSessionID(o, session), struct{}{})
+	}
+}
+
+// ignoreVaryAuthorization removes the line "Vary: Authorization" that an upper tier adds when the edge logs in. The
+// response is then the same for all viewers of this edge.
+func ignoreVaryAuthorization(h http.Header) {
+	h["Vary"] = slices.DeleteFunc(h["Vary"], func(line string) bool { return line == "Authorization" })
+	if len(h["Vary"]) == 0 {
+		delete(h, "Vary")
 	}
 }
 

@@ -159,6 +159,9 @@ func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.HeaderTime
 	case res.StatusCode < http.StatusBadRequest:
 		hr.logins.Accept(attempt)
 	}
+	if logsIn {
+		ignoreVaryAuthorization(res.Header)
+	}
 	hr.credentials.observe(out, res, o)
 	o.RewriteLocation(res.Header, out.Host)
 	return res, nil

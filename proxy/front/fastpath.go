@@ -293,7 +293,7 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	if c.refusal = c.f.cfg.Gate.Check(c.requestCtx, &q.viewer); c.refusal == nil && !r.isConditional {
 		q.request.Served = c
 		if h := findHit(c.handler, &q.request); h != nil {
-			return n, c.writeHit(h)
+			return n, c.writeHit(h, cachePolicy{isProtected: q.viewer.Protected})
 		}
 	}
 	c.checked = &q.viewer
@@ -319,7 +319,7 @@ func findHit(handler proxy.FastHandler, r *proxy.FastRequest) *proxy.FastRespons
 }
 
 // writeHit sends a response. It fails if the client stalls, but not if it is merely slow.
-func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
+func (c *fastPathConn) writeHit(h *proxy.FastResponse, policy cachePolicy) (err error) {
 	var sent int64
 	defer func() { h.Done(max(sent, 0)) }() // also if Wait panics
 	if h.Wait != nil {
@@ -328,6 +328,7 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 			return err
 		}
 	}
+	h.Header = policy.applyEncoded(h.Header)
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
 	switch {
 	case c.records != nil:

@@ -104,7 +104,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		if !isLegacyEncoding(r.URL.Path) {
 			f.reportOffense(r)
 		}
-		(&proxy.Refusal{Reason: proxy.BadRequest}).WriteHTTP(w)
+		writeRefusal(w, &proxy.Refusal{Reason: proxy.BadRequest})
 		return
 	}
 	v, err := f.checkHTTP(r, viewerPath)
@@ -123,7 +123,7 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Header.Get("Origin") != "" { // without it, scripts see a network error instead of the status
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 	}
-	proxy.Refused(err).WriteHTTP(w)
+	writeRefusal(w, proxy.Refused(err))
 }
 
 // serve passes an admitted request to the handler.
@@ -133,6 +133,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	if v.Peer && raw != "" { // confirms the raw path to the peer; older edges use the canonical one
 		w.Header()[proxy.PathHeader] = []string{raw}
 	}
+	policy := newCachePolicy(r, v)
 	stripCredentials(r, v.Taken)
 	c, ok := r.Context().Value(connContextKey{}).(*fastPathConn)
 	isInline := ok && c.betweenRequests
@@ -147,7 +148,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	defer s.closeOnPanic()
 	s.guard = responseGuard{
 		ResponseWriter: w, ctx: ctx, socket: s.socket, isHead: r.Method == http.MethodHead,
-		isHTTP10: !r.ProtoAtLeast(1, 1),
+		isHTTP10: !r.ProtoAtLeast(1, 1), cachePolicy: policy,
 	}
 	w = &s.guard
 	if needsPublicWriter(v) {

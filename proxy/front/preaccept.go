@@ -174,7 +174,7 @@ func (l *listener) refusalResponse(c io.Reader, r *proxy.Refusal) []byte {
 // httpRefusal formats r as an HTTP response with "Connection: close". req may be nil.
 func httpRefusal(r *proxy.Refusal, req *http.Request) []byte {
 	rec := &responseRecorder{header: http.Header{}}
-	r.WriteHTTP(rec)
+	writeRefusal(rec, r)
 	return rec.format(req)
 }
 

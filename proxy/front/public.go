@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 )
 
 // Headers in which a reverse proxy reports the URL that the client requested.
@@ -157,9 +158,8 @@ func (w *publicURLResponseWriter) adapt(code int) {
 	if to := h.Get("Location"); to != "" && code/100 == 3 {
 		if signed := w.withToken(to); signed != to {
 			h.Set("Location", signed)
+			cachecontrol.MarkPrivate(h)
 			h.Set("Cache-Control", "private, no-store")
-			h.Del("Cdn-Cache-Control")
-			h.Del("Surrogate-Control")
 		}
 	}
 	if w.viewer.Forwarded.Prefix == "" {

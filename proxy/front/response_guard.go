@@ -21,6 +21,8 @@ type responseGuard struct {
 	isHead   bool
 	isHTTP10 bool
 
+	cachePolicy cachePolicy
+
 	status           int
 	length           int64 // from Content-Length, or -1
 	written          int64
@@ -47,7 +49,7 @@ func (w *responseGuard) WriteHeader(code int) {
 	w.ResponseWriter.WriteHeader(code)
 }
 
-// begin records the final header. Only the first call has an effect.
+// begin applies the cache policy to the final header, and records it. Only the first call has an effect.
 //
 // A body that ends with the connection looks complete after any close but a reset (RFC 9112 §8). The socket is set to
 // that in advance, which also covers a drain that closes it, and a crash.
@@ -56,6 +58,7 @@ func (w *responseGuard) begin(code int) {
 		return
 	}
 	h := w.Header()
+	w.cachePolicy.apply(code, h)
 	w.status, w.length = code, -1
 	if length := h["Content-Length"]; len(length) > 0 {
 		w.length, _ = strconv.ParseInt(length[0], 10, 64)
@@ -112,6 +115,9 @@ func (w *responseGuard) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 
 // finish reports whether the response is complete. It is called when the handler has returned.
 func (w *responseGuard) finish() (isComplete bool) {
+	if w.status == 0 && !w.isHijacked { // net/http will send the header, as for a HEAD request
+		w.cachePolicy.apply(http.StatusOK, w.Header())
+	}
 	if w.isCloseDelimited && w.written > maxHeldBody {
 		w.record(0, http.NewResponseController(w.ResponseWriter).Flush()) // net/http would ignore this error
 	}

@@ -1,0 +1,71 @@
+// Package cachecontrol keeps HTTP responses out of shared caches, such as those of a CDN.
+//
+// The package is internal to Weir, and may change in any release. It is importable only because two top-level
+// directories share it.
+package cachecontrol
+
+import (
+	"bytes"
+	"net/http"
+	"strings"
+)
+
+// MarkPrivate restricts a response to the client's own cache (RFC 9111 §5.2.2.7). It does not write to the slices of
+// h, which a cached object may share.
+func MarkPrivate(h http.Header) {
+	for name := range h {
+		if isForSharedCaches(name) {
+			delete(h, name)
+		}
+	}
+	h["Cache-Control"] = []string{string(appendPrivate(nil, []byte(strings.Join(h["Cache-Control"], ","))))}
+}
+
+// MarkPrivateEncoded is MarkPrivate for an HTTP/1.1 header with canonical names, including its empty line. It
+// overwrites header, and allocates only if that has no room.
+func MarkPrivateEncoded(header []byte) []byte {
+	directives, kept := make([]byte, 0, 128), header[:0]
+	for line := range bytes.Lines(header[:len(header)-len("\r\n")]) {
+		name, value, _ := bytes.Cut(line, []byte(":"))
+		if string(name) == "Cache-Control" {
+			directives = append(append(directives, value...), ',')
+		} else if !isForSharedCaches(string(name)) {
+			kept = append(kept, line...)
+		}
+	}
+	kept = append(kept, "Cache-Control: "...)
+	return append(appendPrivate(kept, directives), "\r\n\r\n"...)
+}
+
+// isForSharedCaches reports whether some shared caches prefer a header to Cache-Control: the targeted fields of RFC
+// 9213, and those of Fastly, Akamai and nginx.
+func isForSharedCaches(name string) bool {
+	switch name {
+	case "Surrogate-Control", "Edge-Control", "X-Accel-Expires":
+		return true
+	}
+	return strings.HasSuffix(name, "-Cache-Control")
+}
+
+// appendPrivate appends the private form of a Cache-Control value to b. It omits public and s-maxage, which let some
+// caches ignore private.
+func appendPrivate(b, directives []byte) []byte {
+	const separator = ", "
+	last := "private"
+	for len(directives) > 0 {
+		var d []byte
+		d, directives, _ = bytes.Cut(directives, []byte(","))
+		d = bytes.TrimSpace(d)
+		name, _, _ := bytes.Cut(d, []byte("="))
+		switch {
+		case len(d) == 0, is(d, "private"), is(name, "public"), is(name, "s-maxage"):
+		case is(d, "no-store"):
+			last = "no-store"
+		default:
+			b = append(append(b, d...), separator...)
+		}
+	}
+	return append(b, last...)
+}
+
+func is(directive []byte, name string) bool { return bytes.EqualFold(directive, []byte(name)) }

@@ -1,0 +1,88 @@
+package front
+
+import (
+	"bytes"
+	"net/http"
+	"slices"
+	"strings"
+
+	"weir/proxy"
+	"weir/proxy/cachecontrol"
+)
+
+// A cachePolicy decides what caches downstream, such as a CDN, may do with a response. A mode says only how long its
+// response stays valid. The front then applies the policy to every response, after all other changes of its header:
+// in responseGuard, and for the fast path in writeHit.
+type cachePolicy struct {
+	isProtected bool   // see proxy.Viewer.Protected
+	isForWeir   bool   // the client is a peer or a lower tier, which has its own admission control and error lifetimes
+	credential  string // the request header by which a protected response for such a client varies; may be empty
+}
+
+// newCachePolicy returns the policy for r, which must still have its credentials.
+func newCachePolicy(r *http.Request, v *proxy.Viewer) cachePolicy {
+	p := cachePolicy{isProtected: v.Protected, isForWeir: v.Peer || isFromLowerTier(r.Header)}
+	switch {
+	case !p.isProtected:
+	case r.Header.Get("Authorization") != "":
+		p.credential = "Authorization"
+	case v.Cookie != "":
+		p.credential = "Cookie"
+	}
+	return p
+}
+
+// isFromLowerTier reports whether the last proxy of a request was a Weir, of any release. CDNs add themselves to Via or
+// to CDN-Loop (RFC 8586).
+func isFromLowerTier(h http.Header) bool {
+	_, name, _ := strings.Cut(lastElement(strings.Join(h["Via"], ",")), " ")
+	return strings.HasPrefix(name, "weir-") && h["Cdn-Loop"] == nil
+}
+
+// apply adjusts the header of a response with the given status.
+func (p cachePolicy) apply(status int, h http.Header) {
+	if p.isForWeir {
+		if p.credential != "" { // for a cache that passes on the Via of a lower tier, or a forged one
+			h["Vary"] = append(slices.Clip(h["Vary"]), p.credential)
+		}
+		return
+	}
+	if status >= http.StatusBadRequest && h["Cache-Control"] == nil && h["Expires"] == nil {
+		h["Cache-Control"] = []string{errorCacheControl(status)}
+	}
+	if p.isProtected {
+		cachecontrol.MarkPrivate(h)
+	}
+}
+
+// applyEncoded is apply for the header of a FastResponse, which it overwrites. A request with Via never gets one.
+func (p cachePolicy) applyEncoded(header []byte) []byte {
+	code := header[len("HTTP/1.1 "):]
+	status := int(code[0]-'0')*100 + int(code[1]-'0')*10 + int(code[2]-'0')
+	if status >= http.StatusBadRequest && !hasLifetime(header) {
+		header = append(header[:len(header)-len("\r\n")], "Cache-Control: "+errorCacheControl(status)+"\r\n\r\n"...)
+	}
+	if p.isProtected {
+		return cachecontrol.MarkPrivateEncoded(header)
+	}
+	return header
+}
+
+func hasLifetime(header []byte) bool {
+	return bytes.Contains(header, []byte("\nCache-Control:")) || bytes.Contains(header, []byte("\nExpires:"))
+}
+
+// errorCacheControl returns the Cache-Control of an error that has none, which some CDNs would keep for minutes. What
+// is missing may appear at any moment, and other errors may concern only one client.
+func errorCacheControl(status int) string {
+	if status == http.StatusNotFound || status == http.StatusGone {
+		return "max-age=1"
+	}
+	return "no-store"
+}
+
+// writeRefusal writes a refusal of the front or of admission control, which is for this client only.
+func writeRefusal(w http.ResponseWriter, r *proxy.Refusal) {
+	w.Header().Set("Cache-Control", "no-store")
+	r.WriteHTTP(w)
+}
