@@ -134,9 +134,16 @@ func (t *fillResponse) handleComplete() {
 		(code == http.StatusUnauthorized || code == http.StatusForbidden) {
 		t.c.warnDroppedQuery(t.responseTime)
 	}
-	if !t.store(m) {
+	if t.wouldDisplaceFile() || !t.store(m) {
 		t.handToLeader()
 	}
+}
+
+// wouldDisplaceFile reports whether storing the response, an error, would drop a cached file that may be unchanged.
+func (t *fillResponse) wouldDisplaceFile() bool {
+	code := t.res.StatusCode
+	isFailure := code >= http.StatusBadRequest && code != http.StatusNotFound && code != http.StatusGone
+	return isFailure && t.cached != nil && t.cached.meta.Load().Sliced && t.cached.meta.Load().Chunks() > 1
 }
 
 // store caches the response if it is storable and there is memory for it. If it returns false, the fill is unfinished

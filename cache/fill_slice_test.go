@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -200,6 +201,93 @@ func TestChangedObject(t *testing.T) {
 		r.expect(r.get("/a.mp4", "Range", "bytes=3000000-3000009"), 206, two[:10], "")
 		r.expect(r.get("/a.mp4", "Range", "bytes=0-9"), 206, two[:10], "")
 		r.expect(r.get("/a.mp4"), 200, two, "")
+	})
+}
+
+// Only a changed or removed file is dropped, whatever else happens to a request for a slice of it.
+func TestFailedSeekKeepsFile(t *testing.T) {
+	t.Parallel()
+	film := randomBytes(5 << 20)
+	f := func(failure, wantSeek int, isKept bool) {
+		t.Helper()
+		inBubble(t, func(t bubble) {
+			var isFailing atomic.Bool
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				switch {
+				case !isFailing.Load():
+					serveFile(film, `"a"`)(w, req)
+				case failure == 0:
+					panic(http.ErrAbortHandler)
+				default:
+					w.WriteHeader(failure)
+				}
+			})
+			r.expect(r.get("/a.mp4", "Range", "bytes=0-9"), 206, film[:10], "")
+			isFailing.Store(true)
+			if got := r.get("/a.mp4", "Range", "bytes=3000000-3000009").StatusCode; got != wantSeek {
+				t.Errorf("origin status %d: the seek got %d, want %d", failure, got, wantSeek)
+			}
+			if got := r.get("/a.mp4", "Range", "bytes=0-9").StatusCode; (got == 206) != isKept {
+				t.Errorf("origin status %d: the cached part got %d", failure, got)
+			}
+			if isFailing.Store(false); isKept {
+				r.expect(r.get("/a.mp4"), 200, film, "")
+			}
+		})
+	}
+	f(0, 503, true)
+	f(503, 502, true)
+	f(403, 403, true)
+	f(429, 429, true)
+	f(404, 404, false)
+}
+
+func TestInterruptedDownloadKeepsItsSlices(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t bubble) {
+		film := randomBytes(5 << 20)
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			if req.Header["Range"] == nil {
+				w.Header().Set("Etag", `"a"`)
+				w.Header().Set("Accept-Ranges", "bytes")
+				w.Header().Set("Content-Length", strconv.Itoa(len(film)))
+				io.WriteString(w, film[:3<<20]) //nolint:errcheck // the test checks what arrives
+			}
+			panic(http.ErrAbortHandler)
+		})
+		r.try("GET", "/a.mp4")
+		r.expect(r.get("/a.mp4", "Range", "bytes=0-9"), 206, film[:10], "")
+	})
+}
+
+func TestFailedRevalidationKeepsFile(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t bubble) {
+		film := randomBytes(5 << 20)
+		var isDown atomic.Bool
+		var downloads atomic.Int64
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			if isDown.Load() {
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+			if req.Header["If-None-Match"] == nil {
+				downloads.Add(1)
+			}
+			w.Header().Set("Etag", `"a"`)
+			w.Header().Set("Cache-Control", "max-age=1, must-revalidate")
+			http.ServeContent(w, req, "a.mp4", time.Time{}, strings.NewReader(film))
+		})
+		r.expect(r.get("/a.mp4"), 200, film, "")
+		isDown.Store(true)
+		time.Sleep(time.Minute)
+		r.expect(r.get("/a.mp4"), 503, "", "")
+		isDown.Store(false)
+		time.Sleep(time.Minute)
+		r.expect(r.get("/a.mp4"), 200, film, "")
+		if n := downloads.Load(); n != 1 {
+			t.Errorf("the file was downloaded %d times", n)
+		}
 	})
 }
 

@@ -3,6 +3,7 @@ package cache
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -165,6 +166,10 @@ func (c *Cache) completePrivatePartial(req *http.Request, res *http.Response) {
 	convertTo200(res, size, all)
 }
 
+// errNoSlice means that the origin works, but did not send a requested slice. It may have answered an expired presigned
+// URL with 403, for example. The viewer's own request then gets the origin's response.
+var errNoSlice = errors.New("no slice")
+
 // checkPartial verifies that res is a 206 of this version that starts at the requested offset. It returns the end of
 // its range, which may differ from the requested end.
 func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRange) (to int64, err error) {
@@ -172,8 +177,8 @@ func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRang
 	case http.StatusPartialContent:
 		s, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
 		if !ok || s.From != requested.From || s.To <= s.From {
-			return 0, fmt.Errorf("requested bytes %d to %d, got Content-Range %q", requested.From, requested.To-1,
-				res.Header.Get("Content-Range"))
+			return 0, fmt.Errorf("%w: requested bytes %d to %d, got Content-Range %q", errNoSlice, requested.From,
+				requested.To-1, res.Header.Get("Content-Range"))
 		}
 		if size != v.size || rules.HeaderDiffers(res.Header, v.header, "Etag") ||
 			rules.HeaderDiffers(res.Header, v.header, "Last-Modified") || v.isRecoded(res.Header) {
@@ -182,6 +187,9 @@ func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRang
 		return s.To, nil
 	case http.StatusOK, http.StatusRequestedRangeNotSatisfiable, http.StatusNotFound, http.StatusGone:
 		return 0, store.ErrChanged
+	}
+	if res.StatusCode < http.StatusInternalServerError {
+		return 0, fmt.Errorf("%w: got %s", errNoSlice, res.Status)
 	}
 	return 0, fmt.Errorf("requested a slice, got %s", res.Status)
 }

@@ -243,7 +243,7 @@ func (v *viewerRequest) send(m *objectMetadata, b *responseBodyPlan, now time.Ti
 	for i := range b.ranges {
 		started, err := out.sendSpan(m, b, i, now)
 		if !started {
-			return v.handleReadError(b.o, err)
+			return v.handleReadError(err)
 		}
 		if err != nil {
 			v.c.metrics.aborted.inc()
@@ -281,16 +281,16 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 	return true, w.copy(r, &p, err)
 }
 
-// handleReadError handles a failure to read the first bytes of o. It returns false if the lookup should be repeated.
-func (v *viewerRequest) handleReadError(o *object, err error) (done bool) {
+// handleReadError handles a failure to read the first bytes of an object. It returns false if the lookup should be
+// repeated. The store has already dropped an object that has changed, or that cannot be completed.
+func (v *viewerRequest) handleReadError(err error) (done bool) {
 	if v.req.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
 	}
-	if errors.Is(err, store.ErrNoMemory) {
+	if errors.Is(err, store.ErrNoMemory) || errors.Is(err, errNoSlice) {
 		v.forward("partial", nil)
 		return true
 	}
-	o.Invalidate()
 	if err == store.ErrGone || err == store.ErrChanged {
 		return false
 	}

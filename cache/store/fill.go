@@ -64,9 +64,9 @@ func (b *Fill) End(err error) {
 	}
 	o.err = err
 	switch {
-	case err == nil, errors.Is(err, ErrAbandoned), errors.Is(err, ErrNoMemory) && o.isSliced():
-	case !b.Partial, !o.meta().Sliced, errors.Is(err, ErrChanged):
-		o.invalidate() // current readers can still fetch slices, unless the object changed
+	case err == nil, errors.Is(err, ErrAbandoned):
+	case !o.isSliced(), errors.Is(err, ErrChanged):
+		o.invalidate()
 	}
 	if len(o.fills) == 0 {
 		o.readers.followers = nil
