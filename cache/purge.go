@@ -33,6 +33,13 @@ var _ purge.PurgeableCache = purgeAdapter{}
 // Purge implements purge.PurgeableCache.
 func (s purgeAdapter) Purge(p purge.Order) int { return s.c.purge(p) }
 
+// Sync makes the purges so far survive a power loss. The purge handler calls it before it responds.
+func (s purgeAdapter) Sync(ctx context.Context) {
+	if disk := s.c.store.tiers.Disk; disk != nil {
+		disk.SyncRemovals(ctx)
+	}
+}
+
 // Look implements purge.PurgeableCache.
 func (s purgeAdapter) Look(prefix string, limit int) ([]purge.CachedObjectStatus, bool) {
 	return s.c.listObjects(prefix, limit)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 	"weir/cache/purge"
 	"weir/cache/store"
 	"weir/proxy"
+	"weir/proxy/durable"
 )
 
 // A deferredPurgeList holds the purges that still apply to unloaded objects, whose stubs have no path or tags. Each
@@ -137,10 +137,7 @@ func (r *deferredPurgeList) save() error {
 	if orders := r.orders(); len(orders) > 0 {
 		return store.Save(r.file, orders)
 	}
-	if err := os.Remove(r.file); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return durable.Remove(r.file)
 }
 
 // orders returns the deferred purges, oldest first.
@@ -203,6 +200,7 @@ func (r *deferredPurgeList) sweep(ctx context.Context) bool {
 	}) {
 		return false
 	}
+	r.c.store.tiers.Disk.SyncRemovals(ctx)
 	r.drop(last)
 	if err := r.save(); err != nil {
 		r.c.store.tiers.Disk.ReportError(err)

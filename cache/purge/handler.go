@@ -3,6 +3,7 @@
 package purge
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -113,6 +114,9 @@ func (d *handler) purge(w http.ResponseWriter, r *http.Request) {
 		p.At = now
 		n += d.store.Purge(p)
 		d.broadcast(p)
+	}
+	if s, ok := d.store.(interface{ Sync(context.Context) }); ok {
+		s.Sync(r.Context())
 	}
 	writeJSON(w, map[string]int{"purged": n})
 }

@@ -74,6 +74,8 @@ type writerQueues struct {
 	queue       []*diskWrite  // chunks to write
 	queuedBytes int64         // bytes queued or being written
 	removals    []*chunkFile  // files to delete
+	removing    int           // files that are marked for deletion, whether queued or not
+	unsynced    [256]bool     // subdirectories in which a file has been deleted since the last SyncRemovals
 	stale       []*diskObject // objects whose current metadata is in none of their files
 	updating    int           // metadata updates in progress
 	closing     bool          // accept no more chunks

@@ -178,6 +178,7 @@ func (d *Disk) markRemoving(f *chunkFile, report bool) (owned bool) {
 		return false
 	}
 	f.removing, f.notifyGone = true, report
+	d.work.removing++
 	if f.stored && f.revision == f.object.revision {
 		f.object.current--
 	}
@@ -211,6 +212,10 @@ func (d *Disk) release(f *chunkFile) {
 
 // dropFile removes a deleted file from the table. mu must be held.
 func (d *Disk) dropFile(f *chunkFile) {
+	if f.removing {
+		d.work.removing--
+		d.work.unsynced[f.name().id>>56] = true
+	}
 	o := f.object
 	if i, ok := o.search(f.n); ok {
 		o.files = slices.Delete(o.files, i, i+1)

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"strings"
 	"unicode/utf8"
+
+	"weir/proxy/durable"
 )
 
 // Files hold JSON in which every string is transcoded from Latin-1. URLs and headers need not be valid UTF-8, and
@@ -31,18 +33,13 @@ func decode(b []byte, r MetadataRecord) (MetadataRecord, error) {
 	return r, nil
 }
 
-// Save atomically writes v to file as JSON.
+// Save atomically and durably writes v to file as JSON.
 func Save(file string, v any) error {
 	b, err := toJSON(v)
 	if err != nil {
 		return err
 	}
-	temp := file + tempSuffix
-	if err := os.WriteFile(temp, b, 0o600); err != nil {
-		os.Remove(temp) //nolint:errcheck // otherwise the next Save overwrites it
-		return err
-	}
-	return os.Rename(temp, file)
+	return durable.WriteFile(file, file+tempSuffix, b)
 }
 
 // Load reads a file written by Save into the value that v points to.

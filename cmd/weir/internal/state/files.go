@@ -1,8 +1,8 @@
 package state
 
 import (
-	"errors"
-	"io/fs"
+	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy/durable"
 	"weir/proxy/textfile"
 )
 
@@ -28,26 +29,12 @@ func (s *Store) existingFiles() []File {
 	})
 }
 
-// replace atomically replaces a file, or removes it if content is nil.
+// replace atomically and durably replaces a file, or removes it if content is nil.
 func (s *Store) replace(f File, content []byte) error {
 	if content == nil {
-		if err := os.Remove(s.name(f)); !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		return nil
+		return durable.Remove(s.name(f))
 	}
-	temp, err := os.CreateTemp(filepath.Dir(s.path), filepath.Base(s.path)+".tmp*") // mode 0600, for the passwords
-	if err != nil {
-		return err
-	}
-	defer os.Remove(temp.Name()) //nolint:errcheck // fails after a successful rename
-	_, err = temp.Write(content)
-	if err = errors.Join(err, temp.Sync(), temp.Close()); err != nil {
-		return err
-	}
-	// The time is compared with those of the cluster's writes, and a file system's own clock is coarse or remote.
-	os.Chtimes(temp.Name(), time.Time{}, time.Now()) //nolint:errcheck // then that clock has to do
-	return os.Rename(temp.Name(), s.name(f))
+	return durable.WriteFile(s.name(f), fmt.Sprint(s.path, ".tmp", rand.Uint32()), content)
 }
 
 // RemoveTempFiles deletes the copies, passwords included, that a crash during a write left behind. No other process

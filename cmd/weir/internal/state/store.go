@@ -22,6 +22,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/durable"
 	"weir/proxy/filelock"
 	"weir/proxy/inherit"
 	"weir/proxy/textfile"
@@ -179,7 +180,7 @@ func (s *Store) flush() (err error) {
 	if s.hasUnreadFiles() {
 		return errUnread
 	}
-	if err := os.MkdirAll(filepath.Dir(s.path), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(s.path)); err != nil {
 		return err
 	}
 	if s.awaitsLock() {

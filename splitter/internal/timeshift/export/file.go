@@ -17,6 +17,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/diskspace"
+	"weir/proxy/durable"
 	"weir/proxy/event"
 	"weir/splitter/hls"
 	"weir/splitter/internal/timeshift"
@@ -108,7 +109,7 @@ func writeClip(ctx context.Context, name string, clip *replay.Clip) error {
 	if free, _ := diskspace.Of(dir); free < clip.Size {
 		return fmt.Errorf("writing %d bytes to %s: %w", clip.Size, dir, syscall.ENOSPC)
 	}
-	defer syncDir(dir)
+	defer durable.SyncDir(dir) //nolint:errcheck // a lost temporary file is written again
 	return writeFile(name, clip.NewReader(ctx, func(int) {}))
 }
 
@@ -127,13 +128,6 @@ func writeFile(name string, from io.Reader) error {
 	return err
 }
 
-// syncDir makes the names in a directory survive a power loss.
-func syncDir(dir string) {
-	if f, err := os.Open(dir); err == nil {
-		_ = errors.Join(f.Sync(), f.Close()) // not all file systems can
-	}
-}
-
 // publish gives the staged file its name, with a number if that is taken. It can resume after a crash at any step.
 func (e *Exporter) publish(j *job) error {
 	f := j.Staged
@@ -149,7 +143,7 @@ func (e *Exporter) publish(j *job) error {
 		e.update(func() { j.Staged = nil }) // it is written again
 		return errors.Join(err, e.save())
 	}
-	syncDir(filepath.Dir(f.Name))
+	durable.SyncDir(filepath.Dir(f.Name)) //nolint:errcheck // the file already has its name
 	e.update(func() {
 		j.markDone(f.Ranges)
 		j.Staged, j.LastFile = nil, f.Name

@@ -12,6 +12,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"weir/proxy/durable"
 )
 
 const (
@@ -111,13 +113,9 @@ func (e *Exporter) save() error {
 		return err
 	}
 	name := filepath.Join(e.cfg.StateDir, ledgerName)
-	if err := writeFile(name+tempSuffix, bytes.NewReader(text)); err != nil {
+	if err := durable.WriteFile(name, name+tempSuffix, text); err != nil {
 		return err
 	}
-	if err := os.Rename(name+tempSuffix, name); err != nil {
-		return err
-	}
-	syncDir(e.cfg.StateDir)
 	e.saved = text
 	return nil
 }
