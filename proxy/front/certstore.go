@@ -28,13 +28,11 @@ type certStore struct {
 	certFile, keyFile, clientCAFile string // clientCAFile may be ""
 	log                             *zap.Logger
 
-	fileInfos [3]os.FileInfo                              // at the last load, nil if missing; owned by watch
-	current   atomic.Pointer[tls.Certificate]             // nil until ACME has issued a certificate
-	acme      *acmeConfig                                 // replaces certFile and keyFile; may be nil
-	issued    atomic.Pointer[map[string]*tls.Certificate] // by host name
-	clientCAs atomic.Pointer[x509.CertPool]               // nil without clientCAFile
-	fileErr   atomic.Pointer[error]                       // why the last reload failed, or nil
-	acmeErr   atomic.Pointer[error]                       // why the last ACME request failed, or nil
+	fileInfos [3]os.FileInfo                  // at the last load, nil if missing; owned by watch
+	current   atomic.Pointer[tls.Certificate] // from certFile and keyFile
+	acme      *acmeManager                    // replaces those; may be nil
+	clientCAs atomic.Pointer[x509.CertPool]   // nil without clientCAFile
+	fileErr   atomic.Pointer[error]           // why the last reload failed, or nil
 }
 
 type certStatus struct {
@@ -50,7 +48,7 @@ func newCertStore(o *Options, log *zap.Logger) (*certStore, error) {
 	p := &certStore{clientCAFile: o.ClientCA, log: log}
 	p.fileInfos = p.stat()
 	var err error
-	if p.acme, err = newACMEConfig(o); err != nil {
+	if p.acme, err = newACMEManager(o, log); err != nil {
 		return nil, err
 	}
 	return p, p.loadClientCAs()
@@ -79,7 +77,8 @@ func (s *certStore) register(reg prometheus.Registerer) {
 	reg.MustRegister(prometheus.NewGaugeFunc(
 		prometheus.GaugeOpts{
 			Name: "weir_front_certificate_expiry_timestamp_seconds",
-			Help: "Expiry time of the TLS certificate in use, in Unix time.",
+			Help: "Expiry time of the TLS certificate in use, in Unix time. With several -tls.acme names it is the " +
+				"earliest, and 0 while one has no certificate.",
 		},
 		func() float64 { return float64(s.notAfter().Unix()) }))
 }
@@ -132,7 +131,7 @@ func (s *certStore) watch(ctx context.Context) {
 	if s.acme != nil {
 		renewerDone := make(chan struct{})
 		defer func() { <-renewerDone }()
-		go func() { defer close(renewerDone); s.renewLoop(ctx) }()
+		go func() { defer close(renewerDone); s.acme.run(ctx) }()
 	}
 	for proxy.Sleep(ctx, certPollInterval) {
 		s.reloadIfChanged()
@@ -173,39 +172,55 @@ func isSameFile(a, b os.FileInfo) bool {
 // certificate implements [tls.Config.GetCertificate].
 func (s *certStore) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if s.acme != nil {
-		return s.acmeCertificate(hello)
+		return s.acme.certificate(hello)
 	}
 	return s.current.Load(), nil
 }
 
-// notAfter returns the certificate's expiry, or the Unix epoch if there is no certificate yet.
+// notAfter returns the expiry of the certificate that ends first.
 func (s *certStore) notAfter() time.Time {
-	if c := s.current.Load(); c != nil {
-		return c.Leaf.NotAfter
+	if s.acme != nil {
+		return s.acme.notAfter()
 	}
-	return time.Unix(0, 0)
+	return expiryOf(s.current.Load())
+}
+
+// expiryOf returns the expiry of c, or the Unix epoch if c is nil.
+func expiryOf(c *tls.Certificate) time.Time {
+	if c == nil {
+		return time.Unix(0, 0)
+	}
+	return c.Leaf.NotAfter
 }
 
 func (s *certStore) expiry() zap.Field { return zap.Time("not_after", s.notAfter()) }
 
+// ready returns a proxy.DegradedError at worst, because the other listeners and names still work.
 func (s *certStore) ready() error {
-	if s.current.Load() == nil {
-		return proxy.DegradedError(strings.TrimSuffix("no ACME certificate has been issued yet: "+
-			s.errorText(), ": "))
+	var state string
+	switch end := s.notAfter(); {
+	case end.Unix() == 0:
+		state = "no ACME certificate has been issued yet"
+	case time.Now().After(end):
+		state = "the certificate expired at " + end.UTC().Format(time.RFC3339)
+	case s.errorText() != "":
+		state = "still using the previous certificate"
+	default:
+		return nil
 	}
-	if end := s.notAfter(); time.Now().After(end) {
-		return proxy.DegradedError(fmt.Sprintf("the certificate expired at %s", end.UTC().Format(time.RFC3339)))
-	}
-	if problem := s.errorText(); problem != "" {
-		return proxy.DegradedError("still using the previous certificate: " + problem)
-	}
-	return nil
+	return proxy.DegradedError(strings.TrimSuffix(state+": "+s.errorText(), ": "))
 }
 
-// errorText describes the current ACME and file errors. It returns "" if there are none.
+// errorText describes the current file and ACME errors. It returns "" if there are none.
 func (s *certStore) errorText() string {
+	errs := []*error{s.fileErr.Load()}
+	if s.acme != nil {
+		for _, h := range s.acme.hosts {
+			errs = append(errs, h.err.Load())
+		}
+	}
 	var all []string
-	for _, err := range []*error{s.acmeErr.Load(), s.fileErr.Load()} {
+	for _, err := range errs {
 		if err != nil {
 			all = append(all, (*err).Error())
 		}
