@@ -35,6 +35,8 @@ const (
 	startInterval = 100 * time.Millisecond
 	// startTimeout is how long a new edge stays unready while it cannot get any copy.
 	startTimeout = 30 * time.Second
+	// maxSyncFailures is how many fetches in a row may fail before that is reported. Gossip drops a dead edge sooner.
+	maxSyncFailures = 30
 	// contactTimeout is how long an edge without seeds waits to be contacted. The others try that every second.
 	contactTimeout = 2500 * time.Millisecond
 )
@@ -76,8 +78,9 @@ type Config struct {
 type Map struct {
 	cfg       Config
 	table     atomic.Pointer[table]
-	isStarted atomic.Bool       // the first copy is complete
-	merged    map[string]string // by edge, the digest at which its copy was last merged; used only by Run
+	isStarted atomic.Bool           // the first copy is complete
+	merged    map[string]string     // by edge, the digest at which its copy was last merged; used only by Run
+	syncErr   atomic.Pointer[error] // why this copy stays behind that of another edge, or nil
 
 	mu        sync.Mutex // serializes changes, including Save and Apply; readers never wait for it
 	isStopped bool
@@ -222,13 +225,28 @@ func (m *Map) serveWrite(w http.ResponseWriter, r *http.Request) {
 func (m *Map) Run(ctx context.Context) error {
 	defer m.handOver()
 	m.fetchFirstCopy(ctx)
-	for proxy.Sleep(ctx, syncInterval) {
+	for failures := 0; proxy.Sleep(ctx, syncInterval); {
 		m.refreshSaved()
-		// Digests also differ while gossip is under way, so one edge at a time is enough. Map order spreads the choice.
-		for edge, digest := range m.differingEdges() {
-			m.fetch(ctx, edge, digest) //nolint:errcheck // it is tried again
-			break
+		err := m.fetchDiffering(ctx)
+		if err == nil {
+			failures = 0
+			m.syncErr.Store(nil)
+			continue
 		}
+		if failures++; failures >= maxSyncFailures && m.syncErr.Swap(&err) == nil {
+			m.cfg.Log.Warn(syncFailure, zap.Error(err))
+		}
+	}
+	return nil
+}
+
+const syncFailure = "cannot copy changes of the cluster's sources and bans"
+
+// fetchDiffering merges the copy of one edge that differs, if any. Digests also differ while gossip is under way, so
+// one edge at a time is enough. Map order spreads the choice.
+func (m *Map) fetchDiffering(ctx context.Context) error {
+	for edge, digest := range m.differingEdges() {
+		return m.fetch(ctx, edge, digest)
 	}
 	return nil
 }
@@ -323,6 +341,9 @@ func (m *Map) fetch(ctx context.Context, edge, digest string) (err error) {
 func (m *Map) Ready() error {
 	if !m.isStarted.Load() {
 		return errors.New("the cluster's sources and bans have not been copied yet")
+	}
+	if err := m.syncErr.Load(); err != nil {
+		return proxy.DegradedError(fmt.Sprintf("%s: %v", syncFailure, *err))
 	}
 	return nil
 }

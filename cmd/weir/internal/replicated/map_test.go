@@ -19,6 +19,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/cluster"
 	"weir/proxy/proxytest"
 )
@@ -286,6 +287,25 @@ func TestStoppingEdgeHandsOverItsCopy(t *testing.T) {
 		synctest.Wait()
 		if err := last.Set("late", "v", time.Time{}); !empty.Has("k") || !errors.Is(err, ErrStopped) {
 			t.Errorf("the other edge has %v, and a late write gets %v", empty.Entries(), err)
+		}
+	})
+}
+
+func TestMissedChangeIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{edges: map[string]*testEdge{}}
+		a, b := n.start(t, "a"), n.start(t, "b")
+		advance(syncInterval)
+		n.locked(func() { n.isCut = true })
+		proxytest.Must(t, a.Set("ban", "1", time.Time{}))
+		advance(time.Minute)
+		reason, _ := errors.AsType[proxy.DegradedError](b.Ready())
+		if !strings.Contains(string(reason), "edge a: unreachable") {
+			t.Errorf("without the change: %v", b.Ready())
+		}
+		n.locked(func() { n.isCut = false })
+		if advance(3 * syncInterval); b.Ready() != nil {
+			t.Errorf("with the change: %v", b.Ready())
 		}
 	})
 }
