@@ -258,7 +258,7 @@ func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err erro
 			return nil, false, &proxy.Refusal{Reason: proxy.PeerChain}
 		}
 		return old, false, nil
-	case !old.isOpening() && old.err != nil: // the error is about to be cached
+	case !old.isOpening() && isCached(old.err): // or is about to be
 		return nil, false, old.err
 	}
 	if err := r.negative.get(req.StreamKey); err != nil && !isPublished && upstream == nil {
@@ -347,11 +347,15 @@ func (r *Registry) remove(f *Feed, openErr error) bool {
 	if r.feeds[f.Path] = slices.Delete(r.feeds[f.Path], i, i+1); len(r.feeds[f.Path]) == 0 {
 		delete(r.feeds, f.Path)
 	}
-	if openErr != nil && !errors.Is(openErr, errListFull) {
+	if isCached(openErr) {
 		r.negative.add(f.StreamKey, openErr)
 	}
 	return true
 }
+
+// isCached reports whether err is the error of a feed that is returned to later requests too. A place in a channel list
+// may become free at any moment.
+func isCached(err error) bool { return err != nil && !errors.Is(err, errListFull) }
 
 // logFailure logs why a feed could not be opened. Unknown paths and repeated reasons are logged at debug level, since
 // clients invent paths, and retry a camera that is off. So are configured sources, whose state the tracker logs.
