@@ -38,10 +38,18 @@ func newNegativeCache() (c negativeCache) {
 
 // get returns the cached error of k, or nil.
 func (c *negativeCache) get(k StreamKey) error {
-	for _, k := range []StreamKey{k, {Path: k.Path}} { // ErrVOD applies to every query of a path
-		if e, ok := c.errors.Get(k); ok && time.Now().Before(e.expires) {
-			return e.err
-		}
+	if err := c.lookup(k); err != nil {
+		return err
+	}
+	if err := c.lookup(StreamKey{Path: k.Path}); errors.Is(err, ErrVOD) { // only that applies to every query of a path
+		return err
+	}
+	return nil
+}
+
+func (c *negativeCache) lookup(k StreamKey) error {
+	if e, ok := c.errors.Get(k); ok && time.Now().Before(e.expires) {
+		return e.err
 	}
 	return nil
 }
