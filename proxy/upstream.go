@@ -12,6 +12,7 @@ import (
 
 	"weir/proxy/login"
 	"weir/proxy/moment"
+	"weir/proxy/search"
 )
 
 // An Upstream connects to the next server toward the origin. It is safe for concurrent use.
@@ -75,6 +76,8 @@ type Link struct {
 	// Logins, if not nil, holds the rejected logins that the Upstream knows of, for a pull to share. Like
 	// package login, it is internal to Weir.
 	Logins *login.Backoff
+	// Search, if not nil, finds another origin if this one does not serve the stream. It is internal to Weir, too.
+	Search *search.Search
 }
 
 // ObserveMedia records that media arrived on the link at the given time. The link's user calls it at least once a

@@ -1,7 +1,6 @@
 package splitter
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -79,7 +78,9 @@ type Options struct {
 	// in band.
 	Strict bool
 	// Ignore lists the query parameters that do not distinguish streams, separated by commas.
-	Ignore string // default: the value of -cache.ignore-query, or its default if that is empty
+	Ignore string // default: the value of -cache.ignore-query
+	// lacksRelay reports that no later mode relays RTSP sessions.
+	lacksRelay bool
 	// Index is on or off. If it is on, "/" lists the streams that the viewer may watch.
 	Index string // default on
 	// Posters lists the images that live players show while there is no video, as PATH=FILE, separated by spaces.
@@ -133,7 +134,10 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 			o.Strict = f.Value.String() == "true"
 		}
 		if f := fs.Lookup("cache.ignore-query"); f != nil {
-			o.Ignore = strings.Join(proxy.ParseQueryFilter(cmp.Or(f.Value.String(), f.DefValue), f.DefValue), ",")
+			o.Ignore = strings.Join(proxy.ParseQueryFilter(f.Value.String(), f.DefValue), ",")
+		}
+		if f := fs.Lookup("mode"); f != nil {
+			o.lacksRelay = !strings.Contains(f.Value.String(), "passthrough")
 		}
 		tcp.SetBatchThreshold(int(min(*batchFrom, math.MaxInt32)))
 		return newSplitter(*o, &protocols, env)

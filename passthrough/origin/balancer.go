@@ -7,6 +7,9 @@
 // Unusable origins are still tried as a last resort. -origin.timeout limits each dial; the caller's context limits the
 // response.
 //
+// Origins may differ. When one lacks a stream or is full, package search asks the others (search.go, http_search.go),
+// and its index tells later requests where to go.
+//
 // An agent on the origin's host can report its state and load (agent_state.go), for both configured and discovered
 // origins (discover.go).
 //
@@ -37,6 +40,7 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/proxy"
 	"weir/proxy/login"
+	"weir/proxy/search"
 	"weir/proxy/stream"
 )
 
@@ -91,7 +95,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 		changed: make(chan struct{}, 1), catalog: catalog.New(groups),
 	}
 	b.table = &originTable{
-		opts: b.opts, catalog: b.catalog, changes: map[*catalog.Entry]bool{},
+		opts: b.opts, catalog: b.catalog, index: search.NewIndex(), changes: map[*catalog.Entry]bool{},
 		origins: map[*catalog.Entry][]*origin{}, lookups: map[*catalog.Entry]chan struct{}{},
 	}
 	b.states = stream.NewStateTracker(log.Named("source"), b.table.redactSourceError)

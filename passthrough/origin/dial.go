@@ -32,6 +32,10 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 		return nil, err
 	}
 	q := selectionCriteria{path: w.Path, origin: w.Origin, avoid: w.Avoid, rtspOnly: !w.AnySource}
+	s := b.table.searchFor(q)
+	if s != nil {
+		q.location = s.Location
+	}
 	all, err := b.dialer.candidates(q)
 	if err != nil {
 		b.hintAtGroups(w.Path, err)
@@ -39,6 +43,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	}
 	link, errs := b.dialer.dialAny(ctx, all, w.Path)
 	if link == nil && len(errs) > 0 && ctx.Err() == nil && w.Origin == "" {
+		q := q
 		q.avoid = slices.Clone(q.avoid)
 		for _, o := range all {
 			q.avoid = append(q.avoid, o.name)
@@ -51,6 +56,9 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	}
 	if link == nil {
 		return nil, dialRefusal(ctx, errs)
+	}
+	if s != nil {
+		s.Pool, link.Search = &searchPool{b.recorder, q, all}, s
 	}
 	if o := link.Conn.(*originConn).o; o.HasCredentials() && !w.AnySource {
 		trackLogin(link, o.sessionLogin(w.Path))
@@ -190,6 +198,7 @@ type originConn struct {
 	reader       io.Reader
 	o            *origin
 	release      func()
+	opened       time.Time
 	lastMedia    moment.Time // set by the user of the link
 }
 
@@ -210,8 +219,8 @@ func (c *originConn) Close() error {
 }
 
 func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, path string) *proxy.Link {
-	c := &originConn{TCPConn: conn, o: o, release: release}
-	fail := func(err error) { d.recorder.recordFailure(o, err) }
+	c := &originConn{TCPConn: conn, o: o, release: release, opened: time.Now()}
+	fail := func(err error) { d.recorder.recordSessionFailure(o, c, err) }
 	if conn != nil {
 		c.reader = tcp.Of(conn)
 	} else if !o.IsDialed() { // the source pushes datagrams to the edge, so its sessions stand in for dials

@@ -66,6 +66,35 @@ func (r *healthRecorder) recordFailure(o *origin, err error) {
 	o.requestProbe()
 }
 
+// minDelivery is how long a session must have delivered media to show that its origin works, and maxMediaAge how
+// recently another one must have.
+const minDelivery, maxMediaAge = time.Second, 2 * time.Second
+
+// recordSessionFailure is recordFailure for an RTSP session, whose connection c may be nil. A session also ends or
+// stalls when its encoder stops. If it has played, or others at the same origin still do, the failure therefore only
+// triggers a probe. A broken origin fails that probe, or the next sessions.
+func (r *healthRecorder) recordSessionFailure(o *origin, c *originConn, err error) {
+	hasPlayed := c != nil && c.lastMedia.Load().Sub(c.opened) >= minDelivery
+	if err != nil && o.Source == "" && (hasPlayed || o.deliversBeside(c)) {
+		o.requestProbe()
+		return
+	}
+	r.recordFailure(o, err)
+}
+
+// deliversBeside reports whether media arrives on a connection to o other than c.
+func (o *origin) deliversBeside(c *originConn) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for other := range o.links {
+		last := other.lastMedia.Load()
+		if other != c && time.Since(last) < maxMediaAge && last.Sub(other.opened) >= minDelivery {
+			return true
+		}
+	}
+	return false
+}
+
 // recordSuccess records that the origin served a request.
 func (r *healthRecorder) recordSuccess(o *origin) {
 	r.updateState(o, nil, func(time.Time) { o.health.Succeeded() })

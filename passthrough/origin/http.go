@@ -14,21 +14,26 @@ import (
 	"weir/proxy"
 	"weir/proxy/forward"
 	"weir/proxy/login"
+	"weir/proxy/search"
 )
 
 // RoundTrip implements [proxy.Upstream]. It tries the candidates in order until one responds.
 //
 // After a failed dial, any request is retried if its body can still be sent. After other errors, only idempotent
-// requests are (RFC 9110 §9.2.2). GET and HEAD are also retried after 500, 502, 503 and 504; the last such response is
-// returned if no origin does better.
+// requests are (RFC 9110 §9.2.2). If an origin responds, but lacks the resource, is full or is broken, reads and the
+// signaling of WHEP and WHIP start a search (http_search.go).
 //
-// With several origins, RoundTrip also retries missing segments and keeps live playlists from moving backward (package
+// With several origins, RoundTrip also keeps sessions at their origin and live playlists from moving backward (package
 // consistency), fetches all ranges of a file from one origin and resumes interrupted bodies (package download), and
 // hedges slow requests (http_hedge.go).
 //
 // The response headers must arrive within the timeout that package forward stores in the request's context. After that,
 // GET and HEAD move to the next origin, and other methods fail with OriginSlow. Only the context limits the total time.
 func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
+	req, err := withRepeatableBody(req)
+	if err != nil {
+		return nil, err
+	}
 	body := httpclient.NewRetryableBody(req.Body)
 	res, err := b.router.tryOrigins(req, body)
 	body.Release(err == nil)
@@ -60,43 +65,66 @@ func (hr *httpRouter) tryOrigins(req *http.Request, body *httpclient.RetryableBo
 		router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now(),
 	}
 	mirrors := hr.table.mirrorPool(q)
-	canDuplicate := isGetOrHead(req) && body.IsEmpty()
-	if mirrors != nil && canDuplicate && hr.opts.Failover.Has("http") {
-		rr.pool = mirrors
-		rr.pool.budget.credit(retryRatio)
-	}
-	if rr.pool != nil && q.stickyKey != "" {
-		rr.stream = hr.streams.NewRequest(req, rr.pool.path, q.stickyKey)
-		q.prefer = rr.stream.PinnedOrigin()
-	}
-	rr.mirrored = mirrors != nil && req.Method == http.MethodGet
-	if rr.mirrored && q.prefer == "" {
-		q.prefer = hr.downloads.MirrorOf(req)
+	if mirrors != nil {
+		rr.useMirrors(mirrors, &q)
 	}
 	origins, err := hr.table.candidates(q)
 	if err != nil {
 		return nil, err
 	}
 	for left := origins; len(left) > 0; {
-		o, res, err := rr.sendHedged(left[0], left[1:])
+		var a httpAttempt
+		a.o, a.res, a.err = rr.sendHedged(left[0], left[1:])
+		isSearched := rr.needsSearch(a)
+		if isSearched {
+			a = rr.runSearch(a, &searchPool{hr.recorder, q, origins})
+		}
 		left = rr.untried(left[1:])
 		last := len(left) == 0 || req.Context().Err() != nil || rr.isExpired()
 		switch {
-		case err == nil && !last && rr.seeksOtherVersion(res):
-			rr.keepFallback(res)
-		case err == nil && !last && shouldRetry(req, res) && (body.IsEmpty() || req.GetBody != nil):
-			rr.log.failed = append(rr.log.failed, o)
-			rr.keepFallback(res)
-		case err == nil && rr.discardIfWorse(res):
+		case a.err != nil && (last || isSearched || !rr.canRetry(a.err)):
 			return rr.giveUp()
-		case err == nil:
-			o, res = rr.improve(o, res, origins)
+		case a.err != nil:
+		case !last && rr.seeksOtherVersion(a.res):
+			rr.keepFallback(a.res)
+		case !last && rr.fallback != nil && shouldRetry(req, a.res):
+			rr.log.addResponse(a.o, a.res)
+			rr.keepFallback(a.res)
+		case rr.discardIfWorse(a.res):
+			return rr.giveUp()
+		default:
+			o, res := rr.improve(a.o, a.res, origins)
+			if mirrors != nil {
+				rr.remember(o, res, mirrors)
+			}
 			return rr.finish(o, res, q), nil
-		case last || !rr.canRetry(err):
-			return rr.giveUp()
 		}
 	}
 	return rr.giveUp()
+}
+
+// useMirrors prepares the request for a pool of several origins, and adds to q what is known about them.
+func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria) {
+	hr, req := rr.router, rr.req
+	if isGetOrHead(req) && rr.body.IsEmpty() && hr.opts.Failover.Has("http") {
+		rr.pool = mirrors
+		rr.pool.budget.credit(retryRatio)
+	}
+	if rr.pool != nil && q.stickyKey != "" {
+		rr.stream = hr.streams.NewRequest(req, mirrors.id, q.stickyKey)
+	}
+	if resource, ok := hr.resourceOf(req, rr.body); ok {
+		rr.search = hr.table.newSearch(mirrors, resource)
+		q.location = rr.search.Location
+	}
+	rr.mirrored = req.Method == http.MethodGet
+	q.prefer, rr.session = hr.streams.SessionOrigin(req, mirrors.id)
+	if rr.mirrored && q.prefer == "" {
+		q.prefer = hr.downloads.MirrorOf(req)
+	}
+	if q.location.HasLeft(q.prefer, time.Now()) {
+		q.prefer, rr.session = "", search.NoSession
+	}
 }
 
 // makeResumable makes the body of res, the response of o, continue on another origin for q after a failure, if that is

@@ -137,7 +137,7 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 				time.Since(h.start) >= max(h.blameAfter, httpclient.HedgeFactor*time.Since(began))
 		}
 	}
-	if h.fallback.res == nil {
+	if h.fallback.res == nil || h.parent.outwaits(h.fallback.res) {
 		return false, false
 	}
 	return h.commit(h.awaitBetter()), false
@@ -196,7 +196,7 @@ func (h *hedgedRequest) send(o *origin, w httpclient.HeaderTimeout) *http.Respon
 	case err != nil:
 		h.log.errs = append(h.log.errs, err)
 	case shouldRetry(out, res):
-		h.log.failed = append(h.log.failed, o)
+		h.log.addResponse(o, res)
 		res.Body.Close() //nolint:errcheck // the response is discarded
 	case res.StatusCode < http.StatusBadRequest && !download.IsOtherVersion(out, res):
 		return res

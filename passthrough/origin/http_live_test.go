@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/passthrough/internal/consistency"
 	"weir/proxy/playlist"
 )
 
@@ -173,10 +172,4 @@ func sequence(t testing.TB, b *Balancer, url string) uint64 {
 func ageProgress(b *Balancer, d time.Duration) {
 	now := b.router.streams.Now
 	b.router.streams.Now = func() time.Time { return now().Add(d) }
-}
-
-// markDirKnown makes b assume that a request in dir has succeeded.
-func markDirKnown(t *testing.T, b *Balancer, dir string) {
-	r := b.router.streams.NewRequest(newRequest(t, http.MethodGet, dir+"/x.ts", nil), "/", dir)
-	r.Improve(t.Context(), consistency.Response{Response: &http.Response{StatusCode: http.StatusOK}}, nil)
 }

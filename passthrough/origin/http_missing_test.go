@@ -5,8 +5,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"weir/proxy/search"
 )
 
 // statusOrigin returns an origin that responds to paths under /live/ with code, or not at all if code is 0.
@@ -33,9 +37,6 @@ func TestMissingIsLookedForElsewhere(t *testing.T) {
 		}
 		b := newLiveBalancer(t, origins...)
 		dir := dirPreferring(t, b, 0)
-		if len(codes) > 1 {
-			markDirKnown(t, b, dir)
-		}
 		code, body := fetchText(t, b, method, dir+"/"+name)
 		if code != want || method != "HEAD" && body != fmt.Sprint(want) {
 			t.Errorf("%s %s %v: %d %q, want %d", method, name, codes, code, body, want)
@@ -68,78 +69,75 @@ func TestMissingIsLookedForElsewhere(t *testing.T) {
 	f("GET", "seg1.ts", 404, []int64{1}, 404)
 }
 
-// A missing file is retried on at most one other origin, and a failure there does not replace the 404.
+// A missing file is requested once from each origin, and a failure there does not replace the 404.
 func TestMissingAtManyOrigins(t *testing.T) {
 	one, two, three := statusOrigin(t, 404), statusOrigin(t, 404), statusOrigin(t, 404)
 	b := newLiveBalancer(t, one, two, three)
-	markDirKnown(t, b, "/live")
 	if code, _ := fetchText(t, b, "GET", "/live/seg1.ts"); code != 404 {
 		t.Errorf("code = %d", code)
 	}
-	if n := one.asked.Load() + two.asked.Load() + three.asked.Load(); n != 2 {
-		t.Errorf("%d origins were tried, want 2", n)
+	if n := one.asked.Load() + two.asked.Load() + three.asked.Load(); n != 3 {
+		t.Errorf("%d origins were tried, want 3", n)
 	}
 	one, two = statusOrigin(t, 404), statusOrigin(t, 0)
 	b = newLiveBalancer(t, one, two)
 	dir := dirPreferring(t, b, 0)
-	markDirKnown(t, b, dir)
 	if code, body := fetchText(t, b, "GET", dir+"/seg1.ts"); code != 404 || body != "404" {
 		t.Errorf("%d %q, want 404", code, body)
 	}
 }
 
-// The retry budget keeps requests for nonexistent files from doubling the load.
+// The search budget keeps requests for nonexistent files from doubling the load.
 func TestMissingRetriesAreBudgeted(t *testing.T) {
 	const storm = 300
-	f := func(dir string, atLeast, atMost int64) {
+	f := func(dir string) {
 		t.Helper()
-		one, two := newLiveOrigin(t, 1), newLiveOrigin(t, 1)
-		b := newLiveBalancer(t, one, two)
-		if code, _ := fetchText(t, b, "GET", "/live/seg1.ts"); code != 200 {
-			t.Fatalf("code = %d", code)
-		}
-		began := time.Now()
-		one.asked.Store(0)
-		two.asked.Store(0)
-		for i := range storm {
-			if code, _ := fetchText(t, b, "GET",
-				fmt.Sprintf("%s/invented%d.ts", strings.ReplaceAll(dir, "N", fmt.Sprint(i)), i)); code != 404 {
-				t.Fatalf("code = %d", code)
+		synctest.Test(t, func(t *testing.T) {
+			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+			defer closeIdle(b)
+			var asked atomic.Int64
+			servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {
+				asked.Add(1)
+				if r.URL.Path == "/live/index.m3u8" || strings.HasSuffix(r.URL.Path, "/seg7.ts") && addr == "b:80" {
+					return livePlaylist(1, 6), 0
+				}
+				return "404 Not Found", 0
+			})
+			fetchText(t, b, "GET", "/live/index.m3u8")
+			asked.Store(0)
+			for i := range storm {
+				name := fmt.Sprintf("%s/invented%d.ts", strings.ReplaceAll(dir, "N", fmt.Sprint(i)), i)
+				if code, _ := fetchText(t, b, "GET", name); code != 404 {
+					t.Fatalf("code = %d", code)
+				}
 			}
-		}
-		if atMost > 0 {
-			atMost += int64(retryRate * (time.Since(began).Seconds() + 1))
-		}
-		extra := one.asked.Load() + two.asked.Load() - storm
-		if extra < atLeast || extra > atMost {
-			t.Errorf("%s: %d requests more than %d, want %d to %d", dir, extra, storm, atLeast, atMost)
-		}
-		if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 {
-			t.Errorf("%v failed", failed)
-		}
-		// Once the budget has refilled, an existing file is found again.
-		b.table.pools[0].budget.credit(1)
-		two.first.Store(700)
-		if code, _ := fetchText(t, b, "GET", "/live/seg701.ts"); code != 200 {
-			t.Errorf("a segment that one origin has: %d", code)
-		}
+			if extra := asked.Load() - storm; extra < 1 || extra > search.Burst {
+				t.Errorf("%s: %d requests more than %d, want 1 to %d", dir, extra, storm, search.Burst)
+			}
+			if failed := failureCounts(b); failed[0] != 0 || failed[1] != 0 {
+				t.Errorf("%v failed", failed)
+			}
+			time.Sleep(time.Second / search.Rate) // the budget has a token again
+			if code, _ := fetchText(t, b, "GET", dirPreferring(t, b, 0)+"/seg7.ts"); code != 200 {
+				t.Errorf("a segment that one origin has: %d", code)
+			}
+		})
 	}
-	f("/live", storm*retryRatio, storm*retryRatio+retryBurst)
-	f("/no/N/such", 0, 0)
+	f("/live")
+	f("/no/N/such")
 }
 
-// Successful retries are refunded, so viewers see no 404 even if one origin has lost all of its files.
+// Viewers see no 404 even if one origin has lost all of its files, and it is asked only once.
 func TestMissingIsFoundHoweverOften(t *testing.T) {
 	one, two := newLiveOrigin(t, 1), newLiveOrigin(t, 1000)
 	b := newLiveBalancer(t, one, two)
 	dir := dirPreferring(t, b, 0)
-	markDirKnown(t, b, dir)
 	for i := range 100 {
 		if code, _ := fetchText(t, b, "GET", dir+"/seg1001.ts"); code != 200 {
 			t.Fatalf("request %d: %d", i, code)
 		}
 	}
-	if n := b.router.streams.Found.Load(); n != 100 {
-		t.Errorf("%d found, want 100", n)
+	if found, missed := b.router.streams.Found.Load(), one.asked.Load(); found != 1 || missed != 1 {
+		t.Errorf("%d found after %d requests to the origin that lacks them, want 1 and 1", found, missed)
 	}
 }

@@ -128,7 +128,6 @@ func TestLeadingOriginFreezes(t *testing.T) {
 				}
 				return "404 Not Found", 0
 			})
-			markDirKnown(t, b, dir)
 			latency(t, b, "GET", dir+"/index.m3u8")
 			isFrozen.Store(true)
 			if d := latency(t, b, "GET", dir+name); d != want {

@@ -12,6 +12,7 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/search"
 )
 
 // shouldRetry reports whether res is a server failure that another origin might not have. Statuses such as 501 concern
@@ -42,6 +43,9 @@ type retryableRequest struct {
 	pool   *pool                // origins that can serve the request; nil disables failover
 	stream *consistency.Request // nil unless responses of different origins are compared
 
+	search  *search.Search // nil unless other origins may be asked after a refusal
+	session search.Session
+
 	hardTimeout time.Duration // header timeout of each attempt; 0 disables it
 	start       time.Time
 
@@ -57,6 +61,13 @@ type originAttempts struct {
 	tried  []*origin
 	failed []*origin // responded with a server error
 	errs   []error
+}
+
+// addResponse records a response of o that is not served.
+func (a *originAttempts) addResponse(o *origin, res *http.Response) {
+	if search.OfHTTP(res).Verdict == search.Broken {
+		a.failed = append(a.failed, o)
+	}
 }
 
 func (a *originAttempts) add(more originAttempts) {
@@ -284,6 +295,9 @@ func (rr *retryableRequest) improve(o *origin, res *http.Response, candidates []
 	if rr.stream == nil {
 		return o, res
 	}
+	if !slices.Contains(candidates, o) { // a search has looked beyond the sample of a large pool
+		candidates = append(slices.Clip(candidates), o)
+	}
 	origins := &streamOrigins{rr, candidates, originResponse{o, res}}
 	best := rr.stream.Improve(rr.req.Context(), consistency.Response{Response: res, Origin: o.name}, origins)
 	return origins.named(best.Origin), best.Response
@@ -301,7 +315,8 @@ func (s *streamOrigins) named(name string) *origin {
 }
 
 func (s *streamOrigins) Spend() bool { return s.rr.pool.budget.spend() }
-func (s *streamOrigins) Refund()     { s.rr.pool.budget.credit(1) }
+
+func (s *streamOrigins) Prefer(origin, outdated string) { s.rr.search.Prefer(origin, outdated) }
 
 func (s *streamOrigins) Untried() (names []string) {
 	for _, o := range s.rr.untried(s.rr.router.table.filterUsable(s.candidates)) {
@@ -310,26 +325,27 @@ func (s *streamOrigins) Untried() (names []string) {
 	return names
 }
 
-// Send waits only as long as the dial timeout, or longer for a blocking playlist reload, because the poor response that
-// is at hand can still be served. If its origin only lags, another one gets no more time than before a hedge.
 func (s *streamOrigins) Send(name string) (*http.Response, error) {
-	o, timeout := s.named(name), s.rr.router.opts.Timeout
-	switch {
-	case s.rr.stream.IsBlocking():
-		timeout = httpclient.MaxStallTimeout
-	case o != s.poor.o && s.isLagging():
-		timeout = o.headerLatency.StreamThreshold(timeout)
-	}
-	return s.rr.attempt(o, httpclient.HeaderTimeout{Soft: timeout})
+	o := s.named(name)
+	return s.rr.attempt(o, s.rr.timeoutBeside(s.poor, o))
 }
 
-// isLagging reports whether the poor response is an outdated playlist, or a 404 for a segment that is due.
-func (s *streamOrigins) isLagging() bool {
-	return responseRank(s.poor.res) == rankSuccess || s.rr.stream.IsExpectedAt(s.poor.o.name)
+// timeoutBeside returns how long to wait for o while a poor response is at hand, and can still be served. That is the
+// dial timeout, or longer for a blocking playlist reload. If the poor response is an outdated playlist, or lacks a
+// segment that is due, its origin only lags, and another one gets no more time than before a hedge.
+func (rr *retryableRequest) timeoutBeside(poor originResponse, o *origin) httpclient.HeaderTimeout {
+	timeout := rr.router.opts.Timeout
+	switch {
+	case rr.stream.IsBlocking():
+		timeout = httpclient.MaxStallTimeout
+	case o != poor.o && (responseRank(poor.res) == rankSuccess || rr.stream.IsExpectedAt(poor.o.name)):
+		timeout = o.headerLatency.StreamThreshold(timeout)
+	}
+	return httpclient.HeaderTimeout{Soft: timeout}
 }
 
 const (
-	// The retry budget limits duplicate requests: retries of missing files, and hedges. It gains retryRate tokens per
+	// The retry budget limits duplicate requests: hedges, and polls for a due segment or a file version. It gains retryRate tokens per
 	// second and retryRatio tokens per request, and holds at most retryBurst. A retry that finds the file gets its
 	// token back. With a smaller budget, viewers see 404s while one origin lags. With a larger one, requests for
 	// nonexistent files cost double, and overloaded origins get more load.

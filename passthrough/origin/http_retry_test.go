@@ -119,12 +119,13 @@ func TestHTTPServerErrors(t *testing.T) {
 		}
 		wantSessionsReleased(t, b)
 	}
-	f("GET", 200, []int{1, 0}, 503, 200)
+	f("GET", 200, []int{1, 0}, 500, 200)
+	f("GET", 200, []int{0, 0}, 503, 200) // it is full
 	f("HEAD", 200, []int{1, 1, 0}, 502, 504, 200)
-	f("GET", 404, []int{1, 0}, 500, 404)
-	f("GET", 404, []int{0, 0}, 404, 200)
+	f("GET", 404, []int{0, 0}, 500, 404)
+	f("GET", 200, []int{0, 0}, 404, 200)
 	f("GET", 501, []int{0, 0}, 501, 200)
-	f("GET", 502, []int{0, 0}, 503, 502) // no origin is blamed if all of them fail
+	f("GET", 503, []int{0, 0}, 503, 502) // no origin is blamed if all of them fail
 	f("GET", 503, []int{0}, 503)
 	f("POST", 503, []int{0, 0}, 503, 200)
 	f("PUT", 503, []int{0, 0}, 503, 200)

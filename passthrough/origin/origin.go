@@ -35,16 +35,17 @@ type originState struct {
 	wake   chan struct{} // requests an immediate probe; capacity 1
 	places *capacity.Client
 
-	health     health.Health
-	agent      reportedOriginState
-	login      sourceLoginResult
-	links      map[*originConn]*drainHandoverSchedule
-	isLeaving  bool      // it is an edge of another tier that drains or shuts down
-	since      time.Time // time of the last change of health state
-	logged     string    // health state that was last logged
-	sessions   int
-	reserved   int       // sessions that selected this origin but have not started
-	reservedAt time.Time // time of the last reservation
+	health       health.Health
+	agent        reportedOriginState
+	login        sourceLoginResult
+	links        map[*originConn]*drainHandoverSchedule
+	isLeaving    bool      // it is an edge of another tier that drains or shuts down
+	refusesUntil time.Time // it has answered that it is full, and is avoided until then
+	since        time.Time // time of the last change of health state
+	logged       string    // health state that was last logged
+	sessions     int
+	reserved     int       // sessions that selected this origin but have not started
+	reservedAt   time.Time // time of the last reservation
 
 	headerLatency, bodyLatency httpclient.Latency // HTTP time to headers, and pauses within bodies
 	// HTTP requests without a response; they do not count as working sessions
@@ -173,6 +174,16 @@ func (o *origin) isFull(now time.Time) bool {
 	}
 	return o.agent.capacity > 0 && all >= o.agent.capacity
 }
+
+// isAtLimit is isFull for a caller that does not hold o.mu.
+func (o *origin) isAtLimit() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.isFull(time.Now())
+}
+
+// isRefusing reports whether the origin has just answered that it is full. s.mu must be held.
+func (s *originState) isRefusing(now time.Time) bool { return now.Before(s.refusesUntil) }
 
 // isUsable reports whether the origin may receive new sessions. s.mu must be held.
 func (s *originState) isUsable() bool { return s.health.Usable() && !s.agent.rejectsSessions() }

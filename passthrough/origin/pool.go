@@ -10,11 +10,13 @@ import (
 	"weir/passthrough/health"
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
+	"weir/proxy/search"
 )
 
 // A pool is the set of origins for one protocol and path prefix, or the source for one path. Requests never fall back
 // to another pool. originTable.mu guards origins and rr.
 type pool struct {
+	id        string // protocol and path prefix; empty for a source
 	http      bool
 	path      string // path prefix, or the exact path of a source
 	source    bool
@@ -25,18 +27,26 @@ type pool struct {
 	sampler   randomOriginSampler
 	usedAt    time.Time // when a listed source was last dialed or had a session
 	budget    retryBudget
+	searches  search.Budgets
+}
+
+func newPool(isHTTP bool, prefix string) *pool {
+	p := &pool{http: isHTTP, path: prefix, rr: roundRobinState{}}
+	p.id = p.label()
+	return p
 }
 
 // A selectionCriteria holds the criteria for selecting an origin.
 type selectionCriteria struct {
-	http      bool     // false selects RTSP
-	path      string   // in canonical form
-	stickyKey string   // requests with equal keys go to the same origin; empty for none
-	origin    string   // name or host:port of the required origin; empty for any
-	avoid     []string // names to exclude; ignored if origin is set
-	prefer    string   // name of an origin to put first if it is usable
-	rtspOnly  bool     // skip the URLs of a source that cannot be relayed
-	dryRun    bool     // make no reservation, and do not advance the round robin
+	http      bool            // false selects RTSP
+	path      string          // in canonical form
+	stickyKey string          // requests with equal keys go to the same origin; empty for none
+	origin    string          // name or host:port of the required origin; empty for any
+	avoid     []string        // names to exclude; ignored if origin is set
+	prefer    string          // name of an origin to put first if it is usable
+	location  search.Location // which origins have the stream
+	rtspOnly  bool            // skip the URLs of a source that cannot be relayed
+	dryRun    bool            // make no reservation, and do not advance the round robin
 }
 
 // maxLastResort limits the down or ejected origins that one request tries.
@@ -67,10 +77,7 @@ func (t *originTable) candidates(q selectionCriteria) ([]*origin, error) {
 		return nil, &proxy.Refusal{Reason: proxy.Full, RetryAfter: retryAfter}
 	}
 	set.estimateLoads()
-	t.sortByRank(p, q, set)
-	if !slices.IsSortedFunc(set.usable, t.compareTier) {
-		slices.SortStableFunc(set.usable, t.compareTier)
-	}
+	t.sortByProspect(p, q, set, now)
 	set.promote(q.prefer)
 	all := make([]*origin, 0, len(set.usable)+maxLastResort)
 	for _, c := range set.usable {
@@ -88,18 +95,54 @@ func (t *originTable) candidates(q selectionCriteria) ([]*origin, error) {
 	return all, nil
 }
 
-// sortByRank orders the usable candidates, best first. Backups are balanced among themselves, or they would take turns
-// and shares from the other origins. t.mu must be held.
-func (t *originTable) sortByRank(p *pool, q selectionCriteria, set *candidateSet) {
-	cs := set.usable
+// sortByProspect orders the usable candidates, best first: those that have the stream before those that lack it, and
+// among each, those with room before those that have just refused a viewer. Each group is balanced by itself, or the
+// others would distort its shares. t.mu must be held.
+func (t *originTable) sortByProspect(p *pool, q selectionCriteria, set *candidateSet, now time.Time) {
+	for i := range set.usable {
+		c := &set.usable[i]
+		c.presence = q.location.At(c.name, now)
+		// The requests of a segmented stream come from its existing viewers, too.
+		isCurrent := q.stickyKey != "" && q.location.IsServedBy(c.name, now)
+		c.isAvoided = c.isRefusing(now) && !isCurrent
+	}
+	if !slices.IsSortedFunc(set.usable, compareProspect) {
+		slices.SortStableFunc(set.usable, compareProspect)
+	}
+	for rest := set.usable; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && compareProspect(rest[0], rest[n]) == 0 {
+			n++
+		}
+		t.sortByRank(p, q, rest[:n], set.sampled)
+		if !slices.IsSortedFunc(rest[:n], t.compareTier) {
+			slices.SortStableFunc(rest[:n], t.compareTier)
+		}
+		rest = rest[n:]
+	}
+}
+
+func compareProspect(x, y originCandidate) int {
+	switch {
+	case x.presence != y.presence || x.isAvoided == y.isAvoided:
+		return cmp.Compare(x.presence, y.presence)
+	case x.isAvoided:
+		return 1
+	}
+	return -1
+}
+
+// sortByRank orders candidates, best first. Backups are balanced among themselves, or they would take turns and shares
+// from the other origins. t.mu must be held.
+func (t *originTable) sortByRank(p *pool, q selectionCriteria, cs []originCandidate, isSample bool) {
 	if p.hasBackup {
 		slices.SortStableFunc(cs, func(x, y originCandidate) int { return cmp.Compare(x.Rank, y.Rank) })
 		if i := slices.IndexFunc(cs, func(c originCandidate) bool { return c.IsBackup() }); i > 0 {
-			t.sort(p, q, cs[i:], set.sampled)
+			t.sort(p, q, cs[i:], isSample)
 			cs = cs[:i]
 		}
 	}
-	t.sort(p, q, cs, set.sampled)
+	t.sort(p, q, cs, isSample)
 }
 
 // sort orders candidates by the balancing strategy, best first. t.mu must be held.
@@ -199,15 +242,18 @@ func (set *candidateSet) estimateLoads() {
 	}
 }
 
-// compareTier is a sort comparison that puts three kinds of origin last: deprioritized ones, edges that are leaving,
-// and discovered ones that have no health check result yet. Gossip from an origin's agent does not prove that media can
-// get through. Otherwise, backups follow the origins that are preferred to them. t.mu must be held.
+// isDemoted reports whether o is one of three kinds of origin that are used last: deprioritized ones, edges that are
+// leaving, and discovered ones that have no health check result yet. Gossip from an origin's agent does not prove that
+// media can get through. t.mu must be held.
+func (t *originTable) isDemoted(o *origin) bool {
+	return o.agent.isDeprioritized() || o.isLeaving || t.probing && o.Discovered && !o.health.Known
+}
+
+// compareTier is a sort comparison that puts demoted origins last. Otherwise, backups follow the origins that are
+// preferred to them. t.mu must be held.
 func (t *originTable) compareTier(x, y originCandidate) int {
-	last := func(c *originCandidate) bool {
-		return c.agent.isDeprioritized() || c.isLeaving || t.probing && c.Discovered && !c.health.Known
-	}
-	switch lx := last(&x); {
-	case lx == last(&y):
+	switch lx := t.isDemoted(x.origin); {
+	case lx == t.isDemoted(y.origin):
 		return cmp.Compare(x.Rank, y.Rank)
 	case lx:
 		return 1

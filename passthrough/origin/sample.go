@@ -58,7 +58,7 @@ func (t *originTable) collect(p *pool, q selectionCriteria, now time.Time) *cand
 // sample returns a few origins of p, or nil if the whole pool must be scanned.
 func (t *originTable) sample(p *pool, q selectionCriteria, now time.Time) (sampled []*origin) {
 	switch {
-	case p.sampler.cumWeights == nil || q.origin != "" || len(q.avoid) > minUsableSample:
+	case p.sampler.cumWeights == nil || q.origin != "" || len(q.avoid) > minUsableSample || q.location.IsPartial(now):
 		return nil
 	case q.stickyKey != "":
 		sampled = p.sampleByKey(q.stickyKey)

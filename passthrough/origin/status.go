@@ -28,6 +28,9 @@ type OriginStatus struct {
 	State    string   `json:"state"`            // idle (not tried yet), up, down or ejected
 	Reason   string   `json:"reason,omitempty"` // why the origin is down or ejected
 
+	Full    bool     `json:"full,omitempty"`    // it is at a limit, or has just refused a viewer for lack of room
+	Streams []string `json:"streams,omitempty"` // paths that an -origin serves now
+
 	Since   time.Time `json:"since,omitzero"`    // time of the last change of State; zero while idle
 	Trouble string    `json:"trouble,omitempty"` // why a reachable source refuses its stream; Worse is since when
 	Worse   time.Time `json:"trouble_since,omitzero"`
@@ -57,20 +60,31 @@ type OriginStatus struct {
 // Status implements [proxy.Part].
 func (b *Balancer) Status() any {
 	s := Status{Origins: []OriginStatus{}}
+	active := b.table.index.Active()
 	for _, o := range b.table.all() {
-		s.Origins = append(s.Origins, b.status(o))
+		s.Origins = append(s.Origins, b.statusWithStreams(o, active))
 	}
 	return s
 }
 
 // Servers returns the status of the origins that are not sources.
 func (b *Balancer) Servers() (all []OriginStatus) {
+	active := b.table.index.Active()
 	for _, o := range b.table.all() {
 		if o.Source == "" {
-			all = append(all, b.status(o))
+			all = append(all, b.statusWithStreams(o, active))
 		}
 	}
 	return all
+}
+
+// statusWithStreams adds the streams of an -origin to its status. active is the result of [search.Index.Active].
+func (b *Balancer) statusWithStreams(o *origin, active map[string][]string) OriginStatus {
+	s := b.status(o)
+	if o.Source == "" {
+		s.Streams = o.streamsAt(active[o.name])
+	}
+	return s
 }
 
 // SourceStatus returns the status of the origins of the source at path.
@@ -103,6 +117,7 @@ func (b *Balancer) status(o *origin) OriginStatus {
 		Probe: probe, Probes: o.probes, ProbeFailures: o.probeFails,
 		LastProbeAt: o.probedAt, LastProbe: o.probeDuration.Seconds(),
 	}
+	s.Full = o.Source == "" && (o.isFull(time.Now()) || o.isRefusing(time.Now()))
 	if !o.health.Usable() {
 		s.Reason = o.downReason
 	}

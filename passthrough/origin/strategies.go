@@ -5,6 +5,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+
+	"weir/proxy/search"
 )
 
 // strategies lists the valid values of -origin.balance.
@@ -25,6 +27,9 @@ type originCandidate struct {
 	load     int     // sessions of this edge, or the count reported by the agent
 	reported bool    // load comes from the agent
 	score    float64 // set by the strategy; lower is better
+
+	presence  search.Presence // of the requested stream
+	isAvoided bool            // it has just refused a viewer
 }
 
 // relativeLoad returns the load per unit of weight. Idle origins all score 0, because otherwise the heaviest origin

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/passthrough/internal/catalog"
+	"weir/proxy/search"
 )
 
 // An originTable maps paths to pools of origins. Each configuration entry belongs to the pools of its path prefixes and
@@ -13,6 +14,7 @@ import (
 type originTable struct {
 	catalog *catalog.Catalog
 	opts    *Options
+	index   *search.Index // which origins have which streams
 
 	mu      sync.Mutex
 	configs []*catalog.Entry // -origin entries in order, then sources, then discovered origins
@@ -83,7 +85,7 @@ func (t *originTable) add(s *catalog.Entry) {
 		i := slices.IndexFunc(t.pools, func(p *pool) bool { return p.http == s.IsHTTP() && p.path == path })
 		if i < 0 {
 			i = len(t.pools)
-			t.pools = append(t.pools, &pool{http: s.IsHTTP(), path: path, rr: roundRobinState{}})
+			t.pools = append(t.pools, newPool(s.IsHTTP(), path))
 		}
 		t.pools[i].configs = append(t.pools[i].configs, s)
 	}

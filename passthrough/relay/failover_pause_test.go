@@ -102,7 +102,8 @@ func TestMigrationDeadline(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		m := (&upstreamConn{relay: r, link: &proxy.Link{Origin: "x"}, log: proxytest.Env(t).Log}).newMigration()
+		uc := &upstreamConn{relay: r, viewer: &viewerConn{}, link: &proxy.Link{Origin: "x"}, log: proxytest.Env(t).Log}
+		m := uc.newMigration()
 		m.start, m.deadline = m.start.Add(-queueTimeout), m.start.Add(time.Second)
 		start := time.Now()
 		if err := m.find(t.Context(), t.Context()); err == nil || time.Since(start) != time.Second {

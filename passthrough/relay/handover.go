@@ -54,8 +54,8 @@ type withheldRTCPBye struct {
 	pkt []byte
 }
 
-// A withheld503Response is a 503 response that is withheld during a handover, so that the next origin can serve the
-// request.
+// A withheld503Response is a 503 response or other refusal that is withheld during a handover, so that the next origin
+// can serve the request.
 type withheld503Response struct {
 	tx  *originTransaction
 	res *wire.Response
@@ -222,17 +222,19 @@ func (m *sessionMigration) isCurrent() bool {
 	return true
 }
 
-// holdResponse withholds a 503 response to a keep-alive and starts a handover. It reports whether it did.
+// holdResponse withholds a 503 response to a keep-alive, or a full origin's refusal of the first PLAY, and starts a
+// handover. It reports whether it did.
 func (uc *upstreamConn) holdResponse(tx *originTransaction, res *wire.Response) bool {
 	isKeepalive := tx.req.Method == "OPTIONS" || tx.req.Method == "GET_PARAMETER" ||
 		tx.req.Method == "SET_PARAMETER" && len(tx.req.Body) == 0
-	if res.Code != 503 || tx.session == nil || !isKeepalive || !uc.canHandOver() {
+	isUnavailable := isKeepalive && res.Code == 503 || uc.isFullAtPlay(tx, res)
+	if !isUnavailable || tx.session == nil || !uc.canHandOver() {
 		return false
 	}
 	if tx.conn != nil {
 		uc.handover.responses = append(uc.handover.responses, withheld503Response{tx, res})
 	}
-	uc.requestHandover(fmt.Errorf("%w: status 503 for %s", errUnavailable, tx.req.Method))
+	uc.requestHandover(fmt.Errorf("%w: status %d for %s", errUnavailable, res.Code, tx.req.Method))
 	return true
 }
 

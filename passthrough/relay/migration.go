@@ -58,7 +58,7 @@ type triedOrigins struct {
 }
 
 func (uc *upstreamConn) newMigration() *sessionMigration {
-	return &sessionMigration{old: uc, start: time.Now(), tried: triedOrigins{avoid: []string{uc.link.Origin}}}
+	return &sessionMigration{old: uc, start: time.Now(), tried: triedOrigins{avoid: uc.withFullOrigins()}}
 }
 
 // migrate runs after the connection has closed. It moves the sessions to another origin, or ends them. m is a migration
@@ -278,6 +278,9 @@ func (m *sessionMigration) roundTrip(ctx context.Context, tx *originTransaction)
 		return nil, &migrationError{reasonRefused, err}
 	}
 	res, err := tx.wait(ctx)
+	if err == nil {
+		m.next.link.Search.Note(m.next.link.Origin, answerOf(tx.req, res, nil))
+	}
 	switch {
 	case err != nil && ctx.Err() != nil:
 		if ctx.Err() == context.DeadlineExceeded { // report the timeout, so that queued migrations avoid this origin
@@ -320,6 +323,12 @@ func (m *sessionMigration) describe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return m.adoptSDP(describe, original, res)
+}
+
+// adoptSDP checks that the SDP in res, the new origin's response to describe, is compatible with the viewer's original
+// one, and maps the viewer's control URLs to it.
+func (m *sessionMigration) adoptSDP(describe *wire.Request, original *advertisedTracks, res *wire.Response) error {
 	if !isSDP(res) {
 		return &migrationError{reasonSDPMismatch, errors.New("the response has no SDP")}
 	}

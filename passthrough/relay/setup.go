@@ -101,12 +101,12 @@ func (uc *upstreamConn) storeSDP(body []byte) {
 // finishSetup applies the origin's response to a SETUP. It adds the track, creating the session if this is the first
 // one, and returns the Transport header for the viewer.
 func (uc *upstreamConn) finishSetup(tx *originTransaction, res *wire.Response) (string, error) {
-	su := tx.setup
-	tx.setup = nil
 	if res.Code != 200 {
-		su.release()
+		tx.dropSetup()
 		return "", nil
 	}
+	su := tx.setup
+	tx.setup = nil
 	id, timeout, ok := parseSession(res.Header.Get("Session"))
 	agreed := parseInterleaved(res.Header.Get("Transport"), su.track.source.Load().channels)
 	if !ok && tx.session == nil || agreed == nil { // some origins send Session only in the first response

@@ -47,8 +47,8 @@ type transactionResult struct {
 }
 
 // forwardSessionless forwards a request on a connection that has no session yet, and waits for the response. If the
-// origin fails before responding, it tries the next one. It follows redirects itself, because many players cannot and
-// origin addresses must stay hidden.
+// origin fails before responding, it tries the next one, and if it responds without serving the stream, it searches the
+// others. It follows redirects itself, because many players cannot and origin addresses must stay hidden.
 func (c *viewerConn) forwardSessionless(ctx context.Context, tx *originTransaction) error {
 	want := proxy.DialRequest{Path: c.rc.Viewer.Path}
 	var target *url.URL        // set by a redirect
@@ -61,6 +61,10 @@ func (c *viewerConn) forwardSessionless(ctx context.Context, tx *originTransacti
 		res, err := uc.cachedDescribe(tx.req), error(nil)
 		if res == nil {
 			res, err = uc.roundTrip(ctx, tx)
+		}
+		if err == nil || proxy.Refused(err).Reason == proxy.OriginRefused {
+			res, err = c.searchOrigins(ctx, tx, res, err)
+			uc = tx.upstream
 		}
 		switch {
 		case err == nil && !isRedirect(res):
@@ -232,6 +236,7 @@ func (uc *upstreamConn) finishTransaction(tx *originTransaction, res *wire.Respo
 		uc.mu.Unlock()
 		uc.urls.setAliases(nil)
 	case tx.session != nil:
+		uc.viewer.fullOrigins.Store(nil)
 		tx.session.onResponse(uc, tx.req, res)
 	}
 	tx.conn.respond(tx, uc.rewriteResponse(tx, res, out))

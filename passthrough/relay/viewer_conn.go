@@ -48,6 +48,8 @@ type viewerConn struct {
 	writing       atomic.Int32 // number of writes in progress
 	lastBlocked   moment.Time  // end of the last write that blocked
 
+	fullOrigins atomic.Pointer[[]string] // those that have refused the pending PLAY; see isFullAtPlay
+
 	cancel context.CancelFunc // cancels the context of serve
 
 	// crashed is canceled after a panic on any goroutine of the connection. Code that holds a resource registers its

@@ -16,34 +16,6 @@ import (
 // duration divided by segmentRetryDivisor.
 const segmentRetryDivisor, segmentRetries = 4, 6
 
-// isNotFound reports whether res has status 404 or 410.
-func (res Response) isNotFound() bool {
-	return res.StatusCode == http.StatusNotFound || res.StatusCode == http.StatusGone
-}
-
-// retryMissing tries one other origin after a 404 or 410, because origins lag behind each other and a restarted one has
-// no old segments. It does so only if a request in the same or a sibling directory succeeded recently and the retry
-// budget allows it. If the retry fails too, it returns res. A missing file does not count against an origin's health.
-func (r *Request) retryMissing(res Response, origins Origins) Response {
-	t, others := r.tracker, origins.Untried()
-	if len(others) == 0 || !t.hasDir(r.pool, r.path, t.Now()) || !origins.Spend() {
-		return res
-	}
-	t.Sought.Add(1)
-	found, err := origins.Send(others[0])
-	if err != nil {
-		return res
-	}
-	if found.StatusCode >= http.StatusBadRequest {
-		found.Body.Close() //nolint:errcheck // the response is discarded
-		return res
-	}
-	t.Found.Add(1)
-	origins.Refund()
-	res.Body.Close() //nolint:errcheck // the response is discarded
-	return Response{found, others[0]}
-}
-
 // IsExpectedAt reports whether r is for a segment that the named origin should have soon, if it only lags. r may be
 // nil.
 func (r *Request) IsExpectedAt(origin string) bool {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -18,30 +19,62 @@ import (
 // day of 6 s segments takes about 1 MB.
 const maxScannedBytes = 1 << 20
 
-// A playlistBody is a response body that holds a fully read and parsed media playlist.
-type playlistBody struct {
+// A manifestBody is a response body that holds a fully read manifest.
+type manifestBody struct {
 	*bytes.Reader
-	info playlistInfo
 	text []byte
+	last string // URI of the last segment of a media playlist
+
+	isCompared bool // it is a media playlist that is compared with others
+	info       playlistInfo
+}
+
+func newPlaylistBody(info playlistInfo, text []byte, last string) *manifestBody {
+	return &manifestBody{Reader: bytes.NewReader(text), text: text, last: last, isCompared: true, info: info}
 }
 
 // Close implements [io.Closer].
-func (playlistBody) Close() error { return nil }
+func (*manifestBody) Close() error { return nil }
 
-// playlist returns the body of res if Scan has found it to be a playlist, or else nil.
-func (res Response) playlist() *playlistBody {
-	body, _ := res.Body.(*playlistBody)
-	return body
+// playlist returns the body of res if Scan has found it to be a playlist to compare, or else nil.
+func (res Response) playlist() *manifestBody {
+	if body, ok := res.Body.(*manifestBody); ok && body.isCompared {
+		return body
+	}
+	return nil
 }
 
-// canCompare reports whether the headers of res allow its playlist to be compared with others. Compressed bodies are
-// not decoded, and private responses differ between viewers.
-func canCompare(res *http.Response) bool {
-	h := res.Header
-	isPlain := slices.Contains([]string{"", "identity"}, strings.ToLower(h.Get("Content-Encoding")))
-	isPrivate := h.Get("Set-Cookie") != "" || strings.Contains(strings.ToLower(h.Get("Cache-Control")), "private")
-	isSmallFile := isWhole(res) && res.ContentLength <= maxScannedBytes
-	return isSmallFile && isPlain && !isPrivate
+// text returns the manifest in res, or nil unless Scan has read one.
+func (res Response) text() []byte {
+	if body, ok := res.Body.(*manifestBody); ok {
+		return body.text
+	}
+	return nil
+}
+
+// LastSegment returns the path of the last segment that res lists, or "" unless Scan has read a media playlist. base is
+// the playlist's URL.
+func (res Response) LastSegment(base *url.URL) string {
+	body, ok := res.Body.(*manifestBody)
+	if !ok || body.last == "" {
+		return ""
+	}
+	u, err := base.Parse(body.last)
+	if err != nil {
+		return ""
+	}
+	return u.Path
+}
+
+// canScan reports whether the headers of res allow it to be buffered and parsed. Compressed bodies are not decoded.
+func canScan(res *http.Response) bool {
+	isPlain := slices.Contains([]string{"", "identity"}, strings.ToLower(res.Header.Get("Content-Encoding")))
+	return isPlain && isWhole(res) && res.ContentLength <= maxScannedBytes
+}
+
+// isPrivate reports whether a response differs between viewers, and so must not be compared with others.
+func isPrivate(h http.Header) bool {
+	return h.Get("Set-Cookie") != "" || strings.Contains(strings.ToLower(h.Get("Cache-Control")), "private")
 }
 
 // isWhole reports whether res has a whole file. ffmpeg and VLC request playlists with "Range: bytes=0-".
@@ -88,15 +121,19 @@ func (p playlistInfo) canCatchUp(q playlistPosition) bool {
 	return q.next <= p.next || q.next-p.next <= uint64(p.maxLag()/max(p.target, time.Second))
 }
 
-// scanPlaylist parses a media playlist. ok is false for any other content, and for invalid sequence numbers.
-func scanPlaylist(text []byte) (s playlistInfo, ok bool) {
+// scanPlaylist parses a media playlist, and also returns the URI of its last segment. ok is false for any other
+// content, and for invalid sequence numbers.
+func scanPlaylist(text []byte) (s playlistInfo, last string, ok bool) {
 	h, err := playlist.ReadHLS(text)
 	if err != nil || h.Multivariant || h.Misnumbered { // a multivariant playlist has no position
-		return playlistInfo{}, false
+		return playlistInfo{}, "", false
+	}
+	if len(h.Segments) > 0 {
+		last = h.Segments[len(h.Segments)-1].URI
 	}
 	return playlistInfo{
 		playlistPosition{h.Sequence, h.Next(), h.Discontinuity}, min(h.Target, maxTargetDuration), h.Ended,
-	}, true
+	}, last, true
 }
 
 // blockingPrefix starts the names of the LL-HLS delivery directives, which request a future playlist or a delta update
@@ -112,24 +149,26 @@ var (
 		"hdnts", "hdnea", "hdntl", "policy", "key-pair-id"}
 )
 
-// readPlaylist replaces the body of res with a playlistBody if it is a media playlist of at most maxScannedBytes.
+// readManifest replaces the body of res with a manifestBody if it is a playlist or MPD of at most maxScannedBytes.
 // Otherwise the body's content is unchanged. If timeout is not zero, a read that blocks for that long fails.
-func readPlaylist(res *http.Response, timeout time.Duration) error {
+func readManifest(res *http.Response, compare bool, timeout time.Duration) error {
 	src, ok := res.Body.(*httpclient.Body)
 	if !ok {
 		return nil
 	}
 	head, err := src.Peek(playlist.HeadSize, timeout)
-	if err != nil || !playlist.IsHLS(head) {
+	isMPD := bytes.HasPrefix(head, []byte("<"))
+	if err != nil || !playlist.IsHLS(head) && !isMPD {
 		return err
 	}
 	text, err := src.Peek(maxScannedBytes+1, timeout)
 	if err != nil || len(text) > maxScannedBytes {
 		return err
 	}
-	if info, ok := scanPlaylist(text); ok {
-		src.Close() //nolint:errcheck // already read to the end
-		res.Body = &playlistBody{bytes.NewReader(text), info, text}
-	}
+	src.Close() //nolint:errcheck // already read to the end
+	info, last, isMedia := scanPlaylist(text)
+	body := newPlaylistBody(info, text, last)
+	body.isCompared = compare && isMedia
+	res.Body = body
 	return nil
 }

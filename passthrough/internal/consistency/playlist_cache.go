@@ -75,7 +75,7 @@ func (r *Request) serveCached(res Response) bool {
 		return false
 	}
 	res.Body.Close() //nolint:errcheck // already read to the end
-	res.Body, res.ContentLength = &playlistBody{bytes.NewReader(l.text), l.info, l.text}, int64(len(l.text))
+	res.Body, res.ContentLength = newPlaylistBody(l.info, l.text, res.playlist().last), int64(len(l.text))
 	res.StatusCode, res.Status = http.StatusOK, "200 OK" // a server may ignore Range (RFC 9110 §14.2)
 	for _, name := range []string{
 		"Content-Length", "Etag", "Last-Modified", "Content-Md5", "Digest", "Content-Digest", "Repr-Digest",

@@ -11,7 +11,7 @@ import (
 const maxPlaylistOrigins = 3
 
 // newestPlaylist keeps a live playlist from moving backward. If res is older than a playlist that was already served,
-// it tries that playlist's origin and then the others, and pins the stream to the best one. If all of them lag
+// it tries that playlist's origin and then the others, and routes the stream to the best one. If all of them lag
 // slightly, it serves the cached playlist until one catches up. If they lag further, the stream has probably restarted,
 // and it serves the best available, because players handle a jump better than an error.
 func (r *Request) newestPlaylist(res Response, origins Origins) Response {
@@ -22,8 +22,11 @@ func (r *Request) newestPlaylist(res Response, origins Origins) Response {
 	}
 	searches := t.Now().Sub(t.progressOf(r.playlistID).searchFailed) >= searchCooldown
 	if searches {
+		outdated := res.Origin
 		res = r.searchPlaylist(res, origins)
-		t.pins.Add(r.streamID, originAffinity{res.Origin, t.Now().Add(pinTTL)})
+		if res.Origin != outdated {
+			origins.Prefer(res.Origin, outdated)
+		}
 	}
 	switch {
 	case !r.isStale(res):

@@ -10,7 +10,7 @@ func TestScanPlaylist(t *testing.T) {
 	f := func(text string, want playlistInfo, ok bool) {
 		t.Helper()
 		text = strings.ReplaceAll(text, "|", "\n")
-		if got, gotOK := scanPlaylist([]byte(text)); gotOK != ok || ok && got != want {
+		if got, _, gotOK := scanPlaylist([]byte(text)); gotOK != ok || ok && got != want {
 			t.Errorf("scanPlaylist(%q) = %+v, %v, want %+v, %v", text, got, gotOK, want, ok)
 		}
 	}
@@ -72,14 +72,14 @@ func FuzzScanPlaylist(f *testing.F) {
 	f.Add([]byte("\ufeff#EXTM3U\r\n#EXT-X-TARGETDURATION:6\r\n#EXT-X-SKIP:SKIPPED-SEGMENTS=3\r\na\r\n#EXT-X-ENDLIST"))
 	f.Add([]byte("#EXTM3U\n#EXT-X-STREAM-INF:\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		s, ok := scanPlaylist(text)
+		s, _, ok := scanPlaylist(text)
 		if !ok {
 			return
 		}
 		if s.next < s.first || s.target < 0 || s.target > maxTargetDuration {
 			t.Errorf("%q is read as %+v", text, s)
 		}
-		more, ok := scanPlaylist(append(append([]byte{}, text...), "\n#EXTINF:2,\nmore.ts\n"...))
+		more, _, ok := scanPlaylist(append(append([]byte{}, text...), "\n#EXTINF:2,\nmore.ts\n"...))
 		if !ok || !s.isBefore(more.playlistPosition) || more.next != s.next+1 {
 			t.Errorf("%q is read as %+v, and with one more as %+v, %v", text, s, more, ok)
 		}
@@ -94,7 +94,7 @@ func BenchmarkScanPlaylist(b *testing.B) {
 			b.SetBytes(int64(len(text)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, ok := scanPlaylist(text); !ok {
+				if _, _, ok := scanPlaylist(text); !ok {
 					b.Fatal("not scanned")
 				}
 			}

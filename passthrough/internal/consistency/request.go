@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/search"
 )
 
 // A Request is a request for a playlist, segment or progressive stream that several origins can serve.
@@ -20,9 +21,10 @@ type Request struct {
 	playlistID    uint64           // key of the playlist's progress; 0 for other files
 	cacheID       uint64           // key in the playlist cache, which is per viewer if there are credentials
 	progress      playlistProgress // at the time of the request; the viewer cannot have seen more
-	blocking      bool             // blocking playlist reload
-	hasDirectives bool             // the query has LL-HLS delivery directives
-	compare       bool             // responses are parsed and compared
+	isManifest    bool
+	blocking      bool // blocking playlist reload
+	hasDirectives bool // the query has LL-HLS delivery directives
+	compare       bool // responses are parsed and compared
 }
 
 // Origins are the origins of a pool, as one request sees them.
@@ -33,8 +35,8 @@ type Origins interface {
 	Send(origin string) (*http.Response, error)
 	// Spend takes a token from the budget for duplicate requests, and reports whether there was one.
 	Spend() bool
-	// Refund returns a token.
-	Refund()
+	// Prefer routes the playlist and its segments to one origin, rather than to another whose version is outdated.
+	Prefer(origin, outdated string)
 }
 
 // A Response is a response, and the name of the origin that sent it.
@@ -47,11 +49,12 @@ type Response struct {
 // path, which must not be empty.
 func (t *Tracker) NewRequest(req *http.Request, pool, key string) *Request {
 	r := &Request{tracker: t, pool: pool, path: req.URL.Path, streamID: t.id(resourceKey{pool: pool, path: key})}
+	r.isManifest = req.Method == http.MethodGet && t.IsManifest(r.path)
 	if !t.isPlaylist(r.path) {
 		return r
 	}
 	query := req.URL.RawQuery
-	name := resourceKey{pool: pool, path: proxy.OriginalPath(req.URL), query: perViewerParams.Strip(query)}
+	name := resourceKey{pool: pool, path: proxy.OriginalPath(req.URL), query: SelectingQuery(req.URL)}
 	if t.cfg.ByHost {
 		name.host = req.Host
 	}
@@ -66,6 +69,9 @@ func (t *Tracker) NewRequest(req *http.Request, pool, key string) *Request {
 	return r
 }
 
+// SelectingQuery returns the parameters of u that may select a playlist.
+func SelectingQuery(u *url.URL) string { return perViewerParams.Strip(u.RawQuery) }
+
 // IsBlockingReload reports whether u requests a future version of a playlist.
 func IsBlockingReload(u *url.URL) bool { return strings.Contains(u.RawQuery, blockingPrefix+"msn=") }
 
@@ -74,14 +80,6 @@ func (r *Request) IsBlocking() bool { return r != nil && r.blocking }
 
 // TargetDuration returns the target duration of the requested playlist, or 0 if it is not known.
 func (r *Request) TargetDuration() time.Duration { return r.progress.target }
-
-// PinnedOrigin returns the name of the origin to which the stream is pinned, or "".
-func (r *Request) PinnedOrigin() string {
-	if pin, ok := r.tracker.pins.Get(r.streamID); ok && r.tracker.Now().Before(pin.until) {
-		return pin.origin
-	}
-	return ""
-}
 
 // DropSkipDirective makes u request a full playlist instead of a delta update if the viewer's copy came from another
 // origin than the named one, where the skipped segments may differ. r may be nil.
@@ -94,29 +92,23 @@ func (r *Request) DropSkipDirective(origin string, u *url.URL) {
 	}
 }
 
-// Scan buffers and parses res if it is a playlist that should be compared. If timeout is not zero, a read that blocks
-// for that long fails. After an error, the caller closes the body.
+// Scan buffers res if it is a manifest, and parses it if it is a media playlist. If timeout is not zero, a read that
+// blocks for that long fails. After an error, the caller closes the body.
 func (r *Request) Scan(res *http.Response, timeout time.Duration) error {
-	if !r.compare || !canCompare(res) {
+	if !r.isManifest || !canScan(res) {
 		return nil
 	}
-	return readPlaylist(res, timeout)
+	return readManifest(res, r.compare && !isPrivate(res.Header), timeout)
 }
 
-// Improve looks for a better response if res is a 404 or 410 for a stream's file, or an outdated live playlist. It
+// Improve looks for a better response if res lacks a segment that is due, or is an outdated live playlist. It
 // returns the best response, which may be res. ctx is that of the request.
 func (r *Request) Improve(ctx context.Context, res Response, origins Origins) Response {
-	if res.isNotFound() {
-		res = r.retryMissing(res, origins)
-	}
-	if res.isNotFound() {
+	if search.OfHTTP(res.Response).Verdict == search.Lacks {
 		res = r.retrySegment(ctx, res, origins)
 	}
 	if res.playlist() != nil {
 		res = r.newestPlaylist(res, origins)
-	}
-	if res.StatusCode < http.StatusBadRequest {
-		r.tracker.recordDir(r.pool, r.path, r.tracker.Now())
 	}
 	return res
 }

@@ -1,7 +1,6 @@
 package consistency
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -27,7 +26,8 @@ type fakeOrigins struct {
 }
 
 func (*fakeOrigins) Spend() bool { return true }
-func (*fakeOrigins) Refund()     {}
+
+func (*fakeOrigins) Prefer(_, _ string) {}
 
 func (o *fakeOrigins) Untried() []string {
 	return slices.DeleteFunc([]string{"a", "b", "c"}, func(name string) bool { return strings.Contains(o.tried, name) })
@@ -36,8 +36,8 @@ func (o *fakeOrigins) Untried() []string {
 func (o *fakeOrigins) Send(origin string) (*http.Response, error) {
 	o.tried += origin
 	text := []byte(playlistText(o.first[origin], 3))
-	info, _ := scanPlaylist(text)
-	return &http.Response{StatusCode: http.StatusOK, Body: &playlistBody{bytes.NewReader(text), info, text}}, nil
+	info, _, _ := scanPlaylist(text)
+	return &http.Response{StatusCode: http.StatusOK, Body: newPlaylistBody(info, text, "")}, nil
 }
 
 func TestPlaylistSearch(t *testing.T) {

@@ -1,5 +1,6 @@
 // Package consistency hides from players that the origins of an HLS stream lag behind each other. It keeps a live
-// playlist from moving backward, and looks for a missing segment at other origins. It knows origins only by name.
+// playlist from moving backward, detects one that has stalled, waits for a segment that is due, and keeps a session at
+// the origin that has issued it. It knows origins only by name.
 package consistency
 
 import (
@@ -27,11 +28,6 @@ const (
 	// minPlaylistTTL is the minimum time, counted from a live playlist's last new segment, during which an older
 	// version of that playlist is not served. It allows for short encoder stalls.
 	minPlaylistTTL = 6 * time.Second
-	// pinTTL is how long a stream stays pinned to the origin that was ahead of the others. A shorter time causes
-	// constant double requests; a longer one defeats load balancing.
-	pinTTL = 30 * time.Second
-	// dirTTL is how long a directory is assumed to exist after a successful request in it.
-	dirTTL = 10 * time.Minute
 	// searchCooldown is the delay before a failed search for a newer playlist is repeated.
 	searchCooldown = time.Second
 )
@@ -69,7 +65,7 @@ type Config struct {
 	Log     *zap.Logger
 }
 
-// A Tracker holds the state of HTTP streams: playlist positions, pinned origins and known directories. All of its
+// A Tracker holds the state of HTTP streams: playlist positions and the origins of sessions. All of its
 // tables are bounded LRU caches. It is safe for concurrent use, and takes no other lock.
 type Tracker struct {
 	Now func() time.Time // the clock, which tests replace
@@ -81,19 +77,13 @@ type Tracker struct {
 
 	warning rate.Sometimes // about a playlist that moved backward
 
-	mu            sync.Mutex // serializes the changes of progress and lastPlaylists, which depend on progress
+	mu            sync.Mutex // serializes the changes of the tables below, which depend on their old values
 	progress      *lru.Cache[uint64, playlistProgress]
 	lastPlaylists *lru.Cache[uint64, cachedPlaylist] // limited by maxCachedPlaylists
+	heads         *lru.Cache[uint64, playlistHead]   // by playlist and origin
+	sessions      *lru.Cache[uint64, session]        // limited by maxSessions
 
-	pins      *lru.Cache[uint64, originAffinity]
-	dirs      *lru.Cache[uint64, time.Time] // time of the last successful request
-	playlists *lru.Cache[uint64, struct{}]  // paths recognized as playlists by their content
-}
-
-// An originAffinity routes a stream's requests to one origin until it expires.
-type originAffinity struct {
-	origin string
-	until  time.Time
+	playlists *lru.Cache[uint64, struct{}] // paths recognized as playlists by their content
 }
 
 // NewTracker returns an empty Tracker, and registers its metrics.
@@ -110,8 +100,8 @@ func NewTracker(cfg Config) *Tracker {
 	// fails only if the size is not positive
 	m.progress, _ = lru.New[uint64, playlistProgress](maxStreamEntries)
 	m.lastPlaylists, _ = lru.New[uint64, cachedPlaylist](maxCachedPlaylists)
-	m.pins, _ = lru.New[uint64, originAffinity](maxStreamEntries)
-	m.dirs, _ = lru.New[uint64, time.Time](maxStreamEntries)
+	m.heads, _ = lru.New[uint64, playlistHead](maxStreamEntries)
+	m.sessions, _ = lru.New[uint64, session](maxSessions)
 	m.playlists, _ = lru.New[uint64, struct{}](maxStreamEntries)
 	return m
 }
@@ -120,6 +110,14 @@ func NewTracker(cfg Config) *Tracker {
 func (t *Tracker) Ping() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+}
+
+// CountSearch counts a request that its first origin lacked, and for which others were asked.
+func (t *Tracker) CountSearch(isFound bool) {
+	t.Sought.Add(1)
+	if isFound {
+		t.Found.Add(1)
+	}
 }
 
 // A resourceKey identifies a resource within one pool.
@@ -168,33 +166,6 @@ func (t *Tracker) recordFailedSearch(id uint64, now time.Time) {
 	}
 }
 
-// recordDir records that the directory of p and its parent exist.
-func (t *Tracker) recordDir(in string, p string, now time.Time) {
-	for _, dir := range dirsOf(p) {
-		t.dirs.Add(t.id(resourceKey{pool: in, path: dir}), now)
-	}
-}
-
-// hasDir reports whether a request recently succeeded in the directory of p or a sibling directory. Siblings count
-// because packagers often start a new directory every hour.
-func (t *Tracker) hasDir(in string, p string, now time.Time) bool {
-	for _, dir := range dirsOf(p) {
-		if at, ok := t.dirs.Get(t.id(resourceKey{pool: in, path: dir})); ok && now.Sub(at) < dirTTL {
-			return true
-		}
-	}
-	return false
-}
-
-// dirsOf returns the directory of p and its parent, unless the parent is the root.
-func dirsOf(p string) []string {
-	dir := path.Dir(p)
-	if above := path.Dir(dir); above != "/" {
-		return []string{dir, above}
-	}
-	return []string{dir}
-}
-
 // StreamKey returns the sticky-routing key for path p. Origins segment live streams independently, so a viewer that
 // alternated between them would see EXT-X-MEDIA-SEQUENCE move backward. Playlists and segments use their directory as
 // the key, and progressive streams use their path. Other files have no key and are balanced by load.
@@ -212,6 +183,9 @@ func (t *Tracker) StreamKey(p string) string {
 	}
 	return ""
 }
+
+// IsManifest reports whether p is an HLS playlist or an MPD.
+func (t *Tracker) IsManifest(p string) bool { return playlist.Of(p) == playlist.MPD || t.isPlaylist(p) }
 
 // isPlaylist reports whether p is an HLS playlist, judging by its extension or by its content when it was last fetched.
 func (t *Tracker) isPlaylist(p string) bool {

@@ -63,29 +63,6 @@ func TestProgressExpires(t *testing.T) {
 	}
 }
 
-func TestKnownDirs(t *testing.T) {
-	now := time.Now()
-	m := newTestTracker()
-	const p = "/"
-	m.recordDir(p, "/live/a/12/seg.ts", now)
-	f := func(in, path string, at time.Duration, want bool) {
-		t.Helper()
-		if got := m.hasDir(in, path, now.Add(at)); got != want {
-			t.Errorf("knows(%q) after %v = %v", path, at, got)
-		}
-	}
-	f(p, "/live/a/12/other.ts", 0, true)
-	f(p, "/live/a/13/seg.ts", 0, true) // the directory for the next hour
-	f(p, "/live/a/index.m3u8", 0, true)
-	f(p, "/live/b/seg.ts", 0, false)
-	f(p, "/seg.ts", 0, false)
-	f(p, "/live/a/12/other.ts", dirTTL, false)
-	f("/other", "/live/a/12/other.ts", 0, false)
-	m.recordDir(p, "/seg.ts", now)
-	f(p, "/other.ts", 0, true)
-	f(p, "/new/other.ts", 0, false)
-}
-
 func TestPlaylistCacheIsBounded(t *testing.T) {
 	m := newTestTracker()
 	m.cachePlaylist(&Request{cacheID: 1}, cachedPlaylist{text: make([]byte, maxCachedPlaylistBytes+1)})
@@ -124,15 +101,20 @@ func TestStreamTablesAreBounded(t *testing.T) {
 		req := httptest.NewRequest(http.MethodGet, fmt.Sprintf("/%d/index.m3u8", i), nil)
 		r := m.NewRequest(req, "/", m.StreamKey(req.URL.Path))
 		m.recordPlaylist(r.playlistID, playlistInfo{}, "o", now)
-		m.pins.Add(r.streamID, originAffinity{"o", now})
-		m.recordDir(r.pool, r.path, now)
+		r.observe(Response{&http.Response{Body: newPlaylistBody(playlistInfo{}, nil, "")}, "o"}, nil)
 		res := &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader("#EXTM3U\n"))}
 		m.Sniff(fmt.Sprint("/file", i), res)
 		io.Copy(io.Discard, res.Body) //nolint:errcheck // reads from memory
 	}
-	for i, n := range []int{m.progress.Len(), m.pins.Len(), m.dirs.Len(), m.playlists.Len()} {
+	for i, n := range []int{m.progress.Len(), m.heads.Len(), m.playlists.Len()} {
 		if n != maxStreamEntries {
 			t.Errorf("table %d has %d entries, want %d", i, n, maxStreamEntries)
 		}
+	}
+	for id := range uint64(maxSessions + 1) {
+		m.issue(id, "o")
+	}
+	if n := m.sessions.Len(); n != maxSessions {
+		t.Errorf("%d sessions, want %d", n, maxSessions)
 	}
 }

@@ -3,15 +3,21 @@ package live
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"sync/atomic"
 
 	"weir/proxy"
+	"weir/proxy/rtspclient"
+	"weir/proxy/search"
 )
 
 var (
 	// ErrVOD is the error for a path that is a recording and not a live stream. The next mode serves it.
 	ErrVOD = errors.New("the stream is a recording")
+	// ErrViewerChallenged is wrapped if an origin asks for a password, and the edge has none for it. Viewers may have
+	// their own, so a pull cannot be shared, and only a relayed session can play.
+	ErrViewerChallenged = errors.New("the origin asks each viewer for credentials")
 	// ErrOriginDraining ends a Source whose origin wants its sessions to move to another one.
 	ErrOriginDraining = errors.New("the origin is draining")
 	// ErrRetryOverTCP is the error of HandshakeSource.Setup if only a new connection can fall back to TCP.
@@ -69,6 +75,26 @@ func (e *SourceError) Unwrap() error { return e.Err }
 // BadSourcef returns the error for a source that responds, but with something that cannot be played.
 func BadSourcef(format string, args ...any) error {
 	return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf(format, args...)}
+}
+
+// AnswerOf classifies the outcome of a request to an origin, whose error may be nil.
+func AnswerOf(err error) search.Answer {
+	if err == nil {
+		return search.OfRTSP("DESCRIBE", http.StatusOK, 0)
+	}
+	res, isResponse := errors.AsType[*rtspclient.StatusError](err)
+	source, _ := errors.AsType[*SourceError](err)
+	switch reason := proxy.Refused(err).Reason; {
+	case reason == proxy.OriginRefused:
+		return search.Answer{Verdict: search.Refuses, IsLogin: true}
+	case isResponse && reason != proxy.Loop:
+		return search.OfRTSP(res.Method, res.Code, res.RetryAfter)
+	case reason == proxy.Full:
+		return search.Answer{Verdict: search.Full}
+	case source != nil && source.IsStreamOnly, errors.Is(err, ErrNoSupportedTrack):
+		return search.Answer{Verdict: search.Lacks}
+	}
+	return search.Answer{Verdict: search.Broken, Err: err}
 }
 
 // IsLoginRefused reports whether err says that the origin did not accept the edge's credentials.

@@ -75,6 +75,7 @@ var protocols = []registration{
 				Feeds: e.Feeds, VOD: e.VOD, Next: e.Next, Gate: e.Gate, Log: e.Log, Metrics: e.Metrics,
 				Start: e.Start, WriteTimeout: e.WriteTimeout, ReconnectTimeout: e.ReconnectTimeout, UDP: e.UDP,
 				Losses: e.Losses, Multicast: e.Multicast, Publishers: e.Publishers, Archive: e.Timeshift,
+				HasRelay: e.HasRelay,
 			})
 			s.runners = append(s.runners, s.RTSP.Run)
 		},
@@ -235,6 +236,8 @@ type Dependencies struct {
 	// These are copies of the splitter's options.
 	Start                                  string
 	WriteTimeout, ReconnectTimeout, Linger time.Duration
+
+	HasRelay bool // a later mode relays RTSP sessions
 }
 
 // MulticastConfig configures the groups of RTSP multicast viewers.

@@ -33,6 +33,7 @@ type upstreamSession struct {
 	transport      live.Transport
 	isReconnect    bool        // viewers were already watching when the connection was made
 	isSuccessor    bool        // the server is the node's newest process
+	isSearched     bool        // other origins have been asked as well, if that was necessary
 	isOtherURL     bool        // the source has backups, and the previous connection was to another of its URLs
 	hasAlternative func() bool // reports whether another origin could serve the feed
 
@@ -95,7 +96,6 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		return toRefusal(live.BadSourcef("the stream has %w: its audio is off", live.ErrNoSupportedTrack))
 	}
 	s.lastPacket = make([]moment.Time, len(s.sdp.Media))
-	p.stall.Reset()
 	return nil
 }
 
@@ -219,11 +219,12 @@ func (s *upstreamSession) redialTCP(ctx context.Context) error {
 		return proxy.Refused(err)
 	}
 	s.link.Close()
-	link.URL = s.link.URL
+	link.URL, link.Search = s.link.URL, s.link.Search
 	s.link, s.transport = link, live.TransportTCP
 	if err := s.describe(ctx); err != nil {
 		return err
 	}
+	s.sup.stall.Reset()
 	if !sdp.Compatible(was, s.sdp, false) {
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: errTracksChanged}
 	}
@@ -254,6 +255,11 @@ func (s *upstreamSession) close() {
 	if s.sup.current == s {
 		s.sup.current = nil
 	}
+	s.release()
+}
+
+// release is close for a session that need not be the supervisor's.
+func (s *upstreamSession) release() {
 	defer s.link.Close()
 	s.closeSource()
 }

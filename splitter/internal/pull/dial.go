@@ -45,8 +45,8 @@ func (p *reconnectSupervisor) describeUpstream(ctx context.Context, direct bool)
 	case err == nil || ctx.Err() != nil:
 	case conn.isPeer(): // a peer's failure says nothing about the origins
 		conn, err = p.dial(ctx, true)
-	// Try once more: either the origin has just died, or another origin may have the stream.
-	case conn != nil && conn.hasAlternative() && (p.hasPlayed || !isRemoteError(err)):
+	// Try once more, unless a search has: either the origin has just died, or another one may have the stream.
+	case conn != nil && !conn.isSearched && conn.hasAlternative() && (p.hasPlayed || !isRemoteError(err)):
 		conn, err = p.dial(ctx, direct || p.feed.IsDirect())
 	}
 	if err != nil {
@@ -78,6 +78,7 @@ func (p *reconnectSupervisor) dialRequest(ctx context.Context, w proxy.DialReque
 		for p.shouldAwaitOwner(conn, err) && proxy.Sleep(ctx, redialInterval) {
 			conn, err = p.dialOnce(ctx, w, target)
 		}
+		conn, err = p.searchStream(ctx, conn, err)
 		if conn == nil && target != nil {
 			p.avoid = from.link.Origin
 			return from, &proxy.Refusal{
@@ -122,6 +123,28 @@ func (p *reconnectSupervisor) dialOnce(
 	if err != nil {
 		return nil, proxy.Refused(err)
 	}
+	conn := p.newSession(link, target)
+	conn.isSuccessor, p.current = successor != nil, conn
+	err = conn.open(ctx)
+	p.noteOpened(conn, err)
+	return conn, err
+}
+
+// noteOpened makes conn, whose open has returned err, the latest attempt.
+func (p *reconnectSupervisor) noteOpened(conn *upstreamSession, err error) {
+	if err == nil {
+		p.current = conn
+		p.stall.Reset()
+		return
+	}
+	p.current = nil
+	if redirectTarget(err) == nil {
+		p.avoid = conn.link.Origin
+	}
+}
+
+// newSession returns the session for a link. target is that of dialOnce.
+func (p *reconnectSupervisor) newSession(link *proxy.Link, target *url.URL) *upstreamSession {
 	u, given := *link.URL, link.URL
 	if link.URL = &u; target != nil {
 		given = nil
@@ -132,7 +155,6 @@ func (p *reconnectSupervisor) dialOnce(
 	others, known := append(slices.Clone(p.mismatched), link.Origin), p.mismatchedAt
 	conn := &upstreamSession{
 		sup: p, link: link, upstreamURL: given, transport: p.transportFor(link), isReconnect: p.hasPlayed,
-		isSuccessor: successor != nil,
 	}
 	conn.hasAlternative = func() bool {
 		if conn.isSuccessor { // it fails over itself
@@ -143,32 +165,33 @@ func (p *reconnectSupervisor) dialOnce(
 		}
 		return p.hasAlternative(others...)
 	}
-	p.current = conn
-	endLogin, err := conn.awaitLogin(ctx)
+	return conn
+}
+
+// open logs in and reads the SDP. On an error, the connection is closed. It does not change the supervisor, so a search
+// may call it for several sessions at once.
+func (s *upstreamSession) open(ctx context.Context) error {
+	endLogin, err := s.awaitLogin(ctx)
 	if err != nil {
-		conn.close()
-		p.avoid = link.Origin
-		return conn, err
+		s.release()
+		return err
 	}
-	bounded, cancel := context.WithTimeout(ctx, p.describeTimeout(conn))
+	bounded, cancel := context.WithTimeout(ctx, s.sup.describeTimeout(s))
 	defer cancel()
-	err = conn.describe(bounded)
+	err = s.forViewers(s.describe(bounded))
 	if err == nil {
 		endLogin(true)
-		return conn, nil
+		return nil
 	}
-	conn.close()
-	conn.recordLogin(err)
+	s.release()
+	s.recordLogin(err)
 	endLogin(errors.Is(err, live.ErrVOD))
-	if redirectTarget(err) == nil {
-		p.avoid = link.Origin
+	wrongPassword := !s.isPeer() && live.IsLoginRefused(err)
+	isFailure := !s.link.RTSP() || s.isPeer() && !isRemoteError(err)
+	if wrongPassword || isFailure && ctx.Err() == nil { // a canceled attempt says nothing about the server
+		s.link.Fail(err)
 	}
-	wrongPassword := !conn.isPeer() && live.IsLoginRefused(err)
-	// a canceled attempt says nothing about the server
-	if wrongPassword || !link.RTSP() && ctx.Err() == nil || conn.isPeer() && !isRemoteError(err) && ctx.Err() == nil {
-		link.Fail(err)
-	}
-	return conn, err
+	return err
 }
 
 // describeTimeout returns how long a connection may take to describe the stream.

@@ -3,6 +3,7 @@ package pull
 import (
 	"bufio"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -113,9 +114,12 @@ func checkLogin(t *testing.T, user *url.Userinfo, want bool) {
 	if (err == nil) != want {
 		t.Errorf("describe with %v: %v", user, err)
 	}
-	if err == nil {
+	switch {
+	case err == nil:
 		conn.close()
-	} else if r := proxy.Refused(err); r.Reason != proxy.OriginRefused {
+	case user == nil && !errors.Is(err, live.ErrViewerChallenged):
+		t.Errorf("describe without credentials: %v, want %v", err, live.ErrViewerChallenged)
+	case user != nil && proxy.Refused(err).Reason != proxy.OriginRefused:
 		t.Errorf("describe with %v: %v, want %s", user, err, proxy.OriginRefused)
 	}
 }

@@ -166,10 +166,13 @@ func (p *reconnectSupervisor) openOnce(ctx context.Context) (*upstreamSession, e
 	if conn.sdp.IsVOD() {
 		return nil, live.NewSourceIsVODError(conn.handOver())
 	}
-	if err = p.start(ctx, conn); err != nil {
-		p.feed.Detach()
-	}
-	return conn, err
+	return p.startAnywhere(ctx, conn, func(conn *upstreamSession) error {
+		err := p.start(ctx, conn)
+		if err != nil {
+			p.feed.Detach()
+		}
+		return err
+	})
 }
 
 // start sets up a connection and plays it into the feed. On an error, the connection is closed.
@@ -188,6 +191,7 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) 
 	if err == nil {
 		err = conn.play(ctx, p.feed.Attach(conn.sdp))
 	}
+	err = conn.forViewers(err)
 	conn.recordLogin(err)
 	if err != nil {
 		conn.close()

@@ -112,7 +112,8 @@ func (p *reconnectSupervisor) redial(ctx context.Context) (*upstreamSession, err
 	if err != nil {
 		return nil, err
 	}
-	if err := p.start(ctx, conn); err != nil {
+	conn, err = p.startAnywhere(ctx, conn, func(conn *upstreamSession) error { return p.start(ctx, conn) })
+	if err != nil {
 		p.markFailed(conn.link.Origin)
 		return nil, err
 	}

@@ -27,6 +27,9 @@ func (e lengthLimitedError) Unwrap() error { return e.error }
 // maxErrorLength is the limit of a lengthLimitedError, in bytes.
 const maxErrorLength = 300
 
+// retryAfter is the Retry-After for viewers whose origin is unavailable.
+const retryAfter = 5 * time.Second
+
 // toRefusal converts a source's error to the refusal that viewers get.
 func toRefusal(err error) *proxy.Refusal {
 	r := *classify(err) // a source may return the same refusal to many pulls
@@ -46,7 +49,7 @@ func classify(err error) *proxy.Refusal {
 		return refused
 	}
 	if r.Reason == proxy.OriginDown || r.Reason == proxy.OriginSlow {
-		r.RetryAfter = 5 * time.Second
+		r.RetryAfter = retryAfter
 	}
 	return r
 }

@@ -13,7 +13,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/host"
-	"weir/proxy/rtspclient"
 	"weir/splitter/internal/vod/asset"
 	"weir/splitter/internal/vod/rtspcache"
 )
@@ -107,9 +106,7 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 		r, err := l.recordings.Get(ctx, e.path, func(ctx context.Context) (*rtspRecording, int64, error) {
 			var r *rtspcache.Recording
 			err := l.limiter.do(ctx, e.origin, func(*memoryReservation) (err error) {
-				r, err = l.recordingCache.Open(ctx, func(ctx context.Context) (rtspclient.Options, error) {
-					return l.dial(ctx, e.urls[0])
-				})
+				r, err = l.recordingCache.Open(ctx, l.dialerOf(e.urls[0]))
 				return err
 			})
 			if err != nil {
@@ -146,28 +143,6 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 			Near: e.isNVOD && c.canLoop(), carousel: c, join: l.join, recording: r,
 		}, nil
 	}
-}
-
-// dial returns the client options for a recording. A URL without a host is dialed through -origin.
-func (l *Library) dial(ctx context.Context, at string) (rtspclient.Options, error) {
-	if u, err := url.Parse(at); err == nil && u.Host != "" {
-		return rtspclient.Options{URL: at, Log: l.log}, nil
-	}
-	_, rest, _ := strings.Cut(at, "://")
-	clean, err := proxy.CleanPath(rest)
-	if err != nil {
-		return rtspclient.Options{}, err
-	}
-	link, err := l.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: clean, Direct: true})
-	if err != nil {
-		return rtspclient.Options{}, err
-	}
-	conn, err := link.Secure(ctx)
-	if err != nil {
-		link.Close() //nolint:errcheck // the handshake error is the one to report
-		return rtspclient.Options{}, err
-	}
-	return rtspclient.Options{URL: link.URL.String(), Conn: conn, Log: l.log}, nil
 }
 
 // forChannel returns a copy of p for a near-VOD or linear channel to play. For an RTSP recording, the copy has its own

@@ -967,7 +967,7 @@ components:
         dropped_packets: {<<: *count, description: Given up as too late. These damage the media.}
     Origin:
       type: object
-      required: [name, scheme, state, draining, discovered, weight, sessions, dials, failures]
+      required: [name, scheme, state, draining, full, discovered, weight, sessions, dials, failures]
       properties:
         name: *text
         scheme: *text
@@ -976,6 +976,8 @@ components:
         reason: *text
         since: *time
         draining: {type: boolean}
+        full: {type: boolean, description: "It is at a limit, or has just refused a viewer for lack of room."}
+        streams: {<<: *texts, description: "The paths that it serves to this edge now, up to 1,000."}
         discovered: {type: boolean, description: It is known only through its agent.}
         weight: {type: integer}
         sessions: {type: integer}

@@ -14,6 +14,8 @@ type Origin struct {
 	Reason      string    `json:"reason,omitempty"`
 	Since       time.Time `json:"since,omitzero"`
 	Draining    bool      `json:"draining"`
+	Full        bool      `json:"full"`
+	Streams     []string  `json:"streams,omitempty"`
 	Discovered  bool      `json:"discovered"`
 	Weight      int       `json:"weight"`
 	Sessions    int       `json:"sessions"`
@@ -31,6 +33,7 @@ func (s *Server) listOrigins(r *http.Request) (ListPage[Origin], error) {
 			Name: o.Name, Scheme: o.Scheme, Pools: o.Pools, State: o.State, Reason: o.Reason, Since: o.Since,
 			Draining: o.Word == "draining", Discovered: o.Discovered, Weight: o.Weight, Sessions: o.Sessions,
 			Load: o.Load, Dials: o.Dials, Failures: o.Failures, LastError: o.LastError, LastErrorAt: o.LastErrorAt,
+			Full: o.Full, Streams: o.Streams,
 		})
 	}
 	return pageOf(r, all, func(o Origin) string { return o.Name + " " + o.Scheme })

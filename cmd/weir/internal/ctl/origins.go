@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"weir/cmd/weir/internal/cli"
@@ -51,6 +52,9 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 		case o.State == "up":
 			up++
 		}
+		if o.Full && state == "up" {
+			state = "full"
+		}
 		if o.Word != "" && o.Word != "ready" {
 			state = o.Word
 		}
@@ -62,8 +66,28 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 			strconv.Itoa(o.Sessions),
 			strconv.FormatUint(o.Dials, 10), strconv.FormatUint(o.Failures, 10), cmp.Or(why, "-")})
 	}
-	t.Footer = fmt.Sprintf("%s, %d up", cli.Plural(len(s.Origins), "origin"), up)
+	t.Footer = fmt.Sprintf("%s, %d up", cli.Plural(len(s.Origins), "origin"), up) + describeStreams(s.Origins)
 	return s, t, nil
+}
+
+// maxListedStreams limits the streams that the table names for one origin. The JSON output has the others.
+const maxListedStreams = 20
+
+// describeStreams returns a line for each origin that serves streams.
+func describeStreams(origins []origin.OriginStatus) string {
+	var lines strings.Builder
+	for _, o := range origins {
+		if len(o.Streams) == 0 {
+			continue
+		}
+		listed := o.Streams[:min(len(o.Streams), maxListedStreams)]
+		paths := strings.Map(cli.SanitizeRune, strings.Join(listed, ", "))
+		fmt.Fprintf(&lines, "\n%s://%s serves %s", o.Scheme, o.Name, paths)
+		if more := len(o.Streams) - len(listed); more > 0 {
+			fmt.Fprintf(&lines, " and %d more", more)
+		}
+	}
+	return lines.String()
 }
 
 // firstOf returns the first path, followed by an ellipsis if there are more.

@@ -40,6 +40,7 @@ type Config struct {
 	VOD        *vod.Library       // may be nil
 	Archive    *timeshift.Archive // may be nil
 	Next       proxy.Handler      // gets the connections for other recordings, and for backchannels
+	HasRelay   bool               // Next leads to the mode passthrough
 	Gate       proxy.Admitter
 	Log        *zap.Logger
 	Metrics    prometheus.Registerer
@@ -169,9 +170,9 @@ func playersOf[P rtsp.Player](c *rtsp.Conn) (all []P) {
 }
 
 // isForNextMode reports whether the next mode should serve a connection. It should for a recording that is not in the
-// VOD library, and for a backchannel or a replay (ONVIF Streaming §5.3 and §6). It also gets a request with a session
-// ID that cannot be the splitter's, since the next mode may have created that session on another connection (RFC 2326
-// §1.1).
+// VOD library, for a stream whose origin asks each viewer for a password, and for a backchannel or a replay (ONVIF
+// Streaming §5.3 and §6). It also gets a request with a session ID that cannot be the splitter's, since the next mode
+// may have created that session on another connection (RFC 2326 §1.1).
 func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 	req, v := rc.First, rc.Viewer
 	switch require := req.Header.Get("Require"); {
@@ -194,5 +195,11 @@ func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 	if stored, ok := errors.AsType[*live.SourceIsVODError](err); ok {
 		rc.SetDescribeResult(stored.Take())
 	}
-	return errors.Is(err, live.ErrVOD)
+	return errors.Is(err, live.ErrVOD) || errors.Is(err, live.ErrViewerChallenged) && s.canRelayLogin(v)
+}
+
+// canRelayLogin reports whether the next modes can pass an origin's challenge to v, and v's response back.
+func (s *Server) canRelayLogin(v *proxy.Viewer) bool {
+	isLoggedInHere := v.Taken != nil && v.Taken.Authorization
+	return s.cfg.HasRelay && !v.Peer && !isLoggedInHere
 }

@@ -16,9 +16,8 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A DialFunc returns the client options for reaching a recording's origin. They hold either a connection, or a URL for
-// the client to dial.
-type DialFunc func(ctx context.Context) (rtspclient.Options, error)
+// A DialFunc is [rtspclient.Describe] at a recording's origin. It adds the URL, and maybe a connection, to the options.
+type DialFunc func(ctx context.Context, o rtspclient.Options) (*rtspclient.Client, error)
 
 // Errors for a recording that is unavailable.
 var (
@@ -163,12 +162,12 @@ func (r *Recording) describe(ctx context.Context, packet func(track int, pkt []b
 }
 
 func (r *Recording) connect(ctx context.Context, packet func(track int, pkt []byte)) (*rtspclient.Client, error) {
-	o, err := r.dial(ctx)
-	if err != nil {
-		return nil, proxy.Refused(err)
+	client, err := r.dial(ctx, rtspclient.Options{
+		UserAgent: "Weir", Timeout: responseTimeout, Partial: true, OnPacket: packet,
+	})
+	if refusal, ok := errors.AsType[*proxy.Refusal](err); ok { // no origin could be dialed
+		return nil, refusal
 	}
-	o.UserAgent, o.Timeout, o.Partial, o.OnPacket = "Weir", responseTimeout, true, packet
-	client, err := rtspclient.Describe(ctx, o)
 	if err != nil {
 		return nil, toRefusal(fmt.Errorf("describe: %w", err))
 	}

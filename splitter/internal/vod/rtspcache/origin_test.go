@@ -77,11 +77,19 @@ func (o *fakeOrigin) disconnect() {
 	})
 }
 
-func (o *fakeOrigin) dial(context.Context) (rtspclient.Options, error) {
+func (o *fakeOrigin) dial(ctx context.Context, opts rtspclient.Options) (_ *rtspclient.Client, err error) {
+	opts.URL = "rtsp://origin/film"
+	if opts.Conn, err = o.connect(); err != nil {
+		return nil, err
+	}
+	return rtspclient.Describe(ctx, opts)
+}
+
+func (o *fakeOrigin) connect() (net.Conn, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.isDown {
-		return rtspclient.Options{}, &proxy.Refusal{Reason: proxy.OriginDown}
+		return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 	}
 	near, far := net.Pipe()
 	if o.conns == nil {
@@ -89,7 +97,7 @@ func (o *fakeOrigin) dial(context.Context) (rtspclient.Options, error) {
 	}
 	o.conns[far] = struct{}{}
 	go o.serve(far)
-	return rtspclient.Options{URL: "rtsp://origin/film", Conn: near}, nil
+	return near, nil
 }
 
 func (o *fakeOrigin) serve(c net.Conn) {

@@ -119,7 +119,9 @@ func TestPanicEndsOneSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := proxytest.WatchPanics(t, proxy.ScopeVOD)
 		c := newFixture(t, 10, 1<<30, time.Minute)
-		c.log, c.Recording.dial = w.Log, func(context.Context) (rtspclient.Options, error) { panic("injected") }
+		c.log, c.Recording.dial = w.Log, func(context.Context, rtspclient.Options) (*rtspclient.Client, error) {
+			panic("injected")
+		}
 		if err := c.newPlayer(t).watch(0, 0); err == nil {
 			t.Error("the recording played")
 		}

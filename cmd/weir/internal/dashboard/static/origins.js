@@ -15,6 +15,11 @@ const drainButton = ({name, draining}) => actionButton(draining ? 'Resume' : 'Dr
 
 const count = (title, field) => ({title, kind: 'number', cell: origin => formatCount(origin[field])});
 
+const maxListed = 20;
+
+const listStreams = paths => paths.slice(0, maxListed).join(', ') +
+  (paths.length > maxListed ? ` and ${formatCount(paths.length - maxListed)} more` : '');
+
 export function originsView() {
   const {content, refresh} = listTable({
     title: 'Origins', operation: 'origins', key: o => `${o.scheme} ${o.name}`,
@@ -23,9 +28,11 @@ export function originsView() {
     columns: [
       {title: 'Origin', cell: o => `${o.scheme}://${o.name}`},
       {title: 'State', isUnlabeled: true,
-        cell: o => [badge(tones[o.state], o.state), o.draining && [' ', badge('warn', 'draining')]]},
+        cell: o => [badge(tones[o.state], o.state), o.draining && [' ', badge('warn', 'draining')],
+          o.full && [' ', badge('warn', 'full')]]},
       {title: 'Since', cell: o => o.since && formatSince(o.since).replace('since ', '')},
       {title: 'Paths', cell: o => o.pools?.join(', ')},
+      {title: 'Streams', kind: 'wide', cell: o => o.streams && listStreams(o.streams)},
       count('Weight', 'weight'),
       count('Sessions', 'sessions'),
       {title: 'Load', kind: 'number', cell: o => 'load' in o && formatPercent(o.load)},

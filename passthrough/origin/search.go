@@ -1,0 +1,137 @@
+package origin
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy/search"
+)
+
+// newSearch returns the search for r, a resource of the pool p.
+func (t *originTable) newSearch(p *pool, r search.Resource) *search.Search {
+	r.Pool = p.id
+	return t.index.New(r, &p.searches)
+}
+
+// searchFor returns the search for the RTSP stream of q. It returns nil for a source, whose URLs are tried in their
+// configured order, and for a request that names its origin.
+func (t *originTable) searchFor(q selectionCriteria) *search.Search {
+	t.mu.Lock()
+	p := t.pool(false, q.path)
+	t.mu.Unlock()
+	if p == nil || p.source || q.origin != "" {
+		return nil
+	}
+	return t.newSearch(p, search.Resource{Kind: search.Stream, Path: q.path})
+}
+
+// A searchPool implements [search.Pool] for one request.
+type searchPool struct {
+	recorder *healthRecorder
+	q        selectionCriteria
+	best     []*origin // the result of originTable.candidates, which is only a sample of a large pool
+}
+
+// Candidates implements [search.Pool].
+func (s *searchPool) Candidates() (all []search.Candidate) {
+	t, now := s.recorder.table, time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.pool(s.q.http, s.q.path)
+	if p == nil {
+		return nil
+	}
+	rest := slices.DeleteFunc(slices.Clone(p.origins), func(o *origin) bool { return o.isAmong(s.best) })
+	for _, o := range slices.Concat(s.best, rest) {
+		// HTTP requests of existing viewers cannot be distinguished from new ones.
+		isDrained := o.agent.isDraining() && !p.http
+		if !isDrained && !slices.Contains(s.q.avoid, o.name) {
+			all = append(all, search.Candidate{Name: o.name, Tier: t.tierOf(o, now)})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b search.Candidate) int { return cmp.Compare(a.Tier, b.Tier) })
+	return all
+}
+
+// tierOf returns when a search asks o. t.mu must be held.
+func (t *originTable) tierOf(o *origin, now time.Time) search.Tier {
+	o.health.EndEjection(now)
+	switch {
+	case o.isFull(now):
+		return search.AtLimit
+	case o.health.Down || o.health.Undialed || o.agent.unhealthy:
+		return search.Down
+	case !o.isUsable() || o.isRefusing(now):
+		return search.LastResort
+	case o.IsBackup() || t.isDemoted(o):
+		return search.Backup
+	}
+	return search.Primary
+}
+
+// named returns the origin of the request's pool with the given name, or nil if it has been removed.
+func (s *searchPool) named(name string) *origin {
+	t := s.recorder.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := s.best
+	if p := t.pool(s.q.http, s.q.path); p != nil {
+		all = slices.Concat(all, p.origins)
+	}
+	if i := slices.IndexFunc(all, func(o *origin) bool { return o.name == name }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+// MarkFull implements [search.Pool].
+func (s *searchPool) MarkFull(name string, d time.Duration) {
+	o, now := s.named(name), time.Now()
+	if o == nil {
+		return
+	}
+	o.mu.Lock()
+	isNews := now.Sub(o.refusesUntil) > fullLogInterval
+	o.refusesUntil = now.Add(d)
+	o.mu.Unlock()
+	if isNews {
+		s.recorder.log.Warn("origin is full; preferring others", zap.String("origin", name))
+	}
+}
+
+// fullLogInterval is how long an origin must have had room before it is logged as full again.
+const fullLogInterval = time.Minute
+
+// RecordFailure implements [search.Pool].
+func (s *searchPool) RecordFailure(name string, err error) {
+	if o := s.named(name); o != nil {
+		s.recorder.recordSessionFailure(o, nil, err)
+	}
+}
+
+// maxShownStreams limits the streams in the status of one origin.
+const maxShownStreams = 1000
+
+// streamsAt returns the sorted paths of the sessions at an RTSP origin. An HTTP origin has those of requested, the
+// streams that it has recently served.
+func (o *origin) streamsAt(requested []string) []string {
+	paths := map[string]bool{}
+	if o.IsHTTP() {
+		for _, path := range requested {
+			paths[path] = true
+		}
+	}
+	o.mu.Lock()
+	for c, l := range o.links {
+		if !c.lastMedia.Load().IsZero() {
+			paths[l.path] = true
+		}
+	}
+	o.mu.Unlock()
+	sorted := slices.Sorted(maps.Keys(paths))
+	return sorted[:min(len(sorted), maxShownStreams)]
+}

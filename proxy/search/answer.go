@@ -1,0 +1,121 @@
+package search
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A Verdict is what an origin's answer to a request means. The later a verdict is declared, the more it says about the
+// stream: a full origin may have it, and one that refuses the viewer shows what the viewer can change.
+type Verdict uint8
+
+// The verdicts. Only Broken counts against an origin's health.
+const (
+	Broken  Verdict = iota // no response, an invalid one, or a server error
+	Lacks                  // the origin does not have this stream or file
+	Full                   // the origin takes no more viewers for now
+	Refuses                // the origin rejects this viewer or this request
+	Served                 // includes redirects
+)
+
+// An Answer is an origin's classified response, or its failure to respond.
+type Answer struct {
+	Verdict    Verdict
+	Status     int           // 0 without a response
+	RetryAfter time.Duration // 0 if the origin gives none
+	// Err is the cause of a Broken verdict. It counts against the origin only if another one serves the request, because
+	// a request that fails everywhere could otherwise eject all origins. It is nil if it has already been counted.
+	Err error
+	// IsLogin reports that the origin has rejected the edge's own credentials, which says nothing about the viewer.
+	IsLogin bool
+}
+
+// Status codes that net/http has no name for.
+const (
+	statusNotEnoughBandwidth = 453 // RTSP
+	statusBandwidthExceeded  = 509 // Apache and cPanel
+)
+
+// OfRTSP classifies the status of the response to an RTSP request.
+func OfRTSP(method string, status int, retryAfter time.Duration) Answer {
+	verdict := verdictOf(status)
+	switch {
+	case status != http.StatusBadRequest:
+	case method == "DESCRIBE": // MediaMTX, for a path that it has no configuration for
+		verdict = Lacks
+	default: // MediaMTX at maxReaders
+		verdict = Full
+	}
+	return newAnswer(verdict, status, retryAfter)
+}
+
+// OfHTTP classifies the response to an HTTP request.
+func OfHTTP(res *http.Response) Answer {
+	status, verdict := res.StatusCode, verdictOf(res.StatusCode)
+	if verdict == Served {
+		return Answer{Verdict: Served, Status: status}
+	}
+	switch server := res.Header.Get("Server"); {
+	case server == "mediamtx" && (status == http.StatusInternalServerError || status == http.StatusBadRequest):
+		verdict = Full // at maxReaders, for HLS and WHEP
+	case status != http.StatusForbidden:
+	case strings.HasPrefix(server, "Icecast"): // at max-listeners; it asks for a password with 401
+		verdict = Full
+	case res.Header.Get("X-Amz-Request-Id") != "": // S3, for a missing key in a bucket that may not be listed
+		verdict = Lacks
+	}
+	return newAnswer(verdict, status, ParseRetryAfter(res.Header.Get("Retry-After")))
+}
+
+// ParseRetryAfter returns the delay of a Retry-After header in seconds, or 0 for any other value.
+func ParseRetryAfter(value string) time.Duration {
+	seconds, err := strconv.ParseUint(value, 10, 16)
+	if err != nil {
+		return 0
+	}
+	return time.Duration(seconds) * time.Second
+}
+
+// verdictOf classifies the status codes that RTSP and HTTP have in common.
+func verdictOf(status int) Verdict {
+	switch status {
+	case http.StatusNotFound, http.StatusGone:
+		return Lacks
+	case statusNotEnoughBandwidth, statusBandwidthExceeded, http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		return Full
+	case http.StatusInternalServerError, http.StatusBadGateway, http.StatusGatewayTimeout:
+		return Broken
+	}
+	if status >= http.StatusBadRequest {
+		return Refuses
+	}
+	return Served
+}
+
+func newAnswer(verdict Verdict, status int, retryAfter time.Duration) Answer {
+	a := Answer{Verdict: verdict, Status: status, RetryAfter: retryAfter}
+	if verdict == Broken {
+		a.Err = serverError(status)
+	}
+	return a
+}
+
+// A serverError is the status of a Broken answer.
+type serverError int
+
+func (e serverError) Error() string {
+	return "status " + strconv.Itoa(int(e)) + " for a request that another origin served"
+}
+
+// isRedirect reports whether the origin has sent the viewer elsewhere, and so need not have the stream itself.
+func (a Answer) isRedirect() bool {
+	return a.Status/100 == 3 && a.Status != http.StatusNotModified
+}
+
+// isCertainlyFull reports whether the status can only mean that the origin is full. The others are also used for a
+// stream whose source is down, or for a bad request.
+func (a Answer) isCertainlyFull() bool {
+	return a.Status == statusNotEnoughBandwidth || a.Status == statusBandwidthExceeded
+}
