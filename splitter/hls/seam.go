@@ -110,8 +110,9 @@ func (m *Muxer) joinAudio(fs []*mp4.Fragment) {
 		if m.isRepeat(fs[i]) {
 			continue
 		}
-		m.audioSeam.rewrite(fs[i])
-		if m.audioSeam.pending != nil {
+		audio := m.audioSeam.newFrames()
+		replaceAudio(fs[i], audio)
+		if audio != nil {
 			m.audioSeam = nil
 		}
 	}
@@ -150,10 +151,18 @@ func (s *audioSeam) collect(f *mp4.Fragment) {
 	}
 }
 
-// rewrite replaces the audio of f with the pending frames.
-func (s *audioSeam) rewrite(f *mp4.Fragment) {
+// newFrames returns the pending frames, or nil while a nearer match may follow, as in a steady tone.
+func (s *audioSeam) newFrames() []media.Frame {
+	if n := len(s.pending); n > 0 && s.distance < maxSeamLag && s.pending[n-1].PTS-s.last.PTS < s.distance {
+		return nil
+	}
+	return s.pending
+}
+
+// replaceAudio replaces the audio frames of f.
+func replaceAudio(f *mp4.Fragment, audio []media.Frame) {
 	var b mp4.FragmentBuilder
-	tracks := map[media.Kind][]media.Frame{media.Video: framesOf(f.Head, media.Video, f.Bytes), media.Audio: s.pending}
+	tracks := map[media.Kind][]media.Frame{media.Video: framesOf(f.Head, media.Video, f.Bytes), media.Audio: audio}
 	for i, c := range f.Head.Configs() {
 		for j, x := range tracks[c.Kind] {
 			if j == 0 {
@@ -165,8 +174,8 @@ func (s *audioSeam) rewrite(f *mp4.Fragment) {
 	f.Bytes = b.Fragment(0)
 	if !f.Head.HasVideo() {
 		skipped := f.Lasts
-		if s.pending != nil {
-			skipped = s.pending[0].DTS - f.Begins
+		if audio != nil {
+			skipped = audio[0].DTS - f.Begins
 		}
 		f.Begins, f.PTS, f.Lasts = f.Begins+skipped, f.PTS+skipped, f.Lasts-skipped
 	}

@@ -178,6 +178,7 @@ func TestSeamKeepsEveryAudioFrame(t *testing.T) {
 		"G.711":             {seamStream{g711, 1000, video}, seamSession{time.Hour, 130 * ms, 20 * ms}, 0},
 		"silence":           {seamStream{aac, 1, video}, seamSession{time.Hour, 130 * ms, 0}, 0},
 		"radio":             {seamStream{aac, 1000, nil}, seamSession{time.Hour + 10*ms, 0, 0}, 0},
+		"radio with a tone": {seamStream{aac, 3, nil}, seamSession{time.Hour, 0, 0}, 0},
 		"radio that lags":   {seamStream{aac, 1000, nil}, first, -8},
 	} {
 		t.Run(name, func(t *testing.T) {
