@@ -50,10 +50,7 @@ func (d *Decoder) JPEG(ctx context.Context, mp4 []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.Patience)
 	defer cancel()
 	jpeg, err := d.program.Output(ctx, args, mp4, maxJPEG)
-	switch {
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
-	case err != nil:
+	if err != nil {
 		return nil, fmt.Errorf("decode a keyframe: %w", err)
 	}
 	return jpeg, nil

@@ -21,11 +21,12 @@ func script(t *testing.T, text string) string {
 	return name
 }
 
-// The decoder does not inherit Weir's environment, which may hold passwords.
+// The decoder gets the path of its libraries, and not the rest of Weir's environment, which may hold passwords.
 func TestEnvironment(t *testing.T) {
 	t.Setenv("WEIR_ADMIN_TOKEN", "secret")
+	t.Setenv("LD_LIBRARY_PATH", "/opt/ffmpeg/lib")
 	got, err := New(script(t, "exec /usr/bin/env")).JPEG(t.Context(), nil)
-	if err != nil || strings.Contains(string(got), "secret") {
+	if err != nil || strings.Contains(string(got), "WEIR_") || !strings.Contains(string(got), "=/opt/ffmpeg/lib\n") {
 		t.Errorf("%s, %v", got, err)
 	}
 }
@@ -44,9 +45,10 @@ func TestFailures(t *testing.T) {
 	f("/none/decoder", ErrNoDecoder.Error())
 	f(script(t, "echo it is broken >&2; exit 1"), "it is broken")
 	f(script(t, "exit 0"), "0 bytes")
+	f(script(t, "echo nothing was encoded >&2"), "nothing was encoded")
 	ctx, cancel := context.WithCancel(t.Context())
 	began := filepath.Join(t.TempDir(), "began")
-	hangs := script(t, "echo >"+began+"; exec /bin/sleep 600")
+	hangs := script(t, "echo it is stuck >&2; echo >"+began+"; exec /bin/sleep 600")
 	ended := make(chan error)
 	go func() {
 		_, err := New(hangs).JPEG(ctx, nil)
@@ -54,7 +56,7 @@ func TestFailures(t *testing.T) {
 	}()
 	proxytest.WaitFor(t, "the program runs", func() bool { _, err := os.Stat(began); return err == nil })
 	cancel()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
+	if err := <-ended; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "it is stuck") {
 		t.Errorf("a program that hangs: %v", err)
 	}
 }

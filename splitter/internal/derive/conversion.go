@@ -239,6 +239,7 @@ func (c *conversion) run() {
 			proxy.Sleep(c.ctx, time.Second)
 		default:
 			c.feed.Log.Warn("cannot convert audio", zap.Error(err))
+			outputs.Of(c.feed).setCause(err)
 			c.fail(ffmpeg.ErrFailed, ffmpeg.FailureTTL)
 			proxy.Sleep(c.ctx, delay)
 			delay = min(2*delay, maxRetryDelay)
@@ -253,7 +254,8 @@ func (c *conversion) attempt(from owner, produce func(context.Context) error) (w
 	defer cancel(nil)
 	producer.Go(func() {
 		defer proxy.Recover(c.feed.Log, proxy.ScopePackager, cancel)
-		cancel(produce(ctx))
+		err = produce(ctx)
+		cancel(err)
 	})
 	var trend lagTrend
 	for aliveAt := time.Now(); proxy.Sleep(ctx, checkInterval); {
@@ -275,7 +277,10 @@ func (c *conversion) attempt(from owner, produce func(context.Context) error) (w
 		c.mu.Unlock()
 	}
 	producer.Wait()
-	return c.lastOutput.Sub(c.firstOutput) >= stablePeriod, context.Cause(ctx)
+	if cause := context.Cause(ctx); !errors.Is(err, cause) { // otherwise err adds the messages of ffmpeg
+		err = cause
+	}
+	return c.lastOutput.Sub(c.firstOutput) >= stablePeriod, err
 }
 
 // outputTimeout returns how long the attempt may go without output.

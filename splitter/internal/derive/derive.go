@@ -40,6 +40,7 @@ type feedConversions struct {
 	byID      map[int]*conversion // by derived track; nil once the feed has ended
 	problem   error               // why a viewer last got no converted audio
 	problemAt time.Time
+	cause     error // of the last ffmpeg.ErrFailed, for operators
 }
 
 var outputs = live.OutputKind[*feedConversions]{New: func(f *live.Feed) *feedConversions {
@@ -113,6 +114,12 @@ func Report(f *live.Feed, problem error) {
 	}
 }
 
+func (o *feedConversions) setCause(err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.cause = err
+}
+
 // Alerts returns the source of the alerts of Report.
 func Alerts(feeds *live.Registry) alert.Source {
 	return func() (all []alert.Alert) {
@@ -120,7 +127,11 @@ func Alerts(feeds *live.Registry) alert.Source {
 			o := outputs.Of(f)
 			o.mu.Lock()
 			if o.problem != nil && time.Since(o.problemAt) < ffmpeg.FailureTTL {
-				all = append(all, alert.Alert{Path: f.Path, Query: f.RedactedQuery(), Message: o.problem.Error()})
+				a := alert.Alert{Path: f.Path, Query: f.RedactedQuery(), Message: o.problem.Error()}
+				if o.cause != nil && errors.Is(o.problem, ffmpeg.ErrFailed) {
+					a.Error = o.cause.Error()
+				}
+				all = append(all, a)
 			}
 			o.mu.Unlock()
 		}

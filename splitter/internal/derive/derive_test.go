@@ -5,11 +5,13 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net/http/httptest"
 	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -59,7 +61,10 @@ func (p *fakeFFmpeg) run(ctx context.Context, j ffmpeg.Job) (err error) {
 		}
 		return len(b), nil
 	}))
-	return errors.Join(err, context.Cause(ctx))
+	if err = errors.Join(err, context.Cause(ctx)); err != nil {
+		return fmt.Errorf("%w: a message of ffmpeg", err)
+	}
+	return nil
 }
 
 // A station is a feed with video, and Opus frames that have their number as content.
@@ -186,8 +191,14 @@ func TestFailuresAreExplainedAndRetried(t *testing.T) {
 			if err := promise.Promiser.Await(t.Context(), promise); !errors.Is(err, want) || time.Since(asked) > 0 {
 				t.Errorf("%v after %v, want %v at once", err, time.Since(asked), want)
 			}
-			if alerts := Alerts(s.feeds)(); len(alerts) != 1 || !errors.Is(Err(s.Feed, &s.track), want) {
-				t.Errorf("alerts %v, want %v", alerts, want)
+			alerts := Alerts(s.feeds)()
+			if len(alerts) != 1 || !errors.Is(Err(s.Feed, &s.track), want) {
+				t.Fatalf("alerts %v, want %v", alerts, want)
+			}
+			cause := alerts[0].Error
+			isExplained := strings.Contains(cause, "encoder aac") && strings.Contains(cause, "a message of ffmpeg")
+			if isExplained != errors.Is(want, ffmpeg.ErrFailed) {
+				t.Errorf("the alert for %q has the error %q", want, cause)
 			}
 			s.wantSync(t, listener, 0)
 			repair()

@@ -3,6 +3,7 @@ package derive
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -40,7 +41,7 @@ func (c *conversion) encode(ctx context.Context) error {
 		p.index = c.indexAt(p.position) - 1
 		p.zero = c.timeOf(p.index) + media.Time(int64(c.encoder.Delay), media.DerivedSampleRate)
 		if err := run(ctx, ffmpeg.Job{Args: c.encoder.Args("matroska"), Input: p.writeInput, Output: &p}); err != nil {
-			return err
+			return fmt.Errorf("ffmpeg with the encoder %s: %w", c.encoder.Name, err)
 		}
 		if !p.isComplete {
 			return errors.New("ffmpeg has exited before the end of its input")

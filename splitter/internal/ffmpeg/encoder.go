@@ -11,6 +11,7 @@ import (
 
 // An Encoder describes how ffmpeg writes the audio of a derived track; see media.Derive.
 type Encoder struct {
+	Name         string // in ffmpeg
 	FrameSamples int
 	Delay        int // how many samples of the output precede time 0 of the input
 	// Cut returns the first frame of some output, and what follows. frame is nil if there is no complete one.
@@ -22,8 +23,8 @@ type Encoder struct {
 // Encoders has the encoders by codec.
 var Encoders = map[media.Codec]*Encoder{
 	// Noise substitution would make the joins between the outputs of two processes audible.
-	media.AAC:  {1024, 1024, cutADTS, "-c:a aac -aac_coder fast -aac_pns 0 -f adts"},
-	media.Opus: {960, 120, cutOpus, "-c:a libopus -application lowdelay -compression_level 5 -vbr off -f data"},
+	media.AAC:  {"aac", 1024, 1024, cutADTS, "-aac_coder fast -aac_pns 0 -f adts"},
+	media.Opus: {"libopus", 960, 120, cutOpus, "-application lowdelay -compression_level 5 -vbr off -f data"},
 }
 
 // Args returns the arguments for input in a container, such as "matroska" or "mov". The output has no timestamps: it
@@ -40,7 +41,7 @@ func (e *Encoder) ArgsFrom(container string, start time.Duration) []string {
 func (e *Encoder) args(container, start string) []string {
 	return strings.Fields("-probesize 32 -analyzeduration 1 -copyts -f " + container + " -i pipe:0 -map 0:a:0 " +
 		"-filter_threads 1 -af aresample=48000:async=1:min_hard_comp=0.01:rematrix_maxval=1" + start +
-		" -ac 2 -b:a 128k -threads 1 -flush_packets 1 " + e.options + " pipe:1")
+		" -ac 2 -b:a 128k -threads 1 -flush_packets 1 -c:a " + e.Name + " " + e.options + " pipe:1")
 }
 
 func cutADTS(b []byte) (frame, rest []byte) {

@@ -1,15 +1,18 @@
 // Package ffmpeg runs ffmpeg for snapshots and for the conversion of audio. Weir itself has no decoders or encoders.
 //
-// The input comes from outside, and decoders have bugs. A process therefore gets an empty environment, a limit on
-// allocation size, and pipes as its only protocol. Its arguments must contain no text from a user or a source.
+// The input comes from outside, and decoders have bugs. A process therefore gets a limit on allocation size, pipes as
+// its only protocol, and of the environment only loaderVariables. Its arguments must contain no text from a user or a
+// source.
 package ffmpeg
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"runtime"
 	"slices"
@@ -21,8 +24,13 @@ import (
 // restrictions precede the arguments of every job.
 var restrictions = strings.Fields("-v error -nostdin -max_alloc 268435456 -protocol_whitelist pipe -threads 1")
 
+// loaderVariables are those with which a program finds its libraries, and a wrapper script its program.
+var loaderVariables = strings.Fields("PATH LD_LIBRARY_PATH LD_PRELOAD DYLD_LIBRARY_PATH DYLD_FALLBACK_LIBRARY_PATH")
+
 // maxStderr is how many bytes of ffmpeg's messages an error has.
 const maxStderr = 1000
+
+var errNoOutput = errors.New("the output has 0 bytes")
 
 // A Job is one run of ffmpeg.
 type Job struct {
@@ -33,6 +41,7 @@ type Job struct {
 }
 
 // A Program runs a job, and returns when its process and its Input have ended. It kills the process when ctx is done.
+// An error includes the messages of the process, so it is not for viewers.
 type Program func(ctx context.Context, j Job) error
 
 // Find returns the program with the given name or path, or nil if there is none.
@@ -50,8 +59,9 @@ func run(ctx context.Context, path string, j Job) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, slices.Concat(restrictions, j.Args)...)
-	stderr := &limitedBuffer{max: maxStderr}
-	cmd.Stdout, cmd.Stderr, cmd.Env, cmd.WaitDelay = j.Output, stderr, []string{}, time.Second
+	firstByte, stderr := &limitedBuffer{max: 1}, &limitedBuffer{max: maxStderr}
+	cmd.Stdout, cmd.Stderr = io.MultiWriter(j.Output, firstByte), stderr
+	cmd.Env, cmd.WaitDelay = environment(), time.Second
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return err
@@ -64,13 +74,23 @@ func run(ctx context.Context, path string, j Job) error {
 	defer runtime.UnlockOSThread()
 	tieToThread(cmd)
 	err = cmd.Run()
-	switch {
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case err != nil && len(stderr.b) > 0:
-		return fmt.Errorf("%w: %s", err, bytes.TrimSpace(stderr.b))
+	err = cmp.Or(context.Cause(ctx), err)
+	hasFailed := err != nil || len(firstByte.b) == 0 // ffmpeg may exit with status 0 after it has decoded nothing
+	if hasFailed && len(stderr.b) > 0 {
+		return fmt.Errorf("%w: %s", cmp.Or(err, errNoOutput), bytes.TrimSpace(stderr.b))
 	}
 	return err
+}
+
+// environment returns the loaderVariables that are set. It is never nil, which would pass on all variables.
+func environment() []string {
+	env := []string{}
+	for _, name := range loaderVariables {
+		if value, ok := os.LookupEnv(name); ok {
+			env = append(env, name+"="+value)
+		}
+	}
+	return env
 }
 
 // Output runs the program on a whole input, and returns its output, which must have less than limit bytes.
@@ -81,7 +101,7 @@ func (p Program) Output(ctx context.Context, args []string, input []byte, limit 
 	case err != nil:
 		return nil, err
 	case len(out.b) == 0:
-		return nil, errors.New("the output has 0 bytes")
+		return nil, errNoOutput
 	case len(out.b) == limit:
 		return nil, fmt.Errorf("the output exceeds %d bytes", limit)
 	}

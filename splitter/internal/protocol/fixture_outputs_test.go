@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
@@ -37,13 +38,14 @@ type outputEdge struct {
 	feeds    *live.Registry
 	router   *web.Router
 	gate     *proxytest.FakeAdmitter
+	decoder  *still.Decoder // has no program
 	warnings *observer.ObservedLogs
 }
 
 // startOutputs starts an edge whose camera has the given m= sections, and calls send for each frame interval.
 func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, frame int)) *outputEdge {
 	core, warnings := observer.New(zap.WarnLevel)
-	e := &outputEdge{t: t, gate: &proxytest.FakeAdmitter{}, warnings: warnings}
+	e := &outputEdge{t: t, gate: &proxytest.FakeAdmitter{}, decoder: still.New(""), warnings: warnings}
 	pull := func(ctx context.Context, f *live.Feed) error {
 		flow, lastVideo := f.Attach(proxytest.ParseSDP(t, "v=0\ns=-\n"+media)), time.Time{}
 		camera := proxytest.NewCamera(func(track int, pkt []byte, now time.Time) {
@@ -60,14 +62,14 @@ func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, fra
 	}
 	e.feeds = livetest.NewRegistry(t, live.RegistryConfig{Pull: pull, Log: zap.New(core), Linger: time.Hour},
 		livetest.NoBatch)
-	e.feeds.JoinGrace = time.Hour
+	e.feeds.JoinGrace, e.feeds.States.Alerts = time.Hour, new(alert.Registry)
 	e.router = web.NewRouter(web.Config{
 		Feeds: e.feeds, Gate: e.gate, Next: proxy.Refuse, Log: zap.NewNop(), IsVOD: func(string) bool { return false },
 	})
 	progressive.Register(progressive.Config{Feeds: e.feeds, Router: e.router, WriteTimeout: lag})
 	mjpeg.Register(mjpeg.Config{Router: e.router, Lag: lag})
 	snapshot.Register(snapshot.Config{
-		Feeds: e.feeds, Router: e.router, Admin: http.NewServeMux(), Decoder: still.New(""),
+		Feeds: e.feeds, Router: e.router, Admin: http.NewServeMux(), Decoder: e.decoder, Log: zap.New(core),
 	})
 	hls.Register(hls.Config{
 		Feeds: e.feeds, Router: e.router, Gate: e.gate,

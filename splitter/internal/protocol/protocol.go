@@ -183,7 +183,9 @@ var protocols = []registration{
 	},
 	{
 		serve: func(e *Dependencies, s *Servers) {
-			cfg := snapshot.Config{Feeds: e.Feeds, Router: e.Router, Admin: e.Admin, Decoder: e.Decoder, VOD: e.VOD}
+			cfg := snapshot.Config{
+				Feeds: e.Feeds, Router: e.Router, Admin: e.Admin, Decoder: e.Decoder, VOD: e.VOD, Log: e.Log,
+			}
 			s.runners = append(s.runners, snapshot.Register(cfg))
 		},
 	},

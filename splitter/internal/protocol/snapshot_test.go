@@ -2,8 +2,12 @@ package protocol
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -17,6 +21,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/protocol/snapshot"
 	"weir/splitter/internal/web"
+	"weir/splitter/still"
 )
 
 // onlySources is an upstream at which every path is a configured source.
@@ -71,4 +76,28 @@ func testPolledSnapshots(t *testing.T) {
 	if pulls.Load() != 1 || len(feeds.Streams()) > 0 {
 		t.Errorf("%d pulls, and %d still running; want 1 and 0", pulls.Load(), len(feeds.Streams()))
 	}
+}
+
+func TestFailedSnapshotPassesOnTheMessageOfFFmpeg(t *testing.T) {
+	const message = "no decoder found for: hevc"
+	program := filepath.Join(t.TempDir(), "ffmpeg")
+	proxytest.Must(t, os.WriteFile(program, []byte("#!/bin/sh\necho "+message+" >&2; exit 1"), 0o755))
+	synctest.Test(t, func(t *testing.T) {
+		e := startOutputs(t, sdpGoodH264, sendH264(10))
+		*e.decoder = *still.New(program)
+		for range 3 {
+			w := httptest.NewRecorder()
+			e.router.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/cam/snapshot.jpg", nil))
+			if w.Code == http.StatusOK || strings.Contains(w.Body.String(), message) {
+				t.Errorf("the viewer has got %d %s", w.Code, w.Body)
+			}
+		}
+		alerts, logs := e.feeds.States.Alerts.List(), e.warnings.All()
+		if len(alerts) != 1 || alerts[0].Path != "/cam" || !strings.Contains(alerts[0].Error, message) {
+			t.Errorf("the alerts are %v", alerts)
+		}
+		if len(logs) != 1 || !strings.Contains(fmt.Sprint(logs[0].ContextMap()), message) {
+			t.Errorf("the log has %v", logs)
+		}
+	})
 }

@@ -44,8 +44,17 @@ type Converter struct {
 
 type failure struct {
 	reason error // one of those in package ffmpeg
+	cause  error // of ffmpeg.ErrFailed, for operators
 	at     time.Time
-	isHang bool
+}
+
+func (f failure) isHang() bool { return errors.Is(f.cause, context.DeadlineExceeded) }
+
+func (f failure) String() string {
+	if errors.Is(f.reason, ffmpeg.ErrFailed) {
+		return fmt.Sprintf("%v: %v", f.reason, f.cause)
+	}
+	return f.reason.Error()
 }
 
 // New returns a converter whose processes run in pool.
@@ -87,8 +96,8 @@ func (c *Converter) recentFailure(path string) error {
 // Alerts reports the files and streams whose viewers have recently lacked converted audio.
 func (c *Converter) Alerts() (all []alert.Alert) {
 	for _, path := range c.failures.Keys() {
-		if err := c.recentFailure(path); err != nil {
-			all = append(all, alert.Alert{Path: path, Message: "stored audio is not converted", Error: err.Error()})
+		if f, _ := c.failures.Peek(path); time.Since(f.at) < ffmpeg.FailureTTL {
+			all = append(all, alert.Alert{Path: path, Message: "stored audio is not converted", Error: f.String()})
 		}
 	}
 	return all
@@ -119,7 +128,7 @@ func (c *Converter) Convert(ctx context.Context, path string, s *Segment) ([]byt
 }
 
 func (c *Converter) encode(ctx context.Context, path string, s *Segment, input []byte) ([]byte, error) {
-	if f, _ := c.failures.Peek(path); f.isHang && c.recentFailure(path) != nil { // a crash may concern one segment
+	if f, _ := c.failures.Peek(path); f.isHang() && c.recentFailure(path) != nil { // a crash may concern one segment
 		return nil, ffmpeg.Refusal(f.reason)
 	}
 	program, release, err := c.pool.Reserve(ctx)
@@ -148,6 +157,6 @@ func (c *Converter) fail(ctx context.Context, path string, reason, cause error) 
 	if !errors.Is(c.recentFailure(path), reason) {
 		c.log.Warn("cannot convert the audio of a segment", zap.String("path", path), zap.Error(cause))
 	}
-	c.failures.Add(path, failure{reason, time.Now(), errors.Is(cause, context.DeadlineExceeded)})
+	c.failures.Add(path, failure{reason, cause, time.Now()})
 	return ffmpeg.Refusal(reason)
 }

@@ -54,9 +54,9 @@ func TestDerivedAudio(t *testing.T) {
 }
 
 func TestUnavailableConversion(t *testing.T) {
-	crash := func(context.Context, ffmpeg.Job) error { return errors.New("crash") }
+	crash := func(context.Context, ffmpeg.Job) error { return errors.New("no decoder") }
 	hang := func(ctx context.Context, _ ffmpeg.Job) error { <-ctx.Done(); return ctx.Err() }
-	f := func(program ffmpeg.Program, want error) {
+	f := func(program ffmpeg.Program, want error, cause string) {
 		synctest.Test(t, func(t *testing.T) {
 			playlist := filmWithAC3(t, ffmpeg.NewPool(crash, 1, nil)).get("film_0_audio-aac.m3u8")
 			segment := mediaURI.FindAllString(playlist, 2)[1]
@@ -73,7 +73,7 @@ func TestUnavailableConversion(t *testing.T) {
 				t.Errorf("%v: got\n%s", want, got)
 			}
 			v.expect("", want.Error())
-			if all := v.library.Converter.Alerts(); len(all) != 1 || all[0].Error != want.Error() {
+			if all := v.library.Converter.Alerts(); len(all) != 1 || all[0].Error != want.Error()+cause {
 				t.Errorf("%v: the alerts are %v", want, all)
 			}
 			if errors.Is(want, ffmpeg.ErrFailed) {
@@ -82,8 +82,8 @@ func TestUnavailableConversion(t *testing.T) {
 			}
 		})
 	}
-	f(nil, ffmpeg.ErrMissing)
-	f(crash, ffmpeg.ErrLimit)
-	f(crash, ffmpeg.ErrFailed)
-	f(hang, ffmpeg.ErrFailed)
+	f(nil, ffmpeg.ErrMissing, "")
+	f(crash, ffmpeg.ErrLimit, "")
+	f(crash, ffmpeg.ErrFailed, ": no decoder")
+	f(hang, ffmpeg.ErrFailed, ": context deadline exceeded")
 }

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/sdp"
 	"weir/proxy/stream"
@@ -44,9 +46,13 @@ type Config struct {
 	Admin   *http.ServeMux
 	Decoder *still.Decoder // makes JPEGs
 	VOD     *vod.Library   // may be nil
+	Log     *zap.Logger
 }
 
-type server struct{ Config }
+type server struct {
+	Config
+	jpeg *jpegDecoder
+}
 
 // lastSnapshots maps the suffixes that start no pull to those of the same format.
 var lastSnapshots = map[string]string{"/" + web.LastJPEGName: jpegName, "/" + web.LastMP4Name: mp4Name}
@@ -54,7 +60,8 @@ var lastSnapshots = map[string]string{"/" + web.LastJPEGName: jpegName, "/" + we
 // Register adds the routes of the previews, and GET /picture/PATH of the admin API. run keeps the thumbnails of the
 // sources until its context is done.
 func Register(cfg Config) (run func(context.Context)) {
-	s := server{cfg}
+	s := server{cfg, newJPEGDecoder(cfg.Decoder, cfg.Log)}
+	cfg.Feeds.States.Alerts.Add(s.jpeg.alerts)
 	for _, name := range slices.AppendSeq([]string{jpegName, mp4Name, titleName, hintsName}, maps.Keys(lastSnapshots)) {
 		cfg.Router.Handle(web.Route{Kind: proxy.RoutePreview, Suffix: name, Serve: s.serve})
 	}
@@ -153,7 +160,7 @@ func (s server) preview(
 		if hasJPEG(f) {
 			body, err = latestJPEG(ctx, f)
 		} else {
-			body, err = awaitKeyframe(ctx, f, s.Decoder)
+			body, err = awaitKeyframe(ctx, f, s.jpeg)
 		}
 		return "image/jpeg", body, err
 	}
@@ -259,7 +266,7 @@ func latestJPEG(ctx context.Context, f *live.Feed) (jpeg []byte, err error) {
 }
 
 // awaitKeyframe is like lastSnapshotCache.get, but limits the wait, and explains why there is no keyframe.
-func awaitKeyframe(ctx context.Context, f *live.Feed, decoder *still.Decoder) (image []byte, err error) {
+func awaitKeyframe(ctx context.Context, f *live.Feed, decoder *jpegDecoder) (image []byte, err error) {
 	f.WaitElementary(ctx)
 	tracks := videoOf(f)
 	if len(tracks.Carried) == 0 {
@@ -333,7 +340,7 @@ func (*lastSnapshotCache) Close(context.Context) {}
 
 // get returns the latest keyframe as an MP4 file, or as a JPEG if decoder is not nil. The context wait limits how long
 // get waits for a keyframe, and ctx limits the decoding.
-func (c *lastSnapshotCache) get(ctx, wait context.Context, decoder *still.Decoder) ([]byte, error) {
+func (c *lastSnapshotCache) get(ctx, wait context.Context, decoder *jpegDecoder) ([]byte, error) {
 	select {
 	case c.busy <- struct{}{}:
 		defer func() { <-c.busy }()
@@ -354,7 +361,7 @@ func (c *lastSnapshotCache) get(ctx, wait context.Context, decoder *still.Decode
 		return c.mp4, nil
 	}
 	if c.jpeg == nil {
-		image, err := decoder.JPEG(ctx, c.mp4)
+		image, err := decoder.decode(ctx, c.feed.Path, c.mp4)
 		if err != nil {
 			return nil, err
 		}

@@ -83,7 +83,7 @@ func (s server) writeThumbnail(w http.ResponseWriter, r *http.Request, t *web.Th
 	if name == jpegName {
 		if t.JPEG == nil && t.MP4 != nil {
 			var err error
-			if t.JPEG, err = s.Decoder.JPEG(r.Context(), t.MP4); err != nil {
+			if t.JPEG, err = s.jpeg.decode(r.Context(), proxy.ViewerFrom(r.Context()).Route.Stream, t.MP4); err != nil {
 				s.refuse(w, err)
 				return 0
 			}
