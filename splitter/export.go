@@ -3,6 +3,7 @@ package splitter
 import (
 	"fmt"
 	"os"
+	"time"
 
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/timeshift/export"
@@ -41,4 +42,16 @@ func (s *Splitter) newExporter() *export.Exporter {
 			return f != nil && (f.State() == live.Up || f.State() == live.Away)
 		},
 	})
+}
+
+// minExportTimeout is how long a stop may write exports even if viewers have used up the drain. Supervisors allow 10 s.
+const minExportTimeout = 5 * time.Second
+
+// SetDrainDeadline sets the time until which Run may write exports after its context is done.
+func (s *Splitter) SetDrainDeadline(t time.Time) { s.drainDeadline.Store(t) }
+
+func (s *Splitter) finishExports() {
+	if s.exporter != nil {
+		s.exporter.Finish(max(time.Until(s.drainDeadline.Load()), minExportTimeout))
+	}
 }

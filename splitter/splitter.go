@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 
 	"weir/proxy"
+	"weir/proxy/moment"
 	"weir/splitter/flow"
 	"weir/splitter/internal/derive"
 	"weir/splitter/internal/election"
@@ -47,8 +48,9 @@ type Splitter struct {
 	ladders ladderConfig
 	servers *protocol.Servers
 
-	exporter    *export.Exporter // nil unless CanTimeshift
-	exportRules atomic.Pointer[live.TimeshiftRules]
+	exporter      *export.Exporter // nil unless CanTimeshift
+	exportRules   atomic.Pointer[live.TimeshiftRules]
+	drainDeadline moment.Time
 }
 
 var (
@@ -178,7 +180,7 @@ func setUpUDP(env *protocol.Dependencies, o Options, pushes []push.Rule) (err er
 }
 
 // Run implements proxy.Part. When ctx is done, the remaining RTSP viewers get an RTCP BYE, which takes a second at
-// most.
+// most. Run then writes the pending exports; see SetDrainDeadline.
 func (s *Splitter) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -189,6 +191,7 @@ func (s *Splitter) Run(ctx context.Context) error {
 	wg.Go(func() {
 		defer stopArchive() // the recorder of a feed writes its last segment when that ends
 		s.env.Feeds.Run(core)
+		s.finishExports()
 	})
 	wg.Go(func() { s.listing.Run(core) })
 	if s.env.VOD != nil {
@@ -198,7 +201,7 @@ func (s *Splitter) Run(ctx context.Context) error {
 		wg.Go(func() { s.env.Timeshift.Run(archive) })
 	}
 	if s.exporter != nil {
-		wg.Go(func() { s.exporter.Run(ctx) })
+		wg.Go(func() { s.exporter.Run(archive) })
 	}
 	wg.Go(func() { s.env.Elector.Run(core) })
 	wg.Go(func() { <-ctx.Done(); s.env.Feeds.Drain() })

@@ -93,6 +93,7 @@ func (s *Splitter) openArchive() (err error) {
 		s.setExportRules(o.TimeshiftExport)
 		cfg.Metrics = env.Metrics
 		cfg.Exports = func(path string) ([]byte, error) { return s.exporter.PeerState(path) }
+		cfg.AwaitsExport = func(path string, r timeshift.Range) bool { return s.exporter.IsPending(path, r) }
 	} else if cfg.Directory == nil {
 		return nil
 	}
@@ -137,7 +138,7 @@ func (s *Splitter) TimeshiftDisk() stream.TimeshiftDisk {
 			one.Error = t.LastError
 		case t.IsRecording && t.Kept < t.Window/2:
 			one.Warning = s.explainShortWindow(t, status.Budget)
-		case !t.IsRecording && isDue[path] && s.env.Timeshift.Alerts() == nil:
+		case !t.IsRecording && isDue[path] && !status.IsUnavailable:
 			one.Warning = "nothing is recorded; the stream needs keyframes and a codec of HLS, such as H.264"
 		}
 		all = append(all, one)

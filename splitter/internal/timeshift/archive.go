@@ -46,6 +46,9 @@ type Config struct {
 	IsSuccessor bool
 	// Exports returns this edge's response to Window.AskExports.
 	Exports func(stream string) ([]byte, error)
+	// AwaitsExport reports whether any of a stream's media in a range has yet to be exported. It is called with a lock
+	// held, and must neither block nor call the archive.
+	AwaitsExport func(stream string, r Range) bool
 
 	Log       *zap.Logger
 	Metrics   prometheus.Registerer
@@ -82,6 +85,7 @@ type Archive struct {
 	writers    int       // calls of append in progress
 	used       int64     // bytes are charged before they are written, and until they have been deleted
 	fullAt     time.Time // see noteFullDisk
+	crowdedAt  time.Time // see checkCrowding; zero while the budget has room
 	expiresAt  time.Time // no file expires before then
 	openErr    error     // why the directory is not available yet
 	problem    error     // the latest one that concerns no recording
@@ -169,7 +173,9 @@ func (a *Archive) acquire(lockFile func(string) (*os.File, error)) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.lock, a.isOwner, a.expiresAt = lock, true, time.Now().Add(startupDelay)
-	a.openErr = nil
+	if a.openErr != nil {
+		a.openErr, a.problem = nil, nil
+	}
 	close(a.locked)
 	return nil
 }

@@ -358,6 +358,30 @@ func TestFullDiskKeepsAnEndedBroadcast(t *testing.T) {
 	})
 }
 
+func TestBudgetSparesMediaThatAwaitsItsExport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{Dir: t.TempDir(), Budget: 256 << 10}
+		cfg.AwaitsExport = func(stream string, _ Range) bool { return stream == "/event" }
+		a := startArchive(t, time.Hour, cfg)
+		a.writer("/event").record(10 * time.Second)
+		a.writer("/tv").record(5 * time.Minute)
+		a.wantPlay("/event", 10*time.Second)
+		a.stop()
+
+		cfg.Budget = 1000
+		a = startArchive(t, time.Hour, cfg)
+		time.Sleep(lossNotice - tidyInterval)
+		a.wantPlay("/event", 10*time.Second)
+		if alerts := a.Alerts(); len(alerts) != 1 || alerts[0].Message != crowdedMessage {
+			t.Errorf("the alerts are %v", alerts)
+		}
+		time.Sleep(2 * tidyInterval)
+		if used := a.Status().Used; used > 0 {
+			t.Errorf("%d bytes are used", used)
+		}
+	})
+}
+
 func TestListingFollowsDeletedFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, began := startArchive(t, time.Minute, Config{Dir: t.TempDir()}), time.Now()

@@ -59,6 +59,8 @@ func (f file) until() int64 {
 	return f.index.last().End().UnixNano()
 }
 
+func (f file) timeRange() Range { return Range{time.Unix(0, f.start), time.Unix(0, f.until())} }
+
 // readAt reads exactly size bytes.
 func readAt(f io.ReaderAt, offset, size, maxSize int64) ([]byte, error) {
 	if offset < 0 || size < 0 || size > maxSize {

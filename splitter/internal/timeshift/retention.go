@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 )
 
@@ -28,6 +30,8 @@ const (
 	fullDiskDelay = 30 * time.Second
 	// maxHeadroom is the most space that the files leave free on a disk that is smaller than the budget.
 	maxHeadroom = 256 << 20
+	// lossNotice is how long the alert of checkCrowding stands before a file that awaits its export makes room.
+	lossNotice = 5 * time.Second
 	// checkRounds is after how many tidyIntervals the files of a stream are compared with its directory.
 	checkRounds = 4
 )
@@ -94,13 +98,25 @@ func (a *Archive) noteFullDisk() {
 	a.reserve(0, limit) //nolint:errcheck // the failed write is reported
 }
 
-// claimOldest marks as busy the file that is oldest in proportion to its stream's window, if there is any.
-func (a *Archive) claimOldest() (of *stream, oldest *localFile) {
+// claimOldest marks as busy the file that is to make room, if there is any. Those that await their export go last.
+func (a *Archive) claimOldest() (*stream, *localFile) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	s, f := a.oldestFile(a.isExpendable)
+	if f == nil && !a.crowdedAt.IsZero() && time.Since(a.crowdedAt) >= lossNotice {
+		s, f = a.oldestFile((*localFile).canDelete)
+	}
+	if f != nil {
+		f.isBusy = true
+	}
+	return s, f
+}
+
+// oldestFile returns the wanted file that is oldest in proportion to its stream's window. a.mu must be held.
+func (a *Archive) oldestFile(isWanted func(*localFile) bool) (of *stream, oldest *localFile) {
 	now, greatest := time.Now().UnixNano(), 0.0
 	for _, s := range a.streams {
-		i := slices.IndexFunc(s.files, (*localFile).canDelete)
+		i := slices.IndexFunc(s.files, isWanted)
 		if i < 0 {
 			continue
 		}
@@ -109,10 +125,40 @@ func (a *Archive) claimOldest() (of *stream, oldest *localFile) {
 			of, oldest, greatest = s, s.files[i], age
 		}
 	}
-	if oldest != nil {
-		oldest.isBusy = true
-	}
 	return of, oldest
+}
+
+func (a *Archive) awaitsExport(f *localFile) bool {
+	return a.cfg.AwaitsExport != nil && a.cfg.AwaitsExport(f.stream, f.timeRange())
+}
+
+func (a *Archive) isExpendable(f *localFile) bool { return f.canDelete() && !a.awaitsExport(f) }
+
+// checkCrowding raises an alert while the files that await their export take over three quarters of the budget. With
+// exports that succeed, they take about half.
+func (a *Archive) checkCrowding() {
+	room := a.budget.Load() / 4 * 3
+	for _, s := range a.allStreams() {
+		a.update(func() {
+			for _, f := range s.files {
+				if a.awaitsExport(f) {
+					room -= f.charged
+				}
+			}
+		})
+	}
+	var isNew bool
+	a.update(func() {
+		isNew = room < 0 && a.crowdedAt.IsZero()
+		if isNew {
+			a.crowdedAt = time.Now()
+		} else if room >= 0 {
+			a.crowdedAt = time.Time{}
+		}
+	})
+	if isNew {
+		a.cfg.Log.Warn(crowdedMessage, zap.Error(errCrowded))
+	}
 }
 
 // claim marks as busy the first idle file of a stream that is wanted, if there is any.
@@ -162,6 +208,7 @@ func (a *Archive) expireFiles(ctx context.Context) {
 			a.expire(s, now)
 		}
 		a.fitBudget() // applies only to new media: on a full disk, an ended broadcast must stay for its export
+		a.checkCrowding()
 		if err := a.reserve(0, a.cfg.Budget); !errors.Is(err, errBudget) {
 			a.report("cannot delete a time-shift file", err)
 		}
@@ -196,7 +243,7 @@ func (a *Archive) dropMissing(s *stream) {
 	}
 }
 
-// expire deletes the files that have left a stream's window, and forgets the stream when it has none left.
+// expire deletes the files that have left a stream's window and await no export. It forgets a stream without files.
 func (a *Archive) expire(s *stream, now time.Time) {
 	window := a.Keeps(s.path)
 	var cutoff int64
@@ -212,7 +259,7 @@ func (a *Archive) expire(s *stream, now time.Time) {
 			cutoff = now.Add(-s.window - grace(s.window)).UnixNano()
 		}
 	})
-	isExpired := func(f *localFile) bool { return f.until() < cutoff && f.canDelete() }
+	isExpired := func(f *localFile) bool { return f.until() < cutoff && a.isExpendable(f) }
 	a.deleting.Lock()
 	defer a.deleting.Unlock()
 	for f := a.claim(s, isExpired); f != nil; f = a.claim(s, isExpired) {

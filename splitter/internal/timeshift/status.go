@@ -18,16 +18,20 @@ import (
 // recoveryDelay is how long a recording must succeed before its next failure counts as another gap.
 const recoveryDelay = 10 * time.Second
 
+const crowdedMessage = "media is about to be deleted before its export"
+
 var (
+	errCrowded = errors.New("it fills the disk budget; repair the export, raise -timeshift.disk, or free space")
 	errBehind  = errors.New("the disk is too slow for the stream")
 	errOverrun = errors.New("segments have left the live window before they were recorded, as after a burst or a pause")
 )
 
 // Status describes the files of this edge.
 type Status struct {
-	Used, Budget int64          // in bytes
-	LastError    string         // the latest problem with files that are already written
-	Streams      []StreamStatus // by path
+	Used, Budget  int64          // in bytes
+	IsUnavailable bool           // the directory cannot be opened
+	LastError     string         // the latest problem with files that are already written
+	Streams       []StreamStatus // by path
 }
 
 // StreamStatus describes the files that this edge has of a stream.
@@ -61,10 +65,8 @@ func (a *Archive) Status() (status Status) {
 		return status
 	}
 	a.update(func() {
-		status = Status{Used: a.used, Budget: a.budget.Load()}
-		if time.Since(a.reportedAt) < 5*retryDelay { // one that persists is reported again by then
-			status.LastError = errorText(a.problem)
-		}
+		status = Status{Used: a.used, Budget: a.budget.Load(), IsUnavailable: a.openErr != nil}
+		status.LastError = errorText(a.recentProblem())
 	})
 	for _, s := range a.allStreams() {
 		t := StreamStatus{Path: s.path, Window: a.Keeps(s.path)}
@@ -83,6 +85,14 @@ func (a *Archive) Status() (status Status) {
 	}
 	slices.SortFunc(status.Streams, func(a, b StreamStatus) int { return cmp.Compare(a.Path, b.Path) })
 	return status
+}
+
+// recentProblem returns the latest error of report, unless that has passed. a.mu must be held.
+func (a *Archive) recentProblem() error {
+	if time.Since(a.reportedAt) < 5*retryDelay { // one that persists is reported again by then
+		return a.problem
+	}
+	return nil
 }
 
 func errorText(err error) string {
@@ -178,11 +188,17 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 }
 
 // Alerts is the alert.Source of the directory.
-func (a *Archive) Alerts() []alert.Alert {
+func (a *Archive) Alerts() (all []alert.Alert) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.openErr == nil {
-		return nil
+	add := func(message string, err error) { all = append(all, alert.Alert{Message: message, Error: err.Error()}) }
+	if a.openErr != nil {
+		add("-timeshift.dir is not available, so nothing is recorded", a.openErr)
+	} else if err := a.recentProblem(); err != nil {
+		add("a time-shift file is damaged or inaccessible", err)
 	}
-	return []alert.Alert{{Message: "-timeshift.dir is not available, so nothing is recorded", Error: a.openErr.Error()}}
+	if !a.crowdedAt.IsZero() {
+		add(crowdedMessage, errCrowded)
+	}
+	return all
 }

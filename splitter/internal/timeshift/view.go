@@ -67,6 +67,17 @@ func (a *Archive) Window(ctx context.Context, path string) (*Window, error) {
 		return nil, ErrNothingRecorded
 	}
 	w, err := a.knownWindow(ctx, path)
+	return a.unlessSilent(path, w, err)
+}
+
+// StoredWindow is like Window, but also succeeds if all media is older than the window, or the stream has no rule.
+func (a *Archive) StoredWindow(ctx context.Context, path string) (*Window, error) {
+	w, err := a.mergeListings(ctx, path, a.Keeps(path))
+	return a.unlessSilent(path, w, err)
+}
+
+// unlessSilent returns w and err, or ErrEdgeSilent while an edge that has never responded is worth waiting for.
+func (a *Archive) unlessSilent(path string, w *Window, err error) (*Window, error) {
 	timeout := minSilence // the rest of the window is better than nothing
 	if err != nil {
 		timeout = maxSilence
@@ -83,6 +94,15 @@ func (a *Archive) knownWindow(ctx context.Context, path string) (*Window, error)
 	if length == 0 {
 		return nil, ErrNothingRecorded
 	}
+	w, err := a.mergeListings(ctx, path, length)
+	if err == nil && time.Since(w.end()) >= length {
+		return nil, ErrNothingRecorded
+	}
+	return w, err
+}
+
+// mergeListings returns the window of a stream that has files of any age.
+func (a *Archive) mergeListings(ctx context.Context, path string, length time.Duration) (*Window, error) {
 	v, pending := a.refresh(path, a.holdersOf(ctx, path))
 	for _, l := range pending {
 		select {
@@ -93,7 +113,7 @@ func (a *Archive) knownWindow(ctx context.Context, path string) (*Window, error)
 		}
 	}
 	w := a.merge(v, path, length)
-	if len(w.ranges) == 0 || time.Since(w.end()) >= length {
+	if len(w.ranges) == 0 {
 		return nil, ErrNothingRecorded
 	}
 	return w, nil

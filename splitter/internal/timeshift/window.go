@@ -70,7 +70,7 @@ func newWindow(a *Archive, stream string, length time.Duration, files []file) *W
 // unionOf returns the time that files cover. They must be sorted by start.
 func unionOf(files []file) (ranges []Range) {
 	for _, f := range files {
-		r, last := Range{time.Unix(0, f.start), time.Unix(0, f.until())}, len(ranges)-1
+		r, last := f.timeRange(), len(ranges)-1
 		if last < 0 || r.Start.Sub(ranges[last].End) >= maxHole {
 			ranges = append(ranges, r)
 		} else if r.End.After(ranges[last].End) {

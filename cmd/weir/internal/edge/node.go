@@ -352,6 +352,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 		n.Front.SetDrainTimeout(interruptDrainTimeout)
 	} else if n.splitter != nil {
 		parts.DuringNotice = func() { n.splitter.Leave(base) }
+		n.splitter.SetDrainDeadline(time.Now().Add(notice + n.drainTimeout))
 	}
 	defer n.saveThumbnails()
 	return errors.Join(err, parts.Shutdown(notice, signals))

@@ -51,41 +51,57 @@ type Config struct {
 
 // An Exporter writes one file at a time.
 type Exporter struct {
-	cfg     Config
-	yielded context.Context
-	yield   context.CancelFunc
-	saved   []byte // the ledger on the disk
+	cfg       Config
+	yielded   context.Context
+	yield     context.CancelFunc
+	finishing context.Context // done after Finish or Yield
+	finish    context.CancelFunc
+	done      chan struct{} // closed when Run returns
+	saved     []byte        // the ledger on the disk
 
 	mu      sync.Mutex // only Run changes what it guards, and so reads that without it
 	ledger  ledger
 	isReady bool   // the ledger is loaded, and no other process changes it
 	claimed string // the stream that is being exported
-	problem error  // why the ledger cannot be loaded
+	problem error  // why the ledger cannot be loaded or saved
 }
 
 // New returns an exporter.
 func New(cfg Config) *Exporter {
-	e := &Exporter{cfg: cfg}
+	e := &Exporter{cfg: cfg, done: make(chan struct{})}
 	e.yielded, e.yield = context.WithCancel(context.Background())
+	e.finishing, e.finish = context.WithCancel(e.yielded)
 	return e
 }
 
 // Yield leaves the exports, including one in progress, to the new process of an upgrade.
 func (e *Exporter) Yield() { e.yield() }
 
-// Run exports until ctx is done or Yield is called.
+// Finish makes Run write all that this edge has recorded and not yet exported, and waits until it has returned. The
+// recordings must have ended. What is not complete after timeout is left to the next start.
+func (e *Exporter) Finish(timeout time.Duration) {
+	defer time.AfterFunc(timeout, e.yield).Stop()
+	e.finish()
+	<-e.done
+}
+
+// Run exports until ctx is done, or Yield or Finish is called.
 func (e *Exporter) Run(ctx context.Context) {
+	defer close(e.done)
 	defer context.AfterFunc(ctx, e.yield)()
 	ctx = e.yielded
-	lock := e.acquire(ctx)
+	lock := e.acquire(e.finishing)
 	if lock == nil {
 		return
 	}
 	defer lock.Close() //nolint:errcheck // nothing was written
 	defer e.update(func() { e.isReady = false })
 	// At a start, the edge first has to join its cluster. Later, edges that have backed off must not collide again.
-	for delay := settleDelay; proxy.Sleep(ctx, delay); delay = pollInterval/2 + rand.N(pollInterval) {
-		e.visitAll(ctx)
+	for delay := settleDelay; proxy.Sleep(e.finishing, delay); delay = pollInterval/2 + rand.N(pollInterval) {
+		e.visitAll(ctx, false)
+	}
+	if ctx.Err() == nil {
+		e.visitAll(ctx, true)
 	}
 }
 
@@ -112,7 +128,7 @@ func (e *Exporter) update(change func()) {
 	change()
 }
 
-func (e *Exporter) visitAll(ctx context.Context) {
+func (e *Exporter) visitAll(ctx context.Context, isFinal bool) {
 	disk, streams := e.cfg.Archive.Status(), map[string]timeshift.StreamStatus{}
 	for _, s := range disk.Streams {
 		streams[s.Path] = s
@@ -123,15 +139,24 @@ func (e *Exporter) visitAll(ctx context.Context) {
 	share := keptShare(disk)
 	for k, x := range e.ledger.Streams {
 		path := pathOf(k)
-		e.visit(ctx, &job{
-			entry: x, path: path, dir: e.cfg.DirOf(path), stored: streams[path].Stored,
+		j := &job{
+			entry: x, path: path, dir: e.cfg.DirOf(path), stored: streams[path].Stored, isFinal: isFinal,
 			schedule: newSchedule(time.Duration(share*float64(streams[path].Window)), e.cfg.ReconnectTimeout),
-		})
-		if len(streams[path].Stored) == 0 && x.Staged == nil && !x.hasRecentLoss() {
+		}
+		if isFinal {
+			e.visitLast(ctx, j)
+		} else {
+			e.visit(ctx, j)
+		}
+		if streams[path].Bytes == 0 && x.Staged == nil && !x.hasRecentLoss() {
 			e.update(func() { delete(e.ledger.Streams, k) })
 		}
 	}
-	e.save() //nolint:errcheck // the next round tries again, and no file appears without it
+	err := e.save()
+	if err != nil && e.problem == nil {
+		e.cfg.Log.Warn("cannot save the state of the exports", zap.Error(err))
+	}
+	e.update(func() { e.problem = err })
 }
 
 // A job is the export of one stream in one round.
@@ -140,6 +165,20 @@ type job struct {
 	schedule
 	path, dir string
 	stored    rangeSet // at this edge
+	isFinal   bool     // the edge is stopping
+}
+
+// visitLast writes the files of a stream until none is left, one fails, or ctx is done.
+func (e *Exporter) visitLast(ctx context.Context, j *job) {
+	j.retryAt = time.Time{}
+	for hasAdvanced := true; hasAdvanced && ctx.Err() == nil; {
+		before := j.PendingSince
+		e.visit(ctx, j)
+		hasAdvanced = !j.PendingSince.Equal(before)
+	}
+	if !j.PendingSince.IsZero() {
+		e.cfg.Log.Warn("an export is left to the next start", zap.String("path", proxy.RedactPath(j.path)))
+	}
 }
 
 // visit writes the next file of a stream if that is due.
@@ -194,21 +233,24 @@ func (e *Exporter) advance(ctx context.Context, j *job) (err error) {
 	if j.Staged != nil {
 		return e.publish(j)
 	}
-	if j.PendingSince.IsZero() || j.length == 0 {
+	if j.PendingSince.IsZero() {
 		return nil
 	}
-	w, err := e.cfg.Archive.Window(ctx, j.path)
+	w, err := e.cfg.Archive.StoredWindow(ctx, j.path)
 	if err != nil {
 		return err
 	}
 	all := w.Stored(timeshift.Range{})
+	if j.isFinal { // the other edges can no longer ask this one, and will export their own media
+		all = j.stored
+	}
 	if _, isDue := j.next(all); !isDue {
 		return nil
 	}
 	// Each edge claims before it asks, so of two that export at once, at least one sees the other's claim.
 	e.update(func() { e.claimed = j.path })
 	defer e.update(func() { e.claimed = "" })
-	if isFree, err := e.consult(ctx, j, w); !isFree {
+	if isFree, err := e.consult(ctx, j, w); !isFree && !j.isFinal {
 		return err
 	}
 	if r, isDue := j.next(all); isDue {
@@ -253,6 +295,17 @@ func (e *Exporter) consult(ctx context.Context, j *job, w *timeshift.Window) (is
 	return isFree, nil
 }
 
+// IsPending implements timeshift.Config.AwaitsExport. Without the ledger, all media of a stream with a rule is pending.
+func (e *Exporter) IsPending(path string, r timeshift.Range) bool {
+	if e.cfg.DirOf(path) == "" {
+		return false
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	x := e.ledger.Streams[key(path)]
+	return x == nil || len(rangeSet{r}.without(x.Done)) > 0
+}
+
 // Paths returns the streams in the ledger. After a loss, that includes those without a recording.
 func (e *Exporter) Paths() (paths []string) {
 	e.mu.Lock()
@@ -273,7 +326,8 @@ func (e *Exporter) Status(path string) *stream.Export {
 	defer e.mu.Unlock()
 	if x := e.ledger.Streams[key(path)]; x != nil {
 		s.LastFile, s.PendingSince, s.Error = x.LastFile, x.PendingSince, x.problem()
-	} else if e.problem != nil {
+	}
+	if s.Error == "" && e.problem != nil {
 		s.Error = e.problem.Error()
 	}
 	return s

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,10 +27,11 @@ func TestMain(m *testing.M) { proxytest.Main(m) }
 // An edge exports /live/show, whose segments are one TS packet with the second at which they start.
 type edge struct {
 	*Exporter
-	t     *testing.T
-	began time.Time
-	dir   string
-	stop  func()
+	running atomic.Pointer[Exporter] // the same, for the archive
+	t       *testing.T
+	began   time.Time
+	dir     string
+	stop    func()
 }
 
 // simulate runs a test with an edge whose second 0 is the given time ago.
@@ -38,22 +40,27 @@ func simulate(t *testing.T, window, age time.Duration, test func(*testing.T, *ed
 	synctest.Test(t, func(t *testing.T) {
 		e, state := &edge{t: t, began: time.Now().Add(-age), dir: filepath.Join(t.TempDir(), "out")}, t.TempDir()
 		a, err := timeshift.New(timeshift.Config{
-			Dir: state, Budget: 1 << 30, Window: func(string) time.Duration { return window }, Log: zap.NewNop(),
+			Dir: state, Budget: budget, Window: func(string) time.Duration { return window }, Log: zap.NewNop(),
+			AwaitsExport: func(path string, r timeshift.Range) bool { return e.running.Load().IsPending(path, r) },
 		})
 		proxytest.Must(t, err)
-		proxytest.Go(t, a.Run)
 		e.start(Config{
 			Archive: a, StateDir: state, Log: zap.NewNop(), Events: event.NewLog(),
 			DirOf: func(string) string { return e.dir }, IsRunning: func(string) bool { return false },
 		})
+		proxytest.Go(t, a.Run)
 		test(t, e)
 	})
 }
 
-const show = "/live/show"
+const (
+	show   = "/live/show"
+	budget = 256 << 10
+)
 
 func (e *edge) start(cfg Config) {
 	e.Exporter = New(cfg)
+	e.running.Store(e.Exporter)
 	e.stop = proxytest.Go(e.t, e.Run)
 	synctest.Wait()
 }
@@ -184,11 +191,61 @@ func TestFailureIsMadeUpWithoutOverwriting(t *testing.T) {
 	})
 }
 
-func TestLossIsReported(t *testing.T) {
+func TestMediaOutlastsItsWindowUntilItIsExported(t *testing.T) {
+	simulate(t, 20*time.Second, 0, func(t *testing.T, e *edge) {
+		e.record(0, 8, 4)
+		e.stop()
+		time.Sleep(time.Hour)
+		e.start(e.cfg)
+		e.wantFiles("0 4")
+		e.wantError("")
+		if used := e.cfg.Archive.Status().Used; used > 0 {
+			t.Errorf("%d bytes have not expired after their export", used)
+		}
+	})
+}
+
+func TestStopWritesWhatIsPending(t *testing.T) {
+	simulate(t, time.Hour, time.Minute, func(t *testing.T, e *edge) {
+		e.record(0, 4, 2)
+		e.record(56, 60, 2)
+		began := time.Now()
+		e.Finish(time.Minute)
+		if d := time.Since(began); d > 0 {
+			t.Errorf("the stop has waited for %v", d)
+		}
+		e.wantFiles("0 2", "56 58")
+		e.start(e.cfg)
+		e.wantFiles("0 2", "56 58")
+		e.wantError("")
+	})
+}
+
+func TestAlertPrecedesALoss(t *testing.T) {
 	simulate(t, 20*time.Second, 0, func(t *testing.T, e *edge) {
 		proxytest.Must(t, os.WriteFile(e.dir, nil, 0o600))
-		e.record(0, 4, 2)
-		time.Sleep(40 * time.Second)
+		at := 0
+		for ; e.cfg.Archive.Alerts() == nil && at < 1000; at += 10 {
+			e.record(at, at+10, 10)
+		}
+		if stored := e.cfg.Archive.Status().Streams[0].Stored; !stored[0].Start.Equal(e.began) || at == 1000 {
+			t.Fatalf("after %d s, %v is stored, and the alerts are %v", at, stored, e.cfg.Archive.Alerts())
+		}
+		e.record(at, 2*at, 10)
+		synctest.Wait()
+		proxytest.Must(t, os.Remove(e.dir))
+		time.Sleep(time.Minute)
 		e.wantError("deleted from the window")
+		if alerts := e.cfg.Archive.Alerts(); alerts != nil {
+			t.Errorf("after the export, the alerts are %v", alerts)
+		}
+	})
+}
+
+func TestLedgerThatCannotBeSavedIsReported(t *testing.T) {
+	simulate(t, time.Hour, 0, func(t *testing.T, e *edge) {
+		proxytest.Must(t, os.Mkdir(filepath.Join(e.cfg.StateDir, ledgerName+tempSuffix), 0o700))
+		e.record(0, 10, 2)
+		e.wantError(ledgerName)
 	})
 }

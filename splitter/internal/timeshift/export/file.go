@@ -33,12 +33,12 @@ func (e *Exporter) export(ctx context.Context, j *job, w *timeshift.Window, r ti
 	if limit := r.Start.Add(j.length); r.End.After(limit) {
 		r.End = lastKeyframe(ctx, w, timeshift.Range{Start: r.Start.Add(j.length / 2), End: limit})
 	}
-	req := replay.Request{Stream: j.path, Range: r, IsMP4: true, IsUncut: true}
+	req := replay.Request{Stream: j.path, Range: r, IsMP4: true, IsExport: true, IsFinal: j.isFinal}
 	clip, err := e.prepare(ctx, &req)
 	if err != nil && !errors.Is(err, replay.ErrNotRecorded) {
 		return err
 	}
-	after, err := e.cfg.Archive.Window(ctx, j.path)
+	after, err := e.cfg.Archive.StoredWindow(ctx, j.path)
 	if err != nil {
 		return err
 	}

@@ -18,13 +18,13 @@ const (
 
 // A schedule divides a stream's recording into files.
 type schedule struct {
-	length time.Duration // of a file; 0 if the stream has no window
+	length time.Duration // of a file
 	maxGap time.Duration // within a broadcast
 }
 
 func newSchedule(kept, reconnectTimeout time.Duration) schedule {
-	if kept == 0 {
-		return schedule{}
+	if kept == 0 { // the rule has been removed, so the media does not grow
+		kept = 2 * maxLength
 	}
 	return schedule{min(max(kept/2, minLength), maxLength), max(reconnectTimeout, minReconnect)}
 }
@@ -51,7 +51,8 @@ func (j *job) next(recorded rangeSet) (r timeshift.Range, isDue bool) {
 			continue
 		}
 		isQuiet := time.Since(r.End) > j.maxGap+settleDelay && time.Since(j.runningAt) > 2*pollInterval
-		return r, i < len(all)-1 || isQuiet || time.Since(r.Start) > j.length+settleDelay
+		hasEnded := i < len(all)-1 || isQuiet || j.isFinal
+		return r, hasEnded || time.Since(r.Start) > j.length+settleDelay
 	}
 	return r, false
 }

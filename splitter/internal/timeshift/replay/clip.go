@@ -88,7 +88,7 @@ func (c *Clip) checkTransport(ctx context.Context, a *timeshift.Archive) error {
 		}
 		r.Start = c.parts[i].Start
 	}
-	w, err := a.Window(ctx, c.renderer.Stream)
+	w, err := c.renderer.window(ctx, a)
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func NewClip(ctx context.Context, a *timeshift.Archive, req Request) (*Clip, err
 	}
 	first, last := c.parts[0], c.parts[len(c.parts)-1]
 	switch {
-	case req.IsMP4 && req.IsUncut:
+	case req.IsMP4 && req.IsExport:
 		c.header = index.Header(0, 0)
 	case req.IsMP4:
 		c.header = index.Header(first.outputTime(req.Range.Start), last.outputTime(req.Range.End))

@@ -32,9 +32,21 @@ type Request struct {
 	Language string // see live.Language; "" for all audio
 	Height   int    // selects the nearest rendition of a ladder; 0 for the first
 	IsMP4    bool
-	// IsUncut selects all frames of the segments whose middle is in Range. Adjacent ranges then have each frame once.
-	IsUncut bool
+	// IsExport selects all frames of the segments whose middle is in Range, however old they are. Adjacent ranges then
+	// have each frame once.
+	IsExport bool
+	IsFinal  bool // no more media will be recorded in Range
 }
+
+func (r *Request) window(ctx context.Context, a *timeshift.Archive) (*timeshift.Window, error) {
+	if r.IsExport {
+		return a.StoredWindow(ctx, r.Stream)
+	}
+	return a.Window(ctx, r.Stream)
+}
+
+// isSettled reports whether all media of a time is in the window.
+func (r *Request) isSettled(t time.Time) bool { return r.IsFinal || time.Since(t) >= settleDelay }
 
 const (
 	// lookAhead is how much of the index is read at once.
@@ -157,7 +169,7 @@ func (c *cursor) tryNext(ctx context.Context, read func(*part) error) error {
 // next returns the next part, or io.EOF after the last one. It waits for one that is still being recorded.
 func (c *cursor) next(ctx context.Context) (*part, error) {
 	for {
-		w, err := c.archive.Window(ctx, c.Stream)
+		w, err := c.window(ctx, c.archive)
 		if err != nil {
 			return nil, err
 		}
@@ -201,13 +213,14 @@ func endOf(w *timeshift.Window) time.Time {
 func (c *cursor) mayGrow(w *timeshift.Window) bool {
 	newest, now := endOf(w), time.Now()
 	isRecording := now.Sub(newest) < outageTimeout && c.position().Sub(newest) < outageTimeout
-	return isRecording && c.isBeforeEnd(c.position()) && c.isBeforeEnd(now.Add(-settleDelay))
+	isComplete := !c.Range.IsOpen() && c.isSettled(c.Range.End)
+	return isRecording && c.isBeforeEnd(c.position()) && !isComplete
 }
 
 // find returns the next part, or nil if the window does not have it.
 func (c *cursor) find(ctx context.Context, w *timeshift.Window) (*part, error) {
 	ranges := w.Ranges()
-	if c.IsUncut {
+	if c.IsExport {
 		ranges = w.Stored(c.Range)
 	}
 	for _, r := range ranges {
@@ -244,7 +257,7 @@ func (c *cursor) choose(ctx context.Context, w *timeshift.Window, from time.Time
 		}
 		if s := c.firstDecodable(name, slices.DeleteFunc(all, c.isUnwanted)); s != nil {
 			found = append(found, &part{Segment: s, rendition: name})
-		} else if c.last != nil && name == c.last.rendition && time.Since(c.position()) < settleDelay {
+		} else if c.last != nil && name == c.last.rendition && !c.isSettled(c.position()) {
 			return nil, nil // the others are only sooner
 		}
 	}
@@ -262,7 +275,7 @@ func (c *cursor) isUnwanted(s *timeshift.Segment) bool {
 	middle := s.Start.Add(s.Duration / 2)
 	isOutside := middle.Before(c.Range.Start) || !c.isBeforeEnd(middle)
 	switch {
-	case s.IsGap, middle.Before(c.lostTo), c.IsUncut && isOutside:
+	case s.IsGap, middle.Before(c.lostTo), c.IsExport && isOutside:
 		return true
 	}
 	return c.last != nil && !middle.After(c.last.End())
@@ -312,7 +325,7 @@ func (c *cursor) rank(p *part) int {
 // place completes a part. It returns nil if its audio is still being recorded.
 func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *part, err error) {
 	p.isFirst, p.isBreak = c.last == nil, !c.continues(p.rendition, p.Segment)
-	mayGoBack := c.lostTo.IsZero() && !c.IsUncut
+	mayGoBack := c.lostTo.IsZero() && !c.IsExport
 	if p.isFirst && !p.IsKey && mayGoBack {
 		if err := c.moveToKeyframe(ctx, w, p); err != nil {
 			return nil, err
@@ -347,7 +360,7 @@ func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *pa
 
 // mayGetAudio reports whether a ladder's audio before a time may yet be recorded. Later audio proves a gap.
 func (c *cursor) mayGetAudio(ctx context.Context, w *timeshift.Window, before time.Time) bool {
-	if time.Since(before) >= settleDelay || !c.mayGrow(w) {
+	if c.isSettled(before) || !c.mayGrow(w) {
 		return false
 	}
 	later, err := w.Segments(ctx, hls.AudioMember, timeshift.Range{Start: before, End: before.Add(settleDelay)})

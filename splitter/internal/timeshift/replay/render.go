@@ -74,7 +74,7 @@ func (r *renderer) chunks(ctx context.Context, p *part) (all []chunk, err error)
 // trim moves the frames to the output's timeline, and removes those outside the part and the requested range.
 func (r *renderer) trim(p *part, all []chunk) {
 	from, to := time.Duration(0), time.Duration(math.MaxInt64)
-	if !r.Range.IsOpen() && !r.IsUncut {
+	if !r.Range.IsOpen() && !r.IsExport {
 		to = unixTime(r.Range.End)
 	}
 	for i, f := range all[0].frames {
@@ -83,7 +83,7 @@ func (r *renderer) trim(p *part, all []chunk) {
 			from = f.DTS
 		}
 	}
-	if r.IsUncut && p.isFirst {
+	if r.IsExport && p.isFirst {
 		from = 0
 	}
 	for i := range all {

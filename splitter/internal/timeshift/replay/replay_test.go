@@ -234,7 +234,7 @@ func TestLadderKeepsTheAudioAfterItsLastFrame(t *testing.T) {
 		f.record("video-1", 0, s[:55], 25, "v")
 		f.record(hls.AudioMember, 0, s[:65], 35, "de")
 		req := f.request(0, 2.6, true)
-		req.IsUncut = true
+		req.IsExport = true
 		_, file := f.download(req)
 		run := s[0].Head.SplitTracks(s[58].Bytes, s[59].Bytes, s[60].Bytes)[1]
 		late := s[0].Head.Track(1).Frames(slices.Concat(run.Fragment(1, 0)...))
