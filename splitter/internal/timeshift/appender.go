@@ -135,7 +135,7 @@ func (p *appender) claimFile(s *Segment, window time.Duration) *localFile {
 	a, f := p.archive, p.file
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if f == nil || f.isBusy { // it has been deleted
+	if f == nil || f.isBusy || f.isUnreadable() { // a busy one has been deleted, or is being inspected
 		p.closeFile()
 		return nil
 	}

@@ -120,11 +120,14 @@ type localFile struct {
 	file
 	charged int64 // against the budget
 	isOpen  bool  // an appender may add to it
-	isBusy  bool  // it is being written, sealed or deleted
+	isBusy  bool  // it is being written, sealed, inspected or deleted
 
 	// After a failure, sealing or deleting is not tried again before these times.
 	sealAt, deleteAt time.Time
+	failedAt         time.Time // when inspect could not read it; zero if it could
 }
+
+func (f *localFile) isUnreadable() bool { return !f.failedAt.IsZero() }
 
 func (f *localFile) canDelete() bool { return !f.isBusy && time.Now().After(f.deleteAt) }
 
@@ -256,11 +259,13 @@ func (s *stream) bytes() (n int64) {
 	return n
 }
 
-// snapshot returns the current state of the files.
+// snapshot returns the current state of the readable files.
 func (s *stream) snapshot() []file {
-	files := make([]file, len(s.files))
-	for i, f := range s.files {
-		files[i] = f.file
+	files := make([]file, 0, len(s.files))
+	for _, f := range s.files {
+		if !f.isUnreadable() {
+			files = append(files, f.file)
+		}
 	}
 	return files
 }

@@ -165,6 +165,55 @@ func TestDamageOfSealedFiles(t *testing.T) {
 	})
 }
 
+func TestUnreadableFileBecomesAGap(t *testing.T) {
+	for name, c := range map[string]struct {
+		damage func(b []byte) []byte
+		isSeen bool // without a read
+		want   []float64
+	}{
+		"empty":     {func([]byte) []byte { return nil }, true, []float64{0, 10, 20, 30}},
+		"truncated": {func(b []byte) []byte { return b[:len(b)/2] }, true, []float64{0, 14, 20, 30}},
+		"zeros":     {func(b []byte) []byte { clear(b); return b }, false, []float64{0, 10, 20, 30}},
+		"lost pages": {
+			func(b []byte) []byte { clear(b[len(b)/2 : len(b)*7/8]); return b }, false, []float64{0, 14, 20, 30},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, began := startArchive(t, time.Minute, Config{Dir: t.TempDir()}), time.Now()
+				a.writer("/tv").record(30 * time.Second)
+				listed := a.list("/tv")
+				rewrite(t, storedFiles(t, a.cfg.Dir)[1], c.damage)
+				if !c.isSeen {
+					if _, err := a.Read(t.Context(), listed[9]); proxytest.ReasonOf(err) != proxy.NotFound {
+						t.Errorf("reading a damaged segment: %v", err)
+					}
+				}
+				time.Sleep((checkRounds + 2) * tidyInterval)
+				a.wantRanges("/tv", began, c.want...)
+				a.wantPlay("/tv", time.Duration(c.want[1]+10)*time.Second)
+				if alerts := a.Alerts(); len(alerts) != 1 || !strings.Contains(alerts[0].Error, "damaged") {
+					t.Errorf("the alerts are %v", alerts)
+				}
+			})
+		})
+	}
+}
+
+func TestFileReturnsWhenItIsReadableAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, began := startArchive(t, 3*time.Minute, Config{Dir: t.TempDir()}), time.Now()
+		a.writer("/tv").record(30 * time.Second)
+		name, aside := storedFiles(t, a.cfg.Dir)[1], filepath.Join(t.TempDir(), "file")
+		proxytest.Must(t, errors.Join(os.Rename(name, aside), os.Mkdir(name, 0o700))) // even root cannot read that
+		a.wantPlay("/tv", 20*time.Second)
+		a.wantRanges("/tv", began, 0, 10, 20, 30)
+		proxytest.Must(t, errors.Join(os.Remove(name), os.Rename(aside, name)))
+		time.Sleep(retryDelay + checkRounds*tidyInterval)
+		a.wantPlay("/tv", 30*time.Second)
+	})
+}
+
 func TestForeignFilesAreLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()

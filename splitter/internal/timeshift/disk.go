@@ -48,7 +48,7 @@ func (r *fileRef) open() (*os.File, error) {
 // A file is the state of a file at one moment.
 type file struct {
 	*fileRef
-	index *index // nil if it is sealed
+	index *index // nil if it is sealed, and intact
 }
 
 // until returns the end of the file's last segment, in Unix nanoseconds.
@@ -111,11 +111,19 @@ func (r *fileRef) readIndex(verify time.Duration) (*index, error) {
 			return x, nil
 		}
 	}
+	return r.scanIndex(f, verify)
+}
+
+// scanIndex returns the index that scanFile finds.
+func (r *fileRef) scanIndex(f *os.File, verify time.Duration) (x *index, err error) {
 	encoded, err := scanFile(f, verify)
+	if err == nil {
+		x, err = parseIndex(encoded, r)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Name(), err)
 	}
-	return parseIndex(encoded, r)
+	return x, nil
 }
 
 // scanFile returns the encoded index of the segments before the first torn one. It compares the checksums of those that
@@ -147,8 +155,10 @@ func scanFile(f io.ReaderAt, verify time.Duration) ([]byte, error) {
 		if segments[len(segments)-1].End().Sub(s.End()) >= verify {
 			continue
 		}
-		if _, err := readExtent(f, s.extent); err != nil {
+		if _, err := readExtent(f, s.extent); errors.Is(err, errDamaged) {
 			return encoded[:starts[i]], nil
+		} else if err != nil {
+			return nil, err
 		}
 	}
 	return encoded, nil

@@ -200,10 +200,11 @@ func (a *Archive) expireFiles(ctx context.Context) {
 	for last, round := time.Now(), 0; ctx.Err() == nil; proxy.Sleep(ctx, tidyInterval) {
 		now := time.Now()
 		a.noteClockStep(clockStep(last))
-		last, round = now, round+1
+		last = now
 		for _, s := range a.allStreams() {
 			if round%checkRounds == 0 {
 				a.dropMissing(s)
+				a.checkFiles(s, round/checkRounds)
 			}
 			a.expire(s, now)
 		}
@@ -212,6 +213,7 @@ func (a *Archive) expireFiles(ctx context.Context) {
 		if err := a.reserve(0, a.cfg.Budget); !errors.Is(err, errBudget) {
 			a.report("cannot delete a time-shift file", err)
 		}
+		round++
 	}
 }
 

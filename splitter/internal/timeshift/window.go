@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"math"
 	"slices"
@@ -149,7 +148,7 @@ func (w *Window) EndOf(rendition string) time.Time {
 }
 
 // Segments returns the segments of a rendition that overlap r, oldest first, including those that have recently left
-// the window. Files that are damaged or deleted leave a gap. Segments of different files have different Format
+// the window. Files that are unreadable or deleted leave a gap. Segments of different files have different Format
 // pointers, even if the formats are equal.
 func (w *Window) Segments(ctx context.Context, rendition string, r Range) (segments []*Segment, err error) {
 	from, to := unixNano(r.Start), int64(math.MaxInt64)
@@ -217,10 +216,11 @@ func (a *Archive) indexOf(ctx context.Context, f file) (*index, error) {
 	if f.index != nil {
 		return f.index, nil
 	}
-	return a.indexes.Get(ctx, f.edge+f.key(), func(ctx context.Context) (x *index, size int64, err error) {
+	key := f.edge + f.stream + "/" + f.String() // a file that is cut gets another name
+	return a.indexes.Get(ctx, key, func(ctx context.Context) (x *index, size int64, err error) {
 		if f.edge == "" {
 			x, err = f.readIndex(math.MaxInt64)
-			err = a.readError(err)
+			err = a.readError(f.fileRef, err)
 		} else {
 			x, err = a.fetchIndex(ctx, f.fileRef)
 		}
@@ -275,28 +275,13 @@ func (a *Archive) read(ctx context.Context, file *fileRef, e extent, isShared bo
 	}
 	f, err := file.open()
 	if err != nil {
-		return nil, a.readError(err)
+		return nil, a.readError(file, err)
 	}
 	defer f.Close() //nolint:errcheck // it is read-only
 	b, err := readExtent(f, e)
 	if err != nil {
-		return nil, a.readError(fmt.Errorf("%s: %w", f.Name(), err))
+		return nil, a.readError(file, fmt.Errorf("%s: %w", f.Name(), err))
 	}
 	a.counters.read.Add(e.size)
 	return b, nil
-}
-
-// readError reports the failure of a read from the disk, if err is one, and returns its refusal.
-func (a *Archive) readError(err error) error {
-	if err == nil {
-		return nil
-	}
-	isGone := errors.Is(err, fs.ErrNotExist)
-	if !isGone {
-		a.report("cannot read a time-shift file", err)
-	}
-	if isGone || errors.Is(err, errDamaged) || errors.Is(err, errVersion) {
-		return errGone
-	}
-	return &proxy.Refusal{Reason: proxy.Overloaded, Err: err, Detail: "the recording cannot be read"}
 }
