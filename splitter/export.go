@@ -3,9 +3,13 @@ package splitter
 import (
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/remux"
 	"weir/splitter/internal/timeshift/export"
 )
 
@@ -36,12 +40,43 @@ func (s *Splitter) newExporter() *export.Exporter {
 	return export.New(export.Config{
 		Archive: env.Timeshift, StateDir: s.opt.TimeshiftDir, ReconnectTimeout: s.opt.Wait,
 		IsSuccessor: env.Estate.IsSuccessor(), Log: env.Log, Events: env.Feeds.States.Events,
-		DirOf: func(path string) string { return s.exportRules.Load().Match(path).Dir },
+		DirOf:       func(path string) string { return s.exportRules.Load().Match(path).Dir },
+		CheckTracks: s.checkExportedTracks,
 		IsRunning: func(path string) bool {
 			f := env.Feeds.Active(live.StreamKey{Path: path})
 			return f != nil && (f.State() == live.Up || f.State() == live.Away)
 		},
 	})
+}
+
+// checkExportedTracks implements export.Config.CheckTracks. A file has the tracks of the HLS packager, or all of an
+// MPEG-TS whose video that lacks.
+func (s *Splitter) checkExportedTracks(path string) error {
+	f := s.env.Feeds.Active(live.StreamKey{Path: path})
+	if f == nil || f.State() != live.Up {
+		return nil
+	}
+	tracks := media.Tracks(f.ElementaryTracks())
+	var recorded []media.Track
+	if p, err := remux.NewProgramPackager(f, tracks); err == nil {
+		recorded = p.Tracks()
+	}
+	video := media.Select(tracks, media.Video, media.Any)
+	lacksVideo := video != nil && media.Select(recorded, media.Video, media.Any) == nil
+	if f.IsTS() && (lacksVideo || recorded == nil) {
+		return nil
+	}
+	var missing []string
+	for _, t := range tracks {
+		isExpected := t.Kind == media.Audio || t.Kind == media.Video && lacksVideo
+		if isExpected && !slices.ContainsFunc(recorded, func(o media.Track) bool { return o.ID == t.ID }) {
+			missing = append(missing, fmt.Sprintf("the %s track (%.20s)", t.Kind, t.Codec))
+		}
+	}
+	if missing == nil {
+		return nil
+	}
+	return fmt.Errorf("the file will lack %s; use codecs such as H.264 and AAC", strings.Join(missing, " and "))
 }
 
 // minExportTimeout is how long a stop may write exports even if viewers have used up the drain. Supervisors allow 10 s.

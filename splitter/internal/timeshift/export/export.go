@@ -5,6 +5,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -42,7 +43,9 @@ type Config struct {
 	// DirOf returns the directory for the files of a stream, or "". The result may change at any time.
 	DirOf func(stream string) string
 	// IsRunning reports whether a stream delivers at this edge, or waits for its source to return.
-	IsRunning        func(stream string) bool
+	IsRunning func(stream string) bool
+	// CheckTracks returns an error if a running stream has video or audio that its files will lack.
+	CheckTracks      func(stream string) error
 	ReconnectTimeout time.Duration
 	IsSuccessor      bool // this is the new process of an upgrade
 	Log              *zap.Logger
@@ -322,13 +325,14 @@ func (e *Exporter) Status(path string) *stream.Export {
 	if s.Dir == "" {
 		return nil
 	}
+	tracksErr := e.cfg.CheckTracks(path)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if x := e.ledger.Streams[key(path)]; x != nil {
 		s.LastFile, s.PendingSince, s.Error = x.LastFile, x.PendingSince, x.problem()
 	}
-	if s.Error == "" && e.problem != nil {
-		s.Error = e.problem.Error()
+	if err := cmp.Or(e.problem, tracksErr); s.Error == "" && err != nil {
+		s.Error = err.Error()
 	}
 	return s
 }

@@ -47,6 +47,7 @@ func simulate(t *testing.T, window, age time.Duration, test func(*testing.T, *ed
 		e.start(Config{
 			Archive: a, StateDir: state, Log: zap.NewNop(), Events: event.NewLog(),
 			DirOf: func(string) string { return e.dir }, IsRunning: func(string) bool { return false },
+			CheckTracks: func(string) error { return nil },
 		})
 		proxytest.Go(t, a.Run)
 		test(t, e)

@@ -67,7 +67,7 @@ func (c *Clip) FileName() string {
 
 var unsafeInName = regexp.MustCompile(`[/\\:*?"<>|[:cntrl:]]`)
 
-// LacksTracks reports whether the clip is MPEG-TS, and that cannot carry all tracks.
+// LacksTracks reports whether the format of the clip cannot carry all recorded tracks.
 func (c *Clip) LacksTracks() bool { return c.renderer.lacksTracks }
 
 // A ChangeError is the cause of a refusal of MP4, if the range is fit for it up to a time.

@@ -29,7 +29,7 @@ type renderer struct {
 	Request
 	read        func(context.Context, *timeshift.Segment) (timeshift.Content, error)
 	warnings    []string // about the first part
-	lacksTracks bool     // MPEG-TS has left out a track of any part
+	lacksTracks bool     // a track of any part has been left out
 }
 
 // A chunk is the frames that one track has in one segment, on the output's timeline.
@@ -46,6 +46,10 @@ func (r *renderer) warn(p *part, format string, args ...any) {
 
 const rawAudioWarning = "recorded G.722, G.726 and PCM play only in HLS and DASH"
 
+// keepsRawAudio reports whether the output has that audio with its QuickTime sample entry, which ffmpeg plays. An
+// export is the only copy that stays.
+func (r *renderer) keepsRawAudio() bool { return r.IsExport && r.IsMP4 }
+
 // chunks returns the video and audio of a part that belong in the output, the video first.
 func (r *renderer) chunks(ctx context.Context, p *part) (all []chunk, err error) {
 	for _, s := range append([]*timeshift.Segment{p.Segment}, p.audio...) {
@@ -57,7 +61,8 @@ func (r *renderer) chunks(ctx context.Context, p *part) (all []chunk, err error)
 			return nil, err
 		}
 		for i := range s.Format.Tracks {
-			if t := &s.Format.Tracks[i]; manifest.IsUnlisted(t.Init) {
+			if t := &s.Format.Tracks[i]; manifest.IsUnlisted(t.Init) && !r.keepsRawAudio() {
+				r.lacksTracks = true
 				r.warn(p, rawAudioWarning)
 			} else if t.Init != nil {
 				all = append(all, chunk{t, t.Init.Frames(content[i])})
