@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/ladder"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
+	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/export"
 )
 
@@ -42,11 +44,29 @@ func (s *Splitter) newExporter() *export.Exporter {
 		IsSuccessor: env.Estate.IsSuccessor(), Log: env.Log, Events: env.Feeds.States.Events,
 		DirOf:       func(path string) string { return s.exportRules.Load().Match(path).Dir },
 		CheckTracks: s.checkExportedTracks,
-		IsRunning: func(path string) bool {
-			f := env.Feeds.Active(live.StreamKey{Path: path})
-			return f != nil && (f.State() == live.Up || f.State() == live.Away)
-		},
+		IsRunning:   s.isBroadcasting,
 	})
+}
+
+// isBroadcasting implements export.Config.IsRunning.
+func (s *Splitter) isBroadcasting(path string) bool {
+	f, now := s.env.Feeds.Active(live.StreamKey{Path: path}), time.Now()
+	isRunning := f != nil && (f.State() == live.Up || f.State() == live.Away)
+	showsFallback := s.isFallback(path, "", timeshift.Range{Start: now, End: now})
+	return isRunning && (!showsFallback || s.env.Feeds.HasPublisher(path))
+}
+
+// isFallback implements timeshift.Config.IsFallback. The video of a ladder is that of one member. Its other renditions
+// count as a fallback if any member shows one, since the video of the rest keeps the broadcast going.
+func (s *Splitter) isFallback(path, rendition string, r timeshift.Range) bool {
+	showsFallback := func(path string) bool { return s.env.Publishers.IsFallbackBetween(path, r.Start, r.End) }
+	members := s.env.Feeds.Members(path)
+	for i, member := range members {
+		if rendition == ladder.RenditionName(i) {
+			return showsFallback(member)
+		}
+	}
+	return showsFallback(path) || slices.ContainsFunc(members, showsFallback)
 }
 
 // checkExportedTracks implements export.Config.CheckTracks. A file has the tracks of the HLS packager, or all of an

@@ -94,6 +94,7 @@ func (s *Splitter) openArchive() (err error) {
 		cfg.Metrics = env.Metrics
 		cfg.Exports = func(path string) ([]byte, error) { return s.exporter.PeerState(path) }
 		cfg.AwaitsExport = func(path string, r timeshift.Range) bool { return s.exporter.IsPending(path, r) }
+		cfg.IsFallback = s.isFallback
 	} else if cfg.Directory == nil {
 		return nil
 	}

@@ -185,6 +185,9 @@ func (p *Packager) updateList() {
 // Their names have one digit, so that they sort.
 const maxRenditions = live.MaxRenditions
 
+// RenditionName returns the name of the muxer for the rendition with the given index.
+func RenditionName(i int) string { return fmt.Sprint("video-", i+1) }
+
 func (p *Packager) want(s source) {
 	i := slices.IndexFunc(p.renditions, func(r *rendition) bool { return r.source.is(s) })
 	if i < 0 && len(p.renditions) == maxRenditions {
@@ -199,7 +202,7 @@ func (p *Packager) want(s source) {
 	}
 	if i < 0 {
 		i = len(p.renditions)
-		r := &rendition{source: s, name: fmt.Sprint("video-", i+1), lastProgress: p.progress}
+		r := &rendition{source: s, name: RenditionName(i), lastProgress: p.progress}
 		p.renditions = append(p.renditions, r)
 		if p.Start > 0 {
 			r.muxer = p.Ladder.Member(r.name, 0)

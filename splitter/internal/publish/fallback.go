@@ -84,3 +84,43 @@ func (h *Hub) IsFallbackOnly(path string) bool {
 	isBelowFallback := ok && r.Fallback != "" && path != r.Prefix
 	return isBelowFallback && !h.Feeds.IsSource(path) && !h.fallbacks.known.Contains(path)
 }
+
+// A fallbackPeriod is the latest time in which a path has shown its fallback.
+type fallbackPeriod struct {
+	from  time.Time // the last media of a publisher; zero if there has been none
+	until time.Time // zero while it lasts
+}
+
+// dateTolerance is how far the date of a segment may be from the time of a switch at its start or end.
+const dateTolerance = 400 * time.Millisecond
+
+// noteShown records that viewers see the current input from now on.
+func (s *selector) noteShown() {
+	if s.hasFallback && s.current.isFallback {
+		last, _ := s.hub.fallbackPeriods.Peek(s.feed.Path)
+		s.hub.fallbackPeriods.Add(s.feed.Path, fallbackPeriod{from: last.from})
+	}
+}
+
+// noteLeft records that viewers no longer see the current input.
+func (s *selector) noteLeft() {
+	if !s.hasFallback {
+		return
+	}
+	p, _ := s.hub.fallbackPeriods.Peek(s.feed.Path)
+	p.until = time.Now()
+	if !s.current.isFallback {
+		p.from = s.current.last
+		p.until = p.from
+	}
+	s.hub.fallbackPeriods.Add(s.feed.Path, p)
+}
+
+// IsFallbackBetween reports whether the media that path has had at this edge between two recent times is only that of
+// its fallback. The stream of an origin does not count as one.
+func (h *Hub) IsFallbackBetween(path string, start, end time.Time) bool {
+	p, ok := h.fallbackPeriods.Peek(path)
+	isAfterPublisher := start.Sub(p.from) > -dateTolerance && end.Sub(p.from) > dateTolerance
+	isBeforePublisher := p.until.IsZero() || start.Before(p.until) && end.Sub(p.until) < dateTolerance
+	return ok && isAfterPublisher && isBeforePublisher
+}

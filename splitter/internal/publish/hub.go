@@ -27,6 +27,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
@@ -66,6 +67,7 @@ type Hub struct {
 
 	fallbacks       *fallbackLimiter
 	fallbackWarning rate.Sometimes
+	fallbackPeriods *lru.Cache[string, fallbackPeriod] // by path
 	hasYielded      atomic.Bool
 
 	mu        sync.Mutex
@@ -83,6 +85,7 @@ func NewHub(cfg Config) *Hub {
 		byPath: map[string][]*Publisher{}, selectors: map[string]*selector{},
 	}
 	h.fallbackWarning.Interval = time.Minute
+	h.fallbackPeriods, _ = lru.New[string, fallbackPeriod](maxKnownPaths) // fails only for a size below 1
 	h.directory, _ = proxy.As[proxy.Directory](cfg.Upstream)
 	return h
 }

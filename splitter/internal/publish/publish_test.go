@@ -427,6 +427,33 @@ func TestFallbacks(t *testing.T) {
 	}
 }
 
+func TestTimesOfAFallback(t *testing.T) {
+	for path, isConfigured := range map[string]bool{"/live/gate": true, "/live/origin": false, "/loop/a": true} {
+		withNode(t, func(t *testing.T, n *node) {
+			want := func(isFallback bool, from, to time.Duration) {
+				t.Helper()
+				got := n.IsFallbackBetween(path, time.Now().Add(-from*time.Second), time.Now().Add(-to*time.Second))
+				if got != (isFallback && isConfigured) {
+					t.Errorf("%s from %d to %d s ago: got %v", path, from, to, got)
+				}
+			}
+			n.watch(path)
+			wait(5 * time.Second)
+			encoder := n.publish(path, 'a')
+			wait(5 * time.Second)
+			want(true, 7, 5)
+			want(false, 6, 4)
+			want(false, 2, 0)
+			encoder.kill()
+			wait(5 * time.Second)
+			want(false, 7, 5)
+			want(false, 6, 4)
+			want(true, 5, 3)
+			want(true, 0, 0)
+		})
+	}
+}
+
 func TestInventedPathsBelowAFallbackAreBounded(t *testing.T) {
 	withNode(t, func(t *testing.T, n *node) {
 		n.publish("/loop/show", 'p').kill()

@@ -26,6 +26,7 @@ type publisherRanking struct {
 func (h *Hub) pullPublished(ctx context.Context, f *live.Feed, rule Rule) error {
 	r := &publisherRanking{rule: rule}
 	r.selector = newSelector(h, f, r, errNoPublisher)
+	r.hasFallback = rule.Fallback != "" || h.Feeds.IsSource(f.Path)
 	switch _, isPublished := h.ruleOf(rule.Fallback); {
 	case h.Feeds.IsSource(f.Path), rule.Fallback == "" && h.Feeds.HasOrigins():
 		r.fallback = fallbackKey(f.Path)

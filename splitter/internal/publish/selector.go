@@ -56,6 +56,8 @@ type selector struct {
 	grace   time.Duration // how long the feed counts as up after the loss of an input
 	news    chan struct{} // capacity 1; see wake
 
+	hasFallback bool // one is configured, rather than taken from the origins
+
 	inputs []*input // the best first
 	pulls  sync.WaitGroup
 
@@ -259,6 +261,7 @@ func (s *selector) switchTo(next *input, now time.Time) {
 	s.current, s.next, s.awaySince = next, nil, time.Time{}
 	s.hasEnded = false
 	s.countShown(1)
+	s.noteShown()
 	s.relay.start(next.feed, s.feed, s.startMode(next, now))
 	s.markUp(next)
 }
@@ -311,6 +314,7 @@ func (s *selector) leave() {
 	if s.current != nil {
 		s.relay.stop()
 		s.countShown(-1)
+		s.noteLeft()
 		s.current.leftAt = time.Now()
 		s.current = nil
 	}

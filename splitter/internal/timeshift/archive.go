@@ -49,6 +49,8 @@ type Config struct {
 	// AwaitsExport reports whether any of a stream's media in a range has yet to be exported. It is called with a lock
 	// held, and must neither block nor call the archive.
 	AwaitsExport func(stream string, r Range) bool
+	// IsFallback returns Format.IsFallback for a new segment.
+	IsFallback func(stream, rendition string, r Range) bool
 
 	Log       *zap.Logger
 	Metrics   prometheus.Registerer

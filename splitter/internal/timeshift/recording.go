@@ -13,7 +13,7 @@ import (
 // An Input is a segment of a live stream, on the timeline of its packager.
 type Input struct {
 	Rendition string
-	Format    Format // without Run, Since and Skew
+	Format    Format // without Run, Since, Skew and IsFallback
 	// Sequence and Discontinuity are the packager's counters. A skipped Sequence is a gap.
 	Sequence, Discontinuity int64
 	Zero                    time.Time // the wall-clock time of media time 0
@@ -120,6 +120,10 @@ func (r *Recording) Write(ctx context.Context, in *Input) error {
 			cause = errBehind
 		}
 		r.archive.fail(r.stream, cause, s.Start.Sub(t.last.End()))
+	}
+	if isFallback := r.archive.cfg.IsFallback; isFallback != nil {
+		arrival := in.Zero.Add(in.Start)
+		in.Format.IsFallback = isFallback(r.stream, in.Rendition, Range{arrival, arrival.Add(in.Duration)})
 	}
 	packed := in.Pack(offset)
 	s.Format, s.Spans, s.Splices = t.format(s, in, run), packed.Spans, packed.Splices
@@ -267,7 +271,8 @@ func (t *recordedRendition) format(s *Segment, in *Input, run int64) *Format {
 	}
 	f.Since = old.Since
 	hasSameCounters := old.Run == f.Run && old.Skew == f.Skew && old.TargetDuration == f.TargetDuration
-	if hasSameCounters && old.HasID3 == f.HasID3 && slices.Equal(old.Tracks, f.Tracks) {
+	hasSameFlags := old.HasID3 == f.HasID3 && old.IsFallback == f.IsFallback
+	if hasSameCounters && hasSameFlags && slices.Equal(old.Tracks, f.Tracks) {
 		return old
 	}
 	return &f

@@ -36,6 +36,7 @@ type Format struct {
 	TargetDuration time.Duration
 	Tracks         []Track // the video first, if there is any, and then the main audio
 	HasID3         bool    `json:",omitempty"`
+	IsFallback     bool    `json:",omitempty"` // the media is that of a fallback, which exports omit
 	// Muxer is the ID of the live muxer, which its successors inherit, and Skew how much higher its numbers are.
 	Muxer string `json:",omitempty"`
 	Skew  int64  `json:",omitempty"`

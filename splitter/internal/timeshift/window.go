@@ -119,6 +119,23 @@ func (w *Window) Stored(r Range) []Range {
 	return rangesBefore(ranges, r.End)
 }
 
+// Broadcast returns the times of the files that end after from, and are not known to be of a fallback.
+func (w *Window) Broadcast(ctx context.Context, from time.Time) []Range {
+	var files []file
+	for _, all := range w.renditions {
+		for _, f := range all {
+			if f.until() <= unixNano(from) {
+				continue
+			}
+			if x, err := w.archive.indexOf(ctx, f.file); err != nil || !x.last().Format.IsFallback {
+				files = append(files, f.file)
+			}
+		}
+	}
+	slices.SortFunc(files, func(a, b file) int { return cmp.Compare(a.start, b.start) })
+	return unionOf(files)
+}
+
 // History is like Ranges, but keeps those that have expired while the stream had viewers at this edge. The result must
 // not be modified.
 func (w *Window) History() []Range { return w.history }

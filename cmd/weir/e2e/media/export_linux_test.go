@@ -4,6 +4,7 @@ package media
 
 import (
 	"context"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -91,5 +92,32 @@ func TestTrackThatAnExportLacksIsAnAlert(t *testing.T) {
 		name := strings.Fields(codecs)[1]
 		proxytest.Start(t, e.encoder(name, "-f lavfi -i color=s=32x32 -f lavfi -i sine "+codecs))
 		proxytest.WaitFor(t, "an alert on the "+want, func() bool { return strings.Contains(e.get("alerts"), want) })
+	}
+}
+
+// The slate is black, and the broadcast is white.
+func TestExportOmitsTheFallback(t *testing.T) {
+	t.Parallel()
+	const film = "-f lavfi -i color=%s:s=32x32:d=6 -c:v libx264 -tune zerolatency -g 25 "
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	dir := t.TempDir()
+	harness.RunFFmpeg(t, dir, strings.Fields(fmt.Sprintf(film, "black")+"slate.mp4")...)
+	e := startExportingEdge(t, "-vod=/slate="+dir+"/slate.mp4", "-publish=/in/#fallback=/slate")
+	url := "http://" + e.Front.HTTPAddr().String() + "/in/show.flv"
+	watch := func() { harness.RunFFmpeg(t, dir, "-i", url, "-t", "7", "-f", "null", "-") }
+	watch()
+	proxytest.Must(t, e.encoder("show", fmt.Sprintf(film, "white")).Run())
+	watch()
+	e.stop()
+	var white, black int
+	for _, luma := range e.decode("show", "-s 1x1 -pix_fmt gray -fps_mode passthrough -f rawvideo") {
+		if luma > 128 {
+			white++
+		} else {
+			black++
+		}
+	}
+	if black > 0 || white < 125 {
+		t.Errorf("the file has %d of 150 frames of the broadcast, and %d of the slate", white, black)
 	}
 }

@@ -42,7 +42,8 @@ type Config struct {
 	StateDir string // that of the archive
 	// DirOf returns the directory for the files of a stream, or "". The result may change at any time.
 	DirOf func(stream string) string
-	// IsRunning reports whether a stream delivers at this edge, or waits for its source to return.
+	// IsRunning reports whether a stream delivers at this edge, or waits for its source to return. Its fallback does
+	// not count.
 	IsRunning func(stream string) bool
 	// CheckTracks returns an error if a running stream has video or audio that its files will lack.
 	CheckTracks      func(stream string) error
@@ -243,10 +244,8 @@ func (e *Exporter) advance(ctx context.Context, j *job) (err error) {
 	if err != nil {
 		return err
 	}
-	all := w.Stored(timeshift.Range{})
-	if j.isFinal { // the other edges can no longer ask this one, and will export their own media
-		all = j.stored
-	}
+	all, fallback := j.recorded(ctx, w)
+	e.update(func() { j.skipFallback(fallback, all) })
 	if _, isDue := j.next(all); !isDue {
 		return nil
 	}

@@ -31,6 +31,7 @@ type edge struct {
 	t       *testing.T
 	began   time.Time
 	dir     string
+	onAir   rangeSet // if not nil, the rest is a fallback
 	stop    func()
 }
 
@@ -42,6 +43,7 @@ func simulate(t *testing.T, window, age time.Duration, test func(*testing.T, *ed
 		a, err := timeshift.New(timeshift.Config{
 			Dir: state, Budget: budget, Window: func(string) time.Duration { return window }, Log: zap.NewNop(),
 			AwaitsExport: func(path string, r timeshift.Range) bool { return e.running.Load().IsPending(path, r) },
+			IsFallback:   func(_, _ string, r timeshift.Range) bool { return e.onAir != nil && !e.onAir.overlaps(r) },
 		})
 		proxytest.Must(t, err)
 		e.start(Config{
@@ -248,5 +250,22 @@ func TestLedgerThatCannotBeSavedIsReported(t *testing.T) {
 		proxytest.Must(t, os.Mkdir(filepath.Join(e.cfg.StateDir, ledgerName+tempSuffix), 0o700))
 		e.record(0, 10, 2)
 		e.wantError(ledgerName)
+	})
+}
+
+func TestFallbackIsAGap(t *testing.T) {
+	simulate(t, time.Hour, 0, func(t *testing.T, e *edge) {
+		for _, from := range []time.Duration{30, 38, 70} {
+			start := e.began.Add(from * time.Second)
+			e.onAir = append(e.onAir, timeshift.Range{Start: start, End: start.Add(4 * time.Second)})
+		}
+		e.record(0, 100, 2)
+		if last := e.Status(show).LastFile; !strings.HasSuffix(last, "000110Z.ts") {
+			t.Errorf("while the fallback plays, the last file is %q", last)
+		}
+		e.wantFiles("30 32 38 40", "70 72")
+		if s := e.Status(show); !s.PendingSince.IsZero() || s.Error != "" {
+			t.Errorf("the status is %+v", s)
+		}
 	})
 }

@@ -1,6 +1,8 @@
 package export
 
 import (
+	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -14,6 +16,8 @@ const (
 	minReconnect = 10 * time.Second
 	// settleDelay is how long media may take to appear in the window.
 	settleDelay = 5 * time.Second
+	// fallbackInterval is how often the media of a fallback that keeps playing is entered in the ledger.
+	fallbackInterval = 10 * time.Second
 )
 
 // A schedule divides a stream's recording into files.
@@ -40,6 +44,32 @@ func keptShare(disk timeshift.Status) (share float64) {
 		}
 	}
 	return min(share*float64(disk.Budget)/float64(disk.Used), 1)
+}
+
+// recorded returns the pending media of the cluster. An edge that stops takes only its own: the others can no longer
+// ask it what it has exported.
+func (j *job) recorded(ctx context.Context, w *timeshift.Window) (broadcast, fallback rangeSet) {
+	pending := rangeSet(w.Stored(timeshift.Range{})).without(j.Done)
+	if j.isFinal {
+		pending = j.stored.without(j.Done)
+	}
+	if len(pending) == 0 {
+		return nil, nil
+	}
+	fallback = pending.without(w.Broadcast(ctx, pending[0].Start))
+	return pending.without(fallback), fallback
+}
+
+// skipFallback marks as done the fallback before the pending broadcast. A later one may be a gap within that.
+func (j *job) skipFallback(fallback, broadcast rangeSet) {
+	end := time.Now()
+	if !j.isFinal { // another rendition may yet get a segment of the encoder there
+		end = end.Add(-settleDelay).Truncate(fallbackInterval)
+	}
+	if len(broadcast) > 0 && broadcast[0].Start.Before(end) {
+		end = broadcast[0].Start
+	}
+	j.markDone(fallback.without(rangeSet{{Start: end, End: time.Unix(0, math.MaxInt64)}}))
 }
 
 // next returns the rest of the oldest broadcast of which this edge has pending media, given what the cluster has

@@ -32,8 +32,8 @@ type Request struct {
 	Language string // see live.Language; "" for all audio
 	Height   int    // selects the nearest rendition of a ladder; 0 for the first
 	IsMP4    bool
-	// IsExport selects all frames of the segments whose middle is in Range, however old they are. Adjacent ranges then
-	// have each frame once.
+	// IsExport selects all frames of the segments whose middle is in Range, however old they are, except those of a
+	// fallback. Adjacent ranges then have each frame once.
 	IsExport bool
 	IsFinal  bool // no more media will be recorded in Range
 }
@@ -275,7 +275,7 @@ func (c *cursor) isUnwanted(s *timeshift.Segment) bool {
 	middle := s.Start.Add(s.Duration / 2)
 	isOutside := middle.Before(c.Range.Start) || !c.isBeforeEnd(middle)
 	switch {
-	case s.IsGap, middle.Before(c.lostTo), c.IsExport && isOutside:
+	case s.IsGap, middle.Before(c.lostTo), c.IsExport && (isOutside || s.Format.IsFallback):
 		return true
 	}
 	return c.last != nil && !middle.After(c.last.End())
