@@ -105,6 +105,7 @@ func (o Options) key() ([]byte, error) {
 
 // A Sender is the proxy.Part that posts the events. Each receiver gets them in order, from a goroutine of its own.
 type Sender struct {
+	events    *event.Log
 	receivers []*receiver
 	key       []byte
 	client    *http.Client
@@ -121,7 +122,7 @@ type receiver struct {
 // New returns a sender of the events that are published from now on. The options must be valid.
 func New(o Options, events *event.Log, reg prometheus.Registerer, log *zap.Logger) *Sender {
 	s := &Sender{
-		log: log.Named("webhook"),
+		events: events, log: log.Named("webhook"),
 		client: &http.Client{
 			Timeout: attemptTimeout, Transport: http.DefaultTransport.(*http.Transport).Clone(),
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -141,12 +142,19 @@ func New(o Options, events *event.Log, reg prometheus.Registerer, log *zap.Logge
 	return s
 }
 
-// Run implements proxy.Part. Events that have not been delivered when ctx is done are lost.
+// flushTimeout is how long a stop waits for the last events, such as that of an export which it has written.
+const flushTimeout = 2 * time.Second
+
+// Run implements proxy.Part. Events that have not been delivered within flushTimeout after ctx is done are lost.
 func (s *Sender) Run(ctx context.Context) error {
+	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
 	var wg sync.WaitGroup
 	for _, r := range s.receivers {
-		wg.Go(func() { s.serve(ctx, r) })
+		wg.Go(func() { s.serve(ctx, sending, r) })
 	}
+	<-ctx.Done()
+	defer time.AfterFunc(flushTimeout, cancel).Stop()
 	wg.Wait()
 	s.client.CloseIdleConnections()
 	return nil
@@ -165,10 +173,14 @@ func (s *Sender) Ready() error {
 	return nil
 }
 
-func (s *Sender) serve(ctx context.Context, r *receiver) {
+// serve delivers events until ctx is done, or running is done and none is left.
+func (s *Sender) serve(running, ctx context.Context, r *receiver) {
 	for {
 		previous := r.events.LastID()
-		e, err := r.events.Next(ctx)
+		e, err := r.events.Next(running)
+		if err != nil && previous < s.events.NewReader().LastID() {
+			e, err = r.events.Next(ctx)
+		}
 		if err != nil {
 			return
 		}

@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
@@ -60,6 +61,24 @@ func startWebhooks(t *testing.T, urls ...string) (*event.Log, *Sender, *fakeRece
 	w.client.Transport = f
 	proxytest.Background(t, w.Run)
 	return events, w, f
+}
+
+func TestStopDeliversTheLastEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		events, f := event.NewLog(), &fakeReceivers{t: t, got: map[string][]string{}}
+		o := Options{[]string{"http://200", "http://hangs"}, "whsec_a2V5"}
+		w := New(o, events, prometheus.NewRegistry(), proxytest.Logger(t))
+		w.client.Transport = f
+		events.Publish(event.Event{Path: "a"})
+		events.Publish(event.Event{Path: "b"})
+		ctx, stop := context.WithCancel(t.Context())
+		stop()
+		began := time.Now()
+		proxytest.Must(t, w.Run(ctx))
+		if got := f.paths("200"); len(got) != 2 || time.Since(began) > flushTimeout {
+			t.Errorf("%v have been delivered, in %v", got, time.Since(began))
+		}
+	})
 }
 
 func TestWebhookRetriesAreBounded(t *testing.T) {
