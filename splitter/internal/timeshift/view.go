@@ -76,6 +76,20 @@ func (a *Archive) StoredWindow(ctx context.Context, path string) (*Window, error
 	return a.unlessSilent(path, w, err)
 }
 
+// LocalWindow is like StoredWindow with only the files of this edge, so it waits for no other.
+func (a *Archive) LocalWindow(path string) (*Window, error) {
+	var files []file
+	a.update(func() {
+		if s := a.streams[path]; s != nil {
+			files = s.snapshot()
+		}
+	})
+	if len(files) == 0 {
+		return nil, ErrNothingRecorded
+	}
+	return newWindow(a, path, a.Keeps(path), files), nil
+}
+
 // unlessSilent returns w and err, or ErrEdgeSilent while an edge that has never responded is worth waiting for.
 func (a *Archive) unlessSilent(path string, w *Window, err error) (*Window, error) {
 	timeout := minSilence // the rest of the window is better than nothing

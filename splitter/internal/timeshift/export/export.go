@@ -30,6 +30,8 @@ const (
 	// A failed export is tried again after retryDelay, plus retryFactor times as long as the attempt has taken.
 	retryDelay  = 5 * time.Second
 	retryFactor = 4
+	// finalConsultTimeout is how long an edge that stops waits for the others, before it writes a file anyway.
+	finalConsultTimeout = time.Second
 	// lossTTL is how long the status reports media that was deleted before its export.
 	lossTTL = 24 * time.Hour
 )
@@ -169,7 +171,7 @@ type job struct {
 	schedule
 	path, dir string
 	stored    rangeSet // at this edge
-	isFinal   bool     // the edge is stopping
+	isFinal   bool     // the edge is stopping; it writes only its own media, since no other can ask it about that
 }
 
 // visitLast writes the files of a stream until none is left, one fails, or ctx is done.
@@ -240,7 +242,7 @@ func (e *Exporter) advance(ctx context.Context, j *job) (err error) {
 	if j.PendingSince.IsZero() {
 		return nil
 	}
-	w, err := e.cfg.Archive.StoredWindow(ctx, j.path)
+	w, err := j.request(timeshift.Range{}).Window(ctx, e.cfg.Archive)
 	if err != nil {
 		return err
 	}
@@ -281,6 +283,11 @@ func (e *Exporter) PeerState(path string) ([]byte, error) {
 
 // consult adds the exports of other edges to the ledger, and reports whether none of them is exporting the stream.
 func (e *Exporter) consult(ctx context.Context, j *job, w *timeshift.Window) (isFree bool, err error) {
+	if j.isFinal { // the others may be stopping too
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, finalConsultTimeout)
+		defer cancel()
+	}
 	responses, err := w.AskExports(ctx)
 	if err != nil {
 		return false, err

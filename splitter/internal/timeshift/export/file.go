@@ -28,17 +28,21 @@ const tempSuffix = ".part"
 
 var errWindowChanged = errors.New("the recording has changed while it was read")
 
+func (j *job) request(r timeshift.Range) *replay.Request {
+	return &replay.Request{Stream: j.path, Range: r, IsMP4: true, IsExport: true, IsFinal: j.isFinal}
+}
+
 // export writes the first file of a range.
 func (e *Exporter) export(ctx context.Context, j *job, w *timeshift.Window, r timeshift.Range) error {
 	if limit := r.Start.Add(j.length); r.End.After(limit) {
 		r.End = lastKeyframe(ctx, w, timeshift.Range{Start: r.Start.Add(j.length / 2), End: limit})
 	}
-	req := replay.Request{Stream: j.path, Range: r, IsMP4: true, IsExport: true, IsFinal: j.isFinal}
-	clip, err := e.prepare(ctx, &req)
+	req := j.request(r)
+	clip, err := e.prepare(ctx, req)
 	if err != nil && !errors.Is(err, replay.ErrNotRecorded) {
 		return err
 	}
-	after, err := e.cfg.Archive.StoredWindow(ctx, j.path)
+	after, err := req.Window(ctx, e.cfg.Archive)
 	if err != nil {
 		return err
 	}

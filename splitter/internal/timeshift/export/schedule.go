@@ -46,13 +46,9 @@ func keptShare(disk timeshift.Status) (share float64) {
 	return min(share*float64(disk.Budget)/float64(disk.Used), 1)
 }
 
-// recorded returns the pending media of the cluster. An edge that stops takes only its own: the others can no longer
-// ask it what it has exported.
+// recorded returns the pending media of a window.
 func (j *job) recorded(ctx context.Context, w *timeshift.Window) (broadcast, fallback rangeSet) {
 	pending := rangeSet(w.Stored(timeshift.Range{})).without(j.Done)
-	if j.isFinal {
-		pending = j.stored.without(j.Done)
-	}
 	if len(pending) == 0 {
 		return nil, nil
 	}

@@ -88,7 +88,7 @@ func (c *Clip) checkTransport(ctx context.Context, a *timeshift.Archive) error {
 		}
 		r.Start = c.parts[i].Start
 	}
-	w, err := c.renderer.window(ctx, a)
+	w, err := c.renderer.Window(ctx, a)
 	if err != nil {
 		return err
 	}

@@ -35,11 +35,15 @@ type Request struct {
 	// IsExport selects all frames of the segments whose middle is in Range, however old they are, except those of a
 	// fallback. Adjacent ranges then have each frame once.
 	IsExport bool
-	IsFinal  bool // no more media will be recorded in Range
+	IsFinal  bool // the edge is stopping, so it takes only the media that it has now
 }
 
-func (r *Request) window(ctx context.Context, a *timeshift.Archive) (*timeshift.Window, error) {
-	if r.IsExport {
+// Window returns the window from which the request reads.
+func (r *Request) Window(ctx context.Context, a *timeshift.Archive) (*timeshift.Window, error) {
+	switch {
+	case r.IsFinal:
+		return a.LocalWindow(r.Stream)
+	case r.IsExport:
 		return a.StoredWindow(ctx, r.Stream)
 	}
 	return a.Window(ctx, r.Stream)
@@ -169,7 +173,7 @@ func (c *cursor) tryNext(ctx context.Context, read func(*part) error) error {
 // next returns the next part, or io.EOF after the last one. It waits for one that is still being recorded.
 func (c *cursor) next(ctx context.Context) (*part, error) {
 	for {
-		w, err := c.window(ctx, c.archive)
+		w, err := c.Window(ctx, c.archive)
 		if err != nil {
 			return nil, err
 		}
@@ -338,6 +342,9 @@ func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *pa
 	switch {
 	case p.isFirst:
 		p.shift = origin - p.outputTime(p.Start)
+		if lead := p.Start.Sub(c.Range.Start); c.IsExport && lead > 0 && lead < audioSlack {
+			p.audioFrom = c.Range.Start // after a move, the file of the previous edge lacks this audio
+		}
 	case p.isBreak:
 		p.shift = c.last.outputTime(c.last.End()) + c.last.audioOverhang(p.Start) - p.outputTime(p.Start)
 	default:
