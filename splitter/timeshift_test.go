@@ -102,6 +102,45 @@ func TestClusterExportsEachFrameOnce(t *testing.T) {
 	})
 }
 
+// The camera's audio frames are all equal, as in silence.
+func TestLadderStaysWholeWhenItsEdgeStops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := newTimeshiftCluster(t), t.TempDir()
+		c.members, c.export = []string{"/main", "/sub"}, "/="+dir
+		a := c.add("a")
+		time.Sleep(10 * time.Second)
+		b := c.add("b")
+		time.Sleep(10 * time.Second)
+		a.shutDown()
+		time.Sleep(10 * time.Second)
+		c.update(func() {
+			c.isCameraDown = true
+			for _, conn := range c.cameraConns {
+				conn.Close()
+			}
+		})
+		time.Sleep(5 * time.Second)
+		b.shutDown()
+		names, _ := filepath.Glob(dir + "/cam-*Z*.mp4")
+		var frames []int
+		var audioFrames int
+		for _, name := range names {
+			file, err := os.ReadFile(name)
+			proxytest.Must(t, err)
+			frames = append(frames, framesIn(file)...)
+			audioFrames += bytes.Count(file, []byte{0xfc, 0xff, 0xfe})
+		}
+		for i := range frames {
+			if frames[i] != frames[0]+i {
+				t.Fatalf("frame %d follows %d in %v", frames[i], frames[i-1], names)
+			}
+		}
+		if missing := 5*len(frames) - audioFrames; len(frames) < 300 || missing != 0 {
+			t.Errorf("%d video frames of 100 ms and %d audio frames of 20 ms in %v", len(frames), audioFrames, names)
+		}
+	})
+}
+
 // A stream without viewers is recorded once. Every edge plays all of it, also after the recording has moved.
 func TestTimeshiftWindowStaysWholeInCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
