@@ -362,6 +362,10 @@ func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 	}
 	t.publish(o)
 	err := causeOf(t.ctx, b.Run(t.ctx, t.body))
+	isInterrupted := err != nil && !errors.Is(err, store.ErrAbandoned) && !errors.Is(err, store.ErrNoMemory)
+	if isInterrupted && m.Sliced && !b.Partial {
+		o.expire() // its slices stay, but the origin may have stopped because the file was replaced
+	}
 	t.endBody(b, err)
 	if err != nil && !errors.Is(err, store.ErrAbandoned) {
 		t.c.metrics.failures.inc()
