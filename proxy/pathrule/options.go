@@ -19,6 +19,8 @@ type Option struct {
 	Arg   string // stands for the value in the help
 	Help  string // a few words; optional
 
+	// IsLiteral passes the value on as it is written, without decoding it.
+	IsLiteral bool
 	// Check, if not nil, gets each value that Value has accepted.
 	Check func(value string) error
 
@@ -84,6 +86,9 @@ func (all Options) index(name string) int {
 
 func (o *Option) set(escaped string, hasValue, isRepeated bool) error {
 	value, err := url.PathUnescape(escaped)
+	if o.IsLiteral {
+		value, err = escaped, nil
+	}
 	switch {
 	case err != nil:
 		return errors.New("write a literal % as %25")

@@ -54,6 +54,8 @@ type SchemaField struct {
 	Kind   SchemaFieldKind
 	Option string          // its name after the #, if that differs from Key; it is accepted as a key too
 	Item   *YAMLFlagSchema // of each entry of a Backups field
+
+	isLiteral bool // see pathrule.Option
 }
 
 // A SchemaFieldKind says what a key's value may be, and how it becomes options.
@@ -77,7 +79,9 @@ func OptionFields(options pathrule.Options) (fields []SchemaField) {
 		pathrule.List: List, pathrule.Headers: Headers,
 	}
 	for _, o := range options {
-		fields = append(fields, SchemaField{Key: cmp.Or(o.Key, o.Name), Option: o.Name, Kind: kinds[o.Kind]})
+		fields = append(fields, SchemaField{
+			Key: cmp.Or(o.Key, o.Name), Option: o.Name, Kind: kinds[o.Kind], isLiteral: o.IsLiteral,
+		})
 	}
 	return fields
 }
@@ -296,8 +300,12 @@ func (c *yamlEntryConverter) readURLs(t *urlWithOptions, key string, n *yaml.Nod
 func (c *yamlEntryConverter) readField(t *urlWithOptions, f SchemaField, n *yaml.Node) {
 	option := cmp.Or(f.Option, f.Key)
 	add := func(value string) {
-		if value != "" {
-			t.options = append(t.options, source.Option(option, value))
+		switch {
+		case value == "":
+		case f.isLiteral:
+			t.options = append(t.options, option+"="+value)
+		default:
+			t.options = append(t.options, pathrule.Field(option, value))
 		}
 	}
 	switch f.Kind {
