@@ -10,6 +10,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/host"
+	"weir/proxy/pathrule"
 	"weir/proxy/tcp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
@@ -145,7 +146,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 }
 
 func (o *Options) declareInputFlags(fs *flag.FlagSet) {
-	fs.Var((*entryList)(&o.Publish), "publish",
+	fs.Var((*pathList)(&o.Publish), "publish",
 		"`PATH` at and below which encoders may publish, such as /live/; repeatable. With #fallback=PATH, viewers see "+
 			"that stream or looped VOD asset while no encoder delivers")
 	fs.Var((*entryList)(&o.ABR), "abr",
@@ -243,6 +244,15 @@ func (l *entryList) Set(s string) error {
 	*l = entryList(strings.TrimSpace(string(*l) + " " + s))
 	return nil
 }
+
+// A pathList is an entryList whose entries are made of paths.
+type pathList entryList
+
+// String implements flag.Value.
+func (l *pathList) String() string { return string(*l) }
+
+// Set implements flag.Value.
+func (l *pathList) Set(s string) error { return (*entryList)(l).Set(pathrule.EscapeSpaces(s)) }
 
 // A pushList is an entryList with secrets.
 type pushList entryList

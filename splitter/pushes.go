@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -48,10 +49,10 @@ func CheckPaths(
 	fs *flag.FlagSet, library *VODLibrary, canPull func(path string) bool, isPublic bool,
 ) (warnings []string, err error) {
 	rules, _ := publish.ParseRules(fs.Lookup("publish").Value.String())
-	ladders := ladderRules(fs)
+	published, ladders := rules.Index(), ladderRules(fs)
 	canExist := func(path string) bool {
 		_, channel := library.Channel(path)
-		return channel != nil || canPull(path) || rules.Accepts(path) || ladders.Members(path) != nil
+		return channel != nil || canPull(path) || published.Accepts(path) || ladders.Members(path) != nil
 	}
 	var errs []error
 	for _, path := range ladders.Ladders {
@@ -70,12 +71,12 @@ func CheckPaths(
 	}
 	for _, r := range pushRules(fs) {
 		name := fmt.Sprintf("-push %s=%s", r.Path, r.Target)
-		isPublished := rules.Accepts(r.Path) || r.IsWildcard() && rules.Overlaps(strings.TrimSuffix(r.Path, "/*"))
+		isPublished := published.Accepts(r.Path) || r.IsWildcard() && published.Overlaps(path.Dir(r.Path))
 		switch {
 		case isPublished && isPublic && r.IsWildcard():
 			warnings = append(warnings, name+": anyone may publish below this path, and so to that server; require "+
 				"credentials with -admission.users, -admission.keys, -admission.jwt or -admission.hook")
-		case isPublished, !r.IsWildcard() && slices.ContainsFunc(ladders.Members(r.Path), rules.Accepts):
+		case isPublished, !r.IsWildcard() && slices.ContainsFunc(ladders.Members(r.Path), published.Accepts):
 		case r.PublishedOnly:
 			errs = append(errs, errors.New(name+": it waits for an encoder, but -publish lacks this path"))
 		case !canExist(r.Path):

@@ -62,6 +62,7 @@ type Hub struct {
 	Feeds *live.Registry
 
 	cfg       Config
+	rules     Index
 	directory proxy.Directory // nil without a cluster
 	metrics   metrics
 
@@ -81,7 +82,7 @@ var _ live.Publishing = (*Hub)(nil)
 // NewHub returns a hub without publishers, and registers its metrics.
 func NewHub(cfg Config) *Hub {
 	h := &Hub{
-		cfg: cfg, metrics: newMetrics(cfg.Metrics), fallbacks: newFallbackLimiter(),
+		cfg: cfg, rules: cfg.Rules.Index(), metrics: newMetrics(cfg.Metrics), fallbacks: newFallbackLimiter(),
 		byPath: map[string][]*Publisher{}, selectors: map[string]*selector{},
 	}
 	h.fallbackWarning.Interval = time.Minute
@@ -121,7 +122,7 @@ func (h *Hub) Admit(ctx context.Context, v *proxy.Viewer) (*Publisher, error) {
 
 // validate returns the role that v requests, if its path accepts publishers.
 func (h *Hub) validate(v *proxy.Viewer) (stream.Role, error) {
-	switch r, isListed := h.cfg.Rules.match(v.Path); {
+	switch r, isListed := h.rules.match(v.Path); {
 	case !v.Publish || v.Peer:
 		return "", refusal(proxy.Forbidden, "the credentials do not allow publishing")
 	case h.Feeds.IsLadder(v.Path):
@@ -269,7 +270,7 @@ func (h *Hub) IsOpen(path string) bool {
 
 // ruleOf returns the rule of a path. ok is false unless the path accepts publishers.
 func (h *Hub) ruleOf(path string) (r Rule, ok bool) {
-	r, ok = h.cfg.Rules.match(path)
+	r, ok = h.rules.match(path)
 	return r, ok && !h.Feeds.IsReserved(path) && !h.isAsset(r, path)
 }
 

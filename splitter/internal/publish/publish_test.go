@@ -611,12 +611,12 @@ func TestLowFrameRateIsNoStall(t *testing.T) {
 func TestParseRules(t *testing.T) {
 	for list, want := range map[string]string{
 		"":                                   "[]",
-		"/ /a/b/ /a#fallback=/vod/my%20clip": "[{/a/b } {/a /vod/my clip} {/ }]",
+		"/ /a/b/ /a#fallback=/vod/my%20clip": "[{/ } {/a/b } {/a /vod/my clip}]",
 		"live":                               "live: expected one path",
 		"/a,/b":                              "expected one path",
 		"/live/*":                            "expected one path",
 		"/a /a/":                             "given twice",
-		"/a#always":                          "the only option",
+		"/a#always":                          "unknown option; use fallback",
 		"/a#fallback=rtsp://b":               "fallback: expected one path",
 	} {
 		rules, err := publish.ParseRules(list)

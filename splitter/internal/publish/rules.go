@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/proxy/stream"
 )
 
@@ -18,7 +20,15 @@ type Rule struct {
 	Fallback string // the path of the stream that viewers see while no publisher delivers; may be empty
 }
 
-// Rules are the values of -publish, the longest prefix first.
+func (r *Rule) options() pathrule.Options {
+	setFallback := func(path string) (err error) {
+		r.Fallback, err = parsePath(path)
+		return err
+	}
+	return pathrule.Options{{Name: "fallback", Value: pathrule.Func(setFallback), IsLiteral: true}}
+}
+
+// Rules are the values of -publish.
 type Rules []Rule
 
 // ParseRules parses entries of the form PATH or PATH#fallback=PATH, which are separated by white space.
@@ -33,23 +43,15 @@ func ParseRules(list string) (rules Rules, err error) {
 		}
 		rules = append(rules, r)
 	}
-	slices.SortStableFunc(rules, func(a, b Rule) int { return len(b.Prefix) - len(a.Prefix) })
 	return rules, nil
 }
 
 func parseRule(entry string) (r Rule, err error) {
-	prefix, option, hasOption := strings.Cut(entry, "#")
-	if r.Prefix, err = parsePath(prefix); err != nil || !hasOption {
+	prefix, options, _ := strings.Cut(entry, "#")
+	if r.Prefix, err = parsePath(prefix); err != nil {
 		return r, err
 	}
-	fallback, ok := strings.CutPrefix(option, "fallback=")
-	if !ok {
-		return r, errors.New("the only option is fallback=PATH")
-	}
-	if r.Fallback, err = parsePath(fallback); err != nil {
-		return r, fmt.Errorf("fallback: %w", err)
-	}
-	return r, nil
+	return r, cmp.Or(r.options().Parse(options)...)
 }
 
 func parsePath(text string) (string, error) {
@@ -59,27 +61,36 @@ func parsePath(text string) (string, error) {
 	return proxy.CleanPath(text)
 }
 
-// match returns the rule with the longest prefix of path. "/live" matches "/live" and "/live/a", but not "/lively".
-func (rules Rules) match(path string) (Rule, bool) {
-	for _, r := range rules {
-		rest, ok := strings.CutPrefix(path, r.Prefix)
-		if ok && path != "/" && (rest == "" || rest[0] == '/' || r.Prefix == "/") {
-			return r, true
-		}
-	}
-	return Rule{}, false
+// Index returns the rules in a form that can be searched.
+func (rules Rules) Index() Index {
+	return Index{pathrule.ByPrefix(rules, func(r Rule) string { return r.Prefix })}
 }
 
-// Overlaps reports whether a path at or below the given one may accept publishers.
-func (rules Rules) Overlaps(path string) bool {
-	isBelow := func(r Rule) bool { return strings.HasPrefix(r.Prefix, path+"/") }
-	return rules.Accepts(path) || slices.ContainsFunc(rules, isBelow)
+// An Index finds the rule for a path.
+type Index struct{ table pathrule.Table[Rule] }
+
+// match returns the rule with the longest prefix of path. No stream can be published at the root.
+func (x Index) match(path string) (Rule, bool) {
+	if path == "/" {
+		return Rule{}, false
+	}
+	return x.table.Lookup(path)
 }
 
 // Accepts reports whether path is at or below the prefix of a rule.
-func (rules Rules) Accepts(path string) bool {
-	_, ok := rules.match(path)
+func (x Index) Accepts(path string) bool {
+	_, ok := x.match(path)
 	return ok
+}
+
+// Overlaps reports whether a path at or below the given one may accept publishers.
+func (x Index) Overlaps(path string) bool {
+	for _, r := range x.table.All() {
+		if pathrule.IsUnder(r.Prefix, path) {
+			return true
+		}
+	}
+	return x.Accepts(path)
 }
 
 // parseRole returns the role that a publisher's query requests.
