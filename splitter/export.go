@@ -34,7 +34,7 @@ func (o *Options) validateExport() error {
 // setExportRules applies a value of -timeshift.export, which has been validated.
 func (s *Splitter) setExportRules(list string) {
 	rules, _ := live.ParseExportRules(list)
-	s.exportRules.Store(&rules)
+	s.exportRules.Store(rules.Index())
 }
 
 func (s *Splitter) newExporter() *export.Exporter {

@@ -49,7 +49,7 @@ type Splitter struct {
 	servers *protocol.Servers
 
 	exporter      *export.Exporter // nil unless CanTimeshift
-	exportRules   atomic.Pointer[live.TimeshiftRules]
+	exportRules   atomic.Pointer[live.TimeshiftIndex]
 	drainDeadline moment.Time
 }
 

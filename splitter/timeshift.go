@@ -69,7 +69,7 @@ func CheckTimeshift(fs *flag.FlagSet, sources, limitedLists []string) error {
 		}
 	}
 	for _, list := range limitedLists {
-		if rule := rules.Match(list); rule.Window > 0 {
+		if rule := rules.Index().Match(list); rule.Window > 0 {
 			errs = append(errs, fmt.Errorf("-timeshift %s=...: it would pull all channels of the list %s, which has "+
 				"max; name single channels, or exempt the list with %[2]s=0", rule.Path, list))
 		}

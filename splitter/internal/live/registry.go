@@ -84,7 +84,7 @@ type Registry struct {
 
 	isUpgrading atomic.Bool // set by LeaveShared
 	ladders     atomic.Pointer[LadderRules]
-	timeshift   atomic.Pointer[TimeshiftRules] // nil if the node cannot record
+	timeshift   atomic.Pointer[TimeshiftIndex] // nil if the node cannot record
 
 	mu    sync.Mutex
 	feeds map[string][]*Feed // by path; the feeds of a path differ by query

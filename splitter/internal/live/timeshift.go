@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/proxy/source"
 )
 
@@ -21,12 +22,7 @@ type TimeshiftRule struct {
 	isFolder bool          // the path was written with a final slash
 }
 
-func (rule TimeshiftRule) covers(path string) bool {
-	rest, ok := strings.CutPrefix(path, strings.TrimSuffix(rule.Path, "/"))
-	return ok && (rest == "" || rest[0] == '/')
-}
-
-// TimeshiftRules are the values of -timeshift or -timeshift.export, the longest path first.
+// TimeshiftRules are the values of -timeshift or -timeshift.export.
 type TimeshiftRules []TimeshiftRule
 
 // ParseTimeshiftRules parses entries of the form PATH=DURATION, which are separated by white space.
@@ -48,7 +44,7 @@ func ParseExportRules(list string) (TimeshiftRules, error) {
 }
 
 func parseTimeshiftRules(list, form string, set func(*TimeshiftRule, string) error) (rules TimeshiftRules, err error) {
-	for _, entry := range source.SplitEntries(list) {
+	for _, entry := range pathrule.SplitEntries(list) {
 		rule, value, ok := cutTimeshiftRule(entry)
 		if !ok {
 			return nil, fmt.Errorf("%s: expected %s", entry, form)
@@ -62,7 +58,6 @@ func parseTimeshiftRules(list, form string, set func(*TimeshiftRule, string) err
 		}
 		rules = append(rules, rule)
 	}
-	slices.SortStableFunc(rules, func(a, b TimeshiftRule) int { return len(b.Path) - len(a.Path) })
 	return rules, nil
 }
 
@@ -75,22 +70,26 @@ func cutTimeshiftRule(entry string) (rule TimeshiftRule, value string, ok bool) 
 
 // HasWindowBelow reports whether the rules give a window to any stream that another rule covers.
 func (rules TimeshiftRules) HasWindowBelow(other TimeshiftRule) bool {
-	return rules.Match(other.Path).Window > 0 ||
-		slices.ContainsFunc(rules, func(rule TimeshiftRule) bool { return rule.Window > 0 && other.covers(rule.Path) })
+	isBelow := func(rule TimeshiftRule) bool { return rule.Window > 0 && pathrule.IsUnder(rule.Path, other.Path) }
+	return rules.Index().Match(other.Path).Window > 0 || slices.ContainsFunc(rules, isBelow)
 }
 
-// Match returns the rule that decides about path. Its Window is 0 if there is none.
-func (rules TimeshiftRules) Match(path string) TimeshiftRule {
-	for _, rule := range rules {
-		if rule.covers(path) {
-			return rule
-		}
-	}
-	return TimeshiftRule{}
+// Index returns the rules in a form that can be searched.
+func (rules TimeshiftRules) Index() *TimeshiftIndex {
+	return &TimeshiftIndex{pathrule.ByPrefix(rules, func(rule TimeshiftRule) string { return rule.Path })}
+}
+
+// A TimeshiftIndex finds the rule for a path.
+type TimeshiftIndex struct{ table pathrule.Table[TimeshiftRule] }
+
+// Match returns the rule with the longest prefix of path, or the zero rule.
+func (x *TimeshiftIndex) Match(path string) TimeshiftRule {
+	rule, _ := x.table.Lookup(path)
+	return rule
 }
 
 // SetTimeshiftRules replaces the rules of -timeshift. Until it is called, no stream has a window.
-func (r *Registry) SetTimeshiftRules(rules TimeshiftRules) { r.timeshift.Store(&rules) }
+func (r *Registry) SetTimeshiftRules(rules TimeshiftRules) { r.timeshift.Store(rules.Index()) }
 
 // TimeshiftWindow returns how much of the past of the stream at path is kept, or 0. The option of a source wins over
 // the rules. A rule skips near-VOD channels, and the members of a ladder that it covers too, which records them.
@@ -109,7 +108,7 @@ func (r *Registry) TimeshiftWindow(path string) time.Duration {
 		return 0
 	}
 	for _, ladder := range r.LaddersOf(path) {
-		if rule.covers(ladder) && rules.Match(ladder).Window > 0 {
+		if pathrule.IsUnder(ladder, rule.Path) && rules.Match(ladder).Window > 0 {
 			return 0
 		}
 	}
@@ -176,7 +175,7 @@ func (r *Registry) Timeshifted() []string {
 		}
 	}
 	paths := slices.Concat(r.Sources(), r.cfg.LinearChannels, published, r.Ladders(published))
-	for _, rule := range *rules {
+	for _, rule := range rules.table.All() {
 		if !rule.isFolder && (r.HasOrigins() || r.IsSource(rule.Path)) {
 			paths = append(paths, rule.Path)
 		}
