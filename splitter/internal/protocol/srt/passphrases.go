@@ -3,15 +3,15 @@ package srt
 import (
 	"errors"
 	"fmt"
-	"path"
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/proxy/source"
 )
 
-// Passphrases holds the values of -srt.passphrase by canonical path.
-type Passphrases map[string][]string
+// Passphrases holds the values of -srt.passphrase by prefix.
+type Passphrases struct{ table pathrule.Table[[]string] }
 
 // ParsePassphrases parses entries of the form PATH=PASSPHRASE, which are separated by white space. A passphrase may
 // contain spaces.
@@ -20,12 +20,13 @@ func ParsePassphrases(list string) (Passphrases, error) {
 	for _, entry := range splitEntries(list) {
 		prefix, passphrase, ok := splitPassphrase(entry)
 		if !ok {
-			return nil, errors.New("must be PATH=PASSPHRASE, with a path such as /live/")
+			return Passphrases{}, errors.New("must be PATH=PASSPHRASE, with a path such as /live/")
 		}
 		if err := source.CheckSRTPassphrase(passphrase); err != nil {
-			return nil, fmt.Errorf("of %s %w", prefix, err)
+			return Passphrases{}, fmt.Errorf("of %s %w", prefix, err)
 		}
-		all[prefix] = append(all[prefix], passphrase)
+		others, _ := all.table.Get(pathrule.Prefix(prefix))
+		all.table.Set(pathrule.Prefix(prefix), append(others, passphrase))
 	}
 	return all, nil
 }
@@ -42,7 +43,7 @@ func RedactPassphrases(list string) string {
 
 func splitEntries(list string) (entries []string) {
 	for line := range strings.Lines(list) {
-		entries = append(entries, source.SplitEntries(line)...)
+		entries = append(entries, pathrule.SplitEntries(line)...)
 	}
 	return entries
 }
@@ -58,9 +59,7 @@ func splitPassphrase(entry string) (prefix, passphrase string, ok bool) {
 }
 
 // of returns the passphrases of the longest prefix of a canonical path. "/live" is none of "/lively".
-func (p Passphrases) of(name string) []string {
-	for p[name] == nil && name != "/" {
-		name = path.Dir(name)
-	}
-	return p[name]
+func (p Passphrases) of(path string) []string {
+	passphrases, _ := p.table.Lookup(path)
+	return passphrases
 }
