@@ -3,40 +3,37 @@ package web
 import (
 	"fmt"
 	"os"
-	"path"
 	"regexp"
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/pathrule"
 )
 
 // Posters holds the names of image files, by the path at and below which live players show them.
-type Posters map[string]string
+type Posters struct{ table pathrule.Table[string] }
 
 // ParsePosters parses entries of the form PATH=FILE, which are separated by white space. The files must be readable.
 func ParsePosters(list string) (Posters, error) {
 	posters := Posters{}
-	for _, entry := range source.SplitEntries(list) {
+	for _, entry := range pathrule.SplitEntries(list) {
 		at, file, _ := strings.Cut(entry, "=")
 		clean, err := proxy.CleanPath(at)
 		if err != nil || !strings.HasPrefix(at, "/") || file == "" {
-			return nil, fmt.Errorf("%s: expected PATH=FILE, such as /live/=poster.jpg", entry)
+			return Posters{}, fmt.Errorf("%s: expected PATH=FILE, such as /live/=poster.jpg", entry)
 		}
 		if _, err := os.ReadFile(file); err != nil {
-			return nil, fmt.Errorf("%s: %w", at, err)
+			return Posters{}, fmt.Errorf("%s: %w", at, err)
 		}
-		posters[clean] = file
+		posters.table.Set(pathrule.Prefix(clean), file)
 	}
 	return posters, nil
 }
 
 // of returns the poster with the longest prefix of a stream's path, or "".
 func (p Posters) of(stream string) string {
-	for p[stream] == "" && len(stream) > 1 {
-		stream = path.Dir(stream)
-	}
-	return p[stream]
+	file, _ := p.table.Lookup(stream)
+	return file
 }
 
 // sitePattern matches a host-source of Content Security Policy Level 3, without a path.
