@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 )
 
 // MaxRenditions is the most renditions that a ladder can have.
@@ -20,10 +21,39 @@ const MaxRenditions = 9
 // whether that is a ladder or a member, so /live/a_720 is no ladder under /live/*=/live/*_{720,360}. The zero value has
 // no ladders.
 type LadderRules struct {
-	members   map[string][]string // by the pattern of a ladder; nil for that of a member
-	owners    map[string][]string // the patterns of the ladders, by that of a member
-	wildcards []string            // the keys that have a *, the most specific first
-	Ladders   []string            // the patterns of the ladders
+	patterns pathrule.Table[ladderPattern]
+	Ladders  []string // the patterns of the ladders
+}
+
+// A ladderPattern is the path of a ladder or of a member, with at most one *.
+type ladderPattern struct {
+	pathrule.Pattern
+	members []string // nil for a member
+	owners  []string // the patterns of the ladders that have it as a member
+}
+
+// compare orders patterns from the most specific. Of two that are equally long, that of a member comes first.
+func (p ladderPattern) compare(o ladderPattern) int {
+	a, b := p.String(), o.String()
+	return cmp.Or(len(b)-len(a), len(p.members)-len(o.members), cmp.Compare(a, b))
+}
+
+// pattern returns what the rules know about the pattern with the given text.
+func (rules LadderRules) pattern(text string) (p ladderPattern, isKnown bool) {
+	p, isKnown = rules.patterns.Get(pathrule.Glob(text))
+	p.Pattern = pathrule.Glob(text)
+	return p, isKnown
+}
+
+// wildcards returns the patterns with a * that match path, the most specific first.
+func (rules LadderRules) wildcards(path string) (all []ladderPattern) {
+	for _, p := range rules.patterns.Matches(path) {
+		if p.IsWildcard() {
+			all = append(all, p)
+		}
+	}
+	slices.SortFunc(all, ladderPattern.compare)
+	return all
 }
 
 // ParseLadderRules parses entries of the form PATH=MEMBER,MEMBER, which are separated by white space.
@@ -45,32 +75,25 @@ func (rules *LadderRules) Add(path string, members []string) error {
 	if err := cmp.Or(checkLadder(path, members), rules.checkConflicts(path, members)); err != nil {
 		return err
 	}
-	if rules.members == nil {
-		rules.members, rules.owners = map[string][]string{}, map[string][]string{}
-	}
 	for _, m := range members {
-		rules.owners[m] = append(rules.owners[m], path)
+		member, _ := rules.pattern(m)
+		member.owners = append(member.owners, path)
+		rules.patterns.Set(member.Pattern, member)
 	}
-	for _, pattern := range append([]string{path}, members...) {
-		if _, isKnown := rules.members[pattern]; !isKnown && strings.Contains(pattern, "*") {
-			rules.wildcards = append(rules.wildcards, pattern)
-		}
-		rules.members[pattern] = nil
-	}
-	rules.members[path], rules.Ladders = members, append(rules.Ladders, path)
-	slices.SortFunc(rules.wildcards, func(a, b string) int {
-		return cmp.Or(len(b)-len(a), len(rules.members[a])-len(rules.members[b]), cmp.Compare(a, b))
-	})
+	ladder, _ := rules.pattern(path)
+	ladder.members = members
+	rules.patterns.Set(ladder.Pattern, ladder)
+	rules.Ladders = append(rules.Ladders, path)
 	return nil
 }
 
 func (rules *LadderRules) checkConflicts(path string, members []string) error {
 	const nested = "%s is a ladder, and so cannot be a member"
-	if rules.members[path] != nil {
+	if p, _ := rules.pattern(path); p.members != nil {
 		return errors.New("the path is given twice")
 	}
 	for _, other := range rules.Ladders {
-		if hasLadder(rules.members[other], path) {
+		if p, _ := rules.pattern(other); hasLadder(p.members, path) {
 			return fmt.Errorf(nested+" of %s", path, other)
 		}
 		if hasLadder(members, other) {
@@ -83,7 +106,7 @@ func (rules *LadderRules) checkConflicts(path string, members []string) error {
 // hasLadder reports whether one of the members has the pattern of a ladder, or matches its name.
 func hasLadder(members []string, path string) bool {
 	return slices.ContainsFunc(members, func(pattern string) bool {
-		_, matches := matchWildcard(pattern, path)
+		_, matches := pathrule.Glob(pattern).Match(path)
 		return path == pattern || matches && !strings.Contains(path, "*")
 	})
 }
@@ -141,23 +164,14 @@ func ExpandBraces(s string) (all []string) {
 	return all
 }
 
-// matchWildcard returns what the * of a pattern stands for in path.
-func matchWildcard(pattern, path string) (name string, ok bool) {
-	before, after, isWildcard := strings.Cut(pattern, "*")
-	name, hasPrefix := strings.CutPrefix(path, before)
-	name, hasSuffix := strings.CutSuffix(name, after)
-	return name, isWildcard && hasPrefix && hasSuffix && name != ""
-}
-
 // match returns the members of the pattern that decides about path, and what their * stands for.
 func (rules LadderRules) match(path string) (members []string, name string) {
-	if members, ok := rules.members[path]; ok {
-		return members, "*"
+	if p, isKnown := rules.pattern(path); isKnown {
+		return p.members, "*"
 	}
-	for _, pattern := range rules.wildcards {
-		if name, ok := matchWildcard(pattern, path); ok {
-			return rules.members[pattern], name
-		}
+	if all := rules.wildcards(path); len(all) > 0 {
+		name, _ = all[0].Match(path)
+		return all[0].members, name
 	}
 	return nil, ""
 }
@@ -177,12 +191,12 @@ func (rules LadderRules) Members(path string) (members []string) {
 
 // LaddersOf returns the ladders that have the given member.
 func (rules LadderRules) LaddersOf(member string) []string {
-	all := slices.Clone(rules.owners[member])
-	for _, pattern := range rules.wildcards {
-		if name, ok := matchWildcard(pattern, member); ok {
-			for _, owner := range rules.owners[pattern] {
-				all = append(all, strings.Replace(owner, "*", name, 1))
-			}
+	exact, _ := rules.pattern(member)
+	all := slices.Clone(exact.owners)
+	for _, p := range rules.wildcards(member) {
+		name, _ := p.Match(member)
+		for _, owner := range p.owners {
+			all = append(all, strings.Replace(owner, "*", name, 1))
 		}
 	}
 	// A more specific pattern may give such a path other members.
@@ -225,13 +239,13 @@ func (r *Registry) IsLadder(path string) bool { return r.Members(path) != nil }
 // Ladders returns the sorted paths of the ladders that have a name, or a member among the sources or the given paths.
 func (r *Registry) Ladders(published []string) (all []string) {
 	rules := r.ladders.Load()
-	if len(rules.wildcards) > 0 {
-		published = slices.Concat(published, r.Sources())
-	}
 	for _, pattern := range rules.Ladders {
 		if !strings.Contains(pattern, "*") {
 			all = append(all, pattern)
 		}
+	}
+	if hasWildcards := len(all) < len(rules.Ladders); hasWildcards {
+		published = slices.Concat(published, r.Sources())
 	}
 	for _, path := range published {
 		all = append(all, rules.LaddersOf(path)...)
