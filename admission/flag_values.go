@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"weir/proxy/pathrule"
 )
 
 // StringList is a repeatable flag whose values may also be separated by commas or spaces.
@@ -19,6 +21,15 @@ func (l *StringList) Set(s string) error {
 
 // String implements flag.Value.
 func (l *StringList) String() string { return strings.Join(*l, ",") }
+
+// A pathList is a StringList of paths, which may contain spaces.
+type pathList StringList
+
+// Set implements flag.Value.
+func (l *pathList) Set(s string) error { return (*StringList)(l).Set(pathrule.EscapeSpaces(s)) }
+
+// String implements flag.Value.
+func (l *pathList) String() string { return (*StringList)(l).String() }
 
 // Classes is a flag that lists priority classes, sorted by descending share.
 type Classes []Class

@@ -174,7 +174,7 @@ func (o *Options) credentialFlags(fs *flag.FlagSet) {
 	fs.BoolVar(&o.HookOpen, "admission.hook-open", false,
 		"allow all viewers while -admission.hook is down: unreachable, timing out, or failing for several clients in "+
 			"a row")
-	fs.Var(&o.Anonymous, "admission.anonymous",
+	fs.Var((*pathList)(&o.Anonymous), "admission.anonymous",
 		"`path` at and below which viewers need no credentials, such as /live/; repeatable. Publishers still do")
 	fs.Var(&o.AnonymousFrom, "admission.anonymous-from",
 		"IP `prefix` of the clients that -admission.anonymous applies to, such as 192.168.0.0/16; repeatable. If "+

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 )
 
 // A Grant is the identity and the permissions that valid credentials give a viewer. Grants are shared and must not be
@@ -57,12 +57,7 @@ type PathPrefixes []string
 
 // Allows reports whether path equals one of the prefixes or lies below it.
 func (pp PathPrefixes) Allows(path string) bool {
-	for _, p := range pp {
-		if p == "/" || path == p || len(path) > len(p) && path[len(p)] == '/' && strings.HasPrefix(path, p) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(pp, func(prefix string) bool { return pathrule.IsUnder(path, prefix) })
 }
 
 // allowsStream reports whether the prefixes cover either the stream or the URL path at which it is requested. A grant

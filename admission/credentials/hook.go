@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 )
 
 const (
@@ -93,7 +94,7 @@ func (r *hookRequest) grant() *Grant {
 // A hookPathScope is the path that a hook has approved. It covers the files below that path, but no other stream.
 type hookPathScope string
 
-func (h hookPathScope) Allows(path string) bool { return PathPrefixes{string(h)}.Allows(path) }
+func (h hookPathScope) Allows(path string) bool { return pathrule.IsUnder(path, string(h)) }
 
 func (h hookPathScope) allowsStream(stream, _ string) bool { return stream == string(h) }
 
