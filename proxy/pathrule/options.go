@@ -139,7 +139,7 @@ func (all Options) Format() (fields []string) {
 	return fields
 }
 
-// Usage lists the options for the help of a flag.
+// Usage returns a sentence that lists the options, for the help of a flag.
 func (all Options) Usage() string {
 	var items []string
 	for _, o := range all {
@@ -155,7 +155,7 @@ func (all Options) Usage() string {
 		}
 		items = append(items, item)
 	}
-	return strings.Join(items, ", ")
+	return "Options follow a #, separated by commas: " + strings.Join(items, ", ")
 }
 
 // Find returns the option with the given name, which must be declared.

@@ -65,7 +65,8 @@ func TestExtractWithLastWins(t *testing.T) {
 }
 
 func TestUsage(t *testing.T) {
-	const want = "always (pull without viewers), name=TEXT, max=N, header=Name: value (repeatable)"
+	const want = "Options follow a #, separated by commas: " +
+		"always (pull without viewers), name=TEXT, max=N, header=Name: value (repeatable)"
 	if got := new(camera).options().Usage(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

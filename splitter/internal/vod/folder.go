@@ -202,8 +202,10 @@ func (l *Library) findDownload(at string) (d localFolder, fileURL string) {
 	if !l.hasFolders || formatOf(ext).contentType == "" {
 		return "", ""
 	}
-	for _, m := range l.mounts {
-		for _, assetPath := range []string{strings.TrimSuffix(at, ext), at} {
+	assetPaths := []string{strings.TrimSuffix(at, ext), at}
+	for _, i := range l.index.matching(assetPaths...) {
+		m := l.mounts[i]
+		for _, assetPath := range assetPaths {
 			if urls := m.resolve(assetPath); urls != nil && (m.folder == "" || strings.HasSuffix(urls[0], ext)) {
 				return m.folder, urls[0]
 			}
@@ -336,7 +338,7 @@ func (m *mount) checkFolder() error {
 	} else if err != nil {
 		return fmt.Errorf("cannot read the folder: %w", err)
 	}
-	if !m.hasWildcard && !slices.ContainsFunc(m.urls, m.folder.hasFile) {
+	if !m.pattern.IsWildcard() && !slices.ContainsFunc(m.urls, m.folder.hasFile) {
 		err = fmt.Errorf("the folder %s has no readable media file %s", m.folder, nameOf(m.urls[0]))
 	}
 	return errors.Join(err, root.Close())

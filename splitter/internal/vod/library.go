@@ -52,7 +52,8 @@ type Library struct {
 	// Converter derives AAC from other audio. It may be set before the first request.
 	Converter *segmentaudio.Converter
 
-	mounts         []*mount
+	mounts         []*mount // the first that matches a path wins
+	index          mountIndex
 	hasFolders     bool                // one of the mounts is local
 	listings       *semaphore.Weighted // bounds the listings in progress
 	log            *zap.Logger
@@ -99,6 +100,7 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 	return &Library{
 		Upstream:       next,
 		mounts:         mounts,
+		index:          indexMounts(mounts),
 		hasFolders:     slices.ContainsFunc(mounts, func(m *mount) bool { return m.folder != "" }),
 		listings:       semaphore.NewWeighted(maxListings),
 		log:            log,
@@ -160,12 +162,12 @@ func (l *Library) find(at string) (*catalogEntry, string) {
 	if _, _, isChannel := splitChannelPath(dir); isChannel { // a live stream, not an asset
 		return nil, ""
 	}
-	for _, x := range l.mounts {
-		if urls := x.resolve(dir); urls != nil {
-			return &catalogEntry{x, dir, urls}, name
-		}
+	matching := l.index.matching(dir)
+	if len(matching) == 0 {
+		return nil, ""
 	}
-	return nil, ""
+	m := l.mounts[matching[0]]
+	return &catalogEntry{m, dir, m.resolve(dir)}, name
 }
 
 // RoundTrip implements http.RoundTripper.

@@ -34,7 +34,7 @@ func (l *Library) Folders() (paths []string) {
 }
 
 func (m *mount) hasListing() bool {
-	return m.folder != "" && m.hasWildcard && strings.HasSuffix(m.pathPrefix, "/")
+	return m.folder != "" && m.pattern.IsWildcard() && strings.HasSuffix(m.pathPrefix, "/")
 }
 
 // IsFolder reports whether a path, which ends in a slash, is that of a local directory rather than an asset.

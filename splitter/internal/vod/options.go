@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/pathrule"
 	"weir/splitter/internal/live"
 )
 
@@ -46,7 +46,7 @@ func Flags(fs *flag.FlagSet) *Options {
 		"`PATH=URL` serves MP4, Matroska, MPEG-TS or HLS files as VOD over HLS, DASH and RTSP, from a folder as in "+
 			"/vod=file:///srv/videos, or from an HTTP origin as in /vod/*=http://10.0.0.7/videos/*.mp4. Recordings "+
 			"at an RTSP origin are served over RTSP. Repeatable; "+
-			"{720,1080} in the URL lists variants, and #mode=near,every=2m after it sets up near-VOD")
+			"{720,1080} in the URL lists variants. "+new(mount).options().Usage())
 	fs.StringVar(&o.Join, "splitter.join", joinClosest,
 		"`closest|next|prior` selects the near-VOD channel that a viewer joins after a seek: the closest one, or "+
 			"the closest one after or before the position")
@@ -128,9 +128,12 @@ type mountsFlag []string
 
 // Set implements flag.Value.
 func (f *mountsFlag) Set(s string) error {
-	*f = append(*f, source.SplitEntries(s)...)
+	*f = append(*f, pathrule.SplitEntries(s)...)
 	return nil
 }
+
+// Options implements pathrule.Flag.
+func (*mountsFlag) Options() pathrule.Options { return new(mount).options() }
 
 // channelsFlag is the repeatable flag for linear channels. Unlike mountsFlag, it does not redact its values, which
 // contain no credentials.
@@ -169,8 +172,8 @@ func redact(s string) string {
 
 // A mount maps a path, or a path pattern, to source URLs. It is one value of -vod.
 type mount struct {
+	pattern                pathrule.Pattern
 	pathPrefix, pathSuffix string // the path before and after the *
-	hasWildcard            bool
 	stagger                time.Duration
 	isNVOD                 bool // RTSP viewers share near-VOD channels
 	urls                   []string
@@ -205,7 +208,7 @@ func parseMount(s string, localPaths bool) (*mount, error) {
 	}
 	target, options, _ := strings.Cut(target, "#")
 	m := &mount{stagger: defaultStagger}
-	err := m.parseOptions(options)
+	err := cmp.Or(m.options().Parse(options)...)
 	if err != nil {
 		return nil, err
 	}
@@ -257,9 +260,9 @@ func (m *mount) setAbsolutePath(at, target string, localPaths bool) error {
 
 // setPath sets the mount's path pattern, whose wildcard must match that of target.
 func (m *mount) setPath(at, target string) error {
-	m.pathPrefix, m.pathSuffix, m.hasWildcard = strings.Cut(at, "*")
-	if strings.Contains(m.pathSuffix, "*") || strings.Count(target, "*") > 1 ||
-		m.hasWildcard != strings.Contains(target, "*") {
+	m.pattern = pathrule.Glob(at)
+	m.pathPrefix, m.pathSuffix, _ = strings.Cut(at, "*")
+	if stars := strings.Count(at, "*"); stars > 1 || stars != strings.Count(target, "*") {
 		return errors.New("the path and the URL must have one * each, or none")
 	}
 	return nil
@@ -285,32 +288,32 @@ func (m *mount) setURLs(at, target string) error {
 	return nil
 }
 
-// parseOptions parses the options after the # of a mount.
-func (m *mount) parseOptions(options string) (err error) {
-	for option := range strings.SplitSeq(options, ",") {
-		name, value, _ := strings.Cut(option, "=")
-		switch {
-		case options == "", option == "mode=demand":
-		case option == "mode=near":
-			m.isNVOD = true
-		case name == "every":
-			m.stagger, err = time.ParseDuration(value)
-		case name == "subtitles":
-			var suffixes []string
-			suffixes, err = parseSidecarOption(value)
-			m.subtitles = append(m.subtitles, suffixes...)
-		default:
-			err = errOptions
-		}
-		if err != nil || m.stagger < minStagger || len(m.subtitles) > maxSidecars {
-			return errOptions
-		}
+func (m *mount) options() pathrule.Options {
+	return pathrule.Options{
+		{Name: "mode", Value: pathrule.Func(m.setMode), Arg: "near", Help: "near-VOD"},
+		{Name: "every", Value: pathrule.Func(m.setStagger), Arg: "DURATION", Help: "between its channels"},
+		{
+			Name: "subtitles", Kind: pathrule.List, Value: pathrule.Func(m.addSubtitles), IsLiteral: true,
+			Arg: "en+de", Help: "sidecar files at an origin",
+		},
+	}.LastWins()
+}
+
+func (m *mount) setMode(mode string) error {
+	if mode != "near" && mode != "demand" {
+		return errors.New("must be near or demand")
 	}
+	m.isNVOD = m.isNVOD || mode == "near"
 	return nil
 }
 
-var errOptions = errors.New("the options are mode=near and every (at least 10s), as in #mode=near,every=5m, and " +
-	"subtitles, as in #subtitles=en+de; write a # in a name as %23")
+func (m *mount) setStagger(value string) (err error) {
+	m.stagger, err = time.ParseDuration(value)
+	if err != nil || m.stagger < minStagger {
+		return fmt.Errorf("must be a duration of at least %v, such as 5m", minStagger)
+	}
+	return nil
+}
 
 var errScheme = errors.New("the URL must begin with http://, https://, rtsp:// or file://, or be a path")
 
@@ -338,21 +341,39 @@ func checkURL(s string) error {
 
 // resolve returns the source URLs for a path, or nil if the path does not match the mount.
 func (m *mount) resolve(path string) []string {
-	if !m.hasWildcard {
-		if path == m.pathPrefix {
-			return m.urls
-		}
+	wildcard, ok := m.pattern.Match(path)
+	switch {
+	case !ok:
 		return nil
-	}
-	wildcard, hasPrefix := strings.CutPrefix(path, m.pathPrefix)
-	wildcard, hasSuffix := strings.CutSuffix(wildcard, m.pathSuffix)
-	if !hasPrefix || !hasSuffix || wildcard == "" {
-		return nil
+	case !m.pattern.IsWildcard():
+		return m.urls
 	}
 	var all []string
 	for _, u := range m.urls {
 		all = append(all,
 			strings.Replace(u, "*", strings.TrimPrefix((&url.URL{Path: "/" + wildcard}).EscapedPath(), "/"), 1))
 	}
+	return all
+}
+
+// A mountIndex finds mounts by path. Its values are their positions in the list of all mounts.
+type mountIndex struct{ table pathrule.Table[[]int] }
+
+func indexMounts(mounts []*mount) (x mountIndex) {
+	for i, m := range mounts {
+		others, _ := x.table.Get(m.pattern)
+		x.table.Set(m.pattern, append(others, i))
+	}
+	return x
+}
+
+// matching returns the positions of the mounts that match any of the paths, in ascending order.
+func (x mountIndex) matching(paths ...string) (all []int) {
+	for _, path := range paths {
+		for _, positions := range x.table.Matches(path) {
+			all = append(all, positions...)
+		}
+	}
+	slices.Sort(all)
 	return all
 }

@@ -54,9 +54,9 @@ func TestInvalidMounts(t *testing.T) {
 	f("/a=10.0.0.7:80/film.mp4", "must begin with http://")
 	f("/a=u:secret@o:80/film.mp4", "must begin with http://")
 	f("/a", "the URL is missing")
-	f("/a=http://u:secret@o/film.mp4#mode=live", "the options are mode=near")
-	f("/a=http://u:secret@o/film.mp4#mode=near,every=5", "every (at least 10s)")
-	f("/a=http://u:secret@o/film.mp4#every=1s", "every (at least 10s)")
+	f("/a=http://u:secret@o/film.mp4#mode=live", "mode: must be near or demand")
+	f("/a=http://u:secret@o/film.mp4#mode=near,every=5", "every: must be a duration of at least 10s")
+	f("/a=http://u:secret@o/film.mp4#every=1s", "every: must be a duration of at least 10s")
 	f("/a=http://u:secret@o/{a,b}{c,d}.mp4", "not a URL")
 }
 

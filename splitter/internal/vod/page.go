@@ -16,7 +16,7 @@ import (
 // Assets returns the paths of the assets that have a player page, and a mount of their own.
 func (l *Library) Assets() (paths []string) {
 	for _, m := range l.mounts {
-		if !m.hasWildcard && !isRTSPURL(m.urls[0]) {
+		if !m.pattern.IsWildcard() && !isRTSPURL(m.urls[0]) {
 			paths = append(paths, m.pathPrefix)
 		}
 	}
@@ -34,7 +34,7 @@ type Mount struct {
 func (l *Library) Mounts() (all []Mount) {
 	for _, m := range l.mounts {
 		one := Mount{Path: m.pathPrefix, Location: string(m.folder), HasPage: l.HasIndex && m.hasListing()}
-		if m.hasWildcard {
+		if m.pattern.IsWildcard() {
 			one.Path = path.Dir(m.pathPrefix)
 		} else {
 			one.HasPage = !isRTSPURL(m.urls[0])

@@ -2,6 +2,8 @@ package vod
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"net/url"
 	"path"
 	"regexp"
@@ -43,19 +45,22 @@ func (e *catalogEntry) sidecarURLs() (all []string) {
 	return all
 }
 
-// parseSidecarOption returns the suffixes to try for a value of #subtitles, such as en+de.forced+fr.vtt.
-func parseSidecarOption(value string) (suffixes []string, err error) {
+// addSubtitles adds the suffixes to try for a value of #subtitles, such as en+de.forced+fr.vtt.
+func (m *mount) addSubtitles(value string) error {
 	for name := range strings.SplitSeq(value, "+") {
 		switch name = strings.TrimSuffix("."+name, "."); {
 		case strings.Contains(name, "/"):
-			return nil, errOptions
+			return errors.New("must be suffixes without a slash, as in en+de")
 		case sidecarFormats[path.Ext(name)] != "":
-			suffixes = append(suffixes, name)
+			m.subtitles = append(m.subtitles, name)
 		default:
-			suffixes = append(suffixes, name+".srt", name+".vtt")
+			m.subtitles = append(m.subtitles, name+".srt", name+".vtt")
 		}
 	}
-	return suffixes, nil
+	if len(m.subtitles) > maxSidecars {
+		return fmt.Errorf("must stand for at most %d files", maxSidecars)
+	}
+	return nil
 }
 
 // subtitleFolders are the folders beside a video in which downloads put subtitles, in lower case.

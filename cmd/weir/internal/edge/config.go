@@ -68,7 +68,6 @@ type Config struct {
 // NewConfig declares the flags of an edge.
 func NewConfig(name string) *Config {
 	common := cli.NewFlagConfig(name)
-	common.Schemas = structuredFlags()
 	fs := common.Flags
 	c := &Config{
 		FlagConfig: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
@@ -95,6 +94,7 @@ func NewConfig(name string) *Config {
 	fs.BoolVar(&c.watch, "config.watch", false,
 		"reload the configuration when the -config file changes, or a file that it refers to with ${file:PATH}")
 	fs.BoolVar(&c.printVersion, "version", false, "print the version and exit")
+	c.Schemas = structuredFlags(fs)
 	c.Help = func() cli.CommandHelp { return Help(fs) }
 	return c
 }

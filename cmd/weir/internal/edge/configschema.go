@@ -1,14 +1,17 @@
 package edge
 
 import (
+	"flag"
 	"slices"
 
 	"weir/cmd/weir/internal/cli"
+	"weir/proxy/pathrule"
 )
 
 // structuredFlags returns the YAML schemas of the flags that have a structured form. The keys of a source are those of
 // source.Config in JSON.
-func structuredFlags() map[string]*cli.YAMLFlagSchema {
+func structuredFlags(fs *flag.FlagSet) map[string]*cli.YAMLFlagSchema {
+	fields := func(name string) []cli.SchemaField { return cli.OptionFields(optionsOf(fs, name)) }
 	credentials := []cli.SchemaField{{Key: "username", Kind: cli.Credential}, {Key: "password", Kind: cli.Credential}}
 	server := slices.Concat(credentials, []cli.SchemaField{
 		{Key: "max"}, {Key: "probe"}, {Key: "ca"}, {Key: "fingerprint"},
@@ -39,7 +42,7 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 		})},
 		"splitter.title": {
 			Path: cli.LiteralPath, TargetKey: "url",
-			Fields: slices.Concat(credentials, []cli.SchemaField{{Key: "mode"}, {Key: "every"}}),
+			Fields: slices.Concat(credentials, fields("splitter.title")),
 		},
 		"abr":              {Path: cli.EscapedPath, TargetKey: "members", JoinsTargets: true},
 		"timeshift":        {Path: cli.EscapedPath, TargetKey: "window"},
@@ -58,4 +61,9 @@ func structuredFlags() map[string]*cli.YAMLFlagSchema {
 			{Key: "audio"}, {Key: "silence", Kind: cli.Switch},
 		}},
 	}
+}
+
+// optionsOf returns the options of a flag that has any.
+func optionsOf(fs *flag.FlagSet, name string) pathrule.Options {
+	return fs.Lookup(name).Value.(pathrule.Flag).Options()
 }

@@ -91,7 +91,7 @@ source:
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 	keys := []string{"url"}
-	for _, f := range structuredFlags()["splitter.source"].Fields {
+	for _, f := range NewConfig("weir").Schemas["splitter.source"].Fields {
 		keys = append(keys, f.Key)
 	}
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[source.Config]()) {
