@@ -2,6 +2,7 @@ package vod
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/proxy/sdp"
 	"weir/proxy/textfile"
 	"weir/splitter/internal/live"
@@ -158,19 +160,26 @@ var errNotAList = errors.New("must be a YAML list of asset paths, such as - /vod
 
 // readChannelList returns the asset paths of a channel. list names a file, or is #asset=PATH,asset=PATH.
 func readChannelList(list string) (paths []string, err error) {
-	options, isInline := strings.CutPrefix(list, "#asset=")
-	if !isInline {
+	if !strings.HasPrefix(list, "#asset=") {
 		return readChannelFile(list)
 	}
-	for escaped := range strings.SplitSeq(options, ",asset=") {
-		text, _ := url.PathUnescape(escaped) // empty if it is invalid
+	err = cmp.Or(channelOptions(&paths).Parse(assetCommas.Replace(list[1:]))...)
+	return paths, err
+}
+
+// assetCommas escapes the commas that are part of an asset's path.
+var assetCommas = strings.NewReplacer(",asset=", ",asset=", ",", "%2C")
+
+func channelOptions(paths *[]string) pathrule.Options {
+	add := func(text string) error {
 		at, ok := cleanAssetPath(text)
 		if !ok {
-			return nil, fmt.Errorf("asset %d is not a path, such as /vod/movie", len(paths)+1)
+			return fmt.Errorf("number %d is not a path, such as /vod/movie", len(*paths)+1)
 		}
-		paths = append(paths, at)
+		*paths = append(*paths, at)
+		return nil
 	}
-	return paths, nil
+	return pathrule.Options{{Name: "asset", Key: "assets", Kind: pathrule.List, Value: pathrule.Func(add)}}
 }
 
 func cleanAssetPath(text string) (at string, ok bool) {

@@ -142,6 +142,9 @@ type channelsFlag []string
 // Set implements flag.Value.
 func (f *channelsFlag) Set(s string) error { return (*mountsFlag)(f).Set(s) }
 
+// Options implements pathrule.Flag.
+func (*channelsFlag) Options() pathrule.Options { return channelOptions(new([]string)) }
+
 // String implements flag.Value.
 func (f *channelsFlag) String() string { return strings.Join(*f, " ") }
 

@@ -86,8 +86,8 @@ func TestReadChannelFile(t *testing.T) {
 func TestInlineChannelList(t *testing.T) {
 	for list, want := range map[string]string{
 		"#asset=/a,asset=%2Fb%2C%20c,asset=/a": "[/a /b, c /a] <nil>",
-		"#asset=/a,asset=b.mp4":                "asset 2 is not a path",
-		"#asset=/100%":                         "asset 1 is not a path",
+		"#asset=/a,asset=b.mp4":                "number 2 is not a path",
+		"#asset=/100%":                         "write a literal % as %25",
 	} {
 		if got := fmt.Sprint(readChannelList(list)); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", list, got, want)

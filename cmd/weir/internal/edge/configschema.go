@@ -50,9 +50,9 @@ func structuredFlags(fs *flag.FlagSet) map[string]*cli.YAMLFlagSchema {
 		"front.poster":     {Path: cli.LiteralPath, TargetKey: "file"},
 		"publish":          {Path: cli.LiteralPath, TargetKey: "fallback", HasOptionalTarget: true},
 		"srt.passphrase":   {Path: cli.EscapedPath, TargetKey: "passphrase"},
-		"splitter.channel": {Path: cli.LiteralPath, TargetKey: "file", ListKey: "assets", Fields: []cli.SchemaField{
-			{Key: "assets", Option: "asset", Kind: cli.List},
-		}},
+		"splitter.channel": {
+			Path: cli.LiteralPath, TargetKey: "file", ListKey: "assets", Fields: fields("splitter.channel"),
+		},
 		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", RepeatsPath: true, Fields: []cli.SchemaField{
 			{Key: "id"}, {Key: "paused", Kind: cli.Switch},
 			{Key: "published_only", Option: "published-only", Kind: cli.Switch},
