@@ -180,9 +180,7 @@ func (o *Options) declareOutputFlags(fs *flag.FlagSet) {
 	fs.Var((*pushList)(&o.Push), "splitter.push",
 		"`PATH=URL` sends a stream continuously, such as /live/cam=udp://239.1.1.1:5004; repeatable. rtmp://, "+
 			"rtmps:// and srt:// publish to a server, also from /live/* to a URL with a *. udp:// is MPEG-TS and "+
-			"rtp:// is MPEG-TS in RTP. Options follow #, separated by commas: id=NAME, paused, published-only, for "+
-			"RTMP audio=aac, audio=original, silence, and "+
-			"for UDP plain, rate=8M, ttl=N, interface=NAME, broadcast, name=TEXT, silent")
+			"rtp:// is MPEG-TS in RTP. "+protocol.PushOptions().Usage())
 	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second,
 		"how long a viewer may accept no data before it is disconnected")
 	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant,
@@ -262,6 +260,9 @@ func (l *pushList) String() string { return protocol.RedactPushes(string(*l)) }
 
 // Set implements flag.Value.
 func (l *pushList) Set(s string) error { return (*entryList)(l).Set(s) }
+
+// Options implements pathrule.Flag.
+func (*pushList) Options() pathrule.Options { return protocol.PushOptions() }
 
 // Validate returns all invalid options in one error, each with the name of its flag.
 func (o *Options) Validate() error { return o.validate(o.protocolFlags()) }

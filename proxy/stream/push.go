@@ -2,7 +2,6 @@ package stream
 
 import (
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -12,16 +11,6 @@ type PushConfig struct {
 	URL           string `json:"url"`  // with the options of its protocol; it may contain a stream key
 	Paused        bool   `json:"paused,omitempty"`
 	PublishedOnly bool   `json:"published_only,omitempty"` // send only while an encoder delivers
-}
-
-// MatchPush reports whether a push with the given path or wildcard sends the stream at path. name is what the * stands
-// for.
-func MatchPush(pattern, path string) (name string, ok bool) {
-	folder, isWildcard := strings.CutSuffix(pattern, "/*")
-	if !isWildcard {
-		return "", pattern == path
-	}
-	return strings.CutPrefix(path, folder+"/")
 }
 
 // A PushState says what a push does with a stream.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/pathrule"
 )
 
 // A PushTarget is a configured UDP or RTP target to which a stream is sent continuously, without any viewer's request.
@@ -30,7 +30,9 @@ type PushTarget struct {
 var nextPush = regexp.MustCompile(`,\s*(/[^,=]*=[a-z]+://)`)
 
 // SplitPushes splits a list of PATH=URL#option,option entries at spaces or commas.
-func SplitPushes(s string) []string { return source.SplitEntries(nextPush.ReplaceAllString(s, " $1")) }
+func SplitPushes(s string) []string {
+	return pathrule.SplitEntries(nextPush.ReplaceAllString(s, " $1"))
+}
 
 // ParsePushes parses a list of PATH=URL#option,option entries, separated by spaces or commas.
 func ParsePushes(s string) (all []PushTarget, err error) {
@@ -79,44 +81,29 @@ func ParsePushURL(u *url.URL, options string) (p PushTarget, err error) {
 	if p.To.Addr().IsMulticast() {
 		p.Way.TTL = 1
 	}
-	for o := range strings.SplitSeq(options, ",") {
-		if err := p.set(o); err != nil {
-			return p, err
-		}
+	if problems := p.Options().Parse(options); len(problems) > 0 {
+		return p, problems[0]
 	}
 	return p, p.validate()
 }
 
-// set applies one option, given as name or name=value.
-func (p *PushTarget) set(o string) (err error) {
-	name, value, _ := strings.Cut(o, "=")
-	if value, err = url.PathUnescape(value); err != nil {
-		return fmt.Errorf("option %s: %w", name, err)
+// Options declares the options of a push over UDP. Like package pathrule, it is internal to Weir.
+func (p *PushTarget) Options() pathrule.Options {
+	setTTL := func(value string) (err error) {
+		if p.Way.TTL, err = strconv.Atoi(value); err != nil {
+			return errors.New("must be a number")
+		}
+		return nil
 	}
-	switch name {
-	case "":
-	case "plain":
-		p.Plain = true
-	case "broadcast":
-		p.Broadcast = true
-	case "silent":
-		p.Silent = true
-	case "ttl":
-		p.Way.TTL, err = strconv.Atoi(value)
-	case "interface":
-		p.Way.Interface = value
-	case "name":
-		p.Name = value
-	case "rate":
-		err = p.Rate.Set(value)
-	default:
-		return fmt.Errorf("unknown option %q (valid: plain, broadcast, silent, ttl, interface, name, rate)",
-			name)
-	}
-	if err != nil {
-		return fmt.Errorf("option %s: %w", name, err)
-	}
-	return nil
+	return pathrule.Options{
+		{Name: "plain", Kind: pathrule.Lax, Value: pathrule.Bool(&p.Plain), Help: "UDP"},
+		{Name: "rate", Value: pathrule.Func(p.Rate.Set), Arg: "8M", Help: "UDP"},
+		{Name: "ttl", Value: pathrule.Func(setTTL), Arg: "N", Help: "UDP"},
+		{Name: "interface", Value: pathrule.String(&p.Way.Interface), Arg: "NAME", Help: "UDP"},
+		{Name: "broadcast", Kind: pathrule.Lax, Value: pathrule.Bool(&p.Broadcast), Help: "UDP"},
+		{Name: "name", Value: pathrule.String(&p.Name), Arg: "TEXT", Help: "UDP"},
+		{Name: "silent", Kind: pathrule.Lax, Value: pathrule.Bool(&p.Silent), Help: "UDP"},
+	}.LastWins()
 }
 
 // validate checks that the address and the options fit together, and applies the broadcast option to the socket

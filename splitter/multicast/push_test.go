@@ -26,7 +26,7 @@ func TestParsePushes(t *testing.T) {
 	f("/live/cam=rtp://239.1.1.1:5005", "even")
 	f("/live/cam=rtp://239.1.1.1:65534#plain", "at most 65472")
 	f("/live/cam=rtp://239.1.1.1:5004#ttl=0", "TTL 0")
-	f("/live/cam=rtp://239.1.1.1:5004#loud", `unknown option "loud"`)
+	f("/live/cam=rtp://239.1.1.1:5004#loud", "loud: unknown option")
 	f("/live/cam=srt://239.1.1.1:5004", "must be PATH=")
 	f("/live/cam=udp://example.com:5004", "IPv4")
 	f("udp://239.1.1.1:5004", "must be PATH=")

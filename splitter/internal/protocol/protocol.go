@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/fetch"
@@ -34,6 +35,7 @@ import (
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
+	"weir/splitter/multicast"
 	"weir/splitter/still"
 )
 
@@ -42,6 +44,7 @@ type registration struct {
 	schemes   map[string]live.OpenSourceFunc // sources, by URL scheme
 	formats   []fetch.StreamFormat           // sources at HTTP URLs, which are recognized by their content
 	pushes    map[string]push.ParseFunc      // push targets, by URL scheme
+	options   pathrule.Options               // of those pushes, for the help and YAML
 	listeners []proxy.ListenerSpec           // ports of its own; serve adds their server to Servers.ByProtocol
 	flags     func(*Flags) flagGroup         // selects its field of Flags
 	urls      []playbackURL                  // what the API lists for each stream
@@ -125,6 +128,7 @@ var protocols = []registration{
 		schemes: map[string]live.OpenSourceFunc{"udp": udp.OpenTS, "rtp": udp.OpenTS, "file": udp.OpenSDPFile},
 		formats: []fetch.StreamFormat{udp.SDPFormat},
 		pushes:  map[string]push.ParseFunc{"udp": udp.ParsePush, "rtp": udp.ParsePush},
+		options: new(multicast.PushTarget).Options(),
 		serve: func(e *Dependencies, s *Servers) {
 			pushes := udp.Pushes{Manager: s.Pushes, Router: e.Router, Losses: e.Losses}
 			pushes.Register()
@@ -135,6 +139,7 @@ var protocols = []registration{
 		schemes:   map[string]live.OpenSourceFunc{"rtmp": rtmp.Open, "rtmps": rtmp.Open},
 		formats:   []fetch.StreamFormat{rtmp.FLVFormat},
 		pushes:    map[string]push.ParseFunc{"rtmp": rtmp.ParsePush, "rtmps": rtmp.ParsePush},
+		options:   rtmp.PushOptions(),
 		listeners: rtmp.Listeners,
 		urls:      []playbackURL{{key: "rtmp", scheme: "rtmp"}},
 		serve: func(e *Dependencies, s *Servers) {

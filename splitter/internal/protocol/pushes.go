@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/proxy/pathrule"
 	"weir/splitter/internal/push"
 	"weir/splitter/multicast"
 )
@@ -14,6 +15,15 @@ import (
 // ParsePushes parses a list of PATH=URL#options entries. Its errors contain no stream keys.
 func ParsePushes(list string) ([]push.Rule, error) {
 	return push.ParseRules(multicast.SplitPushes(list), parsePushURL)
+}
+
+// PushOptions returns the options of the pushes of all protocols.
+func PushOptions() pathrule.Options {
+	all := new(push.Rule).Options()
+	for _, r := range protocols {
+		all = append(all, r.options...)
+	}
+	return all
 }
 
 // RedactPushes returns a list of pushes in which those to servers have only the scheme and the host of their URL.

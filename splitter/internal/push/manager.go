@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/proxy/stream"
 )
 
@@ -225,12 +226,12 @@ func (p *jobPlan) pathsOf(r Rule) []string {
 	}
 	var sent, others []string
 	for k := range p.old {
-		if name, ok := stream.MatchPush(r.Path, k.path); ok && r.urlFor(name) == k.url {
+		if name, ok := pathrule.Glob(r.Path).Match(k.path); ok && r.urlFor(name) == k.url {
 			sent = append(sent, k.path)
 		}
 	}
 	for _, path := range slices.Concat(p.Feeds.Sources(), p.Publishers.PublishedPaths()) {
-		if _, ok := stream.MatchPush(r.Path, path); ok && p.old[keyOf(r, path)] == nil {
+		if _, ok := pathrule.Glob(r.Path).Match(path); ok && p.old[keyOf(r, path)] == nil {
 			others = append(others, path)
 		}
 	}
@@ -240,7 +241,7 @@ func (p *jobPlan) pathsOf(r Rule) []string {
 }
 
 func keyOf(r Rule, path string) jobKey {
-	name, _ := stream.MatchPush(r.Path, path)
+	name, _ := pathrule.Glob(r.Path).Match(path)
 	return jobKey{path, r.urlFor(name)}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/proxy/stream"
 )
 
@@ -59,24 +60,29 @@ func parseRule(entry string, parse ParseFunc) (r Rule, err error) {
 		return r, errors.New("must be PATH=URL")
 	}
 	address, options, _ := strings.Cut(target, "#")
-	var others []string // of the protocol
-	for o := range strings.SplitSeq(options, ",") {
-		switch id, isID := strings.CutPrefix(o, "id="); {
-		case o == "paused":
-			r.Paused = true
-		case o == "published-only":
-			r.PublishedOnly = true
-		case isID && !idPattern.MatchString(id):
-			return r, errID
-		case isID:
-			r.ID = id
-		default:
-			others = append(others, o)
-		}
+	others, problems := r.Options().Extract(options) // the others are those of the protocol
+	if len(problems) > 0 {
+		return r, problems[0]
 	}
 	r.URL = strings.TrimSuffix(address+"#"+strings.Join(others, ","), "#")
 	r.Target, err = r.parseTarget(parse)
 	return r, err
+}
+
+// Options declares the options that the pushes of all protocols have.
+func (r *Rule) Options() pathrule.Options {
+	return pathrule.Options{
+		{Name: "id", Value: pathrule.String(&r.ID), Check: checkID, Arg: "NAME"},
+		{Name: "paused", Kind: pathrule.Switch, Value: pathrule.Bool(&r.Paused)},
+		{Name: "published-only", Key: "published_only", Kind: pathrule.Switch, Value: pathrule.Bool(&r.PublishedOnly)},
+	}.LastWins()
+}
+
+func checkID(id string) error {
+	if !idPattern.MatchString(id) {
+		return errID
+	}
+	return nil
 }
 
 var (

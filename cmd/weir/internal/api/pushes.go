@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/proxy/pathrule"
 	"weir/proxy/problem"
 	"weir/proxy/stream"
 )
@@ -74,7 +75,7 @@ func (s *Server) listPushes(r *http.Request) (ListPage[stream.Push], error) {
 	var matching []stream.Push
 	for _, p := range all {
 		if path := r.URL.Query().Get("path"); path != "" {
-			if _, ok := stream.MatchPush(p.Path, path); !ok {
+			if _, ok := pathrule.Glob(p.Path).Match(path); !ok {
 				continue
 			}
 			p.Streams = slices.DeleteFunc(p.Streams, func(s stream.PushStatus) bool { return s.Path != path })

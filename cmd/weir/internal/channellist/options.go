@@ -17,7 +17,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/host"
-	"weir/proxy/stream"
+	"weir/proxy/pathrule"
 )
 
 // Options holds the values of -m3u, each PATH=URL#option,option. They are stored unparsed, because package flag would
@@ -80,7 +80,7 @@ func (o Options) Validate() error {
 func (o Options) MayHave(path string) bool {
 	return slices.ContainsFunc(o, func(raw string) bool {
 		c, _ := parseConfig(raw)
-		_, isBelowWildcard := stream.MatchPush(path, c.path)
+		_, isBelowWildcard := pathrule.Glob(path).Match(c.path)
 		return isBelowWildcard || strings.HasPrefix(path, strings.TrimSuffix(c.path, "/")+"/")
 	})
 }

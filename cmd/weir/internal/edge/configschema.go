@@ -53,13 +53,7 @@ func structuredFlags(fs *flag.FlagSet) map[string]*cli.YAMLFlagSchema {
 		"splitter.channel": {
 			Path: cli.LiteralPath, TargetKey: "file", ListKey: "assets", Fields: fields("splitter.channel"),
 		},
-		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", RepeatsPath: true, Fields: []cli.SchemaField{
-			{Key: "id"}, {Key: "paused", Kind: cli.Switch},
-			{Key: "published_only", Option: "published-only", Kind: cli.Switch},
-			{Key: "name"}, {Key: "rate"}, {Key: "ttl"}, {Key: "interface"}, {Key: "ca"},
-			{Key: "plain", Kind: cli.Switch}, {Key: "broadcast", Kind: cli.Switch}, {Key: "silent", Kind: cli.Switch},
-			{Key: "audio"}, {Key: "silence", Kind: cli.Switch},
-		}},
+		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", RepeatsPath: true, Fields: fields("splitter.push")},
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/passthrough"
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/pathrule"
 	"weir/splitter"
 )
 
@@ -195,7 +195,7 @@ func (c *Config) checkPaths() (warnings []string, err error) {
 	}
 	canGetAnyPath := len(c.Origins.Origins) > 0 || !c.cluster.Off() || c.expectsAPISources()
 	canPull := func(path string) bool {
-		matches := func(source string) bool { _, ok := stream.MatchPush(path, source); return ok }
+		matches := func(source string) bool { _, ok := pathrule.Glob(path).Match(source); return ok }
 		return canGetAnyPath || balancer.Source(path) || slices.ContainsFunc(balancer.Sources(), matches) ||
 			c.lists.MayHave(path)
 	}

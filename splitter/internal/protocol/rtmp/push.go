@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"strings"
 	"sync"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/proxy/textfile"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/media"
@@ -49,29 +49,34 @@ func ParsePush(u *url.URL, options string) (push.Target, error) {
 	if proxy.Schemes[u.Scheme].TLS {
 		t.tls = &tls.Config{ServerName: u.Hostname(), MinVersion: tls.VersionTLS12}
 	}
-	for option := range strings.SplitSeq(options, ",") {
-		switch file, isCA := strings.CutPrefix(option, "ca="); {
-		case option == "":
-		case option == string(live.AudioAAC), option == string(live.AudioOriginal):
-			t.audio = live.AudioChoice(option)
-		case option == "silence":
-			t.addsSilence = true
-		case isCA && t.tls != nil:
-			if err := t.trust(file); err != nil {
-				return nil, fmt.Errorf("option ca: %w", err)
-			}
-		default:
-			return nil, errors.New("the options are audio=aac, audio=original, silence, and ca=FILE for rtmps://; " +
-				"write # in a stream key as %23")
-		}
+	if problems := t.options().Parse(options); len(problems) > 0 {
+		return nil, problems[0]
 	}
 	return t, nil
 }
 
+// PushOptions returns the options that ParsePush accepts.
+func PushOptions() pathrule.Options { return new(pushTarget).options() }
+
+func (t *pushTarget) options() pathrule.Options {
+	return pathrule.Options{
+		{Name: "audio", Value: pathrule.Func(t.setAudio), Arg: "aac|original", Help: "RTMP"},
+		{Name: "silence", Kind: pathrule.Switch, Value: pathrule.Bool(&t.addsSilence), Help: "RTMP"},
+		{Name: "ca", Value: pathrule.Func(t.trust), Arg: "FILE", Help: "RTMPS"},
+	}.LastWins()
+}
+
+func (t *pushTarget) setAudio(value string) error {
+	t.audio = live.AudioChoice("audio=" + value)
+	if t.audio != live.AudioAAC && t.audio != live.AudioOriginal {
+		return errors.New("must be aac or original")
+	}
+	return nil
+}
+
 func (t *pushTarget) trust(file string) error {
-	file, err := url.PathUnescape(file)
-	if err != nil {
-		return err
+	if t.tls == nil {
+		return errors.New("only for rtmps://")
 	}
 	pem, err := textfile.ReadFile(file, textfile.SmallLimit)
 	t.tls.RootCAs = x509.NewCertPool()
