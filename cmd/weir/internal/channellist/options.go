@@ -1,14 +1,15 @@
 package channellist
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -28,11 +29,12 @@ type Options []string
 func Flags(fs *flag.FlagSet) *Options {
 	o := new(Options)
 	fs.Var(o, "m3u", "M3U channel list as `PATH=URL` or PATH=FILE, such as /tv=http://tv.example/list.m3u; "+
-		"repeatable. Each channel becomes a stream below PATH. Options follow a #, separated by commas: group=NAME "+
-		"(only this group; repeatable), max=N (channels pulled at once), reload=DURATION (default 2h), "+
-		"variants=N (of an HLS channel; default 8, or 1 with max), header=Name: value, interface=NAME and charset=NAME")
+		"repeatable. Each channel becomes a stream below PATH. "+o.Options().Usage())
 	return o
 }
+
+// Options implements [pathrule.Flag].
+func (*Options) Options() pathrule.Options { return new(listConfig).options() }
 
 // Set implements [flag.Value]. An environment variable may hold several lists, one per line.
 func (o *Options) Set(s string) error {
@@ -147,16 +149,8 @@ func parseConfig(raw string) (c listConfig, err error) {
 		return c, err
 	}
 	c.header, c.reloadInterval = http.Header{}, defaultReloadInterval
-	for option := range strings.FieldsFuncSeq(options, func(r rune) bool { return r == ',' }) {
-		name, value, _ := strings.Cut(option, "=")
-		if value, err = url.PathUnescape(value); err != nil {
-			return c, errors.New("write a literal % in an option as %25")
-		}
-		if err := c.setOption(strings.TrimSpace(name), value); err != nil {
-			return c, err
-		}
-	}
-	return c, nil
+	err = cmp.Or(c.options().Parse(options)...)
+	return c, err
 }
 
 func (c *listConfig) setLocation(target string) error {
@@ -172,38 +166,50 @@ func (c *listConfig) setLocation(target string) error {
 	return nil
 }
 
-// setOption applies one option. Its errors quote nothing, because the text may be part of a password.
-func (c *listConfig) setOption(name, value string) (err error) {
-	switch name {
-	case "group":
-		c.groups = append(c.groups, strings.TrimSpace(value))
-	case "interface":
-		c.iface = value
-	case "max":
-		if c.maxPulls, err = strconv.Atoi(value); err != nil || c.maxPulls < 1 {
-			return errors.New("max: must be a number of at least 1")
-		}
-	case "variants":
-		if c.variants, err = strconv.Atoi(value); err != nil || c.variants < 1 || c.variants > 8 {
-			return errors.New("variants: must be a number from 1 to 8")
-		}
-	case "reload":
-		if c.reloadInterval, err = time.ParseDuration(value); err != nil ||
-			c.reloadInterval != 0 && c.reloadInterval < time.Second {
-			return errors.New("reload: must be 0, or a duration of at least 1s, such as 6h")
-		}
-	case "header":
-		key, content, ok := strings.Cut(value, ":")
-		if !ok || !httpguts.ValidHeaderFieldName(key) || !httpguts.ValidHeaderFieldValue(content) {
-			return errors.New("header: must be Name: value")
-		}
-		c.header.Add(key, strings.TrimSpace(content))
-	case "charset":
-		if c.charset = findCharset(value); c.charset == nil {
-			return errors.New("charset: must be a code page, such as windows-1250, iso-8859-7 or koi8-r")
-		}
-	default:
-		return errors.New("unknown option; use group, max, variants, reload, header, interface or charset")
+func (c *listConfig) options() pathrule.Options {
+	return pathrule.Options{
+		{
+			Name: "group", Key: "groups", Kind: pathrule.List, Value: pathrule.Func(c.addGroup),
+			Arg: "NAME", Help: "only this group",
+		},
+		{Name: "max", Value: pathrule.Count(&c.maxPulls, math.MaxInt), Arg: "N", Help: "channels pulled at once"},
+		{
+			Name: "variants", Value: pathrule.Count(&c.variants, 8),
+			Arg: "N", Help: "of an HLS channel; default 8, or 1 with max",
+		},
+		{Name: "reload", Value: pathrule.Func(c.setReloadInterval), Arg: "DURATION", Help: "default 2h"},
+		{Name: "header", Key: "headers", Kind: pathrule.Headers, Value: pathrule.Func(c.addHeader), Arg: "Name: value"},
+		{Name: "interface", Value: pathrule.String(&c.iface), Arg: "NAME"},
+		{Name: "charset", Value: pathrule.Func(c.setCharset), Arg: "NAME"},
+	}.LastWins()
+}
+
+func (c *listConfig) addGroup(name string) error {
+	c.groups = append(c.groups, strings.TrimSpace(name))
+	return nil
+}
+
+func (c *listConfig) setReloadInterval(value string) (err error) {
+	c.reloadInterval, err = time.ParseDuration(value)
+	if err != nil || c.reloadInterval != 0 && c.reloadInterval < time.Second {
+		return errors.New("must be 0, or a duration of at least 1s, such as 6h")
+	}
+	return nil
+}
+
+func (c *listConfig) addHeader(line string) error {
+	name, value, ok := strings.Cut(line, ":")
+	if !ok || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
+		return errors.New("must be Name: value")
+	}
+	c.header.Add(name, strings.TrimSpace(value))
+	return nil
+}
+
+func (c *listConfig) setCharset(name string) error {
+	c.charset = findCharset(name)
+	if c.charset == nil {
+		return errors.New("must be a code page, such as windows-1250, iso-8859-7 or koi8-r")
 	}
 	return nil
 }

@@ -36,10 +36,7 @@ func structuredFlags(fs *flag.FlagSet) map[string]*cli.YAMLFlagSchema {
 				{Key: "backups", Option: "backup", Kind: cli.Backups, Item: backup},
 			}),
 		},
-		"m3u": {Path: cli.EscapedPath, TargetKey: "url", Fields: slices.Concat(credentials, []cli.SchemaField{
-			{Key: "groups", Option: "group", Kind: cli.List}, {Key: "max"}, {Key: "reload"}, {Key: "interface"},
-			{Key: "charset"}, {Key: "variants"}, {Key: "headers", Option: "header", Kind: cli.Headers},
-		})},
+		"m3u": {Path: cli.EscapedPath, TargetKey: "url", Fields: slices.Concat(credentials, fields("m3u"))},
 		"splitter.title": {
 			Path: cli.LiteralPath, TargetKey: "url",
 			Fields: slices.Concat(credentials, fields("splitter.title")),
