@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/proxy/pathrule"
 	"weir/proxy/udp"
 )
 
@@ -17,7 +18,7 @@ type Groups struct {
 
 // ParseGroups parses -udpxy.
 func ParseGroups(flag string) (g Groups, err error) {
-	networks, options, _ := strings.Cut(flag, "#")
+	networks, optionText, _ := strings.Cut(flag, "#")
 	for text := range strings.SplitSeq(networks, ",") {
 		text = strings.TrimSpace(text)
 		if text == "" {
@@ -36,10 +37,9 @@ func ParseGroups(flag string) (g Groups, err error) {
 		}
 		g.networks = append(g.networks, network)
 	}
-	if on, ok := strings.CutPrefix(options, "interface="); ok && on != "" && !strings.Contains(on, ",") {
-		g.iface = on
-	} else if options != "" {
-		return g, fmt.Errorf("-udpxy: #%s: the only option is #interface=NAME, once and at the end", options)
+	options := pathrule.Options{{Name: "interface", Value: pathrule.String(&g.iface), IsLiteral: true}}
+	if problems := options.Parse(optionText); len(problems) > 0 || optionText != "" && g.iface == "" {
+		return g, fmt.Errorf("-udpxy: #%s: the only option is #interface=NAME, once and at the end", optionText)
 	}
 	return g, nil
 }
