@@ -5,10 +5,12 @@
 package source
 
 import (
+	"errors"
 	"net/url"
-	"regexp"
-	"strconv"
 	"strings"
+	"unicode/utf8"
+
+	"weir/proxy/pathrule"
 )
 
 // Config configures the source of one stream.
@@ -45,103 +47,76 @@ type Endpoint struct {
 	Headers     []string `json:"headers,omitempty"` // each as "Name: value"
 }
 
-// A stringOptionBinding binds the name of an option to its field.
-type stringOptionBinding struct {
-	name  string
-	value *string
-}
-
-func (c *Config) textOptions() [11]stringOptionBinding {
-	return [...]stringOptionBinding{
-		{"name", &c.Name}, {"logo", &c.Logo}, {"group", &c.Group}, {"tvg-id", &c.TVGID}, {"transport", &c.Transport},
-		{"probe", &c.Probe}, {"interface", &c.Interface}, {"ca", &c.CA}, {"fingerprint", &c.Fingerprint},
-		{"lang", &c.Lang}, {"timeshift", &c.Timeshift},
+// Options declares the options of a source, in the order in which Target writes them. The balancer adds the checks that
+// depend on the URL. Like package pathrule, the method is internal to Weir.
+func (c *Config) Options() pathrule.Options {
+	text, list := pathrule.String, pathrule.Strings
+	return pathrule.Options{
+		{Name: "always", Kind: pathrule.Switch, Value: pathrule.Bool(&c.Always), Help: "pull without viewers"},
+		{Name: "fallback", Kind: pathrule.Switch, Value: pathrule.Bool(&c.Fallback), Help: "yield to publishers"},
+		{Name: "name", Value: text(&c.Name), Check: checkLine, Arg: "TEXT"},
+		{Name: "logo", Value: text(&c.Logo), Check: checkLine, Arg: "URL"},
+		{Name: "group", Value: text(&c.Group), Check: checkLine, Arg: "TEXT"},
+		{Name: "tvg-id", Key: "tvg_id", Value: text(&c.TVGID), Check: checkLine, Arg: "ID"},
+		{Name: "transport", Value: text(&c.Transport), Arg: "tcp|udp|auto"},
+		{
+			Name: "probe", Value: text(&c.Probe),
+			Arg: "CHECK", Help: "tcp, rtsp, describe:/path, http:/path[=200-399], hls:/path or off",
+		},
+		{Name: "interface", Value: text(&c.Interface), Arg: "NAME"},
+		{Name: "ca", Value: text(&c.CA), Arg: "FILE"},
+		{Name: "fingerprint", Value: text(&c.Fingerprint), Arg: "SHA256"},
+		{Name: "lang", Value: text(&c.Lang), Check: checkLanguage, Arg: "de", Help: "the default audio"},
+		{Name: "timeshift", Value: text(&c.Timeshift), Check: checkTimeshift, Arg: "DURATION"},
+		{Name: "max", Value: pathrule.Count(&c.Max, 1e6), Arg: "SESSIONS"},
+		{Name: "program", Value: pathrule.Count(&c.Program, 65535), Arg: "N"},
+		{Name: "variants", Value: pathrule.Count(&c.Variants, 8), Arg: "N", Help: "of HLS to pull; default 8"},
+		{Name: "header", Key: "headers", Kind: pathrule.Headers, Value: list(&c.Headers), Arg: "Name: value"},
+		{
+			Name: "audio", Kind: pathrule.List, Value: list(&c.Audio), Check: checkAudio,
+			Arg: "2:es", Help: "the language of a track, or off",
+		},
+		{Name: "captions", Kind: pathrule.List, Value: list(&c.Captions), Check: checkCaptions, Arg: "CC3:es"},
+		{Name: "backup", Key: "backups", Kind: pathrule.List, Value: (*backupList)(&c.Backups), Arg: "URL"},
 	}
 }
 
-// Parse returns the configuration that a target describes. It skips invalid options, which the balancer reports.
-func Parse(target string) (c Config) {
-	var options string
-	c.URL, options, _ = strings.Cut(target, "#")
-	for option := range strings.SplitSeq(options, ",") {
-		name, value, _ := strings.Cut(option, "=")
-		value, _ = url.PathUnescape(value)
-		c.set(strings.TrimSpace(name), value)
+func checkLine(text string) error {
+	isControl := func(r rune) bool { return r < ' ' || r == 0x7f }
+	if strings.ContainsFunc(text, isControl) || !utf8.ValidString(text) {
+		return errors.New("must be one line of UTF-8 text")
 	}
-	return c
+	return nil
 }
 
-func (c *Config) set(name, value string) {
-	switch name {
-	case "always":
-		c.Always = true
-	case "fallback":
-		c.Fallback = true
-	case "max":
-		c.Max, _ = strconv.Atoi(value)
-	case "program":
-		c.Program, _ = strconv.Atoi(value)
-	case "variants":
-		c.Variants, _ = strconv.Atoi(value)
-	case "header":
-		c.Headers = append(c.Headers, value)
-	case "audio":
-		c.Audio = append(c.Audio, value)
-	case "captions":
-		c.Captions = append(c.Captions, value)
-	case "backup":
-		c.Backups = append(c.Backups, Parse(value).Endpoint)
+// A backupList is the pathrule.Value of the option backup, whose values are targets themselves.
+type backupList []Endpoint
+
+func (l *backupList) Set(target string) error {
+	*l = append(*l, Parse(target).Endpoint)
+	return nil
+}
+
+func (l *backupList) Values() (targets []string) {
+	for _, e := range *l {
+		targets = append(targets, Config{Endpoint: e}.Target())
 	}
-	for _, o := range c.textOptions() {
-		if o.name == name {
-			*o.value = value
-		}
+	return targets
+}
+
+// Parse returns the configuration that a target describes. It ignores errors, which the balancer reports.
+func Parse(target string) Config {
+	address, options, _ := strings.Cut(target, "#")
+	if options == "" {
+		return Config{Endpoint: Endpoint{URL: address}}
 	}
+	c := &Config{Endpoint: Endpoint{URL: address}}
+	c.Options().Extract(options)
+	return *c
 }
 
 // Target returns the configuration as URL#options. It contains the credentials.
-func (c Config) Target() string {
-	var options []string
-	if c.Always {
-		options = append(options, "always")
-	}
-	if c.Fallback {
-		options = append(options, "fallback")
-	}
-	for _, o := range c.textOptions() {
-		if *o.value != "" {
-			options = append(options, Option(o.name, *o.value))
-		}
-	}
-	if c.Max != 0 {
-		options = append(options, Option("max", strconv.Itoa(c.Max)))
-	}
-	if c.Program != 0 {
-		options = append(options, Option("program", strconv.Itoa(c.Program)))
-	}
-	if c.Variants != 0 {
-		options = append(options, Option("variants", strconv.Itoa(c.Variants)))
-	}
-	for _, h := range c.Headers {
-		options = append(options, Option("header", h))
-	}
-	for _, label := range c.Audio {
-		options = append(options, Option("audio", label))
-	}
-	for _, label := range c.Captions {
-		options = append(options, Option("captions", label))
-	}
-	for _, b := range c.Backups {
-		options = append(options, Option("backup", Config{Endpoint: b}.Target()))
-	}
-	return WithOptions(c.URL, options)
-}
-
-// Option formats name=value as an option of a target.
-func Option(name, value string) string { return name + "=" + Escape(value) }
-
-// Escape percent-encodes text for the value of an option, or for the password in a URL.
-func Escape(text string) string { return strings.ReplaceAll(url.PathEscape(text), "@", "%40") }
+func (c Config) Target() string { return WithOptions(c.URL, c.Options().Format()) }
 
 // WithOptions appends options to a target. It leaves out those that the target already has with the same value.
 func WithOptions(target string, options []string) string {
@@ -161,23 +136,6 @@ func WithOptions(target string, options []string) string {
 // Entry formats a stream's canonical path and its target as a value of -source.
 func Entry(path, target string) string {
 	return strings.ReplaceAll((&url.URL{Path: path}).EscapedPath(), "=", "%3D") + "=" + target
-}
-
-// entryStart matches the white space before a PATH= that begins another entry.
-var entryStart = regexp.MustCompile(`\s+(/[^=]*=|[^\s=]+=[a-z]+://)`)
-
-// SplitEntries splits a list of PATH=VALUE entries that are separated by white space. Paths and values may contain
-// spaces themselves.
-func SplitEntries(list string) (entries []string) {
-	for list = strings.TrimSpace(list); list != ""; {
-		value := strings.IndexByte(list, '=') + 1
-		next := entryStart.FindStringSubmatchIndex(list[value:])
-		if next == nil {
-			return append(entries, list)
-		}
-		entries, list = append(entries, list[:value+next[0]]), list[value+next[2]:]
-	}
-	return entries
 }
 
 // A FailoverOrigin is one address at which a source with backups can be pulled.

@@ -17,6 +17,11 @@ func ParseTimeshift(text string) (time.Duration, error) {
 	return d, nil
 }
 
+func checkTimeshift(text string) error {
+	_, err := ParseTimeshift(text)
+	return err
+}
+
 // durationPart matches a number with its unit.
 var durationPart = regexp.MustCompile(`([\d.]+) ?([a-z]+) ?`)
 
@@ -41,14 +46,13 @@ func (c Config) Window() time.Duration {
 	return d
 }
 
-var timeshiftOption = regexp.MustCompile(`,\s*timeshift=[^,]*`)
-
 // CutTimeshift returns a target without its option timeshift, and the value of that option.
 func CutTimeshift(target string) (rest, window string) {
-	if window = Parse(target).Timeshift; window == "" {
+	var c Config
+	address, options, _ := strings.Cut(target, "#")
+	others, _ := c.Options().Select("timeshift").Extract(options)
+	if c.Timeshift == "" {
 		return target, ""
 	}
-	address, options, _ := strings.Cut(target, "#")
-	options = strings.TrimPrefix(timeshiftOption.ReplaceAllString(","+options, ""), ",")
-	return strings.TrimSuffix(address+"#"+options, "#"), window
+	return strings.TrimSuffix(address+"#"+strings.Join(others, ","), "#"), c.Timeshift
 }

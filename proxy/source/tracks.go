@@ -3,7 +3,6 @@ package source
 import (
 	"errors"
 	"regexp"
-	"strings"
 
 	"golang.org/x/text/language"
 )
@@ -20,19 +19,25 @@ var (
 	captionsOption = regexp.MustCompile(`^(CC[1-4]|SERVICE([1-9]|[1-5][0-9]|6[0-3])):`)
 )
 
-// CheckTrackOption validates a value of the option lang, audio or captions.
-func CheckTrackOption(name, value string) error {
-	const maxTag = 35 // RFC 5646 §4.4.1
-	switch {
-	case name == "audio" && value == "off":
+func checkAudio(value string) error {
+	if value == "off" {
 		return nil
-	case name == "audio" && !audioOption.MatchString(value):
-		return errors.New("must be the number of an audio track from 1 to 32 and its language, as in 2:es, or off")
-	case name == "captions" && !captionsOption.MatchString(value):
-		return errors.New("must be CC1 to CC4 or SERVICE1 to SERVICE63 and its language, as in CC3:es")
-	case name != "lang":
-		_, value, _ = strings.Cut(value, ":")
 	}
+	if !audioOption.MatchString(value) {
+		return errors.New("must be the number of an audio track from 1 to 32 and its language, as in 2:es, or off")
+	}
+	return checkLanguage(audioOption.ReplaceAllString(value, ""))
+}
+
+func checkCaptions(value string) error {
+	if !captionsOption.MatchString(value) {
+		return errors.New("must be CC1 to CC4 or SERVICE1 to SERVICE63 and its language, as in CC3:es")
+	}
+	return checkLanguage(captionsOption.ReplaceAllString(value, ""))
+}
+
+func checkLanguage(value string) error {
+	const maxTag = 35 // RFC 5646 §4.4.1
 	tag, err := language.Parse(value)
 	if err != nil || tag == language.Und || len(value) > maxTag {
 		return errors.New("the language must be a tag or an ISO 639 code, such as de, pt-BR or ger")

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/source"
+	"weir/proxy/pathrule"
 	"weir/proxy/textfile"
 )
 
@@ -108,7 +108,7 @@ func escapeInURL(value, before, after string) string {
 	_, query, _ := strings.Cut(before, "?")
 	switch {
 	case strings.Contains(before, "#"), !strings.ContainsAny(before, "/?") && restOfUserinfo.MatchString(after):
-		return source.Escape(value)
+		return pathrule.Escape(value)
 	case strings.Contains(query[strings.LastIndexByte(query, '&')+1:], "="):
 		return url.QueryEscape(value)
 	}

@@ -259,7 +259,7 @@ func (c *yamlEntryConverter) target(s *YAMLFlagSchema, pairs []yamlPair, prefix 
 	}
 	for i, n := range t.backups {
 		prefix := fmt.Sprintf("backup %d: ", i+1)
-		t.options = append(t.options, source.Option("backup", c.target(t.backup, c.entryPairs(t.backup, n), prefix)))
+		t.options = append(t.options, pathrule.Field("backup", c.target(t.backup, c.entryPairs(t.backup, n), prefix)))
 	}
 	return source.WithOptions(t.formatURL(), t.options)
 }
@@ -350,8 +350,8 @@ func (u *urlWithOptions) formatURL() string {
 	}
 	start := m[0]
 	if user, password := u.credentials["username"], u.credentials["password"]; user+password != "" {
-		user = strings.ReplaceAll(source.Escape(user), ":", "%3A")
-		start = m[1] + cmp.Or(user, m[2]) + ":" + cmp.Or(source.Escape(password), m[3]) + "@"
+		user = strings.ReplaceAll(pathrule.Escape(user), ":", "%3A")
+		start = m[1] + cmp.Or(user, m[2]) + ":" + cmp.Or(pathrule.Escape(password), m[3]) + "@"
 	}
 	return strings.ReplaceAll(start+u.url[len(m[0]):], " ", "%20")
 }

@@ -10,6 +10,7 @@ import (
 
 	"weir/cmd/weir/internal/state"
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/proxy/source"
 	"weir/proxy/textfile"
 )
@@ -40,7 +41,7 @@ func (t *entryTable) paths() []string {
 // target returns the stored value of path, or "".
 func (t *entryTable) target(path string) string {
 	if target, window := t.shared[path], t.sharedWindows[path]; target != "" && window != "" {
-		return source.WithOptions(target, []string{source.Option("timeshift", window)})
+		return source.WithOptions(target, []string{pathrule.Field("timeshift", window)})
 	}
 	return cmp.Or(t.shared[path], t.byPath[path])
 }
