@@ -52,22 +52,16 @@ const MinInterval = 10 * time.Millisecond
 // Flags registers the balancer's flags in fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.Var((*catalog.ListFlag)(&o.Origins), "origin",
+	origins := catalog.OriginsFlag{ListFlag: (*catalog.ListFlag)(&o.Origins)}
+	sources := catalog.SourcesFlag{ListFlag: (*catalog.ListFlag)(&o.Sources)}
+	fs.Var(origins, "origin",
 		"`URL` of an origin server, as rtsp://, rtsps://, http:// or https://host:port[/base]; repeatable. "+
-			"Options follow a #, separated by commas: weight=N, backup, path=/prefix/, max=SESSIONS, ca=FILE, "+
-			"fingerprint=SHA256, header=Name: value, writes (any client's writes get the edge's credentials), "+
-			"and probe=tcp, rtsp, describe:/path, http:/path[=200-399], hls:/path or off")
+			origins.Options().Usage())
 	// The name has the splitter's prefix because the splitter pulls sources. It is registered here because only this
 	// package knows the addresses of origins.
-	fs.Var((*catalog.ListFlag)(&o.Sources), "splitter.source",
+	fs.Var(sources, "splitter.source",
 		"camera or other live source as `PATH=URL`, such as /cam/door=rtsp://10.0.0.9/stream1, with an rtsp(s), "+
-			"http(s), rtmp(s), srt, udp or rtp URL or an SDP file; repeatable. Options follow a #, separated by "+
-			"commas: always "+
-			"(pull without viewers), name=TEXT, logo=URL, group=TEXT, tvg-id=ID, transport=tcp|udp|auto, backup=URL, "+
-			"interface=NAME, program=N, audio=off, "+
-			"lang=de (the default audio), audio=2:es and captions=CC3:es (languages of "+
-			"tracks), variants=N (the most variants of HLS to pull; default 8), "+
-			"and max, ca, fingerprint, header and probe as for -origin")
+			"http(s), rtmp(s), srt, udp or rtp URL or an SDP file; repeatable. "+sources.Options().Usage())
 	fs.StringVar(&o.Groups, "splitter.groups", "",
 		"comma-separated multicast `networks` that viewers may request udpxy-style: 239.1.0.0/16 allows "+
 			"http://edge/udp/239.1.2.3:5004. Append #interface=NAME to choose where groups are joined")

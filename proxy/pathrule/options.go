@@ -19,6 +19,8 @@ type Option struct {
 	Arg   string // stands for the value in the help
 	Help  string // a few words; optional
 
+	// Nested names the options that the value may have, if it is a URL#options itself.
+	Nested []string
 	// IsLiteral passes the value on as it is written, without decoding it.
 	IsLiteral bool
 	// Check, if not nil, gets each value that Value has accepted.

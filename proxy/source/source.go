@@ -77,8 +77,16 @@ func (c *Config) Options() pathrule.Options {
 			Arg: "2:es", Help: "the language of a track, or off",
 		},
 		{Name: "captions", Kind: pathrule.List, Value: list(&c.Captions), Check: checkCaptions, Arg: "CC3:es"},
-		{Name: "backup", Key: "backups", Kind: pathrule.List, Value: (*backupList)(&c.Backups), Arg: "URL"},
+		{
+			Name: "backup", Key: "backups", Kind: pathrule.List, Value: (*backupList)(&c.Backups),
+			Arg: "URL", Nested: endpointOptions,
+		},
 	}
+}
+
+// endpointOptions are the options that set a field of Endpoint.
+var endpointOptions = []string{
+	"transport", "max", "program", "variants", "probe", "interface", "ca", "fingerprint", "header",
 }
 
 func checkLine(text string) error {

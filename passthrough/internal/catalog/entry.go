@@ -41,8 +41,6 @@ type Entry struct {
 	listedTarget string     // empty unless it comes from a channel list
 	ListServer   netip.Addr // see source.List.Server
 	HasListLimit bool       // its list has source.List.MaxPulls
-
-	given []string // names of the options that were set
 }
 
 // HostPort returns the host and port of the URL.

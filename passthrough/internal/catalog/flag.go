@@ -3,6 +3,9 @@ package catalog
 import (
 	"regexp"
 	"strings"
+
+	"weir/proxy/pathrule"
+	"weir/proxy/source"
 )
 
 // A ListFlag is a repeatable flag. One value may also hold several URLs separated by spaces or commas, as in an
@@ -69,6 +72,20 @@ func (l *ListFlag) String() string {
 	}
 	return strings.Join(b, " ")
 }
+
+// An OriginsFlag is the ListFlag of -origin.
+type OriginsFlag struct{ *ListFlag }
+
+// Options implements [pathrule.Flag].
+func (OriginsFlag) Options() pathrule.Options {
+	return (&optionReader{entry: &Entry{}}).originOptions()
+}
+
+// A SourcesFlag is the ListFlag of -source.
+type SourcesFlag struct{ *ListFlag }
+
+// Options implements [pathrule.Flag].
+func (SourcesFlag) Options() pathrule.Options { return new(source.Config).Options() }
 
 // redactSource is like redactText for PATH=URL, and keeps the PATH.
 func redactSource(raw string) string {

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/passthrough/health"
 	"weir/proxy"
 	"weir/proxy/host"
 	"weir/proxy/sdp"
@@ -37,7 +36,7 @@ func parseSource(raw string) ([]*Entry, []error) {
 	if err != nil {
 		return nil, []error{err}
 	}
-	first, problems := parseTarget(path, target)
+	first, problems := parseTarget(path, target, sourceRole)
 	if first == nil {
 		return nil, problems
 	}
@@ -47,12 +46,11 @@ func parseSource(raw string) ([]*Entry, []error) {
 	first.Raw = raw
 	all := []*Entry{first}
 	for i, target := range first.backups {
-		s, errs := parseTarget(path, target)
+		s, errs := parseTarget(path, target, backupRole)
 		if s != nil {
 			s.Raw, s.Rank = target, i+1
 			s.Name += fmt.Sprintf(" (backup %d)", s.Rank) // it may be at the same server
 			all = append(all, s)
-			errs = append(errs, s.forbid("only valid for the source itself", append(sourceOptions, "backup")...)...)
 		}
 		for _, err := range errs {
 			problems = append(problems, fmt.Errorf("backup %d: %w", i+1, err))
@@ -63,7 +61,7 @@ func parseSource(raw string) ([]*Entry, []error) {
 
 // parseTarget parses one URL#options of the source at path. The entry's name is only its address, because some cameras
 // put the password in the path.
-func parseTarget(path, target string) (*Entry, []error) {
+func parseTarget(path, target string, as role) (*Entry, []error) {
 	if err := findCommonMistake(target); err != nil {
 		return nil, []error{err}
 	}
@@ -90,7 +88,7 @@ func parseTarget(path, target string) (*Entry, []error) {
 	default:
 		return nil, []error{schemeError(slices.Collect(maps.Keys(proxy.Schemes)))}
 	}
-	s, problems := read(target)
+	s, problems := read(target, as)
 	if s == nil {
 		return nil, problems
 	}
@@ -98,11 +96,11 @@ func parseTarget(path, target string) (*Entry, []error) {
 	if s.URL.Scheme == "file" {
 		s.Name = s.URL.Path
 	}
-	return s, append(problems, s.forbid("only valid for -origin", "weight", "path", "writes")...)
+	return s, problems
 }
 
 // parseUDPSource parses the URL and options of a udp:// or rtp:// source.
-func parseUDPSource(raw string) (*Entry, []error) {
+func parseUDPSource(raw string, as role) (*Entry, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	in, err := udp.ParseListenURL(raw)
 	if err != nil {
@@ -110,12 +108,12 @@ func parseUDPSource(raw string) (*Entry, []error) {
 	}
 	scheme, _, _ := strings.Cut(raw, "://")
 	s := &Entry{URL: in.URL(scheme), Port: strconv.Itoa(int(in.At.Port())), Weight: 1}
-	return s, s.readOptions(options)
+	return s, s.readOptions(options, as)
 }
 
 // parseSRTSource parses the URL and options of an srt:// source. One that listens is always on, since its encoder
 // cannot wait for a viewer.
-func parseSRTSource(raw string) (*Entry, []error) {
+func parseSRTSource(raw string, as role) (*Entry, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	u, err := url.Parse(raw)
 	if err != nil {
@@ -127,18 +125,18 @@ func parseSRTSource(raw string) (*Entry, []error) {
 	}
 	u.RawQuery = cmp.Or(u.RawQuery, "transtype=live") // a pull puts the viewer's query in place of an empty one
 	s := &Entry{URL: u, Port: u.Port(), Weight: 1, Always: srt.Listens}
-	return s, s.readOptions(options)
+	return s, s.readOptions(options, as)
 }
 
 // parseFileSource parses the URL and options of an SDP file source, and validates the file.
-func parseFileSource(raw string) (*Entry, []error) {
+func parseFileSource(raw string, as role) (*Entry, []error) {
 	raw, options, _ := strings.Cut(raw, "#")
 	u, err := url.Parse(raw)
 	if err != nil || u.Host != "" || u.Path == "" {
 		return nil, []error{errors.New("must be the absolute path of an SDP file, as in file:///etc/weir/one.sdp")}
 	}
 	s := &Entry{URL: u, Weight: 1}
-	problems := s.readOptions(options)
+	problems := s.readOptions(options, as)
 	file, _ := host.FilePath(u.Path)
 	text, err := readRegularFile(file)
 	if err == nil {
@@ -163,56 +161,6 @@ func readRegularFile(name string) ([]byte, error) {
 	}
 	text, err := textfile.ReadFile(name, textfile.SmallLimit)
 	return textfile.Clean(text), err
-}
-
-// setInterface sets the network interface on which a multicast group is joined.
-func (c *Entry) setInterface(value string) error {
-	switch {
-	case c.IsDialed(), c.URL.Scheme == "srt":
-		return errors.New("only for udp://, rtp:// and SDP files")
-	case value == "":
-		return errors.New("must be the name of an interface, or its address")
-	}
-	query := c.URL.Query()
-	query.Set("interface", value)
-	c.URL.RawQuery = query.Encode()
-	return nil
-}
-
-// setTransport sets how media is pulled from an RTSP server.
-func (c *Entry) setTransport(value string) error {
-	switch {
-	case !c.IsRTSP():
-		return errors.New("only for rtsp:// and rtsps://")
-	case value != "tcp" && value != "udp" && value != "auto":
-		return errors.New("must be tcp, udp or auto")
-	}
-	c.Transport = value
-	return nil
-}
-
-// setProgram selects one program of a multi-program transport stream. The number is stored in the URL fragment, which
-// the demuxer reads and the server never sees.
-func (c *Entry) setProgram(value string) error {
-	if c.IsRTSP() {
-		return errors.New("not for rtsp://")
-	}
-	n, err := parseCount(value, 65535)
-	if err == nil {
-		c.URL.Fragment = "program=" + strconv.Itoa(n)
-	}
-	return err
-}
-
-// defaultProbe returns the health check to use if there is no probe= option.
-func (c *Entry) defaultProbe() health.Probe {
-	switch {
-	case c.IsRTSP():
-		return health.Probe{Kind: "rtsp"}
-	case c.IsDialed():
-		return health.Probe{Kind: "tcp"}
-	}
-	return health.Probe{Kind: "off"}
 }
 
 // ParseSources parses the -source entries, in order. Each is followed by its backups.

@@ -79,11 +79,19 @@ func OptionFields(options pathrule.Options) (fields []SchemaField) {
 		pathrule.List: List, pathrule.Headers: Headers,
 	}
 	for _, o := range options {
-		fields = append(fields, SchemaField{
-			Key: cmp.Or(o.Key, o.Name), Option: o.Name, Kind: kinds[o.Kind], isLiteral: o.IsLiteral,
-		})
+		f := SchemaField{Key: cmp.Or(o.Key, o.Name), Option: o.Name, Kind: kinds[o.Kind], isLiteral: o.IsLiteral}
+		if o.Nested != nil {
+			f.Kind, f.Item = Backups, &YAMLFlagSchema{TargetKey: "url", Fields: URLFields(options.Select(o.Nested...))}
+		}
+		fields = append(fields, f)
 	}
 	return fields
+}
+
+// URLFields is like OptionFields, and adds the keys for the credentials of a URL.
+func URLFields(options pathrule.Options) []SchemaField {
+	credentials := []SchemaField{{Key: "username", Kind: Credential}, {Key: "password", Kind: Credential}}
+	return append(credentials, OptionFields(options)...)
 }
 
 // commonGuesses maps keys that other programs use to the right ones.

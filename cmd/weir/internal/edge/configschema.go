@@ -2,7 +2,6 @@ package edge
 
 import (
 	"flag"
-	"slices"
 
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy/pathrule"
@@ -12,34 +11,17 @@ import (
 // source.Config in JSON.
 func structuredFlags(fs *flag.FlagSet) map[string]*cli.YAMLFlagSchema {
 	fields := func(name string) []cli.SchemaField { return cli.OptionFields(optionsOf(fs, name)) }
-	credentials := []cli.SchemaField{{Key: "username", Kind: cli.Credential}, {Key: "password", Kind: cli.Credential}}
-	server := slices.Concat(credentials, []cli.SchemaField{
-		{Key: "max"}, {Key: "probe"}, {Key: "ca"}, {Key: "fingerprint"},
-		{Key: "headers", Option: "header", Kind: cli.Headers},
-	})
-	endpoint := slices.Concat(server, []cli.SchemaField{
-		{Key: "transport"}, {Key: "program"}, {Key: "interface"}, {Key: "variants"},
-	})
-	backup := &cli.YAMLFlagSchema{TargetKey: "url", Fields: endpoint}
+	urlFields := func(name string) []cli.SchemaField { return cli.URLFields(optionsOf(fs, name)) }
 	return map[string]*cli.YAMLFlagSchema{
-		"origin": {TargetKey: "url", ExpandsAuthority: true, Fields: slices.Concat(server, []cli.SchemaField{
-			{Key: "weight"}, {Key: "backup", Kind: cli.Switch}, {Key: "paths", Option: "path", Kind: cli.List},
-			{Key: "writes", Kind: cli.Switch},
-		})},
+		"origin": {TargetKey: "url", ExpandsAuthority: true, Fields: urlFields("origin")},
 		"splitter.source": {
 			Path: cli.EscapedPath, TargetKey: "url", ExpandsAuthority: true,
-			Fields: slices.Concat(endpoint, []cli.SchemaField{
-				{Key: "name"}, {Key: "logo"}, {Key: "group"}, {Key: "tvg_id", Option: "tvg-id"},
-				{Key: "lang"}, {Key: "audio", Kind: cli.List}, {Key: "captions", Kind: cli.List},
-				{Key: "always", Kind: cli.Switch}, {Key: "timeshift"},
-				{Key: "fallback", Kind: cli.Switch},
-				{Key: "backups", Option: "backup", Kind: cli.Backups, Item: backup},
-			}),
+			Fields: urlFields("splitter.source"),
 		},
-		"m3u": {Path: cli.EscapedPath, TargetKey: "url", Fields: slices.Concat(credentials, fields("m3u"))},
+		"m3u": {Path: cli.EscapedPath, TargetKey: "url", Fields: urlFields("m3u")},
 		"splitter.title": {
 			Path: cli.LiteralPath, TargetKey: "url",
-			Fields: slices.Concat(credentials, fields("splitter.title")),
+			Fields: urlFields("splitter.title"),
 		},
 		"abr":              {Path: cli.EscapedPath, TargetKey: "members", JoinsTargets: true},
 		"timeshift":        {Path: cli.EscapedPath, TargetKey: "window"},
