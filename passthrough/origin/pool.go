@@ -291,12 +291,6 @@ func (o *origin) matches(where string) bool {
 	return port == o.Port && strings.EqualFold(host, o.URL.Hostname())
 }
 
-// isUnder reports whether path equals prefix or lies below it.
-func isUnder(path, prefix string) bool {
-	rest, ok := strings.CutPrefix(path, strings.TrimSuffix(prefix, "/"))
-	return ok && (rest == "" || rest[0] == '/')
-}
-
 // refill rebuilds the pool from the current origins of its entries. originTable.mu must be held.
 func (p *pool) refill(origins map[*catalog.Entry][]*origin) {
 	p.origins = nil

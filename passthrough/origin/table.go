@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/passthrough/internal/catalog"
+	"weir/proxy/pathrule"
 	"weir/proxy/search"
 )
 
@@ -24,6 +25,8 @@ type originTable struct {
 	lookups map[*catalog.Entry]chan struct{} // of the entries whose hostname is monitored; see requestLookup
 	byName  map[string]*origin               // built on demand by named; nil after any change
 	changes map[*catalog.Entry]bool          // entries whose monitor has yet to start (true) or stop (false)
+
+	httpPools, rtspPools pathrule.Table[*pool] // the elements of pools, by prefix
 
 	retired           []*origin       // removed from the configuration or from DNS, but still serving sessions
 	discoveryDeadline time.Time       // end of the startup grace period; see ExpectDiscovery
@@ -70,25 +73,32 @@ func (t *originTable) pool(isHTTP bool, path string) *pool {
 	if !isHTTP && t.catalog.Has(path) {
 		return t.sources[path]
 	}
-	var best *pool
-	for _, p := range t.pools {
-		if p.http == isHTTP && isUnder(path, p.path) && (best == nil || len(p.path) > len(best.path)) {
-			best = p
-		}
+	p, _ := t.poolsOf(isHTTP).Lookup(path)
+	return p
+}
+
+func (t *originTable) poolsOf(isHTTP bool) *pathrule.Table[*pool] {
+	if isHTTP {
+		return &t.httpPools
 	}
-	return best
+	return &t.rtspPools
 }
 
 // add adds an entry to the pools of its path prefixes.
 func (t *originTable) add(s *catalog.Entry) {
 	for _, path := range s.Paths {
-		i := slices.IndexFunc(t.pools, func(p *pool) bool { return p.http == s.IsHTTP() && p.path == path })
-		if i < 0 {
-			i = len(t.pools)
-			t.pools = append(t.pools, newPool(s.IsHTTP(), path))
+		p, ok := t.poolsOf(s.IsHTTP()).Get(pathrule.Prefix(path))
+		if !ok {
+			p = newPool(s.IsHTTP(), path)
+			t.addPool(p)
 		}
-		t.pools[i].configs = append(t.pools[i].configs, s)
+		p.configs = append(p.configs, s)
 	}
+}
+
+func (t *originTable) addPool(p *pool) {
+	t.pools = append(t.pools, p)
+	t.poolsOf(p.http).Set(pathrule.Prefix(p.path), p)
 }
 
 // replace sets the origins of a configuration entry and updates its pools.
@@ -124,11 +134,15 @@ func (t *originTable) remove(s *catalog.Entry) {
 
 // prune drops the removed entries from the pools, refills those, and deletes the empty ones.
 func (t *originTable) prune() {
-	for _, p := range t.pools {
+	old := t.pools
+	t.pools, t.httpPools, t.rtspPools = nil, pathrule.Table[*pool]{}, pathrule.Table[*pool]{}
+	for _, p := range old {
 		p.configs = slices.DeleteFunc(p.configs, func(s *catalog.Entry) bool { return t.origins[s] == nil })
 		p.refill(t.origins)
+		if len(p.configs) > 0 {
+			t.addPool(p)
+		}
 	}
-	t.pools = slices.DeleteFunc(t.pools, func(p *pool) bool { return len(p.configs) == 0 })
 }
 
 // regroup updates the pools after a reload: it adds new entries and drops removed ones.

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"weir/proxy"
+	"weir/proxy/pathrule"
 	"weir/proxy/sdp"
 )
 
@@ -194,7 +195,7 @@ func (u *urlMapper) restToViewer(rest string) string {
 func (u *urlMapper) contains(path string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return isUnder(path, u.path) || u.isLearned(path) || slices.Contains(u.bases, path)
+	return pathrule.IsUnder(path, u.path) || u.isLearned(path) || slices.Contains(u.bases, path)
 }
 
 // owns reports whether a request without a session refers to this stream: p is the stream's path or was learned from
@@ -206,17 +207,17 @@ func (u *urlMapper) owns(p string) bool {
 	if p == u.path || u.isLearned(p) || slices.Contains(u.bases, p) {
 		return true
 	}
-	return slices.ContainsFunc(u.controls, func(c string) bool { return isUnder(p, joinPath(u.path, c)) })
+	return slices.ContainsFunc(u.controls, func(c string) bool { return pathrule.IsUnder(p, joinPath(u.path, c)) })
 }
 
 // isLearned reports whether path lies under a base or control URL that the origin announced outside the stream's own
 // path. u.mu must be held.
 func (u *urlMapper) isLearned(path string) bool {
-	if slices.ContainsFunc(u.prefixes, func(p string) bool { return isUnder(path, p) }) {
+	if slices.ContainsFunc(u.prefixes, func(p string) bool { return pathrule.IsUnder(path, p) }) {
 		return true
 	}
 	for _, base := range u.bases {
-		if slices.ContainsFunc(u.controls, func(c string) bool { return isUnder(path, joinPath(base, c)) }) {
+		if slices.ContainsFunc(u.controls, func(c string) bool { return pathrule.IsUnder(path, joinPath(base, c)) }) {
 			return true
 		}
 	}
@@ -228,12 +229,12 @@ func (u *urlMapper) isLearned(path string) bool {
 func (u *urlMapper) learn(originURL string) {
 	_, _, rest, ok := splitURL(originURL)
 	path, err := proxy.CleanPath(pathOf(rest))
-	if err != nil || !ok && !strings.HasPrefix(rest, "/") || isUnder(path, u.originClean) {
+	if err != nil || !ok && !strings.HasPrefix(rest, "/") || pathrule.IsUnder(path, u.originClean) {
 		return
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if isUnder(u.originClean, path) {
+	if pathrule.IsUnder(u.originClean, path) {
 		u.bases = appendLearned(u.bases, path)
 		return
 	}
@@ -247,7 +248,8 @@ func (u *urlMapper) learn(originURL string) {
 // returns any other unchanged. Players get such a control wrong. ffmpeg appends it to the base URL, which repeats the
 // path. Players that follow RFC 3986 would request the origin's path instead of the edge's.
 func (u *urlMapper) absoluteControl(control string) string {
-	if u.originClean != "/" && strings.HasPrefix(control, "/") && isUnder(canonical(pathOf(control)), u.originClean) {
+	isInStream := strings.HasPrefix(control, "/") && pathrule.IsUnder(canonical(pathOf(control)), u.originClean)
+	if isInStream && u.originClean != "/" {
 		return u.origin + control
 	}
 	return control
@@ -261,7 +263,7 @@ func (u *urlMapper) learnControl(control string) {
 		return
 	}
 	if absolute || strings.HasPrefix(control, "/") {
-		if !isUnder(path, u.originClean) {
+		if !pathrule.IsUnder(path, u.originClean) {
 			u.learn(control)
 			return
 		}
@@ -344,11 +346,6 @@ func canonical(escaped string) string {
 		return p
 	}
 	return escaped
-}
-
-// isUnder reports whether a canonical path equals base or lies below it.
-func isUnder(path, base string) bool {
-	return path == base || strings.HasPrefix(path, strings.TrimSuffix(base, "/")+"/")
 }
 
 // joinPath appends tail to path without doubling the slash between them.
