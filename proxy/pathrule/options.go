@@ -57,7 +57,7 @@ func (all Options) Parse(text string) (problems []error) {
 	unknown, problems := all.Extract(text)
 	for _, field := range unknown {
 		if strings.TrimSpace(field) != "" {
-			problems = append(problems, fmt.Errorf("%s: unknown option; use %s", printableName(field), all.names()))
+			problems = append(problems, all.unknownError(field))
 		}
 	}
 	return problems
@@ -107,14 +107,14 @@ func (o *Option) set(escaped string, hasValue, isRepeated bool) error {
 
 func (o *Option) isList() bool { return o.Kind == List || o.Kind == Headers }
 
-// printableName returns the name of an unknown option, unless it looks like a part of a password.
-func printableName(field string) string {
+// unknownError describes an unknown option. Text that does not look like a name may be part of a password.
+func (all Options) unknownError(field string) error {
 	name, _, _ := strings.Cut(field, "=")
 	name = strings.TrimSpace(name)
 	if name == "" || len(name) > 20 || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz-") != "" {
-		return "an option"
+		return fmt.Errorf("an option: unknown option; use %s, and write any other # as %%23", all.names())
 	}
-	return name
+	return fmt.Errorf("%s: unknown option; use %s", name, all.names())
 }
 
 func (all Options) names() string {

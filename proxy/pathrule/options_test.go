@@ -41,7 +41,7 @@ func TestParseErrors(t *testing.T) {
 		"max=0,name=":   "max: must be a number from 1 to 9\nname: is empty",
 		"weight=1":      "weight: only for an origin",
 		"nmae=a":        "nmae: unknown option; use always, name, max or header",
-		"s3cret":        "an option: unknown option; use always, name, max or header",
+		"s3cret":        "an option: unknown option; use always, name, max or header, and write any other # as %23",
 	} {
 		options := new(camera).options().Rejecting(Options{{Name: "weight"}, {Name: "max"}}, "only for an origin")
 		options.Find("name").Check = func(value string) error {
