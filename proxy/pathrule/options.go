@@ -1,6 +1,7 @@
 package pathrule
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -63,6 +64,16 @@ func (all Options) Parse(text string) (problems []error) {
 	return problems
 }
 
+// Apply is like Parse, but returns only the first error. It does not name an unknown option, which may be the rest of a
+// stream key or a token that contains a #.
+func (all Options) Apply(text string) error {
+	unknown, problems := all.Extract(text)
+	if strings.TrimSpace(strings.Join(unknown, "")) != "" {
+		return all.unnamedError()
+	}
+	return cmp.Or(problems...)
+}
+
 // Extract is like Parse, but returns the other fields of text, as they are written.
 func (all Options) Extract(text string) (unknown []string, problems []error) {
 	given := make([]bool, len(all))
@@ -112,9 +123,13 @@ func (all Options) unknownError(field string) error {
 	name, _, _ := strings.Cut(field, "=")
 	name = strings.TrimSpace(name)
 	if name == "" || len(name) > 20 || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz-") != "" {
-		return fmt.Errorf("an option: unknown option; use %s, and write any other # as %%23", all.names())
+		return fmt.Errorf("an option: %w", all.unnamedError())
 	}
 	return fmt.Errorf("%s: unknown option; use %s", name, all.names())
+}
+
+func (all Options) unnamedError() error {
+	return fmt.Errorf("unknown option; use %s, and write any other # as %%23", all.names())
 }
 
 func (all Options) names() string {

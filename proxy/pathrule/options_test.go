@@ -56,6 +56,12 @@ func TestParseErrors(t *testing.T) {
 	}
 }
 
+func TestApplyNamesNoUnknownOption(t *testing.T) {
+	if err := new(camera).options().Apply("always,secret"); err == nil || strings.Contains(err.Error(), "secret") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestExtractWithLastWins(t *testing.T) {
 	var c camera
 	unknown, problems := c.options().LastWins().Extract("max=1,ttl=%34,max=2,plain")

@@ -38,7 +38,7 @@ func ParseGroups(flag string) (g Groups, err error) {
 		g.networks = append(g.networks, network)
 	}
 	options := pathrule.Options{{Name: "interface", Value: pathrule.String(&g.iface), IsLiteral: true}}
-	if problems := options.Parse(optionText); len(problems) > 0 || optionText != "" && g.iface == "" {
+	if options.Apply(optionText) != nil || optionText != "" && g.iface == "" {
 		return g, fmt.Errorf("-udpxy: #%s: the only option is #interface=NAME, once and at the end", optionText)
 	}
 	return g, nil

@@ -1,7 +1,6 @@
 package publish
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -51,7 +50,7 @@ func parseRule(entry string) (r Rule, err error) {
 	if r.Prefix, err = parsePath(prefix); err != nil {
 		return r, err
 	}
-	return r, cmp.Or(r.options().Parse(options)...)
+	return r, r.options().Apply(options)
 }
 
 func parsePath(text string) (string, error) {

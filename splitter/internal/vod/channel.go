@@ -2,7 +2,6 @@ package vod
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -163,7 +162,7 @@ func readChannelList(list string) (paths []string, err error) {
 	if !strings.HasPrefix(list, "#asset=") {
 		return readChannelFile(list)
 	}
-	err = cmp.Or(channelOptions(&paths).Parse(assetCommas.Replace(list[1:]))...)
+	err = channelOptions(&paths).Apply(assetCommas.Replace(list[1:]))
 	return paths, err
 }
 

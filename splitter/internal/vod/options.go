@@ -211,7 +211,7 @@ func parseMount(s string, localPaths bool) (*mount, error) {
 	}
 	target, options, _ := strings.Cut(target, "#")
 	m := &mount{stagger: defaultStagger}
-	err := cmp.Or(m.options().Parse(options)...)
+	err := m.options().Apply(options)
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,6 @@
 package channellist
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -149,7 +148,7 @@ func parseConfig(raw string) (c listConfig, err error) {
 		return c, err
 	}
 	c.header, c.reloadInterval = http.Header{}, defaultReloadInterval
-	err = cmp.Or(c.options().Parse(options)...)
+	err = c.options().Apply(options)
 	return c, err
 }
 

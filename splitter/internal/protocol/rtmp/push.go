@@ -49,8 +49,8 @@ func ParsePush(u *url.URL, options string) (push.Target, error) {
 	if proxy.Schemes[u.Scheme].TLS {
 		t.tls = &tls.Config{ServerName: u.Hostname(), MinVersion: tls.VersionTLS12}
 	}
-	if problems := t.options().Parse(options); len(problems) > 0 {
-		return nil, problems[0]
+	if err := t.options().Apply(options); err != nil {
+		return nil, err
 	}
 	return t, nil
 }
