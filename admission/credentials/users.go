@@ -29,7 +29,14 @@ func newUserStore(o *Options, changed func(), log *zap.Logger) (*userStore, erro
 	}
 	queue := newPasswordHashLimiter(o.Trusted) // shared by all versions of the file
 	queue.log = log
-	parse := func(text []byte) (*usersFileVersion, error) { return parseUsers(text, o.Realm, o.Classes, queue) }
+	parse := func(text []byte) (*usersFileVersion, error) {
+		v, err := parseUsers(text, o.Realm, o.Classes, queue)
+		if err == nil && v.starLines != nil {
+			log.Warn("-admission.users: * is not a wildcard in a path, and matches only itself; name the folder, as "+
+				"in path=/live/", zap.Ints("lines", v.starLines[:min(len(v.starLines), 10)]))
+		}
+		return v, err
+	}
 	f, err := reload.Open("admission.users", o.Users, parse, log)
 	if err != nil {
 		return nil, err

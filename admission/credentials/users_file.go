@@ -26,6 +26,7 @@ type usersFileVersion struct {
 	anyDigest bool           // at least one user has an htdigest entry
 	allDigest bool           // every user has one
 	passwords *passwordVerifier
+	starLines []int // the numbers of the lines that have a * in a path
 }
 
 // A user is one entry of the users file.
@@ -57,6 +58,9 @@ func parseUsers(text []byte, realm string, classes []string, queue *passwordHash
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
 		l.byName[name] = u
+		if hasStar(u.grant.scope) || hasStar(u.grant.publish) {
+			l.starLines = append(l.starLines, n)
+		}
 		l.anyDigest = l.anyDigest || u.ha1 != ""
 		l.allDigest = l.allDigest && u.ha1 != ""
 		l.decoys = append(l.decoys, timingDecoyHash{u.hash})
@@ -66,6 +70,11 @@ func parseUsers(text []byte, realm string, classes []string, queue *passwordHash
 	}
 	slices.SortStableFunc(l.decoys, func(a, b passwordHash) int { return a.cost() - b.cost() })
 	return l, nil
+}
+
+func hasStar(scope pathScope) bool {
+	prefixes, _ := scope.(PathPrefixes)
+	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.Contains(p, "*") })
 }
 
 // decoy returns a password hash to check when the user is unknown, so that timing does not reveal which users exist. n,

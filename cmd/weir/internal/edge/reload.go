@@ -142,7 +142,7 @@ func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err err
 		r.log.Warn("some changes take effect only after weir upgrade or a restart",
 			zap.Strings("flags", cli.PreferredNames(done.Restart)))
 	}
-	next.WarnIgnored(r.log)
+	next.logWarnings(r.log)
 	return done, nil
 }
 

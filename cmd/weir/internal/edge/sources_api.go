@@ -197,6 +197,9 @@ func (r *configReloader) changeSource(path, target string, toCluster bool) error
 	if source.Parse(target).Window() > 0 && !r.splitter.CanTimeshift() {
 		return fmt.Errorf("%w: timeshift %w", errInvalidSource, splitter.ErrNoTimeshiftDir)
 	}
+	if target != "" && strings.Contains(path, "*") {
+		r.log.Warn(wildcardWarning("source", path, sourceRemedy))
+	}
 	err := r.change(r.storedSources, path, target, toCluster)
 	if s, ok := r.DisabledSources()[path]; ok && err == nil { // its file has changed since the validation
 		return fmt.Errorf("the source is stored, but disabled: %s", s.Error)

@@ -1,0 +1,36 @@
+package edge
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"weir/proxy/proxytest"
+)
+
+// inDirWithFiles changes to a directory with the files that the configurations of these tests name.
+func inDirWithFiles(t *testing.T) {
+	t.Chdir(filepath.Dir(proxytest.File(t, "a file", []byte("- /vod/a\n"))))
+}
+
+func TestStarWithoutMeaningGetsAWarning(t *testing.T) {
+	inDirWithFiles(t)
+	for text, want := range map[string]string{
+		"source: {/cam/*: 'rtmp://h/live/*'}":          "-source /cam/*: .* use -origin",
+		"origin: [{url: 'http://h', paths: [/cam/*]}]": "-origin /cam/*: .* name the folder",
+		"origin: 'http://h#max=1,path=/cam/*'":         "-origin /cam/*: .* name the folder",
+		"admission.anonymous: [/a, /cam/*]":            "-admission.anonymous /cam/*: .* name the folder",
+		"front.poster: {/cam/*: a file}":               "-front.poster /cam/*: .* name the folder",
+		"srt.passphrase: {/cam/*: '0123456789'}":       "-srt.passphrase /cam/*: .* name the folder",
+		"m3u: {/cam/*: 'http://h/list'}":               "-m3u /cam/*: .* name the folder",
+		"channel: {/cam/*: a file}":                    "-channel /cam/*: .* without",
+		"source: {/cam: 'rtsp://u:*@h/*'}":             "^$",
+		"vod: {/cam/*: 'http://h/*.mp4'}":              "^$",
+	} {
+		got := strings.Join(validConfig(t, text).wildcardWarnings(), "\n")
+		if !regexp.MustCompile(strings.ReplaceAll(want, "/*", `/\*`)).MatchString(got) {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}
