@@ -3,6 +3,7 @@
 package edge
 
 import (
+	"flag"
 	"fmt"
 	"net/url"
 	"reflect"
@@ -10,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/cmd/weir/internal/cli"
+	"weir/proxy/pathrule"
 	"weir/proxy/proxytest"
 	"weir/proxy/source"
 	"weir/splitter/multicast"
@@ -312,4 +315,50 @@ func TestPublishAsAMap(t *testing.T) {
 	if got := strings.Fields(c.Flags.Lookup("publish").Value.String()); !slices.Equal(got, want) {
 		t.Errorf("-publish is %q, want %q", got, want)
 	}
+}
+
+func TestEveryKeyTakesAPathWithASpace(t *testing.T) {
+	inDirWithFiles(t)
+	for flag, entry := range map[string]string{
+		"splitter.source":     "PATH: rtsp://h/a",
+		"splitter.title":      "PATH: {url: 'http://h/a.mp4', subtitles: [en+de, pt br]}",
+		"splitter.channel":    "PATH: [/vod/my film]",
+		"splitter.push":       "PATH: rtmp://h/app/key",
+		"m3u":                 "PATH: http://h/list",
+		"abr":                 "PATH: [PATH hi, PATH lo]",
+		"publish":             "PATH: {fallback: /vod/my slate}",
+		"timeshift":           "PATH: 1h",
+		"timeshift.export":    "PATH: my events",
+		"front.poster":        "PATH: a file",
+		"srt.passphrase":      "PATH: 01234 56789",
+		"admission.anonymous": "- PATH",
+	} {
+		text := "timeshift.dir: dir\n" + flag + ":\n"
+		for _, path := range []string{"/cam/back yard", "/cam/front door"} {
+			text += "  " + strings.ReplaceAll(entry, "PATH", path) + "\n"
+		}
+		if flag == "timeshift.export" {
+			text += "timeshift: {/cam/: 1h}"
+		}
+		shown, _ := url.PathUnescape(validConfig(t, text).Flags.Lookup(flag).Value.String())
+		if !strings.Contains(shown, "/cam/back yard") || !strings.Contains(shown, "/cam/front door") {
+			t.Errorf("-%s is %s", flag, shown)
+		}
+	}
+}
+
+func TestEveryOptionHasAYAMLKey(t *testing.T) {
+	c := NewConfig("weir")
+	c.Flags.VisitAll(func(f *flag.Flag) {
+		value, ok := f.Value.(pathrule.Flag)
+		if !ok {
+			return
+		}
+		for _, o := range value.Options() {
+			isOption := func(field cli.SchemaField) bool { return field.Option == o.Name }
+			if s := c.Schemas[f.Name]; s == nil || !slices.ContainsFunc(s.Fields, isOption) {
+				t.Errorf("-%s: the option %s has no YAML key", f.Name, o.Name)
+			}
+		}
+	})
 }
