@@ -160,12 +160,14 @@ func (m mirror) Latency() (header, body *httpclient.Latency) {
 }
 
 func (m mirror) Send(req *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
-	return m.router.send(m.o, m.router.originRequest(req, m.o), w)
+	return m.router.send(m.o, req.URL.Path, m.router.originRequest(req, m.o), w)
 }
 
 // send sends one request to one origin, with the edge's credentials if it may have them. The request counts toward the
-// origin's load until the response body is fully read, fails or is closed.
-func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
+// origin's load until the response body is fully read, fails or is closed. path is that of the viewer's request.
+func (hr *httpRouter) send(
+	o *origin, path string, out *http.Request, w httpclient.HeaderTimeout,
+) (*http.Response, error) {
 	attempt := o.loginTo(out.URL.Path)
 	logsIn := hr.credentials.apply(out, o)
 	if logsIn && hr.logins.Begin(attempt) != nil {
@@ -191,7 +193,7 @@ func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.HeaderTime
 		ignoreVaryAuthorization(res.Header)
 	}
 	hr.credentials.observe(out, res, o)
-	o.RewriteLocation(res.Header, out.Host)
+	o.RewriteLocation(res.Header, out.Host, path)
 	return res, nil
 }
 

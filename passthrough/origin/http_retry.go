@@ -97,7 +97,7 @@ func (rr *retryableRequest) attempt(o *origin, timeout httpclient.HeaderTimeout)
 func (rr *retryableRequest) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
 	began := time.Now()
 	w.Hard = rr.hardTimeout
-	res, err := rr.router.send(o, out, w)
+	res, err := rr.router.send(o, rr.req.URL.Path, out, w)
 	if err != nil {
 		return nil, err
 	}

@@ -369,3 +369,22 @@ func TestPathsAsWritten(t *testing.T) {
 		}
 	}
 }
+
+func TestRedirectRegainsStrippedPrefix(t *testing.T) {
+	t.Parallel()
+	mux := http.NewServeMux()
+	mux.Handle("/hls/old", http.RedirectHandler("/hls/new", http.StatusFound))
+	s := httptest.NewServer(mux)
+	defer s.Close()
+	b := balancerRun(t, "-origin", s.URL+"/hls#path=/tv,path=/radio,strip")
+	for _, prefix := range []string{"/tv", "/radio"} {
+		res, err := b.RoundTrip(newRequest(t, "GET", prefix+"/old", nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		res.Body.Close()
+		if got := res.Header.Get("Location"); got != prefix+"/new" {
+			t.Errorf("%s/old: status %d, Location %q", prefix, res.StatusCode, got)
+		}
+	}
+}

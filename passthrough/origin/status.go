@@ -23,6 +23,7 @@ type OriginStatus struct {
 	Scheme   string   `json:"scheme"`
 	Path     string   `json:"path,omitempty"`  // the path that a source serves
 	Pools    []string `json:"pools,omitempty"` // path prefixes
+	Strip    bool     `json:"strip,omitempty"` // the origin gets paths without those
 	Weight   int      `json:"weight"`
 	Sessions int      `json:"sessions"`         // active RTSP sessions and HTTP requests
 	State    string   `json:"state"`            // idle (not tried yet), up, down or ejected
@@ -109,7 +110,8 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	defer b.table.mu.Unlock()
 	o.health.EndEjection(time.Now())
 	s := OriginStatus{
-		Name: o.name, Scheme: o.URL.Scheme, Path: o.Source, Pools: o.Paths, Weight: o.Weight, Sessions: o.sessions,
+		Name: o.name, Scheme: o.URL.Scheme, Path: o.Source, Pools: o.Paths, Strip: o.StripsPrefix,
+		Weight: o.Weight, Sessions: o.sessions,
 		Discovered: o.Discovered,
 		State:      o.health.State(), Since: o.since, Worse: o.login.since,
 		Dials: o.dials, Failures: o.failures, Ejections: o.ejects,

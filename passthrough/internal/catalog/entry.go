@@ -11,6 +11,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/pathrule"
 )
 
 // An Entry is one parsed -origin or -source entry, or a discovered origin. Its host may resolve to
@@ -31,6 +32,7 @@ type Entry struct {
 	Rank       int  // 0 if preferred; 1 for a backup -origin, or for the first backup of a source, and so on
 	Discovered bool // reported by an agent rather than configured
 
+	StripsPrefix bool // the origin's paths lack the prefix of the pool
 	AllowsWrites bool // every client's writes get the edge's credentials
 
 	// Only for a source.
@@ -95,6 +97,34 @@ func (c *Entry) IsSameTarget(old *Entry) bool {
 	return a == b && reflect.DeepEqual(c.Probe, old.Probe)
 }
 
+// strippedPrefix returns the part of a canonical path that the origin does not get: the longest of Paths, or "".
+func (c *Entry) strippedPrefix(path string) (longest string) {
+	if !c.StripsPrefix {
+		return ""
+	}
+	for _, prefix := range c.Paths {
+		if pathrule.IsUnder(path, prefix) && len(prefix) > len(longest) {
+			longest = prefix
+		}
+	}
+	return strings.TrimSuffix(longest, "/")
+}
+
+// strip returns escaped without the strippedPrefix of its canonical form. The rest keeps its escaping, unless the
+// prefix has an unusual one.
+func (c *Entry) strip(escaped, canonical string) string {
+	prefix := c.strippedPrefix(canonical)
+	if prefix == "" {
+		return escaped
+	}
+	if written := escapePath(prefix); pathrule.IsUnder(escaped, written) {
+		return escaped[len(written):]
+	}
+	return escapePath(canonical[len(prefix):])
+}
+
+func escapePath(path string) string { return (&url.URL{Path: path}).EscapedPath() }
+
 // Target returns the URL to request from this origin for an escaped path. A source always uses its own URL.
 func (c *Entry) Target(escaped string) *url.URL {
 	u := *c.URL
@@ -104,7 +134,8 @@ func (c *Entry) Target(escaped string) *url.URL {
 	if u.Path == "" {
 		u.Path = "/" // otherwise JoinPath returns a relative path
 	}
-	return u.JoinPath(escaped)
+	path, _ := url.PathUnescape(escaped)
+	return u.JoinPath(c.strip(escaped, path))
 }
 
 // HTTPURL returns the URL to request from this origin for u. It appends the path with its original escaping. A source
@@ -112,7 +143,8 @@ func (c *Entry) Target(escaped string) *url.URL {
 func (c *Entry) HTTPURL(u *url.URL) *url.URL {
 	out := *c.URL
 	if c.Source == "" {
-		proxy.SetPath(&out, strings.TrimSuffix(out.EscapedPath(), "/")+proxy.OriginalPath(u))
+		path := strings.TrimSuffix(out.EscapedPath(), "/") + c.strip(proxy.OriginalPath(u), u.Path)
+		proxy.SetPath(&out, cmp.Or(path, "/"))
 	}
 	return &out
 }
@@ -154,16 +186,16 @@ func (c *Entry) Redact(text string) string {
 
 // RewriteLocation turns Location and Content-Location headers that point to the origin into paths on the edge, without
 // the origin's base path. Other URLs are unchanged. host is the Host header that was sent to the origin, or empty for
-// its address.
-func (c *Entry) RewriteLocation(h http.Header, host string) {
+// its address. requested is the canonical path at the edge, whose stripped prefix is restored.
+func (c *Entry) RewriteLocation(h http.Header, host, requested string) {
 	for _, name := range []string{"Location", "Content-Location"} {
 		if v := h[name]; len(v) > 0 && v[0] != "" {
-			h.Set(name, c.localURL(v[0], host))
+			h.Set(name, c.localURL(v[0], host, c.strippedPrefix(requested)))
 		}
 	}
 }
 
-func (c *Entry) localURL(raw, host string) string {
+func (c *Entry) localURL(raw, host, stripped string) string {
 	u, err := url.Parse(raw)
 	if err != nil || u.Opaque != "" || u.Host == "" && !strings.HasPrefix(u.Path, "/") {
 		return raw // not an HTTP URL, or relative to the request
@@ -176,9 +208,9 @@ func (c *Entry) localURL(raw, host string) string {
 	if !ok || rest != "" && rest[0] != '/' {
 		return raw // outside the base path, so not reachable through the edge
 	}
-	// Use exactly one leading slash, because two would start a host name.
 	local := &url.URL{RawQuery: u.RawQuery, ForceQuery: u.ForceQuery, Fragment: u.Fragment, RawFragment: u.RawFragment}
-	return "/" + strings.TrimLeft(rest, "/") + local.String()
+	// Use exactly one leading slash, because two would start a host name.
+	return "/" + strings.TrimLeft(escapePath(stripped)+rest, "/") + local.String()
 }
 
 func (c *Entry) isSameServer(u *url.URL) bool {

@@ -59,6 +59,7 @@ func (r *optionReader) originOptions() pathrule.Options {
 			Name: "path", Key: "paths", Kind: pathrule.List, Value: pathrule.Strings(&r.paths), Check: c.addPath,
 			Arg: "/prefix/",
 		},
+		{Name: "strip", Kind: pathrule.Switch, Value: pathrule.Bool(&c.StripsPrefix), Help: "remove that prefix"},
 		{
 			Name: "writes", Kind: pathrule.Switch, Value: pathrule.Bool(&c.AllowsWrites),
 			Help: "any client's writes get the edge's credentials",

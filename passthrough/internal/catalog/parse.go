@@ -109,6 +109,9 @@ func (c *Entry) finishOrigin(raw string) (problems []error) {
 	if c.Probe.Kind == "describe" && c.Probe.Path == "" {
 		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
 	}
+	if c.StripsPrefix && len(c.Paths) == 0 {
+		problems = append(problems, errors.New("strip: needs a prefix to remove, as in #path=/tv,strip"))
+	}
 	if len(c.Paths) == 0 {
 		c.Paths = []string{"/"}
 	}

@@ -972,6 +972,7 @@ components:
         name: *text
         scheme: *text
         pools: {<<: *texts, description: The path prefixes that it serves.}
+        strip: {type: boolean, description: It gets each path without the prefix.}
         state: {type: string, enum: [idle, up, down, ejected]}
         reason: *text
         since: *time

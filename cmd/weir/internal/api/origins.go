@@ -10,6 +10,7 @@ type Origin struct {
 	Name        string    `json:"name"`
 	Scheme      string    `json:"scheme"`
 	Pools       []string  `json:"pools,omitempty"`
+	Strip       bool      `json:"strip,omitempty"`
 	State       string    `json:"state"` // see package health
 	Reason      string    `json:"reason,omitempty"`
 	Since       time.Time `json:"since,omitzero"`
@@ -30,7 +31,8 @@ func (s *Server) listOrigins(r *http.Request) (ListPage[Origin], error) {
 	var all []Origin
 	for _, o := range s.cfg.Balancer.Servers() {
 		all = append(all, Origin{
-			Name: o.Name, Scheme: o.Scheme, Pools: o.Pools, State: o.State, Reason: o.Reason, Since: o.Since,
+			Name: o.Name, Scheme: o.Scheme, Pools: o.Pools, Strip: o.Strip,
+			State: o.State, Reason: o.Reason, Since: o.Since,
 			Draining: o.Word == "draining", Discovered: o.Discovered, Weight: o.Weight, Sessions: o.Sessions,
 			Load: o.Load, Dials: o.Dials, Failures: o.Failures, LastError: o.LastError, LastErrorAt: o.LastErrorAt,
 			Full: o.Full, Streams: o.Streams,
