@@ -345,10 +345,10 @@ func (rr *retryableRequest) timeoutBeside(poor originResponse, o *origin) httpcl
 }
 
 const (
-	// The retry budget limits duplicate requests: hedges, and polls for a due segment or a file version. It gains retryRate tokens per
-	// second and retryRatio tokens per request, and holds at most retryBurst. A retry that finds the file gets its
-	// token back. With a smaller budget, viewers see 404s while one origin lags. With a larger one, requests for
-	// nonexistent files cost double, and overloaded origins get more load.
+	// The retry budget limits duplicate requests: hedges, and polls for a due segment or a file version. It gains
+	// retryRate tokens per second and retryRatio tokens per request, and holds at most retryBurst. A retry that finds
+	// the file gets its token back. With a smaller budget, viewers see 404s while one origin lags. With a larger one,
+	// requests for nonexistent files cost double, and overloaded origins get more load.
 	retryRate  = 10.0
 	retryRatio = 0.1
 	retryBurst = 20.0

@@ -59,16 +59,17 @@ func (c *viewerConn) searchOrigins(
 	}
 	ctx, cancel := context.WithCancel(connCtx)
 	defer cancel()
-	own := attempt{tx, transactionResult{res, err}}
-	best := search.Run(ctx, first.link.Search, search.Result[attempt]{Origin: first.link.Origin, Answer: answer, Value: own},
-		search.Request[attempt]{
-			Ask: func(ctx context.Context, origin string) (a attempt, answer search.Answer) {
-				a.err = errClosed // the result if askOrigin panics
-				c.guard(func() { a, answer = c.askOrigin(ctx, connCtx, tx, origin) })
-				return a, answer
-			},
-			Discard: attempt.discard, IsSequential: isSetup,
-		}).Value
+	own := search.Result[attempt]{
+		Origin: first.link.Origin, Answer: answer, Value: attempt{tx, transactionResult{res, err}},
+	}
+	best := search.Run(ctx, first.link.Search, own, search.Request[attempt]{
+		Ask: func(ctx context.Context, origin string) (a attempt, answer search.Answer) {
+			a.err = errClosed // the result if askOrigin panics
+			c.guard(func() { a, answer = c.askOrigin(ctx, connCtx, tx, origin) })
+			return a, answer
+		},
+		Discard: attempt.discard, IsSequential: isSetup,
+	}).Value
 	if best.tx != nil {
 		tx.upstream, tx.setup = best.tx.upstream, best.tx.setup
 		c.upstream.Store(tx.upstream)

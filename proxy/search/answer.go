@@ -25,8 +25,9 @@ type Answer struct {
 	Verdict    Verdict
 	Status     int           // 0 without a response
 	RetryAfter time.Duration // 0 if the origin gives none
-	// Err is the cause of a Broken verdict. It counts against the origin only if another one serves the request, because
-	// a request that fails everywhere could otherwise eject all origins. It is nil if it has already been counted.
+	// Err is the cause of a Broken verdict. It counts against the origin only if another one serves the request,
+	// because a request that fails everywhere could otherwise eject all origins. It is nil if it has already been
+	// counted.
 	Err error
 	// IsLogin reports that the origin has rejected the edge's own credentials, which says nothing about the viewer.
 	IsLogin bool

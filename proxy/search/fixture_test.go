@@ -14,6 +14,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -210,7 +211,8 @@ func sendAudio(c net.Conn) {
 	for n := uint32(0); ; n++ {
 		ts := n * 1600
 		frame := []byte{
-			'$', 0, 0, 13, 0x80, 0, byte(n >> 8), byte(n), byte(ts >> 24), byte(ts >> 16), byte(ts >> 8), byte(ts), 0, 0, 0, 1, 0,
+			'$', 0, 0, 13, 0x80, 0, byte(n >> 8), byte(n),
+			byte(ts >> 24), byte(ts >> 16), byte(ts >> 8), byte(ts), 0, 0, 0, 1, 0,
 		}
 		if _, err := c.Write(frame); err != nil {
 			return
@@ -261,7 +263,8 @@ func (s *server) serveHLS(w http.ResponseWriter, req *http.Request) {
 
 // livePlaylist returns a playlist of one-second segments that ends with the given number.
 func livePlaylist(name string, last int64) string {
-	return fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:1,\n%s-%[1]d.ts\n", last, name)
+	const format = "#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:1,\n%s-%[1]d.ts\n"
+	return fmt.Sprintf(format, last, name)
 }
 
 // A mode is a way in which a viewer reaches an origin.
@@ -282,6 +285,7 @@ type edge struct {
 	t        *testing.T
 	servers  map[string]*server
 	handlers map[mode]proxy.Handler
+	viewers  atomic.Uint32
 	work     sync.WaitGroup
 }
 
@@ -303,7 +307,9 @@ func startEdge(t *testing.T, servers []*server, options map[*server]string, args
 	}
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	origins := origin.Flags(fs)
-	builders := map[mode]proxy.ModeBuilder{relayed: relay.Flags(fs), filled: cache.Flags(fs), pulled: splitter.Flags(fs)}
+	builders := map[mode]proxy.ModeBuilder{
+		relayed: relay.Flags(fs), filled: cache.Flags(fs), pulled: splitter.Flags(fs),
+	}
 	proxytest.Must(t, fs.Parse(args))
 	e.Balancer = origin.NewBalancer(*origins, prometheus.NewRegistry(), zap.NewNop())
 	e.Dial = e.dial
@@ -411,7 +417,9 @@ func (e *edge) playRTSP(m mode, stream string, header []string) viewer {
 		}
 		return req
 	}
-	who := &proxy.Viewer{Addr: viewerAddr, Protocol: "rtsp", Path: u.Path, Query: u.RawQuery}
+	n := e.viewers.Add(1) // one client may open only a few pulls at once
+	addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(n >> 8), byte(n)}), 50000)
+	who := &proxy.Viewer{Addr: addr, Protocol: "rtsp", Path: u.Path, Query: u.RawQuery}
 	proxytest.Go(e.t, func(ctx context.Context) {
 		e.handlers[m].ServeRTSP(ctx, proxy.NewRTSPConn(viewerConn{far}, request("DESCRIBE", stream), who, nil, nil))
 	})

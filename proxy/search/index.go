@@ -135,8 +135,8 @@ func without(names []string, name string) []string {
 	return names
 }
 
-// An Index maps resources to their origins. It holds only hints: a search restores whatever it lacks or has wrong. It is
-// safe for concurrent use, and takes no other lock.
+// An Index maps resources to their origins. It holds only hints: a search restores whatever it lacks or has wrong. It
+// is safe for concurrent use, and takes no other lock.
 type Index struct {
 	seed maphash.Seed
 

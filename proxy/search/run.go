@@ -11,8 +11,9 @@ const (
 	roundTimeout = time.Second
 	// downTimeout limits the wait for an origin that is down, since it delays every refusal.
 	downTimeout = 500 * time.Millisecond
-	// Once an origin serves the request, the others get another quarter of the time that it took, but at least minGrace.
-	// The balancer's order thus decides among origins that are about as fast, and the index learns about all of them.
+	// Once an origin serves the request, the others get another quarter of the time that it took, but at least
+	// minGrace. The balancer's order thus decides among origins that are about as fast, and the index learns about all
+	// of them.
 	graceDivisor = 4
 	minGrace     = 10 * time.Millisecond
 )
@@ -26,8 +27,9 @@ type Result[T any] struct {
 
 // A Request is the caller's side of a search.
 type Request[T any] struct {
-	// Ask repeats the request at the named origin, and must return soon after ctx is done. If Run returns its result, ctx
-	// ends only with that of Run. Unless IsSequential is set, it runs on a goroutine of its own, and must recover panics.
+	// Ask repeats the request at the named origin, and must return soon after ctx is done. If Run returns its result,
+	// ctx ends only with that of Run. Unless IsSequential is set, it runs on a goroutine of its own, and must recover
+	// panics.
 	Ask func(ctx context.Context, origin string) (T, Answer)
 	// Discard releases a value that Run does not return.
 	Discard func(T)

@@ -91,7 +91,7 @@ func TestManyStreamsAreFoundAtOnce(t *testing.T) {
 			stream := fmt.Sprint("/s", i)
 			servers[i%4].setStream(stream, true)
 			wg.Go(func() {
-				if v := e.play(m, stream); v.status != 200 && m != pulled { // one client may open only a few pulls at once
+				if v := e.play(m, stream); v.status != 200 {
 					t.Errorf("%s: status %d", stream, v.status)
 				}
 			})
@@ -228,7 +228,8 @@ func TestSilentOriginDelaysNoOther(t *testing.T) {
 	inEachMode(t, func(t *testing.T, m mode) {
 		servers := newPool(3, 2)
 		servers[1].isSlow = true
-		e := startEdge(t, servers, map[*server]string{servers[0]: "#weight=1000"}, "-origin.check=0", "-origin.balance=hash")
+		e := startEdge(t, servers, map[*server]string{servers[0]: "#weight=1000"},
+			"-origin.check=0", "-origin.balance=hash")
 		if v := e.wantStatus(200, m, "/s"); v.wait > 8*roundTrip {
 			t.Errorf("the viewer waited %v", v.wait)
 		}
@@ -323,7 +324,10 @@ func TestStatusNamesTheOriginOfEachStream(t *testing.T) {
 				got = append(got, s.Name+stream)
 			}
 		}
-		want := map[bool]string{true: "192.0.2.2:554/s", false: "192.0.2.2:80/s/index.m3u8"}[m == pulled || m == relayed]
+		want := "192.0.2.2:554/s"
+		if m == filled || m == proxied {
+			want = "192.0.2.2:80/s/index.m3u8"
+		}
 		if !slices.Equal(got, []string{want}) {
 			t.Errorf("streams %v, want %s", got, want)
 		}

@@ -49,7 +49,8 @@ func (t *Tracker) SessionOrigin(req *http.Request, pool string) (string, search.
 	return newest.origin, kind
 }
 
-// AdoptSessions records that origin has accepted the session IDs of req, which it issued through another edge or process.
+// AdoptSessions records that origin has accepted the session IDs of req, which it issued through another edge or
+// process.
 func (t *Tracker) AdoptSessions(req *http.Request, pool, origin string) {
 	for pair := range pairsOf(req) {
 		if hasSessionName(pair) {

@@ -1,0 +1,235 @@
+package search
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+	"time"
+)
+
+const (
+	// A full origin gets no new viewers for the time in its Retry-After header, up to maxFullTTL, or else for fullTTL.
+	fullTTL    = 5 * time.Second
+	maxFullTTL = 30 * time.Second
+	// maxRound limits the origins that are asked at once.
+	maxRound = 32
+)
+
+// A reply is the answer of a named origin.
+type reply struct {
+	origin string
+	Answer
+}
+
+// progress is the state of one run of a search.
+type progress struct {
+	*Search
+	known      Location // the latest
+	isOptional bool     // see Request.IsOptional
+	replies    []reply  // the first is that of the balancer's choice
+	asked      []string
+	winner     string // the origin that serves the request; empty if there is none
+	hasBegun   bool   // the budget has allowed the search
+	isComplete bool   // all candidates have been asked
+}
+
+func (s *Search) newProgress(first reply, isOptional bool) *progress {
+	p := &progress{Search: s, known: s.Location, isOptional: isOptional, replies: []reply{first}}
+	if first.Verdict == Served {
+		p.winner = first.origin
+	}
+	return p
+}
+
+// budget returns the budget that pays for the search.
+func (p *progress) budget() *budget {
+	isKnown := p.Location.last != ""
+	switch {
+	case p.isOptional, isKnown && p.Resource.Kind == Segment:
+		return &p.budgets.optional
+	case isKnown && p.Location.isOwn:
+		return &p.budgets.moved
+	}
+	return &p.budgets.unknown
+}
+
+// rounds yields the groups of origins to ask, in order. One likely origin is asked free of charge, and all others only
+// within the budget.
+func (p *progress) rounds(ctx context.Context) iter.Seq[[]Candidate] {
+	return func(yield func([]Candidate) bool) {
+		p.asked = append(p.asked, p.replies[0].origin)
+		all := p.Pool.Candidates()
+		if c, ok := p.likeliest(all); ok && !p.yieldRound(yield, c) {
+			return
+		}
+		if !p.yieldOthers(ctx, yield, all) {
+			return
+		}
+		i := slices.IndexFunc(all, func(c Candidate) bool {
+			return c.Tier == AtLimit && !slices.Contains(p.asked, c.Name) && !slices.Contains(p.known.lacking, c.Name)
+		})
+		if i >= 0 {
+			p.yieldRound(yield, all[i])
+		}
+	}
+}
+
+// yieldOthers yields the origins that are left, tier by tier, if the budget allows it. It returns false as soon as
+// yield does.
+func (p *progress) yieldOthers(ctx context.Context, yield func([]Candidate) bool, all []Candidate) bool {
+	for len(p.unasked(all)) > 0 {
+		isJustFound := p.begin(ctx)
+		if p.hasBegun {
+			break
+		}
+		c, ok := p.holder(all)
+		mayAskHolder := isJustFound || len(p.asked) == 1 && !p.isDoubtful()
+		if ok && mayAskHolder && !p.yieldRound(yield, c) {
+			return false
+		}
+		if !isJustFound {
+			return true
+		}
+	}
+	for left := p.unasked(all); len(left) > 0; left = p.unasked(all) {
+		tier := left[0].Tier
+		round := slices.DeleteFunc(left, func(c Candidate) bool { return c.Tier != tier })
+		if !p.yieldRound(yield, round[:min(len(round), maxRound)]...) {
+			return false
+		}
+	}
+	p.isComplete = true
+	return true
+}
+
+// isDoubtful reports whether the search is for a segment or a better playlist. If one origin of a stream lacks that,
+// all probably do, and that says nothing about the stream.
+func (p *progress) isDoubtful() bool { return p.isOptional || p.Resource.Kind == Segment }
+
+func (p *progress) yieldRound(yield func([]Candidate) bool, round ...Candidate) bool {
+	for _, c := range round {
+		p.asked = append(p.asked, c.Name)
+	}
+	return yield(round)
+}
+
+// begin sets hasBegun if the budget allows the search. It first waits for another search for the same resource, or for
+// those that hold the remaining tokens, and returns true if the resource has been found meanwhile.
+func (p *progress) begin(ctx context.Context) (isJustFound bool) {
+	ctx, cancel := context.WithTimeout(ctx, queueTimeout)
+	defer cancel()
+	for foundAt := p.known.foundAt; ; {
+		p.known = p.index.locate(p.Resource)
+		if p.known.isOwn && p.known.foundAt.After(foundAt) {
+			return true
+		}
+		ok, ended := p.budget().begin(p.index.id(p.Resource), time.Since(p.known.failedAt) < repeatDelay)
+		if ended == nil {
+			p.hasBegun = ok
+			return false
+		}
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// unasked returns the candidates that are left to ask.
+func (p *progress) unasked(all []Candidate) []Candidate {
+	return slices.DeleteFunc(slices.Clone(all), func(c Candidate) bool {
+		return c.Tier == AtLimit || slices.Contains(p.asked, c.Name)
+	})
+}
+
+// likeliest returns an origin that probably has the resource. After a full or broken origin, any other does. After one
+// that has only been asked whether it still lacks the resource, those that had it do.
+func (p *progress) likeliest(all []Candidate) (Candidate, bool) {
+	first, now := p.replies[0], time.Now()
+	if first.Verdict == Lacks {
+		c, ok := p.holder(all)
+		return c, ok && slices.Contains(p.known.lacking, first.origin)
+	}
+	for _, c := range p.unasked(all) {
+		if p.known.At(c.Name, now) != Absent {
+			return c, true
+		}
+	}
+	return Candidate{}, false
+}
+
+// holder returns the best origin left that has served the resource. A backup counts only if it was needed before.
+func (p *progress) holder(all []Candidate) (Candidate, bool) {
+	for _, c := range p.unasked(all) {
+		isHolder := p.known.isOwn && slices.Contains(p.known.holders, c.Name)
+		if isHolder && (c.Tier == Primary || len(p.known.lacking) > 0) {
+			return c, true
+		}
+	}
+	return Candidate{}, false
+}
+
+// record applies the replies to the index, the budget and the pool.
+func (p *progress) record() {
+	isFound := p.winner != ""
+	switch {
+	case p.isUneventful():
+	case isFound || !p.isDoubtful():
+		p.index.update(p.Resource, p.applyReplies)
+	case p.hasBegun && p.Location.isOwn:
+		p.index.update(p.Resource, func(l *Location, now time.Time) { l.failedAt = now })
+	}
+	if p.hasBegun {
+		p.budget().end(p.index.id(p.Resource), isFound)
+	}
+	for _, r := range p.replies {
+		switch {
+		case r.Verdict == Full && (isFound || r.isCertainlyFull()):
+			p.Pool.MarkFull(r.origin, min(cmp.Or(r.RetryAfter, fullTTL), maxFullTTL))
+		case r.Verdict == Broken && isFound && r.Err != nil:
+			p.Pool.RecordFailure(r.origin, r.Err)
+		}
+	}
+}
+
+// isUneventful reports whether the only reply is not worth an entry in the index.
+func (p *progress) isUneventful() bool {
+	first := p.replies[0]
+	if len(p.replies) > 1 {
+		return false
+	}
+	isExpectedSegment := p.Resource.Kind == Segment && !slices.Contains(p.Location.lacking, first.origin)
+	return isExpectedSegment || first.isRedirect() || first.Verdict != Served && first.Verdict != Lacks
+}
+
+// applyReplies updates the resource's location.
+func (p *progress) applyReplies(l *Location, now time.Time) {
+	if len(l.holders) == 0 && slices.Contains(l.lacking, p.replies[0].origin) {
+		l.lacking = nil // the balancer has chosen each origin in turn, and starts again
+	}
+	isNowhere := p.isComplete
+	for _, r := range p.replies {
+		isNowhere = isNowhere && r.Verdict == Lacks
+		switch {
+		case r.Verdict == Lacks:
+			l.addLacking(r.origin, now)
+		case r.Verdict != Served || r.isRedirect():
+		case r.origin == p.winner:
+			l.last, l.servedAt = r.origin, now
+			fallthrough
+		default:
+			l.addHolder(r.origin)
+		}
+	}
+	switch {
+	case p.hasBegun && p.winner == "":
+		l.failedAt = now
+	case p.hasBegun:
+		l.foundAt = now
+	}
+	if isNowhere && len(l.holders) == 0 { // it may appear at all origins at once, and must then be balanced
+		l.lacking = nil
+	}
+}
