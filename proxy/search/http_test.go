@@ -11,7 +11,7 @@ import (
 )
 
 // serveFrozen makes s serve a live playlist, whose numbers are offset by lead, until *frozenAt. If isDated is set, it
-// sends Last-Modified.
+// sends Last-Modified, and responds to conditional requests.
 func serveFrozen(s *server, lead int64, frozenAt *time.Time, isDated bool, end string) {
 	s.handler = func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, ".ts") {
@@ -26,13 +26,17 @@ func serveFrozen(s *server, lead int64, frozenAt *time.Time, isDated bool, end s
 			w.Header().Set("Date", time.Now().UTC().Format(http.TimeFormat))
 			w.Header().Set("Last-Modified", at.UTC().Format(http.TimeFormat))
 		}
+		if isDated && r.Header.Get("If-Modified-Since") == w.Header().Get("Last-Modified") {
+			w.WriteHeader(http.StatusNotModified)
+			return
+		}
 		fmt.Fprint(w, livePlaylist("a", at.Unix()+lead)+tail+"#"+s.name)
 	}
 }
 
 // originOf returns the name of the server whose playlist a viewer gets.
-func (e *edge) originOf(playlist string) string {
-	body := e.request(proxied, "GET", playlist, "").Body.String()
+func (e *edge) originOf(m mode, playlist string) string {
+	body := e.request(m, "GET", playlist, "").Body.String()
 	return body[strings.LastIndex(body, "#")+1:]
 }
 
@@ -54,13 +58,13 @@ func testFrozenPlaylist(t *testing.T, lead int64, isDated bool) {
 		serveFrozen(s, 0, &frozenAt, isDated, "")
 	}
 	e := startEdge(t, servers, nil, "-origin.check=0")
-	first, live := e.originOf("/hls/a.m3u8"), servers[0]
+	first, live := e.originOf(proxied, "/hls/a.m3u8"), servers[0]
 	if first == live.name {
 		live = servers[1]
 	}
 	serveFrozen(live, lead, new(time.Time), isDated, "")
 	frozenAt = time.Now()
-	for e.originOf("/hls/a.m3u8") != live.name {
+	for e.originOf(proxied, "/hls/a.m3u8") != live.name {
 		if time.Sleep(time.Second); time.Since(frozenAt) > 9*time.Second {
 			t.Fatal("the playlist is still frozen")
 		}
@@ -71,7 +75,7 @@ func testFrozenPlaylist(t *testing.T, lead int64, isDated bool) {
 	takeRequests(servers)
 	for range 130 {
 		time.Sleep(time.Second)
-		if got := e.originOf("/hls/a.m3u8"); got != live.name {
+		if got := e.originOf(proxied, "/hls/a.m3u8"); got != live.name {
 			t.Fatalf("after %v the playlist came from %s, want %s", time.Since(frozenAt), got, live.name)
 		}
 	}
@@ -79,6 +83,24 @@ func testFrozenPlaylist(t *testing.T, lead int64, isDated bool) {
 		t.Errorf("130 reloads caused the requests %v, want one more a minute", counts)
 	}
 	e.wantNoEjection()
+}
+
+// The cache revalidates its copy, so a frozen origin responds with 304.
+func TestFrozenPlaylistBehindTheCache(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers, frozenAt := newServers(2), map[string]*time.Time{"o0": {}, "o1": {}}
+		for _, s := range servers {
+			serveFrozen(s, 0, frozenAt[s.name], true, "")
+		}
+		e := startEdge(t, servers, nil)
+		first := e.originOf(filled, "/a.m3u8")
+		*frozenAt[first] = time.Now()
+		for e.originOf(filled, "/a.m3u8") == first {
+			if time.Sleep(time.Second); time.Since(*frozenAt[first]) > 6*time.Second {
+				t.Fatal("the playlist is still frozen")
+			}
+		}
+	})
 }
 
 func TestEndAtOneOriginIsNotTheEnd(t *testing.T) {
@@ -89,7 +111,7 @@ func TestEndAtOneOriginIsNotTheEnd(t *testing.T) {
 				serveFrozen(s, 0, ends[s.name], true, "#EXT-X-ENDLIST\n")
 			}
 			e := startEdge(t, servers, nil)
-			first := e.originOf("/a.m3u8")
+			first := e.originOf(proxied, "/a.m3u8")
 			for name, end := range ends {
 				if name == first || endsEverywhere {
 					*end = time.Now()

@@ -32,27 +32,36 @@ func (h *playlistHead) isStalled(now time.Time) bool {
 	return now.Sub(h.since) > max(stallTargets*h.target, minStallTime)
 }
 
-// observe returns the head of the playlist in res at its origin, after updating it with that playlist and then calling
-// change, which may be nil.
-func (r *Request) observe(res Response, change func(h *playlistHead)) playlistHead {
-	t, info, now := r.tracker, res.playlist().info, r.tracker.Now()
+// observe returns the head of the playlist at the origin of res, after updating it with res and then calling change,
+// which may be nil. Without a playlist, res confirms the head that is known. ok is false if there is none.
+func (r *Request) observe(res Response, change func(h *playlistHead)) (h playlistHead, ok bool) {
+	t := r.tracker
 	id := maphash.Comparable(t.seed, struct {
 		playlist uint64
 		origin   string
 	}{r.playlistID, res.Origin})
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h, isKnown := t.heads.Get(id)
-	if !isKnown || h.next != info.next || h.ended != info.ended {
-		age, hasAge := ageOf(res.Header)
-		h.since, h.isDated = now.Add(-age), hasAge || isKnown
+	h, ok = t.heads.Get(id)
+	if body := res.playlist(); body != nil {
+		h.update(body.info, res.Header, ok, t.Now())
+	} else if !ok {
+		return h, false
 	}
-	h.playlistInfo, h.wasLive = info, h.wasLive || !info.ended
 	if change != nil {
 		change(&h)
 	}
 	t.heads.Add(id, h)
-	return h
+	return h, true
+}
+
+// update moves the head to a playlist with the given response header. isKnown is false for the first one.
+func (h *playlistHead) update(info playlistInfo, header http.Header, isKnown bool, now time.Time) {
+	if !isKnown || h.next != info.next || h.ended != info.ended {
+		age, hasAge := ageOf(header)
+		h.since, h.isDated = now.Add(-age), hasAge || isKnown
+	}
+	h.playlistInfo, h.wasLive = info, h.wasLive || !info.ended
 }
 
 // ageOf returns the time since the last change of a response's file, by the origin's own clock.
@@ -68,7 +77,7 @@ func ageOf(h http.Header) (age time.Duration, ok bool) {
 // SeeksLivePlaylist reports whether res is a stalled playlist for which other origins should be asked now. That is
 // repeated once per target duration, unless another origin is known to have a newer one. r may be nil.
 func (r *Request) SeeksLivePlaylist(res Response) (seeks bool) {
-	if r == nil || res.playlist() == nil {
+	if r == nil || res.playlist() == nil && res.StatusCode != http.StatusNotModified { // the cache revalidates
 		return false
 	}
 	now := r.tracker.Now()
@@ -89,9 +98,10 @@ func (r *Request) CanReplace(res, stalled Response) bool {
 	if res.playlist() == nil {
 		return false
 	}
-	h := r.observe(res, nil)
+	h, _ := r.observe(res, nil)
 	if h.ended || h.isStalled(r.tracker.Now()) || r.isStale(res) {
 		return false
 	}
-	return h.isDated || stalled.playlist().info.isBefore(h.playlistPosition)
+	old, _ := r.observe(stalled, nil)
+	return h.isDated || old.isBefore(h.playlistPosition)
 }
