@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -73,7 +74,7 @@ func (t *originTable) pool(isHTTP bool, path string) *pool {
 	if !isHTTP && t.catalog.Has(path) {
 		return t.sources[path]
 	}
-	p, _ := t.poolsOf(isHTTP).Lookup(path)
+	p, _ := t.poolsOf(isHTTP).Lookup(cmp.Or(path, "/")) // a URL may have no path
 	return p
 }
 
