@@ -40,6 +40,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -92,6 +93,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	env.Neighbors = cmp.Or(env.Neighbors, proxy.NeighborsOf(env.Upstream))
 	machine := host.Memory()
 	o.capMemory(machine, env.Log.Named("cache"))
 	c := &Cache{opt: o, env: env, log: env.Log.Named("cache"), id: "weir-" + strings.ToLower(rand.Text()[:10])}

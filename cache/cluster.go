@@ -59,7 +59,7 @@ func (v *viewerRequest) rejectIfNotOwner() bool {
 	if !v.isFromPeer() {
 		return false
 	}
-	if u, ok := proxy.As[interface{ CanOwn() bool }](v.c.env.Upstream); ok && u.CanOwn() {
+	if m := v.c.env.Neighbors.Membership; m != nil && m.CanOwn() {
 		return false
 	}
 	if _, self := v.c.env.Peers.Owner(v.c.ownerKeyOf(v.c.keys.Of(v.req), v.req.URL.Path)); self {

@@ -36,8 +36,13 @@ func AdmitPlain(g Admitter, p *FastRequest, isLongLived bool) (Ticket, error) {
 // Deprecated: Use [IsTrialAdmit].
 func IsUntold(ctx context.Context) bool { return IsTrialAdmit(ctx) }
 
-// Deprecated: Use [As].
-func Face[T any](u Upstream) (found T, ok bool) { return As[T](u) }
+// As returns the first Upstream in u's chain of wrappers that implements T.
+//
+// Deprecated: Use Env.Neighbors or [OriginsOf]. The compiler cannot detect a T that nothing implements.
+func As[T any](u Upstream) (found T, ok bool) { return find[T](u) }
+
+// Deprecated: Use Env.Neighbors or [OriginsOf].
+func Face[T any](u Upstream) (found T, ok bool) { return find[T](u) }
 
 // Deprecated: Use [ConsumedCredentials].
 type Taken = ConsumedCredentials

@@ -2,8 +2,8 @@ package proxy
 
 import "context"
 
-// A Directory is an Upstream through which the edges of a cluster find each other's streams. Announcements reach the
-// other edges by gossip, usually within half a second, and vanish with their edge.
+// A Directory is where the edges of a cluster find each other's streams. Announcements reach the other edges by
+// gossip, usually within half a second, and vanish with their edge.
 type Directory interface {
 	// Announce records that this edge has the stream called key, until withdraw is called. A lower rank is preferred.
 	// If a key is announced more than once, other edges see the lowest rank. Neither call blocks.

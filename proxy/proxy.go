@@ -82,6 +82,9 @@ type Env struct {
 	Metrics  prometheus.Registerer
 	Estate   *inherit.State // sockets and locks that pass between processes in an upgrade; may be nil
 	Dry      bool           // only validate the flags: bind nothing, and return no Mode
+
+	// Neighbors are the edges and processes that Upstream may dial. If it is zero, a mode uses [NeighborsOf].
+	Neighbors Neighbors
 }
 
 // A ModeBuilder creates a Mode from its parsed flags. It validates them and binds the mode's sockets, but starts no

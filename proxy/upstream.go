@@ -88,7 +88,7 @@ func (l *Link) ObserveMedia(at time.Time) {
 	}
 }
 
-// A PeerRequester is an Upstream that can send HTTP requests to a specific edge.
+// A PeerRequester sends HTTP requests to a specific edge.
 type PeerRequester interface {
 	// AskEdge sends a GET without a body to the edge named by Link.Origin. An error means that no response arrived.
 	AskEdge(edge string, req *http.Request) (*http.Response, error)
@@ -133,15 +133,14 @@ type UpstreamWrapper interface {
 
 // OriginsOf returns the Origins of u or of an Upstream that it wraps. It never returns nil.
 func OriginsOf(u Upstream) Origins {
-	if o, ok := As[Origins](u); ok {
+	if o, ok := find[Origins](u); ok {
 		return o
 	}
 	return NoOrigins{}
 }
 
-// As returns the first Upstream in u's chain of wrappers that implements T. The compiler cannot detect a T that nothing
-// implements, so prefer OriginsOf where it suffices.
-func As[T any](u Upstream) (found T, ok bool) {
+// find returns the first Upstream in u's chain of wrappers that implements T.
+func find[T any](u Upstream) (found T, ok bool) {
 	for u != nil {
 		if found, ok = u.(T); ok {
 			return found, true

@@ -251,6 +251,12 @@ func (e *simEdge) AskEdge(edge string, req *http.Request) (*http.Response, error
 	return res, err
 }
 
+var _ proxy.OldProcess = (*simEdge)(nil)
+
+func (*simEdge) OldProcessFeeds(context.Context, string) bool { return false }
+func (*simEdge) OldProcessWaits(string) bool                  { return false }
+func (*simEdge) OldProcessFailedOrigin(string) string         { return "" }
+
 // ReadOldProcess returns the segments of the previous process, as the handoff of an upgrade does.
 func (e *simEdge) ReadOldProcess(_ context.Context, id string) io.ReadCloser {
 	if e.previous == nil {

@@ -24,7 +24,7 @@ func newHub(o Options, env *protocol.Dependencies, pull live.PullFunc) *publish.
 	}
 	return publish.NewHub(publish.Config{
 		Rules: rules, IsAsset: isAsset, Pull: pull, Open: protocol.Open, Gate: env.Gate, Upstream: env.Upstream,
-		Log: env.Log, Metrics: env.Metrics,
+		Neighbors: env.Neighbors, Log: env.Log, Metrics: env.Metrics,
 		Timeout: o.Timeout, ReconnectTimeout: o.Wait, FailbackDelay: o.Failback, Strict: o.Strict,
 	})
 }

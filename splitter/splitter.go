@@ -8,6 +8,7 @@
 package splitter
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -90,13 +91,14 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		return nil, err
 	}
 	node.Log = node.Log.Named("splitter")
+	node.Neighbors = cmp.Or(node.Neighbors, proxy.NeighborsOf(node.Upstream))
 	env := &protocol.Dependencies{
 		Env: node, Admin: newAdminMux(), Elector: election.NewSenderElector(node.Peers), Decoder: still.New(o.Decoder),
 		Losses: netio.NewUDPDropCounters(node.Metrics), Start: o.Start, WriteTimeout: o.Lag, ReconnectTimeout: o.Wait,
 		Linger: o.Linger, Converters: ffmpeg.NewPool(ffmpeg.Find(o.Decoder), o.AudioConversions, node.Metrics),
 		HasRelay: !o.lacksRelay,
 	}
-	env.VOD, _ = proxy.As[*vod.Library](node.Upstream)
+	env.VOD = vod.LibraryOf(node.Upstream)
 	pushes, _ := protocol.ParsePushes(o.Push) // validated above
 	if err := setUpUDP(env, o, pushes); err != nil {
 		return nil, err
@@ -108,7 +110,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 	feeds := live.RegistryConfig{
 		Pull: env.Publishers.Pull, Publishing: env.Publishers, Converters: env.Converters,
 		Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
-		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""),
+		Neighbors: env.Neighbors, Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""),
 		PastQuery: timeshift.Parameters, StableSSRC: env.Multicast != nil || len(pushes) > 0,
 	}
 	s.listing = publish.NewListing(env.Publishers, env.Peers)

@@ -84,9 +84,8 @@ func (s *Splitter) openArchive() (err error) {
 	cfg := timeshift.Config{
 		Dir: o.TimeshiftDir, Budget: int64(o.TimeshiftDisk), Window: env.Feeds.TimeshiftWindow,
 		IsSuccessor: env.Estate.IsSuccessor(), Log: env.Log, Events: env.Feeds.States.Events,
+		Directory: env.Neighbors.Directory, Peers: env.Neighbors.Edges, Membership: env.Neighbors.Membership,
 	}
-	cfg.Directory, _ = proxy.As[proxy.Directory](env.Upstream)
-	cfg.Peers, _ = proxy.As[proxy.PeerRequester](env.Upstream)
 	if o.TimeshiftDir != "" {
 		rules, _ := live.ParseTimeshiftRules(o.Timeshift) // validated before
 		env.Feeds.SetTimeshiftRules(rules)

@@ -139,13 +139,12 @@ func (c *conversion) fetch(ctx context.Context, edge string) error {
 }
 
 func (c *conversion) fetchOnce(ctx context.Context, edge string) error {
-	edges, ok := proxy.As[proxy.PeerRequester](c.feed.Upstream)
-	if !ok {
+	if c.feed.Edges == nil {
 		return errPeerUnusable
 	}
 	u := &url.URL{Path: c.feed.Path + PeerPrefix + c.name(), RawQuery: c.feed.Query}
 	req := &http.Request{Method: http.MethodGet, URL: u, Header: http.Header{"User-Agent": {"Weir"}}}
-	res, err := edges.AskEdge(edge, req.WithContext(ctx))
+	res, err := c.feed.Edges.AskEdge(edge, req.WithContext(ctx))
 	if err != nil {
 		return fmt.Errorf("%w: %w", errPeerUnusable, err)
 	}

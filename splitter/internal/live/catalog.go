@@ -8,8 +8,11 @@ import (
 
 // CatalogOf returns the catalog of u or of an upstream that it wraps. It never returns nil.
 func CatalogOf(u proxy.Upstream) stream.Catalog {
-	if c, ok := proxy.As[stream.Catalog](u); ok {
-		return c
+	switch u := u.(type) {
+	case stream.Catalog:
+		return u
+	case proxy.UpstreamWrapper:
+		return CatalogOf(u.Unwrap())
 	}
 	return NoCatalog{}
 }

@@ -31,12 +31,12 @@ const (
 // A Feed is one live stream on this node. It runs in the registry's context, not in that of the viewer that started it.
 type Feed struct {
 	StreamKey
-	Log            *zap.Logger
-	Upstream       proxy.Upstream       // where to pull from
-	Directory      proxy.Directory      // nil unless Upstream shares streams with other edges
-	Asset          string               // for a near-VOD channel, the path of its VOD asset
-	LoginRefusedAt time.Time            // when a refused login last turned a viewer of the path away
-	Progress       *stream.PullReporter // where the PullFunc reports media and interruptions
+	Log             *zap.Logger
+	Upstream        proxy.Upstream       // where to pull from
+	proxy.Neighbors                      // zero for a channel or a publisher's input, which are not shared
+	Asset           string               // for a near-VOD channel, the path of its VOD asset
+	LoginRefusedAt  time.Time            // when a refused login last turned a viewer of the path away
+	Progress        *stream.PullReporter // where the PullFunc reports media and interruptions
 
 	// These fields are set while the feed is opening, and are constant once IsOpen reports true.
 	SDP       *sdp.Session // the visible tracks of Flow; later sources must be compatible
@@ -92,7 +92,7 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 	f := &Feed{
 		StreamKey: req.StreamKey, Log: r.cfg.Log.With(zap.String("path", req.Path)), Upstream: r.cfg.Upstream, reg: r,
 		allowance: req.allowance, opened: make(chan struct{}), viewers: newViewerSet(),
-		state: Opening, since: time.Now(), stateChanged: make(chan struct{}),
+		state: Opening, since: time.Now(), stateChanged: make(chan struct{}), Neighbors: r.cfg.Neighbors,
 	}
 	if name, isInput := strings.CutPrefix(f.Query, inputQuery); isInput {
 		f.Log = f.Log.With(zap.String("input", name))
@@ -101,7 +101,7 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 	}
 	if r.cfg.Channel != nil {
 		if asset, up := r.cfg.Channel(f.Path); up != nil {
-			f.Asset, f.Upstream = asset, up
+			f.Asset, f.Upstream, f.Neighbors = asset, up, proxy.Neighbors{}
 		}
 	}
 	if !f.IsInput() {

@@ -20,19 +20,22 @@ type Publishing interface {
 	PublishedPaths() []string
 	// PublishedSince returns when the only publisher of path at this edge has connected, or the zero time.
 	PublishedSince(path string) time.Time
-	// UpstreamOf returns where the feed of k is pulled from, or nil for RegistryConfig.Upstream.
-	UpstreamOf(k StreamKey) proxy.Upstream
+	// UpstreamOf returns where the feed of k is pulled from, and its neighbors, or nil for those of RegistryConfig.
+	UpstreamOf(k StreamKey) (proxy.Upstream, proxy.Neighbors)
 }
 
 // noPublishing is the Publishing of a registry that only pulls.
 type noPublishing struct{}
 
-func (noPublishing) HasPublisher(string) bool            { return false }
-func (noPublishing) IgnoresQuery(string) bool            { return false }
-func (noPublishing) IsFallbackOnly(string) bool          { return false }
-func (noPublishing) PublishedPaths() []string            { return nil }
-func (noPublishing) PublishedSince(string) time.Time     { return time.Time{} }
-func (noPublishing) UpstreamOf(StreamKey) proxy.Upstream { return nil }
+func (noPublishing) HasPublisher(string) bool        { return false }
+func (noPublishing) IgnoresQuery(string) bool        { return false }
+func (noPublishing) IsFallbackOnly(string) bool      { return false }
+func (noPublishing) PublishedPaths() []string        { return nil }
+func (noPublishing) PublishedSince(string) time.Time { return time.Time{} }
+
+func (noPublishing) UpstreamOf(StreamKey) (proxy.Upstream, proxy.Neighbors) {
+	return nil, proxy.Neighbors{}
+}
 
 // inputQuery begins the query of an input.
 const inputQuery = "weir-input="

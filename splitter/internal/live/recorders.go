@@ -11,11 +11,6 @@ import (
 // reclaimTimeout is how long the new process of an upgrade may take to join the cluster and claim a stream again.
 const reclaimTimeout = 4 * time.Second
 
-// A fullDirectory is a proxy.Directory that also knows the claims of the edges that do not respond at present.
-type fullDirectory interface {
-	AllHolders(key string) []proxy.Holder
-}
-
 // otherRecorders tracks which streams other edges record. An edge's claims vanish for a moment in its upgrade. Taking
 // its streams then would open a second session at their sources, and restart their playlists.
 type otherRecorders struct {
@@ -36,8 +31,8 @@ func (o *otherRecorders) has(path string) bool {
 		h, ok := f.PreferredHolder()
 		return ok && !IsLeaving(h)
 	}
-	directory, ok := proxy.As[proxy.Directory](o.reg.cfg.Upstream)
-	if !ok {
+	directory := o.reg.cfg.Neighbors.Directory
+	if directory == nil {
 		return false
 	}
 	if holders := directory.Holders(k.ID()); len(holders) > 0 {
@@ -45,11 +40,10 @@ func (o *otherRecorders) has(path string) bool {
 		return !IsLeaving(holders[0])
 	}
 	_, wasClaimed := o.claimedAt[path]
-	return wasClaimed && !hasFailedHolder(directory, k)
+	return wasClaimed && !hasFailedHolder(o.reg.cfg.Neighbors.Membership, k)
 }
 
 // hasFailedHolder is for a stream that no responding edge claims.
-func hasFailedHolder(d proxy.Directory, k StreamKey) bool {
-	full, ok := d.(fullDirectory)
-	return ok && len(full.AllHolders(k.ID())) > 0
+func hasFailedHolder(m proxy.Membership, k StreamKey) bool {
+	return m != nil && len(m.AllHolders(k.ID())) > 0
 }

@@ -45,6 +45,8 @@ type RegistryConfig struct {
 	Log      *zap.Logger
 	Metrics  prometheus.Registerer
 
+	Neighbors proxy.Neighbors // of the feeds that are pulled from Upstream
+
 	Linger      time.Duration     // how long a feed outlives its last viewer
 	IgnoreQuery proxy.QueryFilter // query parameters that do not distinguish streams
 	PastQuery   proxy.QueryFilter // likewise, but only for time-shifted paths
@@ -247,7 +249,8 @@ func (r *Registry) acquire(ctx context.Context, req feedOpenRequest) (f *Feed, i
 // findOrAdd returns the feed that req names, and registers a new one if necessary, without starting it. If the error is
 // errQueryPending, f is another feed of the same path, and the caller must wait for it to finish opening.
 func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err error) {
-	isPublished, upstream := r.HasPublisher(req.Path), r.cfg.Publishing.UpstreamOf(req.StreamKey)
+	isPublished := r.HasPublisher(req.Path)
+	upstream, neighbors := r.cfg.Publishing.UpstreamOf(req.StreamKey)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.find(req.StreamKey)
@@ -268,9 +271,8 @@ func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err erro
 		return pending, false, err
 	}
 	if f = newFeed(r, req); upstream != nil {
-		f.Upstream = upstream
+		f.Upstream, f.Neighbors = upstream, neighbors
 	}
-	f.Directory, _ = proxy.As[proxy.Directory](f.Upstream)
 	r.feeds[f.Path] = append(slices.DeleteFunc(r.feeds[f.Path], func(o *Feed) bool { return o == old }), f)
 	return f, true, nil
 }

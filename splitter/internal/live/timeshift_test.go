@@ -18,6 +18,7 @@ import (
 
 // A claimedUpstream has sources with targets by path, in a cluster where another edge may claim all streams.
 type claimedUpstream struct {
+	proxy.Membership
 	proxy.Upstream
 	proxy.Directory
 	proxy.NoOrigins

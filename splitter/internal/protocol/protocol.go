@@ -116,11 +116,11 @@ var protocols = []registration{
 		},
 		outputs: []diagnose.Format{remux.Program.Format},
 		serve: func(e *Dependencies, s *Servers) {
-			playheads := hls.InheritPlayheads(e.Upstream, e.Log)
+			playheads := hls.InheritPlayheads(e.Neighbors.OldProcess, e.Log)
 			s.States[hls.PlayheadsID] = func(w io.Writer) error { return playheads().Export(w) }
 			s.runners = append(s.runners, hls.Register(hls.Config{
 				Flags: s.flags.HLS, Feeds: e.Feeds, Router: e.Router, Gate: e.Gate, Log: e.Log, Timeshift: e.Timeshift,
-				Playheads: playheads, Linger: e.Linger, Upstream: e.Upstream,
+				Playheads: playheads, Linger: e.Linger, OldProcess: e.Neighbors.OldProcess,
 			}))
 		},
 	},

@@ -40,14 +40,15 @@ import (
 
 // Config configures a Hub.
 type Config struct {
-	Rules    Rules
-	Pull     live.PullFunc          // supplies all feeds that do not come from a publisher at this edge
-	Open     live.OpenSourceFunc    // for Hub.Inherit
-	IsAsset  func(path string) bool // reports whether -vod maps a path; may be nil
-	Gate     proxy.Admitter
-	Upstream proxy.Upstream // finds and dials other edges if it is a proxy.Directory
-	Log      *zap.Logger
-	Metrics  prometheus.Registerer
+	Rules     Rules
+	Pull      live.PullFunc          // supplies all feeds that do not come from a publisher at this edge
+	Open      live.OpenSourceFunc    // for Hub.Inherit
+	IsAsset   func(path string) bool // reports whether -vod maps a path; may be nil
+	Gate      proxy.Admitter
+	Upstream  proxy.Upstream // dials other edges
+	Neighbors proxy.Neighbors
+	Log       *zap.Logger
+	Metrics   prometheus.Registerer
 
 	Timeout          time.Duration // how long a path counts as live without media
 	ReconnectTimeout time.Duration // how long viewers wait for a publisher, and how long a silent one stays connected
@@ -83,11 +84,10 @@ var _ live.Publishing = (*Hub)(nil)
 func NewHub(cfg Config) *Hub {
 	h := &Hub{
 		cfg: cfg, rules: cfg.Rules.Index(), metrics: newMetrics(cfg.Metrics), fallbacks: newFallbackLimiter(),
-		byPath: map[string][]*Publisher{}, selectors: map[string]*selector{},
+		byPath: map[string][]*Publisher{}, selectors: map[string]*selector{}, directory: cfg.Neighbors.Directory,
 	}
 	h.fallbackWarning.Interval = time.Minute
 	h.fallbackPeriods, _ = lru.New[string, fallbackPeriod](maxKnownPaths) // fails only for a size below 1
-	h.directory, _ = proxy.As[proxy.Directory](cfg.Upstream)
 	return h
 }
 
@@ -369,6 +369,6 @@ func (h *Hub) Disconnect(id string) bool {
 	return false
 }
 
-// Yield says that encoders connect to a new process from now on. Without a live.Successor, viewers then do not wait
+// Yield says that encoders connect to a new process from now on. Without a proxy.Successor, viewers then do not wait
 // for one that has left.
 func (h *Hub) Yield() { h.hasYielded.Store(true) }

@@ -83,14 +83,14 @@ func (h *Hub) PublishedPaths() []string {
 }
 
 // UpstreamOf implements live.Publishing.
-func (h *Hub) UpstreamOf(k live.StreamKey) proxy.Upstream {
+func (h *Hub) UpstreamOf(k live.StreamKey) (proxy.Upstream, proxy.Neighbors) {
 	if h.Feeds.IsVariant(k) {
-		return variantUpstream{h.cfg.Upstream, h.Feeds}
+		return variantUpstream{h.cfg.Upstream, h.Feeds}, h.cfg.Neighbors
 	}
 	if !k.IsInput() || k == fallbackKey(k.Path) || k == live.SuccessorKey(k.Path) {
-		return nil
+		return nil, proxy.Neighbors{}
 	}
-	return inputUpstream{h, k}
+	return inputUpstream{h, k}, proxy.Neighbors{}
 }
 
 // fallbackKey returns the key of the input that is pulled from the path's configured source or origins.

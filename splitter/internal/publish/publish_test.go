@@ -43,7 +43,7 @@ type sources struct {
 	proxy.Upstream
 	proxy.NoOrigins
 	live.NoCatalog
-	live.Successor
+	proxy.Successor
 	targets    map[string]string
 	isUpgraded *atomic.Bool
 	stall      *atomic.Int64

@@ -47,17 +47,10 @@ func (e moveError) Error() string { return "moving to another source" }
 
 var errReleased = fmt.Errorf("leaving the session to another edge: %w", live.ErrOriginDraining)
 
-// An oldProcess is an Upstream that dials this node's previous process first, after an upgrade.
-type oldProcess interface {
-	OldProcessFeeds(ctx context.Context, path string) bool
-	OldProcessWaits(path string) bool
-	OldProcessFailedOrigin(path string) string
-}
-
 // inheritFailure continues a failover that an older process has begun.
 func (p *reconnectSupervisor) inheritFailure() {
-	old, ok := proxy.As[oldProcess](p.feed.Upstream)
-	if !ok || p.outage.tries > 1 {
+	old := p.feed.OldProcess
+	if old == nil || p.outage.tries > 1 {
 		return
 	}
 	if origin := old.OldProcessFailedOrigin(p.feed.Path); origin != "" {
@@ -72,7 +65,7 @@ func (p *reconnectSupervisor) adopt(ctx context.Context) (conn *upstreamSession,
 	if f.Directory == nil {
 		return nil, f.IsDirect()
 	}
-	if old, ok := proxy.As[oldProcess](f.Upstream); ok && old.OldProcessFeeds(ctx, f.Path) {
+	if f.OldProcess != nil && f.OldProcess.OldProcessFeeds(ctx, f.Path) {
 		return nil, true
 	}
 	f.Directory.AwaitAnnouncements(ctx)
@@ -151,7 +144,7 @@ func (s *upstreamSession) betterSource() (edge string, ok bool) {
 		_, canFailBack := s.backup() // which is for the successor to decide
 		return "", s.isOutdated || canFailBack || s.isPeerSuperseded(successor)
 	}
-	if old, ok := proxy.As[oldProcess](f.Upstream); ok && s.link.Own && old.OldProcessWaits(f.Path) {
+	if f.OldProcess != nil && s.link.Own && f.OldProcess.OldProcessWaits(f.Path) {
 		return "", true
 	}
 	if s.isOutdated || f.Directory == nil {
@@ -179,7 +172,7 @@ func (s *upstreamSession) betterSource() (edge string, ok bool) {
 
 // isPeerSuperseded reports whether an old process reads from an edge that is shutting down, has been upgraded, or has
 // given the stream to another. Without a claim it stays, since the successor would open a second session.
-func (s *upstreamSession) isPeerSuperseded(successor live.Successor) bool {
+func (s *upstreamSession) isPeerSuperseded(successor proxy.Successor) bool {
 	best, ok := successor.HolderAtSuccessor(s.sup.feed.ID())
 	if !ok || !s.isOtherEdge() {
 		return false

@@ -52,11 +52,12 @@ type Config struct {
 	// IsFallback returns Format.IsFallback for a new segment.
 	IsFallback func(stream, rendition string, r Range) bool
 
-	Log       *zap.Logger
-	Metrics   prometheus.Registerer
-	Events    *event.Log
-	Directory proxy.Directory
-	Peers     proxy.PeerRequester // required with Directory
+	Log        *zap.Logger
+	Metrics    prometheus.Registerer
+	Events     *event.Log
+	Directory  proxy.Directory
+	Peers      proxy.PeerRequester // required with Directory
+	Membership proxy.Membership    // may be nil
 }
 
 // An Archive has the recorded segments of this edge, and finds those of the others. A nil Archive time-shifts no

@@ -32,22 +32,15 @@ const (
 	peerRetryInterval = 200 * time.Millisecond
 )
 
-// A fullDirectory is a Config.Peers that also knows the edges that do not respond at present.
-type fullDirectory interface {
-	AllHolders(key string) []proxy.Holder
-	LastDeparture() time.Time
-}
-
 // hasLostEdgeSince reports whether an edge has left the cluster after a time, and has not returned.
 func (a *Archive) hasLostEdgeSince(t time.Time) bool {
-	d, ok := a.cfg.Peers.(fullDirectory)
-	return ok && d.LastDeparture().After(t)
+	return a.cfg.Membership != nil && a.cfg.Membership.LastDeparture().After(t)
 }
 
 // announcements returns those of the other edges that have files of a stream.
 func (a *Archive) announcements(stream string) []proxy.Holder {
-	if d, ok := a.cfg.Peers.(fullDirectory); ok {
-		return d.AllHolders(announcementPrefix + stream)
+	if a.cfg.Membership != nil {
+		return a.cfg.Membership.AllHolders(announcementPrefix + stream)
 	}
 	return a.cfg.Directory.Holders(announcementPrefix + stream)
 }

@@ -43,7 +43,7 @@ type announcement struct {
 
 func (c *testCluster) add(name, dir string) *testEdge {
 	e := &testEdge{cluster: c, name: name, announced: map[announcement]int{}}
-	e.testArchive = startArchive(c.t, time.Minute, Config{Dir: dir, Directory: e, Peers: e})
+	e.testArchive = startArchive(c.t, time.Minute, Config{Dir: dir, Directory: e, Peers: e, Membership: e})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.edges = append(c.edges, e)
@@ -181,6 +181,8 @@ func (e *testEdge) leave() {
 	clear(e.announced)
 	e.cluster.leftAt = time.Now()
 }
+
+func (e *testEdge) CanOwn() bool { return true }
 
 func (e *testEdge) LastDeparture() time.Time {
 	e.cluster.mu.Lock()

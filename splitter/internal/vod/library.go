@@ -129,6 +129,17 @@ func (l *Library) ReadThrough(first proxy.Handler) { l.cache = proxy.FetchWithLo
 // Unwrap implements proxy.UpstreamWrapper.
 func (l *Library) Unwrap() proxy.Upstream { return l.Upstream }
 
+// LibraryOf returns the library that u is or wraps, or nil.
+func LibraryOf(u proxy.Upstream) *Library {
+	switch u := u.(type) {
+	case *Library:
+		return u
+	case proxy.UpstreamWrapper:
+		return LibraryOf(u.Unwrap())
+	}
+	return nil
+}
+
 // HasHTTPPath reports whether an HTTP path can belong to an asset. It does not contact the origin.
 func (l *Library) HasHTTPPath(path string) bool {
 	entry, _ := l.find(path)

@@ -32,6 +32,14 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 	return nil
 }
 
+// otherEdges returns the edges with which this one shares pulls and fills.
+func (n *Node) otherEdges() proxy.Neighbors {
+	if n.peerUpstream == nil {
+		return proxy.Neighbors{}
+	}
+	return proxy.Neighbors{Directory: n.peerUpstream, Edges: n.peerUpstream, Membership: n.peerUpstream}
+}
+
 // The first health checks of sources wait for other edges for up to joinDelay, since those may be pulling them.
 const (
 	joinDelay        = 2500 * time.Millisecond
@@ -40,10 +48,10 @@ const (
 
 // shareChecks keeps the balancer from checking the sources that another edge or process checks or pulls.
 func (n *Node) shareChecks(balancer *passthrough.Balancer) {
-	directory, isShared := proxy.As[proxy.Directory](n.peerUpstream)
+	directory := n.otherEdges().Directory
 	var joined sync.Once
 	balancer.ShareChecks(directory, func(ctx context.Context, path string) bool {
-		if isPulling := n.older.isPulling(ctx, sourceStreamID(path)); isPulling || !isShared {
+		if isPulling := n.older.isPulling(ctx, sourceStreamID(path)); isPulling || directory == nil {
 			return isPulling
 		}
 		joined.Do(func() {

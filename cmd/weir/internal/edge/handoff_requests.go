@@ -13,7 +13,6 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/api"
-	"weir/proxy/cluster"
 )
 
 // These requests take the place of a path on a handoff connection, and are followed by a line with a JSON argument. The
@@ -78,8 +77,8 @@ func (n *Node) handoffHandlers() map[string]handoffHandler {
 			return n.splitter.OwnPulls()
 		})
 	}
-	if peers, ok := n.peerUpstream.(*cluster.Upstream); ok {
-		addClusterHandlers(handlers, peers)
+	if n.peerUpstream != nil {
+		addClusterHandlers(handlers, n.peerUpstream)
 	}
 	return handlers
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/cluster"
 )
 
 // A streamHandoffUpstream dials the older processes for a live stream first, and then the wrapped Upstream.
@@ -25,14 +24,15 @@ type streamHandoffUpstream struct {
 
 var _ proxy.UpstreamWrapper = (*streamHandoffUpstream)(nil)
 
-// withHandoff wraps u so that it gets live streams from the other processes of this node.
-func (n *Node) withHandoff(u proxy.Upstream) proxy.Upstream {
-	if peers, ok := u.(*cluster.Upstream); ok {
-		u = successorCluster{peers, &n.successor}
+// addHandoff lets a mode get live streams from the other processes of this node.
+func (n *Node) addHandoff(env *proxy.Env) {
+	if n.peerUpstream != nil {
+		peers := successorCluster{n.peerUpstream, &n.successor}
+		env.Neighbors.Edges, env.Neighbors.Membership = peers, peers
 	}
-	u = successorUpstream{u, &n.successor}
+	env.Neighbors.Successor = &n.successor
 	if len(n.older) == 0 {
-		return u
+		return
 	}
 	if n.handed.HasPeers && n.Peers != nil {
 		n.Peers.ExpectPeers()
@@ -40,7 +40,8 @@ func (n *Node) withHandoff(u proxy.Upstream) proxy.Upstream {
 	for _, p := range n.older {
 		go p.watchExit() // until either process exits
 	}
-	return &streamHandoffUpstream{u, n.older, n.hasSameSource}
+	u := &streamHandoffUpstream{env.Upstream, n.older, n.hasSameSource}
+	env.Upstream, env.Neighbors.OldProcess = u, u
 }
 
 func (n *Node) hasSameSource(ctx context.Context, p *olderProcess, path string) bool {
@@ -214,7 +215,7 @@ const (
 // lead offers this process's streams at self to the older ones until ctx is done. It claims their pulls in the
 // cluster, so that no edge opens a second session, and reports where the streams are that they get from other edges.
 func (n *Node) lead(ctx context.Context, self streamHandoffEndpoint) {
-	directory, _ := proxy.As[proxy.Directory](n.peerUpstream)
+	directory := n.otherEdges().Directory
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, p := range n.older {

@@ -32,7 +32,7 @@ type newestProcess struct {
 	replaced chan struct{} // closed when there is a newer one
 }
 
-// A successorSlot holds the node's newest process, unless that is this one.
+// A successorSlot holds the node's newest process, unless that is this one. It implements [proxy.Successor].
 type successorSlot struct {
 	newest  atomic.Pointer[newestProcess]
 	holders atomic.Pointer[map[string]proxy.Holder] // of its last introduction
@@ -60,29 +60,20 @@ func (s *successorSlot) get() *newestProcess {
 
 var errSuccessorUnavailable = errors.New("the new process does not serve the request")
 
-// A successorUpstream lets the splitter reach the newest process.
-type successorUpstream struct {
-	proxy.Upstream
-	successor *successorSlot
-}
-
-// Unwrap implements proxy.UpstreamWrapper.
-func (u successorUpstream) Unwrap() proxy.Upstream { return u.Upstream }
-
 // HasSuccessor reports whether this process has been upgraded, and a newer one runs.
-func (u successorUpstream) HasSuccessor() bool { return u.successor.get() != nil }
+func (s *successorSlot) HasSuccessor() bool { return s.get() != nil }
 
 // HolderAtSuccessor returns the best claim to a stream that the newest process has reported.
-func (u successorUpstream) HolderAtSuccessor(id string) (h proxy.Holder, ok bool) {
-	if all := u.successor.holders.Load(); all != nil {
+func (s *successorSlot) HolderAtSuccessor(id string) (h proxy.Holder, ok bool) {
+	if all := s.holders.Load(); all != nil {
 		h, ok = (*all)[id]
 	}
 	return h, ok
 }
 
 // DialSuccessor connects to the newest process, which opens the stream at path as it would for a viewer.
-func (u successorUpstream) DialSuccessor(ctx context.Context, path, failed string) (*proxy.Link, error) {
-	p := u.successor.get()
+func (s *successorSlot) DialSuccessor(ctx context.Context, path, failed string) (*proxy.Link, error) {
+	p := s.get()
 	if p == nil {
 		return nil, errSuccessorUnavailable
 	}
@@ -102,9 +93,6 @@ type successorCluster struct {
 	*cluster.Upstream
 	successor *successorSlot
 }
-
-// Unwrap implements proxy.UpstreamWrapper.
-func (c successorCluster) Unwrap() proxy.Upstream { return c.Upstream }
 
 // AllHolders is like [cluster.Upstream.AllHolders], but may block.
 func (c successorCluster) AllHolders(key string) []proxy.Holder {

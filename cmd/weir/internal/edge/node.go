@@ -56,7 +56,7 @@ type Node struct {
 	syncMu                    sync.Mutex        // serializes syncMap, including its I/O
 	adminToken                string            // for the admin API of an old process
 	Peers                     *cluster.Cluster  // nil without a cluster
-	peerUpstream              proxy.Upstream    // fetches through the edge that owns a path; nil without a cluster
+	peerUpstream              *cluster.Upstream // fetches through the edge that owns a path; nil unless edges share
 	shared                    *replicated.Map   // sources and bans of the whole cluster; nil without cluster keys
 	Parts                     []admin.NamedPart // in start order, without the admin API
 	lists                     *channellist.Loader
@@ -161,7 +161,7 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 		return nil, nil, err
 	}
 	if n.Peers != nil {
-		n.peerUpstream = n.Peers.Upstream(library)
+		n.peerUpstream, _ = n.Peers.Upstream(library).(*cluster.Upstream) // it is library if sharing is off
 	}
 	n.shareChecks(balancer)
 	if n.Peers == nil {
@@ -275,10 +275,10 @@ func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 		}
 		given := env
 		if name != "passthrough" && n.peerUpstream != nil { // relayed sessions never go through another edge
-			given.Upstream = n.peerUpstream
+			given.Upstream, given.Neighbors = n.peerUpstream, n.otherEdges()
 		}
 		if name == "splitter" {
-			given.Upstream = n.withHandoff(given.Upstream)
+			n.addHandoff(&given)
 		}
 		m, err := build(given)
 		if err != nil {

@@ -33,6 +33,7 @@ func NewRegistry(t testing.TB, cfg live.RegistryConfig, newBatch func() flow.Dat
 		}
 	}
 	cfg.Upstream, cfg.Peers = cmp.Or(cfg.Upstream, env.Upstream), env.Peers
+	cfg.Neighbors = proxy.NeighborsOf(cfg.Upstream)
 	cfg.Log, cfg.Metrics = cmp.Or(cfg.Log, env.Log), cmp.Or(cfg.Metrics, env.Metrics)
 	cfg.Linger, cfg.IgnoreQuery = cmp.Or(cfg.Linger, time.Second), proxy.QueryFilter{"*"}
 	cfg.Pool = flow.NewFanoutPool(runtime.GOMAXPROCS(0), 0)

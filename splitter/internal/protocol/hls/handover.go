@@ -89,12 +89,6 @@ type transfer struct {
 	isOffer bool
 }
 
-// An oldProcessReader is an Upstream that can fetch the state of an output from this node's previous process.
-type oldProcessReader interface {
-	// ReadOldProcess returns what live.Registry.Transfer writes there for a feed's ID, or nil.
-	ReadOldProcess(ctx context.Context, id string) io.ReadCloser
-}
-
 // packagerEdge returns the edge that packages the feed, or "" if this one does. isClaimed is false for an edge that is
 // merely the feed's source: it may be an older one that fetches from this edge. o.mu must be held.
 func (o *feedOutput) packagerEdge(now time.Time) (edge string, isClaimed bool) {
@@ -132,10 +126,7 @@ func (o *feedOutput) followPackager(m segmentProvider, now time.Time) {
 	}
 }
 
-func (o *feedOutput) canAskEdges() bool {
-	_, ok := proxy.As[proxy.PeerRequester](o.feed.Upstream)
-	return ok
-}
+func (o *feedOutput) canAskEdges() bool { return o.feed.Edges != nil }
 
 // replaceBackend closes the backend, and makes its pending requests start over. A local muxer is retired. o.mu must be
 // held.
@@ -278,7 +269,7 @@ func (o *feedOutput) awaitTransfers(ctx context.Context) bool {
 func (o *feedOutput) requestWindows() {
 	if !o.isDoneWithOld {
 		o.isDoneWithOld = true
-		if _, ok := proxy.As[oldProcessReader](o.feed.Upstream); ok {
+		if o.feed.OldProcess != nil {
 			o.requestWindow(oldProcess)
 		}
 	}
@@ -352,7 +343,7 @@ func (o *feedOutput) fetchWindows(ctx context.Context, edge, header string) (all
 
 // openWindows returns what handOver writes at an edge, or nil.
 func (o *feedOutput) openWindows(ctx context.Context, edge, header string) (io.ReadCloser, error) {
-	if old, ok := proxy.As[oldProcessReader](o.feed.Upstream); ok && edge == oldProcess {
+	if old := o.feed.OldProcess; old != nil && edge == oldProcess {
 		if o.feed.IsTimeshifted() { // a player may come before the recorder
 			proxy.Sleep(ctx, recordDelay-time.Since(o.feed.Since()))
 		}
@@ -387,13 +378,12 @@ func (o *feedOutput) offerWindows(edge string) {
 
 // askEdge requests a file of the feed from an edge, with this edge's name in the given header.
 func (o *feedOutput) askEdge(ctx context.Context, edge, name, header string) (*http.Response, error) {
-	edges, ok := proxy.As[proxy.PeerRequester](o.feed.Upstream)
-	if !ok || o.feed.Directory == nil {
+	if !o.canAskEdges() || o.feed.Directory == nil {
 		return nil, errors.ErrUnsupported
 	}
 	req := newPeerRequest(ctx, &url.URL{Path: o.feed.Path + name, RawQuery: o.feed.Query}, o.continuity())
 	req.Header.Set(header, o.feed.Directory.Self())
-	return edges.AskEdge(edge, req)
+	return o.feed.Edges.AskEdge(edge, req)
 }
 
 // acceptOffer takes over the windows of an edge, and returns when that is done or ctx is.

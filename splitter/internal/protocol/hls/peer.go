@@ -81,11 +81,10 @@ const (
 
 // newPeerBackend returns a backend that fetches from an edge. o.canAskEdges must be true.
 func (o *feedOutput) newPeerBackend(edge string, state hls.PlaylistContinuity) segmentProvider {
-	edges, _ := proxy.As[proxy.PeerRequester](o.feed.Upstream)
 	ctx, stop := context.WithCancel(context.Background()) // canceled by close
 	return &peerSegmentProvider{
-		peer: edge, client: edges, feed: o.feed.StreamKey, log: o.feed.Log, ctx: ctx, stop: stop, requests: &o.requests,
-		state: state, cutoff: o.cutoff, responses: map[string]*peerResponse{},
+		peer: edge, client: o.feed.Edges, feed: o.feed.StreamKey, log: o.feed.Log, ctx: ctx, stop: stop,
+		requests: &o.requests, state: state, cutoff: o.cutoff, responses: map[string]*peerResponse{},
 	}
 }
 

@@ -18,11 +18,11 @@ const PlayheadsID = "playheads"
 const playheadsTimeout = 2 * time.Second
 
 // InheritPlayheads returns a function that returns the playheads of this process. Its first call copies those of the
-// previous process, if there is one.
-func InheritPlayheads(up proxy.Upstream, log *zap.Logger) func() segmented.Playheads {
+// previous process, unless old is nil.
+func InheritPlayheads(old proxy.OldProcess, log *zap.Logger) func() segmented.Playheads {
 	return sync.OnceValue(func() segmented.Playheads {
 		p := segmented.NewPlayheads()
-		if old, ok := proxy.As[oldProcessReader](up); ok {
+		if old != nil {
 			if err := importPlayheads(p, old); err != nil {
 				log.Warn("cannot take over the positions of time-shift players", zap.Error(err))
 			}
@@ -31,7 +31,7 @@ func InheritPlayheads(up proxy.Upstream, log *zap.Logger) func() segmented.Playh
 	})
 }
 
-func importPlayheads(p segmented.Playheads, old oldProcessReader) error {
+func importPlayheads(p segmented.Playheads, old proxy.OldProcess) error {
 	ctx, cancel := context.WithTimeout(context.Background(), playheadsTimeout)
 	defer cancel()
 	r := old.ReadOldProcess(ctx, PlayheadsID)

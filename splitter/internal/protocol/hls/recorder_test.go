@@ -24,6 +24,7 @@ import (
 // An upgradeUpstream hands over the window of an old process.
 type upgradeUpstream struct {
 	proxy.Upstream
+	proxy.OldProcess
 	old *feedOutput
 }
 
@@ -80,7 +81,7 @@ func TestUpgradeKeepsEveryFrameOfRadio(t *testing.T) {
 			var sent, got []byte
 			for n := range frames {
 				if n == upgradeAt {
-					up := upgradeUpstream{proxytest.Env(t).Upstream, outputs[0]}
+					up := upgradeUpstream{Upstream: proxytest.Env(t).Upstream, old: outputs[0]}
 					outputs = append(outputs, newRecordedRadio(t, up))
 				}
 				sent = append(sent, sendRadioFrame(n, outputs...)...)

@@ -154,6 +154,7 @@ func TestStalledPackagerPassesItsStandIn(t *testing.T) {
 // An upgradedUpstream has an old process, and another edge whose claim has the given rank.
 type upgradedUpstream struct {
 	standInUpstream
+	proxy.OldProcess
 	rank, oldReads atomic.Uint64
 }
 
@@ -188,7 +189,7 @@ func TestWindowOfOldProcessIsOutdatedByAnotherEdge(t *testing.T) {
 
 func TestNewProcessRelaysRequestForWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &server{Config: Config{Upstream: &upgradedUpstream{}}, startedAt: time.Now()}
+		s := &server{Config: Config{OldProcess: &upgradedUpstream{}}, startedAt: time.Now()}
 		ctx := proxy.WithViewer(t.Context(), &proxy.Viewer{Peer: true})
 		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/radio"+windowName, nil)
 		r.Header.Set(successorHeader, "b")

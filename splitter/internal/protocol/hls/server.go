@@ -74,9 +74,9 @@ type Config struct {
 	Gate   proxy.Admitter
 	Log    *zap.Logger
 
-	Upstream  proxy.Upstream             // leads to the old process of an upgrade; may be nil
-	Timeshift *timeshift.Archive         // may be nil
-	Playheads func() segmented.Playheads // see InheritPlayheads; required with Timeshift
+	OldProcess proxy.OldProcess           // may be nil
+	Timeshift  *timeshift.Archive         // may be nil
+	Playheads  func() segmented.Playheads // see InheritPlayheads; required with Timeshift
 
 	Linger time.Duration // how long packaging continues after the last player
 
@@ -189,11 +189,10 @@ func (s *server) serveWindows(w http.ResponseWriter, r *http.Request, f *live.Fe
 // relayWindows responds with the windows of the previous process, and reports whether that has the stream. While it
 // offers them to another edge, both processes accept that edge's connections.
 func (s *server) relayWindows(w http.ResponseWriter, r *http.Request) bool {
-	old, ok := proxy.As[oldProcessReader](s.Upstream)
-	if !ok || time.Since(s.startedAt) > handoverTimeout {
+	if s.OldProcess == nil || time.Since(s.startedAt) > handoverTimeout {
 		return false
 	}
-	body := old.ReadOldProcess(r.Context(), web.KeyOf(proxy.ViewerFrom(r.Context())).ID())
+	body := s.OldProcess.ReadOldProcess(r.Context(), web.KeyOf(proxy.ViewerFrom(r.Context())).ID())
 	if body == nil {
 		return false
 	}
