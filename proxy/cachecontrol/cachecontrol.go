@@ -1,6 +1,6 @@
-// Package cachecontrol keeps HTTP responses out of shared caches, such as those of a CDN.
+// Package cachecontrol restricts what caches downstream, such as those of a CDN, may do with HTTP responses.
 //
-// The package is internal to Weir, and may change in any release. It is importable only because two top-level
+// The package is internal to Weir, and may change in any release. It is importable only because several top-level
 // directories share it.
 package cachecontrol
 
@@ -10,11 +10,39 @@ import (
 	"strings"
 )
 
+// Headers lists the common response headers that decide whether, how long and for whom caches keep a response.
+var Headers = []string{"Cache-Control", "Cdn-Cache-Control", "Expires", "Set-Cookie", "Surrogate-Control", "Vary"}
+
+// Has reports whether the Cache-Control of h has a directive.
+func Has(h http.Header, directive string) bool {
+	return has([]byte(strings.Join(h["Cache-Control"], ",")), directive)
+}
+
+func has(directives []byte, directive string) bool {
+	for d := range bytes.SplitSeq(directives, []byte(",")) {
+		if name, _, _ := bytes.Cut(d, []byte("=")); is(bytes.TrimSpace(name), directive) {
+			return true
+		}
+	}
+	return false
+}
+
+// MayBePersonalEncoded reports whether header lines with canonical names set a cookie or have the directive private.
+func MayBePersonalEncoded(lines []byte) bool {
+	for line := range bytes.Lines(lines) {
+		directives, isCacheControl := bytes.CutPrefix(line, []byte("Cache-Control:"))
+		if isCacheControl && has(directives, "private") || bytes.HasPrefix(line, []byte("Set-Cookie:")) {
+			return true
+		}
+	}
+	return false
+}
+
 // MarkPrivate restricts a response to the client's own cache (RFC 9111 §5.2.2.7). It does not write to the slices of
 // h, which a cached object may share.
 func MarkPrivate(h http.Header) {
 	for name := range h {
-		if isForSharedCaches(name) {
+		if IsForSharedCaches(name) {
 			delete(h, name)
 		}
 	}
@@ -29,7 +57,7 @@ func MarkPrivateEncoded(header []byte) []byte {
 		name, value, _ := bytes.Cut(line, []byte(":"))
 		if string(name) == "Cache-Control" {
 			directives = append(append(directives, value...), ',')
-		} else if !isForSharedCaches(string(name)) {
+		} else if !IsForSharedCaches(string(name)) {
 			kept = append(kept, line...)
 		}
 	}
@@ -37,9 +65,9 @@ func MarkPrivateEncoded(header []byte) []byte {
 	return append(appendPrivate(kept, directives), "\r\n\r\n"...)
 }
 
-// isForSharedCaches reports whether some shared caches prefer a header to Cache-Control: the targeted fields of RFC
+// IsForSharedCaches reports whether some shared caches prefer a header to Cache-Control: the targeted fields of RFC
 // 9213, and those of Fastly, Akamai and nginx.
-func isForSharedCaches(name string) bool {
+func IsForSharedCaches(name string) bool {
 	switch name {
 	case "Surrogate-Control", "Edge-Control", "X-Accel-Expires":
 		return true
