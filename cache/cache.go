@@ -11,7 +11,8 @@
 //     (request.go), whose tryServe method decides how to serve it. Both use lookup.go.
 //   - Package keys computes the cache key, and table.go maps it to objects. legacy.go finds files that earlier releases
 //     wrote.
-//   - Package rules decides whether the object is usable under RFC 9111. Package media adds the rules for HLS and DASH.
+//   - Package rules decides whether the object is usable under RFC 9111. Package media adds the rules for HLS and DASH,
+//     and path_rules.go those of -rule.
 //   - response.go serves the object, and cache_status.go writes the Cache-Status header.
 //   - On a miss, one fill per key (fill.go) fetches the object for all waiting viewers. fill_request.go builds the
 //     origin request. If the origin denies it, it is retried with more of the viewer's headers (fill_headers.go,
@@ -99,6 +100,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	c := &Cache{opt: o, env: env, log: env.Log.Named("cache"), id: "weir-" + strings.ToLower(rand.Text()[:10])}
 	c.background = newTaskGroup(c.log)
 	c.keys = keys.Config{Host: proxy.OriginsOf(env.Upstream).KeepsHost(), Ignore: o.ignored()}
+	c.keys.Unkeyed = func(path string) proxy.QueryFilter { return c.optionsOf(path).unkeyed }
 	c.live, c.hints, c.fastPath = newLiveStreams(&o), newOriginHints(), newFastHitPool(c)
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
 	if err != nil {

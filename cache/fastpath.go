@@ -73,7 +73,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	now := time.Now()
 	f := c.lookup(&q, now)
 	o, m := f.object, f.meta
-	if f.usability != rules.Usable || !c.canUseFastPath(m, now) {
+	if f.usability != rules.Usable || !c.canUseFastPath(m, now) || m.outlivesPlainReload(p.Query) {
 		return nil
 	}
 	header := c.cachedHeader(o, m)
@@ -122,9 +122,10 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 	if c.keys.Host {
 		host = keys.NormalizeHost(p.Host, p.Viewer.Secure)
 	}
-	return lookupRequest{
-		key: c.keys.From(host, keys.NameOf(p.Path, p.RawPath()), p.Query), path: p.Path, directives: noDirectives,
-	}, true
+	q = lookupRequest{path: p.Path, options: c.optionsOf(p.Path), directives: noDirectives}
+	config := c.keysWith(q.options.unkeyed)
+	q.key = config.From(host, keys.NameOf(p.Path, p.RawPath()), p.Query)
+	return q, true
 }
 
 // canUseFastPath reports whether the object is complete and every viewer gets the same bytes of it.
@@ -157,6 +158,7 @@ func (c *Cache) renderHeader(m *objectMetadata) []byte {
 	}
 	headers := http.Header{}
 	c.setCommonHeader(headers, m)
+	c.limitLiveLifetime(headers, m, m.Query)
 	delete(headers, "Cache-Status")
 	delete(headers, "Age")
 	headers["Content-Length"] = []string{strconv.FormatInt(m.Size, 10)}
@@ -203,6 +205,7 @@ func (h *fastPathResponse) admit(p *proxy.FastRequest) bool {
 
 // done is the Done callback of the proxy.FastResponse; n is the number of body bytes sent.
 func (h *fastPathResponse) done(n int64) {
+	h.buf = h.Header // the front may have grown it
 	h.ticket.Sent(int(n))
 	if h.failed {
 		h.ticket.Failed()

@@ -58,6 +58,12 @@ var knownHeaders = []string{
 	"Accept", "Accept-Charset", "Accept-Language", "Cookie", "Origin", "Save-Data", "User-Agent", "Via",
 }
 
+// isUnknownHeader reports whether a request header may have an effect on the response that the cache does not know.
+func isUnknownHeader(name string) bool {
+	return !slices.Contains(knownHeaders, name) && !slices.Contains(irrelevantHeaders, name) &&
+		!strings.HasPrefix(name, "Sec-")
+}
+
 // classifyHeaders removes from a.header the headers that are not forwarded by default, and records in a.viewer which of
 // them a retry may add.
 func (c *Cache) classifyHeaders(a *fillRequest) {
@@ -73,8 +79,7 @@ func (c *Cache) classifyHeaders(a *fillRequest) {
 			case name == "Authorization": // see forwardedHeaders.identity
 			case isCredentialHeader(name):
 				a.viewer.credentials = append(a.viewer.credentials, name)
-			case !slices.Contains(knownHeaders, name) && !slices.Contains(irrelevantHeaders, name) &&
-				!strings.HasPrefix(name, "Sec-"):
+			case isUnknownHeader(name):
 				a.viewer.hasUnknown = true
 			}
 		case stepOf(name) > 0:

@@ -90,7 +90,7 @@ func (t *fillResponse) handleNotModified() {
 		if t.c.hasMediaRules(m.Class) {
 			m.stripCORS()
 		}
-		m.Asked, m.Answered = t.requestTime, t.responseTime
+		m.Asked, m.Answered, m.Query = t.requestTime, t.responseTime, t.request.key.Query
 		t.setVerdict(m, m.Status, t.res.Header)
 		if t.request.hasUnkeyedCookies() && !m.Verdict.Shared { // the same rule as in checkStorable
 			m.Verdict.Store, m.Verdict.Why = false, rules.HasCookie
@@ -239,6 +239,11 @@ func (t *fillResponse) setVariant(m *objectMetadata) {
 func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) {
 	if t.isListedRange(status) {
 		t.setRangeVerdict(m)
+		return
+	}
+	ttl := t.ruleTTL(m, status)
+	if m.HasRuleTTL = ttl > 0; m.HasRuleTTL {
+		t.setRuleVerdict(m, ttl, h)
 		return
 	}
 	byOrigin := rules.Evaluate(&http.Request{Header: t.request.header}, status, m.Header, t.responseTime)

@@ -9,6 +9,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/forward"
 )
 
@@ -65,6 +66,9 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 		c.invalidateByHead(k, v.req, res)
 	default:
 		c.invalidate(k, v.req, res)
+	}
+	if c.isManifest(media.Classify(v.req.URL.Path, res.Header)) && res.StatusCode < http.StatusMultipleChoices {
+		cachecontrol.Limit(res.Header, 0) // it may be live, and the edge does not keep it
 	}
 	if c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) && v.req.Method != http.MethodOptions {
 		v.replaceCORS(res, ps.response == nil)

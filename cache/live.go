@@ -12,6 +12,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/purge"
 	"weir/cache/rules"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/playlist"
 )
 
@@ -72,6 +73,24 @@ func (c *Cache) applyMediaRules(
 		adjusted.Fresh = min(adjusted.Fresh, max(media.MinLiveTTL, min(info.Duration()/2, media.MaxLiveTTL)))
 	}
 	return adjusted
+}
+
+// limitLiveLifetime keeps h, a response from m to a request with the given query, from letting players keep a live
+// manifest longer than the edge does. Some origins send max-age=86400 for all files, which freezes hls.js.
+func (c *Cache) limitLiveLifetime(h http.Header, m *objectMetadata, query string) {
+	switch {
+	case !m.Class.IsLive() || !c.hasMediaRules(m.Class):
+	case m.outlivesPlainReload(query):
+		cachecontrol.Limit(h, 0)
+	default:
+		cachecontrol.Limit(h, m.Verdict.Fresh)
+	}
+}
+
+// outlivesPlainReload reports whether query is that of a plain reload, and m has the origin's lifetime for a blocking
+// one. See newerVersion.
+func (m *objectMetadata) outlivesPlainReload(query string) bool {
+	return m.Verdict.Explicit && strings.Contains(m.Query, "_HLS_msn=") && !strings.Contains(query, "_HLS_msn=")
 }
 
 // onPlaylist updates the cache for a newly fetched playlist. It drops cached errors for new segments, marks cached
@@ -190,6 +209,9 @@ func (c *Cache) prefetch(targets []keys.RequestTarget, host string) {
 	}
 	for _, t := range targets {
 		a := c.newInternalRequest(t, host)
+		if c.optionsOf(a.path).isBypassed {
+			continue
+		}
 		if _, isRanged := c.live.files.Get(a.key.ID); isRanged { // players request only parts of it
 			continue
 		}

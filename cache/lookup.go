@@ -12,6 +12,7 @@ import (
 type lookupRequest struct {
 	key        keys.Key
 	path       string // canonical
+	options    pathOptions
 	directives rules.RequestDirectives
 	req        *http.Request // nil on the fast path, where headers are not parsed
 }
@@ -29,6 +30,9 @@ var noDirectives = rules.RequestDirectives{MaxAge: -1, MinFresh: -1, MaxStale: -
 // lookup finds the cached object for q and decides whether it may be served. On the fast path it never blocks, so it
 // misses objects whose metadata is only on disk.
 func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
+	if q.options.isBypassed {
+		return lookupResult{uncacheableUntil: now.Add(uncacheableTTL)}
+	}
 	var viewerHeader http.Header
 	if q.req == nil {
 		f.object, f.meta = c.findInvariant(q, now)
@@ -36,8 +40,10 @@ func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 		viewerHeader = q.req.Header
 		f.object, f.meta, f.uncacheableUntil = c.find(q.key, q.req, q.directives, now)
 	}
-	if f.object != nil && !c.isRangePastEnd(f.meta, viewerHeader, q.directives) &&
-		c.canServe(q.key, f.meta, viewerHeader) {
+	if f.object == nil || f.meta.isOutdatedByRule(q.options.ttl, now) || c.isForOtherQuery(q.key, f.meta) {
+		return f
+	}
+	if !c.isRangePastEnd(f.meta, viewerHeader, q.directives) && c.canServe(q.key, f.meta, viewerHeader) {
 		f.usability = f.meta.Verdict.Usability(f.meta.age(now), q.directives)
 	}
 	return f

@@ -33,6 +33,7 @@ type objectMetadata struct {
 	Epoch        string `json:",omitempty"` // of a playlist or MPD; see media.PlaylistSummary.Life
 	CORSBySite   bool   `json:",omitempty"` // the origin may allow some sites to send credentials; see cors.go
 	ContentRange string `json:",omitempty"` // of a listed range; see listed_range.go
+	HasRuleTTL   bool   `json:",omitempty"` // the option ttl has set the lifetime; see path_rules.go
 }
 
 // age returns the current_age of the response (RFC 9111 §4.2.3).

@@ -11,6 +11,7 @@ import (
 
 	"weir/cache/keys"
 	"weir/proxy"
+	"weir/proxy/httprule"
 )
 
 // Values of -cache.media.
@@ -50,7 +51,8 @@ type Options struct {
 	// which the listener closes after 30 s without progress.
 	Lag time.Duration // default 30s
 
-	maxLoaded int // overrides loadedLimit in tests
+	rules     *httprule.Set // may be nil
+	maxLoaded int           // overrides loadedLimit in tests
 }
 
 // Flags defines the cache's flags. It is the mode's proxy.ModeRegistrar function.
@@ -85,6 +87,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		if env.Dry {
 			return nil, o.Validate()
 		}
+		o.rules = httprule.Of(fs)
 		return New(*o, env)
 	}
 }
@@ -149,12 +152,13 @@ func (c *Cache) options() *Options {
 	return &c.opt
 }
 
-// Change applies -cache.media, -cache.frozen, -cache.prefetch and -cache.cookies from a validated flag set. Cached
-// objects keep their lifetimes.
+// Change applies -rule, -cache.media, -cache.frozen, -cache.prefetch and -cache.cookies from a validated flag set.
+// Cached objects keep their lifetimes, unless a rule shortens them.
 func (c *Cache) Change(fs *flag.FlagSet) {
 	value := func(name string) any { return fs.Lookup(name).Value.(flag.Getter).Get() }
 	o := c.opt
 	o.Media, o.Frozen = value("cache.media").(string), value("cache.frozen").(string)
 	o.Prefetch, o.Cookies = value("cache.prefetch").(int), value("cache.cookies").(bool)
+	o.rules = httprule.Of(fs)
 	c.reloaded.Store(&o)
 }

@@ -63,6 +63,7 @@ func isUpgrade(req *http.Request) bool {
 func (v *viewerRequest) serveGet() {
 	c, h := v.c, v.req.Header
 	q := lookupRequest{key: c.keys.Of(v.req), path: v.req.URL.Path, directives: noDirectives, req: v.req}
+	q.options = c.optionsOf(q.path)
 	if h["Cache-Control"] != nil || h["Pragma"] != nil {
 		q.directives = rules.DirectivesOf(h)
 	}
@@ -213,6 +214,10 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 			if len(f.request.viewer.extra) > len(a.viewer.extra) {
 				return false
 			}
+			v.forward(v.status.fwd, nil)
+			return true
+		}
+		if v.c.isForOtherQuery(a.key, f.result.object.meta.Load()) {
 			v.forward(v.status.fwd, nil)
 			return true
 		}

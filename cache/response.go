@@ -201,6 +201,9 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 	}
 	h := v.w.Header()
 	v.c.setCommonHeader(h, m)
+	if !v.isFromPeer() { // a peer chooses the lifetime itself
+		v.c.limitLiveLifetime(h, m, v.req.URL.RawQuery)
+	}
 	if v.c.hasMediaRules(m.Class) {
 		setCORSHeaders(h, v.grant, m.CORSBySite)
 	}
@@ -242,6 +245,7 @@ func (v *viewerRequest) send(m *objectMetadata, b *responseBodyPlan, now time.Ti
 	out := bodyWriter{viewerRequest: v, object: b.o}
 	for i := range b.ranges {
 		started, err := out.sendSpan(m, b, i, now)
+		v.renewQuery(b.o, err)
 		if !started {
 			return v.handleReadError(err)
 		}

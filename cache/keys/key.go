@@ -14,13 +14,17 @@ import (
 // signatures cover every byte.
 type Key struct {
 	ID    string // [host NUL] name [? query], with the name escaped by EscapePath
-	Query string // the raw query without the ignored parameters
+	Query string // the raw query that is sent upstream: that of ID, and the unkeyed parameters
 }
 
 // Config configures how keys are computed.
 type Config struct {
 	Host   bool              // the Host header is part of the key and is sent upstream
 	Ignore proxy.QueryFilter // query parameters to remove
+
+	// Unkeyed returns the query parameters of a canonical path that are sent upstream, even if Ignore has them, but are
+	// not in the ID. It may be nil.
+	Unkeyed func(path string) proxy.QueryFilter
 }
 
 // DefaultIgnore lists query parameters that identify or authorize a viewer but do not select content, so that all
@@ -55,15 +59,41 @@ func (r *Config) Of(req *http.Request) Key {
 // From returns the key for a host from NormalizeHost, a name from NameOf and a raw query. It does not allocate if there
 // is no host and no query.
 func (r *Config) From(host, name, query string) Key {
+	var unkeyed proxy.QueryFilter
+	if query != "" && r.Unkeyed != nil {
+		unkeyed = r.Unkeyed(PathOf(name))
+	}
 	id := EscapePath(name)
-	query = r.Ignore.Strip(query)
-	if query != "" {
-		id += "?" + query
+	query, keyed := r.splitQuery(query, unkeyed)
+	if keyed != "" {
+		id += "?" + keyed
 	}
 	if r.Host {
 		id = host + "\x00" + id
 	}
 	return Key{ID: id, Query: query}
+}
+
+// splitQuery returns the part of a query that is sent upstream, and the part of that which is in the ID. The LL-HLS
+// directives are never unkeyed, because they select the version of a playlist.
+func (r *Config) splitQuery(query string, unkeyed proxy.QueryFilter) (sent, keyed string) {
+	if unkeyed == nil {
+		query = r.Ignore.Strip(query)
+		return query, query
+	}
+	toSend, toKey := make([]string, 0, 8), make([]string, 0, 8)
+	for p := range strings.SplitSeq(query, "&") {
+		switch {
+		case unkeyed.Has(p) && !strings.HasPrefix(p, "_HLS_"):
+			toSend = append(toSend, p)
+		case !r.Ignore.Has(p):
+			toSend, toKey = append(toSend, p), append(toKey, p)
+		}
+	}
+	if len(toSend) <= strings.Count(query, "&") {
+		query = strings.Join(toSend, "&")
+	}
+	return query, strings.Join(toKey, "&")
 }
 
 // Stream returns the ID without the LL-HLS delivery directives (_HLS_*). It is the same for all reloads of a playlist.

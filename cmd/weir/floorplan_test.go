@@ -16,7 +16,7 @@ const (
 		"proxy/cachecontrol proxy/search proxy/internal/* "
 	state     = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui "
 	contract  = " proxy " + state
-	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward "
+	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
 	modeTrees = " splitter/... cache/... passthrough/... admission/... "
 
@@ -45,6 +45,7 @@ var floorPlan = []layer{
 	{"proxy", system + formats},
 	{state, system + formats + contract},
 	{"proxy/viewer", system + formats + contract + "proxy/rtspclient"},
+	{"proxy/httprule", system + formats + contract + "proxy/forward"},
 	{endpoints, system + formats + contract},
 	{services, base},
 

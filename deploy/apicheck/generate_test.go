@@ -39,7 +39,7 @@ func generateProgram(t *testing.T, m *module) string {
 // isInternal reports whether a package is exempt from the promise. Those in proxy say so in their comments.
 func isInternal(importPath string) bool {
 	switch strings.TrimPrefix(importPath, modulePrefix) {
-	case "proxy/cachecontrol", "proxy/durable",
+	case "proxy/cachecontrol", "proxy/httprule", "proxy/durable",
 		"proxy/login", "proxy/filelock", "proxy/host", "proxy/alert", "proxy/diskspace", "proxy/poison",
 		"proxy/pathrule":
 		return true

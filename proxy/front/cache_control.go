@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
+	"weir/proxy/httprule"
 )
 
 // A cachePolicy decides what caches downstream, such as a CDN, may do with a response. A mode says only how long its
@@ -17,11 +18,16 @@ type cachePolicy struct {
 	isProtected bool   // see proxy.Viewer.Protected
 	isForWeir   bool   // the client is a peer or a lower tier, which has its own admission control and error lifetimes
 	credential  string // the request header by which a protected response for such a client varies; may be empty
+
+	rules httprule.Editor // applied first, so that they cannot undo the policy
 }
 
 // newCachePolicy returns the policy for r, which must still have its credentials.
-func newCachePolicy(r *http.Request, v *proxy.Viewer) cachePolicy {
+func newCachePolicy(r *http.Request, v *proxy.Viewer, rules httprule.Editor) cachePolicy {
 	p := cachePolicy{isProtected: v.Protected, isForWeir: v.Peer || isFromLowerTier(r.Header)}
+	if !v.Peer { // a peer caches the origin's header, and applies its own rules
+		p.rules = rules
+	}
 	switch {
 	case !p.isProtected:
 	case r.Header.Get("Authorization") != "":
@@ -41,6 +47,7 @@ func isFromLowerTier(h http.Header) bool {
 
 // apply adjusts the header of a response with the given status.
 func (p cachePolicy) apply(status int, h http.Header) {
+	p.rules.Edit(status, h)
 	if p.isForWeir {
 		if p.credential != "" { // for a cache that passes on the Via of a lower tier, or a forged one
 			h["Vary"] = append(slices.Clip(h["Vary"]), p.credential)
@@ -59,6 +66,7 @@ func (p cachePolicy) apply(status int, h http.Header) {
 func (p cachePolicy) applyEncoded(header []byte) []byte {
 	code := header[len("HTTP/1.1 "):]
 	status := int(code[0]-'0')*100 + int(code[1]-'0')*10 + int(code[2]-'0')
+	header = p.rules.EditEncoded(status, header)
 	if status >= http.StatusBadRequest && !hasLifetime(header) {
 		header = append(header[:len(header)-len("\r\n")], "Cache-Control: "+errorCacheControl(status)+"\r\n\r\n"...)
 	}

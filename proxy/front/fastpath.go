@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/tcp"
 )
 
@@ -75,6 +76,7 @@ type fastPathConn struct {
 	pipelined       []byte            // read after the current request
 	checked         *proxy.Viewer     // already checked for the request just passed to the handler
 	refusal         error             // the result of that check
+	rules           httprule.Chain    // of the current hit; the slice is reused
 	vec, out        net.Buffers       // the current response, and its unwritten part
 
 	mu       sync.Mutex // acquired before Front.mu
@@ -293,7 +295,9 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	if c.refusal = c.f.cfg.Gate.Check(c.requestCtx, &q.viewer); c.refusal == nil && !r.isConditional {
 		q.request.Served = c
 		if h := findHit(c.handler, &q.request); h != nil {
-			return n, c.writeHit(h, cachePolicy{isProtected: q.viewer.Protected})
+			c.rules = c.f.rules.Load().AppendMatches(c.rules[:0], r.path)
+			rules := httprule.Editor{Rules: c.rules, Site: q.request.Origin, Viewer: &q.viewer}
+			return n, c.writeHit(h, cachePolicy{isProtected: q.viewer.Protected, rules: rules})
 		}
 	}
 	c.checked = &q.viewer

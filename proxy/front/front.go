@@ -40,6 +40,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/inherit"
 	"weir/proxy/rtsp"
 )
@@ -49,6 +50,7 @@ type Config struct {
 	Options
 	Handler proxy.Handler // the handler chain; a proxy.FastHandler enables the fast path
 	Gate    proxy.Admitter
+	Rules   *httprule.Set                   // may be nil
 	Servers map[string]proxy.ProtocolServer // for Options.Protocols, by protocol
 	Peer    func(token, path string) bool   // verifies the Weir-Peer token for a path; nil without a cluster
 	Estate  *inherit.State                  // inherited listeners; may be nil
@@ -77,6 +79,7 @@ type Front struct {
 	rtsp, rtsps        *listener
 	peerRTSP, peerHTTP *listener // nil without a cluster
 	ports              []protocolPort
+	rules              atomic.Pointer[httprule.Set]
 	draining           atomic.Bool
 	lastReadiness      atomic.Pointer[readinessResult]
 	lastTokenWarning   atomic.Int64  // Unix time of the last warning about an invalid peer token
@@ -103,6 +106,7 @@ func New(cfg Config) (*Front, error) {
 		cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{},
 		timeoutChanged: make(chan struct{}, 1), handOverBegun: make(chan struct{}, 1),
 	}
+	f.rules.Store(cfg.Rules)
 	f.drainTimeout.Store(int64(cfg.DrainTimeout))
 	if cfg.hasTLS() {
 		var err error

@@ -15,6 +15,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/httprule"
 )
 
 const maxHTTPHeader = 64 << 10
@@ -107,12 +108,16 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		writeRefusal(w, &proxy.Refusal{Reason: proxy.BadRequest})
 		return
 	}
-	v, err := f.checkHTTP(r, viewerPath)
-	if err != nil {
-		refuse(w, r, err)
+	rules := httprule.Editor{Rules: f.rules.Load().AppendMatches(nil, path), Site: r.Header.Get("Origin")}
+	if !rules.Rules.Allows(r.Method) {
+		refuse(refusalWriter{w, rules}, r, errReadOnly)
 		return
 	}
-	f.serve(w, r, v, path)
+	if rules.Viewer, err = f.checkHTTP(r, viewerPath); err != nil {
+		refuse(refusalWriter{w, rules}, r, err)
+		return
+	}
+	f.serve(w, r, path, rules)
 }
 
 // refuse writes a refusal, with the CORS header that lets a browser player read it.
@@ -127,13 +132,14 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 // serve passes an admitted request to the handler.
-func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, path string) {
+func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules httprule.Editor) {
+	v := rules.Viewer
 	raw := upstreamPath(proxy.RawPath(r.URL, path), path, v)
 	*r.URL = url.URL{Path: path, RawPath: raw, RawQuery: v.Query, ForceQuery: r.URL.ForceQuery}
 	if v.Peer && raw != "" { // confirms the raw path to the peer; older edges use the canonical one
 		w.Header()[proxy.PathHeader] = []string{raw}
 	}
-	policy := newCachePolicy(r, v)
+	policy := newCachePolicy(r, v, rules)
 	stripCredentials(r, v.Taken)
 	c, ok := r.Context().Value(connContextKey{}).(*fastPathConn)
 	isInline := ok && c.betweenRequests

@@ -1,0 +1,124 @@
+package cache
+
+import (
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"weir/cache/keys"
+	"weir/cache/media"
+	"weir/cache/rules"
+	"weir/proxy"
+	"weir/proxy/httprule"
+)
+
+// This file applies the options ttl and unkeyed of -rule. The rules are looked up by path, so they are the same for
+// viewers, peers and prefetches.
+
+// pathOptions are the options of -rule that concern the cache.
+type pathOptions struct {
+	ttl        time.Duration // 0 if there is none
+	isBypassed bool
+	unkeyed    proxy.QueryFilter
+}
+
+// optionsOf returns the options for a canonical path. It does not allocate for up to eight matching rules.
+func (c *Cache) optionsOf(path string) pathOptions {
+	chain := c.options().rules.AppendMatches(make(httprule.Chain, 0, 8), path)
+	ttl, isSet := chain.TTL()
+	return pathOptions{ttl: ttl, isBypassed: isSet && ttl == 0, unkeyed: chain.Unkeyed()}
+}
+
+// keysWith returns the key configuration for a path whose unkeyed parameters are known, which saves a hit a
+// second lookup of its rules.
+func (c *Cache) keysWith(unkeyed proxy.QueryFilter) keys.Config {
+	config := c.keys
+	config.Unkeyed = func(string) proxy.QueryFilter { return unkeyed }
+	return config
+}
+
+// KeyOf returns the cache key of a request.
+func (c *Cache) KeyOf(req *http.Request) keys.Key { return c.keys.Of(req) }
+
+// isOutdatedByRule reports whether a reload has removed or shortened the ttl that keeps an object fresh. ttl is the
+// current one, or 0 if there is none.
+func (m *objectMetadata) isOutdatedByRule(ttl time.Duration, now time.Time) bool {
+	if ttl == 0 {
+		return m.HasRuleTTL
+	}
+	return ttl < m.Verdict.Fresh && m.age(now) >= ttl
+}
+
+// ruleTTL returns the lifetime that a rule gives the response, or 0 if the origin and the media rules decide.
+func (t *fillResponse) ruleTTL(m *objectMetadata, status int) time.Duration {
+	ttl := t.c.optionsOf(t.request.path).ttl
+	isFile := (status == http.StatusOK || status == http.StatusPartialContent) && m.Class != media.EncryptionKey
+	if ttl == 0 || !isFile || t.request.mayBePersonal() || t.mayBeLive(m) {
+		return 0
+	}
+	return ttl
+}
+
+// mayBePersonal reports whether the origin gets a header by which it may identify the viewer.
+func (a *fillRequest) mayBePersonal() bool {
+	for name := range a.header {
+		isRetried := slices.Contains(a.viewer.extra, name) && stepOf(name) < credentialStep
+		if !isRetried && (name == "Cookie" || isUnknownHeader(name)) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayBeLive reports whether the response may be a manifest of a live stream. That includes one that has ended, since
+// the next broadcast may reuse its name. Only EXT-X-PLAYLIST-TYPE:VOD rules it out.
+func (t *fillResponse) mayBeLive(m *objectMetadata) bool {
+	switch {
+	case t.playlist != nil:
+		return t.playlist.Class != media.VODPlaylist || !t.playlist.Stored
+	case m.Class == media.VODPlaylist: // revalidated
+		known := t.c.live.streams.Lookup(m.streamName())
+		return !m.HasRuleTTL && (known == nil || !known.Stored)
+	case m.Class == media.Other && t.c.options().Media != mediaAware: // it has not been sniffed
+		return shouldSniff(t.request.path, m.Header)
+	}
+	return m.Class.IsManifest() || t.request.class.IsManifest()
+}
+
+// setRuleVerdict is setVerdict for a response whose caching directives the option ttl replaces.
+func (t *fillResponse) setRuleVerdict(m *objectMetadata, ttl time.Duration, original http.Header) {
+	h := maps.Clone(m.Header)
+	delete(h, "Cdn-Cache-Control")
+	h["Cache-Control"] = []string{"max-age=" + strconv.FormatInt(int64(ttl/time.Second), 10)}
+	v := rules.Evaluate(&http.Request{Header: t.request.header}, http.StatusOK, h, t.responseTime)
+	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, m, v, t.request)
+	m.Verdict.Explicit = false // see mayBeBroadcast
+	// The time in a peer's cache counts. A CDN in front of the origin may report more than the whole lifetime.
+	if m.Age = rules.CorrectedAge(original, t.requestTime, t.responseTime); m.Age >= ttl {
+		m.Age = 0
+	}
+}
+
+// isForOtherQuery reports whether m may be the origin's reaction to unkeyed parameters that differ from those of k,
+// such as the denial of an expired token or a redirect that adds a session ID.
+func (c *Cache) isForOtherQuery(k keys.Key, m *objectMetadata) bool {
+	if k.Query == m.Query || m.Key != k.ID {
+		return false
+	}
+	isRedirectOrDenial := m.Status >= http.StatusMultipleChoices && m.Status < http.StatusInternalServerError
+	return isRedirectOrDenial && m.Status != http.StatusNotFound || !c.isSharedResponse(k, m)
+}
+
+// renewQuery makes later slices of o use this viewer's unkeyed parameters, if err says that the origin has denied the
+// stored ones. They are those of an earlier viewer, whose token may have expired.
+func (v *viewerRequest) renewQuery(o *object, err error) {
+	if !errors.Is(err, errNoSlice) {
+		return
+	}
+	if k, old := v.c.keys.Of(v.req), o.meta.Load(); k.ID == old.Key && k.Query != old.Query {
+		o.update(func(m *objectMetadata) { m.Query = k.Query })
+	}
+}

@@ -1,0 +1,147 @@
+// Package httprule implements -rule: options for the HTTP requests of a path. A [Set] holds the rules, and finds the
+// [Chain] that applies to a path. The cache reads its TTL and key options from the chain, and the front its methods and
+// header edits ([Editor]).
+//
+// The package is internal to Weir, and may change in any release. It is importable only because several top-level
+// directories share it.
+package httprule
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"weir/proxy"
+	"weir/proxy/pathrule"
+)
+
+// FlagName is the name of the flag.
+const FlagName = "rule"
+
+// A Set is the value of -rule. It is immutable once the flags are parsed. A nil Set has no rules.
+type Set struct {
+	all    []*Rule
+	table  pathrule.Table[[]*Rule]
+	values int // the number of calls of Set
+}
+
+var _ pathrule.Flag = (*Set)(nil)
+
+// Flags declares -rule on fs.
+func Flags(fs *flag.FlagSet) *Set {
+	s := &Set{}
+	fs.Var(s, FlagName, "`PATH#options` for the HTTP requests at and below a path, which may end in a pattern such "+
+		"as *.m3u8; repeatable. Longer paths inherit the options of shorter ones. "+s.Options().Usage())
+	return s
+}
+
+// Of returns the rules in fs, or nil if it does not have the flag.
+func Of(fs *flag.FlagSet) *Set {
+	if f := fs.Lookup(FlagName); f != nil {
+		return f.Value.(*Set)
+	}
+	return nil
+}
+
+// Options implements pathrule.Flag.
+func (*Set) Options() pathrule.Options { return new(Rule).options() }
+
+// String implements flag.Value.
+func (s *Set) String() string {
+	var entries []string
+	for _, r := range s.all {
+		entries = append(entries, r.String())
+	}
+	return strings.Join(entries, " ")
+}
+
+// nextEntry matches the white space and the PATH# that begin another rule, as in an environment variable.
+var nextEntry = regexp.MustCompile(`\s+[/*][^\s#]*#`)
+
+// Set implements flag.Value.
+func (s *Set) Set(list string) error {
+	defer func() { s.values++ }()
+	for list = strings.TrimSpace(list); list != ""; {
+		escaped, options, _ := strings.Cut(list, "#")
+		list = ""
+		if next := nextEntry.FindStringIndex(options); next != nil {
+			options, list = options[:next[0]], strings.TrimSpace(options[next[0]:])
+		}
+		if err := s.add(escaped, options); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Set) add(escaped, options string) error {
+	pattern, err := parsePattern(escaped)
+	if err != nil {
+		return err
+	}
+	r := &Rule{Path: pattern.String(), Index: s.values}
+	same, _ := s.table.Get(pattern)
+	if err := r.parse(options, same); err != nil {
+		return fmt.Errorf("%s: %w", r.Path, err)
+	}
+	s.all = append(s.all, r)
+	s.table.Set(pattern, append(same, r))
+	return nil
+}
+
+func parsePattern(escaped string) (p pathrule.Pattern, err error) {
+	isPath := strings.IndexAny(escaped, "/*") == 0 && !strings.Contains(escaped, "?")
+	clean, err := proxy.CleanPath(escaped)
+	switch stars := strings.Count(clean, "*"); {
+	case err != nil || !isPath:
+		return p, errors.New("must be PATH#options with a path that has no host or query, as in /vod/#ttl=30d")
+	case stars == 0:
+		return pathrule.Prefix(clean), nil
+	case stars > 1 || strings.Contains(path.Dir(clean), "*"):
+		return p, fmt.Errorf("%s: only the last segment can have a *, and only one; write /vod/ for everything "+
+			"below a folder, or /vod/*.ts for some files at any depth", clean)
+	}
+	return pathrule.Glob(clean), nil
+}
+
+// parse sets the options in text. same are the earlier rules for the same path, which r must not contradict.
+func (r *Rule) parse(text string, same []*Rule) error {
+	options := r.options()
+	if problems := options.Parse(text); len(problems) > 0 {
+		if unknown, _ := new(Rule).options().Extract(text); len(unknown) > 0 && len(r.headers) > 0 {
+			return fmt.Errorf("%w; write a comma in a header's value as %%2C", problems[0])
+		}
+		return problems[0]
+	}
+	if len(options.Format()) == 0 {
+		return errors.New("the rule has no options; write them after a #, as in /vod/#ttl=30d")
+	}
+	for _, o := range options {
+		if Chain(same).sets(o.Name) && r.sets(o.Name) {
+			return fmt.Errorf("%s: another rule for this path has set it already", o.Name)
+		}
+	}
+	r.summarizeEdits()
+	return nil
+}
+
+// All returns the rules in the order of the configuration.
+func (s *Set) All() []*Rule { return slices.Clip(s.all) }
+
+// AppendMatches appends the rules for a canonical path to c. The path may have a trailing slash.
+func (s *Set) AppendMatches(c Chain, path string) Chain {
+	if s == nil || len(s.all) == 0 {
+		return c
+	}
+	if path != "/" {
+		path = strings.TrimSuffix(path, "/")
+	}
+	for _, same := range s.table.Matches(path) {
+		c = append(c, same...)
+	}
+	return c
+}
