@@ -242,13 +242,34 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 			return err
 		}
 	}
+	if needsCredentials := g.resolve(v); !needsCredentials {
+		return nil
+	}
+	err := r.credentials.Check(ctx, v, now)
+	if err == nil && g.tokens.isRevoked(tokenID(v)) {
+		return errRevoked
+	}
+	return err
+}
+
+// Explain sets the route and the query of v as Check would, and returns the kinds of credentials of which it needs one.
+// It verifies and counts nothing, and does not call the auth hook.
+func (g *Gate) Explain(v *proxy.Viewer) []string {
+	if needsCredentials := g.resolve(v); !needsCredentials {
+		return nil
+	}
+	return g.policy().credentials.Accepted(v, time.Now())
+}
+
+// resolve stores in v which stream it requests.
+func (g *Gate) resolve(v *proxy.Viewer) (needsCredentials bool) {
 	if g.resolver != nil && v.Protocol == "http" {
 		v.Route = g.resolver.Resolve(v.Method, requestPath(v))
 	}
 	switch v.Route.Kind {
 	case proxy.RouteSession:
 		v.Query = "" // it may hold a token, which must not be logged
-		return nil
+		return false
 	case proxy.RoutePublish:
 		v.Publish, v.Path = true, v.Route.Stream
 	default:
@@ -256,11 +277,7 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 	if g.ladders != nil {
 		v.Ladder = g.ladders.ResolveLadder(cmp.Or(v.Route.Stream, v.Path))
 	}
-	err := r.credentials.Check(ctx, v, now)
-	if err == nil && g.tokens.isRevoked(tokenID(v)) {
-		return errRevoked
-	}
-	return err
+	return true
 }
 
 // requestPath returns the canonical path of an HTTP request including its trailing slash, which Viewer.Path lacks.

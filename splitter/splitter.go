@@ -244,6 +244,11 @@ func (s *Splitter) Resolve(method, path string) proxy.Route {
 	return s.env.Router.Resolve(method, path)
 }
 
+// Precedence reports whether the stream of a route is known, and whether an origin's file at its URL comes first.
+func (s *Splitter) Precedence(route proxy.Route) (isKnown, mayBeFile bool) {
+	return s.env.Router.Precedence(route)
+}
+
 // Ping implements proxy.LivenessChecker.
 func (s *Splitter) Ping() { s.env.Feeds.Ping() }
 

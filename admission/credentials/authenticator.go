@@ -35,6 +35,8 @@ type Authenticator struct {
 	anonymous     *Grant         // of viewers without credentials; nil if they may watch nothing
 	anonymousFrom []netip.Prefix // empty for all addresses
 
+	hasCertificates bool // the listener verifies client certificates
+
 	keys  *reload.File[keyring] // nil if not configured, like the three below
 	jwt   jwtAuthenticator
 	users passwordAuthenticator
@@ -84,7 +86,7 @@ func New(o *Options, log *zap.Logger) (*Authenticator, error) {
 	}
 	c := &Authenticator{
 		tokenParams: o.TokenParameters(), cookie: o.Cookie, realm: o.Realm, cache: newGrantCache(),
-		class: &unknownClassLogger{classes: o.Classes, log: log},
+		class: &unknownClassLogger{classes: o.Classes, log: log}, hasCertificates: o.Certificates,
 	}
 	if len(o.Anonymous) > 0 {
 		c.anonymous, c.anonymousFrom = &Grant{scope: o.Anonymous}, o.AnonymousFrom

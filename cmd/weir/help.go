@@ -64,7 +64,7 @@ var flagGroups = []flagGroup{
 	{"front", "Listeners and TLS", append(listenerNames(), "tls", "front")},
 	{"origin", "Origins", []string{"origin"}},
 	{"passthrough", "Passthrough (reverse proxy)", []string{"passthrough"}},
-	{"cache", "HTTP cache", []string{"cache"}},
+	{"cache", "HTTP cache and rules", []string{"cache", "rule"}},
 	{"admission", "Access control and limits", []string{"admission"}},
 	{"cluster", "Cluster", []string{"cluster"}},
 	{"node", "Configuration, admin API and logging", []string{"mode", "config", "admin", "log", "drain", "version"}},

@@ -84,6 +84,7 @@ func commands() map[string]command {
 		"config":     {edge.ConfigCommand, "print a sample configuration file, or check one with -test"},
 		"demo":       {demo.Command, "run origins, an edge and viewers on this machine"},
 		"drain":      {ctl.DrainCommand, "take a running edge out of its load balancer's rotation"},
+		"explain":    {ctl.ExplainCommand, "say what a running edge would do with a URL, and why"},
 		"group":      {tools.GroupCommand, "estimate the origin load of VOD delivery methods"},
 		"help":       {helpCommand, "explain a command, a flag or a group of flags"},
 		"load":       {tools.LoadCommand, "load-test a stream with many simulated viewers"},

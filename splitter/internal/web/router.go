@@ -154,6 +154,12 @@ func (s *Router) mayBeFile(route proxy.Route) bool {
 		route.Suffix != "" && s.reserved(route.Suffix) == nil && !s.cfg.Feeds.HasPublisher(route.Stream)
 }
 
+// Precedence reports whether the stream or list of a route is known to exist, and whether an origin's file at the same
+// URL is served instead. It contacts no origin.
+func (s *Router) Precedence(route proxy.Route) (isKnown, mayBeFile bool) {
+	return route.Stream == "" || route.Exists || s.IsKnown(route.Stream), s.mayBeFile(route)
+}
+
 var errStreamOnly = errors.New("the credentials cover a stream of this name, but not a file")
 
 // serveNext passes a request to the next mode, unless the viewer is authorized only for a stream.

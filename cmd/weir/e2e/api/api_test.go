@@ -397,6 +397,8 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 		{200, "purgeCache", "", `{"prefix":"/"}`, `"purged":1`},
 		{400, "purgeCache", "", `{}`, "exactly one"},
 		{200, "getConfig", "", "", `{"name":"admin.token","value":"***"`},
+		{200, "listRules", "", "", `"total":0`},
+		{200, "explain", "?url=/a.bin", "", `"mode":"cache"`},
 		{200, "reloadConfig", "", "", ""},
 		{200, "getCluster", "", "", `"load":{"time"`},
 		{200, "streamEvents", "", "", ""},

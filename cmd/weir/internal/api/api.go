@@ -55,6 +55,8 @@ type Config struct {
 	Settings  func() []Setting
 	Metrics   prometheus.Registerer
 	Lists     func() []channellist.Status
+	Modes     []string // in the order of the handler chain
+	Rules     func() *RuleConfig
 
 	CertificateName func() string
 	KeepsState      func() bool
@@ -151,6 +153,8 @@ func (s *Server) routes() map[string]handler {
 		"GET /cache":                returning(s.cache),
 		"GET /cache/objects":        returning(s.listObjects),
 		"POST /cache/purge":         returning(s.purge),
+		"GET /rules":                returning(s.listRules),
+		"GET /explain":              returning(s.explain),
 		"GET /config":               returning(s.config),
 		"POST /config/reload":       returning(s.reload),
 		"GET /cluster":              returning(s.cluster),

@@ -580,6 +580,32 @@ paths:
             application/json:
               schema: {type: object, required: [purged], properties: {purged: &count {type: integer, format: int64}}}
         default: *problem
+  /rules:
+    get:
+      operationId: listRules
+      summary: The values of -rule, in the order of the configuration
+      parameters: [*limit, *cursor]
+      responses:
+        "200":
+          description: A page of rules
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Rule"}}}]
+        default: *problem
+  /explain:
+    get:
+      operationId: explain
+      summary: What this edge would do with a URL, and why
+      description: No origin and no auth hook is contacted, and credentials in the URL are not verified.
+      parameters:
+        - {name: url, in: query, required: true, schema: {type: string}, description: "A path, or an HTTP or RTSP URL."}
+        - {name: method, in: query, schema: {type: string, default: GET}, description: Of an HTTP request.}
+      responses:
+        "200":
+          description: The explanation, without secrets
+          content: {application/json: {schema: {$ref: "#/components/schemas/Explanation"}}}
+        default: *problem
   /config:
     get:
       operationId: getConfig
@@ -1047,6 +1073,42 @@ components:
         age_s: {type: number}
         fresh_s: {type: number, description: Negative if it is stale.}
         being_filled: {type: boolean}
+    Rule:
+      type: object
+      required: [path, source]
+      properties:
+        path: {type: string, description: "A prefix, or a pattern with a *."}
+        source: {type: string, description: Where it was set.}
+        options: {type: array, items: *text, description: "As name=value, without percent-encoding."}
+        overridden: {type: array, items: *text, description: Options that a more specific rule replaces for this URL.}
+    Explanation:
+      type: object
+      required: [protocol, path, reason]
+      properties:
+        protocol: {type: string, enum: [http, rtsp]}
+        path: {type: string, description: In canonical form.}
+        mode: {type: string, description: The mode that serves the request. Absent if none does.}
+        reason: *text
+        stream: *text
+        rules: {type: array, items: {$ref: "#/components/schemas/Rule"}, description: From general to specific.}
+        credentials:
+          type: array
+          description: The request needs one of these. Absent if it needs none.
+          items: {type: string, enum: [address, signed-url, jwt, certificate, password, hook]}
+        origins:
+          type: array
+          items:
+            type: object
+            required: [name, url, state]
+            properties:
+              name: *text
+              url: {type: string, description: "What the origin is asked for, without credentials and query."}
+              pool: {type: string, description: The path prefix of its pool. Absent for a source.}
+              state: *text
+              backup: {type: boolean}
+        cache_key: {type: string, description: Absent if the cache is not used. Known tokens are masked.}
+        unkeyed: {type: array, items: *text, description: Parameters that are sent to the origin but not in the key.}
+        ignored: {type: array, items: *text, description: Parameters that -cache.ignore-query removes.}
     Setting:
       type: object
       required: [name, value]

@@ -22,6 +22,7 @@ import (
 	"weir/proxy/cluster"
 	"weir/proxy/front"
 	"weir/proxy/host"
+	"weir/proxy/httprule"
 	"weir/proxy/inherit"
 	"weir/splitter"
 )
@@ -50,6 +51,7 @@ type Config struct {
 	vod          *splitter.VODOptions
 	access       *access.Options
 	webhooks     *webhook.Options
+	rules        *httprule.Set
 	modeBuilders map[string]proxy.ModeBuilder
 
 	mode            string
@@ -73,7 +75,7 @@ func NewConfig(name string) *Config {
 		FlagConfig: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
 		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
 		access: access.Flags(fs), webhooks: webhook.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
-		lists:    channellist.Flags(fs),
+		lists: channellist.Flags(fs), rules: httprule.Flags(fs),
 		isolated: map[*cli.ConfigEntry][]flagValidationResult{},
 	}
 	c.Front.Declare(fs, splitter.Listeners())

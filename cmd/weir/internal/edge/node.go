@@ -186,8 +186,8 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 	cfg := front.Config{
 		Options: *c.Front, Handler: h, Gate: gate, Servers: servers, Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,
-		CanPublish: c.canPublish(),
-		Ready:      func() error { return n.Admin.Ready() }, // the admin API is built later
+		CanPublish: c.canPublish(), Rules: c.rules,
+		Ready: func() error { return n.Admin.Ready() }, // the admin API is built later
 	}
 	if n.Peers != nil {
 		cfg.Peer = n.Peers.VerifyPeerToken
@@ -246,7 +246,7 @@ func (n *Node) addAdmin(
 		Settings: n.reloader.settings, Lists: n.lists.Lists, Metrics: n.Metrics,
 		Gate: n.admission, RecordToken: n.recordToken, DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
 		SetLadder: n.reloader.setLadder, Public: c.public, CertificateName: n.Front.CertificateName,
-		KeepsState: n.store.IsSaving,
+		KeepsState: n.store.IsSaving, Modes: c.modeChain(), Rules: n.reloader.rules.Load,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {

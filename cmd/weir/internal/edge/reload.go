@@ -33,7 +33,7 @@ import (
 func isReloadable(name string) bool {
 	switch name {
 	case "origin", "splitter.source", "splitter.push", "abr", "timeshift", "timeshift.export", "m3u", "log.level",
-		"cache.media", "cache.frozen", "cache.prefetch", "cache.cookies":
+		"cache.media", "cache.frozen", "cache.prefetch", "cache.cookies", "rule":
 		return true
 	case "admission.ban", "admission.cluster":
 		return false
@@ -57,7 +57,8 @@ type configReloader struct {
 
 	failure  atomic.Pointer[api.Alert]                     // of the last reload; nil if it succeeded
 	disabled atomic.Pointer[map[string]api.DisabledSource] // by path; replaced, never modified
-	initial  map[string]string                             // the targets of all sources at startup, by path
+	rules    atomic.Pointer[api.RuleConfig]
+	initial  map[string]string // the targets of all sources at startup, by path
 
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
@@ -71,7 +72,7 @@ type configReloader struct {
 	storedLadders *entryTable
 }
 
-// A reloadableMode is a mode that can apply some of its flags without a restart.
+// A reloadableMode is a mode, or the front, that can apply some of its flags without a restart.
 type reloadableMode interface{ Change(*flag.FlagSet) }
 
 // An effectiveFlag is a flag with the value that the edge is using.
@@ -190,6 +191,7 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 	for _, m := range r.modes {
 		m.Change(next.Flags)
 	}
+	r.rules.Store(next.ruleConfig())
 	if err := errors.Join(r.applyPushes(), r.applyLadders()); err != nil {
 		return err
 	}
@@ -239,6 +241,7 @@ func (n *Node) addReloader(c *Config, origins *passthrough.Balancer, level zap.A
 		}
 	}
 	r.recordEffective(c, reloadResult{})
+	r.rules.Store(c.ruleConfig())
 	n.reloader = r
 	r.disabled.Store(&map[string]api.DisabledSource{})
 	return r.applySources(*c.Origins)

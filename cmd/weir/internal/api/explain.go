@@ -1,0 +1,211 @@
+package api
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+
+	"weir/cache"
+	"weir/cache/keys"
+	"weir/passthrough/origin"
+	"weir/proxy"
+	"weir/proxy/httprule"
+)
+
+// An Explanation says what this edge would do with a request.
+type Explanation struct {
+	Protocol    string               `json:"protocol"`
+	Path        string               `json:"path"`
+	Mode        string               `json:"mode,omitempty"` // empty if the request is refused
+	Reason      string               `json:"reason"`
+	Stream      string               `json:"stream,omitempty"`
+	Rules       []Rule               `json:"rules,omitempty"`       // from general to specific
+	Credentials []string             `json:"credentials,omitempty"` // any one of these kinds is needed
+	Origins     []origin.Destination `json:"origins,omitempty"`
+	CacheKey    string               `json:"cache_key,omitempty"`
+	Unkeyed     []string             `json:"unkeyed,omitempty"` // parameters that only the origin gets
+	Ignored     []string             `json:"ignored,omitempty"` // parameters that the cache removes
+}
+
+// An explainer works out an Explanation.
+type explainer struct {
+	*Server
+	Explanation
+	req    *http.Request // as a mode would get it
+	viewer *proxy.Viewer
+	rules  httprule.Chain
+}
+
+func (s *Server) explain(r *http.Request) (Explanation, error) {
+	e := &explainer{Server: s}
+	if err := e.parse(r.URL.Query().Get("url"), cmp.Or(r.URL.Query().Get("method"), http.MethodGet)); err != nil {
+		return Explanation{}, err
+	}
+	e.Credentials = s.cfg.Gate.Explain(e.viewer)
+	e.req.URL.RawQuery = e.viewer.Query
+	if e.Protocol == "http" {
+		e.explainHTTP()
+	} else {
+		e.explainRTSP()
+	}
+	return e.Explanation, nil
+}
+
+// parse describes the request as the front would. Its errors do not quote the URL, which may hold a secret.
+func (e *explainer) parse(text, method string) error {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" && !strings.HasPrefix(text, "/") {
+		return badRequest("url must be a path such as /vod/a.ts, or an HTTP or RTSP URL")
+	}
+	if !httpguts.ValidHeaderFieldName(method) { // both are tokens
+		return badRequest("method must be an HTTP method such as GET")
+	}
+	switch method = strings.ToUpper(method); u.Scheme {
+	case "", "http", "https":
+		e.Protocol = "http"
+		e.Path, err = proxy.CleanHTTPPath(u.EscapedPath())
+	case "rtsp", "rtsps":
+		e.Protocol, method = "rtsp", http.MethodGet
+		e.Path, err = proxy.CleanPath(u.EscapedPath())
+	default:
+		return badRequest("only HTTP and RTSP URLs can be explained")
+	}
+	if err != nil {
+		return badRequest("the edge refuses this path: it is too long, or has .., a backslash or a control character")
+	}
+	e.req = &http.Request{
+		Method: method, Host: u.Host,
+		URL: &url.URL{Path: e.Path, RawPath: proxy.RawPath(u, e.Path), ForceQuery: u.ForceQuery},
+	}
+	if u.Scheme == "https" {
+		e.req.Host = keys.NormalizeHost(u.Host, true)
+	}
+	e.viewer = &proxy.Viewer{
+		Protocol: e.Protocol, Method: method, Target: u.RequestURI(), Query: u.RawQuery,
+		Path: cmp.Or(strings.TrimSuffix(e.Path, "/"), "/"),
+	}
+	return nil
+}
+
+// firstMode returns the first mode in -mode that is one of names, or "".
+func (e *explainer) firstMode(names ...string) string {
+	if i := slices.IndexFunc(e.cfg.Modes, func(m string) bool { return slices.Contains(names, m) }); i >= 0 {
+		return e.cfg.Modes[i]
+	}
+	return ""
+}
+
+func (e *explainer) explainRTSP() {
+	e.Mode, e.Stream = e.firstMode("splitter", "passthrough"), e.Path
+	switch {
+	case e.Mode == "":
+		e.Reason = "RTSP needs splitter or passthrough in -mode"
+		return
+	case e.Mode == "passthrough":
+		e.Reason = "each viewer's session is relayed to an origin"
+	case e.cfg.VOD.HasRTSPPath(e.Path):
+		e.Reason = "the path matches -vod"
+		return
+	default:
+		e.Reason = "viewers share a live stream; a recording at an origin goes to the next mode"
+	}
+	e.Origins = e.cfg.Balancer.Destinations(false, e.req.URL)
+}
+
+func (e *explainer) explainHTTP() {
+	config := e.cfg.Rules()
+	e.rules = config.AppendMatches(nil, e.Path)
+	for i := range e.rules {
+		e.Rules = append(e.Rules, config.describe(e.rules[i:]))
+	}
+	if !e.rules.Allows(e.req.Method) {
+		e.Reason, e.Credentials = "a rule makes the path read-only, so the response is 405", nil
+		return
+	}
+	route, next := e.viewer.Route, e.firstMode("cache", "passthrough")
+	if next != "" {
+		e.Origins = e.cfg.Balancer.Destinations(true, e.req.URL)
+	}
+	if route.Kind == 0 || route.Kind == proxy.RouteFile || route.Kind == proxy.RouteVOD {
+		e.explainFile(next)
+		return
+	}
+	isKnown, mayBeFile := e.splitter.Precedence(route)
+	isFileFirst := mayBeFile && len(e.Origins) > 0
+	if isFileFirst && !isKnown {
+		e.explainFile(next)
+		e.Reason += "; if there is no such file, the splitter tries the stream " + route.Stream
+		return
+	}
+	e.explainOutput(route)
+	if isFileFirst {
+		e.Reason += ", unless an HTTP origin has a file at this URL"
+	}
+}
+
+// explainOutput explains a URL that the splitter serves.
+func (e *explainer) explainOutput(route proxy.Route) {
+	e.Mode, e.Stream, e.Origins = "splitter", route.Stream, nil
+	switch {
+	case route.Stream == "":
+		e.Reason = "the URL is a list of streams or files"
+	case route.Kind == proxy.RoutePublish:
+		e.Reason = "the URL is for publishers, who need the permission to publish"
+	default:
+		e.Reason = "the URL is an output of a live stream"
+		e.Origins = e.cfg.Balancer.Destinations(false, &url.URL{Path: route.Stream})
+	}
+}
+
+// explainFile explains a URL that the given mode fetches from its upstream.
+func (e *explainer) explainFile(mode string) {
+	switch e.Mode = mode; {
+	case mode == "":
+		e.Reason = "the URL names no stream, and files need cache or passthrough in -mode"
+		return
+	case e.cfg.VOD.HasHTTPPath(e.Path) || e.cfg.VOD.IsLocal(e.Path):
+		e.Reason, e.Stream, e.Origins = "the path matches -vod", e.viewer.Route.Stream, nil
+	case len(e.Origins) == 0:
+		e.Reason = "no HTTP origin serves this path"
+	default:
+		e.Reason = "the URL is a file at an HTTP origin"
+	}
+	switch ttl, hasTTL := e.rules.TTL(); {
+	case mode != "cache":
+	case e.req.Method != http.MethodGet && e.req.Method != http.MethodHead:
+		e.Reason += "; only GET and HEAD are cached"
+	case hasTTL && ttl == 0:
+		e.Reason += "; ttl=0 bypasses the cache"
+	default:
+		e.explainKey(e.part("cache").(*cache.Cache).KeyOf(e.req))
+	}
+}
+
+func (e *explainer) explainKey(k keys.Key) {
+	name, query, hasQuery := strings.Cut(keys.Display(k.ID), "?")
+	keyed, sent := strings.Split(query, "&"), strings.Split(k.Query, "&")
+	for parameter := range strings.SplitSeq(e.req.URL.RawQuery, "&") {
+		switch name, _, _ := strings.Cut(parameter, "="); {
+		case parameter == "" || slices.Contains(keyed, parameter):
+		case slices.Contains(sent, parameter):
+			e.Unkeyed = append(e.Unkeyed, name)
+		default:
+			e.Ignored = append(e.Ignored, name)
+		}
+	}
+	for i, parameter := range keyed {
+		if name, _, _ := strings.Cut(parameter, "="); secretParameters.Has(name) {
+			keyed[i] = name + "=***"
+		}
+	}
+	if e.CacheKey = name; hasQuery {
+		e.CacheKey += "?" + strings.Join(keyed, "&")
+	}
+}
+
+// secretParameters are the query parameters whose values an Explanation leaves out.
+var secretParameters = append(proxy.QueryFilter{"x-amz-*", "x-goog-*", "md5", "pass*"}, keys.DefaultIgnore...)
