@@ -131,10 +131,18 @@ func (o *feedOutput) canAskEdges() bool { return o.feed.Edges != nil }
 // replaceBackend closes the backend, and makes its pending requests start over. A local muxer is retired. o.mu must be
 // held.
 func (o *feedOutput) replaceBackend() {
-	o.replacements.Add(1)
 	o.cutOffBackend()
 	o.sealBackend()
 	o.closeBackend()
+	o.replacements.Add(1)
+}
+
+// isReplacedSince reports whether o.replacements has changed from n. Sealing wakes the blocked requests while their
+// backend is still the current one, so it takes the lock to wait for the end of a replacement.
+func (o *feedOutput) isReplacedSince(n uint64) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.replacements.Load() != n
 }
 
 // giveWay is replaceBackend in favor of another edge. That is not offered the window of a duplicate that has only been

@@ -120,7 +120,7 @@ func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Va
 			a, err = (*m).respond(ctx, name, query)
 		}
 		switch {
-		case m == nil && err == nil, err != nil && o.replacements.Load() != replacements:
+		case m == nil && err == nil, err != nil && o.isReplacedSince(replacements):
 			continue
 		case errors.Is(err, hls.ErrEnded) && query != nil && m != nil && o.hasRetired.Load():
 			return (*m).respond(ctx, name, nil) // the player's next request goes to the new process

@@ -37,7 +37,10 @@ func (u upgradeUpstream) ReadOldProcess(context.Context, string) io.ReadCloser {
 }
 
 // newRecordedRadio returns the output of a time-shifted Opus feed that has just come up.
-func newRecordedRadio(t *testing.T, up proxy.Upstream) *feedOutput {
+func newRecordedRadio(t *testing.T, up proxy.Upstream) *feedOutput { return newRadio(t, up, time.Hour) }
+
+// newRadio is newRecordedRadio with the given time-shift window, which may be 0.
+func newRadio(t *testing.T, up proxy.Upstream, window time.Duration) *feedOutput {
 	pull := func(ctx context.Context, f *live.Feed) error {
 		f.Attach(proxytest.ParseSDP(t, "v=0\r\nm=audio 0 RTP/AVP 97\r\na=rtpmap:97 opus/48000/2\r\n"))
 		f.MarkUp(live.Origin{Name: "radio"})
@@ -45,7 +48,7 @@ func newRecordedRadio(t *testing.T, up proxy.Upstream) *feedOutput {
 		return nil
 	}
 	r := livetest.NewRegistry(t, live.RegistryConfig{Upstream: up, Pull: pull, Linger: time.Hour}, nil)
-	r.SetTimeshiftRules(live.TimeshiftRules{{Path: "/radio", Window: time.Hour}})
+	r.SetTimeshiftRules(live.TimeshiftRules{{Path: "/radio", Window: window}})
 	f, err := r.Open(t.Context(), live.StreamKey{Path: "/radio"})
 	proxytest.Must(t, err)
 	proxytest.Must(t, f.Subscribe(&livetest.IdleViewer{}))

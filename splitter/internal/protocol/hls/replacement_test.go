@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -57,14 +58,32 @@ func TestReplacementRepeatsNothing(t *testing.T) {
 	f("that was long ago", true, func(o *feedOutput) { o.adoptContinuity(http.Header{cutoffHeader: {"1m"}}) })
 }
 
+// A slowSealer lets the requests that its seal has woken run before the output removes it.
+type slowSealer struct{ *localSegmentProvider }
+
+func (p slowSealer) seal() *hls.Muxer {
+	m := p.localSegmentProvider.seal()
+	for range 10000 {
+		runtime.Gosched()
+	}
+	return m
+}
+
 func TestFirstPlayerSurvivesUpgrade(t *testing.T) {
+	testFirstPlayerSurvivesUpgrade(t, time.Hour)
+	testFirstPlayerSurvivesUpgrade(t, 0)
+}
+
+func testFirstPlayerSurvivesUpgrade(t *testing.T, window time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
-		o, done := newRecordedRadio(t, nil), make(chan error, 1)
+		o, done := newRadio(t, nil, window), make(chan error, 1)
 		go func() {
 			_, err := o.respond(t.Context(), indexName, nil)
 			done <- err
 		}()
 		playRadio(o, 0, 50)
+		slow := segmentProvider(slowSealer{(*o.current.Load()).(*localSegmentProvider)})
+		o.current.Store(&slow)
 		proxytest.Must(t, o.Transfer(io.Discard))
 		playRadio(o, 50, 300)
 		proxytest.Must(t, <-done)
