@@ -104,6 +104,7 @@ type Client struct {
 	detectsKeyframes bool       // some track has a codec with detectable keyframes
 	ssrc             uint32     // the client's own, for receiver reports
 	reportInterval   time.Duration
+	lastRefusal      error // the response to the last SETUP that got one, if that was an error
 
 	allBye   chan struct{} // signaled when all tracks have received an RTCP BYE
 	progress playState

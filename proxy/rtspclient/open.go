@@ -270,14 +270,14 @@ func (c *Client) describe(ctx context.Context) error {
 // setUpTrack sends SETUP for t. Servers disagree on how to resolve a control URL with a leading slash, so if the server
 // refuses one resulting URL, setUpTrack tries the other.
 func (c *Client) setUpTrack(ctx context.Context, t *track) error {
-	refused := c.setup(ctx, t)
+	refused := c.trySetup(ctx, t)
 	if !mayBeWrongURL(refused) || t.rootedURL == "" || t.rootedURL == t.url || !isSendable(t.rootedURL) {
 		return refused
 	}
 	t.udp.close()
 	appended := t.url
 	t.url = t.rootedURL
-	err := c.setup(ctx, t)
+	err := c.trySetup(ctx, t)
 	if mayBeWrongURL(err) {
 		t.url = appended
 		return refused
@@ -293,6 +293,19 @@ func (c *Client) setUpTrack(ctx context.Context, t *track) error {
 func mayBeWrongURL(err error) bool {
 	s, ok := errors.AsType[*StatusError](err)
 	return ok && s.Code >= 400 && s.Code != 401 && s.Code != 461
+}
+
+// trySetup sends one SETUP. MediaMTX closes the connection after it has refused one, as it does when it is full, so
+// that refusal also stands for the requests that then get no response.
+func (c *Client) trySetup(ctx context.Context, t *track) error {
+	err := c.setup(ctx, t)
+	switch {
+	case err == nil, errors.As(err, new(*StatusError)):
+		c.lastRefusal = err
+	case c.lastRefusal != nil && ctx.Err() == nil && !errors.Is(err, ErrBadResponse):
+		return c.lastRefusal
+	}
+	return err
 }
 
 func (c *Client) setup(ctx context.Context, t *track) error {
