@@ -213,7 +213,7 @@ func (rr *retryableRequest) outwaits(res *http.Response) bool {
 }
 
 // remember records what the response to serve says about later requests: the sessions that it starts, and the origin
-// of the segments that it lists.
+// of the segments that it lists. It also lists a progressive stream for operators.
 func (rr *retryableRequest) remember(o *origin, res *http.Response, pool *pool) {
 	response := consistency.Response{Response: res, Origin: o.name}
 	rr.router.streams.RecordCreated(rr.req, pool.id, response)
@@ -221,4 +221,17 @@ func (rr *retryableRequest) remember(o *origin, res *http.Response, pool *pool) 
 	if segment := response.LastSegment(rr.req.URL); segment != "" && rr.search != nil {
 		rr.search.Lists(segment)
 	}
+	if rr.search != nil && isProgressive(rr.search.Resource, res) {
+		o.listStream(rr.req.Context(), rr.req.URL.Path)
+	}
+}
+
+// isProgressive reports whether res is media of unknown length, such as an Icecast mount, whose name need not show it.
+func isProgressive(r search.Resource, res *http.Response) bool {
+	if res.StatusCode != http.StatusOK || res.ContentLength >= 0 {
+		return false
+	}
+	kind, _, _ := strings.Cut(res.Header.Get("Content-Type"), "/")
+	isMedia := kind == "audio" || kind == "video" || res.Header.Get("Icy-Name") != ""
+	return r.Kind == search.Stream || r.Kind == search.File && isMedia
 }

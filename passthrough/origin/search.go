@@ -2,6 +2,7 @@ package origin
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -116,8 +117,23 @@ func (s *searchPool) RecordFailure(name string, err error) {
 // maxShownStreams limits the streams in the status of one origin.
 const maxShownStreams = 1000
 
-// streamsAt returns the sorted paths of the sessions at an RTSP origin. An HTTP origin has those of requested, the
-// streams that it has recently served.
+// listStream includes path among the streams of an HTTP origin until ctx is done.
+func (o *origin) listStream(ctx context.Context, path string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.endless == nil {
+		o.endless = map[*string]bool{}
+	}
+	o.endless[&path] = true
+	context.AfterFunc(ctx, func() {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		delete(o.endless, &path)
+	})
+}
+
+// streamsAt returns the sorted paths of the sessions at an RTSP origin. An HTTP origin has those of its open
+// streams, and those of requested, which it has recently served.
 func (o *origin) streamsAt(requested []string) []string {
 	paths := map[string]bool{}
 	if o.IsHTTP() {
@@ -126,6 +142,9 @@ func (o *origin) streamsAt(requested []string) []string {
 		}
 	}
 	o.mu.Lock()
+	for path := range o.endless {
+		paths[*path] = true
+	}
 	for c, l := range o.links {
 		if !c.lastMedia.Load().IsZero() {
 			paths[l.path] = true
