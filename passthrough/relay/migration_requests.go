@@ -52,11 +52,7 @@ func cloneRequest(k *wire.Request) *wire.Request {
 // noteDigest records whether req uses Digest authentication. That prevents failover, because the nonce is valid for one
 // origin only. upstreamConn.mu must be held.
 func (m *migrationState) noteDigest(req *wire.Request) {
-	for _, f := range req.Header {
-		if strings.EqualFold(f.Name, "Authorization") && len(f.Value) > 6 && strings.EqualFold(f.Value[:6], "Digest") {
-			m.viewerDigest = true
-		}
-	}
+	m.viewerDigest = m.viewerDigest || hasDigest(req.Header, "Authorization")
 }
 
 // park queues a request that arrives during a migration and returns true. A TEARDOWN is completed immediately instead.

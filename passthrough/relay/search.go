@@ -62,6 +62,7 @@ func (c *viewerConn) searchOrigins(
 	own := search.Result[attempt]{
 		Origin: first.link.Origin, Answer: answer, Value: attempt{tx, transactionResult{res, err}},
 	}
+	hasLogin := !first.hasCredentials && hasDigest(tx.req.Header, "Authorization")
 	best := search.Run(ctx, first.link.Search, own, search.Request[attempt]{
 		Ask: func(ctx context.Context, origin string) (a attempt, answer search.Answer) {
 			a.err = errClosed // the result if askOrigin panics
@@ -69,7 +70,11 @@ func (c *viewerConn) searchOrigins(
 			return a, answer
 		},
 		Discard: attempt.discard, IsSequential: isSetup,
+		IsLoginBound: hasLogin || err == nil && isLastChallenge(tx.req, res),
 	}).Value
+	if hasLogin && best.err == nil && answer.Verdict != search.Refuses { // the first origin has accepted the password
+		markStale(best.res)
+	}
 	if best.tx != nil {
 		tx.upstream, tx.setup = best.tx.upstream, best.tx.setup
 		c.upstream.Store(tx.upstream)
@@ -90,7 +95,7 @@ func (c *viewerConn) askOrigin(
 	link.Search = old.link.Search
 	uc := c.newUpstream(link, nc, old.requestURL, link.URL)
 	c.startUpstream(connCtx, uc)
-	a.tx = &originTransaction{conn: c, req: refused.req, number: refused.number, upstream: uc}
+	a.tx = &originTransaction{conn: c, req: withoutDigest(refused.req), number: refused.number, upstream: uc}
 	if refused.req.Method == "SETUP" {
 		if a.transactionResult, answer = uc.describeLike(ctx, old); answer.Verdict != search.Served {
 			return a, answer
@@ -105,7 +110,8 @@ func (c *viewerConn) askOrigin(
 }
 
 // describeLike repeats the DESCRIBE of old, if it had one, so that the viewer's SETUP requests apply to this origin. An
-// origin that has other tracks, or that asks the viewer to log in again, is of no use and counts as not responding.
+// origin that has other tracks, or that rejects what the old one has accepted, is of no use and counts as not
+// responding.
 func (uc *upstreamConn) describeLike(ctx context.Context, old *upstreamConn) (transactionResult, search.Answer) {
 	var describe *wire.Request
 	var original *advertisedTracks
@@ -113,10 +119,10 @@ func (uc *upstreamConn) describeLike(ctx context.Context, old *upstreamConn) (tr
 	if describe == nil || original == nil {
 		return transactionResult{}, search.Answer{Verdict: search.Served}
 	}
-	res, err := uc.roundTrip(ctx, &originTransaction{req: cloneRequest(describe), upstream: uc})
+	res, err := uc.roundTrip(ctx, &originTransaction{req: withoutDigest(cloneRequest(describe)), upstream: uc})
 	answer := answerOf(describe, res, err)
 	switch {
-	case err != nil, answer.Verdict < search.Refuses:
+	case err != nil, answer.Verdict < search.Refuses, res.Code == 401 && hasDigest(describe.Header, "Authorization"):
 		return transactionResult{res, err}, answer
 	case res.Code == 200:
 		err = (&sessionMigration{old: old, next: uc}).adoptSDP(describe, original, res)

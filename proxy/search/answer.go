@@ -115,6 +115,8 @@ func (a Answer) isRedirect() bool {
 	return a.Status/100 == 3 && a.Status != http.StatusNotModified
 }
 
+func (a Answer) isChallenge() bool { return a.Status == http.StatusUnauthorized }
+
 // isCertainlyFull reports whether the status can only mean that the origin is full. The others are also used for a
 // stream whose source is down, or for a bad request.
 func (a Answer) isCertainlyFull() bool {

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -47,13 +48,15 @@ var refusals = []refusal{
 
 // A server is an in-memory origin of RTSP and HLS. A stream /s has the playlist /s/index.m3u8.
 type server struct {
-	name    string
-	refusal refusal
-	missing int    // the status of DESCRIBE for a stream that it lacks
-	login   string // the Authorization that it requires, if any
-	query   string // the query that DESCRIBE needs, if any
-	isSlow  bool   // it never responds
-	handler http.HandlerFunc
+	name       string
+	refusal    refusal
+	missing    int    // the status of DESCRIBE for a stream that it lacks
+	login      string // the Authorization that it requires, if any
+	query      string // the query that DESCRIBE needs, if any
+	isDigest   bool   // its login is a Digest whose nonce is its name
+	moreTracks string // of its SDP
+	isSlow     bool   // it never responds
+	handler    http.HandlerFunc
 
 	mu       sync.Mutex
 	streams  map[string]bool
@@ -189,17 +192,22 @@ func (s *server) serveRTSP(c net.Conn) {
 		res := &wire.Response{Code: s.statusFor(c, req, stream), Phrase: "Phrase"}
 		res.Header.Add("CSeq", req.Header.Get("CSeq"))
 		switch {
+		case res.Code == 401 && s.isDigest:
+			res.Header.Add("WWW-Authenticate", s.login)
 		case res.Code == 401:
 			res.Header.Add("WWW-Authenticate", `Basic realm="`+s.name+`"`)
 		case res.Code != 200:
 		case req.Method == "DESCRIBE":
 			res.Header.Add("Content-Type", "application/sdp")
-			res.Body = []byte(audioSDP)
+			res.Body = []byte(audioSDP + s.moreTracks)
 		case req.Method == "SETUP":
 			res.Header.Add("Session", "12345678")
 			res.Header.Add("Transport", req.Header.Get("Transport"))
 		}
 		c.Write(res.Append(nil)) //nolint:errcheck // the next read fails
+		if res.Code == 400 {     // as MediaMTX does
+			return
+		}
 		if res.Code == 200 && req.Method == "PLAY" {
 			media.Go(func() { sendAudio(c) })
 		}
@@ -241,8 +249,19 @@ func (s *server) serveHTTP(c net.Conn) {
 		}
 		res := w.Result()
 		res.ContentLength = int64(w.Body.Len())
+		if res.Header.Get("Icy-Name") != "" { // a stream, which lasts until the edge disconnects
+			res.ContentLength, res.Body = -1, io.NopCloser(silence{})
+		}
 		res.Write(c) //nolint:errcheck // the next read fails
 	}
+}
+
+// silence is an endless body of 100 bytes a second.
+type silence struct{}
+
+func (silence) Read(p []byte) (int, error) {
+	time.Sleep(time.Second)
+	return copy(p, make([]byte, 100)), nil
 }
 
 func (s *server) serveHLS(w http.ResponseWriter, req *http.Request) {
@@ -390,6 +409,9 @@ func (e *edge) play(m mode, stream string, header ...string) (v viewer) {
 
 var viewerAddr = netip.MustParseAddrPort("198.51.100.1:50000")
 
+// httpViewerStay is how long a viewer reads an endless response.
+const httpViewerStay = 5 * time.Minute
+
 func (e *edge) request(m mode, method, target, body string, header ...string) *httptest.ResponseRecorder {
 	w, req := httptest.NewRecorder(), httptest.NewRequest(method, target, strings.NewReader(body))
 	if body == "" {
@@ -399,7 +421,7 @@ func (e *edge) request(m mode, method, target, body string, header ...string) *h
 		req.Header.Set(header[i], header[i+1])
 	}
 	v := &proxy.Viewer{Addr: viewerAddr, Protocol: "http", Path: req.URL.Path}
-	ctx, cancel := context.WithCancel(proxy.WithViewer(context.Background(), v))
+	ctx, cancel := context.WithTimeout(proxy.WithViewer(context.Background(), v), httpViewerStay)
 	defer cancel()
 	e.handlers[m].ServeHTTP(w, req.WithContext(ctx))
 	return w
@@ -423,7 +445,8 @@ func (e *edge) playRTSP(m mode, stream string, header []string) viewer {
 	proxytest.Go(e.t, func(ctx context.Context) {
 		e.handlers[m].ServeRTSP(ctx, proxy.NewRTSPConn(viewerConn{far}, request("DESCRIBE", stream), who, nil, nil))
 	})
-	v, in, session := viewer{leave: func() { near.Close() }}, wire.NewReader(bufio.NewReader(near)), []string(nil)
+	v, session := viewer{leave: func() { near.Close() }}, []string(nil)
+	p := player{conn: near, in: wire.NewReader(bufio.NewReader(near))}
 	for _, next := range []func() *wire.Request{
 		func() *wire.Request { return request("DESCRIBE", stream) },
 		func() *wire.Request {
@@ -431,8 +454,7 @@ func (e *edge) playRTSP(m mode, stream string, header []string) viewer {
 		},
 		func() *wire.Request { return request("PLAY", u.Path, session...) },
 	} {
-		near.Write(next().Append(nil)) //nolint:errcheck // the read fails
-		res := nextResponse(in)
+		res := p.do(next())
 		v.status, v.challenge = res.Code, res.Header.Get("WWW-Authenticate")
 		if v.status != 200 {
 			v.leave()
@@ -443,6 +465,35 @@ func (e *edge) playRTSP(m mode, stream string, header []string) viewer {
 	}
 	e.work.Go(func() { io.Copy(io.Discard, near) }) //nolint:errcheck // until either side leaves
 	return v
+}
+
+// A player sends RTSP requests, and answers a Digest challenge by repeating it.
+type player struct {
+	conn  net.Conn
+	in    *wire.Reader
+	login string
+}
+
+// do returns the final response to req. It answers the first challenge and stale ones, but as ffmpeg only one.
+func (p *player) do(req *wire.Request) *wire.Response {
+	attempts := 100
+	if req.Header.Get("User-Agent") == "Lavf" {
+		attempts = 2
+	}
+	for {
+		out := *req
+		if p.login != "" {
+			out.Header = append(slices.Clip(req.Header), wire.Field{Name: "Authorization", Value: p.login})
+		}
+		p.conn.Write(out.Append(nil)) //nolint:errcheck // the read fails
+		res := nextResponse(p.in)
+		challenge, isStale := strings.CutSuffix(res.Header.Get("WWW-Authenticate"), ", stale=true")
+		canAnswer := strings.HasPrefix(challenge, "Digest") && (p.login == "" || isStale)
+		if attempts--; !canAnswer || attempts == 0 {
+			return res
+		}
+		p.login = challenge
+	}
 }
 
 func nextResponse(in *wire.Reader) *wire.Response {

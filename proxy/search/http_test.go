@@ -261,3 +261,27 @@ func TestSlowOriginIsAwaited(t *testing.T) {
 		e.wantStatus(200, proxied, "/s")
 	})
 }
+
+// A mount's name need not have an extension, and its only request may be hours old.
+func TestStatusNamesAnIcecastMountWhileItPlays(t *testing.T) {
+	for _, m := range []mode{filled, proxied} {
+		synctest.Test(t, func(t *testing.T) {
+			servers := newServers(2)
+			servers[1].handler = func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "audio/mpeg")
+				w.Header().Set("Icy-Name", "Radio")
+			}
+			e := startEdge(t, servers, nil)
+			e.work.Go(func() {
+				defer func() { _ = recover() }() // http.ErrAbortHandler, when the viewer leaves
+				e.request(m, "GET", "/radio", "")
+			})
+			for _, want := range []string{"192.0.2.2:80/radio", ""} {
+				time.Sleep(httpViewerStay - time.Minute)
+				if got := e.listedStreams(); got != want {
+					t.Errorf("%s: streams %q, want %q", m, got, want)
+				}
+			}
+		})
+	}
+}

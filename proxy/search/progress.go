@@ -30,6 +30,7 @@ type progress struct {
 	replies    []reply  // the first is that of the balancer's choice
 	asked      []string
 	winner     string // the origin that serves the request; empty if there is none
+	isReferred bool   // the viewer is about to log in at another origin, which may then serve it
 	hasBegun   bool   // the budget has allowed the search
 	isComplete bool   // all candidates have been asked
 }
@@ -148,9 +149,10 @@ func (p *progress) unasked(all []Candidate) []Candidate {
 // that has only been asked whether it still lacks the resource, those that had it do.
 func (p *progress) likeliest(all []Candidate) (Candidate, bool) {
 	first, now := p.replies[0], time.Now()
-	if first.Verdict == Lacks {
+	hasLacked := slices.Contains(p.known.lacking, first.origin)
+	if first.Verdict == Lacks || first.Verdict == Refuses && hasLacked {
 		c, ok := p.holder(all)
-		return c, ok && slices.Contains(p.known.lacking, first.origin)
+		return c, ok && hasLacked
 	}
 	for _, c := range p.unasked(all) {
 		if p.known.At(c.Name, now) != Absent {
@@ -186,7 +188,7 @@ func (p *progress) record() {
 	}
 	for _, r := range p.replies {
 		switch {
-		case r.Verdict == Full && (isFound || r.isCertainlyFull()):
+		case r.Verdict == Full && (isFound || p.isReferred || r.isCertainlyFull()):
 			p.Pool.MarkFull(r.origin, min(cmp.Or(r.RetryAfter, fullTTL), maxFullTTL))
 		case r.Verdict == Broken && isFound && r.Err != nil:
 			p.Pool.RecordFailure(r.origin, r.Err)
@@ -204,10 +206,20 @@ func (p *progress) isUneventful() bool {
 	return isExpectedSegment || first.isRedirect() || first.Verdict != Served && first.Verdict != Lacks
 }
 
+// isOutdatedBy reports whether r shows that the resource must be looked for everywhere again: it has left its last
+// origin, or has none and is requested from one that has lacked it before.
+func (l *Location) isOutdatedBy(r reply) bool {
+	isKnown := slices.Contains(l.holders, r.origin) || slices.Contains(l.lacking, r.origin)
+	return r.Verdict == Lacks && isKnown && len(without(l.holders, r.origin)) == 0
+}
+
 // applyReplies updates the resource's location.
 func (p *progress) applyReplies(l *Location, now time.Time) {
 	if len(l.holders) == 0 && slices.Contains(l.lacking, p.replies[0].origin) {
 		l.lacking = nil // the balancer has chosen each origin in turn, and starts again
+	}
+	if p.isReferred && l.isOutdatedBy(p.replies[0]) {
+		l.lacking = nil // the viewer tries each origin in turn
 	}
 	isNowhere := p.isComplete
 	for _, r := range p.replies {
@@ -224,6 +236,7 @@ func (p *progress) applyReplies(l *Location, now time.Time) {
 		}
 	}
 	switch {
+	case p.isReferred: // the search continues with the viewer's next request
 	case p.hasBegun && p.winner == "":
 		l.failedAt = now
 	case p.hasBegun:

@@ -38,6 +38,9 @@ type Request[T any] struct {
 	IsSequential bool
 	// IsOptional is set if the first result is usable, and only a better one is wanted.
 	IsOptional bool
+	// IsLoginBound is set if the viewer's login is valid at one origin only, as with the nonce of Digest. The viewer
+	// then needs the challenge of an origin that may serve it.
+	IsLoginBound bool
 	// Session says how the request relates to a session at an origin.
 	Session Session
 }
@@ -58,7 +61,13 @@ func Run[T any](ctx context.Context, s *Search, first Result[T], req Request[T])
 	if s == nil {
 		return first
 	}
-	r := &race[T]{progress: s.newProgress(reply{first.Origin, first.Answer}, req.IsOptional), req: req, best: first}
+	if req.IsLoginBound { // each login is a run of the same search
+		latest := *s
+		latest.Location = s.index.locate(s.Resource)
+		s = &latest
+	}
+	r := &race[T]{req: req, first: reply{first.Origin, first.Answer}, best: first}
+	r.progress = s.newProgress(r.first, req.IsOptional)
 	defer r.record()
 	if r.isSettled() {
 		return first
@@ -78,6 +87,7 @@ func Run[T any](ctx context.Context, s *Search, first Result[T], req Request[T])
 type race[T any] struct {
 	*progress
 	req     Request[T]
+	first   reply // unlike replies, it may be read by the goroutines that ask
 	best    Result[T]
 	results chan Result[T]
 	pending map[string]context.CancelFunc // by origin
@@ -122,7 +132,16 @@ func (r *race[T]) ask(ctx context.Context, cancel context.CancelFunc, c Candidat
 	if ctx.Err() != nil { // the origin is not at fault, and its response is unusable
 		answer = Answer{}
 	}
+	if r.req.IsLoginBound && answer.isChallenge() && r.isRuledOut(c) { // the viewer would be led in a circle
+		answer = Answer{}
+	}
 	return Result[T]{c.Name, answer, value}
+}
+
+// isRuledOut reports whether c was recently full or without the stream.
+func (r *race[T]) isRuledOut(c Candidate) bool {
+	isAbsent := r.Location.At(c.Name, time.Now()) == Absent && !r.Location.isOutdatedBy(r.first)
+	return c.Tier >= LastResort || isAbsent
 }
 
 // receive adds the pending results until there is none left, timeout fires, or isDone reports true.
@@ -163,19 +182,21 @@ func (r *race[T]) add(res Result[T]) {
 	if r.isServed() {
 		r.winner = r.best.Origin
 	}
+	r.isReferred = r.req.IsLoginBound && r.best.isChallenge()
 	r.req.Discard(res.Value)
 }
 
 // rank orders results by how telling they are; higher is better.
 func (r *race[T]) rank(res Result[T]) Verdict {
-	first := r.replies[0]
 	// Other origins may well refuse what belongs to the first one's playlist or session.
 	belongsToFirst := r.isDoubtful() || r.req.Session == KnownSession
 	switch {
 	case res.Verdict == Served:
 		return Served
-	case belongsToFirst && res.Origin != first.origin:
+	case belongsToFirst && res.Origin != r.first.origin:
 		return min(res.Verdict, Lacks)
+	case r.req.IsLoginBound && res.Verdict == Refuses && res.Origin == r.first.origin:
+		return Full // it is known to lack the stream, or else no other would have been asked
 	case res.Verdict == Broken && r.isSoleHolder(res.Origin): // the stream is unavailable, but not gone
 		return Full
 	}

@@ -3,6 +3,7 @@ package search_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -212,6 +213,21 @@ func TestFullOriginIsAvoided(t *testing.T) {
 	}
 }
 
+// MediaMTX closes the connection after its refusal, so the SETUP of the second track gets no response.
+func TestFullOriginThatDisconnects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := newPool(2, 0)
+		servers[0].limit, servers[0].refusal = 0, refusal{method: "SETUP", rtsp: 400}
+		servers[0].moreTracks = "m=audio 0 RTP/AVP 8\r\na=control:trackID=1\r\n"
+		e := startEdge(t, servers, nil)
+		for range 5 {
+			e.wantStatus(453, pulled, "/s")
+			time.Sleep(2 * time.Second)
+		}
+		e.wantNoEjection()
+	})
+}
+
 func TestBackupsAreAskedLast(t *testing.T) {
 	inEachMode(t, func(t *testing.T, m mode) {
 		for holder := range 3 {
@@ -313,22 +329,27 @@ func TestEndedStreamsEjectNoOrigin(t *testing.T) {
 	})
 }
 
+// listedStreams returns each stream in the status, after the name of its origin.
+func (e *edge) listedStreams() string {
+	var all []string
+	for _, s := range e.Servers() {
+		for _, stream := range s.Streams {
+			all = append(all, s.Name+stream)
+		}
+	}
+	return strings.Join(all, " ")
+}
+
 func TestStatusNamesTheOriginOfEachStream(t *testing.T) {
 	inEachMode(t, func(t *testing.T, m mode) {
 		e := startEdge(t, newPool(3, 1), nil)
 		e.wantStatus(200, m, "/s")
 		time.Sleep(2 * time.Second)
-		var got []string
-		for _, s := range e.Servers() {
-			for _, stream := range s.Streams {
-				got = append(got, s.Name+stream)
-			}
-		}
 		want := "192.0.2.2:554/s"
 		if m == filled || m == proxied {
 			want = "192.0.2.2:80/s/index.m3u8"
 		}
-		if !slices.Equal(got, []string{want}) {
+		if got := e.listedStreams(); got != want {
 			t.Errorf("streams %v, want %s", got, want)
 		}
 	})
