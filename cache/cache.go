@@ -16,7 +16,7 @@
 //   - response.go serves the object, and cache_status.go writes the Cache-Status header.
 //   - On a miss, one fill per key (fill.go) fetches the object for all waiting viewers. fill_request.go builds the
 //     origin request. If the origin denies it, it is retried with more of the viewer's headers (fill_headers.go,
-//     fill_denied.go).
+//     fill_denied.go), and then with the viewer's ignored parameters (fill_query.go, alerts.go).
 //   - fill_response.go stores the response or refreshes the cached object. If the response cannot be shared, each
 //     request is proxied separately, as unsafe methods are (forward.go). joined_body.go joins 206 responses, and
 //     broadcast.go distinguishes continuous streams from files.
@@ -55,6 +55,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cache/keys"
+	"weir/cache/media"
 	"weir/cache/purge"
 	"weir/cache/rules"
 	"weir/cache/store"
@@ -202,7 +203,7 @@ func (c *Cache) Ready() error {
 	}
 	if names := c.live.frozenPlaylists(time.Now()); len(names) > 0 {
 		return proxy.DegradedError(fmt.Sprintf("%d live playlist(s) stopped advancing, including %s; check the encoder",
-			len(names), names[0]))
+			len(names), media.TrimQuery(names[0]))) // the query may have a viewer's token
 	}
 	return nil
 }
@@ -229,6 +230,8 @@ func (c *Cache) Ping() {
 	c.hints.required.Len()
 	c.hints.decodableUntil.Len()
 	c.hints.changed.Len()
+	c.hints.queryUntil.Len()
+	c.hints.groups.Len()
 	c.store.tiers.Ping()
 }
 

@@ -46,7 +46,7 @@ func (c *Cache) ownerKeyOf(k keys.Key, name string) string {
 // withOwner returns a context that routes the fill through the owning edge, if the response can be shared between
 // edges.
 func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
-	if !a.isAnonymous() || len(a.viewer.extra)+len(a.viewer.credentials) > 0 ||
+	if !a.isAnonymous() || a.hasFullKey || len(a.viewer.extra)+len(a.viewer.credentials) > 0 ||
 		a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
 		return ctx
 	}
@@ -62,7 +62,7 @@ func (v *viewerRequest) rejectIfNotOwner() bool {
 	if m := v.c.env.Neighbors.Membership; m != nil && m.CanOwn() {
 		return false
 	}
-	if _, self := v.c.env.Peers.Owner(v.c.ownerKeyOf(v.c.keys.Of(v.req), v.req.URL.Path)); self {
+	if _, self := v.c.env.Peers.Owner(v.c.ownerKeyOf(v.sharedKey, v.req.URL.Path)); self {
 		return false
 	}
 	v.fail(&proxy.Refusal{Reason: proxy.PeerChain})

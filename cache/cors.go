@@ -161,7 +161,7 @@ func (v *viewerRequest) awaitGrant(scope corsGrantScope) *corsGrant {
 
 // joinProbe returns the running or fresh probe for scope, and starts one if there is none.
 func (v *viewerRequest) joinProbe(scope corsGrantScope) *corsProbe {
-	c, now, a := v.c, time.Now(), v.c.newFillRequest(v.req)
+	c, now, a := v.c, time.Now(), v.fillRequest()
 	c.hints.corsMu.Lock()
 	defer c.hints.corsMu.Unlock()
 	p, _ := c.hints.cors.Get(scope)

@@ -76,6 +76,9 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if f.usability != rules.Usable || !c.canUseFastPath(m, now) || m.outlivesPlainReload(p.Query) {
 		return nil
 	}
+	if m.QueryNeed != queryNotNeeded && p.Query != q.key.Query {
+		return nil
+	}
 	header := c.cachedHeader(o, m)
 	text, cors := header.text, []byte(nil)
 	if text == nil {

@@ -45,6 +45,8 @@ type fillResult struct {
 	status  int     // the origin's status code; 0 if there was no response
 	object  *object // the object to serve, if the response can be shared
 	err     error   // set with outcomeFailed
+
+	queryNeed queryNeed
 }
 
 // A fillOutcome says how a shared origin request (a fill) ended, and so what the viewers that waited for it do next.
@@ -130,6 +132,7 @@ func (f *cacheFill) run() {
 		return
 	}
 	defer res.Body.Close() //nolint:errcheck // read-only
+	f.result.queryNeed = f.checkQuery(ctx, res)
 	// A blank response may be an older edge's for a canceled request. As media, it would be stored for an hour.
 	isBlankMedia := f.request.class != media.Other && forward.IsBlank(res)
 	if isBlankMedia || f.request.isDeniedWithHiddenHeaders(res) {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"weir/cache/keys"
 	"weir/cache/media"
@@ -17,19 +16,21 @@ import (
 
 // A fillRequest is a viewer's request reduced to what may be sent to the origin on behalf of all viewers.
 type fillRequest struct {
-	key           keys.Key
-	name          string // the path as sent; see keys.NameOf
-	path          string // canonical
-	host          string
-	viewerHost    string          // the viewer's Host header
-	class         media.FileClass // guessed from the file extension
-	header        http.Header     // without preconditions and Range
-	userAgent     string          // sent when the viewer's User-Agent is withheld
-	directives    rules.RequestDirectives
-	queryStripped bool // ignored query parameters were removed
-	fromPeer      bool // the client is another edge
-	viewer        forwardedHeaders
-	byteRange     rangeRequest
+	key         keys.Key
+	sharedKey   keys.Key // of the URL without the ignored parameters
+	viewerQuery string   // with the ignored parameters
+	name        string   // the path as sent; see keys.NameOf
+	path        string   // canonical
+	host        string
+	viewerHost  string          // the viewer's Host header
+	class       media.FileClass // guessed from the file extension
+	header      http.Header     // without preconditions and Range
+	userAgent   string          // sent when the viewer's User-Agent is withheld
+	directives  rules.RequestDirectives
+	hasFullKey  bool // key has the ignored parameters; see fill_query.go
+	fromPeer    bool // the client is another edge
+	viewer      forwardedHeaders
+	byteRange   rangeRequest
 }
 
 // forwardedHeaders records which of a viewer's headers a fill sends to the origin, and which it withholds.
@@ -94,8 +95,7 @@ func (c *Cache) newFillRequest(req *http.Request) *fillRequest {
 		path: req.URL.Path, class: media.ClassOfPath(req.URL.Path), directives: rules.DirectivesOf(req.Header),
 	}
 	a.fromPeer = proxy.ViewerFrom(req.Context()).Peer
-	a.queryStripped = strings.Count(req.URL.RawQuery, "&") > strings.Count(a.key.Query, "&") ||
-		a.key.Query == "" && req.URL.RawQuery != ""
+	a.sharedKey, a.viewerQuery = a.key, req.URL.RawQuery
 	a.header = forward.RequestHeader(req, c.id) // without Forwarded, because the fill is not for one viewer
 	delete(a.header, "Accept-Encoding")
 	c.classifyHeaders(a)
@@ -145,7 +145,7 @@ func (a *fillRequest) httpRequest(ctx context.Context) *http.Request {
 // newRefetchRequest rebuilds the request for a cached object, to fetch missing ranges of it.
 func (c *Cache) newRefetchRequest(m *objectMetadata) *fillRequest {
 	a := c.newInternalRequest(keys.RequestTarget{Path: m.Path}, m.Host)
-	a.key = m.key()
+	a.key, a.hasFullKey = m.key(), m.SharedID != ""
 	for _, name := range m.Vary {
 		if v, ok := m.Asks[name]; ok {
 			a.header[name] = v
@@ -165,13 +165,4 @@ func (c *Cache) roundTrip(req *http.Request) (*http.Response, error) {
 		return nil, proxy.Refused(err)
 	}
 	return res, nil
-}
-
-// warnDroppedQuery logs, at most once a minute, that the origin may need the query parameters that the cache removes.
-func (c *Cache) warnDroppedQuery(now time.Time) {
-	last := c.hints.lastWarning.Load()
-	if now.Unix()-last >= 60 && c.hints.lastWarning.CompareAndSwap(last, now.Unix()) {
-		c.log.Warn("origin denied a request whose query parameters were removed; if it checks tokens, set " +
-			"-cache.ignore-query=''")
-	}
 }

@@ -124,15 +124,12 @@ func (t *fillResponse) handleComplete() {
 		t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: causeOf(t.ctx, err)})
 		return
 	}
+	t.checkSelfReference(m)
 	t.setVerdict(m, m.Status, t.res.Header)
 	t.allowCoalescing(m)
 	t.checkStorable(m)
 	if t.keepNewerPlaylist(m) {
 		return
-	}
-	if code := t.res.StatusCode; t.request.queryStripped &&
-		(code == http.StatusUnauthorized || code == http.StatusForbidden) {
-		t.c.warnDroppedQuery(t.responseTime)
 	}
 	if t.wouldDisplaceFile() || !t.store(m) {
 		t.handToLeader()
@@ -189,7 +186,10 @@ func (t *fillResponse) newMeta() *objectMetadata {
 		},
 		Path: t.request.name, Query: t.request.key.Query, Host: strings.Clone(t.request.host),
 		Status: t.res.StatusCode, Header: h, Asked: t.requestTime, Class: media.Classify(t.request.path, h),
-		Tags: rules.TagsOf(h), Written: true,
+		Tags: rules.TagsOf(h), Written: true, QueryNeed: t.result.queryNeed,
+	}
+	if t.request.hasFullKey {
+		m.SharedID = t.request.sharedKey.ID
 	}
 	if m.Header["Date"] == nil { // RFC 9110 §6.6.1
 		m.Header["Date"] = []string{t.responseTime.UTC().Format(http.TimeFormat)}

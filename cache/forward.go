@@ -39,14 +39,9 @@ type uncachedTransport struct{ c *Cache }
 func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	c, ps := p.c, req.Context().Value(uncachedRequestKey{}).(*uncachedRequest)
 	v := ps.request
-	k := c.keys.Of(v.req)
-	if safe := v.req.Method == http.MethodGet || v.req.Method == http.MethodHead; safe {
-		req.URL.RawQuery = k.Query // ignored parameters are not sent upstream
-	}
 	res, err := ps.response, error(nil)
 	if res == nil {
-		c.metrics.originRequests.inc()
-		if res, err = c.env.Upstream.RoundTrip(req); err != nil {
+		if res, err = v.roundTripUncached(req); err != nil {
 			if v.isFromPeer() {
 				err = &proxy.Refusal{Reason: proxy.PeerChain, Err: err}
 			}
@@ -55,17 +50,20 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	} else if req.Body != nil {
 		req.Body.Close() //nolint:errcheck // required of an http.RoundTripper
 	}
+	if v.req.Method == http.MethodGet {
+		req.URL.RawQuery = v.key.Query // for the rest of a partial response
+	}
 	c.completePrivatePartial(req, res)
 	v.status.fwdStatus = res.StatusCode
 	res.Header["Cache-Status"] = v.status.append(res.Header["Cache-Status"], c.id, 0)
 	switch {
 	case ps.response != nil:
 	case v.req.Method == http.MethodGet:
-		c.clearUncacheable(k, v.req, res)
+		c.clearUncacheable(v.key, v.req, res)
 	case v.req.Method == http.MethodHead:
-		c.invalidateByHead(k, v.req, res)
+		c.invalidateByHead(v.key, v.req, res)
 	default:
-		c.invalidate(k, v.req, res)
+		c.invalidate(v.key, v.req, res)
 	}
 	if c.isManifest(media.Classify(v.req.URL.Path, res.Header)) && res.StatusCode < http.StatusMultipleChoices {
 		cachecontrol.Limit(res.Header, 0) // it may be live, and the edge does not keep it

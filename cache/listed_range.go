@@ -47,10 +47,10 @@ type fileRange struct {
 	rules.ByteRange
 }
 
-// fileID returns the key ID of the URL that the object is of.
+// fileID returns the key ID of the URL that the object is of, without the ignored parameters.
 func (m *objectMetadata) fileID() string {
 	id, _, _ := strings.Cut(m.Key, rangeSeparator)
-	return id
+	return cmp.Or(m.SharedID, id)
 }
 
 // onListedRanges records the newly listed byte ranges of a file, and drops the copies that are too short for them.

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 	"weak"
@@ -209,7 +210,8 @@ func (c *Cache) prefetch(targets []keys.RequestTarget, host string) {
 	}
 	for _, t := range targets {
 		a := c.newInternalRequest(t, host)
-		if c.optionsOf(a.path).isBypassed {
+		needsViewer := a.viewerQuery != a.key.Query && c.hints.needsQuery(a.key, a.path, time.Now())
+		if needsViewer || c.optionsOf(a.path).isBypassed {
 			continue
 		}
 		if _, isRanged := c.live.files.Get(a.key.ID); isRanged { // players request only parts of it
@@ -261,9 +263,27 @@ func (c *Cache) onAccess(m *objectMetadata, now time.Time) {
 		return
 	}
 	c.live.streams.Touch(m.streamName(), now)
-	if m.Class == media.Segment {
-		c.prefetch(c.live.streams.NextSegments(m.streamName(), c.options().Prefetch), m.key().Host())
+	if m.Class == media.Segment && m.SharedID == "" {
+		c.prefetch(c.segmentsAfter(m), m.key().Host())
 	}
+}
+
+// segmentsAfter returns the segments that a viewer of m will request next. If the origin puts a viewer's ID into the
+// URIs, the tracker may have another viewer's playlist, whose query is then replaced with that of m.
+func (c *Cache) segmentsAfter(m *objectMetadata) []keys.RequestTarget {
+	next, of := c.live.streams.NextSegments(m.streamName(), c.options().Prefetch), c.live.streams.Lookup(m.streamName())
+	if len(next) == 0 || of == nil || next[0].Query == m.Query {
+		return next
+	}
+	i := slices.IndexFunc(of.Segments, func(t keys.RequestTarget) bool { return t.Path == m.Path })
+	if i < 0 || c.idOf(of.Segments[i], m.key().Host()) == m.fileID() {
+		return next
+	}
+	next = slices.DeleteFunc(next, func(t keys.RequestTarget) bool { return t.Query != of.Segments[i].Query })
+	for n := range next {
+		next[n].Query = m.Query
+	}
+	return next
 }
 
 // isRejectedAsFrozen reports whether -cache.frozen requires a 404 because the live playlist has stopped advancing.

@@ -25,6 +25,9 @@ type lookupResult struct {
 	uncacheableUntil time.Time         // until then, requests for this key bypass the cache
 }
 
+// isServable reports whether the object may be served without waiting for the origin.
+func (f *lookupResult) isServable() bool { return f.usability != rules.MustValidate }
+
 var noDirectives = rules.RequestDirectives{MaxAge: -1, MinFresh: -1, MaxStale: -1}
 
 // lookup finds the cached object for q and decides whether it may be served. On the fast path it never blocks, so it

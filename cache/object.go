@@ -39,7 +39,8 @@ func (o *object) Ended(size int64) { o.update(func(m *objectMetadata) { m.Size =
 // Weight implements store.MetadataProvider.
 func (o *object) Weight() int64 {
 	m := o.meta.Load()
-	size := 1024 + 2*len(m.Key) + len(m.Query) + len(m.Host) + len(m.Variant) + 16*(len(m.Tags)+len(m.Vary))
+	size := 1024 + 2*len(m.Key) + len(m.SharedID) + len(m.Query) + len(m.Host) + len(m.Variant) +
+		16*(len(m.Tags)+len(m.Vary))
 	return int64(size + headerWeight(m.Header) + headerWeight(m.Asks))
 }
 
@@ -58,7 +59,8 @@ func headerWeight(h http.Header) (size int) {
 func (o *object) Durable() bool {
 	m := o.meta.Load()
 	isLive := m.Class == media.LivePlaylist || m.Class == media.LiveMPD
-	return m.Status == http.StatusOK && !m.hasCredentials() && !isLive && o.Lasting()
+	dependsOnQuery := m.SharedID != "" || m.QueryNeed != queryNotNeeded
+	return m.Status == http.StatusOK && !m.hasCredentials() && !dependsOnQuery && !isLive && o.Lasting()
 }
 
 // Lasting implements store.MetadataProvider.

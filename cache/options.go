@@ -71,8 +71,8 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		"hls-aware gives media default lifetimes and caches live playlists for half a target duration, even with "+
 		"no-cache; origin follows only the response headers")
 	fs.StringVar(&o.Ignore, "cache.ignore-query", strings.Join(keys.DefaultIgnore, ","),
-		"comma-separated query `parameters` to remove from the cache key and from origin requests; utm_* matches "+
-			"a prefix, and +name adds to the default. Set it to empty if the origin checks tokens")
+		"comma-separated query `parameters` to remove from the cache key and from origin requests, unless the "+
+			"origin refuses a request without them; utm_* matches a prefix, and +name adds to the default")
 	fs.BoolVar(&o.Cookies, "cache.cookies", false,
 		"keep Set-Cookie in playlist and segment responses. They are then cached only if marked public")
 	fs.IntVar(&o.Prefetch, "cache.prefetch", 1,

@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
 )
 
 // learnedOriginBehavior holds what earlier responses have shown about the origin, such as the headers that it requires.
@@ -15,17 +17,24 @@ type learnedOriginBehavior struct {
 	cors           *hashedKeyLRU[corsGrantScope, *corsProbe]
 	corsMu         sync.Mutex   // held while a probe is added to cors
 	corsProbes     atomic.Int32 // in flight
-	lastWarning    atomic.Int64 // Unix time of the last warning by warnDroppedQuery
+
+	queryUntil *hashedKeyLRU[string, time.Time]  // by keys.Key.Stream of a shared key; see requiredQueryTTL
+	groups     *hashedKeyLRU[string, fileGroup]  // by groupOf
+	unshared   *lru.Cache[string, unsharedFiles] // by groupOf
 }
 
 // maxHintKeys is the number of cache keys that learnedOriginBehavior remembers in each of its per-key tables.
 const maxHintKeys = 4096
 
 func newOriginHints() *learnedOriginBehavior {
+	unshared, _ := lru.New[string, unsharedFiles](maxUnshared) // fails only if the size is not positive
 	return &learnedOriginBehavior{
 		required:       newHashedLRU[string, originRequiredHeaders](maxHintDirs),
 		decodableUntil: newHashedLRU[string, time.Time](maxHintKeys),
 		changed:        newHashedLRU[string, struct{}](maxHintKeys),
 		cors:           newHashedLRU[corsGrantScope, *corsProbe](maxHintKeys),
+		queryUntil:     newHashedLRU[string, time.Time](maxHintKeys),
+		groups:         newHashedLRU[string, fileGroup](maxHintDirs),
+		unshared:       unshared,
 	}
 }

@@ -109,7 +109,8 @@ func (c *Cache) isForOtherQuery(k keys.Key, m *objectMetadata) bool {
 		return false
 	}
 	isRedirectOrDenial := m.Status >= http.StatusMultipleChoices && m.Status < http.StatusInternalServerError
-	return isRedirectOrDenial && m.Status != http.StatusNotFound || !c.isSharedResponse(k, m)
+	dependsOnQuery := isRedirectOrDenial && m.Status != http.StatusNotFound || m.QueryNeed == queryNeeded
+	return dependsOnQuery || !c.isSharedResponse(k, m)
 }
 
 // renewQuery makes later slices of o use this viewer's unkeyed parameters, if err says that the origin has denied the

@@ -202,6 +202,9 @@ func (c *Cache) objectFromStub(m *objectMetadata, chunks []int) *object {
 func (o *object) status(m *objectMetadata, now time.Time) purge.CachedObjectStatus {
 	age := m.age(now)
 	key := keys.Display(strings.Replace(m.Key, rangeSeparator, " ", 1))
+	if m.SharedID != "" { // the viewer's parameters may be credentials
+		key = keys.Display(m.SharedID) + " …"
+	}
 	s := purge.CachedObjectStatus{Key: key, Variant: m.redactedVariant(), Status: m.Status,
 		Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
 		Size: m.Size, Age: age.Seconds(), Fresh: (m.Verdict.Fresh - age).Seconds()}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
@@ -23,6 +24,8 @@ type viewerRequest struct {
 	status cacheStatus
 	grant  *corsGrant // for the response from an object; may be nil
 
+	sharedKey keys.Key
+	key       keys.Key // sharedKey, or the full key after addQuery
 	byteRange rangeRequest
 	hasWaited bool // livePlaylistWait has passed, so a repeated lookup accepts a stale playlist at once
 }
@@ -42,7 +45,8 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	defer ticket.Close()
-	v := viewerRequest{c: c, w: w, req: req, ticket: ticket}
+	v := viewerRequest{c: c, w: w, req: req, ticket: ticket, sharedKey: c.keys.Of(req)}
+	v.key = v.sharedKey
 	switch {
 	case req.Method == http.MethodGet || req.Method == http.MethodHead:
 		v.serveGet()
@@ -62,7 +66,7 @@ func isUpgrade(req *http.Request) bool {
 // serveGet serves a GET or HEAD request from the cache or through a fill.
 func (v *viewerRequest) serveGet() {
 	c, h := v.c, v.req.Header
-	q := lookupRequest{key: c.keys.Of(v.req), path: v.req.URL.Path, directives: noDirectives, req: v.req}
+	q := lookupRequest{path: v.req.URL.Path, directives: noDirectives, req: v.req}
 	q.options = c.optionsOf(q.path)
 	if h["Cache-Control"] != nil || h["Pragma"] != nil {
 		q.directives = rules.DirectivesOf(h)
@@ -83,12 +87,20 @@ func (v *viewerRequest) serveGet() {
 // cache changed meanwhile and the lookup must be repeated.
 func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	c, now := v.c, time.Now()
+	q.key = v.key
 	f := c.lookup(q, now)
-	v.byteRange = c.rangeRequestOf(q.key.ID, v.req)
+	v.byteRange = c.rangeRequestOf(v.sharedKey.ID, v.req)
 	if v.byteRange.file != nil {
 		f = v.lookupRange(*q, f, now)
 	}
+	if v.shouldAddQuery(q, &f, now) {
+		v.addQuery()
+		return false
+	}
 	o, m, d := f.object, f.meta, q.directives
+	if o != nil && v.canAddQuery() && m.needsQueryProbe(now) {
+		f.usability = rules.MustValidate
+	}
 	if o == nil && c.store.tiers.Disk != nil && c.store.tiers.Disk.AwaitScan(v.req.Context()) {
 		return false
 	}
@@ -185,6 +197,15 @@ func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, time
 // respondFromFill serves the result of a finished fill. res is the private response if this request led the fill, and
 // otherwise nil. It returns false if the lookup must be repeated.
 func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.Response) (served bool) {
+	if need := f.result.queryNeed; v.canAddQuery() && (need == queryNeeded || need == queryUntested) {
+		if res != nil {
+			res.Body.Close() //nolint:errcheck // free its connection before the next request
+		}
+		if need == queryNeeded {
+			v.addQuery()
+		}
+		return false
+	}
 	switch f.result.outcome {
 	case outcomePrivate, outcomeBypass:
 		switch {
@@ -318,7 +339,7 @@ func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 // fillRequest returns the request for the object that the latest lookup was for.
 func (v *viewerRequest) fillRequest() *fillRequest {
 	a := v.c.newFillRequest(v.req)
-	a.byteRange = v.byteRange
+	a.key, a.hasFullKey, a.byteRange = v.key, v.key != v.sharedKey, v.byteRange
 	if header := v.byteRange.header; header != "" {
 		a.key.ID += rangeSeparator + header
 	}

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/admission"
+	"weir/cache"
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
@@ -260,6 +261,11 @@ func (n *Node) addAdmin(
 	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts)
 	if n.Peers != nil {
 		n.alerts.Add(n.Peers.Alerts)
+	}
+	for _, p := range n.Parts {
+		if c, ok := p.Part.(*cache.Cache); ok {
+			n.alerts.Add(c.Alerts)
+		}
 	}
 	return nil
 }

@@ -1,0 +1,90 @@
+package cache
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/cache/media"
+	"weir/cache/rules"
+	"weir/proxy/alert"
+)
+
+const (
+	// maxUnshared bounds the alerts about files that need the viewer's parameters.
+	maxUnshared = 20
+	// maxUnsharedBytes bounds the path and the query from which such an alert is made.
+	maxUnsharedBytes = 4096
+	// unsharedTTL is how long such an alert outlasts the last request that caused it.
+	unsharedTTL = 10 * time.Minute
+)
+
+// unsharedFiles are the files of one fileGroup that viewers cannot share because of their parameters.
+type unsharedFiles struct {
+	sample      string   // the path of one
+	parameters  []string // the names that the shared key leaves out
+	isPrivate   bool     // the origin also forbids storing them
+	since, last time.Time
+}
+
+// noteUnshared raises or prolongs the alert for a request with a full key, which the origin has answered with res.
+func (c *Cache) noteUnshared(a *fillRequest, res *http.Response) {
+	group, now := groupOf(a.key, a.path), time.Now()
+	if len(group)+len(a.path)+len(a.viewerQuery) > maxUnsharedBytes {
+		return
+	}
+	v := rules.Evaluate(&http.Request{}, http.StatusOK, res.Header, now)
+	isPrivate := !v.Store && v.Why != rules.LacksLifetime
+	if isPrivate && a.class.IsManifest() || a.class == media.EncryptionKey {
+		return // no rule would share it
+	}
+	u, _ := c.hints.unshared.Get(group)
+	if now.Sub(u.last) >= unsharedTTL {
+		u = unsharedFiles{
+			sample: strings.Clone(a.path), parameters: c.ignoredNames(a.viewerQuery), isPrivate: isPrivate, since: now,
+		}
+	}
+	u.last = now
+	c.hints.unshared.Add(group, u)
+}
+
+// ignoredNames returns the sorted names of the parameters in query that -cache.ignore-query lists.
+func (c *Cache) ignoredNames(query string) (names []string) {
+	for parameter := range strings.SplitSeq(query, "&") {
+		if name, _, _ := strings.Cut(parameter, "="); c.keys.Ignore.Has(name) {
+			names = append(names, strings.Clone(name))
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Alerts reports the files that are fetched per viewer because the origin needs their parameters.
+func (c *Cache) Alerts() (all []alert.Alert) {
+	for _, u := range c.hints.unshared.Values() {
+		options := c.optionsOf(u.sample)
+		isSolved := len(slices.DeleteFunc(slices.Clone(u.parameters), options.unkeyed.Has)) == 0
+		if isSolved || options.isBypassed || time.Since(u.last) >= unsharedTTL {
+			continue
+		}
+		all = append(all, alert.Alert{Since: u.since, Message: fmt.Sprintf(
+			"the origin needs query parameters that keep viewers from sharing files; if it need not check each "+
+				"viewer, set -rule '%s'", u.rule())})
+	}
+	return all
+}
+
+// rule returns the value of -rule that would share the files.
+func (u *unsharedFiles) rule() string {
+	dir := url.URL{Path: dirOf(u.sample)}
+	rule := dir.EscapedPath() + "*" + url.PathEscape(path.Ext(u.sample)) + "#unkeyed=" +
+		strings.Join(u.parameters, ",unkeyed=")
+	if u.isPrivate {
+		rule += ",ttl=1m"
+	}
+	return strings.ReplaceAll(rule, "'", "%27") // a viewer chose the names, and the operator may paste them into a shell
+}
