@@ -31,11 +31,7 @@ func (c *Cache) isOngoingBroadcast(o *object, m *objectMetadata, now time.Time) 
 	if since < maxJoinDelay || since < maxNumberedJoinDelay && endsInNumber(m.Path) {
 		return false
 	}
-	if name := media.TrimQuery(m.streamName()); c.live.streams.Lookup(name) != nil ||
-		endsInNumber(m.Path) && c.live.streams.Lookup(dirOf(name)) != nil {
-		return false // listed in a playlist, or in a segment directory of an MPD
-	}
-	return o.IsRealTime(since)
+	return c.live.manifestOf(m.streamName()) == nil && o.IsRealTime(since)
 }
 
 // mayBeBroadcast reports whether the object's headers and name are consistent with a continuous live stream.

@@ -7,6 +7,9 @@ import (
 	"weir/cache/store"
 )
 
+// staleDetail ends the Cache-Status of a response that is served although stale.
+const staleDetail = "; detail=stale"
+
 // A cacheStatus holds the parameters of one response's Cache-Status header (RFC 9211 §2).
 type cacheStatus struct {
 	hit       bool
@@ -59,7 +62,7 @@ func (r *cacheStatus) appendMember(b []byte, id string, ttl time.Duration) []byt
 		}
 	}
 	if r.stale {
-		b = append(b, "; detail=stale"...)
+		b = append(b, staleDetail...)
 	}
 	return b
 }

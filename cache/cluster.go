@@ -46,8 +46,8 @@ func (c *Cache) ownerKeyOf(k keys.Key, name string) string {
 // withOwner returns a context that routes the fill through the owning edge, if the response can be shared between
 // edges.
 func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
-	if !a.isAnonymous() || a.hasFullKey || len(a.viewer.extra)+len(a.viewer.credentials) > 0 ||
-		a.class == media.EncryptionKey || time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
+	if !a.isPublic() || a.hasFullKey || a.class == media.EncryptionKey ||
+		time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
 		return ctx
 	}
 	return proxy.WithSharedKey(ctx, c.ownerKeyOf(a.key, a.path))

@@ -46,7 +46,10 @@ type fillResult struct {
 	object  *object // the object to serve, if the response can be shared
 	err     error   // set with outcomeFailed
 
-	queryNeed queryNeed
+	queryNeed  queryNeed
+	isMissing  bool          // see isMissingKey
+	isFailure  bool          // see isFailure
+	retryAfter time.Duration // see throttleDelay
 }
 
 // A fillOutcome says how a shared origin request (a fill) ended, and so what the viewers that waited for it do next.
@@ -135,11 +138,11 @@ func (f *cacheFill) run() {
 	f.result.queryNeed = f.checkQuery(ctx, res)
 	// A blank response may be an older edge's for a canceled request. As media, it would be stored for an hour.
 	isBlankMedia := f.request.class != media.Other && forward.IsBlank(res)
-	if isBlankMedia || f.request.isDeniedWithHiddenHeaders(res) {
+	if isBlankMedia || !f.result.isMissing && f.request.isDeniedWithHiddenHeaders(res) {
 		f.finish(outcomeBypass, nil)
 		return
 	}
-	f.result.status = res.StatusCode
+	f.result.status, f.result.isFailure, f.result.retryAfter = res.StatusCode, isFailure(res), throttleDelay(res)
 	t := &fillResponse{
 		cacheFill: f, ctx: ctx, res: res, body: idle.wrap(res.Body), idle: idle, requestTime: requested,
 		responseTime: time.Now(),

@@ -114,7 +114,8 @@ func hasUnsentHeaders(r denialLikelihood, left http.Header, sent []string) bool 
 func (f *cacheFill) retryDenied(ctx context.Context, res *http.Response) (*http.Response, error) {
 	c, first := f.c, f.request
 	r := classifyDenial(first.class, res.StatusCode, res.Header)
-	allSteps := c.hints.shouldSkipSteps(first.directory())
+	mayHaveLacked, isMissing := mayLackFile(res), f.isMissingKey(res)
+	allSteps := isMissing || c.hints.shouldSkipSteps(first.directory())
 	for c.hints.isDenial(r, first.directory()) &&
 		(hasUnsentHeaders(r, f.request.viewer.withheld, f.request.viewer.extra) || f.request.hasTruncatedReferer()) {
 		next := f.request.nextStep(allSteps)
@@ -122,15 +123,29 @@ func (f *cacheFill) retryDenied(ctx context.Context, res *http.Response) (*http.
 			break
 		}
 		res.Body.Close() //nolint:errcheck // the body is not needed
-		c.store.table.update(next.key.ID, func(*tableEntry) { f.request = next })
+		f.setRequest(next)
 		var err error
 		if res, err = c.roundTrip(f.originRequest(c.withOwner(ctx, next))); err != nil {
 			return nil, err
 		}
 		r = classifyDenial(next.class, res.StatusCode, res.Header)
 	}
-	c.hints.record(f.request, r, f.request != first, allSteps)
+	isRetried := f.request != first
+	f.result.isMissing = isMissing && res.StatusCode == http.StatusForbidden
+	switch {
+	case f.result.isMissing: // the response applies to all viewers
+		f.setRequest(first)
+	case isRetried && mayHaveLacked && f.request.isAccepted(res) && c.probe(ctx, first, first.key.Query):
+		// The file was uploaded between the requests, so the headers made no difference.
+	default:
+		c.hints.record(f.request, r, isRetried, allSteps)
+	}
 	return res, nil
+}
+
+// setRequest replaces the request of a running fill, which joinFill reads under the table's lock.
+func (f *cacheFill) setRequest(a *fillRequest) {
+	f.c.store.table.update(a.key.ID, func(*tableEntry) { f.request = a })
 }
 
 // shouldSkipSteps reports whether the retry of a denied request should send all of the viewer's headers at once,
@@ -174,8 +189,8 @@ func (a *fillRequest) isDeniedWithHiddenHeaders(res *http.Response) bool {
 // isSharedResponse reports whether a cached response applies to all viewers regardless of their headers. A response
 // that denies access, such as a 403, does not.
 func (c *Cache) isSharedResponse(k keys.Key, m *objectMetadata) bool {
-	if m.Status == http.StatusOK && !isHTML(m.Header) {
-		return true // the common case
+	if m.Status == http.StatusOK && !isHTML(m.Header) || m.IsMissing {
+		return true
 	}
 	p := keys.PathOf(m.Path)
 	r := classifyDenial(media.ClassOfPath(p), m.Status, m.Header)

@@ -38,6 +38,7 @@ const (
 // A fileGroup records what the origin requires for the files that have one directory and extension. A directory would
 // be too coarse: some origins need a session for their playlists, but not for their segments.
 type fileGroup struct {
+	isPublic   bool      // the last file was served without any of a viewer's parameters, retry headers or credentials
 	restricted int       // files that have needed parameters since one was served without
 	expires    time.Time // of the presumption that the next file needs them too
 }
@@ -63,8 +64,7 @@ func (l *learnedOriginBehavior) recordQueryNeeded(k keys.Key, name string) {
 	}
 	l.queryUntil.Add(k.Stream(), now.Add(requiredQueryTTL))
 	g, _ := l.groups.Get(groupOf(k, name))
-	g.restricted, g.expires = g.restricted+1, now.Add(requiredQueryTTL)
-	l.groups.Add(groupOf(k, name), g)
+	l.groups.Add(groupOf(k, name), fileGroup{restricted: g.restricted + 1, expires: now.Add(requiredQueryTTL)})
 }
 
 // fullKeyOf returns the key of a request with its ignored parameters.
@@ -102,13 +102,16 @@ func (m *objectMetadata) needsQueryProbe(now time.Time) bool {
 }
 
 // classifyResponse is like classifyDenial, but also counts a redirect to the request's own path as a denial. Origins
-// use it to add a token or a session ID.
+// use it to add a token or a session ID. The 403 of an object store is ambiguous.
 func (a *fillRequest) classifyResponse(res *http.Response) denialLikelihood {
 	to, err := url.Parse(res.Header.Get("Location"))
 	isRedirect := res.StatusCode/100 == 3 && res.Header["Location"] != nil && err == nil
 	if isRedirect && (to.Host == "" || to.Host == a.viewerHost) &&
 		keys.BaseOf(a.name).ResolveReference(to).Path == a.path {
 		return certainlyDenied
+	}
+	if mayLackFile(res) {
+		return maybeDenied
 	}
 	return classifyDenial(a.class, res.StatusCode, res.Header)
 }
@@ -129,7 +132,7 @@ func (f *cacheFill) checkQuery(ctx context.Context, res *http.Response) queryNee
 	g, _ := c.hints.groups.Get(group)
 	switch r := a.classifyResponse(res); {
 	case a.isAccepted(res):
-		c.hints.groups.Remove(group)
+		c.hints.groups.Add(group, fileGroup{isPublic: a.isPublic()})
 		return queryNotNeeded
 	case r == notDenied:
 		return queryNotNeeded

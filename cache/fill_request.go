@@ -92,10 +92,10 @@ func isStrippedHeader(name string) bool {
 func (c *Cache) newFillRequest(req *http.Request) *fillRequest {
 	a := &fillRequest{
 		key: c.keys.Of(req), viewerHost: req.Host, name: keys.NameOf(req.URL.Path, req.URL.RawPath),
-		path: req.URL.Path, class: media.ClassOfPath(req.URL.Path), directives: rules.DirectivesOf(req.Header),
+		path: req.URL.Path, class: media.ClassOfPath(req.URL.Path),
 	}
 	a.fromPeer = proxy.ViewerFrom(req.Context()).Peer
-	a.sharedKey, a.viewerQuery = a.key, req.URL.RawQuery
+	a.sharedKey, a.viewerQuery, a.directives = a.key, req.URL.RawQuery, c.directivesOf(req, a.key)
 	a.header = forward.RequestHeader(req, c.id) // without Forwarded, because the fill is not for one viewer
 	delete(a.header, "Accept-Encoding")
 	c.classifyHeaders(a)
@@ -116,6 +116,11 @@ func (c *Cache) newFillRequest(req *http.Request) *fillRequest {
 
 // isAnonymous reports whether the request forwards neither Authorization nor Cookie by default.
 func (a *fillRequest) isAnonymous() bool { return a.viewer.identity == "\x00" }
+
+// isPublic reports whether the request has no headers by which the origin could tell viewers apart.
+func (a *fillRequest) isPublic() bool {
+	return a.isAnonymous() && len(a.viewer.extra)+len(a.viewer.credentials) == 0
+}
 
 // newInternalRequest returns a request that the edge makes by itself, such as a prefetch.
 func (c *Cache) newInternalRequest(t keys.RequestTarget, host string) *fillRequest {

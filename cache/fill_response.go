@@ -54,7 +54,7 @@ func (t *fillResponse) handle() {
 		t.handleUnrequestedPartial()
 	case code == http.StatusPartialContent:
 		t.handleSlice()
-	case code >= 500 && t.serveStale(false):
+	case t.result.isFailure && t.serveStaleOnFailure():
 	default:
 		t.handleComplete()
 	}
@@ -139,8 +139,8 @@ func (t *fillResponse) handleComplete() {
 // wouldDisplaceFile reports whether storing the response, an error, would drop a cached file that may be unchanged.
 func (t *fillResponse) wouldDisplaceFile() bool {
 	code := t.res.StatusCode
-	isFailure := code >= http.StatusBadRequest && code != http.StatusNotFound && code != http.StatusGone
-	return isFailure && t.cached != nil && t.cached.meta.Load().Sliced && t.cached.meta.Load().Chunks() > 1
+	isError := code >= http.StatusBadRequest && code != http.StatusNotFound && code != http.StatusGone
+	return isError && t.cached != nil && t.cached.meta.Load().Sliced && t.cached.meta.Load().Chunks() > 1
 }
 
 // store caches the response if it is storable and there is memory for it. If it returns false, the fill is unfinished
@@ -169,7 +169,10 @@ func (t *fillResponse) canRefetch(m *objectMetadata) bool {
 		})
 }
 
-func acceptsRanges(h http.Header) bool { return h.Get("Accept-Ranges") == "bytes" }
+// acceptsRanges reports whether the origin serves ranges. Azure Blob Storage does so without saying it.
+func acceptsRanges(h http.Header) bool {
+	return h.Get("Accept-Ranges") == "bytes" || h["X-Ms-Blob-Type"] != nil
+}
 
 // newMeta builds object metadata from the origin's response. It leaves the response unchanged, because it may still be
 // passed to the viewer that started the fill.
@@ -186,7 +189,7 @@ func (t *fillResponse) newMeta() *objectMetadata {
 		},
 		Path: t.request.name, Query: t.request.key.Query, Host: strings.Clone(t.request.host),
 		Status: t.res.StatusCode, Header: h, Asked: t.requestTime, Class: media.Classify(t.request.path, h),
-		Tags: rules.TagsOf(h), Written: true, QueryNeed: t.result.queryNeed,
+		Tags: rules.TagsOf(h), Written: true, QueryNeed: t.result.queryNeed, IsMissing: t.result.isMissing,
 	}
 	if t.request.hasFullKey {
 		m.SharedID = t.request.sharedKey.ID
@@ -246,17 +249,33 @@ func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) 
 		t.setRuleVerdict(m, ttl, h)
 		return
 	}
+	plain := *m
+	plain.Status, status = t.plainStatus(m, m.Status), t.plainStatus(m, status)
 	byOrigin := rules.Evaluate(&http.Request{Header: t.request.header}, status, m.Header, t.responseTime)
-	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, m, byOrigin, t.request)
-	if byOrigin.Explicit && m.Verdict.Fresh == byOrigin.Fresh {
-		m.Age = rules.InitialAge(h, t.requestTime, t.responseTime)
-		return
+	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, &plain, byOrigin, t.request)
+	m.Verdict.Fresh = max(m.Verdict.Fresh, t.result.retryAfter)
+	m.Age = rules.InitialAge(h, t.requestTime, t.responseTime)
+	isOriginLifetime := byOrigin.Explicit && m.Verdict.Fresh == byOrigin.Fresh
+	isExpiredPlaylist := m.Class.IsLive() && m.Age >= m.Verdict.Fresh && t.c.hasMediaRules(m.Class)
+	if !isOriginLifetime || isExpiredPlaylist {
+		m.Age = t.ageWithinOwnTTL(m, h)
 	}
+}
+
+// ageWithinOwnTTL returns the initial age of a response whose lifetime the edge has chosen. The time in a peer's cache
+// counts. A CDN has its own lifetimes, and may report an Age that would make every response arrive stale; that Age
+// does not count.
+func (t *fillResponse) ageWithinOwnTTL(m *objectMetadata, h http.Header) time.Duration {
 	start := t.requestTime
 	if _, _, _, blocks := media.ParseBlockingReload(m.Query); blocks {
 		start = t.responseTime // the origin held a blocking reload until the playlist changed
 	}
-	m.Age = rules.CorrectedAge(h, start, t.responseTime)
+	age := rules.CorrectedAge(h, start, t.responseTime)
+	isStaleAtPeer := strings.HasSuffix(strings.Join(h["Cache-Status"], ","), staleDetail)
+	if age < m.Verdict.Fresh || m.Verdict.Fresh == 0 || isStaleAtPeer {
+		return age
+	}
+	return t.responseTime.Sub(start)
 }
 
 // maxCoalescedSize is the largest response, in bytes, that is stored only to share it among concurrent requests. Larger

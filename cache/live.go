@@ -13,6 +13,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/purge"
 	"weir/cache/rules"
+	"weir/proxy"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/playlist"
 )
@@ -74,6 +75,28 @@ func (c *Cache) applyMediaRules(
 		adjusted.Fresh = min(adjusted.Fresh, max(media.MinLiveTTL, min(info.Duration()/2, media.MaxLiveTTL)))
 	}
 	return adjusted
+}
+
+// manifestOf returns the tracked manifest that has the given name, or that lists it. The templates of an MPD are not
+// expanded, so a numbered file in one of its segment directories counts as listed.
+func (l *livePlaylistTracker) manifestOf(name string) *media.PlaylistSummary {
+	if of := l.streams.Lookup(name); of != nil {
+		return of
+	}
+	if name = media.TrimQuery(name); endsInNumber(name) {
+		return l.streams.Lookup(dirOf(name))
+	}
+	return nil
+}
+
+// directivesOf returns the Cache-Control directives of a request with the key k. It drops a player's no-cache for a
+// listed segment, because VLC always sends it, and the manifest shows when a segment has changed.
+func (c *Cache) directivesOf(req *http.Request, k keys.Key) rules.RequestDirectives {
+	d := rules.DirectivesOf(req.Header)
+	if d.NoCache && !proxy.ViewerFrom(req.Context()).Peer && media.ClassOfPath(req.URL.Path) == media.Segment {
+		d.NoCache = !c.hasMediaRules(media.Segment) || c.live.manifestOf(k.Stream()) == nil
+	}
+	return d
 }
 
 // limitLiveLifetime keeps h, a response from m to a request with the given query, from letting players keep a live

@@ -38,6 +38,10 @@ type objectMetadata struct {
 	// See fill_query.go. An object that has one of these set is not written to disk.
 	SharedID  string    `json:",omitempty"` // the ID of the shared key, if Key is a viewer's full key
 	QueryNeed queryNeed `json:",omitempty"`
+
+	// See fill_error.go.
+	IsMissing      bool      `json:",omitempty"` // the status 403 means that the file does not exist
+	ThrottledUntil time.Time `json:",omitzero"`
 }
 
 // age returns the current_age of the response (RFC 9111 §4.2.3).

@@ -96,10 +96,7 @@ func (t *fillResponse) setRuleVerdict(m *objectMetadata, ttl time.Duration, orig
 	v := rules.Evaluate(&http.Request{Header: t.request.header}, http.StatusOK, h, t.responseTime)
 	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, m, v, t.request)
 	m.Verdict.Explicit = false // see mayBeBroadcast
-	// The time in a peer's cache counts. A CDN in front of the origin may report more than the whole lifetime.
-	if m.Age = rules.CorrectedAge(original, t.requestTime, t.responseTime); m.Age >= ttl {
-		m.Age = 0
-	}
+	m.Age = t.ageWithinOwnTTL(m, original)
 }
 
 // isForOtherQuery reports whether m may be the origin's reaction to unkeyed parameters that differ from those of k,
@@ -109,7 +106,8 @@ func (c *Cache) isForOtherQuery(k keys.Key, m *objectMetadata) bool {
 		return false
 	}
 	isRedirectOrDenial := m.Status >= http.StatusMultipleChoices && m.Status < http.StatusInternalServerError
-	dependsOnQuery := isRedirectOrDenial && m.Status != http.StatusNotFound || m.QueryNeed == queryNeeded
+	isForAll := m.Status == http.StatusNotFound || m.Status == http.StatusTooManyRequests
+	dependsOnQuery := isRedirectOrDenial && !isForAll || m.QueryNeed == queryNeeded
 	return dependsOnQuery || !c.isSharedResponse(k, m)
 }
 

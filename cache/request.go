@@ -69,7 +69,7 @@ func (v *viewerRequest) serveGet() {
 	q := lookupRequest{path: v.req.URL.Path, directives: noDirectives, req: v.req}
 	q.options = c.optionsOf(q.path)
 	if h["Cache-Control"] != nil || h["Pragma"] != nil {
-		q.directives = rules.DirectivesOf(h)
+		q.directives = c.directivesOf(v.req, v.key)
 	}
 	// Peers and looping proxies always add Via. A request that starts no fill, as from a new owner, cannot loop.
 	if h["Via"] != nil && !q.directives.OnlyIfCached && (v.rejectLoop() || v.rejectIfNotOwner()) {
@@ -110,6 +110,9 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	}
 	isStalePlaylist := f.usability == rules.StaleWhileRevalidate && m.Class.IsLive() && c.hasMediaRules(m.Class)
 	switch {
+	case o != nil && f.usability != rules.Usable && m.isThrottled(now):
+		v.status = cacheStatus{hit: true, stale: true}
+		return v.respond(o, m, now)
 	case isStalePlaylist && !d.OnlyIfCached && !v.hasWaited:
 		return v.serveMiss(o, m, "stale", time.After(livePlaylistWait))
 	case f.usability != rules.MustValidate:
@@ -217,10 +220,10 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 		case a.differsFromDenied(f):
 			return false
 		// The origin is failing. Proxying each waiting viewer separately would add to its load.
-		case f.result.status >= http.StatusInternalServerError && !a.viewer.hasUnknown:
+		case f.result.isFailure && !a.viewer.hasUnknown:
 			v.fail(&proxy.Refusal{
 				Reason: proxy.OriginBad, Err: fmt.Errorf("origin returned status %d", f.result.status),
-				RetryAfter: time.Second,
+				RetryAfter: max(f.result.retryAfter, time.Second),
 			})
 			return true
 		}
@@ -230,6 +233,9 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 	case outcomeFailed:
 		v.fail(f.result.err)
 	case outcomeStored, outcomeValidated, outcomeStale:
+		if f.result.outcome == outcomeStored && !f.result.isMissing && a.differsFromDenied(f) {
+			return false
+		}
 		if !a.isSatisfiedBy(f.result.object, v.req.Header) { // a different variant
 			// The origin required extra headers that this viewer may also have, so repeat the lookup.
 			if len(f.request.viewer.extra) > len(a.viewer.extra) {

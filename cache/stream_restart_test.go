@@ -251,8 +251,7 @@ func TestSegmentsAfterPlaylistChange(t *testing.T) {
 				r.live.streams = media.NewStreamTracker(maxStreams, 1<<20)
 			}
 			r.expect(r.get("/v/i.m3u8"), 200, playlists[1], "")
-			want := isNew || t.player.sends("no-cache")
-			if got := r.get("/v/30.ts").body; strings.HasSuffix(got, "version 1") != want {
+			if got := r.get("/v/30.ts").body; strings.HasSuffix(got, "version 1") != isNew {
 				t.Errorf("%s: viewers get %q", what, got)
 			}
 		})

@@ -75,6 +75,9 @@ func IfRangeMatches(req, stored http.Header) bool {
 	if strings.HasPrefix(given, `"`) || strings.HasPrefix(given, "W/") {
 		return StrongMatch(given, SingleValue(stored, "Etag"))
 	}
+	if isUnquoted(given) && given == SingleValue(stored, "Etag") {
+		return StrongValidator(stored) != ""
+	}
 	date, ok := parseHTTPDate(given)
 	changed, strong := strongDate(stored)
 	return ok && strong && date.Equal(changed)
@@ -82,9 +85,10 @@ func IfRangeMatches(req, stored http.Header) bool {
 
 // StrongValidator returns a value for If-Range: a strong ETag, or a Last-Modified date that is strong by RFC 9110
 // §8.8.2.2. It returns "" if there is neither. A date must not be used if there is a weak ETag (RFC 9110 §13.1.5).
+// An unquoted ETag, as from Azure Blob Storage, is no entity tag, and counts as absent.
 func StrongValidator(stored http.Header) string {
-	if len(stored["Etag"]) > 0 {
-		if etag := SingleValue(stored, "Etag"); StrongMatch(etag, etag) {
+	if etag := SingleValue(stored, "Etag"); len(stored["Etag"]) > 0 && !isUnquoted(etag) {
+		if StrongMatch(etag, etag) {
 			return etag
 		}
 		return ""

@@ -58,3 +58,8 @@ func StrongMatch(a, b string) bool {
 func HeaderDiffers(a, b http.Header, name string) bool {
 	return a.Get(name) != "" && b.Get(name) != "" && a.Get(name) != b.Get(name)
 }
+
+// isUnquoted reports whether the value of an ETag header lacks its quotes, and is not marked weak.
+func isUnquoted(etag string) bool {
+	return etag != "" && !strings.Contains(etag, `"`) && !strings.HasPrefix(etag, "W/")
+}
