@@ -232,6 +232,7 @@ func (c *Cache) Ping() {
 	c.hints.changed.Len()
 	c.hints.queryUntil.Len()
 	c.hints.groups.Len()
+	c.hints.started.Len()
 	c.store.tiers.Ping()
 }
 

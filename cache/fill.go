@@ -178,6 +178,8 @@ func (f *cacheFill) originRequest(ctx context.Context) *http.Request {
 	}
 	if f.noCache {
 		req.Header["Cache-Control"] = []string{"no-cache"}
+	} else if directive := f.c.hints.startDirective(f.request); directive != "" {
+		req.Header["Cache-Control"] = []string{directive}
 	}
 	return req
 }

@@ -123,6 +123,68 @@ func (t *fillResponse) keepNewerPlaylist(m *objectMetadata) bool {
 	return true
 }
 
+// isEmptiedManifest reports whether the response would replace a live manifest with nothing. A packager that rewrites
+// the file in place leaves it empty for a moment.
+func (t *fillResponse) isEmptiedManifest(m *objectMetadata) bool {
+	if t.cached == nil || m.Status != http.StatusOK || !t.c.isManifest(m.Class) {
+		return false
+	}
+	if old := t.cached.meta.Load(); old.Status != http.StatusOK || !old.Class.IsLive() {
+		return false
+	}
+	if p := t.playlist; p != nil {
+		return p.Live() && len(p.Segments)+p.Parts == 0 && p.First == 0
+	}
+	return t.data != nil && len(t.data) == 0
+}
+
+// trackUnstoredPlaylist shows a proxied no-store manifest to the tracker, because its segments are cached all the same.
+// A manifest that may be one viewer's own is left out, since those of different viewers would look like restarts.
+func (v *viewerRequest) trackUnstoredPlaylist(res *http.Response) {
+	c, class := v.c, media.Classify(v.req.URL.Path, res.Header)
+	if v.req.Method != http.MethodGet || !c.isManifest(class) || !isWholeFile(res) {
+		return
+	}
+	isPersonal := v.key != v.sharedKey || v.req.Header["Authorization"] != nil || v.req.Header["Cookie"] != nil
+	if isPersonal || res.ContentLength > playlist.MaxSize || !rules.DirectivesOf(res.Header).NoStore {
+		return
+	}
+	data, isComplete := c.peekBody(res)
+	text, isDecoded := rules.Decode(data, res.Header.Get("Content-Encoding"))
+	if !isComplete || !isDecoded {
+		return
+	}
+	name := keys.NameOf(v.req.URL.Path, v.req.URL.RawPath)
+	if info := media.Parse(name, class, stripOwnHost(text, v.req.Host)); info != nil {
+		m := &objectMetadata{Path: name, Query: v.key.Query, Class: info.Class}
+		m.Key = v.key.ID
+		c.trackPlaylist(m, info, nil)
+	}
+}
+
+// isWholeFile reports whether res has all of a file. ffmpeg requests playlists with a Range header.
+func isWholeFile(res *http.Response) bool {
+	if res.StatusCode != http.StatusPartialContent {
+		return res.StatusCode == http.StatusOK
+	}
+	to, size, err := parseLeadingRange(res)
+	return err == nil && to == size
+}
+
+// peekBody returns the body of a manifest, and leaves it to be read again, with any error that ended it.
+func (c *Cache) peekBody(res *http.Response) (data []byte, isComplete bool) {
+	body := res.Body
+	timer := time.AfterFunc(c.opt.Timeout, func() { _ = body.Close() })
+	defer timer.Stop()
+	data, err := c.readAll(io.LimitReader(body, playlist.MaxSize+1))
+	rest := io.Reader(body)
+	if err != nil && err != errBuffersFull {
+		rest = errorReader{err}
+	}
+	res.Body = readCloser{io.MultiReader(bytes.NewReader(data), rest), body}
+	return data, err == nil && len(data) <= playlist.MaxSize
+}
+
 // stripOwnHost removes the scheme and host from the absolute URIs in a playlist that point to site, the host under
 // which viewers reach this edge.
 func stripOwnHost(text []byte, site string) []byte {

@@ -54,6 +54,7 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 		req.URL.RawQuery = v.key.Query // for the rest of a partial response
 	}
 	c.completePrivatePartial(req, res)
+	v.trackUnstoredPlaylist(res)
 	v.status.fwdStatus = res.StatusCode
 	res.Header["Cache-Status"] = v.status.append(res.Header["Cache-Status"], c.id, 0)
 	switch {

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -54,7 +55,10 @@ func (c *Cache) applyMediaRules(
 	}
 	msn, part, _, blocks := media.ParseBlockingReload(a.key.Query)
 	of := c.live.streams.Lookup(a.key.Stream())
-	live := of != nil && of.Class == media.LivePlaylist
+	if mpd := c.live.manifestOf(a.key.Stream()); cl == media.Segment && mpd != nil && mpd.Class == media.LiveMPD {
+		of = mpd
+	}
+	live := of != nil && of.Class.IsLive()
 	var target time.Duration
 	if of != nil {
 		target = of.Target
@@ -68,13 +72,43 @@ func (c *Cache) applyMediaRules(
 	if len(a.header["Authorization"]) > 0 && !v.Shared {
 		return v // an authorized response is shared only as far as the origin allows (RFC 9111 §3.5)
 	}
+	age, hasAge := m.fileAge()
+	if hasAge && !v.Explicit && cl == media.Segment && m.Status < http.StatusMultipleChoices {
+		v.Fresh = max(v.Fresh, media.MinLiveTTL) // a file of age 0 is not one of unknown age
+	}
 	adjusted := media.AdjustVerdict(cl, info, m.Status, v, blocks, live, target)
-	if info != nil && info.Class == media.VODPlaylist && !v.Explicit &&
-		(info.First > 0 || c.live.streams.WasLive(a.key.Stream())) {
-		// This was a live playlist, and it may resume: encoders write EXT-X-ENDLIST when they restart.
-		adjusted.Fresh = min(adjusted.Fresh, max(media.MinLiveTTL, min(info.Duration()/2, media.MaxLiveTTL)))
+	mayBeIncomplete := cl == media.Segment && live && of.Chunked && hasAge && age < minCompleteAge
+	switch {
+	case v.Explicit:
+	case mayBeIncomplete:
+		adjusted.Fresh, adjusted.Immutable = min(adjusted.Fresh, media.MinLiveTTL), false
+	case info != nil && (info.Class == media.VODPlaylist || info.Class == media.StaticMPD):
+		adjusted.Fresh = min(adjusted.Fresh, c.endedTTL(info, m, a.key))
 	}
 	return adjusted
+}
+
+// minCompleteAge is how long a file must be unchanged before it counts as complete. Dates have whole seconds.
+const minCompleteAge = 2 * time.Second
+
+// fileAge returns how long the file had been unchanged when the origin sent it. ok is false if that is unknown.
+func (m *objectMetadata) fileAge() (age time.Duration, ok bool) {
+	changed, ok := rules.HeaderDate(m.Header, "Last-Modified")
+	return rules.DateOf(m.Header, m.Answered).Sub(changed), ok
+}
+
+// endedTTL returns the longest lifetime of an ended playlist or a static MPD. Packagers write those when they stop, and
+// the next broadcast reuses the name. The younger the file, the likelier that is.
+func (c *Cache) endedTTL(info *media.PlaylistSummary, m *objectMetadata, k keys.Key) time.Duration {
+	liveTTL := max(media.MinLiveTTL, min(info.Duration()/2, media.MaxLiveTTL))
+	age, hasAge := m.fileAge()
+	switch {
+	case info.First > 0 || c.live.streams.WasLive(k.Stream()):
+		return liveTTL
+	case hasAge && !info.Stored:
+		return max(liveTTL, age/10)
+	}
+	return math.MaxInt64
 }
 
 // manifestOf returns the tracked manifest that has the given name, or that lists it. The templates of an MPD are not
@@ -117,15 +151,23 @@ func (m *objectMetadata) outlivesPlainReload(query string) bool {
 	return m.Verdict.Explicit && strings.Contains(m.Query, "_HLS_msn=") && !strings.Contains(query, "_HLS_msn=")
 }
 
-// onPlaylist updates the cache for a newly fetched playlist. It drops cached errors for new segments, marks cached
-// segments stale if their file names have been reused, and starts prefetches. was is the previously cached version of
-// the playlist, or nil.
+// onPlaylist updates the cache for a newly fetched playlist. was is the previously cached version, or nil.
 func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) {
 	if info == nil {
 		return
 	}
-	now, m := time.Now(), o.meta.Load()
-	name, host := m.streamName(), m.key().Host()
+	m := o.meta.Load()
+	next := c.trackPlaylist(m, info, was)
+	c.prefetch(next[max(0, len(next)-c.options().Prefetch):], m.key().Host())
+	if _, _, skip, _ := media.ParseBlockingReload(m.Query); skip == "" && info.Class == media.LivePlaylist {
+		c.live.setLatest(m.streamName(), o, info) // other reloads are served from it from now on
+	}
+}
+
+// trackPlaylist drops cached errors for the new segments of a playlist, and marks cached segments stale if their file
+// names have been reused. It returns what players will request next.
+func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, was *object) []keys.RequestTarget {
+	now, name, host := time.Now(), m.streamName(), m.key().Host()
 	ch := c.live.streams.Update(name, info, now)
 	since := info.ValidSince(now)
 	if info.Class == media.StaticMPD && was == nil { // the MPD was not cached, so skip the scan of the whole table
@@ -140,7 +182,11 @@ func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) 
 	if !since.IsZero() { // segments cached before the stream began are from an earlier one
 		c.markStale(ch.Listed, host, since)
 	}
+	if info.Class == media.LiveMPD {
+		c.hints.recordStart(info.Pieces, host, info.Begun)
+	}
 	if ch.Restarted {
+		c.hints.recordStart(ch.Stale, host, now)
 		c.metrics.restarts.inc()
 		c.log.Info("stream restarted; its cached segments will be revalidated", zap.String("path", m.Path))
 	}
@@ -148,10 +194,7 @@ func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) 
 	for file, list := range ch.Ranges {
 		c.onListedRanges(m, c.idOf(file, host), list)
 	}
-	c.prefetch(ch.Next[max(0, len(ch.Next)-c.options().Prefetch):], host)
-	if _, _, skip, _ := media.ParseBlockingReload(m.Query); skip == "" && info.Class == media.LivePlaylist {
-		c.live.setLatest(name, o, info) // other reloads are served from it from now on
-	}
+	return ch.Next
 }
 
 // setLatest records a version of a live playlist unless a newer one is cached. Responses can arrive out of order.

@@ -14,6 +14,7 @@ type learnedOriginBehavior struct {
 	required       *hashedKeyLRU[string, originRequiredHeaders] // by host and directory
 	decodableUntil *hashedKeyLRU[string, time.Time]             // by key; see decodableOnlyTTL
 	changed        *hashedKeyLRU[string, struct{}]              // keys not fetched since an unsafe request changed them
+	started        *hashedKeyLRU[string, time.Time]             // by host and directory; see recordStart
 	cors           *hashedKeyLRU[corsGrantScope, *corsProbe]
 	corsMu         sync.Mutex   // held while a probe is added to cors
 	corsProbes     atomic.Int32 // in flight
@@ -32,6 +33,7 @@ func newOriginHints() *learnedOriginBehavior {
 		required:       newHashedLRU[string, originRequiredHeaders](maxHintDirs),
 		decodableUntil: newHashedLRU[string, time.Time](maxHintKeys),
 		changed:        newHashedLRU[string, struct{}](maxHintKeys),
+		started:        newHashedLRU[string, time.Time](maxHintDirs),
 		cors:           newHashedLRU[corsGrantScope, *corsProbe](maxHintKeys),
 		queryUntil:     newHashedLRU[string, time.Time](maxHintKeys),
 		groups:         newHashedLRU[string, fileGroup](maxHintDirs),

@@ -69,6 +69,6 @@ func (c *Cache) mayGrow(m *objectMetadata) bool {
 	if of := c.live.streams.Lookup(m.streamName()); of != nil && of.Live() {
 		return true
 	}
-	changed, ok := rules.HeaderDate(m.Header, "Last-Modified")
-	return ok && rules.DateOf(m.Header, m.Answered).Sub(changed) < 10*time.Second
+	age, ok := m.fileAge()
+	return ok && age < 10*time.Second
 }

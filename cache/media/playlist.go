@@ -1,6 +1,7 @@
 package media
 
 import (
+	"bytes"
 	"net/url"
 	"slices"
 	"strconv"
@@ -19,6 +20,7 @@ type PlaylistSummary struct {
 	PartTarget  time.Duration        // part target duration; 0 without partial segments
 	Update      time.Duration        // minimumUpdatePeriod of an MPD
 	Blocks      bool                 // CAN-BLOCK-RELOAD
+	Chunked     bool                 // an MPD whose segments are published before they are complete
 	First, Last int64                // media sequence numbers; Last < First if there are no segments
 	Parts       int                  // partial segments listed after segment Last
 	Segments    []keys.RequestTarget // indexed from First; zero for a gap or another host
@@ -47,7 +49,9 @@ func Parse(path string, c FileClass, body []byte) *PlaylistSummary {
 		}
 	case LiveMPD, StaticMPD:
 		if d, err := playlist.ReadMPD(body); err == nil {
-			return fromMPD(path, d)
+			m := fromMPD(path, d)
+			m.Chunked = bytes.Contains(body, []byte(`availabilityTimeComplete="false"`))
+			return m
 		}
 	}
 	return nil

@@ -69,7 +69,7 @@ func (s *StreamTracker) Update(name string, m *PlaylistSummary, now time.Time) p
 	if !ok || t.newest.hasSequenceNumbers() != m.hasSequenceNumbers() {
 		return s.track(name, m, ok && t.wasLive, now)
 	}
-	t.fetched, t.wasLive = now, t.wasLive || m.Live()
+	t.fetched, t.wasLive = now, t.wasLive || m.Class.IsLive()
 	switch t.compare(m, now) {
 	case lateVersion:
 		return playlistChange{}
@@ -100,7 +100,7 @@ func (s *StreamTracker) Update(name string, m *PlaylistSummary, now time.Time) p
 func (s *StreamTracker) track(name string, m *PlaylistSummary, wasLive bool, now time.Time) (c playlistChange) {
 	s.streams.Remove(name)
 	t := newStream(name, now)
-	t.wasLive = wasLive || m.Live()
+	t.wasLive = wasLive || m.Class.IsLive()
 	s.streams.Add(name, t)
 	c.Listed, _ = s.setNewest(t, m, now)
 	c.Ranges = m.ranges
