@@ -39,7 +39,7 @@ func (t *fillResponse) handleSlice() {
 		t.discardSlice(m, size)
 		return
 	}
-	body := t.joinRest(s, objectVersion{m.Header, size}, requested)
+	body := t.joinRest(s, objectVersion{header: m.Header, size: size}, requested)
 	defer body.Close() //nolint:errcheck // read-only
 	m.Chunk = t.c.store.tiers.ChunkFor(size)
 	b := &store.Fill{From: s.From, To: requested.To, Partial: true}

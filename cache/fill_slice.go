@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"strings"
 
 	"weir/cache/rules"
 	"weir/cache/store"
@@ -33,5 +34,6 @@ func (c *Cache) readRange(
 func (c *Cache) newRangeBody(ctx context.Context, m *objectMetadata, s rules.ByteRange) *chainedRangeReader {
 	a := c.newRefetchRequest(m)
 	request := func() *http.Request { return a.httpRequest(c.withOwner(ctx, a)) }
-	return c.newJoinedBody(request, objectVersion{m.Header, m.Size}, s)
+	_, keyed, _ := strings.Cut(m.Key, "?")
+	return c.newJoinedBody(request, objectVersion{header: m.Header, size: m.Size, hasUnkeyed: m.Query != keyed}, s)
 }

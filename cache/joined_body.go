@@ -68,6 +68,8 @@ func (j *chainedRangeReader) Close() error {
 type objectVersion struct {
 	header http.Header
 	size   int64
+
+	hasUnkeyed bool // the requests have unkeyed parameters
 }
 
 // newJoinedBody returns a reader for range s of one version of an object. newRequest returns the request for the whole
@@ -131,7 +133,8 @@ func (c *Cache) completePartial(
 	original := res.Body
 	first, err := c.readAll(withTimeout(io.LimitReader(original, to)))
 	res.Body = readCloser{io.MultiReader(bytes.NewReader(first), original), original}
-	rest := c.newJoinedBody(newRequest, objectVersion{res.Header.Clone(), size}, rules.ByteRange{From: to, To: size})
+	version := objectVersion{header: res.Header.Clone(), size: size}
+	rest := c.newJoinedBody(newRequest, version, rules.ByteRange{From: to, To: size})
 	next := make([]byte, min(1, size-to))
 	if err == nil {
 		_, err = io.ReadFull(withTimeout(rest), next)
@@ -161,7 +164,8 @@ func (c *Cache) completePrivatePartial(req *http.Request, res *http.Response) {
 		return // pass the origin's response on unchanged
 	}
 	newRequest := func() *http.Request { return req }
-	all := c.newJoinedBody(newRequest, objectVersion{res.Header.Clone(), size}, rules.ByteRange{From: 0, To: size})
+	version := objectVersion{header: res.Header.Clone(), size: size}
+	all := c.newJoinedBody(newRequest, version, rules.ByteRange{From: 0, To: size})
 	all.body, all.end = res.Body, to
 	convertTo200(res, size, all)
 }
@@ -173,6 +177,9 @@ var errNoSlice = errors.New("no slice")
 // checkPartial verifies that res is a 206 of this version that starts at the requested offset. It returns the end of
 // its range, which may differ from the requested end.
 func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRange) (to int64, err error) {
+	if res.StatusCode == http.StatusGone && v.hasUnkeyed { // the usual status for an expired secure_link of nginx
+		return 0, fmt.Errorf("%w: got %s", errNoSlice, res.Status)
+	}
 	switch res.StatusCode {
 	case http.StatusPartialContent:
 		s, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))

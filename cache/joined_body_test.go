@@ -140,7 +140,7 @@ func (c *byteCountingReader) Read(b []byte) (int, error) {
 func TestPartialsNeedSameEncoding(t *testing.T) {
 	f := func(first, second string, together bool, validator ...string) {
 		t.Helper()
-		of := objectVersion{http.Header{"Content-Encoding": {first}, "Etag": validator}, 20}
+		of := objectVersion{header: http.Header{"Content-Encoding": {first}, "Etag": validator}, size: 20}
 		part := http.Header{"Content-Encoding": {second}, "Content-Range": {"bytes 10-19/20"}}
 		_, err := of.checkPartial(&http.Response{StatusCode: http.StatusPartialContent, Header: part},
 			rules.ByteRange{From: 10, To: 20})

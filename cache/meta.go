@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -42,6 +43,15 @@ type objectMetadata struct {
 	// See fill_error.go.
 	IsMissing      bool      `json:",omitempty"` // the status 403 means that the file does not exist
 	ThrottledUntil time.Time `json:",omitzero"`
+}
+
+// MarshalJSON leaves out the unkeyed parameters, which may hold a viewer's token.
+func (m objectMetadata) MarshalJSON() ([]byte, error) {
+	type fields objectMetadata // without this method
+	if m.Written {
+		_, m.Query, _ = strings.Cut(m.Key, "?")
+	}
+	return json.Marshal(fields(m))
 }
 
 // age returns the current_age of the response (RFC 9111 §4.2.3).

@@ -62,6 +62,7 @@ func TestMetaRoundTrip(t *testing.T) {
 	f(objectMetadata{})
 	var full objectMetadata
 	fillValue(reflect.ValueOf(&full).Elem())
+	full.Key += "?" + full.Query // only the part of the query that is in the key is stored
 	f(full)
 }
 

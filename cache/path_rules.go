@@ -1,7 +1,8 @@
 package cache
 
 import (
-	"errors"
+	"context"
+	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
+	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/httprule"
 )
@@ -111,13 +113,26 @@ func (c *Cache) isForOtherQuery(k keys.Key, m *objectMetadata) bool {
 	return dependsOnQuery || !c.isSharedResponse(k, m)
 }
 
-// renewQuery makes later slices of o use this viewer's unkeyed parameters, if err says that the origin has denied the
-// stored ones. They are those of an earlier viewer, whose token may have expired.
-func (v *viewerRequest) renewQuery(o *object, err error) {
-	if !errors.Is(err, errNoSlice) {
-		return
+// hasOtherQuery reports whether m is of a file in slices that was requested with other unkeyed parameters than this
+// viewer's. Those may hold a token that has expired, and are lost when m is written to disk.
+func (v *viewerRequest) hasOtherQuery(m *objectMetadata) bool {
+	return m.Sliced && m.Key == v.key.ID && m.Query != v.key.Query
+}
+
+// withOwnQuery returns the metadata from which to build this viewer's requests for missing slices.
+func (v *viewerRequest) withOwnQuery(m *objectMetadata) *objectMetadata {
+	if !v.hasOtherQuery(m) {
+		return m
 	}
-	if k, old := v.c.keys.Of(v.req), o.meta.Load(); k.ID == old.Key && k.Query != old.Query {
-		o.update(func(m *objectMetadata) { m.Query = k.Query })
+	own := *m
+	own.Query = v.key.Query
+	return &own
+}
+
+// sliceFetcher returns a function that fetches slices of o with this viewer's query. It may outlive the request.
+func (v *viewerRequest) sliceFetcher(o *object) store.SliceFetcher {
+	c, m := v.c, v.withOwnQuery(o.meta.Load())
+	return func(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
+		return c.readRange(ctx, m, rules.ByteRange{From: from, To: to}, read)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -149,21 +151,55 @@ func TestUnkeyedDenialIsNotShared(t *testing.T) {
 }
 
 func TestSlicesOutliveAnUnkeyedToken(t *testing.T) {
-	inBubble(t, func(t bubble) {
-		body, start := randomBytes(3<<20), time.Now()
+	for _, denial := range []int{http.StatusForbidden, http.StatusGone} {
+		inBubble(t, func(t bubble) {
+			body, start := randomBytes(3<<20), time.Now()
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				if req.URL.RawQuery == "token=old" && time.Since(start) > time.Minute {
+					w.WriteHeader(denial)
+					return
+				}
+				serveFile(body, `"a"`)(w, req)
+			})
+			r.setRules("/#unkeyed=token,ttl=1d")
+			r.get("/a.mp4?token=old", "Range", "bytes=0-9")
+			pass(time.Hour)
+			r.expect(r.get("/a.mp4?token=old", "Range", "bytes=3000000-"), denial, "", "")
+			r.expect(r.get("/a.mp4?token=new"), 200, body, "fwd=partial; stored")
+		})
+	}
+}
+
+func TestUnkeyedTokenIsNotWrittenToDisk(t *testing.T) {
+	dir, body := t.TempDir(), randomBytes(3<<20)
+	start := func(t *testing.T) *testCache {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
-			if req.URL.RawQuery == "token=old" && time.Since(start) > time.Minute {
+			if !strings.HasPrefix(req.URL.RawQuery, "v=1&token=") {
 				w.WriteHeader(http.StatusForbidden)
 				return
 			}
 			serveFile(body, `"a"`)(w, req)
-		})
+		}, func(o *Options) { o.Dir, o.Disk = dir, 64<<20 })
 		r.setRules("/#unkeyed=token,ttl=1d")
-		r.get("/a.mp4?token=old", "Range", "bytes=0-9")
-		pass(time.Hour)
-		r.try("GET", "/a.mp4?token=new") // it may break off at the first missing slice
-		r.expect(r.get("/a.mp4?token=new"), 200, body, "fwd=partial; stored")
+		<-r.store.tiers.Disk.Scanned()
+		return r
+	}
+	t.Run("first run", func(t *testing.T) {
+		r := start(t)
+		r.get("/a.mp4?v=1&token=hush-hush", "Range", "bytes=0-9")
+		proxytest.WaitFor(t, "a slice is on disk", func() bool {
+			o, _ := r.listObjects("/a.mp4", 1)
+			return len(o) == 1 && o[0].Disk > 0
+		})
 	})
+	proxytest.Must(t, filepath.WalkDir(dir, func(name string, _ os.DirEntry, err error) error {
+		if data, _ := os.ReadFile(name); strings.Contains(string(data), "hush-hush") {
+			t.Errorf("%s has the token", name)
+		}
+		return err
+	}))
+	r := start(t)
+	r.expect(r.get("/a.mp4?v=1&token=new"), 200, body, "fwd=partial; stored")
 }
 
 func TestPlayersKeepLivePlaylistsNoLongerThanTheEdge(t *testing.T) {

@@ -245,7 +245,6 @@ func (v *viewerRequest) send(m *objectMetadata, b *responseBodyPlan, now time.Ti
 	out := bodyWriter{viewerRequest: v, object: b.o}
 	for i := range b.ranges {
 		started, err := out.sendSpan(m, b, i, now)
-		v.renewQuery(b.o, err)
 		if !started {
 			return v.handleReadError(err)
 		}
@@ -267,6 +266,9 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 	s := b.ranges[i]
 	r := b.o.NewReader(s.From, s.To)
 	defer r.Close()
+	if w.hasOtherQuery(m) {
+		r.Fetch = w.sliceFetcher(b.o)
+	}
 	p, err := r.Next(w.req.Context())
 	if err != nil && i == 0 {
 		return false, err

@@ -135,7 +135,7 @@ func (w *bodyWriter) sendUncached(r *store.Reader) error {
 	ctx, idle := withIdleTimeout(w.req.Context(), w.c.opt.Timeout)
 	defer idle.stop()
 	from, to := r.Detach()
-	body := w.c.newRangeBody(ctx, w.object.meta.Load(), rules.ByteRange{From: from, To: to})
+	body := w.c.newRangeBody(ctx, w.withOwnQuery(w.object.meta.Load()), rules.ByteRange{From: from, To: to})
 	defer body.Close() //nolint:errcheck // read-only
 	b, sent := make([]byte, bypassBufferSize), int64(maxWrite)
 	for src := idle.wrap(body); ; {

@@ -287,7 +287,7 @@ func (b *Fill) flushToDisk() {
 // startSlice starts fetching the missing bytes from chunk n to the end of its slice. If the offset want lies beyond
 // that, it fetches up to want, but at most 8 slices. The fill stops before the next chunk that is already present.
 // startSlice returns false if the cache has stopped. o.mu must be held.
-func (o *Object) startSlice(n int, want int64) bool {
+func (o *Object) startSlice(n int, want int64, fetch SliceFetcher) bool {
 	m := o.meta()
 	unit := o.tiers.Slice
 	from := int64(n) * m.Chunk
@@ -299,7 +299,10 @@ func (o *Object) startSlice(n int, want int64) bool {
 	to = min((to+m.Chunk-1)/m.Chunk*m.Chunk, m.Size)
 	b := &Fill{From: from, To: to, Partial: true}
 	b.begin(o)
-	if !o.tiers.Home.Spawn(b.fetch) {
+	if fetch == nil {
+		fetch = o.readPart
+	}
+	if !o.tiers.Home.Spawn(func(ctx context.Context) { b.End(fetch(ctx, b.From, b.To, b.Run)) }) {
 		o.fills = o.fills[:len(o.fills)-1]
 		return false
 	}
@@ -318,7 +321,7 @@ func (o *Object) gapEnd(n int, to int64) int64 {
 	return to
 }
 
-// fetch runs a slice fill with bytes from the backend.
-func (b *Fill) fetch(ctx context.Context) {
-	b.End(b.o.tiers.Home.ReadPart(ctx, b.o.info, b.From, b.To, b.Run))
+// readPart is the default SliceFetcher.
+func (o *Object) readPart(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
+	return o.tiers.Home.ReadPart(ctx, o.info, from, to, read)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"slices"
 	"time"
@@ -15,6 +16,9 @@ type Reader struct {
 	off  int64 // offset of the next byte; guarded by o.mu
 	want int64 // exclusive end of the range; -1 for the end of the object
 
+	// Fetch, if set, replaces CacheCallbacks.ReadPart in the slice fills that this reader starts.
+	Fetch SliceFetcher
+
 	Follows bool // a fill was running when the reader was opened
 	Waited  bool // the reader has had to wait for data
 	Fetched bool // the reader has started a slice fill
@@ -23,6 +27,9 @@ type Reader struct {
 	fetchOffset int64 // the offset that fetchTries counts slice fills for
 	fetchTries  int
 }
+
+// A SliceFetcher is CacheCallbacks.ReadPart for one object.
+type SliceFetcher func(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error
 
 // A ReadResult is the next data from a Reader: either Bytes from a pinned chunk, or N bytes from the current position
 // of File. It must be closed.
@@ -226,7 +233,7 @@ func (r *Reader) ensureFill(n int, m *BaseMetadata) error {
 	case m.Sliced && r.fetchTries < maxFetchTries:
 		r.fetchTries++
 		r.Fetched = true
-		if !o.startSlice(n, r.want) {
+		if !o.startSlice(n, r.want, r.Fetch) {
 			return ErrGone
 		}
 		o.follow(r)
