@@ -161,7 +161,7 @@ func (c *Cache) renderHeader(m *objectMetadata) []byte {
 	}
 	headers := http.Header{}
 	c.setCommonHeader(headers, m)
-	c.limitLiveLifetime(headers, m, m.Query)
+	limitLiveLifetime(headers, m, m.Query)
 	delete(headers, "Cache-Status")
 	delete(headers, "Age")
 	headers["Content-Length"] = []string{strconv.FormatInt(m.Size, 10)}

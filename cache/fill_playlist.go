@@ -4,14 +4,17 @@ import (
 	"bytes"
 	"compress/gzip"
 	"io"
+	"maps"
 	"mime"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/playlist"
 )
 
@@ -141,25 +144,49 @@ func (t *fillResponse) isEmptiedManifest(m *objectMetadata) bool {
 // trackUnstoredPlaylist shows a proxied no-store manifest to the tracker, because its segments are cached all the same.
 // A manifest that may be one viewer's own is left out, since those of different viewers would look like restarts.
 func (v *viewerRequest) trackUnstoredPlaylist(res *http.Response) {
-	c, class := v.c, media.Classify(v.req.URL.Path, res.Header)
-	if v.req.Method != http.MethodGet || !c.isManifest(class) || !isWholeFile(res) {
+	if !v.c.isManifest(media.Classify(v.req.URL.Path, res.Header)) {
 		return
 	}
 	isPersonal := v.key != v.sharedKey || v.req.Header["Authorization"] != nil || v.req.Header["Cookie"] != nil
-	if isPersonal || res.ContentLength > playlist.MaxSize || !rules.DirectivesOf(res.Header).NoStore {
+	if isPersonal || !rules.DirectivesOf(res.Header).NoStore {
 		return
 	}
-	data, isComplete := c.peekBody(res)
+	if info := v.peekManifest(res); info != nil {
+		m := &objectMetadata{Path: keys.NameOf(v.req.URL.Path, v.req.URL.RawPath), Query: v.key.Query, Class: info.Class}
+		m.Key = v.key.ID
+		v.c.trackPlaylist(m, info, nil)
+	}
+}
+
+// limitUncachedLifetime keeps players from caching a proxied manifest that may be live, since the edge does not cache
+// it either. That includes a 304, which renews the lifetime of a player's copy.
+func (v *viewerRequest) limitUncachedLifetime(res *http.Response) {
+	isSuccess := res.StatusCode < http.StatusMultipleChoices || res.StatusCode == http.StatusNotModified
+	if !isSuccess || !media.Classify(v.req.URL.Path, res.Header).IsManifest() {
+		return
+	}
+	limited := maps.Clone(res.Header)
+	cachecontrol.Limit(limited, 0)
+	if maps.EqualFunc(limited, res.Header, slices.Equal) { // no need to read the body
+		return
+	}
+	if info := v.peekManifest(res); info == nil || info.Class.IsLive() {
+		res.Header = limited
+	}
+}
+
+// peekManifest parses a proxied manifest without consuming it. It returns nil if res does not have a whole one.
+func (v *viewerRequest) peekManifest(res *http.Response) *media.PlaylistSummary {
+	if v.req.Method != http.MethodGet || !isWholeFile(res) || res.ContentLength > playlist.MaxSize {
+		return nil
+	}
+	data, isComplete := v.c.peekBody(res)
 	text, isDecoded := rules.Decode(data, res.Header.Get("Content-Encoding"))
 	if !isComplete || !isDecoded {
-		return
+		return nil
 	}
 	name := keys.NameOf(v.req.URL.Path, v.req.URL.RawPath)
-	if info := media.Parse(name, class, stripOwnHost(text, v.req.Host)); info != nil {
-		m := &objectMetadata{Path: name, Query: v.key.Query, Class: info.Class}
-		m.Key = v.key.ID
-		c.trackPlaylist(m, info, nil)
-	}
+	return media.Parse(name, media.Classify(v.req.URL.Path, res.Header), stripOwnHost(text, v.req.Host))
 }
 
 // isWholeFile reports whether res has all of a file. ffmpeg requests playlists with a Range header.

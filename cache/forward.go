@@ -9,7 +9,6 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
 	"weir/proxy/forward"
 )
 
@@ -66,9 +65,7 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	default:
 		c.invalidate(v.key, v.req, res)
 	}
-	if c.isManifest(media.Classify(v.req.URL.Path, res.Header)) && res.StatusCode < http.StatusMultipleChoices {
-		cachecontrol.Limit(res.Header, 0) // it may be live, and the edge does not keep it
-	}
+	v.limitUncachedLifetime(res)
 	if c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) && v.req.Method != http.MethodOptions {
 		v.replaceCORS(res, ps.response == nil)
 	}

@@ -135,9 +135,10 @@ func (c *Cache) directivesOf(req *http.Request, k keys.Key) rules.RequestDirecti
 
 // limitLiveLifetime keeps h, a response from m to a request with the given query, from letting players keep a live
 // manifest longer than the edge does. Some origins send max-age=86400 for all files, which freezes hls.js.
-func (c *Cache) limitLiveLifetime(h http.Header, m *objectMetadata, query string) {
+// With -cache.media origin, manifests are not parsed, and all count as live.
+func limitLiveLifetime(h http.Header, m *objectMetadata, query string) {
 	switch {
-	case !m.Class.IsLive() || !c.hasMediaRules(m.Class):
+	case !m.Class.IsLive():
 	case m.outlivesPlainReload(query):
 		cachecontrol.Limit(h, 0)
 	default:

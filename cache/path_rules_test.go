@@ -226,6 +226,47 @@ func TestPlayersKeepLivePlaylistsNoLongerThanTheEdge(t *testing.T) {
 	}
 }
 
+func TestOriginModeLimitsPlaylistsToItsOwnLifetime(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, serveText(ruleLivePlaylist, "Cache-Control", "s-maxage=2, max-age=86400"),
+			func(o *Options) { o.Media = mediaOrigin })
+		responses := []*http.Response{r.get("/a.m3u8").Response, r.get("/a.m3u8").Response}
+		if res, _ := r.fastHit("/a.m3u8", false); res != nil {
+			responses = append(responses, res)
+		}
+		for i, res := range responses {
+			if got := res.Header.Get("Cache-Control"); got != "s-maxage=2, max-age=2" {
+				t.Errorf("response %d has %q", i, got)
+			}
+		}
+	})
+}
+
+func TestOnlyLiveUncachedPlaylistsLoseTheirLifetime(t *testing.T) {
+	const day = "max-age=86400"
+	for _, mode := range []string{mediaAware, mediaOrigin} {
+		for body, want := range map[string]string{ruleLivePlaylist: "max-age=0", ruleLivePlaylist + ruleEnd: day} {
+			inBubble(t, func(t bubble) {
+				r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+					w.Header().Set("Cache-Control", day)
+					w.Header().Set("Etag", `"a"`)
+					http.ServeContent(w, req, "", time.Time{}, strings.NewReader(body))
+				}, func(o *Options) { o.Media = mode })
+				r.setRules("/#ttl=0")
+				whole, renewal := r.get("/a.m3u8"), r.get("/a.m3u8", "If-None-Match", `"a"`)
+				r.expect(whole, 200, body, "fwd=bypass")
+				r.expect(renewal, 304, "", "fwd=bypass")
+				if got := whole.Header.Get("Cache-Control"); got != want {
+					t.Errorf("%s: got %q, want %q", mode, got, want)
+				}
+				if got := renewal.Header.Get("Cache-Control"); got != "max-age=0" {
+					t.Errorf("%s: the 304 has %q", mode, got)
+				}
+			})
+		}
+	}
+}
+
 func TestPlainReloadLacksTheLifetimeOfABlockingOne(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		body := strings.Replace(ruleLivePlaylist, "\n", "\n#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES\n", 1)

@@ -202,7 +202,7 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 	h := v.w.Header()
 	v.c.setCommonHeader(h, m)
 	if !v.isFromPeer() { // a peer chooses the lifetime itself
-		v.c.limitLiveLifetime(h, m, v.req.URL.RawQuery)
+		limitLiveLifetime(h, m, v.req.URL.RawQuery)
 	}
 	if v.c.hasMediaRules(m.Class) {
 		setCORSHeaders(h, v.grant, m.CORSBySite)
