@@ -34,7 +34,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	q := selectionCriteria{path: w.Path, origin: w.Origin, avoid: w.Avoid, rtspOnly: !w.AnySource}
 	s := b.table.searchFor(q)
 	if s != nil {
-		q.location = s.Location
+		q.locate(s)
 	}
 	all, err := b.dialer.candidates(q)
 	if err != nil {

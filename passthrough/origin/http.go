@@ -115,10 +115,11 @@ func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria) {
 	}
 	if resource, ok := hr.resourceOf(req, rr.body); ok {
 		rr.search = hr.table.newSearch(mirrors, resource)
-		q.location = rr.search.Location
+		q.locate(rr.search)
 	}
 	rr.mirrored = req.Method == http.MethodGet
 	q.prefer, rr.session = hr.streams.SessionOrigin(req, mirrors.id)
+	q.isUnknown = q.isUnknown && rr.session != search.KnownSession
 	if rr.mirrored && q.prefer == "" {
 		q.prefer = hr.downloads.MirrorOf(req)
 	}

@@ -10,12 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"weir/passthrough/health"
 	"weir/passthrough/internal/capacity"
 	"weir/passthrough/internal/catalog"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/moment"
+	"weir/proxy/search"
 )
 
 // An origin is one server, that is, one resolved address of an Entry. Everything but its originState is
@@ -34,6 +37,7 @@ type originState struct {
 	mu     *sync.Mutex   // originTable.mu, because selection reads a whole pool at once
 	wake   chan struct{} // requests an immediate probe; capacity 1
 	places *capacity.Client
+	misses *rate.Limiter // requests for unknown names that it has lacked
 
 	health       health.Health
 	agent        reportedOriginState
@@ -76,6 +80,7 @@ const reservationTTL = time.Second
 func (t *originTable) newState(s *catalog.Entry) *originState {
 	return &originState{
 		mu: &t.mu, wake: make(chan struct{}, 1), places: capacity.NewClient(), logged: health.Idle, checker: s.Probe,
+		misses: rate.NewLimiter(search.MissRate, search.MissRate),
 	}
 }
 

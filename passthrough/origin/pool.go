@@ -45,6 +45,8 @@ type selectionCriteria struct {
 	avoid     []string        // names to exclude; ignored if origin is set
 	prefer    string          // name of an origin to put first if it is usable
 	location  search.Location // which origins have the stream
+	isUnknown bool            // no origin has served it yet
+	isStream  bool            // it is a stream or manifest, rather than a file
 	rtspOnly  bool            // skip the URLs of a source that cannot be relayed
 	dryRun    bool            // make no reservation, and do not advance the round robin
 }
@@ -73,6 +75,11 @@ func (t *originTable) candidates(q selectionCriteria) ([]*origin, error) {
 		return nil, &proxy.Refusal{Reason: proxy.NeedsSplitter, Err: errNotRelayed}
 	case set.matched == 0:
 		return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
+	case len(set.usable) == 0 && len(set.flooded) > 0 && q.isStream:
+		return nil, floodRefusal(q.http)
+	case len(set.usable) == 0 && len(set.flooded) > 0: // a scanner must not lock viewers out of a library
+		q.isUnknown = false
+		set = t.collect(p, q, now)
 	case set.full && len(set.usable) == 0:
 		return nil, &proxy.Refusal{Reason: proxy.Full, RetryAfter: retryAfter}
 	}
@@ -179,6 +186,7 @@ type candidateSet struct {
 	sampled       bool // built from a sample, which is in random order unless selected by key
 	ejected, down []*origin
 	draining      []*origin // HTTP origins only
+	flooded       []*origin // usable, but see origin.isFlooded
 }
 
 // classify groups the given origins of p by state. originTable.mu must be held.
@@ -202,6 +210,8 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 		case o.isFull(now):
 			set.full = set.full || o.isUsable()
 			set.anyFull = true
+		case o.isUsable() && o.isFlooded(p, q):
+			set.flooded = append(set.flooded, o)
 		case o.isUsable():
 			set.add(o, float64(o.Weight)*o.health.WeightFactor(now, slowStart), load)
 		case o.health.Down || o.agent.unhealthy:

@@ -3,12 +3,14 @@ package origin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/search"
 )
 
@@ -28,6 +30,29 @@ func (t *originTable) searchFor(q selectionCriteria) *search.Search {
 		return nil
 	}
 	return t.newSearch(p, search.Resource{Kind: search.Stream, Path: q.path})
+}
+
+// locate adds to q what s knows about its resource.
+func (q *selectionCriteria) locate(s *search.Search) {
+	q.location, q.isUnknown = s.Location, s.IsUnknown()
+	q.isStream = s.Resource.Kind == search.Stream || s.Resource.Kind == search.Manifest
+}
+
+// isFlooded reports whether o must be spared the request q for an unknown name, because it has lacked too many.
+func (o *origin) isFlooded(p *pool, q selectionCriteria) bool {
+	return q.isUnknown && len(p.origins) > 1 && o.misses.Tokens() < 1
+}
+
+var errFlood = errors.New("too many requests for streams that no origin has")
+
+// floodRefusal returns the error for an unknown stream while all origins are flooded. For RTSP it is 404, since the
+// splitter also asks on behalf of HTTP viewers, and must leave those to an HTTP origin. Over HTTP, 404 would make
+// caches drop their copy.
+func floodRefusal(isHTTP bool) error {
+	if isHTTP {
+		return &proxy.Refusal{Reason: proxy.Full, RetryAfter: time.Second, Err: errFlood}
+	}
+	return &proxy.Refusal{Reason: proxy.NotFound, Err: errFlood}
 }
 
 // A searchPool implements [search.Pool] for one request.
@@ -106,6 +131,13 @@ func (s *searchPool) MarkFull(name string, d time.Duration) {
 
 // fullLogInterval is how long an origin must have had room before it is logged as full again.
 const fullLogInterval = time.Minute
+
+// RecordMiss implements [search.Pool].
+func (s *searchPool) RecordMiss(name string) {
+	if o := s.named(name); o != nil {
+		o.misses.Reserve()
+	}
+}
 
 // RecordFailure implements [search.Pool].
 func (s *searchPool) RecordFailure(name string, err error) {

@@ -13,6 +13,10 @@ const (
 	Rate  = 10
 	Burst = 20
 
+	// MissRate is the number of requests per second for unknown names that one origin of several may fail to have, and
+	// also their burst. It limits the first attempts, which need no search.
+	MissRate = 100
+
 	// repeatDelay is the time between failed searches for the same resource, once half of the budget is spent. The
 	// audience of one event that has not begun thus cannot spend it all.
 	repeatDelay = time.Second
@@ -32,6 +36,7 @@ type Budgets struct {
 type budget struct {
 	mu      sync.Mutex
 	tokens  *rate.Limiter
+	foundAt time.Time       // when a search last succeeded
 	running map[uint64]bool // by resource
 	ended   chan struct{}   // closed and replaced when a search ends
 }
@@ -48,7 +53,12 @@ func (b *budget) begin(id uint64, isRepeat bool) (ok bool, ended <-chan struct{}
 	switch tokens := b.tokens.Tokens(); {
 	case tokens < 1, isRepeat && tokens < Burst/2:
 		return false, nil
-	case b.running[id], tokens < float64(len(b.running)+1):
+	case b.running[id]:
+		return false, b.ended
+	case tokens < float64(len(b.running)+1):
+		if isFlood := tokens < Burst/2 && time.Since(b.foundAt) > repeatDelay; isFlood {
+			return false, nil // the running searches will hardly return their tokens
+		}
 		return false, b.ended
 	}
 	b.running[id] = true
@@ -59,7 +69,9 @@ func (b *budget) begin(id uint64, isRepeat bool) (ok bool, ended <-chan struct{}
 func (b *budget) end(id uint64, isFound bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !isFound {
+	if isFound {
+		b.foundAt = time.Now()
+	} else {
 		b.tokens.Reserve()
 	}
 	delete(b.running, id)

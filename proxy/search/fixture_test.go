@@ -11,7 +11,6 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"net/url"
-	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -271,7 +270,7 @@ func (s *server) serveHLS(w http.ResponseWriter, req *http.Request) {
 	case req.Header.Get("Authorization") != s.login:
 		w.Header().Set("WWW-Authenticate", `Basic realm="`+s.name+`"`)
 		w.WriteHeader(401)
-	case !s.streams[path.Dir(req.URL.Path)]:
+	case !s.streams[strings.TrimSuffix(req.URL.Path, "/index.m3u8")]:
 		w.WriteHeader(404)
 	case s.isFull():
 		w.WriteHeader(s.refusal.http)

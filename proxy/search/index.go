@@ -53,6 +53,13 @@ func (r Resource) directory() Resource {
 	return Resource{Kind: Manifest, Pool: r.Pool, Host: r.Host, Path: path.Dir(r.Path)}
 }
 
+// withAnyQuery returns the resource under which the location of the last manifest with r's path is stored. Players
+// often add parameters that are new in each request.
+func (r Resource) withAnyQuery() Resource {
+	r.Query = "#" // no query has this character
+	return r
+}
+
 // withoutNumber removes the last number from the file name in p: /hls/cam2-17.ts becomes /hls/cam2-.ts.
 func withoutNumber(p string) (before, after string) {
 	dir, name := path.Split(p)
@@ -72,7 +79,8 @@ type Location struct {
 	foundAt  time.Time // when a search last found an origin
 	failedAt time.Time // when a search last found no origin
 	path     string    // empty unless it is listed for operators
-	isOwn    bool      // it is not merely that of the directory
+	isOwn    bool      // it is not merely that of another manifest
+	isOfPath bool      // that manifest has the same path, rather than only the directory
 }
 
 // Presence is what a Location says about one origin. Origins are preferred in this order.
@@ -164,7 +172,7 @@ func (x *Index) id(r Resource) uint64 {
 // maxDirectoryDepth is how many directories above a manifest or segment may hold the manifest that refers to it.
 const maxDirectoryDepth = 3
 
-// locate returns the location of r. A manifest or segment that has none yet gets that of the nearest manifest.
+// locate returns the location of r. A manifest or segment that has none yet gets that of the most similar manifest.
 func (x *Index) locate(r Resource) Location {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -181,6 +189,9 @@ func (x *Index) locateLocked(r Resource) Location {
 	}
 	if r.Kind != Manifest && r.Kind != Segment {
 		return Location{}
+	}
+	if l, ok := x.served.Get(x.id(r.withAnyQuery())); ok && r.Kind == Manifest {
+		return *l
 	}
 	for range maxDirectoryDepth {
 		r = r.directory()
@@ -199,7 +210,7 @@ func (x *Index) update(r Resource, change func(l *Location, now time.Time)) {
 	if !l.isOwn && r.Kind != Segment { // the directory's manifest may belong to another stream
 		l.last, l.servedAt = "", time.Time{}
 	}
-	l.isOwn = true
+	l.isOwn, l.isOfPath = true, false
 	change(&l, time.Now())
 	if l.last == "" {
 		store(x.missing, x.id(r), l)
@@ -214,6 +225,8 @@ func (x *Index) update(r Resource, change func(l *Location, now time.Time)) {
 	if r.Kind == Manifest {
 		l.path, l.isOwn, l.failedAt = "", false, time.Time{}
 		store(x.served, x.id(r.directory()), l)
+		l.isOfPath = true
+		store(x.served, x.id(r.withAnyQuery()), l)
 	}
 }
 

@@ -43,10 +43,16 @@ func TestWithoutNumber(t *testing.T) {
 	}
 }
 
+type idlePool struct{ Pool }
+
+func (idlePool) RecordMiss(string) {}
+
 func TestIndexIsBounded(t *testing.T) {
 	x := NewIndex()
 	note := func(path, origin string, v Verdict) {
-		x.New(Resource{Kind: Stream, Path: path}, nil).Note(origin, Answer{Verdict: v})
+		s := x.New(Resource{Kind: Stream, Path: path}, nil)
+		s.Pool = idlePool{}
+		s.Note(origin, Answer{Verdict: v})
 	}
 	for i := range maxLocations + 1 {
 		note(fmt.Sprint("/s", i), "a", Served)

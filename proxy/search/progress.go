@@ -45,14 +45,13 @@ func (s *Search) newProgress(first reply, isOptional bool) *progress {
 
 // budget returns the budget that pays for the search.
 func (p *progress) budget() *budget {
-	isKnown := p.Location.last != ""
 	switch {
-	case p.isOptional, isKnown && p.Resource.Kind == Segment:
+	case p.IsUnknown() && !p.isOptional:
+		return &p.budgets.unknown
+	case p.isDoubtful():
 		return &p.budgets.optional
-	case isKnown && p.Location.isOwn:
-		return &p.budgets.moved
 	}
-	return &p.budgets.unknown
+	return &p.budgets.moved
 }
 
 // rounds yields the groups of origins to ask, in order. One likely origin is asked free of charge, and all others only
@@ -185,6 +184,9 @@ func (p *progress) record() {
 	}
 	if p.hasBegun {
 		p.budget().end(p.index.id(p.Resource), isFound)
+	}
+	if first := p.replies[0]; first.Verdict == Lacks && !isFound && p.IsUnknown() {
+		p.Pool.RecordMiss(first.origin)
 	}
 	for _, r := range p.replies {
 		switch {

@@ -18,6 +18,8 @@ type Pool interface {
 	Candidates() []Candidate
 	// MarkFull makes an origin the last choice for the given time.
 	MarkFull(origin string, d time.Duration)
+	// RecordMiss counts a request for an unknown name against the MissRate of the origin that lacked it.
+	RecordMiss(origin string)
 	// RecordFailure counts a failure against an origin's health.
 	RecordFailure(origin string, err error)
 }
@@ -53,6 +55,12 @@ type Search struct {
 // New returns the search for r among origins with the given budgets.
 func (x *Index) New(r Resource, budgets *Budgets) *Search {
 	return &Search{Resource: r, Location: x.locate(r), index: x, budgets: budgets}
+}
+
+// IsUnknown reports whether no origin has served the resource, nor the stream that a segment may belong to.
+func (s *Search) IsUnknown() bool {
+	isOfStream := s.Location.isOwn || s.Location.isOfPath || s.Resource.Kind == Segment
+	return s.Location.last == "" || !isOfStream
 }
 
 // Note records the answer of an origin without asking any other, for a caller that chooses the next origin itself.

@@ -130,6 +130,44 @@ func TestFloodOfInventedNames(t *testing.T) {
 	})
 }
 
+// Invented names in the directory of a known stream would all be routed to its origin. Each origin gets a bounded rate
+// of them, however few origins there are.
+func TestFloodIsBoundedAtEachOrigin(t *testing.T) {
+	inEachMode(t, func(t *testing.T, m mode) {
+		const perSecond, seconds = 1000, 2
+		servers := newPool(3, 1)
+		e := startEdge(t, servers, nil, "-origin.balance=hash")
+		e.wantStatus(200, m, "/s").leave()
+		takeRequests(servers)
+		var wg sync.WaitGroup
+		for i := range perSecond * seconds {
+			wg.Go(func() {
+				if m == pulled || m == relayed {
+					e.play(m, fmt.Sprint("/s/", i))
+				} else {
+					e.request(m, "GET", fmt.Sprintf("/s/%d.m3u8", i), "")
+				}
+			})
+			time.Sleep(time.Second / perSecond)
+		}
+		if m == filled || m == proxied {
+			wg.Go(func() {
+				if w := e.request(m, "GET", "/s/index.m3u8?t=1", ""); w.Code != 200 {
+					t.Errorf("the known playlist with a new query: %d", w.Code)
+				}
+			})
+		}
+		e.wantStatus(200, m, "/s")
+		wg.Wait()
+		// A miss is counted when its response arrives.
+		const inFlight = perSecond * 3 * roundTrip / time.Second
+		limit := search.MissRate*(seconds+1) + search.Burst + search.Rate*seconds + int(inFlight)
+		if counts, _ := takeRequests(servers); slices.Max(counts) > limit {
+			t.Errorf("requests %v, want at most %d at each origin", counts, limit)
+		}
+	})
+}
+
 // Origins that all have the streams get one viewer's requests each, and evenly.
 func TestEqualOriginsAreNotSearched(t *testing.T) {
 	inEachMode(t, func(t *testing.T, m mode) {
