@@ -14,16 +14,17 @@ type Scheme struct {
 	Dialed    bool   // the upstream opens a TCP connection and runs health checks
 	Relayable bool   // the server speaks RTSP, so that sessions can be relayed to it
 	HTTP      bool   // the server speaks HTTP
+	Protocol  string // of the pools that such an origin joins; empty if only a source may have the scheme
 }
 
 // Schemes lists the supported URL schemes by lowercase name. It must not be modified.
 var Schemes = map[string]Scheme{
-	"rtsp":  {Port: "554", Dialed: true, Relayable: true},
-	"rtsps": {Port: "322", Dialed: true, Relayable: true, TLS: true},
-	"http":  {Port: "80", Dialed: true, HTTP: true},
-	"https": {Port: "443", Dialed: true, HTTP: true, TLS: true},
-	"rtmp":  {Port: "1935", Dialed: true},
-	"rtmps": {Port: "443", Dialed: true, TLS: true},
+	"rtsp":  {Protocol: "rtsp", Port: "554", Dialed: true, Relayable: true},
+	"rtsps": {Protocol: "rtsp", Port: "322", Dialed: true, Relayable: true, TLS: true},
+	"http":  {Protocol: "http", Port: "80", Dialed: true, HTTP: true},
+	"https": {Protocol: "http", Port: "443", Dialed: true, HTTP: true, TLS: true},
+	"rtmp":  {Protocol: "rtmp", Port: "1935", Dialed: true},
+	"rtmps": {Protocol: "rtmp", Port: "443", Dialed: true, TLS: true},
 	"srt":   {},
 	"udp":   {},
 	"rtp":   {},

@@ -41,8 +41,10 @@ type DialRequest struct {
 	Avoid  []string // names of origins that have just failed and must be skipped
 	Edge   string   // dial only the edge with this name, and no origin; see Directory
 
-	// AnySource also allows sources that are not RTSP servers; see Link.RTSP. Without it they are refused.
+	// AnySource also allows sources and origins that are not RTSP servers; see Link.RTSP. Without it they are refused.
 	AnySource bool
+	// Publish selects the RTMP origin that is to receive the stream. It needs Direct.
+	Publish bool
 }
 
 // A Link is a connection to an upstream server, or the address of a source that needs none, such as a multicast group.

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/bluenviron/gortmplib/pkg/handshake"
 )
 
 // A Probe is an active health check of one server. It is not safe for concurrent use, because an HLS probe keeps state
@@ -20,6 +22,7 @@ type Probe struct {
 	//
 	//	tcp       the server accepts a connection and completes any TLS handshake
 	//	rtsp      it responds to OPTIONS with any status
+	//	rtmp      it completes the RTMP handshake
 	//	describe  it responds to DESCRIBE of Path with 200 and an SDP
 	//	http      it responds to GET of Path with a status from Low to High
 	//	hls       the playlist at Path has ended, or advances within three target
@@ -62,7 +65,7 @@ func ParseProbe(s string) (Probe, error) {
 	kind, rest, hasPath := strings.Cut(s, ":")
 	p := Probe{Kind: kind, Low: 200, High: 399}
 	switch kind {
-	case "tcp", "rtsp":
+	case "tcp", "rtsp", "rtmp":
 		if hasPath {
 			return Probe{}, fmt.Errorf("%s takes no path", kind)
 		}
@@ -79,7 +82,7 @@ func ParseProbe(s string) (Probe, error) {
 	case "hls":
 	default:
 		return Probe{},
-			errors.New("must be one of tcp, rtsp, describe:/path, http:/path, http:/path=200-399, hls:/path")
+			errors.New("must be one of tcp, rtsp, rtmp, describe:/path, http:/path, http:/path=200-399, hls:/path")
 	}
 	path, query, _ := strings.Cut(rest, "?")
 	if !strings.HasPrefix(path, "/") || strings.ContainsFunc(rest, isControl) {
@@ -113,6 +116,27 @@ func (p *Probe) cutStatus(s string) (rest string, err error) {
 // IsHTTP reports whether the probe uses HTTP.
 func (p *Probe) IsHTTP() bool { return p.Kind == "http" || p.Kind == "hls" }
 
+// AppliesTo reports whether the probe can check a server of the protocol rtsp, rtmp or http.
+func (p *Probe) AppliesTo(protocol string) bool {
+	switch p.Kind {
+	case "tcp":
+		return true
+	case "describe":
+		return protocol == "rtsp"
+	case "hls":
+		return protocol == "http"
+	}
+	return protocol == p.Kind
+}
+
+// DefaultProbe returns the health check for an origin of the protocol rtsp, rtmp or http.
+func DefaultProbe(protocol string) Probe {
+	if protocol == "http" { // no path is known to exist
+		return Probe{Kind: "tcp"}
+	}
+	return Probe{Kind: protocol}
+}
+
 // Do runs the check once, within the deadline of ctx. Its errors contain no credentials or query strings.
 func (p *Probe) Do(ctx context.Context, t Target) error {
 	c, err := t.open(ctx)
@@ -139,6 +163,9 @@ func (p *Probe) check(c net.Conn, t Target) error {
 		return nil
 	case "rtsp":
 		return p.options(c, t)
+	case "rtmp":
+		_, _, err := handshake.DoClient(c, false, false)
+		return err
 	case "describe":
 		return p.describe(newRTSPClient(c), t)
 	case "http":

@@ -1,7 +1,7 @@
-// Package origin implements the load balancer for origin servers. Given a path, a [Balancer] returns an RTSP connection
-// (dial.go) or an HTTP response (http.go) from an origin that serves it.
+// Package origin implements the load balancer for origin servers. Given a path, a [Balancer] returns an RTSP or RTMP
+// connection (dial.go) or an HTTP response (http.go) from an origin that serves it.
 //
-// Origins are grouped into pools by protocol (RTSP or HTTP) and path prefix. pool.go selects an origin with the
+// Origins are grouped into pools by protocol and path prefix. pool.go selects an origin with the
 // strategy set by -origin.balance (strategies.go), and never falls back to another pool. An origin is usable unless it
 // is down (a dial or -origin.fall probes failed) or ejected (three consecutive sessions failed; see package health).
 // Unusable origins are still tried as a last resort. -origin.timeout limits each dial; the caller's context limits the
@@ -40,6 +40,7 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/proxy"
 	"weir/proxy/login"
+	"weir/proxy/pathrule"
 	"weir/proxy/search"
 	"weir/proxy/stream"
 )
@@ -49,7 +50,7 @@ const (
 	retryAfter = 5 * time.Second  // Retry-After for viewers when no origin responds
 )
 
-// A Balancer distributes RTSP sessions and HTTP requests over origins. It implements [proxy.Upstream] and [proxy.Part].
+// A Balancer distributes sessions and HTTP requests over origins. It implements [proxy.Upstream] and [proxy.Part].
 //
 // It is the front of the types in this package, none of which refers back to it.
 type Balancer struct {
@@ -97,6 +98,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	b.table = &originTable{
 		opts: b.opts, catalog: b.catalog, index: search.NewIndex(), changes: map[*catalog.Entry]bool{},
 		origins: map[*catalog.Entry][]*origin{}, lookups: map[*catalog.Entry]chan struct{}{},
+		byProtocol: map[protocol]*pathrule.Table[*pool]{},
 	}
 	b.states = stream.NewStateTracker(log.Named("source"), b.table.redactSourceError)
 	reg.MustRegister(b.states)

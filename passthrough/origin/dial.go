@@ -31,7 +31,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if err := b.activateListed(w.Path); err != nil {
 		return nil, err
 	}
-	q := selectionCriteria{path: w.Path, origin: w.Origin, avoid: w.Avoid, rtspOnly: !w.AnySource}
+	q := criteriaFor(w)
 	s := b.table.searchFor(q)
 	if s != nil {
 		q.locate(s)
@@ -60,10 +60,22 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if s != nil {
 		s.Pool, link.Search = &searchPool{b.recorder, q, all}, s
 	}
-	if o := link.Conn.(*originConn).o; o.HasCredentials() && !w.AnySource {
+	if o := link.Conn.(*originConn).o; o.HasCredentials() && q.protocol == rtspProtocol {
 		trackLogin(link, o.sessionLogin(w.Path))
 	}
 	return link, nil
+}
+
+// criteriaFor returns the criteria for a publisher, a pull or a relayed session.
+func criteriaFor(w proxy.DialRequest) selectionCriteria {
+	q := selectionCriteria{protocol: rtspProtocol, path: w.Path, origin: w.Origin, avoid: w.Avoid}
+	switch {
+	case w.Publish:
+		q.protocol, q.stickyKey = rtmpProtocol, w.Path
+	case w.AnySource:
+		q.protocol = anyLive
+	}
+	return q
 }
 
 // A dialer connects to origins for viewers, and records the results.

@@ -208,7 +208,7 @@ var errNoRoute = errors.New("no -origin or -source matches this path and protoco
 func (t *originTable) noOriginError(path string, now time.Time) error {
 	if now.Before(t.discoveryDeadline) || !t.discoveryDeadline.IsZero() && t.isEmpty() {
 		r := &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
-		if t.pool(true, path) != nil {
+		if t.pool(httpProtocol, path) != nil {
 			r.Err = proxy.ErrOnlyHTTPOrigin
 		}
 		return r

@@ -101,7 +101,7 @@ func TestDrainOfOnlyHTTPOrigin(t *testing.T) {
 		b.Discover(append(others, report.DiscoveredOrigin{
 			Node: "a", URL: "http://192.0.2.1:80", Weight: 1, Draining: true,
 		}))
-		all, err := b.table.candidates(selectionCriteria{http: true, path: "/live/index.m3u8"})
+		all, err := b.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/live/index.m3u8"})
 		if err != nil || all[0].name != want {
 			t.Errorf("%v, %v, want %s first", all, err, want)
 		}

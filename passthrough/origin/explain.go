@@ -24,7 +24,10 @@ func (b *Balancer) Destinations(isHTTP bool, u *url.URL) (all []Destination) {
 	}
 	b.table.mu.Lock()
 	defer b.table.mu.Unlock()
-	p := b.table.pool(isHTTP, u.Path)
+	p := b.table.pool(anyLive, u.Path)
+	if isHTTP {
+		p = b.table.pool(httpProtocol, u.Path)
+	}
 	if p == nil && !isHTTP {
 		entries, _ := b.catalog.ParseListed(u.Path) // a channel is in the table only while it is in use
 		for _, e := range entries {

@@ -14,7 +14,7 @@ type drainHandoverSchedule struct {
 	leave  chan struct{} // closed to start the handover
 }
 
-// linkOpened registers a new RTSP connection to o. It returns a channel that signals when the connection's sessions
+// linkOpened registers a new connection to o. It returns a channel that signals when the connection's sessions
 // should move to another origin.
 func (o *origin) linkOpened(c *originConn, path string) <-chan struct{} {
 	l := &drainHandoverSchedule{path: path, opened: time.Now(), leave: make(chan struct{})}
@@ -27,14 +27,14 @@ func (o *origin) linkOpened(c *originConn, path string) <-chan struct{} {
 	return l.leave
 }
 
-// linkClosed removes the closed RTSP connection c from the open connections of o.
+// linkClosed removes the closed connection c from the open connections of o.
 func (o *origin) linkClosed(c *originConn) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.links, c)
 }
 
-// handOver signals each RTSP connection that is better off at another origin to move there; see shouldMove. The
+// handOver signals each connection that is better off at another origin to move there; see shouldMove. The
 // signals are spread randomly over -origin.handover. It runs about once a second.
 func (t *originTable) handOver(now time.Time) {
 	if t.opts.Handover <= 0 || !t.opts.Failover.Has("live") {
@@ -112,9 +112,15 @@ func (b *Balancer) Gone(origin string) bool {
 }
 
 // hasAlternative reports whether a live path has an origin that is not excluded, is not full and satisfies the
-// predicate. t.mu must be held.
+// predicate. It must have the protocol of the excluded ones, since only pulls can change that. t.mu must be held.
 func (t *originTable) hasAlternative(path string, excluded []string, accept func(*origin) bool) bool {
-	p := t.pool(false, path)
+	proto := anyLive
+	for _, name := range excluded {
+		if o := t.lookup(name); o != nil && o.Source == "" && !o.IsHTTP() {
+			proto = protocolOf(o.Entry)
+		}
+	}
+	p := t.pool(proto, path)
 	if p == nil {
 		return false
 	}

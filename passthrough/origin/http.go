@@ -59,7 +59,7 @@ type httpRouter struct {
 
 func (hr *httpRouter) tryOrigins(req *http.Request, body *httpclient.RetryableBody) (*http.Response, error) {
 	q := selectionCriteria{
-		http: true, path: req.URL.Path, stickyKey: hr.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
+		protocol: httpProtocol, path: req.URL.Path, stickyKey: hr.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
 	}
 	rr := &retryableRequest{
 		router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now(),

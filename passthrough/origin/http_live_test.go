@@ -124,7 +124,7 @@ func dirPreferring(t testing.TB, b *Balancer, i int) string {
 	t.Helper()
 	for n := range 1000 {
 		dir := fmt.Sprintf("/live/%d", n)
-		if all, err := b.table.candidates(selectionCriteria{http: true, path: dir, stickyKey: dir,
+		if all, err := b.table.candidates(selectionCriteria{protocol: httpProtocol, path: dir, stickyKey: dir,
 			dryRun: true}); err == nil &&
 			all[0] == b.table.all()[i] {
 			return dir

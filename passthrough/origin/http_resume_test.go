@@ -336,7 +336,7 @@ func TestBodyIsGivenUp(t *testing.T) {
 	}))
 	defer origin.Close()
 	b := httpBalancer(t, "-origin", origin.URL)
-	origins, err := b.table.candidates(selectionCriteria{http: true, path: "/a"})
+	origins, err := b.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/a"})
 	if err != nil {
 		t.Fatal(err)
 	}

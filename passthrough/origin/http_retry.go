@@ -241,7 +241,7 @@ func (rr *retryableRequest) isExpired() bool {
 func (t *originTable) mirrorPool(q selectionCriteria) *pool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p := t.pool(true, q.path)
+	p := t.pool(httpProtocol, q.path)
 	if p == nil || len(p.origins) < 2 || q.origin != "" {
 		return nil
 	}

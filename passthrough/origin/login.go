@@ -170,7 +170,7 @@ func (o *origin) sessionLogin(path string) login.Attempt {
 // begins the login at the first of the others.
 func (d *dialer) candidates(q selectionCriteria) ([]*origin, error) {
 	origins, err := d.table.candidates(q)
-	if err != nil || !q.rtspOnly {
+	if err != nil || q.protocol != rtspProtocol {
 		return origins, err
 	}
 	origins = slices.DeleteFunc(origins, func(o *origin) bool {
@@ -208,6 +208,6 @@ func (o *origin) probeLogin() (_ login.Attempt, ok bool) {
 		attempt.Delay = rejectedLoginInterval
 	}
 	attempt.IsBackground = true
-	logsIn := o.checker.SignIn || o.checker.Kind != "tcp" && o.checker.Kind != "rtsp"
+	logsIn := o.checker.SignIn || o.checker.Kind == "describe" || o.checker.IsHTTP()
 	return attempt, logsIn && o.HasCredentials()
 }

@@ -184,12 +184,12 @@ func TestForbiddenChannelDoesNotBlockOthers(t *testing.T) {
 			cam.uses403 = uses403
 			b.monitor.probe(t.Context(), b.table.all()[0])
 			if !uses403 {
-				if _, err := b.dialer.candidates(selectionCriteria{path: "/cam1", rtspOnly: true}); err == nil {
+				if _, err := b.dialer.candidates(selectionCriteria{path: "/cam1", protocol: rtspProtocol}); err == nil {
 					t.Error("a viewer of another channel repeats the password at once")
 				}
 				<-time.After(login.MinDelay)
 			}
-			if _, err := b.dialer.candidates(selectionCriteria{path: "/cam1", rtspOnly: true}); err != nil {
+			if _, err := b.dialer.candidates(selectionCriteria{path: "/cam1", protocol: rtspProtocol}); err != nil {
 				t.Errorf("a viewer of another channel gets %v", err)
 			}
 			proxytest.Background(t, b.Run)

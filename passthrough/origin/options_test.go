@@ -83,8 +83,8 @@ func TestValidate(t *testing.T) {
 	}
 	f("-origin", "", "is missing before the host")
 	f("-origin", "cam:554", "rtsp:// is missing before the host")
-	f("-origin", "rtmp://cam", "an origin is an RTSP or HTTP server")
-	f("-origin", "udp://cam", "must begin with one of http:// https:// rtsp:// rtsps://")
+	f("-origin", "rtmp://cam#probe=rtsp", "the rtsp probe does not apply to rtmp://")
+	f("-origin", "udp://cam", "must begin with one of http:// https:// rtmp:// rtmps:// rtsp:// rtsps://")
 	f("-origin", "udp://@239.1.1.1:5004", "for multicast, use -source")
 	f("-origin", "rtsp:cam", "is missing before the host")
 	f("-origin", "rtsp://", "no host")

@@ -13,13 +13,29 @@ import (
 	"weir/proxy/search"
 )
 
+// A protocol selects a set of pools. It is the Protocol of an entry in [proxy.Schemes], or anyLive.
+type protocol string
+
+const (
+	anyLive      protocol = "" // for pulls, which can use every origin that is not an HTTP server
+	rtspProtocol protocol = "rtsp"
+	rtmpProtocol protocol = "rtmp"
+	httpProtocol protocol = "http"
+)
+
+func protocolOf(e *catalog.Entry) protocol { return protocol(e.Protocol()) }
+
+// includesSources reports whether a source takes precedence over the pools, as it does for pulls and relayed sessions.
+func (p protocol) includesSources() bool { return p == anyLive || p == rtspProtocol }
+
 // A pool is the set of origins for one protocol and path prefix, or the source for one path. Requests never fall back
 // to another pool. originTable.mu guards origins and rr.
 type pool struct {
 	id        string // protocol and path prefix; empty for a source
-	http      bool
+	protocol  protocol
 	path      string // path prefix, or the exact path of a source
 	source    bool
+	isMixed   bool // its origins differ in their protocol
 	hasBackup bool // one of the origins is a backup -origin
 	configs   []*catalog.Entry
 	origins   []*origin
@@ -30,15 +46,15 @@ type pool struct {
 	searches  search.Budgets
 }
 
-func newPool(isHTTP bool, prefix string) *pool {
-	p := &pool{http: isHTTP, path: prefix, rr: roundRobinState{}}
+func newPool(proto protocol, prefix string) *pool {
+	p := &pool{protocol: proto, path: prefix, rr: roundRobinState{}}
 	p.id = p.label()
 	return p
 }
 
 // A selectionCriteria holds the criteria for selecting an origin.
 type selectionCriteria struct {
-	http      bool            // false selects RTSP
+	protocol  protocol
 	path      string          // in canonical form
 	stickyKey string          // requests with equal keys go to the same origin; empty for none
 	origin    string          // name or host:port of the required origin; empty for any
@@ -47,7 +63,6 @@ type selectionCriteria struct {
 	location  search.Location // which origins have the stream
 	isUnknown bool            // no origin has served it yet
 	isStream  bool            // it is a stream or manifest, rather than a file
-	rtspOnly  bool            // skip the URLs of a source that cannot be relayed
 	dryRun    bool            // make no reservation, and do not advance the round robin
 }
 
@@ -62,7 +77,7 @@ func (t *originTable) candidates(q selectionCriteria) ([]*origin, error) {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p := t.pool(q.http, q.path)
+	p := t.pool(q.protocol, q.path)
 	if p == nil {
 		return nil, t.noOriginError(q.path, now)
 	}
@@ -76,7 +91,7 @@ func (t *originTable) candidates(q selectionCriteria) ([]*origin, error) {
 	case set.matched == 0:
 		return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
 	case len(set.usable) == 0 && len(set.flooded) > 0 && q.isStream:
-		return nil, floodRefusal(q.http)
+		return nil, floodRefusal(q.protocol)
 	case len(set.usable) == 0 && len(set.flooded) > 0: // a scanner must not lock viewers out of a library
 		q.isUnknown = false
 		set = t.collect(p, q, now)
@@ -142,14 +157,25 @@ func compareProspect(x, y originCandidate) int {
 // sortByRank orders candidates, best first. Backups are balanced among themselves, or they would take turns and shares
 // from the other origins. t.mu must be held.
 func (t *originTable) sortByRank(p *pool, q selectionCriteria, cs []originCandidate, isSample bool) {
-	if p.hasBackup {
-		slices.SortStableFunc(cs, func(x, y originCandidate) int { return cmp.Compare(x.Rank, y.Rank) })
-		if i := slices.IndexFunc(cs, func(c originCandidate) bool { return c.IsBackup() }); i > 0 {
-			t.sort(p, q, cs[i:], isSample)
+	if p.hasBackup || p.isMixed {
+		slices.SortStableFunc(cs, compareRank)
+		if i := slices.IndexFunc(cs, func(c originCandidate) bool { return compareRank(cs[0], c) != 0 }); i > 0 {
+			t.sortByRank(p, q, cs[i:], isSample)
 			cs = cs[:i]
 		}
 	}
 	t.sort(p, q, cs, isSample)
+}
+
+// compareRank puts backups last, and otherwise RTSP origins first: RTSP carries more codecs, and recordings.
+func compareRank(x, y originCandidate) int {
+	switch {
+	case x.Rank != y.Rank || x.IsRTSP() == y.IsRTSP():
+		return cmp.Compare(x.Rank, y.Rank)
+	case x.IsRTSP():
+		return -1
+	}
+	return 1
 }
 
 // sort orders candidates by the balancing strategy, best first. t.mu must be held.
@@ -193,7 +219,8 @@ type candidateSet struct {
 func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, slowStart time.Duration) *candidateSet {
 	set := &candidateSet{usable: make([]originCandidate, 0, len(sampled))}
 	for _, o := range sampled {
-		if q.rtspOnly && !o.IsRTSP() || q.origin != "" && o.name != q.origin && (p.source || !o.matches(q.origin)) {
+		isNamed := q.origin == "" || o.name == q.origin || !p.source && o.matches(q.origin)
+		if !isNamed || q.protocol == rtspProtocol && !o.IsRTSP() { // a source may have URLs that cannot be relayed
 			continue
 		}
 		set.matched++
@@ -204,7 +231,7 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 		switch load := o.load(now); {
 		// a request for a specific origin may still reach it while it drains
 		case o.agent.isDraining() && q.origin == "":
-			if p.http {
+			if p.protocol == httpProtocol {
 				set.draining = append(set.draining, o)
 			}
 		case o.isFull(now):
@@ -303,16 +330,17 @@ func (o *origin) matches(where string) bool {
 
 // refill rebuilds the pool from the current origins of its entries. originTable.mu must be held.
 func (p *pool) refill(origins map[*catalog.Entry][]*origin) {
-	p.origins = nil
+	p.origins, p.isMixed = nil, false
 	kept := roundRobinState{}
 	for _, s := range p.configs {
+		p.isMixed = p.isMixed || s.Protocol() != p.configs[0].Protocol()
 		for _, o := range origins[s] {
 			p.origins = append(p.origins, o)
 			kept[o.originState] = p.rr[o.originState]
 		}
 	}
 	p.rr, p.hasBackup, p.sampler = kept, slices.ContainsFunc(p.origins, (*origin).IsBackup), randomOriginSampler{}
-	if !p.source && !p.hasBackup { // a sample could lack the preferred origins
+	if !p.source && !p.hasBackup && !p.isMixed { // a sample could lack the preferred origins
 		p.sampler = newRandomOriginSampler(p.origins)
 	}
 }

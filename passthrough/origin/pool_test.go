@@ -32,26 +32,33 @@ func TestPools(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://deep#path=/vod/deep,path=/vod", "-origin",
 		"rtsp://vod#path=/vod/,path=/archive", "-origin", "rtsp://all",
 		"-origin", "http://web#path=/web", "-origin", "https://both#path=/web,path=/vod")
-	f := func(isHTTP bool, path string, want ...string) {
+	f := func(proto protocol, path string, want ...string) {
 		t.Helper()
-		if got := candidateNames(t, b, selectionCriteria{http: isHTTP, path: path}); !slices.Equal(got, want) {
-			t.Errorf("web %v, %s: %q, want %q", isHTTP, path, got, want)
+		if got := candidateNames(t, b, selectionCriteria{protocol: proto, path: path}); !slices.Equal(got, want) {
+			t.Errorf("%q, %s: %q, want %q", proto, path, got, want)
 		}
 	}
-	f(false, "/", "all:554")
-	f(false, "/live", "all:554")
-	f(false, "/vodka", "all:554")
-	f(false, "/vod", "deep:554", "vod:554")
-	f(false, "/vod/x", "deep:554", "vod:554")
-	f(false, "/vod/deep", "deep:554")
-	f(false, "/vod/deep/x", "deep:554")
-	f(false, "/archive/x", "vod:554")
-	f(false, "/web/x", "all:554")
-	f(true, "/web/x", "both:443", "web:80")
-	f(true, "/vod/x", "both:443")
-	f(true, "/vod/", "both:443")
-	f(true, "/")
-	f(true, "/live")
+	f(rtspProtocol, "/", "all:554")
+	f(rtspProtocol, "/live", "all:554")
+	f(rtspProtocol, "/vodka", "all:554")
+	f(rtspProtocol, "/vod", "deep:554", "vod:554")
+	f(rtspProtocol, "/vod/x", "deep:554", "vod:554")
+	f(rtspProtocol, "/vod/deep", "deep:554")
+	f(rtspProtocol, "/vod/deep/x", "deep:554")
+	f(rtspProtocol, "/archive/x", "vod:554")
+	f(rtspProtocol, "/web/x", "all:554")
+	f(httpProtocol, "/web/x", "both:443", "web:80")
+	f(httpProtocol, "/vod/x", "both:443")
+	f(httpProtocol, "/vod/", "both:443")
+	f(httpProtocol, "/")
+	f(httpProtocol, "/live")
+
+	b = balancer(t, "-origin", "rtsp://cams", "-origin", "rtmp://any", "-origin", "rtmps://live#path=/live")
+	f(anyLive, "/a", "any:1935", "cams:554")
+	f(anyLive, "/live/a", "live:443")
+	f(rtspProtocol, "/live/a", "cams:554")
+	f(rtmpProtocol, "/a", "any:1935")
+	f(httpProtocol, "/a")
 }
 
 // A dead pool never falls back to another pool.
@@ -80,7 +87,7 @@ func TestNamedOrigin(t *testing.T) {
 	b := balancer(t, "-origin", "http://Cdn.example/base", "-origin", "http://[::1]", "-origin", "http://other:8080")
 	f := func(origin string, want ...string) {
 		t.Helper()
-		if got := candidateNames(t, b, selectionCriteria{http: true, path: "/", origin: origin}); !slices.Equal(got,
+		if got := candidateNames(t, b, selectionCriteria{protocol: httpProtocol, path: "/", origin: origin}); !slices.Equal(got,
 			want) {
 			t.Errorf("origin %q: %q, want %q", origin, got, want)
 		}
@@ -130,7 +137,7 @@ func TestEjectedComesLast(t *testing.T) {
 		b.recorder.recordFailure(b.table.all()[0], errors.New("reset"))
 	}
 	for range 20 {
-		all, err := b.table.candidates(selectionCriteria{http: true, path: "/"})
+		all, err := b.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/"})
 		if err != nil || len(all) != 2 || all[0].name != "b:80" {
 			t.Fatalf("candidates = %v, %v, want b and then a", all, err)
 		}

@@ -153,7 +153,7 @@ func TestKillAndReturn(t *testing.T) {
 			t.Errorf("after the first dial: %+v, want down, and a probe at once", s)
 		}
 		for range 100 {
-			if all, err := b.table.candidates(selectionCriteria{http: true, path: "/"}); err != nil || len(all) != 1 ||
+			if all, err := b.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/"}); err != nil || len(all) != 1 ||
 				all[0] == a {
 				t.Fatalf("candidates = %v, %v, want b alone", all, err)
 			}
@@ -213,7 +213,7 @@ func TestSlowStartOfReturned(t *testing.T) {
 		share := func() float64 {
 			got := 0
 			for range 1000 {
-				all, err := b.table.candidates(selectionCriteria{http: true, path: "/"})
+				all, err := b.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/"})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -255,7 +255,7 @@ func TestCheckOff(t *testing.T) {
 		if s := status(b)[0]; s.Probes != 0 || s.Probe != "off" || s.State != "ejected" {
 			t.Errorf("after a dial that failed: %+v", s)
 		}
-		if got := candidateNames(t, b, selectionCriteria{http: true, path: "/"}); fmt.Sprint(got) != "[a:80 b:80]" {
+		if got := candidateNames(t, b, selectionCriteria{protocol: httpProtocol, path: "/"}); fmt.Sprint(got) != "[a:80 b:80]" {
 			t.Errorf("candidates = %v", got)
 		}
 		time.Sleep(5 * time.Second)

@@ -158,7 +158,7 @@ func (t *originTable) retiredOf(s *catalog.Entry) []*origin {
 	return slices.DeleteFunc(slices.Clone(t.retired), func(o *origin) bool { return o.Entry != s })
 }
 
-// retireAddresses makes RTSP sessions leave the addresses that a lookup has dropped, and stay at those that are back.
+// retireAddresses makes sessions leave the addresses that a lookup has dropped, and stay at those that are back.
 // HTTP sources stay in any case, because a CDN's hostname has other addresses at every lookup. So do sessions that were
 // dialed by hostname.
 func (t *originTable) retireAddresses(before, now []*origin) {
@@ -166,7 +166,8 @@ func (t *originTable) retireAddresses(before, now []*origin) {
 	defer t.mu.Unlock()
 	t.retired = slices.DeleteFunc(t.retired, func(o *origin) bool { return o.isAmong(now) })
 	for _, o := range before {
-		if !o.isAmong(now) && o.IsRTSP() && o.addr != o.HostPort() {
+		isMovable := o.IsRTSP() || o.Source == "" && !o.IsHTTP()
+		if !o.isAmong(now) && isMovable && o.addr != o.HostPort() {
 			t.retired = append(t.retired, o)
 		}
 	}

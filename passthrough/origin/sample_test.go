@@ -23,7 +23,7 @@ func largeBalancer(t *testing.T, flags ...string) *Balancer {
 
 func candidatesOf(t *testing.T, b *Balancer, q selectionCriteria) []*origin {
 	t.Helper()
-	q.http, q.dryRun = true, true
+	q.protocol, q.dryRun = httpProtocol, true
 	all, err := b.table.candidates(q)
 	if err != nil {
 		t.Fatal(err)

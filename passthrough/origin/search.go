@@ -20,13 +20,14 @@ func (t *originTable) newSearch(p *pool, r search.Resource) *search.Search {
 	return t.index.New(r, &p.searches)
 }
 
-// searchFor returns the search for the RTSP stream of q. It returns nil for a source, whose URLs are tried in their
-// configured order, and for a request that names its origin.
+// searchFor returns the search for the live stream of q. It returns nil for a source, whose URLs are tried in their
+// configured order, for a publisher, and for a request that names its origin.
 func (t *originTable) searchFor(q selectionCriteria) *search.Search {
 	t.mu.Lock()
-	p := t.pool(false, q.path)
+	p := t.pool(q.protocol, q.path)
 	t.mu.Unlock()
-	if p == nil || p.source || q.origin != "" {
+	isOpen := q.origin == "" && q.protocol != rtmpProtocol
+	if p == nil || p.source || !isOpen {
 		return nil
 	}
 	return t.newSearch(p, search.Resource{Kind: search.Stream, Path: q.path})
@@ -48,8 +49,8 @@ var errFlood = errors.New("too many requests for streams that no origin has")
 // floodRefusal returns the error for an unknown stream while all origins are flooded. For RTSP it is 404, since the
 // splitter also asks on behalf of HTTP viewers, and must leave those to an HTTP origin. Over HTTP, 404 would make
 // caches drop their copy.
-func floodRefusal(isHTTP bool) error {
-	if isHTTP {
+func floodRefusal(proto protocol) error {
+	if proto == httpProtocol {
 		return &proxy.Refusal{Reason: proxy.Full, RetryAfter: time.Second, Err: errFlood}
 	}
 	return &proxy.Refusal{Reason: proxy.NotFound, Err: errFlood}
@@ -67,14 +68,14 @@ func (s *searchPool) Candidates() (all []search.Candidate) {
 	t, now := s.recorder.table, time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p := t.pool(s.q.http, s.q.path)
+	p := t.pool(s.q.protocol, s.q.path)
 	if p == nil {
 		return nil
 	}
 	rest := slices.DeleteFunc(slices.Clone(p.origins), func(o *origin) bool { return o.isAmong(s.best) })
 	for _, o := range slices.Concat(s.best, rest) {
 		// HTTP requests of existing viewers cannot be distinguished from new ones.
-		isDrained := o.agent.isDraining() && !p.http
+		isDrained := o.agent.isDraining() && p.protocol != httpProtocol
 		if !isDrained && !slices.Contains(s.q.avoid, o.name) {
 			all = append(all, search.Candidate{Name: o.name, Tier: t.tierOf(o, now)})
 		}
@@ -105,7 +106,7 @@ func (s *searchPool) named(name string) *origin {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := s.best
-	if p := t.pool(s.q.http, s.q.path); p != nil {
+	if p := t.pool(s.q.protocol, s.q.path); p != nil {
 		all = slices.Concat(all, p.origins)
 	}
 	if i := slices.IndexFunc(all, func(o *origin) bool { return o.name == name }); i >= 0 {
@@ -164,7 +165,7 @@ func (o *origin) listStream(ctx context.Context, path string) {
 	})
 }
 
-// streamsAt returns the sorted paths of the sessions at an RTSP origin. An HTTP origin has those of its open
+// streamsAt returns the sorted paths of the sessions at a live origin. An HTTP origin has those of its open
 // streams, and those of requested, which it has recently served.
 func (o *origin) streamsAt(requested []string) []string {
 	paths := map[string]bool{}

@@ -191,7 +191,8 @@ func outages(pools []*pool) string {
 	var all []string
 	now := time.Now()
 	for _, p := range pools {
-		if detail := p.outage(now); detail != "" {
+		isDuplicate := p.protocol == anyLive && !p.source
+		if detail := p.outage(now); detail != "" && !isDuplicate {
 			all = append(all, detail)
 		}
 	}
@@ -226,11 +227,8 @@ func (p *pool) outage(now time.Time) string {
 }
 
 func (p *pool) label() string {
-	switch {
-	case p.source:
+	if p.source {
 		return "source " + p.path
-	case p.http:
-		return "http " + p.path
 	}
-	return "rtsp " + p.path
+	return string(p.protocol) + " " + p.path
 }

@@ -114,7 +114,7 @@ func TestOneByOne(t *testing.T) {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "http://a#weight=2", "-origin", "http://b")
 		picks := map[string]int{}
 		for range 3000 {
-			all, err := b.table.candidates(selectionCriteria{http: true, path: "/"})
+			all, err := b.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -131,7 +131,7 @@ func TestRoundRobinIsSmooth(t *testing.T) {
 	b := balancer(t, roundRobinFlag, "-origin", "http://a#weight=2", "-origin", "http://b")
 	got := ""
 	for range 6 {
-		all, err := b.table.candidates(selectionCriteria{http: true, path: "/"})
+		all, err := b.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -211,7 +211,7 @@ func TestHashIsStable(t *testing.T) {
 // A popular stream fills its origin up to the load bound, and then spills over to the next.
 func TestHashBound(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
-	q := selectionCriteria{http: true, path: "/", stickyKey: "/famous"}
+	q := selectionCriteria{protocol: httpProtocol, path: "/", stickyKey: "/famous"}
 	all, err := b.table.candidates(q)
 	if err != nil {
 		t.Fatal(err)
@@ -286,7 +286,7 @@ func BenchmarkPick(b *testing.B) {
 				bal := balancer(b, args...)
 				b.ReportAllocs()
 				for b.Loop() {
-					all, err := bal.table.candidates(selectionCriteria{http: true, path: "/live/stream/segment1.ts"})
+					all, err := bal.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/live/stream/segment1.ts"})
 					if err != nil {
 						b.Fatal(err)
 					}

@@ -27,7 +27,7 @@ type originTable struct {
 	byName  map[string]*origin               // built on demand by named; nil after any change
 	changes map[*catalog.Entry]bool          // entries whose monitor has yet to start (true) or stop (false)
 
-	httpPools, rtspPools pathrule.Table[*pool] // the elements of pools, by prefix
+	byProtocol map[protocol]*pathrule.Table[*pool] // the elements of pools, by prefix
 
 	retired           []*origin       // removed from the configuration or from DNS, but still serving sessions
 	discoveryDeadline time.Time       // end of the startup grace period; see ExpectDiscovery
@@ -70,27 +70,37 @@ func (t *originTable) lookup(name string) *origin {
 
 // pool returns the pool for path: that of a source with exactly this path, or else the one with the longest prefix that
 // ends at a segment boundary.
-func (t *originTable) pool(isHTTP bool, path string) *pool {
-	if !isHTTP && t.catalog.Has(path) {
+func (t *originTable) pool(proto protocol, path string) *pool {
+	if proto.includesSources() && t.catalog.Has(path) {
 		return t.sources[path]
 	}
-	p, _ := t.poolsOf(isHTTP).Lookup(cmp.Or(path, "/")) // a URL may have no path
+	p, _ := t.poolsOf(proto).Lookup(cmp.Or(path, "/")) // a URL may have no path
+	if p != nil && proto == anyLive && !p.isMixed {    // pulls then share the rotation and the budgets of other sessions
+		p, _ = t.poolsOf(protocolOf(p.configs[0])).Get(pathrule.Prefix(p.path))
+	}
 	return p
 }
 
-func (t *originTable) poolsOf(isHTTP bool) *pathrule.Table[*pool] {
-	if isHTTP {
-		return &t.httpPools
+func (t *originTable) poolsOf(proto protocol) *pathrule.Table[*pool] {
+	if t.byProtocol[proto] == nil {
+		t.byProtocol[proto] = &pathrule.Table[*pool]{}
 	}
-	return &t.rtspPools
+	return t.byProtocol[proto]
 }
 
 // add adds an entry to the pools of its path prefixes.
 func (t *originTable) add(s *catalog.Entry) {
+	t.addTo(protocolOf(s), s)
+	if !s.IsHTTP() {
+		t.addTo(anyLive, s)
+	}
+}
+
+func (t *originTable) addTo(proto protocol, s *catalog.Entry) {
 	for _, path := range s.Paths {
-		p, ok := t.poolsOf(s.IsHTTP()).Get(pathrule.Prefix(path))
+		p, ok := t.poolsOf(proto).Get(pathrule.Prefix(path))
 		if !ok {
-			p = newPool(s.IsHTTP(), path)
+			p = newPool(proto, path)
 			t.addPool(p)
 		}
 		p.configs = append(p.configs, s)
@@ -99,7 +109,7 @@ func (t *originTable) add(s *catalog.Entry) {
 
 func (t *originTable) addPool(p *pool) {
 	t.pools = append(t.pools, p)
-	t.poolsOf(p.http).Set(pathrule.Prefix(p.path), p)
+	t.poolsOf(p.protocol).Set(pathrule.Prefix(p.path), p)
 }
 
 // replace sets the origins of a configuration entry and updates its pools.
@@ -136,7 +146,8 @@ func (t *originTable) remove(s *catalog.Entry) {
 // prune drops the removed entries from the pools, refills those, and deletes the empty ones.
 func (t *originTable) prune() {
 	old := t.pools
-	t.pools, t.httpPools, t.rtspPools = nil, pathrule.Table[*pool]{}, pathrule.Table[*pool]{}
+	t.pools = nil
+	clear(t.byProtocol)
 	for _, p := range old {
 		p.configs = slices.DeleteFunc(p.configs, func(s *catalog.Entry) bool { return t.origins[s] == nil })
 		p.refill(t.origins)

@@ -54,6 +54,9 @@ func (c *Entry) LiteralAddr() (netip.Addr, bool) {
 	return addr, err == nil
 }
 
+// Protocol returns the scheme without regard to TLS, or "" if the entry is not dialed.
+func (c *Entry) Protocol() string { return proxy.Schemes[c.URL.Scheme].Protocol }
+
 // IsHTTP reports whether the URL is http:// or https://.
 func (c *Entry) IsHTTP() bool { return proxy.Schemes[c.URL.Scheme].HTTP }
 
@@ -82,13 +85,13 @@ func (c *Entry) HasCredentials() bool {
 
 // A Key identifies a configured origin across changes of its options.
 type Key struct {
-	http   bool
-	source string
-	name   string
+	protocol string
+	source   string
+	name     string
 }
 
 // Key returns the identity of the entry.
-func (c *Entry) Key() Key { return Key{c.IsHTTP(), c.Source, c.Name} }
+func (c *Entry) Key() Key { return Key{c.Protocol(), c.Source, c.Name} }
 
 // IsSameTarget reports whether c and old have the same URL, apart from credentials, and the same probe.
 func (c *Entry) IsSameTarget(old *Entry) bool {

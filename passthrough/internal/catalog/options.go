@@ -82,7 +82,7 @@ func (r *optionReader) options(as role) pathrule.Options {
 
 // readOptions applies the text after the # of the entry's URL.
 func (c *Entry) readOptions(text string, as role) []error {
-	c.Probe = c.defaultProbe()
+	c.Probe = c.defaultProbe(as)
 	r := optionReader{entry: c}
 	problems := r.options(as).Parse(text)
 	c.Max, c.Variants, c.Always = r.config.Max, r.config.Variants, c.Always || r.config.Always
@@ -159,7 +159,7 @@ func (c *Entry) setProbe(value string) error {
 	if !c.IsDialed() {
 		return errors.New("this source has no server to probe")
 	}
-	if p.Kind != "tcp" && p.IsHTTP() != c.IsHTTP() {
+	if !p.AppliesTo(c.Protocol()) {
 		return fmt.Errorf("the %s probe does not apply to %s://", p.Kind, c.URL.Scheme)
 	}
 	c.Probe = p
@@ -203,10 +203,10 @@ func (c *Entry) setProgram(n int) error {
 }
 
 // defaultProbe returns the health check to use if there is no probe= option.
-func (c *Entry) defaultProbe() health.Probe {
+func (c *Entry) defaultProbe(as role) health.Probe {
 	switch {
-	case c.IsRTSP():
-		return health.Probe{Kind: "rtsp"}
+	case c.IsRTSP(), as == originRole:
+		return health.DefaultProbe(c.Protocol())
 	case c.IsDialed():
 		return health.Probe{Kind: "tcp"}
 	}

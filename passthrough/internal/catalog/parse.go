@@ -62,7 +62,7 @@ func parseConfig(raw string, as role) (*Entry, []error) {
 func DefaultPorts() map[string]string {
 	ports := map[string]string{}
 	for name, s := range proxy.Schemes {
-		if s.HTTP || s.Relayable {
+		if s.Protocol != "" {
 			ports[name] = s.Port
 		}
 	}
@@ -83,7 +83,9 @@ func missingScheme(raw string) error {
 		return errors.New("udp:// or rtp:// is missing before the multicast address")
 	}
 	_, port, _ := net.SplitHostPort(host)
-	for scheme, usual := range DefaultPorts() {
+	ports := DefaultPorts()
+	for _, scheme := range slices.Sorted(maps.Keys(ports)) { // https has the port of rtmps
+		usual := ports[scheme]
 		if port == usual || port == "8"+usual || port == usual+"80" {
 			return fmt.Errorf("%s:// is missing before the host", scheme)
 		}
@@ -93,9 +95,6 @@ func missingScheme(raw string) error {
 
 // finishOrigin applies the checks and defaults that are specific to -origin.
 func (c *Entry) finishOrigin(raw string) (problems []error) {
-	if !c.IsHTTP() && !c.IsRTSP() {
-		problems = append(problems, errors.New("an origin is an RTSP or HTTP server; use -source to pull one stream"))
-	}
 	if ext := path.Ext(c.URL.Path); ext == ".m3u8" || ext == ".mpd" {
 		problems = append(problems,
 			errors.New("an origin is a server, not a playlist; use -source to pull one stream"))
@@ -127,7 +126,7 @@ func ParseOrigins(raws []string) (configs []*Entry, err error) {
 		if s != nil {
 			s.Raw = raw
 			problems = append(problems, s.finishOrigin(raw)...)
-			key := fmt.Sprint(s.IsHTTP(), strings.ToLower(s.Name))
+			key := s.Protocol() + " " + strings.ToLower(s.Name)
 			if seen[key] {
 				problems = append(problems, errors.New("given twice"))
 			}

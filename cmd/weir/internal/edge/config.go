@@ -123,6 +123,9 @@ func (c *Config) validate() error {
 	if paths := c.Origins.NonRelayableSources(); len(paths) > 0 && !slices.Contains(c.modeChain(), "splitter") {
 		errs = append(errs, fmt.Errorf("-source %s: a non-RTSP source needs splitter in -mode", paths[0]))
 	}
+	if c.Origins.HasRTMPOrigin() && !slices.Contains(c.modeChain(), "splitter") {
+		errs = append(errs, errors.New("-origin: an RTMP origin needs splitter in -mode"))
+	}
 	if len(*c.lists) > 0 && !slices.Contains(c.modeChain(), "splitter") {
 		errs = append(errs, errors.New("-m3u needs splitter in -mode"))
 	}
