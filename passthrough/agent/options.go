@@ -11,9 +11,8 @@ import (
 
 // Options configures an Agent.
 type Options struct {
-	// RTSP, RTSPS, HTTP and HTTPS are the host:port addresses of the origin's services, as seen from this host. At
-	// least one is required.
-	RTSP, RTSPS, HTTP, HTTPS string
+	// These are the host:port addresses of the origin's services, as seen from this host. At least one is required.
+	RTSP, RTSPS, HTTP, HTTPS, RTMP, RTMPS string
 	// Advertise sets the addresses that edges dial: HOST for all services, or PROTO=HOST:PORT for one. The default is
 	// the service's own address, or, if that is a loopback address, the gossip address with the service's port.
 	Advertise listFlag
@@ -22,7 +21,7 @@ type Options struct {
 	Paths  listFlag
 	Weight int // default 1, at most 1000
 	// Probes selects the health check of each service, as PROTO=PROBE.
-	Probes listFlag // default rtsp=rtsp rtsps=rtsp http=tcp https=tcp
+	Probes listFlag // default rtsp=rtsp rtsps=rtsp rtmp=rtmp rtmps=rtmp http=tcp https=tcp
 	// Check is the interval between probes of a service. While probes fail it drops to a fifth, but not below 200 ms.
 	Check time.Duration // default 1s
 	// Rise and Fall are the numbers of consecutive successes and failures that mark a service healthy or unhealthy. A
@@ -45,13 +44,10 @@ type Options struct {
 // Flags registers the agent's flags in fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	for _, s := range []struct {
-		proto string
-		addr  *string
-	}{{"rtsp", &o.RTSP}, {"rtsps", &o.RTSPS}, {"http", &o.HTTP}, {"https", &o.HTTPS}} {
-		fs.StringVar(s.addr, s.proto, "",
-			"local `host:port` of the origin's "+strings.ToUpper(s.proto)+" service, such as 127.0.0.1:"+
-				proxy.Schemes[s.proto].Port)
+	for i, proto := range agentProtos {
+		fs.StringVar(o.addresses()[i], proto, "",
+			"local `host:port` of the origin's "+strings.ToUpper(proto)+" service, such as 127.0.0.1:"+
+				proxy.Schemes[proto].Port)
 	}
 	fs.Var(&o.Advertise, "advertise",
 		"`HOST or PROTO=HOST:PORT` that edges dial, for all services or for one; repeatable. The default is the "+
@@ -61,8 +57,8 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.IntVar(&o.Weight, "weight", 1, "load-balancing weight of the origin, from 1 to 1000")
 	fs.Var(&o.Probes, "probe",
 		"health check of a service as `PROTO=PROBE`, such as rtsp=describe:/live/clock; repeatable. PROBE is "+
-			"tcp (default for HTTP), rtsp (default for RTSP), describe:/path, http:/path, http:/path=200-399 or "+
-			"hls:/path; certificates are not verified")
+			"tcp (default for HTTP), rtsp (default for RTSP), rtmp (default for RTMP), describe:/path, http:/path, "+
+			"http:/path=200-399 or hls:/path; certificates are not verified")
 	fs.DurationVar(&o.Check, "check", time.Second, "interval between health checks; a fifth of it while they fail")
 	fs.IntVar(&o.Rise, "rise", 2, "consecutive successful health checks that mark a service healthy")
 	fs.IntVar(&o.Fall, "fall", 3, "consecutive failed health checks that mark a service unhealthy")
@@ -90,7 +86,7 @@ type listFlag []string
 var (
 	nextAddress = regexp.MustCompile(`,()`)
 	nextPath    = regexp.MustCompile(`,\s*(/)`)
-	nextProbe   = regexp.MustCompile(`,\s*((?:rtsps?|https?)=(?:tcp|rtsp|describe|http:|hls:))`)
+	nextProbe   = regexp.MustCompile(`,\s*((?:rtsps?|rtmps?|https?)=(?:tcp|rtsp|rtmp|describe|http:|hls:))`)
 )
 
 // Set implements [flag.Value].

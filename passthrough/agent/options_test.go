@@ -76,7 +76,7 @@ func TestInvalidOptions(t *testing.T) {
 			}
 		}
 	}
-	f("", "-rtsp, -rtsps, -http and -https: at least one is needed")
+	f("", "-rtsp, -rtsps, -rtmp, -rtmps, -http and -https: at least one is needed")
 	f("-rtsp 554", "-rtsp 554: must be host:port of the origin")
 	f("-rtsp :554 -http h:0", "-rtsp :554: must be host:port", "-http h:0: must be")
 	f("-rtsp h:554 -check 0s -rise 0 -fall 0 -timeout 0s", "-check 0s", "-rise 0", "-fall 0", "-timeout 0s")

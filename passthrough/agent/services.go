@@ -14,14 +14,18 @@ import (
 	"weir/proxy"
 )
 
-// agentProtos lists the service protocols in the order used by Options.Services.
-var agentProtos = []string{"rtsp", "rtsps", "http", "https"}
+// agentProtos lists the service protocols in the order used by Options.Services. New ones go last: an older edge skips
+// them, and must still find the others at their bits of Report.Well.
+var agentProtos = []string{"rtsp", "rtsps", "http", "https", "rtmp", "rtmps"}
 
-func isHTTP(proto string) bool { return proxy.Schemes[proto].HTTP }
+// addresses returns the address of each of agentProtos.
+func (o *Options) addresses() []*string {
+	return []*string{&o.RTSP, &o.RTSPS, &o.HTTP, &o.HTTPS, &o.RTMP, &o.RTMPS}
+}
 
 // A Service is one of the origin's listeners.
 type Service struct {
-	Proto string // rtsp, rtsps, http or https
+	Proto string // rtsp, rtsps, http, https, rtmp or rtmps
 	Addr  string // host:port as seen from the agent's host
 	Host  string // host that edges dial; empty means the gossip address
 	Port  uint16 // port that edges dial
@@ -29,9 +33,9 @@ type Service struct {
 
 // Services returns the configured services. The index of a service is its bit number in the health mask Report.Well.
 func (o *Options) Services() (all []Service) {
-	for i, addr := range []string{o.RTSP, o.RTSPS, o.HTTP, o.HTTPS} {
-		if addr != "" {
-			all = append(all, o.service(agentProtos[i], addr))
+	for i, addr := range o.addresses() {
+		if *addr != "" {
+			all = append(all, o.service(agentProtos[i], *addr))
 		}
 	}
 	return all
@@ -77,7 +81,8 @@ func (o *Options) Validate() error {
 		}
 	}
 	if len(o.Services()) == 0 {
-		errs = append(errs, errors.New("-rtsp, -rtsps, -http and -https: at least one is needed to locate the origin"))
+		errs = append(errs,
+			errors.New("-rtsp, -rtsps, -rtmp, -rtmps, -http and -https: at least one is needed to locate the origin"))
 	}
 	o.validateAddresses(must)
 	o.validateNumbers(must)
@@ -136,11 +141,7 @@ func (o *Options) canAdvertise(s string) bool {
 func (o *Options) probes() (map[string]health.Probe, error) {
 	all := map[string]health.Probe{}
 	for _, s := range o.Services() {
-		kind := "tcp"
-		if !isHTTP(s.Proto) {
-			kind = "rtsp"
-		}
-		all[s.Proto] = health.Probe{Kind: kind}
+		all[s.Proto] = health.DefaultProbe(proxy.Schemes[s.Proto].Protocol)
 	}
 	var errs []error
 	given := map[string]bool{}
@@ -149,12 +150,12 @@ func (o *Options) probes() (map[string]health.Probe, error) {
 		p, err := health.ParseProbe(text)
 		switch _, has := all[proto]; {
 		case !slices.Contains(agentProtos, proto):
-			err = errors.New("must begin with rtsp=, rtsps=, http= or https=")
+			err = errors.New("must begin with rtsp=, rtsps=, rtmp=, rtmps=, http= or https=")
 		case !has:
 			err = fmt.Errorf("-%s is not set", proto)
 		case given[proto]:
 			err = fmt.Errorf("%s already has a probe", proto)
-		case err == nil && p.Kind != "tcp" && p.IsHTTP() != isHTTP(proto):
+		case err == nil && !p.AppliesTo(proxy.Schemes[proto].Protocol):
 			err = fmt.Errorf("the %s probe does not apply to %s", p.Kind, proto)
 		}
 		if err != nil {

@@ -32,7 +32,7 @@ const (
 // In an encoded node identity, a role or a protocol is stored as its index in these lists. Index 0 means none.
 var (
 	roles  = []Role{"", Edge, Origin}
-	protos = []string{"", "rtsp", "rtsps", "http", "https"}
+	protos = []string{"", "rtsp", "rtsps", "http", "https", "rtmp", "rtmps"}
 )
 
 func protoByte(s string) byte { return byte(max(slices.Index(protos, s), 0)) }

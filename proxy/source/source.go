@@ -61,7 +61,7 @@ func (c *Config) Options() pathrule.Options {
 		{Name: "transport", Value: text(&c.Transport), Arg: "tcp|udp|auto"},
 		{
 			Name: "probe", Value: text(&c.Probe),
-			Arg: "CHECK", Help: "tcp, rtsp, describe:/path, http:/path[=200-399], hls:/path or off",
+			Arg: "CHECK", Help: "tcp, rtsp, rtmp, describe:/path, http:/path[=200-399], hls:/path or off",
 		},
 		{Name: "interface", Value: text(&c.Interface), Arg: "NAME"},
 		{Name: "ca", Value: text(&c.CA), Arg: "FILE"},
