@@ -45,6 +45,8 @@ type DialRequest struct {
 	AnySource bool
 	// Publish selects the RTMP origin that is to receive the stream. It needs Direct.
 	Publish bool
+	// HTTP selects an HTTP origin, for the pull of an endless response.
+	HTTP bool
 }
 
 // A Link is a connection to an upstream server, or the address of a source that needs none, such as a multicast group.

@@ -10,6 +10,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/host"
+	"weir/proxy/httprule"
 	"weir/proxy/pathrule"
 	"weir/proxy/tcp"
 	"weir/splitter/flow"
@@ -82,6 +83,8 @@ type Options struct {
 	Ignore string // default: the value of -cache.ignore-query
 	// lacksRelay reports that no later mode relays RTSP sessions.
 	lacksRelay bool
+	// rules is the value of -rule, or nil.
+	rules *httprule.Set
 	// Index is on or off. If it is on, "/" lists the streams that the viewer may watch.
 	Index string // default on
 	// Posters lists the images that live players show while there is no video, as PATH=FILE, separated by spaces.
@@ -140,6 +143,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		if f := fs.Lookup("mode"); f != nil {
 			o.lacksRelay = !strings.Contains(f.Value.String(), "passthrough")
 		}
+		o.rules = httprule.Of(fs)
 		tcp.SetBatchThreshold(int(min(*batchFrom, math.MaxInt32)))
 		return newSplitter(*o, &protocols, env)
 	}

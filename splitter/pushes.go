@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/proxy/httprule"
 	"weir/proxy/stream"
 	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/publish"
@@ -20,9 +21,10 @@ func pushRules(fs *flag.FlagSet) []push.Rule {
 	return rules
 }
 
-// Change applies the values of -abr, -timeshift, -timeshift.export and -push in fs. Pushes that stay the same keep
-// their connections.
+// Change applies the values of -abr, -timeshift, -timeshift.export, -rule and -push in fs. Pushes that stay the same
+// keep their connections.
 func (s *Splitter) Change(fs *flag.FlagSet) {
+	s.env.Rules.Store(httprule.Of(fs))
 	s.changeLadders(func(c *ladderConfig) { c.configured = fs.Lookup("abr").Value.String() })
 	if s.CanTimeshift() {
 		s.env.Feeds.SetTimeshiftRules(timeshiftRules(fs))

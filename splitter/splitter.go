@@ -98,6 +98,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		Linger: o.Linger, Converters: ffmpeg.NewPool(ffmpeg.Find(o.Decoder), o.AudioConversions, node.Metrics),
 		HasRelay: !o.lacksRelay,
 	}
+	env.Rules.Store(o.rules)
 	env.VOD = vod.LibraryOf(node.Upstream)
 	pushes, _ := protocol.ParsePushes(o.Push) // validated above
 	if err := setUpUDP(env, o, pushes); err != nil {

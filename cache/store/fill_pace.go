@@ -88,11 +88,13 @@ func (b *Fill) dropSlowFollowers(m *BaseMetadata) {
 // never end. o.mu must be held.
 func (b *Fill) isOrphaned(m *BaseMetadata, now time.Time) bool {
 	o := b.o
-	idleFor := now.Sub(o.readers.idleSince)
+	idleFor, hasHadReaders := now.Sub(o.readers.idleSince), o.readers.idleSince.After(m.Answered)
 	switch {
 	case o.readers.count > 0 || m.Size >= 0 && !o.invalid:
 		return false
 	case o.invalid, !o.info.Lasting():
+		return idleFor > OrphanTimeout
+	case hasHadReaders && o.info.Endless() && b.isRealTime(now.Sub(b.began)): // later viewers would not join it
 		return idleFor > OrphanTimeout
 	}
 	return idleFor > idleTimeout

@@ -31,7 +31,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if err := b.activateListed(w.Path); err != nil {
 		return nil, err
 	}
-	q := criteriaFor(w)
+	q := b.criteriaFor(w)
 	s := b.table.searchFor(q)
 	if s != nil {
 		q.locate(s)
@@ -67,11 +67,13 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 }
 
 // criteriaFor returns the criteria for a publisher, a pull or a relayed session.
-func criteriaFor(w proxy.DialRequest) selectionCriteria {
+func (b *Balancer) criteriaFor(w proxy.DialRequest) selectionCriteria {
 	q := selectionCriteria{protocol: rtspProtocol, path: w.Path, origin: w.Origin, avoid: w.Avoid}
 	switch {
 	case w.Publish:
 		q.protocol, q.stickyKey = rtmpProtocol, w.Path
+	case w.HTTP: // proxied viewers can move to the pull only if it has the same media
+		q.protocol, q.stickyKey, q.prefer = httpProtocol, b.router.streams.StreamKey(w.Path), b.table.streaming(w.Path)
 	case w.AnySource:
 		q.protocol = anyLive
 	}

@@ -116,11 +116,15 @@ func (b *Balancer) Gone(origin string) bool {
 func (t *originTable) hasAlternative(path string, excluded []string, accept func(*origin) bool) bool {
 	proto := anyLive
 	for _, name := range excluded {
-		if o := t.lookup(name); o != nil && o.Source == "" && !o.IsHTTP() {
+		if o := t.lookup(name); o != nil && o.Source == "" && !t.catalog.Has(path) {
 			proto = protocolOf(o.Entry)
 		}
 	}
-	p := t.pool(proto, path)
+	return t.pool(proto, path).hasAlternative(excluded, accept)
+}
+
+// hasAlternative is originTable.hasAlternative within p, which may be nil.
+func (p *pool) hasAlternative(excluded []string, accept func(*origin) bool) bool {
 	if p == nil {
 		return false
 	}

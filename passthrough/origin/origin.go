@@ -43,11 +43,11 @@ type originState struct {
 	agent        reportedOriginState
 	login        sourceLoginResult
 	links        map[*originConn]*drainHandoverSchedule
-	endless      map[*string]bool // the paths of the open HTTP responses that are streams
-	isLeaving    bool             // it is an edge of another tier that drains or shuts down
-	refusesUntil time.Time        // it has answered that it is full, and is avoided until then
-	since        time.Time        // time of the last change of health state
-	logged       string           // health state that was last logged
+	endless      map[string]int // the open HTTP responses that are streams, by path
+	isLeaving    bool           // it is an edge of another tier that drains or shuts down
+	refusesUntil time.Time      // it has answered that it is full, and is avoided until then
+	since        time.Time      // time of the last change of health state
+	logged       string         // health state that was last logged
 	sessions     int
 	reserved     int       // sessions that selected this origin but have not started
 	reservedAt   time.Time // time of the last reservation

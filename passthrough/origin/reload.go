@@ -221,12 +221,16 @@ func (t *originTable) handOverRetired(now time.Time) {
 	}
 	t.retired = slices.DeleteFunc(t.retired, func(o *origin) bool { return len(o.links) == 0 })
 	for _, o := range t.retired {
+		proto := anyLive
+		if o.Source == "" && o.IsHTTP() {
+			proto = httpProtocol
+		}
 		for c, l := range o.links {
 			if l.due.IsZero() {
 				l.due = now.Add(rand.N(t.opts.Handover))
 			}
 			if !now.Before(l.due) && (o.Source == "" || t.sources[l.path] != nil) &&
-				t.hasAlternative(l.path, nil, t.isVerified) {
+				t.pool(proto, l.path).hasAlternative(nil, t.isVerified) {
 				close(l.leave)
 				delete(o.links, c)
 			}

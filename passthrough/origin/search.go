@@ -155,14 +155,30 @@ func (o *origin) listStream(ctx context.Context, path string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.endless == nil {
-		o.endless = map[*string]bool{}
+		o.endless = map[string]int{}
 	}
-	o.endless[&path] = true
+	o.endless[path]++
 	context.AfterFunc(ctx, func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		delete(o.endless, &path)
+		o.endless[path]--
+		if o.endless[path] == 0 {
+			delete(o.endless, path)
+		}
 	})
+}
+
+// streaming returns the name of the HTTP origin that has the most open streams of path, or "" if none has any.
+func (t *originTable) streaming(path string) (name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	most := 0
+	for _, o := range t.allLocked() {
+		if n := o.endless[path]; n > most {
+			name, most = o.name, n
+		}
+	}
+	return name
 }
 
 // streamsAt returns the sorted paths of the sessions at a live origin. An HTTP origin has those of its open
@@ -176,7 +192,7 @@ func (o *origin) streamsAt(requested []string) []string {
 	}
 	o.mu.Lock()
 	for path := range o.endless {
-		paths[*path] = true
+		paths[path] = true
 	}
 	for c, l := range o.links {
 		if !c.lastMedia.Load().IsZero() {

@@ -134,6 +134,9 @@ type ActiveStream struct {
 	Origin  string       // as in Stats
 	Problem string       // why viewers cannot use the media that arrives
 	Stats   func() Stats // may parse media, so call it only for streams that are shown
+
+	// IsResponse reports that the stream is an endless response of an HTTP origin, and plays only at that URL.
+	IsResponse bool
 }
 
 // A Snapshot is a still image of a stream.

@@ -24,6 +24,8 @@ type StreamFormat struct {
 	// Open returns a source for the response once its tracks are known. ctx limits only the opening. The source must
 	// call ProbedResponse.Cancel when it closes.
 	Open func(ctx context.Context, res *ProbedResponse) (live.Source, error)
+	// IsContinuous reports that the one response carries all the media.
+	IsContinuous bool
 }
 
 // A ProbedResponse is the first HTTP response from a source's URL, with the first bytes of its body for detecting the
@@ -46,7 +48,16 @@ func (r *ProbedResponse) IsFLV() bool { return bytes.HasPrefix(r.Head, []byte("F
 
 // Open requests the URL of the client's link, and opens the first format that matches the response. The content
 // decides, because file extensions and content types are often wrong.
-func Open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat) (_ live.Source, err error) {
+func Open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat) (live.Source, error) {
+	return open(ctx, c, formats, func(ctx context.Context) (*http.Response, *bufio.Reader, error) {
+		return c.getStream(ctx, c.Link.URL)
+	})
+}
+
+// A getFunc requests a source's stream, and also returns a reader of the body.
+type getFunc func(context.Context) (*http.Response, *bufio.Reader, error)
+
+func open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat, get getFunc) (_ live.Source, err error) {
 	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	res := &ProbedResponse{Client: c, Context: lasting, Cancel: func() {
 		cancel()
@@ -58,7 +69,7 @@ func Open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat) (_ l
 		}
 	}()
 	defer context.AfterFunc(ctx, res.Cancel)()
-	if res.Response, res.Reader, err = c.getStream(lasting, c.Link.URL); err != nil {
+	if res.Response, res.Reader, err = get(lasting); err != nil {
 		if ctx.Err() != nil && c.inHandshake.Load() { // a server without TLS waits for the end of an HTTP request
 			return nil, fmt.Errorf(
 				"no response to the TLS handshake; if the server has no TLS, use http://: %w", ctx.Err())

@@ -96,10 +96,12 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 	}
 	if name, isInput := strings.CutPrefix(f.Query, inputQuery); isInput {
 		f.Log = f.Log.With(zap.String("input", name))
-	} else if f.Query != "" {
+	} else if f.OriginQuery() != "" {
 		f.Log = f.Log.With(zap.String("query", f.RedactedQuery()))
 	}
-	if r.cfg.Channel != nil {
+	if f.IsResponse() {
+		f.Upstream = responseUpstream{f.Upstream}
+	} else if r.cfg.Channel != nil {
 		if asset, up := r.cfg.Channel(f.Path); up != nil {
 			f.Asset, f.Upstream, f.Neighbors = asset, up, proxy.Neighbors{}
 		}

@@ -69,7 +69,7 @@ func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredenti
 	if r.TimeshiftWindow(path) > 0 {
 		query = r.cfg.PastQuery.Strip(query)
 	}
-	if k := (StreamKey{path, r.cfg.IgnoreQuery.Strip(query)}); !k.IsInput() {
+	if k := (StreamKey{path, r.cfg.IgnoreQuery.Strip(query)}); !k.isInternal() {
 		return k
 	}
 	return StreamKey{Path: path}
@@ -87,10 +87,11 @@ var publicParameters = []string{
 
 // RedactedQuery returns the query for logs and the status, without values that may be secret.
 func (k StreamKey) RedactedQuery() string {
-	if k.Query == "" {
+	query := k.OriginQuery()
+	if query == "" {
 		return ""
 	}
-	params := strings.Split(k.Query, "&")
+	params := strings.Split(query, "&")
 	for i, p := range params {
 		switch name, _, hasValue := strings.Cut(p, "="); {
 		case slices.Contains(publicParameters, strings.ToLower(name)):

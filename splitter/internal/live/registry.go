@@ -144,8 +144,8 @@ func (r *Registry) Open(ctx context.Context, k StreamKey) (*Feed, error) {
 // OpenFor is Open on behalf of a viewer, which may be a peer edge. A feed that it starts counts toward v's
 // pre-admission quota until the feed's first viewer subscribes.
 func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k StreamKey) (*Feed, error) {
-	if input := (StreamKey{k.Path, v.Query}); v.Peer && input.IsInput() {
-		k = input // KeyOf never returns one
+	if named := (StreamKey{k.Path, v.Query}); v.Peer && named.isInternal() {
+		k = named // KeyOf never returns one
 	}
 	release, err := r.reserveFeed(ctx, v, k)
 	if err != nil {
@@ -288,13 +288,13 @@ var (
 // makeRoom checks that a new feed for k would not exceed maxQueries. It first ends the path's feeds that have another
 // query and no viewers. r.mu must be held.
 func (r *Registry) makeRoom(k StreamKey) (pending *Feed, err error) {
-	if k.Query == "" || k.IsInput() {
+	if k.OriginQuery() == "" || k.IsInput() {
 		return nil, nil
 	}
 	watched, opening := 0, 0
 	for _, f := range r.feeds[k.Path] {
 		switch {
-		case f.Query == "" || f.StreamKey == k || f.IsInput():
+		case f.OriginQuery() == "" || f.StreamKey == k || f.IsInput():
 		case f.isOpening():
 			opening++
 			pending = f

@@ -68,6 +68,7 @@ func (r *Registry) Running() (all []stream.ActiveStream) {
 func (f *Feed) running() stream.ActiveStream {
 	r := stream.ActiveStream{
 		Key: stream.Key{Path: f.Path, Query: f.RedactedQuery()}, Status: f.Progress.Status(), Stats: f.Stats,
+		IsResponse: f.IsResponse(),
 	}
 	if f.IsOpen() {
 		r.Problem, _ = f.problems()

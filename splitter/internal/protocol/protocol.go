@@ -9,9 +9,11 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/pathrule"
 	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/election"
@@ -96,6 +98,7 @@ var protocols = []registration{
 		serve: func(e *Dependencies, s *Servers) {
 			progressive.Register(progressive.Config{
 				Feeds: e.Feeds, Router: e.Router, Archive: e.Timeshift, WriteTimeout: e.WriteTimeout, Log: e.Log,
+				Upstream: e.Upstream, Gate: e.Gate, Rules: e.Rules.Load,
 			})
 			s.runners = append(s.runners, func(ctx context.Context) { e.Timeshift.RecordTransport(ctx, e.Feeds) })
 		},
@@ -244,7 +247,8 @@ type Dependencies struct {
 	Start                                  string
 	WriteTimeout, ReconnectTimeout, Linger time.Duration
 
-	HasRelay bool // a later mode relays RTSP sessions
+	HasRelay bool                         // a later mode relays RTSP sessions
+	Rules    atomic.Pointer[httprule.Set] // the value of -rule
 }
 
 // MulticastConfig configures the groups of RTSP multicast viewers.

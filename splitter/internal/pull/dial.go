@@ -187,7 +187,8 @@ func (s *upstreamSession) open(ctx context.Context) error {
 	s.recordLogin(err)
 	endLogin(errors.Is(err, live.ErrVOD))
 	wrongPassword := !s.isPeer() && live.IsLoginRefused(err)
-	isFailure := !s.link.RTSP() || s.isPeer() && !isRemoteError(err)
+	isSearchable := s.link.RTSP() || s.sup.feed.IsResponse() // the search counts its failures
+	isFailure := !isSearchable || s.isPeer() && !isRemoteError(err)
 	if wrongPassword || isFailure && ctx.Err() == nil { // a canceled attempt says nothing about the server
 		s.link.Fail(err)
 	}

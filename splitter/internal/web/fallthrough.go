@@ -71,7 +71,7 @@ func (s *Router) tryFile(
 			<-checked
 		}
 	}()
-	o.serve(s.cfg.Next, attempt.WithContext(ctx))
+	o.serve(s.next, attempt.WithContext(ctx))
 	if o.state.Load() == fileFound {
 		s.files.present.Add(key, struct{}{})
 		return o, true
@@ -176,10 +176,12 @@ func (w *nextHandlerWriter) ReadFrom(src io.Reader) (int64, error) {
 
 // Hijack supports http.ResponseController. A protocol upgrade commits the response.
 func (w *nextHandlerWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	if !w.state.CompareAndSwap(filePending, fileFound) {
+	if w.state.CompareAndSwap(filePending, fileFound) {
+		w.code = http.StatusSwitchingProtocols
+	}
+	if w.state.Load() != fileFound {
 		return nil, nil, http.ErrNotSupported
 	}
-	w.code = http.StatusSwitchingProtocols
 	return http.NewResponseController(w.ResponseWriter).Hijack()
 }
 

@@ -74,7 +74,7 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 	v, query := proxy.ViewerFrom(r.Context()), r.URL.Query()
 	running := map[string]stream.ActiveStream{}
 	for _, f := range s.cfg.Feeds.Running() {
-		if f.Query == "" && !s.cfg.Feeds.IsFallbackOnly(f.Path) {
+		if f.Query == "" && !f.IsResponse && !s.cfg.Feeds.IsFallbackOnly(f.Path) {
 			running[f.Path] = f
 		}
 	}

@@ -56,6 +56,7 @@ type Router struct {
 	Thumbnails *Thumbnails
 
 	cfg     Config
+	next    http.Handler // cfg.Next; see WrapNext
 	routes  []*Route
 	files   fileExistenceCache
 	sources catalogCache
@@ -65,6 +66,7 @@ type Router struct {
 // NewRouter returns a router that has only the routes of the player page.
 func NewRouter(cfg Config) *Router {
 	s := &Router{FileTimeout: defaultFileTimeout, Thumbnails: newThumbnails(), cfg: cfg, files: newFileCache()}
+	s.next = cfg.Next
 	s.exports.workers = semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))
 	s.Handle(Route{
 		Kind: proxy.RoutePage, Suffix: "/", Serve: s.servePlayer, ServePast: s.servePlayer, Accepts: acceptsPage,
@@ -72,6 +74,9 @@ func NewRouter(cfg Config) *Router {
 	s.Handle(Route{Kind: proxy.RoutePreview, Suffix: "/" + posterName, Serve: s.servePoster, IsFor: s.hasPoster})
 	return s
 }
+
+// WrapNext puts a handler before the next mode, except on the fast path. It must be called before the first request.
+func (s *Router) WrapNext(wrap func(next http.Handler) http.Handler) { s.next = wrap(s.next) }
 
 // ServeHTTP implements http.Handler.
 func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -177,7 +182,7 @@ func (s *Router) serveNext(w http.ResponseWriter, r *http.Request, route proxy.R
 		}
 		defer release()
 	}
-	s.cfg.Next.ServeHTTP(w, r)
+	s.next.ServeHTTP(w, r)
 }
 
 // handlerFor returns the handler of a request, or nil if only the next mode can serve it.
@@ -270,5 +275,6 @@ func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) boo
 func (s *Router) IsKnown(path string) bool {
 	isAsset := s.cfg.IsVOD(path+"/") && !strings.Contains(path[strings.LastIndexByte(path, '/'):], ".")
 	isConfigured := isAsset || s.cfg.Feeds.IsSource(path) || slices.Contains(s.cfg.Channels, path)
-	return isConfigured || len(s.cfg.Feeds.AtPath(path)) > 0 || s.cfg.Feeds.HasPublisher(path)
+	isRunning := slices.ContainsFunc(s.cfg.Feeds.AtPath(path), func(f *live.Feed) bool { return !f.IsResponse() })
+	return isConfigured || isRunning || s.cfg.Feeds.HasPublisher(path)
 }

@@ -190,6 +190,10 @@ func (c streamCatalog) describe(r *http.Request, name string) Stream {
 		s.Kind, s.CacheHitRatio, s.URLs = p.kind, p.hitRatio, map[string]string{} // its URLs are the origin's
 		return s
 	}
+	if c.running[name].IsResponse {
+		s.URLs = map[string]string{} // it plays only at the origin's URL
+		return s
+	}
 	if c.splitter != nil && s.Query == "" {
 		s.Renditions = c.splitter.Renditions(name)
 	}

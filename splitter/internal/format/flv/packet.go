@@ -1,6 +1,8 @@
 package flv
 
 import (
+	"bytes"
+	"slices"
 	"strconv"
 
 	"weir/splitter/internal/format/media"
@@ -83,6 +85,41 @@ type packet struct {
 }
 
 func (p *packet) isConfig() bool { return p.kind == packetConfig }
+
+// parse calls yield for each packet of an audio or video tag.
+func (t Tag) parse(yield func(packet)) {
+	switch {
+	case len(t.Body) == 0:
+	case t.Type == Video:
+		parseVideo(t.Body, yield)
+	case t.Type == Audio:
+		parseAudio(t.Body, yield)
+	}
+}
+
+// HasFrame reports whether the tag has media, as opposed to a configuration or a command.
+func (t Tag) HasFrame() (has bool) {
+	t.parse(func(p packet) { has = has || p.kind == packetFrame })
+	return has
+}
+
+// SurvivesRemux reports whether a Packager writes the equivalent of t after a Demuxer has read it. It does not for cue
+// points, further tracks and unsupported codecs, nor for the unofficial IDs of H.265 and AV1, whose players may not
+// know Enhanced RTMP.
+func (t Tag) SurvivesRemux() bool {
+	if t.Type == Data {
+		return bytes.Contains(t.Body, []byte("onMetaData")) || bytes.Contains(t.Body, []byte("|RtmpSampleAccess"))
+	}
+	survives := t.Type == Video || t.Type == Audio
+	t.parse(func(p packet) {
+		isSupported := slices.Contains(FourCCs, string(p.codec)) || p.codec == alaw || p.codec == mulaw
+		isUnofficial := t.Type == Video && p.codec != h264 && t.Body[0]&enhancedVideo == 0
+		if !isSupported || isUnofficial || p.trackID != 0 {
+			survives = false
+		}
+	})
+	return survives
+}
 
 // parseVideo calls yield for each packet in the body of a video tag.
 func parseVideo(body []byte, yield func(packet)) {

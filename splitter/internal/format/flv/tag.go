@@ -67,6 +67,18 @@ func Tags(b []byte) iter.Seq[Tag] {
 	}
 }
 
+// CutTag returns the tag at the start of b, and its size in a file. That is 0 if the tag is incomplete.
+func CutTag(b []byte) (t Tag, size int) {
+	r := reader{data: b}
+	t, size = readTagHeader(&r)
+	t.Body = r.bytes(size)
+	r.bytes(tagTrailerLen)
+	if r.isShort {
+		return Tag{}, 0
+	}
+	return t, len(b) - len(r.data)
+}
+
 // readTagHeader returns a tag without its body, and the size of that.
 func readTagHeader(r *reader) (t Tag, size int) {
 	t.Type, size = TagType(r.uint(1)), r.uint(3)

@@ -1,6 +1,6 @@
 // Package progressive handles live streams that are one continuous HTTP response. It serves fragmented MP4 (also over a
 // WebSocket), MPEG-TS, FLV, and audio as from an Icecast server, and the past of a stream as MPEG-TS or a clip. As
-// sources, it reads MPEG-TS and Icecast streams.
+// sources, it reads MPEG-TS and Icecast streams. It also shares such responses of an HTTP origin among their viewers.
 package progressive
 
 import (
@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/udp"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/flv"
@@ -32,6 +33,11 @@ type Config struct {
 	Archive      *timeshift.Archive // may be nil
 	WriteTimeout time.Duration      // how long a viewer may accept no data
 	Log          *zap.Logger
+
+	// These are for the responses of HTTP origins, which are not shared if Upstream is nil.
+	Upstream proxy.Upstream
+	Gate     proxy.Admitter
+	Rules    func() *httprule.Set
 }
 
 type server struct {
@@ -42,6 +48,9 @@ type server struct {
 // Register adds the routes of the continuous outputs.
 func Register(cfg Config) {
 	s, r := &server{cfg, replay.NewClips(cfg.Archive, cfg.Log)}, cfg.Router
+	if cfg.Upstream != nil {
+		r.WrapNext(s.newResponseSharer)
+	}
 	const kind = proxy.RouteContinuous
 	clip := web.Route{Kind: proxy.RouteClip, IsFor: s.hasClips, Serve: s.serveClip, ServePast: s.serveClip}
 	for _, clip.Suffix = range []string{"/clip.mp4", "/clip.ts"} {

@@ -22,7 +22,7 @@ type icecastSource struct {
 }
 
 // RadioFormat reads Icecast and SHOUTcast streams.
-var RadioFormat = fetch.StreamFormat{Matches: mayBeRadio, Open: openRadio}
+var RadioFormat = fetch.StreamFormat{Matches: mayBeRadio, Open: openRadio, IsContinuous: true}
 
 // mayBeRadio reports whether a response may be an Icecast or SHOUTcast stream. It accepts a missing or generic
 // Content-Type, since icy.Open checks the body.

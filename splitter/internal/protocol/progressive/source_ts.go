@@ -20,4 +20,5 @@ var TSFormat = fetch.StreamFormat{
 			Release: func() { res.Body.Close() },
 		}, nil
 	},
+	IsContinuous: true,
 }

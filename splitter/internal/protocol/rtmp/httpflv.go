@@ -9,7 +9,7 @@ import (
 )
 
 // FLVFormat reads a continuous FLV response.
-var FLVFormat = fetch.StreamFormat{Matches: (*fetch.ProbedResponse).IsFLV, Open: openFLV}
+var FLVFormat = fetch.StreamFormat{Matches: (*fetch.ProbedResponse).IsFLV, Open: openFLV, IsContinuous: true}
 
 func openFLV(ctx context.Context, res *fetch.ProbedResponse) (live.Source, error) {
 	if res.IsFile() {

@@ -1,0 +1,74 @@
+package fetch
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+)
+
+// IsShareable reports whether the header of a response allows it to be a live stream that is the same for all viewers.
+func IsShareable(h http.Header) bool {
+	has := func(name string) bool { return h[name] != nil }
+	if slices.ContainsFunc([]string{"Content-Length", "Content-Encoding", "Etag", "Set-Cookie"}, has) {
+		return false
+	}
+	control := strings.ToLower(strings.Join(h["Cache-Control"], ","))
+	if strings.Contains(control, "private") || strings.Contains(control, "no-transform") {
+		return false
+	}
+	for name := range strings.SplitSeq(strings.Join(h["Vary"], ","), ",") {
+		switch http.CanonicalHeaderKey(strings.TrimSpace(name)) {
+		case "", "Origin", "Accept-Encoding", "Icy-Metadata":
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+// OpenResponse is Open for a feed with a live.ResponseKey. Its viewers expect the response at that very URL, so it
+// follows no redirect or list. A response that it cannot use says nothing about the origin's health or the edge's
+// credentials, since viewers may still get it through the next mode.
+func OpenResponse(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat) (live.Source, error) {
+	c.HTTP.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	formats = slices.DeleteFunc(slices.Clone(formats), func(f StreamFormat) bool { return !f.IsContinuous })
+	source, err := open(ctx, c, formats, c.getShareable)
+	refusal, isResponse := errors.AsType[*proxy.Refusal](err)
+	if !isResponse {
+		return source, err
+	}
+	reason := refusal.Reason
+	if reason == proxy.OriginRefused {
+		reason = proxy.Forbidden
+	}
+	return nil, &live.SourceError{Reason: reason, IsStreamOnly: true, Err: refusal.Err}
+}
+
+// getShareable is the getFunc of OpenResponse.
+func (hc *SourceHTTPClient) getShareable(ctx context.Context) (*http.Response, *bufio.Reader, error) {
+	u := *hc.Link.URL
+	u.RawQuery = hc.Feed.OriginQuery()
+	res, err := hc.Get(ctx, &u, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	body := bufio.NewReaderSize(res.Body, maxListSize)
+	isVideoWithTitles := res.Header["Icy-Metaint"] != nil && !HasAudioType(res.Header)
+	if isVideoWithTitles || !IsShareable(res.Header) {
+		res.Body.Close() //nolint:errcheck // the body is not needed
+		return nil, nil, live.BadSourcef("the response's header does not allow viewers to share it")
+	}
+	return res, body, nil
+}
+
+// HasAudioType reports whether the Content-Type in h is that of a radio station.
+func HasAudioType(h http.Header) bool {
+	kind := h.Get("Content-Type")
+	return strings.HasPrefix(kind, "audio/") || kind == "application/ogg"
+}

@@ -1,0 +1,47 @@
+package live
+
+import (
+	"context"
+	"net/url"
+	"strings"
+
+	"weir/proxy"
+)
+
+// responseQuery begins the query of a ResponseKey. Being part of the key, it reaches the other edges and processes that
+// are asked for the stream.
+const responseQuery = "weir-response="
+
+// ResponseKey returns the key of the feed that carries an HTTP origin's endless response to a request for u. Only the
+// viewers of that URL and other edges read it.
+func (r *Registry) ResponseKey(u *url.URL) StreamKey {
+	return StreamKey{u.Path, responseQuery + url.QueryEscape(r.cfg.IgnoreQuery.Strip(u.RawQuery))}
+}
+
+// IsResponse reports whether k is a ResponseKey.
+func (k StreamKey) IsResponse() bool { return strings.HasPrefix(k.Query, responseQuery) }
+
+// OriginQuery returns the query that selects the stream at an origin.
+func (k StreamKey) OriginQuery() string {
+	escaped, ok := strings.CutPrefix(k.Query, responseQuery)
+	if !ok {
+		return k.Query
+	}
+	query, _ := url.QueryUnescape(escaped) // ResponseKey has escaped it
+	return query
+}
+
+// isInternal reports whether only other edges may name k in a request.
+func (k StreamKey) isInternal() bool { return k.IsInput() || k.IsResponse() }
+
+// A responseUpstream leads the pull of a ResponseKey to the HTTP origins of its path.
+type responseUpstream struct{ proxy.Upstream }
+
+// DialRTSP implements proxy.Upstream.
+func (u responseUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	w.HTTP = true
+	return u.Upstream.DialRTSP(ctx, w)
+}
+
+// Unwrap implements proxy.UpstreamWrapper.
+func (u responseUpstream) Unwrap() proxy.Upstream { return u.Upstream }
