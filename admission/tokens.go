@@ -12,7 +12,7 @@ import (
 )
 
 // MaxTokens bounds the tokens that the admin API may record. Each record is smaller than its token, which has at most
-// 4 KiB.
+// 16 KiB.
 const MaxTokens = 5000
 
 // A TokenRecord describes a signed token that an operator has issued or revoked. It does not contain the token.

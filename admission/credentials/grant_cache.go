@@ -42,11 +42,18 @@ func newGrantCache() *grantCache {
 	return &grantCache{lru: lru}
 }
 
-// credentialHash returns the cache key of a credential of up to maxToken bytes. It does not allocate.
-func credentialHash(k credentialKind, text string) [sha256.Size]byte {
-	var b [1 + maxToken]byte
-	b[0] = byte(k)
-	return sha256.Sum256(b[:1+copy(b[1:], text)])
+// credentialHash returns the cache key of a credential. It does not allocate.
+func credentialHash(k credentialKind, text string) (sum [sha256.Size]byte) {
+	h := sha256.New()
+	h.Write([]byte{byte(k)})
+	var piece [512]byte
+	for text != "" {
+		n := copy(piece[:], text)
+		h.Write(piece[:n])
+		text = text[n:]
+	}
+	h.Sum(sum[:0])
+	return sum
 }
 
 // get returns the cached grant, or nil. epoch changes whenever the cache is cleared; after a miss, the caller passes it

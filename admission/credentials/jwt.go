@@ -16,7 +16,7 @@ import (
 )
 
 // maxJWT is the maximum length of a JWT in bytes.
-const maxJWT = 4 << 10
+const maxJWT = maxToken
 
 // jwtLeeway is how far the issuer's clock may be ahead, as seen in nbf (RFC 7519 §4.1.5). exp gets no leeway.
 const jwtLeeway = 30 * time.Second
@@ -154,7 +154,7 @@ func (j *jwtVerifier) keys() jwtKeys {
 // AuthUnavailable while there are no keys, and otherwise Unauthorized.
 func (j *jwtVerifier) verify(token string, now time.Time) (*Grant, error) {
 	if len(token) > maxJWT {
-		return nil, refuse(proxy.Unauthorized, "JWT is longer than 4096 bytes")
+		return nil, refuse(proxy.Unauthorized, "JWT is longer than 16 KiB")
 	}
 	c, err := j.parse(token, now)
 	if errors.Is(err, errJWTKeyUnknown) && j.remote.refresh() {

@@ -1,9 +1,11 @@
 package credentials
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/netip"
+	"strconv"
 	"strings"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -12,11 +14,13 @@ import (
 )
 
 // jwtClaims holds the claims that Weir uses. Path claims are parsed only after the signature has been verified. A null
-// path claim counts as present, and allows nothing.
+// path claim counts as present, and allows nothing. Numbers and booleans may be strings, since some providers can add
+// no other claims.
 type jwtClaims struct {
 	jwt.RegisteredClaims
 	Class       string          `json:"class"`
-	MaxSessions int             `json:"max_sessions"`
+	ClientID    json.RawMessage `json:"client_id"`
+	MaxSessions json.Number     `json:"max_sessions"`
 	Path        json.RawMessage `json:"path"`
 	Paths       json.RawMessage `json:"paths"`
 	Permissions json.RawMessage `json:"mediamtx_permissions"`
@@ -27,10 +31,20 @@ type jwtClaims struct {
 	} `json:"cnf"`
 }
 
+// GetAudience implements jwt.Claims. The access tokens of Amazon Cognito have client_id in place of aud.
+func (c *jwtClaims) GetAudience() (jwt.ClaimStrings, error) {
+	var client string
+	if len(c.Audience) == 0 && json.Unmarshal(c.ClientID, &client) == nil {
+		return jwt.ClaimStrings{client}, nil
+	}
+	return c.Audience, nil
+}
+
 // grant converts the claims to a Grant. Its errors contain no claim values.
 func (c *jwtClaims) grant(token string) (*Grant, error) {
-	if c.MaxSessions < 0 {
-		return nil, errors.New("max_sessions is negative")
+	maxSessions, err := strconv.Atoi(cmp.Or(string(c.MaxSessions), "0"))
+	if err != nil || maxSessions < 0 {
+		return nil, errors.New("max_sessions is negative or not an integer")
 	}
 	from, err := c.clientPrefix()
 	if err != nil {
@@ -41,9 +55,9 @@ func (c *jwtClaims) grant(token string) (*Grant, error) {
 		return nil, err
 	}
 	g := &Grant{
-		Subject: c.Subject, class: c.Class, Max: c.MaxSessions,
+		Subject: c.Subject, class: c.Class, Max: maxSessions,
 		clientPrefix: from, Until: c.ExpiresAt.Time, Token: token, Path: "/",
-		isLiveOnly: c.Timeshift != nil && string(c.Timeshift) != "true",
+		isLiveOnly: c.Timeshift != nil && strings.Trim(string(c.Timeshift), `"`) != "true",
 	}
 	// The ID leaves out the signature, because anyone can turn one of ECDSA into a second that is valid too.
 	g.TokenID = tokenID([]byte(token[:strings.LastIndexByte(token, '.')+1]))

@@ -3,6 +3,7 @@ package credentials
 import (
 	"encoding/base64"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -145,11 +146,29 @@ func TestJWTIssuerAndAudience(t *testing.T) {
 	}
 	f("both", jwt.MapClaims{"iss": "https://id.example", "aud": "tv"}, "")
 	f("one audience of two", jwt.MapClaims{"iss": "https://id.example", "aud": []string{"radio", "tv"}}, "")
+	f("client_id", jwt.MapClaims{"iss": "https://id.example", "client_id": "tv"}, "")
+	f("another client_id", jwt.MapClaims{"iss": "https://id.example", "client_id": "radio"}, proxy.Unauthorized)
+	f("client_id beside another audience",
+		jwt.MapClaims{"iss": "https://id.example", "aud": "radio", "client_id": "tv"}, proxy.Unauthorized)
 	f("neither", nil, proxy.Unauthorized)
 	f("another issuer", jwt.MapClaims{"iss": "https://id.example.org", "aud": "tv"}, proxy.Unauthorized)
 	f("another audience", jwt.MapClaims{"iss": "https://id.example", "aud": "radio"}, proxy.Unauthorized)
 	f("no audience", jwt.MapClaims{"iss": "https://id.example"}, proxy.Unauthorized)
 	f("expired, and of another issuer", jwt.MapClaims{"iss": "x", "aud": "tv", "exp": 1}, proxy.Unauthorized)
+}
+
+func TestJWTWithManyGroupsAndOnlyStrings(t *testing.T) {
+	token := signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[0], "r", goodClaims(jwt.MapClaims{
+		"groups": slices.Repeat([]string{"93e8f556-8661-4955-87b6-890bc043c30f"}, 200),
+		"exp":    "9999999999", "max_sessions": "2", "timeshift": "true",
+	}))
+	c, err := parseCredentials(&proxy.Viewer{Authorization: "Bearer " + token}, "", nil, "")
+	proxytest.Must(t, err)
+	g, err := fileJWT(t, threeKeys(t), Options{}).verify(c.token, jwtNow)
+	proxytest.Must(t, err)
+	if g.Max != 2 || g.isLiveOnly {
+		t.Errorf("%d sessions, live only: %t", g.Max, g.isLiveOnly)
+	}
 }
 
 func TestJWTGrant(t *testing.T) {

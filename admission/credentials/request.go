@@ -10,8 +10,11 @@ import (
 )
 
 const (
-	// maxToken is the maximum length of a token, user name or password in bytes.
-	maxToken = 4096
+	// maxToken is the maximum length of a token in bytes. Entra ID lists up to 200 groups in a JWT, which then has
+	// about 12 KiB.
+	maxToken = 16 << 10
+	// maxLogin is the maximum length of a user name or password in bytes.
+	maxLogin = 4096
 	// maxAuthorization is the maximum length of a Basic or Digest Authorization header in bytes.
 	maxAuthorization = 8192
 )
@@ -48,7 +51,7 @@ func parseCredentials(v *proxy.Viewer, query string, names []string, cookie stri
 		s.token = TokenFromCookie(v.Cookie, cookie)
 	}
 	if !isValidToken(s.token) {
-		return s, refuse(proxy.Unauthorized, "token is too long or has invalid characters")
+		return s, refuse(proxy.Unauthorized, "token is longer than 16 KiB or has invalid characters")
 	}
 	return s, nil
 }
@@ -128,7 +131,7 @@ func (c *requestCredentials) readBasic(text string) {
 		return
 	}
 	user, password, ok := strings.Cut(string(plain), ":")
-	if !ok || len(user) > maxToken || len(password) > maxToken {
+	if !ok || len(user) > maxLogin || len(password) > maxLogin {
 		return
 	}
 	c.basic, c.user, c.password = true, user, password

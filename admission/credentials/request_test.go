@@ -137,7 +137,7 @@ func FuzzParseCredentials(f *testing.F) {
 			t.Errorf("%v is no refusal", err)
 		}
 		if err == nil && (len(s.token) > maxToken || strings.ContainsAny(s.token, "\r\n ") ||
-			len(s.password) > maxToken || len(s.user) > maxToken) {
+			len(s.password) > maxLogin || len(s.user) > maxLogin) {
 			t.Errorf("%q %q %q: %+v", query, authorization, cookie, s)
 		}
 		v.Authorization, v.Cookie = "", taken.StripCookie(cookie)

@@ -199,10 +199,13 @@ func (k keyring) open(token string) (c Claim, mac []byte, err error) {
 	return c, mac, nil
 }
 
+// maxSignedToken is the maximum length of a signed-URL token in bytes, which edges of all releases accept.
+const maxSignedToken = 4 << 10
+
 // splitSigned decodes a token into its payload and MAC. It returns nil if the token is malformed.
 func splitSigned(token string) (text, mac []byte) {
 	head, tail, _ := strings.Cut(token, ".")
-	if len(token) > maxToken || len(tail) != encodedMACLen {
+	if len(token) > maxSignedToken || len(tail) != encodedMACLen {
 		return nil, nil
 	}
 	text, err := tokenEncoding.DecodeString(head)
