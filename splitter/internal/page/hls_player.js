@@ -176,6 +176,8 @@ class HLSPlayer {
 	}
 
 	maintain(source, latency) {
+		// The streams learn of a seek from its event. Until then, the way back to their buffers looks like a gap.
+		if (video.seeking && Math.abs(video.currentTime - this.sought) > 0.01) return;
 		const isComplete = this.streams.every(s => s.isComplete && !s.buffer.updating);
 		if (isComplete && source.readyState === 'open') source.endOfStream();
 		this.skipGap();

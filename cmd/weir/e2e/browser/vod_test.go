@@ -41,6 +41,35 @@ func TestVODPageSeeksBack(t *testing.T) {
 	loaded(45)
 }
 
+// On a slow device, the player's timer may run between a seek and its event.
+func TestVODPageKeepsASeekOnASlowCPU(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	t.Parallel()
+	dir := t.TempDir()
+	harness.RunFFmpeg(t, dir, strings.Fields("-f lavfi -i color=s=64x64:r=5 -t 600 -g 10 -c:v libx264 film.ts")...)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-vod", "/vod/*="+dir+"/*.ts")
+	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/vod/film/")
+	page.waitUntil(`window.video = document.querySelector('video')`)
+	const isSettled = "video.readyState > 2 && !video.seeking"
+	page.waitUntil(isSettled)
+	page.call("Emulation.setCPUThrottlingRate", map[string]int{"rate": 6}, new(any))
+	for want := 550; want > 100; want -= 110 {
+		// The busy loop makes the timer due before the event.
+		page.eval(fmt.Sprintf(`new Promise(done => setTimeout(() => {
+			video.pause();
+			for (const until = Date.now() + 150; Date.now() < until;);
+			scheduler.postTask(() => { video.currentTime = %d; done(true); }, { priority: 'user-blocking' });
+		}))`, want), new(bool))
+		page.waitUntil(isSettled)
+		var got int
+		page.eval("Math.round(video.currentTime)", &got)
+		if got != want {
+			t.Errorf("the seek to %d s has ended at %d s", want, got)
+		}
+	}
+}
+
 // The page plays the dialog of a film with AC-3 after a seek, and goes on without it when the conversion fails.
 func TestVODPagePlaysConvertedAudio(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
