@@ -28,8 +28,7 @@ var Encoders = map[media.Codec]*Encoder{
 }
 
 // Args returns the arguments for input in a container, such as "matroska" or "mov". The output has no timestamps: it
-// starts at the input's time 0, and is padded or trimmed wherever it would be 10 ms off. The downmix has the center
-// channel, and does not clip.
+// starts at the input's time 0, and is padded or trimmed wherever it would be 10 ms off.
 func (e *Encoder) Args(container string) []string { return e.args(container, ":first_pts=0") }
 
 // ArgsFrom is like Args, but the output starts at a time after the input's first frame. The input may then change its
@@ -38,9 +37,13 @@ func (e *Encoder) ArgsFrom(container string, start time.Duration) []string {
 	return e.args(container, fmt.Sprint(",atrim=start=", start.Seconds()))
 }
 
+// limiter keeps a downmix from clipping. The center and surround channels are mixed in at -3 dB (ITU-R BS.775), because
+// gains that sum to 1 would make the dialog of 5.1 8 dB too quiet. The limiter delays the audio by its attack, in ms.
+const limiter = ",aformat=channel_layouts=stereo,alimiter=limit=0.9:attack=1:level=0"
+
 func (e *Encoder) args(container, start string) []string {
 	return strings.Fields("-probesize 32 -analyzeduration 1 -copyts -f " + container + " -i pipe:0 -map 0:a:0 " +
-		"-filter_threads 1 -af aresample=48000:async=1:min_hard_comp=0.01:rematrix_maxval=1" + start +
+		"-filter_threads 1 -af aresample=48000:async=1:min_hard_comp=0.01:rematrix_maxval=1000" + start + limiter +
 		" -ac 2 -b:a 128k -threads 1 -flush_packets 1 -c:a " + e.Name + " " + e.options + " pipe:1")
 }
 
