@@ -2,6 +2,7 @@
 package still
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -50,8 +51,27 @@ func (d *Decoder) JPEG(ctx context.Context, mp4 []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.Patience)
 	defer cancel()
 	jpeg, err := d.program.Output(ctx, args, mp4, maxJPEG)
-	if err != nil {
-		return nil, fmt.Errorf("decode a keyframe: %w", err)
+	if err == nil {
+		return jpeg, nil
 	}
-	return jpeg, nil
+	if filter := colorResetFilter(mp4); filter != "" {
+		if jpeg, err := d.program.Output(ctx, append([]string{"-bsf:v", filter}, args...), mp4, maxJPEG); err == nil {
+			return jpeg, nil
+		}
+	}
+	return nil, fmt.Errorf("decode a keyframe: %w", err)
+}
+
+// colorResetFilter returns the bitstream filter that marks the colors of an MP4 file as unspecified, or "". From 7.1
+// on, ffmpeg refuses to convert reserved or rare values, which some cameras send. Before 7.0, it has no input filters.
+func colorResetFilter(mp4 []byte) string {
+	const unspecified = "colour_primaries=2:transfer_characteristics=2:matrix_coefficients=2"
+	header, _, _ := bytes.Cut(mp4, []byte("mdat"))
+	switch {
+	case bytes.Contains(header, []byte("avcC")):
+		return "h264_metadata=" + unspecified
+	case bytes.Contains(header, []byte("hvcC")):
+		return "hevc_metadata=" + unspecified
+	}
+	return ""
 }

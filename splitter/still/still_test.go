@@ -60,3 +60,12 @@ func TestFailures(t *testing.T) {
 		t.Errorf("a program that hangs: %v", err)
 	}
 }
+
+func TestRefusedColorsAreReset(t *testing.T) {
+	d := New(script(t, `case "$*" in *matrix_coefficients=2*) echo "$*";; *) exit 234;; esac`))
+	for box, want := range map[string]string{"avcC": "h264_metadata", "hvcC": "hevc_metadata"} {
+		if got, err := d.JPEG(t.Context(), []byte(box)); !strings.Contains(string(got), want) {
+			t.Errorf("%s: %s, %v", box, got, err)
+		}
+	}
+}
