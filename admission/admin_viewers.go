@@ -14,6 +14,7 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/playlist"
 )
 
@@ -24,7 +25,7 @@ const (
 
 var (
 	errKicked   = errors.New("viewer was disconnected by an operator")
-	errDraining = errors.New("draining, set through the admin API")
+	errDraining = alert.Drain.Wrap(errors.New("draining, set through the admin API"))
 )
 
 // routeViewers registers the admin routes that list and disconnect viewers. Durations are written as 90s or 24h.

@@ -60,6 +60,7 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/forward"
 	"weir/proxy/host"
 )
@@ -199,7 +200,7 @@ func (c *Cache) Ready() error {
 		}
 	}
 	if err := proxy.OriginsOf(c.env.Upstream).Usable(); err != nil {
-		return proxy.DegradedError(err.Error())
+		return alert.CauseOf(err).Wrap(proxy.DegradedError(err.Error()))
 	}
 	if names := c.live.frozenPlaylists(time.Now()); len(names) > 0 {
 		return proxy.DegradedError(fmt.Sprintf("%d live playlist(s) stopped advancing, including %s; check the encoder",

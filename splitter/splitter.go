@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/moment"
 	"weir/splitter/flow"
 	"weir/splitter/internal/derive"
@@ -260,7 +261,7 @@ func (s *Splitter) Status() any { return s.env.Feeds.Status() }
 func (s *Splitter) Ready() error {
 	for _, f := range s.env.Feeds.Streams() {
 		if f.State() == live.Away {
-			return proxy.DegradedError("source of " + f.Path + " is away")
+			return alert.Outage.Wrap(proxy.DegradedError("source of " + f.Path + " is away"))
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/stream"
 )
 
@@ -137,7 +138,7 @@ func (b *Balancer) status(o *origin) OriginStatus {
 }
 
 // errNoOrigins reports that there is no origin or source at all.
-var errNoOrigins = errors.New("no origin is configured")
+var errNoOrigins = alert.NoInputs.Wrap(errors.New("no origin is configured"))
 
 // Ready implements [proxy.Part]. A pool without a usable origin only makes the node degraded, because it can still
 // serve cached content and other pools.
@@ -148,7 +149,7 @@ func (b *Balancer) Ready() error {
 		if b.opts.Optional {
 			return nil
 		}
-		return proxy.DegradedError(errNoOrigins.Error())
+		return alert.NoInputs.Wrap(proxy.DegradedError(errNoOrigins.Error()))
 	}
 	pools := slices.Clone(b.table.pools)
 	for _, s := range b.table.configs {
@@ -157,7 +158,7 @@ func (b *Balancer) Ready() error {
 		}
 	}
 	if problems := strings.Trim(outages(pools)+"; "+b.table.failingSources(), "; "); problems != "" {
-		return proxy.DegradedError(problems)
+		return alert.Outage.Wrap(proxy.DegradedError(problems))
 	}
 	return nil
 }
@@ -176,7 +177,7 @@ func (b *Balancer) Usable() error {
 	}) {
 		return nil
 	}
-	return errors.New(outages(b.table.pools))
+	return alert.Outage.Wrap(errors.New(outages(b.table.pools)))
 }
 
 // KeepsHost reports whether the viewer's Host header is forwarded to HTTP origins (-origin.host preserve). If so,

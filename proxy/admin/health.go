@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"weir/proxy"
+	"weir/proxy/alert"
 )
 
 // A readinessState is the outcome of a readiness check, as shown to operators.
@@ -27,7 +28,7 @@ type readinessResult struct {
 	Name   string
 	State  readinessState
 	Reason string // a single line; empty if ok
-	err    error  // the cause of stateFailed
+	err    error  // of the part
 }
 
 var (
@@ -51,7 +52,7 @@ func (a *Admin) checkPart(p NamedPart) readinessResult {
 		return r
 	}, err.Error())
 	if _, ok := errors.AsType[proxy.DegradedError](err); ok {
-		return readinessResult{p.Name, stateDegraded, reason, nil}
+		return readinessResult{p.Name, stateDegraded, reason, err}
 	}
 	return readinessResult{p.Name, stateFailed, reason, err}
 }
@@ -82,6 +83,20 @@ func (a *Admin) Ready() error {
 	return err
 }
 
+// Alerts returns an alert for a drain, and then one for each part that is degraded or not ready.
+func (a *Admin) Alerts() (all []alert.Alert) {
+	if a.draining.Load() || a.isDrainRequested() {
+		all = append(all, alert.Alert{Message: "draining, so load balancers send no new viewers", Cause: alert.Drain})
+	}
+	checks, _ := a.checks()
+	for _, c := range checks {
+		if c.State != stateOK {
+			all = append(all, alert.Alert{Message: c.Name + ": " + c.Reason, Cause: alert.CauseOf(c.err)})
+		}
+	}
+	return all
+}
+
 // checks returns the readiness of each part, and of the node as a whole. It skips the excluded parts.
 func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
 	var failures []error
@@ -93,7 +108,10 @@ func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
 		if !slices.Contains(excluded, p.Name) {
 			c = a.checkPart(p)
 		}
-		all, failures = append(all, c), append(failures, c.err)
+		all = append(all, c)
+		if c.State == stateFailed {
+			failures = append(failures, c.err)
+		}
 	}
 	return all, errors.Join(failures...)
 }

@@ -37,7 +37,8 @@ type Alert struct {
 
 	Ladder string `json:"ladder,omitempty"` // of which Path is a member
 
-	HasOwnEvent bool `json:"-"` // such as stream.down, so the Registry publishes none
+	HasOwnEvent bool  `json:"-"` // such as stream.down, so the Registry publishes none
+	Cause       Cause `json:"-"` // of a component that is not ready
 }
 
 // A key identifies an alert while its error and its figures change.

@@ -40,6 +40,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/httprule"
 	"weir/proxy/inherit"
 	"weir/proxy/rtsp"
@@ -225,7 +226,7 @@ func (f *Front) HandOver() {
 func (f *Front) Ready() error {
 	switch {
 	case f.draining.Load():
-		return errors.New("draining")
+		return alert.Drain.Wrap(errors.New("draining"))
 	case f.certs != nil:
 		return f.certs.ready()
 	}

@@ -24,37 +24,21 @@ func (s *Server) listAlerts(r *http.Request) (ListPage[Alert], error) {
 // healthAlerts returns the failures of origins and streams, and what keeps a component from being ready.
 func (s *Server) healthAlerts() []Alert {
 	all := append(s.originAlerts(), s.streamAlerts()...)
-	return append(all, s.edgeAlerts(len(all) > 0)...)
+	return append(all, edgeAlerts(s.cfg.Admin.Alerts(), len(all) > 0)...)
 }
 
-// edgeAlerts returns the problems of the components. The balancer's problem is a summary of failing origins and
-// sources, which other components repeat. It is left out if those have alerts of their own, and so is a source that is
-// away.
-func (s *Server) edgeAlerts(hasDetails bool) (all []Alert) {
-	summary := s.cfg.Admin.Summary()
-	if summary.Draining {
-		all = append(all, Alert{Message: "draining, so load balancers send no new viewers"})
-	}
-	var outages string
-	for _, p := range summary.Problems {
-		if strings.HasPrefix(p, "origins: ") {
-			outages = p
+// edgeAlerts returns the alerts of the components, with one for each common cause. An edge that is still empty has no
+// problem. hasDetails says that origins or streams have alerts of their own, which explain an outage.
+func edgeAlerts(components []Alert, hasDetails bool) (all []Alert) {
+	isOmitted := map[alert.Cause]bool{alert.NoInputs: true, alert.Outage: hasDetails}
+	for _, a := range components {
+		if a.Cause == 0 || !isOmitted[a.Cause] {
+			all = append(all, a)
 		}
-	}
-	for _, p := range slices.DeleteFunc(summary.Problems, isNoOrigin) {
-		_, reason, _ := strings.Cut(p, ": ")
-		isRepeated := strings.Contains(outages, reason) && (hasDetails || p != outages)
-		isAway := hasDetails && strings.HasSuffix(reason, " is away")
-		isDrain := summary.Draining && strings.Contains(reason, "drain")
-		if !isRepeated && !isAway && !isDrain {
-			all = append(all, Alert{Message: p})
-		}
+		isOmitted[a.Cause] = true
 	}
 	return all
 }
-
-// isNoOrigin reports whether a component is unready only because the edge is still empty, which is not an alert.
-func isNoOrigin(problem string) bool { return strings.HasSuffix(problem, ": no origin is configured") }
 
 func (s *Server) originAlerts() (all []Alert) {
 	for _, o := range s.cfg.Balancer.Servers() {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weir/proxy/admin"
+	"weir/proxy/alert"
 	"weir/proxy/problem"
 	"weir/proxy/stream"
 )
@@ -28,7 +29,7 @@ func (s *Server) node(r *http.Request) (NodeSummary, error) {
 		Name: s.states.Events.Node, Summary: s.cfg.Admin.Summary(), KeepsState: s.cfg.KeepsState(),
 		Streams: map[stream.State]int{stream.Idle: 0, stream.Connecting: 0, stream.Live: 0, stream.Failed: 0},
 	}
-	n.IsEmpty = slices.ContainsFunc(n.Problems, isNoOrigin)
+	n.IsEmpty = slices.ContainsFunc(s.cfg.Admin.Alerts(), func(a Alert) bool { return a.Cause == alert.NoInputs })
 	n.Viewers, n.BitrateOut = s.audience()
 	n.CPUSeconds, n.MemoryBytes = s.resourceUsage()
 	c := s.newCatalog()
