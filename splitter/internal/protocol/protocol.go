@@ -115,6 +115,7 @@ var protocols = []registration{
 		urls: []playbackURL{
 			{key: "player", scheme: "http", suffix: "/"},
 			{key: "hls", scheme: "http", suffix: "/index.m3u8"},
+			{key: "hls_ts", scheme: "http", suffix: "/ts.m3u8"},
 			{key: "dash", scheme: "http", suffix: "/manifest.mpd"},
 		},
 		outputs: []diagnose.Format{remux.Program.Format},

@@ -26,7 +26,7 @@ func TestPlaybackURLs(t *testing.T) {
 	at := func(suffix string) string { return "https://h:1/a%20b" + suffix + "?x=1&y=2" }
 	listeners := []url.URL{{Scheme: "https", Host: "h:1"}}
 	want := map[string]string{
-		"player": at("/"), "hls": at("/index.m3u8"), "dash": at("/manifest.mpd"),
+		"player": at("/"), "hls": at("/index.m3u8"), "hls_ts": at("/ts.m3u8"), "dash": at("/manifest.mpd"),
 		"mp4": at("/live.mp4"), "ts": at(".ts"), "flv": at(".flv"),
 	}
 	f(listeners, []stream.Track{{Type: "video", Codec: "MPEG"}}, want)

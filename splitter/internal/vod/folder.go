@@ -334,6 +334,9 @@ func (m *mount) setFolder(at, pattern string) error {
 func (m *mount) checkFolder() error {
 	root, err := os.OpenRoot(string(m.folder))
 	if errors.Is(err, fs.ErrNotExist) {
+		if m.receivesExports() {
+			return nil
+		}
 		return fmt.Errorf("the folder %s does not exist", m.folder)
 	} else if err != nil {
 		return fmt.Errorf("cannot read the folder: %w", err)

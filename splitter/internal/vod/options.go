@@ -24,6 +24,8 @@ type Options struct {
 	// LocalPaths makes a mount's URL that is only an absolute path name local files, if they exist. Otherwise it is a
 	// path at the next upstream. The weir command sets it on an edge that can have no HTTP origin.
 	LocalPaths bool
+	// Exports is the value of -timeshift.export. Its folders may be missing until the first export creates them.
+	Exports string
 	// Join selects the channel that a near-VOD viewer joins: closest, next or prior.
 	Join string // default closest
 	// Window bounds the buffer for recordings at RTSP origins.
@@ -81,7 +83,7 @@ func (o *Options) Validate() error {
 func (o *Options) CheckFolders() error {
 	var errs []error
 	for _, s := range o.Titles {
-		m, err := parseMount(s, o.LocalPaths)
+		m, err := o.parseMount(s)
 		switch {
 		case err != nil:
 			continue // Validate reports it
@@ -182,7 +184,8 @@ type mount struct {
 	urls                   []string
 	subtitles              []string    // the suffixes of sidecars at an origin
 	folder                 localFolder // empty unless the files are local
-	doubt                  error       // why a path at the next upstream may have been meant as a local one
+	exports                live.TimeshiftRules
+	doubt                  error // why a path at the next upstream may have been meant as a local one
 	// origin names the mount's server, so that the assetOpenLimiter can limit each server separately. It is the URL's
 	// host. For a URL without a host, it is the first path element, which -origin may use to select a pool.
 	origin string
@@ -191,7 +194,7 @@ type mount struct {
 func (o *Options) parseMounts() (all []*mount, err error) {
 	var errs []error
 	for _, s := range o.Titles {
-		t, err := parseMount(s, o.LocalPaths)
+		t, err := o.parseMount(s)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("-vod %s: %w", redact(s), err))
 		}
@@ -203,7 +206,7 @@ func (o *Options) parseMounts() (all []*mount, err error) {
 // maxVariants is the maximum number of source files of one asset.
 const maxVariants = 16
 
-func parseMount(s string, localPaths bool) (*mount, error) {
+func (o *Options) parseMount(s string) (*mount, error) {
 	at, target, _ := strings.Cut(s, "=")
 	clean, ok := cleanAssetPath(at)
 	if !ok || clean == "/" {
@@ -211,6 +214,7 @@ func parseMount(s string, localPaths bool) (*mount, error) {
 	}
 	target, options, _ := strings.Cut(target, "#")
 	m := &mount{stagger: defaultStagger}
+	m.exports, _ = live.ParseExportRules(o.Exports) // the splitter reports errors
 	err := m.options().Apply(options)
 	if err != nil {
 		return nil, err
@@ -221,7 +225,7 @@ func parseMount(s string, localPaths bool) (*mount, error) {
 	case !strings.HasPrefix(target, "/") || strings.HasPrefix(target, "//"):
 		err = m.setURLs(clean, target)
 	default:
-		err = m.setAbsolutePath(clean, target, localPaths)
+		err = m.setAbsolutePath(clean, target, o.LocalPaths)
 	}
 	if m.folder != "" {
 		m.subtitles = nil // a folder is listed

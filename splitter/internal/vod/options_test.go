@@ -17,7 +17,7 @@ import (
 func TestMountResolvesPaths(t *testing.T) {
 	f := func(flag, path string, want ...string) {
 		t.Helper()
-		x, err := parseMount(flag, false)
+		x, err := new(Options).parseMount(flag)
 		if err != nil {
 			t.Errorf("%s: %v", flag, err)
 		} else if got := x.resolve(path); !slices.Equal(got, want) {

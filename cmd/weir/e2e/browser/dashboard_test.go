@@ -180,3 +180,24 @@ func TestEmptyDashboardInvitesToAddASource(t *testing.T) {
 	n := harness.StartNode(t, "-rtsp", "", "-http", "127.0.0.1:0", "-splitter.udp", "", "-admin.token", "t0ken")
 	openDashboard(t, n, "t0ken").waitUntil(`document.body?.innerText.includes('Weir is running. Add a source')`)
 }
+
+func TestDashboardLinksAnEndedEventToItsFile(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	t.Parallel()
+	dir := t.TempDir()
+	events := filepath.Join(dir, "events")
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-admin.token", "t0ken", "-publish", "/live/",
+		"-splitter.wait", "1s", "-timeshift.dir", t.TempDir(), "-timeshift", "/live/=1h",
+		"-timeshift.export", "/live/="+events, "-vod", "/events="+events, "-admission.shed-cpu=0")
+	d := openDashboard(t, n, "t0ken")
+	d.expect("main", "No problems.")
+	harness.RunFFmpeg(t, dir, "-re", "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "4", "-an", "-c", "copy",
+		"-f", "rtsp", "rtsp://"+n.Front.RTSPAddr().String()+"/live/show")
+	d.waitUntil(`location.hash = '#/stream?path=/live/show'`)
+	d.expect(".screen", "The event has ended.")
+	d.focus("Play its file")
+	d.audit("ended event")
+	d.waitUntil(`location.href = document.activeElement.href`)
+	d.waitUntil(`document.querySelector('video').duration > 0`)
+}

@@ -786,6 +786,7 @@ components:
                 rtsp: *text
                 player: *text
                 hls: *text
+                hls_ts: *text
                 dash: *text
                 whep: *text
                 mp4: *text
@@ -797,6 +798,7 @@ components:
                 rewind_hls: &pastURL {type: string, description: Only for a time-shifted stream.}
                 rewind_dash: *pastURL
                 timeshift: *pastURL
+                last_export: {type: string, description: "The player of the last exported file, if `-vod` serves it."}
                 radio: {type: string, description: Only while the stream has MP3 or AAC.}
     Metadata:
       type: object

@@ -20,6 +20,19 @@ func (c streamCatalog) addTimeshift(r *http.Request, s *Stream) {
 		s.URLs["rewind_hls"], s.URLs["rewind_dash"] = base+"rewind.m3u8", base+"rewind.mpd"
 		s.URLs["timeshift"] = base + "timeshift.json"
 	}
+	if s.Timeshift != nil && s.Timeshift.Export != nil {
+		c.addExportURL(r, s, s.Timeshift.Export.LastFile)
+	}
+}
+
+// addExportURL adds the player page of an exported file, if -vod serves that.
+func (c streamCatalog) addExportURL(r *http.Request, s *Stream, file string) {
+	if file == "" || s.URLs["player"] == "" {
+		return
+	}
+	if path := c.cfg.VOD.PathOfFile(file); path != "" {
+		s.URLs["last_export"] = c.playbackURLs(r, stream.Key{Path: path}, nil)["player"]
+	}
 }
 
 func (s *Server) timeshiftAlerts() (all []Alert) {

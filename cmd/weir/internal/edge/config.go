@@ -159,6 +159,7 @@ func (c *Config) validate() error {
 
 // setLocalPaths lets an absolute path in -vod mean a local one if there can be no HTTP origin.
 func (c *Config) setLocalPaths() {
+	c.vod.Exports = c.Flags.Lookup("timeshift.export").Value.String()
 	// The agents of a cluster may announce HTTP origins.
 	c.vod.LocalPaths = c.cluster.Off() && !slices.ContainsFunc(c.Origins.Origins, func(url string) bool {
 		return strings.Contains(strings.ToLower(url), "http")

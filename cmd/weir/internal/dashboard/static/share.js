@@ -6,8 +6,8 @@ import {badge, copyButton, el, fill} from './ui.js';
 import {act, actionButton, formatTime, inlineForm, panel, textInput} from './widgets.js';
 
 const urlLabels = {
-  player: 'Player', rtsp: 'RTSP', hls: 'HLS', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS', flv: 'FLV', rtmp: 'RTMP',
-  srt: 'SRT', mjpeg: 'MJPEG', radio: 'Audio', whep: 'WHEP', whip: 'WHIP', browser: 'Browser',
+  player: 'Player', rtsp: 'RTSP', hls: 'HLS', hls_ts: 'HLS for TVs', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS',
+  flv: 'FLV', rtmp: 'RTMP', srt: 'SRT', mjpeg: 'MJPEG', radio: 'Audio', whep: 'WHEP', whip: 'WHIP', browser: 'Browser',
   rewind_hls: 'HLS rewind', rewind_dash: 'DASH rewind',
 };
 

@@ -10,7 +10,7 @@ import {tokenPanel, urlRows} from './share.js';
 import {removeButton} from './source.js';
 import {srtTable} from './srt.js';
 import {timeshiftFacts} from './timeshift.js';
-import {el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
+import {badge, el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
 import {viewerTable} from './viewers.js';
 import {
   describeProxied, facts, formatCount, formatSince, formatTime, link, panel, streamName, toast, update,
@@ -29,10 +29,11 @@ export function streamView(params) {
 
   async function refreshStream() {
     const stream = await get(at('streams', key.path), {query: key.query, allow_missing: true});
-    const isMissing = stream.kind === 'dynamic' && stream.state === 'idle';
+    const isIdle = stream.kind === 'dynamic' && stream.state === 'idle', isMissing = isIdle && !hasEnded(stream);
     const isClosed = isMissing && !(await setting('publish'))?.length;
     const source = stream.kind === 'source' ? await get(at('sources', key.path)) : null;
-    update(heading, el('h1', stream.name ?? streamName(key)), stateBadge(stream), el('.grow'),
+    update(heading, el('h1', stream.name ?? streamName(key)),
+      hasEnded(stream) ? badge('muted', 'ended') : stateBadge(stream), el('.grow'),
       source?.editable && [el('a.button', {href: link('source', {path: key.path})}, 'Edit'), removeButton(key.path)]);
     update(notices, stream.state === 'failed' && el('p.notice.bad', stream.last_error ?? 'The source has failed.'),
       isMissing && el('p.notice.warn', 'No stream is configured or running at this path yet.'),
@@ -44,7 +45,7 @@ export function streamView(params) {
     update(urls, urlRows(stream.urls));
     urls.parentNode.hidden = !urls.hasChildNodes();
     renditions.show(stream);
-    screen.show(stream, isMissing);
+    screen.show(stream, isIdle);
   }
 
   return {
@@ -58,6 +59,16 @@ export function streamView(params) {
     refresh: () => Promise.all([refreshStream(), ...tables.map(table => table.refresh())]),
     close: screen.stop,
   };
+}
+
+// hasEnded reports whether a stream that is not running has left a recording.
+const hasEnded = ({kind, state, timeshift}) =>
+  kind === 'dynamic' && state === 'idle' && Boolean(timeshift?.ranges.length || timeshift?.export?.last_file);
+
+function endNotice({urls, timeshift}) {
+  const isPending = timeshift.export?.pending_since;
+  const file = urls.last_export && el('a.button.primary', {href: urls.last_export, target: '_blank'}, 'Play its file');
+  return ['The event has ended. ', isPending ? 'Its file is not written yet.' : file];
 }
 
 function describe(stream, source) {
@@ -75,7 +86,7 @@ function describe(stream, source) {
     ].filter(Boolean).join(', '),
     'Backups': source?.backups?.map(backup => backup.server).join(', '),
     'Input': stream.origin,
-    'State': !isLive && `${stream.state} ${formatSince(stream.since)}`,
+    'State': !isLive && !hasEnded(stream) && `${stream.state} ${formatSince(stream.since)}`,
     'Uptime': isLive && formatDuration(stream.uptime_s),
     'Reconnects': isLive && formatCount(stream.reconnects),
     'Bitrate': isLive &&
@@ -100,6 +111,7 @@ function preview({path, query}) {
   function display(node) {
     shown.replaceWith(node);
     shown = node;
+    return node;
   }
 
   async function show(stream, isMissing) {
@@ -107,6 +119,7 @@ function preview({path, query}) {
     // The API hides parts of a query, so it cannot play such a stream. MP4 does not carry Motion JPEG.
     playButton.hidden = Boolean(isMissing || query || stream.urls.mjpeg || describeProxied(stream));
     if (describeProxied(stream)) return display(el('p', `A ${stream.kind} stream has no preview.`));
+    if (hasEnded(stream)) return update(shown.matches('.ended') ? shown : display(el('p.ended')), endNotice(stream));
     const hasVideo = stream.tracks?.some(track => track.type === 'video');
     if (stream.state !== 'live' || !hasVideo) {
       return display(el('p', isMissing ? 'Not started' : placeholders[stream.state]));

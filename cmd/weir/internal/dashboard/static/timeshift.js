@@ -34,6 +34,7 @@ export function timeshiftTable() {
       {title: 'Stream', cell: streamLink},
       {title: 'State', isUnlabeled: true, cell: stateOf},
       {title: 'Error', kind: 'wide', isUnlabeled: true, cell: w => w.error ?? w.warning},
+      {title: 'Last export', cell: w => w.export?.last_file?.split(/[/\\]/).at(-1)},
       {title: 'Recorded', kind: 'number', cell: formatRecorded},
       {title: 'Gaps', kind: 'number', cell: w => formatCount(gapsOf(w))},
       {title: 'Size', kind: 'number', cell: w => formatBytes(w.bytes)},
