@@ -15,6 +15,7 @@ import (
 	"weir/admission/addresses"
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/declaration"
 	"weir/proxy/playlist"
 )
 
@@ -193,7 +194,12 @@ type Audience struct {
 	Egress     proxy.BitRate              // to all viewers
 	MaxEgress  proxy.BitRate              // to one viewer
 	Deliveries [proxy.CacheHit + 1]uint64 // the responses of HTTP origins, by proxy.Delivery
+
+	CachedBytes, FilledBytes int64 // see stream.CacheMeter
 }
+
+// Declaration returns what the manifests of a cached or relayed HTTP stream declare.
+func (g *Gate) Declaration(stream string) declaration.Stream { return g.streams.declared.Get(stream) }
 
 // isWatching reports whether a slot receives media, unlike a publisher or a client that has fetched only a page, an
 // icon or a health check. An open response may be a radio stream. table.mu must be held.
@@ -219,6 +225,8 @@ func (g *Gate) Audiences() map[string]Audience {
 		a.Viewers = usage.viewers
 		a.Egress += slot.egress
 		a.MaxEgress = max(a.MaxEgress, slot.egress)
+		a.CachedBytes += slot.cached.Load()
+		a.FilledBytes += slot.filled.Load()
 		for d := range a.Deliveries {
 			a.Deliveries[d] += uint64(slot.deliveries[d].Load())
 		}

@@ -62,6 +62,7 @@ func (m *middleware) serve(rw http.ResponseWriter, r *http.Request) {
 		m.next.ServeHTTP(rw, r)
 		return
 	}
+	defer a.endSample()
 	m.next.ServeHTTP(a, r) // a panic skips finish, so that a truncated playlist is not parsed
 	a.finish()
 }

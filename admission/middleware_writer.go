@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/playlist"
 )
 
@@ -21,6 +22,7 @@ type responseWriter struct {
 	path       string
 
 	parsePlaylist bool // the body is a playlist to index, if the header allows that
+	isSample      bool // the body describes its stream to operators, even if it is large or compressed
 	canPace       bool
 	cookie        *http.Cookie // cookie to set; may be nil
 
@@ -55,25 +57,34 @@ func (w *responseWriter) inspectHeader(code int) {
 		(code == http.StatusOK || code == http.StatusPartialContent || code == http.StatusNotModified) {
 		setCookie(h, w.cookie)
 	}
-	w.parsePlaylist = w.parsePlaylist && w.isParsable(code, h)
+	if w.parsePlaylist && w.isWhole(code, h) {
+		isOwn := proxy.ViewerFrom(w.req.Context()).Route.Exists
+		w.isSample = !isOwn && w.middleware.streams.declared.BeginSample(w.path)
+		w.parsePlaylist = w.isSample || w.length <= maxPlaylist && !isCompressed(h)
+	} else {
+		w.parsePlaylist = false
+	}
 	if w.canPace {
 		w.pacer = pacerFor(w.kind, code, h, w.middleware.pace, w.middleware.burst)
 	}
 }
 
-// isParsable reports whether the body is a complete, uncompressed playlist of acceptable size, and sets w.length (-1 if
-// unknown). Some players request playlists with a range that covers the whole file.
-func (w *responseWriter) isParsable(code int, h http.Header) bool {
+// isWhole reports whether the body is a complete file, and sets w.length (-1 if unknown). Some players request
+// playlists with a range that covers the whole file.
+func (w *responseWriter) isWhole(code int, h http.Header) bool {
 	w.length = -1
 	if s := h.Get("Content-Length"); s != "" {
 		w.length, _ = strconv.ParseInt(s, 10, 64)
 	}
 	n := strconv.FormatInt(w.length, 10)
-	whole := code == http.StatusOK ||
+	return code == http.StatusOK ||
 		code == http.StatusPartialContent &&
 			h.Get("Content-Range") == "bytes 0-"+strconv.FormatInt(w.length-1, 10)+"/"+n
+}
+
+func isCompressed(h http.Header) bool {
 	coding := h.Get("Content-Encoding")
-	return whole && w.length <= maxPlaylist && (coding == "" || strings.EqualFold(coding, "identity"))
+	return coding != "" && !strings.EqualFold(coding, "identity")
 }
 
 // Write implements io.Writer.
@@ -100,7 +111,11 @@ func (w *responseWriter) bufferPlaylist(b []byte, err error) {
 	if !w.parsePlaylist {
 		return
 	}
-	if err != nil || len(w.playlistBuf)+len(b) > maxPlaylist {
+	limit := maxPlaylist
+	if w.isSample {
+		limit = playlist.MaxSize
+	}
+	if err != nil || len(w.playlistBuf)+len(b) > limit {
 		w.parsePlaylist, w.playlistBuf = false, nil
 		return
 	}
@@ -120,8 +135,22 @@ func (t *playlistTee) Write(b []byte) (int, error) {
 // stream.
 func (w *responseWriter) finish() {
 	w.inspectHeader(http.StatusOK) // as net/http does for a handler that wrote nothing
-	if w.parsePlaylist && (w.length < 0 || w.length == int64(len(w.playlistBuf))) {
-		w.middleware.streams.addPlaylist(w.path, w.playlistBuf)
+	isComplete := w.length < 0 || w.length == int64(len(w.playlistBuf))
+	if !w.parsePlaylist || !isComplete {
+		return
+	}
+	streams := w.middleware.streams
+	if !isCompressed(w.Header()) {
+		streams.addPlaylist(w.path, w.playlistBuf)
+	}
+	if w.isSample {
+		streams.declared.Add(streams.folderStream(w.path), w.path, w.playlistBuf)
+	}
+}
+
+func (w *responseWriter) endSample() {
+	if w.isSample {
+		w.middleware.streams.declared.EndSample()
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/stream"
 )
 
 // A viewerSlot is one admitted viewer: an RTSP session, or all HTTP requests of one client for one stream. It
@@ -19,6 +20,7 @@ type viewerSlot struct {
 	since          time.Time
 	sent           atomic.Int64 // bytes since the last sample
 	deliveries     [proxy.CacheHit + 1]atomic.Uint32
+	cached, filled atomic.Int64 // bytes
 
 	// table.mu guards the fields below.
 	released   bool
@@ -91,6 +93,16 @@ func (v *viewerSlot) Failed() {
 
 // CountDelivery serves proxy.CountDelivery.
 func (v *viewerSlot) CountDelivery(d proxy.Delivery) { v.deliveries[d].Add(1) }
+
+var _ stream.CacheMeter = (*viewerSlot)(nil)
+
+// CountCached implements stream.CacheMeter.
+func (v *viewerSlot) CountCached(sent, filled int64) {
+	v.cached.Add(sent)
+	if filled > 0 {
+		v.filled.Add(filled)
+	}
+}
 
 // Close implements proxy.Ticket. An RTSP slot is freed immediately. An HTTP slot is kept for Options.Window if any of
 // its requests has succeeded.

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
+	"weir/proxy/declaration"
 	"weir/proxy/playlist"
 )
 
@@ -30,6 +31,8 @@ const (
 // with the subfolders that the playlist references for variants, renditions and segments. It is safe for concurrent
 // use.
 type urlStreamIndex struct {
+	declared *declaration.Index
+
 	mu       sync.Mutex
 	folders  *simplelru.LRU[string, streamFolder]
 	variants *simplelru.LRU[string, proxy.BitRate] // keyed by the path of the variant playlist
@@ -45,7 +48,7 @@ type streamFolder struct {
 func newStreamIndex() *urlStreamIndex {
 	folders, _ := simplelru.NewLRU[string, streamFolder](maxFolders, nil) // fails only for size 0
 	variants, _ := simplelru.NewLRU[string, proxy.BitRate](maxVariants, nil)
-	return &urlStreamIndex{folders: folders, variants: variants}
+	return &urlStreamIndex{declared: declaration.NewIndex(), folders: folders, variants: variants}
 }
 
 // streamOf returns the stream that path belongs to. That is a folder, or path itself if it is a standalone file.

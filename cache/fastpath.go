@@ -46,6 +46,7 @@ type fastPathResponse struct {
 	bufs   [maxHitChunks][]byte
 	pinned []*store.Chunk
 	size   int64 // its share of fastPathResponsePool.bytes
+	filled int64 // see store.Object.TakeFilled
 	failed bool  // the response has an error status
 }
 
@@ -100,6 +101,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	}
 	h.ZeroCopy = h.size >= minZeroCopySize && !p.Viewer.Secure && h.lend()
 	h.failed = m.Status >= http.StatusBadRequest
+	h.filled = o.TakeFilled()
 	c.touch(o, m, now)
 	c.metrics.hits.inc()
 	proxy.CountDelivery(h.ticket, proxy.CacheHit)
@@ -209,7 +211,7 @@ func (h *fastPathResponse) admit(p *proxy.FastRequest) bool {
 // done is the Done callback of the proxy.FastResponse; n is the number of body bytes sent.
 func (h *fastPathResponse) done(n int64) {
 	h.buf = h.Header // the front may have grown it
-	h.ticket.Sent(int(n))
+	countSent(h.ticket, n, h.filled)
 	if h.failed {
 		h.ticket.Failed()
 	}

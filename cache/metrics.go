@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
+	"weir/proxy/stream"
 )
 
 // metrics holds the counters of the whole cache.
@@ -21,6 +22,14 @@ type counter struct{ atomic.Uint64 }
 
 func (n *counter) inc()        { n.Add(1) }
 func (n *counter) add(k int64) { n.Add(uint64(max(0, k))) }
+
+// countSent counts body bytes for a viewer, and the bytes that were fetched for them.
+func countSent(t proxy.Ticket, sent, filled int64) {
+	t.Sent(int(sent))
+	if meter, ok := t.(stream.CacheMeter); ok {
+		meter.CountCached(sent, filled)
+	}
+}
 
 func (m *metrics) registerWith(reg prometheus.Registerer, c *Cache) {
 	count := func(name string, n func() uint64, help string) {

@@ -40,7 +40,7 @@ func (v *viewerRequest) selectGzip(b *responseBodyPlan, m *objectMetadata) bool 
 
 // sendGzipped writes the header and the compressed body.
 func (v *viewerRequest) sendGzipped(m *objectMetadata, b *responseBodyPlan, now time.Time) (done bool) {
-	out := bodyWriter{viewerRequest: v}
+	out := bodyWriter{viewerRequest: v, object: b.o}
 	out.extendDeadline()
 	v.setHeader(m, b, now)
 	v.w.WriteHeader(b.code)

@@ -57,7 +57,7 @@ func (w *bodyWriter) writeResult(p *store.ReadResult) error {
 	}
 	for left := p.N; left > 0; {
 		n, err := w.write(p, p.N-left, min(left, maxWrite))
-		w.ticket.Sent(int(n))
+		countSent(w.ticket, n, w.object.TakeFilled())
 		if err != nil {
 			return err
 		}

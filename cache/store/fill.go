@@ -208,6 +208,7 @@ func (b *Fill) allocChunk(ctx context.Context, extra int64) (*Chunk, error) {
 func (b *Fill) advance(k int) (evicted []RAMEntry) {
 	o := b.o
 	o.tiers.Filled.Add(uint64(k))
+	o.filled.Add(int64(k))
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	b.pos += int64(k)
@@ -324,4 +325,13 @@ func (o *Object) gapEnd(n int, to int64) int64 {
 // readPart is the default SliceFetcher.
 func (o *Object) readPart(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
 	return o.tiers.Home.ReadPart(ctx, o.info, from, to, read)
+}
+
+// TakeFilled returns the bytes that fills have received since the last call. Thus they count for one viewer only, also
+// if several share a fill, or if it is a prefetch.
+func (o *Object) TakeFilled() int64 {
+	if o.filled.Load() == 0 { // hits do not write to memory that they share
+		return 0
+	}
+	return o.filled.Swap(0)
 }

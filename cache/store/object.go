@@ -29,6 +29,7 @@ type Object struct {
 	id         uint64
 	hash       uint64       // of the name; stable across refetches, so that 2Q recognizes the chunks
 	lastAccess atomic.Int64 // Unix seconds
+	filled     atomic.Int64 // see TakeFilled
 	unloaded   atomic.Bool  // replaced by a stub; see Unload
 
 	mu sync.Mutex

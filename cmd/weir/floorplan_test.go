@@ -14,7 +14,8 @@ const (
 		"proxy/diskspace proxy/prefetch proxy/poison proxy/host proxy/durable "
 	formats = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/login proxy/dtlssrtp proxy/pathrule " +
 		"proxy/cachecontrol proxy/search proxy/internal/* "
-	state     = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui "
+	state = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui " +
+		"proxy/declaration "
 	contract  = " proxy " + state
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "

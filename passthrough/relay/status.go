@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"weir/proxy/declaration"
 )
 
 type relayMetrics struct {
@@ -77,6 +79,18 @@ func (r *Relay) Status() any {
 	st.Viewers = len(st.Sessions)
 	slices.SortFunc(st.Sessions, func(a, b SessionStatus) int { return cmp.Compare(b.SinceS, a.SinceS) })
 	return st
+}
+
+// Declarations returns what the SDP of each relayed RTSP stream declares, by path.
+func (r *Relay) Declarations() map[string]declaration.Stream {
+	all := map[string]declaration.Stream{}
+	for _, s := range r.listSessions() {
+		path := s.conn.rc.Viewer.Path
+		if all[path].Tracks == nil {
+			all[path] = declaration.FromSDP(s.upstream().currentSDP())
+		}
+	}
+	return all
 }
 
 func (s *session) status() SessionStatus {

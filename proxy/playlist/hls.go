@@ -47,11 +47,12 @@ type HLS struct {
 
 // A Variant is a variant stream, I-frame playlist or rendition of a multivariant playlist.
 type Variant struct {
-	URI       string
-	Bandwidth int64  // peak bits per second; 0 if unknown, and for renditions
-	Codecs    string // comma-separated RFC 6381 codec strings; "" if absent
-	IFrames   bool   // EXT-X-I-FRAME-STREAM-INF
-	Rendition bool   // EXT-X-MEDIA, such as another language or camera angle
+	URI        string
+	Bandwidth  int64  // peak bits per second; 0 if unknown, and for renditions
+	Codecs     string // comma-separated RFC 6381 codec strings; "" if absent
+	Resolution string // such as "1280x720"; "" if absent
+	IFrames    bool   // EXT-X-I-FRAME-STREAM-INF
+	Rendition  bool   // EXT-X-MEDIA, such as another language or camera angle
 
 	Audio   string // a variant's AUDIO group, or an audio rendition's GROUP-ID
 	Default bool   // the rendition has DEFAULT=YES
@@ -221,6 +222,7 @@ func (p *hlsParser) tag(tag, value string) {
 		p.variant, p.expectURI = Variant{
 			Bandwidth: p.bandwidth(value), Codecs: p.attribute(value, "CODECS"), Audio: p.attribute(value, "AUDIO"),
 			Subtitles: p.attribute(value, "SUBTITLES"), Captions: p.attribute(value, "CLOSED-CAPTIONS"),
+			Resolution: p.attribute(value, "RESOLUTION"),
 		}, true
 	case "#EXT-X-I-FRAME-STREAM-INF":
 		h.Multivariant = true

@@ -27,11 +27,15 @@ type DASH struct {
 	Folders   []string      // distinct segment directories, as URIs that end in a slash; at most 1000
 	Beside    bool          // some segments are in the MPD's own directory, which Folders omits
 	Ranges    []Range       // byte ranges of init segments, indexes and segments, in document order
+
+	// Representations has the Codecs and Resolution of the first ones that declare a codec.
+	Representations []Variant
 }
 
 const (
-	maxFolders = 1000
-	maxURI     = 4096 // bytes; longer attributes and URLs are ignored
+	maxFolders         = 1000
+	maxRepresentations = 32
+	maxURI             = 4096 // bytes; longer attributes and URLs are ignored
 )
 
 // ErrNotMPD means that the text is not a DASH MPD.
@@ -93,12 +97,13 @@ type mpdParser struct {
 	init           [levels]string // SegmentTemplate@initialization per level
 	scale          [levels]float64
 	inBase         bool
-	content        string // content type of the AdaptationSet, such as "video"
-	id             string // of the Representation
-	bandwidth      string // of the Representation
-	hasSegmentList bool   // the Representation has SegmentURLs, which override the template
-	hasMaxDuration bool   // the MPD has maxSegmentDuration
-	rangeURIs      int    // total bytes of the URIs in DASH.Ranges
+	content        string  // content type of the AdaptationSet, such as "video"
+	format         Variant // of the AdaptationSet
+	id             string  // of the Representation
+	bandwidth      string  // of the Representation
+	hasSegmentList bool    // the Representation has SegmentURLs, which override the template
+	hasMaxDuration bool    // the MPD has maxSegmentDuration
+	rangeURIs      int     // total bytes of the URIs in DASH.Ranges
 
 	hash     hash.Hash64      // becomes DASH.Sum
 	maxRates map[string]int64 // highest bandwidth per content type in this Period
@@ -115,10 +120,13 @@ func (p *mpdParser) begin(e xml.StartElement) {
 		p.mpd.Period = cmp.Or(attrValue(e, "id"), attrValue(e, "start"))
 	case "AdaptationSet":
 		p.enter(inAdaptationSet)
-		p.content = contentOf(e)
+		p.content, p.format = contentOf(e), formatOf(e, Variant{})
 	case "Representation":
 		p.enter(inRepresentation)
 		p.id, p.bandwidth, p.hasSegmentList = attrValue(e, "id"), attrValue(e, "bandwidth"), false
+		if v := formatOf(e, p.format); v.Codecs != "" && len(p.mpd.Representations) < maxRepresentations {
+			p.mpd.Representations = append(p.mpd.Representations, v)
+		}
 		content := cmp.Or(contentOf(e), p.content)
 		if len(p.maxRates) < maxFolders {
 			p.maxRates[content] = max(p.maxRates[content], parseBitrate(p.bandwidth))
@@ -288,6 +296,15 @@ func resolveRef(base, ref string) string {
 func contentOf(e xml.StartElement) string {
 	mainType, _, _ := strings.Cut(attrValue(e, "mimeType"), "/")
 	return cmp.Or(attrValue(e, "contentType"), mainType)
+}
+
+// formatOf returns the codecs and the resolution of an element, which inherits those of its parent.
+func formatOf(e xml.StartElement, parent Variant) Variant {
+	v := Variant{Codecs: cmp.Or(attrValue(e, "codecs"), parent.Codecs), Resolution: parent.Resolution}
+	if width := attrValue(e, "width"); width != "" {
+		v.Resolution = width + "x" + attrValue(e, "height")
+	}
+	return v
 }
 
 func attrValue(e xml.StartElement, name string) string {

@@ -108,6 +108,12 @@ type Stats struct {
 	Warnings    []string `json:"warnings,omitempty"` // why outputs cannot start, or omit a track
 }
 
+// A CacheMeter is a proxy.Ticket that counts toward the hit ratio of its stream.
+type CacheMeter interface {
+	// CountCached counts bytes that the cache has sent to the viewer, and bytes that it has fetched for them.
+	CountCached(sent, filled int64)
+}
+
 // A Ladder is the configuration of a stream with adaptive bit rate.
 type Ladder struct {
 	Path     string   `json:"path"`

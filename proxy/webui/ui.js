@@ -64,7 +64,7 @@ export function icon(name) {
 // badge creates a label whose tone is good, warn, bad or muted.
 export const badge = (tone, text) => el(`span.badge.${tone}`, text);
 
-const stateTones = {live: 'good', connecting: 'warn', failed: 'bad', idle: 'muted'};
+const stateTones = {live: 'good', vod: 'good', connecting: 'warn', failed: 'bad', idle: 'muted'};
 
 // stateBadge shows the state of a stream, or the reason why it failed.
 export const stateBadge = ({state, reason}) => badge(stateTones[state], (reason || state).replaceAll('_', ' '));

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -200,4 +201,30 @@ func TestDashboardLinksAnEndedEventToItsFile(t *testing.T) {
 	d.audit("ended event")
 	d.waitUntil(`location.href = document.activeElement.href`)
 	d.waitUntil(`document.querySelector('video').duration > 0`)
+}
+
+func TestDashboardShowsProxiedStreams(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	t.Parallel()
+	dir := t.TempDir()
+	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "film.mp4")
+	files := httptest.NewServer(http.FileServer(http.Dir(dir)))
+	t.Cleanup(files.Close)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-admin.token", "t0ken", "-mode", "cache,passthrough",
+		"-origin", files.URL, "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-admission.window", "10m")
+	camera := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
+	proxytest.Start(t, exec.Command("ffmpeg", "-rtsp_transport", "tcp", "-i", camera, "-c", "copy", "-f", "null", "-"))
+	harness.RunFFmpeg(t, dir, "-i", "http://"+n.Front.HTTPAddr().String()+"/film.mp4", "-c", "copy", "-f", "null", "-")
+
+	d := openDashboard(t, n, "t0ken")
+	d.press("/film.mp4")
+	d.expect("main", "Origin spared")
+	d.press("Play")
+	d.waitUntil(`document.querySelector('video').getVideoPlaybackQuality().totalVideoFrames > 1`)
+	d.press("Overview")
+	d.press(harness.LivePath)
+	d.expect(".facts", "H.264")
+	d.expect(".urls", camera)
+	d.waitUntil(`!document.querySelector('.screen').checkVisibility()`)
 }

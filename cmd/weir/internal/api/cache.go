@@ -21,6 +21,8 @@ type CacheStats struct {
 	MemoryLimit int64  `json:"memory_limit_bytes"`
 	DiskUsed    int64  `json:"disk_bytes"`
 	DiskLimit   int64  `json:"disk_limit_bytes"`
+
+	HitRatio *float64 `json:"hit_ratio,omitempty"` // by bytes
 }
 
 var errNoCache = problem.New(http.StatusConflict, "this needs cache in -mode")
@@ -35,6 +37,7 @@ func (s *Server) cache(*http.Request) (CacheStats, error) {
 		Hits: c.Hits, Stale: c.Stale, Misses: c.Misses, Passed: c.Passed, Objects: c.Objects,
 		MemoryUsed: int64(c.RAMUsed), MemoryLimit: int64(c.RAMLimit),
 		DiskUsed: int64(c.DiskUsed), DiskLimit: int64(c.DiskLimit),
+		HitRatio: hitRatio(int64(c.BytesFromRAM+c.BytesFromDisk), int64(c.BytesFilled)),
 	}, nil
 }
 

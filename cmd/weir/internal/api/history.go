@@ -67,10 +67,9 @@ func (l *loadSampleLog) latest() *LoadSample {
 
 // cumulativeLoadCounters are the totals whose differences make up a sample's averages.
 type cumulativeLoadCounters struct {
-	at             time.Time
-	cpuSeconds     float64
-	hits, requests uint64
-	cacheSpared    int64 // bytes
+	at           time.Time
+	cpuSeconds   float64
+	sent, filled int64 // bytes of the cache
 }
 
 // Run samples the edge's load and alerts until ctx is done.
@@ -90,7 +89,12 @@ func (s *Server) Run(ctx context.Context) {
 // addStreams adds the figures of the live streams. All viewers of a feed but one are spared from its origin.
 func (s *Server) addStreams(sample *LoadSample) {
 	live, audiences := s.liveStreams(), s.cfg.Gate.Audiences()
-	sample.LiveStreams = len(live) + len(s.proxiedStreams())
+	sample.LiveStreams = len(live)
+	for _, p := range s.proxiedStreams() {
+		if p.status().State == stream.Live {
+			sample.LiveStreams++
+		}
+	}
 	for _, r := range live {
 		a := audiences[r.String()]
 		sample.BitrateSpared += int64(a.Egress - a.MaxEgress)
@@ -112,14 +116,17 @@ func (s *Server) sample(last *cumulativeLoadCounters) LoadSample {
 	}
 	if part := s.part("cache"); part != nil {
 		c := part.Status().(cache.Status)
-		now.cacheSpared = int64(c.BytesFromRAM+c.BytesFromDisk) - int64(c.BytesFilled)
-		sample.BitrateSpared = 8 * max(now.cacheSpared-last.cacheSpared, 0) / int64(sampleInterval/time.Second)
-		now.hits, now.requests = c.Hits+c.Stale, c.Hits+c.Stale+c.Misses
-		sample.CacheHitRatio = ratio(float64(now.hits-last.hits), float64(now.requests-last.requests))
+		now.sent, now.filled = int64(c.BytesFromRAM+c.BytesFromDisk), int64(c.BytesFilled)
+		sent, filled := now.sent-last.sent, now.filled-last.filled
+		sample.BitrateSpared = 8 * max(sent-filled, 0) / int64(sampleInterval/time.Second)
+		sample.CacheHitRatio = hitRatio(sent, filled)
 	}
 	*last = now
 	return sample
 }
+
+// hitRatio returns the share of the bytes sent from the cache that it has not fetched, or nil if none were sent.
+func hitRatio(sent, filled int64) *float64 { return ratio(float64(max(sent-filled, 0)), float64(sent)) }
 
 // ratio returns a / b with four decimals, or nil if b is 0.
 func ratio(a, b float64) *float64 {

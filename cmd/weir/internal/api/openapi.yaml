@@ -121,7 +121,9 @@ paths:
     get:
       operationId: getPreview
       summary: Play a stream
-      description: Starts the pull if necessary. The client counts as a viewer, but needs no viewer's credentials.
+      description: >-
+        Starts the pull if necessary. The client counts as a viewer, but needs no viewer's credentials. For a cached or
+        relayed stream, the path names one of its files, such as its `preview`, and the response is that file.
       responses:
         "200": {description: An endless fragmented MP4, content: {video/mp4: *binary, audio/mp4: *binary}}
         default: *problem
@@ -697,8 +699,9 @@ components:
         unreachable: {type: array, items: {type: string}, description: The edges whose items are missing.}
     State:
       type: string
-      enum: [idle, connecting, live, failed]
+      enum: [idle, connecting, live, vod, failed]
       description: >-
+        `vod` for a cached or relayed stream that is not live.
         `live` while media arrives. `failed` lasts through retries, until media arrives or the source is changed. `idle`
         means not pulled, and not known to fail.
     Reason:
@@ -764,7 +767,10 @@ components:
               description: >-
                 A configured source, a linear channel, a ladder of `-abr`, a path with viewers in the cache or in
                 pass-through, or another path that is running.
-            cache_hit_ratio: {type: number, description: "Of a cached stream's current viewers, from 0 to 1."}
+            cache_hit_ratio: {type: number, description: "Of the bytes to a cached stream's viewers, from 0 to 1."}
+            spared_bytes: {<<: *count, description: What its current viewers got without a fetch from the origin.}
+            declared_bits_per_second: {<<: *count, description: In the manifest or SDP of a cached or relayed stream.}
+            preview: {type: string, description: "The path of its playlist or file, for `getPreview`."}
             renditions: {type: array, items: {$ref: "#/components/schemas/Rendition"}}
             timeshift: {$ref: "#/components/schemas/Timeshift"}
             origin: {type: string, description: The server or edge that it is pulled from.}
@@ -798,6 +804,7 @@ components:
                 rewind_hls: &pastURL {type: string, description: Only for a time-shifted stream.}
                 rewind_dash: *pastURL
                 timeshift: *pastURL
+                file: {type: string, description: Only for a cached or relayed file.}
                 last_export: {type: string, description: "The player of the last exported file, if `-vod` serves it."}
                 radio: {type: string, description: Only while the stream has MP3 or AAC.}
     Metadata:
@@ -1054,6 +1061,7 @@ components:
         stale: *count
         misses: *count
         passed: {<<: *count, description: Requests that cannot be cached.}
+        hit_ratio: {type: number, description: "The share of the sent bytes that needed no fetch, from 0 to 1."}
         objects: *count
         memory_bytes: *count
         memory_limit_bytes: *count
@@ -1150,7 +1158,7 @@ components:
           type: object
           description: The number of streams in each state.
           required: [idle, connecting, live, failed]
-          properties: {idle: *count, connecting: *count, live: *count, failed: *count}
+          properties: {idle: *count, connecting: *count, live: *count, vod: *count, failed: *count}
         cpu_seconds: {type: number, description: Since the start. 0 if the system does not report it.}
         memory_bytes: {<<: *count, description: Resident memory. 0 if the system does not report it.}
     Sample:
@@ -1163,7 +1171,7 @@ components:
         out_bits_per_second: *count
         live_streams: *count
         spared_bits_per_second: {type: integer, description: What viewers got without the origins sending it.}
-        cache_hit_ratio: {type: number, description: From 0 to 1. Absent without cacheable requests.}
+        cache_hit_ratio: {type: number, description: "By bytes, from 0 to 1. Absent if the cache has sent none."}
         cpu_cores: {type: number, description: Absent in the first sample.}
         memory_bytes: *count
     Ladder:

@@ -29,7 +29,7 @@ var statsOrders = map[string]func(stream.Stats) string{
 }
 
 // stateOrder has the states that need attention first.
-var stateOrder = []stream.State{stream.Failed, stream.Connecting, stream.Live, stream.Idle}
+var stateOrder = []stream.State{stream.Failed, stream.Connecting, stream.Live, StateVOD, stream.Idle}
 
 func video(s stream.Stats) stream.Track {
 	if i := slices.IndexFunc(s.Tracks, func(t stream.Track) bool { return t.Type == "video" }); i >= 0 {

@@ -1,75 +1,164 @@
 package api
 
 import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"sync"
 
+	"weir/admission"
 	"weir/passthrough"
+	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/declaration"
+	"weir/proxy/playlist"
 	"weir/proxy/stream"
 )
 
+// StateVOD is the state of a cached or relayed stream that is not live.
+const StateVOD stream.State = "vod"
+
 // A proxiedStream is served by the cache or by pass-through. It has no feed, and is known only from its viewers.
 type proxiedStream struct {
-	kind     StreamKind
-	stats    stream.Stats
-	hitRatio *float64
+	path string
+	admission.Audience
+	declaration.Stream
+	origins        []string
+	isRTSP, isHTTP bool
+	isCutOff       bool // all origins of its pool are down
 }
 
 // proxiedStreams returns those that have viewers, by path.
 func (s *Server) proxiedStreams() map[string]proxiedStream {
-	all, relayed := map[string]proxiedStream{}, s.relayOrigins()
-	servers := sync.OnceValue(s.cfg.Balancer.Servers)
+	all, relayed, serving := map[string]proxiedStream{}, s.relayedRTSP(), sync.OnceValue(s.servingOrigins)
 	for path, a := range s.cfg.Gate.Audiences() {
-		hits, misses := float64(a.Deliveries[proxy.CacheHit]), float64(a.Deliveries[proxy.CacheMiss])
-		origins, rate := relayed[path], int64(a.Egress)
-		if hits+misses > 0 || a.Deliveries[proxy.Relayed] > 0 {
-			origins = append(origins, httpOrigins(servers(), path)...)
+		p := relayed[path]
+		p.path, p.Audience = path, a
+		if slices.Max(a.Deliveries[:]) > 0 {
+			s.addHTTP(&p, serving())
 		}
-		if len(origins) == 0 || s.cfg.VOD.HasRTSPPath(path) {
-			continue
+		if len(p.origins) > 0 && !s.cfg.VOD.HasRTSPPath(path) {
+			all[path] = p
 		}
-		slices.Sort(origins)
-		p := proxiedStream{kind: KindRelayed, hitRatio: ratio(hits, hits+misses), stats: stream.Stats{
-			Origin: strings.Join(slices.Compact(origins), ", "), Viewers: a.Viewers, BitrateIn: rate, BitrateOut: rate,
-		}}
-		if p.hitRatio != nil {
-			p.kind, p.stats.BitrateIn = KindCached, int64(a.MaxEgress)
-		}
-		all[path] = p
 	}
 	return all
 }
 
-// relayOrigins returns the origin of each relayed RTSP session, by path.
-func (s *Server) relayOrigins() map[string][]string {
-	origins := map[string][]string{}
-	if relay := s.part("passthrough"); relay != nil {
-		for _, session := range relay.Status().(passthrough.RelayStatus).Sessions {
-			origins[session.Path] = append(origins[session.Path], session.Origin)
-		}
+// relayedRTSP returns the streams of the relayed RTSP sessions, by path.
+func (s *Server) relayedRTSP() map[string]proxiedStream {
+	relay, ok := s.part("passthrough").(*passthrough.Relay)
+	if !ok {
+		return nil
 	}
-	return origins
+	all, declared := map[string]proxiedStream{}, relay.Declarations()
+	for _, session := range relay.Status().(passthrough.RelayStatus).Sessions {
+		origins := append(all[session.Path].origins, session.Origin)
+		all[session.Path] = proxiedStream{Stream: declared[session.Path], origins: origins, isRTSP: true}
+	}
+	return all
 }
 
-// httpOrigins returns the names of the HTTP servers in the pool of a path, which is that with the longest prefix.
-func httpOrigins(servers []passthrough.OriginStatus, path string) (names []string) {
-	pools := map[string][]string{}
-	for _, o := range servers {
+// servingOrigins returns the HTTP origins that have recently served each playlist or file, and each folder.
+func (s *Server) servingOrigins() map[string][]string {
+	all := map[string][]string{}
+	for _, o := range s.cfg.Balancer.Servers() {
 		if !proxy.Schemes[o.Scheme].HTTP {
 			continue
 		}
-		if len(o.Pools) == 0 {
-			o.Pools = []string{"/"}
-		}
-		for _, prefix := range o.Pools {
-			prefix = strings.TrimSuffix(prefix, "/")
-			pools[prefix] = append(pools[prefix], o.Name)
+		for _, file := range o.Streams {
+			all[file] = append(all[file], o.Name)
+			all[path.Dir(file)] = append(all[path.Dir(file)], o.Name)
 		}
 	}
-	for pools[path] == nil && path != "" {
-		path = path[:max(strings.LastIndexByte(path, '/'), 0)]
+	return all
+}
+
+// addHTTP describes a stream that has HTTP viewers. If no origin is known to serve it, it names the whole pool.
+func (s *Server) addHTTP(p *proxiedStream, serving map[string][]string) {
+	p.isHTTP, p.isCutOff = true, !p.isRTSP
+	if declared := s.cfg.Gate.Declaration(p.path); declared.HLS != "" || declared.DASH != "" {
+		p.Stream = declared
+	} else if p.isFile() {
+		p.IsVOD = p.kind() == KindCached || !playlist.MayBeContinuous(p.path)
 	}
-	return pools[path]
+	for _, d := range s.cfg.Balancer.Destinations(true, &url.URL{Path: p.path}) {
+		if d.State != health.Down && d.State != health.Ejected {
+			p.isCutOff = false
+		}
+		if serving[p.path] == nil || slices.Contains(serving[p.path], d.Name) {
+			p.origins = append(p.origins, d.Name)
+		}
+	}
+}
+
+// isFile reports whether the stream is one HTTP response, and not a folder.
+func (p proxiedStream) isFile() bool {
+	hasManifest := p.HLS != "" || p.DASH != ""
+	return p.isHTTP && !hasManifest && playlist.IsMediaFile(p.path)
+}
+
+// preview returns the path that a video element may be able to play, or "".
+func (p proxiedStream) preview() string {
+	if p.isFile() {
+		return p.path
+	}
+	return p.HLS
+}
+
+func (p proxiedStream) kind() StreamKind {
+	if p.Deliveries[proxy.CacheHit]+p.Deliveries[proxy.CacheMiss] > 0 {
+		return KindCached
+	}
+	return KindRelayed
+}
+
+func (p proxiedStream) status() stream.Status {
+	switch {
+	case p.isCutOff:
+		return stream.Status{State: stream.Failed, Reason: stream.Unreachable, LastError: "all of its origins are down"}
+	case p.IsVOD:
+		return stream.Status{State: StateVOD}
+	}
+	return stream.Status{State: stream.Live}
+}
+
+func (p proxiedStream) stats() stream.Stats {
+	s := stream.Stats{
+		Origin: strings.Join(slices.Compact(slices.Sorted(slices.Values(p.origins))), ", "), Tracks: p.Tracks,
+		Viewers: p.Viewers, BitrateIn: int64(p.Egress), BitrateOut: int64(p.Egress),
+	}
+	if p.kind() == KindCached {
+		s.BitrateIn = int64(p.MaxEgress)
+	}
+	return s
+}
+
+// describeProxied adds what only a cached or relayed stream has. Its URLs have the origin's paths.
+func (s *Server) describeProxied(r *http.Request, p proxiedStream, to *Stream) {
+	to.Kind, to.DeclaredBitrate, to.Preview = p.kind(), p.Bitrate, p.preview()
+	if to.Kind == KindCached {
+		to.CacheHitRatio = cmp.Or(hitRatio(p.CachedBytes, p.FilledBytes), new(0.0))
+		to.SparedBytes = max(p.CachedBytes-p.FilledBytes, 0)
+	}
+	to.URLs = map[string]string{}
+	bases := s.baseURLs(r)
+	add := func(key, scheme, path string) {
+		i := slices.IndexFunc(bases, func(u url.URL) bool { return strings.HasPrefix(u.Scheme, scheme) })
+		if i >= 0 && path != "" {
+			u := bases[i]
+			u.Path += path
+			to.URLs[key] = u.String()
+		}
+	}
+	add("hls", "http", p.HLS)
+	add("dash", "http", p.DASH)
+	if p.isFile() {
+		add("file", "http", p.path)
+	}
+	if p.isRTSP {
+		add("rtsp", "rtsp", p.path)
+	}
 }

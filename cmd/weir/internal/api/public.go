@@ -53,14 +53,22 @@ func (a *PublicAddress) Set(text string) error {
 	return nil
 }
 
-// playbackURLs returns the URLs of a stream at the public address. Without one, the certificate's name serves.
+// playbackURLs returns the URLs of a stream at the public address.
 func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Track) map[string]string {
+	bases := s.baseURLs(r)
+	if s.splitter == nil { // the other modes serve only the origin's own URLs
+		bases = slices.DeleteFunc(bases, func(u url.URL) bool { return proxy.Schemes[u.Scheme].HTTP })
+	}
+	return splitter.PlaybackURLs(bases, k, tracks)
+}
+
+// baseURLs returns the URLs of the listeners at the public address. Without one, the certificate's name serves.
+func (s *Server) baseURLs(r *http.Request) []url.URL {
 	public := s.cfg.Public.base
 	name := cmp.Or(public.Hostname(), s.cfg.CertificateName())
 	var bases []url.URL
 	for _, l := range s.cfg.Listeners {
 		switch isHTTP := proxy.Schemes[l.Scheme].HTTP; {
-		case isHTTP && s.splitter == nil: // the other modes serve only the origin's own URLs
 		case isHTTP && public.Scheme != "":
 			bases = append(bases, public)
 		case l.Scheme == "https": // the first one of a protocol wins
@@ -69,7 +77,7 @@ func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Tra
 			bases = append(bases, l.baseURL(name, r))
 		}
 	}
-	return splitter.PlaybackURLs(bases, k, tracks)
+	return bases
 }
 
 // baseURL returns the listener's URL with a public name. If that is empty, it uses the listener's own address, or for

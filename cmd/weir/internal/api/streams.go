@@ -34,10 +34,15 @@ type Stream struct {
 	source.Metadata
 	stream.Status
 	stream.Stats
-	Renditions    []stream.Rendition `json:"renditions,omitempty"`
-	Timeshift     *stream.Timeshift  `json:"timeshift,omitempty"`
-	CacheHitRatio *float64           `json:"cache_hit_ratio,omitempty"` // of the current viewers
-	URLs          map[string]string  `json:"urls"`                      // for playback, without credentials
+	Renditions []stream.Rendition `json:"renditions,omitempty"`
+	Timeshift  *stream.Timeshift  `json:"timeshift,omitempty"`
+	URLs       map[string]string  `json:"urls"` // for playback, without credentials
+
+	// These describe a cached or relayed stream, and its current viewers.
+	CacheHitRatio   *float64 `json:"cache_hit_ratio,omitempty"`
+	SparedBytes     int64    `json:"spared_bytes,omitempty"`
+	DeclaredBitrate int64    `json:"declared_bits_per_second,omitempty"`
+	Preview         string   `json:"preview,omitempty"` // the path of its playlist or file
 }
 
 // A streamCatalog is a snapshot of the streams. It holds no more than a name for each idle one.
@@ -68,10 +73,7 @@ func (s *Server) newCatalog() streamCatalog {
 			delete(c.proxied, path)
 			continue
 		}
-		c.running[path] = stream.ActiveStream{
-			Key: stream.Key{Path: path}, Status: stream.Status{State: stream.Live},
-			Stats: func() stream.Stats { return p.stats },
-		}
+		c.running[path] = stream.ActiveStream{Key: stream.Key{Path: path}, Status: p.status(), Stats: p.stats}
 		others = append(others, path)
 	}
 	for _, path := range c.ladders { // one without viewers has no feed, but is live if a member is
@@ -142,8 +144,8 @@ func (c streamCatalog) state(name string) stream.State {
 // filter returns the names that match the parameters q and state of r.
 func (c streamCatalog) filter(r *http.Request, names []string) ([]string, error) {
 	text, state := strings.ToLower(r.URL.Query().Get("q")), stream.State(r.URL.Query().Get("state"))
-	if !slices.Contains([]stream.State{"", stream.Idle, stream.Connecting, stream.Live, stream.Failed}, state) {
-		return nil, badRequest("state must be idle, connecting, live or failed")
+	if state != "" && !slices.Contains(stateOrder, state) {
+		return nil, badRequest("state must be idle, connecting, live, vod or failed")
 	}
 	if state == "" && text == "" {
 		return names, nil
@@ -187,7 +189,7 @@ func (c streamCatalog) describe(r *http.Request, name string) Stream {
 		s.Kind, s.Metadata = KindLadder, c.sourceOf(name).Metadata
 	}
 	if p, ok := c.proxied[name]; ok && s.Kind == KindDynamic {
-		s.Kind, s.CacheHitRatio, s.URLs = p.kind, p.hitRatio, map[string]string{} // its URLs are the origin's
+		c.describeProxied(r, p, &s)
 		return s
 	}
 	if c.running[name].IsResponse {

@@ -17,11 +17,11 @@ const purge = (by, value, soft = false) => ({
 });
 
 function tiles(cache) {
-  const hits = cache.hits + cache.stale, requests = hits + cache.misses;
+  const hits = cache.hits + cache.stale;
   const usage = (title, used, limit) =>
     limit ? tile(title, formatBytes(used), `of ${formatBytes(limit)}`) : tile(title, 'off');
   return [
-    tile('Hit ratio since the start', requests ? formatPercent(hits / requests) : '–'),
+    tile('Hit ratio since the start', 'hit_ratio' in cache ? formatPercent(cache.hit_ratio) : '–', 'of the bytes'),
     tile('Hits', formatCount(hits), `${formatCount(cache.stale)} stale`),
     tile('Misses', formatCount(cache.misses), `${formatCount(cache.passed)} passed`),
     tile('Objects', formatCount(cache.objects)),

@@ -103,7 +103,8 @@ function streams(params) {
   });
   const state = el('select', {'aria-label': 'State', onchange: () => choose({state: state.value})},
     el('option', {value: ''}, 'All states'),
-    ['live', 'connecting', 'failed', 'idle'].map(name => el('option', {selected: name === choices.state}, name)));
+    ['live', 'vod', 'connecting', 'failed', 'idle']
+      .map(name => el('option', {selected: name === choices.state}, name)));
   const reverse = sort => sort.startsWith('-') ? sort.slice(1) : '-' + sort;
   const table = listTable({
     title: 'Streams', operation: 'streams', params: choices, columns, key: streamName, rowClass: s => s.state,

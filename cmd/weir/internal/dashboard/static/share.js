@@ -8,7 +8,7 @@ import {act, actionButton, formatTime, inlineForm, panel, textInput} from './wid
 const urlLabels = {
   player: 'Player', rtsp: 'RTSP', hls: 'HLS', hls_ts: 'HLS for TVs', dash: 'DASH', mp4: 'MP4', ts: 'MPEG-TS',
   flv: 'FLV', rtmp: 'RTMP', srt: 'SRT', mjpeg: 'MJPEG', radio: 'Audio', whep: 'WHEP', whip: 'WHIP', browser: 'Browser',
-  rewind_hls: 'HLS rewind', rewind_dash: 'DASH rewind',
+  rewind_hls: 'HLS rewind', rewind_dash: 'DASH rewind', file: 'File',
 };
 
 function copyRow(label, text, what = `${label} URL`) {

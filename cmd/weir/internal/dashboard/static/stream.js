@@ -10,10 +10,10 @@ import {tokenPanel, urlRows} from './share.js';
 import {removeButton} from './source.js';
 import {srtTable} from './srt.js';
 import {timeshiftFacts} from './timeshift.js';
-import {badge, el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
+import {badge, el, formatBitrate, formatBytes, formatDuration, icon, stateBadge} from './ui.js';
 import {viewerTable} from './viewers.js';
 import {
-  describeProxied, facts, formatCount, formatSince, formatTime, link, panel, streamName, toast, update,
+  describeProxied, facts, formatCount, formatPercent, formatSince, formatTime, link, panel, streamName, toast, update,
 } from './widgets.js';
 
 export function streamView(params) {
@@ -73,7 +73,16 @@ function endNotice({urls, timeshift}) {
 
 function describe(stream, source) {
   if (describeProxied(stream)) {
-    return {'Input': describeProxied(stream), 'Bitrate': `${formatBitrate(stream.out_bits_per_second)} out`};
+    const isCached = stream.kind === 'cached', declared = stream.declared_bits_per_second;
+    return {
+      'Mode': isCached ? 'cache' : 'pass-through',
+      'Origin': stream.origin,
+      'Declared bitrate': declared && formatBitrate(declared),
+      'Bitrate': `${formatBitrate(stream.out_bits_per_second)} out`,
+      'Origin spared': isCached ?
+        `${formatBytes(stream.spared_bytes ?? 0)}, ${formatPercent(stream.cache_hit_ratio)} of its viewers' traffic` :
+        'nothing; each viewer is relayed',
+    };
   }
   const isLive = stream.state === 'live';
   return {
@@ -102,10 +111,14 @@ const placeholders = {
   live: 'Audio only', idle: 'Idle. Playing it starts the pull.', connecting: 'Connecting…', failed: 'No signal',
 };
 
+// canPreview reports whether this browser can play a cached or relayed stream by itself.
+const canPreview = ({preview, urls}) =>
+  Boolean(urls.hls ? el('video').canPlayType('application/vnd.apple.mpegurl') : preview);
+
 // preview shows the latest keyframe, which starts no pull, and plays the stream on request.
 function preview({path, query}) {
   const playButton = el('button.primary.controls', {type: 'button', onclick: play}, icon('play'), 'Play');
-  let shown = el('p'), video, isLoading = false;
+  let shown = el('p'), file = path, video, isLoading = false;
   const content = el('.screen', shown, playButton);
 
   function display(node) {
@@ -117,8 +130,11 @@ function preview({path, query}) {
   async function show(stream, isMissing) {
     if (video || isLoading) return;
     // The API hides parts of a query, so it cannot play such a stream. MP4 does not carry Motion JPEG.
-    playButton.hidden = Boolean(isMissing || query || stream.urls.mjpeg || describeProxied(stream));
-    if (describeProxied(stream)) return display(el('p', `A ${stream.kind} stream has no preview.`));
+    playButton.hidden = Boolean(isMissing || query || stream.urls.mjpeg);
+    file = stream.preview ?? path;
+    content.hidden = Boolean(describeProxied(stream)) && !canPreview(stream);
+    content.parentNode.classList.toggle('wide-left', !content.hidden);
+    if (describeProxied(stream)) return display(el('p', `Play requests ${file} as a viewer would.`));
     if (hasEnded(stream)) return update(shown.matches('.ended') ? shown : display(el('p.ended')), endNotice(stream));
     const hasVideo = stream.tracks?.some(track => track.type === 'video');
     if (stream.state !== 'live' || !hasVideo) {
@@ -132,11 +148,11 @@ function preview({path, query}) {
   }
 
   function play() {
-    video = el('video', {src: url(at('previews', path)), controls: true, autoplay: true, playsinline: true});
+    video = el('video', {src: url(at('previews', file)), controls: true, autoplay: true, playsinline: true});
     video.muted = true;
     video.onerror = video.onended = () => {
       stop();
-      toast('bad', 'The stream has stopped, or this browser cannot play it here. Try the player URL.');
+      toast('bad', 'The stream has stopped, or this browser cannot play it here. Try a playback URL.');
       display(el('p'));
       playButton.hidden = false;
     };
