@@ -1,6 +1,10 @@
 #!/bin/bash
-# Runs the parts of make release-check that are named, or all, and prints one line for each. It needs root and an idle
-# machine. The logs go to build/release-check.
+# Runs the parts of make release-check, and prints one line for each. It needs root on Debian, micromamba and an idle
+# machine. The logs go to build/release-check, and each result is appended with its commit to the file results there.
+#
+# Parts that are named always run. Without names, it resumes: it leaves out the parts whose last run has passed at HEAD,
+# or with SINCE=COMMIT, at any commit from that one to HEAD. A run with uncommitted changes, or with RUN, SEEDS or SOAK,
+# counts for no commit.
 #
 # A package's part runs all of its tests with -strict and at full size, except those that have a part of their own. A
 # skipped test fails its part. Thus no test is left out.
@@ -15,6 +19,13 @@ encoders='^Test(EnhancedRTMP|OBS|FFmpegWHIP)'
 past='ThePast$'
 releases='MixedCluster|ReadsOlder|FromRelease|ProgramsBuild'
 webrtc='^TestClients'
+
+# need PACKAGE... installs the Debian packages unless all are there. RUNLEVEL keeps their services from being started.
+need() {
+	[ "$(dpkg-query -W -f '${db:Status-Status}\n' "$@" 2>&1 | sort -u)" = installed ] && return
+	apt-get update -q
+	RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "$@"
+}
 
 run() { go test -tags e2e -vet=off -count 1 -v -p 1 -timeout 2h "$@"; }
 
@@ -39,8 +50,9 @@ part_abr() {
 	run -run "$abr" $e2e/node -args -abr
 }
 
-# Needs qemu-user. The demo's viewers must outlast a killed origin.
+# The demo's viewers must outlast a killed origin.
 part_arm() {
+	need qemu-user
 	for pair in arm:arm arm64:aarch64; do
 		GOARCH=${pair%:*} go build -o build/weir-emulated ./cmd/weir
 		summary=$("qemu-${pair#*:}" build/weir-emulated demo -for 20s -kill 8s -json)
@@ -59,8 +71,13 @@ part_batched() {
 
 part_dates() { run -run '^TestDates$' ./splitter -args -dates-length 24h; }
 
-# Needs obs-studio, xvfb, and an ffmpeg with Enhanced RTMP and WHIP: micromamba create -p DIR -c conda-forge ffmpeg=9
-part_encoders() { run -parallel 3 -run "$encoders" $e2e/media -args -encoders "${NEW_FFMPEG:-ffmpeg}"; }
+# NEW_FFMPEG may name an ffmpeg with Enhanced RTMP and WHIP.
+part_encoders() {
+	need obs-studio obs-plugins xvfb xauth libgl1-mesa-dri
+	local ffmpeg=${NEW_FFMPEG:-$PWD/build/ffmpeg/bin/ffmpeg}
+	command -v "$ffmpeg" || micromamba create -y -p "$PWD/build/ffmpeg" -c conda-forge ffmpeg=9
+	run -parallel 3 -run "$encoders" $e2e/media -args -encoders "$ffmpeg"
+}
 
 # SIGINT ends each target after 10 s, because -fuzztime can fail it in Go 1.26 (go.dev/issue/75804). Minimizing a
 # large input would take all of that time.
@@ -73,7 +90,7 @@ part_fuzz() {
 
 part_install() { run ./deploy -args -install; }
 
-# Needs micromamba. RUN=Fleet/roll selects tests.
+# RUN=Fleet/roll selects tests.
 part_kube() {
 	make kube-deps
 	go test -C deploy/image -v -run "${RUN:-}" .
@@ -126,8 +143,8 @@ part_soak() {
 	soak upgrade -old "$(awk 'END { print $2 }' deploy/releases.txt)"
 }
 
-# Needs firefox-esr, coturn, gstreamer1.0-nice and gir1.2-gst-plugins-bad-1.0.
 part_webrtc() {
+	need firefox-esr coturn gstreamer1.0-nice gir1.2-gst-plugins-bad-1.0
 	go mod download -C $e2e/bench/testdata/wheppeer # the tests have no network
 	run -exec "$PWD/$e2e/browser/testdata/isolated.sh" -run "$webrtc" $e2e/browser -args -clients
 }
@@ -136,16 +153,32 @@ parts=$(compgen -A function part_ | sed 's/^part_//')
 for part; do
 	grep -qxF -- "$part" <<<"$parts" || { echo "unknown part \"$part\"; the parts are:" $parts >&2; exit 2; }
 done
+since=$(git rev-parse --verify "${SINCE:-HEAD}^{commit}") || exit 2
 mkdir -p $logs
+touch $logs/results
+
+# tested prints the commit for which a result counts, or a dash.
+tested() {
+	if [ -z "$(git status --porcelain)${RUN:-}${SEEDS:-}${SOAK:-}" ]; then git rev-parse --short HEAD; else echo -; fi
+}
+
+# has_passed PART prints the last result of the part if that still counts.
+has_passed() {
+	local line result commit
+	line=$(awk -v part="$1" '$2 == part { last = $0 } END { print last }' $logs/results)
+	read -r result _ commit _ <<<"$line"
+	[ "$result" = ok ] && [ "$commit" != - ] && [ "$(tested)" != - ] || return
+	git merge-base --is-ancestor "$since" "$commit" && git merge-base --is-ancestor "$commit" HEAD && echo "$line"
+}
+
 status=0
 for part in ${@:-$parts}; do
-	log=$logs/$part.log SECONDS=0
+	[ $# = 0 ] && has_passed "$part" && continue
+	log=$logs/$part.log commit=$(tested) result=ok detail= SECONDS=0
 	(set -e; "part_$part") >"$log" 2>&1 </dev/null
-	if [ $? = 0 ] && ! grep -q -- '--- SKIP' "$log"; then
-		printf 'ok    %-10s %5d s\n' "$part" $SECONDS
-	else
-		printf 'FAIL  %-10s %5d s  %s %s\n' "$part" $SECONDS "$log" "$(grep -m 1 -Eo -- '(FAIL|SKIP): \S+' "$log")"
-		status=1
+	if [ $? != 0 ] || grep -q -- '--- SKIP' "$log"; then
+		result=FAIL status=1 detail="  $log $(grep -m 1 -Eo -- '(FAIL|SKIP): \S+' "$log")"
 	fi
+	printf '%-5s %-12s %-8s %5d s%s\n' $result "$part" "$commit" $SECONDS "$detail" | tee -a $logs/results
 done
 exit $status
