@@ -4,7 +4,7 @@
 #   docker build -f deploy/Dockerfile -t weir .
 #
 # With --target ffmpeg, it is based on Debian and has ffmpeg, which converts audio and makes snapshots.
-FROM golang:1.26-bookworm AS build
+FROM golang:1.26-trixie AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
@@ -13,7 +13,7 @@ COPY . .
 ARG VERSION=
 RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.version=$VERSION" -o /weir ./cmd/weir
 
-FROM debian:bookworm-slim AS ffmpeg
+FROM debian:trixie-slim AS ffmpeg
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates ffmpeg \
     && rm -rf /var/lib/apt/lists/* && useradd --uid 65532 --create-home nonroot
 USER 65532
@@ -26,7 +26,7 @@ HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=2 CMD ["/weir
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/weir"]
 
-FROM gcr.io/distroless/static-debian12:nonroot
+FROM gcr.io/distroless/static-debian13:nonroot
 COPY --from=build /weir /weir
 COPY LICENSE NOTICE /usr/share/doc/weir/
 # RTSP, HTTP, RTP and RTCP, and the admin API; RTSPS and HTTPS if enabled.

@@ -14,8 +14,13 @@
   {{- end }}
 {{- end }}
 
+{{- /* A cluster's label may have 64 bytes. */}}
+{{- $label := print .Release.Namespace "." .Release.Name }}
+{{- if gt (len $label) 64 }}
+  {{- $label = sha256sum $label }}
+{{- end }}
 {{- $defaults := dict "origin.dns-interval" "2s" "origin.optional" true
-  "cluster.require-tls" true "cluster.label" (print .Release.Namespace "." .Release.Name) }}
+  "cluster.require-tls" true "cluster.label" $label }}
 {{- if .Values.diskCache.enabled }}
   {{- $_ := set $defaults "source-file" "/var/lib/weir/sources" }}
 {{- else if .Values.timeshift.enabled }}
