@@ -50,7 +50,11 @@ var liveRows = []liveRow{
 	{"publishers", 200, 0, "", 6 * time.Second, 0},
 	{"flv-pairs", 200, 200, "flv", 6 * time.Second, 3 * time.Second},
 	{"hls-pairs", 200, 200, "hls", 6 * time.Second, 7 * time.Second},
+	{pullsRow, 200, 1000, "rtmp", time.Second, 4 * time.Second},
 }
+
+// liveBars limits the CPU of some rows, relative to nginx-rtmp.
+var liveBars = map[string]float64{pullsRow: 1.0}
 
 // BenchmarkLive measures published streams of 2 Mbit/s in steady state: the server's CPU seconds per GB of media, its
 // memory, and the delay from a frame's last byte in to its last byte out. It alternates with nginx-rtmp where that has
@@ -71,6 +75,7 @@ func BenchmarkLive(b *testing.B) {
 		}
 		b.Run(row.name, func(b *testing.B) { row.compare(b, names, servers, clip) })
 	}
+	b.Run("first-frame", func(b *testing.B) { measureFirstFrame(b, clip) })
 }
 
 // A liveStarter starts a server for one round.
@@ -103,6 +108,13 @@ func (r liveRow) compare(b *testing.B, names []string, servers map[string]liveSt
 		}
 		b.Logf("%s: %.2f s/GB", name, all[name+"-s/GB"])
 	}
+	if bar, ok := liveBars[r.name]; ok && !b.Failed() {
+		ratio := harness.Median(all["weir-s/GB"]) / harness.Median(all["nginx-s/GB"])
+		b.ReportMetric(ratio, "weir/nginx")
+		if ratio > bar {
+			b.Errorf("Weir needs %.2f times the CPU of nginx-rtmp, want at most %.1f", ratio, bar)
+		}
+	}
 }
 
 // liveClip returns the path of an FLV file with H.264 without B-frames, and AAC. It is encoded once and kept in build/.
@@ -127,19 +139,26 @@ type liveTarget struct {
 	urls  map[string]string // by protocol; %d stands for the stream's number
 	admin string            // the address of Weir's admin API
 	files string            // the directory of nginx's HLS files, which count as memory
+
+	origin *liveTarget // to which the streams are published instead; may be nil
 }
 
 // liveWeir returns a function that starts a build with its defaults, except that it does not refuse viewers while the
 // clients keep the machine busy.
 func liveWeir(binary string, flags ...string) liveStarter {
-	return func(b *testing.B, _ liveRow) *liveTarget {
+	return func(b *testing.B, row liveRow) *liveTarget {
 		web, rtmp, rtsp := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
 		srt, admin := harness.FreeUDPAddr(b), proxytest.ClosedAddr(b)
-		cmd := exec.Command(binary, "-publish", "/live/", "-http", web, "-rtmp", rtmp, "-rtsp", rtsp, "-srt", srt,
+		input, origin := "-publish=/live/", row.startOrigin(b)
+		if origin != nil {
+			input = "-origin=" + origin.rtmpServer()
+		}
+		cmd := exec.Command(binary, input, "-http", web, "-rtmp", rtmp, "-rtsp", rtsp, "-srt", srt,
 			"-admin", admin, "-splitter.udp", "", "-admission.shed-cpu", "0", "-log.level", "error")
 		cmd.Args = append(cmd.Args, flags...)
 		stream := "http://" + web + "/live/s%d"
-		return &liveTarget{measuredProcess: startMeasured(b, "weir", rtmp, cmd), admin: admin, urls: map[string]string{
+		process := startMeasured(b, "weir", rtmp, cmd)
+		return &liveTarget{measuredProcess: process, origin: origin, admin: admin, urls: map[string]string{
 			"flv": stream + ".flv", "ts": stream + ".ts", "hls": stream + "/plain.m3u8", "hls-ts": stream + "/ts.m3u8",
 			"rtmp": "rtmp://" + rtmp + "/live/s%d", "rtsp": "rtsp://" + rtsp + "/live/s%d",
 			"srt": "srt://" + srt + "?streamid=#!::r=live/s%d",
@@ -157,6 +176,10 @@ func startLiveNginx(b *testing.B, row liveRow) *liveTarget {
 	if row.protocol == "hls" {
 		hls = "on"
 	}
+	relay, origin := "", row.startOrigin(b)
+	if origin != nil {
+		relay = "pull " + origin.rtmpServer() + "/live;"
+	}
 	config := proxytest.File(b, "nginx.conf", fmt.Appendf(nil, `load_module /usr/lib/nginx/modules/ngx_rtmp_module.so;
 daemon off;
 master_process off;
@@ -167,7 +190,7 @@ rtmp {
 	server {
 		listen %[1]s;
 		chunk_size 60000;
-		application live { live on; hls %[2]s; hls_path %[3]s; hls_fragment %[4]v; hls_playlist_length 14s; }
+		application live { live on; hls %[2]s; hls_path %[3]s; hls_fragment %[4]v; hls_playlist_length 14s; %[6]s }
 	}
 }
 http {
@@ -181,11 +204,12 @@ http {
 	scgi_temp_path temp;
 	server { listen %[5]s; root %[3]s; }
 }
-`, rtmp, hls, files, liveGOP, web))
+`, rtmp, hls, files, liveGOP, web, relay))
 	cmd := exec.Command(harness.FindProgram(b, "nginx", "nginx libnginx-mod-rtmp"),
 		"-e", "stderr", "-p", filepath.Dir(config), "-c", config)
 	stream := "rtmp://" + rtmp + "/live/s%d"
-	return &liveTarget{measuredProcess: startMeasured(b, "nginx", rtmp, cmd), files: files, urls: map[string]string{
+	process := startMeasured(b, "nginx", rtmp, cmd)
+	return &liveTarget{measuredProcess: process, origin: origin, files: files, urls: map[string]string{
 		"rtmp": stream, "flv": stream, "hls": "http://" + web + "/s%d.m3u8",
 	}}
 }
@@ -213,13 +237,18 @@ func (t *liveTarget) saveProfiles(b *testing.B, prefix string) {
 // measure runs one round, and stops the server.
 func (r liveRow) measure(b *testing.B, name string, server *liveTarget, clip string) (figures, error) {
 	defer os.RemoveAll(server.files)
+	ingest := server
+	if server.origin != nil {
+		ingest = server.origin
+		defer ingest.stop()
+	}
 	defer server.stop()
 	load := newLiveLoad(b.Context())
 	defer load.stop()
 	if r.protocol == "srt" {
 		load.publishSRT(fmt.Sprintf(server.urls["srt"], 0)+",m=publish", clip)
 	} else {
-		proxytest.Must(b, load.publishRTMP(server.urls["rtmp"], r.streams, clip))
+		proxytest.Must(b, load.publishRTMP(ingest.urls["rtmp"], r.streams, clip))
 	}
 	<-time.After(r.warmUp)
 	load.view(r.protocol, server.urls[r.protocol], r.viewers)

@@ -182,9 +182,11 @@ func (c *liveClient) arrived(id frameID) {
 	}
 }
 
-// dial returns a connection that is closed at the end of the round.
+// dial returns a connection that is closed at the end of the round. Clients have many addresses, since one may only
+// wait for a few streams at a time.
 func (c *liveClient) dial(addr string) (net.Conn, error) {
-	conn, err := net.Dial("tcp", addr)
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1+rand.N[byte](200))}}
+	conn, err := dialer.Dial("tcp", addr)
 	if err == nil {
 		context.AfterFunc(c.load.ctx, func() { conn.Close() })
 	}
