@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/http/httptest"
 	"slices"
 	"sync"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"weir/passthrough/health"
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/search"
 )
 
 // candidateNames returns the sorted names of the candidates for q.
@@ -209,4 +211,23 @@ func TestCapHoldsWhenAnotherDies(t *testing.T) {
 	if s := status(b)[1]; got != 5 || s.Sessions != 5 {
 		t.Errorf("%d links, %d sessions, want the cap of 5", got, s.Sessions)
 	}
+}
+
+func TestOverlapOfHTTPAndRTMPOrigins(t *testing.T) {
+	b := balancer(t, "-origin", "rtmp://a#path=/live,path=/raw", "-origin", "http://a#path=/live,path=/raw/files")
+	playlist := b.table.newSearch(b.table.pool(httpProtocol, "/live"),
+		search.Resource{Kind: search.Manifest, Path: "/live/a.m3u8"})
+	playlist.Note("a:80", search.Answer{Verdict: search.Served})
+	playlist.Lists("/live/a-17.ts")
+	f := func(stream, suffix string, want search.Overlap) {
+		t.Helper()
+		if got := b.OverlapOf(httptest.NewRequest("GET", stream+suffix, nil), stream); got != want {
+			t.Errorf("%s%s: got %d, want %d", stream, suffix, got, want)
+		}
+	}
+	f("/raw/a", ".ts", search.NoOverlap)
+	f("/live/cam2", ".ts", search.FileOrStream)
+	f("/live/a-3", ".ts", search.OnlyFile)
+	f("/raw/files/a", ".flv", search.OnlyFile)
+	f("/raw/files/a", "/index.m3u8", search.FileOrStream)
 }

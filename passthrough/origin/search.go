@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -31,6 +33,45 @@ func (t *originTable) searchFor(q selectionCriteria) *search.Search {
 		return nil
 	}
 	return t.newSearch(p, search.Resource{Kind: search.Stream, Path: q.path})
+}
+
+var _ search.RTMPPools = (*Balancer)(nil)
+
+// PullsOverRTMP implements [search.RTMPPools].
+func (b *Balancer) PullsOverRTMP(path string) bool {
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	return b.table.pool(anyLive, path).hasRTMP()
+}
+
+// hasRTMP reports whether the pool, which may be nil, has an RTMP -origin. originTable.mu must be held.
+func (p *pool) hasRTMP() bool {
+	if p == nil || p.source {
+		return false
+	}
+	return p.protocol == rtmpProtocol || p.isMixed
+}
+
+// OverlapOf implements [search.RTMPPools]. A name with an extension belongs to the HTTP origins if they have the longer
+// prefix, or if one of their playlists has such segments.
+func (b *Balancer) OverlapOf(r *http.Request, stream string) search.Overlap {
+	t := b.table
+	t.mu.Lock()
+	files, streams := t.pool(httpProtocol, r.URL.Path), t.pool(anyLive, stream)
+	isOverlap := files != nil && streams.hasRTMP()
+	t.mu.Unlock()
+	if !isOverlap {
+		return search.NoOverlap
+	}
+	segment := search.Resource{Kind: search.Segment, Path: r.URL.Path}
+	if b.KeepsHost() {
+		segment.Host = r.Host
+	}
+	isExtension := strings.HasPrefix(r.URL.Path, stream+".")
+	if isExtension && (len(files.path) > len(streams.path) || t.newSearch(files, segment).WasServed()) {
+		return search.OnlyFile
+	}
+	return search.FileOrStream
 }
 
 // locate adds to q what s knows about its resource.

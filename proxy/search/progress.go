@@ -58,7 +58,6 @@ func (p *progress) budget() *budget {
 // within the budget.
 func (p *progress) rounds(ctx context.Context) iter.Seq[[]Candidate] {
 	return func(yield func([]Candidate) bool) {
-		p.asked = append(p.asked, p.replies[0].origin)
 		all := p.Pool.Candidates()
 		if c, ok := p.likeliest(all); ok && !p.yieldRound(yield, c) {
 			return
@@ -84,7 +83,7 @@ func (p *progress) yieldOthers(ctx context.Context, yield func([]Candidate) bool
 			break
 		}
 		c, ok := p.holder(all)
-		mayAskHolder := isJustFound || len(p.asked) == 1 && !p.isDoubtful()
+		mayAskHolder := isJustFound || len(p.asked) <= 1 && !p.isDoubtful()
 		if ok && mayAskHolder && !p.yieldRound(yield, c) {
 			return false
 		}

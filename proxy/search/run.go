@@ -36,6 +36,8 @@ type Request[T any] struct {
 
 	// IsSequential is set for a request with side effects, which is sent to one origin at a time.
 	IsSequential bool
+	// IsPending is set if the first origin has only been silent so far. It is then asked along with the others.
+	IsPending bool
 	// IsOptional is set if the first result is usable, and only a better one is wanted.
 	IsOptional bool
 	// IsLoginBound is set if the viewer's login is valid at one origin only, as with the nonce of Digest. The viewer
@@ -73,6 +75,9 @@ func Run[T any](ctx context.Context, s *Search, first Result[T], req Request[T])
 		return first
 	}
 	r.results, r.pending = make(chan Result[T]), map[string]context.CancelFunc{}
+	if !req.IsPending {
+		r.asked = append(r.asked, first.Origin)
+	}
 	for round := range r.rounds(ctx) {
 		r.askRound(ctx, round)
 		if r.isSettled() || ctx.Err() != nil {

@@ -63,6 +63,9 @@ func (s *Search) IsUnknown() bool {
 	return s.Location.last == "" || !isOfStream
 }
 
+// WasServed reports whether an origin has served this very resource, or a manifest that lists such segments.
+func (s *Search) WasServed() bool { return s.Location.isOwn && s.Location.last != "" }
+
 // Note records the answer of an origin without asking any other, for a caller that chooses the next origin itself.
 func (s *Search) Note(origin string, a Answer) {
 	if s != nil {

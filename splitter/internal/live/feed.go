@@ -50,6 +50,8 @@ type Feed struct {
 	allowance   func()        // see releaseAllowance
 	opened      chan struct{} // closed when the first source plays, or err is set
 	err         error         // why the feed could not be opened
+	silent      chan struct{} // see NoteSilence
+	isAwaited   atomic.Bool   // likewise
 	ladder      atomic.Pointer[Ladder]
 	demand      [len(extraKinds)]atomic.Int32 // see UseTracks
 	variants    [MaxRenditions]atomic.Int32   // see UseVariant
@@ -91,7 +93,7 @@ type Origin struct {
 func newFeed(r *Registry, req feedOpenRequest) *Feed {
 	f := &Feed{
 		StreamKey: req.StreamKey, Log: r.cfg.Log.With(zap.String("path", req.Path)), Upstream: r.cfg.Upstream, reg: r,
-		allowance: req.allowance, opened: make(chan struct{}), viewers: newViewerSet(),
+		allowance: req.allowance, opened: make(chan struct{}), silent: make(chan struct{}), viewers: newViewerSet(),
 		state: Opening, since: time.Now(), stateChanged: make(chan struct{}), Neighbors: r.cfg.Neighbors,
 	}
 	if name, isInput := strings.CutPrefix(f.Query, inputQuery); isInput {
@@ -111,7 +113,7 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 	}
 	f.Progress = r.beginPull(f)
 	f.LoginRefusedAt, _ = r.negative.demanded.Peek(f.Path)
-	f.direct.Store(req.forPeer)
+	f.direct.Store(req.forPeer || req.isTentative)
 	f.demux.feed, f.loops.id = f, newHopID()
 	f.extendGrace()
 	return f

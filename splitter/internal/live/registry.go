@@ -186,9 +186,12 @@ type feedOpenRequest struct {
 	forPeer   bool   // a new feed pulls from origins only
 	via       string // the request's Via header
 	allowance func() // releases the share that a new feed takes over; may be nil
+
+	isTentative bool // see WithTentative
 }
 
 func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error) {
+	req.isTentative = isTentative(ctx) && !req.IsResponse()
 	f, isNew, err := r.acquire(ctx, req)
 	if !isNew && req.allowance != nil {
 		req.allowance()
@@ -204,12 +207,15 @@ func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error)
 	if isNew {
 		start = r.start
 	}
+	silent := f.silenceFor(req)
 	for err == nil {
 		select {
 		case start <- f:
 			start = nil
 		case <-f.opened:
 			return f, f.err
+		case <-silent:
+			err = ErrOriginsSilent
 		case <-ctx.Done():
 			err = proxy.Refused(ctx.Err())
 		case <-r.draining:
@@ -356,8 +362,10 @@ func (r *Registry) remove(f *Feed, openErr error) bool {
 }
 
 // isCached reports whether err is the error of a feed that is returned to later requests too. A place in a channel list
-// may become free at any moment.
-func isCached(err error) bool { return err != nil && !errors.Is(err, errListFull) }
+// may become free at any moment, and other requests wait longer than a tentative one.
+func isCached(err error) bool {
+	return err != nil && !errors.Is(err, errListFull) && !errors.Is(err, ErrOriginsSilent)
+}
 
 // logFailure logs why a feed could not be opened. Unknown paths and repeated reasons are logged at debug level, since
 // clients invent paths, and retry a camera that is off. So are configured sources, whose state the tracker logs.

@@ -139,6 +139,9 @@ type OpenSourceOptions struct {
 	Hops []string
 	// FailbackDelay is for a source that has alternatives of its own; see IsStable.
 	FailbackDelay time.Duration
+	// OnFound is set if the link leads to an RTMP -origin, which may lack the stream. The source calls it at the first
+	// sign of the stream, which may precede its tracks by a whole GOP.
+	OnFound func()
 	// History is that of the link's URL. It may be nil.
 	History *SegmentHistory
 }

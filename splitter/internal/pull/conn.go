@@ -34,6 +34,8 @@ type upstreamSession struct {
 	isReconnect    bool        // viewers were already watching when the connection was made
 	isSuccessor    bool        // the server is the node's newest process
 	isSearched     bool        // other origins have been asked as well, if that was necessary
+	isRaced        bool        // an originRace has asked them
+	onFound        func()      // see live.OpenSourceOptions
 	isOtherURL     bool        // the source has backups, and the previous connection was to another of its URLs
 	hasAlternative func() bool // reports whether another origin could serve the feed
 
@@ -45,7 +47,7 @@ type upstreamSession struct {
 
 	watchedSince time.Time    // used only by watch
 	hasBuffered  bool         // a live.BufferingSource has filled its buffer; used only by watch
-	isOutdated   bool         // the server is a process of this node that may soon exit; used only by watch
+	isOutdated   bool         // the feed should move, but plays here until it has; used only by watch
 	hasSeenClaim bool         // the peer has claimed the stream; used only by watch
 	standby      *standbySink // set by replace
 
@@ -62,6 +64,9 @@ type upstreamSession struct {
 // isPeer reports whether the source is a peer edge. conn may be nil.
 func (s *upstreamSession) isPeer() bool { return s != nil && s.link.Mark != "" }
 
+// isRTMPOrigin reports whether the server is an RTMP -origin.
+func (s *upstreamSession) isRTMPOrigin() bool { return s.onFound != nil }
+
 // isOtherEdge is like isPeer, but false for another process of this node.
 func (s *upstreamSession) isOtherEdge() bool { return s.link.Epoch != 0 }
 
@@ -73,6 +78,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
 		HasAlternative: s.hasAlternative, Hops: p.feed.Hops(s.isPeer()), RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
+		OnFound: s.onFound,
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

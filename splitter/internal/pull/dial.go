@@ -40,9 +40,12 @@ func (p *reconnectSupervisor) describeUpstream(ctx context.Context, direct bool)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.Timeout)
 	defer cancel()
+	began := time.Now()
 	conn, err := p.dial(ctx, direct)
 	switch {
 	case err == nil || ctx.Err() != nil:
+	case proxy.Refused(err).Reason == proxy.NotFound && time.Since(began) >= silenceDelay && p.mayUseRTMP():
+		// The origins are silent. If the owner has waited for them, this edge need not do so again.
 	case conn.isPeer(): // a peer's failure says nothing about the origins
 		conn, err = p.dial(ctx, true)
 	// Try once more, unless a search has: either the origin has just died, or another one may have the stream.
@@ -90,6 +93,7 @@ func (p *reconnectSupervisor) dialRequest(ctx context.Context, w proxy.DialReque
 			return conn, err
 		}
 		from, target, w = conn, to, proxy.DialRequest{Path: p.feed.Path, Direct: true, Origin: to.Host}
+		w.AnySource = conn.isRTMPOrigin()
 		if p.hasBackups() { // each URL is dialed only at its own server
 			w.Origin = conn.link.Origin
 		}
@@ -114,7 +118,7 @@ func (p *reconnectSupervisor) dialOnce(
 	}
 	var link *proxy.Link
 	var err error
-	successor := p.feed.Successor()
+	successor, began := p.feed.Successor(), time.Now()
 	if successor != nil {
 		link, err = successor.DialSuccessor(ctx, w.Path, p.outage.failed)
 	} else {
@@ -125,7 +129,11 @@ func (p *reconnectSupervisor) dialOnce(
 	}
 	conn := p.newSession(link, target)
 	conn.isSuccessor, p.current = successor != nil, conn
-	err = conn.open(ctx)
+	if link.Search != nil && p.mayUseRTMP() {
+		conn, err = p.raceOrigins(ctx, conn, time.Since(began))
+	} else {
+		err = conn.open(ctx)
+	}
 	p.noteOpened(conn, err)
 	return conn, err
 }
@@ -156,6 +164,9 @@ func (p *reconnectSupervisor) newSession(link *proxy.Link, target *url.URL) *ups
 	conn := &upstreamSession{
 		sup: p, link: link, upstreamURL: given, transport: p.transportFor(link), isReconnect: p.hasPlayed,
 	}
+	if proxy.Schemes[u.Scheme].Protocol == "rtmp" && p.mayUseRTMP() {
+		conn.onFound = func() {}
+	}
 	conn.hasAlternative = func() bool {
 		if conn.isSuccessor { // it fails over itself
 			return false
@@ -176,6 +187,10 @@ func (s *upstreamSession) open(ctx context.Context) error {
 		s.release()
 		return err
 	}
+	if s.isRTMPOrigin() { // its silence about this stream must not hold up the logins for others
+		endLogin(false)
+		endLogin = func(bool) {}
+	}
 	bounded, cancel := context.WithTimeout(ctx, s.sup.describeTimeout(s))
 	defer cancel()
 	err = s.forViewers(s.describe(bounded))
@@ -187,7 +202,7 @@ func (s *upstreamSession) open(ctx context.Context) error {
 	s.recordLogin(err)
 	endLogin(errors.Is(err, live.ErrVOD))
 	wrongPassword := !s.isPeer() && live.IsLoginRefused(err)
-	isSearchable := s.link.RTSP() || s.sup.feed.IsResponse() // the search counts its failures
+	isSearchable := s.link.RTSP() || s.isRTMPOrigin() || s.sup.feed.IsResponse() // the search counts its failures
 	isFailure := !isSearchable || s.isPeer() && !isRemoteError(err)
 	if wrongPassword || isFailure && ctx.Err() == nil { // a canceled attempt says nothing about the server
 		s.link.Fail(err)
@@ -199,6 +214,9 @@ func (s *upstreamSession) open(ctx context.Context) error {
 func (p *reconnectSupervisor) describeTimeout(conn *upstreamSession) time.Duration {
 	d := 2 * p.cfg.Timeout
 	switch {
+	case conn.isRTMPOrigin(): // it delays no other origin, and may have to wait for a keyframe
+	case conn.isPeer() && !p.hasPlayed && p.mayUseRTMP(): // the owner may be waiting for silent origins
+		return min(d, p.cfg.Timeout+time.Second)
 	case conn.isPeer():
 		return min(d, p.PeerTimeout)
 	case !conn.link.Dialed() && conn.link.URL.Scheme != "file": // a UDP source needs no round trips

@@ -28,12 +28,20 @@ func (a attempt) discard() {
 	}
 }
 
+// abort ends the attempt after a panic.
+func (a *attempt) abort(err error) {
+	if a.conn != nil {
+		a.conn.link.Close() //nolint:errcheck // the panic is the error to report
+	}
+	a.err = err
+}
+
 // searchStream takes the result of dialOnce. If that origin lacks the stream, is full or is broken, it asks the others,
 // and returns the result of the best.
 func (p *reconnectSupervisor) searchStream(
 	ctx context.Context, conn *upstreamSession, err error,
 ) (*upstreamSession, error) {
-	if conn == nil || conn.link.Search == nil {
+	if conn == nil || conn.link.Search == nil || conn.isRaced {
 		return conn, err
 	}
 	best := search.Run(ctx, conn.link.Search, attempt{conn, err}.result(), search.Request[attempt]{
@@ -53,12 +61,16 @@ func (p *reconnectSupervisor) searchStream(
 
 // openAt reads the SDP at one origin of the search s. It may be called concurrently.
 func (p *reconnectSupervisor) openAt(ctx context.Context, origin string, s *search.Search) (a attempt) {
-	defer proxy.Recover(p.feed.Log, proxy.ScopeSource, func(err error) {
-		if a.conn != nil {
-			a.conn.link.Close() //nolint:errcheck // the panic is the error to report
-		}
-		a.err = err
-	})
+	defer proxy.Recover(p.feed.Log, proxy.ScopeSource, a.abort)
+	a = p.dialAt(ctx, origin, s)
+	if a.err == nil {
+		a.err = a.conn.open(ctx)
+	}
+	return a
+}
+
+// dialAt returns a session at one origin of the search s, which has yet to be opened.
+func (p *reconnectSupervisor) dialAt(ctx context.Context, origin string, s *search.Search) attempt {
 	link, err := p.feed.Upstream.DialRTSP(ctx, proxy.DialRequest{
 		Path: p.feed.Path, Direct: true, Origin: origin, AnySource: true,
 	})
@@ -66,9 +78,7 @@ func (p *reconnectSupervisor) openAt(ctx context.Context, origin string, s *sear
 		return attempt{err: proxy.Refused(err)}
 	}
 	link.Search = s
-	a.conn = p.newSession(link, nil)
-	a.err = a.conn.open(ctx)
-	return a
+	return attempt{conn: p.newSession(link, nil)}
 }
 
 // startAnywhere calls start with conn. Many origins find that they are full only at SETUP or PLAY, so after such a
@@ -113,18 +123,22 @@ func answerInPlaceOf(err error) search.Answer {
 // forViewers converts the refusal of an -origin to what viewers should get. A rejected login is the edge's problem,
 // unless the edge has sent none, or the origin has checked a key in the viewer's query.
 func (s *upstreamSession) forViewers(err error) error {
+	isAnonymous := s.link.URL.User == nil
+	isViewerRefused := isAnonymous || s.sup.feed.Query != ""
+	if s.isRTMPOrigin() && live.IsLoginRefused(err) && isViewerRefused {
+		return &proxy.Refusal{Reason: proxy.Forbidden, Err: errors.Unwrap(err)}
+	}
 	res, ok := errors.AsType[*rtspclient.StatusError](err)
 	if !ok || s.isPeer() || s.sup.feed.IsInput() || proxy.OriginsOf(s.sup.feed.Upstream).Source(s.sup.feed.Path) {
 		return err
 	}
-	isAnonymous := s.link.URL.User == nil
 	switch {
 	case res.Code == http.StatusUnauthorized && isAnonymous:
 		return &proxy.Refusal{
 			Reason: proxy.Forbidden, Err: fmt.Errorf("%w: %w", live.ErrViewerChallenged, errors.Unwrap(err)),
 			Detail: "the origin requires credentials, which only RTSP viewers can pass to it",
 		}
-	case res.Code == http.StatusForbidden && (isAnonymous || s.sup.feed.Query != ""):
+	case res.Code == http.StatusForbidden && isViewerRefused:
 		return &proxy.Refusal{Reason: proxy.Forbidden, Err: errors.Unwrap(err)}
 	case live.AnswerOf(err).Verdict == search.Full && res.Code != http.StatusServiceUnavailable:
 		return &proxy.Refusal{Reason: proxy.Full, RetryAfter: max(res.RetryAfter, retryAfter), Err: errors.Unwrap(err)}

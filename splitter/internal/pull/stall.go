@@ -33,7 +33,7 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 		case <-s.link.Leave:
 			s.link.Leave = nil
 			switch {
-			case s.isSuccessor:
+			case s.isSuccessor, s.isRTMPOrigin(): // an encoder's stream is elsewhere only once the encoder has moved
 				s.isOutdated = true
 			case s.link.Own && s.sup.feed.NeedsExactMove():
 				s.isOutdated, s.sup.exiting = true, s.link.Origin

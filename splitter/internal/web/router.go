@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
+	"weir/proxy/search"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/timeshift"
 )
@@ -97,6 +98,13 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var held *nextHandlerWriter
 	if !v.Peer && !v.StreamOnly && s.mayBeFile(route) { // a peer has already looked for the file
+		switch s.overlapOf(r, route) {
+		case search.OnlyFile:
+			s.serveNext(w, r, route)
+			return
+		case search.FileOrStream:
+			r = r.WithContext(live.WithTentative(r.Context()))
+		}
 		var served bool
 		if held, served = s.tryFile(w, r, route); served {
 			return
@@ -157,6 +165,15 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 func (s *Router) mayBeFile(route proxy.Route) bool {
 	return route.Stream == "" ||
 		route.Suffix != "" && s.reserved(route.Suffix) == nil && !s.cfg.Feeds.HasPublisher(route.Stream)
+}
+
+// overlapOf says whether a request for a stream that is not running could start a search among RTMP origins, although
+// it may be meant for an HTTP origin.
+func (s *Router) overlapOf(r *http.Request, route proxy.Route) search.Overlap {
+	if route.Stream == "" || route.Exists {
+		return search.NoOverlap
+	}
+	return s.cfg.Feeds.OverlapOf(r, route.Stream)
 }
 
 // Precedence reports whether the stream or list of a route is known to exist, and whether an origin's file at the same

@@ -14,6 +14,7 @@ import (
 	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/httprule"
+	"weir/proxy/search"
 )
 
 // An Explanation says what this edge would do with a request.
@@ -47,9 +48,12 @@ func (s *Server) explain(r *http.Request) (Explanation, error) {
 	}
 	e.Credentials = s.cfg.Gate.Explain(e.viewer)
 	e.req.URL.RawQuery = e.viewer.Query
-	if e.Protocol == "http" {
+	switch e.Protocol {
+	case "http":
 		e.explainHTTP()
-	} else {
+	case "rtmp":
+		e.explainRTMP()
+	default:
 		e.explainRTSP()
 	}
 	return e.Explanation, nil
@@ -59,7 +63,7 @@ func (s *Server) explain(r *http.Request) (Explanation, error) {
 func (e *explainer) parse(text, method string) error {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" && !strings.HasPrefix(text, "/") {
-		return badRequest("url must be a path such as /vod/a.ts, or an HTTP or RTSP URL")
+		return badRequest("url must be a path such as /vod/a.ts, or an HTTP, RTSP or RTMP URL")
 	}
 	if !httpguts.ValidHeaderFieldName(method) { // both are tokens
 		return badRequest("method must be an HTTP method such as GET")
@@ -68,11 +72,11 @@ func (e *explainer) parse(text, method string) error {
 	case "", "http", "https":
 		e.Protocol = "http"
 		e.Path, err = proxy.CleanHTTPPath(u.EscapedPath())
-	case "rtsp", "rtsps":
-		e.Protocol, method = "rtsp", http.MethodGet
+	case "rtsp", "rtsps", "rtmp", "rtmps":
+		e.Protocol, method = proxy.Schemes[u.Scheme].Protocol, http.MethodGet
 		e.Path, err = proxy.CleanPath(u.EscapedPath())
 	default:
-		return badRequest("only HTTP and RTSP URLs can be explained")
+		return badRequest("only HTTP, RTSP and RTMP URLs can be explained")
 	}
 	if err != nil {
 		return badRequest("the edge refuses this path: it is too long, or has .., a backslash or a control character")
@@ -116,6 +120,15 @@ func (e *explainer) explainRTSP() {
 	e.Origins = e.cfg.Balancer.Destinations(false, e.req.URL)
 }
 
+func (e *explainer) explainRTMP() {
+	e.Mode, e.Stream = e.firstMode("splitter"), e.Path
+	if e.Mode == "" {
+		e.Reason = "RTMP needs splitter in -mode"
+		return
+	}
+	e.Reason, e.Origins = "viewers share a live stream", e.cfg.Balancer.Destinations(false, e.req.URL)
+}
+
 func (e *explainer) explainHTTP() {
 	config := e.cfg.Rules()
 	e.rules = config.AppendMatches(nil, e.Path)
@@ -138,7 +151,9 @@ func (e *explainer) explainHTTP() {
 	isFileFirst := mayBeFile && len(e.Origins) > 0
 	if isFileFirst && !isKnown {
 		e.explainFile(next)
-		e.Reason += "; if there is no such file, the splitter tries the stream " + route.Stream
+		if e.cfg.Balancer.OverlapOf(e.req, route.Stream) != search.OnlyFile {
+			e.Reason += "; if there is no such file, the splitter tries the stream " + route.Stream
+		}
 		return
 	}
 	e.explainOutput(route)

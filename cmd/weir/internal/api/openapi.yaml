@@ -601,7 +601,7 @@ paths:
       summary: What this edge would do with a URL, and why
       description: No origin and no auth hook is contacted, and credentials in the URL are not verified.
       parameters:
-        - {name: url, in: query, required: true, schema: {type: string}, description: "A path, or an HTTP or RTSP URL."}
+        - {name: url, in: query, required: true, schema: {type: string}, description: "A path or a viewer's URL."}
         - {name: method, in: query, schema: {type: string, default: GET}, description: Of an HTTP request.}
       responses:
         "200":
@@ -1095,7 +1095,7 @@ components:
       type: object
       required: [protocol, path, reason]
       properties:
-        protocol: {type: string, enum: [http, rtsp]}
+        protocol: {type: string, enum: [http, rtsp, rtmp]}
         path: {type: string, description: In canonical form.}
         mode: {type: string, description: The mode that serves the request. Absent if none does.}
         reason: *text

@@ -15,7 +15,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-const explainText = `Says what a running edge would do with an HTTP or RTSP URL, and why. No origin is contacted:
+const explainText = `Says what a running edge would do with an HTTP, RTSP or RTMP URL, and why. No origin is contacted:
 
   weir explain '/vod/film/1.ts?device=tv'
   weir explain rtsp://edge/cam/door`

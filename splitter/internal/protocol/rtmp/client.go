@@ -77,18 +77,20 @@ func connect(ctx context.Context, nc net.Conn, e endpoint) (*client, error) {
 	}
 }
 
+var errHandshake = errors.New("RTMP handshake")
+
 func (c *client) open(ctx context.Context, nc net.Conn) error {
 	if len(c.tcURL())+len(c.auth)+len(c.streamName()) > maxURL {
 		return fmt.Errorf("the URL has over %d bytes", maxURL)
 	}
 	nc, err := (&proxy.Link{Conn: nc, TLS: c.tls, Origin: c.host}).Secure(ctx)
 	if err != nil {
-		return err
+		return fmt.Errorf("%w: %w", errHandshake, err)
 	}
 	c.conn = newConn(nc, clientChunkSize)
 	defer c.interrupt(ctx)()
 	if _, _, err := handshake.DoClient(c.conn, false, false); err != nil {
-		return fmt.Errorf("RTMP handshake: %w", cause(ctx, err))
+		return fmt.Errorf("%w: %w", errHandshake, cause(ctx, err))
 	}
 	if err := c.createStream(withQuery(c.app, c.auth), withQuery(c.tcURL(), c.auth)); err != nil {
 		return fmt.Errorf("RTMP connect: %w", cause(ctx, err))
@@ -152,6 +154,13 @@ type statusError struct {
 
 func (e *statusError) Error() string { return e.err.Error() }
 func (e *statusError) Unwrap() error { return e.err }
+
+// redirect returns the tcUrl to which the server sends the client, if any.
+func (e *statusError) redirect() (tcURL string, ok bool) {
+	ex, _ := arg[amf0.Object](e.status.args, 1).Get("ex")
+	details, _ := ex.(amf0.Object)
+	return details.GetString("redirect")
+}
 
 // checkStatus returns a *statusError if a command says that the server has refused or ended the stream.
 func (c *client) checkStatus(r command) error {

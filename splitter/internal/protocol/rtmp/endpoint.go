@@ -7,8 +7,6 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/bluenviron/gortmplib/pkg/amf0"
-
 	"weir/proxy"
 	"weir/splitter/internal/live"
 )
@@ -22,6 +20,7 @@ type endpoint struct {
 	tls          *tls.Config // nil for rtmp://
 	auth         string      // the query of the current step of Adobe's authentication
 	isSource     bool        // the stream is played, not published
+	isOrigin     bool        // the server is an -origin
 }
 
 // keyUnescaper decodes the only characters of a stream key that a URL cannot hold as they are.
@@ -48,6 +47,15 @@ func withQuery(s, query string) string {
 func newEndpoint(u *url.URL, config *tls.Config) endpoint {
 	app, key := splitURL(u)
 	return endpoint{scheme: u.Scheme, host: u.Host, app: app, key: key, user: u.User, tls: config}
+}
+
+// originEndpoint returns the endpoint of a link to an -origin. Its stream name is the client's, and so is not escaped,
+// except that it cannot start a query.
+func originEndpoint(l *proxy.Link) endpoint {
+	e := newEndpoint(l.URL, l.TLS)
+	name := strings.TrimPrefix(strings.TrimPrefix(l.URL.Path, "/"+e.app), "/")
+	e.key, e.isOrigin = withQuery(strings.ReplaceAll(name, "?", "%3F"), l.URL.RawQuery), true
+	return e
 }
 
 func (e *endpoint) tcURL() string { return e.scheme + "://" + e.host + "/" + e.app }
@@ -99,9 +107,10 @@ func (e *endpoint) redirect(tcURL string) error {
 
 // follow prepares e for the connection that a rejection asks for. It returns an error if that is final.
 func (e *endpoint) follow(rejected *statusError) error {
-	ex, _ := arg[amf0.Object](rejected.status.args, 1).Get("ex")
-	details, _ := ex.(amf0.Object)
-	if to, ok := details.GetString("redirect"); ok {
+	if to, ok := rejected.redirect(); ok {
+		if e.isOrigin && e.isSource { // the pull follows it through the balancer
+			return rejected
+		}
 		return e.redirect(to)
 	}
 	auth, err := nextAdobeQuery(e.user, e.auth, rejected.status.field(1, "description"))

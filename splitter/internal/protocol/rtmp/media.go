@@ -1,9 +1,11 @@
 package rtmp
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,6 +20,8 @@ type mediaReader struct {
 	conn *conn
 	// onCommand returns an error if a command ends the stream.
 	onCommand func(command) error
+	// endsAtEOF makes the event Stream EOF end the stream. It is all that nginx-rtmp sends when the encoder leaves.
+	endsAtEOF bool
 
 	pending []message // the rest of an aggregate message
 
@@ -52,8 +56,28 @@ func (r *mediaReader) ReadTag() (m message, err error) {
 		err = r.onCommand(parseCommand(m.Body))
 	case typeAggregate:
 		r.pending = splitAggregate(m)
+	case typeUserControl:
+		if r.endsAtEOF && bytes.HasPrefix(m.Body, []byte{0, eventStreamEOF}) {
+			err = errUnpublished
+		}
 	}
 	return m, err
+}
+
+// awaitStream returns once the next tag is media or metadata. Statuses prove nothing: nginx-rtmp and SRS send
+// NetStream.Play.Start for any name.
+func (r *mediaReader) awaitStream() error {
+	for {
+		m, err := r.ReadTag()
+		if err != nil {
+			return err
+		}
+		isMetadata := m.Type == flv.Data && bytes.Contains(m.Body, []byte("onMetaData"))
+		if isMetadata || m.Type == flv.Audio || m.Type == flv.Video {
+			r.pending = slices.Insert(r.pending, 0, m)
+			return nil
+		}
+	}
 }
 
 func (r *mediaReader) next() (m message, err error) {

@@ -34,7 +34,18 @@ func (s *source) expect(tracks live.ExpectedTracks, log *zap.Logger, warn func(t
 
 // Open implements live.OpenSourceFunc for rtmp:// and rtmps://.
 func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
-	from := newEndpoint(l.URL, l.TLS)
+	if o.OnFound != nil {
+		return openAtOrigin(ctx, l, o)
+	}
+	s, err := requestStream(ctx, l, newEndpoint(l.URL, l.TLS), o)
+	if err != nil {
+		return nil, err
+	}
+	return s.open(ctx)
+}
+
+// requestStream connects and sends play.
+func requestStream(ctx context.Context, l *proxy.Link, from endpoint, o live.OpenSourceOptions) (*source, error) {
 	from.isSource = true
 	c, err := connect(ctx, borrowedConn{l.Conn}, from)
 	if err != nil {
@@ -49,7 +60,7 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 		c.expire()
 	}}
 	s.expect(o.Expected, o.Log, o.Feed.Warn)
-	return s.open(ctx)
+	return s, nil
 }
 
 // open returns s once its tracks are known, or else closes it.

@@ -1,0 +1,101 @@
+//go:build e2e
+
+package failover
+
+import (
+	"fmt"
+	"net/http"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+// An nginxOrigin is an nginx-rtmp server.
+type nginxOrigin struct {
+	*proxytest.Process
+	addr string
+}
+
+func startNginxOrigin(t *testing.T) nginxOrigin {
+	addr := proxytest.Host() + harness.RTMPPort
+	o := nginxOrigin{proxytest.Start(t, harness.NginxRTMP(t, addr, 4096)), addr}
+	t.Cleanup(o.Kill) // it may be frozen
+	proxytest.WaitFor(t, "nginx listens", func() bool { return harness.Connect(addr) == nil })
+	return o
+}
+
+// publish starts the encoder of /live/a, and returns once the origin has the stream.
+func (o nginxOrigin) publish(t *testing.T) *proxytest.Process {
+	encoder := proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "error", "-re", "-stream_loop", "-1",
+		"-i", harness.ClipPath(), "-c", "copy", "-f", "flv", "rtmp://"+o.addr+"/live/a"))
+	viewer := harness.DialRTMP(t, o.addr, "play", "a")
+	defer viewer.Conn.Close()
+	viewer.Frame(t)
+	return encoder
+}
+
+// Viewers at two edges share one pull, which follows the encoder from origin to origin.
+func TestViewersFollowAStreamBetweenRTMPOrigins(t *testing.T) {
+	harness.NeedPlayer(t, "ffmpeg")
+	t.Parallel()
+	a, b, c := startNginxOrigin(t), startNginxOrigin(t), startNginxOrigin(t)
+	fleet := harness.StartFleet(t, 2, "-admission.shed-cpu=0", "-origin.handover=1ms",
+		"-origin=rtmp://"+a.addr, "-origin=rtmp://"+b.addr, "-origin=rtmp://"+c.addr+"#backup")
+	encoder := c.publish(t)
+	var viewers []*edgetest.Watcher
+	for _, e := range fleet.Edges {
+		viewers = append(viewers, edgetest.Watch(t, e.RTSP+"/live/a", "tcp"))
+	}
+	wantPullFrom := func(o nginxOrigin) {
+		t.Helper()
+		proxytest.WaitFor(t, "one pull from "+o.addr, func() bool {
+			pullers := fleet.Pullers()
+			return len(pullers) == 1 && slices.Contains(pullers[0].List("/origins", "name", "streams"),
+				o.addr+" [/live/a]")
+		})
+		edgetest.WaitForPackets(t, viewers, 0, 25)
+		edgetest.WaitForPackets(t, viewers, 1, 25)
+	}
+	wantPullFrom(c)
+
+	c.Kill()
+	encoder.Kill()
+	encoder = b.publish(t)
+	wantPullFrom(b)
+
+	for _, e := range fleet.Edges {
+		e.Do(http.MethodPatch, "/origins/"+b.addr, `{"draining": true}`)
+	}
+	edgetest.WaitForPackets(t, viewers, 1, 150) // a drained origin keeps a stream that no other has
+	encoder.Kill()
+	a.publish(t)
+	wantPullFrom(a)
+}
+
+func TestAgentAnnouncesAnRTMPOrigin(t *testing.T) {
+	harness.NeedPlayer(t, "ffmpeg")
+	t.Parallel()
+	o, host := startNginxOrigin(t), proxytest.Host()
+	key := "-cluster.key-file=" + proxytest.File(t, "key", []byte(strings.Repeat("A", 43)+"="))
+	edge := harness.StartFleet(t, 1, key, "-admission.shed-cpu=0", "-origin=rtmp://"+startNginxOrigin(t).addr).Edges[0]
+	agent := proxytest.Start(t, exec.Command(harness.Binary(t), "agent", key, "-rtmp", o.addr,
+		"-advertise", "rtmp="+o.addr, "-admin", host+harness.AdminPort, "-cluster.name", host,
+		"-cluster.listen", host+harness.GossipPort, "-cluster.join", edge.Host+harness.GossipPort))
+	t.Cleanup(agent.Kill)
+	awaitState := func(state string) {
+		proxytest.WaitFor(t, "the origin to be "+state, func() bool {
+			return slices.Contains(edge.List("/origins", "name", "state"), fmt.Sprint(o.addr, " ", state))
+		})
+	}
+	o.publish(t)
+	awaitState("up")
+	edgetest.WaitForPackets(t, []*edgetest.Watcher{edgetest.Watch(t, edge.RTSP+"/live/a", "tcp")}, 0, 1)
+	o.Signal(syscall.SIGSTOP) // its kernel still accepts connections
+	awaitState("down")
+}

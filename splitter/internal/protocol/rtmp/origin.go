@@ -1,0 +1,75 @@
+package rtmp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"strings"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+)
+
+var errUnpublished = &live.SourceError{
+	Reason: proxy.OriginDown, IsStreamOnly: true, Err: errors.New("the stream has ended at the origin"),
+}
+
+// openAtOrigin is Open for an -origin, which is healthy even if it lacks the stream. Few servers say that they do:
+// nginx-rtmp and SRS stay silent, MediaMTX disconnects, and an SRS cluster redirects.
+func openAtOrigin(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
+	waiting, cancel := context.WithTimeout(ctx, o.Timeout)
+	defer cancel()
+	s, err := requestStream(waiting, l, originEndpoint(l), o)
+	if err != nil {
+		return nil, originError(l, err)
+	}
+	tags := s.stream.Tags.(*mediaReader)
+	stop := context.AfterFunc(waiting, s.abort)
+	err = tags.awaitStream()
+	if !stop() {
+		return nil, notFound(errors.New("the origin does not send the stream"))
+	}
+	if err != nil {
+		s.Close()
+		return nil, originError(l, cause(ctx, err))
+	}
+	tags.endsAtEOF = true
+	o.OnFound()
+	return s.open(ctx)
+}
+
+func notFound(err error) error {
+	return &live.SourceError{Reason: proxy.NotFound, IsStreamOnly: true, Err: err}
+}
+
+// originError classifies an error that precedes the first sign of the stream.
+func originError(l *proxy.Link, err error) error {
+	if rejected, ok := errors.AsType[*statusError](err); ok {
+		if tcURL, ok := rejected.redirect(); ok {
+			return redirectError(l, tcURL)
+		}
+	}
+	_, isReset := errors.AsType[*net.OpError](err)
+	isClosed := isReset || errors.Is(err, io.EOF)
+	if isClosed && !errors.Is(err, errHandshake) {
+		return notFound(err)
+	}
+	return err
+}
+
+// redirectError returns the error that sends a pull to the same stream in the application tcURL.
+func redirectError(l *proxy.Link, tcURL string) error {
+	to, err := l.URL.Parse(tcURL)
+	if err != nil || len(tcURL) > maxURL {
+		return live.BadSourcef("the server redirects to an invalid URL")
+	}
+	name, _, _ := strings.Cut(originEndpoint(l).key, "?")
+	app := strings.TrimSuffix(strings.Trim(to.Path, "/"), "/"+name) // some servers name the stream too
+	return &live.SourceError{
+		Reason: proxy.OriginBad, IsStreamOnly: true, Err: fmt.Errorf("the origin redirects to %.100q", to.Host),
+		Location: &url.URL{Host: to.Host, Path: "/" + app + "/" + name, RawQuery: l.URL.RawQuery},
+	}
+}

@@ -1,0 +1,132 @@
+package pull
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"net/url"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/sdp"
+	"weir/proxy/search"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// rtmpOrigins simulates the origins a, b, c and backup. The balancer chooses a.
+type rtmpOrigins struct {
+	proxy.Upstream
+	proxy.NoOrigins
+	t        *testing.T
+	began    time.Time
+	starts   map[string]time.Duration // when the stream appears at an origin
+	hangsUp  string                   // the origin that is not silent until then
+	budgets  search.Budgets
+	sessions atomic.Int32
+}
+
+func (*rtmpOrigins) PullsOverRTMP(string) bool                      { return true }
+func (*rtmpOrigins) OverlapOf(*http.Request, string) search.Overlap { return search.NoOverlap }
+func (*rtmpOrigins) MarkFull(string, time.Duration)                 {}
+func (*rtmpOrigins) RecordMiss(string)                              {}
+
+func (o *rtmpOrigins) RecordFailure(name string, err error) {
+	if err != nil {
+		o.t.Errorf("%v counts against %s", err, name)
+	}
+}
+
+func (*rtmpOrigins) Candidates() []search.Candidate {
+	return []search.Candidate{{Name: "a"}, {Name: "b"}, {Name: "c"}, {Name: "backup", Tier: search.Backup}}
+}
+
+func (o *rtmpOrigins) DialRTSP(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	name, s := cmp.Or(w.Origin, "a"), search.NewIndex().New(search.Resource{Path: w.Path}, &o.budgets)
+	s.Pool = o
+	conn, _ := net.Pipe()
+	fail := func(err error) { o.RecordFailure(name, err) }
+	return &proxy.Link{Conn: conn, URL: &url.URL{Scheme: "rtmp"}, Origin: name, Search: s, Fail: fail}, nil
+}
+
+func (o *rtmpOrigins) open(ctx context.Context, l *proxy.Link, opt live.OpenSourceOptions) (live.Source, error) {
+	ctx, cancel := context.WithTimeout(ctx, opt.Timeout)
+	defer cancel()
+	wait := cmp.Or(o.starts[l.Origin], time.Hour) - time.Since(o.began)
+	if wait > 0 && (l.Origin == o.hangsUp || !proxy.Sleep(ctx, wait)) {
+		return nil, &live.SourceError{Reason: proxy.NotFound, IsStreamOnly: true, Err: live.ErrNoMedia}
+	}
+	opt.OnFound()
+	o.sessions.Add(1)
+	return rtmpSession{origins: o}, nil
+}
+
+func (o *rtmpOrigins) puller(t *testing.T) *Puller {
+	o.t, o.began = t, time.Now()
+	return New(Config{Open: o.open, Timeout: 5 * time.Second})
+}
+
+type rtmpSession struct {
+	live.Source
+	origins *rtmpOrigins
+}
+
+func (rtmpSession) Description() *sdp.Session { return &sdp.Session{} }
+func (s rtmpSession) Close()                  { s.origins.sessions.Add(-1) }
+
+func TestRaceAmongSilentOrigins(t *testing.T) {
+	const ms = time.Millisecond
+	type starts = map[string]time.Duration
+	f := func(o *rtmpOrigins, hasPlayed bool, want string, within time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			u, got := o.puller(t), ""
+			pull := func(ctx context.Context, f *live.Feed) error {
+				p := u.newSupervisor(f)
+				p.hasPlayed = hasPlayed
+				if conn, err := p.describe(ctx); err == nil {
+					got = conn.link.Origin
+					conn.close()
+				}
+				return errGaveUp
+			}
+			r := livetest.NewRegistry(t, live.RegistryConfig{Pull: pull, Upstream: o}, livetest.NoBatch)
+			r.Open(t.Context(), live.StreamKey{Path: "/a"}) //nolint:errcheck // errGaveUp
+			if took := time.Since(o.began); got != want || took > within || o.sessions.Load() != 0 {
+				t.Errorf("%v: got %q after %v, and %d sessions are left", o.starts, got, took, o.sessions.Load())
+			}
+		})
+	}
+	f(&rtmpOrigins{starts: starts{"a": 40 * ms, "b": ms}}, false, "a", 40*ms)
+	f(&rtmpOrigins{starts: starts{"c": ms}}, false, "c", 120*ms)
+	f(&rtmpOrigins{starts: starts{"c": ms}, hangsUp: "a"}, false, "c", 20*ms)
+	f(&rtmpOrigins{starts: starts{"a": 350 * ms, "backup": ms}}, false, "a", 370*ms)
+	f(&rtmpOrigins{starts: starts{"backup": ms}}, false, "backup", 620*ms)
+	f(&rtmpOrigins{starts: starts{"b": 4000 * ms}}, false, "b", 4000*ms)
+	f(&rtmpOrigins{starts: starts{"b": 1200 * ms}, hangsUp: "b"}, true, "b", 1500*ms)
+	f(&rtmpOrigins{}, false, "", 5600*ms)
+}
+
+func TestTentativeRequestDoesNotAwaitSilentOrigins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := &rtmpOrigins{hangsUp: "backup"}
+		r := livetest.NewRegistry(t, live.RegistryConfig{Pull: o.puller(t).Pull, Upstream: o}, livetest.NoBatch)
+		f := func(ctx context.Context, want time.Duration) {
+			began := time.Now()
+			_, err := r.Open(ctx, live.StreamKey{Path: "/a"})
+			if took := time.Since(began); proxy.Refused(err).Reason != proxy.NotFound || took != want {
+				t.Errorf("got %v after %v, want 404 after %v", err, took, want)
+			}
+		}
+		f(live.WithTentative(t.Context()), 600*time.Millisecond)
+		synctest.Wait()
+		if len(r.All()) > 0 {
+			t.Error("the feed keeps its sessions")
+		}
+		go f(live.WithTentative(t.Context()), 600*time.Millisecond)
+		f(t.Context(), 5100*time.Millisecond)
+	})
+}
