@@ -175,7 +175,7 @@ func TestErrorStatusCodes(t *testing.T) {
 	f("no origin", newBalancer(t), clockPath, 404)
 	f("dead origin", newBalancer(t, "rtsp://"+proxytest.ClosedAddr(t)), clockPath, 503)
 	f("unresponsive origin", untimedDials{newBalancer(t, silentServer.URL())}, clockPath, 504)
-	f("wrong password", newBalancer(t, locked.URL()), clockPath, 502)
+	f("wrong password", newBalancer(t, strings.Replace(locked.URL(), "//", "//u:wrong@", 1)), clockPath, 502)
 	f("path traversal", newBalancer(t, origin.URL()), "/live/%2e%2e/clock", 400)
 }
 
