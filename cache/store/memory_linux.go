@@ -25,20 +25,18 @@ import (
 type sizeClass struct {
 	size    int
 	slots   int
-	maxWarm int // the most free slots that stay resident
 	mapping []byte
 	base    uintptr
 
 	mu    sync.Mutex
 	inUse []bool   // per slot that was ever allocated; later slots are untouched
 	clean []uint32 // free slots whose pages have been released
-	warm  []uint32 // free slots whose pages are still resident
 }
 
 // canLendPages is true, because a discarded page keeps its content for as long as the kernel refers to it.
 const canLendPages = true
 
-func newSizeClass(size, slots int64, keep int) (*sizeClass, error) {
+func newSizeClass(size, slots int64) (*sizeClass, error) {
 	if slots > math.MaxUint32 || slots > math.MaxInt64/size {
 		return nil,
 			fmt.Errorf("reserve address space for %d blocks of %s: exceeds the address space; reduce -cache.memory",
@@ -52,7 +50,7 @@ func newSizeClass(size, slots int64, keep int) (*sizeClass, error) {
 			slots*size>>20, proxy.Bytes(size), err)
 	}
 	unix.Madvise(b, unix.MADV_NOHUGEPAGE) // fails harmlessly on kernels without huge pages
-	return &sizeClass{size: int(size), slots: int(slots), maxWarm: keep,
+	return &sizeClass{size: int(size), slots: int(slots),
 		mapping: b, base: uintptr(unsafe.Pointer(unsafe.SliceData(b)))}, nil
 }
 
@@ -72,15 +70,13 @@ func (c *sizeClass) take() []byte {
 	return c.mapping[from:to:to]
 }
 
-// takeSlot allocates a slot of the mapping. It prefers a freed slot whose pages are still resident (warm), then a freed
-// slot whose page tables still exist (clean), and then one that was never used (fresh).
+// takeSlot allocates a slot of the mapping. It prefers a freed slot whose page tables still exist (clean) to one that
+// was never used (fresh).
 func (c *sizeClass) takeSlot() (n int, fresh, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	slot := uint32(len(c.inUse))
 	switch {
-	case len(c.warm) > 0:
-		slot, c.warm = pop(c.warm)
 	case len(c.clean) > 0:
 		slot, c.clean = pop(c.clean)
 	case len(c.inUse) < c.slots:
@@ -102,47 +98,38 @@ func (c *sizeClass) trim(b []byte) {
 	}
 }
 
-func (c *sizeClass) free(b []byte, isLent bool) {
-	slot, ready := c.release(b, isLent)
-	if ready {
-		return
-	}
+// setInUse marks a block as free, or a warm one as allocated again.
+func (c *sizeClass) setInUse(b []byte, inUse bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock() // slotOf may panic
+	c.inUse[c.slotOf(b, !inUse)] = inUse
+}
+
+// recycle returns the pages of a free block to the OS, and lets take allocate it again.
+func (c *sizeClass) recycle(b []byte, isLent bool) {
 	// This takes 70 µs per MiB, so it runs without the lock.
 	if discard(b[:cap(b)]) != nil && isLent {
 		return // the slot still has the lent pages, and must stay unused
 	}
 	c.mu.Lock()
-	c.clean = append(c.clean, slot)
-	c.mu.Unlock()
-}
-
-// release marks a block as free. It returns true if the block's pages stay resident for reuse; otherwise the caller
-// must return them to the OS.
-func (c *sizeClass) release(b []byte, isLent bool) (slot uint32, ready bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock() // slotOf may panic
-	slot = c.slotOf(b)
-	c.inUse[slot] = false
-	if ready = !isLent && len(c.warm) < c.maxWarm; ready {
-		c.warm = append(c.warm, slot)
-	}
-	return slot, ready
+	defer c.mu.Unlock()
+	c.clean = append(c.clean, c.slotOf(b, false))
 }
 
 func (c *sizeClass) mustBeInUse(b []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.slotOf(b)
+	c.slotOf(b, true)
 }
 
-// slotOf returns the slot of an allocated block. It panics for any other slice.
-func (c *sizeClass) slotOf(b []byte) uint32 {
+// slotOf returns the slot of a block. It panics for any other slice, and for a free block that must be in use.
+func (c *sizeClass) slotOf(b []byte, mustBeInUse bool) uint32 {
 	offset := uintptr(unsafe.Pointer(unsafe.SliceData(b))) - c.base // wraps to a huge value below base
 	slot := offset / uintptr(c.size)
 	if slot >= uintptr(len(c.inUse)) || offset%uintptr(c.size) != 0 {
 		panic("BUG: block is not from this allocator")
 	}
-	if !c.inUse[slot] {
+	if mustBeInUse && !c.inUse[slot] {
 		panic("BUG: block is already free")
 	}
 	return uint32(slot)
@@ -163,7 +150,7 @@ func (c *sizeClass) close() {
 		panic("BUG: memory closed while a block is in use")
 	}
 	unix.Munmap(c.mapping) // cannot fail for a whole mapping
-	c.mapping, c.inUse, c.clean, c.warm, c.slots = nil, nil, nil, nil, 0
+	c.mapping, c.inUse, c.clean, c.slots = nil, nil, nil, 0
 }
 
 func (c *sizeClass) ping() { ping(&c.mu) }

@@ -63,31 +63,43 @@ func TestMemoryRSS(t *testing.T) {
 	for _, b := range blocks {
 		m.free(b)
 	}
-	f("all free", int64(m.classes[len(m.classes)-1].maxWarm)*mib/2)
+	f("all free", m.maxWarm/2)
 }
 
-// Warm blocks stay within their bound for any set of size classes.
+// Warm blocks stay within their bounds for any size.
 func TestWarmBlocksAreBounded(t *testing.T) {
-	f := func(limit, largest int64, want int) {
+	f := func(limit int64, size, want int) {
 		t.Helper()
-		m := newTestMemory(t, limit, largest)
-		var sum int64
-		for _, c := range m.classes {
-			if c.maxWarm != want {
-				t.Errorf("limit %d MiB: %d of %d are kept warm, want %d", limit>>20, c.maxWarm, c.size, want)
-			}
-			sum += int64(c.maxWarm) * int64(c.size)
+		m := newTestMemory(t, limit, 16<<20)
+		var blocks [][]byte
+		for range want + 2 {
+			blocks = append(blocks, m.block(size))
 		}
-		if sum > limit/100 || sum > 8<<20 {
-			t.Errorf("limit %d MiB: %d bytes are kept warm", limit>>20, sum)
+		for _, b := range blocks {
+			m.free(b)
+		}
+		if len(m.warm) != want {
+			t.Errorf("limit %d MiB: %d blocks of %d bytes are kept warm, want %d", limit>>20, len(m.warm), size, want)
 		}
 	}
-	f(16<<20, 1<<20, 0)
-	f(512<<20, 1<<20, 2)
-	f(1<<30, 1<<20, 4)
+	f(4<<20, 1<<20, 0)
+	f(16<<20, 1<<20, 2)
 	f(1<<36, 1<<20, 4)
-	f(1<<36, 256<<10, 16)
 	f(1<<36, 16<<20, 0)
+	f(1<<36, 1, min(maxWarmBlocks, int(4<<20/minBlock)))
+}
+
+// A warm block keeps only the pages that its next user is charged for.
+func TestWarmBlockIsTrimmed(t *testing.T) {
+	m := newTestMemory(t, 1<<30, 1<<20)
+	b := m.block(1 << 20)
+	b[0], b[len(b)-1] = 1, 1
+	m.free(b)
+	shorter := m.block(600 << 10)
+	if shorter[0] != 1 || b[len(b)-1] != 0 {
+		t.Errorf("the block starts with %d and ends with %d, want 1 and 0", shorter[0], b[len(b)-1])
+	}
+	m.free(shorter)
 }
 
 func TestMemoryFull(t *testing.T) {
@@ -117,7 +129,7 @@ func TestMemoryFull(t *testing.T) {
 
 // A freed block that is not kept warm loses its pages, and reads as zeros.
 func TestMemoryIsGivenBack(t *testing.T) {
-	m := newTestMemory(t, 1<<20, 64<<10)
+	m := newTestMemory(t, 256<<10, 64<<10)
 	b := m.block(64 << 10)
 	for i := range b {
 		b[i] = 1

@@ -10,12 +10,13 @@ type sizeClass struct{ size int }
 // canLendPages is false, because the Go heap reuses its pages.
 const canLendPages = false
 
-func newSizeClass(size, _ int64, _ int) (*sizeClass, error) { return &sizeClass{int(size)}, nil }
+func newSizeClass(size, _ int64) (*sizeClass, error) { return &sizeClass{int(size)}, nil }
 
-func (c *sizeClass) take() []byte      { return make([]byte, c.size) }
-func (c *sizeClass) trim([]byte)       {}
-func (c *sizeClass) free([]byte, bool) {}
-func (c *sizeClass) close()            {}
-func (c *sizeClass) ping()             {}
+func (c *sizeClass) take() []byte          { return make([]byte, c.size) }
+func (c *sizeClass) trim([]byte)           {}
+func (c *sizeClass) setInUse([]byte, bool) {}
+func (c *sizeClass) recycle([]byte, bool)  {}
+func (c *sizeClass) close()                {}
+func (c *sizeClass) ping()                 {}
 
 func populate([]byte) {}

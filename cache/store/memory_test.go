@@ -163,5 +163,5 @@ func BenchmarkBlock(b *testing.B) {
 		})
 	}
 	f("ready", 1<<30)
-	f("fresh", 100<<20) // too small to keep blocks warm
+	f("fresh", 4<<20) // too small to keep blocks warm
 }

@@ -70,6 +70,7 @@ func (t *Tiers) maxLead(m *BaseMetadata) int64 {
 // Ping acquires and releases each lock that all objects share. It does no I/O.
 func (t *Tiers) Ping() {
 	t.RAM.index.weight() // takes the lock of every shard
+	ping(&t.RAM.mem.mu)
 	for _, c := range t.RAM.mem.classes {
 		c.ping()
 	}
