@@ -209,6 +209,10 @@ bench: ## run the benchmarks
 bench-http: ## compare CPU per HTTP request with nginx and HAProxy; needs wrk and h2load, and takes four minutes
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkHTTP$$' -benchtime 1x ./cmd/weir/e2e/bench
 
+.PHONY: bench-offload
+bench-offload: ## measure a cache's origin traffic, disk writes and CPU; needs trafficserver, and a minute per row; ROWS='small-disk|small-ats'
+	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkOffload$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 30m ./cmd/weir/e2e/bench
+
 .PHONY: bench-live
 bench-live: programs ## compare CPU, memory and delay of live streams with nginx-rtmp, in ten minutes; ROWS='hls|srt', OLD=commit
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkLive$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 30m ./cmd/weir/e2e/bench \

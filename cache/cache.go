@@ -21,7 +21,7 @@
 //     request is proxied separately, as unsafe methods are (forward.go). joined_body.go joins 206 responses, and
 //     broadcast.go distinguishes continuous streams from files.
 //   - An object is metadata (meta.go) and a body, which package store keeps in chunks. storage.go connects the two
-//     packages, and fill_slice.go fetches missing ranges.
+//     packages, and fill_slice.go fetches missing ranges. popularity.go groups segments into titles for eviction.
 //   - Idle objects on disk are reduced to stubs (object_unload.go). purge_deferred.go applies purges to those.
 //   - live.go uses each fetched playlist to prefetch segments and to detect encoder restarts. object_gzip.go compresses
 //     long playlists. listed_range.go caches the byte ranges that live manifests list.
@@ -145,7 +145,7 @@ func (c *Cache) diskOptions() store.DiskOptions {
 	o := &c.opt
 	return store.DiskOptions{
 		Dir: o.Dir, Limit: int64(o.Disk), Largest: max(o.slice(), store.MinChunk), Policy: o.Policy,
-		Queue: max(int64(o.Memory)/8, 1), Log: c.log, Estate: c.env.Estate,
+		Queue: max(int64(o.Memory)/8, 1), Log: c.log, Estate: c.env.Estate, RAM: c.store.tiers.RAM,
 		New: func() store.MetadataRecord { return new(objectMetadata) }, Hash: keys.Hash, Known: o.loadedLimit(),
 		Wanted:  c.mustLoad,
 		Gone:    c.onDiskEvict,

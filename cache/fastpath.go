@@ -123,6 +123,9 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 	if p.Query == "" && strings.HasSuffix(p.Viewer.Target, "?") {
 		return q, false // a trailing "?" is a different key
 	}
+	if p.Viewer.UserAgent == warmUserAgent {
+		return q, false
+	}
 	host := ""
 	if c.keys.Host {
 		host = keys.NormalizeHost(p.Host, p.Viewer.Secure)

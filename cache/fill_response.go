@@ -368,6 +368,7 @@ func (h *leaderResponseBody) Close() error {
 // fillObject creates the object, wakes the waiters and reads the body into it. It returns false if there is no memory
 // to start with; the fill is then unfinished and the body can still be read from its start.
 func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
+	m.Audience = t.traitsOf(m)
 	o := newObject(t.c.store, m)
 	b.Begin(&o.Object)
 	t.incoming = b

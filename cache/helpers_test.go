@@ -101,8 +101,8 @@ func startCacheWith(
 }
 
 func testOptions() Options {
-	return Options{Memory: 64 << 20, Slice: 1 << 20, Policy: "2q", Media: mediaAware, Prefetch: 1, Frozen: "serve",
-		Ignore:  strings.Join(keys.DefaultIgnore, ","),
+	return Options{Memory: 64 << 20, Slice: 1 << 20, Policy: "popularity", Media: mediaAware, Prefetch: 1,
+		Frozen: "serve", Ignore: strings.Join(keys.DefaultIgnore, ","),
 		Timeout: 10 * proxytest.Timeout, Lag: 10 * proxytest.Timeout}
 }
 

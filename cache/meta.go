@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/popularity"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
@@ -35,6 +36,8 @@ type objectMetadata struct {
 	CORSBySite   bool   `json:",omitempty"` // the origin may allow some sites to send credentials; see cors.go
 	ContentRange string `json:",omitempty"` // of a listed range; see listed_range.go
 	HasRuleTTL   bool   `json:",omitempty"` // the option ttl has set the lifetime; see path_rules.go
+
+	Audience popularity.Traits `json:",omitzero"` // see popularity.go
 
 	// See fill_query.go. An object that has one of these set is not written to disk.
 	SharedID  string    `json:",omitempty"` // the ID of the shared key, if Key is a viewer's full key

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,8 +32,8 @@ type Options struct {
 	Disk proxy.Bytes
 	// Slice is the unit in which an object is fetched if its first request has a Range header.
 	Slice proxy.Bytes // default 1MiB
-	// Policy is the eviction policy: "2q", which is scan-resistant, or "lru".
-	Policy string // default 2q
+	// Policy is the eviction policy: "popularity", "2q" or "lru".
+	Policy string // default popularity
 	// Media is "hls-aware" to choose lifetimes for playlists and segments, or "origin" to follow only RFC 9111.
 	Media string // default hls-aware
 	// Ignore lists, separated by commas, the query parameters that are removed from the key and from origin requests.
@@ -65,8 +66,8 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.Var(&o.Disk, "cache.disk", "`size` of the disk cache in -cache.dir, at least 16MiB")
 	fs.Var(&o.Slice, "cache.slice",
 		"`size` of the slices fetched from the origin for range requests: a power of two from 64KiB to 16MiB")
-	fs.StringVar(&o.Policy, "cache.policy", "2q",
-		"eviction policy, `2q|lru`. 2q keeps popular objects when many others are requested only once")
+	fs.StringVar(&o.Policy, "cache.policy", "popularity", "eviction policy, `popularity|2q|lru`. popularity keeps the "+
+		"most requested segments and titles, and writes only those to a full disk; 2q and lru write every miss")
 	fs.StringVar(&o.Media, "cache.media", mediaAware, "caching rules for HLS and DASH, `hls-aware|origin`. "+
 		"hls-aware gives media default lifetimes and caches live playlists for half a target duration, even with "+
 		"no-cache; origin follows only the response headers")
@@ -107,7 +108,8 @@ func (o *Options) Validate() error {
 	bad(o.Dir != "" && o.Disk != 0 && o.Disk < 16<<20,
 		"-cache.disk %v: -cache.dir needs it to be 16MiB or more", o.Disk)
 	bad(o.Dir == "" && o.Disk != 0, "-cache.disk %v: requires -cache.dir", o.Disk)
-	bad(o.Policy != "2q" && o.Policy != "lru", "-cache.policy %s: must be 2q or lru", o.Policy)
+	bad(!slices.Contains([]string{"popularity", "2q", "lru"}, o.Policy),
+		"-cache.policy %s: must be popularity, 2q or lru", o.Policy)
 	bad(o.Media != mediaAware && o.Media != mediaOrigin, "-cache.media %s: must be hls-aware or origin", o.Media)
 	bad(o.Frozen != "serve" && o.Frozen != "404", "-cache.stalled-playlist %s: must be serve or 404", o.Frozen)
 	bad(o.Prefetch < 0 || o.Prefetch > 8, "-cache.prefetch %d: must be 0 to 8", o.Prefetch)

@@ -266,6 +266,7 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 	s := b.ranges[i]
 	r := b.o.NewReader(s.From, s.To)
 	defer r.Close()
+	r.IsWarming = w.req.UserAgent() == warmUserAgent
 	if w.hasOtherQuery(m) {
 		r.Fetch = w.sliceFetcher(b.o)
 	}

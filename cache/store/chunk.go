@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/cache/internal/popularity"
 	"weir/proxy"
 )
 
@@ -18,6 +19,9 @@ type Chunk struct {
 	weight int64        // bytes charged to the RAM tier
 	refs   atomic.Int32 // number of pins, plus attachedRef while attached
 	lends  atomic.Int32 // calls of Lend, up to minLends
+
+	key            popularity.Key
+	protectedUntil atomic.Int64 // a value of RAM.added; see Object.protect
 }
 
 // attachedRef is the value that an object adds to Chunk.refs. It exceeds any possible number of pins.
@@ -79,8 +83,8 @@ func (c *Chunk) Lend() bool { return canLendPages && (c.isLent() || c.lends.Add(
 
 func (c *Chunk) isLent() bool { return c.lends.Load() >= minLends }
 
-// isPinned reports whether the entry's chunk is pinned, so that evicting it would free nothing.
-func isPinned(it RAMEntry) bool { return it.chunk.refs.Load()%attachedRef != 0 }
+// isBusy reports whether the entry's chunk is pinned, so that evicting it would free nothing.
+func (it RAMEntry) isBusy() bool { return it.chunk.refs.Load()%attachedRef != 0 }
 
 // Bytes returns the data written so far. While the chunk is filling, the caller must hold the object's lock.
 func (c *Chunk) Bytes() []byte { return c.mem[:c.length] }
@@ -117,12 +121,14 @@ type ChunkOwner interface {
 type RAM struct {
 	limit       int64
 	mem         *blockAllocator
-	index       *evictionIndex[RAMEntry]
-	used        atomic.Int64  // bytes of all chunks, rounded up to pages, plus object overhead
-	pinned      atomic.Int64  // the part of used that is pinned
-	pinnedAhead atomic.Int64  // the part of pinned that readers have not reached yet
-	yielded     atomic.Int64  // subtracted from limit; see MemoryBudget
-	freed       chan struct{} // signals that a chunk was freed; capacity 1
+	index       evictionPolicy[RAMEntry]
+	estimate    *popularity.Estimate // nil with 2Q and LRU
+	added       atomic.Int64         // bytes ever added to index
+	used        atomic.Int64         // bytes of all chunks, rounded up to pages, plus object overhead
+	pinned      atomic.Int64         // the part of used that is pinned
+	pinnedAhead atomic.Int64         // the part of pinned that readers have not reached yet
+	yielded     atomic.Int64         // subtracted from limit; see MemoryBudget
+	freed       chan struct{}        // signals that a chunk was freed; capacity 1
 
 	Patience time.Duration // how long Alloc waits for pinned memory to be freed; default 1s
 }
@@ -130,18 +136,22 @@ type RAM struct {
 // slack returns how far the limit may be exceeded while every chunk is pinned.
 func (r *RAM) slack() int64 { return r.limit / 64 }
 
-// NewRAM returns a tier of limit bytes for chunks of up to largest bytes. policy is "2q" or "lru". The caller must
-// close it.
+// NewRAM returns a tier of limit bytes for chunks of up to largest bytes. policy is "popularity", "2q" or "lru". The
+// caller must close it.
 func NewRAM(limit, largest int64, policy string) (*RAM, error) {
 	mem, err := newBlockAllocator(limit, largest)
 	if err != nil {
 		return nil, err
 	}
-	r := &RAM{
-		limit: limit, mem: mem, index: newIndex[RAMEntry](policy, limit, largest), freed: make(chan struct{}, 1),
-		Patience: time.Second,
+	r := &RAM{limit: limit, mem: mem, freed: make(chan struct{}, 1), Patience: time.Second}
+	if policy == popularityPolicy {
+		r.estimate = popularity.New(limit)
+		r.index = newSampledIndex[RAMEntry](r.estimate, limit)
+		return r, nil
 	}
-	r.index.setBusyFunc(isPinned)
+	index := newIndex[RAMEntry](policy, limit, largest)
+	index.setBusyFunc(RAMEntry.isBusy)
+	r.index = index
 	return r, nil
 }
 
@@ -165,6 +175,7 @@ func (r *RAM) Close() {
 // Add inserts chunk n of o into the eviction index. The caller must pass the result to Evict after releasing the
 // owner's lock. id should be stable across refetches of the same chunk, so that 2Q recognizes it.
 func (r *RAM) Add(id uint64, o ChunkOwner, n int, c *Chunk) (evicted []RAMEntry) {
+	r.added.Add(c.weight)
 	return r.index.add(id, c.weight, RAMEntry{o, n, c})
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cache/internal/popularity"
 	"weir/proxy"
 	"weir/proxy/diskspace"
 	"weir/proxy/filelock"
@@ -41,7 +42,7 @@ var (
 // deleted file that a viewer still has open is not counted.
 type Disk struct {
 	o        DiskOptions
-	index    *evictionIndex[diskFileRef] // its locks, and those of stubs, are acquired after mu
+	index    evictionPolicy[diskFileRef] // its locks, and those of stubs, are acquired after mu
 	stubs    *diskStubIndex              // objects that are not in files
 	fs       fileSystem
 	backoff  diskBackoff
@@ -52,6 +53,9 @@ type Disk struct {
 	scanned  chan struct{} // closed when the startup scan is complete
 	closed   atomic.Bool   // Run has returned, and the directory is no longer modified
 	isAbsent atomic.Bool   // see DiskOptions.Mounted
+
+	estimate    *popularity.Estimate // nil with 2Q and LRU
+	victimScore atomic.Uint64        // a float64; see isWorthWriting
 
 	mu      sync.Mutex
 	changed sync.Cond // signals new work, freed space or shutdown
@@ -109,7 +113,8 @@ type DiskOptions struct {
 	Dir     string
 	Limit   int64  // bytes, including file headers
 	Largest int64  // size of the largest chunk; larger ones may be rejected
-	Policy  string // eviction policy: "2q" or "lru"
+	Policy  string // eviction policy: "popularity", "2q" or "lru"
+	RAM     *RAM   // required with "popularity": a tier of that policy, whose estimate the disk shares
 	Queue   int64  // bytes in the write queue; 0 or more than 64 MiB means 64 MiB
 	Log     *zap.Logger
 	Estate  *inherit.State            // passes the directory lock on in an upgrade; may be nil
@@ -144,7 +149,13 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 			objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}, evicted: map[chunkFileID]bool{},
 		},
 	}
-	d.index = newIndex[diskFileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
+	if o.Policy == popularityPolicy {
+		d.estimate = o.RAM.estimate
+		d.estimate.AddCapacity(o.Limit)
+		d.index = newSampledIndex[diskFileRef](d.estimate, o.Limit)
+	} else {
+		d.index = newIndex[diskFileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
+	}
 	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: diskspace.Of}
 	d.backoff.log = o.Log
 	d.changed.L = &d.mu

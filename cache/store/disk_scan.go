@@ -273,6 +273,9 @@ func (d *Disk) register(o *diskObject) bool {
 	for _, f := range o.files {
 		d.files.unscanned = max(0, d.files.unscanned-f.weight)
 		d.files.bytes += f.weight
+		if d.estimate != nil {
+			d.estimate.Restore(popularityKey(o.meta, f.n))
+		}
 	}
 	o.countCurrent()
 	return true

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/cache/internal/popularity"
 	"weir/proxy"
 )
 
@@ -117,10 +118,12 @@ func (d *Disk) loadStub(hash uint64, n diskObjectStub, buf []byte) {
 type diskFileRef struct {
 	id        uint64
 	n, blocks uint32
+	key       popularity.Key
 }
 
+// ref returns the file's entry for the eviction index. Disk.mu must be held.
 func (f *chunkFile) ref(weight int64) diskFileRef {
-	return diskFileRef{f.id, uint32(f.n), uint32(weight / diskBlock)}
+	return diskFileRef{f.id, uint32(f.n), uint32(weight / diskBlock), popularityKey(f.object.meta, f.n)}
 }
 
 func (s diskFileRef) name() chunkFileID { return chunkFileID{s.id, int(s.n)} }

@@ -183,7 +183,8 @@ func (b *Fill) beginChunk(ctx context.Context, n int, m *BaseMetadata) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if s := o.slot(n); s.ram == nil {
-		s.ram, s.complete = c, false
+		s.ram, s.complete, s.isUnread = c, false, true
+		o.count(n, true)
 		c.Attach()
 		b.c = c
 		return nil
@@ -222,16 +223,20 @@ func (b *Fill) advance(k int) (evicted []RAMEntry) {
 	return evicted
 }
 
-// complete adds the current chunk to the eviction index and, if the object is durable, queues it for the disk. o.mu
+// complete adds the current chunk to the eviction index and, if the disk admits it, queues it for the disk. o.mu
 // must be held.
 func (b *Fill) complete() (evicted []RAMEntry) {
 	c := b.c
 	o := b.o
 	evicted = o.addComplete(b.n, c)
-	if o.tiers.Disk != nil && !o.invalid && b.n <= maxDiskChunk && o.info.Durable() {
+	switch {
+	case !o.isDurable(b.n):
+		c.Unpin()
+	case o.isAdmitted(b.n, len(c.Bytes())):
 		b.pending = append(b.pending, chunkAwaitingDisk{b.n, c}) // keeps the pin
 		o.tiers.Disk.backlog.unwritten.Add(1)
-	} else {
+	default:
+		o.slot(b.n).isDeclined = true
 		c.Unpin()
 	}
 	b.c = nil

@@ -79,7 +79,7 @@ func TestLateReadDoesNotPromoteChunk(t *testing.T) {
 		} else {
 			p.Close()
 		}
-		shard := ram.index.shardOf(video.indexID(0))
+		shard := ram.index.(*evictionIndex[RAMEntry]).shardOf(video.indexID(0))
 		if _, promoted := shard.frequent.lru.Peek(video.indexID(0)); promoted != want {
 			t.Errorf("requested again: %v, promoted: %v", again, promoted)
 		}

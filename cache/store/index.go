@@ -13,8 +13,18 @@ const (
 	shardItems = 64
 )
 
-// An evictionIndex is a sharded, size-aware eviction policy for a cache tier. It owns no data: it returns the values of
-// evicted items to the caller. It is safe for concurrent use.
+// An evictionPolicy keeps the items of a cache tier within a budget of bytes. It owns no data: it returns the values of
+// evicted items to the caller. It is safe for concurrent use. evictionIndex documents the methods.
+type evictionPolicy[V any] interface {
+	add(id uint64, weight int64, v V) (evicted []V)
+	touch(id uint64)
+	remove(id uint64) (v V, ok bool)
+	removeIf(id uint64, match func(V) bool)
+	shed(n int64) (evicted []V)
+	weight() int64
+}
+
+// An evictionIndex is the sharded evictionPolicy of 2Q and LRU.
 //
 // An item must keep its ID when it is added again, so that 2Q recognizes it.
 type evictionIndex[V any] struct {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"weir/cache/internal/popularity"
 	"weir/proxy"
 )
 
@@ -27,7 +28,9 @@ type Object struct {
 	tiers      *Tiers
 	info       MetadataProvider
 	id         uint64
-	hash       uint64       // of the name; stable across refetches, so that 2Q recognizes the chunks
+	hash       uint64 // of the name; stable across refetches, so that 2Q recognizes the chunks
+	keyHash    uint64
+	traits     popularity.Traits
 	lastAccess atomic.Int64 // Unix seconds
 	filled     atomic.Int64 // see TakeFilled
 	unloaded   atomic.Bool  // replaced by a stub; see Unload
@@ -61,6 +64,10 @@ type chunkLocation struct {
 	pinned   bool  // ram is pinned for readers that have not reached it
 	loading  bool  // being read from disk
 	touched  int64 // Unix second of the last access reported to the eviction index
+
+	readTo     int32 // offset in the chunk at which the last read ended
+	isUnread   bool  // no reader has reached the chunk since its fill
+	isDeclined bool  // ram is complete, and the disk has not admitted it
 }
 
 // Init initializes o. name identifies the content, and must stay the same when the object is fetched again.
@@ -68,6 +75,7 @@ func (o *Object) Init(t *Tiers, info MetadataProvider, name string) {
 	m := info.Record().Stored()
 	o.tiers, o.info, o.id, o.readers.idleSince = t, info, m.ID, m.Answered
 	o.hash = xxhash.Sum64String(name)
+	o.keyHash, o.traits = xxhash.Sum64String(m.Key), traitsOf(info.Record())
 }
 
 // Record implements ChunkOwner.
@@ -148,6 +156,8 @@ func (o *Object) addComplete(n int, c *Chunk) (evicted []RAMEntry) {
 	if o.invalid {
 		return nil
 	}
+	c.key = o.popularityKey(n)
+	o.protect(s)
 	evicted = o.tiers.RAM.Add(o.indexID(n), o, n, c)
 	// Count the request that caused the fill now. If it were counted when a slow viewer reads the chunk, 2Q would
 	// promote it.
@@ -166,6 +176,10 @@ func (o *Object) Evicted(n int, c *Chunk) {
 	}
 	m := o.meta()
 	s := o.slot(n)
+	if s.isDeclined && s.isUnread && o.isDurable(n) {
+		o.spill(s)
+		return
+	}
 	if s.disk || m.Sliced {
 		o.dropGzip()
 		o.vacate(s)
@@ -175,6 +189,14 @@ func (o *Object) Evicted(n int, c *Chunk) {
 		return
 	}
 	o.invalidate() // the chunk cannot be refetched, so the rest is useless
+}
+
+// isDurable reports whether chunk n may be written to disk. mu must be held.
+func (o *Object) isDurable(n int) bool {
+	if o.tiers.Disk == nil || o.invalid {
+		return false
+	}
+	return n <= maxDiskChunk && o.info.Durable()
 }
 
 // Unwritten implements ChunkOwner.
@@ -217,6 +239,7 @@ func (o *Object) Lost(n int) {
 	}
 	s := o.slot(n)
 	s.disk = false
+	s.isDeclined = s.complete && o.tiers.Disk.estimate != nil
 	o.pinIfNeeded(s)
 	if s.ram == nil && !o.meta().Sliced || !o.hasData() {
 		o.invalidate()

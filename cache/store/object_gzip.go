@@ -38,6 +38,11 @@ func (o *Object) Gzipped(ctx context.Context) *Chunk {
 	if p.c != nil {
 		p.c.Pin()
 	}
+	if p.c != nil && !first { // the first caller has read the chunks
+		for i := range o.slots {
+			o.countRead(&o.slots[i])
+		}
+	}
 	return p.c
 }
 

@@ -57,7 +57,7 @@ func (o *Object) unpinUnneeded() {
 func (o *Object) vacate(s *chunkLocation) {
 	o.setPinned(s, false)
 	c := s.ram
-	s.ram, s.complete = nil, false
+	s.ram, s.complete, s.isDeclined = nil, false, false
 	c.Detach()
 }
 

@@ -18,11 +18,14 @@ type Reader struct {
 
 	// Fetch, if set, replaces CacheCallbacks.ReadPart in the slice fills that this reader starts.
 	Fetch SliceFetcher
+	// IsWarming makes the tiers keep the chunks that are read, as if they were the most popular.
+	IsWarming bool
 
 	Follows bool // a fill was running when the reader was opened
 	Waited  bool // the reader has had to wait for data
 	Fetched bool // the reader has started a slice fill
 	loaded  int  // 1 + the number of the chunk that it last loaded from disk; 0 for none
+	counted int  // likewise, of the chunk that it last counted a request for
 
 	fetchOffset int64 // the offset that fetchTries counts slice fills for
 	fetchTries  int
@@ -184,8 +187,9 @@ func (r *Reader) nextInRAM(c *Chunk, n int, m *BaseMetadata) (ReadResult, bool) 
 		return ReadResult{}, false
 	}
 	c.Pin()
-	r.advance(int64(to - from))
 	s := r.o.slot(n)
+	r.count(s, int64(to-from))
+	r.advance(int64(to - from))
 	if s.pinned && m.Sliced {
 		r.o.setPinned(s, false)
 	}
@@ -303,6 +307,7 @@ func (o *Object) PinAll(m *BaseMetadata, held []*Chunk, bufs [][]byte) ([]*Chunk
 		s := &o.slots[i]
 		s.ram.Pin()
 		held, bufs = append(held, s.ram), append(bufs, s.ram.Bytes())
+		o.countRead(s)
 		if s.touched != second {
 			s.touched = second
 			o.tiers.RAM.Touch(o.indexID(i))

@@ -21,6 +21,7 @@ func (r *Reader) nextOnDisk(n int, m *BaseMetadata) (ReadResult, bool) {
 		s.disk = false
 		o.pinIfNeeded(s)
 	case c == nil:
+		r.count(s, p.N)
 		r.advance(p.N)
 		return p, true
 	case s.ram == nil: // even if the object is invalid: its readers need the chunk, and the last one frees it

@@ -1,0 +1,139 @@
+// Package popularity estimates how often the chunks of a cache will be requested, including chunks that the cache does
+// not hold. docs/design/cache.md gives the reasons for its rules.
+//
+// Each chunk has a count of its requests, which decays exponentially. A title has the count of its most requested
+// chunk, which is about the number of its recent viewers. A score blends the two.
+//
+// Time is measured in bytes requested, not by the wall clock. Counting and scoring take no lock.
+package popularity
+
+import "sync/atomic"
+
+// Traits are what the caching mode knows about an object's audience. Their JSON is part of the disk's file format.
+type Traits struct {
+	Title  uint64 `json:",omitempty"` // identifies the rendition that a segment belongs to; 0 for other objects
+	IsCopy bool   `json:",omitempty"` // another edge owns the object, so a miss need not reach the origin
+	IsLive bool   `json:"-"`
+}
+
+// A Key identifies a chunk and its title.
+type Key struct{ chunk, title uint32 }
+
+// KeyOf returns the key of chunk n of the object whose name has the given hash. An object without a title is the title
+// of its own chunks.
+func KeyOf(name uint64, n int, t Traits) Key {
+	title := t.Title
+	if title == 0 {
+		title = name
+	}
+	return Key{chunk: uint32(name) + uint32(n)*0x9e3779b9, title: uint32(title >> 32)}
+}
+
+const (
+	// maxCount bounds a count, and so the time for which a former hit outranks newer chunks.
+	maxCount = 32
+	// burstCount is the count above which hits add to it only once per tick. The many viewers of a live segment say
+	// little about its future, and hits on a hot chunk then write no shared memory.
+	burstCount = 4
+	// copyWeight is what a request for a peer's object counts. Less spares the origin, and more the links between edges.
+	copyWeight = 0.5
+
+	// titleWeight is the title's share of a score.
+	titleWeight = 2.0 / 3
+	// titleDecay is how many times faster a title's count decays, so that a change of its audience shows early.
+	titleDecay = 3
+	// maxTitleLead limits a title's count to a multiple of the chunk's, because parts of a hit may have no viewers.
+	maxTitleLead = 16
+
+	// admissionFactor is how many times the score of its victim a chunk needs, to be worth a write.
+	admissionFactor = 2
+)
+
+// An Estimate holds the counts of one cache. It is safe for concurrent use; a race can lose a request.
+type Estimate struct {
+	counts   table
+	capacity atomic.Int64 // of the cache, in bytes
+	progress atomic.Int64 // toward the next tick, in bytes
+}
+
+// New returns an estimate for a cache of the given bytes.
+func New(capacity int64) *Estimate {
+	e := &Estimate{}
+	e.AddCapacity(capacity)
+	e.Reserve(0)
+	return e
+}
+
+// AddCapacity adds the bytes of another tier to the cache.
+func (e *Estimate) AddCapacity(n int64) { e.capacity.Add(n) }
+
+// Reserve makes room for the counts of a tier of n chunks, and of the chunks that compete with them.
+func (e *Estimate) Reserve(n int) { e.counts.grow(4 * n) }
+
+// A Request is one viewer's request for a chunk.
+type Request struct {
+	Key    Key
+	Size   int // of the chunk, in bytes
+	IsCopy bool
+	IsMiss bool
+}
+
+// Count records a request.
+func (e *Estimate) Count(r Request) {
+	count, isCurrent := e.counts.get(r.Key.chunk, 1)
+	if isCurrent && count >= burstCount && !r.IsMiss {
+		return
+	}
+	weight := 1.0
+	if r.IsCopy {
+		weight = copyWeight
+	}
+	// Counts age only on evidence that the audience has moved on: a rare chunk is requested again, or a frequent one is
+	// missing. Neither a scan nor the hits of a hot stream make the cache forget.
+	isRising := count > 0.5 && count < 2
+	if isRising || r.IsMiss && count >= 2 {
+		e.advance(int64(weight * float64(r.Size)))
+	}
+	e.set(r.Key, min(count+weight, maxCount))
+}
+
+// advance moves the clock by n bytes. A half-life is two thirds of the cache's capacity.
+func (e *Estimate) advance(n int64) {
+	tick := max(e.capacity.Load()*2/3/halfLife, 1)
+	sum := e.progress.Add(n)
+	if sum >= tick && e.progress.CompareAndSwap(sum, sum%tick) {
+		e.counts.now.Add(uint32(sum / tick))
+	}
+}
+
+func (e *Estimate) set(k Key, count float64) {
+	e.counts.set(k.chunk, count)
+	if title, _ := e.counts.get(k.title, titleDecay); count > title {
+		e.counts.set(k.title, count)
+	}
+}
+
+// Warm gives a chunk the highest score.
+func (e *Estimate) Warm(k Key) { e.set(k, maxCount) }
+
+// RestoredScore is the least score of a chunk after Restore.
+const RestoredScore = 1
+
+// Restore credits a chunk that an earlier process has stored with one request.
+func (e *Estimate) Restore(k Key) {
+	count, _ := e.counts.get(k.chunk, 1)
+	e.set(k, max(count, RestoredScore))
+}
+
+// Score returns the popularity of a chunk, in recent requests.
+func (e *Estimate) Score(k Key) float64 {
+	own, _ := e.counts.get(k.chunk, 1)
+	title, _ := e.counts.get(k.title, titleDecay)
+	return (1-titleWeight)*own + titleWeight*min(title, maxTitleLead*own)
+}
+
+// IsWorthWriting reports whether a chunk should replace one with the score victim on a full disk. A chunk near the
+// highest score always should.
+func (e *Estimate) IsWorthWriting(k Key, victim float64) bool {
+	return e.Score(k) >= min(admissionFactor*victim, maxCount/2)
+}

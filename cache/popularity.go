@@ -1,0 +1,55 @@
+package cache
+
+import (
+	"path"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+
+	"weir/cache/internal/popularity"
+	"weir/cache/media"
+	"weir/proxy"
+	"weir/proxy/playlist"
+)
+
+// warmUserAgent identifies the requests of weir warm, whose objects are stored however unpopular they are.
+const warmUserAgent = "weir warm"
+
+// Traits provides the store with what the fill knew about the object's audience.
+func (m *objectMetadata) Traits() popularity.Traits { return m.Audience }
+
+// traitsOf returns the traits of the object that the fill is about to store.
+func (t *fillResponse) traitsOf(m *objectMetadata) popularity.Traits {
+	traits := popularity.Traits{IsLive: m.Class.IsLive()}
+	if m.Class == media.Segment {
+		name := m.streamName()
+		manifest := t.c.live.manifestOf(name)
+		traits.IsLive = manifest != nil && manifest.Class.IsLive()
+		isSegment := manifest != nil || playlist.Of(t.request.path).IsStreamResource()
+		if isSegment && !traits.IsLive { // the viewers of a live stream do not return to its earlier segments
+			traits.Title = xxhash.Sum64String(m.key().Host() + titleOf(m.Path, manifest))
+		}
+	}
+	if key := proxy.SharedKey(t.c.withOwner(t.ctx, t.request)); key != "" && !traits.IsLive {
+		_, isOwner := t.c.env.Peers.Owner(key)
+		traits.IsCopy = !isOwner
+	}
+	return traits
+}
+
+// titleOf returns a name that the segments of one rendition share. That is their path without its number, which needs
+// no manifest. If the playlist shows that they are named otherwise, it is the path of its first segment.
+func titleOf(segment string, manifest *media.PlaylistSummary) string {
+	if manifest != nil && len(manifest.Segments) > 0 {
+		first, last := manifest.Segments[0].Path, manifest.Segments[len(manifest.Segments)-1].Path
+		if first == last || trimNumber(first) != trimNumber(last) {
+			return first
+		}
+	}
+	return trimNumber(segment)
+}
+
+// trimNumber removes the extension of a path, and the digits before it.
+func trimNumber(name string) string {
+	return strings.TrimRight(strings.TrimSuffix(name, path.Ext(name)), "0123456789")
+}
