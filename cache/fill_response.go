@@ -21,6 +21,7 @@ import (
 	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/playlist"
 )
 
 // A fillResponse is the origin's response to a fill, with the state needed to store it.
@@ -156,6 +157,9 @@ func (t *fillResponse) store(m *objectMetadata) bool {
 	}
 	m.Sliced = sliceable && m.Status == http.StatusOK && t.canRefetch(m) && m.Size > 0
 	m.Chunk = t.c.store.tiers.ChunkFor(m.Size)
+	if m.Size > 0 && playlist.Of(t.request.path).IsStreamResource() { // players read it whole, and each chunk is a file
+		m.Chunk = t.c.store.tiers.Slice
+	}
 	return t.fillObject(m, &store.Fill{To: -1})
 }
 

@@ -276,6 +276,9 @@ func (c *Cache) prefetch(targets []keys.RequestTarget, host string) {
 		return
 	}
 	for _, t := range targets {
+		if o, _ := c.store.table.find(c.idOf(t, host), nil); o != nil { // the common case needs no request
+			continue
+		}
 		a := c.newInternalRequest(t, host)
 		needsViewer := a.viewerQuery != a.key.Query && c.hints.needsQuery(a.key, a.path, time.Now())
 		if needsViewer || c.optionsOf(a.path).isBypassed {

@@ -49,7 +49,7 @@ func (r *testCache) expectCached(title string, n int) {
 }
 
 func smallTiers(dir string) func(*Options) {
-	return func(o *Options) { o.Memory, o.Dir, o.Disk = 4<<20, dir, 16<<20 }
+	return func(o *Options) { o.Memory, o.Dir, o.Disk, o.Slice = 4<<20, dir, 16<<20, 256<<10 }
 }
 
 func TestFullDiskAdmitsOnlyPopularObjects(t *testing.T) {
@@ -155,4 +155,26 @@ func TestTitleOf(t *testing.T) {
 	f("/1/1.ts", "/2/1.ts", false, false)
 	f("/a/seg-1-v1.ts", "/a/seg-2-v1.ts", true, true)
 	f("/a/9f3c.ts", "/b/e07a.ts", true, true)
+}
+
+// An unloaded object that loses some of its files is completed from the origin.
+func TestEvictionFromStubs(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t bubble) {
+		r := startCache(t, serveLibrary, smallTiers(t.TempDir()), func(o *Options) { o.Slice = 64 << 10 })
+		r.play("old", 120)
+		r.unloadAll()
+		r.play("new", 40, "User-Agent", warmUserAgent)
+		disk := r.store.tiers.Disk
+		if n := disk.NumLoaded(); n != 40 {
+			t.Errorf("%d objects are loaded, want only the 40 new ones", n)
+		}
+		for i := range 120 {
+			r.expect(r.get(fmt.Sprintf("/old/%d.ts", i)), 200, librarySegment, "")
+			synctest.Wait()
+		}
+		if n := disk.Failures(); n > 0 {
+			t.Errorf("%d disk failures", n)
+		}
+	})
 }

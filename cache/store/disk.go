@@ -182,7 +182,7 @@ func (d *Disk) awaitDir(ctx context.Context) bool {
 }
 
 func createFile(name string) (*os.File, error) {
-	return os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	return openRegular(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
 }
 
 // lockDir creates the directory if necessary, locks it and checks that it is writable.

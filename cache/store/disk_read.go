@@ -95,7 +95,7 @@ func (d *Disk) verifyFile(c *chunkFile) error {
 // openFile opens a chunk's file and returns the body offset. It reads the offset from the file, because replaceFile can
 // swap in one with another offset at any time.
 func (d *Disk) openFile(c *chunkFile) (*os.File, int64, error) {
-	f, err := os.Open(d.path(c.name()))
+	f, err := openRegular(d.path(c.name()), os.O_RDONLY)
 	if err != nil {
 		return nil, 0, err
 	}

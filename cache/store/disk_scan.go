@@ -180,7 +180,7 @@ func (d *Disk) wasAddedDuringScan(id uint64) bool {
 
 // readFileHeader reads and verifies the header of a chunk's file, and returns the file's size on disk.
 func (d *Disk) readFileHeader(c chunkFileID, buf []byte) (h fileHeader, size int64, err error) {
-	f, err := os.Open(d.path(c))
+	f, err := openRegular(d.path(c), os.O_RDONLY)
 	if err != nil {
 		return h, 0, err
 	}

@@ -9,9 +9,10 @@ import (
 // A diskObjectStub is all that stays in memory of an idle object on disk; its metadata is in its files. It has no
 // pointers, so that the garbage collector need not scan it.
 type diskObjectStub struct {
-	id       uint64
-	chunks   uint32 // bit n is set if chunk n is on disk
-	verified bool   // all checksums have been verified since startup
+	id          uint64
+	chunks      uint32 // bit n is set if chunk n is on disk
+	verified    bool   // all checksums have been verified since startup
+	isDivisible bool   // the object is sliced, and each of its files has the current metadata
 }
 
 // maxStubChunks is the most chunks that a stub can describe. Larger objects stay loaded; their metadata is small
@@ -112,17 +113,26 @@ func (ns *diskStubIndex) has(hash uint64) bool {
 	return ok || s.loading[hash] != nil
 }
 
-// drop removes the stub for a key hash if that hash has only one stub, and c is that stub's only chunk. It reports
-// whether it did.
+// drop removes chunk c from the stub for a key hash, and the stub with its last chunk. It returns false if that needs
+// the object's metadata, or if the hash has no stub or several.
 func (ns *diskStubIndex) drop(hash uint64, c chunkFileID) bool {
 	s := ns.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n := s.first[hash]; n.id != c.id || c.n >= maxStubChunks || n.chunks != 1<<c.n || len(s.others[hash]) > 0 {
+	n := s.first[hash]
+	if n.id != c.id || n.chunks&(1<<c.n) == 0 || len(s.others[hash]) > 0 {
 		return false
 	}
-	delete(s.first, hash)
-	ns.count.Add(-1)
+	n.chunks &^= 1 << c.n
+	switch {
+	case n.chunks == 0:
+		delete(s.first, hash)
+		ns.count.Add(-1)
+	case n.isDivisible:
+		s.first[hash] = n
+	default:
+		return false
+	}
 	return true
 }
 

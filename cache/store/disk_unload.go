@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -50,7 +52,7 @@ func (d *Disk) replaceWithStub(o *diskObject, busy bool) bool {
 		return false
 	}
 	m := o.meta.Stored()
-	n := diskObjectStub{id: m.ID, verified: true}
+	n := diskObjectStub{id: m.ID, verified: true, isDivisible: m.Sliced && o.current == len(o.files)}
 	for _, f := range o.files {
 		if !f.isLive() || f.busy != busy || f.n >= maxStubChunks {
 			return false
@@ -66,10 +68,10 @@ func (d *Disk) replaceWithStub(o *diskObject, busy bool) bool {
 // LoadStubs loads the unloaded objects whose keys have the same hash as key, and calls Run's found for their chunks. It
 // reads their files, and reports whether there were any.
 func (d *Disk) LoadStubs(key string) (any bool) {
-	if d.NumStubs() == 0 {
-		return false
-	}
-	hash := d.o.Hash(key)
+	return d.NumStubs() > 0 && d.loadStubs(d.o.Hash(key))
+}
+
+func (d *Disk) loadStubs(hash uint64) (any bool) {
 	all, done, busy := d.stubs.take(hash)
 	if busy != nil {
 		<-busy
@@ -117,13 +119,15 @@ func (d *Disk) loadStub(hash uint64, n diskObjectStub, buf []byte) {
 // scan it.
 type diskFileRef struct {
 	id        uint64
+	stub      uint64 // the hash of the object's stub
 	n, blocks uint32
 	key       popularity.Key
 }
 
-// ref returns the file's entry for the eviction index. Disk.mu must be held.
-func (f *chunkFile) ref(weight int64) diskFileRef {
-	return diskFileRef{f.id, uint32(f.n), uint32(weight / diskBlock), popularityKey(f.object.meta, f.n)}
+// ref returns a file's entry for the eviction index. mu must be held.
+func (d *Disk) ref(f *chunkFile, weight int64) diskFileRef {
+	m := f.object.meta
+	return diskFileRef{f.id, d.o.Hash(m.Stored().Key), uint32(f.n), uint32(weight / diskBlock), popularityKey(m, f.n)}
 }
 
 func (s diskFileRef) name() chunkFileID { return chunkFileID{s.id, int(s.n)} }
@@ -142,15 +146,14 @@ func (d *Disk) removeStubFile(c chunkFileID, size int64) {
 }
 
 // resolveEvicted returns the file that an evicted index entry refers to, loading its object if necessary. If the object
-// is unloaded and has no other file, resolveEvicted deletes the file and returns nil.
+// can stay unloaded, resolveEvicted deletes the file and returns nil.
 func (d *Disk) resolveEvicted(s diskFileRef) *chunkFile {
 	c := s.name()
 	if f, isUnloaded := d.findEvicted(c); !isUnloaded {
 		return f
 	}
-	_, m, err := d.readRecord(c, make([]byte, diskBlock))
-	if err == nil && !d.stubs.drop(d.o.Hash(m.Stored().Key), c) { // the object may have other chunks
-		d.LoadStubs(m.Stored().Key)
+	if !d.stubs.drop(s.stub, c) {
+		d.loadStubs(s.stub)
 	}
 	if f, isUnloaded := d.findEvicted(c); !isUnloaded {
 		return f
@@ -171,12 +174,17 @@ func (d *Disk) findEvicted(c chunkFileID) (f *chunkFile, isUnloaded bool) {
 	return f, f == nil
 }
 
-// readRecord reads the header and the metadata of a chunk's file.
-func (d *Disk) readRecord(c chunkFileID, buf []byte) (h fileHeader, m MetadataRecord, err error) {
-	if h, _, err = d.readFileHeader(c, buf); err == nil {
-		m, err = decode(h.meta, d.o.New())
+// readRecord reads the metadata of an unloaded object from the first of its files that has not been evicted meanwhile.
+func (d *Disk) readRecord(n diskObjectStub, buf []byte) (MetadataRecord, error) {
+	for _, c := range n.names() {
+		switch h, _, err := d.readFileHeader(c, buf); {
+		case err == nil:
+			return decode(h.meta, d.o.New())
+		case !errors.Is(err, fs.ErrNotExist):
+			return nil, err
+		}
 	}
-	return h, m, err
+	return nil, fs.ErrNotExist
 }
 
 // EachStub calls f with the metadata and the chunk numbers of each unloaded object, until f returns false. It reads one
@@ -188,7 +196,7 @@ func (d *Disk) EachStub(ctx context.Context, throttle bool, f func(m MetadataRec
 	for i := range d.stubs.shards {
 		began, stubs := time.Now(), d.stubs.shards[i].list()
 		for _, n := range stubs {
-			_, m, err := d.readRecord(n.names()[0], buf)
+			m, err := d.readRecord(n, buf)
 			switch {
 			case err != nil:
 				all = all && isPermanent(err)

@@ -152,7 +152,7 @@ func (d *Disk) isBlocked() bool { return d.work.aborted || d.backoff.isPaused() 
 // more if f is too large for the index.
 func (d *Disk) makeRoom(f *chunkFile, weight int64) (self int) {
 	d.evict(func() []diskFileRef {
-		evicted := d.index.add(f.key(), weight, f.ref(weight))
+		evicted := d.index.add(f.key(), weight, d.ref(f, weight))
 		others := slices.DeleteFunc(evicted, func(g diskFileRef) bool { return g.name() == f.name() })
 		self = len(evicted) - len(others)
 		return others

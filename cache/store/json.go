@@ -52,16 +52,25 @@ func Load(file string, v any) error {
 }
 
 func toJSON(v any) ([]byte, error) {
+	if b, err := json.Marshal(v); err != nil || hasOnlyASCII(b) {
+		return b, err
+	}
 	return json.Marshal(mapStrings(reflect.Indirect(reflect.ValueOf(v)), fromLatin1).Interface())
 }
 
 func fromJSON(b []byte, v any) error {
-	if err := json.Unmarshal(b, v); err != nil {
+	if err := json.Unmarshal(b, v); err != nil || hasOnlyASCII(b) {
 		return err
 	}
 	to := reflect.ValueOf(v).Elem()
 	to.Set(mapStrings(to, toLatin1))
 	return nil
+}
+
+// hasOnlyASCII reports whether the strings in a JSON text certainly need no transcoding, which costs more than parsing.
+func hasOnlyASCII(text []byte) bool {
+	s := string(text)
+	return isASCII(s) && !strings.Contains(s, `\u`)
 }
 
 // mapStrings returns an addressable deep copy of v with f applied to every string.

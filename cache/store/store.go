@@ -14,7 +14,7 @@
 // Limits: the sizes passed to NewRAM and OpenDisk, plus a 64th of the RAM tier while all chunks are pinned; 1 MiB of
 // JSON per record; 4 GiB per chunk.
 //
-// Lock order: the Object; the callbacks' locks; the Disk; then those of stubs, indexes, backoff and size classes. No
+// Lock order: the Object; the callbacks' locks; the Disk; then those of stubs, indexes, backoff and the allocator. No
 // lock is held over I/O, and no lock of a tier while a ChunkOwner is called.
 package store
 

@@ -13,7 +13,7 @@ import "sync/atomic"
 type Traits struct {
 	Title  uint64 `json:",omitempty"` // identifies the rendition that a segment belongs to; 0 for other objects
 	IsCopy bool   `json:",omitempty"` // another edge owns the object, so a miss need not reach the origin
-	IsLive bool   `json:"-"`
+	IsLive bool   `json:",omitempty"` // a live manifest, or listed by one
 }
 
 // A Key identifies a chunk and its title.

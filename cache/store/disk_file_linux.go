@@ -16,3 +16,16 @@ func allocate(f *os.File, size int64) error {
 	}
 	return nil
 }
+
+// openRegular is os.OpenFile without the five system calls that try to add the file to the poller.
+func openRegular(name string, flag int) (*os.File, error) {
+	for {
+		switch fd, err := syscall.Open(name, flag|syscall.O_CLOEXEC, 0o600); err {
+		case nil:
+			return os.NewFile(uintptr(fd), name), nil
+		case syscall.EINTR:
+		default:
+			return nil, &os.PathError{Op: "open", Path: name, Err: err}
+		}
+	}
+}
