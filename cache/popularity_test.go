@@ -61,11 +61,15 @@ func TestFullDiskAdmitsOnlyPopularObjects(t *testing.T) {
 			t.Error("a disk with free space did not store a segment")
 		}
 		for _, title := range []string{"sliced", "whole"} {
-			for _, want := range []bool{false, true} {
-				r.play(title, 1)
-				if got := r.isOnDisk("/" + title + "/0.ts"); got != want {
-					t.Errorf("%s is on disk: %v, want %v", title, got, want)
-				}
+			name := "/" + title + "/0.ts"
+			r.play(title, 1)
+			if r.isOnDisk(name) {
+				t.Errorf("%s was written after one request", name)
+			}
+			r.expectCached(title, 1) // about twice the victim's score
+			r.expectCached(title, 1)
+			if !r.isOnDisk(name) {
+				t.Errorf("%s was not written after three requests", name)
 			}
 		}
 		if n := r.store.tiers.Disk.Failures(); n > 0 {

@@ -58,14 +58,18 @@ func TestPopularityBeatsLRU(t *testing.T) {
 			}.Trace()
 			lru := trace.MissedByLRU(capacity)
 			var ratios []float64
+			var writes uint32
 			for _, isDisk := range []bool{false, true} {
 				x := newReplayTier(capacity, isDisk)
 				missed := trace.Missed(func(q audience.Request) bool {
-					return q.Segment != audience.Playlist && x.request(3*q.Title+q.Rendition, q.Segment, trace.Size(q.Object))
+					return q.Segment != audience.Playlist &&
+						x.request(3*q.Title+q.Rendition, q.Segment, trace.Size(q.Object))
 				})
 				ratios = append(ratios, float64(missed)/float64(lru))
+				writes = x.added
 			}
-			t.Logf("skew %v, churn %d, %d MiB: RAM and disk miss %.3f of what LRU does", skew, churn, capacity>>20, ratios)
+			t.Logf("skew %v, churn %d, %d MiB: RAM and disk miss %.3f of LRU; %d writes for %d requests",
+				skew, churn, capacity>>20, ratios, writes, len(trace.WarmUp)+len(trace.Measured))
 			if slices.Max(ratios) > limit {
 				t.Errorf("want at most %v", limit)
 			}

@@ -30,7 +30,8 @@ func (o *Object) popularityKey(n int) popularity.Key { return popularity.KeyOf(o
 func (o *Object) count(n int, isMiss bool) {
 	if e := o.tiers.RAM.estimate; e != nil {
 		e.Count(popularity.Request{
-			Key: o.popularityKey(n), Size: max(o.meta().ChunkLen(n), diskBlock), IsCopy: o.traits.IsCopy, IsMiss: isMiss,
+			Key: o.popularityKey(n), Size: max(o.meta().ChunkLen(n), diskBlock),
+			IsCopy: o.traits.IsCopy, IsMiss: isMiss,
 		})
 	}
 }

@@ -35,7 +35,7 @@ const (
 	// burstCount is the count above which hits add to it only once per tick. The many viewers of a live segment say
 	// little about its future, and hits on a hot chunk then write no shared memory.
 	burstCount = 4
-	// copyWeight is what a request for a peer's object counts. Less spares the origin, and more the links between edges.
+	// copyWeight is what a request for a peer's object counts. Less spares the origin, and more the edges' links.
 	copyWeight = 0.5
 
 	// titleWeight is the title's share of a score.
@@ -52,6 +52,7 @@ const (
 // An Estimate holds the counts of one cache. It is safe for concurrent use; a race can lose a request.
 type Estimate struct {
 	counts   table
+	lru      lruComparison
 	capacity atomic.Int64 // of the cache, in bytes
 	progress atomic.Int64 // toward the next tick, in bytes
 }
@@ -61,6 +62,7 @@ func New(capacity int64) *Estimate {
 	e := &Estimate{}
 	e.AddCapacity(capacity)
 	e.Reserve(0)
+	e.lru.tick(0, capacity)
 	return e
 }
 
@@ -80,21 +82,22 @@ type Request struct {
 
 // Count records a request.
 func (e *Estimate) Count(r Request) {
-	count, isCurrent := e.counts.get(r.Key.chunk, 1)
-	if isCurrent && count >= burstCount && !r.IsMiss {
+	count, age := e.counts.get(r.Key.chunk, 1)
+	if age == 0 && count >= burstCount && !r.IsMiss {
 		return
 	}
+	e.lru.observe(r, e.counts.now.Load(), age)
 	weight := 1.0
 	if r.IsCopy {
 		weight = copyWeight
 	}
+	e.set(r.Key, min(count+weight, maxCount))
 	// Counts age only on evidence that the audience has moved on: a rare chunk is requested again, or a frequent one is
-	// missing. Neither a scan nor the hits of a hot stream make the cache forget.
+	// missing. Neither a scan nor the hits on a hot chunk make the cache forget.
 	isRising := count > 0.5 && count < 2
 	if isRising || r.IsMiss && count >= 2 {
 		e.advance(int64(weight * float64(r.Size)))
 	}
-	e.set(r.Key, min(count+weight, maxCount))
 }
 
 // advance moves the clock by n bytes. A half-life is two thirds of the cache's capacity.
@@ -102,7 +105,9 @@ func (e *Estimate) advance(n int64) {
 	tick := max(e.capacity.Load()*2/3/halfLife, 1)
 	sum := e.progress.Add(n)
 	if sum >= tick && e.progress.CompareAndSwap(sum, sum%tick) {
-		e.counts.now.Add(uint32(sum / tick))
+		for range min(sum/tick, maxAge) {
+			e.lru.tick(e.counts.now.Add(1), e.capacity.Load())
+		}
 	}
 }
 
@@ -133,7 +138,8 @@ func (e *Estimate) Score(k Key) float64 {
 }
 
 // IsWorthWriting reports whether a chunk should replace one with the score victim on a full disk. A chunk near the
-// highest score always should.
+// highest score always should. Saving writes costs hits, so any higher score will do while the cache is behind LRU.
 func (e *Estimate) IsWorthWriting(k Key, victim float64) bool {
-	return e.Score(k) >= min(admissionFactor*victim, maxCount/2)
+	score := e.Score(k)
+	return score >= min(admissionFactor*victim, maxCount/2) || score > victim && e.lru.isBehind()
 }

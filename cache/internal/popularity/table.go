@@ -7,9 +7,10 @@ import (
 )
 
 const (
-	halfLife   = 64   // ticks
-	countScale = 1024 // a cell holds its count times this
-	bucketSize = 8    // cells in one cache line
+	halfLife   = 64            // ticks
+	maxAge     = 16 * halfLife // ticks after which a count is 0
+	countScale = 1024          // a cell holds its count times this
+	bucketSize = 8             // cells in one cache line
 	minCells   = 8192
 )
 
@@ -34,14 +35,14 @@ func (c cell) tick() uint16 { return uint16(c >> 16) }
 
 // countAfter returns what is left of the count after the given ticks.
 func (c cell) countAfter(ticks int) float64 {
-	if ticks >= len(decay) {
+	if ticks >= maxAge {
 		return 0
 	}
 	return float64(uint16(c)) / countScale * float64(decay[ticks])
 }
 
 // decay has the share of a count that is left after each number of ticks.
-var decay = func() (shares [16 * halfLife]float32) {
+var decay = func() (shares [maxAge]float32) {
 	for ticks := range shares {
 		shares[ticks] = float32(math.Exp2(-float64(ticks) / halfLife))
 	}
@@ -55,16 +56,16 @@ func bucketOf(buckets []bucket, hash uint32) *bucket {
 	return &buckets[uint64(hash)*uint64(len(buckets))>>32]
 }
 
-// get returns the count of a hash that decays at speed times the normal rate, and whether it was set in this tick.
-func (t *table) get(hash uint32, speed int) (count float64, isCurrent bool) {
+// get returns the count of a hash that decays at speed times the normal rate, and the ticks since it was set.
+func (t *table) get(hash uint32, speed int) (count float64, age int) {
 	b := bucketOf(*t.buckets.Load(), hash)
 	for i := range b {
 		if c := cell(b[i].Load()); c.hash() == hash {
 			age := t.age(c)
-			return c.countAfter(speed * age), age == 0
+			return c.countAfter(speed * age), age
 		}
 	}
-	return 0, false
+	return 0, maxAge
 }
 
 func (t *table) set(hash uint32, count float64) {

@@ -20,13 +20,13 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
-	"weir/proxy/proxytest/audience"
+	model "weir/proxy/proxytest/audience"
 )
 
 // BenchmarkOffload plays a VOD library that is about eleven times the size of the cache to a modeled audience, and
 // checks every body. It reports the traffic to the origin, between edges and to disk, as shares of the bytes served.
 func BenchmarkOffload(b *testing.B) {
-	f := func(name string, mib, rate int, m audience.Model) {
+	f := func(name string, mib, rate int, m model.Model) {
 		run := func(cache string, start func(*offloadRun)) {
 			b.Run(name+"-"+cache, func(b *testing.B) {
 				r := newOffloadRun(b, m.Trace(), mib, rate)
@@ -46,15 +46,15 @@ func BenchmarkOffload(b *testing.B) {
 		run("ats", (*offloadRun).startTrafficServer)
 	}
 	f("small", 512, 2500,
-		audience.Model{Seed: 1, Titles: 400, Segment: 100_000, Sessions: 3000, Viewers: 100, Skew: 1, Churn: 150})
+		model.Model{Seed: 1, Titles: 400, Segment: 100_000, Sessions: 3000, Viewers: 100, Skew: 1, Churn: 150})
 	f("large", 2048, 300,
-		audience.Model{Seed: 1, Titles: 100, Segment: 1_500_000, Sessions: 500, Viewers: 30, Skew: 1, Churn: 50})
+		model.Model{Seed: 1, Titles: 100, Segment: 1_500_000, Sessions: 500, Viewers: 30, Skew: 1, Churn: 50})
 }
 
 // An offloadRun is the origin and the audience of one cache.
 type offloadRun struct {
 	b         *testing.B
-	trace     *audience.Trace
+	trace     *model.Trace
 	mib, rate int // the cache's capacity, and requests per second
 	noise     []byte
 	origin    string
@@ -63,7 +63,7 @@ type offloadRun struct {
 	admins    []string // URLs, of Weir's edges
 }
 
-func newOffloadRun(b *testing.B, t *audience.Trace, mib, rate int) *offloadRun {
+func newOffloadRun(b *testing.B, t *model.Trace, mib, rate int) *offloadRun {
 	r := &offloadRun{b: b, trace: t, mib: mib, rate: rate, noise: make([]byte, 2*t.Segment+1<<16)}
 	rand.NewChaCha8([32]byte{}).Read(r.noise) //nolint:errcheck // never fails
 	origin := httptest.NewServer(r)
@@ -76,7 +76,8 @@ func (r *offloadRun) startEdge(flags ...string) {
 	admin := proxytest.ClosedAddr(r.b)
 	flags = append(flags, "-admin", admin, "-admission.shed-cpu", "0", "-log.level", "error")
 	r.b.Setenv("XDG_STATE_HOME", r.b.TempDir())
-	r.servers = append(r.servers, serveCache(r.b, "weir", harness.WeirCache(harness.ReleaseBinary(r.b), r.origin, flags...)))
+	command := harness.WeirCache(harness.ReleaseBinary(r.b), r.origin, flags...)
+	r.servers = append(r.servers, serveCache(r.b, "weir", command))
 	r.admins = append(r.admins, "http://"+admin)
 }
 
@@ -99,7 +100,8 @@ func (r *offloadRun) startTrafficServer() {
 	proxytest.Must(b, os.Chmod(dir, 0o777))
 	r.servers = append(r.servers, serveCache(b, "ats", func(addr string) *exec.Cmd {
 		proxytest.Must(b, os.WriteFile(dir+"/storage.config", fmt.Appendf(nil, "%s %dM\n", dir, r.mib), 0o644))
-		proxytest.Must(b, os.WriteFile(dir+"/remap.config", fmt.Appendf(nil, "map http://%s/ %s/\n", addr, r.origin), 0o644))
+		remap := fmt.Appendf(nil, "map http://%s/ %s/\n", addr, r.origin)
+		proxytest.Must(b, os.WriteFile(dir+"/remap.config", remap, 0o644))
 		host, port, _ := net.SplitHostPort(addr)
 		cmd := exec.Command(program)
 		for _, setting := range []string{
@@ -114,8 +116,8 @@ func (r *offloadRun) startTrafficServer() {
 
 const offloadSegmentPath = "/vod/t%d/r%d/s%d.m4s"
 
-func (r *offloadRun) body(o audience.Object) []byte {
-	if o.Segment != audience.Playlist {
+func (r *offloadRun) body(o model.Object) []byte {
+	if o.Segment != model.Playlist {
 		return r.noise[(o.Title*8191+o.Rendition*127+o.Segment*31)%(1<<16):][:r.trace.Size(o)]
 	}
 	text := []byte("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:4\n#EXT-X-PLAYLIST-TYPE:VOD\n")
@@ -127,12 +129,12 @@ func (r *offloadRun) body(o audience.Object) []byte {
 
 // ServeHTTP is the origin.
 func (r *offloadRun) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	o := audience.Object{Segment: audience.Playlist}
+	o := model.Object{Segment: model.Playlist}
 	fmt.Sscanf(req.URL.Path, offloadSegmentPath, &o.Title, &o.Rendition, &o.Segment) //nolint:errcheck // a playlist
 	w.Header().Set("Cache-Control", "public, max-age=86400")
 	w.Header().Set("Etag", `"1"`)
 	w.Header().Set("Content-Type", "application/vnd.apple.mpegurl")
-	if o.Segment != audience.Playlist {
+	if o.Segment != model.Playlist {
 		w.Header().Set("Content-Type", "video/mp4")
 		defer func() { r.fetched.Add(int64(numberAfter(w.Header().Get("Content-Length"), ""))) }()
 	}
@@ -147,9 +149,9 @@ func numberAfter(text, prefix string) (n float64) {
 }
 
 // get sends a request to the viewer's edge, and checks the body.
-func (r *offloadRun) get(client *http.Client, q audience.Request, body *bytes.Buffer) error {
+func (r *offloadRun) get(client *http.Client, q model.Request, body *bytes.Buffer) error {
 	path := fmt.Sprintf(offloadSegmentPath, q.Title, q.Rendition, q.Segment)
-	if q.Segment == audience.Playlist {
+	if q.Segment == model.Playlist {
 		path = filepath.Dir(path) + "/index.m3u8"
 	}
 	res, err := client.Get(r.servers[q.Viewer%len(r.servers)].url + path)
@@ -164,8 +166,8 @@ func (r *offloadRun) get(client *http.Client, q audience.Request, body *bytes.Bu
 	return nil
 }
 
-func (r *offloadRun) play(trace []audience.Request) {
-	requests := make(chan audience.Request)
+func (r *offloadRun) play(trace []model.Request) {
+	requests := make(chan model.Request)
 	var workers sync.WaitGroup
 	for range 4 {
 		workers.Go(func() {
@@ -211,14 +213,14 @@ func (r *offloadRun) measure() {
 	b := r.b
 	for viewer := range r.servers {
 		proxytest.WaitFor(b, "the cache serves", func() bool {
-			return r.get(http.DefaultClient, audience.Request{Viewer: viewer}, new(bytes.Buffer)) == nil
+			return r.get(http.DefaultClient, model.Request{Viewer: viewer}, new(bytes.Buffer)) == nil
 		})
 	}
 	r.play(r.trace.WarmUp)
 	before := r.usage()
 	r.play(r.trace.Measured)
 	after := r.usage()
-	served := float64(r.trace.Missed(func(audience.Request) bool { return true }))
+	served := float64(r.trace.Missed(func(model.Request) bool { return true }))
 	fetched := after.fetched - before.fetched
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(fetched/served, "origin/served")
