@@ -31,6 +31,8 @@ func NeighborsOf(u Upstream) (n Neighbors) {
 type Membership interface {
 	// AllHolders is like Directory.Holders, but includes those edges. It may block.
 	AllHolders(key string) []Holder
+	// LastRank returns the rank with which any edge announces key, this one included, or else has last announced it.
+	LastRank(key string) (rank uint64, ok bool)
 	// LastDeparture returns when the last edge left that has not returned, or the zero time.
 	LastDeparture() time.Time
 	// CanOwn reports whether this edge is among those that own keys; see Peers.Owner.

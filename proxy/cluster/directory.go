@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 
@@ -18,6 +19,8 @@ const (
 	directoryTopic = "streams"
 	// maxAnnouncements limits the keys that one edge announces. Further ones are not found by other edges.
 	maxAnnouncements = 1 << 16
+	// maxPastRanks limits the announcements that are remembered after their end.
+	maxPastRanks = 1 << 14
 	// changeTTL is how long a change is repeated in later records, for edges that have missed the earlier ones.
 	changeTTL = 2 * time.Second
 	// snapshotTimeout is how long an edge waits for a snapshot before it requests it again.
@@ -46,7 +49,8 @@ type directory struct {
 	recent    []tableChange       // the latest changes, oldest first
 	published uint64              // version of the last record
 	replicas  map[ID]*replica
-	holders   map[uint64][]*replica // by key hash, because each feed looks its key up several times a second
+	holders   map[uint64][]*replica          // by key hash, because each feed looks its key up several times a second
+	past      *simplelru.LRU[uint64, uint64] // the ranks of announcements that have ended, by key hash
 }
 
 // A tableChange is a change of this edge's table, and its time.
@@ -66,9 +70,10 @@ type replica struct {
 }
 
 func newDirectory(c *Cluster) *directory {
+	past, _ := simplelru.NewLRU[uint64, uint64](maxPastRanks, nil) // fails only for a size below 1
 	return &directory{
 		c: c, requests: make(chan netip.AddrPort, maxNodes), own: map[uint64][]uint64{}, replicas: map[ID]*replica{},
-		holders: map[uint64][]*replica{},
+		holders: map[uint64][]*replica{}, past: past,
 	}
 }
 
@@ -97,6 +102,20 @@ func (u *Upstream) Holders(key string) []proxy.Holder {
 // AllHolders is like Holders, but includes the edges that are excluded and have not left the cluster.
 func (u *Upstream) AllHolders(key string) []proxy.Holder {
 	return u.directory.lookup(key, func(ID) bool { return true })
+}
+
+// LastRank implements [proxy.Membership].
+func (u *Upstream) LastRank(key string) (rank uint64, ok bool) {
+	d, hash := u.directory, xxhash.Sum64String(key)
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	if ranks := d.own[hash]; len(ranks) > 0 {
+		return slices.Min(ranks), true
+	}
+	if all := d.holders[hash]; len(all) > 0 {
+		return all[len(all)-1].ranks[hash], true
+	}
+	return d.past.Peek(hash)
 }
 
 // LastDeparture returns when the last edge left that has not returned, or the zero time.
@@ -178,6 +197,9 @@ func (d *directory) update(hash uint64, edit func(ranks []uint64) []uint64) bool
 	ranks, exists := d.own[hash]
 	if !exists && len(d.own) >= maxAnnouncements {
 		return false
+	}
+	if exists {
+		d.past.Add(hash, slices.Min(ranks))
 	}
 	change := tableChange{tableEntry{hash, withdrawn}, time.Now()}
 	if ranks = edit(ranks); len(ranks) > 0 {
@@ -280,8 +302,11 @@ func (d *directory) readRecords(now time.Time) {
 
 // set applies one entry to a replica. d.mu must be held.
 func (d *directory) set(r *replica, e tableEntry) {
-	switch _, exists := r.ranks[e.hash]; {
+	switch old, exists := r.ranks[e.hash]; {
 	case e.rank == withdrawn:
+		if exists {
+			d.past.Add(e.hash, old)
+		}
 		delete(r.ranks, e.hash)
 		d.holders[e.hash] = slices.DeleteFunc(d.holders[e.hash], func(o *replica) bool { return o == r })
 		if len(d.holders[e.hash]) == 0 {

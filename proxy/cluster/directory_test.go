@@ -57,6 +57,26 @@ func TestAnnouncementsAreOrderedByRank(t *testing.T) {
 	}
 }
 
+func TestLastRankOutlivesItsEdge(t *testing.T) {
+	t.Parallel()
+	a := startDirectoryNode(t, "a")
+	b := startDirectoryNode(t, "b", a.node)
+	b.Announce("/cam", 3)()
+	a.Announce("/cam", 7)
+	b.waitForHolders("/cam", "a=7")
+	a.node.leaveAndWait()
+	b.waitForHolders("/cam")
+	if rank, ok := b.LastRank("/cam"); rank != 7 || !ok {
+		t.Errorf("LastRank = %d, %v, want 7", rank, ok)
+	}
+	for i := range maxPastRanks {
+		b.Announce(fmt.Sprint(i), 1)()
+	}
+	if _, ok := b.LastRank("/cam"); ok {
+		t.Error("past ranks are not bounded")
+	}
+}
+
 // An edge that restarts would otherwise open a second session for each stream that it records or pushes.
 func TestFirstPullsWaitForTheSeeds(t *testing.T) {
 	t.Parallel()

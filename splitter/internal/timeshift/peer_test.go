@@ -184,6 +184,8 @@ func (e *testEdge) leave() {
 
 func (e *testEdge) CanOwn() bool { return true }
 
+func (*testEdge) LastRank(string) (uint64, bool) { return 0, false }
+
 func (e *testEdge) LastDeparture() time.Time {
 	e.cluster.mu.Lock()
 	defer e.cluster.mu.Unlock()
