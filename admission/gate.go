@@ -215,7 +215,7 @@ func (g *Gate) logRefusedPublisher(v *proxy.Viewer, err error) {
 func (g *Gate) logRefusal(v *proxy.Viewer, err error) error {
 	if err != nil {
 		g.log.Debug("refused", zap.Stringer("viewer", v.Addr), zap.String("protocol", v.Protocol),
-			zap.String("path", v.Path), zap.Error(err))
+			zap.String("path", v.LoggedPath()), zap.Error(err))
 	}
 	return g.countRefusal(err)
 }
@@ -373,7 +373,7 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 		id.max = c.Max
 	}
 	if v.Publish { // it is no viewer of its stream, which may have reached -admission.per-stream
-		id.stream += publisherSuffix
+		id.stream = v.LoggedPath() + publisherSuffix
 	} else {
 		id.ladder = v.Ladder
 	}

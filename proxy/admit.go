@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -120,6 +121,9 @@ func (v Viewer) ForRequest(req *wire.Request) (*Viewer, error) {
 		Via: strings.Join(req.Header.Values("Via"), ","),
 	}, nil
 }
+
+// LoggedPath returns Path, or its alias if it may be secret.
+func (v *Viewer) LoggedPath() string { return cmp.Or(v.Route.Alias, v.Path) }
 
 // Same reports whether v and w appear to be the same viewer on different connections: they have the same IP address,
 // subject and path.

@@ -31,6 +31,7 @@ type Route struct {
 	Stream string // canonical path of the stream; empty for RouteFile and RouteChannelList
 	Query  string // selects one of several streams at that path; set by the handler when it serves the stream
 	Suffix string // names the output: "/" for the player page, "/live.mp4", ".ts", "/index.m3u8" and so on
+	Alias  string // replaces a publisher's path in logs if that may be a secret key; set for all protocols
 
 	// Exists reports that the stream is known to exist. Otherwise the request may just as well be for a file: most
 	// URLs that end in .ts are segments at an HTTP origin.

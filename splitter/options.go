@@ -152,7 +152,8 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 func (o *Options) declareInputFlags(fs *flag.FlagSet) {
 	fs.Var((*pathList)(&o.Publish), "publish",
 		"`PATH` at and below which encoders may publish, such as /live/; repeatable. With #fallback=PATH, viewers see "+
-			"that stream or looped VOD asset while no encoder delivers")
+			"that stream or looped VOD asset while no encoder delivers. With #origin, each encoder is forwarded to an "+
+			"RTMP -origin")
 	fs.Var((*pathList)(&o.ABR), "abr",
 		"`PATH=MEMBER,MEMBER` serves 2 to 9 live streams as one with adaptive bit rate, such as "+
 			"/cam/door=/cam/door-main,/cam/door-sub or '/live/*=/live/*_{1080,720,360}'; repeatable")

@@ -2,6 +2,8 @@ package splitter
 
 import (
 	"context"
+	"flag"
+	"slices"
 
 	"weir/proxy"
 	"weir/proxy/stream"
@@ -24,21 +26,38 @@ func newHub(o Options, env *protocol.Dependencies, pull live.PullFunc) *publish.
 	}
 	return publish.NewHub(publish.Config{
 		Rules: rules, IsAsset: isAsset, Pull: pull, Open: protocol.Open, Gate: env.Gate, Upstream: env.Upstream,
-		Neighbors: env.Neighbors, Log: env.Log, Metrics: env.Metrics,
+		Neighbors: env.Neighbors, Log: env.Log, Metrics: env.Metrics, ConnectOrigin: protocol.ConnectOrigin,
 		Timeout: o.Timeout, ReconnectTimeout: o.Wait, FailbackDelay: o.Failback, Strict: o.Strict,
 	})
+}
+
+// ForwardsPublishers reports whether a value of -publish in fs has #origin.
+func ForwardsPublishers(fs *flag.FlagSet) bool {
+	rules, _ := publish.ParseRules(fs.Lookup("publish").Value.String())
+	return slices.ContainsFunc(rules, func(r publish.Rule) bool { return r.IsForwarded })
 }
 
 // Publishers returns the encoders that publish to this node, sorted by path.
 func (s *Splitter) Publishers() []stream.Publisher { return s.env.Publishers.Publishers(false) }
 
-// OwnPublishers is like Publishers, without those of InheritPublisher.
+// OwnPublishers is like Publishers, without those of InheritPublisher and those that are forwarded.
 func (s *Splitter) OwnPublishers() []stream.Publisher { return s.env.Publishers.Publishers(true) }
 
 // InheritPublisher takes over a publisher of an older process, which link leads to. It may be called before Run. The
 // caller must call run, which returns when the publisher has ended or ctx is done.
 func (s *Splitter) InheritPublisher(ctx context.Context, p stream.Publisher, link *proxy.Link) (run func(), err error) {
 	return s.env.Publishers.Inherit(ctx, p, link)
+}
+
+// A ForwardedPublisher is an encoder that is forwarded to an origin. It contains the stream key.
+type ForwardedPublisher = publish.Forwarded
+
+// ForwardedPublishers returns the encoders that this process forwards.
+func (s *Splitter) ForwardedPublishers() []ForwardedPublisher { return s.env.Publishers.Forwarded() }
+
+// SetForwardedBy lists the encoders that the named older process forwards, and remembers their origins.
+func (s *Splitter) SetForwardedBy(process string, all []ForwardedPublisher) {
+	s.env.Publishers.SetForwardedBy(process, all)
 }
 
 // DisconnectPublisher ends the publisher with the given ID, and reports whether there is one.

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -126,7 +127,11 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 	case 2:
 		return parseHookAllow(res.Header, q)
 	case 4:
-		h.log.Debug("auth hook denied the request", zap.String("path", q.Path), zap.Int("status", res.StatusCode),
+		logged := q.Path
+		if q.Action == publishAction { // the last element may be a stream key
+			logged = path.Join(path.Dir(logged), "…")
+		}
+		h.log.Debug("auth hook denied the request", zap.String("path", logged), zap.Int("status", res.StatusCode),
 			zap.String("body", q.redact(respBody)))
 		return hookDenial(res.StatusCode, q), nil
 	}

@@ -120,6 +120,10 @@ func newManualRunner(t *testing.T, site, page string) *manualRunner {
 			h.Start("origin", "-addr", "0.0.0.0:554", "-live", "/live/cam,/stream1,/stream2", "-http", "0.0.0.0:80",
 				"-files", site, "-radio", "0.0.0.0:8000")
 			h.WaitForListeners(addr+":554", addr+":80", addr+":8000")
+			if strings.Contains(page, "- rtmp://"+addr+"\n") {
+				h.Start(harness.NginxRTMP(t, addr+":1935", 4096).Args...)
+				h.WaitForListeners(addr + ":1935")
+			}
 		}
 	}
 	r := &manualRunner{t: t, lan: l, dir: t.TempDir(), originDir: site, servers: map[serverAddr]*proxytest.Process{}}

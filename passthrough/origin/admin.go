@@ -93,6 +93,29 @@ func (b *Balancer) RestoreDrains(names []string) {
 	b.table.pendingDrains = pending
 }
 
+// RTMPDrains returns the names of the RTMP origins that an operator or an agent has drained.
+func (b *Balancer) RTMPDrains() (names []string) {
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	for _, o := range b.table.allLocked() {
+		if protocolOf(o.Entry) == rtmpProtocol && o.agent.isDraining() {
+			names = append(names, o.name)
+		}
+	}
+	return names
+}
+
+// SetRTMPDrains applies the result of RTMPDrains in a newer process, since this one has no admin API or gossip left.
+func (b *Balancer) SetRTMPDrains(names []string) {
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	for _, o := range b.table.allLocked() {
+		if protocolOf(o.Entry) == rtmpProtocol {
+			o.agent.adminDrain, o.agent.draining = slices.Contains(names, o.name), false
+		}
+	}
+}
+
 // applyPendingDrains drains those of the newly resolved origins that RestoreDrains has named.
 func (t *originTable) applyPendingDrains(resolved []*origin) {
 	t.mu.Lock()

@@ -71,13 +71,33 @@ func (b *Balancer) criteriaFor(w proxy.DialRequest) selectionCriteria {
 	q := selectionCriteria{protocol: rtspProtocol, path: w.Path, origin: w.Origin, avoid: w.Avoid}
 	switch {
 	case w.Publish:
-		q.protocol, q.stickyKey = rtmpProtocol, w.Path
+		q.protocol = rtmpProtocol
+		b.table.placePublisher(&q, w.Prefer)
 	case w.HTTP: // proxied viewers can move to the pull only if it has the same media
 		q.protocol, q.stickyKey, q.prefer = httpProtocol, b.router.streams.StreamKey(w.Path), b.table.streaming(w.Path)
 	case w.AnySource:
 		q.protocol = anyLive
 	}
 	return q
+}
+
+// placePublisher leads a stream back to its last origin, unless that is a backup. In place of random choices it hashes
+// the path, so that edges mostly agree even if they do not know that origin. isLast may be nil.
+func (t *originTable) placePublisher(q *selectionCriteria, isLast func(origin string) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.opts.Balance == "p2c" {
+		q.stickyKey = q.path
+	}
+	p := t.pool(q.protocol, q.path)
+	if p == nil || isLast == nil {
+		return
+	}
+	for _, o := range p.origins {
+		if !o.IsBackup() && isLast(o.name) {
+			q.prefer = o.name
+		}
+	}
 }
 
 // A dialer connects to origins for viewers, and records the results.

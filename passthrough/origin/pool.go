@@ -181,6 +181,8 @@ func compareRank(x, y originCandidate) int {
 // sort orders candidates by the balancing strategy, best first. t.mu must be held.
 func (t *originTable) sort(p *pool, q selectionCriteria, cs []originCandidate, isSample bool) {
 	switch {
+	case q.stickyKey != "" && q.protocol == rtmpProtocol:
+		rendezvousAbove(cs, q.stickyKey, publisherLoadFloor)
 	case q.stickyKey != "":
 		rendezvous(cs, q.stickyKey)
 	case t.opts.Balance == "hash":

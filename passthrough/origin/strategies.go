@@ -17,6 +17,8 @@ const (
 	// below loadFloor sessions, because moving a stream costs a cache fill or a new pull.
 	loadBound = 1.25
 	loadFloor = 8
+	// publisherLoadFloor is lower, because an origin may transcode each stream that it gets.
+	publisherLoadFloor = 4
 )
 
 // An originCandidate is an origin with the inputs of the balancing strategies. Strategies sort candidates best first;
@@ -116,7 +118,10 @@ func (s roundRobinState) sort(cs []originCandidate) {
 
 // rendezvous sorts candidates by weighted rendezvous hashing of key, so adding or removing an origin does not move the
 // keys of the others. Origins above loadBound go last, so that one popular stream cannot overload its origin.
-func rendezvous(cs []originCandidate, key string) {
+func rendezvous(cs []originCandidate, key string) { rendezvousAbove(cs, key, loadFloor) }
+
+// rendezvousAbove is rendezvous with another loadFloor.
+func rendezvousAbove(cs []originCandidate, key string, floor float64) {
 	total, weights := 1, 0.0
 	for i := range cs {
 		cs[i].score = -math.Log(hash(cs[i].name, key)) / cs[i].weight
@@ -127,7 +132,7 @@ func rendezvous(cs []originCandidate, key string) {
 	for i := range cs {
 		share := float64(total) * cs[i].weight / weights
 		cs[i].score = 0
-		if float64(cs[i].load) >= max(loadFloor, math.Ceil(loadBound*share)) {
+		if float64(cs[i].load) >= max(floor, math.Ceil(loadBound*share)) {
 			cs[i].score = 1
 		}
 	}

@@ -87,6 +87,9 @@ func (t *loggingTicket) Sent(n int) {
 	t.Ticket.Sent(n)
 }
 
+// Refused records that an origin has refused the session after its admission.
+func (t *loggingTicket) Refused(err error) { t.status, _ = proxy.Refused(err).HTTP() }
+
 // Close implements proxy.Ticket.
 func (t *loggingTicket) Close() {
 	t.Ticket.Close()

@@ -25,7 +25,9 @@ type entry struct {
 }
 
 func newEntry(v *proxy.Viewer, protocol string) entry {
-	return entry{start: time.Now(), viewer: v.Addr, user: v.Subject, method: v.Method, path: v.Path, protocol: protocol}
+	return entry{
+		start: time.Now(), viewer: v.Addr, user: v.Subject, method: v.Method, path: v.LoggedPath(), protocol: protocol,
+	}
 }
 
 // appendJSON appends the entry as one line of JSON.

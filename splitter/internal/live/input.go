@@ -16,6 +16,8 @@ type Publishing interface {
 	// IsFallbackOnly reports whether path can only show the fallback of its prefix, and has never had a publisher. A
 	// client may have invented it.
 	IsFallbackOnly(path string) bool
+	// Alias returns what stands for path if its name may be the key of a forwarded publisher, or else "".
+	Alias(path string) string
 	// PublishedPaths returns the paths that have a publisher at this edge.
 	PublishedPaths() []string
 	// PublishedSince returns when the only publisher of path at this edge has connected, or the zero time.
@@ -30,6 +32,7 @@ type noPublishing struct{}
 func (noPublishing) HasPublisher(string) bool        { return false }
 func (noPublishing) IgnoresQuery(string) bool        { return false }
 func (noPublishing) IsFallbackOnly(string) bool      { return false }
+func (noPublishing) Alias(string) string             { return "" }
 func (noPublishing) PublishedPaths() []string        { return nil }
 func (noPublishing) PublishedSince(string) time.Time { return time.Time{} }
 
@@ -67,6 +70,9 @@ func (r *Registry) HasPublisher(path string) bool { return r.cfg.Publishing.HasP
 
 // IsFallbackOnly is Publishing.IsFallbackOnly. The lists that viewers get leave such a path out.
 func (r *Registry) IsFallbackOnly(path string) bool { return r.cfg.Publishing.IsFallbackOnly(path) }
+
+// Alias is Publishing.Alias. The lists that viewers get leave out a path that has one.
+func (r *Registry) Alias(path string) string { return r.cfg.Publishing.Alias(path) }
 
 // WatchState returns the state, and a channel that is closed when it changes.
 func (f *Feed) WatchState() (FeedState, <-chan struct{}) {

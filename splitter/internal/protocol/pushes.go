@@ -1,16 +1,24 @@
 package protocol
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
 
+	"weir/proxy"
 	"weir/proxy/pathrule"
+	"weir/splitter/internal/protocol/rtmp"
 	"weir/splitter/internal/push"
 	"weir/splitter/multicast"
 )
+
+// ConnectOrigin implements push.ConnectFunc. Only RTMP origins take publishers.
+func ConnectOrigin(ctx context.Context, l *proxy.Link) (push.OriginSession, error) {
+	return rtmp.ConnectOrigin(ctx, l)
+}
 
 // ParsePushes parses a list of PATH=URL#options entries. Its errors contain no stream keys.
 func ParsePushes(list string) ([]push.Rule, error) {

@@ -11,6 +11,8 @@
 //
 // The same selector chooses among the members of a ladder of -abr; see ranking.
 //
+// Below a prefix with #origin there is no selector: a forwarder pushes the input to an origin.
+//
 // A protocol calls Hub.Accept or Hub.Admit, and then Publisher.Run with the connection as a live.Source.
 //
 // Hub.mu is never held while another package is called.
@@ -36,6 +38,7 @@ import (
 	"weir/proxy/alert"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/push"
 )
 
 // Config configures a Hub.
@@ -45,10 +48,12 @@ type Config struct {
 	Open      live.OpenSourceFunc    // for Hub.Inherit
 	IsAsset   func(path string) bool // reports whether -vod maps a path; may be nil
 	Gate      proxy.Admitter
-	Upstream  proxy.Upstream // dials other edges
+	Upstream  proxy.Upstream // dials other edges, and origins
 	Neighbors proxy.Neighbors
 	Log       *zap.Logger
 	Metrics   prometheus.Registerer
+
+	ConnectOrigin push.ConnectFunc // for forwarded publishers
 
 	Timeout          time.Duration // how long a path counts as live without media
 	ReconnectTimeout time.Duration // how long viewers wait for a publisher, and how long a silent one stays connected
@@ -62,10 +67,11 @@ type Hub struct {
 	// the hub is used.
 	Feeds *live.Registry
 
-	cfg       Config
-	rules     Index
-	directory proxy.Directory // nil without a cluster
-	metrics   metrics
+	cfg        Config
+	rules      Index
+	directory  proxy.Directory // nil without a cluster
+	metrics    metrics
+	placements *push.Placements
 
 	fallbacks       *fallbackLimiter
 	fallbackWarning rate.Sometimes
@@ -73,9 +79,11 @@ type Hub struct {
 	hasYielded      atomic.Bool
 
 	mu        sync.Mutex
-	byPath    map[string][]*Publisher // at most one of each role
+	byPath    map[string][]*Publisher // at most one of each role, except at an alias
 	selectors map[string]*selector    // the newest of each path
 	lastID    publisherID
+
+	forwardedBy map[string][]stream.Publisher // by older process
 }
 
 var _ live.Publishing = (*Hub)(nil)
@@ -85,6 +93,7 @@ func NewHub(cfg Config) *Hub {
 	h := &Hub{
 		cfg: cfg, rules: cfg.Rules.Index(), metrics: newMetrics(cfg.Metrics), fallbacks: newFallbackLimiter(),
 		byPath: map[string][]*Publisher{}, selectors: map[string]*selector{}, directory: cfg.Neighbors.Directory,
+		placements: push.NewPlacements(cfg.Neighbors), forwardedBy: map[string][]stream.Publisher{},
 	}
 	h.fallbackWarning.Interval = time.Minute
 	h.fallbackPeriods, _ = lru.New[string, fallbackPeriod](maxKnownPaths) // fails only for a size below 1
@@ -94,7 +103,7 @@ func NewHub(cfg Config) *Hub {
 // Accept checks the address and the credentials of a client that wants to publish v.Path, and then calls Admit. It is
 // for protocols with a listener of their own.
 func (h *Hub) Accept(ctx context.Context, v *proxy.Viewer) (*Publisher, error) {
-	v.Publish = true
+	v.Publish, v.Route.Alias = true, h.Alias(v.Path)
 	if err := h.cfg.Gate.Check(ctx, v); err != nil {
 		return nil, h.refuse(v, err)
 	}
@@ -102,9 +111,10 @@ func (h *Hub) Accept(ctx context.Context, v *proxy.Viewer) (*Publisher, error) {
 }
 
 // Admit reserves v.Path for a client that has passed Admitter.Check with v.Publish set. It may wait for
-// replaceTimeout. Its error is a *proxy.Refusal, whose Detail may be shown to the client. The caller must close the
-// publisher, which also ends when ctx is done.
+// replaceTimeout, and for an origin. Its error is a *proxy.Refusal, whose Detail may be shown to the client. The caller
+// must close the publisher, which also ends when ctx is done.
 func (h *Hub) Admit(ctx context.Context, v *proxy.Viewer) (*Publisher, error) {
+	v.Route.Alias = h.Alias(v.Path)
 	role, err := h.validate(v)
 	if err != nil {
 		return nil, h.refuse(v, err)
@@ -113,7 +123,13 @@ func (h *Hub) Admit(ctx context.Context, v *proxy.Viewer) (*Publisher, error) {
 	if err = h.claim(p); err == nil {
 		p.ticket, err = h.cfg.Gate.Admit(proxy.WithStopper(ctx, kicker{p}), v)
 	}
+	if err == nil && p.forwarder != nil {
+		err = p.forwarder.open(p.ctx)
+	}
 	if err != nil {
+		if logged, ok := p.ticket.(interface{ Refused(error) }); ok {
+			logged.Refused(err)
+		}
 		p.Close()
 		return nil, h.refuse(v, err)
 	}
@@ -133,6 +149,8 @@ func (h *Hub) validate(v *proxy.Viewer) (stream.Role, error) {
 		return "", refusal(proxy.ReadOnly, "this path has a configured source that is not marked as #fallback")
 	case h.isAsset(r, v.Path):
 		return "", refusal(proxy.ReadOnly, "this path belongs to a VOD asset (-vod)")
+	case r.IsForwarded: // the query is the origin's
+		return stream.Primary, nil
 	}
 	return parseRole(v.Query)
 }
@@ -155,7 +173,7 @@ func (h *Hub) refuse(v *proxy.Viewer, err error) error {
 
 // NoteRefusal reports a refused publisher to the operator. Accept and Admit do that for their own errors.
 func (h *Hub) NoteRefusal(v *proxy.Viewer, err error) {
-	refused := alert.Refusal{Path: v.Path, Protocol: v.Protocol, Addr: v.Addr, Err: err}
+	refused := alert.Refusal{Path: v.LoggedPath(), Protocol: v.Protocol, Addr: v.Addr, Err: err}
 	h.Feeds.States.Alerts.NoteRefusal(h.cfg.Log, refused)
 }
 
@@ -188,7 +206,7 @@ func (h *Hub) register(p *Publisher) (other *Publisher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, o := range h.byPath[p.path] {
-		if o.role == p.role {
+		if o.role == p.role && o.forwarder.encoderKey() == p.forwarder.encoderKey() {
 			return o
 		}
 	}
@@ -262,14 +280,26 @@ func (h *Hub) isConnecting(path string) bool {
 // tracks.
 const connectTimeout = 5 * time.Second
 
-// IsOpen reports whether a path accepts publishers.
+// IsOpen reports whether a path accepts publishers, and shows them to its viewers.
 func (h *Hub) IsOpen(path string) bool {
 	_, ok := h.ruleOf(path)
 	return ok
 }
 
-// ruleOf returns the rule of a path. ok is false unless the path accepts publishers.
+// Accepts is like IsOpen, but includes the paths whose publishers are forwarded.
+func (h *Hub) Accepts(path string) bool {
+	_, ok := h.openRule(path)
+	return ok
+}
+
+// ruleOf returns the rule of a path. ok is false unless its viewers see its publishers.
 func (h *Hub) ruleOf(path string) (r Rule, ok bool) {
+	r, ok = h.openRule(path)
+	return r, ok && !r.IsForwarded
+}
+
+// openRule returns the rule of a path. ok is false unless the path accepts publishers.
+func (h *Hub) openRule(path string) (r Rule, ok bool) {
 	r, ok = h.rules.match(path)
 	return r, ok && !h.Feeds.IsReserved(path) && !h.isAsset(r, path)
 }
@@ -348,13 +378,23 @@ func (h *Hub) sessions() (all []*session) {
 }
 
 // Publishers returns the publishers at this edge that have begun to send, sorted by path. With ownOnly, it leaves out
-// those of Inherit.
+// those of Inherit, and those that are forwarded.
 func (h *Hub) Publishers(ownOnly bool) (all []stream.Publisher) {
 	for _, s := range h.sessions() {
-		if f := s.feed.Load(); f != nil && !(ownOnly && s.isInherited) {
+		isOmitted := ownOnly && (s.isInherited || s.forwarder != nil)
+		if f := s.feed.Load(); f != nil && !isOmitted {
 			all = append(all, s.status(f))
 		}
 	}
+	if ownOnly {
+		return all
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, older := range h.forwardedBy {
+		all = append(all, older...)
+	}
+	slices.SortStableFunc(all, func(a, b stream.Publisher) int { return cmp.Compare(a.Path, b.Path) })
 	return all
 }
 

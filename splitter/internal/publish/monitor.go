@@ -50,7 +50,7 @@ func (m *monitor) close() {
 // announce replaces the publisher's offer with its current one.
 func (m *monitor) announce() {
 	m.hub.wakeSelector(m.path)
-	if m.hub.directory == nil {
+	if m.hub.directory == nil || m.forwarder != nil {
 		return
 	}
 	previous := m.withdraw
@@ -73,6 +73,9 @@ func (m *monitor) check() {
 	m.input.ObserveMedia(d.Any, d.Video)
 	m.checkStability(d, now)
 	m.checkKeyframes(d.keyframeInterval)
+	if m.forwarder != nil {
+		m.forwarder.check(m.session, d)
+	}
 	timeout := max(m.hub.cfg.ReconnectTimeout, m.hub.cfg.Timeout)
 	if !d.isDelivering(now) && min(now.Sub(d.Any), now.Sub(m.since)) > timeout {
 		m.stop(fmt.Errorf("after %v: %w", timeout, live.ErrNoMedia))

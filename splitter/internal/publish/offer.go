@@ -54,7 +54,7 @@ func announcementKey(path string, role stream.Role) string { return string(role)
 // offers returns the publishers of a path in the whole cluster, the best first.
 func (h *Hub) offers(path string) (all []offer) {
 	for _, s := range h.sessionsAt(path) {
-		if s.feed.Load() != nil {
+		if s.feed.Load() != nil && s.forwarder == nil {
 			all = append(all, s.offer())
 		}
 	}
@@ -75,11 +75,12 @@ func (h *Hub) IsDelivering(path string) bool {
 	return slices.ContainsFunc(h.offers(path), func(o offer) bool { return o.local == nil || !o.local.isSilent() })
 }
 
-// PublishedPaths returns the paths that have a publisher at this edge.
+// PublishedPaths returns the paths that have a publisher at this edge that is not forwarded.
 func (h *Hub) PublishedPaths() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.Collect(maps.Keys(h.byPath))
+	isAlias := func(path string) bool { return h.byPath[path][0].forwarder != nil }
+	return slices.DeleteFunc(slices.Collect(maps.Keys(h.byPath)), isAlias)
 }
 
 // UpstreamOf implements live.Publishing.

@@ -611,7 +611,7 @@ func TestLowFrameRateIsNoStall(t *testing.T) {
 func TestParseRules(t *testing.T) {
 	for list, want := range map[string]string{
 		"":                                   "[]",
-		"/ /a/b/ /a#fallback=/vod/my%20clip": "[{/ } {/a/b } {/a /vod/my clip}]",
+		"/ /a/b/#origin /a#fallback=/vod/my%20clip": "[{/  false} {/a/b  true} {/a /vod/my clip false}]",
 		"live":                               "live: expected one path",
 		"/a,/b":                              "expected one path",
 		"/live/*":                            "expected one path",

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,14 +18,15 @@ import (
 // A Publisher is one admitted connection of an encoder.
 type Publisher struct {
 	hub    *Hub
-	path   string
+	path   string // or its alias
 	role   stream.Role
 	client stream.Client
 	log    *zap.Logger
 	ticket proxy.Ticket // nil until it is admitted
 	since  time.Time    // set by Hub.register
 
-	isInherited bool // it is connected to an older process; see Hub.Inherit
+	isInherited bool       // it is connected to an older process; see Hub.Inherit
+	forwarder   *forwarder // nil unless it goes to an origin
 
 	ctx  context.Context
 	stop context.CancelCauseFunc
@@ -38,15 +40,18 @@ const maxUserAgent = 160
 
 func newPublisher(ctx context.Context, h *Hub, v *proxy.Viewer, role stream.Role) *Publisher {
 	p := &Publisher{
-		hub: h, path: v.Path, role: role,
+		hub: h, path: v.LoggedPath(), role: role,
 		client: stream.Client{
 			Protocol: v.Protocol, Address: v.Addr.String(), User: v.Subject,
 			UserAgent: fmt.Sprintf("%.*s", maxUserAgent, v.UserAgent),
 		},
-		log: h.cfg.Log.With(zap.String("path", v.Path), zap.String("role", string(role)),
+		log: h.cfg.Log.With(zap.String("path", v.LoggedPath()), zap.String("role", string(role)),
 			zap.String("protocol", v.Protocol), zap.Stringer("address", v.Addr)),
 	}
 	p.ctx, p.stop = context.WithCancelCause(ctx)
+	if v.Route.Alias != "" {
+		p.forwarder = newForwarder(p, v)
+	}
 	return p
 }
 
@@ -83,6 +88,9 @@ func (p *Publisher) run(id publisherID, src live.Source) error {
 // Close releases the publisher's path and its admission slot. It is called once, after Run has returned.
 func (p *Publisher) Close() {
 	p.stop(context.Canceled)
+	if p.forwarder != nil {
+		p.forwarder.close()
+	}
 	if p.ticket != nil {
 		p.ticket.Close()
 	}
@@ -91,8 +99,11 @@ func (p *Publisher) Close() {
 
 // isSilent reports whether the publisher has stalled, or has had the time to begin and has not.
 func (p *Publisher) isSilent() bool {
-	s := p.session.Load()
-	return (s == nil || s.isSilent()) && time.Since(p.since) > minStall
+	s, since := p.session.Load(), p.since
+	if p.forwarder != nil { // it cannot begin before its origin has responded
+		since = cmp.Or(p.forwarder.accepted.Load(), time.Now())
+	}
+	return (s == nil || s.isSilent()) && time.Since(since) > minStall
 }
 
 // A kicker lets admission control disconnect a publisher.

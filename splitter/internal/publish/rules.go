@@ -17,6 +17,8 @@ import (
 type Rule struct {
 	Prefix   string // canonical; see proxy.CleanPath
 	Fallback string // the path of the stream that viewers see while no publisher delivers; may be empty
+
+	IsForwarded bool // publishers go to an origin, and viewers get only what origins offer
 }
 
 func (r *Rule) options() pathrule.Options {
@@ -24,13 +26,16 @@ func (r *Rule) options() pathrule.Options {
 		r.Fallback, err = parsePath(path)
 		return err
 	}
-	return pathrule.Options{{Name: "fallback", Value: pathrule.Func(setFallback), IsLiteral: true}}
+	return pathrule.Options{
+		{Name: "fallback", Value: pathrule.Func(setFallback), IsLiteral: true},
+		{Name: "origin", Kind: pathrule.Switch, Value: pathrule.Bool(&r.IsForwarded)},
+	}
 }
 
 // Rules are the values of -publish.
 type Rules []Rule
 
-// ParseRules parses entries of the form PATH or PATH#fallback=PATH, which are separated by white space.
+// ParseRules parses entries of the form PATH, PATH#origin or PATH#fallback=PATH, which are separated by white space.
 func ParseRules(list string) (rules Rules, err error) {
 	for entry := range strings.FieldsSeq(list) {
 		r, err := parseRule(entry)
@@ -50,7 +55,13 @@ func parseRule(entry string) (r Rule, err error) {
 	if r.Prefix, err = parsePath(prefix); err != nil {
 		return r, err
 	}
-	return r, r.options().Apply(options)
+	if err := r.options().Apply(options); err != nil {
+		return r, err
+	}
+	if r.IsForwarded && r.Fallback != "" {
+		return r, errors.New("origin excludes fallback, since viewers get only what the origin offers")
+	}
+	return r, nil
 }
 
 func parsePath(text string) (string, error) {

@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/event"
 	"weir/proxy/stream"
 	"weir/splitter/flow"
@@ -59,11 +60,16 @@ func (s *session) serve() error {
 	return err
 }
 
-// hold offers the input to the selectors, and keeps the path's feed running, until the session ends.
+// hold offers the input to the selectors, and keeps the path's feed running, until the session ends. If the publisher
+// has a forwarder, it runs that instead.
 func (s *session) hold(input *live.Feed) {
 	defer s.hub.wakeSelector(s.path)
 	defer s.feed.Store(nil)
 	defer startMonitor(s, input).close()
+	if s.forwarder != nil {
+		s.end(s.forwarder.run(s, input))
+		return
+	}
 	keepOpen(s.running, s.hub.Feeds, live.StreamKey{Path: s.path}, func(shown *live.Feed, err error) {
 		if err == nil {
 			shown.WaitEnded(s.running)
@@ -156,6 +162,13 @@ func (s *session) isDelivering() bool {
 	return s.delivery(now).isDelivering(now)
 }
 
+// awaitDelivery waits until media of any track arrives, and reports false if the session ends first.
+func (s *session) awaitDelivery() bool {
+	for time.Since(s.activity.load().Any) > minStall && proxy.Sleep(s.running, pollInterval) {
+	}
+	return s.running.Err() == nil
+}
+
 // isSilent reports whether another connection may replace this one. An encoder that reconnects need not wait until the
 // transport has played out what it holds of its old connection.
 func (s *session) isSilent() bool {
@@ -183,6 +196,9 @@ func (s *session) status(f *live.Feed) stream.Publisher {
 		p.State = stream.PublisherSilent
 	case s.shownBy.Load() > 0:
 		p.State = stream.PublisherActive
+	}
+	if s.forwarder != nil {
+		s.forwarder.addStatus(&p)
 	}
 	return p
 }

@@ -209,7 +209,8 @@ func (p *jobPlan) add(r Rule) activeRule {
 		if j == nil {
 			continue
 		}
-		j.update(r.ID)
+		j.setID(r.ID)
+		j.Measure()
 		a.pushes = append(a.pushes, j.Push)
 		if r.IsWildcard() {
 			p.matches++

@@ -1,12 +1,13 @@
 // Package push sends live streams to fixed destinations, whether or not they have viewers. A Manager turns rules into
 // one Push per stream and destination. That keeps the feed alive, restarts its Target when the feed is replaced, and
-// lets only one edge of a cluster send.
+// lets only one edge of a cluster send. The push of a forwarded encoder has an OriginTarget, and its publisher runs it.
 //
 // Lock order: Manager.changing, Push.mu, then the lock of the event log.
 package push
 
 import (
 	"context"
+	"errors"
 	"net/url"
 	"slices"
 	"sync"
@@ -146,6 +147,18 @@ func (p *Push) sendFeed(ctx context.Context) (err error) {
 	return nil
 }
 
+// Attempt calls the target's Send once, for a push that has no Manager. It records and returns a failure.
+func (p *Push) Attempt(ctx context.Context, f *live.Feed) (err error) {
+	defer proxy.Recover(p.Log, proxy.ScopePackager, func(cause error) { err = cause })
+	err = p.Target.Send(ctx, f, p)
+	if err == nil || ctx.Err() != nil || errors.Is(err, ErrMoved) {
+		p.setState(stream.PushWaiting)
+		return nil
+	}
+	p.fail(err)
+	return err
+}
+
 // Started records that the push has begun to send. Its Target must call it.
 func (p *Push) Started(details ...zap.Field) {
 	p.setState(stream.PushSending)
@@ -204,11 +217,17 @@ func (p *Push) Bytes() uint64 { return p.sent.Load() }
 // bitrateInterval is the time over which the bit rate is averaged.
 const bitrateInterval = 4 * time.Second
 
-// update sets the ID of the push's rule, and measures the bit rate if that is due.
-func (p *Push) update(id string) {
+// setID sets the ID of the push's rule.
+func (p *Push) setID(id string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.id = id
+}
+
+// Measure must be called regularly. It measures the bit rate if that is due.
+func (p *Push) Measure() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if elapsed := time.Since(p.sampledAt); elapsed >= bitrateInterval {
 		sent := p.Bytes()
 		p.isIdle = sent == p.status.Bytes && p.status.Since.Before(p.sampledAt)

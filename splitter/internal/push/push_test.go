@@ -21,7 +21,8 @@ func TestConnectedPushWithoutMediaIsWaiting(t *testing.T) {
 		}{{0, stream.PushSending}, {100, stream.PushSending}, {0, stream.PushWaiting}, {100, stream.PushSending}} {
 			p.Sent(step.sent)
 			<-time.After(bitrateInterval)
-			p.update("tube")
+			p.setID("tube")
+			p.Measure()
 			if got := p.Status().State; got != step.want {
 				t.Errorf("step %d: %s, want %s", i, got, step.want)
 			}

@@ -97,7 +97,7 @@ func (s *Router) unlistedPaths() []string {
 	paths := slices.Concat(feeds.Sources(), s.cfg.Channels, s.publishedPaths())
 	for _, f := range feeds.All() {
 		isStream := f.Query == "" && f.Asset == "" && f.IsOpen()
-		if isStream && !feeds.IsFallbackOnly(f.Path) {
+		if isStream && s.isPublic(f.Path) {
 			paths = append(paths, f.Path)
 		}
 	}

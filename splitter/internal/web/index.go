@@ -66,6 +66,11 @@ func (s *Router) isListed(v *proxy.Viewer, path string) bool {
 	return mayList(path) && !slices.ContainsFunc(s.cfg.Feeds.LaddersOf(path), mayList)
 }
 
+// isPublic reports whether lists may show a path because it has a feed.
+func (s *Router) isPublic(path string) bool {
+	return !s.cfg.Feeds.IsFallbackOnly(path) && s.cfg.Feeds.Alias(path) == ""
+}
+
 // HasIndex reports whether viewers may be shown streams whose paths they do not know.
 func (s *Router) HasIndex() bool { return s.cfg.Index }
 
@@ -74,7 +79,7 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 	v, query := proxy.ViewerFrom(r.Context()), r.URL.Query()
 	running := map[string]stream.ActiveStream{}
 	for _, f := range s.cfg.Feeds.Running() {
-		if f.Query == "" && !f.IsResponse && !s.cfg.Feeds.IsFallbackOnly(f.Path) {
+		if f.Query == "" && !f.IsResponse && s.isPublic(f.Path) {
 			running[f.Path] = f
 		}
 	}

@@ -140,7 +140,11 @@ func (s *Router) resolveOwn(method, path string, slash int) (route proxy.Route, 
 		suffix := r.match(path[slash:], slash == 0)
 		if suffix != "" && (isRead(method) || slices.Contains(r.Methods, method)) &&
 			(r.IsFor == nil || r.IsFor(path[:slash])) {
-			return s.resolveSuffix(r, path, suffix), true
+			route = s.resolveSuffix(r, path, suffix)
+			if route.Kind == proxy.RoutePublish || route.Kind == proxy.RouteSession {
+				route.Alias = s.cfg.Feeds.Alias(route.Stream)
+			}
+			return route, true
 		}
 	}
 	return proxy.Route{Kind: proxy.RouteFile}, false

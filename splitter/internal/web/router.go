@@ -161,8 +161,11 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 }
 
 // mayBeFile reports whether an origin's file may be served at the URL of route. It cannot for a Prefix or Resolve
-// route, or for a published stream.
+// route, for a published stream, or for a publisher that is forwarded.
 func (s *Router) mayBeFile(route proxy.Route) bool {
+	if route.Alias != "" {
+		return false
+	}
 	return route.Stream == "" ||
 		route.Suffix != "" && s.reserved(route.Suffix) == nil && !s.cfg.Feeds.HasPublisher(route.Stream)
 }

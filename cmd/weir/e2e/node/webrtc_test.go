@@ -212,7 +212,7 @@ func publishCamera(t testing.TB, o rtcclient.Options, mark byte) (p *rtcPeer, st
 			camera.TS[0], camera.TS[1] = camera.TS[0]+3600, camera.TS[1]+1920
 			slice := []byte{0x41, 0x9a, mark}
 			if requests > served {
-				camera.Send(0, time.Time{}, false, 0x67, 0x42, 0xc0, 0x1e, 0xd9)
+				camera.Send(0, time.Time{}, false, 0x67, 0x42, 0xc0, 0x0a, 0xda, 0x79) // 16x16
 				camera.Send(0, time.Time{}, false, 0x68, 0xcb)
 				served, slice = requests, []byte{0x65, 0x88, mark}
 			}

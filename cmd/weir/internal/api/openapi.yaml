@@ -983,6 +983,8 @@ components:
         received_bytes: *count
         lost_packets: *count
         keyframe_interval_s: {type: number, description: The last one.}
+        origin: {type: string, description: "Where it is forwarded to. `path` then ends in `…`, in place of the name."}
+        push: {$ref: "#/components/schemas/PushStatus"}
     SRTConnection:
       type: object
       required:

@@ -31,7 +31,7 @@ type YAMLFlagSchema struct {
 	RepeatsPath bool
 	// JoinsTargets lets TargetKey have a list, which stands for its items separated by commas.
 	JoinsTargets bool
-	// HasOptionalTarget is for a flag that takes PATH or PATH#TargetKey=VALUE.
+	// HasOptionalTarget is for a flag that takes PATH or PATH#TargetKey=VALUE, and possibly other options.
 	HasOptionalTarget bool
 	// HasOnlyOptions is for a flag that takes PATH#option,option. It has no TargetKey, and a plain value under a path
 	// is the text of its options.
@@ -207,10 +207,10 @@ func (c *yamlEntryConverter) withPath(s *YAMLFlagSchema, n *yaml.Node, target st
 	switch {
 	case s.HasOnlyOptions:
 		return (&url.URL{Path: path}).EscapedPath() + "#" + strings.TrimPrefix(target, "#")
-	case s.HasOptionalTarget && target == "":
-		return path
+	case s.HasOptionalTarget && (target == "" || target[0] == '#'):
+		return path + target
 	case s.HasOptionalTarget:
-		return path + "#" + s.TargetKey + "=" + target
+		return path + "#" + s.TargetKey + "=" + strings.Replace(target, "#", ",", 1)
 	case s.Path == EscapedPath:
 		return source.Entry(path, target)
 	}

@@ -126,6 +126,9 @@ func (c *Config) validate() error {
 	if c.Origins.HasRTMPOrigin() && !slices.Contains(c.modeChain(), "splitter") {
 		errs = append(errs, errors.New("-origin: an RTMP origin needs splitter in -mode"))
 	}
+	if splitter.ForwardsPublishers(c.Flags) && !c.Origins.HasRTMPOrigin() && c.cluster.Off() {
+		errs = append(errs, errors.New("-publish: #origin needs an -origin with rtmp:// or rtmps://"))
+	}
 	if len(*c.lists) > 0 && !slices.Contains(c.modeChain(), "splitter") {
 		errs = append(errs, errors.New("-m3u needs splitter in -mode"))
 	}

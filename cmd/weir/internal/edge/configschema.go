@@ -27,9 +27,12 @@ func structuredFlags(fs *flag.FlagSet) map[string]*cli.YAMLFlagSchema {
 		"timeshift":        {Path: cli.EscapedPath, TargetKey: "window"},
 		"timeshift.export": {Path: cli.EscapedPath, TargetKey: "dir"},
 		"front.poster":     {Path: cli.LiteralPath, TargetKey: "file"},
-		"publish":          {Path: cli.LiteralPath, TargetKey: "fallback", HasOptionalTarget: true},
-		"rule":             {Path: cli.EscapedPath, HasOnlyOptions: true, Fields: fields("rule")},
-		"srt.passphrase":   {Path: cli.EscapedPath, TargetKey: "passphrase"},
+		"publish": {
+			Path: cli.LiteralPath, TargetKey: "fallback", HasOptionalTarget: true,
+			Fields: []cli.SchemaField{{Key: "origin", Kind: cli.Switch}},
+		},
+		"rule":           {Path: cli.EscapedPath, HasOnlyOptions: true, Fields: fields("rule")},
+		"srt.passphrase": {Path: cli.EscapedPath, TargetKey: "passphrase"},
 		"splitter.channel": {
 			Path: cli.LiteralPath, TargetKey: "file", ListKey: "assets", Fields: fields("splitter.channel"),
 		},

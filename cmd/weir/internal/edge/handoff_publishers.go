@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/admission"
+	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/stream"
 	"weir/splitter"
@@ -19,6 +20,7 @@ import (
 
 // Publishers stay connected to the process that accepted them, through any number of upgrades. The newest process polls
 // each older one for its publishers, because one may still be in its handshake during the upgrade, and pulls them.
+// Those that are forwarded to an origin are only listed: their process learns of drains, and moves them itself.
 
 const (
 	// publishersInterval is how often an older process is polled.
@@ -55,6 +57,12 @@ func (n *Node) dropPublisher(id string) bool {
 		p.setPublisherState(id, publisherKicked, publisherPulled, publisherEnded)
 	}
 	return n.splitter.DisconnectPublisher(id)
+}
+
+// reportForwarded serves forwardedRequest.
+func (n *Node) reportForwarded(drains []string) []splitter.ForwardedPublisher {
+	n.reloader.origins.SetRTMPDrains(drains)
+	return n.splitter.ForwardedPublishers()
 }
 
 // setPublisherState changes the state of a publisher if it is one of from, and reports whether it did.
@@ -96,7 +104,7 @@ func (all olderProcesses) kickedPublishers() (ids []string) {
 // inheritPublishers takes over the publishers of older processes, and goes on doing so until stop is called. It is
 // called before viewers are accepted, so that none gets a 404.
 func (n *Node) inheritPublishers() (stop func()) {
-	h := &publisherHeir{host: n.splitter, gate: n.admission, log: n.log}
+	h := &publisherHeir{host: n.splitter, gate: n.admission, origins: n.reloader.origins, log: n.log}
 	if h.host == nil {
 		return func() {}
 	}
@@ -104,6 +112,7 @@ func (n *Node) inheritPublishers() (stop func()) {
 	for _, from := range n.older {
 		h.poll(ctx, from)
 		h.wg.Go(func() {
+			defer h.host.SetForwardedBy(from.origin, nil)
 			for !from.isGone.Load() && proxy.Sleep(ctx, publishersInterval) {
 				h.poll(ctx, from)
 			}
@@ -114,10 +123,11 @@ func (n *Node) inheritPublishers() (stop func()) {
 
 // A publisherHeir takes over the publishers of older processes.
 type publisherHeir struct {
-	host *splitter.Splitter
-	gate *admission.Gate
-	log  *zap.Logger
-	wg   sync.WaitGroup
+	host    *splitter.Splitter
+	gate    *admission.Gate
+	origins *passthrough.Balancer
+	log     *zap.Logger
+	wg      sync.WaitGroup
 }
 
 func (h *publisherHeir) poll(ctx context.Context, from *olderProcess) {
@@ -125,6 +135,8 @@ func (h *publisherHeir) poll(ctx context.Context, from *olderProcess) {
 	if !ok {
 		return
 	}
+	forwarded, _ := callProcess[[]splitter.ForwardedPublisher](ctx, from, forwardedRequest, h.origins.RTMPDrains())
+	h.host.SetForwardedBy(from.origin, forwarded)
 	from.forgetPublishersExcept(all)
 	var dials errgroup.Group
 	dials.SetLimit(maxConcurrentInherits)

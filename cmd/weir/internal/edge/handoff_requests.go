@@ -20,6 +20,7 @@ import (
 // that is stalled finds the request in its socket later, so a kick or a ban still reaches it.
 const (
 	publishersRequest  = "publishers" // the process's own publishers
+	forwardedRequest   = "forwarded"  // the RTMP origins that drain, and the publishers that the process forwards
 	disconnectRequest  = "disconnect" // ends the publisher with an ID, and reports whether there was one
 	setBansRequest     = "bans"       // replaces the manual bans
 	mergeTokensRequest = "tokens"     // adds token records
@@ -71,6 +72,7 @@ func (n *Node) handoffHandlers() map[string]handoffHandler {
 	if n.splitter != nil {
 		handlers[thumbnailsRequest] = withResult(n.splitter.Thumbnails)
 		handlers[publishersRequest] = withResult(n.splitter.OwnPublishers)
+		handlers[forwardedRequest] = withArgument(n.reportForwarded)
 		handlers[disconnectRequest] = withArgument(n.dropPublisher)
 		handlers[successorRequest] = withArgument(func(in successorIntroduction) map[string]bool {
 			n.successor.set(in)

@@ -65,7 +65,7 @@ func (u *streamHandoffUpstream) Unwrap() proxy.Upstream { return u.Upstream }
 
 // DialRTSP implements proxy.Upstream.
 func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if w.Origin+w.Edge == "" {
+	if w.Origin+w.Edge == "" && !w.Publish {
 		if link := u.dialOlder(ctx, w); link != nil {
 			return link, nil
 		}

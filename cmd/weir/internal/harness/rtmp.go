@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,8 +20,8 @@ import (
 )
 
 // NginxRTMP returns the command for one nginx process that serves the RTMP application "live" at addr. Its default
-// for chunkSize is 4096.
-func NginxRTMP(t testing.TB, addr string, chunkSize int) *exec.Cmd {
+// for chunkSize is 4096. The directives go into the application.
+func NginxRTMP(t testing.TB, addr string, chunkSize int, directives ...string) *exec.Cmd {
 	t.Helper()
 	const module = "/usr/lib/nginx/modules/ngx_rtmp_module.so"
 	if _, err := os.Stat(module); err != nil {
@@ -37,10 +38,10 @@ rtmp {
 	server {
 		listen %s;
 		chunk_size %d;
-		application live { live on; }
+		application live { live on; %s }
 	}
 }
-`, module, addr, chunkSize))
+`, module, addr, chunkSize, strings.Join(directives, " ")))
 	return exec.Command(FindProgram(t, "nginx", "nginx"), "-e", "stderr", "-p", filepath.Dir(config), "-c", config)
 }
 

@@ -58,6 +58,8 @@ type conn struct {
 
 	window          uint32
 	received, acked uint32 // bytes; they wrap
+
+	pings pinger
 }
 
 func newConn(nc net.Conn, chunkSize int) *conn {
@@ -138,6 +140,8 @@ func (c *conn) handleControl(m message) error {
 		c.window = min(max(n, minAckWindow), ackWindow)
 	case m.Type == typeUserControl && n>>16 == eventPing && len(m.Body) >= 6:
 		c.send(0, event(eventPong, binary.BigEndian.Uint32(m.Body[2:]))) //nolint:errcheck // as for acknowledgments
+	case m.Type == typeUserControl && n>>16 == eventPong:
+		c.pings.answered.Store(time.Now())
 	}
 	return nil
 }

@@ -28,7 +28,8 @@ func withoutInstance(v *proxy.Viewer) *proxy.Viewer {
 	return &short
 }
 
-// accept admits v at its path, and at the one without the default instance. It fails only if both are refused.
+// accept admits v at its path, and at the one without the default instance. It fails only if both are refused. An
+// origin gets the path as it is.
 func (s *Server) accept(ctx context.Context, v *proxy.Viewer) (admitted []*publish.Publisher, refusal error) {
 	hub, viewers := s.cfg.Publishers, []*proxy.Viewer{v}
 	if short := withoutInstance(v); short != nil && hub.IsOpen(short.Path) {

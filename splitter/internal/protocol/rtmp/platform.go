@@ -51,10 +51,12 @@ func trackOf(p *flv.Packager, kind media.Kind) *media.Track {
 // An outgoing is the stream on one connection of a push. It warns of what platforms do not accept.
 type outgoing struct {
 	*flv.Packager
-	push       *push.Push
-	isToWeir   bool        // which takes any video
-	isSilenced bool        // see flv.WithSilence
-	canConvert func() bool // nil unless the push waits for a conversion to become available
+	push          *push.Push
+	takesAnyVideo bool        // the server is Weir or an origin
+	isSilenced    bool        // see flv.WithSilence
+	canConvert    func() bool // nil unless the push waits for a conversion to become available
+	mustMove      func() bool // see sender
+	fanout        *fanoutConn // nil unless the server is an origin
 
 	problems   []string
 	videoTime  uint32        // of the last frame
@@ -82,7 +84,7 @@ func (o *outgoing) checkCodecs(omission string, unconverted error, addsSilence b
 	case !o.isSilenced && !isAccepted:
 		o.warn(problem + "; platforms such as YouTube may show nothing without AAC or MP3 audio")
 	}
-	if video.Codec != "" && video.Codec != media.H264 && !o.isToWeir {
+	if video.Codec != "" && video.Codec != media.H264 && !o.takesAnyVideo {
 		o.warn(fmt.Sprintf("the video is %s; platforms such as Facebook need H.264", codec.Name(string(video.Codec))))
 	}
 }
@@ -93,10 +95,15 @@ func (o *outgoing) warn(problem string) {
 	o.push.Warn(errors.New(strings.Join(o.problems, "; ")))
 }
 
+// Jumped records that the push has skipped to a later keyframe.
+func (o *outgoing) Jumped() {
+	o.push.Warn(errors.New("the connection is too slow, so media was skipped"))
+}
+
 // checkGOP measures the keyframe interval, without the outages of the source.
 func (o *outgoing) checkGOP(t flv.Tag) {
 	const maxFrameInterval = 1100 * time.Millisecond
-	if t.Type != flv.Video || o.hasLongGOP || o.isToWeir {
+	if t.Type != flv.Video || o.hasLongGOP || o.takesAnyVideo {
 		return
 	}
 	if step := time.Duration(t.Time-o.videoTime) * time.Millisecond; step <= maxFrameInterval {

@@ -11,12 +11,16 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/pathrule"
 	"weir/proxy/textfile"
+	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/netio"
 	"weir/splitter/internal/push"
 	"weir/splitter/internal/remux"
 )
@@ -28,6 +32,8 @@ const (
 	maxPushDelay = 15 * time.Second
 	// conversionInterval is how often a push that lacks converted audio checks for it.
 	conversionInterval = 2 * time.Second
+	// chunkOverhead is by how many bytes the chunks of most bursts exceed their tags at most.
+	chunkOverhead = 256
 )
 
 // A pushTarget is an RTMP server to which a stream is published.
@@ -110,34 +116,15 @@ func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) e
 	if err != nil {
 		return err
 	}
-	defer func() { out.Leave() }()
-	choice := t.audio
+	from := &sender{feed: f, push: p, out: out, audio: t.audio, addsSilence: t.addsSilence}
+	defer from.close()
 	for to := newEndpoint(t.url, t.tls); ; {
 		c, err := dialPush(ctx, to)
 		if err != nil {
 			return err
 		}
-		if choice == "" && !c.takes(trackOf(out.Packager, media.Audio).Codec) {
-			choice = live.AudioAAC
-		}
-		if chosen, _ := remux.FLV.In(f, string(choice)); chosen != out.PackagerOutput {
-			next, err := openPackager(ctx, f, choice)
-			if err != nil {
-				c.Close()
-				return err
-			}
-			out.Leave()
-			out = next
-		}
-		p.Started()
-		stream, tracks := &outgoing{Packager: out.Packager, push: p, isToWeir: c.isWeir()}, out.Select()
-		unconverted := remux.FLV.ConversionErr(f, string(choice))
-		stream.checkCodecs(tracks.Warning(), unconverted, t.addsSilence)
-		if unconverted != nil && f.Converters().IsEnabled() {
-			stream.canConvert = func() bool { return remux.FLV.ConversionErr(f, string(choice)) == nil }
-		}
-		tcURL, err := c.push(ctx, stream)
-		if !errors.Is(err, errReconnect) {
+		tcURL, err := from.sendTo(ctx, c)
+		if !errors.Is(err, push.ErrMoved) {
 			return err
 		}
 		p.Log.Info("a push reconnects, as its server has asked or to change its audio")
@@ -147,6 +134,52 @@ func (t *pushTarget) sendFeed(ctx context.Context, f *live.Feed, p *push.Push) e
 			to = newEndpoint(t.url, t.tls)
 		}
 	}
+}
+
+// A sender sends a feed on the successive connections of a push.
+type sender struct {
+	feed *live.Feed
+	push *push.Push
+	out  output
+
+	audio       live.AudioChoice // "" lets the server decide
+	addsSilence bool
+	isToOrigin  bool
+	mustMove    func() bool // see push.OriginSession; may be nil
+}
+
+func (s *sender) close() { s.out.Leave() }
+
+// sendTo chooses the audio for a server that has accepted the stream, and then calls client.push. It logs details.
+func (s *sender) sendTo(ctx context.Context, c *client, details ...zap.Field) (tcURL string, err error) {
+	if s.audio == "" && !c.takes(trackOf(s.out.Packager, media.Audio).Codec) {
+		s.audio = live.AudioAAC
+	}
+	f, choice := s.feed, string(s.audio)
+	if chosen, _ := remux.FLV.In(f, choice); chosen != s.out.PackagerOutput {
+		next, err := openPackager(ctx, f, s.audio)
+		if err != nil {
+			c.Close()
+			return "", err
+		}
+		s.out.Leave()
+		s.out = next
+	}
+	s.push.Started(details...)
+	stream := &outgoing{
+		Packager: s.out.Packager, push: s.push, takesAnyVideo: s.isToOrigin || c.isWeir(), mustMove: s.mustMove,
+	}
+	if s.isToOrigin {
+		stream.fanout = c.useFanout(s.out.Viewers)
+	}
+	tracks, unconverted := s.out.Select(), remux.FLV.ConversionErr(f, choice)
+	if !s.isToOrigin || unconverted != nil { // an origin needs no audio
+		stream.checkCodecs(tracks.Warning(), unconverted, s.addsSilence)
+	}
+	if unconverted != nil && f.Converters().IsEnabled() {
+		stream.canConvert = func() bool { return remux.FLV.ConversionErr(f, choice) == nil }
+	}
+	return c.push(ctx, stream)
 }
 
 func openPackager(ctx context.Context, f *live.Feed, audio live.AudioChoice) (remux.Share[*flv.Packager], error) {
@@ -175,9 +208,7 @@ func dialPush(ctx context.Context, to endpoint) (*client, error) {
 	return c, nil
 }
 
-var errReconnect = errors.New("the server has asked for a new connection")
-
-// push sends a stream, and closes the connection. After a reconnect request, it returns errReconnect before the next
+// push sends a stream, and closes the connection. After a reconnect request, it returns push.ErrMoved before the next
 // keyframe, and the tcUrl of the request if that has one.
 func (c *client) push(ctx context.Context, from *outgoing) (tcURL string, err error) {
 	var wg sync.WaitGroup
@@ -198,9 +229,14 @@ func (c *client) push(ctx context.Context, from *outgoing) (tcURL string, err er
 			}
 		}
 	})
-	err = c.sendBursts(sending, from, func() bool { return len(reconnect) > 0 })
-	if errors.Is(err, errReconnect) {
-		return <-reconnect, errReconnect
+	err = c.sendBursts(sending, from, func() bool {
+		if from.mustMove != nil && from.mustMove() {
+			proxy.TrySend(reconnect, "")
+		}
+		return len(reconnect) > 0
+	})
+	if errors.Is(err, push.ErrMoved) {
+		return <-reconnect, push.ErrMoved
 	}
 	return "", cause(sending, err)
 }
@@ -217,7 +253,7 @@ func (c *client) readWhilePushing(reconnect chan<- string) error {
 }
 
 // sendBursts sends a stream from its last keyframe on. Its times start at 0, which some platforms expect. Once
-// mustMove reports true, it returns errReconnect at the burst with which a new connection would start.
+// mustMove reports true, it returns push.ErrMoved at the burst with which a new connection would start.
 func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func() bool) error {
 	var config *flv.Config
 	var start uint32
@@ -239,13 +275,22 @@ func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func()
 		from.checkGOP(t)
 		write(t)
 	}
-	for b := from.Start(ctx); b != nil; b, buf = b.Next(ctx), buf[:0] {
-		b = from.Skip(b)
+	v := netio.ChainViewer[*flv.Burst]{Skip: from.Skip, Meter: from}
+	send := c.writeBurst
+	if from.fanout != nil {
+		v.Group, v.Conn, send = from.fanout.group, &from.fanout.conn, from.fanout.send
+	}
+	expired, cancel := context.WithCancel(ctx) // keeps Start from waiting on a fan-out worker
+	cancel()
+	v.Write = func(b *flv.Burst) error {
 		if config == nil {
 			start = b.Time
-		} else if mustMove() && b == from.Start(ctx) {
-			return errReconnect
+		} else if mustMove() && b == from.Start(expired) {
+			return push.ErrMoved
 		}
+		pooled := backlog.NewBuffer(len(b.Bytes) + chunkOverhead)
+		defer pooled.Release()
+		buf = pooled.Bytes
 		for _, t := range b.ConfigTags(config) {
 			add(t)
 		}
@@ -253,13 +298,17 @@ func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func()
 		for t := range flv.Tags(b.Bytes) {
 			add(t)
 		}
-		c.SetWriteDeadline(time.Now().Add(pushTimeout)) //nolint:errcheck // the write reports it
-		n, err := c.Write(buf)
-		c.SetWriteDeadline(time.Time{}) //nolint:errcheck // pings must be answered while the source is away
-		from.push.Sent(n)
-		if err != nil {
-			return err
-		}
+		b.Release()
+		buf = c.pings.appendIfDue(buf)
+		from.push.Sent(len(buf))
+		return send(buf)
 	}
-	return nil
+	return v.Stream(ctx, from.Start(ctx))
+}
+
+func (c *client) writeBurst(chunks []byte) error {
+	c.SetWriteDeadline(time.Now().Add(pushTimeout)) //nolint:errcheck // the write reports it
+	defer c.SetWriteDeadline(time.Time{})           //nolint:errcheck // pings must be answered while the source is away
+	_, err := c.Write(chunks)
+	return err
 }

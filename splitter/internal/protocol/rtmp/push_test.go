@@ -44,7 +44,7 @@ func TestPushWarnsOfWhatPlatformsRefuse(t *testing.T) {
 		packager, err := flv.NewPackager([]media.Track{media.VideoTrack(video), media.AudioTrack(audio, 8000, 1)})
 		proxytest.Must(t, err)
 		o := &outgoing{Packager: packager, push: push.New(push.Config{Log: zap.NewNop()}, "/a", target)}
-		o.isToWeir = isToWeir
+		o.takesAnyVideo = isToWeir
 		o.checkCodecs("", unconverted, target.addsSilence)
 		for ms := uint32(0); ms < 10_000; ms += 40 {
 			tag := flv.Tag{Type: flv.Video, Time: ms + ms/7000*60_000, Body: []byte{0x27}} // with an outage

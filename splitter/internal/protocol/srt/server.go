@@ -135,7 +135,7 @@ func (s *Server) publish(ctx context.Context, r *srtconn.Request, v *proxy.Viewe
 	}
 	ctx, cancel := context.WithTimeout(p.Context(), mediaTimeout)
 	defer cancel()
-	src, err := openSource(ctx, c, s.cfg.Connections.watch(c, v.Path, stream.SRTPublisher, p.Log()))
+	src, err := openSource(ctx, c, s.cfg.Connections.watch(c, v.LoggedPath(), stream.SRTPublisher, p.Log()))
 	if err != nil {
 		p.Log().Warn("publisher disconnected before its stream began", zap.Error(err))
 		return

@@ -36,14 +36,14 @@ func (s *Server) addRoutes() {
 			Serve: s.withHeaders(endpointMethods, router.WithFeed(s.serveWHEP)),
 		},
 		web.Route{
-			Kind: proxy.RoutePublish, Suffix: "/whip", IsFor: s.cfg.Publishers.IsOpen,
+			Kind: proxy.RoutePublish, Suffix: "/whip", IsFor: s.cfg.Publishers.Accepts,
 			Methods: strings.Split(endpointMethods, ", "), Serve: s.withHeaders(endpointMethods, s.serveWHIP),
 		},
 		web.Route{ // for all other paths
 			Kind: proxy.RouteWebRTC, Suffix: "/whip", Methods: strings.Split(endpointMethods, ", "),
 			Serve: s.withHeaders(endpointMethods, refuseWHIP),
 		},
-		web.Route{Kind: proxy.RoutePublish, Suffix: "/publish", IsFor: s.cfg.Publishers.IsOpen, Serve: servePage},
+		web.Route{Kind: proxy.RoutePublish, Suffix: "/publish", IsFor: s.cfg.Publishers.Accepts, Serve: servePage},
 		web.Route{
 			Kind: proxy.RouteSession, Prefix: sessionPrefix, Methods: strings.Split(sessionMethods, ", "),
 			Serve: s.withHeaders(sessionMethods, s.serveSession),
@@ -179,7 +179,7 @@ func (s *Server) open(
 		return nil, t, err
 	}
 	v := *proxy.ViewerFrom(r.Context()) // the session is a viewer of the stream, not an HTTP request
-	v.Protocol, v.Path, v.Route = Protocol, v.Route.Stream, proxy.Route{}
+	v.Protocol, v.Path, v.Route = Protocol, v.Route.Stream, proxy.Route{Alias: v.Route.Alias}
 	t = transport{fingerprint: identity.Fingerprint, candidates: s.candidates(r)}
 	if c, err = s.newSession(&v, o, identity); err != nil {
 		return nil, t, err

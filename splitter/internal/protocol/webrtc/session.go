@@ -68,7 +68,7 @@ func (s *Server) newSession(v *proxy.Viewer, o *offer, identity *dtlssrtp.Identi
 	}
 	c := &session{
 		id: rand.Text(), server: s, agent: newAgent(), done: make(chan struct{}), leave: leave, bundle: o.bundle(),
-		log: s.cfg.Log.WithLazy(zap.String("path", v.Path), zap.Stringer("address", v.Addr)),
+		log: s.cfg.Log.WithLazy(zap.String("path", v.LoggedPath()), zap.Stringer("address", v.Addr)),
 	}
 	c.ctx, c.stop = context.WithCancelCause(ctx)
 	c.dtls = dtlssrtp.NewConn(dtlssrtp.Config{

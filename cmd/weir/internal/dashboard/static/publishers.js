@@ -13,11 +13,13 @@ const disconnect = publisher => ({
   run: () => request('DELETE', at('publishers', publisher.id)),
 });
 
+const forwardedTo = publisher => `${publisher.path} to ${publisher.origin ?? 'no origin'}`;
+
 // publisherTable lists the publishers that match the API's parameters. It is hidden while there are none.
 export const publisherTable = params => listTable({
   title: 'Publishers', operation: 'publishers', params, key: p => p.id, isOptional: true,
   columns: [
-    !params.path && {title: 'Stream', isUnlabeled: true, cell: streamLink},
+    !params.path && {title: 'Stream', isUnlabeled: true, cell: p => p.push ? forwardedTo(p) : streamLink(p)},
     {title: 'Role', isUnlabeled: true, cell: p => p.role},
     {title: 'State', isUnlabeled: true, cell: p => badge(tones[p.state], p.state)},
     {title: 'Address', cell: p => p.address},
