@@ -51,10 +51,11 @@ var liveRows = []liveRow{
 	{"flv-pairs", 200, 200, "flv", 6 * time.Second, 3 * time.Second},
 	{"hls-pairs", 200, 200, "hls", 6 * time.Second, 7 * time.Second},
 	{pullsRow, 200, 1000, "rtmp", time.Second, 4 * time.Second},
+	{forwardsRow, 200, 200, "rtmp", 3 * time.Second, time.Second},
 }
 
 // liveBars limits the CPU of some rows, relative to nginx-rtmp.
-var liveBars = map[string]float64{pullsRow: 1.0}
+var liveBars = map[string]float64{pullsRow: 1.0, forwardsRow: 1.6}
 
 // BenchmarkLive measures published streams of 2 Mbit/s in steady state: the server's CPU seconds per GB of media, its
 // memory, and the delay from a frame's last byte in to its last byte out. It alternates with nginx-rtmp where that has
@@ -76,6 +77,7 @@ func BenchmarkLive(b *testing.B) {
 		b.Run(row.name, func(b *testing.B) { row.compare(b, names, servers, clip) })
 	}
 	b.Run("first-frame", func(b *testing.B) { measureFirstFrame(b, clip) })
+	b.Run(originDeathRow, measureOriginDeath)
 }
 
 // A liveStarter starts a server for one round.
@@ -140,7 +142,7 @@ type liveTarget struct {
 	admin string            // the address of Weir's admin API
 	files string            // the directory of nginx's HLS files, which count as memory
 
-	origin *liveTarget // to which the streams are published instead; may be nil
+	origin *liveTarget // from which it pulls, or to which it forwards; may be nil
 }
 
 // liveWeir returns a function that starts a build with its defaults, except that it does not refuse viewers while the
@@ -149,13 +151,20 @@ func liveWeir(binary string, flags ...string) liveStarter {
 	return func(b *testing.B, row liveRow) *liveTarget {
 		web, rtmp, rtsp := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
 		srt, admin := harness.FreeUDPAddr(b), proxytest.ClosedAddr(b)
-		input, origin := "-publish=/live/", row.startOrigin(b)
-		if origin != nil {
-			input = "-origin=" + origin.rtmpServer()
-		}
-		cmd := exec.Command(binary, input, "-http", web, "-rtmp", rtmp, "-rtsp", rtsp, "-srt", srt,
+		cmd := exec.Command(binary, "-http", web, "-rtmp", rtmp, "-rtsp", rtsp, "-srt", srt,
 			"-admin", admin, "-splitter.udp", "", "-admission.shed-cpu", "0", "-log.level", "error")
 		cmd.Args = append(cmd.Args, flags...)
+		origin := row.startOrigin(b)
+		if origin != nil {
+			cmd.Args = append(cmd.Args, "-origin", origin.rtmpServer())
+		}
+		switch row.name {
+		case pullsRow:
+		case forwardsRow, originDeathRow:
+			cmd.Args = append(cmd.Args, "-publish", "/live/#origin")
+		default:
+			cmd.Args = append(cmd.Args, "-publish", "/live/")
+		}
 		stream := "http://" + web + "/live/s%d"
 		process := startMeasured(b, "weir", rtmp, cmd)
 		return &liveTarget{measuredProcess: process, origin: origin, admin: admin, urls: map[string]string{
@@ -177,8 +186,11 @@ func startLiveNginx(b *testing.B, row liveRow) *liveTarget {
 		hls = "on"
 	}
 	relay, origin := "", row.startOrigin(b)
-	if origin != nil {
+	switch row.name {
+	case pullsRow:
 		relay = "pull " + origin.rtmpServer() + "/live;"
+	case forwardsRow:
+		relay = "push " + origin.rtmpServer() + "/live;"
 	}
 	config := proxytest.File(b, "nginx.conf", fmt.Appendf(nil, `load_module /usr/lib/nginx/modules/ngx_rtmp_module.so;
 daemon off;
@@ -237,10 +249,14 @@ func (t *liveTarget) saveProfiles(b *testing.B, prefix string) {
 // measure runs one round, and stops the server.
 func (r liveRow) measure(b *testing.B, name string, server *liveTarget, clip string) (figures, error) {
 	defer os.RemoveAll(server.files)
-	ingest := server
-	if server.origin != nil {
+	ingest, watched := server, server
+	switch r.name {
+	case pullsRow:
 		ingest = server.origin
 		defer ingest.stop()
+	case forwardsRow:
+		watched = server.origin
+		defer watched.stop()
 	}
 	defer server.stop()
 	load := newLiveLoad(b.Context())
@@ -251,7 +267,7 @@ func (r liveRow) measure(b *testing.B, name string, server *liveTarget, clip str
 		proxytest.Must(b, load.publishRTMP(ingest.urls["rtmp"], r.streams, clip))
 	}
 	<-time.After(r.warmUp)
-	load.view(r.protocol, server.urls[r.protocol], r.viewers)
+	load.view(r.protocol, watched.urls[r.protocol], r.viewers)
 	<-time.After(r.settle)
 
 	cpu := cpuTime(b, server.pid)

@@ -17,7 +17,7 @@ const pullsRow = "pulls"
 
 // startOrigin returns the origin for one round, or nil if the row has none.
 func (r liveRow) startOrigin(b *testing.B) *liveTarget {
-	if r.name != pullsRow {
+	if r.name != pullsRow && r.name != forwardsRow {
 		return nil
 	}
 	return startLiveNginx(b, liveRow{})
