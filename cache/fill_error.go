@@ -2,7 +2,6 @@ package cache
 
 import (
 	"net/http"
-	"strings"
 	"time"
 
 	"weir/proxy/search"
@@ -18,11 +17,8 @@ const (
 )
 
 // mayLackFile reports whether a response can mean that the file does not exist. An object store that may not be listed
-// answers a missing key and a denied request with the same 403. Stores other than S3 are known by their XML error.
-func mayLackFile(res *http.Response) bool {
-	isXML := strings.HasPrefix(res.Header.Get("Content-Type"), "application/xml")
-	return search.OfHTTP(res).Verdict == search.Lacks || res.StatusCode == http.StatusForbidden && isXML
-}
+// answers a missing key and a denied request with the same 403.
+func mayLackFile(res *http.Response) bool { return search.OfHTTP(res).Verdict == search.Lacks }
 
 // isMissingKey reports whether res is the 403 of an object store for a media file whose neighbors need no credentials.
 // It must be asked before the fill has added headers.

@@ -64,14 +64,23 @@ func OfHTTP(res *http.Response) Answer {
 	case status != http.StatusForbidden:
 	case strings.HasPrefix(server, "Icecast"): // at max-listeners; it asks for a password with 401
 		verdict = Full
-	case res.Header.Get("X-Amz-Request-Id") != "": // S3, for a missing key in a bucket that may not be listed
+	case isObjectStoreError(res.Header): // for a missing key in a bucket that may not be listed
 		verdict = Lacks
 	}
 	return newAnswer(verdict, status, ParseRetryAfter(res.Header.Get("Retry-After")))
 }
 
-// ParseRetryAfter returns the delay of a Retry-After header in seconds, or 0 for any other value.
+// isObjectStoreError reports whether an error response comes from S3, or is XML like those of other object stores.
+func isObjectStoreError(h http.Header) bool {
+	return h.Get("X-Amz-Request-Id") != "" || strings.HasPrefix(h.Get("Content-Type"), "application/xml")
+}
+
+// ParseRetryAfter returns the delay of a Retry-After header (RFC 9110 §10.2.3), or 0 if it is invalid.
 func ParseRetryAfter(value string) time.Duration {
+	if strings.HasSuffix(value, "GMT") {
+		at, _ := http.ParseTime(value)
+		return max(0, time.Until(at))
+	}
 	seconds, err := strconv.ParseUint(value, 10, 16)
 	if err != nil {
 		return 0

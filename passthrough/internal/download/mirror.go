@@ -123,7 +123,7 @@ func IsOtherVersion(req *http.Request, res *http.Response) bool {
 		return true
 	case http.StatusOK, http.StatusPartialContent:
 		name := "Last-Modified"
-		if strings.HasPrefix(is, `"`) {
+		if _, err := http.ParseTime(is); err != nil { // an ETag, which may lack its quotes
 			name = "Etag"
 		}
 		has := res.Header.Get(name)

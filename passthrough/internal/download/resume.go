@@ -33,8 +33,8 @@ const (
 // A resumeValidator holds the properties that a range response must match to continue an interrupted body.
 type resumeValidator struct {
 	forward.ContentRange
-	etag     string // strong ETag
-	modified string // Last-Modified; used only if there is no ETag
+	etag     string // strong, or without quotes as from Azure Blob Storage
+	modified string // Last-Modified; used only if there is no strong ETag
 	encoding string
 }
 
@@ -47,7 +47,7 @@ func newResumeValidator(req *http.Request, res *http.Response) (resumeValidator,
 		return resumeValidator{}, false
 	}
 	p := resumeValidator{ContentRange: e, etag: res.Header.Get("Etag"), encoding: res.Header.Get("Content-Encoding")}
-	if p.etag != "" {
+	if strings.Contains(p.etag, `"`) || strings.HasPrefix(p.etag, "W/") {
 		return p, strings.HasPrefix(p.etag, `"`)
 	}
 	p.modified = strongDate(res.Header)
@@ -71,7 +71,8 @@ func (v resumeValidator) isContinuation(res *http.Response, next int64) bool {
 	isRest := ok && res.StatusCode == http.StatusPartialContent && e == rest
 	isFramedAlike := res.ContentLength == e.Len() && len(res.Trailer) == 0 &&
 		res.Header.Get("Content-Encoding") == v.encoding
-	isSameVersion := res.Header.Get("Etag") == v.etag && (v.etag != "" || res.Header.Get("Last-Modified") == v.modified)
+	isSameVersion := res.Header.Get("Etag") == v.etag &&
+		(v.modified == "" || res.Header.Get("Last-Modified") == v.modified)
 	return isRest && isFramedAlike && isSameVersion
 }
 
@@ -363,7 +364,7 @@ func headerTimeout(o Origin) time.Duration {
 // already been evaluated.
 func (r *resumableBody) fetch(o Origin, at int64, w httpclient.HeaderTimeout) (originBody, error) {
 	v := r.validator
-	res, err := o.Send(forward.ResumeRequest(r.req, at, v.Last, cmp.Or(v.etag, v.modified)), w)
+	res, err := o.Send(forward.ResumeRequest(r.req, at, v.Last, cmp.Or(v.modified, v.etag)), w)
 	if err != nil {
 		return originBody{}, err
 	}
