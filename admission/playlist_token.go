@@ -3,10 +3,8 @@ package admission
 import (
 	"bufio"
 	"bytes"
-	"html"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,61 +12,19 @@ import (
 	"weir/admission/credentials"
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
+	"weir/proxy/manifesturi"
 )
 
 // addTokenToHLS adds the query parameter name=token to every relative URI in an HLS playlist (RFC 8216). Players drop
 // the query of the playlist URL when they resolve those URIs. URIs with a host are left unchanged, so that the token
 // does not leak to another server.
 func addTokenToHLS(playlist []byte, name, token string) []byte {
-	var b bytes.Buffer
-	b.Grow(len(playlist) + len(playlist)/2)
-	for line := range bytes.Lines(playlist) {
-		text := strings.TrimRight(string(line), "\r\n")
-		b.WriteString(addTokenToLine(text, name, token))
-		b.Write(line[len(text):])
-	}
-	return b.Bytes()
-}
-
-func addTokenToLine(line, name, token string) string {
-	switch {
-	case line == "":
-		return line
-	case line[0] != '#':
-		return withToken(line, name, token)
-	case !strings.HasPrefix(line, "#EXT"):
-		return line
-	}
-	begin := attributeIndex(line, "URI")
-	if begin < 0 {
-		return line
-	}
-	length := strings.IndexByte(line[begin:], '"')
-	if length < 0 {
-		return line
-	}
-	return line[:begin] + withToken(line[begin:begin+length], name, token) + line[begin+length:]
-}
-
-// attributeIndex returns the offset of the quoted value of an attribute in a playlist tag (RFC 8216 §4.2), or -1.
-func attributeIndex(line, name string) int {
-	quoted := false
-	for i := range len(line) {
-		switch {
-		case line[i] == '"':
-			quoted = !quoted
-		case quoted || line[i] != ':' && line[i] != ',':
-		case strings.HasPrefix(strings.TrimLeft(line[i+1:], " "), name+`="`):
-			return i + 1 + strings.Index(line[i+1:], `"`) + 1
-		}
-	}
-	return -1
+	return manifesturi.ReplaceInHLS(playlist, func(uri string) string { return withToken(uri, name, token) })
 }
 
 // withToken appends name=token to the query of uri, unless uri may name another host or already has the parameter.
 func withToken(uri, name, token string) string {
-	if uri == "" || strings.HasPrefix(uri, "//") || strings.Contains(uri, "{$") ||
-		strings.ContainsFunc(uri, isUnsafeInURI) || hasScheme(uri) {
+	if uri == "" || manifesturi.MayNameHost(uri) {
 		return uri
 	}
 	base, fragment, _ := strings.Cut(uri, "#")
@@ -88,33 +44,19 @@ func withToken(uri, name, token string) string {
 	return base + sep + name + "=" + url.QueryEscape(token) + fragment
 }
 
-// hasScheme reports whether uri may begin with a scheme (RFC 3986 §3.1). Any colon in the first segment counts.
-func hasScheme(uri string) bool {
-	i := strings.IndexAny(uri, ":/?#")
-	return i >= 0 && uri[i] == ':'
-}
-
-// isUnsafeInURI reports whether some players drop r or treat it as a slash, which could turn a path into a host name.
-func isUnsafeInURI(r rune) bool { return r <= ' ' || r == '\\' }
-
 // addTokenToMPD is addTokenToHLS for a DASH manifest (ISO/IEC 23009-1 §5.3.9). A manifest that might resolve its URIs
 // against another host is returned unchanged.
 func addTokenToMPD(manifest []byte, name, token string) []byte {
-	text := string(manifest)
-	for _, elsewhere := range []string{"BaseURL", "xml:base", "<!DOCTYPE"} {
-		if strings.Contains(text, elsewhere) {
-			return manifest
-		}
+	if manifesturi.BaseOf(string(manifest)) == manifesturi.Foreign {
+		return manifest
 	}
-	return []byte(mpdURI.ReplaceAllStringFunc(text, func(attribute string) string {
-		begin := strings.IndexAny(attribute, `"'`) + 1
-		uri := html.UnescapeString(attribute[begin : len(attribute)-1])
-		return attribute[:begin] + html.EscapeString(withToken(uri, name, token)) + attribute[len(attribute)-1:]
-	}))
+	return manifesturi.ReplaceInMPD(manifest, func(uri string, _ manifesturi.Base) string {
+		if strings.HasSuffix(uri, "/") { // the BaseURL of a directory, whose query would not be inherited
+			return uri
+		}
+		return withToken(uri, name, token)
+	})
 }
-
-// mpdURI matches the MPD attributes that hold segment URLs or URL templates.
-var mpdURI = regexp.MustCompile(`\s(?:media|initialization|sourceURL|index)\s*=\s*(?:"[^"]*"|'[^']*')`)
 
 // How many bytes of a response are buffered in order to add a token to its URIs. A longer HLS playlist is rewritten in
 // pieces. An MPD cannot be, since a BaseURL also applies to the templates before it.

@@ -67,7 +67,10 @@ func TestAddTokenToMPD(t *testing.T) {
 		`<SegmentTemplate timescale="9" initialization="i.mp4?token=x.y" `+
 			`media="s$Time$.m4s?a=1&amp;b=2&amp;token=x.y">`)
 	f(`<SegmentURL media = 's1.m4s'/>`, `<SegmentURL media = 's1.m4s?token=x.y'/>`)
+	f(`<BaseURL>/a/</BaseURL><S media="1.m4s"/>`, `<BaseURL>/a/</BaseURL><S media="1.m4s?token=x.y"/>`)
+	f(`<BaseURL>video.mp4</BaseURL>`, `<BaseURL>video.mp4?token=x.y</BaseURL>`)
 	for _, same := range []string{
+		`<BaseURL><![CDATA[//cdn.example/]]></BaseURL><S media="s1.m4s"/>`,
 		`<S media="https://cdn.example/s1.m4s"/>`, `<S media="&#47;/cdn.example/s1.m4s"/>`, `<S xmedia="s1.m4s"/>`,
 		`<BaseURL>https://cdn.example/</BaseURL><S media="s1.m4s"/>`,
 		`<!DOCTYPE MPD [<!ENTITY a "https://cdn.example">]><S media="&a;/s1.m4s"/>`,

@@ -41,7 +41,8 @@ func isInternal(importPath string) bool {
 	switch strings.TrimPrefix(importPath, modulePrefix) {
 	case "proxy/cachecontrol", "proxy/httprule", "proxy/durable",
 		"proxy/login", "proxy/filelock", "proxy/host", "proxy/alert", "proxy/diskspace", "proxy/poison",
-		"proxy/pathrule", "proxy/declaration", "proxy/proxytest/audience":
+		"proxy/pathrule", "proxy/declaration", "proxy/proxytest/audience",
+		"proxy/manifesturi", "proxy/egress", "proxy/s3":
 		return true
 	}
 	return strings.Contains(importPath+"/", "/internal/")
