@@ -6,6 +6,7 @@ require (
 	github.com/Eyevinn/mp4ff v0.51.0
 	github.com/MicahParks/jwkset v0.11.4
 	github.com/asticode/go-astisub v0.34.0
+	github.com/aws/smithy-go/aws-http-auth v1.2.2
 	github.com/bluenviron/gohlslib/v2 v2.2.2
 	github.com/bluenviron/gortmplib v1.0.1
 	github.com/bluenviron/gortsplib/v4 v4.16.2

@@ -8,7 +8,7 @@ import (
 	"weir/proxy/alert"
 )
 
-// Alerts reports unavailable folders, and linear channels that skip assets.
+// Alerts reports unavailable folders and buckets, and linear channels that skip assets.
 func (l *Library) Alerts() (all []alert.Alert) {
 	var probes sync.WaitGroup
 	errs := make([]error, len(l.mounts))
@@ -20,6 +20,10 @@ func (l *Library) Alerts() (all []alert.Alert) {
 		if err := errs[i]; err != nil {
 			message := "the VOD folder of " + m.pathPrefix + " is not available"
 			all = append(all, alert.Alert{Message: message, Error: err.Error()})
+		}
+		if r := m.access.bucket.Rejection(); r != nil {
+			message := "the VOD bucket of " + m.pathPrefix + " is not available"
+			all = append(all, alert.Alert{Message: message, Error: r.Error(), Since: r.Since})
 		}
 	}
 	for path := range l.channelFiles {

@@ -34,6 +34,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/proxy"
+	"weir/proxy/egress"
 	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
@@ -96,6 +97,7 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 			log.Warn("a VOD path is fetched from an HTTP origin", zap.String("path", m.pathPrefix), zap.Error(m.doubt))
 		}
 	}
+	egress.LogUnused(log, directHosts(mounts))
 	window := cmp.Or(o.Window, defaultWindow)
 	return &Library{
 		Upstream:       next,
@@ -210,7 +212,7 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 	if err == nil && entry.folder != "" {
 		return l.serveLocal(req, entry.folder, at)
 	} else if err == nil {
-		return l.proxyFile(req, at)
+		return l.proxyFile(req, entry.mount, at)
 	}
 	var generated *generatedHTTPResponse
 	if errors.Is(err, errNoAsset) {

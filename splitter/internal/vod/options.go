@@ -189,6 +189,7 @@ type mount struct {
 	// origin names the mount's server, so that the assetOpenLimiter can limit each server separately. It is the URL's
 	// host. For a URL without a host, it is the first path element, which -origin may use to select a pool.
 	origin string
+	access originAccess
 }
 
 func (o *Options) parseMounts() (all []*mount, err error) {
@@ -232,6 +233,9 @@ func (o *Options) parseMount(s string) (*mount, error) {
 	}
 	if err == nil && len(m.urls) > maxVariants {
 		err = fmt.Errorf("an asset can have at most %d variants", maxVariants)
+	}
+	if err == nil {
+		err = m.access.configure(m.urls[0])
 	}
 	if err != nil {
 		return nil, err
@@ -303,6 +307,8 @@ func (m *mount) options() pathrule.Options {
 			Name: "subtitles", Kind: pathrule.List, Value: pathrule.Func(m.addSubtitles), IsLiteral: true,
 			Arg: "en+de", Help: "sidecar files at an origin",
 		},
+		{Name: "s3", Value: pathrule.Func(m.access.setRegion), Arg: "REGION", Help: "sign for a private bucket"},
+		{Name: "proxy", Kind: pathrule.Switch, Value: pathrule.Bool(&m.access.usesProxy), Help: "use HTTP(S)_PROXY"},
 	}.LastWins()
 }
 
@@ -355,13 +361,19 @@ func (m *mount) resolve(path string) []string {
 	case !m.pattern.IsWildcard():
 		return m.urls
 	}
+	name := strings.TrimPrefix((&url.URL{Path: "/" + wildcard}).EscapedPath(), "/")
+	if m.folder == "" && !isRTSPURL(m.urls[0]) {
+		name = escapePlus(name)
+	}
 	var all []string
 	for _, u := range m.urls {
-		all = append(all,
-			strings.Replace(u, "*", strings.TrimPrefix((&url.URL{Path: "/" + wildcard}).EscapedPath(), "/"), 1))
+		all = append(all, strings.Replace(u, "*", name, 1))
 	}
 	return all
 }
+
+// escapePlus escapes the + in a path, which S3 would read as a space.
+func escapePlus(escaped string) string { return strings.ReplaceAll(escaped, "+", "%2B") }
 
 // A mountIndex finds mounts by path. Its values are their positions in the list of all mounts.
 type mountIndex struct{ table pathrule.Table[[]int] }

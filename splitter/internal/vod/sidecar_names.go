@@ -39,6 +39,9 @@ func (e *catalogEntry) sidecarURLs() (all []string) {
 	for _, at := range paths[:min(len(paths), maxSidecars)] {
 		if u, err := url.Parse(e.urls[0]); err == nil {
 			u.Path, u.RawPath = at, ""
+			if strings.Contains(strings.ToUpper(e.urls[0]), "%2B") {
+				u.RawPath = escapePlus(u.EscapedPath())
+			}
 			all = append(all, u.String())
 		}
 	}

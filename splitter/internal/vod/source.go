@@ -2,22 +2,20 @@ package vod
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
-	"go.uber.org/zap"
-
 	"weir/proxy"
 	hls "weir/proxy/playlist"
-	"weir/proxy/tcp"
+	"weir/proxy/search"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -28,76 +26,6 @@ var (
 	errEmpty     = asset.FormatError("the file is empty")
 	errChanged   = errors.New("the source file has changed")
 )
-
-// newTransport returns the transport for source URLs that have a host, and so bypass the balancer.
-func newTransport() *http.Transport {
-	dialer := &net.Dialer{Timeout: 3 * time.Second, KeepAlive: 15 * time.Second}
-	return &http.Transport{
-		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			c, err := dialer.DialContext(ctx, network, addr)
-			return tcp.Of(c), err
-		},
-		TLSHandshakeTimeout:   3 * time.Second,
-		ResponseHeaderTimeout: 10 * time.Second,
-		DisableCompression:    true, // ranges must refer to the stored bytes
-		MaxIdleConnsPerHost:   64,
-		IdleConnTimeout:       time.Minute,
-	}
-}
-
-// proxyFile forwards a request for a source file to its origin. It hides the HLS content type, so that the cache does
-// not treat a source playlist as one for players.
-func (l *Library) proxyFile(req *http.Request, at string) (*http.Response, error) {
-	res, err := l.requestOrigin(req, at)
-	if err == nil && strings.Contains(strings.ToLower(res.Header.Get("Content-Type")), "mpegurl") {
-		res.Header.Set("Content-Type", "application/octet-stream")
-	}
-	return res, err
-}
-
-func (l *Library) requestOrigin(req *http.Request, at string) (*http.Response, error) {
-	u, err := url.Parse(at)
-	if err != nil {
-		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: err}
-	}
-	out := req.Clone(req.Context())
-	out.URL, out.Host, out.RequestURI = u, "", ""
-	out.Header.Del("Accept-Encoding") // ranges must refer to the stored bytes
-	if u.Host == "" {
-		return l.Upstream.RoundTrip(out)
-	}
-	if user := u.User; user != nil {
-		password, _ := user.Password()
-		out.SetBasicAuth(user.Username(), password)
-		u.User = nil
-	}
-	res, err := l.transport.RoundTrip(out)
-	if err != nil {
-		if req.Context().Err() == nil {
-			l.noteOriginHealth(u.Host, err)
-		}
-		return nil, proxy.Refused(err)
-	}
-	l.noteOriginHealth(u.Host, nil)
-	if c := res.StatusCode; c >= 300 && c < 400 && c != http.StatusNotModified {
-		res.Body.Close() //nolint:errcheck // the body is not needed
-		return nil, &proxy.Refusal{
-			Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %s; redirects are not followed", proxy.Redact(u), res.Status),
-		}
-	}
-	return res, nil
-}
-
-// noteOriginHealth records whether a request to an origin host failed, and logs once when the host goes down.
-func (l *Library) noteOriginHealth(host string, err error) {
-	if err == nil {
-		l.downOrigins.Delete(host)
-		return
-	}
-	if _, wasLogged := l.downOrigins.LoadOrStore(host, true); !wasLogged {
-		l.log.Warn("VOD origin is unreachable", zap.String("origin", host), zap.Error(err))
-	}
-}
 
 // A fileVersion identifies one version of a file at an origin.
 type fileVersion struct {
@@ -295,19 +223,27 @@ func (f *cachedFile) checkResponse(res *http.Response, from int64) (skip int64, 
 			return 0, errEmpty
 		}
 		return 0, errChanged
-	case http.StatusNotFound, http.StatusGone:
-		if f.uri != "" {
-			return 0, asset.FormatError(asset.DisplayName(f.uri) + " was not found at the origin")
-		}
-		return 0, errNoAsset
-	case http.StatusServiceUnavailable:
-		return 0, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: statusError(res)}
-	case http.StatusGatewayTimeout:
-		return 0, &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: 5 * time.Second, Err: statusError(res)}
 	default:
-		return 0, &proxy.Refusal{Reason: proxy.OriginBad, Err: statusError(res)}
+		return 0, f.errorOf(res)
 	}
 	return skip, f.checkVersion(res, size)
+}
+
+// errorOf returns the error for a response that does not have the file.
+func (f *cachedFile) errorOf(res *http.Response) error {
+	answer := search.OfHTTP(res)
+	retryAfter := cmp.Or(answer.RetryAfter, 5*time.Second)
+	switch {
+	case answer.Verdict == search.Lacks && f.uri != "":
+		return asset.FormatError(asset.DisplayName(f.uri) + " was not found at the origin")
+	case answer.Verdict == search.Lacks:
+		return errNoAsset
+	case answer.Verdict == search.Full:
+		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: retryAfter, Err: statusError(res)}
+	case res.StatusCode == http.StatusGatewayTimeout:
+		return &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: statusError(res)}
+	}
+	return &proxy.Refusal{Reason: proxy.OriginBad, Err: statusError(res)}
 }
 
 // checkVersion records the file's version from the first response, and returns errChanged if a later one differs.

@@ -53,7 +53,8 @@ func (f *cachedFile) rangePastCache(req *http.Request, from, to int64) []byte {
 		var err error
 		req = req.Clone(req.Context())
 		req.Header.Set("User-Agent", "Weir")
-		if res, err = f.library.proxyFile(req, f.url); err != nil {
+		entry, _ := f.library.find(f.path)
+		if res, err = f.library.proxyFile(req, entry.mount, f.url); err != nil {
 			return nil
 		}
 	}

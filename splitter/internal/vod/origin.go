@@ -1,0 +1,175 @@
+package vod
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/egress"
+	"weir/proxy/s3"
+	"weir/proxy/tcp"
+)
+
+// An originAccess says how a mount whose URL has a host reaches that HTTP origin.
+type originAccess struct {
+	region    *string // nil without the option s3
+	usesProxy bool
+
+	bucket  *s3.Bucket      // nil unless requests are signed
+	proxied *http.Transport // nil for direct connections
+}
+
+func (a *originAccess) setRegion(region string) error {
+	a.region = &region
+	return nil
+}
+
+// configure applies the options to one of the mount's URLs.
+func (a *originAccess) configure(at string) error {
+	if a.region == nil && !a.usesProxy {
+		return nil
+	}
+	u, err := url.Parse(at)
+	if err != nil || u.Host == "" {
+		return errors.New("s3, proxy: only for a URL with a host; a path has the options of its -origin")
+	}
+	u.Path = "" // a playlist may reference any file on its server
+	if a.region != nil {
+		if a.bucket, err = s3.New(u, *a.region); err != nil {
+			return fmt.Errorf("s3: %w", err)
+		}
+	}
+	if !a.usesProxy {
+		return nil
+	}
+	via, err := egress.For(u)
+	if err != nil {
+		return fmt.Errorf("proxy: %w", err)
+	}
+	if via != nil {
+		a.proxied = newTransport()
+		a.proxied.Proxy = http.ProxyURL(via.URL)
+	}
+	return nil
+}
+
+// authorize returns req with a signature, or with the password of its URL. It may change req.
+func (a *originAccess) authorize(req *http.Request) (*http.Request, error) {
+	if a.bucket != nil {
+		return a.bucket.Sign(req, nil)
+	}
+	if user := req.URL.User; user != nil {
+		password, _ := user.Password()
+		req.SetBasicAuth(user.Username(), password)
+		req.URL.User = nil
+	}
+	return req, nil
+}
+
+// roundTrip sends an authorized request through the proxy, or else through transport.
+func (a *originAccess) roundTrip(req *http.Request, transport http.RoundTripper) (*http.Response, error) {
+	if a.proxied != nil {
+		transport = a.proxied
+	}
+	res, err := transport.RoundTrip(req)
+	if err != nil || a.bucket == nil {
+		return res, err
+	}
+	if err := a.bucket.Check(res); err != nil {
+		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
+	}
+	return res, nil
+}
+
+// directHosts returns the HTTP origins of the mounts that lack the option proxy.
+func directHosts(mounts []*mount) (hosts []string) {
+	for _, m := range mounts {
+		if strings.HasPrefix(m.urls[0], "http") && !m.access.usesProxy {
+			hosts = append(hosts, m.origin)
+		}
+	}
+	return hosts
+}
+
+// newTransport returns the transport for source URLs that have a host, and so bypass the balancer.
+func newTransport() *http.Transport {
+	dialer := &net.Dialer{Timeout: 3 * time.Second, KeepAlive: 15 * time.Second}
+	return &http.Transport{
+		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := dialer.DialContext(ctx, network, addr)
+			return tcp.Of(c), err
+		},
+		TLSHandshakeTimeout:   3 * time.Second,
+		ResponseHeaderTimeout: 10 * time.Second,
+		DisableCompression:    true, // ranges must refer to the stored bytes
+		MaxIdleConnsPerHost:   64,
+		IdleConnTimeout:       time.Minute,
+	}
+}
+
+// proxyFile forwards a request for a source file to its origin. It hides the HLS content type, so that the cache does
+// not treat a source playlist as one for players.
+func (l *Library) proxyFile(req *http.Request, m *mount, at string) (*http.Response, error) {
+	res, err := l.requestOrigin(req, m, at)
+	if err != nil {
+		return nil, err
+	}
+	if res.Header["Age"] != nil { // a CDN's copy would always be too old for cachedFile.mustRevalidate
+		res.Header.Del("Age")
+		res.Header.Del("Date")
+	}
+	if strings.Contains(strings.ToLower(res.Header.Get("Content-Type")), "mpegurl") {
+		res.Header.Set("Content-Type", "application/octet-stream")
+	}
+	return res, nil
+}
+
+func (l *Library) requestOrigin(req *http.Request, m *mount, at string) (*http.Response, error) {
+	u, err := url.Parse(at)
+	if err != nil {
+		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: err}
+	}
+	out := req.Clone(req.Context())
+	out.URL, out.Host, out.RequestURI = u, "", ""
+	out.Header.Del("Accept-Encoding") // ranges must refer to the stored bytes
+	if u.Host == "" {
+		return l.Upstream.RoundTrip(out)
+	}
+	if out, err = m.access.authorize(out); err != nil {
+		return nil, err
+	}
+	res, err := m.access.roundTrip(out, l.transport)
+	if err != nil {
+		if req.Context().Err() == nil {
+			l.noteOriginHealth(u.Host, err)
+		}
+		return nil, proxy.Refused(err)
+	}
+	l.noteOriginHealth(u.Host, nil)
+	if c := res.StatusCode; c >= 300 && c < 400 && c != http.StatusNotModified {
+		res.Body.Close() //nolint:errcheck // the body is not needed
+		return nil, &proxy.Refusal{
+			Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %s; redirects are not followed", proxy.Redact(u), res.Status),
+		}
+	}
+	return res, nil
+}
+
+// noteOriginHealth records whether a request to an origin host failed, and logs once when the host goes down.
+func (l *Library) noteOriginHealth(host string, err error) {
+	if err == nil {
+		l.downOrigins.Delete(host)
+		return
+	}
+	if _, wasLogged := l.downOrigins.LoadOrStore(host, true); !wasLogged {
+		l.log.Warn("VOD origin is unreachable", zap.String("origin", host), zap.Error(err))
+	}
+}
