@@ -32,6 +32,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"weir/passthrough/internal/capacity"
@@ -105,6 +106,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	b.wire(reg)
 	configs, successors, _ := b.diffConfig(nil, slices.Concat(origins, sources))
 	b.table.applyConfig(configs, successors)
+	b.logUnusedProxy(successors)
 	return b
 }
 
@@ -124,7 +126,7 @@ func (b *Balancer) wire(reg prometheus.Registerer) {
 	b.router = &httpRouter{
 		opts: opts, table: table, recorder: b.recorder, logins: logins, downloads: downloads, metrics: metrics,
 		streams: consistency.NewTracker(consistency.Config{ByHost: b.KeepsHost(), Metrics: reg, Log: log}), log: log,
-		credentials: newCredentialPolicy(),
+		credentials: newCredentialPolicy(), manifestMemory: semaphore.NewWeighted(longManifestMemory),
 	}
 	b.discovery = &discovery{
 		table: table, dialer: b.dialer, log: log, discovered: map[string]*catalog.Entry{}, invalid: map[string]bool{},

@@ -54,6 +54,8 @@ func (p credentialPolicy) allows(out *http.Request, o *origin) bool {
 	switch {
 	case out.Method == http.MethodTrace: // the response would show them to the client
 		return false
+	case o.Bucket != nil: // its secret key is never sent
+		return false
 	case o.AllowsWrites:
 		return true
 	case proxy.ViewerFrom(out.Context()).CanWrite:

@@ -308,7 +308,7 @@ func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	if o.ListServer.IsValid() {
 		dctx = context.WithValue(dctx, listServerKey{}, o.ListServer)
 	}
-	c, err := d.dial(dctx, "tcp", o.addr)
+	c, err := d.open(dctx, o)
 	if err != nil {
 		err = &dialError{o.name, err}
 	}
@@ -316,6 +316,22 @@ func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 		d.recorder.recordDial(o, err, err == nil || ctx.Err() == nil && !health.IsLocalError(err))
 	}
 	return c, err
+}
+
+// open returns a connection to o, or to its proxy. For TLS, that is a tunnel to o.
+func (d *dialer) open(ctx context.Context, o *origin) (net.Conn, error) {
+	if o.Proxy == nil {
+		return d.dial(ctx, "tcp", o.addr)
+	}
+	c, err := d.dial(ctx, "tcp", o.Proxy.Addr())
+	if err != nil || !o.IsTLS() {
+		return c, err
+	}
+	if err := o.Proxy.Tunnel(ctx, c, o.addr); err != nil {
+		c.Close() //nolint:errcheck // the first error takes precedence
+		return nil, err
+	}
+	return c, nil
 }
 
 // dialHTTP opens a connection for the origin's HTTP transport.

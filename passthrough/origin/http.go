@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/download"
@@ -14,6 +15,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/forward"
 	"weir/proxy/login"
+	"weir/proxy/playlist"
 	"weir/proxy/search"
 )
 
@@ -26,6 +28,9 @@ import (
 // With several origins, RoundTrip also keeps sessions at their origin and live playlists from moving backward (package
 // consistency), fetches all ranges of a file from one origin and resumes interrupted bodies (package download), and
 // hedges slow requests (http_hedge.go).
+//
+// Redirects between origins are followed (http_redirect.go), and the URIs in manifests lead to the edge
+// (http_manifest.go).
 //
 // The response headers must arrive within the timeout that package forward stores in the request's context. After that,
 // GET and HEAD move to the next origin, and other methods fail with OriginSlow. Only the context limits the total time.
@@ -54,7 +59,8 @@ type httpRouter struct {
 	metrics   *metrics
 	log       *zap.Logger
 
-	credentials credentialPolicy
+	credentials    credentialPolicy
+	manifestMemory *semaphore.Weighted // see longManifestMemory
 }
 
 func (hr *httpRouter) tryOrigins(req *http.Request, body *httpclient.RetryableBody) (*http.Response, error) {
@@ -161,14 +167,16 @@ func (m mirror) Latency() (header, body *httpclient.Latency) {
 }
 
 func (m mirror) Send(req *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
-	return m.router.send(m.o, req.URL.Path, m.router.originRequest(req, m.o), w)
+	x, err := m.router.follow(m.o, req, m.router.originRequest(req, m.o), w)
+	return x.res, err
 }
 
 // send sends one request to one origin, with the edge's credentials if it may have them. The request counts toward the
-// origin's load until the response body is fully read, fails or is closed. path is that of the viewer's request.
-func (hr *httpRouter) send(
-	o *origin, path string, out *http.Request, w httpclient.HeaderTimeout,
-) (*http.Response, error) {
+// origin's load until the response body is fully read, fails or is closed.
+func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
+	if o.Bucket != nil && out.Method != http.MethodOptions { // a CORS preflight needs no signature
+		return hr.sendSigned(o, out, w)
+	}
 	attempt := o.loginTo(out.URL.Path)
 	logsIn := hr.credentials.apply(out, o)
 	if logsIn && hr.logins.Begin(attempt) != nil {
@@ -177,9 +185,7 @@ func (hr *httpRouter) send(
 		}
 		return nil, loginRefusal()
 	}
-	o.awaitingHeader.Add(1)
-	res, err := httpclient.Send(o.http, out, w, o.acquire())
-	o.awaitingHeader.Add(-1)
+	res, err := o.roundTrip(out, w)
 	if err != nil {
 		return nil, hr.reportError(out.Context(), o, err)
 	}
@@ -194,8 +200,32 @@ func (hr *httpRouter) send(
 		ignoreVaryAuthorization(res.Header)
 	}
 	hr.credentials.observe(out, res, o)
-	o.RewriteLocation(res.Header, out.Host, path)
 	return res, nil
+}
+
+// sendSigned is send for a private bucket.
+func (hr *httpRouter) sendSigned(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
+	if out.Body != nil {
+		out.Body.Close() //nolint:errcheck // required by http.RoundTripper
+	}
+	signed, err := o.Bucket.Sign(out, o.Header)
+	if err != nil {
+		return nil, err
+	}
+	res, err := o.roundTrip(signed, w)
+	if err == nil {
+		err = o.Bucket.Check(res)
+	}
+	if err != nil {
+		return nil, hr.reportError(out.Context(), o, err)
+	}
+	return res, nil
+}
+
+func (o *origin) roundTrip(out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
+	o.awaitingHeader.Add(1)
+	defer o.awaitingHeader.Add(-1)
+	return httpclient.Send(o.http, o.Proxy.Request(out), w, o.acquire())
 }
 
 // reportError records err as a failure of o if the origin is at fault, and returns err. Dial errors have already been
@@ -216,6 +246,9 @@ func (hr *httpRouter) originRequest(req *http.Request, o *origin) *http.Request 
 	*out = *req
 	if req.Header == nil {
 		out.Header = http.Header{}
+	}
+	if playlist.Of(req.URL.Path).IsManifest() {
+		out.Header = withReadableCodings(out.Header)
 	}
 	out.URL = o.HTTPURL(req.URL)
 	out.URL.User = nil

@@ -340,7 +340,7 @@ func TestBodyIsGivenUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	res, err := b.router.send(origins[0], "/a", b.router.originRequest(newRequest(t, "GET", "/a", nil), origins[0]),
+	res, err := b.router.send(origins[0], b.router.originRequest(newRequest(t, "GET", "/a", nil), origins[0]),
 		httpclient.HeaderTimeout{})
 	if err != nil {
 		t.Fatal(err)

@@ -97,17 +97,17 @@ func (rr *retryableRequest) attempt(o *origin, timeout httpclient.HeaderTimeout)
 func (rr *retryableRequest) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
 	began := time.Now()
 	w.Hard = rr.hardTimeout
-	res, err := rr.router.send(o, rr.req.URL.Path, out, w)
+	x, err := rr.router.follow(o, rr.req, out, w)
 	if err != nil {
 		return nil, err
 	}
 	if !rr.stream.IsBlocking() {
 		o.headerLatency.Observe(time.Since(began))
 	}
-	if err := rr.scanResponse(o, out, res, w.Soft > 0); err != nil {
+	if err := rr.scanResponse(&x, w.Soft > 0 && rr.stream != nil); err != nil {
 		return nil, err
 	}
-	return res, nil
+	return x.res, nil
 }
 
 // seeksOtherVersion reports whether to try another origin because res shows that this one lacks the file version named
@@ -267,25 +267,25 @@ func (rr *retryableRequest) untried(origins []*origin) []*origin {
 	return slices.DeleteFunc(slices.Clone(origins), func(o *origin) bool { return slices.Contains(rr.log.tried, o) })
 }
 
-// scanResponse buffers and parses res if it is a playlist that should be compared. An error counts against the origin,
-// and the request may be retried elsewhere.
-func (rr *retryableRequest) scanResponse(o *origin, out *http.Request, res *http.Response, watched bool) error {
-	if rr.stream == nil {
-		return nil
-	}
+// scanResponse rewrites a manifest, and parses it if it should be compared. An error counts against the origin, and the
+// request may be retried elsewhere.
+func (rr *retryableRequest) scanResponse(x *exchange, watched bool) error {
 	timeout := time.Duration(0)
 	switch {
 	case watched && rr.stream.IsBlocking(): // the origin may send the headers early and hold back the body
 		timeout = httpclient.MaxStallTimeout
 	case watched:
-		timeout = httpclient.StallTimeout(o.bodyLatency.Peak(), 0)
+		timeout = httpclient.StallTimeout(x.o.bodyLatency.Peak(), 0)
 	default: // the viewer is still waiting for the response headers
 		timeout = rr.hardTimeout
 	}
-	err := rr.stream.Scan(res, timeout)
+	err := rr.router.localizeManifest(x, timeout)
+	if err == nil && rr.stream != nil {
+		err = rr.stream.Scan(x.res, timeout)
+	}
 	if err != nil {
-		res.Body.Close() //nolint:errcheck // the body has already failed
-		return rr.router.reportError(out.Context(), o, err)
+		x.res.Body.Close() //nolint:errcheck // the body has already failed
+		return rr.router.reportError(x.out.Context(), x.o, err)
 	}
 	return nil
 }

@@ -112,7 +112,7 @@ func (o *origin) isAmong(origins []*origin) bool {
 
 // targetOf returns the URL to request from o for a canonical path.
 func (o *origin) targetOf(path string) *url.URL {
-	return o.Target((&url.URL{Path: path}).EscapedPath())
+	return o.Target(escapePath(path))
 }
 
 // acquire counts a session or request toward the origin's load until release is called. release is idempotent.

@@ -154,8 +154,8 @@ func (m *monitor) probe(ctx context.Context, o *origin) {
 	dctx, cancel := context.WithTimeout(ctx, m.opts.Timeout)
 	defer cancel()
 	began, dialed := time.Now(), false
-	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		c, err := m.dialer.dial(ctx, network, addr)
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		c, err := m.dialer.open(ctx, o)
 		dialed = err == nil
 		return c, err
 	}
@@ -219,5 +219,25 @@ func (m *monitor) runProbe(ctx context.Context, o *origin, rejection error, t he
 	default: // only check that the origin is reachable
 		return cmp.Or((&health.Probe{Kind: "tcp"}).Do(ctx, t), rejection)
 	}
+	if t, err = o.signAndProxy(t); err != nil {
+		return err
+	}
 	return o.checker.Do(ctx, t)
+}
+
+// signAndProxy returns the target of an HTTP probe as the options s3 and proxy require it.
+func (o *origin) signAndProxy(t health.Target) (_ health.Target, err error) {
+	if !o.checker.IsHTTP() {
+		return t, nil
+	}
+	req := &http.Request{Method: http.MethodGet, URL: o.checker.URL(t), Header: t.Header}
+	if o.Bucket != nil {
+		if req, err = o.Bucket.Sign(req, o.Header); err != nil {
+			return t, errors.New("the probe of a bucket must name an object")
+		}
+		t.URL.User = nil
+	}
+	req = o.Proxy.Request(req)
+	t.URL.Opaque, t.Header = req.URL.Opaque, req.Header
+	return t, nil
 }

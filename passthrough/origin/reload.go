@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/passthrough/internal/catalog"
+	"weir/proxy/egress"
 	"weir/proxy/source"
 )
 
@@ -33,11 +34,24 @@ func (b *Balancer) Configure(o Options) error {
 	configs, successors, added := b.diffConfig(current, slices.Concat(origins, sources))
 	left, removed := b.table.applyConfig(configs, successors)
 	b.finishChange(left)
+	b.logUnusedProxy(successors)
 	if added+removed > 0 {
 		b.log.Info("origins changed", zap.Int("added", added), zap.Int("removed", removed),
 			zap.Int("sites", len(configs)))
 	}
 	return nil
+}
+
+// logUnusedProxy logs if new HTTP origins or sources ignore the proxy that the environment names.
+func (b *Balancer) logUnusedProxy(added map[*catalog.Entry][]*origin) {
+	var direct []string
+	for e := range added {
+		if e.IsHTTP() && !e.UsesProxy {
+			direct = append(direct, e.HostPort())
+		}
+	}
+	slices.Sort(direct)
+	egress.LogUnused(b.log, direct)
 }
 
 // SetSource is like Configure for the source at one canonical path, and does not touch the others. An empty target

@@ -15,7 +15,30 @@ import (
 )
 
 func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
-	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	return dropUnroutedFamily(addrs, hasRoute), err
+}
+
+// dropUnroutedFamily removes the addresses of one family if only those of the other have a route, as in a container
+// without IPv6. They would count as origins that are down.
+func dropUnroutedFamily(addrs []netip.Addr, hasRoute func(netip.Addr) bool) []netip.Addr {
+	isRouted := map[int]bool{} // by the length of an address
+	for _, a := range addrs {
+		if a = a.Unmap(); !isRouted[a.BitLen()] && hasRoute(a) {
+			isRouted[a.BitLen()] = true
+		}
+	}
+	if len(isRouted) == 0 {
+		return addrs
+	}
+	return slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !isRouted[a.Unmap().BitLen()] })
+}
+
+// hasRoute asks the kernel for a route to addr by connecting a UDP socket, which sends nothing.
+func hasRoute(addr netip.Addr) bool {
+	const discardPort = 9
+	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(addr, discardPort)))
+	return err == nil && c.Close() == nil
 }
 
 func hostport(addr netip.Addr, port string) string { return net.JoinHostPort(addr.String(), port) }
@@ -75,7 +98,7 @@ func (m *monitor) waitForLookup(ctx context.Context, requests <-chan struct{}, d
 func (m *monitor) watch(ctx context.Context, s *catalog.Entry) {
 	probes := goroutineSet[*origin]{}
 	defer probes.update(ctx, nil, nil)
-	if _, ok := s.LiteralAddr(); ok || !s.IsDialed() {
+	if _, ok := s.LiteralAddr(); ok || !s.IsDialed() || s.Proxy != nil { // a proxy resolves the name itself
 		probes.update(ctx, m.probed(s), m.probeLoop)
 		<-ctx.Done()
 		return

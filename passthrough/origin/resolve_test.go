@@ -289,3 +289,21 @@ func TestSessionsLeaveAddressThatLeftDNS(t *testing.T) {
 	f("-splitter.source=/cam=rtsp://pod/cam#probe=tcp", true)
 	f("-splitter.source=/cam=http://pod/index.m3u8", false)
 }
+
+func TestFamilyWithoutARouteIsLeftOut(t *testing.T) {
+	f := func(routed, want string) {
+		t.Helper()
+		var addrs []netip.Addr
+		for _, a := range []string{"10.0.0.1", "::ffff:10.0.0.2", "2001:db8::1"} {
+			addrs = append(addrs, netip.MustParseAddr(a))
+		}
+		got := dropUnroutedFamily(addrs, func(a netip.Addr) bool { return strings.Contains(routed, a.String()) })
+		if fmt.Sprint(got) != want {
+			t.Errorf("with routes to %q: %v, want %s", routed, got, want)
+		}
+	}
+	f("10.0.0.2", "[10.0.0.1 ::ffff:10.0.0.2]")
+	f("2001:db8::1", "[2001:db8::1]")
+	f("10.0.0.1 2001:db8::1", "[10.0.0.1 ::ffff:10.0.0.2 2001:db8::1]")
+	f("", "[10.0.0.1 ::ffff:10.0.0.2 2001:db8::1]")
+}

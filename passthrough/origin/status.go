@@ -34,7 +34,7 @@ type OriginStatus struct {
 	Streams []string `json:"streams,omitempty"` // paths that an -origin serves now
 
 	Since   time.Time `json:"since,omitzero"`    // time of the last change of State; zero while idle
-	Trouble string    `json:"trouble,omitempty"` // why a reachable source refuses its stream; Worse is since when
+	Trouble string    `json:"trouble,omitempty"` // why a reachable source or bucket refuses; Worse is since when
 	Worse   time.Time `json:"trouble_since,omitzero"`
 
 	Stream stream.Status `json:"stream,omitzero"` // of a source, unless idle; if it has failed, State is down
@@ -126,6 +126,9 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	}
 	if o.login.isFailing() {
 		s.Trouble, _ = o.loginProblem()
+	}
+	if r := o.Bucket.Rejection(); r != nil {
+		s.Trouble, s.Worse = r.Error(), r.Since
 	}
 	if status := b.states.Status(o.Source); status.State != stream.Idle {
 		s.Stream = status

@@ -11,7 +11,9 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/egress"
 	"weir/proxy/pathrule"
+	"weir/proxy/s3"
 )
 
 // An Entry is one parsed -origin or -source entry, or a discovered origin. Its host may resolve to
@@ -34,6 +36,10 @@ type Entry struct {
 
 	StripsPrefix bool // the origin's paths lack the prefix of the pool
 	AllowsWrites bool // every client's writes get the edge's credentials
+
+	Bucket    *s3.Bucket    // signs its requests; nil without the option s3
+	UsesProxy bool          // it has the option proxy
+	Proxy     *egress.Proxy // nil if it is dialed directly
 
 	// Only for a source.
 	Always       bool
@@ -80,7 +86,7 @@ func (c *Entry) IsBackup() bool { return c.Source == "" && c.Rank > 0 }
 
 // HasCredentials reports whether the edge logs in to the origin.
 func (c *Entry) HasCredentials() bool {
-	return c.URL.User != nil || c.Header["Authorization"] != nil
+	return c.URL.User != nil || c.Header["Authorization"] != nil || c.Bucket != nil
 }
 
 // A Key identifies a configured origin across changes of its options.
@@ -93,11 +99,11 @@ type Key struct {
 // Key returns the identity of the entry.
 func (c *Entry) Key() Key { return Key{c.Protocol(), c.Source, c.Name} }
 
-// IsSameTarget reports whether c and old have the same URL, apart from credentials, and the same probe.
+// IsSameTarget reports whether c and old have the same probe, proxy and URL, apart from credentials.
 func (c *Entry) IsSameTarget(old *Entry) bool {
 	a, b := *c.URL, *old.URL
 	a.User, b.User = nil, nil
-	return a == b && reflect.DeepEqual(c.Probe, old.Probe)
+	return a == b && c.UsesProxy == old.UsesProxy && reflect.DeepEqual(c.Probe, old.Probe)
 }
 
 // strippedPrefix returns the part of a canonical path that the origin does not get: the longest of Paths, or "".
@@ -193,12 +199,12 @@ func (c *Entry) Redact(text string) string {
 func (c *Entry) RewriteLocation(h http.Header, host, requested string) {
 	for _, name := range []string{"Location", "Content-Location"} {
 		if v := h[name]; len(v) > 0 && v[0] != "" {
-			h.Set(name, c.localURL(v[0], host, c.strippedPrefix(requested)))
+			h.Set(name, c.localURL(v[0], host, requested))
 		}
 	}
 }
 
-func (c *Entry) localURL(raw, host, stripped string) string {
+func (c *Entry) localURL(raw, host, requested string) string {
 	u, err := url.Parse(raw)
 	if err != nil || u.Opaque != "" || u.Host == "" && !strings.HasPrefix(u.Path, "/") {
 		return raw // not an HTTP URL, or relative to the request
@@ -206,15 +212,27 @@ func (c *Entry) localURL(raw, host, stripped string) string {
 	if u.Host != "" && !c.isSameServer(u) && !strings.EqualFold(u.Host, host) {
 		return raw
 	}
-	prefix := strings.TrimSuffix(c.URL.EscapedPath(), "/")
-	rest, ok := strings.CutPrefix(u.EscapedPath(), prefix)
-	if !ok || rest != "" && rest[0] != '/' {
-		return raw // outside the base path, so not reachable through the edge
+	path, ok := c.LocalPath(u.EscapedPath(), requested)
+	if !ok {
+		return raw
 	}
-	local := &url.URL{RawQuery: u.RawQuery, ForceQuery: u.ForceQuery, Fragment: u.Fragment, RawFragment: u.RawFragment}
-	// Use exactly one leading slash, because two would start a host name.
-	return "/" + strings.TrimLeft(escapePath(stripped)+rest, "/") + local.String()
+	rest := &url.URL{RawQuery: u.RawQuery, ForceQuery: u.ForceQuery, Fragment: u.Fragment, RawFragment: u.RawFragment}
+	return path + rest.String()
 }
+
+// LocalPath is the inverse of HTTPURL for an escaped path. It restores the prefix that is stripped from the canonical
+// path beside. ok is false for a path outside the base path.
+func (c *Entry) LocalPath(escaped, beside string) (local string, ok bool) {
+	rest, ok := strings.CutPrefix(escaped, strings.TrimSuffix(c.URL.EscapedPath(), "/"))
+	if !ok || rest != "" && rest[0] != '/' {
+		return "", false
+	}
+	// Use exactly one leading slash, because two would start a host name.
+	return "/" + strings.TrimLeft(escapePath(c.strippedPrefix(beside))+rest, "/"), true
+}
+
+// MovesPaths reports whether a file has another path at the origin than at the edge.
+func (c *Entry) MovesPaths() bool { return c.StripsPrefix || len(c.URL.Path) > 1 }
 
 func (c *Entry) isSameServer(u *url.URL) bool {
 	scheme := cmp.Or(u.Scheme, c.URL.Scheme)

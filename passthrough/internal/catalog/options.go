@@ -13,7 +13,9 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/egress"
 	"weir/proxy/pathrule"
+	"weir/proxy/s3"
 	"weir/proxy/source"
 )
 
@@ -64,6 +66,8 @@ func (r *optionReader) originOptions() pathrule.Options {
 			Name: "writes", Kind: pathrule.Switch, Value: pathrule.Bool(&c.AllowsWrites),
 			Help: "any client's writes get the edge's credentials",
 		},
+		{Name: "s3", Value: pathrule.Func(c.setBucket), Arg: "REGION", Help: "sign for a private bucket"},
+		{Name: "proxy", Kind: pathrule.Switch, Value: pathrule.Func(c.setProxy), Help: "use HTTP(S)_PROXY"},
 	}, r.sourceOptions().Select("max", "ca", "fingerprint", "header", "probe"))
 }
 
@@ -102,6 +106,17 @@ func (c *Entry) setBackup(value string) error {
 	}
 	c.Rank = 1
 	return nil
+}
+
+func (c *Entry) setBucket(region string) (err error) {
+	c.Bucket, err = s3.New(c.URL, region)
+	return err
+}
+
+func (c *Entry) setProxy(string) (err error) {
+	c.UsesProxy = true
+	c.Proxy, err = egress.For(c.URL)
+	return err
 }
 
 // addBackup adds a backup to a source.

@@ -108,6 +108,9 @@ func (c *Entry) finishOrigin(raw string) (problems []error) {
 	if c.Probe.Kind == "describe" && c.Probe.Path == "" {
 		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
 	}
+	if c.Bucket != nil && c.AllowsWrites {
+		problems = append(problems, errors.New("writes: not valid with s3, which signs only reads"))
+	}
 	if c.StripsPrefix && len(c.Paths) == 0 {
 		problems = append(problems, errors.New("strip: needs a prefix to remove, as in #path=/tv,strip"))
 	}
@@ -151,6 +154,7 @@ func ParseDiscovered(f report.DiscoveredOrigin) (*Entry, error) {
 		return nil, &net.AddrError{Err: "not an IP address", Addr: s.URL.Hostname()}
 	}
 	s.URL = &url.URL{Scheme: s.URL.Scheme, Host: s.URL.Host}
+	s.Bucket = nil // an agent must not obtain signatures
 	s.Discovered, s.Rank, s.Weight = true, 0, min(max(1, f.Weight), maxWeight)
 	for _, p := range f.Paths {
 		if err := s.addPath(p); err != nil {

@@ -69,7 +69,7 @@ func (res Response) LastSegment(base *url.URL) string {
 // canScan reports whether the headers of res allow it to be buffered and parsed. Compressed bodies are not decoded.
 func canScan(res *http.Response) bool {
 	isPlain := slices.Contains([]string{"", "identity"}, strings.ToLower(res.Header.Get("Content-Encoding")))
-	return isPlain && isWhole(res) && res.ContentLength <= maxScannedBytes
+	return isPlain && IsWhole(res) && res.ContentLength <= maxScannedBytes
 }
 
 // isPrivate reports whether a response differs between viewers, and so must not be compared with others.
@@ -77,8 +77,8 @@ func isPrivate(h http.Header) bool {
 	return h.Get("Set-Cookie") != "" || strings.Contains(strings.ToLower(h.Get("Cache-Control")), "private")
 }
 
-// isWhole reports whether res has a whole file. ffmpeg and VLC request playlists with "Range: bytes=0-".
-func isWhole(res *http.Response) bool {
+// IsWhole reports whether res has a whole file. ffmpeg and VLC request playlists with "Range: bytes=0-".
+func IsWhole(res *http.Response) bool {
 	if res.StatusCode != http.StatusPartialContent {
 		return res.StatusCode == http.StatusOK
 	}

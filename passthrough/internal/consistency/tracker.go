@@ -198,7 +198,7 @@ func (t *Tracker) isPlaylist(p string) bool {
 
 // Sniff arranges to inspect the first bytes of res if p might be a playlist without a playlist extension.
 func (t *Tracker) Sniff(p string, res *http.Response) {
-	if isWhole(res) && playlist.MayBeManifest(p) && !playlist.Of(p).IsManifest() {
+	if IsWhole(res) && playlist.MayBeManifest(p) && !playlist.Of(p).IsManifest() {
 		res.Body = &playlistSniffingBody{ReadCloser: res.Body, m: t, path: p}
 	}
 }

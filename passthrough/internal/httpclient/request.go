@@ -138,13 +138,14 @@ func (r *inflightRequest) wrapBody(body io.ReadCloser) io.ReadCloser {
 	if rw, ok := body.(io.ReadWriteCloser); ok {
 		return &upgradedBody{rw, r}
 	}
-	return &Body{body, r}
+	return &Body{ReadCloser: body, inflightRequest: r}
 }
 
 // A Body is a response body that ends its request when it ends.
 type Body struct {
 	io.ReadCloser
 	*inflightRequest
+	afterClose func() // may be nil
 }
 
 // Read implements [io.Reader].
@@ -163,6 +164,30 @@ func (b *Body) Peek(n int, timeout time.Duration) ([]byte, error) {
 	b.ReadCloser = prefixedBody{io.MultiReader(bytes.NewReader(text), b.ReadCloser), b.ReadCloser}
 	return text, err
 }
+
+// Replace sets the content of a body that Peek has read to its end.
+func (b *Body) Replace(content []byte) {
+	b.ReadCloser.Close() //nolint:errcheck // it has ended
+	b.ReadCloser = bufferedBody{bytes.NewReader(content)}
+}
+
+// AfterClose makes the first Close call f.
+func (b *Body) AfterClose(f func()) { b.afterClose = sync.OnceFunc(f) }
+
+// A bufferedBody is a response body in memory.
+type bufferedBody struct{ content *bytes.Reader }
+
+// Read returns io.EOF together with the last bytes, which saves a flush.
+func (b bufferedBody) Read(p []byte) (int, error) {
+	n, err := b.content.Read(p)
+	if b.content.Len() == 0 {
+		err = io.EOF
+	}
+	return n, err
+}
+
+func (bufferedBody) Close() error     { return nil }
+func (bufferedBody) IsBuffered() bool { return true }
 
 // A prefixedBody is a response body that first replays bytes that were read ahead.
 type prefixedBody struct {
@@ -194,6 +219,9 @@ func (b *Body) afterRead(n int, err error) (int, error) {
 // Close implements [io.Closer].
 func (b *Body) Close() error {
 	defer b.end()
+	if b.afterClose != nil {
+		defer b.afterClose()
+	}
 	return b.ReadCloser.Close()
 }
 

@@ -1,0 +1,190 @@
+package origin
+
+import (
+	"compress/gzip"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"weir/proxy"
+	"weir/proxy/playlist"
+	"weir/proxy/proxytest"
+)
+
+const hlsHead = "#EXTM3U\n#EXT-X-VERSION:6\n"
+
+// balancerAt returns a balancer that reaches h under every address.
+func balancerAt(t *testing.T, h http.HandlerFunc, args ...string) *Balancer {
+	s := httptest.NewServer(h)
+	t.Cleanup(s.Close)
+	b := httpBalancer(t, args...)
+	dialOnly(t, b, s)
+	return b
+}
+
+// exchangeWith sends a request such as "GET /a", and returns the response and its body.
+func exchangeWith(t *testing.T, b *Balancer, request string, header ...string) (*http.Response, string) {
+	t.Helper()
+	method, target, _ := strings.Cut(request, " ")
+	req := newRequest(t, method, target, nil)
+	for i := 0; i < len(header); i += 2 {
+		req.Header.Set(header[i], header[i+1])
+	}
+	res, err := b.RoundTrip(req)
+	proxytest.Must(t, err)
+	defer res.Body.Close()
+	return res, proxytest.ReadAll(t, res.Body)
+}
+
+func TestManifestURIsLeadToTheEdge(t *testing.T) {
+	texts := make(chan string, 1)
+	b := balancerAt(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, <-texts) },
+		"-origin", "http://a/hls#path=/tv,strip", "-origin", "http://b:81#path=/ads,path=/tv/local")
+	f := func(path, in, want string) {
+		t.Helper()
+		texts <- in
+		if res, got := exchangeWith(t, b, "GET "+path); got != want || res.ContentLength != int64(len(want)) {
+			t.Errorf("%q became %q with the length %d, want %q", in, got, res.ContentLength, want)
+		}
+	}
+	for in, want := range map[string]string{
+		"http://a/hls/x/1.ts?a=b#c":       "1.ts?a=b#c",
+		"HTTP://A:80/hls/y/a%2Bb.ts\r\n":  "/tv/y/a%2Bb.ts\r\n",
+		"//a/hls/x/{$name}.ts":            "{$name}.ts",
+		"/hls/x/12:00.ts":                 "/tv/x/12:00.ts",
+		"../../hls/y/1.ts":                "/tv/y/1.ts",
+		"http://b:81/ads/1.ts":            "/ads/1.ts",
+		`#EXT-X-MAP:URI="/hls/x/0/i.mp4"`: `#EXT-X-MAP:URI="0/i.mp4"`,
+	} {
+		f("/tv/x/i.m3u8", hlsHead+in, hlsHead+want)
+		f("/tv/x/play.php", hlsHead+in, hlsHead+want)
+	}
+	for _, same := range []string{
+		"1.ts", "../y/1.ts", "http://c/hls/1.ts", "https://a/hls/1.ts", "http://a/hlsx/1.ts", "http://a/hls/../1.ts",
+		"http://a/hls/local/1.ts", "http://b:81/1.ts", "skd://a/hls/k", "http://u:p@a/hls/1.ts", "# http://a/hls/1.ts",
+	} {
+		f("/tv/x/i.m3u8", hlsHead+same, hlsHead+same)
+	}
+	f("/ads/i.m3u8", hlsHead+"/ads/1.ts\nhttp://a/hls/1.ts", hlsHead+"/ads/1.ts\n/tv/1.ts")
+	f("/tv/channels.m3u", "#EXTM3U\nhttp://a/hls/1.ts", "#EXTM3U\nhttp://a/hls/1.ts")
+
+	const inherited = `<S media="/hls/1"/><Representation><BaseURL>//c/</BaseURL>`
+	f("/tv/x/i.mpd", "<MPD>"+inherited, "<MPD>"+inherited)
+	const ad = `<Period><BaseURL>http://c/</BaseURL><S media="/hls/1.m4s" index="http://a/hls/i"/></Period>`
+	for in, want := range map[string]string{
+		`<S media="http://a/hls/x/$Number%05d$.m4s?a&amp;b"/>`:      `<S media="$Number%05d$.m4s?a&amp;b"/>`,
+		`<BaseURL> http://a/hls/y/ </BaseURL><S media='/hls/x/1'/>`: `<BaseURL>/tv/y/</BaseURL><S media='/tv/x/1'/>`,
+		`<Location>http://a/hls/x/i.mpd?s=1</Location>`:             `<Location>i.mpd?s=1</Location>`,
+		ad + `<Period><S media="/hls/1"/>`:                          ad + `<Period><S media="/tv/1"/>`,
+	} {
+		f("/tv/x/i.mpd", "<MPD>"+in, "<MPD>"+want)
+	}
+}
+
+func TestRewrittenManifestIsTheSameForEveryRequest(t *testing.T) {
+	const text, want = hlsHead + "http://a/1.ts\n", hlsHead + "1.ts\n"
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		if coding := r.Header.Get("Accept-Encoding"); coding != "" {
+			w.Header().Set("Content-Encoding", coding)
+			z := gzip.NewWriter(w)
+			io.WriteString(z, text)
+			z.Close()
+			return
+		}
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(text))
+	}
+	b := balancerAt(t, serve, "-origin", "http://a", "-origin", "http://b")
+	for _, byteRange := range []string{"bytes=0-", "bytes=0-9", "bytes=20-"} {
+		if res, got := exchangeWith(t, b, "GET /i.m3u8", "Range", byteRange); res.StatusCode != 200 || got != want {
+			t.Errorf("%s: status %d, %q", byteRange, res.StatusCode, got)
+		}
+	}
+	if res, got := exchangeWith(t, b, "HEAD /i.m3u8"); res.ContentLength != int64(len(want)) || got != "" {
+		t.Errorf("HEAD: length %d, body %q", res.ContentLength, got)
+	}
+	_, compressed := exchangeWith(t, b, "GET /i.m3u8", "Accept-Encoding", "br, gzip")
+	z, err := gzip.NewReader(strings.NewReader(compressed))
+	proxytest.Must(t, err)
+	if got := proxytest.ReadAll(t, z); got != want {
+		t.Errorf("gzip: %q", got)
+	}
+	b = balancerAt(t, serve, "-origin", "http://b")
+	if _, got := exchangeWith(t, b, "GET /i.m3u8", "Range", "bytes=20-"); got != text[20:] {
+		t.Errorf("a range of an unchanged manifest: %q", got)
+	}
+}
+
+func TestPlaylistOfUnknownLengthIsRewritten(t *testing.T) {
+	text := hlsHead + "#" + strings.Repeat("/", 40_000) + strings.Repeat("\n#EXTINF:1,\nhttp://a/1.ts", 3000)
+	b := balancerAt(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, text) },
+		"-origin", "http://a#path=/tv,strip")
+	res, got := exchangeWith(t, b, "GET /tv/i.m3u8")
+	if res.ContentLength >= 0 || got != strings.ReplaceAll(text, "http://a/", "") {
+		t.Errorf("%d bytes with the length %d", len(got), res.ContentLength)
+	}
+}
+
+func TestManifestBuffersAreBounded(t *testing.T) {
+	b := balancerAt(t, func(w http.ResponseWriter, r *http.Request) {
+		size := map[string]int{"/long.m3u8": maxShortManifest, "/huge.m3u8": playlist.MaxSize}[r.URL.Path]
+		text := hlsHead + r.URL.RawQuery + "\n" + strings.Repeat("#", size)
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(text))
+	}, "-origin", "http://a")
+	b.router.manifestMemory = semaphore.NewWeighted(playlist.MaxSize)
+	held, err := b.RoundTrip(newRequest(t, "GET", "/huge.m3u8", nil))
+	proxytest.Must(t, err)
+	if _, err := b.RoundTrip(newRequest(t, "GET", "/long.m3u8?//a/1.ts", nil)); proxytest.ReasonOf(err) != proxy.Full {
+		t.Errorf("without memory: %v", err)
+	}
+	exchangeWith(t, b, "GET /long.m3u8?1.ts")
+	exchangeWith(t, b, "GET /short.m3u8?//a/1.ts")
+	held.Body.Close()
+	if _, got := exchangeWith(t, b, "GET /long.m3u8?//a/1.ts"); !strings.HasPrefix(got, hlsHead+"1.ts") {
+		t.Errorf("with memory: %.50q", got)
+	}
+	res, got := exchangeWith(t, b, "GET /huge.m3u8?//a/1.ts")
+	if res.Header["Weir-Warning"] == nil || len(got) != len(hlsHead+"//a/1.ts\n")+playlist.MaxSize {
+		t.Errorf("too long: %d bytes, header %v", len(got), res.Header)
+	}
+}
+
+func TestRedirectsBetweenOrigins(t *testing.T) {
+	b := balancerAt(t, func(w http.ResponseWriter, r *http.Request) {
+		user, _, _ := r.BasicAuth()
+		switch {
+		case r.Host == "a":
+			w.Header().Set("Location", r.Header.Get("To"))
+		case r.URL.RawQuery == "loop":
+			w.Header().Set("Location", "http://a/1.ts")
+		default:
+			io.WriteString(w, user+"@"+r.Host+r.RequestURI)
+			return
+		}
+		w.WriteHeader(http.StatusFound)
+	}, "-origin", "http://ann:x@a", "-origin", "http://b/base#backup", "-origin", "http://cid:x@c#path=/c,strip")
+	f := func(request, to, want string) {
+		t.Helper()
+		if res, body := exchangeWith(t, b, request, "To", to); res.Header.Get("Location")+body != want {
+			t.Errorf("%s to %s: %q, header %v, want %s", request, to, body, res.Header, want)
+		}
+	}
+	f("GET /i.m3u8", "http://b/base/i.m3u8?s=1", "@b/base/i.m3u8?s=1")
+	f("GET /1.ts", "http://b/base/x/2.ts", "@b/base/x/2.ts")
+	f("GET /i.m3u8", "http://b/base/x/i.m3u8?s=1", "/x/i.m3u8?s=1")
+	f("GET /1.ts", "http://c/1.ts", "/c/1.ts")
+	f("PUT /1.ts", "http://b/base/2.ts", "/2.ts")
+	f("GET /1.ts", "http://a/2.ts", "/2.ts")
+	for _, same := range []string{"http://d/1.ts", "http://b/1.ts", "http://b/base/%2e%2e/1.ts"} {
+		f("GET /1.ts", same, same)
+	}
+	req := newRequest(t, "GET", "http://a/1.ts", nil)
+	req.Header.Set("To", "http://b/base/1.ts?loop")
+	if _, err := b.RoundTrip(req); err != errRedirectLoop {
+		t.Errorf("a loop: %v", err)
+	}
+}

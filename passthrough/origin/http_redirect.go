@@ -1,0 +1,103 @@
+package origin
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"weir/passthrough/internal/httpclient"
+	"weir/proxy"
+	"weir/proxy/playlist"
+)
+
+// maxRedirects limits the redirects between origins that one attempt follows.
+const maxRedirects = 5
+
+var errRedirectLoop = &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origins redirect to each other")}
+
+// follow sends out, the originRequest of req for o, and follows redirects to other configured origins. A redirect that
+// it returns leads to the edge if the edge serves its target.
+func (hr *httpRouter) follow(o *origin, req, out *http.Request, w httpclient.HeaderTimeout) (exchange, error) {
+	for hop := range maxRedirects + 1 {
+		res, err := hr.send(o, out, w)
+		if err != nil {
+			return exchange{}, err
+		}
+		x := exchange{originResponse{o, res}, hr.table, req, out}
+		to := x.location()
+		if to != nil && hop > 0 { // the viewer would resolve it against another URL
+			res.Header.Set("Location", to.String())
+		}
+		next, local := x.redirectTarget(to)
+		if next == nil || !x.canFollow(next, local) {
+			o.RewriteLocation(res.Header, out.Host, req.URL.Path)
+			if local != "" {
+				res.Header.Set("Location", local+splitReference(to.String()).rest)
+			}
+			return x, nil
+		}
+		res.Body.Close() //nolint:errcheck // the body is not needed
+		if next.isAtLimit() {
+			return exchange{}, errAtLimit
+		}
+		o, out = next, hr.originRequest(req, next).WithContext(out.Context())
+		out.Body, out.URL.RawQuery = nil, to.RawQuery
+		proxy.SetPath(out.URL, to.EscapedPath())
+		if w.OnExpiry != nil { // an attempt is hedged only once
+			w.Soft = 0
+		}
+	}
+	return exchange{}, errRedirectLoop
+}
+
+// location returns the HTTP URL that the response redirects to, or nil.
+func (x *exchange) location() *url.URL {
+	if x.res.StatusCode/100 != 3 || x.res.Header["Location"] == nil {
+		return nil
+	}
+	base := *x.out.URL
+	base.Opaque = ""
+	to, err := base.Parse(x.res.Header.Get("Location"))
+	if err != nil || !proxy.Schemes[to.Scheme].HTTP || to.User != nil {
+		return nil
+	}
+	return to
+}
+
+// redirectTarget returns the other configured origin that has the URL to, or nil. local is the path under which the
+// edge serves that URL, if it does.
+func (x *exchange) redirectTarget(to *url.URL) (next *origin, local string) {
+	if to == nil {
+		return nil, ""
+	}
+	if _, err := proxy.CleanPath(escapePath(to.Path)); err != nil { // an encoded ".." could leave the base path
+		return nil, ""
+	}
+	origins := slices.DeleteFunc(x.originsAt(to.Scheme, to.Host), func(o *origin) bool {
+		_, isUnderBase := o.LocalPath(to.EscapedPath(), "")
+		return !isUnderBase
+	})
+	if len(origins) == 0 || origins[0] == x.o {
+		return nil, ""
+	}
+	if next, local = x.edgePath(origins, to.EscapedPath()); next == nil {
+		next = origins[0]
+	}
+	return next, local
+}
+
+func escapePath(path string) string { return (&url.URL{Path: path}).EscapedPath() }
+
+// canFollow reports whether the edge follows a redirect to next. If the path at the edge changes, the viewer has to
+// follow it in two cases: relative URIs in a manifest or page need the new path, and a request that gets the edge's
+// credentials must pass admission under it.
+func (x *exchange) canFollow(next *origin, local string) bool {
+	if !isGetOrHead(x.req) || x.req.ContentLength != 0 {
+		return false
+	}
+	if name, _ := url.PathUnescape(local); name == x.req.URL.Path {
+		return true
+	}
+	return !playlist.MayBeManifest(x.req.URL.Path) && !next.HasCredentials() && len(next.Header) == 0
+}

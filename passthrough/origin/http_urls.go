@@ -1,0 +1,159 @@
+package origin
+
+import (
+	"bytes"
+	"cmp"
+	"net"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"weir/proxy"
+	"weir/proxy/manifesturi"
+)
+
+// An exchange is the response of an origin, with what it takes to map the URLs in it to paths at the edge.
+type exchange struct {
+	originResponse
+	table *originTable
+	req   *http.Request // for a path of the edge
+	out   *http.Request // as addressed to the origin
+}
+
+// originsAt returns the HTTP origins that an authority names, with the one that has responded first. An empty scheme
+// or authority is that of the request.
+func (x *exchange) originsAt(scheme, authority string) []*origin {
+	addr, own := x.o.HostPort(), []*origin(nil)
+	if authority != "" && !strings.EqualFold(authority, x.out.Host) {
+		u, port := url.URL{Host: authority}, proxy.Schemes[cmp.Or(scheme, x.o.URL.Scheme)].Port
+		addr = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+	}
+	if x.o.matches(addr) {
+		own = append(own, x.o)
+	}
+	return append(own, x.table.httpOriginsAt(addr)...)
+}
+
+// httpOriginsAt returns the HTTP origins at host:port, the usable ones first.
+func (t *originTable) httpOriginsAt(addr string) []*origin {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var usable, others []*origin
+	for _, p := range t.pools {
+		for _, o := range p.origins {
+			switch {
+			case !o.IsHTTP() || !o.matches(addr):
+			case o.isUsable():
+				usable = append(usable, o)
+			default:
+				others = append(others, o)
+			}
+		}
+	}
+	return append(usable, others...)
+}
+
+// routes reports whether o is in the pool for an escaped path, whose last element may be a DASH template.
+func (t *originTable) routes(escaped string, o *origin) bool {
+	name, err := url.PathUnescape(escaped)
+	if err != nil {
+		name, _ = url.PathUnescape(path.Dir(escaped))
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.pool(httpProtocol, path.Clean(name))
+	return p != nil && o.isAmong(p.origins)
+}
+
+// edgePath returns the first of the origins whose escaped path the edge serves, and under which path, or else nil.
+func (x *exchange) edgePath(origins []*origin, escaped string) (*origin, string) {
+	for _, o := range origins {
+		for _, beside := range slices.Concat([]string{x.req.URL.Path}, o.Paths) {
+			if local, ok := o.LocalPath(escaped, beside); ok && x.table.routes(local, o) {
+				return o, local
+			}
+		}
+	}
+	return nil, ""
+}
+
+// A reference is a URI reference in pieces. Package url would reject templates such as $Number%05d$, and escape the
+// variables of HLS.
+type reference struct{ scheme, authority, path, rest string }
+
+func splitReference(uri string) (r reference) {
+	r.path, r.rest = cutBeforeAny(uri, "?#")
+	if scheme, after := cutBeforeAny(r.path, ":/"); strings.HasPrefix(after, ":") {
+		r.scheme, r.path = strings.ToLower(scheme), after[1:]
+	}
+	if after, ok := strings.CutPrefix(r.path, "//"); ok {
+		r.authority, r.path = cutBeforeAny(after, "/")
+		r.path = cmp.Or(r.path, "/")
+	}
+	return r
+}
+
+func cutBeforeAny(s, chars string) (before, rest string) {
+	if i := strings.IndexAny(s, chars); i >= 0 {
+		return s[:i], s[i:]
+	}
+	return s, ""
+}
+
+// resolvePath resolves a path against that of base (RFC 3986 §5.2).
+func resolvePath(base *url.URL, escaped string) string {
+	return (&url.URL{Path: proxy.OriginalPath(base)}).ResolveReference(&url.URL{Path: escaped}).Path
+}
+
+// mayRewrite reports whether a manifest can have a URI that localURI changes. It spares most manifests the walk.
+func (x *exchange) mayRewrite(text []byte) bool {
+	if x.o.MovesPaths() {
+		return true
+	}
+	var last reference // most URIs repeat the server of the one before
+	for {
+		before, after, ok := bytes.Cut(text, []byte("//"))
+		if !ok {
+			return false
+		}
+		r := reference{authority: string(after[:max(0, bytes.IndexAny(after, "/\"'<\n"))])}
+		if bytes.HasSuffix(before, []byte("s:")) {
+			r.scheme = "https"
+		} else if bytes.HasSuffix(before, []byte("p:")) {
+			r.scheme = "http"
+		}
+		if r != last && len(x.originsAt(r.scheme, r.authority)) > 0 {
+			return true
+		}
+		text, last = after, r
+	}
+}
+
+// localURI returns a URI of the manifest in the response as it leads to the edge. One that already does, or that the
+// edge does not serve, is unchanged.
+func (x *exchange) localURI(uri string, base manifesturi.Base) string {
+	r := splitReference(strings.TrimSpace(uri))
+	climbs := base == manifesturi.Document && strings.Contains(r.path, "../")
+	isHTTP := r.scheme == "" || proxy.Schemes[r.scheme].HTTP
+	if base == manifesturi.Foreign || !isHTTP || !climbs && !strings.HasPrefix(r.path, "/") {
+		return uri
+	}
+	o, local := x.edgePath(x.originsAt(r.scheme, r.authority), resolvePath(x.out.URL, r.path))
+	if o == nil || r.authority == "" && local == resolvePath(x.req.URL, r.path) {
+		return uri
+	}
+	own := proxy.OriginalPath(x.req.URL)
+	if local == own && o.Entry != x.o.Entry && path.Ext(own) != ".mpd" {
+		return uri // the playlist refers players to its namesake at another origin, and would list itself
+	}
+	// A relative path also works behind a proxy that adds a prefix.
+	dir, _ := path.Split(own)
+	below, isBelow := strings.CutPrefix(local, dir)
+	isPlain := below != "" && below[0] != '/' && !strings.Contains(below, ":")
+	if base == manifesturi.Document && isBelow && isPlain {
+		local = below
+	}
+	return local + r.rest
+}
