@@ -18,7 +18,7 @@ PLAYERS  := build/players/hls.min.js build/players/dash.all.min.js build/players
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
 # Use the toolchain that GO names, and only the dependencies in go.mod.
-export PATH := $(shell $(GO) env GOROOT 2>/dev/null)/bin:$(PATH)
+export PATH := $(shell $(GO) env GOROOT 2>/dev/null)/bin:$(PATH):$(CURDIR)/build/seaweedfs/bin
 export GOWORK := off
 # make demo and make test use Go's defaults, and thus the build cache of the same commands without make. Elsewhere,
 # -trimpath lets all clones and releases share the cache, and omitting DWARF saves a fifth of the compile time.
@@ -157,8 +157,8 @@ docs: ## regenerate NOTICE, and flags.md, metrics.md and status-codes.md in docs
 	$(GO) test -tags e2e -count 1 -run 'TestGeneratedPages|TestNotice' ./cmd/weir -args -update
 
 .PHONY: deps
-deps: ## install the tests' dependencies: Debian packages (as root), browser players and Go modules
-	@$(MAKE) --no-print-directory --silent -j programs packager # in parallel, because apt uses one core
+deps: ## install the tests' dependencies: Debian packages (as root), SeaweedFS, browser players and Go modules
+	@$(MAKE) --no-print-directory --silent -j programs packager seaweedfs # in parallel, because apt uses one core
 	@$(MAKE) --no-print-directory --silent -j $(PLAYERS)
 
 .PHONY: programs
@@ -172,6 +172,13 @@ programs:
 		apt-get update -q && RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $(PACKAGES); \
 	else echo "not root on Debian: install them yourself ($(PACKAGES));"; \
 		echo "the race detector needs gcc; other tests are skipped without their programs"; test -z "$$CI"; fi
+
+# SeaweedFS is the S3 server of the tests. Debian has no package of it.
+.PHONY: seaweedfs
+seaweedfs:
+	@command -v weed >/dev/null && exit 0; \
+	command -v micromamba >/dev/null || { echo "no micromamba (https://mamba.readthedocs.io): buckets are not tested"; test -z "$$CI"; exit; }; \
+	micromamba create --quiet --yes --prefix "$(CURDIR)/build/seaweedfs" --override-channels --channel conda-forge seaweedfs=4.18
 
 # player extracts one file from an npm package and verifies it. Arguments: package, file, SHA-256.
 define player

@@ -126,6 +126,10 @@ func newManualRunner(t *testing.T, site, page string) *manualRunner {
 			}
 		}
 	}
+	if strings.Contains(page, "10.0.0.1:8333") {
+		bucket := harness.StartBucket(t, "10.0.0.1:8333", "ip", "netns", "exec", l.Hosts["one"].Namespace)
+		bucket.Put("alien.mp4", filepath.Join(site, "videos", "alien.mp4"))
+	}
 	r := &manualRunner{t: t, lan: l, dir: t.TempDir(), originDir: site, servers: map[serverAddr]*proxytest.Process{}}
 	t.Cleanup(func() {
 		for at := range r.servers {
