@@ -7,9 +7,12 @@ import (
 	"maps"
 	"mime"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/net/http/httpguts"
 
 	"weir/cache/keys"
 	"weir/cache/media"
@@ -126,36 +129,69 @@ func (t *fillResponse) keepNewerPlaylist(m *objectMetadata) bool {
 	return true
 }
 
-// isEmptiedManifest reports whether the response would replace a live manifest with nothing. A packager that rewrites
-// the file in place leaves it empty for a moment.
-func (t *fillResponse) isEmptiedManifest(m *objectMetadata) bool {
+// isHalfWritten reports whether the response would replace a live manifest with an empty or truncated one, as a
+// packager that rewrites the file in place leaves it for a moment.
+func (t *fillResponse) isHalfWritten(m *objectMetadata) bool {
 	if t.cached == nil || m.Status != http.StatusOK || !t.c.isManifest(m.Class) {
 		return false
 	}
 	if old := t.cached.meta.Load(); old.Status != http.StatusOK || !old.Class.IsLive() {
 		return false
 	}
-	if p := t.playlist; p != nil {
-		return p.Live() && len(p.Segments)+p.Parts == 0 && p.First == 0
-	}
-	return t.data != nil && len(t.data) == 0
+	return t.data != nil && m.Header["Content-Encoding"] == nil && isTruncated(t.data, t.playlist)
 }
 
-// trackUnstoredPlaylist shows a proxied no-store manifest to the tracker, because its segments are cached all the same.
-// A manifest that may be one viewer's own is left out, since those of different viewers would look like restarts.
+// isTruncated reports whether a manifest visibly lacks its end. p is its summary, or nil if it cannot be parsed.
+func isTruncated(text []byte, p *media.PlaylistSummary) bool {
+	isXML := bytes.HasPrefix(text, []byte("<?xml"))
+	switch {
+	case p == nil:
+		return len(text) < playlist.HeadSize || isXML
+	case p.Class == media.LiveMPD:
+		return isXML && !bytes.Contains(text, []byte("MPD>"))
+	case !p.Live():
+		return false
+	case len(p.Segments) < 2:
+		return len(p.Segments)+p.Parts == 0 && p.First == 0
+	}
+	last := p.Segments[len(p.Segments)-2:]
+	whole, cut := path.Ext(last[0].Path), path.Ext(last[1].Path)
+	endsInURI := last[1].Path != "" && !bytes.HasSuffix(text, []byte("\n"))
+	return endsInURI && cut != whole && strings.HasPrefix(whole, cut)
+}
+
+// trackUnstoredPlaylist shows a proxied manifest to the tracker if the origin forbids storing it, because its segments
+// are cached all the same. The personal ones of different viewers would look like restarts, so they only expire the
+// copies that are too old to be what they list.
 func (v *viewerRequest) trackUnstoredPlaylist(res *http.Response) {
 	if !v.c.isManifest(media.Classify(v.req.URL.Path, res.Header)) {
 		return
 	}
-	isPersonal := v.key != v.sharedKey || v.req.Header["Authorization"] != nil || v.req.Header["Cookie"] != nil
-	if isPersonal || !rules.DirectivesOf(res.Header).NoStore {
+	isPrivate := httpguts.HeaderValuesContainsToken(res.Header["Cache-Control"], "private")
+	isNoStore := rules.DirectivesOf(res.Header).NoStore
+	if !isPrivate && !isNoStore {
 		return
 	}
-	if info := v.peekManifest(res); info != nil {
+	switch info := v.peekManifest(res); {
+	case info == nil:
+	case isNoStore && !v.isIdentified(res, isPrivate):
 		m := &objectMetadata{Path: keys.NameOf(v.req.URL.Path, v.req.URL.RawPath), Query: v.key.Query, Class: info.Class}
 		m.Key = v.key.ID
 		v.c.trackPlaylist(m, info, nil)
+	case info.Live():
+		v.c.markStale(slices.Concat(info.Segments, info.Inits), v.key.Host(), info.ValidSince(time.Now()))
 	}
+}
+
+// isIdentified reports whether the origin may have made res for this viewer. Browsers send a site's cookies with every
+// request, so those count only if the response suggests it.
+func (v *viewerRequest) isIdentified(res *http.Response, isPrivate bool) bool {
+	if v.key != v.sharedKey || v.req.Header["Authorization"] != nil {
+		return true
+	}
+	variesByCookie := httpguts.HeaderValuesContainsToken(res.Header["Vary"], "Cookie")
+	usesCookies := isPrivate || variesByCookie || res.Header["Set-Cookie"] != nil
+	return usesCookies && v.req.Header["Cookie"] != nil
 }
 
 // limitUncachedLifetime keeps players from caching a proxied manifest that may be live, since the edge does not cache

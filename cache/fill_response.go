@@ -129,7 +129,7 @@ func (t *fillResponse) handleComplete() {
 	t.setVerdict(m, m.Status, t.res.Header)
 	t.allowCoalescing(m)
 	t.checkStorable(m)
-	if t.isEmptiedManifest(m) && t.serveStale(true) || t.keepNewerPlaylist(m) {
+	if t.isHalfWritten(m) && t.serveStale(true) || t.keepNewerPlaylist(m) {
 		return
 	}
 	if t.wouldDisplaceFile() || !t.store(m) {

@@ -89,6 +89,29 @@ func TestRestartBehindANoStorePlaylist(t *testing.T) {
 	})
 }
 
+func TestRestartThatIsHardToSee(t *testing.T) {
+	for _, c := range []struct {
+		directives, before string
+		pause              time.Duration
+	}{
+		{"no-store", numberedPlaylist(1, ""), 10 * time.Second},
+		{"private", numberedPlaylist(1, ""), 40 * time.Second},
+		{"", numberedPlaylist(0, "") + endList, 7 * time.Second},
+	} {
+		inBubble(t, func(t bubble) {
+			o := &webRoot{directives: c.directives}
+			r := startCache(t, o.ServeHTTP, noPrefetch)
+			for i, text := range []string{c.before, numberedPlaylist(0, "")} {
+				o.put("/1.ts", fmt.Sprint(i))
+				o.put("/i.m3u8", text)
+				r.get("/i.m3u8", "Cookie", "consent=yes")
+				r.expect(r.get("/1.ts"), 200, fmt.Sprint(i), "")
+				pass(c.pause)
+			}
+		})
+	}
+}
+
 func TestRestartReachesAnOwnerThatSeesNoPlaylist(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		o := &webRoot{}
@@ -144,6 +167,9 @@ func TestEmptyManifestDoesNotReplaceALiveOne(t *testing.T) {
 		{"/i.m3u8", numberedPlaylist(5, ""), ""},
 		{"/i.m3u8", numberedPlaylist(5, ""), "#EXTM3U\n#EXT-X-TARGETDURATION:2\n"},
 		{"/i.mpd", templateMPD("dynamic", ""), ""},
+		{"/i.m3u8", numberedPlaylist(5, ""), "#EXT"},
+		{"/i.m3u8", numberedPlaylist(5, ""), strings.TrimSuffix(numberedPlaylist(6, ""), "s\n")},
+		{"/i.mpd", templateMPD("dynamic", ""), `<?xml version="1.0"?><MPD type="dynamic"><Period>`},
 	} {
 		inBubble(t, func(t bubble) {
 			o := &webRoot{}

@@ -50,7 +50,8 @@ func Parse(path string, c FileClass, body []byte) *PlaylistSummary {
 	case LiveMPD, StaticMPD:
 		if d, err := playlist.ReadMPD(body); err == nil {
 			m := fromMPD(path, d)
-			m.Chunked = bytes.Contains(body, []byte(`availabilityTimeComplete="false"`))
+			m.Chunked = bytes.Contains(body, []byte(`availabilityTimeComplete="false"`)) ||
+				bytes.Contains(body, []byte("availabilityTimeOffset="))
 			return m
 		}
 	}

@@ -77,6 +77,9 @@ func (s *StreamTracker) Update(name string, m *PlaylistSummary, now time.Time) p
 		return s.restart(t, m, now)
 	}
 	c := playlistChange{Stale: append(s.reusedURIs(t, m), t.rewrittenURIs(m, now)...)}
+	if m.Live() && !t.newest.Live() { // a new broadcast can look like the one that has ended
+		c.Stale = append(c.Stale, t.uris()...)
+	}
 	if t.isWatched(now) {
 		c.Next = t.toPrefetch(m)
 	}
