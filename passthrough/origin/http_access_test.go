@@ -62,7 +62,8 @@ func TestOriginsBehindAProxy(t *testing.T) {
 		t.Setenv(name, "http://u:p@"+forwarder.Listener.Addr().String())
 	}
 	b := httpBalancer(t, "-origin", "http://a.invalid/base#proxy,probe=http:/up", "-origin",
-		fmt.Sprintf("https://b.invalid#path=/b,proxy,probe=http:/up,fingerprint=%x", sha256.Sum256(secure.Certificate().Raw)))
+		fmt.Sprintf("https://b.invalid#path=/b,proxy,probe=http:/up,fingerprint=%x",
+			sha256.Sum256(secure.Certificate().Raw)))
 	wantProbesToPass(t, b)
 	proxytest.Background(t, b.Run)
 	for request, want := range map[string]string{

@@ -94,7 +94,9 @@ func (b *Bucket) Sign(req *http.Request, extra http.Header) (*http.Request, erro
 		}
 	}
 	maps.Copy(out.Header, extra)
-	err := signer.SignRequest(&sigv4.SignRequestInput{Request: out, Credentials: b.keys, Service: "s3", Region: b.region})
+	err := signer.SignRequest(&sigv4.SignRequestInput{
+		Request: out, Credentials: b.keys, Service: "s3", Region: b.region,
+	})
 	return out.WithContext(req.Context()), err
 }
 

@@ -27,7 +27,8 @@ func TestObjectStoreBehindAProxy(t *testing.T) {
 	defer store.Close()
 	t.Setenv("HTTP_PROXY", store.URL)
 	t.Setenv("http_proxy", store.URL)
-	l, err := New(Options{Titles: []string{"/*=http://store.invalid/*.mp4#proxy,subtitles=en"}}, nil, proxytest.Logger(t))
+	l, err := New(Options{Titles: []string{"/*=http://store.invalid/*.mp4#proxy,subtitles=en"}}, nil,
+		proxytest.Logger(t))
 	proxytest.Must(t, err)
 	get := func(name string, file int) error {
 		res, err := l.RoundTrip(newCacheRequest(t.Context(), name+"/"+fileName(file)))

@@ -29,8 +29,8 @@ func decodedFrames(t *testing.T, url string) string {
 // film's decodedFrames.
 func uploadFilm(t *testing.T, bucket *harness.Bucket) string {
 	dir := t.TempDir()
-	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=2", "-c:v", "libx264", "-preset", "ultrafast",
-		"-g", "25", "film.mp4")
+	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=2", "-c:v", "libx264",
+		"-preset", "ultrafast", "-g", "25", "film.mp4")
 	harness.RunFFmpeg(t, dir, "-i", "film.mp4", "-c", "copy", "-hls_time", "1", "-hls_base_url", bucket.URL+"/a/",
 		"i.m3u8", "-c", "copy", "-seg_duration", "1", "i.mpd")
 	mpd, err := os.ReadFile(filepath.Join(dir, "i.mpd"))

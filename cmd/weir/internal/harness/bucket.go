@@ -69,13 +69,15 @@ func (b *Bucket) URLWithKeys() string {
 // Put uploads a file under an escaped key. It waits for the volume server, which starts beside the S3 gateway.
 func (b *Bucket) Put(key, file string) {
 	b.t.Helper()
-	proxytest.WaitFor(b.t, "SeaweedFS stores "+key, func() bool { return b.curl("-T", file, b.URL+"/"+key).Run() == nil })
+	proxytest.WaitFor(b.t, "SeaweedFS stores "+key, func() bool {
+		return b.curl("-T", file, b.URL+"/"+key).Run() == nil
+	})
 }
 
 func (b *Bucket) curl(args ...string) *exec.Cmd {
 	return b.command(append([]string{
-		"curl", "--fail", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", BucketKey + ":" + BucketSecret,
-		"--header", "X-Amz-Content-Sha256: UNSIGNED-PAYLOAD",
+		"curl", "--fail", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3",
+		"--user", BucketKey + ":" + BucketSecret, "--header", "X-Amz-Content-Sha256: UNSIGNED-PAYLOAD",
 	}, args...)...)
 }
 
