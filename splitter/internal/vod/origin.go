@@ -80,13 +80,10 @@ func (a *originAccess) roundTrip(req *http.Request, transport http.RoundTripper)
 		transport = a.proxied
 	}
 	res, err := transport.RoundTrip(req)
-	if err != nil || a.bucket == nil {
-		return res, err
+	if err == nil && a.bucket != nil {
+		err = a.bucket.Check(res)
 	}
-	if err := a.bucket.Check(res); err != nil {
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
-	}
-	return res, nil
+	return res, err
 }
 
 // directHosts returns the HTTP origins of the mounts that lack the option proxy.
@@ -150,6 +147,9 @@ func (l *Library) requestOrigin(req *http.Request, m *mount, at string) (*http.R
 	if err != nil {
 		if req.Context().Err() == nil {
 			l.noteOriginHealth(u.Host, err)
+		}
+		if _, ok := errors.AsType[*s3.Rejection](err); ok { // the cache would report an error as an outage
+			return errorResponse(http.StatusBadGateway, "The bucket rejects the edge's signature.").toHTTP(req), nil
 		}
 		return nil, proxy.Refused(err)
 	}
