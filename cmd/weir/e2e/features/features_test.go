@@ -50,7 +50,7 @@ var features = []struct {
 
 // Each feature works with each kind of stream at each edge, or is refused for a reason that the manual gives.
 func TestFeatures(t *testing.T) {
-	startCluster(t).forEachKind(t, func(t *testing.T, streams []stream) {
+	forEachKind(t, nil, func(t *testing.T, streams []stream) {
 		for _, s := range streams {
 			s.awaitPast(t, 1)
 		}
@@ -68,7 +68,7 @@ func TestFeatures(t *testing.T) {
 
 // The limit per stream counts viewers at all edges, and neither encoders, recorders nor a ladder's own inputs.
 func TestViewerLimit(t *testing.T) {
-	startCluster(t, "-admission.per-stream=2").forEachKind(t, func(t *testing.T, streams []stream) {
+	forEachKind(t, []string{"-admission.per-stream=2"}, func(t *testing.T, streams []stream) {
 		for _, s := range streams {
 			proxytest.WaitFor(t, "a viewer to be admitted", func() bool {
 				res := open(t, s.url(".ts"))
@@ -82,6 +82,26 @@ func TestViewerLimit(t *testing.T) {
 				return statusOf(t, s.url(".flv")) == http.StatusServiceUnavailable
 			})
 		}
+	})
+}
+
+// An endless response plays only at its own URL, so few features apply to it.
+func TestFeaturesOfEndlessResponse(t *testing.T) {
+	c := startOriginCluster(t)
+	s := stream{kind: kind{name: "endless/a.aac", isAudioOnly: true}}
+	for _, s.host = range c.edges {
+		s.token = newToken(t, s.host, "/tv/endless", false)
+		listener := open(t, s.url(""))
+		defer listener.Body.Close()
+		s.play(t, s.url(""), "-f", "aac")
+		checkEvents(t, s)
+		s.token = newToken(t, s.host, "/tv/other", false)
+		if status := statusOf(t, s.url("")); status != http.StatusForbidden {
+			t.Errorf("the token of another stream gets %d", status)
+		}
+	}
+	proxytest.WaitFor(t, "one pull", func() bool {
+		return len(harness.AdminClient{T: t, Host: c.remote}.List("/viewers?publishers=false&path=/tv/endless/a")) == 1
 	})
 }
 
@@ -199,7 +219,10 @@ func checkListing(t *testing.T, s stream) {
 	}
 	token := newToken(t, s.host, "/tv", false)
 	for _, list := range []string{"/playlist.m3u", "/"} {
-		body := want(t, "http://"+s.host+harness.HTTPPort+list+"?token="+token, http.StatusOK, s.path())
+		body := want(t, "http://"+s.host+harness.HTTPPort+list+"?token="+token, http.StatusOK, "")
+		if strings.Contains(body, s.path()) == s.isForwarded { // its name may be a key
+			t.Errorf("%s must list exactly the streams that are not forwarded:\n%s", list, body)
+		}
 		if strings.Contains(body, s.path()+"_") {
 			t.Errorf("%s lists the members beside their ladder", list)
 		}
