@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
@@ -105,8 +106,7 @@ func (e *edge) configure() {
 		"drain.delay": "1s", "drain.timeout": "3s", "splitter.failback": failback.String(),
 		"admission.shed-cpu": 0, "admission.shed-memory": 0, "admission.max-viewers": 5000 + e.reloads,
 		"splitter.decoder": "", // the frames cannot be decoded
-		"admission.keys":   filepath.Join(b.dir, "url.keys"), "source-file": e.file("sources"), "publish": "/live/",
-		"origin": []string{b.servers.rtspOrigin + "#path=/relayed/", b.servers.hlsOrigin + "#path=/cached/"},
+		"admission.keys":   filepath.Join(b.dir, "url.keys"), "source-file": e.file("sources"),
 	}
 	if len(b.edges) > 1 {
 		var seeds []string
@@ -116,10 +116,24 @@ func (e *edge) configure() {
 		c["cluster.listen"], c["cluster.join"] = seeds[e.index], seeds
 		c["cluster.name"], c["cluster.key-file"] = e.String(), filepath.Join(b.dir, "cluster.keys")
 	}
+	b.servers.configureOrigins(c)
 	e.configureStreams(c)
 	text, err := yaml.Marshal(c)
 	proxytest.Must(b.t, err)
 	b.writeFile(e.String()+".yaml", string(text))
+}
+
+func (s *serverURLs) configureOrigins(c map[string]any) {
+	origins, publish := []string{s.rtspOrigin + "#path=/relayed/", s.hlsOrigin + "#path=/cached/"}, []string{"/live/"}
+	for _, kind := range slices.Sorted(maps.Keys(s.origins)) {
+		for _, url := range s.origins[kind] {
+			origins = append(origins, url+"#path="+folders[kind])
+		}
+	}
+	if s.origins[forwarded] != nil {
+		publish = append(publish, folders[forwarded]+"/#origin")
+	}
+	c["origin"], c["publish"] = origins, publish
 }
 
 func (e *edge) configureStreams(c map[string]any) {

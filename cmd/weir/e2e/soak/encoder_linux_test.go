@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -33,11 +34,15 @@ const (
 	flvChannel  sourceKind = "httpflv"
 	cached      sourceKind = "cached"  // HLS at an origin, for the cache mode
 	relayed     sourceKind = "relayed" // RTSP at an origin, for the pass-through mode
+	rtmpOrigin  sourceKind = "origin"  // a stream of an RTMP origin
+	forwarded   sourceKind = "forward" // an RTMP encoder that an edge forwards to nginx-rtmp
+	endless     sourceKind = "endless" // HTTP-FLV at an origin
 )
 
 var folders = map[sourceKind]string{
 	rtmpEncoder: "/live", rtspEncoder: "/live", srtEncoder: "/live",
 	camera: "/cam", tsChannel: "/cam", flvChannel: "/cam", cached: "/cached", relayed: "/relayed",
+	rtmpOrigin: "/origin", forwarded: "/live/forwarded", endless: "/endless",
 }
 
 // An encoder sends a stream in real time. It publishes, or is behind one of the testbed's servers.
@@ -53,8 +58,13 @@ type encoder struct {
 	sessions, opened atomic.Int32
 }
 
-func (e *encoder) isPublisher() bool { return folders[e.kind] == "/live" }
+func (e *encoder) isPublisher() bool { return strings.HasPrefix(folders[e.kind], "/live") }
 func (e *encoder) isSource() bool    { return folders[e.kind] == "/cam" }
+
+// isPulled reports whether viewers get the stream from a pull, of a source or at an origin.
+func (e *encoder) isPulled() bool {
+	return e.isSource() || slices.Contains([]sourceKind{rtmpOrigin, forwarded, endless}, e.kind)
+}
 
 // awaitThaw waits while the encoder hangs, and reports whether it did.
 func (e *encoder) awaitThaw(ctx context.Context) (hasHung bool) {
@@ -72,7 +82,8 @@ func (e *encoder) send(ctx context.Context, w io.Writer, mux muxFunc) error {
 	e.sessions.Add(1)
 	defer e.sessions.Add(-1)
 	first := label{n: int(e.bed.now()/period[video]) + 1}
-	for !e.isSource() && !first.isKey() {
+	startsAtKey := e.isPublisher() || !e.isPulled()
+	for startsAtKey && !first.isKey() {
 		first.n++
 	}
 	latency := time.Duration((e.stream.id-e.stream.rendition)%4) * period[video] / 4 // spreads the load

@@ -115,7 +115,7 @@ func (b *testbed) newEvent(s step) *event {
 	}
 	for _, stream := range b.streams {
 		for _, e := range stream.encoders {
-			isPrimary := e.index == 0 && (e.isSource() || e.isPublisher())
+			isPrimary := e.index == 0 && (e.isPulled() || e.isPublisher())
 			isInGroup := ev.edge == nil && e.stream.id%groups == s.target
 			if isPrimary && isInGroup || slices.Contains(ev.processes, e.process.Load()) {
 				ev.encoders = append(ev.encoders, e)

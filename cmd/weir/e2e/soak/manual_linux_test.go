@@ -140,10 +140,10 @@ func (f finding) isFromNewSession() bool {
 
 // movesInexactly reports whether the stream is pulled, and neither recorded nor a ladder (cluster.md).
 func (s *stream) movesInexactly() bool {
-	return s.encoders[0].isSource() && !s.isRecorded && s.members == nil
+	return s.encoders[0].isPulled() && !s.isRecorded && s.members == nil
 }
 
-func (s *stream) isPulledLadder() bool { return s.members != nil && s.encoders[0].isSource() }
+func (s *stream) isPulledLadder() bool { return s.members != nil && s.encoders[0].isPulled() }
 
 // followsExit reports whether an old process has just exited.
 func (f finding) followsExit(p *process) bool {
@@ -174,7 +174,7 @@ func (f finding) isFromRelease(ev *event) bool {
 		switch {
 		case !p.isRelease:
 			return false
-		case f.is(pulls), isInherited && f.stream.encoders[0].isSource():
+		case f.is(pulls), isInherited && f.stream.encoders[0].isPulled():
 			return !p.hasExited()
 		case isReplaced && (f.isFromLostWindow() || f.isFromLostDatagrams()), f.isFromLostMember(p):
 			return true
@@ -276,7 +276,7 @@ func (f finding) isFromLostPeer(ev *event) bool {
 	case f.isHLS():
 		return f.is(httpError) || f.isLossWithin(failover+newPlaylist)
 	}
-	return f.stream.encoders[0].isSource() && f.isLossWithin(failover)
+	return f.stream.encoders[0].isPulled() && f.isLossWithin(failover)
 }
 
 // isFromLostRecorder allows a gap for what an edge has recorded while that edge is away, and an overlap after a stall.

@@ -106,7 +106,7 @@ func (c *rtmpConn) open(command, target string) error {
 	}
 }
 
-// accept lets a client publish, and returns its stream key.
+// accept lets a client publish or play, and returns its stream key.
 func (c *rtmpConn) accept() (key string, err error) {
 	if _, _, err := handshake.DoServer(c, false); err != nil {
 		return "", err
@@ -124,6 +124,8 @@ func (c *rtmpConn) accept() (key string, err error) {
 			c.command("_result", values[1], amf0.Object{}, status("NetConnection.Connect.Success"))
 		case "createStream":
 			c.command("_result", values[1], nil, 1.0)
+		case "play":
+			return fmt.Sprint(values[3]), nil
 		case "publish":
 			c.command("onStatus", 0.0, nil, status("NetStream.Publish.Start"))
 			return fmt.Sprint(values[3]), nil

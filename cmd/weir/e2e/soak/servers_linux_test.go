@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 	"weir/proxy/wire"
 )
@@ -27,6 +28,7 @@ type serverURLs struct {
 	idleCamera            string // has no streams
 	platform              string // takes pushes
 	sources               map[*encoder]string
+	origins               map[sourceKind][]string // of the kinds in use that are pulled from an -origin
 }
 
 func (b *testbed) startServers() {
@@ -35,7 +37,7 @@ func (b *testbed) startServers() {
 	b.servers = serverURLs{
 		rtspOrigin: "rtsp://" + b.listen(b.serveRTSP), hlsOrigin: origin.URL,
 		idleCamera: "rtsp://" + b.listen(b.serveRTSP), platform: "rtmp://" + b.listen(b.servePlatform),
-		sources: map[*encoder]string{},
+		sources: map[*encoder]string{}, origins: map[sourceKind][]string{},
 	}
 	for _, s := range b.streams {
 		for _, e := range s.encoders {
@@ -46,8 +48,37 @@ func (b *testbed) startServers() {
 			case e.isSource():
 				extension := strings.TrimPrefix(string(e.kind), "http")
 				b.servers.sources[e] = "http://" + b.listen(b.serveChannel) + name + "." + extension
+			case e.isPulled() && b.servers.origins[e.kind] == nil:
+				b.servers.origins[e.kind] = b.startOrigins(e.kind)
 			}
 		}
+	}
+}
+
+// startOrigins returns the URLs of the origins for a kind of stream. One of two RTMP origins lacks each stream.
+func (b *testbed) startOrigins(kind sourceKind) []string {
+	switch kind {
+	case rtmpOrigin:
+		return []string{"rtmp://" + b.listen(b.serveRTMP), b.startNginx() + "/live"}
+	case forwarded:
+		return []string{b.startNginx(), b.startNginx()}
+	}
+	return []string{"http://" + b.listen(b.serveChannel)}
+}
+
+func (b *testbed) startNginx() (url string) {
+	addr := proxytest.Host() + harness.RTMPPort
+	proxytest.Start(b.t, harness.NginxRTMP(b.t, addr, 4096))
+	proxytest.WaitFor(b.t, "nginx listens", func() bool { return harness.Connect(addr) == nil })
+	return "rtmp://" + addr
+}
+
+// serveRTMP disconnects a client whose encoder is dead, as MediaMTX does.
+func (b *testbed) serveRTMP(conn net.Conn) {
+	c := newRTMPConn(conn)
+	key, _ := c.accept() // a health check has none
+	if e := b.encoderAt("/" + key); e != nil {
+		e.serve(b.ctx, conn, e.muxFLV(c.appendChunks))
 	}
 }
 

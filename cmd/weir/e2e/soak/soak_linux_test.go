@@ -26,7 +26,9 @@ import (
 
 const usualStreams = "rtmp@0,rtmp@1,rtsp@0,rtsp@1,rtmp@2:fat,rtmp@1:shift:push,rtmp@0+rtmp@1,rtmp@1+rtmp@0:shift," +
 	"rtsp@1+rtsp@2,rtmp@2+rtmp@0:push,srt@2,srt@1+srt@0:shift,rtmp@0|rtmp@1:shift,cam|cam,cam,cam,cam:shift:push," +
-	"cam+cam,httpts:shift,httpts+httpts,httpflv,cached,relayed"
+	"cam+cam,httpts:shift,httpts+httpts,httpflv,cached,relayed" + originStreams
+
+const originStreams = ",origin,forward@1,endless"
 
 var (
 	length  = flag.Duration("length", 0, "`duration` of TestSoak; 0 skips it")
@@ -47,7 +49,11 @@ func TestSoak(t *testing.T) {
 	}
 	plan, err := parseScript(*script)
 	proxytest.Must(t, err)
-	b := newTestbed(t, 3, *streams)
+	specs := *streams
+	if *old != "" { // release 5 lacks these kinds
+		specs = strings.TrimSuffix(specs, originStreams)
+	}
+	b := newTestbed(t, 3, specs)
 	defer b.journal.report(t)
 	var baseline []usage
 	for _, e := range b.edges {

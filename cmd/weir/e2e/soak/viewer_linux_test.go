@@ -96,6 +96,8 @@ func (s *stream) kinds() []viewerKind {
 		return []viewerKind{liveHLS}
 	case relayed:
 		return []viewerKind{liveRTSP}
+	case endless:
+		return []viewerKind{liveFLV}
 	}
 	return liveKinds
 }
@@ -141,7 +143,7 @@ func (b *testbed) seededViewers(s *stream, r *rand.Rand) (all []viewer) {
 			all = append(all, viewer{s, pastKinds[(first+i)%len(pastKinds)], e, steady})
 		}
 	}
-	if s.source() != relayed {
+	if slices.Contains(s.kinds(), liveHLS) {
 		all = append(all, viewer{s, liveHLS, pick(r, b.edges...), pick(r, steady, roam)})
 	}
 	if s.isFat {
