@@ -89,7 +89,8 @@ func TestNamedOrigin(t *testing.T) {
 	b := balancer(t, "-origin", "http://Cdn.example/base", "-origin", "http://[::1]", "-origin", "http://other:8080")
 	f := func(origin string, want ...string) {
 		t.Helper()
-		if got := candidateNames(t, b, selectionCriteria{protocol: httpProtocol, path: "/", origin: origin}); !slices.Equal(got,
+		q := selectionCriteria{protocol: httpProtocol, path: "/", origin: origin}
+		if got := candidateNames(t, b, q); !slices.Equal(got,
 			want) {
 			t.Errorf("origin %q: %q, want %q", origin, got, want)
 		}

@@ -153,7 +153,8 @@ func TestKillAndReturn(t *testing.T) {
 			t.Errorf("after the first dial: %+v, want down, and a probe at once", s)
 		}
 		for range 100 {
-			if all, err := b.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/"}); err != nil || len(all) != 1 ||
+			q := selectionCriteria{protocol: httpProtocol, path: "/"}
+			if all, err := b.table.candidates(q); err != nil || len(all) != 1 ||
 				all[0] == a {
 				t.Fatalf("candidates = %v, %v, want b alone", all, err)
 			}
@@ -255,7 +256,8 @@ func TestCheckOff(t *testing.T) {
 		if s := status(b)[0]; s.Probes != 0 || s.Probe != "off" || s.State != "ejected" {
 			t.Errorf("after a dial that failed: %+v", s)
 		}
-		if got := candidateNames(t, b, selectionCriteria{protocol: httpProtocol, path: "/"}); fmt.Sprint(got) != "[a:80 b:80]" {
+		q := selectionCriteria{protocol: httpProtocol, path: "/"}
+		if got := candidateNames(t, b, q); fmt.Sprint(got) != "[a:80 b:80]" {
 			t.Errorf("candidates = %v", got)
 		}
 		time.Sleep(5 * time.Second)

@@ -76,7 +76,8 @@ func TestNamesAreFollowed(t *testing.T) {
 		proxytest.Background(t, b.Run)
 		f("at the start", "cdn:80/base@10.0.0.1=10.0.0.1:80 cdn:80/base@10.0.0.2=10.0.0.2:80 "+
 			"cdn:80/base@2001:db8::1=[2001:db8::1]:80")
-		if got := candidateNames(t, b, selectionCriteria{protocol: httpProtocol, path: "/", origin: "cdn"}); len(got) != 3 {
+		q := selectionCriteria{protocol: httpProtocol, path: "/", origin: "cdn"}
+		if got := candidateNames(t, b, q); len(got) != 3 {
 			t.Errorf("the host and port name %q, want all three", got)
 		}
 

@@ -30,7 +30,9 @@ func (o Options) NonRelayableSources() (paths []string) {
 // HasRTMPOrigin reports whether an -origin is an RTMP server, which needs the splitter too.
 func (o Options) HasRTMPOrigin() bool {
 	configs, _ := catalog.ParseOrigins(o.Origins) // Validate reports the errors
-	return slices.ContainsFunc(configs, func(e *catalog.Entry) bool { return e != nil && protocolOf(e) == rtmpProtocol })
+	return slices.ContainsFunc(configs, func(e *catalog.Entry) bool {
+		return e != nil && protocolOf(e) == rtmpProtocol
+	})
 }
 
 // Always returns the sorted paths of the sources that are pulled even without viewers.

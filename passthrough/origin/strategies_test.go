@@ -286,7 +286,8 @@ func BenchmarkPick(b *testing.B) {
 				bal := balancer(b, args...)
 				b.ReportAllocs()
 				for b.Loop() {
-					all, err := bal.table.candidates(selectionCriteria{protocol: httpProtocol, path: "/live/stream/segment1.ts"})
+					q := selectionCriteria{protocol: httpProtocol, path: "/live/stream/segment1.ts"}
+					all, err := bal.table.candidates(q)
 					if err != nil {
 						b.Fatal(err)
 					}

@@ -75,7 +75,7 @@ func (t *originTable) pool(proto protocol, path string) *pool {
 		return t.sources[path]
 	}
 	p, _ := t.poolsOf(proto).Lookup(cmp.Or(path, "/")) // a URL may have no path
-	if p != nil && proto == anyLive && !p.isMixed {    // pulls then share the rotation and the budgets of other sessions
+	if p != nil && proto == anyLive && !p.isMixed {    // pulls share the rotation and budgets of other sessions
 		p, _ = t.poolsOf(protocolOf(p.configs[0])).Get(pathrule.Prefix(p.path))
 	}
 	return p

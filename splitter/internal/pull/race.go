@@ -15,7 +15,7 @@ import (
 const (
 	// hedgeDelay is how long the balancer's choice may be silent before the other origins are asked too.
 	hedgeDelay = 100 * time.Millisecond
-	// silenceDelay is how long an origin must be silent to count as lacking the stream. SRS holds media back for 350 ms.
+	// silenceDelay is how long an origin must be silent to count as lacking the stream. SRS may buffer for 350 ms.
 	silenceDelay = 500 * time.Millisecond
 	// Both grow by the round trips that precede the media, as estimated from the first dial, up to maxSetupDelay.
 	setupRoundTrips = 6
