@@ -75,10 +75,10 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	p := s.sup
 	_, claims := p.feed.Claim()
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
-		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
+		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), IsReconnect: p.hasPlayed,
 		HasAlternative: s.hasAlternative, Hops: p.feed.Hops(s.isPeer()), RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
-		OnFound: s.onFound,
+		OnFound: s.onFound, Timeout: s.responseTimeout(),
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

@@ -215,8 +215,8 @@ func (p *reconnectSupervisor) describeTimeout(conn *upstreamSession) time.Durati
 	d := 2 * p.cfg.Timeout
 	switch {
 	case conn.isRTMPOrigin(): // it delays no other origin, and may have to wait for a keyframe
-	case conn.isPeer() && !p.hasPlayed && p.mayUseRTMP(): // the owner may be waiting for silent origins
-		return min(d, p.cfg.Timeout+time.Second)
+	case conn.mayAwaitSilentOrigins():
+		return min(d, conn.responseTimeout())
 	case conn.isPeer():
 		return min(d, p.PeerTimeout)
 	case !conn.link.Dialed() && conn.link.URL.Scheme != "file": // a UDP source needs no round trips
@@ -228,6 +228,19 @@ func (p *reconnectSupervisor) describeTimeout(conn *upstreamSession) time.Durati
 		return min(d, failoverTimeout)
 	}
 	return d
+}
+
+// mayAwaitSilentOrigins reports whether the server is an edge that may wait for RTMP origins before it responds.
+func (s *upstreamSession) mayAwaitSilentOrigins() bool {
+	return s.isPeer() && !s.sup.hasPlayed && s.sup.mayUseRTMP()
+}
+
+// responseTimeout returns how long the server may take for each response.
+func (s *upstreamSession) responseTimeout() time.Duration {
+	if s.mayAwaitSilentOrigins() {
+		return s.sup.cfg.Timeout + 2*silenceDelay // it asks its backups that much later
+	}
+	return s.sup.cfg.Timeout
 }
 
 // isUrgent reports whether the feed is in the first urgentTries attempts of a failover. Those attempts give up on a

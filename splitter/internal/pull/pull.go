@@ -120,7 +120,9 @@ type reconnectSupervisor struct {
 }
 
 func (u *Puller) newSupervisor(f *live.Feed) *reconnectSupervisor {
-	return &reconnectSupervisor{Puller: u, feed: f, exclusive: map[string]time.Time{}}
+	p := &reconnectSupervisor{Puller: u, feed: f, exclusive: map[string]time.Time{}}
+	p.stall.Paced = p.mayUseRTMP() // at SRS, a stall is the only sign that the encoder has left
+	return p
 }
 
 // closeCurrent closes the connection that a panic has left open.
